@@ -45,14 +45,19 @@ func (cfg *SelfIssueConfig) altNames(addresses ...net.IP) (pkix.Extension, error
 	}
 	for _, ip := range addresses {
 		addr, _ := netip.AddrFromSlice(ip)
-		names = append(names, asn1.RawValue{Class: asn1.ClassContextSpecific, Tag: tagIPAddress, Bytes: addr.Unmap().AsSlice()})
+		names = append(names, asn1.RawValue{
+			Class: asn1.ClassContextSpecific,
+			Tag:   tagIPAddress,
+			Bytes: addr.Unmap().AsSlice(),
+		})
 	}
 	if cfg.HardwareType != "" {
 		oid, ok := profile.ParseOID(cfg.HardwareType)
 		if !ok {
 			return pkix.Extension{}, fmt.Errorf("hardware type %q is not a dotted object identifier", cfg.HardwareType)
 		}
-		der, err := asn1.MarshalWithParams(otherName{oidHardwareModule, hardwareModule{arcs(oid), []byte(cfg.Serial)}}, "tag:0")
+		der, err := asn1.MarshalWithParams(otherName{oidHardwareModule, hardwareModule{arcs(oid), []byte(cfg.Serial)}},
+			"tag:0")
 		if err != nil {
 			return pkix.Extension{}, fmt.Errorf("encoding the hardware module name: %w", err)
 		}
@@ -85,7 +90,9 @@ func (cfg *SelfIssueConfig) extensions(addresses ...net.IP) (out []pkix.Extensio
 		needed bool
 		make   func() (pkix.Extension, error)
 	}{
-		{cfg.HardwareType != "" || cfg.Instance != "" || cfg.Profile.SANCritical, func() (pkix.Extension, error) { return cfg.altNames(addresses...) }},
+		{cfg.HardwareType != "" || cfg.Instance != "" || cfg.Profile.SANCritical, func() (pkix.Extension, error) {
+			return cfg.altNames(addresses...)
+		}},
 		{len(cfg.NFTypes) > 0, cfg.nfTypes},
 	} {
 		if !x.needed {

@@ -99,7 +99,8 @@ func checkShape(der []byte) error {
 // certificateInPEM returns the device certificate in PEM text, and checks that the other blocks belong with it.
 func certificateInPEM(text []byte) ([]byte, error) {
 	if !bytes.Contains(text, []byte("-----BEGIN ")) {
-		if der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(string(text)), "")); err == nil && isDER(der) {
+		der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(string(text)), ""))
+		if err == nil && isDER(der) {
 			return certificateInDER(der)
 		}
 		return nil, errors.New("no certificate in PEM or DER")
@@ -122,7 +123,8 @@ func certificateInPEM(text []byte) ([]byte, error) {
 			}
 			all = append(all, der)
 		default:
-			other = other || !strings.HasSuffix(block.Type, "PRIVATE KEY") && !strings.HasSuffix(block.Type, " PARAMETERS")
+			other = other ||
+				!strings.HasSuffix(block.Type, "PRIVATE KEY") && !strings.HasSuffix(block.Type, " PARAMETERS")
 		}
 	}
 	switch {
@@ -165,7 +167,8 @@ func Stream(r io.Reader) iter.Seq2[[]byte, error] {
 			begin, end := strings.Contains(line, "-----BEGIN "), strings.Contains(line, "-----END ")
 			// BEGIN is valid only outside a block, and END only inside one.
 			if begin == inside && (begin || end) {
-				yield(nil, reason.New(reason.BadCertificateFile, "a BEGIN without END or an END without BEGIN in the stream"))
+				yield(nil,
+					reason.New(reason.BadCertificateFile, "a BEGIN without END or an END without BEGIN in the stream"))
 				return
 			}
 			if begin {
@@ -186,7 +189,8 @@ func Stream(r io.Reader) iter.Seq2[[]byte, error] {
 			inside = false
 			p, _ := pem.Decode(block.Bytes())
 			if p == nil || p.Type != "CERTIFICATE" {
-				yield(nil, reason.New(reason.BadCertificateFile, "the stream contains a PEM block that is not a certificate"))
+				yield(nil,
+					reason.New(reason.BadCertificateFile, "the stream contains a PEM block that is not a certificate"))
 				return
 			}
 			if err := checkShape(p.Bytes); err != nil {

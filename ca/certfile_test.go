@@ -91,8 +91,10 @@ func TestReadCertificateNeverReturnsAKey(t *testing.T) {
 		{"key labelled as a certificate", ca.EncodeCertificate(key), true},
 		{"key after a DER certificate", slices.Concat(cert, key), false},
 		{"key inside the PEM block", ca.EncodeCertificate(slices.Concat(cert, key)), false},
-		{"mislabelled key before a certificate", slices.Concat(ca.EncodeCertificate(key), ca.EncodeCertificate(cert)), false},
-		{"mislabelled key after a certificate", slices.Concat(ca.EncodeCertificate(cert), ca.EncodeCertificate(key)), false},
+		{"mislabelled key before a certificate", slices.Concat(ca.EncodeCertificate(key), ca.EncodeCertificate(cert)),
+			false},
+		{"mislabelled key after a certificate", slices.Concat(ca.EncodeCertificate(cert), ca.EncodeCertificate(key)),
+			false},
 		{"truncated certificate", cert[:len(cert)-1], false},
 	} {
 		testkit.Check(t, os.WriteFile(path, c.file, 0o600))
@@ -109,7 +111,9 @@ func TestChainFile(t *testing.T) {
 	public, key, err := ed25519.GenerateKey(nil)
 	testkit.Check(t, err)
 	named := func(name string, isCA bool) *x509.Certificate {
-		return &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IsCA: isCA, BasicConstraintsValid: true}
+		return &x509.Certificate{
+			SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IsCA: isCA, BasicConstraintsValid: true,
+		}
 	}
 	of := func(subject, issuer *x509.Certificate) string {
 		der, err := x509.CreateCertificate(nil, subject, issuer, public, key)
@@ -124,15 +128,22 @@ func TestChainFile(t *testing.T) {
 		file string
 		ok   bool
 	}{
-		"one CA": {first + above, true}, "two": {first + above + top, true}, "a CA's own": {above + top, true},
-		"one left out": {first + top, false}, "in reverse order": {above + first, false}, "two devices": {first + first, false},
-		"issued by no CA": {of(leaf, leaf) + of(leaf, root), false},
-		"a key after":     {first + above + secret, true}, "a key before": {secret + first, true}, "a key alone": {secret, false},
-		"a public key": {first + strings.ReplaceAll(secret, "PRIVATE", "PUBLIC"), false},
+		"one CA":           {first + above, true},
+		"two":              {first + above + top, true},
+		"a CA's own":       {above + top, true},
+		"one left out":     {first + top, false},
+		"in reverse order": {above + first, false},
+		"two devices":      {first + first, false},
+		"issued by no CA":  {of(leaf, leaf) + of(leaf, root), false},
+		"a key after":      {first + above + secret, true},
+		"a key before":     {secret + first, true},
+		"a key alone":      {secret, false},
+		"a public key":     {first + strings.ReplaceAll(secret, "PRIVATE", "PUBLIC"), false},
 	} {
 		testkit.Check(t, os.WriteFile(path, []byte(c.file), 0o644))
 		der, err := ca.ReadCertificate(path)
-		if (err == nil) != c.ok || c.ok && !strings.HasPrefix(strings.TrimPrefix(c.file, secret), string(ca.EncodeCertificate(der))) {
+		if (err == nil) != c.ok ||
+			c.ok && !strings.HasPrefix(strings.TrimPrefix(c.file, secret), string(ca.EncodeCertificate(der))) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -163,13 +174,19 @@ func TestStream(t *testing.T) {
 		{"END alone", pa + "-----END CERTIFICATE-----\n" + pb, [][]byte{a}, true, reason.BadCertificateFile},
 		{"byte order mark", "\ufeff" + pa, [][]byte{a}, false, 0},
 		{"indented", "  " + strings.ReplaceAll(pa, "\n", "\n  "), nil, true, reason.BadCertificateFile},
-		{"wrong block", pa + strings.ReplaceAll(pb, "CERTIFICATE", "PRIVATE KEY") + pb, [][]byte{a}, true, reason.BadCertificateFile},
-		{"key labelled as a certificate", pa + string(ca.EncodeCertificate(pkcs8(t))) + pb, [][]byte{a}, true, reason.BadCertificateFile},
-		{"key inside the block", string(ca.EncodeCertificate(slices.Concat(a, pkcs8(t)))), nil, true, reason.BadCertificateFile},
-		{"trusted certificate", strings.ReplaceAll(pa, "CERTIFICATE", "TRUSTED CERTIFICATE"), nil, true, reason.BadCertificateFile},
-		{"END of another block type", strings.Replace(pa, "END CERTIFICATE", "END PUBLIC KEY", 1), nil, true, reason.BadCertificateFile},
+		{"wrong block", pa + strings.ReplaceAll(pb, "CERTIFICATE", "PRIVATE KEY") + pb, [][]byte{a}, true,
+			reason.BadCertificateFile},
+		{"key labelled as a certificate", pa + string(ca.EncodeCertificate(pkcs8(t))) + pb, [][]byte{a}, true,
+			reason.BadCertificateFile},
+		{"key inside the block", string(ca.EncodeCertificate(slices.Concat(a, pkcs8(t)))), nil, true,
+			reason.BadCertificateFile},
+		{"trusted certificate", strings.ReplaceAll(pa, "CERTIFICATE", "TRUSTED CERTIFICATE"), nil, true,
+			reason.BadCertificateFile},
+		{"END of another block type", strings.Replace(pa, "END CERTIFICATE", "END PUBLIC KEY", 1), nil, true,
+			reason.BadCertificateFile},
 		{"bad base64", strings.Replace(pa, "MII", "M*I", 1), nil, true, reason.BadCertificateFile},
-		{"too long", "-----BEGIN CERTIFICATE-----\n" + strings.Repeat(strings.Repeat("A", 64)+"\n", 400), nil, true, reason.DERTooLarge},
+		{"too long", "-----BEGIN CERTIFICATE-----\n" + strings.Repeat(strings.Repeat("A", 64)+"\n", 400), nil, true,
+			reason.DERTooLarge},
 		{"endless line", pa + strings.Repeat("A", 1<<20), [][]byte{a}, true, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -202,7 +219,8 @@ func TestStream(t *testing.T) {
 
 func TestStreamReaderFails(t *testing.T) {
 	broken := errors.New("broken pipe")
-	in := io.MultiReader(strings.NewReader(string(ca.EncodeCertificate(selfIssue(t, profile.Ed25519)))), iotest.ErrReader(broken))
+	in := io.MultiReader(strings.NewReader(string(ca.EncodeCertificate(selfIssue(t, profile.Ed25519)))),
+		iotest.ErrReader(broken))
 	n := 0
 	var last error
 	for _, err := range ca.Stream(in) {

@@ -27,14 +27,17 @@ var stockServers = []struct {
 	ready         string
 	purposes      bool // whether the server checks extKeyUsage
 }{
-	{"openssl", "s_server -accept 127.0.0.1:0 -cert other.pem -key other.key -CAfile cert.pem -Verify 1 -verify_return_error", `^ACCEPT 127\.0\.0\.1:([0-9]+)`, true},
-	{"gnutls-serv", "--echo --port PORT --x509certfile other.pem --x509keyfile other.key --x509cafile cert.pem --require-client-cert --verify-client-cert", `^Echo Server listening on IPv4 .*done$`, false},
+	{"openssl", "s_server -accept 127.0.0.1:0 -cert other.pem -key other.key -CAfile cert.pem -Verify 1 " +
+		"-verify_return_error", `^ACCEPT 127\.0\.0\.1:([0-9]+)`, true},
+	{"gnutls-serv", "--echo --port PORT --x509certfile other.pem --x509keyfile other.key --x509cafile cert.pem " +
+		"--require-client-cert --verify-client-cert", `^Echo Server listening on IPv4 .*done$`, false},
 }
 
 // clients presents the certificate as a client to standard servers that have it as their only trust anchor.
 func (s sample) clients(t *testing.T, dir string, want bool) {
 	t.Helper()
-	run(t, dir, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-subj", "/CN=server",
+	run(t, dir, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
+		"-noenc", "-subj", "/CN=server",
 		"-days", "2", "-keyout", "other.key", "-out", "other.pem")
 	mine, err := tls.LoadX509KeyPair(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"))
 	testkit.Check(t, err)
@@ -50,8 +53,13 @@ func (s sample) clients(t *testing.T, dir string, want bool) {
 		}{{"itself", mine, want || !server.purposes}, {"another", others, false}} {
 			// In TLS 1.2, the handshake ends only after the server has validated the certificate. The server's identity
 			// does not matter here.
-			conn, err := tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12,
-				GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.cert, nil }})
+			conn, err := tls.Dial("tcp", address, &tls.Config{
+				InsecureSkipVerify: true,
+				MaxVersion:         tls.VersionTLS12,
+				GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+					return &c.cert, nil
+				},
+			})
 			if (err == nil) != c.want {
 				t.Errorf("%s, a client that is %s: %v, want success %v", server.command, c.who, err, c.want)
 			}

@@ -22,25 +22,34 @@ func CheckIssued(cert *x509.Certificate, chain []*x509.Certificate, now time.Tim
 	constrained := false
 	for i, issuer := range chain {
 		if now.After(issuer.NotAfter) {
-			return reason.New(reason.ChainInvalid, "%q expired at %s", issuer.Subject, issuer.NotAfter.Format(time.RFC3339))
+			return reason.New(reason.ChainInvalid, "%q expired at %s",
+				issuer.Subject, issuer.NotAfter.Format(time.RFC3339))
 		}
 		for _, below := range append([]*x509.Certificate{cert}, chain[:i]...) {
 			if !permits(issuer, below.RawSubject) {
-				return reason.New(reason.ChainInvalid, "the name constraints of %q do not permit the subject %q", issuer.Subject, below.Subject)
+				return reason.New(reason.ChainInvalid, "the name constraints of %q do not permit the subject %q",
+					issuer.Subject, below.Subject)
 			}
 		}
-		constrained = constrained || nameConstraints(issuer) != nil || len(issuer.ExtKeyUsage)+len(issuer.UnknownExtKeyUsage) > 0
+		constrained = constrained || nameConstraints(issuer) != nil ||
+			len(issuer.ExtKeyUsage)+len(issuer.UnknownExtKeyUsage) > 0
 	}
 	if !constrained {
 		return nil // Building the path would only verify the signatures again.
 	}
-	opts := x509.VerifyOptions{Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool(), CurrentTime: now, KeyUsages: cert.ExtKeyUsage}
+	opts := x509.VerifyOptions{
+		Roots:         x509.NewCertPool(),
+		Intermediates: x509.NewCertPool(),
+		CurrentTime:   now,
+		KeyUsages:     cert.ExtKeyUsage,
+	}
 	if len(opts.KeyUsages) == 0 || slices.Contains(opts.KeyUsages, x509.ExtKeyUsageOCSPSigning) {
 		opts.KeyUsages = []x509.ExtKeyUsage{x509.ExtKeyUsageAny} // A CA need not have OCSPSigning to delegate it.
 	}
 	for i, issuer := range chain {
 		handled := *issuer
-		handled.UnhandledCriticalExtensions = slices.DeleteFunc(slices.Clone(issuer.UnhandledCriticalExtensions), oidNameConstraints.Equal)
+		handled.UnhandledCriticalExtensions = slices.DeleteFunc(slices.Clone(issuer.UnhandledCriticalExtensions),
+			oidNameConstraints.Equal)
 		if i == len(chain)-1 {
 			opts.Roots.AddCert(&handled)
 		} else {
@@ -132,7 +141,8 @@ func canonicalName(der []byte) (name []string, ok bool) {
 	for _, rdn := range rdns {
 		var attributes []string
 		for _, a := range rdn {
-			attributes = append(attributes, fmt.Sprintf("%v=%q", a.Type, strings.Fields(strings.ToLower(fmt.Sprint(a.Value)))))
+			attributes = append(attributes,
+				fmt.Sprintf("%v=%q", a.Type, strings.Fields(strings.ToLower(fmt.Sprint(a.Value)))))
 		}
 		slices.Sort(attributes)
 		name = append(name, strings.Join(attributes, "+"))

@@ -20,7 +20,8 @@ func readPage(t *testing.T) string {
 // example returns the documentation's fenced block that starts with ```<language> <name>.
 func example(t *testing.T, name string) string {
 	t.Helper()
-	m := regexp.MustCompile("(?ms)^```[a-z]+ "+regexp.QuoteMeta(name)+"\n(.*?)^```$").FindAllStringSubmatch(readPage(t), -1)
+	m := regexp.MustCompile("(?ms)^```[a-z]+ "+regexp.QuoteMeta(name)+"\n(.*?)^```$").FindAllStringSubmatch(readPage(t),
+		-1)
 	if len(m) != 1 {
 		t.Fatalf("%s has the example %q %d times", page, name, len(m))
 	}

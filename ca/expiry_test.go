@@ -25,14 +25,24 @@ type sample struct {
 func samples() []sample {
 	every := []profile.KeyKind{profile.P256, profile.P384, profile.Ed25519, profile.RSA}
 	return []sample{
-		{"nf", []profile.KeyKind{profile.P256, profile.P384, profile.RSA}, "amf1.5gc.mnc015.mcc234.3gppnetwork.org", false,
-			ca.SelfIssueConfig{Organisation: "5gc.mnc015.mcc234.3gppnetwork.org", Country: "XX", Instance: "4947a69a-f61b-4bc1-b9da-47c9c5d14b64",
-				NFTypes: []string{"SMF", "AMF"}, DNSNames: []string{"amf1.5gc.mnc015.mcc234.3gppnetwork.org"}}},
-		{"iot", every, "", false, ca.SelfIssueConfig{Serial: "METER-000001", Organisation: "Acme Meters", HardwareType: "1.3.6.1.4.1.32473.1"}},
+		{"nf", []profile.KeyKind{profile.P256, profile.P384, profile.RSA}, "amf1.5gc.mnc015.mcc234.3gppnetwork.org",
+			false,
+			ca.SelfIssueConfig{
+				Organisation: "5gc.mnc015.mcc234.3gppnetwork.org",
+				Country:      "XX",
+				Instance:     "4947a69a-f61b-4bc1-b9da-47c9c5d14b64",
+				NFTypes:      []string{"SMF", "AMF"},
+				DNSNames:     []string{"amf1.5gc.mnc015.mcc234.3gppnetwork.org"},
+			}},
+		{"iot", every, "", false, ca.SelfIssueConfig{
+			Serial: "METER-000001", Organisation: "Acme Meters", HardwareType: "1.3.6.1.4.1.32473.1",
+		}},
 		{"gateway", []profile.KeyKind{profile.P256, profile.P384, profile.RSA}, "segw-1.op-one.example", true,
 			ca.SelfIssueConfig{Serial: "GW-0001", DNSNames: []string{"segw-1.op-one.example"}}},
 		{"server", every, "broker.op-one.example", false,
-			ca.SelfIssueConfig{Serial: "SRV-0001", Organisation: "Operator One", DNSNames: []string{"broker.op-one.example"}}},
+			ca.SelfIssueConfig{
+				Serial: "SRV-0001", Organisation: "Operator One", DNSNames: []string{"broker.op-one.example"},
+			}},
 	}
 }
 
@@ -61,8 +71,8 @@ func TestSelfIssueDefaultExpiry(t *testing.T) {
 	}
 }
 
-// forEachSkewedClock calls each with a generator's clock around the end of February in four years, and with a block time that is
-// behind it by almost the profile's tolerance.
+// forEachSkewedClock calls each with a generator's clock around the end of February in four years, and with a block
+// time that is behind it by almost the profile's tolerance.
 func forEachSkewedClock(p *profile.Profile, each func(clock, block time.Time)) {
 	for year := 2027; year < 2031; year++ {
 		for quarter := range 24 {
@@ -96,8 +106,16 @@ func TestSelfIssueWithClockAhead(t *testing.T) {
 // TestDocumentedDaysWithClockAhead checks the same for the documented commands.
 func TestDocumentedDaysWithClockAhead(t *testing.T) {
 	days := regexp.MustCompile(`(?:-days |expiration_days = )(\d+)`)
-	for name, of := range map[string]string{"openssl": "small-cell", "nf": "nf", "nf.tmpl": "nf", "iot": "iot", "gateway": "gateway", "gateway.tmpl": "gateway",
-		"server": "server", "server.tmpl": "server"} {
+	for name, of := range map[string]string{
+		"openssl":      "small-cell",
+		"nf":           "nf",
+		"nf.tmpl":      "nf",
+		"iot":          "iot",
+		"gateway":      "gateway",
+		"gateway.tmpl": "gateway",
+		"server":       "server",
+		"server.tmpl":  "server",
+	} {
 		p, _ := profile.ByName(of)
 		found := days.FindStringSubmatch(example(t, name))
 		if found == nil {

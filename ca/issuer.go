@@ -28,9 +28,18 @@ func ParseIssuer(der []byte) (*x509.Certificate, error) {
 		return cert, stdErr
 	}
 	cert = &x509.Certificate{
-		Raw: der, RawSubject: a.Subject, RawIssuer: a.Issuer, RawSubjectPublicKeyInfo: a.SPKI, SubjectKeyId: a.KeyID(),
-		NotBefore: time.Unix(a.NotBefore, 0).UTC(), NotAfter: time.Unix(a.NotAfter, 0).UTC(),
-		Version: 3, IsCA: true, BasicConstraintsValid: true, MaxPathLen: a.PathLen, KeyUsage: cmp.Or(x509.KeyUsage(a.KeyUsage), unrestricted),
+		Raw:                     der,
+		RawSubject:              a.Subject,
+		RawIssuer:               a.Issuer,
+		RawSubjectPublicKeyInfo: a.SPKI,
+		SubjectKeyId:            a.KeyID(),
+		NotBefore:               time.Unix(a.NotBefore, 0).UTC(),
+		NotAfter:                time.Unix(a.NotAfter, 0).UTC(),
+		Version:                 3,
+		IsCA:                    true,
+		BasicConstraintsValid:   true,
+		MaxPathLen:              a.PathLen,
+		KeyUsage:                cmp.Or(x509.KeyUsage(a.KeyUsage), unrestricted),
 	}
 	cert.PublicKey = a.Key.Public()
 	switch cert.PublicKey.(type) {

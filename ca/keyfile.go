@@ -103,7 +103,8 @@ func ReadSigner(path string) (crypto.Signer, error) { return ReadEncryptedSigner
 func ReadEncryptedSigner(path string, passphrase func() ([]byte, error)) (crypto.Signer, error) {
 	data, err := readFile(path, maxKeyFile, func(info fs.FileInfo) error {
 		if info.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" { // On Windows, every file has these bits.
-			return fmt.Errorf("%s may be read by others (mode %04o); chmod 600 it, or replace the key", path, info.Mode().Perm())
+			return fmt.Errorf("%s may be read by others (mode %04o); chmod 600 it, or replace the key",
+				path, info.Mode().Perm())
 		}
 		return nil
 	})
@@ -146,7 +147,8 @@ func findSigner(path string, data []byte, passphrase func() ([]byte, error)) (cr
 	case len(keys) > 1:
 		return nil, fmt.Errorf("key %s: %d private keys; put each into a file of its own", path, len(keys))
 	case isPKCS12(data):
-		return nil, fmt.Errorf("key %s is a PKCS#12 file; extract the key with: openssl pkcs12 -in %[1]s -nocerts -out key.pem", path)
+		return nil, fmt.Errorf("key %s is a PKCS#12 file; extract the key with: "+
+			"openssl pkcs12 -in %[1]s -nocerts -out key.pem", path)
 	case isEncryptedPKCS8(data):
 		return parseSigner(path, &pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: data}, passphrase)
 	}
@@ -163,7 +165,8 @@ const maxFoundFile = 16 << 20
 
 // parseSigner reads a key from a PEM block, and decrypts it if necessary.
 func parseSigner(path string, block *pem.Block, passphrase func() ([]byte, error)) (crypto.Signer, error) {
-	if encrypted := block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["Proc-Type"] == "4,ENCRYPTED"; encrypted && passphrase != nil {
+	encrypted := block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["Proc-Type"] == "4,ENCRYPTED"
+	if encrypted && passphrase != nil {
 		secret, err := passphrase()
 		if err != nil {
 			return nil, fmt.Errorf("key %s is encrypted: %w", path, err)

@@ -135,9 +135,14 @@ func TestReadSignerRefuses(t *testing.T) {
 	pub := pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: spki(t, newKey(t, profile.P256))})
 	cut := bytes.Clone(data[:len(data)/2])
 	for name, content := range map[string][]byte{
-		"empty": nil, "public key": pub, "cut": cut, "two keys": append(bytes.Clone(data), data...), "DER": {0x30, 0},
-		"huge": bytes.Repeat([]byte("x"), 65<<10), "parameters only": pem.EncodeToMemory(&pem.Block{Type: "EC PARAMETERS", Bytes: []byte{5, 0}}),
-		"encrypted": pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte{0x30, 0}}),
+		"empty":           nil,
+		"public key":      pub,
+		"cut":             cut,
+		"two keys":        append(bytes.Clone(data), data...),
+		"DER":             {0x30, 0},
+		"huge":            bytes.Repeat([]byte("x"), 65<<10),
+		"parameters only": pem.EncodeToMemory(&pem.Block{Type: "EC PARAMETERS", Bytes: []byte{5, 0}}),
+		"encrypted":       pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte{0x30, 0}}),
 	} {
 		path := filepath.Join(dir, "bad.pem")
 		testkit.Check(t, os.WriteFile(path, content, 0o600))
@@ -254,7 +259,12 @@ func TestReadLeakedSigner(t *testing.T) {
 		der, err := x509.MarshalPKCS8PrivateKey(key)
 		testkit.Check(t, err)
 		own := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
-		files := map[string][]byte{"PEM": own, "DER": der, "in a log": append(bytes.Repeat([]byte("a line\n"), 1<<16), own...), "with its certificate": append(ca.EncodeCertificate(selfIssue(t, kind)), own...)}
+		files := map[string][]byte{
+			"PEM":                  own,
+			"DER":                  der,
+			"in a log":             append(bytes.Repeat([]byte("a line\n"), 1<<16), own...),
+			"with its certificate": append(ca.EncodeCertificate(selfIssue(t, kind)), own...),
+		}
 		if ec, ok := key.(*ecdsa.PrivateKey); ok {
 			files["SEC 1"], err = x509.MarshalECPrivateKey(ec)
 			testkit.Check(t, err)
@@ -270,7 +280,12 @@ func TestReadLeakedSigner(t *testing.T) {
 	der, err := x509.MarshalPKCS8PrivateKey(newKey(t, profile.P256))
 	testkit.Check(t, err)
 	own := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
-	for name, data := range map[string][]byte{"nothing": nil, "text": []byte("no key"), "two keys": append(bytes.Clone(own), own...), "a certificate": ca.EncodeCertificate(selfIssue(t, profile.P256))} {
+	for name, data := range map[string][]byte{
+		"nothing":       nil,
+		"text":          []byte("no key"),
+		"two keys":      append(bytes.Clone(own), own...),
+		"a certificate": ca.EncodeCertificate(selfIssue(t, profile.P256)),
+	} {
 		testkit.Check(t, os.WriteFile(path, data, 0o600))
 		if _, err := ca.ReadLeakedSigner(path); err == nil {
 			t.Errorf("%s is read as a key", name)

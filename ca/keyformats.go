@@ -77,7 +77,8 @@ func parseMLDSAOrSM2(der []byte) (crypto.Signer, error) {
 		return parseMLDSA(kind, der)
 	}
 	var ec ecPrivateKey
-	if _, err := asn1.Unmarshal(der, &ec); err != nil || kind != profile.SM2 && ec.Curve.String() != "1.2.156.10197.1.301" {
+	_, err := asn1.Unmarshal(der, &ec)
+	if err != nil || kind != profile.SM2 && ec.Curve.String() != "1.2.156.10197.1.301" {
 		return nil, errOtherKey
 	}
 	return sm2.NewPrivateKey(append(make([]byte, max(0, 32-len(ec.Scalar))), ec.Scalar...))
@@ -97,7 +98,8 @@ func parseMLDSA(kind profile.KeyKind, der []byte) (crypto.Signer, error) {
 		return nil, err
 	}
 	// Octets 64 to 127 of an expanded key are the hash of its public key (FIPS 204 algorithm 24).
-	if e := both.Expanded; e != nil && (len(e) < 128 || !bytes.Equal(e[64:128], sha3.SumSHAKE256(key.PublicKey().Bytes(), 64))) {
+	e := both.Expanded
+	if e != nil && (len(e) < 128 || !bytes.Equal(e[64:128], sha3.SumSHAKE256(key.PublicKey().Bytes(), 64))) {
 		return nil, fmt.Errorf("the seed and the expanded form of the %s key do not match", kind)
 	}
 	return key, nil

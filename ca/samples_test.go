@@ -70,14 +70,16 @@ func TestSamples(t *testing.T) {
 				if c.Key.Kind != kind {
 					t.Errorf("a key of kind %s", c.Key.Kind)
 				}
-				if hwType, ok := c.HardwareType(); ok != (s.issue.HardwareType != "") || (ok && hwType.String() != s.issue.HardwareType) {
+				hwType, ok := c.HardwareType()
+				if ok != (s.issue.HardwareType != "") || (ok && hwType.String() != s.issue.HardwareType) {
 					t.Errorf("hardware type %s", hwType)
 				}
 				if id, ok := c.Instance(); ok != (s.issue.Instance != "") || (ok && id.String() != s.issue.Instance) {
 					t.Errorf("instance id %s", id)
 				}
 				s.peers(t, dir, c)
-				run(t, dir, "certtool", "--generate-self-signed", "--load-privkey", "key.pem", "--template", s.profile+".tmpl", "--outfile", "cert.pem")
+				run(t, dir, "certtool", "--generate-self-signed", "--load-privkey", "key.pem",
+					"--template", s.profile+".tmpl", "--outfile", "cert.pem")
 				s.peers(t, dir, acceptBy(t, s.profile, readToolOutput(t, dir)))
 
 				key, err := ca.ReadSigner(filepath.Join(dir, "key.pem"))
@@ -110,10 +112,14 @@ func runExpecting(t *testing.T, want bool, dir, command string, args ...string) 
 func (s sample) peers(t *testing.T, dir string, c *profile.Certificate) {
 	t.Helper()
 	may := func(usage profile.OID) bool { return len(c.EKUs) == 0 || slices.Contains(c.EKUs, usage) }
-	runExpecting(t, may(profile.EKUServerAuth), dir, "openssl", "verify", "-CAfile", "cert.pem", "-purpose", "sslserver", "cert.pem")
-	runExpecting(t, may(profile.EKUClientAuth), dir, "openssl", "verify", "-CAfile", "cert.pem", "-purpose", "sslclient", "cert.pem")
-	runExpecting(t, s.host != "", dir, "openssl", "verify", "-CAfile", "cert.pem", "-verify_hostname", cmp.Or(s.host, "bank.example"), "cert.pem")
-	runExpecting(t, false, dir, "openssl", "verify", "-CAfile", "cert.pem", "-verify_hostname", "bank.example", "cert.pem")
+	runExpecting(t, may(profile.EKUServerAuth), dir, "openssl", "verify", "-CAfile", "cert.pem",
+		"-purpose", "sslserver", "cert.pem")
+	runExpecting(t, may(profile.EKUClientAuth), dir, "openssl", "verify", "-CAfile", "cert.pem",
+		"-purpose", "sslclient", "cert.pem")
+	runExpecting(t, s.host != "", dir, "openssl", "verify", "-CAfile", "cert.pem",
+		"-verify_hostname", cmp.Or(s.host, "bank.example"), "cert.pem")
+	runExpecting(t, false, dir, "openssl", "verify", "-CAfile", "cert.pem", "-verify_hostname", "bank.example",
+		"cert.pem")
 	runExpecting(t, true, dir, "certtool", "--certificate-info", "--infile", "cert.pem")
 	if s.ike {
 		testtier.Peer(t, "pki")
@@ -151,8 +157,10 @@ func (s sample) handshakes(t *testing.T, dir string, server bool) {
 	testkit.Check(t, err)
 	for _, host := range []string{cmp.Or(s.host, "bank.example"), "mallory.example"} {
 		want := server && host == s.host
-		runExpecting(t, want, dir, "openssl", "s_client", "-connect", l.Addr().String(), "-CAfile", "cert.pem", "-verify_return_error",
+		runExpecting(t, want, dir, "openssl", "s_client", "-connect", l.Addr().String(), "-CAfile", "cert.pem",
+			"-verify_return_error",
 			"-verify_hostname", host, "-brief")
-		runExpecting(t, want, dir, "gnutls-cli", "--x509cafile", "cert.pem", "--verify-hostname", host, "--port", port, "127.0.0.1")
+		runExpecting(t, want, dir, "gnutls-cli", "--x509cafile", "cert.pem", "--verify-hostname", host,
+			"--port", port, "127.0.0.1")
 	}
 }

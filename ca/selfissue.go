@@ -67,8 +67,14 @@ func SelfIssue(cfg SelfIssueConfig) ([]byte, error) {
 		subject.Organization = []string{cfg.Organisation}
 	}
 	template := &x509.Certificate{
-		SerialNumber: new(big.Int).SetBytes(serial), Subject: subject, NotBefore: cfg.NotBefore.UTC(), NotAfter: cfg.NotAfter.UTC(),
-		KeyUsage: x509.KeyUsageDigitalSignature, DNSNames: cfg.DNSNames, SubjectKeyId: id[:20], AuthorityKeyId: id[:20],
+		SerialNumber:   new(big.Int).SetBytes(serial),
+		Subject:        subject,
+		NotBefore:      cfg.NotBefore.UTC(),
+		NotAfter:       cfg.NotAfter.UTC(),
+		KeyUsage:       x509.KeyUsageDigitalSignature,
+		DNSNames:       cfg.DNSNames,
+		SubjectKeyId:   id[:20],
+		AuthorityKeyId: id[:20],
 	}
 	if template.ExtraExtensions, err = cfg.extensions(); err != nil {
 		return nil, fmt.Errorf("self-issuing: %w", err)

@@ -32,8 +32,10 @@ func smallCell(t testing.TB) *profile.Profile {
 
 func config(t testing.TB, kind profile.KeyKind) ca.SelfIssueConfig {
 	t.Helper()
-	return ca.SelfIssueConfig{Profile: smallCell(t), Key: newKey(t, kind), Serial: "AC0001", Organisation: "Acme Zellen",
-		DNSNames: []string{"ac0001.acme.example", "spare.acme.example"}, NotBefore: noon, Rand: rand.Reader}
+	return ca.SelfIssueConfig{
+		Profile: smallCell(t), Key: newKey(t, kind), Serial: "AC0001", Organisation: "Acme Zellen",
+		DNSNames: []string{"ac0001.acme.example", "spare.acme.example"}, NotBefore: noon, Rand: rand.Reader,
+	}
 }
 
 func selfIssue(t testing.TB, kind profile.KeyKind) []byte {
@@ -86,7 +88,8 @@ func TestSelfIssueLegacy(t *testing.T) {
 	accept(t, der, noon, profile.Grant{LegacyRSA2048: true})
 	c, err := profile.Parse(der)
 	testkit.Check(t, err)
-	if code, _ := reason.CodeOf(smallCell(t).Check(c, uint64(noon.UnixMilli()), profile.Grant{})); code != reason.LegacyKeyNotGranted {
+	code, _ := reason.CodeOf(smallCell(t).Check(c, uint64(noon.UnixMilli()), profile.Grant{}))
+	if code != reason.LegacyKeyNotGranted {
 		t.Errorf("without the grant: %v", code)
 	}
 }
@@ -105,15 +108,21 @@ func TestSelfIssueRefuses(t *testing.T) {
 		{"bad serial", func(c *ca.SelfIssueConfig) { c.Serial = "AC 1" }, reason.DeviceSerialForm},
 		{"no name", func(c *ca.SelfIssueConfig) { c.DNSNames = nil }, reason.SANMissing},
 		{"upper case", func(c *ca.SelfIssueConfig) { c.DNSNames = []string{"AC.example"} }, reason.DNSName},
-		{"name twice", func(c *ca.SelfIssueConfig) { c.DNSNames = []string{"a.example", "a.example"} }, reason.SANDuplicate},
-		{"organisation too long", func(c *ca.SelfIssueConfig) { c.Organisation = strings.Repeat("x", 257) }, reason.NameForm},
+		{"name twice", func(c *ca.SelfIssueConfig) { c.DNSNames = []string{"a.example", "a.example"} },
+			reason.SANDuplicate},
+		{"organisation too long", func(c *ca.SelfIssueConfig) { c.Organisation = strings.Repeat("x", 257) },
+			reason.NameForm},
 		{"26 years", func(c *ca.SelfIssueConfig) { c.NotAfter = noon.AddDate(26, 0, 0) }, reason.NotAfterTooFar},
 		{"P-521", func(c *ca.SelfIssueConfig) { c.Key = p521 }, reason.AlgorithmUnknown},
 		{"ends before it begins", func(c *ca.SelfIssueConfig) { c.NotAfter = noon.Add(-time.Hour) }, reason.TimeOrder},
-		{"before 1950", func(c *ca.SelfIssueConfig) { c.NotBefore = time.Date(1949, 1, 1, 0, 0, 0, 0, time.UTC) }, reason.TimeForm},
-		{"a hardware type in a profile without one", func(c *ca.SelfIssueConfig) { c.HardwareType = "1.3.6.1.4.1.32473.1" }, reason.SANKind},
-		{"a network function's names", func(c *ca.SelfIssueConfig) { c.Instance = "4947a69a-f61b-4bc1-b9da-47c9c5d14b64" }, reason.SANKind},
-		{"a network function's types", func(c *ca.SelfIssueConfig) { c.NFTypes = []string{"AMF"} }, reason.ExtensionNotAllowed},
+		{"before 1950", func(c *ca.SelfIssueConfig) { c.NotBefore = time.Date(1949, 1, 1, 0, 0, 0, 0, time.UTC) },
+			reason.TimeForm},
+		{"a hardware type in a profile without one",
+			func(c *ca.SelfIssueConfig) { c.HardwareType = "1.3.6.1.4.1.32473.1" }, reason.SANKind},
+		{"a network function's names",
+			func(c *ca.SelfIssueConfig) { c.Instance = "4947a69a-f61b-4bc1-b9da-47c9c5d14b64" }, reason.SANKind},
+		{"a network function's types", func(c *ca.SelfIssueConfig) { c.NFTypes = []string{"AMF"} },
+			reason.ExtensionNotAllowed},
 		{"a malformed hardware type", func(c *ca.SelfIssueConfig) { c.HardwareType = "1.3.6.1.4.1.x" }, 0},
 		{"no randomness", func(c *ca.SelfIssueConfig) { c.Rand = iotest.ErrReader(errors.New("dry")) }, 0},
 	} {

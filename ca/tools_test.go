@@ -85,16 +85,20 @@ func TestOpenSSL(t *testing.T) {
 			dir := t.TempDir()
 			testkit.Check(t, os.WriteFile(filepath.Join(dir, "device.cnf"), []byte(config), 0o644))
 			run(t, dir, "openssl", c.key...)
-			args := []string{"req", "-x509", "-new", "-config", "device.cnf", "-key", "key.pem", "-days", "9129", "-out", "cert.pem"}
+			args := []string{
+				"req", "-x509", "-new", "-config", "device.cnf", "-key", "key.pem", "-days", "9129", "-out", "cert.pem",
+			}
 			if c.kind != profile.Ed25519 {
 				args = append(args, "-sha256")
 			}
 			run(t, dir, "openssl", args...)
 			der := readToolOutput(t, dir)
 			got := accept(t, der, time.Now(), c.grant)
-			if got.Key.Kind != c.kind || got.Key.Bits != c.bits || got.DeviceSerial != "ACME-000001" || len(got.EKUs) != 3 ||
+			if got.Key.Kind != c.kind || got.Key.Bits != c.bits || got.DeviceSerial != "ACME-000001" ||
+				len(got.EKUs) != 3 ||
 				strings.Join(got.DNSNames, " ") != "acme-000001.acme-cells.example" {
-				t.Errorf("%s %d, %q, %q, %d usages", got.Key.Kind, got.Key.Bits, got.DeviceSerial, got.DNSNames, len(got.EKUs))
+				t.Errorf("%s %d, %q, %q, %d usages", got.Key.Kind, got.Key.Bits, got.DeviceSerial, got.DNSNames,
+					len(got.EKUs))
 			}
 			if c.grant.LegacyRSA2048 {
 				if code := verdict(t, der); code != reason.LegacyKeyNotGranted {
@@ -141,8 +145,12 @@ func TestOpenSSLDefaults(t *testing.T) {
 		{"version 1", bare, nil, "-sha256", reason.CertVersion},
 		{"not critical", bare, []string{san, "keyUsage=digitalSignature"}, "-sha256", reason.KeyUsageForm},
 		{"IP address", bare, []string{"subjectAltName=DNS:a.example,IP:192.0.2.1", usage}, "-sha256", reason.SANKind},
-		{"keyid and issuer", bare, []string{san, usage, "subjectKeyIdentifier=hash", "authorityKeyIdentifier=keyid,issuer"}, "-sha256", reason.ExtensionForm},
-		{"issuer:always", bare, []string{san, usage, "subjectKeyIdentifier=hash", "authorityKeyIdentifier=keyid:always,issuer:always"}, "-sha256", reason.ExtensionForm},
+		{"keyid and issuer", bare,
+			[]string{san, usage, "subjectKeyIdentifier=hash", "authorityKeyIdentifier=keyid,issuer"},
+			"-sha256", reason.ExtensionForm},
+		{"issuer:always", bare,
+			[]string{san, usage, "subjectKeyIdentifier=hash", "authorityKeyIdentifier=keyid:always,issuer:always"},
+			"-sha256", reason.ExtensionForm},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -180,12 +188,16 @@ func TestCertTool(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			testkit.Check(t, os.WriteFile(filepath.Join(dir, "device.tmpl"), []byte(template), 0o644))
-			run(t, dir, "certtool", append([]string{"--generate-privkey", "--no-text", "--outfile", "key.pem"}, c.key...)...)
-			run(t, dir, "certtool", "--generate-self-signed", "--load-privkey", "key.pem", "--template", "device.tmpl", "--outfile", "cert.pem")
+			run(t, dir, "certtool",
+				append([]string{"--generate-privkey", "--no-text", "--outfile", "key.pem"}, c.key...)...)
+			run(t, dir, "certtool", "--generate-self-signed", "--load-privkey", "key.pem", "--template", "device.tmpl",
+				"--outfile", "cert.pem")
 			got := accept(t, readToolOutput(t, dir), time.Now(), profile.Grant{})
-			if got.Key.Kind != c.kind || got.DeviceSerial != "ACME-000001" || got.NotAfter != profile.Latest || len(got.EKUs) != 3 ||
+			if got.Key.Kind != c.kind || got.DeviceSerial != "ACME-000001" || got.NotAfter != profile.Latest ||
+				len(got.EKUs) != 3 ||
 				strings.Join(got.DNSNames, " ") != "acme-000001.acme-cells.example" {
-				t.Errorf("%s, %q, %q, until %d, %d usages", got.Key.Kind, got.DeviceSerial, got.DNSNames, got.NotAfter, len(got.EKUs))
+				t.Errorf("%s, %q, %q, until %d, %d usages", got.Key.Kind, got.DeviceSerial, got.DNSNames, got.NotAfter,
+					len(got.EKUs))
 			}
 		})
 	}

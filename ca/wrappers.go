@@ -70,7 +70,8 @@ func isEncryptedPKCS8(data []byte) bool {
 // certificateInDER removes padding and a PKCS#7 container. It returns other data as it is.
 func certificateInDER(data []byte) ([]byte, error) {
 	if isPKCS12(data) {
-		return nil, fmt.Errorf("%w: it is a PKCS#12 file; extract the certificate with: openssl pkcs12 -in FILE -clcerts -nokeys -out cert.pem",
+		return nil, fmt.Errorf("%w: it is a PKCS#12 file; extract the certificate with: "+
+			"openssl pkcs12 -in FILE -clcerts -nokeys -out cert.pem",
 			ErrNotCertificate)
 	}
 	if bytes.Contains(data[:min(len(data), 16)], []byte(oidPKCS7+"\x02")) {
@@ -90,15 +91,19 @@ func certificateInPKCS7(data []byte) ([]byte, error) {
 	info := content(data)
 	ok := info.SkipASN1(asn1.OBJECT_IDENTIFIER) && info.ReadASN1(&wrapped, first)
 	signed := content(wrapped)
-	if !ok || !signed.SkipASN1(asn1.INTEGER) || !signed.SkipASN1(asn1.SET) || !signed.SkipASN1(asn1.SEQUENCE) || !signed.ReadASN1(&set, first) {
-		return nil, errors.New("no certificate found in the PKCS#7 file; convert it with: openssl pkcs7 -print_certs -in FILE -out cert.pem")
+	if !ok || !signed.SkipASN1(asn1.INTEGER) || !signed.SkipASN1(asn1.SET) || !signed.SkipASN1(asn1.SEQUENCE) ||
+		!signed.ReadASN1(&set, first) {
+		return nil, errors.New("no certificate found in the PKCS#7 file; convert it with: openssl pkcs7 -print_certs " +
+			"-in FILE -out cert.pem")
 	}
 	var all, entries [][]byte
 	for der, rest := splitDER(set); len(der) > 0; der, rest = splitDER(rest) {
 		all = append(all, der)
 	}
 	for _, der := range all {
-		if !slices.ContainsFunc(all, func(other []byte) bool { return !bytes.Equal(der, other) && issued(der, other) }) {
+		if !slices.ContainsFunc(all, func(other []byte) bool {
+			return !bytes.Equal(der, other) && issued(der, other)
+		}) {
 			entries = append(entries, der)
 		}
 	}
@@ -111,7 +116,8 @@ func certificateInPKCS7(data []byte) ([]byte, error) {
 // issuerName returns the DER of a certificate's issuer, or nil.
 func issuerName(der []byte) (name []byte) {
 	tbs := content(content(der))
-	if tbs.SkipOptionalASN1(asn1.Tag(0).ContextSpecific().Constructed()) && tbs.SkipASN1(asn1.INTEGER) && tbs.SkipASN1(asn1.SEQUENCE) {
+	if tbs.SkipOptionalASN1(asn1.Tag(0).ContextSpecific().Constructed()) && tbs.SkipASN1(asn1.INTEGER) &&
+		tbs.SkipASN1(asn1.SEQUENCE) {
 		tbs.ReadASN1Element((*cryptobyte.String)(&name), asn1.SEQUENCE)
 	}
 	return name

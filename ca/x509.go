@@ -105,7 +105,8 @@ func SignedBy(der, spki []byte) bool {
 	}
 	var signature []byte
 	bits := cryptobyte.String(parts[2])
-	return bits.ReadASN1BitStringAsBytes(&signature) && key.Verify(profile.ParseAnySigAlg(parts[1]), parts[0], signature)
+	return bits.ReadASN1BitStringAsBytes(&signature) &&
+		key.Verify(profile.ParseAnySigAlg(parts[1]), parts[0], signature)
 }
 
 // CheckSignatureFrom is like cert.CheckSignatureFrom(parent).
@@ -122,7 +123,9 @@ func CheckSignatureFrom(cert, parent *x509.Certificate) error {
 }
 
 // CreateCertificate is like x509.CreateCertificate. A CA's template must have a SubjectKeyId.
-func CreateCertificate(rand io.Reader, template, parent *x509.Certificate, pub crypto.PublicKey, key crypto.Signer) ([]byte, error) {
+func CreateCertificate(
+	rand io.Reader, template, parent *x509.Certificate, pub crypto.PublicKey, key crypto.Signer,
+) ([]byte, error) {
 	subject, _ := SPKI(pub) // Both ways of signing report an unsupported key.
 	if signer, _ := SPKI(key.Public()); extendedKind(subject) == 0 && extendedKind(signer) == 0 {
 		return x509.CreateCertificate(rand, template, parent, pub, key)
@@ -133,12 +136,15 @@ func CreateCertificate(rand io.Reader, template, parent *x509.Certificate, pub c
 
 // createUnverified is like CreateCertificate, but does not verify the new signature, which costs more than generating a
 // P-256 key and signing together.
-func createUnverified(rand io.Reader, template, parent *x509.Certificate, pub crypto.PublicKey, key crypto.Signer) ([]byte, error) {
+func createUnverified(
+	rand io.Reader, template, parent *x509.Certificate, pub crypto.PublicKey, key crypto.Signer,
+) ([]byte, error) {
 	spki, err := SPKI(pub)
 	if err != nil {
 		return nil, err
 	}
-	if signer, _ := SPKI(key.Public()); parent.PublicKey != nil && !bytes.Equal(signer, parent.RawSubjectPublicKeyInfo) {
+	signer, _ := SPKI(key.Public())
+	if parent.PublicKey != nil && !bytes.Equal(signer, parent.RawSubjectPublicKeyInfo) {
 		return nil, errors.New("the key is not that of the issuer's certificate")
 	}
 	var d draft
@@ -153,7 +159,9 @@ func createUnverified(rand io.Reader, template, parent *x509.Certificate, pub cr
 }
 
 // CreateRevocationList is like x509.CreateRevocationList.
-func CreateRevocationList(rand io.Reader, list *x509.RevocationList, issuer *x509.Certificate, key crypto.Signer) ([]byte, error) {
+func CreateRevocationList(
+	rand io.Reader, list *x509.RevocationList, issuer *x509.Certificate, key crypto.Signer,
+) ([]byte, error) {
 	if extendedKind(issuer.RawSubjectPublicKeyInfo) == 0 {
 		return x509.CreateRevocationList(rand, list, issuer, key)
 	}

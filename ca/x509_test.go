@@ -48,9 +48,16 @@ func TestMLDSAKeyFiles(t *testing.T) {
 			t.Errorf("key %d is written as %x: %v", i, again, err)
 		}
 	}
-	for want, private := range map[string]any{"do not match": [][]byte{make([]byte, 32), make([]byte, 2560)}, "has no seed": make([]byte, 2560)} {
+	for want, private := range map[string]any{
+		"do not match": [][]byte{make([]byte, 32), make([]byte, 2560)},
+		"has no seed":  make([]byte, 2560),
+	} {
 		inner, _ := asn1.Marshal(private)
-		der, _ := asn1.Marshal([]any{0, asn1.RawValue{FullBytes: []byte(profile.MLDSA44.Algorithm().Identifier)}, inner})
+		der, _ := asn1.Marshal([]any{
+			0,
+			asn1.RawValue{FullBytes: []byte(profile.MLDSA44.Algorithm().Identifier)},
+			inner,
+		})
 		if _, err := readKey(t, pemOfKey(der)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
@@ -71,8 +78,10 @@ func newRoot(t testing.TB, kind profile.KeyKind) (*x509.Certificate, crypto.Sign
 	if key, err = readKey(t, file); err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: "CA"}, IsCA: true, BasicConstraintsValid: true, SubjectKeyId: []byte{1},
-		NotBefore: time.Unix(1e9, 0), NotAfter: time.Unix(4e9, 0)}
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "CA"}, IsCA: true, BasicConstraintsValid: true, SubjectKeyId: []byte{1},
+		NotBefore: time.Unix(1e9, 0), NotAfter: time.Unix(4e9, 0),
+	}
 	der, err := ca.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		t.Fatal(err)
@@ -90,7 +99,9 @@ func TestMixedAlgorithms(t *testing.T) {
 		root, key := newRoot(t, issuerKind)
 		for _, kind := range kinds {
 			other, device := newRoot(t, kind)
-			template := &x509.Certificate{Subject: pkix.Name{SerialNumber: "A-1"}, NotBefore: root.NotBefore, NotAfter: root.NotAfter}
+			template := &x509.Certificate{
+				Subject: pkix.Name{SerialNumber: "A-1"}, NotBefore: root.NotBefore, NotAfter: root.NotAfter,
+			}
 			der, err := ca.CreateCertificate(rand.Reader, template, root, device.Public(), key)
 			testkit.Check(t, err)
 			strict, err := profile.ParseIssued(der)
@@ -98,7 +109,8 @@ func TestMixedAlgorithms(t *testing.T) {
 			cert, err := ca.ParseCertificate(der)
 			testkit.Check(t, err)
 			spki, _ := ca.SPKI(cert.PublicKey)
-			if strict.Key.Kind != kind || !bytes.Equal(spki, strict.SPKI) || !bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) {
+			if strict.Key.Kind != kind || !bytes.Equal(spki, strict.SPKI) ||
+				!bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) {
 				t.Errorf("%s under %s: the certificate has another key", kind, issuerKind)
 			}
 			if err := ca.CheckSignatureFrom(cert, root); err != nil || ca.CheckSignatureFrom(cert, other) == nil {
@@ -108,7 +120,9 @@ func TestMixedAlgorithms(t *testing.T) {
 				t.Errorf("%s under %s: another key signed for the CA", kind, issuerKind)
 			}
 		}
-		list, err := ca.CreateRevocationList(rand.Reader, &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: root.NotBefore, NextUpdate: root.NotAfter}, root, key)
+		list, err := ca.CreateRevocationList(rand.Reader, &x509.RevocationList{
+			Number: big.NewInt(1), ThisUpdate: root.NotBefore, NextUpdate: root.NotAfter,
+		}, root, key)
 		if err != nil || !ca.SignedBy(list, root.RawSubjectPublicKeyInfo) {
 			t.Errorf("the CRL of %s: %v", issuerKind, err)
 		}

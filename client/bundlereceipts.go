@@ -73,8 +73,12 @@ func deriveReceipts(ctx context.Context, c *Client, indexes []uint64, ders [][]b
 	for i, index := range indexes {
 		entry := entries[index%tlog.TileWidth]
 		before, after, _ := bytes.Cut(entry, ders[i])
-		proof := tlog.Proof{Extra: ledger.Encode(ledger.ReceiptExtra{Version: 1, Before: before, After: after}), Index: index,
-			Path: append(tree.Path(index%tlog.TileWidth), above...), Note: anchor.Note}
+		proof := tlog.Proof{
+			Extra: ledger.Encode(ledger.ReceiptExtra{Version: 1, Before: before, After: after}),
+			Index: index,
+			Path:  append(tree.Path(index%tlog.TileWidth), above...),
+			Note:  anchor.Note,
+		}
 		if i == 0 {
 			if _, err := proof.Verify(trust, tlog.LeafHash(entry)); err != nil {
 				return nil
@@ -89,8 +93,18 @@ func deriveReceipts(ctx context.Context, c *Client, indexes []uint64, ders [][]b
 		if err != nil || p == nil || !bytes.Equal(p.Certificate, ders[i]) {
 			return nil
 		}
-		out[i] = &Found{Receipt: proof.Format(), Published: &verify.Published{LogIndex: index, Profile: p.Profile, Effects: e.Op.Effects,
-			Log: checkpoint.Log(), Size: checkpoint.Size, CheckedAt: time.Unix(int64(checkpoint.Time), 0).UTC(), DER: ledger.Sum(ders[i])}}
+		out[i] = &Found{
+			Receipt: proof.Format(),
+			Published: &verify.Published{
+				LogIndex:  index,
+				Profile:   p.Profile,
+				Effects:   e.Op.Effects,
+				Log:       checkpoint.Log(),
+				Size:      checkpoint.Size,
+				CheckedAt: time.Unix(int64(checkpoint.Time), 0).UTC(),
+				DER:       ledger.Sum(ders[i]),
+			},
+		}
 	}
 	return out
 }

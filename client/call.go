@@ -107,7 +107,8 @@ func (c *Caller) Call(ctx context.Context, call *ledger.Call, cosigners ...crypt
 	if err != nil {
 		return nil, err
 	}
-	verdicts, err := c.send(ctx, callBodies([]*ledger.Call{call}), cmp.Or(c.Work, contract.MaxCallWork), ledger.ForLedger)
+	verdicts, err := c.send(ctx, callBodies([]*ledger.Call{call}), cmp.Or(c.Work, contract.MaxCallWork),
+		ledger.ForLedger)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +119,8 @@ func (c *Caller) Call(ctx context.Context, call *ledger.Call, cosigners ...crypt
 			return event.Entry, err
 		})
 		if err != nil {
-			return nil, fmt.Errorf("the call was accepted in entry %d, but its result is not verified: %w", v.LogIndex, err)
+			return nil, fmt.Errorf("the call was accepted in entry %d, but its result is not verified: %w",
+				v.LogIndex, err)
 		}
 		entry, err := ledger.ParseEntry(event)
 		if err != nil || entry.Op == nil || entry.Op.Effects.Call == nil {
@@ -139,7 +141,8 @@ func (c *Caller) Try(ctx context.Context, call *ledger.Call, cosigners ...crypto
 	if err != nil {
 		return nil, err
 	}
-	verdicts, err := c.send(ctx, callBodies([]*ledger.Call{call}), cmp.Or(c.Work, contract.MaxCallWork), ledger.ForDryRun)
+	verdicts, err := c.send(ctx, callBodies([]*ledger.Call{call}), cmp.Or(c.Work, contract.MaxCallWork),
+		ledger.ForDryRun)
 	if err != nil {
 		return nil, err
 	}
@@ -258,7 +261,9 @@ func fitting(bodies [][]byte, work uint64) [][]byte {
 }
 
 // send signs calls as one transaction, and submits it or requests a dry run.
-func (c *Caller) send(ctx context.Context, bodies [][]byte, work uint64, purpose ledger.Purpose) ([]ledger.Verdict, error) {
+func (c *Caller) send(
+	ctx context.Context, bodies [][]byte, work uint64, purpose ledger.Purpose,
+) ([]ledger.Verdict, error) {
 	channel, err := c.Client.Channel(ctx)
 	if err != nil {
 		return nil, err

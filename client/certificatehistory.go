@@ -35,7 +35,8 @@ func (c *Client) CertificateHistory(ctx context.Context, der []byte) (*VerifiedC
 }
 
 func fetchCertificateHistory(ctx context.Context, c *Client, der []byte) (*VerifiedCertificateHistory, error) {
-	raw, err := c.transport.do(ctx, http.MethodPost, c.transport.v1("/history/certificate"), "application/pkix-cert", der)
+	raw, err := c.transport.do(ctx, http.MethodPost, c.transport.v1("/history/certificate"),
+		"application/pkix-cert", der)
 	if err != nil {
 		return nil, translate(err)
 	}
@@ -54,8 +55,8 @@ func fetchCertificateHistory(ctx context.Context, c *Client, der []byte) (*Verif
 	return p.out, nil
 }
 
-// fetchEarlierChanges fetches and verifies the status changes that did not fit on the first page. It stops after maxListing
-// bytes, and then leaves MoreChanges set.
+// fetchEarlierChanges fetches and verifies the status changes that did not fit on the first page. It stops after
+// maxListing bytes, and then leaves MoreChanges set.
 func fetchEarlierChanges(ctx context.Context, c *Client, p *certificateVerifier) error {
 	out := p.out
 	for size := 0; out.MoreChanges && size <= c.maxListing; {
@@ -63,7 +64,8 @@ func fetchEarlierChanges(ctx context.Context, c *Client, p *certificateVerifier)
 			return untrusted("the node reports more changes but lists none")
 		}
 		pub, before := out.Publication, out.Changes[0].LogIndex
-		raw, err := c.transport.do(ctx, http.MethodGet, c.transport.v1("/history/certificate/%d?before=%d", pub.LogIndex, before), "", nil)
+		raw, err := c.transport.do(ctx, http.MethodGet, c.transport.v1("/history/certificate/%d?before=%d",
+			pub.LogIndex, before), "", nil)
 		if err != nil {
 			return translate(err)
 		}
@@ -144,7 +146,8 @@ func (p *certificateVerifier) published() (*record.CertificateInfo, error) {
 		return nil, err
 	}
 	if s.Size < out.Published.Size {
-		return nil, reason.New(reason.Stale, "the status proof covers %d entries, but entry %d is known to exist", s.Size, out.Published.Size-1)
+		return nil, reason.New(reason.Stale, "the status proof covers %d entries, but entry %d is known to exist",
+			s.Size, out.Published.Size-1)
 	}
 	out.Verified, out.AsOf, out.Size = s, s.AsOf, s.Size
 	info := &record.CertificateInfo{EntryStatus: record.EntryStatus{Status: s.Status}}
@@ -195,7 +198,8 @@ func (p *certificateVerifier) grants(pub *wire.Publication) error {
 		}
 	}
 	if len(missing)+len(undecided) > 0 {
-		return untrusted("%d of the publication's registrations are missing, and %d proposals have no deciding vote", len(missing), len(undecided))
+		return untrusted("%d of the publication's registrations are missing, and %d proposals have no deciding vote",
+			len(missing), len(undecided))
 	}
 	return nil
 }

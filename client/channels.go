@@ -54,9 +54,10 @@ func (chs Channels) List(ctx context.Context) ([]ChannelInfo, error) {
 	}
 	var known map[string]ChannelInfo // nil until a node has answered
 	var failure error
-	for a := range failover.Ask(ctx, chs.c.transport.nodes, 0, func(ctx context.Context, node int) ([]ChannelInfo, error) {
-		return nodes[node].Channels().list(ctx)
-	}) {
+	for a := range failover.Ask(ctx, chs.c.transport.nodes,
+		0, func(ctx context.Context, node int) ([]ChannelInfo, error) {
+			return nodes[node].Channels().list(ctx)
+		}) {
 		if a.Err != nil {
 			failure = moreInformative(failure, a.Err)
 			continue
@@ -73,7 +74,9 @@ func (chs Channels) List(ctx context.Context) ([]ChannelInfo, error) {
 	if known == nil {
 		return nil, failure
 	}
-	return slices.SortedFunc(maps.Values(known), func(a, b ChannelInfo) int { return strings.Compare(a.Name, b.Name) }), nil
+	return slices.SortedFunc(maps.Values(known), func(a, b ChannelInfo) int {
+		return strings.Compare(a.Name, b.Name)
+	}), nil
 }
 
 // list returns the reported channels and verifies their announcements. One invalid announcement fails the whole
@@ -97,7 +100,8 @@ func (chs Channels) list(ctx context.Context) (out []ChannelInfo, err error) {
 // genesis. The error has the code reason.ChannelNotCreated if there is no announcement yet.
 func (chs Channels) Statement(ctx context.Context, f *ledger.FurtherChannel) ([]byte, error) {
 	if f.Restated == 0 {
-		return nil, reason.New(reason.ChannelNotCreated, "channel %q is not announced on the log yet; a member must run quorate channel announce", f.Name)
+		return nil, reason.New(reason.ChannelNotCreated,
+			"channel %q is not announced on the log yet; a member must run quorate channel announce", f.Name)
 	}
 	receipt, err := chs.c.Receipt(ctx, f.Restated)
 	if err != nil {
@@ -108,7 +112,8 @@ func (chs Channels) Statement(ctx context.Context, f *ledger.FurtherChannel) ([]
 		return nil, err
 	}
 	e, err := ledger.ParseEntry(raw)
-	if err != nil || e.Op == nil || proof.Index != f.Restated || string(e.Op.Body) != string(ledger.EncodeBody(ledger.OpChannel, f.Channel)) {
+	if err != nil || e.Op == nil || proof.Index != f.Restated ||
+		string(e.Op.Body) != string(ledger.EncodeBody(ledger.OpChannel, f.Channel)) {
 		return nil, untrusted("entry %d does not announce channel %q as the node reported it", f.Restated, f.Name)
 	}
 	return receipt, nil
@@ -169,12 +174,14 @@ func (chs Channels) of(name string, f *verify.Further) (*Client, error) {
 	}
 	out, err := New(cfg)
 	if err == nil {
-		out.transport.nodes.Prefer(chs.c.transport.nodes.First()) // start with the same node, to avoid those that failed
+		// start with the same node, to avoid those that failed
+		out.transport.nodes.Prefer(chs.c.transport.nodes.First())
 	}
 	return out, err
 }
 
-// fetchGenesis returns the payload of the channel's genesis transaction and the body of its first operation, unverified.
+// fetchGenesis returns the payload of the channel's genesis transaction and the body of its first operation,
+// unverified.
 func fetchGenesis(ctx context.Context, c *Client) (payload, genesisOp []byte, err error) {
 	var entries [2]*ledger.Entry
 	for i := range entries {

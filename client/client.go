@@ -197,14 +197,18 @@ func (c *Client) Records(ctx context.Context, kind record.Kind, prefix, after []
 			var records []record.Record
 			var more bool
 			asked := time.Now()
-			raw, err := c.transport.ask(ctx, request{method: http.MethodGet, path: c.transport.v1("/records/%c?prefix=%x&after=%x", kind, prefix, after),
+			raw, err := c.transport.ask(ctx, request{
+				method: http.MethodGet,
+				path:   c.transport.v1("/records/%c?prefix=%x&after=%x", kind, prefix, after),
 				check: func(raw []byte) (err error) {
 					records, more, err = parseRecords(raw, prefix, after)
 					return err
-				}})
+				},
+			})
 			size, waited = size+len(raw), waited+time.Since(asked)
 			if err == nil && more && (size > c.maxListing || waited > c.cfg.Wait) {
-				err = untrusted("the list of records did not end after %d bytes and %v", size, waited.Round(time.Second))
+				err = untrusted("the list of records did not end after %d bytes and %v",
+					size, waited.Round(time.Second))
 			}
 			if err != nil {
 				yield(record.Record{}, translate(err))
@@ -277,7 +281,9 @@ func (c *Client) Submit(ctx context.Context, submission []byte) (ledger.Result, 
 
 // Forward is like [Client.Submit], but passes the result to check, which may correct it. It tries the next node if a
 // node refuses the submission or check fails.
-func (c *Client) Forward(ctx context.Context, submission []byte, check func(*ledger.Result) error) (ledger.Result, error) {
+func (c *Client) Forward(
+	ctx context.Context, submission []byte, check func(*ledger.Result) error,
+) (ledger.Result, error) {
 	return withFailover(c, func() (ledger.Result, error) {
 		res, err := c.Submit(ctx, submission)
 		if err == nil {

@@ -49,7 +49,8 @@ func TestServerThatIsNotANode(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = cl.Entry(t.Context(), 7)
-	if _, coded := reason.CodeOf(err); !errors.Is(err, client.ErrNoNode) || coded || !strings.Contains(err.Error(), web.URL) {
+	_, coded := reason.CodeOf(err)
+	if !errors.Is(err, client.ErrNoNode) || coded || !strings.Contains(err.Error(), web.URL) {
 		t.Errorf("%v", err)
 	}
 	if cl, err = client.New(client.Config{Nodes: []string{web.URL, newFixedNode(t, 0).URL}}); err != nil {
@@ -95,7 +96,8 @@ func TestSlowNode(t *testing.T) {
 		return s
 	}
 	ask := func(patience time.Duration, nodes ...string) (string, error) {
-		cl, err := client.New(client.Config{Nodes: nodes, Patience: patience, HTTP: &http.Client{}}) // this HTTP client has no timeout
+		// this HTTP client has no timeout
+		cl, err := client.New(client.Config{Nodes: nodes, Patience: patience, HTTP: &http.Client{}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -115,7 +117,8 @@ func TestSlowNode(t *testing.T) {
 	if data, err := ask(enough, hangs.URL, newFixedNode(t, reason.Malformed).URL); err == nil {
 		t.Errorf("one hangs, one refuses: %q", data)
 	}
-	if data, err := ask(20*time.Millisecond, waits(time.After(100*time.Millisecond)).URL, waits(nil).URL); err != nil || data != "entry" {
+	data, err := ask(20*time.Millisecond, waits(time.After(100*time.Millisecond)).URL, waits(nil).URL)
+	if err != nil || data != "entry" {
 		t.Errorf("both are slow: %q, %v", data, err)
 	}
 }
@@ -133,16 +136,23 @@ func TestNodeSelection(t *testing.T) {
 		{"busy: the next, and that one first from then on", []reason.Code{reason.Busy, 0}, true, nil, []int{1, 2}},
 		{"behind: the next", []reason.Code{reason.NotFound, 0}, true, nil, []int{1, 2}},
 		{"not found anywhere", []reason.Code{reason.NotFound, reason.NotFound}, false, ledger.ErrNotFound, []int{2, 2}},
-		{"not found, and one that does not answer", []reason.Code{reason.Busy, reason.NotFound}, false, ledger.ErrNotFound, []int{2, 2}},
-		{"the same in the other order", []reason.Code{reason.NotFound, reason.Busy}, false, ledger.ErrNotFound, []int{2, 2}},
+		{"not found, and one that does not answer", []reason.Code{reason.Busy, reason.NotFound}, false,
+			ledger.ErrNotFound, []int{2, 2}},
+		{"the same in the other order", []reason.Code{reason.NotFound, reason.Busy}, false,
+			ledger.ErrNotFound, []int{2, 2}},
 		{"busy everywhere", []reason.Code{reason.Busy, reason.Busy}, false, ledger.ErrBusy, []int{2, 2}},
-		{"busy, and one that serves no such channel", []reason.Code{reason.Busy, reason.UnknownChannel}, false, ledger.ErrBusy, []int{2, 2}},
-		{"the same in the other order", []reason.Code{reason.UnknownChannel, reason.Busy}, false, ledger.ErrBusy, []int{2, 2}},
-		{"one that stops, and one that serves no such channel", []reason.Code{reason.Stopping, reason.UnknownChannel}, false, ledger.ErrStopping, []int{2, 2}},
+		{"busy, and one that serves no such channel", []reason.Code{reason.Busy, reason.UnknownChannel}, false,
+			ledger.ErrBusy, []int{2, 2}},
+		{"the same in the other order", []reason.Code{reason.UnknownChannel, reason.Busy}, false,
+			ledger.ErrBusy, []int{2, 2}},
+		{"one that stops, and one that serves no such channel", []reason.Code{reason.Stopping, reason.UnknownChannel},
+			false, ledger.ErrStopping, []int{2, 2}},
 		{"busy, and one that starts", []reason.Code{reason.Busy, reason.Starting}, false, ledger.ErrBusy, []int{2, 2}},
-		{"the same in the other order", []reason.Code{reason.Starting, reason.Busy}, false, ledger.ErrBusy, []int{2, 2}},
+		{"the same in the other order", []reason.Code{reason.Starting, reason.Busy}, false,
+			ledger.ErrBusy, []int{2, 2}},
 		{"pending without a quorum: the next", []reason.Code{reason.RevocationPending, 0}, true, nil, []int{1, 2}},
-		{"pending, and one that is busy", []reason.Code{reason.RevocationPending, reason.Busy}, false, ledger.ErrRevocationPending, []int{2, 2}},
+		{"pending, and one that is busy", []reason.Code{reason.RevocationPending, reason.Busy}, false,
+			ledger.ErrRevocationPending, []int{2, 2}},
 		{"a refusal is an answer", []reason.Code{reason.Malformed, 0}, false, nil, []int{2, 0}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -174,9 +184,13 @@ func TestNodeSelection(t *testing.T) {
 // TestChannelsOfSlowNode checks that a hanging node does not delay another node's list of channels. If no node has a
 // list, a refusal is reported in preference to a network error.
 func TestChannelsOfSlowNode(t *testing.T) {
-	hangs := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) { <-req.Context().Done() }))
+	hangs := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) {
+		<-req.Context().Done()
+	}))
 	t.Cleanup(hangs.Close)
-	knowsNone := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"records":[]}`)) }))
+	knowsNone := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte(`{"records":[]}`))
+	}))
 	t.Cleanup(knowsNone.Close)
 	channels := func(nodes ...string) error {
 		cl, err := client.New(client.Config{Nodes: nodes, Patience: 10 * time.Millisecond, HTTP: &http.Client{}})

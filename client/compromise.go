@@ -30,7 +30,13 @@ func NewCompromise(key ledger.Signer, spki []byte, now time.Time) *Compromise {
 // A client without a trust policy verifies neither the verdict nor the channel id. A node that reports a false channel
 // id gains only a truthful revocation of the key on that other channel.
 func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict, error) {
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: of.key.KeyID(), Reason: ledger.KeyCompromise, SPKI: of.spki}
+	change := ledger.StatusChange{
+		Action: ledger.Revoke,
+		Scope:  ledger.ScopeKey,
+		Target: of.key.KeyID(),
+		Reason: ledger.KeyCompromise,
+		SPKI:   of.spki,
+	}
 	channel, send := c.Channel, c.Transact
 	if c.Trust() == nil {
 		channel, send = c.unverifiedChannel, c.submitUnverified
@@ -41,7 +47,8 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict,
 	}
 	bodies := [][]byte{ledger.EncodeBody(ledger.OpStatus, change)}
 	res, err := withExpiry(of.now, bodies, func(expiry ledger.Millis) (ledger.Result, error) {
-		sub, err := ledger.SignTx(ledger.Tx{Channel: id, Nonce: of.nonce, Expires: expiry}, bodies, ledger.ForLedger, of.key)
+		sub, err := ledger.SignTx(ledger.Tx{Channel: id, Nonce: of.nonce, Expires: expiry}, bodies,
+			ledger.ForLedger, of.key)
 		if err != nil {
 			return ledger.Result{}, err
 		}

@@ -74,7 +74,9 @@ func (cs Contracts) Contract(ctx context.Context, name string) (*wire.Contract, 
 
 // Query runs a query at one node and returns its decoded result, which carries no proof. For a paged query, next is
 // the Page.After of the following page, or empty on the last. A Page.Limit of 0 means 100.
-func (cs Contracts) Query(ctx context.Context, name, query string, arguments map[string]any, page contract.Page) (result any, next string, err error) {
+func (cs Contracts) Query(
+	ctx context.Context, name, query string, arguments map[string]any, page contract.Page,
+) (result any, next string, err error) {
 	encoded, err := contract.EncodeValue(arguments)
 	if err != nil {
 		return nil, "", reason.New(reason.BadArguments, "%v", err)
@@ -85,7 +87,8 @@ func (cs Contracts) Query(ctx context.Context, name, query string, arguments map
 	}
 	var raw []byte
 	err = cs.c.transport.retryBusy(ctx, failover.Long, func() error {
-		raw, err = cs.c.transport.do(ctx, http.MethodPost, cs.c.transport.contractPath(name, "/queries/"+url.PathEscape(query), values), "application/cbor", encoded)
+		raw, err = cs.c.transport.do(ctx, http.MethodPost,
+			cs.c.transport.contractPath(name, "/queries/"+url.PathEscape(query), values), "application/cbor", encoded)
 		return translate(err)
 	})
 	if err != nil {
@@ -147,19 +150,22 @@ func (cs Contracts) Get(ctx context.Context, name, key string) (*Value, error) {
 			return nil, err
 		}
 		v := &Value{Receipt: []byte(reported.Receipt), StatusProof: []byte(reported.StatusProof)}
-		w, status, err := verify.Value(tlog.CachingVerifier(cs.c.Following(ctx)), v.Receipt, v.StatusProof, name, key, cs.c.cfg.Now(), cmp.Or(cs.c.cfg.MaxAge, defaultValueAge))
+		w, status, err := verify.Value(tlog.CachingVerifier(cs.c.Following(ctx)), v.Receipt, v.StatusProof, name, key,
+			cs.c.cfg.Now(), cmp.Or(cs.c.cfg.MaxAge, defaultValueAge))
 		if err != nil {
 			return nil, err
 		}
 		if status.Size < cs.c.minSize {
-			return nil, reason.New(reason.Stale, "the proof covers %d entries, and the log has %d", status.Size, cs.c.minSize)
+			return nil, reason.New(reason.Stale, "the proof covers %d entries, and the log has %d",
+				status.Size, cs.c.minSize)
 		}
 		v.LogIndex, v.Written, v.AsOf = w.LogIndex, w.Time.Time(), status.AsOf
 		v.Value, err = decodeValue(w.Value)
 		return v, err
 	})
 	if err == nil && v.Value == nil {
-		return nil, fmt.Errorf("%w: %w", ledger.ErrNotFound, reason.New(reason.NotFound, "entry %d deleted %q", v.LogIndex, key))
+		return nil, fmt.Errorf("%w: %w",
+			ledger.ErrNotFound, reason.New(reason.NotFound, "entry %d deleted %q", v.LogIndex, key))
 	}
 	return v, err
 }
@@ -171,7 +177,8 @@ func (cs Contracts) KeyHistory(ctx context.Context, name, key string) iter.Seq2[
 		if e == nil {
 			return before != nil && before.Write.Previous == 0
 		}
-		return e.Write != nil && e.Write.Contract == name && e.Write.Key == key && (before == nil || before.Write.Previous == e.LogIndex)
+		return e.Write != nil && e.Write.Contract == name && e.Write.Key == key &&
+			(before == nil || before.Write.Previous == e.LogIndex)
 	})
 }
 
@@ -179,17 +186,21 @@ func (cs Contracts) KeyHistory(ctx context.Context, name, key string) iter.Seq2[
 // that the list is complete.
 func (cs Contracts) BusinessHistory(ctx context.Context, name, business string) iter.Seq2[wire.Event, error] {
 	return cs.history(ctx, name, url.Values{"business": {business}}, func(before, e *wire.Event) bool {
-		return e == nil || e.Call != nil && e.Call.Contract == name && e.Call.Business == business && (before == nil || before.LogIndex < e.LogIndex)
+		return e == nil || e.Call != nil && e.Call.Contract == name && e.Call.Business == business &&
+			(before == nil || before.LogIndex < e.LogIndex)
 	})
 }
 
 // history verifies the pages of a history. follows reports whether e may come after before; before is nil at
 // the start, and e is nil at the end.
-func (cs Contracts) history(ctx context.Context, name string, values url.Values, follows func(before, e *wire.Event) bool) iter.Seq2[wire.Event, error] {
+func (cs Contracts) history(
+	ctx context.Context, name string, values url.Values, follows func(before, e *wire.Event) bool,
+) iter.Seq2[wire.Event, error] {
 	return func(yield func(wire.Event, error) bool) {
 		var before *wire.Event
 		for from := uint64(0); ; {
-			page, err := getJSON[wire.ContractHistory](ctx, cs.c, cs.c.transport.contractPath(name, "/history", values)+fmt.Sprintf("&from=%d", from))
+			page, err := getJSON[wire.ContractHistory](ctx, cs.c,
+				cs.c.transport.contractPath(name, "/history", values)+fmt.Sprintf("&from=%d", from))
 			if err != nil {
 				yield(wire.Event{}, err)
 				return
@@ -239,7 +250,8 @@ func ContractEvents(name string, entries []wire.Event) (events []ContractEvent, 
 			if err != nil {
 				return nil, err
 			}
-			events = append(events, ContractEvent{e.LogIndex, e.Call.Time, e.Call.Command, e.Call.Business, event.Name, value})
+			events = append(events,
+				ContractEvent{e.LogIndex, e.Call.Time, e.Call.Command, e.Call.Business, event.Name, value})
 		}
 	}
 	return events, nil

@@ -14,7 +14,8 @@ import (
 // later OCSP responses prove that it uses the certificate.
 func (c *Client) Delegate(ctx context.Context, certificate []byte) error {
 	return c.transport.retryBusy(ctx, c.cfg.Wait, func() error {
-		raw, err := c.transport.do(ctx, http.MethodPost, c.transport.v1("/delegations"), "application/pkix-cert", certificate)
+		raw, err := c.transport.do(ctx, http.MethodPost, c.transport.v1("/delegations"),
+			"application/pkix-cert", certificate)
 		if err != nil {
 			return translate(err)
 		}

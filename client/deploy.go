@@ -20,7 +20,9 @@ const proposalLifetime = 14 * 24 * time.Hour
 // Deploy stores a contract's source and proposes to install it, or to upgrade the contract with this name. The keys are
 // members' governance keys: the first proposes, and all approve. It returns the index of the proposal, on which the
 // other members vote if these are not a quorum.
-func (cs Contracts) Deploy(ctx context.Context, name string, source []byte, parameters map[string]any, keys ...ledger.Signer) (proposal uint64, err error) {
+func (cs Contracts) Deploy(
+	ctx context.Context, name string, source []byte, parameters map[string]any, keys ...ledger.Signer,
+) (proposal uint64, err error) {
 	if len(keys) == 0 {
 		return 0, errNoKey
 	}
@@ -37,7 +39,9 @@ func (cs Contracts) Deploy(ctx context.Context, name string, source []byte, para
 // Deployment returns the encoded operations that store a contract's source, and the one that then proposes to install
 // or upgrade it. They need two transactions. One member's governance key signs them, or enough admins of any
 // organisation.
-func (cs Contracts) Deployment(ctx context.Context, name string, source []byte, parameters map[string]any) (parts [][]byte, proposal []byte, err error) {
+func (cs Contracts) Deployment(
+	ctx context.Context, name string, source []byte, parameters map[string]any,
+) (parts [][]byte, proposal []byte, err error) {
 	d := &ledger.Deploy{Name: name, Version: 1}
 	parts, d.Parts = ledger.SplitSource(source)
 	if d.Parameters, err = contract.EncodeValue(parameters); err != nil {
@@ -60,7 +64,9 @@ func (cs Contracts) Deployment(ctx context.Context, name string, source []byte, 
 }
 
 // Pause proposes to pause a contract, or to resume it if paused is false. Its keys and result are those of Deploy.
-func (cs Contracts) Pause(ctx context.Context, name string, paused bool, keys ...ledger.Signer) (proposal uint64, err error) {
+func (cs Contracts) Pause(
+	ctx context.Context, name string, paused bool, keys ...ledger.Signer,
+) (proposal uint64, err error) {
 	if len(keys) == 0 {
 		return 0, errNoKey
 	}
@@ -78,7 +84,11 @@ func (cs Contracts) Pause(ctx context.Context, name string, paused bool, keys ..
 var errNoKey = errors.New("no key to sign with")
 
 func (cs Contracts) deploymentProposal(ctx context.Context, title string, d *ledger.Deploy) ([]byte, error) {
-	p := ledger.Propose{Title: title, Bodies: [][]byte{ledger.EncodeBody(ledger.OpDeploy, d)}, Expires: ledger.MillisOf(cs.c.cfg.Now().Add(proposalLifetime))}
+	p := ledger.Propose{
+		Title:   title,
+		Bodies:  [][]byte{ledger.EncodeBody(ledger.OpDeploy, d)},
+		Expires: ledger.MillisOf(cs.c.cfg.Now().Add(proposalLifetime)),
+	}
 	rand.Read(p.Nonce[:])
 	if !d.Paused {
 		channel, err := fetchChannelRecord(ctx, cs.c)
@@ -95,7 +105,11 @@ func (cs Contracts) proposeAndApprove(ctx context.Context, body []byte, keys []l
 	if err != nil {
 		return 0, fmt.Errorf("proposing: %w", err)
 	}
-	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: proposal, Digest: ledger.Sum(body), Choice: ledger.Approve})
+	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+		Proposal: proposal,
+		Digest:   ledger.Sum(body),
+		Choice:   ledger.Approve,
+	})
 	if _, err := cs.operateAll(ctx, [][]byte{vote}, keys...); err != nil {
 		return proposal, fmt.Errorf("approving proposal %d: %w", proposal, err)
 	}

@@ -59,7 +59,8 @@ type DeviceCertificate struct {
 
 // Certificate returns the identity certificate with the given DER, or nil.
 func (d *Device) Certificate(der []byte) *DeviceCertificate {
-	if i := slices.IndexFunc(d.Certificates, func(c DeviceCertificate) bool { return bytes.Equal(c.DER, der) }); i >= 0 {
+	i := slices.IndexFunc(d.Certificates, func(c DeviceCertificate) bool { return bytes.Equal(c.DER, der) })
+	if i >= 0 {
 		return &d.Certificates[i]
 	}
 	return nil
@@ -215,8 +216,13 @@ func fetchDevices(ctx context.Context, c *Client, ids []ledger.Hash) ([]*Device,
 	if err != nil {
 		return nil, err
 	}
-	raw, err := c.transport.ask(ctx, request{method: http.MethodPost, path: c.transport.v1("/devices"), contentType: "application/json",
-		body: body, attestable: true})
+	raw, err := c.transport.ask(ctx, request{
+		method:      http.MethodPost,
+		path:        c.transport.v1("/devices"),
+		contentType: "application/json",
+		body:        body,
+		attestable:  true,
+	})
 	if code, _ := reason.CodeOf(err); code == reason.TooLarge && len(ids) > 1 {
 		first, err := fetchDevices(ctx, c, ids[:len(ids)/2])
 		if err != nil {
@@ -274,7 +280,9 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *wire.DeviceS
 			return nil, err
 		}
 	}
-	listed := slices.ContainsFunc(d.Certificates, func(c DeviceCertificate) bool { return !d.Foreign && ledger.Sum(c.DER) == id })
+	listed := slices.ContainsFunc(d.Certificates, func(c DeviceCertificate) bool {
+		return !d.Foreign && ledger.Sum(c.DER) == id
+	})
 	if id != d.Key && id != d.ID && !listed {
 		return nil, untrusted("asked for device %x, got another", id)
 	}
@@ -298,7 +306,8 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *wire.DeviceS
 		return nil, untrusted("entry %d is not the holder's activation", index)
 	}
 	d.Activation, err = d.status(trust, reported.Activation)
-	d.ActivationIndex, d.Independent = index, activation.Independent && holder != d.Owner && d.Activation != ledger.Revoked
+	d.ActivationIndex, d.Independent = index, activation.Independent && holder != d.Owner &&
+		d.Activation != ledger.Revoked
 	for i, c := range d.Certificates {
 		if d.Independent && (i == 0 || c.LogIndex < index) {
 			d.Profile = c.Effects.Profile
@@ -328,7 +337,12 @@ func (d *Device) addCertificate(trust tlog.NoteVerifier, reported *wire.ProvedEn
 	}
 	d.ID, d.Key, d.Owner, d.Serial, d.Profile = *e.Device, key, *e.Owner, e.SerialOf(cert), pub.Profile
 	d.KeyID = ledger.Sum(cert.SPKI)
-	d.Certificates = append(d.Certificates, DeviceCertificate{DER: reported.Certificate, LogIndex: pub.LogIndex, Status: status, Effects: *e})
+	d.Certificates = append(d.Certificates, DeviceCertificate{
+		DER:      reported.Certificate,
+		LogIndex: pub.LogIndex,
+		Status:   status,
+		Effects:  *e,
+	})
 	if status != ledger.Revoked && d.Status != ledger.Suspended {
 		d.Status = status
 	}
@@ -349,10 +363,21 @@ func (d *Device) addForeign(trust tlog.NoteVerifier, reported *wire.ProvedEntry)
 	if err != nil {
 		return err
 	}
-	*d = Device{ID: a.Device(), Key: a.ID(), KeyID: ledger.Sum(a.SPKI), Owner: a.Operator, Vendor: a.Vendor, Serial: a.Serial,
-		Profile: a.Profile, Foreign: true, Status: s.Status, AsOf: s.AsOf,
-		Restorable:   s.Status == ledger.Revoked && (s.By == ledger.ByLineKey || s.BulkRevocation != nil && s.BulkRevocation.Scope == ledger.ScopeLineKey),
-		Certificates: append(d.Certificates, DeviceCertificate{LogIndex: proof.Index, Status: s.Status})}
+	*d = Device{
+		ID:      a.Device(),
+		Key:     a.ID(),
+		KeyID:   ledger.Sum(a.SPKI),
+		Owner:   a.Operator,
+		Vendor:  a.Vendor,
+		Serial:  a.Serial,
+		Profile: a.Profile,
+		Foreign: true,
+		Status:  s.Status,
+		AsOf:    s.AsOf,
+		Restorable: s.Status == ledger.Revoked &&
+			(s.By == ledger.ByLineKey || s.BulkRevocation != nil && s.BulkRevocation.Scope == ledger.ScopeLineKey),
+		Certificates: append(d.Certificates, DeviceCertificate{LogIndex: proof.Index, Status: s.Status}),
+	}
 	return nil
 }
 
@@ -369,7 +394,9 @@ func (d *Device) status(trust tlog.NoteVerifier, reported *wire.ProvedEntry) (le
 }
 
 // event verifies a lifecycle event of the device, and returns the holder after it.
-func (d *Device) event(trust tlog.NoteVerifier, reported *wire.ProvedEntry) (index uint64, step any, holder ledger.OrgID, err error) {
+func (d *Device) event(
+	trust tlog.NoteVerifier, reported *wire.ProvedEntry,
+) (index uint64, step any, holder ledger.OrgID, err error) {
 	proof, _, raw, err := verify.Entry(trust, []byte(reported.Receipt), reported.Certificate)
 	if err != nil {
 		return 0, nil, holder, err

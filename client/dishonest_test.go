@@ -21,7 +21,10 @@ func TestDishonestListing(t *testing.T) {
 		return s.URL
 	}
 	page := func(w http.ResponseWriter, key string, more bool) {
-		json.NewEncoder(w).Encode(map[string]any{"records": []map[string]string{{"key": key, "value": ""}}, "more": more})
+		json.NewEncoder(w).Encode(map[string]any{
+			"records": []map[string]string{{"key": key, "value": ""}},
+			"more":    more,
+		})
 	}
 	honest := serve(func(w http.ResponseWriter, _ *http.Request) { page(w, "ff", false) })
 	internal := serve(func(http.ResponseWriter, *http.Request) { t.Error("the client followed a redirect") })

@@ -17,12 +17,17 @@ import (
 // restart.
 func TestPolicyExpiresWhileRunning(t *testing.T) {
 	c := ledgertest.BootstrapGoverned(21, 4, 0)
-	note := c.Cosign(tlog.Checkpoint{Origin: c.Set.Origin(0), Size: 7, Root: ledger.Hash{1}}, uint64(ledgertest.Start.Unix()))
+	note := c.Cosign(tlog.Checkpoint{Origin: c.Set.Origin(0), Size: 7, Root: ledger.Hash{1}},
+		uint64(ledgertest.Start.Unix()))
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(note) }))
 	defer node.Close()
 	now := ledgertest.Start
 	end := now.Add(time.Hour)
-	x, err := client.New(client.Config{Nodes: []string{node.URL}, Policy: c.Set.PolicyUntil(0, end.Unix()), Now: func() time.Time { return now }})
+	x, err := client.New(client.Config{
+		Nodes:  []string{node.URL},
+		Policy: c.Set.PolicyUntil(0, end.Unix()),
+		Now:    func() time.Time { return now },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

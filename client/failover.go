@@ -21,7 +21,8 @@ func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
 	}
 	asked, doubting := 1, false
 	for last := err; ; {
-		if _, over := errors.AsType[retriesExhausted](last); over || asked == len(c.cfg.Nodes) || errors.Is(last, ErrNoNode) || errors.Is(last, ledger.ErrBusy) ||
+		_, over := errors.AsType[retriesExhausted](last)
+		if over || asked == len(c.cfg.Nodes) || errors.Is(last, ErrNoNode) || errors.Is(last, ledger.ErrBusy) ||
 			errors.Is(last, context.Canceled) || errors.Is(last, context.DeadlineExceeded) {
 			break // every node was tried, or the wait has ended
 		}

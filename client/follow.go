@@ -189,7 +189,8 @@ func (f *Follower) take(ctx context.Context, page *feedPage, out *feedStep) (err
 	if lastBlock != nil {
 		out.LastBlock = tlog.Checkpoint{Origin: v.Origin, Size: lastBlock.Size(), Root: lastBlock.Root()}
 	}
-	out.edge, out.origin, out.Size, out.Log, out.AsOf = edge, v.Origin, v.Size, v.Log(), time.Unix(int64(v.Time), 0).UTC()
+	out.edge, out.origin, out.Size, out.Log, out.AsOf = edge, v.Origin, v.Size, v.Log(),
+		time.Unix(int64(v.Time), 0).UTC()
 	f.c.transport.nodes.Saw(out.AsOf, f.c.cfg.Now())
 	return nil
 }
@@ -209,7 +210,8 @@ func (c *Client) Continues(ctx context.Context, old, next tlog.Checkpoint) error
 			return struct{}{}, err
 		}
 		if err := tlog.VerifyConsistency(path, old.Size, next.Size, old.Root, next.Root); err != nil {
-			return struct{}{}, untrusted("the %d entries of %s do not continue the %d entries of %s: %v", next.Size, next.Origin, old.Size, old.Origin, err)
+			return struct{}{}, untrusted("the %d entries of %s do not continue the %d entries of %s: %v",
+				next.Size, next.Origin, old.Size, old.Origin, err)
 		}
 		return struct{}{}, nil
 	})

@@ -32,7 +32,9 @@ func FuzzFollow(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	h := api.New(api.Config{Channel: "main", Reader: n, Submit: n, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+	h := api.New(api.Config{
+		Channel: "main", Reader: n, Submit: n, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+	})
 	for _, path := range []string{"/v1/main/events?wait=0", "/v1/main/events?from=3&wait=0"} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
@@ -93,13 +95,16 @@ func FuzzHistory(f *testing.F) {
 		f.Fatal(err)
 	}
 	send := func(nonce uint64, body []byte, signers ...string) uint64 {
-		res, err := n.Submit(f.Context(), world.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, signers...))
+		res, err := n.Submit(f.Context(),
+			world.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, signers...))
 		if err != nil || !res.Verdicts[0].Code.OK() {
 			f.Fatal(res, err)
 		}
 		return res.Verdicts[0].LogIndex
 	}
-	h := api.New(api.Config{Channel: "main", Reader: n, Submit: n, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+	h := api.New(api.Config{
+		Channel: "main", Reader: n, Submit: n, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+	})
 	target := ledger.Sum(world.SPKI("device/ACME-1"))
 	at := send(1, ledgertest.Publish(world.Device("ACME-1", "acme-cells.example", 0)), "acme-cells/line")
 	device := keyDevice(f, n, target)
@@ -114,7 +119,9 @@ func FuzzHistory(f *testing.F) {
 	retire := ledger.Retire{Target: target, Previous: at}
 	at = send(2, ledger.EncodeBody(ledger.OpRetire, &retire), "acme-cells/admin-1", "acme-cells/admin-2")
 	tell()
-	for _, cut := range []string{`"lifecycle":[]`, `"certificates":[]`, `"organisations":[]`, `"activations":[{"log_index":1}]`} {
+	for _, cut := range []string{
+		`"lifecycle":[]`, `"certificates":[]`, `"organisations":[]`, `"activations":[{"log_index":1}]`,
+	} {
 		name, _, _ := strings.Cut(cut, ":")
 		begin := strings.Index(last, name)
 		f.Add([]byte(last[:begin] + cut + "}"))
@@ -132,7 +139,9 @@ func FuzzHistory(f *testing.F) {
 		if p.prove(fmt.Sprintf("%x", device)) != nil {
 			return
 		}
-		if l := p.out; l.Names[l.Holder] != "acme-cells" || len(l.Keys) != 1 || l.Keys[0] != fmt.Sprintf("%x", target) || l.Retired != (l.Next == at) {
+		l := p.out
+		if l.Names[l.Holder] != "acme-cells" || len(l.Keys) != 1 || l.Keys[0] != fmt.Sprintf("%x", target) ||
+			l.Retired != (l.Next == at) {
 			t.Errorf("%+v", l)
 		}
 	})

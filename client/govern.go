@@ -23,7 +23,9 @@ func (c *Client) Governance() Governance { return Governance{c} }
 // Operate signs encoded operations as one transaction, submits it and waits until it is final. It returns the verdicts,
 // verified against the transaction's log entry. A rejected operation is a verdict, not an error. The transaction's
 // expiry counts from now.
-func (c *Client) Operate(ctx context.Context, bodies [][]byte, mode ledger.Mode, now time.Time, signers ...ledger.Signer) (ledger.Result, error) {
+func (c *Client) Operate(
+	ctx context.Context, bodies [][]byte, mode ledger.Mode, now time.Time, signers ...ledger.Signer,
+) (ledger.Result, error) {
 	return withExpiry(now, bodies, func(expiry ledger.Millis) (ledger.Result, error) {
 		raw, id, err := c.operation(ctx, bodies, mode, expiry, ledger.ForLedger, signers)
 		if err != nil {
@@ -34,7 +36,9 @@ func (c *Client) Operate(ctx context.Context, bodies [][]byte, mode ledger.Mode,
 }
 
 // TryOperations is a dry run of [Client.Operate]. It records nothing, and its verdicts are unverified.
-func (c *Client) TryOperations(ctx context.Context, bodies [][]byte, mode ledger.Mode, now time.Time, signers ...ledger.Signer) ([]ledger.Verdict, error) {
+func (c *Client) TryOperations(
+	ctx context.Context, bodies [][]byte, mode ledger.Mode, now time.Time, signers ...ledger.Signer,
+) ([]ledger.Verdict, error) {
 	raw, _, err := c.operation(ctx, bodies, mode, ledger.MillisOf(now.Add(txLifetime)), ledger.ForDryRun, signers)
 	if err != nil {
 		return nil, err
@@ -56,7 +60,14 @@ func (c *Client) try(ctx context.Context, raw []byte, n int) ([]ledger.Verdict, 
 	})
 }
 
-func (c *Client) operation(ctx context.Context, bodies [][]byte, mode ledger.Mode, expiry ledger.Millis, purpose ledger.Purpose, signers []ledger.Signer) ([]byte, ledger.Hash, error) {
+func (c *Client) operation(
+	ctx context.Context,
+	bodies [][]byte,
+	mode ledger.Mode,
+	expiry ledger.Millis,
+	purpose ledger.Purpose,
+	signers []ledger.Signer,
+) ([]byte, ledger.Hash, error) {
 	channel, err := c.Channel(ctx)
 	if err != nil {
 		return nil, ledger.Hash{}, err
@@ -140,7 +151,8 @@ func (p *prover) votes(reported *wire.ProposalPage) (decision string, err error)
 			return "", err
 		}
 		switch {
-		case v.LogIndex <= last || v.Vote == nil || v.Vote.Proposal != reported.Proposal.LogIndex || v.Vote.Digest != reported.Proposal.Proposal.Digest:
+		case v.LogIndex <= last || v.Vote == nil || v.Vote.Proposal != reported.Proposal.LogIndex ||
+			v.Vote.Digest != reported.Proposal.Proposal.Digest:
 			return "", untrusted("entry %d is not a vote on this proposal or is out of order", v.LogIndex)
 		case decision != "":
 			return "", untrusted("entry %d is a vote after the decision", v.LogIndex)
@@ -159,7 +171,8 @@ func (p *prover) votes(reported *wire.ProposalPage) (decision string, err error)
 			}
 		}
 		if approvals < reported.Status.Needed {
-			return "", untrusted("the proposal is reported as approved with %d of %d required approvals", approvals, reported.Status.Needed)
+			return "", untrusted("the proposal is reported as approved with %d of %d required approvals",
+				approvals, reported.Status.Needed)
 		}
 	}
 	return decision, nil
@@ -168,7 +181,8 @@ func (p *prover) votes(reported *wire.ProposalPage) (decision string, err error)
 // proposalState checks that a proposal's reported state agrees with its verified votes.
 func (p *prover) proposalState(reported *wire.ProposalPage, decision string) error {
 	states := map[string][]string{
-		ledger.Approved.String(): {ledger.ProposalWaiting.String(), ledger.ProposalInForce.String(), ledger.ProposalFailed.String()},
+		ledger.Approved.String(): {ledger.ProposalWaiting.String(), ledger.ProposalInForce.String(),
+			ledger.ProposalFailed.String()},
 		ledger.Rejected.String(): {ledger.ProposalRejected.String()},
 		"":                       {ledger.ProposalOpen.String(), ledger.ProposalExpired.String()},
 	}[decision]

@@ -31,8 +31,13 @@ func serveMemberSets(t *testing.T, way *ledger.MemberChain) *httptest.Server {
 func memberSetHandler(way *ledger.MemberChain) http.HandlerFunc {
 	var reported wire.Records
 	for i, l := range way.Links {
-		rec := record.StoredMemberSet{Document: l.Document, Signatures: l.Signatures, LogIndex: uint64(1 + i), From: uint64(i)}
-		reported.Records = append(reported.Records, wire.Record{Key: fmt.Sprintf("%016x", 1+i), Value: hex.EncodeToString(ledger.Encode(rec))})
+		rec := record.StoredMemberSet{
+			Document: l.Document, Signatures: l.Signatures, LogIndex: uint64(1 + i), From: uint64(i),
+		}
+		reported.Records = append(reported.Records, wire.Record{
+			Key:   fmt.Sprintf("%016x", 1+i),
+			Value: hex.EncodeToString(ledger.Encode(rec)),
+		})
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/epoch") {
@@ -47,7 +52,8 @@ func memberSetHandler(way *ledger.MemberChain) http.HandlerFunc {
 // epoch.
 func TestMembersChangeBetweenRequests(t *testing.T) {
 	c := ledgertest.BootstrapGoverned(21, 4, 1)
-	sets, links := []*ledger.MemberSet{c.Set}, []ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}}
+	sets := []*ledger.MemberSet{c.Set}
+	links := []ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}}
 	for i, edit := range []func(*ledger.MemberSet){c.Joins("ca-e"), ledgertest.Leaves("ca-a")} {
 		links = append(links, c.SignedByAll(sets[i], c.After(sets[i], edit)))
 		m, err := ledger.ParseMemberSet(links[i+1].Document)
@@ -56,7 +62,8 @@ func TestMembersChangeBetweenRequests(t *testing.T) {
 		}
 		sets = append(sets, m)
 	}
-	before, after := memberSetHandler(c.ProvenChain(links[:2], sets[1])), memberSetHandler(c.ProvenChain(links, sets[2]))
+	before := memberSetHandler(c.ProvenChain(links[:2], sets[1]))
+	after := memberSetHandler(c.ProvenChain(links, sets[2]))
 	asked := 0
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if asked++; asked == 1 {
@@ -66,7 +73,11 @@ func TestMembersChangeBetweenRequests(t *testing.T) {
 		after(w, r)
 	}))
 	defer node.Close()
-	k, err := client.New(client.Config{Nodes: []string{node.URL}, Policy: c.Set.PolicyUntil(0, 0), Now: func() time.Time { return ledgertest.Start }})
+	k, err := client.New(client.Config{
+		Nodes:  []string{node.URL},
+		Policy: c.Set.PolicyUntil(0, 0),
+		Now:    func() time.Time { return ledgertest.Start },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,8 +93,15 @@ func TestWithdrawnMemberSetIsSkipped(t *testing.T) {
 	first := ledger.MemberSetLink{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}
 	inForce := []ledger.MemberSetLink{first, c.SignedByAll(c.Set, c.After(c.Set, ledgertest.Leaves("ca-a")))}
 	honest := c.ProvenChain(inForce, c.Set)
-	liar := &ledger.MemberChain{Links: []ledger.MemberSetLink{first, c.SignedByAll(c.Set, c.After(c.Set, c.Joins("ca-e")))}, Epoch: honest.Epoch}
-	k, err := client.New(client.Config{Nodes: []string{serveMemberSets(t, liar).URL, serveMemberSets(t, honest).URL}, Policy: c.Set.PolicyUntil(0, 0), Now: func() time.Time { return ledgertest.Start }})
+	liar := &ledger.MemberChain{
+		Links: []ledger.MemberSetLink{first, c.SignedByAll(c.Set, c.After(c.Set, c.Joins("ca-e")))},
+		Epoch: honest.Epoch,
+	}
+	k, err := client.New(client.Config{
+		Nodes:  []string{serveMemberSets(t, liar).URL, serveMemberSets(t, honest).URL},
+		Policy: c.Set.PolicyUntil(0, 0),
+		Now:    func() time.Time { return ledgertest.Start },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +118,9 @@ func TestWithdrawnMemberSetIsSkipped(t *testing.T) {
 // sign an absence, whatever the policy says and whichever node is asked first.
 func TestUnknownUsesCurrentMembers(t *testing.T) {
 	c := ledgertest.BootstrapGoverned(21, 4, 3)
-	set, links := c.Set, []ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}}
+	set, links := c.Set, []ledger.MemberSetLink{
+		{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}},
+	}
 	for _, name := range []string{"ca-e", "ca-f", "ca-g"} {
 		link := c.SignedByAll(set, c.After(set, c.Joins(name)))
 		next, err := ledger.ParseMemberSet(link.Document)
@@ -125,7 +145,9 @@ func TestUnknownUsesCurrentMembers(t *testing.T) {
 	}
 	unknown := []ledger.CertificateName{{Key: ledger.Sum(cert.SPKI), Certificate: ledger.Sum(der)}}
 	says := func(member string) string {
-		statement := ledger.AbsenceStatement{Member: set.ByName(member).Number, Size: cp.Size, Root: cp.Root, Absent: unknown}
+		statement := ledger.AbsenceStatement{
+			Member: set.ByName(member).Number, Size: cp.Size, Root: cp.Root, Absent: unknown,
+		}
 		absence, err := statement.Sign(c.Signer(member + "/responder"))
 		if err != nil {
 			t.Fatal(err)
@@ -133,7 +155,9 @@ func TestUnknownUsesCurrentMembers(t *testing.T) {
 		others := memberSetHandler(way)
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasSuffix(r.URL.Path, "/certificates") {
-				_ = json.NewEncoder(w).Encode(wire.CertificateIndexes{LogIndexes: []*uint64{nil}, Absence: absence, Epoch: string(way.Epoch)})
+				_ = json.NewEncoder(w).Encode(wire.CertificateIndexes{
+					LogIndexes: []*uint64{nil}, Absence: absence, Epoch: string(way.Epoch),
+				})
 				return
 			}
 			others(w, r)
@@ -146,12 +170,17 @@ func TestUnknownUsesCurrentMembers(t *testing.T) {
 		nodes   []string
 		unknown bool
 	}{{[]string{e, f}, false}, {[]string{a, e}, false}, {[]string{e, f, a}, true}} {
-		k, err := client.New(client.Config{Nodes: x.nodes, Policy: c.Set.PolicyUntil(0, 0), Now: func() time.Time { return ledgertest.Start }})
+		k, err := client.New(client.Config{
+			Nodes:  x.nodes,
+			Policy: c.Set.PolicyUntil(0, 0),
+			Now:    func() time.Time { return ledgertest.Start },
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		places, err := k.Lookup(t.Context(), [][]byte{der}, func(*verify.Epoch) error { return nil })
-		if err != nil || len(places[0].Absent) != len(x.nodes) || places[0].Needed != 3 || places[0].Unknown() != x.unknown {
+		if err != nil || len(places[0].Absent) != len(x.nodes) || places[0].Needed != 3 ||
+			places[0].Unknown() != x.unknown {
 			t.Errorf("%d members of seven: %+v, %v", len(x.nodes), places, err)
 		}
 	}
@@ -170,7 +199,8 @@ func TestHandoverEnds(t *testing.T) {
 		cp := tlog.Checkpoint{Origin: m.Origin(0), Size: size, Root: ledger.Hash{byte(size)}}
 		sigs := []tlog.Signature{tlog.SignCheckpoint(cp, cp.Origin, c.Key("ca-b/log"))}
 		for _, x := range m.Members {
-			sigs = append(sigs, tlog.Cosign(cp, m.CosignerName(x.Name), uint64(ledgertest.Start.Unix()), c.Key(x.Name+"/cosigning")))
+			sigs = append(sigs,
+				tlog.Cosign(cp, m.CosignerName(x.Name), uint64(ledgertest.Start.Unix()), c.Key(x.Name+"/cosigning")))
 		}
 		return tlog.FormatNote(cp, sigs)
 	}
@@ -179,7 +209,8 @@ func TestHandoverEnds(t *testing.T) {
 		cp := tlog.Checkpoint{Origin: c.Set.Origin(0), Size: size, Root: ledger.Hash{byte(size)}}
 		sigs := []tlog.Signature{tlog.SignCheckpoint(cp, cp.Origin, c.Key("ca-b/log"))}
 		for _, name := range []string{"ca-a", "ca-b", "ca-c"} {
-			sigs = append(sigs, tlog.Cosign(cp, c.Set.CosignerName(name), uint64(ledgertest.Start.Unix()), c.Key(name+"/cosigning")))
+			sigs = append(sigs,
+				tlog.Cosign(cp, c.Set.CosignerName(name), uint64(ledgertest.Start.Unix()), c.Key(name+"/cosigning")))
 		}
 		return tlog.FormatNote(cp, sigs)
 	}
@@ -198,8 +229,11 @@ func TestHandoverEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			now := ledgertest.Start
-			k, err := client.New(client.Config{Nodes: []string{node.URL}, Policy: c.Set.PolicyUntil(0, now.Add(24*time.Hour).Unix()),
-				Now: func() time.Time { return now }})
+			k, err := client.New(client.Config{
+				Nodes:  []string{node.URL},
+				Policy: c.Set.PolicyUntil(0, now.Add(24*time.Hour).Unix()),
+				Now:    func() time.Time { return now },
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -230,18 +264,23 @@ func TestHandoverEnds(t *testing.T) {
 func TestUnsignedCheckpointsCauseOneLookup(t *testing.T) {
 	c := ledgertest.BootstrapGoverned(21, 4, 1)
 	asked := 0
-	tell := memberSetHandler(c.ProvenChain([]ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}}, c.Set))
+	tell := memberSetHandler(c.ProvenChain([]ledger.MemberSetLink{
+		{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}},
+	}, c.Set))
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { asked++; tell(w, r) }))
 	defer node.Close()
 	p := c.Set.PolicyUntil(0, 0)
-	k, err := client.New(client.Config{Nodes: []string{node.URL}, Policy: p, Now: func() time.Time { return ledgertest.Start }})
+	k, err := client.New(client.Config{
+		Nodes: []string{node.URL}, Policy: p, Now: func() time.Time { return ledgertest.Start },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	v, once := k.Following(t.Context()), 0
 	for size := range uint64(10) {
 		cp := tlog.Checkpoint{Origin: p.Origin, Size: 1 + size}
-		if _, err := v.Verify(tlog.FormatNote(cp, []tlog.Signature{tlog.SignCheckpoint(cp, cp.Origin, c.Key("ca-a/log"))})); err == nil {
+		_, err := v.Verify(tlog.FormatNote(cp, []tlog.Signature{tlog.SignCheckpoint(cp, cp.Origin, c.Key("ca-a/log"))}))
+		if err == nil {
 			t.Fatal("the checkpoint was accepted")
 		}
 		if size == 0 {

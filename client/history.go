@@ -43,7 +43,9 @@ func (l *VerifiedHistory) Foreign() bool {
 // History fetches and verifies the history of the device with the given device hash. The proofs must be from a tree
 // that includes the log index at; otherwise the error has the code reason.Stale. Pass 0 to accept any tree.
 func (c *Client) History(ctx context.Context, device ledger.Hash, at uint64) (*VerifiedHistory, error) {
-	return withFreshest(c, (*VerifiedHistory).asOfWhen, func() (*VerifiedHistory, error) { return fetchHistory(ctx, c, device, at) })
+	return withFreshest(c, (*VerifiedHistory).asOfWhen, func() (*VerifiedHistory, error) {
+		return fetchHistory(ctx, c, device, at)
+	})
 }
 
 // HistoryOf is like [Client.History], but finds the device by the id of its current or an earlier key record (see
@@ -71,12 +73,14 @@ func fetchHistory(ctx context.Context, c *Client, device ledger.Hash, at uint64)
 	if err := json.Unmarshal(raw, reported); err != nil {
 		return nil, untrusted("the history: %v", err)
 	}
-	h := historyVerifier{prover{tlog.CachingVerifier(c.Following(ctx))}, &VerifiedHistory{History: reported, Names: map[string]string{}}}
+	h := historyVerifier{prover{tlog.CachingVerifier(c.Following(ctx))},
+		&VerifiedHistory{History: reported, Names: map[string]string{}}}
 	if err := h.prove(hex.EncodeToString(device[:])); err != nil {
 		return nil, err
 	}
 	if h.out.Size <= at {
-		return nil, reason.New(reason.Stale, "the history covers %d entries, but entry %d is known to exist", h.out.Size, at)
+		return nil, reason.New(reason.Stale, "the history covers %d entries, but entry %d is known to exist",
+			h.out.Size, at)
 	}
 	return h.out, nil
 }
@@ -176,7 +180,10 @@ func (h *historyVerifier) certificates(device string) error {
 			return err
 		}
 		pub := c.Publication.Publication
-		if pub == nil || pub.ServiceKey != "" || pub.Device != device || i > 0 && (pub.Owner != out.Owner || c.Publication.LogIndex <= out.History.Certificates[i-1].Publication.LogIndex) {
+		if pub == nil || pub.ServiceKey != "" || pub.Device != device ||
+			i > 0 &&
+				(pub.Owner != out.Owner ||
+					c.Publication.LogIndex <= out.History.Certificates[i-1].Publication.LogIndex) {
 			return untrusted("entry %d is not a certificate of this device or is out of order", c.Publication.LogIndex)
 		}
 		out.Owner = pub.Owner
@@ -194,23 +201,29 @@ func (h *historyVerifier) certificates(device string) error {
 		if err != nil {
 			return err
 		}
-		if e, err := ledger.ParseEntry(c.Publication.Entry); err != nil || s.CheckBulkRevocations(&e.Op.Effects) != nil {
-			return untrusted("entry %d is not covered by the bulk revocation in entry %d", c.Publication.LogIndex, s.Cause.Index)
+		if e, err := ledger.ParseEntry(c.Publication.Entry); err != nil ||
+			s.CheckBulkRevocations(&e.Op.Effects) != nil {
+			return untrusted("entry %d is not covered by the bulk revocation in entry %d",
+				c.Publication.LogIndex, s.Cause.Index)
 		}
 		out.Certificates = append(out.Certificates, s)
 		out.asOf(s)
 	}
 	first := out.History.Certificates[0].Publication.LogIndex
 	out.Next = first
-	if len(out.Lifecycle) > 0 && !out.MoreLifecycle && !out.MoreCertificates && out.Lifecycle[0].Lifecycle.Previous != first {
-		return untrusted("the first lifecycle event follows entry %d, but the first certificate is entry %d", out.Lifecycle[0].Lifecycle.Previous, first)
+	if len(out.Lifecycle) > 0 && !out.MoreLifecycle && !out.MoreCertificates &&
+		out.Lifecycle[0].Lifecycle.Previous != first {
+		return untrusted("the first lifecycle event follows entry %d, but the first certificate is entry %d",
+			out.Lifecycle[0].Lifecycle.Previous, first)
 	}
 	return nil
 }
 
 // statusOf verifies the status history of a certificate or activation. A lifecycle event among its changes must also be
 // in the device's list of events.
-func (h *historyVerifier) statusOf(entry *wire.Proved, reported *wire.Course, pub *wire.Publication) (*verify.VerifiedStatus, error) {
+func (h *historyVerifier) statusOf(
+	entry *wire.Proved, reported *wire.Course, pub *wire.Publication,
+) (*verify.VerifiedStatus, error) {
 	s, err := h.statusHistory(entry, reported, pub)
 	if err != nil {
 		return nil, err

@@ -20,7 +20,13 @@ func (c *Client) NextNode() { c.transport.nextNode() }
 // none of them. Each node gets the time patience before the next one is asked too.
 func (c *Client) AwaitSize(ctx context.Context, size uint64, patience time.Duration) error {
 	body, _ := json.Marshal(wire.LogIndexes{LogIndexes: []uint64{size - 1}, MinTreeSize: size}) // It cannot fail.
-	_, err := c.transport.ask(ctx, request{method: http.MethodPost, path: c.transport.v1("/receipts"), contentType: "application/json", body: body, takes: patience})
+	_, err := c.transport.ask(ctx, request{
+		method:      http.MethodPost,
+		path:        c.transport.v1("/receipts"),
+		contentType: "application/json",
+		body:        body,
+		takes:       patience,
+	})
 	return translate(err)
 }
 
@@ -33,7 +39,8 @@ func (c *Client) QuorumRevocations(ctx context.Context, hash ledger.Hash) ([]uin
 			return nil, err
 		}
 		digest := sha256.New()
-		for index := range slices.Chunk(channel.QuorumRevocations[:len(channel.QuorumRevocations)/8*8], 8) { // The node may be ahead of the epoch.
+		// The node may be ahead of the epoch.
+		for index := range slices.Chunk(channel.QuorumRevocations[:len(channel.QuorumRevocations)/8*8], 8) {
 			digest.Write(index)
 			if indexes = append(indexes, binary.BigEndian.Uint64(index)); ledger.Hash(digest.Sum(nil)) == hash {
 				return indexes, nil

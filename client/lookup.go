@@ -23,7 +23,8 @@ type LookupResult struct {
 	Absent []string // names of the members that attest that it is not published
 	Needed int      // attestations required: f+1 of the current members, or of the trust policy's if Absent is empty
 	Doubt  error    // why the last invalid attestation was rejected
-	Err    error    // why the certificate does not parse or its last receipt failed; ErrNoNode if that node did not answer
+	// why the certificate does not parse or its last receipt failed; ErrNoNode if that node did not answer
+	Err error
 }
 
 // Unknown reports whether enough members attest that the certificate is not published, so that at least one of them is
@@ -101,14 +102,15 @@ func lookupPart(ctx context.Context, c *Client, query nodeLookup, which []int, o
 	var pending atomic.Pointer[[]int]
 	pending.Store(&which)
 	answered := false
-	for a := range failover.Ask(ctx, c.transport.nodes, 0, func(ctx context.Context, node int) (_ map[int]*nodeResult, err error) {
-		one := query
-		if one.c, err = c.only(c.cfg.Nodes[node]); err != nil {
-			return nil, err
-		}
-		one.out = map[int]*nodeResult{}
-		return one.out, one.lookup(ctx, *pending.Load())
-	}) {
+	for a := range failover.Ask(ctx, c.transport.nodes,
+		0, func(ctx context.Context, node int) (_ map[int]*nodeResult, err error) {
+			one := query
+			if one.c, err = c.only(c.cfg.Nodes[node]); err != nil {
+				return nil, err
+			}
+			one.out = map[int]*nodeResult{}
+			return one.out, one.lookup(ctx, *pending.Load())
+		}) {
 		if a.Err != nil {
 			failure = moreInformative(failure, a.Err)
 			continue
@@ -133,7 +135,9 @@ func lookupPart(ctx context.Context, c *Client, query nodeLookup, which []int, o
 }
 
 // LookupAgain is like [Client.Lookup], but retries for up to Config.Wait while the nodes are busy.
-func (c *Client) LookupAgain(ctx context.Context, ders [][]byte, fresh func(*verify.Epoch) error) (out []LookupResult, err error) {
+func (c *Client) LookupAgain(
+	ctx context.Context, ders [][]byte, fresh func(*verify.Epoch) error,
+) (out []LookupResult, err error) {
 	err = c.transport.retryBusy(ctx, c.cfg.Wait, func() error {
 		if out, err = c.Lookup(ctx, ders, fresh); err != nil {
 			return err
@@ -165,7 +169,12 @@ func (a *nodeLookup) post(ctx context.Context, path string, q, answer any) error
 	if err != nil {
 		return err
 	}
-	raw, err := a.c.transport.send(ctx, a.c.cfg.Nodes[0], request{method: http.MethodPost, path: a.c.transport.v1("%s", path), contentType: "application/json", body: body})
+	raw, err := a.c.transport.send(ctx, a.c.cfg.Nodes[0], request{
+		method:      http.MethodPost,
+		path:        a.c.transport.v1("%s", path),
+		contentType: "application/json",
+		body:        body,
+	})
 	if err != nil {
 		return err
 	}
@@ -259,7 +268,8 @@ func (a *nodeLookup) absent(ctx context.Context, which []int, got wire.Certifica
 		case err != nil:
 			a.out[i].doubt = err
 		case !statement.Contains(a.names[i]):
-			a.out[i].doubt = untrusted("the absence statement of %s does not cover this certificate", statement.Member.Name)
+			a.out[i].doubt = untrusted("the absence statement of %s does not cover this certificate",
+				statement.Member.Name)
 		default:
 			a.out[i].absent = statement
 		}
@@ -282,7 +292,8 @@ func (a *nodeLookup) absence(ctx context.Context, got wire.CertificateIndexes) (
 		return nil, err
 	}
 	if epoch.Size < a.c.minSize {
-		return nil, reason.New(reason.Stale, "the epoch covers %d entries, but the log has at least %d", epoch.Size, a.c.minSize)
+		return nil, reason.New(reason.Stale, "the epoch covers %d entries, but the log has at least %d",
+			epoch.Size, a.c.minSize)
 	}
 	if err := a.fresh(epoch); err != nil {
 		return nil, err

@@ -74,7 +74,9 @@ func (ms Members) Latest(ctx context.Context) (*ledger.MemberSet, *record.Channe
 
 // ByHash fetches the member-set document with the given hash and passes it to proved for verification. Use the
 // Members method of the [verify.Epoch] or [verify.VerifiedStatus] that names the hash.
-func (ms Members) ByHash(ctx context.Context, document ledger.Hash, proved func(document []byte) (*ledger.MemberSet, error)) (*ledger.MemberSet, error) {
+func (ms Members) ByHash(
+	ctx context.Context, document ledger.Hash, proved func(document []byte) (*ledger.MemberSet, error),
+) (*ledger.MemberSet, error) {
 	return withFailover(ms.c, func() (*ledger.MemberSet, error) {
 		links, err := ms.Links(ctx)
 		if err != nil {
@@ -110,7 +112,8 @@ func (ms Members) follow(ctx context.Context) (*verify.Trust, error) {
 	}
 	next, err := ms.fetchTrust(ctx, base)
 	if code, _ := reason.CodeOf(err); code == reason.MemberSetNotCurrent {
-		next, err = ms.fetchTrust(ctx, base) // retry once, because the members may have changed between the two requests
+		// retry once, because the members may have changed between the two requests
+		next, err = ms.fetchTrust(ctx, base)
 	}
 	if err != nil {
 		return nil, err
@@ -193,7 +196,11 @@ func (ms Members) genesis(ctx context.Context) (document []byte, err error) {
 		document = genesisOp.MemberSet
 		return nil
 	}
-	_, err = ms.c.transport.ask(ctx, request{method: http.MethodGet, path: ms.c.transport.v1("/entries/1"), check: check})
+	_, err = ms.c.transport.ask(ctx, request{
+		method: http.MethodGet,
+		path:   ms.c.transport.v1("/entries/1"),
+		check:  check,
+	})
 	return document, err
 }
 

@@ -71,7 +71,11 @@ func settledAbsence(ctx context.Context, c *Client, i int, unheard ledger.Certif
 	}
 	a := nodeLookup{c: one, fresh: func(*verify.Epoch) error { return nil }}
 	var got wire.CertificateIndexes
-	if err := a.post(ctx, "/certificates", wire.Certificates{Certificates: []wire.CertificateName{wire.Name(unheard)}, Settled: true, MinTreeSize: c.minSize}, &got); err != nil {
+	if err := a.post(ctx, "/certificates", wire.Certificates{
+		Certificates: []wire.CertificateName{wire.Name(unheard)},
+		Settled:      true,
+		MinTreeSize:  c.minSize,
+	}, &got); err != nil {
 		return nil, err
 	}
 	statement, err := a.absence(ctx, got)
@@ -92,7 +96,8 @@ func countMembers(statement []*absenceStatement) (members uint64, top int) {
 	}
 	for _, m := range statement[top].set.Members {
 		if slices.ContainsFunc(statement, func(w *absenceStatement) bool {
-			return w.Member.Number == m.Number && bytes.Equal(w.Member.Keys[ledger.KeyResponder], m.Keys[ledger.KeyResponder])
+			return w.Member.Number == m.Number &&
+				bytes.Equal(w.Member.Keys[ledger.KeyResponder], m.Keys[ledger.KeyResponder])
 		}) {
 			members++
 		}
@@ -105,7 +110,8 @@ func noQuorumError(statement []*absenceStatement, last error) error {
 	text := "no member confirmed the newest state"
 	if len(statement) > 0 {
 		members, top := countMembers(statement)
-		text = fmt.Sprintf("%d of the %d required members confirmed the newest state; ask more nodes", members, statement[top].set.Quorum)
+		text = fmt.Sprintf("%d of the %d required members confirmed the newest state; ask more nodes",
+			members, statement[top].set.Quorum)
 	}
 	if last != nil {
 		text += " (" + last.Error() + ")"

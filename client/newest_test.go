@@ -22,8 +22,10 @@ func TestCountMembers(t *testing.T) {
 		said []*absenceStatement
 		want uint64
 	}{
-		{"all from the old set", []*absenceStatement{say(set, 5, 0), say(set, 5, 1), say(set, 6, 2), say(set, 5, 3)}, 4},
-		{"one from the new set, and an unchanged key from the old", []*absenceStatement{say(set, 5, 0), say(now, 7, 2)}, 2},
+		{"all from the old set", []*absenceStatement{say(set, 5, 0), say(set, 5, 1), say(set, 6, 2), say(set, 5, 3)},
+			4},
+		{"one from the new set, and an unchanged key from the old", []*absenceStatement{say(set, 5, 0), say(now, 7, 2)},
+			2},
 		{"a former member", []*absenceStatement{say(now, 7, 2), say(set, 5, 3)}, 1},
 		{"a replaced key", []*absenceStatement{say(set, 5, 1), say(now, 7, 2)}, 1},
 		{"a replaced key and its successor", []*absenceStatement{say(set, 5, 1), say(now, 7, 1), say(now, 7, 2)}, 2},

@@ -82,7 +82,8 @@ func (o *Operator) Issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 // activates reports whether an activation, or the publication of a foreign device, goes with the certificate.
 func (it *Issuance) activates() bool {
 	d := it.Seen
-	return it.Foreign != nil || d != nil && !d.Foreign && d.Key == it.Device && (d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked)
+	return it.Foreign != nil || d != nil && !d.Foreign && d.Key == it.Device &&
+		(d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked)
 }
 
 // issueAll splits the items into transactions and submits those one after another.
@@ -125,7 +126,12 @@ func (o *Operator) issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 				bodies = append(bodies, ledger.EncodeBody(ledger.OpForeign, it.Foreign))
 				continue
 			}
-			activation := ledger.Activate{Target: it.Device, Previous: it.Seen.LastEvent, Attested: &it.Evidence, Independent: o.Independent}
+			activation := ledger.Activate{
+				Target:      it.Device,
+				Previous:    it.Seen.LastEvent,
+				Attested:    &it.Evidence,
+				Independent: o.Independent,
+			}
 			bodies = append(bodies, ledger.EncodeBody(ledger.OpActivate, activation))
 		}
 	}
@@ -143,7 +149,8 @@ func (o *Operator) issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 	out, verdicts := make([]Outcome, len(items)), res.Verdicts[len(activation):]
 	for i, v := range verdicts {
 		out[i] = Outcome{Item: Item{DER: items[i].Certificate}, Code: v.Code, Tx: res.LogIndex}
-		if at, ok := activation[items[i].Device]; ok && v.Code == reason.NotActivated && res.Verdicts[at].Code == reason.RightMissing {
+		at, ok := activation[items[i].Device]
+		if ok && v.Code == reason.NotActivated && res.Verdicts[at].Code == reason.RightMissing {
 			out[i].Code = reason.RightMissing
 		} else if ok && v.Code == reason.UnknownTarget && items[i].Foreign != nil {
 			out[i].Code = res.Verdicts[at].Code // why the device is not published
@@ -169,7 +176,9 @@ func (o *Operator) transact(ctx context.Context, bodies [][]byte) (ledger.Result
 	if err != nil {
 		return ledger.Result{}, err
 	}
-	return withFailover(o.Client, func() (ledger.Result, error) { return o.Client.submitVerified(ctx, raw, id, len(bodies)) })
+	return withFailover(o.Client, func() (ledger.Result, error) {
+		return o.Client.submitVerified(ctx, raw, id, len(bodies))
+	})
 }
 
 // issueLifetime is how long after Operator.Issue signed a transaction the ledger may still accept it.
@@ -185,7 +194,9 @@ func (o *Operator) receipts(ctx context.Context, out []Outcome, verdicts []ledge
 		case reason.Accepted:
 			indexes, ders, at = append(indexes, v.LogIndex), append(ders, out[i].DER), append(at, i)
 		case reason.AlreadyPublished:
-			out[i].Found, out[i].Err = awaitPublished(ctx, o.Client, func() (*Found, error) { return o.Client.Find(ctx, out[i].DER) })
+			out[i].Found, out[i].Err = awaitPublished(ctx, o.Client, func() (*Found, error) {
+				return o.Client.Find(ctx, out[i].DER)
+			})
 			if unavailable(out[i].Err) {
 				return out[i].Err
 			}
@@ -194,7 +205,9 @@ func (o *Operator) receipts(ctx context.Context, out []Outcome, verdicts []ledge
 	if len(indexes) == 0 {
 		return nil
 	}
-	found, err := awaitPublished(ctx, o.Client, func() ([]*Found, error) { return o.Client.Receipts(ctx, indexes, ders) })
+	found, err := awaitPublished(ctx, o.Client, func() ([]*Found, error) {
+		return o.Client.Receipts(ctx, indexes, ders)
+	})
 	if err != nil {
 		return fmt.Errorf("checking the receipts: %w", err)
 	}

@@ -59,7 +59,8 @@ func (ms Members) Membership(ctx context.Context, maxAge, wait time.Duration) (*
 			continue
 		}
 		var m *Membership
-		if m, errs[i] = membershipAt(trust, receipt, ms.c.cfg.Now(), maxAge); errs[i] == nil && (newest == nil || m.after(newest)) {
+		m, errs[i] = membershipAt(trust, receipt, ms.c.cfg.Now(), maxAge)
+		if errs[i] == nil && (newest == nil || m.after(newest)) {
 			newest = m
 		}
 	}
@@ -91,10 +92,12 @@ func (ms Members) currentEpoch(ctx context.Context, maxAge time.Duration) (recei
 			return nil, err
 		}
 		_, err = membershipAt(ms.c.Trust(), receipt, ms.c.cfg.Now(), maxAge)
-		if code, _ := reason.CodeOf(err); code != reason.QuorumNotReached && code != reason.NoLogSignature || attempt == settleAttempts {
+		code, _ := reason.CodeOf(err)
+		if code != reason.QuorumNotReached && code != reason.NoLogSignature || attempt == settleAttempts {
 			return receipt, err
 		}
-		if _, invalid := verify.LastEpoch(ms.c, receipt); invalid != nil { // The earlier quorum has not cosigned it either.
+		// The earlier quorum has not cosigned it either.
+		if _, invalid := verify.LastEpoch(ms.c, receipt); invalid != nil {
 			return receipt, err
 		}
 		select {
@@ -143,7 +146,8 @@ func (c *Client) SetPolicy(p *tlog.Policy) error {
 		return err
 	}
 	if old := c.Trust(); old != nil && !old.File().Covers(p.Origin) {
-		return reason.New(reason.WrongOrigin, "the new trust policy is for %s, but the one in use is for %s", p.Origin, old.File().Origin)
+		return reason.New(reason.WrongOrigin, "the new trust policy is for %s, but the one in use is for %s",
+			p.Origin, old.File().Origin)
 	}
 	c.known.Store(trust)
 	c.handover.Store(nil)
@@ -172,7 +176,8 @@ func (ms Members) PolicyWithFingerprint(ctx context.Context, fingerprint ledger.
 				}
 			}
 		}
-		return nil, reason.New(reason.MemberSetUnknown, "the nodes report no members of channel %s with the fingerprint %x; ask for the current one",
+		return nil, reason.New(reason.MemberSetUnknown,
+			"the nodes report no members of channel %s with the fingerprint %x; ask for the current one",
 			ms.c.cfg.Channel, fingerprint)
 	})
 }

@@ -30,14 +30,18 @@ func (c *Client) UsePostQuantum(ctx context.Context) error {
 
 // addHandovers completes a chain for a post-quantum policy. It fetches the handover to each member set after base's.
 func (ms Members) addHandovers(ctx context.Context, base *verify.Trust, way *ledger.MemberChain) error {
-	signed, err := base.FollowValidated(way.Links) // first, so that a node cannot cause requests for sets that it made up
+	// first, so that a node cannot cause requests for sets that it made up
+	signed, err := base.FollowValidated(way.Links)
 	if err != nil {
 		return err
 	}
 	proofs := ledger.PostQuantumProofs{}
 	for number := base.File().Set.Number + 1; number <= signed.Members().Number; number++ {
-		receipt, err := ms.c.transport.ask(ctx, request{method: http.MethodGet, path: ms.c.transport.v1("/handovers/%d", number),
-			check: func(raw []byte) error { _, err := tlog.ParseProof(raw); return err }})
+		receipt, err := ms.c.transport.ask(ctx, request{
+			method: http.MethodGet,
+			path:   ms.c.transport.v1("/handovers/%d", number),
+			check:  func(raw []byte) error { _, err := tlog.ParseProof(raw); return err },
+		})
 		if err != nil {
 			return translate(err)
 		}

@@ -35,7 +35,9 @@ func (p *prover) entry(reported *wire.Proved) error {
 
 // statusHistory verifies an entry's status proof, and that the reported changes apply to the entry, are in order and
 // lead to that status. The pub is the entry's publication, or nil for an activation.
-func (p *prover) statusHistory(entry *wire.Proved, reported *wire.Course, pub *wire.Publication) (*verify.VerifiedStatus, error) {
+func (p *prover) statusHistory(
+	entry *wire.Proved, reported *wire.Course, pub *wire.Publication,
+) (*verify.VerifiedStatus, error) {
 	last, err := p.changes(entry.LogIndex, reported.Changes, pub)
 	if err != nil {
 		return nil, err
@@ -46,10 +48,12 @@ func (p *prover) statusHistory(entry *wire.Proved, reported *wire.Course, pub *w
 		return nil, err
 	}
 	if s.Size <= last {
-		return nil, reason.New(reason.Stale, "the status proof covers %d entries, but entry %d is known to exist", s.Size, last)
+		return nil, reason.New(reason.Stale, "the status proof covers %d entries, but entry %d is known to exist",
+			s.Size, last)
 	}
 	caused := func(e wire.Proved) bool { return s.Cause != nil && e.LogIndex == s.Cause.Index }
-	if s.Status.String() != reported.Status || (s.Cause == nil) != (len(reported.Changes) == 0) || s.Cause != nil && !slices.ContainsFunc(reported.Changes, caused) {
+	if s.Status.String() != reported.Status || (s.Cause == nil) != (len(reported.Changes) == 0) ||
+		s.Cause != nil && !slices.ContainsFunc(reported.Changes, caused) {
 		return nil, untrusted("the reported changes do not lead to the verified status")
 	}
 	return s, nil
@@ -77,7 +81,9 @@ func touches(change *wire.Proved, index uint64, pub *wire.Publication) bool {
 	if change.Change != nil && covers(change.Change.Ranges, index) {
 		return true
 	}
-	return pub != nil && slices.ContainsFunc(change.BulkRevocations, func(c wire.BulkRevocationEffect) bool { return c.Covers(change.LogIndex, index, pub) })
+	return pub != nil && slices.ContainsFunc(change.BulkRevocations, func(c wire.BulkRevocationEffect) bool {
+		return c.Covers(change.LogIndex, index, pub)
+	})
 }
 
 func covers(runs []wire.StatusRun, index uint64) bool {
@@ -97,11 +103,14 @@ func (p *prover) lifecycle(events []wire.Proved) (keys []string, err error) {
 		}
 		if i == 0 {
 			keys = append(keys, e.Lifecycle.Key)
-		} else if before := events[i-1]; e.Lifecycle.Previous != before.LogIndex || e.Lifecycle.Device != before.Lifecycle.Device {
-			return nil, untrusted("entry %d does not follow entry %d in the device's lifecycle", e.LogIndex, before.LogIndex)
+		} else if before := events[i-1]; e.Lifecycle.Previous != before.LogIndex ||
+			e.Lifecycle.Device != before.Lifecycle.Device {
+			return nil, untrusted("entry %d does not follow entry %d in the device's lifecycle",
+				e.LogIndex, before.LogIndex)
 		}
 		if e.Lifecycle.Key != keys[len(keys)-1] {
-			return nil, untrusted("entry %d is for key %s, but the device has a different key", e.LogIndex, e.Lifecycle.Key)
+			return nil, untrusted("entry %d is for key %s, but the device has a different key",
+				e.LogIndex, e.Lifecycle.Key)
 		}
 		if e.Lifecycle.NewKey != "" {
 			keys = append(keys, e.Lifecycle.NewKey)

@@ -74,7 +74,9 @@ func Batches(items []Item) (out [][]Item) {
 }
 
 // transaction signs one transaction of publications.
-func (p *Publisher) transaction(channel ledger.Hash, items []Item, purpose ledger.Purpose) ([]byte, ledger.Hash, error) {
+func (p *Publisher) transaction(
+	channel ledger.Hash, items []Item, purpose ledger.Purpose,
+) ([]byte, ledger.Hash, error) {
 	tx := ledger.Tx{Channel: channel, Expires: ledger.MillisOf(p.Now().Add(txLifetime))}
 	if p.Whole {
 		tx.Mode = ledger.AllOrNothing
@@ -86,11 +88,17 @@ func (p *Publisher) transaction(channel ledger.Hash, items []Item, purpose ledge
 	}
 	for _, it := range items {
 		if it.Body == nil {
-			it.Body = ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: p.Profile, Certificate: it.DER, CA: p.CA, Attested: p.Attested})
+			it.Body = ledger.EncodeBody(ledger.OpPublish, ledger.Publish{
+				Profile:     p.Profile,
+				Certificate: it.DER,
+				CA:          p.CA,
+				Attested:    p.Attested,
+			})
 		}
 		bodies = append(bodies, it.Body)
 	}
-	return signed(tx, bodies, purpose, append(p.Countersigners[:len(p.Countersigners):len(p.Countersigners)], p.Signer)...)
+	return signed(tx, bodies, purpose,
+		append(p.Countersigners[:len(p.Countersigners):len(p.Countersigners)], p.Signer)...)
 }
 
 // leading is the number of operations that precede the publications in a transaction.
@@ -103,7 +111,9 @@ func (p *Publisher) leading() int {
 
 // signed signs and encodes a transaction. It fails if an operation's certificate field contains something other than a
 // certificate.
-func signed(tx ledger.Tx, bodies [][]byte, purpose ledger.Purpose, signers ...ledger.Signer) ([]byte, ledger.Hash, error) {
+func signed(
+	tx ledger.Tx, bodies [][]byte, purpose ledger.Purpose, signers ...ledger.Signer,
+) ([]byte, ledger.Hash, error) {
 	if err := ledger.CheckCertificates(bodies, profile.CheckShape); err != nil {
 		return nil, ledger.Hash{}, err
 	}
@@ -144,7 +154,8 @@ func (t *transport) retryBusy(ctx context.Context, wait time.Duration, send func
 	enough := time.After(wait)
 	for {
 		err := send()
-		if code, _ := reason.CodeOf(err); !errors.Is(err, ledger.ErrBusy) && !errors.Is(err, ledger.ErrRevocationPending) && code != reason.Timeout {
+		code, _ := reason.CodeOf(err)
+		if !errors.Is(err, ledger.ErrBusy) && !errors.Is(err, ledger.ErrRevocationPending) && code != reason.Timeout {
 			return err
 		}
 		select {
@@ -204,13 +215,15 @@ func (c *Client) submitVerified(ctx context.Context, raw []byte, id ledger.Hash,
 		return ledger.Result{}, untrusted("entry %d is another transaction", proof.Index)
 	}
 	if len(e.Tx.Codes) != n || len(reported.Verdicts) != n || reported.LogIndex != proof.Index {
-		return ledger.Result{}, untrusted("the node reported %d results and the log has %d, for %d operations", len(reported.Verdicts), len(e.Tx.Codes), n)
+		return ledger.Result{}, untrusted("the node reported %d results and the log has %d, for %d operations",
+			len(reported.Verdicts), len(e.Tx.Codes), n)
 	}
 	out := ledger.Result{ID: id, LogIndex: proof.Index, Height: reported.Height}
 	for i, v := range e.Tx.Verdicts(proof.Index) {
 		v.Call = reported.Verdicts[i].Call
 		if t := reported.Verdicts[i]; t.Code != v.Code || (v.Code == reason.Accepted && t.LogIndex != v.LogIndex) {
-			return ledger.Result{}, untrusted("operation %d: the node reported %s in entry %d, but the log has %s in entry %d", i, t.Code, t.LogIndex, v.Code, v.LogIndex)
+			return ledger.Result{}, untrusted("operation %d: the node reported %s in entry %d, "+
+				"but the log has %s in entry %d", i, t.Code, t.LogIndex, v.Code, v.LogIndex)
 		}
 		out.Verdicts = append(out.Verdicts, v)
 	}
@@ -225,7 +238,9 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 	if err != nil {
 		return nil, err
 	}
-	res, err := withFailover(p.Client, func() (ledger.Result, error) { return p.Client.submitVerified(ctx, raw, id, p.leading()+len(items)) })
+	res, err := withFailover(p.Client, func() (ledger.Result, error) {
+		return p.Client.submitVerified(ctx, raw, id, p.leading()+len(items))
+	})
 	if err != nil {
 		return p.refused(ctx, items, err)
 	}
@@ -252,14 +267,17 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 			continue
 		}
 		// The node that was asked is behind.
-		if o.Found, o.Err = awaitPublished(ctx, p.Client, func() (*Found, error) { return p.Client.Find(ctx, o.DER) }); unavailable(o.Err) {
+		o.Found, o.Err = awaitPublished(ctx, p.Client, func() (*Found, error) { return p.Client.Find(ctx, o.DER) })
+		if unavailable(o.Err) {
 			lost = o.Err
 		}
 	}
 	if len(indexes) == 0 {
 		return out, nil
 	}
-	found, err := awaitPublished(ctx, p.Client, func() ([]*Found, error) { return p.Client.Receipts(ctx, indexes, ders) })
+	found, err := awaitPublished(ctx, p.Client, func() ([]*Found, error) {
+		return p.Client.Receipts(ctx, indexes, ders)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("checking the receipts: %w", err)
 	}
@@ -274,7 +292,9 @@ func (p *Publisher) Publish(ctx context.Context, channel ledger.Hash, items []It
 // run reports what is published, even if the endorser has since lost its permission. The result lost is the lookup
 // error for the first group. The result err is the lookup error for the second, and fails the whole transaction.
 func (p *Publisher) findEarlier(ctx context.Context, out []Outcome) (lost, err error) {
-	lost = markPublished(ctx, out, p.Client.LookupAgain, func(c reason.Code) bool { return c == reason.AlreadyPublished })
+	lost = markPublished(ctx, out, p.Client.LookupAgain, func(c reason.Code) bool {
+		return c == reason.AlreadyPublished
+	})
 	// Absence needs no confirmation here, so the node that answered last is enough.
 	one, err := p.Client.only(p.Client.cfg.Nodes[p.Client.transport.nodes.First()])
 	if err == nil {
@@ -303,7 +323,8 @@ func (p *Publisher) refused(ctx context.Context, items []Item, why error) ([]Out
 // unrelatedToCertificate reports whether a rejection has a cause other than the certificate itself.
 func unrelatedToCertificate(c reason.Code) bool {
 	switch c {
-	case reason.LineKeyNotActive, reason.CANotActive, reason.Countersignature, reason.OrganisationState, reason.NotApplied,
+	case reason.LineKeyNotActive, reason.CANotActive, reason.Countersignature, reason.OrganisationState,
+		reason.NotApplied,
 		reason.KeySuperseded: // an interrupted run may have made this very rekey
 		return true
 	}
@@ -312,7 +333,12 @@ func unrelatedToCertificate(c reason.Code) bool {
 
 // markPublished looks up the certificates whose codes match some, and marks the published ones as AlreadyPublished. It
 // returns an error if the lookup fails.
-func markPublished(ctx context.Context, out []Outcome, lookup func(context.Context, [][]byte, func(*verify.Epoch) error) ([]LookupResult, error), some func(reason.Code) bool) error {
+func markPublished(
+	ctx context.Context,
+	out []Outcome,
+	lookup func(context.Context, [][]byte, func(*verify.Epoch) error) ([]LookupResult, error),
+	some func(reason.Code) bool,
+) error {
 	var ders [][]byte
 	at := map[ledger.Hash]int{} // position in ders plus one; Lookup rejects duplicates
 	for _, o := range out {
@@ -382,7 +408,9 @@ func (c *Client) Transact(ctx context.Context, s *ledger.Submission) (ledger.Res
 	if err != nil {
 		return ledger.Result{}, err
 	}
-	return withFailover(c, func() (ledger.Result, error) { return c.submitVerified(ctx, s.Encode(), env.ID, len(s.Bodies)) })
+	return withFailover(c, func() (ledger.Result, error) {
+		return c.submitVerified(ctx, s.Encode(), env.ID, len(s.Bodies))
+	})
 }
 
 // StatusChange is a revocation, suspension or resumption to submit. Of is the log index of the affected certificate or
@@ -401,7 +429,9 @@ type Changed struct {
 
 // Change submits 1 to [ledger.MaxOperations] status changes in one transaction, and verifies the resulting statuses.
 // Each change succeeds or fails on its own. The results are in the same order.
-func (c *Client) Change(ctx context.Context, changes []StatusChange, now time.Time, signers ...ledger.Signer) ([]Changed, error) {
+func (c *Client) Change(
+	ctx context.Context, changes []StatusChange, now time.Time, signers ...ledger.Signer,
+) ([]Changed, error) {
 	var bodies [][]byte
 	for _, x := range changes {
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpStatus, x.StatusChange))
@@ -442,10 +472,12 @@ func checkChanged(s *VerifiedStatus, change ledger.StatusChange, at uint64) erro
 		if s.Status == want {
 			return nil
 		}
-		return reason.New(reason.StateChanged, "accepted in entry %d, but the status is now %s because of entry %d", at, s.Status, s.Cause.Index)
+		return reason.New(reason.StateChanged, "accepted in entry %d, but the status is now %s because of entry %d",
+			at, s.Status, s.Cause.Index)
 	case s.Cause != nil && s.Cause.Index == at:
 	case change.Scope != ledger.ScopeCustody && (s.Status == want || s.Status == ledger.Revoked):
-		return nil // the change affected other certificates of the key, or an independent activation; this one needed none
+		// the change affected other certificates of the key, or an independent activation; this one needed none
+		return nil
 	default:
 		return untrusted("accepted in entry %d, but the status proof does not reflect it", at)
 	}

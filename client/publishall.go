@@ -39,7 +39,9 @@ type pipeline struct {
 
 // PublishAll publishes any number of items in bounded memory, and returns how many transactions it sent. Several are in
 // progress at a time. Even after an error, PublishAll waits for those and reports their results.
-func (p *Publisher) PublishAll(ctx context.Context, items iter.Seq2[Item, error], cfg StreamConfig) (transactions int, err error) {
+func (p *Publisher) PublishAll(
+	ctx context.Context, items iter.Seq2[Item, error], cfg StreamConfig,
+) (transactions int, err error) {
 	s := &pipeline{StreamConfig: cfg, p: p}
 	if s.channel, err = p.Client.Channel(ctx); err != nil {
 		return 0, err

@@ -41,7 +41,8 @@ type cachedToken struct {
 }
 
 func (t *readerTransport) RoundTrip(r *http.Request) (_ *http.Response, err error) {
-	now, host := t.cfg.Now().Round(0), ledger.TokenHost(r.URL) // The monotonic clock stops while a machine is suspended.
+	// The monotonic clock stops while a machine is suspended.
+	now, host := t.cfg.Now().Round(0), ledger.TokenHost(r.URL)
 	t.mu.Lock()
 	token := t.tokens[host]
 	if now.Sub(token.signed).Abs() > time.Minute {

@@ -23,7 +23,10 @@ func endlessNode(t *testing.T) string {
 		page := wire.Records{More: true}
 		for range 100 {
 			n++
-			page.Records = append(page.Records, wire.Record{Key: fmt.Sprintf("%s%064x", r.URL.Query().Get("prefix"), n), Value: value})
+			page.Records = append(page.Records, wire.Record{
+				Key:   fmt.Sprintf("%s%064x", r.URL.Query().Get("prefix"), n),
+				Value: value,
+			})
 		}
 		_ = json.NewEncoder(w).Encode(page)
 	}))

@@ -56,7 +56,10 @@ type Authority struct {
 func (reg Registry) Organisations(ctx context.Context) ([]Organisation, error) {
 	return withFailover(reg.c, func() ([]Organisation, error) {
 		var out []Organisation
-		if err := walk(ctx, reg.c, record.KindOrg, func(id ledger.OrgID, r record.Org) { out = append(out, Organisation{ID: id, Org: r}) }); err != nil {
+		err := walk(ctx, reg.c, record.KindOrg, func(id ledger.OrgID, r record.Org) {
+			out = append(out, Organisation{ID: id, Org: r})
+		})
+		if err != nil {
 			return nil, err
 		}
 		p := proofs{}
@@ -137,7 +140,8 @@ func (reg Registry) LineKeys(ctx context.Context) ([]LineKey, error) {
 			was := registration(p, k.LogIndex, k.Decision, func(_ string, l *ledger.LineKey) bool {
 				return ledger.Sum(l.SPKI) == k.ID
 			})
-			if was == nil || k.Line == nil || k.Owner != was.Owner || !bytes.Equal(ledger.Encode(was), ledger.Encode(k.Line)) {
+			if was == nil || k.Line == nil || k.Owner != was.Owner ||
+				!bytes.Equal(ledger.Encode(was), ledger.Encode(k.Line)) {
 				return nil, untrusted("entry %d does not register line key %x as reported", k.LogIndex, k.ID)
 			}
 			if err := p.bulkRevocations(ledger.ScopeLineKey, k.ID[:], k.BulkRevocations); err != nil {
@@ -153,13 +157,17 @@ func (reg Registry) LineKeys(ctx context.Context) ([]LineKey, error) {
 func (reg Registry) Authorities(ctx context.Context) ([]Authority, error) {
 	return withFailover(reg.c, func() ([]Authority, error) {
 		var out []Authority
-		if err := walk(ctx, reg.c, record.KindCA, func(id ledger.Hash, r record.CA) { out = append(out, Authority{ID: id, CA: r}) }); err != nil {
+		err := walk(ctx, reg.c, record.KindCA, func(id ledger.Hash, r record.CA) {
+			out = append(out, Authority{ID: id, CA: r})
+		})
+		if err != nil {
 			return nil, err
 		}
 		p := proofs{}
 		for i := range out {
 			a := &out[i]
-			if found, err := record.GetterOf(ctx, reg.c).Into(record.KindRegistry, a.Key[:], &a.Registered); err != nil {
+			found, err := record.GetterOf(ctx, reg.c).Into(record.KindRegistry, a.Key[:], &a.Registered)
+			if err != nil {
 				return nil, err
 			} else if !found {
 				return nil, untrusted("the key of CA %x has no record", a.ID)
@@ -176,7 +184,8 @@ func (reg Registry) Authorities(ctx context.Context) ([]Authority, error) {
 				return err == nil && ledger.Sum(ca.Certificate) == a.ID && ledger.Sum(cert.SPKI) == a.Key &&
 					cert.NotAfter == a.NotAfter
 			})
-			if was == nil || was.Owner != a.Owner || !slices.Equal(was.Namespaces, a.Namespaces) || was.Identifier != a.Identifier {
+			if was == nil || was.Owner != a.Owner || !slices.Equal(was.Namespaces, a.Namespaces) ||
+				was.Identifier != a.Identifier {
 				return nil, untrusted("entry %d does not register CA certificate %s as reported", a.LogIndex, id)
 			}
 			if err := p.bulkRevocations(ledger.ScopeCA, a.Key[:], a.Registered.BulkRevocations); err != nil {
@@ -188,7 +197,9 @@ func (reg Registry) Authorities(ctx context.Context) ([]Authority, error) {
 }
 
 // walk calls f for each record of a kind whose keys are ids. The records are unverified.
-func walk[K ledger.OrgID | ledger.Hash, T any](ctx context.Context, c *Client, kind record.Kind, f func(id K, v T)) error {
+func walk[K ledger.OrgID | ledger.Hash, T any](
+	ctx context.Context, c *Client, kind record.Kind, f func(id K, v T),
+) error {
 	for rec, err := range c.Records(ctx, kind, nil, nil) {
 		if err != nil {
 			return err
@@ -293,14 +304,16 @@ func registration[T any](p proofs, index, decision uint64, which func(id string,
 // approves reports whether a vote decided a proposal in its favour.
 func approves(vote, proposal *wire.Event) bool {
 	v := vote.Vote
-	return v != nil && v.Proposal == proposal.LogIndex && v.Digest == proposal.Proposal.Digest && v.Decision == ledger.Approved.String()
+	return v != nil && v.Proposal == proposal.LogIndex && v.Digest == proposal.Proposal.Digest &&
+		v.Decision == ledger.Approved.String()
 }
 
 // bulkRevocations checks each bulk revocation of a target against its log entry.
 func (p proofs) bulkRevocations(scope ledger.Scope, target []byte, revocations []record.BulkRevocation) error {
 	for _, revocation := range revocations {
 		if !slices.ContainsFunc(p[revocation.LogIndex].BulkRevocations, func(x wire.BulkRevocationEffect) bool {
-			return x.Scope == scope.String() && x.Target == hex.EncodeToString(target) && x.From == revocation.From && x.Reason == ledger.ReasonName(revocation.Reason) && x.By == revocation.Authority.String()
+			return x.Scope == scope.String() && x.Target == hex.EncodeToString(target) && x.From == revocation.From &&
+				x.Reason == ledger.ReasonName(revocation.Reason) && x.By == revocation.Authority.String()
 		}) {
 			return untrusted("entry %d does not bulk-revoke %s %x as reported", revocation.LogIndex, scope, target)
 		}

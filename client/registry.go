@@ -139,7 +139,9 @@ func (reg Registry) proveOwner(ctx context.Context, id ledger.Hash, k *record.Re
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(members.Members, func(m ledger.Member) bool { return m.Org == k.Owner && ledger.Sum(m.Keys[ledger.KeyGovernance]) == id }) {
+		if !slices.ContainsFunc(members.Members, func(m ledger.Member) bool {
+			return m.Org == k.Owner && ledger.Sum(m.Keys[ledger.KeyGovernance]) == id
+		}) {
 			return untrusted("key %s is not a governance key of organisation %s", key, owner)
 		}
 	}

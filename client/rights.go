@@ -10,14 +10,18 @@ import (
 
 // AllowCalls sets a service key's right to call one contract, and replaces its earlier right to that contract. The
 // admins are enough admin keys of the key's organisation.
-func (cs Contracts) AllowCalls(ctx context.Context, key ledger.Hash, right ledger.CallRight, admins ...ledger.Signer) error {
+func (cs Contracts) AllowCalls(
+	ctx context.Context, key ledger.Hash, right ledger.CallRight, admins ...ledger.Signer,
+) error {
 	if err := right.Check(); err != nil {
 		return reason.New(reason.BadBody, "%v", err)
 	}
 	if len(admins) == 0 {
 		return errNoKey
 	}
-	_, err := cs.operateAll(ctx, [][]byte{ledger.EncodeBody(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: right})}, admins...)
+	_, err := cs.operateAll(ctx, [][]byte{
+		ledger.EncodeBody(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: right}),
+	}, admins...)
 	return err
 }
 
@@ -59,7 +63,8 @@ func (cs Contracts) Appointments(ctx context.Context, name string, key *ledger.H
 			}
 			a := ledger.Appoint{Contract: name}
 			var list []record.Appointment
-			if err := ledger.Decode(rec.Value, &list); err != nil || len(rec.Key) != start+len(a.Key)+len(a.Organisation) {
+			err := ledger.Decode(rec.Value, &list)
+			if err != nil || len(rec.Key) != start+len(a.Key)+len(a.Organisation) {
 				return nil, untrusted("a record of roles in contract %s does not decode: %v", name, err)
 			}
 			a.Key, a.Organisation = ledger.Hash(rec.Key[start:]), ledger.OrgID(rec.Key[start+len(a.Key):])

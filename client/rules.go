@@ -96,7 +96,11 @@ func (reg Registry) endorsingCA(ctx context.Context, id ledger.Hash) (*EndorserR
 	if err := reg.record(ctx, record.KindCA, id[:], &ca); err != nil {
 		return nil, err
 	}
-	return reg.addRegistrations(ctx, &EndorserRegistration{Key: ca.Key, CA: true, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}})
+	return reg.addRegistrations(ctx, &EndorserRegistration{
+		Key:  ca.Key,
+		CA:   true,
+		Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces},
+	})
 }
 
 // EndorsingAdmins returns the registrations that apply to a rekey endorsed by an organisation's admins. They include

@@ -24,7 +24,9 @@ const snapshotTime = 10 * time.Minute
 //
 // If the members have changed, the snapshot includes the chain of member sets, so that its encoding can later be
 // verified with the trust policy alone.
-func (c *Client) Snapshot(ctx context.Context, previous *verify.Snapshot, check func(*verify.Snapshot) error) (s *verify.Snapshot, err error) {
+func (c *Client) Snapshot(
+	ctx context.Context, previous *verify.Snapshot, check func(*verify.Snapshot) error,
+) (s *verify.Snapshot, err error) {
 	err = c.Retry(ctx, func() error {
 		s, err = fetchSnapshot(ctx, c, previous, check)
 		return err
@@ -38,7 +40,9 @@ type snapshotBody struct {
 	update bool
 }
 
-func fetchSnapshot(ctx context.Context, c *Client, previous *verify.Snapshot, check func(*verify.Snapshot) error) (*verify.Snapshot, error) {
+func fetchSnapshot(
+	ctx context.Context, c *Client, previous *verify.Snapshot, check func(*verify.Snapshot) error,
+) (*verify.Snapshot, error) {
 	open := func(ctx context.Context, node int) (snapshotBody, error) {
 		if previous != nil {
 			body, err := c.transport.openSnapshot(ctx, c.cfg.Nodes[node]+c.transport.v1("/snapshot/%d", previous.Size))
@@ -87,9 +91,12 @@ func (t *transport) openSnapshot(ctx context.Context, url string) (io.ReadCloser
 }
 
 // readSnapshot verifies one node's answer, and closes it.
-func readSnapshot(ctx context.Context, c *Client, node int, body snapshotBody, previous *verify.Snapshot) (*verify.Snapshot, error) {
+func readSnapshot(
+	ctx context.Context, c *Client, node int, body snapshotBody, previous *verify.Snapshot,
+) (*verify.Snapshot, error) {
 	defer body.Close()
-	one, err := c.only(c.cfg.Nodes[node]) // fetch member sets from the same node, so that a dishonest node affects no other
+	// fetch member sets from the same node, so that a dishonest node affects no other
+	one, err := c.only(c.cfg.Nodes[node])
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +116,8 @@ func readSnapshot(ctx context.Context, c *Client, node int, body snapshotBody, p
 	case err != nil || previous == nil:
 		return s, err
 	case s.Size < previous.Size:
-		return nil, reason.New(reason.Stale, "the node's snapshot covers %d log entries, but the existing one covers %d", s.Size, previous.Size)
+		return nil, reason.New(reason.Stale,
+			"the node's snapshot covers %d log entries, but the existing one covers %d", s.Size, previous.Size)
 	case !body.update:
 		return s, one.Continues(ctx, previous.Tree(), s.Tree())
 	case s.Size == previous.Size && s.AsOf.Before(previous.AsOf):
@@ -132,7 +140,8 @@ func (r *pacedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// portableSnapshot verifies a snapshot's receipt, and returns the snapshot with the member set chain added to that receipt.
+// portableSnapshot verifies a snapshot's receipt, and returns the snapshot with the member set chain added to that
+// receipt.
 func portableSnapshot(ctx context.Context, c *Client, snapshot io.Reader) (io.Reader, error) {
 	in := bufio.NewReader(snapshot)
 	receipt, err := verify.SnapshotReceipt(in)

@@ -52,7 +52,13 @@ func (t *transport) do(ctx context.Context, method, path, contentType string, bo
 
 // post sends a CBOR body that the node answers only when its result is final.
 func (t *transport) post(ctx context.Context, path string, body []byte) ([]byte, error) {
-	return t.ask(ctx, request{method: http.MethodPost, path: path, contentType: "application/cbor", body: body, takes: failover.Long})
+	return t.ask(ctx, request{
+		method:      http.MethodPost,
+		path:        path,
+		contentType: "application/cbor",
+		body:        body,
+		takes:       failover.Long,
+	})
 }
 
 // ask sends a request to the nodes by the rule of package failover, until one succeeds or rejects it conclusively. It
@@ -60,9 +66,10 @@ func (t *transport) post(ctx context.Context, path string, body []byte) ([]byte,
 // The next request starts with the node that answered, so that the client reads its own writes.
 func (t *transport) ask(ctx context.Context, r request) ([]byte, error) {
 	var failure error
-	for a := range failover.Ask(ctx, t.nodes, t.prepare(ctx, r.takes), func(ctx context.Context, node int) ([]byte, error) {
-		return t.send(ctx, t.cfg.Nodes[node], r)
-	}) {
+	for a := range failover.Ask(ctx, t.nodes,
+		t.prepare(ctx, r.takes), func(ctx context.Context, node int) ([]byte, error) {
+			return t.send(ctx, t.cfg.Nodes[node], r)
+		}) {
 		if a.Err == nil && r.check != nil {
 			a.Err = r.check(a.Value)
 		}
@@ -142,8 +149,10 @@ func rejected(err error) bool {
 // conclusive reports whether an error is a conclusive rejection, which any other node would give too.
 func conclusive(err error) bool {
 	code, ok := reason.CodeOf(err)
-	atOneNode := code == reason.NotAReader || code == reason.ReaderCredential // It may be behind, or have a wrong clock.
-	if !ok || !rejected(err) || atOneNode || code == reason.NotFound || code == reason.UnknownChannel || code == reason.RevocationPending {
+	// It may be behind, or have a wrong clock.
+	atOneNode := code == reason.NotAReader || code == reason.ReaderCredential
+	if !ok || !rejected(err) || atOneNode || code == reason.NotFound || code == reason.UnknownChannel ||
+		code == reason.RevocationPending {
 		return false
 	}
 	status := problem.Status(code)

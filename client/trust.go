@@ -60,7 +60,8 @@ func (t *following) Verify(note []byte) (*tlog.Verified, error) {
 
 func (t *following) cosigned(note []byte) (*tlog.Verified, error) {
 	v, err := t.c.Verify(note)
-	if code, _ := reason.CodeOf(err); code != reason.QuorumNotReached && code != reason.NoLogSignature || t.asked.Swap(true) {
+	code, _ := reason.CodeOf(err)
+	if code != reason.QuorumNotReached && code != reason.NoLogSignature || t.asked.Swap(true) {
 		return v, err
 	}
 	otherErr := t.c.Members().Follow(t.ctx)

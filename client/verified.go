@@ -205,7 +205,9 @@ func verifyStatus(trust tlog.NoteVerifier, proof []byte, index, at uint64) (*Ver
 // VerifiedStatuses is like [Client.VerifiedStatusAfter] for many entries, and returns their statuses by log index. It
 // sends one request for up to [wire.MaxStatuses] entries. If any proof in a response is invalid, it tries the next
 // node.
-func (c *Client) VerifiedStatuses(ctx context.Context, indexes []uint64, at uint64) (map[uint64]*VerifiedStatus, error) {
+func (c *Client) VerifiedStatuses(
+	ctx context.Context, indexes []uint64, at uint64,
+) (map[uint64]*VerifiedStatus, error) {
 	sorted := slices.Compact(slices.Sorted(slices.Values(indexes))) // nearby entries share proofs
 	out := make(map[uint64]*VerifiedStatus, len(sorted))
 	at = max(at, max(c.minSize, 1)-1) // the highest log index known to exist

@@ -71,8 +71,8 @@ type Attested struct {
 	NotFound bool   // every answer said that there is no such thing
 }
 
-// Attest calls ask, and has the node sign its answers to [Client.Devices] and [Contracts.Get] under the given context. The
-// result is zero unless one member has signed all of them. c should have one node; see [Client.Each].
+// Attest calls ask, and has the node sign its answers to [Client.Devices] and [Contracts.Get] under the given context.
+// The result is zero unless one member has signed all of them. c should have one node; see [Client.Each].
 func (c *Client) Attest(ctx context.Context, ask func(context.Context)) Attested {
 	log := new(exchangeLog)
 	ask(context.WithValue(ctx, exchangeLogKey{}, log))

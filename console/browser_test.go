@@ -48,7 +48,8 @@ func run[T any](c *chromium, action chromedp.Action[T]) T {
 // eval returns the value of a script, in which $ is document.querySelector.
 func (c *chromium) eval(format string, args ...any) string {
 	c.t.Helper()
-	return run(c, chromedp.Evaluate[string](`String(($ => `+fmt.Sprintf(format, args...)+`)(s => document.querySelector(s)))`))
+	return run(c,
+		chromedp.Evaluate[string](`String(($ => `+fmt.Sprintf(format, args...)+`)(s => document.querySelector(s)))`))
 }
 
 // await waits until the page has loaded, shows a text and has finished any verification. It outlasts navigations.
@@ -107,7 +108,9 @@ func (c *chromium) verifiesReceipts(w *world, s story) {
 	expect := func(what string, texts ...string) {
 		c.t.Helper()
 		for _, text := range texts {
-			if got := c.verdict(); !strings.Contains(got, text) || strings.Contains(got, "Publication verified") != (texts[0] == "Publication verified") {
+			got := c.verdict()
+			if !strings.Contains(got, text) ||
+				strings.Contains(got, "Publication verified") != (texts[0] == "Publication verified") {
 				c.t.Errorf("%s: want %q in: %s", what, text, got)
 			}
 		}
@@ -127,7 +130,8 @@ func (c *chromium) verifiesReceipts(w *world, s story) {
 	set, _, err := w.Client.Members().Latest(c.t.Context())
 	other := testkit.Must(set, err).Policy(0)
 	for i := range other.Witnesses {
-		other.Witnesses[i].Key.Public = ed25519.NewKeyFromSeed(bytes.Repeat([]byte{byte(i)}, 32)).Public().(ed25519.PublicKey)
+		other.Witnesses[i].Key.Public = ed25519.NewKeyFromSeed(bytes.Repeat([]byte{byte(i)},
+			32)).Public().(ed25519.PublicKey)
 	}
 	paste(string(other.Format()))
 	expect("another consortium's policy", "quorum-not-reached", "Your own file")
@@ -157,14 +161,20 @@ func (c *chromium) verifiesReceipts(w *world, s story) {
 	}{
 		{"an unchanged receipt", "Publication verified", func(*tlog.Proof) {}},
 		{"a changed path", "not-included", func(p *tlog.Proof) { p.Path[0][0]++ }},
-		{"another device's receipt", "not-included", func(p *tlog.Proof) { *p = *testkit.Must(tlog.ParseProof(w.devices["ACME-0002"].Receipt)) }},
-		{"a changed root", "no-log-signature", resign(func(c *tlog.Checkpoint, s []tlog.Signature) []tlog.Signature { c.Root[0]++; return s })},
-		{"repeated cosignatures", "quorum-not-reached", resign(func(c *tlog.Checkpoint, s []tlog.Signature) []tlog.Signature {
-			byLog := func(s tlog.Signature) bool { return s.Name == c.Origin }
-			log := s[slices.IndexFunc(s, byLog)]
-			s = slices.DeleteFunc(s, byLog)
-			return []tlog.Signature{log, s[0], s[1], s[0], s[1]}
+		{"another device's receipt", "not-included", func(p *tlog.Proof) {
+			*p = *testkit.Must(tlog.ParseProof(w.devices["ACME-0002"].Receipt))
+		}},
+		{"a changed root", "no-log-signature", resign(func(c *tlog.Checkpoint, s []tlog.Signature) []tlog.Signature {
+			c.Root[0]++
+			return s
 		})},
+		{"repeated cosignatures", "quorum-not-reached",
+			resign(func(c *tlog.Checkpoint, s []tlog.Signature) []tlog.Signature {
+				byLog := func(s tlog.Signature) bool { return s.Name == c.Origin }
+				log := s[slices.IndexFunc(s, byLog)]
+				s = slices.DeleteFunc(s, byLog)
+				return []tlog.Signature{log, s[0], s[1], s[0], s[1]}
+			})},
 	} {
 		forge.Store(&f.forge)
 		c.open(forged + device)
@@ -177,7 +187,9 @@ func (c *chromium) submitsForms(w *world) {
 		c.eval(`setTimeout(input => (input.value = %q, input.form.requestSubmit()), 0, $(%q))`, value, selector)
 	}
 	c.open(w.node)
-	submit("#search input", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: w.devices["ACME-0007"].DER})))
+	submit("#search input", string(pem.EncodeToMemory(&pem.Block{
+		Type: "CERTIFICATE", Bytes: w.devices["ACME-0007"].DER,
+	})))
 	c.await("acme-0007.acme-cells.example")
 	c.open(w.base + "/devices")
 	submit("[name=status]", "revoked")
@@ -187,19 +199,26 @@ func (c *chromium) submitsForms(w *world) {
 	submit("[name='arg.key']", "greeting")
 	c.await("This node ran the query") // The contract's own page has the note too, among its recent calls.
 	c.await("<script>alert(2)</script>")
-	if ran := c.eval(`(document.body.append(Object.assign(document.createElement("script"), {text: "window.ran = true"})), window.ran)`); ran != "undefined" {
+	ran := c.eval(`(document.body.append(Object.assign(document.createElement("script"), {text: ` +
+		`"window.ran = true"})), window.ran)`)
+	if ran != "undefined" {
 		c.t.Error("the content security policy allows inline scripts")
 	}
 }
 
 // resolvesFromAnotherOrigin fetches a DID document with an Accept header that makes the browser send a CORS preflight.
 func (c *chromium) resolvesFromAnotherOrigin(w *world) {
-	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "a site that uses Quorate") }))
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, "a site that uses Quorate")
+	}))
 	defer site.Close()
 	c.open(site.URL)
 	const id = "did:quorate:quorate.example:org:op-one"
-	got := run(c, chromedp.Evaluate[string](fmt.Sprintf(`fetch(%q, {headers: {Accept: 'application/ld+json;profile="https://w3id.org/did-resolution"'}})
-		.then(r => r.json()).then(result => result.didDocument.id, String)`, w.node+did.Prefix+"/"+id), chromedp.EvalAwaitPromise))
+	got := run(c,
+		chromedp.Evaluate[string](
+			fmt.Sprintf(`fetch(%q, {headers: {Accept: 'application/ld+json;profile="https://w3id.org/did-resolution"'}})
+		.then(r => r.json()).then(result => result.didDocument.id, String)`, w.node+did.Prefix+"/"+id),
+			chromedp.EvalAwaitPromise))
 	if got != id {
 		c.t.Errorf("a page of another origin resolves %s to %q", id, got)
 	}
@@ -208,14 +227,31 @@ func (c *chromium) resolvesFromAnotherOrigin(w *world) {
 // samplePages returns the paths of every kind of page, by name. Each ends so that a parameter can be appended.
 func samplePages(w *world, s story) map[string]string {
 	operatorCertificate := testkit.Must(w.Client.Find(w.t.Context(), s.operatorCertificate)).LogIndex
-	return map[string]string{"overview": "/?", "log": "/entries?", "devices": "/devices?", "batches": "/batches?",
-		"device": w.devicePath("ACME-0001") + "?", "revoked": w.devicePath("ACME-0060") + "?", "suspended": w.devicePath("ACME-0054") + "?",
-		"search": "/search?q=acme-005&", "hostile": "/search?q=" + url.QueryEscape(hostile) + "&", "organisations": "/organisations?",
-		"organisation": "/organisations/bolt-sensors?", "namespaces": "/namespaces?", "cas": "/cas?", "proposals": "/proposals?",
-		"renamed": fmt.Sprint("/proposals/", s.renamed, "?"), "upgrade": fmt.Sprint("/proposals/", s.upgrade, "?"), "contracts": "/contracts?",
-		"contract": "/contracts/notes?", "query": "/contracts/notes/queries/read?arg.key=greeting&arg.times=1&",
-		"call": fmt.Sprint("/entries/", s.call, "?"), "certificate": fmt.Sprint("/entries/", operatorCertificate, "?"),
-		"entry": fmt.Sprint("/entries/", s.renamed+2, "?"), "missing": "/nothing?"}
+	return map[string]string{
+		"overview":      "/?",
+		"log":           "/entries?",
+		"devices":       "/devices?",
+		"batches":       "/batches?",
+		"device":        w.devicePath("ACME-0001") + "?",
+		"revoked":       w.devicePath("ACME-0060") + "?",
+		"suspended":     w.devicePath("ACME-0054") + "?",
+		"search":        "/search?q=acme-005&",
+		"hostile":       "/search?q=" + url.QueryEscape(hostile) + "&",
+		"organisations": "/organisations?",
+		"organisation":  "/organisations/bolt-sensors?",
+		"namespaces":    "/namespaces?",
+		"cas":           "/cas?",
+		"proposals":     "/proposals?",
+		"renamed":       fmt.Sprint("/proposals/", s.renamed, "?"),
+		"upgrade":       fmt.Sprint("/proposals/", s.upgrade, "?"),
+		"contracts":     "/contracts?",
+		"contract":      "/contracts/notes?",
+		"query":         "/contracts/notes/queries/read?arg.key=greeting&arg.times=1&",
+		"call":          fmt.Sprint("/entries/", s.call, "?"),
+		"certificate":   fmt.Sprint("/entries/", operatorCertificate, "?"),
+		"entry":         fmt.Sprint("/entries/", s.renamed+2, "?"),
+		"missing":       "/nothing?",
+	}
 }
 
 // TestAccessibility runs axe-core on every page, on a laptop and on a phone, in both colour schemes. Run it with
@@ -224,7 +260,8 @@ func TestAccessibility(t *testing.T) {
 	testtier.Soak(t)
 	c, w := startChromium(t), newWorld(t, 4)
 	pages := samplePages(w, w.populate())
-	for _, route := range regexp.MustCompile(`"(/[^"]*)": +\(\*request\)`).FindAllSubmatch(testkit.Must(os.ReadFile("console.go")), -1) {
+	for _, route := range regexp.MustCompile(`"(/[^"]*)": +\(\*request\)`).FindAllSubmatch(
+		testkit.Must(os.ReadFile("console.go")), -1) {
 		pattern := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.TrimSuffix(string(route[1]), "{$}"), "[^/]+")
 		if !slices.ContainsFunc(slices.Collect(maps.Values(pages)), regexp.MustCompile("^"+pattern+`\?`).MatchString) {
 			t.Errorf("samplePages lacks %s", route[1])
@@ -254,7 +291,8 @@ func TestAccessibility(t *testing.T) {
 // screenshot saves the page if the test runs with -artifacts.
 func (c *chromium) screenshot(name string) {
 	if flag.Lookup("test.artifacts").Value.String() == "true" {
-		testkit.Must(0, os.WriteFile(filepath.Join(c.t.ArtifactDir(), name+".png"), run(c, chromedp.FullScreenshot(100)), 0o644))
+		testkit.Must(0,
+			os.WriteFile(filepath.Join(c.t.ArtifactDir(), name+".png"), run(c, chromedp.FullScreenshot(100)), 0o644))
 	}
 }
 

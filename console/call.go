@@ -50,7 +50,8 @@ func (r *request) fields(object json.RawMessage) (facts []fact) {
 	return facts
 }
 
-// value shows a contract's value as JSON on one line. A string keeps its quotes, so that it cannot pose as several values.
+// value shows a contract's value as JSON on one line. A string keeps its quotes, so that it cannot pose as several
+// values.
 func (r *request) value(encoded json.RawMessage) cell {
 	return mono(strings.TrimSpace(r.formatJSON(r.decodeJSON(encoded), "")))
 }

@@ -28,11 +28,12 @@ const Prefix = "/console"
 
 // Health is what a node reports about itself and its peers on one channel.
 type Health struct {
-	OK       bool
-	Error    string               // why it is not OK
-	Leader   string               // a member's name; empty if there is none
-	Lag      uint64               // ordered blocks that are not final on this node
-	Cosigned map[string]time.Time // when each member last cosigned; a member that has not since the node started is absent
+	OK     bool
+	Error  string // why it is not OK
+	Leader string // a member's name; empty if there is none
+	Lag    uint64 // ordered blocks that are not final on this node
+	// when each member last cosigned; a member that has not since the node started is absent
+	Cosigned map[string]time.Time
 }
 
 // Config configures the console of a channel. All fields are required.
@@ -52,7 +53,8 @@ const (
 	maxQueryString = 16 << 10 // bytes
 	pageRows       = 50
 
-	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+		"connect-src 'self'; " +
 		"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 )
 
@@ -69,8 +71,13 @@ type console struct {
 
 // New returns the handler for all paths below the channel's console. It also serves the overview at "/" and at Prefix.
 func New(cfg Config) http.Handler {
-	c := &console{Config: cfg, base: Prefix + "/" + cfg.Channel, mux: http.NewServeMux(), chinese: readCatalogue("zh.json"),
-		templates: template.Must(template.ParseFS(files, "templates/*.html"))}
+	c := &console{
+		Config:    cfg,
+		base:      Prefix + "/" + cfg.Channel,
+		mux:       http.NewServeMux(),
+		chinese:   readCatalogue("zh.json"),
+		templates: template.Must(template.ParseFS(files, "templates/*.html")),
+	}
 	for path, build := range map[string]func(*request) error{
 		"/{$}":                                  overviewPage,
 		"/search":                               searchPage,
@@ -218,7 +225,8 @@ func (r *request) showRefusal(e *reason.Error) int {
 	case status == http.StatusServiceUnavailable, status == http.StatusTooManyRequests:
 		title, lead = "The node is busy", "Try again in a moment."
 	case e.Code == reason.SearchPrivateKey:
-		title, lead = "That is a private key", "Paste only the certificate. The node did not store the key, but it did receive it."
+		title, lead = "That is a private key", "Paste only the certificate. The node did not store the key, "+
+			"but it did receive it."
 	case status < http.StatusInternalServerError:
 		title, lead = "The request is not valid", "Correct it and try again."
 	}

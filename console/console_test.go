@@ -40,7 +40,8 @@ func (w *world) expect(want map[string]string) {
 			w.t.Errorf("%q lists %q with a total of %d, want %q", query, got, page.Total, listed)
 		}
 		for _, d := range page.Devices {
-			if _, _, body := fetch(http.Get(w.base + "/devices/" + d.Device)); !strings.Contains(textOf(body), fmt.Sprint("Device ", d.Serial, " ", d.Status)) {
+			_, _, body := fetch(http.Get(w.base + "/devices/" + d.Device))
+			if !strings.Contains(textOf(body), fmt.Sprint("Device ", d.Serial, " ", d.Status)) {
 				w.t.Errorf("%s is listed as %s, but its page says: %s", d.Serial, d.Status, textOf(body))
 			}
 		}
@@ -92,27 +93,42 @@ func TestListsFollowTheLedger(t *testing.T) {
 	w.do(ledger.OpRetire, ledger.Retire{Target: d.Key, Previous: d.LastEvent}, w.admins("acme-cells")...)
 	d = w.record("ACME-3")
 	w.do(ledger.OpReturn, ledger.Return{Target: d.Key, Previous: d.LastEvent}, w.admins("op-one")...)
-	w.do(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: second[:], Reason: ledger.Superseded}, w.admins("acme-cells")...)
-	w.expect(map[string]string{"status=good": "8 7 6 3 1", "status=retired": "4", "status=revoked": "5 2", "holder=op-one": "",
-		"expires-after=" + noon.AddDate(1, 6, 0).Format(time.DateOnly): "6"})
+	w.do(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeBatch, Target: second[:], Reason: ledger.Superseded,
+	}, w.admins("acme-cells")...)
+	w.expect(map[string]string{
+		"status=good":    "8 7 6 3 1",
+		"status=retired": "4",
+		"status=revoked": "5 2",
+		"holder=op-one":  "",
+		"expires-after=" + noon.AddDate(1, 6, 0).Format(time.DateOnly): "6",
+	})
 
 	w.transfer("ACME-7", "op-one")
 	operatorCertificate := testkit.Must(w.Client.Find(t.Context(), w.enrol("ACME-7"))).LogIndex
 	caKey := ledger.Sum(w.OpOne.Env.Issuer.Chain()[0].RawSubjectPublicKeyInfo)
-	w.do(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeCA, Target: caKey[:], From: operatorCertificate, Reason: ledger.Superseded}, w.admins("op-one")...)
+	w.do(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeCA, Target: caKey[:], From: operatorCertificate, Reason: ledger.Superseded,
+	}, w.admins("op-one")...)
 	line := w.Signer(t, "acme-cells", "line.key").KeyID()
-	w.do(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: w.devices["ACME-8"].LogIndex, Reason: ledger.Superseded},
+	w.do(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: line[:], From: w.devices["ACME-8"].LogIndex, Reason: ledger.Superseded,
+	},
 		w.admins("acme-cells")...)
 	w.expect(map[string]string{"status=good": "7 6 3 1", "status=revoked": "8 5 2"})
 	if _, _, body := fetch(http.Get(w.base + "/search?q=acme-7.")); !strings.Contains(textOf(body),
-		"acme-7.acme-cells.example good acme-cells #"+fmt.Sprint(w.devices["ACME-7"].LogIndex)+" acme-7.op-one.example revoked") {
+		"acme-7.acme-cells.example good acme-cells #"+fmt.Sprint(w.devices["ACME-7"].LogIndex)+
+			" acme-7.op-one.example revoked") {
 		t.Errorf("the CA's bulk revocation is missing in: %s", textOf(body))
 	}
 
 	acme := w.orgID("acme-cells")
-	w.propose("Revoke all", ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: acme[:], Reason: ledger.PrivilegeWithdrawn}, 1)
+	w.propose("Revoke all", ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeOrganisation, Target: acme[:], Reason: ledger.PrivilegeWithdrawn,
+	}, 1)
 	w.expect(map[string]string{"status=good": "", "status=revoked": "8 7 6 5 3 2 1", "status=retired": "4"})
-	if _, _, body := fetch(http.Get(w.node)); !strings.Contains(textOf(body), "Devices 8 good: 0 Certificates 11 revoked: 11") {
+	_, _, body := fetch(http.Get(w.node))
+	if !strings.Contains(textOf(body), "Devices 8 good: 0 Certificates 11 revoked: 11") {
 		t.Errorf("the overview's counters are wrong: %s", textOf(body))
 	}
 }
@@ -122,14 +138,23 @@ func TestPages(t *testing.T) {
 	w := newWorld(t, 1)
 	s := w.populate()
 	admin := devnettest.NewKey(t)
-	registration := w.propose("Admit new-cells", ledger.OpOrganisation, ledger.Organisation{Name: "new-cells", LegalName: "New Cells", Roles: ledger.RoleVendor,
-		AdminKeys: [][]byte{testkit.Must(ca.SPKI(admin.Public()))}, AdminM: 1, Profiles: []uint64{1}, QuotaDay: 5, QuotaTotal: 50}, 0)
+	registration := w.propose("Admit new-cells", ledger.OpOrganisation, ledger.Organisation{
+		Name: "new-cells", LegalName: "New Cells", Roles: ledger.RoleVendor,
+		AdminKeys: [][]byte{testkit.Must(ca.SPKI(admin.Public()))}, AdminM: 1, Profiles: []uint64{1}, QuotaDay: 5,
+		QuotaTotal: 50,
+	}, 0)
 	set, _, err := w.Client.Members().Latest(t.Context())
 	next := testkit.Must(set, err).Successor()
 	next.Members[0].Keys[ledger.KeyTLS] = testkit.Must(ca.SPKI(admin.Public()))
 	document, governor := ledger.Encode(next), w.Governors(t)[0]
-	consent := ledger.MemberSignature{Key: governor.KeyID(), Signature: testkit.Must(governor.SignCOSE(ledger.MemberSetMessage(document)))}
-	rotation := w.propose("Rotate a key", ledger.OpMemberSet, ledger.MemberSetChange{Document: document, Signatures: []ledger.MemberSignature{consent}}, 0)
+	consent := ledger.MemberSignature{
+		Key:       governor.KeyID(),
+		Signature: testkit.Must(governor.SignCOSE(ledger.MemberSetMessage(document))),
+	}
+	rotation := w.propose("Rotate a key", ledger.OpMemberSet, ledger.MemberSetChange{
+		Document:   document,
+		Signatures: []ledger.MemberSignature{consent},
+	}, 0)
 	for _, c := range []struct {
 		path   string
 		status int
@@ -139,24 +164,28 @@ func TestPages(t *testing.T) {
 		{"/?span=year", 200, "61 in this period"},
 		{"/devices", 200, "Next page"},
 		{w.devicePath("ACME-0001"), 200, "Owner acme-cells Holder op-one Activation good op-one"},
-		{w.devicePath("ACME-0001"), 200, "Timeline .* Activated by op-one .* Transferred to op-one .* Key resumed .* Key suspended .* Published by"},
+		{w.devicePath("ACME-0001"), 200,
+			"Timeline .* Activated by op-one .* Transferred to op-one .* Key resumed .* Key suspended .* Published by"},
 		{w.devicePath("ACME-0001"), 200, "Operator certificates .*acme-0001.op-one.example[^#]* good op-one"},
 		{w.devicePath("ACME-0060"), 200, "Timeline Bulk revocation batch, superseded"},
 		{w.devicePath("ACME-0060"), 200, `revoked This device is revoked Bulk revocation batch, superseded · \d{4}-`},
 		{w.devicePath("ACME-0054"), 200, "suspended This device is suspended Key suspended by the owner"},
 		{w.devicePath("ACME-0001"), 200, "ACME-0001 good Summary"},
-		{"/entries", 200, `Log index Proposal: Rotate a key [^#]*#\d+ Proposal: Admit new-cells .* op-one called notes.write key="greeting", text=.* Next page`},
+		{"/entries", 200, `Log index Proposal: Rotate a key [^#]*#\d+ Proposal: Admit new-cells .* op-one called ` +
+			`notes.write key="greeting", text=.* Next page`},
 		{"/entries?all", 200, "Log index End of a block .* Transaction"},
 		{"/entries?before=2", 200, "Bootstrap channel main [^#]*#[01] Reported"},
 		{"/entries?before=x", 400, "bad-filter"},
-		{fmt.Sprint("/entries/", s.call), 200, `notes.write Arguments key "greeting" text "[^ ]+<img .* Submitted by op-one .* Contract write greeting "`},
+		{fmt.Sprint("/entries/", s.call), 200,
+			`notes.write Arguments key "greeting" text "[^ ]+<img .* Submitted by op-one .* Contract write greeting "`},
 		{"/batches", 200, s.batch.String()[:12] + " acme-cells 6 6 .* acme-cells 54 0"},
 		{"/organisations", 200, "bolt-sensors Bolt II " + regexp.QuoteMeta(hostile)},
 		{"/organisations/op-one", 200, "Devices made 0 Devices held 1"},
 		{"/namespaces", 200, "ACME- serial acme-cells active"},
 		{"/cas", 200, `op-one active [^#]* 1 \d{4}-`},
 		{"/proposals", 200, "Rename again in effect"},
-		{fmt.Sprint("/proposals/", s.renamed), 200, `legal name Bolt [^"I]+ Bolt "'>`}, // Before is the name at that time.
+		// Before is the name at that time.
+		{fmt.Sprint("/proposals/", s.renamed), 200, `legal name Bolt [^"I]+ Bolt "'>`},
 		{fmt.Sprint("/proposals/", s.upgrade), 200, `version 1 2 .*- +"""Stores a note.""" \+ +"""Saves a note."""`},
 		{fmt.Sprint("/proposals/", registration), 200, fmt.Sprintf("not voted .* Register organisation new-cells .* "+
 			"profiles – small-cell .* new-cells admin 1 key – %x", devnettest.KeyID(t, admin))},
@@ -184,7 +213,8 @@ func TestPages(t *testing.T) {
 		}
 	}
 	for i := range testkit.Must(w.Client.Head(t.Context())).Size {
-		if status, _, body := fetch(http.Get(fmt.Sprint(w.base, "/entries/", i))); status != 200 || strings.Contains(body, "<img src=x") {
+		status, _, body := fetch(http.Get(fmt.Sprint(w.base, "/entries/", i)))
+		if status != 200 || strings.Contains(body, "<img src=x") {
 			t.Errorf("entry %d: %d %s", i, status, textOf(body))
 		}
 	}
@@ -206,7 +236,9 @@ func testSearch(t *testing.T, w *world, s story) {
 		{fmt.Sprint(d.LogIndex), device, "ACME-0002"},
 		{fmt.Sprintf("%x", w.record("ACME-0002").Key[:]), device, "ACME-0002"},
 		{pasted(d.DER), device, "ACME-0002"},
-		{pasted(s.operatorCertificate), fmt.Sprint("/entries/", testkit.Must(w.Client.Find(t.Context(), s.operatorCertificate)).LogIndex), "Device ACME-0001"},
+		{pasted(s.operatorCertificate),
+			fmt.Sprint("/entries/", testkit.Must(w.Client.Find(t.Context(), s.operatorCertificate)).LogIndex),
+			"Device ACME-0001"},
 		{prefix + ":org:op-two", "/organisations/op-two", "op-two"},
 		{s.batch.String(), "/devices", "Matching devices: 6."},
 		{"ACME-005", "/search", "ACME-0054 suspended"},
@@ -215,10 +247,12 @@ func testSearch(t *testing.T, w *world, s story) {
 		{"did:quorate:other.example:org:op-two", "/search", "no device or organisation with this DID"},
 		{pasted(selfIssue(d.Key, "ACME-0002", time.Time{})), "/search", "does not have this certificate"},
 		{pasted(d.DER) + "-----BEGIN PRIVATE KEY-----secret", "/search", "That is a private key"},
-		{"MC4CAQAwBQYDK2VwBCIEI" + strings.Repeat("A", 43), "/search", "That is a private key"}, // Ed25519, without PEM lines
+		// Ed25519, without PEM lines
+		{"MC4CAQAwBQYDK2VwBCIEI" + strings.Repeat("A", 43), "/search", "That is a private key"},
 	} {
 		_, path, body := fetch(http.PostForm(w.base+"/search", url.Values{"q": {c.query}}))
-		if path != "/console/main"+c.path || !strings.Contains(textOf(body), c.want) || strings.Contains(body, "secret") || strings.Contains(body, "<img src=x") {
+		if path != "/console/main"+c.path || !strings.Contains(textOf(body), c.want) ||
+			strings.Contains(body, "secret") || strings.Contains(body, "<img src=x") {
 			t.Errorf("%.50q leads to %s, want %s and %q in: %.500s", c.query, path, c.path, c.want, textOf(body))
 		}
 	}

@@ -27,14 +27,17 @@ func (r *request) contractBadge(c *record.Contract) cell {
 }
 
 func contractsPage(r *request) error {
-	r.Title, r.Lead = r.T("Contracts"), r.T("Contracts are programs that the members have approved, and that every member runs.")
+	r.Title, r.Lead = r.T("Contracts"),
+		r.T("Contracts are programs that the members have approved, and that every member runs.")
 	s := r.table("", "", "Name", "Status", "Version", "Description")
 	listRecords(r, s, record.KindContract, "after", func(_ []byte, c *record.Contract) []cell {
 		var summary string
 		if d, err := r.c.Contracts.Declaration(r.ctx, c.Name); err == nil { // The contract's own page shows an error.
 			summary, _, _ = strings.Cut(d.Doc, "\n\n")
 		}
-		return []cell{mono(c.Name).to(r.path.contract(c.Name)), r.contractBadge(c), number(c.Version), text(paragraph(summary))}
+		return []cell{
+			mono(c.Name).to(r.path.contract(c.Name)), r.contractBadge(c), number(c.Version), text(paragraph(summary)),
+		}
 	})
 	return nil
 }
@@ -100,7 +103,8 @@ func (r *request) callTable(name string) {
 	for _, at := range entries {
 		if call := r.read.entry(at).Call; call != nil {
 			link := r.entryLink(at)
-			s.row(mono(call.Command).to(link.Link), mono(r.arguments(call)), text(call.Submitter), mono(call.Business), timestamp(call.Time), link)
+			s.row(mono(call.Command).to(link.Link), mono(r.arguments(call)), text(call.Submitter), mono(call.Business),
+				timestamp(call.Time), link)
 		}
 	}
 }
@@ -154,7 +158,8 @@ func queryPage(r *request) error {
 		return err
 	}
 	s := r.add("Result", "")
-	s.Note, s.Code = r.T("This node ran the query. The result has no proof."), lines(r.formatJSON(r.decodeJSON(encoded), "  "))
+	s.Note, s.Code = r.T("This node ran the query. The result has no proof."),
+		lines(r.formatJSON(r.decodeJSON(encoded), "  "))
 	if next != "" {
 		r.more(s, "after", next)
 	}

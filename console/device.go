@@ -135,7 +135,9 @@ func devicePage(r *request) error {
 	identities := slices.Concat(d.current, d.earlier)
 	shown := identities[0]
 	if wanted := r.http.Form.Get("certificate"); wanted != "" {
-		i := slices.IndexFunc(identities, func(c *certificate) bool { return strconv.FormatUint(c.entry.LogIndex, 10) == wanted })
+		i := slices.IndexFunc(identities, func(c *certificate) bool {
+			return strconv.FormatUint(c.entry.LogIndex, 10) == wanted
+		})
 		if i >= 0 {
 			shown = identities[i]
 		} else {
@@ -151,7 +153,8 @@ func devicePage(r *request) error {
 		r.certificateSection("Identity certificate", "wide", shown)
 	}
 	r.timeline(d, slices.Concat(identities, d.operator))
-	r.certificateTable("Operator certificates", d.operator).Empty = r.T("No operator has issued a certificate to this device.")
+	r.certificateTable("Operator certificates",
+		d.operator).Empty = r.T("No operator has issued a certificate to this device.")
 	if len(identities) > 1 && d.Foreign == "" {
 		r.certificateTable("All identity certificates", identities)
 	}
@@ -178,7 +181,8 @@ func (r *request) deviceSummary(d *device) {
 		r.fact(s, "Vendor's certificate (SHA-256)", mono(f.Certificate))
 		r.fact(s, "Vendor's CA (SHA-256)", mono(f.CA))
 	} else if d.Independent() {
-		r.fact(s, "Activation", r.badge(d.Activation.Status.String()).noting(r.T("%s, independent of the vendor", r.read.orgName(d.Activation.By))))
+		r.fact(s, "Activation", r.badge(d.Activation.Status.String()).noting(r.T("%s, independent of the vendor",
+			r.read.orgName(d.Activation.By))))
 	} else if d.Activation != nil {
 		r.fact(s, "Activation", r.badge(d.Activation.Status.String()).noting(r.read.orgName(d.Activation.By)))
 	} else {
@@ -279,15 +283,20 @@ type receipt struct {
 }
 
 func (r *request) receiptSection(c *certificate) {
-	r.add("Verification in this browser", "narrow").Receipt = &receipt{URL: r.path.receipt(c.entry.LogIndex), PolicyURL: r.Base + "/policy",
-		Index: c.entry.LogIndex, Certificate: base64.StdEncoding.EncodeToString(c.Raw)}
+	r.add("Verification in this browser", "narrow").Receipt = &receipt{
+		URL:         r.path.receipt(c.entry.LogIndex),
+		PolicyURL:   r.Base + "/policy",
+		Index:       c.entry.LogIndex,
+		Certificate: base64.StdEncoding.EncodeToString(c.Raw),
+	}
 }
 
 // timeline adds the newest events of a device, of its certificates and of its activations.
 func (r *request) timeline(d *device, certificates []*certificate) {
 	entries, subjects := slices.Clone(d.steps), slices.Clone(d.activations)
 	for _, c := range certificates {
-		entries = append(entries, c.entry.LogIndex, c.state.Cause) // The cause can be a bulk revocation, which has no record of a change.
+		// The cause can be a bulk revocation, which has no record of a change.
+		entries = append(entries, c.entry.LogIndex, c.state.Cause)
 		subjects = append(subjects, c.entry.LogIndex)
 	}
 	for _, subject := range subjects {

@@ -17,13 +17,16 @@ import (
 // maxScanned is the number of entries after which a page of the log ends even if it is not full.
 const maxScanned = 2000
 
-// entriesPage lists the log from its end. It shows only operations unless the query asks for all entries, because an idle
-// log grows by an entry for each empty block.
+// entriesPage lists the log from its end. It shows only operations unless the query asks for all entries, because an
+// idle log grows by an entry for each empty block.
 func entriesPage(r *request) error {
 	all := r.http.Form.Has("all")
 	r.Title = r.T("Log")
 	s := r.table("Recent entries", "", "Event", "Block time", "Log index")
-	s.Tabs = []cell{text(r.T("Operations")).to(r.Base + "/entries").currentIf(!all), text(r.T("All entries")).to("?all").currentIf(all)}
+	s.Tabs = []cell{
+		text(r.T("Operations")).to(r.Base + "/entries").currentIf(!all),
+		text(r.T("All entries")).to("?all").currentIf(all),
+	}
 	s.Empty = r.T("This part of the log has no operations.")
 	next := min(cmp.Or(r.before(), r.head.Size), r.head.Size)
 	for scanned := 0; next > 0 && scanned < maxScanned && len(s.Rows) < pageRows && r.read.err == nil; scanned++ {
@@ -207,11 +210,13 @@ func (r *request) describe(e logEntry) (what cell, tone string) {
 	case *ledger.StatusChange:
 		return r.describeChange(a, &e.effects)
 	case *ledger.Call:
-		return text(r.T("%s called %s.%s", e.Call.Submitter, a.Contract, a.Command)).noting(r.arguments(e.Call)), "plain"
+		return text(r.T("%s called %s.%s",
+			e.Call.Submitter, a.Contract, a.Command)).noting(r.arguments(e.Call)), "plain"
 	case *ledger.Propose:
 		return text(r.T("Proposal: %s", a.Title)).to(r.path.proposal(e.LogIndex)), "accent"
 	case *ledger.Vote:
-		return text(r.T("Vote on proposal %d: %s", a.Proposal, r.T(e.Vote.Choice))).to(r.path.proposal(a.Proposal)), "accent"
+		return text(r.T("Vote on proposal %d: %s",
+			a.Proposal, r.T(e.Vote.Choice))).to(r.path.proposal(a.Proposal)), "accent"
 	}
 	if operations := e.Operations(); len(operations) > 0 {
 		return r.summary(r.read.describeOperation(operations[0])), "plain"
@@ -232,7 +237,9 @@ func (r *request) describeChange(c *ledger.StatusChange, effects *ledger.Effects
 	case effects.Profile == ledger.OperatorProfile:
 		subject = r.T("Operator certificate")
 	}
-	by := r.T([]string{"", "by the key itself", "by a line or service key", "by the holder", "by the owner", "by the consortium"}[min(effects.Authority, ledger.ByQuorum)])
+	by := r.T([]string{
+		"", "by the key itself", "by a line or service key", "by the holder", "by the owner", "by the consortium",
+	}[min(effects.Authority, ledger.ByQuorum)])
 	switch c.Action {
 	case ledger.Suspend:
 		return text(r.T("%s suspended", subject)).noting(by), "warn"

@@ -112,15 +112,29 @@ func inventoryJSON(r *request) (err error) {
 	if err != nil {
 		return err
 	}
-	out := Inventory{Devices: []InventoryDevice{}, Total: page.Total, Next: page.Next, Behind: r.head.Size - min(page.Indexed, r.head.Size)}
+	out := Inventory{
+		Devices: []InventoryDevice{},
+		Total:   page.Total,
+		Next:    page.Next,
+		Behind:  r.head.Size - min(page.Indexed, r.head.Size),
+	}
 	out.Algorithms = map[string]int64{}
 	for _, k := range page.Keys {
 		out.Algorithms[k.Kind.String()] = k.Devices
 	}
 	for _, d := range page.Devices {
-		out.Devices = append(out.Devices, InventoryDevice{Serial: d.Serial, Vendor: r.read.orgName(d.Vendor), Holder: r.read.orgName(d.Holder),
-			Status: d.Status, Algorithm: d.Key.String(), Batch: batchText(d.Batch), Published: d.Published, Expires: d.Expires,
-			LogIndex: d.Entry, Device: hexOf(d.Hash)})
+		out.Devices = append(out.Devices, InventoryDevice{
+			Serial:    d.Serial,
+			Vendor:    r.read.orgName(d.Vendor),
+			Holder:    r.read.orgName(d.Holder),
+			Status:    d.Status,
+			Algorithm: d.Key.String(),
+			Batch:     batchText(d.Batch),
+			Published: d.Published,
+			Expires:   d.Expires,
+			LogIndex:  d.Entry,
+			Device:    hexOf(d.Hash),
+		})
 	}
 	r.media = "application/json"
 	r.body, err = json.Marshal(out)
@@ -157,7 +171,8 @@ func devicesPage(r *request) error {
 func (r *request) deviceTable(title string, devices []index.Device) *section {
 	s := r.table(title, "", "Serial", "Status", "Vendor", "Holder", "Algorithm", "Batch", "Published", "Expires")
 	for _, d := range devices {
-		s.row(mono(d.Serial).to(r.path.device(d.Hash)), r.badge(string(d.Status)), r.orgLink(d.Vendor), r.orgLink(d.Holder),
+		s.row(mono(d.Serial).to(r.path.device(d.Hash)), r.badge(string(d.Status)), r.orgLink(d.Vendor),
+			r.orgLink(d.Holder),
 			text(d.Key.String()), r.batchLink(batchText(d.Batch)), date(d.Published), date(d.Expires))
 	}
 	return s
@@ -199,7 +214,8 @@ func batchesPage(r *request) error {
 		r.more(s, "before", strconv.FormatUint(batches[pageRows-1].Entry, 10))
 	}
 	for _, b := range batches {
-		s.row(r.batchLink(b.ID.String()), r.orgLink(b.Vendor), number(b.Published), number(b.Revoked), timestamp(b.Time), r.entryLink(b.Entry))
+		s.row(r.batchLink(b.ID.String()), r.orgLink(b.Vendor), number(b.Published), number(b.Revoked),
+			timestamp(b.Time), r.entryLink(b.Entry))
 	}
 	return err
 }

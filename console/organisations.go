@@ -28,7 +28,8 @@ func (r *reader) organisations() (all []organisation) {
 }
 
 func organisationsPage(r *request) error {
-	r.Title, r.Lead = r.T("Organisations"), r.T("The members, vendors, operators and others that the consortium has registered.")
+	r.Title, r.Lead = r.T("Organisations"),
+		r.T("The members, vendors, operators and others that the consortium has registered.")
 	s := r.table("", "", "Name", "Legal name", "Roles", "Status", "Admin signatures")
 	for _, org := range r.read.organisations() {
 		if org.Name <= r.http.Form.Get("after") {
@@ -38,7 +39,8 @@ func organisationsPage(r *request) error {
 			r.more(s, "after", s.Rows[pageRows-1][0].Text)
 			break
 		}
-		s.row(r.orgLink(org.id), text(org.LegalName), text(r.list(ledger.RoleNames(org.Roles))), r.badge(org.State.String()),
+		s.row(r.orgLink(org.id), text(org.LegalName), text(r.list(ledger.RoleNames(org.Roles))),
+			r.badge(org.State.String()),
 			text(r.T("%d of %d", org.AdminM, len(org.AdminKeys))))
 	}
 	return nil
@@ -52,8 +54,11 @@ func organisationPage(r *request) error {
 	r.Kind, r.Title, r.Badge, r.Lead = r.T("Organisation"), org.Name, r.badge(org.State.String()), clean(org.LegalName)
 	r.figure("Devices made", r.count(index.Filter{Vendor: id}).to(r.path.devices("vendor", org.Name)))
 	r.figure("Devices held", r.count(index.Filter{Holder: id}).to(r.path.devices("holder", org.Name)))
-	r.figure("Held and suspended", r.count(index.Filter{Holder: id, Status: index.Suspended}).to(r.path.devices("holder", org.Name, "status", "suspended")))
-	r.figure("Held and revoked", r.count(index.Filter{Holder: id, Status: index.Revoked}).to(r.path.devices("holder", org.Name, "status", "revoked")))
+	r.figure("Held and suspended",
+		r.count(index.Filter{Holder: id, Status: index.Suspended}).to(r.path.devices("holder", org.Name, "status",
+			"suspended")))
+	r.figure("Held and revoked", r.count(index.Filter{Holder: id, Status: index.Revoked}).to(r.path.devices("holder",
+		org.Name, "status", "revoked")))
 
 	var profiles, admins []string
 	for _, p := range org.Profiles {
@@ -117,10 +122,14 @@ func (r *request) namespaceTable(title string, owner ledger.OrgID) {
 		if n.Ended != 0 {
 			status = "ended"
 		}
-		return []cell{mono(n.Value), text(ledger.NamespaceTypeName(n.Type)), r.orgLink(n.Owner), r.badge(status), r.entryLink(n.LogIndex)}
+		return []cell{
+			mono(n.Value), text(ledger.NamespaceTypeName(n.Type)), r.orgLink(n.Owner), r.badge(status),
+			r.entryLink(n.LogIndex),
+		}
 	})
 	slices.SortFunc(s.Rows, func(a, b []cell) int {
-		return cmp.Or(cmp.Compare(a[2].Text, b[2].Text), cmp.Compare(a[1].Text, b[1].Text), cmp.Compare(a[0].Text, b[0].Text))
+		return cmp.Or(cmp.Compare(a[2].Text, b[2].Text), cmp.Compare(a[1].Text, b[1].Text),
+			cmp.Compare(a[0].Text, b[0].Text))
 	})
 }
 
@@ -141,13 +150,16 @@ func (r *request) keyTable(owner ledger.OrgID) {
 		}
 		var usage record.Usage
 		r.read.record(record.KindUsage, id, &usage)
-		return []cell{shortID(hex.EncodeToString(id)), r.badge(status), text(strings.Join(ledger.RightNames(k.Line.Rights), ", ")),
-			number(usage.Total), r.entryLink(k.LogIndex)}
+		return []cell{
+			shortID(hex.EncodeToString(id)), r.badge(status),
+			text(strings.Join(ledger.RightNames(k.Line.Rights), ", ")), number(usage.Total), r.entryLink(k.LogIndex),
+		}
 	})
 }
 
 func authoritiesPage(r *request) error {
-	r.Title, r.Lead = r.T("Certificate authorities"), r.T("Organisations register their own CAs to publish the certificates that these issue.")
+	r.Title, r.Lead = r.T("Certificate authorities"),
+		r.T("Organisations register their own CAs to publish the certificates that these issue.")
 	r.authorityTable("", ledger.OrgID{})
 	return nil
 }
@@ -173,7 +185,9 @@ func (r *request) authorityTable(title string, owner ledger.OrgID) {
 		}
 		counts, err := r.c.Index.EndorsedBy(r.ctx, ca.Key)
 		r.ok(err)
-		return []cell{text(formatName(ca.Name)), r.orgLink(ca.Owner), r.badge(status), mono(strings.Join(namespaces, "\n")),
-			number(counts.Published), date(time.Unix(ca.NotAfter, 0)), r.entryLink(ca.LogIndex)}
+		return []cell{
+			text(formatName(ca.Name)), r.orgLink(ca.Owner), r.badge(status), mono(strings.Join(namespaces, "\n")),
+			number(counts.Published), date(time.Unix(ca.NotAfter, 0)), r.entryLink(ca.LogIndex),
+		}
 	})
 }

@@ -24,11 +24,13 @@ func overviewPage(r *request) error {
 	code, _ := reason.CodeOf(err)
 	indexed := code != reason.IndexUnavailable // The members' health is shown even without the index.
 	if indexed && r.ok(err) {
-		r.figure("Devices", r.count(index.Filter{}).to(r.Base+"/devices").noting(r.T("good: %s", r.count(index.Filter{Status: index.Good}).Text)))
+		r.figure("Devices", r.count(index.Filter{}).to(r.Base+"/devices").noting(r.T("good: %s",
+			r.count(index.Filter{Status: index.Good}).Text)))
 		r.figure("Certificates", number(totals.Published).noting(r.T("revoked: %s", number(totals.Revoked).Text)))
 		r.charts(since, totals.Published == 0)
 	}
-	r.figure("Log entries", number(r.head.Size).to(r.Base+"/entries").noting(r.T("cosigned %s", r.age(r.now.Sub(r.head.Time)))))
+	r.figure("Log entries", number(r.head.Size).to(r.Base+"/entries").noting(r.T("cosigned %s",
+		r.age(r.now.Sub(r.head.Time)))))
 	r.figure("Block height", number(r.head.Height).noting(r.T("lag in blocks: %d", health.Lag)))
 	r.memberTable(health)
 	if indexed {
@@ -133,7 +135,8 @@ func (r *request) chart(buckets []index.Bucket, shown span, tone string, value f
 	for i, b := range buckets {
 		if n := value(b); n > 0 {
 			height := max(float64(n)/float64(top), 0.01)
-			c.Bars = append(c.Bars, bar{percent((float64(i) + 0.14) * slot), percent(1 - height), percent(0.72 * slot), percent(height),
+			c.Bars = append(c.Bars, bar{percent((float64(i) + 0.14) * slot), percent(1 - height), percent(0.72 * slot),
+				percent(height),
 				timestamp(b.Start).Text + ": " + number(n).Text})
 		}
 		if b.Start.Unix()/int64(shown.width.Seconds())%every == 0 && i > 1 && i < len(buckets)-2 {

@@ -106,7 +106,8 @@ func proposalPage(r *request) error {
 		votes.row(r.memberName(v.Member), r.badge(v.Choice.String()), r.entryLink(v.LogIndex))
 	}
 	for _, m := range r.members.Members {
-		if p.State == ledger.ProposalOpen && !slices.ContainsFunc(p.Votes, func(v ledger.MemberVote) bool { return v.Member == m.Number }) {
+		if p.State == ledger.ProposalOpen &&
+			!slices.ContainsFunc(p.Votes, func(v ledger.MemberVote) bool { return v.Member == m.Number }) {
 			votes.row(text(m.Name), r.badge("not voted"), cell{})
 		}
 	}

@@ -42,12 +42,23 @@ func newRequest(c *console, req *http.Request) *request {
 		r.catalogue = c.chinese
 	}
 	area, _, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(req.URL.Path, Prefix), "/"+c.Channel+"/"), "/")
-	for _, item := range []option{{"", "Overview"}, {"entries", "Log"}, {"devices", "Devices"}, {"batches", "Batches"},
-		{"organisations", "Organisations"}, {"namespaces", "Namespaces"}, {"cas", "CAs"}, {"proposals", "Proposals"}, {"contracts", "Contracts"}} {
-		r.Navigation = append(r.Navigation, text(r.T(item.Label)).to(c.base+"/"+item.Value).currentIf(item.Value == area))
+	for _, item := range []option{
+		{"", "Overview"},
+		{"entries", "Log"},
+		{"devices", "Devices"},
+		{"batches", "Batches"},
+		{"organisations", "Organisations"},
+		{"namespaces", "Namespaces"},
+		{"cas", "CAs"},
+		{"proposals", "Proposals"},
+		{"contracts", "Contracts"},
+	} {
+		r.Navigation = append(r.Navigation,
+			text(r.T(item.Label)).to(c.base+"/"+item.Value).currentIf(item.Value == area))
 	}
 	for _, item := range []option{{english, "EN"}, {chinese, "中文"}} {
-		r.Languages = append(r.Languages, text(item.Label).to(r.with("lang", item.Value)).currentIf(item.Value == r.Language))
+		r.Languages = append(r.Languages,
+			text(item.Label).to(r.with("lang", item.Value)).currentIf(item.Value == r.Language))
 	}
 	return r
 }
@@ -62,7 +73,8 @@ func (r *request) readChannel() (err error) {
 		return err
 	}
 	r.Consortium = clean(r.read.channel.Consortium)
-	r.Footer = r.T("Reported by %s. The index has %s of %s log entries.", r.c.Member, number(indexed).Text, number(r.head.Size).Text)
+	r.Footer = r.T("Reported by %s. The index has %s of %s log entries.",
+		r.c.Member, number(indexed).Text, number(r.head.Size).Text)
 	if behind := r.head.Size - indexed; behind >= noticeableLag {
 		r.Behind = r.T("The index is %s log entries behind (%d%% done). Search, lists and charts may be out of date.",
 			number(behind).Text, 100*indexed/r.head.Size)

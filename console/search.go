@@ -57,14 +57,15 @@ func parseSearch(input string) (s search, err error) {
 	if n, err := strconv.ParseUint(strings.TrimPrefix(input, "#"), 10, 63); err == nil {
 		s.index = &n
 	}
-	if id, err := hex.DecodeString(strings.ReplaceAll(input, ":", "")); err == nil && (len(id) == len(ledger.Hash{}) || len(id) == len(ledger.BatchID{})) {
+	if id, err := hex.DecodeString(strings.ReplaceAll(input, ":", "")); err == nil &&
+		(len(id) == len(ledger.Hash{}) || len(id) == len(ledger.BatchID{})) {
 		s.id = id
 	}
 	return s, nil
 }
 
-// isBareKey reports whether a text is a private key in base64, without its PEM lines. PKCS #8, PKCS #1 and SEC 1 keys are
-// all a SEQUENCE that starts with the version 0 or 1.
+// isBareKey reports whether a text is a private key in base64, without its PEM lines. PKCS #8, PKCS #1 and SEC 1 keys
+// are all a SEQUENCE that starts with the version 0 or 1.
 func isBareKey(input string) bool {
 	der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(input), ""))
 	if err != nil {
@@ -78,8 +79,8 @@ func isBareKey(input string) bool {
 	return err == nil && len(der) > 32 && (key.Version == 0 || key.Version == 1)
 }
 
-// pastedCertificate returns the first certificate in PEM or bare base64. It does not use encoding/pem, because a browser
-// removes the line breaks from what is pasted into a search box.
+// pastedCertificate returns the first certificate in PEM or bare base64. It does not use encoding/pem, because a
+// browser removes the line breaks from what is pasted into a search box.
 func pastedCertificate(input string) ([]byte, error) {
 	if _, rest, ok := strings.Cut(input, "-----BEGIN CERTIFICATE-----"); ok {
 		input, _, _ = strings.Cut(rest, "-----END")
@@ -91,7 +92,8 @@ func pastedCertificate(input string) ([]byte, error) {
 	return der, nil
 }
 
-// searchPage redirects to the only match, or lists the matches. The box uses POST to keep a pasted key out of URLs and logs.
+// searchPage redirects to the only match, or lists the matches. The box uses POST to keep a pasted key out of URLs and
+// logs.
 func searchPage(r *request) error {
 	s, err := parseSearch(r.http.Form.Get("q"))
 	if err != nil {
@@ -102,7 +104,8 @@ func searchPage(r *request) error {
 	case s.certificate != nil:
 		r.redirect, r.Lead = r.findCertificate(s.certificate), r.T("This node's log does not have this certificate.")
 	case s.did != nil:
-		r.Search, r.redirect, r.Lead = s.did.String(), r.findDID(*s.did), r.T("This node's log has no device or organisation with this DID.")
+		r.Search, r.redirect, r.Lead = s.did.String(), r.findDID(*s.did),
+			r.T("This node's log has no device or organisation with this DID.")
 	case s.text == "":
 		r.Lead = r.T("Enter a serial, a DNS name, a DID or a log index, or paste a certificate.")
 	case r.http.Method == "POST":
@@ -125,7 +128,8 @@ func (r *request) findCertificate(der []byte) string {
 		r.ok(reason.New(reason.BadSearch, "it is not a certificate that the ledger can read"))
 		return ""
 	}
-	if key, err := record.ReadKeyOf(r.read.get, ledger.CertificateName{Key: ledger.Sum(cert.SPKI), Certificate: hash}); r.ok(err) && key != nil {
+	if key, err := record.ReadKeyOf(r.read.get,
+		ledger.CertificateName{Key: ledger.Sum(cert.SPKI), Certificate: hash}); r.ok(err) && key != nil {
 		if c := key.Certificate(hash); c != nil {
 			return r.path.certificate(key.Device, c.LogIndex)
 		}
@@ -223,7 +227,8 @@ func (r *request) findText(s search) {
 	if len(names) > 0 {
 		table := r.table("DNS names", "", "DNS name", "Status", "Owner", "Log index")
 		for _, n := range names {
-			table.row(mono(n.Name).to(r.entryLink(n.Entry).Link), r.badge(string(n.Status)), r.orgLink(n.Owner), r.entryLink(n.Entry))
+			table.row(mono(n.Name).to(r.entryLink(n.Entry).Link), r.badge(string(n.Status)), r.orgLink(n.Owner),
+				r.entryLink(n.Entry))
 		}
 	}
 }

@@ -9,8 +9,11 @@ import (
 )
 
 func FuzzParseSearch(f *testing.F) {
-	for _, seed := range []string{"", "ACME-1", "acme-cells/ACME-1", "#17", "99999999999999999999", "did:quorate:q.example:device:acme:A%2F1#key",
-		"did:", strings.Repeat("ab", 32), "-----BEGIN CERTIFICATE-----MAA=-----END CERTIFICATE-----", "-----BEGIN EC PRIVATE KEY-----", "a\u202eb\xff"} {
+	for _, seed := range []string{
+		"", "ACME-1", "acme-cells/ACME-1", "#17", "99999999999999999999", "did:quorate:q.example:device:acme:A%2F1#key",
+		"did:", strings.Repeat("ab", 32), "-----BEGIN CERTIFICATE-----MAA=-----END CERTIFICATE-----",
+		"-----BEGIN EC PRIVATE KEY-----", "a\u202eb\xff",
+	} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, input string) {
@@ -21,7 +24,8 @@ func FuzzParseSearch(f *testing.F) {
 			}
 			return
 		}
-		if strings.Contains(input, "PRIVATE KEY") || len(s.text) > maxSearchText || clean(s.text) != s.text || len(s.certificate) > ledger.MaxCertificate {
+		if strings.Contains(input, "PRIVATE KEY") || len(s.text) > maxSearchText || clean(s.text) != s.text ||
+			len(s.certificate) > ledger.MaxCertificate {
 			t.Fatalf("accepted as %+v", s)
 		}
 		if s.did != nil && (s.certificate != nil || s.text != "") || s.certificate != nil && s.text != "" {

@@ -44,7 +44,8 @@ func newWorld(t *testing.T, members int) *world {
 // do submits an operation that the ledger must accept, and returns its log index.
 func (w *world) do(op ledger.Op, args any, signers ...ledger.Signer) uint64 {
 	w.t.Helper()
-	verdict := testkit.Must(w.Client.Operate(w.t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone, time.Now(), signers...)).Verdicts[0]
+	verdict := testkit.Must(w.Client.Operate(w.t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone,
+		time.Now(), signers...)).Verdicts[0]
 	if !verdict.Code.OK() {
 		w.t.Fatalf("the ledger refused %s: %s", op, verdict.Code)
 	}
@@ -59,8 +60,11 @@ func (w *world) orgID(name string) ledger.OrgID {
 
 func selfIssue(key crypto.Signer, serial string, expires time.Time) []byte {
 	p, _ := profile.ByName("small-cell")
-	return testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial, Organisation: "acme-cells", NotAfter: expires,
-		DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader}))
+	return testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{
+		Profile: p, Key: key, Serial: serial, Organisation: "acme-cells", NotAfter: expires,
+		DNSNames:  []string{strings.ToLower(serial) + ".acme-cells.example"},
+		NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader,
+	}))
 }
 
 // publish publishes small cells of acme-cells as one batch, and returns the batch's id.
@@ -75,11 +79,13 @@ func (w *world) publish(expires time.Time, serials ...string) ledger.BatchID {
 		der := selfIssue(key, serial, expires)
 		w.devices[serial] = devnettest.Device{Key: key, DER: der}
 		items = append(items, client.Item{Name: serial, DER: der})
-		bodies = append(bodies, ledger.Sum(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: der})))
+		bodies = append(bodies,
+			ledger.Sum(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: der})))
 	}
 	testkit.Must(0, manifest.Sign(line, bodies))
 	publisher := &client.Publisher{Client: w.Client, Signer: line, Profile: 1, Manifest: manifest, Now: time.Now}
-	for i, o := range testkit.Must(publisher.Publish(w.t.Context(), testkit.Must(w.Client.Channel(w.t.Context())), items)) {
+	for i, o := range testkit.Must(publisher.Publish(w.t.Context(), testkit.Must(w.Client.Channel(w.t.Context())),
+		items)) {
 		if o.Found == nil {
 			w.t.Fatalf("%s was not published: %v, %v", serials[i], o.Code, o.Err)
 		}
@@ -107,19 +113,30 @@ func (w *world) change(serial string, action ledger.Action, why uint64) {
 func (w *world) transfer(serial, to string) {
 	w.t.Helper()
 	d := w.record(serial)
-	w.do(ledger.OpTransfer, ledger.Transfer{Target: d.Key, Previous: d.LastEvent, To: w.orgID(to)}, append(w.admins("acme-cells"), w.admins(to)...)...)
+	w.do(ledger.OpTransfer, ledger.Transfer{Target: d.Key, Previous: d.LastEvent, To: w.orgID(to)},
+		append(w.admins("acme-cells"), w.admins(to)...)...)
 }
 
 // enrol has op-one activate a device and issue it a certificate, and returns that certificate.
 func (w *world) enrol(serial string) []byte {
 	w.t.Helper()
-	issuer, key := w.OpOne.Env.Issuer.Chain()[0], testkit.Must(ca.ReadSigner(filepath.Join(w.Dir, "services", "op-one", "ca.key")))
+	issuer, key := w.OpOne.Env.Issuer.Chain()[0],
+		testkit.Must(ca.ReadSigner(filepath.Join(w.Dir, "services", "op-one", "ca.key")))
 	name := strings.ToLower(serial) + ".op-one.example"
-	der := testkit.Must(x509.CreateCertificate(rand.Reader, &x509.Certificate{Subject: pkix.Name{CommonName: name, SerialNumber: serial}, DNSNames: []string{name},
-		NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(24 * time.Hour), KeyUsage: x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, issuer, w.devices[serial].Key.Public(), key))
-	operator := &client.Operator{Client: w.Client, Signer: w.Signer(w.t, "op-one", "service.key"), CA: ledger.Sum(issuer.Raw), Now: time.Now}
-	o := testkit.Must(operator.Issue(w.t.Context(), []client.Issuance{{Certificate: der, Evidence: ledger.Hash{1}, Device: w.record(serial).Key}}))[0]
+	der := testkit.Must(x509.CreateCertificate(rand.Reader, &x509.Certificate{
+		Subject:     pkix.Name{CommonName: name, SerialNumber: serial},
+		DNSNames:    []string{name},
+		NotBefore:   time.Now().Add(-time.Minute),
+		NotAfter:    time.Now().Add(24 * time.Hour),
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}, issuer, w.devices[serial].Key.Public(), key))
+	operator := &client.Operator{
+		Client: w.Client, Signer: w.Signer(w.t, "op-one", "service.key"), CA: ledger.Sum(issuer.Raw), Now: time.Now,
+	}
+	o := testkit.Must(operator.Issue(w.t.Context(), []client.Issuance{
+		{Certificate: der, Evidence: ledger.Hash{1}, Device: w.record(serial).Key},
+	}))[0]
 	if o.Found == nil {
 		w.t.Fatalf("the operator certificate was not published: %v, %v", o.Code, o.Err)
 	}
@@ -129,11 +146,17 @@ func (w *world) enrol(serial string) []byte {
 // propose proposes an operation, has some members approve it, and returns the proposal's log index.
 func (w *world) propose(title string, op ledger.Op, args any, approvals int) uint64 {
 	w.t.Helper()
-	p := ledger.Propose{Title: title, Bodies: [][]byte{ledger.EncodeBody(op, args)}, Expires: ledger.MillisOf(time.Now().Add(time.Hour))}
+	p := ledger.Propose{
+		Title:   title,
+		Bodies:  [][]byte{ledger.EncodeBody(op, args)},
+		Expires: ledger.MillisOf(time.Now().Add(time.Hour)),
+	}
 	rand.Read(p.Nonce[:])
 	at := w.do(ledger.OpPropose, p, w.Governors(w.t)[0])
 	if approvals > 0 {
-		vote := ledger.Vote{Proposal: at, Choice: ledger.Approve, Digest: ledger.Sum(ledger.EncodeBody(ledger.OpPropose, p))}
+		vote := ledger.Vote{
+			Proposal: at, Choice: ledger.Approve, Digest: ledger.Sum(ledger.EncodeBody(ledger.OpPropose, p)),
+		}
 		w.do(ledger.OpVote, vote, w.Governors(w.t)[:approvals]...)
 	}
 	return at
@@ -163,9 +186,14 @@ func (w *world) list(query string) (page console.Inventory) {
 func (w *world) rekey(serial string, expires time.Time) {
 	w.t.Helper()
 	old, key := w.record(serial), devnettest.NewKey(w.t)
-	step := &ledger.Rekey{Profile: 1, Certificate: selfIssue(key, serial, expires), Target: old.Key, Previous: old.LastEvent, Evidence: &ledger.Hash{1}}
+	step := &ledger.Rekey{
+		Profile: 1, Certificate: selfIssue(key, serial, expires), Target: old.Key, Previous: old.LastEvent,
+		Evidence: &ledger.Hash{1},
+	}
 	signer := testkit.Must(ledger.NewSigner(key, testkit.Must(ca.SPKI(key.Public()))))
-	step.Alg, step.Proof = signer.Alg(), testkit.Must(signer.SignCOSE(ledger.ProofMessage(testkit.Must(w.Client.Channel(w.t.Context())), old.Owner, step)))
+	step.Alg, step.Proof = signer.Alg(),
+		testkit.Must(signer.SignCOSE(ledger.ProofMessage(testkit.Must(w.Client.Channel(w.t.Context())),
+			old.Owner, step)))
 	w.do(ledger.OpRekey, step, w.admins("acme-cells")...)
 	w.devices[serial] = devnettest.Device{Key: key, DER: step.Certificate}
 }
@@ -211,14 +239,22 @@ func (w *world) populate() (s story) {
 	call := testkit.Must(client.NewCall("notes", "write", "", map[string]any{"key": "greeting", "text": hostile}))
 	s.call = testkit.Must(w.Caller(w.t, "op-one").Call(w.t.Context(), call)).LogIndex
 	s.renamed = w.propose("Rename "+hostile, ledger.OpOrganisationChange,
-		ledger.OrganisationChange{Organisation: w.orgID("bolt-sensors"), LegalName: new("Bolt " + hostile)}, len(w.Nodes))
+		ledger.OrganisationChange{
+			Organisation: w.orgID("bolt-sensors"),
+			LegalName:    new("Bolt " + hostile),
+		}, len(w.Nodes))
 	w.propose("Rename again", ledger.OpOrganisationChange,
-		ledger.OrganisationChange{Organisation: w.orgID("bolt-sensors"), LegalName: new("Bolt II " + hostile)}, len(w.Nodes))
+		ledger.OrganisationChange{
+			Organisation: w.orgID("bolt-sensors"),
+			LegalName:    new("Bolt II " + hostile),
+		}, len(w.Nodes))
 	source := ledger.Source{Text: []byte(strings.Replace(notes, "Stores a note.", "Saves a note.", 1))}
 	w.do(ledger.OpSource, source, w.Governors(w.t)[0])
 	s.upgrade = w.propose("Upgrade the contract notes", ledger.OpDeploy,
 		ledger.Deploy{Name: "notes", Version: 2, Parts: []ledger.Hash{ledger.Sum(source.Text)}}, 1)
-	w.do(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: s.batch[:], Reason: ledger.Superseded}, w.admins("acme-cells")...)
+	w.do(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeBatch, Target: s.batch[:], Reason: ledger.Superseded,
+	}, w.admins("acme-cells")...)
 	w.change("ACME-0001", ledger.Suspend, ledger.CertificateHold)
 	w.change("ACME-0001", ledger.Resume, ledger.RemoveFromCRL)
 	w.change("ACME-0054", ledger.Suspend, ledger.CertificateHold)

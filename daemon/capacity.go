@@ -7,13 +7,15 @@ import (
 
 // A Quota is a limit beyond which requests are refused.
 type Quota struct {
-	Kind        string // in snake case, such as "organisation_daily"; docs/guides/runbook.md says how to raise each kind
+	// in snake case, such as "organisation_daily"; docs/guides/runbook.md says how to raise each kind
+	Kind        string
 	Name        string // tells the quotas of one kind apart; it may be empty
 	Used, Limit uint64
 }
 
 func newQuotas() *listedGauge {
-	return newListedGauge("quorate_quota_used_ratio", "The part of a quota that is used, from 0 to 1.", math.Max, "kind", "name")
+	return newListedGauge("quorate_quota_used_ratio", "The part of a quota that is used, from 0 to 1.", math.Max,
+		"kind", "name")
 }
 
 // Quotas adds quotas to the metric quorate_quota_used_ratio. Each scrape calls list. A quota of 0 is left out, because
@@ -30,7 +32,8 @@ func (d *Daemon) Quotas(list func(ctx context.Context) []Quota) {
 }
 
 func newDisks() *listedGauge {
-	return newListedGauge("quorate_disk_bytes", "The available and the total space of the file system that has a state directory.",
+	return newListedGauge("quorate_disk_bytes",
+		"The available and the total space of the file system that has a state directory.",
 		math.Min, "path", "space")
 }
 

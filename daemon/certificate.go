@@ -104,7 +104,8 @@ func (f TLSFiles) read() (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	if public, ok := pair.Leaf.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); !ok || !public.Equal(key.Public()) {
+	public, ok := pair.Leaf.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
+	if !ok || !public.Equal(key.Public()) {
 		return nil, fmt.Errorf("%s is not the key of %s", keystore.Redact(f.Key), f.Certificate)
 	}
 	pair.PrivateKey, pair.SupportedSignatureAlgorithms = key, keystore.TLSSchemes(key)
@@ -116,5 +117,7 @@ func (d *Daemon) TLSConfig() *tls.Config {
 	if d.certificate == nil {
 		return nil
 	}
-	return &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return d.Certificate(), nil }}
+	return &tls.Config{
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return d.Certificate(), nil },
+	}
 }

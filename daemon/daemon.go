@@ -92,7 +92,8 @@ func New(settings Settings, opts Options) (*Daemon, error) {
 	d.Metrics.MustRegister(d.expiries, d.quotas, d.disks, d.failing)
 	d.readiness.stopping = d.stopping
 	d.traffic = newTrafficMetrics(d.Metrics)
-	d.Metrics.MustRegister(&d.readiness, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	d.Metrics.MustRegister(&d.readiness, collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	err := d.watchCertificate()
 	if err == nil {
 		err = d.openMonitor(opts.Ready)
@@ -110,7 +111,13 @@ func (d *Daemon) openMonitor(ready http.Handler) error {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(d.Metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes}))
-	port, err := d.open(Listener{Name: "monitor", Address: d.settings.Monitor, Private: true, Probes: true, Ready: ready})
+	port, err := d.open(Listener{
+		Name:    "monitor",
+		Address: d.settings.Monitor,
+		Private: true,
+		Probes:  true,
+		Ready:   ready,
+	})
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,9 @@ func start(t *testing.T, s Settings, handler http.HandlerFunc) (*Daemon, string)
 	s.Monitor = "127.0.0.1:0"
 	d := testkit.Must(New(s, Options{Log: slog.New(slog.NewTextHandler(t.Output(), nil))}))
 	t.Cleanup(func() { d.Stop() })
-	address := testkit.Must(d.Listen(Listener{Name: "public", Address: "127.0.0.1:0", Probes: true, TLS: d.TLSConfig()}, handler))
+	address := testkit.Must(d.Listen(Listener{
+		Name: "public", Address: "127.0.0.1:0", Probes: true, TLS: d.TLSConfig(),
+	}, handler))
 	d.Start()
 	return d, address.String()
 }
@@ -147,8 +149,10 @@ func TestProbesAndMetrics(t *testing.T) {
 	}
 	wantIn(t, fmt.Sprint(same.Probe(t.Context())), "not ready: ", "it is down")
 	wantIn(t, get("127.0.0.1", "http://"+address+"/metrics"), "404 ")
-	wantIn(t, scrape(d), `quorate_ready{check="crl"} 1`, `quorate_ready{check="database"} 0`, "process_open_fds", "go_goroutines",
-		`quorate_http_requests_total{code="404",listener="public"} 1`, `quorate_http_request_duration_seconds_count{listener="public"} 1`)
+	wantIn(t, scrape(d), `quorate_ready{check="crl"} 1`, `quorate_ready{check="database"} 0`, "process_open_fds",
+		"go_goroutines",
+		`quorate_http_requests_total{code="404",listener="public"} 1`,
+		`quorate_http_request_duration_seconds_count{listener="public"} 1`)
 }
 
 // TestStop checks that a request in progress finishes before the work ends, and the work before the resources close.
@@ -167,7 +171,9 @@ func TestStop(t *testing.T) {
 	d.Fail(io.ErrShortWrite)
 	go func() { stopped <- d.Wait(t.Context()) }()
 
-	testkit.Eventually(t, "the listener is closed", func() bool { return strings.HasPrefix(get("127.0.0.1", "http://"+address+"/healthz"), "error") })
+	testkit.Eventually(t, "the listener is closed", func() bool {
+		return strings.HasPrefix(get("127.0.0.1", "http://"+address+"/healthz"), "error")
+	})
 	wantIn(t, get("127.0.0.1", "http://"+d.MonitorAddr.String()+"/readyz"), "503 ", "stopping")
 	close(finish)
 	wantIn(t, <-answer, "200 ")
@@ -182,7 +188,10 @@ func TestStop(t *testing.T) {
 func newPair(serial int64) (certificate, key []byte) {
 	k := testkit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	template := &x509.Certificate{SerialNumber: big.NewInt(serial), NotAfter: time.Unix(serial, 0)}
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: testkit.Must(x509.CreateCertificate(rand.Reader, template, template, k.Public(), k))}),
+	return pem.EncodeToMemory(&pem.Block{
+			Type:  "CERTIFICATE",
+			Bytes: testkit.Must(x509.CreateCertificate(rand.Reader, template, template, k.Public(), k)),
+		}),
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: testkit.Must(x509.MarshalPKCS8PrivateKey(k))})
 }
 

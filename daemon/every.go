@@ -35,7 +35,9 @@ func newFailingTasks() *prometheus.GaugeVec {
 //
 // In the background work of a daemon, Every reports failures in the metric quorate_task_failing. It also ends a pause
 // once that has passed on the daemon's clock, because timers stand still while a machine is suspended.
-func Every(ctx context.Context, log *slog.Logger, what string, interval time.Duration, step func(context.Context) error) {
+func Every(
+	ctx context.Context, log *slog.Logger, what string, interval time.Duration, step func(context.Context) error,
+) {
 	now, failing := time.Now, func(float64) {}
 	if d, ok := ctx.Value(daemonKey{}).(*Daemon); ok {
 		now, failing = d.Now, d.failing.WithLabelValues(what).Set

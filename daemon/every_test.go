@@ -42,7 +42,9 @@ func TestEvery(t *testing.T) {
 func TestEveryFollowsTheDaemon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ahead, runs atomic.Int64
-		d := testkit.Must(New(Settings{}, Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }}))
+		d := testkit.Must(New(Settings{}, Options{
+			Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) },
+		}))
 		defer d.Stop()
 		d.Go(func(ctx context.Context) {
 			Every(ctx, d.Log, "renew", time.Hour, func(context.Context) error {

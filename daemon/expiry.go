@@ -20,7 +20,8 @@ type Expiry struct {
 }
 
 func newExpiries() *listedGauge {
-	return newListedGauge("quorate_expiry_timestamp_seconds", "When something that the daemon depends on expires.", math.Min,
+	return newListedGauge("quorate_expiry_timestamp_seconds", "When something that the daemon depends on expires.",
+		math.Min,
 		"kind", "name", "renewal")
 }
 

@@ -18,7 +18,8 @@ type sample struct {
 	value  float64
 }
 
-// A listedGauge is a gauge whose series come from several functions. No function can fail a scrape or delay it for long.
+// A listedGauge is a gauge whose series come from several functions. No function can fail a scrape or delay it for
+// long.
 type listedGauge struct {
 	desc   *prometheus.Desc
 	labels int

@@ -29,14 +29,19 @@ func TestGaugesMergeTheirLists(t *testing.T) {
 			return []Expiry{{Kind: "ca", Name: "bad\xff", At: time.Unix(int64(n), 0)}, {Kind: "forever"}}
 		})
 		d.Quotas(func(context.Context) []Quota {
-			return []Quota{{Kind: "daily", Used: n, Limit: 4}, {Kind: "lowered", Used: 9, Limit: 4}, {Kind: "forbidden"}}
+			return []Quota{
+				{Kind: "daily", Used: n, Limit: 4},
+				{Kind: "lowered", Used: 9, Limit: 4},
+				{Kind: "forbidden"},
+			}
 		})
 		d.WatchDisk(dir)
 	}
 	d.WatchDisk(dir + "/missing")
 	got := gather(d)
 	wantIn(t, got, `quorate_expiry_timestamp_seconds{kind="ca",name="bad?",renewal="manual"} 1`+"\n",
-		`quorate_quota_used_ratio{kind="daily",name=""} 0.75`, `quorate_quota_used_ratio{kind="lowered",name=""} 1`+"\n",
+		`quorate_quota_used_ratio{kind="daily",name=""} 0.75`,
+		`quorate_quota_used_ratio{kind="lowered",name=""} 1`+"\n",
 		`quorate_disk_bytes{path="`+dir+`",space="available"} `)
 	for _, absent := range []string{"forever", "forbidden", "/missing"} {
 		if strings.Contains(got, absent) {
@@ -58,7 +63,9 @@ func TestSlowListKeepsItsLastResult(t *testing.T) {
 			}
 			return []Expiry{{Kind: "slow", At: time.Unix(7, 0)}}
 		})
-		d.Expires(func(context.Context) []Expiry { return []Expiry{{Kind: "quick", At: time.Unix(quickCalls.Add(1), 0)}} })
+		d.Expires(func(context.Context) []Expiry {
+			return []Expiry{{Kind: "quick", At: time.Unix(quickCalls.Add(1), 0)}}
+		})
 		gather(d)
 		gather(d)
 		wantIn(t, gather(d), `{kind="slow",name="",renewal="manual"} 7`, `{kind="quick",name="",renewal="manual"} 3`)

@@ -133,7 +133,10 @@ func (l *limiter) usageOf(ip netip.Addr, now time.Time) *usage {
 	u := l.clients[ip]
 	if u == nil {
 		l.makeRoom()
-		u = &usage{tokens: share.FullBucket(burstSeconds*float64(l.limits.ClientRate), now), turns: make(chan struct{}, clientTurns)}
+		u = &usage{
+			tokens: share.FullBucket(burstSeconds*float64(l.limits.ClientRate), now),
+			turns:  make(chan struct{}, clientTurns),
+		}
 		l.clients[ip] = u
 	}
 	return u
@@ -172,13 +175,13 @@ func (l *limiter) disconnect(u *usage) {
 	u.connections--
 }
 
-// awaitTurn lets the daemon's other work run before a client's request starts. It reports false at once if ClientRequests
-// requests of that client are waiting already.
+// awaitTurn lets the daemon's other work run before a client's request starts. It reports false at once if
+// ClientRequests requests of that client are waiting already.
 //
-// Go divides the processors among goroutines, so a client with hundreds of busy connections would get nearly all the time.
-// A rate limit cannot prevent that on a machine that is too slow for the rate. Here a client gets clientTurns turns in
-// one round of the scheduler. That delays nobody while a processor is idle. A turn does not wait for the handler, so a
-// request that waits for the network does not hold up the next one.
+// Go divides the processors among goroutines, so a client with hundreds of busy connections would get nearly all the
+// time. A rate limit cannot prevent that on a machine that is too slow for the rate. Here a client gets clientTurns
+// turns in one round of the scheduler. That delays nobody while a processor is idle. A turn does not wait for the
+// handler, so a request that waits for the network does not hold up the next one.
 func (l *limiter) awaitTurn(ip netip.Addr, now time.Time) bool {
 	if l.limits.ClientRequests == Unlimited {
 		return true
@@ -200,10 +203,10 @@ func (l *limiter) awaitTurn(ip netip.Addr, now time.Time) bool {
 	return true
 }
 
-// awaitReadTurn lets the daemon's other work run before it processes bytes from a client that has many connections. This
-// covers the work that is not a request, such as TLS handshakes and HTTP/2 control frames. Every read needs a turn,
-// because the client decides which read completes a costly message. The limit on connections bounds the reads that
-// wait.
+// awaitReadTurn lets the daemon's other work run before it processes bytes from a client that has many connections.
+// This covers the work that is not a request, such as TLS handshakes and HTTP/2 control frames. Every read needs a
+// turn, because the client decides which read completes a costly message. The limit on connections bounds the reads
+// that wait.
 func (l *limiter) awaitReadTurn(u *usage) {
 	if u == nil || l.limits.ClientRequests == Unlimited {
 		return

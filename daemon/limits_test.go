@@ -127,7 +127,8 @@ func TestBusyClientLeavesTimeForOtherWork(t *testing.T) {
 			runtime.Gosched()
 		}
 		if want := roundsFor(requests); rounds < want {
-			t.Errorf("other work ran %d times during %d requests for %s, want at least %d", rounds, requests, path, want)
+			t.Errorf("other work ran %d times during %d requests for %s, want at least %d",
+				rounds, requests, path, want)
 		}
 	}
 }

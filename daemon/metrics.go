@@ -24,8 +24,11 @@ func newTrafficMetrics(registry prometheus.Registerer) trafficMetrics {
 		limited: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_http_limited_total",
 			Help: "Requests that a limit refused and connections that it closed, by the name of the setting."},
 			[]string{"listener", "limit"}),
-		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "quorate_http_request_duration_seconds",
-			Help: "The time that HTTP requests took, including long polls.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 10)}, []string{"listener"}),
+		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "quorate_http_request_duration_seconds",
+			Help:    "The time that HTTP requests took, including long polls.",
+			Buckets: prometheus.ExponentialBuckets(0.00025, 4, 10),
+		}, []string{"listener"}),
 		connections: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "quorate_http_connections",
 			Help: "Open connections."}, []string{"listener"}),
 	}
@@ -35,6 +38,11 @@ func newTrafficMetrics(registry prometheus.Registerer) trafficMetrics {
 
 func (m trafficMetrics) of(listener string) portMetrics {
 	labels := prometheus.Labels{"listener": listener}
-	return portMetrics{requests: m.requests.MustCurryWith(labels), limited: m.limited.MustCurryWith(labels),
-		ok: m.requests.WithLabelValues(listener, "200"), seconds: m.seconds.With(labels), connections: m.connections.With(labels)}
+	return portMetrics{
+		requests:    m.requests.MustCurryWith(labels),
+		limited:     m.limited.MustCurryWith(labels),
+		ok:          m.requests.WithLabelValues(listener, "200"),
+		seconds:     m.seconds.With(labels),
+		connections: m.connections.With(labels),
+	}
 }

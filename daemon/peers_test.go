@@ -21,13 +21,16 @@ func TestRealProxies(t *testing.T) {
 	const nginx = `daemon off; master_process off; pid nginx.pid; error_log stderr; events {}
 		http { access_log off; client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
 		server { listen %s; location / { proxy_pass http://%s; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; } } }`
-	const haproxy = "defaults\n timeout connect 30s\n timeout client 30s\n timeout server 30s\nlisten front\n bind %s\n server daemon %s"
+	const haproxy = "defaults\n timeout connect 30s\n timeout client 30s\n timeout server 30s\nlisten front\n" +
+		" bind %s\n server daemon %s"
 	for _, c := range []struct{ name, program, config, method, scheme string }{
 		{"nginx", "nginx", nginx, XForwardedFor, "http"},
 		{"haproxy forwardfor", "haproxy", haproxy + "\n mode http\n option forwardfor\n", XForwardedFor, "http"},
-		{"haproxy Forwarded", "haproxy", haproxy + "\n mode http\n http-request add-header Forwarded for=%%[src]\n", Forwarded, "http"},
+		{"haproxy Forwarded", "haproxy", haproxy + "\n mode http\n http-request add-header Forwarded for=%%[src]\n",
+			Forwarded, "http"},
 		{"haproxy PROXY 1", "haproxy", haproxy + " send-proxy\n mode http\n", ProxyProtocol, "http"},
-		{"haproxy PROXY 2 with TLS passthrough", "haproxy", haproxy + " send-proxy-v2\n mode tcp\n", ProxyProtocol, "https"},
+		{"haproxy PROXY 2 with TLS passthrough", "haproxy", haproxy + " send-proxy-v2\n mode tcp\n",
+			ProxyProtocol, "https"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := Settings{TrustedProxies: map[string]string{"127.0.0.1": c.method}, Limits: Limits{ClientRate: 1}}
@@ -44,7 +47,9 @@ func TestRealProxies(t *testing.T) {
 				return get(from, url, "X-Forwarded-For", forged, "Forwarded", "for="+forged)
 			}
 			wantIn(t, forging("127.0.0.2"), "200 127.0.0.2")
-			testkit.Eventually(t, "the flood is refused", func() bool { return strings.HasPrefix(forging("127.0.0.2"), "429 after 1 ") })
+			testkit.Eventually(t, "the flood is refused", func() bool {
+				return strings.HasPrefix(forging("127.0.0.2"), "429 after 1 ")
+			})
 			wantIn(t, forging("127.0.0.3"), "200 127.0.0.3")
 		})
 	}

@@ -72,7 +72,8 @@ func (d *Daemon) Accept(l Listener, serve func(*Port, net.Conn)) (net.Addr, erro
 			for running := d.awaitStart(); running; running = d.stopping.Err() == nil {
 				if c, err := p.Accept(); err == nil {
 					p.accepted.Go(func() { serve(p, c) })
-				} else if Sleep(d.stopping, 100*time.Millisecond) { // The error may pass, like a lack of file descriptors.
+				} else if Sleep(d.stopping, 100*time.Millisecond) {
+					// The error may pass, like a lack of file descriptors.
 					d.Log.Error("cannot accept a connection", "listener", l.Name, "error", err)
 				}
 			}
@@ -101,7 +102,13 @@ func (d *Daemon) open(l Listener) (p *Port, err error) {
 	if l.Private {
 		configured, trusted = Limits{}, nil
 	}
-	p = &Port{daemon: d, cfg: l, proxies: trusted, limiter: newLimiter(configured, l.Limits), metrics: d.traffic.of(l.Name)}
+	p = &Port{
+		daemon:  d,
+		cfg:     l,
+		proxies: trusted,
+		limiter: newLimiter(configured, l.Limits),
+		metrics: d.traffic.of(l.Name),
+	}
 	if socket, ok := strings.CutPrefix(l.Address, unixPrefix); ok {
 		p.Listener, err = listenUnix(d.settings.Path(socket))
 	} else {
@@ -114,7 +121,8 @@ func (d *Daemon) open(l Listener) (p *Port, err error) {
 	return p, nil
 }
 
-// listenUnix listens on a socket that only the process's user and group can use. It replaces a socket that a crash left.
+// listenUnix listens on a socket that only the process's user and group can use. It replaces a socket that a crash
+// left.
 func listenUnix(path string) (net.Listener, error) {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
 		if conn, err := net.Dial("unix", path); err == nil {

@@ -37,7 +37,8 @@ func parseProxies(settings map[string]string) (proxies, error) {
 			return nil, err
 		}
 		if method != ProxyProtocol && method != XForwardedFor && method != Forwarded {
-			return nil, fmt.Errorf("%s: unknown method %q: use %s, %s or %s", text, method, ProxyProtocol, XForwardedFor, Forwarded)
+			return nil, fmt.Errorf("%s: unknown method %q: use %s, %s or %s",
+				text, method, ProxyProtocol, XForwardedFor, Forwarded)
 		}
 		if slices.ContainsFunc(out, func(p proxy) bool { return p.network == network }) {
 			return nil, fmt.Errorf("%s appears twice", network)

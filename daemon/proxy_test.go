@@ -10,7 +10,11 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 )
 
-var testProxies = testkit.Must(parseProxies(map[string]string{"10.0.0.0/8": XForwardedFor, "10.0.0.9": Forwarded, "10.0.0.8": ProxyProtocol}))
+var testProxies = testkit.Must(parseProxies(map[string]string{
+	"10.0.0.0/8": XForwardedFor,
+	"10.0.0.9":   Forwarded,
+	"10.0.0.8":   ProxyProtocol,
+}))
 
 func TestClientAddress(t *testing.T) {
 	for _, c := range []struct{ peer, xff, forwarded, want string }{
@@ -70,7 +74,8 @@ func TestProxyProtocolOnlyFromProxies(t *testing.T) {
 		conn.Write([]byte(c.send))
 		answer, _ := io.ReadAll(conn)
 		conn.Close()
-		if served := strings.Contains(string(answer), " 200 OK"); served != (c.want != "") || !strings.HasSuffix(string(answer), c.want) {
+		served := strings.Contains(string(answer), " 200 OK")
+		if served != (c.want != "") || !strings.HasSuffix(string(answer), c.want) {
 			t.Errorf("%+v: got %q", c, answer)
 		}
 	}

@@ -83,7 +83,9 @@ func (d *Daemon) Needs(component string, checks ...string) {
 func (d *Daemon) WaitReady(ctx context.Context, except ...string) error {
 	for pause := 10 * time.Millisecond; ; pause = min(pause*3/2, time.Second) {
 		report, _ := d.readiness.report("", 0)
-		maps.DeleteFunc(report.Checks, func(name, result string) bool { return result == "ok" || slices.Contains(except, name) })
+		maps.DeleteFunc(report.Checks, func(name, result string) bool {
+			return result == "ok" || slices.Contains(except, name)
+		})
 		if len(report.Checks) == 0 {
 			return nil
 		}
@@ -193,7 +195,10 @@ func (s *Settings) Probe(ctx context.Context) error {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, address)
 	}
-	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: 2 * checkTimeout}
+	client := http.Client{
+		Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true},
+		Timeout:   2 * checkTimeout,
+	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://monitor/readyz", nil)
 	if err != nil {
 		return err

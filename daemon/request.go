@@ -18,8 +18,8 @@ import (
 // headerTimeout is the time that a client has for a PROXY header, a TLS handshake or a request's header.
 const headerTimeout = 10 * time.Second
 
-// NewServer returns a server for the port's connections. Before it calls handler, it puts the client's real address into
-// the request and enforces the limits.
+// NewServer returns a server for the port's connections. Before it calls handler, it puts the client's real address
+// into the request and enforces the limits.
 func (p *Port) NewServer(handler http.Handler) *http.Server {
 	s := &http.Server{
 		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.handle(w, r, handler) }),

@@ -138,7 +138,12 @@ func (s *Settings) Path(name string) string {
 }
 
 func (s *Settings) level() (slog.Level, bool) {
-	levels := map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}
+	levels := map[string]slog.Level{
+		"debug": slog.LevelDebug,
+		"info":  slog.LevelInfo,
+		"warn":  slog.LevelWarn,
+		"error": slog.LevelError,
+	}
 	level, ok := levels[cmp.Or(s.Log, "info")]
 	return level, ok
 }

@@ -33,7 +33,8 @@ func (d *Daemon) Follows(v View) {
 // CheckRecent returns an error if a view of the time asOf is too old for its daemon to be ready.
 func CheckRecent(asOf, now time.Time) error {
 	if age := now.Sub(asOf); age >= MaxReadyAge {
-		return fmt.Errorf("the view of the ledger is %s old, and the limit for readiness is %s", age.Round(time.Second), MaxReadyAge)
+		return fmt.Errorf("the view of the ledger is %s old, and the limit for readiness is %s",
+			age.Round(time.Second), MaxReadyAge)
 	}
 	return nil
 }

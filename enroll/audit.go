@@ -43,7 +43,11 @@ func (e *entry) target() string {
 
 // recordIssuance records the outcome of a request that t moves to its next state.
 func (j journal) recordIssuance(t *store.Tx, e *entry) {
-	event := audittrail.Event{Actor: e.actor, Action: "certificate.issue", Detail: "request=" + e.id + " template=" + e.template}
+	event := audittrail.Event{
+		Actor:  e.actor,
+		Action: "certificate.issue",
+		Detail: "request=" + e.id + " template=" + e.template,
+	}
 	switch e.next {
 	case statePublished:
 		event.Detail += fmt.Sprintf(" log_index=%d", e.logIndex)
@@ -61,7 +65,11 @@ func (j journal) recordIssuance(t *store.Tx, e *entry) {
 
 // recordRevocation records the ledger's answer to a revocation that the actor of t's context requested.
 func (j journal) recordRevocation(t *store.Tx, e *entry, code reason.Code) {
-	event := audittrail.Event{Action: "certificate.revoke", Target: e.target(), Detail: fmt.Sprintf("crl_reason=%d", e.revokeFor)}
+	event := audittrail.Event{
+		Action: "certificate.revoke",
+		Target: e.target(),
+		Detail: fmt.Sprintf("crl_reason=%d", e.revokeFor),
+	}
 	if code != reason.Accepted {
 		event.Result = reason.Of(code).Slug
 	}

@@ -20,7 +20,9 @@ import (
 )
 
 // Authenticate implements [Issuer].
-func (s *Service) Authenticate(ctx context.Context, cert *x509.Certificate, sent ...*x509.Certificate) (*Client, error) {
+func (s *Service) Authenticate(
+	ctx context.Context, cert *x509.Certificate, sent ...*x509.Certificate,
+) (*Client, error) {
 	if s.cfg.CAs().named(cert.RawIssuer) {
 		e, err := s.journal.bySerial(ctx, cert.SerialNumber)
 		if err == nil && bytes.Equal(e.der, cert.Raw) {
@@ -44,7 +46,8 @@ func (s *Service) authenticatePublished(ctx context.Context, cert *x509.Certific
 	if published == nil {
 		return nil, reason.New(reason.ClientNotPublished, "the key is published, but this certificate is not")
 	}
-	if err := cmp.Or(checkStatus("the certificate", published.Status), checkValidity(cert, s.cfg.Now())); err != nil && !s.independent(d) {
+	if err := cmp.Or(checkStatus("the certificate", published.Status), checkValidity(cert, s.cfg.Now())); err != nil &&
+		!s.independent(d) {
 		return nil, err
 	}
 	return s.deviceClient(ctx, id, d)

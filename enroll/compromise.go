@@ -16,9 +16,9 @@ import (
 // so a search sees every request that another instance accepted during the one before.
 const sweepPause = 2 * sqlTimeout
 
-// A report names a compromised key and the device whose certificate had it, or no device for a system. It does not touch
-// another device whose identity has that key. That device cannot change its key, and the certificate may have come from a
-// copy of its request.
+// A report names a compromised key and the device whose certificate had it, or no device for a system. It does not
+// touch another device whose identity has that key. That device cannot change its key, and the certificate may have
+// come from a copy of its request.
 type report struct{ key, device string }
 
 func (r *report) columns() []any { return []any{&r.key, &r.device} }
@@ -27,8 +27,11 @@ func (r *report) columns() []any { return []any{&r.key, &r.device} }
 // follow from that.
 func recordCompromise(t *store.Tx, logIndex uint64, now time.Time) {
 	var r report
-	if found, _ := t.Row(`SELECT key_id, device FROM enroll_requests WHERE log_index = $1`, []any{int64(logIndex)}, r.columns()...); found &&
-		t.Change(`INSERT INTO enroll_compromised_keys (key_id, device, created, sweep_at) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
+	found, _ := t.Row(`SELECT key_id, device FROM enroll_requests WHERE log_index = $1`,
+		[]any{int64(logIndex)}, r.columns()...)
+	if found &&
+		t.Change(`INSERT INTO enroll_compromised_keys (key_id, device, created, sweep_at) VALUES ($1, $2, $3, $4)
+			ON CONFLICT DO NOTHING`,
 			r.key, r.device, now.UnixMilli(), now.Add(sweepPause).UnixMilli()) {
 		r.sweep(t)
 	}
@@ -42,7 +45,8 @@ func (r report) sweep(t *store.Tx) bool {
 			SELECT id FROM enroll_requests WHERE key_id = $1 AND device = $4
 			UNION SELECT id FROM enroll_requests WHERE requester = $1 AND party = $5
 			UNION SELECT r.id FROM tainted JOIN enroll_requests r ON r.parent = tainted.id AND r.parent <> '')
-		UPDATE enroll_requests SET revoke_for = CASE WHEN key_id = $1 THEN CAST($2 AS BIGINT) ELSE CAST($3 AS BIGINT) END
+		UPDATE enroll_requests
+		SET revoke_for = CASE WHEN key_id = $1 THEN CAST($2 AS BIGINT) ELSE CAST($3 AS BIGINT) END
 		WHERE id IN (SELECT id FROM tainted) AND revoked = 0 AND revoke_for = 0 AND refusal = 0`,
 		r.key, reasonKeyCompromise, reasonPrivilegeWithdrawn, r.device, devicePrefix+r.device)
 }
@@ -51,7 +55,8 @@ func (r report) sweep(t *store.Tx) bool {
 func (s *Service) sweepAgain(ctx context.Context) error {
 	now := s.cfg.Now()
 	reports, err := store.Collect(ctx, s.cfg.DB, (*report).columns,
-		`SELECT key_id, device FROM enroll_compromised_keys WHERE sweep_at > 0 AND sweep_at <= $1 LIMIT 256`, now.UnixMilli())
+		`SELECT key_id, device FROM enroll_compromised_keys WHERE sweep_at > 0 AND sweep_at <= $1 LIMIT 256`,
+		now.UnixMilli())
 	if err != nil || len(reports) == 0 {
 		return err
 	}
@@ -61,7 +66,8 @@ func (s *Service) sweepAgain(ctx context.Context) error {
 			if r.sweep(t) {
 				next = now.Add(sweepPause).UnixMilli()
 			}
-			t.Change(`UPDATE enroll_compromised_keys SET sweep_at = $3 WHERE key_id = $1 AND device = $2`, r.key, r.device, next)
+			t.Change(`UPDATE enroll_compromised_keys SET sweep_at = $3 WHERE key_id = $1 AND device = $2`,
+				r.key, r.device, next)
 		}
 	})
 }
@@ -73,12 +79,16 @@ func (s *Service) sweepAgain(ctx context.Context) error {
 // cannot take the id of a purged one that another party's renewals go back to.
 func (e *entry) checkKeys(t *store.Tx) error {
 	var compromised, shared, parentEnded, adopted int
-	_, err := t.Row(`SELECT (SELECT COUNT(*) FROM enroll_compromised_keys WHERE key_id IN ($1, $2) AND (key_id <> $5 OR device = $3)),
-		(SELECT COUNT(*) FROM (SELECT 1 FROM enroll_requests WHERE key_id = $1 AND device <> $3 AND refusal = 0 LIMIT 1) others),
+	_, err := t.Row(`SELECT (SELECT COUNT(*) FROM enroll_compromised_keys
+		WHERE key_id IN ($1, $2) AND (key_id <> $5 OR device = $3)),
+		(SELECT COUNT(*) FROM (SELECT 1 FROM enroll_requests WHERE key_id = $1 AND device <> $3
+		AND refusal = 0 LIMIT 1) others),
 		(SELECT COUNT(*) FROM enroll_requests WHERE id = $4 AND (revoked > 0 OR revoke_for > 0)),
 		(SELECT COUNT(*) FROM enroll_requests WHERE parent = $6 AND parent <> '' AND party <> $7) +
 		(SELECT COUNT(*) FROM enroll_requests WHERE family = $6 AND family <> '' AND party <> $7)`,
-		[]any{hashText(e.key), hashText(e.requester), hashText(e.device), e.parent, hashText(e.identity), e.id, e.party},
+		[]any{
+			hashText(e.key), hashText(e.requester), hashText(e.device), e.parent, hashText(e.identity), e.id, e.party,
+		},
 		&compromised, &shared, &parentEnded, &adopted)
 	switch {
 	case err != nil:
@@ -88,7 +98,8 @@ func (e *entry) checkKeys(t *store.Tx) error {
 	case compromised > 0:
 		return compromisedKey()
 	case shared > 0 && e.key != e.identity:
-		return reason.New(reason.KeyNotAccepted, "the key has a certificate for another device or system; generate a new key")
+		return reason.New(reason.KeyNotAccepted,
+			"the key has a certificate for another device or system; generate a new key")
 	case parentEnded > 0:
 		return reason.New(reason.ClientRevoked, "the certificate is being revoked")
 	}
@@ -97,7 +108,8 @@ func (e *entry) checkKeys(t *store.Tx) error {
 
 // checkNotCompromised refuses a device whose identity key is listed as compromised.
 func (j journal) checkNotCompromised(ctx context.Context, key, device ledger.Hash) error {
-	found, err := store.Found(j.db.QueryRowContext(ctx, `SELECT 1 FROM enroll_compromised_keys WHERE key_id = $1 AND device = $2`,
+	found, err := store.Found(j.db.QueryRowContext(ctx,
+		`SELECT 1 FROM enroll_compromised_keys WHERE key_id = $1 AND device = $2`,
 		hashText(key), hashText(device)), new(int))
 	if found {
 		return compromisedKey()

@@ -18,8 +18,10 @@ import (
 func TestOneClientCannotHarmOthers(t *testing.T) {
 	t.Parallel()
 	run := func(t *testing.T, f *fixture) {
-		for _, test := range []func(*fixture){testCompromise, testRevokedBeforeTheReport, testRevocationRights, testCopiedRequests,
-			testReusedID, testFamilySize, testLimits} {
+		for _, test := range []func(*fixture){
+			testCompromise, testRevokedBeforeTheReport, testRevocationRights, testCopiedRequests, testReusedID,
+			testFamilySize, testLimits,
+		} {
 			test(f)
 		}
 	}
@@ -74,14 +76,17 @@ func testCompromise(f *fixture) {
 
 	found, err := f.net.Client.Find(ctx, stolen.Raw)
 	testkit.Check(f.t, err)
-	f.net.Operate(f.t, ledger.OpStatus, ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &found.LogIndex,
-		Target: ledger.Sum(stolen.RawSubjectPublicKeyInfo), Reason: ledger.KeyCompromise}, f.net.Admins(f.t, "op-one")...)
+	f.net.Operate(f.t, ledger.OpStatus, ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &found.LogIndex,
+		Target: ledger.Sum(stolen.RawSubjectPublicKeyInfo), Reason: ledger.KeyCompromise,
+	}, f.net.Admins(f.t, "op-one")...)
 	f.awaitRevoked(sameKey, child, grandchild)
 	if f.status(genuine) != ledger.Good {
 		f.t.Error("a certificate that the identity requested was revoked")
 	}
 	f.wantCode("a renewal that authenticated before", second(f.Issue(ctx, late)), reason.ClientRevoked)
-	f.wantCode("the key again", second(f.Issue(ctx, f.requestFor(device, stolen.PublicKey))), reason.KeyRevokedAsCompromised)
+	f.wantCode("the key again", second(f.Issue(ctx, f.requestFor(device, stolen.PublicKey))),
+		reason.KeyRevokedAsCompromised)
 	f.wantCode("the key for a server", second(f.Issue(ctx, f.requestFor(nil, stolen.PublicKey, "www.op-one.example"))),
 		reason.KeyRevokedAsCompromised)
 
@@ -107,14 +112,17 @@ func testRevocationRights(f *fixture) {
 	renewed, ofThief := f.next(stolen), f.next(stolen)
 	for _, thief := range []*x509.Certificate{stolen, ofThief} {
 		for _, target := range []*x509.Certificate{genuine, renewed} {
-			f.wantCode("a stolen key revokes", f.Revoke(ctx, f.authenticate(thief), target.SerialNumber, 0), reason.NotOwnCertificate)
+			f.wantCode("a stolen key revokes", f.Revoke(ctx, f.authenticate(thief), target.SerialNumber, 0),
+				reason.NotOwnCertificate)
 		}
 	}
-	f.wantCode("a stolen key reports its predecessor", f.Revoke(ctx, f.authenticate(ofThief), stolen.SerialNumber, ledger.KeyCompromise),
+	f.wantCode("a stolen key reports its predecessor",
+		f.Revoke(ctx, f.authenticate(ofThief), stolen.SerialNumber, ledger.KeyCompromise),
 		reason.RevocationReasonRefused)
 	copier := f.authenticate(f.device("ACME-4"))
 	f.wantCode("a copied request", second(f.Issue(ctx, f.requestFor(copier, genuine.PublicKey))), reason.KeyNotAccepted)
-	f.wantCode("the identity revokes", f.Revoke(ctx, f.authenticate(identity), ofThief.SerialNumber, 0), reason.Accepted)
+	f.wantCode("the identity revokes", f.Revoke(ctx, f.authenticate(identity), ofThief.SerialNumber, 0),
+		reason.Accepted)
 }
 
 // A party gets a certificate with a copy of another's request, and reports the key as compromised.
@@ -125,7 +133,8 @@ func testCopiedRequests(f *fixture) {
 		req.Account = "copier"
 		return f.Revoke(ctx, &enroll.Client{Account: "copier"}, f.issue(req).SerialNumber, crlReason)
 	}
-	f.wantCode("an account reports a shared key", ofAccount(victim.PublicKey, ledger.KeyCompromise), reason.RevocationReasonRefused)
+	f.wantCode("an account reports a shared key", ofAccount(victim.PublicKey, ledger.KeyCompromise),
+		reason.RevocationReasonRefused)
 	testkit.Check(f.t, ofAccount(victim.PublicKey, ledger.Superseded))
 	testkit.Check(f.t, ofAccount(newKey(f.t, elliptic.P256()), ledger.KeyCompromise))
 

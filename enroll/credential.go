@@ -35,8 +35,8 @@ const (
 	CredentialRevoked = "revoked"
 )
 
-// CredentialSettings say what the holder of a credential can get. A change also applies to the credential's ACME accounts
-// and to the renewals of its certificates.
+// CredentialSettings say what the holder of a credential can get. A change also applies to the credential's ACME
+// accounts and to the renewals of its certificates.
 type CredentialSettings struct {
 	Label  string `json:"label,omitempty"` // a note for admins
 	Policy Policy `json:"policy,omitempty"`
@@ -47,8 +47,8 @@ type CredentialSettings struct {
 	// NFInstanceID and NFTypes, if set, are put into every certificate (3GPP TS 33.310 clause 6.1.3c).
 	NFInstanceID string   `json:"nfInstanceId,omitempty"`
 	NFTypes      []string `json:"nfTypes,omitempty"`
-	// Uses is how often the secret can be used in all. Zero means once. A use is a new ACME account, or a certificate by
-	// another protocol. An account's orders and renewals by certificate are not uses.
+	// Uses is how often the secret can be used in all. Zero means once. A use is a new ACME account, or a certificate
+	// by another protocol. An account's orders and renewals by certificate are not uses.
 	Uses int `json:"uses,omitempty"`
 	// Expires is when the secret can no longer be used. Zero means DefaultCredentialLifetime from now.
 	Expires time.Time `json:"expires,omitzero"`
@@ -123,7 +123,9 @@ func (c *Credentials) Rotate(ctx context.Context, id string) (*Credential, error
 }
 
 // withNewSecret generates a secret, lets save store it, and returns the credential with it.
-func (c *Credentials) withNewSecret(ctx context.Context, id string, save func(t *store.Tx, encrypted []byte)) (*Credential, error) {
+func (c *Credentials) withNewSecret(
+	ctx context.Context, id string, save func(t *store.Tx, encrypted []byte),
+) (*Credential, error) {
 	// In base64url this is exactly 32 bytes. HS256 needs that many, and dehydrated needs a multiple of 16.
 	secret := (rand.Text() + rand.Text())[:42] + "A"
 	encrypted, err := c.cfg.Secrets.Encrypt(ctx, c.cfg.DB, secretColumn, id, []byte(secret))
@@ -186,8 +188,10 @@ func (c *Credentials) Revoke(ctx context.Context, id string, certificates bool) 
 		t.Change(`UPDATE enroll_credentials SET revoked = $2, secret = NULL WHERE id = $1 AND revoked = 0`, id, now)
 		t.Change(`UPDATE acme_accounts SET status = 'deactivated', contact = 'null' WHERE credential_id = $1`, id)
 		if certificates {
-			scheduled, _ = t.Exec(`UPDATE enroll_requests SET revoke_for = $2 WHERE credential <> '' AND credential = $1 AND refusal = 0
-				AND revoked = 0 AND revoke_for = 0 AND (state <> 'published' OR not_after > $3)`, id, reasonPrivilegeWithdrawn, now)
+			scheduled, _ = t.Exec(`UPDATE enroll_requests SET revoke_for = $2
+				WHERE credential <> '' AND credential = $1 AND refusal = 0
+				AND revoked = 0 AND revoke_for = 0 AND (state <> 'published' OR not_after > $3)`,
+				id, reasonPrivilegeWithdrawn, now)
 		}
 	})
 	return scheduled, err
@@ -198,7 +202,8 @@ func (c *Credentials) check(ctx context.Context, s *CredentialSettings) (err err
 	if s.Expires.IsZero() {
 		s.Expires = c.cfg.Now().Add(DefaultCredentialLifetime)
 	}
-	s.Uses, s.Expires, s.NFInstanceID = cmp.Or(s.Uses, 1), s.Expires.UTC().Truncate(time.Second), strings.ToLower(s.NFInstanceID)
+	s.Uses, s.Expires, s.NFInstanceID = cmp.Or(s.Uses, 1), s.Expires.UTC().Truncate(time.Second),
+		strings.ToLower(s.NFInstanceID)
 	s.NFTypes = slices.Compact(slices.Sorted(slices.Values(s.NFTypes)))
 	switch {
 	case s.Uses < 0:
@@ -224,7 +229,8 @@ func (c *Credentials) check(ctx context.Context, s *CredentialSettings) (err err
 	return nil
 }
 
-// checkWithCA asks the CA about one name from each rule that grants DNS names, or about the rest if there is no such rule.
+// checkWithCA asks the CA about one name from each rule that grants DNS names, or about the rest if there is no such
+// rule.
 func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) error {
 	rest, asked := Names{NFInstanceID: s.NFInstanceID, NFTypes: s.NFTypes}, false
 	for _, r := range s.Policy {
@@ -234,7 +240,11 @@ func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) er
 			rest.IP = append(rest.IP[:0], network.Addr())
 			continue
 		}
-		names := Names{DNS: []string{strings.Replace(r.Name, "*", "any-name", 1)}, NFInstanceID: s.NFInstanceID, NFTypes: s.NFTypes}
+		names := Names{
+			DNS:          []string{strings.Replace(r.Name, "*", "any-name", 1)},
+			NFInstanceID: s.NFInstanceID,
+			NFTypes:      s.NFTypes,
+		}
 		err := c.cfg.CheckNames(ctx, s.Template, names)
 		if code, _ := reason.CodeOf(err); code == reason.NameNotAllowed && s.Template != "" && s.NFInstanceID == "" {
 			// The template may be for network functions that bring their instance id in an ACME authority token.
@@ -281,7 +291,8 @@ func (c *Credentials) unrevoked(ctx context.Context, id string) (*Credential, er
 
 // A CredentialFilter selects credentials. Its zero value selects all.
 type CredentialFilter struct {
-	Name          string    `json:"name,omitempty"`  // a name, address or NF instance id that the credential lists exactly
+	// a name, address or NF instance id that the credential lists exactly
+	Name          string    `json:"name,omitempty"`
 	Label         string    `json:"label,omitempty"` // a part of the label; the case of ASCII letters is ignored
 	Template      string    `json:"template,omitempty"`
 	Status        string    `json:"status,omitempty"`
@@ -333,7 +344,10 @@ func (c *Credentials) query(ctx context.Context, where *store.Where, order strin
 	columns := func(into **Credential) []any {
 		cr := new(Credential)
 		*into = cr
-		return []any{&cr.ID, &cr.encrypted, store.JSON(&cr.CredentialSettings), &cr.Used, store.Millis(&cr.Created), store.Millis(&cr.Revoked)}
+		return []any{
+			&cr.ID, &cr.encrypted, store.JSON(&cr.CredentialSettings), &cr.Used, store.Millis(&cr.Created),
+			store.Millis(&cr.Revoked),
+		}
 	}
 	var from store.Querier = c.cfg.DB
 	if limit == 1 { // Each enrolment reads one credential.

@@ -29,8 +29,13 @@ func TestCredentials(t *testing.T) {
 		for _, test := range []struct {
 			name string
 			run  func(*fixture)
-		}{{"search", testSearch}, {"uses", testUses}, {"lifecycle", testCredentialLifecycle}, {"names", testGrantedNames},
-			{"settings", testCredentialSettings}} {
+		}{
+			{"search", testSearch},
+			{"uses", testUses},
+			{"lifecycle", testCredentialLifecycle},
+			{"names", testGrantedNames},
+			{"settings", testCredentialSettings},
+		} {
 			t.Run(test.name, func(t *testing.T) { f.t = t; test.run(f) })
 		}
 	}
@@ -107,7 +112,10 @@ func testUses(f *fixture) {
 		wg.Go(func() { _, errs[i] = instances[i%2].Issue(t.Context(), f.request(c, name)) })
 	}
 	wg.Wait()
-	errs = slices.DeleteFunc(errs, func(err error) bool { code, _ := reason.CodeOf(err); return code == reason.CredentialSpent })
+	errs = slices.DeleteFunc(errs, func(err error) bool {
+		code, _ := reason.CodeOf(err)
+		return code == reason.CredentialSpent
+	})
 	if len(errs) != 2 || errors.Join(errs...) != nil {
 		t.Errorf("two uses were left, and the requests that were not refused ended with %v", errs)
 	}
@@ -133,7 +141,8 @@ func testCredentialLifecycle(f *fixture) {
 
 	rotated, err := credentials.Rotate(ctx, credential.ID)
 	testkit.Check(t, err)
-	if key, err := base64.RawURLEncoding.Strict().DecodeString(rotated.Secret); err != nil || len(key) != 32 || rotated.Used != 1 {
+	if key, err := base64.RawURLEncoding.Strict().DecodeString(rotated.Secret); err != nil || len(key) != 32 ||
+		rotated.Used != 1 {
 		t.Errorf("the rotated credential is %+v", rotated)
 	}
 	_, err = f.present(credential.ID, credential.Secret)
@@ -152,7 +161,8 @@ func testCredentialLifecycle(f *fixture) {
 	}
 	credential.Policy = append(credential.Policy, enroll.Rules(enroll.Deny, "*.op-one.example")...)
 	f.updateCredential(credential)
-	f.wantRefusal("a renewal that the policy no longer allows", f.request(f.authenticate(second)), reason.NameNotAllowed)
+	f.wantRefusal("a renewal that the policy no longer allows", f.request(f.authenticate(second)),
+		reason.NameNotAllowed)
 
 	_, err = credentials.Revoke(ctx, credential.ID, false)
 	testkit.Check(t, err)
@@ -177,8 +187,10 @@ func testGrantedNames(f *fixture) {
 	settings := allow(amf)
 	settings.NFInstanceID, settings.NFTypes, settings.Uses = instance, []string{"AMF"}, 10
 	_, nf := f.holder(settings)
-	narrow, _ := f.holder(allow("shop.op-one.example", "10.1.0.2", "vault.east.op-one.example", "a.b.web.op-one.example"))
-	settings = allow("*.op-one.example", "gw.op-one.example", "10.1.0.0/16", "10.9.0.1", "*.web.op-one.example", "*.east.op-one.example")
+	narrow, _ := f.holder(allow("shop.op-one.example", "10.1.0.2", "vault.east.op-one.example",
+		"a.b.web.op-one.example"))
+	settings = allow("*.op-one.example", "gw.op-one.example", "10.1.0.0/16", "10.9.0.1", "*.web.op-one.example",
+		"*.east.op-one.example")
 	settings.Policy = append(settings.Policy, enroll.Rules(enroll.Challenge, "*.lab.op-one.example")...)
 	settings.Uses, settings.Wildcards = 10, true
 	_, broad := f.holder(settings)
@@ -213,7 +225,8 @@ func testGrantedNames(f *fixture) {
 		req := f.request(tt.client)
 		if req.CommonName, req.Names = tt.commonName, tt.names; tt.want == "" {
 			f.wantRefusal(fmt.Sprint(tt.commonName, tt.names), req, reason.NameNotAllowed)
-		} else if cert := f.issue(req); fmt.Sprint(cert.DNSNames, cert.IPAddresses, cert.URIs) != tt.want || strings.Contains(string(cert.Raw), "\x16\x03NRF") {
+		} else if cert := f.issue(req); fmt.Sprint(cert.DNSNames, cert.IPAddresses, cert.URIs) != tt.want ||
+			strings.Contains(string(cert.Raw), "\x16\x03NRF") {
 			f.t.Errorf("got %v %v %v, want %s", cert.DNSNames, cert.IPAddresses, cert.URIs, tt.want)
 		}
 	}
@@ -235,13 +248,17 @@ func testCredentialSettings(f *fixture) {
 		settings enroll.CredentialSettings
 		want     reason.Code
 	}{
-		"names.txt:2":    {enroll.CredentialSettings{Policy: foreign}, reason.NameNotAllowed},
-		"devices":        {allow("*.acme-cells.devices.op-one.example"), reason.NameNotAllowed},
-		"DNS name":       {allow("10.0.0.1"), reason.NameNotAllowed},
-		"grants no name": {enroll.CredentialSettings{Policy: enroll.Rules(enroll.Deny, "a.op-one.example")}, reason.CredentialSettingsInvalid},
-		"uses":           {enroll.CredentialSettings{Policy: settings.Policy, Uses: -1}, reason.CredentialSettingsInvalid},
-		"iot":            {enroll.CredentialSettings{Policy: settings.Policy, Template: "iot"}, reason.TemplateNotAllowed},
-		"UUID":           {enroll.CredentialSettings{NFInstanceID: "amf-1", NFTypes: []string{"AMF"}}, reason.NameNotAllowed},
+		"names.txt:2": {enroll.CredentialSettings{Policy: foreign}, reason.NameNotAllowed},
+		"devices":     {allow("*.acme-cells.devices.op-one.example"), reason.NameNotAllowed},
+		"DNS name":    {allow("10.0.0.1"), reason.NameNotAllowed},
+		"grants no name": {enroll.CredentialSettings{Policy: enroll.Rules(enroll.Deny, "a.op-one.example")},
+			reason.CredentialSettingsInvalid},
+		"uses": {enroll.CredentialSettings{Policy: settings.Policy, Uses: -1},
+			reason.CredentialSettingsInvalid},
+		"iot": {enroll.CredentialSettings{Policy: settings.Policy, Template: "iot"},
+			reason.TemplateNotAllowed},
+		"UUID": {enroll.CredentialSettings{NFInstanceID: "amf-1", NFTypes: []string{"AMF"}},
+			reason.NameNotAllowed},
 	} {
 		_, err := credentials.Update(ctx, credential.ID, tt.settings)
 		if f.wantCode(detail, err, tt.want); err != nil && !strings.Contains(err.Error(), detail) {
@@ -253,7 +270,8 @@ func testCredentialSettings(f *fixture) {
 	f.holder(sepp)
 	want := func(what string, found []*enroll.Credential, err error) {
 		t.Helper()
-		if err != nil || len(found) != 1 || found[0].ID != credential.ID || found[0].Secret != "" || !slices.Equal(found[0].Policy, settings.Policy) {
+		if err != nil || len(found) != 1 || found[0].ID != credential.ID || found[0].Secret != "" ||
+			!slices.Equal(found[0].Policy, settings.Policy) {
 			t.Errorf("%s: got %+v, %v", what, found, err)
 		}
 	}

@@ -1,5 +1,5 @@
-// Package enroll is the issuing path that ACME, CMP, EST and SCEP share. It authenticates a client, authorises the request
-// against the ledger, journals it, signs the certificate, publishes it and only then returns it.
+// Package enroll is the issuing path that ACME, CMP, EST and SCEP share. It authenticates a client, authorises the
+// request against the ledger, journals it, signs the certificate, publishes it and only then returns it.
 //
 // [New] returns the implementation. The protocols are in the subpackages. Each declares the methods of [Issuer] that it
 // needs. A refusal is a *reason.Error, which a protocol maps to its own error form. Any other error is an internal
@@ -77,21 +77,22 @@ type Request struct {
 	// "cmp/<transaction id in hex>". A second request with the same ID is refused with reason.RequestReplayed.
 	ID string
 	// Client is the authenticated requester. A device gets a device template and its name from the ledger, and Template
-	// and Names are ignored. A client with a credential gets the credential's template and NF instance id, and is refused
-	// unless the credential's policy allows all Names. A system that authenticated with its certificate gets the same names
-	// again, as long as the credential behind that certificate is not revoked and allows them. A certificate from an ACME
-	// account cannot renew itself. Client is nil if the protocol itself has authorised Template and Names.
+	// and Names are ignored. A client with a credential gets the credential's template and NF instance id, and is
+	// refused unless the credential's policy allows all Names. A system that authenticated with its certificate gets
+	// the same names again, as long as the credential behind that certificate is not revoked and allows them. A
+	// certificate from an ACME account cannot renew itself. Client is nil if the protocol itself has authorised
+	// Template and Names.
 	Client *Client
 	// Account is the id of the ACME account that asks, or empty. Its request is not a use of the credential.
 	Account string
 	// Proven lists the DNS names and the NF instance id for which Account has passed a challenge.
 	Proven []string
 	// CommonName is the common name in the request's subject. It counts only for a client with a credential and without
-	// DNS names. That client gets the common name if it is a host name, and otherwise all names that the credential allows
-	// exactly. A common name can also be an IP address.
+	// DNS names. That client gets the common name if it is a host name, and otherwise all names that the credential
+	// allows exactly. A common name can also be an IP address.
 	CommonName string
-	// Template names a template of the CA: "server", "gateway", "nf", "sepp" or one of the operator's. Empty means "nf" if
-	// Names has an NFInstanceID, and "server" otherwise.
+	// Template names a template of the CA: "server", "gateway", "nf", "sepp" or one of the operator's. Empty means "nf"
+	// if Names has an NFInstanceID, and "server" otherwise.
 	Template string
 	Names    Names
 	// PublicKey is the key to certify.
@@ -101,7 +102,8 @@ type Request struct {
 	// ConfirmWithin, if not zero, is how long the service waits for Confirm after publication. Then it revokes the
 	// certificate (RFC 9483 section 4.1.1).
 	ConfirmWithin time.Duration
-	// State is the protocol's own data, at most 1 KiB. Result returns it, so that any instance can continue an exchange.
+	// State is the protocol's own data, at most 1 KiB. Result returns it, so that any instance can continue an
+	// exchange.
 	State []byte
 }
 
@@ -126,17 +128,17 @@ type Issued struct {
 // ErrUnavailable.
 type Issuer interface {
 	// Authenticate identifies the holder of a certificate's private key. The protocol has already verified a signature
-	// by that key. The certificate is a device's published identity, self-issued or from a vendor's CA, or a certificate
-	// from this operator's CA. Authenticate refuses a certificate that is not published, good and within its validity,
-	// and a device that this operator does not hold. It also accepts a certificate that a foreign CA admits. sent has
-	// the other certificates that the client sent, which may complete that chain.
+	// by that key. The certificate is a device's published identity, self-issued or from a vendor's CA, or a
+	// certificate from this operator's CA. Authenticate refuses a certificate that is not published, good and within
+	// its validity, and a device that this operator does not hold. It also accepts a certificate that a foreign CA
+	// admits. sent has the other certificates that the client sent, which may complete that chain.
 	Authenticate(ctx context.Context, cert *x509.Certificate, sent ...*x509.Certificate) (*Client, error)
 	// AuthenticateKey is Authenticate for a device's bare identity key.
 	AuthenticateKey(ctx context.Context, key crypto.PublicKey) (*Client, error)
 	// AuthenticateCredential identifies the holder of a credential. The function proves reports whether the client has
 	// shown that it knows the secret, which is printable ASCII. An unknown id and a wrong secret get the same refusal.
-	// A credential that is expired or used up still authenticates, so that its last exchange can finish. Issue refuses it
-	// with reason.CredentialSpent.
+	// A credential that is expired or used up still authenticates, so that its last exchange can finish. Issue refuses
+	// it with reason.CredentialSpent.
 	AuthenticateCredential(ctx context.Context, id string, proves func(secret string) bool) (*Client, error)
 	// CheckNames reports whether Issue would accept a template and names. It refuses names outside the operator's
 	// namespaces, names in the subdomain reserved for devices, and names that a device has.
@@ -151,14 +153,16 @@ type Issuer interface {
 	Confirm(ctx context.Context, id string) error
 	// Certificate returns a published certificate of this CA by its serial number, or ErrNotFound.
 	Certificate(ctx context.Context, serial *big.Int) (*Issued, error)
-	// Revoke revokes a certificate of this CA with a CRLReason of RFC 5280 section 5.3.1, and returns once that is final.
-	// A device's identity key and an ACME account may revoke all their certificates. Any other key may revoke only its own
-	// and their predecessors, and may report only itself as compromised.
+	// Revoke revokes a certificate of this CA with a CRLReason of RFC 5280 section 5.3.1, and returns once that is
+	// final. A device's identity key and an ACME account may revoke all their certificates. Any other key may revoke
+	// only its own and their predecessors, and may report only itself as compromised.
 	// A nil client means that the protocol has authorised the revocation. A second revocation is
 	// reason.CertificateAlreadyRevoked. After keyCompromise, the service also revokes the key's other certificates and
-	// their renewals, and refuses the key for ever. With a nil client it does so even if the certificate was revoked before.
+	// their renewals, and refuses the key for ever. With a nil client it does so even if the certificate was revoked
+	// before.
 	Revoke(ctx context.Context, client *Client, serial *big.Int, crlReason int) error
-	// Chain returns the chain of the default issuing CA, with that CA first and the root last. It can change at any time.
+	// Chain returns the chain of the default issuing CA, with that CA first and the root last. It can change at any
+	// time.
 	Chain() []*x509.Certificate
 	// Trust returns all current CA certificates and the replacements of roots. It can change at any time.
 	Trust() Trust

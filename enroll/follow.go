@@ -71,7 +71,8 @@ func (s *Service) recordChanges(ctx context.Context, state *mirror.State) error 
 	for some := range slices.Chunk(devices, maxRevocations) {
 		err := s.journal.write(ctx, func(t *store.Tx) {
 			for _, device := range some {
-				t.Change(markLive+` AND party = $3`, int64(state.Size-1), s.cfg.Now().UnixMilli(), devicePrefix+hashText(device))
+				t.Change(markLive+` AND party = $3`, int64(state.Size-1), s.cfg.Now().UnixMilli(),
+					devicePrefix+hashText(device))
 			}
 		})
 		if err != nil {
@@ -111,7 +112,8 @@ func (s *Service) markRevoked(t *store.Tx, revoked []*mirror.Certificate) {
 func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 	var mark uint64
 	err := s.cfg.Mirror.Read(func(state *mirror.State) error { // Another instance's mirror may be ahead.
-		return s.cfg.DB.QueryRowContext(ctx, `SELECT COALESCE(MAX(recheck), 0) FROM enroll_requests WHERE recheck > 0 AND recheck < $1`,
+		return s.cfg.DB.QueryRowContext(ctx,
+			`SELECT COALESCE(MAX(recheck), 0) FROM enroll_requests WHERE recheck > 0 AND recheck < $1`,
 			int64(state.Size)).Scan(&mark)
 	})
 	if err != nil || mark == 0 {
@@ -130,11 +132,14 @@ func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 			switch {
 			case statuses[e.logIndex].Status == ledger.Revoked:
 				s.journal.markRevoked(t, e.logIndex, e.target())
-				t.Change(setRevoked+`id = $1`, e.id) // This also ends the check of a certificate that was marked before.
+				// This also ends the check of a certificate that was marked before.
+				t.Change(setRevoked+`id = $1`, e.id)
 			case e.isDevice() && devices[e.device].Status == ledger.Revoked && !s.independent(devices[e.device]):
-				t.Change(`UPDATE enroll_requests SET revoke_for = $2, recheck = 0 WHERE id = $1 AND revoked = 0`, e.id, reasonPrivilegeWithdrawn)
+				t.Change(`UPDATE enroll_requests SET revoke_for = $2, recheck = 0 WHERE id = $1 AND revoked = 0`,
+					e.id, reasonPrivilegeWithdrawn)
 			default: // A mark from a later bulk revocation stays.
-				t.Change(`UPDATE enroll_requests SET recheck = 0, vendor_status = $3 WHERE id = $1 AND recheck > 0 AND recheck <= $2`,
+				t.Change(`UPDATE enroll_requests SET recheck = 0, vendor_status = $3 WHERE id = $1 AND recheck > 0
+					AND recheck <= $2`,
 					e.id, int64(mark), int64(vendorStatus(devices[e.device])))
 			}
 		}
@@ -185,7 +190,9 @@ func (s *Service) currentState(ctx context.Context, entries []*entry, at uint64)
 		// The certificate would have ended with its activation, so a node cannot hide an independent one.
 		inactive := !d.Foreign && (d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked)
 		if inactive || d.Independent && statuses[d.ActivationIndex].Status != d.Activation ||
-			slices.ContainsFunc(d.Certificates, func(c client.DeviceCertificate) bool { return statuses[c.LogIndex].Status != c.Status }) {
+			slices.ContainsFunc(d.Certificates, func(c client.DeviceCertificate) bool {
+				return statuses[c.LogIndex].Status != c.Status
+			}) {
 			return nil, nil, fmt.Errorf("the node's record of device %x is out of date", d.ID)
 		}
 	}

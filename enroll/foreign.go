@@ -18,7 +18,9 @@ func (s *Service) Foreign() *foreign.Registry { return s.foreign }
 
 // authenticateVendors authenticates a certificate from another issuer than this operator. A device that its vendor has
 // published and transferred to the operator is never treated as foreign.
-func (s *Service) authenticateVendors(ctx context.Context, cert *x509.Certificate, sent []*x509.Certificate) (*Client, error) {
+func (s *Service) authenticateVendors(
+	ctx context.Context, cert *x509.Certificate, sent []*x509.Certificate,
+) (*Client, error) {
 	if bytes.Equal(cert.RawIssuer, cert.RawSubject) {
 		return s.authenticatePublished(ctx, cert)
 	}
@@ -31,7 +33,8 @@ func (s *Service) authenticateVendors(ctx context.Context, cert *x509.Certificat
 	case refusal != nil && (code == reason.ClientNotPublished || code == reason.DeviceNotHeld):
 		return nil, refusedOrUnavailable(refusal)
 	case code == reason.ClientNotPublished:
-		return nil, reason.New(code, "the certificate of key %x is not published, and its issuer %.200q is not among the foreign CAs and their "+
+		return nil, reason.New(code, "the certificate of key %x is not published, and its issuer %.200q is not among "+
+			"the foreign CAs and their "+
 			"intermediates", ledger.Sum(cert.RawSubjectPublicKeyInfo), cert.Issuer)
 	}
 	return c, err
@@ -55,7 +58,8 @@ func (s *Service) authenticateForeign(ctx context.Context, cert *x509.Certificat
 			return s.authenticatePublished(ctx, cert)
 		}
 	}
-	if err := checkStatus("its vendor has published the device, and it", publishedStatus(found[:2], f.Certificate)); err != nil {
+	if err := checkStatus("its vendor has published the device, and it",
+		publishedStatus(found[:2], f.Certificate)); err != nil {
 		return nil, err
 	}
 	d := found[2]
@@ -64,10 +68,22 @@ func (s *Service) authenticateForeign(ctx context.Context, cert *x509.Certificat
 	case d != nil && d.LastEvent > d.Certificates[0].LogIndex: // Retirement is its only lifecycle event.
 		return nil, reason.New(reason.ClientRevoked, "the device %s is retired", f.Name())
 	case publish:
-		d = &client.Device{ID: f.Device(), Key: f.ID(), KeyID: key, Owner: f.Operator, Holder: f.Operator, Vendor: f.Vendor, Serial: f.Serial,
-			Profile: f.Profile, Foreign: true, Status: ledger.Good, Certificates: []client.DeviceCertificate{{Status: ledger.Good}}}
+		d = &client.Device{
+			ID:           f.Device(),
+			Key:          f.ID(),
+			KeyID:        key,
+			Owner:        f.Operator,
+			Holder:       f.Operator,
+			Vendor:       f.Vendor,
+			Serial:       f.Serial,
+			Profile:      f.Profile,
+			Foreign:      true,
+			Status:       ledger.Good,
+			Certificates: []client.DeviceCertificate{{Status: ledger.Good}},
+		}
 	case d.KeyID != key:
-		return nil, reason.New(reason.DeviceHasAnotherKey, "%s has enrolled with the key %x; revoke it to replace the device", f.Name(), d.KeyID)
+		return nil, reason.New(reason.DeviceHasAnotherKey,
+			"%s has enrolled with the key %x; revoke it to replace the device", f.Name(), d.KeyID)
 	}
 	c, err := s.deviceClient(ctx, key, d)
 	if err != nil {
@@ -79,9 +95,9 @@ func (s *Service) authenticateForeign(ctx context.Context, cert *x509.Certificat
 	return c, nil
 }
 
-// publishedStatus returns the worst status that the ledger has for a key and a certificate. records are the proven record of
-// the key and the unproven record that lists the certificate, and either may be nil. Only the key itself and the
-// certificate's CA can create them, so no stranger can lock a device out.
+// publishedStatus returns the worst status that the ledger has for a key and a certificate. records are the proven
+// record of the key and the unproven record that lists the certificate, and either may be nil. Only the key itself and
+// the certificate's CA can create them, so no stranger can lock a device out.
 func publishedStatus(records []*client.Device, certificate ledger.Hash) ledger.Status {
 	status := ledger.Good
 	for _, d := range records {
@@ -108,8 +124,8 @@ func (s *Service) readTriples(ctx context.Context, triples [][3]ledger.Hash) ([]
 	return slices.Collect(slices.Chunk(found, 3)), err
 }
 
-// checkForeign revokes the enrolled foreign devices that a CRL lists, that their CA no longer admits, or that their vendor
-// has revoked on the ledger. The ledger then revokes their operator certificates.
+// checkForeign revokes the enrolled foreign devices that a CRL lists, that their CA no longer admits, or that their
+// vendor has revoked on the ledger. The ledger then revokes their operator certificates.
 func (s *Service) checkForeign(ctx context.Context) (int, error) {
 	due, err := s.foreign.Due(ctx)
 	if err != nil || len(due) == 0 {
@@ -161,14 +177,22 @@ func (s *Service) revokeForeign(ctx context.Context, devices []foreign.Enrolled)
 		if d == nil || d.Status != ledger.Suspended {
 			ended = append(ended, devices[i])
 		}
-		if d == nil || d.Status == ledger.Revoked { // A node can leave out the newest publication, but not the journal's certificates.
+		// A node can leave out the newest publication, but not the journal's certificates.
+		if d == nil || d.Status == ledger.Revoked {
 			party := devicePrefix + hashText(ledger.Device(s.cfg.Operator, ledger.DeviceForeign, devices[i].Name))
-			if _, err := s.cfg.DB.ExecContext(ctx, `UPDATE enroll_requests SET revoke_for = $3 WHERE party = $1 AND device_key = $2
-				AND state = 'published' AND revoked = 0 AND revoke_for = 0`, party, devices[i].ID, reasonPrivilegeWithdrawn); err != nil {
+			_, err := s.cfg.DB.ExecContext(ctx, `UPDATE enroll_requests SET revoke_for = $3
+				WHERE party = $1 AND device_key = $2
+				AND state = 'published' AND revoked = 0 AND revoke_for = 0`,
+				party, devices[i].ID, reasonPrivilegeWithdrawn)
+			if err != nil {
 				return nil, err
 			}
 		} else if d.Status == ledger.Good {
-			items = append(items, client.Revocation{LogIndex: d.Certificates[len(d.Certificates)-1].LogIndex, Key: d.Key, Reason: reasonPrivilegeWithdrawn})
+			items = append(items, client.Revocation{
+				LogIndex: d.Certificates[len(d.Certificates)-1].LogIndex,
+				Key:      d.Key,
+				Reason:   reasonPrivilegeWithdrawn,
+			})
 			s.cfg.Logger.Warn("revoking a foreign device", "device", devices[i].Name, "cause", devices[i].Why)
 		}
 	}

@@ -43,8 +43,13 @@ type outsider struct {
 func (f *fixture) certify(parent *outsider, name string, edits ...func(*x509.Certificate)) *outsider {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	testkit.Check(f.t, err)
-	c := &x509.Certificate{Subject: pkix.Name{SerialNumber: name}, NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
-		KeyUsage: x509.KeyUsageDigitalSignature, BasicConstraintsValid: true}
+	c := &x509.Certificate{
+		Subject:               pkix.Name{SerialNumber: name},
+		NotBefore:             time.Now().Add(-48 * time.Hour),
+		NotAfter:              time.Now().AddDate(1, 0, 0),
+		KeyUsage:              x509.KeyUsageDigitalSignature,
+		BasicConstraintsValid: true,
+	}
 	if c.IsCA = strings.HasSuffix(name, "CA"); c.IsCA {
 		c.Subject, c.KeyUsage = pkix.Name{CommonName: name}, x509.KeyUsageCertSign|x509.KeyUsageCRLSign
 	}
@@ -79,7 +84,9 @@ func (f *fixture) refuseForeign(want reason.Code, text string, device *outsider,
 }
 
 func (f *fixture) importNote(ca, name string, revoke bool, entries ...string) error {
-	return second(f.Foreign().Import(f.t.Context(), foreign.Part{CA: ca, Name: name, Entries: entries, Last: true, Revoke: revoke}))
+	return second(f.Foreign().Import(f.t.Context(), foreign.Part{
+		CA: ca, Name: name, Entries: entries, Last: true, Revoke: revoke,
+	}))
 }
 
 func TestForeignDevices(t *testing.T) {
@@ -99,8 +106,10 @@ func testForeignDevices(f *fixture) {
 	f.stop()
 	f.cfg.Outbound = outbound.Loopback()
 	f.start()
-	for _, test := range []func(*fixture){testForeignChains, testEmptySubject, testDeliveryNotes, testAnotherCustomer, testVendorCRL, testVendorJoinsLater,
-		testNodeHidesPublication} {
+	for _, test := range []func(*fixture){
+		testForeignChains, testEmptySubject, testDeliveryNotes, testAnotherCustomer, testVendorCRL,
+		testVendorJoinsLater, testNodeHidesPublication,
+	} {
 		test(f)
 	}
 }
@@ -120,7 +129,9 @@ func (l forgetfulLedger) Devices(ctx context.Context, ids []ledger.Hash) ([]*cli
 
 func testNodeHidesPublication(f *fixture) {
 	root := f.certify(nil, "Hidden CA")
-	testkit.Check(f.t, f.Foreign().Add(f.t.Context(), foreign.CA{Name: "foreign-hidden", Certificates: [][]byte{root.Raw}, AdmitAll: true}))
+	testkit.Check(f.t, f.Foreign().Add(f.t.Context(), foreign.CA{
+		Name: "foreign-hidden", Certificates: [][]byte{root.Raw}, AdmitAll: true,
+	}))
 	cert := f.enrolForeign(f.certify(root, "HIDDEN"))
 	f.stop()
 	f.cfg.Ledger = forgetfulLedger{f.cfg.Ledger}
@@ -133,12 +144,15 @@ func testForeignChains(f *fixture) {
 	expired := func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) }
 	root := f.certify(nil, "Root CA")
 	sub, old := f.certify(root, "Device CA"), f.certify(root, "Old CA", expired)
-	testkit.Check(f.t, f.Foreign().Add(f.t.Context(), foreign.CA{Name: "foreign-chains", Certificates: [][]byte{root.Raw}, AdmitAll: true}))
+	testkit.Check(f.t, f.Foreign().Add(f.t.Context(), foreign.CA{
+		Name: "foreign-chains", Certificates: [][]byte{root.Raw}, AdmitAll: true,
+	}))
 	device, forger := f.certify(sub, "OUT-1"), f.certify(nil, "Root CA")
 	f.refuseForeign(reason.ClientNotPublished, "Device CA", device)
 	f.refuseForeign(reason.ForeignChainRefused, "Root CA", f.certify(forger, "OUT-1"), forger.Certificate)
 	f.refuseForeign(reason.ForeignChainRefused, "Device CA", sub)
-	f.refuseForeign(reason.ForeignChainRefused, "no serial", f.certify(root, "", func(c *x509.Certificate) { c.Subject.Organization = []string{"x"} }))
+	f.refuseForeign(reason.ForeignChainRefused, "no serial",
+		f.certify(root, "", func(c *x509.Certificate) { c.Subject.Organization = []string{"x"} }))
 	f.refuseForeign(reason.ClientExpired, "Old CA", f.certify(old, "OUT-2"), old.Certificate)
 	f.refuseForeign(reason.ClientExpired, "OUT-3", f.certify(root, "OUT-3", expired))
 
@@ -159,20 +173,30 @@ func testForeignChains(f *fixture) {
 
 // testEmptySubject enrols a certificate as a TPM has it: without a subject, and with a critical directory name.
 func testEmptySubject(f *fixture) {
-	name, err := asn1.Marshal(pkix.Name{ExtraNames: []pkix.AttributeTypeAndValue{{Type: []int{2, 23, 133, 2, 1}, Value: "id:49465800"}}}.ToRDNSequence())
+	name, err := asn1.Marshal(pkix.Name{
+		ExtraNames: []pkix.AttributeTypeAndValue{{Type: []int{2, 23, 133, 2, 1}, Value: "id:49465800"}},
+	}.ToRDNSequence())
 	testkit.Check(f.t, err)
-	names, err := asn1.Marshal([]asn1.RawValue{{Class: asn1.ClassContextSpecific, Tag: 4, IsCompound: true, Bytes: name}})
+	names, err := asn1.Marshal([]asn1.RawValue{
+		{Class: asn1.ClassContextSpecific, Tag: 4, IsCompound: true, Bytes: name},
+	})
 	testkit.Check(f.t, err)
 	root := f.certify(nil, "TPM CA")
-	testkit.Check(f.t, f.Foreign().Add(f.t.Context(), foreign.CA{Name: "foreign-tpm", Certificates: [][]byte{root.Raw}, AdmitAll: true, Identifier: "key"}))
+	testkit.Check(f.t, f.Foreign().Add(f.t.Context(), foreign.CA{
+		Name: "foreign-tpm", Certificates: [][]byte{root.Raw}, AdmitAll: true, Identifier: "key",
+	}))
 	with := func(extensions ...pkix.Extension) *outsider {
 		return f.certify(root, "", func(c *x509.Certificate) {
-			c.ExtraExtensions = append(extensions, pkix.Extension{Id: []int{2, 5, 29, 17}, Critical: true, Value: names})
+			c.ExtraExtensions = append(extensions, pkix.Extension{
+				Id: []int{2, 5, 29, 17}, Critical: true, Value: names,
+			})
 		})
 	}
 	f.enrolForeign(with())
 	f.enrolForeign(with())
-	f.refuseForeign(reason.ForeignChainRefused, "1.2.3.4", with(pkix.Extension{Id: []int{1, 2, 3, 4}, Critical: true, Value: asn1.NullBytes}))
+	f.refuseForeign(reason.ForeignChainRefused, "1.2.3.4", with(pkix.Extension{
+		Id: []int{1, 2, 3, 4}, Critical: true, Value: asn1.NullBytes,
+	}))
 }
 
 func testDeliveryNotes(f *fixture) {
@@ -217,9 +241,12 @@ func testAnotherCustomer(f *fixture) {
 	key := fmt.Sprintf("%x", ledger.Sum(bought.RawSubjectPublicKeyInfo))
 	testkit.Check(f.t, f.Foreign().Add(f.t.Context(), foreign.CA{Name: name, Certificates: [][]byte{root.Raw}}))
 	testkit.Check(f.t, f.importNote(name, "lot", false, key))
-	forged := f.certify(rival, key, func(c *x509.Certificate) { c.CRLDistributionPoints = []string{"http://127.0.0.1:1/crl"} })
+	forged := f.certify(rival, key, func(c *x509.Certificate) {
+		c.CRLDistributionPoints = []string{"http://127.0.0.1:1/crl"}
+	})
 	f.refuseForeign(reason.NotOnDeliveryNote, key, forged, rival.Certificate)
-	f.refuseForeign(reason.ForeignChainRefused, "", f.certify(rival, "", func(c *x509.Certificate) { c.Subject.SerialNumber = "key\t" + key }), rival.Certificate)
+	f.refuseForeign(reason.ForeignChainRefused, "",
+		f.certify(rival, "", func(c *x509.Certificate) { c.Subject.SerialNumber = "key\t" + key }), rival.Certificate)
 	if status, err := f.Foreign().Status(f.t.Context(), name); err != nil || len(status.Followed) > 0 {
 		f.t.Errorf("a device that is on no delivery note made the service follow %v (%v)", status.Followed, err)
 	}
@@ -229,24 +256,35 @@ func testAnotherCustomer(f *fixture) {
 
 func testVendorCRL(f *fixture) {
 	var served atomic.Pointer[[]byte]
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(*served.Load()) }))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write(*served.Load())
+	}))
 	defer server.Close()
 	root := f.certify(nil, "CRL CA")
 	serve := func(signer *outsider, age time.Duration, why int, revoked ...*outsider) {
-		list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now().Add(-age), NextUpdate: time.Now().Add(24*time.Hour - age)}
+		list := &x509.RevocationList{
+			Number:     big.NewInt(1),
+			ThisUpdate: time.Now().Add(-age),
+			NextUpdate: time.Now().Add(24*time.Hour - age),
+		}
 		for _, c := range revoked {
 			list.RevokedCertificateEntries = append(list.RevokedCertificateEntries,
-				x509.RevocationListEntry{SerialNumber: c.SerialNumber, RevocationTime: list.ThisUpdate, ReasonCode: why})
+				x509.RevocationListEntry{
+					SerialNumber: c.SerialNumber, RevocationTime: list.ThisUpdate, ReasonCode: why,
+				})
 		}
 		der, err := x509.CreateRevocationList(rand.Reader, list, signer.Certificate, signer.key)
 		testkit.Check(f.t, err)
 		served.Store(&der)
 	}
-	ca := foreign.CA{Name: "foreign-crl", Certificates: [][]byte{root.Raw}, AdmitAll: true, Identifier: "names", Profile: "iot"}
+	ca := foreign.CA{
+		Name: "foreign-crl", Certificates: [][]byte{root.Raw}, AdmitAll: true, Identifier: "names", Profile: "iot",
+	}
 	refresh := func(problem string) {
 		f.t.Helper()
 		testkit.Check(f.t, f.Foreign().Update(f.t.Context(), ca, false))
-		f.eventually("the CRL has the problem "+problem, func() bool { // The service's own task may be the one that fetches it.
+		// The service's own task may be the one that fetches it.
+		f.eventually("the CRL has the problem "+problem, func() bool {
 			err := f.Foreign().Refresh(f.t.Context())
 			return err == nil && problem == "" || err != nil && problem != "" && strings.Contains(err.Error(), problem)
 		})
@@ -285,7 +323,9 @@ func testVendorCRL(f *fixture) {
 func testVendorJoinsLater(f *fixture) {
 	ctx, root := f.t.Context(), f.certify(nil, "Acme CA")
 	kept, sold, late := f.certify(root, "ACME-F1"), f.certify(root, "ACME-F2"), f.certify(root, "ACME-F3")
-	testkit.Check(f.t, f.Foreign().Add(ctx, foreign.CA{Name: "foreign-acme", Certificates: [][]byte{root.Raw}, AdmitAll: true}))
+	testkit.Check(f.t, f.Foreign().Add(ctx, foreign.CA{
+		Name: "foreign-acme", Certificates: [][]byte{root.Raw}, AdmitAll: true,
+	}))
 	cert := f.enrolForeign(kept)
 	f.enrolForeign(sold)
 
@@ -298,23 +338,32 @@ func testVendorJoinsLater(f *fixture) {
 	testkit.Check(f.t, err)
 	proof, err := signer.SignCOSE(ledger.CAMessage(registered.Owner, root.Raw))
 	testkit.Check(f.t, err)
-	f.net.Operate(f.t, ledger.OpCA, ledger.CA{Owner: registered.Owner, Certificate: root.Raw, Alg: signer.Alg(), Possession: proof,
-		Namespaces: registered.Line.Namespaces}, admins...)
+	f.net.Operate(f.t, ledger.OpCA, ledger.CA{
+		Owner: registered.Owner, Certificate: root.Raw, Alg: signer.Alg(), Possession: proof,
+		Namespaces: registered.Line.Namespaces,
+	}, admins...)
 	var published []*client.Device
 	for _, d := range []*outsider{kept, sold, late} {
-		f.net.Operate(f.t, ledger.OpPublish, ledger.Publish{Profile: uint64(profile.IoT), Certificate: d.Raw, CA: new(ledger.Sum(root.Raw))}, line)
+		f.net.Operate(f.t, ledger.OpPublish, ledger.Publish{
+			Profile: uint64(profile.IoT), Certificate: d.Raw, CA: new(ledger.Sum(root.Raw)),
+		}, line)
 		device, err := f.net.Client.DeviceOf(ctx, d.Raw)
 		testkit.Check(f.t, err)
 		published = append(published, device)
 	}
-	f.net.Operate(f.t, ledger.OpTransfer, ledger.Transfer{Target: published[1].Key, Previous: published[1].LastEvent, To: f.cfg.Operator},
+	f.net.Operate(f.t, ledger.OpTransfer, ledger.Transfer{
+		Target: published[1].Key, Previous: published[1].LastEvent, To: f.cfg.Operator,
+	},
 		append(f.net.Admins(f.t, "op-one"), admins...)...)
-	if a, b := f.enrolForeign(kept).Subject, f.enrolForeign(sold).Subject; a.OrganizationalUnit[0] != "foreign-acme" || b.OrganizationalUnit[0] != "acme-cells" {
+	a, b := f.enrolForeign(kept).Subject, f.enrolForeign(sold).Subject
+	if a.OrganizationalUnit[0] != "foreign-acme" || b.OrganizationalUnit[0] != "acme-cells" {
 		f.t.Errorf("got %s and %s; only the transferred device should have its vendor's name", a, b)
 	}
 
 	key := ledger.Sum(root.RawSubjectPublicKeyInfo)
-	f.net.Operate(f.t, ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeCA, Target: key[:], Reason: ledger.PrivilegeWithdrawn}, admins...)
+	f.net.Operate(f.t, ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeCA, Target: key[:], Reason: ledger.PrivilegeWithdrawn,
+	}, admins...)
 	f.refuseForeign(reason.ClientRevoked, "vendor", late)
 	_, err = f.db.Exec(`UPDATE foreign_devices SET check_at = 1`) // as after foreign.CheckInterval
 	testkit.Check(f.t, err)

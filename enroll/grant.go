@@ -65,7 +65,8 @@ func lockCredential(t *store.Tx, id string) error {
 }
 
 func useCredential(t *store.Tx, id string, now time.Time) error {
-	if !t.Change(`UPDATE enroll_credentials SET used = used + 1 WHERE id = $1 AND used < uses AND expires > $2`, id, now.UnixMilli()) {
+	if !t.Change(`UPDATE enroll_credentials SET used = used + 1 WHERE id = $1 AND used < uses AND expires > $2`,
+		id, now.UnixMilli()) {
 		return reason.New(reason.CredentialSpent, "credential %s has expired or has no uses left", id)
 	}
 	return nil
@@ -164,7 +165,8 @@ func (c *Credentials) checkUnclaimed(ctx context.Context, name, own string) erro
 	}
 	var where store.Where
 	where.And(`id <> ? AND revoked = 0`, own)
-	if parent, isWildcard := strings.CutPrefix(name, "*"); isWildcard { // A host name has no character that LIKE interprets.
+	// A host name has no character that LIKE interprets.
+	if parent, isWildcard := strings.CutPrefix(name, "*"); isWildcard {
 		where.And(`name LIKE ? AND name NOT LIKE ?`, "%"+parent, "%.%"+parent)
 	} else {
 		where.AndIf(`name = ?`, name)
@@ -262,14 +264,17 @@ func (s *Service) authorizeRenewal(ctx context.Context, o *order, c *Client) err
 	return s.authorizeGrant(ctx, o, credential, old.names, nil)
 }
 
-func (s *Service) authorizeGrant(ctx context.Context, o *order, credential *Credential, asked Names, proven []string) error {
+func (s *Service) authorizeGrant(
+	ctx context.Context, o *order, credential *Credential, asked Names, proven []string,
+) error {
 	g, err := s.credentials.grant(ctx, credential, asked)
 	if err != nil {
 		return err
 	}
 	for _, name := range g.Unproven {
 		if !slices.Contains(proven, name) {
-			return reason.New(reason.NameNotAllowed, "credential %s grants %.255q only after an ACME challenge", credential.ID, name)
+			return reason.New(reason.NameNotAllowed, "credential %s grants %.255q only after an ACME challenge",
+				credential.ID, name)
 		}
 	}
 	o.credential, o.template, o.names = credential.ID, g.Template, g.Names

@@ -59,7 +59,9 @@ func (s *Service) CountVendorRevocations(ctx context.Context) (n int64, err erro
 
 // VendorRevocations returns up to limit such devices whose ID is greater than after, in the order of their IDs. If only
 // is not zero, it returns at most the device with that id.
-func (s *Service) VendorRevocations(ctx context.Context, only ledger.Hash, after string, limit int) ([]VendorRevocation, error) {
+func (s *Service) VendorRevocations(
+	ctx context.Context, only ledger.Hash, after string, limit int,
+) ([]VendorRevocation, error) {
 	ids, err := store.Collect(ctx, s.cfg.DB, func(id *ledger.Hash) []any { return []any{(*hashColumn)(id)} },
 		`SELECT DISTINCT device`+vendorRevoked+` AND device > $2 AND $3 IN ('', device) ORDER BY device LIMIT $4`,
 		s.cfg.Now().UnixMilli(), after, hashText(only), limit)
@@ -84,7 +86,12 @@ func (s *Service) Adopt(ctx context.Context, list []VendorRevocation) error {
 	var results []*string
 	for i, r := range list {
 		if r.device.Status == ledger.Revoked {
-			items = append(items, client.Revocation{LogIndex: r.device.ActivationIndex, Key: r.device.Key, Reason: reasonPrivilegeWithdrawn, Activation: true})
+			items = append(items, client.Revocation{
+				LogIndex:   r.device.ActivationIndex,
+				Key:        r.device.Key,
+				Reason:     reasonPrivilegeWithdrawn,
+				Activation: true,
+			})
 			results = append(results, &list[i].Status)
 		}
 	}

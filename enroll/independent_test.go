@@ -95,7 +95,9 @@ func testIndependentActivations(t *testing.T, db *sql.DB) {
 	}
 	expect(ledger.Good, ledger.Good, ledger.Good)
 
-	testkit.Check(t, f.Adopt(t.Context(), slices.DeleteFunc(list, func(r enroll.VendorRevocation) bool { return r.Serial == "ACME-3" })))
+	testkit.Check(t, f.Adopt(t.Context(), slices.DeleteFunc(list, func(r enroll.VendorRevocation) bool {
+		return r.Serial == "ACME-3"
+	})))
 	f.change(suspended, ledger.Resume, ledger.RemoveFromCRL)
 	f.awaitVendorRevocations("ACME-3 revoked")
 	expect(ledger.Revoked, ledger.Good, ledger.Good)

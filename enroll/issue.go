@@ -194,8 +194,13 @@ func (s *Service) publish(ctx context.Context, entries []*entry, seen map[ledger
 	}
 	items := make([]client.Issuance, len(entries))
 	for i, e := range entries {
-		items[i] = client.Issuance{Certificate: e.der, CA: e.issuer, Evidence: ledger.Sum(e.evidence), Device: e.deviceKey,
-			Seen: seen[e.device]}
+		items[i] = client.Issuance{
+			Certificate: e.der,
+			CA:          e.issuer,
+			Evidence:    ledger.Sum(e.evidence),
+			Device:      e.deviceKey,
+			Seen:        seen[e.device],
+		}
 		if len(e.publication) > 0 {
 			_, args, _ := ledger.ParseBody(e.publication) // The service wrote it.
 			items[i].Foreign, _ = args.(*ledger.Foreign)

@@ -97,14 +97,18 @@ func (j journal) accept(ctx context.Context, entries []*entry, limits Limits, no
 				continue
 			}
 			names, _ := json.Marshal(e.names) // strings cannot fail
-			isNew := t.Change(`INSERT INTO enroll_requests (id, state, created, requester, protocol_state, evidence, template,
-				names, device, device_key, confirm_within, retry_at, key_id, party, parent, family, actor, account, credential,
+			isNew := t.Change(`INSERT INTO enroll_requests (id, state, created, requester, protocol_state,
+				evidence, template,
+				names, device, device_key, confirm_within, retry_at, key_id, party, parent, family, actor,
+				account, credential,
 				credential_uses, publication)
 				VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21)
 				ON CONFLICT (id) DO NOTHING`,
-				e.id, string(stateAccepted), now.UnixMilli(), hashText(e.requester), e.protocolState, e.evidence, e.template,
+				e.id, string(stateAccepted), now.UnixMilli(), hashText(e.requester), e.protocolState,
+				e.evidence, e.template,
 				string(names), hashText(e.device), hashText(e.deviceKey), e.confirmWithin.Milliseconds(),
-				now.Add(signingLease).UnixMilli(), hashText(e.key), e.party, e.parent, e.family, e.actor, e.account, e.credential,
+				now.Add(signingLease).UnixMilli(), hashText(e.key), e.party, e.parent, e.family, e.actor,
+				e.account, e.credential,
 				e.credentialUses, e.publication)
 			if !isNew {
 				refusals[i] = replayed()
@@ -193,7 +197,8 @@ func (e *entry) move(t *store.Tx, from state, now time.Time) bool {
 		if e.recheck {
 			t.Change(`UPDATE enroll_requests SET recheck = $2 WHERE id = $1 AND recheck < $2`, e.id, int64(e.logIndex))
 		}
-		return t.Change(update+`log_index = $4, confirm_by = $5, retry_at = 0`+where, args(int64(e.logIndex), confirmBy)...)
+		return t.Change(update+`log_index = $4, confirm_by = $5, retry_at = 0`+where,
+			args(int64(e.logIndex), confirmBy)...)
 	}
 	return t.Change(update+`refusal = $4, revoke_for = 0`+where, args(int64(e.refusal))...)
 }
@@ -210,7 +215,8 @@ func (j journal) confirm(ctx context.Context, ids []string) ([]bool, error) {
 }
 
 // setRevoked is the start of a statement that records a revocation which is on the ledger.
-const setRevoked = `UPDATE enroll_requests SET revoked = 1, revoke_for = 0, confirm_by = 0, recheck = 0, vendor_status = 0 WHERE `
+const setRevoked = `UPDATE enroll_requests SET revoked = 1, revoke_for = 0, confirm_by = 0, recheck = 0,
+	vendor_status = 0 WHERE `
 
 func (j journal) byID(ctx context.Context, id string) (*entry, error) {
 	return j.one(ctx, `id = $1`, id)
@@ -234,8 +240,10 @@ func (j journal) one(ctx context.Context, where string, args ...any) (*entry, er
 
 // list returns at most store.MaxBatch entries that meet a condition.
 func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry, error) {
-	entries, err := store.Collect(ctx, j.reads, newEntry, fmt.Sprintf(`SELECT id, state, actor, requester, protocol_state, evidence,
-		template, names, device, device_key, confirm_within * 1000000, certificate, COALESCE(log_index, 0), refusal, revoked,
+	entries, err := store.Collect(ctx, j.reads, newEntry,
+		fmt.Sprintf(`SELECT id, state, actor, requester, protocol_state, evidence,
+		template, names, device, device_key, confirm_within * 1000000, certificate, COALESCE(log_index, 0),
+		refusal, revoked,
 		revoke_for, issuer, key_id, party, family, account, credential, credential_uses, confirm_by > 0, publication
 		FROM enroll_requests WHERE %s LIMIT %d`, where, store.MaxBatch), args...)
 	return entries, unavailable(err)
@@ -245,11 +253,12 @@ func (j journal) list(ctx context.Context, where string, args ...any) ([]*entry,
 func newEntry(into **entry) []any {
 	e := new(entry)
 	*into = e
-	return []any{&e.id, &e.state, &e.actor, (*hashColumn)(&e.requester), &e.protocolState, &e.evidence, &e.template,
-		store.JSON(&e.names),
-		(*hashColumn)(&e.device), (*hashColumn)(&e.deviceKey), &e.confirmWithin, &e.der, &e.logIndex, &e.refusal, &e.revoked,
-		&e.revokeFor, (*hashColumn)(&e.issuer), (*hashColumn)(&e.key), &e.party, &e.family, &e.account, &e.credential,
-		&e.credentialUses, &e.unconfirmed, &e.publication}
+	return []any{
+		&e.id, &e.state, &e.actor, (*hashColumn)(&e.requester), &e.protocolState, &e.evidence, &e.template,
+		store.JSON(&e.names), (*hashColumn)(&e.device), (*hashColumn)(&e.deviceKey), &e.confirmWithin, &e.der,
+		&e.logIndex, &e.refusal, &e.revoked, &e.revokeFor, (*hashColumn)(&e.issuer), (*hashColumn)(&e.key), &e.party,
+		&e.family, &e.account, &e.credential, &e.credentialUses, &e.unconfirmed, &e.publication,
+	}
 }
 
 // hashText returns a hash in hex, or an empty string for the zero hash.

@@ -30,8 +30,8 @@ func (l Limits) withDefaults() Limits {
 
 const (
 	limitWindow = 24 * time.Hour
-	// refusalWindow is how long a request counts after the ledger has refused it. The cause may be the operator's, and the
-	// whole fleet should not wait a day once that is fixed.
+	// refusalWindow is how long a request counts after the ledger has refused it. The cause may be the operator's, and
+	// the whole fleet should not wait a day once that is fixed.
 	refusalWindow = time.Hour
 
 	// A device's family is one enrolment and the renewals that go back to it. The ledger revokes a device's oldest
@@ -88,7 +88,8 @@ func checkRate(t *store.Tx, where, value string, limit int, format string, now t
 	var oldest time.Time // as if each request counted for limitWindow
 	_, err := t.Row(`SELECT COUNT(*), COALESCE(MIN(CASE WHEN refusal = 0 THEN created ELSE created - $2 + $1 END), 0)
 		FROM enroll_requests WHERE `+where+` AND created > $1 AND (refusal = 0 OR created > $2)`,
-		[]any{now.Add(-limitWindow).UnixMilli(), now.Add(-refusalWindow).UnixMilli(), value}, &count, store.Millis(&oldest))
+		[]any{now.Add(-limitWindow).UnixMilli(), now.Add(-refusalWindow).UnixMilli(), value}, &count,
+		store.Millis(&oldest))
 	if err != nil || count < limit {
 		return unavailable(err)
 	}
@@ -104,18 +105,21 @@ func (e *entry) makeRoom(t *store.Tx, now time.Time) error {
 		return nil
 	}
 	var live int
-	_, err := t.Row(`SELECT COUNT(*) FROM enroll_requests WHERE (id = $1 OR family = $1 AND family <> '') AND refusal = 0
+	_, err := t.Row(`SELECT COUNT(*) FROM enroll_requests WHERE (id = $1 OR family = $1 AND family <> '')
+		AND refusal = 0
 		AND revoked = 0 AND (not_after = 0 OR not_after > $2)`, []any{e.family, now.UnixMilli()}, &live)
 	if err != nil || live < familySize {
 		return unavailable(err)
 	}
 	if live < familySize+familySlack && t.Change(predecessors+`UPDATE enroll_requests SET revoke_for = $3 WHERE id = (
-		SELECT r.id FROM predecessors JOIN enroll_requests r USING (id) WHERE r.revoked = 0 AND r.revoke_for = 0 AND r.not_after > $2
+		SELECT r.id FROM predecessors JOIN enroll_requests r USING (id) WHERE r.revoked = 0 AND r.revoke_for = 0
+		AND r.not_after > $2
 		ORDER BY r.log_index LIMIT 1)`, e.parent, now.UnixMilli(), reasonSuperseded) {
 		return nil
 	}
-	return reason.New(reason.IssuanceLimitReached, "%d valid certificates go back to the same enrolment; renew the newest, "+
-		"or enrol with the device's identity", live)
+	return reason.New(reason.IssuanceLimitReached,
+		"%d valid certificates go back to the same enrolment; renew the newest, "+
+			"or enrol with the device's identity", live)
 }
 
 // predecessors starts a statement. It selects the requests whose certificates were renewed, step by step, into that of

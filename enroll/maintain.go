@@ -18,10 +18,12 @@ const (
 // maintain finishes the work that is recorded in the journal, whichever instance wrote it. Every step can be repeated,
 // so instances need no lock.
 func (s *Service) maintain(ctx context.Context) {
-	daemon.Every(ctx, s.cfg.Logger, "finish the work in the journal", maintenancePause, func(ctx context.Context) error {
-		return errors.Join(s.expireConfirmations(ctx), drain(ctx, s.finishRequests), drain(ctx, s.recheckCertificates),
-			s.sweepAgain(ctx), drain(ctx, s.submitRevocations))
-	})
+	daemon.Every(ctx, s.cfg.Logger, "finish the work in the journal",
+		maintenancePause, func(ctx context.Context) error {
+			return errors.Join(s.expireConfirmations(ctx), drain(ctx, s.finishRequests),
+				drain(ctx, s.recheckCertificates),
+				s.sweepAgain(ctx), drain(ctx, s.submitRevocations))
+		})
 }
 
 // drain calls step until it processes less than a full batch.
@@ -37,7 +39,8 @@ func drain(ctx context.Context, step func(context.Context) (int, error)) error {
 // publishes the others. A signed certificate is never abandoned, because the ledger may have it already.
 func (s *Service) finishRequests(ctx context.Context) (int, error) {
 	now := s.cfg.Now()
-	entries, err := s.journal.list(ctx, `log_index IS NULL AND refusal = 0 AND retry_at <= $1 ORDER BY retry_at`, now.UnixMilli())
+	entries, err := s.journal.list(ctx, `log_index IS NULL AND refusal = 0 AND retry_at <= $1 ORDER BY retry_at`,
+		now.UnixMilli())
 	if err != nil {
 		return 0, err
 	}
@@ -76,29 +79,34 @@ func (s *Service) submitRevocations(ctx context.Context) (int, error) {
 		for i, e := range entries {
 			if !isRevoked(codes[i]) {
 				s.cfg.Logger.Error("the ledger refused a revocation", "log_index", e.logIndex, "reason", codes[i])
-				t.Change(`UPDATE enroll_requests SET retry_at = $2 WHERE id = $1`, e.id, now.Add(refusedPause).UnixMilli())
+				t.Change(`UPDATE enroll_requests SET retry_at = $2 WHERE id = $1`,
+					e.id, now.Add(refusedPause).UnixMilli())
 			}
 		}
 	})
 }
 
-// Purge deletes the requests whose certificate expired, or that were refused, more than Config.Retention ago. It also deletes
-// the credentials that were revoked that long ago and have no request left, with their ACME accounts. It counts from the
-// ledger's time if that is earlier, so a clock that jumps ahead deletes nothing. Run calls it.
+// Purge deletes the requests whose certificate expired, or that were refused, more than Config.Retention ago. It also
+// deletes the credentials that were revoked that long ago and have no request left, with their ACME accounts. It counts
+// from the ledger's time if that is earlier, so a clock that jumps ahead deletes nothing. Run calls it.
 func (s *Service) Purge(ctx context.Context) error {
 	if s.cfg.Retention == 0 {
 		return nil
 	}
 	before := min(s.cfg.Now().UnixMilli(), s.cfg.Mirror.AsOf().UnixMilli()) - s.cfg.Retention.Milliseconds()
 	drain := func(where string) error {
-		return s.purges.Drain(ctx, `DELETE FROM enroll_requests WHERE id IN (SELECT id FROM enroll_requests r WHERE `+where+` LIMIT 200)`,
+		return s.purges.Drain(ctx,
+			`DELETE FROM enroll_requests WHERE id IN (SELECT id FROM enroll_requests r WHERE `+where+` LIMIT 200)`,
 			before)
 	}
 	const unused = `SELECT id FROM enroll_credentials c WHERE revoked > 0 AND revoked < $1
 		AND NOT EXISTS (SELECT 1 FROM enroll_requests r WHERE r.credential <> '' AND r.credential = c.id)`
 	// A request stays for as long as the one that it renewed, because it links a stolen key to the later renewals.
-	return errors.Join(drain(`refusal > 0 AND created < $1`), drain(`not_after > 0 AND not_after < $1 AND state = 'published'
+	return errors.Join(drain(`refusal > 0 AND created < $1`),
+		drain(`not_after > 0 AND not_after < $1 AND state = 'published'
 		AND NOT EXISTS (SELECT 1 FROM enroll_requests renewed WHERE renewed.id = r.parent)`),
-		s.purges.Drain(ctx, `DELETE FROM acme_accounts WHERE id IN (SELECT id FROM acme_accounts WHERE credential_id IN (`+unused+`) LIMIT 200)`, before),
+		s.purges.Drain(
+			ctx, `DELETE FROM acme_accounts WHERE id IN (SELECT id FROM acme_accounts WHERE credential_id IN (`+unused+
+				`) LIMIT 200)`, before),
 		s.purges.Drain(ctx, `DELETE FROM enroll_credentials WHERE id IN (`+unused+` LIMIT 200)`, before))
 }

@@ -129,8 +129,8 @@ func (r Rule) option() policy.NamePolicyOption {
 	return policy.WithPermittedDNSDomains(r.Name)
 }
 
-// matches reports whether the rule matches a canonical name. Each rule gets an engine of its own, because an engine with
-// several kinds of constraint can allow a name that none of them matches.
+// matches reports whether the rule matches a canonical name. Each rule gets an engine of its own, because an engine
+// with several kinds of constraint can allow a name that none of them matches.
 func (r Rule) matches(name string) bool {
 	if r.isExact() {
 		return r.Name == name

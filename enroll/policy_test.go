@@ -20,10 +20,22 @@ func TestPolicy(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]Action{
-		"www.a.example": Allow, "a.example": Deny, "deep.www.a.example": Deny, "wwwa.example": Deny, "x.a.example": Deny,
-		"*.a.example": Deny, "*.b.example": Allow, "*.www.b.example": Deny, "*.example": Deny,
-		"www.c.example": Allow, "mail.c.example": Challenge,
-		"10.0.0.1": Allow, "10.0.0.129": Deny, "10.0.1.1": Deny, "fd00::1": Allow, "fd00::2": Deny,
+		"www.a.example":      Allow,
+		"a.example":          Deny,
+		"deep.www.a.example": Deny,
+		"wwwa.example":       Deny,
+		"x.a.example":        Deny,
+		"*.a.example":        Deny,
+		"*.b.example":        Allow,
+		"*.www.b.example":    Deny,
+		"*.example":          Deny,
+		"www.c.example":      Allow,
+		"mail.c.example":     Challenge,
+		"10.0.0.1":           Allow,
+		"10.0.0.129":         Deny,
+		"10.0.1.1":           Deny,
+		"fd00::1":            Allow,
+		"fd00::2":            Deny,
 	} {
 		if got := p.decide(name); got != want {
 			t.Errorf("%s: got %s, want %s", name, got, want)
@@ -36,11 +48,14 @@ func TestPolicy(t *testing.T) {
 }
 
 func TestBadPolicyNamesItsLine(t *testing.T) {
-	for _, line := range []string{"allow", "allow a.example b.example", "permit a.example", "allow *", "allow *.example", "allow a.*.example",
-		"allow a..example", "allow https://a.example", "allow 10.0.0.256", "allow 10.0.0.1/8", "allow 192.0.2.1", "allow 0.0.0.0/0",
-		"challenge 10.0.0.1", "deny bücher.example"} {
+	for _, line := range []string{
+		"allow", "allow a.example b.example", "permit a.example", "allow *", "allow *.example", "allow a.*.example",
+		"allow a..example", "allow https://a.example", "allow 10.0.0.256", "allow 10.0.0.1/8", "allow 192.0.2.1",
+		"allow 0.0.0.0/0", "challenge 10.0.0.1", "deny bücher.example",
+	} {
 		_, err := ParsePolicy("names.txt", []byte("allow a.example\n\n"+line))
-		if code, _ := reason.CodeOf(err); code != reason.CredentialSettingsInvalid || !strings.Contains(err.Error(), "names.txt:3: ") {
+		code, _ := reason.CodeOf(err)
+		if code != reason.CredentialSettingsInvalid || !strings.Contains(err.Error(), "names.txt:3: ") {
 			t.Errorf("%s: got %v", line, err)
 		}
 	}

@@ -61,8 +61,8 @@ const (
 )
 
 // ReadNames sets Names and CommonName from the subject and the extensions of a PKCS #10 or CRMF request. It reads DNS
-// names, IP addresses, and a network function's "urn:uuid:" URI and nfTypes (RFC 9310), and ignores other kinds of name.
-// It does nothing unless the request's Client has a credential, because no other client chooses its names.
+// names, IP addresses, and a network function's "urn:uuid:" URI and nfTypes (RFC 9310), and ignores other kinds of
+// name. It does nothing unless the request's Client has a credential, because no other client chooses its names.
 func (r *Request) ReadNames(subject pkix.Name, extensions []pkix.Extension) error {
 	if r.Client.Credential == "" {
 		return nil

@@ -18,7 +18,10 @@ func alternativeNames(names ...asn1.RawValue) pkix.Extension {
 
 func TestReadNames(t *testing.T) {
 	name := func(tag int, value string) asn1.RawValue { return asn1.RawValue{Tag: tag, Bytes: []byte(value)} }
-	nfTypes := pkix.Extension{Id: asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 1, 34}, Value: []byte("\x30\x05\x16\x03AMF")}
+	nfTypes := pkix.Extension{
+		Id:    asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 1, 34},
+		Value: []byte("\x30\x05\x16\x03AMF"),
+	}
 	for _, tt := range []struct {
 		commonName string
 		extensions []pkix.Extension
@@ -28,7 +31,10 @@ func TestReadNames(t *testing.T) {
 		{"gw.example", []pkix.Extension{alternativeNames(name(tagDNSName, "A.example"), name(tagDNSName, "a.example"),
 			name(tagIPAddress, "\x0a\x00\x00\x01"), name(1, "admin@example"))},
 			Names{DNS: []string{"a.example"}, IP: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}},
-		{"", []pkix.Extension{alternativeNames(name(tagURI, "urn:uuid:ABC"), name(tagURI, "https://a.example")), nfTypes},
+		{"", []pkix.Extension{
+			alternativeNames(name(tagURI, "urn:uuid:ABC"), name(tagURI, "https://a.example")),
+			nfTypes,
+		},
 			Names{NFInstanceID: "abc", NFTypes: []string{"AMF"}}},
 	} {
 		req := Request{Client: &Client{Credential: "id"}}

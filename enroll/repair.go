@@ -8,20 +8,23 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// repairJournal compares the journal with a mirror that has just read the whole log. After a lost quorum, the log may lack
-// certificates and revocations that the journal has, and uses their log indexes for other entries. The service then
-// publishes and revokes them again. That is harmless if the mirror was merely behind.
+// repairJournal compares the journal with a mirror that has just read the whole log. After a lost quorum, the log may
+// lack certificates and revocations that the journal has, and uses their log indexes for other entries. The service
+// then publishes and revokes them again. That is harmless if the mirror was merely behind.
 func (s *Service) repairJournal(ctx context.Context) error {
 	asOf := s.cfg.Mirror.AsOf().UnixMilli()
 	for after := ""; ; {
-		entries, err := s.journal.list(ctx, `id > $1 AND state = 'published' AND created < $2 AND not_after > $2 ORDER BY id`, after, asOf)
+		entries, err := s.journal.list(ctx,
+			`id > $1 AND state = 'published' AND created < $2 AND not_after > $2 ORDER BY id`, after, asOf)
 		if err != nil {
 			return err
 		}
 		if len(entries) == 0 {
 			break
 		}
-		if err := s.cfg.Mirror.Read(func(state *mirror.State) error { return s.repairEntries(ctx, state, entries) }); err != nil {
+		if err := s.cfg.Mirror.Read(func(state *mirror.State) error {
+			return s.repairEntries(ctx, state, entries)
+		}); err != nil {
 			return err
 		}
 		after = entries[len(entries)-1].id
@@ -54,7 +57,8 @@ func (s *Service) repairEntries(ctx context.Context, state *mirror.State, entrie
 		"certificates", len(unpublished), "revocations", len(unrevoked))
 	return s.journal.write(ctx, func(t *store.Tx) {
 		for _, e := range unrevoked {
-			t.Change(`UPDATE enroll_requests SET revoked = 0, revoke_for = $2 WHERE id = $1`, e.id, reasonPrivilegeWithdrawn)
+			t.Change(`UPDATE enroll_requests SET revoked = 0, revoke_for = $2 WHERE id = $1`,
+				e.id, reasonPrivilegeWithdrawn)
 		}
 		for _, e := range unpublished { // A client that has confirmed its certificate does not do so again.
 			t.Change(`UPDATE enroll_requests SET state = 'signed', log_index = NULL, recheck = 0,

@@ -34,7 +34,8 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 	case err != nil:
 		return err
 	case !slices.Contains([]int{0, 1, 3, 4, 5, 9}, crlReason):
-		return reason.New(reason.RevocationReasonRefused, "CRL reason %d is not accepted; use 0, 1, 3, 4, 5 or 9", crlReason)
+		return reason.New(reason.RevocationReasonRefused, "CRL reason %d is not accepted; use 0, 1, 3, 4, 5 or 9",
+			crlReason)
 	case e.revoked && c == nil && crlReason == reasonKeyCompromise:
 		// A thief may have renewed the certificate and then revoked it for a harmless reason.
 		return s.journal.write(ctx, func(t *store.Tx) { recordCompromise(t, e.logIndex, s.cfg.Now()) })
@@ -42,7 +43,8 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", serial)
 	}
 	e.revokeFor = uint64(crlReason)
-	ctx = audittrail.WithActor(context.WithoutCancel(ctx), actorOf(ctx, c)) // A client cannot avoid its record by disconnecting.
+	// A client cannot avoid its record by disconnecting.
+	ctx = audittrail.WithActor(context.WithoutCancel(ctx), actorOf(ctx, c))
 	codes, err := s.revoke(ctx, []*entry{e})
 	switch {
 	case err != nil:
@@ -72,21 +74,25 @@ func (s *Service) checkMayRevoke(ctx context.Context, c *Client, e *entry, crlRe
 	case c.Device != nil && c.Device.record.ID == e.device && c.KeyID == c.Device.record.KeyID:
 		return s.journal.checkNotCompromised(ctx, c.KeyID, e.device)
 	case c.Account != "" && c.Account == e.account:
-		row := s.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM enroll_requests WHERE key_id = $1 AND party <> $2 AND refusal = 0 LIMIT 1`,
+		row := s.cfg.DB.QueryRowContext(ctx,
+			`SELECT 1 FROM enroll_requests WHERE key_id = $1 AND party <> $2 AND refusal = 0 LIMIT 1`,
 			hashText(e.key), e.party)
 		if shared, err := store.Found(row, new(int)); !shared || crlReason != reasonKeyCompromise {
 			return unavailable(err)
 		}
-		return reason.New(reason.RevocationReasonRefused, "another client has a certificate for this key; sign the request with the key")
+		return reason.New(reason.RevocationReasonRefused,
+			"another client has a certificate for this key; sign the request with the key")
 	case c.own != nil && crlReason == reasonKeyCompromise:
-		return reason.New(reason.RevocationReasonRefused, "to report another key as compromised, sign with that key or with the device's identity")
+		return reason.New(reason.RevocationReasonRefused,
+			"to report another key as compromised, sign with that key or with the device's identity")
 	case c.own != nil:
 		row := s.cfg.DB.QueryRowContext(ctx, predecessors+`SELECT 1 FROM predecessors WHERE id = $2`, c.own.id, e.id)
 		if found, err := store.Found(row, new(int)); found || err != nil {
 			return unavailable(err)
 		}
 	}
-	return reason.New(reason.NotOwnCertificate, "the certificate has another key, and the client's certificate does not renew it")
+	return reason.New(reason.NotOwnCertificate,
+		"the certificate has another key, and the client's certificate does not renew it")
 }
 
 // revoke revokes certificates for their revokeFor reasons, records that, and returns the ledger's result for each.
@@ -97,7 +103,11 @@ func (s *Service) revoke(ctx context.Context, entries []*entry) ([]reason.Code, 
 		if err != nil {
 			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
 		}
-		items[i] = client.Revocation{LogIndex: e.logIndex, Key: ledger.Sum(cert.RawSubjectPublicKeyInfo), Reason: e.revokeFor}
+		items[i] = client.Revocation{
+			LogIndex: e.logIndex,
+			Key:      ledger.Sum(cert.RawSubjectPublicKeyInfo),
+			Reason:   e.revokeFor,
+		}
 	}
 	attempt, cancel := context.WithTimeout(ctx, submitTimeout)
 	defer cancel()

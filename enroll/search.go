@@ -38,13 +38,14 @@ func (r Record) Cursor() string { return fmt.Sprintf("%d/%s", r.NotAfter.UnixMil
 
 // A CertificateFilter selects certificates. Its zero value selects all.
 type CertificateFilter struct {
-	Serial        string    `json:"serial,omitempty"` // as for [ParseSerial]
-	Name          string    `json:"name,omitempty"`   // a DNS name, an IP address, a URI or an NF instance id
-	Device        string    `json:"device,omitempty"` // a device's serial number, or its id in hex
-	Credential    string    `json:"credential,omitempty"`
-	Account       string    `json:"account,omitempty"`
-	Template      string    `json:"template,omitempty"`
-	Issuer        string    `json:"issuer,omitempty"` // the first 16 hex digits of the SHA-256 of the issuing CA's certificate
+	Serial     string `json:"serial,omitempty"` // as for [ParseSerial]
+	Name       string `json:"name,omitempty"`   // a DNS name, an IP address, a URI or an NF instance id
+	Device     string `json:"device,omitempty"` // a device's serial number, or its id in hex
+	Credential string `json:"credential,omitempty"`
+	Account    string `json:"account,omitempty"`
+	Template   string `json:"template,omitempty"`
+	// the first 16 hex digits of the SHA-256 of the issuing CA's certificate
+	Issuer        string    `json:"issuer,omitempty"`
 	Status        string    `json:"status,omitempty"` // "valid", "expired" or "revoked", which includes "revoking"
 	ExpiresBefore time.Time `json:"expiresBefore,omitzero"`
 	ExpiresAfter  time.Time `json:"expiresAfter,omitzero"`
@@ -68,7 +69,10 @@ func (s *Service) Search(ctx context.Context, f CertificateFilter, after string,
 		return nil, err
 	}
 	columns := func(e *entry) []any {
-		return []any{&e.id, &e.der, &e.template, (*hashColumn)(&e.device), &e.credential, &e.account, &e.logIndex, &e.revoked, &e.revokeFor}
+		return []any{
+			&e.id, &e.der, &e.template, (*hashColumn)(&e.device), &e.credential, &e.account, &e.logIndex, &e.revoked,
+			&e.revokeFor,
+		}
 	}
 	entries, err := store.Collect(ctx, s.cfg.DB, columns, query, args...)
 	if err != nil {
@@ -105,7 +109,8 @@ func (f CertificateFilter) query(after string, limit int, now time.Time) (string
 		return "", nil, reason.New(reason.BadRequest, "the status %q is not valid, expired or revoked", f.Status)
 	}
 	if after != "" {
-		// The cursor is the last row's expiry and serial. The condition below is right only together with not_after >= at.
+		// The cursor is the last row's expiry and serial. The condition below is right only together with not_after >=
+		// at.
 		millis, last, _ := strings.Cut(after, "/")
 		at, err := strconv.ParseInt(millis, 10, 64)
 		if _, badSerial := ParseSerial(last); err != nil || badSerial != nil {
@@ -140,7 +145,8 @@ func (f CertificateFilter) query(after string, limit int, now time.Time) (string
 	}
 	// With this lower bound first, each page starts in the index where the previous one has ended.
 	return fmt.Sprintf(`SELECT id, certificate, template, device, credential, account, log_index, revoked, revoke_for
-		FROM enroll_requests WHERE not_after >= %d AND %s ORDER BY not_after, serial LIMIT %d`, from, &w, limit), w.Args, nil
+		FROM enroll_requests WHERE not_after >= %d AND %s ORDER BY not_after, serial LIMIT %d`,
+		from, &w, limit), w.Args, nil
 }
 
 func (e *entry) record(now time.Time) (Record, error) {
@@ -148,9 +154,18 @@ func (e *entry) record(now time.Time) (Record, error) {
 	if err != nil {
 		return Record{}, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
 	}
-	r := Record{Serial: cert.SerialNumber.Text(16), Status: "valid", Names: namesIn(cert), Template: e.template,
-		NotBefore: cert.NotBefore, NotAfter: cert.NotAfter, Device: hashText(e.device), Credential: e.credential, Account: e.account,
-		LogIndex: e.logIndex}
+	r := Record{
+		Serial:     cert.SerialNumber.Text(16),
+		Status:     "valid",
+		Names:      namesIn(cert),
+		Template:   e.template,
+		NotBefore:  cert.NotBefore,
+		NotAfter:   cert.NotAfter,
+		Device:     hashText(e.device),
+		Credential: e.credential,
+		Account:    e.account,
+		LogIndex:   e.logIndex,
+	}
 	if e.isDevice() {
 		r.DeviceSerial = cert.Subject.SerialNumber
 	}

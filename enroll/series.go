@@ -93,7 +93,9 @@ func (s Series) current(issued *Issued, outcome error) bool {
 	case s.Now.Sub(requested) > RepeatWindow:
 		return false
 	case refused:
-		return !slices.Contains([]reason.Code{reason.RequestAbandoned, reason.ServiceFailed, reason.IssuanceLimitReached, reason.CredentialSpent}, code)
+		return !slices.Contains([]reason.Code{
+			reason.RequestAbandoned, reason.ServiceFailed, reason.IssuanceLimitReached, reason.CredentialSpent,
+		}, code)
 	}
 	return !issued.Revoked && !s.Now.After(issued.Certificate.NotAfter)
 }

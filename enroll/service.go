@@ -100,15 +100,26 @@ var _ Issuer = (*Service)(nil)
 func New(cfg Config) (*Service, error) {
 	if cfg.Operator == (ledger.OrgID{}) || cfg.CAs == nil || cfg.Ledger == nil || cfg.Publisher == nil ||
 		cfg.Mirror == nil || cfg.Secrets == nil || cfg.DB == nil {
-		return nil, errors.New("enroll: the configuration needs Operator, CAs, Ledger, Publisher, Mirror, Secrets and DB")
+		return nil, errors.New("enroll: the configuration needs Operator, CAs, Ledger, Publisher, Mirror, " +
+			"Secrets and DB")
 	}
 	cfg.MaxAge = cmp.Or(cfg.MaxAge, 15*time.Minute)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	s := &Service{cfg: cfg, journal: journal{cfg.DB, store.NewStatements(cfg.DB), cfg.Trail}, purges: store.NewWriter(cfg.DB)}
-	s.credentials = NewCredentials(CredentialsConfig{DB: cfg.DB, Secrets: cfg.Secrets, CheckNames: s.CheckNames, Hosts: cfg.Hosts, Now: cfg.Now})
+	s := &Service{
+		cfg:     cfg,
+		journal: journal{cfg.DB, store.NewStatements(cfg.DB), cfg.Trail},
+		purges:  store.NewWriter(cfg.DB),
+	}
+	s.credentials = NewCredentials(CredentialsConfig{
+		DB:         cfg.DB,
+		Secrets:    cfg.Secrets,
+		CheckNames: s.CheckNames,
+		Hosts:      cfg.Hosts,
+		Now:        cfg.Now,
+	})
 	s.names.turn = make(chan struct{}, 1)
 	s.catalog = catalog.New(catalog.Config{DB: cfg.DB, CA: s.defaultCA, Check: s.checkDraft, Now: cfg.Now})
 	s.devices = store.NewBatcher(s.readDevices)
@@ -138,7 +149,9 @@ func (s *Service) Run(ctx context.Context) {
 		daemon.Every(ctx, s.cfg.Logger, "follow the CRLs of foreign CAs", 5*time.Second, s.foreign.Refresh)
 	})
 	wg.Go(func() {
-		daemon.Every(ctx, s.cfg.Logger, "check foreign devices", maintenancePause, func(ctx context.Context) error { return drain(ctx, s.checkForeign) })
+		daemon.Every(ctx, s.cfg.Logger, "check foreign devices", maintenancePause, func(ctx context.Context) error {
+			return drain(ctx, s.checkForeign)
+		})
 	})
 	wg.Wait()
 	s.foreignDevices.Stop()

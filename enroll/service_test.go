@@ -107,15 +107,25 @@ func newFixtureOn(t *testing.T, db *sql.DB) *fixture {
 	chain := op.Env.Issuer.Chain()
 	key, err := keystore.Open(op.Env.Path(op.Config.CA.Key))
 	testkit.Check(t, err)
-	ca, err := authority.New(authority.Config{Chain: chain, Key: countingKey{key, f}, Organization: "Operator One",
-		HomeDomain: op.Config.CA.HomeDomain, DeviceDomain: op.Config.CA.DeviceDomain, OCSPURLs: []string{"http://ca.example/ocsp"},
-		IssuerURL: "http://ca.example/ca.der", CRL: crl.Layout{BaseURL: "http://ca.example/crl"}})
+	ca, err := authority.New(authority.Config{
+		Chain:        chain,
+		Key:          countingKey{key, f},
+		Organization: "Operator One",
+		HomeDomain:   op.Config.CA.HomeDomain,
+		DeviceDomain: op.Config.CA.DeviceDomain,
+		OCSPURLs:     []string{"http://ca.example/ocsp"},
+		IssuerURL:    "http://ca.example/ca.der",
+		CRL:          crl.Layout{BaseURL: "http://ca.example/crl"},
+	})
 	testkit.Check(t, err)
-	l := faultyLedger{f.net.Client, &client.Operator{Client: f.net.Client, Signer: op.Env.ServiceKey, CA: ledger.Sum(chain[0].Raw),
-		Now: time.Now}, f}
-	f.cfg = enroll.Config{Operator: op.Env.Organisation.ID, CAs: oneCA(ca), Ledger: l, Publisher: l, Mirror: op.Env.Mirror, DB: f.db,
+	l := faultyLedger{f.net.Client, &client.Operator{
+		Client: f.net.Client, Signer: op.Env.ServiceKey, CA: ledger.Sum(chain[0].Raw), Now: time.Now,
+	}, f}
+	f.cfg = enroll.Config{
+		Operator: op.Env.Organisation.ID, CAs: oneCA(ca), Ledger: l, Publisher: l, Mirror: op.Env.Mirror, DB: f.db,
 		Secrets: secretstest.Open(t, f.db), Hosts: func() []string { return []string{"ca.op-one.example"} },
-		Now: func() time.Time { return time.Now().Add(time.Duration(f.ahead.Load())) }}
+		Now: func() time.Time { return time.Now().Add(time.Duration(f.ahead.Load())) },
+	}
 	f.start()
 	return f
 }
@@ -132,8 +142,10 @@ func (f *fixture) start() {
 }
 
 func (f *fixture) request(c *enroll.Client, names ...string) enroll.Request {
-	return enroll.Request{ID: "test/" + rand.Text(), Client: c, Names: enroll.Names{DNS: names}, PublicKey: newKey(f.t, elliptic.P256()),
-		Evidence: []byte("proof")}
+	return enroll.Request{
+		ID: "test/" + rand.Text(), Client: c, Names: enroll.Names{DNS: names}, PublicKey: newKey(f.t, elliptic.P256()),
+		Evidence: []byte("proof"),
+	}
 }
 
 func (f *fixture) issue(req enroll.Request) *x509.Certificate {
@@ -223,7 +235,8 @@ func TestIssueAndRenew(t *testing.T) {
 		describe := func(c *x509.Certificate) string {
 			return fmt.Sprint(c.Subject, c.DNSNames, c.URIs, c.ExtKeyUsage, c.UnknownExtKeyUsage)
 		}
-		if second := f.issue(f.request(f.authenticate(first), "other.op-one.example")); describe(second) != describe(first) {
+		second := f.issue(f.request(f.authenticate(first), "other.op-one.example"))
+		if describe(second) != describe(first) {
 			t.Errorf("the renewal of %s is %s", describe(first), describe(second))
 		}
 	}
@@ -253,7 +266,9 @@ func TestUnprovenDeviceEnrols(t *testing.T) {
 	if code, _ := reason.CodeOf(err); code != reason.DeviceNotHeld {
 		t.Errorf("the rival's certificate: got %v, want device-not-held", err)
 	}
-	blocklist := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: copied.Key, Reason: ledger.KeyCompromise}
+	blocklist := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: copied.Key, Reason: ledger.KeyCompromise,
+	}
 	f.net.Operate(t, ledger.OpStatus, blocklist, f.net.Admins(t, "bolt-sensors")...)
 	for _, cert := range append(issued, f.issue(f.request(f.authenticate(issued[0])))) {
 		if cert.Subject.SerialNumber != "ACME-1" || f.status(cert) != ledger.Good {
@@ -289,7 +304,8 @@ func TestRefusalsSignNothing(t *testing.T) {
 		err  error
 		want reason.Code
 	}{
-		"unpublished key":         {second(f.AuthenticateKey(ctx, newKey(t, elliptic.P256()))), reason.ClientNotPublished},
+		"unpublished key": {second(f.AuthenticateKey(ctx, newKey(t, elliptic.P256()))),
+			reason.ClientNotPublished},
 		"unpublished certificate": {authenticate(&forged), reason.ClientNotPublished},
 		"expired certificate":     {authenticate(&expired), reason.ClientExpired},
 		"revoked device":          {authenticate(revoked), reason.ClientRevoked},
@@ -297,17 +313,19 @@ func TestRefusalsSignNothing(t *testing.T) {
 		"its old certificate":     {authenticate(ofRevoked), reason.ClientRevoked},
 		"suspended device":        {authenticate(suspended), reason.ClientSuspended},
 		"still at the vendor":     {authenticate(parse(t, f.net.Publish(t, "ACME-4"))), reason.DeviceNotHeld},
-		"at another operator":     {authenticate(parse(t, f.net.Deliver(t, "ACME-5", f.net.OpTwo))), reason.DeviceNotHeld},
-		"another's name":          {issue(asIs, "www.op-two.example"), reason.NameNotAllowed},
-		"name with our suffix":    {issue(asIs, "shop-one.example"), reason.NameNotAllowed},
-		"another's PLMN":          {issue(asIs, "amf.5gc.mnc002.mcc001.3gppnetwork.org"), reason.NameNotAllowed},
-		"device's name":           {issue(asIs, "acme-1.acme-cells.devices.op-one.example"), reason.NameNotAllowed},
-		"wildcard for devices":    {issue(asIs, "*.acme-cells.devices.op-one.example"), reason.NameNotAllowed},
-		"device template":         {issue(func(r *enroll.Request) { r.Template = "iot" }), reason.TemplateNotAllowed},
+		"at another operator": {authenticate(parse(t, f.net.Deliver(t, "ACME-5", f.net.OpTwo))),
+			reason.DeviceNotHeld},
+		"another's name":       {issue(asIs, "www.op-two.example"), reason.NameNotAllowed},
+		"name with our suffix": {issue(asIs, "shop-one.example"), reason.NameNotAllowed},
+		"another's PLMN":       {issue(asIs, "amf.5gc.mnc002.mcc001.3gppnetwork.org"), reason.NameNotAllowed},
+		"device's name":        {issue(asIs, "acme-1.acme-cells.devices.op-one.example"), reason.NameNotAllowed},
+		"wildcard for devices": {issue(asIs, "*.acme-cells.devices.op-one.example"), reason.NameNotAllowed},
+		"device template":      {issue(func(r *enroll.Request) { r.Template = "iot" }), reason.TemplateNotAllowed},
 		"weak key": {issue(func(r *enroll.Request) { r.PublicKey = newKey(t, elliptic.P224()) }, "www.op-one.example"),
 			reason.KeyNotAccepted},
-		"a device's key": {issue(func(r *enroll.Request) { r.PublicKey = good.PublicKey }, "www.op-one.example"), reason.KeyNotAccepted},
-		"replay":         {second(f.Issue(ctx, used)), reason.RequestReplayed},
+		"a device's key": {issue(func(r *enroll.Request) { r.PublicKey = good.PublicKey }, "www.op-one.example"),
+			reason.KeyNotAccepted},
+		"replay": {second(f.Issue(ctx, used)), reason.RequestReplayed},
 	} {
 		if code, _ := reason.CodeOf(test.err); code != test.want {
 			t.Errorf("%s: got %v, want %s", name, test.err, test.want)
@@ -345,7 +363,8 @@ func TestConcurrentRequests(t *testing.T) {
 		}
 	}
 	wg.Wait()
-	if signed := f.signatures.Load() - before; issued.Load() != distinct || signed != distinct || replayed.Load() != distinct*(copies-1) {
+	signed := f.signatures.Load() - before
+	if issued.Load() != distinct || signed != distinct || replayed.Load() != distinct*(copies-1) {
 		t.Errorf("%d issued, %d signed, %d replayed", issued.Load(), signed, replayed.Load())
 	}
 }
@@ -361,7 +380,8 @@ func TestAnotherInstanceFinishes(t *testing.T) {
 		if issued, err := f.Issue(t.Context(), req); issued != nil || !errors.Is(err, enroll.ErrPending) {
 			t.Fatalf("Issue = %v, %v; want ErrPending", issued, err)
 		}
-		if issued, err := f.Result(t.Context(), req.ID); !errors.Is(err, enroll.ErrPending) || issued.Certificate != nil ||
+		if issued, err := f.Result(t.Context(), req.ID); !errors.Is(err, enroll.ErrPending) ||
+			issued.Certificate != nil ||
 			string(issued.State) != "state" {
 			t.Fatalf("Result = %v, %v; want only the state, and ErrPending", issued, err)
 		}
@@ -396,7 +416,8 @@ func TestStalledRequestIsAbandoned(t *testing.T) {
 func TestRepetitionAfterTheKeyReturns(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	req, series := f.request(f.authenticate(f.device("ACME-1"))), enroll.Series{Issuer: f.Service, Name: "est/a", Now: time.Now()}
+	req := f.request(f.authenticate(f.device("ACME-1")))
+	series := enroll.Series{Issuer: f.Service, Name: "est/a", Now: time.Now()}
 	f.keyGone.Store(true)
 	_, err := series.Issue(t.Context(), req)
 	if code, _ := reason.CodeOf(err); code != reason.RequestAbandoned {
@@ -492,8 +513,9 @@ func TestFollowsRevocations(t *testing.T) {
 	// The bulk revocation happens while no instance runs.
 	f.stop()
 	line := f.net.Signer(t, "acme-cells", "line.key").KeyID()
-	f.net.Operate(t, ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: stolen.LogIndex,
-		Reason: ledger.Unspecified}, f.net.Admins(t, "acme-cells")...)
+	f.net.Operate(t, ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: line[:], From: stolen.LogIndex, Reason: ledger.Unspecified,
+	}, f.net.Admins(t, "acme-cells")...)
 	f.start()
 	f.eventually("the certificate is revoked", func() bool { return f.status(ofStolen) == ledger.Revoked })
 	if f.status(ofBefore) != ledger.Good {
@@ -518,6 +540,10 @@ func second[T any](_ T, err error) error { return err }
 // oneCA returns the CAs of an operator that has a single issuing CA.
 func oneCA(a *authority.Authority) func() *enroll.CAs {
 	chain := a.Chain()
-	cas := &enroll.CAs{Default: a, Chains: map[ledger.Hash][]*x509.Certificate{ledger.Sum(chain[0].Raw): chain}, Trust: enroll.Trust{Certificates: chain}}
+	cas := &enroll.CAs{
+		Default: a,
+		Chains:  map[ledger.Hash][]*x509.Certificate{ledger.Sum(chain[0].Raw): chain},
+		Trust:   enroll.Trust{Certificates: chain},
+	}
 	return func() *enroll.CAs { return cas }
 }

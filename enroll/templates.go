@@ -78,7 +78,14 @@ func (s *Service) systemRequest(ctx context.Context, template string, names Name
 }
 
 func (n Names) request(p *authority.Program) authority.Request {
-	return authority.Request{Template: p.Kind, Program: p, DNSNames: n.DNS, IPs: n.IP, NFInstanceID: n.NFInstanceID, NFTypes: n.NFTypes}
+	return authority.Request{
+		Template:     p.Kind,
+		Program:      p,
+		DNSNames:     n.DNS,
+		IPs:          n.IP,
+		NFInstanceID: n.NFInstanceID,
+		NFTypes:      n.NFTypes,
+	}
 }
 
 // checkRequest applies a request's template, and checks that the requester may have the names that result.
@@ -110,7 +117,8 @@ func (s *Service) checkDraft(ctx context.Context, req authority.Request, d *auth
 		return nil
 	}
 	for _, host := range s.cfg.Hosts() {
-		if host = strings.TrimSuffix(host, "."); d.VerifyHostname(host) == nil || strings.EqualFold(d.Subject.CommonName, host) {
+		host = strings.TrimSuffix(host, ".")
+		if d.VerifyHostname(host) == nil || strings.EqualFold(d.Subject.CommonName, host) {
 			return reason.New(reason.DeviceNameTaken, "%s is a name of the service itself", host)
 		}
 	}
@@ -125,10 +133,12 @@ func refusedOrUnavailable(err error) error {
 	return unavailable(err)
 }
 
-// Render returns the certificate that a template would give to a device, or to a system with some names if the device id
-// is zero. For a device, a nil template means its own. Render makes the checks of an issuance that do not depend on the
-// key, and those of the ledger's profile. The certificate is not signed by the CA.
-func (s *Service) Render(ctx context.Context, template *authority.Program, device ledger.Hash, names Names) (*x509.Certificate, error) {
+// Render returns the certificate that a template would give to a device, or to a system with some names if the device
+// id is zero. For a device, a nil template means its own. Render makes the checks of an issuance that do not depend on
+// the key, and those of the ledger's profile. The certificate is not signed by the CA.
+func (s *Service) Render(
+	ctx context.Context, template *authority.Program, device ledger.Hash, names Names,
+) (*x509.Certificate, error) {
 	var req authority.Request
 	if device != (ledger.Hash{}) {
 		d, err := s.device(ctx, device)

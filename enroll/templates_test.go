@@ -24,7 +24,10 @@ func TestNoTwoHoldersShareAName(t *testing.T) {
 		}
 	}
 	set := func(serial, attribute, value string) error {
-		_, err := f.Catalog().UpdateRow(ctx, catalog.RowChange{Device: "acme-cells/" + serial, Set: map[string]string{attribute: value}})
+		_, err := f.Catalog().UpdateRow(ctx, catalog.RowChange{
+			Device: "acme-cells/" + serial,
+			Set:    map[string]string{attribute: value},
+		})
 		return err
 	}
 	const cell = "cell.ran.op-one.example"
@@ -34,11 +37,13 @@ func TestNoTwoHoldersShareAName(t *testing.T) {
 	want("the service's address", set("ACME-OLD", "ip", "10.9.9.9"), reason.InventoryInvalid)
 	want("another operator's name", set("ACME-OLD", "dns", "cell.op-two.example"), reason.InventoryInvalid)
 	f.issue(f.request(nil, "*.web.op-one.example"))
-	want("a name that a system's wildcard matches", set("ACME-OLD", "dns", "cell.web.op-one.example"), reason.InventoryInvalid)
+	want("a name that a system's wildcard matches", set("ACME-OLD", "dns", "cell.web.op-one.example"),
+		reason.InventoryInvalid)
 
 	testkit.Check(t, set("ACME-OLD", "dns", cell))
 	for _, name := range []string{cell, "*.ran.op-one.example"} {
-		want("a system asks for "+name, f.CheckNames(ctx, "", enroll.Names{DNS: []string{name}}), reason.DeviceNameTaken)
+		want("a system asks for "+name, f.CheckNames(ctx, "", enroll.Names{DNS: []string{name}}),
+			reason.DeviceNameTaken)
 	}
 	first := f.issue(f.request(f.authenticate(old)))
 	renewed := f.issue(f.request(f.authenticate(first)))
@@ -56,8 +61,11 @@ func TestNoTwoHoldersShareAName(t *testing.T) {
 	f.issue(f.request(f.authenticate(spare)))
 
 	// A template that gives all devices one name works for at most one, even if they ask at the same moment.
-	testkit.Check(t, f.Catalog().Add(ctx, authority.Definition{Name: "same", Kind: authority.SmallCell,
-		Text: `{"dnsNames": ["same.op-one.example"], "keyUsage": ["digitalSignature"], "extKeyUsage": ["clientAuth"]}`}, ""))
+	testkit.Check(t, f.Catalog().Add(ctx, authority.Definition{
+		Name: "same",
+		Kind: authority.SmallCell,
+		Text: `{"dnsNames": ["same.op-one.example"], "keyUsage": ["digitalSignature"], "extKeyUsage": ["clientAuth"]}`,
+	}, ""))
 	testkit.Check(t, f.Catalog().SetDefault(ctx, "small-cell", "same"))
 	listing, _ := f.holder(allow("same.op-one.example"))
 	want("a name that a credential lists", second(f.Issue(ctx, f.request(f.authenticate(old)))), reason.NameNotAllowed)

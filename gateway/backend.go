@@ -56,23 +56,35 @@ func (p *tlsProxy) dial(ctx context.Context, c *mirror.Certificate, peer *tls.Co
 		return nil, err
 	}
 	// The backend is on this machine, so TLS only carries the identity. That needs no costly key exchange either.
-	backend := tls.Client(raw, &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519, tls.CurveP256},
-		Certificates: []tls.Certificate{identity}, NextProtos: strings.Fields(peer.ConnectionState().NegotiatedProtocol)})
+	backend := tls.Client(raw, &tls.Config{
+		InsecureSkipVerify: true,
+		CurvePreferences:   []tls.CurveID{tls.X25519, tls.CurveP256},
+		Certificates:       []tls.Certificate{identity},
+		NextProtos:         strings.Fields(peer.ConnectionState().NegotiatedProtocol),
+	})
 	return backend, backend.HandshakeContext(dialing)
 }
 
-// writeProxyHeader sends a header of the PROXY protocol, version 2. The DID stands in for the certificate's common name,
-// which stock software reads and which the peer could otherwise choose.
+// writeProxyHeader sends a header of the PROXY protocol, version 2. The DID stands in for the certificate's common
+// name, which stock software reads and which the peer could otherwise choose.
 func writeProxyHeader(backend net.Conn, c *mirror.Certificate, peer *tls.Conn) error {
 	ssl, err := tlvparse.PP2SSL{
-		Client: tlvparse.PP2_BITFIELD_CLIENT_SSL | tlvparse.PP2_BITFIELD_CLIENT_CERT_CONN | tlvparse.PP2_BITFIELD_CLIENT_CERT_SESS,
+		Client: tlvparse.PP2_BITFIELD_CLIENT_SSL | tlvparse.PP2_BITFIELD_CLIENT_CERT_CONN |
+			tlvparse.PP2_BITFIELD_CLIENT_CERT_SESS,
 		TLV: []proxyproto.TLV{
-			{Type: proxyproto.PP2_SUBTYPE_SSL_VERSION, Value: []byte(strings.Replace(tls.VersionName(peer.ConnectionState().Version), " ", "v", 1))},
+			{
+				Type:  proxyproto.PP2_SUBTYPE_SSL_VERSION,
+				Value: []byte(strings.Replace(tls.VersionName(peer.ConnectionState().Version), " ", "v", 1)),
+			},
 			{Type: proxyproto.PP2_SUBTYPE_SSL_CN, Value: []byte(c.DID)},
 		}}.Marshal()
 	header := proxyproto.HeaderProxyFromAddrs(2, peer.RemoteAddr(), peer.LocalAddr())
 	if err == nil {
-		err = header.SetTLVs([]proxyproto.TLV{ssl, {Type: tlvVendor, Value: []byte(c.Vendor)}, {Type: tlvSerial, Value: []byte(c.Serial)}})
+		err = header.SetTLVs([]proxyproto.TLV{
+			ssl,
+			{Type: tlvVendor, Value: []byte(c.Vendor)},
+			{Type: tlvSerial, Value: []byte(c.Serial)},
+		})
 	}
 	if err == nil {
 		_, err = header.WriteTo(backend)
@@ -80,8 +92,8 @@ func writeProxyHeader(backend net.Conn, c *mirror.Certificate, peer *tls.Conn) e
 	return err
 }
 
-// A backendCA certifies the gateway to a backend under a peer's DID. It serves backends that can take a user name from a
-// client certificate, but not from the PROXY protocol. Only those backends trust it.
+// A backendCA certifies the gateway to a backend under a peer's DID. It serves backends that can take a user name from
+// a client certificate, but not from the PROXY protocol. Only those backends trust it.
 type backendCA struct {
 	certificate    *x509.Certificate
 	key, clientKey crypto.Signer

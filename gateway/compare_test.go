@@ -27,7 +27,8 @@ func TestLightDecidesLikeFull(t *testing.T) {
 	certs, devices := map[string]*expectation{}, map[string]devnettest.Device{}
 	add := func(name string, der []byte, want string) { certs[name] = &expectation{der, want} }
 	expect := func(name, identity, operator string) { certs[name].want, certs[name+"/op"].want = identity, operator }
-	for _, name := range strings.Fields("kept revoked blocklisted suspended paused deactivated transferred returned retired rekeyed " +
+	for _, name := range strings.Fields("kept revoked blocklisted suspended paused deactivated transferred returned " +
+		"retired rekeyed " +
 		"free-revoked free-adopted free-rekeyed free-bulk bulk") {
 		d, op := h.enrol("ACME-"+strings.ToUpper(name), strings.HasPrefix(name, "free"))
 		devices[name] = d
@@ -35,22 +36,31 @@ func TestLightDecidesLikeFull(t *testing.T) {
 		add(name+"/op", op, "yes yes")
 	}
 	der := func(name string) []byte { return certs[name].der }
-	add("in stock", h.PublishUnproven(t, "acme-cells", "small-cell", "ACME-STOCK", devnettest.NewKey(t).Public(), "").Certificates[0].DER, "yes no")
-	unproven := h.PublishUnproven(t, "acme-cells", "small-cell", "ACME-UNPROVEN", devnettest.NewKey(t).Public(), "op-one")
+	add("in stock", h.PublishUnproven(t, "acme-cells", "small-cell", "ACME-STOCK", devnettest.NewKey(t).Public(),
+		"").Certificates[0].DER, "yes no")
+	unproven := h.PublishUnproven(t, "acme-cells", "small-cell", "ACME-UNPROVEN",
+		devnettest.NewKey(t).Public(), "op-one")
 	add("unproven", unproven.Certificates[0].DER, "yes yes")
 	h.activate(der("unproven"), false)
 	add("unproven/op", h.issue("ca", "ACME-UNPROVEN", &unproven.Key), "yes yes")
-	foreign := &ledger.Foreign{Operator: h.id("op-one"), Vendor: "foreign-chips", Serial: "F-1", Profile: 1, SPKI: testkit.Must(ca.SPKI(devnettest.NewKey(t).Public()))}
+	foreign := &ledger.Foreign{
+		Operator: h.id("op-one"), Vendor: "foreign-chips", Serial: "F-1", Profile: 1,
+		SPKI: testkit.Must(ca.SPKI(devnettest.NewKey(t).Public())),
+	}
 	h.Operate(t, ledger.OpForeign, foreign, h.service)
 	add("foreign", h.issue("ca", "F-1", new(foreign.ID())), "no yes")
 	add("own name", h.issue("ca", "", nil), "no yes")
 	add("other CA", h.issue("other", "ACME-KEPT", &h.device(der("kept")).Key), "yes yes")
 	add("stranger", selfIssue("ACME-KEPT", devices["kept"].Key), "no no")
 
-	rules := []gateway.Rule{{Profiles: []string{"small-cell"}, Vendors: []string{"acme-cells"}}, {Holders: []string{"op-one"}}}
+	rules := []gateway.Rule{
+		{Profiles: []string{"small-cell"}, Vendors: []string{"acme-cells"}},
+		{Holders: []string{"op-one"}},
+	}
 	startAll := func(light bool) (gateways []*running) {
 		for _, rule := range rules {
-			cfg := h.config(rule, h.Nodes[0], h.Nodes[0]) // Independence from a quorum's bulk revocation takes two answers.
+			// Independence from a quorum's bulk revocation takes two answers.
+			cfg := h.config(rule, h.Nodes[0], h.Nodes[0])
 			cfg.Light = light
 			gateways = append(gateways, start(t, cfg))
 		}
@@ -70,10 +80,12 @@ func TestLightDecidesLikeFull(t *testing.T) {
 					want, admitted := same.Replace(full[i].ask(c.der)), strings.Fields(c.want)[i] == "yes"
 					got := same.Replace(light.ask(c.der))
 					if strings.HasPrefix(want, "200") != admitted || !admitted && strings.HasPrefix(got, "200") {
-						t.Errorf("%s by rule %d: the full gateway says %q and the light one %q, want %q", name, i, want, got, c.want)
+						t.Errorf("%s by rule %d: the full gateway says %q and the light one %q, want %q",
+							name, i, want, got, c.want)
 					}
 					// An earlier refusal stands for a moment.
-					for deadline, tick := time.Now().Add(30*time.Second), time.Tick(20*time.Millisecond); got != want && time.Now().Before(deadline); <-tick {
+					for deadline, tick := time.Now().Add(30*time.Second), time.Tick(20*time.Millisecond); got != want &&
+						time.Now().Before(deadline); <-tick {
 						got = same.Replace(light.ask(c.der))
 					}
 					if got != want {
@@ -88,7 +100,8 @@ func TestLightDecidesLikeFull(t *testing.T) {
 
 	step := func(op ledger.Op, name string, signers ...ledger.Signer) {
 		d := h.device(der(name))
-		h.Operate(t, op, ledger.Retire{Target: d.Key, Previous: d.LastEvent}, signers...) // A return has the same fields.
+		// A return has the same fields.
+		h.Operate(t, op, ledger.Retire{Target: d.Key, Previous: d.LastEvent}, signers...)
 	}
 	h.change(der("revoked"), ledger.Revoke, ledger.ScopeCertificate, h.vendor...)
 	h.change(der("blocklisted"), ledger.Revoke, ledger.ScopeKey, signerOf(devices["blocklisted"].Key))
@@ -137,7 +150,9 @@ func TestLightDecidesLikeFull(t *testing.T) {
 	// The quorum repeats the vendor's bulk revocation, which changes no status.
 	h.bulkRevoke(devices["free-bulk"].LogIndex, h.Governors(t)...)
 	publication := testkit.Must(h.Client.Devices(t.Context(), []ledger.Hash{foreign.ID()}))[0].Certificates[0].LogIndex
-	h.Operate(t, ledger.OpStatus, ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: foreign.ID(), LogIndex: &publication}, h.service)
+	h.Operate(t, ledger.OpStatus, ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: foreign.ID(), LogIndex: &publication,
+	}, h.service)
 	expect("free-bulk", "no no", "no no")
 	expect("free-rekeyed", "no no", "no no")
 	certs["foreign"].want = "no no"

@@ -29,8 +29,8 @@ const (
 // minMaxAge leaves room for an idle ledger, whose members renew their cosignatures every 30 seconds.
 const minMaxAge = time.Minute
 
-// Config is the configuration file of a gateway. docs/reference/configuration.md describes each field. A relative path is
-// relative to Dir, and commands run in Dir.
+// Config is the configuration file of a gateway. docs/reference/configuration.md describes each field. A relative path
+// is relative to Dir, and commands run in Dir.
 type Config struct {
 	daemon.Settings
 
@@ -69,8 +69,8 @@ type TLSProxyConfig struct {
 type ForwardAuthConfig struct {
 	Listen string `json:"listen"` // "unix:PATH" or host:port; only a loopback address without ProxyCertificates
 	Format string `json:"format"` // how the proxy sends the certificate: nginx, caddy, traefik, envoy or rfc9440
-	// ProxyCertificates is a PEM file. With it, the listener presents Settings.TLS, and answers only clients that have the
-	// key of a certificate in the file.
+	// ProxyCertificates is a PEM file. With it, the listener presents Settings.TLS, and answers only clients that have
+	// the key of a certificate in the file.
 	ProxyCertificates string `json:"proxy_certificates,omitempty"`
 }
 
@@ -132,15 +132,19 @@ func (c *Config) Check() error {
 	case decides && len(c.Rules) == 0:
 		return errors.New(`without rules the gateway admits nobody: add one, such as {"holders": ["op-one"]}`)
 	case !decides && len(c.Rules) > 0:
-		return errors.New("rules have no effect on files: remove them, or add tls_proxies, forward_auth, strongswan or hook")
+		return errors.New("rules have no effect on files: remove them, or add tls_proxies, forward_auth, " +
+			"strongswan or hook")
 	case c.Operator == "" && (c.Files != nil || c.StrongSwan != nil):
 		return errors.New("operator is required with files and with strongswan")
 	case c.StrongSwan != nil && (c.StrongSwan.Socket == "" || len(c.StrongSwan.Connections) == 0):
 		return errors.New("strongswan.socket and strongswan.connections are required")
-	case c.Light && (c.StrongSwan != nil || len(c.Hook) > 0 || c.Files != nil || c.ForwardAuth != nil && c.ForwardAuth.Format == "envoy"):
-		return errors.New("a light gateway knows only certificates that it is shown, so it cannot use strongswan, hook, files or the format envoy")
+	case c.Light && (c.StrongSwan != nil || len(c.Hook) > 0 || c.Files != nil ||
+		c.ForwardAuth != nil && c.ForwardAuth.Format == "envoy"):
+		return errors.New("a light gateway knows only certificates that it is shown, so it cannot use strongswan, " +
+			"hook, files or the format envoy")
 	case (c.TLS != nil) != (len(c.TLSProxies) > 0 || c.ForwardAuth != nil && c.ForwardAuth.ProxyCertificates != ""):
-		return errors.New("tls is required with tls_proxies and with forward_auth.proxy_certificates, and has no effect otherwise")
+		return errors.New("tls is required with tls_proxies and with forward_auth.proxy_certificates, " +
+			"and has no effect otherwise")
 	}
 	for i, p := range c.TLSProxies {
 		if err := p.check(); err != nil {
@@ -156,7 +160,8 @@ func (c *Config) CheckFiles() (err error) {
 	if c.ForwardAuth != nil && c.ForwardAuth.ProxyCertificates != "" {
 		_, err = input.ReadChain(c.Path(c.ForwardAuth.ProxyCertificates))
 	}
-	return errors.Join(err, c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Policy), c.policyCopy(), c.Nodes, false))
+	return errors.Join(err, c.Settings.CheckFiles(),
+		trustpolicy.Check(c.Path(c.Policy), c.policyCopy(), c.Nodes, false))
 }
 
 func (c *Config) policyCopy() string { return filepath.Join(c.Path(c.State), trustpolicy.CopyName) }
@@ -180,7 +185,8 @@ func (c TLSProxyConfig) check() error {
 	case !isLocal(c.Backend) && daemon.CheckAddress(c.Backend) != nil:
 		return fmt.Errorf(`backend is %q; it must be host:port or "unix:PATH"`, c.Backend)
 	case !isLocal(c.Backend) && c.BackendTLS:
-		return fmt.Errorf(`backend is %q; backend_tls does not verify it, so use "unix:PATH" or "127.0.0.1:PORT"`, c.Backend)
+		return fmt.Errorf(`backend is %q; backend_tls does not verify it, so use "unix:PATH" or "127.0.0.1:PORT"`,
+			c.Backend)
 	case c.DeviceConnections < 0:
 		return fmt.Errorf("device_connections is %d; it must be positive", c.DeviceConnections)
 	}
@@ -194,7 +200,8 @@ func (c *ForwardAuthConfig) check() error {
 		return fmt.Errorf("forward_auth.format is %q; name the one that your proxy sends: %s", c.Format,
 			strings.Join(slices.Sorted(maps.Keys(formats())), ", "))
 	case !isLocal(c.Listen) && (c.ProxyCertificates == "" || daemon.CheckAddress(c.Listen) != nil):
-		return fmt.Errorf(`forward_auth.listen is %q; use "unix:PATH" or "127.0.0.1:PORT", or host:port with proxy_certificates`, c.Listen)
+		return fmt.Errorf(`forward_auth.listen is %q; use "unix:PATH" or "127.0.0.1:PORT", `+
+			`or host:port with proxy_certificates`, c.Listen)
 	}
 	return nil
 }
@@ -221,8 +228,11 @@ func (c *FilesConfig) check() error {
 			return fmt.Errorf("files.cas[%d] has both service and crl_url; remove crl_url", i)
 		}
 		raw := ca.Service + ca.CRLURL
-		if u, err := url.Parse(raw); c.CRLs+raw != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || ca.Service != "" && u.Path != "") {
-			return fmt.Errorf(`files.cas[%d] has the URL %q; it needs a service such as "http://pki.op-one.example", or a crl_url`, i, raw)
+		u, err := url.Parse(raw)
+		if c.CRLs+raw != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" ||
+			ca.Service != "" && u.Path != "") {
+			return fmt.Errorf(`files.cas[%d] has the URL %q; it needs a service such as "http://pki.op-one.example", `+
+				`or a crl_url`, i, raw)
 		}
 	}
 	return nil

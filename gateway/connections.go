@@ -36,13 +36,15 @@ func (c *connection) device() string {
 	return c.certificate.DID + " " + c.certificate.Serial // An operator's network functions share its DID.
 }
 
-// connections is a set of connections in groups of limited size. The zero value is empty. It is safe for concurrent use.
+// connections is a set of connections in groups of limited size. The zero value is empty. It is safe for concurrent
+// use.
 type connections struct {
 	mu     sync.Mutex
 	groups map[string][]*connection // oldest first
 }
 
-// add adds a connection to a group. If the group is then over its limit, add removes its oldest connection and returns it.
+// add adds a connection to a group. If the group is then over its limit, add removes its oldest connection and returns
+// it.
 func (s *connections) add(group string, c *connection, limit int) (oldest *connection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,8 +87,8 @@ type duplex interface {
 	CloseWrite() error
 }
 
-// relay copies both directions until each has ended. It passes the end of one direction on, and lets the other continue.
-// It calls fail if a read fails, and fail must then close both connections.
+// relay copies both directions until each has ended. It passes the end of one direction on, and lets the other
+// continue. It calls fail if a read fails, and fail must then close both connections.
 func relay(a, b duplex, fail func(error)) {
 	var halfClosed atomic.Bool
 	extend := func() {
@@ -126,6 +128,8 @@ func relay(a, b duplex, fail func(error)) {
 
 // isDisconnection reports whether an error is an ordinary end of a connection, which is not worth logging.
 func isDisconnection(err error) bool {
-	return slices.ContainsFunc([]error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, os.ErrDeadlineExceeded, context.Canceled},
+	return slices.ContainsFunc([]error{
+		io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, os.ErrDeadlineExceeded, context.Canceled,
+	},
 		func(ordinary error) bool { return errors.Is(err, ordinary) })
 }

@@ -46,8 +46,8 @@ func newCRLSet(ca *x509.Certificate, url string, previous []byte) *crlSet {
 	return s
 }
 
-// add verifies a CRL and keeps it. To avoid needless reloads, it skips a CRL that has the same entries as the current one
-// until a quarter of that one's lifetime has passed, unless the CA's CRLs are rare, as a root's are.
+// add verifies a CRL and keeps it. To avoid needless reloads, it skips a CRL that has the same entries as the current
+// one until a quarter of that one's lifetime has passed, unless the CA's CRLs are rare, as a root's are.
 func (s *crlSet) add(der []byte, rare bool) error {
 	list, err := x509.ParseRevocationList(der)
 	if err == nil {

@@ -44,17 +44,20 @@ func TestDecide(t *testing.T) {
 		cert *cert
 		want reason.Code
 	}{
-		"good":                  {cell(nil), reason.Accepted},
-		"activated":             {cell(func(c *cert) { c.Activation = ledger.Good }), reason.Accepted},
-		"unpublished":           {nil, reason.PeerNotPublished},
-		"revoked":               {cell(func(c *cert) { c.Status = ledger.Revoked }), reason.PeerRevoked},
-		"suspended":             {cell(func(c *cert) { c.Status = ledger.Suspended }), reason.PeerSuspended},
-		"expired":               {cell(func(c *cert) { c.NotAfter = noon.Add(-time.Second) }), reason.PeerOutsideValidity},
-		"not yet valid":         {cell(func(c *cert) { c.NotBefore = noon.Add(time.Second) }), reason.PeerOutsideValidity},
-		"other holder":          {cell(func(c *cert) { c.Holder = "op-two" }), reason.PeerNotAllowed},
-		"other profile":         {cell(func(c *cert) { c.Profiles = []string{"iot"} }), reason.PeerNotAllowed},
-		"deactivated":           {cell(func(c *cert) { c.Activation = ledger.Suspended }), reason.PeerDeactivated},
-		"rule without a holder": {cell(func(c *cert) { c.Vendor, c.Activation = "bolt", ledger.Revoked }), reason.Accepted},
+		"good":        {cell(nil), reason.Accepted},
+		"activated":   {cell(func(c *cert) { c.Activation = ledger.Good }), reason.Accepted},
+		"unpublished": {nil, reason.PeerNotPublished},
+		"revoked":     {cell(func(c *cert) { c.Status = ledger.Revoked }), reason.PeerRevoked},
+		"suspended":   {cell(func(c *cert) { c.Status = ledger.Suspended }), reason.PeerSuspended},
+		"expired": {cell(func(c *cert) { c.NotAfter = noon.Add(-time.Second) }),
+			reason.PeerOutsideValidity},
+		"not yet valid": {cell(func(c *cert) { c.NotBefore = noon.Add(time.Second) }),
+			reason.PeerOutsideValidity},
+		"other holder":  {cell(func(c *cert) { c.Holder = "op-two" }), reason.PeerNotAllowed},
+		"other profile": {cell(func(c *cert) { c.Profiles = []string{"iot"} }), reason.PeerNotAllowed},
+		"deactivated":   {cell(func(c *cert) { c.Activation = ledger.Suspended }), reason.PeerDeactivated},
+		"rule without a holder": {cell(func(c *cert) { c.Vendor, c.Activation = "bolt", ledger.Revoked }),
+			reason.Accepted},
 	} {
 		if got := codeOf(rules.Decide(tc.cert, noon)); got != tc.want {
 			t.Errorf("%s: got %s, want %s", name, got, tc.want)
@@ -68,8 +71,15 @@ func TestDecide(t *testing.T) {
 func TestZones(t *testing.T) {
 	rules := Rules{{Zones: []string{"op-one:cn/beijing", "op-two:de"}}}
 	for claim, admitted := range map[string]bool{
-		"op-one:cn/beijing": true, "op-one:cn/beijing/haidian": true, "op-two:de/berlin": true,
-		"op-one:cn/beijing2": false, "op-one:cn": false, "op-one:": false, "op-two:cn/beijing": false, "op-one:de": false, ":": false,
+		"op-one:cn/beijing":         true,
+		"op-one:cn/beijing/haidian": true,
+		"op-two:de/berlin":          true,
+		"op-one:cn/beijing2":        false,
+		"op-one:cn":                 false,
+		"op-one:":                   false,
+		"op-two:cn/beijing":         false,
+		"op-one:de":                 false,
+		":":                         false,
 	} {
 		c := cell(func(c *mirror.Certificate) { c.Operator, c.Zone, _ = strings.Cut(claim, ":") })
 		if refusal := rules.Decide(c, noon); (refusal == nil) != admitted {
@@ -106,7 +116,8 @@ func TestDecideSA(t *testing.T) {
 		"one of two revoked since":         {time.Minute, certs{good, revoked(time.Second)}, reason.PeerRevoked},
 		"one of two revoked long before":   {time.Minute, certs{revoked(time.Hour), good}, reason.Accepted},
 		"reconnected just now":             {time.Second, certs{good, revoked(5 * time.Second)}, reason.Accepted},
-		"reconnected while a CRL was old":  {15 * time.Second, certs{good, revoked(20 * time.Second)}, reason.PeerRevoked},
+		"reconnected while a CRL was old": {15 * time.Second, certs{good, revoked(20 * time.Second)},
+			reason.PeerRevoked},
 	} {
 		if got := codeOf(rules.decideSA(ikeSA{established: noon.Add(-tc.age)}, tc.certs, noon)); got != tc.want {
 			t.Errorf("%s: got %s, want %s", name, got, tc.want)
@@ -126,7 +137,8 @@ func TestReconnectAfterRenewal(t *testing.T) {
 			t.Fatal(err)
 		}
 		sas := history.read(m, []string{"cells"}, noon)
-		if refusal := (Rules{{Holders: []string{"op-one"}}}).decideSA(sas[0], []*mirror.Certificate{old, cell(nil)}, noon); refusal != nil {
+		refusal := (Rules{{Holders: []string{"op-one"}}}).decideSA(sas[0], []*mirror.Certificate{old, cell(nil)}, noon)
+		if refusal != nil {
 			t.Errorf("%v: %v", content, refusal)
 		}
 	}
@@ -173,7 +185,9 @@ func TestConfigCheck(t *testing.T) {
 		"that your proxy sends":   func(c *Config) { c.ForwardAuth.Format = "" },
 		"tls is required":         func(c *Config) { c.ForwardAuth.ProxyCertificates = "proxies.pem" },
 		"does not verify it": func(c *Config) {
-			c.TLS, c.TLSProxies = new(daemon.TLSFiles), []TLSProxyConfig{{Listen: ":8883", Backend: "192.0.2.1:8883", BackendTLS: true}}
+			c.TLS, c.TLSProxies = new(daemon.TLSFiles), []TLSProxyConfig{
+				{Listen: ":8883", Backend: "192.0.2.1:8883", BackendTLS: true},
+			}
 		},
 		"admits nobody":         func(c *Config) { c.Rules = nil },
 		"would admit everybody": func(c *Config) { c.Rules = Rules{{}} },
@@ -181,10 +195,15 @@ func TestConfigCheck(t *testing.T) {
 		"at least a minute":     func(c *Config) { c.MaxAge = "5s" },
 		"nothing to do":         func(c *Config) { c.ForwardAuth = nil },
 		"no effect on files":    func(c *Config) { c.ForwardAuth, c.Files = nil, &FilesConfig{} },
-		"crl_url":               func(c *Config) { c.Files = &FilesConfig{CAs: []CAConfig{{Chain: "c"}}, Bundle: "b", CRLs: "r"} },
+		"crl_url": func(c *Config) {
+			c.Files = &FilesConfig{CAs: []CAConfig{{Chain: "c"}}, Bundle: "b", CRLs: "r"}
+		},
 	} {
-		c := &Config{Nodes: []string{"http://node"}, Policy: "p", State: "s", Operator: "op-one",
-			Rules: Rules{{Vendors: []string{"acme"}}}, ForwardAuth: &ForwardAuthConfig{Listen: "[::1]:8450", Format: "nginx"}}
+		c := &Config{
+			Nodes: []string{"http://node"}, Policy: "p", State: "s", Operator: "op-one",
+			Rules:       Rules{{Vendors: []string{"acme"}}},
+			ForwardAuth: &ForwardAuthConfig{Listen: "[::1]:8450", Format: "nginx"},
+		}
 		change(c)
 		if err := c.Check(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -211,7 +230,8 @@ func TestAmbiguousHeaders(t *testing.T) {
 		"nginx":   {"", "QUJD", nginx + nginx, nginx + "%4"},
 		"caddy":   {"", nginx, "QUJD,QUJD", "{http.request.tls.client.certificate_der_base64}"},
 		"traefik": {"", ",QUJD"},
-		"envoy":   {"", "Hash=11", victim + "," + own, "DNS=a;" + victim + ";" + own, own + ";URI=x://a;" + victim, `Subject="CN=` + victim + `"`},
+		"envoy": {"", "Hash=11", victim + "," + own, "DNS=a;" + victim + ";" + own, own + ";URI=x://a;" + victim,
+			`Subject="CN=` + victim + `"`},
 		"rfc9440": {"", ":", "::", "QUJD", ":QUJD", ":QUJD:, :QUJD:"},
 	} {
 		for _, value := range values {
@@ -223,7 +243,9 @@ func TestAmbiguousHeaders(t *testing.T) {
 }
 
 func FuzzFormats(f *testing.F) {
-	for _, seed := range []string{"%", "%4", "%zz", "QUJD", "Hash=", "-----BEGIN%20CERTIFICATE-----%0A", strings.Repeat("\xfb\xff", 3000)} {
+	for _, seed := range []string{
+		"%", "%4", "%zz", "QUJD", "Hash=", "-----BEGIN%20CERTIFICATE-----%0A", strings.Repeat("\xfb\xff", 3000),
+	} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, data string) {
@@ -231,7 +253,8 @@ func FuzzFormats(f *testing.F) {
 			format.hash(data, nil)
 			var der []byte
 			value := headerValues([]byte(data))[name]
-			if hash, ok := format.hash(value, &der); data != "" && (!ok || name != "envoy" && string(der) != data || hash != ledger.Sum([]byte(data))) {
+			hash, ok := format.hash(value, &der)
+			if data != "" && (!ok || name != "envoy" && string(der) != data || hash != ledger.Sum([]byte(data))) {
 				t.Errorf("%s: %q was not decoded", name, value)
 			}
 		}
@@ -241,7 +264,8 @@ func FuzzFormats(f *testing.F) {
 func TestConnectionGroups(t *testing.T) {
 	var set connections
 	first, second, third, other := new(connection), new(connection), new(connection), new(connection)
-	if set.add("a", first, 2) != nil || set.add("b", other, 2) != nil || set.add("a", second, 2) != nil || set.add("a", third, 2) != first {
+	if set.add("a", first, 2) != nil || set.add("b", other, 2) != nil || set.add("a", second, 2) != nil ||
+		set.add("a", third, 2) != first {
 		t.Error("the set did not give up exactly the oldest connection of the full group")
 	}
 	for _, c := range []*connection{first, second, third} {

@@ -24,9 +24,9 @@ const (
 
 // A caSource is one entry of files.cas. It follows the issuers of an operator's service, if the entry names one.
 //
-// The service's directory arrives over plain HTTP. The gateway therefore takes an issuer only if the ledger shows that it
-// belongs to the same organisation as the configured one, and if its root is the configured root or a successor that this
-// root has certified.
+// The service's directory arrives over plain HTTP. The gateway therefore takes an issuer only if the ledger shows that
+// it belongs to the same organisation as the configured one, and if its root is the configured root or a successor that
+// this root has certified.
 type caSource struct {
 	cfg    CAConfig
 	pinned []*x509.Certificate   // from the file cfg.Chain
@@ -63,8 +63,8 @@ func (s *caSource) crlSet(g *Gateway, cert *x509.Certificate) *crlSet {
 	return s.crls[id]
 }
 
-// follow updates the chains. After a failure they are the last ones that the gateway accepted, also in an earlier run, or
-// else the configured one. owner returns the organisation that has registered a CA, or "".
+// follow updates the chains. After a failure they are the last ones that the gateway accepted, also in an earlier run,
+// or else the configured one. owner returns the organisation that has registered a CA, or "".
 func (s *caSource) follow(ctx context.Context, w *fileWriter, owner func(*x509.Certificate) string) error {
 	saved := filepath.Join(w.g.cfg.State, fmt.Sprintf("issuers-%.8x.json", [32]byte(ledger.Sum([]byte(s.cfg.Service)))))
 	if s.chains == nil {
@@ -101,7 +101,8 @@ func (s *caSource) accept(g *Gateway, data []byte, owner func(*x509.Certificate)
 			_ = root.add(der, true) // The others are those of other roots.
 		}
 		list := root.shards[""]
-		if list != nil && !slices.ContainsFunc(kept.RootCRLs, func(der []byte) bool { return bytes.Equal(der, list.Raw) }) {
+		if list != nil &&
+			!slices.ContainsFunc(kept.RootCRLs, func(der []byte) bool { return bytes.Equal(der, list.Raw) }) {
 			kept.RootCRLs = append(kept.RootCRLs, list.Raw)
 		}
 		if list == nil || len(chain) == 1 || !slices.ContainsFunc(list.RevokedCertificateEntries,
@@ -119,14 +120,17 @@ func (s *caSource) accept(g *Gateway, data []byte, owner func(*x509.Certificate)
 }
 
 // trustedChains returns the chains in a directory that follow from the configured one; see caSource.
-func trustedChains(d ca.Directory, pinned []*x509.Certificate, owner func(*x509.Certificate) string) (chains [][]*x509.Certificate) {
+func trustedChains(
+	d ca.Directory, pinned []*x509.Certificate, owner func(*x509.Certificate) string,
+) (chains [][]*x509.Certificate) {
 	anchor := pinned[len(pinned)-1]
 	links, _ := x509.ParseCertificates(bytes.Join(d.Successors[:min(len(d.Successors), maxSuccessors)], nil))
 	certified := []*x509.Certificate{anchor}
 	for n := 0; n < len(certified); n++ {
 		for _, link := range links {
 			// An issuing CA must not pass as a successor of its root.
-			if link.IsCA && !link.MaxPathLenZero && !slices.Contains(certified, link) && link.CheckSignatureFrom(certified[n]) == nil {
+			if link.IsCA && !link.MaxPathLenZero && !slices.Contains(certified, link) &&
+				link.CheckSignatureFrom(certified[n]) == nil {
 				certified = append(certified, link)
 			}
 		}
@@ -137,9 +141,11 @@ func trustedChains(d ca.Directory, pinned []*x509.Certificate, owner func(*x509.
 			continue
 		}
 		root := chain[len(chain)-1]
-		if root.Equal(anchor) || root.CheckSignatureFrom(root) == nil && slices.ContainsFunc(certified[1:], func(link *x509.Certificate) bool {
-			return bytes.Equal(link.RawSubject, root.RawSubject) && bytes.Equal(link.RawSubjectPublicKeyInfo, root.RawSubjectPublicKeyInfo)
-		}) {
+		if root.Equal(anchor) || root.CheckSignatureFrom(root) == nil &&
+			slices.ContainsFunc(certified[1:], func(link *x509.Certificate) bool {
+				return bytes.Equal(link.RawSubject, root.RawSubject) &&
+					bytes.Equal(link.RawSubjectPublicKeyInfo, root.RawSubjectPublicKeyInfo)
+			}) {
 			chains = append(chains, chain)
 		}
 	}

@@ -21,8 +21,10 @@ func noError[T any](v T, err error) T {
 }
 
 func caConfig(name string) authority.CAConfig {
-	return authority.CAConfig{Key: noError(ca.GenerateKey(profile.P256, rand.Reader)), CommonName: name, Organization: "Operator",
-		Now: time.Now(), Validity: time.Hour}
+	return authority.CAConfig{
+		Key: noError(ca.GenerateKey(profile.P256, rand.Reader)), CommonName: name, Organization: "Operator",
+		Now: time.Now(), Validity: time.Hour,
+	}
 }
 
 func newTestRoot(cfg authority.CAConfig) authority.Root {
@@ -35,7 +37,10 @@ func issuerUnder(root *x509.Certificate, key crypto.Signer, cfg authority.CAConf
 
 // TestForgedDirectory gives the gateway what an attacker on the network could.
 func TestForgedDirectory(t *testing.T) {
-	root, stranger, first, nextKey := newTestRoot(caConfig("Root")), newTestRoot(caConfig("Root")), caConfig("CA"), caConfig("").Key
+	root := newTestRoot(caConfig("Root"))
+	stranger := newTestRoot(caConfig("Root"))
+	first := caConfig("CA")
+	nextKey := caConfig("").Key
 	pinned := issuerUnder(root.Certificate, root.Key, first)
 	next := noError(root.Replace(nextKey, "Root 2", time.Now(), time.Hour))
 	promoted := newTestRoot(first) // a root with the name and the stolen key of the issuing CA
@@ -45,7 +50,9 @@ func TestForgedDirectory(t *testing.T) {
 	s := &caSource{pinned: pinned, crls: map[string]*crlSet{}}
 	g := &Gateway{cfg: &Config{Files: new(FilesConfig)}}
 	accepts := func(chain []*x509.Certificate, link *x509.Certificate, crls ...[]byte) bool {
-		d := ca.Directory{Chains: [][][]byte{{chain[0].Raw, chain[1].Raw}}, Successors: [][]byte{link.Raw}, RootCRLs: crls}
+		d := ca.Directory{
+			Chains: [][][]byte{{chain[0].Raw, chain[1].Raw}}, Successors: [][]byte{link.Raw}, RootCRLs: crls,
+		}
 		_, err := s.accept(g, noError(json.Marshal(d)), owner)
 		return err == nil
 	}
@@ -69,7 +76,8 @@ func TestForgedDirectory(t *testing.T) {
 	}
 	before := noError(root.SignCRL(nil, nil, 0, time.Now(), time.Hour))
 	after := noError(root.SignCRL(before, pinned[:1], 2, time.Now(), time.Hour))
-	if !accepts(pinned, next.NewWithOld, before.Raw) || accepts(pinned, next.NewWithOld, after.Raw) || accepts(pinned, next.NewWithOld, before.Raw) {
+	if !accepts(pinned, next.NewWithOld, before.Raw) || accepts(pinned, next.NewWithOld, after.Raw) ||
+		accepts(pinned, next.NewWithOld, before.Raw) {
 		t.Error("the root's CRL does not revoke the issuer for good")
 	}
 }
@@ -77,10 +85,14 @@ func TestForgedDirectory(t *testing.T) {
 func FuzzDirectory(f *testing.F) {
 	root := newTestRoot(caConfig("Root"))
 	pinned := issuerUnder(root.Certificate, root.Key, caConfig("CA"))
-	f.Add(noError(json.Marshal(ca.Directory{Chains: [][][]byte{{pinned[0].Raw, pinned[1].Raw}, {}}, Successors: [][]byte{pinned[1].Raw}})))
+	f.Add(noError(json.Marshal(ca.Directory{
+		Chains:     [][][]byte{{pinned[0].Raw, pinned[1].Raw}, {}},
+		Successors: [][]byte{pinned[1].Raw},
+	})))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s := &caSource{pinned: pinned, crls: map[string]*crlSet{}}
-		_, _ = s.accept(&Gateway{cfg: &Config{Files: new(FilesConfig)}}, data, func(*x509.Certificate) string { return "op-one" })
+		_, _ = s.accept(&Gateway{cfg: &Config{Files: new(FilesConfig)}}, data,
+			func(*x509.Certificate) string { return "op-one" })
 		for _, chain := range s.chains {
 			if !chain[len(chain)-1].Equal(pinned[1]) {
 				t.Errorf("the gateway trusts %q", chain[len(chain)-1].Subject)

@@ -52,7 +52,8 @@ func checkChain(chain []*x509.Certificate) error {
 			return reason.New(reason.TrustStoreNotCA, "%q is not a CA", cert.Subject)
 		}
 		if i > 0 && chain[i-1].CheckSignatureFrom(cert) != nil {
-			return fmt.Errorf("%q did not sign the certificate before it; put the issuing CA first and its root last", cert.Subject)
+			return fmt.Errorf("%q did not sign the certificate before it; put the issuing CA first and its root last",
+				cert.Subject)
 		}
 	}
 	return nil
@@ -112,8 +113,8 @@ func (w *fileWriter) update(ctx context.Context) (fetchErr error) {
 	return errors.Join(w.reload(ctx), fetchErr)
 }
 
-// reload runs the reload command if the files have changed. Any device can change a CRL by revoking its own certificate,
-// so the changes within reload_interval of one reload wait, and share the next.
+// reload runs the reload command if the files have changed. Any device can change a CRL by revoking its own
+// certificate, so the changes within reload_interval of one reload wait, and share the next.
 func (w *fileWriter) reload(ctx context.Context) error {
 	interval, _ := w.cfg.reloadInterval() // Config.Check has parsed it.
 	if w.loaded || len(w.cfg.Reload) == 0 || w.g.Now().Sub(w.reloaded) < interval {
@@ -129,7 +130,9 @@ func (w *fileWriter) reload(ctx context.Context) error {
 // hasIssuerCRL reports whether the gateway has a CRL of any issuing CA.
 func (w *fileWriter) hasIssuerCRL() bool {
 	return slices.ContainsFunc(w.sources, func(s *caSource) bool {
-		return slices.ContainsFunc(s.chains, func(chain []*x509.Certificate) bool { return len(s.crlSet(w.g, chain[0]).shards) > 0 })
+		return slices.ContainsFunc(s.chains, func(chain []*x509.Certificate) bool {
+			return len(s.crlSet(w.g, chain[0]).shards) > 0
+		})
 	})
 }
 
@@ -149,7 +152,9 @@ func (w *fileWriter) writeAll(certs []*x509.Certificate, crls []byte) error {
 		text := ca.EncodeCertificate(cert.Raw)
 		if files[1].data = append(files[1].data, text...); w.cfg.CADir != "" {
 			name := filepath.Join(w.cfg.CADir, "quorate-"+ca.ID(cert)+".pem")
-			files, stale = append(files, file{name, text}), slices.DeleteFunc(stale, func(old string) bool { return old == w.g.cfg.Path(name) })
+			files, stale = append(files, file{name, text}), slices.DeleteFunc(stale, func(old string) bool {
+				return old == w.g.cfg.Path(name)
+			})
 		}
 	}
 	for _, f := range files {
@@ -180,7 +185,8 @@ func (w *fileWriter) owner(cert *x509.Certificate) string {
 	return string(name)
 }
 
-// checkRegistered checks that each configured issuing CA is on the ledger, and warns about those of other organisations.
+// checkRegistered checks that each configured issuing CA is on the ledger, and warns about those of other
+// organisations.
 func (w *fileWriter) checkRegistered() error {
 	for _, s := range w.sources {
 		if w.owner(s.pinned[0]) == "" {
@@ -189,7 +195,8 @@ func (w *fileWriter) checkRegistered() error {
 	}
 	for _, s := range w.sources {
 		if owner := w.owner(s.pinned[0]); !w.checked && owner != w.g.cfg.Operator {
-			w.g.Log.Warn("the bundle has another organisation's CA, which will be trusted for every name, including yours",
+			w.g.Log.Warn("the bundle has another organisation's CA, which will be trusted for every name, "+
+				"including yours",
 				"organisation", owner, "chain", s.cfg.Chain)
 		}
 	}

@@ -10,8 +10,10 @@ import (
 
 func TestForeignDeviceNeedsARuleThatNamesItsOperator(t *testing.T) {
 	now := time.Now()
-	c := &mirror.Certificate{Status: ledger.Good, NotAfter: now, Profiles: []string{"iot"}, Operator: "op-two", Holder: "op-two",
-		Vendor: "op-two/foreign-acme", Foreign: true}
+	c := &mirror.Certificate{
+		Status: ledger.Good, NotAfter: now, Profiles: []string{"iot"}, Operator: "op-two", Holder: "op-two",
+		Vendor: "op-two/foreign-acme", Foreign: true,
+	}
 	for _, test := range []struct {
 		rule     Rule
 		admitted bool

@@ -16,8 +16,8 @@ const HeaderCertificate = "X-Client-Certificate"
 // passes the other formats' headers on as the client wrote them, so a gateway reads only one.
 type format struct {
 	header string // in the canonical form of net/http
-	// hash returns the SHA-256 of the certificate in the header's value. It does not parse the certificate: all that the
-	// gateway knows about it comes from the ledger.
+	// hash returns the SHA-256 of the certificate in the header's value. It does not parse the certificate: all that
+	// the gateway knows about it comes from the ledger.
 	// If der is not nil, it receives the certificate, unless the format lacks that.
 	hash func(value string, der *[]byte) (ledger.Hash, bool)
 }
@@ -25,8 +25,10 @@ type format struct {
 // formats returns the values of ForwardAuthConfig.Format.
 func formats() map[string]format {
 	return map[string]format{
-		"nginx":   {HeaderCertificate, hashEscapedPEM},
-		"caddy":   {HeaderCertificate, func(value string, der *[]byte) (ledger.Hash, bool) { return hashBase64([]byte(value), der) }},
+		"nginx": {HeaderCertificate, hashEscapedPEM},
+		"caddy": {HeaderCertificate, func(value string, der *[]byte) (ledger.Hash, bool) {
+			return hashBase64([]byte(value), der)
+		}},
 		"traefik": {"X-Forwarded-Tls-Client-Cert", hashTraefik},
 		"envoy":   {"X-Forwarded-Client-Cert", hashEnvoy},
 		"rfc9440": {"Client-Cert", hashByteSequence},
@@ -69,8 +71,8 @@ func hashEscapedPEM(value string, der *[]byte) (ledger.Hash, bool) {
 	return hash, ok && begins && ends
 }
 
-// hashTraefik reads the client's chain, which is in base64 with commas in between. The client has proved only the key of
-// the first certificate.
+// hashTraefik reads the client's chain, which is in base64 with commas in between. The client has proved only the key
+// of the first certificate.
 func hashTraefik(value string, der *[]byte) (ledger.Hash, bool) {
 	first, _, _ := strings.Cut(value, ",")
 	return hashBase64([]byte(first), der)

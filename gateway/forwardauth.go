@@ -24,8 +24,9 @@ import (
 
 // The response headers of forward auth, in the canonical form of net/http.
 const (
-	HeaderDID    = "X-Quorate-Did"    // of an admitted client
-	HeaderVendor = "X-Quorate-Vendor" // of an admitted client; empty for an operator's own names; OPERATOR/foreign-NAME for a foreign device
+	HeaderDID = "X-Quorate-Did" // of an admitted client
+	// of an admitted client; empty for an operator's own names; OPERATOR/foreign-NAME for a foreign device
+	HeaderVendor = "X-Quorate-Vendor"
 	HeaderSerial = "X-Quorate-Serial" // of an admitted client; may be empty
 	HeaderReason = "X-Quorate-Reason" // the slug of the reason for a refusal
 )
@@ -77,7 +78,8 @@ func (g *Gateway) listenForwardAuth() (err error) {
 func (f *forwardAuth) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !f.authenticates(r.TLS) {
 		w.Header().Set("Connection", "close")
-		f.refuse(w, reason.New(reason.ProxyNotAuthenticated, "its key is not in forward_auth.proxy_certificates"), "address", r.RemoteAddr)
+		f.refuse(w, reason.New(reason.ProxyNotAuthenticated, "its key is not in forward_auth.proxy_certificates"),
+			"address", r.RemoteAddr)
 		return
 	}
 	var peer mirror.Peer
@@ -113,16 +115,19 @@ func forwardedClient(h http.Header) string {
 // the CA of a proxy usually certifies devices too.
 func (f *forwardAuth) authenticates(state *tls.ConnectionState) bool {
 	proxies := f.proxies.Load()
-	return proxies == nil || len(state.PeerCertificates) > 0 && slices.ContainsFunc(*proxies, func(c *x509.Certificate) bool {
-		return bytes.Equal(c.RawSubjectPublicKeyInfo, state.PeerCertificates[0].RawSubjectPublicKeyInfo)
-	})
+	return proxies == nil ||
+		len(state.PeerCertificates) > 0 && slices.ContainsFunc(*proxies, func(c *x509.Certificate) bool {
+			return bytes.Equal(c.RawSubjectPublicKeyInfo, state.PeerCertificates[0].RawSubjectPublicKeyInfo)
+		})
 }
 
 func (f *forwardAuth) refuse(w http.ResponseWriter, refusal *reason.Error, attrs ...any) {
 	f.g.logRefusal("refused a request", "forward_auth", refusal, attrs...)
 	w.Header().Set(HeaderReason, reason.Of(refusal.Code).Slug)
 	status := http.StatusForbidden
-	if slices.Contains([]reason.Code{reason.Stale, reason.FromTheFuture, reason.Internal, reason.PeerLookupFailed, reason.PeerLookupLimit}, refusal.Code) {
+	if slices.Contains([]reason.Code{
+		reason.Stale, reason.FromTheFuture, reason.Internal, reason.PeerLookupFailed, reason.PeerLookupLimit,
+	}, refusal.Code) {
 		status = http.StatusServiceUnavailable
 	}
 	w.WriteHeader(status)

@@ -177,7 +177,8 @@ func (g *Gateway) rereadRules(context.Context) error {
 	return err
 }
 
-// runPart waits until the view has read the whole log once. It then runs a part, and starts it again after each failure.
+// runPart waits until the view has read the whole log once. It then runs a part, and starts it again after each
+// failure.
 func (g *Gateway) runPart(ctx context.Context, p *part) {
 	if waitUntil(ctx, func() bool { return !g.view.AsOf().IsZero() }) != nil {
 		return
@@ -208,7 +209,9 @@ func (g *Gateway) runPart(ctx context.Context, p *part) {
 // WaitReady waits until the view is younger than max_age and the files, if any, are written. The program next to the
 // gateway can start then, although /readyz may still fail. WaitReady fails only if ctx ends.
 func (g *Gateway) WaitReady(ctx context.Context) error {
-	return waitUntil(ctx, func() bool { return g.source.Fresh(g.Now()) == nil && (g.cfg.Files == nil || g.filesWritten.Load()) })
+	return waitUntil(ctx, func() bool {
+		return g.source.Fresh(g.Now()) == nil && (g.cfg.Files == nil || g.filesWritten.Load())
+	})
 }
 
 func waitUntil(ctx context.Context, done func() bool) error {

@@ -43,8 +43,10 @@ func start(t *testing.T, cfg *gateway.Config) *running {
 	t.Helper()
 	r := &running{dir: cfg.Dir}
 	log := testkit.Must(os.Create(filepath.Join(cfg.Dir, "log")))
-	r.Gateway = testkit.Must(gateway.Start(cfg, daemon.Options{Log: slog.New(slog.NewTextHandler(io.MultiWriter(log, t.Output()), nil)),
-		Now: func() time.Time { return time.Now().Add(time.Duration(r.ahead.Load())) }}))
+	r.Gateway = testkit.Must(gateway.Start(cfg, daemon.Options{
+		Log: slog.New(slog.NewTextHandler(io.MultiWriter(log, t.Output()), nil)),
+		Now: func() time.Time { return time.Now().Add(time.Duration(r.ahead.Load())) },
+	}))
 	r.stop = sync.OnceFunc(func() {
 		if err := r.Stop(); err != nil {
 			t.Error(err)
@@ -100,15 +102,22 @@ func TestForwardAuthAndHook(t *testing.T) {
 	n := &operatorstest.Net{Net: devnettest.Start(t, 1)}
 	old, a, b := n.Publish(t, "ACME-OLD"), n.Publish(t, "ACME-A"), n.Publish(t, "ACME-B")
 	revoke(t, n, old)
-	cfg := &gateway.Config{Settings: daemon.Settings{Dir: t.TempDir(), Monitor: "127.0.0.1:0"},
-		Nodes: n.Nodes, Policy: n.Policy, State: "state", MaxAge: "1h",
-		Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}}, ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "caddy"},
-		Hook: []string{"false"}}
+	cfg := &gateway.Config{
+		Settings:    daemon.Settings{Dir: t.TempDir(), Monitor: "127.0.0.1:0"},
+		Nodes:       n.Nodes,
+		Policy:      n.Policy,
+		State:       "state",
+		MaxAge:      "1h",
+		Rules:       gateway.Rules{{Vendors: []string{"acme-cells"}}},
+		ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "caddy"},
+		Hook:        []string{"false"},
+	}
 	g := start(t, cfg)
 	testkit.Eventually(t, "it is healthy", func() bool { return strings.HasPrefix(g.monitor("/readyz"), "200") })
 	wantIn(t, g.ask(a.DER), "200 did:quorate:quorate.example:device:acme-cells:ACME-A acme-cells ACME-A")
 	testkit.Eventually(t, "it has its own trust policy", func() bool { return g.file("state/renewed-policy") != "" })
-	wantIn(t, g.monitor("/metrics"), `quorate_expiry_timestamp_seconds{kind="trust_policy",name="main",renewal="automatic"}`)
+	wantIn(t, g.monitor("/metrics"),
+		`quorate_expiry_timestamp_seconds{kind="trust_policy",name="main",renewal="automatic"}`)
 	wantIn(t, g.ask(old.DER), "403 peer-revoked")
 	wantIn(t, g.ask(nil), "403 peer-no-certificate")
 	forged := bytes.Clone(a.DER)
@@ -119,7 +128,9 @@ func TestForwardAuthAndHook(t *testing.T) {
 	testkit.Eventually(t, "the device is refused", func() bool { return g.ask(a.DER) == "403 peer-revoked" })
 	wantIn(t, g.file("log"), "device:acme-cells:ACME-A")
 	wantIn(t, g.monitor("/metrics"), `quorate_gateway_refused_total{part="forward_auth",reason="peer-revoked"} 2`)
-	testkit.Eventually(t, "the hook fails", func() bool { return strings.Contains(g.monitor("/readyz"), "running false") })
+	testkit.Eventually(t, "the hook fails", func() bool {
+		return strings.Contains(g.monitor("/readyz"), "running false")
+	})
 
 	// Without a node, the gateway works from its view. The repaired hook gets the notice that it missed.
 	g.stop()
@@ -135,13 +146,16 @@ func TestForwardAuthAndHook(t *testing.T) {
 		t.Errorf("the hook received more than one notice:\n%s", notices)
 	}
 	testkit.Eventually(t, "it reports that it cannot follow the log", func() bool {
-		return strings.Contains(g.monitor("/metrics"), "quorate_log_following 0") && strings.Contains(g.file("log"), "cannot follow the log")
+		return strings.Contains(g.monitor("/metrics"), "quorate_log_following 0") &&
+			strings.Contains(g.file("log"), "cannot follow the log")
 	})
 	wantIn(t, g.monitor("/readyz/view"), "200 ")
 
 	// With a view that is five minutes old, it is not ready, but it is alive and decides until max_age.
 	g.ahead.Store(int64(5 * time.Minute))
-	testkit.Eventually(t, "it is not ready", func() bool { return strings.HasPrefix(g.monitor("/readyz/view"), "503 ") })
+	testkit.Eventually(t, "it is not ready", func() bool {
+		return strings.HasPrefix(g.monitor("/readyz/view"), "503 ")
+	})
 	wantIn(t, g.monitor("/healthz"), "200 ")
 	wantIn(t, g.ask(b.DER), "200")
 	g.ahead.Store(int64(2 * time.Hour))
@@ -164,8 +178,12 @@ func TestFiles(t *testing.T) {
 	n := operatorstest.Start(t, 1)
 	device, issuer := n.Deliver(t, "ACME-A", n.OpOne), n.OpOne.Env.Issuer
 	identity := testkit.Must(x509.ParseCertificate(device.DER))
-	cert := testkit.Must(issuer.Issue(t.Context(), enroll.Request{ID: "test", Evidence: []byte("test"),
-		PublicKey: testkit.Must(ca.GenerateKey(profile.P256, rand.Reader)).Public(), Client: testkit.Must(issuer.Authenticate(t.Context(), identity))})).Certificate
+	cert := testkit.Must(issuer.Issue(t.Context(), enroll.Request{
+		ID:        "test",
+		Evidence:  []byte("test"),
+		PublicKey: testkit.Must(ca.GenerateKey(profile.P256, rand.Reader)).Public(),
+		Client:    testkit.Must(issuer.Authenticate(t.Context(), identity)),
+	})).Certificate
 
 	// The gateway fetches CRLs through a server that can replay the first ones, or serve another CA's.
 	var mode atomic.Value
@@ -176,7 +194,8 @@ func TestFiles(t *testing.T) {
 		if mode.Load() == "foreign" {
 			source = n.OpTwo
 		}
-		resp := testkit.Must(http.Get(source.Config.HTTP.URL + ca.CRLPath(source.Env.Issuer.Chain()[0]) + "/" + path.Base(r.URL.Path)))
+		resp := testkit.Must(http.Get(source.Config.HTTP.URL + ca.CRLPath(source.Env.Issuer.Chain()[0]) + "/" +
+			path.Base(r.URL.Path)))
 		defer resp.Body.Close()
 		body := testkit.Must(io.ReadAll(resp.Body))
 		if old, _ := first.LoadOrStore(r.URL.Path, body); mode.Load() == "replay" {
@@ -208,7 +227,9 @@ func TestFiles(t *testing.T) {
 		t.Error("the bundle is not the operator's chain, or there is a warning")
 	}
 	revoke(t, n, device)
-	testkit.Eventually(t, "the gateway has written new CRLs", func() bool { return g.file("out/crl.pem") != g.file("loaded.pem") })
+	testkit.Eventually(t, "the gateway has written new CRLs", func() bool {
+		return g.file("out/crl.pem") != g.file("loaded.pem")
+	})
 	if listed() {
 		t.Error("the gateway reloaded twice within reload_interval")
 	}
@@ -223,7 +244,9 @@ func TestFiles(t *testing.T) {
 	}
 	mode.Store("foreign")
 	restart()
-	testkit.Eventually(t, "another CA's CRL is refused", func() bool { return strings.Contains(g.monitor("/readyz"), "fetching the CRL") })
+	testkit.Eventually(t, "another CA's CRL is refused", func() bool {
+		return strings.Contains(g.monitor("/readyz"), "fetching the CRL")
+	})
 
 	g.stop()
 	files.CRLs, files.CAs = "", []gateway.CAConfig{own, {Chain: writePEM(t, n.OpTwo.Env.Issuer.Chain()...)}}
@@ -234,7 +257,9 @@ func TestFiles(t *testing.T) {
 	g.stop()
 	files.CAs[1].Chain = writePEM(t, issuer.Chain()[1])
 	restart()
-	testkit.Eventually(t, "an unregistered CA is refused", func() bool { return strings.Contains(g.monitor("/readyz"), "trust-store-unregistered") })
+	testkit.Eventually(t, "an unregistered CA is refused", func() bool {
+		return strings.Contains(g.monitor("/readyz"), "trust-store-unregistered")
+	})
 
 	g.stop()
 	files.CAs[1].Chain = writePEM(t, identity)

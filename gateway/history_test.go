@@ -37,8 +37,11 @@ func newHistory(t *testing.T) *history { return newHistoryOf(t, 1) }
 
 func newHistoryOf(t *testing.T, members int) *history {
 	n := &operatorstest.Net{Net: devnettest.Start(t, members)}
-	return &history{Net: n, t: t, vendor: n.Admins(t, "acme-cells"), operator: n.Admins(t, "op-one"), cas: map[string]*x509.Certificate{},
-		line: n.Signer(t, "acme-cells", "line.key"), service: n.Signer(t, "op-one", "service.key")}
+	return &history{
+		Net: n, t: t, vendor: n.Admins(t, "acme-cells"), operator: n.Admins(t, "op-one"),
+		cas: map[string]*x509.Certificate{}, line: n.Signer(t, "acme-cells", "line.key"),
+		service: n.Signer(t, "op-one", "service.key"),
+	}
 }
 
 func (h *history) id(org string) ledger.OrgID {
@@ -59,7 +62,9 @@ func (h *history) transfer(der []byte, from, to string) {
 
 func (h *history) activate(der []byte, independent bool) {
 	d := h.device(der)
-	h.Operate(h.t, ledger.OpActivate, ledger.Activate{Target: d.Key, Previous: d.LastEvent, Attested: &ledger.Hash{1}, Independent: independent}, h.operator...)
+	h.Operate(h.t, ledger.OpActivate, ledger.Activate{
+		Target: d.Key, Previous: d.LastEvent, Attested: &ledger.Hash{1}, Independent: independent,
+	}, h.operator...)
 }
 
 // enrol publishes a device, has op-one activate it, and returns it with an operator certificate.
@@ -76,28 +81,45 @@ func (h *history) issue(name, serial string, device *ledger.Hash) []byte {
 	if h.cas[name] == nil {
 		template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: now,
 			NotAfter: now.AddDate(2, 0, 0), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
-		der := testkit.Must(x509.CreateCertificate(rand.Reader, template, template, keys.Key(name).Public(), keys.Key(name)))
+		der := testkit.Must(x509.CreateCertificate(rand.Reader, template, template, keys.Key(name).Public(),
+			keys.Key(name)))
 		namespaces := ledgertest.Registered(h.Client.Records(h.t.Context(), record.KindNamespace, nil, nil),
 			func(n *record.GrantedNamespace) string { return n.Value })
-		_, args, _ := ledger.ParseBody(keys.Register(&ledgertest.Authority{DER: der}, name, h.id("op-one"), namespaces["op-one.example"]))
+		_, args, _ := ledger.ParseBody(keys.Register(&ledgertest.Authority{DER: der}, name, h.id("op-one"),
+			namespaces["op-one.example"]))
 		h.Operate(h.t, ledger.OpCA, args, h.operator...)
 		h.cas[name] = testkit.Must(x509.ParseCertificate(der))
 	}
-	der := testkit.Must(x509.CreateCertificate(rand.Reader, &x509.Certificate{Subject: pkix.Name{Organization: []string{"op-one"}, SerialNumber: serial},
-		NotBefore: now, NotAfter: now.AddDate(0, 0, 7), DNSNames: []string{"a.op-one.example"}, KeyUsage: x509.KeyUsageDigitalSignature},
+	der := testkit.Must(x509.CreateCertificate(rand.Reader, &x509.Certificate{
+		Subject:   pkix.Name{Organization: []string{"op-one"}, SerialNumber: serial},
+		NotBefore: now,
+		NotAfter:  now.AddDate(0, 0, 7),
+		DNSNames:  []string{"a.op-one.example"},
+		KeyUsage:  x509.KeyUsageDigitalSignature,
+	},
 		h.cas[name], devnettest.NewKey(h.t).Public(), keys.Key(name)))
-	h.Operate(h.t, ledger.OpIssue, ledger.Issue{CA: ledger.Sum(h.cas[name].Raw), Certificate: der, Device: device}, h.service)
+	h.Operate(h.t, ledger.OpIssue, ledger.Issue{
+		CA: ledger.Sum(h.cas[name].Raw), Certificate: der, Device: device,
+	}, h.service)
 	return der
 }
 
 func (h *history) change(der []byte, action ledger.Action, scope ledger.Scope, signers ...ledger.Signer) {
 	d := h.device(der)
-	c := ledger.StatusChange{Action: action, Scope: scope, Target: d.Key,
-		Reason: map[ledger.Action]uint64{ledger.Suspend: ledger.CertificateHold, ledger.Resume: ledger.RemoveFromCRL}[action]}
+	c := ledger.StatusChange{
+		Action: action,
+		Scope:  scope,
+		Target: d.Key,
+		Reason: map[ledger.Action]uint64{
+			ledger.Suspend: ledger.CertificateHold,
+			ledger.Resume:  ledger.RemoveFromCRL,
+		}[action],
+	}
 	if scope == ledger.ScopeCertificate {
 		c.LogIndex = &d.Certificate(der).LogIndex
 	} else if scope == ledger.ScopeKey {
-		c.Reason, c.SPKI = ledger.KeyCompromise, testkit.Must(x509.ParseCertificate(der)).RawSubjectPublicKeyInfo // The key signs.
+		// The key signs.
+		c.Reason, c.SPKI = ledger.KeyCompromise, testkit.Must(x509.ParseCertificate(der)).RawSubjectPublicKeyInfo
 	}
 	h.Operate(h.t, ledger.OpStatus, c, signers...)
 }
@@ -105,38 +127,52 @@ func (h *history) change(der []byte, action ledger.Action, scope ledger.Scope, s
 // bulkRevoke revokes all that the vendor's line key has published from a log index on.
 func (h *history) bulkRevoke(from uint64, signers ...ledger.Signer) {
 	line := h.line.KeyID()
-	h.Operate(h.t, ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: from}, signers...)
+	h.Operate(h.t, ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: line[:], From: from,
+	}, signers...)
 }
 
 // selfIssue returns a small cell's certificate that is not published.
 func selfIssue(serial string, key crypto.Signer) []byte {
 	p, _ := profile.ByName("small-cell")
-	return testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial, Organisation: "acme-cells", Rand: rand.Reader,
-		DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: time.Now().Truncate(time.Second)}))
+	return testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{
+		Profile: p, Key: key, Serial: serial, Organisation: "acme-cells", Rand: rand.Reader,
+		DNSNames:  []string{strings.ToLower(serial) + ".acme-cells.example"},
+		NotBefore: time.Now().Truncate(time.Second),
+	}))
 }
 
 // rekey replaces a device's key with the old key's signature, so that the activation continues.
 func (h *history) rekey(d devnettest.Device) []byte {
 	record, key := h.device(d.DER), devnettest.NewKey(h.t)
-	r := &ledger.Rekey{Profile: 1, Certificate: selfIssue(record.Serial, key), Target: record.Key, Previous: record.LastEvent,
-		SPKI: testkit.Must(ca.SPKI(d.Key.Public()))}
+	r := &ledger.Rekey{
+		Profile: 1, Certificate: selfIssue(record.Serial, key), Target: record.Key, Previous: record.LastEvent,
+		SPKI: testkit.Must(ca.SPKI(d.Key.Public())),
+	}
 	signer := signerOf(key)
-	r.Alg, r.Proof = signer.Alg(), testkit.Must(signer.SignCOSE(ledger.ProofMessage(testkit.Must(h.Client.Channel(h.t.Context())), record.Owner, r)))
+	r.Alg, r.Proof = signer.Alg(),
+		testkit.Must(signer.SignCOSE(ledger.ProofMessage(testkit.Must(h.Client.Channel(h.t.Context())),
+			record.Owner, r)))
 	h.Operate(h.t, ledger.OpRekey, r, h.line, signerOf(d.Key))
 	return r.Certificate
 }
 
 // config returns the configuration of a light gateway with forward auth.
 func (h *history) config(rule gateway.Rule, nodes ...string) *gateway.Config {
-	return &gateway.Config{Settings: daemon.Settings{Dir: h.t.TempDir(), Monitor: "127.0.0.1:0"}, Nodes: nodes, Policy: h.Policy, Light: true,
-		State: "state", MaxAge: "1h", Rules: gateway.Rules{rule}, ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "caddy"}}
+	return &gateway.Config{
+		Settings: daemon.Settings{Dir: h.t.TempDir(), Monitor: "127.0.0.1:0"}, Nodes: nodes, Policy: h.Policy,
+		Light: true, State: "state", MaxAge: "1h", Rules: gateway.Rules{rule},
+		ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "caddy"},
+	}
 }
 
 // await waits until a gateway's view covers the whole log.
 func (h *history) await(g *running) {
 	h.t.Helper()
 	want := fmt.Sprintf("quorate_gateway_view_entries %d\n", testkit.Must(h.Client.Head(h.t.Context())).Size)
-	testkit.Eventually(h.t, "the gateway has "+want, func() bool { return strings.Contains(g.monitor("/metrics"), want) })
+	testkit.Eventually(h.t, "the gateway has "+want, func() bool {
+		return strings.Contains(g.monitor("/metrics"), want)
+	})
 }
 
 func signerOf(key crypto.Signer) ledger.Signer {

@@ -51,7 +51,8 @@ func newLiar(t *testing.T, node string) *liar {
 	l.lie(honest)
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		req := testkit.Must(http.NewRequestWithContext(r.Context(), r.Method, node+r.URL.RequestURI(), bytes.NewReader(body)))
+		req := testkit.Must(http.NewRequestWithContext(r.Context(), r.Method, node+r.URL.RequestURI(),
+			bytes.NewReader(body)))
 		req.Header = r.Header
 		resp, err := http.DefaultTransport.RoundTrip(req)
 		if err != nil {
@@ -83,7 +84,8 @@ func replace(target string, with []byte) func(string, []byte) []byte {
 func (h *history) fetch(path string, body any) []byte {
 	req := testkit.Must(http.NewRequest(http.MethodGet, h.Nodes[0]+"/v1/main"+path, nil))
 	if body != nil {
-		req = testkit.Must(http.NewRequest(http.MethodPost, req.URL.String(), bytes.NewReader(testkit.Must(json.Marshal(body)))))
+		req = testkit.Must(http.NewRequest(http.MethodPost, req.URL.String(),
+			bytes.NewReader(testkit.Must(json.Marshal(body)))))
 		req.Header.Set("Content-Type", "application/json")
 	}
 	resp := testkit.Must(http.DefaultClient.Do(req))
@@ -105,7 +107,9 @@ func (r *running) wantEventually(t *testing.T, der []byte, want string) {
 
 func (r *running) awaitFailure(t *testing.T) {
 	t.Helper()
-	testkit.Eventually(t, "it cannot follow the log", func() bool { return strings.Contains(r.monitor("/metrics"), "quorate_log_following 0") })
+	testkit.Eventually(t, "it cannot follow the log", func() bool {
+		return strings.Contains(r.monitor("/metrics"), "quorate_log_following 0")
+	})
 }
 
 func TestLightRefusesForgedRecords(t *testing.T) {
@@ -126,20 +130,27 @@ func TestLightRefusesForgedRecords(t *testing.T) {
 		der         []byte
 		alone, want string // the answers without and with an honest node
 	}{
-		"another certificate's receipt": {replace("/receipts", receipt), sold.DER, "503 peer-lookup-failed", "403 peer-not-allowed"},
-		"another device":                {replace("/devices", h.fetchDevice(good.DER)), cutOp, "503 peer-lookup-failed", "403 peer-revoked"},
-		"an ended activation":           {replace("/devices", beforeSale), sold.DER, "403 peer-deactivated", "403"},
-		"a hidden identity":             {replace("/devices", beforeRekey), rekeyedOp, "503 peer-lookup-failed", "403 peer-revoked"},
-		"no device":                     {replace("/devices", []byte(`{"devices":[{"certificates":[]}]}`)), goodOp, "503 peer-lookup-failed", "200"},
-		"no certificate, unsigned":      {replace("/certificates", []byte(`{"log_indexes":[null]}`)), goodOp, "403 peer-not-published", "200"},
+		"another certificate's receipt": {replace("/receipts", receipt), sold.DER, "503 peer-lookup-failed",
+			"403 peer-not-allowed"},
+		"another device": {replace("/devices", h.fetchDevice(good.DER)), cutOp, "503 peer-lookup-failed",
+			"403 peer-revoked"},
+		"an ended activation": {replace("/devices", beforeSale), sold.DER, "403 peer-deactivated", "403"},
+		"a hidden identity": {replace("/devices", beforeRekey), rekeyedOp, "503 peer-lookup-failed",
+			"403 peer-revoked"},
+		"no device": {replace("/devices", []byte(`{"devices":[{"certificates":[]}]}`)), goodOp,
+			"503 peer-lookup-failed", "200"},
+		"no certificate, unsigned": {replace("/certificates", []byte(`{"log_indexes":[null]}`)), goodOp,
+			"403 peer-not-published", "200"},
 		"no activation": {func(path string, answer []byte) []byte {
 			return bytes.ReplaceAll(answer, []byte(`"activation":`), []byte(`"hidden":`))
 		}, good.DER, "403 peer-not-allowed", "200"},
 		"another name": {func(path string, answer []byte) []byte {
 			return bytes.ReplaceAll(answer, fmt.Appendf(nil, "%x", "op-two"), fmt.Appendf(nil, "%x", "op-one"))
 		}, sold.DER, "", "403 peer-not-allowed"},
-		"no bulk revocation by the quorum": {replace("/records/m", testkit.Must(json.Marshal(wire.Records{Records: []wire.Record{
-			{Key: "", Value: fmt.Sprintf("%x", ledger.Encode(record.Channel{MemberSet: []byte{}}))}}}))), cutOp, "503 stale", "403 peer-revoked"},
+		"no bulk revocation by the quorum": {replace("/records/m",
+			testkit.Must(json.Marshal(wire.Records{Records: []wire.Record{
+				{Key: "", Value: fmt.Sprintf("%x", ledger.Encode(record.Channel{MemberSet: []byte{}}))}}}))), cutOp,
+			"503 stale", "403 peer-revoked"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, rule := newLiar(t, h.Nodes[0]), gateway.Rule{Holders: []string{"op-one"}}
@@ -164,12 +175,20 @@ func startPair(t *testing.T) (pair [2]*history) {
 	dirs := [2]string{filepath.Join(t.TempDir(), "q"), filepath.Join(t.TempDir(), "q")}
 	testkit.Check(t, bootstrap.Create(dirs[0], testkit.Must(bootstrap.ReadGenesisFile("", 1)), time.Now()))
 	testkit.Check(t, os.CopyFS(dirs[1], os.DirFS(dirs[0])))
-	testkit.Check(t, filepath.WalkDir(dirs[1], func(name string, _ fs.DirEntry, _ error) error { return os.Chmod(name, 0o700) }))
+	testkit.Check(t, filepath.WalkDir(dirs[1], func(name string, _ fs.DirEntry, _ error) error {
+		return os.Chmod(name, 0o700)
+	}))
 	for i, dir := range dirs {
-		members := testkit.Must(testkit.Must(devnet.Open(dir, bootstrap.QuietLog())).Start(context.Background(), "127.0.0.1:0"))
+		members := testkit.Must(testkit.Must(devnet.Open(dir, bootstrap.QuietLog())).Start(context.Background(),
+			"127.0.0.1:0"))
 		t.Cleanup(func() { testkit.Check(t, member.StopAll(members)) })
-		n := &devnettest.Net{Dir: dir, Policy: filepath.Join(dir, bootstrap.PolicyName), Nodes: []string{members[0].URL}}
-		n.Client = testkit.Must(client.New(client.Config{Nodes: n.Nodes, Policy: testkit.Must(input.ReadPolicy(n.Policy))}))
+		n := &devnettest.Net{
+			Dir: dir, Policy: filepath.Join(dir, bootstrap.PolicyName), Nodes: []string{members[0].URL},
+		}
+		n.Client = testkit.Must(client.New(client.Config{
+			Nodes:  n.Nodes,
+			Policy: testkit.Must(input.ReadPolicy(n.Policy)),
+		}))
 		pair[i] = &history{Net: &operatorstest.Net{Net: n}, t: t}
 	}
 	return pair
@@ -184,8 +203,11 @@ func TestLightRefusesAReceiptOfALostEntry(t *testing.T) {
 		t.Fatalf("the certificates have the log indexes %d and %d", gone.LogIndex, heir.LogIndex)
 	}
 	h.Publish(t, "ACME-LATER")
-	replayed := map[string][]byte{"/certificates": fmt.Appendf(nil, `{"log_indexes":[%d]}`, gone.LogIndex), "/devices": lost.fetchDevice(gone.DER),
-		"/receipts": lost.fetch("/receipts", wire.LogIndexes{LogIndexes: []uint64{gone.LogIndex}})}
+	replayed := map[string][]byte{
+		"/certificates": fmt.Appendf(nil, `{"log_indexes":[%d]}`, gone.LogIndex),
+		"/devices":      lost.fetchDevice(gone.DER),
+		"/receipts":     lost.fetch("/receipts", wire.LogIndexes{LogIndexes: []uint64{gone.LogIndex}}),
+	}
 	l := newLiar(t, h.Nodes[0])
 	l.lie(func(path string, answer []byte) []byte {
 		if lie := replayed[path]; lie != nil {
@@ -218,7 +240,9 @@ func TestLightLeavesASlowNode(t *testing.T) {
 	t.Cleanup(slow.Close)
 	g := start(t, h.config(acmeCells, slow.URL, h.Nodes[0]))
 	g.wantEventually(t, d.DER, "200")
-	testkit.Eventually(t, "an update times out", func() bool { return strings.Contains(g.file("log"), "deadline exceeded") })
+	testkit.Eventually(t, "an update times out", func() bool {
+		return strings.Contains(g.file("log"), "deadline exceeded")
+	})
 	revoke(t, h.Net, d)
 	g.wantEventually(t, d.DER, "403 peer-revoked")
 }
@@ -321,7 +345,8 @@ func TestLightBoundsLookups(t *testing.T) {
 	wantIn(t, g.askFrom("192.0.2.1", known.DER), "200")
 	wantIn(t, g.askFrom("192.0.2.1", []byte("no certificate")), "403 peer-not-published")
 	asking.Go(func() {
-		if got := g.askFrom("192.0.2.1, 192.0.2.2", newcomer.DER); strings.Contains(got, "limit") && !strings.Contains(g.file("log"), "in use") {
+		got := g.askFrom("192.0.2.1, 192.0.2.2", newcomer.DER)
+		if strings.Contains(got, "limit") && !strings.Contains(g.file("log"), "in use") {
 			t.Errorf("another client's lookup gets %s", got)
 		}
 	})
@@ -339,7 +364,9 @@ func TestLightTLSProxy(t *testing.T) {
 	good, replayed, revoked := h.Publish(t, "ACME-GOOD"), h.Publish(t, "ACME-REPLAYED"), h.Publish(t, "ACME-REVOKED")
 	cfg := h.config(acmeCells, h.Nodes...)
 	cfg.TLS = installCertificate(t, cfg.Dir, good)
-	cfg.TLSProxies = []gateway.TLSProxyConfig{{Listen: "127.0.0.1:0", Backend: startBackend(t).Addr().String(), ProxyProtocol: true}}
+	cfg.TLSProxies = []gateway.TLSProxyConfig{
+		{Listen: "127.0.0.1:0", Backend: startBackend(t).Addr().String(), ProxyProtocol: true},
+	}
 	g := start(t, cfg)
 	h.await(g)
 	connect := func(d devnettest.Device) *session {
@@ -366,7 +393,8 @@ func TestLightConfiguration(t *testing.T) {
 		},
 		"the format": func(c *gateway.Config) { c.ForwardAuth.Format = "envoy" },
 	} {
-		cfg := (&history{Net: &operatorstest.Net{Net: &devnettest.Net{Policy: "policy"}}, t: t}).config(acmeCells, "http://node.example")
+		cfg := (&history{Net: &operatorstest.Net{Net: &devnettest.Net{Policy: "policy"}}, t: t}).config(acmeCells,
+			"http://node.example")
 		cfg.Operator = "op-one"
 		change(cfg)
 		wantIn(t, fmt.Sprint(cfg.Check()), "a light gateway")
@@ -412,7 +440,8 @@ func TestLightFollowsAReplica(t *testing.T) {
 	h := newHistory(t)
 	d, op := h.enrol("ACME-A", false)
 	file := testkit.Must(member.InitReplica(t.Context(), t.TempDir(), h.Nodes, h.Policy, "127.0.0.1:0"))
-	replica := testkit.Must(member.Start(t.Context(), testkit.Must(testkit.Must(member.ReadConfig(file)).MemberConfig())))
+	replica := testkit.Must(member.Start(t.Context(),
+		testkit.Must(testkit.Must(member.ReadConfig(file)).MemberConfig())))
 	t.Cleanup(func() { testkit.Check(t, replica.Stop()) })
 	g := start(t, h.config(gateway.Rule{Holders: []string{"op-one"}}, replica.URL))
 	g.wantEventually(t, op, "200")

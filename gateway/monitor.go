@@ -24,8 +24,10 @@ func newMetrics(registry prometheus.Registerer, v source) (m metrics) {
 	with.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_gateway_view_entries",
 		Help: "Log entries that the view covers."}, func() float64 { return float64(v.Size()) })
 	if light, ok := v.(*mirror.Light); ok {
-		with.NewCounterFunc(prometheus.CounterOpts{Name: "quorate_gateway_lookups_total",
-			Help: "Certificates that a light gateway has asked the nodes about."}, func() float64 { return float64(light.Lookups()) })
+		with.NewCounterFunc(prometheus.CounterOpts{
+			Name: "quorate_gateway_lookups_total",
+			Help: "Certificates that a light gateway has asked the nodes about.",
+		}, func() float64 { return float64(light.Lookups()) })
 	}
 	return m
 }

@@ -42,10 +42,14 @@ func (h *history) hold(serial string) *heldDevice {
 // republish publishes another identity certificate for the device's key.
 func (d *heldDevice) republish(profileName string, line ledger.Signer) []byte {
 	p, _ := profile.ByName(profileName)
-	der := testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: d.Key, Serial: d.serial, Organisation: "acme-cells", Rand: rand.Reader,
-		DNSNames: []string{strings.ToLower(d.serial) + ".acme-cells.example"}, NotBefore: time.Now().Truncate(time.Second)}))
+	der := testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{
+		Profile: p, Key: d.Key, Serial: d.serial, Organisation: "acme-cells", Rand: rand.Reader,
+		DNSNames:  []string{strings.ToLower(d.serial) + ".acme-cells.example"},
+		NotBefore: time.Now().Truncate(time.Second),
+	}))
 	publisher := &client.Publisher{Client: d.Client, Signer: line, Profile: uint64(p.ID), Now: time.Now}
-	outcomes := testkit.Must(publisher.Publish(d.t.Context(), testkit.Must(d.Client.Channel(d.t.Context())), []client.Item{{Name: d.serial, DER: der}}))
+	outcomes := testkit.Must(publisher.Publish(d.t.Context(), testkit.Must(d.Client.Channel(d.t.Context())),
+		[]client.Item{{Name: d.serial, DER: der}}))
 	if o := outcomes[0]; o.Found == nil {
 		d.t.Errorf("%s was not published again: %v, %v", d.serial, o.Code, o.Err)
 	}
@@ -125,10 +129,11 @@ func TestLightAdmitsNoMoreThanFull(t *testing.T) {
 			d.correct()
 			return d.use(false), d.without(2)
 		}},
-		"the profile of an independent activation": {sensors, "403 peer-not-allowed", func(d *heldDevice) (op, lie []byte) {
-			d.correct()
-			return d.use(true), d.without(2)
-		}},
+		"the profile of an independent activation": {sensors,
+			"403 peer-not-allowed", func(d *heldDevice) (op, lie []byte) {
+				d.correct()
+				return d.use(true), d.without(2)
+			}},
 		"an independent activation": {sensors, "403 peer-not-allowed", func(d *heldDevice) (op, lie []byte) {
 			op = d.use(true)
 			d.republish("iot", d.line)
@@ -141,20 +146,23 @@ func TestLightAdmitsNoMoreThanFull(t *testing.T) {
 			d.answer(func(s *wire.DeviceState) { *ended = *s })
 			op = d.use(true)
 			d.republish("iot", d.line)
-			return op, d.answer(func(s *wire.DeviceState) { s.Activation, s.Lifecycle = ended.Activation, ended.Lifecycle })
+			return op, d.answer(func(s *wire.DeviceState) {
+				s.Activation, s.Lifecycle = ended.Activation, ended.Lifecycle
+			})
 		}},
 		"a suspended identity": {smallCells, "403 peer-suspended", func(d *heldDevice) (op, lie []byte) {
 			op = d.use(false)
 			d.change(d.republish("small-cell", d.line), ledger.Suspend, ledger.ScopeCertificate, d.vendor...)
 			return op, d.without(1)
 		}},
-		"a suspension from the time of independence": {smallCells, "403 peer-suspended", func(d *heldDevice) (op, lie []byte) {
-			suspended, covered := d.republish("small-cell", d.line), d.republish("small-cell", d.line)
-			op = d.use(true)
-			d.change(suspended, ledger.Suspend, ledger.ScopeCertificate, d.vendor...)
-			d.bulkRevoke(d.device(d.DER).Certificate(covered).LogIndex, d.Governors(d.t)...)
-			return op, d.answer(func(s *wire.DeviceState) { s.Certificates = s.Certificates[:1] })
-		}},
+		"a suspension from the time of independence": {smallCells,
+			"403 peer-suspended", func(d *heldDevice) (op, lie []byte) {
+				suspended, covered := d.republish("small-cell", d.line), d.republish("small-cell", d.line)
+				op = d.use(true)
+				d.change(suspended, ledger.Suspend, ledger.ScopeCertificate, d.vendor...)
+				d.bulkRevoke(d.device(d.DER).Certificate(covered).LogIndex, d.Governors(d.t)...)
+				return op, d.answer(func(s *wire.DeviceState) { s.Certificates = s.Certificates[:1] })
+			}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

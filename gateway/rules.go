@@ -38,7 +38,8 @@ func (rules Rules) Check() error {
 		}
 		for _, entry := range r.Zones {
 			if operator, zone, _ := strings.Cut(entry, ":"); operator == "" || !profile.ValidZone(zone) {
-				return fmt.Errorf("rules[%d] has the zone %q; write OPERATOR:ZONE, where ZONE is %s", i, entry, profile.ZoneSyntax)
+				return fmt.Errorf("rules[%d] has the zone %q; write OPERATOR:ZONE, where ZONE is %s",
+					i, entry, profile.ZoneSyntax)
 			}
 		}
 		for _, name := range r.Profiles {
@@ -50,7 +51,8 @@ func (rules Rules) Check() error {
 	return nil
 }
 
-// Decide returns why a certificate is refused, or nil if it is admitted. A nil certificate is one that is not published.
+// Decide returns why a certificate is refused, or nil if it is admitted. A nil certificate is one that is not
+// published.
 func (rules Rules) Decide(c *mirror.Certificate, now time.Time) *reason.Error {
 	var since string
 	if c != nil && !c.Since.IsZero() { // A light gateway does not know it.
@@ -77,7 +79,8 @@ func (rules Rules) Decide(c *mirror.Certificate, now time.Time) *reason.Error {
 		}
 		code = reason.PeerDeactivated
 	}
-	return reason.New(code, "profile %s, vendor %q, holder %q, zone %q", strings.Join(c.Profiles, " and "), c.Vendor, c.Holder, c.Zone)
+	return reason.New(code, "profile %s, vendor %q, holder %q, zone %q",
+		strings.Join(c.Profiles, " and "), c.Vendor, c.Holder, c.Zone)
 }
 
 // coversKind reports whether a certificate matches the rule in all but its holder.
@@ -85,7 +88,8 @@ func (r Rule) coversKind(c *mirror.Certificate) bool {
 	if c.Foreign && len(r.Vendors)+len(r.Holders)+len(r.Zones) == 0 {
 		return false // Any operator can publish a foreign device under any profile, so the rule must name the operator.
 	}
-	profiled := len(r.Profiles) == 0 || slices.ContainsFunc(c.Profiles, func(p string) bool { return slices.Contains(r.Profiles, p) })
+	profiled := len(r.Profiles) == 0 ||
+		slices.ContainsFunc(c.Profiles, func(p string) bool { return slices.Contains(r.Profiles, p) })
 	return profiled && matches(r.Vendors, c.Vendor) && r.coversZone(c)
 }
 

@@ -82,7 +82,9 @@ func (rules Rules) decideSA(sa ikeSA, certs []*mirror.Certificate, now time.Time
 			return own
 		}
 		if own != nil && (own.Code == reason.PeerNotAllowed || own.Code == reason.PeerDeactivated) &&
-			!slices.ContainsFunc(certs, func(o *mirror.Certificate) bool { return sameParty(c, o) && rules.Decide(o, now) == nil }) {
+			!slices.ContainsFunc(certs, func(o *mirror.Certificate) bool {
+				return sameParty(c, o) && rules.Decide(o, now) == nil
+			}) {
 			return own
 		}
 		if refusal != nil {
@@ -113,7 +115,8 @@ func (h saHistory) read(m *vici.Message, connections []string, now time.Time) (o
 			sa.id = field(successor, "uniqueid")
 			out = append(out, h.note(sa, now))
 		case m.Get("up") == "yes":
-			// The age in whole seconds could put a cell that reconnects at once before the revocation that ended its last SA.
+			// The age in whole seconds could put a cell that reconnects at once before the revocation that ended its
+			// last SA.
 			sa := parseSA(section, connection, now)
 			sa.established = now
 			out = append(out, h.note(sa, now))
@@ -144,7 +147,8 @@ func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 	}
 	defer session.Close()
 	defer context.AfterFunc(ctx, func() { _ = session.Close() })() // Subscribe takes no context.
-	events := make(chan vici.Event, 1024)                          // The next sweep makes up for events that do not fit.
+	// The next sweep makes up for events that do not fit.
+	events := make(chan vici.Event, 1024)
 	session.NotifyEvents(events)
 	if err := session.Subscribe("ike-updown", "ike-rekey"); err != nil {
 		return fmt.Errorf("subscribing to charon's events: %w", err)
@@ -184,7 +188,8 @@ func (g *Gateway) watchStrongSwan(ctx context.Context, working func()) error {
 	}
 }
 
-// sweep checks all SAs. With flush, it first drops charon's cached OCSP responses and CRLs, which would let a peer back in.
+// sweep checks all SAs. With flush, it first drops charon's cached OCSP responses and CRLs, which would let a peer back
+// in.
 func (g *Gateway) sweep(ctx context.Context, session *vici.Session, history saHistory, flush bool) error {
 	ctx, cancel := context.WithTimeout(ctx, viciTimeout)
 	defer cancel()
@@ -235,7 +240,8 @@ func (g *Gateway) enforce(ctx context.Context, session *vici.Session, history sa
 			return fmt.Errorf("terminating IKE SA %s: %w", sa.id, err)
 		}
 		if delete(history, sa.id); err == nil {
-			g.logRefusal("terminated an IKE SA", "strongswan", refusal, "connection", sa.connection, "identity", sa.identity)
+			g.logRefusal("terminated an IKE SA", "strongswan", refusal, "connection", sa.connection,
+				"identity", sa.identity)
 		}
 	}
 	return nil
@@ -256,7 +262,9 @@ func (g *Gateway) checkSA(sa ikeSA) (refusal *reason.Error, err error) {
 	err = g.view.Read(func(s *mirror.State) error {
 		certs, err := certificatesNamed(s, sa.identity, sa.established)
 		// Any organisation can publish a certificate with the same subject, so only the trusted issuers count.
-		certs = slices.DeleteFunc(certs, func(c *mirror.Certificate) bool { return !slices.Contains(issuers, cmp.Or(c.Operator, c.Vendor)) })
+		certs = slices.DeleteFunc(certs, func(c *mirror.Certificate) bool {
+			return !slices.Contains(issuers, cmp.Or(c.Operator, c.Vendor))
+		})
 		refusal = g.rules.Load().decideSA(sa, certs, now)
 		return err
 	})

@@ -25,13 +25,13 @@ const (
 	maxHandshakeBytes = 32 << 10               // that a peer may send before it is authenticated
 	// maxHandshakes limits the handshakes in progress, which need more memory than open connections.
 	maxHandshakes = 4096
-	// recheckInterval is how soon open connections follow what no log entry names, such as expiry, new rules and a stale view.
-	// A light gateway finds revocations in the same way, and then has confirmTime for a lookup.
+	// recheckInterval is how soon open connections follow what no log entry names, such as expiry, new rules and a
+	// stale view. A light gateway finds revocations in the same way, and then has confirmTime for a lookup.
 	recheckInterval, confirmTime = 400 * time.Millisecond, 300 * time.Millisecond
 )
 
-// A tlsProxy terminates mutual TLS in front of one backend. It keeps a connection open only while the gateway admits its
-// peer.
+// A tlsProxy terminates mutual TLS in front of one backend. It keeps a connection open only while the gateway admits
+// its peer.
 type tlsProxy struct {
 	g          *Gateway
 	cfg        TLSProxyConfig
@@ -40,8 +40,9 @@ type tlsProxy struct {
 	open       connections // grouped by device
 }
 
-// TuneMemory makes the process collect garbage sooner if it has a TLS proxy, unless the environment sets GOGC. Most of its
-// memory then belongs to idle connections, and Go's default would double that. Call it if the gateway has its own process.
+// TuneMemory makes the process collect garbage sooner if it has a TLS proxy, unless the environment sets GOGC. Most of
+// its memory then belongs to idle connections, and Go's default would double that. Call it if the gateway has its own
+// process.
 func (c *Config) TuneMemory() {
 	if len(c.TLSProxies) > 0 && os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(25)
@@ -94,7 +95,8 @@ func (p *tlsProxy) serve(port *daemon.Port, raw net.Conn) {
 	}
 }
 
-// onOwnStack calls f in another goroutine. A TLS handshake needs a large stack, which an idle connection should not keep.
+// onOwnStack calls f in another goroutine. A TLS handshake needs a large stack, which an idle connection should not
+// keep.
 func onOwnStack[T any](f func() (T, error)) (v T, err error) {
 	var done sync.WaitGroup
 	done.Go(func() { v, err = f() })
@@ -111,9 +113,11 @@ func (p *tlsProxy) handshake(ctx context.Context, c *connection, raw net.Conn) (
 	})
 	defer place.Remove()
 	config := p.g.TLSConfig()
-	// The ledger takes the place of a chain. Without resumption, each connection proves that the peer still has the key.
+	// The ledger takes the place of a chain. Without resumption, each connection proves that the peer still has the
+	// key.
 	config.ClientAuth, config.SessionTicketsDisabled, config.NextProtos = tls.RequireAnyClientCert, true, p.cfg.ALPN
-	// This check gives a refused peer a TLS alert. It runs before the peer has proved its key, so it must grant nothing.
+	// This check gives a refused peer a TLS alert. It runs before the peer has proved its key, so it must grant
+	// nothing.
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		der := state.PeerCertificates[0].Raw
 		c.peer.Hash, c.peer.DER, c.peer.Client = ledger.Sum(der), der, client

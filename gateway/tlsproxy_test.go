@@ -44,8 +44,8 @@ func installCertificate(t *testing.T, dir string, d devnettest.Device) *daemon.T
 	return &daemon.TLSFiles{Certificate: "own.crt", Key: "own.key"}
 }
 
-// startBackend runs a server that sends the identity in the PROXY header, and then echoes. After the client's end of file it
-// says goodbye, and leaves the connection open.
+// startBackend runs a server that sends the identity in the PROXY header, and then echoes. After the client's end of
+// file it says goodbye, and leaves the connection open.
 func startBackend(t *testing.T) net.Listener {
 	l := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
 	t.Cleanup(func() { l.Close() })
@@ -129,8 +129,15 @@ func TestTLSProxy(t *testing.T) {
 	good, other := n.Publish(t, "ACME-GOOD"), n.Publish(t, "ACME-OTHER")
 	revoked, suspended, late := n.Publish(t, "ACME-REVOKED"), n.Publish(t, "ACME-SUSPENDED"), n.Publish(t, "ACME-LATE")
 	dir, backend := t.TempDir(), startBackend(t)
-	cfg := gateway.Config{Settings: daemon.Settings{TLS: installCertificate(t, dir, other)}, Nodes: n.Nodes, Policy: n.Policy, State: "state",
-		TLSProxies: []gateway.TLSProxyConfig{{Listen: "127.0.0.1:0", Backend: backend.Addr().String(), ProxyProtocol: true, DeviceConnections: 2}}}
+	cfg := gateway.Config{
+		Settings: daemon.Settings{TLS: installCertificate(t, dir, other)},
+		Nodes:    n.Nodes,
+		Policy:   n.Policy,
+		State:    "state",
+		TLSProxies: []gateway.TLSProxyConfig{
+			{Listen: "127.0.0.1:0", Backend: backend.Addr().String(), ProxyProtocol: true, DeviceConnections: 2},
+		},
+	}
 	setRule := func(rule gateway.Rule) {
 		cfg.Rules = gateway.Rules{rule}
 		testkit.Check(t, durable.WriteFile(filepath.Join(dir, "gateway.json"), testkit.Must(json.Marshal(cfg)), 0o600))
@@ -139,14 +146,19 @@ func TestTLSProxy(t *testing.T) {
 	g := start(t, testkit.Must(gateway.ReadConfig(filepath.Join(dir, "gateway.json"))))
 	testkit.Check(t, g.WaitReady(t.Context()))
 	bystander := g.connect(t, &tls.Config{Certificates: []tls.Certificate{pairOf(good)}})
-	wantIn(t, bystander.line(), "did:quorate:quorate.example:device:acme-cells:ACME-GOOD acme-cells ACME-GOOD "+bystander.LocalAddr().String())
+	wantIn(t, bystander.line(),
+		"did:quorate:quorate.example:device:acme-cells:ACME-GOOD acme-cells ACME-GOOD "+bystander.LocalAddr().String())
 	run := func(name string, test func(t *testing.T)) {
 		t.Run(name, test)
 		bystander.wantOpen()
 	}
 
 	run("a revocation ends open and half-closed connections, and no session resumes", func(t *testing.T) {
-		config := &tls.Config{Certificates: []tls.Certificate{pairOf(revoked)}, ClientSessionCache: tls.NewLRUClientSessionCache(1), ServerName: "gateway"}
+		config := &tls.Config{
+			Certificates:       []tls.Certificate{pairOf(revoked)},
+			ClientSessionCache: tls.NewLRUClientSessionCache(1),
+			ServerName:         "gateway",
+		}
 		open := g.connect(t, config)
 		wantIn(t, open.line(), "ACME-REVOKED")
 		half := g.connect(t, config)
@@ -170,8 +182,13 @@ func TestTLSProxy(t *testing.T) {
 			}
 			failed <- err
 		}()
-		n.Operate(t, ledger.OpStatus, ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeCertificate,
-			Target: ledger.Sum(testkit.Must(ca.SPKI(suspended.Key.Public()))), LogIndex: &suspended.LogIndex, Reason: ledger.CertificateHold}, n.Admins(t, "acme-cells")...)
+		n.Operate(t, ledger.OpStatus, ledger.StatusChange{
+			Action:   ledger.Suspend,
+			Scope:    ledger.ScopeCertificate,
+			Target:   ledger.Sum(testkit.Must(ca.SPKI(suspended.Key.Public()))),
+			LogIndex: &suspended.LogIndex,
+			Reason:   ledger.CertificateHold,
+		}, n.Admins(t, "acme-cells")...)
 		if err := <-failed; errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Error("the connection stays open")
 		}
@@ -183,7 +200,11 @@ func TestTLSProxy(t *testing.T) {
 		raw := &heldConn{Conn: testkit.Must(net.Dial("tcp", g.TLSProxyAddrs[0].String())), marker: late.DER,
 			hold: func() { revoke(t, n, late); g.wantEnded(witness, "peer-revoked") }}
 		defer raw.Close()
-		conn := tls.Client(raw, &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pairOf(late)}})
+		conn := tls.Client(raw, &tls.Config{
+			InsecureSkipVerify: true,
+			MaxVersion:         tls.VersionTLS12,
+			Certificates:       []tls.Certificate{pairOf(late)},
+		})
 		g.wantEnded(&session{conn, t, bufio.NewReader(conn)}, "peer-revoked")
 	})
 	run("a device's oldest connection gives way, but not to a stranger with its certificate", func(t *testing.T) {
@@ -213,7 +234,9 @@ func TestTLSProxy(t *testing.T) {
 	})
 	run("the rules change", func(t *testing.T) {
 		setRule(gateway.Rule{Profiles: []string{"small-cell", "iot"}})
-		testkit.Eventually(t, "they are loaded", func() bool { return strings.Contains(g.file("log"), "using the changed rules") })
+		testkit.Eventually(t, "they are loaded", func() bool {
+			return strings.Contains(g.file("log"), "using the changed rules")
+		})
 	})
 	g.ahead.Store(int64(25 * time.Hour))
 	g.wantEnded(bystander, "stale")
@@ -249,10 +272,20 @@ func TestExpiryEndsAConnection(t *testing.T) {
 	d, dir, issuer := n.Deliver(t, "ACME-A", n.OpOne), t.TempDir(), n.OpOne.Env.Issuer
 	client := testkit.Must(issuer.Authenticate(t.Context(), testkit.Must(x509.ParseCertificate(d.DER))))
 	d.Key = devnettest.NewKey(t)
-	d.DER = testkit.Must(issuer.Issue(t.Context(), enroll.Request{ID: "test", Evidence: []byte("test"), PublicKey: d.Key.Public(), Client: client})).Certificate.Raw
-	g := start(t, &gateway.Config{Settings: daemon.Settings{Dir: dir, TLS: installCertificate(t, dir, d)}, Nodes: n.Nodes, Policy: n.Policy,
-		State: "state", MaxAge: "20000h", Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}},
-		TLSProxies: []gateway.TLSProxyConfig{{Listen: "127.0.0.1:0", Backend: startBackend(t).Addr().String(), ProxyProtocol: true}}})
+	d.DER = testkit.Must(issuer.Issue(t.Context(), enroll.Request{
+		ID: "test", Evidence: []byte("test"), PublicKey: d.Key.Public(), Client: client,
+	})).Certificate.Raw
+	g := start(t, &gateway.Config{
+		Settings: daemon.Settings{Dir: dir, TLS: installCertificate(t, dir, d)},
+		Nodes:    n.Nodes,
+		Policy:   n.Policy,
+		State:    "state",
+		MaxAge:   "20000h",
+		Rules:    gateway.Rules{{Vendors: []string{"acme-cells"}}},
+		TLSProxies: []gateway.TLSProxyConfig{
+			{Listen: "127.0.0.1:0", Backend: startBackend(t).Addr().String(), ProxyProtocol: true},
+		},
+	})
 	testkit.Check(t, g.WaitReady(t.Context()))
 	s := g.open(t, d)
 	g.ahead.Store(int64(time.Until(testkit.Must(x509.ParseCertificate(d.DER)).NotAfter) + time.Second))
@@ -267,15 +300,23 @@ func TestRemoteForwardAuth(t *testing.T) {
 		testkit.Check(t, durable.WriteFile(filepath.Join(dir, "proxies.pem"), ca.EncodeCertificate(d.DER), 0o600))
 	}
 	trust(proxy)
-	g := start(t, &gateway.Config{Settings: daemon.Settings{Dir: dir, TLS: installCertificate(t, dir, proxy)}, Nodes: n.Nodes, Policy: n.Policy,
-		State: "state", Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}},
-		ForwardAuth: &gateway.ForwardAuthConfig{Listen: ":0", Format: "rfc9440", ProxyCertificates: "proxies.pem"}})
+	g := start(t, &gateway.Config{
+		Settings:    daemon.Settings{Dir: dir, TLS: installCertificate(t, dir, proxy)},
+		Nodes:       n.Nodes,
+		Policy:      n.Policy,
+		State:       "state",
+		Rules:       gateway.Rules{{Vendors: []string{"acme-cells"}}},
+		ForwardAuth: &gateway.ForwardAuthConfig{Listen: ":0", Format: "rfc9440", ProxyCertificates: "proxies.pem"},
+	})
 	testkit.Check(t, g.WaitReady(t.Context()))
 	as := func(pairs ...tls.Certificate) *http.Client {
-		return &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: pairs}}}
+		return &http.Client{
+			Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: pairs}},
+		}
 	}
 	ask := func(client *http.Client, header http.Header) string {
-		req := testkit.Must(http.NewRequest(http.MethodGet, fmt.Sprint("https://127.0.0.1:", g.ForwardAuthAddr.(*net.TCPAddr).Port), nil))
+		req := testkit.Must(http.NewRequest(http.MethodGet,
+			fmt.Sprint("https://127.0.0.1:", g.ForwardAuthAddr.(*net.TCPAddr).Port), nil))
 		req.Header = header
 		resp := testkit.Must(client.Do(req))
 		resp.Body.Close()
@@ -286,9 +327,12 @@ func TestRemoteForwardAuth(t *testing.T) {
 	header := http.Header{"Client-Cert": {value}}
 	wantIn(t, ask(client, header), "200 ACME-A")
 	wantIn(t, ask(client, http.Header{"Client-Cert": {value, value}}), "403 peer-no-certificate")
-	wantIn(t, ask(client, http.Header{gateway.HeaderCertificate: {text}, "X-Forwarded-Tls-Client-Cert": {text}}), "403 peer-no-certificate")
+	wantIn(t, ask(client, http.Header{gateway.HeaderCertificate: {text}, "X-Forwarded-Tls-Client-Cert": {text}}),
+		"403 peer-no-certificate")
 	wantIn(t, ask(as(), header), "403 proxy-not-authenticated")
 	wantIn(t, ask(as(pairOf(device)), header), "403 proxy-not-authenticated")
 	trust(device)
-	testkit.Eventually(t, "the removed proxy is refused", func() bool { return ask(client, header) == "403 proxy-not-authenticated" })
+	testkit.Eventually(t, "the removed proxy is refused", func() bool {
+		return ask(client, header) == "403 proxy-not-authenticated"
+	})
 }

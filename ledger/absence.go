@@ -71,7 +71,8 @@ func ParseAbsence(raw []byte) (*Absence, *AbsenceStatement, error) {
 		return nil, nil, err
 	}
 	if s.Version != 1 || len(s.Absent) == 0 || len(s.Absent) > MaxOperations {
-		return nil, nil, fmt.Errorf("invalid statement of absence: version %d with %d certificates", s.Version, len(s.Absent))
+		return nil, nil, fmt.Errorf("invalid statement of absence: version %d with %d certificates",
+			s.Version, len(s.Absent))
 	}
 	for i := 1; i < len(s.Absent); i++ {
 		if s.Absent[i-1].Compare(s.Absent[i]) >= 0 {

@@ -21,11 +21,12 @@ const (
 // CA registers an organisation's CA certificate. The organisation's admins sign the transaction. The CA's key signs a
 // proof of possession, so that an organisation cannot register a CA that it does not control.
 type CA struct {
-	Owner       OrgID   `cbor:"1,keyasint"`
-	Certificate []byte  `cbor:"2,keyasint"`           // DER, 1 to MaxCertificate bytes (profile.ParseAuthority)
-	Alg         int64   `cbor:"3,keyasint"`           // COSE algorithm of the possession signature, or profile.NativeSignature
-	Possession  []byte  `cbor:"4,keyasint"`           // signature by the CA's key over CAMessage
-	Namespaces  []OrgID `cbor:"5,keyasint,omitempty"` // the owner's namespaces in which the CA may endorse names
+	Owner       OrgID  `cbor:"1,keyasint"`
+	Certificate []byte `cbor:"2,keyasint"` // DER, 1 to MaxCertificate bytes (profile.ParseAuthority)
+	// COSE algorithm of the possession signature, or profile.NativeSignature
+	Alg        int64   `cbor:"3,keyasint"`
+	Possession []byte  `cbor:"4,keyasint"`           // signature by the CA's key over CAMessage
+	Namespaces []OrgID `cbor:"5,keyasint,omitempty"` // the owner's namespaces in which the CA may endorse names
 
 	Identifier Identifier `cbor:"10,keyasint,omitzero"` // what identifies the CA's devices
 }

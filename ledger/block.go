@@ -72,7 +72,8 @@ func ParseHeader(raw []byte) (*Header, error) {
 
 // VerifiedBy reports whether key signed the header.
 func (s *SignedHeader) VerifiedBy(key ed25519.PublicKey) bool {
-	return len(key) == ed25519.PublicKeySize && ed25519.Verify(key, append([]byte(HeaderContext), s.Header...), s.Signature)
+	return len(key) == ed25519.PublicKeySize &&
+		ed25519.Verify(key, append([]byte(HeaderContext), s.Header...), s.Signature)
 }
 
 // Sign signs the header with a block key, which must be an Ed25519 key. It fails only if the key does.
@@ -148,7 +149,8 @@ func ParseBlock(raw []byte) (*Block, error) {
 			return nil, err
 		}
 		if b.Opening.Decoded.Log != h.Log {
-			return nil, reason.New(reason.BadOpening, "the opening is for log %d, but its block is in log %d", b.Opening.Decoded.Log, h.Log)
+			return nil, reason.New(reason.BadOpening, "the opening is for log %d, but its block is in log %d",
+				b.Opening.Decoded.Log, h.Log)
 		}
 	}
 	var work, weight uint64
@@ -166,7 +168,8 @@ func ParseBlock(raw []byte) (*Block, error) {
 		return nil, reason.New(reason.TooLarge, "the block's weight is %d, at most %d", weight, MaxBlockWeight)
 	}
 	if work > contract.MaxBlockWork {
-		return nil, reason.New(reason.TooLarge, "the block declares %d units of work, at most %d", work, contract.MaxBlockWork)
+		return nil, reason.New(reason.TooLarge, "the block declares %d units of work, at most %d",
+			work, contract.MaxBlockWork)
 	}
 	if PayloadHash(w.Opening, b.Txs) != h.Payload {
 		return nil, reason.New(reason.Malformed, "payload hash does not match the transactions")

@@ -24,9 +24,10 @@ const (
 // Limits of calls. Package contract has the others.
 const (
 	MaxCallSignatures = 4
-	MinCallWork       = 500             // the lowest work limit that a transaction may declare
-	DailyWork         = 100_000_000_000 // the work that an organisation or a member's governance key may declare in one UTC day
-	AppointmentWork   = 10_000          // charged against DailyWork for each role or call right that is given
+	MinCallWork       = 500 // the lowest work limit that a transaction may declare
+	// the work that an organisation or a member's governance key may declare in one UTC day
+	DailyWork       = 100_000_000_000
+	AppointmentWork = 10_000 // charged against DailyWork for each role or call right that is given
 )
 
 // A Call runs a command of a contract. Its transaction declares a work limit and is signed by one service key.
@@ -70,7 +71,9 @@ func (c *Call) Sign(channel Hash, signer Signer, spki []byte) error {
 	if c.Signed == nil || Sum(spki) != signer.KeyID() {
 		return errors.New("signing a call requires its nonce, expiry and submitter, and the signer's public key")
 	}
-	others := slices.DeleteFunc(slices.Clone(c.Signed.Signatures), func(s CallSignature) bool { return Sum(s.SPKI) == signer.KeyID() })
+	others := slices.DeleteFunc(slices.Clone(c.Signed.Signatures), func(s CallSignature) bool {
+		return Sum(s.SPKI) == signer.KeyID()
+	})
 	if len(others) >= MaxCallSignatures {
 		return reason.New(reason.TooLarge, "a call has at most %d detached signatures", MaxCallSignatures)
 	}

@@ -8,7 +8,11 @@ import (
 )
 
 func FuzzParseCallFile(f *testing.F) {
-	signed := &ledger.Signed{Submitter: "op-one", Expires: 1, Signatures: []ledger.CallSignature{{SPKI: []byte{1}, Alg: ledger.AlgES256}}}
+	signed := &ledger.Signed{
+		Submitter:  "op-one",
+		Expires:    1,
+		Signatures: []ledger.CallSignature{{SPKI: []byte{1}, Alg: ledger.AlgES256}},
+	}
 	f.Add((&ledger.CallFile{Call: ledger.Call{Contract: "parking", Command: "book", Signed: signed}}).Format())
 	f.Add((&ledger.CallFile{Call: ledger.Call{Contract: "parking", Command: "book"}}).Format())
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -9,9 +9,12 @@ import (
 func TestCheckCalls(t *testing.T) {
 	apps, role := ledger.CallRight{Contract: "apps"}, ledger.InitialRole{Contract: "apps", Role: "identity"}
 	for what, l := range map[string]ledger.LineKey{
-		"no right call":         {Rights: ledger.RightIssue, Calls: []ledger.CallRight{apps}},
-		"a wildcard":            {Rights: ledger.RightCall, Calls: []ledger.CallRight{{Contract: "*"}}},
-		"an empty command":      {Rights: ledger.RightCall, Calls: []ledger.CallRight{{Contract: "apps", Commands: []string{""}}}},
+		"no right call": {Rights: ledger.RightIssue, Calls: []ledger.CallRight{apps}},
+		"a wildcard":    {Rights: ledger.RightCall, Calls: []ledger.CallRight{{Contract: "*"}}},
+		"an empty command": {
+			Rights: ledger.RightCall,
+			Calls:  []ledger.CallRight{{Contract: "apps", Commands: []string{""}}},
+		},
 		"a contract twice":      {Rights: ledger.RightCall, Calls: []ledger.CallRight{apps, apps}},
 		"a role twice":          {Rights: ledger.RightCall, Roles: []ledger.InitialRole{role, role}},
 		"a role without a name": {Rights: ledger.RightCall, Roles: []ledger.InitialRole{{Contract: "apps"}}},

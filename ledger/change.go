@@ -47,7 +47,9 @@ func CountBulkRevocations(bodies [][]byte) (n int) {
 // one.
 func UndoesBulkRevocations(tx *Parsed) bool {
 	return tx.Tx.Mode == AllOrNothing && len(tx.Bodies) > 1 && (CountBulkRevocations(tx.Bodies) > 0 ||
-		slices.ContainsFunc(tx.Bodies, func(raw []byte) bool { return len(raw) > 2 && raw[0] == 0x82 && raw[1] == 0x18 && Op(raw[2]) == OpVote }))
+		slices.ContainsFunc(tx.Bodies, func(raw []byte) bool {
+			return len(raw) > 2 && raw[0] == 0x82 && raw[1] == 0x18 && Op(raw[2]) == OpVote
+		}))
 }
 
 // Revokes reports whether tx contains a revocation or a bulk revocation. Nodes give such transactions priority and keep
@@ -130,7 +132,8 @@ func (c *OrganisationChange) weight() (weight uint64) {
 
 // Granted reports whether c changes anything other than the admin keys. Such changes need a vote.
 func (c *OrganisationChange) Granted() bool {
-	return c.LegalName != nil || c.Roles != nil || c.Profiles != nil || c.QuotaDay != nil || c.QuotaTotal != nil || c.LegacyRSA != nil ||
+	return c.LegalName != nil || c.Roles != nil || c.Profiles != nil || c.QuotaDay != nil || c.QuotaTotal != nil ||
+		c.LegacyRSA != nil ||
 		c.SM2 != nil || c.State != nil || c.AllowanceMiB != nil
 }
 
@@ -220,7 +223,8 @@ func (c *BulkRevocationEffect) Covers(index, at uint64, p *Effects) bool {
 		if c.Scope == ScopeLineKey && p.ServiceKey != nil {
 			return string(p.ServiceKey[:]) == string(c.Target)
 		}
-		return p.Endorser != nil && string(p.Endorser[:]) == string(c.Target) && (p.Evidence == EvidenceChain) == (c.Scope == ScopeCA)
+		return p.Endorser != nil && string(p.Endorser[:]) == string(c.Target) &&
+			(p.Evidence == EvidenceChain) == (c.Scope == ScopeCA)
 	case ScopeBatch:
 		return p.Batch != nil && string(p.Batch[:]) == string(c.Target)
 	case ScopeOrganisation:

@@ -154,7 +154,8 @@ func ParseChannelDraft(raw []byte) (*ChannelDraft, error) {
 	}
 	c, ok := args.(*Consortium)
 	if !ok || c.Main == nil && d.Main != (Hash{}) || c.Main != nil && (*c.Main != d.Main || d.Main == Hash{}) {
-		return nil, errors.New("the draft's first operation does not create a channel under the main channel that the draft names")
+		return nil, errors.New("the draft's first operation does not create a channel under the main channel that " +
+			"the draft names")
 	}
 	d.consortium = c
 	d.set, err = ParseMemberSet(c.MemberSet)
@@ -304,7 +305,8 @@ func (p *ChannelProof) Genesis() (Hash, *Consortium, error) {
 	if err := Decode(p.Payload, &tx); err != nil {
 		return Hash{}, nil, err
 	}
-	if tx.Version != 1 || tx.Channel != (Hash{}) || tx.Mode != AllOrNothing || len(tx.Bodies) == 0 || tx.Bodies[0] != Sum(p.FirstOperation) {
+	if tx.Version != 1 || tx.Channel != (Hash{}) || tx.Mode != AllOrNothing || len(tx.Bodies) == 0 ||
+		tx.Bodies[0] != Sum(p.FirstOperation) {
 		return Hash{}, nil, errors.New("the operation is not the first one of this genesis transaction")
 	}
 	_, args, err := ParseBody(p.FirstOperation)

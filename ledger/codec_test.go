@@ -121,13 +121,22 @@ func TestFixedSizes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tt := range []change{
-		{"short channel", map[uint64]any{2: h[:31]}}, {"long channel", map[uint64]any{2: append(h, 0)}}, {"empty channel", map[uint64]any{2: []byte{}}},
-		{"text channel", map[uint64]any{2: string(h)}}, {"array channel", map[uint64]any{2: make([]int, 32)}},
-		{"short nonce", map[uint64]any{6: n[:15]}}, {"long nonce", map[uint64]any{6: append(n, 0)}},
-		{"short signer", map[uint64]any{5: [][]byte{h[:31]}}}, {"long digest", map[uint64]any{7: [][]byte{append(h, 0)}}},
-		{"null signers", map[uint64]any{5: cbor.RawMessage{0xf6}}}, {"null digest", map[uint64]any{7: cbor.RawMessage{0x81, 0xf6}}},
-		{"mode of 9 bits", map[uint64]any{4: 256}}, {"negative expiry", map[uint64]any{3: -1}}, {"float expiry", map[uint64]any{3: 1.5}},
-		{"no nonce", map[uint64]any{6: nil}}, {"key 8", map[uint64]any{8: 0}},
+		{"short channel", map[uint64]any{2: h[:31]}},
+		{"long channel", map[uint64]any{2: append(h, 0)}},
+		{"empty channel", map[uint64]any{2: []byte{}}},
+		{"text channel", map[uint64]any{2: string(h)}},
+		{"array channel", map[uint64]any{2: make([]int, 32)}},
+		{"short nonce", map[uint64]any{6: n[:15]}},
+		{"long nonce", map[uint64]any{6: append(n, 0)}},
+		{"short signer", map[uint64]any{5: [][]byte{h[:31]}}},
+		{"long digest", map[uint64]any{7: [][]byte{append(h, 0)}}},
+		{"null signers", map[uint64]any{5: cbor.RawMessage{0xf6}}},
+		{"null digest", map[uint64]any{7: cbor.RawMessage{0x81, 0xf6}}},
+		{"mode of 9 bits", map[uint64]any{4: 256}},
+		{"negative expiry", map[uint64]any{3: -1}},
+		{"float expiry", map[uint64]any{3: 1.5}},
+		{"no nonce", map[uint64]any{6: nil}},
+		{"key 8", map[uint64]any{8: 0}},
 		{"too many digests", map[uint64]any{7: make([][32]byte, ledger.MaxOperations+2)}},
 	} {
 		if err := ledger.Decode(with(base, tt.keys), new(ledger.Tx)); err == nil {
@@ -164,22 +173,37 @@ func TestEnvelopeForm(t *testing.T) {
 		name string
 		raw  []byte
 	}{
-		{"no tag", good[2:]}, {"COSE_Sign1", append([]byte{0xd2}, good[2:]...)}, {"long tag", append([]byte{0xd9, 0, 0x62}, good[2:]...)},
-		{"two tags", append(bytes.Clone(tag), good...)}, {"nothing", nil}, {"trailing byte", append(bytes.Clone(good), 0)},
-		{"body header", build([]byte{0xa0}, empty, payload, sigs)}, {"null body header", build(nil, empty, payload, sigs)},
-		{"unprotected", build([]byte{}, map[int]any{4: a}, payload, sigs)}, {"null unprotected", build([]byte{}, nil, payload, sigs)},
-		{"detached payload", build([]byte{}, empty, nil, sigs)}, {"three parts", build([]byte{}, empty, payload)},
+		{"no tag", good[2:]},
+		{"COSE_Sign1", append([]byte{0xd2}, good[2:]...)},
+		{"long tag", append([]byte{0xd9, 0, 0x62}, good[2:]...)},
+		{"two tags", append(bytes.Clone(tag), good...)},
+		{"nothing", nil},
+		{"trailing byte", append(bytes.Clone(good), 0)},
+		{"body header", build([]byte{0xa0}, empty, payload, sigs)},
+		{"null body header", build(nil, empty, payload, sigs)},
+		{"unprotected", build([]byte{}, map[int]any{4: a}, payload, sigs)},
+		{"null unprotected", build([]byte{}, nil, payload, sigs)},
+		{"detached payload", build([]byte{}, empty, nil, sigs)},
+		{"three parts", build([]byte{}, empty, payload)},
 		{"five parts", build([]byte{}, empty, payload, sigs, 0)},
-		{"no signatures", build([]byte{}, empty, payload, []any{})}, {"one signature", build([]byte{}, empty, payload, sigs[:1])},
-		{"signatures exchanged", build([]byte{}, empty, payload, one(sigs[1], sigs[0]))}, {"a signature twice", build([]byte{}, empty, payload, one(sigs[0], sigs[0]))},
+		{"no signatures", build([]byte{}, empty, payload, []any{})},
+		{"one signature", build([]byte{}, empty, payload, sigs[:1])},
+		{"signatures exchanged", build([]byte{}, empty, payload, one(sigs[1], sigs[0]))},
+		{"a signature twice", build([]byte{}, empty, payload, one(sigs[0], sigs[0]))},
 		{"unknown algorithm", build([]byte{}, empty, payload, one(sig(protected(-257, a)), sigs[1]))},
 		{"no algorithm", build([]byte{}, empty, payload, one(sig(ledger.Encode(map[int]any{4: a})), sigs[1]))},
-		{"another protected header", build([]byte{}, empty, payload, one(sig(ledger.Encode(map[int]any{1: -8, 4: a, 5: 0})), sigs[1]))},
+		{"another protected header",
+			build([]byte{}, empty, payload, one(sig(ledger.Encode(map[int]any{1: -8, 4: a, 5: 0})), sigs[1]))},
 		{"empty protected header", build([]byte{}, empty, payload, one(sig([]byte{}), sigs[1]))},
-		{"short signature", build([]byte{}, empty, payload, one([]any{protected(-8, a), empty, make([]byte, 63)}, sigs[1]))},
-		{"long signature", build([]byte{}, empty, payload, one([]any{protected(-8, a), empty, make([]byte, profile.MaxSignature+1)}, sigs[1]))},
-		{"unprotected in a signature", build([]byte{}, empty, payload, one([]any{protected(-8, a), map[int]any{1: -8}, make([]byte, 64)}, sigs[1]))},
-		{"version", change(map[uint64]any{1: 2})}, {"mode", change(map[uint64]any{4: 2})}, {"no operations", change(map[uint64]any{7: []any{}})},
+		{"short signature",
+			build([]byte{}, empty, payload, one([]any{protected(-8, a), empty, make([]byte, 63)}, sigs[1]))},
+		{"long signature", build([]byte{}, empty, payload,
+			one([]any{protected(-8, a), empty, make([]byte, profile.MaxSignature+1)}, sigs[1]))},
+		{"unprotected in a signature", build([]byte{}, empty, payload,
+			one([]any{protected(-8, a), map[int]any{1: -8}, make([]byte, 64)}, sigs[1]))},
+		{"version", change(map[uint64]any{1: 2})},
+		{"mode", change(map[uint64]any{4: 2})},
+		{"no operations", change(map[uint64]any{7: []any{}})},
 		{"too many operations", change(map[uint64]any{7: make([][32]byte, ledger.MaxOperations+1)})},
 		{"unsorted", build([]byte{}, empty, with(tx, map[uint64]any{5: [][]byte{b, a}}), one(sigs[1], sigs[0]))},
 		{"equal", build([]byte{}, empty, with(tx, map[uint64]any{5: [][]byte{a, a}}), one(sigs[0], sigs[0]))},
@@ -199,7 +223,8 @@ func TestEnvelopeForm(t *testing.T) {
 	}
 	_, err = ledger.ParseEnvelope(build([]byte{}, empty, with(tx, map[uint64]any{5: ids}), many), ledger.ForLedger)
 	wantCode(t, "17 signers", err, reason.Malformed)
-	if _, err := ledger.ParseEnvelope(build([]byte{}, empty, with(tx, map[uint64]any{5: ids[:16]}), many[:16]), ledger.ForLedger); err != nil {
+	if _, err := ledger.ParseEnvelope(build([]byte{}, empty, with(tx, map[uint64]any{5: ids[:16]}), many[:16]),
+		ledger.ForLedger); err != nil {
 		t.Errorf("16 signers: %v", err)
 	}
 }
@@ -271,7 +296,8 @@ func TestBlockForm(t *testing.T) {
 		{"payload hash", reason.Malformed, block(1, raw(func(c *ledger.Header) { c.Payload[0] ^= 1 }), []any{sub})},
 		{"header version", reason.Malformed, block(1, raw(func(c *ledger.Header) { c.Version = 3 }), []any{sub})},
 		{"short signature", reason.Malformed, block(1, []any{same[0], make([]byte, 63)}, []any{sub})},
-		{"header not canonical", reason.Malformed, block(1, []any{append([]byte{0xb8, 9}, same[0].([]byte)[1:]...), same[1]}, []any{sub})},
+		{"header not canonical", reason.Malformed,
+			block(1, []any{append([]byte{0xb8, 9}, same[0].([]byte)[1:]...), same[1]}, []any{sub})},
 		{"body", reason.BodyMismatch, block(1, same, []any{[]any{1, e.sub.Envelope, [][]byte{{1}}}})},
 		{"trailing byte", reason.Malformed, append(bytes.Clone(e.block1), 0)},
 		{"too large", reason.TooLarge, make([]byte, ledger.MaxBlock+1)},
@@ -295,13 +321,17 @@ func TestBlockOfManyTransactions(t *testing.T) {
 	build := func(n int) []byte {
 		var txs []*ledger.Parsed
 		for i := range n {
-			sub, err := ledger.SignTx(ledger.Tx{Nonce: [16]byte{byte(i), byte(i >> 8)}}, [][]byte{body}, ledger.ForLedger, e.signer(t, "line"))
+			sub, err := ledger.SignTx(ledger.Tx{Nonce: [16]byte{byte(i), byte(i >> 8)}}, [][]byte{body},
+				ledger.ForLedger, e.signer(t, "line"))
 			testkit.Check(t, err)
 			p, err := ledger.ParseSubmission(sub.Encode(), ledger.ForLedger)
 			testkit.Check(t, err)
 			txs = append(txs, p)
 		}
-		return ledger.EncodeBlock(ledger.SignHeader(&ledger.Header{Version: ledger.HeaderVersion, Payload: ledger.PayloadHash(nil, txs)}, e.keys["block"]), nil, txs)
+		return ledger.EncodeBlock(ledger.SignHeader(&ledger.Header{
+			Version: ledger.HeaderVersion,
+			Payload: ledger.PayloadHash(nil, txs),
+		}, e.keys["block"]), nil, txs)
 	}
 	if _, err := ledger.ParseBlock(build(ledger.MaxOperations)); err != nil {
 		t.Error(err)
@@ -330,9 +360,13 @@ func TestEntryForm(t *testing.T) {
 	entry := func(parts ...any) []byte { return ledger.Encode(parts) }
 	kind := func(k uint64, leaf []byte) []byte { return entry(1, k, cbor.RawMessage(leaf)) }
 	good := map[string][]byte{
-		"tx": kind(1, with(tx, nil)), "op": kind(2, with(op, nil)), "epoch": kind(3, with(epoch, nil)),
-		"protection 0": kind(2, effects(map[uint64]any{3: 0})), "batch": kind(2, effects(map[uint64]any{11: h[:20]})),
-		"1,000 runs": kind(2, effects(map[uint64]any{5: runs(ledger.MaxRuns, 1)})), "key root": kind(3, with(epoch, map[uint64]any{7: h})),
+		"tx":           kind(1, with(tx, nil)),
+		"op":           kind(2, with(op, nil)),
+		"epoch":        kind(3, with(epoch, nil)),
+		"protection 0": kind(2, effects(map[uint64]any{3: 0})),
+		"batch":        kind(2, effects(map[uint64]any{11: h[:20]})),
+		"1,000 runs":   kind(2, effects(map[uint64]any{5: runs(ledger.MaxRuns, 1)})),
+		"key root":     kind(3, with(epoch, map[uint64]any{7: h})),
 		"256 unlogged": kind(3, with(epoch, map[uint64]any{6: unlogged(ledger.MaxUnlogged)})),
 	}
 	for name, raw := range good {
@@ -341,20 +375,39 @@ func TestEntryForm(t *testing.T) {
 		}
 	}
 	for name, raw := range map[string][]byte{
-		"version": entry(2, 1, tx), "kind 0": kind(0, with(tx, nil)), "kind 4": kind(4, with(tx, nil)), "kind of another": kind(2, with(tx, nil)),
-		"four parts": entry(1, 1, tx, 0), "null entry": entry(1, 1, nil), "too large": make([]byte, ledger.MaxEntry+1), "nothing": nil,
-		"trailing byte": append(kind(1, with(tx, nil)), 0), "long kind": append([]byte{0x83, 1, 0x18, 1}, with(tx, nil)...),
-		"no codes": kind(1, with(tx, map[uint64]any{2: []any{}})), "null codes": kind(1, with(tx, map[uint64]any{2: cbor.RawMessage{0xf6}})),
-		"1,025 codes": kind(1, with(tx, map[uint64]any{2: make([]uint16, 1025)})), "code of 17 bits": kind(1, with(tx, map[uint64]any{2: []any{1 << 16}})),
-		"null envelope": kind(1, with(tx, map[uint64]any{1: cbor.RawMessage{0xf6}})), "null body": kind(2, with(op, map[uint64]any{3: cbor.RawMessage{0xf6}})),
-		"no time": kind(2, effects(map[uint64]any{10: nil})), "no rules": kind(2, effects(map[uint64]any{13: nil})),
-		"unknown effect": kind(2, effects(map[uint64]any{15: 1})), "evidence 0": kind(2, effects(map[uint64]any{2: 0})),
-		"empty runs": kind(2, effects(map[uint64]any{5: []any{}})), "short owner": kind(2, effects(map[uint64]any{1: h[:15]})),
-		"batch not canonical":   kind(2, effects(map[uint64]any{11: cbor.RawMessage(append([]byte{0x58, 20}, h[:20]...))})),
-		"batch of another form": kind(2, effects(map[uint64]any{11: 1})), "null batch": kind(2, effects(map[uint64]any{11: cbor.RawMessage{0xf6}})),
-		"status 4": kind(2, effects(map[uint64]any{5: runs(1, 4)})), "1,001 runs": kind(2, effects(map[uint64]any{5: runs(ledger.MaxRuns+1, 1)})),
-		"short status root": kind(3, with(epoch, map[uint64]any{3: h[:31]})), "null unlogged": kind(3, with(epoch, map[uint64]any{6: cbor.RawMessage{0xf6}})),
-		"257 unlogged": kind(3, with(epoch, map[uint64]any{6: unlogged(ledger.MaxUnlogged + 1)})), "no header": kind(3, with(epoch, map[uint64]any{1: nil})),
+		"version":         entry(2, 1, tx),
+		"kind 0":          kind(0, with(tx, nil)),
+		"kind 4":          kind(4, with(tx, nil)),
+		"kind of another": kind(2, with(tx, nil)),
+		"four parts":      entry(1, 1, tx, 0),
+		"null entry":      entry(1, 1, nil),
+		"too large":       make([]byte, ledger.MaxEntry+1),
+		"nothing":         nil,
+		"trailing byte":   append(kind(1, with(tx, nil)), 0),
+		"long kind":       append([]byte{0x83, 1, 0x18, 1}, with(tx, nil)...),
+		"no codes":        kind(1, with(tx, map[uint64]any{2: []any{}})),
+		"null codes":      kind(1, with(tx, map[uint64]any{2: cbor.RawMessage{0xf6}})),
+		"1,025 codes":     kind(1, with(tx, map[uint64]any{2: make([]uint16, 1025)})),
+		"code of 17 bits": kind(1, with(tx, map[uint64]any{2: []any{1 << 16}})),
+		"null envelope":   kind(1, with(tx, map[uint64]any{1: cbor.RawMessage{0xf6}})),
+		"null body":       kind(2, with(op, map[uint64]any{3: cbor.RawMessage{0xf6}})),
+		"no time":         kind(2, effects(map[uint64]any{10: nil})),
+		"no rules":        kind(2, effects(map[uint64]any{13: nil})),
+		"unknown effect":  kind(2, effects(map[uint64]any{15: 1})),
+		"evidence 0":      kind(2, effects(map[uint64]any{2: 0})),
+		"empty runs":      kind(2, effects(map[uint64]any{5: []any{}})),
+		"short owner":     kind(2, effects(map[uint64]any{1: h[:15]})),
+		"batch not canonical": kind(2, effects(map[uint64]any{
+			11: cbor.RawMessage(append([]byte{0x58, 20}, h[:20]...)),
+		})),
+		"batch of another form": kind(2, effects(map[uint64]any{11: 1})),
+		"null batch":            kind(2, effects(map[uint64]any{11: cbor.RawMessage{0xf6}})),
+		"status 4":              kind(2, effects(map[uint64]any{5: runs(1, 4)})),
+		"1,001 runs":            kind(2, effects(map[uint64]any{5: runs(ledger.MaxRuns+1, 1)})),
+		"short status root":     kind(3, with(epoch, map[uint64]any{3: h[:31]})),
+		"null unlogged":         kind(3, with(epoch, map[uint64]any{6: cbor.RawMessage{0xf6}})),
+		"257 unlogged":          kind(3, with(epoch, map[uint64]any{6: unlogged(ledger.MaxUnlogged + 1)})),
+		"no header":             kind(3, with(epoch, map[uint64]any{1: nil})),
 	} {
 		if x, err := ledger.ParseEntry(raw); err == nil || x != nil {
 			t.Errorf("%s: accepted", name)
@@ -383,19 +436,32 @@ func TestBodyForm(t *testing.T) {
 		return ledger.Encode([]any{2, cbor.RawMessage(with(map[uint64]any{1: 1, 2: 1, 3: h, 4: 0, 5: 4}, c))})
 	}
 	for name, raw := range map[string][]byte{
-		"publish": body(1, map[uint64]any{1: 1, 2: []byte{1}}), "commitment": body(1, map[uint64]any{1: 1, 3: h}), "revoke entry 0": change(nil),
-		"revoke key": change(map[uint64]any{2: 2, 4: nil}), "after entry 0": change(map[uint64]any{6: 0, 7: 0}),
+		"publish":        body(1, map[uint64]any{1: 1, 2: []byte{1}}),
+		"commitment":     body(1, map[uint64]any{1: 1, 3: h}),
+		"revoke entry 0": change(nil),
+		"revoke key":     change(map[uint64]any{2: 2, 4: nil}),
+		"after entry 0":  change(map[uint64]any{6: 0, 7: 0}),
 	} {
 		if _, _, err := ledger.ParseBody(raw); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	for name, raw := range map[string][]byte{
-		"neither": body(1, map[uint64]any{1: 1}), "both": body(1, map[uint64]any{1: 1, 2: []byte{1}, 3: h}), "empty certificate": body(1, map[uint64]any{1: 1, 2: []byte{}}),
-		"action 0": change(map[uint64]any{1: 0}), "action 4": change(map[uint64]any{1: 4}), "scope 0": change(map[uint64]any{2: 0}), "scope 7": change(map[uint64]any{2: 7}),
-		"no entry": change(map[uint64]any{4: nil}), "an entry with a key": change(map[uint64]any{2: 2}), "long SPKI": change(map[uint64]any{8: make([]byte, profile.MaxSPKI+1)}),
-		"empty SPKI": change(map[uint64]any{8: []byte{}}), "one part": ledger.Encode([]any{1}), "nothing": nil,
-		"null arguments": ledger.Encode([]any{1, nil}), "arguments of another": body(2, map[uint64]any{1: 1, 2: []byte{1}}),
+		"neither":              body(1, map[uint64]any{1: 1}),
+		"both":                 body(1, map[uint64]any{1: 1, 2: []byte{1}, 3: h}),
+		"empty certificate":    body(1, map[uint64]any{1: 1, 2: []byte{}}),
+		"action 0":             change(map[uint64]any{1: 0}),
+		"action 4":             change(map[uint64]any{1: 4}),
+		"scope 0":              change(map[uint64]any{2: 0}),
+		"scope 7":              change(map[uint64]any{2: 7}),
+		"no entry":             change(map[uint64]any{4: nil}),
+		"an entry with a key":  change(map[uint64]any{2: 2}),
+		"long SPKI":            change(map[uint64]any{8: make([]byte, profile.MaxSPKI+1)}),
+		"empty SPKI":           change(map[uint64]any{8: []byte{}}),
+		"one part":             ledger.Encode([]any{1}),
+		"nothing":              nil,
+		"null arguments":       ledger.Encode([]any{1, nil}),
+		"arguments of another": body(2, map[uint64]any{1: 1, 2: []byte{1}}),
 	} {
 		_, _, err := ledger.ParseBody(raw)
 		wantCode(t, name, err, reason.BadBody)
@@ -419,7 +485,12 @@ func lifecycleBodies() map[ledger.Op]map[uint64]any {
 
 func TestLifecycleStepForm(t *testing.T) {
 	for op, whole := range lifecycleBodies() {
-		optional := map[ledger.Op][]uint64{ledger.OpRekey: {7, 8}, ledger.OpTransfer: {4}, ledger.OpRetire: {3}, ledger.OpReturn: {3}}[op]
+		optional := map[ledger.Op][]uint64{
+			ledger.OpRekey:    {7, 8},
+			ledger.OpTransfer: {4},
+			ledger.OpRetire:   {3},
+			ledger.OpReturn:   {3},
+		}[op]
 		parse := func(change map[uint64]any) error {
 			raw := ledger.Encode([]any{op, cbor.RawMessage(with(whole, change))})
 			got, args, err := ledger.ParseBody(raw)
@@ -442,7 +513,11 @@ func TestLifecycleStepForm(t *testing.T) {
 			if err := parse(map[uint64]any{key: nil}); (err == nil) != slices.Contains(optional, key) {
 				t.Errorf("%s without key %d: %v", op, key, err)
 			}
-			for what, bad := range map[string]any{"null": cbor.RawMessage{0xf6}, "a string": "x", "an empty byte string": []byte{}} {
+			for what, bad := range map[string]any{
+				"null":                 cbor.RawMessage{0xf6},
+				"a string":             "x",
+				"an empty byte string": []byte{},
+			} {
 				if err := parse(map[uint64]any{key: bad}); err == nil {
 					t.Errorf("%s: key %d was accepted as %s", op, key, what)
 				}
@@ -477,7 +552,8 @@ func TestLifecycleStepForm(t *testing.T) {
 func TestProofMessageIsUnambiguous(t *testing.T) {
 	step := &ledger.Activate{Target: ledger.Hash{1}, Previous: 2}
 	got := ledger.ProofMessage(ledger.Hash{3}, ledger.OrgID{4}, step)
-	want := "quorate/possession/1\n" + "\x03" + strings.Repeat("\x00", 31) + "\x05" + "\x04" + strings.Repeat("\x00", 15) + "\x01" + strings.Repeat("\x00", 31) +
+	want := "quorate/possession/1\n" + "\x03" + strings.Repeat("\x00", 31) + "\x05" + "\x04" +
+		strings.Repeat("\x00", 15) + "\x01" + strings.Repeat("\x00", 31) +
 		strings.Repeat("\x00", 7) + "\x02"
 	if string(got) != want {
 		t.Errorf("%x", got)
@@ -508,7 +584,9 @@ func TestMemberSetForm(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Every valid member name must give a policy file that parses.
-	for _, name := range []string{"log", "witness", "group", "quorum", "all", "any", "none", "members", "member", "-", "0", "main", "expires"} {
+	for _, name := range []string{
+		"log", "witness", "group", "quorum", "all", "any", "none", "members", "member", "-", "0", "main", "expires",
+	} {
 		m := base()
 		m.Members[2].Name = name
 		_, err := ledger.ParseMemberSet(ledger.Encode(m))
@@ -522,7 +600,8 @@ func TestMemberSetForm(t *testing.T) {
 	for i := uint64(1); ; i++ {
 		id := (&tlog.VKey{Name: m.Origin(0), Type: tlog.TypeLog, Public: logKey(i)}).ID()
 		if old, ok := ids[id]; ok {
-			m.Members[0].Keys[ledger.KeyLog], m.Members[3].Keys[ledger.KeyLog] = ledger.Ed25519SPKI(logKey(old)), ledger.Ed25519SPKI(logKey(i))
+			m.Members[0].Keys[ledger.KeyLog], m.Members[3].Keys[ledger.KeyLog] = ledger.Ed25519SPKI(logKey(old)),
+				ledger.Ed25519SPKI(logKey(i))
 			break
 		}
 		ids[id] = i
@@ -531,16 +610,25 @@ func TestMemberSetForm(t *testing.T) {
 		t.Error("two log keys of one id: accepted")
 	}
 	for name, change := range map[string]func(*ledger.MemberSet){
-		"version": func(m *ledger.MemberSet) { m.Version = 2 }, "consortium": func(m *ledger.MemberSet) { m.Consortium = "c+example" },
-		"line feed": func(m *ledger.MemberSet) { m.Channel = "main\n" }, "no channel": func(m *ledger.MemberSet) { m.Channel = "" },
-		"number 0": func(m *ledger.MemberSet) { m.Number = 0 }, "first with previous": func(m *ledger.MemberSet) { m.Previous[0] = 1 },
-		"second without": func(m *ledger.MemberSet) { m.Number = 2 }, "no members": func(m *ledger.MemberSet) { m.Members, m.Quorum = nil, 0 },
-		"quorum of 2 of 4": func(m *ledger.MemberSet) { m.Quorum = 2 }, "quorum of 5 of 4": func(m *ledger.MemberSet) { m.Quorum = 5 },
-		"quorum that overflows": func(m *ledger.MemberSet) { m.Quorum = 1<<63 + 1 }, "numbers": func(m *ledger.MemberSet) { m.Members[1].Number = 1 },
-		"member 0": func(m *ledger.MemberSet) { m.Members[0].Number = 0 }, "names": func(m *ledger.MemberSet) { m.Members[1].Name = "a" },
-		"name": func(m *ledger.MemberSet) { m.Members[1].Name = "A" }, "six keys": func(m *ledger.MemberSet) { delete(m.Members[0].Keys, 6) },
-		"Ed25519 for ML-DSA": func(m *ledger.MemberSet) { m.Members[0].Keys[7] = spki(200) },
-		"eight keys":         func(m *ledger.MemberSet) { m.Members[0].Keys[8] = spki(200) }, "key 0": func(m *ledger.MemberSet) { m.Members[0].Keys[0] = spki(200) },
+		"version":                   func(m *ledger.MemberSet) { m.Version = 2 },
+		"consortium":                func(m *ledger.MemberSet) { m.Consortium = "c+example" },
+		"line feed":                 func(m *ledger.MemberSet) { m.Channel = "main\n" },
+		"no channel":                func(m *ledger.MemberSet) { m.Channel = "" },
+		"number 0":                  func(m *ledger.MemberSet) { m.Number = 0 },
+		"first with previous":       func(m *ledger.MemberSet) { m.Previous[0] = 1 },
+		"second without":            func(m *ledger.MemberSet) { m.Number = 2 },
+		"no members":                func(m *ledger.MemberSet) { m.Members, m.Quorum = nil, 0 },
+		"quorum of 2 of 4":          func(m *ledger.MemberSet) { m.Quorum = 2 },
+		"quorum of 5 of 4":          func(m *ledger.MemberSet) { m.Quorum = 5 },
+		"quorum that overflows":     func(m *ledger.MemberSet) { m.Quorum = 1<<63 + 1 },
+		"numbers":                   func(m *ledger.MemberSet) { m.Members[1].Number = 1 },
+		"member 0":                  func(m *ledger.MemberSet) { m.Members[0].Number = 0 },
+		"names":                     func(m *ledger.MemberSet) { m.Members[1].Name = "a" },
+		"name":                      func(m *ledger.MemberSet) { m.Members[1].Name = "A" },
+		"six keys":                  func(m *ledger.MemberSet) { delete(m.Members[0].Keys, 6) },
+		"Ed25519 for ML-DSA":        func(m *ledger.MemberSet) { m.Members[0].Keys[7] = spki(200) },
+		"eight keys":                func(m *ledger.MemberSet) { m.Members[0].Keys[8] = spki(200) },
+		"key 0":                     func(m *ledger.MemberSet) { m.Members[0].Keys[0] = spki(200) },
 		"a key twice":               func(m *ledger.MemberSet) { m.Members[0].Keys[6] = m.Members[1].Keys[1] },
 		"long log key":              func(m *ledger.MemberSet) { m.Members[0].Keys[1] = append(spki(1), 0) },
 		"block key of another kind": func(m *ledger.MemberSet) { m.Members[0].Keys[3] = []byte{1} },
@@ -562,7 +650,8 @@ func TestMemberSetForm(t *testing.T) {
 		t.Error("too large: accepted")
 	}
 	p := base().Policy(3)
-	if err := p.Check(); err != nil || p.Origin != "c.example/main/3" || p.Witnesses[2].Key.Name != "c.example/c" || p.F() != 1 {
+	err := p.Check()
+	if err != nil || p.Origin != "c.example/main/3" || p.Witnesses[2].Key.Name != "c.example/c" || p.F() != 1 {
 		t.Errorf("policy %+v, %v", p, err)
 	}
 	if again, err := tlog.ParsePolicy(p.Format()); err != nil || again.Quorum != 3 {
@@ -588,7 +677,9 @@ func TestStatusBits(t *testing.T) {
 }
 
 func TestIsEpochMatchesParser(t *testing.T) {
-	for _, raw := range [][]byte{(&ledger.TxEntry{}).Encode(), (&ledger.OpEntry{}).Encode(), (&ledger.Epoch{}).Encode()} {
+	for _, raw := range [][]byte{
+		(&ledger.TxEntry{}).Encode(), (&ledger.OpEntry{}).Encode(), (&ledger.Epoch{}).Encode(),
+	} {
 		e, err := ledger.ParseEntry(raw)
 		want := err == nil && e.Epoch != nil
 		if err != nil {

@@ -20,8 +20,8 @@ type Continuation struct {
 }
 
 const (
-	// ContinuationGap is how far at least the log after a lost quorum is above the newest known one. The members may have
-	// opened logs that no surviving copy shows, and must never sign in one of those again.
+	// ContinuationGap is how far at least the log after a lost quorum is above the newest known one. The members may
+	// have opened logs that no surviving copy shows, and must never sign in one of those again.
 	ContinuationGap = 4
 	// MaxContinuations bounds [Epoch.Continuations].
 	MaxContinuations = 64

@@ -113,7 +113,8 @@ func ParseContradiction(raw []byte) (*Contradiction, error) {
 	}
 	switch {
 	case c.Version != 1 || c.Kind < TwoHeaders || c.Kind > TwoVotes:
-		return nil, reason.New(reason.BadEvidence, "unsupported version or kind of evidence: version %d, %v", c.Version, c.Kind)
+		return nil, reason.New(reason.BadEvidence, "unsupported version or kind of evidence: version %d, %v",
+			c.Version, c.Kind)
 	case c.Kind != TwoCheckpoints && (c.Root != nil || len(c.Consistency) > 0):
 		return nil, reason.New(reason.BadEvidence, "only evidence about checkpoints may have a consistency proof")
 	}
@@ -205,8 +206,14 @@ func (c *Contradiction) headers() (*allegedFact, error) {
 	case h[0].Height == 0:
 		return nil, notContradictory("genesis headers cannot be used as evidence")
 	}
-	return &allegedFact{fact: Fact{Kind: TwoHeaders, Key: h[0].Proposer, Log: h[0].Log, Height: h[0].Height, View: h[0].View}, channel: h[0].Channel, purpose: KeyBlock,
-		signed: byBlockKey(h[0].Proposer, func(key ed25519.PublicKey) bool { return signed[0].VerifiedBy(key) && signed[1].VerifiedBy(key) })}, nil
+	return &allegedFact{
+		fact:    Fact{Kind: TwoHeaders, Key: h[0].Proposer, Log: h[0].Log, Height: h[0].Height, View: h[0].View},
+		channel: h[0].Channel,
+		purpose: KeyBlock,
+		signed: byBlockKey(h[0].Proposer, func(key ed25519.PublicKey) bool {
+			return signed[0].VerifiedBy(key) && signed[1].VerifiedBy(key)
+		}),
+	}, nil
 }
 
 func (c *Contradiction) votes() (*allegedFact, error) {
@@ -234,8 +241,14 @@ func (c *Contradiction) votes() (*allegedFact, error) {
 	if v[0].Opening != nil {
 		fact.Opening, fact.Height = true, 0
 	}
-	return &allegedFact{fact: fact, channel: v[0].Channel, purpose: KeyBlock,
-		signed: byBlockKey(v[0].Key, func(key ed25519.PublicKey) bool { return signed[0].VerifiedBy(key) && signed[1].VerifiedBy(key) })}, nil
+	return &allegedFact{
+		fact:    fact,
+		channel: v[0].Channel,
+		purpose: KeyBlock,
+		signed: byBlockKey(v[0].Key, func(key ed25519.PublicKey) bool {
+			return signed[0].VerifiedBy(key) && signed[1].VerifiedBy(key)
+		}),
+	}, nil
 }
 
 func byBlockKey(id Hash, verified func(ed25519.PublicKey) bool) func(*MemberSet, *Member) bool {
@@ -266,19 +279,23 @@ func (c *Contradiction) checkpoints() (*allegedFact, error) {
 	if err != nil {
 		return nil, reason.New(reason.BadEvidence, "the origin %q does not end in a log number", cp[0].Origin)
 	}
-	return &allegedFact{fact: Fact{Kind: TwoCheckpoints, Log: log, Size: cp[0].Size}, purpose: KeyCosigning, signed: func(set *MemberSet, m *Member) bool {
-		public, ok := Ed25519FromSPKI(m.Keys[KeyCosigning])
-		if !ok || cp[0].Origin != set.Origin(log) {
-			return false
-		}
-		key := tlog.VKey{Name: set.CosignerName(m.Name), Type: tlog.TypeCosignature, Public: public}
-		for i := range cp {
-			if _, ok := tlog.VerifyCosignature(cp[i], key, sig[i]); !ok {
+	return &allegedFact{
+		fact:    Fact{Kind: TwoCheckpoints, Log: log, Size: cp[0].Size},
+		purpose: KeyCosigning,
+		signed: func(set *MemberSet, m *Member) bool {
+			public, ok := Ed25519FromSPKI(m.Keys[KeyCosigning])
+			if !ok || cp[0].Origin != set.Origin(log) {
 				return false
 			}
-		}
-		return true
-	}}, nil
+			key := tlog.VKey{Name: set.CosignerName(m.Name), Type: tlog.TypeCosignature, Public: public}
+			for i := range cp {
+				if _, ok := tlog.VerifyCosignature(cp[i], key, sig[i]); !ok {
+					return false
+				}
+			}
+			return true
+		},
+	}, nil
 }
 
 // differ checks that checkpoints a and b cannot belong to the same tree.
@@ -296,7 +313,8 @@ func (c *Contradiction) differ(a, b tlog.Checkpoint) error {
 	case a.Size > b.Size || a.Size == 0:
 		return reason.New(reason.BadEvidence, "the smaller tree must come first and must not be empty")
 	case c.Root == nil || len(c.Consistency) > 64:
-		return reason.New(reason.BadEvidence, "checkpoints of different sizes need a root and a consistency proof of at most 64 hashes")
+		return reason.New(reason.BadEvidence,
+			"checkpoints of different sizes need a root and a consistency proof of at most 64 hashes")
 	case *c.Root == a.Root:
 		return notContradictory("the larger tree extends the smaller one")
 	}

@@ -62,22 +62,32 @@ func TestContradictionEvidence(t *testing.T) {
 	two := func(a, b []byte) *ledger.Contradiction { return ledger.Contradict(ledger.TwoCheckpoints, a, b) }
 	sizes := func(small tree, m int, large tree, n int) *ledger.Contradiction {
 		root := large.at(origin, m).Root
-		return &ledger.Contradiction{Version: 1, Kind: ledger.TwoCheckpoints, First: note(small.at(origin, m), 1), Second: note(large.at(origin, n), 2), Root: &root, Consistency: large.consistency(m, n)}
+		return &ledger.Contradiction{
+			Version: 1, Kind: ledger.TwoCheckpoints, First: note(small.at(origin, m), 1),
+			Second: note(large.at(origin, n), 2), Root: &root, Consistency: large.consistency(m, n),
+		}
 	}
 	header := func(mutate func(a, b *ledger.Header), keys ...string) *ledger.Contradiction {
-		a := ledger.Header{Version: ledger.HeaderVersion, Channel: ch, Height: 7, View: 3, Time: 5, Proposer: ledger.Sum(x.SPKI("ca-d/block"))}
+		a := ledger.Header{
+			Version: ledger.HeaderVersion, Channel: ch, Height: 7, View: 3, Time: 5,
+			Proposer: ledger.Sum(x.SPKI("ca-d/block")),
+		}
 		b := a
 		b.Time++
 		mutate(&a, &b)
-		return ledger.Contradict(ledger.TwoHeaders, ledger.Encode(ledger.SignHeader(&a, x.Key(keys[0]))), ledger.Encode(ledger.SignHeader(&b, x.Key(keys[1]))))
+		return ledger.Contradict(ledger.TwoHeaders, ledger.Encode(ledger.SignHeader(&a, x.Key(keys[0]))),
+			ledger.Encode(ledger.SignHeader(&b, x.Key(keys[1]))))
 	}
 	d := []string{"ca-d/block", "ca-d/block"}
 	votes := func(mutate func(a, b *ledger.LogVote)) *ledger.Contradiction {
-		a := ledger.LogVote{Version: 1, Channel: ch, Log: 2, Height: 7, Header: ledger.Hash{1}, Key: ledger.Sum(x.SPKI("ca-d/block"))}
+		a := ledger.LogVote{
+			Version: 1, Channel: ch, Log: 2, Height: 7, Header: ledger.Hash{1}, Key: ledger.Sum(x.SPKI("ca-d/block")),
+		}
 		b := a
 		b.Header = ledger.Hash{2}
 		mutate(&a, &b)
-		return ledger.Contradict(ledger.TwoVotes, ledger.Encode(ledger.SignVote(&a, x.Key(d[0]))), ledger.Encode(ledger.SignVote(&b, x.Key(d[1]))))
+		return ledger.Contradict(ledger.TwoVotes, ledger.Encode(ledger.SignVote(&a, x.Key(d[0]))),
+			ledger.Encode(ledger.SignVote(&b, x.Key(d[1]))))
 	}
 	opening, other := ledger.Hash{8}, ledger.Hash{9}
 	mutated := func(c *ledger.Contradiction, mutate func(c *ledger.Contradiction)) *ledger.Contradiction {
@@ -94,10 +104,14 @@ func TestContradictionEvidence(t *testing.T) {
 		{"of two views", header(func(a, b *ledger.Header) { b.View++ }, d...), reason.EvidenceProvesNothing},
 		{"of two heights", header(func(a, b *ledger.Header) { b.Height++ }, d...), reason.EvidenceProvesNothing},
 		{"of two logs", header(func(a, b *ledger.Header) { b.Log++ }, d...), reason.EvidenceProvesNothing},
-		{"of two proposers", header(func(a, b *ledger.Header) { b.Proposer = ledger.Sum(x.SPKI("ca-c/block")) }, d[0], "ca-c/block"), reason.EvidenceProvesNothing},
-		{"of another channel", header(func(a, b *ledger.Header) { a.Channel[0]++; b.Channel[0]++ }, d...), reason.EvidenceOfNobody},
-		{"second header signed by another key", header(func(a, b *ledger.Header) {}, d[0], "ca-c/block"), reason.EvidenceOfNobody},
-		{"first header signed by another key", header(func(a, b *ledger.Header) {}, "ca-c/block", d[0]), reason.EvidenceOfNobody},
+		{"of two proposers", header(func(a, b *ledger.Header) { b.Proposer = ledger.Sum(x.SPKI("ca-c/block")) }, d[0],
+			"ca-c/block"), reason.EvidenceProvesNothing},
+		{"of another channel", header(func(a, b *ledger.Header) { a.Channel[0]++; b.Channel[0]++ }, d...),
+			reason.EvidenceOfNobody},
+		{"second header signed by another key", header(func(a, b *ledger.Header) {}, d[0], "ca-c/block"),
+			reason.EvidenceOfNobody},
+		{"first header signed by another key", header(func(a, b *ledger.Header) {}, "ca-c/block", d[0]),
+			reason.EvidenceOfNobody},
 		{"by an unknown key", header(func(a, b *ledger.Header) {
 			a.Proposer = ledger.Sum(x.SPKI("nobody"))
 			b.Proposer = a.Proposer
@@ -106,36 +120,53 @@ func TestContradictionEvidence(t *testing.T) {
 			a.Proposer = ledger.Sum(x.SPKI("ca-d/log"))
 			b.Proposer = a.Proposer
 		}, "ca-d/log", "ca-d/log"), reason.EvidenceOfNobody},
-		{"genesis", header(func(a, b *ledger.Header) { a.Height, b.Height = 0, 0 }, d...), reason.EvidenceProvesNothing},
-		{"out of order", mutated(header(func(a, b *ledger.Header) {}, d...), func(c *ledger.Contradiction) { c.First, c.Second = c.Second, c.First }), reason.BadEvidence},
-		{"of an unknown version", mutated(header(func(a, b *ledger.Header) {}, d...), func(c *ledger.Contradiction) { c.Version = 2 }), reason.BadEvidence},
-		{"headers as votes", mutated(header(func(a, b *ledger.Header) {}, d...), func(c *ledger.Contradiction) { c.Kind = ledger.TwoVotes }), reason.BadEvidence},
+		{"genesis", header(func(a, b *ledger.Header) { a.Height, b.Height = 0, 0 }, d...),
+			reason.EvidenceProvesNothing},
+		{"out of order", mutated(header(func(a, b *ledger.Header) {}, d...),
+			func(c *ledger.Contradiction) { c.First, c.Second = c.Second, c.First }), reason.BadEvidence},
+		{"of an unknown version", mutated(header(func(a, b *ledger.Header) {}, d...),
+			func(c *ledger.Contradiction) { c.Version = 2 }), reason.BadEvidence},
+		{"headers as votes", mutated(header(func(a, b *ledger.Header) {}, d...),
+			func(c *ledger.Contradiction) { c.Kind = ledger.TwoVotes }), reason.BadEvidence},
 
 		{"two roots of a size", two(note(honest.at(origin, 9), 1), note(fork.at(origin, 9), 2)), reason.Accepted},
-		{"one root twice", two(note(honest.at(origin, 9), 1), note(honest.at(origin, 9), 2)), reason.EvidenceProvesNothing},
-		{"two logs", two(note(honest.at(origin, 9), 1), note(fork.at(x.Set.Origin(1), 9), 2)), reason.EvidenceProvesNothing},
+		{"one root twice", two(note(honest.at(origin, 9), 1), note(honest.at(origin, 9), 2)),
+			reason.EvidenceProvesNothing},
+		{"two logs", two(note(honest.at(origin, 9), 1), note(fork.at(x.Set.Origin(1), 9), 2)),
+			reason.EvidenceProvesNothing},
 		{"log 3", two(note(honest.at(x.Set.Origin(3), 9), 1), note(fork.at(x.Set.Origin(3), 9), 2)), reason.Accepted},
-		{"another consortium's log", two(note(honest.at("example.org/main/0", 9), 1), note(fork.at("example.org/main/0", 9), 2)), reason.EvidenceOfNobody},
-		{"a non-canonical log name", two(note(honest.at(x.Set.Origin(0)+"0", 9), 1), note(fork.at(x.Set.Origin(0)+"0", 9), 2)), reason.EvidenceOfNobody},
+		{"another consortium's log", two(note(honest.at("example.org/main/0", 9), 1),
+			note(fork.at("example.org/main/0", 9), 2)), reason.EvidenceOfNobody},
+		{"a non-canonical log name", two(note(honest.at(x.Set.Origin(0)+"0", 9), 1),
+			note(fork.at(x.Set.Origin(0)+"0", 9), 2)), reason.EvidenceOfNobody},
 		{"a fork and a larger log", sizes(fork, 10, honest, 17), reason.Accepted},
 		{"a fork at a power of two", sizes(fork, 8, honest, 20), reason.Accepted},
 		{"two sizes of one log", sizes(honest, 11, honest, 17), reason.EvidenceProvesNothing},
 		{"a size before the fork", sizes(honest, 3, fork, 17), reason.EvidenceProvesNothing},
-		{"a root that is not the larger tree's", mutated(sizes(honest, 10, honest, 17), func(c *ledger.Contradiction) { c.Root = &other }), reason.EvidenceProvesNothing},
-		{"a wrong consistency proof", mutated(sizes(fork, 10, honest, 17), func(c *ledger.Contradiction) { c.Consistency[0][0]++ }), reason.EvidenceProvesNothing},
-		{"two sizes without a proof", two(note(honest.at(origin, 9), 1), note(fork.at(origin, 10), 2)), reason.BadEvidence},
-		{"by two members", two(note(honest.at(origin, 9), 1), x.Cosigned(fork.at(origin, 9), "ca-c", "ca-c/cosigning", 2)), reason.EvidenceProvesNothing},
-		{"a bad signature", two(note(honest.at(origin, 9), 1), corruptNote(note(fork.at(origin, 9), 2))), reason.EvidenceOfNobody},
+		{"a root that is not the larger tree's", mutated(sizes(honest, 10, honest, 17),
+			func(c *ledger.Contradiction) { c.Root = &other }), reason.EvidenceProvesNothing},
+		{"a wrong consistency proof", mutated(sizes(fork, 10, honest, 17),
+			func(c *ledger.Contradiction) { c.Consistency[0][0]++ }), reason.EvidenceProvesNothing},
+		{"two sizes without a proof", two(note(honest.at(origin, 9), 1), note(fork.at(origin, 10), 2)),
+			reason.BadEvidence},
+		{"by two members", two(note(honest.at(origin, 9), 1),
+			x.Cosigned(fork.at(origin, 9), "ca-c", "ca-c/cosigning", 2)), reason.EvidenceProvesNothing},
+		{"a bad signature", two(note(honest.at(origin, 9), 1), corruptNote(note(fork.at(origin, 9), 2))),
+			reason.EvidenceOfNobody},
 
 		{"two votes", votes(func(a, b *ledger.LogVote) {}), reason.Accepted},
 		{"votes at two heights", votes(func(a, b *ledger.LogVote) { b.Height++ }), reason.EvidenceProvesNothing},
 		{"votes in two logs", votes(func(a, b *ledger.LogVote) { b.Log++ }), reason.EvidenceProvesNothing},
-		{"votes for two openings", votes(func(a, b *ledger.LogVote) { a.Opening, b.Opening, b.Height = &opening, &other, 8 }), reason.Accepted},
+		{"votes for two openings", votes(func(a, b *ledger.LogVote) {
+			a.Opening, b.Opening, b.Height = &opening, &other, 8
+		}), reason.Accepted},
 		{"a vote for an opening, and again when its start is final", votes(func(a, b *ledger.LogVote) {
 			a.Opening, b.Opening, b.Header, b.Final = &opening, &opening, a.Header, true
 		}), reason.EvidenceProvesNothing},
-		{"a vote for a header and one for an opening", votes(func(a, b *ledger.LogVote) { a.Opening = &opening }), reason.EvidenceProvesNothing},
-		{"votes in another channel", votes(func(a, b *ledger.LogVote) { a.Channel[0]++; b.Channel[0]++ }), reason.EvidenceOfNobody},
+		{"a vote for a header and one for an opening", votes(func(a, b *ledger.LogVote) { a.Opening = &opening }),
+			reason.EvidenceProvesNothing},
+		{"votes in another channel", votes(func(a, b *ledger.LogVote) { a.Channel[0]++; b.Channel[0]++ }),
+			reason.EvidenceOfNobody},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			c, err := ledger.ParseContradiction(tc.c.Encode())

@@ -36,8 +36,12 @@ func coseKeys(t *testing.T) []coseKey {
 	testkit.Check(t, err)
 	r, err := rsa.GenerateKey(rand.Reader, 2048)
 	testkit.Check(t, err)
-	keys := []coseKey{{key: ed, alg: cose.AlgorithmEdDSA}, {key: p256, alg: cose.AlgorithmES256}, {key: p384, alg: cose.AlgorithmES384},
-		{key: r, alg: cose.AlgorithmPS256}}
+	keys := []coseKey{
+		{key: ed, alg: cose.AlgorithmEdDSA},
+		{key: p256, alg: cose.AlgorithmES256},
+		{key: p384, alg: cose.AlgorithmES384},
+		{key: r, alg: cose.AlgorithmPS256},
+	}
 	for i := range keys {
 		k := &keys[i]
 		k.spki, err = x509.MarshalPKIXPublicKey(k.key.Public())
@@ -98,7 +102,8 @@ func TestEnvelopesOfOtherCOSELibraryAreAccepted(t *testing.T) {
 	testkit.Check(t, msg.Sign(rand.Reader, []byte(ledger.ForLedger), signers...))
 	raw, err := msg.MarshalCBOR()
 	testkit.Check(t, err)
-	p, err := ledger.ParseSubmission((&ledger.Submission{Envelope: raw, Bodies: [][]byte{coseBody}}).Encode(), ledger.ForLedger)
+	p, err := ledger.ParseSubmission((&ledger.Submission{Envelope: raw, Bodies: [][]byte{coseBody}}).Encode(),
+		ledger.ForLedger)
 	testkit.Check(t, err)
 	for i, s := range p.Signatures {
 		key, err := profile.ParseSPKI(keys[i].spki)

@@ -44,13 +44,15 @@ func (a *CrashStatement) check() error {
 
 // Covers reports whether a refuses every transaction that b refuses.
 func (a *CrashStatement) Covers(b *CrashStatement) bool {
-	return a.Block == b.Block && !slices.ContainsFunc(b.Transactions, func(id Hash) bool { return !slices.Contains(a.Transactions, id) })
+	return a.Block == b.Block &&
+		!slices.ContainsFunc(b.Transactions, func(id Hash) bool { return !slices.Contains(a.Transactions, id) })
 }
 
 // CrashStatementOf returns the statement that is the only operation of tx, or nil.
 func CrashStatementOf(tx *Parsed) *CrashStatement {
 	raw := tx.Bodies[0]
-	if len(tx.Bodies) > 1 || len(raw) < 3 || raw[0] != fastcbor.Array|2 || raw[1] != 0x18 || Op(raw[2]) != OpCrashStatement {
+	if len(tx.Bodies) > 1 || len(raw) < 3 || raw[0] != fastcbor.Array|2 || raw[1] != 0x18 ||
+		Op(raw[2]) != OpCrashStatement {
 		return nil
 	}
 	_, args, _ := ParseBody(raw) // a body that does not parse is refused in its turn

@@ -13,7 +13,8 @@ func FormatDID(consortium, kind string, parts ...string) string {
 	for _, part := range append([]string{consortium, kind}, parts...) {
 		b.WriteByte(':')
 		for _, c := range []byte(part) {
-			if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '-' || c == '_' {
+			if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' ||
+				c == '-' || c == '_' {
 				b.WriteByte(c)
 			} else {
 				fmt.Fprintf(&b, "%%%02X", c)

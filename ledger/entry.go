@@ -91,19 +91,21 @@ func (a Authority) String() string {
 // Effects are the results of validating an operation. They are stored in the log entry, so that a node can apply the
 // entry to its state without validating it again.
 type Effects struct {
-	Owner           *OrgID   `cbor:"1,keyasint,omitempty"`
-	Evidence        uint64   `cbor:"2,keyasint,omitempty"`
-	Protection      *uint64  `cbor:"3,keyasint,omitempty"` // 0 unknown, 1 secure element, 2 attested
-	Possession      uint64   `cbor:"4,keyasint,omitempty"`
-	Runs            []Run    `cbor:"5,keyasint,omitempty"`
-	Endorser        *Hash    `cbor:"6,keyasint,omitempty"` // key id of the endorsing line key or CA
-	Namespaces      []OrgID  `cbor:"7,keyasint,omitempty"`
-	Profile         uint64   `cbor:"8,keyasint,omitempty"`
-	Device          *Hash    `cbor:"9,keyasint,omitempty"`
-	Time            Millis   `cbor:"10,keyasint"`           // block time
-	Batch           *BatchID `cbor:"11,keyasint,omitempty"` // set for a manifest and for the publications that it endorses
-	HolderID        *OrgID   `cbor:"12,keyasint,omitempty"` // the organisation that now holds the device, if not its owner
-	ProtocolVersion uint64   `cbor:"13,keyasint"`           // protocol version under which it was validated
+	Owner      *OrgID  `cbor:"1,keyasint,omitempty"`
+	Evidence   uint64  `cbor:"2,keyasint,omitempty"`
+	Protection *uint64 `cbor:"3,keyasint,omitempty"` // 0 unknown, 1 secure element, 2 attested
+	Possession uint64  `cbor:"4,keyasint,omitempty"`
+	Runs       []Run   `cbor:"5,keyasint,omitempty"`
+	Endorser   *Hash   `cbor:"6,keyasint,omitempty"` // key id of the endorsing line key or CA
+	Namespaces []OrgID `cbor:"7,keyasint,omitempty"`
+	Profile    uint64  `cbor:"8,keyasint,omitempty"`
+	Device     *Hash   `cbor:"9,keyasint,omitempty"`
+	Time       Millis  `cbor:"10,keyasint"` // block time
+	// set for a manifest and for the publications that it endorses
+	Batch *BatchID `cbor:"11,keyasint,omitempty"`
+	// the organisation that now holds the device, if not its owner
+	HolderID        *OrgID `cbor:"12,keyasint,omitempty"`
+	ProtocolVersion uint64 `cbor:"13,keyasint"` // protocol version under which it was validated
 	// Authority is set for a status change, a lifecycle event or the registration of a line key.
 	Authority Authority `cbor:"14,keyasint,omitempty"`
 	// Members lists the numbers of the members that proposed or voted.
@@ -114,8 +116,9 @@ type Effects struct {
 	// same list.
 	BulkRevocations []BulkRevocationEffect `cbor:"20,keyasint,omitempty"`
 
-	Call       *CallEffect `cbor:"22,keyasint,omitempty"` // set for a contract call
-	ServiceKey *Hash       `cbor:"26,keyasint,omitempty"` // id of the service key that published an operator certificate
+	Call *CallEffect `cbor:"22,keyasint,omitempty"` // set for a contract call
+	// id of the service key that published an operator certificate
+	ServiceKey *Hash `cbor:"26,keyasint,omitempty"`
 
 	// Unproven is set for a publication whose certificate is in an unproven record.Key. See [Effects.TargetOf].
 	Unproven bool `cbor:"27,keyasint,omitempty"`

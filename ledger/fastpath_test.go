@@ -27,10 +27,17 @@ func TestFastEncodingMatchesCodec(t *testing.T) {
 		_, env, block := randomBlock(r)
 		demand(block.append(nil), block)
 		demand(block.Txs[0].append(nil), block.Txs[0])
-		if got, want := block.size(), len(Encode(block)); block.Version < 24 && block.Txs[0].Version < 24 && len(block.Txs) == 1 && got != want {
+		got, want := block.size(), len(Encode(block))
+		if block.Version < 24 && block.Txs[0].Version < 24 && len(block.Txs) == 1 && got != want {
 			t.Fatalf("%+v has %d bytes, want %d", block, want, got)
 		}
-		demand(toBeSigned(env.Protected, env.Payload, ForDryRun), []any{"Signature", []byte{}, env.Protected, []byte(ForDryRun), env.Payload})
+		demand(toBeSigned(env.Protected, env.Payload, ForDryRun), []any{
+			"Signature",
+			[]byte{},
+			env.Protected,
+			[]byte(ForDryRun),
+			env.Payload,
+		})
 	}
 }
 
@@ -108,7 +115,8 @@ func TestFastDecodingArrayLimit(t *testing.T) {
 	type plain submissionWire
 	for n, fine := range map[int]bool{MaxOperations: true, MaxOperations + 1: true, MaxOperations + 2: false} {
 		raw := Encode(submissionWire{Bodies: make([][]byte, n)})
-		if err, want := Decode(raw, &submissionWire{}), Decode(raw, &plain{}); (err == nil) != fine || (want == nil) != fine {
+		err, want := Decode(raw, &submissionWire{}), Decode(raw, &plain{})
+		if (err == nil) != fine || (want == nil) != fine {
 			t.Errorf("%d bodies: the fast path gives %v; the codec gives %v", n, err, want)
 		}
 	}

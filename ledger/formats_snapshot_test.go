@@ -27,8 +27,13 @@ func (e *example) snapshot(t testing.TB, status ledger.Status) {
 
 	epoch, err := verify.LastEpoch(e.policy, proof)
 	testkit.Check(t, err)
-	e.nobody = ledger.CertificateName{Key: ledger.Sum(e.spki("device")), Certificate: ledger.Sum([]byte("no such certificate"))}
-	s := ledger.AbsenceStatement{Member: 1, Size: epoch.Size, Root: epoch.Root, Absent: []ledger.CertificateName{e.nobody}}
+	e.nobody = ledger.CertificateName{
+		Key:         ledger.Sum(e.spki("device")),
+		Certificate: ledger.Sum([]byte("no such certificate")),
+	}
+	s := ledger.AbsenceStatement{
+		Member: 1, Size: epoch.Size, Root: epoch.Root, Absent: []ledger.CertificateName{e.nobody},
+	}
 	e.absence, err = s.Sign(e.signer(t, "responder"))
 	testkit.Check(t, err)
 	a, _, err := ledger.ParseAbsence(e.absence)
@@ -52,7 +57,8 @@ func TestFormatsSnapshot(t *testing.T) {
 	testkit.Check(t, err)
 	said, err := verify.Absence(&s.Epoch, set, e.absence)
 	testkit.Check(t, err)
-	if !said.Contains(e.nobody) || said.Contains(ledger.CertificateName{Key: e.nobody.Key, Certificate: ledger.Sum(e.der)}) {
+	if !said.Contains(e.nobody) ||
+		said.Contains(ledger.CertificateName{Key: e.nobody.Key, Certificate: ledger.Sum(e.der)}) {
 		t.Error("the statement names the wrong certificates")
 	}
 }

@@ -46,7 +46,8 @@ func TestFormatsExamples(t *testing.T) {
 			}
 			seen[key] = true
 			if have != text && !*update {
-				t.Errorf("%s: example %q differs; run go test ./ledger -run Formats -update\nhave\n%swant\n%s", file, key, have, text)
+				t.Errorf("%s: example %q differs; run go test ./ledger -run Formats -update\nhave\n%swant\n%s",
+					file, key, have, text)
 			}
 			return "```" + lang + " name=" + name + "\n" + text + "```"
 		})
@@ -63,7 +64,8 @@ func TestFormatsExamples(t *testing.T) {
 
 // TestLimitsAgree checks the limits that two packages define separately.
 func TestLimitsAgree(t *testing.T) {
-	if tlog.MaxExtra != ledger.MaxExtra || tlog.MaxMembers != ledger.MaxMembers || profile.MaxCertificate != ledger.MaxCertificate {
+	if tlog.MaxExtra != ledger.MaxExtra || tlog.MaxMembers != ledger.MaxMembers ||
+		profile.MaxCertificate != ledger.MaxCertificate {
 		t.Error("two packages disagree on a limit")
 	}
 }

@@ -62,7 +62,8 @@ func sharedExample(t testing.TB) *example {
 	var keys strings.Builder
 	for i, name := range keyNames {
 		e.keys[name] = ed25519.NewKeyFromSeed(bytes.Repeat([]byte{byte(i + 1)}, 32))
-		fmt.Fprintf(&keys, "%-10s seed %02x x 32  public %x\n%29skey id %x\n", name, i+1, e.public(name), "", ledger.Sum(e.spki(name)))
+		fmt.Fprintf(&keys, "%-10s seed %02x x 32  public %x\n%29skey id %x\n",
+			name, i+1, e.public(name), "", ledger.Sum(e.spki(name)))
 	}
 	e.blocks["text keys"] = keys.String()
 	e.bootstrap(t)
@@ -71,7 +72,9 @@ func sharedExample(t testing.TB) *example {
 	e.blocks["text receipt"] = string(e.receipt)
 	e.good, _ = e.status(t, "good", 8, nil)
 	e.revoke(t)
-	e.revoked, e.statusX = e.status(t, "revoked", 8, &ledger.StatusCause{Index: 11, Entry: e.entries[11], Path: e.path(t, 11)})
+	e.revoked, e.statusX = e.status(t, "revoked", 8, &ledger.StatusCause{
+		Index: 11, Entry: e.entries[11], Path: e.path(t, 11),
+	})
 	e.snapshot(t, ledger.Revoked)
 	e.tree()
 	e.memory(t)
@@ -105,12 +108,25 @@ func (e *example) bootstrap(t testing.TB) {
 	member.Keys[ledger.KeyMLDSA] = ledgertest.WithoutGenesis(0).SPKI("acme/mldsa")
 	raw, err := ledger.BuildGenesis(ledger.GenesisConfig{ProtocolVersion: 1,
 		Consortium: "quorate.example", Channel: "main", Quorum: 1, Members: []ledger.GenesisMember{member},
-		Organisations: []ledger.Organisation{{Name: "acme", LegalName: "Acme Radio AG", Roles: ledger.RoleMember | ledger.RoleVendor,
-			AdminKeys: [][]byte{e.spki("admin")}, AdminM: 1, Profiles: []uint64{1}, QuotaDay: 1000, QuotaTotal: 100000}},
+		Organisations: []ledger.Organisation{
+			{
+				Name: "acme", LegalName: "Acme Radio AG", Roles: ledger.RoleMember | ledger.RoleVendor,
+				AdminKeys: [][]byte{e.spki("admin")}, AdminM: 1, Profiles: []uint64{1}, QuotaDay: 1000,
+				QuotaTotal: 100000,
+			},
+		},
 		Namespaces: []ledger.GenesisNamespace{{Owner: "acme", Type: ledger.NamespaceSerial, Value: "AC"},
 			{Owner: "acme", Type: ledger.NamespaceDNS, Value: "acme.example"}},
-		LineKeys: []ledger.GenesisLineKey{{Owner: "acme", Signer: e.signer(t, "line"), LineKey: ledger.LineKey{SPKI: e.spki("line"),
-			Profiles: []uint64{1}, Rights: ledger.RightPublish | ledger.RightSuspend, QuotaDay: 1000, QuotaTotal: 100000}}},
+		LineKeys: []ledger.GenesisLineKey{
+			{
+				Owner:  "acme",
+				Signer: e.signer(t, "line"),
+				LineKey: ledger.LineKey{
+					SPKI: e.spki("line"), Profiles: []uint64{1}, Rights: ledger.RightPublish | ledger.RightSuspend,
+					QuotaDay: 1000, QuotaTotal: 100000,
+				},
+			},
+		},
 		Nonce: nonce, Time: genesisTime}, []ledger.Signer{e.signer(t, "governance")}, e.keys["block"])
 	testkit.Check(t, err)
 	e.genesis = raw
@@ -134,7 +150,8 @@ func (e *example) bootstrap(t testing.TB) {
 	for i, name := range []string{"organisation acme", "namespace AC", "namespace acme.example"} {
 		fmt.Fprintf(&ids, "%-23s %s\n", name, ledger.RecordID(seed, uint16(i+1)))
 	}
-	fmt.Fprintf(&ids, "device AC0001           %x\n", ledger.Device(ledger.RecordID(seed, 1), ledger.DeviceSerial, "AC0001"))
+	fmt.Fprintf(&ids, "device AC0001           %x\n",
+		ledger.Device(ledger.RecordID(seed, 1), ledger.DeviceSerial, "AC0001"))
 	fmt.Fprintf(&ids, "member-set hash         %x\ngenesis header hash     %x\n", ledger.Sum(doc), b.Hash)
 	e.blocks["text ids"] = ids.String()
 }
@@ -185,8 +202,11 @@ func (e *example) next(t testing.TB, sub *ledger.Submission) []byte {
 	p, err := ledger.ParseSubmission(sub.Encode(), ledger.ForLedger)
 	testkit.Check(t, err)
 	ch := e.state.Channel()
-	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: ch.Channel, Height: ch.Height + 1, View: 1, Previous: ch.Header,
-		Payload: ledger.PayloadHash(nil, []*ledger.Parsed{p}), Time: ch.Time + 60_000, Proposer: ledger.Sum(e.spki("block"))}
+	h := &ledger.Header{
+		Version: ledger.HeaderVersion, Channel: ch.Channel, Height: ch.Height + 1, View: 1, Previous: ch.Header,
+		Payload: ledger.PayloadHash(nil, []*ledger.Parsed{p}), Time: ch.Time + 60_000,
+		Proposer: ledger.Sum(e.spki("block")),
+	}
 	return ledger.EncodeBlock(ledger.SignHeader(h, e.keys["block"]), nil, []*ledger.Parsed{p})
 }
 
@@ -197,8 +217,11 @@ func (e *example) certificate(t testing.TB) []byte {
 	t.Helper()
 	if *update {
 		p, _ := profile.ByID(1)
-		der, err := ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: e.keys["device"], Serial: "AC0001", Organisation: "Acme Radio AG",
-			DNSNames: []string{"ac0001.acme.example"}, NotBefore: genesisTime.Time(), Rand: bytes.NewReader(bytes.Repeat([]byte{0x42}, 64))})
+		der, err := ca.SelfIssue(ca.SelfIssueConfig{
+			Profile: p, Key: e.keys["device"], Serial: "AC0001", Organisation: "Acme Radio AG",
+			DNSNames: []string{"ac0001.acme.example"}, NotBefore: genesisTime.Time(),
+			Rand: bytes.NewReader(bytes.Repeat([]byte{0x42}, 64)),
+		})
 		testkit.Check(t, err)
 		testkit.Check(t, os.WriteFile(deviceFile, der, 0o644))
 	}
@@ -214,7 +237,11 @@ func (e *example) publish(t testing.TB) {
 	delete(e.blocks, "cbor-diag certificate")
 	body := ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: e.der})
 	e.hex("body-publish", body)
-	tx := ledger.Tx{Channel: e.state.Channel().Channel, Expires: genesisTime + 3_600_000, Nonce: [16]byte{0: 0xa0, 15: 0x01}}
+	tx := ledger.Tx{
+		Channel: e.state.Channel().Channel,
+		Expires: genesisTime + 3_600_000,
+		Nonce:   [16]byte{0: 0xa0, 15: 0x01},
+	}
 	sub, err := ledger.SignTx(tx, [][]byte{body}, ledger.ForLedger, e.signer(t, "line"))
 	testkit.Check(t, err)
 	e.sub = sub
@@ -230,7 +257,8 @@ func (e *example) publish(t testing.TB) {
 	b := e.execute(t, e.state, e.block1)
 	e.hex("block-1", e.block1)
 	e.hex("header-1", b.Signed.Header)
-	e.blocks["text header-1"] = fmt.Sprintf("header hash  %x\nsignature    %x\n             %x\n", b.Hash, b.Signed.Signature[:32], b.Signed.Signature[32:])
+	e.blocks["text header-1"] = fmt.Sprintf("header hash  %x\nsignature    %x\n             %x\n",
+		b.Hash, b.Signed.Signature[:32], b.Signed.Signature[32:])
 	for i, name := range []string{"leaf-7", "leaf-8", "leaf-9"} {
 		e.hex(name, e.entries[7+i])
 	}
@@ -243,10 +271,16 @@ func (e *example) publish(t testing.TB) {
 func (e *example) revoke(t testing.TB) {
 	t.Helper()
 	index := uint64(8)
-	body := ledger.EncodeBody(ledger.OpStatus, ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,
-		Target: ledger.Sum(e.spki("device")), LogIndex: &index, Reason: ledger.Superseded})
+	body := ledger.EncodeBody(ledger.OpStatus, ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(e.spki("device")), LogIndex: &index,
+		Reason: ledger.Superseded,
+	})
 	e.hex("body-status", body)
-	tx := ledger.Tx{Channel: e.state.Channel().Channel, Expires: genesisTime + 3_600_000, Nonce: [16]byte{0: 0xa0, 15: 0x02}}
+	tx := ledger.Tx{
+		Channel: e.state.Channel().Channel,
+		Expires: genesisTime + 3_600_000,
+		Nonce:   [16]byte{0: 0xa0, 15: 0x02},
+	}
 	sub, err := ledger.SignTx(tx, [][]byte{body}, ledger.ForLedger, e.signer(t, "admin"))
 	testkit.Check(t, err)
 	raw := e.next(t, sub)
@@ -275,7 +309,9 @@ func (e *example) path(t testing.TB, index uint64) []tlog.Hash {
 // prove returns a tlog-proof of an entry under the newest checkpoint.
 func (e *example) prove(t testing.TB, index uint64, extra []byte) []byte {
 	t.Helper()
-	return (&tlog.Proof{Extra: extra, Index: index, Path: e.path(t, index), Note: e.checkpts[uint64(len(e.entries))]}).Format()
+	return (&tlog.Proof{
+		Extra: extra, Index: index, Path: e.path(t, index), Note: e.checkpts[uint64(len(e.entries))],
+	}).Format()
 }
 
 func (e *example) status(t testing.TB, name string, index uint64, cause *ledger.StatusCause) (proof, extra []byte) {
@@ -286,7 +322,9 @@ func (e *example) status(t testing.TB, name string, index uint64, cause *ledger.
 	if cause != nil {
 		chunk.Set(8, ledger.Revoked)
 	}
-	x := ledger.StatusExtra{Version: 1, Epoch: e.entries[epoch], Number: 0, Chunk: chunk[:], Path: e.state.Chunks().Path(0), Cause: cause}
+	x := ledger.StatusExtra{
+		Version: 1, Epoch: e.entries[epoch], Number: 0, Chunk: chunk[:], Path: e.state.Chunks().Path(0), Cause: cause,
+	}
 	extra = ledger.Encode(x)
 	e.hex("status-extra-"+name, extra)
 	proof = e.prove(t, epoch, extra)
@@ -326,7 +364,8 @@ func (e *example) memory(t testing.TB) {
 	file := make([]byte, cosign.MaxFile)
 	binary.BigEndian.PutUint32(file, uint32(len(raw)))
 	copy(file[4:], raw)
-	if _, err := cosign.Parse(file, b.Header.Channel, func(uint64) string { return cp.Origin }, e.policy.Witnesses[0].Key); err != nil {
+	if _, err := cosign.Parse(file, b.Header.Channel, func(uint64) string { return cp.Origin },
+		e.policy.Witnesses[0].Key); err != nil {
 		t.Fatal(err)
 	}
 	e.hex("signer-memory", raw)

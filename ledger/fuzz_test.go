@@ -164,7 +164,8 @@ func FuzzParseChannelDraft(f *testing.F) {
 		}
 		sameBytes(t, p.Encode(), raw)
 		p.Time()
-		if _, _, err := p.Complete([]*ledger.DraftSignature{s}, ledgertest.WithoutGenesis(1).Key("ca-a/block")); err == nil && p.ID() != d.ID() {
+		if _, _, err := p.Complete([]*ledger.DraftSignature{s},
+			ledgertest.WithoutGenesis(1).Key("ca-a/block")); err == nil && p.ID() != d.ID() {
 			t.Error("completed by the signature of another draft")
 		}
 	})
@@ -179,13 +180,16 @@ func FuzzParseDraftSignature(f *testing.F) {
 			return
 		}
 		sameBytes(t, ledger.Encode(p), raw)
-		_, _, _ = d.Complete([]*ledger.DraftSignature{p}, ledgertest.WithoutGenesis(1).Key("ca-a/block")) // it must not panic
+		// it must not panic
+		_, _, _ = d.Complete([]*ledger.DraftSignature{p}, ledgertest.WithoutGenesis(1).Key("ca-a/block"))
 	})
 }
 
 func FuzzParseChannelProof(f *testing.F) {
 	d, _ := draft(f)
-	seed(f, (&ledger.ChannelProof{Statement: []byte("receipt"), Payload: d.Payload, FirstOperation: d.Bodies[0]}).Encode())
+	seed(f, (&ledger.ChannelProof{
+		Statement: []byte("receipt"), Payload: d.Payload, FirstOperation: d.Bodies[0],
+	}).Encode())
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		p, err := ledger.ParseChannelProof(raw)
 		if err != nil {
@@ -210,7 +214,10 @@ func FuzzParseContradiction(f *testing.F) {
 	seed(f, c.TwoHeaders("ca-d/block", ledger.Header{Channel: channel, Height: 3, View: 1}).Encode(),
 		c.TwoVotes("ca-d/block", ledger.LogVote{Channel: channel, Height: 3}).Encode(),
 		ledger.Contradict(ledger.TwoCheckpoints, note(cp), note(other)).Encode(),
-		(&ledger.Contradiction{Version: 1, Kind: ledger.TwoCheckpoints, First: note(cp), Second: note(further), Root: &root, Consistency: []ledger.Hash{{2}, {3}}}).Encode())
+		(&ledger.Contradiction{
+			Version: 1, Kind: ledger.TwoCheckpoints, First: note(cp), Second: note(further), Root: &root,
+			Consistency: []ledger.Hash{{2}, {3}},
+		}).Encode())
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		e, err := ledger.ParseContradiction(raw)
 		if err != nil {
@@ -235,7 +242,8 @@ func FuzzParseMemberChain(f *testing.F) {
 			return
 		}
 		sameBytes(t, chain.Encode(), raw)
-		sets, refusal := ledger.Walk(ledger.Sum(chain.Links[0].Document), chain.Links, func(_, _, _ []byte) bool { return false })
+		sets, refusal := ledger.Walk(ledger.Sum(chain.Links[0].Document), chain.Links,
+			func(_, _, _ []byte) bool { return false })
 		if refusal == nil && len(sets) != 1 {
 			t.Errorf("%d member sets follow without a signature", len(sets)-1)
 		}

@@ -55,8 +55,8 @@ type GenesisContract struct {
 	Parameters []byte // an encoded record, or nil
 }
 
-// BuildGenesis builds the signed genesis block. governance must contain the governance keys of all members, and block is the
-// block key of any one member.
+// BuildGenesis builds the signed genesis block. governance must contain the governance keys of all members, and block
+// is the block key of any one member.
 func BuildGenesis(f GenesisConfig, governance []Signer, block crypto.Signer) ([]byte, error) {
 	bodies, err := f.bodies()
 	if err != nil {
@@ -119,7 +119,12 @@ func (f *GenesisConfig) bodies() ([][]byte, error) {
 	}
 	for _, c := range f.Contracts {
 		stores, parts := SplitSource(c.Source)
-		bodies = append(append(bodies, stores...), EncodeBody(OpDeploy, Deploy{Name: c.Name, Version: 1, Parts: parts, Parameters: c.Parameters}))
+		bodies = append(append(bodies, stores...), EncodeBody(OpDeploy, Deploy{
+			Name:       c.Name,
+			Version:    1,
+			Parts:      parts,
+			Parameters: c.Parameters,
+		}))
 	}
 	return bodies, nil
 }
@@ -134,7 +139,12 @@ func genesisBlock(sub *Submission, at Millis, block crypto.Signer) ([]byte, erro
 	if !ok {
 		return nil, errors.New("building the genesis block: the block key is not an Ed25519 key")
 	}
-	h := &Header{Version: HeaderVersion, Payload: PayloadHash(nil, []*Parsed{parsed}), Time: at, Proposer: Sum(Ed25519SPKI(public))}
+	h := &Header{
+		Version:  HeaderVersion,
+		Payload:  PayloadHash(nil, []*Parsed{parsed}),
+		Time:     at,
+		Proposer: Sum(Ed25519SPKI(public)),
+	}
 	signed, err := h.Sign(block)
 	if err != nil {
 		return nil, fmt.Errorf("signing the genesis block: %w", err)

@@ -21,8 +21,9 @@ const (
 	MaxTitle          = 200                      // bytes
 	MaxProposalBodies = 16                       // operations in one proposal
 	MaxProposalAhead  = 90 * 24 * 60 * 60 * 1000 // milliseconds; bounds a proposal's lifetime and its activation delay
-	MaxLiveProposals  = 64                       // open or waiting proposals in total; a member with none may always add one
-	MaxOwnProposals   = 16                       // open or waiting proposals per member
+	// open or waiting proposals in total; a member with none may always add one
+	MaxLiveProposals = 64
+	MaxOwnProposals  = 16 // open or waiting proposals per member
 )
 
 // Propose asks the members to vote on a list of operations. Either all of the operations take effect or none does. A

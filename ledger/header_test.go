@@ -23,7 +23,8 @@ func TestHeaderHash(t *testing.T) {
 
 // TestHeaderHashAllocatesNothing matters because the hash is computed for every block and every vote.
 func TestHeaderHashAllocatesNothing(t *testing.T) {
-	s := ledger.SignHeader(&ledger.Header{Version: 2, Height: 7, View: 3, Time: 1 << 40}, ledgertest.WithoutGenesis(1).Key("ca-a/block"))
+	s := ledger.SignHeader(&ledger.Header{Version: 2, Height: 7, View: 3, Time: 1 << 40},
+		ledgertest.WithoutGenesis(1).Key("ca-a/block"))
 	if n := testing.AllocsPerRun(100, func() { s.Hash() }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}

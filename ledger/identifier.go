@@ -32,7 +32,12 @@ const (
 // "serial-number" or "subject:ATTRIBUTE".
 func ParseIdentifier(source, prefix string) (Identifier, error) {
 	attribute := source[min(len(source), len("subject:")):]
-	for _, id := range []Identifier{{FromNames, "", prefix}, {FromAttribute, attribute, prefix}, {FromSerialNumber, "", prefix}, {FromKey, "", prefix}} {
+	for _, id := range []Identifier{
+		{FromNames, "", prefix},
+		{FromAttribute, attribute, prefix},
+		{FromSerialNumber, "", prefix},
+		{FromKey, "", prefix},
+	} {
 		if id.String() == source {
 			return id, id.Check()
 		}
@@ -50,7 +55,8 @@ func (id Identifier) Check() error {
 	switch {
 	case id.Source > FromKey:
 		return fmt.Errorf("unknown source %d of device serials", id.Source)
-	case (id.Source == FromAttribute) != (id.Attribute != ""), id.Attribute != "" && !profile.ValidIssuedSerial(id.Attribute):
+	case (id.Source == FromAttribute) != (id.Attribute != ""), id.Attribute != "" &&
+		!profile.ValidIssuedSerial(id.Attribute):
 		return fmt.Errorf("invalid subject attribute %q", id.Attribute)
 	case id.Prefix != "" && (id.Source == FromNames || len(id.Prefix) > 32 || !profile.ValidIssuedSerial(id.Prefix)):
 		return fmt.Errorf("invalid serial prefix %q for the source %s", id.Prefix, id)
@@ -88,7 +94,8 @@ func (id Identifier) Serial(cert *profile.Certificate, caKey Hash) (string, erro
 	case FromAttribute:
 		switch values := cert.AttributeValues(id.Attribute); {
 		case len(values) == 0:
-			return "", reason.New(reason.DeviceSerialMissing, "the CA identifies devices by %s, but the subject is %q", id, profile.FormatName(cert.Subject))
+			return "", reason.New(reason.DeviceSerialMissing, "the CA identifies devices by %s, but the subject is %q",
+				id, profile.FormatName(cert.Subject))
 		case len(values) > 1:
 			return "", reason.New(reason.DeviceSerialTwice, "%s is %q and %q", id, values[0], values[1])
 		case id.Prefix == "":

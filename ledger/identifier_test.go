@@ -20,7 +20,9 @@ func TestIdentifierSerial(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := id.Serial(&profile.Certificate{SPKI: []byte("key"), Issuer: []byte("issuer"), Serial: []byte(c.number)}, ledger.Hash{})
+		got, err := id.Serial(&profile.Certificate{
+			SPKI: []byte("key"), Issuer: []byte("issuer"), Serial: []byte(c.number),
+		}, ledger.Hash{})
 		if err != nil || got != c.want {
 			t.Errorf("%s %x: got %q, %v; want %q", c.source, c.number, got, err, c.want)
 		}
@@ -32,7 +34,8 @@ func FuzzParseIdentifier(f *testing.F) {
 		f.Add(source, "")
 	}
 	f.Fuzz(func(t *testing.T, source, prefix string) {
-		if id, err := ledger.ParseIdentifier(source, prefix); err == nil && (id.String() != source || id.Prefix != prefix || id.Check() != nil) {
+		id, err := ledger.ParseIdentifier(source, prefix)
+		if err == nil && (id.String() != source || id.Prefix != prefix || id.Check() != nil) {
 			t.Errorf("%q and %q give %+v", source, prefix, id)
 		}
 	})

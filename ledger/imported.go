@@ -20,8 +20,9 @@ const (
 // or its service key with RightAccept. The device counts once a [Relay] has proved its status.
 type Import struct {
 	Organisation OrgID  `cbor:"1,keyasint"`
-	Certificate  []byte `cbor:"2,keyasint"`           // DER of an identity certificate with a proven key
-	Receipt      []byte `cbor:"3,keyasint,omitempty"` // from the main channel; without it, the organisation removes its import
+	Certificate  []byte `cbor:"2,keyasint"` // DER of an identity certificate with a proven key
+	// from the main channel; without it, the organisation removes its import
+	Receipt []byte `cbor:"3,keyasint,omitempty"`
 }
 
 func (a *Import) weight() uint64 { return checkpointWeight(a.Receipt) }

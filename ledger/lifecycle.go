@@ -29,8 +29,9 @@ type Rekey struct {
 	Target      Hash   `cbor:"3,keyasint"` // id of the old key's record.Key
 	Previous    uint64 `cbor:"4,keyasint"`
 	Alg         int64  `cbor:"5,keyasint,omitempty"` // COSE algorithm of Proof
-	Proof       []byte `cbor:"6,keyasint,omitempty"` // signature by the new key over ProofMessage for the device's owner
-	SPKI        []byte `cbor:"7,keyasint,omitempty"` // the old key; set only if that key signs the transaction
+	// signature by the new key over ProofMessage for the device's owner
+	Proof []byte `cbor:"6,keyasint,omitempty"`
+	SPKI  []byte `cbor:"7,keyasint,omitempty"` // the old key; set only if that key signs the transaction
 	// SHA-256 of the owner's records; required if the old key does not sign.
 	Evidence *Hash `cbor:"8,keyasint,omitempty"`
 	// CA is the SHA-256 of the certificate of the CA that issued and endorses the new certificate. It is nil if a line
@@ -151,7 +152,8 @@ func (a *Rekey) check() error {
 		return errors.New("the proof of possession has no algorithm")
 	case r == nil:
 		return checkProof(a.Proof)
-	case a.Alg != 0 || len(a.Proof)+len(a.SPKI) > 0 || a.Evidence == nil || len(r.Path) > maxReworkPath || r.Attested && a.CA == nil:
+	case a.Alg != 0 || len(a.Proof)+len(a.SPKI) > 0 || a.Evidence == nil || len(r.Path) > maxReworkPath ||
+		r.Attested && a.CA == nil:
 		return errors.New("the fields of the rekey do not fit a rework batch")
 	}
 	return nil

@@ -13,7 +13,8 @@ func (m *MemberSet) checkAlgorithms(size int) error {
 	for _, x := range m.Members {
 		for _, p := range []uint64{KeyTLS, KeyResponder} {
 			if key, err := profile.ParseSPKI(x.Keys[p]); err == nil && key.Kind.PostQuantum() {
-				return fmt.Errorf("member %q: key %d is %s, which TLS and OCSP clients cannot verify", x.Name, p, key.Kind)
+				return fmt.Errorf("member %q: key %d is %s, which TLS and OCSP clients cannot verify",
+					x.Name, p, key.Kind)
 			}
 		}
 		if key, err := profile.ParseSPKI(x.Keys[KeyGovernance]); err == nil {
@@ -23,7 +24,8 @@ func (m *MemberSet) checkAlgorithms(size int) error {
 	// The next change carries a document and its signatures in one operation. If they did not fit, the set could never
 	// change.
 	if size > MaxBody {
-		return fmt.Errorf("the member set and its members' signatures need %d bytes, but the limit is %d; use smaller governance keys", size, MaxBody)
+		return fmt.Errorf("the member set and its members' signatures need %d bytes, but the limit is %d; "+
+			"use smaller governance keys", size, MaxBody)
 	}
 	return nil
 }

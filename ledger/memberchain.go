@@ -131,15 +131,18 @@ func ParseMemberSetStrict(document []byte) (*MemberSet, *reason.Error) {
 // and all earlier sets that are known. Step does not check signatures.
 func (m *MemberSet) Step(hash Hash, next *MemberSet, past *MemberHistory) *reason.Error {
 	if next.Consortium != m.Consortium || next.Channel != m.Channel {
-		return reason.New(reason.MemberSetNotNext, "the member set is for %s/%s, not %s/%s", next.Consortium, next.Channel, m.Consortium, m.Channel)
+		return reason.New(reason.MemberSetNotNext, "the member set is for %s/%s, not %s/%s",
+			next.Consortium, next.Channel, m.Consortium, m.Channel)
 	}
 	if next.Number != m.Number+1 || next.Previous != hash {
-		return reason.New(reason.MemberSetNotNext, "member set %d follows hash %x, but the current set is number %d with hash %x", next.Number, next.Previous, m.Number, hash)
+		return reason.New(reason.MemberSetNotNext, "member set %d follows hash %x, but the current set is number "+
+			"%d with hash %x", next.Number, next.Previous, m.Number, hash)
 	}
 	added, gone, changed := m.difference(next)
 	switch {
 	case len(added) > 1 || len(gone) > 1 || len(changed) > 1 || len(changed) == 1 && len(added)+len(gone) > 0:
-		return reason.New(reason.MemberSetStep, "%d members are added, %d are removed and %d have new keys", len(added), len(gone), len(changed))
+		return reason.New(reason.MemberSetStep, "%d members are added, %d are removed and %d have new keys",
+			len(added), len(gone), len(changed))
 	case len(added)+len(gone)+len(changed) == 0 && next.Quorum == m.Quorum:
 		return reason.New(reason.MemberSetStep, "nothing changes")
 	}
@@ -226,7 +229,8 @@ func (h *MemberHistory) CheckNoReuse(m, next *MemberSet) *reason.Error {
 	for _, x := range next.Members {
 		old := m.ByNumber(x.Number)
 		if old == nil && x.Number <= h.last {
-			return reason.New(reason.MemberReused, "a new member has number %d, but numbers up to %d are already used", x.Number, h.last)
+			return reason.New(reason.MemberReused, "a new member has number %d, but numbers up to %d are already used",
+				x.Number, h.last)
 		}
 		if old != nil && (old.Name != x.Name || old.Org != x.Org) {
 			return reason.New(reason.MemberReused, "number %d is %q, not %q", x.Number, old.Name, x.Name)
@@ -237,7 +241,8 @@ func (h *MemberHistory) CheckNoReuse(m, next *MemberSet) *reason.Error {
 		for p := KeyLog; p <= LastKey; p++ {
 			spki := x.Keys[p]
 			if at, taken := h.keys[Sum(spki)]; taken && (old == nil || !bytes.Equal(old.Keys[p], spki)) {
-				return reason.New(reason.MemberKeyReused, "key %d of %q was key %d of member %d", p, x.Name, at.purpose, at.member)
+				return reason.New(reason.MemberKeyReused, "key %d of %q was key %d of member %d",
+					p, x.Name, at.purpose, at.member)
 			}
 		}
 	}
@@ -253,10 +258,12 @@ func (m *MemberSet) SignedNext(next *MemberSet, l MemberSetLink, verify Verifier
 		return refusal
 	}
 	if n := m.countSigners(signed); n < m.Quorum {
-		return reason.New(reason.MemberSetSignatures, "%d members of set %d signed, but %d are required", n, m.Number, m.Quorum)
+		return reason.New(reason.MemberSetSignatures, "%d members of set %d signed, but %d are required",
+			n, m.Number, m.Quorum)
 	}
 	if n := next.countSigners(signed); n < next.Quorum {
-		return reason.New(reason.MemberSetSignatures, "%d members of set %d signed, but %d are required", n, next.Number, next.Quorum)
+		return reason.New(reason.MemberSetSignatures, "%d members of set %d signed, but %d are required",
+			n, next.Number, next.Quorum)
 	}
 	return m.Consented(next, signed)
 }
@@ -290,9 +297,11 @@ func (m *MemberSet) Signers(next *MemberSet, l MemberSetLink, verify Verifier) (
 		}
 		switch {
 		case spki == nil:
-			return nil, reason.New(reason.MemberSetSignatures, "key %x is not a governance key of set %d or %d", s.Key[:8], m.Number, next.Number)
+			return nil, reason.New(reason.MemberSetSignatures, "key %x is not a governance key of set %d or %d",
+				s.Key[:8], m.Number, next.Number)
 		case verify != nil && !verify(spki, message, s.Signature):
-			return nil, reason.New(reason.MemberSetSignatures, "the signature of key %x on document %d does not verify", s.Key[:8], next.Number)
+			return nil, reason.New(reason.MemberSetSignatures, "the signature of key %x on document %d does not verify",
+				s.Key[:8], next.Number)
 		}
 		signed[s.Key] = true
 	}
@@ -325,7 +334,9 @@ func JoinSignatures(lists ...[]MemberSignature) []MemberSignature {
 	out := []MemberSignature{}
 	for _, list := range lists {
 		for _, s := range list {
-			i, have := slices.BinarySearchFunc(out, s, func(a, b MemberSignature) int { return bytes.Compare(a.Key[:], b.Key[:]) })
+			i, have := slices.BinarySearchFunc(out, s, func(a, b MemberSignature) int {
+				return bytes.Compare(a.Key[:], b.Key[:])
+			})
 			if !have {
 				out = slices.Insert(out, i, s)
 			}

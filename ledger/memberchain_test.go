@@ -19,7 +19,11 @@ type chain struct {
 
 func newChain(members int) *chain {
 	c := ledgertest.BootstrapGoverned(9, members, 4)
-	return &chain{c: c, sets: []*ledger.MemberSet{c.Set}, links: []ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}}}
+	return &chain{
+		c:     c,
+		sets:  []*ledger.MemberSet{c.Set},
+		links: []ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}},
+	}
 }
 
 func (c *chain) last() *ledger.MemberSet { return c.sets[len(c.sets)-1] }
@@ -83,7 +87,9 @@ func TestWalkRefusals(t *testing.T) {
 		"another channel": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) {
 			return both(c.Joins("ca-e"), func(m *ledger.MemberSet) { m.Channel = "other" })
 		}, reason.MemberSetNotNext},
-		"two members join": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) { return both(c.Joins("ca-e"), c.Joins("ca-f")) }, reason.MemberSetStep},
+		"two members join": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) {
+			return both(c.Joins("ca-e"), c.Joins("ca-f"))
+		}, reason.MemberSetStep},
 		"two members leave": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) {
 			return both(ledgertest.Leaves("ca-a"), ledgertest.Leaves("ca-b"))
 		}, reason.MemberSetStep},
@@ -93,7 +99,8 @@ func TestWalkRefusals(t *testing.T) {
 		"one joins and another has new keys": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) {
 			return both(c.Joins("ca-e"), c.Rotates("ca-b", 2, ledger.KeyLog))
 		}, reason.MemberSetStep},
-		"nothing changes": {func(*ledgertest.Consortium) func(*ledger.MemberSet) { return func(*ledger.MemberSet) {} }, reason.MemberSetStep},
+		"nothing changes": {func(*ledgertest.Consortium) func(*ledger.MemberSet) { return func(*ledger.MemberSet) {} },
+			reason.MemberSetStep},
 		"a quorum of only two thirds": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) {
 			return both(ledgertest.Leaves("ca-d"), func(m *ledger.MemberSet) { m.Quorum = 2 })
 		}, reason.MemberSetQuorum},
@@ -106,10 +113,14 @@ func TestWalkRefusals(t *testing.T) {
 			}
 		}, reason.MemberReused},
 		"a reused name": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) {
-			return both(ledgertest.Leaves("ca-b"), func(m *ledger.MemberSet) { m.Members = append(m.Members, c.Member(5, "ca-b", 2)) })
+			return both(ledgertest.Leaves("ca-b"), func(m *ledger.MemberSet) {
+				m.Members = append(m.Members, c.Member(5, "ca-b", 2))
+			})
 		}, reason.MemberReused},
 		"another member's key": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) {
-			return both(ledgertest.Leaves("ca-b"), c.Joins("ca-e"), func(m *ledger.MemberSet) { m.ByName("ca-e").Keys[ledger.KeyLog] = c.SPKI("ca-b/log") })
+			return both(ledgertest.Leaves("ca-b"), c.Joins("ca-e"), func(m *ledger.MemberSet) {
+				m.ByName("ca-e").Keys[ledger.KeyLog] = c.SPKI("ca-b/log")
+			})
 		}, reason.MemberKeyReused},
 	} {
 		c := newChain(4)
@@ -118,7 +129,10 @@ func TestWalkRefusals(t *testing.T) {
 		for _, m := range []string{"ca-a", "ca-b", "ca-c", "ca-d", "ca-e", "ca-f"} {
 			signers = append(signers, m+"/governance")
 		}
-		c.links = append(c.links, ledger.MemberSetLink{Document: document, Signatures: c.c.SignSet(document, signers...)})
+		c.links = append(c.links, ledger.MemberSetLink{
+			Document:   document,
+			Signatures: c.c.SignSet(document, signers...),
+		})
 		_, refusal := ledger.Walk(ledger.Sum(c.links[0].Document), c.links, profile.VerifySPKI)
 		if refusal == nil || refusal.Code != x.want {
 			t.Errorf("%s: %v, want %s", what, refusal, x.want)
@@ -140,7 +154,8 @@ func TestWalkRejectsReuse(t *testing.T) {
 		"a number": {func(m *ledger.MemberSet) {
 			m.Members = slices.Insert(m.Members, 4, c.c.Member(5, "ca-g", 1))
 		}, reason.MemberReused},
-		"a name": {func(m *ledger.MemberSet) { m.Members = append(m.Members, c.c.Member(7, "ca-e", 2)) }, reason.MemberReused},
+		"a name": {func(m *ledger.MemberSet) { m.Members = append(m.Members, c.c.Member(7, "ca-e", 2)) },
+			reason.MemberReused},
 		"a key": {func(m *ledger.MemberSet) {
 			m.Members = append(m.Members, c.c.Member(7, "ca-g", 1))
 			m.ByName("ca-g").Keys[ledger.KeyResponder] = c.c.SPKI("ca-e/responder")
@@ -148,7 +163,8 @@ func TestWalkRejectsReuse(t *testing.T) {
 		"its own key": {c.c.Rotates("ca-b", 1, ledger.KeyLog), reason.MemberKeyReused},
 	} {
 		document := c.c.After(c.last(), x.edit)
-		_, refusal := ledger.Walk(ledger.Sum(c.links[0].Document), append(slices.Clone(c.links), c.c.SignedByAll(c.last(), document)), profile.VerifySPKI)
+		_, refusal := ledger.Walk(ledger.Sum(c.links[0].Document),
+			append(slices.Clone(c.links), c.c.SignedByAll(c.last(), document)), profile.VerifySPKI)
 		if refusal == nil || refusal.Code != x.want {
 			t.Errorf("%s: %v, want %s", what, refusal, x.want)
 		}
@@ -169,12 +185,17 @@ func TestWalkSignatures(t *testing.T) {
 		by   []string
 		want reason.Code
 	}{
-		"a quorum of both": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) { return c.Joins("ca-e") }, gov("ca-a", "ca-b", "ca-c", "ca-e"), 0},
+		"a quorum of both": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) { return c.Joins("ca-e") },
+			gov("ca-a", "ca-b", "ca-c", "ca-e"), 0},
 		"no quorum of the old set": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) {
 			return both(c.Joins("ca-e"), ledgertest.Leaves("ca-d"))
 		}, gov("ca-a", "ca-b", "ca-e"), reason.MemberSetSignatures},
-		"no quorum of the new set":   {func(c *ledgertest.Consortium) func(*ledger.MemberSet) { return ledgertest.Leaves("ca-d") }, gov("ca-a", "ca-b", "ca-d"), reason.MemberSetSignatures},
-		"without the joining member": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) { return c.Joins("ca-e") }, gov("ca-a", "ca-b", "ca-c", "ca-d"), reason.MemberConsent},
+		"no quorum of the new set": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) {
+			return ledgertest.Leaves("ca-d")
+		}, gov("ca-a", "ca-b", "ca-d"), reason.MemberSetSignatures},
+		"without the joining member": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) {
+			return c.Joins("ca-e")
+		}, gov("ca-a", "ca-b", "ca-c", "ca-d"), reason.MemberConsent},
 		"without the member whose keys change": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) {
 			return c.Rotates("ca-d", 2, ledger.KeyCosigning)
 		},
@@ -187,7 +208,8 @@ func TestWalkSignatures(t *testing.T) {
 			return c.Rotates("ca-d", 2, ledger.KeyGovernance)
 		},
 			append(gov("ca-a", "ca-b", "ca-c"), "ca-d/governance-2"), 0},
-		"by a stranger": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) { return c.Joins("ca-e") }, gov("ca-a", "ca-b", "ca-c", "ca-e", "ca-f"), reason.MemberSetSignatures},
+		"by a stranger": {func(c *ledgertest.Consortium) func(*ledger.MemberSet) { return c.Joins("ca-e") },
+			gov("ca-a", "ca-b", "ca-c", "ca-e", "ca-f"), reason.MemberSetSignatures},
 	} {
 		c := newChain(4)
 		document := c.c.After(c.last(), x.edit(c.c))
@@ -205,7 +227,8 @@ func TestWalkSignatures(t *testing.T) {
 			corrupted[i].Signature[5] ^= 1
 			twice := append(slices.Clone(link.Signatures), link.Signatures[i])
 			for _, bad := range [][]ledger.MemberSignature{corrupted, twice} {
-				_, refusal := ledger.Walk(ledger.Sum(c.links[0].Document), append(slices.Clone(c.links), ledger.MemberSetLink{Document: document, Signatures: bad}), profile.VerifySPKI)
+				_, refusal := ledger.Walk(ledger.Sum(c.links[0].Document), append(slices.Clone(c.links),
+					ledger.MemberSetLink{Document: document, Signatures: bad}), profile.VerifySPKI)
 				if refusal == nil || refusal.Code != reason.MemberSetSignatures {
 					t.Errorf("%s, with a corrupted signature: %v", what, refusal)
 				}
@@ -222,7 +245,8 @@ func TestWalkWithOneMember(t *testing.T) {
 		edit func(*ledger.MemberSet)
 	}{{one, one.c.Joins("ca-b")}, {two, ledgertest.Leaves("ca-b")}} {
 		document := x.c.c.After(x.c.last(), x.edit)
-		_, refusal := ledger.Walk(ledger.Sum(x.c.links[0].Document), append(x.c.links, x.c.c.SignedByAll(x.c.last(), document)), profile.VerifySPKI)
+		_, refusal := ledger.Walk(ledger.Sum(x.c.links[0].Document),
+			append(x.c.links, x.c.c.SignedByAll(x.c.last(), document)), profile.VerifySPKI)
 		if refusal != nil {
 			t.Error(refusal)
 		}

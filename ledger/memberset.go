@@ -87,7 +87,8 @@ func (m *MemberSet) check() error {
 	names, keys, last := map[string]bool{}, map[Hash]bool{}, uint64(0)
 	for _, x := range m.Members {
 		if x.Number <= last || !ValidName(x.Name) || names[x.Name] {
-			return fmt.Errorf("member %d %q has an invalid or repeated name, or its number is out of order", x.Number, x.Name)
+			return fmt.Errorf("member %d %q has an invalid or repeated name, or its number is out of order",
+				x.Number, x.Name)
 		}
 		last, names[x.Name] = x.Number, true
 		for p := KeyLog; p <= LastKey; p++ {
@@ -113,14 +114,16 @@ func (m *MemberSet) check() error {
 	// if a member's name were a keyword of the policy format.
 	p := m.Policy(0)
 	if err := p.Check(); err != nil {
-		return fmt.Errorf("the member set gives an invalid trust policy: %v", err) // %v drops the policy's reason code, because the set is at fault
+		// %v drops the policy's reason code, because the set is at fault
+		return fmt.Errorf("the member set gives an invalid trust policy: %v", err)
 	}
 	// Other policy parsers may require distinct key ids for the log keys. Ids can still collide in a later log, which
 	// our verifiers tolerate.
 	ids := map[uint32]bool{}
 	for i, l := range p.Logs {
 		if ids[l.Key.ID()] {
-			return fmt.Errorf("member %q: its log key has the same id as another member's, %08x", m.Members[i].Name, l.Key.ID())
+			return fmt.Errorf("member %q: its log key has the same id as another member's, %08x",
+				m.Members[i].Name, l.Key.ID())
 		}
 		ids[l.Key.ID()] = true
 	}

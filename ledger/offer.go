@@ -34,7 +34,13 @@ func newOffer(tx Tx, bodies [][]byte, signers []Hash, p Purpose) *Offer {
 	if genesis := tx.Channel == (Hash{}); tx.Weight == 0 && !genesis {
 		tx.Weight = Weight(bodies...)
 	}
-	return &Offer{Tx: tx, Bodies: bodies, payload: Encode(&tx), purpose: p, signed: make([]*coseSignature, len(signers))}
+	return &Offer{
+		Tx:      tx,
+		Bodies:  bodies,
+		payload: Encode(&tx),
+		purpose: p,
+		signed:  make([]*coseSignature, len(signers)),
+	}
 }
 
 // Sign adds a signature by s, or replaces the earlier one by the same key. It fails if s is not one of the offer's
@@ -73,7 +79,12 @@ func (o *Offer) Signatures() (out []Signature) {
 		if err := Decode(s.Protected, &h); err != nil {
 			panic(err) // Sign encoded this header, or ParseOffer checked it
 		}
-		out = append(out, Signature{KeyID: h.KID, Alg: h.Alg, ToBeSigned: toBeSigned(s.Protected, o.payload, o.purpose), Bytes: s.Signature})
+		out = append(out, Signature{
+			KeyID:      h.KID,
+			Alg:        h.Alg,
+			ToBeSigned: toBeSigned(s.Protected, o.payload, o.purpose),
+			Bytes:      s.Signature,
+		})
 	}
 	return out
 }
@@ -81,7 +92,8 @@ func (o *Offer) Signatures() (out []Signature) {
 // Submission returns the signed transaction. It fails if any signature is missing.
 func (o *Offer) Submission() (*Submission, error) {
 	if missing := o.Missing(); len(missing) > 0 {
-		return nil, fmt.Errorf("signing a transaction: %d signatures are missing, including that of key %x", len(missing), missing[0])
+		return nil, fmt.Errorf("signing a transaction: %d signatures are missing, including that of key %x",
+			len(missing), missing[0])
 	}
 	env := envelope{Protected: []byte{}, Payload: o.payload}
 	for _, s := range o.signed {
@@ -126,7 +138,8 @@ func ParseOffer(file []byte) (*Offer, error) {
 	}
 	block, _ := pem.Decode(file)
 	if block == nil || !bytes.Equal(pem.EncodeToMemory(&pem.Block{Type: offerBlock, Bytes: block.Bytes}), file) {
-		return nil, reason.New(reason.Malformed, "the file must contain exactly one unmodified PEM block %s", offerBlock)
+		return nil, reason.New(reason.Malformed, "the file must contain exactly one unmodified PEM block %s",
+			offerBlock)
 	}
 	var w offerWire
 	if err := Decode(block.Bytes, &w); err != nil {
@@ -156,7 +169,8 @@ func (o *Offer) adopt(signatures []coseSignature) error {
 		}
 		i := slices.Index(o.Tx.Signers[from:], h.KID)
 		if i < 0 {
-			return reason.New(reason.Malformed, "the offer: a signature is out of order or is not by one of the signers")
+			return reason.New(reason.Malformed,
+				"the offer: a signature is out of order or is not by one of the signers")
 		}
 		o.signed[from+i] = &s
 		from += i + 1
@@ -170,7 +184,10 @@ func (o *Offer) checkForm() error {
 	env := envelope{Protected: []byte{}, Payload: o.payload}
 	for i, s := range o.signed {
 		if s == nil {
-			s = &coseSignature{Protected: Encode(coseHeader{Alg: AlgEdDSA, KID: o.Tx.Signers[i]}), Signature: make([]byte, 64)}
+			s = &coseSignature{
+				Protected: Encode(coseHeader{Alg: AlgEdDSA, KID: o.Tx.Signers[i]}),
+				Signature: make([]byte, 64),
+			}
 		}
 		env.Signatures = append(env.Signatures, *s)
 	}

@@ -30,7 +30,8 @@ func newOffer(t testing.TB) (*ledger.Offer, []ledger.Signer) {
 	t.Helper()
 	signers, ids := offerSigners(t)
 	body := ledger.EncodeBody(ledger.OpReturn, &ledger.Return{Target: ledger.Hash{1}, Previous: 9})
-	return ledger.NewOffer(ledger.Tx{Channel: ledger.Hash{2}, Expires: 1000, Nonce: [16]byte{3}}, [][]byte{body, body}, ids), signers
+	return ledger.NewOffer(ledger.Tx{Channel: ledger.Hash{2}, Expires: 1000, Nonce: [16]byte{3}},
+		[][]byte{body, body}, ids), signers
 }
 
 // TestOffer checks that an offer becomes the offered transaction when it is passed around as a file and signed in any
@@ -91,36 +92,47 @@ func TestOfferForm(t *testing.T) {
 	}
 	large := bytes.Repeat([]byte{1}, ledger.MaxBody)
 	for name, file := range map[string][]byte{
-		"nothing":                         nil,
-		"the block alone":                 block.Bytes,
-		"text before":                     append([]byte("Dear Sir,\n"), good...),
-		"text after":                      append(bytes.Clone(good), "Yours\n"...),
-		"another label":                   pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: block.Bytes}),
-		"a header":                        pem.EncodeToMemory(&pem.Block{Type: "QUORATE OFFER", Headers: map[string]string{"A": "b"}, Bytes: block.Bytes}),
-		"other lines":                     []byte(strings.Replace(string(good), "\n", "\r\n", 1)),
-		"version 2":                       with(0, 2),
-		"no payload":                      with(1, []byte{}),
-		"no bodies":                       with(2, [][]byte{}),
-		"a missing body":                  with(2, o.Bodies[:1]),
-		"another body":                    with(2, [][]byte{o.Bodies[0], {1}}),
-		"a body too large":                with(2, [][]byte{o.Bodies[0], append(large, 1)}),
-		"signatures swapped":              with(3, []any{signatures[1], signatures[0]}),
-		"a signature twice":               with(3, []any{signatures[0], signatures[0]}),
-		"no list of signatures":           with(3, 1),
-		"a signature by an unknown key":   with(3, []any{[]any{ledger.Encode(map[int]any{1: -8, 4: make([]byte, 32)}), map[int]int{}, make([]byte, 64)}}),
-		"an unknown algorithm":            with(3, []any{[]any{ledger.Encode(map[int]any{1: -7000, 4: o.Tx.Signers[0]}), map[int]int{}, make([]byte, 64)}}),
-		"a short signature":               with(3, []any{[]any{ledger.Encode(map[int]any{1: -8, 4: o.Tx.Signers[0]}), map[int]int{}, make([]byte, 63)}}),
-		"a wrong transaction version":     tx(func(x *ledger.Tx) { x.Version = 2 }),
-		"a wrong transaction mode":        tx(func(x *ledger.Tx) { x.Mode = 2 }),
-		"no signers":                      tx(func(x *ledger.Tx) { x.Signers = []ledger.Hash{} }),
-		"signers out of order":            tx(func(x *ledger.Tx) { x.Signers = []ledger.Hash{x.Signers[2], x.Signers[1], x.Signers[0]} }),
+		"nothing":         nil,
+		"the block alone": block.Bytes,
+		"text before":     append([]byte("Dear Sir,\n"), good...),
+		"text after":      append(bytes.Clone(good), "Yours\n"...),
+		"another label":   pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: block.Bytes}),
+		"a header": pem.EncodeToMemory(&pem.Block{
+			Type: "QUORATE OFFER", Headers: map[string]string{"A": "b"}, Bytes: block.Bytes,
+		}),
+		"other lines":           []byte(strings.Replace(string(good), "\n", "\r\n", 1)),
+		"version 2":             with(0, 2),
+		"no payload":            with(1, []byte{}),
+		"no bodies":             with(2, [][]byte{}),
+		"a missing body":        with(2, o.Bodies[:1]),
+		"another body":          with(2, [][]byte{o.Bodies[0], {1}}),
+		"a body too large":      with(2, [][]byte{o.Bodies[0], append(large, 1)}),
+		"signatures swapped":    with(3, []any{signatures[1], signatures[0]}),
+		"a signature twice":     with(3, []any{signatures[0], signatures[0]}),
+		"no list of signatures": with(3, 1),
+		"a signature by an unknown key": with(3, []any{
+			[]any{ledger.Encode(map[int]any{1: -8, 4: make([]byte, 32)}), map[int]int{}, make([]byte, 64)},
+		}),
+		"an unknown algorithm": with(3, []any{
+			[]any{ledger.Encode(map[int]any{1: -7000, 4: o.Tx.Signers[0]}), map[int]int{}, make([]byte, 64)},
+		}),
+		"a short signature": with(3, []any{
+			[]any{ledger.Encode(map[int]any{1: -8, 4: o.Tx.Signers[0]}), map[int]int{}, make([]byte, 63)},
+		}),
+		"a wrong transaction version": tx(func(x *ledger.Tx) { x.Version = 2 }),
+		"a wrong transaction mode":    tx(func(x *ledger.Tx) { x.Mode = 2 }),
+		"no signers":                  tx(func(x *ledger.Tx) { x.Signers = []ledger.Hash{} }),
+		"signers out of order": tx(func(x *ledger.Tx) {
+			x.Signers = []ledger.Hash{x.Signers[2], x.Signers[1], x.Signers[0]}
+		}),
 		"the digest of another body":      tx(func(x *ledger.Tx) { x.Bodies = []ledger.Hash{x.Bodies[0], {}} }),
 		"larger than a file may be":       bytes.Repeat([]byte{'A'}, ledger.MaxOfferFile+1),
 		"larger than a submission may be": tooLarge(t),
 		"a repeated signature":            with(3, []any{signatures[0], signatures[1], signatures[1]}),
 	} {
 		_, err := ledger.ParseOffer(file)
-		if code, ok := reason.CodeOf(err); !ok || code != reason.Malformed && code != reason.TooLarge && code != reason.BodyMismatch {
+		code, ok := reason.CodeOf(err)
+		if !ok || code != reason.Malformed && code != reason.TooLarge && code != reason.BodyMismatch {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

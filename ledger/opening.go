@@ -88,13 +88,17 @@ func (s *SignedOpening) Decode() (*Opening, error) {
 	}
 	switch {
 	case o.Version != 1 || o.Log == 0 || o.Start.Log >= o.Log:
-		return nil, reason.New(reason.BadOpening, "invalid opening: version %d, for log %d with a start in log %d", o.Version, o.Log, o.Start.Log)
+		return nil, reason.New(reason.BadOpening, "invalid opening: version %d, for log %d with a start in log %d",
+			o.Version, o.Log, o.Start.Log)
 	case len(o.Seals) == 0 || len(o.Seals) > 2*MaxMembers:
 		return nil, reason.New(reason.BadOpening, "invalid number of seals: %d", len(o.Seals))
 	case o.Certificate != nil && o.Final != nil, o.Certificate == nil && o.Final == nil && !o.Start.genesis():
-		return nil, reason.New(reason.BadOpening, "the start needs exactly one of a quorum certificate and a proof of finality")
-	case o.Final != nil && (o.Final.Log != o.Start.Log || len(o.Final.Cosigners) == 0 || len(o.Final.Cosigners) > 2*MaxMembers):
-		return nil, reason.New(reason.BadOpening, "invalid proof of finality: %d cosignatures in log %d", len(o.Final.Cosigners), o.Final.Log)
+		return nil, reason.New(reason.BadOpening,
+			"the start needs exactly one of a quorum certificate and a proof of finality")
+	case o.Final != nil &&
+		(o.Final.Log != o.Start.Log || len(o.Final.Cosigners) == 0 || len(o.Final.Cosigners) > 2*MaxMembers):
+		return nil, reason.New(reason.BadOpening, "invalid proof of finality: %d cosignatures in log %d",
+			len(o.Final.Cosigners), o.Final.Log)
 	}
 	if c := o.Certificate; c != nil {
 		if err := c.checkForm(); err != nil {
@@ -123,14 +127,17 @@ func (m *MemberSet) Proposer(log uint64) Hash {
 //
 // header, height and tree describe the caller's own copy of the start block. electors is the member set that makes that
 // block final, and after is the set that is active after it.
-func (s *SignedOpening) Check(o *Opening, channel, header Hash, height uint64, tree tlog.Checkpoint, electors, after *MemberSet) error {
+func (s *SignedOpening) Check(
+	o *Opening, channel, header Hash, height uint64, tree tlog.Checkpoint, electors, after *MemberSet,
+) error {
 	key := after.Proposer(o.Log)
 	_, pub := after.ByBlockKey(key)
 	switch {
 	case o.Channel != channel:
 		return reason.New(reason.BadOpening, "it belongs to another channel")
 	case o.Start.Header != header || o.Start.Height != height:
-		return reason.New(reason.BadOpening, "the opening starts at height %d from a different block than expected", o.Start.Height)
+		return reason.New(reason.BadOpening, "the opening starts at height %d from a different block than expected",
+			o.Start.Height)
 	case o.Key != key:
 		return reason.New(reason.BadOpening, "it is another member's turn to open log %d", o.Log)
 	case !s.VerifiedBy(pub):
@@ -173,11 +180,14 @@ func (o *Opening) seals(alone *MemberSet, sets []*MemberSet) error {
 			return err
 		}
 		if s.Channel != o.Channel || s.Log != o.Log-1 {
-			return reason.New(reason.BadOpening, "a seal of log %d does not belong to the opening of log %d on this channel", s.Log, o.Log)
+			return reason.New(reason.BadOpening,
+				"a seal of log %d does not belong to the opening of log %d on this channel", s.Log, o.Log)
 		}
 		switch above := s.Position.Compare(o.Start); {
 		case above > 0 || above == 0 && s.Position != o.Start:
-			return reason.New(reason.BadOpening, "a seal at height %d of log %d is above the start or conflicts with it", s.Position.Height, s.Position.Log)
+			return reason.New(reason.BadOpening,
+				"a seal at height %d of log %d is above the start or conflicts with it",
+				s.Position.Height, s.Position.Log)
 		case above == 0:
 			at = true
 		}
@@ -201,7 +211,12 @@ func (f *Finality) check(tree tlog.Checkpoint, electors, after *MemberSet) error
 		n := 0
 		for _, w := range p.Witnesses {
 			for _, c := range f.Cosigners {
-				if _, ok := tlog.VerifyCosignature(tree, w.Key, tlog.Signature{Name: w.Key.Name, ID: uint32(c.ID), Bytes: c.Bytes}); ok && c.ID>>32 == 0 {
+				_, ok := tlog.VerifyCosignature(tree, w.Key, tlog.Signature{
+					Name:  w.Key.Name,
+					ID:    uint32(c.ID),
+					Bytes: c.Bytes,
+				})
+				if ok && c.ID>>32 == 0 {
 					n++
 					break
 				}
@@ -237,7 +252,8 @@ func ParseOpeningMessage(raw []byte) (*OpeningMessage, error) {
 		if err := c.checkForm(); err != nil {
 			return nil, err
 		}
-		if c.Opening == nil || *c.Opening != m.Opening.Hash() || c.Position() != m.Decoded.Opened() || c.Final != m.Decoded.ShowsFinal() {
+		if c.Opening == nil || *c.Opening != m.Opening.Hash() || c.Position() != m.Decoded.Opened() ||
+			c.Final != m.Decoded.ShowsFinal() {
 			return nil, reason.New(reason.BadOpening, "the quorum certificate is for another opening")
 		}
 	}

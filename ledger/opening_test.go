@@ -25,8 +25,14 @@ type sealedLog struct {
 func newSealedLog(t testing.TB) *sealedLog {
 	t.Helper()
 	c := ledgertest.Bootstrap(41, 4)
-	s := &sealedLog{c: c, set: c.Set, start: ledger.Position{Log: 0, Height: 7, Header: ledger.Hash{7}}, tree: tlog.Checkpoint{Size: 30, Root: ledger.Hash{30}}, by: "ca-b"}
-	s.opening = ledger.Opening{Version: 1, Channel: c.Channel, Log: 1, Start: s.start, Certificate: s.certificate(t, s.start, "ca-a", "ca-b", "ca-c"), Key: s.key("ca-b")}
+	s := &sealedLog{
+		c: c, set: c.Set, start: ledger.Position{Log: 0, Height: 7, Header: ledger.Hash{7}},
+		tree: tlog.Checkpoint{Size: 30, Root: ledger.Hash{30}}, by: "ca-b",
+	}
+	s.opening = ledger.Opening{
+		Version: 1, Channel: c.Channel, Log: 1, Start: s.start,
+		Certificate: s.certificate(t, s.start, "ca-a", "ca-b", "ca-c"), Key: s.key("ca-b"),
+	}
 	for i, m := range []string{"ca-a", "ca-b", "ca-d"} {
 		p := s.start
 		p.Height -= uint64(i)
@@ -46,7 +52,9 @@ func blockKey(member string) string {
 }
 
 func (s *sealedLog) vote(member string, p ledger.Position) ledger.SignedLogVote {
-	v := &ledger.LogVote{Version: 1, Channel: s.c.Channel, Log: p.Log, Height: p.Height, Header: p.Header, Key: s.key(member)}
+	v := &ledger.LogVote{
+		Version: 1, Channel: s.c.Channel, Log: p.Log, Height: p.Height, Header: p.Header, Key: s.key(member),
+	}
 	return ledger.SignVote(v, s.c.Key(blockKey(member)))
 }
 
@@ -62,7 +70,8 @@ func (s *sealedLog) certificate(t testing.TB, p ledger.Position, members ...stri
 }
 
 func (s *sealedLog) seal(member string, log uint64, p ledger.Position) ledger.SignedSeal {
-	return ledger.SignSeal(&ledger.Seal{Version: 1, Channel: s.c.Channel, Log: log, Position: p, Key: s.key(member)}, s.c.Key(blockKey(member)))
+	return ledger.SignSeal(&ledger.Seal{Version: 1, Channel: s.c.Channel, Log: log, Position: p, Key: s.key(member)},
+		s.c.Key(blockKey(member)))
 }
 
 // check verifies the opening as a node that has the start block does.
@@ -82,7 +91,8 @@ func (s *sealedLog) final(log uint64, members ...string) {
 		cp := s.tree
 		cp.Origin = s.set.Origin(log)
 		sig := tlog.Cosign(cp, s.set.CosignerName(m), 1_800_000_000, s.c.Key(m+"/cosigning"))
-		s.opening.Final.Cosigners = append(s.opening.Final.Cosigners, ledger.Cosignature{ID: uint64(sig.ID), Bytes: sig.Bytes})
+		s.opening.Final.Cosigners = append(s.opening.Final.Cosigners,
+			ledger.Cosignature{ID: uint64(sig.ID), Bytes: sig.Bytes})
 	}
 }
 
@@ -93,36 +103,53 @@ func TestOpening(t *testing.T) {
 		change func(t *testing.T, s *sealedLog)
 		code   reason.Code // 0 if the opening is valid
 	}{
-		"certified":                   {func(*testing.T, *sealedLog) {}, 0},
-		"final":                       {func(_ *testing.T, s *sealedLog) { s.final(0, "ca-b", "ca-c", "ca-d") }, 0},
-		"two cosigned it":             {func(_ *testing.T, s *sealedLog) { s.final(0, "ca-b", "ca-c") }, reason.BadOpening},
-		"one cosigned it three times": {func(_ *testing.T, s *sealedLog) { s.final(0, "ca-b", "ca-b", "ca-b") }, reason.BadOpening},
-		"cosigned in another log":     {func(_ *testing.T, s *sealedLog) { s.final(1, "ca-b", "ca-c", "ca-d") }, reason.BadOpening},
-		"neither":                     {func(_ *testing.T, s *sealedLog) { s.opening.Certificate = nil }, reason.BadOpening},
+		"certified": {func(*testing.T, *sealedLog) {}, 0},
+		"final":     {func(_ *testing.T, s *sealedLog) { s.final(0, "ca-b", "ca-c", "ca-d") }, 0},
+		"two cosigned it": {func(_ *testing.T, s *sealedLog) { s.final(0, "ca-b", "ca-c") },
+			reason.BadOpening},
+		"one cosigned it three times": {func(_ *testing.T, s *sealedLog) { s.final(0, "ca-b", "ca-b", "ca-b") },
+			reason.BadOpening},
+		"cosigned in another log": {func(_ *testing.T, s *sealedLog) { s.final(1, "ca-b", "ca-c", "ca-d") },
+			reason.BadOpening},
+		"neither": {func(_ *testing.T, s *sealedLog) { s.opening.Certificate = nil },
+			reason.BadOpening},
 		"both": {func(_ *testing.T, s *sealedLog) {
 			c := s.opening.Certificate
 			s.final(0, "ca-b", "ca-c", "ca-d")
 			s.opening.Certificate = c
 		}, reason.BadOpening},
-		"two voted for it": {func(t *testing.T, s *sealedLog) { s.opening.Certificate = s.certificate(t, s.start, "ca-a", "ca-b") }, reason.BadVote},
+		"two voted for it": {func(t *testing.T, s *sealedLog) {
+			s.opening.Certificate = s.certificate(t, s.start, "ca-a", "ca-b")
+		}, reason.BadVote},
 		"one voted twice": {func(t *testing.T, s *sealedLog) {
 			s.opening.Certificate = s.certificate(t, s.start, "ca-a", "ca-b", "ca-b")
 		}, reason.BadVote},
 		"a vote by an unknown key": {func(t *testing.T, s *sealedLog) {
 			s.opening.Certificate = s.certificate(t, s.start, "ca-a", "ca-b", "ca-x")
 		}, reason.BadVote},
-		"a corrupted vote": {func(_ *testing.T, s *sealedLog) { s.opening.Certificate.Votes[1].Signature[5] ^= 1 }, reason.BadVote},
+		"a corrupted vote": {func(_ *testing.T, s *sealedLog) { s.opening.Certificate.Votes[1].Signature[5] ^= 1 },
+			reason.BadVote},
 		"a certificate of another header": {func(t *testing.T, s *sealedLog) {
 			p := s.start
 			p.Header[1] = 1
 			s.opening.Certificate = s.certificate(t, p, "ca-a", "ca-b", "ca-c")
 		}, reason.BadOpening},
-		"a certificate of an earlier log": {func(_ *testing.T, s *sealedLog) { s.opening.Start.Log, s.opening.Log = 1, 2 }, reason.BadOpening},
-		"two seals":                       {func(_ *testing.T, s *sealedLog) { s.opening.Seals = s.opening.Seals[:2] }, reason.BadSeal},
-		"one seals twice":                 {func(_ *testing.T, s *sealedLog) { s.opening.Seals[2] = s.opening.Seals[1] }, reason.BadSeal},
-		"a seal by an unknown key":        {func(_ *testing.T, s *sealedLog) { s.opening.Seals[2] = s.seal("ca-x", 0, s.start) }, reason.BadSeal},
-		"a corrupted seal":                {func(_ *testing.T, s *sealedLog) { s.opening.Seals[0].Signature[5] ^= 1 }, reason.BadSeal},
-		"a seal of another log":           {func(_ *testing.T, s *sealedLog) { s.opening.Seals[2] = s.seal("ca-d", 1, s.start) }, reason.BadOpening},
+		"a certificate of an earlier log": {func(_ *testing.T, s *sealedLog) {
+			s.opening.Start.Log, s.opening.Log = 1, 2
+		}, reason.BadOpening},
+		"two seals": {func(_ *testing.T, s *sealedLog) { s.opening.Seals = s.opening.Seals[:2] },
+			reason.BadSeal},
+		"one seals twice": {func(_ *testing.T, s *sealedLog) {
+			s.opening.Seals[2] = s.opening.Seals[1]
+		}, reason.BadSeal},
+		"a seal by an unknown key": {func(_ *testing.T, s *sealedLog) {
+			s.opening.Seals[2] = s.seal("ca-x", 0, s.start)
+		}, reason.BadSeal},
+		"a corrupted seal": {func(_ *testing.T, s *sealedLog) { s.opening.Seals[0].Signature[5] ^= 1 },
+			reason.BadSeal},
+		"a seal of another log": {func(_ *testing.T, s *sealedLog) {
+			s.opening.Seals[2] = s.seal("ca-d", 1, s.start)
+		}, reason.BadOpening},
 		"a seal above the start": {func(_ *testing.T, s *sealedLog) {
 			p := s.start
 			p.Height++
@@ -138,12 +165,13 @@ func TestOpening(t *testing.T) {
 			p.Height--
 			s.opening.Seals[0] = s.seal("ca-a", 0, p)
 		}, reason.BadOpening},
-		"another member's turn": {func(_ *testing.T, s *sealedLog) { s.opening.Key, s.by = s.key("ca-c"), "ca-c" }, reason.BadOpening},
-		"signed by another":     {func(_ *testing.T, s *sealedLog) { s.by = "ca-c" }, reason.BadOpening},
-		"another channel":       {func(_ *testing.T, s *sealedLog) { s.opening.Channel[0] ^= 1 }, reason.BadOpening},
-		"another start":         {func(_ *testing.T, s *sealedLog) { s.start.Header[0] ^= 1 }, reason.BadOpening},
-		"another version":       {func(_ *testing.T, s *sealedLog) { s.opening.Version = 2 }, reason.BadOpening},
-		"log 0 again":           {func(_ *testing.T, s *sealedLog) { s.opening.Log = 0 }, reason.BadOpening},
+		"another member's turn": {func(_ *testing.T, s *sealedLog) { s.opening.Key, s.by = s.key("ca-c"), "ca-c" },
+			reason.BadOpening},
+		"signed by another": {func(_ *testing.T, s *sealedLog) { s.by = "ca-c" }, reason.BadOpening},
+		"another channel":   {func(_ *testing.T, s *sealedLog) { s.opening.Channel[0] ^= 1 }, reason.BadOpening},
+		"another start":     {func(_ *testing.T, s *sealedLog) { s.start.Header[0] ^= 1 }, reason.BadOpening},
+		"another version":   {func(_ *testing.T, s *sealedLog) { s.opening.Version = 2 }, reason.BadOpening},
+		"log 0 again":       {func(_ *testing.T, s *sealedLog) { s.opening.Log = 0 }, reason.BadOpening},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSealedLog(t)
@@ -161,9 +189,17 @@ func TestOpening(t *testing.T) {
 func TestOpeningWhereMembersChange(t *testing.T) {
 	c := ledgertest.BootstrapGoverned(42, 4, 1)
 	before := c.Set
-	after, err := ledger.ParseMemberSet(c.After(before, func(m *ledger.MemberSet) { c.Joins("ca-e")(m); ledgertest.Leaves("ca-a")(m) }))
+	after, err := ledger.ParseMemberSet(c.After(before, func(m *ledger.MemberSet) {
+		c.Joins("ca-e")(m)
+		ledgertest.Leaves("ca-a")(m)
+	}))
 	testkit.Check(t, err)
-	s := &sealedLog{c: c, start: ledger.Position{Height: 7, Header: ledger.Hash{7}}, tree: tlog.Checkpoint{Size: 30, Root: ledger.Hash{30}}, set: before}
+	s := &sealedLog{
+		c:     c,
+		start: ledger.Position{Height: 7, Header: ledger.Hash{7}},
+		tree:  tlog.Checkpoint{Size: 30, Root: ledger.Hash{30}},
+		set:   before,
+	}
 	try := func(final bool, certifiers, sealers []string) error {
 		who, _ := after.ByBlockKey(after.Proposer(1))
 		s.opening = ledger.Opening{Version: 1, Channel: c.Channel, Log: 1, Start: s.start, Key: after.Proposer(1)}
@@ -180,7 +216,9 @@ func TestOpeningWhereMembersChange(t *testing.T) {
 		testkit.Check(t, err)
 		return o.Check(d, c.Channel, s.start.Header, s.start.Height, s.tree, before, after)
 	}
-	old, staying, coming := []string{"ca-a", "ca-b", "ca-c"}, []string{"ca-b", "ca-c", "ca-d"}, []string{"ca-c", "ca-d", "ca-e"}
+	old := []string{"ca-a", "ca-b", "ca-c"}
+	staying := []string{"ca-b", "ca-c", "ca-d"}
+	coming := []string{"ca-c", "ca-d", "ca-e"}
 	if err := try(false, old, staying); err != nil {
 		t.Errorf("certified, and sealed by a quorum of both: %v", err)
 	}
@@ -217,19 +255,33 @@ func TestOpeningWhereMembersChange(t *testing.T) {
 // again.
 func TestOpeningAgainWhereMembersChange(t *testing.T) {
 	c := ledgertest.BootstrapGoverned(42, 4, 1)
-	after, err := ledger.ParseMemberSet(c.After(c.Set, func(m *ledger.MemberSet) { c.Joins("ca-e")(m); ledgertest.Leaves("ca-a")(m) }))
+	after, err := ledger.ParseMemberSet(c.After(c.Set, func(m *ledger.MemberSet) {
+		c.Joins("ca-e")(m)
+		ledgertest.Leaves("ca-a")(m)
+	}))
 	testkit.Check(t, err)
-	s := &sealedLog{c: c, start: ledger.Position{Log: 1, Height: 7, Header: ledger.Hash{7}}, tree: tlog.Checkpoint{Size: 30, Root: ledger.Hash{30}}, set: c.Set}
+	s := &sealedLog{
+		c:     c,
+		start: ledger.Position{Log: 1, Height: 7, Header: ledger.Hash{7}},
+		tree:  tlog.Checkpoint{Size: 30, Root: ledger.Hash{30}},
+		set:   c.Set,
+	}
 	first := ledger.Hash{1} // the opening of log 1
 	for _, final := range []bool{false, true} {
 		var votes []ledger.SignedLogVote
 		for _, m := range []string{"ca-a", "ca-b", "ca-c", "ca-d", "ca-e"} {
-			votes = append(votes, ledger.SignVote(&ledger.LogVote{Version: 1, Channel: c.Channel, Log: 1, Height: 7, Header: s.start.Header, Key: s.key(m), Opening: &first, Final: final}, c.Key(m+"/block")))
+			votes = append(votes,
+				ledger.SignVote(&ledger.LogVote{
+					Version: 1, Channel: c.Channel, Log: 1, Height: 7, Header: s.start.Header, Key: s.key(m),
+					Opening: &first, Final: final,
+				}, c.Key(m+"/block")))
 		}
 		cert, err := ledger.Certify(votes)
 		testkit.Check(t, err)
 		who, _ := after.ByBlockKey(after.Proposer(2))
-		o := ledger.Opening{Version: 1, Channel: c.Channel, Log: 2, Start: s.start, Key: after.Proposer(2), Certificate: cert}
+		o := ledger.Opening{
+			Version: 1, Channel: c.Channel, Log: 2, Start: s.start, Key: after.Proposer(2), Certificate: cert,
+		}
 		for _, m := range []string{"ca-c", "ca-d", "ca-e"} {
 			o.Seals = append(o.Seals, s.seal(m, 1, s.start))
 		}
@@ -250,7 +302,9 @@ func (s *sealedLog) message(h *ledger.Header) *ledger.VoteMessage {
 }
 
 func (s *sealedLog) header() *ledger.Header {
-	return &ledger.Header{Version: ledger.HeaderVersion, Channel: s.c.Channel, Height: 7, View: 3, Time: 9, Proposer: s.key("ca-c")}
+	return &ledger.Header{
+		Version: ledger.HeaderVersion, Channel: s.c.Channel, Height: 7, View: 3, Time: 9, Proposer: s.key("ca-c"),
+	}
 }
 
 // TestCertificateAmong checks that a vote by a replaced key makes a certificate invalid, and that Among removes that
@@ -311,7 +365,8 @@ func FuzzParseVoteMessage(f *testing.F) {
 
 func FuzzParseSealMessage(f *testing.F) {
 	s := newSealedLog(f)
-	seed(f, (&ledger.SealMessage{Seal: s.seal("ca-a", 0, s.start), Certificate: s.opening.Certificate}).Encode(), (&ledger.SealMessage{Seal: s.seal("ca-b", 3, s.start)}).Encode())
+	seed(f, (&ledger.SealMessage{Seal: s.seal("ca-a", 0, s.start), Certificate: s.opening.Certificate}).Encode(),
+		(&ledger.SealMessage{Seal: s.seal("ca-b", 3, s.start)}).Encode())
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		m, err := ledger.ParseSealMessage(raw)
 		if err != nil {
@@ -333,11 +388,15 @@ func FuzzParseOpeningMessage(f *testing.F) {
 	hash := one.Hash()
 	cert := s.certificate(f, s.opening.Opened(), "ca-a", "ca-b", "ca-c")
 	cert.Opening = &hash
-	seed(f, (&ledger.OpeningMessage{Opening: one}).Encode(), (&ledger.OpeningMessage{Opening: one, Certificate: cert}).Encode(), (&ledger.OpeningMessage{Opening: two}).Encode())
-	if _, err := ledger.ParseOpeningMessage((&ledger.OpeningMessage{Opening: one, Certificate: cert}).Encode()); err != nil {
+	seed(f, (&ledger.OpeningMessage{Opening: one}).Encode(),
+		(&ledger.OpeningMessage{Opening: one, Certificate: cert}).Encode(),
+		(&ledger.OpeningMessage{Opening: two}).Encode())
+	_, err := ledger.ParseOpeningMessage((&ledger.OpeningMessage{Opening: one, Certificate: cert}).Encode())
+	if err != nil {
 		f.Fatal(err)
 	}
-	if _, err := ledger.ParseOpeningMessage((&ledger.OpeningMessage{Opening: two, Certificate: cert}).Encode()); err == nil {
+	if _, err := ledger.ParseOpeningMessage(
+		(&ledger.OpeningMessage{Opening: two, Certificate: cert}).Encode()); err == nil {
 		f.Fatal("accepted the certificate of another opening")
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -347,7 +406,8 @@ func FuzzParseOpeningMessage(f *testing.F) {
 		}
 		sameBytes(t, m.Encode(), raw)
 		sameBytes(t, ledger.Encode(m.Decoded), m.Opening.Statement)
-		_ = m.Opening.Check(m.Decoded, s.c.Channel, s.start.Header, s.start.Height, s.tree, s.set, s.set) // it must not panic
+		// it must not panic
+		_ = m.Opening.Check(m.Decoded, s.c.Channel, s.start.Header, s.start.Height, s.tree, s.set, s.set)
 		leaf := ledger.OpeningEntry{BlockOpening: ledger.BlockOpening{Raw: m.Opening.Encode()}}
 		if e, err := ledger.ParseEntry(leaf.Encode()); err == nil && !bytes.Equal(e.Opening.Raw, leaf.Raw) {
 			t.Error("its entry has a different opening")

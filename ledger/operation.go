@@ -114,11 +114,12 @@ const (
 
 // StatusChange revokes, suspends or resumes certificates or a device's activation.
 type StatusChange struct {
-	Action     Action  `cbor:"1,keyasint"`
-	Scope      Scope   `cbor:"2,keyasint"`
-	Target     Hash    `cbor:"3,keyasint"`           // id of a record.Key, or the key id of an operator certificate
-	LogIndex   *uint64 `cbor:"4,keyasint,omitempty"` // log index of the certificate; only for ScopeCertificate
-	Reason     uint64  `cbor:"5,keyasint"`           // RFC 5280 code; CertificateHold to suspend, RemoveFromCRL to resume
+	Action   Action  `cbor:"1,keyasint"`
+	Scope    Scope   `cbor:"2,keyasint"`
+	Target   Hash    `cbor:"3,keyasint"`           // id of a record.Key, or the key id of an operator certificate
+	LogIndex *uint64 `cbor:"4,keyasint,omitempty"` // log index of the certificate; only for ScopeCertificate
+	// RFC 5280 code; CertificateHold to suspend, RemoveFromCRL to resume
+	Reason     uint64  `cbor:"5,keyasint"`
 	Invalidity *Millis `cbor:"6,keyasint,omitempty"` // when the signer believes the key was compromised; unverified
 	Previous   *uint64 `cbor:"7,keyasint,omitempty"` // log index of the previous status change, for compare-and-swap
 	SPKI       []byte  `cbor:"8,keyasint,omitempty"` // the target key, if that key signs the transaction

@@ -19,7 +19,8 @@ func MLDSA44SPKI(public []byte) []byte { return append([]byte(mldsa44Prefix), pu
 // x has no such key, which cannot happen in a parsed member set.
 func (m *MemberSet) PostQuantumKey(x *Member) (tlog.VKey, bool) {
 	public, ok := bytes.CutPrefix(x.Keys[KeyMLDSA], []byte(mldsa44Prefix))
-	return tlog.VKey{Name: m.CosignerName(x.Name), Type: tlog.TypeMLDSA, Public: public}, ok && len(public) == mldsa.MLDSA44PublicKeySize
+	return tlog.VKey{Name: m.CosignerName(x.Name), Type: tlog.TypeMLDSA, Public: public}, ok &&
+		len(public) == mldsa.MLDSA44PublicKeySize
 }
 
 // PolicyOfKind is like [MemberSet.PolicyUntil], but the result counts the members' ML-DSA cosignatures instead of their

@@ -40,7 +40,12 @@ func TokenHost(node *url.URL) string {
 
 // NewReaderToken returns a bearer token (RFC 6750) for a channel at one node.
 func NewReaderToken(key Signer, channel string, node *url.URL, now time.Time) (text string, err error) {
-	t := ReaderToken{Channel: channel, Host: TokenHost(node), Expires: MillisOf(now.Add(ReaderTokenLifetime)), Key: key.KeyID()}
+	t := ReaderToken{
+		Channel: channel,
+		Host:    TokenHost(node),
+		Expires: MillisOf(now.Add(ReaderTokenLifetime)),
+		Key:     key.KeyID(),
+	}
 	if t.Signature, err = key.SignCOSE(t.Message()); err != nil {
 		return "", fmt.Errorf("signing a reader's token: %w", err)
 	}

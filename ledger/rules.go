@@ -63,7 +63,12 @@ const RuleKeySize = 8 + len(OrgID{}) + 8
 // Scopes returns the scopes that a certificate is in, in the order in which their rules run. The first rule that
 // rejects the certificate determines the result.
 func Scopes(profile uint64, organisation OrgID) [4]RuleScope {
-	return [4]RuleScope{{}, {Profile: profile}, {Organisation: organisation}, {Profile: profile, Organisation: organisation}}
+	return [4]RuleScope{
+		{},
+		{Profile: profile},
+		{Organisation: organisation},
+		{Profile: profile, Organisation: organisation},
+	}
 }
 
 // TextHash returns the SHA-256 of a rule's text, which identifies the rule.

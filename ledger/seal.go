@@ -49,7 +49,8 @@ func (s *SignedSeal) Decode() (*Seal, error) {
 		return nil, err
 	}
 	if v.Version != 1 || v.Position.Log > v.Log {
-		return nil, reason.New(reason.BadSeal, "invalid seal: version %d, for log %d with a position in log %d", v.Version, v.Log, v.Position.Log)
+		return nil, reason.New(reason.BadSeal, "invalid seal: version %d, for log %d with a position in log %d",
+			v.Version, v.Log, v.Position.Log)
 	}
 	return &v, nil
 }

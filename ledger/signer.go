@@ -18,7 +18,8 @@ type keySigner struct {
 func NewSigner(key crypto.Signer, spki []byte) (Signer, error) {
 	public, err := profile.ParseCertifiedKey(spki)
 	if err != nil {
-		return nil, fmt.Errorf("the key cannot sign transactions: %v", err) // %v drops the reason code, because no node refused
+		// %v drops the reason code, because no node refused
+		return nil, fmt.Errorf("the key cannot sign transactions: %v", err)
 	}
 	return &keySigner{key, Sum(spki), public.Kind.Algorithm()}, nil
 }

@@ -251,7 +251,8 @@ func (w *submissionWire) parse(p Purpose) (*Parsed, error) {
 		return nil, err
 	}
 	if len(w.Bodies) != len(env.Tx.Bodies) {
-		return nil, reason.New(reason.BodyMismatch, "the transaction has %d bodies but %d digests", len(w.Bodies), len(env.Tx.Bodies))
+		return nil, reason.New(reason.BodyMismatch, "the transaction has %d bodies but %d digests",
+			len(w.Bodies), len(env.Tx.Bodies))
 	}
 	for i, b := range w.Bodies {
 		if len(b) == 0 || len(b) > MaxBody {

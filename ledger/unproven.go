@@ -8,9 +8,9 @@ import (
 // Anybody can copy a public key into a certificate. A key is therefore unproven until it has signed something that the
 // ledger can check, and an unproven key reserves nothing outside the organisation that published it.
 //
-// The id of a proven record.Key is the key id, SHA-256(SPKI), so a key has at most one. The id of an unproven record.Key
-// is an UnprovenID, so a key may have one for each organisation. A record keeps its id for ever, and operations name it
-// by that id.
+// The id of a proven record.Key is the key id, SHA-256(SPKI), so a key has at most one. The id of an unproven
+// record.Key is an UnprovenID, so a key may have one for each organisation. A record keeps its id for ever, and
+// operations name it by that id.
 
 // UnprovenContext is the domain separation prefix of [UnprovenID].
 const UnprovenContext = "quorate/unproven/1\n"

@@ -111,7 +111,8 @@ func ParseVoteMessage(raw []byte) (*VoteMessage, error) {
 		return nil, err
 	}
 	if (m.Header == nil) != (v.Opening != nil) || v.Final && v.Opening == nil {
-		return nil, reason.New(reason.BadVote, "a vote for a block needs its header and cannot be marked final, and a vote for an opening must have no header")
+		return nil, reason.New(reason.BadVote, "a vote for a block needs its header and cannot be marked final, "+
+			"and a vote for an opening must have no header")
 	}
 	if m.Header != nil {
 		h, err := m.Header.Decode()
@@ -190,7 +191,15 @@ func Certify(votes []SignedLogVote) (*QuorumCertificate, error) {
 			return nil, err
 		}
 		if i == 0 {
-			c = QuorumCertificate{Version: 1, Channel: v.Channel, Log: v.Log, Height: v.Height, Header: v.Header, Opening: v.Opening, Final: v.Final}
+			c = QuorumCertificate{
+				Version: 1,
+				Channel: v.Channel,
+				Log:     v.Log,
+				Height:  v.Height,
+				Header:  v.Header,
+				Opening: v.Opening,
+				Final:   v.Final,
+			}
 		}
 		c.Votes = append(c.Votes, CertifiedBy{Key: v.Key, Signature: votes[i].Signature})
 	}
@@ -200,8 +209,11 @@ func Certify(votes []SignedLogVote) (*QuorumCertificate, error) {
 
 // vote rebuilds the signed vote of one voter.
 func (c *QuorumCertificate) vote(by CertifiedBy) SignedLogVote {
-	return SignedLogVote{Signature: by.Signature, Statement: Encode(&LogVote{Version: 1, Channel: c.Channel, Log: c.Log, Height: c.Height, Header: c.Header,
-		Key: by.Key, Opening: c.Opening, Final: c.Final})}
+	return SignedLogVote{
+		Signature: by.Signature,
+		Statement: Encode(&LogVote{Version: 1, Channel: c.Channel, Log: c.Log, Height: c.Height, Header: c.Header,
+			Key: by.Key, Opening: c.Opening, Final: c.Final}),
+	}
 }
 
 // Check verifies that the votes are signed by distinct members and form a quorum. electors is the member set that makes
@@ -229,7 +241,10 @@ func (c *QuorumCertificate) check(channel Hash, of, quorums []*MemberSet) error 
 	}
 	votes := make([]signedStatement, len(c.Votes))
 	for i, by := range c.Votes {
-		votes[i] = signedStatement{by.Key, func(key ed25519.PublicKey) bool { s := c.vote(by); return s.VerifiedBy(key) }}
+		votes[i] = signedStatement{by.Key, func(key ed25519.PublicKey) bool {
+			s := c.vote(by)
+			return s.VerifiedBy(key)
+		}}
 	}
 	return quorumOf(votes, reason.BadVote, of, quorums)
 }

@@ -23,7 +23,14 @@ type cachedAnswer struct {
 }
 
 func newCachedAnswer(s CertStatus, m snapshot) cachedAnswer {
-	k := cachedAnswer{logIndex: s.LogIndex, state: s.State, reason: uint8(s.Reason), thisUpdate: m.fresh.Unix(), producedAt: m.now.Unix(), version: m.version}
+	k := cachedAnswer{
+		logIndex:   s.LogIndex,
+		state:      s.State,
+		reason:     uint8(s.Reason),
+		thisUpdate: m.fresh.Unix(),
+		producedAt: m.now.Unix(),
+		version:    m.version,
+	}
 	if s.State != Good {
 		k.since = s.At.Unix()
 	}
@@ -216,6 +223,14 @@ func (k *cachedAnswer) write(b []byte) {
 
 func (k *cachedAnswer) read(b []byte) {
 	le := binary.LittleEndian
-	*k = cachedAnswer{logIndex: le.Uint64(b), since: int64(le.Uint64(b[8:])), thisUpdate: int64(le.Uint64(b[16:])), producedAt: int64(le.Uint64(b[24:])),
-		version: le.Uint64(b[32:]), size: le.Uint16(b[40:]), state: State(b[42]), reason: b[43]}
+	*k = cachedAnswer{
+		logIndex:   le.Uint64(b),
+		since:      int64(le.Uint64(b[8:])),
+		thisUpdate: int64(le.Uint64(b[16:])),
+		producedAt: int64(le.Uint64(b[24:])),
+		version:    le.Uint64(b[32:]),
+		size:       le.Uint16(b[40:]),
+		state:      State(b[42]),
+		reason:     b[43],
+	}
 }

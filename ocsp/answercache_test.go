@@ -77,7 +77,8 @@ func TestRevocationTimeIsCappedAtThisUpdate(t *testing.T) {
 		t.Helper()
 		got, body, n := s.signed(t, request)
 		if got.Status != second.Revoked || !got.RevokedAt.Equal(want) || n != signatures {
-			t.Errorf("status %d since %v, want %v; thisUpdate %v; %d signatures", got.Status, got.RevokedAt, want, got.ThisUpdate, n)
+			t.Errorf("status %d since %v, want %v; thisUpdate %v; %d signatures",
+				got.Status, got.RevokedAt, want, got.ThisUpdate, n)
 		}
 		if _, err := second.ParseResponse(body, s.own); err != nil {
 			t.Errorf("verifying the signature: %v", err)
@@ -113,7 +114,8 @@ func TestSignedOnce(t *testing.T) {
 	for i := range 3 {
 		s.now = s.now.Add(time.Second)
 		get := readAll(t, ask(s, "GET", target, nil, nil))
-		post := readAll(t, ask(s, "POST", "/", map[string]string{"Content-Type": requestType}, bytes.NewReader(request)))
+		post := readAll(t,
+			ask(s, "POST", "/", map[string]string{"Content-Type": requestType}, bytes.NewReader(request)))
 		if !bytes.Equal(get, body) || !bytes.Equal(post, body) {
 			t.Errorf("request %d got different bytes", i)
 		}
@@ -147,8 +149,10 @@ func TestSignedOnce(t *testing.T) {
 	} {
 		s.source.publish(cert, c.source)
 		for _, want := range []int64{1, 0} {
-			if got, _, n := s.signed(t, request); n != want || got.Status != c.status || got.RevocationReason != c.reason {
-				t.Errorf("change %d: %d signatures, want %d; status %d, reason %d", i, n, want, got.Status, got.RevocationReason)
+			got, _, n := s.signed(t, request)
+			if n != want || got.Status != c.status || got.RevocationReason != c.reason {
+				t.Errorf("change %d: %d signatures, want %d; status %d, reason %d",
+					i, n, want, got.Status, got.RevocationReason)
 			}
 		}
 	}
@@ -173,7 +177,8 @@ func TestSignedOnce(t *testing.T) {
 			want = s.source.fresh
 		}
 		if n != c.want || !got.ThisUpdate.Equal(want) || !s.now.Before(got.NextUpdate) {
-			t.Errorf("age %v, fresh since %v: %d signatures, this %v next %v", c.age, c.fresh, n, got.ThisUpdate, got.NextUpdate)
+			t.Errorf("age %v, fresh since %v: %d signatures, this %v next %v",
+				c.age, c.fresh, n, got.ThisUpdate, got.NextUpdate)
 		}
 	}
 }
@@ -270,7 +275,9 @@ func TestCachedAnswerForEveryKeyType(t *testing.T) {
 		s := newTestResponder(t, func(c *Config) { c.Key, c.Certificate = key, responderCertificate(t, key) })
 		at := s.now.Add(-time.Hour)
 		for i, status := range []CertStatus{
-			{Known: true, State: Good, LogIndex: 1}, {Known: true, State: Suspended, At: at, LogIndex: 2}, {Known: true, State: Revoked, At: at, Reason: 1, LogIndex: 1 << 40},
+			{Known: true, State: Good, LogIndex: 1},
+			{Known: true, State: Suspended, At: at, LogIndex: 2},
+			{Known: true, State: Revoked, At: at, Reason: 1, LogIndex: 1 << 40},
 			{Known: true, State: Revoked, At: time.Time{}, LogIndex: 4},
 		} {
 			cert := device(t, "d", int64(i+1))

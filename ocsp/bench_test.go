@@ -100,7 +100,9 @@ func BenchmarkOnDemand(b *testing.B) {
 			bodies = append(bodies, ledgertest.Publish(der))
 			requests = append(requests, newRequest(&t, nil, certID(&t, crypto.SHA1, der)))
 		}
-		if _, err := n.Submit(b.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: uint64(batch)}, bodies, "acme-cells/line")); err != nil {
+		_, err := n.Submit(b.Context(),
+			c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: uint64(batch)}, bodies, "acme-cells/line"))
+		if err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -32,7 +32,8 @@ func TestBulkRevocation(t *testing.T) {
 		t.Helper()
 		nonce++
 		clock.Advance(time.Second)
-		res, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, signers...))
+		res, err := n.Submit(t.Context(),
+			c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, signers...))
 		if err != nil || !res.Verdicts[0].Code.OK() {
 			t.Fatalf("%+v, %v", res, err)
 		}
@@ -55,11 +56,15 @@ func TestBulkRevocation(t *testing.T) {
 	publish("ACME-1", line)
 	from := publish("ACME-2", line)
 	third := publish("ACME-3", line)
-	send(ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &third, Reason: ledger.Superseded,
-		Target: ledger.Sum(c.SPKI("device/ACME-3"))}), admins...)
+	send(ledgertest.Change(ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &third, Reason: ledger.Superseded,
+		Target: ledger.Sum(c.SPKI("device/ACME-3")),
+	}), admins...)
 	before := ask("ACME-3")
 	id := ledger.Sum(c.SPKI(line))
-	bulkIndex := send(ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: id[:], From: from, Reason: ledger.PrivilegeWithdrawn}), admins...)
+	bulkIndex := send(ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: id[:], From: from, Reason: ledger.PrivilegeWithdrawn,
+	}), admins...)
 	publish("ACME-4", append(admins, line)...)
 	raw, err := n.Entry(t.Context(), bulkIndex)
 	if err != nil {
@@ -72,7 +77,8 @@ func TestBulkRevocation(t *testing.T) {
 	if s := ask("ACME-1"); s.State != Good {
 		t.Errorf("before the first revoked index: %+v", s)
 	}
-	if s := ask("ACME-2"); s.State != Revoked || s.Reason != int(ledger.PrivilegeWithdrawn) || !s.At.Equal(e.Op.Effects.Time.Time()) {
+	s := ask("ACME-2")
+	if s.State != Revoked || s.Reason != int(ledger.PrivilegeWithdrawn) || !s.At.Equal(e.Op.Effects.Time.Time()) {
 		t.Errorf("bulk-revoked: %+v", s)
 	}
 	if s := ask("ACME-3"); s != before || s.Reason != int(ledger.Superseded) {

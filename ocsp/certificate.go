@@ -31,19 +31,35 @@ const (
 //
 // The certificate has the OCSPSigning extended key usage and id-pkix-ocsp-nocheck (RFC 6960 section 4.2.2.2.1), so it
 // cannot be revoked. Keep its lifetime short, or be prepared to remove it from every relying party.
-func SelfSignedResponder(key crypto.Signer, name string, notBefore, notAfter time.Time, rand io.Reader) ([]byte, error) {
+func SelfSignedResponder(
+	key crypto.Signer, name string, notBefore, notAfter time.Time, rand io.Reader,
+) ([]byte, error) {
 	return issueResponder(nil, key, key.Public(), name, notBefore, notAfter, rand)
 }
 
 // DelegatedResponder creates a certificate with which a CA authorises a responder key to answer for the certificates
 // that the CA issued (RFC 6960 section 4.2.2.2). key is the CA's key. The subject is the CA's subject with name as the
 // common name. Like the result of SelfSignedResponder, the certificate cannot be revoked.
-func DelegatedResponder(ca *x509.Certificate, key crypto.Signer, responder crypto.PublicKey, name string, notBefore, notAfter time.Time, rand io.Reader) ([]byte, error) {
+func DelegatedResponder(
+	ca *x509.Certificate,
+	key crypto.Signer,
+	responder crypto.PublicKey,
+	name string,
+	notBefore, notAfter time.Time,
+	rand io.Reader,
+) ([]byte, error) {
 	return issueResponder(ca, key, responder, name, notBefore, notAfter, rand)
 }
 
 // issueResponder creates a certificate for the responder key and signs it with key. It is self-signed if ca is nil.
-func issueResponder(ca *x509.Certificate, key crypto.Signer, responder crypto.PublicKey, name string, notBefore, notAfter time.Time, rand io.Reader) ([]byte, error) {
+func issueResponder(
+	ca *x509.Certificate,
+	key crypto.Signer,
+	responder crypto.PublicKey,
+	name string,
+	notBefore, notAfter time.Time,
+	rand io.Reader,
+) ([]byte, error) {
 	if _, err := algorithmOf(responder); err != nil {
 		return nil, fmt.Errorf("making a responder certificate: %w", err)
 	}
@@ -103,7 +119,8 @@ func responderSubject(ca *x509.Certificate, name string) ([]byte, error) {
 	all = slices.DeleteFunc(all, func(rdn asn1.RawValue) bool {
 		var set pkix.RelativeDistinguishedNameSET
 		_, err := asn1.UnmarshalWithParams(rdn.FullBytes, &set, "set")
-		return err != nil || slices.ContainsFunc(set, func(a pkix.AttributeTypeAndValue) bool { return a.Type.Equal(commonName) })
+		return err != nil ||
+			slices.ContainsFunc(set, func(a pkix.AttributeTypeAndValue) bool { return a.Type.Equal(commonName) })
 	})
 	subject, err := asn1.Marshal(append(all, own...))
 	return quorateca.PermittedSubject(subject, name, ca), err

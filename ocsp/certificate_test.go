@@ -68,7 +68,8 @@ func TestSelfSignedResponderRefuses(t *testing.T) {
 			t.Errorf("%s was accepted", name)
 		}
 	}
-	if _, err := SelfSignedResponder(newP256(t), "A", from, from.Add(time.Hour), iotest.ErrReader(errBroken)); err == nil {
+	if _, err := SelfSignedResponder(newP256(t), "A", from, from.Add(time.Hour),
+		iotest.ErrReader(errBroken)); err == nil {
 		t.Error("a serial number was generated although the random source failed")
 	}
 }

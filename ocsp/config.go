@@ -117,7 +117,8 @@ func New(cfg Config) (*Responder, error) {
 	}
 	if p := cfg.Prefix; p != "" {
 		if p[0] != '/' || p == "/" || path.Clean(p) != p || (&url.URL{Path: p}).EscapedPath() != p {
-			return nil, fmt.Errorf("prefix %q is not a clean path that begins with a slash and does not end with one", p)
+			return nil, fmt.Errorf("prefix %q is not a clean path that begins with a slash and does not end with one",
+				p)
 		}
 	}
 	if cfg.Now == nil {
@@ -143,7 +144,8 @@ func New(cfg Config) (*Responder, error) {
 	}
 	if now := cfg.Now(); now.Before(own.NotBefore) || now.After(own.NotAfter) {
 		// This is only a warning. Clients that pin the certificate may ignore its dates, and the node must still start.
-		cfg.Log.Warn("the OCSP responder certificate is outside its validity period: most clients will refuse its answers",
+		cfg.Log.Warn("the OCSP responder certificate is outside its validity period: "+
+			"most clients will refuse its answers",
 			"notBefore", own.NotBefore, "notAfter", own.NotAfter)
 	}
 	return &Responder{

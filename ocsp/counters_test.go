@@ -12,8 +12,15 @@ import (
 func TestAnswered(t *testing.T) {
 	s, ca := newTestResponder(t, nil), newCA(t, "ca")
 	s.source.register(t, ca) // this CA has not delegated to the responder
-	ids := map[string]CertID{"unknown": certID(t, crypto.SHA256, device(t, "nobody's", 1)), "unauthorized": ca.id(t, crypto.SHA256, ca.issue(t, "known", 100, &newP256(t).PublicKey, nil))}
-	for name, status := range map[string]CertStatus{"good": {Known: true, State: Good}, "revoked": {Known: true, State: Revoked, At: s.now}, "on hold": {Known: true, State: Suspended, At: s.now}} {
+	ids := map[string]CertID{
+		"unknown":      certID(t, crypto.SHA256, device(t, "nobody's", 1)),
+		"unauthorized": ca.id(t, crypto.SHA256, ca.issue(t, "known", 100, &newP256(t).PublicKey, nil)),
+	}
+	for name, status := range map[string]CertStatus{
+		"good":    {Known: true, State: Good},
+		"revoked": {Known: true, State: Revoked, At: s.now},
+		"on hold": {Known: true, State: Suspended, At: s.now},
+	} {
 		cert := device(t, name, 1)
 		s.source.publish(cert, status)
 		ids[name] = certID(t, crypto.SHA256, cert)
@@ -24,7 +31,10 @@ func TestAnswered(t *testing.T) {
 			ask(s, "POST", "/", map[string]string{"Content-Type": requestType}, bytes.NewReader(request))
 		}
 		a := s.cfg.Answered
-		got := [7]uint64{a.Good.Swap(0), a.Revoked.Swap(0), a.Unknown.Swap(0), a.TryLater.Swap(0), a.Unauthorized.Swap(0), a.Malformed.Swap(0), a.Failed.Swap(0)}
+		got := [7]uint64{
+			a.Good.Swap(0), a.Revoked.Swap(0), a.Unknown.Swap(0), a.TryLater.Swap(0), a.Unauthorized.Swap(0),
+			a.Malformed.Swap(0), a.Failed.Swap(0),
+		}
 		if got != want {
 			t.Errorf("counted as %d, want %d", got, want)
 		}

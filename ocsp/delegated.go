@@ -42,9 +42,11 @@ func ParseDelegated(der []byte, key crypto.PublicKey, now time.Time) (*x509.Cert
 	case c.KeyUsage != 0 && c.KeyUsage&x509.KeyUsageDigitalSignature == 0:
 		return nil, reason.New(reason.DelegationForm, "its key usage lacks digitalSignature")
 	case len(c.UnhandledCriticalExtensions) > 0:
-		return nil, reason.New(reason.DelegationForm, "it has the unsupported critical extension %v", c.UnhandledCriticalExtensions[0])
+		return nil, reason.New(reason.DelegationForm, "it has the unsupported critical extension %v",
+			c.UnhandledCriticalExtensions[0])
 	case now.Before(c.NotBefore) || now.After(c.NotAfter):
-		return nil, reason.New(reason.DelegationNotNow, "it is valid from %s to %s", c.NotBefore.Format(time.RFC3339), c.NotAfter.Format(time.RFC3339))
+		return nil, reason.New(reason.DelegationNotNow, "it is valid from %s to %s",
+			c.NotBefore.Format(time.RFC3339), c.NotAfter.Format(time.RFC3339))
 	case c.NotAfter.Sub(c.NotBefore) > MaxDelegation:
 		return nil, reason.New(reason.DelegationTooLong, "it is valid for %v", c.NotAfter.Sub(c.NotBefore))
 	}

@@ -25,7 +25,8 @@ import (
 func TestParseDelegated(t *testing.T) {
 	key, ca, now := newP256(t), newCA(t, "ca"), time.Now()
 	issue := func(begins, ends time.Time) []byte {
-		der, err := DelegatedResponder(parseX509(t, ca.der), ca.key, &key.PublicKey, "ca-a OCSP responder", begins, ends, rand.Reader)
+		der, err := DelegatedResponder(parseX509(t, ca.der), ca.key, &key.PublicKey, "ca-a OCSP responder", begins,
+			ends, rand.Reader)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,7 +39,8 @@ func TestParseDelegated(t *testing.T) {
 		want reason.Code
 	}{
 		{"as issued", issue(now.Add(-time.Minute), now.Add(7*24*time.Hour)), reason.Accepted},
-		{"with the maximum lifetime", issue(now.Add(-time.Minute), now.Add(MaxDelegation-time.Minute)), reason.Accepted},
+		{"with the maximum lifetime", issue(now.Add(-time.Minute), now.Add(MaxDelegation-time.Minute)),
+			reason.Accepted},
 		{"with a longer lifetime", issue(now.Add(-time.Minute), now.Add(MaxDelegation)), reason.DelegationTooLong},
 		{"that is not yet valid", issue(now.Add(time.Minute), now.Add(time.Hour)), reason.DelegationNotNow},
 		{"that has expired", issue(now.Add(-time.Hour), now.Add(-time.Minute)), reason.DelegationNotNow},
@@ -46,10 +48,14 @@ func TestParseDelegated(t *testing.T) {
 		{"for another key", ca.delegate(t, &newP256(t).PublicKey, nil), reason.DelegationKey},
 		{"without the OCSP signing usage", ca.issue(t, "x", 2, &key.PublicKey, nil), reason.DelegationForm},
 		{"without ocsp-nocheck", with(func(c *x509.Certificate) { c.ExtraExtensions = nil }), reason.DelegationForm},
-		{"of a CA", with(func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }), reason.DelegationForm},
-		{"without the digitalSignature usage", with(func(c *x509.Certificate) { c.KeyUsage = x509.KeyUsageKeyAgreement }), reason.DelegationForm},
+		{"of a CA", with(func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }),
+			reason.DelegationForm},
+		{"without the digitalSignature usage",
+			with(func(c *x509.Certificate) { c.KeyUsage = x509.KeyUsageKeyAgreement }), reason.DelegationForm},
 		{"with an unknown critical extension", with(func(c *x509.Certificate) {
-			c.ExtraExtensions = append(c.ExtraExtensions, pkix.Extension{Id: asn1.ObjectIdentifier{1, 2, 3, 4}, Critical: true, Value: []byte(derNull)})
+			c.ExtraExtensions = append(c.ExtraExtensions, pkix.Extension{
+				Id: asn1.ObjectIdentifier{1, 2, 3, 4}, Critical: true, Value: []byte(derNull),
+			})
 		}), reason.DelegationForm},
 	} {
 		_, err := ParseDelegated(c.der, &key.PublicKey, now)
@@ -77,7 +83,8 @@ func FuzzParseDelegated(f *testing.F) {
 		if code, coded := reason.CodeOf(err); coded != (err != nil) {
 			t.Errorf("%v has the code %v", err, code)
 		}
-		if err == nil && (c.NotAfter.Sub(c.NotBefore) > MaxDelegation || !c.PublicKey.(*ecdsa.PublicKey).Equal(key.Public())) {
+		if err == nil &&
+			(c.NotAfter.Sub(c.NotBefore) > MaxDelegation || !c.PublicKey.(*ecdsa.PublicKey).Equal(key.Public())) {
 			t.Errorf("accepted a certificate until %s for the key %v", c.NotAfter, c.PublicKey)
 		}
 	})
@@ -101,7 +108,8 @@ func TestDelegate(t *testing.T) {
 			t.Fatal(err)
 		}
 		body, _ := reply(t, r, newRequest(t, nil, id))
-		if got, err := second.ParseResponseForCert(body, parseX509(t, known), parseX509(t, ca.der)); err != nil || got.Status != second.Good || !bytes.Equal(got.Certificate.Raw, given) {
+		got, err := second.ParseResponseForCert(body, parseX509(t, known), parseX509(t, ca.der))
+		if err != nil || got.Status != second.Good || !bytes.Equal(got.Certificate.Raw, given) {
 			t.Errorf("verifying with only the CA: %v", err)
 		}
 		resp := ask(r, "GET", target, map[string]string{"If-None-Match": tag}, nil)
@@ -110,7 +118,8 @@ func TestDelegate(t *testing.T) {
 		}
 		tag = resp.Header.Get("ETag")
 	}
-	if err := r.Delegate(Issuer{Certificate: ca.der, Responder: newCA(t, "ca").delegate(t, &key.PublicKey, nil)}); err == nil {
+	err := r.Delegate(Issuer{Certificate: ca.der, Responder: newCA(t, "ca").delegate(t, &key.PublicKey, nil)})
+	if err == nil {
 		t.Error("a delegation from another CA with the same name was accepted")
 	}
 }

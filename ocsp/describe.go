@@ -9,9 +9,9 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// DescribeStatus describes the answer that the responder would now give for a DER certificate. The result is "good", "unknown",
-// "revoked" with the reason, or the name of an OCSP error such as "tryLater". Says signs nothing and is not counted as
-// a request. It looks for the certificate's issuer among the registered CAs.
+// DescribeStatus describes the answer that the responder would now give for a DER certificate. The result is "good",
+// "unknown", "revoked" with the reason, or the name of an OCSP error such as "tryLater". Says signs nothing and is not
+// counted as a request. It looks for the certificate's issuer among the registered CAs.
 func (r *Responder) DescribeStatus(ctx context.Context, certificate []byte) (string, error) {
 	description, err := r.describe(ctx, certificate)
 	if description == unknownText && r.cfg.NoUnknown {
@@ -34,7 +34,12 @@ func (r *Responder) describe(ctx context.Context, certificate []byte) (string, e
 	}
 	description := unknownText
 	for _, bits := range r.issuerKeys(certificate, parts) {
-		id := CertID{Hash: crypto.SHA256, IssuerNameHash: digest(crypto.SHA256, parts.issuer), IssuerKeyHash: digest(crypto.SHA256, bits), Serial: parts.serial}
+		id := CertID{
+			Hash:           crypto.SHA256,
+			IssuerNameHash: digest(crypto.SHA256, parts.issuer),
+			IssuerKeyHash:  digest(crypto.SHA256, bits),
+			Serial:         parts.serial,
+		}
 		status, err := r.readStatus(ctx, &id, noIndex)
 		if err != nil {
 			return "", err

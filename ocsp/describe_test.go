@@ -27,9 +27,15 @@ func TestDescribeStatus(t *testing.T) {
 		want string
 	}
 	var all []asked
-	for i, status := range []CertStatus{{}, {Known: true, State: Good}, {Known: true, State: Suspended, At: now}, {Known: true, State: Revoked, At: now, Reason: 1}} {
+	for i, status := range []CertStatus{
+		{},
+		{Known: true, State: Good},
+		{Known: true, State: Suspended, At: now},
+		{Known: true, State: Revoked, At: now, Reason: 1},
+	} {
 		own := device(t, "device", int64(i+1))
-		all = append(all, asked{own, certID(t, crypto.SHA256, own), []string{"unknown", "good", "revoked, certificateHold", "revoked, keyCompromise"}[i]})
+		all = append(all, asked{own, certID(t, crypto.SHA256, own),
+			[]string{"unknown", "good", "revoked, certificateHold", "revoked, keyCompromise"}[i]})
 		for _, ca := range []*testCA{delegating, silent} {
 			der := ca.issue(t, "issued", int64(i+1), &newP256(t).PublicKey, nil)
 			want := all[len(all)-1].want
@@ -56,7 +62,8 @@ func TestDescribeStatus(t *testing.T) {
 			}
 			logged, err := r.DescribeStatus(t.Context(), x.der)
 			if answered := answeredWord(t, r, x.id); err != nil || logged != x.want || logged != answered {
-				t.Errorf("certificate %d, stale: %v: described as %q (%v), answered as %q, want %q", i, late, logged, err, answered, x.want)
+				t.Errorf("certificate %d, stale: %v: described as %q (%v), answered as %q, want %q",
+					i, late, logged, err, answered, x.want)
 			}
 		}
 	}
@@ -81,7 +88,11 @@ func TestDescribeStatusAfterRollover(t *testing.T) {
 		}
 	})
 	source.register(t, cas...)
-	for i, status := range []CertStatus{{Known: true, State: Good}, {Known: true, State: Revoked, At: time.Now(), Reason: 1}, {}} {
+	for i, status := range []CertStatus{
+		{Known: true, State: Good},
+		{Known: true, State: Revoked, At: time.Now(), Reason: 1},
+		{},
+	} {
 		der := cas[i].issue(t, "issued", 1, &newP256(t).PublicKey, nil)
 		id := cas[i].id(t, crypto.SHA256, der)
 		source.statuses[indexKey(id)] = status

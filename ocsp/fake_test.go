@@ -169,7 +169,8 @@ func device(t *testing.T, name string, serial int64) []byte {
 
 func responderCertificate(t *testing.T, key crypto.Signer) []byte {
 	t.Helper()
-	der, err := SelfSignedResponder(key, "Member A OCSP", time.Now().Add(-time.Hour), time.Now().Add(24*time.Hour), rand.Reader)
+	der, err := SelfSignedResponder(key, "Member A OCSP", time.Now().Add(-time.Hour),
+		time.Now().Add(24*time.Hour), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}

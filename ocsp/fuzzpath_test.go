@@ -21,7 +21,8 @@ func FuzzGetPath(f *testing.F) {
 			t.Errorf("%d octets", len(x.in))
 		}
 		var again exchange
-		if err := again.decodePath(base64.StdEncoding.EncodeToString(x.in)); err != nil || !bytes.Equal(again.in, x.in) {
+		err := again.decodePath(base64.StdEncoding.EncodeToString(x.in))
+		if err != nil || !bytes.Equal(again.in, x.in) {
 			t.Errorf("decoded %x, and after a round trip %x (%v)", x.in, again.in, err)
 		}
 	})

@@ -66,9 +66,10 @@ func TestGetForms(t *testing.T) {
 		r := responder(t, source, func(c *Config) { c.Prefix = prefix })
 		server := httptest.NewServer(r)
 		for name, path := range map[string]string{
-			"as is":                   "/" + encoded,
-			"escaped":                 "/" + escaped,
-			"escaped in lower case":   "/" + strings.NewReplacer("%2F", "%2f", "%2B", "%2b", "%3D", "%3d").Replace(escaped),
+			"as is":   "/" + encoded,
+			"escaped": "/" + escaped,
+			"escaped in lower case": "/" + strings.NewReplacer("%2F", "%2f", "%2B", "%2b", "%3D",
+				"%3d").Replace(escaped),
 			"only slashes escaped":    "/" + url.PathEscape(encoded),
 			"only plus escaped":       "/" + strings.ReplaceAll(encoded, "+", "%2B"),
 			"after a doubled slash":   "//" + encoded,
@@ -83,7 +84,8 @@ func TestGetForms(t *testing.T) {
 			body := readAll(t, resp)
 			resp.Body.Close()
 			got, err := second.ParseResponse(body, nil)
-			if err != nil || got.Status != second.Good || resp.StatusCode != 200 || resp.Header.Get("Content-Type") != responseType {
+			if err != nil || got.Status != second.Good || resp.StatusCode != 200 ||
+				resp.Header.Get("Content-Type") != responseType {
 				t.Errorf("prefix %q, %s: %s %v", prefix, name, resp.Status, err)
 			}
 		}
@@ -110,7 +112,8 @@ func TestErrorsOverHTTP(t *testing.T) {
 		{"GET base64 with loose bits", "GET", "/ocsp/MEN=", nil, malformedRequest},
 		{"GET padding only", "GET", "/ocsp/====", nil, malformedRequest},
 		{"GET too long", "GET", "/ocsp/" + strings.Repeat("A", 30_000), nil, malformedRequest},
-		{"GET too many", "GET", "/ocsp/" + base64.StdEncoding.EncodeToString(newRequest(t, nil, repeat(id, 4)...)), nil, malformedRequest},
+		{"GET too many", "GET", "/ocsp/" + base64.StdEncoding.EncodeToString(newRequest(t, nil, repeat(id, 4)...)), nil,
+			malformedRequest},
 		{"POST nothing", "POST", "/ocsp", nil, malformedRequest},
 		{"POST too long", "POST", "/ocsp", make([]byte, MaxRequestSize+1), malformedRequest},
 		{"POST with a tail", "POST", "/ocsp", append(bytes.Clone(good), 0), malformedRequest},
@@ -120,7 +123,8 @@ func TestErrorsOverHTTP(t *testing.T) {
 	for _, tt := range tests {
 		resp := ask(r, tt.method, tt.target, post, bytes.NewReader(tt.body))
 		body := readAll(t, resp)
-		if resp.StatusCode != 200 || resp.Header.Get("Content-Type") != responseType || resp.Header.Get("Cache-Control") != "no-store" {
+		if resp.StatusCode != 200 || resp.Header.Get("Content-Type") != responseType ||
+			resp.Header.Get("Cache-Control") != "no-store" {
 			t.Errorf("%s: %s %v", tt.name, resp.Status, resp.Header)
 		}
 		if !bytes.Equal(body, encodeError(tt.want)) {
@@ -129,7 +133,8 @@ func TestErrorsOverHTTP(t *testing.T) {
 	}
 	source.fresh = time.Now().Add(-time.Hour)
 	resp := ask(r, "GET", "/ocsp/"+base64.StdEncoding.EncodeToString(good), nil, nil)
-	if body := readAll(t, resp); !bytes.Equal(body, encodeError(tryLater)) || resp.Header.Get("Cache-Control") != "no-store" {
+	body := readAll(t, resp)
+	if !bytes.Equal(body, encodeError(tryLater)) || resp.Header.Get("Cache-Control") != "no-store" {
 		t.Errorf("stale: %x %v", body, resp.Header)
 	}
 }
@@ -252,7 +257,9 @@ func TestSlowClock(t *testing.T) {
 	r := responder(t, source, func(c *Config) { c.Now = func() time.Time { return now } })
 	cert := device(t, "d", 1)
 	source.publish(cert, CertStatus{Known: true, State: Good})
-	resp := ask(r, "GET", "/"+url.QueryEscape(base64.StdEncoding.EncodeToString(newRequest(t, nil, certID(t, crypto.SHA1, cert)))), nil, nil)
+	resp := ask(r, "GET",
+		"/"+url.QueryEscape(base64.StdEncoding.EncodeToString(newRequest(t, nil, certID(t, crypto.SHA1, cert)))), nil,
+		nil)
 	if got := resp.Header.Get("Cache-Control"); !strings.HasPrefix(got, "max-age=900,") {
 		t.Error(got)
 	}
@@ -262,7 +269,8 @@ func TestResponderPEM(t *testing.T) {
 	r := responder(t, newLedger(t, time.Now()), func(c *Config) { c.Prefix = "/ocsp" })
 	resp := ask(r, "GET", "/ocsp/responder.pem", nil, nil)
 	block, rest := pem.Decode(readAll(t, resp))
-	if block == nil || len(rest) != 0 || !bytes.Equal(block.Bytes, r.own.Raw) || resp.Header.Get("Content-Type") != pemType {
+	if block == nil || len(rest) != 0 || !bytes.Equal(block.Bytes, r.own.Raw) ||
+		resp.Header.Get("Content-Type") != pemType {
 		t.Errorf("%s %v", resp.Status, resp.Header)
 	}
 	if _, err := x509.ParseCertificate(block.Bytes); err != nil {
@@ -277,12 +285,14 @@ func TestHead(t *testing.T) {
 	defer server.Close()
 	cert := device(t, "d", 1)
 	source.publish(cert, CertStatus{Known: true, State: Good})
-	resp, err := http.Head(server.URL + "/" + url.QueryEscape(base64.StdEncoding.EncodeToString(newRequest(t, nil, certID(t, crypto.SHA1, cert)))))
+	resp, err := http.Head(server.URL + "/" +
+		url.QueryEscape(base64.StdEncoding.EncodeToString(newRequest(t, nil, certID(t, crypto.SHA1, cert)))))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode != 200 || resp.ContentLength <= 0 || resp.Header.Get("ETag") == "" || len(readAll(t, resp)) != 0 {
+	if resp.StatusCode != 200 || resp.ContentLength <= 0 || resp.Header.Get("ETag") == "" ||
+		len(readAll(t, resp)) != 0 {
 		t.Errorf("%s %d %v", resp.Status, resp.ContentLength, resp.Header)
 	}
 }

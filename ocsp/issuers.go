@@ -119,7 +119,9 @@ func (r *Responder) authoritiesAt(ctx context.Context, version uint64) (authorit
 		return nil, fmt.Errorf("reading the registered CAs: %w", err)
 	}
 	next := &registered{version: version, cas: on}
-	if old != nil && slices.EqualFunc(on, old.cas, func(a, b RegisteredCA) bool { return bytes.Equal(a.Name, b.Name) && bytes.Equal(a.KeyBits, b.KeyBits) }) {
+	if old != nil && slices.EqualFunc(on, old.cas, func(a, b RegisteredCA) bool {
+		return bytes.Equal(a.Name, b.Name) && bytes.Equal(a.KeyBits, b.KeyBits)
+	}) {
 		next.all = old.all
 	} else {
 		next.all = maps.Clone(r.configured)

@@ -25,8 +25,11 @@ type testCA struct {
 func newCA(t *testing.T, name string) *testCA {
 	t.Helper()
 	key := newP256(t)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true,
-		KeyUsage: x509.KeyUsageCertSign, NotBefore: time.Now().Add(-24 * time.Hour), NotAfter: time.Now().Add(240 * time.Hour)}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true,
+		KeyUsage: x509.KeyUsageCertSign, NotBefore: time.Now().Add(-24 * time.Hour),
+		NotAfter: time.Now().Add(240 * time.Hour),
+	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
 		t.Fatal(err)
@@ -35,10 +38,17 @@ func newCA(t *testing.T, name string) *testCA {
 }
 
 // issue returns a certificate for a key. If change is not nil, it may alter the template.
-func (ca *testCA) issue(t *testing.T, name string, serial int64, key crypto.PublicKey, change func(*x509.Certificate)) []byte {
+func (ca *testCA) issue(
+	t *testing.T, name string, serial int64, key crypto.PublicKey, change func(*x509.Certificate),
+) []byte {
 	t.Helper()
-	template := &x509.Certificate{SerialNumber: big.NewInt(serial), Subject: pkix.Name{CommonName: name}, KeyUsage: x509.KeyUsageDigitalSignature,
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour)}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(serial),
+		Subject:      pkix.Name{CommonName: name},
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		NotBefore:    time.Now().Add(-time.Hour),
+		NotAfter:     time.Now().Add(24 * time.Hour),
+	}
 	if change != nil {
 		change(template)
 	}
@@ -54,7 +64,9 @@ func (ca *testCA) delegate(t *testing.T, key crypto.PublicKey, change func(*x509
 	t.Helper()
 	return ca.issue(t, "OCSP", 7, key, func(c *x509.Certificate) {
 		c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning}
-		c.ExtraExtensions = []pkix.Extension{{Id: asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 48, 1, 5}, Value: []byte(derNull)}}
+		c.ExtraExtensions = []pkix.Extension{
+			{Id: asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 48, 1, 5}, Value: []byte(derNull)},
+		}
 		if change != nil {
 			change(c)
 		}
@@ -81,7 +93,12 @@ func TestAuthority(t *testing.T) {
 		c.Issuers = []Issuer{
 			{Certificate: delegating.der, Responder: delegating.delegate(t, &key.PublicKey, nil)},
 			{Certificate: silent.der},
-			{Certificate: late.der, Responder: late.delegate(t, &key.PublicKey, func(c *x509.Certificate) { c.NotAfter = now.Add(-time.Second) })},
+			{
+				Certificate: late.der,
+				Responder: late.delegate(t, &key.PublicKey, func(c *x509.Certificate) {
+					c.NotAfter = now.Add(-time.Second)
+				}),
+			},
 		}
 	})
 	known := delegating.issue(t, "known", 100, &newP256(t).PublicKey, nil)
@@ -100,16 +117,23 @@ func TestAuthority(t *testing.T) {
 			status int
 			certs  []*x509.Certificate
 		}{
-			{"published, its CA delegates", []CertID{delegating.id(t, h, known)}, successful, second.Good, []*x509.Certificate{delegated}},
-			{"not published, its CA delegates", []CertID{delegating.id(t, h, issue(delegating))}, successful, second.Unknown, []*x509.Certificate{delegated}},
+			{"published, its CA delegates", []CertID{delegating.id(t, h, known)}, successful, second.Good,
+				[]*x509.Certificate{delegated}},
+			{"not published, its CA delegates", []CertID{delegating.id(t, h, issue(delegating))}, successful,
+				second.Unknown, []*x509.Certificate{delegated}},
 			{"self-issued", []CertID{certID(t, h, device)}, successful, second.Good, []*x509.Certificate{own}},
-			{"an unregistered issuer", []CertID{stranger.id(t, h, issue(stranger))}, successful, second.Unknown, []*x509.Certificate{own}},
+			{"an unregistered issuer", []CertID{stranger.id(t, h, issue(stranger))}, successful, second.Unknown,
+				[]*x509.Certificate{own}},
 			{"the CA has not delegated", []CertID{silent.id(t, h, issue(silent))}, unauthorized, 0, nil},
 			{"the delegation has expired", []CertID{late.id(t, h, issue(late))}, unauthorized, 0, nil},
-			{"one CA of two has not delegated", []CertID{delegating.id(t, h, known), silent.id(t, h, issue(silent))}, unauthorized, 0, nil},
-			{"the CA's own certificate", []CertID{delegating.id(t, h, delegating.der)}, successful, second.Unknown, []*x509.Certificate{delegated}},
-			{"both kinds", []CertID{delegating.id(t, h, known), certID(t, h, device), delegating.id(t, h, known)}, successful, second.Good, []*x509.Certificate{delegated, own}},
-			{"both kinds in the other order", []CertID{certID(t, h, device), delegating.id(t, h, known)}, successful, second.Good, []*x509.Certificate{own, delegated}},
+			{"one CA of two has not delegated", []CertID{delegating.id(t, h, known), silent.id(t, h, issue(silent))},
+				unauthorized, 0, nil},
+			{"the CA's own certificate", []CertID{delegating.id(t, h, delegating.der)}, successful, second.Unknown,
+				[]*x509.Certificate{delegated}},
+			{"both kinds", []CertID{delegating.id(t, h, known), certID(t, h, device), delegating.id(t, h, known)},
+				successful, second.Good, []*x509.Certificate{delegated, own}},
+			{"both kinds in the other order", []CertID{certID(t, h, device), delegating.id(t, h, known)}, successful,
+				second.Good, []*x509.Certificate{own, delegated}},
 		} {
 			body, status := reply(t, r, newRequest(t, nil, tt.ids...))
 			if status != tt.want {
@@ -118,17 +142,20 @@ func TestAuthority(t *testing.T) {
 			if status != successful {
 				continue
 			}
-			if !bytes.Contains(body, concat(tt.certs)) || bytes.Count(body, []byte(oidExtendedKeyUsage)) != len(tt.certs) {
+			if !bytes.Contains(body, concat(tt.certs)) ||
+				bytes.Count(body, []byte(oidExtendedKeyUsage)) != len(tt.certs) {
 				t.Errorf("%v, %s: the response has the wrong certificates, or the wrong order", h, tt.name)
 			}
-			if got, err := second.ParseResponse(body, nil); len(tt.ids) == 1 && (err != nil || got.Status != tt.status) {
+			got, err := second.ParseResponse(body, nil)
+			if len(tt.ids) == 1 && (err != nil || got.Status != tt.status) {
 				t.Errorf("%v, %s: %+v %v", h, tt.name, got, err)
 			}
 		}
 	}
 	// An independent implementation verifies the response with only the CA's certificate.
 	body, _ := reply(t, r, newRequest(t, nil, delegating.id(t, crypto.SHA1, known)))
-	if got, err := second.ParseResponseForCert(body, parseX509(t, known), parseX509(t, delegating.der)); err != nil || got.Status != second.Good {
+	got, err := second.ParseResponseForCert(body, parseX509(t, known), parseX509(t, delegating.der))
+	if err != nil || got.Status != second.Good {
 		t.Errorf("verifying with only the CA: %v", err)
 	}
 }
@@ -145,14 +172,22 @@ func concat(certs []*x509.Certificate) (out []byte) {
 func TestIssuersRefused(t *testing.T) {
 	key, ca := newP256(t), newCA(t, "ca")
 	for name, list := range map[string][]Issuer{
-		"nothing":                        {{}},
-		"not a CA":                       {{Certificate: device(t, "d", 1)}},
-		"twice":                          {{Certificate: ca.der}, {Certificate: ca.der}},
-		"from another CA":                {{Certificate: ca.der, Responder: newCA(t, "ca").delegate(t, &key.PublicKey, nil)}},
-		"for another key":                {{Certificate: ca.der, Responder: ca.delegate(t, &newP256(t).PublicKey, nil)}},
+		"nothing":  {{}},
+		"not a CA": {{Certificate: device(t, "d", 1)}},
+		"twice":    {{Certificate: ca.der}, {Certificate: ca.der}},
+		"from another CA": {{
+			Certificate: ca.der,
+			Responder:   newCA(t, "ca").delegate(t, &key.PublicKey, nil),
+		}},
+		"for another key": {{
+			Certificate: ca.der,
+			Responder:   ca.delegate(t, &newP256(t).PublicKey, nil),
+		}},
 		"without the OCSP signing usage": {{Certificate: ca.der, Responder: ca.issue(t, "x", 2, &key.PublicKey, nil)}},
 	} {
-		_, err := New(Config{Source: newLedger(t, time.Now()), Key: key, Certificate: responderCertificate(t, key), Issuers: list})
+		_, err := New(Config{
+			Source: newLedger(t, time.Now()), Key: key, Certificate: responderCertificate(t, key), Issuers: list,
+		})
 		if err == nil || !strings.Contains(err.Error(), "issuer ") {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -171,7 +206,9 @@ func (l *fakeLedger) register(t *testing.T, cas ...*testCA) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l.issuers = append(l.issuers, RegisteredCA{Name: cert.RawSubject, KeyBits: bits, SPKI: cert.RawSubjectPublicKeyInfo})
+		l.issuers = append(l.issuers, RegisteredCA{
+			Name: cert.RawSubject, KeyBits: bits, SPKI: cert.RawSubjectPublicKeyInfo,
+		})
 	}
 	l.version++
 }
@@ -188,7 +225,8 @@ func TestRegisteredOnTheLedger(t *testing.T) {
 	})
 	ask := func(ca *testCA) (responseStatus, int) {
 		t.Helper()
-		body, status := reply(t, r, newRequest(t, nil, ca.id(t, crypto.SHA256, ca.issue(t, "never published", 101, &newP256(t).PublicKey, nil))))
+		body, status := reply(t, r, newRequest(t, nil,
+			ca.id(t, crypto.SHA256, ca.issue(t, "never published", 101, &newP256(t).PublicKey, nil))))
 		if status != successful {
 			return status, 0
 		}

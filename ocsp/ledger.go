@@ -56,7 +56,8 @@ func (s *LedgerSource) pendingSince(ctx context.Context, index uint64) (time.Tim
 func (s *LedgerSource) Freshness(ctx context.Context) (Freshness, error) {
 	var pendingVersion uint64
 	if h, ok := s.reader.(pendingReader); ok {
-		pendingVersion = h.PendingVersion() // Read this before the head. A pending revocation that has ended is then already final.
+		// Read this before the head. A pending revocation that has ended is then already final.
+		pendingVersion = h.PendingVersion()
 	}
 	h, err := s.reader.Head(ctx)
 	return Freshness{Time: h.Time, Version: h.Height<<24 | pendingVersion&(1<<24-1)}, err

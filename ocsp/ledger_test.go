@@ -51,7 +51,8 @@ func TestOverALedger(t *testing.T) {
 	cl.Start(names...)
 	n := cl.Node(names[1])
 	der := cl.C.Device("ACME-1", dns, 0)
-	res, err := cl.Submit(t.Context(), names[1], cl.C.Tx(cl.Now(), ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line"))
+	res, err := cl.Submit(t.Context(), names[1],
+		cl.C.Tx(cl.Now(), ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +90,9 @@ func TestOverALedger(t *testing.T) {
 			t.Fatal(err)
 		}
 		// The checkpoint may have been cosigned again meanwhile.
-		if old, now := cosignatureTimes(t, before.Note, cl.C.Set.Consortium), cosignatureTimes(t, after.Note, cl.C.Set.Consortium); got.ThisUpdate.Unix() < old[2] || got.ThisUpdate.Unix() > now[2] {
+		old := cosignatureTimes(t, before.Note, cl.C.Set.Consortium)
+		now := cosignatureTimes(t, after.Note, cl.C.Set.Consortium)
+		if got.ThisUpdate.Unix() < old[2] || got.ThisUpdate.Unix() > now[2] {
 			t.Errorf("thisUpdate %d; cosignature times %v, then %v", got.ThisUpdate.Unix(), old, now)
 		}
 		var value []byte
@@ -120,16 +123,25 @@ func TestOverALedger(t *testing.T) {
 		t.Error("the response was signed twice")
 	}
 	index := res.Verdicts[0].LogIndex
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(parseX509(t, der).RawSubjectPublicKeyInfo), LogIndex: &index, Reason: ledger.KeyCompromise}
-	if _, err := cl.Submit(t.Context(), names[1], cl.C.Tx(cl.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2")); err != nil {
+	change := ledger.StatusChange{
+		Action:   ledger.Revoke,
+		Scope:    ledger.ScopeCertificate,
+		Target:   ledger.Sum(parseX509(t, der).RawSubjectPublicKeyInfo),
+		LogIndex: &index,
+		Reason:   ledger.KeyCompromise,
+	}
+	if _, err := cl.Submit(t.Context(), names[1], cl.C.Tx(cl.Now(), ledgertest.TxOptions{Nonce: 1},
+		[][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2")); err != nil {
 		t.Fatal(err)
 	}
-	if got, proved := statusProved(); got.Status != second.Revoked || got.RevocationReason != second.KeyCompromise || proved != ledger.Revoked {
+	got, proved := statusProved()
+	if got.Status != second.Revoked || got.RevocationReason != second.KeyCompromise || proved != ledger.Revoked {
 		t.Errorf("status %d, proved %s", got.Status, proved)
 	}
 	before := looked.n
 	body, _ := reply(t, r, newRequest(t, nil, id))
-	if got, err := second.ParseResponse(body, nil); err != nil || got.Status != second.Revoked || got.RevocationReason != second.KeyCompromise {
+	if got, err := second.ParseResponse(body, nil); err != nil || got.Status != second.Revoked ||
+		got.RevocationReason != second.KeyCompromise {
 		t.Errorf("a cached response survived the revocation: %+v, %v", got, err)
 	}
 	if before == 0 || looked.n != before {
@@ -139,7 +151,8 @@ func TestOverALedger(t *testing.T) {
 	for i, nonce := range []string{"first", "second", "third"} {
 		before := looked.n
 		body, _ := reply(t, r, newRequest(t, []byte(nonce), certID(t, crypto.SHA384, der)))
-		if got, err := second.ParseResponse(body, nil); err != nil || got.Status != second.Revoked || !bytes.Contains(body, []byte(nonce)) {
+		got, err := second.ParseResponse(body, nil)
+		if err != nil || got.Status != second.Revoked || !bytes.Contains(body, []byte(nonce)) {
 			t.Errorf("%s: %+v, %v", nonce, got, err)
 		}
 		if (looked.n > before) != (i == 0) {
@@ -175,7 +188,10 @@ func TestProofsMustMatchStatus(t *testing.T) {
 		answered, proved State
 		want             responseStatus
 	}{
-		{Good, Good, successful}, {Good, Suspended, tryLater}, {Good, Revoked, tryLater}, {Suspended, Revoked, tryLater},
+		{Good, Good, successful},
+		{Good, Suspended, tryLater},
+		{Good, Revoked, tryLater},
+		{Suspended, Revoked, tryLater},
 		{Suspended, Good, successful}, // pending here, but not yet final
 		{Revoked, Revoked, successful},
 	} {

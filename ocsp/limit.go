@@ -25,7 +25,12 @@ const (
 
 // newRateLimiter allows rate events per second, of which one client may use the fraction part.
 func newRateLimiter(rate int, part float64) *rateLimiter {
-	l := &rateLimiter{rate: float64(rate), each: float64(rate) * part, clients: map[string]share.Bucket{}, sweepAt: limitClients}
+	l := &rateLimiter{
+		rate:    float64(rate),
+		each:    float64(rate) * part,
+		clients: map[string]share.Bucket{},
+		sweepAt: limitClients,
+	}
 	l.all = share.FullBucket(bucketSeconds*l.rate, time.Time{})
 	return l
 }

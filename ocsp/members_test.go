@@ -33,7 +33,8 @@ func newMemberCluster(t *testing.T, seed uint64) *memberCluster {
 	m := &memberCluster{Cluster: nodetest.NewCluster(t, seed, 4), t: t, ctx: ctx, at: map[string]*Responder{}}
 	m.Start(m.Names()...)
 	m.der = m.C.Device("ACME-1", dns, 0)
-	res, err := m.Submit(ctx, "ca-a", m.C.Tx(m.Now(), ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(m.der)}, "acme-cells/line"))
+	res, err := m.Submit(ctx, "ca-a",
+		m.C.Tx(m.Now(), ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(m.der)}, "acme-cells/line"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,8 +64,10 @@ func (m *memberCluster) ask(name string) *second.Response {
 
 // change returns a transaction that changes the certificate's status.
 func (m *memberCluster) change(nonce uint64, action ledger.Action, reason uint64, signers ...string) []byte {
-	c := ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate, Target: ledger.Sum(parseX509(m.t, m.der).RawSubjectPublicKeyInfo),
-		LogIndex: &m.logIndex, Reason: reason}
+	c := ledger.StatusChange{
+		Action: action, Scope: ledger.ScopeCertificate,
+		Target: ledger.Sum(parseX509(m.t, m.der).RawSubjectPublicKeyInfo), LogIndex: &m.logIndex, Reason: reason,
+	}
 	return m.C.Tx(m.Now().Add(m.ahead), ledgertest.TxOptions{Nonce: nonce}, [][]byte{ledgertest.Change(c)}, signers...)
 }
 

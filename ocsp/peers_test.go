@@ -60,7 +60,10 @@ type target struct {
 func newSite(t *testing.T, key crypto.Signer) *site {
 	t.Helper()
 	now := time.Now()
-	s := &site{source: newLedger(t, now.Add(-20*time.Second)), revokedAt: now.Add(-72 * time.Hour).UTC().Truncate(time.Second)}
+	s := &site{
+		source:    newLedger(t, now.Add(-20*time.Second)),
+		revokedAt: now.Add(-72 * time.Hour).UTC().Truncate(time.Second),
+	}
 	cert := responderCertificate(t, key)
 	r := responder(t, s.source, func(c *Config) { c.Key, c.Certificate, c.Prefix = key, cert, "/ocsp" })
 	server := httptest.NewServer(r)
@@ -102,13 +105,16 @@ func (s *site) checkOpenSSL(t *testing.T, out string, c target) {
 	if next := strings.Index(lines, ".pem: "); next >= 0 {
 		lines = lines[:next]
 	}
-	if !strings.HasPrefix(lines, c.status+"\n") || !strings.Contains(lines, "This Update:") || !strings.Contains(lines, "Next Update:") {
+	if !strings.HasPrefix(lines, c.status+"\n") || !strings.Contains(lines, "This Update:") ||
+		!strings.Contains(lines, "Next Update:") {
 		t.Errorf("%s: want %s:\n%s", c.name, c.status, lines)
 	}
-	if has := strings.Contains(lines, "Reason:"); has != (c.reason != "") || has && !strings.Contains(lines, "Reason: "+c.reason+"\n") {
+	has := strings.Contains(lines, "Reason:")
+	if has != (c.reason != "") || has && !strings.Contains(lines, "Reason: "+c.reason+"\n") {
 		t.Errorf("%s: want reason %q:\n%s", c.name, c.reason, lines)
 	}
-	if when := "Revocation Time: " + s.revokedAt.Format("Jan _2 15:04:05 2006 GMT"); strings.Contains(lines, when) != (c.status == "revoked") {
+	when := "Revocation Time: " + s.revokedAt.Format("Jan _2 15:04:05 2006 GMT")
+	if strings.Contains(lines, when) != (c.status == "revoked") {
 		t.Errorf("%s: want %q:\n%s", c.name, when, lines)
 	}
 }
@@ -177,12 +183,15 @@ func TestPeerOpenSSLErrors(t *testing.T) {
 	s := newSite(t, newP256(t))
 	c := s.certs[0]
 	args := []string{"ocsp", "-url", s.url, "-VAfile", s.signer, "-issuer", c.file, "-cert", c.file}
-	if out, code := run(t, openssl, "ocsp", "-url", s.url, "-VAfile", s.signer, "-sha512", "-issuer", c.file, "-cert", c.file); code == 0 ||
+	out, code := run(t, openssl, "ocsp", "-url", s.url, "-VAfile", s.signer, "-sha512", "-issuer", c.file,
+		"-cert", c.file)
+	if code == 0 ||
 		!strings.Contains(out, "Responder Error: malformedrequest (1)") {
 		t.Errorf("SHA-512: exit %d\n%s", code, out)
 	}
 	stranger := writePEM(t, "stranger.pem", responderCertificate(t, newP256(t)))
-	if out, _ := run(t, openssl, "ocsp", "-url", s.url, "-VAfile", stranger, "-issuer", c.file, "-cert", c.file); strings.Contains(out, "Response verify OK") ||
+	if out, _ := run(t, openssl, "ocsp", "-url", s.url, "-VAfile", stranger, "-issuer", c.file,
+		"-cert", c.file); strings.Contains(out, "Response verify OK") ||
 		!strings.Contains(out, "Response Verify Failure") {
 		t.Errorf("another responder is pinned:\n%s", out)
 	}
@@ -205,9 +214,16 @@ func TestPeerOpenSSLReadsExtendedRevoke(t *testing.T) {
 		t.Fatal(err)
 	}
 	id, now := certID(t, crypto.SHA1, device(t, "d", 1)), time.Now()
-	a := &answer{data: responseData{keyHash: signer.keyHash, producedAt: now, certificates: []*x509.Certificate{parseX509(t, cert)}, responses: []singleResponse{
-		{certID: id.Raw, status: statusNonIssued, thisUpdate: now, nextUpdate: now.Add(time.Minute)},
-	}}}
+	a := &answer{
+		data: responseData{
+			keyHash:      signer.keyHash,
+			producedAt:   now,
+			certificates: []*x509.Certificate{parseX509(t, cert)},
+			responses: []singleResponse{
+				{certID: id.Raw, status: statusNonIssued, thisUpdate: now, nextUpdate: now.Add(time.Minute)},
+			},
+		},
+	}
 	if a.signature, err = signer.sign(&a.data); err != nil {
 		t.Fatal(err)
 	}
@@ -217,8 +233,9 @@ func TestPeerOpenSSLReadsExtendedRevoke(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, code := run(t, openssl, "ocsp", "-respin", file, "-resp_text", "-VAfile", writePEM(t, "r.pem", cert))
-	for _, want := range []string{"Response verify OK", "Cert Status: revoked", "certificateHold (0x6)", "Jan  1 00:00:00 1970 GMT",
-		"valid:", // openssl's name for 1.3.6.1.5.5.7.48.1.9, from before RFC 6960
+	for _, want := range []string{
+		// openssl's name for 1.3.6.1.5.5.7.48.1.9, from before RFC 6960
+		"Response verify OK", "Cert Status: revoked", "certificateHold (0x6)", "Jan  1 00:00:00 1970 GMT", "valid:",
 	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("exit %d, no %q in:\n%s", code, want, out)
@@ -246,10 +263,12 @@ func TestPeerOCSPTool(t *testing.T) {
 					if strings.Contains(out, "Nonce: ") != sent {
 						t.Errorf("%s %s: nonce\n%s", c.name, nonce, out)
 					}
-					if m := regexp.MustCompile(`Certificate Status: (\w+)`).FindStringSubmatch(out); m == nil || m[1] != c.status {
+					m := regexp.MustCompile(`Certificate Status: (\w+)`).FindStringSubmatch(out)
+					if m == nil || m[1] != c.status {
 						t.Errorf("%s %s: status %v\n%s", c.name, nonce, m, out)
 					}
-					if c.status == "revoked" && !strings.Contains(out, "Revocation time: "+s.revokedAt.Format("Mon Jan _2 15:04:05 UTC 2006")) {
+					if c.status == "revoked" &&
+						!strings.Contains(out, "Revocation time: "+s.revokedAt.Format("Mon Jan _2 15:04:05 UTC 2006")) {
 						t.Errorf("%s %s: revocation time\n%s", c.name, nonce, out)
 					}
 				}
@@ -273,14 +292,17 @@ func TestPeerCurl(t *testing.T) {
 		if code != 0 || out != "200 "+responseType || err != nil {
 			t.Fatalf("%s: exit %d %s %v", form, code, out, err)
 		}
-		if got, err := second.ParseResponseForCert(der, parseX509(t, c.der), nil); err != nil || got.Status != second.Good {
+		if got, err := second.ParseResponseForCert(der, parseX509(t, c.der), nil); err != nil ||
+			got.Status != second.Good {
 			t.Errorf("%s: %v", form, err)
 		}
 	}
-	if out, code := run(t, curl, "-sS", "--etag-compare", tags, "-o", body, "-w", "%{http_code}", s.url+"/"+encoded); code != 0 || out != "304" {
+	if out, code := run(t, curl, "-sS", "--etag-compare", tags, "-o", body, "-w", "%{http_code}",
+		s.url+"/"+encoded); code != 0 || out != "304" {
 		t.Errorf("conditional: exit %d %s", code, out)
 	}
-	if out, code := run(t, curl, "-sS", "-I", s.url+"/"+encoded); code != 0 || !strings.Contains(out, "Cache-Control: max-age=") {
+	if out, code := run(t, curl, "-sS", "-I", s.url+"/"+encoded); code != 0 ||
+		!strings.Contains(out, "Cache-Control: max-age=") {
 		t.Errorf("HEAD: exit %d\n%s", code, out)
 	}
 	out, code := run(t, curl, "-sS", s.url+"/responder.pem")
@@ -305,8 +327,10 @@ func TestPeersDelegated(t *testing.T) {
 	if code != 0 || !strings.Contains(out, "Response verify OK") || !strings.Contains(out, file+": good") {
 		t.Errorf("openssl: exit %d\n%s", code, out)
 	}
-	out, code = run(t, ocsptool, "--ask="+server.URL, "--load-cert", file, "--load-issuer", caFile, "--load-trust", caFile)
-	if code != 0 || !strings.Contains(out, "Verifying OCSP Response: Success") || !strings.Contains(out, "Certificate Status: good") {
+	out, code = run(t, ocsptool, "--ask="+server.URL, "--load-cert", file, "--load-issuer", caFile,
+		"--load-trust", caFile)
+	if code != 0 || !strings.Contains(out, "Verifying OCSP Response: Success") ||
+		!strings.Contains(out, "Certificate Status: good") {
 		t.Errorf("ocsptool: exit %d\n%s", code, out)
 	}
 }
@@ -328,7 +352,8 @@ func TestPeersPinnedKey(t *testing.T) {
 		if code != 0 || !strings.Contains(out, "Response verify OK") {
 			t.Errorf("openssl, until %v: exit %d\n%s", until, code, out)
 		}
-		out, _ = run(t, ocsptool, "--ask="+s.url, "--load-cert", c.file, "--load-issuer", c.file, "--load-signer", pinned)
+		out, _ = run(t, ocsptool, "--ask="+s.url, "--load-cert", c.file, "--load-issuer", c.file,
+			"--load-signer", pinned)
 		if !strings.Contains(out, "Verifying OCSP Response: Failure") {
 			t.Errorf("ocsptool, until %v: want a failure, as documented\n%s", until, out)
 		}

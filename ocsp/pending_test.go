@@ -39,8 +39,11 @@ func TestPendingRevocationIsShownAtOnce(t *testing.T) {
 	m.restart("ca-a", "ca-b")
 	for _, name := range []string{"ca-a", "ca-b"} {
 		again, _, _ := m.Node(name).RevocationPending(m.ctx, m.logIndex)
-		if got := m.ask(name); got.Status != second.Revoked || got.RevocationReason != second.CertificateHold || name == "ca-a" && again.UnixMilli() != since.UnixMilli() {
-			t.Errorf("%s after a restart: status %d, reason %d, since %v; before: %v", name, got.Status, got.RevocationReason, again, since)
+		got := m.ask(name)
+		if got.Status != second.Revoked || got.RevocationReason != second.CertificateHold ||
+			name == "ca-a" && again.UnixMilli() != since.UnixMilli() {
+			t.Errorf("%s after a restart: status %d, reason %d, since %v; before: %v",
+				name, got.Status, got.RevocationReason, again, since)
 		}
 	}
 	m.ahead = 2 * time.Hour

@@ -25,7 +25,14 @@ func TestProofsShared(t *testing.T) {
 		from  string
 		slots int
 	}
-	all := []asks{{"192.0.2.1:1000", 32}, {"192.0.2.1:1001", 0}, {"192.0.2.2:1000", 32}, {"[2001:db8::1]:1", 32}, {"192.0.2.3:1", 32}, {"192.0.2.4:1", 0}}
+	all := []asks{
+		{"192.0.2.1:1000", 32},
+		{"192.0.2.1:1001", 0},
+		{"192.0.2.2:1000", 32},
+		{"[2001:db8::1]:1", 32},
+		{"192.0.2.3:1", 32},
+		{"192.0.2.4:1", 0},
+	}
 	begun, end := make(chan struct{}), make(chan struct{})
 	s := newTestResponder(t, func(c *Config) { c.Source = slowProofs{c.Source, begun, end} })
 	cert := device(t, "d", 1)
@@ -58,7 +65,9 @@ func TestProofsShared(t *testing.T) {
 			t.Errorf("%s has %d slots, want %d", x.from, slots, x.slots)
 		}
 		under += slots
-		for _, plain := range [][]byte{newRequest(t, nil, id), newRequest(t, []byte("n"), id), newRequest(t, nil, id, id)} {
+		for _, plain := range [][]byte{
+			newRequest(t, nil, id), newRequest(t, []byte("n"), id), newRequest(t, nil, id, id),
+		} {
 			if _, status := replyTo(t, s.Responder, x.from, plain); status != successful {
 				t.Errorf("%s, without proofs: %v", x.from, status)
 			}

@@ -191,7 +191,8 @@ func (r *Request) readRequestList(list cryptobyte.String, most int) error {
 		}
 		r.Certs = append(r.Certs, id)
 		if extensions != nil {
-			r.singleExtensions = append(r.singleExtensions, make([][]extension, len(r.Certs)-len(r.singleExtensions))...)
+			r.singleExtensions = append(r.singleExtensions,
+				make([][]extension, len(r.Certs)-len(r.singleExtensions))...)
 			r.singleExtensions[len(r.Certs)-1] = extensions
 		}
 	}

@@ -119,7 +119,16 @@ func TestNewRequestRefuses(t *testing.T) {
 
 func TestParseNonceLengths(t *testing.T) {
 	id := certID(t, crypto.SHA256, device(t, "d", 1))
-	for n, want := range map[int]error{0: ErrMalformed, 1: nil, 16: nil, 32: nil, 127: nil, 128: nil, 129: ErrMalformed, 5000: ErrMalformed} {
+	for n, want := range map[int]error{
+		0:    ErrMalformed,
+		1:    nil,
+		16:   nil,
+		32:   nil,
+		127:  nil,
+		128:  nil,
+		129:  ErrMalformed,
+		5000: ErrMalformed,
+	} {
 		nonce := bytes.Repeat([]byte{7}, n)
 		r, err := ParseRequest(requestWith(t, id, nonceExtension(nonce)))
 		if !errors.Is(err, want) {
@@ -190,11 +199,15 @@ func TestParseHostile(t *testing.T) {
 		{"too many", tbs(t, func(b *cryptobyte.Builder) { addList(b, raws(repeat(id, 101))...) }), ErrUnsupported},
 		{"empty extensions", tbs(t, func(b *cryptobyte.Builder) {
 			addList(b, id.Raw)
-			b.AddASN1(explicit(2), func(b *cryptobyte.Builder) { b.AddASN1(asn1.SEQUENCE, func(*cryptobyte.Builder) {}) })
+			b.AddASN1(explicit(2), func(b *cryptobyte.Builder) {
+				b.AddASN1(asn1.SEQUENCE, func(*cryptobyte.Builder) {})
+			})
 		}), nil}, // BouncyCastle
 		{"empty extensions and trailing data", tbs(t, func(b *cryptobyte.Builder) {
 			addList(b, id.Raw)
-			b.AddASN1(explicit(2), func(b *cryptobyte.Builder) { b.AddASN1(asn1.SEQUENCE, func(*cryptobyte.Builder) {}) })
+			b.AddASN1(explicit(2), func(b *cryptobyte.Builder) {
+				b.AddASN1(asn1.SEQUENCE, func(*cryptobyte.Builder) {})
+			})
 			b.AddASN1Int64(1)
 		}), ErrMalformed},
 		{"something after the extensions", tbs(t, func(b *cryptobyte.Builder) {
@@ -207,7 +220,8 @@ func TestParseHostile(t *testing.T) {
 		{"critical nonce", requestWith(t, id, extension{oid: oidNonce, critical: true, value: []byte{4, 1, 9}}), nil},
 		{"proofs", requestWith(t, id, extension{oid: oidProofs, value: []byte(derNull)}), nil},
 		{"critical proofs", requestWith(t, id, extension{oid: oidProofs, critical: true, value: []byte(derNull)}), nil},
-		{"proofs with a value", requestWith(t, id, extension{oid: oidProofs, value: []byte("\x01\x01\xff")}), ErrMalformed},
+		{"proofs with a value", requestWith(t, id, extension{oid: oidProofs, value: []byte("\x01\x01\xff")}),
+			ErrMalformed},
 		{"proofs for the maximum number", tbs(t, func(b *cryptobyte.Builder) {
 			addList(b, raws(repeat(id, maxProofs))...)
 			addExtensions(b, 2, []extension{{oid: oidProofs, value: []byte(derNull)}})
@@ -223,14 +237,18 @@ func TestParseHostile(t *testing.T) {
 			requestWith(t, id, extension{oid: "\x2a\x03", critical: true, value: []byte("?")}),
 			[]byte{1, 1, 0xff}, []byte{1, 1, 0x01}, 1), ErrMalformed},
 		{"two nonces", requestWith(t, id, nonceExtension([]byte{1}), nonceExtension([]byte{1})), ErrMalformed},
-		{"nonce that is not wrapped", requestWith(t, id, extension{oid: oidNonce, value: []byte("0123456789")}), nil}, // Netty
-		{"nonce that is not wrapped, and too long", requestWith(t, id, extension{oid: oidNonce, value: make([]byte, 129)}), ErrMalformed},
+		// Netty
+		{"nonce that is not wrapped", requestWith(t, id, extension{oid: oidNonce, value: []byte("0123456789")}), nil},
+		{"nonce that is not wrapped, and too long",
+			requestWith(t, id, extension{oid: oidNonce, value: make([]byte, 129)}), ErrMalformed},
 		{"empty nonce", requestWith(t, id, extension{oid: oidNonce}), ErrMalformed},
-		{"nonce with a tail", requestWith(t, id, extension{oid: oidNonce, value: []byte{4, 1, 9, 0}}), nil}, // four octets, not wrapped
+		// four octets, not wrapped
+		{"nonce with a tail", requestWith(t, id, extension{oid: oidNonce, value: []byte{4, 1, 9, 0}}), nil},
 		{"arc that starts with zeros", requestWith(t, id, extension{oid: "\x2a\x80\x03"}), ErrMalformed},
 		{"arc that does not end", requestWith(t, id, extension{oid: "\x2a\x83"}), ErrMalformed},
 		{"empty object identifier", requestWith(t, id, extension{oid: ""}), ErrMalformed},
-		{"unknown critical single extension", single(t, id.Raw, extension{oid: "\x2a\x03", critical: true}), ErrUnsupported},
+		{"unknown critical single extension", single(t, id.Raw, extension{oid: "\x2a\x03", critical: true}),
+			ErrUnsupported},
 		{"unknown single extension", single(t, id.Raw, extension{oid: "\x2a\x03", value: []byte("?")}), nil},
 		{"unknown hash", single(t, rawID(t, "\x2a\x03", derNull, 5, 5, "\x01")), ErrUnsupported},
 		{"unknown hash with parameters", single(t, rawID(t, "\x2a\x03", "\x02\x01\x07", 5, 5, "\x01")), ErrUnsupported},
@@ -278,7 +296,8 @@ func FuzzParseRequest(f *testing.F) {
 			}
 			return
 		}
-		if n := len(r.Nonce); len(r.Certs) < 1 || len(r.Certs) > DefaultMaxRequests || n > 128 || r.Nonce != nil && n == 0 {
+		n := len(r.Nonce)
+		if len(r.Certs) < 1 || len(r.Certs) > DefaultMaxRequests || n > 128 || r.Nonce != nil && n == 0 {
 			t.Errorf("accepted %d certificates and a nonce of %d", len(r.Certs), n)
 		}
 		checkStrict(t, der, r)
@@ -388,7 +407,8 @@ func raws(ids []CertID) [][]byte {
 
 // TestAppleRequest parses a request from macOS or iOS (com.apple.trustd), which encodes the default version explicitly.
 func TestAppleRequest(t *testing.T) {
-	der, err := base64.StdEncoding.DecodeString("ME4wTKADAgEAMEUwQzBBMAkGBSsOAwIaBQAEFDOB0e/baLCFIU0u76+MSmlkPCpsBBRXF+2iz9x8mKEQ4Py+hy0s8uMXVAIITaFtmUYgLaY=")
+	der, err := base64.StdEncoding.DecodeString("ME4wTKADAgEAMEUwQzBBMAkGBSsOAwIaBQAEFDOB0e/" +
+		"baLCFIU0u76+MSmlkPCpsBBRXF+2iz9x8mKEQ4Py+hy0s8uMXVAIITaFtmUYgLaY=")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -396,7 +416,8 @@ func TestAppleRequest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(r.Certs) != 1 || r.Certs[0].Hash != crypto.SHA1 || len(r.Certs[0].Serial) != 8 || !bytes.Equal(r.encode(), der) {
+	if len(r.Certs) != 1 || r.Certs[0].Hash != crypto.SHA1 || len(r.Certs[0].Serial) != 8 ||
+		!bytes.Equal(r.encode(), der) {
 		t.Errorf("parsed as %+v", r)
 	}
 }
@@ -408,7 +429,10 @@ func TestNonceIsEchoedExactly(t *testing.T) {
 	cert := device(t, "d", 1)
 	s.source.publish(cert, CertStatus{Known: true, State: Good})
 	for _, value := range []string{"\x04\x03one", "0123456789abcdef"} {
-		x := &exchange{in: requestWith(t, certID(t, crypto.SHA1, cert), extension{oid: oidNonce, value: []byte(value)}), remote: "192.0.2.1:1"}
+		x := &exchange{
+			in:     requestWith(t, certID(t, crypto.SHA1, cert), extension{oid: oidNonce, value: []byte(value)}),
+			remote: "192.0.2.1:1",
+		}
 		if err := s.parseAndAnswer(t.Context(), x); err != nil {
 			t.Fatal(err)
 		}

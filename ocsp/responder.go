@@ -109,7 +109,10 @@ func (r *Responder) buildAnswer(ctx context.Context, x *exchange, m snapshot) (e
 		r.signQueue.take(x.remote)
 		defer r.signQueue.leave()
 	}
-	x.answer = answer{now: m.now, data: responseData{keyHash: r.signer.keyHash, producedAt: m.now, nonce: request.nonce}}
+	x.answer = answer{
+		now:  m.now,
+		data: responseData{keyHash: r.signer.keyHash, producedAt: m.now, nonce: request.nonce},
+	}
 	data := &x.answer.data
 	data.responses = make([]singleResponse, 0, len(request.Certs))
 	for i := range request.Certs {
@@ -224,7 +227,15 @@ func (r *Responder) reuse(x *exchange, cert *x509.Certificate, k *cachedAnswer, 
 // setSingle sets x.answer to an unsigned answer that contains x.single.
 func (r *Responder) setSingle(x *exchange, cert *x509.Certificate, producedAt, now time.Time) {
 	x.cert[0] = cert
-	x.answer = answer{now: now, data: responseData{keyHash: r.signer.keyHash, producedAt: producedAt, responses: x.single[:], certificates: x.cert[:]}}
+	x.answer = answer{
+		now: now,
+		data: responseData{
+			keyHash:      r.signer.keyHash,
+			producedAt:   producedAt,
+			responses:    x.single[:],
+			certificates: x.cert[:],
+		},
+	}
 }
 
 // responderCertificate returns the certificate that authorises this responder to answer for id.
@@ -244,7 +255,8 @@ func (r *Responder) snapshot(ctx context.Context) (snapshot, error) {
 	m, err := r.at(freshness.Time, snapshot{now: r.cfg.Now(), version: freshness.Version})
 	if was := r.stale.Load(); was != (err != nil) && r.stale.CompareAndSwap(was, !was) {
 		if err != nil {
-			r.cfg.Log.WarnContext(ctx, "OCSP responder is answering tryLater until the ledger state is fresh", "err", err)
+			r.cfg.Log.WarnContext(ctx, "OCSP responder is answering tryLater until the ledger state is fresh", "err",
+				err)
 		} else {
 			r.cfg.Log.InfoContext(ctx, "OCSP responder has recovered: the ledger state is fresh")
 		}
@@ -373,7 +385,8 @@ func statusOf(err error) responseStatus {
 		return malformedRequest
 	case errors.Is(err, errNoAuthority):
 		return unauthorized
-	case errors.Is(err, errStale), errors.Is(err, errFlood), errors.Is(err, errStatusChanged), errors.Is(err, share.ErrShare), errors.Is(err, share.ErrFull):
+	case errors.Is(err, errStale), errors.Is(err, errFlood), errors.Is(err, errStatusChanged),
+		errors.Is(err, share.ErrShare), errors.Is(err, share.ErrFull):
 		return tryLater
 	}
 	return internalError

@@ -80,7 +80,8 @@ func TestIndependentParser(t *testing.T) {
 	}{
 		{CertStatus{Known: true, State: Good}, second.Good, 0, 15 * time.Minute},
 		{CertStatus{Known: true, State: Suspended, At: at}, second.Revoked, second.CertificateHold, 15 * time.Minute},
-		{CertStatus{Known: true, State: Revoked, At: at, Reason: 1}, second.Revoked, second.KeyCompromise, 15 * time.Minute},
+		{CertStatus{Known: true, State: Revoked, At: at, Reason: 1}, second.Revoked, second.KeyCompromise,
+			15 * time.Minute},
 		{CertStatus{Known: true, State: Revoked, At: at}, second.Revoked, second.Unspecified, 15 * time.Minute},
 		{CertStatus{}, second.Unknown, 0, 100 * time.Second},
 	}
@@ -120,10 +121,13 @@ func TestIndependentParser(t *testing.T) {
 			if s.status == second.Revoked && !got.RevokedAt.Equal(at) {
 				t.Errorf("%s, state %d: revoked at %v, want %v", name, i, got.RevokedAt, at)
 			}
-			if !got.ThisUpdate.Equal(fresh) || !got.NextUpdate.Equal(fresh.Add(s.validity)) || !got.ProducedAt.Equal(now) {
-				t.Errorf("%s, state %d: this %v next %v produced %v", name, i, got.ThisUpdate, got.NextUpdate, got.ProducedAt)
+			if !got.ThisUpdate.Equal(fresh) || !got.NextUpdate.Equal(fresh.Add(s.validity)) ||
+				!got.ProducedAt.Equal(now) {
+				t.Errorf("%s, state %d: this %v next %v produced %v",
+					name, i, got.ThisUpdate, got.NextUpdate, got.ProducedAt)
 			}
-			if !bytes.Equal(got.ResponderKeyHash, r.signer.keyHash) || !bytes.Equal(got.Certificate.SubjectKeyId, r.signer.keyHash) {
+			if !bytes.Equal(got.ResponderKeyHash, r.signer.keyHash) ||
+				!bytes.Equal(got.Certificate.SubjectKeyId, r.signer.keyHash) {
 				t.Errorf("%s: responder %x, certificate %x", name, got.ResponderKeyHash, got.Certificate.SubjectKeyId)
 			}
 		}
@@ -252,8 +256,10 @@ func TestInvalidSourceStatus(t *testing.T) {
 		{"an unknown state", CertStatus{Known: true, State: Revoked + 1, At: now}, internalError, now, 0},
 		{"revoked, without a time", CertStatus{Known: true, State: Revoked, Reason: 1}, successful, epoch, 1},
 		{"suspended, without a time", CertStatus{Known: true, State: Suspended}, successful, epoch, 6},
-		{"revoked in the year 10000", CertStatus{Known: true, State: Revoked, At: now.AddDate(9000, 0, 0)}, successful, epoch, 0},
-		{"revoked with certificateHold", CertStatus{Known: true, State: Revoked, At: now, Reason: 6}, successful, now, 0},
+		{"revoked in the year 10000", CertStatus{Known: true, State: Revoked, At: now.AddDate(9000, 0, 0)},
+			successful, epoch, 0},
+		{"revoked with certificateHold", CertStatus{Known: true, State: Revoked, At: now, Reason: 6},
+			successful, now, 0},
 		{"reason 7", CertStatus{Known: true, State: Revoked, At: now, Reason: 7}, successful, now, 0},
 		{"reason 8", CertStatus{Known: true, State: Revoked, At: now, Reason: 8}, successful, now, 0},
 		{"reason -1", CertStatus{Known: true, State: Revoked, At: now, Reason: -1}, successful, now, 0},

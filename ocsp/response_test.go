@@ -24,7 +24,8 @@ func TestEncodeResponseData(t *testing.T) {
 		keyHash:    []byte{0xaa, 0xbb},
 		producedAt: at,
 		responses: []singleResponse{
-			add(statusGood, 0), add(statusRevoked, 1), add(statusRevoked, 0), add(statusUnknown, 0), add(statusNonIssued, 0),
+			add(statusGood, 0), add(statusRevoked, 1), add(statusRevoked, 0), add(statusUnknown, 0),
+			add(statusNonIssued, 0),
 		},
 		nonce: []byte{4, 3, 1, 2, 3},
 	})

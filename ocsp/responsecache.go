@@ -33,7 +33,8 @@ type httpResponse struct {
 
 func newResponseCache() *responseCache { return &responseCache{seed: maphash.MakeSeed()} }
 
-// find returns the cached response to request, or nil. repeated reports whether the slot's previous request was the same.
+// find returns the cached response to request, or nil. repeated reports whether the slot's previous request was the
+// same.
 func (l *responseCache) find(request []byte) (g *httpResponse, repeated bool) {
 	hash := maphash.Bytes(l.seed, request)
 	slot, part := hash%responseSlots, uint32(hash>>32)

@@ -28,7 +28,8 @@ func TestRepeatedRequest(t *testing.T) {
 		first := maps.Clone(res.Header)
 		body = readAll(t, res)
 		post := ask(s, "POST", "/", map[string]string{"Content-Type": requestType}, bytes.NewReader(request))
-		if got := readAll(t, post); !bytes.Equal(got, body) || post.Header.Get("Cache-Control") != "no-store" || post.Header.Get("ETag") != "" {
+		got := readAll(t, post)
+		if !bytes.Equal(got, body) || post.Header.Get("Cache-Control") != "no-store" || post.Header.Get("ETag") != "" {
 			t.Errorf("POST returned %x with %v", got, post.Header)
 		}
 		answer, err := second.ParseResponse(body, s.own)
@@ -39,7 +40,8 @@ func TestRepeatedRequest(t *testing.T) {
 	}
 	status, age, body := asked()
 	for range 3 {
-		if again, sameAge, same := asked(); again != second.Good || status != second.Good || sameAge != age || !bytes.Equal(same, body) {
+		again, sameAge, same := asked()
+		if again != second.Good || status != second.Good || sameAge != age || !bytes.Equal(same, body) {
 			t.Errorf("status %d, %s, then %d, %s", status, age, again, sameAge)
 		}
 	}
@@ -52,7 +54,8 @@ func TestRepeatedRequest(t *testing.T) {
 		t.Errorf("status %d after the revocation", status)
 	}
 	s.now = s.now.Add(time.Hour)
-	if res := ask(s, "GET", "/"+url.QueryEscape(base64.StdEncoding.EncodeToString(request)), nil, nil); res.Header.Get("Cache-Control") != "no-store" {
+	res := ask(s, "GET", "/"+url.QueryEscape(base64.StdEncoding.EncodeToString(request)), nil, nil)
+	if res.Header.Get("Cache-Control") != "no-store" {
 		t.Errorf("with a stale state: %v", res.Header)
 	}
 }
@@ -85,7 +88,12 @@ func TestResponseCacheCollision(t *testing.T) {
 func TestResponseCacheCopiesBuffers(t *testing.T) {
 	s := newTestResponder(t, nil)
 	request := func(serial uint32) []byte {
-		id := CertID{Hash: crypto.SHA1, IssuerNameHash: make([]byte, 20), IssuerKeyHash: make([]byte, 20), Serial: binary.BigEndian.AppendUint32(nil, serial)}
+		id := CertID{
+			Hash:           crypto.SHA1,
+			IssuerNameHash: make([]byte, 20),
+			IssuerKeyHash:  make([]byte, 20),
+			Serial:         binary.BigEndian.AppendUint32(nil, serial),
+		}
 		id.Raw = id.encode(derNull)
 		s.source.statuses[indexKey(id)] = CertStatus{Known: true, State: Good}
 		return newRequest(t, nil, id)

@@ -63,7 +63,8 @@ func (s *signer) certificate(der []byte) (*x509.Certificate, error) {
 		return nil, errors.New("the responder certificate is for another key")
 	}
 	if !slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageOCSPSigning) {
-		return nil, errors.New("the responder certificate has no OCSPSigning extended key usage (RFC 6960 section 4.2.2.2)")
+		return nil, errors.New("the responder certificate has no OCSPSigning extended key usage (RFC 6960 " +
+			"section 4.2.2.2)")
 	}
 	return cert, nil
 }
@@ -75,7 +76,8 @@ func algorithmOf(public crypto.PublicKey) (algorithm, error) {
 	case *ecdsa.PublicKey:
 		switch k.Curve {
 		case elliptic.P256():
-			return algorithm{oid: oidECDSAWithSHA256, hash: crypto.SHA256, size: 72}, nil // parameters absent, RFC 5758 3.2
+			// parameters absent, RFC 5758 3.2
+			return algorithm{oid: oidECDSAWithSHA256, hash: crypto.SHA256, size: 72}, nil
 		case elliptic.P384():
 			return algorithm{oid: oidECDSAWithSHA384, hash: crypto.SHA384, size: 104}, nil
 		}
@@ -86,7 +88,8 @@ func algorithmOf(public crypto.PublicKey) (algorithm, error) {
 		if bits := k.N.BitLen(); bits < minRSABits {
 			return algorithm{}, fmt.Errorf("an RSA key of %d bits is too small, at least %d", bits, minRSABits)
 		}
-		return algorithm{oid: oidSHA256WithRSA, parameters: derNull, hash: crypto.SHA256, size: k.Size()}, nil // NULL, RFC 4055 section 5
+		// NULL, RFC 4055 section 5
+		return algorithm{oid: oidSHA256WithRSA, parameters: derNull, hash: crypto.SHA256, size: k.Size()}, nil
 	}
 	return algorithm{}, fmt.Errorf("a key of type %T cannot sign answers", public)
 }

@@ -26,8 +26,16 @@ func (e opaqueSigner) Sign(random io.Reader, digest []byte, opts crypto.SignerOp
 func TestSignatureIsDeterministic(t *testing.T) {
 	key := newP256(t)
 	at := time.Unix(1_800_000_000, 0)
-	data := responseData{keyHash: make([]byte, 20), producedAt: at, responses: []singleResponse{{
-		certID: certID(t, crypto.SHA1, device(t, "d", 1)).Raw, status: statusGood, thisUpdate: at, nextUpdate: at.Add(time.Minute)}}}
+	data := responseData{
+		keyHash:    make([]byte, 20),
+		producedAt: at,
+		responses: []singleResponse{
+			{
+				certID: certID(t, crypto.SHA1, device(t, "d", 1)).Raw, status: statusGood, thisUpdate: at,
+				nextUpdate: at.Add(time.Minute),
+			},
+		},
+	}
 	sign := func(key crypto.Signer) []byte {
 		s, err := newSigner(key)
 		if err != nil {

@@ -36,7 +36,10 @@ func TestSigningIsFair(t *testing.T) {
 		asks := func(client, address string, times int) {
 			for port := range times {
 				go func() {
-					if err := s.parseAndAnswer(t.Context(), &exchange{in: request, remote: fmt.Sprintf("%s:%d", address, 1000+port)}); err != nil {
+					err := s.parseAndAnswer(t.Context(), &exchange{
+						in: request, remote: fmt.Sprintf("%s:%d", address, 1000+port),
+					})
+					if err != nil {
 						t.Error(err)
 					}
 					answered <- client
@@ -56,7 +59,8 @@ func TestSigningIsFair(t *testing.T) {
 			t.Errorf("got the order %s, want %s", order, want)
 		}
 		if s.signQueue.free != 1 || len(s.signQueue.waiting) != 0 {
-			t.Errorf("%d slots are free and %d clients wait after all responses", s.signQueue.free, len(s.signQueue.waiting))
+			t.Errorf("%d slots are free and %d clients wait after all responses",
+				s.signQueue.free, len(s.signQueue.waiting))
 		}
 	})
 }

@@ -33,10 +33,14 @@ func TestPeerNginxStaples(t *testing.T) {
 		refused string // the expected text in nginx's log
 	}{
 		{"good", CertStatus{Known: true, State: Good}, ""},
-		{"suspended", CertStatus{Known: true, State: Suspended, At: time.Now().Add(-time.Hour)}, `certificate status "revoked" in the OCSP response`},
+		{"suspended", CertStatus{Known: true, State: Suspended, At: time.Now().Add(-time.Hour)},
+			`certificate status "revoked" in the OCSP response`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			source, key, ca, serverKey := newLedger(t, time.Now().Add(-20*time.Second)), newP256(t), newCA(t, "operator"), newP256(t)
+			source := newLedger(t, time.Now().Add(-20*time.Second))
+			key := newP256(t)
+			ca := newCA(t, "operator")
+			serverKey := newP256(t)
 			responder := httptest.NewServer(responder(t, source, func(cfg *Config) {
 				cfg.Key, cfg.Certificate = key, responderCertificate(t, key)
 				cfg.Issuers = []Issuer{{Certificate: ca.der, Responder: ca.delegate(t, &key.PublicKey, nil)}}
@@ -65,7 +69,8 @@ func TestPeerNginxStaples(t *testing.T) {
 				"key.pem":  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8}),
 				"cert.pem": append(encode(cert), encode(ca.der)...), // curl needs the issuer in the server's chain
 				"ca.pem":   encode(ca.der),
-				"nginx.conf": fmt.Appendf(nil, `daemon off; pid %[1]s/pid; error_log %[1]s/error.log error; worker_processes 1;
+				"nginx.conf": fmt.Appendf(nil,
+					`daemon off; pid %[1]s/pid; error_log %[1]s/error.log error; worker_processes 1;
 events {}
 http {
 	access_log off;
@@ -85,7 +90,8 @@ http {
 			}
 			ctx, stop := context.WithTimeout(t.Context(), 20*time.Second)
 			defer stop()
-			cmd := exec.CommandContext(ctx, nginx, "-e", filepath.Join(dir, "error.log"), "-p", dir, "-c", filepath.Join(dir, "nginx.conf"))
+			cmd := exec.CommandContext(ctx, nginx, "-e", filepath.Join(dir, "error.log"), "-p", dir,
+				"-c", filepath.Join(dir, "nginx.conf"))
 			cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)

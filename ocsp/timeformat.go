@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// timeFormatter formats times in UTC. It truncates them to whole seconds, so a formatted time is never later than the real
-// one. It caches a few formatted dates, because formatting the date is most of the work and the times in a response
-// fall on one or two days. It is not safe for concurrent use.
+// timeFormatter formats times in UTC. It truncates them to whole seconds, so a formatted time is never later than the
+// real one. It caches a few formatted dates, because formatting the date is most of the work and the times in a
+// response fall on one or two days. It is not safe for concurrent use.
 type timeFormatter struct{ dates [8]date }
 
 // date is a formatted day. The zero value is an empty cache entry.

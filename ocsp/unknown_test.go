@@ -25,8 +25,10 @@ func TestUnknownLimited(t *testing.T) {
 				want = tryLater
 			}
 			before := s.key.n.Load()
-			if _, status := reply(t, s.Responder, newRequest(t, nil, unknown)); status != want || status == tryLater && s.key.n.Load() != before {
-				t.Errorf("unknown %d of %d: %v, want %v; %d signatures", i, allowed, status, want, s.key.n.Load()-before)
+			_, status := reply(t, s.Responder, newRequest(t, nil, unknown))
+			if status != want || status == tryLater && s.key.n.Load() != before {
+				t.Errorf("unknown %d of %d: %v, want %v; %d signatures",
+					i, allowed, status, want, s.key.n.Load()-before)
 			}
 		}
 		if _, status := reply(t, s.Responder, newRequest(t, []byte("n"), known)); status != successful {
@@ -44,7 +46,8 @@ func TestUnknownLimited(t *testing.T) {
 	expect(20)
 	// Each unknown certificate in a request counts.
 	s.now = s.now.Add(time.Minute)
-	if _, status := reply(t, s.Responder, newRequest(t, nil, append(repeat(unknown, 21), known)...)); status != tryLater {
+	_, status := reply(t, s.Responder, newRequest(t, nil, append(repeat(unknown, 21), known)...))
+	if status != tryLater {
 		t.Errorf("21 at once: %v", status)
 	}
 }
@@ -78,7 +81,8 @@ func TestUnknownShares(t *testing.T) {
 func TestLimitForgets(t *testing.T) {
 	l := newRateLimiter(1<<20, 0.25)
 	for i := range 100_000 {
-		if !l.take(netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), 1).String(), time.Unix(0, int64(i)*int64(10*time.Millisecond))) {
+		if !l.take(netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), 1).String(),
+			time.Unix(0, int64(i)*int64(10*time.Millisecond))) {
 			t.Fatal(i)
 		}
 	}
@@ -120,8 +124,10 @@ func TestExtendedRevoke(t *testing.T) {
 			case c.unknown:
 				want = second.Unknown
 			}
-			if got.Status != want || revoked && (got.RevocationReason != second.CertificateHold || !got.RevokedAt.Equal(time.Unix(0, 0))) {
-				t.Errorf("extended %v, %s: status %d reason %d at %v", extended, c.name, got.Status, got.RevocationReason, got.RevokedAt)
+			if got.Status != want ||
+				revoked && (got.RevocationReason != second.CertificateHold || !got.RevokedAt.Equal(time.Unix(0, 0))) {
+				t.Errorf("extended %v, %s: status %d reason %d at %v",
+					extended, c.name, got.Status, got.RevocationReason, got.RevokedAt)
 			}
 			if bytes.Contains(body, []byte(oidExtendedRevoke)) != revoked {
 				t.Errorf("extended %v, %s: the extension is wrongly present or absent", extended, c.name)
@@ -143,12 +149,14 @@ func TestArchiveCutoff(t *testing.T) {
 	id := certID(t, crypto.SHA1, cert)
 	for range 2 { // once signed, and once cached
 		got, _, _ := s.signed(t, newRequest(t, nil, id))
-		if len(got.Extensions) != 1 || got.Extensions[0].Id.String() != "1.3.6.1.5.5.7.48.1.6" || got.Extensions[0].Critical ||
+		if len(got.Extensions) != 1 || got.Extensions[0].Id.String() != "1.3.6.1.5.5.7.48.1.6" ||
+			got.Extensions[0].Critical ||
 			string(got.Extensions[0].Value) != "\x18\x0f20200203040506Z" {
 			t.Errorf("extensions %v", got.Extensions)
 		}
 	}
-	if got, _, _ := s.signed(t, newRequest(t, nil, certID(t, crypto.SHA1, device(t, "e", 2)))); len(got.Extensions) != 0 {
+	got, _, _ := s.signed(t, newRequest(t, nil, certID(t, crypto.SHA1, device(t, "e", 2))))
+	if len(got.Extensions) != 0 {
 		t.Errorf("the response for an unknown certificate has %v", got.Extensions)
 	}
 }

@@ -33,7 +33,8 @@ func BenchmarkEvaluate(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	heap := make([]byte, 32<<20) // a tenth of a node's heap with a million certificates; without it, GC runs every 3,000 calls
+	// a tenth of a node's heap with a million certificates; without it, GC runs every 3,000 calls
+	heap := make([]byte, 32<<20)
 	defer runtime.KeepAlive(heap)
 	const verifications = 200
 	begun := cpuTime(b)

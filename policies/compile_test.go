@@ -15,13 +15,34 @@ import (
 // cell returns a candidate in the small-cell profile.
 func cell() *ledger.Candidate {
 	const now, day = 1_790_000_000_000, 86_400_000
-	return &ledger.Candidate{Kind: "publish", Time: now, Profile: "small-cell", Organisation: "acme-cells", OrganisationID: strings.Repeat("0a", 16),
-		Roles: []string{"vendor"}, Endorser: strings.Repeat("0b", 32), Namespaces: []string{"serial:ACME-", "dns:acme-cells.example"},
-		NameEvidence: "line-key", Possession: "self-signature", Protection: "unknown",
-		Subject: []ledger.Attribute{{Type: "serialNumber", Value: "ACME-000001"}, {Type: "O", Value: "Acme Cells"}},
-		Serial:  "01ff", DeviceSerial: "ACME-000001", DNSNames: []string{"acme-000001.acme-cells.example", "cell1.acme-cells.example"},
-		KeyKind: "P-256", KeyBits: 256, Signature: "ECDSA with SHA-256", NotBefore: now - day, NotAfter: now + 3650*day,
-		KeyUsage: []string{"digitalSignature"}, ExtendedKeyUsage: []string{"clientAuth", "serverAuth"}, Extensions: []string{"2.5.29.15", "2.5.29.17"}}
+	return &ledger.Candidate{
+		Kind:           "publish",
+		Time:           now,
+		Profile:        "small-cell",
+		Organisation:   "acme-cells",
+		OrganisationID: strings.Repeat("0a", 16),
+		Roles:          []string{"vendor"},
+		Endorser:       strings.Repeat("0b", 32),
+		Namespaces:     []string{"serial:ACME-", "dns:acme-cells.example"},
+		NameEvidence:   "line-key",
+		Possession:     "self-signature",
+		Protection:     "unknown",
+		Subject: []ledger.Attribute{
+			{Type: "serialNumber", Value: "ACME-000001"},
+			{Type: "O", Value: "Acme Cells"},
+		},
+		Serial:           "01ff",
+		DeviceSerial:     "ACME-000001",
+		DNSNames:         []string{"acme-000001.acme-cells.example", "cell1.acme-cells.example"},
+		KeyKind:          "P-256",
+		KeyBits:          256,
+		Signature:        "ECDSA with SHA-256",
+		NotBefore:        now - day,
+		NotAfter:         now + 3650*day,
+		KeyUsage:         []string{"digitalSignature"},
+		ExtendedKeyUsage: []string{"clientAuth", "serverAuth"},
+		Extensions:       []string{"2.5.29.15", "2.5.29.17"},
+	}
 }
 
 // body returns a rule whose admit function has the given statements.
@@ -51,18 +72,23 @@ func expressions() []string {
 		`"a" in ["a"] and "a" in ("a", "b") and "b" not in ["a"] and "bc" in "abcd" and "k" in {"k": 1}`,
 		`c.profile in c.namespaces + ["small-cell"] and "x" not in c.dns_names`,
 		`[1, 2, 3][1] == 2 and [1, 2][-1] == 2 and {"a": 5}["a"] == 5 and (4, 5)[0] == 4`,
-		`"abcdef"[1:3] == "bc" and "abc"[:-1] == "ab" and "abc"[5:] == "" and [1, 2, 3][1:] == [2, 3] and (1, 2)[:1] == (1,) and "abc"[2:1] == ""`,
+		`"abcdef"[1:3] == "bc" and "abc"[:-1] == "ab" and "abc"[5:] == "" and [1, 2, 3][1:] == [2, 3] and (1, ` +
+			`2)[:1] == (1,) and "abc"[2:1] == ""`,
 		`len("abc") == 3 and len([1]) == 1 and len({"a": 1}) == 1 and len(()) == 0`,
 		`any([False, True]) and not any([]) and all([]) and not all([1, 0])`,
 		`min([3, 1, 2]) == 1 and max(["a", "b"]) == "b" and sorted(["b", "a"]) == ["a", "b"]`,
 		`str(-12) == "-12" and str("a") == "a"`,
-		`"abc".startswith("ab") and "abc".endswith("bc") and "abc".endswith(("x", "c")) and not "abc".startswith(("b",))`,
-		`"abc".removeprefix("a") == "bc" and "abc".removesuffix("c") == "ab" and "abcb".find("b") == 1 and "abcb".count("b") == 2 and "a".find("z") == -1`,
+		`"abc".startswith("ab") and "abc".endswith("bc") and "abc".endswith(("x", ` +
+			`"c")) and not "abc".startswith(("b",))`,
+		`"abc".removeprefix("a") == "bc" and "abc".removesuffix("c") == "ab" and "abcb".find("b") == 1 and ` +
+			`"abcb".count("b") == 2 and "a".find("z") == -1`,
 		`"a.b".split(".") == ["a", "b"] and ".".join(["a", "b"]) == "a.b" and "".join([]) == ""`,
-		`"aÄZ".lower() == "aÄz" and "aäz".upper() == "AäZ" and "012".isdigit() and not "".isdigit() and not "1x".isdigit()`,
+		`"aÄZ".lower() == "aÄz" and "aäz".upper() == "AäZ" and "012".isdigit() and not "".isdigit() and not ` +
+			`"1x".isdigit()`,
 		`{"a": 1}.get("a") == 1 and {"a": 1}.get("b") == None and {"a": 1}.get("b", 2) == 2`,
 		`{"b": 1, "a": 2}.keys() == ["b", "a"] and {"b": 1}.values() == [1] and {"b": 1}.items() == [("b", 1)]`,
-		`within("x.acme.example", "acme.example") and within("acme.example", "acme.example") and not within("xacme.example", "acme.example") and not within("a.", "")`,
+		`within("x.acme.example", "acme.example") and within("acme.example", ` +
+			`"acme.example") and not within("xacme.example", "acme.example") and not within("a.", "")`,
 		`(1 if True else 2) == 1 and (1, 2) == (1, 2) and (1, 2) != (1, 3) and "a" < "b" and 2 >= 2 and not (3 < 2)`,
 		`{"a": ["x", "y"]}["a"][1] == "y"`,
 		`[c.roles, c.roles][1] == ["vendor"] and [1] < [2] and "abc"[0] == "a" and "abc".count("") == 4`,
@@ -102,8 +128,11 @@ func TestSameAsStarlark(t *testing.T) {
 func TestStatements(t *testing.T) {
 	for _, row := range []struct{ text, want string }{
 		{"def admit(c):\n    return True\n", ""},
-		{"\"\"\"A title.\n\nMore.\n\"\"\"\nLIMIT = 3\ndef many(n):\n    return n > LIMIT\n\ndef admit(c):\n    if many(len(c.dns_names)):\n        return \"many\"\n    elif many(5):\n        return \"no: \" + str(LIMIT)\n    else:\n        return True\n", "no: 3"},
-		{body("n = 0\nfor name in c.dns_names:\n    n += 1\n    if n == 2:\n        break\n    continue\nreturn str(n)"), "2"},
+		{"\"\"\"A title.\n\nMore.\n\"\"\"\nLIMIT = 3\ndef many(n):\n    return n > LIMIT\n\ndef admit(c):\n" +
+			"    if many(len(c.dns_names)):\n        return \"many\"\n    elif many(5):\n" +
+			"        return \"no: \" + str(LIMIT)\n    else:\n        return True\n", "no: 3"},
+		{body("n = 0\nfor name in c.dns_names:\n    n += 1\n    if n == 2:\n        break\n" +
+			"    continue\nreturn str(n)"), "2"},
 		{body("a, b = (1, 2)\na *= 5\na -= 1\na //= 2\na %= 3\nreturn str(a + b)"), "4"}, // 4//2 = 2, 2 % 3 = 2
 		{body("for k, v in {\"a\": \"b\"}.items():\n    return k + v\nreturn True"), "ab"},
 		{body("\"\"\"A docstring.\"\"\"\npass\nreturn \"no\""), "no"},
@@ -124,7 +153,8 @@ func TestEvaluationsAreIndependent(t *testing.T) {
 	p := compile(t, body("return str(c.time) + c.dns_names[0] + c.subject[\"serialNumber\"]"))
 	for _, name := range []string{"a", "b", "c"} {
 		c := cell()
-		c.Time, c.DNSNames, c.Subject = ledger.Millis(name[0]), []string{name}, []ledger.Attribute{{Type: "serialNumber", Value: name}}
+		c.Time, c.DNSNames, c.Subject = ledger.Millis(name[0]), []string{name},
+			[]ledger.Attribute{{Type: "serialNumber", Value: name}}
 		if v := p.Evaluate(c); v.Text != strconv.Itoa(int(name[0]))+name+name {
 			t.Errorf("of %s: %+v", name, v)
 		}
@@ -158,7 +188,8 @@ func TestRefusedTexts(t *testing.T) {
 		{"unknown fact", body("return c.secret"), "line 2: a certificate has no field secret"},
 		{"letters that look alike", body("с = 1\nreturn True"), "U+0441"}, // Cyrillic
 		{"a name with an accent", body("é = 1\nreturn True"), "a name has at most"},
-		{"deep comprehensions", "X = " + strings.Repeat("[", 9) + "1" + strings.Repeat(" for x in []]", 9) + "\n" + top, "nested more than 8"},
+		{"deep comprehensions", "X = " + strings.Repeat("[", 9) + "1" + strings.Repeat(" for x in []]", 9) + "\n" + top,
+			"nested more than 8"},
 		{"deep", body("return " + strings.Repeat("(", 210) + "1" + strings.Repeat(")", 210)), "nest"},
 		{"very deep", body("return " + strings.Repeat("(", 7000) + "1" + strings.Repeat(")", 7000)), "nest"},
 		{"deep not", body("return " + strings.Repeat("not ", 3900) + "1"), "nest"},
@@ -206,7 +237,8 @@ func TestFailures(t *testing.T) {
 		{`return ""`, reason.RuleResult, "message of 0 bytes"},
 		{`return "two\nlines"`, reason.RuleResult, "on one line"},
 		{`return "ä"[:1]`, reason.RuleResult, "UTF-8"},
-		{`return ".".join([c.serial for x in "` + strings.Repeat(" ", 60) + `".split(" ")])`, reason.RuleResult, "message of 304 bytes"},
+		{`return ".".join([c.serial for x in "` + strings.Repeat(" ", 60) + `".split(" ")])`, reason.RuleResult,
+			"message of 304 bytes"},
 		{`return [1][1]`, reason.RuleFailed, "line 2: list index 1 out of range"},
 		{`return {"a": 1}["b"]`, reason.RuleFailed, `line 2: key "b" not in dict`},
 		{`return {"a": 1}[[1]]`, reason.RuleFailed, "a dict's key must be"},
@@ -280,7 +312,9 @@ func TestFactsAreNotMethods(t *testing.T) {
 		if v := factOf(full, name); v == nil {
 			t.Errorf("%s is not a fact", name)
 		}
-		for _, v := range []starlark.HasAttrs{starlark.String(""), starlark.Bytes(""), new(starlark.List), new(starlark.Dict), new(starlark.Set)} {
+		for _, v := range []starlark.HasAttrs{
+			starlark.String(""), starlark.Bytes(""), new(starlark.List), new(starlark.Dict), new(starlark.Set),
+		} {
 			if m, err := v.Attr(name); m != nil || err != nil {
 				t.Errorf("%s is a method of %T", name, v)
 			}
@@ -294,7 +328,8 @@ func TestFactsAreNotMethods(t *testing.T) {
 // TestFrozen checks that a rule can change neither its input nor its constants, so that concurrent evaluations can
 // share it.
 func TestFrozen(t *testing.T) {
-	p := compile(t, "X = [1, 2]\nD = {\"a\": [1]}\n"+body("if len(X + [3]) != 3 or len(X) != 2 or D[\"a\"] != [1]:\n    return \"changed\"\nreturn True"))
+	p := compile(t, "X = [1, 2]\nD = {\"a\": [1]}\n"+body("if len(X + [3]) != 3 or len(X) != 2 or D[\"a\"] != [1]:\n"+
+		"    return \"changed\"\nreturn True"))
 	done := make(chan ledger.RuleVerdict)
 	for range 8 {
 		go func() { done <- p.Evaluate(cell()) }()

@@ -21,7 +21,8 @@ func readPage(t *testing.T) string {
 	return string(raw)
 }
 
-// TestExamples checks that the example rules in docs/guides/member/rules.md compile, give the expected verdicts and are cheap to run.
+// TestExamples checks that the example rules in docs/guides/member/rules.md compile, give the expected verdicts and are
+// cheap to run.
 func TestExamples(t *testing.T) {
 	text := readPage(t)
 	blocks := regexp.MustCompile("(?s)```python\n(.*?)```").FindAllStringSubmatch(text, -1)
@@ -63,14 +64,18 @@ func TestExampleRefuses(t *testing.T) {
 		{func(*ledger.Candidate) {}, ""},
 		{func(c *ledger.Candidate) { c.KeyKind = "RSA" }, "small cells have keys on P-256 or P-384"},
 		{func(c *ledger.Candidate) { c.NeverExpires = true }, "small cells are certified for at most ten years"},
-		{func(c *ledger.Candidate) { c.NotAfter = int64(c.Time) + 3653*day + 1 }, "small cells are certified for at most ten years"},
+		{func(c *ledger.Candidate) { c.NotAfter = int64(c.Time) + 3653*day + 1 },
+			"small cells are certified for at most ten years"},
 		{func(c *ledger.Candidate) { c.NotAfter = int64(c.Time) + 3653*day }, ""},
-		{func(c *ledger.Candidate) { c.NotBefore = int64(c.Time) + day + 1 }, "not valid before tomorrow: set the clock of the line"},
+		{func(c *ledger.Candidate) { c.NotBefore = int64(c.Time) + day + 1 },
+			"not valid before tomorrow: set the clock of the line"},
 		{func(c *ledger.Candidate) { c.DeviceSerial = "ACM" }, "the serial begins with none of the plants' prefixes"},
 		{func(c *ledger.Candidate) { c.DNSNames = nil }, "one to four names"},
 		{func(c *ledger.Candidate) { c.DNSNames = make([]string, 5) }, "one to four names"},
-		{func(c *ledger.Candidate) { c.DNSNames[1] = "x.other.example" }, "x.other.example is not below acme-cells.example"},
-		{func(c *ledger.Candidate) { c.ExtendedKeyUsage[0] = "iKEIntermediate" }, "an extended key usage that small cells do not have"},
+		{func(c *ledger.Candidate) { c.DNSNames[1] = "x.other.example" },
+			"x.other.example is not below acme-cells.example"},
+		{func(c *ledger.Candidate) { c.ExtendedKeyUsage[0] = "iKEIntermediate" },
+			"an extended key usage that small cells do not have"},
 	} {
 		c := cell()
 		row.mutate(c)

@@ -74,16 +74,23 @@ func TestVectors(t *testing.T) {
 func corpus() []string {
 	return []string{
 		body("return True"),
-		"X = {\"a\": [1, (2, \"b\")], 3: None}\ndef f(x, y):\n    \"\"\"Doc.\"\"\"\n    return x + y\n\n" + body("n = f(1, 2)\nfor k, v in X.items():\n    if k == \"a\" and v[1][0] == 2:\n        n += len(v)\n    elif k == 3:\n        continue\n    else:\n        break\nreturn str(n)"),
+		"X = {\"a\": [1, (2, \"b\")], 3: None}\ndef f(x, y):\n    \"\"\"Doc.\"\"\"\n    return x + y\n\n" +
+			body("n = f(1, 2)\nfor k, v in X.items():\n    if k == \"a\" and v[1][0] == 2:\n        n += len(v)\n"+
+				"    elif k == 3:\n        continue\n    else:\n        break\nreturn str(n)"),
 		body("return [x.upper() for x in c.dns_names if x.find(\"a\") >= 0 for y in c.roles if y not in x][0][:20]"),
 		body("x, y = (1, -2)\nx -= y\nx *= 3\nx //= 2\nx %= 5\nreturn str(x) if not (x < y or x >= 3) else \"no\""),
 		body("return \",\".join(sorted(c.subject.keys() + c.subject.values()))"),
 		body("return str(max([c.key_bits, len(c.serial)])) + str(min([1, 2])) + str(c.not_after - c.not_before - DAY)"),
-		body("return True if all([within(n, \"acme-cells.example\") for n in c.dns_names]) and any([c.never_expires, c.time > 0]) else c.kind"),
-		body("return r\"a\\d\" + \"\\x41\\u00e4\\\"\" + '''q''' + str(0x10 + 0o17 + 0b11) + \"\\101\" # a comment\n# another\nreturn True"),
-		body("return (\n    \"a\"\n    + \"b\"\n) if [\n    1,\n    2,\n][-1] == 2 and not (1, )[0] != 1 else \"c\"; pass"),
-		body("return c.serial.lower().removeprefix(\"0\").removesuffix(\"f\") + str(c.serial.count(\"f\")) + c.serial.split(\"1\")[0]"),
-		body("return c.subject.get(\"O\", \"none\") if c.subject.get(\"OU\") == None and \"O\" in c.subject and c.serial.isdigit() != c.serial.startswith((\"0\", \"f\")) else c.subject[\"O\"]"),
+		body("return True if all([within(n, \"acme-cells.example\") for n in c.dns_names]) and any([c.never_expires, " +
+			"c.time > 0]) else c.kind"),
+		body("return r\"a\\d\" + \"\\x41\\u00e4\\\"\" + '''q''' + str(0x10 + 0o17 + 0b11) + \"\\101\" # a comment\n" +
+			"# another\nreturn True"),
+		body("return (\n    \"a\"\n    + \"b\"\n) if [\n    1,\n    2,\n" +
+			"][-1] == 2 and not (1, )[0] != 1 else \"c\"; pass"),
+		body("return c.serial.lower().removeprefix(\"0\").removesuffix(\"f\") + str(c.serial.count(\"f\")) + " +
+			"c.serial.split(\"1\")[0]"),
+		body("return c.subject.get(\"O\", \"none\") if c.subject.get(\"OU\") == None and \"O\" in c.subject and " +
+			"c.serial.isdigit() != c.serial.startswith((\"0\", \"f\")) else c.subject[\"O\"]"),
 		body("x = []\nwhile len(x) < 3:\n    x.append(1 << 40 * len(x))\nreturn \"%d\" % max(x, key = lambda n: n)"),
 	}
 }
@@ -114,7 +121,8 @@ func FuzzRule(f *testing.F) {
 		if m.Work > MaxWork || m.Size > MaxSize {
 			t.Fatalf("%d work, %d size", m.Work, m.Size)
 		}
-		if v.Code != reason.Accepted && (v.Code < reason.RuleRefused || v.Code > reason.RuleFailed) || (v.Text == "") != (v.Code == reason.Accepted) {
+		if v.Code != reason.Accepted && (v.Code < reason.RuleRefused || v.Code > reason.RuleFailed) ||
+			(v.Text == "") != (v.Code == reason.Accepted) {
 			t.Fatalf("%+v", v)
 		}
 		again, err := Compile(text)
@@ -162,7 +170,9 @@ func sameAsStarlark(t *testing.T, text string, c *ledger.Candidate, v ledger.Rul
 
 // plain returns the names that rules have in addition to Starlark's own.
 func plain() starlark.StringDict {
-	within := func(_ *starlark.Thread, _ *starlark.Builtin, args starlark.Tuple, _ []starlark.Tuple) (starlark.Value, error) {
+	within := func(
+		_ *starlark.Thread, _ *starlark.Builtin, args starlark.Tuple, _ []starlark.Tuple,
+	) (starlark.Value, error) {
 		var name, suffix string
 		err := starlark.UnpackPositionalArgs("within", args, nil, 2, &name, &suffix)
 		return starlark.Bool(name == suffix || suffix != "" && strings.HasSuffix(name, "."+suffix)), err

@@ -132,14 +132,22 @@ func (c *Consortium) NewDevices(ctx context.Context, operator string, n int) ([]
 			if keys[i], err = KeyID(d); err != nil {
 				return nil, err
 			}
-			bodies[i] = ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: keys[i], Previous: d.LogIndex, To: to})
+			bodies[i] = ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{
+				Target:   keys[i],
+				Previous: d.LogIndex,
+				To:       to,
+			})
 		}
 		transfers, err := c.operate(ctx, bodies, slices.Concat(vendors, admins))
 		if err != nil {
 			return nil, fmt.Errorf("transferring devices: %w", err)
 		}
 		for i, v := range transfers {
-			bodies[i] = ledger.EncodeBody(ledger.OpActivate, ledger.Activate{Target: keys[i], Previous: v.LogIndex, Attested: &keys[i]})
+			bodies[i] = ledger.EncodeBody(ledger.OpActivate, ledger.Activate{
+				Target:   keys[i],
+				Previous: v.LogIndex,
+				Attested: &keys[i],
+			})
 		}
 		if _, err := c.operate(ctx, bodies, admins); err != nil {
 			return nil, fmt.Errorf("claiming devices: %w", err)
@@ -159,8 +167,15 @@ func (c *Consortium) publish(ctx context.Context, n int) ([]*Device, error) {
 		}
 		c.serial++
 		serial := fmt.Sprintf("ACME-%06d", c.serial)
-		der, err := ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial, Organisation: "acme-cells",
-			DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: c.Now().Truncate(time.Second), Rand: rand.Reader})
+		der, err := ca.SelfIssue(ca.SelfIssueConfig{
+			Profile:      p,
+			Key:          key,
+			Serial:       serial,
+			Organisation: "acme-cells",
+			DNSNames:     []string{strings.ToLower(serial) + ".acme-cells.example"},
+			NotBefore:    c.Now().Truncate(time.Second),
+			Rand:         rand.Reader,
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -212,7 +227,13 @@ func (c *Consortium) Revoke(ctx context.Context, d *Device) error {
 	if err != nil {
 		return err
 	}
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: key, LogIndex: &d.LogIndex, Reason: ledger.KeyCompromise}
+	change := ledger.StatusChange{
+		Action:   ledger.Revoke,
+		Scope:    ledger.ScopeCertificate,
+		Target:   key,
+		LogIndex: &d.LogIndex,
+		Reason:   ledger.KeyCompromise,
+	}
 	done, err := c.Client.Change(ctx, []client.StatusChange{{StatusChange: change, Of: d.LogIndex}}, c.Now(), admins...)
 	if err != nil {
 		return err

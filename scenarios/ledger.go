@@ -34,7 +34,8 @@ type Ledger interface {
 	// Query runs a query, joins its pages, and stores the result in the value that result points to, like Decode. A
 	// refusal is a *reason.Error.
 	Query(ctx context.Context, contract, query string, arguments Args, result any) error
-	// Get is like Query, for the verified value of a contract's key. The error wraps ledger.ErrNotFound if there is none.
+	// Get is like Query, for the verified value of a contract's key. The error wraps ledger.ErrNotFound if there is
+	// none.
 	Get(ctx context.Context, contract, key string, result any) error
 	// SealedValues returns the same organisation's access to the contract for sealed values.
 	SealedValues() sealedvalue.Ledger
@@ -49,7 +50,8 @@ func Do(ctx context.Context, l Ledger, call Call) (any, error) {
 	return results[0].Result, results[0].Err()
 }
 
-// Decode stores a contract's value in the value that result points to, by way of JSON. Bytes decode into Hex or a string.
+// Decode stores a contract's value in the value that result points to, by way of JSON. Bytes decode into Hex or a
+// string.
 func Decode(value, result any) error {
 	text, err := contract.ValueToJSON(value)
 	if err != nil {

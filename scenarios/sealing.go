@@ -12,7 +12,8 @@ import (
 )
 
 // Sealing adds the flag --keys to a command, and returns an action that sets Session.Sealer before it calls run. Pass
-// that action to Reading or Submitting. A command that only seals needs no keys, and can use Session.Ledger.SealedValues.
+// that action to Reading or Submitting. A command that only seals needs no keys, and can use
+// Session.Ledger.SealedValues.
 func Sealing(cmd *cobra.Command, run Action) Action {
 	keys := cmd.Flags().String("keys", "", "the directory with your organisation's encryption keys")
 	return func(s *Session, args []string) error {

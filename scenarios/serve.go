@@ -72,7 +72,8 @@ func (e *Endpoint) Flags(cmd *cobra.Command, listen string) {
 	cmd.Flags().StringVar(&e.Listen, "listen", listen, "the address to listen on")
 	cmd.Flags().StringVar(&files.Certificate, "tls-cert", "", "the server's certificate chain, in PEM")
 	cmd.Flags().StringVar(&files.Key, "tls-key", "", "the server's private key, in PEM")
-	config := cmd.Flags().String("config", "", "a file with the settings of every daemon, such as limits; see docs/reference/configuration.md")
+	config := cmd.Flags().String("config", "",
+		"a file with the settings of every daemon, such as limits; see docs/reference/configuration.md")
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		if *config != "" {
 			if files != (daemon.TLSFiles{}) {
@@ -120,7 +121,8 @@ func (s *Session) Log(e Endpoint) *slog.Logger { return e.Logger(s.Cmd.ErrOrStde
 // serve starts a daemon with one listener, and returns its URL.
 func serve(d *daemon.Daemon, address string, config *tls.Config, h http.Handler) (url string, err error) {
 	at, err := d.Listen(daemon.Listener{Name: "listen", Address: address, TLS: config, Probes: true,
-		Tune: func(s *http.Server) { s.ReadTimeout, s.WriteTimeout = time.Minute, time.Hour }}, h) // for large downloads
+		// for large downloads
+		Tune: func(s *http.Server) { s.ReadTimeout, s.WriteTimeout = time.Minute, time.Hour }}, h)
 	if err != nil {
 		return "", err
 	}
@@ -170,12 +172,16 @@ func (d *Device) keyPair() []tls.Certificate {
 func (srv *Server) Do(from *Device, method, path string, body []byte) (int, []byte) {
 	s := srv.stage
 	// The client pins the server's certificate instead of checking a chain.
-	config := &tls.Config{Certificates: from.keyPair(), InsecureSkipVerify: true, VerifyConnection: func(c tls.ConnectionState) error {
-		if !bytes.Equal(c.PeerCertificates[0].Raw, srv.certificate) {
-			return errors.New("the server presented another certificate")
-		}
-		return nil
-	}}
+	config := &tls.Config{
+		Certificates:       from.keyPair(),
+		InsecureSkipVerify: true,
+		VerifyConnection: func(c tls.ConnectionState) error {
+			if !bytes.Equal(c.PeerCertificates[0].Raw, srv.certificate) {
+				return errors.New("the server presented another certificate")
+			}
+			return nil
+		},
+	}
 	request, err := http.NewRequestWithContext(s.Ctx, method, srv.URL+path, bytes.NewReader(body))
 	s.Check(err)
 	request.Header.Set("Content-Type", "application/json")

@@ -111,9 +111,11 @@ func (o *Orchestrator) checkRegistered(ctx context.Context, plmn PLMN, ca *x509.
 	}
 	for _, a := range authorities {
 		endorses := func(n client.Namespace) bool {
-			return n.Type == ledger.NamespacePLMN && n.Value == plmn.Network().namespace() && slices.Contains(a.Namespaces, n.ID)
+			return n.Type == ledger.NamespacePLMN && n.Value == plmn.Network().namespace() &&
+				slices.Contains(a.Namespaces, n.ID)
 		}
-		if a.ID == ledger.Sum(ca.Raw) && len(a.Registered.BulkRevocations) == 0 && slices.ContainsFunc(namespaces, endorses) {
+		if a.ID == ledger.Sum(ca.Raw) && len(a.Registered.BulkRevocations) == 0 &&
+			slices.ContainsFunc(namespaces, endorses) {
 			return nil
 		}
 	}
@@ -129,9 +131,11 @@ func (o *Orchestrator) Withdraw(ctx context.Context, plmn PLMN, ca *x509.Certifi
 	return o.call(ctx, "withdraw", map[string]any{"plmn": string(plmn), "ca": ca.Raw}, 0)
 }
 
-// Offer signs terms and stores them. It writes nothing to the ledger. Only the organisation named to can accept the offer,
-// and only before the expiry. If replaces is not zero, that link ends at the moment when the new one begins.
-func (o *Orchestrator) Offer(ctx context.Context, terms Terms, to string, replaces ID, expires time.Time) (*Offer, error) {
+// Offer signs terms and stores them. It writes nothing to the ledger. Only the organisation named to can accept the
+// offer, and only before the expiry. If replaces is not zero, that link ends at the moment when the new one begins.
+func (o *Orchestrator) Offer(
+	ctx context.Context, terms Terms, to string, replaces ID, expires time.Time,
+) (*Offer, error) {
 	if err := terms.check(); err != nil {
 		return nil, reason.New(reason.OfferInvalid, "%v", err)
 	}
@@ -218,7 +222,8 @@ func (o *Orchestrator) Partner(ctx context.Context, terms Terms) (string, error)
 	}
 	own := slices.Index(owners, self)
 	if own < 0 {
-		return "", reason.New(reason.OfferInvalid, "the key's organisation owns neither %s nor %s", terms.Visited, terms.Home)
+		return "", reason.New(reason.OfferInvalid, "the key's organisation owns neither %s nor %s",
+			terms.Visited, terms.Home)
 	}
 	partner, err := o.Client.Registry().OrganisationOf(ctx, owners[1-own])
 	if err != nil {

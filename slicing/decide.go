@@ -116,7 +116,9 @@ func Decide(v *View, peer *Peer, r *Request, now time.Time) Decision {
 	if r.Outbound {
 		senders = v.Local
 	}
-	for _, err := range []error{theirs.within(peerPLMNs), ours.within(v.Local), Claims{PLMNs: r.Offered}.within(senders)} {
+	for _, err := range []error{
+		theirs.within(peerPLMNs), ours.within(v.Local), Claims{PLMNs: r.Offered}.within(senders),
+	} {
 		if err != nil {
 			return refusal(Refuse, reason.WrongPLMN, "%v", err)
 		}
@@ -147,11 +149,14 @@ func Decide(v *View, peer *Peer, r *Request, now time.Time) Decision {
 // attribute refuses a request if it does not show which slices it is for.
 func (r *Request) attribute(peer *Peer) Decision {
 	lacks := func(places string) bool {
-		return places != "" && !slices.ContainsFunc(strings.Fields(places), func(p string) bool { return slices.Contains(r.attributed, p) })
+		return places != "" && !slices.ContainsFunc(strings.Fields(places), func(p string) bool {
+			return slices.Contains(r.attributed, p)
+		})
 	}
 	switch {
 	case r.Kind == Unknown:
-		return refusal(Refuse, reason.OperationUnknown, "the method and the path are neither a roaming operation nor a recorded callback")
+		return refusal(Refuse, reason.OperationUnknown,
+			"the method and the path are neither a roaming operation nor a recorded callback")
 	case r.unsupported != "":
 		return refusal(Refuse, reason.OperationUnknown, "%s is not supported", r.unsupported)
 	case r.unlisted != "" && !r.Callback:
@@ -160,12 +165,16 @@ func (r *Request) attribute(peer *Peer) Decision {
 		return refusal(Refuse, reason.OperationUnknown, "this operation needs %s", r.operation.required)
 	case namesAPI(r.Prefix):
 		return refusal(Refuse, reason.OperationUnknown, "the path in %s names an API", HeaderTarget)
-	case (r.Kind == Use || r.Kind == Release) && (r.Resource == nil || !slices.Contains(peer.Networks, r.Resource.Partner)):
-		return refusal(Refuse, reason.ResourceUnknown, "nothing was created at this host and path under a link with the peer")
+	case (r.Kind == Use || r.Kind == Release) &&
+		(r.Resource == nil || !slices.Contains(peer.Networks, r.Resource.Partner)):
+		return refusal(Refuse, reason.ResourceUnknown,
+			"nothing was created at this host and path under a link with the peer")
 	case lacks(r.operation.slice):
-		return refusal(Refuse, reason.SliceMissing, "no slice and no shared function is named in: %s", r.operation.slice)
+		return refusal(Refuse, reason.SliceMissing, "no slice and no shared function is named in: %s",
+			r.operation.slice)
 	case r.delegated && r.Resource == nil && lacks(delegatedSlice):
-		return refusal(Refuse, reason.SliceMissing, "the headers %s* name no slice and no shared function", headerDiscovery)
+		return refusal(Refuse, reason.SliceMissing, "the headers %s* name no slice and no shared function",
+			headerDiscovery)
 	}
 	return Decision{Verdict: Allow}
 }
@@ -203,7 +212,8 @@ func (v *View) Fresh(now time.Time) error {
 // no other CA counts (3GPP TS 33.501 clause 13.1.2).
 func (v *View) authenticate(peer *Peer, now time.Time) (partners []Party, _ Decision) {
 	if !peer.SEPP || len(peer.Networks) == 0 {
-		return nil, refusal(Abort, reason.NotSEPP, "the certificate needs the NF type SEPP and a name below 3gppnetwork.org")
+		return nil, refusal(Abort, reason.NotSEPP,
+			"the certificate needs the NF type SEPP and a name below 3gppnetwork.org")
 	}
 	c, err := peer.certificate(v)
 	switch {
@@ -273,7 +283,8 @@ func (v *View) authorise(partners []Party, own PLMN, r *Request, now time.Time) 
 			(r.Kind.N32c() || covers(paths, r.Path)) && (r.Prefix == "" || covers(paths, r.Prefix+r.Path))
 	}
 	permits := func(l *Link) bool {
-		return hasPath(l) && !slices.ContainsFunc(wanted, func(s Slice) bool { return !slices.Contains(l.Terms.Slices, s) })
+		return hasPath(l) &&
+			!slices.ContainsFunc(wanted, func(s Slice) bool { return !slices.Contains(l.Terms.Slices, s) })
 	}
 	find := func(slice Slice, fits func(*Link) bool) (*Link, PLMN) {
 		for _, p := range partners {
@@ -294,7 +305,8 @@ func (v *View) authorise(partners []Party, own PLMN, r *Request, now time.Time) 
 	}
 	// The request is refused. The remaining searches only choose the most specific reason.
 	if l, _ := find("", hasPath); l != nil {
-		return refusal(Refuse, reason.SliceNotLinked, "no active link has the S-NSSAIs %v", wanted[:min(len(wanted), 8)])
+		return refusal(Refuse, reason.SliceNotLinked, "no active link has the S-NSSAIs %v",
+			wanted[:min(len(wanted), 8)])
 	}
 	if l, _ := find("", live); l != nil {
 		return refusal(Refuse, reason.PathNotLinked, "no active link with %s has this path", partners[0].PLMN)
@@ -307,7 +319,8 @@ func (v *View) authorise(partners []Party, own PLMN, r *Request, now time.Time) 
 // also has 3gpp-Sbi-Target-apiRoot.
 func (c Claims) named(plmns []PLMN, kind Kind) (named []PLMN) {
 	for _, p := range plmns {
-		if n := len(c.Networks); slices.Contains(c.PLMNs, p) || n > 0 && !kind.N32c() && c.Networks[n-1] == p.Network() {
+		n := len(c.Networks)
+		if slices.Contains(c.PLMNs, p) || n > 0 && !kind.N32c() && c.Networks[n-1] == p.Network() {
 			named = append(named, p)
 		}
 	}

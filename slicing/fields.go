@@ -76,11 +76,14 @@ var (
 	).index()
 )
 
-// releaseMembers are the members of HsmfUpdateData and VsmfUpdateData (3GPP TS 29.502) that a release may have. They set up
-// no tunnel and no QoS flow.
-var releaseMembers = []string{"requestIndication", "cause", "ngApCause", "5gMmCauseValue", "n1smCause", "backOffTimer", "pti",
-	"n1SmInfoFromUe", "unknownN1SmInfo", "n1SmInfoToUe", "qosFlowsRelRequestList", "revokeEbiList", "supportedFeatures", "pei", "servingNetwork",
-	"anType", "ratType", "ueLocation", "addUeLocation", "ueTimeZone", "secondaryRatUsageReport", "secondaryRatUsageInfo"}
+// releaseMembers are the members of HsmfUpdateData and VsmfUpdateData (3GPP TS 29.502) that a release may have. They
+// set up no tunnel and no QoS flow.
+var releaseMembers = []string{
+	"requestIndication", "cause", "ngApCause", "5gMmCauseValue", "n1smCause", "backOffTimer", "pti", "n1SmInfoFromUe",
+	"unknownN1SmInfo", "n1SmInfoToUe", "qosFlowsRelRequestList", "revokeEbiList", "supportedFeatures", "pei",
+	"servingNetwork", "anType", "ratType", "ueLocation", "addUeLocation", "ueTimeZone", "secondaryRatUsageReport",
+	"secondaryRatUsageInfo",
+}
 
 type fieldList []field
 
@@ -321,7 +324,9 @@ func readIndication(r *Request, value []byte) error {
 
 func readStatus(r *Request, value []byte) error {
 	status, err := parseObject(value)
-	r.released = slices.ContainsFunc(status, func(e element) bool { return e.name == "resourceStatus" && string(e.value) == `"RELEASED"` })
+	r.released = slices.ContainsFunc(status, func(e element) bool {
+		return e.name == "resourceStatus" && string(e.value) == `"RELEASED"`
+	})
 	return err
 }
 
@@ -378,7 +383,9 @@ func readSender(r *Request, value []byte) error {
 
 func readPLMNSlices(r *Request, value []byte) error {
 	var lists [][][]byte
-	err := appendEach(&lists, value, func(item []byte) ([][]byte, error) { return members(item, "plmnId", "sNssaiList") })
+	err := appendEach(&lists, value, func(item []byte) ([][]byte, error) {
+		return members(item, "plmnId", "sNssaiList")
+	})
 	for _, list := range lists {
 		err = errors.Join(err, readSlices(r, list[1]))
 	}

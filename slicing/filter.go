@@ -28,9 +28,12 @@ var (
 	opaque = []string{"wildcardSd", "sdRanges", "nsiList", "nrfInfo", "nfInstanceList", "numNfInstComplete", "searchId",
 		"ladnServiceAreas", "sharedDnnConfigurations", "origValue"}
 	// These members, in lower case, say where a function is reached.
-	hosts = []string{"fqdn", "interplmnfqdn", "apiprefix", "href", "nfinstanceuri", "nrfid", "nrfnfmgturi", "nrfaccesstokenuri"}
+	hosts = []string{
+		"fqdn", "interplmnfqdn", "apiprefix", "href", "nfinstanceuri", "nrfid", "nrfnfmgturi", "nrfaccesstokenuri",
+	}
 	// A change at such a JSON pointer cannot be attributed, because it selects its slice by a position or a key.
-	insideSlice = regexp.MustCompile(`/[0-9]+(-[0-9A-Fa-f]{6})?(/|$)|/(sst|sd)$|/(smfInfoList|upfInfoList|nfServiceList)/`)
+	insideSlice = regexp.MustCompile(`/[0-9]+(-[0-9A-Fa-f]{6})?(/|$)|/(sst|sd)$|/(smfInfoList|upfInfoList|` +
+		`nfServiceList)/`)
 )
 
 // Filter returns the body of an answer or a callback without what it says about slices that are not linked. It also
@@ -41,7 +44,9 @@ var (
 // claim to be in any other, so that the visited NRF does not cache them.
 func Filter(h http.Header, body []byte, home []Network, linked func(Slice) bool) ([]byte, error) {
 	for _, name := range []string{"3gpp-Sbi-Oci", "3gpp-Sbi-Lci"} {
-		if slices.ContainsFunc(h[name], func(value string) bool { return strings.Contains(strings.ToUpper(value), "NSSAI") }) {
+		if slices.ContainsFunc(h[name], func(value string) bool {
+			return strings.Contains(strings.ToUpper(value), "NSSAI")
+		}) {
 			delete(h, name)
 		}
 	}
@@ -124,7 +129,8 @@ func (f *filter) object(name string, object map[string]any) (_ any, keep bool) {
 	// A ChangeItem (3GPP TS 29.571 clause 5.2.4.8) has the new value of the member at the end of its path.
 	pointer, _ := object["path"].(string)
 	from, _ := object["from"].(string)
-	if object["op"] != nil && (insideSlice.MatchString(pointer) || insideSlice.MatchString(from) || slices.Contains(opaque, path.Base(pointer))) {
+	if object["op"] != nil && (insideSlice.MatchString(pointer) || insideSlice.MatchString(from) ||
+		slices.Contains(opaque, path.Base(pointer))) {
 		return nil, false
 	}
 	before := len(object)
@@ -159,7 +165,8 @@ func (f *filter) names(text string) bool {
 // foreignHost reports whether a member places a function in a 3GPP domain that is not the home network's.
 func (f *filter) foreignHost(member string, value any) bool {
 	host, _ := value.(string)
-	if f.home == nil || !strings.Contains(strings.ToLower(host), "3gppnetwork") || !slices.Contains(hosts, fold(member)) {
+	if f.home == nil || !strings.Contains(strings.ToLower(host), "3gppnetwork") ||
+		!slices.Contains(hosts, fold(member)) {
 		return false
 	}
 	if u, err := url.Parse(host); err == nil && u.Host != "" && u.User == nil {

@@ -171,7 +171,8 @@ func (f *Follower) refresh() error {
 // readLedger reads the anchors and links if they have changed.
 func (f *Follower) readLedger() (changed bool, _ error) {
 	ours := func(l *Link) bool {
-		return len(f.cfg.Local) == 0 || slices.Contains(f.cfg.Local, l.Visited.PLMN) || slices.Contains(f.cfg.Local, l.Home.PLMN)
+		return len(f.cfg.Local) == 0 || slices.Contains(f.cfg.Local, l.Visited.PLMN) ||
+			slices.Contains(f.cfg.Local, l.Home.PLMN)
 	}
 	err := f.ledger.Read(func(s *mirror.State) error {
 		revision, err := s.Get(Name, []byte(keyRevision))

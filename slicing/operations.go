@@ -99,7 +99,9 @@ var dataSets = map[string]string{"AM": "am-data", "SMF_SEL": "smf-select-data", 
 
 // shared lists the NF types and services that a visited network needs before a subscriber has chosen a slice. It may
 // discover them, subscribe to them and get tokens for them without naming one.
-var shared = []string{"AUSF", "UDM", "NSSF", "NRF", "nausf-auth", "nudm-sdm", "nudm-uecm", "nnssf-nsselection", "nnrf-disc", "nnrf-nfm"}
+var shared = []string{
+	"AUSF", "UDM", "NSSF", "NRF", "nausf-auth", "nudm-sdm", "nudm-uecm", "nnssf-nsselection", "nnrf-disc", "nnrf-nfm",
+}
 
 // reachable reports whether an operation goes to an NF type or a service. A partner learns of no other.
 func reachable(name string) bool {

@@ -30,7 +30,8 @@ type caRecord struct {
 }
 
 // A namespaceRecord names a PLMN's owner. The log records when a change of owner is approved, but not whether it then
-// takes effect. The PLMN therefore has no owner from the approval until a CA is registered for it after the activation delay.
+// takes effect. The PLMN therefore has no owner from the approval until a CA is registered for it after the activation
+// delay.
 type namespaceRecord struct {
 	Value string
 	Owner ledger.OrgID
@@ -212,7 +213,11 @@ func readAnchors(s *mirror.State) (anchors []*Anchor, err error) {
 			return nil, fmt.Errorf("reading an anchor: %w", err)
 		}
 		// One operator's bad certificate must not stop the others' traffic.
-		a := &Anchor{Organisation: stored.Organisation, Hash: ledger.Sum(stored.CA), Chain: validChain(stored.CA, stored.Above)}
+		a := &Anchor{
+			Organisation: stored.Organisation,
+			Hash:         ledger.Sum(stored.CA),
+			Chain:        validChain(stored.CA, stored.Above),
+		}
 		if a.PLMN, err = ParsePLMN(stored.PLMN); err != nil || len(a.Chain) == 0 {
 			continue
 		}
@@ -241,7 +246,8 @@ func validChain(ca []byte, above [][]byte) (chain []*x509.Certificate) {
 // CA's key is free of bulk revocations.
 func supported(s *mirror.State, a *Anchor) (bool, error) {
 	var ca caRecord
-	if found, err := load(recordsOf(s), key(keyCA, a.Hash[:]), &ca); !found || err != nil || s.Organisation(ca.Owner) != a.Organisation {
+	found, err := load(recordsOf(s), key(keyCA, a.Hash[:]), &ca)
+	if !found || err != nil || s.Organisation(ca.Owner) != a.Organisation {
 		return false, err
 	}
 	keyID := ledger.Sum(a.Chain[0].RawSubjectPublicKeyInfo)
@@ -283,8 +289,14 @@ func readLinks(s *mirror.State, wanted func(*Link) bool) (links []*Link, err err
 		if err != nil {
 			return nil, fmt.Errorf("reading a link: %w", err)
 		}
-		l := &Link{ID: stored.ID, Created: time.Unix(stored.Created, 0).UTC(), Ended: stored.Ended, SuspendedBy: stored.SuspendedBy,
-			Visited: Party{PLMN(stored.Visited.PLMN), stored.Visited.Organisation}, Home: Party{PLMN(stored.Home.PLMN), stored.Home.Organisation}}
+		l := &Link{
+			ID:          stored.ID,
+			Created:     time.Unix(stored.Created, 0).UTC(),
+			Ended:       stored.Ended,
+			SuspendedBy: stored.SuspendedBy,
+			Visited:     Party{PLMN(stored.Visited.PLMN), stored.Visited.Organisation},
+			Home:        Party{PLMN(stored.Home.PLMN), stored.Home.Organisation},
+		}
 		if !wanted(l) {
 			continue
 		}

@@ -77,7 +77,11 @@ func ParseRequest(h *http.Request, body []byte) (*Request, error) {
 	if len(body) > MaxBody {
 		return nil, reason.New(reason.SBITooLarge, "the body has more than %d bytes", MaxBody)
 	}
-	r := &Request{Path: h.URL.Path, method: h.Method, URL: url.URL{Host: h.Host, Path: h.URL.Path, RawQuery: h.URL.RawQuery}}
+	r := &Request{
+		Path:   h.URL.Path,
+		method: h.Method,
+		URL:    url.URL{Host: h.Host, Path: h.URL.Path, RawQuery: h.URL.RawQuery},
+	}
 	if err := r.parse(h, body); err != nil {
 		return nil, reason.New(reason.SBIMalformed, "%v", err)
 	}
@@ -107,7 +111,8 @@ func (r *Request) parse(h *http.Request, body []byte) error {
 	if err := r.parseBody(h.Header.Get("Content-Type"), body); err != nil {
 		return fmt.Errorf("body: %w", err)
 	}
-	if r.Kind == Handshake && path.Base(r.Path) == "exchange-capability" && len(r.capabilities) == 1 && r.capabilities[0] == "NONE" {
+	if r.Kind == Handshake && path.Base(r.Path) == "exchange-capability" && len(r.capabilities) == 1 &&
+		r.capabilities[0] == "NONE" {
 		r.Kind = Teardown
 	}
 	return nil
@@ -123,7 +128,8 @@ func cleanPath(p string) bool {
 // it splits it. It also stops at a NUL, at a question mark and at a parameter without a value.
 func cleanQuery(query string) bool {
 	for pair := range strings.SplitSeq(query, "&") {
-		if !strings.Contains(pair, "=") || strings.Contains(pair, "?") || strings.Contains(pair, "%26") || strings.Contains(pair, "%00") {
+		if !strings.Contains(pair, "=") || strings.Contains(pair, "?") || strings.Contains(pair, "%26") ||
+			strings.Contains(pair, "%00") {
 			return query == ""
 		}
 	}
@@ -239,7 +245,9 @@ func (r *Request) parseForm(place, text string) error {
 	}
 	var parameters []element
 	for name, list := range values {
-		if strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune("[&=%", r) }) {
+		if strings.ContainsFunc(name, func(r rune) bool {
+			return r <= ' ' || r > '~' || strings.ContainsRune("[&=%", r)
+		}) {
 			return errors.New("a parameter's name has an unusual character")
 		}
 		r.admit(place, name)
@@ -284,7 +292,8 @@ func (r *Request) parseBody(contentType string, body []byte) error {
 		return r.take("body", handshakeFields, members)
 	}
 	err = r.take("body", bodyFields, members)
-	r.releasing = r.releasing && !slices.ContainsFunc(members, func(e element) bool { return !slices.Contains(releaseMembers, e.name) })
+	r.releasing = r.releasing &&
+		!slices.ContainsFunc(members, func(e element) bool { return !slices.Contains(releaseMembers, e.name) })
 	return err
 }
 
@@ -294,7 +303,8 @@ func (r *Request) parsePatch(items []element) error {
 		r.unsupported = "a body that is not a JSON object"
 	}
 	for _, item := range items {
-		if values, err := members(item.value, "op", "path", "value"); err != nil || string(values[1]) != `"/validityTime"` {
+		values, err := members(item.value, "op", "path", "value")
+		if err != nil || string(values[1]) != `"/validityTime"` {
 			r.unsupported = "a patch of anything but /validityTime"
 		}
 	}

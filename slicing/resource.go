@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// A Resource is a PDU session, a subscription, a registration or an authentication that a visited network has created in a
-// home network. Later requests for it name no slice, so the gate records what it belongs to.
+// A Resource is a PDU session, a subscription, a registration or an authentication that a visited network has created
+// in a home network. Later requests for it name no slice, so the gate records what it belongs to.
 type Resource struct {
 	Partner Network `json:"partner"`
 	Slices  []Slice `json:"slices,omitempty"`
@@ -33,8 +33,14 @@ func Address(u *url.URL) string {
 
 // Creates returns the Resource that a Creation asks for.
 func (r *Request) Creates(partner Network) Resource {
-	distinct := slices.Compact(slices.Sorted(slices.Values(r.Slices))) // the sender must not choose the size of a record
-	return Resource{Partner: partner, Slices: distinct, Session: r.Path == sessionsPath, Brief: r.Path == authenticationsPath}
+	// the sender must not choose the size of a record
+	distinct := slices.Compact(slices.Sorted(slices.Values(r.Slices)))
+	return Resource{
+		Partner: partner,
+		Slices:  distinct,
+		Session: r.Path == sessionsPath,
+		Brief:   r.Path == authenticationsPath,
+	}
 }
 
 // SessionName returns the subscriber and the id of the PDU session that the request creates, or "". An SMF drops the
@@ -46,8 +52,8 @@ func (r *Request) SessionName() string {
 	return fmt.Sprint(r.supi, " ", r.sessionID)
 }
 
-// SMFOf returns the NF instance id that an SMF gives for itself in a message about a PDU session, and its recovery time in
-// Unix nanoseconds (3GPP TS 29.502 clauses 6.1.6.2.9 to 6.1.6.2.11). Each is zero if the message lacks it.
+// SMFOf returns the NF instance id that an SMF gives for itself in a message about a PDU session, and its recovery time
+// in Unix nanoseconds (3GPP TS 29.502 clauses 6.1.6.2.9 to 6.1.6.2.11). Each is zero if the message lacks it.
 func SMFOf(h http.Header, body []byte) (id string, started int64) {
 	var m struct{ VsmfID, IsmfID, HSmfInstanceID, SmfInstanceID, RecoveryTime string }
 	document, _ := documentOf(h.Get("Content-Type"), body)
@@ -60,7 +66,8 @@ func SMFOf(h http.Header, body []byte) (id string, started int64) {
 
 // ResourceAddress returns the address of the Resource that a Use or a Release is for.
 func (r *Request) ResourceAddress() string {
-	if r.method == http.MethodPost || strings.HasPrefix(r.Path, authenticationsPath) { // the last segment names the action
+	// the last segment names the action
+	if r.method == http.MethodPost || strings.HasPrefix(r.Path, authenticationsPath) {
 		return path.Dir(Address(&r.URL))
 	}
 	return Address(&r.URL)

@@ -21,7 +21,8 @@ type element struct {
 }
 
 // parseJSON checks that every JSON parser reads data in the same way, and returns the elements of the outermost value.
-// It refuses an object in which two names are equal or differ only in case, because parsers disagree on which one counts.
+// It refuses an object in which two names are equal or differ only in case, because parsers disagree on which one
+// counts.
 func parseJSON(data []byte) ([]element, error) {
 	if !utf8.Valid(data) || !json.Valid(data) {
 		return nil, errors.New("the JSON is malformed")

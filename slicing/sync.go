@@ -41,7 +41,8 @@ func (v *View) Report(now time.Time) Report {
 	r := Report{Anchors: []AnchorReport{}, Links: []LinkReport{}}
 	for _, a := range v.Anchors {
 		if a.valid(now) {
-			r.Anchors = append(r.Anchors, AnchorReport{a.party(), a.Chain[0].Subject.String(), hex.EncodeToString(a.Hash[:]), a.Chain[0].NotAfter})
+			r.Anchors = append(r.Anchors, AnchorReport{a.party(), a.Chain[0].Subject.String(),
+				hex.EncodeToString(a.Hash[:]), a.Chain[0].NotAfter})
 		}
 	}
 	for _, l := range v.Links {
@@ -62,7 +63,8 @@ func (v *View) Bundles(now time.Time) map[PLMN][]byte {
 			continue
 		}
 		for _, c := range a.Chain {
-			if block := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}); !bytes.Contains(bundles[a.PLMN], block) {
+			block := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})
+			if !bytes.Contains(bundles[a.PLMN], block) {
 				bundles[a.PLMN] = append(bundles[a.PLMN], block...)
 			}
 		}

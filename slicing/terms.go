@@ -38,7 +38,10 @@ type Terms struct {
 func DefaultTerms(visited, home PLMN, homeSlices ...Slice) Terms {
 	return Terms{
 		Visited: visited, Home: home, Slices: homeSlices, DrainSeconds: 30,
-		ToHome:    []string{"/nnrf-disc", "/nnrf-nfm", "/nnssf-nsselection", "/oauth2/token", "/nausf-auth", "/nudm-sdm", "/nudm-uecm", "/nsmf-pdusession"},
+		ToHome: []string{
+			"/nnrf-disc", "/nnrf-nfm", "/nnssf-nsselection", "/oauth2/token", "/nausf-auth", "/nudm-sdm", "/nudm-uecm",
+			"/nsmf-pdusession",
+		},
 		ToVisited: []string{"/"},
 	}
 }

@@ -138,8 +138,8 @@ func (v *View) sides(l *Link) (local, partner Party) {
 	return l.Visited, l.Home
 }
 
-// Expiries returns the end of each of the operator's links that has one, and of the anchors that its links depend on. Of
-// several anchors for one PLMN only the last counts, because it replaces the others.
+// Expiries returns the end of each of the operator's links that has one, and of the anchors that its links depend on.
+// Of several anchors for one PLMN only the last counts, because it replaces the others.
 func (v *View) Expiries(now time.Time) (items []daemon.Expiry) {
 	anchors := map[PLMN]time.Time{}
 	for _, l := range v.Links {
@@ -148,7 +148,8 @@ func (v *View) Expiries(now time.Time) (items []daemon.Expiry) {
 		}
 		items = append(items, daemon.Expiry{Kind: "slice_link", Name: l.ID.String(), At: l.Terms.End})
 		for _, a := range v.Anchors {
-			if end := a.Chain[0].NotAfter; (a.party() == l.Home || a.party() == l.Visited) && end.After(anchors[a.PLMN]) {
+			end := a.Chain[0].NotAfter
+			if (a.party() == l.Home || a.party() == l.Visited) && end.After(anchors[a.PLMN]) {
 				anchors[a.PLMN] = end
 			}
 		}

@@ -25,7 +25,8 @@ func TestExpiries(t *testing.T) {
 		got = append(got, fmt.Sprintf("%s %.6s %d", e.Kind, e.Name, e.At.Unix()))
 	}
 	slices.Sort(got)
-	if want := []string{"slice_anchor 001-01 300", "slice_anchor 001-02 400", "slice_link 010000 150"}; !slices.Equal(got, want) {
+	want := []string{"slice_anchor 001-01 300", "slice_anchor 001-02 400", "slice_link 010000 150"}
+	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

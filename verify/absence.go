@@ -48,7 +48,8 @@ func Absence(e *Epoch, set *ledger.MemberSet, raw []byte) (*Absent, error) {
 		return nil, reason.New(reason.BadAbsence, "%v", err)
 	}
 	if s.Size != e.Size || s.Root != e.Root {
-		return nil, reason.New(reason.BadAbsence, "the statement is about a different tree (size %d) than the epoch (size %d)", s.Size, e.Size)
+		return nil, reason.New(reason.BadAbsence,
+			"the statement is about a different tree (size %d) than the epoch (size %d)", s.Size, e.Size)
 	}
 	i := slices.IndexFunc(set.Members, func(m ledger.Member) bool { return m.Number == s.Member })
 	if i < 0 {

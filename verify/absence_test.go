@@ -25,7 +25,9 @@ func TestAbsenceStatement(t *testing.T) {
 	set, err := e.Members(document)
 	testkit.Check(t, err)
 	say := func(by string, change func(*ledger.AbsenceStatement)) []byte {
-		s := &ledger.AbsenceStatement{Member: 2, Size: e.Size, Root: e.Root, Absent: []ledger.CertificateName{name(1), name(2), name(7)}}
+		s := &ledger.AbsenceStatement{
+			Member: 2, Size: e.Size, Root: e.Root, Absent: []ledger.CertificateName{name(1), name(2), name(7)},
+		}
 		if change != nil {
 			change(s)
 		}
@@ -62,15 +64,23 @@ func TestAbsenceStatement(t *testing.T) {
 		{"an unknown member number", say("ca-b/responder", func(s *ledger.AbsenceStatement) { s.Member = 5 })},
 		{"a smaller tree", say("ca-b/responder", func(s *ledger.AbsenceStatement) { s.Size-- })},
 		{"another root", say("ca-b/responder", func(s *ledger.AbsenceStatement) { s.Root[0] ^= 1 })},
-		{"no certificates", say("ca-b/responder", func(s *ledger.AbsenceStatement) { s.Absent = []ledger.CertificateName{} })},
+		{"no certificates", say("ca-b/responder", func(s *ledger.AbsenceStatement) {
+			s.Absent = []ledger.CertificateName{}
+		})},
 		{"1,025 certificates", say("ca-b/responder", func(s *ledger.AbsenceStatement) { s.Absent = many })},
 		{"not in order", say("ca-b/responder", func(s *ledger.AbsenceStatement) { slices.Reverse(s.Absent) })},
 		{"a duplicate", say("ca-b/responder", func(s *ledger.AbsenceStatement) { s.Absent[1] = s.Absent[0] })},
 		{"version 2", resigned(bytes.Replace(a.Statement, []byte{0xa5, 1, 1}, []byte{0xa5, 1, 2}, 1))},
 		{"an extra key", resigned(append(bytes.Replace(a.Statement, []byte{0xa5}, []byte{0xa6}, 1), 6, 0))},
 		{"a trailing byte", append(slices.Clone(good), 0)},
-		{"one bit of the statement changed", ledger.Encode(ledger.Absence{Statement: bytes.Replace(a.Statement, []byte{7, 7}, []byte{7, 6}, 1), Signature: a.Signature})},
-		{"one bit of the signature changed", ledger.Encode(ledger.Absence{Statement: a.Statement, Signature: append(slices.Clone(a.Signature[:63]), a.Signature[63]^1)})},
+		{"one bit of the statement changed", ledger.Encode(ledger.Absence{
+			Statement: bytes.Replace(a.Statement, []byte{7, 7}, []byte{7, 6}, 1),
+			Signature: a.Signature,
+		})},
+		{"one bit of the signature changed", ledger.Encode(ledger.Absence{
+			Statement: a.Statement,
+			Signature: append(slices.Clone(a.Signature[:63]), a.Signature[63]^1),
+		})},
 		{"signed for another purpose", func() []byte {
 			sig, err := w.c.Signer("ca-b/responder").SignCOSE(a.Statement)
 			testkit.Check(t, err)
@@ -84,12 +94,17 @@ func TestAbsenceStatement(t *testing.T) {
 		}
 	}
 	// A statement of the maximum size is accepted.
-	if _, err := verify.Absence(e, set, say("ca-b/responder", func(s *ledger.AbsenceStatement) { s.Absent = many[:ledger.MaxOperations] })); err != nil {
+	if _, err := verify.Absence(e, set, say("ca-b/responder",
+		func(s *ledger.AbsenceStatement) { s.Absent = many[:ledger.MaxOperations] })); err != nil {
 		t.Errorf("1,024 certificates: %v", err)
 	}
 	other := *w.c.Set
 	other.Quorum = 4
-	for what, doc := range map[string][]byte{"another set": ledger.Encode(other), "a trailing byte": append(slices.Clone(document), 0), "nothing": nil} {
+	for what, doc := range map[string][]byte{
+		"another set":     ledger.Encode(other),
+		"a trailing byte": append(slices.Clone(document), 0),
+		"nothing":         nil,
+	} {
 		if _, err := e.Members(doc); code(err) != reason.BadMemberSet {
 			t.Errorf("member set: %s: %v", what, err)
 		}
@@ -106,7 +121,8 @@ func FuzzAbsence(f *testing.F) {
 	testkit.Check(f, err)
 	f.Add(good)
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		if said, err := verify.Absence(e, w.c.Set, raw); err == nil && !(said.Contains(name(1)) && bytes.Equal(raw, good)) {
+		said, err := verify.Absence(e, w.c.Set, raw)
+		if err == nil && !(said.Contains(name(1)) && bytes.Equal(raw, good)) {
 			t.Fatal("accepted an unsigned statement")
 		}
 	})

@@ -49,7 +49,8 @@ func Channel(p *Trust, proof []byte) (*Further, error) {
 		return nil, reason.New(reason.ChannelProof, "%v", err)
 	}
 	if id != c.ID {
-		return nil, reason.New(reason.ChannelNotCreated, "the main channel created channel %x, but this genesis is for %x", c.ID, id)
+		return nil, reason.New(reason.ChannelNotCreated,
+			"the main channel created channel %x, but this genesis is for %x", c.ID, id)
 	}
 	set, err := ledger.ParseMemberSet(genesisOp.MemberSet)
 	if err != nil {
@@ -58,11 +59,20 @@ func Channel(p *Trust, proof []byte) (*Further, error) {
 	consortium, _, _ := strings.Cut(p.Policy().Origin, "/")
 	switch {
 	case set.Consortium != consortium || genesisOp.Name != consortium:
-		return nil, reason.New(reason.ChannelProof, "the channel belongs to consortium %q, but the policy is for %q", set.Consortium, consortium)
+		return nil, reason.New(reason.ChannelProof, "the channel belongs to consortium %q, but the policy is for %q",
+			set.Consortium, consortium)
 	case set.Channel != c.Name || genesisOp.Channel != c.Name:
-		return nil, reason.New(reason.ChannelProof, "the genesis is for channel %q, but the main channel created %q", set.Channel, c.Name)
+		return nil, reason.New(reason.ChannelProof, "the genesis is for channel %q, but the main channel created %q",
+			set.Channel, c.Name)
 	case set.Number != 1 || !slices.Equal(set.Names(), c.Members):
-		return nil, reason.New(reason.ChannelProof, "the genesis has the members %v, but the main channel lists %v", set.Names(), c.Members)
+		return nil, reason.New(reason.ChannelProof, "the genesis has the members %v, but the main channel lists %v",
+			set.Names(), c.Members)
 	}
-	return &Further{Channel: *c, Set: set, Policy: set.PolicyOfKind(p.Policy().PostQuantum(), 0, p.Policy().Expires), Private: genesisOp.Private, LogIndex: at.Index}, nil
+	return &Further{
+		Channel:  *c,
+		Set:      set,
+		Policy:   set.PolicyOfKind(p.Policy().PostQuantum(), 0, p.Policy().Expires),
+		Private:  genesisOp.Private,
+		LogIndex: at.Index,
+	}, nil
 }

@@ -47,10 +47,14 @@ func furtherChannel(t testing.TB, name string, nonce byte, mutate ...func(*ledge
 	testkit.Check(t, err)
 	x.channel = channel
 	body := ledger.EncodeBody(ledger.OpChannel, channel)
-	propose := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{Title: name, Bodies: [][]byte{body}, Expires: ledger.MillisOf(x.now.Add(time.Hour))})
+	propose := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{
+		Title: name, Bodies: [][]byte{body}, Expires: ledger.MillisOf(x.now.Add(time.Hour)),
+	})
 	x.asked = x.block("ca-d/governance", propose)
 	for _, who := range members {
-		x.block(who, ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: x.asked, Choice: ledger.Approve, Digest: ledger.Sum(propose)}))
+		x.block(who, ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+			Proposal: x.asked, Choice: ledger.Approve, Digest: ledger.Sum(propose),
+		}))
 	}
 	x.stated = x.block("ca-d/governance", body)
 	further := *c
@@ -68,7 +72,11 @@ func (w *world) entryOf(index uint64) *draft {
 
 // proof returns the channel's proof. If mutate is not nil, it edits the proof first.
 func (x *channels) proof(mutate func(*ledger.ChannelProof)) []byte {
-	p := &ledger.ChannelProof{Statement: x.entryOf(x.stated).file(), Payload: x.draft.Payload, FirstOperation: x.draft.Bodies[0]}
+	p := &ledger.ChannelProof{
+		Statement:      x.entryOf(x.stated).file(),
+		Payload:        x.draft.Payload,
+		FirstOperation: x.draft.Bodies[0],
+	}
 	if mutate != nil {
 		mutate(p)
 	}
@@ -82,7 +90,8 @@ func TestFurtherChannelFromMainPolicy(t *testing.T) {
 	testkit.Check(t, err)
 	f, err := verify.Channel(main, x.proof(nil))
 	testkit.Check(t, err)
-	if f.Name != "b2b" || f.ID != x.channel.ID || f.LogIndex != x.stated || len(f.Set.Members) != 3 || f.Policy.Quorum != 3 || f.Policy.Origin != "test.example/b2b/0" {
+	if f.Name != "b2b" || f.ID != x.channel.ID || f.LogIndex != x.stated || len(f.Set.Members) != 3 ||
+		f.Policy.Quorum != 3 || f.Policy.Origin != "test.example/b2b/0" {
 		t.Errorf("%+v", f)
 	}
 	der := x.other.device("ACME-1", time.Time{})
@@ -135,21 +144,42 @@ func TestChannelProofRefusals(t *testing.T) {
 		proof []byte
 		want  reason.Code
 	}{
-		"nothing":                          {nil, reason.ChannelProof},
-		"another version":                  {ledger.Encode(ledger.ChannelProof{Version: 2}), reason.ChannelProof},
-		"only proposed":                    {x.proof(func(p *ledger.ChannelProof) { p.Statement = x.entryOf(x.asked).file() }), reason.ChannelProof},
-		"a vote":                           {x.proof(func(p *ledger.ChannelProof) { p.Statement = x.entryOf(x.stated - 3).file() }), reason.ChannelProof},
-		"a transaction":                    {x.proof(func(p *ledger.ChannelProof) { p.Statement = x.entryOf(x.stated - 1).file() }), reason.ChannelProof},
-		"too few cosignatures":             {x.proof(func(p *ledger.ChannelProof) { p.Statement = x.entryOf(x.stated).do(fewer) }), reason.QuorumNotReached},
-		"stated by the further log":        {x.proof(func(p *ledger.ChannelProof) { p.Statement = x.other.entryOf(1).file() }), reason.WrongOrigin},
+		"nothing":         {nil, reason.ChannelProof},
+		"another version": {ledger.Encode(ledger.ChannelProof{Version: 2}), reason.ChannelProof},
+		"only proposed": {x.proof(func(p *ledger.ChannelProof) {
+			p.Statement = x.entryOf(x.asked).file()
+		}), reason.ChannelProof},
+		"a vote": {x.proof(func(p *ledger.ChannelProof) {
+			p.Statement = x.entryOf(x.stated - 3).file()
+		}), reason.ChannelProof},
+		"a transaction": {x.proof(func(p *ledger.ChannelProof) {
+			p.Statement = x.entryOf(x.stated - 1).file()
+		}), reason.ChannelProof},
+		"too few cosignatures": {x.proof(func(p *ledger.ChannelProof) {
+			p.Statement = x.entryOf(x.stated).do(fewer)
+		}), reason.QuorumNotReached},
+		"stated by the further log": {x.proof(func(p *ledger.ChannelProof) {
+			p.Statement = x.other.entryOf(1).file()
+		}), reason.WrongOrigin},
 		"a genesis that was not voted for": {x.proof(own(mine)), reason.ChannelNotCreated},
-		"keys that are not in the genesis": {x.proof(func(p *ledger.ChannelProof) { p.FirstOperation = mine }), reason.ChannelProof},
-		"another genesis, same name":       {x.proof(func(p *ledger.ChannelProof) { p.Payload, p.FirstOperation = alike.draft.Payload, alike.draft.Bodies[0] }), reason.ChannelNotCreated},
-		"another channel's genesis":        {x.proof(func(p *ledger.ChannelProof) { p.Payload, p.FirstOperation = named.draft.Payload, named.draft.Bodies[0] }), reason.ChannelNotCreated},
-		"of another consortium":            {foreign.proof(nil), reason.ChannelProof},
-		"another operation":                {x.proof(func(p *ledger.ChannelProof) { p.FirstOperation = x.draft.Bodies[1] }), reason.ChannelProof},
-		"a payload that is not a map":      {x.proof(func(p *ledger.ChannelProof) { p.Payload = []byte{1} }), reason.ChannelProof},
-		"another transaction":              {x.proof(func(p *ledger.ChannelProof) { own(p.FirstOperation)(p); p.Payload[4] ^= 1 }), reason.ChannelProof},
+		"keys that are not in the genesis": {x.proof(func(p *ledger.ChannelProof) { p.FirstOperation = mine }),
+			reason.ChannelProof},
+		"another genesis, same name": {x.proof(func(p *ledger.ChannelProof) {
+			p.Payload, p.FirstOperation = alike.draft.Payload, alike.draft.Bodies[0]
+		}), reason.ChannelNotCreated},
+		"another channel's genesis": {x.proof(func(p *ledger.ChannelProof) {
+			p.Payload, p.FirstOperation = named.draft.Payload, named.draft.Bodies[0]
+		}), reason.ChannelNotCreated},
+		"of another consortium": {foreign.proof(nil), reason.ChannelProof},
+		"another operation": {x.proof(func(p *ledger.ChannelProof) {
+			p.FirstOperation = x.draft.Bodies[1]
+		}), reason.ChannelProof},
+		"a payload that is not a map": {x.proof(func(p *ledger.ChannelProof) { p.Payload = []byte{1} }),
+			reason.ChannelProof},
+		"another transaction": {x.proof(func(p *ledger.ChannelProof) {
+			own(p.FirstOperation)(p)
+			p.Payload[4] ^= 1
+		}), reason.ChannelProof},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := verify.Channel(main, c.proof)

@@ -34,7 +34,13 @@ type Source interface {
 // more is optional. It returns a verified status from another source, such as a snapshot, for the certificate's log
 // index. If either status is revoked, Verify uses that one, and otherwise it uses the newer one. If more returns
 // [ErrNotCovered] or a status from before the certificate, Verify uses e.Status alone.
-func (e *Evidence) Verify(p tlog.NoteVerifier, der []byte, now time.Time, maxAge time.Duration, more func(index uint64) (*VerifiedStatus, error)) (*Published, *VerifiedStatus, error) {
+func (e *Evidence) Verify(
+	p tlog.NoteVerifier,
+	der []byte,
+	now time.Time,
+	maxAge time.Duration,
+	more func(index uint64) (*VerifiedStatus, error),
+) (*Published, *VerifiedStatus, error) {
 	if len(e.Receipt) == 0 {
 		return nil, nil, reason.New(reason.NoEvidence, "no receipt")
 	}
@@ -53,7 +59,8 @@ func (e *Evidence) Verify(p tlog.NoteVerifier, der []byte, now time.Time, maxAge
 		return pub, status, err
 	}
 	if e.Pending {
-		return pub, status, reason.New(reason.SuspendedCert, "members report a pending revocation that is not final yet")
+		return pub, status, reason.New(reason.SuspendedCert,
+			"members report a pending revocation that is not final yet")
 	}
 	return pub, status, nil
 }

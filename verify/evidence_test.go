@@ -42,7 +42,10 @@ func TestNewerStatusWins(t *testing.T) {
 		{"same tree, cosigned earlier", published, published, -5, good, 0},
 		{"revoked at an earlier time", resumed, revokedAt, -5, revoked, -5},
 	} {
-		e := verify.Evidence{Receipt: w.receiptOf(index, published, w.certs["ACME-1"]).file(), Status: w.statusOf(index, c.size, cause[c.size]).file()}
+		e := verify.Evidence{
+			Receipt: w.receiptOf(index, published, w.certs["ACME-1"]).file(),
+			Status:  w.statusOf(index, c.size, cause[c.size]).file(),
+		}
 		at := asOf + c.later
 		got, err := weigh(w, e, "ACME-1", w.statusOf(index, c.other, cause[c.other]).do(times(at, at, at)))
 		if (err == nil) != (c.want == good) || got == nil || got.Status != c.want || got.AsOf.Unix() != asOf+c.age {

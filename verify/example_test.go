@@ -49,11 +49,13 @@ func ExampleVerdict() {
 	trust, _ := verify.NewTrust(policy, time.Now()) // refuses a policy past its expiry
 	published, err := verify.Receipt(trust, receipt, certificate)
 	fmt.Println("published at log index", published.LogIndex, err)
-	verified, err := verify.Status(trust.FollowReceipt(receipt), status, published.LogIndex) // also trusts the newer members that the receipt proves
+	// also trusts the newer members that the receipt proves
+	verified, err := verify.Status(trust.FollowReceipt(receipt), status, published.LogIndex)
 	fmt.Println("status:", verified.Status, err)
 	now := verified.AsOf.Add(time.Minute) // use time.Now() with a recent proof
 	fmt.Println("verdict:", verify.Verdict(published, verified, certificate, now, 10*time.Minute))
-	fmt.Println("an hour later:", verify.Verdict(published, verified, certificate, now.Add(time.Hour), 10*time.Minute) == nil)
+	fmt.Println("an hour later:",
+		verify.Verdict(published, verified, certificate, now.Add(time.Hour), 10*time.Minute) == nil)
 	// Output:
 	// published at log index 18 <nil>
 	// status: good <nil>

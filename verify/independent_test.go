@@ -67,7 +67,11 @@ func python(t *testing.T, vectors []vector, first bool, sources ...string) [][][
 		t.Logf("%v: %s", err, out)
 		testtier.Missing(t, "python3-cryptography")
 	}
-	in, err := json.Marshal(map[string]any{"Vectors": vectors, "Sources": append([]string{}, sources...), "First": first})
+	in, err := json.Marshal(map[string]any{
+		"Vectors": vectors,
+		"Sources": append([]string{}, sources...),
+		"First":   first,
+	})
 	testkit.Check(t, err)
 	cmd := exec.Command(name, "-B", "-c", driver)
 	cmd.Dir = "python"
@@ -263,7 +267,8 @@ var rules = [][2]string{
 	{"len(v) == len(rules) and ", ""},
 	{" and all(r(x) for r, x in zip(rules, v))", ""},
 	{"must.keys() <= v.keys() <= ", "v.keys() <= "},
-	{" <= {*must, *may} and all({**must, **may}[k](x) for k, x in v.items())", " and all({**must, **may}.get(k, lambda x: True)(x) for k, x in v.items())"},
+	{" <= {*must, *may} and all({**must, **may}[k](x) for k, x in v.items())",
+		" and all({**must, **may}.get(k, lambda x: True)(x) for k, x in v.items())"},
 	{" and all({**must, **may}[k](x) for k, x in v.items())", ""},
 	{"row(uint(1, 1), uint(2, 2), table", "row(uint(), uint(2, 2), table"},
 	{"row(uint(1, 1), uint(2, 2), table", "row(uint(1, 1), uint(), table"},

@@ -17,8 +17,11 @@ func issuedWorld(t *testing.T) (*tlsWorld, *ledgertest.Authority) {
 	w := worldOf(t, ledgertest.Bootstrap(7, 4), 4)
 	a := w.c.Authority("acme-ca")
 	orgs := ledgertest.Registered(w.store.Records(record.KindOrg, nil), func(o *record.Org) string { return o.Name })
-	names := ledgertest.Registered(w.store.Records(record.KindNamespace, nil), func(n *record.GrantedNamespace) string { return n.Value })
-	w.block("acme-cells/admin-1 acme-cells/admin-2", w.c.Register(a, "acme-ca", orgs["acme-cells"], names["ACME-"], names["acme-cells.example"]))
+	names := ledgertest.Registered(w.store.Records(record.KindNamespace, nil), func(n *record.GrantedNamespace) string {
+		return n.Value
+	})
+	w.block("acme-cells/admin-1 acme-cells/admin-2",
+		w.c.Register(a, "acme-ca", orgs["acme-cells"], names["ACME-"], names["acme-cells.example"]))
 	for i, serial := range []string{"ACME-1", "ACME-2"} {
 		w.certs[serial] = w.c.Issue(a, int64(100+i), serial, "acme-cells.example", "device/"+serial)
 		w.indexOf[serial] = w.block("device/"+serial, a.PublishBy(w.certs[serial]))
@@ -48,7 +51,8 @@ func TestOCSPAnswerForIssuedCertificate(t *testing.T) {
 		"with another CA's certificate":               {raw, der, other.DER, reason.BadCertificateFile},
 		"with the device's certificate as the issuer": {raw, der, der, reason.BadCertificateFile},
 		"of another device":                           {raw, w.certs["ACME-2"], a.DER, reason.BadOCSPAnswer},
-		"requested by the device's key":               {answer(t, key, der, ocsp.Good, verify.Evidence{}), der, a.DER, reason.BadOCSPAnswer},
+		"requested by the device's key": {answer(t, key, der, ocsp.Good, verify.Evidence{}), der, a.DER,
+			reason.BadOCSPAnswer},
 	} {
 		if _, err := verify.ParseOCSP(x.raw, x.der, x.issuer); code(err) != x.want {
 			t.Errorf("%s: %v", what, err)
@@ -73,13 +77,19 @@ func TestPeersWithIssuedCertificates(t *testing.T) {
 		{"with its CA's certificate", "good", withStaple("ACME-2", ocsp.Good, a.DER)},
 		{"held", "suspended", withStaple("ACME-2", ocsp.Suspended, a.DER)},
 		{"alone", "bad-certificate-file", withStaple("ACME-2", ocsp.Good)},
-		{"with another CA's certificate", "bad-certificate-file", withStaple("ACME-2", ocsp.Good, w.c.Authority("other-ca").DER)},
+		{"with another CA's certificate", "bad-certificate-file",
+			withStaple("ACME-2", ocsp.Good, w.c.Authority("other-ca").DER)},
 		{"with two CA certificates", "peer-certificate", withStaple("ACME-2", ocsp.Good, a.DER, a.DER)},
 	} {
 		peers := w.peers()
-		server, err := peers.Server(&tls.Config{Certificates: []tls.Certificate{withStaple("ACME-1", ocsp.Good, a.DER)}})
+		server, err := peers.Server(&tls.Config{
+			Certificates: []tls.Certificate{withStaple("ACME-1", ocsp.Good, a.DER)},
+		})
 		testkit.Check(t, err)
-		client, err := w.peers().Client(&tls.Config{Certificates: []tls.Certificate{x.peer}, ServerName: "acme-1.acme-cells.example"})
+		client, err := w.peers().Client(&tls.Config{
+			Certificates: []tls.Certificate{x.peer},
+			ServerName:   "acme-1.acme-cells.example",
+		})
 		testkit.Check(t, err)
 		if s, _ := handshake(t, server, client); slug(s) != x.want {
 			t.Errorf("%s: %v", x.name, s)

@@ -144,10 +144,12 @@ func (a *OCSPAnswer) data(whole cryptobyte.String, about *certIDFields) error {
 	var in, responder, responses, single cryptobyte.String
 	var produced time.Time
 	if !whole.ReadASN1(&in, asn1.SEQUENCE) || !in.ReadASN1(&responder, tag(2)) ||
-		!responder.ReadASN1Bytes(&a.responder, asn1.OCTET_STRING) || !responder.Empty() || len(a.responder) != sha1.Size {
+		!responder.ReadASN1Bytes(&a.responder, asn1.OCTET_STRING) || !responder.Empty() ||
+		len(a.responder) != sha1.Size {
 		return badOCSP("the responder is not identified by its key hash")
 	}
-	if !in.ReadASN1GeneralizedTime(&produced) || !in.ReadASN1(&responses, asn1.SEQUENCE) || !readWhole(&responses, asn1.SEQUENCE, &single) {
+	if !in.ReadASN1GeneralizedTime(&produced) || !in.ReadASN1(&responses, asn1.SEQUENCE) ||
+		!readWhole(&responses, asn1.SEQUENCE, &single) {
 		return badOCSP("the response must contain exactly one SingleResponse")
 	}
 	if err := a.single(single, about); err != nil {
@@ -268,10 +270,13 @@ func (a *certIDFields) matches(id cryptobyte.String) bool {
 
 // eachExtension calls read for each extension in the optional Extensions field with tag [n] EXPLICIT. That field must
 // be the last one in in. Duplicate extensions are an error.
-func eachExtension(in *cryptobyte.String, n uint8, read func(oid string, critical bool, value cryptobyte.String) error) error {
+func eachExtension(
+	in *cryptobyte.String, n uint8, read func(oid string, critical bool, value cryptobyte.String) error,
+) error {
 	var list cryptobyte.String
 	var present bool
-	if !in.ReadOptionalASN1(&list, &present, tag(n)) || !in.Empty() || present && !readWhole(&list, asn1.SEQUENCE, &list) {
+	if !in.ReadOptionalASN1(&list, &present, tag(n)) || !in.Empty() ||
+		present && !readWhole(&list, asn1.SEQUENCE, &list) {
 		return badOCSP("malformed extensions")
 	}
 	seen := map[string]bool{}
@@ -300,7 +305,8 @@ func (a *OCSPAnswer) Signer(set *ledger.MemberSet) (*ledger.Member, error) {
 		if err != nil {
 			continue
 		}
-		if id := sha1.Sum(key.Raw); bytes.Equal(id[:], a.responder) && a.algorithm != 0 && key.Verify(a.algorithm, a.signed, a.signature) {
+		id := sha1.Sum(key.Raw)
+		if bytes.Equal(id[:], a.responder) && a.algorithm != 0 && key.Verify(a.algorithm, a.signed, a.signature) {
 			return &set.Members[i], nil
 		}
 	}

@@ -25,7 +25,13 @@ func TestOCSPSigner(t *testing.T) {
 	if pub.LogIndex != w.indexOf["ACME-1"] {
 		t.Errorf("published at entry %d", pub.LogIndex)
 	}
-	for name, want := range map[string]string{"ca-a/responder": "ca-a", "ca-d/responder": "ca-d", "ca-a/governance": "", "ca-a/cosigning": "", "device/ACME-1": ""} {
+	for name, want := range map[string]string{
+		"ca-a/responder":  "ca-a",
+		"ca-d/responder":  "ca-d",
+		"ca-a/governance": "",
+		"ca-a/cosigning":  "",
+		"device/ACME-1":   "",
+	} {
 		a, err := verify.ParseOCSP(answer(t, w.c.Key(name), der, ocsp.Good, e), der, nil)
 		testkit.Check(t, err)
 		m, err := a.Signer(set)
@@ -59,7 +65,12 @@ func TestOCSPSigner(t *testing.T) {
 func TestParseOCSP(t *testing.T) {
 	w := newTLSWorld(t)
 	der, key := w.certs["ACME-1"], w.c.Key("ca-a/responder")
-	for state, want := range map[ocsp.State]verify.OCSPStatus{ocsp.Good: verify.OCSPGood, ocsp.Suspended: verify.OCSPRevoked, ocsp.Revoked: verify.OCSPRevoked, 0: verify.OCSPUnknown} {
+	for state, want := range map[ocsp.State]verify.OCSPStatus{
+		ocsp.Good:      verify.OCSPGood,
+		ocsp.Suspended: verify.OCSPRevoked,
+		ocsp.Revoked:   verify.OCSPRevoked,
+		0:              verify.OCSPUnknown,
+	} {
 		a, err := verify.ParseOCSP(answer(t, key, der, state, verify.Evidence{}), der, nil)
 		testkit.Check(t, err)
 		if a.Reported != want || a.ThisUpdate.Unix() != asOf || a.Receipt != nil || a.Status != nil {
@@ -67,8 +78,13 @@ func TestParseOCSP(t *testing.T) {
 		}
 	}
 	good := answer(t, key, der, ocsp.Good, w.proofs("ACME-1"))
-	for name, raw := range map[string][]byte{"nothing": nil, "more": append(bytes.Clone(good), 0), "cut": good[:len(good)-1], "too long": make([]byte, verify.MaxOCSPAnswer+1),
-		"an error with an answer": append([]byte{0x30, 5, 0x0a, 1, 3}, 5, 0)} {
+	for name, raw := range map[string][]byte{
+		"nothing":                 nil,
+		"more":                    append(bytes.Clone(good), 0),
+		"cut":                     good[:len(good)-1],
+		"too long":                make([]byte, verify.MaxOCSPAnswer+1),
+		"an error with an answer": append([]byte{0x30, 5, 0x0a, 1, 3}, 5, 0),
+	} {
 		if _, err := verify.ParseOCSP(raw, der, nil); code(err) != reason.BadOCSPAnswer {
 			t.Errorf("%s: %v", name, err)
 		}

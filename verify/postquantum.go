@@ -14,7 +14,8 @@ func (t *Trust) checkHandovers(raw []byte) error {
 	}
 	changes := len(t.links) - 1
 	if len(proofs) < changes {
-		return reason.New(reason.HandoverUnproved, "the chain has %d changes of members, and proves %d", changes, len(proofs))
+		return reason.New(reason.HandoverUnproved, "the chain has %d changes of members, and proves %d",
+			changes, len(proofs))
 	}
 	// The chain may have started before the policy's set.
 	for i, receipt := range proofs[len(proofs)-changes:] {
@@ -27,7 +28,8 @@ func (t *Trust) checkHandovers(raw []byte) error {
 			return reason.New(reason.HandoverUnproved, "member set %d: %v", before.Number+1, err)
 		}
 		if e.MemberSet != ledger.Sum(t.links[i+1].Document) {
-			return reason.New(reason.HandoverUnproved, "the epoch at index %d does not name this chain's member set %d", e.LogIndex, before.Number+1)
+			return reason.New(reason.HandoverUnproved, "the epoch at index %d does not name this chain's member set %d",
+				e.LogIndex, before.Number+1)
 		}
 	}
 	return nil

@@ -37,7 +37,8 @@ func (d deterministic) Sign(_ io.Reader, message []byte, opts crypto.SignerOpts)
 // cosignMLDSA cosigns with the test key that has the given name.
 func cosignMLDSA(t testing.TB, cp tlog.Checkpoint, cosigner, keyName string, at uint64) tlog.Signature {
 	key := ledgertest.WithoutGenesis(0).MLDSAKey(keyName)
-	s, err := tlog.CosignMLDSA(cp, tlog.VKey{Name: cosigner, Type: tlog.TypeMLDSA, Public: key.PublicKey().Bytes()}, at, deterministic{key})
+	s, err := tlog.CosignMLDSA(cp, tlog.VKey{Name: cosigner, Type: tlog.TypeMLDSA, Public: key.PublicKey().Bytes()}, at,
+		deterministic{key})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,10 +78,12 @@ func postQuantumVectors(t testing.TB, classical []vector) (out []vector) {
 			t.Fatal(err)
 		}
 		for i, w := range p.Witnesses {
-			p.Witnesses[i].Key.Type, p.Witnesses[i].Key.Public = tlog.TypeMLDSA, ledgertest.WithoutGenesis(0).MLDSAKey(w.Name+"/mldsa").PublicKey().Bytes()
+			p.Witnesses[i].Key.Type, p.Witnesses[i].Key.Public = tlog.TypeMLDSA,
+				ledgertest.WithoutGenesis(0).MLDSAKey(w.Name+"/mldsa").PublicKey().Bytes()
 		}
 		v = before
-		v.Name, v.Policy, v.Receipt, v.Status = postQuantumPrefix+dir, p.Format(), recosign(t, v.Receipt, same), recosign(t, v.Status, same)
+		v.Name, v.Policy, v.Receipt, v.Status = postQuantumPrefix+dir, p.Format(), recosign(t, v.Receipt, same),
+			recosign(t, v.Status, same)
 		return before, v
 	}
 	for _, dir := range []string{"good", "revoked", "snapshot-revoked", "one-liar-of-four", "log-1"} {
@@ -108,14 +111,25 @@ func postQuantumVectors(t testing.TB, classical []vector) (out []vector) {
 	})
 	signatures("no log signature", "good", func(s []tlog.Signature) []tlog.Signature { return s[1:] })
 	signatures("two cosignatures", "quorum-not-reached", func(s []tlog.Signature) []tlog.Signature { return s[:3] })
-	signatures("one member twice", "duplicate-cosigner", func(s []tlog.Signature) []tlog.Signature { return append(s[:3], s[2]) })
-	signatures("another time", "bad-checkpoint", func(s []tlog.Signature) []tlog.Signature { s[1].Bytes[7] ^= 1; return s })
-	signatures("a changed signature", "bad-checkpoint", func(s []tlog.Signature) []tlog.Signature { s[1].Bytes[99] ^= 1; return s })
+	signatures("one member twice", "duplicate-cosigner", func(s []tlog.Signature) []tlog.Signature {
+		return append(s[:3], s[2])
+	})
+	signatures("another time", "bad-checkpoint", func(s []tlog.Signature) []tlog.Signature {
+		s[1].Bytes[7] ^= 1
+		return s
+	})
+	signatures("a changed signature", "bad-checkpoint", func(s []tlog.Signature) []tlog.Signature {
+		s[1].Bytes[99] ^= 1
+		return s
+	})
 	signatures("padded hints", "bad-checkpoint", func(s []tlog.Signature) []tlog.Signature {
 		s[1].Bytes[len(s[1].Bytes)-5] ^= 1 // the last position, which is almost always unused
 		return s
 	})
-	signatures("a short signature", "bad-checkpoint", func(s []tlog.Signature) []tlog.Signature { s[1].Bytes = s[1].Bytes[:72]; return s })
+	signatures("a short signature", "bad-checkpoint", func(s []tlog.Signature) []tlog.Signature {
+		s[1].Bytes = s[1].Bytes[:72]
+		return s
+	})
 	return out
 }
 
@@ -177,7 +191,8 @@ func TestPostQuantumFollow(t *testing.T) {
 	proofs := func(h ...[]byte) []byte {
 		return ledger.Encode(ledger.PostQuantumProofs(h))
 	}
-	first, second := handover(1, "ca-a/mldsa", "ca-b/mldsa", "ca-c/mldsa"), handover(2, "ca-a/mldsa-2", "ca-b/mldsa", "ca-c/mldsa")
+	first := handover(1, "ca-a/mldsa", "ca-b/mldsa", "ca-c/mldsa")
+	second := handover(2, "ca-a/mldsa-2", "ca-b/mldsa", "ca-c/mldsa")
 	follow := func(p *tlog.Policy, epoch []byte) (*verify.Trust, error) {
 		trust, err := verify.NewTrust(p, ledgertest.Start)
 		testkit.Check(t, err)
@@ -204,10 +219,13 @@ func TestPostQuantumFollow(t *testing.T) {
 			t.Errorf("%s: got %v, want handover-unproved", name, err)
 		}
 	}
-	if _, err := policy.Verify(c.Cosign(tlog.Checkpoint{Origin: policy.Origin}, 1)); reasonOf(err) != reason.NotPostQuantum {
+	_, err := policy.Verify(c.Cosign(tlog.Checkpoint{Origin: policy.Origin}, 1))
+	if reasonOf(err) != reason.NotPostQuantum {
 		t.Errorf("a classical checkpoint: got %v, want not-post-quantum", err)
 	}
-	if _, err := online.New(online.Config{Policy: policy, Now: time.Now, MaxAge: time.Hour}); reasonOf(err) != reason.ClassicalOnly {
+	if _, err := online.New(online.Config{
+		Policy: policy, Now: time.Now, MaxAge: time.Hour,
+	}); reasonOf(err) != reason.ClassicalOnly {
 		t.Errorf("an OCSP client: got %v, want classical-only", err)
 	}
 }
@@ -215,7 +233,10 @@ func TestPostQuantumFollow(t *testing.T) {
 // FuzzPostQuantumProofs checks that no input moves a post-quantum policy to a set that no ML-DSA key has cosigned.
 func FuzzPostQuantumProofs(f *testing.F) {
 	c := ledgertest.BootstrapGoverned(5, 4, 0)
-	links := []ledger.MemberSetLink{{Document: ledger.Encode(c.Set)}, c.SignedByAll(c.Set, c.After(c.Set, ledgertest.Leaves("ca-d")))}
+	links := []ledger.MemberSetLink{
+		{Document: ledger.Encode(c.Set)},
+		c.SignedByAll(c.Set, c.After(c.Set, ledgertest.Leaves("ca-d"))),
+	}
 	f.Add(ledger.Encode(ledger.PostQuantumProofs{c.ProvenChain(links, c.Set).Epoch}))
 	trust, err := verify.NewTrust(c.Set.PolicyOfKind(true, 0, 0), ledgertest.Start)
 	if err != nil {

@@ -114,7 +114,8 @@ func (s *Snapshot) Update(p tlog.NoteVerifier, r io.Reader) (*Snapshot, error) {
 // readConsistency reads and verifies the proof that the tree of e extends that of s.
 func (s *Snapshot) readConsistency(e *Epoch, body io.Reader) error {
 	if e.Size < s.Size {
-		return reason.New(reason.Stale, "the node's snapshot covers %d log entries, but the existing one covers %d", e.Size, s.Size)
+		return reason.New(reason.Stale, "the node's snapshot covers %d log entries, but the existing one covers %d",
+			e.Size, s.Size)
 	}
 	var count [1]byte
 	_, err := io.ReadFull(body, count[:])
@@ -126,13 +127,16 @@ func (s *Snapshot) readConsistency(e *Epoch, body io.Reader) error {
 		return badSnapshot(fmt.Errorf("reading the consistency proof: %w", err))
 	}
 	if err := tlog.VerifyConsistency(path, s.Size, e.Size, s.Root, e.Root); err != nil {
-		return reason.New(reason.BadSnapshotFile, "the %d entries of %s do not continue the %d entries of %s: %v", e.Size, e.Origin, s.Size, s.Origin, err)
+		return reason.New(reason.BadSnapshotFile, "the %d entries of %s do not continue the %d entries of %s: %v",
+			e.Size, e.Origin, s.Size, s.Origin, err)
 	}
 	return nil
 }
 
 // read verifies a snapshot or an update, and applies it to a copy of s. chunks reads the decompressed body.
-func (s *Snapshot) read(p tlog.NoteVerifier, r io.Reader, chunks func(*Epoch, io.Reader) (map[uint64]*ledger.Chunk, error)) (*Snapshot, error) {
+func (s *Snapshot) read(
+	p tlog.NoteVerifier, r io.Reader, chunks func(*Epoch, io.Reader) (map[uint64]*ledger.Chunk, error),
+) (*Snapshot, error) {
 	in := bufio.NewReader(r)
 	receipt, err := SnapshotReceipt(in)
 	if err != nil {
@@ -166,7 +170,12 @@ func (s *Snapshot) read(p tlog.NoteVerifier, r io.Reader, chunks func(*Epoch, io
 
 // with returns the snapshot of e that has the changed chunks, and otherwise those of s.
 func (s *Snapshot) with(e *Epoch, receipt []byte, changed map[uint64]*ledger.Chunk) (*Snapshot, error) {
-	next := &Snapshot{Epoch: *e, Counts: s.Counts, receipt: receipt, chunks: make([]*ledger.Chunk, ledger.Chunks(e.LogIndex))}
+	next := &Snapshot{
+		Epoch:   *e,
+		Counts:  s.Counts,
+		receipt: receipt,
+		chunks:  make([]*ledger.Chunk, ledger.Chunks(e.LogIndex)),
+	}
 	copy(next.chunks, s.chunks)
 	hashes := make(map[uint64]tlog.Hash, len(changed))
 	for n, c := range changed {
@@ -185,7 +194,8 @@ func (s *Snapshot) with(e *Epoch, receipt []byte, changed map[uint64]*ledger.Chu
 		return nil, reason.New(reason.WrongStatusRoot, "%d chunks", len(next.chunks))
 	}
 	// This does not count the padding in the last chunk.
-	next.Counts[ledger.NoStatus] = e.LogIndex - next.Counts[ledger.Good] - next.Counts[ledger.Suspended] - next.Counts[ledger.Revoked]
+	next.Counts[ledger.NoStatus] = e.LogIndex - next.Counts[ledger.Good] - next.Counts[ledger.Suspended] -
+		next.Counts[ledger.Revoked]
 	return next, nil
 }
 
@@ -214,7 +224,8 @@ func SnapshotReceipt(in *bufio.Reader) ([]byte, error) {
 // no code.
 func badSnapshot(err error) error {
 	_, corrupt := errors.AsType[flate.CorruptInputError](err)
-	malformed := corrupt || slices.Contains([]error{nil, io.EOF, io.ErrUnexpectedEOF, gzip.ErrHeader, gzip.ErrChecksum}, errors.Unwrap(err))
+	malformed := corrupt ||
+		slices.Contains([]error{nil, io.EOF, io.ErrUnexpectedEOF, gzip.ErrHeader, gzip.ErrChecksum}, errors.Unwrap(err))
 	if !malformed {
 		return fmt.Errorf("reading a snapshot: %w", err)
 	}
@@ -236,7 +247,8 @@ func (s *Snapshot) Status(index uint64) ledger.Status {
 // A snapshot does not say why a status changed. Use a status proof for that.
 func (s *Snapshot) VerifiedStatus(index uint64) (*VerifiedStatus, error) {
 	if index >= s.LogIndex {
-		return nil, reason.New(reason.IndexNotCovered, "entry %d is not before the epoch at index %d", index, s.LogIndex)
+		return nil, reason.New(reason.IndexNotCovered, "entry %d is not before the epoch at index %d",
+			index, s.LogIndex)
 	}
 	status := s.Status(index)
 	if status == ledger.NoStatus {

@@ -54,8 +54,16 @@ func (s *suite) snapshot(name, want string, mutate func(file []byte) []byte) {
 // snapshots adds the vectors of status snapshots.
 func (s *suite) snapshots() {
 	w := s.four
-	for serial, want := range map[string]string{"ACME-A": "good", "ACME-A2": "good", "ACME-R": "good", "ACME-R2": "good", "ACME-S": "suspended",
-		"ACME-S2": "suspended", "ACME-K": "revoked", "ACME-K2": "revoked"} {
+	for serial, want := range map[string]string{
+		"ACME-A":  "good",
+		"ACME-A2": "good",
+		"ACME-R":  "good",
+		"ACME-R2": "good",
+		"ACME-S":  "suspended",
+		"ACME-S2": "suspended",
+		"ACME-K":  "revoked",
+		"ACME-K2": "revoked",
+	} {
 		s.add("snapshot: "+serial, want, func(v *vector) {
 			v.Cert = w.certs[serial]
 			v.Receipt, v.Status = w.receiptOf(w.indexOf[serial], w.size(), v.Cert).file(), w.snapshot(w.size())
@@ -96,23 +104,33 @@ func (s *suite) snapshots() {
 	s.snapshot("a second gzip member", bad, func(f []byte) []byte { return append(f, zipped(nil)...) })
 	s.snapshot("a wrong checksum", bad, func(f []byte) []byte { f[len(f)-5] ^= 1; return f })
 	s.snapshot("a reserved block type", bad, func(f []byte) []byte { f[len(f)-len(body)+10] |= 6; return f })
-	s.snapshot("not compressed", bad, func(f []byte) []byte { return append(f[:len(f)-len(body)], w.statuses(w.size())...) })
+	s.snapshot("not compressed", bad, func(f []byte) []byte {
+		return append(f[:len(f)-len(body)], w.statuses(w.size())...)
+	})
 	chunks := func(edit func(c []byte) []byte) func([]byte) []byte {
 		return func(f []byte) []byte { return append(f[:len(f)-len(body)], zipped(edit(w.statuses(w.size())))...) }
 	}
 	s.snapshot("a chunk missing", bad, chunks(func(c []byte) []byte { return c[:len(c)-ledger.ChunkSize] }))
 	s.snapshot("a short chunk", bad, chunks(func(c []byte) []byte { return c[:len(c)-1] }))
-	s.snapshot("an extra chunk", bad, chunks(func(c []byte) []byte { return append(c, make([]byte, ledger.ChunkSize)...) }))
+	s.snapshot("an extra chunk", bad, chunks(func(c []byte) []byte {
+		return append(c, make([]byte, ledger.ChunkSize)...)
+	}))
 	const root = "wrong-status-root"
 	s.snapshot("a bit of the entry's status changed", root, chunks(func(c []byte) []byte { c[3] ^= 1; return c }))
 	s.snapshot("a bit of another status changed", root, chunks(func(c []byte) []byte { c[len(c)-1] ^= 0x80; return c }))
-	s.snapshot("two chunks swapped", root, chunks(func(c []byte) []byte { return slices.Concat(c[ledger.ChunkSize:], c[:ledger.ChunkSize]) }))
-	s.snapshot("the chunks of an older epoch", root, chunks(func([]byte) []byte { return w.statuses(w.sizes[len(w.sizes)-2]) }))
+	s.snapshot("two chunks swapped", root, chunks(func(c []byte) []byte {
+		return slices.Concat(c[ledger.ChunkSize:], c[:ledger.ChunkSize])
+	}))
+	s.snapshot("the chunks of an older epoch", root, chunks(func([]byte) []byte {
+		return w.statuses(w.sizes[len(w.sizes)-2])
+	}))
 	mutated := func(mutate func(*draft)) func([]byte) []byte {
 		return func([]byte) []byte { return w.snapshot(w.size(), mutate) }
 	}
 	s.snapshot("a quorum less one", "quorum-not-reached", mutated(func(d *draft) { d.members = d.members[:2] }))
-	s.snapshot("one member twice", "duplicate-cosigner", mutated(func(d *draft) { d.members = append(d.members[:2], d.members[0]) }))
+	s.snapshot("one member twice", "duplicate-cosigner", mutated(func(d *draft) {
+		d.members = append(d.members[:2], d.members[0])
+	}))
 	s.snapshot("one liar claims a new time", "stale", mutated(times(asOf, asOf-86400, asOf-86400)))
 	s.snapshot("a liar and a member that is behind claim a new time", "stale", mutated(times(asOf, asOf, asOf-86400)))
 	s.snapshot("from the future", "from-the-future", mutated(times(asOf+86400, asOf+86400, asOf+86400)))
@@ -120,7 +138,9 @@ func (s *suite) snapshots() {
 	s.snapshot("the extra data of a status proof", "bad-extra", mutated(func(d *draft) {
 		d.receipt, d.status = nil, w.statusOf(0, w.size(), 0).status
 	}))
-	s.snapshot("an epoch that is not in the tree", "not-included", mutated(func(d *draft) { d.receipt.Before = w.entries[w.sizes[1]-1] }))
+	s.snapshot("an epoch that is not in the tree", "not-included", mutated(func(d *draft) {
+		d.receipt.Before = w.entries[w.sizes[1]-1]
+	}))
 	s.snapshot("an older epoch under a newer checkpoint", "epoch-not-last", func([]byte) []byte {
 		size := w.sizes[3]
 		o := w.draft(size-1, w.size())
@@ -131,7 +151,9 @@ func (s *suite) snapshots() {
 		d.receipt.Before, d.receipt.After = d.receipt.Before[:50], d.receipt.Before[50:]
 	}))
 	last := func(entry []byte) *world { return w.with(map[uint64][]byte{w.size() - 1: entry}) }
-	s.snapshot("a transaction that ends the tree", "not-an-epoch", func([]byte) []byte { return last(w.entries[w.indexOf["ACME-A"]-1]).snapshot(w.size()) })
+	s.snapshot("a transaction that ends the tree", "not-an-epoch", func([]byte) []byte {
+		return last(w.entries[w.indexOf["ACME-A"]-1]).snapshot(w.size())
+	})
 	s.snapshot("an epoch that begins after itself", "epoch-mismatch", func([]byte) []byte {
 		e, err := ledger.ParseEntry(w.entries[w.size()-1])
 		if err != nil {
@@ -160,7 +182,9 @@ func (s *suite) snapshots() {
 	e.Epoch.First, e.Epoch.StatusRoot = 0, chunkTree(blank[:1]).Root()
 	fork := w.with(map[uint64][]byte{index: e.Epoch.Encode()})
 	fork.entries, fork.chunks = fork.entries[:index+1], map[uint64][]ledger.Chunk{index: blank[:1]}
-	s.snapshot("an epoch at the entry's index", "index-not-covered", func([]byte) []byte { return fork.snapshot(index + 1) })
+	s.snapshot("an epoch at the entry's index", "index-not-covered", func([]byte) []byte {
+		return fork.snapshot(index + 1)
+	})
 }
 
 // TestSnapshot checks the counts and the statuses of a snapshot.
@@ -170,12 +194,14 @@ func TestSnapshot(t *testing.T) {
 	file := w.snapshot(w.size())
 	s, err := verify.ReadSnapshot(p, bytes.NewReader(file))
 	testkit.Check(t, err)
-	if s.LogIndex != w.size()-1 || s.Counts[ledger.Good] != 1040 || s.Counts[ledger.Suspended] != 2 || s.Counts[ledger.Revoked] != 2 ||
+	if s.LogIndex != w.size()-1 || s.Counts[ledger.Good] != 1040 || s.Counts[ledger.Suspended] != 2 ||
+		s.Counts[ledger.Revoked] != 2 ||
 		s.Counts[0]+s.Counts[1]+s.Counts[2]+s.Counts[3] != s.LogIndex {
 		t.Errorf("epoch %d, counts %v", s.LogIndex, s.Counts)
 	}
 	index := w.indexOf["ACME-K2"]
-	if st, err := s.VerifiedStatus(index); err != nil || st.Status != ledger.Revoked || st.Cause != nil || st.AsOf.Unix() != asOf {
+	if st, err := s.VerifiedStatus(index); err != nil || st.Status != ledger.Revoked || st.Cause != nil ||
+		st.AsOf.Unix() != asOf {
 		t.Errorf("%+v %v", st, err)
 	}
 }
@@ -192,7 +218,8 @@ func TestSnapshotReadIsBounded(t *testing.T) {
 	}{
 		{"a good one", good, len(good) + 8192},
 		{"not signed by this consortium", w.snapshot(w.size(), func(d *draft) { d.members = nil }), len(good) + 8192},
-		{"endless empty blocks", slices.Concat(good[:len(good)-len(zipped(w.statuses(w.size())))+10], bytes.Repeat([]byte{0, 0, 0, 0xff, 0xff}, 20_000)), len(good) + 32<<10},
+		{"endless empty blocks", slices.Concat(good[:len(good)-len(zipped(w.statuses(w.size())))+10],
+			bytes.Repeat([]byte{0, 0, 0, 0xff, 0xff}, 20_000)), len(good) + 32<<10},
 		{"not a snapshot", []byte(strings.Repeat("0", 100)), 8192},
 	} {
 		r := &counted{r: io.MultiReader(bytes.NewReader(c.file), endless{})}

@@ -99,7 +99,8 @@ func FuzzSnapshotUpdate(f *testing.F) {
 	head, want := ledger.SnapshotHead(w.epochOf(w.size()).do()), zipped(w.statuses(w.size()))
 	f.Add(w.updateBody(f, w.sizes[0], 0))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		if s, err := old.Update(p, bytes.NewReader(slices.Concat(head, zipped(body)))); err == nil && !bytes.HasSuffix(s.Encode(), want) {
+		s, err := old.Update(p, bytes.NewReader(slices.Concat(head, zipped(body))))
+		if err == nil && !bytes.HasSuffix(s.Encode(), want) {
 			t.Fatal("the verifier accepted statuses that nobody signed")
 		}
 	})

@@ -188,7 +188,8 @@ func checkKeyUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) error {
 	if cert.KeyUsage != 0 && cert.KeyUsage&x509.KeyUsageDigitalSignature == 0 {
 		return reason.New(reason.PeerUsage, "the key usage does not include digitalSignature")
 	}
-	if len(cert.ExtKeyUsage)+len(cert.UnknownExtKeyUsage) == 0 || slices.Contains(cert.ExtKeyUsage, usage) || slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageAny) {
+	if len(cert.ExtKeyUsage)+len(cert.UnknownExtKeyUsage) == 0 || slices.Contains(cert.ExtKeyUsage, usage) ||
+		slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageAny) {
 		return nil
 	}
 	return reason.New(reason.PeerUsage, "the extended key usage does not allow this side of a TLS connection")
@@ -201,7 +202,8 @@ func (p *Peers) verifyStatus(der, issuer, staple []byte) (*Published, *VerifiedS
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), p.Timeout) // crypto/tls passes no context to VerifyConnection
+	// crypto/tls passes no context to VerifyConnection
+	ctx, cancel := context.WithTimeout(context.Background(), p.Timeout)
 	defer cancel()
 	trust := tlog.NoteVerifier(policy)
 	if p.Trust != nil {

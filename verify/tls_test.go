@@ -48,10 +48,18 @@ func newTLSWorld(t *testing.T) *tlsWorld {
 // withUsage returns a certificate with one extended key usage.
 func withUsage(t *testing.T, w *world, serial string, usage x509.ExtKeyUsage) []byte {
 	key := w.c.Key("device/" + serial)
-	subject := pkix.Name{ExtraNames: []pkix.AttributeTypeAndValue{{Type: asn1.ObjectIdentifier{2, 5, 4, 5}, Value: serial}}}
-	template := &x509.Certificate{SerialNumber: big.NewInt(77), Subject: subject, NotBefore: ledgertest.Start.Add(-time.Hour),
-		NotAfter: ledgertest.Start.AddDate(1, 0, 0), KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{usage},
-		DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}}
+	subject := pkix.Name{
+		ExtraNames: []pkix.AttributeTypeAndValue{{Type: asn1.ObjectIdentifier{2, 5, 4, 5}, Value: serial}},
+	}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(77),
+		Subject:      subject,
+		NotBefore:    ledgertest.Start.Add(-time.Hour),
+		NotAfter:     ledgertest.Start.AddDate(1, 0, 0),
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:  []x509.ExtKeyUsage{usage},
+		DNSNames:     []string{strings.ToLower(serial) + ".acme-cells.example"},
+	}
 	der, err := x509.CreateCertificate(bytes.NewReader(make([]byte, 64)), template, template, key.Public(), key)
 	testkit.Check(t, err)
 	return der
@@ -67,7 +75,10 @@ func (w *tlsWorld) proofs(serial string) verify.Evidence {
 	case "ACME-SUSPENDED":
 		cause = w.indexOf["change/2/ACME-SUSPENDED"]
 	}
-	return verify.Evidence{Receipt: w.receiptOf(index, size, w.certs[serial]).file(), Status: w.statusOf(index, size, cause).file()}
+	return verify.Evidence{
+		Receipt: w.receiptOf(index, size, w.certs[serial]).file(),
+		Status:  w.statusOf(index, size, cause).file(),
+	}
 }
 
 // fakeSource is a responder's source that returns a fixed status and fixed proofs for every certificate.
@@ -94,10 +105,16 @@ func answer(t testing.TB, key ed25519.PrivateKey, der []byte, state ocsp.State, 
 // answerBy is like answer, for a certificate with an issuer.
 func answerBy(t testing.TB, key ed25519.PrivateKey, der, issuer []byte, state ocsp.State, e verify.Evidence) []byte {
 	t.Helper()
-	own, err := ocsp.SelfSignedResponder(key, "responder", ledgertest.Start, ledgertest.Start.Add(24*time.Hour), bytes.NewReader(make([]byte, 64)))
+	own, err := ocsp.SelfSignedResponder(key, "responder", ledgertest.Start, ledgertest.Start.Add(24*time.Hour),
+		bytes.NewReader(make([]byte, 64)))
 	testkit.Check(t, err)
-	s := fakeSource{status: ocsp.CertStatus{Known: state != 0, State: state, At: ledgertest.Start}, proofs: ocsp.Proofs{Receipt: e.Receipt, Status: e.Status, State: ocsp.Good}}
-	r, err := ocsp.New(ocsp.Config{Source: s, Key: key, Certificate: own, Now: func() time.Time { return time.Unix(asOf+1, 0) }})
+	s := fakeSource{
+		status: ocsp.CertStatus{Known: state != 0, State: state, At: ledgertest.Start},
+		proofs: ocsp.Proofs{Receipt: e.Receipt, Status: e.Status, State: ocsp.Good},
+	}
+	r, err := ocsp.New(ocsp.Config{
+		Source: s, Key: key, Certificate: own, Now: func() time.Time { return time.Unix(asOf+1, 0) },
+	})
 	testkit.Check(t, err)
 	id, err := ocsp.NewCertID(5, der, issuer) // SHA-256
 	testkit.Check(t, err)
@@ -121,7 +138,11 @@ func (w *tlsWorld) peers() verify.Peers {
 
 // withStaple returns a device's TLS certificate with the given staple.
 func (w *tlsWorld) withStaple(serial string, staple []byte) tls.Certificate {
-	return tls.Certificate{Certificate: [][]byte{w.certs[serial]}, PrivateKey: w.c.Key("device/" + serial), OCSPStaple: staple}
+	return tls.Certificate{
+		Certificate: [][]byte{w.certs[serial]},
+		PrivateKey:  w.c.Key("device/" + serial),
+		OCSPStaple:  staple,
+	}
 }
 
 // stapled returns a device's TLS certificate with its proofs stapled.
@@ -221,8 +242,11 @@ func TestPeersRefusals(t *testing.T) {
 		{"a staple without proofs, from a member", "no-evidence", staple("ACME-1", ocsp.Good, verify.Evidence{}), nil},
 		{"a malformed staple", "bad-ocsp-answer", w.withStaple("ACME-1", []byte("good")), nil},
 		{"tryLater", "ocsp-not-answered", w.withStaple("ACME-1", []byte{0x30, 3, 0x0a, 1, 3}), nil},
-		{"a staple for another certificate", "bad-ocsp-answer", w.withStaple("ACME-1", w.stapled("ACME-2").OCSPStaple), nil},
-		{"another certificate's receipt", "not-included", staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) { e.Receipt = w.proofs("ACME-2").Receipt })), nil},
+		{"a staple for another certificate", "bad-ocsp-answer", w.withStaple("ACME-1", w.stapled("ACME-2").OCSPStaple),
+			nil},
+		{"another certificate's receipt", "not-included", staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) {
+			e.Receipt = w.proofs("ACME-2").Receipt
+		})), nil},
 		{"a changed status", "chunk-not-in-root", staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) {
 			d := w.statusOf(w.indexOf["ACME-1"], w.size(), 0)
 			chunk := ledger.Chunk(d.status.Chunk)
@@ -230,17 +254,19 @@ func TestPeersRefusals(t *testing.T) {
 			d.status.Chunk = chunk[:]
 			e.Status = d.file()
 		})), nil},
-		{"no status", "status-not-checked", staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) { e.Status = nil })), nil},
+		{"no status", "status-not-checked",
+			staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) { e.Status = nil })), nil},
 		{"a forged cosignature", "quorum-not-reached", staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) {
 			d := w.receiptOf(w.indexOf["ACME-1"], w.size(), w.certs["ACME-1"])
 			d.members[0].key = "stranger"
 			e.Receipt = d.file()
 		})), nil},
-		{"a forged cosignature of the status", "quorum-not-reached", staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) {
-			d := w.statusOf(w.indexOf["ACME-1"], w.size(), 0)
-			d.members[0].key = "stranger"
-			e.Status = d.file()
-		})), nil},
+		{"a forged cosignature of the status", "quorum-not-reached",
+			staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) {
+				d := w.statusOf(w.indexOf["ACME-1"], w.size(), 0)
+				d.members[0].key = "stranger"
+				e.Status = d.file()
+			})), nil},
 		{"another log", "wrong-origin", staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) {
 			d := w.receiptOf(w.indexOf["ACME-1"], w.size(), w.certs["ACME-1"])
 			d.c.Origin = "other.example/main/0"
@@ -259,9 +285,12 @@ func TestPeersRefusals(t *testing.T) {
 		{"not admitted", "not today", w.stapled("ACME-1"), func(p *verify.Peers) {
 			p.Admit = func(*verify.Peer) error { return errors.New("not today") }
 		}},
-		{"no staple, and the source is down", "fetching the peer's proofs: connection refused", w.withStaple("ACME-1", nil), func(p *verify.Peers) {
-			p.Source = sourceFunc(func([]byte) (*verify.Evidence, error) { return nil, errors.New("connection refused") })
-		}},
+		{"no staple, and the source is down", "fetching the peer's proofs: connection refused",
+			w.withStaple("ACME-1", nil), func(p *verify.Peers) {
+				p.Source = sourceFunc(func([]byte) (*verify.Evidence, error) {
+					return nil, errors.New("connection refused")
+				})
+			}},
 		{"no staple, and a source", "good", w.withStaple("ACME-1", nil), func(p *verify.Peers) {
 			p.Source = sourceFunc(func([]byte) (*verify.Evidence, error) { return &good, nil })
 		}},
@@ -282,18 +311,24 @@ func TestPeersRefusals(t *testing.T) {
 		}},
 		{"revoked by a snapshot, good by the staple", "revoked", w.stapled("ACME-1"), func(p *verify.Peers) {
 			p.Status = func(index uint64) (*verify.VerifiedStatus, error) {
-				return &verify.VerifiedStatus{LogIndex: index, Status: ledger.Revoked, AsOf: time.Unix(asOf-600, 0)}, nil
+				return &verify.VerifiedStatus{
+					LogIndex: index, Status: ledger.Revoked, AsOf: time.Unix(asOf-600, 0),
+				}, nil
 			}
 		}},
-		{"no status in the staple, a snapshot", "good", staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) { e.Status = nil })), func(p *verify.Peers) {
-			p.Status = func(index uint64) (*verify.VerifiedStatus, error) {
-				return &verify.VerifiedStatus{LogIndex: index, Status: ledger.Good, AsOf: time.Unix(asOf, 0)}, nil
-			}
-		}},
+		{"no status in the staple, a snapshot", "good",
+			staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) { e.Status = nil })), func(p *verify.Peers) {
+				p.Status = func(index uint64) (*verify.VerifiedStatus, error) {
+					return &verify.VerifiedStatus{LogIndex: index, Status: ledger.Good, AsOf: time.Unix(asOf, 0)}, nil
+				}
+			}},
 		{"published after the snapshot, with a status in the staple", "good", w.stapled("ACME-1"), older},
-		{"published after the snapshot, without one", "index-not-covered", staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) { e.Status = nil })), older},
+		{"published after the snapshot, without one", "index-not-covered",
+			staple("ACME-1", ocsp.Good, mutated(func(e *verify.Evidence) { e.Status = nil })), older},
 		{"a snapshot that cannot be read", "no-evidence", w.stapled("ACME-1"), func(p *verify.Peers) {
-			p.Status = func(index uint64) (*verify.VerifiedStatus, error) { return nil, reason.New(reason.NoEvidence, "") }
+			p.Status = func(index uint64) (*verify.VerifiedStatus, error) {
+				return nil, reason.New(reason.NoEvidence, "")
+			}
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -304,7 +339,12 @@ func TestPeersRefusals(t *testing.T) {
 			// A server checks a client.
 			server, err := p.Server(&tls.Config{Certificates: []tls.Certificate{w.stapled("ACME-1")}})
 			testkit.Check(t, err)
-			client := &tls.Config{InsecureSkipVerify: true, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.peer, nil }}
+			client := &tls.Config{
+				InsecureSkipVerify: true,
+				GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+					return &c.peer, nil
+				},
+			}
 			if got, _ := handshake(t, server, client); !strings.HasPrefix(slug(got), c.want) {
 				t.Errorf("a server says %s, want %s", slug(got), c.want)
 			}
@@ -313,7 +353,8 @@ func TestPeersRefusals(t *testing.T) {
 			testkit.Check(t, err)
 			client, err = p.Client(&tls.Config{ServerName: cert.DNSNames[0]})
 			testkit.Check(t, err)
-			if _, got := handshake(t, &tls.Config{Certificates: []tls.Certificate{c.peer}}, client); !strings.HasPrefix(slug(got), c.want) {
+			_, got := handshake(t, &tls.Config{Certificates: []tls.Certificate{c.peer}}, client)
+			if !strings.HasPrefix(slug(got), c.want) {
 				t.Errorf("a client says %s, want %s", slug(got), c.want)
 			}
 		})
@@ -340,14 +381,19 @@ func TestPeersCheckNameAndUsage(t *testing.T) {
 		p.Name = c.name
 		client, err := p.Client(&tls.Config{ServerName: c.serverName})
 		testkit.Check(t, err)
-		if _, got := handshake(t, &tls.Config{Certificates: []tls.Certificate{w.stapled(c.serial)}}, client); slug(got) != c.want {
+		_, got := handshake(t, &tls.Config{Certificates: []tls.Certificate{w.stapled(c.serial)}}, client)
+		if slug(got) != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}
 	for serial, want := range map[string]string{"ACME-CLIENT": "good", "ACME-SERVER": "peer-usage"} {
 		server, err := w.peers().Server(&tls.Config{Certificates: []tls.Certificate{w.stapled("ACME-1")}})
 		testkit.Check(t, err)
-		if got, _ := handshake(t, server, &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{w.stapled(serial)}}); slug(got) != want {
+		got, _ := handshake(t, server, &tls.Config{
+			InsecureSkipVerify: true,
+			Certificates:       []tls.Certificate{w.stapled(serial)},
+		})
+		if slug(got) != want {
 			t.Errorf("%s as a client: %v", serial, got)
 		}
 	}
@@ -361,7 +407,8 @@ func TestPeersIgnoreAddresses(t *testing.T) {
 	client, err := p.Client(&tls.Config{})
 	testkit.Check(t, err)
 	cert := &x509.Certificate{IPAddresses: []net.IP{net.ParseIP(p.Name)}}
-	if err := client.VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}}); slug(err) != "peer-name" {
+	if err := client.VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}}); slug(
+		err) != "peer-name" {
 		t.Errorf("got %v, want peer-name", err)
 	}
 }
@@ -387,7 +434,11 @@ func TestMutualTLSWithStaples(t *testing.T) {
 	server, err := p.Server(&tls.Config{Certificates: []tls.Certificate{w.stapled("ACME-1")}, ClientCAs: before,
 		VerifyConnection: func(tls.ConnectionState) error { hooked++; return nil }})
 	testkit.Check(t, err)
-	client, err := w.peers().Client(&tls.Config{ServerName: serverName, Certificates: []tls.Certificate{w.stapled("ACME-2")}, ClientSessionCache: tls.NewLRUClientSessionCache(4)})
+	client, err := w.peers().Client(&tls.Config{
+		ServerName:         serverName,
+		Certificates:       []tls.Certificate{w.stapled("ACME-2")},
+		ClientSessionCache: tls.NewLRUClientSessionCache(4),
+	})
 	testkit.Check(t, err)
 	for range 2 {
 		if s, c := handshake(t, server, client); s != nil || c != nil {
@@ -444,7 +495,10 @@ func TestPeersRejectIncompleteConfig(t *testing.T) {
 			t.Errorf("%s: Client returned %v", name, err)
 		}
 	}
-	if _, err := w.peers().Server(&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return nil, nil }}); err == nil {
+	_, err := w.peers().Server(&tls.Config{
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return nil, nil },
+	})
+	if err == nil {
 		t.Error("a configuration with GetConfigForClient was accepted")
 	}
 }

@@ -74,14 +74,16 @@ func (t *Trust) Follow(way *ledger.MemberChain) (*Trust, error) {
 		return next, nil
 	}
 	if len(way.Epoch) == 0 {
-		return nil, reason.New(reason.MemberSetNotCurrent, "the chain has no epoch to prove that member set %d took effect", next.set.Number)
+		return nil, reason.New(reason.MemberSetNotCurrent,
+			"the chain has no epoch to prove that member set %d took effect", next.set.Number)
 	}
 	e, err := LastEpoch(handover{next}, way.Epoch)
 	if err != nil {
 		return nil, reason.New(reason.MemberSetNotCurrent, "invalid epoch for member set %d: %v", next.set.Number, err)
 	}
 	if e.MemberSet != ledger.Sum(next.links[len(next.links)-1].Document) {
-		return nil, reason.New(reason.MemberSetNotCurrent, "the epoch at index %d does not name this chain's member set %d", e.LogIndex, next.set.Number)
+		return nil, reason.New(reason.MemberSetNotCurrent,
+			"the epoch at index %d does not name this chain's member set %d", e.LogIndex, next.set.Number)
 	}
 	next.epoch = way.Epoch
 	return next, nil
@@ -92,7 +94,9 @@ func (t *Trust) Follow(way *ledger.MemberChain) (*Trust, error) {
 // former members could have signed that chain.
 func (t *Trust) Supersedes(old *Trust) bool {
 	known := old.newest.Set
-	if known == nil || !slices.ContainsFunc(t.links, func(l ledger.MemberSetLink) bool { return ledger.Sum(l.Document) == known.Hash }) {
+	if known == nil || !slices.ContainsFunc(t.links, func(l ledger.MemberSetLink) bool {
+		return ledger.Sum(l.Document) == known.Hash
+	}) {
 		return false
 	}
 	return t.set.Number > known.Number
@@ -121,7 +125,12 @@ func (t *Trust) FollowValidated(links []ledger.MemberSetLink) (*Trust, error) {
 		return nil, reason.New(reason.BadPolicy, "the policy's keys do not match the member set that it names")
 	}
 	last := sets[len(sets)-1]
-	out := &Trust{file: base, newest: last.PolicyOfKind(postQuantum, log, base.Expires), set: last, links: links[len(links)-len(sets):]}
+	out := &Trust{
+		file:   base,
+		newest: last.PolicyOfKind(postQuantum, log, base.Expires),
+		set:    last,
+		links:  links[len(links)-len(sets):],
+	}
 	if len(sets) > 1 {
 		out.before = sets[len(sets)-2].PolicyOfKind(postQuantum, log, 0)
 	}

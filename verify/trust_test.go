@@ -21,7 +21,10 @@ func succession(t *testing.T) (*ledgertest.Consortium, []*ledger.MemberSet, []le
 	c := ledgertest.BootstrapGoverned(21, 4, 2)
 	sets := []*ledger.MemberSet{c.Set}
 	links := []ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}}}
-	for _, edit := range []func(*ledger.MemberSet){c.Joins("ca-e"), c.Rotates("ca-b", 2, ledger.KeyCosigning), ledgertest.Leaves("ca-a"), c.Joins("ca-f"), ledgertest.Leaves("ca-c")} {
+	for _, edit := range []func(*ledger.MemberSet){
+		c.Joins("ca-e"), c.Rotates("ca-b", 2, ledger.KeyCosigning), ledgertest.Leaves("ca-a"), c.Joins("ca-f"),
+		ledgertest.Leaves("ca-c"),
+	} {
 		last := sets[len(sets)-1]
 		document := c.After(last, edit)
 		m, err := ledger.ParseMemberSet(document)
@@ -74,7 +77,8 @@ func TestTrustFollowsMemberSets(t *testing.T) {
 			followed, err := trust.Follow(c.ProvenChain(links[:from+to+1], m))
 			testkit.Check(t, err)
 			if followed.Members().Number != m.Number || followed.Policy().Expires != p.Expires {
-				t.Errorf("from set %d to %d: set %d, expires %d", old.Number, m.Number, followed.Members().Number, followed.Policy().Expires)
+				t.Errorf("from set %d to %d: set %d, expires %d",
+					old.Number, m.Number, followed.Members().Number, followed.Policy().Expires)
 			}
 			if _, err := followed.Verify(noteBy(c, m, names(m)...)); err != nil {
 				t.Errorf("from set %d, a checkpoint of set %d: %v", old.Number, m.Number, err)
@@ -131,7 +135,10 @@ func TestTrustRefusals(t *testing.T) {
 		"none":         {links[:0], reason.MemberSetUnknown},
 		"later only":   {links[2:], reason.MemberSetUnknown},
 		"one left out": {append(slices.Clone(links[:1]), links[2:]...), reason.MemberSetNotNext},
-		"unsigned":     {append(slices.Clone(links[:1]), ledger.MemberSetLink{Document: links[1].Document, Signatures: []ledger.MemberSignature{}}), reason.MemberSetSignatures},
+		"unsigned": {append(slices.Clone(links[:1]), ledger.MemberSetLink{
+			Document:   links[1].Document,
+			Signatures: []ledger.MemberSignature{},
+		}), reason.MemberSetSignatures},
 	} {
 		if _, err := trust.Follow(&ledger.MemberChain{Links: x.links}); codeOf(err) != x.want {
 			t.Errorf("%s: %v, want %s", what, err, x.want)
@@ -211,7 +218,10 @@ func TestReceiptCarriesMemberSets(t *testing.T) {
 	if !bytes.Equal(portable, receipt(links[1:])) {
 		t.Error("the receipt has links from before the policy's set")
 	}
-	for what, x := range map[string]*verify.Trust{"no change was followed": trust, "the policy's own members signed": newest} {
+	for what, x := range map[string]*verify.Trust{
+		"no change was followed":          trust,
+		"the policy's own members signed": newest,
+	} {
 		if !bytes.Equal(x.Portable(receipt(nil)), receipt(nil)) {
 			t.Errorf("%s, but the receipt changed", what)
 		}

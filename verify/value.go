@@ -31,7 +31,9 @@ func Write(p tlog.NoteVerifier, receipt []byte, contract, key string) (*Written,
 
 // Value verifies that a write was the current one for a contract's key at most maxAge before now. Its Value is empty
 // if the write deleted the key. An overwritten value gives reason.ValueReplaced, and an old proof reason.Stale.
-func Value(p tlog.NoteVerifier, receipt, status []byte, contract, key string, now time.Time, maxAge time.Duration) (*Written, *VerifiedStatus, error) {
+func Value(
+	p tlog.NoteVerifier, receipt, status []byte, contract, key string, now time.Time, maxAge time.Duration,
+) (*Written, *VerifiedStatus, error) {
 	w, err := Write(p, receipt, contract, key)
 	if err != nil {
 		return nil, nil, err
@@ -56,7 +58,8 @@ func (s *VerifiedStatus) overwritten(c *ledger.StatusCause, w *ledger.WriteEntry
 		return reason.New(reason.BadCause, "entry %d does not replace entry %d", c.Index, s.LogIndex)
 	}
 	if s.Status != ledger.Revoked {
-		return reason.New(reason.CauseStatusMismatch, "entry %d replaces the value, but the status chunk says %s", c.Index, s.Status)
+		return reason.New(reason.CauseStatusMismatch, "entry %d replaces the value, but the status chunk says %s",
+			c.Index, s.Status)
 	}
 	s.Cause, s.Since = c, w.Time.Time()
 	return nil

@@ -176,8 +176,10 @@ func (s *suite) make(t testing.TB) {
 	s.four = history(t)
 	w := s.four
 	der, index := w.certs["ACME-A"], w.indexOf["ACME-A"]
-	s.vectors = []vector{{Name: "good", Want: "good", Policy: w.c.Policy().Format(), Receipt: w.receiptOf(index, w.size(), der).file(),
-		Status: w.statusOf(index, w.size(), 0).file(), Cert: der, Now: asOf + 60, MaxAge: 600}}
+	s.vectors = []vector{
+		{Name: "good", Want: "good", Policy: w.c.Policy().Format(), Receipt: w.receiptOf(index, w.size(), der).file(),
+			Status: w.statusOf(index, w.size(), 0).file(), Cert: der, Now: asOf + 60, MaxAge: 600},
+	}
 	s.good(t)
 	s.files()
 	s.notes()
@@ -222,7 +224,8 @@ func history(t testing.TB) *world {
 	w.change(ledger.Suspend, ledger.CertificateHold, "ACME-S", "ACME-R", "ACME-S2", "ACME-R2")
 	w.change(ledger.Revoke, ledger.Superseded, "ACME-K", "ACME-K2")
 	w.change(ledger.Resume, ledger.RemoveFromCRL, "ACME-R", "ACME-R2")
-	if w.indexOf["ACME-A"] >= ledger.ChunkEntries || w.indexOf["ACME-A2"] <= ledger.ChunkEntries || len(w.chunks[w.size()-1]) != 2 {
+	if w.indexOf["ACME-A"] >= ledger.ChunkEntries || w.indexOf["ACME-A2"] <= ledger.ChunkEntries ||
+		len(w.chunks[w.size()-1]) != 2 {
 		t.Fatal("the history does not have two chunks")
 	}
 	return w
@@ -251,12 +254,24 @@ func TestVectors(t *testing.T) {
 	}
 	t.Logf("%d vectors: %v", len(names), seen)
 	elsewhere := map[reason.Code]string{
-		reason.UnknownCertificate: "reported by a node", reason.AnswerNotTrusted: "tested in client", reason.BadMemberSet: "TestAbsenceStatement", reason.BadAbsence: "TestAbsenceStatement",
-		reason.ReceiptMismatch: "TestVerdictRejectsMismatchedProofs", reason.PolicyUnnamed: "TestTrustRefusals", reason.MemberSetNotCurrent: "TestWithdrawnMemberSetIsNotFollowed",
-		reason.BadOCSPAnswer: "TestParseOCSP", reason.OCSPNotAnswered: "TestPeersRefusals", reason.NotAResponder: "TestOCSPSigner",
-		reason.NoEvidence: "TestPeersRefusals", reason.PeerCertificate: "TestPeersRefusals", reason.PeerName: "TestPeersCheckNameAndUsage", reason.PeerUsage: "TestPeersCheckNameAndUsage",
-		reason.HandoverUnproved: "TestPostQuantumFollow", reason.ClassicalOnly: "TestPostQuantumFollow",
-		reason.PolicyNotConfirmed: "policy.txtar"}
+		reason.UnknownCertificate:  "reported by a node",
+		reason.AnswerNotTrusted:    "tested in client",
+		reason.BadMemberSet:        "TestAbsenceStatement",
+		reason.BadAbsence:          "TestAbsenceStatement",
+		reason.ReceiptMismatch:     "TestVerdictRejectsMismatchedProofs",
+		reason.PolicyUnnamed:       "TestTrustRefusals",
+		reason.MemberSetNotCurrent: "TestWithdrawnMemberSetIsNotFollowed",
+		reason.BadOCSPAnswer:       "TestParseOCSP",
+		reason.OCSPNotAnswered:     "TestPeersRefusals",
+		reason.NotAResponder:       "TestOCSPSigner",
+		reason.NoEvidence:          "TestPeersRefusals",
+		reason.PeerCertificate:     "TestPeersRefusals",
+		reason.PeerName:            "TestPeersCheckNameAndUsage",
+		reason.PeerUsage:           "TestPeersCheckNameAndUsage",
+		reason.HandoverUnproved:    "TestPostQuantumFollow",
+		reason.ClassicalOnly:       "TestPostQuantumFollow",
+		reason.PolicyNotConfirmed:  "policy.txtar",
+	}
 	for _, r := range reason.All() {
 		audits := r.Code >= reason.SplitView && r.Code <= reason.CopyDamaged // client/audit tests these
 		if r.Code >= 400 && r.Code < 500 && !audits && seen[r.Slug] == 0 && elsewhere[r.Code] == "" {
@@ -272,7 +287,8 @@ func TestVerdictRejectsMismatchedProofs(t *testing.T) {
 	p := w.c.Policy()
 	pub, err := verify.Receipt(p, v.Receipt, v.Cert)
 	testkit.Check(t, err)
-	other, err := verify.Status(p, w.statusOf(w.indexOf["ACME-R"], w.size(), w.indexOf["change/3/ACME-R"]).file(), w.indexOf["ACME-R"])
+	other, err := verify.Status(p, w.statusOf(w.indexOf["ACME-R"], w.size(), w.indexOf["change/3/ACME-R"]).file(),
+		w.indexOf["ACME-R"])
 	testkit.Check(t, err)
 	now := time.Unix(v.Now, 0)
 	for want, err := range map[reason.Code]error{

@@ -21,13 +21,17 @@ func (s *suite) checkpoints() {
 	s.both("q-1 cosignatures", "quorum-not-reached", func(d *draft) { d.members = d.members[:2] })
 	s.both("no cosignatures", "quorum-not-reached", func(d *draft) { d.members = nil })
 	s.both("one member twice", "duplicate-cosigner", func(d *draft) { d.members[2] = d.members[1] })
-	s.both("one member twice, beyond the quorum", "duplicate-cosigner", func(d *draft) { d.members = append(d.members, d.members[1]) })
+	s.both("one member twice, beyond the quorum", "duplicate-cosigner", func(d *draft) {
+		d.members = append(d.members, d.members[1])
+	})
 	s.both("one member twice, at two times", "duplicate-cosigner", func(d *draft) {
 		d.members = append(d.members, d.members[1])
 		d.members[3].time++
 	})
 	s.both("a key outside the policy", "quorum-not-reached", func(d *draft) { d.members[2].key = "device/ACME-A" })
-	s.both("a member under another member's name", "quorum-not-reached", func(d *draft) { d.members[2].name = d.members[1].name })
+	s.both("a member under another member's name", "quorum-not-reached", func(d *draft) {
+		d.members[2].name = d.members[1].name
+	})
 	s.both("a member under the log's name", "quorum-not-reached", func(d *draft) { d.members[2].name = d.c.Origin })
 	s.both("a member by its log key", "quorum-not-reached", func(d *draft) { d.members[2].key = "ca-c/log" })
 	s.both("cosignatures over another root", "bad-checkpoint", func(d *draft) {
@@ -39,19 +43,26 @@ func (s *suite) checkpoints() {
 		d.logs, d.signed = nil, &tlog.Checkpoint{Origin: d.c.Origin, Size: d.c.Size + 1, Root: d.c.Root}
 	})
 	s.both("one member's cosignature is over another root, beyond the quorum", "bad-checkpoint", func(d *draft) {
-		d.lines = []tlog.Signature{tlog.Cosign(tlog.Checkpoint{Origin: d.c.Origin, Size: d.c.Size}, w.c.Set.CosignerName("ca-d"), uint64(asOf), w.c.Key("ca-d/cosigning"))}
+		d.lines = []tlog.Signature{
+			tlog.Cosign(tlog.Checkpoint{Origin: d.c.Origin, Size: d.c.Size}, w.c.Set.CosignerName("ca-d"), uint64(asOf),
+				w.c.Key("ca-d/cosigning")),
+		}
 	})
 	s.both("log signature over another root", "bad-checkpoint", func(d *draft) {
 		other := tlog.Checkpoint{Origin: d.c.Origin, Size: d.c.Size}
 		d.logs, d.lines = nil, []tlog.Signature{tlog.SignCheckpoint(other, d.c.Origin, w.c.Key("ca-a/log"))}
 	})
 	s.both("a second log signature, not valid", "bad-checkpoint", func(d *draft) {
-		d.lines = []tlog.Signature{tlog.SignCheckpoint(tlog.Checkpoint{Origin: d.c.Origin}, d.c.Origin, w.c.Key("ca-b/log"))}
+		d.lines = []tlog.Signature{
+			tlog.SignCheckpoint(tlog.Checkpoint{Origin: d.c.Origin}, d.c.Origin, w.c.Key("ca-b/log")),
+		}
 	})
 	s.both("one log key twice", "bad-checkpoint", func(d *draft) { d.logs = []string{"ca-a/log", "ca-a/log"} })
 	s.both("no log signature", "no-log-signature", func(d *draft) { d.logs = nil })
 	s.both("log signature by a stranger", "no-log-signature", func(d *draft) { d.logs = []string{"ca-a/block"} })
-	s.both("log signature by a cosigning key", "no-log-signature", func(d *draft) { d.logs = []string{"ca-a/cosigning"} })
+	s.both("log signature by a cosigning key", "no-log-signature", func(d *draft) {
+		d.logs = []string{"ca-a/cosigning"}
+	})
 	s.both("log signature under another name", "no-log-signature", func(d *draft) {
 		sig := tlog.SignCheckpoint(d.c, d.c.Origin, w.c.Key("ca-a/log"))
 		sig.Name += "1"
@@ -62,7 +73,11 @@ func (s *suite) checkpoints() {
 		sig.Bytes = sig.Bytes[:63]
 		d.logs, d.lines = nil, []tlog.Signature{sig}
 	})
-	for name, origin := range map[string]string{"of another channel": "test.example/other/0", "of another consortium": "other.example/main/0", "of no log": "x"} {
+	for name, origin := range map[string]string{
+		"of another channel":    "test.example/other/0",
+		"of another consortium": "other.example/main/0",
+		"of no log":             "x",
+	} {
 		s.both("origin "+name, "wrong-origin", func(d *draft) { d.c.Origin = origin })
 	}
 	cosig := func(change func([]byte) []byte) func(*draft) {
@@ -81,7 +96,9 @@ func (s *suite) checkpoints() {
 		return b
 	}))
 	s.both("cosignature with S over the order", "bad-checkpoint", cosig(func(b []byte) []byte {
-		order := []byte{0xed, 0xd3, 0xf5, 0x5c, 0x1a, 0x63, 0x12, 0x58, 0xd6, 0x9c, 0xf7, 0xa2, 0xde, 0xf9, 0xde, 0x14, 31: 0x10}
+		order := []byte{
+			0xed, 0xd3, 0xf5, 0x5c, 0x1a, 0x63, 0x12, 0x58, 0xd6, 0x9c, 0xf7, 0xa2, 0xde, 0xf9, 0xde, 0x14, 31: 0x10,
+		}
 		carry := 0
 		for i, o := range order {
 			carry += int(b[40+i]) + int(o)
@@ -122,7 +139,9 @@ func (s *suite) inclusion() {
 	s.both("path in another order", bad, func(d *draft) { slices.Reverse(d.path) })
 	s.both("path with one bit changed", bad, func(d *draft) { d.path[1][31] ^= 1 })
 	s.both("root of another tree", bad, func(d *draft) { d.c.Root = tree(w.entries[:w.size()-1]).Root() })
-	s.both("path of another size", bad, func(d *draft) { d.path = tree(w.entries[:w.sizes[1]]).Path(min(d.index, w.sizes[1]-1)) })
+	s.both("path of another size", bad, func(d *draft) {
+		d.path = tree(w.entries[:w.sizes[1]]).Path(min(d.index, w.sizes[1]-1))
+	})
 	s.both("empty tree", bad, func(d *draft) { d.c.Size, d.c.Root = 0, tlog.Root(nil) })
 	s.receipt("receipt: path too long for its tree", bad, func(d *draft) {
 		h := tlog.LeafHash(w.entries[d.index])
@@ -147,10 +166,14 @@ func (s *suite) inclusion() {
 	s.add("a truncated certificate", bad, func(v *vector) { v.Cert = v.Cert[:len(v.Cert)-1] })
 	s.add("no certificate", "bad-certificate-file", func(v *vector) { v.Cert = nil })
 	s.add("a certificate at the limit", bad, func(v *vector) { v.Cert = make([]byte, ledger.MaxCertificate) })
-	s.add("a certificate over the limit", "bad-certificate-file", func(v *vector) { v.Cert = make([]byte, ledger.MaxCertificate+1) })
+	s.add("a certificate over the limit", "bad-certificate-file", func(v *vector) {
+		v.Cert = make([]byte, ledger.MaxCertificate+1)
+	})
 	s.add("no certificate, the whole entry in the receipt", "bad-certificate-file", func(v *vector) {
 		index := w.indexOf["ACME-A"]
-		v.Receipt = w.receiptOf(index, w.size(), v.Cert).do(func(d *draft) { d.receipt.Before, d.receipt.After = w.entries[index], []byte{} })
+		v.Receipt = w.receiptOf(index, w.size(), v.Cert).do(func(d *draft) {
+			d.receipt.Before, d.receipt.After = w.entries[index], []byte{}
+		})
 		v.Cert = nil
 	})
 	s.status("status: an older epoch under a newer checkpoint", "epoch-not-last", func(d *draft) {

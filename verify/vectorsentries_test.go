@@ -87,7 +87,9 @@ func (s *suite) extras() {
 	} {
 		s.receipt("receipt extra: "+name, bad, func(d *draft) { d.extra = ledger.Encode(m) })
 	}
-	s.receipt("receipt extra: 1,025 member sets", "good", func(d *draft) { d.extra = ledger.Encode(set(r(), 4, slices.Repeat([][]byte{{}}, 1025))) })
+	s.receipt("receipt extra: 1,025 member sets", "good", func(d *draft) {
+		d.extra = ledger.Encode(set(r(), 4, slices.Repeat([][]byte{{}}, 1025)))
+	})
 	s.receipt("receipt extra: none", bad, func(d *draft) { d.receipt = nil })
 	s.receipt("receipt extra: a longer head", bad, func(d *draft) {
 		raw := ledger.Encode(d.receipt)
@@ -130,7 +132,9 @@ func (s *suite) extras() {
 		s.status("status extra: "+name, bad, func(d *draft) { d.extra = ledger.Encode(m) })
 	}
 	s.status("status extra: none", bad, func(d *draft) { d.status = nil })
-	s.status("status extra: path of 1,025 hashes", "chunk-not-in-root", func(d *draft) { d.status.Path = make([]tlog.Hash, 1025) })
+	s.status("status extra: path of 1,025 hashes", "chunk-not-in-root", func(d *draft) {
+		d.status.Path = make([]tlog.Hash, 1025)
+	})
 }
 
 // effects returns the effects of a publication in the history, as a map.
@@ -140,8 +144,19 @@ func (s *suite) effects() map[uint64]any {
 		panic(err)
 	}
 	e := entry.Op.Effects
-	return map[uint64]any{1: e.Owner[:], 2: e.Evidence, 3: *e.Protection, 4: e.Possession, 5: []any{[]uint64{e.Runs[0].First, 1, 1}}, 6: e.Endorser[:],
-		7: [][]byte{e.Namespaces[0][:]}, 8: e.Profile, 9: e.Device[:], 10: uint64(e.Time), 13: e.ProtocolVersion}
+	return map[uint64]any{
+		1:  e.Owner[:],
+		2:  e.Evidence,
+		3:  *e.Protection,
+		4:  e.Possession,
+		5:  []any{[]uint64{e.Runs[0].First, 1, 1}},
+		6:  e.Endorser[:],
+		7:  [][]byte{e.Namespaces[0][:]},
+		8:  e.Profile,
+		9:  e.Device[:],
+		10: uint64(e.Time),
+		13: e.ProtocolVersion,
+	}
 }
 
 func opEntry(body []byte, effects any) []byte {
@@ -169,46 +184,73 @@ func (s *suite) entries() {
 		return ledger.Encode([]any{uint64(2), all})
 	}
 	s.entry("entry: the same publication again", "good", opEntry(body, fx()))
-	s.entry("entry: with a batch and a holder", "good", opEntry(body, set(set(fx(), 11, make([]byte, 20)), 12, make([]byte, 16))))
-	s.entry("entry: effects of zero bytes", "good", opEntry(body, set(set(set(fx(), 1, make([]byte, 16)), 6, target), 9, target)))
-	s.entry("entry: effects of 1,000 runs", "good", opEntry(body, set(fx(), 5, slices.Repeat([]any{[]uint64{0, 0, 0}}, 1000))))
+	s.entry("entry: with a batch and a holder", "good",
+		opEntry(body, set(set(fx(), 11, make([]byte, 20)), 12, make([]byte, 16))))
+	s.entry("entry: effects of zero bytes", "good",
+		opEntry(body, set(set(set(fx(), 1, make([]byte, 16)), 6, target), 9, target)))
+	s.entry("entry: effects of 1,000 runs", "good",
+		opEntry(body, set(fx(), 5, slices.Repeat([]any{[]uint64{0, 0, 0}}, 1000))))
 	s.entry("entry: effects with few keys", "good", opEntry(body, map[uint64]any{10: uint64(0), 13: uint64(0)}))
 	s.entry("entry: large numbers", "good", opEntry(body, set(fx(), 8, uint64(math.MaxUint64))))
-	s.entry("entry: a time after every epoch", "index-not-covered", opEntry(body, set(fx(), 10, uint64(math.MaxUint64))))
-	s.entry("entry: an unknown profile", "good", opEntry(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: math.MaxUint64, Certificate: der}), fx()))
+	s.entry("entry: a time after every epoch", "index-not-covered",
+		opEntry(body, set(fx(), 10, uint64(math.MaxUint64))))
+	s.entry("entry: an unknown profile", "good",
+		opEntry(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: math.MaxUint64, Certificate: der}), fx()))
 
-	s.entry("entry: a transaction posing as a publication", bad, (&ledger.TxEntry{Envelope: body, Codes: []reason.Code{0}}).Encode())
-	s.entry("entry: a transaction entry that is a publication's op entry inside", bad, (&ledger.TxEntry{Envelope: opEntry(body, fx()), Codes: []reason.Code{0}}).Encode())
-	s.entry("entry: kind 1 with an op entry", bad, ledger.Encode([]any{uint64(1), uint64(1), map[uint64]any{1: uint64(7), 2: uint64(0), 3: body, 4: fx()}}))
-	s.entry("entry: an epoch posing as a publication", bad, (&ledger.Epoch{Header: ledger.SignedHeader{Header: body, Signature: []byte{}}, Unlogged: []ledger.Unlogged{}}).Encode())
+	s.entry("entry: a transaction posing as a publication", bad,
+		(&ledger.TxEntry{Envelope: body, Codes: []reason.Code{0}}).Encode())
+	s.entry("entry: a transaction entry that is a publication's op entry inside", bad,
+		(&ledger.TxEntry{Envelope: opEntry(body, fx()), Codes: []reason.Code{0}}).Encode())
+	s.entry("entry: kind 1 with an op entry", bad, ledger.Encode([]any{
+		uint64(1),
+		uint64(1),
+		map[uint64]any{1: uint64(7), 2: uint64(0), 3: body, 4: fx()},
+	}))
+	s.entry("entry: an epoch posing as a publication", bad, (&ledger.Epoch{
+		Header:   ledger.SignedHeader{Header: body, Signature: []byte{}},
+		Unlogged: []ledger.Unlogged{},
+	}).Encode())
 	s.entry("entry: a status change posing as a publication", bad, opEntry(change(nil), fx()))
-	s.entry("entry: a line key posing as a publication", bad, opEntry(ledger.EncodeBody(ledger.OpLineKey, ledger.LineKey{SPKI: der, Possession: der,
-		Namespaces: []ledger.OrgID{}, Profiles: []uint64{}}), fx()))
-	s.entry("entry: an organisation posing as a publication", bad, opEntry(ledger.EncodeBody(ledger.OpOrganisation, ledger.Organisation{AdminKeys: [][]byte{der}, Profiles: []uint64{}}), fx()))
-	s.entry("entry: a consortium posing as a publication", bad, opEntry(ledger.EncodeBody(ledger.OpConsortium, ledger.Consortium{MemberSet: der}), fx()))
-	s.entry("entry: an unknown operation", bad, opEntry(ledger.Encode([]any{uint64(8), map[uint64]any{1: uint64(1), 2: der}}), fx()))
+	s.entry("entry: a line key posing as a publication", bad,
+		opEntry(ledger.EncodeBody(ledger.OpLineKey, ledger.LineKey{SPKI: der, Possession: der,
+			Namespaces: []ledger.OrgID{}, Profiles: []uint64{}}), fx()))
+	s.entry("entry: an organisation posing as a publication", bad,
+		opEntry(ledger.EncodeBody(ledger.OpOrganisation, ledger.Organisation{
+			AdminKeys: [][]byte{der}, Profiles: []uint64{},
+		}), fx()))
+	s.entry("entry: a consortium posing as a publication", bad,
+		opEntry(ledger.EncodeBody(ledger.OpConsortium, ledger.Consortium{MemberSet: der}), fx()))
+	s.entry("entry: an unknown operation", bad,
+		opEntry(ledger.Encode([]any{uint64(8), map[uint64]any{1: uint64(1), 2: der}}), fx()))
 	s.rekeys(der, fx())
 	s.entry("entry: the certificate alone", bad, der)
 	s.entry("entry: the body alone", bad, body)
-	s.entry("entry: certificate and commitment", bad, opEntry(ledger.Encode([]any{uint64(1), map[uint64]any{1: uint64(1), 2: der, 3: target}}), fx()))
+	s.entry("entry: certificate and commitment", bad,
+		opEntry(ledger.Encode([]any{uint64(1), map[uint64]any{1: uint64(1), 2: der, 3: target}}), fx()))
 	for name, raw := range encoded(map[uint64]any{1: uint64(1), 2: der}) {
 		if bytes.Contains(raw, der) {
 			s.entry("entry, publication: "+name, bad, opEntry(slices.Concat([]byte{0x82, 1}, raw), fx()))
 		}
 	}
 	s.entry("entry: body with a trailing byte", bad, opEntry(append(slices.Clone(body), 0), fx()))
-	s.entry("entry: body of three", bad, opEntry(ledger.Encode([]any{uint64(1), map[uint64]any{1: uint64(1), 2: der}, uint64(0)}), fx()))
+	s.entry("entry: body of three", bad,
+		opEntry(ledger.Encode([]any{uint64(1), map[uint64]any{1: uint64(1), 2: der}, uint64(0)}), fx()))
 
-	s.entry("entry: a certificate within another", "wrong-certificate", opEntry(ledgertest.Publish(slices.Concat([]byte{0}, der, []byte{0})), fx()))
-	s.entry("entry: a certificate at the end of another", "wrong-certificate", opEntry(ledgertest.Publish(slices.Concat([]byte{0}, der)), fx()))
-	filled := func(n int) []byte { return ledgertest.Publish(slices.Concat(der, make([]byte, n-len(der)-9))) } // the head has 9 bytes
+	s.entry("entry: a certificate within another", "wrong-certificate",
+		opEntry(ledgertest.Publish(slices.Concat([]byte{0}, der, []byte{0})), fx()))
+	s.entry("entry: a certificate at the end of another", "wrong-certificate",
+		opEntry(ledgertest.Publish(slices.Concat([]byte{0}, der)), fx()))
+	// the head has 9 bytes
+	filled := func(n int) []byte { return ledgertest.Publish(slices.Concat(der, make([]byte, n-len(der)-9))) }
 	s.entry("entry: a body at the limit", "wrong-certificate", opEntry(filled(ledger.MaxBody), fx()))
 	s.entry("entry: a body over the limit", bad, opEntry(filled(ledger.MaxBody+1), fx()))
 	s.add("entry: a commitment as the certificate", "wrong-certificate", func(v *vector) {
 		w := s.four
 		index := w.indexOf["ACME-A"]
 		v.Cert = bytes.Repeat([]byte{0xcc}, 32)
-		other := w.with(map[uint64][]byte{index: opEntry(ledger.Encode([]any{uint64(1), map[uint64]any{1: uint64(1), 3: v.Cert}}), fx())})
+		other := w.with(map[uint64][]byte{
+			index: opEntry(ledger.Encode([]any{uint64(1), map[uint64]any{1: uint64(1), 3: v.Cert}}), fx()),
+		})
 		v.Receipt = other.receiptOf(index, w.size(), v.Cert).file()
 	})
 
@@ -245,14 +287,27 @@ func (s *suite) entries() {
 	s.entry("entry: version 2", bad, slices.Concat([]byte{0x83, 2}, raw[2:]))
 	s.entry("entry: kind 4", bad, slices.Concat([]byte{0x83, 1, 4}, raw[3:]))
 	s.entry("entry: of four", bad, slices.Concat([]byte{0x84}, raw[1:], []byte{0}))
-	s.entry("entry: no position", bad, ledger.Encode([]any{uint64(1), uint64(2), map[uint64]any{1: uint64(7), 3: body, 4: fx()}}))
+	s.entry("entry: no position", bad, ledger.Encode([]any{
+		uint64(1),
+		uint64(2),
+		map[uint64]any{1: uint64(7), 3: body, 4: fx()},
+	}))
 }
 
 // rekeyBody returns a rekey that contains a certificate.
 func rekeyBody(der []byte, changes map[uint64]any) []byte {
 	spki := []byte{1, 2, 3}
 	target := ledger.Sum(spki)
-	all := map[uint64]any{1: uint64(1), 2: der, 3: target[:], 4: uint64(9), 5: int64(-8), 6: make([]byte, 64), 7: spki, 8: make([]byte, 32)}
+	all := map[uint64]any{
+		1: uint64(1),
+		2: der,
+		3: target[:],
+		4: uint64(9),
+		5: int64(-8),
+		6: make([]byte, 64),
+		7: spki,
+		8: make([]byte, 32),
+	}
 	for k, v := range changes {
 		if all[k] = v; v == nil {
 			delete(all, k)
@@ -266,28 +321,54 @@ func (s *suite) rekeys(der []byte, fx map[uint64]any) {
 	const bad = "not-a-publication"
 	hash, spki, rework := make([]byte, 32), []byte{9}, map[uint64]any{1: make([]byte, 20)}
 	for name, c := range map[string]map[uint64]any{
-		"whole": {}, "by the owner alone": {7: nil}, "without evidence": {8: nil}, "an unknown profile": {1: uint64(math.MaxUint64)}, "an unknown algorithm": {5: int64(1) << 40},
-		"the least algorithm": {5: int64(math.MinInt64)}, "a proof at the limit": {6: make([]byte, profile.MaxSignature)},
-		"of an unproven key": {7: spki}, "in a rework batch": {5: nil, 6: nil, 7: nil, 10: rework},
+		"whole":                {},
+		"by the owner alone":   {7: nil},
+		"without evidence":     {8: nil},
+		"an unknown profile":   {1: uint64(math.MaxUint64)},
+		"an unknown algorithm": {5: int64(1) << 40},
+		"the least algorithm":  {5: int64(math.MinInt64)},
+		"a proof at the limit": {6: make([]byte, profile.MaxSignature)},
+		"of an unproven key":   {7: spki},
+		"in a rework batch":    {5: nil, 6: nil, 7: nil, 10: rework},
 	} {
 		s.entry("entry: a rekey, "+name, "good", opEntry(rekeyBody(der, c), fx))
 	}
 	for name, c := range map[string]map[uint64]any{
-		"no profile": {1: nil}, "no target": {3: nil}, "target of 31 bytes": {3: hash[1:]}, "no previous event": {4: nil}, "no algorithm": {5: nil},
-		"an algorithm too large": {5: uint64(1) << 63}, "no proof": {6: nil}, "a short proof": {6: make([]byte, 63)}, "a long proof": {6: make([]byte, profile.MaxSignature+1)},
-		"SPKI empty": {7: []byte{}}, "evidence of 33 bytes": {8: make([]byte, 33)}, "evidence empty": {8: []byte{}}, "CA of 31 bytes": {9: hash[1:]}, "an unknown key": {11: uint64(1)},
-		"algorithm 0": {5: int64(0)}, "a rework with a proof": {7: nil, 10: rework}, "a rework that the old key signs": {5: nil, 6: nil, 10: rework},
-		"a rework without evidence": {5: nil, 6: nil, 7: nil, 8: nil, 10: rework},
+		"no profile":                      {1: nil},
+		"no target":                       {3: nil},
+		"target of 31 bytes":              {3: hash[1:]},
+		"no previous event":               {4: nil},
+		"no algorithm":                    {5: nil},
+		"an algorithm too large":          {5: uint64(1) << 63},
+		"no proof":                        {6: nil},
+		"a short proof":                   {6: make([]byte, 63)},
+		"a long proof":                    {6: make([]byte, profile.MaxSignature+1)},
+		"SPKI empty":                      {7: []byte{}},
+		"evidence of 33 bytes":            {8: make([]byte, 33)},
+		"evidence empty":                  {8: []byte{}},
+		"CA of 31 bytes":                  {9: hash[1:]},
+		"an unknown key":                  {11: uint64(1)},
+		"algorithm 0":                     {5: int64(0)},
+		"a rework with a proof":           {7: nil, 10: rework},
+		"a rework that the old key signs": {5: nil, 6: nil, 10: rework},
+		"a rework without evidence":       {5: nil, 6: nil, 7: nil, 8: nil, 10: rework},
 	} {
 		s.entry("entry: a rekey, "+name, bad, opEntry(rekeyBody(der, c), fx))
 	}
-	s.entry("entry: a rekey to another certificate", "wrong-certificate", opEntry(rekeyBody([]byte{1}, map[uint64]any{7: nil, 6: slices.Concat(der, make([]byte, 64))[:min(1024, len(der)+64)]}), fx))
+	s.entry("entry: a rekey to another certificate", "wrong-certificate",
+		opEntry(rekeyBody([]byte{1}, map[uint64]any{
+			7: nil,
+			6: slices.Concat(der, make([]byte, 64))[:min(1024, len(der)+64)],
+		}), fx))
 	activation := map[uint64]any{1: hash, 2: uint64(9), 3: der, 4: int64(-8), 5: make([]byte, 64)}
 	of := ledger.Sum(der)
 	activation[1] = of[:]
-	s.entry("entry: an activation posing as a publication", bad, opEntry(ledger.Encode([]any{uint64(5), activation}), fx))
-	s.entry("entry: a rekey by the number of a publication", bad, opEntry(slices.Concat([]byte{0x82, 1}, rekeyBody(der, nil)[2:]), fx))
-	s.entry("entry: a publication by the number of a rekey", bad, opEntry(slices.Concat([]byte{0x82, 3}, ledgertest.Publish(der)[2:]), fx))
+	s.entry("entry: an activation posing as a publication", bad,
+		opEntry(ledger.Encode([]any{uint64(5), activation}), fx))
+	s.entry("entry: a rekey by the number of a publication", bad,
+		opEntry(slices.Concat([]byte{0x82, 1}, rekeyBody(der, nil)[2:]), fx))
+	s.entry("entry: a publication by the number of a rekey", bad,
+		opEntry(slices.Concat([]byte{0x82, 3}, ledgertest.Publish(der)[2:]), fx))
 
 	// A rekey sets its own entry to good, which does not count as a status change.
 	w := s.four

@@ -52,7 +52,9 @@ func (s *suite) files() {
 	s.add("receipt: empty", bad, func(v *vector) { v.Receipt = []byte{} })
 	s.add("status: empty", bad, func(v *vector) { v.Status = []byte{} })
 	s.add("receipt: nothing but the header", bad, func(v *vector) { v.Receipt = []byte("c2sp.org/tlog-proof@v1\n\n") })
-	s.add("receipt: over 137,216 bytes", bad, func(v *vector) { v.Receipt = append(v.Receipt, make([]byte, tlog.MaxProof)...) })
+	s.add("receipt: over 137,216 bytes", bad, func(v *vector) {
+		v.Receipt = append(v.Receipt, make([]byte, tlog.MaxProof)...)
+	})
 	s.add("receipt: a checkpoint", bad, func(v *vector) { _, v.Receipt, _ = bytes.Cut(v.Receipt, []byte("\n\n")) })
 	s.add("receipt: the status", "bad-extra", func(v *vector) { v.Receipt = v.Status })
 	s.add("status: the receipt", "bad-extra", func(v *vector) { v.Status = v.Receipt })
@@ -115,7 +117,8 @@ func (s *suite) notes() {
 	s.receipt("note: size of 63 bits, signed", "not-included", func(d *draft) { d.c.Size = 1<<63 - 1 })
 	s.receipt("note: root of 31 bytes, signed", bad, func(d *draft) {
 		// The body is written by hand, because a draft's root always has 32 bytes.
-		body := strings.Join(strings.SplitAfter(d.c.Body(), "\n")[:2], "") + base64.StdEncoding.EncodeToString(make([]byte, 31)) + "\n"
+		body := strings.Join(strings.SplitAfter(d.c.Body(), "\n")[:2], "") +
+			base64.StdEncoding.EncodeToString(make([]byte, 31)) + "\n"
 		seal := func(sig tlog.Signature, key string, prefix string) string {
 			raw := binary.BigEndian.AppendUint32(nil, sig.ID)
 			raw = append(raw, sig.Bytes[:len(sig.Bytes)-ed25519.SignatureSize]...)
@@ -124,12 +127,15 @@ func (s *suite) notes() {
 		}
 		note := body + "\n" + seal(tlog.SignCheckpoint(d.c, d.c.Origin, d.w.c.Key("ca-a/log")), "ca-a/log", "")
 		for _, m := range d.members {
-			note += seal(tlog.Cosign(d.c, m.name, uint64(m.time), d.w.c.Key(m.key)), m.key, fmt.Sprintf("cosignature/v1\ntime %d\n", m.time))
+			note += seal(tlog.Cosign(d.c, m.name, uint64(m.time), d.w.c.Key(m.key)), m.key,
+				fmt.Sprintf("cosignature/v1\ntime %d\n", m.time))
 		}
 		d.raw = []byte(note)
 	})
 	stranger := tlog.Signature{Name: "stranger", ID: 1, Bytes: []byte{1}}
-	s.receipt("note: 100 signatures", "good", func(d *draft) { d.lines = slices.Repeat([]tlog.Signature{stranger}, 96) })
+	s.receipt("note: 100 signatures", "good", func(d *draft) {
+		d.lines = slices.Repeat([]tlog.Signature{stranger}, 96)
+	})
 	s.receipt("note: 101 signatures", bad, func(d *draft) { d.lines = slices.Repeat([]tlog.Signature{stranger}, 97) })
 	fill := func(d *draft, size int) {
 		room := size - len(d.note()) - len("\u2014 s \n") // for base64; the name takes up the remainder modulo 4

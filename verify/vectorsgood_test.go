@@ -16,7 +16,8 @@ func (s *suite) good(t testing.TB) {
 		index, der := other.indexOf["ACME-1"], other.certs["ACME-1"]
 		s.add(fmt.Sprintf("good: %d members", n), "good", func(v *vector) {
 			v.Policy, v.Cert = other.c.Policy().Format(), der
-			v.Receipt, v.Status = other.receiptOf(index, other.size(), der).file(), other.statusOf(index, other.size(), 0).file()
+			v.Receipt, v.Status = other.receiptOf(index, other.size(), der).file(),
+				other.statusOf(index, other.size(), 0).file()
 		})
 		s.add(fmt.Sprintf("%d members, another consortium's policy", n), "quorum-not-reached", func(v *vector) {
 			v.Policy = append(w.c.Policy().Format(), "# same keys, other quorum\n"...)
@@ -46,17 +47,24 @@ func (s *suite) good(t testing.TB) {
 	s.addDevice("suspended", "suspended", "ACME-S", "change/2/ACME-S")
 	s.addDevice("suspended, in the second chunk", "suspended", "ACME-S2", "change/2/ACME-S2")
 	s.add("published only", "published", func(v *vector) { v.PublishedOnly, v.Status = true, nil })
-	s.add("published only, of a time long ago", "published", func(v *vector) { v.PublishedOnly, v.Status, v.Now = true, nil, 0 })
+	s.add("published only, of a time long ago", "published", func(v *vector) {
+		v.PublishedOnly, v.Status, v.Now = true, nil, 0
+	})
 	s.add("no status", "status-not-checked", func(v *vector) { v.Status = nil })
 	s.add("good: receipt of an older checkpoint", "good", func(v *vector) {
 		v.Receipt = w.receiptOf(w.indexOf["ACME-A"], w.sizes[1], v.Cert).file()
 	})
 	s.status("good: all members", "good", times(asOf, asOf, asOf, asOf))
-	s.receipt("good: all log keys", "good", func(d *draft) { d.logs = []string{"ca-a/log", "ca-b/log", "ca-c/log", "ca-d/log"} })
+	s.receipt("good: all log keys", "good", func(d *draft) {
+		d.logs = []string{"ca-a/log", "ca-b/log", "ca-c/log", "ca-d/log"}
+	})
 	s.receipt("good: another member's log key", "good", func(d *draft) { d.logs = []string{"ca-d/log"} })
 	s.receipt("good: strangers signed too", "good", func(d *draft) {
-		d.lines = []tlog.Signature{{Name: "stranger\x7f#", ID: 1, Bytes: []byte{0}}, {Name: strings.Repeat("n", 300), ID: 2, Bytes: make([]byte, 3309)},
-			{Name: "stranger\x7f#", ID: 1, Bytes: []byte{0}}}
+		d.lines = []tlog.Signature{
+			{Name: "stranger\x7f#", ID: 1, Bytes: []byte{0}},
+			{Name: strings.Repeat("n", 300), ID: 2, Bytes: make([]byte, 3309)},
+			{Name: "stranger\x7f#", ID: 1, Bytes: []byte{0}},
+		}
 	})
 	s.receipt("good: with member sets", "good", func(d *draft) { d.receipt.MemberSets = [][]byte{{}, {1}} })
 }

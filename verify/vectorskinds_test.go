@@ -14,24 +14,35 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// operationSamples returns arguments for every operation. The samples of an operation that verifiers read must be valid,
-// and must together set every field. The others only need the right type.
+// operationSamples returns arguments for every operation. The samples of an operation that verifiers read must be
+// valid, and must together set every field. The others only need the right type.
 func operationSamples(der []byte) map[ledger.Op][]any {
 	h, proof := ledger.Hash{1}, make([]byte, 64)
 	return map[ledger.Op][]any{
-		ledger.OpPublish: {&ledger.Publish{Profile: 1, Certificate: der, CA: &h, Attested: true}, &ledger.Publish{Profile: 1, Commitment: &h}},
-		ledger.OpStatus: {&ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: h, LogIndex: new(uint64(1)),
-			Reason: ledger.Superseded, Invalidity: new(ledger.Millis(1)), Previous: new(uint64(1)), SPKI: []byte{1}}},
-		ledger.OpRekey: {&ledger.Rekey{Profile: 1, Certificate: der, Target: h, Previous: 1, Alg: -8, Proof: proof, SPKI: []byte{1},
-			Evidence: &h, CA: &h}, &ledger.Rekey{Profile: 1, Certificate: der, Target: h, Previous: 1, Evidence: &h, CA: &h,
+		ledger.OpPublish: {&ledger.Publish{Profile: 1, Certificate: der, CA: &h, Attested: true},
+			&ledger.Publish{Profile: 1, Commitment: &h}},
+		ledger.OpStatus: {&ledger.StatusChange{
+			Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: h, LogIndex: new(uint64(1)),
+			Reason: ledger.Superseded, Invalidity: new(ledger.Millis(1)), Previous: new(uint64(1)), SPKI: []byte{1},
+		}},
+		ledger.OpRekey: {&ledger.Rekey{
+			Profile: 1, Certificate: der, Target: h, Previous: 1, Alg: -8, Proof: proof, SPKI: []byte{1}, Evidence: &h,
+			CA: &h,
+		}, &ledger.Rekey{Profile: 1, Certificate: der, Target: h, Previous: 1, Evidence: &h, CA: &h,
 			Rework: &ledger.ReworkProof{Batch: ledger.BatchID{1}, Path: []ledger.Hash{h}, Attested: true}}},
-		ledger.OpTransfer:       {&ledger.Transfer{Target: h, Previous: 1, To: ledger.OrgID{1}, Evidence: &h}},
-		ledger.OpActivate:       {&ledger.Activate{Target: h, Previous: 1, Attested: &h}},
-		ledger.OpRetire:         {&ledger.Retire{Target: h, Previous: 1, Evidence: &h}},
-		ledger.OpReturn:         {&ledger.Return{Target: h, Previous: 1, Evidence: &h}},
-		ledger.OpIssue:          {&ledger.Issue{CA: h, Certificate: der, Evidence: h, Device: &h}, &ledger.Issue{CA: h, Certificate: der}},
-		ledger.OpVote:           {&ledger.Vote{Proposal: 1, Choice: ledger.Approve, Digest: h, Signatures: []ledger.MemberSignature{{Key: h, Signature: proof}}}},
-		ledger.OpBulkRevocation: {&ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: h[:], From: 1, Reason: ledger.Superseded}},
+		ledger.OpTransfer: {&ledger.Transfer{Target: h, Previous: 1, To: ledger.OrgID{1}, Evidence: &h}},
+		ledger.OpActivate: {&ledger.Activate{Target: h, Previous: 1, Attested: &h}},
+		ledger.OpRetire:   {&ledger.Retire{Target: h, Previous: 1, Evidence: &h}},
+		ledger.OpReturn:   {&ledger.Return{Target: h, Previous: 1, Evidence: &h}},
+		ledger.OpIssue: {&ledger.Issue{CA: h, Certificate: der, Evidence: h, Device: &h},
+			&ledger.Issue{CA: h, Certificate: der}},
+		ledger.OpVote: {&ledger.Vote{
+			Proposal: 1, Choice: ledger.Approve, Digest: h,
+			Signatures: []ledger.MemberSignature{{Key: h, Signature: proof}},
+		}},
+		ledger.OpBulkRevocation: {&ledger.BulkRevocation{
+			Scope: ledger.ScopeLineKey, Target: h[:], From: 1, Reason: ledger.Superseded,
+		}},
 
 		ledger.OpForeign:            {&ledger.Foreign{}},
 		ledger.OpBatch:              {&ledger.Manifest{}},
@@ -80,12 +91,17 @@ func entrySamples(der []byte, revoked uint64) map[ledger.Kind][]byte {
 // both directly and by a bulk revocation of its owner.
 func effectsSample(der []byte, revoked uint64, owner ledger.OrgID) ledger.Effects {
 	h := ledger.Hash{1}
-	return ledger.Effects{Owner: &owner, Evidence: 1, Protection: new(uint64(1)), Possession: 1, Endorser: &h, Namespaces: []ledger.OrgID{owner},
-		Runs: []ledger.Run{{First: revoked, Count: 1, Status: ledger.Revoked}}, Profile: 1, Device: &h, Time: 1, Batch: &ledger.BatchID{1},
-		HolderID: &owner, ProtocolVersion: 1, Authority: ledger.ByOwner, Members: []uint64{1}, Decision: ledger.Approved,
+	return ledger.Effects{
+		Owner: &owner, Evidence: 1, Protection: new(uint64(1)), Possession: 1, Endorser: &h,
+		Namespaces: []ledger.OrgID{owner}, Runs: []ledger.Run{{First: revoked, Count: 1, Status: ledger.Revoked}},
+		Profile: 1, Device: &h, Time: 1, Batch: &ledger.BatchID{1}, HolderID: &owner, ProtocolVersion: 1,
+		Authority: ledger.ByOwner, Members: []uint64{1}, Decision: ledger.Approved,
 		BulkRevocations: []ledger.BulkRevocationEffect{{Scope: ledger.ScopeOrganisation, Target: owner[:]}},
-		Call:            &ledger.CallEffect{Version: 1, Submitter: "op-one", Work: 1, Writes: 1, Result: der, Events: []ledger.CallEvent{{Name: "e"}}},
-		ServiceKey:      &h, Unproven: true, Foreign: true, Serial: "ACME-1"}
+		Call: &ledger.CallEffect{
+			Version: 1, Submitter: "op-one", Work: 1, Writes: 1, Result: der, Events: []ledger.CallEvent{{Name: "e"}},
+		},
+		ServiceKey: &h, Unproven: true, Foreign: true, Serial: "ACME-1",
+	}
 }
 
 // epochSample returns an epoch with its optional fields set.
@@ -110,11 +126,16 @@ func (s *suite) kinds() {
 	der, revoked := s.vectors[0].Cert, s.four.indexOf["ACME-K"]
 	for kind, entry := range entrySamples(der, revoked) {
 		s.entry(fmt.Sprintf("kind: entry %d as a publication", kind), "not-a-publication", entry)
-		s.causeEntry(fmt.Sprintf("kind: entry %d as a cause", kind), either(kind == ledger.KindWrite, "revoked", "bad-cause"), entry)
+		s.causeEntry(fmt.Sprintf("kind: entry %d as a cause", kind),
+			either(kind == ledger.KindWrite, "revoked", "bad-cause"), entry)
 	}
 	for op, samples := range operationSamples(der) {
 		for i, args := range samples {
-			leaf := &ledger.OpEntry{Tx: 7, Body: ledger.EncodeBody(op, args), Effects: effectsSample(der, revoked, s.four.c.Org("acme-cells"))}
+			leaf := &ledger.OpEntry{
+				Tx:      7,
+				Body:    ledger.EncodeBody(op, args),
+				Effects: effectsSample(der, revoked, s.four.c.Org("acme-cells")),
+			}
 			want := "not-a-publication"
 			if p := ledger.PublicationOf(args); p != nil {
 				want = either(bytes.Equal(p.Certificate, der), "good", "wrong-certificate")
@@ -128,8 +149,19 @@ func (s *suite) kinds() {
 	testkit.Check(s.four.t, err)
 	s.epoch("epoch: all optional fields", "good", epochSample(*last.Epoch).Encode())
 	e := last.Epoch
-	s.epoch("epoch: a signed header with a third element", "not-an-epoch", ledger.Encode([]any{1, ledger.KindEpoch, map[uint64]any{
-		1: [][]byte{e.Header.Header, e.Header.Signature, {}}, 2: e.First, 3: e.StatusRoot, 4: e.ProtocolVersion, 5: e.MemberSet, 6: []any{}}}))
+	s.epoch("epoch: a signed header with a third element", "not-an-epoch",
+		ledger.Encode([]any{
+			1,
+			ledger.KindEpoch,
+			map[uint64]any{
+				1: [][]byte{e.Header.Header, e.Header.Signature, {}},
+				2: e.First,
+				3: e.StatusRoot,
+				4: e.ProtocolVersion,
+				5: e.MemberSet,
+				6: []any{},
+			},
+		}))
 	call := func(key uint64, v any) map[uint64]any {
 		return withKey(map[uint64]any{1: 1, 2: "op-one", 3: 1}, key, v)
 	}
@@ -179,11 +211,15 @@ func (s *suite) endorsers() {
 		"its operator's CA as service key": {"bad-cause", operator, ledger.ScopeLineKey, ca[:]},
 	} {
 		publication := &ledger.OpEntry{Body: ledgertest.Publish(der), Effects: c.published}
-		cut := &ledger.OpEntry{Body: ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: c.scope, Target: c.target}),
-			Effects: ledger.Effects{BulkRevocations: []ledger.BulkRevocationEffect{{Scope: c.scope, Target: c.target}}}}
+		cut := &ledger.OpEntry{
+			Body: ledger.EncodeBody(ledger.OpBulkRevocation,
+				ledger.BulkRevocation{Scope: c.scope, Target: c.target}),
+			Effects: ledger.Effects{BulkRevocations: []ledger.BulkRevocationEffect{{Scope: c.scope, Target: c.target}}},
+		}
 		other := w.with(map[uint64][]byte{index: publication.Encode(), at: cut.Encode()})
 		s.add("bulk revocation of "+name, c.want, func(v *vector) {
-			v.Cert, v.Receipt, v.Status = der, other.receiptOf(index, w.size(), der).file(), other.statusOf(index, w.size(), at).file()
+			v.Cert, v.Receipt, v.Status = der, other.receiptOf(index, w.size(), der).file(),
+				other.statusOf(index, w.size(), at).file()
 		})
 	}
 }
@@ -211,8 +247,8 @@ func (s *suite) writes() {
 	})
 }
 
-// TestEveryKindHasAVector fails when the ledger gains a kind of entry, an operation or a field that verifiers read, until
-// the samples above have it. TestIndependentVerifiers then shows whether the other verifiers must change.
+// TestEveryKindHasAVector fails when the ledger gains a kind of entry, an operation or a field that verifiers read,
+// until the samples above have it. TestIndependentVerifiers then shows whether the other verifiers must change.
 func TestEveryKindHasAVector(t *testing.T) {
 	der := []byte{1}
 	entries, operations := entrySamples(der, 1), operationSamples(der)
@@ -234,7 +270,10 @@ func TestEveryKindHasAVector(t *testing.T) {
 		}
 	}
 	effects := effectsSample(der, 1, ledger.OrgID{1})
-	required := ledger.Epoch{Header: ledger.SignedHeader{Header: der}, First: 1, StatusRoot: ledger.Hash{1}, ProtocolVersion: 1, MemberSet: ledger.Hash{1}}
+	required := ledger.Epoch{
+		Header: ledger.SignedHeader{Header: der}, First: 1, StatusRoot: ledger.Hash{1}, ProtocolVersion: 1,
+		MemberSet: ledger.Hash{1},
+	}
 	wantEveryField(t, epochSample(required))
 	wantEveryField(t, &effects)
 	wantEveryField(t, effects.Call)

@@ -51,13 +51,17 @@ func (s *suite) logs() {
 			v.Receipt = w.receiptOf(w.indexOf["ACME-A"], w.size(), v.Cert).do(in(log))
 			v.Status = w.statusOf(w.indexOf["ACME-A"], w.size(), 0).do(in(log))
 		})
-		s.add(fmt.Sprintf("log %d: its policy is good for what log 0 signed", log), "good", func(v *vector) { v.Policy = policy })
+		s.add(fmt.Sprintf("log %d: its policy is good for what log 0 signed", log), "good",
+			func(v *vector) { v.Policy = policy })
 		s.add(fmt.Sprintf("log %d: its policy is good for every log", log), "good", func(v *vector) {
 			v.Policy = policy
 			v.Status = w.statusOf(w.indexOf["ACME-A"], w.size(), 0).do(in(3))
 		})
 		s.addDevice(fmt.Sprintf("log %d: revoked", log), "revoked", "ACME-K2", "change/1/ACME-K2", in(log))
-		s.both(fmt.Sprintf("log %d: q-1 cosignatures", log), "quorum-not-reached", func(d *draft) { in(log)(d); d.members = d.members[:2] })
+		s.both(fmt.Sprintf("log %d: q-1 cosignatures", log), "quorum-not-reached", func(d *draft) {
+			in(log)(d)
+			d.members = d.members[:2]
+		})
 		s.both(fmt.Sprintf("log %d: signed as log 0", log), "no-log-signature", func(d *draft) {
 			old := d.c
 			in(log)(d)
@@ -73,13 +77,29 @@ func (s *suite) logs() {
 			in(log)(d)
 			d.logs, d.lines = nil, []tlog.Signature{sig}
 		})
-		s.both(fmt.Sprintf("log %d: log signature by a stranger", log), "no-log-signature", func(d *draft) { in(log)(d); d.logs = []string{"ca-a/block"} })
+		s.both(fmt.Sprintf("log %d: log signature by a stranger", log), "no-log-signature", func(d *draft) {
+			in(log)(d)
+			d.logs = []string{"ca-a/block"}
+		})
 	}
-	for name, origin := range map[string]string{"leading zeros": "test.example/main/01", "two zeros": "test.example/main/00", "a sign": "test.example/main/-1",
-		"65 bits": "test.example/main/18446744073709551616", "many digits": "test.example/main/" + strings.Repeat("9", 100), "hexadecimal": "test.example/main/0x1",
-		"other digits": "test.example/main/\u0661", "no number": "test.example/main/", "no channel": "test.example/main", "a number more": "test.example/main/1/1",
-		"a letter": "test.example/main/a", "another channel, log 1": "test.example/other/1", "a longer channel": "test.example/main2/1", "another consortium, log 1": "other.example/main/1",
-		"a part before": "x/test.example/main/1", "an empty part": "test.example//main/1"} {
+	for name, origin := range map[string]string{
+		"leading zeros":             "test.example/main/01",
+		"two zeros":                 "test.example/main/00",
+		"a sign":                    "test.example/main/-1",
+		"65 bits":                   "test.example/main/18446744073709551616",
+		"many digits":               "test.example/main/" + strings.Repeat("9", 100),
+		"hexadecimal":               "test.example/main/0x1",
+		"other digits":              "test.example/main/\u0661",
+		"no number":                 "test.example/main/",
+		"no channel":                "test.example/main",
+		"a number more":             "test.example/main/1/1",
+		"a letter":                  "test.example/main/a",
+		"another channel, log 1":    "test.example/other/1",
+		"a longer channel":          "test.example/main2/1",
+		"another consortium, log 1": "other.example/main/1",
+		"a part before":             "x/test.example/main/1",
+		"an empty part":             "test.example//main/1",
+	} {
 		s.both("origin with "+name, "wrong-origin", func(d *draft) { d.c.Origin = origin })
 	}
 	s.policiesOfLogs()
@@ -104,7 +124,9 @@ func (s *suite) collidingKeyIDs() {
 	for _, log := range []uint64{0, 1} {
 		p := w.c.Set.Policy(log)
 		for _, name := range collidingKeys {
-			p.Logs = append(p.Logs, tlog.PolicyLog{Key: tlog.VKey{Name: p.Origin, Type: tlog.TypeLog, Public: public(w.c.Key(name))}})
+			p.Logs = append(p.Logs, tlog.PolicyLog{
+				Key: tlog.VKey{Name: p.Origin, Type: tlog.TypeLog, Public: public(w.c.Key(name))},
+			})
 		}
 		under := func(name, want string, mutate func(*draft)) {
 			s.add(fmt.Sprintf("log keys of one id, policy of log %d: %s", log, name), want, func(v *vector) {
@@ -170,7 +192,9 @@ func (s *suite) epochsOfLogs() {
 	} {
 		other := w.with(map[uint64][]byte{end: s.at(c.block)})
 		name := fmt.Sprintf("a block of log %d under log %d", c.block, c.checkpoint)
-		s.add("epoch: "+name, c.want, func(v *vector) { v.Status = other.statusOf(index, w.size(), 0).do(in(c.checkpoint)) })
+		s.add("epoch: "+name, c.want, func(v *vector) {
+			v.Status = other.statusOf(index, w.size(), 0).do(in(c.checkpoint))
+		})
 		s.add("snapshot: "+name, c.want, func(v *vector) { v.Status = other.snapshot(w.size(), in(c.checkpoint)) })
 	}
 	// A receipt alone says nothing about blocks.
@@ -194,7 +218,17 @@ func (s *suite) malformedHeaders() {
 	if err != nil {
 		panic(err)
 	}
-	m := map[uint64]any{1: real.Version, 2: real.Channel[:], 3: uint64(0), 4: real.Height, 5: real.View, 6: real.Previous[:], 7: real.Payload[:], 8: uint64(real.Time), 9: real.Proposer[:]}
+	m := map[uint64]any{
+		1: real.Version,
+		2: real.Channel[:],
+		3: uint64(0),
+		4: real.Height,
+		5: real.View,
+		6: real.Previous[:],
+		7: real.Payload[:],
+		8: uint64(real.Time),
+		9: real.Proposer[:],
+	}
 	headers := encoded(m)
 	headers["nothing"] = []byte{}
 	headers["version 0"] = ledger.Encode(&ledger.Header{})
@@ -204,15 +238,21 @@ func (s *suite) malformedHeaders() {
 		e := *entry.Epoch
 		e.Header.Header = raw
 		other := w.with(map[uint64][]byte{end: e.Encode()})
-		s.add("epoch, header: "+name, "not-an-epoch", func(v *vector) { v.Status = other.statusOf(index, w.size(), 0).file() })
+		s.add("epoch, header: "+name, "not-an-epoch", func(v *vector) {
+			v.Status = other.statusOf(index, w.size(), 0).file()
+		})
 	}
 	e := *entry.Epoch
 	e.Header.Header = []byte{}
 	other := w.with(map[uint64][]byte{end: e.Encode()})
-	s.add("epoch: no header, under log 1", "not-an-epoch", func(v *vector) { v.Status = other.statusOf(index, w.size(), 0).do(in(1)) })
+	s.add("epoch: no header, under log 1", "not-an-epoch", func(v *vector) {
+		v.Status = other.statusOf(index, w.size(), 0).do(in(1))
+	})
 	e.Header.Header, e.Header.Signature = ledger.Encode(real), []byte{}
 	other = w.with(map[uint64][]byte{end: e.Encode()})
-	s.add("epoch: no signature of the header", "good", func(v *vector) { v.Status = other.statusOf(index, w.size(), 0).file() })
+	s.add("epoch: no signature of the header", "good", func(v *vector) {
+		v.Status = other.statusOf(index, w.size(), 0).file()
+	})
 }
 
 // continuations adds vectors in which log 4 has continued after a lost quorum.
@@ -239,7 +279,10 @@ func (s *suite) continuations() {
 		{"a new receipt of the same log", "good", 4, index, uint64(asOf)},
 	} {
 		other := continued(ledger.Continuation{Log: 4, Size: c.kept, Time: c.time})
-		for kind, status := range map[string][]byte{"status": other.statusOf(index, w.size(), 0).do(in(4)), "snapshot": other.snapshot(w.size(), in(4))} {
+		for kind, status := range map[string][]byte{
+			"status":   other.statusOf(index, w.size(), 0).do(in(4)),
+			"snapshot": other.snapshot(w.size(), in(4)),
+		} {
 			s.add(fmt.Sprintf("continuation: %s with a %s", c.name, kind), c.want, func(v *vector) {
 				v.Receipt, v.Status = w.receiptOf(index, w.size(), v.Cert).do(in(c.receipt)), status
 			})
@@ -298,7 +341,8 @@ func TestEveryCallerJoinsAlike(t *testing.T) {
 		e := verify.Evidence{Receipt: v.Receipt, Status: v.Status}
 		_, _, evidenceErr := e.Verify(policy, v.Cert, time.Unix(v.Now, 0), time.Hour, nil)
 		for _, err := range []error{statusErr, evidenceErr} {
-			if code, _ := reason.CodeOf(err); (err == nil) != (v.Want == "good") || err != nil && code.String() != v.Want {
+			code, _ := reason.CodeOf(err)
+			if (err == nil) != (v.Want == "good") || err != nil && code.String() != v.Want {
 				t.Errorf("%s: got %v, want %s", v.Name, err, v.Want)
 			}
 		}

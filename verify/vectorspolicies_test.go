@@ -36,7 +36,8 @@ func (s *suite) policies() {
 	pub := func(name string) ed25519.PublicKey { return public(w.c.Key(name)) }
 	origin := w.c.Set.Origin(0)
 
-	set("comments, tabs and blank lines", "good", "# \xff\xfe \u2028 # \n\n \t \n\t#log\n"+strings.NewReplacer(" ", "\t  ").Replace(good)+" \n#")
+	set("comments, tabs and blank lines", "good",
+		"# \xff\xfe \u2028 # \n\n \t \n\t#log\n"+strings.NewReplacer(" ", "\t  ").Replace(good)+" \n#")
 	s.vectors[len(s.vectors)-1].Policy = append(s.vectors[len(s.vectors)-1].Policy, '\n')
 	set("another group name", "good", strings.ReplaceAll(good, "members", "all-of-us"))
 	set("any order", "good", witnesses+logs+group+quorum)
@@ -49,19 +50,27 @@ func (s *suite) policies() {
 	last.Receipt = w.receiptOf(w.indexOf["ACME-A"], w.size(), last.Cert).do(times(1, 2, 3, 4))
 	set("any", "policy-breaks-quorum", strings.Replace(good, "members 3", "members any", 1))
 	set("2 of 4", "policy-breaks-quorum", strings.Replace(good, "members 3", "members 2", 1))
-	set("2 of 3", "policy-breaks-quorum", logs+strings.Join(lines[4:7], "")+"group members 2 ca-a ca-b ca-c\nquorum members\n")
+	set("2 of 3", "policy-breaks-quorum",
+		logs+strings.Join(lines[4:7], "")+"group members 2 ca-a ca-b ca-c\nquorum members\n")
 	set("3 of 3", "good", logs+strings.Join(lines[4:7], "")+"group members 3 ca-a ca-b ca-c\nquorum members\n")
 	set("quorum none", "policy-breaks-quorum", logs+witnesses+"quorum none\n")
 	set("quorum none, with a group", "policy-breaks-quorum", logs+witnesses+"group g 1 ca-a\nquorum none\n")
 	set("quorum none, no witness", "policy-breaks-quorum", logs+"quorum none\n")
 	set("one witness", "good", logs+witness+"quorum ca-a\n")
 	set("one witness, in a group", "good", logs+witness+"group g any ca-a\nquorum g\n")
-	for i, url := range []string{"https://a.example/log", "http://[::1]:8080/?q=%zz", "https://a_b.example:65535", "http://x?y@z", "https://" + strings.Repeat("a", 504)} {
+	for i, url := range []string{
+		"https://a.example/log", "http://[::1]:8080/?q=%zz", "https://a_b.example:65535", "http://x?y@z",
+		"https://" + strings.Repeat("a", 504),
+	} {
 		swap(fmt.Sprintf("good URL %d of a log", i), "good", log, strings.TrimSpace(log)+" "+url+"\n")
 		swap(fmt.Sprintf("good URL %d of a witness", i), "good", witness, strings.TrimSpace(witness)+" "+url+"\n")
 	}
-	for i, url := range []string{"ftp://a/", "https:/a", "https://", "https:///a", "https://:80/", "https://u@a/", "https://u:p@a/", "https://a/#b", "HTTPS://a/",
-		"https://a\u00a0b/", "https://a/\u00e9", "https://a/\xff", "//a/", "a", "https://[::1/", "https://a:/", "https://a:123456/", "https://a b", "https://" + strings.Repeat("a", 505), "https://a%41/", "https://a\\b/"} {
+	for i, url := range []string{
+		"ftp://a/", "https:/a", "https://", "https:///a", "https://:80/", "https://u@a/", "https://u:p@a/",
+		"https://a/#b", "HTTPS://a/", "https://a\u00a0b/", "https://a/\u00e9", "https://a/\xff", "//a/", "a",
+		"https://[::1/", "https://a:/", "https://a:123456/", "https://a b", "https://" + strings.Repeat("a", 505),
+		"https://a%41/", "https://a\\b/",
+	} {
 		swap(fmt.Sprintf("bad URL %d of a log", i), bad, log, strings.TrimSpace(log)+" "+url+"\n")
 		swap(fmt.Sprintf("bad URL %d of a witness", i), bad, witness, strings.TrimSpace(witness)+" "+url+"\n")
 	}
@@ -104,19 +113,24 @@ func (s *suite) policies() {
 	set("group with a keyword", bad, logs+witnesses+"group members 4 "+names+" none\nquorum members\n")
 	set("group with a keyword, all", bad, logs+witnesses+"group members 4 "+names+" all\nquorum members\n")
 	set("group with one member twice", bad, logs+witnesses+"group members 4 "+names+" ca-a\nquorum members\n")
-	set("group with one member twice, one left out", bad, logs+witnesses+"group members 3 ca-a ca-b ca-c ca-c\nquorum members\n")
-	set("group with a keyword for a member", bad, logs+witnesses+"group members 3 ca-a ca-b ca-c none\nquorum members\n")
+	set("group with one member twice, one left out", bad,
+		logs+witnesses+"group members 3 ca-a ca-b ca-c ca-c\nquorum members\n")
+	set("group with a keyword for a member", bad,
+		logs+witnesses+"group members 3 ca-a ca-b ca-c none\nquorum members\n")
 	set("another word for quorum", bad, logs+witnesses+group+"trust members\n")
 	set("quorum with a URL", bad, logs+witnesses+group+"quorum members https://a.example/\n")
-	set("log with two URLs", bad, strings.TrimSpace(log)+" https://a.example/ https://b.example/\n"+witnesses+group+quorum)
+	set("log with two URLs", bad,
+		strings.TrimSpace(log)+" https://a.example/ https://b.example/\n"+witnesses+group+quorum)
 	set("the only witness twice the quorum", bad, logs+witness+"quorum ca-a\nquorum ca-a\n")
 	set("5 of 4, quorum none", bad, logs+witnesses+"group members 5 "+names+"\nquorum none\n")
 	set("all of no members, quorum none", bad, logs+witnesses+"group members all\nquorum none\n")
 	set("any of no members, quorum none", bad, logs+witnesses+"group members any\nquorum none\n")
-	set("witness named as the group, quorum none", bad, logs+witnesses+group+"witness members "+key("test.example/ca-e", 4, pub("x"))+"\nquorum none\n")
+	set("witness named as the group, quorum none", bad,
+		logs+witnesses+group+"witness members "+key("test.example/ca-e", 4, pub("x"))+"\nquorum none\n")
 	set("two groups, quorum none", bad, logs+witnesses+group+"group more 3 "+names+"\nquorum none\n")
 	set("group without one witness", bad, logs+witnesses+"group members 3 ca-a ca-b ca-c\nquorum members\n")
-	set("witness after the group", bad, logs+strings.Join(lines[4:7], "")+"group members 3 ca-a ca-b ca-c\nquorum members\n"+lines[7])
+	set("witness after the group", bad,
+		logs+strings.Join(lines[4:7], "")+"group members 3 ca-a ca-b ca-c\nquorum members\n"+lines[7])
 	set("a witness of many as quorum", bad, logs+witnesses+"quorum ca-a\n")
 	set("a witness as quorum, and a group", bad, logs+witness+"group g 1 ca-a\nquorum ca-a\n")
 	for _, k := range []string{"0", "5", "03", "+3", "-3", "3.0", "ALL", "0x3", "\u0663", "", "18446744073709551619"} {
@@ -137,7 +151,8 @@ func (s *suite) policies() {
 	witnessesOf := func(n int) string {
 		var b, g strings.Builder
 		for i := range n {
-			fmt.Fprintf(&b, "witness w%d %s\n", i, key(fmt.Sprintf("w/%d", i), 4, bytes.Repeat([]byte{byte(i + 1)}, 32)))
+			fmt.Fprintf(&b, "witness w%d %s\n",
+				i, key(fmt.Sprintf("w/%d", i), 4, bytes.Repeat([]byte{byte(i + 1)}, 32)))
 			fmt.Fprintf(&g, " w%d", i)
 		}
 		return b.String() + "group g all" + g.String() + "\nquorum g\n"
@@ -148,22 +163,33 @@ func (s *suite) policies() {
 	set("log key twice", bad, log+good)
 	set("log key twice, at a distance", bad, good+log)
 	set("witness name twice", bad, strings.Replace(good, "witness ca-b", "witness ca-a", 1))
-	set("cosigner name twice", bad, logs+witnesses+"witness ca-e "+key(w.c.Set.CosignerName("ca-a"), 4, pub("x"))+"\ngroup members 4 "+names+" ca-e\nquorum members\n")
-	set("cosigning key twice", bad, logs+witnesses+"witness ca-e "+key("test.example/ca-e", 4, pub("ca-a/cosigning"))+"\ngroup members 4 "+names+" ca-e\nquorum members\n")
-	set("cosigning key is a log key", bad, logs+witnesses+"witness ca-e "+key("test.example/ca-e", 4, pub("ca-a/log"))+"\ngroup members 4 "+names+" ca-e\nquorum members\n")
-	set("a fifth witness", "quorum-not-reached", logs+witnesses+"witness ca-e "+key("test.example/ca-e", 4, pub("x"))+"\ngroup members 4 "+names+" ca-e\nquorum members\n")
-	for _, n := range []string{"log", "witness", "group", "quorum", "all", "any", "none", "a+b", "a#b", "a\u00a0b", "a\u0085b", "\xff", strings.Repeat("n", 256)} {
-		set(fmt.Sprintf("witness named %.10q", n), bad, logs+"witness "+n+strings.TrimPrefix(witness, "witness ca-a")+"quorum "+n+"\n")
+	set("cosigner name twice", bad, logs+witnesses+"witness ca-e "+key(w.c.Set.CosignerName("ca-a"), 4, pub("x"))+
+		"\ngroup members 4 "+names+" ca-e\nquorum members\n")
+	set("cosigning key twice", bad, logs+witnesses+"witness ca-e "+key("test.example/ca-e", 4, pub("ca-a/cosigning"))+
+		"\ngroup members 4 "+names+" ca-e\nquorum members\n")
+	set("cosigning key is a log key", bad, logs+witnesses+"witness ca-e "+key("test.example/ca-e", 4, pub("ca-a/log"))+
+		"\ngroup members 4 "+names+" ca-e\nquorum members\n")
+	set("a fifth witness", "quorum-not-reached", logs+witnesses+"witness ca-e "+key("test.example/ca-e", 4, pub("x"))+
+		"\ngroup members 4 "+names+" ca-e\nquorum members\n")
+	for _, n := range []string{
+		"log", "witness", "group", "quorum", "all", "any", "none", "a+b", "a#b", "a\u00a0b", "a\u0085b", "\xff",
+		strings.Repeat("n", 256),
+	} {
+		set(fmt.Sprintf("witness named %.10q", n), bad,
+			logs+"witness "+n+strings.TrimPrefix(witness, "witness ca-a")+"quorum "+n+"\n")
 	}
-	set("witness name of 255 bytes", "good", logs+"witness "+strings.Repeat("n", 255)+strings.TrimPrefix(witness, "witness ca-a")+"quorum "+strings.Repeat("n", 255)+"\n")
+	set("witness name of 255 bytes", "good", logs+"witness "+strings.Repeat("n", 255)+
+		strings.TrimPrefix(witness, "witness ca-a")+"quorum "+strings.Repeat("n", 255)+"\n")
 	for name, k := range map[string]string{
-		"of type 4":                key(origin, 4, pub("x")),
-		"of type 2":                key(origin, 2, pub("x")),
-		"of 31 bytes":              key(origin, 1, pub("x")[:31]),
-		"of 33 bytes":              key(origin, 1, append(slices.Clone(pub("x")), 0)),
-		"of no bytes":              origin + "+00000000+",
-		"with another id":          origin + "+00000000+" + strings.SplitN(key(origin, 1, pub("x")), "+", 3)[2],
-		"with an id in capitals":   origin + "+" + strings.ToUpper(strings.SplitN(key(origin, 1, pub("cap")), "+", 3)[1]) + "+" + strings.SplitN(key(origin, 1, pub("cap")), "+", 3)[2],
+		"of type 4":       key(origin, 4, pub("x")),
+		"of type 2":       key(origin, 2, pub("x")),
+		"of 31 bytes":     key(origin, 1, pub("x")[:31]),
+		"of 33 bytes":     key(origin, 1, append(slices.Clone(pub("x")), 0)),
+		"of no bytes":     origin + "+00000000+",
+		"with another id": origin + "+00000000+" + strings.SplitN(key(origin, 1, pub("x")), "+", 3)[2],
+		"with an id in capitals": origin + "+" +
+			strings.ToUpper(strings.SplitN(key(origin, 1, pub("cap")), "+", 3)[1]) + "+" +
+			strings.SplitN(key(origin, 1, pub("cap")), "+", 3)[2],
 		"with a long id":           strings.Replace(key(origin, 1, pub("x")), "+", "+0", 1),
 		"without an id":            origin + "+" + strings.SplitN(key(origin, 1, pub("x")), "+", 3)[2],
 		"with junk":                key(origin, 1, pub("x")) + "*",
@@ -178,13 +204,17 @@ func (s *suite) policies() {
 		set("log key "+name, bad, "log "+k+"\n"+witnesses+group+quorum)
 		set("log key "+name+", beside others", bad, good+"log "+k+"\n")
 	}
-	set("origin of 255 bytes", "wrong-origin", "log "+key(strings.Repeat("o", 255), 1, pub("x"))+"\n"+witnesses+group+quorum)
+	set("origin of 255 bytes", "wrong-origin",
+		"log "+key(strings.Repeat("o", 255), 1, pub("x"))+"\n"+witnesses+group+quorum)
 	set("cosigning key of type 1", bad, logs+"witness w "+key("w", 1, pub("x"))+"\nquorum w\n")
 	set("cosigner with # in its name", bad, logs+"witness w "+key("w#", 4, pub("x"))+"\nquorum w\n")
-	set("cosigner with a name of 255 bytes", "quorum-not-reached", logs+"witness w "+key(strings.Repeat("w", 255), 4, pub("x"))+"\nquorum w\n")
-	set("cosigner with a name of 256 bytes", bad, logs+"witness w "+key(strings.Repeat("w", 256), 4, pub("x"))+"\nquorum w\n")
+	set("cosigner with a name of 255 bytes", "quorum-not-reached",
+		logs+"witness w "+key(strings.Repeat("w", 255), 4, pub("x"))+"\nquorum w\n")
+	set("cosigner with a name of 256 bytes", bad,
+		logs+"witness w "+key(strings.Repeat("w", 256), 4, pub("x"))+"\nquorum w\n")
 	set("keys of another consortium", "no-log-signature", "log "+key(origin, 1, pub("x"))+"\n"+witnesses+group+quorum)
-	set("a log key that is no point", "no-log-signature", "log "+key(origin, 1, bytes.Repeat([]byte{2}, 32))+"\n"+witnesses+group+quorum)
+	set("a log key that is no point", "no-log-signature",
+		"log "+key(origin, 1, bytes.Repeat([]byte{2}, 32))+"\n"+witnesses+group+quorum)
 }
 
 // terms adds vectors for the comment lines that have a meaning.
@@ -198,24 +228,48 @@ func (s *suite) terms() {
 	expires, members := "# quorate: expires "+second(now+1)+"\n", "# quorate: member-set 3 "+hash+"\n"
 	set("both, and a second left", "good", members+expires)
 	set("spaces and tabs", "good", " #\t quorate:   expires\t"+second(now+1)+" \t\n")
-	set("comments that look like none", "good", "# quorate is a ledger\n#quorate\n# expires 2020-01-01T00:00:00Z\n#\u00a0quorate: expires\n")
+	set("comments that look like none", "good", "# quorate is a ledger\n#quorate\n# expires 2020-01-01T00:00:00Z\n"+
+		"#\u00a0quorate: expires\n")
 	set("the greatest number", "good", "# quorate: member-set 18446744073709551615 "+hash+"\n")
 	set("past its expiry", "policy-expired", "# quorate: expires "+second(now)+"\n")
 	set("long past its expiry", "policy-expired", "# quorate: expires 1970-01-01T00:00:01Z\n")
 	s.add("terms: past its expiry, and too small a quorum", "policy-breaks-quorum", func(v *vector) {
-		v.Policy = []byte("# quorate: expires 2020-01-01T00:00:00Z\n" + strings.Replace(good, "members 3", "members 2", 1))
+		v.Policy = []byte("# quorate: expires 2020-01-01T00:00:00Z\n" + strings.Replace(good, "members 3",
+			"members 2", 1))
 	})
 	s.add("terms: past its expiry, and no certificate", "policy-expired", func(v *vector) {
 		v.Policy, v.Cert = []byte("# quorate: expires 2020-01-01T00:00:00Z\n"+good), nil
 	})
 	for i, lines := range []string{
-		"#quorate: expires " + second(now+1), "## quorate: expires " + second(now+1), "# # quorate: expires " + second(now+1), "# Quorate: expires " + second(now+1),
-		"# quorate: expire " + second(now+1), "# quorate: expires", "# quorate: expires 2027-11-28", "# quorate: expires 2027-11-28T00:00:00+00:00",
-		"# quorate: expires 2027-11-28T00:00:00.5Z", "# quorate: expires 2027-11-28t00:00:00z", "# quorate: expires 2027-02-30T00:00:00Z", "# quorate: expires 2027-11-28T00:00:60Z",
-		"# quorate: expires 2027-11-28T24:00:00Z", "# quorate: expires \u0662\u0660\u0662\u0667-11-28T00:00:00Z", "# quorate: expires 1970-01-01T00:00:00Z", "# quorate: expires 1960-11-28T00:00:00Z",
-		"# quorate: expires " + second(now+1) + " soon", expires + expires[:len(expires)-1], "# quorate: member-set 0 " + hash, "# quorate: member-set 03 " + hash, "# quorate: member-set +3 " + hash,
-		"# quorate: member-set 18446744073709551616 " + hash, "# quorate: member-set 3 " + strings.ToUpper(hash), "# quorate: member-set 3 " + hash[2:], "# quorate: member-set 3 " + hash + "0a",
-		"# quorate: member-set 3", members + members[:len(members)-1], "# quorate:", "# quorate: \xff",
+		"#quorate: expires " + second(now+1),
+		"## quorate: expires " + second(now+1),
+		"# # quorate: expires " + second(now+1),
+		"# Quorate: expires " + second(now+1),
+		"# quorate: expire " + second(now+1),
+		"# quorate: expires",
+		"# quorate: expires 2027-11-28",
+		"# quorate: expires 2027-11-28T00:00:00+00:00",
+		"# quorate: expires 2027-11-28T00:00:00.5Z",
+		"# quorate: expires 2027-11-28t00:00:00z",
+		"# quorate: expires 2027-02-30T00:00:00Z",
+		"# quorate: expires 2027-11-28T00:00:60Z",
+		"# quorate: expires 2027-11-28T24:00:00Z",
+		"# quorate: expires \u0662\u0660\u0662\u0667-11-28T00:00:00Z",
+		"# quorate: expires 1970-01-01T00:00:00Z",
+		"# quorate: expires 1960-11-28T00:00:00Z",
+		"# quorate: expires " + second(now+1) + " soon",
+		expires + expires[:len(expires)-1],
+		"# quorate: member-set 0 " + hash,
+		"# quorate: member-set 03 " + hash,
+		"# quorate: member-set +3 " + hash,
+		"# quorate: member-set 18446744073709551616 " + hash,
+		"# quorate: member-set 3 " + strings.ToUpper(hash),
+		"# quorate: member-set 3 " + hash[2:],
+		"# quorate: member-set 3 " + hash + "0a",
+		"# quorate: member-set 3",
+		members + members[:len(members)-1],
+		"# quorate:",
+		"# quorate: \xff",
 	} {
 		set(fmt.Sprintf("no term %d", i), "bad-policy", lines+"\n")
 	}

@@ -31,26 +31,48 @@ func (s *suite) statuses() {
 	}
 	s.epoch("epoch: the only entry of its block", "good", epoch(func(e *ledger.Epoch) { e.First = end }))
 	s.epoch("epoch: begins at entry 0", "good", epoch(func(e *ledger.Epoch) { e.First = 0 }))
-	s.epoch("epoch: another protocol version and member set", "good", epoch(func(e *ledger.Epoch) { e.ProtocolVersion, e.MemberSet = 9, ledger.Hash{} }))
+	s.epoch("epoch: another protocol version and member set", "good", epoch(func(e *ledger.Epoch) {
+		e.ProtocolVersion, e.MemberSet = 9, ledger.Hash{}
+	}))
 	s.epoch("epoch: with the reserved key", "good", epoch(func(e *ledger.Epoch) { e.Keys = &ledger.Hash{} }))
-	s.epoch("epoch: a malformed header", "not-an-epoch", epoch(func(e *ledger.Epoch) { e.Header = ledger.SignedHeader{Header: []byte{}, Signature: []byte{1}} }))
-	s.epoch("epoch: 256 transactions without an entry", "good", epoch(func(e *ledger.Epoch) { e.Unlogged = make([]ledger.Unlogged, 256) }))
+	s.epoch("epoch: a malformed header", "not-an-epoch", epoch(func(e *ledger.Epoch) {
+		e.Header = ledger.SignedHeader{Header: []byte{}, Signature: []byte{1}}
+	}))
+	s.epoch("epoch: 256 transactions without an entry", "good", epoch(func(e *ledger.Epoch) {
+		e.Unlogged = make([]ledger.Unlogged, 256)
+	}))
 	s.epoch("epoch: begins after itself", "epoch-mismatch", epoch(func(e *ledger.Epoch) { e.First = end + 1 }))
 	s.epoch("epoch: begins at 2^64-1", "epoch-mismatch", epoch(func(e *ledger.Epoch) { e.First = math.MaxUint64 }))
 	const none = "not-an-epoch"
-	s.epoch("epoch: 257 transactions without an entry", none, epoch(func(e *ledger.Epoch) { e.Unlogged = make([]ledger.Unlogged, 257) }))
+	s.epoch("epoch: 257 transactions without an entry", none, epoch(func(e *ledger.Epoch) {
+		e.Unlogged = make([]ledger.Unlogged, 257)
+	}))
 	s.epoch("epoch: a publication in its place", none, w.entries[index])
 	s.epoch("epoch: a transaction in its place", none, w.entries[index-1])
 	s.epoch("epoch: nothing in its place", none, []byte{})
 	s.epoch("epoch: a byte after the entry", none, append(epoch(func(*ledger.Epoch) {}), 0))
 	m := func() map[uint64]any {
-		return map[uint64]any{1: [][]byte{real.Header.Header, real.Header.Signature}, 2: real.First, 3: real.StatusRoot[:], 4: real.ProtocolVersion, 5: real.MemberSet[:], 6: []any{}}
+		return map[uint64]any{
+			1: [][]byte{real.Header.Header, real.Header.Signature},
+			2: real.First,
+			3: real.StatusRoot[:],
+			4: real.ProtocolVersion,
+			5: real.MemberSet[:],
+			6: []any{},
+		}
 	}
 	for name, raw := range encoded(m()) {
 		s.epoch("epoch: "+name, none, slices.Concat([]byte{0x83, 1, 3}, raw))
 	}
-	for name, change := range map[string]map[uint64]any{"unlogged null": {6: nil}, "unlogged of one": {6: []any{[]any{uint64(0)}}}, "status root of 31 bytes": {3: make([]byte, 31)},
-		"header a map": {1: map[uint64]any{}}, "first negative": {2: int64(-1)}, "reserved key of 31 bytes": {7: make([]byte, 31)}, "header of one": {1: [][]byte{{}}}} {
+	for name, change := range map[string]map[uint64]any{
+		"unlogged null":            {6: nil},
+		"unlogged of one":          {6: []any{[]any{uint64(0)}}},
+		"status root of 31 bytes":  {3: make([]byte, 31)},
+		"header a map":             {1: map[uint64]any{}},
+		"first negative":           {2: int64(-1)},
+		"reserved key of 31 bytes": {7: make([]byte, 31)},
+		"header of one":            {1: [][]byte{{}}},
+	} {
 		e := m()
 		maps.Copy(e, change)
 		s.epoch("epoch: "+name, none, ledger.Encode([]any{uint64(1), uint64(3), e}))
@@ -63,10 +85,14 @@ func (s *suite) statuses() {
 	})
 
 	// One epoch precedes the entry. The other has the entry's index, in another history of the same members.
-	s.status("status: an epoch before the entry", "index-not-covered", func(d *draft) { *d = *w.statusOf(0, w.sizes[0], 0) })
+	s.status("status: an epoch before the entry", "index-not-covered", func(d *draft) {
+		*d = *w.statusOf(0, w.sizes[0], 0)
+	})
 	fork := w.with(map[uint64][]byte{index: epoch(func(e *ledger.Epoch) { e.First = 0 })})
 	fork.entries, fork.chunks = fork.entries[:index+1], map[uint64][]ledger.Chunk{index: make([]ledger.Chunk, 1)}
-	s.status("status: an epoch in the entry's place", "index-not-covered", func(d *draft) { *d = *fork.statusOf(0, index+1, 0) })
+	s.status("status: an epoch in the entry's place", "index-not-covered", func(d *draft) {
+		*d = *fork.statusOf(0, index+1, 0)
+	})
 	s.add("status: an old checkpoint for a new entry", "index-not-covered", func(v *vector) {
 		v.Cert = w.certs["ACME-A2"]
 		v.Receipt = w.receiptOf(w.indexOf["ACME-A2"], w.size(), v.Cert).file()
@@ -76,7 +102,9 @@ func (s *suite) statuses() {
 	for _, n := range []int{0, 255, 257, 512} {
 		s.status(fmt.Sprintf("chunk of %d bytes", n), "bad-chunk", func(d *draft) { d.status.Chunk = make([]byte, n) })
 	}
-	s.status("chunk: another, with its number", "wrong-chunk", func(d *draft) { d.status = w.statusOf(w.indexOf["ACME-A2"], w.size(), 0).status })
+	s.status("chunk: another, with its number", "wrong-chunk", func(d *draft) {
+		d.status = w.statusOf(w.indexOf["ACME-A2"], w.size(), 0).status
+	})
 	s.status("chunk: the right one with another number", "wrong-chunk", func(d *draft) { d.status.Number = 1 })
 	s.status("chunk: number 2^64-1", "wrong-chunk", func(d *draft) { d.status.Number = math.MaxUint64 })
 	const off = "chunk-not-in-root"
@@ -84,12 +112,16 @@ func (s *suite) statuses() {
 		d.status = w.statusOf(w.indexOf["ACME-A2"], w.size(), 0).status
 		d.status.Number = 0
 	})
-	s.status("chunk: of an older epoch", off, func(d *draft) { d.status.Chunk = w.statusOf(index, w.sizes[3], 0).status.Chunk })
+	s.status("chunk: of an older epoch", off, func(d *draft) {
+		d.status.Chunk = w.statusOf(index, w.sizes[3], 0).status.Chunk
+	})
 	s.status("chunk: of an older epoch, with its path", off, func(d *draft) {
 		o := w.statusOf(index, w.sizes[3], 0).status
 		d.status.Chunk, d.status.Path = o.Chunk, o.Path
 	})
-	s.status("chunk: the path of another number of chunks", off, func(d *draft) { d.status.Path = w.statusOf(index, w.sizes[1], 0).status.Path })
+	s.status("chunk: the path of another number of chunks", off, func(d *draft) {
+		d.status.Path = w.statusOf(index, w.sizes[1], 0).status.Path
+	})
 	s.status("chunk: path one long", off, func(d *draft) { d.status.Path = append(d.status.Path, tlog.Hash{}) })
 	s.status("chunk: one bit changed", off, func(d *draft) { d.status.Chunk[255] ^= 0x80 })
 	s.addDevice("chunk: says good, was revoked", off, "ACME-K", "", func(d *draft) {
@@ -104,7 +136,9 @@ func (s *suite) statuses() {
 		root := chunkTree(cs).Root()
 		other := w.with(map[uint64][]byte{end: epoch(func(e *ledger.Epoch) { e.StatusRoot = root })})
 		other.chunks = map[uint64][]ledger.Chunk{end: cs}
-		s.add("chunk: a root over "+name+" chunks", off, func(v *vector) { v.Status = other.statusOf(index, w.size(), 0).file() })
+		s.add("chunk: a root over "+name+" chunks", off, func(v *vector) {
+			v.Status = other.statusOf(index, w.size(), 0).file()
+		})
 	}
 	bits := func(name, want string, serial string, set ledger.Status, cause uint64) {
 		cs := slices.Clone(w.chunks[end])
@@ -120,8 +154,10 @@ func (s *suite) statuses() {
 	}
 	bits("chunk: no status", "no-status", "ACME-A", ledger.NoStatus, 0)
 	bits("chunk: no status, with a cause", "no-status", "ACME-K", ledger.NoStatus, w.indexOf["change/1/ACME-K"])
-	bits("cause: a revocation, the chunk says good", "cause-status-mismatch", "ACME-K", ledger.Good, w.indexOf["change/1/ACME-K"])
-	bits("cause: a revocation, the chunk says suspended", "cause-status-mismatch", "ACME-K", ledger.Suspended, w.indexOf["change/1/ACME-K"])
+	bits("cause: a revocation, the chunk says good", "cause-status-mismatch", "ACME-K", ledger.Good,
+		w.indexOf["change/1/ACME-K"])
+	bits("cause: a revocation, the chunk says suspended", "cause-status-mismatch", "ACME-K", ledger.Suspended,
+		w.indexOf["change/1/ACME-K"])
 	bits("cause: none, the chunk says good", "good", "ACME-K", ledger.Good, 0)
 	bits("cause: none, the chunk says suspended", "bad-cause", "ACME-A", ledger.Suspended, 0)
 }
@@ -138,14 +174,22 @@ func (s *suite) causes() {
 	s.addDevice("cause: the suspension of a revoked certificate's neighbour", bad, "ACME-K", "change/2/ACME-S")
 	s.addDevice("cause: the publication", bad, "ACME-K", "ACME-K")
 	s.addDevice("cause: the publication of a good certificate", bad, "ACME-A", "ACME-A")
-	s.addDevice("cause: the transaction", bad, "ACME-K", "change/1/ACME-K", func(d *draft) { d.status.Cause = w.cause(at-1, w.size()) })
-	s.addDevice("cause: the epoch", bad, "ACME-K", "change/1/ACME-K", func(d *draft) { d.status.Cause = w.cause(at+1, w.size()) })
+	s.addDevice("cause: the transaction", bad, "ACME-K", "change/1/ACME-K", func(d *draft) {
+		d.status.Cause = w.cause(at-1, w.size())
+	})
+	s.addDevice("cause: the epoch", bad, "ACME-K", "change/1/ACME-K", func(d *draft) {
+		d.status.Cause = w.cause(at+1, w.size())
+	})
 	s.addDevice("cause: path of an older tree", bad, "ACME-K", "change/1/ACME-K", func(d *draft) {
 		d.status.Cause.Path = tree(w.entries[:at+2]).Path(at)
 	})
 	s.addDevice("cause: another index", bad, "ACME-K", "change/1/ACME-K", func(d *draft) { d.status.Cause.Index++ })
-	s.addDevice("cause: index 2^64-1", bad, "ACME-K", "change/1/ACME-K", func(d *draft) { d.status.Cause.Index = math.MaxUint64 })
-	s.addDevice("cause: an entry not on the log", bad, "ACME-K", "change/1/ACME-K", func(d *draft) { d.status.Cause.Entry = append(slices.Clone(d.status.Cause.Entry), 0) })
+	s.addDevice("cause: index 2^64-1", bad, "ACME-K", "change/1/ACME-K", func(d *draft) {
+		d.status.Cause.Index = math.MaxUint64
+	})
+	s.addDevice("cause: an entry not on the log", bad, "ACME-K", "change/1/ACME-K", func(d *draft) {
+		d.status.Cause.Entry = append(slices.Clone(d.status.Cause.Entry), 0)
+	})
 
 	change := func(m map[uint64]any) []byte {
 		all := map[uint64]any{1: uint64(1), 2: uint64(1), 3: make([]byte, 32), 4: index, 5: uint64(4)}
@@ -173,16 +217,26 @@ func (s *suite) causes() {
 	step := func(op uint64, args map[uint64]any) []byte { return ledger.Encode([]any{op, args}) }
 	hash, org, n := make([]byte, 32), make([]byte, 16), uint64(9)
 	for name, body := range map[string][]byte{
-		"a rekey": rekeyBody([]byte{1}, nil), "a rekey by the owner alone": rekeyBody([]byte{1}, map[uint64]any{7: nil}),
-		"a transfer": step(4, map[uint64]any{1: hash, 2: n, 3: org}), "a transfer with evidence": step(4, map[uint64]any{1: hash, 2: n, 3: org, 4: hash}),
-		"a retirement": step(6, map[uint64]any{1: hash, 2: n}), "a retirement with evidence": step(6, map[uint64]any{1: hash, 2: n, 3: hash}),
-		"a return": step(7, map[uint64]any{1: hash, 2: n}), "a return with evidence": step(7, map[uint64]any{1: hash, 2: n, 3: hash}),
+		"a rekey":                    rekeyBody([]byte{1}, nil),
+		"a rekey by the owner alone": rekeyBody([]byte{1}, map[uint64]any{7: nil}),
+		"a transfer":                 step(4, map[uint64]any{1: hash, 2: n, 3: org}),
+		"a transfer with evidence":   step(4, map[uint64]any{1: hash, 2: n, 3: org, 4: hash}),
+		"a retirement":               step(6, map[uint64]any{1: hash, 2: n}),
+		"a retirement with evidence": step(6, map[uint64]any{1: hash, 2: n, 3: hash}),
+		"a return":                   step(7, map[uint64]any{1: hash, 2: n}),
+		"a return with evidence":     step(7, map[uint64]any{1: hash, 2: n, 3: hash}),
 	} {
 		s.causeEntry("cause: "+name, "revoked", opEntry(body, revoked))
 	}
 	of := ledger.Sum([]byte{1})
 	for name, body := range map[string][]byte{
-		"an activation":                     step(5, map[uint64]any{1: of[:], 2: n, 3: []byte{1}, 4: int64(-8), 5: make([]byte, 64)}),
+		"an activation": step(5, map[uint64]any{
+			1: of[:],
+			2: n,
+			3: []byte{1},
+			4: int64(-8),
+			5: make([]byte, 64),
+		}),
 		"a rekey without a target":          rekeyBody([]byte{1}, map[uint64]any{3: nil}),
 		"a rekey without certificate":       rekeyBody([]byte{}, nil),
 		"a transfer without a recipient":    step(4, map[uint64]any{1: hash, 2: n}),
@@ -219,22 +273,23 @@ func (s *suite) causes() {
 		want    string
 		effects any
 	}{
-		"no runs":                            {bad, map[uint64]any{10: uint64(0), 13: uint64(1)}},
-		"the entry before":                   {bad, runs([]uint64{index - 1, 1, 3})},
-		"the entry after":                    {bad, runs([]uint64{index + 1, 1, 3})},
-		"a run of none":                      {bad, runs([]uint64{index, 0, 3})},
-		"a run up to the entry":              {bad, runs([]uint64{0, index, 3})},
-		"a run over the entry":               {"revoked", runs([]uint64{0, index + 1, 3})},
-		"a run of maximum length":            {"revoked", runs([]uint64{index, max, 3})},
-		"a run that wraps around":            {bad, runs([]uint64{max, index + 2, 3})},
-		"two runs, the second covers":        {"revoked", runs([]uint64{0, 1, 1}, []uint64{index, 1, 3})},
-		"two runs cover, the first matches":  {"revoked", runs([]uint64{index, 1, 3}, []uint64{index, 1, 1})},
-		"two runs cover, the second matches": {"cause-status-mismatch", runs([]uint64{index, 1, 1}, []uint64{index, 1, 3})},
-		"another status":                     {"cause-status-mismatch", runs([]uint64{index, 1, 2})},
-		"status 0":                           {"cause-status-mismatch", runs([]uint64{index, 1, 0})},
-		"status 4":                           {bad, runs([]uint64{index, 1, 4})},
-		"status 7, which has the same bits":  {bad, runs([]uint64{index, 1, 7})},
-		"1,001 runs":                         {bad, runs(slices.Repeat([][]uint64{{index, 1, 3}}, 1001)...)},
+		"no runs":                           {bad, map[uint64]any{10: uint64(0), 13: uint64(1)}},
+		"the entry before":                  {bad, runs([]uint64{index - 1, 1, 3})},
+		"the entry after":                   {bad, runs([]uint64{index + 1, 1, 3})},
+		"a run of none":                     {bad, runs([]uint64{index, 0, 3})},
+		"a run up to the entry":             {bad, runs([]uint64{0, index, 3})},
+		"a run over the entry":              {"revoked", runs([]uint64{0, index + 1, 3})},
+		"a run of maximum length":           {"revoked", runs([]uint64{index, max, 3})},
+		"a run that wraps around":           {bad, runs([]uint64{max, index + 2, 3})},
+		"two runs, the second covers":       {"revoked", runs([]uint64{0, 1, 1}, []uint64{index, 1, 3})},
+		"two runs cover, the first matches": {"revoked", runs([]uint64{index, 1, 3}, []uint64{index, 1, 1})},
+		"two runs cover, the second matches": {"cause-status-mismatch",
+			runs([]uint64{index, 1, 1}, []uint64{index, 1, 3})},
+		"another status":                    {"cause-status-mismatch", runs([]uint64{index, 1, 2})},
+		"status 0":                          {"cause-status-mismatch", runs([]uint64{index, 1, 0})},
+		"status 4":                          {bad, runs([]uint64{index, 1, 4})},
+		"status 7, which has the same bits": {bad, runs([]uint64{index, 1, 7})},
+		"1,001 runs":                        {bad, runs(slices.Repeat([][]uint64{{index, 1, 3}}, 1001)...)},
 	} {
 		s.causeEntry("cause, effects: "+name, x.want, opEntry(change(nil), x.effects))
 	}
@@ -244,8 +299,8 @@ func (s *suite) causes() {
 	s.causeEntry("cause: an entry with a trailing byte", bad, append(opEntry(change(nil), revoked), 0))
 }
 
-// bulkRevocations adds vectors whose cause is a bulk revocation at the log index at, either as an operation or as a deciding
-// vote.
+// bulkRevocations adds vectors whose cause is a bulk revocation at the log index at, either as an operation or as a
+// deciding vote.
 func (s *suite) bulkRevocations(index, at uint64) {
 	const bad = "bad-cause"
 	w := s.four
@@ -264,7 +319,14 @@ func (s *suite) bulkRevocations(index, at uint64) {
 	}
 	vote := ledger.Encode([]any{uint64(69), map[uint64]any{1: uint64(4), 2: uint64(1), 3: make([]byte, 32)}})
 	decided := func(revocations ...[]any) any {
-		return map[uint64]any{10: uint64(0), 13: uint64(3), 14: uint64(5), 15: []uint64{1, 2}, 16: uint64(1), 20: revocations}
+		return map[uint64]any{
+			10: uint64(0),
+			13: uint64(3),
+			14: uint64(5),
+			15: []uint64{1, 2},
+			16: uint64(1),
+			20: revocations,
+		}
 	}
 	good := body(5, line, index)
 	for name, x := range map[string]struct {
@@ -272,38 +334,72 @@ func (s *suite) bulkRevocations(index, at uint64) {
 		body    []byte
 		effects any
 	}{
-		"of the line key":                   {"revoked", good, effects(cut(5, line, index))},
-		"of the line key, from 0":           {"revoked", good, effects(cut(5, line, 0))},
-		"of the line key, by vote":          {"revoked", vote, decided(cut(5, line, index))},
-		"of the owner":                      {"revoked", body(7, owner, 0), effects(cut(7, owner, 0))},
-		"of the owner, by vote":             {"revoked", vote, decided(cut(7, owner, index))},
-		"of another, and of the line key":   {"revoked", vote, decided(cut(5, other, 0), cut(5, line, index))},
-		"of the line key later, and of it":  {"revoked", vote, decided(cut(5, line, index+1), cut(7, owner, index))},
-		"from the entry after":              {bad, good, effects(cut(5, line, index+1))},
-		"from the bulk revocation on":       {bad, good, effects(cut(5, line, at))},
-		"of another line key":               {bad, body(5, other, index), effects(cut(5, other, index))},
-		"of another organisation":           {bad, body(7, other[:16], index), effects(cut(7, other[:16], index))},
-		"of a line key as an organisation":  {bad, good, effects(cut(7, line, index))},
-		"of an organisation as a line key":  {bad, good, effects(cut(5, owner, index))},
-		"of a CA":                           {bad, body(6, line, index), effects(cut(6, line, index))},
-		"of an unknown scope":               {bad, good, effects(cut(8, line, index))},
-		"of another, by vote":               {bad, vote, decided(cut(5, other, 0), cut(5, other, index))},
-		"that is missing from the effects":  {bad, good, effects()},
-		"that has no effects":               {bad, good, map[uint64]any{10: uint64(0), 13: uint64(3)}},
-		"by a vote that decided nothing":    {bad, vote, map[uint64]any{10: uint64(0), 13: uint64(3), 15: []uint64{1}}},
-		"that also has runs":                {"revoked", good, map[uint64]any{5: [][]uint64{{index, 1, 1}}, 10: uint64(0), 13: uint64(3), 20: [][]any{cut(5, line, index)}}},
-		"that has only runs":                {bad, good, map[uint64]any{5: [][]uint64{{index, 1, 3}}, 10: uint64(0), 13: uint64(3)}},
-		"17 of them":                        {bad, good, effects(slices.Repeat([][]any{cut(5, line, index)}, 17)...)},
-		"of six items":                      {bad, good, effects(cut(5, line, index)[:6])},
-		"with a hash of 31 bytes":           {bad, good, effects(append(cut(5, line, index)[:6:6], make([]byte, 31)))},
-		"by a status change":                {bad, ledger.Encode([]any{uint64(2), map[uint64]any{1: uint64(1), 2: uint64(1), 3: make([]byte, 32), 4: index, 5: uint64(4)}}), effects(cut(5, line, index))},
-		"by operation 3, like a change":     {bad, ledger.Encode([]any{uint64(3), map[uint64]any{1: uint64(1), 2: uint64(1), 3: make([]byte, 32), 4: index, 5: uint64(4)}}), effects(cut(5, line, index))},
-		"by operation 70, like a vote":      {bad, ledger.Encode([]any{uint64(70), map[uint64]any{1: uint64(4), 2: uint64(1), 3: make([]byte, 32)}}), decided(cut(5, line, index))},
-		"by no member":                      {bad, vote, map[uint64]any{10: uint64(0), 13: uint64(3), 15: []uint64{}, 20: [][]any{cut(5, line, index)}}},
-		"by a decision 0":                   {bad, vote, map[uint64]any{10: uint64(0), 13: uint64(3), 16: uint64(0), 20: [][]any{cut(5, line, index)}}},
-		"an empty list":                     {bad, ledger.Encode([]any{uint64(2), map[uint64]any{1: uint64(1), 2: uint64(1), 3: make([]byte, 32), 4: index, 5: uint64(4)}}), map[uint64]any{5: [][]uint64{{index, 1, 3}}, 10: uint64(0), 13: uint64(3), 20: [][]any{}}},
-		"by a publication":                  {bad, ledgertest.Publish([]byte{1}), effects(cut(5, line, index))},
-		"by operation 74":                   {bad, slices.Concat([]byte{0x82, 0x18, 74}, good[3:]), effects(cut(5, line, index))},
+		"of the line key":                  {"revoked", good, effects(cut(5, line, index))},
+		"of the line key, from 0":          {"revoked", good, effects(cut(5, line, 0))},
+		"of the line key, by vote":         {"revoked", vote, decided(cut(5, line, index))},
+		"of the owner":                     {"revoked", body(7, owner, 0), effects(cut(7, owner, 0))},
+		"of the owner, by vote":            {"revoked", vote, decided(cut(7, owner, index))},
+		"of another, and of the line key":  {"revoked", vote, decided(cut(5, other, 0), cut(5, line, index))},
+		"of the line key later, and of it": {"revoked", vote, decided(cut(5, line, index+1), cut(7, owner, index))},
+		"from the entry after":             {bad, good, effects(cut(5, line, index+1))},
+		"from the bulk revocation on":      {bad, good, effects(cut(5, line, at))},
+		"of another line key":              {bad, body(5, other, index), effects(cut(5, other, index))},
+		"of another organisation":          {bad, body(7, other[:16], index), effects(cut(7, other[:16], index))},
+		"of a line key as an organisation": {bad, good, effects(cut(7, line, index))},
+		"of an organisation as a line key": {bad, good, effects(cut(5, owner, index))},
+		"of a CA":                          {bad, body(6, line, index), effects(cut(6, line, index))},
+		"of an unknown scope":              {bad, good, effects(cut(8, line, index))},
+		"of another, by vote":              {bad, vote, decided(cut(5, other, 0), cut(5, other, index))},
+		"that is missing from the effects": {bad, good, effects()},
+		"that has no effects":              {bad, good, map[uint64]any{10: uint64(0), 13: uint64(3)}},
+		"by a vote that decided nothing":   {bad, vote, map[uint64]any{10: uint64(0), 13: uint64(3), 15: []uint64{1}}},
+		"that also has runs": {"revoked", good, map[uint64]any{
+			5:  [][]uint64{{index, 1, 1}},
+			10: uint64(0),
+			13: uint64(3),
+			20: [][]any{cut(5, line, index)},
+		}},
+		"that has only runs": {bad, good, map[uint64]any{
+			5:  [][]uint64{{index, 1, 3}},
+			10: uint64(0),
+			13: uint64(3),
+		}},
+		"17 of them":              {bad, good, effects(slices.Repeat([][]any{cut(5, line, index)}, 17)...)},
+		"of six items":            {bad, good, effects(cut(5, line, index)[:6])},
+		"with a hash of 31 bytes": {bad, good, effects(append(cut(5, line, index)[:6:6], make([]byte, 31)))},
+		"by a status change": {bad,
+			ledger.Encode([]any{
+				uint64(2),
+				map[uint64]any{1: uint64(1), 2: uint64(1), 3: make([]byte, 32), 4: index, 5: uint64(4)},
+			}), effects(cut(5, line, index))},
+		"by operation 3, like a change": {bad,
+			ledger.Encode([]any{
+				uint64(3),
+				map[uint64]any{1: uint64(1), 2: uint64(1), 3: make([]byte, 32), 4: index, 5: uint64(4)},
+			}), effects(cut(5, line, index))},
+		"by operation 70, like a vote": {bad,
+			ledger.Encode([]any{uint64(70), map[uint64]any{1: uint64(4), 2: uint64(1), 3: make([]byte, 32)}}),
+			decided(cut(5, line, index))},
+		"by no member": {bad, vote, map[uint64]any{
+			10: uint64(0),
+			13: uint64(3),
+			15: []uint64{},
+			20: [][]any{cut(5, line, index)},
+		}},
+		"by a decision 0": {bad, vote, map[uint64]any{
+			10: uint64(0),
+			13: uint64(3),
+			16: uint64(0),
+			20: [][]any{cut(5, line, index)},
+		}},
+		"an empty list": {bad,
+			ledger.Encode([]any{
+				uint64(2),
+				map[uint64]any{1: uint64(1), 2: uint64(1), 3: make([]byte, 32), 4: index, 5: uint64(4)},
+			}), map[uint64]any{5: [][]uint64{{index, 1, 3}}, 10: uint64(0), 13: uint64(3), 20: [][]any{}}},
+		"by a publication": {bad, ledgertest.Publish([]byte{1}), effects(cut(5, line, index))},
+		"by operation 74": {bad, slices.Concat([]byte{0x82, 0x18, 74}, good[3:]),
+			effects(cut(5, line, index))},
 		"body: another target":              {"revoked", body(5, other, index), effects(cut(5, line, index))},
 		"body: scope 3":                     {bad, body(3, line, index), effects(cut(5, line, index))},
 		"of a batch that it is not in":      {bad, body(4, line[:20], index), effects(cut(4, line[:20], index))},
@@ -311,11 +407,23 @@ func (s *suite) bulkRevocations(index, at uint64) {
 		"body: scope 8":                     {bad, body(8, line, index), effects(cut(5, line, index))},
 		"body: a line key of 16 bytes":      {bad, body(5, owner, index), effects(cut(5, line, index))},
 		"body: an organisation of 32 bytes": {bad, body(7, line, index), effects(cut(5, line, index))},
-		"body: unknown key":                 {bad, ledger.Encode([]any{uint64(73), map[uint64]any{1: uint64(5), 2: line, 3: index, 4: uint64(9), 5: uint64(1)}}), effects(cut(5, line, index))},
-		"body: no reason":                   {bad, ledger.Encode([]any{uint64(73), map[uint64]any{1: uint64(5), 2: line, 3: index}}), effects(cut(5, line, index))},
-		"body: choice 0":                    {bad, ledger.Encode([]any{uint64(69), map[uint64]any{1: uint64(4), 2: uint64(0), 3: make([]byte, 32)}}), decided(cut(5, line, index))},
-		"body: choice 4":                    {bad, ledger.Encode([]any{uint64(69), map[uint64]any{1: uint64(4), 2: uint64(4), 3: make([]byte, 32)}}), decided(cut(5, line, index))},
-		"body: a digest of 31 bytes":        {bad, ledger.Encode([]any{uint64(69), map[uint64]any{1: uint64(4), 2: uint64(1), 3: make([]byte, 31)}}), decided(cut(5, line, index))},
+		"body: unknown key": {bad,
+			ledger.Encode([]any{
+				uint64(73),
+				map[uint64]any{1: uint64(5), 2: line, 3: index, 4: uint64(9), 5: uint64(1)},
+			}), effects(cut(5, line, index))},
+		"body: no reason": {bad,
+			ledger.Encode([]any{uint64(73), map[uint64]any{1: uint64(5), 2: line, 3: index}}),
+			effects(cut(5, line, index))},
+		"body: choice 0": {bad,
+			ledger.Encode([]any{uint64(69), map[uint64]any{1: uint64(4), 2: uint64(0), 3: make([]byte, 32)}}),
+			decided(cut(5, line, index))},
+		"body: choice 4": {bad,
+			ledger.Encode([]any{uint64(69), map[uint64]any{1: uint64(4), 2: uint64(4), 3: make([]byte, 32)}}),
+			decided(cut(5, line, index))},
+		"body: a digest of 31 bytes": {bad,
+			ledger.Encode([]any{uint64(69), map[uint64]any{1: uint64(4), 2: uint64(1), 3: make([]byte, 31)}}),
+			decided(cut(5, line, index))},
 	} {
 		s.causeEntry("cause, bulk revocation "+name, x.want, opEntry(x.body, x.effects))
 	}
@@ -326,7 +434,10 @@ func (s *suite) bulkRevocations(index, at uint64) {
 		last, err := ledger.ParseEntry(w.entries[end])
 		testkit.Check(w.t, err)
 		last.Epoch.StatusRoot = chunkTree(cs).Root()
-		otherWorld := w.with(map[uint64][]byte{end: last.Epoch.Encode(), at: opEntry(good, effects(cut(5, line, index)))})
+		otherWorld := w.with(map[uint64][]byte{
+			end: last.Epoch.Encode(),
+			at:  opEntry(good, effects(cut(5, line, index))),
+		})
 		otherWorld.chunks = map[uint64][]ledger.Chunk{end: cs}
 		s.add("cause: a bulk revocation, the chunk says "+set.String(), "cause-status-mismatch", func(v *vector) {
 			v.Cert = w.certs["ACME-K"]

@@ -50,10 +50,12 @@ func (s *suite) verdicts(t testing.TB) {
 	index := w.indexOf["ACME-A"]
 	other := w.with(map[uint64][]byte{index: opEntry(ledgertest.Publish(junk), s.effects())})
 	s.add("a published non-certificate", "bad-certificate-file", func(v *vector) {
-		v.Cert, v.Receipt, v.Status = junk, other.receiptOf(index, w.size(), junk).file(), other.statusOf(index, w.size(), 0).file()
+		v.Cert, v.Receipt, v.Status = junk, other.receiptOf(index, w.size(), junk).file(),
+			other.statusOf(index, w.size(), 0).file()
 	})
 	s.add("a published non-certificate, stale", "stale", func(v *vector) {
-		v.Now, v.Cert, v.Receipt, v.Status = asOf+601, junk, other.receiptOf(index, w.size(), junk).file(), other.statusOf(index, w.size(), 0).file()
+		v.Now, v.Cert, v.Receipt, v.Status = asOf+601, junk, other.receiptOf(index, w.size(), junk).file(),
+			other.statusOf(index, w.size(), 0).file()
 	})
 	s.add("a published non-certificate, published only", "published", func(v *vector) {
 		v.PublishedOnly, v.Cert, v.Receipt = true, junk, other.receiptOf(index, w.size(), junk).file()
@@ -69,6 +71,7 @@ func (s *suite) verdicts(t testing.TB) {
 	s.receipt("order: log before cosigners", "no-log-signature", func(d *draft) {
 		d.logs, d.members, d.lines = nil, nil, []tlog.Signature{{Name: "stranger", ID: 1, Bytes: []byte{1}}}
 	})
-	s.receipt("order: checkpoint before inclusion", "quorum-not-reached", func(d *draft) { d.members, d.path = nil, nil })
+	s.receipt("order: checkpoint before inclusion", "quorum-not-reached",
+		func(d *draft) { d.members, d.path = nil, nil })
 	s.status("order: inclusion before epoch", "not-included", func(d *draft) { d.status.Epoch, d.index = []byte{}, 0 })
 }

@@ -42,14 +42,16 @@ type Published struct {
 
 // VerifiedStatus is the verified status of a log entry, from a status proof or a snapshot.
 type VerifiedStatus struct {
-	LogIndex       uint64
-	Status         ledger.Status
-	Size           uint64
-	AsOf           time.Time                    // the checkpoint's time, which Fresh checks; see [tlog.Verified]
-	Cause          *ledger.StatusCause          // the entry that last changed the status; nil if none did, or if from a snapshot
-	Change         *ledger.StatusChange         // the status change that Cause made or implied
-	BulkRevocation *ledger.BulkRevocationEffect // set instead of Change if Cause is a bulk revocation; see CheckBulkRevocations
-	Since          time.Time                    // block time of the change
+	LogIndex uint64
+	Status   ledger.Status
+	Size     uint64
+	AsOf     time.Time // the checkpoint's time, which Fresh checks; see [tlog.Verified]
+	// the entry that last changed the status; nil if none did, or if from a snapshot
+	Cause  *ledger.StatusCause
+	Change *ledger.StatusChange // the status change that Cause made or implied
+	// set instead of Change if Cause is a bulk revocation; see CheckBulkRevocations
+	BulkRevocation *ledger.BulkRevocationEffect
+	Since          time.Time // block time of the change
 	By             ledger.Authority
 
 	bulkRevocations []ledger.BulkRevocationEffect // all bulk revocations that Cause enacted
@@ -112,8 +114,15 @@ func Receipt(p tlog.NoteVerifier, receipt, der []byte) (*Published, error) {
 	if string(pub.Certificate) != string(der) {
 		return nil, reason.New(reason.WrongCertificate, "entry %d", proof.Index)
 	}
-	return &Published{LogIndex: proof.Index, Profile: pub.Profile, Effects: entry.Op.Effects, Log: v.Log(), Size: v.Size,
-		CheckedAt: unix(v.Time), DER: sha256.Sum256(der)}, nil
+	return &Published{
+		LogIndex:  proof.Index,
+		Profile:   pub.Profile,
+		Effects:   entry.Op.Effects,
+		Log:       v.Log(),
+		Size:      v.Size,
+		CheckedAt: unix(v.Time),
+		DER:       sha256.Sum256(der),
+	}, nil
 }
 
 // arguments returns the decoded arguments of an operation entry, or nil if its body is malformed.
@@ -149,7 +158,8 @@ func Status(p tlog.NoteVerifier, status []byte, index uint64) (*VerifiedStatus, 
 		return nil, err
 	}
 	if index >= proof.Index {
-		return nil, reason.New(reason.IndexNotCovered, "entry %d is not before the epoch at index %d", index, proof.Index)
+		return nil, reason.New(reason.IndexNotCovered, "entry %d is not before the epoch at index %d",
+			index, proof.Index)
 	}
 	s := epoch.statusOf(index)
 	if s.Status, err = chunkStatus(x, epoch.StatusRoot, proof.Index, index); err != nil {
@@ -278,7 +288,8 @@ func (s *VerifiedStatus) cause(c *ledger.StatusCause, v *tlog.Verified) error {
 			continue
 		}
 		if r.Status != s.Status {
-			return reason.New(reason.CauseStatusMismatch, "entry %d sets the status to %s, but the status chunk says %s", c.Index, r.Status, s.Status)
+			return reason.New(reason.CauseStatusMismatch,
+				"entry %d sets the status to %s, but the status chunk says %s", c.Index, r.Status, s.Status)
 		}
 		s.Cause, s.Change, s.Since, s.By = c, change, entry.Op.Effects.Time.Time(), entry.Op.Effects.Authority
 		return nil
@@ -299,9 +310,11 @@ func (s *VerifiedStatus) bulkRevocation(c *ledger.StatusCause, op *ledger.OpEntr
 		return reason.New(reason.BadCause, "entry %d does not change the status of entry %d", c.Index, s.LogIndex)
 	}
 	if s.Status != ledger.Revoked {
-		return reason.New(reason.CauseStatusMismatch, "entry %d is a revocation, but the status chunk says %s", c.Index, s.Status)
+		return reason.New(reason.CauseStatusMismatch, "entry %d is a revocation, but the status chunk says %s",
+			c.Index, s.Status)
 	}
-	s.Cause, s.BulkRevocation, s.bulkRevocations, s.Since, s.By = c, revocation, op.Effects.BulkRevocations, op.Effects.Time.Time(), op.Effects.Authority
+	s.Cause, s.BulkRevocation, s.bulkRevocations, s.Since, s.By = c, revocation, op.Effects.BulkRevocations,
+		op.Effects.Time.Time(), op.Effects.Authority
 	return nil
 }
 
@@ -345,8 +358,8 @@ func (s *VerifiedStatus) when() string {
 }
 
 // CheckBulkRevocations checks that a bulk revocation given as the cause really targets this publication, whose effects
-// e come from its receipt. If one vote enacted several bulk revocations, CheckBulkRevocations sets s.BulkRevocation to the matching
-// one. It returns nil if the cause is not a bulk revocation.
+// e come from its receipt. If one vote enacted several bulk revocations, CheckBulkRevocations sets s.BulkRevocation to
+// the matching one. It returns nil if the cause is not a bulk revocation.
 //
 // An error has the code reason.BadCause. It means that the stated cause is wrong, but the certificate is still revoked.
 func (s *VerifiedStatus) CheckBulkRevocations(e *ledger.Effects) error {
@@ -359,7 +372,8 @@ func (s *VerifiedStatus) CheckBulkRevocations(e *ledger.Effects) error {
 			return nil
 		}
 	}
-	return reason.New(reason.BadCause, "the bulk revocation in entry %d does not apply to this certificate", s.Cause.Index)
+	return reason.New(reason.BadCause, "the bulk revocation in entry %d does not apply to this certificate",
+		s.Cause.Index)
 }
 
 // Verdict decides whether to accept the DER certificate der, given the results of [Receipt] and [Status]. It returns

@@ -24,19 +24,34 @@ func TestWithdrawnMemberSetIsNotFollowed(t *testing.T) {
 
 			document := c.After(c.Set, c.Joins("ca-e"))
 			joins := c.SignSet(document, "ca-e/governance")
-			proposal := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{Title: "ca-e joins", Expires: ledger.MillisOf(w.now.Add(time.Hour)), Delay: ledger.Millis(suspendedStatus.Milliseconds()),
-				Bodies: [][]byte{ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: document, Signatures: joins})}})
+			proposal := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{
+				Title:   "ca-e joins",
+				Expires: ledger.MillisOf(w.now.Add(time.Hour)),
+				Delay:   ledger.Millis(suspendedStatus.Milliseconds()),
+				Bodies: [][]byte{
+					ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{
+						Document: document, Signatures: joins,
+					}),
+				},
+			})
 			index := w.block("ca-a/governance", proposal)
 			votes := c.SignSet(document, "ca-a/governance", "ca-b/governance", "ca-c/governance", "ca-d/governance")
 			w.block("ca-a/governance ca-b/governance ca-c/governance ca-d/governance",
-				ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: index, Choice: ledger.Approve, Digest: ledger.Sum(proposal), Signatures: votes}))
+				ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+					Proposal: index, Choice: ledger.Approve, Digest: ledger.Sum(proposal), Signatures: votes,
+				}))
 			decided := w.epochOf(w.size()).file()
 			if withdrawn {
 				w.block("ca-a/governance", ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: index}))
 			}
 			w.now = w.now.Add(suspendedStatus)
-			w.block("ca-b/governance", ledger.EncodeBody(ledger.OpPropose, ledger.Propose{Title: "rules", Expires: ledger.MillisOf(w.now.Add(time.Hour)),
-				Bodies: [][]byte{ledger.EncodeBody(ledger.OpParameters, ledger.Parameters{Version: ledger.NewestProtocolVersion})}}))
+			w.block("ca-b/governance", ledger.EncodeBody(ledger.OpPropose, ledger.Propose{
+				Title:   "rules",
+				Expires: ledger.MillisOf(w.now.Add(time.Hour)),
+				Bodies: [][]byte{
+					ledger.EncodeBody(ledger.OpParameters, ledger.Parameters{Version: ledger.NewestProtocolVersion}),
+				},
+			}))
 
 			links := []ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}},
 				{Document: document, Signatures: ledger.JoinSignatures(joins, votes)}}
@@ -44,12 +59,15 @@ func TestWithdrawnMemberSetIsNotFollowed(t *testing.T) {
 				t.Fatalf("want the signatures of both quorums: %v", err)
 			}
 			offer := func(epoch []byte) error {
-				way, err := ledger.ParseMemberChain((&ledger.MemberChain{Version: 1, Links: links, Epoch: epoch}).Encode())
+				way, err := ledger.ParseMemberChain((&ledger.MemberChain{
+					Version: 1, Links: links, Epoch: epoch,
+				}).Encode())
 				testkit.Check(t, err)
 				_, err = trust.Follow(way)
 				return err
 			}
-			if err := offer(w.epochOf(w.size()).file()); withdrawn != (codeOf(err) == reason.MemberSetNotCurrent) || !withdrawn && err != nil {
+			if err := offer(w.epochOf(w.size()).file()); withdrawn != (codeOf(err) == reason.MemberSetNotCurrent) ||
+				!withdrawn && err != nil {
 				t.Errorf("with the newest epoch: %v", err)
 			}
 			for what, epoch := range map[string][]byte{"no epoch": {}, "the epoch of the decision": decided} {

@@ -28,8 +28,9 @@ type world struct {
 	entries [][]byte
 	chunks  map[uint64][]ledger.Chunk // by the epoch's log index
 	certs   map[string][]byte         // by device serial
-	indexOf map[string]uint64         // log indexes, by device serial for publications and by "change/..." for status changes
-	sizes   []uint64                  // after each block
+	// log indexes, by device serial for publications and by "change/..." for status changes
+	indexOf map[string]uint64
+	sizes   []uint64 // after each block
 
 	head  *state.State
 	store *ledgertest.MemStore
@@ -45,8 +46,10 @@ func newWorld(t testing.TB, members int) *world {
 // worldOf returns the world that starts with a consortium's genesis block.
 func worldOf(t testing.TB, c *ledgertest.Consortium, members int) *world {
 	t.Helper()
-	w := &world{t: t, c: c, n: members, q: 2*members/3 + 1, chunks: map[uint64][]ledger.Chunk{}, certs: map[string][]byte{},
-		indexOf: map[string]uint64{}, store: &ledgertest.MemStore{}, now: ledgertest.Start}
+	w := &world{
+		t: t, c: c, n: members, q: 2*members/3 + 1, chunks: map[uint64][]ledger.Chunk{}, certs: map[string][]byte{},
+		indexOf: map[string]uint64{}, store: &ledgertest.MemStore{}, now: ledgertest.Start,
+	}
 	b, err := ledger.ParseBlock(c.Genesis)
 	testkit.Check(t, err)
 	w.head = state.Empty(w.store)
@@ -57,9 +60,15 @@ func worldOf(t testing.TB, c *ledgertest.Consortium, members int) *world {
 // device generates a certificate that expires at until, or never if until is zero.
 func (w *world) device(serial string, until time.Time) []byte {
 	p, _ := profile.ByID(1)
-	der, err := ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: w.c.Key("device/" + serial), Serial: serial,
+	der, err := ca.SelfIssue(ca.SelfIssueConfig{
+		Profile:   p,
+		Key:       w.c.Key("device/" + serial),
+		Serial:    serial,
 		DNSNames:  []string{strings.ToLower(serial) + ".acme-cells.example"},
-		NotBefore: ledgertest.Start.Add(-time.Hour), NotAfter: until, Rand: bytes.NewReader(bytes.Repeat([]byte{0x42}, 64))})
+		NotBefore: ledgertest.Start.Add(-time.Hour),
+		NotAfter:  until,
+		Rand:      bytes.NewReader(bytes.Repeat([]byte{0x42}, 64)),
+	})
 	testkit.Check(w.t, err)
 	w.certs[serial] = der
 	return der
@@ -110,7 +119,8 @@ func (w *world) block(signer string, bodies ...[]byte) uint64 {
 	w.nonce++
 	w.now = w.now.Add(time.Second)
 	first := uint64(len(w.entries)) + 1
-	b, _, err := w.c.Block(w.head.Channel(), w.now, 1, w.c.Tx(w.now, ledgertest.TxOptions{Nonce: w.nonce}, bodies, strings.Fields(signer)...))
+	b, _, err := w.c.Block(w.head.Channel(), w.now, 1,
+		w.c.Tx(w.now, ledgertest.TxOptions{Nonce: w.nonce}, bodies, strings.Fields(signer)...))
 	testkit.Check(w.t, err)
 	w.apply(b)
 	return first
@@ -134,8 +144,11 @@ func (w *world) change(action ledger.Action, why uint64, serials ...string) {
 	w.t.Helper()
 	for _, s := range serials {
 		index := w.indexOf[s]
-		w.indexOf[fmt.Sprintf("change/%d/%s", action, s)] = w.block("acme-cells/admin-1 acme-cells/admin-2", ledgertest.Change(ledger.StatusChange{
-			Action: action, Scope: ledger.ScopeCertificate, Target: ledger.Sum(w.c.SPKI("device/" + s)), LogIndex: &index, Reason: why}))
+		w.indexOf[fmt.Sprintf("change/%d/%s", action, s)] = w.block("acme-cells/admin-1 acme-cells/admin-2",
+			ledgertest.Change(ledger.StatusChange{
+				Action: action, Scope: ledger.ScopeCertificate, Target: ledger.Sum(w.c.SPKI("device/" + s)),
+				LogIndex: &index, Reason: why,
+			}))
 	}
 }
 
@@ -209,7 +222,9 @@ func (w *world) draft(index, size uint64) *draft {
 	d := &draft{w: w, index: index, path: at.Path(index), logs: []string{"ca-a/log"},
 		c: tlog.Checkpoint{Origin: w.c.Set.Origin(0), Size: size, Root: at.Root()}}
 	for i := range w.q {
-		d.members = append(d.members, cosigner{key: member(i) + "/cosigning", name: w.c.Set.CosignerName(member(i)), time: asOf})
+		d.members = append(d.members, cosigner{
+			key: member(i) + "/cosigning", name: w.c.Set.CosignerName(member(i)), time: asOf,
+		})
 	}
 	return d
 }
@@ -229,8 +244,13 @@ func (w *world) receiptOf(index, size uint64, der []byte) *draft {
 func (w *world) statusOf(index, size, cause uint64) *draft {
 	d := w.draft(size-1, size)
 	chunks := w.chunks[size-1]
-	d.status = &ledger.StatusExtra{Version: 1, Epoch: w.entries[size-1], Number: index / ledger.ChunkEntries,
-		Chunk: slices.Clone(chunks[index/ledger.ChunkEntries][:]), Path: chunkTree(chunks).Path(index / ledger.ChunkEntries)}
+	d.status = &ledger.StatusExtra{
+		Version: 1,
+		Epoch:   w.entries[size-1],
+		Number:  index / ledger.ChunkEntries,
+		Chunk:   slices.Clone(chunks[index/ledger.ChunkEntries][:]),
+		Path:    chunkTree(chunks).Path(index / ledger.ChunkEntries),
+	}
 	if cause != 0 {
 		d.status.Cause = w.cause(cause, size)
 	}

@@ -114,9 +114,15 @@ func New(cfg Config) (*Authority, error) {
 	if err := CheckChain(cfg.Chain, cfg.Key.Public(), LastValid(cfg.Chain, cfg.Now())); err != nil {
 		return nil, err
 	}
-	a := &Authority{cfg: cfg, notAfter: slices.MinFunc(cfg.Chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter}
+	a := &Authority{
+		cfg: cfg,
+		notAfter: slices.MinFunc(cfg.Chain, func(a, b *x509.Certificate) int {
+			return a.NotAfter.Compare(b.NotAfter)
+		}).NotAfter,
+	}
 	var err error
-	if a.cas, err = softcas.New(context.Background(), casapi.Options{CertificateChain: cfg.Chain, Signer: cfg.Key}); err != nil {
+	a.cas, err = softcas.New(context.Background(), casapi.Options{CertificateChain: cfg.Chain, Signer: cfg.Key})
+	if err != nil {
 		return nil, fmt.Errorf("opening the CA: %w", err)
 	}
 	a.keyID = sha256.Sum256(cfg.Chain[0].RawSubjectPublicKeyInfo)
@@ -137,7 +143,8 @@ func (cfg *Config) check() error {
 		return fmt.Errorf("the device domain %q is not a lower-case DNS name", cfg.DeviceDomain)
 	}
 	if cfg.HomeDomain != "" && (!profile.ValidDNSName(cfg.HomeDomain) || len(cfg.HomeDomain) > maxAttribute) {
-		return fmt.Errorf("the home domain %q is not a lower-case DNS name of at most %d characters", cfg.HomeDomain, maxAttribute)
+		return fmt.Errorf("the home domain %q is not a lower-case DNS name of at most %d characters",
+			cfg.HomeDomain, maxAttribute)
 	}
 	if len(cfg.OCSPURLs) == 0 {
 		return errors.New("the CA needs at least one OCSP URL")
@@ -153,7 +160,8 @@ func (cfg *Config) check() error {
 			return fmt.Errorf("a validity is set for the unknown template %q", t)
 		}
 		if limit := time.Duration(k.profile.MaxYears) * year; validity <= 0 || validity > limit {
-			return fmt.Errorf("the validity of template %q is %v; it must be positive and at most %v", t, validity, limit)
+			return fmt.Errorf("the validity of template %q is %v; it must be positive and at most %v",
+				t, validity, limit)
 		}
 	}
 	return cfg.CRL.Check()
@@ -204,16 +212,25 @@ func (a *Authority) withURLs(cert *x509.Certificate) *x509.Certificate {
 // SignListener signs a TLS server certificate for the service's own listener. The hosts come from its configuration and
 // may be IP addresses or "localhost", which nobody owns on the ledger. The certificate therefore is not meant to be
 // published and names no OCSP responder or CRL, so keep its validity short.
-func (a *Authority) SignListener(key crypto.PublicKey, hosts []string, validity time.Duration) (*x509.Certificate, error) {
+func (a *Authority) SignListener(
+	key crypto.PublicKey, hosts []string, validity time.Duration,
+) (*x509.Certificate, error) {
 	if err := a.CheckKey(Request{Template: Server, PublicKey: key}); err != nil {
 		return nil, err
 	}
 	if len(hosts) == 0 || validity <= 0 {
-		return nil, fmt.Errorf("a listener certificate needs a host and a positive validity; got %q and %v", hosts, validity)
+		return nil, fmt.Errorf("a listener certificate needs a host and a positive validity; got %q and %v",
+			hosts, validity)
 	}
-	cert := &x509.Certificate{SerialNumber: newSerial(), Subject: pkix.Name{Organization: []string{a.cfg.Organization}},
-		PublicKey: key, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-		BasicConstraintsValid: true, IssuingCertificateURL: []string{a.cfg.IssuerURL}}
+	cert := &x509.Certificate{
+		SerialNumber:          newSerial(),
+		Subject:               pkix.Name{Organization: []string{a.cfg.Organization}},
+		PublicKey:             key,
+		KeyUsage:              x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		BasicConstraintsValid: true,
+		IssuingCertificateURL: []string{a.cfg.IssuerURL},
+	}
 	subject, err := asn1.Marshal(cert.Subject.ToRDNSequence())
 	if err != nil {
 		return nil, fmt.Errorf("encoding the subject: %w", err)
@@ -238,7 +255,8 @@ func (a *Authority) setDates(cert *x509.Certificate, validity time.Duration, lim
 	cert.NotBefore, cert.NotAfter = now.Add(-backdate), earlier(now.Add(validity), a.notAfter)
 	if !limit.IsZero() {
 		if !limit.After(now) {
-			return reason.New(reason.RequestMalformed, "the requested notAfter %s is in the past", limit.UTC().Format(time.RFC3339))
+			return reason.New(reason.RequestMalformed, "the requested notAfter %s is in the past",
+				limit.UTC().Format(time.RFC3339))
 		}
 		cert.NotAfter = earlier(cert.NotAfter, limit)
 	}

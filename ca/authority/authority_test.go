@@ -41,7 +41,9 @@ func newKey(kind profile.KeyKind) crypto.Signer {
 }
 
 func caConfig(name string, key crypto.Signer, validity time.Duration) authority.CAConfig {
-	return authority.CAConfig{Key: key, CommonName: name, Organization: "Operator \"One\"", Country: "DE", Now: now, Validity: validity}
+	return authority.CAConfig{
+		Key: key, CommonName: name, Organization: "Operator \"One\"", Country: "DE", Now: now, Validity: validity,
+	}
 }
 
 // newConfig returns the configuration of a new issuing CA under a new root.
@@ -49,10 +51,18 @@ func newConfig(kind profile.KeyKind) authority.Config {
 	rootKey, key := newKey(profile.P256), newKey(kind)
 	root := testkit.Must(authority.NewRoot(caConfig("Root", rootKey, 3650*day)))
 	issuing := testkit.Must(authority.NewIssuingCA(caConfig("Issuing CA", key, 1000*day), root, rootKey))
-	return authority.Config{Chain: []*x509.Certificate{issuing, root}, Key: key, Organization: "Operator \"One\"", Country: "DE",
-		HomeDomain: home, DeviceDomain: "devices.op-one.example", OCSPURLs: []string{"http://node.example/ocsp"},
-		IssuerURL: "http://pki.op-one.example/ca.der", CRL: crl.Layout{BaseURL: "http://pki.op-one.example/crl", Shards: 16},
-		Now: func() time.Time { return now }}
+	return authority.Config{
+		Chain:        []*x509.Certificate{issuing, root},
+		Key:          key,
+		Organization: "Operator \"One\"",
+		Country:      "DE",
+		HomeDomain:   home,
+		DeviceDomain: "devices.op-one.example",
+		OCSPURLs:     []string{"http://node.example/ocsp"},
+		IssuerURL:    "http://pki.op-one.example/ca.der",
+		CRL:          crl.Layout{BaseURL: "http://pki.op-one.example/crl", Shards: 16},
+		Now:          func() time.Time { return now },
+	}
 }
 
 func request(t authority.Template, key crypto.Signer) authority.Request {
@@ -99,7 +109,8 @@ func TestTemplates(t *testing.T) {
 			if template.IsDevice() {
 				names = []string{"acme-000001.acme-cells.devices.op-one.example"}
 			}
-			if !slices.Equal(cert.DNSNames, names) || cert.Subject.CommonName != names[0] || strict.DeviceSerial != req.Serial {
+			if !slices.Equal(cert.DNSNames, names) || cert.Subject.CommonName != names[0] ||
+				strict.DeviceSerial != req.Serial {
 				t.Errorf("subject %q, names %q", cert.Subject, cert.DNSNames)
 			}
 			types := map[authority.Template][]string{authority.NF: {"AMF", "SMF"}, authority.SEPP: {"SEPP"}}[template]
@@ -151,10 +162,12 @@ func TestRefusals(t *testing.T) {
 		{"past notAfter", authority.Server, func(r *R) { r.NotAfter = now }, reason.RequestMalformed},
 		{"no key", authority.Server, withKey(nil), reason.KeyNotAccepted},
 		{"the CA's key", authority.Server, withKey(cfg.Key.Public()), reason.KeyNotAccepted},
-		{"P-224", authority.Server, withKey(testkit.Must(ecdsa.GenerateKey(elliptic.P224(), rand.Reader)).Public()), reason.KeyNotAccepted},
+		{"P-224", authority.Server, withKey(testkit.Must(ecdsa.GenerateKey(elliptic.P224(), rand.Reader)).Public()),
+			reason.KeyNotAccepted},
 		{"RSA 2048", authority.SmallCell, withKey(rsa2048), reason.KeyNotAccepted},
 		{"exponent 3", authority.Server, withKey(&rsa.PublicKey{N: modulus, E: 3}), reason.KeyNotAccepted},
-		{"small factor", authority.Server, withKey(&rsa.PublicKey{N: new(big.Int).Mul(modulus, big.NewInt(7)), E: 65537}), reason.KeyNotAccepted},
+		{"small factor", authority.Server,
+			withKey(&rsa.PublicKey{N: new(big.Int).Mul(modulus, big.NewInt(7)), E: 65537}), reason.KeyNotAccepted},
 		{"Ed25519 for an NF", authority.NF, withKey(newKey(profile.Ed25519).Public()), reason.KeyNotAccepted},
 	} {
 		req := request(c.template, key)
@@ -163,7 +176,8 @@ func TestRefusals(t *testing.T) {
 		wantCode(t, c.name, err, c.want)
 	}
 	cfg.AllowRSA2048 = true
-	if err := testkit.Must(authority.New(cfg)).CheckKey(R{Template: authority.SmallCell, PublicKey: rsa2048}); err != nil {
+	err := testkit.Must(authority.New(cfg)).CheckKey(R{Template: authority.SmallCell, PublicKey: rsa2048})
+	if err != nil {
 		t.Errorf("RSA 2048 was allowed: %v", err)
 	}
 }
@@ -221,7 +235,8 @@ func TestDeviceNamesAreDistinct(t *testing.T) {
 	for _, vendor := range []string{"acme", "b32"} {
 		for _, serial := range serials {
 			name, err := authority.DeviceName(vendor, serial, "devices.example")
-			if err != nil || seen[name] || !strings.HasSuffix(name, "."+vendor+".devices.example") || strings.Contains(name, "--") {
+			if err != nil || seen[name] || !strings.HasSuffix(name, "."+vendor+".devices.example") ||
+				strings.Contains(name, "--") {
 				t.Fatalf("%s %q: name %q, seen before: %t, error: %v", vendor, serial, name, seen[name], err)
 			}
 			seen[name] = true

@@ -166,7 +166,12 @@ func (a *Authority) data(req Request, own string, key keyData) map[string]any {
 	switch {
 	case req.Template.IsDevice():
 		subject.OrganizationalUnit, dns = []string{req.Vendor}, strings.Fields(cmp.Or(inventory[AttributeDNS], own))
-		data["Device"] = map[string]string{"Vendor": req.Vendor, "Serial": subject.SerialNumber, "Profile": req.Profile, "DNSName": own}
+		data["Device"] = map[string]string{
+			"Vendor":  req.Vendor,
+			"Serial":  subject.SerialNumber,
+			"Profile": req.Profile,
+			"DNSName": own,
+		}
 	case req.Template.isNF():
 		subject.Organization, country = []string{a.cfg.HomeDomain}, cmp.Or(country, "XX")
 	}
@@ -196,12 +201,23 @@ func (o *output) decode() (*x509.Certificate, error) {
 		return nil, o.errorAt(offset, reason.TemplateInvalid, "the output is not a JSON object: %v", err)
 	}
 	var c x509util.Certificate
-	fields := map[string]any{"basicConstraints": &c.BasicConstraints, "dnsNames": &c.DNSNames, "emailAddresses": &c.EmailAddresses,
-		"extKeyUsage": &c.ExtKeyUsage, "ipAddresses": &c.IPAddresses, "keyUsage": &c.KeyUsage, "notAfter": &c.NotAfter,
-		"policyIdentifiers": &c.PolicyIdentifiers, "sans": &c.SANs, "subject": &c.Subject,
-		"unknownExtKeyUsage": &c.UnknownExtKeyUsage, "uris": &c.URIs}
+	fields := map[string]any{
+		"basicConstraints":   &c.BasicConstraints,
+		"dnsNames":           &c.DNSNames,
+		"emailAddresses":     &c.EmailAddresses,
+		"extKeyUsage":        &c.ExtKeyUsage,
+		"ipAddresses":        &c.IPAddresses,
+		"keyUsage":           &c.KeyUsage,
+		"notAfter":           &c.NotAfter,
+		"policyIdentifiers":  &c.PolicyIdentifiers,
+		"sans":               &c.SANs,
+		"subject":            &c.Subject,
+		"unknownExtKeyUsage": &c.UnknownExtKeyUsage,
+		"uris":               &c.URIs,
+	}
 	refuse := func(field, format string, args ...any) error {
-		return o.errorAt(max(bytes.Index(o.text, []byte(`"`+field+`"`)), 0), reason.TemplateInvalid, field+": "+format, args...)
+		return o.errorAt(max(bytes.Index(o.text, []byte(`"`+field+`"`)), 0), reason.TemplateInvalid,
+			field+": "+format, args...)
 	}
 	var malformed error
 	for _, name := range slices.Sorted(maps.Keys(raw)) {
@@ -225,7 +241,8 @@ func (o *output) decode() (*x509.Certificate, error) {
 // forbidden returns the field that would give a certificate more rights than those of a TLS or IKE peer, and the
 // problem. It also finds the alternative names that x509util would drop without an error.
 func forbidden(c *x509util.Certificate) (field, problem string) {
-	const usages = x509util.KeyUsage(x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment | x509.KeyUsageKeyAgreement)
+	const usages = x509util.KeyUsage(x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment |
+		x509.KeyUsageKeyAgreement)
 	notTLS := func(u x509.ExtKeyUsage) bool {
 		return u != x509.ExtKeyUsageServerAuth && u != x509.ExtKeyUsageClientAuth
 	}
@@ -240,13 +257,16 @@ func forbidden(c *x509util.Certificate) (field, problem string) {
 	case slices.ContainsFunc(c.ExtKeyUsage, notTLS) || len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0:
 		return "extKeyUsage", "it must have serverAuth, clientAuth or both, and nothing else"
 	case slices.ContainsFunc(c.UnknownExtKeyUsage, notIKE):
-		return "unknownExtKeyUsage", fmt.Sprintf("only %s and %s, for IKE, are allowed", profile.EKUIPsecIKE, profile.EKUIKEIntermediate)
+		return "unknownExtKeyUsage", fmt.Sprintf("only %s and %s, for IKE, are allowed",
+			profile.EKUIPsecIKE, profile.EKUIKEIntermediate)
 	case len(c.Subject.ExtraNames) > 0:
 		return "extraNames", "only the named attributes of a subject are allowed"
 	}
 	for _, san := range c.SANs {
 		var one x509.Certificate
-		if slices.Contains([]string{"", x509util.AutoType, x509util.DNSType, x509util.IPType, x509util.URIType}, san.Type) {
+		if slices.Contains([]string{
+			"", x509util.AutoType, x509util.DNSType, x509util.IPType, x509util.URIType,
+		}, san.Type) {
 			san.Set(&one)
 		}
 		if len(one.DNSNames)+len(one.IPAddresses)+len(one.URIs) == 0 {
@@ -293,7 +313,8 @@ func (a *Authority) checkAlternativeNames(d *Draft, kind Template, own string) e
 func (a *Authority) checkDraftSubject(d *Draft, kind Template) error {
 	s, name := d.Subject, d.Subject.CommonName
 	var err error
-	for _, value := range slices.Concat(s.Organization, s.OrganizationalUnit, s.Locality, s.Province, s.StreetAddress, s.PostalCode) {
+	for _, value := range slices.Concat(s.Organization, s.OrganizationalUnit, s.Locality, s.Province, s.StreetAddress,
+		s.PostalCode) {
 		err = cmp.Or(err, checkAttribute("attribute", value))
 	}
 	for _, country := range s.Country {
@@ -305,7 +326,9 @@ func (a *Authority) checkDraftSubject(d *Draft, kind Template) error {
 		err = fmt.Errorf("a network function needs a country and the organization %s", a.cfg.HomeDomain)
 	case (strings.Contains(name, ".") || name == "localhost") && !slices.Contains(d.DNSNames, name):
 		err = fmt.Errorf("the common name %q looks like a host name, so it must be among the DNS names", name)
-	case name != "" && slices.ContainsFunc(a.cfg.Chain, func(c *x509.Certificate) bool { return strings.EqualFold(c.Subject.CommonName, name) }):
+	case name != "" && slices.ContainsFunc(a.cfg.Chain, func(c *x509.Certificate) bool {
+		return strings.EqualFold(c.Subject.CommonName, name)
+	}):
 		err = fmt.Errorf("the common name %q is that of a CA", name)
 	case name != "":
 		err = checkAttribute("common name", name)
@@ -352,7 +375,8 @@ func (a *Authority) Preview(req Request) (*x509.Certificate, error) {
 		}
 	}
 	if err != nil {
-		return nil, d.Locate(`"subject"`, reason.New(reason.TemplateInvalid, "the ledger would refuse the certificate: %v", err))
+		return nil, d.Locate(`"subject"`,
+			reason.New(reason.TemplateInvalid, "the ledger would refuse the certificate: %v", err))
 	}
 	chain, signer := a.Chain(), *a.cfg.Chain[0]
 	chain[0], signer.PublicKey = &signer, key.Public()

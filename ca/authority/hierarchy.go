@@ -41,12 +41,14 @@ func (cfg *CAConfig) subject() (pkix.Name, error) {
 
 // NewRoot creates a self-signed root. It sets no path length, so that it can later cross-certify its successor.
 func NewRoot(cfg CAConfig) (*x509.Certificate, error) {
-	return newCA(cfg, &x509.Certificate{KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign, MaxPathLen: -1}, Root{Key: cfg.Key})
+	return newCA(cfg, &x509.Certificate{KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign, MaxPathLen: -1},
+		Root{Key: cfg.Key})
 }
 
 // NewIssuingCA creates a CA that may sign only end-entity certificates. It does not outlive its parent.
 func NewIssuingCA(cfg CAConfig, parent *x509.Certificate, parentKey crypto.Signer) (*x509.Certificate, error) {
-	return newCA(cfg, &x509.Certificate{KeyUsage: issuingUsage, MaxPathLenZero: true}, Root{parent, parentKey, cfg.BaseURL})
+	return newCA(cfg, &x509.Certificate{KeyUsage: issuingUsage, MaxPathLenZero: true},
+		Root{parent, parentKey, cfg.BaseURL})
 }
 
 func newCA(cfg CAConfig, template *x509.Certificate, signer Root) (cert *x509.Certificate, err error) {
@@ -70,11 +72,15 @@ func NewCSR(cfg CAConfig) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: subject, ExtraExtensions: []pkix.Extension{
-		// basicConstraints with CA:TRUE and pathlen:0, then keyUsage with digitalSignature, keyCertSign and cRLSign.
-		{Id: asn1.ObjectIdentifier{2, 5, 29, 19}, Critical: true, Value: []byte{0x30, 6, 1, 1, 0xff, 2, 1, 0}},
-		{Id: asn1.ObjectIdentifier{2, 5, 29, 15}, Critical: true, Value: []byte{3, 2, 1, 0x86}},
-	}}, cfg.Key)
+	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{
+		Subject: subject,
+		ExtraExtensions: []pkix.Extension{
+			// basicConstraints with CA:TRUE and pathlen:0, then keyUsage with digitalSignature, keyCertSign and
+			// cRLSign.
+			{Id: asn1.ObjectIdentifier{2, 5, 29, 19}, Critical: true, Value: []byte{0x30, 6, 1, 1, 0xff, 2, 1, 0}},
+			{Id: asn1.ObjectIdentifier{2, 5, 29, 15}, Critical: true, Value: []byte{3, 2, 1, 0x86}},
+		},
+	}, cfg.Key)
 	if err != nil {
 		return nil, fmt.Errorf("creating the request for CA %q: %w", cfg.CommonName, err)
 	}
@@ -90,13 +96,15 @@ func CheckChain(chain []*x509.Certificate, key crypto.PublicKey, now time.Time) 
 	}
 	issuing := chain[0]
 	if spki, err := ca.SPKI(key); err != nil || !bytes.Equal(spki, issuing.RawSubjectPublicKeyInfo) {
-		return reason.New(reason.CANotUsable, "the key does not belong to %q, the first certificate of the chain", issuing.Subject)
+		return reason.New(reason.CANotUsable, "the key does not belong to %q, the first certificate of the chain",
+			issuing.Subject)
 	}
 	if _, err := profile.ParseAuthority(issuing.Raw); err != nil {
 		return reason.New(reason.CANotUsable, "the ledger would refuse %q: %v", issuing.Subject, err)
 	}
 	if issuing.KeyUsage&issuingUsage != issuingUsage {
-		return reason.New(reason.CANotUsable, "%q needs the key usages digitalSignature, keyCertSign and cRLSign", issuing.Subject)
+		return reason.New(reason.CANotUsable, "%q needs the key usages digitalSignature, keyCertSign and cRLSign",
+			issuing.Subject)
 	}
 	if len(issuing.SubjectKeyId) == 0 {
 		return reason.New(reason.CANotUsable, "%q lacks a subject key identifier", issuing.Subject)
@@ -107,7 +115,8 @@ func CheckChain(chain []*x509.Certificate, key crypto.PublicKey, now time.Time) 
 				cert.NotBefore.Format(time.RFC3339), cert.NotAfter.Format(time.RFC3339))
 		}
 		if (cert.MaxPathLen > 0 || cert.MaxPathLenZero) && cert.MaxPathLen < i {
-			return reason.New(reason.CANotUsable, "%q allows %d CAs below it, and the chain has %d", cert.Subject, cert.MaxPathLen, i)
+			return reason.New(reason.CANotUsable, "%q allows %d CAs below it, and the chain has %d",
+				cert.Subject, cert.MaxPathLen, i)
 		}
 		parent := chain[min(i+1, len(chain)-1)]
 		if !bytes.Equal(cert.RawIssuer, parent.RawSubject) {

@@ -51,21 +51,27 @@ func TestLint(t *testing.T) {
 		certificate(fmt.Sprint(kind, " issuing CA"), cfg.Chain[0].Raw)
 		responder := newKey(profile.P256)
 		certificate(fmt.Sprint(kind, " responder"),
-			testkit.Must(ocsp.DelegatedResponder(cfg.Chain[0], cfg.Key, responder.Public(), "responder", now, now.Add(day), rand.Reader)))
+			testkit.Must(ocsp.DelegatedResponder(cfg.Chain[0], cfg.Key, responder.Public(), "responder", now,
+				now.Add(day), rand.Reader)))
 
 		state := &crl.State{Size: 9, AsOf: now}
 		for i, why := range []int{0, ledger.KeyCompromise, ledger.CertificateHold} {
-			state.Entries = append(state.Entries, crl.Entry{Serial: big.NewInt(int64(16 << i)), NotAfter: now, Since: now, Reason: why})
+			state.Entries = append(state.Entries, crl.Entry{
+				Serial: big.NewInt(int64(16 << i)), NotAfter: now, Since: now, Reason: why,
+			})
 		}
 		for _, layout := range []crl.Layout{{}, cfg.CRL} {
 			signer := testkit.Must(crl.NewSigner(crl.SignerConfig{CA: cfg.Chain[0], Key: cfg.Key, Layout: layout}))
 			for _, shard := range []int{0, layout.Count() - 1} {
-				report(fmt.Sprint(kind, " CRL"), zlint.LintRevocationListEx(testkit.Must(zx509.ParseRevocationList(testkit.Must(signer.Sign(state, shard)))), registry))
+				report(fmt.Sprint(kind, " CRL"),
+					zlint.LintRevocationListEx(testkit.Must(zx509.ParseRevocationList(testkit.Must(signer.Sign(state,
+						shard)))), registry))
 			}
 		}
 
 		a := testkit.Must(authority.New(newConfig(profile.P256)))
-		certificate(fmt.Sprint(kind, " listener"), testkit.Must(a.SignListener(key.Public(), []string{"localhost", "127.0.0.1"}, day)).Raw)
+		certificate(fmt.Sprint(kind, " listener"),
+			testkit.Must(a.SignListener(key.Public(), []string{"localhost", "127.0.0.1"}, day)).Raw)
 		for _, template := range authority.Templates() {
 			if a.CheckKey(request(template, key)) != nil {
 				continue
@@ -77,8 +83,10 @@ func TestLint(t *testing.T) {
 				certificate(fmt.Sprint(kind, " long serial"), testkit.Must(a.Sign(req)).Raw)
 			}
 			p, _ := profile.ByID(template.Profile())
-			self := ca.SelfIssueConfig{Profile: p, Key: key, Serial: "ACME-1", Organisation: home, DNSNames: []string{"a.example"},
-				NotBefore: now, Rand: rand.Reader}
+			self := ca.SelfIssueConfig{
+				Profile: p, Key: key, Serial: "ACME-1", Organisation: home, DNSNames: []string{"a.example"},
+				NotBefore: now, Rand: rand.Reader,
+			}
 			switch p.ID {
 			case profile.NF:
 				self.Serial, self.Country, self.Instance, self.NFTypes = "", "DE", instance, []string{"AMF"}
@@ -89,5 +97,6 @@ func TestLint(t *testing.T) {
 		}
 	}
 	own := newKey(profile.P256)
-	certificate("a member's own responder", testkit.Must(ocsp.SelfSignedResponder(own, "responder", now, now.Add(day), rand.Reader)))
+	certificate("a member's own responder",
+		testkit.Must(ocsp.SelfSignedResponder(own, "responder", now, now.Add(day), rand.Reader)))
 }

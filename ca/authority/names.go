@@ -41,7 +41,8 @@ func DeviceName(vendor, serial, domain string) (string, error) {
 		return "", reason.New(reason.NameNotAllowed, "%q is not a device serial", serial)
 	}
 	host := strings.ToLower(serial)
-	if !consistsOf(serial, upper+digits+"-") || len(serial) > maxLabel || slices.Contains(strings.Split(serial, "-"), "") {
+	if !consistsOf(serial, upper+digits+"-") || len(serial) > maxLabel ||
+		slices.Contains(strings.Split(serial, "-"), "") {
 		host = strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString([]byte(serial)))
 		for i := maxLabel; i < len(host); i += maxLabel + 1 {
 			host = host[:i] + "." + host[i:]
@@ -50,7 +51,8 @@ func DeviceName(vendor, serial, domain string) (string, error) {
 	}
 	name := host + "." + vendor + "." + domain
 	if strings.Contains(vendor, ".") || !profile.ValidDNSName(name) {
-		return "", reason.New(reason.NameNotAllowed, "vendor %q and serial %q do not form a DNS name below %q", vendor, serial, domain)
+		return "", reason.New(reason.NameNotAllowed, "vendor %q and serial %q do not form a DNS name below %q",
+			vendor, serial, domain)
 	}
 	return name, nil
 }
@@ -99,16 +101,19 @@ func (a *Authority) reserved(name, own string) bool {
 
 func (a *Authority) checkDNSNames(t Template, names []string, own string) error {
 	if len(names) > MaxDNSNames || len(strings.Join(names, "")) > maxNameBytes {
-		return reason.New(reason.NameNotAllowed, "a certificate holds at most %d DNS names of %d characters in total", MaxDNSNames, maxNameBytes)
+		return reason.New(reason.NameNotAllowed, "a certificate holds at most %d DNS names of %d characters in total",
+			MaxDNSNames, maxNameBytes)
 	}
 	for i, name := range names {
 		switch host, wildcard := strings.CutPrefix(name, "*."); {
 		case !profile.ValidDNSName(host) || len(name) > 253:
 			return reason.New(reason.NameNotAllowed, "%q is not a lower-case host name", name)
 		case wildcard && t != Server:
-			return reason.New(reason.NameNotAllowed, "%s is a wildcard, which only the template %q allows", name, Server)
+			return reason.New(reason.NameNotAllowed, "%s is a wildcard, which only the template %q allows",
+				name, Server)
 		case a.reserved(name, own):
-			return reason.New(reason.NameNotAllowed, "%s is in %s, which is reserved for the default names of devices", name, a.cfg.DeviceDomain)
+			return reason.New(reason.NameNotAllowed, "%s is in %s, which is reserved for the default names of devices",
+				name, a.cfg.DeviceDomain)
 		case slices.Contains(names[:i], name):
 			return reason.New(reason.NameNotAllowed, "%s is requested twice", name)
 		}
@@ -118,14 +123,17 @@ func (a *Authority) checkDNSNames(t Template, names []string, own string) error 
 
 func checkNF(req Request) error {
 	if _, ok := profile.ParseInstance(req.NFInstanceID); !ok {
-		return reason.New(reason.NameNotAllowed, "the NF instance id %q is not a version 4 UUID in lower case", req.NFInstanceID)
+		return reason.New(reason.NameNotAllowed, "the NF instance id %q is not a version 4 UUID in lower case",
+			req.NFInstanceID)
 	}
 	if req.Template == NF && len(req.NFTypes) == 0 || len(req.NFTypes) > maxNFTypes {
-		return reason.New(reason.NameNotAllowed, "a network function needs 1 to %d NF types; got %d", maxNFTypes, len(req.NFTypes))
+		return reason.New(reason.NameNotAllowed, "a network function needs 1 to %d NF types; got %d",
+			maxNFTypes, len(req.NFTypes))
 	}
 	for _, t := range req.NFTypes {
 		if t == "" || len(t) > maxNFType || !consistsOf(t, upper+digits+"_") {
-			return reason.New(reason.NameNotAllowed, "the NF type %q is not 1 to %d characters of A-Z, 0-9 and _", t, maxNFType)
+			return reason.New(reason.NameNotAllowed, "the NF type %q is not 1 to %d characters of A-Z, 0-9 and _",
+				t, maxNFType)
 		}
 		if req.Template == SEPP && t != typeSEPP {
 			return reason.New(reason.NameNotAllowed, "template %q cannot have the NF type %s", SEPP, t)
@@ -143,7 +151,8 @@ func checkSubject(organization, country string) error {
 }
 
 func checkAttribute(what, value string) error {
-	if n := utf8.RuneCountInString(value); n == 0 || n > maxAttribute || !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl) {
+	n := utf8.RuneCountInString(value)
+	if n == 0 || n > maxAttribute || !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl) {
 		return fmt.Errorf("the %s %q is not 1 to %d printable characters", what, value, maxAttribute)
 	}
 	return nil

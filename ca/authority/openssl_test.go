@@ -20,12 +20,16 @@ import (
 
 func TestIssuingCAUnderOpenSSL(t *testing.T) {
 	openssl, dir, cfg := testtier.Peer(t, "openssl"), t.TempDir(), newConfig(profile.P256)
-	csr := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: testkit.Must(authority.NewCSR(caConfig("Issuing CA", cfg.Key, 0)))})
+	csr := pem.EncodeToMemory(&pem.Block{
+		Type:  "CERTIFICATE REQUEST",
+		Bytes: testkit.Must(authority.NewCSR(caConfig("Issuing CA", cfg.Key, 0))),
+	})
 	if err := os.WriteFile(filepath.Join(dir, "ca.csr"), csr, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, args := range []string{
-		"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-384 -nodes -keyout root.key -out root.pem -days 10 -subj /CN=Existing",
+		"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-384 -nodes -keyout root.key -out root.pem -days 10 " +
+			"-subj /CN=Existing",
 		"x509 -req -in ca.csr -CA root.pem -CAkey root.key -copy_extensions copy -days 20 -out ca.pem",
 	} {
 		cmd := exec.Command(openssl, strings.Fields(args)...)

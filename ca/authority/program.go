@@ -60,7 +60,8 @@ func (a *Authority) Compile(def Definition, file string) (*Program, error) {
 	}
 	p := &Program{Definition: def, file: file, lines: map[*byte]int{}}
 	var err error
-	if p.parsed, err = template.New(file).Option("missingkey=error").Funcs(functions(a.cfg.Now)).Parse(def.Text); err != nil {
+	p.parsed, err = template.New(file).Option("missingkey=error").Funcs(functions(a.cfg.Now)).Parse(def.Text)
+	if err != nil {
 		return nil, invalid(err)
 	}
 	if len(p.parsed.Templates()) > 1 {
@@ -96,7 +97,8 @@ func invalid(err error) error {
 func (p *Program) lineAt(offset int) int { return 1 + strings.Count(p.Text[:offset], "\n") }
 
 func (p *Program) refuseDefine(offset int) error {
-	return reason.New(reason.TemplateInvalid, "%s:%d: a template cannot define or call other templates", p.file, p.lineAt(offset))
+	return reason.New(reason.TemplateInvalid, "%s:%d: a template cannot define or call other templates",
+		p.file, p.lineAt(offset))
 }
 
 // prepare refuses calls of templates, which could recurse, and records the lines of the text. It also makes each round
@@ -115,7 +117,8 @@ func (p *Program) prepare(list *parse.ListNode) (err error) {
 		case *parse.WithNode:
 			err = cmp.Or(p.prepare(n.List), p.prepare(n.ElseList))
 		case *parse.RangeNode:
-			steps := slices.Repeat([]parse.Node{&parse.TextNode{NodeType: parse.NodeText}}, 1+len(n.List.String())/stepBytes)
+			steps := slices.Repeat([]parse.Node{&parse.TextNode{NodeType: parse.NodeText}},
+				1+len(n.List.String())/stepBytes)
 			err = cmp.Or(p.prepare(n.List), p.prepare(n.ElseList))
 			n.List.Nodes = append(steps, n.List.Nodes...)
 		}
@@ -136,7 +139,8 @@ type mark struct{ offset, line int }
 
 func (o *output) Write(b []byte) (int, error) {
 	if o.steps++; o.steps > maxSteps || len(o.text)+len(b) > MaxText {
-		return 0, o.errorAt(len(o.text), reason.TemplateInvalid, "the template runs too long or writes more than %d bytes", MaxText)
+		return 0, o.errorAt(len(o.text), reason.TemplateInvalid,
+			"the template runs too long or writes more than %d bytes", MaxText)
 	}
 	if len(b) > 0 && o.program.lines[&b[0]] != 0 {
 		o.marks = append(o.marks, mark{len(o.text), o.program.lines[&b[0]]})
@@ -207,8 +211,10 @@ func functions(now func() time.Time) template.FuncMap {
 		},
 	}
 	library := x509util.GetFuncMap()
-	for name := range strings.FieldsSeq(`toJson quote default empty coalesce ternary lower upper title trim trimPrefix trimSuffix
-		trunc substr replace contains hasPrefix hasSuffix splitList join list append concat first last has sha256sum atoi add`) {
+	for name := range strings.FieldsSeq(
+		`toJson quote default empty coalesce ternary lower upper title trim trimPrefix trimSuffix
+		trunc substr replace contains hasPrefix hasSuffix splitList join list append concat
+		first last has sha256sum atoi add`) {
 		funcs[name] = library[name]
 	}
 	for name, f := range funcs {

@@ -63,14 +63,20 @@ func TestOwnTemplate(t *testing.T) {
 	a := testkit.Must(authority.New(newConfig(profile.P256)))
 	req := request(authority.SmallCell, newKey(profile.P384))
 	req.Inventory = map[string]string{"host": "Cell-7", "address": "fd00::7"}
-	req.Program = testkit.Must(a.Compile(authority.Definition{Name: "ran", Kind: req.Template, Keys: []string{"p384"}, Validity: 7200, Text: `{
+	req.Program = testkit.Must(a.Compile(authority.Definition{
+		Name:     "ran",
+		Kind:     req.Template,
+		Keys:     []string{"p384"},
+		Validity: 7200,
+		Text: `{
 		"subject": {"commonName": "{{ .Inventory.host }}", "locality": "Köln"},
 		"dnsNames": [{{ printf "%s.ran.op-one.example" .Inventory.host | lower | toJson }}],
 		"ipAddresses": {{ splitList " " .Inventory.address | toJson }},
 		"uris": ["spiffe://op-one.example/{{ .Device.Vendor }}/{{ .Device.Serial }}"],
 		"policyIdentifiers": ["1.3.6.1.4.1.32473.7"],
 		{{ if hasKey .Inventory "trial" }} "notAfter": {{ now | dateModify "1h" | toJson }}, {{ end }}
-		"keyUsage": ["digitalSignature"], "extKeyUsage": ["clientAuth"]}`}, "ran.tpl"))
+		"keyUsage": ["digitalSignature"], "extKeyUsage": ["clientAuth"]}`,
+	}, "ran.tpl"))
 	cert := testkit.Must(a.Sign(req))
 	testkit.Must(profile.CheckOperator(testkit.Must(profile.ParseOperator(cert.Raw)), uint64(now.UnixMilli())))
 	got := fmt.Sprint(cert.Subject, cert.DNSNames, cert.IPAddresses, cert.URIs, cert.Policies, cert.NotAfter.Sub(now))
@@ -94,20 +100,39 @@ func TestBadTemplatesNameTheirLine(t *testing.T) {
 		`"unknownExtKeyUsage": ["1.3.6.1.5.5.7.3.9"],`,  // OCSP signing
 		`"unknownExtKeyUsage": ["1.3.6.1.5.5.7.3.27"],`, // a CMP CA
 		`"extensions": [{"id": "2.5.29.19", "value": "MAMBAf8="}],`,
-		`"rawSubject": "MAA=",`, `"serialNumber": 1,`, `"KeyUsage": ["certSign"],`,
+		`"rawSubject": "MAA=",`,
+		`"serialNumber": 1,`,
+		`"KeyUsage": ["certSign"],`,
 		`"subject": {"extraNames": [{"type": "2.5.4.5", "value": "ACME-2"}]},`,
-		`"subject": {"commonName": "bank.example"},`, `"subject": {"commonName": "Issuing CA"},`,
-		`"subject": {"commonName": "localhost"},`, `"subject": {"country": "Germany"},`,
-		`"emailAddresses": ["a@op-one.example"],`, `"ipAddresses": ["8.8.8.8"],`, `"ipAddresses": ["nonsense"],`,
-		`"dnsNames": ["*.op-one.example"],`, `"dnsNames": ["acme-2.acme-cells.devices.op-one.example"],`,
-		`"uris": ["urn:uuid:` + instance + `"],`, `"uris": ["spiffe://op-one.example/a/../b"],`,
+		`"subject": {"commonName": "bank.example"},`,
+		`"subject": {"commonName": "Issuing CA"},`,
+		`"subject": {"commonName": "localhost"},`,
+		`"subject": {"country": "Germany"},`,
+		`"emailAddresses": ["a@op-one.example"],`,
+		`"ipAddresses": ["8.8.8.8"],`,
+		`"ipAddresses": ["nonsense"],`,
+		`"dnsNames": ["*.op-one.example"],`,
+		`"dnsNames": ["acme-2.acme-cells.devices.op-one.example"],`,
+		`"uris": ["urn:uuid:` + instance + `"],`,
+		`"uris": ["spiffe://op-one.example/a/../b"],`,
 		`"uris": ["https://acme-2.acme-cells.devices.op-one.example"],`,
-		`"notAfter": "2001-01-01T00:00:00Z",`, `"policyIdentifiers": ["x"],`, `"subject" {},`,
-		`{{ env "HOME" }}`, `{{ getHostByName "example.com" }}`, `{{ repeat 9 "x" }}`, `{{ .Inventory.missing }}`, `{{ if }}`,
-		`{{ define "a" }}{{ template "a" }}{{ end }}`, `{{ template "own.tpl" }}`,
-		`{{ range 1000000000000 }}{{ end }}`, `{{ range 9999 }}{{ range 9999 }}{{ continue }}{{ end }}{{ end }}`,
-		`{{ $x := "x" }}{{ range 99 }}{{ $x = print $x $x }}{{ end }}`, `{{ $x := list }}{{ range 99 }}{{ $x = list $x $x }}{{ end }}`,
-		`{{ printf "%0999999d" 1 }}`, `{{ .Insecure.CR.PublicKey.X.Lsh }}`, `{{ now.Format "1" }}`,
+		`"notAfter": "2001-01-01T00:00:00Z",`,
+		`"policyIdentifiers": ["x"],`,
+		`"subject" {},`,
+		`{{ env "HOME" }}`,
+		`{{ getHostByName "example.com" }}`,
+		`{{ repeat 9 "x" }}`,
+		`{{ .Inventory.missing }}`,
+		`{{ if }}`,
+		`{{ define "a" }}{{ template "a" }}{{ end }}`,
+		`{{ template "own.tpl" }}`,
+		`{{ range 1000000000000 }}{{ end }}`,
+		`{{ range 9999 }}{{ range 9999 }}{{ continue }}{{ end }}{{ end }}`,
+		`{{ $x := "x" }}{{ range 99 }}{{ $x = print $x $x }}{{ end }}`,
+		`{{ $x := list }}{{ range 99 }}{{ $x = list $x $x }}{{ end }}`,
+		`{{ printf "%0999999d" 1 }}`,
+		`{{ .Insecure.CR.PublicKey.X.Lsh }}`,
+		`{{ now.Format "1" }}`,
 	} {
 		req, err := custom(a, authority.IoT, withLine(line))
 		if err == nil {
@@ -117,7 +142,11 @@ func TestBadTemplatesNameTheirLine(t *testing.T) {
 			t.Errorf("%s: got %v, want an error on line 3", line, err)
 		}
 	}
-	for from, to := range map[string]string{"digitalSignature": `digitalSignature", "crlSign`, "clientAuth": "ocspSigning", `"clientAuth"`: ""} {
+	for from, to := range map[string]string{
+		"digitalSignature": `digitalSignature", "crlSign`,
+		"clientAuth":       "ocspSigning",
+		`"clientAuth"`:     "",
+	} {
 		_, err := a.Sign(testkit.Must(custom(a, authority.IoT, strings.Replace(withLine(""), from, to, 1))))
 		wantCode(t, to, err, reason.TemplateInvalid)
 	}
@@ -125,10 +154,12 @@ func TestBadTemplatesNameTheirLine(t *testing.T) {
 
 func TestValuesCannotInjectJSON(t *testing.T) {
 	a := testkit.Must(authority.New(newConfig(profile.P256)))
-	req := testkit.Must(custom(a, authority.IoT, withLine(`"subject": {"locality": "{{ .Device.Serial }}", "province": "{{ .Inventory.x }}"},`)))
+	req := testkit.Must(custom(a, authority.IoT,
+		withLine(`"subject": {"locality": "{{ .Device.Serial }}", "province": "{{ .Inventory.x }}"},`)))
 	req.Serial = `a", "commonName": "admin`
 	req.Inventory = map[string]string{"x": req.Serial}
-	if s := testkit.Must(a.Sign(req)).Subject; s.CommonName != "" || s.SerialNumber != req.Serial || !slices.Equal(s.Locality, s.Province) {
+	s := testkit.Must(a.Sign(req)).Subject
+	if s.CommonName != "" || s.SerialNumber != req.Serial || !slices.Equal(s.Locality, s.Province) {
 		t.Errorf("the subject is %q", s)
 	}
 }

@@ -17,7 +17,10 @@ import (
 // no other for a signed or encrypted PKCS #7 message.
 func (a *Authority) SignRA(key crypto.PublicKey, validity time.Duration) (*x509.Certificate, error) {
 	const name = "SCEP RA"
-	subject, err := asn1.Marshal(pkix.Name{Organization: []string{a.cfg.Organization}, CommonName: name}.ToRDNSequence())
+	subject, err := asn1.Marshal(pkix.Name{
+		Organization: []string{a.cfg.Organization},
+		CommonName:   name,
+	}.ToRDNSequence())
 	if err != nil {
 		return nil, fmt.Errorf("encoding the subject: %w", err)
 	}

@@ -34,11 +34,18 @@ type Root struct {
 }
 
 // SignRequest certifies the subject and the key of a request from NewCSR as an issuing CA.
-func (r Root) SignRequest(csr *x509.CertificateRequest, now time.Time, validity time.Duration) (*x509.Certificate, error) {
+func (r Root) SignRequest(
+	csr *x509.CertificateRequest, now time.Time, validity time.Duration,
+) (*x509.Certificate, error) {
 	if err := csr.CheckSignature(); err != nil {
 		return nil, fmt.Errorf("checking the request: %w", err)
 	}
-	return r.certify(&x509.Certificate{RawSubject: csr.RawSubject, PublicKey: csr.PublicKey, KeyUsage: issuingUsage, MaxPathLenZero: true},
+	return r.certify(&x509.Certificate{
+		RawSubject:     csr.RawSubject,
+		PublicKey:      csr.PublicKey,
+		KeyUsage:       issuingUsage,
+		MaxPathLenZero: true,
+	},
 		now, validity)
 }
 
@@ -54,8 +61,15 @@ func (r Root) Replace(key crypto.Signer, name string, now time.Time, validity ti
 	if name == old.CommonName || len(old.Organization) == 0 {
 		return s, fmt.Errorf("the new root needs another common name than %q, and that root needs an organisation", old)
 	}
-	if s.Root, err = NewRoot(CAConfig{Key: key, CommonName: name, Organization: old.Organization[0], Country: strings.Join(old.Country, ""),
-		Now: now, Validity: validity}); err != nil {
+	s.Root, err = NewRoot(CAConfig{
+		Key:          key,
+		CommonName:   name,
+		Organization: old.Organization[0],
+		Country:      strings.Join(old.Country, ""),
+		Now:          now,
+		Validity:     validity,
+	})
+	if err != nil {
 		return s, err
 	}
 	next := Root{s.Root, key, r.BaseURL}
@@ -72,12 +86,19 @@ func (r Root) Replace(key crypto.Signer, name string, now time.Time, validity ti
 // crossCertify certifies the name and the key of another root until the first of the two expires, so that clients that
 // trust only r accept the other's certificates (RFC 9810 section 4.4).
 func (r Root) crossCertify(other *x509.Certificate, now time.Time) (*x509.Certificate, error) {
-	return r.certify(&x509.Certificate{RawSubject: other.RawSubject, PublicKey: other.PublicKey, SubjectKeyId: other.SubjectKeyId,
-		KeyUsage: other.KeyUsage, MaxPathLen: -1}, now, other.NotAfter.Sub(now))
+	return r.certify(&x509.Certificate{
+		RawSubject:   other.RawSubject,
+		PublicKey:    other.PublicKey,
+		SubjectKeyId: other.SubjectKeyId,
+		KeyUsage:     other.KeyUsage,
+		MaxPathLen:   -1,
+	}, now, other.NotAfter.Sub(now))
 }
 
 // certify completes and signs a CA certificate. It is self-signed if r has no certificate.
-func (r Root) certify(template *x509.Certificate, now time.Time, validity time.Duration) (cert *x509.Certificate, err error) {
+func (r Root) certify(
+	template *x509.Certificate, now time.Time, validity time.Duration,
+) (cert *x509.Certificate, err error) {
 	if now.IsZero() || validity <= 0 {
 		return nil, errors.New("a CA certificate needs the current time and a positive validity")
 	}
@@ -110,7 +131,11 @@ func (r Root) certify(template *x509.Certificate, now time.Time, validity time.D
 func (r Root) SignCRL(previous *x509.RevocationList, revoke []*x509.Certificate, crlReason int, now time.Time,
 	validity time.Duration) (*x509.RevocationList, error) {
 	// The number follows the clock, so that it also grows if the previous CRL comes from a backup.
-	list := &x509.RevocationList{Number: big.NewInt(now.Unix()), ThisUpdate: now.Add(-backdate), NextUpdate: now.Add(validity)}
+	list := &x509.RevocationList{
+		Number:     big.NewInt(now.Unix()),
+		ThisUpdate: now.Add(-backdate),
+		NextUpdate: now.Add(validity),
+	}
 	if previous != nil {
 		if previous.CheckSignatureFrom(r.Certificate) != nil {
 			return nil, reason.New(reason.RootCRLInvalid, "%q did not sign the previous CRL", r.Certificate.Subject)
@@ -126,7 +151,11 @@ func (r Root) SignCRL(previous *x509.RevocationList, revoke []*x509.Certificate,
 		}
 		if !Lists(list, cert.SerialNumber) {
 			list.RevokedCertificateEntries = append(list.RevokedCertificateEntries,
-				x509.RevocationListEntry{SerialNumber: cert.SerialNumber, RevocationTime: list.ThisUpdate, ReasonCode: crlReason})
+				x509.RevocationListEntry{
+					SerialNumber:   cert.SerialNumber,
+					RevocationTime: list.ThisUpdate,
+					ReasonCode:     crlReason,
+				})
 		}
 	}
 	der, err := x509.CreateRevocationList(rand.Reader, list, r.Certificate, r.Key)

@@ -23,7 +23,8 @@ const (
 	Server    Template = "server"     // a TLS server, which may also be a client
 	Gateway   Template = "gateway"    // a security gateway: IKEv2 and TLS
 	NF        Template = "nf"         // a 5G network function (TS 33.310 clause 6.1.3c.3)
-	SEPP      Template = "sepp"       // a network function of type SEPP; its DNS names carry its PLMN ids (clause 6.1.3c)
+	// a network function of type SEPP; its DNS names carry its PLMN ids (clause 6.1.3c)
+	SEPP Template = "sepp"
 )
 
 const year = 365 * 24 * time.Hour
@@ -87,7 +88,8 @@ func (a *Authority) builtin(t Template) Definition {
 	usage := `"keyUsage": ["digitalSignature"],`
 	// Only a server has a use for RSA key transport (RFC 5280 section 4.2.1.12).
 	if k.profile.KeyUsageMay&profile.KeyEncipherment != 0 && slices.Contains(k.profile.EKUs, profile.EKUServerAuth) {
-		usage = `"keyUsage": ["digitalSignature"{{ if typeIs "*rsa.PublicKey" .Insecure.CR.PublicKey }}, "keyEncipherment"{{ end }}],`
+		usage = `"keyUsage": ["digitalSignature"{{ if typeIs "*rsa.PublicKey" .Insecure.CR.PublicKey }}, ` +
+			`"keyEncipherment"{{ end }}],`
 	}
 	purposes := `"extKeyUsage": ["serverAuth", "clientAuth"]`
 	switch t {
@@ -96,9 +98,11 @@ func (a *Authority) builtin(t Template) Definition {
 	case SmallCell:
 		purposes += fmt.Sprintf(",\n\t\"unknownExtKeyUsage\": [%q]", profile.EKUIPsecIKE.String())
 	case Gateway:
-		purposes += fmt.Sprintf(",\n\t\"unknownExtKeyUsage\": [%q, %q]", profile.EKUIPsecIKE.String(), profile.EKUIKEIntermediate.String())
+		purposes += fmt.Sprintf(",\n\t\"unknownExtKeyUsage\": [%q, %q]",
+			profile.EKUIPsecIKE.String(), profile.EKUIKEIntermediate.String())
 	}
-	def.Text = "{\n\t\"subject\": {{ toJson .Subject }},\n\t\"sans\": {{ toJson .SANs }},\n\t" + usage + "\n\t" + purposes + "\n}\n"
+	def.Text = "{\n\t\"subject\": {{ toJson .Subject }},\n\t\"sans\": {{ toJson .SANs }},\n\t" + usage + "\n\t" +
+		purposes + "\n}\n"
 	return def
 }
 
@@ -147,7 +151,8 @@ func (a *Authority) CheckKey(req Request) error {
 			return nil
 		}
 	}
-	return reason.New(reason.KeyNotAccepted, "the key is %s with %d bits; template %q accepts %s", parsed.Kind, parsed.Bits, p.Name,
+	return reason.New(reason.KeyNotAccepted, "the key is %s with %d bits; template %q accepts %s",
+		parsed.Kind, parsed.Bits, p.Name,
 		strings.Join(keys, ", "))
 }
 

@@ -23,7 +23,9 @@ func TestZone(t *testing.T) {
 			t.Errorf("got the zones %q and %q, want %q", parsed.Zone(), authority.ZoneOf(cert), zone)
 		}
 	}
-	for _, zone := range []string{"/cn", "cn/", "cn//beijing", "CN", "cn/../de", "op-two:cn", strings.Repeat("a", 128)} {
+	for _, zone := range []string{
+		"/cn", "cn/", "cn//beijing", "CN", "cn/../de", "op-two:cn", strings.Repeat("a", 128),
+	} {
 		req.Inventory = map[string]string{authority.AttributeZone: zone}
 		_, err := a.Sign(req)
 		wantCode(t, zone, err, reason.NameNotAllowed)
@@ -33,7 +35,8 @@ func TestZone(t *testing.T) {
 	req.Inventory = map[string]string{authority.AttributeZone: "cn/beijing"}
 	der := testkit.Must(a.Sign(req)).Raw
 	for _, value := range []string{"\x0c\x0acn//eijing", "\x16\x0acn/beijing", "\x0c\x09cn/beijing"} {
-		malformed := testkit.Must(profile.ParseOperator(bytes.Replace(der, profile.EncodeZone("cn/beijing"), []byte(value), 1)))
+		malformed := testkit.Must(profile.ParseOperator(bytes.Replace(der, profile.EncodeZone("cn/beijing"),
+			[]byte(value), 1)))
 		_, err := profile.CheckOperator(malformed, uint64(now.UnixMilli()))
 		wantCode(t, value, err, reason.ExtensionForm)
 	}

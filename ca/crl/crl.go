@@ -142,7 +142,11 @@ func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 	if shard < 0 || shard >= layout.Count() {
 		return nil, fmt.Errorf("there is no CRL shard %d among %d", shard, layout.Count())
 	}
-	list := &x509.RevocationList{Number: state.number(), ThisUpdate: state.AsOf, NextUpdate: state.AsOf.Add(s.cfg.Lifetime)}
+	list := &x509.RevocationList{
+		Number:     state.number(),
+		ThisUpdate: state.AsOf,
+		NextUpdate: state.AsOf.Add(s.cfg.Lifetime),
+	}
 	for _, e := range state.Entries {
 		if layout.Shard(e.Serial) != shard || e.NotAfter.Add(s.cfg.Lifetime).Before(state.AsOf) {
 			continue

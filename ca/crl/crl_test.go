@@ -28,7 +28,9 @@ func newKey() crypto.Signer { return testkit.Must(ca.GenerateKey(profile.P256, r
 
 // newCA returns a CA certificate. All of them have the same name.
 func newCA(key crypto.Signer) *x509.Certificate {
-	return testkit.Must(authority.NewRoot(authority.CAConfig{Key: key, CommonName: "CA", Organization: "Acme", Now: time.Now(), Validity: time.Hour}))
+	return testkit.Must(authority.NewRoot(authority.CAConfig{
+		Key: key, CommonName: "CA", Organization: "Acme", Now: time.Now(), Validity: time.Hour,
+	}))
 }
 
 // reasons maps the serial numbers in a CRL to their reason codes.
@@ -79,7 +81,10 @@ func TestHandler(t *testing.T) {
 	}
 
 	entries := []crl.Entry{
-		{Index: 1, Serial: big.NewInt(11), NotAfter: now.Add(time.Hour), Since: now.Add(time.Second), Reason: ledger.KeyCompromise},
+		{
+			Index: 1, Serial: big.NewInt(11), NotAfter: now.Add(time.Hour), Since: now.Add(time.Second),
+			Reason: ledger.KeyCompromise,
+		},
 		{Index: 2, Serial: big.NewInt(12), NotAfter: now.Add(-time.Minute), Since: now},
 		{Index: 3, Serial: big.NewInt(13), NotAfter: now.Add(-2 * time.Hour), Since: now},
 		{Index: 4, Serial: big.NewInt(15), NotAfter: now.Add(time.Hour), Since: now, Reason: ledger.CertificateHold},
@@ -101,8 +106,10 @@ func TestHandler(t *testing.T) {
 	wantListed(t, second, reasons{11: ledger.KeyCompromise, 15: ledger.CertificateHold})
 	source.state = &crl.State{Size: 12, AsOf: now.Add(2 * time.Minute), Entries: entries}
 	third := fetch("1.crl")
-	if first.Number.Cmp(second.Number) >= 0 || second.Number.Cmp(third.Number) >= 0 || !third.ThisUpdate.Equal(source.state.AsOf) {
-		t.Errorf("CRL numbers %v, %v, %v; the last is of %v", first.Number, second.Number, third.Number, third.ThisUpdate)
+	if first.Number.Cmp(second.Number) >= 0 || second.Number.Cmp(third.Number) >= 0 ||
+		!third.ThisUpdate.Equal(source.state.AsOf) {
+		t.Errorf("CRL numbers %v, %v, %v; the last is of %v",
+			first.Number, second.Number, third.Number, third.ThisUpdate)
 	}
 }
 
@@ -123,8 +130,11 @@ func (k *flakyKey) Sign(random io.Reader, digest []byte, opts crypto.SignerOpts)
 func TestHandlerPausesAfterFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key := &flakyKey{Signer: newKey(), broken: true}
-		h := crl.NewHandler(testkit.Must(crl.NewSigner(crl.SignerConfig{CA: newCA(key.Signer), Key: key,
-			Layout: crl.Layout{BaseURL: "http://pki.example/crl", Shards: 4}})), &fixedSource{&crl.State{Size: 1, AsOf: time.Now()}}, nil)
+		h := crl.NewHandler(testkit.Must(crl.NewSigner(crl.SignerConfig{
+			CA:     newCA(key.Signer),
+			Key:    key,
+			Layout: crl.Layout{BaseURL: "http://pki.example/crl", Shards: 4},
+		})), &fixedSource{&crl.State{Size: 1, AsOf: time.Now()}}, nil)
 		get := func(shard int) int {
 			w := httptest.NewRecorder()
 			h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/crl/"+crl.FileName(shard), nil))

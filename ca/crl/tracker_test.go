@@ -38,7 +38,11 @@ type vendor struct {
 
 func newVendor(t *testing.T) *vendor {
 	n := devnettest.Start(t, 1)
-	return &vendor{t: t, net: n, admins: []ledger.Signer{n.Signer(t, "acme-cells", "admin-1.key"), n.Signer(t, "acme-cells", "admin-2.key")}}
+	return &vendor{
+		t:      t,
+		net:    n,
+		admins: []ledger.Signer{n.Signer(t, "acme-cells", "admin-1.key"), n.Signer(t, "acme-cells", "admin-2.key")},
+	}
 }
 
 func signerOf(key crypto.Signer) ledger.Signer {
@@ -47,7 +51,8 @@ func signerOf(key crypto.Signer) ledger.Signer {
 
 func (v *vendor) operate(body []byte, signers ...ledger.Signer) uint64 {
 	v.t.Helper()
-	verdict := testkit.Must(v.net.Client.Operate(v.t.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), signers...)).Verdicts[0]
+	verdict := testkit.Must(v.net.Client.Operate(v.t.Context(), [][]byte{body}, ledger.EachAlone, time.Now(),
+		signers...)).Verdicts[0]
 	if verdict.Code != reason.Accepted {
 		v.t.Fatalf("refused: %s", verdict.Code)
 	}
@@ -57,7 +62,12 @@ func (v *vendor) operate(body []byte, signers ...ledger.Signer) uint64 {
 func (v *vendor) register(key crypto.Signer) *x509.Certificate {
 	cert, signer := newCA(key), signerOf(key)
 	owner := testkit.Must(v.net.Client.Registry().Key(v.t.Context(), v.admins[0].KeyID())).Owner
-	op := ledger.CA{Owner: owner, Certificate: cert.Raw, Alg: signer.Alg(), Possession: testkit.Must(signer.SignCOSE(ledger.CAMessage(owner, cert.Raw)))}
+	op := ledger.CA{
+		Owner:       owner,
+		Certificate: cert.Raw,
+		Alg:         signer.Alg(),
+		Possession:  testkit.Must(signer.SignCOSE(ledger.CAMessage(owner, cert.Raw))),
+	}
 	for _, n := range testkit.Must(v.net.Client.Registry().Namespaces(v.t.Context())) {
 		if n.Owner == owner {
 			op.Namespaces = append(op.Namespaces, n.ID)
@@ -75,17 +85,27 @@ type device struct {
 func (v *vendor) publish(issuer *x509.Certificate, issuerKey crypto.Signer, serial int64) device {
 	v.devices++
 	key := newKey()
-	der := testkit.Must(x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(serial),
-		Subject: pkix.Name{SerialNumber: fmt.Sprint("ACME-", v.devices)}, DNSNames: []string{fmt.Sprintf("d%d.acme-cells.example", v.devices)},
-		NotBefore: time.Now(), NotAfter: time.Now().Add(time.Hour), KeyUsage: x509.KeyUsageDigitalSignature}, issuer, key.Public(), issuerKey))
+	der := testkit.Must(x509.CreateCertificate(rand.Reader, &x509.Certificate{
+		SerialNumber: big.NewInt(serial),
+		Subject:      pkix.Name{SerialNumber: fmt.Sprint("ACME-", v.devices)},
+		DNSNames:     []string{fmt.Sprintf("d%d.acme-cells.example", v.devices)},
+		NotBefore:    time.Now(),
+		NotAfter:     time.Now().Add(time.Hour),
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+	}, issuer, key.Public(), issuerKey))
 	signer := signerOf(key)
-	return device{v.operate(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: der, CA: new(ledger.Sum(issuer.Raw))}), signer), signer.KeyID()}
+	return device{v.operate(ledger.EncodeBody(ledger.OpPublish,
+		ledger.Publish{Profile: 1, Certificate: der, CA: new(ledger.Sum(issuer.Raw))}), signer), signer.KeyID()}
 }
 
 func (v *vendor) change(d device, action ledger.Action, why uint64) {
 	v.t.Helper()
-	change := ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate, Target: d.key, LogIndex: &d.index, Reason: why}
-	if done := testkit.Must(v.net.Client.Change(v.t.Context(), []client.StatusChange{{StatusChange: change, Of: d.index}}, time.Now(), v.admins...)); done[0].Code != reason.Accepted {
+	change := ledger.StatusChange{
+		Action: action, Scope: ledger.ScopeCertificate, Target: d.key, LogIndex: &d.index, Reason: why,
+	}
+	done := testkit.Must(v.net.Client.Change(v.t.Context(), []client.StatusChange{{StatusChange: change, Of: d.index}},
+		time.Now(), v.admins...))
+	if done[0].Code != reason.Accepted {
 		v.t.Fatalf("refused: %s", done[0].Code)
 	}
 }
@@ -100,7 +120,10 @@ func (v *vendor) flakyClient(down *atomic.Bool) *client.Client {
 		proxy.ServeHTTP(w, r)
 	}))
 	v.t.Cleanup(server.Close)
-	return testkit.Must(client.New(client.Config{Nodes: []string{server.URL}, Policy: testkit.Must(input.ReadPolicy(v.net.Policy))}))
+	return testkit.Must(client.New(client.Config{
+		Nodes:  []string{server.URL},
+		Policy: testkit.Must(input.ReadPolicy(v.net.Policy)),
+	}))
 }
 
 func TestTracker(t *testing.T) {
@@ -111,7 +134,9 @@ func TestTracker(t *testing.T) {
 	v.change(v.publish(namesake, namesakeKey, 3), ledger.Revoke, ledger.Superseded)
 
 	var down atomic.Bool
-	cfg := mirror.Config{Client: v.flakyClient(&down), CAs: []*x509.Certificate{renewed}, Dir: t.TempDir(), MaxAge: time.Hour}
+	cfg := mirror.Config{
+		Client: v.flakyClient(&down), CAs: []*x509.Certificate{renewed}, Dir: t.TempDir(), MaxAge: time.Hour,
+	}
 	f, signer := testkit.Must(mirror.Open(cfg)), testkit.Must(crl.NewSigner(crl.SignerConfig{CA: renewed, Key: key}))
 	defer func() { f.Close() }()
 	tracker := mirror.NewTracker(f)
@@ -155,7 +180,9 @@ func TestTracker(t *testing.T) {
 	f = testkit.Must(mirror.Open(cfg))
 	tracker = mirror.NewTracker(f)
 	id := signerOf(key).KeyID()
-	v.operate(ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeCA, Target: id[:], From: third.index, Reason: ledger.Superseded}), v.admins...)
+	v.operate(ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeCA, Target: id[:], From: third.index, Reason: ledger.Superseded,
+	}), v.admins...)
 	if err := f.Sync(t.Context()); err == nil {
 		t.Error("Sync succeeded without a node")
 	}
@@ -177,5 +204,7 @@ func TestTracker(t *testing.T) {
 		<-poll
 	}
 	t.Logf("the revocation took %v to appear", time.Since(start))
-	wantListed(t, current(), reasons{1: ledger.AffiliationChanged, 2: ledger.Cessation, 5: ledger.Superseded, 6: ledger.Superseded})
+	wantListed(t, current(), reasons{
+		1: ledger.AffiliationChanged, 2: ledger.Cessation, 5: ledger.Superseded, 6: ledger.Superseded,
+	})
 }

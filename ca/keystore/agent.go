@@ -22,8 +22,8 @@ import (
 
 const agentScheme = "ssh-agent"
 
-// An agentKey is an Ed25519 or ECDSA key in an SSH agent. It connects for each signature, so it survives a restart of the
-// agent. An agent hashes the message itself, so an ECDSA key works only through crypto.SignMessage.
+// An agentKey is an Ed25519 or ECDSA key in an SSH agent. It connects for each signature, so it survives a restart of
+// the agent. An agent hashes the message itself, so an ECDSA key works only through crypto.SignMessage.
 type agentKey struct {
 	socket string
 	key    ssh.PublicKey
@@ -34,7 +34,8 @@ func openAgent(name string) (crypto.Signer, error) {
 	fingerprint, socket, _ := strings.Cut(name[len(agentScheme+":"):], "?socket=")
 	k := &agentKey{socket: cmp.Or(socket, os.Getenv("SSH_AUTH_SOCK"))}
 	if !strings.HasPrefix(fingerprint, "SHA256:") || k.socket == "" {
-		return nil, errors.New(`write ssh-agent:SHA256:...?socket=PATH, with a fingerprint from "ssh-add -l"; the socket defaults to $SSH_AUTH_SOCK`)
+		return nil, errors.New(`write ssh-agent:SHA256:...?socket=PATH, with a fingerprint from "ssh-add -l"; ` +
+			`the socket defaults to $SSH_AUTH_SOCK`)
 	}
 	keys, err := askAgent(k.socket, agent.ExtendedAgent.List)
 	if err != nil {
@@ -49,7 +50,8 @@ func openAgent(name string) (crypto.Signer, error) {
 			k.key, err = ssh.ParsePublicKey(key.Blob)
 			return k, err
 		}
-		return nil, fmt.Errorf("an SSH agent cannot make the signatures that Quorate needs with an %s key; use Ed25519 or ECDSA", key.Type())
+		return nil, fmt.Errorf("an SSH agent cannot make the signatures that Quorate needs with an %s key; "+
+			"use Ed25519 or ECDSA", key.Type())
 	}
 	return nil, fmt.Errorf("%w: the agent does not have it", ErrUnavailable)
 }
@@ -85,7 +87,9 @@ func (k *agentKey) SignMessage(_ io.Reader, message []byte, opts crypto.SignerOp
 	if opts.HashFunc() != usualHash(k.Public()) {
 		return nil, fmt.Errorf("an SSH agent cannot use %v with an %s key", opts.HashFunc(), k.key.Type())
 	}
-	signature, err := askAgent(k.socket, func(a agent.ExtendedAgent) (*ssh.Signature, error) { return a.Sign(k.key, message) })
+	signature, err := askAgent(k.socket, func(a agent.ExtendedAgent) (*ssh.Signature, error) {
+		return a.Sign(k.key, message)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -110,12 +114,15 @@ func usualHash(public crypto.PublicKey) crypto.Hash {
 	return crypto.SHA256
 }
 
-// TLSSchemes returns the value of tls.Certificate.SupportedSignatureAlgorithms for a key, or nil if it has no limits. In
-// TLS 1.2 the client's preferred hash would otherwise win, but an agent has only one hash for each curve.
+// TLSSchemes returns the value of tls.Certificate.SupportedSignatureAlgorithms for a key, or nil if it has no limits.
+// In TLS 1.2 the client's preferred hash would otherwise win, but an agent has only one hash for each curve.
 func TLSSchemes(key crypto.Signer) []tls.SignatureScheme {
 	if k, ok := key.(*externalKey); !ok || scheme(k.name) != agentScheme {
 		return nil
 	}
-	return map[crypto.Hash][]tls.SignatureScheme{crypto.SHA256: {tls.ECDSAWithP256AndSHA256}, crypto.SHA384: {tls.ECDSAWithP384AndSHA384},
-		crypto.SHA512: {tls.ECDSAWithP521AndSHA512}}[usualHash(key.Public())]
+	return map[crypto.Hash][]tls.SignatureScheme{
+		crypto.SHA256: {tls.ECDSAWithP256AndSHA256},
+		crypto.SHA384: {tls.ECDSAWithP384AndSHA384},
+		crypto.SHA512: {tls.ECDSAWithP521AndSHA512},
+	}[usualHash(key.Public())]
 }

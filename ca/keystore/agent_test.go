@@ -54,7 +54,9 @@ func startServer(t *testing.T, socket, program string, args ...string) (stop fun
 func signsEverything(t *testing.T, key crypto.Signer) {
 	t.Helper()
 	testkit.Check(t, keystore.Check(key))
-	root, err := authority.NewRoot(authority.CAConfig{Key: key, CommonName: "Root", Organization: "Operator", Now: time.Now(), Validity: time.Hour})
+	root, err := authority.NewRoot(authority.CAConfig{
+		Key: key, CommonName: "Root", Organization: "Operator", Now: time.Now(), Validity: time.Hour,
+	})
 	testkit.Check(t, err)
 	signer, err := crl.NewSigner(crl.SignerConfig{CA: root, Key: key})
 	testkit.Check(t, err)
@@ -95,7 +97,8 @@ func TestSSHAgent(t *testing.T) {
 		key, err := keystore.Open(file)
 		testkit.Check(t, err)
 		signsEverything(t, key)
-		if got := keystore.TLSSchemes(key); slices.Equal(got, []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256}) != (algorithm == "ecdsa") {
+		got := keystore.TLSSchemes(key)
+		if slices.Equal(got, []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256}) != (algorithm == "ecdsa") {
 			t.Errorf("an %s key has the TLS signature schemes %v", algorithm, got)
 		}
 

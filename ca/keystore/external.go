@@ -89,8 +89,8 @@ func (k *externalKey) slow(limit time.Duration) error {
 	return tokenError(k.name, fmt.Errorf("%w: it has not signed within %s", ErrUnavailable, limit))
 }
 
-// Check returns an error unless each of the keys that is outside the process signs within a second. It asks a key at most
-// every two seconds, so a health check may call it freely. It ignores nil keys and keys in memory.
+// Check returns an error unless each of the keys that is outside the process signs within a second. It asks a key at
+// most every two seconds, so a health check may call it freely. It ignores nil keys and keys in memory.
 func Check(keys ...crypto.Signer) error {
 	for _, key := range keys {
 		k, ok := key.(*externalKey)

@@ -34,7 +34,10 @@ import (
 func scheme(name string) string {
 	s, _, ok := strings.Cut(name, ":")
 	s = strings.ToLower(s)
-	known := []string{"softkms", "pkcs11", agentScheme, "awskms", "azurekms", "cloudkms", "capi", "mackms", "sshagentkms", "tpmkms", "yubikey"}
+	known := []string{
+		"softkms", "pkcs11", agentScheme, "awskms", "azurekms", "cloudkms", "capi", "mackms", "sshagentkms", "tpmkms",
+		"yubikey",
+	}
 	if !ok || !slices.Contains(known, s) {
 		return ""
 	}
@@ -53,8 +56,8 @@ func Redact(name string) string {
 }
 
 // Permitted reports whether a name that came over the network may be opened. A PKCS#11 URI loads a library and tries a
-// PIN, so it may differ from one of the trusted URIs only in id and object. Likewise, only the fingerprint of a key in an
-// SSH agent may differ. A trusted name may be a file that holds a URI. Any other name is permitted.
+// PIN, so it may differ from one of the trusted URIs only in id and object. Likewise, only the fingerprint of a key in
+// an SSH agent may differ. A trusted name may be a file that holds a URI. Any other name is permitted.
 func Permitted(name string, trusted ...string) bool {
 	return !external(name) || tokenOf(name) != "" && slices.ContainsFunc(trusted, func(t string) bool {
 		return tokenOf(cmp.Or(Reference(t), t)) == tokenOf(name)

@@ -36,8 +36,8 @@ func tokenFor(name string) *token {
 	return t.(*token)
 }
 
-// connect opens the connection if necessary. It never repeats a refused PIN, because a token locks after a few attempts.
-// The caller must hold t.mu.
+// connect opens the connection if necessary. It never repeats a refused PIN, because a token locks after a few
+// attempts. The caller must hold t.mu.
 func (t *token) connect(name string) error {
 	if t.connection != nil {
 		return nil

@@ -30,14 +30,16 @@ func TestSoftHSM(t *testing.T) {
 	testkit.Check(t, os.WriteFile(pin, []byte("s3cret\n"), 0o600))
 	t.Setenv("SOFTHSM2_CONF", conf)
 	for _, label := range []string{"q", "other"} {
-		testkit.Check(t, exec.Command(tool, "--init-token", "--free", "--label", label, "--pin", "s3cret", "--so-pin", "654321").Run())
+		testkit.Check(t, exec.Command(tool, "--init-token", "--free", "--label", label, "--pin", "s3cret",
+			"--so-pin", "654321").Run())
 	}
 	token := "pkcs11:module-path=" + module + ";token=q;"
 
 	for i, kind := range []profile.KeyKind{profile.P256, profile.P384, profile.Ed25519, profile.RSA} {
 		name := fmt.Sprintf("%sid=0%d;object=key%d", token, i+1, i)
 		key := createAndOpen(t, name+"?pin-value=s3cret", name+"?pin-source="+pin, kind)
-		if _, err := keystore.Open(token + "id=99?pin-value=s3cret"); err == nil || strings.Contains(err.Error(), "s3cret") {
+		_, err := keystore.Open(token + "id=99?pin-value=s3cret")
+		if err == nil || strings.Contains(err.Error(), "s3cret") {
 			t.Errorf("opening a missing key: %v", err)
 		}
 		signsEverything(t, key)
@@ -45,8 +47,10 @@ func TestSoftHSM(t *testing.T) {
 	t.Run("a URI as GnuTLS prints it", func(t *testing.T) {
 		slots, err := exec.Command(tool, "--show-slots").Output()
 		testkit.Check(t, err)
-		serial := regexp.MustCompile(`Serial number: +(\w+)\s+Initialized: +yes\s+User PIN init.: +yes\s+Label: +q `).FindSubmatch(slots)[1]
-		key, err := keystore.Open("pkcs11:model=SoftHSM%20v2;serial=" + string(serial) + ";token=q;id=%01;object=key0;type=private" +
+		serial := regexp.MustCompile(`Serial number: +(\w+)\s+Initialized: +yes\s+User PIN init.: +yes\s+Label: +q `).
+			FindSubmatch(slots)[1]
+		key, err := keystore.Open("pkcs11:model=SoftHSM%20v2;serial=" + string(serial) +
+			";token=q;id=%01;object=key0;type=private" +
 			"?module-path=" + module + "&pin-source=" + pin)
 		testkit.Check(t, err)
 		signsEverything(t, key)
@@ -71,7 +75,8 @@ func testRemoteModule(t *testing.T, module string) {
 	socket := filepath.Join(t.TempDir(), "hsm")
 	t.Setenv("P11_KIT_SERVER_ADDRESS", "unix:path="+socket)
 	start := func() func() {
-		return startServer(t, socket, "p11-kit", "server", "-f", "-s", "-n", socket, "--provider", module, "pkcs11:token=q")
+		return startServer(t, socket, "p11-kit", "server", "-f", "-s", "-n", socket, "--provider", module,
+			"pkcs11:token=q")
 	}
 	stop := start()
 	var keys []crypto.Signer

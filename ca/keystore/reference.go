@@ -48,8 +48,8 @@ func readSmall(path string) ([]byte, error) {
 	return data, err
 }
 
-// openReference opens the key that a file refers to. The file may hold a PIN, and it names a library to load, so it must
-// be as private as a key.
+// openReference opens the key that a file refers to. The file may hold a PIN, and it names a library to load, so it
+// must be as private as a key.
 func openReference(path, name string) (crypto.Signer, error) {
 	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" {
 		return nil, fmt.Errorf("key file: %s is open to others (mode %04o); chmod 600 it", path, info.Mode().Perm())
@@ -79,12 +79,14 @@ func Refer(path, name string) (crypto.Signer, error) {
 func CreateIn(token, path string, kind profile.KeyKind) (crypto.Signer, error) {
 	attributes, query, _ := strings.Cut(token, "?")
 	if scheme(token) != "pkcs11" || strings.Contains(attributes, "object=") {
-		return nil, fmt.Errorf("%s is not the pkcs11: URI of a token; quorate key add refers to an existing key", Redact(token))
+		return nil, fmt.Errorf("%s is not the pkcs11: URI of a token; quorate key add refers to an existing key",
+			Redact(token))
 	}
 	id := make([]byte, 16)
 	rand.Read(id)
 	label := url.QueryEscape(strings.TrimSuffix(filepath.Base(path), ".key"))
-	name := strings.TrimSuffix(fmt.Sprintf("%s;id=%x;object=%s?%s", strings.TrimSuffix(attributes, ";"), id, label, query), "?")
+	name := strings.TrimSuffix(fmt.Sprintf("%s;id=%x;object=%s?%s",
+		strings.TrimSuffix(attributes, ";"), id, label, query), "?")
 	if _, err := Create(name, kind); err != nil {
 		return nil, err
 	}

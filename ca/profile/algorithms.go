@@ -77,9 +77,12 @@ func Algorithms() [MLDSA87]Algorithm {
 		{RSA, "RSA", "rsa3072", keyRSA, -37, maxModulus / 8, 8, RSAPKCS1SHA256, RSAPSSSHA256, familyRSA, ledgerKeys},
 		{P521, "P-521", "p521", keyP521, -36, 132, 40, ECDSAWithSHA512, ECDSAWithSHA512, familyECDSA, certifiedKeys},
 		{SM2, "SM2", "sm2", keySM2, -65537, 64, 4, SM2WithSM3, SM2WithSM3, familySM2, selfIssuedKeys},
-		{MLDSA44, "ML-DSA-44", "mldsa44", idMLDSA + "\x11", -48, 2420, 4, MLDSA44Sig, MLDSA44Sig, familyMLDSA, ledgerKeys},
-		{MLDSA65, "ML-DSA-65", "mldsa65", idMLDSA + "\x12", -49, 3309, 6, MLDSA65Sig, MLDSA65Sig, familyMLDSA, ledgerKeys},
-		{MLDSA87, "ML-DSA-87", "mldsa87", idMLDSA + "\x13", -50, 4627, 8, MLDSA87Sig, MLDSA87Sig, familyMLDSA, ledgerKeys},
+		{MLDSA44, "ML-DSA-44", "mldsa44", idMLDSA + "\x11", -48, 2420, 4, MLDSA44Sig, MLDSA44Sig,
+			familyMLDSA, ledgerKeys},
+		{MLDSA65, "ML-DSA-65", "mldsa65", idMLDSA + "\x12", -49, 3309, 6, MLDSA65Sig, MLDSA65Sig,
+			familyMLDSA, ledgerKeys},
+		{MLDSA87, "ML-DSA-87", "mldsa87", idMLDSA + "\x13", -50, 4627, 8, MLDSA87Sig, MLDSA87Sig,
+			familyMLDSA, ledgerKeys},
 	}
 }
 

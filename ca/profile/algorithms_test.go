@@ -136,7 +136,8 @@ func FuzzVerifyCOSE(f *testing.F) {
 	})
 }
 
-// BenchmarkVerifyCOSE is the basis of Algorithm.Cost, and shows that an invalid signature costs no more than a valid one.
+// BenchmarkVerifyCOSE is the basis of Algorithm.Cost, and shows that an invalid signature costs no more than a valid
+// one.
 func BenchmarkVerifyCOSE(b *testing.B) {
 	for _, v := range signatureVectors(b) {
 		key, _ := ParseCertifiedKey(v.spki)

@@ -51,7 +51,12 @@ func ParseAuthority(raw []byte) (*Authority, error) {
 	if err := c.signed(at, algorithm); err != nil {
 		return nil, err
 	}
-	a := &Authority{Certificate: c, PathLen: c.pathLen, Constrained: c.constrained, SelfIssued: bytes.Equal(c.Issuer, c.Subject)}
+	a := &Authority{
+		Certificate: c,
+		PathLen:     c.pathLen,
+		Constrained: c.constrained,
+		SelfIssued:  bytes.Equal(c.Issuer, c.Subject),
+	}
 	oldRoot := a.SelfIssued && (c.version1 || c.KeyUsage&KeyCertSign != 0)
 	switch {
 	case c.basicConstraints == nil && !oldRoot:

@@ -19,7 +19,8 @@ func goodCA(t testing.TB, kind KeyKind, alg SigAlg) *spec {
 	s.notAfter = tlv(tagUTCTime, str("470101000000Z"))
 	s.ku, s.eku, s.san = ext(extKeyUsage, true, keyCertSignAndCRL), nil, nil
 	s.bc = ext(extBasicConstraints, true, tlv(tagSequence, tlv(tagBoolean, []byte{0xff}), tlv(tagInteger, []byte{0})))
-	s.more = ext(extNameConstraints, true, tlv(tagSequence, tlv(tagConstructed, tlv(tagSequence, tlv(0x82, str("cells.example"))))))
+	s.more = ext(extNameConstraints, true,
+		tlv(tagSequence, tlv(tagConstructed, tlv(tagSequence, tlv(0x82, str("cells.example"))))))
 	return s
 }
 
@@ -31,7 +32,12 @@ func codeOf(err error) reason.Code {
 // TestParseAuthority checks that self-issued and intermediate CA certificates with every kind of key are accepted, and
 // that crypto/x509 agrees.
 func TestParseAuthority(t *testing.T) {
-	for kind, alg := range map[KeyKind]SigAlg{P256: ECDSAWithSHA256, P384: ECDSAWithSHA384, Ed25519: Ed25519Sig, RSA: RSAPKCS1SHA256} {
+	for kind, alg := range map[KeyKind]SigAlg{
+		P256:    ECDSAWithSHA256,
+		P384:    ECDSAWithSHA384,
+		Ed25519: Ed25519Sig,
+		RSA:     RSAPKCS1SHA256,
+	} {
 		raw := goodCA(t, kind, alg).build(t)
 		a, err := ParseAuthority(raw)
 		if err != nil {
@@ -54,8 +60,10 @@ func TestParseAuthority(t *testing.T) {
 	}
 	// An intermediate's algorithm is that of its issuer's key, and its signature is not verified.
 	s := goodCA(t, P256, ECDSAWithSHA256)
-	s.issuer, s.sigAlg, s.signature = tlv(tagSequence, attr(oidO, tagUTF8String, "Root")), str(sigRSA384), tlv(tagBitString, []byte{0}, make([]byte, 384))
-	s.aki, s.bc, s.more = ext(extAKI, false, tlv(tagSequence, tlv(0x80, []byte{9}))), ext(extBasicConstraints, true, tlv(tagSequence, tlv(tagBoolean, []byte{0xff}))), nil
+	s.issuer, s.sigAlg, s.signature = tlv(tagSequence, attr(oidO, tagUTF8String, "Root")), str(sigRSA384),
+		tlv(tagBitString, []byte{0}, make([]byte, 384))
+	s.aki, s.bc, s.more = ext(extAKI, false, tlv(tagSequence, tlv(0x80, []byte{9}))), ext(extBasicConstraints, true,
+		tlv(tagSequence, tlv(tagBoolean, []byte{0xff}))), nil
 	if a, err := ParseAuthority(s.build(t)); err != nil || a.SelfIssued || a.Constrained || a.PathLen != -1 {
 		t.Errorf("issued by another: %+v, %v", a, err)
 	}
@@ -67,19 +75,29 @@ func TestAuthorityRefusals(t *testing.T) {
 		mutate func(*spec)
 		want   reason.Code
 	}{
-		"no basicConstraints":                      {func(s *spec) { s.bc = nil }, 0},
-		"an intermediate without basicConstraints": {func(s *spec) { s.bc, s.issuer = nil, dn(cn("Root")) }, reason.NotACA},
-		"a root of version 1":                      {func(s *spec) { s.version, s.noExtensions = nil, true }, 0},
-		"critical policy constraints":              {func(s *spec) { s.more = ext(extPolicyConstraints, true, tlv(tagSequence)) }, 0},
-		"serial number zero":                       {func(s *spec) { s.serial = tlv(tagInteger, []byte{0}) }, 0},
-		"signed with SHA-1":                        {func(s *spec) { s.sigAlg = tlv(tagSequence, oid(oidPKCS1+"\x05")) }, 0},
+		"no basicConstraints": {func(s *spec) { s.bc = nil }, 0},
+		"an intermediate without basicConstraints": {func(s *spec) { s.bc, s.issuer = nil, dn(cn("Root")) },
+			reason.NotACA},
+		"a root of version 1": {func(s *spec) { s.version, s.noExtensions = nil, true }, 0},
+		"critical policy constraints": {func(s *spec) {
+			s.more = ext(extPolicyConstraints, true, tlv(tagSequence))
+		}, 0},
+		"serial number zero": {func(s *spec) { s.serial = tlv(tagInteger, []byte{0}) }, 0},
+		"signed with SHA-1": {func(s *spec) {
+			s.sigAlg = tlv(tagSequence, oid(oidPKCS1+"\x05"))
+		}, 0},
 		"domain components": {func(s *spec) {
 			s.subject = dn(attr(oidDC, tagIA5String, "example"), attr(oidDC, tagIA5String, "acme"), cn("CA"))
 		}, 0},
-		"empty basicConstraints": {func(s *spec) { s.bc = ext(extBasicConstraints, true, tlv(tagSequence)) }, reason.NotACA},
-		"not critical":           {func(s *spec) { s.bc = ext(extBasicConstraints, false, tlv(tagSequence, yes)) }, 0},
-		"CA:FALSE spelled out":   {func(s *spec) { s.bc = ext(extBasicConstraints, true, tlv(tagSequence, tlv(tagBoolean, []byte{0}))) }, reason.NotACA},
-		"a path length alone":    {func(s *spec) { s.bc = ext(extBasicConstraints, true, tlv(tagSequence, tlv(tagInteger, []byte{0}))) }, reason.NotACA},
+		"empty basicConstraints": {func(s *spec) { s.bc = ext(extBasicConstraints, true, tlv(tagSequence)) },
+			reason.NotACA},
+		"not critical": {func(s *spec) { s.bc = ext(extBasicConstraints, false, tlv(tagSequence, yes)) }, 0},
+		"CA:FALSE spelled out": {func(s *spec) {
+			s.bc = ext(extBasicConstraints, true, tlv(tagSequence, tlv(tagBoolean, []byte{0})))
+		}, reason.NotACA},
+		"a path length alone": {func(s *spec) {
+			s.bc = ext(extBasicConstraints, true, tlv(tagSequence, tlv(tagInteger, []byte{0})))
+		}, reason.NotACA},
 		"a negative path length": {func(s *spec) {
 			s.bc = ext(extBasicConstraints, true, tlv(tagSequence, yes, tlv(tagInteger, []byte{0x80})))
 		}, reason.BasicConstraintsForm},
@@ -89,19 +107,31 @@ func TestAuthorityRefusals(t *testing.T) {
 		"trailing data in basicConstraints": {func(s *spec) {
 			s.bc = ext(extBasicConstraints, true, tlv(tagSequence, yes, tlv(tagInteger, []byte{0}), yes))
 		}, reason.DERTrailing},
-		"no keyUsage":                   {func(s *spec) { s.ku = nil }, 0},
-		"no keyCertSign":                {func(s *spec) { s.ku = ext(extKeyUsage, true, tlv(tagBitString, []byte{1, 0x02})) }, reason.CAKeyUsage},
-		"keyUsage not critical":         {func(s *spec) { s.ku = ext(extKeyUsage, false, keyCertSignAndCRL) }, 0},
-		"keyAgreement too":              {func(s *spec) { s.ku = ext(extKeyUsage, true, tlv(tagBitString, []byte{2, 0x0c})) }, 0},
-		"no extensions":                 {func(s *spec) { s.noExtensions = true }, reason.NotACA},
-		"nameConstraints not critical":  {func(s *spec) { s.more = ext(extNameConstraints, false, tlv(tagSequence, tlv(tagConstructed))) }, 0},
-		"an unknown critical extension": {func(s *spec) { s.more = ext("\x2a\x03", true, tlv(tagSequence)) }, reason.ExtensionNotAllowed},
-		"a duplicate extension":         {func(s *spec) { s.more = s.ku }, reason.ExtensionDuplicate},
-		"a bad signature":               {func(s *spec) { s.signature = tlv(tagBitString, []byte{0}, make([]byte, 64)) }, reason.SelfSignature},
-		"another algorithm outside":     {func(s *spec) { s.outerAlg = str(sigRSA256) }, reason.AlgorithmMismatch},
-		"version 1":                     {func(s *spec) { s.version = nil }, reason.CertVersion},
-		"trailing bytes":                {func(s *spec) { s.outer = func(b []byte) []byte { return append(b, 0) } }, reason.DERTrailing},
-		"too large":                     {func(s *spec) { s.more = ext("\x55\x1d\x20", false, tlv(tagOctetString, make([]byte, MaxCertificate))) }, reason.DERTooLarge},
+		"no keyUsage": {func(s *spec) { s.ku = nil }, 0},
+		"no keyCertSign": {func(s *spec) {
+			s.ku = ext(extKeyUsage, true, tlv(tagBitString, []byte{1, 0x02}))
+		}, reason.CAKeyUsage},
+		"keyUsage not critical": {func(s *spec) { s.ku = ext(extKeyUsage, false, keyCertSignAndCRL) }, 0},
+		"keyAgreement too": {func(s *spec) {
+			s.ku = ext(extKeyUsage, true, tlv(tagBitString, []byte{2, 0x0c}))
+		}, 0},
+		"no extensions": {func(s *spec) { s.noExtensions = true }, reason.NotACA},
+		"nameConstraints not critical": {func(s *spec) {
+			s.more = ext(extNameConstraints, false, tlv(tagSequence, tlv(tagConstructed)))
+		}, 0},
+		"an unknown critical extension": {func(s *spec) { s.more = ext("\x2a\x03", true, tlv(tagSequence)) },
+			reason.ExtensionNotAllowed},
+		"a duplicate extension": {func(s *spec) { s.more = s.ku }, reason.ExtensionDuplicate},
+		"a bad signature": {func(s *spec) {
+			s.signature = tlv(tagBitString, []byte{0}, make([]byte, 64))
+		}, reason.SelfSignature},
+		"another algorithm outside": {func(s *spec) { s.outerAlg = str(sigRSA256) }, reason.AlgorithmMismatch},
+		"version 1":                 {func(s *spec) { s.version = nil }, reason.CertVersion},
+		"trailing bytes": {func(s *spec) { s.outer = func(b []byte) []byte { return append(b, 0) } },
+			reason.DERTrailing},
+		"too large": {func(s *spec) {
+			s.more = ext("\x55\x1d\x20", false, tlv(tagOctetString, make([]byte, MaxCertificate)))
+		}, reason.DERTooLarge},
 	} {
 		s := goodCA(t, Ed25519, Ed25519Sig)
 		c.mutate(s)
@@ -152,7 +182,9 @@ func FuzzParseAuthority(f *testing.F) {
 			}
 			return
 		}
-		if c, err := x509.ParseCertificate(raw); err == nil && (c.BasicConstraintsValid && !c.IsCA || c.KeyUsage != 0 && c.KeyUsage&x509.KeyUsageCertSign == 0 || !bytes.Equal(c.RawSubject, a.Subject)) {
+		if c, err := x509.ParseCertificate(raw); err == nil &&
+			(c.BasicConstraintsValid && !c.IsCA || c.KeyUsage != 0 && c.KeyUsage&x509.KeyUsageCertSign == 0 ||
+				!bytes.Equal(c.RawSubject, a.Subject)) {
 			t.Errorf("crypto/x509 reads the certificate differently")
 		}
 	})

@@ -117,7 +117,8 @@ var sigAlgDER = map[SigAlg]string{ECDSAWithSHA256: sigECDSA256, ECDSAWithSHA384:
 
 // good returns a small-cell certificate with everything that openssl would add.
 func good(t testing.TB, key crypto.Signer, alg SigAlg) *spec {
-	name := tlv(tagSequence, attr(oidO, tagUTF8String, "Örtliche Zellen"), attr(oidSerialNumber, tagPrintableString, "SC-0001/A"))
+	name := tlv(tagSequence, attr(oidO, tagUTF8String, "Örtliche Zellen"),
+		attr(oidSerialNumber, tagPrintableString, "SC-0001/A"))
 	id := bytes.Repeat([]byte{7}, 20)
 	return &spec{
 		version: tlv(tagConstructed, tlv(tagInteger, []byte{2})), serial: tlv(tagInteger, []byte{0x41, 1, 2, 3}),
@@ -126,11 +127,12 @@ func good(t testing.TB, key crypto.Signer, alg SigAlg) *spec {
 		spki: spkiOf(t, key.Public()),
 		ku:   ext(extKeyUsage, true, tlv(tagBitString, []byte{7, 0x80})),
 		eku:  ext(extEKU, false, tlv(tagSequence, oid(EKUClientAuth), oid(EKUServerAuth), oid(EKUIPsecIKE))),
-		san:  ext(extSAN, false, tlv(tagSequence, tlv(0x82, str("sc-0001.cells.example")), tlv(0x82, str("xn--rtlich-wxa.example")))),
-		ski:  ext(extSKI, false, tlv(tagOctetString, id)),
-		aki:  ext(extAKI, false, tlv(tagSequence, tlv(0x80, id))),
-		bc:   ext(extBasicConstraints, true, tlv(tagSequence)),
-		key:  key, alg: alg,
+		san: ext(extSAN, false,
+			tlv(tagSequence, tlv(0x82, str("sc-0001.cells.example")), tlv(0x82, str("xn--rtlich-wxa.example")))),
+		ski: ext(extSKI, false, tlv(tagOctetString, id)),
+		aki: ext(extAKI, false, tlv(tagSequence, tlv(0x80, id))),
+		bc:  ext(extBasicConstraints, true, tlv(tagSequence)),
+		key: key, alg: alg,
 	}
 }
 

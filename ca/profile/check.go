@@ -22,7 +22,8 @@ func (p *Profile) Check(c *Certificate, blockTime uint64, g Grant) error {
 // checkStrictly applies every field of the profile at a time in seconds.
 func (p *Profile) checkStrictly(c *Certificate, now int64, g Grant) error {
 	for _, err := range []*reason.Error{
-		p.key(c, g), p.subject(c), p.dates(c, now, true), p.extensions(c), p.keyUsage(c), p.extendedKeyUsage(c), p.names(c),
+		p.key(c, g), p.subject(c), p.dates(c, now, true), p.extensions(c), p.keyUsage(c), p.extendedKeyUsage(c),
+		p.names(c),
 		p.commonName(c), p.email(c), p.networkFunction(c),
 	} {
 		if err != nil {
@@ -48,7 +49,8 @@ func (p *Profile) key(c *Certificate, g Grant) *reason.Error {
 	case r.LegacyBits == 0 || c.Key.Bits < r.LegacyBits:
 		return reason.New(reason.KeyNotInProfile, "%s of %d bits", c.Key.Kind, c.Key.Bits)
 	case !g.LegacyRSA2048:
-		return reason.New(reason.LegacyKeyNotGranted, "%s of %d bits needs the grant legacy_rsa", c.Key.Kind, c.Key.Bits)
+		return reason.New(reason.LegacyKeyNotGranted, "%s of %d bits needs the grant legacy_rsa",
+			c.Key.Kind, c.Key.Bits)
 	}
 	if c.Key.factored {
 		return reason.New(reason.KeyWeak, "RSA modulus can be factored because its primes are too close")
@@ -71,9 +73,11 @@ func (p *Profile) dates(c *Certificate, now int64, limitLifetime bool) *reason.E
 	case c.NotAfter <= now:
 		return reason.New(reason.CertificateExpired, "notAfter is %s", date(c.NotAfter))
 	case limitLifetime && (c.NotAfter != Latest || !p.NoEnd) && c.NotAfter > addYears(now, p.MaxYears):
-		return reason.New(reason.NotAfterTooFar, "notAfter %s is more than %d years ahead", date(c.NotAfter), p.MaxYears)
+		return reason.New(reason.NotAfterTooFar, "notAfter %s is more than %d years ahead",
+			date(c.NotAfter), p.MaxYears)
 	case c.NotBefore > now+p.Ahead:
-		return reason.New(reason.NotBeforeTooFar, "notBefore %s is more than %d hours ahead", date(c.NotBefore), p.Ahead/3600)
+		return reason.New(reason.NotBeforeTooFar, "notBefore %s is more than %d hours ahead",
+			date(c.NotBefore), p.Ahead/3600)
 	}
 	return nil
 }
@@ -102,9 +106,11 @@ func (p *Profile) keyUsage(c *Certificate) *reason.Error {
 	case c.KeyUsage&p.KeyUsageMust != p.KeyUsageMust:
 		return reason.New(reason.KeyUsageForm, "%s is missing", (p.KeyUsageMust &^ c.KeyUsage).list())
 	case c.KeyUsage&^(p.KeyUsageMust|p.KeyUsageMay) != 0:
-		return reason.New(reason.KeyUsageForm, "the profile %s does not allow %s", p.Name, (c.KeyUsage &^ (p.KeyUsageMust | p.KeyUsageMay)).list())
+		return reason.New(reason.KeyUsageForm, "the profile %s does not allow %s",
+			p.Name, (c.KeyUsage &^ (p.KeyUsageMust | p.KeyUsageMay)).list())
 	case (p.KeyUsageFits || c.Key.Kind.PostQuantum()) && c.KeyUsage&^usable(c.Key.Kind) != 0: // RFC 9881 section 5
-		return reason.New(reason.KeyUsageForm, "%s is not possible with a %s key", (c.KeyUsage &^ usable(c.Key.Kind)).list(), c.Key.Kind)
+		return reason.New(reason.KeyUsageForm, "%s is not possible with a %s key",
+			(c.KeyUsage &^ usable(c.Key.Kind)).list(), c.Key.Kind)
 	}
 	return nil
 }

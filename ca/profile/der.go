@@ -227,7 +227,8 @@ func (d *der) flags() (f uint16) {
 func (d *der) oid() OID {
 	c := d.take(tagOID)
 	if d.err == nil && !validOID(c) && !(d.lax && wellFormedOID(c)) {
-		d.fail(reason.DERValue, "an OBJECT IDENTIFIER not in its shortest form, or with an arc over 31 bits, before byte %d", d.at)
+		d.fail(reason.DERValue,
+			"an OBJECT IDENTIFIER not in its shortest form, or with an arc over 31 bits, before byte %d", d.at)
 		return ""
 	}
 	return OID(c)

@@ -20,7 +20,8 @@ func sameAsCryptobyte(t *testing.T, in []byte) {
 	ok := theirs.ReadAnyASN1(&content, &tag)
 	d := &der{rest: in}
 	gotTag, got, _ := d.element()
-	if ok != (d.err == nil) || (ok && (byte(tag) != gotTag || string(content) != string(got) || string(theirs) != string(d.rest))) {
+	if ok != (d.err == nil) ||
+		(ok && (byte(tag) != gotTag || string(content) != string(got) || string(theirs) != string(d.rest))) {
 		t.Errorf("%x: element %#02x %x %v, cryptobyte has %#02x %x %v", in, gotTag, got, d.err, tag, content, ok)
 	}
 	theirs = in
@@ -44,7 +45,8 @@ func sameAsCryptobyte(t *testing.T, in []byte) {
 	theirs = in
 	var when time.Time
 	ok = theirs.ReadASN1UTCTime(&when)
-	if d = (&der{rest: in}); len(in) == 15 && in[0] == tagUTCTime { // cryptobyte also accepts offsets, and times without seconds
+	// cryptobyte also accepts offsets, and times without seconds
+	if d = (&der{rest: in}); len(in) == 15 && in[0] == tagUTCTime {
 		if s := d.time(); ok != (d.err == nil) || (ok && s != when.Unix()) {
 			t.Errorf("%q: time %d %v, cryptobyte has %v %v", in, s, d.err, when, ok)
 		}
@@ -90,8 +92,17 @@ func TestTimes(t *testing.T) {
 
 func TestOIDString(t *testing.T) {
 	for o, want := range map[OID]string{
-		EKUIPsecIKE: "1.3.6.1.5.5.7.3.17", extSAN: "2.5.29.17", "\x00": "0.0", "\x27": "0.39", "\x28": "1.0", "\x4f": "1.39",
-		"\x50": "2.0", "\x88\x37\x03": "2.999.3", "": "invalid", "\x80\x01": "invalid", "\x2a\x83": "invalid",
+		EKUIPsecIKE:    "1.3.6.1.5.5.7.3.17",
+		extSAN:         "2.5.29.17",
+		"\x00":         "0.0",
+		"\x27":         "0.39",
+		"\x28":         "1.0",
+		"\x4f":         "1.39",
+		"\x50":         "2.0",
+		"\x88\x37\x03": "2.999.3",
+		"":             "invalid",
+		"\x80\x01":     "invalid",
+		"\x2a\x83":     "invalid",
 	} {
 		if o.String() != want {
 			t.Errorf("%x: %s, want %s", string(o), o, want)

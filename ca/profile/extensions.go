@@ -32,7 +32,8 @@ const lastSANKind SANKind = 8
 func (c *Certificate) extensions(list *der) {
 	c.each(list, c.extension)
 	// In a self-signed certificate, both identifiers refer to the same key (RFC 5280 section 4.2.1.1).
-	if list.err == nil && c.subjectKeyID != nil && c.authorityKeyID != nil && !bytes.Equal(c.subjectKeyID, c.authorityKeyID) {
+	if list.err == nil && c.subjectKeyID != nil && c.authorityKeyID != nil &&
+		!bytes.Equal(c.subjectKeyID, c.authorityKeyID) {
 		list.fail(reason.ExtensionForm, "authority and subject key identifier differ")
 	}
 }

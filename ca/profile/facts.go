@@ -59,7 +59,8 @@ func (c *Certificate) AttributeValues(name string) (values []string) {
 	_, all := (&der{rest: c.Subject, lax: true}).anyName()
 	for _, a := range all {
 		text, ok := a.text()
-		if ok && text != "" && (attributeName(a.oid) == name || a.oid.String() == name) && !slices.Contains(values, text) {
+		if ok && text != "" && (attributeName(a.oid) == name || a.oid.String() == name) &&
+			!slices.Contains(values, text) {
 			values = append(values, text)
 		}
 	}
@@ -69,8 +70,10 @@ func (c *Certificate) AttributeValues(name string) (values []string) {
 // Names returns the names of the bits that are set, in bit order (RFC 5280 section 4.2.1.3).
 func (u KeyUsage) Names() []string {
 	var out []string
-	for i, name := range []string{"digitalSignature", "nonRepudiation", "keyEncipherment", "dataEncipherment", "keyAgreement", "keyCertSign",
-		"cRLSign", "encipherOnly", "decipherOnly"} {
+	for i, name := range []string{
+		"digitalSignature", "nonRepudiation", "keyEncipherment", "dataEncipherment", "keyAgreement", "keyCertSign",
+		"cRLSign", "encipherOnly", "decipherOnly",
+	} {
 		if u&(1<<i) != 0 {
 			out = append(out, name)
 		}

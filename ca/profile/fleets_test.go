@@ -69,13 +69,22 @@ func TestFleetsAccepted(t *testing.T) {
 		"other key usages":            usage(true, 4, 0x70),
 		"no keyUsage":                 func(s *spec) { s.ku = nil },
 		"a private extended usage":    func(s *spec) { s.eku = ext(extEKU, true, tlv(tagSequence, oid("\x2a\x03"))) },
-		"CA:FALSE spelled out":        func(s *spec) { s.bc = ext(extBasicConstraints, false, tlv(tagSequence, []byte{1, 1, 0})) },
-		"critical FALSE spelled out":  func(s *spec) { s.more = tlv(tagSequence, oid("\x2a\x03"), []byte{1, 1, 0}, tlv(tagOctetString)) },
-		"an extension below 2.25":     func(s *spec) { s.more = ext(OID("\x69"+strings.Repeat("\x81", 17)+"\x01"), false, str("x")) },
-		"a negative serial number":    func(s *spec) { s.serial = tlv(tagInteger, []byte{0x80, 1}) },
-		"a serial of 21 octets":       func(s *spec) { s.serial = tlv(tagInteger, []byte{0}, bytes.Repeat([]byte{0xff}, 20)) },
-		"a length in the long form":   func(s *spec) { s.serial = []byte{tagInteger, 0x81, 1, 5} },
-		"names that are not endorsed": withNames(typedName("\x2a\x03", tlv(tagUTF8String, str("FCC1"))), tlv(0xa4, dn(cn("mac"))),
+		"CA:FALSE spelled out": func(s *spec) {
+			s.bc = ext(extBasicConstraints, false, tlv(tagSequence, []byte{1, 1, 0}))
+		},
+		"critical FALSE spelled out": func(s *spec) {
+			s.more = tlv(tagSequence, oid("\x2a\x03"), []byte{1, 1, 0}, tlv(tagOctetString))
+		},
+		"an extension below 2.25": func(s *spec) {
+			s.more = ext(OID("\x69"+strings.Repeat("\x81", 17)+"\x01"), false, str("x"))
+		},
+		"a negative serial number": func(s *spec) { s.serial = tlv(tagInteger, []byte{0x80, 1}) },
+		"a serial of 21 octets": func(s *spec) {
+			s.serial = tlv(tagInteger, []byte{0}, bytes.Repeat([]byte{0xff}, 20))
+		},
+		"a length in the long form": func(s *spec) { s.serial = []byte{tagInteger, 0x81, 1, 5} },
+		"names that are not endorsed": withNames(typedName("\x2a\x03", tlv(tagUTF8String, str("FCC1"))),
+			tlv(0xa4, dn(cn("mac"))),
 			tlv(0x81, str("a@b.example")), tlv(0x86, str("urn:uuid:f81d4fae-7dec-41d0-a765-00a0c91e6bf6"))),
 	} {
 		c, err := issue(change)
@@ -131,14 +140,18 @@ func TestFleetIdentities(t *testing.T) {
 		{withSubject(cn("00:11:22:33:44:55:66:77")), "00:11:22:33:44:55:66:77", ""},
 		{withSubject(cn("bank.example"), cn("ACME-1")), "ACME-1", "bank.example"},
 		{withSubject(attr(oidCN, tagBMPString, "\x00b\x00.\x00e\x00x"), serial), "A-1", "b.ex"},
-		{withSubject(cn("Acme Cell v1.x"), attr(oidSerialNumber, tagPrintableString, "PID:C1 SN:F_1")), "PID:C1 SN:F_1", ""},
+		{withSubject(cn("Acme Cell v1.x"), attr(oidSerialNumber, tagPrintableString, "PID:C1 SN:F_1")),
+			"PID:C1 SN:F_1", ""},
 		{withSubject(cn("Sensor"), attr(oidUserID, tagT61String, "A-2")), "A-2", ""},
-		{withSubject(tlv(tagSet, cn("b.example")[2:], serial[2:]), attr(oidEmailAddress, tagIA5String, "a@b.example")), "A-1", "b.example"},
+		{withSubject(tlv(tagSet, cn("b.example")[2:], serial[2:]), attr(oidEmailAddress, tagIA5String, "a@b.example")),
+			"A-1", "b.example"},
 		{anonymous(module("A-3")), "A-3", ""},
 		{anonymous(module("\x00\xab")), "00AB", ""},
 		{anonymous(tlv(0x82, str("a_1.Acme.example")), tlv(0x82, str("A_1.acme.example"))), "A_1", "a_1.acme.example"},
-		{withNames(tlv(0x86, str("https://u@Bank.example:443/x")), tlv(0x86, str("sip:a@sip.example;x"))), "SC-0001/A", "bank.example sip.example"},
-		{withNames(tlv(0x82, str("*.a.example")), typedName(oidSRVName, tlv(tagIA5String, str("_x.b.example")))), "SC-0001/A", "*.a.example b.example"},
+		{withNames(tlv(0x86, str("https://u@Bank.example:443/x")), tlv(0x86, str("sip:a@sip.example;x"))), "SC-0001/A",
+			"bank.example sip.example"},
+		{withNames(tlv(0x82, str("*.a.example")), typedName(oidSRVName, tlv(tagIA5String, str("_x.b.example")))),
+			"SC-0001/A", "*.a.example b.example"},
 	} {
 		c, err := issue(row.change)
 		if err != nil {
@@ -146,8 +159,10 @@ func TestFleetIdentities(t *testing.T) {
 			continue
 		}
 		_, typed := c.HardwareType()
-		if hosts := strings.Join(slices.Concat(c.DNSNames, c.OtherHosts()), " "); c.DeviceSerial != row.serial || hosts != row.hosts || typed {
-			t.Errorf("serial %q, hosts %q, hardware type %v; want %q, %q", c.DeviceSerial, hosts, typed, row.serial, row.hosts)
+		hosts := strings.Join(slices.Concat(c.DNSNames, c.OtherHosts()), " ")
+		if c.DeviceSerial != row.serial || hosts != row.hosts || typed {
+			t.Errorf("serial %q, hosts %q, hardware type %v; want %q, %q",
+				c.DeviceSerial, hosts, typed, row.serial, row.hosts)
 		}
 	}
 }
@@ -172,10 +187,14 @@ func TestRefusalsNameTheValue(t *testing.T) {
 		{byCA, purpose(ekuAny), reason.ExtendedKeyUsageForm, "2.5.29.37.0"},
 		{byCA, usage(0, 0x84), reason.KeyUsageForm, "keyCertSign"},
 		{byCA, usage(1, 0x82), reason.KeyUsageForm, "cRLSign"},
-		{byCA, func(s *spec) { s.bc = ext(extBasicConstraints, false, tlv(tagSequence, []byte{1, 1, 1})) }, reason.BasicConstraintsForm, "CA:TRUE"},
-		{byCA, func(s *spec) { s.more = ext(extNetscapeType, false, tlv(tagBitString, []byte{2, 4})) }, reason.ExtensionNotAllowed, "nsCertType"},
-		{byCA, func(s *spec) { s.more = ext("\x69\x90\x80\x80\x80\x00", true, str("x")) }, reason.ExtensionNotAllowed, "2.25.4294967296"},
-		{byCA, func(s *spec) { s.more = ext(extNFTypes, false, tlv(tagSequence)) }, reason.ExtensionNotAllowed, "nfTypes"},
+		{byCA, func(s *spec) { s.bc = ext(extBasicConstraints, false, tlv(tagSequence, []byte{1, 1, 1})) },
+			reason.BasicConstraintsForm, "CA:TRUE"},
+		{byCA, func(s *spec) { s.more = ext(extNetscapeType, false, tlv(tagBitString, []byte{2, 4})) },
+			reason.ExtensionNotAllowed, "nsCertType"},
+		{byCA, func(s *spec) { s.more = ext("\x69\x90\x80\x80\x80\x00", true, str("x")) }, reason.ExtensionNotAllowed,
+			"2.25.4294967296"},
+		{byCA, func(s *spec) { s.more = ext(extNFTypes, false, tlv(tagSequence)) },
+			reason.ExtensionNotAllowed, "nfTypes"},
 		{byCA, withNames(tlv(0x87, []byte{192, 0, 2, 1})), reason.SANKind, "192.0.2.1"},
 		{byCA, withNames(tlv(0x86, str("https://[::1]/"))), reason.SANKind, "::1"},
 		{byCA, withNames(tlv(0x82, str("b*.acme.example"))), reason.DNSName, "b*.acme.example"},
@@ -190,7 +209,8 @@ func TestRefusalsNameTheValue(t *testing.T) {
 		{selfIssued, func(s *spec) { s.more = ext("\x2a\x03", false, str("x")) }, reason.ExtensionNotAllowed, "1.2.3"},
 		{selfIssued, withNames(typedName("\x2a\x04", tlv(tagNull))), reason.SANKind, "otherName of type 1.2.4"},
 		{selfIssued, withNames(tlv(0x82, str("Upper.example"))), reason.DNSName, "Upper.example"},
-		{selfIssued, func(s *spec) { s.notAfter = tlv(tagGeneralizedTime, str("21270101000000Z")) }, reason.NotAfterTooFar, "25 years"},
+		{selfIssued, func(s *spec) { s.notAfter = tlv(tagGeneralizedTime, str("21270101000000Z")) },
+			reason.NotAfterTooFar, "25 years"},
 	} {
 		var err error
 		if row.byCA {
@@ -213,9 +233,12 @@ func TestFleetAlgorithms(t *testing.T) {
 	rsa := rsaKey(t, 2048)
 	for alg, key := range map[x509.SignatureAlgorithm]crypto.Signer{x509.ECDSAWithSHA512: p521, x509.SHA512WithRSA: rsa,
 		x509.SHA256WithRSAPSS: rsa, x509.SHA384WithRSAPSS: rsa, x509.SHA512WithRSAPSS: rsa} {
-		device := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "A-1"}, SignatureAlgorithm: alg}
+		device := &x509.Certificate{
+			SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "A-1"}, SignatureAlgorithm: alg,
+		}
 		device.NotAfter = device.NotBefore.AddDate(2040, 0, 0)
-		der, err := x509.CreateCertificate(rand.Reader, device, &x509.Certificate{Subject: pkix.Name{CommonName: "CA"}}, p521.Public(), key)
+		der, err := x509.CreateCertificate(rand.Reader, device, &x509.Certificate{Subject: pkix.Name{CommonName: "CA"}},
+			p521.Public(), key)
 		testkit.Check(t, err)
 		c, err := ParseIssued(der)
 		testkit.Check(t, err)

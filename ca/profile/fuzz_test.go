@@ -12,7 +12,12 @@ import (
 // accepted certificates.
 func FuzzParse(f *testing.F) {
 	keys := newKeys(f)
-	for kind, alg := range map[KeyKind]SigAlg{P256: ECDSAWithSHA256, P384: ECDSAWithSHA384, Ed25519: Ed25519Sig, RSA: RSAPKCS1SHA256} {
+	for kind, alg := range map[KeyKind]SigAlg{
+		P256:    ECDSAWithSHA256,
+		P384:    ECDSAWithSHA384,
+		Ed25519: Ed25519Sig,
+		RSA:     RSAPKCS1SHA256,
+	} {
 		f.Add(good(f, keys[kind], alg).build(f))
 	}
 	for _, group := range [][]refusal{derRefusals(), fieldRefusals(), extensionRefusals(), keyRefusals(f)} {
@@ -96,7 +101,8 @@ func FuzzParseSPKI(f *testing.F) {
 func onlyReasons(t *testing.T, err error) {
 	t.Helper()
 	var fault *reason.Error
-	if !errors.As(err, &fault) || fault.Code < 100 || (fault.Code > 199 && fault.Code != reason.LegacyKeyNotGranted && fault.Code != reason.IssuerIsSubject) {
+	if !errors.As(err, &fault) || fault.Code < 100 ||
+		(fault.Code > 199 && fault.Code != reason.LegacyKeyNotGranted && fault.Code != reason.IssuerIsSubject) {
 		t.Errorf("a refusal without a code: %v", err)
 	}
 }

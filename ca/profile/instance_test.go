@@ -52,10 +52,14 @@ func nfVariants(t testing.TB, keys testKeys) []variant {
 		{"a server only", 0, func(s *spec) { s.eku = ekus(EKUServerAuth) }},
 		{"no EKU", reason.ExtendedKeyUsageMissing, func(s *spec) { s.eku = nil }},
 		{"an IPsec peer", reason.ExtendedKeyUsageForm, func(s *spec) { s.eku = ekus(EKUClientAuth, EKUIPsecIKE) }},
-		{"keyEncipherment of RSA", reason.KeyUsageForm, func(s *spec) { *s = *goodNF(t, keys, RSA); s.ku = keyUsage(true, 5, 0xa0) }},
+		{"keyEncipherment of RSA", reason.KeyUsageForm, func(s *spec) {
+			*s = *goodNF(t, keys, RSA)
+			s.ku = keyUsage(true, 5, 0xa0)
+		}},
 		{"keyAgreement", reason.KeyUsageForm, func(s *spec) { s.ku = keyUsage(true, 3, 0x88) }},
 
-		{"device serial", reason.DeviceSerialNotAllowed, name(xx, ours, attr(oidSerialNumber, tagPrintableString, "NF-1"))},
+		{"device serial", reason.DeviceSerialNotAllowed,
+			name(xx, ours, attr(oidSerialNumber, tagPrintableString, "NF-1"))},
 		{"no country", reason.HomeDomain, name(ours)},
 		{"country in lower case", reason.HomeDomain, name(country(tagPrintableString, "xx"), ours)},
 		{"country of three letters", reason.HomeDomain, name(country(tagPrintableString, "XXX"), ours)},
@@ -68,14 +72,18 @@ func nfVariants(t testing.TB, keys testKeys) []variant {
 		{"commonName the home domain", reason.CommonName, name(xx, ours, commonName("5gc.op.example"))},
 		{"commonName the instance id", reason.CommonName, name(xx, ours, commonName(amf1[9:]))},
 
-		{"SAN not critical", reason.SANNotCritical, func(s *spec) { s.san = ext(extSAN, false, tlv(tagSequence, dnsName(nfHost), uri(amf1))) }},
+		{"SAN not critical", reason.SANNotCritical, func(s *spec) {
+			s.san = ext(extSAN, false, tlv(tagSequence, dnsName(nfHost), uri(amf1)))
+		}},
 		{"no SAN", reason.SANMissing, func(s *spec) { s.san = nil }},
 		{"no instance id", reason.InstanceMissing, san(dnsName(nfHost))},
 		{"no DNS name", reason.DNSNameMissing, san(uri(amf1))},
 		{"two DNS names, id first", 0, san(uri(amf1), dnsName(nfHost), dnsName("amf.op.example"))},
-		{"two instance ids", reason.InstanceForm, san(dnsName(nfHost), uri(amf1), uri("urn:uuid:f81d4fae-7dec-41d0-a765-00a0c91e6bf7"))},
+		{"two instance ids", reason.InstanceForm,
+			san(dnsName(nfHost), uri(amf1), uri("urn:uuid:f81d4fae-7dec-41d0-a765-00a0c91e6bf7"))},
 		{"instance id twice", reason.SANDuplicate, san(dnsName(nfHost), uri(amf1), uri(amf1))},
-		{"instance id in two letter cases", reason.InstanceForm, san(dnsName(nfHost), uri(amf1), uri("urn:uuid:F81D4FAE-7DEC-41D0-A765-00A0C91E6BF6"))},
+		{"instance id in two letter cases", reason.InstanceForm,
+			san(dnsName(nfHost), uri(amf1), uri("urn:uuid:F81D4FAE-7DEC-41D0-A765-00A0C91E6BF6"))},
 		{"apiRoot beside it", reason.InstanceForm, san(dnsName(nfHost), uri(amf1), uri("https://"+nfHost+"/root"))},
 		{"constructed URI", reason.InstanceForm, san(dnsName(nfHost), tlv(0xa6, str(amf1)))},
 		{"address beside it", reason.SANKind, san(dnsName(nfHost), uri(amf1), tlv(0x87, []byte{192, 0, 2, 1}))},
@@ -102,7 +110,9 @@ func nfVariants(t testing.TB, keys testKeys) []variant {
 		{"more after the list", reason.NFTypesForm, raw(tlv(tagSequence, ia5("AMF")), tlv(tagNull))},
 		{"a list cut short", reason.NFTypesForm, raw([]byte{0x30, 9, tagIA5String, 3, 'A', 'M', 'F'})},
 		{"nothing in nfTypes", reason.NFTypesForm, raw()},
-		{"nfTypes twice", reason.ExtensionDuplicate, func(s *spec) { s.more = append(nfTypes(false, "AMF"), nfTypes(false, "SMF")...) }},
+		{"nfTypes twice", reason.ExtensionDuplicate, func(s *spec) {
+			s.more = append(nfTypes(false, "AMF"), nfTypes(false, "SMF")...)
+		}},
 	}, instanceVariants(id)...)
 }
 
@@ -148,7 +158,8 @@ func TestNetworkFunction(t *testing.T) {
 	c, err := Parse(s.build(t))
 	testkit.Check(t, err)
 	id, ok := c.Instance()
-	if !ok || instanceURN+id.String() != amf1 || strings.Join(c.NFTypes(), " ") != "AMF SMF" || c.HomeDomainName() != "5gc.mnc015.mcc234.3gppnetwork.org" {
+	if !ok || instanceURN+id.String() != amf1 || strings.Join(c.NFTypes(), " ") != "AMF SMF" ||
+		c.HomeDomainName() != "5gc.mnc015.mcc234.3gppnetwork.org" {
 		t.Errorf("%s %v, %q, %q", id, ok, c.NFTypes(), c.HomeDomainName())
 	}
 	s.more, s.san = nfTypes(false, "SMF", "AMF"), sans(nfHost)
@@ -166,20 +177,36 @@ func TestSmallCellIgnoresOtherFields(t *testing.T) {
 		want   reason.Code
 		change func(*spec)
 	}{
-		"nfTypes":                    {reason.ExtensionNotAllowed, func(s *spec) { s.more = nfTypes(false, "AMF") }},
-		"truncated nfTypes":          {reason.ExtensionNotAllowed, func(s *spec) { s.more = ext(extNFTypes, true, []byte{0x30, 9, 1}) }},
-		"URI":                        {reason.SANKind, func(s *spec) { s.san = ext(extSAN, true, tlv(tagSequence, uri("urn:uuid:x"))) }},
-		"URI constructed":            {reason.SANKind, func(s *spec) { s.san = ext(extSAN, true, tlv(tagSequence, tlv(0xa6, str("x")))) }},
-		"otherName":                  {reason.SANKind, func(s *spec) { s.san = ext(extSAN, true, tlv(tagSequence, tlv(0x80, str("x")))) }},
-		"commonName":                 {0, name(attr(oidSerialNumber, tagPrintableString, "S-1"), commonName("bank.example"))},
-		"country":                    {0, name(attr(oidSerialNumber, tagPrintableString, "S-1"), country(tagUTF8String, "nowhere"))},
-		"RSA keyAgreement":           {0, func(s *spec) { s.ku = keyUsage(true, 3, 0xa8) }},
-		"pointers to OCSP, critical": {reason.ExtensionNotAllowed, func(s *spec) { s.more = ext(extAIA, true, tlv(tagSequence)) }},
-		"pointers to CRLs":           {reason.ExtensionNotAllowed, func(s *spec) { s.more = ext(extCRLDP, false, tlv(tagSequence)) }},
-		"policies, critical":         {reason.ExtensionNotAllowed, func(s *spec) { s.more = ext(extPolicies, true, tlv(tagSequence)) }},
-		"no EKU":                     {0, func(s *spec) { s.eku = nil }},
-		"SAN not critical":           {0, func(s *spec) { s.san = sans("a.example") }},
-		"no device serial":           {reason.DeviceSerialMissing, name(home("5gc.op.example"))},
+		"nfTypes": {reason.ExtensionNotAllowed, func(s *spec) { s.more = nfTypes(false, "AMF") }},
+		"truncated nfTypes": {reason.ExtensionNotAllowed, func(s *spec) {
+			s.more = ext(extNFTypes, true, []byte{0x30, 9, 1})
+		}},
+		"URI": {reason.SANKind, func(s *spec) {
+			s.san = ext(extSAN, true, tlv(tagSequence, uri("urn:uuid:x")))
+		}},
+		"URI constructed": {reason.SANKind, func(s *spec) {
+			s.san = ext(extSAN, true, tlv(tagSequence, tlv(0xa6, str("x"))))
+		}},
+		"otherName": {reason.SANKind, func(s *spec) {
+			s.san = ext(extSAN, true, tlv(tagSequence, tlv(0x80, str("x"))))
+		}},
+		"commonName": {0,
+			name(attr(oidSerialNumber, tagPrintableString, "S-1"), commonName("bank.example"))},
+		"country": {0,
+			name(attr(oidSerialNumber, tagPrintableString, "S-1"), country(tagUTF8String, "nowhere"))},
+		"RSA keyAgreement": {0, func(s *spec) { s.ku = keyUsage(true, 3, 0xa8) }},
+		"pointers to OCSP, critical": {reason.ExtensionNotAllowed, func(s *spec) {
+			s.more = ext(extAIA, true, tlv(tagSequence))
+		}},
+		"pointers to CRLs": {reason.ExtensionNotAllowed, func(s *spec) {
+			s.more = ext(extCRLDP, false, tlv(tagSequence))
+		}},
+		"policies, critical": {reason.ExtensionNotAllowed, func(s *spec) {
+			s.more = ext(extPolicies, true, tlv(tagSequence))
+		}},
+		"no EKU":           {0, func(s *spec) { s.eku = nil }},
+		"SAN not critical": {0, func(s *spec) { s.san = sans("a.example") }},
+		"no device serial": {reason.DeviceSerialMissing, name(home("5gc.op.example"))},
 		"a network function": {reason.DeviceSerialMissing, func(s *spec) {
 			*s = *goodNF(t, testKeys{P256: s.key}, P256)
 			s.alg = Ed25519Sig

@@ -7,8 +7,9 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// ParseIssued reads a certificate that a CA issued. Installed certificates cannot be changed, so it accepts what OpenSSL
-// accepts unless the cryptography is weak or the meaning is ambiguous. docs/reference/profiles.md lists the differences from Parse.
+// ParseIssued reads a certificate that a CA issued. Installed certificates cannot be changed, so it accepts what
+// OpenSSL accepts unless the cryptography is weak or the meaning is ambiguous. docs/reference/profiles.md lists the
+// differences from Parse.
 //
 // DNS names are returned in lower case. DeviceSerial is the first of these that the certificate has:
 //
@@ -108,7 +109,8 @@ func skipRest(oid OID, critical bool, value *der) {
 // validates only what it depends on: strong keys, the names, and that the certificate cannot act for its CA.
 func (p *Profile) checkIssued(c *Certificate, now int64, g Grant) error {
 	for _, err := range []*reason.Error{
-		c.strongKeys(g), p.subject(c), p.dates(c, now, false), c.endEntity(), p.issuedPurpose(c), p.issuedNames(c), p.networkFunction(c),
+		c.strongKeys(g), p.subject(c), p.dates(c, now, false), c.endEntity(), p.issuedPurpose(c), p.issuedNames(c),
+		p.networkFunction(c),
 	} {
 		if err != nil {
 			return err
@@ -157,7 +159,8 @@ func (p *Profile) issuedPurpose(c *Certificate) *reason.Error {
 	if slices.Contains(p.EKUMust, EKUServerAuth) {
 		wanted = p.EKUMust
 	}
-	if p.EKURequired && len(c.EKUs) > 0 && !slices.ContainsFunc(wanted, func(o OID) bool { return slices.Contains(c.EKUs, o) }) {
+	if p.EKURequired && len(c.EKUs) > 0 &&
+		!slices.ContainsFunc(wanted, func(o OID) bool { return slices.Contains(c.EKUs, o) }) {
 		return reason.New(reason.ExtendedKeyUsageMissing, "%s", describe(wanted[0]))
 	}
 	return nil
@@ -172,7 +175,8 @@ func (p *Profile) issuedNames(c *Certificate) *reason.Error {
 	switch {
 	case !p.NFTypes && c.isNF():
 		return reason.New(reason.ExtensionNotAllowed, "%s needs the profile nf", describe(extNFTypes))
-	case p.EKURequired && len(c.DNSNames) == 0 && len(c.hosts) == 0: // such a profile is for hosts that others connect to
+	case p.EKURequired && len(c.DNSNames) == 0 && len(c.hosts) == 0:
+		// such a profile is for hosts that others connect to
 		return reason.New(reason.SANMissing, "the profile %s needs a host name", p.Name)
 	}
 	return p.instance(c)

@@ -19,9 +19,14 @@ var caKeyID = bytes.Repeat([]byte{9}, 20)
 func (s *spec) issue(by *spec) *spec {
 	s.issuer, s.key, s.alg, s.sigAlg = by.subject, by.key, by.alg, by.sigAlg
 	s.aki = ext(extAKI, false, tlv(tagSequence, tlv(0x80, caKeyID)))
-	s.more = bytes.Join([][]byte{s.more, ext(extAIA, false, tlv(tagSequence, tlv(tagSequence, oid("\x2b\x06\x01\x05\x05\x07\x30\x01"), tlv(0x86, str("http://ocsp.example"))))),
-		ext(extCRLDP, false, tlv(tagSequence, tlv(tagSequence, tlv(0xa0, tlv(0xa0, tlv(0x86, str("http://crl.example/a.crl"))))))),
-		ext(extPolicies, false, tlv(tagSequence, tlv(tagSequence, oid("\x2a\x03\x04"))))}, nil)
+	s.more = bytes.Join([][]byte{
+		s.more,
+		ext(extAIA, false, tlv(tagSequence,
+			tlv(tagSequence, oid("\x2b\x06\x01\x05\x05\x07\x30\x01"), tlv(0x86, str("http://ocsp.example"))))),
+		ext(extCRLDP, false,
+			tlv(tagSequence, tlv(tagSequence, tlv(0xa0, tlv(0xa0, tlv(0x86, str("http://crl.example/a.crl"))))))),
+		ext(extPolicies, false, tlv(tagSequence, tlv(tagSequence, oid("\x2a\x03\x04")))),
+	}, nil)
 	return s
 }
 
@@ -56,7 +61,12 @@ func validateIssued(t testing.TB, id uint16, ca *Authority, der []byte) error {
 // allows, and that crypto/x509 agrees.
 func TestIssued(t *testing.T) {
 	keys := newKeys(t)
-	for kind, alg := range map[KeyKind]SigAlg{P256: ECDSAWithSHA384, P384: ECDSAWithSHA256, Ed25519: Ed25519Sig, RSA: RSAPKCS1SHA384} {
+	for kind, alg := range map[KeyKind]SigAlg{
+		P256:    ECDSAWithSHA384,
+		P384:    ECDSAWithSHA256,
+		Ed25519: Ed25519Sig,
+		RSA:     RSAPKCS1SHA384,
+	} {
 		by := issuing(t, kind, alg)
 		raw := by.build(t)
 		ca, err := ParseAuthority(raw)
@@ -106,39 +116,55 @@ func TestIssuedRefusals(t *testing.T) {
 		mutate func(*spec)
 		want   reason.Code
 	}{
-		"valid":                          {func(*spec) {}, 0},
-		"without pointers":               {func(s *spec) { s.more = nil }, 0},
-		"without its own key id":         {func(s *spec) { s.ski = nil }, 0},
-		"another issuer":                 {func(s *spec) { s.issuer = tlv(tagSequence, attr(oidCN, tagUTF8String, "Another CA")) }, reason.IssuerName},
-		"the name in another encoding":   {func(s *spec) { s.issuer = tlv(tagSequence, attr(oidCN, tagPrintableString, "Cells CA")) }, reason.IssuerName},
+		"valid":                  {func(*spec) {}, 0},
+		"without pointers":       {func(s *spec) { s.more = nil }, 0},
+		"without its own key id": {func(s *spec) { s.ski = nil }, 0},
+		"another issuer": {func(s *spec) {
+			s.issuer = tlv(tagSequence, attr(oidCN, tagUTF8String, "Another CA"))
+		}, reason.IssuerName},
+		"the name in another encoding": {func(s *spec) {
+			s.issuer = tlv(tagSequence, attr(oidCN, tagPrintableString, "Cells CA"))
+		}, reason.IssuerName},
 		"no authorityKeyIdentifier":      {func(s *spec) { s.aki = nil }, 0},
 		"another authorityKeyIdentifier": {func(s *spec) { s.aki = aki(tlv(0x80, []byte{9})) }, reason.AuthorityKeyID},
 		"by issuer and serial number": {func(s *spec) {
 			s.aki = aki(tlv(0xa1, tlv(0xa4, s.issuer)), tlv(0x82, []byte{1}))
 		}, 0},
-		"signed by its own key":          {func(s *spec) { s.key, s.alg, s.sigAlg = device, Ed25519Sig, str(sigEd25519) }, reason.IssuerSignature},
+		"signed by its own key": {func(s *spec) {
+			s.key, s.alg, s.sigAlg = device, Ed25519Sig, str(sigEd25519)
+		}, reason.IssuerSignature},
 		"signed by another CA":           {func(s *spec) { s.key = newKeys(t)[P256] }, reason.IssuerSignature},
 		"another hash than it names":     {func(s *spec) { s.alg = ECDSAWithSHA384 }, reason.IssuerSignature},
 		"RSA, by the CA's ECDSA key":     {func(s *spec) { s.sigAlg = str(sigRSA256) }, reason.IssuerSignature},
 		"Ed25519, by the CA's ECDSA key": {func(s *spec) { s.sigAlg = str(sigEd25519) }, reason.IssuerSignature},
-		"SHA-1":                          {func(s *spec) { s.sigAlg = tlv(tagSequence, oid("\x2a\x86\x48\xce\x3d\x04\x01")) }, reason.AlgorithmUnknown},
-		"MD5":                            {func(s *spec) { s.sigAlg = tlv(tagSequence, oid("\x2a\x86\x48\x86\xf7\x0d\x01\x01\x04"), []byte{5, 0}) }, reason.AlgorithmUnknown},
-		"NULL parameters with ECDSA":     {func(s *spec) { s.sigAlg = tlv(tagSequence, oid("\x2a\x86\x48\xce\x3d\x04\x03\x02"), []byte{5, 0}) }, 0},
-		"another algorithm outside":      {func(s *spec) { s.outerAlg = str(sigECDSA384) }, reason.AlgorithmMismatch},
+		"SHA-1": {func(s *spec) {
+			s.sigAlg = tlv(tagSequence, oid("\x2a\x86\x48\xce\x3d\x04\x01"))
+		}, reason.AlgorithmUnknown},
+		"MD5": {func(s *spec) {
+			s.sigAlg = tlv(tagSequence, oid("\x2a\x86\x48\x86\xf7\x0d\x01\x01\x04"), []byte{5, 0})
+		}, reason.AlgorithmUnknown},
+		"NULL parameters with ECDSA": {func(s *spec) {
+			s.sigAlg = tlv(tagSequence, oid("\x2a\x86\x48\xce\x3d\x04\x03\x02"), []byte{5, 0})
+		}, 0},
+		"another algorithm outside": {func(s *spec) { s.outerAlg = str(sigECDSA384) }, reason.AlgorithmMismatch},
 		"a signature of zeros": {func(s *spec) {
-			s.signature = tlv(tagBitString, []byte{0}, tlv(tagSequence, tlv(tagInteger, []byte{0}), tlv(tagInteger, []byte{0})))
+			s.signature = tlv(tagBitString, []byte{0},
+				tlv(tagSequence, tlv(tagInteger, []byte{0}), tlv(tagInteger, []byte{0})))
 		}, reason.IssuerSignature},
-		"a signature with a long length": {func(s *spec) { s.signature = tlv(tagBitString, []byte{0, 0x30, 0x81, 6, 2, 1, 1, 2, 1, 1}) }, reason.IssuerSignature},
-		"no signature":                   {func(s *spec) { s.signature = tlv(tagBitString, []byte{0}) }, reason.SignatureForm},
-		"a CA itself":                    {func(s *spec) { s.bc = by.bc }, reason.BasicConstraintsForm},
-		"it signs certificates":          {func(s *spec) { s.ku = by.ku }, reason.KeyUsageForm},
-		"nameConstraints":                {func(s *spec) { s.more = by.more }, 0},
-		"critical pointers to OCSP":      {critical(extAIA), reason.ExtensionNotAllowed},
-		"critical pointers to CRLs":      {critical(extCRLDP), 0},
-		"critical policies":              {critical(extPolicies), 0},
-		"an unknown extension":           {func(s *spec) { s.more = ext("\x2a\x03", false, []byte{5, 0}) }, 0},
-		"version 1":                      {func(s *spec) { s.version = nil }, reason.CertVersion},
-		"unique ids":                     {func(s *spec) { s.uniqueIDs = tlv(0x81, []byte{0, 1}) }, 0},
+		"a signature with a long length": {func(s *spec) {
+			s.signature = tlv(tagBitString, []byte{0, 0x30, 0x81, 6, 2, 1, 1, 2, 1, 1})
+		}, reason.IssuerSignature},
+		"no signature": {func(s *spec) { s.signature = tlv(tagBitString, []byte{0}) },
+			reason.SignatureForm},
+		"a CA itself":               {func(s *spec) { s.bc = by.bc }, reason.BasicConstraintsForm},
+		"it signs certificates":     {func(s *spec) { s.ku = by.ku }, reason.KeyUsageForm},
+		"nameConstraints":           {func(s *spec) { s.more = by.more }, 0},
+		"critical pointers to OCSP": {critical(extAIA), reason.ExtensionNotAllowed},
+		"critical pointers to CRLs": {critical(extCRLDP), 0},
+		"critical policies":         {critical(extPolicies), 0},
+		"an unknown extension":      {func(s *spec) { s.more = ext("\x2a\x03", false, []byte{5, 0}) }, 0},
+		"version 1":                 {func(s *spec) { s.version = nil }, reason.CertVersion},
+		"unique ids":                {func(s *spec) { s.uniqueIDs = tlv(0x81, []byte{0, 1}) }, 0},
 	} {
 		s := good(t, device, Ed25519Sig).issue(by)
 		c.mutate(s)
@@ -191,7 +217,8 @@ func FuzzParseIssued(f *testing.F) {
 			if err != nil {
 				continue // crypto/x509 is stricter than OpenSSL
 			}
-			if !bytes.Equal(std.RawIssuer, c.Issuer) || !bytes.Equal(std.AuthorityKeyId, c.authorityKeyID) || std.IsCA || !bytes.Equal(std.Signature, c.Signature) {
+			if !bytes.Equal(std.RawIssuer, c.Issuer) || !bytes.Equal(std.AuthorityKeyId, c.authorityKeyID) ||
+				std.IsCA || !bytes.Equal(std.Signature, c.Signature) {
 				t.Fatal("crypto/x509 reads the certificate differently")
 			}
 		}

@@ -140,7 +140,8 @@ func ValidIssuedSerial(s string) bool {
 
 // findSerial sets the device serial in the order that ParseIssued documents.
 func (c *Certificate) findSerial(subject map[OID][]string) *reason.Error {
-	serials, uids, names, module := subject[oidSerialNumber], subject[oidUserID], subject[oidCommonName], c.moduleSerial()
+	serials, uids, names, module := subject[oidSerialNumber], subject[oidUserID], subject[oidCommonName],
+		c.moduleSerial()
 	switch {
 	case len(serials) > 1:
 		return reason.New(reason.DeviceSerialTwice, "%q and %q", serials[0], serials[1])
@@ -245,13 +246,15 @@ func looksLikeHost(name string) bool {
 		return false
 	case strings.Contains(name, ":"):
 		// An EUI-64 such as 00:11:22:33:44:55:66:77 also reads as an IPv6 address, but in a range that is not assigned.
-		eui64 := len(name) == 23 && !slices.ContainsFunc(strings.Split(name, ":"), func(g string) bool { return len(g) != 2 })
+		eui64 := len(name) == 23 &&
+			!slices.ContainsFunc(strings.Split(name, ":"), func(g string) bool { return len(g) != 2 })
 		return only(name, hexDigits+":.[]") && !eui64 && (strings.Contains(name, "::") || strings.Count(name, ":") >= 6)
 	case !strings.Contains(name, "."):
 		return name == "localhost" || name == "*"
 	}
 	// No top-level domain is a number, so a name such as acme-1.2 is a host only if it is an IPv4 address.
-	return !only(lastLabel(strings.TrimSuffix(name, ".")), digits) || only(name, digits+".*") || strings.HasPrefix(name, "0x")
+	return !only(lastLabel(strings.TrimSuffix(name, ".")), digits) || only(name, digits+".*") ||
+		strings.HasPrefix(name, "0x")
 }
 
 func lastLabel(name string) string { return name[strings.LastIndex(name, ".")+1:] }

@@ -121,7 +121,8 @@ func TestSmallOrder(t *testing.T) {
 	}
 	// The check matters because, for the identity as a key, one signature verifies for every message.
 	identity := append([]byte{1}, make([]byte, 31)...)
-	if forged := append(bytes.Clone(identity), make([]byte, 32)...); !ed25519.Verify(identity, []byte("anything"), forged) {
+	forged := append(bytes.Clone(identity), make([]byte, 32)...)
+	if !ed25519.Verify(identity, []byte("anything"), forged) {
 		t.Error("the forgery that this check prevents no longer works; review the check")
 	}
 }
@@ -156,7 +157,8 @@ func TestParseSPKI(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if k.Kind != min(kind, RSA) || k.ID() != sha256.Sum256(spki) || !bytes.HasSuffix(spki, k.Raw) || len(k.Raw) == 0 {
+		if k.Kind != min(kind, RSA) || k.ID() != sha256.Sum256(spki) || !bytes.HasSuffix(spki, k.Raw) ||
+			len(k.Raw) == 0 {
 			t.Errorf("%s: %+v", kind, k)
 		}
 		for n := range spki {
@@ -285,7 +287,8 @@ func TestVerifyCOSE(t *testing.T) {
 			sig = sign(t, signer, Ed25519Sig, msg)
 		case RSA:
 			sig = sign(t, signer, RSAPSSSHA256, msg)
-			salted, err := rsa.SignPSS(rand.Reader, signer.(*rsa.PrivateKey), crypto.SHA256, digest(msg), &rsa.PSSOptions{SaltLength: 20})
+			salted, err := rsa.SignPSS(rand.Reader, signer.(*rsa.PrivateKey), crypto.SHA256, digest(msg),
+				&rsa.PSSOptions{SaltLength: 20})
 			testkit.Check(t, err)
 			if k.VerifyCOSE(-37, msg, salted) {
 				t.Error("a salt of 20 octets passes")

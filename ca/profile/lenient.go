@@ -60,7 +60,8 @@ func pssAlgorithm(d *der) SigAlg {
 	d.end()
 	oid, maskOID := hash.oid(), mask.oid()
 	maskHash := mask.inside(tagSequence)
-	if d.err != nil || maskOID != oidMGF1 || maskHash.oid() != oid || !hash.noParameters() || !maskHash.noParameters() ||
+	if d.err != nil || maskOID != oidMGF1 || maskHash.oid() != oid || !hash.noParameters() ||
+		!maskHash.noParameters() ||
 		hasTrailer && string(trailer) != "\x02\x01\x01" {
 		return 0
 	}

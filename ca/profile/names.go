@@ -51,7 +51,8 @@ func (d *der) name() (whole []byte, found attributes) {
 			n.fail(reason.NameForm, "attribute %s twice", oid)
 		case oid == oidSerialNumber:
 			found.serial = value
-			if (tag != tagPrintableString && tag != tagUTF8String) || !validString(tag, value) || !ValidSerial(string(value)) {
+			if (tag != tagPrintableString && tag != tagUTF8String) || !validString(tag, value) ||
+				!ValidSerial(string(value)) {
 				n.fail(reason.DeviceSerialForm, "%q", value)
 			}
 		case !validString(tag, value):
@@ -126,7 +127,8 @@ func ValidDNSName(s string) bool {
 		return false
 	}
 	for label := range strings.SplitSeq(s, ".") {
-		if label == "" || len(label) > 63 || label[0] == '-' || label[len(label)-1] == '-' || !only(label, lower+digits+"-") {
+		if label == "" || len(label) > 63 || label[0] == '-' || label[len(label)-1] == '-' ||
+			!only(label, lower+digits+"-") {
 			return false
 		}
 	}

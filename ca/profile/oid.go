@@ -17,8 +17,9 @@ const (
 	oidOrganizationName OID = "\x55\x04\x0a"                             // 2.5.4.10
 	oidUserID           OID = "\x09\x92\x26\x89\x93\xf2\x2c\x64\x01\x01" // 0.9.2342.19200300.100.1.1
 
-	oidEmailAddress OID = "\x2a\x86\x48\x86\xf7\x0d\x01\x09\x01"     // 1.2.840.113549.1.9.1
-	oidMailbox      OID = "\x09\x92\x26\x89\x93\xf2\x2c\x64\x01\x03" // 0.9.2342.19200300.100.1.3, mail (RFC 4524 section 2.16)
+	oidEmailAddress OID = "\x2a\x86\x48\x86\xf7\x0d\x01\x09\x01" // 1.2.840.113549.1.9.1
+	// 0.9.2342.19200300.100.1.3, mail (RFC 4524 section 2.16)
+	oidMailbox OID = "\x09\x92\x26\x89\x93\xf2\x2c\x64\x01\x03"
 )
 
 // Extensions (RFC 5280 section 4.2.1; nfTypes RFC 9310).

@@ -117,8 +117,9 @@ func (c *Certificate) URIs() (out []string) {
 // PrivateAddress reports whether an operator certificate may have an IP address. It may have those of RFC 1918, the
 // shared address space of RFC 6598, and the unique local addresses of RFC 4193.
 func PrivateAddress(addr netip.Addr) bool {
-	return addr.Zone() == "" && slices.ContainsFunc([]string{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"},
-		func(prefix string) bool { return netip.MustParsePrefix(prefix).Contains(addr) })
+	return addr.Zone() == "" &&
+		slices.ContainsFunc([]string{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"},
+			func(prefix string) bool { return netip.MustParsePrefix(prefix).Contains(addr) })
 }
 
 // URIHost returns the host of a URI that an operator certificate may have, or false for any other URI. The form is

@@ -36,7 +36,11 @@ func TestTable(t *testing.T) {
 }
 
 func TestLegacyRSA(t *testing.T) {
-	for bits, want := range map[int]reason.Code{2048: reason.LegacyKeyNotGranted, 3071: reason.LegacyKeyNotGranted, 3072: 0} {
+	for bits, want := range map[int]reason.Code{
+		2048: reason.LegacyKeyNotGranted,
+		3071: reason.LegacyKeyNotGranted,
+		3072: 0,
+	} {
 		der := good(t, rsaKey(t, bits), RSAPKCS1SHA256).build(t)
 		if got, _ := reason.CodeOf(validate(der, Grant{})); got != want {
 			t.Errorf("%d bits: %v", bits, got)
@@ -58,27 +62,33 @@ func TestTableDrivesChecks(t *testing.T) {
 		want   reason.Code
 		change func(*Profile)
 	}{
-		"nothing":              {0, func(*Profile) {}},
-		"kind of key":          {reason.KeyNotInProfile, func(p *Profile) { p.Keys = p.Keys[:3] }},
-		"size of key":          {reason.KeyNotInProfile, func(p *Profile) { p.Keys[3].LegacyBits = 2049 }},
-		"no legacy":            {reason.KeyNotInProfile, func(p *Profile) { p.Keys[3].LegacyBits = 0 }},
-		"algorithm":            {reason.AlgorithmNotInProfile, func(p *Profile) { p.SigAlgs = []SigAlg{Ed25519Sig, RSAPKCS1SHA384} }},
-		"an extension":         {reason.ExtensionNotAllowed, func(p *Profile) { p.Extensions = p.Extensions[1:] }},
-		"an EKU":               {reason.ExtendedKeyUsageForm, func(p *Profile) { p.EKUs = p.EKUs[:2] }},
-		"another required bit": {reason.KeyUsageForm, func(p *Profile) { p.KeyUsageMust = DigitalSignature | KeyAgreement }},
-		"an optional bit":      {0, func(p *Profile) { p.KeyUsageMust, p.KeyUsageMay = 0, DigitalSignature }},
-		"no bit may be set":    {reason.KeyUsageForm, func(p *Profile) { p.KeyUsageMust, p.KeyUsageMay = 0, 0 }},
-		"no DNS names":         {reason.SANKind, func(p *Profile) { p.SANs = nil }},
-		"12 seconds ahead":     {0, func(p *Profile) { p.Ahead = 12 }},
-		"CAs allowed":          {0, func(p *Profile) { p.NotCA = false }},
-		"an end":               {reason.NotAfterTooFar, func(p *Profile) { p.NoEnd = false }},
-		"a home domain":        {reason.DeviceSerialNotAllowed, func(p *Profile) { p.HomeDomain = true }},
-		"usages that fit":      {0, func(p *Profile) { p.KeyUsageFits = true }},
-		"an EKU it has":        {0, func(p *Profile) { p.EKURequired, p.EKUMust = true, []OID{EKUIPsecIKE} }},
-		"an EKU it lacks":      {reason.ExtendedKeyUsageMissing, func(p *Profile) { p.EKUMust = []OID{EKUIKEIntermediate} }},
-		"a critical SAN":       {reason.SANNotCritical, func(p *Profile) { p.SANCritical = true }},
-		"an instance id":       {reason.InstanceMissing, func(p *Profile) { p.Instance = true }},
-		"types of function":    {reason.NFTypesMissing, func(p *Profile) { p.NFTypes = true }},
+		"nothing":     {0, func(*Profile) {}},
+		"kind of key": {reason.KeyNotInProfile, func(p *Profile) { p.Keys = p.Keys[:3] }},
+		"size of key": {reason.KeyNotInProfile, func(p *Profile) { p.Keys[3].LegacyBits = 2049 }},
+		"no legacy":   {reason.KeyNotInProfile, func(p *Profile) { p.Keys[3].LegacyBits = 0 }},
+		"algorithm": {reason.AlgorithmNotInProfile, func(p *Profile) {
+			p.SigAlgs = []SigAlg{Ed25519Sig, RSAPKCS1SHA384}
+		}},
+		"an extension": {reason.ExtensionNotAllowed, func(p *Profile) { p.Extensions = p.Extensions[1:] }},
+		"an EKU":       {reason.ExtendedKeyUsageForm, func(p *Profile) { p.EKUs = p.EKUs[:2] }},
+		"another required bit": {reason.KeyUsageForm, func(p *Profile) {
+			p.KeyUsageMust = DigitalSignature | KeyAgreement
+		}},
+		"an optional bit":   {0, func(p *Profile) { p.KeyUsageMust, p.KeyUsageMay = 0, DigitalSignature }},
+		"no bit may be set": {reason.KeyUsageForm, func(p *Profile) { p.KeyUsageMust, p.KeyUsageMay = 0, 0 }},
+		"no DNS names":      {reason.SANKind, func(p *Profile) { p.SANs = nil }},
+		"12 seconds ahead":  {0, func(p *Profile) { p.Ahead = 12 }},
+		"CAs allowed":       {0, func(p *Profile) { p.NotCA = false }},
+		"an end":            {reason.NotAfterTooFar, func(p *Profile) { p.NoEnd = false }},
+		"a home domain":     {reason.DeviceSerialNotAllowed, func(p *Profile) { p.HomeDomain = true }},
+		"usages that fit":   {0, func(p *Profile) { p.KeyUsageFits = true }},
+		"an EKU it has":     {0, func(p *Profile) { p.EKURequired, p.EKUMust = true, []OID{EKUIPsecIKE} }},
+		"an EKU it lacks": {reason.ExtendedKeyUsageMissing, func(p *Profile) {
+			p.EKUMust = []OID{EKUIKEIntermediate}
+		}},
+		"a critical SAN":    {reason.SANNotCritical, func(p *Profile) { p.SANCritical = true }},
+		"an instance id":    {reason.InstanceMissing, func(p *Profile) { p.Instance = true }},
+		"types of function": {reason.NFTypesMissing, func(p *Profile) { p.NFTypes = true }},
 	} {
 		p, _ := ByID(1)
 		r.change(p)
@@ -98,7 +108,10 @@ func TestBlockTime(t *testing.T) {
 	ms := uint64(end.UnixMilli())
 	begin := uint64(end.AddDate(-1, 0, 0).UnixMilli())
 	for at, want := range map[uint64]reason.Code{
-		ms - 1: 0, ms: reason.CertificateExpired, ms + 1: reason.CertificateExpired, math.MaxUint64: reason.CertificateExpired,
+		ms - 1:                   0,
+		ms:                       reason.CertificateExpired,
+		ms + 1:                   reason.CertificateExpired,
+		math.MaxUint64:           reason.CertificateExpired,
 		begin - 48*3600*1000:     0,
 		begin - 48*3600*1000 - 1: reason.NotBeforeTooFar,
 		0:                        reason.NotAfterTooFar,

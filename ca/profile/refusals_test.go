@@ -62,27 +62,44 @@ func rsaSPKI(n *big.Int, e int64) []byte {
 func derRefusals() []refusal {
 	whole := func(f func([]byte) []byte) func(*spec) { return func(s *spec) { s.outer = f } }
 	return []refusal{
-		{"too large", reason.DERTooLarge, func(s *spec) { s.more = ext("\x2a\x03", false, make([]byte, MaxCertificate)) }},
+		{"too large", reason.DERTooLarge, func(s *spec) {
+			s.more = ext("\x2a\x03", false, make([]byte, MaxCertificate))
+		}},
 		{"empty", reason.DERTruncated, whole(func([]byte) []byte { return nil })},
 		{"one byte missing", reason.DERTruncated, whole(func(b []byte) []byte { return b[:len(b)-1] })},
-		{"a length of four octets", reason.DERTruncated, whole(func(b []byte) []byte { return append([]byte{0x30, 0x84, 1, 0, 0, 0}, b...) })},
+		{"a length of four octets", reason.DERTruncated, whole(func(b []byte) []byte {
+			return append([]byte{0x30, 0x84, 1, 0, 0, 0}, b...)
+		})},
 		{"length octets missing", reason.DERTruncated, whole(func([]byte) []byte { return []byte{0x30, 0x82, 1} })},
 		{"indefinite", reason.DERLength, whole(func(b []byte) []byte { b[1] = 0x80; return append(b, 0, 0) })},
-		{"length with a leading zero", reason.DERLength, whole(func(b []byte) []byte { return append([]byte{0x30, 0x83, 0}, b[2:]...) })},
+		{"length with a leading zero", reason.DERLength, whole(func(b []byte) []byte {
+			return append([]byte{0x30, 0x83, 0}, b[2:]...)
+		})},
 		{"short length in long form", reason.DERLength, func(s *spec) { s.serial = []byte{2, 0x81, 1, 5} }},
-		{"reserved length", reason.DERLength, whole(func([]byte) []byte { return append([]byte{0x30, 0xff}, make([]byte, 200)...) })},
+		{"reserved length", reason.DERLength, whole(func([]byte) []byte {
+			return append([]byte{0x30, 0xff}, make([]byte, 200)...)
+		})},
 		{"a set outside", reason.DERTag, whole(func(b []byte) []byte { b[0] = tagSet; return b })},
 		{"long tag", reason.DERTag, func(s *spec) { s.serial = []byte{0x1f, 2, 1, 5} }},
-		{"primitive sequence", reason.DERTag, func(s *spec) { s.subject = bytes.Clone(s.subject); s.subject[0] = 0x10 }},
+		{"primitive sequence", reason.DERTag, func(s *spec) {
+			s.subject = bytes.Clone(s.subject)
+			s.subject[0] = 0x10
+		}},
 		{"serial is a string", reason.DERTag, func(s *spec) { s.serial = tlv(tagOctetString, []byte{5}) }},
 		{"time is an integer", reason.DERTag, func(s *spec) { s.notBefore = tlv(tagInteger, []byte{5}) }},
-		{"constructed dNSName", reason.DERTag, func(s *spec) { s.san = ext(extSAN, false, tlv(tagSequence, tlv(0xa2, str("a.example")))) }},
-		{"name of an unknown kind", reason.DERTag, func(s *spec) { s.san = ext(extSAN, false, tlv(tagSequence, tlv(0x89, str("a.example")))) }},
+		{"constructed dNSName", reason.DERTag, func(s *spec) {
+			s.san = ext(extSAN, false, tlv(tagSequence, tlv(0xa2, str("a.example"))))
+		}},
+		{"name of an unknown kind", reason.DERTag, func(s *spec) {
+			s.san = ext(extSAN, false, tlv(tagSequence, tlv(0x89, str("a.example"))))
+		}},
 		{"trailing byte", reason.DERTrailing, whole(func(b []byte) []byte { return append(b, 0) })},
 		{"two certificates", reason.DERTrailing, whole(func(b []byte) []byte { return append(b, b...) })},
 		{"after the signature", reason.DERTrailing, func(s *spec) { s.afterTBS = tlv(tagNull) }},
 		{"after the extensions", reason.DERTrailing, func(s *spec) { s.afterExtensions = tlv(tagNull) }},
-		{"after the version", reason.DERTrailing, func(s *spec) { s.version = tlv(0xa0, tlv(tagInteger, []byte{2}), tlv(tagNull)) }},
+		{"after the version", reason.DERTrailing, func(s *spec) {
+			s.version = tlv(0xa0, tlv(tagInteger, []byte{2}), tlv(tagNull))
+		}},
 		{"after an extension's value", reason.DERTrailing, func(s *spec) {
 			s.bc = ext(extBasicConstraints, true, tlv(tagSequence), []byte{0})
 		}},
@@ -90,13 +107,17 @@ func derRefusals() []refusal {
 			s.bc = tlv(tagSequence, oid(extBasicConstraints), tlv(tagOctetString, tlv(tagSequence)), tlv(tagNull))
 		}},
 		{"long serial form", reason.DERValue, func(s *spec) { s.serial = tlv(tagInteger, []byte{0, 5}) }},
-		{"long negative serial form", reason.DERValue, func(s *spec) { s.serial = tlv(tagInteger, []byte{0xff, 0x85}) }},
+		{"long negative serial form", reason.DERValue, func(s *spec) {
+			s.serial = tlv(tagInteger, []byte{0xff, 0x85})
+		}},
 		{"empty serial", reason.DERValue, func(s *spec) { s.serial = tlv(tagInteger) }},
 		{"critical FALSE spelled out", reason.DERValue, func(s *spec) {
-			s.bc = tlv(tagSequence, oid(extBasicConstraints), tlv(tagBoolean, []byte{0}), tlv(tagOctetString, tlv(tagSequence)))
+			s.bc = tlv(tagSequence, oid(extBasicConstraints), tlv(tagBoolean, []byte{0}),
+				tlv(tagOctetString, tlv(tagSequence)))
 		}},
 		{"critical of value 1", reason.DERValue, func(s *spec) {
-			s.bc = tlv(tagSequence, oid(extBasicConstraints), tlv(tagBoolean, []byte{1}), tlv(tagOctetString, tlv(tagSequence)))
+			s.bc = tlv(tagSequence, oid(extBasicConstraints), tlv(tagBoolean, []byte{1}),
+				tlv(tagOctetString, tlv(tagSequence)))
 		}},
 		{"keyUsage with a trailing zero bit", reason.DERValue, func(s *spec) { s.ku = keyUsage(true, 6, 0x80) }},
 		{"keyUsage with a trailing zero octet", reason.DERValue, func(s *spec) { s.ku = keyUsage(true, 0, 0x80, 0) }},
@@ -126,13 +147,16 @@ func fieldRefusals() []refusal {
 	sn := attr(oidSerialNumber, tagPrintableString, "1")
 	return []refusal{
 		{"version 1", reason.CertVersion, func(s *spec) { s.version = nil }},
-		{"version 1 spelled out", reason.CertVersion, func(s *spec) { s.version = tlv(0xa0, tlv(tagInteger, []byte{0})) }},
+		{"version 1 spelled out", reason.CertVersion, func(s *spec) {
+			s.version = tlv(0xa0, tlv(tagInteger, []byte{0}))
+		}},
 		{"version 2", reason.CertVersion, func(s *spec) { s.version = tlv(0xa0, tlv(tagInteger, []byte{1})) }},
 		{"version 4", reason.CertVersion, func(s *spec) { s.version = tlv(0xa0, tlv(tagInteger, []byte{3})) }},
 		{"zero", reason.SerialNumberForm, serial(0)},
 		{"negative", reason.SerialNumberForm, serial(0x80)},
 		{"21 octets", reason.SerialNumberForm, serial(append([]byte{1}, make([]byte, 20)...)...)},
-		{"20 octets and a sign octet", reason.SerialNumberForm, serial(append([]byte{0, 0x80}, make([]byte, 19)...)...)},
+		{"20 octets and a sign octet", reason.SerialNumberForm,
+			serial(append([]byte{0, 0x80}, make([]byte, 19)...)...)},
 		{"SHA-1", reason.AlgorithmUnknown, alg("\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x05\x05\x00")},
 		{"ECDSA with SHA-512", reason.AlgorithmUnknown, alg("\x30\x0a\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x04")},
 		{"PSS", reason.AlgorithmUnknown, alg("\x30\x0b\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0a")},
@@ -150,8 +174,9 @@ func fieldRefusals() []refusal {
 
 		{"empty subject", reason.NameForm, name()},
 		{"O twice", reason.NameForm, name(o, sn, o)},
-		{"several attributes in one RDN", reason.NameForm, name(tlv(tagSet, tlv(tagSequence, oid(oidO), tlv(tagUTF8String, str("a"))),
-			tlv(tagSequence, oid(oidSerialNumber), tlv(tagPrintableString, str("1")))))},
+		{"several attributes in one RDN", reason.NameForm,
+			name(tlv(tagSet, tlv(tagSequence, oid(oidO), tlv(tagUTF8String, str("a"))),
+				tlv(tagSequence, oid(oidSerialNumber), tlv(tagPrintableString, str("1")))))},
 		{"T61String", reason.NameForm, name(sn, attr(oidO, 0x14, "a"))},
 		{"BMPString", reason.NameForm, name(sn, attr(oidO, 0x1e, "\x00a"))},
 		{"bad UTF-8", reason.NameForm, name(sn, attr(oidO, tagUTF8String, "a\xff"))},
@@ -170,32 +195,42 @@ func fieldRefusals() []refusal {
 		{"no seconds", reason.TimeForm, dates(tlv(tagUTCTime, str("2701010000Z")), utc(blockClock()))},
 		{"offset", reason.TimeForm, dates(tlv(tagUTCTime, str("2701010000+0100")), utc(blockClock()))},
 		{"local", reason.TimeForm, dates(tlv(tagUTCTime, str("2701010000000")), utc(blockClock()))},
-		{"fraction", reason.TimeForm, dates(tlv(tagUTCTime, str("270101000000Z")), tlv(tagGeneralizedTime, str("20510101000000.5Z")))},
-		{"fraction of the right length", reason.TimeForm, dates(tlv(tagUTCTime, str("270101000000Z")), tlv(tagGeneralizedTime, str("205101010000.0Z")))},
+		{"fraction", reason.TimeForm,
+			dates(tlv(tagUTCTime, str("270101000000Z")), tlv(tagGeneralizedTime, str("20510101000000.5Z")))},
+		{"fraction of the right length", reason.TimeForm,
+			dates(tlv(tagUTCTime, str("270101000000Z")), tlv(tagGeneralizedTime, str("205101010000.0Z")))},
 		{"before 1950", reason.TimeForm, dates(tlv(tagGeneralizedTime, str("19491231235959Z")), utc(blockClock()))},
 		{"month 13", reason.TimeForm, dates(tlv(tagUTCTime, str("271301000000Z")), utc(blockClock()))},
 		{"month 0", reason.TimeForm, dates(tlv(tagUTCTime, str("270001000000Z")), utc(blockClock()))},
 		{"day 0", reason.TimeForm, dates(tlv(tagUTCTime, str("270100000000Z")), utc(blockClock()))},
 		{"30 February", reason.TimeForm, dates(tlv(tagUTCTime, str("280230000000Z")), utc(blockClock()))},
 		{"29 February 2027", reason.TimeForm, dates(tlv(tagUTCTime, str("270229000000Z")), utc(blockClock()))},
-		{"29 February 2100", reason.TimeForm, dates(tlv(tagUTCTime, str("270101000000Z")), tlv(tagGeneralizedTime, str("21000229000000Z")))},
+		{"29 February 2100", reason.TimeForm,
+			dates(tlv(tagUTCTime, str("270101000000Z")), tlv(tagGeneralizedTime, str("21000229000000Z")))},
 		{"31 April", reason.TimeForm, dates(tlv(tagUTCTime, str("270431000000Z")), utc(blockClock()))},
 		{"hour 24", reason.TimeForm, dates(tlv(tagUTCTime, str("270101240000Z")), utc(blockClock()))},
 		{"minute 60", reason.TimeForm, dates(tlv(tagUTCTime, str("270101006000Z")), utc(blockClock()))},
 		{"leap second", reason.TimeForm, dates(tlv(tagUTCTime, str("270101000060Z")), utc(blockClock()))},
 		{"a space for a digit", reason.TimeForm, dates(tlv(tagUTCTime, str("27010100000 Z")), utc(blockClock()))},
-		{"notAfter before notBefore", reason.TimeOrder, dates(tlv(tagUTCTime, str("490101000000Z")), tlv(tagUTCTime, str("480101000000Z")))},
-		{"notAfter is notBefore", reason.TimeOrder, dates(tlv(tagUTCTime, str("480101000000Z")), tlv(tagUTCTime, str("480101000000Z")))},
-		{"1950 is not 2050", reason.TimeOrder, dates(tlv(tagUTCTime, str("270101000000Z")), tlv(tagUTCTime, str("500101000000Z")))},
+		{"notAfter before notBefore", reason.TimeOrder,
+			dates(tlv(tagUTCTime, str("490101000000Z")), tlv(tagUTCTime, str("480101000000Z")))},
+		{"notAfter is notBefore", reason.TimeOrder,
+			dates(tlv(tagUTCTime, str("480101000000Z")), tlv(tagUTCTime, str("480101000000Z")))},
+		{"1950 is not 2050", reason.TimeOrder,
+			dates(tlv(tagUTCTime, str("270101000000Z")), tlv(tagUTCTime, str("500101000000Z")))},
 
 		{"issuer unique id", reason.UniqueIDs, func(s *spec) { s.uniqueIDs = tlv(0x81, []byte{0, 1}) }},
 		{"subject unique id", reason.UniqueIDs, func(s *spec) { s.uniqueIDs = tlv(0x82, []byte{0, 1}) }},
 		{"constructed unique id", reason.UniqueIDs, func(s *spec) { s.uniqueIDs = tlv(0xa1, []byte{0, 1}) }},
 
 		{"signature of no octets", reason.SignatureForm, func(s *spec) { s.signature = tlv(tagBitString, []byte{0}) }},
-		{"signature with unused bits", reason.SignatureForm, func(s *spec) { s.signature = tlv(tagBitString, []byte{1, 2}) }},
+		{"signature with unused bits", reason.SignatureForm, func(s *spec) {
+			s.signature = tlv(tagBitString, []byte{1, 2})
+		}},
 		{"signature of nothing", reason.SignatureForm, func(s *spec) { s.signature = tlv(tagBitString) }},
-		{"another key's signature", reason.SelfSignature, func(s *spec) { s.signature = tlv(tagBitString, make([]byte, 65)) }},
+		{"another key's signature", reason.SelfSignature, func(s *spec) {
+			s.signature = tlv(tagBitString, make([]byte, 65))
+		}},
 		{"short signature", reason.SelfSignature, func(s *spec) { s.signature = tlv(tagBitString, make([]byte, 9)) }},
 
 		{"no serialNumber", reason.DeviceSerialMissing, name(o)},
@@ -241,22 +276,33 @@ func extensionRefusals() []refusal {
 	now := blockClock()
 	return []refusal{
 		{"SAN twice", reason.ExtensionDuplicate, func(s *spec) { s.more = s.san }},
-		{"unknown twice", reason.ExtensionDuplicate, func(s *spec) { s.more = bytes.Repeat(ext("\x2a\x03", false), 2) }},
-		{"empty list", reason.ExtensionForm, func(s *spec) { s.ku, s.eku, s.san, s.ski, s.aki, s.bc = nil, nil, nil, nil, nil, nil }},
+		{"unknown twice", reason.ExtensionDuplicate, func(s *spec) {
+			s.more = bytes.Repeat(ext("\x2a\x03", false), 2)
+		}},
+		{"empty list", reason.ExtensionForm, func(s *spec) {
+			s.ku, s.eku, s.san, s.ski, s.aki, s.bc = nil, nil, nil, nil, nil, nil
+		}},
 		{"critical SKI", reason.ExtensionForm, func(s *spec) { s.ski = ext(extSKI, true, tlv(tagOctetString, id)) }},
 		{"empty SKI", reason.ExtensionForm, func(s *spec) { s.ski = ext(extSKI, false, tlv(tagOctetString)) }},
 		{"SKI of 65 octets", reason.ExtensionForm, func(s *spec) {
 			s.ski, s.aki = ext(extSKI, false, tlv(tagOctetString, make([]byte, 65))), nil
 		}},
-		{"critical AKI", reason.ExtensionForm, func(s *spec) { s.aki = ext(extAKI, true, tlv(tagSequence, tlv(0x80, id))) }},
+		{"critical AKI", reason.ExtensionForm, func(s *spec) {
+			s.aki = ext(extAKI, true, tlv(tagSequence, tlv(0x80, id)))
+		}},
 		{"empty AKI", reason.ExtensionForm, func(s *spec) { s.aki = ext(extAKI, false, tlv(tagSequence)) }},
 		{"AKI with issuer", reason.ExtensionForm, func(s *spec) {
-			s.aki = ext(extAKI, false, tlv(tagSequence, tlv(0x80, id), tlv(0xa1, tlv(0xa4, s.issuer)), tlv(0x82, []byte{1})))
+			s.aki = ext(extAKI, false,
+				tlv(tagSequence, tlv(0x80, id), tlv(0xa1, tlv(0xa4, s.issuer)), tlv(0x82, []byte{1})))
 		}},
-		{"AKI of another key", reason.ExtensionForm, func(s *spec) { s.aki = ext(extAKI, false, tlv(tagSequence, tlv(0x80, id[:19]))) }},
+		{"AKI of another key", reason.ExtensionForm, func(s *spec) {
+			s.aki = ext(extAKI, false, tlv(tagSequence, tlv(0x80, id[:19])))
+		}},
 		{"unknown", reason.ExtensionNotAllowed, func(s *spec) { s.more = ext("\x2a\x03", false) }},
 		{"unknown critical", reason.ExtensionNotAllowed, func(s *spec) { s.more = ext("\x2a\x03", true) }},
-		{"CRL distribution points", reason.ExtensionNotAllowed, func(s *spec) { s.more = ext("\x55\x1d\x1f", false, []byte("whatever")) }},
+		{"CRL distribution points", reason.ExtensionNotAllowed, func(s *spec) {
+			s.more = ext("\x55\x1d\x1f", false, []byte("whatever"))
+		}},
 
 		{"no extensions", reason.KeyUsageMissing, func(s *spec) { s.noExtensions = true }},
 		{"no keyUsage", reason.KeyUsageMissing, usage(nil)},
@@ -282,7 +328,9 @@ func extensionRefusals() []refusal {
 		{"IP address", reason.SANKind, kind(0x87, "\x7f\x00\x00\x01")},
 		{"e-mail", reason.SANKind, kind(0x81, "a@a.example")},
 		{"otherName", reason.SANKind, kind(0xa0, "x")},
-		{"URI only", reason.SANKind, func(s *spec) { s.san = ext(extSAN, false, tlv(tagSequence, tlv(0x86, str("urn:x")))) }},
+		{"URI only", reason.SANKind, func(s *spec) {
+			s.san = ext(extSAN, false, tlv(tagSequence, tlv(0x86, str("urn:x"))))
+		}},
 		{"name twice", reason.SANDuplicate, names("a.example", "b.example", "a.example")},
 		{"upper case", reason.DNSName, names("A.example")},
 		{"one label", reason.DNSName, names("localhost")},
@@ -301,7 +349,9 @@ func extensionRefusals() []refusal {
 
 		{"ended in this second", reason.CertificateExpired, after(now)},
 		{"25 years and a second", reason.NotAfterTooFar, after(now.AddDate(25, 0, 0).Add(time.Second))},
-		{"a second before the last", reason.NotAfterTooFar, func(s *spec) { s.notAfter = tlv(tagGeneralizedTime, str("99991231235958Z")) }},
+		{"a second before the last", reason.NotAfterTooFar, func(s *spec) {
+			s.notAfter = tlv(tagGeneralizedTime, str("99991231235958Z"))
+		}},
 		{"48 hours and a second", reason.NotBeforeTooFar, before(now.Add(48*time.Hour + time.Second))},
 	}
 }
@@ -328,21 +378,34 @@ func keyRefusals(t testing.TB) []refusal {
 	n := odd(3072)
 	return []refusal{
 		{"P-521", reason.KeyUnknown, with(spkiOf(t, p521.Public()))},
-		{"X25519", reason.KeyUnknown, with(tlv(tagSequence, str("\x30\x05\x06\x03\x2b\x65\x6e"), tlv(tagBitString, make([]byte, 33))))},
-		{"explicit curve", reason.KeyUnknown, with(tlv(tagSequence, tlv(tagSequence, oid(oidIn(keyP256)), tlv(tagSequence)), tlv(tagBitString, []byte{0, 4})))},
-		{"key with empty OID", reason.DERValue, with(tlv(tagSequence, tlv(tagSequence, tlv(tagOID)), tlv(tagBitString, []byte{0, 4})))},
-		{"Ed25519 key with NULL", reason.AlgorithmParameters, with(tlv(tagSequence, tlv(tagSequence, oid(oidIn(keyEd25519)), tlv(tagNull)), tlv(tagBitString, make([]byte, 33))))},
-		{"RSA key without NULL", reason.AlgorithmParameters, with(tlv(tagSequence, tlv(tagSequence, oid(oidIn(keyRSA))), tlv(tagBitString, make([]byte, 33))))},
+		{"X25519", reason.KeyUnknown,
+			with(tlv(tagSequence, str("\x30\x05\x06\x03\x2b\x65\x6e"), tlv(tagBitString, make([]byte, 33))))},
+		{"explicit curve", reason.KeyUnknown,
+			with(tlv(tagSequence, tlv(tagSequence, oid(oidIn(keyP256)), tlv(tagSequence)),
+				tlv(tagBitString, []byte{0, 4})))},
+		{"key with empty OID", reason.DERValue,
+			with(tlv(tagSequence, tlv(tagSequence, tlv(tagOID)), tlv(tagBitString, []byte{0, 4})))},
+		{"Ed25519 key with NULL", reason.AlgorithmParameters,
+			with(tlv(tagSequence, tlv(tagSequence, oid(oidIn(keyEd25519)), tlv(tagNull)),
+				tlv(tagBitString, make([]byte, 33))))},
+		{"RSA key without NULL", reason.AlgorithmParameters,
+			with(tlv(tagSequence, tlv(tagSequence, oid(oidIn(keyRSA))), tlv(tagBitString, make([]byte, 33))))},
 		{"compressed", reason.KeyForm, with(tlv(tagSequence, str(keyP256), tlv(tagBitString, []byte{0, 2}, x)))},
-		{"hybrid", reason.KeyForm, with(tlv(tagSequence, str(keyP256), tlv(tagBitString, []byte{0, 6 | p256[len(p256)-1]&1}, p256[len(p256)-64:])))},
+		{"hybrid", reason.KeyForm,
+			with(tlv(tagSequence, str(keyP256),
+				tlv(tagBitString, []byte{0, 6 | p256[len(p256)-1]&1}, p256[len(p256)-64:])))},
 		{"infinity", reason.KeyForm, with(tlv(tagSequence, str(keyP256), tlv(tagBitString, []byte{0, 0})))},
 		{"off the curve", reason.KeyForm, with(off)},
-		{"P-256 point on P-384", reason.KeyForm, with(tlv(tagSequence, str(keyP384), tlv(tagBitString, []byte{0, 4}, p256[len(p256)-64:])))},
+		{"P-256 point on P-384", reason.KeyForm,
+			with(tlv(tagSequence, str(keyP384), tlv(tagBitString, []byte{0, 4}, p256[len(p256)-64:])))},
 		{"short Ed25519", reason.KeyForm, with(edKey(make([]byte, 31)...))},
 		{"y of p", reason.KeyForm, with(edKey(last...))},
 		{"no RSA structure", reason.KeyForm, with(tlv(tagSequence, str(keyRSA), tlv(tagBitString, []byte{0, 1, 2})))},
-		{"negative modulus", reason.KeyForm, with(tlv(tagSequence, str(keyRSA), tlv(tagBitString, []byte{0}, tlv(tagSequence, tlv(tagInteger, []byte{0x80, 1}), tlv(tagInteger, []byte{1, 0, 1})))))},
-		{"too long", reason.KeyForm, with(tlv(tagSequence, str("\x30\x05\x06\x03\x2b\x65\x6e"), tlv(tagBitString, make([]byte, MaxSPKI))))},
+		{"negative modulus", reason.KeyForm,
+			with(tlv(tagSequence, str(keyRSA), tlv(tagBitString, []byte{0},
+				tlv(tagSequence, tlv(tagInteger, []byte{0x80, 1}), tlv(tagInteger, []byte{1, 0, 1})))))},
+		{"too long", reason.KeyForm,
+			with(tlv(tagSequence, str("\x30\x05\x06\x03\x2b\x65\x6e"), tlv(tagBitString, make([]byte, MaxSPKI))))},
 		{"RSA 2047", reason.KeySize, with(rsaSPKI(odd(2047), 65537))},
 		{"RSA 8193", reason.KeySize, with(rsaSPKI(odd(8193), 65537))},
 		{"RSA 1024", reason.KeySize, with(rsaSPKI(odd(1024), 65537))},
@@ -428,25 +491,34 @@ func TestAccepted(t *testing.T) {
 			deviceSerial(tagUTF8String, "a_b.c:d/e-F9")(s)
 			s.san = ext(extSAN, true, tlv(tagSequence, tlv(0x82, str("a.b"))))
 		}},
-		{"serial of 20 octets", Ed25519, Ed25519Sig, func(s *spec) { s.serial = tlv(tagInteger, bytes.Repeat([]byte{0x7f}, 20)) }},
-		{"serial with a sign octet", Ed25519, Ed25519Sig, func(s *spec) { s.serial = tlv(tagInteger, []byte{0, 0x80}) }},
+		{"serial of 20 octets", Ed25519, Ed25519Sig, func(s *spec) {
+			s.serial = tlv(tagInteger, bytes.Repeat([]byte{0x7f}, 20))
+		}},
+		{"serial with a sign octet", Ed25519, Ed25519Sig, func(s *spec) {
+			s.serial = tlv(tagInteger, []byte{0, 0x80})
+		}},
 		{"all usages", Ed25519, Ed25519Sig, func(s *spec) { s.ku = keyUsage(true, 3, 0xa8) }},
 		{"key identifiers of 64 octets", Ed25519, Ed25519Sig, func(s *spec) {
 			id := make([]byte, 64)
-			s.ski, s.aki = ext(extSKI, false, tlv(tagOctetString, id)), ext(extAKI, false, tlv(tagSequence, tlv(0x80, id)))
+			s.ski, s.aki = ext(extSKI, false, tlv(tagOctetString, id)),
+				ext(extAKI, false, tlv(tagSequence, tlv(0x80, id)))
 		}},
 		{"AKI without SKI", Ed25519, Ed25519Sig, func(s *spec) { s.ski = nil }},
 		{"25 years", Ed25519, Ed25519Sig, func(s *spec) { s.notAfter = generalized(now.AddDate(25, 0, 0)) }},
 		{"ends in a second", Ed25519, Ed25519Sig, func(s *spec) { s.notAfter = utc(now.Add(time.Second)) }},
 		{"begins in 48 hours", Ed25519, Ed25519Sig, func(s *spec) { s.notBefore = utc(now.Add(48 * time.Hour)) }},
 		{"begins in 1950", Ed25519, Ed25519Sig, func(s *spec) { s.notBefore = tlv(tagUTCTime, str("500101000000Z")) }},
-		{"ends in the last second of 2049", Ed25519, Ed25519Sig, func(s *spec) { s.notAfter = tlv(tagUTCTime, str("491231235959Z")) }},
+		{"ends in the last second of 2049", Ed25519, Ed25519Sig, func(s *spec) {
+			s.notAfter = tlv(tagUTCTime, str("491231235959Z"))
+		}},
 		{"leap day", Ed25519, Ed25519Sig, func(s *spec) { s.notAfter = tlv(tagUTCTime, str("280229000000Z")) }},
 		{"serial of 64", Ed25519, Ed25519Sig, deviceSerial(tagPrintableString, strings.Repeat("9", 64))},
 		{"longest names", Ed25519, Ed25519Sig, func(s *spec) {
 			s.san = sans(strings.Repeat("a", 63)+".example", strings.Repeat("a.", 123)+"aaaaaaa")
 		}},
-		{"an IA5String in the subject", Ed25519, Ed25519Sig, name(attr(oidSerialNumber, tagPrintableString, "1"), attr("\x09\x92\x26\x89\x93\xf2\x2c\x64\x01\x19", tagIA5String, "example"))}, // DC
+		// DC
+		{"an IA5String in the subject", Ed25519, Ed25519Sig, name(attr(oidSerialNumber, tagPrintableString, "1"),
+			attr("\x09\x92\x26\x89\x93\xf2\x2c\x64\x01\x19", tagIA5String, "example"))},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := good(t, keys[c.kind], c.alg)
@@ -472,16 +544,21 @@ func agree(t testing.TB, der []byte, std *x509.Certificate) {
 	c, err := Parse(der)
 	testkit.Check(t, err)
 	for what, pair := range map[string][2][]byte{
-		"Raw": {c.Raw, std.Raw}, "TBS": {c.TBS, std.RawTBSCertificate}, "SPKI": {c.SPKI, std.RawSubjectPublicKeyInfo},
-		"Issuer": {c.Issuer, std.RawIssuer}, "Subject": {c.Subject, std.RawSubject}, "Signature": {c.Signature, std.Signature},
-		"Serial": {new(big.Int).SetBytes(c.Serial).Bytes(), std.SerialNumber.Bytes()},
+		"Raw":       {c.Raw, std.Raw},
+		"TBS":       {c.TBS, std.RawTBSCertificate},
+		"SPKI":      {c.SPKI, std.RawSubjectPublicKeyInfo},
+		"Issuer":    {c.Issuer, std.RawIssuer},
+		"Subject":   {c.Subject, std.RawSubject},
+		"Signature": {c.Signature, std.Signature},
+		"Serial":    {new(big.Int).SetBytes(c.Serial).Bytes(), std.SerialNumber.Bytes()},
 	} {
 		if !bytes.Equal(pair[0], pair[1]) {
 			t.Errorf("%s: %x, crypto/x509 has %x", what, pair[0], pair[1])
 		}
 	}
 	if c.DeviceSerial != std.Subject.SerialNumber || strings.Join(c.DNSNames, " ") != strings.Join(std.DNSNames, " ") {
-		t.Errorf("names: %q %q, crypto/x509 has %q %q", c.DeviceSerial, c.DNSNames, std.Subject.SerialNumber, std.DNSNames)
+		t.Errorf("names: %q %q, crypto/x509 has %q %q",
+			c.DeviceSerial, c.DNSNames, std.Subject.SerialNumber, std.DNSNames)
 	}
 	if c.NotBefore != std.NotBefore.Unix() || c.NotAfter != std.NotAfter.Unix() {
 		t.Errorf("dates: %d %d, crypto/x509 has %v %v", c.NotBefore, c.NotAfter, std.NotBefore, std.NotAfter)

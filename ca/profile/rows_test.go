@@ -39,7 +39,12 @@ func rows() []row {
 }
 
 func usualSigAlg(kind KeyKind) SigAlg {
-	return map[KeyKind]SigAlg{P256: ECDSAWithSHA256, P384: ECDSAWithSHA384, Ed25519: Ed25519Sig, RSA: RSAPKCS1SHA256}[kind]
+	return map[KeyKind]SigAlg{
+		P256:    ECDSAWithSHA256,
+		P384:    ECDSAWithSHA384,
+		Ed25519: Ed25519Sig,
+		RSA:     RSAPKCS1SHA256,
+	}[kind]
 }
 
 func ekus(oids ...OID) []byte {
@@ -135,23 +140,35 @@ func commonVariants(p *Profile, r row, now time.Time) []variant {
 	return []variant{
 		{"unchanged", 0, func(*spec) {}},
 		{"no expiry", end, func(s *spec) { s.notAfter = generalized(time.Unix(Latest, 0).UTC()) }},
-		{"a second before no expiry", reason.NotAfterTooFar, func(s *spec) { s.notAfter = generalized(time.Unix(Latest-1, 0).UTC()) }},
+		{"a second before no expiry", reason.NotAfterTooFar, func(s *spec) {
+			s.notAfter = generalized(time.Unix(Latest-1, 0).UTC())
+		}},
 		{"the last second", 0, func(s *spec) { s.notAfter = encodeTime(latest) }},
 		{"a second more", reason.NotAfterTooFar, func(s *spec) { s.notAfter = encodeTime(latest.Add(time.Second)) }},
-		{"ended in this second", reason.CertificateExpired, func(s *spec) { s.notBefore, s.notAfter = utc(now.Add(-time.Hour)), utc(now) }},
+		{"ended in this second", reason.CertificateExpired, func(s *spec) {
+			s.notBefore, s.notAfter = utc(now.Add(-time.Hour)), utc(now)
+		}},
 		{"begins at the latest time", 0, func(s *spec) { s.notBefore = utc(now.Add(r.ahead)) }},
-		{"begins a second later", reason.NotBeforeTooFar, func(s *spec) { s.notBefore = utc(now.Add(r.ahead + time.Second)) }},
+		{"begins a second later", reason.NotBeforeTooFar, func(s *spec) {
+			s.notBefore = utc(now.Add(r.ahead + time.Second))
+		}},
 		{"no extensions", reason.KeyUsageMissing, func(s *spec) { s.noExtensions = true }},
 		{"no keyUsage", reason.KeyUsageMissing, func(s *spec) { s.ku = nil }},
 		{"keyUsage not critical", reason.KeyUsageForm, func(s *spec) { s.ku = keyUsage(false, 7, 0x80) }},
 		{"nonRepudiation", reason.KeyUsageForm, func(s *spec) { s.ku = keyUsage(true, 6, 0xc0) }},
 		{"keyCertSign", reason.KeyUsageForm, func(s *spec) { s.ku = keyUsage(true, 2, 0x84) }},
-		{"CA", reason.BasicConstraintsForm, func(s *spec) { s.bc = ext(extBasicConstraints, true, tlv(tagSequence, tlv(tagBoolean, []byte{0xff}))) }},
+		{"CA", reason.BasicConstraintsForm, func(s *spec) {
+			s.bc = ext(extBasicConstraints, true, tlv(tagSequence, tlv(tagBoolean, []byte{0xff})))
+		}},
 		{"no basicConstraints", 0, func(s *spec) { s.bc = nil }},
 		{"no key identifiers", 0, func(s *spec) { s.ski, s.aki = nil, nil }},
-		{"an extra extension", reason.ExtensionNotAllowed, func(s *spec) { s.more = append(s.more, ext("\x55\x1d\x1f", false, []byte("whatever"))...) }},
+		{"an extra extension", reason.ExtensionNotAllowed, func(s *spec) {
+			s.more = append(s.more, ext("\x55\x1d\x1f", false, []byte("whatever"))...)
+		}},
 		{"anyExtendedKeyUsage", reason.ExtendedKeyUsageForm, func(s *spec) { s.eku = ekus("\x55\x1d\x25\x00") }},
-		{"codeSigning too", reason.ExtendedKeyUsageForm, func(s *spec) { s.eku = ekus(append(p.EKUs, "\x2b\x06\x01\x05\x05\x07\x03\x03")...) }},
+		{"codeSigning too", reason.ExtendedKeyUsageForm, func(s *spec) {
+			s.eku = ekus(append(p.EKUs, "\x2b\x06\x01\x05\x05\x07\x03\x03")...)
+		}},
 		{"every usage of the profile", 0, func(s *spec) { s.eku = ekus(p.EKUs...) }},
 		{"altered", reason.SelfSignature, func(s *spec) {
 			s.outer = func(b []byte) []byte { b[len(b)-1] ^= 1; return b }
@@ -182,7 +199,8 @@ func iotVariants(t testing.TB, keys testKeys) []variant {
 	serial := tlv(tagOctetString, str("METER-7"))
 	var hosts []variant
 	for _, name := range hostLike {
-		hosts = append(hosts, variant{"commonName the serial that clients take for a host, " + name, reason.CommonName, subjectTwice(name)})
+		hosts = append(hosts, variant{"commonName the serial that clients take for a host, " + name, reason.CommonName,
+			subjectTwice(name)})
 	}
 	return append(hosts, []variant{
 		{"commonName a MAC address that is the serial", 0, subjectTwice("00:24:BE:80:4F:F1")},
@@ -196,8 +214,10 @@ func iotVariants(t testing.TB, keys testKeys) []variant {
 		{"an empty SAN", reason.SANMissing, san()},
 		{"commonName the serial", 0, subject("METER-7", commonName("METER-7"))},
 		{"commonName a host", reason.CommonName, subject("METER-7", commonName("bank.example"))},
-		{"commonName a host that is the serial", reason.CommonName, subject("bank.example", commonName("bank.example"))},
-		{"commonName a host that is the serial, in capitals", reason.CommonName, subject("BANK.EXAMPLE", commonName("BANK.EXAMPLE"))},
+		{"commonName a host that is the serial", reason.CommonName,
+			subject("bank.example", commonName("bank.example"))},
+		{"commonName a host that is the serial, in capitals", reason.CommonName,
+			subject("BANK.EXAMPLE", commonName("BANK.EXAMPLE"))},
 		{"commonName a host that is the serial and a DNS name", 0, func(s *spec) {
 			subject("meter.example", commonName("meter.example"))(s)
 			s.san = sans("meter.example")
@@ -206,17 +226,24 @@ func iotVariants(t testing.TB, keys testKeys) []variant {
 		{"hardware module and a DNS name", 0, san(tlv(0x82, str("meter-7.acme.example")), hardware(acme, "METER-7"))},
 		{"hardware module of another serial", reason.HardwareModule, san(hardware(acme, "METER-8"))},
 		{"hardware module without a serial", reason.HardwareModule, san(hardware(acme, ""))},
-		{"two hardware modules", reason.HardwareModule, san(hardware(acme, "METER-7"), hardware(acme+"\x01", "METER-7"))},
+		{"two hardware modules", reason.HardwareModule,
+			san(hardware(acme, "METER-7"), hardware(acme+"\x01", "METER-7"))},
 		{"one hardware module twice", reason.SANDuplicate, san(hardware(acme, "METER-7"), hardware(acme, "METER-7"))},
-		{"another otherName", reason.HardwareModule, other(oid("\x2b\x06\x01\x04\x01\x82\x37\x14\x02\x03"), tlv(0xa0, tlv(tagUTF8String, str("a@b"))))},
-		{"primitive otherName", reason.HardwareModule, san(tlv(0x80, oid(oidHardwareModule), tlv(0xa0, tlv(tagSequence, oid(acme), serial))))},
+		{"another otherName", reason.HardwareModule,
+			other(oid("\x2b\x06\x01\x04\x01\x82\x37\x14\x02\x03"), tlv(0xa0, tlv(tagUTF8String, str("a@b"))))},
+		{"primitive otherName", reason.HardwareModule,
+			san(tlv(0x80, oid(oidHardwareModule), tlv(0xa0, tlv(tagSequence, oid(acme), serial))))},
 		{"empty otherName", reason.HardwareModule, other()},
-		{"hardware module without tag", reason.HardwareModule, other(oid(oidHardwareModule), tlv(tagSequence, oid(acme), serial))},
+		{"hardware module without tag", reason.HardwareModule,
+			other(oid(oidHardwareModule), tlv(tagSequence, oid(acme), serial))},
 		{"hardware module in a set", reason.HardwareModule, value(tlv(tagSet, oid(acme), serial))},
-		{"hardware module with a string", reason.HardwareModule, value(tlv(tagSequence, oid(acme), tlv(tagUTF8String, str("METER-7"))))},
+		{"hardware module with a string", reason.HardwareModule,
+			value(tlv(tagSequence, oid(acme), tlv(tagUTF8String, str("METER-7"))))},
 		{"hardware module and more", reason.HardwareModule, value(tlv(tagSequence, oid(acme), serial, tlv(tagNull)))},
-		{"hardware module and more after it", reason.HardwareModule, value(tlv(tagSequence, oid(acme), serial), tlv(tagNull))},
-		{"hardware module and more after the value", reason.HardwareModule, other(oid(oidHardwareModule), tlv(0xa0, tlv(tagSequence, oid(acme), serial)), tlv(tagNull))},
+		{"hardware module and more after it", reason.HardwareModule,
+			value(tlv(tagSequence, oid(acme), serial), tlv(tagNull))},
+		{"hardware module and more after the value", reason.HardwareModule,
+			other(oid(oidHardwareModule), tlv(0xa0, tlv(tagSequence, oid(acme), serial)), tlv(tagNull))},
 		{"hardware type padded", reason.HardwareModule, san(hardware("\x2b\x80\x01", "METER-7"))},
 		{"hardware type empty", reason.HardwareModule, san(hardware("", "METER-7"))},
 		{"a URI", reason.SANKind, san(tlv(0x86, str("urn:dev:mac:0024befffe804ff1")))},
@@ -224,14 +251,19 @@ func iotVariants(t testing.TB, keys testKeys) []variant {
 		{"registeredID", reason.SANKind, san(tlv(0x88, str(string(acme))))},
 		{"keyAgreement of P-256", 0, func(s *spec) { s.ku = keyUsage(true, 3, 0x88) }},
 		{"keyEncipherment of P-256", reason.KeyUsageForm, func(s *spec) { s.ku = keyUsage(true, 5, 0xa0) }},
-		{"keyAgreement of Ed25519", reason.KeyUsageForm, func(s *spec) { *s = *goodIoT(t, keys, Ed25519); s.ku = keyUsage(true, 3, 0x88) }},
+		{"keyAgreement of Ed25519", reason.KeyUsageForm, func(s *spec) {
+			*s = *goodIoT(t, keys, Ed25519)
+			s.ku = keyUsage(true, 3, 0x88)
+		}},
 		{"keyEncipherment of RSA", 0, func(s *spec) { *s = *goodIoT(t, keys, RSA); s.ku = keyUsage(true, 5, 0xa0) }},
 	}...)
 }
 
 // hostLike lists device serials that are not valid DNS names, but that some clients would take for a host name or
 // address.
-var hostLike = []string{"METER.bank.example.", "METER_1.bank.example", "METER-.bank.example", "2001:db8::1", "2001:db8:0:0:0:0:0:1"}
+var hostLike = []string{
+	"METER.bank.example.", "METER_1.bank.example", "METER-.bank.example", "2001:db8::1", "2001:db8:0:0:0:0:0:1",
+}
 
 // subjectTwice sets a subject whose device serial is also its commonName.
 func subjectTwice(serial string) func(*spec) {
@@ -241,7 +273,10 @@ func subjectTwice(serial string) func(*spec) {
 // TestEmailAddress checks that no profile accepts an e-mail address in the subject, by either attribute.
 func TestEmailAddress(t *testing.T) {
 	keys := newKeys(t)
-	cell := row{id: SmallCell, good: func(t testing.TB, key testKeys, kind KeyKind) *spec { return good(t, key[kind], usualSigAlg(kind)) }}
+	cell := row{
+		id:   SmallCell,
+		good: func(t testing.TB, key testKeys, kind KeyKind) *spec { return good(t, key[kind], usualSigAlg(kind)) },
+	}
 	for _, r := range append(rows(), cell) {
 		s := r.good(t, keys, P256)
 		d := &der{rest: s.subject}
@@ -282,7 +317,10 @@ func TestParseOID(t *testing.T) {
 			t.Errorf("%s: %s, %v", good, o, ok)
 		}
 	}
-	for _, bad := range []string{"", "1", "1.", ".1", "1..2", "1.40", "3.1", "01.2", "1.02", "1.2.2147483648", "2.2147483647", "1.-2", "1.+2", "1.2a", " 1.2", "invalid"} {
+	for _, bad := range []string{
+		"", "1", "1.", ".1", "1..2", "1.40", "3.1", "01.2", "1.02", "1.2.2147483648", "2.2147483647", "1.-2", "1.+2",
+		"1.2a", " 1.2", "invalid",
+	} {
 		if o, ok := ParseOID(bad); ok {
 			t.Errorf("%q is read as %s", bad, o)
 		}
@@ -301,25 +339,35 @@ func goodGateway(t testing.TB, keys testKeys, kind KeyKind) *spec {
 func gatewayVariants(t testing.TB, keys testKeys) []variant {
 	return []variant{
 		{"no EKU", reason.ExtendedKeyUsageMissing, func(s *spec) { s.eku = nil }},
-		{"a TLS server only", reason.ExtendedKeyUsageMissing, func(s *spec) { s.eku = ekus(EKUServerAuth, EKUClientAuth) }},
+		{"a TLS server only", reason.ExtendedKeyUsageMissing, func(s *spec) {
+			s.eku = ekus(EKUServerAuth, EKUClientAuth)
+		}},
 		{"iKEIntermediate only", reason.ExtendedKeyUsageMissing, func(s *spec) { s.eku = ekus(EKUIKEIntermediate) }},
-		{"ipsecTunnel", reason.ExtendedKeyUsageForm, func(s *spec) { s.eku = ekus(EKUIPsecIKE, "\x2b\x06\x01\x05\x05\x07\x03\x06") }},
+		{"ipsecTunnel", reason.ExtendedKeyUsageForm, func(s *spec) {
+			s.eku = ekus(EKUIPsecIKE, "\x2b\x06\x01\x05\x05\x07\x03\x06")
+		}},
 		{"a usage twice", reason.ExtendedKeyUsageForm, func(s *spec) { s.eku = ekus(EKUIPsecIKE, EKUIPsecIKE) }},
 		{"no device serial", reason.DeviceSerialMissing, subject("", commonName("segw-1.op.example"))},
 		{"commonName of another gateway", reason.CommonName, subject("GW-1", commonName("segw-2.op.example"))},
 		{"commonName the serial", 0, subject("GW-1", commonName("GW-1"))},
 		{"commonName almost the serial", reason.CommonName, subject("GW-1", commonName("gw-1"))},
 		{"address as IKE identity", reason.SANKind, func(s *spec) {
-			s.san = ext(extSAN, false, tlv(tagSequence, tlv(0x82, str("segw-1.op.example")), tlv(0x87, []byte{192, 0, 2, 1})))
+			s.san = ext(extSAN, false,
+				tlv(tagSequence, tlv(0x82, str("segw-1.op.example")), tlv(0x87, []byte{192, 0, 2, 1})))
 		}},
 		{"e-mail as IKE identity", reason.SANKind, func(s *spec) {
-			s.san = ext(extSAN, false, tlv(tagSequence, tlv(0x82, str("segw-1.op.example")), tlv(0x81, str("gw@op.example"))))
+			s.san = ext(extSAN, false,
+				tlv(tagSequence, tlv(0x82, str("segw-1.op.example")), tlv(0x81, str("gw@op.example"))))
 		}},
 		{"no SAN", reason.SANMissing, func(s *spec) { s.san = nil }},
-		{"keyEncipherment of RSA", 0, func(s *spec) { *s = *goodGateway(t, keys, RSA); s.ku = keyUsage(true, 5, 0xa0) }},
+		{"keyEncipherment of RSA", 0, func(s *spec) {
+			*s = *goodGateway(t, keys, RSA)
+			s.ku = keyUsage(true, 5, 0xa0)
+		}},
 		{"keyEncipherment of P-256", reason.KeyUsageForm, func(s *spec) { s.ku = keyUsage(true, 5, 0xa0) }},
 		{"keyAgreement", reason.KeyUsageForm, func(s *spec) { s.ku = keyUsage(true, 3, 0x88) }},
-		{"nonRepudiation in place of digitalSignature", reason.KeyUsageForm, func(s *spec) { s.ku = keyUsage(true, 6, 0x40) }},
+		{"nonRepudiation in place of digitalSignature", reason.KeyUsageForm,
+			func(s *spec) { s.ku = keyUsage(true, 6, 0x40) }},
 	}
 }
 
@@ -353,7 +401,8 @@ func serverVariants(t testing.TB, keys testKeys) []variant {
 		{"commonName the serial", 0, with(commonName("SRV-1"))},
 		{"commonName another host", reason.CommonName, with(commonName("bank.example"))},
 		{"commonName in capitals", reason.CommonName, with(commonName("BROKER.op.example"))},
-		{"commonName with a no-break space", reason.CommonName, with(commonName("broker.op.example\u00a0.bank.example"))},
+		{"commonName with a no-break space", reason.CommonName,
+			with(commonName("broker.op.example\u00a0.bank.example"))},
 		{"wildcard", reason.DNSName, func(s *spec) { s.san = sans("*.op.example") }},
 		{"IP address", reason.SANKind, kind(0x87, "\x7f\x00\x00\x01")},
 		{"URI", reason.SANKind, kind(0x86, "https://broker.op.example/")},
@@ -363,6 +412,9 @@ func serverVariants(t testing.TB, keys testKeys) []variant {
 		{"keyAgreement of P-256", reason.KeyUsageForm, func(s *spec) { s.ku = keyUsage(true, 3, 0x88) }},
 		{"keyEncipherment of RSA", 0, rsa(5, 0xa0)},
 		{"keyAgreement of RSA", reason.KeyUsageForm, rsa(3, 0x88)},
-		{"keyEncipherment of Ed25519", reason.KeyUsageForm, func(s *spec) { *s = *goodServer(t, keys, Ed25519); s.ku = keyUsage(true, 5, 0xa0) }},
+		{"keyEncipherment of Ed25519", reason.KeyUsageForm, func(s *spec) {
+			*s = *goodServer(t, keys, Ed25519)
+			s.ku = keyUsage(true, 5, 0xa0)
+		}},
 	}
 }

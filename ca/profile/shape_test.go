@@ -32,7 +32,8 @@ func TestCheckShape(t *testing.T) {
 	empty, one, bits := tlv(tagSequence), tlv(tagInteger, []byte{1}), tlv(tagBitString, []byte{0, 1})
 	version1 := tlv(tagSequence, one, empty, empty, empty, empty, empty)
 	pbes2 := tlv(tagSequence, oid("\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d"), empty)
-	pkcs7 := tlv(tagSequence, oid("\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01"), tlv(tagConstructed, tlv(tagOctetString, pkcs8)))
+	pkcs7 := tlv(tagSequence, oid("\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01"),
+		tlv(tagConstructed, tlv(tagOctetString, pkcs8)))
 
 	for _, c := range []struct {
 		name string
@@ -50,8 +51,10 @@ func TestCheckShape(t *testing.T) {
 		{"PKCS#1", x509.MarshalPKCS1PrivateKey(rsa), reason.DERTag},
 		{"PKCS#12", tlv(tagSequence, tlv(tagInteger, []byte{3}), pkcs7), reason.DERTag},
 		{"public key", spkiOf(t, ec.Public()), reason.DERTag},
-		{"certificate request", encoded(x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, ec)), reason.DERTag},
-		{"CRL", encoded(x509.CreateRevocationList(rand.Reader, &x509.RevocationList{Number: big.NewInt(1)}, template, ec)), reason.DERTag},
+		{"certificate request", encoded(x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, ec)),
+			reason.DERTag},
+		{"CRL", encoded(x509.CreateRevocationList(rand.Reader, &x509.RevocationList{Number: big.NewInt(1)}, template,
+			ec)), reason.DERTag},
 		{"key before a certificate", slices.Concat(pkcs8, cert), reason.DERTag},
 		{"key after a certificate", slices.Concat(cert, pkcs8), reason.DERTrailing},
 		{"key after the signature", tlv(tagSequence, version1, empty, bits, pkcs8), reason.DERTrailing},

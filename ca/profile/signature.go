@@ -140,7 +140,8 @@ func (a Algorithm) ToCOSE(sig []byte) ([]byte, error) {
 	}
 	var r, s big.Int
 	in, seq, size := cryptobyte.String(sig), cryptobyte.String(nil), a.SignatureSize/2
-	if !in.ReadASN1(&seq, asn1.SEQUENCE) || !in.Empty() || !seq.ReadASN1Integer(&r) || !seq.ReadASN1Integer(&s) || !seq.Empty() ||
+	if !in.ReadASN1(&seq, asn1.SEQUENCE) || !in.Empty() || !seq.ReadASN1Integer(&r) || !seq.ReadASN1Integer(&s) ||
+		!seq.Empty() ||
 		r.Sign() <= 0 || s.Sign() <= 0 || r.BitLen() > 8*size || s.BitLen() > 8*size {
 		return nil, errors.New("the signature is not the DER of two numbers of the key's size")
 	}

@@ -55,7 +55,8 @@ type problem struct {
 // that no longer finds the condition. Other alarms record misbehaviour, and stay open until a person clears them.
 func transient(c reason.Code) bool {
 	switch c {
-	case reason.NodeSilent, reason.NodeBehind, reason.CheckpointRefused, reason.EntriesRefused, reason.AnswerRefused, reason.CosignaturesOld, reason.MemberSilent,
+	case reason.NodeSilent, reason.NodeBehind, reason.CheckpointRefused, reason.EntriesRefused, reason.AnswerRefused,
+		reason.CosignaturesOld, reason.MemberSilent,
 		reason.PolicyExpiring:
 		return true
 	}
@@ -83,7 +84,14 @@ type alarmStore struct {
 }
 
 func openAlarmStore(c *ledgerCopy, now func() time.Time, log *slog.Logger) (*alarmStore, error) {
-	b := &alarmStore{copy: c, now: now, log: log, open: map[alarmID]*Alarm{}, kept: map[alarmID]int{}, staged: map[string][]byte{}}
+	b := &alarmStore{
+		copy:   c,
+		now:    now,
+		log:    log,
+		open:   map[alarmID]*Alarm{},
+		kept:   map[alarmID]int{},
+		staged: map[string][]byte{},
+	}
 	all, err := c.alarms()
 	if err != nil {
 		return nil, err
@@ -200,7 +208,16 @@ func (b *alarmStore) raise(f problem) error {
 		c.Checked.Dropped++
 		return nil
 	}
-	a := &Alarm{Number: c.Alarms + 1, Code: f.code, Subject: f.subject, Text: f.text, LogIndex: f.logIndex, Rule: f.rule, Raised: b.now().Unix(), RaisedAt: c.Events + 1}
+	a := &Alarm{
+		Number:   c.Alarms + 1,
+		Code:     f.code,
+		Subject:  f.subject,
+		Text:     f.text,
+		LogIndex: f.logIndex,
+		Rule:     f.rule,
+		Raised:   b.now().Unix(),
+		RaisedAt: c.Events + 1,
+	}
 	if len(f.evidence) > 0 && (!transient(f.code) || b.kept[id] < maxKept) {
 		b.kept[id]++
 		dir := path.Join(evidenceDir, fmt.Sprintf("%d-%s", a.Number, f.code))
@@ -278,7 +295,8 @@ func (b *alarmStore) logEvent(a Alarm) {
 		b.log.Info("alarm cleared", "number", a.Number, "reason", a.Code.String(), "subject", a.Subject, "why", a.Why)
 		return
 	}
-	b.log.Error("alarm", "number", a.Number, "code", uint16(a.Code), "reason", a.Code.String(), "subject", a.Subject, "text", a.Text, "evidence", a.Evidence)
+	b.log.Error("alarm", "number", a.Number, "code", uint16(a.Code), "reason", a.Code.String(), "subject", a.Subject,
+		"text", a.Text, "evidence", a.Evidence)
 }
 
 func (b *alarmStore) close() error {

@@ -40,7 +40,11 @@ func TestRecurringAlarmEvidenceIsBounded(t *testing.T) {
 	}
 	raise := func(subject string) (evidence []string) {
 		t.Helper()
-		f := problem{code: reason.CheckpointRefused, subject: subject, evidence: []durablefs.File{{Name: "checkpoint", Data: []byte("a page")}}}
+		f := problem{
+			code:     reason.CheckpointRefused,
+			subject:  subject,
+			evidence: []durablefs.File{{Name: "checkpoint", Data: []byte("a page")}},
+		}
 		if err := b.raise(f); err != nil {
 			t.Fatal(err)
 		}
@@ -69,7 +73,11 @@ func TestRecurringAlarmEvidenceIsBounded(t *testing.T) {
 // stored.
 func TestFutureCosignatureTimeIsReplaced(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	c := &ledgerCopy{progress: progress{Members: []seenName{{"ca-a", uint64(now.Unix()) - 60}, {"ca-d", uint64(now.AddDate(70, 0, 0).Unix())}}}}
+	c := &ledgerCopy{
+		progress: progress{
+			Members: []seenName{{"ca-a", uint64(now.Unix()) - 60}, {"ca-d", uint64(now.AddDate(70, 0, 0).Unix())}},
+		},
+	}
 	c.cosigned(&tlog.Verified{Members: []string{"ca-a"}, Times: []uint64{uint64(now.Unix())}}, now)
 	if c.Members[0].Time != uint64(now.Unix()) || c.Members[1].Time != 0 {
 		t.Errorf("%+v", c.Members)

@@ -37,23 +37,45 @@ func checkCheckpoints(all []nodeCheckpoint, before []seenNode, now time.Time) (o
 	for _, s := range all {
 		switch {
 		case s.note == nil:
-			out = append(out, problem{code: reason.NodeSilent, subject: s.url, text: fmt.Sprintf("no checkpoint: %v", s.err)})
+			out = append(out, problem{
+				code:    reason.NodeSilent,
+				subject: s.url,
+				text:    fmt.Sprintf("no checkpoint: %v", s.err),
+			})
 			continue
 		case s.v == nil:
 			code := reason.CheckpointRefused
 			if codeOf(s.err) == reason.MemberSetNotCurrent {
 				code = reason.OtherMemberSets
 			}
-			out = append(out, problem{code: code, subject: s.url, text: s.err.Error(), evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}}})
+			out = append(out, problem{
+				code:     code,
+				subject:  s.url,
+				text:     s.err.Error(),
+				evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}},
+			})
 			continue
 		case unix(s.v.Time).Sub(now) > verify.MaxFuture:
-			out = append(out, problem{code: reason.CheckpointRefused, subject: s.url, text: fmt.Sprintf("the checkpoint is dated %s, but the auditor's time is %s", unix(s.v.Time).Format(time.RFC3339), now.UTC().Format(time.RFC3339)),
-				evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}}})
+			out = append(out, problem{
+				code:    reason.CheckpointRefused,
+				subject: s.url,
+				text: fmt.Sprintf("the checkpoint is dated %s, but the auditor's time is %s",
+					unix(s.v.Time).Format(time.RFC3339), now.UTC().Format(time.RFC3339)),
+				evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}},
+			})
 		}
 		for _, b := range before {
 			if b.URL == s.url && b.Size > s.v.Size {
-				out = append(out, problem{code: reason.WentBack, subject: s.url, text: fmt.Sprintf("the node's checkpoint has %d entries, but an earlier one had %d", s.v.Size, b.Size),
-					evidence: []durablefs.File{{Name: "checkpoint-before", Data: b.Note}, {Name: "checkpoint", Data: s.note}}})
+				out = append(out, problem{
+					code:    reason.WentBack,
+					subject: s.url,
+					text: fmt.Sprintf("the node's checkpoint has %d entries, but an earlier one had %d",
+						s.v.Size, b.Size),
+					evidence: []durablefs.File{
+						{Name: "checkpoint-before", Data: b.Note},
+						{Name: "checkpoint", Data: s.note},
+					},
+				})
 			}
 		}
 	}
@@ -62,7 +84,9 @@ func checkCheckpoints(all []nodeCheckpoint, before []seenNode, now time.Time) (o
 
 // checkAges reports nodes that lag behind, and a log whose newest cosignatures are too old. The missing function
 // returns the time of the first block that a tree of the given size lacks, or false if it lacks none.
-func checkAges(all []nodeCheckpoint, missing func(size uint64) (time.Time, bool), l limits, now time.Time) (out []problem) {
+func checkAges(
+	all []nodeCheckpoint, missing func(size uint64) (time.Time, bool), l limits, now time.Time,
+) (out []problem) {
 	var newest uint64
 	trusted := false
 	for _, s := range all {
@@ -75,16 +99,31 @@ func checkAges(all []nodeCheckpoint, missing func(size uint64) (time.Time, bool)
 	}
 	old := func(seconds uint64) bool { return now.Sub(unix(seconds)) > l.maxAge }
 	if old(newest) {
-		out = append(out, problem{code: reason.CosignaturesOld, subject: "log", text: fmt.Sprintf("the latest time that enough members have attested is %s", unix(newest).Format(time.RFC3339))})
+		out = append(out, problem{
+			code:    reason.CosignaturesOld,
+			subject: "log",
+			text: fmt.Sprintf("the latest time that enough members have attested is %s",
+				unix(newest).Format(time.RFC3339)),
+		})
 	}
 	for _, s := range all {
 		if s.v == nil {
 			continue
 		}
 		if t, behind := missing(s.v.Size); behind && now.Sub(t) > l.maxLag {
-			out = append(out, problem{code: reason.NodeBehind, subject: s.url, text: fmt.Sprintf("the node has %d entries and still lacks a block from %s", s.v.Size, t.Format(time.RFC3339))})
+			out = append(out, problem{
+				code:    reason.NodeBehind,
+				subject: s.url,
+				text: fmt.Sprintf("the node has %d entries and still lacks a block from %s",
+					s.v.Size, t.Format(time.RFC3339)),
+			})
 		} else if old(s.v.Time) && !old(newest) {
-			out = append(out, problem{code: reason.NodeBehind, subject: s.url, text: fmt.Sprintf("the node's checkpoint is dated %s, but other nodes have newer ones", unix(s.v.Time).Format(time.RFC3339))})
+			out = append(out, problem{
+				code:    reason.NodeBehind,
+				subject: s.url,
+				text: fmt.Sprintf("the node's checkpoint is dated %s, but other nodes have newer ones",
+					unix(s.v.Time).Format(time.RFC3339)),
+			})
 		}
 	}
 	return out
@@ -102,9 +141,17 @@ func checkCosigners(members []string, seen []seenName, begun time.Time, l limits
 		}
 		switch {
 		case last == 0 && now.Sub(begun) > l.maxAge:
-			out = append(out, problem{code: reason.MemberSilent, subject: name, text: "the auditor has never seen a cosignature from this member"})
+			out = append(out, problem{
+				code:    reason.MemberSilent,
+				subject: name,
+				text:    "the auditor has never seen a cosignature from this member",
+			})
 		case last != 0 && now.Sub(unix(last)) > l.maxAge:
-			out = append(out, problem{code: reason.MemberSilent, subject: name, text: "the member last cosigned at " + unix(last).Format(time.RFC3339)})
+			out = append(out, problem{
+				code:    reason.MemberSilent,
+				subject: name,
+				text:    "the member last cosigned at " + unix(last).Format(time.RFC3339),
+			})
 		}
 	}
 	return out
@@ -115,7 +162,13 @@ func checkPolicyExpiry(p *tlog.Policy, l limits, now time.Time) []problem {
 	if p.Expires == 0 || time.Unix(p.Expires, 0).Sub(now) > l.notice {
 		return nil
 	}
-	return []problem{{code: reason.PolicyExpiring, subject: "policy", text: "the trust policy expires at " + time.Unix(p.Expires, 0).UTC().Format(time.RFC3339)}}
+	return []problem{
+		{
+			code:    reason.PolicyExpiring,
+			subject: "policy",
+			text:    "the trust policy expires at " + time.Unix(p.Expires, 0).UTC().Format(time.RFC3339),
+		},
+	}
 }
 
 // splitView describes a checkpoint that conflicts with the copy in its first size entries. The proof links that
@@ -124,7 +177,8 @@ func checkPolicyExpiry(p *tlog.Policy, l limits, now time.Time) []problem {
 func (r *round) splitView(url string, theirs []byte, v *tlog.Verified, size uint64, proof []byte) problem {
 	ours := r.copy.newestNote()
 	f := problem{code: reason.SplitView, subject: url, // One alarm per node, because its forked log keeps growing.
-		text: fmt.Sprintf("the checkpoint of size %d from %s conflicts with the auditor's copy within the first %d entries; cosigned both: %s", v.Size, url, size,
+		text: fmt.Sprintf("the checkpoint of size %d from %s conflicts with the auditor's copy within the first %d "+
+			"entries; cosigned both: %s", v.Size, url, size,
 			strings.Join(r.signedBoth(ours, v), ", ")),
 		evidence: []durablefs.File{{Name: "checkpoint-followed", Data: ours}, {Name: "checkpoint-shown", Data: theirs}}}
 	if len(proof) > 0 {

@@ -122,7 +122,8 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 	raw, err := c.index.Get([]byte(progressKey))
 	if err == nil && raw != nil {
 		if err = ledger.Decode(raw, &c.progress); err == nil && c.Version != progressVersion {
-			err = fmt.Errorf("the copy has format version %d, but this build reads version %d; start a new copy in another directory", c.Version, progressVersion)
+			err = fmt.Errorf("the copy has format version %d, but this build reads version %d; "+
+				"start a new copy in another directory", c.Version, progressVersion)
 		}
 	}
 	if err != nil {
@@ -132,7 +133,8 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 		return bad(errors.Join(reason.New(reason.CopyDamaged, "%v", err), c.close()))
 	}
 	if c.Size > 0 && c.tiles.Root() != c.Root {
-		return bad(errors.Join(reason.New(reason.CopyDamaged, "the tiles do not match the root recorded at size %d", c.Size), c.close()))
+		return bad(errors.Join(reason.New(reason.CopyDamaged, "the tiles do not match the root recorded at size %d",
+			c.Size), c.close()))
 	}
 	if c.Size == 0 {
 		c.state = state.Empty(c.index)
@@ -154,7 +156,8 @@ func mayBeCopy(fsys vfs.FS, dir string) error {
 	}
 	for _, name := range []string{layout.Genesis, layout.Signer, layout.Orderer} {
 		if slices.Contains(names, name) {
-			return fmt.Errorf("the directory contains %s, so it belongs to a member or a consortium; use a separate directory for the copy", name)
+			return fmt.Errorf("the directory contains %s, so it belongs to a member or a consortium; "+
+				"use a separate directory for the copy", name)
 		}
 	}
 	if !slices.Contains(names, indexDir) {
@@ -266,7 +269,8 @@ func (c *ledgerCopy) validate(entries [][]byte) (*validated, error) {
 			return nil, err
 		}
 		j.out.Add(out)
-		j.layers, j.entries, st, j.blocks = append(j.layers, next), entries[:len(j.entries)+len(block)], next, j.blocks+1
+		j.layers, j.entries, st, j.blocks = append(j.layers, next), entries[:len(j.entries)+len(block)],
+			next, j.blocks+1
 	}
 	return j, nil
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// largeWorld returns a world whose log is longer than one bundle. It has an invalid entry in the middle, and a dishonest
-// node.
+// largeWorld returns a world whose log is longer than one bundle. It has an invalid entry in the middle, and a
+// dishonest node.
 func largeWorld(t *testing.T) *world {
 	w := newWorld(t)
 	var bodies [][]byte
@@ -56,7 +56,8 @@ func TestCrashAtEveryStep(t *testing.T) {
 	var crashes []left
 	hook := &ledgertest.HookFS{FS: mem}
 	hook.Before = func(op ledgertest.Op) error {
-		if op.N%every != 0 && !(op.Kind == "sync" && strings.HasSuffix(op.Path, ".log")) { // every batch, and a sample of the other operations
+		// every batch, and a sample of the other operations
+		if op.N%every != 0 && !(op.Kind == "sync" && strings.HasSuffix(op.Path, ".log")) {
 			return nil
 		}
 		ways := []int{0, 100, rng.IntN(100)}
@@ -64,7 +65,8 @@ func TestCrashAtEveryStep(t *testing.T) {
 			ways = ways[:2] // as in the crash test of ledger/node
 		}
 		for _, kept := range ways {
-			crashes = append(crashes, left{mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng}), fmt.Sprintf("step %d (%s %s), %d%% kept", op.N, op.Kind, op.Path, kept)})
+			crashes = append(crashes, left{mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng}),
+				fmt.Sprintf("step %d (%s %s), %d%% kept", op.N, op.Kind, op.Path, kept)})
 		}
 		return nil
 	}
@@ -168,7 +170,8 @@ func TestReportFindsDamagedBundle(t *testing.T) {
 func TestClearAlarm(t *testing.T) {
 	w := largeWorld(t)
 	w.want(reason.AgainstRules, reason.WrongGood)
-	if err := audit.Clear(w.fs, w.cfg.Dir, 1, "the members were asked, and corrected it", w.cfg.Now, w.cfg.Log); err != nil {
+	err := audit.Clear(w.fs, w.cfg.Dir, 1, "the members were asked, and corrected it", w.cfg.Now, w.cfg.Log)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := audit.Clear(w.fs, w.cfg.Dir, 1, "again", w.cfg.Now, w.cfg.Log); err == nil {
@@ -189,16 +192,28 @@ func TestClearAlarm(t *testing.T) {
 func TestReport(t *testing.T) {
 	w := newWorld(t)
 	first := w.publish(w.log, "ACME-1")
-	w.block(w.log, facts, w.tx([][]byte{ledgertest.Publish(w.c.Device("ACME-2", dns, 0)), ledgertest.Publish(w.c.Device("ACME-1", dns, 0)),
-		ledgertest.Publish(w.c.Device("ACME-3", other, 0))}, "acme-cells/line"))
+	w.block(w.log, facts, w.tx([][]byte{
+		ledgertest.Publish(w.c.Device("ACME-2", dns, 0)),
+		ledgertest.Publish(w.c.Device("ACME-1", dns, 0)),
+		ledgertest.Publish(w.c.Device("ACME-3", other, 0)),
+	}, "acme-cells/line"))
 	noon := w.now.Add(time.Second)
 	w.revoke(w.log, "ACME-1", first)
 	org := w.c.Set.ByName("ca-a").Org
-	w.block(w.log, facts, w.tx([][]byte{ledger.EncodeBody(ledger.OpPropose, ledger.Propose{Title: "for the record", Expires: ledger.MillisOf(w.now.Add(time.Hour)),
-		Bodies: [][]byte{ledger.EncodeBody(ledger.OpOrganisationChange, ledger.OrganisationChange{Organisation: org, LegalName: new("CA A, plc")})}})}, "ca-a/governance"))
+	w.block(w.log, facts, w.tx([][]byte{
+		ledger.EncodeBody(ledger.OpPropose, ledger.Propose{
+			Title:   "for the record",
+			Expires: ledger.MillisOf(w.now.Add(time.Hour)),
+			Bodies: [][]byte{
+				ledger.EncodeBody(ledger.OpOrganisationChange,
+					ledger.OrganisationChange{Organisation: org, LegalName: new("CA A, plc")}),
+			},
+		}),
+	}, "ca-a/governance"))
 	w.want()
 	r := w.report()
-	if r.Checked.Refusals != 1 || len(r.Checked.Taken) != 1 || r.Checked.Taken[0] != (audit.RefusalCount{Code: reason.NameNotOwned, Count: 1}) {
+	if r.Checked.Refusals != 1 || len(r.Checked.Taken) != 1 ||
+		r.Checked.Taken[0] != (audit.RefusalCount{Code: reason.NameNotOwned, Count: 1}) {
 		t.Errorf("want only the duplicate publication to be checked: %+v", r.Checked)
 	}
 	if len(r.Refused) != 2 || len(r.Unchecked) != 3 || !strings.HasPrefix(r.Unchecked[0], "One rejected operation") {

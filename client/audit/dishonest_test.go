@@ -34,11 +34,13 @@ func TestHonestConsortiumRaisesNoAlarm(t *testing.T) {
 	w.advance(5 * time.Minute)
 	w.want()
 	r := w.report()
-	if r.Log.Entries != uint64(len(w.log.Entries)) || r.Checked.Blocks != 5 || r.Checked.Rounds != 3 || r.Checked.Checkpoints != 12 || r.Checked.Answers == 0 || r.Checked.Proofs != r.Checked.Answers {
+	if r.Log.Entries != uint64(len(w.log.Entries)) || r.Checked.Blocks != 5 || r.Checked.Rounds != 3 ||
+		r.Checked.Checkpoints != 12 || r.Checked.Answers == 0 || r.Checked.Proofs != r.Checked.Answers {
 		t.Errorf("%+v", r.Checked)
 	}
 	for _, o := range r.Organisations {
-		if o.Name == "acme-cells" && (o.Published != 3 || o.Revoked != 1 || len(o.Namespaces) != 2 || o.Namespaces[0].Published != 3) {
+		if o.Name == "acme-cells" &&
+			(o.Published != 3 || o.Revoked != 1 || len(o.Namespaces) != 2 || o.Namespaces[0].Published != 3) {
 			t.Errorf("%+v", o)
 		}
 	}
@@ -101,10 +103,14 @@ func (t roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { retu
 func TestIssuedCertificatesAreSampled(t *testing.T) {
 	w := newWorld(t)
 	a, ctx := w.c.Authority("acme-ca"), context.Background()
-	org := ledgertest.Registered(w.log.Records(ctx, record.KindOrg, nil, nil), func(o *record.Org) string { return o.Name })["acme-cells"]
-	names := ledgertest.Registered(w.log.Records(ctx, record.KindNamespace, nil, nil), func(n *record.GrantedNamespace) string { return n.Value })
-	w.block(w.log, facts, w.tx([][]byte{w.c.Register(a, "acme-ca", org, names["ACME-"], names[dns])}, "acme-cells/admin-1", "acme-cells/admin-2"))
-	index := w.block(w.log, facts, w.tx([][]byte{a.PublishBy(w.c.Issue(a, 100, "ACME-1", dns, "device/ACME-1"))}, "device/ACME-1"))
+	org := ledgertest.Registered(w.log.Records(ctx, record.KindOrg, nil, nil),
+		func(o *record.Org) string { return o.Name })["acme-cells"]
+	names := ledgertest.Registered(w.log.Records(ctx, record.KindNamespace, nil, nil),
+		func(n *record.GrantedNamespace) string { return n.Value })
+	w.block(w.log, facts, w.tx([][]byte{w.c.Register(a, "acme-ca", org, names["ACME-"], names[dns])},
+		"acme-cells/admin-1", "acme-cells/admin-2"))
+	index := w.block(w.log, facts,
+		w.tx([][]byte{a.PublishBy(w.c.Issue(a, 100, "ACME-1", dns, "device/ACME-1"))}, "device/ACME-1"))
 	w.want()
 	if r := w.report(); r.Checked.Answers == 0 || r.Checked.Proofs == 0 {
 		t.Errorf("%+v", r.Checked)
@@ -172,8 +178,10 @@ func TestWrongOCSPAnswers(t *testing.T) {
 		for i := range uint64(50) {
 			serial := fmt.Sprintf("ACME-%d", i)
 			publications = append(publications, ledgertest.Publish(w.c.Device(serial, dns, 0)))
-			revocations = append(revocations, ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey,
-				Target: ledger.Sum(w.c.SPKI("device/" + serial)), Reason: ledger.Superseded}))
+			revocations = append(revocations, ledgertest.Change(ledger.StatusChange{
+				Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: ledger.Sum(w.c.SPKI("device/" + serial)),
+				Reason: ledger.Superseded,
+			}))
 		}
 		w.block(w.log, facts, w.tx(publications, "acme-cells/line"))
 		ahead := w.log.Fork()
@@ -296,7 +304,8 @@ func TestStaleCheckpoint(t *testing.T) {
 	old := w.log.Fork()
 	w.want()
 	w.now = w.now.Add(11 * time.Minute)
-	w.want(reason.CosignaturesOld, reason.MemberSilent, reason.MemberSilent, reason.MemberSilent, reason.MemberSilent, reason.AnswerRefused, reason.AnswerRefused, reason.AnswerRefused, reason.AnswerRefused)
+	w.want(reason.CosignaturesOld, reason.MemberSilent, reason.MemberSilent, reason.MemberSilent, reason.MemberSilent,
+		reason.AnswerRefused, reason.AnswerRefused, reason.AnswerRefused, reason.AnswerRefused)
 	w.advance(time.Second)
 	w.want()
 	w.nodes[0].served = old
@@ -327,7 +336,9 @@ func TestFutureCosignatureDoesNotHideSilence(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		return tlog.FormatNote(cp, append(sigs, tlog.Cosign(cp, w.c.Set.CosignerName("ca-d"), uint64(w.now.AddDate(1, 0, 0).Unix()), w.c.Key("ca-d/cosigning"))))
+		return tlog.FormatNote(cp,
+			append(sigs, tlog.Cosign(cp, w.c.Set.CosignerName("ca-d"), uint64(w.now.AddDate(1, 0, 0).Unix()),
+				w.c.Key("ca-d/cosigning"))))
 	}
 	w.want()
 	w.now = w.now.Add(11 * time.Minute)
@@ -379,8 +390,14 @@ func TestFork(t *testing.T) {
 		between int // the fork's length minus the log's, in blocks
 		node    int
 		seen    bool // the auditor has followed the log past the fork point before it sees the fork
-	}{{"same size", 0, 1, false}, {"shorter", -1, 2, false}, {"longer", 1, 3, false}, {"longer, on the first node", 1, 0, false},
-		{"longer than the copy", 1, 3, true}, {"shorter than the copy", -1, 3, true}} {
+	}{
+		{"same size", 0, 1, false},
+		{"shorter", -1, 2, false},
+		{"longer", 1, 3, false},
+		{"longer, on the first node", 1, 0, false},
+		{"longer than the copy", 1, 3, true},
+		{"shorter than the copy", -1, 3, true},
+	} {
 		t.Run(x.name, func(t *testing.T) {
 			w := newWorld(t)
 			w.publish(w.log, "ACME-1")
@@ -440,7 +457,8 @@ func TestCosignedInvalidEntry(t *testing.T) {
 	last := w.publish(w.log, "ACME-3")
 	got := w.want(reason.AgainstRules)
 	a := got[0]
-	if *a.LogIndex != index || a.Rule != reason.NameNotOwned || !strings.Contains(a.Text, reason.Of(reason.NameNotOwned).Sentence) {
+	if *a.LogIndex != index || a.Rule != reason.NameNotOwned ||
+		!strings.Contains(a.Text, reason.Of(reason.NameNotOwned).Sentence) {
 		t.Errorf("%+v", a)
 	}
 	// The evidence is complete: it has the entry, and the proof that a quorum cosigned it.
@@ -527,7 +545,10 @@ func TestOversizedEvidenceIsTruncated(t *testing.T) {
 		path string
 		want reason.Code
 		most int
-	}{{"/v1/main/checkpoint", reason.CheckpointRefused, tlog.MaxNote}, {"/v1/main/status/", reason.WrongStatusProof, tlog.MaxProof}} {
+	}{
+		{"/v1/main/checkpoint", reason.CheckpointRefused, tlog.MaxNote},
+		{"/v1/main/status/", reason.WrongStatusProof, tlog.MaxProof},
+	} {
 		w.nodes[0].change = func(path string, answer []byte) []byte {
 			if strings.HasPrefix(path, x.path) {
 				return garbage
@@ -535,7 +556,8 @@ func TestOversizedEvidenceIsTruncated(t *testing.T) {
 			return answer
 		}
 		a := w.want(x.want)[0]
-		if info, err := w.fs.Stat(w.cfg.Dir + "/" + a.Evidence[0]); err != nil || info.Size() == 0 || info.Size() > int64(x.most) {
+		info, err := w.fs.Stat(w.cfg.Dir + "/" + a.Evidence[0])
+		if err != nil || info.Size() == 0 || info.Size() > int64(x.most) {
 			t.Errorf("%s: more than %d bytes are kept (%v)", x.want, x.most, err)
 		}
 	}
@@ -617,7 +639,8 @@ func TestAuditorFollowsMemberChanges(t *testing.T) {
 	w := newWorld(t)
 	w.publish(w.log, "ACME-1")
 	w.want()
-	next := w.change(w.log, w.c.Rotates("ca-d", 2, ledger.KeyCosigning, ledger.KeyLog, ledger.KeyResponder, ledger.KeyGovernance))
+	next := w.change(w.log,
+		w.c.Rotates("ca-d", 2, ledger.KeyCosigning, ledger.KeyLog, ledger.KeyResponder, ledger.KeyGovernance))
 	w.nodes[3].key = "ca-d/responder-2"
 	w.want() // the previous members finalise this block
 	w.log.Elect(next)
@@ -687,7 +710,8 @@ func TestOldStatusProof(t *testing.T) {
 	before := w.log.Fork()
 	w.revoke(w.log, "ACME-1", index)
 	w.nodes[1].change = w.proves(before, index)
-	if got := w.want(reason.WrongStatusProof); *got[0].LogIndex != index || !strings.HasPrefix(got[0].Subject, w.cfg.Nodes[1]) {
+	got := w.want(reason.WrongStatusProof)
+	if *got[0].LogIndex != index || !strings.HasPrefix(got[0].Subject, w.cfg.Nodes[1]) {
 		t.Errorf("%+v", got[0])
 	}
 
@@ -789,7 +813,8 @@ func TestOnlyVerifiedCosignersAreAccused(t *testing.T) {
 			if err != nil {
 				t.Error(err)
 			}
-			return tlog.FormatNote(cp, append(sigs, tlog.Cosign(cp, w.c.Set.CosignerName("ca-d"), uint64(w.now.Unix()), w.c.Key("somebody/cosigning"))))
+			return tlog.FormatNote(cp, append(sigs,
+				tlog.Cosign(cp, w.c.Set.CosignerName("ca-d"), uint64(w.now.Unix()), w.c.Key("somebody/cosigning"))))
 		}
 	}
 	w.nodes[3].served = fork

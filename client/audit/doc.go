@@ -1,7 +1,7 @@
 // Package audit is an independent auditor for one channel. It keeps its own copy of the log and validates every entry
-// again with state.Revalidate, under the rules that applied at that height. It compares every node's checkpoint with the
-// copy, and checks a sample of OCSP responses and status proofs. It reports problems as alarms with evidence, and can
-// write a report for any period. See DESIGN.md in this directory.
+// again with state.Revalidate, under the rules that applied at that height. It compares every node's checkpoint with
+// the copy, and checks a sample of OCSP responses and status proofs. It reports problems as alarms with evidence, and
+// can write a report for any period. See DESIGN.md in this directory.
 //
 // The auditor trusts only what package verify proves against the trust policy. It must write only to its own directory,
 // and must not import ledger/node.
@@ -48,7 +48,8 @@ type Config struct {
 }
 
 func (cfg *Config) complete() error {
-	if cfg.FS == nil || cfg.Policy == nil || cfg.Now == nil || cfg.Random == nil || cfg.Log == nil || len(cfg.Nodes) == 0 {
+	if cfg.FS == nil || cfg.Policy == nil || cfg.Now == nil || cfg.Random == nil || cfg.Log == nil ||
+		len(cfg.Nodes) == 0 {
 		return errors.New("auditing: a file system, a policy, nodes, a clock, randomness and a logger are required")
 	}
 	if cfg.Channel == "" {
@@ -57,7 +58,11 @@ func (cfg *Config) complete() error {
 	if cfg.HTTP == nil {
 		cfg.HTTP = &http.Client{Timeout: 20 * time.Second}
 	}
-	for d, n := range map[*time.Duration]time.Duration{&cfg.MaxAge: 10 * time.Minute, &cfg.MaxLag: time.Minute, &cfg.Notice: 30 * 24 * time.Hour} {
+	for d, n := range map[*time.Duration]time.Duration{
+		&cfg.MaxAge: 10 * time.Minute,
+		&cfg.MaxLag: time.Minute,
+		&cfg.Notice: 30 * 24 * time.Hour,
+	} {
 		if *d == 0 {
 			*d = n
 		}
@@ -115,8 +120,14 @@ func (a *Auditor) Renew(p *tlog.Policy) error {
 	}
 	var nodes []*node
 	for _, url := range a.cfg.Nodes {
-		c, err := client.New(client.Config{Nodes: []string{url}, Channel: a.cfg.Channel, Policy: p, HTTP: a.cfg.HTTP, Now: a.cfg.Now,
-			Reader: a.cfg.Reader})
+		c, err := client.New(client.Config{
+			Nodes:   []string{url},
+			Channel: a.cfg.Channel,
+			Policy:  p,
+			HTTP:    a.cfg.HTTP,
+			Now:     a.cfg.Now,
+			Reader:  a.cfg.Reader,
+		})
 		if err != nil {
 			return fmt.Errorf("auditing %s: %w", client.RedactURL(url), err)
 		}

@@ -109,7 +109,8 @@ func (t *remoteTiles) otherHistory(v *tlog.Verified, size uint64, root ledger.Ha
 	if err != nil || tlog.VerifyConsistency(path, size, v.Size, other, v.Root) != nil {
 		return nil
 	}
-	out := fmt.Appendf(nil, "Root of the first %d entries of checkpoint-shown, then the consistency proof (RFC 9162 section 2.1.4) to size %d\n%s\n",
+	out := fmt.Appendf(nil, "Root of the first %d entries of checkpoint-shown, then the consistency proof (RFC 9162 "+
+		"section 2.1.4) to size %d\n%s\n",
 		size, v.Size, base64.StdEncoding.EncodeToString(other[:]))
 	for _, h := range path {
 		out = fmt.Appendf(out, "%s\n", base64.StdEncoding.EncodeToString(h[:]))
@@ -198,8 +199,14 @@ func (a *Auditor) extend(t *remoteTiles, note []byte, v *tlog.Verified, entries 
 // halt records that the log cannot be followed further, and raises an alarm.
 func (a *Auditor) halt(t *remoteTiles, note []byte, v *tlog.Verified, u *invalidBlock) error {
 	a.copy.Halted = u.Error()
-	f := problem{code: reason.LogDoesNotFold, subject: fmt.Sprintf("entry %d", u.logIndex), text: u.Error(), logIndex: &u.logIndex, rule: codeOf(u.err),
-		evidence: []durablefs.File{{Name: "checkpoint", Data: note}}}
+	f := problem{
+		code:     reason.LogDoesNotFold,
+		subject:  fmt.Sprintf("entry %d", u.logIndex),
+		text:     u.Error(),
+		logIndex: &u.logIndex,
+		rule:     codeOf(u.err),
+		evidence: []durablefs.File{{Name: "checkpoint", Data: note}},
+	}
 	f.evidence = append(f.evidence, t.inclusionEvidence(note, v, u.logIndex)...)
 	if err := a.alarms.raise(f); err != nil {
 		return err
@@ -217,7 +224,13 @@ func codeOf(err error) reason.Code {
 
 // differs describes a difference between the log and the rules, with proofs that the entries are on the log.
 func (a *Auditor) differs(t *remoteTiles, note []byte, v *tlog.Verified, d state.Difference, entries [][]byte) problem {
-	f := problem{code: d.Code, subject: fmt.Sprintf("entry %d", d.LogIndex), text: d.String(), logIndex: &d.LogIndex, rule: d.Ruled}
+	f := problem{
+		code:     d.Code,
+		subject:  fmt.Sprintf("entry %d", d.LogIndex),
+		text:     d.String(),
+		logIndex: &d.LogIndex,
+		rule:     d.Ruled,
+	}
 	if d.Operation != nil {
 		f.subject += fmt.Sprintf(", operation %d", *d.Operation)
 	}

@@ -127,9 +127,23 @@ func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
 		return nil, ErrEmpty
 	}
 	ch := c.state.Channel()
-	out := &Report{Consortium: ch.Consortium, Channel: ch.Name, ChannelID: hex.EncodeToString(ch.Channel[:]), Made: now.UTC().Truncate(time.Second), ProtocolVersion: ch.ProtocolVersion,
-		Checked: c.Checked, Log: LogReport{Entries: c.Size, Root: hex.EncodeToString(c.Root[:]), Halted: c.Halted},
-		Organisations: []OrganisationRow{}, Proposals: []wire.ProposalTitle{}, Decisions: []wire.Event{}, Refused: []RefusalCount{}, Members: []MemberRow{}, OpenAlarms: []Alarm{}, Cleared: []Alarm{}, Unchecked: []string{}}
+	out := &Report{
+		Consortium:      ch.Consortium,
+		Channel:         ch.Name,
+		ChannelID:       hex.EncodeToString(ch.Channel[:]),
+		Made:            now.UTC().Truncate(time.Second),
+		ProtocolVersion: ch.ProtocolVersion,
+		Checked:         c.Checked,
+		Log:             LogReport{Entries: c.Size, Root: hex.EncodeToString(c.Root[:]), Halted: c.Halted},
+		Organisations:   []OrganisationRow{},
+		Proposals:       []wire.ProposalTitle{},
+		Decisions:       []wire.Event{},
+		Refused:         []RefusalCount{},
+		Members:         []MemberRow{},
+		OpenAlarms:      []Alarm{},
+		Cleared:         []Alarm{},
+		Unchecked:       []string{},
+	}
 	if len(c.Note) > 0 {
 		sum := ledger.Sum(c.Note)
 		out.Log.Checkpoint, out.Log.CheckpointHash = string(c.Note), hex.EncodeToString(sum[:])
@@ -151,7 +165,8 @@ func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
 		return nil, err
 	}
 	if w.edge.Size() == c.Size && w.edge.Root() != c.Root {
-		return nil, fmt.Errorf("reading the copy: %w", reason.New(reason.CopyDamaged, "its %d entries do not match the recorded root", c.Size))
+		return nil, fmt.Errorf("reading the copy: %w",
+			reason.New(reason.CopyDamaged, "its %d entries do not match the recorded root", c.Size))
 	}
 	if err := w.end(); err != nil {
 		return nil, err
@@ -160,8 +175,9 @@ func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
 		return nil, err
 	}
 	for _, crash := range c.state.AwaitedCrashes() {
-		out.Unchecked = append(out.Unchecked, fmt.Sprintf("The members refused the transaction in entry %d as crashing their nodes, "+
-			"but the quorum's statement is not in the log yet.", crash.LogIndex))
+		out.Unchecked = append(out.Unchecked,
+			fmt.Sprintf("The members refused the transaction in entry %d as crashing their nodes, "+
+				"but the quorum's statement is not in the log yet.", crash.LogIndex))
 	}
 	out.Unchecked = append(out.Unchecked, unchecked(out)...)
 	return out, nil
@@ -265,8 +281,16 @@ func (c *ledgerCopy) period(out *Report, from, to time.Time) error {
 	if err != nil {
 		return err
 	}
-	out.Period = Period{From: a.Time.Time(), To: b.Time.Time(), FirstHeight: low, LastHeight: high, FirstIndex: a.First, LastIndex: b.Epoch,
-		Begun: time.Unix(c.Begun, 0).UTC(), Last: time.Unix(c.Last, 0).UTC()}
+	out.Period = Period{
+		From:        a.Time.Time(),
+		To:          b.Time.Time(),
+		FirstHeight: low,
+		LastHeight:  high,
+		FirstIndex:  a.First,
+		LastIndex:   b.Epoch,
+		Begun:       time.Unix(c.Begun, 0).UTC(),
+		Last:        time.Unix(c.Last, 0).UTC(),
+	}
 	return nil
 }
 
@@ -281,7 +305,13 @@ type walker struct {
 }
 
 func (c *ledgerCopy) walker(out *Report) (*walker, error) {
-	w := &walker{c: c, out: out, rows: map[ledger.OrgID]*OrganisationRow{}, spaces: map[ledger.OrgID]*NamespaceRow{}, refused: map[reason.Code]uint64{}}
+	w := &walker{
+		c:       c,
+		out:     out,
+		rows:    map[ledger.OrgID]*OrganisationRow{},
+		spaces:  map[ledger.OrgID]*NamespaceRow{},
+		refused: map[reason.Code]uint64{},
+	}
 	for rec, err := range c.index.Records(record.KindOrg, nil) {
 		var o record.Org
 		if err == nil {
@@ -291,7 +321,14 @@ func (c *ledgerCopy) walker(out *Report) (*walker, error) {
 			return nil, fmt.Errorf("reading an organisation: %w", err)
 		}
 		id := ledger.OrgID(rec.Key)
-		w.rows[id] = &OrganisationRow{ID: id.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), State: o.State.String(), Namespaces: []NamespaceRow{}}
+		w.rows[id] = &OrganisationRow{
+			ID:         id.String(),
+			Name:       o.Name,
+			LegalName:  o.LegalName,
+			Roles:      ledger.RoleNames(o.Roles),
+			State:      o.State.String(),
+			Namespaces: []NamespaceRow{},
+		}
 	}
 	return w, nil
 }
@@ -306,7 +343,8 @@ func (c *ledgerCopy) each(first, last uint64, do func(at uint64, raw []byte) err
 		}
 		entries, err := tlog.SplitBundle(data)
 		if err != nil || len(entries) != tile.Width {
-			return fmt.Errorf("reading the copy: %w", reason.New(reason.CopyDamaged, "bundle %d: %d entries (%v)", tile.Index, len(entries), err))
+			return fmt.Errorf("reading the copy: %w",
+				reason.New(reason.CopyDamaged, "bundle %d: %d entries (%v)", tile.Index, len(entries), err))
 		}
 		for _, raw := range entries[at%tlog.TileWidth:] {
 			if at > last {
@@ -461,7 +499,9 @@ func (w *walker) end() error {
 		})
 		w.out.Organisations = append(w.out.Organisations, *row)
 	}
-	slices.SortFunc(w.out.Organisations, func(a, b OrganisationRow) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(w.out.Organisations, func(a, b OrganisationRow) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
+	})
 	for _, code := range slices.Sorted(maps.Keys(w.refused)) {
 		w.out.Refused = append(w.out.Refused, RefusalCount{code, w.refused[code]})
 	}
@@ -503,20 +543,26 @@ func unchecked(r *Report) (out []string) {
 		"rejected operations were not validated, because the log has only their digests. They had no effect.")
 	note(r.Checked.Unlogged, "transaction was not validated, because the log has only its hash. It had no effect.",
 		"transactions were not validated, because the log has only their hashes. They had no effect.")
-	note(r.Checked.Signers, "signature was not verified, because its key appears only in a rejected operation. No accepted operation depends on it.",
-		"signatures were not verified, because their keys appear only in rejected operations. No accepted operation depends on them.")
-	note(r.Checked.NotCompared, "OCSP response was not checked, because the status changed after the node's checkpoint.",
+	note(r.Checked.Signers, "signature was not verified, because its key appears only in a rejected operation. "+
+		"No accepted operation depends on it.",
+		"signatures were not verified, because their keys appear only in rejected operations. "+
+			"No accepted operation depends on them.")
+	note(r.Checked.NotCompared,
+		"OCSP response was not checked, because the status changed after the node's checkpoint.",
 		"OCSP responses were not checked, because the status changed after the node's checkpoint.")
 	note(r.Checked.Silent, "OCSP request was not answered.", "OCSP requests were not answered.")
-	note(r.Checked.Skipped, "sample was not checked by OCSP: it was an activation, or a certificate whose CA has not authorised the responder.",
-		"samples were not checked by OCSP: they were activations, or certificates whose CAs have not authorised the responder.")
+	note(r.Checked.Skipped, "sample was not checked by OCSP: it was an activation, or a certificate whose CA has not "+
+		"authorised the responder.",
+		"samples were not checked by OCSP: they were activations, or certificates whose CAs have not authorised "+
+			"the responder.")
 	note(r.Checked.Dropped, "alarm was counted but not stored, because 256 alarms of its kind were already open.",
 		"alarms were counted but not stored, because 256 alarms of their kind were already open.")
 	if r.Log.Halted != "" {
 		out = append(out, "Nothing after entry "+fmt.Sprint(r.Log.Entries-1)+" was validated: "+r.Log.Halted+".")
 	}
 	return append(out,
-		"OCSP responses and status proofs are only sampled. A responder that lies only to other clients is not detected.",
+		"OCSP responses and status proofs are only sampled. A responder that lies only to other clients "+
+			"is not detected.",
 		"The audit cannot see operations that were rejected before they reached the log, or were never submitted.")
 }
 

@@ -50,10 +50,13 @@ type RefusalCount struct {
 
 func (c *Checked) add(j *validated) {
 	c.Blocks += j.blocks
-	c.Transactions, c.Operations, c.Refusals = c.Transactions+j.out.Transactions, c.Operations+j.out.Operations, c.Refusals+j.out.Refusals
+	c.Transactions, c.Operations, c.Refusals = c.Transactions+j.out.Transactions, c.Operations+j.out.Operations,
+		c.Refusals+j.out.Refusals
 	c.Signers, c.Unlogged = c.Signers+j.out.Signers, c.Unlogged+j.out.Unlogged
 	for code, n := range j.out.Taken {
-		i, found := slices.BinarySearchFunc(c.Taken, code, func(t RefusalCount, code reason.Code) int { return int(t.Code) - int(code) })
+		i, found := slices.BinarySearchFunc(c.Taken, code, func(t RefusalCount, code reason.Code) int {
+			return int(t.Code) - int(code)
+		})
 		if !found {
 			c.Taken = slices.Insert(c.Taken, i, RefusalCount{Code: code})
 		}
@@ -67,7 +70,13 @@ func (c *Checked) add(j *validated) {
 // Misbehaviour causes an alarm, never an error. An error means that the audit could not be done: the copy failed, the
 // log uses a protocol version that this build does not know, or ctx is done.
 func (a *Auditor) Round(ctx context.Context) error {
-	r := &round{Auditor: a, now: a.cfg.Now(), found: map[alarmID]bool{}, forked: map[string]bool{}, continues: map[ledger.Hash]bool{}}
+	r := &round{
+		Auditor:   a,
+		now:       a.cfg.Now(),
+		found:     map[alarmID]bool{},
+		forked:    map[string]bool{},
+		continues: map[ledger.Hash]bool{},
+	}
 	if a.copy.Begun == 0 {
 		a.copy.Begun = r.now.Unix()
 	}
@@ -75,7 +84,9 @@ func (a *Auditor) Round(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{r.checkCheckpoints, r.advance, r.compareUnproven, r.compare, r.saveAlarms, r.checkAges, r.sample} {
+	for _, step := range []func(context.Context) error{
+		r.checkCheckpoints, r.advance, r.compareUnproven, r.compare, r.saveAlarms, r.checkAges, r.sample,
+	} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -230,7 +241,12 @@ func (r *round) advanceTo(ctx context.Context, s nodeCheckpoint) error {
 		case n.url != s.url && codeOf(err) == reason.NotFound:
 			continue // This node does not have the entries yet.
 		}
-		if err := r.raise(problem{code: reason.EntriesRefused, subject: n.url, text: err.Error(), evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}}}); err != nil {
+		if err := r.raise(problem{
+			code:     reason.EntriesRefused,
+			subject:  n.url,
+			text:     err.Error(),
+			evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}},
+		}); err != nil {
 			return err
 		}
 	}
@@ -273,7 +289,11 @@ func (r *round) compare(ctx context.Context) error {
 		return err
 	}
 	if len(trusts) == 0 {
-		return r.raise(problem{code: reason.OtherMemberSets, subject: "policy", text: "the member sets on the log do not follow from the trust policy's member set"})
+		return r.raise(problem{
+			code:    reason.OtherMemberSets,
+			subject: "policy",
+			text:    "the member sets on the log do not follow from the trust policy's member set",
+		})
 	}
 	newest := slices.Clone(trusts)
 	slices.Reverse(newest)
@@ -296,8 +316,12 @@ func (r *round) compare(ctx context.Context) error {
 			r.copy.Note = s.note // The note may have been renewed, or lost in a crash.
 		}
 		if f == nil && s.v.Size <= r.copy.Size && !logged {
-			f = &problem{code: reason.OtherMemberSets, subject: s.url, text: "the checkpoint's cosigners are a validly signed member set that is not on the log",
-				evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}}}
+			f = &problem{
+				code:     reason.OtherMemberSets,
+				subject:  s.url,
+				text:     "the checkpoint's cosigners are a validly signed member set that is not on the log",
+				evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}},
+			}
 		}
 		if f != nil {
 			r.forked[s.url] = f.code == reason.SplitView
@@ -333,8 +357,14 @@ func (r *round) compareOne(t *remoteTiles, s nodeCheckpoint) (*problem, error) {
 		return &f, nil
 	}
 	c.rememberUnproven(s)
-	return &problem{code: reason.EntriesRefused, subject: s.url, noResponse: errors.Is(err, client.ErrNoNode) || errors.Is(err, ledger.ErrBusy), text: fmt.Sprintf("the node did not prove that its %d entries extend the copy's %d: %v", s.v.Size, c.Size, err),
-		evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}}}, nil
+	return &problem{
+		code:       reason.EntriesRefused,
+		subject:    s.url,
+		noResponse: errors.Is(err, client.ErrNoNode) || errors.Is(err, ledger.ErrBusy),
+		text: fmt.Sprintf("the node did not prove that its %d entries extend the copy's %d: %v",
+			s.v.Size, c.Size, err),
+		evidence: []durablefs.File{{Name: "checkpoint", Data: s.note}},
+	}, nil
 }
 
 // maxUnproven limits the unproven trees that are remembered per node.

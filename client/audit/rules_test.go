@@ -48,7 +48,8 @@ func TestPolicySetNotOnLog(t *testing.T) {
 func TestUnknownProtocolVersion(t *testing.T) {
 	w := newWorld(t)
 	w.publish(w.log, "ACME-1")
-	w.decide(w.log, ledger.EncodeBody(ledger.OpParameters, ledger.Parameters{Version: ledger.NewestProtocolVersion + 1}))
+	w.decide(w.log,
+		ledger.EncodeBody(ledger.OpParameters, ledger.Parameters{Version: ledger.NewestProtocolVersion + 1}))
 	known := len(w.log.Entries)
 	w.want()
 	w.log.AppendUnchecked(w.log.Entries[known-3:]...) // stands for a block of the newer version
@@ -75,10 +76,14 @@ func TestUnknownProtocolVersion(t *testing.T) {
 func TestDecisions(t *testing.T) {
 	w := newWorld(t)
 	index := w.publish(w.log, "ACME-1")
-	w.decide(w.log, ledger.EncodeBody(ledger.OpRule, ledger.RuleChange{Text: "def admit(c):\n    return \"odd\" if c.device_serial.endswith(\"1\") else True\n"}))
+	w.decide(w.log, ledger.EncodeBody(ledger.OpRule, ledger.RuleChange{
+		Text: "def admit(c):\n    return \"odd\" if c.device_serial.endswith(\"1\") else True\n",
+	}))
 	w.publish(w.log, "ACME-2")
 	line := ledger.Sum(w.c.SPKI("acme-cells/line"))
-	w.decide(w.log, ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: index, Reason: ledger.Superseded}))
+	w.decide(w.log, ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: line[:], From: index, Reason: ledger.Superseded,
+	}))
 	w.want()
 	r := w.report()
 	kinds := map[string]int{}
@@ -94,7 +99,10 @@ func TestDecisions(t *testing.T) {
 		}
 	}
 	// Revalidation applies the rule too, so members that ignore it are found.
-	ignores := ledgertest.Blind{Facts: facts, Rules: func(*ledger.Candidate) ledger.RuleVerdict { return ledger.RuleVerdict{} }}
+	ignores := ledgertest.Blind{
+		Facts: facts,
+		Rules: func(*ledger.Candidate) ledger.RuleVerdict { return ledger.RuleVerdict{} },
+	}
 	w.block(w.log, ignores, w.tx([][]byte{ledgertest.Publish(w.c.Device("ACME-11", dns, 0))}, "acme-cells/line-2"))
 	if got := w.want(reason.AgainstRules); got[0].Rule != reason.RuleRefused {
 		t.Errorf("%+v", got)
@@ -126,7 +134,8 @@ func TestRevalidationDifferences(t *testing.T) {
 	t.Run("effects", func(t *testing.T) {
 		w := newWorld(t)
 		eyes := ledgertest.Blind{Facts: facts, See: ledgertest.AsIfNamed()}
-		index := w.block(w.log, eyes, w.tx([][]byte{ledgertest.Publish(w.c.Device("ACME-1", dns, 0))}, "acme-cells/line"))
+		index := w.block(w.log, eyes,
+			w.tx([][]byte{ledgertest.Publish(w.c.Device("ACME-1", dns, 0))}, "acme-cells/line"))
 		if got := w.want(reason.OtherEffects); *got[0].LogIndex != index {
 			t.Errorf("%+v", got)
 		}

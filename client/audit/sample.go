@@ -66,8 +66,13 @@ func assess(s *sampled, t *ocspResponse, l limits, now time.Time) (assessment, r
 	case t.update.Sub(now) > verify.MaxFuture:
 		return wrong, reason.AnswerRefused, "the OCSP response is dated in the future: " + t.update.Format(time.RFC3339)
 	}
-	statusName := map[verify.OCSPStatus]string{verify.OCSPGood: "good", verify.OCSPRevoked: "revoked", verify.OCSPUnknown: "unknown"}[t.status]
-	text := fmt.Sprintf("the responder reported %s at %s for entry %d, but entry %d (%s) set its status to %s", statusName, t.update.Format(time.RFC3339), s.logIndex, s.cause, s.since.Format(time.RFC3339), s.status)
+	statusName := map[verify.OCSPStatus]string{
+		verify.OCSPGood:    "good",
+		verify.OCSPRevoked: "revoked",
+		verify.OCSPUnknown: "unknown",
+	}[t.status]
+	text := fmt.Sprintf("the responder reported %s at %s for entry %d, but entry %d (%s) set its status to %s",
+		statusName, t.update.Format(time.RFC3339), s.logIndex, s.cause, s.since.Format(time.RFC3339), s.status)
 	switch {
 	case t.status == answerOf(s.status):
 		return agrees, 0, ""
@@ -114,7 +119,9 @@ func (r *round) sample(ctx context.Context) error {
 // sampleTime is the time limit for sampling one node, so that a slow node cannot stall the round.
 const sampleTime = time.Minute
 
-func (r *round) sampleNode(ctx context.Context, n *node, s nodeCheckpoint, set *ledger.MemberSet, chosen []uint64) error {
+func (r *round) sampleNode(
+	ctx context.Context, n *node, s nodeCheckpoint, set *ledger.MemberSet, chosen []uint64,
+) error {
 	short, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	tiles := n.tiles(short)
@@ -138,7 +145,12 @@ func (r *round) sampleNode(ctx context.Context, n *node, s nodeCheckpoint, set *
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case short.Err() != nil:
-			return r.raise(problem{code: reason.AnswerRefused, subject: n.url, text: fmt.Sprintf("the node answered for only %d of %d certificates within %s", i, len(chosen), sampleTime)})
+			return r.raise(problem{
+				code:    reason.AnswerRefused,
+				subject: n.url,
+				text: fmt.Sprintf("the node answered for only %d of %d certificates within %s",
+					i, len(chosen), sampleTime),
+			})
 		case err != nil:
 			return err
 		}
@@ -147,17 +159,27 @@ func (r *round) sampleNode(ctx context.Context, n *node, s nodeCheckpoint, set *
 }
 
 // checkOCSP requests one certificate's status from one responder, and checks the response.
-func (r *round) checkOCSP(ctx context.Context, tiles *remoteTiles, x *sampled, s nodeCheckpoint, set *ledger.MemberSet) error {
+func (r *round) checkOCSP(
+	ctx context.Context, tiles *remoteTiles, x *sampled, s nodeCheckpoint, set *ledger.MemberSet,
+) error {
 	c, n := r.copy, tiles.n
 	if cert, err := profile.ParseIssued(x.der); err == nil && cert.SharesSerialNumber() {
 		return nil
 	}
-	raw, a, err := online.Ask(ctx, n.client.HTTP(), n.secretURL, online.Question{Certificate: x.der, Issuer: x.issuer, Channel: r.cfg.Channel})
+	raw, a, err := online.Ask(ctx, n.client.HTTP(), n.secretURL, online.Question{
+		Certificate: x.der,
+		Issuer:      x.issuer,
+		Channel:     r.cfg.Channel,
+	})
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	evidence := func() []durablefs.File {
-		return []durablefs.File{{Name: "answer.ocsp", Data: raw}, {Name: "certificate.der", Data: x.der}, {Name: "checkpoint", Data: c.newestNote()}}
+		return []durablefs.File{
+			{Name: "answer.ocsp", Data: raw},
+			{Name: "certificate.der", Data: x.der},
+			{Name: "checkpoint", Data: c.newestNote()},
+		}
 	}
 	if x.issuer != nil && verify.Unauthorized(raw) {
 		c.Checked.Skipped++ // A member need not have a delegation from every CA.
@@ -190,7 +212,9 @@ func (r *round) checkOCSP(ctx context.Context, tiles *remoteTiles, x *sampled, s
 		return ctx.Err()
 	}
 	// A responder may report a revocation before it is final, but only for a limited time. c.Early has the start.
-	open := slices.IndexFunc(c.Early, func(d earlyRevocation) bool { return d.URL == n.url && d.LogIndex == x.logIndex })
+	open := slices.IndexFunc(c.Early, func(d earlyRevocation) bool {
+		return d.URL == n.url && d.LogIndex == x.logIndex
+	})
 	if open >= 0 {
 		t.revokedSince = time.Unix(c.Early[open].Since, 0)
 	}
@@ -232,7 +256,9 @@ func (m *recordingVerifier) Verify(note []byte) (*tlog.Verified, error) {
 
 // checkProofTree checks the tree of a status proof against the copy. If they are not shown to be consistent, it raises
 // an alarm and returns the problem.
-func (r *round) checkProofTree(ctx context.Context, tiles *remoteTiles, by *recordingVerifier, proof []byte) (*problem, error) {
+func (r *round) checkProofTree(
+	ctx context.Context, tiles *remoteTiles, by *recordingVerifier, proof []byte,
+) (*problem, error) {
 	if r.continues[by.last.Root] {
 		return nil, nil
 	}
@@ -261,9 +287,16 @@ func (r *round) checkStatusProof(ctx context.Context, tiles *remoteTiles, x *sam
 		return ctx.Err()
 	}
 	subject := fmt.Sprintf("%s, entry %d", n.url, x.logIndex)
-	evidence := []durablefs.File{{Name: "status.tlog-proof", Data: answer.Proof[:min(len(answer.Proof), tlog.MaxProof)]}, {Name: "checkpoint", Data: r.copy.newestNote()}}
+	evidence := []durablefs.File{
+		{Name: "status.tlog-proof", Data: answer.Proof[:min(len(answer.Proof), tlog.MaxProof)]},
+		{Name: "checkpoint", Data: r.copy.newestNote()},
+	}
 	if err != nil {
-		return r.raise(problem{code: reason.AnswerRefused, subject: n.url + ", status proofs", text: fmt.Sprintf("entry %d: %v", x.logIndex, err)})
+		return r.raise(problem{
+			code:    reason.AnswerRefused,
+			subject: n.url + ", status proofs",
+			text:    fmt.Sprintf("entry %d: %v", x.logIndex, err),
+		})
 	}
 	r.copy.Checked.Proofs++
 	// The member set may have changed since the node returned its checkpoint.
@@ -273,15 +306,29 @@ func (r *round) checkStatusProof(ctx context.Context, tiles *remoteTiles, x *sam
 		return ctx.Err()
 	}
 	if err != nil {
-		return r.raise(problem{code: reason.WrongStatusProof, subject: subject, text: err.Error(), logIndex: &x.logIndex, rule: codeOf(err), evidence: evidence})
+		return r.raise(problem{
+			code:     reason.WrongStatusProof,
+			subject:  subject,
+			text:     err.Error(),
+			logIndex: &x.logIndex,
+			rule:     codeOf(err),
+			evidence: evidence,
+		})
 	}
 	if other, err := r.checkProofTree(ctx, tiles, trust, answer.Proof); other != nil || err != nil {
 		return err
 	}
 	old := func(t time.Time) bool { return r.now.Sub(t) > r.cfg.MaxAge }
 	if s.Size < before.v.Size || old(s.AsOf) && !old(unix(before.v.Time)) {
-		return r.raise(problem{code: reason.WrongStatusProof, subject: subject, text: fmt.Sprintf("the proof is for size %d at %s, but the node had already returned size %d at %s", s.Size, s.AsOf.Format(time.RFC3339),
-			before.v.Size, unix(before.v.Time).Format(time.RFC3339)), logIndex: &x.logIndex, evidence: append(evidence, durablefs.File{Name: "checkpoint-shown", Data: before.note})})
+		return r.raise(problem{
+			code:    reason.WrongStatusProof,
+			subject: subject,
+			text: fmt.Sprintf("the proof is for size %d at %s, but the node had already returned size %d at %s",
+				s.Size, s.AsOf.Format(time.RFC3339),
+				before.v.Size, unix(before.v.Time).Format(time.RFC3339)),
+			logIndex: &x.logIndex,
+			evidence: append(evidence, durablefs.File{Name: "checkpoint-shown", Data: before.note}),
+		})
 	}
 	return nil
 }
@@ -355,7 +402,8 @@ func (c *ledgerCopy) choose(random io.Reader, n int) ([]uint64, error) {
 // publishedFrom returns the log index of the first publication at or after at. It wraps around at the end of the log.
 func (c *ledgerCopy) publishedFrom(at uint64) (uint64, bool, error) {
 	for _, from := range []uint64{at, 0} {
-		for rec, err := range c.index.walk(append([]byte{byte(record.KindPublication)}, record.PublicationKey(from)...), []byte{byte(record.KindPublication) + 1}, 0) {
+		for rec, err := range c.index.walk(append([]byte{byte(record.KindPublication)}, record.PublicationKey(from)...),
+			[]byte{byte(record.KindPublication) + 1}, 0) {
 			if err != nil {
 				return 0, false, err
 			}

@@ -44,7 +44,8 @@ var covered = map[reason.Code]bool{}
 // TestMain checks, after a full run, that every alarm has a test.
 func TestMain(m *testing.M) {
 	code := m.Run()
-	if code == 0 && testtier.Soaking() && flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.fuzz").Value.String() == "" {
+	if code == 0 && testtier.Soaking() && flag.Lookup("test.run").Value.String() == "" &&
+		flag.Lookup("test.fuzz").Value.String() == "" {
 		for _, r := range reason.All() {
 			if r.Code >= reason.SplitView && r.Code <= reason.CopyDamaged && !covered[r.Code] {
 				fmt.Printf("no test raises %d %s\n", r.Code, r.Slug)
@@ -119,7 +120,9 @@ func (w *world) serve(m *member) http.Handler {
 		if strings.HasPrefix(r.URL.Path, "/ocsp") {
 			h = w.responder(m)
 		} else {
-			h = api.New(api.Config{Channel: "main", Reader: m.served, Epochs: m.served, Logger: slog.New(slog.DiscardHandler)})
+			h = api.New(api.Config{
+				Channel: "main", Reader: m.served, Epochs: m.served, Logger: slog.New(slog.DiscardHandler),
+			})
 		}
 		rec := httptest.NewRecorder()
 		h.ServeHTTP(rec, r)
@@ -148,7 +151,8 @@ func (c contradicting) Proofs(ctx context.Context, index uint64) (ocsp.Proofs, e
 }
 
 func (w *world) responder(m *member) http.Handler {
-	own, err := ocsp.SelfSignedResponder(w.c.Key(m.key), m.name, ledgertest.Start, ledgertest.Start.Add(24*time.Hour), bytes.NewReader(make([]byte, 64)))
+	own, err := ocsp.SelfSignedResponder(w.c.Key(m.key), m.name, ledgertest.Start, ledgertest.Start.Add(24*time.Hour),
+		bytes.NewReader(make([]byte, 64)))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -160,7 +164,10 @@ func (w *world) responder(m *member) http.Handler {
 	if m.proofLog != nil {
 		source = contradicting{source, ocsp.NewLedgerSource(m.proofLog)}
 	}
-	r, err := ocsp.New(ocsp.Config{Issuers: issuers, Source: source, Key: w.c.Key(m.key), Certificate: own, Prefix: "/ocsp", Now: w.cfg.Now, Staleness: 24 * time.Hour})
+	r, err := ocsp.New(ocsp.Config{
+		Issuers: issuers, Source: source, Key: w.c.Key(m.key), Certificate: own, Prefix: "/ocsp", Now: w.cfg.Now,
+		Staleness: 24 * time.Hour,
+	})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -201,10 +208,14 @@ func (w *world) revoke(log *ledgertest.Chronicle, serial string, index uint64) u
 }
 
 // setStatus changes the status of the certificate at a log index.
-func (w *world) setStatus(log *ledgertest.Chronicle, serial string, index uint64, action ledger.Action, why uint64) uint64 {
+func (w *world) setStatus(
+	log *ledgertest.Chronicle, serial string, index uint64, action ledger.Action, why uint64,
+) uint64 {
 	w.t.Helper()
-	return w.block(log, facts, w.tx([][]byte{ledgertest.Change(ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate,
-		Target: ledger.Sum(w.c.SPKI("device/" + serial)), LogIndex: &index, Reason: why})}, "acme-cells/admin-1", "acme-cells/admin-2"))
+	return w.block(log, facts,
+		w.tx([][]byte{ledgertest.Change(ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate,
+			Target: ledger.Sum(w.c.SPKI("device/" + serial)), LogIndex: &index, Reason: why})}, "acme-cells/admin-1",
+			"acme-cells/admin-2"))
 }
 
 // advance advances the clock, and has the members renew their cosignatures.
@@ -293,6 +304,9 @@ func (w *world) decide(log *ledgertest.Chronicle, operation []byte) {
 	w.nonce++
 	p.Nonce[0] = byte(w.nonce)
 	body := ledger.EncodeBody(ledger.OpPropose, p)
-	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: uint64(len(log.Entries)) + 1, Choice: ledger.Approve, Digest: ledger.Sum(body)})
-	w.block(log, facts, w.tx([][]byte{body}, "ca-a/governance"), w.tx([][]byte{vote}, "ca-a/governance", "ca-b/governance", "ca-c/governance"))
+	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+		Proposal: uint64(len(log.Entries)) + 1, Choice: ledger.Approve, Digest: ledger.Sum(body),
+	})
+	w.block(log, facts, w.tx([][]byte{body}, "ca-a/governance"),
+		w.tx([][]byte{vote}, "ca-a/governance", "ca-b/governance", "ca-c/governance"))
 }

@@ -27,7 +27,8 @@ func TestAbandoned(t *testing.T) {
 		log := ledgertest.NewChronicle(c)
 		for i, n := range devices {
 			body := ledgertest.Publish(c.Device(fmt.Sprintf("ACME-%06d", n), "acme-cells.example", 0))
-			log.Block(now.Add(time.Duration(i)*time.Millisecond), state.Direct{}, c.Tx(now, ledgertest.TxOptions{}, [][]byte{body}, "acme-cells/line"))
+			log.Block(now.Add(time.Duration(i)*time.Millisecond), state.Direct{},
+				c.Tx(now, ledgertest.TxOptions{}, [][]byte{body}, "acme-cells/line"))
 		}
 		log.Reopen(number)
 		log.Cosign(now, "ca-a", "ca-b", "ca-c")
@@ -47,14 +48,22 @@ func TestAbandoned(t *testing.T) {
 			var shown atomic.Pointer[ledgertest.Chronicle]
 			shown.Store(history(1, 1, 2))
 			node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				api.New(api.Config{Channel: "main", Reader: shown.Load(), Epochs: shown.Load(), Logger: slog.New(slog.DiscardHandler)}).ServeHTTP(w, r)
+				api.New(api.Config{
+					Channel: "main", Reader: shown.Load(), Epochs: shown.Load(), Logger: slog.New(slog.DiscardHandler),
+				}).ServeHTTP(w, r)
 			}))
 			defer node.Close()
-			nodes, err := client.New(client.Config{Nodes: []string{node.URL}, Policy: c.Policy(), Now: func() time.Time { return now }})
+			nodes, err := client.New(client.Config{
+				Nodes: []string{node.URL}, Policy: c.Policy(), Now: func() time.Time { return now },
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
-			cfg := follow.Config{Client: nodes, Sink: follow.Func(tlog.Checkpoint{}, func(*follow.Batch) error { return nil }), Reset: "delete /state"}
+			cfg := follow.Config{
+				Client: nodes,
+				Sink:   follow.Func(tlog.Checkpoint{}, func(*follow.Batch) error { return nil }),
+				Reset:  "delete /state",
+			}
 			running := follow.New(cfg)
 			if err := running.Sync(t.Context()); err != nil {
 				t.Fatal(err)
@@ -62,7 +71,8 @@ func TestAbandoned(t *testing.T) {
 			shown.Store(test.next)
 			for _, f := range []*follow.Follower{running, follow.New(cfg)} {
 				err := f.Sync(t.Context())
-				if (err != nil) != test.fails || errors.Is(err, follow.ErrAbandoned) != test.abandoned || test.abandoned && !strings.Contains(err.Error(), cfg.Reset) {
+				if (err != nil) != test.fails || errors.Is(err, follow.ErrAbandoned) != test.abandoned ||
+					test.abandoned && !strings.Contains(err.Error(), cfg.Reset) {
 					t.Errorf("the follower returned %v", err)
 				}
 			}
@@ -83,11 +93,15 @@ func TestAbandonedEntriesAreIgnored(t *testing.T) {
 	continued.Cosign(now, "ca-a", "ca-b", "ca-c")
 	var urls []string
 	for _, log := range []*ledgertest.Chronicle{abandoned, continued} {
-		node := httptest.NewServer(api.New(api.Config{Channel: "main", Reader: log, Epochs: log, Logger: slog.New(slog.DiscardHandler)}))
+		node := httptest.NewServer(api.New(api.Config{
+			Channel: "main", Reader: log, Epochs: log, Logger: slog.New(slog.DiscardHandler),
+		}))
 		defer node.Close()
 		urls = append(urls, node.URL)
 	}
-	nodes, err := client.New(client.Config{Nodes: urls, Policy: c.Policy(), MaxAge: time.Minute, Now: func() time.Time { return now }})
+	nodes, err := client.New(client.Config{
+		Nodes: urls, Policy: c.Policy(), MaxAge: time.Minute, Now: func() time.Time { return now },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -216,8 +216,10 @@ func (f *Follower) checkAbandoned(ctx context.Context) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: log %d lacks some of the %d entries that were read from log %d; report the lost entries to the members, "+
-		"then stop this program and %s (see docs/guides/member/backups.md)", ErrAbandoned, v.Log(), f.at.Size, f.at.Log(), cmp.Or(f.cfg.Reset, "delete its stored position"))
+	return fmt.Errorf("%w: log %d lacks some of the %d entries that were read from log %d; "+
+		"report the lost entries to the members, "+
+		"then stop this program and %s (see docs/guides/member/backups.md)",
+		ErrAbandoned, v.Log(), f.at.Size, f.at.Log(), cmp.Or(f.cfg.Reset, "delete its stored position"))
 }
 
 // acquire takes the token for reading. It returns false if ctx ends or the sink reaches the size enough first.

@@ -52,7 +52,8 @@ func ReadPublic(path string) ([]byte, error) {
 	return block.Bytes, nil
 }
 
-// ReadTrialKeys reads the keys DIR/orgs/ORG/FILE of a consortium that "quorate up" created. org and file may be patterns.
+// ReadTrialKeys reads the keys DIR/orgs/ORG/FILE of a consortium that "quorate up" created. org and file may be
+// patterns.
 func ReadTrialKeys(dir, org, file string) ([]ledger.Signer, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "orgs", org, file))
 	if err != nil || len(files) == 0 {

@@ -46,7 +46,8 @@ func ProfileName(id uint64) string {
 func Named[T any](what, name string, in map[string]T) (T, error) {
 	v, ok := in[name]
 	if !ok {
-		return v, Usage(fmt.Errorf("there is no %s %q; there are %s", what, name, strings.Join(slices.Sorted(maps.Keys(in)), ", ")))
+		return v, Usage(fmt.Errorf("there is no %s %q; there are %s",
+			what, name, strings.Join(slices.Sorted(maps.Keys(in)), ", ")))
 	}
 	return v, nil
 }
@@ -65,19 +66,30 @@ func ProfileIDs(names []string) ([]uint64, error) {
 }
 
 // RevocationReasons maps the names of the reasons of RFC 5280 section 5.3.1 that apply to an end entity to their codes.
-var RevocationReasons = map[string]uint64{"unspecified": ledger.Unspecified, "keyCompromise": ledger.KeyCompromise,
-	"affiliationChanged": ledger.AffiliationChanged, "superseded": ledger.Superseded, "cessationOfOperation": ledger.Cessation,
-	"privilegeWithdrawn": ledger.PrivilegeWithdrawn}
+var RevocationReasons = map[string]uint64{
+	"unspecified":          ledger.Unspecified,
+	"keyCompromise":        ledger.KeyCompromise,
+	"affiliationChanged":   ledger.AffiliationChanged,
+	"superseded":           ledger.Superseded,
+	"cessationOfOperation": ledger.Cessation,
+	"privilegeWithdrawn":   ledger.PrivilegeWithdrawn,
+}
 
 // BulkRevocationReasons maps the names of the reasons that a bulk revocation may give to their RFC 5280 codes.
-var BulkRevocationReasons = map[string]uint64{"unspecified": ledger.Unspecified, "affiliationChanged": ledger.AffiliationChanged, "superseded": ledger.Superseded,
-	"cessationOfOperation": ledger.Cessation, "privilegeWithdrawn": ledger.PrivilegeWithdrawn}
+var BulkRevocationReasons = map[string]uint64{
+	"unspecified":          ledger.Unspecified,
+	"affiliationChanged":   ledger.AffiliationChanged,
+	"superseded":           ledger.Superseded,
+	"cessationOfOperation": ledger.Cessation,
+	"privilegeWithdrawn":   ledger.PrivilegeWithdrawn,
+}
 
-// CheckProtocolVersion returns an error if this build does not support a protocol version. A node stops when such a version takes
-// effect.
+// CheckProtocolVersion returns an error if this build does not support a protocol version. A node stops when such a
+// version takes effect.
 func CheckProtocolVersion(version uint64) error {
 	if version > ledger.NewestProtocolVersion {
-		return Usage(fmt.Errorf("this build supports protocol versions up to %d; first upgrade every member to a build that supports %d", ledger.NewestProtocolVersion, version))
+		return Usage(fmt.Errorf("this build supports protocol versions up to %d; first upgrade every member to a "+
+			"build that supports %d", ledger.NewestProtocolVersion, version))
 	}
 	return nil
 }
@@ -108,7 +120,8 @@ func Date(flag, text string) (ledger.Millis, error) {
 		t, err = time.Parse(time.RFC3339, text)
 	}
 	if err != nil || t.UnixMilli() <= 0 {
-		return 0, Usage(fmt.Errorf("--%s %q is not a date such as 2027-06-30 or a time such as 2027-06-30T18:00:00Z", flag, text))
+		return 0, Usage(fmt.Errorf("--%s %q is not a date such as 2027-06-30 or a time such as 2027-06-30T18:00:00Z",
+			flag, text))
 	}
 	return ledger.MillisOf(t), nil
 }

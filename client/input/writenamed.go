@@ -17,7 +17,8 @@ func CheckNotPrivateKey(path string) error {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return nil // Reading a pipe could block.
 	}
-	if there, err := ReadSmall(path, 64<<10); err == nil && bytes.Contains(there, []byte("PRIVATE KEY-----")) || keystore.Reference(path) != "" {
+	there, err := ReadSmall(path, 64<<10)
+	if err == nil && bytes.Contains(there, []byte("PRIVATE KEY-----")) || keystore.Reference(path) != "" {
 		return Usage(fmt.Errorf("%s is a private key and will not be overwritten; choose another file", path))
 	}
 	return nil

@@ -19,8 +19,9 @@ import (
 type Entry struct {
 	Index uint64
 	*ledger.Entry
-	Args        any                  // the operation, as ledger.ParseBody returns it; nil unless Op is set
-	Certificate *profile.Certificate // the certificate that the entry publishes, or nil; also nil if Config.CAs excludes it
+	Args any // the operation, as ledger.ParseBody returns it; nil unless Op is set
+	// the certificate that the entry publishes, or nil; also nil if Config.CAs excludes it
+	Certificate *profile.Certificate
 }
 
 // A Tx is the transaction in which the mirror applies whole blocks. Its methods reach only the hook's own records, and
@@ -36,8 +37,8 @@ type Tx struct {
 	written map[ledger.Hash]bool // the devices that the batch has stored
 }
 
-// loadDevice reads a device's record and reports whether there is one. Most publications are of new devices, and a reused
-// iterator finds that out sooner than Get, which opens a table in each level again.
+// loadDevice reads a device's record and reports whether there is one. Most publications are of new devices, and a
+// reused iterator finds that out sooner than Get, which opens a table in each level again.
 func (tx *Tx) loadDevice(device ledger.Hash, d *deviceRecord) (bool, error) {
 	key := hashKey(keyDevice, device)
 	if !tx.written[device] && !tx.stored.SeekPrefixGE(key) {
@@ -150,7 +151,11 @@ func (tx *Tx) operation(e *Entry) error {
 		if _, direct := e.Args.(*ledger.BulkRevocation); direct {
 			by = effects.Authority
 		}
-		tx.at.BulkRevocations = append(slices.Clip(tx.at.BulkRevocations), bulkRevocationEntry{e.Index, ledger.Effects{Time: effects.Time, Authority: by, BulkRevocations: effects.BulkRevocations}})
+		tx.at.BulkRevocations = append(slices.Clip(tx.at.BulkRevocations), bulkRevocationEntry{e.Index, ledger.Effects{
+			Time:            effects.Time,
+			Authority:       by,
+			BulkRevocations: effects.BulkRevocations,
+		}})
 	}
 	return tx.noteHeld(e)
 }
@@ -165,7 +170,8 @@ func (tx *Tx) publish(e *Entry, p *ledger.Publish) error {
 	if err != nil {
 		return err
 	}
-	if len(tx.mirror.issuers) > 0 && !slices.ContainsFunc(tx.mirror.issuers, func(i issuer) bool { return i.issued(cert, *p.CA) }) {
+	if len(tx.mirror.issuers) > 0 &&
+		!slices.ContainsFunc(tx.mirror.issuers, func(i issuer) bool { return i.issued(cert, *p.CA) }) {
 		return nil
 	}
 	e.Certificate = cert
@@ -228,7 +234,8 @@ func (tx *Tx) lifecycleStep(e *Entry, step ledger.LifecycleStep) error {
 	}
 	switch a := step.(type) {
 	case *ledger.Activate:
-		d.Activation, d.Independent, d.Kept = e.Index, a.Frees(effects), []uint64{d.Identities[len(d.Identities)-1].Profile}
+		d.Activation, d.Independent, d.Kept = e.Index, a.Frees(effects),
+			[]uint64{d.Identities[len(d.Identities)-1].Profile}
 		if err := tx.put(indexKey(keyActivation, e.Index), effects.Device); err != nil {
 			return err
 		}
@@ -272,7 +279,8 @@ func (tx *Tx) setStatus(index uint64, to entryStatus) error {
 		return err
 	}
 	if published {
-		return errors.Join(tx.noteChange(to.Cause, index), tx.expireWith(hash, indexKey(keyStatus, index), indexKey(keyChange, to.Cause, index)))
+		return errors.Join(tx.noteChange(to.Cause, index),
+			tx.expireWith(hash, indexKey(keyStatus, index), indexKey(keyChange, to.Cause, index)))
 	}
 	var d deviceRecord
 	if err := loadNamed(tx.batch, hashKey(keyDevice, hash), &d); err != nil {

@@ -80,7 +80,8 @@ func extract(archive *tar.Reader, dir string) error {
 		} else if err != nil {
 			return err
 		}
-		if name := header.Name; header.Typeflag != tar.TypeReg || name != filepath.Base(name) || !filepath.IsLocal(name) {
+		name := header.Name
+		if header.Typeflag != tar.TypeReg || name != filepath.Base(name) || !filepath.IsLocal(name) {
 			return fmt.Errorf("%.100q is not a file of a mirror", name)
 		}
 		err = durable.Write(filepath.Join(dir, header.Name), 0o600, func(w io.Writer) error {

@@ -57,7 +57,8 @@ func TestImport(t *testing.T) {
 		{"truncated", "unexpected EOF", good.Bytes()[:600]},
 		{"a path", "not a file of a mirror", escaping.Bytes()},
 	} {
-		if _, err := mirror.Import(t.Context(), plain, bytes.NewReader(c.archive)); err == nil || !strings.Contains(err.Error(), c.want) {
+		_, err := mirror.Import(t.Context(), plain, bytes.NewReader(c.archive))
+		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q", c.name, err, c.want)
 		}
 		if left := testkit.Must(os.ReadDir(parent)); len(left) > 0 {
@@ -65,7 +66,8 @@ func TestImport(t *testing.T) {
 		}
 	}
 
-	if size := testkit.Must(mirror.Import(t.Context(), cfg, bytes.NewReader(good.Bytes()))); size != uint64(seen) || seen == copied {
+	size := testkit.Must(mirror.Import(t.Context(), cfg, bytes.NewReader(good.Bytes())))
+	if size != uint64(seen) || seen == copied {
 		t.Errorf("the two mirrors read %d entries together, and the copy covers %d", seen, size)
 	}
 	m := testkit.Must(mirror.Open(cfg))

@@ -25,12 +25,18 @@ func TestDropsExpiredCertificates(t *testing.T) {
 		}
 		return nil
 	}}
-	m := testkit.Must(mirror.Open(mirror.Config{Client: h.Client, Dir: t.TempDir(), MaxAge: time.Hour, Hooks: []mirror.Hook{hook}}))
+	m := testkit.Must(mirror.Open(mirror.Config{
+		Client: h.Client, Dir: t.TempDir(), MaxAge: time.Hour, Hooks: []mirror.Hook{hook},
+	}))
 	defer m.Close()
 	revoke := func(der []byte) {
 		found := testkit.Must(h.Client.Find(t.Context(), der))
-		h.Operate(t, ledger.OpStatus, ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &found.LogIndex,
-			Target: ledger.Sum(testkit.Must(x509.ParseCertificate(der)).RawSubjectPublicKeyInfo)}, h.Admins(t, "op-one")...)
+		h.Operate(t, ledger.OpStatus, ledger.StatusChange{
+			Action:   ledger.Revoke,
+			Scope:    ledger.ScopeCertificate,
+			LogIndex: &found.LogIndex,
+			Target:   ledger.Sum(testkit.Must(x509.ParseCertificate(der)).RawSubjectPublicKeyInfo),
+		}, h.Admins(t, "op-one")...)
 		testkit.Check(t, m.Sync(t.Context()))
 	}
 	// kindsAt lets the ledger's time pass, and returns the first byte of each key in the database.
@@ -51,7 +57,8 @@ func TestDropsExpiredCertificates(t *testing.T) {
 		t.Errorf("the records were %s and are %s", before, m.Kinds())
 	}
 	testkit.Check(t, m.Read(func(s *mirror.State) error {
-		if testkit.Must(s.Lookup(ledger.Sum(h.revoked.Raw))) != nil || testkit.Must(s.Lookup(ledger.Sum(device.DER))) == nil {
+		if testkit.Must(s.Lookup(ledger.Sum(h.revoked.Raw))) != nil ||
+			testkit.Must(s.Lookup(ledger.Sum(device.DER))) == nil {
 			t.Error("the mirror must drop the operator certificate and keep the identity")
 		}
 		for c, err := range s.Changes(0) {

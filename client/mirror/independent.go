@@ -20,9 +20,11 @@ type Identity struct {
 // rule.
 func (s *State) Overruled(activation uint64, identities []Identity) bool {
 	return slices.ContainsFunc(s.bulk, func(c bulkRevocationEntry) bool {
-		return c.Index > activation && c.Effects.Authority == ledger.ByQuorum && slices.ContainsFunc(identities, func(p Identity) bool {
-			return p.Index <= max(activation, identities[0].Index) && c.Effects.BulkRevocationCovering(c.Index, p.Index, &p.Effects) != nil
-		})
+		return c.Index > activation && c.Effects.Authority == ledger.ByQuorum &&
+			slices.ContainsFunc(identities, func(p Identity) bool {
+				return p.Index <= max(activation, identities[0].Index) &&
+					c.Effects.BulkRevocationCovering(c.Index, p.Index, &p.Effects) != nil
+			})
 	})
 }
 

@@ -41,8 +41,9 @@ type LightConfig struct {
 	Client *client.Client // needs a trust policy
 	Dir    string         // holds the snapshot, and is created if it is missing
 	MaxAge time.Duration  // the age beyond which Fresh fails
-	// Admits reports whether the caller accepts a certificate. A refusal may rest on records that are outdated or that a
-	// node has withheld, so it makes the Light ask again. Refused certificates never displace admitted ones from memory.
+	// Admits reports whether the caller accepts a certificate. A refusal may rest on records that are outdated or that
+	// a node has withheld, so it makes the Light ask again. Refused certificates never displace admitted ones from
+	// memory.
 	Admits func(*Certificate) bool
 	Log    *slog.Logger
 }
@@ -58,7 +59,8 @@ type Light struct {
 	slots   *share.Slots
 	lookups atomic.Uint64
 
-	updating      sync.Mutex // held while the snapshot is updated or saved; it guards these and the tree of the position
+	// held while the snapshot is updated or saved; it guards these and the tree of the position
+	updating      sync.Mutex
 	saved         time.Time
 	updateTimeout time.Duration // for an update, so that a node cannot hold revocations back by sending one slowly
 
@@ -92,8 +94,14 @@ type position struct {
 func OpenLight(cfg LightConfig) (*Light, error) {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	k := newKnowledge(postQuantum(cfg.Client))
-	l := &Light{cfg: cfg, nodes: cfg.Client.Each(), known: k, pending: map[ledger.Hash]*lookup{}, updateTimeout: nodeTurn,
-		slots: share.NewSlots(lookupSlots, clientLookups).WithEviction(0, lookupTimeout)}
+	l := &Light{
+		cfg:           cfg,
+		nodes:         cfg.Client.Each(),
+		known:         k,
+		pending:       map[ledger.Hash]*lookup{},
+		updateTimeout: nodeTurn,
+		slots:         share.NewSlots(lookupSlots, clientLookups).WithEviction(0, lookupTimeout),
+	}
 	l.queued.L = &l.mu
 	var stored position
 	data, err := os.ReadFile(filepath.Join(cfg.Dir, positionFile))
@@ -116,11 +124,15 @@ func OpenLight(cfg LightConfig) (*Light, error) {
 }
 
 func newKnowledge(postQuantum bool) *knowledge {
-	return &knowledge{position: position{PostQuantum: postQuantum}, admitted: recent{limit: admittedWeight}, refused: recent{limit: refusedWeight}}
+	return &knowledge{
+		position: position{PostQuantum: postQuantum},
+		admitted: recent{limit: admittedWeight},
+		refused:  recent{limit: refusedWeight},
+	}
 }
 
-// current returns the knowledge, and the state that its snapshot shows. The state's statuses are nil without a snapshot.
-// current forgets everything when the trust policy becomes post-quantum.
+// current returns the knowledge, and the state that its snapshot shows. The state's statuses are nil without a
+// snapshot. current forgets everything when the trust policy becomes post-quantum.
 func (l *Light) current() (*knowledge, *State) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -181,8 +193,8 @@ func (l *Light) save(interval time.Duration) error {
 	return durable.WriteFile(filepath.Join(l.cfg.Dir, snapshotFile), s.statuses.Encode(), 0o600)
 }
 
-// Run keeps the snapshot current and performs lookups, until ctx ends. It retries after every failure, and logs the first
-// of a series.
+// Run keeps the snapshot current and performs lookups, until ctx ends. It retries after every failure, and logs the
+// first of a series.
 func (l *Light) Run(ctx context.Context) {
 	var lookups sync.WaitGroup
 	defer lookups.Wait()
@@ -220,8 +232,8 @@ func (l *Light) report(err error) {
 	l.err = err
 }
 
-// update fetches the changes to the snapshot. If size is not 0, the snapshot must cover that many log entries, and update
-// does nothing if it does so already.
+// update fetches the changes to the snapshot. If size is not 0, the snapshot must cover that many log entries, and
+// update does nothing if it does so already.
 func (l *Light) update(ctx context.Context, size uint64) error {
 	l.updating.Lock()
 	defer l.updating.Unlock()
@@ -237,12 +249,14 @@ func (l *Light) update(ctx context.Context, size uint64) error {
 	bulk, last := s.bulk, k.position.Tree
 	next, err := l.cfg.Client.Snapshot(ctx, s.statuses, func(next *verify.Snapshot) (err error) {
 		if least := max(size, last.Size); next.Size < least {
-			return reason.New(reason.Stale, "the snapshot covers %d log entries, but the log has at least %d", next.Size, least)
+			return reason.New(reason.Stale, "the snapshot covers %d log entries, but the log has at least %d",
+				next.Size, least)
 		}
 		if bulk = s.bulk; last.Size > s.Size {
 			err = l.cfg.Client.Continues(ctx, last, next.Tree())
 		}
-		if hash := next.QuorumRevocations; err == nil && hash != nil && (len(s.bulk) == 0 || *hash != *s.statuses.QuorumRevocations) {
+		hash := next.QuorumRevocations
+		if err == nil && hash != nil && (len(s.bulk) == 0 || *hash != *s.statuses.QuorumRevocations) {
 			bulk, err = l.fetchBulkRevocations(ctx, &next.Epoch, s.bulk)
 		}
 		return err
@@ -282,7 +296,9 @@ func (l *Light) covers(ctx context.Context, tree tlog.Checkpoint) error {
 }
 
 // fetchBulkRevocations returns the quorum's bulk revocations that an epoch commits to. known are the first of them.
-func (l *Light) fetchBulkRevocations(ctx context.Context, epoch *verify.Epoch, known []bulkRevocationEntry) ([]bulkRevocationEntry, error) {
+func (l *Light) fetchBulkRevocations(
+	ctx context.Context, epoch *verify.Epoch, known []bulkRevocationEntry,
+) ([]bulkRevocationEntry, error) {
 	indexes, err := l.cfg.Client.QuorumRevocations(ctx, *epoch.QuorumRevocations)
 	if err != nil {
 		return nil, err
@@ -303,7 +319,10 @@ func (l *Light) fetchBulkRevocations(ctx context.Context, epoch *verify.Epoch, k
 		if err != nil || e.Op == nil {
 			return nil, fmt.Errorf("entry %d is not a bulk revocation", index)
 		}
-		bulk = append(bulk, bulkRevocationEntry{index, ledger.Effects{Authority: ledger.ByQuorum, BulkRevocations: e.Op.Effects.BulkRevocations}})
+		bulk = append(bulk, bulkRevocationEntry{index, ledger.Effects{
+			Authority:       ledger.ByQuorum,
+			BulkRevocations: e.Op.Effects.BulkRevocations,
+		}})
 	}
 	return bulk, nil
 }

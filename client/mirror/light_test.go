@@ -23,8 +23,11 @@ func TestPolicyBecomesPostQuantum(t *testing.T) {
 	d := n.Publish(t, "ACME-A")
 	full := testkit.Must(mirror.Open(mirror.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour}))
 	defer full.Close()
-	views := []view{full, testkit.Must(mirror.OpenLight(mirror.LightConfig{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour,
-		Admits: func(*mirror.Certificate) bool { return true }}))}
+	views := []view{
+		full,
+		testkit.Must(mirror.OpenLight(mirror.LightConfig{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour,
+			Admits: func(*mirror.Certificate) bool { return true }})),
+	}
 	peer := &mirror.Peer{Hash: ledger.Sum(d.DER), DER: d.DER}
 	runUntilFound := func() {
 		var running sync.WaitGroup
@@ -65,7 +68,8 @@ func TestSnapshotsWithEmptyChunks(t *testing.T) {
 	}
 	testkit.Must(n.Client.Operate(t.Context(), bodies, ledger.EachAlone, time.Now(), n.AdminKeys(t, "acme-cells")...))
 	for _, from := range []*verify.Snapshot{previous, nil} {
-		if s := testkit.Must(n.Client.Snapshot(t.Context(), from, nil)); s.LogIndex <= ledger.ChunkEntries || s.Status(d.LogIndex) != ledger.Good {
+		s := testkit.Must(n.Client.Snapshot(t.Context(), from, nil))
+		if s.LogIndex <= ledger.ChunkEntries || s.Status(d.LogIndex) != ledger.Good {
 			t.Errorf("the snapshot covers %d entries, and the device is %s", s.LogIndex, s.Status(d.LogIndex))
 		}
 	}

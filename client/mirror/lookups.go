@@ -68,9 +68,9 @@ func (m *Mirror) Find(_ context.Context, p *Peer, now time.Time) (*Certificate, 
 	return m.Lookup(p.Hash, now)
 }
 
-// Find returns what the ledger says about a peer's certificate, or nil if no node shows that it is published. It asks the
-// nodes unless it knows the certificate, and waits for them until ctx ends. The error has a code of [Light.Fresh], or
-// reason.PeerOutsideValidity, reason.PeerLookupLimit or reason.PeerLookupFailed.
+// Find returns what the ledger says about a peer's certificate, or nil if no node shows that it is published. It asks
+// the nodes unless it knows the certificate, and waits for them until ctx ends. The error has a code of [Light.Fresh],
+// or reason.PeerOutsideValidity, reason.PeerLookupLimit or reason.PeerLookupFailed.
 func (l *Light) Find(ctx context.Context, p *Peer, now time.Time) (*Certificate, error) {
 	if err := l.Fresh(now); err != nil {
 		return nil, err
@@ -207,7 +207,8 @@ func (l *Light) runBatch(ctx context.Context, batch []*lookup, next func()) {
 	ctx = client.WithTreeCheck(limited, func(tree tlog.Checkpoint) error { return l.covers(limited, tree) })
 	k, _ := l.current()
 	batch = l.finish(batch, l.fetchCertificates(ctx, k, batch), false)
-	batch = l.finish(batch, l.addDevices(ctx, k, batch, askDevices(ctx, l.cfg.Client, deviceIDs(batch), 0, lookupTimeout)), false)
+	batch = l.finish(batch,
+		l.addDevices(ctx, k, batch, askDevices(ctx, l.cfg.Client, deviceIDs(batch), 0, lookupTimeout)), false)
 	var err error
 	next()
 	// One node has nothing to add to its own answer, unless its member's word is enough.
@@ -243,8 +244,10 @@ func (l *Light) finish(batch []*lookup, err error, all bool) []*lookup {
 	return slices.DeleteFunc(batch, func(x *lookup) bool {
 		w := x.result
 		c, settled := l.evaluate(k, s, x.hash, w)
-		// The vendor can revoke an independent device's identity at any time. A connection must not depend on a lookup then.
-		unconfirmed := c != nil && c.Status == ledger.Good && c.Operator != "" && w.device != nil && w.device.Independent && w.confirmed == 0
+		// The vendor can revoke an independent device's identity at any time. A connection must not depend on a lookup
+		// then.
+		unconfirmed := c != nil && c.Status == ledger.Good && c.Operator != "" && w.device != nil &&
+			w.device.Independent && w.confirmed == 0
 		if (!settled || unconfirmed) && !all && err == nil && w.certificate != nil && w.certificate.Device != nil {
 			return false
 		}
@@ -323,7 +326,9 @@ type deviceAnswer struct {
 
 // askDevices asks a source about devices. If size is not 0, it first waits until the source has that many log entries,
 // because an honest node that is behind would confirm a liar's omission. It then also has the answer signed.
-func askDevices(ctx context.Context, source *client.Client, ids []ledger.Hash, size uint64, timeout time.Duration) deviceAnswer {
+func askDevices(
+	ctx context.Context, source *client.Client, ids []ledger.Hash, size uint64, timeout time.Duration,
+) deviceAnswer {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	a := deviceAnswer{devices: map[ledger.Hash]*client.Device{}, size: size}
@@ -384,7 +389,12 @@ func (l *Light) addDevices(ctx context.Context, k *knowledge, batch []*lookup, a
 
 // newDeviceRecord returns what a node's answer proves about the device of a certificate.
 func newDeviceRecord(d *client.Device, c *certificateRecord) *deviceRecord {
-	r := &deviceRecord{Vendor: d.Owner, Activation: d.ActivationIndex, Independent: d.Independent, Kept: []uint64{d.Profile}}
+	r := &deviceRecord{
+		Vendor:      d.Owner,
+		Activation:  d.ActivationIndex,
+		Independent: d.Independent,
+		Kept:        []uint64{d.Profile},
+	}
 	// Every change of holder revokes the activation and the operator certificates, so these prove the holder.
 	if c.Profile == ledger.OperatorProfile {
 		r.Holder = c.Owner
@@ -395,8 +405,10 @@ func newDeviceRecord(d *client.Device, c *certificateRecord) *deviceRecord {
 		r.Foreign = d.Vendor
 	}
 	for _, identity := range d.Certificates {
-		profile := cmp.Or(identity.Effects.Profile, d.Profile) // Only the newest publication of a foreign device can be good.
-		r.Identities = append(r.Identities, identityRecord{newPublication(identity.LogIndex, &identity.Effects), profile})
+		// Only the newest publication of a foreign device can be good.
+		profile := cmp.Or(identity.Effects.Profile, d.Profile)
+		r.Identities = append(r.Identities,
+			identityRecord{newPublication(identity.LogIndex, &identity.Effects), profile})
 	}
 	return r
 }

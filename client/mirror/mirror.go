@@ -107,8 +107,15 @@ func Open(cfg Config) (*Mirror, error) {
 		return nil, errors.Join(fmt.Errorf("opening the mirror in %s: %w", cfg.Dir, err), m.db.Close())
 	}
 	m.state, m.asOf, m.classical = newState(m.db.NewSnapshot(), &m.at, nil), m.at.asOf(), !m.at.PostQuantum
-	m.follower = follow.New(follow.Config{Client: cfg.Client, Sink: sink{m}, Turn: cfg.Turn, Pause: cfg.Pause, Log: cfg.Log,
-		Reset: "delete " + cfg.Dir, EntriesOnly: true})
+	m.follower = follow.New(follow.Config{
+		Client:      cfg.Client,
+		Sink:        sink{m},
+		Turn:        cfg.Turn,
+		Pause:       cfg.Pause,
+		Log:         cfg.Log,
+		Reset:       "delete " + cfg.Dir,
+		EntriesOnly: true,
+	})
 	return m, nil
 }
 
@@ -136,7 +143,8 @@ func (m *Mirror) load() error {
 	case found && stored.Contents != contents && !m.cfg.Rebuild:
 		return fmt.Errorf("it was built for %q, not for %q; name another directory", stored.Contents, contents)
 	case found:
-		m.cfg.Log.Info("rebuilding the mirror, because its configuration has changed", "from", stored.Contents, "to", contents,
+		m.cfg.Log.Info("rebuilding the mirror, because its configuration has changed", "from", stored.Contents,
+			"to", contents,
 			"post_quantum", kind)
 		if err := m.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.Sync); err != nil {
 			return err
@@ -146,7 +154,8 @@ func (m *Mirror) load() error {
 	return nil
 }
 
-// postQuantum reports whether a client's trust policy is post-quantum. What it verified before that is not to be trusted.
+// postQuantum reports whether a client's trust policy is post-quantum. What it verified before that is not to be
+// trusted.
 func postQuantum(c *client.Client) bool { return c.Trust().File().PostQuantum() }
 
 // Close waits for the calls of Read that are in progress, and closes the database.
@@ -292,7 +301,14 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 		return err
 	}
 	defer stored.Close()
-	tx := &Tx{ctx: ctx, mirror: m, batch: m.db.NewIndexedBatch(), at: &next, stored: stored, written: map[ledger.Hash]bool{}}
+	tx := &Tx{
+		ctx:     ctx,
+		mirror:  m,
+		batch:   m.db.NewIndexedBatch(),
+		at:      &next,
+		stored:  stored,
+		written: map[ledger.Hash]bool{},
+	}
 	defer tx.batch.Close()
 	if err := m.prune(tx.batch, b.AsOf); err != nil {
 		return fmt.Errorf("deleting expired certificates: %w", err)

@@ -38,18 +38,30 @@ import (
 // issue returns an operator certificate of op-one: for a device, or for its own name if the device is nil.
 func issue(t *testing.T, n *operatorstest.Net, device []byte) []byte {
 	t.Helper()
-	req := enroll.Request{ID: rand.Text(), PublicKey: testkit.Must(ca.GenerateKey(profile.P256, rand.Reader)).Public(), Evidence: []byte("test")}
+	req := enroll.Request{
+		ID:        rand.Text(),
+		PublicKey: testkit.Must(ca.GenerateKey(profile.P256, rand.Reader)).Public(),
+		Evidence:  []byte("test"),
+	}
 	if device == nil {
 		req.Names.DNS = []string{"www.op-one.example"}
 	} else {
-		req.Client = testkit.Must(n.OpOne.Env.Issuer.Authenticate(t.Context(), testkit.Must(x509.ParseCertificate(device))))
+		req.Client = testkit.Must(n.OpOne.Env.Issuer.Authenticate(t.Context(),
+			testkit.Must(x509.ParseCertificate(device))))
 	}
 	return testkit.Must(n.OpOne.Env.Issuer.Issue(t.Context(), req)).Certificate.Raw
 }
 
 func change(d devnettest.Device, action ledger.Action, scope ledger.Scope) ledger.StatusChange {
-	c := ledger.StatusChange{Action: action, Scope: scope, Target: ledger.Sum(testkit.Must(ca.SPKI(d.Key.Public()))),
-		Reason: map[ledger.Action]uint64{ledger.Suspend: ledger.CertificateHold, ledger.Resume: ledger.RemoveFromCRL}[action]}
+	c := ledger.StatusChange{
+		Action: action,
+		Scope:  scope,
+		Target: ledger.Sum(testkit.Must(ca.SPKI(d.Key.Public()))),
+		Reason: map[ledger.Action]uint64{
+			ledger.Suspend: ledger.CertificateHold,
+			ledger.Resume:  ledger.RemoveFromCRL,
+		}[action],
+	}
 	if scope == ledger.ScopeCertificate {
 		c.LogIndex = &d.LogIndex
 	}
@@ -60,8 +72,15 @@ func TestStatusFollowsTheLedger(t *testing.T) {
 	n := operatorstest.Start(t, 1)
 	vendor, operator := n.Admins(t, "acme-cells"), n.Admins(t, "op-one")
 	a, b, c := n.Deliver(t, "ACME-A", n.OpOne), n.Deliver(t, "ACME-B", n.OpOne), n.Deliver(t, "ACME-C", n.OpOne)
-	certs := map[string][]byte{"a": a.DER, "b": b.DER, "c": c.DER, "op-a": issue(t, n, a.DER), "op-b": issue(t, n, b.DER),
-		"op-c": issue(t, n, c.DER), "www": issue(t, n, nil)}
+	certs := map[string][]byte{
+		"a":    a.DER,
+		"b":    b.DER,
+		"c":    c.DER,
+		"op-a": issue(t, n, a.DER),
+		"op-b": issue(t, n, b.DER),
+		"op-c": issue(t, n, c.DER),
+		"www":  issue(t, n, nil),
+	}
 	testkit.Check(t, n.OpOne.Stop()) // so that it cannot follow up on the bulk revocation
 
 	v := testkit.Must(mirror.Open(mirror.Config{Client: n.Client, Dir: t.TempDir(), MaxAge: time.Hour}))
@@ -76,7 +95,8 @@ func TestStatusFollowsTheLedger(t *testing.T) {
 		"www":  "good|op-one|operator|||op-one|no status|org:op-one",
 	} {
 		c := lookup(name)
-		got := fmt.Sprintf("%s|%s|%s|%s|%s|%s|%s|%s", c.Status, c.Operator, strings.Join(c.Profiles, ","), c.Vendor, c.Serial, c.Holder, c.Activation,
+		got := fmt.Sprintf("%s|%s|%s|%s|%s|%s|%s|%s", c.Status, c.Operator, strings.Join(c.Profiles, ","), c.Vendor,
+			c.Serial, c.Holder, c.Activation,
 			strings.TrimPrefix(c.DID, "did:quorate:quorate.example:"))
 		if got != want {
 			t.Errorf("%s is %s, want %s", name, got, want)
@@ -110,19 +130,24 @@ func TestStatusFollowsTheLedger(t *testing.T) {
 		}
 	}
 	type statuses = map[string]ledger.Status
-	step(ledger.OpStatus, change(a, ledger.Suspend, ledger.ScopeCertificate), vendor, statuses{"a": ledger.Suspended, "op-a": ledger.Suspended})
-	step(ledger.OpStatus, change(a, ledger.Resume, ledger.ScopeCertificate), vendor, statuses{"a": ledger.Good, "op-a": ledger.Good})
-	step(ledger.OpStatus, change(a, ledger.Suspend, ledger.ScopeCustody), operator, statuses{"a": ledger.Good, "op-a": ledger.Suspended})
+	step(ledger.OpStatus, change(a, ledger.Suspend, ledger.ScopeCertificate), vendor,
+		statuses{"a": ledger.Suspended, "op-a": ledger.Suspended})
+	step(ledger.OpStatus, change(a, ledger.Resume, ledger.ScopeCertificate), vendor,
+		statuses{"a": ledger.Good, "op-a": ledger.Good})
+	step(ledger.OpStatus, change(a, ledger.Suspend, ledger.ScopeCustody), operator,
+		statuses{"a": ledger.Good, "op-a": ledger.Suspended})
 	if got := lookup("a").Activation; got != ledger.Suspended {
 		t.Errorf("the suspended activation is %s", got)
 	}
 	record := testkit.Must(n.Client.DeviceOf(t.Context(), b.DER))
-	step(ledger.OpReturn, ledger.Return{Target: record.Key, Previous: record.LastEvent}, operator, statuses{"b": ledger.Good, "op-b": ledger.Revoked})
+	step(ledger.OpReturn, ledger.Return{Target: record.Key, Previous: record.LastEvent}, operator,
+		statuses{"b": ledger.Good, "op-b": ledger.Revoked})
 	if c := lookup("b"); c.Holder != "acme-cells" || c.Activation != ledger.NoStatus {
 		t.Errorf("the returned device is %+v", c)
 	}
 	line := n.Signer(t, "acme-cells", "line.key").KeyID()
-	step(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: c.LogIndex}, vendor, statuses{"c": ledger.Revoked, "op-c": ledger.Revoked})
+	step(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: c.LogIndex},
+		vendor, statuses{"c": ledger.Revoked, "op-c": ledger.Revoked})
 	if lookup("op-c").Since.IsZero() || lookup("b").Status != ledger.Good {
 		t.Errorf("after the bulk revocation: %+v, %+v", lookup("op-c"), lookup("b"))
 	}
@@ -139,7 +164,10 @@ func behind(t *testing.T, n *devnettest.Net, override *atomic.Pointer[http.Handl
 		proxy.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
-	return testkit.Must(client.New(client.Config{Nodes: []string{server.URL}, Policy: testkit.Must(input.ReadPolicy(n.Policy))}))
+	return testkit.Must(client.New(client.Config{
+		Nodes:  []string{server.URL},
+		Policy: testkit.Must(input.ReadPolicy(n.Policy)),
+	}))
 }
 
 func TestRestartAndAge(t *testing.T) {
@@ -175,7 +203,8 @@ func TestRestartAndAge(t *testing.T) {
 	var running sync.WaitGroup
 	running.Go(func() { v.Run(ctx) })
 	n.Operate(t, ledger.OpStatus, change(d, ledger.Revoke, ledger.ScopeCertificate), n.Admins(t, "acme-cells")...)
-	for changed := v.Changed(); ctx.Err() == nil && testkit.Must(v.Lookup(ledger.Sum(d.DER), time.Now())).Status == ledger.Good; changed = v.Changed() {
+	for changed := v.Changed(); ctx.Err() == nil &&
+		testkit.Must(v.Lookup(ledger.Sum(d.DER), time.Now())).Status == ledger.Good; changed = v.Changed() {
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -213,11 +242,22 @@ func publishMany(t *testing.T, n *devnettest.Net, devices int) (items []client.I
 	p, _ := profile.ByName("small-cell")
 	for i := range devices {
 		serial := fmt.Sprint("ACME-", i)
-		items = append(items, client.Item{Name: serial, DER: testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Serial: serial,
-			Key: testkit.Must(ca.GenerateKey(profile.P256, rand.Reader)), Organisation: "acme-cells", NotBefore: time.Now().Truncate(time.Second),
-			DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, Rand: rand.Reader}))})
+		items = append(items, client.Item{
+			Name: serial,
+			DER: testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{
+				Profile:      p,
+				Serial:       serial,
+				Key:          testkit.Must(ca.GenerateKey(profile.P256, rand.Reader)),
+				Organisation: "acme-cells",
+				NotBefore:    time.Now().Truncate(time.Second),
+				DNSNames:     []string{strings.ToLower(serial) + ".acme-cells.example"},
+				Rand:         rand.Reader,
+			})),
+		})
 	}
-	publisher := &client.Publisher{Client: n.Client, Signer: n.Signer(t, "acme-cells", "line.key"), Profile: 1, Now: time.Now}
+	publisher := &client.Publisher{
+		Client: n.Client, Signer: n.Signer(t, "acme-cells", "line.key"), Profile: 1, Now: time.Now,
+	}
 	for part := range slices.Chunk(items, devices/3) {
 		testkit.Must(publisher.Publish(t.Context(), testkit.Must(n.Client.Channel(t.Context())), part))
 	}
@@ -258,7 +298,9 @@ func TestHook(t *testing.T) {
 			if uint64(len(ends)) != s.Size || s.Size > 0 && ends[s.Size-1] != "true" {
 				t.Errorf("the hook has %d entries of %d, or they end inside a block", len(ends), s.Size)
 			}
-			if done && slices.ContainsFunc(items, func(it client.Item) bool { return testkit.Must(s.Lookup(ledger.Sum(it.DER))) == nil }) {
+			if done && slices.ContainsFunc(items, func(it client.Item) bool {
+				return testkit.Must(s.Lookup(ledger.Sum(it.DER))) == nil
+			}) {
 				t.Error("a certificate is missing")
 			}
 			return nil

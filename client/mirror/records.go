@@ -92,17 +92,30 @@ type certificateRecord struct {
 
 func newPublication(index uint64, effects *ledger.Effects) publication {
 	origin := *effects
-	origin.Runs, origin.Namespaces, origin.Device, origin.HolderID, origin.Time, origin.Serial = nil, nil, nil, nil, 0, ""
+	origin.Runs, origin.Namespaces, origin.Device, origin.HolderID, origin.Time, origin.Serial = nil, nil,
+		nil, nil, 0, ""
 	return publication{index, ledger.Encode(origin)}
 }
 
-func newCertificateRecord(index uint64, p *ledger.Publish, cert *profile.Certificate, effects *ledger.Effects) certificateRecord {
-	r := certificateRecord{Publication: newPublication(index, effects), Profile: p.Profile, Owner: *effects.Owner, CA: p.CA,
-		Device: effects.Device, Serial: effects.SerialOf(cert), Zone: cert.Zone(), NotBefore: cert.NotBefore, NotAfter: cert.NotAfter,
-		Number: slices.Clone(cert.Serial)}
+func newCertificateRecord(
+	index uint64, p *ledger.Publish, cert *profile.Certificate, effects *ledger.Effects,
+) certificateRecord {
+	r := certificateRecord{
+		Publication: newPublication(index, effects),
+		Profile:     p.Profile,
+		Owner:       *effects.Owner,
+		CA:          p.CA,
+		Device:      effects.Device,
+		Serial:      effects.SerialOf(cert),
+		Zone:        cert.Zone(),
+		NotBefore:   cert.NotBefore,
+		NotAfter:    cert.NotAfter,
+		Number:      slices.Clone(cert.Serial),
+	}
 	if instance, ok := cert.Instance(); ok {
 		// The ledger ignores the instance id of a device, and the serial of a network function.
-		if effects.Device == nil || *effects.Device == ledger.Device(r.Owner, ledger.DeviceInstance, instance.String()) {
+		if effects.Device == nil ||
+			*effects.Device == ledger.Device(r.Owner, ledger.DeviceInstance, instance.String()) {
 			r.Serial, r.Instance = "", instance.String()
 		}
 	}
@@ -116,8 +129,9 @@ type deviceRecord struct {
 	Identities  []identityRecord // the certificates over its current key
 	Activation  uint64           // index of the holder's activation, or 0
 	Independent bool             // that activation is independent and not revoked
-	Kept        []uint64         // while Independent: the newest profile before that activation, and those of later rekeys
-	Foreign     string           // ledger.Foreign.Vendor, or empty
+	// while Independent: the newest profile before that activation, and those of later rekeys
+	Kept    []uint64
+	Foreign string // ledger.Foreign.Vendor, or empty
 }
 
 // An entryStatus is a status with the log entry that caused it.
@@ -147,10 +161,18 @@ func openDatabase(dir string, log *slog.Logger) (*pebble.DB, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	// Most keys are hashes, so each compaction rewrites the level below. Compacting late and into a large level saves most
-	// of that. The cache holds the memtables, and the filters and indexes of the devices' tables for ten million devices.
-	options := &pebble.Options{CacheSize: 64 << 20, MemTableSize: 16 << 20, Logger: databaseLog{log},
-		FormatMajorVersion: pebble.FormatNewest, L0CompactionThreshold: 16, L0StopWritesThreshold: 40, LBaseMaxBytes: 256 << 20}
+	// Most keys are hashes, so each compaction rewrites the level below. Compacting late and into a large level saves
+	// most of that. The cache holds the memtables, and the filters and indexes of the devices' tables for ten million
+	// devices.
+	options := &pebble.Options{
+		CacheSize:             64 << 20,
+		MemTableSize:          16 << 20,
+		Logger:                databaseLog{log},
+		FormatMajorVersion:    pebble.FormatNewest,
+		L0CompactionThreshold: 16,
+		L0StopWritesThreshold: 40,
+		LBaseMaxBytes:         256 << 20,
+	}
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	options.TargetFileSizes[0] = 16 << 20 // A lookup then meets few tables.
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })

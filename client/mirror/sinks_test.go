@@ -62,7 +62,8 @@ func newHistory(t *testing.T) (h *history, proceed func()) {
 	h.oldPage = testkit.Must(json.Marshal(h.page(h.before)))
 	return h, func() {
 		publishMany(t, h.Net.Net, 300) // Pages end after every 256 entries, and so inside a block.
-		h.Operate(t, ledger.OpStatus, change(device, ledger.Revoke, ledger.ScopeCertificate), h.Admins(t, "acme-cells")...)
+		h.Operate(t, ledger.OpStatus, change(device, ledger.Revoke, ledger.ScopeCertificate),
+			h.Admins(t, "acme-cells")...)
 		testkit.Must(h.Call(t, "op-two", "notes", "note", map[string]any{"text": "changed"}))
 		key := ledger.Sum(h.issuer().RawSubjectPublicKeyInfo)
 		h.Operate(t, ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeCA, Target: key[:],
@@ -119,7 +120,8 @@ var subjects = map[string]func(*history) subject{
 			return testkit.Must(m.Lookup(ledger.Sum(c.Raw), time.Now())).Status
 		}
 		return subject{m.Sink(), func() bool {
-			return status(h.good) == ledger.Good && status(h.revoked) == ledger.Revoked && status(h.bulk) == ledger.Revoked
+			return status(h.good) == ledger.Good && status(h.revoked) == ledger.Revoked &&
+				status(h.bulk) == ledger.Revoked
 		}}
 	},
 	"service": func(h *history) subject {
@@ -127,7 +129,10 @@ var subjects = map[string]func(*history) subject{
 		other := mirror.Hook{Name: "other", Apply: func(tx *mirror.Tx, _ *mirror.Entry) error {
 			return tx.Delete(record.ContractKey("notes", []byte("note"))) // This must not reach the registry's record.
 		}}
-		m := h.openMirror(mirror.Config{CAs: []*x509.Certificate{h.issuer()}, Hooks: []mirror.Hook{registry.Hook(contracts), other}})
+		m := h.openMirror(mirror.Config{
+			CAs:   []*x509.Certificate{h.issuer()},
+			Hooks: []mirror.Hook{registry.Hook(contracts), other},
+		})
 		tracker, values := mirror.NewTracker(m), registry.New(registry.Config{Mirror: m, Contracts: contracts})
 		return subject{m.Sink(), func() bool {
 			listed := slices.EqualFunc(testkit.Must(tracker.State()).Entries, []*x509.Certificate{h.revoked, h.bulk},
@@ -207,7 +212,10 @@ func (h *history) clientWith(t *testing.T, f fault) (*client.Client, *atomic.Int
 		f.node(h, w, r)
 	}))
 	t.Cleanup(first.Close)
-	return testkit.Must(client.New(client.Config{Nodes: []string{first.URL, h.Nodes[0]}, Policy: testkit.Must(input.ReadPolicy(h.Policy))})), pages
+	return testkit.Must(client.New(client.Config{
+		Nodes:  []string{first.URL, h.Nodes[0]},
+		Policy: testkit.Must(input.ReadPolicy(h.Policy)),
+	})), pages
 }
 
 // TestSinks runs every fault against every kind of sink. Each sink has read the first part of the history, and must
@@ -254,7 +262,8 @@ func refusesFork(t *testing.T, c *client.Client, s *checkedSink) {
 	var log bytes.Buffer
 	f := follow.New(follow.Config{Client: c, Sink: s, Log: slog.New(slog.NewTextHandler(&log, nil))})
 	err := f.RunUntil(t.Context(), func(error) bool { return true })
-	if err == nil || f.State().Err != err || s.writes > 0 || s.current() || !strings.Contains(log.String(), "differ from those followed before") {
+	if err == nil || f.State().Err != err || s.writes > 0 || s.current() ||
+		!strings.Contains(log.String(), "differ from those followed before") {
 		t.Errorf("a forked log: error %v, state %+v, %d writes, log %q", err, f.State(), s.writes, &log)
 	}
 }

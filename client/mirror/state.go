@@ -46,16 +46,16 @@ type Certificate struct {
 	// Zone is the zone to which that operator has assigned the device, such as "cn/beijing". It may be empty.
 	Zone string
 	// Profiles has the name of an identity certificate's profile, such as "small-cell", or OperatorProfile for an
-	// operator's own names. A device's operator certificate has the profiles of the device's good identity certificates.
-	// Under an independent activation, it keeps the newest profile from before the activation and gains others only
-	// by a rekey. Once it is not good, it has the profiles of all the device's identity certificates.
+	// operator's own names. A device's operator certificate has the profiles of the device's good identity
+	// certificates. Under an independent activation, it keeps the newest profile from before the activation and gains
+	// others only by a rekey. Once it is not good, it has the profiles of all the device's identity certificates.
 	Profiles []string
 	Vendor   string // short name of the organisation that published the identity; empty for an operator's own names
 	Serial   string // the device's serial or a network function's instance id; may be empty
 	Holder   string // short name of the organisation that holds the device, or whose own names these are
 	DID      string // of the device or network function, or else of the organisation
-	// Foreign is set if the device's vendor took no part. Vendor is then OPERATOR/NAME, with the operator's name for the
-	// vendor, and only that operator attests to Vendor, Serial and Profile.
+	// Foreign is set if the device's vendor took no part. Vendor is then OPERATOR/NAME, with the operator's name for
+	// the vendor, and only that operator attests to Vendor, Serial and Profile.
 	Foreign bool
 	// Activation is the status of the holder's activation of the device, or ledger.NoStatus if there is none.
 	Activation ledger.Status
@@ -113,7 +113,9 @@ func (s *State) Scan(hook string, prefix []byte) iter.Seq2[Record, error] {
 // LastBulkRevocation returns the log index of the newest bulk revocation that revoked anything, or 0.
 func (s *State) LastBulkRevocation() uint64 {
 	for _, c := range slices.Backward(s.bulk) {
-		if slices.ContainsFunc(c.Effects.BulkRevocations, func(c ledger.BulkRevocationEffect) bool { return c.Entries > 0 }) {
+		if slices.ContainsFunc(c.Effects.BulkRevocations, func(c ledger.BulkRevocationEffect) bool {
+			return c.Entries > 0
+		}) {
 			return c.Index
 		}
 	}
@@ -154,8 +156,15 @@ func (s *State) read(hash ledger.Hash) (*Certificate, error) {
 // describe combines a certificate's record with that of its device, if it has one, and with their statuses.
 func (s *State) describe(hash ledger.Hash, r *certificateRecord, d *deviceRecord) (*Certificate, error) {
 	owner := s.organisations[r.Owner]
-	c := &Certificate{Hash: hash, Index: r.Publication.Index, Serial: r.Serial, Holder: owner, SerialNumber: serialNumber(r.Number),
-		NotBefore: time.Unix(r.NotBefore, 0).UTC(), NotAfter: time.Unix(r.NotAfter, 0).UTC()}
+	c := &Certificate{
+		Hash:         hash,
+		Index:        r.Publication.Index,
+		Serial:       r.Serial,
+		Holder:       owner,
+		SerialNumber: serialNumber(r.Number),
+		NotBefore:    time.Unix(r.NotBefore, 0).UTC(),
+		NotAfter:     time.Unix(r.NotAfter, 0).UTC(),
+	}
 	if r.CA != nil {
 		c.CA = *r.CA
 	}
@@ -288,7 +297,12 @@ func (s *State) effectiveStatus(p publication) (entryStatus, error) {
 	for i := range s.bulk {
 		entry := &s.bulk[i]
 		if c := entry.Effects.BulkRevocationCovering(entry.Index, p.Index, &origin); c != nil {
-			return entryStatus{Status: ledger.Revoked, Cause: entry.Index, Since: entry.Effects.Time, Reason: c.Reason}, nil
+			return entryStatus{
+				Status: ledger.Revoked,
+				Cause:  entry.Index,
+				Since:  entry.Effects.Time,
+				Reason: c.Reason,
+			}, nil
 		}
 	}
 	return st, nil
@@ -328,7 +342,8 @@ func (s *State) Changes(from uint64) iter.Seq2[*Certificate, error] {
 			if err == nil {
 				c, err = s.readAt(r.Key[1:])
 			}
-			if (err != nil || c != nil && c.Status == ledger.Revoked && c.cause >= from) && (!yield(c, err) || err != nil) {
+			if (err != nil || c != nil && c.Status == ledger.Revoked && c.cause >= from) &&
+				(!yield(c, err) || err != nil) {
 				return
 			}
 		}

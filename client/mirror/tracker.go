@@ -72,12 +72,22 @@ func (t *Tracker) update(s *State, asOf time.Time) error {
 			if changed = true; c.Status == ledger.Good {
 				delete(t.listed, c.Index)
 			} else if c.NotAfter.Add(crl.MaxLifetime).After(asOf) {
-				t.listed[c.Index] = crl.Entry{Index: c.Index, Serial: c.SerialNumber, NotAfter: c.NotAfter, Since: c.Since, Reason: int(c.Reason)}
+				t.listed[c.Index] = crl.Entry{
+					Index:    c.Index,
+					Serial:   c.SerialNumber,
+					NotAfter: c.NotAfter,
+					Since:    c.Since,
+					Reason:   int(c.Reason),
+				}
 			}
 		}
 		if changed {
-			maps.DeleteFunc(t.listed, func(_ uint64, e crl.Entry) bool { return e.NotAfter.Add(crl.MaxLifetime).Before(asOf) })
-			t.state.Entries = slices.SortedFunc(maps.Values(t.listed), func(a, b crl.Entry) int { return cmp.Compare(a.Index, b.Index) })
+			maps.DeleteFunc(t.listed, func(_ uint64, e crl.Entry) bool {
+				return e.NotAfter.Add(crl.MaxLifetime).Before(asOf)
+			})
+			t.state.Entries = slices.SortedFunc(maps.Values(t.listed), func(a, b crl.Entry) int {
+				return cmp.Compare(a.Index, b.Index)
+			})
 			t.serials = make(map[string]bool, len(t.listed))
 			for _, e := range t.listed {
 				t.serials[e.Serial.Text(16)] = true

@@ -23,7 +23,10 @@ func ExampleClient_Check() {
 	defer s.stop()
 	certificate, index := s.publish("ACME-1")
 
-	c, err := online.New(online.Config{Nodes: []string{s.url}, Policy: s.Policy(), MaxAge: 10 * time.Minute, Now: s.clock.Now}) // use time.Now outside examples
+	// use time.Now outside examples
+	c, err := online.New(online.Config{
+		Nodes: []string{s.url}, Policy: s.Policy(), MaxAge: 10 * time.Minute, Now: s.clock.Now,
+	})
 	try(err)
 	_, status, err := c.Check(context.Background(), certificate)
 	fmt.Println(status.Status, err)
@@ -48,24 +51,36 @@ func Example_tls() {
 	var config atomic.Pointer[tls.Config]
 	renew := func() {
 		policy := s.Policy() // use ParsePolicy on the file
-		members, err := online.New(online.Config{Nodes: []string{s.url}, Policy: policy, MaxAge: 10 * time.Minute, Now: s.clock.Now})
+		members, err := online.New(online.Config{
+			Nodes: []string{s.url}, Policy: policy, MaxAge: 10 * time.Minute, Now: s.clock.Now,
+		})
 		try(err)
 		own := s.certificate("ACME-1")
 		own.OCSPStaple, err = members.Staple(context.Background(), own.Certificate[0])
 		try(err)
-		peers := verify.Peers{Policy: policy, Trust: members.Trust, MaxAge: 10 * time.Minute, Now: s.clock.Now, Source: members,
+		peers := verify.Peers{
+			Policy: policy,
+			Trust:  members.Trust,
+			MaxAge: 10 * time.Minute,
+			Now:    s.clock.Now,
+			Source: members,
 			Admit: func(p *verify.Peer) error {
-				if !slices.Contains(p.Certificate.DNSNames, "acme-2.acme-cells.example") { // being published does not imply being authorised
+				// being published does not imply being authorised
+				if !slices.Contains(p.Certificate.DNSNames, "acme-2.acme-cells.example") {
 					return errors.New("not one of ours")
 				}
 				return nil
-			}}
-		next, err := peers.Server(&tls.Config{Certificates: []tls.Certificate{own}}) // for an http.Server, also set NextProtos to h2 and http/1.1
+			},
+		}
+		// for an http.Server, also set NextProtos to h2 and http/1.1
+		next, err := peers.Server(&tls.Config{Certificates: []tls.Certificate{own}})
 		try(err)
 		config.Store(next)
 	}
 	renew() // repeat this with a time.Ticker
-	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return config.Load(), nil }})
+	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return config.Load(), nil },
+	})
 	try(err)
 	defer listener.Close()
 	go greet(listener)

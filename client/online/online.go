@@ -88,8 +88,14 @@ func New(cfg Config) (*Client, error) {
 	}
 	nodes := make([]string, len(cfg.Nodes)) // copy, so that the caller's slice is not modified
 	copy(nodes, cfg.Nodes)
-	c, err := client.New(client.Config{Nodes: nodes, Channel: cfg.Channel, Policy: cfg.Policy, Now: cfg.Now, HTTP: cfg.HTTP,
-		Patience: cfg.Patience})
+	c, err := client.New(client.Config{
+		Nodes:    nodes,
+		Channel:  cfg.Channel,
+		Policy:   cfg.Policy,
+		Now:      cfg.Now,
+		HTTP:     cfg.HTTP,
+		Patience: cfg.Patience,
+	})
 	if err != nil {
 		return nil, fmt.Errorf("online: %w", err)
 	}
@@ -112,7 +118,9 @@ func (c *Client) Check(ctx context.Context, der []byte) (*verify.Published, *ver
 	return c.weigh(ctx, e, der)
 }
 
-func (c *Client) weigh(ctx context.Context, e *verify.Evidence, der []byte) (*verify.Published, *verify.VerifiedStatus, error) {
+func (c *Client) weigh(
+	ctx context.Context, e *verify.Evidence, der []byte,
+) (*verify.Published, *verify.VerifiedStatus, error) {
 	return e.Verify(c.Trust(ctx), der, c.cfg.Now(), c.cfg.MaxAge, nil)
 }
 
@@ -234,10 +242,13 @@ func (c *Client) verify(ctx context.Context, der []byte) (*response, error) {
 		c.nodes.Prefer(a.node)
 		return a, nil
 	}
-	for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) (*response, error) { return c.queryNode(ctx, node, q) }) {
+	for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) (*response, error) {
+		return c.queryNode(ctx, node, q)
+	}) {
 		if a.Err != nil {
 			code, _ := reason.CodeOf(a.Err)
-			unknown, failure = unknown || code == reason.UnknownCertificate, cmp.Or(failure, fmt.Errorf("%s: %w", client.RedactURL(c.cfg.Nodes[a.Node]), a.Err))
+			unknown, failure = unknown || code == reason.UnknownCertificate,
+				cmp.Or(failure, fmt.Errorf("%s: %w", client.RedactURL(c.cfg.Nodes[a.Node]), a.Err))
 		} else if r := a.Value; !r.revoked && !r.evidence.Pending && c.nodes.Behind(r.asOf, c.cfg.Now()) {
 			behind = append(behind, r)
 		} else if settled := reports.add(r); settled != nil {
@@ -270,28 +281,34 @@ func (c *Client) question(der []byte) (Question, error) {
 		return q, nil
 	}
 	for _, raw := range c.cfg.Issuers {
-		if ca, err := profile.ParseAuthority(raw); err == nil && cert.NamesIssuer(ca.Subject, ca.KeyID()) == nil && cert.IssuedBy(ca.Key) {
+		ca, err := profile.ParseAuthority(raw)
+		if err == nil && cert.NamesIssuer(ca.Subject, ca.KeyID()) == nil && cert.IssuedBy(ca.Key) {
 			q.Issuer = raw
 			return q, nil
 		}
 	}
-	return q, reason.New(reason.NoEvidence, "the certificate's CA is not among the %d configured issuers", len(c.cfg.Issuers))
+	return q, reason.New(reason.NoEvidence, "the certificate's CA is not among the %d configured issuers",
+		len(c.cfg.Issuers))
 }
 
 // confirmUnknown asks the members to confirm that the certificate is not published, and returns an error that describes
 // the outcome.
 func (c *Client) confirmUnknown(ctx context.Context, der []byte) error {
-	places, err := c.ledger.Lookup(ctx, [][]byte{der}, func(e *verify.Epoch) error { return e.Fresh(c.cfg.Now(), c.cfg.MaxAge) })
+	places, err := c.ledger.Lookup(ctx, [][]byte{der}, func(e *verify.Epoch) error {
+		return e.Fresh(c.cfg.Now(), c.cfg.MaxAge)
+	})
 	if err != nil {
 		return err
 	}
 	switch p := places[0]; {
 	case p.Found != nil:
-		return reason.New(reason.StatusNotChecked, "the certificate is published, but the OCSP responders report it as unknown")
+		return reason.New(reason.StatusNotChecked,
+			"the certificate is published, but the OCSP responders report it as unknown")
 	case p.Unknown():
 		return reason.New(reason.UnknownCertificate, "reported by %s", strings.Join(p.Absent, ", "))
 	default:
-		return reason.New(reason.NoEvidence, "%d of the %d required members report that the certificate is not published", len(p.Absent), p.Needed)
+		return reason.New(reason.NoEvidence,
+			"%d of the %d required members report that the certificate is not published", len(p.Absent), p.Needed)
 	}
 }
 

@@ -95,7 +95,10 @@ func TestCheck(t *testing.T) {
 		return s.with(s.responder(key, x))
 	}
 	answers := func(status int, body string) string {
-		return s.with(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status); _, _ = w.Write([]byte(body)) }))
+		return s.with(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(status)
+			_, _ = w.Write([]byte(body))
+		}))
 	}
 	const member = "ca-a/responder"
 	for _, c := range []struct {
@@ -110,26 +113,75 @@ func TestCheck(t *testing.T) {
 		{name: "suspended", node: s.url, der: suspended, want: "suspended"},
 		{name: "never published", node: s.url, der: never, want: "unknown-certificate"},
 		{name: "not a certificate", node: s.url, der: []byte("none"), want: "bad-certificate-file"},
-		{name: "a member reports a pending revocation", node: dishonest(member, fakeSource{status: reporting(ocsp.Suspended)}), der: der, want: "suspended"},
-		{name: "a non-member reports a pending revocation", node: dishonest("device/ACME-1", fakeSource{status: reporting(ocsp.Suspended)}), der: der, want: "not-a-responder", both: "good"},
-		{name: "a non-member reports good, with proofs", node: dishonest("device/ACME-1", fakeSource{}), der: der, want: "not-a-responder", both: "good"},
-		{name: "a revoked certificate reported as good", node: dishonest(member, fakeSource{status: reporting(ocsp.Good), proofs: func(p ocsp.Proofs) ocsp.Proofs {
-			p.State = ocsp.Good
-			return p
-		}}), der: revoked, want: "revoked"},
-		{name: "another certificate's proofs", node: dishonest(member, fakeSource{proofs: func(p ocsp.Proofs) ocsp.Proofs { return old }}), der: der, want: "not-included", both: "good"},
-		{name: "no proofs", node: dishonest(member, fakeSource{proofs: func(p ocsp.Proofs) ocsp.Proofs { return ocsp.Proofs{State: ocsp.Good} }}), der: der, want: "no-evidence", both: "good"},
+		{
+			name: "a member reports a pending revocation",
+			node: dishonest(member, fakeSource{status: reporting(ocsp.Suspended)}),
+			der:  der,
+			want: "suspended",
+		},
+		{
+			name: "a non-member reports a pending revocation",
+			node: dishonest("device/ACME-1", fakeSource{status: reporting(ocsp.Suspended)}),
+			der:  der,
+			want: "not-a-responder",
+			both: "good",
+		},
+		{
+			name: "a non-member reports good, with proofs", node: dishonest("device/ACME-1", fakeSource{}), der: der,
+			want: "not-a-responder", both: "good",
+		},
+		{
+			name: "a revoked certificate reported as good",
+			node: dishonest(member, fakeSource{status: reporting(ocsp.Good), proofs: func(p ocsp.Proofs) ocsp.Proofs {
+				p.State = ocsp.Good
+				return p
+			}}),
+			der:  revoked,
+			want: "revoked",
+		},
+		{
+			name: "another certificate's proofs",
+			node: dishonest(member, fakeSource{proofs: func(p ocsp.Proofs) ocsp.Proofs { return old }}),
+			der:  der,
+			want: "not-included",
+			both: "good",
+		},
+		{
+			name: "no proofs",
+			node: dishonest(member, fakeSource{
+				proofs: func(p ocsp.Proofs) ocsp.Proofs { return ocsp.Proofs{State: ocsp.Good} },
+			}),
+			der:  der,
+			want: "no-evidence",
+			both: "good",
+		},
 		{name: "malformed proofs", node: dishonest(member, fakeSource{proofs: func(p ocsp.Proofs) ocsp.Proofs {
 			p.Status = []byte("good")
 			return p
 		}}), der: der, want: "bad-proof-file", both: "good"},
-		{name: "a published certificate reported as unknown", node: dishonest(member, fakeSource{status: func(ocsp.CertStatus) ocsp.CertStatus { return ocsp.CertStatus{} }}), der: der,
-			want: "status-not-checked", both: "good"},
-		{name: "unknown without a member's signature", node: s.impostor("device/ACME-1"), der: never, want: "no-evidence", both: "unknown-certificate"},
+		{
+			name: "a published certificate reported as unknown",
+			node: dishonest(member, fakeSource{
+				status: func(ocsp.CertStatus) ocsp.CertStatus { return ocsp.CertStatus{} },
+			}),
+			der:  der,
+			want: "status-not-checked",
+			both: "good",
+		},
+		{
+			name: "unknown without a member's signature", node: s.impostor("device/ACME-1"), der: never,
+			want: "no-evidence", both: "unknown-certificate",
+		},
 		{name: "HTTP 500", node: answers(500, ""), der: der, want: "ocsp-not-answered", both: "good"},
-		{name: "tryLater", node: answers(200, "\x30\x03\x0a\x01\x03"), der: der, want: "ocsp-not-answered", both: "good"},
+		{
+			name: "tryLater", node: answers(200, "\x30\x03\x0a\x01\x03"), der: der, want: "ocsp-not-answered",
+			both: "good",
+		},
 		{name: "an HTML page", node: answers(200, "<html>"), der: der, want: "bad-ocsp-answer", both: "good"},
-		{name: "endless", node: answers(200, strings.Repeat("\x30", 1<<20)), der: der, want: "bad-ocsp-answer", both: "good"},
+		{
+			name: "endless", node: answers(200, strings.Repeat("\x30", 1<<20)), der: der, want: "bad-ocsp-answer",
+			both: "good",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if _, _, err := newClient(t, s, c.node).Check(t.Context(), c.der); slug(err) != c.want {
@@ -214,17 +266,29 @@ func TestCheckIssuedCertificate(t *testing.T) {
 	s := newSite()
 	defer s.stop()
 	a, ctx := s.Authority("acme-ca"), context.Background()
-	org := ledgertest.Registered(s.node.Records(ctx, record.KindOrg, nil, nil), func(o *record.Org) string { return o.Name })["acme-cells"]
-	names := ledgertest.Registered(s.node.Records(ctx, record.KindNamespace, nil, nil), func(n *record.GrantedNamespace) string { return n.Value })
-	s.submit("acme-cells/admin-1 acme-cells/admin-2", s.Register(a, "acme-ca", org, names["ACME-"], names["acme-cells.example"]))
+	org := ledgertest.Registered(s.node.Records(ctx, record.KindOrg, nil, nil),
+		func(o *record.Org) string { return o.Name })["acme-cells"]
+	names := ledgertest.Registered(s.node.Records(ctx, record.KindNamespace, nil, nil),
+		func(n *record.GrantedNamespace) string { return n.Value })
+	s.submit("acme-cells/admin-1 acme-cells/admin-2",
+		s.Register(a, "acme-ca", org, names["ACME-"], names["acme-cells.example"]))
 	der := s.Issue(a, 100, "ACME-1", "acme-cells.example", "device/ACME-1")
 	index := s.submit("device/ACME-1", a.PublishBy(der))
-	url := s.with(s.responder("ca-a/responder", ocsp.NewLedgerSource(s.node), ocsp.Issuer{Certificate: a.DER, Responder: a.Delegate(s.Key("ca-a/responder").Public())}))
+	url := s.with(s.responder("ca-a/responder", ocsp.NewLedgerSource(s.node), ocsp.Issuer{
+		Certificate: a.DER,
+		Responder:   a.Delegate(s.Key("ca-a/responder").Public()),
+	}))
 	for _, c := range []struct {
 		issuers [][]byte
 		want    string
-	}{{[][]byte{s.Authority("other-ca").DER, a.DER}, "good"}, {nil, "no-evidence"}, {[][]byte{s.Authority("other-ca").DER}, "no-evidence"}} {
-		cfg := online.Config{Nodes: []string{url}, Policy: s.Policy(), MaxAge: time.Hour, Now: s.clock.Now, Issuers: c.issuers}
+	}{
+		{[][]byte{s.Authority("other-ca").DER, a.DER}, "good"},
+		{nil, "no-evidence"},
+		{[][]byte{s.Authority("other-ca").DER}, "no-evidence"},
+	} {
+		cfg := online.Config{
+			Nodes: []string{url}, Policy: s.Policy(), MaxAge: time.Hour, Now: s.clock.Now, Issuers: c.issuers,
+		}
 		client, err := online.New(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -236,8 +300,15 @@ func TestCheckIssuedCertificate(t *testing.T) {
 	}
 	// Standard clients get no answer if the node has no current responder certificate from the CA. Proofs do not need
 	// one.
-	client, err := online.New(online.Config{Nodes: []string{s.with(s.responder("ca-a/responder", ocsp.NewLedgerSource(s.node), ocsp.Issuer{Certificate: a.DER}))},
-		Policy: s.Policy(), MaxAge: time.Hour, Now: s.clock.Now, Issuers: [][]byte{a.DER}})
+	client, err := online.New(online.Config{
+		Nodes: []string{
+			s.with(s.responder("ca-a/responder", ocsp.NewLedgerSource(s.node), ocsp.Issuer{Certificate: a.DER})),
+		},
+		Policy:  s.Policy(),
+		MaxAge:  time.Hour,
+		Now:     s.clock.Now,
+		Issuers: [][]byte{a.DER},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -256,7 +327,10 @@ func TestSilentNodeTimesOut(t *testing.T) {
 		<-r.Context().Done()
 	}))
 	defer silent.Close()
-	c, err := online.New(online.Config{Nodes: []string{silent.URL, s.url}, Policy: s.Policy(), MaxAge: time.Hour, Now: s.clock.Now, Patience: 50 * time.Millisecond, HTTP: &http.Client{}})
+	c, err := online.New(online.Config{
+		Nodes: []string{silent.URL, s.url}, Policy: s.Policy(), MaxAge: time.Hour, Now: s.clock.Now,
+		Patience: 50 * time.Millisecond, HTTP: &http.Client{},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -302,7 +376,9 @@ func TestSlowNodeMayStillAnswer(t *testing.T) {
 		<-r.Context().Done()
 	}))
 	defer silent.Close()
-	c, err := online.New(online.Config{Nodes: []string{far.URL, silent.URL}, Policy: s.Policy(), MaxAge: time.Hour, Now: s.clock.Now})
+	c, err := online.New(online.Config{
+		Nodes: []string{far.URL, silent.URL}, Policy: s.Policy(), MaxAge: time.Hour, Now: s.clock.Now,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -328,7 +404,8 @@ func TestClientFollowsMemberChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	pass := httputil.NewSingleHostReverseProxy(honest)
-	hides := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // hides the earlier member sets
+	// hides the earlier member sets
+	hides := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "/records/") {
 			_, _ = io.WriteString(w, `{"records":[]}`)
 			return
@@ -336,7 +413,9 @@ func TestClientFollowsMemberChanges(t *testing.T) {
 		pass.ServeHTTP(w, r)
 	}))
 	defer hides.Close()
-	members, err := online.New(online.Config{Nodes: []string{hides.URL, s.url}, Policy: policy, MaxAge: time.Hour, Now: s.clock.Now})
+	members, err := online.New(online.Config{
+		Nodes: []string{hides.URL, s.url}, Policy: policy, MaxAge: time.Hour, Now: s.clock.Now,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -347,7 +426,8 @@ func TestClientFollowsMemberChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	places, err := answer.Lookup(t.Context(), [][]byte{der, s.Device("ACME-3", "acme-cells.example", 0)}, func(*verify.Epoch) error { return nil })
+	places, err := answer.Lookup(t.Context(), [][]byte{der, s.Device("ACME-3", "acme-cells.example", 0)},
+		func(*verify.Epoch) error { return nil })
 	if err != nil || places[0].Found == nil || len(places[1].Absent) != 1 {
 		t.Errorf("%+v, %v", places, err)
 	}
@@ -362,7 +442,9 @@ func TestClientFollowsMemberChanges(t *testing.T) {
 	}))
 	defer silent.Close()
 	fresh := func(first string) *online.Client { // a client that has not seen any change
-		c, err := online.New(online.Config{Nodes: []string{first, s.url}, Policy: policy, MaxAge: time.Hour, Now: s.clock.Now})
+		c, err := online.New(online.Config{
+			Nodes: []string{first, s.url}, Policy: policy, MaxAge: time.Hour, Now: s.clock.Now,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -373,12 +455,16 @@ func TestClientFollowsMemberChanges(t *testing.T) {
 		peers  verify.Peers
 		want   string
 	}{
-		"a staple, by the members":     {own, verify.Peers{Trust: members.Trust}, "good"},
-		"the first node hides them":    {own, verify.Peers{Trust: fresh(hides.URL).Trust}, "good"},
-		"the first node is silent":     {own, verify.Peers{Trust: fresh(silent.URL).Trust, Timeout: 3 * time.Second}, "good"},
-		"a silent node is asked first": {bare, verify.Peers{Trust: members.Trust, Source: fresh(silent.URL), Timeout: 3 * time.Second}, "good"},
-		"an answer, by the members":    {bare, verify.Peers{Trust: members.Trust, Source: members}, "good"},
-		"a staple, by the old policy":  {own, verify.Peers{}, "quorum-not-reached"},
+		"a staple, by the members":  {own, verify.Peers{Trust: members.Trust}, "good"},
+		"the first node hides them": {own, verify.Peers{Trust: fresh(hides.URL).Trust}, "good"},
+		"the first node is silent": {own, verify.Peers{
+			Trust: fresh(silent.URL).Trust, Timeout: 3 * time.Second,
+		}, "good"},
+		"a silent node is asked first": {bare, verify.Peers{
+			Trust: members.Trust, Source: fresh(silent.URL), Timeout: 3 * time.Second,
+		}, "good"},
+		"an answer, by the members":   {bare, verify.Peers{Trust: members.Trust, Source: members}, "good"},
+		"a staple, by the old policy": {own, verify.Peers{}, "quorum-not-reached"},
 	} {
 		x.peers.Policy, x.peers.MaxAge, x.peers.Now = policy, time.Hour, s.clock.Now
 		client, err := x.peers.Client(&tls.Config{ServerName: "acme-1.acme-cells.example"})
@@ -386,7 +472,8 @@ func TestClientFollowsMemberChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 		near, far := net.Pipe()
-		_ = near.SetDeadline(time.Now().Add(20 * time.Second)) // both sides may write at once after a refusal, and a pipe has no buffer
+		// both sides may write at once after a refusal, and a pipe has no buffer
+		_ = near.SetDeadline(time.Now().Add(20 * time.Second))
 		go func() { _ = tls.Server(far, &tls.Config{Certificates: []tls.Certificate{x.server}}).Handshake() }()
 		if got := slug(tls.Client(near, client).Handshake()); got != x.want {
 			t.Errorf("%s: %s, want %s", name, got, x.want)

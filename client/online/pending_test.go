@@ -18,7 +18,9 @@ func TestPendingRevocationNeedsAgreement(t *testing.T) {
 	c := nodetest.NewCluster(t, 34, 4)
 	c.Start(c.Names()...)
 	der := c.C.Device("ACME-1", "acme-cells.example", 0)
-	if _, err := c.Submit(t.Context(), "ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line")); err != nil {
+	_, err := c.Submit(t.Context(), "ca-a",
+		c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line"))
+	if err != nil {
 		t.Fatal(err)
 	}
 	c.WaitForSameHeight(t.Context())
@@ -27,7 +29,10 @@ func TestPendingRevocationNeedsAgreement(t *testing.T) {
 	for _, name := range c.Names() {
 		s := &site{Consortium: c.C, clock: clock, node: c.Node(name)}
 		key, source := name+"/responder", ocsp.NewLedgerSource(s.node)
-		for as, from := range map[string]ocsp.Source{name: source, name + " holds": fakeSource{Source: source, status: reporting(ocsp.Suspended)}} {
+		for as, from := range map[string]ocsp.Source{
+			name:            source,
+			name + " holds": fakeSource{Source: source, status: reporting(ocsp.Suspended)},
+		} {
 			mux := http.NewServeMux()
 			mux.Handle("/v1/", s.api(key))
 			mux.Handle("/ocsp", s.responder(key, from))
@@ -55,7 +60,9 @@ func TestPendingRevocationNeedsAgreement(t *testing.T) {
 		{"two against two", []string{"ca-a holds", "ca-b", "ca-c", "ca-d holds"}, "suspended"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			cfg := online.Config{Policy: c.C.Policy(), MaxAge: time.Hour, Now: clock.Now, Patience: 100 * time.Millisecond}
+			cfg := online.Config{
+				Policy: c.C.Policy(), MaxAge: time.Hour, Now: clock.Now, Patience: 100 * time.Millisecond,
+			}
 			for _, n := range x.nodes {
 				cfg.Nodes = append(cfg.Nodes, urls[n])
 			}

@@ -51,9 +51,13 @@ func newSite() *site {
 
 // responder returns an OCSP responder that signs with the named key.
 func (s *site) responder(key string, source ocsp.Source, issuers ...ocsp.Issuer) http.Handler {
-	own, err := ocsp.SelfSignedResponder(s.Key(key), key, ledgertest.Start, ledgertest.Start.Add(24*time.Hour), bytes.NewReader(make([]byte, 64)))
+	own, err := ocsp.SelfSignedResponder(s.Key(key), key, ledgertest.Start, ledgertest.Start.Add(24*time.Hour),
+		bytes.NewReader(make([]byte, 64)))
 	try(err)
-	r, err := ocsp.New(ocsp.Config{Source: source, Key: s.Key(key), Certificate: own, Issuers: issuers, Prefix: "/ocsp", Now: s.clock.Now, Staleness: 24 * time.Hour})
+	r, err := ocsp.New(ocsp.Config{
+		Source: source, Key: s.Key(key), Certificate: own, Issuers: issuers, Prefix: "/ocsp", Now: s.clock.Now,
+		Staleness: 24 * time.Hour,
+	})
 	try(err)
 	return r
 }
@@ -62,8 +66,11 @@ func (s *site) responder(key string, source ocsp.Source, issuers ...ocsp.Issuer)
 func (s *site) api(key string) http.Handler {
 	signer, err := ledger.NewSigner(s.Key(key), s.SPKI(key))
 	try(err)
-	return api.New(api.Config{Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node, AbsenceSigner: api.AbsenceSigner{Member: 1, Key: signer},
-		Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+	return api.New(api.Config{
+		Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node,
+		AbsenceSigner: api.AbsenceSigner{Member: 1, Key: signer},
+		Logger:        slog.New(slog.NewTextHandler(io.Discard, nil)),
+	})
 }
 
 // impostor starts a node that signs absence statements with a key other than the member's.
@@ -123,8 +130,10 @@ func (s *site) publish(serial string) (der []byte, index uint64) {
 }
 
 func (s *site) change(serial string, index uint64, action ledger.Action, why uint64) {
-	s.submit("acme-cells/admin-1 acme-cells/admin-2", ledgertest.Change(ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate,
-		Target: ledger.Sum(s.SPKI("device/" + serial)), LogIndex: &index, Reason: why}))
+	s.submit("acme-cells/admin-1 acme-cells/admin-2", ledgertest.Change(ledger.StatusChange{
+		Action: action, Scope: ledger.ScopeCertificate, Target: ledger.Sum(s.SPKI("device/" + serial)),
+		LogIndex: &index, Reason: why,
+	}))
 }
 
 // rotate replaces the member's cosigning key.
@@ -137,7 +146,10 @@ func (s *site) rotate() {
 
 // certificate returns a device's TLS certificate.
 func (s *site) certificate(serial string) tls.Certificate {
-	return tls.Certificate{Certificate: [][]byte{s.Device(serial, "acme-cells.example", 0)}, PrivateKey: s.Key("device/" + serial)}
+	return tls.Certificate{
+		Certificate: [][]byte{s.Device(serial, "acme-cells.example", 0)},
+		PrivateKey:  s.Key("device/" + serial),
+	}
 }
 
 func try(err error) {

@@ -69,12 +69,14 @@ func (x *Explainer) quotaMessage(ctx context.Context, daily bool) string {
 	lineLimit, lineUsed, orgLimit, orgUsed := line.QuotaTotal, x.lineUsage.Total, org.QuotaTotal, x.orgUsage.Total
 	period, flag, retry := "in total", "--quota-total", ""
 	if daily {
-		lineLimit, lineUsed, orgLimit, orgUsed = line.QuotaDay, x.lineUsage.Published, org.QuotaDay, x.orgUsage.Published
+		lineLimit, lineUsed, orgLimit, orgUsed = line.QuotaDay, x.lineUsage.Published, org.QuotaDay,
+			x.orgUsage.Published
 		period, flag, retry = "per day", "--quota-day", ", or retry after 00:00 UTC"
 	}
 	// The quota with less room is the cause. Neither may be used up, because a dry run consumes nothing.
 	if lineLimit-min(lineLimit, lineUsed) < orgLimit-min(orgLimit, orgUsed) {
-		return fmt.Sprintf("Line key %x has reached its limit of %s %s (organisation limit: %s). Register a key with a higher %s%s.",
+		return fmt.Sprintf("Line key %x has reached its limit of %s %s (organisation limit: %s). "+
+			"Register a key with a higher %s%s.",
 			x.line.Key[:4], certificates(lineLimit), period, thousands(orgLimit), flag, retry)
 	}
 	return fmt.Sprintf("Organisation %s has reached its limit of %s %s. Ask the members to raise the limit%s.",

@@ -53,7 +53,8 @@ func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) st
 	cert, err := (&ledger.Publish{Certificate: der, CA: p.CA}).Parse()
 	if err != nil {
 		if other, otherErr := profile.Read(der); p.CA == nil && otherErr == nil && other.Issued() {
-			return fmt.Sprintf("the CA %s issued it; name that CA's certificate with --ca", profile.FormatName(other.Issuer))
+			return fmt.Sprintf("the CA %s issued it; name that CA's certificate with --ca",
+				profile.FormatName(other.Issuer))
 		}
 		if refusal, ok := err.(*reason.Error); ok && refusal.Code == code {
 			return refusal.Detail
@@ -72,13 +73,21 @@ func (x *Explainer) Detail(ctx context.Context, der []byte, code reason.Code) st
 		if v == nil {
 			continue
 		}
-		endorser := state.Endorsement{Key: v.Key, CA: v.CA, Line: v.Line, Organisation: v.Organisation, Namespaces: v.Namespaces}
-		if _, refusal := state.Candidate(endorser, false, p.Profile, cert, ledger.MillisOf(p.Now())); refusal != nil && refusal.Code == code {
+		endorser := state.Endorsement{
+			Key:          v.Key,
+			CA:           v.CA,
+			Line:         v.Line,
+			Organisation: v.Organisation,
+			Namespaces:   v.Namespaces,
+		}
+		_, refusal := state.Candidate(endorser, false, p.Profile, cert, ledger.MillisOf(p.Now()))
+		if refusal != nil && refusal.Code == code {
 			return refusal.Detail + scope(v, code)
 		}
 	}
 	if prof, ok := profile.ByID(uint16(p.Profile)); ok && x.ca == nil && x.line == nil {
-		if refusal, ok := prof.Check(cert, uint64(ledger.MillisOf(p.Now())), profile.Grant{}).(*reason.Error); ok && refusal.Code == code {
+		refusal, ok := prof.Check(cert, uint64(ledger.MillisOf(p.Now())), profile.Grant{}).(*reason.Error)
+		if ok && refusal.Code == code {
 			return refusal.Detail
 		}
 	}
@@ -134,12 +143,14 @@ func (x *Explainer) conflict(cert *profile.Certificate, code reason.Code) string
 		}
 	case reason.NameNotOwned: // the namespace has changed, or the line key is not known
 		return fmt.Sprintf("one of %q", slices.Concat(cert.DNSNames, cert.OtherHosts()))
-	case reason.SerialNotOwned, reason.DeviceHasAnotherKey, reason.DeviceRetired, reason.InstanceOfAnother, reason.InstanceHasAnotherName:
+	case reason.SerialNotOwned, reason.DeviceHasAnotherKey, reason.DeviceRetired, reason.InstanceOfAnother,
+		reason.InstanceHasAnotherName:
 		if id, ok := cert.Instance(); ok {
 			return "instance id " + id.String()
 		}
 		if code == reason.DeviceHasAnotherKey && cert.Issued() && x.registration.Identifier.Source == ledger.FromNames {
-			return fmt.Sprintf("device serial %q; if devices share it, see quorate org ca register --device-id", cert.DeviceSerial)
+			return fmt.Sprintf("device serial %q; if devices share it, see quorate org ca register --device-id",
+				cert.DeviceSerial)
 		}
 		return fmt.Sprintf("device serial %q", cert.DeviceSerial)
 	case reason.CertIDTaken:
@@ -150,7 +161,8 @@ func (x *Explainer) conflict(cert *profile.Certificate, code reason.Code) string
 		return cert.SigAlg.String()
 	case reason.TooManyCertificates:
 		return fmt.Sprintf("key %x has %d certificates", cert.Key.ID(), record.MaxCertificatesPerKey)
-	case reason.KeyOfAnotherOwner, reason.KeyOfAnotherDevice, reason.KeyBlocklisted, reason.KeySuspended, reason.KeySuperseded,
+	case reason.KeyOfAnotherOwner, reason.KeyOfAnotherDevice, reason.KeyBlocklisted, reason.KeySuspended,
+		reason.KeySuperseded,
 		reason.KeyOfTheConsortium:
 		return fmt.Sprintf("key %x", cert.Key.ID())
 	}
@@ -166,13 +178,15 @@ func (x *Explainer) quotas(daily bool) string {
 		return fmt.Sprintf("%d in total", total)
 	}
 	org := func(v *client.EndorserRegistration) string {
-		return fmt.Sprintf("%s may publish %s", v.Organisation.Name, limit(v.Organisation.QuotaDay, v.Organisation.QuotaTotal))
+		return fmt.Sprintf("%s may publish %s",
+			v.Organisation.Name, limit(v.Organisation.QuotaDay, v.Organisation.QuotaTotal))
 	}
 	switch {
 	case x.ca != nil:
 		return org(x.ca)
 	case x.line != nil:
-		return fmt.Sprintf("line key %x may publish %s, and %s", x.line.Key[:4], limit(x.line.Line.QuotaDay, x.line.Line.QuotaTotal), org(x.line))
+		return fmt.Sprintf("line key %x may publish %s, and %s",
+			x.line.Key[:4], limit(x.line.Line.QuotaDay, x.line.Line.QuotaTotal), org(x.line))
 	}
 	return ""
 }

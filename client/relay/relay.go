@@ -34,8 +34,9 @@ type Channel interface {
 	ledger.Submitter
 }
 
-// Round relays what the channel lacks: new member sets, changed statuses of imported certificates, and statuses that are
-// due for a refresh. It submits only what passes a dry run, so a dishonest node of the main channel cannot fill the log.
+// Round relays what the channel lacks: new member sets, changed statuses of imported certificates, and statuses that
+// are due for a refresh. It submits only what passes a dry run, so a dishonest node of the main channel cannot fill the
+// log.
 func Round(ctx context.Context, main record.Reader, channel Channel, key ledger.Signer, now time.Time) error {
 	if err := followMembers(ctx, main, channel, key, now, false); err != nil {
 		return fmt.Errorf("relaying the main channel's members: %w", err)
@@ -82,10 +83,12 @@ func Needed(ctx context.Context, channel record.Reader, now time.Time) (map[uint
 	return chunks, nil
 }
 
-// Import imports DER certificates from the main channel for the organisation of keys, which are enough admins or a service
-// key with ledger.RightAccept. If main is nil, it removes the organisation's imports instead. It stops at the first
-// failure, and returns how many certificates came before it. Repeating an import is harmless.
-func Import(ctx context.Context, main, channel *client.Client, ders [][]byte, now time.Time, keys ...ledger.Signer) (done int, _ error) {
+// Import imports DER certificates from the main channel for the organisation of keys, which are enough admins or a
+// service key with ledger.RightAccept. If main is nil, it removes the organisation's imports instead. It stops at the
+// first failure, and returns how many certificates came before it. Repeating an import is harmless.
+func Import(
+	ctx context.Context, main, channel *client.Client, ders [][]byte, now time.Time, keys ...ledger.Signer,
+) (done int, _ error) {
 	org, _, err := channel.Registry().KeyOwner(ctx, keys[0].KeyID())
 	if err == nil && main != nil {
 		err = followMembers(ctx, main, channel, keys[0], now, true)
@@ -153,7 +156,8 @@ func find(ctx context.Context, main record.Reader, der []byte) (uint64, error) {
 			return k.Certificates[i].LogIndex, nil
 		}
 	}
-	return 0, reason.New(reason.NotFound, "the main channel has no identity certificate %x with a proven key", ledger.Sum(der))
+	return 0, reason.New(reason.NotFound, "the main channel has no identity certificate %x with a proven key",
+		ledger.Sum(der))
 }
 
 // status returns the operation that relays a chunk, and the extra data of its proof.
@@ -173,14 +177,17 @@ func status(ctx context.Context, main record.Reader, chunk uint64) ([]byte, *led
 
 // followMembers brings the channel up to the main channel's current member set. Genesis has only the hash of
 // the first set, whose document is not needed before an import or a change.
-func followMembers(ctx context.Context, main record.Reader, channel Channel, key ledger.Signer, now time.Time, importing bool) error {
+func followMembers(
+	ctx context.Context, main record.Reader, channel Channel, key ledger.Signer, now time.Time, importing bool,
+) error {
 	var bodies [][]byte
 	var ours, theirs record.Channel
 	get := record.GetterOf(ctx, channel)
 	if _, err := get.Into(record.KindChannel, nil, &ours); err != nil || ours.MainSet == nil {
 		return cmp.Or(err, error(reason.New(reason.MainProof, "this channel has no main channel")))
 	}
-	if _, err := record.GetterOf(ctx, main).Into(record.KindChannel, nil, &theirs); err != nil || theirs.Channel != *ours.Main {
+	if _, err := record.GetterOf(ctx, main).Into(record.KindChannel, nil, &theirs); err != nil ||
+		theirs.Channel != *ours.Main {
 		return cmp.Or(err, error(reason.New(reason.MainProof, "the node serves another consortium")))
 	}
 	known, err := get(record.KindMainSet, ours.MainSet[:])
@@ -198,7 +205,9 @@ func followMembers(ctx context.Context, main record.Reader, channel Channel, key
 	if links == nil { // The first set has no record until it is replaced.
 		links = []ledger.MemberSetLink{{Document: theirs.MemberSet}}
 	}
-	first := slices.IndexFunc(links, func(l ledger.MemberSetLink) bool { return ledger.Sum(l.Document) == *ours.MainSet })
+	first := slices.IndexFunc(links, func(l ledger.MemberSetLink) bool {
+		return ledger.Sum(l.Document) == *ours.MainSet
+	})
 	if first < 0 {
 		return reason.New(reason.MainProofOld, "the node does not have the member set that this channel knows")
 	}
@@ -215,7 +224,8 @@ func followMembers(ctx context.Context, main record.Reader, channel Channel, key
 	return submit(ctx, channel, key, now, append(bodies, body))
 }
 
-// submit submits the operations that a dry run accepts. It fails if one is invalid, but not if another member was faster.
+// submit submits the operations that a dry run accepts. It fails if one is invalid, but not if another member was
+// faster.
 func submit(ctx context.Context, channel Channel, key ledger.Signer, now time.Time, bodies [][]byte) (refusal error) {
 	var parts [][][]byte
 	for some := range slices.Chunk(bodies, maxBodies) {

@@ -38,7 +38,10 @@ func newWorldOf(t testing.TB, members int) *world {
 	f, governors := private.GenesisConfig(1, quotas)
 	f.Channel, f.Main, f.MainSet, f.Private = "b2b", main.Channel, new(ledger.Sum(ledger.Encode(main.Set))), true
 	testkit.Must(0, private.Use(f, governors))
-	w := &world{Chronicle: ledgertest.NewChronicle(private), t: t, main: ledgertest.NewChronicle(main), set: main.Set, now: ledgertest.Start}
+	w := &world{
+		Chronicle: ledgertest.NewChronicle(private), t: t, main: ledgertest.NewChronicle(main), set: main.Set,
+		now: ledgertest.Start,
+	}
 	w.Cosign(w.now, "ca-a")
 	w.pass(time.Minute)
 	return w
@@ -55,7 +58,8 @@ func (w *world) Submit(_ context.Context, raw []byte) (ledger.Result, error) {
 	before := w.Fork()
 	w.now = w.now.Add(time.Second)
 	results := w.Block(w.now, state.Direct{}, raw)
-	if folded := testkit.Must(state.Fold(before.State, w.Entries[len(before.Entries):])); !reflect.DeepEqual(folded.Writes(), w.State.Writes()) {
+	folded := testkit.Must(state.Fold(before.State, w.Entries[len(before.Entries):]))
+	if !reflect.DeepEqual(folded.Writes(), w.State.Writes()) {
 		w.t.Fatal("applying the entries wrote other records than executing the block")
 	}
 	w.Cosign(w.now, "ca-a")
@@ -63,7 +67,8 @@ func (w *world) Submit(_ context.Context, raw []byte) (ledger.Result, error) {
 }
 
 func (w *world) DryRun(_ context.Context, raw []byte) ([]ledger.Verdict, error) {
-	return state.Try(w.State, testkit.Must(ledger.ParseSubmission(raw, ledger.ForDryRun)), ledger.MillisOf(w.now), state.Direct{})
+	return state.Try(w.State, testkit.Must(ledger.ParseSubmission(raw, ledger.ForDryRun)), ledger.MillisOf(w.now),
+		state.Direct{})
 }
 
 func (w *world) tx(c *ledgertest.Consortium, body []byte, signers []string) []byte {
@@ -99,18 +104,26 @@ type device struct {
 
 func (w *world) publish(serial string) device {
 	der := w.main.C.Device(serial, "acme-cells.example", 0)
-	return device{der, ledger.Sum(w.main.C.SPKI("device/" + serial)), w.onMain(ledgertest.Publish(der), "acme-cells/line")}
+	return device{der, ledger.Sum(w.main.C.SPKI("device/" + serial)),
+		w.onMain(ledgertest.Publish(der), "acme-cells/line")}
 }
 
 func (w *world) change(d device, action ledger.Action, why uint64, previous *uint64) *uint64 {
-	change := ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate, Target: d.key, LogIndex: &d.logIndex, Reason: why, Previous: previous}
+	change := ledger.StatusChange{
+		Action: action, Scope: ledger.ScopeCertificate, Target: d.key, LogIndex: &d.logIndex, Reason: why,
+		Previous: previous,
+	}
 	return new(w.onMain(ledger.EncodeBody(ledger.OpStatus, change), acme...))
 }
 
 var acme, other = []string{"acme-cells/admin-1", "acme-cells/admin-2"}, []string{"other-cells/admin-1"}
 
 func (w *world) importOf(d device, org string) []byte {
-	return ledger.EncodeBody(ledger.OpImport, ledger.Import{Organisation: w.C.Org(org), Certificate: d.der, Receipt: testkit.Must(w.main.Receipt(w.t.Context(), d.logIndex))})
+	return ledger.EncodeBody(ledger.OpImport, ledger.Import{
+		Organisation: w.C.Org(org),
+		Certificate:  d.der,
+		Receipt:      testkit.Must(w.main.Receipt(w.t.Context(), d.logIndex)),
+	})
 }
 
 func (w *world) removal(d device, org string) []byte {
@@ -207,7 +220,10 @@ func TestLostCertificatesGetNoStatus(t *testing.T) {
 			var fresh []device
 			for i := range 16 {
 				serial := fmt.Sprint("ACME-N", i)
-				fresh = append(fresh, device{der: kept.C.Device(serial, "acme-cells.example", 0), key: ledger.Sum(kept.C.SPKI("device/" + serial))})
+				fresh = append(fresh, device{
+					der: kept.C.Device(serial, "acme-cells.example", 0),
+					key: ledger.Sum(kept.C.SPKI("device/" + serial)),
+				})
 				bodies = append(bodies, ledgertest.Publish(fresh[i].der))
 			}
 			w.main, w.now = kept, w.now.Add(time.Minute)
@@ -218,7 +234,9 @@ func TestLostCertificatesGetNoStatus(t *testing.T) {
 			w.expect(reason.MainProof, lateImport, other...)
 			for _, d := range lost[1:] { // The first one's index may have gone to the transaction's own entry.
 				w.wantGood(d, false)
-				heir := fresh[slices.IndexFunc(result.Verdicts, func(v ledger.Verdict) bool { return v.LogIndex == d.logIndex })]
+				heir := fresh[slices.IndexFunc(result.Verdicts, func(v ledger.Verdict) bool {
+					return v.LogIndex == d.logIndex
+				})]
 				heir.logIndex = d.logIndex
 				w.expect(reason.Accepted, w.importOf(heir, "acme-cells"), acme...)
 				w.wantGood(heir, true)
@@ -289,7 +307,8 @@ func TestFollowsTheMainChannelsMembers(t *testing.T) {
 	for _, name := range []string{"ca-a", "ca-b"} {
 		document := c.After(w.set, c.Rotates(name, 2, ledger.KeyLog, ledger.KeyCosigning))
 		w.now, w.nonce = w.now.Add(time.Second), w.nonce+2
-		w.main.Block(w.now, state.Direct{}, c.ChangeMembers(w.set, document, w.now, w.nonce, uint64(len(w.main.Entries)))...)
+		w.main.Block(w.now, state.Direct{},
+			c.ChangeMembers(w.set, document, w.now, w.nonce, uint64(len(w.main.Entries)))...)
 		w.set = testkit.Must(ledger.ParseMemberSet(document))
 		w.main.Elect(w.set)
 	}
@@ -317,10 +336,14 @@ func FuzzRelay(f *testing.F) {
 	w.pass(time.Minute)
 	f.Add(w.status(w.main))
 	f.Add(w.importOf(d, "other-cells"))
-	f.Add(ledger.EncodeBody(ledger.OpRelay, ledger.Relay{Members: new(w.main.C.SignedByAll(w.set, w.main.C.After(w.set, ledgertest.Leaves("ca-b"))))}))
+	f.Add(ledger.EncodeBody(ledger.OpRelay, ledger.Relay{
+		Members: new(w.main.C.SignedByAll(w.set, w.main.C.After(w.set, ledgertest.Leaves("ca-b")))),
+	}))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		if op, _, err := ledger.ParseBody(body); err == nil && len(body) <= ledger.MaxBody && (op == ledger.OpRelay || op == ledger.OpImport) {
-			testkit.Must(w.DryRun(t.Context(), w.C.Tx(w.now, ledgertest.TxOptions{Purpose: ledger.ForDryRun}, [][]byte{body}, other...)))
+		op, _, err := ledger.ParseBody(body)
+		if err == nil && len(body) <= ledger.MaxBody && (op == ledger.OpRelay || op == ledger.OpImport) {
+			testkit.Must(w.DryRun(t.Context(),
+				w.C.Tx(w.now, ledgertest.TxOptions{Purpose: ledger.ForDryRun}, [][]byte{body}, other...)))
 		}
 	})
 }
@@ -334,7 +357,9 @@ func TestOnlyMembersRelayBeyondTheAllowance(t *testing.T) {
 		w.expect(reason.Accepted, w.status(w.main), signers...)
 		for key := range w.State.Writes() {
 			if strings.Contains(key, state.AllowancePrefix) {
-				w.State.Writes()[key] = ledger.Encode(record.Usage{Bytes: record.ByteCount{Used: 1 << 40, Second: uint64(w.now.Unix())}})
+				w.State.Writes()[key] = ledger.Encode(record.Usage{
+					Bytes: record.ByteCount{Used: 1 << 40, Second: uint64(w.now.Unix())},
+				})
 			}
 		}
 		w.publish("ACME-3")

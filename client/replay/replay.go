@@ -1,5 +1,6 @@
-// Package replay runs admission rules again on the submissions of a log. [Try] shows what a new rule would have changed,
-// and [Why] recovers the message of a rule that refused a certificate. Both run on a client, and decide nothing on the ledger.
+// Package replay runs admission rules again on the submissions of a log. [Try] shows what a new rule would have
+// changed, and [Why] recovers the message of a rule that refused a certificate. Both run on a client, and decide
+// nothing on the ledger.
 package replay
 
 import (
@@ -93,7 +94,12 @@ func newReplayer(ctx context.Context, c *client.Client) (*replayer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &replayer{client: c, engine: policies.NewEngine(), history: history, endorsers: map[endorser]*client.EndorserRegistration{}}, nil
+	return &replayer{
+		client:    c,
+		engine:    policies.NewEngine(),
+		history:   history,
+		endorsers: map[endorser]*client.EndorserRegistration{},
+	}, nil
 }
 
 // registration returns an endorser's registration, or nil if it is not registered.
@@ -120,7 +126,9 @@ func (j *replayer) registration(ctx context.Context, by endorser) (v *client.End
 }
 
 // candidate rebuilds the input that the rules received for a certificate in a block.
-func (j *replayer) candidate(v *client.EndorserRegistration, rekey bool, prof uint64, der []byte, b blockInfo) (*ledger.Candidate, *reason.Error) {
+func (j *replayer) candidate(
+	v *client.EndorserRegistration, rekey bool, prof uint64, der []byte, b blockInfo,
+) (*ledger.Candidate, *reason.Error) {
 	parse := profile.Parse
 	if v.CA {
 		parse = profile.ParseIssued
@@ -136,7 +144,9 @@ func (j *replayer) candidate(v *client.EndorserRegistration, rekey bool, prof ui
 
 // refuses returns the first rule that refuses a candidate at a height. If overrides has a rule for a scope, that rule
 // is used in place of the ledger's.
-func (j *replayer) refuses(c *ledger.Candidate, prof uint64, owner ledger.OrgID, height uint64, overrides map[ledger.RuleScope]ledger.Rule) (client.RuleText, ledger.RuleVerdict, error) {
+func (j *replayer) refuses(
+	c *ledger.Candidate, prof uint64, owner ledger.OrgID, height uint64, overrides map[ledger.RuleScope]ledger.Rule,
+) (client.RuleText, ledger.RuleVerdict, error) {
 	for _, scope := range ledger.Scopes(prof, owner) {
 		r, ok := ruleAt(j.history, scope, height)
 		rule := overrides[scope]
@@ -156,8 +166,8 @@ func (j *replayer) refuses(c *ledger.Candidate, prof uint64, owner ledger.OrgID,
 	return client.RuleText{}, ledger.RuleVerdict{Code: reason.Accepted}, nil
 }
 
-// findEndorser finds the endorser of a refused operation among its signers. That is the first line key. If there is none
-// and a rule refused the operation, it is the organisation whose admins signed, because admins endorse rekeys.
+// findEndorser finds the endorser of a refused operation among its signers. That is the first line key. If there is
+// none and a rule refused the operation, it is the organisation whose admins signed, because admins endorse rekeys.
 // Otherwise the result is zero.
 func (j *replayer) findEndorser(ctx context.Context, signers []ledger.Hash, code reason.Code) (endorser, error) {
 	for _, id := range signers {
@@ -253,7 +263,8 @@ func (j *replayer) why(ctx context.Context, der []byte, refused *wire.Refused) (
 	}
 	c, rejection := j.candidate(v, refused.Rekey != nil, refused.Profile, der, b)
 	if rejection != nil {
-		out.Unknown = fmt.Sprintf("with today's registrations, the certificate is refused with %s before any rule runs", rejection.Code)
+		out.Unknown = fmt.Sprintf("with today's registrations, the certificate is refused with %s before any rule runs",
+			rejection.Code)
 		return out, nil
 	}
 	r, refusal, err := j.refuses(c, refused.Profile, v.Line.Owner, b.height, nil)
@@ -274,7 +285,8 @@ func (j *replayer) endorserOfRefused(ctx context.Context, refused *wire.Refused)
 	if err != nil {
 		return nil, err
 	}
-	env, err := ledger.ParseEnvelope(entry.Tx.Envelope, ledger.ForLedger) // The client has verified that the entry is a transaction.
+	// The client has verified that the entry is a transaction.
+	env, err := ledger.ParseEnvelope(entry.Tx.Envelope, ledger.ForLedger)
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,10 @@ func TestTry(t *testing.T) {
 		"the whole log":                           {Config{Last: 100}, 2},
 		"only the last submission":                {Config{Last: 1}, 1},
 		"only the last entry, which ends a block": {Config{Last: 100, Reach: 1}, 0},
-		"another organisation":                    {Config{Last: 100, Scope: ledger.RuleScope{Organisation: ledger.OrgID{1}}}, 0},
+		"another organisation": {Config{
+			Last:  100,
+			Scope: ledger.RuleScope{Organisation: ledger.OrgID{1}},
+		}, 0},
 	} {
 		x.cfg.Rule = rule
 		got, err := Try(t.Context(), net.Client, x.cfg)

@@ -204,7 +204,12 @@ func (t *trial) attempts(ctx context.Context, e wire.Event) (out []attempt, err 
 		_, args, err := ledger.ParseBody(entry.Op.Body)
 		if p := ledger.PublicationOf(args); err == nil && p != nil && p.Profile != ledger.OperatorProfile {
 			_, rekey := args.(*ledger.Rekey)
-			out = append(out, attempt{logIndex: e.LogIndex, by: endorserOf(p, &entry.Op.Effects), rekey: rekey, body: p})
+			out = append(out, attempt{
+				logIndex: e.LogIndex,
+				by:       endorserOf(p, &entry.Op.Effects),
+				rekey:    rekey,
+				body:     p,
+			})
 		}
 	case entry.Tx != nil:
 		env, err := ledger.ParseEnvelope(entry.Tx.Envelope, ledger.ForLedger)
@@ -243,7 +248,9 @@ func endorserOf(p *ledger.Publish, e *ledger.Effects) endorser {
 // refused describes a refused operation. Its body is not on the log, so the endorser comes from a certificate that the
 // user supplied, or from the signers. An unknown operation with several signers counts only if a rule refused it, as
 // happens with a rekey.
-func (t *trial) refused(ctx context.Context, signers []ledger.Hash, body ledger.Hash, code reason.Code) (attempt, error) {
+func (t *trial) refused(
+	ctx context.Context, signers []ledger.Hash, body ledger.Hash, code reason.Code,
+) (attempt, error) {
 	a := attempt{code: code}
 	if p, ok := t.given[body]; ok {
 		if a.body = &p; p.CA != nil {
@@ -268,7 +275,8 @@ func (t *trial) within(ctx context.Context, a attempt) (bool, error) {
 	case err != nil:
 		return false, err
 	case v == nil && a.code.OK():
-		return false, reason.New(reason.AnswerNotTrusted, "the node does not know the endorser of the certificate at log index %d", a.logIndex)
+		return false, reason.New(reason.AnswerNotTrusted,
+			"the node does not know the endorser of the certificate at log index %d", a.logIndex)
 	case v == nil:
 		return false, nil // Without an endorser, the operation was not a certificate submission.
 	}
@@ -279,7 +287,8 @@ func (t *trial) within(ctx context.Context, a attempt) (bool, error) {
 }
 
 func (t *trial) evaluateAll(ctx context.Context, all []attempt) error {
-	t.out.Profile, t.out.Submissions, t.out.Changes, t.out.NotValidated, t.out.Passed = t.Scope.Profile, len(all), []Change{}, map[string]int{}, map[string]int{}
+	t.out.Profile, t.out.Submissions, t.out.Changes, t.out.NotValidated, t.out.Passed = t.Scope.Profile, len(all),
+		[]Change{}, map[string]int{}, map[string]int{}
 	if !t.Scope.Organisation.IsZero() {
 		t.out.Organisation = t.Scope.Organisation.String()
 	}
@@ -320,7 +329,9 @@ func (t *trial) evaluate(ctx context.Context, a attempt) error {
 	t.out.MostWork, t.out.MostSize = max(t.out.MostWork, cost.Work), max(t.out.MostSize, cost.Size)
 	if !a.code.OK() {
 		// A rule refused the submission. Check whether all rules together would accept it now.
-		if _, verdict, err = t.refuses(c, a.body.Profile, v.Line.Owner, a.height, map[ledger.RuleScope]ledger.Rule{t.Scope: t.Rule}); err != nil {
+		_, verdict, err = t.refuses(c, a.body.Profile, v.Line.Owner, a.height,
+			map[ledger.RuleScope]ledger.Rule{t.Scope: t.Rule})
+		if err != nil {
 			return err
 		}
 	}
@@ -328,8 +339,16 @@ func (t *trial) evaluate(ctx context.Context, a attempt) error {
 		return nil
 	}
 	sum := ledger.Sum(a.body.Certificate)
-	x := Change{LogIndex: a.logIndex, Time: a.time.Time(), Would: "accept", Was: a.code.String(), Profile: a.body.Profile, Owner: v.Organisation.Name,
-		Device: c.DeviceSerial + c.Instance, Certificate: hex.EncodeToString(sum[:])}
+	x := Change{
+		LogIndex:    a.logIndex,
+		Time:        a.time.Time(),
+		Would:       "accept",
+		Was:         a.code.String(),
+		Profile:     a.body.Profile,
+		Owner:       v.Organisation.Name,
+		Device:      c.DeviceSerial + c.Instance,
+		Certificate: hex.EncodeToString(sum[:]),
+	}
 	if !verdict.Code.OK() {
 		x.Would, x.Reason, x.Sentence = "refuse", verdict.Code.String(), verdict.Text
 	}

@@ -182,7 +182,8 @@ func (cfg *Config) issue(set *ledger.MemberSet) (*Report, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", m.Name, err)
 		}
-		der, err := ocsp.DelegatedResponder(cfg.CA, cfg.Key, key, m.Name+" OCSP responder", notBefore, report.NotAfter, rand.Reader)
+		der, err := ocsp.DelegatedResponder(cfg.CA, cfg.Key, key, m.Name+" OCSP responder", notBefore,
+			report.NotAfter, rand.Reader)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", m.Name, err)
 		}
@@ -212,11 +213,13 @@ func (cfg *Config) confirm(ctx context.Context, node string, der []byte) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	raw, _, err := online.Ask(ctx, cmp.Or(cfg.HTTP, outbound.Named()), strings.TrimRight(node, "/"), online.Question{Certificate: der, Issuer: cfg.CA.Raw})
+	raw, _, err := online.Ask(ctx, cmp.Or(cfg.HTTP, outbound.Named()), strings.TrimRight(node, "/"),
+		online.Question{Certificate: der, Issuer: cfg.CA.Raw})
 	if len(raw) == 0 {
 		return err // an error that comes with an answer only says that the certificate is not published
 	}
-	answer, err := xocsp.ParseResponseForCert(raw, cert, nil) // It cannot verify every CA's signature, and that is on cert.
+	// It cannot verify every CA's signature, and that is on cert.
+	answer, err := xocsp.ParseResponseForCert(raw, cert, nil)
 	if err != nil {
 		return reason.New(reason.BadOCSPAnswer, "%v", err)
 	}

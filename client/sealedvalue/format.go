@@ -22,7 +22,8 @@ const (
 	secretSize = 32
 	checkSize  = 32
 	wrapSize   = 1120 + secretSize + 16 // HPKE's encapsulated key, the secret and the tag
-	blockSize  = 256                    // the content is padded to a multiple of this, which hides the length of a number
+	// the content is padded to a multiple of this, which hides the length of a number
+	blockSize = 256
 )
 
 const label = "quorate/sealed-value/1"
@@ -78,7 +79,8 @@ func (e *envelope) wrap(secret, public []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	sender, err := circl.NewSuite(circl.KEM_XWING, circl.KDF_HKDF_SHA256, circl.AEAD_AES256GCM).NewSender(key, e.binding())
+	sender, err := circl.NewSuite(circl.KEM_XWING, circl.KDF_HKDF_SHA256, circl.AEAD_AES256GCM).NewSender(key,
+		e.binding())
 	if err != nil {
 		return nil, err
 	}
@@ -117,12 +119,14 @@ func (e *envelope) isSecret(secret []byte) bool {
 // unwrap returns the secret that recipient i finds with its private key.
 func (e *envelope) unwrap(i int, key hpke.PrivateKey) ([]byte, error) {
 	if start := checkSize + i*wrapSize; start+wrapSize <= len(e.ciphertext) {
-		secret, err := hpke.Open(key, hpke.HKDFSHA256(), hpke.AES256GCM(), e.binding(), e.ciphertext[start:start+wrapSize])
+		secret, err := hpke.Open(key, hpke.HKDFSHA256(), hpke.AES256GCM(), e.binding(),
+			e.ciphertext[start:start+wrapSize])
 		if err == nil && e.isSecret(secret) {
 			return secret, nil
 		}
 	}
-	return nil, reason.New(reason.BadSealedValue, "%s did not encrypt %s to the key that it names for %s; ask it for a proof of the value",
+	return nil, reason.New(reason.BadSealedValue,
+		"%s did not encrypt %s to the key that it names for %s; ask it for a proof of the value",
 		e.Sender, e.Ref, e.Recipients[i].Organisation)
 }
 
@@ -135,7 +139,8 @@ func (e *envelope) decrypt(secret []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	padded, err := gcm.Open(nil, nonce, e.ciphertext[min(checkSize+len(e.Recipients)*wrapSize, len(e.ciphertext)):], nil)
+	padded, err := gcm.Open(nil, nonce, e.ciphertext[min(checkSize+len(e.Recipients)*wrapSize, len(e.ciphertext)):],
+		nil)
 	content, ok := bytes.CutSuffix(bytes.TrimRight(padded, "\x00"), []byte{0x80})
 	if err != nil || !ok || e.commit(secret, content) != e.Commitment {
 		return nil, reason.New(reason.CommitmentMismatch, "the content of %s does not match its commitment", e.Ref)

@@ -43,7 +43,8 @@ func openAs(e *envelope, i int, key hpke.PrivateKey) string {
 
 // TestVector fails if the format or a library's encapsulation changes, which would make old values look forged.
 func TestVector(t *testing.T) {
-	const want = "3c613089b2609fb04132e20613598baad77911fcd320263bc7af88a9beef0cb5 0b7542c2f04ca1baff96d95cf82211d17f6b6fb1d8061e38bf3a2f9fa7be9783"
+	const want = "3c613089b2609fb04132e20613598baad77911fcd320263bc7af88a9beef0cb5 " +
+		"0b7542c2f04ca1baff96d95cf82211d17f6b6fb1d8061e38bf3a2f9fa7be9783"
 	e, _ := sample("price 5")
 	sum := ledger.Sum(e.ciphertext)
 	if got := fmt.Sprintf("%x %x", e.Commitment[:], sum[:]); got != want {
@@ -53,7 +54,9 @@ func TestVector(t *testing.T) {
 
 func TestPadding(t *testing.T) {
 	empty, _ := sample("")
-	for _, content := range []string{"", "5", "\x80", "500\x80\x00\x00", "\xc2", string(make([]byte, 255)), string(make([]byte, 256))} {
+	for _, content := range []string{
+		"", "5", "\x80", "500\x80\x00\x00", "\xc2", string(make([]byte, 255)), string(make([]byte, 256)),
+	} {
 		e, keys := sample(content)
 		if got := openAs(e, 1, keys[1]); got != content {
 			t.Errorf("got %q, want %q", got, content)
@@ -71,16 +74,20 @@ func TestDishonestSender(t *testing.T) {
 		cheat func(*envelope)
 		want  []string // for a and b
 	}{
-		"honest":           {func(*envelope) {}, []string{"price 5", "price 5"}},
-		"another content":  {func(e *envelope) { e.ciphertext = testkit.Must(e.encrypt(filled(9), []byte("price 6"))) }, []string{mismatch, mismatch}},
-		"a damaged body":   {func(e *envelope) { e.ciphertext[len(e.ciphertext)-1]++ }, []string{mismatch, mismatch}},
-		"no body":          {func(e *envelope) { e.ciphertext = e.ciphertext[:checkSize+wrapSize] }, []string{mismatch, unreadable}},
-		"garbage for b":    {func(e *envelope) { second(e)[5]++ }, []string{mismatch, unreadable}},
-		"b's own secret":   {func(e *envelope) { copy(second(e), testkit.Must(e.wrap(filled(8), e.publicKeys[1]))) }, []string{mismatch, unreadable}},
-		"copied by c":      {func(e *envelope) { e.Sender = "c" }, []string{unreadable, unreadable}},
-		"another context":  {func(e *envelope) { e.Context = "test/2" }, []string{unreadable, unreadable}},
-		"another channel":  {func(e *envelope) { e.channel[0]++ }, []string{unreadable, unreadable}},
-		"other recipients": {func(e *envelope) { e.Recipients[0].Organisation = "c" }, []string{unreadable, unreadable}},
+		"honest": {func(*envelope) {}, []string{"price 5", "price 5"}},
+		"another content": {func(e *envelope) { e.ciphertext = testkit.Must(e.encrypt(filled(9), []byte("price 6"))) },
+			[]string{mismatch, mismatch}},
+		"a damaged body": {func(e *envelope) { e.ciphertext[len(e.ciphertext)-1]++ }, []string{mismatch, mismatch}},
+		"no body": {func(e *envelope) { e.ciphertext = e.ciphertext[:checkSize+wrapSize] },
+			[]string{mismatch, unreadable}},
+		"garbage for b": {func(e *envelope) { second(e)[5]++ }, []string{mismatch, unreadable}},
+		"b's own secret": {func(e *envelope) { copy(second(e), testkit.Must(e.wrap(filled(8), e.publicKeys[1]))) },
+			[]string{mismatch, unreadable}},
+		"copied by c":     {func(e *envelope) { e.Sender = "c" }, []string{unreadable, unreadable}},
+		"another context": {func(e *envelope) { e.Context = "test/2" }, []string{unreadable, unreadable}},
+		"another channel": {func(e *envelope) { e.channel[0]++ }, []string{unreadable, unreadable}},
+		"other recipients": {func(e *envelope) { e.Recipients[0].Organisation = "c" },
+			[]string{unreadable, unreadable}},
 	} {
 		e, keys := sample("price 5")
 		test.cheat(e)

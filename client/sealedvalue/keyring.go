@@ -35,7 +35,8 @@ func (k Keyring) generate() (public []byte, _ error) {
 		return nil, err
 	}
 	public = key.PublicKey().Bytes()
-	if err := durable.Create(k.file(sha256.Sum256(public)), pem.EncodeToMemory(&pem.Block{Type: pemType, Bytes: seed}), 0o600); err != nil {
+	if err := durable.Create(k.file(sha256.Sum256(public)), pem.EncodeToMemory(&pem.Block{Type: pemType, Bytes: seed}),
+		0o600); err != nil {
 		return nil, err
 	}
 	return public, durable.SyncDir(filepath.Dir(filepath.Clean(string(k))))
@@ -48,7 +49,8 @@ func (k Keyring) Key(id Digest) (hpke.PrivateKey, error) {
 		return nil, err
 	}
 	if block, _ := pem.Decode(data); block != nil && block.Type == pemType {
-		if key, err := hpke.MLKEM768X25519().NewPrivateKey(block.Bytes); err == nil && sha256.Sum256(key.PublicKey().Bytes()) == id {
+		key, err := hpke.MLKEM768X25519().NewPrivateKey(block.Bytes)
+		if err == nil && sha256.Sum256(key.PublicKey().Bytes()) == id {
 			return key, nil
 		}
 	}

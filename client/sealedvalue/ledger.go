@@ -18,7 +18,8 @@ type Ledger interface {
 	Channel(ctx context.Context) (ledger.Hash, error)
 	// Organisation returns the short name of the organisation that submits the calls.
 	Organisation(ctx context.Context) (string, error)
-	// Get returns the verified value of one of the contract's keys. Its error wraps ledger.ErrNotFound if there is none.
+	// Get returns the verified value of one of the contract's keys. Its error wraps ledger.ErrNotFound if there is
+	// none.
 	Get(ctx context.Context, key string) (any, error)
 	// Call calls a command once for each set of arguments, in order, and returns the first refusal.
 	Call(ctx context.Context, command string, arguments ...map[string]any) error

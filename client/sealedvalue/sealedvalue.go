@@ -1,6 +1,6 @@
 // Package sealedvalue sends confidential content through the ledger. A sealed value is a commitment to the content,
-// plus the content encrypted to named organisations with HPKE (RFC 9180) and the KEM MLKEM768-X25519. Contracts see only
-// the commitment. See docs/guides/app/sealed-values.md.
+// plus the content encrypted to named organisations with HPKE (RFC 9180) and the KEM MLKEM768-X25519. Contracts see
+// only the commitment. See docs/guides/app/sealed-values.md.
 //
 // The ciphertext stays on the log for ever, so the content must hold no personal data.
 //
@@ -100,7 +100,8 @@ func (c *Client) RotateKey(ctx context.Context) (Digest, error) {
 // delivered it. purpose becomes the value's context. After an error, call Seal again, which makes a new value.
 func (c *Client) Seal(ctx context.Context, purpose string, content []byte, recipients ...string) (_ Ref, err error) {
 	if len(content) > MaxContent {
-		return Ref{}, reason.New(reason.BadSealedValue, "the content has %d bytes, and the limit is %d", len(content), MaxContent)
+		return Ref{}, reason.New(reason.BadSealedValue, "the content has %d bytes, and the limit is %d",
+			len(content), MaxContent)
 	}
 	h := Header{Context: purpose}
 	if h.Sender, err = c.Ledger.Organisation(ctx); err != nil {

@@ -80,7 +80,9 @@ func newACMEAccount(ctx context.Context, web *http.Client, directory string, bin
 
 // order creates an order, passes its challenge if there is one, finalises it and downloads the certificate.
 func (a *acmeAccount) order(ctx context.Context) error {
-	order, err := a.client.NewOrder(ctx, a.account, acme.Order{Identifiers: []acme.Identifier{{Type: "dns", Value: a.name}}})
+	order, err := a.client.NewOrder(ctx, a.account, acme.Order{
+		Identifiers: []acme.Identifier{{Type: "dns", Value: a.name}},
+	})
 	if err != nil {
 		return err
 	}
@@ -118,7 +120,8 @@ func (a *acmeAccount) authorize(ctx context.Context, url string) error {
 	challenge := authz.Challenges[i]
 	a.solver.responses.Store(challenge.HTTP01ResourcePath(), challenge.KeyAuthorization)
 	defer a.solver.responses.Delete(challenge.HTTP01ResourcePath())
-	if challenge, err = a.client.InitiateChallenge(ctx, a.account, challenge); err != nil || challenge.Status == acme.StatusValid {
+	challenge, err = a.client.InitiateChallenge(ctx, a.account, challenge)
+	if err != nil || challenge.Status == acme.StatusValid {
 		return err
 	}
 	_, err = a.client.PollAuthorization(ctx, a.account, authz)

@@ -49,8 +49,8 @@ func startBare(ctx context.Context, web *http.Client) (*process, oidc.Client, er
 	return p, app, err
 }
 
-// newBareProvider returns the OpenID Connect library with nothing around it. It approves every request at once, and issues
-// the same kinds of tokens as the service.
+// newBareProvider returns the OpenID Connect library with nothing around it. It approves every request at once, and
+// issues the same kinds of tokens as the service.
 func newBareProvider(issuer string) (http.Handler, error) {
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -60,26 +60,46 @@ func newBareProvider(issuer string) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys := goidc.JSONWebKeySet{Keys: []goidc.JSONWebKey{
-		{Key: rsaKey, KeyID: "rsa", Algorithm: "RS256", Use: "sig"}, {Key: ecKey, KeyID: "ec", Algorithm: "ES256", Use: "sig"}}}
+	keys := goidc.JSONWebKeySet{
+		Keys: []goidc.JSONWebKey{
+			{Key: rsaKey, KeyID: "rsa", Algorithm: "RS256", Use: "sig"},
+			{Key: ecKey, KeyID: "ec", Algorithm: "ES256", Use: "sig"},
+		},
+	}
 	store := new(bareStore)
 	always := func(*http.Request, *goidc.AuthnSession, *goidc.Client) bool { return true }
-	approve := func(_ http.ResponseWriter, _ *http.Request, as *goidc.AuthnSession, _ *goidc.Client) (goidc.Status, error) {
+	approve := func(
+		_ http.ResponseWriter, _ *http.Request, as *goidc.AuthnSession, _ *goidc.Client,
+	) (goidc.Status, error) {
 		as.Subject, as.GrantedScopes = "somebody", as.Scopes
 		return goidc.StatusSuccess, nil
 	}
-	library, err := provider.New(provider.Config{Issuer: issuer, Manager: store, IDTokenAlgs: []goidc.SignatureAlgorithm{goidc.SigAlgRS256},
-		JWKS: func(context.Context) (goidc.JSONWebKeySet, error) { return keys, nil }},
+	library, err := provider.New(provider.Config{
+		Issuer:      issuer,
+		Manager:     store,
+		IDTokenAlgs: []goidc.SignatureAlgorithm{goidc.SigAlgRS256},
+		JWKS:        func(context.Context) (goidc.JSONWebKeySet, error) { return keys, nil },
+	},
 		provider.WithScopes(goidc.ScopeOpenID, goidc.NewScope("phone")),
 		provider.WithSecretBasicAuthn(),
 		provider.WithStaticClients(&goidc.Client{ID: bareClientID, Secret: bareSecret, ClientMeta: goidc.ClientMeta{
-			RedirectURIs: []string{loginRedirect}, ScopeIDs: loginScopes, TokenAuthnMethod: goidc.AuthnMethodSecretBasic,
-			GrantTypes:    []goidc.GrantType{goidc.GrantAuthorizationCode, goidc.GrantCIBA},
-			ResponseTypes: []goidc.ResponseType{goidc.ResponseTypeCode}, CIBATokenDeliveryMode: goidc.CIBADeliveryModePoll}}),
-		provider.WithAuthCodeGrant(provider.AuthCodeGrantConfig{Manager: store, ResponseTypes: []goidc.ResponseType{goidc.ResponseTypeCode}},
+			RedirectURIs:          []string{loginRedirect},
+			ScopeIDs:              loginScopes,
+			TokenAuthnMethod:      goidc.AuthnMethodSecretBasic,
+			GrantTypes:            []goidc.GrantType{goidc.GrantAuthorizationCode, goidc.GrantCIBA},
+			ResponseTypes:         []goidc.ResponseType{goidc.ResponseTypeCode},
+			CIBATokenDeliveryMode: goidc.CIBADeliveryModePoll,
+		}}),
+		provider.WithAuthCodeGrant(provider.AuthCodeGrantConfig{
+			Manager:       store,
+			ResponseTypes: []goidc.ResponseType{goidc.ResponseTypeCode},
+		},
 			provider.WithAuthPolicies(goidc.NewPolicy("approve", always, approve)),
 			provider.WithPKCE([]goidc.CodeChallengeMethod{goidc.CodeChallengeMethodSHA256})),
-		provider.WithCIBAGrant(provider.CIBAGrantConfig{Manager: store, DeliveryModes: []goidc.CIBATokenDeliveryMode{goidc.CIBADeliveryModePoll}},
+		provider.WithCIBAGrant(provider.CIBAGrantConfig{
+			Manager:       store,
+			DeliveryModes: []goidc.CIBATokenDeliveryMode{goidc.CIBADeliveryModePoll},
+		},
 			provider.WithCIBASessionHandler(store.approveCIBA)),
 		provider.WithTokenOptions(func(context.Context, *goidc.Grant, *goidc.Client) goidc.TokenOptions {
 			return goidc.NewJWTTokenOptions(goidc.SigAlgES256, 600)
@@ -90,8 +110,8 @@ func newBareProvider(issuer string) (http.Handler, error) {
 	return library.Handler(), nil
 }
 
-// A bareStore keeps each grant in memory until it is redeemed. The library's own store scans all grants on every request,
-// which would make the baseline needlessly slow. No session is ever pending, so none is stored.
+// A bareStore keeps each grant in memory until it is redeemed. The library's own store scans all grants on every
+// request, which would make the baseline needlessly slow. No session is ever pending, so none is stored.
 type bareStore struct {
 	grants sync.Map // from a code or an auth_req_id to its *goidc.Grant
 }

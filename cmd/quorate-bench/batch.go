@@ -31,7 +31,8 @@ func newBenchBatch() *cobra.Command {
 	cmd := b.command(b.run, &cobra.Command{
 		Use:   "batch [--devices 24000] [--members 4] [--json]",
 		Short: "Speed and memory of making and submitting a batch",
-		Long: `Run "quorate batch new", "check" and "submit" in processes of their own, against a consortium on this machine.
+		Long: `Run "quorate batch new", "check" and "submit" in processes of their own, against a consortium on this
+machine.
 
   make    against generating a P-256 key and signing a certificate with crypto/x509, on all cores
   submit  from the file to verified receipts on disk, against the load of "quorate-bench publish", which fetches no
@@ -54,8 +55,9 @@ type batchFigures struct {
 	Members int `json:"members"`
 	Cores   int `json:"cores"`
 
-	MakePerSecond  float64 `json:"make_per_second"`
-	BarePerSecond  float64 `json:"bare_per_second"`  // a key and a certificate by crypto/x509, which also verifies the signature
+	MakePerSecond float64 `json:"make_per_second"`
+	// a key and a certificate by crypto/x509, which also verifies the signature
+	BarePerSecond  float64 `json:"bare_per_second"`
 	ECDSAPerSecond float64 `json:"ecdsa_per_second"` // a key and one signature, without a certificate
 	MakeRatio      float64 `json:"make_ratio"`       // make / bare
 	CheckPerSecond float64 `json:"check_per_second"`
@@ -89,7 +91,8 @@ type batchFigures struct {
 func (r *batchFigures) table(w table) {
 	w.row("devices, members, cores", "%d, %d, %d", r.Devices, r.Members, r.Cores)
 	w.row("batch new", "%.0f/s, at most %.0f MiB", r.MakePerSecond, r.MakePeakMiB)
-	w.row("a key and a certificate by crypto/x509", "%.0f/s (a key and one ECDSA signature: %.0f/s)", r.BarePerSecond, r.ECDSAPerSecond)
+	w.row("a key and a certificate by crypto/x509", "%.0f/s (a key and one ECDSA signature: %.0f/s)",
+		r.BarePerSecond, r.ECDSAPerSecond)
 	w.row("ratio", "%.2f", r.MakeRatio)
 	w.row("batch check", "%.0f/s, at most %.0f MiB", r.CheckPerSecond, r.CheckPeakMiB)
 	w.row("batch submit, to verified receipts on disk", "%.0f/s, at most %.0f MiB", r.SubmitPerSecond, r.SubmitPeakMiB)
@@ -97,9 +100,11 @@ func (r *batchFigures) table(w table) {
 	w.row("ratio", "%.2f", r.SubmitRatio)
 	w.row("batch station, CSRs from 16 clients", "%.0f/s, at most %.0f MiB", r.StationPerSecond, r.StationPeakMiB)
 	w.row("ratio to the target of 1,000/s", "%.2f", r.StationRatio)
-	w.row("first contact of foreign devices by CMP", "%.0f/s (published devices: %.0f/s)", r.FirstContactPerSecond, r.CMPPerSecond)
+	w.row("first contact of foreign devices by CMP", "%.0f/s (published devices: %.0f/s)",
+		r.FirstContactPerSecond, r.CMPPerSecond)
 	w.row("ratio", "%.2f", r.FirstContactRatio)
-	w.row("bytes per certificate", "%d in the batch, %d in the receipts, %d on a node's disk", r.BatchBytes, r.ReceiptsBytes, r.NodeDiskBytes)
+	w.row("bytes per certificate", "%d in the batch, %d in the receipts, %d on a node's disk",
+		r.BatchBytes, r.ReceiptsBytes, r.NodeDiskBytes)
 	w.row("memory per node", "%.0f MiB after the batch, %.0f MiB after a restart", r.NodeLoadedMiB, r.NodeRestartedMiB)
 	w.row("restart of all members", "%.2f s", r.RestartSeconds)
 }
@@ -134,7 +139,8 @@ func (b *batchBench) run() (figures, error) {
 		return nil, err
 	}
 	r.RestartSeconds, r.NodeRestartedMiB = restart.Seconds, restart.MiB/float64(b.members)
-	r.BatchBytes, r.ReceiptsBytes = diskBytes(b.path("lot.batch"))/int64(b.count), diskBytes(b.path("lot.receipts"))/int64(b.count)
+	r.BatchBytes, r.ReceiptsBytes = diskBytes(b.path("lot.batch"))/int64(b.count),
+		diskBytes(b.path("lot.receipts"))/int64(b.count)
 	r.NodeDiskBytes = diskBytes(b.path("consortium", "nodes")) / int64(b.members*(b.count+b.serial))
 	return r, nil
 }
@@ -143,13 +149,15 @@ func (b *batchBench) make(r *batchFigures) error {
 	b.logf("making %s", cli.Count(b.count, "device"))
 	before, err1 := b.perSecond(bareCertificate)
 	made, err2 := b.step("batch", "new", "--org=acme-cells", fmt.Sprintf("--range=ACME-B%08d..%d", 1, b.count),
-		"--signer", b.path("consortium", "orgs", "acme-cells", "line.key"), "--out", b.path("lot.batch"), "--key-archive", b.path("keys.tar"))
+		"--signer", b.path("consortium", "orgs", "acme-cells", "line.key"), "--out", b.path("lot.batch"),
+		"--key-archive", b.path("keys.tar"))
 	after, err3 := b.perSecond(bareCertificate)
 	raw, err4 := b.perSecond(bareSignature)
 	if err := errors.Join(err1, err2, err3, err4, os.Remove(b.path("keys.tar"))); err != nil {
 		return err
 	}
-	r.MakePerSecond, r.MakePeakMiB, r.BarePerSecond, r.ECDSAPerSecond = float64(b.count)/made.Seconds, made.MiB, (before+after)/2, raw
+	r.MakePerSecond, r.MakePeakMiB, r.BarePerSecond, r.ECDSAPerSecond = float64(b.count)/made.Seconds, made.MiB,
+		(before+after)/2, raw
 	r.MakeRatio = r.MakePerSecond / r.BarePerSecond
 	checked, err := b.step("batch", "check", b.path("lot.batch"))
 	r.CheckPerSecond, r.CheckPeakMiB = float64(b.count)/checked.Seconds, checked.MiB
@@ -169,8 +177,14 @@ func (b *batchBench) perSecond(work func(*ecdsa.PrivateKey) error) (float64, err
 }
 
 func bareCertificate(key *ecdsa.PrivateKey) error {
-	t := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{Organization: []string{"acme-cells"}, SerialNumber: "ACME-B00000001"},
-		NotBefore: time.Now(), NotAfter: time.Now().AddDate(20, 0, 0), KeyUsage: x509.KeyUsageDigitalSignature, DNSNames: []string{"acme-b00000001.acme-cells.example"}}
+	t := &x509.Certificate{
+		SerialNumber: big.NewInt(1),
+		Subject:      pkix.Name{Organization: []string{"acme-cells"}, SerialNumber: "ACME-B00000001"},
+		NotBefore:    time.Now(),
+		NotAfter:     time.Now().AddDate(20, 0, 0),
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		DNSNames:     []string{"acme-b00000001.acme-cells.example"},
+	}
 	_, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	return err
 }
@@ -190,14 +204,17 @@ func (b *batchBench) upload(r *batchFigures) error {
 		return err
 	}
 	b.logf("submitting the batch")
-	submitted, err := b.step("batch", "submit", "--node", strings.Join(b.urls(), ","), "--policy", b.path("consortium", bootstrap.PolicyName),
-		"--signer", b.path("consortium", "orgs", "acme-cells", "service.key"), "--report", b.path("report.csv"), b.path("lot.batch"))
+	submitted, err := b.step("batch", "submit", "--node", strings.Join(b.urls(), ","),
+		"--policy", b.path("consortium", bootstrap.PolicyName),
+		"--signer", b.path("consortium", "orgs", "acme-cells", "service.key"), "--report", b.path("report.csv"),
+		b.path("lot.batch"))
 	if err != nil {
 		return err
 	}
 	r.NodeLoadedMiB = residentMiB() / float64(b.members)
 	after, err := b.publishRate(min(b.count, benchCertificates))
-	r.SubmitPerSecond, r.SubmitPeakMiB, r.PublishPerSecond = float64(b.count)/submitted.Seconds, submitted.MiB, (before+after)/2
+	r.SubmitPerSecond, r.SubmitPeakMiB, r.PublishPerSecond = float64(b.count)/submitted.Seconds, submitted.MiB,
+		(before+after)/2
 	r.SubmitRatio = r.SubmitPerSecond / r.PublishPerSecond
 	return err
 }
@@ -248,6 +265,7 @@ func newStep() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return errors.Join(cli.PrintJSON(cmd.OutOrStdout(), cost{time.Since(begin).Seconds(), memoryMiB(os.Getpid(), "VmHWM")}), member.StopAll(members))
+			return errors.Join(cli.PrintJSON(cmd.OutOrStdout(),
+				cost{time.Since(begin).Seconds(), memoryMiB(os.Getpid(), "VmHWM")}), member.StopAll(members))
 		}}
 }

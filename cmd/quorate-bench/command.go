@@ -97,13 +97,20 @@ func (c *command) members(p *int) {
 
 // childCommand returns a hidden command with n arguments, which a benchmark runs as a process of its own. The command
 // calls start, and stops when its standard input closes, so it does not outlive the benchmark.
-func childCommand(name string, n int, start func(*cobra.Command, []string) (stop func() error, _ error)) *cobra.Command {
-	return &cobra.Command{Use: name, Hidden: true, Args: cli.Args(cobra.ExactArgs(n)), RunE: func(cmd *cobra.Command, args []string) error {
-		stop, err := start(cmd, args)
-		if err != nil {
-			return err
-		}
-		_, err = io.Copy(io.Discard, cmd.InOrStdin())
-		return errors.Join(err, stop())
-	}}
+func childCommand(
+	name string, n int, start func(*cobra.Command, []string) (stop func() error, _ error),
+) *cobra.Command {
+	return &cobra.Command{
+		Use:    name,
+		Hidden: true,
+		Args:   cli.Args(cobra.ExactArgs(n)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			stop, err := start(cmd, args)
+			if err != nil {
+				return err
+			}
+			_, err = io.Copy(io.Discard, cmd.InOrStdin())
+			return errors.Join(err, stop())
+		},
+	}
 }

@@ -43,7 +43,8 @@ func newBenchConsole() *cobra.Command {
 	cmd := b.command(b.onConsortium(b.run), &cobra.Command{
 		Use:   "console [--certs 1000000] [--json]",
 		Short: "Measure the web console's pages against a limit of 200 ms",
-		Long: `Run a consortium of one member, and measure how long its console takes to serve each kind of page over HTTP.
+		Long: `Run a consortium of one member, and measure how long its console takes to serve each kind of page over
+HTTP.
 
 The benchmark first builds a real log with --certs P-256 certificates of one vendor, as "quorate-bench publish" does. It
 skips only the verification of their signatures. It then starts the node, suspends 30 of the oldest devices, transfers
@@ -79,7 +80,8 @@ func (r *consoleFigures) table(w table) {
 	for _, p := range r.Pages {
 		fmt.Fprintf(w, "%s\t%.1f ms\t%.1f ms\t%.2f\n", p.Name, p.MedianMS, p.SlowestMS, p.Ratio)
 	}
-	fmt.Fprintf(w, "\nWith %d certificates, the slowest page takes %.0f%% of the limit of %.0f ms. Indexing took %.0f s and %.0f MiB.\n",
+	fmt.Fprintf(w, "\nWith %d certificates, the slowest page takes %.0f%% of the limit of %.0f ms. "+
+		"Indexing took %.0f s and %.0f MiB.\n",
 		r.Certificates, 100*r.Ratio, r.LimitMS, r.IndexingSeconds, r.IndexMiB)
 }
 
@@ -93,7 +95,11 @@ func (b *consoleBench) run() (_ figures, err error) {
 	if err := b.awaitIndex(); err != nil {
 		return nil, err
 	}
-	r := &consoleFigures{Certificates: b.preload, IndexingSeconds: time.Since(started).Seconds(), LimitMS: consoleLimit.Seconds() * 1000}
+	r := &consoleFigures{
+		Certificates:    b.preload,
+		IndexingSeconds: time.Since(started).Seconds(),
+		LimitMS:         consoleLimit.Seconds() * 1000,
+	}
 	info, err := os.Stat(filepath.Join(b.data(b.running[0].Name), member.ConsoleDir, "index.db"))
 	if err != nil {
 		return nil, err
@@ -127,16 +133,26 @@ func (b *consoleBench) changeDevices() error {
 	for i, der := range b.oldest {
 		d, err := b.clients[0].DeviceOf(b.ctx, der)
 		if err == nil && i%2 == 0 {
-			err = b.operate(vendor, ledger.EncodeBody(ledger.OpStatus, ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeKey, Target: d.Key, Reason: ledger.CertificateHold}))
+			err = b.operate(vendor, ledger.EncodeBody(ledger.OpStatus, ledger.StatusChange{
+				Action: ledger.Suspend,
+				Scope:  ledger.ScopeKey,
+				Target: d.Key,
+				Reason: ledger.CertificateHold,
+			}))
 		} else if err == nil {
-			err = b.operate(both, ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: d.Key, Previous: d.LastEvent, To: to}))
+			err = b.operate(both,
+				ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: d.Key, Previous: d.LastEvent, To: to}))
 		}
 		if err != nil {
 			return err
 		}
 	}
 	line := b.signer.KeyID()
-	return b.operate(vendor, ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: uint64(b.preload) * 9 / 10}))
+	return b.operate(vendor, ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope:  ledger.ScopeLineKey,
+		Target: line[:],
+		From:   uint64(b.preload) * 9 / 10,
+	}))
 }
 
 // awaitIndex waits until the index has caught up, and checks that it has every device.
@@ -144,7 +160,8 @@ func (b *consoleBench) awaitIndex() error {
 	var list console.Inventory
 	err := poll(b.ctx, 250*time.Millisecond, func() (bool, error) {
 		list = console.Inventory{}
-		body, err := outbound.Get(b.ctx, b.web, b.base+"/devices.json?limit=1", maxBody) // It fails while the index starts.
+		// It fails while the index starts.
+		body, err := outbound.Get(b.ctx, b.web, b.base+"/devices.json?limit=1", maxBody)
 		return err == nil && json.Unmarshal(body, &list) == nil && list.Behind == 0, nil
 	})
 	if err == nil && list.Total != int64(b.preload) {
@@ -172,7 +189,8 @@ func (b *consoleBench) pages() [][2]string {
 		{"search by prefix", search("acme-0")},
 		{"search by serial, and the device", search(serial)},
 		{"search by DNS name, and the device", search(serial + ".acme-cells.example")},
-		{"search by DID, and the device", search("did:quorate:" + b.consortium.Set.Consortium + ":device:acme-cells:" + serial)},
+		{"search by DID, and the device",
+			search("did:quorate:" + b.consortium.Set.Consortium + ":device:acme-cells:" + serial)},
 		{"search by log index, and the entry", search(fmt.Sprint(b.preload / 3))},
 		{"search by certificate, and the device", search(string(ca.EncodeCertificate(b.oldest[1])))},
 		{"organisations", "/organisations"},

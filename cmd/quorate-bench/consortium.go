@@ -31,8 +31,9 @@ type bench struct {
 	filled           func(ders [][]byte) error // if not nil, receives each block of preloaded certificates
 	generated        func(device)              // if not nil, receives each new device, concurrently
 	kind             profile.KeyKind           // of the devices' keys; the default is P-256
-	console          bool                      // runs the consoles, which would index the preloaded log during another measurement
-	tolerated        []reason.Code             // verdicts that are no failure
+	// runs the consoles, which would index the preloaded log during another measurement
+	console   bool
+	tolerated []reason.Code // verdicts that are no failure
 
 	ctx    context.Context
 	dir    string
@@ -66,7 +67,8 @@ func (b *bench) urls() (urls []string) {
 func (b *bench) adminKeys(orgs ...string) ([]ledger.Signer, error) {
 	var files []string
 	for _, org := range orgs {
-		files = append(files, b.path("consortium", "orgs", org, "admin-1.key"), b.path("consortium", "orgs", org, "admin-2.key"))
+		files = append(files, b.path("consortium", "orgs", org, "admin-1.key"),
+			b.path("consortium", "orgs", org, "admin-2.key"))
 	}
 	return input.ReadSigners(files)
 }
@@ -210,7 +212,8 @@ func (b *bench) transfer(ders [][]byte, indexes []uint64, to ledger.OrgID) error
 	}
 	var bodies [][]byte
 	for i, der := range ders {
-		bodies = append(bodies, ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: keyOf(der), Previous: indexes[i], To: to}))
+		bodies = append(bodies,
+			ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: keyOf(der), Previous: indexes[i], To: to}))
 	}
 	return b.operate(admins, bodies...)
 }
@@ -271,7 +274,8 @@ func (b *bench) submit(at int, raw []byte) (ledger.Result, error) {
 // submitExpecting is like submit, but demands the given verdict for each operation.
 func (b *bench) submitExpecting(want reason.Code, at int, raw []byte) (res ledger.Result, _ error) {
 	err := poll(b.ctx, 10*time.Millisecond, func() (done bool, err error) {
-		if res, err = b.clients[at%len(b.clients)].Submit(b.ctx, raw); errors.Is(err, ledger.ErrBusy) || errors.Is(err, ledger.ErrRevocationPending) {
+		res, err = b.clients[at%len(b.clients)].Submit(b.ctx, raw)
+		if errors.Is(err, ledger.ErrBusy) || errors.Is(err, ledger.ErrRevocationPending) {
 			return false, nil
 		}
 		return true, err

@@ -151,7 +151,8 @@ func randomKeys(n int) []string {
 // countWork is the work limit of a call of count. It is about what client.Caller would choose.
 const countWork = 2000
 
-// calls measures calls and publications in turns. The first turn is not counted, and writes the values that later ones read.
+// calls measures calls and publications in turns. The first turn is not counted, and writes the values that later ones
+// read.
 func (b *contractBench) calls(r *contractFigures) error {
 	keys := randomKeys(b.operations)
 	turns, err := compare(b.turns, func(side int) (float64, error) {

@@ -29,7 +29,8 @@ func (b *contractBench) resolutions(r *contractFigures) error {
 			return err
 		}
 		id := did.Device(b.consortium.Set.Consortium, "acme-cells", cert.DeviceSerial)
-		requests = append(requests, fmt.Appendf(nil, "GET %s/%s HTTP/1.1\r\nHost: %s\r\nAccept: %s\r\n\r\n", did.Prefix, id, host, did.MediaResolution))
+		requests = append(requests, fmt.Appendf(nil, "GET %s/%s HTTP/1.1\r\nHost: %s\r\nAccept: %s\r\n\r\n",
+			did.Prefix, id, host, did.MediaResolution))
 	}
 	if err := requestEach(host, requests); err != nil {
 		return err

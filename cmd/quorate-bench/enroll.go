@@ -18,8 +18,9 @@ func newBenchEnroll() *cobra.Command {
 	cmd := b.command(b.onConsortium(b.enrolments), &cobra.Command{
 		Use:   "enroll [--members 4] [--clients 64] [--json]",
 		Short: "ACME orders and CMP enrolments per second, beside step-ca",
-		Long: `Run a consortium in this process and an operator's service in another, and request certificates by ACME and CMP.
-If step-ca is on the PATH, measure its ACME orders and its /1.0/sign in the same run, in turns. All keys are P-256.
+		Long: `Run a consortium in this process and an operator's service in another, and request certificates by
+ACME and CMP. If step-ca is on the PATH, measure its ACME orders and its /1.0/sign in the same run, in turns. All
+keys are P-256.
 
 Quorate's ACME names are bound to a credential and need no challenge. step-ca validates one http-01 challenge for each
 order, which this process answers on the loopback interface. Each CMP enrolment is the first one of a new device.
@@ -127,7 +128,8 @@ func (b *serviceBench) enrolments() (_ figures, err error) {
 	}
 	r.ServicePeakMiB = service.peakMiB()
 	if s := r.StepCA; s != nil {
-		s.PeakMiB, s.ACMERatio, s.CMPRatio = step.peakMiB(), r.ACME.PerSecond/s.ACME.PerSecond, r.CMP.PerSecond/s.Sign.PerSecond
+		s.PeakMiB, s.ACMERatio, s.CMPRatio = step.peakMiB(), r.ACME.PerSecond/s.ACME.PerSecond,
+			r.CMP.PerSecond/s.Sign.PerSecond
 	}
 	return r, nil
 }

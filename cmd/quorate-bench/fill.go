@@ -37,7 +37,14 @@ func (b *bench) fill() error {
 	}
 	ch := st.Channel()
 	cp := tlog.Checkpoint{Origin: b.consortium.Set.Policy(ch.Log).Origin, Size: st.Size(), Root: st.Root()}
-	signed := commit.Statement{Log: ch.Log, Height: ch.Height, Size: st.Size(), Root: st.Root(), Header: ch.Header, Time: uint64(time.Now().Unix())}
+	signed := commit.Statement{
+		Log:    ch.Log,
+		Height: ch.Height,
+		Size:   st.Size(),
+		Root:   st.Root(),
+		Header: ch.Header,
+		Time:   uint64(time.Now().Unix()),
+	}
 	var sigs []tlog.Signature
 	for _, m := range b.consortium.Set.Members {
 		keys, err := member.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", m.Name))
@@ -48,8 +55,15 @@ func (b *bench) fill() error {
 			sigs = append(sigs, tlog.SignCheckpoint(cp, cp.Origin, keys.Log.(ed25519.PrivateKey)))
 		}
 		// Sign through the signer memory, so that the node knows about this signature.
-		s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(b.data(m.Name), layout.Signer), Keys: []crypto.Signer{keys.Cosigning},
-			Name: b.consortium.Set.CosignerName(m.Name), Origin: b.consortium.Set.Origin, Channel: ch.Channel, Inception: true})
+		s, err := cosign.Open(cosign.Config{
+			FS:        vfs.Default,
+			Path:      filepath.Join(b.data(m.Name), layout.Signer),
+			Keys:      []crypto.Signer{keys.Cosigning},
+			Name:      b.consortium.Set.CosignerName(m.Name),
+			Origin:    b.consortium.Set.Origin,
+			Channel:   ch.Channel,
+			Inception: true,
+		})
 		if err != nil {
 			return err
 		}
@@ -71,8 +85,13 @@ func (b *bench) data(member string) string {
 func (b *bench) restore(note []byte, m *madeLog) error {
 	return inParallel(runtime.NumCPU(), b.members, func(i int) error {
 		name := b.consortium.Set.Members[i].Name
-		return node.Restore(b.ctx, node.Config{FS: vfs.Default, Dir: b.data(name), Genesis: b.consortium.GenesisBlock, Member: name,
-			Log: bootstrap.QuietLog()}, note, m)
+		return node.Restore(b.ctx, node.Config{
+			FS:      vfs.Default,
+			Dir:     b.data(name),
+			Genesis: b.consortium.GenesisBlock,
+			Member:  name,
+			Log:     bootstrap.QuietLog(),
+		}, note, m)
 	})
 }
 
@@ -126,9 +145,17 @@ func (b *bench) extend(on *state.State, n int, key ed25519.PrivateKey) (*state.E
 		return nil, err
 	}
 	ch, txs := on.Channel(), []*ledger.Parsed{tx}
-	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: ch.Channel, Log: ch.Log, Height: ch.Height + 1, View: 1, Previous: ch.Header,
-		Payload: ledger.PayloadHash(nil, txs), Time: max(ledger.MillisOf(time.Now()), ch.Time+1),
-		Proposer: ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey)))}
+	h := &ledger.Header{
+		Version:  ledger.HeaderVersion,
+		Channel:  ch.Channel,
+		Log:      ch.Log,
+		Height:   ch.Height + 1,
+		View:     1,
+		Previous: ch.Header,
+		Payload:  ledger.PayloadHash(nil, txs),
+		Time:     max(ledger.MillisOf(time.Now()), ch.Time+1),
+		Proposer: ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey))),
+	}
 	block, err := ledger.ParseBlock(ledger.EncodeBlock(ledger.SignHeader(h, key), nil, txs))
 	if err != nil {
 		return nil, err

@@ -46,7 +46,8 @@ func isRevoked(number int) bool {
 // certificate returns a device's certificate in DER.
 func (f *fleet) certificate(number int) []byte {
 	seed := deviceSeed(number)
-	seed[0] = seed[0]&0x7f | 0x40                // As a scalar it is below the group's order, and as a serial it is positive.
+	// As a scalar it is below the group's order, and as a serial it is positive.
+	seed[0] = seed[0]&0x7f | 0x40
 	key, _ := ecdh.P256().NewPrivateKey(seed[:]) // The scalar is in range.
 	old := f.model.RawSubjectPublicKeyInfo
 	spki := append(bytes.Clone(old[:len(old)-pointSize]), key.PublicKey().Bytes()...)

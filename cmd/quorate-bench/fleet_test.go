@@ -27,7 +27,10 @@ func TestFleet(t *testing.T) {
 		if err != nil || !bytes.Equal(der, resumed.certificate(i)) {
 			t.Fatalf("device %d has a bad or changing certificate: %v", i, err)
 		}
-		for _, part := range []string{cert.Subject.SerialNumber, cert.DNSNames[0], cert.SerialNumber.String(), string(cert.RawSubjectPublicKeyInfo)} {
+		for _, part := range []string{
+			cert.Subject.SerialNumber, cert.DNSNames[0], cert.SerialNumber.String(),
+			string(cert.RawSubjectPublicKeyInfo),
+		} {
 			if seen[part] {
 				t.Errorf("device %d shares %q", i, part)
 			}

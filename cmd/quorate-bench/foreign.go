@@ -24,7 +24,11 @@ func (b *batchBench) firstContact(r *batchFigures) error {
 	}
 	b.serial += 4 * len(bought) // The disk then also has two identities and two operator certificates for each pair.
 	var ordinary, first issuance
-	err = e.measure([]workload{{"CMP", s.process, s.enrolments(published), &ordinary}, {"first contact", s.process, s.enrolments(devices), &first}})
-	r.CMPPerSecond, r.FirstContactPerSecond, r.FirstContactRatio = ordinary.PerSecond, first.PerSecond, first.PerSecond/ordinary.PerSecond
+	err = e.measure([]workload{
+		{"CMP", s.process, s.enrolments(published), &ordinary},
+		{"first contact", s.process, s.enrolments(devices), &first},
+	})
+	r.CMPPerSecond, r.FirstContactPerSecond, r.FirstContactRatio = ordinary.PerSecond, first.PerSecond,
+		first.PerSecond/ordinary.PerSecond
 	return err
 }

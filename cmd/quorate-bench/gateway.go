@@ -37,7 +37,8 @@ func newBenchGateway() *cobra.Command {
 	cmd := b.command(b.onConsortium(b.run), &cobra.Command{
 		Use:   "gateway [--members 4] [--preload 20000] [--connections 10000] [--samples 100] [--json]",
 		Short: "How fast a gateway answers, and how soon it enforces a revocation",
-		Long: `Run a consortium, the operators' services and a gateway in a temporary directory. The gateway is a process of its own.
+		Long: `Run a consortium, the operators' services and a gateway in a temporary directory. The gateway is a
+process of its own.
 
   rate        forward-auth answers for up to 10,000 certificates, against a bare HTTP handler in the same process
   revocation  from submitting the revocation of a device until forward auth refuses its operator certificate, until
@@ -61,7 +62,8 @@ The tunnel needs root and strongSwan (see .ci/peers), and is left out without th
 	return cmd.Command
 }
 
-// gatewayChild starts a gateway from a configuration file, and a bare HTTP handler at an address. It prints their addresses.
+// gatewayChild starts a gateway from a configuration file, and a bare HTTP handler at an address. It prints their
+// addresses.
 func gatewayChild(cmd *cobra.Command, args []string) (stop func() error, _ error) {
 	cfg, err := gateway.ReadConfig(args[0])
 	if err != nil {
@@ -128,7 +130,8 @@ type gatewayFigures struct {
 func (r *gatewayFigures) table(w table) {
 	w.row("members, cores, preloaded, revocations", "%d, %d, %d, %d", r.Members, r.Cores, r.Preloaded, r.Samples)
 	w.row("open connections", "%d", r.Connections)
-	fmt.Fprintf(w, "forward auth\t%.0f/s\nbare HTTP handler\t%.0f/s\nratio\t%.2f\n", r.ForwardAuthPerSecond, r.BarePerSecond, r.Ratio)
+	fmt.Fprintf(w, "forward auth\t%.0f/s\nbare HTTP handler\t%.0f/s\nratio\t%.2f\n",
+		r.ForwardAuthPerSecond, r.BarePerSecond, r.Ratio)
 	row := func(what string, d *distribution) {
 		if d != nil {
 			fmt.Fprintf(w, "revocation to %s\t%.0f ms (p99 %.0f)\n", what, d.Median, d.P99)
@@ -138,7 +141,8 @@ func (r *gatewayFigures) table(w table) {
 	row("closed connection", &r.ConnectionClosed)
 	row("closed tunnel", r.TunnelClosed)
 	row("reloaded CRLs", &r.CRLReloaded)
-	fmt.Fprintf(w, "first reading of the log\t%.1f s\npeak resident memory\t%.0f MiB\n", r.FirstSyncSeconds, r.PeakResidentMiB)
+	fmt.Fprintf(w, "first reading of the log\t%.1f s\npeak resident memory\t%.0f MiB\n",
+		r.FirstSyncSeconds, r.PeakResidentMiB)
 }
 
 type gatewayBench struct {
@@ -185,7 +189,13 @@ func (b *gatewayBench) run() (_ figures, err error) {
 		return nil, err
 	}
 
-	r := &gatewayFigures{Members: b.members, Cores: runtime.NumCPU(), Preloaded: b.preload, Samples: b.samples, Connections: b.connections}
+	r := &gatewayFigures{
+		Members:     b.members,
+		Cores:       runtime.NumCPU(),
+		Preloaded:   b.preload,
+		Samples:     b.samples,
+		Connections: b.connections,
+	}
 	return r, b.measure(r, cells)
 }
 
@@ -221,15 +231,30 @@ func (b *gatewayBench) measure(r *gatewayFigures, cells []cell) error {
 
 func (b *gatewayBench) startGateway(backend string) (*exec.Cmd, error) {
 	service := b.operator.Config
-	cfg := gateway.Config{Nodes: b.urls(), Policy: filepath.Join(b.consortium.Dir, bootstrap.PolicyName), State: "gateway",
-		Operator: b.operator.Name, Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}},
-		TLSProxies: []gateway.TLSProxyConfig{{Listen: "127.0.0.1:0", Backend: backend, ProxyProtocol: true, BackendTLS: true,
-			DeviceConnections: b.connections + 1}},
+	cfg := gateway.Config{
+		Nodes:    b.urls(),
+		Policy:   filepath.Join(b.consortium.Dir, bootstrap.PolicyName),
+		State:    "gateway",
+		Operator: b.operator.Name,
+		Rules:    gateway.Rules{{Vendors: []string{"acme-cells"}}},
+		TLSProxies: []gateway.TLSProxyConfig{
+			{Listen: "127.0.0.1:0", Backend: backend, ProxyProtocol: true, BackendTLS: true,
+				DeviceConnections: b.connections + 1},
+		},
 		ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "nginx"},
-		Files: &gateway.FilesConfig{Bundle: "ca.pem", CRLs: "crl.pem", Reload: []string{"cp", "crl.pem", loadedCRLs}, ReloadInterval: "0s",
-			CAs: []gateway.CAConfig{{Chain: filepath.Join(service.Dir, service.CA.Chain), Service: service.HTTP.URL}}}}
+		Files: &gateway.FilesConfig{
+			Bundle:         "ca.pem",
+			CRLs:           "crl.pem",
+			Reload:         []string{"cp", "crl.pem", loadedCRLs},
+			ReloadInterval: "0s",
+			CAs: []gateway.CAConfig{
+				{Chain: filepath.Join(service.Dir, service.CA.Chain), Service: service.HTTP.URL},
+			},
+		},
+	}
 	cfg.TLS = &daemon.TLSFiles{Certificate: "own.crt", Key: "own.key"}
-	cfg.Limits = daemon.Limits{Connections: daemon.Unlimited, ClientConnections: daemon.Unlimited} // All clients have one address.
+	// All clients have one address.
+	cfg.Limits = daemon.Limits{Connections: daemon.Unlimited, ClientConnections: daemon.Unlimited}
 	if b.lab != nil {
 		cfg.StrongSwan = &gateway.StrongSwanConfig{Socket: b.lab.Gateway.Socket, Connections: []string{"cells"}}
 	}
@@ -247,7 +272,8 @@ func (b *gatewayBench) startGateway(backend string) (*exec.Cmd, error) {
 		return nil, err
 	}
 	if _, err := fmt.Fscanln(bufio.NewReader(out), &b.auth, &b.bare, &b.proxy); err != nil {
-		return nil, fmt.Errorf("the gateway did not start: %w", errors.Join(err, process.Process.Kill(), process.Wait()))
+		return nil, fmt.Errorf("the gateway did not start: %w",
+			errors.Join(err, process.Process.Kill(), process.Wait()))
 	}
 	return process, nil
 }

@@ -36,12 +36,14 @@ func (b *gatewayBench) fitConnections() {
 	var files int
 	if _, err := fmt.Sscan(rest, &files); err == nil && 2*b.connections+otherFiles > files {
 		b.connections = max(0, files-otherFiles) / 2
-		fmt.Fprintf(b.log, "the limit of %d open files allows only %d connections; raise it with ulimit -n\n", files, b.connections)
+		fmt.Fprintf(b.log, "the limit of %d open files allows only %d connections; raise it with ulimit -n\n",
+			files, b.connections)
 	}
 }
 
-// startBackend serves the TLS proxy's backend, which greets each connection with one byte and then keeps it open. It reads
-// both the PROXY protocol and TLS, which costs the gateway the most. It also writes the gateway's own certificate and key.
+// startBackend serves the TLS proxy's backend, which greets each connection with one byte and then keeps it open. It
+// reads both the PROXY protocol and TLS, which costs the gateway the most. It also writes the gateway's own certificate
+// and key.
 func (b *gatewayBench) startBackend() (net.Listener, error) {
 	key, err := ca.GenerateKey(profile.P256, rand.Reader)
 	if err != nil {
@@ -60,7 +62,10 @@ func (b *gatewayBench) startBackend() (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	config := &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}, ClientAuth: tls.RequireAnyClientCert}
+	config := &tls.Config{
+		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
+		ClientAuth:   tls.RequireAnyClientCert,
+	}
 	go func() {
 		for raw, err := l.Accept(); err == nil; raw, err = l.Accept() {
 			go func() {

@@ -30,8 +30,8 @@ const (
 	enforcementTimeout = time.Minute
 )
 
-// The configurations of the security gateway and of one cell. The namespaces cannot reach OCSP, so unlike the recipe they
-// do not demand it. Only the gateway's termination is measured.
+// The configurations of the security gateway and of one cell. The namespaces cannot reach OCSP, so unlike the recipe
+// they do not demand it. Only the gateway's termination is measured.
 const (
 	segwConfig = `connections { cells { pools = cells
 		local { certs = segw.pem }
@@ -84,7 +84,10 @@ func (b *gatewayBench) enrolCells() (cells []cell, err error) {
 	if b.lab == nil {
 		return cells, nil
 	}
-	_, err = b.issue(enroll.Request{Template: "gateway", Names: enroll.Names{DNS: []string{"segw." + b.operator.Name + ".example"}}}, "segw", "segw")
+	_, err = b.issue(enroll.Request{
+		Template: "gateway",
+		Names:    enroll.Names{DNS: []string{"segw." + b.operator.Name + ".example"}},
+	}, "segw", "segw")
 	return cells, errors.Join(err, b.configure(b.lab.Gateway, segwConfig), b.configure(b.lab.Cell, config))
 }
 
@@ -111,7 +114,8 @@ func (b *gatewayBench) issue(req enroll.Request, host, name string) (pair tls.Ce
 func (b *gatewayBench) configure(h *ipseclab.Host, config string) error {
 	err := os.WriteFile(filepath.Join(h.Dir, "swanctl.conf"), []byte(config), 0o600)
 	for i, cert := range b.operator.Env.Issuer.Chain() {
-		err = errors.Join(err, os.WriteFile(filepath.Join(h.Dir, "x509ca", fmt.Sprint(i, ".pem")), ca.EncodeCertificate(cert.Raw), 0o600))
+		err = errors.Join(err,
+			os.WriteFile(filepath.Join(h.Dir, "x509ca", fmt.Sprint(i, ".pem")), ca.EncodeCertificate(cert.Raw), 0o600))
 	}
 	if err == nil {
 		_, err = h.Run("swanctl", "--load-all")
@@ -161,7 +165,8 @@ func (b *gatewayBench) revokeCells(r *gatewayFigures, cells []cell) error {
 		case <-ctx.Done():
 			return fmt.Errorf("the connection of %s stays open: %w", c.name, ctx.Err())
 		}
-		begins, refused, closed = append(begins, begin), append(refused, refusal.Sub(begin)), append(closed, down.Sub(begin))
+		begins, refused, closed = append(begins, begin), append(refused, refusal.Sub(begin)),
+			append(closed, down.Sub(begin))
 	}
 	times := <-listed
 	for i, c := range cells {
@@ -180,7 +185,9 @@ func (b *gatewayBench) revokeCells(r *gatewayFigures, cells []cell) error {
 
 // revokeCell connects a cell and revokes it. It returns when it submitted the revocation, when forward auth first
 // refused the cell, and when the security gateway dropped the tunnel.
-func (b *gatewayBench) revokeCell(ctx context.Context, c cell, events <-chan vici.Event) (begin, refused, closed time.Time, err error) {
+func (b *gatewayBench) revokeCell(
+	ctx context.Context, c cell, events <-chan vici.Event,
+) (begin, refused, closed time.Time, err error) {
 	if b.lab != nil {
 		_, err = b.lab.Cell.Run("swanctl", "--initiate", "--child", c.name, "--timeout", "30")
 	}

@@ -110,13 +110,14 @@ func requestEach(host string, requests [][]byte) error {
 
 // requestUntil sends random requests over one connection until the deadline.
 func requestUntil(host string, requests [][]byte, until time.Time) (int, error) {
-	return exchangeUntil(host, until, func() []byte { return requests[rand.IntN(len(requests))] }, func(in *bufio.Reader) error {
-		length, err := readHeader(in)
-		if err == nil {
-			_, err = in.Discard(length)
-		}
-		return err
-	})
+	return exchangeUntil(host, until, func() []byte { return requests[rand.IntN(len(requests))] },
+		func(in *bufio.Reader) error {
+			length, err := readHeader(in)
+			if err == nil {
+				_, err = in.Discard(length)
+			}
+			return err
+		})
 }
 
 // ask requests the status of random certificates over one connection until the deadline.
@@ -133,9 +134,11 @@ func (b *ocspBench) ask(method, host string, until time.Time) (int, error) {
 }
 
 // exchangeUntil sends requests over one connection until the deadline, and returns how many were answered. It sends at
-// least one, so that a rate is never zero. It writes HTTP by hand, because a net/http client would use more CPU than the
-// server under test.
-func exchangeUntil(host string, until time.Time, request func() []byte, read func(*bufio.Reader) error) (n int, _ error) {
+// least one, so that a rate is never zero. It writes HTTP by hand, because a net/http client would use more CPU than
+// the server under test.
+func exchangeUntil(
+	host string, until time.Time, request func() []byte, read func(*bufio.Reader) error,
+) (n int, _ error) {
 	conn, err := net.Dial("tcp", host)
 	if err != nil {
 		return 0, err
@@ -166,7 +169,8 @@ func appendRequest(out []byte, method, host string, der []byte) []byte {
 		}
 		return append(append(append(out, " HTTP/1.1\r\nHost: "...), host...), "\r\n\r\n"...)
 	}
-	out = append(append(append(out, "POST "+member.OCSPPrefix+" HTTP/1.1\r\nHost: "...), host...), "\r\nContent-Type: application/ocsp-request\r\nContent-Length: "...)
+	out = append(append(append(out, "POST "+member.OCSPPrefix+" HTTP/1.1\r\nHost: "...), host...),
+		"\r\nContent-Type: application/ocsp-request\r\nContent-Length: "...)
 	out = append(strconv.AppendInt(out, int64(len(der)), 10), "\r\n\r\n"...)
 	return append(out, der...)
 }
@@ -182,7 +186,8 @@ func readHeader(in *bufio.Reader) (length int, err error) {
 			return 0, err
 		}
 		// OpenSSL uses HTTP/1.0.
-		if first && (len(line) < 13 || !bytes.Equal(line[:7], []byte("HTTP/1.")) || !bytes.Equal(line[8:13], []byte(" 200 "))) {
+		if first &&
+			(len(line) < 13 || !bytes.Equal(line[:7], []byte("HTTP/1.")) || !bytes.Equal(line[8:13], []byte(" 200 "))) {
 			return 0, fmt.Errorf("the request failed: %q", line)
 		}
 		if len(line) == 2 {

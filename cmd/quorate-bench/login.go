@@ -38,13 +38,14 @@ func newBenchLogin() *cobra.Command {
 	cmd := b.command(b.onConsortium(b.run), &cobra.Command{
 		Use:   "login [--subscribers 100000] [--json]",
 		Short: "Complete logins per second, beside the bare OpenID Connect library",
-		Long: `Run a consortium in this process and an operator's service in another. Enrol the subscribers, and sign some of them in
-by CIBA and by the code flow. In turns, measure the same flows against the bare library, which runs in a third process,
-keeps its state in memory and approves everything. Each rate is the median of its turns. docs/concepts/performance.md has the
-details.`,
+		Long: `Run a consortium in this process and an operator's service in another. Enrol the subscribers, and sign
+some of them in by CIBA and by the code flow. In turns, measure the same flows against the bare library, which runs
+in a third process, keeps its state in memory and approves everything. Each rate is the median of its turns.
+docs/concepts/performance.md has the details.`,
 		Example: "  quorate-bench login\n  quorate-bench login --subscribers 1000 --turns 1 --json",
 	})
-	cmd.count(&b.members, "members", 1, 1, ledger.MaxMembers, "members of the consortium; only enrolments and first logins need them")
+	cmd.count(&b.members, "members", 1, 1, ledger.MaxMembers,
+		"members of the consortium; only enrolments and first logins need them")
 	cmd.count(&b.subscribers, "subscribers", 100_000, 1, 10_000_000, "subscribers to enrol")
 	cmd.count(&b.concurrency, "clients", 64, 1, 1000, "logins at the same time")
 	cmd.count(&b.perTurn, "logins", 512, 1, 100_000, "logins for each flow in each turn")
@@ -202,7 +203,10 @@ func (b *loginBench) enrol(s *serviceProcess, api *admin.Client) error {
 			if err != nil {
 				return err
 			}
-			e := person.Enrolment{Phone: phoneNumber(i), Claims: map[string]any{"name": fmt.Sprintf("Subscriber %d", i)}}
+			e := person.Enrolment{
+				Phone:  phoneNumber(i),
+				Claims: map[string]any{"name": fmt.Sprintf("Subscriber %d", i)},
+			}
 			if e.Possession, err = person.ProvePossession(key, e.Phone); err != nil {
 				return err
 			}

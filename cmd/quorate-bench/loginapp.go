@@ -36,8 +36,14 @@ func newLoginApp(ctx context.Context, c oidc.Client, web *http.Client) (*loginAp
 // codeFlow completes a login in a new browser, with PKCE.
 func (a *loginApp) codeFlow(ctx context.Context, who *subscriber.Subscriber) (err error) {
 	verifier := oauth2.GenerateVerifier()
-	start := a.Issuer + "/authorize?" + url.Values{"client_id": {a.ID}, "redirect_uri": {loginRedirect}, "response_type": {"code"},
-		"scope": {loginScopes}, "code_challenge": {oauth2.S256ChallengeFromVerifier(verifier)}, "code_challenge_method": {"S256"}}.Encode()
+	start := a.Issuer + "/authorize?" + url.Values{
+		"client_id":             {a.ID},
+		"redirect_uri":          {loginRedirect},
+		"response_type":         {"code"},
+		"scope":                 {loginScopes},
+		"code_challenge":        {oauth2.S256ChallengeFromVerifier(verifier)},
+		"code_challenge_method": {"S256"},
+	}.Encode()
 	browser := subscriber.NewBrowser(a.web.Transport, loginRedirect)
 	var back *subscriber.Page
 	if who == nil {
@@ -65,7 +71,10 @@ func (a *loginApp) ciba(ctx context.Context, who *subscriber.Subscriber) error {
 	if err != nil {
 		return err
 	}
-	return a.redeem(ctx, url.Values{"grant_type": {"urn:openid:params:grant-type:ciba"}, "auth_req_id": {started.AuthReqID}})
+	return a.redeem(ctx, url.Values{
+		"grant_type":  {"urn:openid:params:grant-type:ciba"},
+		"auth_req_id": {started.AuthReqID},
+	})
 }
 
 // redeem fetches an ID token and verifies it.

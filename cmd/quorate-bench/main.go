@@ -27,9 +27,11 @@ func newBench() *cobra.Command {
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return cli.Durations(cmd.Flags()) },
 	}
 	cmd.SetFlagErrorFunc(cli.FlagError)
-	cmd.AddCommand(newBenchPublish(), newBenchBatch(), newStep(), newBenchRevoke(), newBenchOCSP(), newBenchContract(), newBenchScenarios(),
+	cmd.AddCommand(newBenchPublish(), newBenchBatch(), newStep(), newBenchRevoke(), newBenchOCSP(), newBenchContract(),
+		newBenchScenarios(),
 		newBenchSlice(), newBenchEnroll(), newBenchGateway(), childCommand("serve", 1, serviceChild))
-	cmd.AddCommand(newBenchLogin(), newBenchMatch(), newBenchConsole(), newBenchScale(), childCommand("serve-bare", 1, bareChild))
+	cmd.AddCommand(newBenchLogin(), newBenchMatch(), newBenchConsole(), newBenchScale(),
+		childCommand("serve-bare", 1, bareChild))
 	cmd.AddCommand(newBenchHostile())
 	return cmd
 }
@@ -61,7 +63,8 @@ consortium on separate machines.`,
 	cmd.Flags().StringVar(&kind, "key-type", "p256", input.KeyKindHelp())
 	cmd.count(&b.turns, "turns", 5, 1, 1000, "repetitions of the throughput measurement")
 	cmd.count(&b.samples, "samples", 200, 1, 100_000, "repetitions of the latency measurement")
-	cmd.Flags().StringVar(&b.profileFile, "cpuprofile", "", "write the CPU profile of an extra throughput turn to this file")
+	cmd.Flags().StringVar(&b.profileFile, "cpuprofile", "",
+		"write the CPU profile of an extra throughput turn to this file")
 	cmd.checks = append(cmd.checks, func() (err error) {
 		b.kind, err = input.Named("kind of key", kind, input.KeyKinds())
 		return err

@@ -32,9 +32,10 @@ func newBenchMatch() *cobra.Command {
 	cmd := b.command(b.onConsortium(b.run), &cobra.Command{
 		Use:   "match [--numbers 1000000] [--json]",
 		Short: "Numbers checked per second against another operator's blocklist, beside the bare OPRF",
-		Long: `Run two operators' services, each in a process of its own. Fill the blocklist of one, and have the other check numbers
-against it. In turns, measure the bare OPRF library, which blinds, evaluates and finalises as many numbers in one process.
-Each rate is the median of its turns. A million numbers take a few minutes to set up on two cores.`,
+		Long: `Run two operators' services, each in a process of its own. Fill the blocklist of one, and have the
+other check numbers against it. In turns, measure the bare OPRF library, which blinds, evaluates and finalises as
+many numbers in one process. Each rate is the median of its turns. A million numbers take a few minutes to set up on
+two cores.`,
 		Example: "  quorate-bench match\n  quorate-bench match --numbers 10000 --turns 1 --json",
 	})
 	cmd.count(&b.numbers, "numbers", 1_000_000, 1, 10_000_000, "numbers on the blocklist")
@@ -99,7 +100,11 @@ func (b *matchBench) prepare(requester, owner *admin.Client, r *matchFigures) er
 	for first := 0; first < b.numbers; first += match.MaxChanges {
 		var change matching.Change
 		for i := first; i < min(first+match.MaxChanges, b.numbers); i++ {
-			change.Entries = append(change.Entries, match.Block{Phone: phoneNumber(2 * i), Reason: "fraud", Expires: begin.AddDate(0, 0, 1)})
+			change.Entries = append(change.Entries, match.Block{
+				Phone:   phoneNumber(2 * i),
+				Reason:  "fraud",
+				Expires: begin.AddDate(0, 0, 1),
+			})
 		}
 		if _, err := matching.Call[matching.Changed](b.ctx, owner, "add", change); err != nil {
 			return err
@@ -153,7 +158,8 @@ func (b *matchBench) compare(requester *admin.Client, r *matchFigures) error {
 	return nil
 }
 
-// nextBatch returns the indexes of the next numbers to check. They are spread over the list, and every other one is on it.
+// nextBatch returns the indexes of the next numbers to check. They are spread over the list, and every other one is on
+// it.
 func (b *matchBench) nextBatch() []int {
 	const stride = 7919 // a prime
 	indexes := make([]int, b.batch)

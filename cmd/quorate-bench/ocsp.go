@@ -25,8 +25,8 @@ func newBenchOCSP() *cobra.Command {
 	cmd := b.command(b.onConsortium(b.run), &cobra.Command{
 		Use:   "ocsp [--certs 20000] [--json]",
 		Short: "OCSP answers per second, against a bare server that signs and one that does not",
-		Long: `Run one temporary member on this machine with --certs published certificates. Compare its OCSP responder with
-limits that are measured in the same run:
+		Long: `Run one temporary member on this machine with --certs published certificates. Compare its OCSP
+responder with limits that are measured in the same run:
 
   uncached  One GET request each for up to 50,000 certificates from all over the log, over loopback. Each needs a read
             from the index and a signature. The limit is a bare net/http server that signs with the same key.
@@ -47,7 +47,9 @@ they do as little as possible. One response per turn is verified.`,
 		"duration of one cached load period; each server gets two per turn")
 	cmd.count(&b.connections, "connections", 16, 1, 1000, "concurrent connections")
 	cmd.Flags().StringVar(&b.profileFile, "cpuprofile", "", "write a CPU profile of the uncached turns to this file")
-	cmd.checks = append(cmd.checks, func() error { return checkRange("slice", b.slice, 10*time.Millisecond, time.Minute) })
+	cmd.checks = append(cmd.checks, func() error {
+		return checkRange("slice", b.slice, 10*time.Millisecond, time.Minute)
+	})
 	return cmd.Command
 }
 

@@ -48,7 +48,8 @@ func (b *ocspBench) openssl() (perSecond float64, err error) {
 	_, port, _ := net.SplitHostPort(host)
 	ctx, stop := context.WithCancel(b.ctx)
 	defer stop()
-	cmd := exec.CommandContext(ctx, program, "ocsp", "-port", port, "-index", "index.txt", "-CA", "ca.pem", "-rsigner", "ca.pem", "-rkey", "key.pem", "-nmin", "15")
+	cmd := exec.CommandContext(ctx, program, "ocsp", "-port", port, "-index", "index.txt", "-CA", "ca.pem",
+		"-rsigner", "ca.pem", "-rkey", "key.pem", "-nmin", "15")
 	var output bytes.Buffer
 	cmd.Dir, cmd.Stderr = dir, &output
 	out, err := cmd.StdoutPipe()
@@ -102,8 +103,14 @@ func opensslFiles(dir string, n int) (requests [][]byte, err error) {
 		return nil, err
 	}
 	now := time.Now()
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "bench"}, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(24 * time.Hour),
-		IsCA: true, BasicConstraintsValid: true}
+	template := &x509.Certificate{
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: "bench"},
+		NotBefore:             now.Add(-time.Hour),
+		NotAfter:              now.Add(24 * time.Hour),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
 		return nil, err
@@ -123,8 +130,10 @@ func opensslFiles(dir string, n int) (requests [][]byte, err error) {
 		}
 		requests = append(requests, req)
 		serial := fmt.Sprintf("%04X", leaf.SerialNumber) // OpenSSL needs an even number of digits.
-		fmt.Fprintf(&index, "V\t%s\t\t%s\tunknown\t/CN=device %s\n", leaf.NotAfter.UTC().Format("060102150405Z"), serial, serial)
+		fmt.Fprintf(&index, "V\t%s\t\t%s\tunknown\t/CN=device %s\n",
+			leaf.NotAfter.UTC().Format("060102150405Z"), serial, serial)
 	}
-	return requests, errors.Join(ca.WriteCertificate(filepath.Join(dir, "ca.pem"), der), ca.WriteKey(filepath.Join(dir, "key.pem"), key),
+	return requests, errors.Join(ca.WriteCertificate(filepath.Join(dir, "ca.pem"), der),
+		ca.WriteKey(filepath.Join(dir, "key.pem"), key),
 		os.WriteFile(filepath.Join(dir, "index.txt"), index.Bytes(), 0o600))
 }

@@ -60,7 +60,8 @@ func (b *publishBench) throughput(r *publishFigures) error {
 			r.ProcessorRatios = append(r.ProcessorRatios, t.share)
 			r.ProcessorRatio = median(slices.Clone(r.ProcessorRatios))
 		}
-		b.logf("turn %d of %d: %.0f certificates/s, limit %.0f, ratio %.2f, CPU ratio %.2f", i+1, b.turns, t.rate, t.limit, t.rate/t.limit, t.share)
+		b.logf("turn %d of %d: %.0f certificates/s, limit %.0f, ratio %.2f, CPU ratio %.2f",
+			i+1, b.turns, t.rate, t.limit, t.rate/t.limit, t.share)
 	}
 	r.PublishedPerSecond, r.LimitPerSecond, r.Ratio = median(rates), median(limits), median(slices.Clone(r.Ratios))
 	var raw bytes.Buffer
@@ -160,7 +161,10 @@ func verifiedPerSecond(ders [][]byte) (float64, time.Duration, error) {
 
 // postQuantum measures the longest time from a certificate's finality to its verified post-quantum receipt.
 func (b *publishBench) postQuantum(r *publishFigures) error {
-	c, err := client.New(client.Config{Nodes: []string{b.running[0].URL}, Policy: b.consortium.Set.PolicyOfKind(true, 0, 0)})
+	c, err := client.New(client.Config{
+		Nodes:  []string{b.running[0].URL},
+		Policy: b.consortium.Set.PolicyOfKind(true, 0, 0),
+	})
 	if err != nil {
 		return err
 	}
@@ -182,7 +186,8 @@ func (b *publishBench) postQuantum(r *publishFigures) error {
 		if err != nil {
 			return err
 		}
-		r.PostQuantumMS, r.PostQuantumBytes = max(r.PostQuantumMS, 1000*time.Since(begin).Seconds()), len(found[0].Receipt)
+		r.PostQuantumMS, r.PostQuantumBytes = max(r.PostQuantumMS, 1000*time.Since(begin).Seconds()),
+			len(found[0].Receipt)
 	}
 	return nil
 }
@@ -235,7 +240,8 @@ func (b *publishBench) latency(r *publishFigures) error {
 		}
 	}
 	ms := func(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
-	r.ReceiptLatencyMS, r.RaftCommitMS, r.ReceiptVerifyUS = ms(median(receipts)), ms(median(commits)), ms(median(checks))*1000
+	r.ReceiptLatencyMS, r.RaftCommitMS, r.ReceiptVerifyUS = ms(median(receipts)), ms(median(commits)),
+		ms(median(checks))*1000
 	r.ReceiptLatencyP90MS = ms(receipts[len(receipts)*9/10])
 	r.ReceiptLatencyRatio = r.ReceiptLatencyMS / r.RaftCommitMS
 	return nil

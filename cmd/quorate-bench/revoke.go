@@ -24,8 +24,9 @@ func newBenchRevoke() *cobra.Command {
 	cmd := b.command(b.onConsortium(b.run), &cobra.Command{
 		Use:   "revoke [--members 4] [--samples 200] [--json]",
 		Short: "Time until every member reports a revocation",
-		Long: `Run a temporary consortium on this machine. Revoke certificates one at a time, each through the next member, while
-polling every member by OCSP. Report the minimum, median, p90, p99 and maximum time from submission until:
+		Long: `Run a temporary consortium on this machine. Revoke certificates one at a time, each through the next
+member, while polling every member by OCSP. Report the minimum, median, p90, p99 and maximum time from submission
+until:
 
   first   one member answers "revoked"
   held    every member answers "revoked", whether the revocation is pending (certificateHold) or final
@@ -75,11 +76,17 @@ func distribute(took []time.Duration) distribution {
 }
 
 func (r *revokeFigures) table(w table) {
-	fmt.Fprintf(w, "%d members, %d cores, %d revocations: ms\tMIN\tMEDIAN\tP90\tP99\tMAX\n", r.Members, r.Cores, r.Samples)
+	fmt.Fprintf(w, "%d members, %d cores, %d revocations: ms\tMIN\tMEDIAN\tP90\tP99\tMAX\n",
+		r.Members, r.Cores, r.Samples)
 	for _, row := range []struct {
 		what string
 		distribution
-	}{{"first member", r.First}, {"every member, pending or final", r.Pending}, {"every member, final", r.Final}, {"one bare Raft commit", r.RaftCommit}} {
+	}{
+		{"first member", r.First},
+		{"every member, pending or final", r.Pending},
+		{"every member, final", r.Final},
+		{"one bare Raft commit", r.RaftCommit},
+	} {
 		fmt.Fprintf(w, "%s\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\n", row.what, row.Min, row.Median, row.P90, row.P99, row.Max)
 	}
 	fmt.Fprintf(w, "final / bare Raft, medians\t\t%.1f\n", r.Ratio)
@@ -128,10 +135,18 @@ func (b *revokeBench) run() (_ figures, err error) {
 		if i == 0 {
 			continue // The first sample is a warm-up.
 		}
-		first, pending, final, commits = append(first, t.first), append(pending, t.pending), append(final, t.final), append(commits, commit)
+		first, pending, final, commits = append(first, t.first), append(pending, t.pending), append(final, t.final),
+			append(commits, commit)
 	}
-	r := &revokeFigures{Members: b.members, Cores: runtime.NumCPU(), Samples: b.samples,
-		First: distribute(first), Pending: distribute(pending), Final: distribute(final), RaftCommit: distribute(commits)}
+	r := &revokeFigures{
+		Members:    b.members,
+		Cores:      runtime.NumCPU(),
+		Samples:    b.samples,
+		First:      distribute(first),
+		Pending:    distribute(pending),
+		Final:      distribute(final),
+		RaftCommit: distribute(commits),
+	}
 	r.Ratio = r.Final.Median / r.RaftCommit.Median
 	return r, nil
 }
@@ -144,8 +159,10 @@ func (b *revokeBench) readKeys() (err error) {
 }
 
 func (b *revokeBench) revocation(der []byte, index uint64) ([]byte, error) {
-	return b.signed([][]byte{ledger.EncodeBody(ledger.OpStatus, ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,
-		Target: keyOf(der), LogIndex: &index, Reason: ledger.Superseded})}, b.admins...)
+	return b.signed([][]byte{
+		ledger.EncodeBody(ledger.OpStatus, ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,
+			Target: keyOf(der), LogIndex: &index, Reason: ledger.Superseded}),
+	}, b.admins...)
 }
 
 // revocationTimes are the delays from submitting a revocation until members report it.
@@ -185,14 +202,20 @@ func (b *revokeBench) revoke(i int, der, raw []byte) (out revocationTimes, err e
 	}
 	out.first = observed[0].pending
 	for _, t := range observed {
-		out = revocationTimes{first: min(out.first, t.pending), pending: max(out.pending, t.pending), final: max(out.final, t.final)}
+		out = revocationTimes{
+			first:   min(out.first, t.pending),
+			pending: max(out.pending, t.pending),
+			final:   max(out.final, t.final),
+		}
 	}
 	return out, nil
 }
 
 // watch polls one member until it reports the final revocation reason. It fails if the status changes from revoked back
 // to good.
-func (b *revokeBench) watch(ctx context.Context, at int, request []byte, begin time.Time) (t revocationTimes, err error) {
+func (b *revokeBench) watch(
+	ctx context.Context, at int, request []byte, begin time.Time,
+) (t revocationTimes, err error) {
 	err = poll(ctx, revokePoll, func() (bool, error) {
 		got, when, err := b.ask(ctx, at, request)
 		switch {

@@ -36,14 +36,16 @@ func newBenchScale() *cobra.Command {
 	cmd := b.command(b.run, &cobra.Command{
 		Use:   "scale [--devices 10000000] [--dir DIR] [--json] [--plot FILE.svg]",
 		Short: "Rates, memory, disk and restart times as the log grows",
-		Long: `Publish devices through one member and revoke 1% of them at random. A replica, an operator's service, a full gateway and
-a light gateway follow, each in a process of its own. At each power of ten from 10,000, measure every party.
+		Long: `Publish devices through one member and revoke 1% of them at random. A replica, an operator's service,
+a full gateway and a light gateway follow, each in a process of its own. At each power of ten from 10,000, measure
+every party.
 
 The member publishes the last half of a step, or its last 500,000 devices, without followers. Each follower then catches
 up alone. A restart follows a SIGKILL. If the machine has other load, compare the CPU times and not the rates.
 
-A measurement that fails is recorded, and the run continues. With --dir, the data stays, and the same command resumes the
-run. It first repeats the last step's measurements if one of them failed. Each million devices needs 3 GB of disk.`,
+A measurement that fails is recorded, and the run continues. With --dir, the data stays, and the same command resumes
+the run. It first repeats the last step's measurements if one of them failed. Each million devices needs 3 GB of
+disk.`,
 		Example: "  quorate-bench scale --devices 100000\n  quorate-bench scale --dir scale --plot scale.svg",
 	})
 	cmd.count(&b.target, "devices", 10_000_000, 1000, maxFleet, "devices to publish")
@@ -155,7 +157,8 @@ func (b *scaleBench) nextStep() bool {
 	if n := len(b.state.Steps); n > 0 && b.step == nil {
 		if b.step = b.state.Steps[n-1]; !b.step.Done || len(b.step.Failed) > 0 {
 			b.step.Done, b.step.Failed = false, map[string]string{}
-			b.step.Devices = max(b.state.Published, min(b.step.Devices, b.target)) // The user may have lowered the target.
+			// The user may have lowered the target.
+			b.step.Devices = max(b.state.Published, min(b.step.Devices, b.target))
 			return true
 		}
 	}

@@ -129,7 +129,9 @@ func (b *scaleBench) measureOCSP(p *party, load *ocspBench) error {
 		_, _, err := load.answer(http.MethodGet, load.requests[load.asked.Add(1)])
 		return err
 	})
-	return cmp.Or(err, b.measureLoad(p.name+".ocsp", p, func(until time.Time) (int, error) { return load.ask(http.MethodGet, p.address, until) }))
+	return cmp.Or(err, b.measureLoad(p.name+".ocsp", p, func(until time.Time) (int, error) {
+		return load.ask(http.MethodGet, p.address, until)
+	}))
 }
 
 // awaitAnswer waits a limited time until a gateway answers with a status about a certificate.
@@ -150,7 +152,9 @@ func (b *scaleBench) measureAuth(p *party) error {
 	if err != nil {
 		return err
 	}
-	return b.measureLoad(p.name+".auth", p, func(until time.Time) (int, error) { return requestUntil(p.address, requests, until) })
+	return b.measureLoad(p.name+".auth", p, func(until time.Time) (int, error) {
+		return requestUntil(p.address, requests, until)
+	})
 }
 
 // keyRevocation returns an operation that revokes the key of a valid certificate.
@@ -211,7 +215,8 @@ func (b *scaleBench) measureSnapshot() error {
 	}
 	counter.bytes.Store(0)
 	if _, err = c.Snapshot(b.ctx, first, nil); err == nil {
-		b.step.Figures["snapshot.full_kb"], b.step.Figures["snapshot.update_kb"] = float64(len(first.Encode()))/1e3, float64(counter.bytes.Load())/1e3
+		b.step.Figures["snapshot.full_kb"], b.step.Figures["snapshot.update_kb"] = float64(len(first.Encode()))/1e3,
+			float64(counter.bytes.Load())/1e3
 	}
 	return err
 }
@@ -236,12 +241,13 @@ func (b *scaleBench) measureEnrolment() error {
 	if err := e.measure([]workload{{"CMP", b.service.process, s.enrolments(devices), &result}}); err != nil {
 		return err
 	}
-	b.step.Figures["service.enrol.per_second"], b.step.Figures["service.enrol.cpu_us"] = result.PerSecond, 1000*result.ServerMS
+	b.step.Figures["service.enrol.per_second"], b.step.Figures["service.enrol.cpu_us"] = result.PerSecond,
+		1000*result.ServerMS
 	return nil
 }
 
-// measureClone measures the time to copy the service's mirror to a new instance and to start that. The new instance uses
-// the same database and addresses, so the old one stops in between.
+// measureClone measures the time to copy the service's mirror to a new instance and to start that. The new instance
+// uses the same database and addresses, so the old one stops in between.
 func (b *scaleBench) measureClone() error {
 	clone := serviceParty("clone", b.service.dir+"-clone", b.service.monitor)
 	defer os.RemoveAll(clone.dir)

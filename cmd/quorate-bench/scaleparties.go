@@ -89,14 +89,19 @@ func (b *scaleBench) defineParties() error {
 		args: []string{"scale", "replica", b.path("replica", "node.json")}, prepare: b.createReplica}
 	b.service = serviceParty("service", filepath.Join(b.consortium.Dir, "services", "op-one"), at[2])
 	b.service.prepare, b.bare = b.createService, at[7]
-	b.gateway, b.light = b.gatewayParty("gateway", at[3], at[4], b.bare), b.gatewayParty("light", at[5], at[6], "127.0.0.1:0")
+	b.gateway, b.light = b.gatewayParty("gateway", at[3], at[4], b.bare), b.gatewayParty("light", at[5], at[6],
+		"127.0.0.1:0")
 	c, err := b.clientOf(b.member, nil)
 	b.clients = []*client.Client{c}
 	return err
 }
 
 func (b *scaleBench) clientOf(node *party, via *http.Client) (*client.Client, error) {
-	return client.New(client.Config{Nodes: []string{"http://" + node.address}, Policy: b.consortium.Set.Policy(0), HTTP: via})
+	return client.New(client.Config{
+		Nodes:  []string{"http://" + node.address},
+		Policy: b.consortium.Set.Policy(0),
+		HTTP:   via,
+	})
 }
 
 func (b *scaleBench) createReplica() error {
@@ -109,7 +114,12 @@ func (b *scaleBench) createReplica() error {
 }
 
 func serviceParty(name, dir, monitor string) *party {
-	return &party{name: name, dir: dir, monitor: monitor, args: []string{"serve", filepath.Join(dir, operator.ConfigName)}}
+	return &party{
+		name:    name,
+		dir:     dir,
+		monitor: monitor,
+		args:    []string{"serve", filepath.Join(dir, operator.ConfigName)},
+	}
 }
 
 // createService creates the services as "quorate up" does, and gives op-one's a monitor.
@@ -117,7 +127,8 @@ func (b *scaleBench) createService() error {
 	if cfg, err := operator.ReadConfig(b.service.args[1]); err == nil && cfg.Monitor != "" {
 		return nil
 	}
-	created, err := operators.Start(b.ctx, b.consortium.Dir, []string{"http://" + b.member.address}, bootstrap.QuietLog())
+	created, err := operators.Start(b.ctx, b.consortium.Dir, []string{"http://" + b.member.address},
+		bootstrap.QuietLog())
 	if err != nil {
 		return err
 	}
@@ -127,15 +138,27 @@ func (b *scaleBench) createService() error {
 
 func (b *scaleBench) gatewayParty(name, address, monitor, bare string) *party {
 	file := b.path(name + ".json")
-	cfg := gateway.Config{Nodes: []string{"http://" + b.member.address}, Policy: filepath.Join(b.consortium.Dir, bootstrap.PolicyName),
-		State: name, Operator: "op-one", Rules: gateway.Rules{{Vendors: []string{"acme-cells"}}},
-		ForwardAuth: &gateway.ForwardAuthConfig{Listen: address, Format: "nginx"}, Light: name == "light"}
+	cfg := gateway.Config{
+		Nodes:       []string{"http://" + b.member.address},
+		Policy:      filepath.Join(b.consortium.Dir, bootstrap.PolicyName),
+		State:       name,
+		Operator:    "op-one",
+		Rules:       gateway.Rules{{Vendors: []string{"acme-cells"}}},
+		ForwardAuth: &gateway.ForwardAuthConfig{Listen: address, Format: "nginx"},
+		Light:       name == "light",
+	}
 	cfg.Monitor = monitor
-	return &party{name: name, dir: b.path(name), address: address, monitor: monitor, args: []string{"gateway", "process", file, bare},
+	return &party{
+		name:    name,
+		dir:     b.path(name),
+		address: address,
+		monitor: monitor,
+		args:    []string{"gateway", "process", file, bare},
 		prepare: func() error {
 			data, err := json.Marshal(cfg)
 			return cmp.Or(err, os.WriteFile(file, data, 0o600))
-		}}
+		},
+	}
 }
 
 // start starts the parties that do not run, and waits until they are ready.
@@ -153,7 +176,8 @@ func (b *scaleBench) startOne(p *party) error {
 	if p.process != nil {
 		select {
 		case <-p.process.exited:
-			b.step.Failed[p.name+" process"] = fmt.Sprintf("%s: %.2000s", p.process.cmd.ProcessState, p.process.output.Bytes())
+			b.step.Failed[p.name+" process"] = fmt.Sprintf("%s: %.2000s",
+				p.process.cmd.ProcessState, p.process.output.Bytes())
 		default:
 			return nil
 		}

@@ -24,8 +24,9 @@ type scaleStep struct {
 	Failed  map[string]string  `json:"failed"` // the errors, by measurement
 }
 
-// compare adds ratios to the last step. One that ends in of_baseline or kept compares speeds with the baseline of the step
-// or with the step before, so more is better. One that ends in of_limit is a share of the target for ten million devices.
+// compare adds ratios to the last step. One that ends in of_baseline or kept compares speeds with the baseline of the
+// step or with the step before, so more is better. One that ends in of_limit is a share of the target for ten million
+// devices.
 func (r *scaleFigures) compare() {
 	now := r.Steps[len(r.Steps)-1].Figures
 	ratio := func(name string, a, b float64) {
@@ -33,9 +34,16 @@ func (r *scaleFigures) compare() {
 			now[name] = a / b
 		}
 	}
-	for name, baseline := range map[string]string{"member.publish": "verify",
-		"member.ocsp": "sign", "replica.ocsp": "sign",
-		"gateway.auth": "http", "light.auth": "http", "replica.catch_up": "verify", "gateway.catch_up": "verify", "service.enrol": "verify"} {
+	for name, baseline := range map[string]string{
+		"member.publish":   "verify",
+		"member.ocsp":      "sign",
+		"replica.ocsp":     "sign",
+		"gateway.auth":     "http",
+		"light.auth":       "http",
+		"replica.catch_up": "verify",
+		"gateway.catch_up": "verify",
+		"service.enrol":    "verify",
+	} {
 		ratio(name+".of_baseline_by_cpu", now["baseline."+baseline+".cpu_us"], now[name+".cpu_us"])
 		if len(r.Steps) > 1 {
 			before := r.Steps[len(r.Steps)-2].Figures
@@ -43,9 +51,18 @@ func (r *scaleFigures) compare() {
 			ratio(name+".kept_by_cpu", before[name+".cpu_us"], now[name+".cpu_us"])
 		}
 	}
-	for name, limit := range map[string]float64{"member.peak_mib": 2048, "replica.peak_mib": 2048, "member.restart_seconds": 10,
-		"replica.restart_seconds": 10, "clone.ready_seconds": 30, "snapshot.full_kb": 300, "light.fresh_ready_seconds": 5,
-		"light.peak_mib": 100e6 / (1 << 20), "light.disk_mb": 100, "light.revocation.p99_ms": 1000} {
+	for name, limit := range map[string]float64{
+		"member.peak_mib":           2048,
+		"replica.peak_mib":          2048,
+		"member.restart_seconds":    10,
+		"replica.restart_seconds":   10,
+		"clone.ready_seconds":       30,
+		"snapshot.full_kb":          300,
+		"light.fresh_ready_seconds": 5,
+		"light.peak_mib":            100e6 / (1 << 20),
+		"light.disk_mb":             100,
+		"light.revocation.p99_ms":   1000,
+	} {
 		ratio(name+".of_limit", now[name], limit)
 	}
 }
@@ -75,7 +92,8 @@ func (r *scaleFigures) table(w table) {
 			}
 		}
 	}
-	fmt.Fprintln(w, "\n\nAt ten million devices, the target is at most 1 for of_limit, and at least 0.7 for kept of publish and ocsp.")
+	fmt.Fprintln(w, "\n\nAt ten million devices, the target is at most 1 for of_limit, and at least 0.7 for kept of "+
+		"publish and ocsp.")
 	for _, s := range r.Steps {
 		for _, name := range slices.Sorted(maps.Keys(s.Failed)) {
 			fmt.Fprintf(w, "FAILED at %d devices: %s: %s\n", s.Devices, name, s.Failed[name])
@@ -86,16 +104,24 @@ func (r *scaleFigures) table(w table) {
 // plot returns an SVG image with one panel for each of the main figures, and a line for each party that has it.
 func (r *scaleFigures) plot() []byte {
 	const width, height, left, top, across, down = 300, 200, 50, 30, 220, 135 // of a panel, and of the area in its axes
-	panels := [][2]string{{"Published per second", "publish.per_second"}, {"OCSP answers per second", "ocsp.per_second"},
-		{"Revocation to refusal, p99 (ms)", "revocation.p99_ms"}, {"Peak memory (MiB)", "peak_mib"}, {"Disk (MB)", "disk_mb"},
-		{"Restart (s)", "restart_seconds"}}
-	parties, colours := strings.Fields("member replica service gateway light"), strings.Fields("#0072b2 #56b4e9 #009e73 #d55e00 #cc79a7")
-	svg := fmt.Appendf(nil, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11">`+
-		`<rect width="100%%" height="100%%" fill="white"/>`+"\n", 3*width, 2*height+30)
+	panels := [][2]string{
+		{"Published per second", "publish.per_second"},
+		{"OCSP answers per second", "ocsp.per_second"},
+		{"Revocation to refusal, p99 (ms)", "revocation.p99_ms"},
+		{"Peak memory (MiB)", "peak_mib"},
+		{"Disk (MB)", "disk_mb"},
+		{"Restart (s)", "restart_seconds"},
+	}
+	parties := strings.Fields("member replica service gateway light")
+	colours := strings.Fields("#0072b2 #56b4e9 #009e73 #d55e00 #cc79a7")
+	svg := fmt.Appendf(nil,
+		`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11">`+
+			`<rect width="100%%" height="100%%" fill="white"/>`+"\n", 3*width, 2*height+30)
 	add := func(format string, args ...any) { svg = fmt.Appendf(svg, format+"\n", args...) }
 	x := func(s *scaleStep) float64 {
 		first := float64(r.Steps[0].Devices)
-		return across * math.Log(float64(s.Devices)/first) / max(1e-9, math.Log(float64(r.Steps[len(r.Steps)-1].Devices)/first))
+		return across * math.Log(float64(s.Devices)/first) / max(1e-9,
+			math.Log(float64(r.Steps[len(r.Steps)-1].Devices)/first))
 	}
 	for i, panel := range panels {
 		most := 1e-9
@@ -104,7 +130,8 @@ func (r *scaleFigures) plot() []byte {
 				most = max(most, s.Figures[p+"."+panel[1]])
 			}
 		}
-		add(`<g transform="translate(%d %d)"><text y="-12" font-weight="bold">%s</text>`, i%3*width+left, i/3*height+top, panel[0])
+		add(`<g transform="translate(%d %d)"><text y="-12" font-weight="bold">%s</text>`,
+			i%3*width+left, i/3*height+top, panel[0])
 		add(`<path d="M0 0V%dH%d" fill="none" stroke="gray"/>`, down, across)
 		add(`<g text-anchor="end"><text x="-5" y="4">%s</text><text x="-5" y="%d">0</text></g>`, number(most), down)
 		for _, s := range r.Steps {
@@ -117,7 +144,8 @@ func (r *scaleFigures) plot() []byte {
 					points = append(points, fmt.Sprintf("%.0f,%.0f", x(s), down*(1-v/most)))
 				}
 			}
-			add(`<polyline points="%s" fill="none" stroke="%s" stroke-width="2"/>`, strings.Join(points, " "), colours[j])
+			add(`<polyline points="%s" fill="none" stroke="%s" stroke-width="2"/>`,
+				strings.Join(points, " "), colours[j])
 		}
 		add("</g>")
 	}

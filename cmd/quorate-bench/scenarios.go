@@ -36,9 +36,9 @@ func newBenchScenarios() *cobra.Command {
 	cmd := b.command(run, &cobra.Command{
 		Use:   "scenarios [--json] [NAME...]",
 		Short: "Calls per second of each scenario's busiest command",
-		Long: `Runs each scenario on a consortium of one member, in a temporary directory. It measures the busiest command
-against the call with one read and one write of "quorate-bench contract", in turns. Rates and ratios are medians.
-Detached signatures are made beforehand, and the node verifies them within the measured time.`,
+		Long: `Runs each scenario on a consortium of one member, in a temporary directory. It measures the busiest
+command against the call with one read and one write of "quorate-bench contract", in turns. Rates and ratios are
+medians. Detached signatures are made beforehand, and the node verifies them within the measured time.`,
 		Example: "  quorate-bench scenarios\n  quorate-bench scenarios equipment --operations 5000 --json",
 	})
 	cmd.Args = func(_ *cobra.Command, names []string) (err error) {
@@ -82,7 +82,8 @@ type scenarioRow struct {
 func (r scenarioFigures) table(w table) {
 	fmt.Fprintln(w, "SCENARIO\tCOMMAND\tDETACHED SIGNATURES\tCALLS/S\tSIMPLE CALLS/S\tRATIO")
 	for _, s := range r.Scenarios {
-		fmt.Fprintf(w, "%s\t%s\t%d\t%.0f\t%.0f\t%.2f\n", s.Name, s.Command, s.Signatures, s.CallsPerSecond, s.SimpleCallsPerSecond, s.Ratio)
+		fmt.Fprintf(w, "%s\t%s\t%d\t%.0f\t%.0f\t%.2f\n", s.Name, s.Command, s.Signatures, s.CallsPerSecond,
+			s.SimpleCallsPerSecond, s.Ratio)
 	}
 }
 
@@ -91,7 +92,11 @@ func measureScenario(s *scenarios.Stage, scenario scenarios.Scenario, operations
 	s.Deploy("bench", string(benchContract), nil)
 	var simple []scenarios.Call
 	for _, key := range randomKeys(operations) {
-		simple = append(simple, scenarios.Call{Contract: "bench", Command: "count", Arguments: scenarios.Args{"key": key}})
+		simple = append(simple, scenarios.Call{
+			Contract:  "bench",
+			Command:   "count",
+			Arguments: scenarios.Args{"key": key},
+		})
 	}
 	callRate(s, simple) // writes the values that the turns read
 	calls := scenario.Load(s, turns*operations)

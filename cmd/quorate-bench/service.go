@@ -97,8 +97,13 @@ func (b *serviceBench) startServices(n int) (services []*serviceProcess, _ error
 
 // restartAsChild runs an operator's stopped service as a child process.
 func (b *serviceBench) restartAsChild(o *operators.Operator) (*serviceProcess, error) {
-	s := &serviceProcess{id: o.Env.Organisation.ID, url: o.Config.HTTPS.URL, issuer: o.Issuer(), adminFile: o.AdminFile(),
-		roots: x509.NewCertPool()}
+	s := &serviceProcess{
+		id:        o.Env.Organisation.ID,
+		url:       o.Config.HTTPS.URL,
+		issuer:    o.Issuer(),
+		adminFile: o.AdminFile(),
+		roots:     x509.NewCertPool(),
+	}
 	chain := o.Env.Issuer.Chain()
 	s.roots.AddCert(chain[len(chain)-1])
 	s.web = newWebClient(s.roots, b.concurrency)
@@ -169,7 +174,9 @@ func (s *serviceProcess) orders(ctx context.Context, clients int) (requestFunc, 
 		if err := api.Call(ctx, http.MethodPost, "/admin/enrolment/credentials/add", settings, &c); err != nil {
 			return nil, err
 		}
-		if accounts[i], err = newACMEAccount(ctx, s.web, s.url+"/acme/directory", &acmez.EAB{KeyID: c.ID, MACKey: c.Secret}); err != nil {
+		accounts[i], err = newACMEAccount(ctx, s.web, s.url+"/acme/directory",
+			&acmez.EAB{KeyID: c.ID, MACKey: c.Secret})
+		if err != nil {
 			return nil, err
 		}
 		accounts[i].name = name

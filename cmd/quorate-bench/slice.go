@@ -22,7 +22,8 @@ func newBenchSlice() *cobra.Command {
 	cmd := b.command(b.onConsortium(b.run), &cobra.Command{
 		Use:   "slice [--members 4] [--links 1000] [--json]",
 		Short: "Time until a slice link takes effect, and the gate's rate against a bare proxy",
-		Long: `Run a consortium and "quorate slice gate" on this machine. Set up --links links between two operators, and measure:
+		Long: `Run a consortium and "quorate slice gate" on this machine. Set up --links links between two operators,
+and measure:
 
   accept  from submitting the accepted offer to the first request that passes the gate
   end     from submitting the end of the link to the first 403
@@ -30,8 +31,8 @@ func newBenchSlice() *cobra.Command {
           httputil.ReverseProxy that also ends mutual TLS
   memory  the gate's peak resident memory
 
-The gate and the bare proxy are processes of their own. The gate follows another member than the one that gets the calls.
-Finally all links are ended, and the gate must refuse each.`,
+The gate and the bare proxy are processes of their own. The gate follows another member than the one that gets the
+calls. Finally all links are ended, and the gate must refuse each.`,
 		Example: "  quorate-bench slice\n  quorate-bench slice --links 20 --samples 5 --turns 1 --json",
 	})
 	cmd.members(&b.members)
@@ -73,7 +74,8 @@ func (r *sliceFigures) table(w table) {
 	w.row("members, cores, links", "%d, %d, %d", r.Members, r.Cores, r.Links)
 	w.row("link accepted to first request", "%.0f ms (p99 %.0f)", r.AcceptP50MS, r.AcceptP99MS)
 	w.row("link ended to 403", "%.0f ms (p99 %.0f)", r.EndP50MS, r.EndP99MS)
-	fmt.Fprintf(w, "gate\t%.0f requests/s\nbare proxy\t%.0f requests/s\nratio\t%.2f\n", r.GatePerSecond, r.BarePerSecond, r.Ratio)
+	fmt.Fprintf(w, "gate\t%.0f requests/s\nbare proxy\t%.0f requests/s\nratio\t%.2f\n",
+		r.GatePerSecond, r.BarePerSecond, r.Ratio)
 	w.row("CPU time, including both ends", "%.0f us, bare %.0f us", r.GateCPUMicroseconds, r.BareCPUMicroseconds)
 	w.row("gate's peak memory", "%.0f MiB", r.GateMiB)
 	w.row("setting up and ending all links", "%.1f s and %.1f s", r.SetUpSeconds, r.TearDownSeconds)
@@ -129,7 +131,9 @@ func (b *sliceBench) run() (_ figures, err error) {
 		return nil, err
 	}
 	b.logf("ending the links")
-	r.TearDownSeconds, err = b.eachLink(http.StatusForbidden, func(i int) error { return b.visited.Change(b.ctx, slicing.End, ids[i]) })
+	r.TearDownSeconds, err = b.eachLink(http.StatusForbidden, func(i int) error {
+		return b.visited.Change(b.ctx, slicing.End, ids[i])
+	})
 	r.GateMiB = memoryMiB(b.gate.cmd.Process.Pid, "VmHWM")
 	return r, err
 }
@@ -169,7 +173,9 @@ func (b *sliceBench) latencies(r *sliceFigures) error {
 		if err := timed(&accepts, http.StatusCreated, func() error { return b.home.Accept(b.ctx, offer) }); err != nil {
 			return err
 		}
-		if err := timed(&ends, http.StatusForbidden, func() error { return b.visited.Change(b.ctx, slicing.End, offer.ID) }); err != nil {
+		if err := timed(&ends, http.StatusForbidden, func() error {
+			return b.visited.Change(b.ctx, slicing.End, offer.ID)
+		}); err != nil {
 			return err
 		}
 	}

@@ -53,13 +53,20 @@ func (b *sliceBench) startProxies() (stop func(), err error) {
 	for _, der := range b.home.Certificate.Certificate {
 		chain = append(chain, ca.EncodeCertificate(der)...)
 	}
-	err = errors.Join(os.WriteFile(certFile, chain, 0o600), ca.WriteKey(keyFile, b.home.Certificate.PrivateKey.(crypto.Signer)),
+	err = errors.Join(os.WriteFile(certFile, chain, 0o600),
+		ca.WriteKey(keyFile, b.home.Certificate.PrivateKey.(crypto.Signer)),
 		ca.WriteCertificate(partnerFile, b.visited.Chain[1].Raw))
 	if err == nil {
 		b.bare, err = b.startProxy("bare", certFile, keyFile, partnerFile, core.Addr)
 	}
-	config := gate.File{Nodes: []string{b.running[len(b.running)-1].URL}, Policy: b.path("consortium", bootstrap.PolicyName),
-		State: string(b.home.Store), PLMNs: []string{string(b.home.PLMN)}, Listen: "127.0.0.1:0", Upstream: "http://" + core.Addr}
+	config := gate.File{
+		Nodes:    []string{b.running[len(b.running)-1].URL},
+		Policy:   b.path("consortium", bootstrap.PolicyName),
+		State:    string(b.home.Store),
+		PLMNs:    []string{string(b.home.PLMN)},
+		Listen:   "127.0.0.1:0",
+		Upstream: "http://" + core.Addr,
+	}
 	// All simulated partners have one address.
 	config.Limits = daemon.Limits{ClientConnections: 10_000, ClientRequests: 10_000, ClientRate: 1_000_000}
 	config.Partners = map[slicing.PLMN]gate.Partner{b.visited.PLMN: {MaxRecords: 1 << 40}} // no session is released
@@ -101,28 +108,35 @@ func (b *sliceBench) startProxy(args ...string) (*proxyProcess, error) {
 	return p, nil
 }
 
-// newBareProxy returns the proxy that the gate is compared with. It has the same TLS and pooled buffers, and checks nothing.
+// newBareProxy returns the proxy that the gate is compared with. It has the same TLS and pooled buffers, and checks
+// nothing.
 func newBareProxy() *cobra.Command {
-	return &cobra.Command{Use: "bare CERT KEY CLIENTCA UPSTREAM", Args: cli.Args(cobra.ExactArgs(4)), RunE: func(cmd *cobra.Command, args []string) error {
-		clients, err := os.ReadFile(args[2])
-		if err != nil {
-			return err
-		}
-		server := &http.Server{TLSConfig: &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool()}}
-		server.TLSConfig.ClientCAs.AppendCertsFromPEM(clients)
-		server.Handler = &httputil.ReverseProxy{
-			Rewrite:    func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", args[3] },
-			Transport:  &http.Transport{Protocols: roaming.HTTP2(), DisableCompression: true},
-			BufferPool: &bufferPool{sync.Pool{New: func() any { return new(buffer) }}},
-		}
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return err
-		}
-		context.AfterFunc(cmd.Context(), func() { server.Close() })
-		fmt.Fprintf(cmd.OutOrStdout(), "ready  listen=%s\n", listener.Addr())
-		return server.ServeTLS(listener, args[0], args[1])
-	}}
+	return &cobra.Command{
+		Use:  "bare CERT KEY CLIENTCA UPSTREAM",
+		Args: cli.Args(cobra.ExactArgs(4)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			clients, err := os.ReadFile(args[2])
+			if err != nil {
+				return err
+			}
+			server := &http.Server{
+				TLSConfig: &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool()},
+			}
+			server.TLSConfig.ClientCAs.AppendCertsFromPEM(clients)
+			server.Handler = &httputil.ReverseProxy{
+				Rewrite:    func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", args[3] },
+				Transport:  &http.Transport{Protocols: roaming.HTTP2(), DisableCompression: true},
+				BufferPool: &bufferPool{sync.Pool{New: func() any { return new(buffer) }}},
+			}
+			listener, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				return err
+			}
+			context.AfterFunc(cmd.Context(), func() { server.Close() })
+			fmt.Fprintf(cmd.OutOrStdout(), "ready  listen=%s\n", listener.Addr())
+			return server.ServeTLS(listener, args[0], args[1])
+		},
+	}
 }
 
 type (

@@ -14,10 +14,17 @@ var stages = []struct {
 	name  string
 	marks []string // substrings of a function's full name
 }{
-	{"garbage collection", []string{"runtime.gcBgMarkWorker", "runtime.gcAssistAlloc", "runtime.bgsweep", "runtime.bgscavenge"}},
+	{"garbage collection", []string{
+		"runtime.gcBgMarkWorker", "runtime.gcAssistAlloc", "runtime.bgsweep", "runtime.bgscavenge",
+	}},
 	{"second cosignature (ML-DSA)", []string{"node.(*postQuantum)."}},
-	{"signatures of certificates and transactions", []string{".CheckSelfSignature", "state.Direct.Transaction", ".VerifiedBy"}},
-	{"checkpoints: cosign, store, verify", []string{"ledger/cosign.", "tlog.VerifyCosignature", "tlog.Checkpoint.Cosign", "tlog.Checkpoint.Sign", "tlog.(*Policy).Verify"}},
+	{"signatures of certificates and transactions", []string{
+		".CheckSelfSignature", "state.Direct.Transaction", ".VerifiedBy",
+	}},
+	{"checkpoints: cosign, store, verify", []string{
+		"ledger/cosign.", "tlog.VerifyCosignature", "tlog.Checkpoint.Cosign", "tlog.Checkpoint.Sign",
+		"tlog.(*Policy).Verify",
+	}},
 	{"index", []string{"final.(*index).commit", "cockroachdb/pebble"}},
 	{"tiles", []string{"ledger/tilestore."}},
 	{"validate and update the state", []string{"ledger/state."}},
@@ -54,7 +61,9 @@ func stageOf(s *profile.Sample) string {
 	for _, st := range stages {
 		for _, l := range s.Location {
 			for _, line := range l.Line {
-				if slices.ContainsFunc(st.marks, func(m string) bool { return strings.Contains(line.Function.Name, m) }) {
+				if slices.ContainsFunc(st.marks, func(m string) bool {
+					return strings.Contains(line.Function.Name, m)
+				}) {
 					return st.name
 				}
 			}

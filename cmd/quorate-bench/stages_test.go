@@ -46,7 +46,8 @@ func functions(t *testing.T) (names []string) {
 		t.Fatal(err)
 	}
 	for _, fn := range table.Funcs {
-		names = append(names, strings.Replace(fn.Name, "github.com/quorate-pki/quorate/cmd/quorate-bench.", "main.", 1)) // a test's binary names this package by its path
+		// a test's binary names this package by its path
+		names = append(names, strings.Replace(fn.Name, "github.com/quorate-pki/quorate/cmd/quorate-bench.", "main.", 1))
 	}
 	return names
 }

@@ -35,9 +35,18 @@ func (b *batchBench) station(r *batchFigures) error {
 	if err != nil {
 		return err
 	}
-	cfg := &station.Config{Listen: address[0], State: b.path("station"), Nodes: []string{"http://127.0.0.1:1"},
-		Policy: b.path("consortium", bootstrap.PolicyName), Organisation: "acme-cells", LineKey: b.path("consortium", "orgs", "acme-cells", "line.key"),
-		CA: b.path("ca.pem"), CAKey: b.path("ca.key"), SerialPrefix: "ACME-", DNSSuffix: "acme-cells.example"}
+	cfg := &station.Config{
+		Listen:       address[0],
+		State:        b.path("station"),
+		Nodes:        []string{"http://127.0.0.1:1"},
+		Policy:       b.path("consortium", bootstrap.PolicyName),
+		Organisation: "acme-cells",
+		LineKey:      b.path("consortium", "orgs", "acme-cells", "line.key"),
+		CA:           b.path("ca.pem"),
+		CAKey:        b.path("ca.key"),
+		SerialPrefix: "ACME-",
+		DNSSuffix:    "acme-cells.example",
+	}
 	clients, err := station.OpenClients(cfg)
 	if err != nil {
 		return err
@@ -45,11 +54,13 @@ func (b *batchBench) station(r *batchFigures) error {
 	client, addErr := clients.Add(b.ctx, "bench", station.RoleLine)
 	bodies, csrErr := stationRequests(min(b.count, benchCertificates))
 	self, selfErr := os.Executable()
-	if err := errors.Join(addErr, csrErr, selfErr, clients.Close(), b.createCA(cfg), input.WritePrivateJSON(b.path("station.json"), cfg)); err != nil {
+	if err := errors.Join(addErr, csrErr, selfErr, clients.Close(), b.createCA(cfg),
+		input.WritePrivateJSON(b.path("station.json"), cfg)); err != nil {
 		return err
 	}
 	web, url := newWebClient(nil, stationClients), "http://"+cfg.Listen
-	p, err := startProcess(b.ctx, exec.Command(self, "step", "batch", "station", "--config", b.path("station.json")), web, url+"/readyz")
+	p, err := startProcess(b.ctx, exec.Command(self, "step", "batch", "station", "--config", b.path("station.json")),
+		web, url+"/readyz")
 	if err != nil {
 		return err
 	}
@@ -57,7 +68,8 @@ func (b *batchBench) station(r *batchFigures) error {
 	b.logf("sending %s to a station", cli.Count(len(bodies), "CSR"))
 	begin := time.Now()
 	err = inParallel(stationClients, len(bodies), func(i int) error {
-		return post(b.ctx, web, url+"/v1/certificates", http.Header{"Authorization": {"Bearer " + client[0].Token}}, bodies[i], &struct{}{})
+		return post(b.ctx, web, url+"/v1/certificates", http.Header{"Authorization": {"Bearer " + client[0].Token}},
+			bodies[i], &struct{}{})
 	})
 	r.StationPerSecond, r.StationPeakMiB = float64(len(bodies))/time.Since(begin).Seconds(), p.peakMiB()
 	r.StationRatio = r.StationPerSecond / stationTarget
@@ -70,8 +82,14 @@ func (b *batchBench) createCA(cfg *station.Config) error {
 	if err != nil {
 		return err
 	}
-	t := &x509.Certificate{Subject: pkix.Name{CommonName: "Acme line CA"}, NotBefore: b.begun.Add(-time.Hour), NotAfter: b.begun.AddDate(10, 0, 0),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
+	t := &x509.Certificate{
+		Subject:               pkix.Name{CommonName: "Acme line CA"},
+		NotBefore:             b.begun.Add(-time.Hour),
+		NotAfter:              b.begun.AddDate(10, 0, 0),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+	}
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	return cmp.Or(err, ca.WriteCertificate(cfg.CA, der))
 }
@@ -83,7 +101,9 @@ func stationRequests(n int) (bodies [][]byte, err error) {
 		if err != nil {
 			return nil, err
 		}
-		csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{SerialNumber: fmt.Sprintf("ACME-S%08d", i)}}, key)
+		csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{
+			Subject: pkix.Name{SerialNumber: fmt.Sprintf("ACME-S%08d", i)},
+		}, key)
 		if err != nil {
 			return nil, err
 		}

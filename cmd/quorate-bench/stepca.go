@@ -101,7 +101,8 @@ func (s *stepCA) configure(dir, address string) (*x509.CertPool, error) {
 		}},
 	})
 	err = errors.Join(err, os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, "ca.json"), config, 0o600),
-		ca.WriteCertificate(filepath.Join(dir, "root.pem"), mini.Root.Raw), ca.WriteCertificate(filepath.Join(dir, "ca.pem"), mini.Intermediate.Raw),
+		ca.WriteCertificate(filepath.Join(dir, "root.pem"), mini.Root.Raw),
+		ca.WriteCertificate(filepath.Join(dir, "ca.pem"), mini.Intermediate.Raw),
 		ca.WriteKey(filepath.Join(dir, "ca.key"), mini.Signer))
 	roots := x509.NewCertPool()
 	roots.AddCert(mini.Root)

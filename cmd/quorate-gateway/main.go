@@ -1,6 +1,6 @@
-// Command quorate-gateway runs a gateway or a slice gate. It does what "quorate gateway" and "quorate slice gate" do, but
-// links neither a node nor the operators' services, so that an exposed machine runs less code. modules.txt lists what it
-// links.
+// Command quorate-gateway runs a gateway or a slice gate. It does what "quorate gateway" and "quorate slice gate" do,
+// but links neither a node nor the operators' services, so that an exposed machine runs less code. modules.txt lists
+// what it links.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Command quorate-node runs a member's node. It does what "quorate node" does, but links none of the operators' services,
-// so that the machine with a member's keys runs less code. modules.txt lists what it links.
+// Command quorate-node runs a member's node. It does what "quorate node" does, but links none of the operators'
+// services, so that the machine with a member's keys runs less code. modules.txt lists what it links.
 package main
 
 import (

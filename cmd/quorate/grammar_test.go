@@ -128,7 +128,9 @@ func (g grammar) violations(root *cobra.Command) (problems, unused []string) {
 			case !shared:
 			case kindOf(f) != rule.kind:
 				fail(cmd, "%s is a %s, not a %s", name, kindOf(f), rule.kind)
-			case !slices.ContainsFunc(rule.words, func(word string) bool { return strings.Contains(strings.ToLower(f.Usage), strings.ToLower(word)) }):
+			case !slices.ContainsFunc(rule.words, func(word string) bool {
+				return strings.Contains(strings.ToLower(f.Usage), strings.ToLower(word))
+			}):
 				fail(cmd, "the help of %s, %q, mentions none of %q", name, f.Usage, rule.words)
 			}
 		})

@@ -24,7 +24,9 @@ func TestHelp(t *testing.T) {
 				t.Errorf("%s: --%s is of kind %q: a quote in its usage", cmd.CommandPath(), f.Name, kind)
 			}
 		})
-		for _, word := range strings.FieldsFunc(cmd.Use, func(r rune) bool { return strings.ContainsRune(" []|().,", r) }) {
+		for _, word := range strings.FieldsFunc(cmd.Use, func(r rune) bool {
+			return strings.ContainsRune(" []|().,", r)
+		}) {
 			if name, ok := strings.CutPrefix(word, "--"); ok && cmd.Flags().Lookup(name) == nil {
 				t.Errorf("%s has no flag --%s", cmd.CommandPath(), name)
 			}

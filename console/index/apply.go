@@ -32,8 +32,15 @@ type writer struct {
 // step applies entries below size in one transaction, as many as Config.Step allows.
 func (x *Index) step(ctx context.Context, db *sql.DB, at progress, size uint64) (progress, error) {
 	// The driver would start a goroutine for each statement to watch the context, so the loop checks it instead.
-	w := &writer{source: x.cfg.Source, at: at, budget: x.cfg.Step,
-		origins: map[uint64]*origin{}, originOf: map[string]*origin{}, cohorts: map[cohortKey]*cohortChange{}, activity: map[int64]*Bucket{}}
+	w := &writer{
+		source:   x.cfg.Source,
+		at:       at,
+		budget:   x.cfg.Step,
+		origins:  map[uint64]*origin{},
+		originOf: map[string]*origin{},
+		cohorts:  map[cohortKey]*cohortChange{},
+		activity: map[int64]*Bucket{},
+	}
 	err := store.Transact(context.WithoutCancel(ctx), db, func(tx *store.Tx) error {
 		for w.Tx = tx; w.budget > 0 && w.at.size < size && ctx.Err() == nil; {
 			if err := w.applyBundle(size); err != nil {
@@ -56,7 +63,11 @@ func (w *writer) exec(query string, args ...any) error {
 // applyBundle applies the rest of the entry bundle that the index has reached.
 func (w *writer) applyBundle(size uint64) error {
 	number := w.at.size / tlog.TileWidth
-	tile := tlog.Tile{Level: tlog.EntriesLevel, Index: number, Width: int(min(size-number*tlog.TileWidth, tlog.TileWidth))}
+	tile := tlog.Tile{
+		Level: tlog.EntriesLevel,
+		Index: number,
+		Width: int(min(size-number*tlog.TileWidth, tlog.TileWidth)),
+	}
 	data, err := w.source.Tile(w.Context(), tile)
 	if err != nil {
 		return err
@@ -158,7 +169,8 @@ func (w *writer) record(cert *profile.Certificate, profileID uint64, effects *le
 		}
 		device = id
 	}
-	err = w.exec(`INSERT INTO certificates VALUES (?, ?, ?, ?, ?)`, w.at.size, o.id, device, int64(ledger.Good), cert.NotAfter)
+	err = w.exec(`INSERT INTO certificates VALUES (?, ?, ?, ?, ?)`, w.at.size, o.id, device, int64(ledger.Good),
+		cert.NotAfter)
 	if err != nil || device == nil || id == w.at.size {
 		return err
 	}
@@ -175,7 +187,8 @@ func (w *writer) record(cert *profile.Certificate, profileID uint64, effects *le
 // Serial returns the name of the device that an identity certificate belongs to. For a network function, that is its
 // instance id. The publication's effects must name a device.
 func Serial(cert *profile.Certificate, effects *ledger.Effects) (serial string, instance bool) {
-	if id, ok := cert.Instance(); ok && *effects.Device == ledger.Device(*effects.Owner, ledger.DeviceInstance, id.String()) {
+	id, ok := cert.Instance()
+	if ok && *effects.Device == ledger.Device(*effects.Owner, ledger.DeviceInstance, id.String()) {
 		return id.String(), true
 	}
 	return effects.SerialOf(cert), false
@@ -195,7 +208,8 @@ const selectCertificates = `SELECT entry, origin, device, status FROM certificat
 // applyRuns applies the status changes that an operation lists. Activations have a status too, but no row.
 func (w *writer) applyRuns(effects *ledger.Effects) error {
 	for run := range effects.StatusChanges(w.at.size) {
-		rows, err := store.Collect(w.Context(), w, (*certificateRow).columns, selectCertificates, run.First, run.First+run.Count)
+		rows, err := store.Collect(w.Context(), w, (*certificateRow).columns, selectCertificates, run.First,
+			run.First+run.Count)
 		if err != nil {
 			return err
 		}
@@ -249,7 +263,8 @@ func (w *writer) setStatus(c certificateRow, to ledger.Status, when ledger.Milli
 		o.revoked++
 		w.bucket(when).Revoked++
 	}
-	if err := w.exec(`UPDATE certificates SET status = ? WHERE entry = ?`, int64(to), c.entry); err != nil || !c.device.Valid {
+	err := w.exec(`UPDATE certificates SET status = ? WHERE entry = ?`, int64(to), c.entry)
+	if err != nil || !c.device.Valid {
 		return err
 	}
 	return w.updateDevice(c.device.V, func(*deviceRow) {})
@@ -277,7 +292,13 @@ func (w *writer) origin(id uint64) (*origin, error) {
 
 // originFor returns the origin of a publication, and creates it if necessary.
 func (w *writer) originFor(e *ledger.Effects) (*origin, error) {
-	encoded := ledger.Encode(ledger.Effects{Owner: e.Owner, Evidence: e.Evidence, Endorser: e.Endorser, Batch: e.Batch, ServiceKey: e.ServiceKey})
+	encoded := ledger.Encode(ledger.Effects{
+		Owner:      e.Owner,
+		Evidence:   e.Evidence,
+		Endorser:   e.Endorser,
+		Batch:      e.Batch,
+		ServiceKey: e.ServiceKey,
+	})
 	if o := w.originOf[string(encoded)]; o != nil {
 		return o, nil
 	}
@@ -288,7 +309,8 @@ func (w *writer) originFor(e *ledger.Effects) (*origin, error) {
 		if e.Endorser != nil {
 			endorser = e.Endorser[:]
 		}
-		err = w.exec(`INSERT INTO origins (id, effects, owner, endorser, batch, time) VALUES (?, ?, ?, coalesce(?, x''), coalesce(?, x''), ?)`,
+		err = w.exec(`INSERT INTO origins (id, effects, owner, endorser, batch, time)
+			VALUES (?, ?, ?, coalesce(?, x''), coalesce(?, x''), ?)`,
 			id, encoded, e.Owner[:], endorser, batchOf(e), e.Time.Time().Unix())
 	}
 	if err != nil {
@@ -321,21 +343,26 @@ func (w *writer) flush() error {
 	}
 	errs := []error{w.exec(`UPDATE progress SET size = ?, root = ?, swept = ?`, w.at.size, root[:], w.at.swept)}
 	for _, o := range w.origins {
-		errs = append(errs, w.exec(`UPDATE origins SET published = published + ?, revoked = revoked + ? WHERE id = ?`, o.published, o.revoked, o.id))
+		errs = append(errs, w.exec(`UPDATE origins SET published = published + ?, revoked = revoked + ? WHERE id = ?`,
+			o.published, o.revoked, o.id))
 	}
 	for _, c := range w.cohorts {
-		errs = append(errs, w.exec(`UPDATE cohorts SET devices = devices + ?, lowest = min(lowest, ?), highest = max(highest, ?) WHERE id = ?`,
-			c.devices, c.lowest, c.highest, c.id), w.exec(`DELETE FROM cohorts WHERE id = ? AND devices = 0`, c.id))
+		errs = append(errs,
+			w.exec(`UPDATE cohorts SET devices = devices + ?, lowest = min(lowest, ?), highest = max(highest, ?)
+				WHERE id = ?`,
+				c.devices, c.lowest, c.highest, c.id), w.exec(`DELETE FROM cohorts WHERE id = ? AND devices = 0`, c.id))
 	}
 	for start, b := range w.activity {
 		for _, width := range []int64{minute, hour, day} {
 			errs = append(errs, w.exec(`INSERT INTO activity VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE
-				SET published = published + excluded.published, revoked = revoked + excluded.revoked`, width, start-start%width, b.Published, b.Revoked))
+				SET published = published + excluded.published, revoked = revoked + excluded.revoked`, width,
+				start-start%width, b.Published, b.Revoked))
 		}
 	}
 	for _, entry := range w.latest[max(0, len(w.latest)-maxLatest):] {
 		errs = append(errs, w.note(Latest, entry))
 	}
 	return errors.Join(append(errs, w.exec(`DELETE FROM topics WHERE topic = ?1
-		AND entry <= (SELECT entry FROM topics WHERE topic = ?1 ORDER BY entry DESC LIMIT 1 OFFSET ?2)`, string(Latest), maxLatest))...)
+		AND entry <= (SELECT entry FROM topics WHERE topic = ?1 ORDER BY entry DESC LIMIT 1 OFFSET ?2)`, string(Latest),
+		maxLatest))...)
 }

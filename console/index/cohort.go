@@ -31,8 +31,8 @@ type Identity struct {
 	Expires int64
 }
 
-// StatusOf returns a device's status by the ledger's rule. The device is suspended if any of its certificates is, good if
-// any is good, and otherwise revoked. It expires with the last certificate that has the device's status.
+// StatusOf returns a device's status by the ledger's rule. The device is suspended if any of its certificates is, good
+// if any is good, and otherwise revoked. It expires with the last certificate that has the device's status.
 func StatusOf(certificates []Identity, retired bool) (status Status, expires int64) {
 	last := map[ledger.Status]int64{}
 	for _, c := range certificates {
@@ -78,8 +78,11 @@ func (w *writer) join(k cohortKey, device uint64, count int64) (int64, error) {
 	if c == nil {
 		c = &cohortChange{lowest: device, highest: device}
 		_, err := w.Row(`INSERT INTO cohorts (vendor, holder, batch, status, kind, day, lowest, highest)
-			VALUES (?1, ?2, coalesce(?3, x''), ?4, ?5, ?6, ?7, ?7) ON CONFLICT DO UPDATE SET devices = devices RETURNING id`,
-			[]any{[]byte(k.vendor), []byte(k.holder), []byte(k.batch), string(k.status), int64(k.kind), k.day, device}, &c.id)
+			VALUES (?1, ?2, coalesce(?3, x''), ?4, ?5, ?6, ?7, ?7) ON CONFLICT DO UPDATE SET devices = devices
+			RETURNING id`,
+			[]any{
+				[]byte(k.vendor), []byte(k.holder), []byte(k.batch), string(k.status), int64(k.kind), k.day, device,
+			}, &c.id)
 		if err != nil {
 			return 0, err
 		}
@@ -99,19 +102,22 @@ func holderOf(e *ledger.Effects) string {
 
 func dayOf(t int64) int64 { return t - t%day }
 
-// deviceFor returns the id of an identity certificate's device, and creates the device if it is new. It finds the device
-// by its serial because serials arrive nearly in order. An index on the hash would be written all over.
+// deviceFor returns the id of an identity certificate's device, and creates the device if it is new. It finds the
+// device by its serial because serials arrive nearly in order. An index on the hash would be written all over.
 func (w *writer) deviceFor(cert *profile.Certificate, e *ledger.Effects) (id uint64, err error) {
 	serial, _ := Serial(cert, e)
-	if found, err := w.Row(`SELECT id FROM devices WHERE serial = ? AND hash = ?`, []any{serial, e.Device[:]}, &id); found || err != nil {
+	if found, err := w.Row(`SELECT id FROM devices WHERE serial = ? AND hash = ?`, []any{serial, e.Device[:]},
+		&id); found || err != nil {
 		return id, err
 	}
 	id = w.at.size
-	cohort, err := w.join(cohortKey{string(e.Owner[:]), holderOf(e), string(batchOf(e)), Good, cert.Key.Kind, dayOf(cert.NotAfter)}, id, 1)
+	cohort, err := w.join(cohortKey{string(e.Owner[:]), holderOf(e), string(batchOf(e)), Good, cert.Key.Kind,
+		dayOf(cert.NotAfter)}, id, 1)
 	if err != nil {
 		return 0, err
 	}
-	return id, w.exec(`INSERT INTO devices VALUES (?1, ?2, ?3, ?4, ?1, ?5, ?6)`, id, e.Device[:], serial, cohort, cert.NotAfter, e.Time.Time().Unix())
+	return id, w.exec(`INSERT INTO devices VALUES (?1, ?2, ?3, ?4, ?1, ?5, ?6)`, id, e.Device[:], serial, cohort,
+		cert.NotAfter, e.Time.Time().Unix())
 }
 
 // lifecycleStep records a device's new holder, or its retirement.
@@ -125,7 +131,8 @@ func (w *writer) lifecycleStep(step ledger.LifecycleStep, e *ledger.Effects) err
 		return errors.New("the lifecycle step names no published key")
 	}
 	var id uint64
-	if _, err := w.Row(`SELECT device FROM certificates WHERE entry = ?`, []any{key.Certificates[0].LogIndex}, &id); err != nil {
+	if _, err := w.Row(`SELECT device FROM certificates WHERE entry = ?`, []any{key.Certificates[0].LogIndex},
+		&id); err != nil {
 		return err
 	}
 	return w.updateDevice(id, func(d *deviceRow) {
@@ -145,7 +152,8 @@ type deviceRow struct {
 // updateDevice changes a device, derives its status from its certificates and moves it to the right cohort.
 func (w *writer) updateDevice(id uint64, change func(*deviceRow)) error {
 	var d deviceRow
-	found, err := w.Row(`SELECT vendor, holder, batch, status, kind, day, key_since FROM devices d JOIN cohorts c ON c.id = d.cohort WHERE d.id = ?`,
+	found, err := w.Row(`SELECT vendor, holder, batch, status, kind, day, key_since
+		FROM devices d JOIN cohorts c ON c.id = d.cohort WHERE d.id = ?`,
 		[]any{id}, &d.vendor, &d.holder, &d.batch, &d.status, &d.kind, &d.day, &d.keySince)
 	if err != nil {
 		return err
@@ -168,5 +176,6 @@ func (w *writer) updateDevice(id uint64, change func(*deviceRow)) error {
 	if err != nil {
 		return err
 	}
-	return w.exec(`UPDATE devices SET cohort = ?, key_since = ?, expires = ? WHERE id = ?`, cohort, d.keySince, expires, id)
+	return w.exec(`UPDATE devices SET cohort = ?, key_since = ?, expires = ? WHERE id = ?`, cohort,
+		d.keySince, expires, id)
 }

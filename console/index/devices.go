@@ -30,8 +30,18 @@ const selectDevices = `SELECT d.id, hash, serial, vendor, holder, batch, status,
 	FROM devices d CROSS JOIN cohorts c ON c.id = d.cohort `
 
 func (d *Device) columns() []any {
-	return []any{&d.Entry, fixed(d.Hash[:]), &d.Serial, fixed(d.Vendor[:]), fixed(d.Holder[:]), fixed(d.Batch[:]), &d.Status, &d.Key,
-		seconds{&d.Published}, seconds{&d.Expires}}
+	return []any{
+		&d.Entry,
+		fixed(d.Hash[:]),
+		&d.Serial,
+		fixed(d.Vendor[:]),
+		fixed(d.Holder[:]),
+		fixed(d.Batch[:]),
+		&d.Status,
+		&d.Key,
+		seconds{&d.Published},
+		seconds{&d.Expires},
+	}
 }
 
 // fixed scans a blob into an array.
@@ -111,13 +121,14 @@ type KeyCount struct {
 	Devices int64
 }
 
-// count adds up the cohorts' counters, for each kind of key and in total. It counts devices only in the cohorts that a bound
-// of the expiry time splits.
+// count adds up the cohorts' counters, for each kind of key and in total. It counts devices only in the cohorts that a
+// bound of the expiry time splits.
 func (sel selection) count(s *store.Tx) (keys []KeyCount, total int64, err error) {
 	keys, err = store.Collect(s.Context(), s, func(k *KeyCount) []any { return []any{&k.Kind, &k.Devices} },
 		fmt.Sprintf(`SELECT kind, sum(CASE WHEN day >= ?1 AND day + %d <= ?2 THEN devices
 		ELSE (SELECT count(*) FROM devices WHERE cohort = c.id AND expires >= ?1 AND expires < ?2) END) AS n
-		FROM cohorts c WHERE %s GROUP BY kind HAVING n > 0 ORDER BY kind`, day, sel.condition), append([]any{sel.from, sel.to}, sel.args...)...)
+		FROM cohorts c WHERE %s GROUP BY kind HAVING n > 0 ORDER BY kind`, day, sel.condition),
+		append([]any{sel.from, sel.to}, sel.args...)...)
 	for _, k := range keys {
 		total += k.Devices
 	}
@@ -127,7 +138,8 @@ func (sel selection) count(s *store.Tx) (keys []KeyCount, total int64, err error
 // newest returns the highest ids of selected devices below an id, in descending order. It visits the cohorts from the
 // newest, and stops at the first one that cannot improve the result.
 func (sel selection) newest(s *store.Tx, before uint64, limit int) (ids []uint64, err error) {
-	cohorts, err := s.Tx.QueryContext(s.Context(), `SELECT id, highest FROM cohorts WHERE lowest < ? AND `+sel.condition+` ORDER BY highest DESC`,
+	cohorts, err := s.Tx.QueryContext(s.Context(),
+		`SELECT id, highest FROM cohorts WHERE lowest < ? AND `+sel.condition+` ORDER BY highest DESC`,
 		append([]any{before}, sel.args...)...)
 	if err != nil {
 		return nil, err
@@ -138,8 +150,10 @@ func (sel selection) newest(s *store.Tx, before uint64, limit int) (ids []uint64
 		if err := cohorts.Scan(&cohort, &highest); err != nil || highest <= floor {
 			return ids, err
 		}
-		more, err := store.Collect(s.Context(), s, store.Single[uint64], `SELECT id FROM devices INDEXED BY devices_by_cohort
-			WHERE cohort = ? AND id > ? AND id < ? AND expires >= ? AND expires < ? ORDER BY id DESC LIMIT ?`, cohort, floor, before, sel.from, sel.to, limit)
+		more, err := store.Collect(s.Context(), s, store.Single[uint64],
+			`SELECT id FROM devices INDEXED BY devices_by_cohort
+			WHERE cohort = ? AND id > ? AND id < ? AND expires >= ? AND expires < ? ORDER BY id DESC LIMIT ?`, cohort,
+			floor, before, sel.from, sel.to, limit)
 		if err != nil {
 			return nil, err
 		}
@@ -163,7 +177,9 @@ type DevicePage struct {
 }
 
 // Devices returns up to limit devices, newest first. If before is not 0, it returns only devices with a lower Entry.
-func (x *Index) Devices(ctx context.Context, f Filter, now time.Time, before uint64, limit int) (page DevicePage, err error) {
+func (x *Index) Devices(
+	ctx context.Context, f Filter, now time.Time, before uint64, limit int,
+) (page DevicePage, err error) {
 	sel := f.selection(now)
 	err = x.read(ctx, func(s *store.Tx) error {
 		if _, err := s.Row(`SELECT size FROM progress`, nil, &page.Indexed); err != nil {
@@ -180,7 +196,8 @@ func (x *Index) Devices(ctx context.Context, f Filter, now time.Time, before uin
 			ids, page.Next = ids[:limit], ids[limit-1]
 		}
 		list := strings.ReplaceAll(fmt.Sprint(ids), " ", ",") // a JSON array
-		page.Devices, err = readDevices(s, now, `WHERE d.id IN (SELECT value FROM json_each(?)) ORDER BY d.id DESC`, list)
+		page.Devices, err = readDevices(s, now, `WHERE d.id IN (SELECT value FROM json_each(?)) ORDER BY d.id DESC`,
+			list)
 		return err
 	})
 	return page, err
@@ -209,7 +226,8 @@ const lastRune = "\U0010FFFF"
 // BySerial returns up to limit devices whose serial starts with a prefix, in order of serial. It ignores ASCII case.
 func (x *Index) BySerial(ctx context.Context, prefix string, now time.Time, limit int) (devices []Device, err error) {
 	err = x.read(ctx, func(s *store.Tx) error {
-		devices, err = readDevices(s, now, `WHERE serial >= ? AND serial < ? ORDER BY serial LIMIT ?`, prefix, prefix+lastRune, limit)
+		devices, err = readDevices(s, now, `WHERE serial >= ? AND serial < ? ORDER BY serial LIMIT ?`, prefix,
+			prefix+lastRune, limit)
 		return err
 	})
 	return devices, err

@@ -106,7 +106,8 @@ func (x *Index) follow(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	db, err := x.open(1, "journal_mode(WAL)", "synchronous(NORMAL)", "cache_size(-16384)", "journal_size_limit(16777216)")
+	db, err := x.open(1, "journal_mode(WAL)", "synchronous(NORMAL)", "cache_size(-16384)",
+		"journal_size_limit(16777216)")
 	if err != nil {
 		return err
 	}
@@ -196,7 +197,10 @@ func (x *Index) remove() error {
 }
 
 func (x *Index) open(connections int, pragmas ...string) (*sql.DB, error) {
-	options := url.Values{"mode": {"rw"}, "_pragma": append([]string{"busy_timeout(5000)", "temp_store(MEMORY)"}, pragmas...)}
+	options := url.Values{
+		"mode":    {"rw"},
+		"_pragma": append([]string{"busy_timeout(5000)", "temp_store(MEMORY)"}, pragmas...),
+	}
 	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: x.cfg.Path}).EscapedPath()+"?"+options.Encode())
 	if err != nil {
 		return nil, err
@@ -221,11 +225,13 @@ func (x *Index) resume(ctx context.Context, db *sql.DB) (at progress, err error)
 		return at, err
 	}
 	if tables == 0 {
-		_, err := db.ExecContext(ctx, fmt.Sprintf("BEGIN; %s INSERT INTO progress VALUES (x'%x', 0, x'', 0); COMMIT", schema, layout[:]))
+		_, err := db.ExecContext(ctx, fmt.Sprintf("BEGIN; %s INSERT INTO progress VALUES (x'%x', 0, x'', 0); COMMIT",
+			schema, layout[:]))
 		return at, err
 	}
 	var root []byte
-	err = db.QueryRowContext(ctx, `SELECT size, root, swept FROM progress WHERE layout = ?`, layout[:]).Scan(&at.size, &root, &at.swept)
+	err = db.QueryRowContext(ctx, `SELECT size, root, swept FROM progress WHERE layout = ?`, layout[:]).Scan(&at.size,
+		&root, &at.swept)
 	if err != nil {
 		return at, fmt.Errorf("%w: it has another layout: %w", errRebuild, err)
 	}
@@ -247,7 +253,8 @@ type tiles struct {
 
 func (t tiles) ReadTile(tile tlog.Tile) ([]byte, error) { return t.source.Tile(t.ctx, tile) }
 
-// read runs queries on one snapshot of the index. The error has the code reason.IndexUnavailable if the file is not open.
+// read runs queries on one snapshot of the index. The error has the code reason.IndexUnavailable if the file is not
+// open.
 func (x *Index) read(ctx context.Context, queries func(*store.Tx) error) error {
 	db := x.readers.Load()
 	if db == nil {

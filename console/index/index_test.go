@@ -50,7 +50,9 @@ type running struct {
 func start(t *testing.T, n *devnettest.Net, path string) *running {
 	ctx, cancel := context.WithCancel(t.Context())
 	r := &running{source: &source{Reader: n.Client}}
-	r.Index = index.New(index.Config{Path: path, Source: r.source, Step: 7, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+	r.Index = index.New(index.Config{
+		Path: path, Source: r.source, Step: 7, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
+	})
 	var wg sync.WaitGroup
 	wg.Go(func() { r.Run(ctx) })
 	r.stop = func() { cancel(); wg.Wait() }
@@ -137,11 +139,15 @@ func TestBulkRevocationAcrossTransactions(t *testing.T) {
 		devices = append(devices, n.Publish(t, fmt.Sprint("ACME-", i)))
 	}
 	line := n.Signer(t, "acme-cells", "line.key").KeyID()
-	bulkRevocation := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: devices[1].LogIndex})
-	_, err := n.Client.Operate(t.Context(), [][]byte{bulkRevocation}, ledger.EachAlone, time.Now(), n.AdminKeys(t, "acme-cells")...)
+	bulkRevocation := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: line[:], From: devices[1].LogIndex,
+	})
+	_, err := n.Client.Operate(t.Context(), [][]byte{bulkRevocation}, ledger.EachAlone, time.Now(),
+		n.AdminKeys(t, "acme-cells")...)
 	testkit.Check(t, err)
 	x := start(t, n, filepath.Join(t.TempDir(), "index.db"))
-	x.await(t, "[ACME-0 good ACME-1 revoked ACME-2 revoked ACME-3 revoked ACME-4 revoked ACME-5 revoked ACME-6 revoked] 7")
+	x.await(t,
+		"[ACME-0 good ACME-1 revoked ACME-2 revoked ACME-3 revoked ACME-4 revoked ACME-5 revoked ACME-6 revoked] 7")
 
 	for _, width := range []time.Duration{time.Minute, time.Hour, 7 * 24 * time.Hour} {
 		buckets, err := x.Activity(t.Context(), width, 30, time.Now())

@@ -33,8 +33,10 @@ func (x *Index) Activity(ctx context.Context, width time.Duration, n int, now ti
 		buckets[i].Start = first.Add(time.Duration(i) * width)
 	}
 	err := x.read(ctx, func(s *store.Tx) error {
-		stored, err := store.Collect(s.Context(), s, func(b *Bucket) []any { return []any{seconds{&b.Start}, &b.Published, &b.Revoked} },
-			`SELECT start, published, revoked FROM activity WHERE width = ? AND start >= ?`, min(int64(width.Seconds()), day), first.Unix())
+		stored, err := store.Collect(s.Context(), s,
+			func(b *Bucket) []any { return []any{seconds{&b.Start}, &b.Published, &b.Revoked} },
+			`SELECT start, published, revoked FROM activity WHERE width = ? AND start >= ?`,
+			min(int64(width.Seconds()), day), first.Unix())
 		for _, b := range stored {
 			into := &buckets[min(int(b.Start.Sub(first)/width), n-1)] // Block time can be ahead of this node's clock.
 			into.Published += b.Published
@@ -48,7 +50,8 @@ func (x *Index) Activity(ctx context.Context, width time.Duration, n int, now ti
 // Totals counts all certificates, and returns the time of the first publication.
 func (x *Index) Totals(ctx context.Context) (c Counts, since time.Time, err error) {
 	err = x.read(ctx, func(s *store.Tx) error {
-		_, err := s.Row(`SELECT coalesce(sum(published), 0), coalesce(sum(revoked), 0), (SELECT time FROM origins ORDER BY id LIMIT 1)
+		_, err := s.Row(`SELECT coalesce(sum(published), 0), coalesce(sum(revoked), 0), (SELECT time FROM origins
+			ORDER BY id LIMIT 1)
 			FROM activity WHERE width = ?`, []any{day}, &c.Published, &c.Revoked, seconds{&since})
 		return err
 	})
@@ -58,7 +61,8 @@ func (x *Index) Totals(ctx context.Context) (c Counts, since time.Time, err erro
 // EndorsedBy counts the certificates that a line key or a CA's key endorsed.
 func (x *Index) EndorsedBy(ctx context.Context, key ledger.Hash) (c Counts, err error) {
 	err = x.read(ctx, func(s *store.Tx) error {
-		_, err := s.Row(`SELECT coalesce(sum(published), 0), coalesce(sum(revoked), 0) FROM origins WHERE endorser = ?`, []any{key[:]},
+		_, err := s.Row(`SELECT coalesce(sum(published), 0), coalesce(sum(revoked), 0) FROM origins WHERE endorser = ?`,
+			[]any{key[:]},
 			&c.Published, &c.Revoked)
 		return err
 	})
@@ -79,7 +83,8 @@ func (x *Index) Batches(ctx context.Context, before uint64, limit int) (batches 
 	err = x.read(ctx, func(s *store.Tx) error {
 		batches, err = store.Collect(s.Context(), s, func(b *Batch) []any {
 			return []any{&b.Entry, fixed(b.ID[:]), fixed(b.Vendor[:]), seconds{&b.Time}, &b.Published, &b.Revoked}
-		}, `SELECT min(id) AS first, batch, owner, time, sum(published), sum(revoked) FROM origins WHERE length(batch) > 0
+		}, `SELECT min(id) AS first, batch, owner, time, sum(published), sum(revoked) FROM origins
+			WHERE length(batch) > 0
 			GROUP BY batch HAVING first < ? ORDER BY first DESC LIMIT ?`, below(before), limit)
 		return err
 	})
@@ -104,7 +109,8 @@ func ChangesOf(x *describe.Description) Topic { return Topic(x.Record) }
 // Entries returns up to limit log indexes of a topic, newest first. If before is not 0, it returns only lower ones.
 func (x *Index) Entries(ctx context.Context, topic Topic, before uint64, limit int) (entries []uint64, err error) {
 	err = x.read(ctx, func(s *store.Tx) error {
-		entries, err = store.Collect(s.Context(), s, store.Single[uint64], `SELECT entry FROM topics WHERE topic = ? AND entry < ? ORDER BY entry DESC LIMIT ?`,
+		entries, err = store.Collect(s.Context(), s, store.Single[uint64],
+			`SELECT entry FROM topics WHERE topic = ? AND entry < ? ORDER BY entry DESC LIMIT ?`,
 			string(topic), below(before), limit)
 		return err
 	})

@@ -45,8 +45,8 @@ func (a Admin) Has(role Role) bool { return role == AnyRole || slices.Contains(a
 type Route struct {
 	Pattern string // a method and a path below /admin/, as for http.ServeMux
 	Role    Role   // the role that the caller needs
-	// Action is the name in the audit trail, as NOUN.VERB. The verbs list, show, status, search, export and verify promise
-	// that the operation changes nothing.
+	// Action is the name in the audit trail, as NOUN.VERB. The verbs list, show, status, search, export and verify
+	// promise that the operation changes nothing.
 	Action  string
 	Summary string // one sentence for the OpenAPI description
 	// Revokes says that the operation takes access away, so that the audit trail goes to the ledger at once.
@@ -95,7 +95,12 @@ type operation struct {
 func New(cfg Config) *API {
 	api := &API{cfg: cfg, mux: http.NewServeMux()}
 	api.mux.HandleFunc("/", api.serveUnknown)
-	Add(api, Route{Pattern: "GET " + cmp.Or(cfg.OpenAPIPath, OpenAPIPath), Role: AnyRole, Action: "openapi.show", Summary: "Describe this API."},
+	Add(api, Route{
+		Pattern: "GET " + cmp.Or(cfg.OpenAPIPath, OpenAPIPath),
+		Role:    AnyRole,
+		Action:  "openapi.show",
+		Summary: "Describe this API.",
+	},
 		func(context.Context, struct{}) (object, error) { return api.describe(), nil })
 	return api
 }
@@ -108,8 +113,8 @@ func (api *API) Routes() (routes []Route) {
 	return routes
 }
 
-// Add adds a route. The JSON body of a request is decoded into In, which is zero if there is no body. The client receives
-// a *reason.Error as it is. Any other error goes only to the log.
+// Add adds a route. The JSON body of a request is decoded into In, which is zero if there is no body. The client
+// receives a *reason.Error as it is. Any other error goes only to the log.
 func Add[In, Out any](api *API, route Route, do func(context.Context, In) (Out, error)) {
 	api.operations = append(api.operations, operation{route, reflect.TypeFor[In](), reflect.TypeFor[Out]()})
 	api.mux.HandleFunc(route.Pattern, func(w http.ResponseWriter, r *http.Request) {

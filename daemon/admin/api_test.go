@@ -39,7 +39,8 @@ func TestNothingHappensUnrecorded(t *testing.T) {
 				if writes++; writes == test.failAt {
 					return errors.New("the disk is full")
 				}
-				step := fmt.Sprintf("result(%s %s%s)", e.Target, map[bool]string{true: "ok", false: "failed"}[e.Err == nil],
+				step := fmt.Sprintf("result(%s %s%s)",
+					e.Target, map[bool]string{true: "ok", false: "failed"}[e.Err == nil],
 					map[bool]string{true: " revokes"}[e.Revokes])
 				if e.Started {
 					step = "intent(" + e.Target + ")"
@@ -48,7 +49,9 @@ func TestNothingHappensUnrecorded(t *testing.T) {
 				return nil
 			}})
 		for verb, role := range map[string]Role{"remove": RoleCA, "show": RoleCA, "forbidden": RoleApps} {
-			Add(api, Route{Pattern: "POST /admin/" + verb, Role: role, Action: "thing." + verb, Revokes: verb != "show"},
+			Add(api, Route{
+				Pattern: "POST /admin/" + verb, Role: role, Action: "thing." + verb, Revokes: verb != "show",
+			},
 				func(ctx context.Context, _ struct{}) (struct{}, error) {
 					if Target(ctx, "thing:1"); ctx.Err() == nil {
 						steps = append(steps, "act")

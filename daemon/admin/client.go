@@ -48,7 +48,8 @@ func ReadFile(path string) (File, error) {
 		return File{}, input.Usage(fmt.Errorf("%s is not an admin file: %w", path, err))
 	}
 	if !strings.HasPrefix(f.URL, "https://") || len(f.Token) < minToken {
-		return File{}, input.Usage(fmt.Errorf("%s needs an https URL and a token of at least %d characters", path, minToken))
+		return File{}, input.Usage(fmt.Errorf("%s needs an https URL and a token of at least %d characters",
+			path, minToken))
 	}
 	return f, nil
 }
@@ -131,7 +132,9 @@ func Items[T any](ctx context.Context, c *Client, path string, in PagedRequest) 
 }
 
 // do sends a request, and passes the body of a successful response to read.
-func (c *Client) do(ctx context.Context, via *http.Client, method, path string, body io.Reader, read func(io.Reader) error) error {
+func (c *Client) do(
+	ctx context.Context, via *http.Client, method, path string, body io.Reader, read func(io.Reader) error,
+) error {
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.file.URL, "/")+path, body)
 	if err != nil {
 		return err
@@ -147,7 +150,8 @@ func (c *Client) do(ctx context.Context, via *http.Client, method, path string, 
 	case resp.Header.Get("Content-Type") == problem.ContentType:
 		return problem.Read(resp)
 	case resp.StatusCode/100 != 2:
-		return fmt.Errorf("the service answers %s to %s %s; check the URL in the admin file", resp.Status, method, req.URL.Path)
+		return fmt.Errorf("the service answers %s to %s %s; check the URL in the admin file",
+			resp.Status, method, req.URL.Path)
 	}
 	return read(resp.Body)
 }

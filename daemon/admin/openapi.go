@@ -43,12 +43,17 @@ func (api *API) describe() object {
 		}
 		paths[path][strings.ToLower(method)] = described
 	}
-	return object{"openapi": "3.0.3", "info": object{"title": cmp.Or(api.cfg.Title, "Admin API of quorate serve"), "version": "1"},
-		"paths": paths, "servers": []object{{"url": "/"}}, "security": []object{{"token": []string{}}},
+	return object{
+		"openapi":  "3.0.3",
+		"info":     object{"title": cmp.Or(api.cfg.Title, "Admin API of quorate serve"), "version": "1"},
+		"paths":    paths,
+		"servers":  []object{{"url": "/"}},
+		"security": []object{{"token": []string{}}},
 		"components": object{
 			"securitySchemes": object{"token": object{"type": "http", "scheme": "bearer"}},
 			"responses": object{"problem": object{"description": "A refusal or a failure, with its reason code.",
-				"content": content(problem.ContentType, reflect.TypeFor[problem.Details]())}}}}
+				"content": content(problem.ContentType, reflect.TypeFor[problem.Details]())}}},
+	}
 }
 
 // schemaOf returns the schema of the JSON that encoding/json writes for a type. outer has the structs that contain it.
@@ -62,7 +67,8 @@ func schemaOf(t reflect.Type, outer []reflect.Type) object {
 		return schema
 	case t == reflect.TypeFor[time.Time]():
 		return object{"type": "string", "format": "date-time"}
-	case kind == reflect.Interface || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || slices.Contains(outer, t):
+	case kind == reflect.Interface || pointer.Implements(reflect.TypeFor[json.Marshaler]()) ||
+		slices.Contains(outer, t):
 		return object{} // any value
 	case kind == reflect.String || pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
 		return object{"type": "string"}

@@ -27,19 +27,23 @@ func (api *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	api.mux.ServeHTTP(w, r.WithContext(context.WithValue(ctx, callKey{}, &call{api: api, caller: caller, cancel: cancel})))
+	api.mux.ServeHTTP(w,
+		r.WithContext(context.WithValue(ctx, callKey{}, &call{api: api, caller: caller, cancel: cancel})))
 }
 
 // serveUnknown records a request for a route that does not exist. The path stays out of the record, because a mistaken
 // client may have put personal data in it.
 func (api *API) serveUnknown(w http.ResponseWriter, r *http.Request) {
 	api.serve(w, r, Route{Role: AnyRole, Action: "route.show"}, new(any), func(context.Context) (any, error) {
-		return nil, reason.New(reason.NotFound, "the service has no route %s %.200s; check that its component is enabled", r.Method, r.URL.Path)
+		return nil, reason.New(reason.NotFound,
+			"the service has no route %s %.200s; check that its component is enabled", r.Method, r.URL.Path)
 	})
 }
 
 // serve answers an authenticated request. It records the intent before a change, and the result before the answer.
-func (api *API) serve(w http.ResponseWriter, r *http.Request, route Route, in any, do func(context.Context) (any, error)) {
+func (api *API) serve(
+	w http.ResponseWriter, r *http.Request, route Route, in any, do func(context.Context) (any, error),
+) {
 	ctx := r.Context()
 	c := ctx.Value(callKey{}).(*call)
 	c.event = Event{Admin: c.caller.Name, Action: route.Action}
@@ -59,7 +63,8 @@ func (api *API) serve(w http.ResponseWriter, r *http.Request, route Route, in an
 	result.Started, result.Err, result.Revokes = false, err, route.Revokes && c.event.Started
 	if lost := api.cfg.Record(context.WithoutCancel(ctx), result); lost != nil {
 		// The intent of a change is on record, and its answer may have a secret that the caller cannot get again.
-		api.cfg.Log.Error("cannot record the result of an admin request", "admin", result.Admin, "action", result.Action, "error", lost)
+		api.cfg.Log.Error("cannot record the result of an admin request", "admin", result.Admin, "action",
+			result.Action, "error", lost)
 		if err == nil && route.reads() {
 			err = lost
 		}

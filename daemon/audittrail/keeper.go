@@ -60,11 +60,12 @@ type Keeper struct {
 	settled bool // whether a round has ended
 }
 
-// NewKeeper returns the only Keeper of a trail. It needs only the database. The caller starts Run, and calls Close after
-// the last record.
+// NewKeeper returns the only Keeper of a trail. It needs only the database. The caller starts Run, and calls Close
+// after the last record.
 func NewKeeper(ctx context.Context, t *Trail, cfg KeeperConfig) (*Keeper, error) {
 	var name string
-	err := t.cfg.DB.QueryRowContext(ctx, `UPDATE audit_state SET trail = CASE WHEN trail = '' THEN $1 ELSE trail END RETURNING trail`,
+	err := t.cfg.DB.QueryRowContext(ctx,
+		`UPDATE audit_state SET trail = CASE WHEN trail = '' THEN $1 ELSE trail END RETURNING trail`,
 		cfg.Name).Scan(&name)
 	if err != nil {
 		return nil, fmt.Errorf("opening the audit trail: %w", err)
@@ -72,9 +73,17 @@ func NewKeeper(ctx context.Context, t *Trail, cfg KeeperConfig) (*Keeper, error)
 	if name != cfg.Name {
 		return nil, fmt.Errorf("the database has the audit trail %s, but the setting audit.trail is %s", name, cfg.Name)
 	}
-	k := &Keeper{cfg: cfg, trail: t, reads: store.NewStatements(t.cfg.DB), writer: store.NewWriter(t.cfg.DB), changed: make(chan struct{})}
+	k := &Keeper{
+		cfg:     cfg,
+		trail:   t,
+		reads:   store.NewStatements(t.cfg.DB),
+		writer:  store.NewWriter(t.cfg.DB),
+		changed: make(chan struct{}),
+	}
 	k.inspections = store.NewBatcher(once(k.inspect))
-	k.rounds = store.NewBatcher(once(func(ctx context.Context) (struct{}, error) { return struct{}{}, k.round(ctx, false) }))
+	k.rounds = store.NewBatcher(once(func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, k.round(ctx, false)
+	}))
 	return k, nil
 }
 
@@ -104,7 +113,8 @@ func (k *Keeper) Run(ctx context.Context) {
 	daemon.Every(ctx, log, "anchor the audit trail", time.Second, func(ctx context.Context) error {
 		k.mu.Lock()
 		wait := k.next.Sub(k.trail.cfg.Now())
-		due := k.failing || k.view.err() != nil || wait <= 0 || wait > k.cfg.Interval // The clock may have been set back.
+		// The clock may have been set back.
+		due := k.failing || k.view.err() != nil || wait <= 0 || wait > k.cfg.Interval
 		k.mu.Unlock()
 		if !due {
 			return nil
@@ -217,8 +227,13 @@ func (k *Keeper) step(ctx context.Context, accept bool) (more bool, _ error) {
 		list[i] = map[string]any{"chain": h.Chain, "from": h.From, "size": h.Size, "hash": h.Hash[:], "time": h.Time}
 	}
 	// The database has the higher number if the consortium has continued from an older copy of the log.
-	arguments := map[string]any{"trail": k.cfg.Name, "previous": latest.Number, "number": max(latest.Number, s.anchor) + 1,
-		"heads": list, "retention": int64(k.cfg.Retention.Seconds())}
+	arguments := map[string]any{
+		"trail":     k.cfg.Name,
+		"previous":  latest.Number,
+		"number":    max(latest.Number, s.anchor) + 1,
+		"heads":     list,
+		"retention": int64(k.cfg.Retention.Seconds()),
+	}
 	if accept {
 		arguments["restored_to"] = s.anchor
 	}
@@ -260,7 +275,8 @@ func (k *Keeper) unanchored(ctx context.Context, latest Anchor) (heads []Head, _
 		mac []byte
 	}
 	own, covered := k.trail.newest(), k.current().own
-	rows, err := store.Collect(ctx, k.reads, func(r *row) []any { return []any{&r.Chain, &r.From, &r.Size, &r.Hash, &r.Time, &r.mac} },
+	rows, err := store.Collect(ctx, k.reads,
+		func(r *row) []any { return []any{&r.Chain, &r.From, &r.Size, &r.Hash, &r.Time, &r.mac} },
 		`SELECT id, anchored, size, hash, time, mac FROM audit_chains WHERE size > anchored ORDER BY time DESC`)
 	mine := own.head()
 	for _, r := range rows {
@@ -270,7 +286,8 @@ func (k *Keeper) unanchored(ctx context.Context, latest Anchor) (heads []Head, _
 		case hmac.Equal(r.mac, k.trail.mac(r.Head)):
 			heads = append(heads, r.Head)
 		default:
-			k.trail.cfg.Logger.Error("refusing to anchor a chain of the audit trail that the service has not written", "chain", r.Chain)
+			k.trail.cfg.Logger.Error("refusing to anchor a chain of the audit trail that the service has not written",
+				"chain", r.Chain)
 		}
 	}
 	mine.From = max(mine.From, covered.size(own.Chain))
@@ -301,7 +318,8 @@ func (k *Keeper) note(ctx context.Context, a Anchor) error {
 		tx.Change(`UPDATE audit_state SET accepted = $1, lost_from = 0, lost_to = 0 WHERE accepted < $1`, a.Accepted)
 		for _, h := range a.Heads {
 			tx.Change(`UPDATE audit_chains SET anchored = $2 WHERE id = $1 AND anchored < $2`, h.Chain, h.Size)
-			tx.Change(`INSERT INTO audit_anchors (chain, size, time, keep_until) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
+			tx.Change(`INSERT INTO audit_anchors (chain, size, time, keep_until) VALUES ($1, $2, $3, $4)
+				ON CONFLICT DO NOTHING`,
 				h.Chain, h.Size, a.Time*1000, a.KeepUntil*1000)
 		}
 		return nil
@@ -319,7 +337,8 @@ func (k *Keeper) Purge(ctx context.Context) error {
 		now.UnixMilli(), now.Add(-k.cfg.Retention).UnixMilli())
 	for _, h := range heads {
 		err = cmp.Or(err, k.writer.Drain(ctx, `DELETE FROM audit_records WHERE chain = $1 AND sequence IN
-			(SELECT sequence FROM audit_records WHERE chain = $1 AND sequence <= $2 ORDER BY sequence LIMIT 500)`, h.Chain, h.Size))
+			(SELECT sequence FROM audit_records WHERE chain = $1 AND sequence <= $2 ORDER BY sequence LIMIT 500)`,
+			h.Chain, h.Size))
 		if err == nil {
 			_, err = k.writer.Exec(ctx, `DELETE FROM audit_anchors WHERE chain = $1 AND size <= $2`, h.Chain, h.Size)
 		}

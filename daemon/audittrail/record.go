@@ -72,7 +72,8 @@ func (e Event) complete(ctx context.Context) Event {
 			return r
 		}, text[:min(len(text), maxField)])
 	}
-	return Event{clean(cmp.Or(e.Actor, ActorOf(ctx))), clean(e.Action), clean(e.Target), clean(cmp.Or(e.Result, OK)), clean(e.Detail)}
+	return Event{clean(cmp.Or(e.Actor, ActorOf(ctx))), clean(e.Action), clean(e.Target), clean(cmp.Or(e.Result, OK)),
+		clean(e.Detail)}
 }
 
 // A Record is an event at its place in a chain.

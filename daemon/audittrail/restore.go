@@ -67,10 +67,12 @@ func (v *view) period() Period {
 func (v *view) err() error {
 	switch {
 	case v.restored():
-		return reason.New(reason.DatabaseRestored, "the changes %s, and possibly later ones, are missing; see quorate serve restore --help",
+		return reason.New(reason.DatabaseRestored,
+			"the changes %s, and possibly later ones, are missing; see quorate serve restore --help",
 			v.period())
 	case !v.compared:
-		return reason.New(reason.LedgerUnavailable, "the service has not compared its database with the ledger since it started")
+		return reason.New(reason.LedgerUnavailable,
+			"the service has not compared its database with the ledger since it started")
 	}
 	return nil
 }
@@ -106,8 +108,10 @@ func (k *Keeper) inspect(ctx context.Context) (s state, _ error) {
 	own, intact := k.trail.newest(), false
 	err := k.reads.QueryRowContext(ctx, `SELECT anchor, accepted, lost_from, lost_to, total, newest,
 		EXISTS (SELECT 1 FROM audit_chains WHERE id = $1 AND (size > $2 OR size = $2 AND hash = $3)) FROM audit_state,
-		(SELECT CAST(COALESCE(SUM(size), 0) AS BIGINT) AS total, COALESCE(MAX(time), 0) AS newest FROM audit_chains) AS chains`,
-		own.Chain, own.Sequence, own.Hash[:]).Scan(&s.anchor, &s.accepted, &s.lostFrom, &s.lostTo, &s.total, &s.newest, &intact)
+		(SELECT CAST(COALESCE(SUM(size), 0) AS BIGINT) AS total, COALESCE(MAX(time), 0) AS newest
+		FROM audit_chains) AS chains`,
+		own.Chain, own.Sequence, own.Hash[:]).Scan(&s.anchor, &s.accepted, &s.lostFrom, &s.lostTo, &s.total,
+		&s.newest, &intact)
 	if err != nil {
 		return s, err
 	}
@@ -193,7 +197,9 @@ func (k *Keeper) missing(ctx context.Context, a Anchor, s state) (int64, error) 
 	complete := s.anchor >= base
 	for _, h := range a.Heads {
 		var size int64
-		if _, err := store.Found(k.reads.QueryRowContext(ctx, `SELECT size FROM audit_chains WHERE id = $1`, h.Chain), &size); err != nil {
+		_, err := store.Found(k.reads.QueryRowContext(ctx, `SELECT size FROM audit_chains WHERE id = $1`, h.Chain),
+			&size)
+		if err != nil {
 			return 0, err
 		}
 		complete, newest = complete && size >= h.Size, max(newest, h.Time)

@@ -83,8 +83,13 @@ func parseCursor(cursor string) (at int64, chain string, sequence int64, err err
 
 func (t *Trail) read(ctx context.Context, where string, limit int, args ...any) ([]Record, error) {
 	records, err := store.Collect(ctx, t.cfg.DB, func(r *Record) []any {
-		return []any{&r.Chain, &r.Sequence, store.Millis(&r.Time), &r.Actor, &r.Action, &r.Target, &r.Result, &r.Detail, &r.Previous, &r.Hash}
-	}, fmt.Sprintf(`SELECT chain, sequence, time, actor, action, target, result, detail, previous, hash FROM audit_records
+		return []any{
+			&r.Chain, &r.Sequence, store.Millis(&r.Time), &r.Actor, &r.Action, &r.Target, &r.Result, &r.Detail,
+			&r.Previous, &r.Hash,
+		}
+	},
+		fmt.Sprintf(`SELECT chain, sequence, time, actor, action, target, result, detail, previous, hash
+			FROM audit_records
 		WHERE %s LIMIT %d`, where, limit), args...)
 	for i := range records {
 		records[i].Time = records[i].Time.UTC()
@@ -104,7 +109,8 @@ type Header struct {
 // Header returns the header of an export that begins now.
 func (t *Trail) Header(ctx context.Context, organisation string) (Header, error) {
 	h := Header{Organisation: organisation, Time: t.cfg.Now().UTC()}
-	err := t.cfg.DB.QueryRowContext(ctx, `SELECT trail, anchor, COALESCE((SELECT MIN(time) FROM audit_records), $1) FROM audit_state`,
+	err := t.cfg.DB.QueryRowContext(ctx,
+		`SELECT trail, anchor, COALESCE((SELECT MIN(time) FROM audit_records), $1) FROM audit_state`,
 		h.Time.UnixMilli()).Scan(&h.Trail, &h.Anchor, store.Millis(&h.Oldest))
 	return h, err
 }

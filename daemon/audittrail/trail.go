@@ -1,11 +1,11 @@
 // Package audittrail keeps the audit trail of an operator's service: who did what, to what, and with which result.
 //
-// A [Trail] writes records to SQL, in the transaction of their action, and to the log. The records of one process form a
-// hash chain. A chain is never continued by another process, so it depends on nothing in the state directory.
+// A [Trail] writes records to SQL, in the transaction of their action, and to the log. The records of one process form
+// a hash chain. A chain is never continued by another process, so it depends on nothing in the state directory.
 //
-// A [Keeper] anchors the chains' heads on the ledger. All instances of a service share one value there, and each anchors
-// all chains. A database that lacks the newest anchor's records has been restored; see restore.go. [Verify] checks an
-// export against the history of that value, and does not trust the service.
+// A [Keeper] anchors the chains' heads on the ledger. All instances of a service share one value there, and each
+// anchors all chains. A database that lacks the newest anchor's records has been restored; see restore.go. [Verify]
+// checks an export against the history of that value, and does not trust the service.
 //
 // docs/guides/operator/audit.md says what this protects against.
 package audittrail
@@ -59,9 +59,11 @@ func New(ctx context.Context, cfg Config) (*Trail, error) {
 	t.writes = store.NewBatcher(t.writeBatch)
 	var err1, err2, err3, err4 error
 	t.key, err4 = cfg.Secrets.Key(ctx, "audit-chains")
-	t.insert, err1 = cfg.DB.PrepareContext(ctx, `INSERT INTO audit_records (chain, sequence, time, actor, action, target, result,
+	t.insert, err1 = cfg.DB.PrepareContext(ctx,
+		`INSERT INTO audit_records (chain, sequence, time, actor, action, target, result,
 		detail, previous, hash) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`)
-	t.begin, err2 = cfg.DB.PrepareContext(ctx, `INSERT INTO audit_chains (id, size, hash, time, mac) VALUES ($1, $2, $3, $4, $5)`)
+	t.begin, err2 = cfg.DB.PrepareContext(ctx,
+		`INSERT INTO audit_chains (id, size, hash, time, mac) VALUES ($1, $2, $3, $4, $5)`)
 	t.extend, err3 = cfg.DB.PrepareContext(ctx, `UPDATE audit_chains SET size = $2, hash = $3, time = $4, mac = $5
 		WHERE id = $1 AND hash = $6`)
 	if err := cmp.Or(err1, err2, err3, err4); err != nil {
@@ -70,8 +72,8 @@ func New(ctx context.Context, cfg Config) (*Trail, error) {
 	return t, nil
 }
 
-// Record adds an event to a transaction of store.Transact. The event is recorded if and only if the transaction commits,
-// and the transaction fails if the event cannot be stored.
+// Record adds an event to a transaction of store.Transact. The event is recorded if and only if the transaction
+// commits, and the transaction fails if the event cannot be stored.
 func (t *Trail) Record(tx *store.Tx, e Event) {
 	if t == nil {
 		return
@@ -156,7 +158,8 @@ func (t *Trail) commit(tx *store.Tx, events []Event) ([]Record, error) {
 	}
 	insert := tx.StmtContext(ctx, t.insert)
 	for _, r := range records {
-		_, err := insert.ExecContext(ctx, r.Chain, r.Sequence, r.Time.UnixMilli(), r.Actor, r.Action, r.Target, r.Result, r.Detail,
+		_, err := insert.ExecContext(ctx, r.Chain, r.Sequence, r.Time.UnixMilli(), r.Actor, r.Action, r.Target,
+			r.Result, r.Detail,
 			r.Previous[:], r.Hash[:])
 		if err != nil {
 			return nil, err

@@ -41,10 +41,18 @@ func TestPostgres(t *testing.T) {
 
 func testTrail(t *testing.T, open func(*testing.T) *sql.DB) {
 	for name, test := range map[string]func(*testing.T, *world){
-		"transactions": testTransactions, "search": testSearch, "tampering": testTampering, "insider": testInsider,
-		"instances": testInstances, "retention": testRetention, "restore": testRestore, "restore while running": testRunningRestore,
-		"refused anchors": testRefusedAnchors, "a backup of a restored database": testMarkedBackup,
-		"a writer of the database": testWriter, "lost anchors": testLostAnchors,
+		"transactions":                    testTransactions,
+		"search":                          testSearch,
+		"tampering":                       testTampering,
+		"insider":                         testInsider,
+		"instances":                       testInstances,
+		"retention":                       testRetention,
+		"restore":                         testRestore,
+		"restore while running":           testRunningRestore,
+		"refused anchors":                 testRefusedAnchors,
+		"a backup of a restored database": testMarkedBackup,
+		"a writer of the database":        testWriter,
+		"lost anchors":                    testLostAnchors,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, newWorld(t, open(t))) })
 	}
@@ -79,9 +87,16 @@ func testTransactions(t *testing.T, w *world) {
 func testSearch(t *testing.T, w *world) {
 	a, start := w.start(), w.now()
 	a.write(3)
-	testkit.Check(t, w.start().Write(t.Context(), audittrail.Event{Actor: "admin:al", Action: "app.add", Target: "app:1", Result: "bad-app"}))
+	testkit.Check(t, w.start().Write(t.Context(), audittrail.Event{
+		Actor: "admin:al", Action: "app.add", Target: "app:1", Result: "bad-app",
+	}))
 	for filter, want := range map[audittrail.Filter]int{
-		{}: 4, {Actor: "person:"}: 3, {Actor: "person:1"}: 1, {Actor: "%"}: 0, {Action: "app", Target: "app:1"}: 1, {Failed: true}: 1,
+		{}:                               4,
+		{Actor: "person:"}:               3,
+		{Actor: "person:1"}:              1,
+		{Actor: "%"}:                     0,
+		{Action: "app", Target: "app:1"}: 1,
+		{Failed: true}:                   1,
 		{Since: start.Add(2 * time.Minute), Until: start.Add(3 * time.Minute)}: 1,
 	} {
 		found := 0
@@ -169,7 +184,13 @@ func testInsider(t *testing.T, w *world) {
 	head := rewrite(t, a, 2)
 	anchor := func(heads ...any) error {
 		n := w.anchors[0].Number
-		return w.Call(t.Context(), map[string]any{"trail": "main", "previous": n, "number": n + 1, "heads": heads, "retention": 30 * 86400})
+		return w.Call(t.Context(), map[string]any{
+			"trail":     "main",
+			"previous":  n,
+			"number":    n + 1,
+			"heads":     heads,
+			"retention": 30 * 86400,
+		})
 	}
 	fork := map[string]any{"chain": head.Chain, "from": 0, "size": 3, "hash": head.Hash[:], "time": 1}
 	wantCode(t, "a fork", anchor(fork), reason.ContractRefused+3)
@@ -185,8 +206,10 @@ func testInsider(t *testing.T, w *world) {
 func testWriter(t *testing.T, w *world) {
 	a, undo := w.start(), w.backUp()
 	for _, attack := range []struct{ before, after, want string }{
-		{`UPDATE audit_chains SET anchored = 1000`, `DELETE FROM audit_records WHERE sequence = 3`, "records 3 to 3 were removed"},
-		{`UPDATE audit_chains SET anchored = 2`, `DELETE FROM audit_records WHERE sequence < 3`, "records 1 to 2 were removed"},
+		{`UPDATE audit_chains SET anchored = 1000`, `DELETE FROM audit_records WHERE sequence = 3`,
+			"records 3 to 3 were removed"},
+		{`UPDATE audit_chains SET anchored = 2`, `DELETE FROM audit_records WHERE sequence < 3`,
+			"records 1 to 2 were removed"},
 	} {
 		undo()
 		w.forget()
@@ -200,8 +223,10 @@ func testWriter(t *testing.T, w *world) {
 
 	forged := audittrail.Record{Chain: "FORGED", Sequence: 1, Time: w.now()}
 	hash := forged.Sum()
-	_, err1 := w.db.Exec(`INSERT INTO audit_records VALUES ('FORGED', 1, $1, '', '', '', '', '', $2, $3)`, w.now().UnixMilli(), forged.Previous[:], hash[:])
-	_, err2 := w.db.Exec(`INSERT INTO audit_chains SELECT 'FORGED', 1, $2, CAST($1 AS BIGINT), mac, 0 FROM audit_chains`, w.now().UnixMilli(), hash[:])
+	_, err1 := w.db.Exec(`INSERT INTO audit_records VALUES ('FORGED', 1, $1, '', '', '', '', '', $2, $3)`,
+		w.now().UnixMilli(), forged.Previous[:], hash[:])
+	_, err2 := w.db.Exec(`INSERT INTO audit_chains SELECT 'FORGED', 1, $2, CAST($1 AS BIGINT), mac, 0
+		FROM audit_chains`, w.now().UnixMilli(), hash[:])
 	testkit.Check(t, errors.Join(err1, err2))
 	a.write(6)
 	a.anchor()
@@ -318,7 +343,8 @@ func testRestore(t *testing.T, w *world) {
 		calls := w.calls
 		a.anchor()
 		want := audittrail.Period{From: from, To: to}
-		if wantCode(t, "a start", a.Admit(t.Context(), false), reason.DatabaseRestored); !strings.Contains(a.Err().Error(), want.String()) {
+		if wantCode(t, "a start", a.Admit(t.Context(), false),
+			reason.DatabaseRestored); !strings.Contains(a.Err().Error(), want.String()) {
 			t.Errorf("got %v, want the period %s", a.Err(), want)
 		}
 		b := w.start()
@@ -335,7 +361,8 @@ func testRestore(t *testing.T, w *world) {
 		a.write(1)
 		a.anchor()
 		r := w.verify(a.export())
-		if r.Err() != nil || len(r.Gaps) != round+1 || r.Gaps[0].Lost != int64(4-2*round) || r.Gaps[0].From.After(from) || r.Gaps[0].To.Before(to) {
+		if r.Err() != nil || len(r.Gaps) != round+1 || r.Gaps[0].Lost != int64(4-2*round) ||
+			r.Gaps[0].From.After(from) || r.Gaps[0].To.Before(to) {
 			t.Fatalf("got %+v with the gap %+v", r, r.Gaps[0])
 		}
 	}
@@ -425,7 +452,8 @@ func testRefusedAnchors(t *testing.T, w *world) {
 }
 
 func FuzzExport(f *testing.F) {
-	f.Add([]byte(`{"organisation":"op","trail":"main"}` + "\n" + fmt.Sprintf(`{"chain":"A","sequence":2,"hash":"%064d"}`, 1)))
+	f.Add([]byte(`{"organisation":"op","trail":"main"}` + "\n" +
+		fmt.Sprintf(`{"chain":"A","sequence":2,"hash":"%064d"}`, 1)))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		h, records, err := audittrail.ReadExport(bytes.NewReader(data))
 		if err != nil {

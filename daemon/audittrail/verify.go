@@ -55,7 +55,8 @@ type Report struct {
 	Records      int64  `json:"records"`
 	// Unanchored counts the records that no anchor covers yet. Nothing proves that they are unchanged.
 	Unanchored int64 `json:"unanchored"`
-	// AnchoredAt is the time of the newest anchor whose records the export must have. Later counts the anchors after it.
+	// AnchoredAt is the time of the newest anchor whose records the export must have. Later counts the anchors after
+	// it.
 	AnchoredAt time.Time `json:"anchored_at,omitzero"`
 	Later      int       `json:"later_anchors"`
 	// ExpiredAt is the time of the newest anchor that is past its retention. The records up to it may have been purged.
@@ -106,8 +107,8 @@ type chainCheck struct {
 	tail      int64 // records since the last anchored one
 }
 
-// Verify checks an export against all anchors of the trail that its header names. It trusts only l. Its error means that
-// it could not finish; see Report.Err for the verdict.
+// Verify checks an export against all anchors of the trail that its header names. It trusts only l. Its error means
+// that it could not finish; see Report.Err for the verdict.
 func Verify(ctx context.Context, l Ledger, h Header, records iter.Seq2[Record, error]) (*Report, error) {
 	report := &Report{Organisation: h.Organisation, Trail: h.Trail}
 	chains, err := readPromises(ctx, l, h, report)
@@ -137,7 +138,8 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 		return nil, err
 	}
 	if latest.Number == 0 {
-		return nil, reason.New(reason.NotFound, "the ledger has no anchor of the trail %s/%s yet", h.Organisation, h.Trail)
+		return nil, reason.New(reason.NotFound, "the ledger has no anchor of the trail %s/%s yet",
+			h.Organisation, h.Trail)
 	}
 	now := min(h.Time.Unix(), latest.AsOf.Unix())
 	chains, first := map[string]*chainCheck{}, true
@@ -228,7 +230,8 @@ func (c *chainCheck) add(r Record, report *Report) {
 	}
 	if r.Sequence > c.anchored && !c.skipped && r.Time.Add(maxClockSkew).Before(report.swept) {
 		c.skipped = true
-		report.problem(r.Chain, "later anchors leave out the records from %d on; they are forged, or the chain was changed", r.Sequence)
+		report.problem(r.Chain,
+			"later anchors leave out the records from %d on; they are forged, or the chain was changed", r.Sequence)
 	}
 	c.last, c.tail = r, c.tail+1
 	for _, p := range c.promises[r.Sequence] {

@@ -129,10 +129,14 @@ type instance struct {
 }
 
 func (w *world) start() instance {
-	trail, err := audittrail.New(w.t.Context(), audittrail.Config{DB: w.db, Secrets: secretstest.Open(w.t, w.db), Now: w.now})
+	trail, err := audittrail.New(w.t.Context(), audittrail.Config{
+		DB: w.db, Secrets: secretstest.Open(w.t, w.db), Now: w.now,
+	})
 	testkit.Check(w.t, err)
-	keeper, err := audittrail.NewKeeper(w.t.Context(), trail, audittrail.KeeperConfig{Ledger: w, Name: "main", Interval: time.Minute,
-		Retention: 40 * day, Shared: true, OnRestore: func(context.Context, *store.Tx) error { w.restores.Add(1); return nil }})
+	keeper, err := audittrail.NewKeeper(w.t.Context(), trail, audittrail.KeeperConfig{
+		Ledger: w, Name: "main", Interval: time.Minute, Retention: 40 * day, Shared: true,
+		OnRestore: func(context.Context, *store.Tx) error { w.restores.Add(1); return nil },
+	})
 	testkit.Check(w.t, err)
 	return instance{trail, keeper, w}
 }
@@ -142,7 +146,9 @@ func (i instance) write(n int) {
 	i.w.t.Helper()
 	for j := range n {
 		i.w.advance(time.Minute)
-		testkit.Check(i.w.t, i.Write(i.w.t.Context(), audittrail.Event{Actor: fmt.Sprint("person:", j), Action: "person.login"}))
+		testkit.Check(i.w.t, i.Write(i.w.t.Context(), audittrail.Event{
+			Actor: fmt.Sprint("person:", j), Action: "person.login",
+		}))
 	}
 }
 

@@ -11,7 +11,9 @@ import (
 
 // OfOrganisation returns an organisation's quotas, under the given name. Calls, the loading of contracts, appointments
 // and call rights all count as work.
-func OfOrganisation(get record.Getter, id ledger.OrgID, org *record.Org, name string, now time.Time) ([]daemon.Quota, error) {
+func OfOrganisation(
+	get record.Getter, id ledger.OrgID, org *record.Org, name string, now time.Time,
+) ([]daemon.Quota, error) {
 	u, err := usage(get, id[:], now)
 	return []daemon.Quota{
 		{Kind: "organisation_daily", Name: name, Used: u.Published, Limit: org.QuotaDay},
@@ -20,8 +22,11 @@ func OfOrganisation(get record.Getter, id ledger.OrgID, org *record.Org, name st
 	}, err
 }
 
-// OfKey returns the quotas of a line key, a service key or a governance key, under the given name. Other keys have none.
-func OfKey(get record.Getter, id ledger.Hash, key *record.RegisteredKey, name string, now time.Time) ([]daemon.Quota, error) {
+// OfKey returns the quotas of a line key, a service key or a governance key, under the given name. Other keys have
+// none.
+func OfKey(
+	get record.Getter, id ledger.Hash, key *record.RegisteredKey, name string, now time.Time,
+) ([]daemon.Quota, error) {
 	if key.Line == nil && key.Role != record.KeyRoleGovernance {
 		return nil, nil
 	}
@@ -40,7 +45,8 @@ func OfKey(get record.Getter, id ledger.Hash, key *record.RegisteredKey, name st
 }
 
 // OfCAs returns an organisation's quotas of CAs, under the given name. cas and keys are all of its own. The function
-// counts as the ledger does when it registers a CA, so it leaves out those from before the last reset of the admin keys.
+// counts as the ledger does when it registers a CA, so it leaves out those from before the last reset of the admin
+// keys.
 func OfCAs(cas []*record.CA, keys map[ledger.Hash]*record.RegisteredKey, name string, now time.Time) []daemon.Quota {
 	var reset, inUse, all uint64
 	for _, key := range keys {
@@ -50,7 +56,8 @@ func OfCAs(cas []*record.CA, keys map[ledger.Hash]*record.RegisteredKey, name st
 	}
 	for _, ca := range cas {
 		if key := keys[ca.Key]; ca.LogIndex >= reset {
-			if all++; len(ca.Namespaces) > 0 && ca.NotAfter >= now.Unix() && (key == nil || len(key.BulkRevocations) == 0) {
+			if all++; len(ca.Namespaces) > 0 && ca.NotAfter >= now.Unix() &&
+				(key == nil || len(key.BulkRevocations) == 0) {
 				inUse++
 			}
 		}

@@ -97,7 +97,8 @@ func TestStatementsTransact(t *testing.T) {
 	if err := add(4, 5); err != nil {
 		t.Error(err)
 	}
-	if left, err := Collect(t.Context(), s, Single[int], `SELECT n FROM numbers ORDER BY n`); !slices.Equal(left, []int{1, 2, 4, 5}) {
+	if left, err := Collect(t.Context(), s, Single[int], `SELECT n FROM numbers ORDER BY n`); !slices.Equal(left,
+		[]int{1, 2, 4, 5}) {
 		t.Errorf("the table has %v, %v; want 1, 2, 4 and 5", left, err)
 	}
 }

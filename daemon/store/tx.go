@@ -110,7 +110,9 @@ func (t *Tx) QueryContext(ctx context.Context, query string, args ...any) (*sql.
 }
 
 // ExecEach runs a statement for each item in one transaction, and returns the number of changed rows.
-func ExecEach[T any](ctx context.Context, db *sql.DB, query string, items []T, args func(T) []any) (total int64, err error) {
+func ExecEach[T any](
+	ctx context.Context, db *sql.DB, query string, items []T, args func(T) []any,
+) (total int64, err error) {
 	if len(items) == 0 {
 		return 0, nil
 	}

@@ -10,9 +10,9 @@ import (
 // writeTimeout bounds one transaction in PostgreSQL. SQLite has its busy timeout.
 const writeTimeout = 15 * time.Second
 
-// A Writer lets concurrent statements share a transaction, and therefore one sync of the disk. The number of syncs would
-// otherwise limit the rate of requests that write. It may run a statement again after a failure, so use it only for
-// statements that cannot take effect twice.
+// A Writer lets concurrent statements share a transaction, and therefore one sync of the disk. The number of syncs
+// would otherwise limit the rate of requests that write. It may run a statement again after a failure, so use it only
+// for statements that cannot take effect twice.
 type Writer struct {
 	statements *Statements
 	batcher    *Batcher[statement, outcome]

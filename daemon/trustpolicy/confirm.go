@@ -43,12 +43,14 @@ func confirmations(given []string) (fingerprint ledger.Hash, by []string, err er
 			return fingerprint, nil, fmt.Errorf("%s confirms twice; ask another member", member)
 		}
 		if len(by) > 0 && fingerprint != stated {
-			return fingerprint, nil, fmt.Errorf("%s and %s gave different fingerprints; find out why before you continue", by[0], member)
+			return fingerprint, nil, fmt.Errorf("%s and %s gave different fingerprints; "+
+				"find out why before you continue", by[0], member)
 		}
 		fingerprint, by = stated, append(by, member)
 	}
 	if len(by) < 2 {
-		return fingerprint, nil, errors.New("at least two members must confirm the fingerprint; pass --confirmed MEMBER=FINGERPRINT for each")
+		return fingerprint, nil, errors.New("at least two members must confirm the fingerprint; " +
+			"pass --confirmed MEMBER=FINGERPRINT for each")
 	}
 	return fingerprint, by, nil
 }
@@ -69,7 +71,8 @@ func Confirm(p *tlog.Policy, want ledger.Hash, by []string) error {
 	}
 	for _, name := range by {
 		if !slices.ContainsFunc(p.Witnesses, func(w tlog.PolicyWitness) bool { return w.Name == name }) {
-			return input.Usage(fmt.Errorf("%s is not a member that this policy trusts, so its confirmation does not count", name))
+			return input.Usage(fmt.Errorf("%s is not a member that this policy trusts, "+
+				"so its confirmation does not count", name))
 		}
 	}
 	return nil
@@ -89,7 +92,9 @@ func CheckLifetime(p *tlog.Policy, now time.Time) error {
 
 // Fetch downloads the member set with a confirmed fingerprint, and checks that the set has cosigned the log. It returns
 // the current members and the policy from which it verified them. cfg needs no policy.
-func Fetch(ctx context.Context, cfg client.Config, fingerprint ledger.Hash, by []string, postQuantum bool) (*client.Membership, *tlog.Policy, error) {
+func Fetch(
+	ctx context.Context, cfg client.Config, fingerprint ledger.Hash, by []string, postQuantum bool,
+) (*client.Membership, *tlog.Policy, error) {
 	unverified, err := client.New(cfg)
 	if err != nil {
 		return nil, nil, input.Usage(err)

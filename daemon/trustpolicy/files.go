@@ -20,8 +20,8 @@ const CopyName = "renewed-policy"
 
 const sourceSuffix = ".source"
 
-// sourced is a policy, with a digest of the configured policy that the Keeper saw last. The digest tells a file that the
-// admin has replaced from one that renewals have left behind.
+// sourced is a policy, with a digest of the configured policy that the Keeper saw last. The digest tells a file that
+// the admin has replaced from one that renewals have left behind.
 type sourced struct {
 	policy *tlog.Policy
 	source string

@@ -61,8 +61,10 @@ func (k *Keeper) keepFurther(name, id string, first *tlog.Policy) (*client.Clien
 	sub.cfg.Copy = k.copyOf(name)
 	// The channel starts again from its first members only when the admin installs another main policy.
 	sub.installed = func() (sourced, error) {
-		if first.PostQuantum() != k.current.policy.PostQuantum() { // The copy would otherwise keep the old kind for good.
-			return sourced{}, fmt.Errorf("channel %s was verified under another kind of trust policy; restart this program", name)
+		// The copy would otherwise keep the old kind for good.
+		if first.PostQuantum() != k.current.policy.PostQuantum() {
+			return sourced{}, fmt.Errorf("channel %s was verified under another kind of trust policy; "+
+				"restart this program", name)
 		}
 		p := *first
 		p.Expires = k.current.policy.Expires
@@ -72,7 +74,11 @@ func (k *Keeper) keepFurther(name, id string, first *tlog.Policy) (*client.Clien
 	if err != nil {
 		return nil, err
 	}
-	if sub.client, err = k.client.Channels().Client(&verify.Further{Channel: ledger.Channel{Name: name}, Policy: sub.current.policy}); err != nil {
+	sub.client, err = k.client.Channels().Client(&verify.Further{
+		Channel: ledger.Channel{Name: name},
+		Policy:  sub.current.policy,
+	})
+	if err != nil {
 		return nil, err
 	}
 	k.further = sub

@@ -88,7 +88,8 @@ func Open(cfg Config) (*Keeper, error) {
 		return nil, err
 	}
 	settings := cfg.Client
-	settings.Nodes, settings.Policy, settings.Channel = slices.Clone(settings.Nodes), k.current.policy, channelOf(k.current.policy)
+	settings.Nodes, settings.Policy, settings.Channel = slices.Clone(settings.Nodes), k.current.policy,
+		channelOf(k.current.policy)
 	var err error
 	if k.client, err = client.New(settings); err != nil {
 		return nil, input.Usage(err)
@@ -148,7 +149,12 @@ func (k *Keeper) Monitor(d *daemon.Daemon) {
 	d.Expires(func(context.Context) (items []daemon.Expiry) {
 		for each := k; each != nil; each = each.further {
 			if at := each.Policy().Expires; at != 0 {
-				items = append(items, daemon.Expiry{Kind: "trust_policy", Name: each.client.Name(), At: time.Unix(at, 0), Automatic: true})
+				items = append(items, daemon.Expiry{
+					Kind:      "trust_policy",
+					Name:      each.client.Name(),
+					At:        time.Unix(at, 0),
+					Automatic: true,
+				})
 			}
 		}
 		return items
@@ -208,7 +214,8 @@ func (k *Keeper) readFile() error {
 	}
 	next := choose(k.current, installed, k.now())
 	if next.policy == k.current.policy {
-		k.cfg.Log.Warn("ignoring the changed trust policy file, because the policy in use is newer", "file", k.cfg.File, "in_use", k.cfg.Copy)
+		k.cfg.Log.Warn("ignoring the changed trust policy file, because the policy in use is newer", "file", k.cfg.File,
+			"in_use", k.cfg.Copy)
 		k.current, k.unsaved = next, true
 		return nil
 	}
@@ -225,7 +232,8 @@ func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
 	if err := k.checkExpiry(old); err != nil {
 		return err
 	}
-	changed := k.client.Trust().Policy().Fingerprint() != old.Fingerprint() // The client has followed a change by itself.
+	// The client has followed a change by itself.
+	changed := k.client.Trust().Policy().Fingerprint() != old.Fingerprint()
 	if !changed && now.Sub(k.asked).Abs() < askInterval {
 		return nil
 	}
@@ -238,7 +246,8 @@ func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
 	k.asked = now
 	// The year starts at the time that the members attested to, so repeating one answer gains nothing.
 	next := m.Policy(min(now.Unix(), m.Epoch.AsOf.Unix()) + int64(ledger.PolicyLifetime/time.Second))
-	if next.Fingerprint() == old.Fingerprint() && logOf(next) <= logOf(old) && !differsByADay(old.Expires, next.Expires) {
+	if next.Fingerprint() == old.Fingerprint() && logOf(next) <= logOf(old) &&
+		!differsByADay(old.Expires, next.Expires) {
 		return nil
 	}
 	return k.use(sourced{next, k.current.source}, "renewed the trust policy")
@@ -251,7 +260,8 @@ func (k *Keeper) use(next sourced, message string) error {
 		return err
 	}
 	k.current, k.unsaved = next, true
-	k.cfg.Log.Info(message, "origin", p.Origin, "fingerprint", fmt.Sprintf("%x", p.Fingerprint()), "expires", expiryOf(p))
+	k.cfg.Log.Info(message, "origin", p.Origin, "fingerprint", fmt.Sprintf("%x", p.Fingerprint()),
+		"expires", expiryOf(p))
 	return nil
 }
 
@@ -282,7 +292,8 @@ func (k *Keeper) report(fileErr, askErr error) {
 	}
 	if message != k.warning || now.Sub(k.warnedAt).Abs() >= warnInterval {
 		k.warning, k.warnedAt = message, now
-		k.cfg.Log.Log(context.Background(), level, message, "expires", expiryOf(p), "error", errors.Join(askErr, fileErr))
+		k.cfg.Log.Log(context.Background(), level, message, "expires", expiryOf(p), "error",
+			errors.Join(askErr, fileErr))
 	}
 }
 
@@ -302,9 +313,11 @@ func (k *Keeper) checkExpiry(p *tlog.Policy) error {
 	if installed, err := readInstalled(k.cfg.File); err == nil {
 		channel = channelOf(installed.policy) // It differs from p's for a further channel.
 	}
-	return reason.New(reason.PolicyExpired, "the trust policy expired on %s and cannot renew itself; ask two members for the "+
-		"fingerprint that quorate gov member list prints, and run: quorate policy fetch --node %s --channel %s "+
-		"--confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out %s", expiryOf(p), node, channel, k.cfg.File)
+	return reason.New(reason.PolicyExpired,
+		"the trust policy expired on %s and cannot renew itself; ask two members for the "+
+			"fingerprint that quorate gov member list prints, and run: quorate policy fetch --node %s --channel %s "+
+			"--confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out %s",
+		expiryOf(p), node, channel, k.cfg.File)
 }
 
 func differsByADay(a, b int64) bool { return max(a-b, b-a) >= int64(day/time.Second) }

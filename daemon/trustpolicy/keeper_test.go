@@ -61,7 +61,9 @@ func worldOf(t *testing.T, c *ledgertest.Consortium) *world {
 				rw.WriteHeader(http.StatusBadGateway)
 				return
 			}
-			api.New(api.Config{Channel: c.Set.Channel, Reader: log, Epochs: log, Logger: slog.New(slog.DiscardHandler)}).ServeHTTP(rw, r)
+			api.New(api.Config{
+				Channel: c.Set.Channel, Reader: log, Epochs: log, Logger: slog.New(slog.DiscardHandler),
+			}).ServeHTTP(rw, r)
 		}))
 		t.Cleanup(node.Close)
 		w.cfg.Client.Nodes = append(w.cfg.Client.Nodes, strings.Replace(node.URL, "//", "//admin:secret@", 1))
@@ -150,7 +152,9 @@ func TestDay400(t *testing.T) {
 	configured := testkit.Must(os.ReadFile(w.cfg.File))
 	k := w.open()
 	follower, derived := testkit.Must(k.Client().Follow(t.Context(), 0, nil)), testkit.Must(k.Client().PerNode())[0]
-	for _, edit := range []func(*ledger.MemberSet){w.c.Joins("ca-e"), ledgertest.Leaves("ca-d"), w.c.Rotates("ca-b", 2, ledger.KeyCosigning), nil} {
+	for _, edit := range []func(*ledger.MemberSet){
+		w.c.Joins("ca-e"), ledgertest.Leaves("ca-d"), w.c.Rotates("ca-b", 2, ledger.KeyCosigning), nil,
+	} {
 		if edit != nil {
 			w.changeMembers(edit)
 		}
@@ -163,7 +167,8 @@ func TestDay400(t *testing.T) {
 	for _, c := range []*client.Client{k.Client(), derived, testkit.Must(k.Client().PerNode())[1], w.open().Client()} {
 		w.want(w.read(c), reason.Accepted)
 	}
-	if kept := testkit.Must(input.ParsePolicyFile(w.cfg.Copy)); kept.Fingerprint() != w.set.Fingerprint() || kept.ExpiredAt(w.clock.Now().Add(365*day).Unix()) {
+	kept := testkit.Must(input.ParsePolicyFile(w.cfg.Copy))
+	if kept.Fingerprint() != w.set.Fingerprint() || kept.ExpiredAt(w.clock.Now().Add(365*day).Unix()) {
 		t.Errorf("the copy is not the current policy:\n%s", kept.Format())
 	}
 	if !bytes.Equal(configured, testkit.Must(os.ReadFile(w.cfg.File))) {
@@ -198,7 +203,8 @@ func TestFurtherChannelOnDay400(t *testing.T) {
 		w.want(w.read(c), reason.Accepted)
 	}
 
-	if testkit.Must(w.open().Resume("b2b", ledger.Hash{1})) != nil || testkit.Must(w.open().Resume("other", ledger.Hash{})) != nil {
+	if testkit.Must(w.open().Resume("b2b", ledger.Hash{1})) != nil ||
+		testkit.Must(w.open().Resume("other", ledger.Hash{})) != nil {
 		t.Error("a channel that was never verified is trusted")
 	}
 	w.install(w.issue())
@@ -291,12 +297,15 @@ func TestWarnsAndExpires(t *testing.T) {
 		{335 * day, "", true},
 		{2 * day, "level=WARN msg=\"the trust policy expires soon", true},
 		{time.Minute, "", true},
-		{63 * day, client.RedactURL(w.cfg.Client.Nodes[1]) + " --channel main --confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out " + w.cfg.File, false},
+		{63 * day,
+			client.RedactURL(w.cfg.Client.Nodes[1]) + " --channel main --confirmed MEMBER=FINGERPRINT " +
+				"--confirmed MEMBER=FINGERPRINT --out " + w.cfg.File, false},
 	} {
 		w.logged.Reset()
 		w.clock.Advance(step.after)
 		err, logged := k.Renew(t.Context()), w.logged.String()
-		if err == nil || !strings.Contains(logged, step.log) || step.log == "" && logged != "" || strings.Contains(logged, "secret") || ready() != step.ready {
+		if err == nil || !strings.Contains(logged, step.log) || step.log == "" && logged != "" ||
+			strings.Contains(logged, "secret") || ready() != step.ready {
 			t.Fatalf("after %v more: error %v, ready %t, log %q", step.after, err, ready(), logged)
 		}
 	}
@@ -328,12 +337,18 @@ func TestInstalledFile(t *testing.T) {
 		policy func(w *world) *tlog.Policy
 		obeyed bool
 	}{
-		"an old policy":                    {func(w *world) *tlog.Policy { return w.c.Set.PolicyUntil(0, w.issue().Expires-86400) }, false},
+		"an old policy": {func(w *world) *tlog.Policy {
+			return w.c.Set.PolicyUntil(0, w.issue().Expires-86400)
+		}, false},
 		"an old policy that never expires": {func(w *world) *tlog.Policy { return w.c.Set.PolicyUntil(0, 0) }, false},
-		"an old policy for a century":      {func(w *world) *tlog.Policy { return w.c.Set.PolicyUntil(0, 1<<33) }, false},
-		"an expired policy":                {func(w *world) *tlog.Policy { return other.PolicyUntil(0, 1) }, false},
-		"a later expiry":                   {func(w *world) *tlog.Policy { return w.set.PolicyUntil(0, 1<<33) }, true},
-		"a new bootstrap":                  {func(w *world) *tlog.Policy { return other.PolicyUntil(0, w.issue().Expires) }, true},
+		"an old policy for a century": {func(w *world) *tlog.Policy {
+			return w.c.Set.PolicyUntil(0, 1<<33)
+		}, false},
+		"an expired policy": {func(w *world) *tlog.Policy { return other.PolicyUntil(0, 1) }, false},
+		"a later expiry":    {func(w *world) *tlog.Policy { return w.set.PolicyUntil(0, 1<<33) }, true},
+		"a new bootstrap": {func(w *world) *tlog.Policy {
+			return other.PolicyUntil(0, w.issue().Expires)
+		}, true},
 		"later members, for a day": {func(w *world) *tlog.Policy {
 			w.changeMembers(ledgertest.Leaves("ca-d"))
 			return w.set.PolicyUntil(0, w.clock.Now().Add(day).Unix())

@@ -49,19 +49,22 @@ func TestFleetMigration(t *testing.T) {
 	s.run(resolve, `"crv": ?"P-256"`)
 
 	setRule := func(date string) {
-		testkit.Check(t, os.WriteFile(s.path("rule.star"), []byte(strings.Replace(rule, "2051222400000", date, 1)), 0o644))
+		testkit.Check(t,
+			os.WriteFile(s.path("rule.star"), []byte(strings.Replace(rule, "2051222400000", date, 1)), 0o644))
 	}
 	setRule("4102444800000")
 	s.run(`quorate gov rule try --last 10 rule.star`)
 	setRule("1000000000000")
 	s.run(algorithmsPrelude + `decide '{"admission-rule": {"file": "rule.star"}}'`)
-	s.fails(`(quorate device new --org acme-cells --serial ACME-2 --out 2 && quorate cert submit --signer q/orgs/acme-cells/line.key 2/cert.pem)`, `rule-refused`)
+	s.fails(`(quorate device new --org acme-cells --serial ACME-2 --out 2 && quorate cert submit --signer `+
+		`q/orgs/acme-cells/line.key 2/cert.pem)`, `rule-refused`)
 
 	s.run(rekey + enrol)
 	s.run(`statuses new/operator.pem`, good)
 	s.run(`quorate cert history new/cert.pem`, `(?s)transfer.*rekey`)
 	s.run(resolve, `"kty": ?"AKP"`, `"alg": ?"ML-DSA-44"`)
-	s.eventually(`quorate device list --json --algorithm mldsa44`, `(?s)"algorithm": ?"ML-DSA-44".*"algorithms": ?\{\s*"ML-DSA-44": ?1\s*\}`)
+	s.eventually(`quorate device list --json --algorithm mldsa44`,
+		`(?s)"algorithm": ?"ML-DSA-44".*"algorithms": ?\{\s*"ML-DSA-44": ?1\s*\}`)
 	s.run(list, `Showing 0 of 0`)
 	s.run(`curl -fsS $QUORATE_NODE/console/main/devices`, `(?s)ML-DSA-44.*ACME-1.*ML-DSA-44`)
 	s.fails(`quorate device list --algorithm dsa`, `bad-filter`)
@@ -90,7 +93,8 @@ func TestDevicesSign(t *testing.T) {
 			if i > 2 {
 				testtier.Soak(t)
 			}
-			s := &shell{t, s.dir, append(s.env, "A="+c.name, "GENERATE="+c.generate, "DIGEST="+c.digest, "BAY="+string(rune('1'+i)))}
+			s := &shell{t, s.dir,
+				append(s.env, "A="+c.name, "GENERATE="+c.generate, "DIGEST="+c.digest, "BAY="+string(rune('1'+i)))}
 			s.run(algorithmsPrelude+`mkdir $A
 				for key in ca key second; do openssl genpkey -algorithm $GENERATE -out $A/$key.pem; done
 				openssl req -x509 -key $A/ca.pem -out $A/root.pem -days 30 -subj "/CN=$A CA" -addext keyUsage=critical,keyCertSign,cRLSign
@@ -135,7 +139,8 @@ func TestDevicesSign(t *testing.T) {
 func TestOrganisationsWithMLDSA(t *testing.T) {
 	t.Parallel()
 	s := newOpenSSL4Shell(t, "--no-services")
-	s.run(algorithmsPrelude+`for name in one two line service next/governance; do quorate key new --key-type mldsa87 $name; done
+	s.run(algorithmsPrelude+
+		`for name in one two line service next/governance; do quorate key new --key-type mldsa87 $name; done
 		quorate gov member change --rotate ca-a --keys next --out set
 		quorate sign --yes --signer next/governance.key --keys q/orgs/ca-a set
 		decide '{"member-set": {"file": "set"}}'
@@ -162,12 +167,14 @@ func TestOrganisationsWithMLDSA(t *testing.T) {
 		quorate device rekey --new-cert big.pem --new-key big.key --signer mldsa87/key.pem --signer line.key mldsa87/cert.pem
 		quorate cert status mldsa87/cert.pem || true
 		quorate cert status big.pem`, `(?s)verdict: revoked.*verdict: good`)
-	s.eventually(algorithmsPrelude+`GOVERNANCE=next/governance.key decide '{"organisation-change": {"organisation": "acme-cells", "sm2": true}}'`, ``)
+	s.eventually(algorithmsPrelude+`GOVERNANCE=next/governance.key decide '{"organisation-change": {"organisation": `+
+		`"acme-cells", "sm2": true}}'`, ``)
 	s.run(`quorate device new --org acme-cells --serial ACME-sm2 --key-type sm2 --out sm2
 		openssl verify -check_ss_sig -CAfile sm2/cert.pem sm2/cert.pem
 		quorate cert submit --signer line.key sm2/cert.pem
 		quorate audit follow --dir audit --once`)
-	s.fails(`(quorate key new --key-type mldsa44 bad/tls && quorate gov member change --rotate ca-a --keys bad --out bad/set)`, `TLS and OCSP clients cannot verify`)
+	s.fails(`(quorate key new --key-type mldsa44 bad/tls && quorate gov member change --rotate ca-a --keys bad `+
+		`--out bad/set)`, `TLS and OCSP clients cannot verify`)
 }
 
 func TestServiceWithMLDSAKey(t *testing.T) {

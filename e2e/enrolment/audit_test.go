@@ -57,15 +57,19 @@ func TestAuditTrailAndRestore(t *testing.T) {
 	s.run(`quorate serve audit list --since -1h`, `device:[0-9a-f]+ +certificate.issue +certificate:[0-9a-f]+ +ok`,
 		`admin:admin +admin.add +admin:mallory +ok`, `admin:mallory +audit.list .*admin-role-missing`)
 	s.run(`cat serve.log`, `msg=audit actor=admin:admin action=admin.add target=admin:mallory result=ok`,
-		`msg=audit actor=admin:mallory action=audit.list .*result=admin-role-missing`, `refused a request to the admin API`)
+		`msg=audit actor=admin:mallory action=audit.list .*result=admin-role-missing`,
+		`refused a request to the admin API`)
 
 	// An auditor needs only the export and the ledger.
-	s.run(`quorate serve audit export trail.jsonl; QUORATE_SERVICE= quorate serve audit verify trail.jsonl`, `verified up to`)
-	s.run(`sed 's/admin:mallory/admin:bob/' trail.jsonl > edited.jsonl; grep -v certificate.issue trail.jsonl > cut.jsonl`)
+	s.run(`quorate serve audit export trail.jsonl; QUORATE_SERVICE= quorate serve audit verify trail.jsonl`,
+		`verified up to`)
+	s.run(`sed 's/admin:mallory/admin:bob/' trail.jsonl > edited.jsonl; ` +
+		`grep -v certificate.issue trail.jsonl > cut.jsonl`)
 	s.fails(`quorate serve audit verify edited.jsonl`, `(?s)was edited.*audit-trail-broken`)
 	s.fails(`quorate serve audit verify cut.jsonl`, `were removed`)
 
-	s.run(`quorate serve backup monday.db --config svc/service.json; cp -r svc/mirror monday-mirror; stat -c %a monday.db`, `600$`)
+	s.run(`quorate serve backup monday.db --config svc/service.json; cp -r svc/mirror monday-mirror; `+
+		`stat -c %a monday.db`, `600$`)
 	s.fails(`quorate serve backup monday.db --config svc/service.json`, `backup-unusable`)
 	s.fails(`quorate serve restore monday.db --config svc/service.json`, `database-in-use`)
 
@@ -78,7 +82,8 @@ func TestAuditTrailAndRestore(t *testing.T) {
 	s.run(`head -c 50000 monday.db > torn.db; sed 's/"trail": "/&x/' svc/service.json > svc/other.json`)
 	s.fails(`quorate serve restore torn.db --config svc/service.json`, `backup-unusable`)
 	s.fails(`quorate serve restore monday.db --config svc/other.json`, `from another service`)
-	s.run(`quorate serve restore monday.db --config svc/service.json; rm -r svc/mirror; mv monday-mirror svc/mirror`, `kept the old database`)
+	s.run(`quorate serve restore monday.db --config svc/service.json; rm -r svc/mirror; mv monday-mirror svc/mirror`,
+		`kept the old database`)
 	running = s.serveLogged("svc")
 	s.acceptRestore()
 	running.stop()

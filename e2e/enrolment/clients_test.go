@@ -17,7 +17,8 @@ func TestClients(t *testing.T) {
 	testtier.Peer(t, "pki")
 	s, up := newShell(t)
 
-	s.run(`deliver A; cmp_ir A; openssl x509 -in A/op.pem -noout -ext subjectAltName`, `DNS:acme-a\.acme-cells\.devices\.op-one\.example`)
+	s.run(`deliver A; cmp_ir A; openssl x509 -in A/op.pem -noout -ext subjectAltName`,
+		`DNS:acme-a\.acme-cells\.devices\.op-one\.example`)
 	s.eventually(`statuses A/op.pem`, good)
 	s.fails(`HTTP=$OP_TWO_HTTP CA=$OP_TWO_CA cmp_ir A`, `device-not-held`)
 
@@ -27,7 +28,8 @@ func TestClients(t *testing.T) {
 	s.eventually(`statuses B/op.pem`, good)
 
 	var credential enroll.Credential
-	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate authority credential add --allow www.op-one.example --json`)), &credential))
+	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate authority credential add --allow www.op-one.example --json`)),
+		&credential))
 	s.setenv("CERTBOT", "-n --config-dir cb --work-dir cb --logs-dir cb")
 	// The name needs no challenge, so certbot never opens the port.
 	s.run(`REQUESTS_CA_BUNDLE=$CA certbot certonly $CERTBOT --server $URL/acme/directory --agree-tos --register-unsafely-without-email \

@@ -15,11 +15,13 @@ func TestStolenKey(t *testing.T) {
 	for range 9 { // A full family is refused until the service has revoked its superseded certificates.
 		s.eventually(ask+`-cmd kur -cert thief.pem -key thief.key -certout thief.pem`, `enrolled certificate`)
 	}
-	s.fails(ask+`-cmd kur -cert thief.pem -key thief.key -certout more.pem`, `(?s)systemUnavail.*issuance-limit-reached`)
+	s.fails(ask+`-cmd kur -cert thief.pem -key thief.key -certout more.pem`,
+		`(?s)systemUnavail.*issuance-limit-reached`)
 	s.fails(ask+`-cmd rr -cert thief.pem -key thief.key -oldcert A/op.pem`, `not-own-certificate`)
 	s.run(`deliver B; cmp_ir B`)
 
-	s.run(`quorate authority certificate revoke --reason keyCompromise $(openssl x509 -in first.pem -noout -serial | cut -d= -f2)`)
+	s.run(`quorate authority certificate revoke --reason keyCompromise $(openssl x509 -in first.pem -noout -serial ` +
+		`| cut -d= -f2)`)
 	s.eventually(`statuses thief.pem`, revoked)
 	s.run(`statuses A/op.pem`, good)
 	s.fails(`cp stolen.key A/new.key; cmp_ir A`, `key-revoked-as-compromised`)

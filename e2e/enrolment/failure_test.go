@@ -106,7 +106,8 @@ func TestLedgerDownAndCrash(t *testing.T) {
 	// After a restart, the journal publishes that same certificate.
 	s.serve()
 	s.eventually(`est_post B`, `^HTTP/1.1 200`)
-	s.run(`openssl base64 -d -in B/answer | openssl pkcs7 -inform DER -print_certs | openssl x509 -out B/op.pem; statuses B/op.pem`, good)
+	s.run(`openssl base64 -d -in B/answer | openssl pkcs7 -inform DER -print_certs | openssl x509 -out B/op.pem; `+
+		`statuses B/op.pem`, good)
 	der, err := input.ReadCertificate(s.path("B/op.pem"))
 	testkit.Check(t, err)
 	if !bytes.Contains(transaction, der) {
@@ -132,27 +133,35 @@ func TestTwoInstances(t *testing.T) {
 	s.start("quorate", "serve", "--config", "svc2/service.json")
 
 	var credential enroll.Credential
-	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate authority credential add --allow www.op-one.example --json`)), &credential))
+	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate authority credential add --allow www.op-one.example --json`)),
+		&credential))
 	secret, err := base64.RawURLEncoding.DecodeString(credential.Secret)
 	testkit.Check(t, err)
 	ctx := t.Context()
-	client := &xacme.Client{Key: newKey(t), DirectoryURL: cfg.HTTPS.URL + "/acme/directory", HTTPClient: alternating(s, instances)}
+	client := &xacme.Client{
+		Key:          newKey(t),
+		DirectoryURL: cfg.HTTPS.URL + "/acme/directory",
+		HTTPClient:   alternating(s, instances),
+	}
 	account := &xacme.Account{ExternalAccountBinding: &xacme.ExternalAccountBinding{KID: credential.ID, Key: secret}}
 	_, err = client.Register(ctx, account, xacme.AcceptTOS)
 	testkit.Check(t, err)
 	order, err := client.AuthorizeOrder(ctx, xacme.DomainIDs("www.op-one.example"))
 	testkit.Check(t, err)
-	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{DNSNames: []string{"www.op-one.example"}}, newKey(t))
+	csr, err := x509.CreateCertificateRequest(rand.Reader,
+		&x509.CertificateRequest{DNSNames: []string{"www.op-one.example"}}, newKey(t))
 	testkit.Check(t, err)
 	chain, _, err := client.CreateOrderCert(ctx, order.FinalizeURL, csr, false)
 	testkit.Check(t, err)
-	testkit.Check(t, os.WriteFile(s.path("www.pem"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: chain[0]}), 0o600))
+	testkit.Check(t,
+		os.WriteFile(s.path("www.pem"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: chain[0]}), 0o600))
 	s.run(`statuses www.pem`, good)
 	testkit.Check(t, client.RevokeCert(ctx, nil, chain[0], xacme.CRLReasonSuperseded))
 	s.eventually(`statuses www.pem`, revoked)
 
 	// The rest of the journal also works on PostgreSQL: confirmation, and following a bulk revocation.
-	s.run(`deliver A; cmp_ir A; quorate key public q/orgs/acme-cells/line.key > line.pub; quorate org key revoke $VENDOR line.pub`)
+	s.run(`deliver A; cmp_ir A; quorate key public q/orgs/acme-cells/line.key > line.pub; ` +
+		`quorate org key revoke $VENDOR line.pub`)
 	s.eventually(`statuses A/op.pem`, revoked)
 }
 
@@ -163,10 +172,12 @@ func alternating(s *shell, addresses []string) *http.Client {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(root)
 	var requests atomic.Int64
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, addresses[int(requests.Add(1))%len(addresses)])
-		}}}
+	return &http.Client{
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true,
+			DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, network, addresses[int(requests.Add(1))%len(addresses)])
+			}},
+	}
 }
 
 func newKey(t *testing.T) *ecdsa.PrivateKey {

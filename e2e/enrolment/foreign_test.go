@@ -40,9 +40,11 @@ func TestVendorNeverJoins(t *testing.T) {
 	s.fails(`quorate authority foreign-ca add outside A/leaf.pem`, `foreign-ca-refused.*OUT-A.* is not a CA`)
 	s.run(`quorate authority foreign-ca add outside root.pem --profile small-cell; quorate authority delivery-note import outside lot.csv
 		quorate authority inventory update foreign-outside/OUT-B dns=b.op-one.example
-		quorate authority foreign-ca list; quorate authority delivery-note list`, `foreign-outside +listed devices`, `foreign-outside +lot.csv +2,?103`)
+		quorate authority foreign-ca list; quorate authority delivery-note list`, `foreign-outside +listed devices`,
+		`foreign-outside +lot.csv +2,?103`)
 
-	const show = `; openssl base64 -d -in B/answer | openssl pkcs7 -inform DER -print_certs -out B/op.pem; openssl x509 -in B/op.pem -noout -text`
+	const show = `; openssl base64 -d -in B/answer | openssl pkcs7 -inform DER -print_certs -out B/op.pem; ` +
+		`openssl x509 -in B/op.pem -noout -text`
 	s.run(`cmp_ir A; openssl x509 -in A/op.pem -noout -text`, `OU ?= ?foreign-outside`, `DNS:out-a\.foreign-outside\.`)
 	s.run(`est_post B`+show, `DNS:b\.op-one\.example`)
 	s.fails(`cmp_ir C`, `not-on-delivery-note.*OUT-C`)
@@ -64,7 +66,8 @@ func TestVendorNeverJoins(t *testing.T) {
 	}
 	s.fails(`quorate cert status A/leaf.pem`, `unknown`)
 	s.run(`quorate did resolve `+did, `active`, `org:op-one`)
-	s.run(`curl -fsSL --data-urlencode q=`+did+` ${QUORATE_NODE%%,*}/console/main/search`, absent, `foreign-outside/OUT-A`)
+	s.run(`curl -fsSL --data-urlencode q=`+did+` ${QUORATE_NODE%%,*}/console/main/search`,
+		absent, `foreign-outside/OUT-A`)
 	s.eventually(`quorate device list`, `foreign-outside/OUT-A +good`)
 	s.admittedByGateway("A/op.pem", `(?i)200 OK(?s:.*)X-Quorate-Vendor: op-one/foreign-outside`)
 
@@ -72,9 +75,11 @@ func TestVendorNeverJoins(t *testing.T) {
 	s.fails(`cmp_ir A`, `client-suspended`)
 	s.run(`quorate cert resume $OPERATOR ` + name + `; cmp_ir A`)
 	s.fails(`quorate device return $OPERATOR `+name, `foreign-device|owner`)
-	s.run(`quorate device retire $OPERATOR op-one/foreign-outside/OUT-D; est_post D; cat D/answer`, `client-revoked.*retired`)
+	s.run(`quorate device retire $OPERATOR op-one/foreign-outside/OUT-D; est_post D; cat D/answer`,
+		`client-revoked.*retired`)
 
-	s.run(outsideVendor + `vendor_ca -revoke A/leaf.pem; vendor_ca -gencrl -out vendor.crl; quorate authority foreign-ca update outside`)
+	s.run(outsideVendor + `vendor_ca -revoke A/leaf.pem; vendor_ca -gencrl -out vendor.crl; ` +
+		`quorate authority foreign-ca update outside`)
 	s.fails(`cmp_ir A`, `client-revoked.*CRL of foreign-outside`)
 	s.eventually(`quorate cert status `+name+` || true`, `verdict: revoked`)
 	s.fails(`quorate cert status A/op.pem`, `verdict: revoked`)

@@ -33,7 +33,8 @@ func TestIndependentFleet(t *testing.T) {
 		quorate device transfer --to op-one $VENDOR $OPERATOR A/cert.pem B/cert.pem
 		quorate device activate --independent --key B/key.pem $OPERATOR B/cert.pem
 		cmp_ir A; cmp_ir B
-		quorate org ca list; quorate cert history B/cert.pem`, `identified by serial-number`, `ACME-[0-9A-F]{12}-0B`, `independent of its vendor`)
+		quorate org ca list; quorate cert history B/cert.pem`, `identified by serial-number`, `ACME-[0-9A-F]{12}-0B`,
+		`independent of its vendor`)
 
 	s.run(`quorate org ca revoke $VENDOR ca.pem`)
 	s.eventually(`quorate authority vendor-revocation list | grep -c 'acme-cells .* revoked'`, `^2$`)

@@ -22,7 +22,8 @@ func TestExistingCA(t *testing.T) {
 		cat issued.pem corp.pem > chain.pem`)
 	s.fails(`quorate $INIT $OPERATOR`, `waiting for its certificate`)
 	s.fails(`quorate $INIT $OPERATOR --chain corp.pem`, `ca-not-usable`)
-	s.fails(`quorate $INIT --signer q/orgs/op-one/admin-1.key --chain chain.pem`, `op-one requires 2 admin signatures; 1 was given`)
+	s.fails(`quorate $INIT --signer q/orgs/op-one/admin-1.key --chain chain.pem`,
+		`op-one requires 2 admin signatures; 1 was given`)
 	s.run(`quorate $INIT $OPERATOR --chain chain.pem; test ! -e svc/root.key`)
 	s.fails(`quorate $INIT $OPERATOR --chain chain.pem`, `exists already`)
 	s.run(`stat -c %a svc/{service.json,admin.json,admin-tls.key,secret.key,ca.key,service.key} | sort -u`, `^600$`)

@@ -48,14 +48,16 @@ func TestIssuerRotation(t *testing.T) {
 	s.fails(`(`+rotation+`quorate authority issuer default $(id_of ca-2.pem))`, `issuer-not-ready.*not registered`)
 	s.run(rotation+`quorate sign --signer q/orgs/op-one/admin-2.key --submit --yes offer
 		quorate authority issuer default $(id_of ca-2.pem); statuses A/op.pem`, good)
-	s.run(rotation+`kur A op second; verify_all A/second.pem; verify_all A/op.pem; statuses A/second.pem`, `issuer=.*Issuing CA 2`, good)
+	s.run(rotation+`kur A op second; verify_all A/second.pem; verify_all A/op.pem; statuses A/second.pem`,
+		`issuer=.*Issuing CA 2`, good)
 	s.run(`openssl req -new -key A/new.key -subj /CN=x -outform DER | openssl base64 | curl -fsS --cacert $CA --cert A/op.pem --key A/new.key \
 		-H 'Content-Type: application/pkcs10' --data-binary @- $URL/.well-known/est/simplereenroll |
 		openssl base64 -d | openssl pkcs7 -inform DER -print_certs -noout`, `issuer=.*Issuing CA 2`)
 
 	s.run(rotation+`for filter in "" "--issuer-id $(id_of svc/chain.pem)"; do
 		quorate authority certificate list --device acme-cells/ACME-A $filter | grep -c valid; done | xargs`, `^3 1$`)
-	s.fails(`(`+rotation+`quorate authority issuer retire $(id_of svc/chain.pem))`, `issuer-in-use.*1 of its certificates`)
+	s.fails(`(`+rotation+`quorate authority issuer retire $(id_of svc/chain.pem))`,
+		`issuer-in-use.*1 of its certificates`)
 	s.run(`openssl cmp -cmd rr -server $HTTP/.well-known/cmp -trusted $CA -cert A/cert.pem -key A/key.pem -extracerts A/cert.pem \
 		-oldcert A/op.pem -revreason 4`)
 	s.run(rotation+`quorate authority issuer retire $(id_of svc/chain.pem)`, `retired`)
@@ -71,16 +73,19 @@ func TestIssuerRotation(t *testing.T) {
 	s.fails(`(fetch svc/chain.pem '\.crl' | openssl crl -inform DER -out served.crl
 		openssl verify -crl_check -CRLfile served.crl -CAfile $CA svc/chain.pem)`, `certificate revoked`)
 
-	s.run(rotation + `quorate authority root rotate --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
+	s.run(rotation +
+		`quorate authority root rotate --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
 		prepare 3 root-2; add 3 $OPERATOR`)
 	s.fails(`(`+rotation+`quorate authority issuer default $(id_of ca-3.pem))`, `issuer-not-ready.*trust only the root`)
-	cacerts := `curl -fsS --cacert $CA $URL/.well-known/est/cacerts | openssl base64 -d | openssl pkcs7 -inform DER -print_certs -noout`
+	cacerts := `curl -fsS --cacert $CA $URL/.well-known/est/cacerts | openssl base64 -d | openssl pkcs7 -inform DER ` +
+		`-print_certs -noout`
 	s.fails(cacerts+` | grep "CA [3]\|Root CA 2"`, `^$`)
 	s.fails(`quorate authority root install root-2.pem root-2.crl`, `chain-invalid`)
 	s.run(`quorate authority root install root-2.pem root-2-cross.pem root-2.crl; `+cacerts, `subject=.*Root CA 2`)
 
 	// Clients of either root verify the TLS certificate and the CMP responses.
-	s.run(rotation+`quorate authority issuer default $(id_of ca-3.pem); kur A second third; quorate authority issuer list
+	s.run(rotation+
+		`quorate authority issuer default $(id_of ca-3.pem); kur A second third; quorate authority issuer list
 		for CA in svc/root.pem root-2.pem; do `+cacerts+`; kur A third fourth; done
 		verify_all A/third.pem; statuses A/third.pem`, `issuer=.*Issuing CA 3`, `(?s)default.*serving.*retired`, good)
 
@@ -89,7 +94,8 @@ func TestIssuerRotation(t *testing.T) {
 	s.run(`rm svc/ca.key`)
 	service = s.serve()
 	s.fails(`(`+rotation+`quorate authority root retire $(id_of svc/root.pem))`, `issuer-in-use`)
-	s.run(rotation + `quorate authority issuer retire --force $(id_of ca-2.pem); quorate authority root retire $(id_of svc/root.pem)`)
+	s.run(rotation + `quorate authority issuer retire --force $(id_of ca-2.pem); quorate authority root retire ` +
+		`$(id_of svc/root.pem)`)
 	s.fails(`curl -fsS --cacert $CA $URL/healthz`, `certificate problem`)
 	s.run(`curl -fsS --cacert root-2.pem $URL/healthz; quorate authority root list`, `retired`)
 	service.stop()
@@ -102,7 +108,8 @@ func TestCompromisedIssuer(t *testing.T) {
 	s.useOwnService()
 	s.run(`quorate $INIT $OPERATOR`)
 	service := s.serve()
-	s.run(`deliver A; cmp_ir A; openssl x509 -in svc/chain.pem -out ca-1.pem; quorate org ca revoke $OPERATOR --from-index 0 ca-1.pem`)
+	s.run(`deliver A; cmp_ir A; openssl x509 -in svc/chain.pem -out ca-1.pem; quorate org ca revoke $OPERATOR ` +
+		`--from-index 0 ca-1.pem`)
 	s.eventually(`statuses A/op.pem`, revoked)
 	service.stop()
 	service = s.serve()
@@ -132,7 +139,8 @@ func TestNameConstrainedCA(t *testing.T) {
 		quorate org ca register $VENDOR --namespace ACME- --key ca.key ca.pem
 		quorate cert submit --ca ca.pem --profile iot --signer q/orgs/acme-cells/line.key dev.pem
 		quorate org ca responders --key ca.key ca.pem
-		openssl ocsp -CAfile cards.pem -issuer ca.pem -cert dev.pem -url "${QUORATE_NODE%%,*}/ocsp"`, `(?s)verify OK.*dev.pem: good`)
+		openssl ocsp -CAfile cards.pem -issuer ca.pem -cert dev.pem -url "${QUORATE_NODE%%,*}/ocsp"`,
+		`(?s)verify OK.*dev.pem: good`)
 
 	// The service's own certificates fit the constraint. It refuses to publish a device's certificate that does not.
 	s.setenv("CA", "root.pem")
@@ -145,7 +153,8 @@ func TestNameConstrainedCA(t *testing.T) {
 	service := s.serve()
 	s.run(`curl -fsS --cacert $CA $URL/ca/root.pem; deliver A
 		openssl ocsp -CAfile chain.pem -issuer chain.pem -serial 1 -url $HTTP/ocsp`, `verify OK`)
-	s.run(`curl -fsS "$HTTP/scep?operation=GetCACert" | openssl pkcs7 -inform DER -print_certs -noout`, `O ?= ?Acme Cards, CN ?= ?SCEP RA`)
+	s.run(`curl -fsS "$HTTP/scep?operation=GetCACert" | openssl pkcs7 -inform DER -print_certs -noout`,
+		`O ?= ?Acme Cards, CN ?= ?SCEP RA`)
 	s.fails(`quorate authority template render server --dns www.op-one.example`, `chain-invalid`)
 	s.fails(`cmp_ir A`, `chain-invalid`)
 	s.run(`quorate device new --org acme-cells --serial ACME-B --out B`)
@@ -162,11 +171,15 @@ func TestACMERenewalUnderNewRoot(t *testing.T) {
 	s.run(`quorate $INIT $OPERATOR`)
 	service := s.serve()
 	var credential struct{ ID, Secret string }
-	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate authority credential add --allow segw.op-one.example --template gateway --json`)), &credential))
-	lego := `LEGO_CA_CERTIFICATES=$CA lego --server $URL/acme/directory --email ops@op-one.example --accept-tos --eab --kid=` +
+	testkit.Check(t,
+		json.Unmarshal([]byte(s.run(`quorate authority credential add --allow segw.op-one.example `+
+			`--template gateway --json`)), &credential))
+	lego := `LEGO_CA_CERTIFICATES=$CA lego --server $URL/acme/directory --email ops@op-one.example ` +
+		`--accept-tos --eab --kid=` +
 		credential.ID + ` --hmac=` + credential.Secret + ` --http -d segw.op-one.example `
 	s.run(lego + `run`)
-	s.run(rotation + `quorate authority root rotate --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
+	s.run(rotation +
+		`quorate authority root rotate --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
 		quorate authority root install root-2.pem root-2-cross.pem root-2.crl
 		prepare 2 root-2; add 2 $OPERATOR; quorate authority issuer default $(id_of ca-2.pem)`)
 	s.run(lego+`renew --days 9999 --no-random-sleep; cert=.lego/certificates/segw.op-one.example.crt

@@ -25,7 +25,8 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate")) }
 
-// prelude starts every script. The functions use the service that URL, HTTP and CA describe, which is op-one's by default.
+// prelude starts every script. The functions use the service that URL, HTTP and CA describe, which is op-one's by
+// default.
 const prelude = `
 . q/env
 : "${URL:=${OP_ONE_URL-}}" "${HTTP:=${OP_ONE_HTTP-}}" "${CA:=${OP_ONE_CA-}}"
@@ -194,8 +195,9 @@ func (s *shell) useOwnService() {
 	s.setenv("HTTP", "http://"+addresses[1])
 	s.setenv("CA", "svc/root.pem")
 	s.setenv("QUORATE_SERVICE", "svc/admin.json")
-	s.setenv("INIT", fmt.Sprintf("serve init --dir svc --org op-one --url https://%s --http-url http://%s --admin-listen %s",
-		addresses[0], addresses[1], addresses[2]))
+	s.setenv("INIT",
+		fmt.Sprintf("serve init --dir svc --org op-one --url https://%s --http-url http://%s --admin-listen %s",
+			addresses[0], addresses[1], addresses[2]))
 }
 
 func (s *shell) serve() *process { return s.start("quorate", "serve", "--config", "svc/service.json") }

@@ -87,7 +87,8 @@ quorate cert status acme-cells/ACME-000002
 quorate batch receipt --receipts lot.receipts --out shipped ACME-000001 ACME-000002
 openssl verify -CAfile ca.pem shipped/*.pem
 openssl x509 -noout -text -in shipped/ACME-000002.pem
-quorate cert history shipped/ACME-000001.pem`, "CA:FALSE", "DNS:acme-000002.acme-cells.example", "key possession: attested")
+quorate cert history shipped/ACME-000001.pem`, "CA:FALSE", "DNS:acme-000002.acme-cells.example",
+		"key possession: attested")
 }
 
 // TestStationSurvivesKill kills a station while eight clients send requests and it closes and uploads batches. Every
@@ -100,7 +101,8 @@ func TestStationSurvivesKill(t *testing.T) {
 		kills = 30
 	}
 	s.run(registerVendorCA + `cat > station.json <<END
-{"listen": "` + address + `", "state": "station", "nodes": ["$QUORATE_NODE"], "policy": "q/policy", "organisation": "acme-cells",
+{"listen": "` + address +
+		`", "state": "station", "nodes": ["$QUORATE_NODE"], "policy": "q/policy", "organisation": "acme-cells",
  "line_key": "q/orgs/acme-cells/line.key", "ca": "ca.pem", "ca_key": "ca.key", "serial_prefix": "ACME-", "profile": "small-cell",
  "dns_suffix": "acme-cells.example", "batch_size": 25, "batch_age": "0s", "log": "warn"}
 END`)
@@ -161,7 +163,8 @@ END`)
 	status := `curl -fsS -H "Authorization: Bearer ` + token + `" http://` + address + `/v1/status`
 	// The long run leaves hundreds of batches to upload, so each part of the backlog gets its own deadline.
 	for left := len(answers) - 500; left > 0; left -= 500 {
-		s.eventually(fmt.Sprintf(`%s | grep -o '"batched":[0-9]*' | awk -F: '{ print $2, $2 <= %d }'`, status, left), ` 1$`)
+		s.eventually(fmt.Sprintf(`%s | grep -o '"batched":[0-9]*' | awk -F: '{ print $2, $2 <= %d }'`, status, left),
+			` 1$`)
 	}
 	s.eventually(status, `"batched":0,"held":0,"queued":0,"refused":0,"revoke":0`)
 	s.run("quorate cert status acme-cells/ACME-0-0-0 acme-cells/ACME-1-7-0")
@@ -169,7 +172,8 @@ END`)
 }
 
 func stationRequest(t *testing.T, serial string) string {
-	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{SerialNumber: serial}}, devnettest.NewKey(t))
+	csr, err := x509.CreateCertificateRequest(rand.Reader,
+		&x509.CertificateRequest{Subject: pkix.Name{SerialNumber: serial}}, devnettest.NewKey(t))
 	var body bytes.Buffer
 	if err != nil || json.NewEncoder(&body).Encode(map[string][]byte{"csr": csr}) != nil {
 		t.Errorf("making a CSR: %v", err)

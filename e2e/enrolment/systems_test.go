@@ -37,12 +37,14 @@ func TestSystems(t *testing.T) {
 }
 
 func networkFunctionByCMP(s *shell, instance string) {
-	const ir = `cmp -cmd ir -ref $(jq -r .id credential.json) -secret pass:$(jq -r .secret credential.json) -subject /CN=amf -newkey nf.key `
+	const ir = `cmp -cmd ir -ref $(jq -r .id credential.json) -secret pass:$(jq -r .secret credential.json) -subject ` +
+		`/CN=amf -newkey nf.key `
 	s.run(systems+`credential --allow amf.op-one.example --nf-type AMF --nf-instance-id `+instance+`; newkey nf.key
 		`+ir+`-sans smf.op-one.example -certout no.pem || true
 		`+ir+`-certout nf.pem -cacertsout root.pem; diff root.pem $CA; names nf.pem
 		`+ir+`-certout no.pem || true`,
-		`(?s)name-not-allowed.*differs from the request in: subject.*received PKICONF.*DNS:amf.op-one.example.*credential-spent`,
+		`(?s)name-not-allowed.*differs from the request in: `+
+			`subject.*received PKICONF.*DNS:amf.op-one.example.*credential-spent`,
 		`urn:uuid:`+instance)
 	s.run(systems+`newkey next.key; own="-trusted root.pem -cert nf.pem -key nf.key"
 		cmp -cmd kur $own -newkey next.key -certout next.pem; names next.pem
@@ -59,9 +61,12 @@ func deviceByOpenSSL4(s *shell) {
 	const genm = systems + `genm() { cmp -cmd genm -trusted $CA -cert A/op.pem -key A/new.key -infotype "$@"; }; `
 	s.run(genm+`genm caCerts -cacertsout cas.pem; grep -c BEGIN cas.pem`, `\n2$`)
 	s.run(genm+`genm rootCaCert -oldwithold $CA -newwithnew new-root.pem`, `No root CA certificate update available`)
-	s.run(genm+`genm certReqTemplate -template template.der; openssl asn1parse -inform DER -in template.der`, `organizationName`)
-	s.eventually(genm+`genm crlStatusList -crlcert A/op.pem -crlout crl.der; openssl crl -inform DER -in crl.der -noout -text`, `Last Update`)
-	s.eventually(genm+`genm crlStatusList -crlcert A/op.pem -crlout crl.der; genm crlStatusList -oldcrl crl.der -crlout newer.der`,
+	s.run(genm+`genm certReqTemplate -template template.der; openssl asn1parse -inform DER -in template.der`,
+		`organizationName`)
+	s.eventually(genm+`genm crlStatusList -crlcert A/op.pem -crlout crl.der; openssl crl -inform DER -in `+
+		`crl.der -noout -text`, `Last Update`)
+	s.eventually(genm+`genm crlStatusList -crlcert A/op.pem -crlout crl.der; genm crlStatusList -oldcrl crl.der `+
+		`-crlout newer.der`,
 		`No CRL update available`)
 	s.fails(genm+`genm crlStatusList -crlcert $CA -crlout crl.der`, `request-unsupported`)
 	s.run(genm+`svc=$(dirname $QUORATE_SERVICE)
@@ -86,7 +91,8 @@ func gatewayByEST(s *shell) {
 		est --in a.csr --userpass $ID:$SECRET > a.pem
 		post b $ID:wrong; post b $ID:$SECRET; post b $ID:$SECRET; post c $ID:$SECRET
 		est --in d.csr --cert a.pem --key a.key > d.pem; names d.pem`,
-		`(?s)credential-refused.*status 401.*status 200.*status 200.*credential-spent.*status 403.*DNS:segw.op-one.example`)
+		`(?s)credential-refused.*status 401.*status 200.*status 200.*credential-spent.*status `+
+			`403.*DNS:segw.op-one.example`)
 }
 
 func routerBySCEP(s *shell) {
@@ -102,5 +108,6 @@ func routerBySCEP(s *shell) {
 		scep first; if diff -q first/client.pem old.pem; then exit 1; fi
 		curl -fsS "$HTTP/scep/pkiclient.exe?operation=GetCACert" | openssl pkcs7 -inform DER -print_certs -out next-ra.pem
 		if diff -q ra.pem next-ra.pem; then exit 1; fi
-		names first/client.pem; quorate cert status first/client.pem`, `(?s)failInfo: badRequest.*DNS:router.op-one.example.*verdict: good`)
+		names first/client.pem; quorate cert status first/client.pem`,
+		`(?s)failInfo: badRequest.*DNS:router.op-one.example.*verdict: good`)
 }

@@ -38,18 +38,25 @@ func TestOwnTemplates(t *testing.T) {
 	testkit.Check(t, os.WriteFile(s.path("ran.tpl"), example(t, "gotemplate"), 0o600))
 	testkit.Check(t, os.WriteFile(s.path("cells.csv"), example(t, "csv"), 0o600))
 	s.run(`sed 's/"serverAuth"/"ocspSigning"/' ran.tpl > bad.tpl; sed 's/10.20.0.2/8.8.8.8/' cells.csv > bad.csv`)
-	s.fails(`quorate authority template add ran bad.tpl --kind small-cell`, `template-invalid.*bad\.tpl:\d+: extKeyUsage`)
-	s.fails(`quorate authority inventory import bad.csv`, `inventory-invalid.*bad\.csv:3: .*8\.8\.8\.8 is not a private address`)
-	s.fails(`sed -i '3s/acme-cells/acme-cels/' bad.csv; quorate authority inventory import bad.csv`, `bad\.csv:3: .*no organisation "acme-cels"`)
+	s.fails(`quorate authority template add ran bad.tpl --kind small-cell`,
+		`template-invalid.*bad\.tpl:\d+: extKeyUsage`)
+	s.fails(`quorate authority inventory import bad.csv`,
+		`inventory-invalid.*bad\.csv:3: .*8\.8\.8\.8 is not a private address`)
+	s.fails(`sed -i '3s/acme-cells/acme-cels/' bad.csv; quorate authority inventory import bad.csv`,
+		`bad\.csv:3: .*no organisation "acme-cels"`)
 	s.run(`quorate authority inventory list --json`, `^\[\]$`)
 	s.run(`quorate authority template show iot > copy.tpl; quorate authority template add copy copy.tpl --kind iot; quorate authority template remove copy
 		quorate authority template add ran ran.tpl --kind small-cell --valid 720h --key-type p256,rsa3072
 		quorate authority template default small-cell ran
 		quorate authority inventory import cells.csv
-		quorate authority template list; quorate authority inventory list`, `imported 2 rows`, `ran +small-cell +30 days +p256 rsa3072 +small-cell`, `zone=north`)
+		quorate authority template list; quorate authority inventory list`, `imported 2 rows`,
+		`ran +small-cell +30 days +p256 rsa3072 +small-cell`, `zone=north`)
 
 	const name = "cell-1.ran.op-one.example"
-	names := []string{`OU ?= ?north`, name, `10\.20\.0\.1\b`, `spiffe://op-one\.example/cells/acme-cells/ACME-000001`, `1\.3\.6\.1\.4\.1\.32473\.1`}
+	names := []string{
+		`OU ?= ?north`, name, `10\.20\.0\.1\b`, `spiffe://op-one\.example/cells/acme-cells/ACME-000001`,
+		`1\.3\.6\.1\.4\.1\.32473\.1`,
+	}
 	s.run(`deliver 000001; mv 000001 A; quorate authority template render --device acme-cells/ACME-000001`, names...)
 	s.run(`quorate authority certificate list --json`, `^\[\]$`)
 	s.fails(`quorate authority template render --device acme-cells/ACME-000002`, `client-not-published`)
@@ -57,12 +64,15 @@ func TestOwnTemplates(t *testing.T) {
 
 	s.run(`cmp_ir A; openssl x509 -in A/op.pem -noout -text`, names...)
 	s.eventually(`statuses A/op.pem`, good)
-	s.run(`quorate cert status --save op.status --save-receipt op.receipt A/op.pem; quorate cert verify --status-proof op.status --receipt op.receipt A/op.pem`)
-	s.run(`curl -fsSL --data-urlencode q@A/op.pem ${QUORATE_NODE%%,*}/console/main/search`, `(?s)spiffe://.*not endorsed.*10\.20\.0\.1\b`)
+	s.run(`quorate cert status --save op.status --save-receipt op.receipt A/op.pem; ` +
+		`quorate cert verify --status-proof op.status --receipt op.receipt A/op.pem`)
+	s.run(`curl -fsSL --data-urlencode q@A/op.pem ${QUORATE_NODE%%,*}/console/main/search`,
+		`(?s)spiffe://.*not endorsed.*10\.20\.0\.1\b`)
 	s.admittedByGateway("A/op.pem", `(?i)200 OK(?s:.*)X-Quorate-Serial: ACME-000001`)
 	s.run(`openssl cmp -cmd kur -server $HTTP/.well-known/cmp -trusted $CA -cert A/op.pem -key A/new.key -newkey A/new.key -certout kur.pem
 		openssl x509 -in kur.pem -noout -text`, names...)
-	const showAnswer = `; openssl base64 -d -in A/answer | openssl pkcs7 -inform DER -print_certs | openssl x509 -noout -text`
+	const showAnswer = `; openssl base64 -d -in A/answer | openssl pkcs7 -inform DER -print_certs | openssl ` +
+		`x509 -noout -text`
 	s.run(`est_post A`+showAnswer, names...)
 	s.run(`openssl x509 -x509toreq -copy_extensions copy -in kur.pem -key A/new.key |
 		curl -fsS --cacert $CA --cert kur.pem --key A/new.key -o A/answer -H 'Content-Type: application/pkcs10' --data-binary @- \
@@ -75,15 +85,18 @@ func TestOwnTemplates(t *testing.T) {
 	s.run(`openssl x509 -in acme.pem -noout -text`, `DNS:moved\.ran`)
 	s.run(`quorate authority inventory remove acme-cells/ACME-000001`)
 	s.fails(`cmp_ir A`, `template-invalid.*ran:\d+:.*zone`)
-	s.run(`openssl cmp -cmd rr -server $HTTP/.well-known/cmp -trusted $CA -cert A/op.pem -key A/new.key -oldcert A/op.pem`)
+	s.run(`openssl cmp -cmd rr -server $HTTP/.well-known/cmp -trusted $CA -cert A/op.pem -key A/new.key ` +
+		`-oldcert A/op.pem`)
 
 	s.run(`quorate authority template show server > web.tpl; quorate authority template add web web.tpl --kind server --valid 48h
 		quorate authority template render web --dns www.op-one.example --ip 10.1.1.1`, `IP addresses +10\.1\.1\.1`)
 	credential := s.addCredential(`--allow www.op-one.example,10.1.1.1,10.20.0.0/16 --template web`)
 	eab := &acme.EAB{KeyID: credential.ID, MACKey: credential.Secret}
 	testkit.Check(t, s.order("A/new.key", eab, "www.op-one.example", "10.1.1.1"))
-	s.run(`openssl x509 -in acme.pem -noout -text; ! openssl x509 -in acme.pem -noout -checkend 180000`, `IP Address:10\.1\.1\.1`)
-	if err := s.order("A/new.key", eab, "www.op-one.example", "10.20.0.2"); err == nil || !strings.Contains(err.Error(), "device-name-taken") {
+	s.run(`openssl x509 -in acme.pem -noout -text; ! openssl x509 -in acme.pem -noout -checkend 180000`,
+		`IP Address:10\.1\.1\.1`)
+	err := s.order("A/new.key", eab, "www.op-one.example", "10.20.0.2")
+	if err == nil || !strings.Contains(err.Error(), "device-name-taken") {
 		t.Errorf("ordering a device's address: got %v, want device-name-taken", err)
 	}
 	s.fails(`quorate authority template remove web`, `template-in-use.*credential`)
@@ -103,9 +116,11 @@ func (s *shell) admittedByGateway(cert, pattern string) {
 	address, err := freeport.Find(1)
 	testkit.Check(s.t, err)
 	s.background(`echo '{"nodes": ["'${QUORATE_NODE%%,*}'"], "policy": "'$QUORATE_POLICY'", "state": "gateway-state",
-		"rules": [{"holders": ["op-one"]}], "forward_auth": {"format": "caddy", "listen": "` + address[0] + `"}}' > gateway.json
+		"rules": [{"holders": ["op-one"]}], "forward_auth": {"format": "caddy", "listen": "` + address[0] +
+		`"}}' > gateway.json
 		exec quorate gateway --config gateway.json`)
-	s.eventually(`curl -si http://`+address[0]+` -H "X-Client-Certificate: $(openssl x509 -in `+cert+` -outform DER | openssl base64 -A)"`, pattern)
+	s.eventually(`curl -si http://`+address[0]+` -H "X-Client-Certificate: $(openssl x509 -in `+cert+
+		` -outform DER | openssl base64 -A)"`, pattern)
 }
 
 func (s *shell) addCredential(flags string) (c enroll.Credential) {
@@ -174,7 +189,8 @@ func TestWebServers(t *testing.T) {
 		}
 		END`)
 	s.background(`HOME=$PWD XDG_DATA_HOME= XDG_CONFIG_HOME= exec ` + testtier.Peer(t, "caddy") + ` run`)
-	s.eventually(`curl -fsS --noproxy '*' --cacert $CA --connect-to ::127.0.0.1:$CADDY_HTTPS https://caddy.op-one.example`, `hello from Caddy`)
+	s.eventually(`curl -fsS --noproxy '*' --cacert $CA --connect-to ::127.0.0.1:$CADDY_HTTPS `+
+		`https://caddy.op-one.example`, `hello from Caddy`)
 
 	// Apache's workers give up root, so they need a directory and a copy of the root that everybody can read.
 	dir, err := os.MkdirTemp("", "apache")
@@ -209,7 +225,8 @@ func TestWebServers(t *testing.T) {
 	s.run(`$HTTPD -k start`)
 	t.Cleanup(func() { _ = exec.Command("bash", "-c", "kill $(cat "+dir+"/httpd.pid)").Run() })
 	s.eventually(`cat $APACHE/error.log $APACHE/md/staging/*/pubcert.pem`, `BEGIN CERTIFICATE`)
-	s.eventually(`$HTTPD -k graceful; curl -sSv --noproxy '*' --cacert $CA --connect-to ::127.0.0.1:$APACHE_HTTPS https://apache.op-one.example`,
+	s.eventually(`$HTTPD -k graceful; curl -sSv --noproxy '*' --cacert $CA --connect-to ::127.0.0.1:$APACHE_HTTPS `+
+		`https://apache.op-one.example`,
 		`HTTP/1.1 404`)
 	s.run(`openssl x509 -in $APACHE/md/domains/*/pubcert.pem -noout -text`, `2048 bit`)
 }

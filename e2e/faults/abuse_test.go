@@ -99,13 +99,15 @@ func TestAbuse(t *testing.T) {
 		t.Error("no member closed a connection of the abuser")
 	}
 	if a.refused.Load() == 0 || a.answered.Load() == 0 {
-		t.Errorf("%d of the abuser's requests were rate-limited and %d were answered, want some of each", a.refused.Load(), a.answered.Load())
+		t.Errorf("%d of the abuser's requests were rate-limited and %d were answered, want some of each",
+			a.refused.Load(), a.answered.Load())
 	}
 	load.awaitProgress()
 	load.stop()
 	load.check()
 	c.stopAndCheck()
-	t.Logf("the abuser opened %d connections, of which %d were closed; %d requests were refused and %d answered; others published %d certificates and revoked %d",
+	t.Logf("the abuser opened %d connections, of which %d were closed; %d requests were refused and %d answered; "+
+		"others published %d certificates and revoked %d",
 		a.opened.Load(), a.cut.Load(), a.refused.Load(), a.answered.Load(), len(load.published), load.revoked)
 }
 
@@ -135,12 +137,19 @@ func unpublishedOCSPRequest(t *testing.T) []byte {
 func (c *cluster) probe(ctx context.Context, i int, ocspRequest []byte) error {
 	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, question := range []struct{ method, path, body string }{
-		{"GET", "/readyz", ""}, {"GET", "/v1/main/checkpoint", ""}, {"GET", "/log/main/0/tile/entries/000.p/1", ""}, {"GET", "/v1/main/status/1", ""}, {"GET", "/v1/main/history/certificate/1", ""},
-		{"POST", "/v1/main/dry-run", "no transaction"}, {"POST", "/v1/main/status", `{"log_indexes": [1]}`}, {"GET", "/ocsp/responder.pem", ""},
+		{"GET", "/readyz", ""},
+		{"GET", "/v1/main/checkpoint", ""},
+		{"GET", "/log/main/0/tile/entries/000.p/1", ""},
+		{"GET", "/v1/main/status/1", ""},
+		{"GET", "/v1/main/history/certificate/1", ""},
+		{"POST", "/v1/main/dry-run", "no transaction"},
+		{"POST", "/v1/main/status", `{"log_indexes": [1]}`},
+		{"GET", "/ocsp/responder.pem", ""},
 		{"POST", "/ocsp", string(ocspRequest)},
 	} {
 		path := question.path
-		req, err := http.NewRequestWithContext(ctx, question.method, c.members[i].url+path, strings.NewReader(question.body))
+		req, err := http.NewRequestWithContext(ctx, question.method, c.members[i].url+path,
+			strings.NewReader(question.body))
 		if err != nil {
 			return err
 		}
@@ -196,7 +205,10 @@ type abuser struct {
 }
 
 func newAbuser(c *cluster) *abuser {
-	a := &abuser{c: c, dialer: net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 66)}, Timeout: 5 * time.Second}}
+	a := &abuser{
+		c:      c,
+		dialer: net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 66)}, Timeout: 5 * time.Second},
+	}
 	ctx, cancel := context.WithCancel(c.ctx)
 	a.ctx, a.stop = ctx, func() {
 		cancel()
@@ -273,7 +285,8 @@ func (a *abuser) slowHeader(i int) {
 // slowBody sends a submission that never completes. It occupies a concurrency slot until the server's timeout.
 func (a *abuser) slowBody(i int) {
 	a.to(i, func(conn net.Conn) error {
-		_, err := fmt.Fprintf(conn, "POST /v1/main/transactions HTTP/1.1\r\nHost: q\r\nContent-Length: %d\r\n\r\n", ledger.MaxSubmission)
+		_, err := fmt.Fprintf(conn, "POST /v1/main/transactions HTTP/1.1\r\nHost: q\r\nContent-Length: %d\r\n\r\n",
+			ledger.MaxSubmission)
 		if err != nil {
 			return err
 		}
@@ -289,7 +302,8 @@ func (a *abuser) unreadResponses(i int, paths ...string) {
 	}
 	request := []byte(strings.Repeat(each.String(), 100))
 	a.to(i, func(conn net.Conn) error {
-		if err := conn.(*net.TCPConn).SetReadBuffer(4096); err != nil { // A small buffer leaves more data at the server.
+		// A small buffer leaves more data at the server.
+		if err := conn.(*net.TCPConn).SetReadBuffer(4096); err != nil {
 			return err
 		}
 		for range 1000 {
@@ -303,10 +317,15 @@ func (a *abuser) unreadResponses(i int, paths ...string) {
 
 // endlessBody sends a chunked body that exceeds every limit.
 func (a *abuser) endlessBody(i int) {
-	paths := []string{"/v1/main/transactions", "/v1/main/dry-run", "/v1/main/status", "/v1/main/history/certificate", "/ocsp", "/nowhere"}
+	paths := []string{
+		"/v1/main/transactions", "/v1/main/dry-run", "/v1/main/status", "/v1/main/history/certificate", "/ocsp",
+		"/nowhere",
+	}
 	for _, path := range paths {
 		a.to(i, func(conn net.Conn) error {
-			if _, err := fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: q\r\nContent-Type: application/ocsp-request\r\nTransfer-Encoding: chunked\r\n\r\n", path); err != nil {
+			_, err := fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: q\r\nContent-Type: application/ocsp-request\r\n"+
+				"Transfer-Encoding: chunked\r\n\r\n", path)
+			if err != nil {
 				return err
 			}
 			chunk := append([]byte("10000\r\n"), append(bytes.Repeat([]byte("x"), 1<<16), "\r\n"...)...)
@@ -322,8 +341,13 @@ func (a *abuser) endlessBody(i int) {
 
 // garbage sends bytes that are not HTTP, and HTTP requests with malformed bodies.
 func (a *abuser) garbage(i int) {
-	for _, junk := range []string{"\x16\x03\x01\x02\x00\x01\x00", "GET\r\n\r\n", strings.Repeat("A", 100_000),
-		"POST /v1/main/transactions HTTP/1.1\r\nHost: q\r\nContent-Length: 3\r\n\r\n\xff\xff\xff", "POST /ocsp HTTP/1.1\r\nHost: q\r\nContent-Type: application/ocsp-request\r\nContent-Length: 2\r\n\r\n0\x80"} {
+	for _, junk := range []string{
+		"\x16\x03\x01\x02\x00\x01\x00",
+		"GET\r\n\r\n",
+		strings.Repeat("A", 100_000),
+		"POST /v1/main/transactions HTTP/1.1\r\nHost: q\r\nContent-Length: 3\r\n\r\n\xff\xff\xff",
+		"POST /ocsp HTTP/1.1\r\nHost: q\r\nContent-Type: application/ocsp-request\r\nContent-Length: 2\r\n\r\n0\x80",
+	} {
 		a.to(i, func(conn net.Conn) error {
 			if _, err := io.WriteString(conn, junk); err != nil {
 				return err
@@ -460,12 +484,14 @@ func (a *abuser) floodOCSP(i int, question []byte, limited func()) {
 					return
 				}
 				output, err := io.ReadAll(resp.Body)
-				if _, no := xocsp.ParseResponse(output, nil); err == nil && errors.Is(no, xocsp.ResponseError{Status: xocsp.TryLater}) {
+				_, no := xocsp.ParseResponse(output, nil)
+				if err == nil && errors.Is(no, xocsp.ResponseError{Status: xocsp.TryLater}) {
 					limited()
 				}
 			}
 		}()
-		return a.drip(conn, fmt.Sprintf("POST /ocsp HTTP/1.1\r\nHost: q\r\nContent-Type: application/ocsp-request\r\nContent-Length: %d\r\n\r\n%s", len(question), question), 2*time.Millisecond)
+		return a.drip(conn, fmt.Sprintf("POST /ocsp HTTP/1.1\r\nHost: q\r\nContent-Type: application/ocsp-request\r\n"+
+			"Content-Length: %d\r\n\r\n%s", len(question), question), 2*time.Millisecond)
 	})
 }
 

@@ -17,7 +17,8 @@ import (
 	"github.com/quorate-pki/quorate/programs/member"
 )
 
-// floodVariable names the environment variable that makes the test binary flood a cluster. It holds a floodPlan as JSON.
+// floodVariable names the environment variable that makes the test binary flood a cluster. It holds a floodPlan as
+// JSON.
 const floodVariable = "QUORATE_TEST_FLOOD"
 
 // busyMember is the only member that gets CPU-heavy requests, because all members share this machine's processors.
@@ -85,8 +86,8 @@ func floodMain(encoded string) int {
 	return 0
 }
 
-// flood starts the attacks. It calls ready once it has opened more idle connections to the first member than that member
-// allows for all its clients together.
+// flood starts the attacks. It calls ready once it has opened more idle connections to the first member than that
+// member allows for all its clients together.
 func (a *abuser) flood(logIndex uint64, ready func()) {
 	for i := range a.c.members {
 		a.each(80, func() { a.slowHeader(i) })
@@ -98,7 +99,8 @@ func (a *abuser) flood(logIndex uint64, ready func()) {
 	}
 	a.each(80, func() { a.pipeline(busyMember, 10, member.HealthPrefix) })
 	a.each(100, func() {
-		a.pipeline(busyMember, 50, fmt.Sprintf("/v1/main/status/%d", logIndex), fmt.Sprintf("/v1/main/receipts/%d", logIndex))
+		a.pipeline(busyMember, 50, fmt.Sprintf("/v1/main/status/%d", logIndex),
+			fmt.Sprintf("/v1/main/receipts/%d", logIndex))
 	})
 	const idle = member.MaxConnections + 200
 	var opened atomic.Int64

@@ -109,7 +109,8 @@ func mountSmallDisk(t *testing.T, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64m,mode=0700"); errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EACCES) {
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64m,mode=0700"); errors.Is(err, syscall.EPERM) ||
+		errors.Is(err, syscall.EACCES) {
 		if os.Getenv("CI") == "true" {
 			t.Fatal("this user may not mount a tmpfs, and CI must run this test")
 		}

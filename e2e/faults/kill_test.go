@@ -64,9 +64,11 @@ func TestKill(t *testing.T) {
 	load.stop()
 	load.check()
 	c.stopAndCheck()
-	t.Logf("%d kills (%d of a leader, %d of two members at once), %d pauses (%d of a leader that was replaced); %d certificates published, %d revoked, %d requests with an unknown outcome",
+	t.Logf("%d kills (%d of a leader, %d of two members at once), %d pauses (%d of a leader that was replaced); "+
+		"%d certificates published, %d revoked, %d requests with an unknown outcome",
 		c.kills, c.leaders, c.pairs, c.pauses, c.replacedLeaders, len(load.published), load.revoked, load.unknown)
-	t.Logf("%d linearizable histories with %d operations, including %d reads of the newest state", load.histories, load.operations, load.newestReads)
+	t.Logf("%d linearizable histories with %d operations, including %d reads of the newest state",
+		load.histories, load.operations, load.newestReads)
 	if load.revoked == 0 || load.histories == 0 || load.newestReads == 0 {
 		t.Error("the workload completed no revocation, no history or no read of the newest state")
 	}
@@ -125,9 +127,16 @@ func newCluster(t *testing.T, ctx context.Context, n int) *cluster {
 	}
 	for i, m := range set.Members {
 		p := &process{name: m.Name, config: filepath.Join(t.TempDir(), "node.json"), url: "http://" + ports[i]}
-		p.cfg = member.Config{Member: m.Name, Genesis: filepath.Join(c.dir, bootstrap.GenesisName), Data: filepath.Join(c.dir, "nodes", m.Name),
-			Keys: filepath.Join(c.dir, "orgs", m.Name), Responder: filepath.Join(t.TempDir(), "responder.pem"),
-			Listen: ports[i], ListenPeers: peers[m.Name], Peers: peers}
+		p.cfg = member.Config{
+			Member:      m.Name,
+			Genesis:     filepath.Join(c.dir, bootstrap.GenesisName),
+			Data:        filepath.Join(c.dir, "nodes", m.Name),
+			Keys:        filepath.Join(c.dir, "orgs", m.Name),
+			Responder:   filepath.Join(t.TempDir(), "responder.pem"),
+			Listen:      ports[i],
+			ListenPeers: peers[m.Name],
+			Peers:       peers,
+		}
 		p.cfg.Limits.Exempt = []string{"127.0.0.1"} // The load comes from here, and abuse from another address.
 		if err := p.configure(); err != nil {
 			t.Fatal(err)
@@ -272,7 +281,8 @@ func (c *cluster) pauseLeader() {
 		return
 	}
 	c.pause(asleep, func() {
-		for enough := time.Now().Add(10 * time.Second); time.Now().Before(enough) && c.ctx.Err() == nil; c.wait(50 * time.Millisecond) {
+		for enough := time.Now().Add(10 * time.Second); time.Now().Before(enough) &&
+			c.ctx.Err() == nil; c.wait(50 * time.Millisecond) {
 			if now, ok := c.leader((asleep + 1) % len(c.members)); ok && now != asleep {
 				c.replacedLeaders++
 				return
@@ -317,7 +327,8 @@ func (c *cluster) awaitSameHeight() {
 			h, err := c.health(i)
 			well = well && err == nil && h.OK && h.Lag == 0
 			heights[h.Final] = true
-			last = append(last, fmt.Sprintf("%s: final %d of %d, diverged %q, errors %q %q, %v", p.name, h.Final, h.Height, h.Diverged, h.Error, h.Orderer.Error, err))
+			last = append(last, fmt.Sprintf("%s: final %d of %d, diverged %q, errors %q %q, %v",
+				p.name, h.Final, h.Height, h.Diverged, h.Error, h.Orderer.Error, err))
 			if h.Diverged != "" {
 				c.t.Fatalf("%s diverged: %s", p.name, h.Diverged)
 			}

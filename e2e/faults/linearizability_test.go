@@ -27,7 +27,8 @@ import (
 //
 // Publication and revocation are linearizable, whichever members receive them. An ordinary read goes to one member,
 // which may lag behind the others. It must not lag behind its own earlier responses or acknowledgements, and it must
-// not be ahead of all members. A read of the newest state (quorate cert status --newest) is linearizable with all writes.
+// not be ahead of all members. A read of the newest state (quorate cert status --newest) is linearizable with all
+// writes.
 type certState int
 
 const (
@@ -134,7 +135,10 @@ func (h *history) do(in request, f func() (response, error)) {
 	defer h.mu.Unlock()
 	h.ops = append(h.ops, op)
 	if acked, ok := acknowledgedState(in, out); ok && err == nil {
-		h.ops = append(h.ops, porcupine.Operation{Input: request{"ack", in.member}, Output: response{state: acked}, Call: op.Return + 1, Return: op.Return + 1})
+		h.ops = append(h.ops, porcupine.Operation{
+			Input: request{"ack", in.member}, Output: response{state: acked}, Call: op.Return + 1,
+			Return: op.Return + 1,
+		})
 	}
 	for i := range h.ops {
 		h.ops[i].ClientId = i
@@ -176,7 +180,10 @@ func (l *workload) runHistories() {
 		l.c.t.Error(err)
 		return
 	}
-	admins, err := input.ReadSigners([]string{filepath.Join(vendor, "admin-1.key"), filepath.Join(vendor, "admin-2.key")})
+	admins, err := input.ReadSigners([]string{
+		filepath.Join(vendor, "admin-1.key"),
+		filepath.Join(vendor, "admin-2.key"),
+	})
 	if err != nil {
 		l.c.t.Error(err)
 		return
@@ -254,7 +261,11 @@ func (l *workload) write(at int, what string, body []byte, signers []ledger.Sign
 	v := res.Verdicts[0]
 	before := map[reason.Code]certState{reason.Accepted: unpublished, reason.AlreadyPublished: published}
 	if what == "revoke" {
-		before = map[reason.Code]certState{reason.UnknownTarget: unpublished, reason.Accepted: published, reason.AlreadyRevoked: revoked}
+		before = map[reason.Code]certState{
+			reason.UnknownTarget:  unpublished,
+			reason.Accepted:       published,
+			reason.AlreadyRevoked: revoked,
+		}
 	}
 	out.state = before[v.Code]
 	if _, ok := before[v.Code]; !ok {
@@ -348,27 +359,60 @@ func TestCertificateModel(t *testing.T) {
 		ops  []porcupine.Operation
 		ok   bool
 	}{
-		{"whole lifecycle", []porcupine.Operation{publish(0, unpublished, 5), publish(1, published, 5), revoke(2, published), revoke(0, revoked), ask(0, revoked), publish(3, published, 5)}, true},
-		{"member lags behind another", []porcupine.Operation{publish(0, unpublished, 5), ask(1, unpublished), ask(1, published)}, true},
-		{"member lags behind its own response", []porcupine.Operation{publish(0, unpublished, 5), ask(1, published), ask(1, unpublished)}, false},
-		{"member lags behind a publication that it acknowledged", []porcupine.Operation{publish(0, unpublished, 5), ask(0, unpublished)}, false},
-		{"member lags behind a revocation that it acknowledged", []porcupine.Operation{publish(0, unpublished, 5), revoke(1, published), ask(1, published)}, false},
+		{"whole lifecycle", []porcupine.Operation{
+			publish(0, unpublished, 5), publish(1, published, 5), revoke(2, published), revoke(0, revoked),
+			ask(0, revoked), publish(3, published, 5),
+		}, true},
+		{"member lags behind another", []porcupine.Operation{
+			publish(0, unpublished, 5), ask(1, unpublished), ask(1, published),
+		}, true},
+		{"member lags behind its own response", []porcupine.Operation{
+			publish(0, unpublished, 5), ask(1, published), ask(1, unpublished),
+		}, false},
+		{"member lags behind a publication that it acknowledged",
+			[]porcupine.Operation{publish(0, unpublished, 5), ask(0, unpublished)}, false},
+		{"member lags behind a revocation that it acknowledged", []porcupine.Operation{
+			publish(0, unpublished, 5), revoke(1, published), ask(1, published),
+		}, false},
 		{"member is ahead of all writes", []porcupine.Operation{publish(0, unpublished, 5), ask(0, revoked)}, false},
 		{"published twice", []porcupine.Operation{publish(0, unpublished, 5), publish(1, unpublished, 7)}, false},
-		{"published at two log indexes", []porcupine.Operation{publish(0, unpublished, 5), publish(1, published, 7)}, false},
-		{"revoked twice", []porcupine.Operation{publish(0, unpublished, 5), revoke(1, published), revoke(2, published)}, false},
-		{"revoked before it is published", []porcupine.Operation{revoke(1, published), publish(0, unpublished, 5)}, false},
-		{"acknowledged revocation is lost", []porcupine.Operation{publish(0, unpublished, 5), revoke(1, published), revoke(2, unpublished)}, false},
-		{"unacknowledged writes take effect", []porcupine.Operation{lost("publish"), publish(1, published, 5), lost("revoke"), ask(1, revoked)}, true},
-		{"unacknowledged writes have no effect", []porcupine.Operation{lost("publish"), publish(1, unpublished, 5), lost("revoke"), revoke(1, published)}, true},
-		{"newest read follows each write", []porcupine.Operation{newest(unpublished), publish(0, unpublished, 5), newest(published), revoke(1, published), newest(revoked)}, true},
-		{"newest read misses a publication", []porcupine.Operation{publish(0, unpublished, 5), newest(unpublished)}, false},
-		{"newest read misses a revocation", []porcupine.Operation{publish(0, unpublished, 5), revoke(1, published), newest(published)}, false},
-		{"newest read lags behind a member's response", []porcupine.Operation{publish(0, unpublished, 5), lost("revoke"), ask(1, revoked), newest(published)}, false},
-		{"newest read lags behind an earlier one", []porcupine.Operation{publish(0, unpublished, 5), lost("revoke"), newest(revoked), newest(published)}, false},
-		{"newest read is ahead of all writes", []porcupine.Operation{publish(0, unpublished, 5), newest(revoked)}, false},
-		{"member lags behind a newest read", []porcupine.Operation{publish(0, unpublished, 5), revoke(1, published), newest(revoked), ask(2, published)}, true},
-		{"unacknowledged revocation both takes effect and does not", []porcupine.Operation{publish(1, unpublished, 5), lost("revoke"), ask(1, revoked), revoke(2, published)}, false},
+		{"published at two log indexes", []porcupine.Operation{publish(0, unpublished, 5), publish(1, published, 7)},
+			false},
+		{"revoked twice", []porcupine.Operation{publish(0, unpublished, 5), revoke(1, published), revoke(2, published)},
+			false},
+		{"revoked before it is published", []porcupine.Operation{revoke(1, published), publish(0, unpublished, 5)},
+			false},
+		{"acknowledged revocation is lost", []porcupine.Operation{
+			publish(0, unpublished, 5), revoke(1, published), revoke(2, unpublished),
+		}, false},
+		{"unacknowledged writes take effect", []porcupine.Operation{
+			lost("publish"), publish(1, published, 5), lost("revoke"), ask(1, revoked),
+		}, true},
+		{"unacknowledged writes have no effect", []porcupine.Operation{
+			lost("publish"), publish(1, unpublished, 5), lost("revoke"), revoke(1, published),
+		}, true},
+		{"newest read follows each write", []porcupine.Operation{
+			newest(unpublished), publish(0, unpublished, 5), newest(published), revoke(1, published), newest(revoked),
+		}, true},
+		{"newest read misses a publication", []porcupine.Operation{publish(0, unpublished, 5), newest(unpublished)},
+			false},
+		{"newest read misses a revocation", []porcupine.Operation{
+			publish(0, unpublished, 5), revoke(1, published), newest(published),
+		}, false},
+		{"newest read lags behind a member's response", []porcupine.Operation{
+			publish(0, unpublished, 5), lost("revoke"), ask(1, revoked), newest(published),
+		}, false},
+		{"newest read lags behind an earlier one", []porcupine.Operation{
+			publish(0, unpublished, 5), lost("revoke"), newest(revoked), newest(published),
+		}, false},
+		{"newest read is ahead of all writes", []porcupine.Operation{publish(0, unpublished, 5), newest(revoked)},
+			false},
+		{"member lags behind a newest read", []porcupine.Operation{
+			publish(0, unpublished, 5), revoke(1, published), newest(revoked), ask(2, published),
+		}, true},
+		{"unacknowledged revocation both takes effect and does not", []porcupine.Operation{
+			publish(1, unpublished, 5), lost("revoke"), ask(1, revoked), revoke(2, published),
+		}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var ops []porcupine.Operation
@@ -378,8 +422,12 @@ func TestCertificateModel(t *testing.T) {
 					op.Return = math.MaxInt64
 				}
 				ops = append(ops, op)
-				if acked, ok := acknowledgedState(op.Input.(request), op.Output.(response)); ok && op.Return < math.MaxInt64 {
-					ops = append(ops, porcupine.Operation{Input: request{"ack", op.Input.(request).member}, Output: response{state: acked}, Call: op.Return + 1, Return: op.Return + 1})
+				acked, ok := acknowledgedState(op.Input.(request), op.Output.(response))
+				if ok && op.Return < math.MaxInt64 {
+					ops = append(ops, porcupine.Operation{
+						Input: request{"ack", op.Input.(request).member}, Output: response{state: acked},
+						Call: op.Return + 1, Return: op.Return + 1,
+					})
 				}
 			}
 			if got := porcupine.CheckOperations(certModel.ToModel(), ops); got != c.ok {

@@ -68,7 +68,8 @@ func TestPartitionedCosigning(t *testing.T) {
 		to = append(to, "--node", p.url) // Forwarding to the leader is blocked too, so the client needs every URL.
 	}
 	device := func(name string) string {
-		c.run("quorate", "device", "new", "--org", "acme-cells", "--serial", "ACME-"+name, "--out", filepath.Join(dir, name))
+		c.run("quorate", "device", "new", "--org", "acme-cells", "--serial", "ACME-"+name,
+			"--out", filepath.Join(dir, name))
 		return filepath.Join(dir, name, "cert.pem")
 	}
 	suspended, revoked, published := device("1"), device("2"), device("3")
@@ -84,7 +85,11 @@ func TestPartitionedCosigning(t *testing.T) {
 	expect := func(when string, members []*process, ofSuspended, ofPublished string, ofRevoked ...string) {
 		t.Helper()
 		for i, p := range members {
-			for cert, may := range map[string][]string{suspended: {ofSuspended}, published: {ofPublished}, revoked: ofRevoked} {
+			for cert, may := range map[string][]string{
+				suspended: {ofSuspended},
+				published: {ofPublished},
+				revoked:   ofRevoked,
+			} {
 				output, ok := c.ocsp(i, cert), false
 				for _, what := range may {
 					ok = ok || strings.HasPrefix(output, cert+": "+what)
@@ -104,8 +109,11 @@ func TestPartitionedCosigning(t *testing.T) {
 		r.BlockExchange(true)
 	}
 	ended := make(chan error, 3)
-	for _, args := range [][]string{command("suspend", suspended, key("line")), command("submit", published, key("line")),
-		command("revoke", revoked, "--reason=keyCompromise", key("admin-1"), key("admin-2"))} {
+	for _, args := range [][]string{
+		command("suspend", suspended, key("line")),
+		command("submit", published, key("line")),
+		command("revoke", revoked, "--reason=keyCompromise", key("admin-1"), key("admin-2")),
+	} {
 		go func() {
 			out, err := exec.CommandContext(ctx, "quorate", args...).CombinedOutput()
 			if err != nil {

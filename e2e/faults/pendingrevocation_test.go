@@ -27,12 +27,14 @@ func TestPendingRevocationSurvivesKill(t *testing.T) {
 	device := filepath.Join(t.TempDir(), "dev1")
 	cert, policy := filepath.Join(device, "cert.pem"), filepath.Join(c.dir, "policy")
 	c.run("quorate", "device", "new", "--org", "acme-cells", "--serial", "ACME-000001", "--out", device)
-	c.run("quorate", "cert", "submit", "--node", c.members[0].url, "--policy", policy, "--signer", filepath.Join(c.dir, "orgs/acme-cells/line.key"), cert)
+	c.run("quorate", "cert", "submit", "--node", c.members[0].url, "--policy", policy,
+		"--signer", filepath.Join(c.dir, "orgs/acme-cells/line.key"), cert)
 	c.awaitSameHeight()
 	c.kill(2)
 	c.kill(3)
 	revoking, stop := context.WithCancel(ctx)
-	revoke := exec.CommandContext(revoking, "quorate", "cert", "revoke", "--reason", "keyCompromise", "--node", c.members[0].url, "--policy", policy, "--signer", filepath.Join(device, "key.pem"), cert)
+	revoke := exec.CommandContext(revoking, "quorate", "cert", "revoke", "--reason", "keyCompromise",
+		"--node", c.members[0].url, "--policy", policy, "--signer", filepath.Join(device, "key.pem"), cert)
 	if err := revoke.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +52,8 @@ func TestPendingRevocationSurvivesKill(t *testing.T) {
 	for i := range held {
 		c.ready(i)
 		if now := c.ocsp(i, cert); now != held[i] {
-			t.Errorf("%s changed its OCSP status after a kill:\nbefore: %s\nafter:  %s", c.members[i].name, held[i], now)
+			t.Errorf("%s changed its OCSP status after a kill:\nbefore: %s\nafter:  %s",
+				c.members[i].name, held[i], now)
 		}
 	}
 	c.start(2)
@@ -72,10 +75,13 @@ func (c *cluster) run(name string, args ...string) string {
 
 // ocsp returns the status, reason and revocation time that OpenSSL gets from member i for a certificate.
 func (c *cluster) ocsp(i int, cert string) string {
-	out, _ := exec.CommandContext(c.ctx, "openssl", "ocsp", "-issuer", cert, "-cert", cert, "-url", c.members[i].url+"/ocsp", "-noverify").CombinedOutput()
+	out, _ := exec.CommandContext(c.ctx, "openssl", "ocsp", "-issuer", cert, "-cert", cert,
+		"-url", c.members[i].url+"/ocsp", "-noverify").CombinedOutput()
 	var lines []string
 	for line := range strings.Lines(string(out)) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line, cert) || strings.HasPrefix(line, "Reason") || strings.HasPrefix(line, "Revocation Time") {
+		line = strings.TrimSpace(line)
+		if strings.HasPrefix(line, cert) || strings.HasPrefix(line, "Reason") ||
+			strings.HasPrefix(line, "Revocation Time") {
 			lines = append(lines, line)
 		}
 	}
@@ -91,7 +97,8 @@ func (c *cluster) awaitOCSP(i int, cert, reason string) string {
 			return output
 		}
 		if c.ctx.Err() != nil {
-			c.t.Fatalf("%s never reported %s; its last status was %q\n%s", c.members[i].name, reason, output, c.members[i].cmd.Stderr)
+			c.t.Fatalf("%s never reported %s; its last status was %q\n%s",
+				c.members[i].name, reason, output, c.members[i].cmd.Stderr)
 		}
 		c.wait(50 * time.Millisecond)
 	}

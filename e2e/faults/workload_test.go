@@ -137,7 +137,8 @@ func (l *workload) publish(worker int) {
 			l.countUnknown()
 			continue
 		}
-		out, err := (&client.Publisher{Client: cl, Signer: signer, Profile: 1, Now: time.Now}).Publish(l.ctx, channel, items)
+		out, err := (&client.Publisher{Client: cl, Signer: signer, Profile: 1, Now: time.Now}).Publish(l.ctx,
+			channel, items)
 		if err != nil {
 			l.countUnknown()
 			continue
@@ -173,8 +174,10 @@ func newDevice(serial string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial, Organisation: "acme-cells", DNSNames: []string{name},
-		NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader})
+	return ca.SelfIssue(ca.SelfIssueConfig{
+		Profile: p, Key: key, Serial: serial, Organisation: "acme-cells", DNSNames: []string{name},
+		NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader,
+	})
 }
 
 // pick returns a random published certificate if fits accepts it, and otherwise nil. It calls fits with the lock held,
@@ -193,7 +196,10 @@ func (l *workload) pick(fits func(*trackedCert) bool) *trackedCert {
 
 // revoke revokes random published certificates, each at most once.
 func (l *workload) revoke() {
-	signers, err := input.ReadSigners([]string{filepath.Join(l.c.dir, "orgs", "acme-cells", "admin-1.key"), filepath.Join(l.c.dir, "orgs", "acme-cells", "admin-2.key")})
+	signers, err := input.ReadSigners([]string{
+		filepath.Join(l.c.dir, "orgs", "acme-cells", "admin-1.key"),
+		filepath.Join(l.c.dir, "orgs", "acme-cells", "admin-2.key"),
+	})
 	if err != nil {
 		l.c.t.Error(err)
 		return
@@ -213,8 +219,12 @@ func (l *workload) revoke() {
 			l.c.t.Error(err)
 			return
 		}
-		change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(cert.SPKI), LogIndex: &x.found.LogIndex, Reason: ledger.KeyCompromise}
-		done, err := cl.Change(l.ctx, []client.StatusChange{{StatusChange: change, Of: x.found.LogIndex}}, time.Now(), signers...)
+		change := ledger.StatusChange{
+			Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(cert.SPKI),
+			LogIndex: &x.found.LogIndex, Reason: ledger.KeyCompromise,
+		}
+		done, err := cl.Change(l.ctx, []client.StatusChange{{StatusChange: change, Of: x.found.LogIndex}},
+			time.Now(), signers...)
 		l.mu.Lock()
 		switch {
 		case err != nil || done[0].Err != nil:
@@ -247,11 +257,13 @@ func (l *workload) ask() {
 			continue // The member is down or lagging.
 		}
 		if seen && st.Status != ledger.Revoked {
-			l.c.t.Errorf("%s reported log index %d as revoked, and now reports %s", l.c.members[i].name, x.found.LogIndex, st.Status)
+			l.c.t.Errorf("%s reported log index %d as revoked, and now reports %s",
+				l.c.members[i].name, x.found.LogIndex, st.Status)
 		}
 		l.mu.Lock()
 		if st.Status == ledger.Revoked && !x.revocationSent {
-			l.c.t.Errorf("%s reports log index %d as revoked, but no client revoked it", l.c.members[i].name, x.found.LogIndex)
+			l.c.t.Errorf("%s reports log index %d as revoked, but no client revoked it",
+				l.c.members[i].name, x.found.LogIndex)
 		}
 		x.seen[i] = x.seen[i] || st.Status == ledger.Revoked
 		l.mu.Unlock()
@@ -299,7 +311,8 @@ func (l *workload) checkAt(name string, cl *client.Client, part []*trackedCert) 
 		}
 		st := statuses[x.found.LogIndex]
 		if x.revoked && st.Status != ledger.Revoked || !x.revocationSent && st.Status != ledger.Good {
-			l.c.t.Fatalf("%s reports %s for log index %d; revocation acknowledged: %v", name, st.Status, x.found.LogIndex, x.revoked)
+			l.c.t.Fatalf("%s reports %s for log index %d; revocation acknowledged: %v",
+				name, st.Status, x.found.LogIndex, x.revoked)
 		}
 	}
 }

@@ -1,7 +1,7 @@
 //go:build e2e
 
-// Package gateways runs the recipes of docs/guides/gateway with the quorate binary and Debian's programs. The tests change only
-// the paths, addresses and URLs in those files.
+// Package gateways runs the recipes of docs/guides/gateway with the quorate binary and Debian's programs. The tests
+// change only the paths, addresses and URLs in those files.
 package gateways
 
 import (
@@ -118,7 +118,8 @@ func newSite(t *testing.T, peers ...string) *site {
 	_, port, _ := strings.Cut(addresses[0], ":")
 	s := &site{t: t, dir: dir, port: port}
 	// This script comes first in $PATH, so that a recipe's reload command never reaches the machine's own services.
-	s.write("bin/systemctl", "#!/bin/sh\ncd "+dir+"\n[ $1 = reload ] && signal=$(cat daemon.signal)\nkill -${signal:-TERM} $(cat daemon.pid)\n")
+	s.write("bin/systemctl", "#!/bin/sh\ncd "+dir+"\n[ $1 = reload ] && signal=$(cat daemon.signal)\n"+
+		"kill -${signal:-TERM} $(cat daemon.pid)\n")
 	return s
 }
 
@@ -150,9 +151,11 @@ func (s *site) install(recipe, name string) {
 	testkit.Check(s.t, err)
 	s.write(name, strings.NewReplacer(slices.Concat(s.replacements, []string{
 		"/etc/quorate", s.path("etc/quorate"), "/var/lib/", s.path("var/lib") + "/", "/run/", s.path("run") + "/",
-		"127.0.0.1:8451", "127.0.0.1:0", "listen 443", "listen 127.0.0.1:" + s.port, "bind :443", "bind 127.0.0.1:" + s.port,
+		"127.0.0.1:8451", "127.0.0.1:0", "listen 443", "listen 127.0.0.1:" + s.port, "bind :443",
+		"bind 127.0.0.1:" + s.port,
 		"https://:443", "https://:" + s.port, `":8443"`, `"127.0.0.1:` + s.port + `"`,
-		`"reload_interval": "30s"`, `"reload_interval": "1s"`})...).Replace(string(text)))
+		`"reload_interval": "30s"`, `"reload_interval": "1s"`,
+	})...).Replace(string(text)))
 }
 
 // replacePort lets a free port stand for one in the recipes, and returns it.
@@ -292,7 +295,8 @@ func (s *site) repeat(script, pattern string, patience time.Duration) {
 	deadline := time.Now().Add(patience)
 	for tick := time.Tick(100 * time.Millisecond); ; <-tick {
 		out, err := s.try(script)
-		if out += map[bool]string{true: " ok", false: " failed"}[err == nil]; regexp.MustCompile("(?s)" + pattern).MatchString(out) {
+		out += map[bool]string{true: " ok", false: " failed"}[err == nil]
+		if regexp.MustCompile("(?s)" + pattern).MatchString(out) {
 			return
 		}
 		if time.Now().After(deadline) {

@@ -135,8 +135,13 @@ const curl = `: "${CLAIM=$(openssl x509 -in GOOD/cert.pem -outform DER | openssl
 
 func TestNginxForwardAuth(t *testing.T) {
 	s := startRecipe(t, "nginx-forward-auth")
-	c := client{script: curl, refused: `403 Forbidden`, unknown: `403 Forbidden`,
-		admitted: `^welcome \[did:quorate:quorate.example:device:acme-cells:ACME-\w+\] \[acme-cells\] \[ACME-\w+\] \[-----BEGIN\S+\] ok$`}
+	c := client{
+		script:  curl,
+		refused: `403 Forbidden`,
+		unknown: `403 Forbidden`,
+		admitted: `^welcome \[did:quorate:quorate.example:device:acme-cells:ACME-\w+\] \[acme-cells\] \[ACME-\w+\] ` +
+			`\[-----BEGIN\S+\] ok$`,
+	}
 	s.eventually(c.selfIssued("REVOKED"), strings.ReplaceAll(c.admitted, `\w+`, "REVOKED"))
 	s.expect("CERT=\n"+curl, c.refused)
 	s.checkDevices(c)
@@ -165,7 +170,8 @@ func (s *site) checkForwardAuth() {
 	// Each request has the good device's certificate in the header of every format. Any part of a chain is public too.
 	c := client{script: `CLAIM=$(openssl x509 -in GOOD/cert.pem -outform DER | openssl base64 -A)
 		cat $CERT GOOD/cert.pem > chain.pem; CERT=chain.pem
-		` + curl + ` -H "X-Forwarded-Tls-Client-Cert: $CLAIM" -H "Client-Cert: :$CLAIM:" -w '%{http_code} %header{x-quorate-reason}'`,
+		` + curl + ` -H "X-Forwarded-Tls-Client-Cert: $CLAIM" -H "Client-Cert: :$CLAIM:" -w '%{http_code} ` +
+		`%header{x-quorate-reason}'`,
 		admitted: `^welcome \[did:quorate:quorate.example:device:acme-cells:ACME-\w+\] ` +
 			`\[acme-cells\] \[ACME-\w+\] \[\S*\]200 ok$`,
 		refused: `^403 peer-(revoked|suspended) ok$`, unknown: `^403 peer-not-published ok$`}
@@ -266,11 +272,15 @@ func TestFreeRADIUS(t *testing.T) {
 	`)
 	s.eventually(`ls etc/quorate/trust/ca-and-crl.pem`, `ok$`)
 	s.daemon("HUP", "freeradius -f -l $PWD/radius.log -d raddb")
-	s.checkDevices(client{script: `printf 'network={\nkey_mgmt=IEEE8021X\neap=TLS\nidentity="device"\nca_cert="%s"\nclient_cert="%s"\nprivate_key="%s"\n}\n' \
+	s.checkDevices(client{
+		script: `printf 'network={\nkey_mgmt=IEEE8021X\neap=TLS\nidentity="device"\nca_cert="%s"\nclient_cert="%s"\nprivate_key="%s"\n}\n' \
 			etc/quorate/tls/own.crt $CERT $KEY > supplicant.conf
 		: > radius.log
 		eapol_test -c supplicant.conf -p $PORT -s testing -t 3 | tail -n 1 || cat radius.log`,
-		admitted: `SUCCESS ok$`, refused: `FAILURE.*certificate revoked`, unknown: `FAILURE.*unknown CA`})
+		admitted: `SUCCESS ok$`,
+		refused:  `FAILURE.*certificate revoked`,
+		unknown:  `FAILURE.*unknown CA`,
+	})
 }
 
 // TestPostQuantumPolicy runs a gateway whose trust policy accepts only ML-DSA cosignatures.
@@ -281,6 +291,7 @@ func TestPostQuantumPolicy(t *testing.T) {
 	s.gateway("nginx-forward-auth")
 	s.nginx("nginx-forward-auth")
 	s.checkDevices(client{script: curl, refused: `403 Forbidden`, unknown: `403 Forbidden`, admitted: `^welcome`})
-	s.expect(`svc=q/services/op-one; sed 's|"policy": *"[^"]*"|"policy": "../../../etc/quorate/policy"|' $svc/service.json > $svc/other.json
+	s.expect(
+		`svc=q/services/op-one; sed 's|"policy": *"[^"]*"|"policy": "../../../etc/quorate/policy"|' $svc/service.json > $svc/other.json
 		quorate serve --check --config $svc/other.json`, `classical-only`)
 }

@@ -4,7 +4,8 @@ package gateways
 
 import "testing"
 
-// TestRotation runs nginx with ssl_crl, which checks the whole chain, while the operator replaces its issuer and its root.
+// TestRotation runs nginx with ssl_crl, which checks the whole chain, while the operator replaces its issuer and its
+// root.
 func TestRotation(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "nginx")
@@ -18,12 +19,14 @@ func TestRotation(t *testing.T) {
 	s.eventually(`cat daemon.pid`, `^\d+ ok$`)
 	s.gateway("nginx-ocsp")
 	get := func(device string) string {
-		return `curl -sS --cacert etc/quorate/tls/own.crt --cert ` + device + `/op.pem --key ` + device + `/op.key https://127.0.0.1:$PORT/`
+		return `curl -sS --cacert etc/quorate/tls/own.crt --cert ` + device + `/op.pem --key ` + device +
+			`/op.key https://127.0.0.1:$PORT/`
 	}
 	s.eventually(get("OLD"), `^welcome`)
 
 	const issuer = `id_of() { openssl x509 -in $1 -outform DER | sha256sum | cut -c1-16; }; svc=q/services/op-one; `
-	s.run(issuer + `quorate authority root rotate --root $svc/root.pem --root-key $svc/root.key --http-url $OP_ONE_HTTP --name "Root 2" root-2
+	s.run(issuer +
+		`quorate authority root rotate --root $svc/root.pem --root-key $svc/root.key --http-url $OP_ONE_HTTP --name "Root 2" root-2
 		quorate authority root install root-2.pem root-2-cross.pem root-2.crl
 		quorate authority issuer request --config $svc/service.json --key $svc/ca-2.key --name "CA 2" --out ca-2.csr
 		quorate authority root sign --root root-2.pem --root-key root-2.key --http-url $OP_ONE_HTTP --out ca-2.pem ca-2.csr

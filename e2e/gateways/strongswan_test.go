@@ -15,8 +15,8 @@ import (
 	"github.com/quorate-pki/quorate/programs/ipseclab"
 )
 
-// newIPsecSite returns the site of a security gateway with enrolled cells, and the words that run a command on a cell. The
-// consortium runs in the security gateway's namespace.
+// newIPsecSite returns the site of a security gateway with enrolled cells, and the words that run a command on a cell.
+// The consortium runs in the security gateway's namespace.
 func newIPsecSite(t *testing.T) (s *site, onCell string) {
 	testtier.Soak(t)
 	if err := ipseclab.Available(); err != nil {
@@ -36,11 +36,14 @@ func newIPsecSite(t *testing.T) (s *site, onCell string) {
 	s.run(`install_files; deliver GOOD SUSPENDED REVOKED; enrol GOOD SUSPENDED REVOKED; manufacture UNPUBLISHED`)
 
 	var credential struct{ ID, Secret string }
-	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate authority credential add --allow segw.op-one.example --template gateway --json`)), &credential))
+	testkit.Check(t,
+		json.Unmarshal([]byte(s.run(`quorate authority credential add --allow segw.op-one.example `+
+			`--template gateway --json`)), &credential))
 	s.install("strongswan/swanctl.conf", "segw/swanctl.conf")
 	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
 	s.run(`LEGO_CA_CERTIFICATES=$OP_ONE_CA lego --server $OP_ONE_URL/acme/directory --email ops@op-one.example --accept-tos \
-			--eab --kid=` + credential.ID + ` --hmac=` + credential.Secret + ` --http -d segw.op-one.example run --no-bundle
+			--eab --kid=` + credential.ID + ` --hmac=` + credential.Secret +
+		` --http -d segw.op-one.example run --no-bundle
 		openssl x509 -in .lego/certificates/segw.op-one.example.crt -out segw/x509/segw.pem
 		cp .lego/certificates/segw.op-one.example.key segw/private/segw.key
 		for host in segw cell; do
@@ -58,16 +61,19 @@ func newIPsecSite(t *testing.T) (s *site, onCell string) {
 func TestCellRenews(t *testing.T) {
 	s, onCell := newIPsecSite(t)
 	const cmp = `openssl cmp -server $OP_ONE_HTTP/.well-known/cmp -trusted $OP_ONE_CA -cert old.pem -key old.key `
-	renew := `mv GOOD/op.pem old.pem; mv GOOD/op.key old.key; openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out GOOD/op.key
+	renew :=
+		`mv GOOD/op.pem old.pem; mv GOOD/op.key old.key; openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out GOOD/op.key
 		` + cmp + `-cmd kur -newkey GOOD/op.key -certout GOOD/op.pem; `
-	load, revoke := `cp GOOD/op.pem cell/x509/cell.pem; cp GOOD/op.key cell/private/cell.key; `+onCell+` swanctl --load-all; `,
-		cmp+`-cmd rr -oldcert old.pem -revreason 4; `
+	load := `cp GOOD/op.pem cell/x509/cell.pem; cp GOOD/op.key cell/private/cell.key; ` + onCell +
+		` swanctl --load-all; `
+	revoke := cmp + `-cmd rr -oldcert old.pem -revreason 4; `
 	traffic := onCell + ` curl -sS -m 0.5 http://` + ipseclab.CoreAddress + `:8080/`
 	// tunnel waits for a working tunnel other than the given one, and returns its id.
 	tunnel := func(old string) string {
 		t.Helper()
 		begin := time.Now()
-		s.eventually(`sas=$(swanctl --list-sas); [[ $sas = *ESTABLISHED* && $sas != *"`+old+` "* ]]; `+traffic, `^through the tunnel ok$`)
+		s.eventually(`sas=$(swanctl --list-sas); [[ $sas = *ESTABLISHED* && $sas != *"`+old+` "* ]]; `+traffic,
+			`^through the tunnel ok$`)
 		if took := time.Since(begin); took > 8*time.Second { // Dead peer detection would take minutes.
 			t.Errorf("the tunnel was back only after %v", took)
 		} else {

@@ -36,9 +36,10 @@ func (s *site) connectMQTT(url, device string) (*mqttDevice, error) {
 	pair, err := tls.LoadX509KeyPair(s.path(device+"/op.pem"), s.path(device+"/op.key"))
 	testkit.Check(s.t, err)
 	d := &mqttDevice{lost: make(chan error, 1)}
-	d.Client = mqtt.NewClient(mqtt.NewClientOptions().AddBroker(url).SetClientID("same").SetUsername(didOf("A")).SetAutoReconnect(false).
-		SetTLSConfig(&tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{pair}}).
-		SetConnectionLostHandler(func(_ mqtt.Client, err error) { d.lost <- err }))
+	d.Client = mqtt.NewClient(
+		mqtt.NewClientOptions().AddBroker(url).SetClientID("same").SetUsername(didOf("A")).SetAutoReconnect(false).
+			SetTLSConfig(&tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{pair}}).
+			SetConnectionLostHandler(func(_ mqtt.Client, err error) { d.lost <- err }))
 	s.t.Cleanup(func() { d.Disconnect(0) })
 	token := d.Connect()
 	token.Wait()
@@ -55,7 +56,8 @@ func TestMosquitto(t *testing.T) {
 	s := newSite(t, "mosquitto")
 	s.up("--members", "1")
 	s.run(`install_files; deliver A B C D; enrol A B C D`)
-	// If root starts mosquitto, it changes to its own user before it reads any key. systemd creates the state directory.
+	// If root starts mosquitto, it changes to its own user before it reads any key. systemd creates the state
+	// directory.
 	s.run(`chmod 755 .; mkdir -p var/lib/quorate-gateway; cd etc/quorate/tls
 		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=mosquitto -keyout mosquitto.key -out mosquitto.crt
 		[ $UID != 0 ] || chown mosquitto mosquitto.key`)
@@ -75,7 +77,9 @@ func TestMosquitto(t *testing.T) {
 		devices[name] = d
 	}
 	messages := make(chan string, 16)
-	devices["A"].Subscribe("devices/#", 1, func(_ mqtt.Client, m mqtt.Message) { messages <- fmt.Sprintf("%s %s", m.Topic(), m.Payload()) }).Wait()
+	devices["A"].Subscribe("devices/#", 1, func(_ mqtt.Client, m mqtt.Message) {
+		messages <- fmt.Sprintf("%s %s", m.Topic(), m.Payload())
+	}).Wait()
 	publishes := func(name string) {
 		t.Helper()
 		if name != "A" {
@@ -116,12 +120,15 @@ func TestNginxStreams(t *testing.T) {
 	s := newSite(t)
 	s.up("--members", "1")
 	s.application()
-	s.write("zones.csv", "vendor,serial,zone\nacme-cells,ACME-GOOD,cn/beijing/haidian\nacme-cells,ACME-NEAR,cn/beijing2\n"+
-		"acme-cells,ACME-MOVED,cn/beijing\nacme-cells,ACME-RETURNED,cn/beijing\nacme-cells,ACME-REVOKED,cn/beijing\n")
+	s.write("zones.csv",
+		"vendor,serial,zone\nacme-cells,ACME-GOOD,cn/beijing/haidian\nacme-cells,ACME-NEAR,cn/beijing2\n"+
+			"acme-cells,ACME-MOVED,cn/beijing\nacme-cells,ACME-RETURNED,cn/beijing\n"+
+			"acme-cells,ACME-REVOKED,cn/beijing\n")
 	s.run(`install_files; quorate authority inventory import zones.csv
 		deliver GOOD NEAR MOVED RETURNED REVOKED CLAIMS; enrol GOOD NEAR MOVED RETURNED REVOKED`)
 	s.expect(`quorate authority template render --device acme-cells/ACME-GOOD`, `zone +cn/beijing/haidian`)
-	s.expect(`quorate authority inventory update acme-cells/ACME-GOOD zone=/cn`, `the zone "/cn" is not a path.* failed$`)
+	s.expect(`quorate authority inventory update acme-cells/ACME-GOOD zone=/cn`,
+		`the zone "/cn" is not a path.* failed$`)
 	// This device asks for the zone in its request.
 	s.run(`openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout CLAIMS/op.key -subj /CN=any -out CLAIMS/csr \
 			-addext 1.3.6.1.4.1.32473.1.2=ASN1:UTF8String:cn/beijing
@@ -152,7 +159,9 @@ func TestNginxStreams(t *testing.T) {
 	s.run(`quorate authority inventory update acme-cells/ACME-MOVED zone=cn/shanghai; cp -r MOVED OLD; enrol MOVED`)
 	s.eventually(c.as("MOVED"), c.refused)
 	s.expect(c.as("OLD"), `^welcome`)
-	ends(`quorate authority certificate revoke $(openssl x509 -in OLD/op.pem -noout -serial | cut -d= -f2)`, `MOVED/ended RETURNED/ended REVOKED/ended`)
-	ends(`quorate key public q/orgs/acme-cells/line.key > line.pub; quorate org key revoke --from-index 0 $VENDOR line.pub`,
+	ends(`quorate authority certificate revoke $(openssl x509 -in OLD/op.pem -noout -serial | cut -d= -f2)`,
+		`MOVED/ended RETURNED/ended REVOKED/ended`)
+	ends(`quorate key public q/orgs/acme-cells/line.key > line.pub; quorate org key revoke `+
+		`--from-index 0 $VENDOR line.pub`,
 		`GOOD/ended MOVED/ended RETURNED/ended REVOKED/ended`)
 }

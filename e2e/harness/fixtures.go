@@ -23,8 +23,15 @@ func SelfIssued(serial string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial, Organisation: "acme-cells",
-		DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader})
+	return ca.SelfIssue(ca.SelfIssueConfig{
+		Profile:      p,
+		Key:          key,
+		Serial:       serial,
+		Organisation: "acme-cells",
+		DNSNames:     []string{strings.ToLower(serial) + ".acme-cells.example"},
+		NotBefore:    time.Now().Truncate(time.Second),
+		Rand:         rand.Reader,
+	})
 }
 
 // Patience is how long a test script waits for an expected event.
@@ -69,10 +76,28 @@ func Contradiction(dir, kind string, height uint64, member string) (*ledger.Cont
 			}
 			return nil
 		case "votes":
-			return ledger.Encode(ledger.SignVote(&ledger.LogVote{Version: 1, Channel: channel, Height: height, Header: other, Key: id}, key))
+			return ledger.Encode(ledger.SignVote(&ledger.LogVote{
+				Version: 1,
+				Channel: channel,
+				Height:  height,
+				Header:  other,
+				Key:     id,
+			}, key))
 		}
-		return ledger.Encode(ledger.SignHeader(&ledger.Header{Version: genesis.Header.Version, Channel: channel, Height: height, View: 1, Previous: other, Time: 1, Proposer: id}, key))
+		return ledger.Encode(ledger.SignHeader(&ledger.Header{
+			Version:  genesis.Header.Version,
+			Channel:  channel,
+			Height:   height,
+			View:     1,
+			Previous: other,
+			Time:     1,
+			Proposer: id,
+		}, key))
 	}
-	of := map[string]ledger.ContradictionKind{"headers": ledger.TwoHeaders, "checkpoints": ledger.TwoCheckpoints, "votes": ledger.TwoVotes}
+	of := map[string]ledger.ContradictionKind{
+		"headers":     ledger.TwoHeaders,
+		"checkpoints": ledger.TwoCheckpoints,
+		"votes":       ledger.TwoVotes,
+	}
 	return ledger.Contradict(of[kind], one(), one()), nil
 }

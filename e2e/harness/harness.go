@@ -55,8 +55,11 @@ func Build(program, out string, tags ...string) error {
 	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil {
 		return err
 	}
-	// Linking takes seconds. Unlike "go build", "go run" caches the linked program, so let it copy that instead of running it.
-	args := []string{"run", "-exec=cp", "-ldflags=-s -w", "-tags=" + strings.Join(tags, ","), fmt.Sprint("-race=", race)}
+	// Linking takes seconds. Unlike "go build", "go run" caches the linked program, so let it copy that instead of
+	// running it.
+	args := []string{
+		"run", "-exec=cp", "-ldflags=-s -w", "-tags=" + strings.Join(tags, ","), fmt.Sprint("-race=", race),
+	}
 	if output, err := exec.Command("go", append(args, module+"cmd/"+program, out)...).CombinedOutput(); err != nil {
 		return fmt.Errorf("building %s: %w\n%s", program, err, output)
 	}

@@ -52,7 +52,8 @@ func (w *world) testApache(t *testing.T) {
 	for _, module := range []string{"mpm_event", "authn_core", "authz_core", "authz_user", "headers", "auth_openidc"} {
 		config += fmt.Sprintf("LoadModule %s_module %s/mod_%[1]s.so\n", module, apacheModules)
 	}
-	testkit.Check(t, os.WriteFile(filepath.Join(dir, "apache.conf"), []byte(config+apacheConfig+example(t, "login.conf")), 0o600))
+	testkit.Check(t,
+		os.WriteFile(filepath.Join(dir, "apache.conf"), []byte(config+apacheConfig+example(t, "login.conf")), 0o600))
 	testkit.Check(t, os.WriteFile(filepath.Join(dir, "orders"), []byte("your orders"), 0o644))
 	testkit.Check(t, os.Chmod(filepath.Join(dir, "orders"), 0o644))
 	testkit.Check(t, os.Chmod(dir, 0o755))
@@ -68,7 +69,8 @@ func (w *world) testApache(t *testing.T) {
 	serve(t, a, cmd)
 
 	page := signIn(t, w.alice, subscriber.Visit{URL: a.url() + "/orders", Claims: []string{"name"}})
-	if got := (attributes{page.Header.Get("X-Name"), page.Header.Get("X-Phone")}); page.Body != "your orders" || got != (attributes{Name: "Alice Li"}) {
+	got := (attributes{page.Header.Get("X-Name"), page.Header.Get("X-Phone")})
+	if page.Body != "your orders" || got != (attributes{Name: "Alice Li"}) {
 		t.Errorf("got %+v and the page %q", got, page.Body)
 	}
 

@@ -43,7 +43,8 @@ func openTab(t *testing.T, address string) *tab {
 func (b *tab) on(selector, text, expression string) (value string) {
 	b.t.Helper()
 	script := fmt.Sprintf(`document.readyState != "complete" ? [] :
-		[...document.querySelectorAll(%q)].filter(e => e.textContent.includes(%q)).slice(0, 1).map(e => String(%s))`, selector, text, expression)
+		[...document.querySelectorAll(%q)].filter(e => e.textContent.includes(%q)).slice(0, 1).map(e => String(%s))`,
+		selector, text, expression)
 	await(b.t, b.ctx, func() error {
 		if found, _ := chromedp.Run(b.ctx, chromedp.Evaluate[[]string](script)); len(found) > 0 {
 			value = found[0]
@@ -83,8 +84,11 @@ func (w *world) testBrowserApp(t *testing.T) {
 		oidc.Registration{Name: "Demo shop", Kind: apps.Browser, RedirectURIs: home, PostLogoutRedirectURIs: home}, &a))
 	registration, err := json.Marshal(a)
 	testkit.Check(t, err)
-	for path, content := range map[string]string{"/{$}": "<!doctype html>" + example(t, "index.html"), "/app.json": string(registration),
-		"/node_modules/oidc-client-ts/dist/browser/oidc-client-ts.min.js": string(library)} {
+	for path, content := range map[string]string{
+		"/{$}":      "<!doctype html>" + example(t, "index.html"),
+		"/app.json": string(registration),
+		"/node_modules/oidc-client-ts/dist/browser/oidc-client-ts.min.js": string(library),
+	} {
 		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, content) })
 	}
 
@@ -105,8 +109,12 @@ func (w *world) testBrowserApp(t *testing.T) {
 
 func (w *world) testNativeApp(t *testing.T) {
 	a := new(app)
-	testkit.Check(t, w.OpOne.Admin.Call(t.Context(), http.MethodPost, signin.AppsPath, oidc.Registration{Name: "Demo shop", Kind: apps.Native,
-		Origin: "https://shop.example", RedirectURIs: []string{"example.shop:/cb", "http://127.0.0.1/cb"}}, &a.Client))
+	testkit.Check(t, w.OpOne.Admin.Call(t.Context(), http.MethodPost, signin.AppsPath, oidc.Registration{
+		Name:         "Demo shop",
+		Kind:         apps.Native,
+		Origin:       "https://shop.example",
+		RedirectURIs: []string{"example.shop:/cb", "http://127.0.0.1/cb"},
+	}, &a.Client))
 	cmd := node(t, a, "--input-type=module", "--eval", example(t, "native.mjs"))
 	stdout, write, err := os.Pipe()
 	testkit.Check(t, err)

@@ -27,25 +27,36 @@ func (w *world) testGoOIDC(t *testing.T) {
 	ctx, a := t.Context(), w.register(t, oidc.Registration{})
 	provider, err := coreos.NewProvider(ctx, a.Issuer)
 	testkit.Check(t, err)
-	config := oauth2.Config{ClientID: a.ID, ClientSecret: a.Secret, Endpoint: provider.Endpoint(), RedirectURL: a.RedirectURIs[0],
-		Scopes: []string{coreos.ScopeOpenID, "profile", "login_proof"}}
+	config := oauth2.Config{
+		ClientID:     a.ID,
+		ClientSecret: a.Secret,
+		Endpoint:     provider.Endpoint(),
+		RedirectURL:  a.RedirectURIs[0],
+		Scopes:       []string{coreos.ScopeOpenID, "profile", "login_proof"},
+	}
 	var pin *login.Pin
 	subjects := map[string]bool{}
 	for range 2 {
 		verifier, nonce := oauth2.GenerateVerifier(), rand.Text()
-		back := signIn(t, w.bob, subscriber.Visit{Via: "op-two", Claims: []string{"name", "login_proof"},
-			URL: config.AuthCodeURL("state", oauth2.S256ChallengeOption(verifier), coreos.Nonce(nonce))}, config.RedirectURL)
+		back := signIn(t, w.bob, subscriber.Visit{
+			Via:    "op-two",
+			Claims: []string{"name", "login_proof"},
+			URL:    config.AuthCodeURL("state", oauth2.S256ChallengeOption(verifier), coreos.Nonce(nonce)),
+		}, config.RedirectURL)
 		tokens, err := config.Exchange(ctx, back.URL.Query().Get("code"), oauth2.VerifierOption(verifier))
 		testkit.Check(t, err)
 		idToken, err := provider.Verifier(&coreos.Config{ClientID: a.ID}).Verify(ctx, tokens.Extra("id_token").(string))
 		testkit.Check(t, err)
-		userinfo, err := provider.UserInfo(ctx, config.TokenSource(ctx, &oauth2.Token{RefreshToken: tokens.RefreshToken}))
+		userinfo, err := provider.UserInfo(ctx,
+			config.TokenSource(ctx, &oauth2.Token{RefreshToken: tokens.RefreshToken}))
 		testkit.Check(t, err)
 		var released json.RawMessage
 		testkit.Check(t, userinfo.Claims(&released))
 		expectAttributes(t, string(released), attributes{Name: "Bob Wang"})
 		subjects[idToken.Subject], subjects[userinfo.Subject] = true, true
-		pin = w.checkProofs(t, idToken, login.Expected{Issuer: a.Issuer, ClientID: a.ID, Origin: a.Origin, Nonce: nonce, Pin: pin})
+		pin = w.checkProofs(t, idToken, login.Expected{
+			Issuer: a.Issuer, ClientID: a.ID, Origin: a.Origin, Nonce: nonce, Pin: pin,
+		})
 	}
 	if len(subjects) != 1 {
 		t.Errorf("Bob has the subjects %v", subjects)
@@ -92,11 +103,15 @@ func (w *world) testShop(t *testing.T) {
 		return page
 	}
 	signInPage := open(a.url()+shop.LoginPath, nil, "Demo shop").URL.String()
-	open(signInPage+"/start", url.Values{"method": {"phone"}, "phone": {w.alice.Number}, "consent": {"yes"}, "claim": {"name", "phone_number"}}, "")
+	open(signInPage+"/start", url.Values{
+		"method": {"phone"}, "phone": {w.alice.Number}, "consent": {"yes"}, "claim": {"name", "phone_number"},
+	}, "")
 	requests, err := w.alice.Phone.Pending(t.Context())
 	testkit.Check(t, err)
 	open(a.url()+shop.PhonePath, nil, requests[0].ID)
-	open(a.url()+shop.PhonePath, url.Values{"request": {requests[0].ID}, "code": {requests[0].Code}, "claim": {"name"}}, "Approved")
+	open(a.url()+shop.PhonePath, url.Values{
+		"request": {requests[0].ID}, "code": {requests[0].Code}, "claim": {"name"},
+	}, "Approved")
 	if page := open(signInPage, nil, "Alice Li"); strings.Contains(page.Body, "phone_number") {
 		t.Errorf("the shop received a declined claim:\n%s", page.Body)
 	}

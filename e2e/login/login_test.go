@@ -35,8 +35,12 @@ type world struct {
 func TestClients(t *testing.T) {
 	w := &world{Net: operatorstest.Start(t, 1)}
 	var err error
-	w.alice, err = subscriber.Enrol(t.Context(), w.OpOne.Admin, w.OpOne.Issuer(), "+8613800000001", map[string]any{"name": "Alice Li",
-		"nickname": "alice", "email": "alice@mail.example", "email_verified": true})
+	w.alice, err = subscriber.Enrol(t.Context(), w.OpOne.Admin, w.OpOne.Issuer(), "+8613800000001", map[string]any{
+		"name":           "Alice Li",
+		"nickname":       "alice",
+		"email":          "alice@mail.example",
+		"email_verified": true,
+	})
 	testkit.Check(t, err)
 	lies := map[string]any{"name": "Bob Wang", "nickname": "alice",
 		"email": "alice@mail.example", "email_verified": true}
@@ -83,7 +87,8 @@ func (w *world) registerAt(t *testing.T, r oidc.Registration, callback string) *
 func example(t *testing.T, name string) string {
 	guide, err := os.ReadFile("../../docs/guides/app/README.md")
 	testkit.Check(t, err)
-	block := regexp.MustCompile("(?s)```\\w+\n((?://|#|<!--) " + regexp.QuoteMeta(name) + "(?: -->)?\n.*?)```").FindSubmatch(guide)
+	block := regexp.MustCompile("(?s)```\\w+\n((?://|#|<!--) " + regexp.QuoteMeta(name) + "(?: -->)?\n.*?)```").
+		FindSubmatch(guide)
 	if block == nil {
 		t.Fatalf("docs/guides/app/README.md has no example %s", name)
 	}

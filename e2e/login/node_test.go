@@ -39,7 +39,8 @@ func (w *world) testNodeCodeFlow(t *testing.T) {
 	expectAttributes(t, page.Body, attributes{Name: "Bob Wang"})
 }
 
-// approveFor runs a program that sends a request to Alice's phone, approves that request and returns the program's output.
+// approveFor runs a program that sends a request to Alice's phone, approves that request and returns the program's
+// output.
 func (w *world) approveFor(t *testing.T, cmd *exec.Cmd) string {
 	var output strings.Builder
 	cmd.Stdout = &output
@@ -63,7 +64,11 @@ func (w *world) testNodeTokens(t *testing.T) {
 	jwk := jose.JSONWebKey{Key: key, KeyID: "shop-1", Algorithm: "ES256"}
 	private, err := jwk.MarshalJSON()
 	testkit.Check(t, err)
-	a := w.register(t, oidc.Registration{CIBA: true, IDTokenAlg: "ES256", JWKS: &jose.JSONWebKeySet{Keys: []jose.JSONWebKey{jwk.Public()}}})
+	a := w.register(t, oidc.Registration{
+		CIBA:       true,
+		IDTokenAlg: "ES256",
+		JWKS:       &jose.JSONWebKeySet{Keys: []jose.JSONWebKey{jwk.Public()}},
+	})
 	cmd := node(t, a, "tokens.js")
 	cmd.Env = append(cmd.Env, "CLIENT_JWK="+string(private), "NUMBER="+w.alice.Number)
 	expectAttributes(t, w.approveFor(t, cmd), attributes{Phone: w.alice.Number})

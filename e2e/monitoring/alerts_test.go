@@ -30,10 +30,12 @@ func TestAlerts(t *testing.T) {
 	alerts := strings.Split(rules(), "- alert: ")[1:]
 	for _, rule := range alerts {
 		name, _, _ := strings.Cut(rule, "\n")
-		if !strings.Contains(rule, "runbook_url: "+runbookURL+strings.ToLower(name)+"\n") || !strings.Contains(entries, "\n### "+name+"\n") {
+		if !strings.Contains(rule, "runbook_url: "+runbookURL+strings.ToLower(name)+"\n") ||
+			!strings.Contains(entries, "\n### "+name+"\n") {
 			t.Errorf("%s does not link to an entry in the runbook", name)
 		}
-		if !regexp.MustCompile(`alertname="` + name + `",alertstate="firing".*\s+eval_time: \w+, exp_samples: \[\{`).MatchString(tests) {
+		if !regexp.MustCompile(`alertname="` + name + `",alertstate="firing".*\s+eval_time: \w+, exp_samples: \[\{`).
+			MatchString(tests) {
 			t.Errorf("%s has no test in which it fires", name)
 		}
 	}
@@ -41,7 +43,10 @@ func TestAlerts(t *testing.T) {
 		t.Errorf("the runbook has %d entries for %d alerts", n, len(alerts))
 	}
 	promtool := testtier.Peer(t, "promtool")
-	for _, args := range [][]string{{"check", "config", deployed + "prometheus.yaml"}, {"test", "rules", "testdata/alerts.yaml"}} {
+	for _, args := range [][]string{
+		{"check", "config", deployed + "prometheus.yaml"},
+		{"test", "rules", "testdata/alerts.yaml"},
+	} {
 		if out, err := exec.Command(promtool, args...).CombinedOutput(); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 		}

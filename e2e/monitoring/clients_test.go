@@ -57,13 +57,21 @@ func body(resp *http.Response, err error) ([]byte, error) {
 func (w *world) enrol(device *holder) *holder {
 	w.t.Helper()
 	next := &holder{key: testkit.Must(ca.GenerateKey(profile.P256, rand.Reader))}
-	csr := base64.StdEncoding.EncodeToString(testkit.Must(x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, next.key)))
-	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: w.OpOne.Roots, Time: w.now,
-		Certificates: []tls.Certificate{{Certificate: [][]byte{device.cert.Raw}, PrivateKey: device.key}}}}}
+	csr := base64.StdEncoding.EncodeToString(testkit.Must(x509.CreateCertificateRequest(rand.Reader,
+		&x509.CertificateRequest{}, next.key)))
+	web := &http.Client{
+		Transport: &http.Transport{
+			DisableKeepAlives: true,
+			TLSClientConfig: &tls.Config{RootCAs: w.OpOne.Roots, Time: w.now,
+				Certificates: []tls.Certificate{{Certificate: [][]byte{device.cert.Raw}, PrivateKey: device.key}}},
+		},
+	}
 	w.eventually("a device enrols", func() error {
-		text, err := body(web.Post(w.OpOne.Config.HTTPS.URL+"/.well-known/est/simpleenroll", "application/pkcs10", strings.NewReader(csr)))
+		text, err := body(web.Post(w.OpOne.Config.HTTPS.URL+"/.well-known/est/simpleenroll", "application/pkcs10",
+			strings.NewReader(csr)))
 		if err == nil {
-			next.cert = testkit.Must(pkcs7.Parse(testkit.Must(base64.StdEncoding.DecodeString(string(text))))).Certificates[0]
+			next.cert = testkit.Must(pkcs7.Parse(testkit.Must(base64.StdEncoding.DecodeString(string(text))))).
+				Certificates[0]
 		}
 		return err
 	})
@@ -90,7 +98,8 @@ func (w *world) checkGateway(h *holder, refusal string) error {
 	req.Header.Set(gateway.HeaderCertificate, base64.StdEncoding.EncodeToString(h.cert.Raw))
 	resp := testkit.Must(http.DefaultClient.Do(req))
 	resp.Body.Close()
-	if got := resp.Header.Get(gateway.HeaderReason); got != refusal || (resp.StatusCode == http.StatusOK) != (refusal == "") {
+	got := resp.Header.Get(gateway.HeaderReason)
+	if got != refusal || (resp.StatusCode == http.StatusOK) != (refusal == "") {
 		return fmt.Errorf("the gateway answers %s with the reason %q, want %q", resp.Status, got, refusal)
 	}
 	return nil
@@ -123,7 +132,8 @@ func (w *world) checkCRL(der []byte, h *holder, revoked bool) error {
 	})
 	// A certificate lasts 20 days, so a CRL that drops the expired ones has few entries.
 	if n := len(list.RevokedCertificateEntries); listed != revoked || w.now().After(list.NextUpdate) || n > 12 {
-		return fmt.Errorf("the CRL ends at %v and has %d entries; it lists the certificate: %t", list.NextUpdate, n, listed)
+		return fmt.Errorf("the CRL ends at %v and has %d entries; it lists the certificate: %t",
+			list.NextUpdate, n, listed)
 	}
 	return list.CheckSignatureFrom(w.issuer())
 }
@@ -150,9 +160,13 @@ const redirect = "https://shop.example/cb"
 
 func (w *world) newPerson() *person {
 	ctx := w.t.Context()
-	p := &person{Subscriber: testkit.Must(subscriber.Enrol(ctx, w.OpOne.Admin, w.OpOne.Issuer(), "+8613800000001", nil)), w: w}
+	p := &person{
+		Subscriber: testkit.Must(subscriber.Enrol(ctx, w.OpOne.Admin, w.OpOne.Issuer(), "+8613800000001", nil)),
+		w:          w,
+	}
 	p.Phone = testkit.Must(phone.New(phone.Config{Issuer: w.OpOne.Issuer(), Card: p.Card, Now: w.now}))
-	testkit.Check(w.t, w.OpOne.Admin.Call(ctx, http.MethodPost, signin.AppsPath, oidc.Registration{Name: "Shop", RedirectURIs: []string{redirect}}, &p.app))
+	testkit.Check(w.t, w.OpOne.Admin.Call(ctx, http.MethodPost, signin.AppsPath,
+		oidc.Registration{Name: "Shop", RedirectURIs: []string{redirect}}, &p.app))
 	return p
 }
 
@@ -163,11 +177,16 @@ func (p *person) signIn() error {
 	if err != nil {
 		return err
 	}
-	app := oauth2.Config{ClientID: p.app.ID, ClientSecret: p.app.Secret, Endpoint: provider.Endpoint(), RedirectURL: redirect,
-		Scopes: []string{coreos.ScopeOpenID, "phone"}}
+	app := oauth2.Config{
+		ClientID: p.app.ID, ClientSecret: p.app.Secret, Endpoint: provider.Endpoint(), RedirectURL: redirect,
+		Scopes: []string{coreos.ScopeOpenID, "phone"},
+	}
 	verifier := oauth2.GenerateVerifier()
 	back, err := p.SignIn(ctx, subscriber.NewBrowser(nil, redirect),
-		subscriber.Visit{URL: app.AuthCodeURL("state", oauth2.S256ChallengeOption(verifier)), Claims: []string{"phone_number"}})
+		subscriber.Visit{
+			URL:    app.AuthCodeURL("state", oauth2.S256ChallengeOption(verifier)),
+			Claims: []string{"phone_number"},
+		})
 	if err != nil {
 		return err
 	}

@@ -81,14 +81,17 @@ func TestMetrics(t *testing.T) {
 	for _, url := range []string{adapter, w.monitor("audit", "follow", "--dir", t.TempDir()),
 		w.monitor("slice", "sync", "--plmn", "001-01", "--dir", t.TempDir(), "--out", t.TempDir())} {
 		text := string(testkit.Must(body(http.Get(url + "/metrics"))))
-		if exported += text; !strings.Contains(text, expiry+`{kind="trust_policy"`) || !strings.Contains(text, "quorate_disk_bytes{") {
+		exported += text
+		if !strings.Contains(text, expiry+`{kind="trust_policy"`) || !strings.Contains(text, "quorate_disk_bytes{") {
 			t.Errorf("a daemon does not report its trust policy or its disk:\n%s", text)
 		}
 	}
 	w.eventually("the gateway is ready", func() error { return ready(w.gateway.Daemon) })
 	checks := "round"
-	line := testkit.Must(station.Start(&station.Config{Listen: "127.0.0.1:0", State: t.TempDir(), Nodes: w.Nodes, Policy: w.Policy, SerialPrefix: "ACME-",
-		Organisation: "acme-cells", LineKey: filepath.Join(w.Dir, "orgs", "acme-cells", "line.key")}, daemon.Options{}))
+	line := testkit.Must(station.Start(&station.Config{
+		Listen: "127.0.0.1:0", State: t.TempDir(), Nodes: w.Nodes, Policy: w.Policy, SerialPrefix: "ACME-",
+		Organisation: "acme-cells", LineKey: filepath.Join(w.Dir, "orgs", "acme-cells", "line.key"),
+	}, daemon.Options{}))
 	exported += describe(line.Daemon)
 	testkit.Check(t, line.Stop())
 	for name, d := range w.daemons() {
@@ -124,7 +127,8 @@ func TestMetrics(t *testing.T) {
 
 	testkit.Check(t, w.Members[0].Daemon.Stop())
 	w.eventually("the adapter misses the nodes", func() error {
-		if _, err := body(http.Get(adapter + "/readyz")); !strings.Contains(fmt.Sprint(err), "no node has a checkpoint") {
+		_, err := body(http.Get(adapter + "/readyz"))
+		if !strings.Contains(fmt.Sprint(err), "no node has a checkpoint") {
 			return fmt.Errorf("the error is %v", err)
 		}
 		return nil
@@ -157,7 +161,9 @@ func TestServiceKey(t *testing.T) {
 		})
 	}
 	testkit.Check(t, w.service.WaitReady(t.Context()))
-	after(ledger.OpAppoint, ledger.Appoint{Contract: "persons", Organisation: org, Key: key, Role: "identity", Withdraw: true},
+	after(ledger.OpAppoint, ledger.Appoint{
+		Contract: "persons", Organisation: org, Key: key, Role: "identity", Withdraw: true,
+	},
 		"contract_rights:the service key lacks the role identity in persons")
 	used := 1 / float64(testkit.Must(w.Client.Registry().OrganisationOf(t.Context(), org)).QuotaTotal)
 	w.wantGauge(w.service.Daemon, quota, "organisation_total op-one", used)
@@ -172,7 +178,9 @@ func TestServiceKey(t *testing.T) {
 	}
 	after(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: ledger.CallRight{Contract: "apps"}, Remove: true},
 		"and the right to call apps")
-	after(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: key[:], From: testkit.Must(w.Client.Head(t.Context())).Size},
+	after(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: key[:], From: testkit.Must(w.Client.Head(t.Context())).Size,
+	},
 		"service_key:the service key is revoked")
 	w.wantGauge(w.service.Daemon, "quorate_ready", "service_key", 0)
 	testkit.Must(body(http.Get(w.OpOne.Config.HTTP.URL + "/readyz/crl")))

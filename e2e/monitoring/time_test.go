@@ -88,7 +88,9 @@ func TestFourHundredDays(t *testing.T) {
 	if c := testkit.Must(w.service.Env.Mirror.Lookup(ledger.Sum(first.cert.Raw), w.now())); c != nil {
 		t.Errorf("the service's mirror has a certificate that expired more than %v ago", mirror.Retention)
 	}
-	w.eventually("the gateway has forgotten the first certificate", func() error { return w.checkGateway(first, "peer-not-published") })
+	w.eventually("the gateway has forgotten the first certificate", func() error {
+		return w.checkGateway(first, "peer-not-published")
+	})
 	w.eventually("nothing has grown since day 200", func() (err error) {
 		for name, size := range w.sizes() {
 			// Anything that grows with each stride has gained at least 40.
@@ -162,8 +164,10 @@ func renewalMargin(labels string) time.Duration {
 func (w *world) sizes() map[string]int64 {
 	ctx, db := w.t.Context(), w.service.Env.DB
 	sizes := map[string]int64{"the number of goroutines, in tens": int64(runtime.NumGoroutine() / 10)}
-	for _, table := range testkit.Must(store.Collect(ctx, db, store.Single[string], `SELECT name FROM sqlite_master WHERE type = 'table'`)) {
-		sizes["the table "+table] = testkit.Must(store.Collect(ctx, db, store.Single[int64], `SELECT count(*) FROM `+table))[0]
+	for _, table := range testkit.Must(store.Collect(ctx, db, store.Single[string],
+		`SELECT name FROM sqlite_master WHERE type = 'table'`)) {
+		sizes["the table "+table] = testkit.Must(store.Collect(ctx, db, store.Single[int64],
+			`SELECT count(*) FROM `+table))[0]
 	}
 	for _, dir := range []string{w.OpOne.Config.Dir, w.dir, filepath.Join(w.Dir, "nodes", w.Members[0].Name)} {
 		testkit.Check(w.t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {

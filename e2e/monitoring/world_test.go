@@ -53,10 +53,17 @@ func (w *world) start(settings daemon.Settings) {
 	w.service = testkit.Must(operator.Start(w.t.Context(), cfg, options("service")))
 	w.t.Cleanup(func() { testkit.Check(w.t, w.service.Stop()) })
 	settings.Dir = w.dir
-	w.gateway = testkit.Must(gateway.Start(&gateway.Config{Settings: settings, Nodes: w.Nodes, Policy: w.Policy, State: "state", Operator: "op-one",
-		Rules: gateway.Rules{{Holders: []string{"op-one"}}}, ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "caddy"},
+	w.gateway = testkit.Must(gateway.Start(&gateway.Config{
+		Settings:    settings,
+		Nodes:       w.Nodes,
+		Policy:      w.Policy,
+		State:       "state",
+		Operator:    "op-one",
+		Rules:       gateway.Rules{{Holders: []string{"op-one"}}},
+		ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "caddy"},
 		Files: &gateway.FilesConfig{Bundle: "bundle.pem", CRLs: "crls.pem",
-			CAs: []gateway.CAConfig{{Chain: filepath.Join(cfg.Dir, operator.ChainName), Service: cfg.HTTP.URL}}}}, options("gateway")))
+			CAs: []gateway.CAConfig{{Chain: filepath.Join(cfg.Dir, operator.ChainName), Service: cfg.HTTP.URL}}},
+	}, options("gateway")))
 	w.t.Cleanup(func() { testkit.Check(w.t, w.gateway.Stop()) })
 }
 

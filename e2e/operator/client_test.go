@@ -43,13 +43,23 @@ func start(t *testing.T, members int) *world {
 
 	rootKey, key := newKey(profile.P256), newKey(profile.P256)
 	config := func(name string, key crypto.Signer) authority.CAConfig {
-		return authority.CAConfig{Key: key, CommonName: name, Organization: "Operator One", Now: time.Now(), Validity: 24 * time.Hour}
+		return authority.CAConfig{
+			Key: key, CommonName: name, Organization: "Operator One", Now: time.Now(), Validity: 24 * time.Hour,
+		}
 	}
 	root := testkit.Must(authority.NewRoot(config("Root", rootKey)))
 	issuing := testkit.Must(authority.NewIssuingCA(config("Issuing CA", key), root, rootKey))
-	w.ca = testkit.Must(authority.New(authority.Config{Chain: []*x509.Certificate{issuing, root}, Key: key, Organization: "Operator One",
-		HomeDomain: homeDomain, DeviceDomain: "devices.op-one.example", OCSPURLs: []string{"http://node.example/ocsp"}, AllowRSA2048: true,
-		IssuerURL: "http://pki.op-one.example/ca.der", CRL: crl.Layout{BaseURL: "http://pki.op-one.example/crl", Shards: 4}}))
+	w.ca = testkit.Must(authority.New(authority.Config{
+		Chain:        []*x509.Certificate{issuing, root},
+		Key:          key,
+		Organization: "Operator One",
+		HomeDomain:   homeDomain,
+		DeviceDomain: "devices.op-one.example",
+		OCSPURLs:     []string{"http://node.example/ocsp"},
+		AllowRSA2048: true,
+		IssuerURL:    "http://pki.op-one.example/ca.der",
+		CRL:          crl.Layout{BaseURL: "http://pki.op-one.example/crl", Shards: 4},
+	}))
 	w.op.CA = ledger.Sum(issuing.Raw)
 
 	signer := testkit.Must(ledger.NewSigner(key, issuing.RawSubjectPublicKeyInfo))
@@ -74,7 +84,8 @@ func (w *world) admins(org string) []ledger.Signer {
 
 func (w *world) operate(op ledger.Op, args any, signers ...ledger.Signer) {
 	w.t.Helper()
-	res := testkit.Must(w.Client.Operate(w.t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone, time.Now(), signers...))
+	res := testkit.Must(w.Client.Operate(w.t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone,
+		time.Now(), signers...))
 	if code := res.Verdicts[0].Code; code != reason.Accepted {
 		w.t.Fatalf("%s: %s", op, code)
 	}
@@ -84,14 +95,19 @@ func (w *world) operate(op ledger.Op, args any, signers ...ledger.Signer) {
 func (w *world) buy(serial string) *client.Device {
 	der := w.Publish(w.t, serial).DER
 	d := testkit.Must(w.Client.DeviceOf(w.t.Context(), der))
-	w.operate(ledger.OpTransfer, ledger.Transfer{Target: d.Key, Previous: d.LastEvent, To: w.opOne}, append(w.admins("acme-cells"), w.op.Signer)...)
+	w.operate(ledger.OpTransfer, ledger.Transfer{Target: d.Key, Previous: d.LastEvent, To: w.opOne},
+		append(w.admins("acme-cells"), w.op.Signer)...)
 	return testkit.Must(w.Client.DeviceOf(w.t.Context(), der))
 }
 
 // forDevice signs a certificate for a device over a new key.
 func (w *world) forDevice(d *client.Device) client.Issuance {
-	req := authority.Request{Template: authority.SmallCell, PublicKey: newKey(profile.P256).Public(), Vendor: d.Vendor, Serial: d.Serial}
-	return client.Issuance{Certificate: testkit.Must(w.ca.Sign(req)).Raw, Evidence: ledger.Hash{1}, Device: d.Key, Seen: d}
+	req := authority.Request{
+		Template: authority.SmallCell, PublicKey: newKey(profile.P256).Public(), Vendor: d.Vendor, Serial: d.Serial,
+	}
+	return client.Issuance{
+		Certificate: testkit.Must(w.ca.Sign(req)).Raw, Evidence: ledger.Hash{1}, Device: d.Key, Seen: d,
+	}
 }
 
 // issue publishes certificates, all with one outcome, and returns their leaves.
@@ -123,7 +139,11 @@ func (w *world) expect(der []byte, status ledger.Status, why uint64) {
 	}
 	id := testkit.Must(ocsp.NewCertID(crypto.SHA1, der, w.ca.Chain()[0].Raw))
 	got := testkit.Must(ocsp.NewLedgerSource(w.Client).Status(w.t.Context(), id))
-	want := map[ledger.Status]ocsp.State{ledger.Good: ocsp.Good, ledger.Suspended: ocsp.Suspended, ledger.Revoked: ocsp.Revoked}[status]
+	want := map[ledger.Status]ocsp.State{
+		ledger.Good:      ocsp.Good,
+		ledger.Suspended: ocsp.Suspended,
+		ledger.Revoked:   ocsp.Revoked,
+	}[status]
 	if !got.Known || got.State != want || status == ledger.Revoked && got.Reason != int(why) {
 		w.t.Errorf("OCSP reads %+v, want %s for reason %d", got, status, why)
 	}
@@ -166,7 +186,8 @@ func TestEveryTemplate(t *testing.T) {
 func TestDeviceLifecycle(t *testing.T) {
 	w, ctx := start(t, 4), t.Context()
 	d := w.buy("ACME-1")
-	if d.Vendor != "acme-cells" || d.Serial != "ACME-1" || d.Profile != 1 || d.Holder != w.opOne || d.Activation != ledger.NoStatus || !d.Valid(time.Now()) {
+	if d.Vendor != "acme-cells" || d.Serial != "ACME-1" || d.Profile != 1 || d.Holder != w.opOne ||
+		d.Activation != ledger.NoStatus || !d.Valid(time.Now()) {
 		t.Fatalf("the device is %+v", d)
 	}
 
@@ -189,20 +210,28 @@ func TestDeviceLifecycle(t *testing.T) {
 	var revocations []client.Revocation
 	for _, it := range []client.Issuance{items[0], items[1], items[1]} {
 		key := ledger.Sum(testkit.Must(x509.ParseCertificate(it.Certificate)).RawSubjectPublicKeyInfo)
-		revocations = append(revocations, client.Revocation{LogIndex: testkit.Must(w.Client.Find(ctx, it.Certificate)).LogIndex, Key: key, Reason: ledger.KeyCompromise})
+		revocations = append(revocations, client.Revocation{
+			LogIndex: testkit.Must(w.Client.Find(ctx, it.Certificate)).LogIndex,
+			Key:      key,
+			Reason:   ledger.KeyCompromise,
+		})
 	}
 	for i, c := range testkit.Must(w.op.Revoke(ctx, revocations)) {
-		if want := []reason.Code{reason.Accepted, reason.Accepted, reason.AlreadyRevoked}[i]; c.Code != want || c.Err != nil {
+		want := []reason.Code{reason.Accepted, reason.Accepted, reason.AlreadyRevoked}[i]
+		if c.Code != want || c.Err != nil {
 			t.Errorf("revocation %d: %s, want %s (%v)", i, c.Code, want, c.Err)
 		}
 	}
 	w.expect(items[0].Certificate, ledger.Revoked, ledger.KeyCompromise)
 
-	change := ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeKey, Target: d.Key, Reason: ledger.CertificateHold}
+	change := ledger.StatusChange{
+		Action: ledger.Suspend, Scope: ledger.ScopeKey, Target: d.Key, Reason: ledger.CertificateHold,
+	}
 	w.operate(ledger.OpStatus, change, w.admins("acme-cells")...)
 	w.expect(items[2].Certificate, ledger.Suspended, ledger.CertificateHold)
 	w.issue(reason.KeySuspended, w.forDevice(found[0]))
-	if d := testkit.Must(w.Client.Devices(ctx, []ledger.Hash{d.Key}))[0]; d.Status != ledger.Suspended || d.Valid(time.Now()) {
+	if d := testkit.Must(w.Client.Devices(ctx, []ledger.Hash{d.Key}))[0]; d.Status != ledger.Suspended ||
+		d.Valid(time.Now()) {
 		t.Errorf("the suspended device is %s", d.Status)
 	}
 	change.Action, change.Reason = ledger.Resume, ledger.RemoveFromCRL
@@ -211,7 +240,10 @@ func TestDeviceLifecycle(t *testing.T) {
 
 	last := w.forDevice(found[0])
 	key := w.op.Signer.KeyID()
-	cut := ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: key[:], From: w.issue(reason.Accepted, last)[0], Reason: ledger.PrivilegeWithdrawn}
+	cut := ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: key[:], From: w.issue(reason.Accepted, last)[0],
+		Reason: ledger.PrivilegeWithdrawn,
+	}
 	w.operate(ledger.OpBulkRevocation, cut, w.admins("op-one")...)
 	w.operate(ledger.OpReturn, ledger.Return{Target: d.Key, Previous: found[0].LastEvent}, w.admins("op-one")...)
 	w.expect(last.Certificate, ledger.Revoked, ledger.PrivilegeWithdrawn)

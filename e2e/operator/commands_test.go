@@ -34,11 +34,13 @@ func TestCommands(t *testing.T) {
 	w = start(t, 4)
 	dir := filepath.Dir(w.Dir)
 	expand := strings.NewReplacer("$V", "--signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key",
-		"$O", "--signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key", "$S", "--signer q/orgs/op-one/service.key")
+		"$O", "--signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key", "$S",
+		"--signer q/orgs/op-one/service.key")
 	run := func(exit int, line, want string) []byte {
 		t.Helper()
 		cmd := exec.Command(binary, strings.Fields(expand.Replace(line))...)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "QUORATE_NODE="+strings.Join(w.Nodes, ","), "QUORATE_POLICY="+w.Policy)
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "QUORATE_NODE="+strings.Join(w.Nodes, ","),
+			"QUORATE_POLICY="+w.Policy)
 		out, _ := cmd.CombinedOutput()
 		if cmd.ProcessState.ExitCode() != exit || !regexp.MustCompile(want).Match(out) {
 			t.Fatalf("quorate %s: exit %d, want %d and %q:\n%s", line, cmd.ProcessState.ExitCode(), exit, want, out)
@@ -58,7 +60,8 @@ func TestCommands(t *testing.T) {
 	run(0, "device accept $S o", "held by op-one")
 	run(0, "device activate $S --key d/key.pem d/cert.pem", "activated at log index")
 
-	d := testkit.Must(w.Client.DeviceOf(t.Context(), testkit.Must(ca.ReadCertificate(filepath.Join(dir, "d/cert.pem")))))
+	d := testkit.Must(w.Client.DeviceOf(t.Context(),
+		testkit.Must(ca.ReadCertificate(filepath.Join(dir, "d/cert.pem")))))
 	a, b := w.forDevice(d), w.forDevice(d)
 	w.issue(reason.Accepted, a, b)
 	write("a.pem", ca.EncodeCertificate(a.Certificate))

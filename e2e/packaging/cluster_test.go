@@ -19,7 +19,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// cluster is a Kubernetes API server with etcd. It has no controllers and no kubelet, so the test runs the containers itself.
+// cluster is a Kubernetes API server with etcd. It has no controllers and no kubelet, so the test runs the containers
+// itself.
 type cluster struct {
 	t   *testing.T
 	dir string
@@ -36,17 +37,22 @@ func newCluster(t *testing.T) *cluster {
 	etcd, etcdPeers, api := "http://"+addresses[0], "http://"+addresses[1], addresses[2]
 	key := filepath.Join(c.dir, "accounts.key")
 	run(t, testtier.Peer(t, "openssl"), "genrsa", "-out", key)
-	start(t, exec.Command(kubernetesPeer(t, "etcd"), "--data-dir", filepath.Join(c.dir, "etcd"), "--listen-client-urls", etcd,
+	start(t, exec.Command(kubernetesPeer(t, "etcd"), "--data-dir", filepath.Join(c.dir, "etcd"),
+		"--listen-client-urls", etcd,
 		"--advertise-client-urls", etcd, "--listen-peer-urls", etcdPeers))
 	start(t, exec.Command(kubernetesPeer(t, "kube-apiserver"), "--etcd-servers", etcd, "--cert-dir", c.dir,
 		"--bind-address", "127.0.0.1", "--secure-port", port(api), "--advertise-address", "192.0.2.1",
-		"--service-cluster-ip-range", "10.0.0.0/24", "--token-auth-file", write(t, c.dir, "tokens", "test,admin,admin,system:masters"),
-		"--service-account-issuer", "https://"+api, "--service-account-key-file", key, "--service-account-signing-key-file", key,
+		"--service-cluster-ip-range", "10.0.0.0/24",
+		"--token-auth-file", write(t, c.dir, "tokens", "test,admin,admin,system:masters"),
+		"--service-account-issuer", "https://"+api, "--service-account-key-file", key,
+		"--service-account-signing-key-file", key,
 		// The first plugin needs a controller for the default account, and the second one for deleting a claim.
 		"--disable-admission-plugins", "ServiceAccount,StorageObjectInUseProtection"))
 	t.Setenv("HOME", c.dir)
-	t.Setenv("KUBECONFIG", write(t, c.dir, "kubeconfig", `{"apiVersion": "v1", "kind": "Config", "current-context": "test",
-		"clusters": [{"name": "test", "cluster": {"server": "https://`+api+`", "certificate-authority": "apiserver.crt"}}],
+	t.Setenv("KUBECONFIG",
+		write(t, c.dir, "kubeconfig", `{"apiVersion": "v1", "kind": "Config", "current-context": "test",
+		"clusters": [{"name": "test", "cluster": {"server": "https://`+api+
+			`", "certificate-authority": "apiserver.crt"}}],
 		"users": [{"name": "test", "user": {"token": "test"}}],
 		"contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": "quorate"}}]}`))
 	eventually(t, func() error { return exec.Command(kubernetesPeer(t, "kubectl"), "get", "--raw", "/readyz").Run() })
@@ -114,14 +120,18 @@ func (c *cluster) preparePod(object, claim string, share ...string) *pod {
 
 	// A container has the pod's user, no capabilities, a read-only root and this machine's network.
 	command := func(container container) *exec.Cmd {
-		args := []string{"--unshare-user", "--uid", fmt.Sprint(spec.SecurityContext.RunAsUser), "--gid", fmt.Sprint(spec.SecurityContext.RunAsGroup),
-			"--cap-drop", "ALL", "--die-with-parent", "--dev", "/dev", "--ro-bind", "/proc", "/proc", "--clearenv", "--setenv", "PATH", "/bin",
-			"--ro-bind", testtier.Peer(t, "quorate"), "/usr/bin/quorate"}
+		args := []string{
+			"--unshare-user", "--uid", fmt.Sprint(spec.SecurityContext.RunAsUser), "--gid",
+			fmt.Sprint(spec.SecurityContext.RunAsGroup), "--cap-drop", "ALL", "--die-with-parent", "--dev", "/dev",
+			"--ro-bind", "/proc", "/proc", "--clearenv", "--setenv", "PATH", "/bin", "--ro-bind",
+			testtier.Peer(t, "quorate"), "/usr/bin/quorate",
+		}
 		for _, dir := range []string{"/bin", "/lib", "/lib64"} {
 			args = append(args, "--ro-bind-try", dir, dir)
 		}
 		for _, mount := range container.VolumeMounts {
-			args = append(args, map[bool]string{false: "--bind", true: "--ro-bind"}[mount.ReadOnly], volumes[mount.Name], mount.MountPath)
+			args = append(args, map[bool]string{false: "--bind", true: "--ro-bind"}[mount.ReadOnly],
+				volumes[mount.Name], mount.MountPath)
 		}
 		for _, dir := range share {
 			args = append(args, "--bind", dir, dir)
@@ -129,7 +139,8 @@ func (c *cluster) preparePod(object, claim string, share ...string) *pod {
 		for _, variable := range container.Env {
 			args = append(args, "--setenv", variable.Name, variable.Value)
 		}
-		return exec.Command(testtier.Peer(t, "bwrap"), slices.Concat(args, []string{"--remount-ro", "/"}, container.Command, container.Args)...)
+		return exec.Command(testtier.Peer(t, "bwrap"),
+			slices.Concat(args, []string{"--remount-ro", "/"}, container.Command, container.Args)...)
 	}
 	for _, container := range spec.InitContainers {
 		if out, err := command(container).CombinedOutput(); err != nil {
@@ -139,16 +150,22 @@ func (c *cluster) preparePod(object, claim string, share ...string) *pod {
 	return &pod{spec.Containers[0], command(spec.Containers[0])}
 }
 
-// admit checks that the API server would accept a pod of a StatefulSet or a Job. Like the controller, it adds a volume for
-// each claim template.
+// admit checks that the API server would accept a pod of a StatefulSet or a Job. Like the controller, it adds a volume
+// for each claim template.
 func (c *cluster) admit(object string) {
 	var spec map[string]any
 	c.get(object, ".spec.template.spec", &spec)
-	for name := range strings.FieldsSeq(c.kubectl("get", object, "--output", "jsonpath={.spec.volumeClaimTemplates[*].metadata.name}")) {
+	for name := range strings.FieldsSeq(c.kubectl("get", object,
+		"--output", "jsonpath={.spec.volumeClaimTemplates[*].metadata.name}")) {
 		claim := map[string]any{"name": name, "persistentVolumeClaim": map[string]any{"claimName": name}}
 		spec["volumes"] = append(spec["volumes"].([]any), claim)
 	}
-	pod, err := json.Marshal(map[string]any{"apiVersion": "v1", "kind": "Pod", "metadata": map[string]any{"name": "test"}, "spec": spec})
+	pod, err := json.Marshal(map[string]any{
+		"apiVersion": "v1",
+		"kind":       "Pod",
+		"metadata":   map[string]any{"name": "test"},
+		"spec":       spec,
+	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -188,13 +205,16 @@ func (p *pod) awaitProbes(t *testing.T) {
 	for _, port := range p.Ports {
 		ports[port.Name] = port.ContainerPort
 	}
-	for _, probe := range []struct{ Path, Port string }{p.StartupProbe.HTTPGet, p.LivenessProbe.HTTPGet, p.ReadinessProbe.HTTPGet} {
+	for _, probe := range []struct{ Path, Port string }{
+		p.StartupProbe.HTTPGet, p.LivenessProbe.HTTPGet, p.ReadinessProbe.HTTPGet,
+	} {
 		url := fmt.Sprintf("http://127.0.0.1:%d%s", ports[probe.Port], probe.Path)
 		eventually(t, func() error { return succeeds(testtier.Peer(t, "curl"), "--silent", "--fail-with-body", url) })
 	}
 }
 
-// start runs a server until the test ends, or until the caller calls stop. It logs the end of its output if the test fails.
+// start runs a server until the test ends, or until the caller calls stop. It logs the end of its output if the test
+// fails.
 func start(t *testing.T, cmd *exec.Cmd) (stop func()) {
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output

@@ -17,8 +17,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// TestHelmCharts installs, upgrades and uninstalls the charts on a real API server. It runs the containers of the stored
-// objects, until a gateway admits a device that four members have published.
+// TestHelmCharts installs, upgrades and uninstalls the charts on a real API server. It runs the containers of the
+// stored objects, until a gateway admits a device that four members have published.
 func TestHelmCharts(t *testing.T) {
 	testtier.Soak(t)
 	harness.Uses(t)
@@ -121,11 +121,13 @@ func (c *charts) installMembers() {
 	var nodes [4]*pod
 	var stop func()
 	for i, member := range members {
-		c.createSecret(member, c.path("q/orgs", member), "log.key cosigning.key block.key tls.key responder.key mldsa.key",
+		c.createSecret(member, c.path("q/orgs", member),
+			"log.key cosigning.key block.key tls.key responder.key mldsa.key",
 			c.path("q/genesis.block"))
 		c.mustApply(member, "member", "secret="+member, "task=init",
 			"--set-json=config="+string(read(t, c.path("q/members", member, "node.json"))),
-			"config.peers.ca-a="+peers[0], "config.peers.ca-b="+peers[1], "config.peers.ca-c="+peers[2], "config.peers.ca-d="+peers[3],
+			"config.peers.ca-a="+peers[0], "config.peers.ca-b="+peers[1], "config.peers.ca-c="+peers[2],
+			"config.peers.ca-d="+peers[3],
 			"config.listen=:"+port(clients[i]), "config.listen_peers=:"+port(peers[i]), "config.monitor="+monitors[i])
 		nodes[i], stop = create(member, "init")
 		c.nodes = append(c.nodes, "http://"+clients[i])
@@ -148,7 +150,8 @@ func (c *charts) installMembers() {
 func (c *charts) installService() {
 	t, dir := c.t, c.path("service")
 	addresses, database := freeAddresses(t, 4), storetest.Postgres(t)
-	run(t, "quorate", "serve", "init", "--dir", dir, "--org", "op-one", "--database", database, "--admin-listen", addresses[0],
+	run(t, "quorate", "serve", "init", "--dir", dir, "--org", "op-one", "--database", database,
+		"--admin-listen", addresses[0],
 		"--signer", c.path("q/orgs/op-one/admin-1.key"), "--signer", c.path("q/orgs/op-one/admin-2.key"),
 		"--listen", ":"+port(addresses[1]), "--http-listen", ":"+port(addresses[2]),
 		"--url", "https://localhost:"+port(addresses[1]), "--http-url", "http://localhost:"+port(addresses[2]))
@@ -194,7 +197,8 @@ config:
   monitor: %s
   tls: {certificate: tls.crt, key: tls.key}
   rules: [{vendors: [acme-cells]}]
-  tls_proxies: [{listen: ":%s", backend: "%s"}]`, c.nodes[0], addresses[0], port(addresses[1]), strings.TrimPrefix(c.nodes[0], "http://"))))
+  tls_proxies: [{listen: ":%s", backend: "%s"}]`,
+		c.nodes[0], addresses[0], port(addresses[1]), strings.TrimPrefix(c.nodes[0], "http://"))))
 	c.mustApply("gateway", "gateway", "replicas=2")
 	gateway := c.preparePod("statefulset/gateway", t.TempDir())
 	start(t, gateway.cmd)
@@ -204,7 +208,8 @@ config:
 	run(t, "quorate", "device", "new", "--org", "acme-cells", "--serial", "ACME-000001", "--out", c.path("cell"))
 	run(t, "quorate", "cert", "submit", "--signer", c.path("q/orgs/acme-cells/line.key"), c.path("cell/cert.pem"))
 	eventually(t, func() error {
-		return succeeds("curl", "-fsS", "--cacert", c.path("tls.crt"), "--cert", c.path("cell/cert.pem"), "--key", c.path("cell/key.pem"),
+		return succeeds("curl", "-fsS", "--cacert", c.path("tls.crt"), "--cert", c.path("cell/cert.pem"),
+			"--key", c.path("cell/key.pem"),
 			"https://localhost:"+port(addresses[1])+"/readyz")
 	})
 }
@@ -212,7 +217,8 @@ config:
 // checkRefusals checks that a member gets only one pod, and that the charts explain wrong values.
 func (c *charts) checkRefusals() {
 	var modes []string
-	if c.get("persistentvolumeclaim/quorate-ca-a", ".spec.accessModes", &modes); !slices.Equal(modes, []string{"ReadWriteOncePod"}) {
+	if c.get("persistentvolumeclaim/quorate-ca-a", ".spec.accessModes", &modes); !slices.Equal(modes,
+		[]string{"ReadWriteOncePod"}) {
 		c.t.Errorf("a member's volume has the access modes %q", modes)
 	}
 	for _, tt := range []struct{ release, chart, values, want string }{
@@ -224,7 +230,8 @@ func (c *charts) checkRefusals() {
 		{"operator", "service", "config.https.listen=", "set config.https.listen"},
 		{"gateway", "gateway", "secret=", "set secret"},
 	} {
-		if err := c.apply(tt.release, tt.chart, strings.Fields(tt.values)...); err == nil || !strings.Contains(err.Error(), tt.want) {
+		err := c.apply(tt.release, tt.chart, strings.Fields(tt.values)...)
+		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			c.t.Errorf("the chart %s with %s: got %v, want an error with %q", tt.chart, tt.values, err, tt.want)
 		}
 	}

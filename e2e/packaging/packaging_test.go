@@ -100,15 +100,18 @@ func checkUnit(t *testing.T, root, program string) {
 	}
 	_, user, _ := strings.Cut(unit, "\nUser=")
 	user, _, _ = strings.Cut(user, "\n")
-	if users := read(t, filepath.Join(root, "usr/lib/sysusers.d/quorate.conf")); !strings.Contains(string(users), "u "+user+" ") {
+	users := read(t, filepath.Join(root, "usr/lib/sysusers.d/quorate.conf"))
+	if !strings.Contains(string(users), "u "+user+" ") {
 		t.Errorf("the package does not create the user %q", user)
 	}
 	moved := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(moved, []byte(strings.Replace(unit, "ExecStart=", "ExecStart="+root, 1)), 0o644); err != nil {
+	err := os.WriteFile(moved, []byte(strings.Replace(unit, "ExecStart=", "ExecStart="+root, 1)), 0o644)
+	if err != nil {
 		t.Fatal(err)
 	}
 	// systemd-analyze warns about an unknown setting, but still succeeds.
-	if out := run(t, testtier.Peer(t, "systemd-analyze"), "verify", "--man=no", "--recursive-errors=no", moved); out != "" {
+	if out := run(t, testtier.Peer(t, "systemd-analyze"), "verify",
+		"--man=no", "--recursive-errors=no", moved); out != "" {
 		t.Error(out)
 	}
 }
@@ -131,7 +134,8 @@ func TestDashboard(t *testing.T) {
 	if err := os.WriteFile(file, []byte(rules), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if out := run(t, testtier.Peer(t, "promtool"), "check", "rules", "--lint=none", file); strings.Contains(out, " 0 rules") {
+	out := run(t, testtier.Peer(t, "promtool"), "check", "rules", "--lint=none", file)
+	if strings.Contains(out, " 0 rules") {
 		t.Errorf("the dashboard has no queries:\n%s", out)
 	}
 }

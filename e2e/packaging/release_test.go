@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 )
 
-// TestVersion checks that the programs, the charts and the changelog have the same version. TestDebianPackage checks the
-// package, and with it the Makefile.
+// TestVersion checks that the programs, the charts and the changelog have the same version. TestDebianPackage checks
+// the package, and with it the Makefile.
 func TestVersion(t *testing.T) {
 	harness.Uses(t)
 	for _, program := range []string{"quorate", "quorate-node", "quorate-gateway", "quorate-scenarios"} {

@@ -35,7 +35,8 @@ func TestSystemd(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "unshare", "--mount", "--cgroup", "--pid", "--fork", "--mount-proc", "bash", "testdata/boot.sh", dir)
+	cmd := exec.CommandContext(ctx, "unshare", "--mount", "--cgroup", "--pid", "--fork", "--mount-proc", "bash",
+		"testdata/boot.sh", dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(cgroup.Fd())}
 	cmd.Cancel = func() error { return os.WriteFile(filepath.Join(cgroup.Name(), "cgroup.kill"), []byte("1"), 0) }
 	console, err := cmd.CombinedOutput()

@@ -46,7 +46,8 @@ func main() {
 	var chosen []bug
 	for i, b := range bugs {
 		switch {
-		case *only != "" && *only != b.name, *in != "" && !slices.Contains(strings.Split(*in, ","), b.file), *only == "" && uint(i)%max(*parts, 1) != *part:
+		case *only != "" && *only != b.name, *in != "" && !slices.Contains(strings.Split(*in, ","), b.file),
+			*only == "" && uint(i)%max(*parts, 1) != *part:
 		case *list:
 			fmt.Printf("%-24s %s\n", b.name, b.promise)
 		default:
@@ -128,7 +129,8 @@ func (b *bug) try(root string) (string, error) {
 	cmd := exec.Command("go", "test", "-tags=e2e", "-vet=off", "-short", "-count=1", "-timeout", timeout, "-json",
 		"-run", b.run, "./"+b.pkg)
 	// GOFLAGS also applies the overlay to binaries that the test builds. QUORATE_LONG enables the soak-only tests.
-	cmd.Env = append(os.Environ(), "QUORATE_LONG=1", "GOFLAGS="+strings.TrimSpace(os.Getenv("GOFLAGS")+" -overlay="+overlay))
+	cmd.Env = append(os.Environ(), "QUORATE_LONG=1",
+		"GOFLAGS="+strings.TrimSpace(os.Getenv("GOFLAGS")+" -overlay="+overlay))
 	return firstFailure(cmd)
 }
 

@@ -73,7 +73,9 @@ func loadModule(t *testing.T) *module {
 	}
 	m := &module{root: root, fset: token.NewFileSet(), files: map[string][]*ast.File{}, tests: map[string][]string{}}
 	exports := map[string]string{}
-	m.imports = importer.ForCompiler(m.fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
+	m.imports = importer.ForCompiler(m.fset, "gc", func(path string) (io.ReadCloser, error) {
+		return os.Open(exports[path])
+	})
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
 		var p struct {
 			ImportPath, Dir, Export            string

@@ -31,7 +31,8 @@ func newKeyFor(t *testing.T, cert string) *ecdsa.PrivateKey {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(cert+".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600); err != nil {
+	if err := os.WriteFile(cert+".key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	return k
@@ -64,7 +65,9 @@ func (w *world) registeredCA() (*x509.Certificate, crypto.Signer) {
 		return w.ca, w.caKey
 	}
 	w.ca, w.caKey = newCA(w.t, w.caFile())
-	w.must("org ca register", append([]string{"--key", w.caFile() + ".key", "--namespace", "ACME-", "--namespace", "acme-cells.example"}, w.admins(w.caFile())...)...)
+	w.must("org ca register",
+		append([]string{"--key", w.caFile() + ".key", "--namespace", "ACME-", "--namespace", "acme-cells.example"},
+			w.admins(w.caFile())...)...)
 	return w.ca, w.caKey
 }
 
@@ -72,8 +75,15 @@ func (w *world) registeredCA() (*x509.Certificate, crypto.Signer) {
 func newCA(t *testing.T, path string) (*x509.Certificate, crypto.Signer) {
 	t.Helper()
 	key := newKeyFor(t, path)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Acme CA " + filepath.Base(path)}, IsCA: true, BasicConstraintsValid: true,
-		KeyUsage: x509.KeyUsageCertSign, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0)}
+	template := &x509.Certificate{
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: "Acme CA " + filepath.Base(path)},
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+		NotBefore:             time.Now().Add(-time.Hour),
+		NotAfter:              time.Now().AddDate(1, 0, 0),
+	}
 	return certify(t, path, template, template, key.Public(), key), key
 }
 
@@ -83,9 +93,14 @@ func (w *world) newIssuedCert() string {
 	parent, by := w.registeredCA()
 	w.serial++
 	path := filepath.Join(w.dir, fmt.Sprintf("issued-%d.pem", w.serial))
-	template := &x509.Certificate{SerialNumber: big.NewInt(int64(w.serial)), Subject: pkix.Name{SerialNumber: fmt.Sprintf("ACME-%d", w.serial)},
-		DNSNames: []string{fmt.Sprintf("acme-%d.acme-cells.example", w.serial)}, KeyUsage: x509.KeyUsageDigitalSignature,
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(0, 1, 0)}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(int64(w.serial)),
+		Subject:      pkix.Name{SerialNumber: fmt.Sprintf("ACME-%d", w.serial)},
+		DNSNames:     []string{fmt.Sprintf("acme-%d.acme-cells.example", w.serial)},
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		NotBefore:    time.Now().Add(-time.Hour),
+		NotAfter:     time.Now().AddDate(0, 1, 0),
+	}
 	certify(w.t, path, template, parent, newKeyFor(w.t, path).Public(), by)
 	return path
 }

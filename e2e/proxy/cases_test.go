@@ -60,7 +60,8 @@ func (v *commandCase) readOnly() bool {
 
 // commandCases returns at least one case for every command that talks to a node.
 func commandCases() []commandCase {
-	return slices.Concat(publishCases(), relyCases(), followCases(), lifecycleCases(), govCases(), ruleCases(), channelCases(), registryCases(), evidenceCases())
+	return slices.Concat(publishCases(), relyCases(), followCases(), lifecycleCases(), govCases(), ruleCases(),
+		channelCases(), registryCases(), evidenceCases())
 }
 
 // statusExits returns a check that "quorate cert status" exits with the given code for the certificate.
@@ -80,7 +81,8 @@ func entryContains(fields func(w *world, subject string) []string) func(w *world
 			return false
 		}
 		var page wire.Events
-		if err := json.Unmarshal(w.get("/v1/main/events?from=%s&wait=0", indexes[len(indexes)-1][1]), &page); err != nil || len(page.Events) == 0 {
+		err := json.Unmarshal(w.get("/v1/main/events?from=%s&wait=0", indexes[len(indexes)-1][1]), &page)
+		if err != nil || len(page.Events) == 0 {
 			return false
 		}
 		var event wire.Event
@@ -177,11 +179,17 @@ func publishCases() []commandCase {
 	change := []string{"channel", "records", "receipts", "transactions", "many statuses"}
 	line := func(w *world, c string) []string { return w.line(c) }
 	return []commandCase{
-		{"cert submit", "cert submit", (*world).device, line, []string{"channel", "transactions", "receipts", "many receipts"}, false, statusExits(cli.ExitYes)},
-		{"submit again", "cert submit", (*world).published, line, []string{"channel", "transactions", "receipts", "certificates", "many receipts", "many statuses"}, false, statusExits(cli.ExitYes)},
-		{"submit by a CA", "cert submit", (*world).newIssuedCert, (*world).submitByCAArgs, []string{"channel", "transactions", "receipts", "many receipts"}, true, statusExits(cli.ExitYes)},
+		{"cert submit", "cert submit", (*world).device, line,
+			[]string{"channel", "transactions", "receipts", "many receipts"}, false, statusExits(cli.ExitYes)},
+		{"submit again", "cert submit", (*world).published, line,
+			[]string{"channel", "transactions", "receipts", "certificates", "many receipts", "many statuses"}, false,
+			statusExits(cli.ExitYes)},
+		{"submit by a CA", "cert submit", (*world).newIssuedCert, (*world).submitByCAArgs,
+			[]string{"channel", "transactions", "receipts", "many receipts"}, true, statusExits(cli.ExitYes)},
 		{"cert revoke", "cert revoke", (*world).published, (*world).admins, change, false, statusExits(cli.ExitNo)},
-		{"revoke by the key alone", "cert revoke", (*world).publishWithKeys, func(_ *world, c string) []string { return []string{"--signer", keyFileOf(c)} },
+		{"revoke by the key alone", "cert revoke", (*world).publishWithKeys, func(_ *world, c string) []string {
+			return []string{"--signer", keyFileOf(c)}
+		},
 			[]string{"channel", "receipts", "transactions", "records", "history"}, true, statusExits(cli.ExitNo)},
 		{"cert suspend", "cert suspend", (*world).published, line, change, true, statusExits(cli.ExitNo)},
 		{"cert resume", "cert resume", (*world).suspended, (*world).admins, change, true, statusExits(cli.ExitYes)},

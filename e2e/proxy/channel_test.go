@@ -48,8 +48,11 @@ func channelCases() []commandCase {
 		{"channel create", "channel create", (*world).newSpec, func(w *world, spec string) []string {
 			return main(w, createArgs(spec, spec+".made")...)
 		}, known, true, nil},
-		{"channel propose", "channel propose", (*world).unproposedChannel, sign, []string{"channel", "records", "entries", "receipts", "transactions"}, true, entryContains((*world).channelFields)},
-		{"channel announce", "channel announce", (*world).runningChannel, sign, []string{"channel", "receipts", "transactions"}, true, entryContains((*world).channelFields)},
+		{"channel propose", "channel propose", (*world).unproposedChannel, sign,
+			[]string{"channel", "records", "entries", "receipts", "transactions"}, true,
+			entryContains((*world).channelFields)},
+		{"channel announce", "channel announce", (*world).runningChannel, sign,
+			[]string{"channel", "receipts", "transactions"}, true, entryContains((*world).channelFields)},
 		{"channel list", "channel list", (*world).runningChannel, noArgs, []string{"records", "receipts"}, true, nil},
 		{"channel proof", "channel proof", (*world).runningChannel, func(_ *world, dir string) []string {
 			return []string{"--out", dir + ".channel", filepath.Base(dir)}
@@ -91,7 +94,8 @@ func createArgs(spec, out string) []string {
 
 // sameDraft reports whether the output matches a draft made with the honest node, apart from its random ids.
 func (w *world) sameDraft(spec, out string) bool {
-	code, honest := w.run(w.node, "channel draft", "--main", filepath.Join(w.dir, bootstrap.GenesisName), "--genesis", spec, "--keys", spec+".node/public", "--out", spec+".new")
+	code, honest := w.run(w.node, "channel draft", "--main", filepath.Join(w.dir, bootstrap.GenesisName),
+		"--genesis", spec, "--keys", spec+".node/public", "--out", spec+".new")
 	id := regexp.MustCompile(`(?m)^(id|fingerprint) .*$|; (id:|member set: SHA-256) \w+`)
 	return code == cli.ExitYes && id.ReplaceAllString(out, "") == id.ReplaceAllString(honest, "")
 }
@@ -190,11 +194,14 @@ func TestProxyLiesAboutChannels(t *testing.T) {
 	w.expect("announcement before approval", alterByClass(map[string]func(*answer){"transactions": func(a *answer) {
 		var result map[string]any
 		if json.Unmarshal(a.body, &result) == nil {
-			result["log_index"], result["verdicts"] = 1, []any{map[string]any{"code": 0, "reason": "accepted", "log_index": 2}}
+			result["log_index"], result["verdicts"] = 1, []any{
+				map[string]any{"code": 0, "reason": "accepted", "log_index": 2},
+			}
 			a.body, _ = json.Marshal(result)
 			a.status = 200
 		}
-	}}), refused, "channel announce", "--signer", w.governance("ca-a"), filepath.Join(w.createChannel(w.newSpec()), channel.ProposalName))
+	}}), refused, "channel announce", "--signer", w.governance("ca-a"),
+		filepath.Join(w.createChannel(w.newSpec()), channel.ProposalName))
 
 	dir := w.runningChannel()
 	for name, lie := range map[string]func(c *ledger.FurtherChannel){
@@ -206,7 +213,9 @@ func TestProxyLiesAboutChannels(t *testing.T) {
 		"log index beyond the log": func(c *ledger.FurtherChannel) { c.Restated = 1 << 40 },
 		"consent missing":          func(c *ledger.FurtherChannel) { c.Consents = c.Consents[1:] },
 	} {
-		h := alterByClass(map[string]func(*answer){"records": rewriteRecord(func(_ *string, c *ledger.FurtherChannel) { lie(c) })})
+		h := alterByClass(map[string]func(*answer){
+			"records": rewriteRecord(func(_ *string, c *ledger.FurtherChannel) { lie(c) }),
+		})
 		w.expect(name, h, refused, "channel list")
 		w.expect(name, h, refused, "channel proof", "--out", dir+".channel", filepath.Base(dir))
 	}
@@ -235,14 +244,16 @@ func TestProxyHidesChannel(t *testing.T) {
 	lies := map[string]func(*wire.Records){
 		"no channel": func(p *wire.Records) { p.Records = []wire.Record{} },
 		"a wrong channel": func(p *wire.Records) {
-			p.Records[0].Value = strings.Replace(p.Records[0].Value, hex.EncodeToString([]byte(channel)), hex.EncodeToString([]byte("x"+channel[1:])), 1)
+			p.Records[0].Value = strings.Replace(p.Records[0].Value, hex.EncodeToString([]byte(channel)),
+				hex.EncodeToString([]byte("x"+channel[1:])), 1)
 		},
 	}
 	for name, lie := range lies {
 		ask(cli.ExitYes, "good on the main channel, node reports "+name, lie)
 	}
-	w.must("org key register", append([]string{"--channel", channel, "--org", "acme-cells", "--namespace", "serial:ACME-",
-		"--namespace", "dns:acme-cells.example"}, w.admins(filepath.Join(w.dir, "orgs/acme-cells/line.key"))...)...)
+	w.must("org key register",
+		append([]string{"--channel", channel, "--org", "acme-cells", "--namespace", "serial:ACME-",
+			"--namespace", "dns:acme-cells.example"}, w.admins(filepath.Join(w.dir, "orgs/acme-cells/line.key"))...)...)
 	w.must("cert submit", append([]string{"--channel", channel}, w.line(cert)...)...)
 	w.must("cert revoke", append([]string{"--channel", channel}, w.admins(cert)...)...)
 	for name, lie := range lies {

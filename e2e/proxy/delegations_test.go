@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 )
 
-// TestProxyDropsDelegation checks that "org ca responders" detects a node that acknowledges a responder certificate without
-// storing it. It covers a node with no certificate from the CA, and one with an earlier certificate.
+// TestProxyDropsDelegation checks that "org ca responders" detects a node that acknowledges a responder certificate
+// without storing it. It covers a node with no certificate from the CA, and one with an earlier certificate.
 func TestProxyDropsDelegation(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)

@@ -30,7 +30,9 @@ func TestFailoverToHonestNode(t *testing.T) {
 					return body
 				}, func() {
 					code, out := w.run(w.proxy, v.command, append([]string{"--node", w.node}, v.args(w, cert)...)...)
-					if code != cli.ExitYes && v.command != "audit follow" && v.command != "org ca responders" && v.command != "policy responders" { // These commands need every node that is named.
+					// These commands need every node that is named.
+					if code != cli.ExitYes && v.command != "audit follow" && v.command != "org ca responders" &&
+						v.command != "policy responders" {
 						t.Errorf("%s, %s %s: exit %d\n%s", v.name, kind, b.name, code, out)
 					}
 				})

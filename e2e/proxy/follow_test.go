@@ -13,8 +13,12 @@ import (
 // followCases returns the cases for the commands that follow and audit the log.
 func followCases() []commandCase {
 	return []commandCase{
-		{"follow", "audit log", (*world).published, func(*world, string) []string { return []string{"--once", "--from-index", "3"} }, []string{"events", "tiles"}, false, nil},
-		{"audit follow", "audit follow", (*world).newAuditDir, func(w *world, dir string) []string { return []string{"--once", "--dir", remove(w.t, dir)} },
+		{"follow", "audit log", (*world).published,
+			func(*world, string) []string { return []string{"--once", "--from-index", "3"} },
+			[]string{"events", "tiles"}, false, nil},
+		{"audit follow", "audit follow", (*world).newAuditDir, func(w *world, dir string) []string {
+			return []string{"--once", "--dir", remove(w.t, dir)}
+		},
 			[]string{"checkpoint", "tiles", "ocsp", "status"}, true, (*world).auditMatches},
 	}
 }
@@ -31,5 +35,6 @@ func (w *world) auditMatches(_, out string) bool {
 	if err := json.Unmarshal(w.get("/v1/main/"), &h); err != nil {
 		w.t.Fatal(err)
 	}
-	return strings.Contains(out, "No alarm is open.") && strings.Contains(out, fmt.Sprintf("Audited log       %d entries, root %s\n", h.Size, h.Root))
+	return strings.Contains(out, "No alarm is open.") &&
+		strings.Contains(out, fmt.Sprintf("Audited log       %d entries, root %s\n", h.Size, h.Root))
 }

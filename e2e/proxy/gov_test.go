@@ -18,13 +18,21 @@ import (
 func govCases() []commandCase {
 	vote := []string{"channel", "proposals", "records", "entries", "receipts", "transactions"}
 	return []commandCase{
-		{"gov propose", "gov propose", (*world).newProposalFile, (*world).proposeArgs, []string{"channel", "records", "entries", "receipts", "transactions"}, true, entryContains((*world).proposalFields)},
-		{"gov approve", "gov approve", (*world).newProposal, (*world).voteArgs, vote, false, proposalShows("ca-a: approve")},
-		{"gov reject", "gov reject", (*world).newProposal, (*world).voteArgs, vote, true, proposalShows("ca-a: reject")},
-		{"gov abstain", "gov abstain", (*world).approvedProposal, (*world).voteArgs, vote, true, proposalShows("ca-a: abstain")},
-		{"gov withdraw", "gov withdraw", (*world).newProposal, (*world).voteArgs, []string{"channel", "receipts", "transactions"}, true, proposalShows("withdrawn")},
-		{"gov show", "gov show", (*world).approvedProposal, plain, []string{"proposals", "records", "entries", "receipts"}, false, (*world).sameProposalOutput},
-		{"gov list", "gov list", (*world).approvedProposal, noArgs, []string{"proposals", "records", "entries"}, true, nil},
+		{"gov propose", "gov propose", (*world).newProposalFile, (*world).proposeArgs,
+			[]string{"channel", "records", "entries", "receipts", "transactions"}, true,
+			entryContains((*world).proposalFields)},
+		{"gov approve", "gov approve", (*world).newProposal, (*world).voteArgs, vote, false,
+			proposalShows("ca-a: approve")},
+		{"gov reject", "gov reject", (*world).newProposal, (*world).voteArgs, vote, true,
+			proposalShows("ca-a: reject")},
+		{"gov abstain", "gov abstain", (*world).approvedProposal, (*world).voteArgs, vote, true,
+			proposalShows("ca-a: abstain")},
+		{"gov withdraw", "gov withdraw", (*world).newProposal, (*world).voteArgs,
+			[]string{"channel", "receipts", "transactions"}, true, proposalShows("withdrawn")},
+		{"gov show", "gov show", (*world).approvedProposal, plain,
+			[]string{"proposals", "records", "entries", "receipts"}, false, (*world).sameProposalOutput},
+		{"gov list", "gov list", (*world).approvedProposal, noArgs, []string{"proposals", "records", "entries"}, true,
+			nil},
 		{"gov member change", "gov member change", (*world).newMemberKeys, func(w *world, keys string) []string {
 			return []string{"--rotate", "ca-b", "--keys", keys, "--out", keys + ".next"}
 		}, []string{"records", "entries", "epoch"}, true, nil},
@@ -43,7 +51,8 @@ func proposalShows(vote string) func(w *world, logIndex, out string) bool {
 // its id, because a node can withhold the proof of its name.
 func (w *world) sameProposalOutput(logIndex, out string) bool {
 	code, honest := w.run(w.node, "gov show", logIndex)
-	return code == cli.ExitYes && withoutTimes(strings.ReplaceAll(out, w.org("op-one"), "op-one")) == withoutTimes(honest)
+	return code == cli.ExitYes &&
+		withoutTimes(strings.ReplaceAll(out, w.org("op-one"), "op-one")) == withoutTimes(honest)
 }
 
 func (w *world) governance(member string) string {
@@ -69,7 +78,9 @@ func (w *world) newProposalFile() string {
 	w.t.Helper()
 	w.withdrawAll()
 	w.serial++
-	return w.write(fmt.Sprintf("motion-%d", w.serial), fmt.Sprintf(`{"operations": [{"namespace": {"owner": "op-one", "type": "dns", "value": "m%d.op-one.example"}}]}`, w.serial))
+	return w.write(fmt.Sprintf("motion-%d", w.serial),
+		fmt.Sprintf(`{"operations": [{"namespace": {"owner": "op-one", "type": "dns", "value": `+
+			`"m%d.op-one.example"}}]}`, w.serial))
 }
 
 func (w *world) withdrawAll() {
@@ -156,16 +167,24 @@ func TestProxyLiesAboutProposals(t *testing.T) {
 	}{
 		{"another proposal", open, func(p *wire.ProposalPage) { *p = other }},
 		{"altered title", open, func(p *wire.ProposalPage) { p.Proposal.Proposal.Title = "Free beer" }},
-		{"operations of another proposal", open, func(p *wire.ProposalPage) { p.Proposal.Proposal.Operations = other.Proposal.Proposal.Operations }},
-		{"receipt of another proposal", open, func(p *wire.ProposalPage) { p.Proposal.Receipt = other.Proposal.Receipt }},
+		{"operations of another proposal", open, func(p *wire.ProposalPage) {
+			p.Proposal.Proposal.Operations = other.Proposal.Proposal.Operations
+		}},
+		{"receipt of another proposal", open, func(p *wire.ProposalPage) {
+			p.Proposal.Receipt = other.Proposal.Receipt
+		}},
 		{"inverted vote", open, func(p *wire.ProposalPage) { p.Votes[0].Vote.Choice = "reject" }},
-		{"vote attributed to another member", open, func(p *wire.ProposalPage) { p.Votes[0].Vote.Members = []uint64{4} }},
+		{"vote attributed to another member", open, func(p *wire.ProposalPage) {
+			p.Votes[0].Vote.Members = []uint64{4}
+		}},
 		{"votes on another proposal", open, func(p *wire.ProposalPage) { p.Votes = page(later).Votes }},
 		{"duplicate vote", open, func(p *wire.ProposalPage) { p.Votes = append(p.Votes, p.Votes[0]) }},
 		{"open, reported as in effect", open, func(p *wire.ProposalPage) { p.Status.State = "in-force" }},
 		{"open, reported as rejected", open, func(p *wire.ProposalPage) { p.Status.State = "rejected" }},
 		{"withdrawn without an entry", open, func(p *wire.ProposalPage) { p.Status.State = "withdrawn" }},
-		{"vote presented as a withdrawal", open, func(p *wire.ProposalPage) { p.Status.State, p.Withdrawal = "withdrawn", &p.Votes[0] }},
+		{"vote presented as a withdrawal", open, func(p *wire.ProposalPage) {
+			p.Status.State, p.Withdrawal = "withdrawn", &p.Votes[0]
+		}},
 		{"withdrawn by an undecided proposal", open, func(p *wire.ProposalPage) {
 			if fmt.Sprint(p.Proposal.LogIndex) == open {
 				by := page(stop).Proposal
@@ -176,7 +195,9 @@ func TestProxyLiesAboutProposals(t *testing.T) {
 		{"approved, reported as rejected", decided, func(p *wire.ProposalPage) { p.Status.State = "rejected" }},
 		{"decided by too few votes", decided, func(p *wire.ProposalPage) { p.Votes = p.Votes[2:] }},
 		{"votes out of order", decided, func(p *wire.ProposalPage) { slices.Reverse(p.Votes) }},
-		{"withdrawal of another proposal", withdrawn, func(p *wire.ProposalPage) { p.Withdrawal = page(alike).Withdrawal }},
+		{"withdrawal of another proposal", withdrawn, func(p *wire.ProposalPage) {
+			p.Withdrawal = page(alike).Withdrawal
+		}},
 	} {
 		w.traffic.withHook(func(kind string, body []byte, a *answer) []byte {
 			if kind == "proposals" && a != nil {

@@ -14,17 +14,23 @@ import (
 func lifecycleCases() []commandCase {
 	step := []string{"channel", "records", "receipts", "history", "transactions"}
 	return []commandCase{
-		{"transfer", "device transfer", (*world).published, (*world).transferArgs, step, true, historyEndsWith("held by op-one")},
-		{"accept", "device accept", (*world).offered, (*world).acceptArgs, append(step, "devices", "many receipts"), true, historyEndsWith("held by op-one")},
+		{"transfer", "device transfer", (*world).published, (*world).transferArgs, step, true,
+			historyEndsWith("held by op-one")},
+		{"accept", "device accept", (*world).offered, (*world).acceptArgs, append(step, "devices", "many receipts"),
+			true, historyEndsWith("held by op-one")},
 		{"claim", "device activate", (*world).transferred, func(w *world, c string) []string {
 			return append(w.operator(), "--key", keyFileOf(c), c)
 		}, step, true, historyEndsWith("held by op-one; activated at log index")},
-		{"return", "device return", (*world).transferred, func(w *world, c string) []string { return append(w.operator(), c) }, step, true,
+		{"return", "device return", (*world).transferred, func(w *world, c string) []string {
+			return append(w.operator(), c)
+		}, step, true,
 			historyEndsWith("held by acme-cells, its owner")},
-		{"retire", "device retire", (*world).published, (*world).admins, step, true, historyEndsWith("held by acme-cells, its owner; retired")},
-		{"rekey", "device rekey", (*world).publishWithKeys, (*world).rekeyArgs, step, true, func(w *world, cert, _ string) bool {
-			return statusExits(cli.ExitNo)(w, cert, "") && statusExits(cli.ExitYes)(w, nextCertOf(cert), "")
-		}},
+		{"retire", "device retire", (*world).published, (*world).admins, step, true,
+			historyEndsWith("held by acme-cells, its owner; retired")},
+		{"rekey", "device rekey", (*world).publishWithKeys, (*world).rekeyArgs, step,
+			true, func(w *world, cert, _ string) bool {
+				return statusExits(cli.ExitNo)(w, cert, "") && statusExits(cli.ExitYes)(w, nextCertOf(cert), "")
+			}},
 	}
 }
 
@@ -55,7 +61,8 @@ func (w *world) publishWithKeys() string {
 }
 
 func (w *world) rekeyArgs(cert string) []string {
-	return w.line("--signer", keyFileOf(cert), "--new-cert", nextCertOf(cert), "--new-key", keyFileOf(nextCertOf(cert)), cert)
+	return w.line("--signer", keyFileOf(cert), "--new-cert", nextCertOf(cert), "--new-key", keyFileOf(nextCertOf(cert)),
+		cert)
 }
 
 // transferred returns the certificate of a device that was transferred to an operator.

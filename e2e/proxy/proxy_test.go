@@ -137,7 +137,8 @@ func newWorld(t *testing.T, members int) *world {
 	t.Cleanup(p.Close)
 	w.proxy = p.URL
 	// Once a submission has succeeded there is a leader, so later commands do not need to wait for an election.
-	if code, out := run(append([]string{"cert", "submit", "--node", w.node, "--policy", filepath.Join(w.dir, bootstrap.PolicyName)}, w.line(w.device())...)...); code != cli.ExitYes {
+	if code, out := run(append([]string{"cert", "submit", "--node", w.node, "--policy", filepath.Join(w.dir,
+		bootstrap.PolicyName)}, w.line(w.device())...)...); code != cli.ExitYes {
 		t.Fatalf("quorate cert submit: exit %d\n%s", code, out)
 	}
 	return w
@@ -163,7 +164,11 @@ func (i *interceptor) forward(rw http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	defer resp.Body.Close()
-	a := &answer{path: r.URL.Path, status: resp.StatusCode, header: http.Header{"Content-Type": resp.Header["Content-Type"]}}
+	a := &answer{
+		path:   r.URL.Path,
+		status: resp.StatusCode,
+		header: http.Header{"Content-Type": resp.Header["Content-Type"]},
+	}
 	a.body, _ = io.ReadAll(resp.Body)
 	if h != nil {
 		h(kind, body, a)
@@ -233,7 +238,10 @@ func (w *world) admins(cert string) []string {
 // transferArgs returns the arguments of a transfer to op-one that both parties sign.
 func (w *world) transferArgs(cert string) []string {
 	operator := filepath.Join(w.dir, "orgs", "op-one")
-	return append([]string{"--to", "op-one", "--signer", filepath.Join(operator, "admin-1.key"), "--signer", filepath.Join(operator, "admin-2.key")}, w.admins(cert)...)
+	return append([]string{
+		"--to", "op-one", "--signer", filepath.Join(operator, "admin-1.key"), "--signer",
+		filepath.Join(operator, "admin-2.key"),
+	}, w.admins(cert)...)
 }
 
 func (w *world) line(certs ...string) []string {
@@ -279,7 +287,9 @@ func (w *world) newProposal() string {
 		w.run(w.node, "gov withdraw", w.voteArgs(w.lastProposal)...) // This fails if the proposal is decided.
 	}
 	w.serial++
-	file := w.write("proposal.json", fmt.Sprintf(`{"operations": [{"namespace": {"owner": "op-one", "type": "dns", "value": "n%d.op-one.example"}}]}`, w.serial))
+	file := w.write("proposal.json",
+		fmt.Sprintf(`{"operations": [{"namespace": {"owner": "op-one", "type": "dns", "value": `+
+			`"n%d.op-one.example"}}]}`, w.serial))
 	out := w.must("gov propose", "--signer", w.governance("ca-a"), "--title", "a name", file)
 	w.lastProposal = strings.Fields(out)[3]
 	return w.lastProposal
@@ -326,7 +336,8 @@ func TestProxyUnaltered(t *testing.T) {
 	for _, v := range commandCases() {
 		subject := v.prepare(w)
 		w.traffic.withHook(nil, func() {
-			if code, out := w.run(w.proxy, v.command, v.args(w, subject)...); code != cli.ExitYes || !v.outputIsTrue(w, subject, out) {
+			code, out := w.run(w.proxy, v.command, v.args(w, subject)...)
+			if code != cli.ExitYes || !v.outputIsTrue(w, subject, out) {
 				t.Errorf("%s: exit %d, want 0 and output that the honest node confirms\n%s", v.name, code, out)
 			}
 		})
@@ -426,7 +437,11 @@ func TestProxyFlipsBits(t *testing.T) {
 	testtier.Soak(t)
 	t.Parallel()
 	w := newWorld(t, 2)
-	partlyUnverified := []string{"transactions", "records", "certificates", "many statuses", "certificate history", "history", "proposals", "ocsp", "entries", "events", "delegations"} // These classes have unverified parts:
+	// These classes have unverified parts:
+	partlyUnverified := []string{
+		"transactions", "records", "certificates", "many statuses", "certificate history", "history", "proposals",
+		"ocsp", "entries", "events", "delegations",
+	}
 	// the mapping of statuses to proofs; the parts of a history or proposal that have no proof; the
 	// unsigned parts of an OCSP response; the genesis entry apart from the member set; the feed's descriptions of its
 	// entries; and the expiry of a responder certificate.
@@ -472,7 +487,8 @@ func TestProxyFlipsBits(t *testing.T) {
 						t.Errorf("%s, position %d of %d in %s: exit 0\n%s", v.name, i, positions, kind, out)
 					}
 					if !v.outputIsTrue(w, subject, out) {
-						t.Errorf("%s, position %d of %d in %s: exit 0 with false output\n%s", v.name, i, positions, kind, out)
+						t.Errorf("%s, position %d of %d in %s: exit 0 with false output\n%s",
+							v.name, i, positions, kind, out)
 					}
 				})
 			}

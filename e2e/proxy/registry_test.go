@@ -16,46 +16,60 @@ import (
 // registryCases returns the cases for the commands that manage organisations, namespaces, line keys and CAs.
 func registryCases() []commandCase {
 	signed := []string{"channel", "records", "many receipts", "receipts", "transactions"}
-	withoutRecords := []string{"channel", "receipts", "transactions"} // These commands use the key's id and read no records.
+	// These commands use the key's id and read no records.
+	withoutRecords := []string{"channel", "receipts", "transactions"}
 	return []commandCase{
 		{"org list", "org list", (*world).published, noArgs, []string{"records", "many receipts"}, false, rowsMatch},
 		{"org agree", "org agree", (*world).keyPair, func(w *world, key string) []string {
 			return []string{"--org", "acme-cells", "--out", key + ".admin", key + ".key"}
 		}, []string{"records", "many receipts"}, true, nil},
 		{"org update", "org update", (*world).vendorWithNewAdmin, func(w *world, org string) []string {
-			return append(w.vendorSigner(org), "--org", org, "--needed", "1", "--of", "2", "--add", w.vendorFile(org, "admin-2.admin"))
+			return append(w.vendorSigner(org), "--org", org, "--needed", "1", "--of", "2",
+				"--add", w.vendorFile(org, "admin-2.admin"))
 		}, signed, true, entryContains((*world).adminFields)},
-		{"org revoke", "org revoke", (*world).newVendor, func(w *world, org string) []string { return append(w.vendorSigner(org), org) }, signed, true,
+		{"org revoke", "org revoke", (*world).newVendor, func(w *world, org string) []string {
+			return append(w.vendorSigner(org), org)
+		}, signed, true,
 			entryContains(func(w *world, org string) []string {
 				return []string{`"scope":"organisation","target":"` + w.org(org) + `"`}
 			})},
 
-		{"org namespaces", "org namespaces", (*world).published, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
+		{"org namespaces", "org namespaces", (*world).published, noArgs, []string{"records", "many receipts"},
+			true, rowsMatch},
 
-		{"org key list", "org key list", (*world).published, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
-		{"org key register", "org key register", (*world).keyPair, (*world).registerLineArgs, signed, true, entryContains(func(w *world, key string) []string {
-			return []string{"line key of organisation " + w.org("acme-cells") + "; key: " + keyID(w.t, key),
-				"suspend; namespace: " + w.namespace("ACME-") +
-					"; namespace: " + w.namespace("acme-cells.example") + "; profile"}
-		})},
-		{"org key revoke", "org key revoke", (*world).registeredLineKey, func(w *world, key string) []string { return w.admins(key + ".pub") }, withoutRecords, true,
+		{"org key list", "org key list", (*world).published, noArgs, []string{"records", "many receipts"},
+			true, rowsMatch},
+		{"org key register", "org key register", (*world).keyPair, (*world).registerLineArgs, signed, true,
+			entryContains(func(w *world, key string) []string {
+				return []string{"line key of organisation " + w.org("acme-cells") + "; key: " + keyID(w.t, key),
+					"suspend; namespace: " + w.namespace("ACME-") +
+						"; namespace: " + w.namespace("acme-cells.example") + "; profile"}
+			})},
+		{"org key revoke", "org key revoke", (*world).registeredLineKey,
+			func(w *world, key string) []string { return w.admins(key + ".pub") }, withoutRecords, true,
 			entryContains(func(w *world, key string) []string {
 				return []string{`"scope":"line-key","target":"` + keyID(w.t, key) + `"`}
 			})},
 
-		{"org ca list", "org ca list", func(w *world) string { w.registeredCA(); return "" }, noArgs, []string{"records", "many receipts"}, true, rowsMatch},
-		{"org ca register", "org ca register", (*world).retiredCA, (*world).registerCAArgs, signed, true, entryContains(func(w *world, path string) []string {
-			return []string{"CA of organisation " + w.org("acme-cells"), "namespace: " + w.namespace("ACME-") + "\n"}
-		})},
+		{"org ca list", "org ca list", func(w *world) string { w.registeredCA(); return "" }, noArgs,
+			[]string{"records", "many receipts"}, true, rowsMatch},
+		{"org ca register", "org ca register", (*world).retiredCA, (*world).registerCAArgs, signed, true,
+			entryContains(func(w *world, path string) []string {
+				return []string{
+					"CA of organisation " + w.org("acme-cells"),
+					"namespace: " + w.namespace("ACME-") + "\n",
+				}
+			})},
 		{"org ca retire", "org ca retire", (*world).endorsingCA, func(w *world, path string) []string {
 			return append([]string{"--key", path + ".key"}, w.admins(path)...)
 		}, signed, true,
 			entryContains(func(w *world, _ string) []string {
 				return []string{"CA of organisation " + w.org("acme-cells"), `namespace: "none;`}
 			})},
-		{"org ca responders", "org ca responders", func(w *world) string { w.registeredCA(); return w.caFile() }, func(_ *world, path string) []string {
-			return []string{"--key", path + ".key", path}
-		}, []string{"records", "entries", "epoch", "delegations", "ocsp"}, true, nil},
+		{"org ca responders", "org ca responders", func(w *world) string { w.registeredCA(); return w.caFile() },
+			func(_ *world, path string) []string {
+				return []string{"--key", path + ".key", path}
+			}, []string{"records", "entries", "epoch", "delegations", "ocsp"}, true, nil},
 		{"org ca revoke", "org ca revoke", (*world).vendorCA, func(w *world, path string) []string {
 			return append(w.vendorSigner(filepath.Base(filepath.Dir(path))), path)
 		}, withoutRecords, true, entryContains(func(w *world, path string) []string {
@@ -68,8 +82,8 @@ func registryCases() []commandCase {
 	}
 }
 
-// rowsMatch reports whether each row of a list is also one of the honest node's, or is marked as unverified. It ignores the
-// width of the columns, and the used quota, which is never verified.
+// rowsMatch reports whether each row of a list is also one of the honest node's, or is marked as unverified. It ignores
+// the width of the columns, and the used quota, which is never verified.
 func rowsMatch(w *world, subject, out string) bool {
 	used, spaces := regexp.MustCompile(` \d+/`), regexp.MustCompile(` +`)
 	plain := func(s string) string { return spaces.ReplaceAllString(used.ReplaceAllString(s, " /"), " ") }
@@ -112,7 +126,9 @@ func (w *world) newVendor() string {
 			name := fmt.Sprintf("vendor-%d", w.serial)
 			key := w.vendorFile(name, "admin-1")
 			w.local("key", "new", key)
-			operations = append(operations, fmt.Sprintf(`{"organisation": {"name": %q, "legal_name": "V", "roles": ["vendor"], "admins": [%q], "admins_needed": 1}}`, name, key+".pub"))
+			operations = append(operations,
+				fmt.Sprintf(`{"organisation": {"name": %q, "legal_name": "V", "roles": ["vendor"], "admins": [%q], `+
+					`"admins_needed": 1}}`, name, key+".pub"))
 			w.vendors = append(w.vendors, name)
 		}
 		w.enact(strings.Join(operations, ", "))
@@ -143,7 +159,8 @@ func (w *world) adminFields(org string) []string {
 }
 
 func (w *world) registerLineArgs(key string) []string {
-	return append(w.admins(key+".key"), "--org", "acme-cells", "--namespace", "serial:ACME-", "--namespace", "dns:acme-cells.example")
+	return append(w.admins(key+".key"), "--org", "acme-cells", "--namespace", "serial:ACME-",
+		"--namespace", "dns:acme-cells.example")
 }
 
 func (w *world) registeredLineKey() string {

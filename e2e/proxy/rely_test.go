@@ -19,19 +19,28 @@ import (
 // relyCases returns the cases for a relying party's commands, which read the trust policy and certificate statuses.
 func relyCases() []commandCase {
 	return []commandCase{
-		{"status", "cert status", (*world).published, plain, []string{"certificates", "many receipts", "status"}, false, statusExits(cli.ExitYes)},
-		{"status of a list", "cert status", (*world).published, func(_ *world, c string) []string { return []string{c, c} },
+		{"status", "cert status", (*world).published, plain, []string{"certificates", "many receipts", "status"}, false,
+			statusExits(cli.ExitYes)},
+		{"status of a list", "cert status", (*world).published, func(_ *world, c string) []string {
+			return []string{c, c}
+		},
 			[]string{"certificates", "many receipts", "many statuses"}, true, statusExits(cli.ExitYes)},
 		{"history", "cert history", (*world).published, plain, []string{"certificate history", "history"},
 			false, statusExits(cli.ExitYes)},
 		{"history by a CA", "cert history", (*world).publishIssued, plain, []string{"certificate history", "history"},
 			true, statusExits(cli.ExitYes)},
-		{"policy fetch", "policy fetch", (*world).newPath, (*world).fetchPolicyArgs, []string{"records", "entries", "epoch"}, false, policyMatches},
-		{"policy update", "policy update", (*world).policyCopy, func(w *world, path string) []string { return []string{"--policy", path} },
+		{"policy fetch", "policy fetch", (*world).newPath, (*world).fetchPolicyArgs,
+			[]string{"records", "entries", "epoch"}, false, policyMatches},
+		{"policy update", "policy update", (*world).policyCopy, func(w *world, path string) []string {
+			return []string{"--policy", path}
+		},
 			[]string{"records", "entries", "epoch"}, true, policyMatches},
-		{"policy responders", "policy responders", (*world).newPath, func(w *world, path string) []string { return []string{"--out", remove(w.t, path)} },
+		{"policy responders", "policy responders", (*world).newPath, func(w *world, path string) []string {
+			return []string{"--out", remove(w.t, path)}
+		},
 			[]string{"records", "entries", "epoch", "ocsp"}, true, responderMatches},
-		{"cert snapshot fetch", "cert snapshot fetch", (*world).snapshot, (*world).pullSnapshotArgs, []string{"snapshot"}, false, (*world).snapshotVerifies},
+		{"cert snapshot fetch", "cert snapshot fetch", (*world).snapshot, (*world).pullSnapshotArgs,
+			[]string{"snapshot"}, false, (*world).snapshotVerifies},
 	}
 }
 
@@ -42,7 +51,10 @@ func (w *world) fetchPolicyArgs(path string) []string {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return []string{"--confirmed", fmt.Sprintf("ca-a=%x", p.Fingerprint()), "--confirmed", fmt.Sprintf("ca-b=%x", p.Fingerprint()), "--out", remove(w.t, path)}
+	return []string{
+		"--confirmed", fmt.Sprintf("ca-a=%x", p.Fingerprint()), "--confirmed", fmt.Sprintf("ca-b=%x", p.Fingerprint()),
+		"--out", remove(w.t, path),
+	}
 }
 
 // policyCopy returns a copy of the trust policy that a command may update.

@@ -19,13 +19,17 @@ import (
 // ruleCases returns the cases for the commands that inspect admission rules.
 func ruleCases() []commandCase {
 	return []commandCase{
-		{"gov rule show", "gov rule show", (*world).activeRuleFile, noArgs, []string{"records", "receipts"}, false, func(w *world, _, out string) bool {
-			unverified := regexp.MustCompile(`from      height [0-9]+`) // The command's help says that the height is unverified.
-			return unverified.ReplaceAllString(out, "") == unverified.ReplaceAllString(w.must("gov rule show"), "")
-		}},
+		{"gov rule show", "gov rule show", (*world).activeRuleFile, noArgs, []string{"records", "receipts"},
+			false, func(w *world, _, out string) bool {
+				// The command's help says that the height is unverified.
+				unverified := regexp.MustCompile(`from      height [0-9]+`)
+				return unverified.ReplaceAllString(out, "") == unverified.ReplaceAllString(w.must("gov rule show"), "")
+			}},
 		{"gov rule diff", "gov rule diff", (*world).activeRuleFile, plain, []string{"records", "receipts"}, true, nil},
-		{"gov rule try", "gov rule try", (*world).activeRuleFile, plain, []string{"checkpoint", "events", "records", "receipts"}, true, nil},
-		{"gov rule explain", "gov rule explain", (*world).published, plain, []string{"certificate history", "records", "receipts"}, true, nil},
+		{"gov rule try", "gov rule try", (*world).activeRuleFile, plain,
+			[]string{"checkpoint", "events", "records", "receipts"}, true, nil},
+		{"gov rule explain", "gov rule explain", (*world).published, plain,
+			[]string{"certificate history", "records", "receipts"}, true, nil},
 	}
 }
 
@@ -89,7 +93,9 @@ func TestProxyLiesAboutRules(t *testing.T) {
 		{"entry that is not a proposal", func(_ *string, r *record.Rule) { r.LogIndex = 1 }},
 		{"index beyond the log", func(_ *string, r *record.Rule) { r.LogIndex = 1 << 40 }},
 		{"scope of another profile", func(key *string, _ *record.Rule) { *key = "0000000000000001" + (*key)[16:] }},
-		{"scope of an organisation", func(key *string, _ *record.Rule) { *key = (*key)[:16] + strings.Repeat("01", 16) + (*key)[48:] }},
+		{"scope of an organisation", func(key *string, _ *record.Rule) {
+			*key = (*key)[:16] + strings.Repeat("01", 16) + (*key)[48:]
+		}},
 		{"truncated scope", func(key *string, _ *record.Rule) { *key = (*key)[:16] }},
 	}
 	cert := w.device()
@@ -100,7 +106,12 @@ func TestProxyLiesAboutRules(t *testing.T) {
 			}
 			return body
 		}, func() {
-			for _, v := range [][]string{{"gov rule show"}, {"gov rule try", filepath.Join(w.dir, "rule.star")}, {"gov rule explain", cert}, {"gov rule diff", filepath.Join(w.dir, "rule.star")}} {
+			for _, v := range [][]string{
+				{"gov rule show"},
+				{"gov rule try", filepath.Join(w.dir, "rule.star")},
+				{"gov rule explain", cert},
+				{"gov rule diff", filepath.Join(w.dir, "rule.star")},
+			} {
 				if code, out := w.run(w.proxy, v[0], v[1:]...); code != cli.ExitNo {
 					t.Errorf("%s: %s: exit %d\n%s", c.name, v[0], code, out)
 				}
@@ -115,7 +126,8 @@ func TestProxyLiesAboutRules(t *testing.T) {
 		}
 		return body
 	}, func() {
-		if code, out := w.run(w.proxy, "gov rule try", filepath.Join(w.dir, "rule.star")); code != cli.ExitNo || !strings.Contains(out, "not-trusted") {
+		code, out := w.run(w.proxy, "gov rule try", filepath.Join(w.dir, "rule.star"))
+		if code != cli.ExitNo || !strings.Contains(out, "not-trusted") {
 			t.Errorf("altered submissions: exit %d\n%s", code, out)
 		}
 	})

@@ -53,8 +53,17 @@ func scriptHides(ts *testscript.TestScript, neg bool, args []string) {
 		cert, err := profile.Parse(der)
 		ts.Check(err)
 		spki, sum := ledger.Sum(cert.SPKI), ledger.Sum(der)
-		for name, form := range map[string][]byte{"DER": der, "key": cert.SPKI, "key id": spki[:], "fingerprint": sum[:], "TBS": cert.TBS,
-			"serial number": cert.Serial, "device serial": []byte(cert.DeviceSerial), "DNS name": []byte(cert.DNSNames[0]), "key bits": cert.KeyBits} {
+		for name, form := range map[string][]byte{
+			"DER":           der,
+			"key":           cert.SPKI,
+			"key id":        spki[:],
+			"fingerprint":   sum[:],
+			"TBS":           cert.TBS,
+			"serial number": cert.Serial,
+			"device serial": []byte(cert.DeviceSerial),
+			"DNS name":      []byte(cert.DNSNames[0]),
+			"key bits":      cert.KeyBits,
+		} {
 			forms[s+": "+name] = form
 			forms[s+": "+name+" in hex"] = []byte(hex.EncodeToString(form))
 			forms[s+": "+name+" in base64"] = []byte(base64.StdEncoding.EncodeToString(form))

@@ -31,12 +31,14 @@ const (
 		-D /mnt/data -k /mnt -h 0.0.0.0`
 )
 
-// TestDeployment runs four members, an operator with two instances on PostgreSQL behind HAProxy, a vendor and a gateway,
-// each on a host of its own. Clients work while links are cut and processes are killed.
+// TestDeployment runs four members, an operator with two instances on PostgreSQL behind HAProxy, a vendor and a
+// gateway, each on a host of its own. Clients work while links are cut and processes are killed.
 func TestDeployment(t *testing.T) {
 	testtier.Soak(t)
 	harness.Uses(t)
-	for _, peer := range []string{"ip", "unshare", "nsenter", "setpriv", "haproxy", "openssl", "curl", "jq", "pg_ctlcluster"} {
+	for _, peer := range []string{
+		"ip", "unshare", "nsenter", "setpriv", "haproxy", "openssl", "curl", "jq", "pg_ctlcluster",
+	} {
 		testtier.Peer(t, peer)
 	}
 	if os.Geteuid() != 0 {
@@ -76,8 +78,9 @@ func TestDeployment(t *testing.T) {
 type deployment struct {
 	*walkThrough
 
-	mu           sync.Mutex
-	acknowledged map[string][]string // the names of devices or logins, by operation; "failure" has the outputs of the others
+	mu sync.Mutex
+	// the names of devices or logins, by operation; "failure" has the outputs of the others
+	acknowledged map[string][]string
 }
 
 func (d *deployment) send(from, pattern, to string) {
@@ -91,7 +94,8 @@ func (d *deployment) admitOperator() {
 	d.must("ca-a", "rm -r application")
 	d.send("op-one", "application", "ca-a")
 	d.send("ca-a", "policy", "op-one")
-	out := d.must("ca-a", onLedger+`quorate gov propose --signer keys/governance.key --title "Operator One joins" --approve application/proposal.json`)
+	out := d.must("ca-a", onLedger+`quorate gov propose --signer keys/governance.key --title "Operator One joins" `+
+		`--approve application/proposal.json`)
 	index := regexp.MustCompile(`(?mi)^proposed\D+(\d+)`).FindStringSubmatch(out)[1]
 	for _, member := range []string{"ca-b", "ca-c"} {
 		d.must(member, onLedger+"quorate gov approve --signer keys/governance.key "+index)
@@ -115,7 +119,8 @@ func (d *deployment) startOperator() {
 	d.must("op-one", onLedger+`quorate serve init --dir svc --org op-one --signer keys/admin-1.key \
 			--url https://ca.op-one.example:8443 --http-url http://ca.op-one.example:8080 --database postgres://quorate@database.example/postgres
 		mv svc/root.key svc/admin.json .
-		jq '.trusted_proxies = {"`+addressOf("balancer")+`": "proxy-protocol"} | .monitor = ":8449" | .components.login =
+		jq '.trusted_proxies = {"`+addressOf("balancer")+
+		`": "proxy-protocol"} | .monitor = ":8449" | .components.login =
 			{listen: ":8444", url: "https://login.op-one.example:8444", issuer: "https://login.op-one.example:8444", phone_app: true}' \
 			svc/service.json >edited
 		cat edited >svc/service.json`)
@@ -137,7 +142,8 @@ func (d *deployment) startOperator() {
 
 func (d *deployment) startGateway() {
 	d.send("ca-a", "policy", "gateway")
-	d.must("gateway", `jq -n '{nodes: ("`+nodeURLs+`" | split(",")), policy: "policy", state: "state", rules: [{vendors: ["new-cells"]}],
+	d.must("gateway", `jq -n '{nodes: ("`+nodeURLs+
+		`" | split(",")), policy: "policy", state: "state", rules: [{vendors: ["new-cells"]}],
 		forward_auth: {format: "caddy", listen: "127.0.0.1:8450"}}' >gateway.json`)
 	d.start("gateway", runGateway)
 	d.await("gateway", "ready")
@@ -195,14 +201,17 @@ func (d *deployment) liveOneDevice(n int) {
 		quorate cert submit --signer keys/line.key $NAME/cert.pem`) {
 		return
 	}
-	_ = d.attempt("offer", name, "new-cells", `quorate device transfer --to op-one --offer $NAME/offer --signer keys/admin-1.key $NAME/cert.pem`) &&
+	_ = d.attempt("offer", name, "new-cells",
+		`quorate device transfer --to op-one --offer $NAME/offer --signer keys/admin-1.key $NAME/cert.pem`) &&
 		d.attempt("deliver", name, "switch", `cp ../new-cells/$NAME/offer ../op-one`) &&
 		d.attempt("accept", name, "op-one", `quorate device accept --signer keys/admin-1.key offer`) &&
-		d.attempt("enrol", name, "new-cells", `cd $NAME; openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out op.key
+		d.attempt("enrol", name, "new-cells",
+			`cd $NAME; openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out op.key
 			openssl cmp -cmd ir -server http://ca.op-one.example:8080/.well-known/cmp -trusted ../root.pem -msg_timeout 10 \
 				-cert cert.pem -key key.pem -extracerts cert.pem -newkey op.key -subject /CN=x -certout op.pem`)
 	if n%2 == 0 {
-		d.attempt("revoke", name, "new-cells", `touch $NAME/doomed; quorate cert revoke --signer keys/admin-1.key $NAME/cert.pem`)
+		d.attempt("revoke", name, "new-cells",
+			`touch $NAME/doomed; quorate cert revoke --signer keys/admin-1.key $NAME/cert.pem`)
 	}
 }
 
@@ -255,7 +264,8 @@ func (d *deployment) checkNothingIsLost() {
 	enrolled, revoked := d.done("enrol"), d.done("revoke")
 	d.t.Logf("acknowledged: %d publications, %d enrolments, %d revocations and %d logins; %d failures",
 		len(d.done("publish")), len(enrolled), len(revoked), len(d.done("login")), len(d.done("failure")))
-	trail := d.must("instance-2", asAdmin+onLedger+"quorate serve audit verify; quorate serve audit export trail.jsonl; cat trail.jsonl")
+	trail := d.must("instance-2",
+		asAdmin+onLedger+"quorate serve audit verify; quorate serve audit export trail.jsonl; cat trail.jsonl")
 	for _, name := range d.done("publish") {
 		files := []string{name + "/cert.pem"}
 		if slices.Contains(enrolled, name) {
@@ -279,18 +289,21 @@ func (d *deployment) checkNothingIsLost() {
 		d.t.Errorf("the audit trail has %d records for %d logins", got, want)
 	}
 	for _, login := range d.done("login")[len(d.done("login"))*3/4:] { // Older access tokens may have expired.
-		d.must("new-cells", asApp+`call -H "Authorization: Bearer $(jq -r .access_token `+login+`.json)" $(endpoint userinfo)`)
+		d.must("new-cells",
+			asApp+`call -H "Authorization: Bearer $(jq -r .access_token `+login+`.json)" $(endpoint userinfo)`)
 	}
 }
 
 // checkCertificate waits until the ledger and the gateway give the expected answers.
 func (d *deployment) checkCertificate(file, status, answer string) {
-	if out := d.must("new-cells", onLedger+"quorate cert status "+file+" || true"); !strings.Contains(out, "verdict: "+status) {
+	out := d.must("new-cells", onLedger+"quorate cert status "+file+" || true")
+	if !strings.Contains(out, "verdict: "+status) {
 		d.t.Errorf("%s should be %s:\n%s", file, status, out)
 	}
 	cert := d.must("new-cells", "openssl x509 -outform DER -in "+file+" | openssl base64 -A")
 	d.eventually("the gateway answers "+answer+" for "+file, func() bool {
-		return d.must("gateway", "curl -s -o /dev/null -w '%{http_code}' -H 'X-Client-Certificate: "+cert+"' http://127.0.0.1:8450") == answer
+		return d.must("gateway", "curl -s -o /dev/null -w '%{http_code}' -H 'X-Client-Certificate: "+cert+
+			"' http://127.0.0.1:8450") == answer
 	})
 }
 
@@ -298,7 +311,8 @@ func (d *deployment) checkCertificate(file, status, answer string) {
 func (d *deployment) checkKeysStayedHome() {
 	holders := d.keyHolders()
 	for _, paths := range holders {
-		if len(paths) > 1 && slices.ContainsFunc(paths, func(path string) bool { return !strings.Contains(path, "/svc/") }) {
+		if len(paths) > 1 &&
+			slices.ContainsFunc(paths, func(path string) bool { return !strings.Contains(path, "/svc/") }) {
 			d.t.Errorf("one private key is in %v", paths)
 		}
 	}

@@ -57,7 +57,13 @@ func (l *describedLog) read() (map[string]int, error) {
 	if err := l.get("/", &head); err != nil {
 		return nil, err
 	}
-	kinds, also := map[string]int{}, map[string]bool{"/proposals": true, "/history/certificate/999999999": true, "/transactions/00": true, "/events?from=x": true}
+	kinds := map[string]int{}
+	also := map[string]bool{
+		"/proposals":                     true,
+		"/history/certificate/999999999": true,
+		"/transactions/00":               true,
+		"/events?from=x":                 true,
+	}
 	for from := uint64(0); from < head.Size; {
 		var page wire.Events
 		if err := l.get(fmt.Sprintf("/events?from=%d", from), &page); err != nil {

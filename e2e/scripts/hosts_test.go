@@ -16,7 +16,10 @@ import (
 )
 
 // hosts are the machines of TestDeployment. Each has the name NAME.example.
-var hosts = []string{"ca-a", "ca-b", "ca-c", "ca-d", "new-cells", "op-one", "instance-1", "instance-2", "database", "balancer", "gateway"}
+var hosts = []string{
+	"ca-a", "ca-b", "ca-c", "ca-d", "new-cells", "op-one", "instance-1", "instance-2", "database", "balancer",
+	"gateway",
+}
 
 func addressOf(host string) string { return fmt.Sprint("10.77.0.", 1+slices.Index(hosts, host)) }
 
@@ -30,9 +33,12 @@ func (w *walkThrough) isolate() {
 	w.enter = map[string][]string{}
 	w.hold("switch", "ip link add switch type bridge; ip link set switch up")
 	for _, host := range hosts {
-		pid := w.hold(host, fmt.Sprintf(`mount --bind %[1]s /mnt; mount -t tmpfs none %[2]s; mkdir %[1]s; mount --move /mnt %[1]s
+		pid := w.hold(host,
+			fmt.Sprintf(`mount --bind %[1]s /mnt; mount -t tmpfs none %[2]s; mkdir %[1]s; mount --move /mnt %[1]s
 			printf %[3]q >%[2]s/hosts; mount --bind %[2]s/hosts /etc/hosts`, w.dir(host), w.root, names))
-		w.must("switch", fmt.Sprintf("ip link add %s type veth peer name link0 netns %d; ip link set %[1]s master switch up", host, pid))
+		w.must("switch",
+			fmt.Sprintf("ip link add %s type veth peer name link0 netns %d; ip link set %[1]s master switch up",
+				host, pid))
 		w.must(host, "ip link set lo up; ip link set link0 up; ip addr add "+addressOf(host)+"/24 dev link0")
 	}
 }

@@ -22,7 +22,8 @@ import (
 func TestReadme(t *testing.T) {
 	testtier.Peer(t, "curl")
 	testtier.Peer(t, "jq")
-	followPages(t, quickStart(t, "../../README.md", "## Quick start"), quickStart(t, "../../README.zh-CN.md", "## 快速入门"))
+	followPages(t, quickStart(t, "../../README.md", "## Quick start"),
+		quickStart(t, "../../README.zh-CN.md", "## 快速入门"))
 }
 
 // TestGettingStarted does the same for the tutorial.

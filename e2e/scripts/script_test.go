@@ -161,7 +161,8 @@ func scriptStarted(ts *testscript.TestScript, neg bool, args []string) {
 // ca-b and so on, and likewise $MONITOR, $MONITOR_B, ... to the URLs of their monitors.
 func launch(ts *testscript.TestScript, args []string, enough func(member string) bool) {
 	r := background(ts)
-	cmd := exec.Command("quorate", append([]string{"up", "--no-services", "--metrics", "--listen", "127.0.0.1:0", "--dir"}, args...)...)
+	cmd := exec.Command("quorate",
+		append([]string{"up", "--no-services", "--metrics", "--listen", "127.0.0.1:0", "--dir"}, args...)...)
 	cmd.Dir, cmd.Stderr = ts.MkAbs("."), &r.stderr
 	out, err := cmd.StdoutPipe()
 	ts.Check(err)
@@ -263,7 +264,8 @@ func scriptFlip(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), data, 0o644))
 }
 
-// devices FIRST COUNT FILE writes COUNT self-issued certificates as one PEM stream. Their serials start at ACME-<FIRST>.
+// devices FIRST COUNT FILE writes COUNT self-issued certificates as one PEM stream. Their serials start at
+// ACME-<FIRST>.
 func scriptDevices(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
 		ts.Fatalf("usage: devices FIRST COUNT FILE")

@@ -35,7 +35,8 @@ func scriptLeads(ts *testscript.TestScript, neg bool, args []string) {
 		case leader != args[0] && r.members[leader] != nil:
 			held := r.members[leader].Process
 			ts.Check(held.Signal(syscall.SIGSTOP))
-			for now := leader; (now == leader || now == "") && time.Now().Before(end); now = reportedLeader(ts, args[0]) {
+			for now := leader; (now == leader || now == "") &&
+				time.Now().Before(end); now = reportedLeader(ts, args[0]) {
 				time.Sleep(50 * time.Millisecond)
 			}
 			ts.Check(held.Signal(syscall.SIGCONT))

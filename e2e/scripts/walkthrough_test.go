@@ -54,9 +54,11 @@ func (w *walkThrough) follow(page string) {
 		}
 	}
 	if w.commands > 25 || written != 1 {
-		t.Errorf("the page has %d commands and %d hand-written files, want at most 25 and exactly 1", w.commands, written)
+		t.Errorf("the page has %d commands and %d hand-written files, want at most 25 and exactly 1",
+			w.commands, written)
 	}
-	w.run("new-cells", "quorate cert verify --policy policy --receipt dev1/cert.pem.tlog-proof --published-only dev1/cert.pem")
+	w.run("new-cells",
+		"quorate cert verify --policy policy --receipt dev1/cert.pem.tlog-proof --published-only dev1/cert.pem")
 }
 
 // pageWithFreePorts returns a page with each address of a member replaced by a free one on this machine.
@@ -70,12 +72,13 @@ func pageWithFreePorts(t *testing.T, path string) string {
 		t.Fatal(err)
 	}
 	replaced := map[string]string{}
-	return regexp.MustCompile(`ca-[a-d]\.example:844[01]`).ReplaceAllStringFunc(string(page), func(address string) string {
-		if replaced[address] == "" {
-			replaced[address], free = free[0], free[1:]
-		}
-		return replaced[address]
-	})
+	return regexp.MustCompile(`ca-[a-d]\.example:844[01]`).ReplaceAllStringFunc(string(page),
+		func(address string) string {
+			if replaced[address] == "" {
+				replaced[address], free = free[0], free[1:]
+			}
+			return replaced[address]
+		})
 }
 
 // walkThrough is the state of a reader who follows the page.
@@ -111,13 +114,15 @@ func (w *walkThrough) runBlock(block string) {
 			continue
 		}
 		command, background := strings.CutSuffix(line, " &")
-		if machine == "" || !strings.HasPrefix(command, "quorate ") || strings.ContainsAny(command, ";&|$`<>") || strings.Contains(command, "..") {
+		if machine == "" || !strings.HasPrefix(command, "quorate ") || strings.ContainsAny(command, ";&|$`<>") ||
+			strings.Contains(command, "..") {
 			w.t.Fatalf("%q is not a single quorate command on one machine", line)
 		}
 		w.commands++
 		if !background {
 			out := w.run(machine, strings.NewReplacer("INDEX", w.index, "FINGERPRINT", w.fingerprint).Replace(command))
-			if m := regexp.MustCompile(`(?m)^fingerprint +(\w+)`).FindStringSubmatch(out); m != nil && w.fingerprint == "" {
+			m := regexp.MustCompile(`(?m)^fingerprint +(\w+)`).FindStringSubmatch(out)
+			if m != nil && w.fingerprint == "" {
 				w.fingerprint = m[1]
 			}
 			if m := regexp.MustCompile(`(?mi)^proposed\D+(\d+)`).FindStringSubmatch(out); m != nil && w.index == "" {
@@ -127,7 +132,8 @@ func (w *walkThrough) runBlock(block string) {
 		}
 		w.start(machine, command)
 		if started = append(started, machine); len(started) == 1 {
-			w.await(machine, "starting: waiting for a quorum (1 of 3 required members online; unreachable: ca-b, ca-c, ca-d)")
+			w.await(machine,
+				"starting: waiting for a quorum (1 of 3 required members online; unreachable: ca-b, ca-c, ca-d)")
 		}
 	}
 	for _, machine := range started {
@@ -141,7 +147,9 @@ func (w *walkThrough) command(machine, line string) *exec.Cmd {
 
 // shell returns a command that runs a script in a machine's directory.
 func (w *walkThrough) shell(ctx context.Context, machine, script string) *exec.Cmd {
-	words := slices.Concat(w.enter[machine], []string{"bash", "-euo", "pipefail", "-c", "cd \"$0\"; " + script, w.dir(machine)})
+	words := slices.Concat(w.enter[machine], []string{
+		"bash", "-euo", "pipefail", "-c", "cd \"$0\"; " + script, w.dir(machine),
+	})
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.WaitDelay = time.Second
 	return cmd

@@ -33,7 +33,8 @@ const (
 // create returns a script that asks for a session in a slice, with the certificate of that name.
 func create(name string, slice slicing.Slice) string {
 	s := roaming.NewSession(slice)
-	return fmt.Sprintf("post %s %s '%s' -H 'Authorization: Bearer %s'", name, roaming.SessionsPath, s.RandomBody(), s.Token)
+	return fmt.Sprintf("post %s %s '%s' -H 'Authorization: Bearer %s'",
+		name, roaming.SessionsPath, s.RandomBody(), s.Token)
 }
 
 // TestAcceptance runs its cases in order on one consortium. Each builds on the links that the earlier ones leave.
@@ -82,7 +83,8 @@ func (s *story) firstLink() {
 	s.run("call one /nudr-dr/v2/subscription-data", "OPERATION_UNKNOWN")
 	s.run(`call one /oauth2/token -d scope=nsmf-pdusession --data-urlencode 'requesterPlmn={"mcc":"001","mnc":"01"}' `+
 		`--data-urlencode 'targetSnssaiList=[{"sst":9}]'`, "SLICE_NOT_LINKED")
-	s.run("as two; quorate slice list --dir two; quorate slice explain --dir two --plmn $PLMN --method POST --path "+auth+" one.pem",
+	s.run("as two; quorate slice list --dir two; quorate slice explain --dir two --plmn $PLMN --method POST --path "+
+		auth+" one.pem",
 		`001-01 +001-02 +active +1-000001`, "allow: link "+s.link[:12])
 	s.run("curl -sS "+s.home.await(s.t, `monitor=(\S+)`)+"/metrics", `reason="slice-not-linked",subject="request"} 2`)
 }
@@ -147,7 +149,8 @@ func (s *story) impersonation() {
 	// A gate that has dialled operator three does not talk to operator two.
 	// It learns of that partner without a restart.
 	wrong := s.start(`as one; gate wrong one '"outbound": "127.0.0.1:0", "partners": {}'`)
-	dial := "curl -sS --http2-prior-knowledge -H 'Host: sepp.5gc.mnc003.mcc001.3gppnetwork.org' " + wrong.await(s.t, `outbound=(\S+)`) + n32c
+	dial := "curl -sS --http2-prior-knowledge -H 'Host: sepp.5gc.mnc003.mcc001.3gppnetwork.org' " +
+		wrong.await(s.t, `outbound=(\S+)`) + n32c
 	s.run(dial, "NO_ROUTE_TO_PLMN")
 	s.run(`sed -i 's/"partners": {}/"partners": {"001-03": {"address": "` + s.home.address + `"}}/' wrong.json`)
 	s.until(dial, "WRONG_PLMN")
@@ -159,22 +162,26 @@ func (s *story) impersonation() {
 }
 
 func (s *story) badInput() {
-	s.run("post one "+roaming.SessionsPath+` '{"sNssai":{"sst":9},"sNssai":{"sst":1,"sd":"000001"}}'`, "SBI_MALFORMED.* 400$")
+	s.run("post one "+roaming.SessionsPath+` '{"sNssai":{"sst":9},"sNssai":{"sst":1,"sd":"000001"}}'`,
+		"SBI_MALFORMED.* 400$")
 	s.run("call one /nnrf-disc/../nudr-dr/v2", "SBI_MALFORMED")
-	s.run(fmt.Sprintf("head -c %d /dev/zero >large; post one /nausf-auth/v1/x @large", slicing.MaxBody+1), "SBI_TOO_LARGE.* 413$")
+	s.run(fmt.Sprintf("head -c %d /dev/zero >large; post one /nausf-auth/v1/x @large", slicing.MaxBody+1),
+		"SBI_TOO_LARGE.* 413$")
 }
 
 func (s *story) observe() {
 	gate := s.homeGate("observer", "", `"partners": {"001-01": {"observe": true, "observe_ca": "one-root.pem"}}`)
 	s.run("sepp unpublished one 1")
-	s.run("GATE="+gate.address+"; "+create("one", factory)+"; "+create("unpublished", video)+"; "+create("forged", video), " 201.* 201.*"+noHandshake)
+	s.run("GATE="+gate.address+"; "+create("one", factory)+"; "+create("unpublished", video)+"; "+
+		create("forged", video), " 201.* 201.*"+noHandshake)
 	s.until("GATE="+gate.address+"; post three "+roaming.SessionsPath+` '{"sNssai":{"sst":9}}'`, "SLICE_NOT_LINKED")
 	gate.await(s.t, "would have refused a request.*slice-not-linked")
 }
 
 func (s *story) sync(program string) {
 	s.stopLater(program)
-	s.start(fmt.Sprintf("as two; exec quorate slice sync --dir two --plmn $PLMN --out %s-partners --hook 'sh %[1]s.sh'", program))
+	s.start(fmt.Sprintf("as two; exec quorate slice sync --dir two --plmn $PLMN --out %s-partners --hook 'sh %[1]s.sh'",
+		program))
 	one, three := program+"-001-01", program+"-001-03"
 	s.until(server(one, "one"), "^204$")
 	s.until(server(three, "three"), "^204$")
@@ -191,7 +198,9 @@ func (s *story) twoSlices() {
 	id := s.run("link one " + factory)
 	ctx, url := s.t.Context(), "https://"+s.home.address+roaming.SessionsPath
 	s.until(create("one", factory), " 201$")
-	conn := testkit.Must((&http.Transport{Protocols: roaming.HTTP2(), TLSClientConfig: s.tlsConfig("one")}).NewClientConn(ctx, "https", s.home.address))
+	conn := testkit.Must((&http.Transport{
+		Protocols: roaming.HTTP2(), TLSClientConfig: s.tlsConfig("one"),
+	}).NewClientConn(ctx, "https", s.home.address))
 	defer conn.Close()
 	s.underLoad(video, func() {
 		testkit.Must(roaming.NewSession(factory).Await(ctx, conn, url, http.StatusCreated))
@@ -232,14 +241,17 @@ func (s *story) lastLink() {
 
 func (s *story) offers() {
 	s.run("as two; ! quorate slice accept $LINK offer.json", "already|repeat|replay|once")
-	s.run(`as one; ! quorate contract call $SIGNER slicing link id=$(openssl rand -hex 32) visited=001-01 home=001-02`, "owner of 001-02")
+	s.run(`as one; ! quorate contract call $SIGNER slicing link id=$(openssl rand -hex 32) visited=001-01 home=001-02`,
+		"owner of 001-02")
 	s.run(`as one; quorate slice offer $LINK --visited 001-01 --home 001-02 --slice 1-5ec4e7 --slice ` + video + ` \
 		--to-home /nsmf-pdusession,/secret-customer --drain 0s offer.json`)
-	s.run("as two; sed s/5ec4e7/000002/ offer.json >altered.json; ! quorate slice accept $LINK altered.json", "offer-invalid")
+	s.run("as two; sed s/5ec4e7/000002/ offer.json >altered.json; ! quorate slice accept $LINK altered.json",
+		"offer-invalid")
 	s.run("as one; ! quorate slice accept $LINK offer.json")
 	s.run("as three; ! quorate slice accept $SIGNER --dir thief offer.json")
 	s.link = s.run("as two; quorate slice accept $LINK --json offer.json | grep -o '[0-9a-f]\\{64\\}'")
-	s.run("as two; quorate slice suspend $LINK "+s.link+"; as one; ! quorate slice resume $LINK "+s.link, "op-one has not suspended")
+	s.run("as two; quorate slice suspend $LINK "+s.link+"; as one; ! quorate slice resume $LINK "+s.link,
+		"op-one has not suspended")
 	s.run("as two; quorate slice resume $LINK " + s.link)
 	s.until(create("one", video), " 201$")
 }
@@ -263,7 +275,8 @@ func (s *story) revocations() {
 }
 
 func (s *story) privacy() {
-	s.run("as three; quorate slice list --dir three --json >list.json; grep -c "+s.link+" list.json; ! grep -e 5ec4e7 -e secret- list.json", "^1$")
+	s.run("as three; quorate slice list --dir three --json >list.json; grep -c "+s.link+
+		" list.json; ! grep -e 5ec4e7 -e secret- list.json", "^1$")
 	s.run("grep -rqa " + s.link + " q/nodes; ! grep -rla -e 1-5ec4e7 -e secret-customer q/nodes")
 	s.until("quorate audit follow --once --dir audit; echo exit $?", "exit 0$")
 }
@@ -293,7 +306,8 @@ func (s *story) rollover() {
 		s.link = s.run("link one " + video + " --slice 1-0000aa --replaces " + s.link)
 		transport := &http.Transport{Protocols: roaming.HTTP2()}
 		defer transport.CloseIdleConnections()
-		testkit.Must(roaming.NewSession("1-0000aa").Await(s.t.Context(), transport, "http://"+s.visited.address+roaming.SessionsPath, http.StatusCreated))
+		testkit.Must(roaming.NewSession("1-0000aa").Await(s.t.Context(), transport,
+			"http://"+s.visited.address+roaming.SessionsPath, http.StatusCreated))
 	}
 	renew := func(operator string, gate *process) func() {
 		return func() {

@@ -34,8 +34,12 @@ import (
 
 // tlsConfig is for a client of operator two's gate, with the certificate of that name.
 func (w *world) tlsConfig(name string) *tls.Config {
-	c := &tls.Config{Certificates: []tls.Certificate{testkit.Must(tls.LoadX509KeyPair(w.path(name+".chain"), w.path(name+".key")))},
-		RootCAs: x509.NewCertPool(), ServerName: "sepp.5gc.mnc002.mcc001.3gppnetwork.org", NextProtos: []string{"h2"}}
+	c := &tls.Config{
+		Certificates: []tls.Certificate{testkit.Must(tls.LoadX509KeyPair(w.path(name+".chain"), w.path(name+".key")))},
+		RootCAs:      x509.NewCertPool(),
+		ServerName:   "sepp.5gc.mnc002.mcc001.3gppnetwork.org",
+		NextProtos:   []string{"h2"},
+	}
 	c.RootCAs.AppendCertsFromPEM(testkit.Must(os.ReadFile(w.path("two-root.pem"))))
 	return c
 }
@@ -98,7 +102,8 @@ func (w *world) underLoad(slice slicing.Slice, steps ...func()) {
 	transport := &http.Transport{Protocols: roaming.HTTP2()}
 	defer transport.CloseIdleConnections()
 	testkit.Must(session.Await(w.t.Context(), transport, url, http.StatusCreated))
-	script := fmt.Sprintf("h2load -n 100 -c 2 -m 4 -d session.json -H 'Content-Type: application/json' -H 'Authorization: Bearer %s' "+
+	script := fmt.Sprintf("h2load -n 100 -c 2 -m 4 -d session.json -H 'Content-Type: "+
+		"application/json' -H 'Authorization: Bearer %s' "+
 		"-H '3gpp-Sbi-Target-apiRoot: https://smf.5gc.mnc002.mcc001.3gppnetwork.org' %s", session.Token, url)
 	var batches atomic.Int64
 	var stop atomic.Bool
@@ -128,22 +133,36 @@ func (w *world) enrol(operator string, plmn slicing.PLMN) {
 	roots.AppendCertsFromPEM([]byte(w.run("cat " + prefix + "_CA")))
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	defer transport.CloseIdleConnections()
-	c := &acme.Client{Directory: w.run("echo "+prefix+"_URL") + "/acme/directory", HTTPClient: &http.Client{Transport: transport}}
+	c := &acme.Client{
+		Directory:  w.run("echo "+prefix+"_URL") + "/acme/directory",
+		HTTPClient: &http.Client{Transport: transport},
+	}
 
 	var credential enroll.Credential
-	testkit.Must(0, json.Unmarshal([]byte(w.run(as+"quorate authority credential add --template sepp --json --allow "+host)), &credential))
+	testkit.Must(0,
+		json.Unmarshal([]byte(w.run(as+"quorate authority credential add --template sepp --json --allow "+host)),
+			&credential))
 	account := acme.Account{PrivateKey: enrolltest.NewKey(w.t), TermsOfServiceAgreed: true}
-	testkit.Must(0, account.SetExternalAccountBinding(ctx, c, acme.EAB{KeyID: credential.ID, MACKey: credential.Secret}))
+	testkit.Must(0,
+		account.SetExternalAccountBinding(ctx, c, acme.EAB{KeyID: credential.ID, MACKey: credential.Secret}))
 	account = testkit.Must(c.NewAccount(ctx, account))
-	order := testkit.Must(c.NewOrder(ctx, account, acme.Order{Identifiers: []acme.Identifier{{Type: "NfInstanceId", Value: instance}, {Type: "dns", Value: host}}}))
+	order := testkit.Must(c.NewOrder(ctx, account, acme.Order{
+		Identifiers: []acme.Identifier{{Type: "NfInstanceId", Value: instance}, {Type: "dns", Value: host}},
+	}))
 	challenge := testkit.Must(c.GetAuthorization(ctx, account, order.Authorizations[0])).Challenges[0]
-	challenge.Payload = map[string]string{"tkauth": w.run(as + fmt.Sprintf("quorate authority acme token --nf-type SEPP --nf-instance-id %s --thumbprint='%s'",
-		instance, testkit.Must(ours.Fingerprint(account.PrivateKey.Public()))))}
+	challenge.Payload = map[string]string{
+		"tkauth": w.run(as +
+			fmt.Sprintf("quorate authority acme token --nf-type SEPP --nf-instance-id %s --thumbprint='%s'",
+				instance, testkit.Must(ours.Fingerprint(account.PrivateKey.Public())))),
+	}
 	testkit.Must(c.InitiateChallenge(ctx, account, challenge))
 	key := enrolltest.NewKey(w.t)
 	order = testkit.Must(c.FinalizeOrder(ctx, account, order, testkit.Must(acmez.NewCSR(key, []string{host})).Raw))
 	w.write(operator+"-acme.chain", testkit.Must(c.GetCertificateChain(ctx, account, order.Certificate))[0].ChainPEM)
-	w.write(operator+"-acme.key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: testkit.Must(x509.MarshalPKCS8PrivateKey(key))}))
+	w.write(operator+"-acme.key", pem.EncodeToMemory(&pem.Block{
+		Type:  "PRIVATE KEY",
+		Bytes: testkit.Must(x509.MarshalPKCS8PrivateKey(key)),
+	}))
 	w.run(as + "quorate slice anchor $SIGNER --plmn $PLMN q/services/op-" + operator + "/chain.pem")
 }
 
@@ -164,7 +183,8 @@ func (w *world) withholder() *withholder {
 			_, _ = out.Write(old.([]byte))
 			return
 		}
-		request := testkit.Must(http.NewRequestWithContext(r.Context(), r.Method, node+strings.Replace(r.RequestURI, "wait=2", "wait=0", 1), r.Body))
+		request := testkit.Must(http.NewRequestWithContext(r.Context(), r.Method,
+			node+strings.Replace(r.RequestURI, "wait=2", "wait=0", 1), r.Body))
 		request.Header.Set("Content-Type", r.Header.Get("Content-Type"))
 		answer, err := http.DefaultClient.Do(request)
 		if err != nil {

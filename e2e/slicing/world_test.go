@@ -54,7 +54,8 @@ func newWorld(t *testing.T) *world {
 	genesis := testkit.Must(bootstrap.ReadGenesisFile("", 4))
 	for _, o := range genesis.Organisations {
 		if o.Name == "op-two" {
-			o.Name, o.LegalName, o.PLMNs, o.DNSSuffixes, o.NumberRanges = "op-three", "Operator Three", []string{"001-03"}, nil, nil
+			o.Name, o.LegalName, o.PLMNs, o.DNSSuffixes, o.NumberRanges = "op-three", "Operator Three",
+				[]string{"001-03"}, nil, nil
 			genesis.Organisations = append(genesis.Organisations, o)
 		}
 	}
@@ -76,7 +77,8 @@ func newWorld(t *testing.T) *world {
 	}
 	w.run("cp one.chain gate-one.chain; cp one.key gate-one.key; cp two.chain gate-two.chain; cp two.key gate-two.key")
 	w.home = w.homeGate("two", "", `"monitor": "127.0.0.1:0"`)
-	w.visited = w.start(`as one; gate one gate-one '"outbound": "127.0.0.1:0", "partners": {"001-02": {"address": "` + w.home.address + `"}}'`)
+	w.visited = w.start(`as one; gate one gate-one '"outbound": "127.0.0.1:0", "partners": {"001-02": {"address": "` +
+		w.home.address + `"}}'`)
 	w.visited.address = w.visited.await(t, `outbound=(\S+)`)
 	return w
 }
@@ -88,7 +90,8 @@ func (w *world) homeGate(dir, nodes string, settings ...string) *process {
 		w.run(fmt.Sprintf("[ -e %s ] || { mkdir %[1]s; ln -s ../two/terms %[1]s/; }", dir))
 	}
 	settings = append(settings, `"listen": "127.0.0.1:0"`, `"upstream": "http://`+w.core+`"`)
-	p := w.start(fmt.Sprintf("as two; QUORATE_NODE=%s; gate %s gate-two '%s'", cmp.Or(nodes, "$QUORATE_NODE"), dir, strings.Join(settings, ", ")))
+	p := w.start(fmt.Sprintf("as two; QUORATE_NODE=%s; gate %s gate-two '%s'",
+		cmp.Or(nodes, "$QUORATE_NODE"), dir, strings.Join(settings, ", ")))
 	p.address = p.await(w.t, `listen=(\S+)`)
 	return p
 }

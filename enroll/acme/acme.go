@@ -4,7 +4,8 @@
 // of a device that the operator holds. The server supports the challenges http-01, dns-01 and tls-alpn-01 (RFC 8737),
 // renewal information (RFC 9773), and tkauth-01 for 5G network functions (RFC 9447; 3GPP TS 33.310 Annex J).
 //
-// All state is in SQL, so several instances can share one PostgreSQL database. docs/guides/operator/acme.md is the guide for users.
+// All state is in SQL, so several instances can share one PostgreSQL database. docs/guides/operator/acme.md is the
+// guide for users.
 package acme
 
 import (
@@ -85,8 +86,17 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if u, err := url.Parse(cfg.BaseURL); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
 		return nil, fmt.Errorf("acme: the base URL %q is not an absolute HTTP URL", cfg.BaseURL)
 	}
-	s := &Server{issuer: cfg.Issuer, credentials: cfg.Credentials, db: newDatabase(cfg.DB, cfg.Trail), secrets: cfg.Secrets,
-		base: strings.TrimSuffix(cfg.BaseURL, "/"), network: cfg.Network, log: cfg.Logger, now: cfg.Now, mux: http.NewServeMux()}
+	s := &Server{
+		issuer:      cfg.Issuer,
+		credentials: cfg.Credentials,
+		db:          newDatabase(cfg.DB, cfg.Trail),
+		secrets:     cfg.Secrets,
+		base:        strings.TrimSuffix(cfg.BaseURL, "/"),
+		network:     cfg.Network,
+		log:         cfg.Logger,
+		now:         cfg.Now,
+		mux:         http.NewServeMux(),
+	}
 	if s.network.Dial == nil {
 		s.network.Dial = outbound.Policy{}.Dial
 	}

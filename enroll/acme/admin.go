@@ -41,15 +41,19 @@ func (s *Server) Accounts(ctx context.Context, f AccountFilter, after string, li
 	where.AndIf(`credential_id = ?`, f.Credential)
 	where.AndIf(`device_name = ?`, strings.ToLower(f.DeviceName))
 	columns := func(a *Account) []any {
-		return []any{&a.ID, &a.Status, &a.Credential, &a.DeviceName, store.JSON(&a.Contact), &a.Thumbprint, store.Millis(&a.Created)}
+		return []any{
+			&a.ID, &a.Status, &a.Credential, &a.DeviceName, store.JSON(&a.Contact), &a.Thumbprint,
+			store.Millis(&a.Created),
+		}
 	}
-	accounts, err := store.Collect(ctx, s.db.sql, columns, fmt.Sprintf(`SELECT id, status, credential_id, device_name, contact,
+	accounts, err := store.Collect(ctx, s.db.sql, columns,
+		fmt.Sprintf(`SELECT id, status, credential_id, device_name, contact,
 		thumbprint, created_at FROM acme_accounts WHERE %s ORDER BY id LIMIT %d`, &where, limit), where.Args...)
 	return accounts, unavailable(err)
 }
 
-// DeactivateAccount deactivates an account for ever (RFC 8555 section 7.3.6). Its certificates stay valid. An unknown id
-// is refused with reason.ACMEAccountUnknown.
+// DeactivateAccount deactivates an account for ever (RFC 8555 section 7.3.6). Its certificates stay valid. An unknown
+// id is refused with reason.ACMEAccountUnknown.
 func (s *Server) DeactivateAccount(ctx context.Context, id string) error {
 	a, err := s.db.account(ctx, id)
 	if err != nil {

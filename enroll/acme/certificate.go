@@ -79,7 +79,8 @@ func (s *Server) revoke(ctx context.Context, w http.ResponseWriter, r *request) 
 		return notFound("certificate")
 	}
 	client, err := s.authorizeRevocation(ctx, r, cert, in.Reason)
-	if err == nil && issued.Revoked { // The key of a revoked certificate may be public, so this request causes no write.
+	// The key of a revoked certificate may be public, so this request causes no write.
+	if err == nil && issued.Revoked {
 		err = refuse(reason.CertificateAlreadyRevoked, "certificate %x", cert.SerialNumber)
 	}
 	if err == nil && r.account == nil {
@@ -105,7 +106,9 @@ func (r *request) attribute(ctx context.Context) context.Context {
 
 // authorizeRevocation checks that the signer of a request may revoke a certificate. For the certificate's own account
 // and its key it returns the client instead, and leaves the decision to the issuer.
-func (s *Server) authorizeRevocation(ctx context.Context, r *request, cert *x509.Certificate, crlReason int) (*enroll.Client, error) {
+func (s *Server) authorizeRevocation(
+	ctx context.Context, r *request, cert *x509.Certificate, crlReason int,
+) (*enroll.Client, error) {
 	if r.account == nil {
 		if !sameKey(r.key, cert.PublicKey) {
 			return nil, refuse(reason.NotOwnCertificate, "the request is not signed by the certificate's key")
@@ -125,16 +128,18 @@ func (s *Server) authorizeRevocation(ctx context.Context, r *request, cert *x509
 	}
 	ids := certificateIdentifiers(cert)
 	if len(ids) == 0 || slices.ContainsFunc(ids, func(id identifier) bool { return !held[id] }) {
-		return nil, refuse(reason.NotOwnCertificate, "the account did not order the certificate and has not passed a challenge for each of its names")
+		return nil, refuse(reason.NotOwnCertificate,
+			"the account did not order the certificate and has not passed a challenge for each of its names")
 	}
 	if crlReason == ledger.KeyCompromise { // That would also end the key's certificates for other names.
-		return nil, refuse(reason.RevocationReasonRefused, "only the certificate's key or its own account can report keyCompromise")
+		return nil, refuse(reason.RevocationReasonRefused,
+			"only the certificate's key or its own account can report keyCompromise")
 	}
 	return nil, nil
 }
 
-// authorizedIdentifiers returns the identifiers whose challenge an account has passed. A name that its credential merely
-// allows does not count, because other credentials may allow it too.
+// authorizedIdentifiers returns the identifiers whose challenge an account has passed. A name that its credential
+// merely allows does not count, because other credentials may allow it too.
 func (s *Server) authorizedIdentifiers(ctx context.Context, a *account) (map[identifier]bool, error) {
 	held := map[identifier]bool{}
 	for after := ""; ; {
@@ -172,7 +177,8 @@ func (s *Server) certificateByID(ctx context.Context, id string) (*enroll.Issued
 	keyID, err1 := decode(first)
 	serial, err2 := decode(second)
 	if err1 != nil || err2 != nil || len(serial) == 0 || len(serial) > 21 {
-		return nil, malformed("a certificate identifier is an authority key identifier and a serial number in base64url, joined by a dot")
+		return nil, malformed("a certificate identifier is an authority key identifier and a serial number in " +
+			"base64url, joined by a dot")
 	}
 	issued, err := s.published(ctx, new(big.Int).SetBytes(serial))
 	if err == nil && !bytes.Equal(keyID, issued.Certificate.AuthorityKeyId) {
@@ -212,10 +218,13 @@ func (s *Server) checkReplaces(ctx context.Context, o *order) (string, error) {
 		return "", err
 	}
 	if owner != o.accountID {
-		return "", refuse(reason.NotOwnCertificate, "this account did not order the certificate that it wants to replace")
+		return "", refuse(reason.NotOwnCertificate,
+			"this account did not order the certificate that it wants to replace")
 	}
 	ids := certificateIdentifiers(issued.Certificate)
-	if !slices.ContainsFunc(o.Authorizations, func(a authorization) bool { return slices.Contains(ids, a.Identifier) }) {
+	if !slices.ContainsFunc(o.Authorizations, func(a authorization) bool {
+		return slices.Contains(ids, a.Identifier)
+	}) {
 		return "", malformed("the order shares no identifier with the certificate that it replaces")
 	}
 	return serial, nil

@@ -52,7 +52,12 @@ type challengeObject struct {
 
 func (s *Server) challengeObject(o *order, index int, kind string) challengeObject {
 	a := o.Authorizations[index]
-	c := challengeObject{Type: kind, URL: s.url("challenge", o.id, strconv.Itoa(index), kind), Status: statusPending, Token: a.Token}
+	c := challengeObject{
+		Type:   kind,
+		URL:    s.url("challenge", o.id, strconv.Itoa(index), kind),
+		Status: statusPending,
+		Token:  a.Token,
+	}
 	if kind == challengeToken {
 		c.TkAuthType = "atc"
 	}
@@ -96,7 +101,12 @@ func (s *Server) serveAuthorization(ctx context.Context, w http.ResponseWriter, 
 		Expires    time.Time         `json:"expires"`
 		Challenges []challengeObject `json:"challenges"`
 		Wildcard   bool              `json:"wildcard,omitempty"`
-	}{Identifier: a.Identifier, Status: o.authorizationStatus(index, s.now()), Expires: o.Expires, Challenges: []challengeObject{}}
+	}{
+		Identifier: a.Identifier,
+		Status:     o.authorizationStatus(index, s.now()),
+		Expires:    o.Expires,
+		Challenges: []challengeObject{},
+	}
 	out.Identifier.Value, out.Wildcard = strings.CutPrefix(a.Identifier.Value, "*.")
 	for _, kind := range a.challengeTypes() {
 		out.Challenges = append(out.Challenges, s.challengeObject(o, index, kind))

@@ -37,7 +37,10 @@ func (s solver) Present(_ context.Context, ch zacme.Challenge) error {
 		s.txt.Store(ch.DNS01TXTRecordName(), ch.DNS01KeyAuthorization())
 	case "tls-alpn-01":
 		server := httptest.NewUnstartedServer(nil)
-		server.TLS = &tls.Config{Certificates: []tls.Certificate{*testkit.Must(acmez.TLSALPN01ChallengeCert(ch))}, NextProtos: []string{"acme-tls/1"}}
+		server.TLS = &tls.Config{
+			Certificates: []tls.Certificate{*testkit.Must(acmez.TLSALPN01ChallengeCert(ch))},
+			NextProtos:   []string{"acme-tls/1"},
+		}
 		server.StartTLS()
 		s.t.Cleanup(server.Close)
 		s.ports.Store("443", server.Listener.Addr().String())
@@ -52,10 +55,13 @@ func (s *service) acmez(names ...string) (*acmez.Client, zacme.Account) {
 	roots := x509.NewCertPool()
 	roots.AddCert(s.ca.Root)
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
-	c := &acmez.Client{Client: &zacme.Client{Directory: s.url("directory"), HTTPClient: web, PollInterval: time.Millisecond}}
+	c := &acmez.Client{
+		Client: &zacme.Client{Directory: s.url("directory"), HTTPClient: web, PollInterval: time.Millisecond},
+	}
 	cred := s.credential(names...)
 	account := zacme.Account{PrivateKey: enrolltest.NewKey(s.t), TermsOfServiceAgreed: true}
-	if err := account.SetExternalAccountBinding(s.t.Context(), c.Client, zacme.EAB{KeyID: cred.ID, MACKey: cred.Secret}); err != nil {
+	err := account.SetExternalAccountBinding(s.t.Context(), c.Client, zacme.EAB{KeyID: cred.ID, MACKey: cred.Secret})
+	if err != nil {
 		s.t.Fatal(err)
 	}
 	return c, testkit.Must(c.NewAccount(s.t.Context(), account))
@@ -96,16 +102,21 @@ func TestChallengeRedirects(t *testing.T) {
 func TestNetworkFunction(t *testing.T) {
 	s, ctx := newService(t), t.Context()
 	c, account := s.acmez(www)
-	order := testkit.Must(c.NewOrder(ctx, account, zacme.Order{Identifiers: []zacme.Identifier{{Type: "NfInstanceId", Value: nfID}, {Type: "dns", Value: www}}}))
+	order := testkit.Must(c.NewOrder(ctx, account, zacme.Order{
+		Identifiers: []zacme.Identifier{{Type: "NfInstanceId", Value: nfID}, {Type: "dns", Value: www}},
+	}))
 	challenge := testkit.Must(c.GetAuthorization(ctx, account, order.Authorizations[0])).Challenges[0]
 	if challenge.Type != "tkauth-01" || challenge.TkAuthType != "atc" {
 		t.Fatalf("got the challenge %+v", challenge)
 	}
 	challenge.Payload = s.token(account.PrivateKey, nfID)
 	testkit.Must(c.InitiateChallenge(ctx, account, challenge))
-	order = testkit.Must(c.FinalizeOrder(ctx, account, order, testkit.Must(acmez.NewCSR(enrolltest.NewKey(t), []string{www})).Raw))
-	names := s.ca.Record(s.verify(testkit.Must(c.GetCertificateChain(ctx, account, order.Certificate))[0].ChainPEM)).Request.Names
-	if names.NFInstanceID != nfID || !slices.Equal(names.NFTypes, []string{"AMF", "SMF"}) || !slices.Equal(names.DNS, []string{www}) {
+	order = testkit.Must(c.FinalizeOrder(ctx, account, order,
+		testkit.Must(acmez.NewCSR(enrolltest.NewKey(t), []string{www})).Raw))
+	names := s.ca.Record(s.verify(testkit.Must(c.GetCertificateChain(ctx, account, order.Certificate))[0].ChainPEM)).
+		Request.Names
+	if names.NFInstanceID != nfID || !slices.Equal(names.NFTypes, []string{"AMF", "SMF"}) ||
+		!slices.Equal(names.DNS, []string{www}) {
 		t.Errorf("the request has the names %+v", names)
 	}
 }
@@ -116,7 +127,8 @@ func testRevokedCredential(t *testing.T, s *service) {
 	c, bystander := s.acmez(www)
 	register := func(cred *enroll.Credential) (zacme.Account, error) {
 		account := zacme.Account{PrivateKey: enrolltest.NewKey(t)}
-		if err := account.SetExternalAccountBinding(ctx, c.Client, zacme.EAB{KeyID: cred.ID, MACKey: cred.Secret}); err != nil {
+		err := account.SetExternalAccountBinding(ctx, c.Client, zacme.EAB{KeyID: cred.ID, MACKey: cred.Secret})
+		if err != nil {
 			t.Fatal(err)
 		}
 		return c.NewAccount(ctx, account)
@@ -161,20 +173,26 @@ func testLifecycle(t *testing.T, s *service) {
 	testkit.Must(c.UpdateAccount(ctx, account))
 	old := account
 	account = testkit.Must(c.AccountKeyRollover(ctx, account, enrolltest.NewKey(t)))
-	if found := testkit.Must(c.GetAccount(ctx, zacme.Account{PrivateKey: account.PrivateKey})); found.Location != old.Location || !slices.Equal(found.Contact, old.Contact) {
+	found := testkit.Must(c.GetAccount(ctx, zacme.Account{PrivateKey: account.PrivateKey}))
+	if found.Location != old.Location || !slices.Equal(found.Contact, old.Contact) {
 		t.Errorf("the new key has the account %+v, want %+v", found, old)
 	}
 	_, err := c.UpdateAccount(ctx, old)
 	wantProblem(err, "unauthorized")
 
-	if window := testkit.Must(c.GetRenewalInfo(ctx, first)).SuggestedWindow; window.Start.Before(first.NotBefore.Add(12*time.Hour)) || !window.End.Before(first.NotAfter) {
+	window := testkit.Must(c.GetRenewalInfo(ctx, first)).SuggestedWindow
+	if window.Start.Before(first.NotBefore.Add(12*time.Hour)) || !window.End.Before(first.NotAfter) {
 		t.Errorf("the renewal window is %v", window)
 	}
 	second, _ := obtain(first)
-	_, err = c.NewOrder(ctx, account, zacme.Order{Identifiers: []zacme.Identifier{{Type: "dns", Value: www}}, Replaces: testkit.Must(zacme.ARIUniqueIdentifier(first))})
+	_, err = c.NewOrder(ctx, account, zacme.Order{
+		Identifiers: []zacme.Identifier{{Type: "dns", Value: www}},
+		Replaces:    testkit.Must(zacme.ARIUniqueIdentifier(first)),
+	})
 	wantProblem(err, "alreadyReplaced")
 
-	if err := errors.Join(c.RevokeCertificate(ctx, zacme.Account{}, first, firstKey, 1), c.RevokeCertificate(ctx, account, second, account.PrivateKey, 0)); err != nil {
+	if err := errors.Join(c.RevokeCertificate(ctx, zacme.Account{}, first, firstKey, 1),
+		c.RevokeCertificate(ctx, account, second, account.PrivateKey, 0)); err != nil {
 		t.Fatal(err)
 	}
 	wantProblem(c.RevokeCertificate(ctx, account, first, account.PrivateKey, 0), "alreadyRevoked")

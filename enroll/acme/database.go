@@ -37,7 +37,9 @@ func (d *database) exec(ctx context.Context, query string, args ...any) (bool, e
 }
 
 // execRecorded is like exec, for a change of an account that a restore must not undo unnoticed.
-func (d *database) execRecorded(ctx context.Context, action string, a *account, query string, args ...any) (bool, error) {
+func (d *database) execRecorded(
+	ctx context.Context, action string, a *account, query string, args ...any,
+) (bool, error) {
 	event := audittrail.Event{Actor: "acme-account:" + a.id, Action: action, Target: "acme-account:" + a.id}
 	changed, err := d.writer.ExecThen(ctx, func(tx *store.Tx) { d.trail.Record(tx, event) }, query, args...)
 	return changed, unavailable(err)
@@ -58,7 +60,8 @@ func newID(now time.Time) string {
 
 // plausibleID reports whether newID could have returned a string. PostgreSQL fails on some other strings.
 func plausibleID(id string) bool {
-	return len(id) <= 64 && !strings.ContainsFunc(id, func(c rune) bool { return (c < '0' || c > '9') && (c < 'a' || c > 'z') })
+	return len(id) <= 64 &&
+		!strings.ContainsFunc(id, func(c rune) bool { return (c < '0' || c > '9') && (c < 'a' || c > 'z') })
 }
 
 // toJSON encodes one of this package's own types, which cannot fail.
@@ -81,12 +84,18 @@ func (d *database) insertNonce(ctx context.Context, nonce []byte) (bool, error) 
 // requests get the database in between.
 func (d *database) purge(ctx context.Context, noncesBefore []byte, now time.Time) error {
 	return errors.Join(
-		d.writer.Drain(ctx, `DELETE FROM acme_nonces WHERE nonce IN (SELECT nonce FROM acme_nonces WHERE nonce < $1 LIMIT 2000)`, noncesBefore),
-		d.writer.Drain(ctx, `DELETE FROM acme_orders WHERE id IN (SELECT id FROM acme_orders WHERE purge_at < $1 LIMIT 500)`, now.UnixMilli()))
+		d.writer.Drain(ctx,
+			`DELETE FROM acme_nonces WHERE nonce IN (SELECT nonce FROM acme_nonces WHERE nonce < $1 LIMIT 2000)`,
+			noncesBefore),
+		d.writer.Drain(ctx,
+			`DELETE FROM acme_orders WHERE id IN (SELECT id FROM acme_orders WHERE purge_at < $1 LIMIT 500)`,
+			now.UnixMilli()))
 }
 
 // insertAccount stores an account and counts it as a use of its credential. It does nothing if the key has an account.
-func (d *database) insertAccount(ctx context.Context, a *account, credentials *enroll.Credentials, now time.Time) (bool, error) {
+func (d *database) insertAccount(
+	ctx context.Context, a *account, credentials *enroll.Credentials, now time.Time,
+) (bool, error) {
 	der, err := x509.MarshalPKIXPublicKey(a.key)
 	if err != nil {
 		return false, err
@@ -100,7 +109,8 @@ func (d *database) insertAccount(ctx context.Context, a *account, credentials *e
 			t.Change(`DELETE FROM acme_accounts WHERE id = $1`, a.id)
 		}
 	}
-	created, err := d.writer.ExecThen(ctx, use, `INSERT INTO acme_accounts (id, thumbprint, public_key, credential_id, status,
+	created, err := d.writer.ExecThen(ctx, use,
+		`INSERT INTO acme_accounts (id, thumbprint, public_key, credential_id, status,
 		contact, device_name, created_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING`,
 		a.id, thumbprint(a.key), der, a.credential, a.status, toJSON(a.contact), a.deviceName, now.UnixMilli())
 	if !created || err != nil {
@@ -149,7 +159,8 @@ func (d *database) changeKey(ctx context.Context, a *account, key crypto.PublicK
 		return false, err
 	}
 	return d.execRecorded(ctx, "acme-account.change-key", a, `UPDATE acme_accounts SET thumbprint = $1, public_key = $2
-		WHERE id = $3 AND thumbprint = $4 AND status = 'valid' AND NOT EXISTS (SELECT 1 FROM acme_accounts WHERE thumbprint = $1)`,
+		WHERE id = $3 AND thumbprint = $4 AND status = 'valid' AND NOT EXISTS (SELECT 1 FROM acme_accounts
+		WHERE thumbprint = $1)`,
 		thumbprint(key), der, a.id, thumbprint(a.key))
 }
 
@@ -165,20 +176,24 @@ func (d *database) insertOrder(ctx context.Context, o *order, replaces string, n
 	}
 	return d.exec(ctx, `INSERT INTO acme_orders (id, account_id, version, status, data, replaces, expires_at, purge_at)
 		VALUES ($1, $2, 0, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING`,
-		o.id, o.accountID, o.Status, toJSON(o), store.Nullable(replaces), o.Expires.UnixMilli(), o.purgeTime().UnixMilli())
+		o.id, o.accountID, o.Status, toJSON(o), store.Nullable(replaces), o.Expires.UnixMilli(),
+		o.purgeTime().UnixMilli())
 }
 
 // openOrders counts an account's recent orders that have no certificate.
 func (d *database) openOrders(ctx context.Context, accountID string, now time.Time) (n int, err error) {
-	_, err = scanOne(d.reads.QueryRowContext(ctx, `SELECT COUNT(*) FROM acme_orders WHERE account_id = $1 AND serial IS NULL
+	_, err = scanOne(d.reads.QueryRowContext(ctx,
+		`SELECT COUNT(*) FROM acme_orders WHERE account_id = $1 AND serial IS NULL
 		AND expires_at > $2`, accountID, now.Add(orderLifetime-openOrderWindow).UnixMilli()), &n)
 	return n, err
 }
 
 // updateOrder stores an order, unless it has changed since it was read.
 func (d *database) updateOrder(ctx context.Context, o *order) (bool, error) {
-	ok, err := d.exec(ctx, `UPDATE acme_orders SET version = version + 1, status = $1, data = $2, serial = $3, purge_at = $4
-		WHERE id = $5 AND version = $6`, o.Status, toJSON(o), store.Nullable(o.Serial), o.purgeTime().UnixMilli(), o.id, o.version)
+	ok, err := d.exec(ctx,
+		`UPDATE acme_orders SET version = version + 1, status = $1, data = $2, serial = $3, purge_at = $4
+		WHERE id = $5 AND version = $6`, o.Status, toJSON(o), store.Nullable(o.Serial), o.purgeTime().UnixMilli(),
+		o.id, o.version)
 	if ok {
 		o.version++
 	}

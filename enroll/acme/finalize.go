@@ -43,8 +43,16 @@ func (s *Server) finalize(ctx context.Context, w http.ResponseWriter, r *request
 	if err != nil {
 		return err
 	}
-	req := enroll.Request{ID: o.requestID(), Client: grant.Client, Account: r.account.id, Template: grant.Template, Names: grant.Names,
-		Proven: o.proven(), PublicKey: csr.PublicKey, Evidence: csr.Raw}
+	req := enroll.Request{
+		ID:        o.requestID(),
+		Client:    grant.Client,
+		Account:   r.account.id,
+		Template:  grant.Template,
+		Names:     grant.Names,
+		Proven:    o.proven(),
+		PublicKey: csr.PublicKey,
+		Evidence:  csr.Raw,
+	}
 	keyHash := sha256.Sum256(csr.RawSubjectPublicKeyInfo)
 	err = s.changeOrder(ctx, o, func() error {
 		if err := o.checkReady(s.now()); err != nil {
@@ -86,7 +94,8 @@ func parseCSR(r *request, names enroll.Names) (*x509.CertificateRequest, error) 
 	}
 	csr, err := x509.ParseCertificateRequest(der)
 	if err != nil {
-		return nil, newProblem(http.StatusBadRequest, "badCSR", reason.RequestMalformed, "the CSR is not valid: %v", err)
+		return nil, newProblem(http.StatusBadRequest, "badCSR", reason.RequestMalformed, "the CSR is not valid: %v",
+			err)
 	}
 	if !acceptableKey(csr.PublicKey) {
 		return nil, refuse(reason.KeyNotAccepted, "the CSR's key must be %s", acceptableKeys)
@@ -147,7 +156,8 @@ func (s *Server) resume(ctx context.Context, o *order) error {
 		if s.now().Sub(o.Finalized) < journalDeadline {
 			return nil
 		}
-		err = refuse(reason.RequestAbandoned, "the service stopped before it signed the certificate; create a new order")
+		err = refuse(reason.RequestAbandoned,
+			"the service stopped before it signed the certificate; create a new order")
 	case err != nil && !refused:
 		return err
 	}
@@ -168,7 +178,8 @@ func (s *Server) conclude(ctx context.Context, o *order, issued *enroll.Issued, 
 		o.Status, o.Serial, o.NotAfter = statusValid, cert.SerialNumber.Text(16), cert.NotAfter
 		if keyHash := sha256.Sum256(cert.RawSubjectPublicKeyInfo); !bytes.Equal(keyHash[:], o.KeyHash) {
 			o.Status = statusInvalid
-			o.Error = refuse(reason.KeyNotAccepted, "the order was finalised with another key before; create a new order")
+			o.Error = refuse(reason.KeyNotAccepted,
+				"the order was finalised with another key before; create a new order")
 		}
 		return nil
 	})

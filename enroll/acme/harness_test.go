@@ -81,14 +81,18 @@ func newService(t testing.TB, dbs ...*sql.DB) *service {
 	s.web = httptest.NewUnstartedServer(s.balancer)
 	now := func() time.Time { return time.Now().Add(time.Duration(s.ahead.Load())) }
 	for _, db := range dbs {
-		s.credentials = enroll.NewCredentials(enroll.CredentialsConfig{DB: db, Secrets: secretstest.Open(t, db), CheckNames: s.ca.CheckNames, Now: now})
+		s.credentials = enroll.NewCredentials(enroll.CredentialsConfig{
+			DB: db, Secrets: secretstest.Open(t, db), CheckNames: s.ca.CheckNames, Now: now,
+		})
 		instance, err := acme.New(t.Context(), acme.Config{
 			Issuer: s.ca, Credentials: s.credentials, DB: db, Secrets: secretstest.Open(t, db),
 			BaseURL: "https://" + s.web.Listener.Addr().String(),
 			Network: acme.Network{Dial: s.dial, LookupTXT: s.lookupTXT},
 			Logger:  slog.Default(),
 			Now:     now,
-			Trail:   testkit.Must(audittrail.New(t.Context(), audittrail.Config{DB: db, Secrets: secretstest.Open(t, db)})),
+			Trail: testkit.Must(audittrail.New(t.Context(), audittrail.Config{
+				DB: db, Secrets: secretstest.Open(t, db),
+			})),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -140,7 +144,11 @@ func (s *service) credential(names ...string) *enroll.Credential {
 }
 
 func (s *service) token(key crypto.Signer, instance string) object {
-	req := acme.TokenRequest{NFInstanceID: instance, NFTypes: []string{"SMF", "AMF"}, Fingerprint: testkit.Must(acme.Fingerprint(key.Public()))}
+	req := acme.TokenRequest{
+		NFInstanceID: instance,
+		NFTypes:      []string{"SMF", "AMF"},
+		Fingerprint:  testkit.Must(acme.Fingerprint(key.Public())),
+	}
 	return object{"tkauth": testkit.Must(s.NewToken(s.t.Context(), req)).Token}
 }
 
@@ -220,7 +228,8 @@ func sign(key any, kid, url, nonce string, payload any) json.RawMessage {
 	if !ok && payload != nil {
 		data = testkit.Must(json.Marshal(payload))
 	}
-	jws := testkit.Must(testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: algorithm, Key: key}, options)).Sign(data))
+	jws := testkit.Must(testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: algorithm, Key: key},
+		options)).Sign(data))
 	parts := strings.Split(testkit.Must(jws.CompactSerialize()), ".")
 	return testkit.Must(json.Marshal(object{"protected": parts[0], "payload": parts[1], "signature": parts[2]}))
 }

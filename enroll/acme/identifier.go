@@ -38,7 +38,8 @@ func normalizeIdentifiers(ids []identifier) ([]identifier, error) {
 			id.Value, err = normalizeDNSName(id.Value)
 		case id.Type == identifierIP:
 			if addr, _ := netip.ParseAddr(id.Value); !profile.PrivateAddress(addr) || addr.String() != id.Value {
-				err = reason.New(reason.NameNotAllowed, "%q is not a private IP address in its canonical form", id.Value)
+				err = reason.New(reason.NameNotAllowed, "%q is not a private IP address in its canonical form",
+					id.Value)
 			}
 		case strings.EqualFold(id.Type, identifierNF):
 			id.Value, err = normalizeUUID(id.Value)
@@ -48,7 +49,8 @@ func normalizeIdentifiers(ids []identifier) ([]identifier, error) {
 			}
 		default:
 			err = newProblem(http.StatusBadRequest, "unsupportedIdentifier", reason.RequestUnsupported,
-				"an identifier must have the type %s, %s or %s, not %q", identifierDNS, identifierIP, identifierNF, id.Type)
+				"an identifier must have the type %s, %s or %s, not %q",
+				identifierDNS, identifierIP, identifierNF, id.Type)
 		}
 		if err != nil {
 			return nil, err
@@ -64,7 +66,8 @@ func normalizeIdentifiers(ids []identifier) ([]identifier, error) {
 func normalizeDNSName(name string) (string, error) {
 	labels := strings.Split(strings.TrimPrefix(name, "*."), ".")
 	numeric := strings.Trim(labels[len(labels)-1], "0123456789") == "" // as in an IP address
-	if len(name) > 253 || numeric || slices.ContainsFunc(labels, func(label string) bool { return !validLabel(label) }) {
+	if len(name) > 253 || numeric ||
+		slices.ContainsFunc(labels, func(label string) bool { return !validLabel(label) }) {
 		return "", reason.New(reason.NameNotAllowed, "%q is not a DNS name in ASCII form", name)
 	}
 	return strings.ToLower(name), nil
@@ -99,8 +102,10 @@ func checkCSRNames(csr *x509.CertificateRequest, names enroll.Names) error {
 		addr, _ := netip.AddrFromSlice(ip)
 		addresses[addr] = true
 	}
-	if len(addresses) != len(names.IP) || slices.ContainsFunc(names.IP, func(addr netip.Addr) bool { return !addresses[addr] }) {
-		return refuse(reason.ACMENamesDiffer, "the CSR has the IP addresses %v, but the order has %v", csr.IPAddresses, names.IP)
+	if len(addresses) != len(names.IP) ||
+		slices.ContainsFunc(names.IP, func(addr netip.Addr) bool { return !addresses[addr] }) {
+		return refuse(reason.ACMENamesDiffer, "the CSR has the IP addresses %v, but the order has %v",
+			csr.IPAddresses, names.IP)
 	}
 	for _, uri := range csr.URIs {
 		if names.NFInstanceID == "" || !strings.EqualFold(uri.String(), "urn:uuid:"+names.NFInstanceID) {

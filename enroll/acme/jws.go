@@ -95,7 +95,8 @@ func (m *message) embeddedKey() (crypto.PublicKey, error) {
 	}
 	key := m.header.JSONWebKey.Key
 	if !acceptableKey(key) {
-		return nil, newProblem(http.StatusBadRequest, "badPublicKey", reason.KeyNotAccepted, "the key must be %s", acceptableKeys)
+		return nil, newProblem(http.StatusBadRequest, "badPublicKey", reason.KeyNotAccepted, "the key must be %s",
+			acceptableKeys)
 	}
 	return key, nil
 }

@@ -51,7 +51,8 @@ func (s *Server) checkNonce(nonce string) ([]byte, error) {
 	return raw[:nonceBodySize], nil
 }
 
-// useNonce accepts a request's nonce once. It returns after the use is durable, so that a restart does not allow a replay.
+// useNonce accepts a request's nonce once. It returns after the use is durable, so that a restart does not allow a
+// replay.
 func (s *Server) useNonce(ctx context.Context, r *request) error {
 	fresh, err := s.db.insertNonce(ctx, r.nonce)
 	if err == nil && !fresh {

@@ -130,7 +130,12 @@ func (o *order) proven() (values []string) {
 
 // makeOrder returns a new order, in which no identifier needs a challenge yet.
 func makeOrder(a *account, ids []identifier, now time.Time) *order {
-	o := &order{id: newID(now), accountID: a.id, Status: statusReady, Expires: now.Add(orderLifetime).UTC().Truncate(time.Second)}
+	o := &order{
+		id:        newID(now),
+		accountID: a.id,
+		Status:    statusReady,
+		Expires:   now.Add(orderLifetime).UTC().Truncate(time.Second),
+	}
 	for _, id := range ids {
 		o.Authorizations = append(o.Authorizations, authorization{Identifier: id, Status: statusValid})
 	}
@@ -161,7 +166,8 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 		return err
 	}
 	if in.NotBefore != "" || in.NotAfter != "" {
-		return refuse(reason.RequestUnsupported, "the CA's template sets the validity; leave out notBefore and notAfter")
+		return refuse(reason.RequestUnsupported,
+			"the CA's template sets the validity; leave out notBefore and notAfter")
 	}
 	ids, err := normalizeIdentifiers(in.Identifiers)
 	if err != nil {
@@ -176,7 +182,8 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 		return err
 	}
 	if n, err := s.db.openOrders(ctx, r.account.id, s.now()); err != nil || n >= maxOpenOrders {
-		return cmp.Or[error](err, refuse(reason.IssuanceLimitReached, "the account has %d recent orders without a certificate", n))
+		return cmp.Or[error](err,
+			refuse(reason.IssuanceLimitReached, "the account has %d recent orders without a certificate", n))
 	}
 	o.challenge(grant.Unproven)
 	var replaced string
@@ -195,7 +202,8 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 	return s.writeOrder(w, http.StatusCreated, o)
 }
 
-// checkNames refuses a new order early if the issuer would refuse its names. The issuer checks them again when it issues.
+// checkNames refuses a new order early if the issuer would refuse its names. The issuer checks them again when it
+// issues.
 func (s *Server) checkNames(ctx context.Context, grant *enroll.Grant) error {
 	names := grant.Names
 	if len(names.NFTypes) == 0 && slices.Contains(grant.Unproven, names.NFInstanceID) {
@@ -277,7 +285,13 @@ func (s *Server) writeOrder(w http.ResponseWriter, status int, o *order) error {
 		Certificate    string       `json:"certificate,omitempty"`
 		Replaces       string       `json:"replaces,omitempty"`
 		Error          *problem     `json:"error,omitempty"`
-	}{Status: o.status(s.now()), Expires: o.Expires, Finalize: s.url("order", o.id, "finalize"), Replaces: o.Replaces, Error: o.Error}
+	}{
+		Status:   o.status(s.now()),
+		Expires:  o.Expires,
+		Finalize: s.url("order", o.id, "finalize"),
+		Replaces: o.Replaces,
+		Error:    o.Error,
+	}
 	for i, a := range o.Authorizations {
 		out.Identifiers = append(out.Identifiers, a.Identifier)
 		out.Authorizations = append(out.Authorizations, s.url("authz", o.id, strconv.Itoa(i)))

@@ -29,7 +29,8 @@ func TestDatabases(t *testing.T) {
 			testLifecycle(t, newService(t, dbs...))
 			var kinds int
 			if err := dbs[0].QueryRow(`SELECT count(DISTINCT action) FROM audit_records`).Scan(&kinds); kinds != 2 {
-				t.Errorf("the audit trail has %d kinds of records, want a key change and a deactivation: %v", kinds, err)
+				t.Errorf("the audit trail has %d kinds of records, want a key change and a deactivation: %v",
+					kinds, err)
 			}
 		})
 		t.Run("parallel", func(t *testing.T) { testParallel(t, newService(t, dbs...)) })
@@ -40,7 +41,8 @@ func TestDatabases(t *testing.T) {
 	t.Run("SQLite", func(t *testing.T) { run(t, storetest.SQLite(t)) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		source := storetest.Postgres(t)
-		first, second := testkit.Must(servicedb.Open(t.Context(), source)), testkit.Must(servicedb.Open(t.Context(), source))
+		first := testkit.Must(servicedb.Open(t.Context(), source))
+		second := testkit.Must(servicedb.Open(t.Context(), source))
 		defer first.Close()
 		defer second.Close()
 		run(t, first, second)
@@ -122,10 +124,12 @@ func TestProcessing(t *testing.T) {
 
 	order := c.finalize(c.order(www), www).want(t, "processing")
 	s.advance(time.Hour)
-	if r := c.post(order.location, nil).want(t, "processing"); r.Certificate != "" || r.http.Header().Get("Retry-After") == "" {
+	r := c.post(order.location, nil).want(t, "processing")
+	if r.Certificate != "" || r.http.Header().Get("Retry-After") == "" {
 		t.Errorf("a processing order has the headers %v and the body %s", r.http.Header(), r.http.Body)
 	}
-	c.post(strings.Replace(order.location, "/order/", "/certificate/", 1), nil).wantProblem(t, 404, "malformed", reason.ACMEResourceNotFound)
+	c.post(strings.Replace(order.location, "/order/", "/certificate/", 1), nil).wantProblem(t, 404, "malformed",
+		reason.ACMEResourceNotFound)
 	s.ca.SetPending(false)
 	c.download(c.post(order.location, nil))
 }
@@ -200,7 +204,8 @@ func TestDevice(t *testing.T) {
 	if detail := c.order(www).Detail; !strings.Contains(detail, device.DNSName) {
 		t.Errorf("the refusal %q does not name the device", detail)
 	}
-	cert := c.download(c.post(c.order(device.DNSName).Finalize, object{"csr": encode(newCSR(device.Key, device.DNSName))}))
+	cert := c.download(c.post(c.order(device.DNSName).Finalize,
+		object{"csr": encode(newCSR(device.Key, device.DNSName))}))
 	if client := s.ca.Record(cert).Request.Client; client == nil || client.Device.KeyID != device.KeyID {
 		t.Errorf("the request has the client %+v, want the device", client)
 	}
@@ -211,18 +216,23 @@ func TestDevice(t *testing.T) {
 
 func TestCredentialFixesNetworkFunction(t *testing.T) {
 	s := newService(t)
-	cred := testkit.Must(s.credentials.Add(t.Context(), enroll.CredentialSettings{Policy: enroll.Rules(enroll.Allow, strings.ToUpper(www)),
-		Template: "nf", NFInstanceID: nfID, NFTypes: []string{"AMF"}}))
+	cred := testkit.Must(s.credentials.Add(t.Context(), enroll.CredentialSettings{
+		Policy: enroll.Rules(enroll.Allow, strings.ToUpper(www)), Template: "nf", NFInstanceID: nfID,
+		NFTypes: []string{"AMF"},
+	}))
 	c := s.accountOf(cred)
 	s.advance(2 * enroll.DefaultCredentialLifetime) // The account outlives the secret.
 	req := s.ca.Record(c.obtain(www)).Request
-	if req.Template != "nf" || req.Names.NFInstanceID != nfID || req.Client.Credential != cred.ID || req.Account != path.Base(c.kid) {
+	if req.Template != "nf" || req.Names.NFInstanceID != nfID || req.Client.Credential != cred.ID ||
+		req.Account != path.Base(c.kid) {
 		t.Errorf("a plain order led to the request %+v", req)
 	}
 	newOrder := s.url("new-order")
 	c.post(newOrder, identifiers("NfInstanceId", nfID)).want(t, "ready")
-	c.post(newOrder, identifiers("NfInstanceId", "f"+nfID[1:])).wantProblem(t, 400, "rejectedIdentifier", reason.NameNotAllowed)
-	s.account().post(newOrder, identifiers("NfInstanceId", nfID)).wantProblem(t, 400, "rejectedIdentifier", reason.NameNotAllowed)
+	c.post(newOrder, identifiers("NfInstanceId", "f"+nfID[1:])).wantProblem(t, 400, "rejectedIdentifier",
+		reason.NameNotAllowed)
+	s.account().post(newOrder, identifiers("NfInstanceId", nfID)).wantProblem(t, 400, "rejectedIdentifier",
+		reason.NameNotAllowed)
 
 	open := c.order(www)
 	cred.Policy = enroll.Rules(enroll.Allow, other)
@@ -240,7 +250,8 @@ func TestRevocationAfterChallenge(t *testing.T) {
 	if proven := s.ca.Record(s.verify(second[0].ChainPEM)).Request.Proven; !slices.Equal(proven, []string{www}) {
 		t.Errorf("the request has the proven names %q", proven)
 	}
-	if err := c.RevokeCertificate(t.Context(), account, cert, account.PrivateKey, 0); err != nil || !s.ca.Record(cert).Revoked {
+	err := c.RevokeCertificate(t.Context(), account, cert, account.PrivateKey, 0)
+	if err != nil || !s.ca.Record(cert).Revoked {
 		t.Errorf("revoking: %v", err)
 	}
 }
@@ -248,7 +259,9 @@ func TestRevocationAfterChallenge(t *testing.T) {
 // testAccounts lists and deactivates the accounts of a credential with two uses.
 func testAccounts(t *testing.T, s *service) {
 	ctx := t.Context()
-	cred := testkit.Must(s.credentials.Add(ctx, enroll.CredentialSettings{Policy: enroll.Rules(enroll.Allow, www), Uses: 2}))
+	cred := testkit.Must(s.credentials.Add(ctx, enroll.CredentialSettings{
+		Policy: enroll.Rules(enroll.Allow, www), Uses: 2,
+	}))
 	first, second := s.accountOf(cred), s.accountOf(cred)
 	(&client{service: s, key: first.key}).register(cred, first.key).want(t, "valid") // Finding an account is not a use.
 	if err := s.DeactivateAccount(ctx, path.Base(first.kid)); err != nil {

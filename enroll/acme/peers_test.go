@@ -45,7 +45,8 @@ func TestCertbot(t *testing.T) {
 	if !slices.Equal(cert.DNSNames, []string{www, other}) {
 		t.Errorf("the certificate has the names %q", cert.DNSNames)
 	}
-	s.runClient("certbot", append(common, "revoke", "--cert-path", chain, "--reason", "superseded", "--no-delete-after-revoke")...)
+	s.runClient("certbot",
+		append(common, "revoke", "--cert-path", chain, "--reason", "superseded", "--no-delete-after-revoke")...)
 	if r := s.ca.Record(cert); !r.Revoked || r.CRLReason != 4 {
 		t.Errorf("revoked is %t with the reason %d, want the reason 4", r.Revoked, r.CRLReason)
 	}
@@ -55,8 +56,10 @@ func TestLego(t *testing.T) {
 	t.Parallel()
 	s, dir := newService(t), t.TempDir()
 	cred := s.credential(other)
-	common := []string{"--server", s.url("directory"), "--path", dir, "--accept-tos", "--email", "ops@op-one.example",
-		"--eab", "--kid", cred.ID, "--hmac=" + cred.Secret, "--http", "--http.webroot", s.webroot(), "-d", www, "-d", other}
+	common := []string{
+		"--server", s.url("directory"), "--path", dir, "--accept-tos", "--email", "ops@op-one.example", "--eab",
+		"--kid", cred.ID, "--hmac=" + cred.Secret, "--http", "--http.webroot", s.webroot(), "-d", www, "-d", other,
+	}
 	s.runClient("lego", append(common, "run")...)
 	cert := s.verify(testkit.Must(os.ReadFile(filepath.Join(dir, "certificates", www+".crt"))))
 	s.runClient("lego", append(common[:len(common)-2], "revoke")...) // lego takes each -d for a certificate.

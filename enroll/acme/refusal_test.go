@@ -43,10 +43,18 @@ func TestRefusals(t *testing.T) {
 		code   reason.Code
 		do     func(c *client) *reply
 	}{
-		{"GET", 405, "malformed", reason.RequestMalformed, func(*client) *reply { return s.do("GET", newOrder, "", nil) }},
-		{"content type", 415, "malformed", reason.RequestMalformed, func(*client) *reply { return s.do("POST", newOrder, "text/plain", nil) }},
-		{"not a JWS", 400, "malformed", reason.RequestMalformed, func(*client) *reply { return s.send(newOrder, []byte("{}")) }},
-		{"too large", 413, "malformed", reason.RequestTooLarge, func(*client) *reply { return s.send(newOrder, make([]byte, 1<<17)) }},
+		{"GET", 405, "malformed", reason.RequestMalformed, func(*client) *reply {
+			return s.do("GET", newOrder, "", nil)
+		}},
+		{"content type", 415, "malformed", reason.RequestMalformed, func(*client) *reply {
+			return s.do("POST", newOrder, "text/plain", nil)
+		}},
+		{"not a JWS", 400, "malformed", reason.RequestMalformed, func(*client) *reply {
+			return s.send(newOrder, []byte("{}"))
+		}},
+		{"too large", 413, "malformed", reason.RequestTooLarge, func(*client) *reply {
+			return s.send(newOrder, make([]byte, 1<<17))
+		}},
 		{"MAC as signature", 400, "badSignatureAlgorithm", reason.RequestUnsupported, func(c *client) *reply {
 			return s.send(c.kid, sign(make([]byte, 32), c.kid, c.kid, s.nonce(), nil))
 		}},
@@ -64,7 +72,8 @@ func TestRefusals(t *testing.T) {
 		{"forged nonce", 400, "badNonce", reason.RequestReplayed, func(c *client) *reply {
 			return s.send(c.kid, sign(c.key, c.kid, c.kid, s.nonce()[:40]+"AAAAAAAA", nil))
 		}},
-		{"order without an account", 400, "malformed", reason.RequestMalformed, func(*client) *reply { return newKey().order(www) }},
+		{"order without an account", 400, "malformed", reason.RequestMalformed,
+			func(*client) *reply { return newKey().order(www) }},
 		{"unknown account", 400, "accountDoesNotExist", reason.ACMEAccountUnknown, func(c *client) *reply {
 			c.kid += "x"
 			return c.order(other)
@@ -73,7 +82,9 @@ func TestRefusals(t *testing.T) {
 			c.post(c.kid, object{"status": "deactivated"}).want(c.t, "deactivated")
 			return c.order(other)
 		}},
-		{"another's account", 403, "unauthorized", reason.ClientUnauthenticated, func(c *client) *reply { return c.post(owner.kid, nil) }},
+		{"another's account", 403, "unauthorized", reason.ClientUnauthenticated, func(c *client) *reply {
+			return c.post(owner.kid, nil)
+		}},
 		{"bad contact", 400, "invalidContact", reason.RequestMalformed, func(c *client) *reply {
 			return c.post(c.kid, object{"contact": []string{"mailto:a@example.com,b@example.com"}})
 		}},
@@ -90,12 +101,15 @@ func TestRefusals(t *testing.T) {
 		{"binding of another key", 403, "unauthorized", reason.ACMECredentialRefused, func(c *client) *reply {
 			return newKey().register(s.credential(), c.key)
 		}},
-		{"key change to a used key", 409, "malformed", reason.ACMEAccountKeyInUse, func(c *client) *reply { return c.changeKey(owner.key, c.kid) }},
+		{"key change to a used key", 409, "malformed", reason.ACMEAccountKeyInUse, func(c *client) *reply {
+			return c.changeKey(owner.key, c.kid)
+		}},
 		{"key change of another account", 403, "unauthorized", reason.ClientUnauthenticated, func(c *client) *reply {
 			return c.changeKey(newKey().key, owner.kid)
 		}},
 
-		{"unpublished device", 403, "externalAccountRequired", reason.ClientNotPublished, device(enrolltest.Unpublished)},
+		{"unpublished device", 403, "externalAccountRequired", reason.ClientNotPublished,
+			device(enrolltest.Unpublished)},
 		{"revoked device", 403, "unauthorized", reason.ClientRevoked, device(enrolltest.Revoked)},
 		{"suspended device", 403, "unauthorized", reason.ClientSuspended, device(enrolltest.Suspended)},
 		{"another operator's device", 403, "unauthorized", reason.DeviceNotHeld, device(enrolltest.HeldByAnother)},
@@ -114,18 +128,30 @@ func TestRefusals(t *testing.T) {
 			return c.changeKey(newKey().key, c.kid)
 		}},
 
-		{"foreign name", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply { return c.order("www.op-two.example") }},
-		{"name outside the policy", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply { return c.order("mail.op-one.example") }},
-		{"device's name", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply { return c.order("a." + enrolltest.DeviceDomain) }},
-		{"URL as a name", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply { return c.order("evil.example/." + www) }},
+		{"foreign name", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply {
+			return c.order("www.op-two.example")
+		}},
+		{"name outside the policy", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply {
+			return c.order("mail.op-one.example")
+		}},
+		{"device's name", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply {
+			return c.order("a." + enrolltest.DeviceDomain)
+		}},
+		{"URL as a name", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply {
+			return c.order("evil.example/." + www)
+		}},
 		{"email address", 400, "unsupportedIdentifier", reason.RequestUnsupported, func(c *client) *reply {
 			return c.post(newOrder, identifiers("email", "a@op-one.example"))
 		}},
 		{"public IP address", 400, "rejectedIdentifier", reason.NameNotAllowed, func(c *client) *reply {
 			return c.post(newOrder, identifiers("ip", "192.0.2.1"))
 		}},
-		{"another's order", 404, "malformed", reason.ACMEResourceNotFound, func(c *client) *reply { return c.finalize(owner.order(www), www) }},
-		{"open challenge", 403, "orderNotReady", reason.ACMEOrderNotReady, func(c *client) *reply { return c.finalize(c.order(www), www) }},
+		{"another's order", 404, "malformed", reason.ACMEResourceNotFound, func(c *client) *reply {
+			return c.finalize(owner.order(www), www)
+		}},
+		{"open challenge", 403, "orderNotReady", reason.ACMEOrderNotReady, func(c *client) *reply {
+			return c.finalize(c.order(www), www)
+		}},
 		{"deactivated authorisation", 403, "orderNotReady", reason.ACMEOrderNotReady, func(c *client) *reply {
 			order := c.order(other)
 			c.post(order.Authorizations[0], object{"status": "deactivated"}).want(c.t, "deactivated")
@@ -136,7 +162,9 @@ func TestRefusals(t *testing.T) {
 			s.advance(25 * time.Hour)
 			return c.finalize(order, other)
 		}},
-		{"extra name in the CSR", 400, "badCSR", reason.ACMENamesDiffer, func(c *client) *reply { return c.finalize(c.order(other), other, www) }},
+		{"extra name in the CSR", 400, "badCSR", reason.ACMENamesDiffer, func(c *client) *reply {
+			return c.finalize(c.order(other), other, www)
+		}},
 		{"bad CSR signature", 400, "badCSR", reason.BadProofOfPossession, func(c *client) *reply {
 			csr := newCSR(newKey().key, other)
 			csr[len(csr)-1] ^= 1
@@ -147,21 +175,28 @@ func TestRefusals(t *testing.T) {
 		}},
 
 		{"wrong http-01 response", 403, "incorrectResponse", reason.ACMEChallengeFailed, func(c *client) *reply {
-			s.serveHTTP01(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("internal secret")) }))
+			s.serveHTTP01(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Write([]byte("internal secret"))
+			}))
 			order := c.order(www)
 			if r := c.answer(order, "http-01", object{}); strings.Contains(r.http.Body.String(), "secret") {
 				c.t.Errorf("the client learns the response: %s", r.http.Body)
 			}
 			return c.post(order.location, nil).want(c.t, "invalid").Error
 		}},
-		{"no TXT record", 403, "dns", reason.ACMEChallengeFailed, func(c *client) *reply { return c.answer(c.order(www), "dns-01", object{}).Error }},
+		{"no TXT record", 403, "dns", reason.ACMEChallengeFailed, func(c *client) *reply {
+			return c.answer(c.order(www), "dns-01", object{}).Error
+		}},
 		{"no TLS server", 403, "connection", reason.ACMEChallengeFailed, func(c *client) *reply {
 			return c.answer(c.order(www), "tls-alpn-01", object{}).Error
 		}},
 		{"http-01 for a wildcard", 404, "malformed", reason.ACMEResourceNotFound, func(c *client) *reply {
-			return c.post(strings.Replace(c.order("*." + www).Authorizations[0], "/authz/", "/challenge/", 1)+"/http-01", object{})
+			return c.post(strings.Replace(c.order("*." + www).Authorizations[0], "/authz/", "/challenge/", 1)+
+				"/http-01", object{})
 		}},
-		{"token of another key", 403, "incorrectResponse", reason.ACMEChallengeFailed, func(c *client) *reply { return tkauth(c, s.token(owner.key, nfID)) }},
+		{"token of another key", 403, "incorrectResponse", reason.ACMEChallengeFailed, func(c *client) *reply {
+			return tkauth(c, s.token(owner.key, nfID))
+		}},
 		{"token of another NF", 403, "incorrectResponse", reason.ACMEChallengeFailed, func(c *client) *reply {
 			return tkauth(c, s.token(c.key, "f"+nfID[1:]))
 		}},
@@ -180,23 +215,32 @@ func TestRefusals(t *testing.T) {
 			c.order(www).want(c.t, "pending")
 			return c.revoke(cert, 0)
 		}},
-		{"revocation by an account that is allowed the same name", 403, "unauthorized", reason.NotOwnCertificate, func(*client) *reply {
-			c := s.account(www)
-			c.order(www).want(c.t, "ready")
-			return c.revoke(cert, 0)
+		{"revocation by an account that is allowed the same name", 403, "unauthorized", reason.NotOwnCertificate,
+			func(*client) *reply {
+				c := s.account(www)
+				c.order(www).want(c.t, "ready")
+				return c.revoke(cert, 0)
+			}},
+		{"revocation by another key", 403, "unauthorized", reason.NotOwnCertificate, func(*client) *reply {
+			return newKey().revoke(cert, 0)
 		}},
-		{"revocation by another key", 403, "unauthorized", reason.NotOwnCertificate, func(*client) *reply { return newKey().revoke(cert, 0) }},
 		{"revocation by a device", 403, "unauthorized", reason.NotOwnCertificate, func(*client) *reply {
 			c, _ := s.deviceAccount()
 			return c.revoke(cert, 0)
 		}},
 		{"revocation with a copied serial number", 404, "malformed", reason.ACMEResourceNotFound, func(*client) *reply {
 			c, template := newKey(), &x509.Certificate{SerialNumber: cert.SerialNumber}
-			return c.revoke(testkit.Must(x509.ParseCertificate(testkit.Must(x509.CreateCertificate(rand.Reader, template, template, c.key.Public(), c.key)))), 0)
+			return c.revoke(testkit.Must(x509.ParseCertificate(testkit.Must(x509.CreateCertificate(rand.Reader,
+				template, template, c.key.Public(), c.key)))), 0)
 		}},
-		{"revocation reason", 400, "badRevocationReason", reason.RevocationReasonRefused, func(*client) *reply { return owner.revoke(cert, 2) }},
-		{"replacing another's certificate", 403, "unauthorized", reason.NotOwnCertificate, func(c *client) *reply { return replace(c, www) }},
-		{"replacing with other names", 400, "malformed", reason.RequestMalformed, func(*client) *reply { return replace(owner, other) }},
+		{"revocation reason", 400, "badRevocationReason", reason.RevocationReasonRefused, func(*client) *reply {
+			return owner.revoke(cert, 2)
+		}},
+		{"replacing another's certificate", 403, "unauthorized", reason.NotOwnCertificate,
+			func(c *client) *reply { return replace(c, www) }},
+		{"replacing with other names", 400, "malformed", reason.RequestMalformed, func(*client) *reply {
+			return replace(owner, other)
+		}},
 		{"replacing twice", 409, "alreadyReplaced", reason.ACMEAlreadyReplaced, func(c *client) *reply {
 			replace(owner, www).want(c.t, "ready")
 			s.advance(25 * time.Hour) // An expired order does not count.
@@ -254,8 +298,11 @@ func FuzzRequest(f *testing.F) {
 	for i := range uint8(len(senders)) {
 		f.Add(i, []byte(sign(key, "", urls[1], "", object{"account": c.kid})))
 		f.Add(i, []byte(`{"identifiers":[{"type":"dns","value":"*.op-one.example"}],"replaces":"AA.AA"}`))
-		f.Add(i, []byte(`{"csr":"`+encode(newCSR(key, other))+`","certificate":"`+encode(s.ca.CA.Raw)+`","tkauth":"e30.e30.e30"}`))
-		f.Add(i, []byte(`{"contact":["mailto:a@example.com"],"externalAccountBinding":{"protected":"e30","payload":"","signature":""}}`))
+		f.Add(i, []byte(`{"csr":"`+encode(newCSR(key, other))+`","certificate":"`+encode(s.ca.CA.Raw)+
+			`","tkauth":"e30.e30.e30"}`))
+		f.Add(i,
+			[]byte(`{"contact":["mailto:a@example.com"],"externalAccountBinding":{"protected":"e30","payload":"",`+
+				`"signature":""}}`))
 		f.Add(i, []byte("null"))
 	}
 	// Each input goes to one endpoint, because a signed request costs far more than parsing its payload.

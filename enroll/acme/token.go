@@ -26,8 +26,8 @@ type TokenRequest struct {
 	NFInstanceID string `json:"nfInstanceId"`
 	// NFTypes are the types in its certificate, for example "AMF". There must be at least one.
 	NFTypes []string `json:"nfTypes"`
-	// Fingerprint identifies the ACME account key that can use the token. It is the key's SHA-256 thumbprint (RFC 7638),
-	// either in base64url or in the form "SHA256 56:3E:...". See [Fingerprint].
+	// Fingerprint identifies the ACME account key that can use the token. It is the key's SHA-256 thumbprint (RFC
+	// 7638), either in base64url or in the form "SHA256 56:3E:...". See [Fingerprint].
 	Fingerprint string `json:"fingerprint"`
 }
 
@@ -63,7 +63,8 @@ func normalizeFingerprint(fingerprint string) (string, error) {
 		sum, err = hex.DecodeString(strings.ReplaceAll(digits, ":", ""))
 	}
 	if err != nil || len(sum) != sha256.Size {
-		return "", reason.New(reason.RequestMalformed, "%q is not the SHA-256 thumbprint of an account key", fingerprint)
+		return "", reason.New(reason.RequestMalformed, "%q is not the SHA-256 thumbprint of an account key",
+			fingerprint)
 	}
 	return "SHA256 " + strings.ReplaceAll(fmt.Sprintf("% X", sum), " ", ":"), nil
 }
@@ -90,7 +91,8 @@ func (s *Server) NewToken(ctx context.Context, req TokenRequest) (Token, error) 
 	if err != nil {
 		return Token{}, unavailable(err)
 	}
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: key}, new(jose.SignerOptions).WithType("JWT"))
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: key},
+		new(jose.SignerOptions).WithType("JWT"))
 	if err != nil {
 		return Token{}, err
 	}
@@ -122,7 +124,8 @@ func (s *Server) verifyToken(key []byte, token, instance string, accountKey cryp
 		return nil, refuse(reason.ACMEChallengeFailed, "the token is for another NF instance")
 	}
 	if fingerprint, err := Fingerprint(accountKey); err != nil || claims.ATC.Fingerprint != fingerprint {
-		return nil, refuse(reason.ACMEChallengeFailed, "the token is for another account key; this key is %s", fingerprint)
+		return nil, refuse(reason.ACMEChallengeFailed, "the token is for another account key; this key is %s",
+			fingerprint)
 	}
 	return claims.ATC.NFTypes, nil
 }

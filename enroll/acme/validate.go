@@ -35,7 +35,12 @@ func (s *Server) validate(ctx context.Context, kind string, a authorization, acc
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), validationTimeout)
 	defer cancel()
 	name := a.Identifier.Value
-	ch := &stepacme.Challenge{Type: stepacme.ChallengeType(kind), Status: stepacme.StatusPending, Value: name, Token: a.Token}
+	ch := &stepacme.Challenge{
+		Type:   stepacme.ChallengeType(kind),
+		Status: stepacme.StatusPending,
+		Value:  name,
+		Token:  a.Token,
+	}
 	cause := ch.Validate(stepacme.NewClientContext(ctx, &validationClient{ctx, s.network}), discardUpdates{},
 		&jose.JSONWebKey{Key: accountKey}, nil)
 	if cause == nil && ch.Status == stepacme.StatusValid {
@@ -54,7 +59,8 @@ func (s *Server) validate(ctx context.Context, kind string, a authorization, acc
 		}
 	}
 	if code, _ := reason.CodeOf(cause); code == reason.AddressRefused {
-		errorType, detail = "connection", "the name or a redirect leads to an address that is not public; the operator can add its network to "+outbound.Setting
+		errorType, detail = "connection", "the name or a redirect leads to an address that is not public; "+
+			"the operator can add its network to "+outbound.Setting
 	}
 	s.log.Info("an ACME challenge failed", "type", kind, "name", name, "error", cause)
 	return newProblem(http.StatusForbidden, errorType, reason.ACMEChallengeFailed, "%s for %s: %s", kind, name, detail)

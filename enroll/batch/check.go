@@ -14,8 +14,8 @@ import (
 )
 
 // Check validates every item without a network: its encoding, its profile as of now, the strength of its key and its
-// signature. It also finds items that repeat the serial of an earlier one, and all devices that share a key. It cannot know
-// the organisation's namespaces, quotas and grants, nor what is published: see Submitter.DryRun.
+// signature. It also finds items that repeat the serial of an earlier one, and all devices that share a key. It cannot
+// know the organisation's namespaces, quotas and grants, nor what is published: see Submitter.DryRun.
 func (f *File) Check(ctx context.Context, now time.Time, sink Sink) error {
 	repeated, err := f.repeatedKeys(ctx, nil, keysPerPass)
 	if err != nil {
@@ -103,8 +103,8 @@ type duplicates struct {
 
 func newDuplicates() *duplicates { return &duplicates{serials: newIndex(), keys: newIndex()} }
 
-// add counts the next item, whose certificate may be nil. It returns the numbers of the first items with the same serial
-// and the same key. Items are numbered from 1, and 0 means none.
+// add counts the next item, whose certificate may be nil. It returns the numbers of the first items with the same
+// serial and the same key. Items are numbered from 1, and 0 means none.
 func (d *duplicates) add(cert *profile.Certificate) (bySerial, byKey uint32) {
 	if d.items++; cert == nil {
 		return 0, 0

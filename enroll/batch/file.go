@@ -36,8 +36,9 @@ type header struct {
 // slice is the part of a batch that goes into one transaction. The last frame of a file is a slice without items, whose
 // signature covers all that precedes it.
 type slice struct {
-	Profile   uint64 `cbor:"1,keyasint,omitempty"`
-	CA        []byte `cbor:"2,keyasint,omitempty"` // DER of the issuing CA's certificate; nil for self-issued certificates
+	Profile uint64 `cbor:"1,keyasint,omitempty"`
+	// DER of the issuing CA's certificate; nil for self-issued certificates
+	CA        []byte `cbor:"2,keyasint,omitempty"`
 	Items     []Item `cbor:"3,keyasint,omitempty"`
 	Alg       int64  `cbor:"4,keyasint"`
 	Signature []byte `cbor:"5,keyasint"`           // of the manifest
@@ -57,7 +58,12 @@ func (s *slice) caID() *ledger.Hash {
 func (s *slice) digests() []ledger.Hash {
 	out, ca := make([]ledger.Hash, len(s.Items)), s.caID()
 	for i, it := range s.Items {
-		out[i] = ledger.Sum(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: s.Profile, Certificate: it.DER, CA: ca, Attested: s.Attested}))
+		out[i] = ledger.Sum(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{
+			Profile:     s.Profile,
+			Certificate: it.DER,
+			CA:          ca,
+			Attested:    s.Attested,
+		}))
 	}
 	return out
 }
@@ -164,8 +170,8 @@ func (f *File) Items() iter.Seq2[Item, error] {
 	}
 }
 
-// Transactions returns the encoded operations of each transaction that publishes the batch. Unlike a Submitter, it holds
-// the whole batch in memory. The transactions hold back every device with a repeated key or an unreadable
+// Transactions returns the encoded operations of each transaction that publishes the batch. Unlike a Submitter, it
+// holds the whole batch in memory. The transactions hold back every device with a repeated key or an unreadable
 // certificate, and held receives the results of those.
 func (f *File) Transactions(ctx context.Context, c *client.Client, held Sink) (transactions [][][]byte, err error) {
 	repeated, err := f.repeatedKeys(ctx, c, keysPerPass)
@@ -186,7 +192,12 @@ func (f *File) Transactions(ctx context.Context, c *client.Client, held Sink) (t
 					return nil, err
 				}
 			}
-			bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: s.Profile, Certificate: it.DER, CA: s.caID(), Attested: s.Attested}))
+			bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{
+				Profile:     s.Profile,
+				Certificate: it.DER,
+				CA:          s.caID(),
+				Attested:    s.Attested,
+			}))
 		}
 		bodies[0] = ledger.EncodeBody(ledger.OpBatch, m)
 		transactions = append(transactions, bodies)

@@ -33,7 +33,9 @@ func signedBy(key crypto.Signer) WriterConfig {
 
 func template() ca.SelfIssueConfig {
 	p, _ := profile.ByName("small-cell")
-	return ca.SelfIssueConfig{Profile: p, Organisation: "acme-cells", NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader}
+	return ca.SelfIssueConfig{
+		Profile: p, Organisation: "acme-cells", NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader,
+	}
 }
 
 func item(serial string, key crypto.Signer) Item {
@@ -92,17 +94,22 @@ func TestOpenRefusesAnyChange(t *testing.T) {
 		refused(fmt.Sprint("flipped at ", i), flipped, reason.BadBatchFile)
 	}
 	refused("extended", append(bytes.Clone(data), 0), reason.BadBatchFile)
-	refused("without a slice", slices.Concat(data[:f.extents[0].offset], data[f.extents[1].offset:]), reason.BatchSignature)
+	refused("without a slice", slices.Concat(data[:f.extents[0].offset], data[f.extents[1].offset:]),
+		reason.BatchSignature)
 }
 
 func TestMake(t *testing.T) {
-	rows := testkit.Must(ReadCSV(strings.NewReader("\ufeffLot,Serial,DNS\r\n7,ACME-1,\r\n7,ACME-2,a.acme-cells.example B.acme-cells.example\n\n7,ACME-1,\n7,\"ACME-3\n7,,\n7, ACME-4\n")))
+	rows := testkit.Must(ReadCSV(strings.NewReader("\ufeffLot,Serial,DNS\r\n7,ACME-1,\r\n" +
+		"7,ACME-2,a.acme-cells.example B.acme-cells.example\n\n7,ACME-1,\n7,\"ACME-3\n7,,\n7, ACME-4\n")))
 	var file, keys bytes.Buffer
 	var got tally
 	w := testkit.Must(NewWriter(&file, signedBy(newKey())))
-	testkit.Check(t, Make(t.Context(), w, rows, MakeConfig{Template: template(), KeyKind: profile.P256, DNSSuffix: "acme-cells.example", KeyArchive: &keys}, got.add))
+	testkit.Check(t, Make(t.Context(), w, rows, MakeConfig{
+		Template: template(), KeyKind: profile.P256, DNSSuffix: "acme-cells.example", KeyArchive: &keys,
+	}, got.add))
 	testkit.Check(t, w.Close())
-	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-1 duplicate-serial", "line 6 unreadable-item", "line 7 unreadable-item", "ACME-4 accepted")
+	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-1 duplicate-serial", "line 6 unreadable-item",
+		"line 7 unreadable-item", "ACME-4 accepted")
 
 	archive := tar.NewReader(&keys)
 	next := func(name string) []byte {
@@ -115,8 +122,10 @@ func TestMake(t *testing.T) {
 	var names []string
 	for it, err := range open(file.Bytes()).Items() {
 		testkit.Check(t, err)
-		key, cert := testkit.Must(x509.ParsePKCS8PrivateKey(next(it.Serial+"/key.pem"))), testkit.Must(x509.ParseCertificate(next(it.Serial+"/cert.pem")))
-		if !bytes.Equal(cert.Raw, it.DER) || !bytes.Equal(testkit.Must(ca.SPKI(key.(crypto.Signer).Public())), cert.RawSubjectPublicKeyInfo) {
+		key := testkit.Must(x509.ParsePKCS8PrivateKey(next(it.Serial + "/key.pem")))
+		cert := testkit.Must(x509.ParseCertificate(next(it.Serial + "/cert.pem")))
+		if !bytes.Equal(cert.Raw, it.DER) ||
+			!bytes.Equal(testkit.Must(ca.SPKI(key.(crypto.Signer).Public())), cert.RawSubjectPublicKeyInfo) {
 			t.Errorf("%s: the archive does not match the batch", it.Serial)
 		}
 		names = append(names, cert.DNSNames...)
@@ -139,7 +148,15 @@ func TestMakeSignsWithEveryKindOfKey(t *testing.T) {
 }
 
 func TestParseRange(t *testing.T) {
-	for text, want := range map[string]string{"A-08..A-10": "A-08 A-09 A-10", "A-9..10": "A-9 A-10", "7..7": "7", "A-2..A-1": "", "A-1..B-2": "", "A..A": "", "A-1": ""} {
+	for text, want := range map[string]string{
+		"A-08..A-10": "A-08 A-09 A-10",
+		"A-9..10":    "A-9 A-10",
+		"7..7":       "7",
+		"A-2..A-1":   "",
+		"A-1..B-2":   "",
+		"A..A":       "",
+		"A-1":        "",
+	} {
 		var got []string
 		if rows, err := ParseRange(text); err == nil {
 			for row := range rows.All {
@@ -156,13 +173,22 @@ func TestImporter(t *testing.T) {
 	cert := func(n int) []byte { return ca.EncodeCertificate(item(fmt.Sprint("ACME-", n), newKey()).DER) }
 	var packed bytes.Buffer
 	z := gzip.NewWriter(&packed)
-	testkit.Must(z.Write(testkit.Must(archive("ACME-6", testkit.Must(x509.MarshalPKCS8PrivateKey(newKey())), item("ACME-6", newKey()).DER, time.Unix(1e9, 0)))))
+	testkit.Must(z.Write(testkit.Must(archive("ACME-6", testkit.Must(x509.MarshalPKCS8PrivateKey(newKey())),
+		item("ACME-6", newKey()).DER, time.Unix(1e9, 0)))))
 	testkit.Check(t, z.Close())
 	first := cert(1)
 	t.Chdir(t.TempDir())
-	for name, data := range map[string][]byte{"a.pem": first, "b.der": item("ACME-2", newKey()).DER, "c.pem": cert(0)[:300], "d.pem": first, "e.pem": nil,
-		"f/stream.pem": slices.Concat(cert(3), cert(0)[:300], cert(4), cert(0)[300:], bytes.Repeat([]byte("text\n"), 30_000), cert(5)),
-		"g.tar.gz":     packed.Bytes(), "notes.txt": []byte("lot 7")} {
+	for name, data := range map[string][]byte{
+		"a.pem": first,
+		"b.der": item("ACME-2", newKey()).DER,
+		"c.pem": cert(0)[:300],
+		"d.pem": first,
+		"e.pem": nil,
+		"f/stream.pem": slices.Concat(cert(3), cert(0)[:300], cert(4), cert(0)[300:],
+			bytes.Repeat([]byte("text\n"), 30_000), cert(5)),
+		"g.tar.gz":  packed.Bytes(),
+		"notes.txt": []byte("lot 7"),
+	} {
 		testkit.Check(t, os.MkdirAll(filepath.Dir(name), 0o700))
 		testkit.Check(t, os.WriteFile(name, data, 0o600))
 	}
@@ -177,7 +203,8 @@ func TestImporter(t *testing.T) {
 		return im, open(file.Bytes())
 	}
 	im, f := add()
-	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "c.pem:1 unreadable-item", "e.pem unreadable-item", "ACME-3 accepted", "f/stream.pem:2 unreadable-item",
+	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "c.pem:1 unreadable-item", "e.pem unreadable-item",
+		"ACME-3 accepted", "f/stream.pem:2 unreadable-item",
 		"ACME-4 accepted", "f/stream.pem:4 unreadable-item", "ACME-5 accepted", "ACME-6 accepted")
 	if im.Ignored != 2 || im.Repeated != 1 {
 		t.Errorf("%d ignored and %d repeated, want 2 and 1", im.Ignored, im.Repeated)
@@ -199,7 +226,8 @@ func TestCheck(t *testing.T) {
 	shared, forged := newKey(), item("ACME-4", newKey())
 	forged.DER[len(forged.DER)-1] ^= 1
 	weak := item("ACME-5", testkit.Must(ca.GenerateKey(profile.Ed25519, rand.Reader)))
-	copy(testkit.Must(profile.Parse(weak.DER)).KeyBits, append([]byte{1}, make([]byte, 31)...)) // the neutral point, written into the DER
+	// the neutral point, written into the DER
+	copy(testkit.Must(profile.Parse(weak.DER)).KeyBits, append([]byte{1}, make([]byte, 31)...))
 	f := open(encode(t, signedBy(newKey()), []Item{item("ACME-1", shared), item("ACME-2", newKey())},
 		[]Item{item("ACME-2", newKey()), item("ACME-3", shared), forged, weak, item("ACME-6", newKey())}))
 	var got tally
@@ -230,7 +258,8 @@ func FuzzFiles(f *testing.F) {
 	testkit.Check(f, rec.pack([]Receipt{{Certificate: it.DER}}))
 	cfg := signedBy(newKey())
 	f.Add(encode(f, cfg, []Item{it}))
-	f.Add(slices.Concat([]byte(receiptsMagic), make([]byte, receiptsHead-len(receiptsMagic)), testkit.Must(encodeFrame(rec))))
+	f.Add(slices.Concat([]byte(receiptsMagic), make([]byte, receiptsHead-len(receiptsMagic)),
+		testkit.Must(encodeFrame(rec))))
 	f.Add(bytes.Repeat(ca.EncodeCertificate(it.DER), 2))
 	f.Add([]byte("serial;dns\n\"A\";b c\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {

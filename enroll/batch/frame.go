@@ -10,7 +10,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// Batch files and receipts files are sequences of frames: a 4-byte length, the CRC-32 of the payload, and a CBOR payload.
+// Batch files and receipts files are sequences of frames: a 4-byte length, the CRC-32 of the payload, and a CBOR
+// payload.
 const (
 	frameHead = 8
 	maxFrame  = 64 << 20

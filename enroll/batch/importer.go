@@ -83,7 +83,8 @@ func (im *Importer) AddPath(ctx context.Context, path string) error {
 	return im.path(ctx, path, false)
 }
 
-// AddStream adds one certificate, a stream of PEM blocks, or a tar archive of such files. Each may be compressed by gzip.
+// AddStream adds one certificate, a stream of PEM blocks, or a tar archive of such files. Each may be compressed by
+// gzip.
 func (im *Importer) AddStream(ctx context.Context, name string, r io.Reader) error {
 	return im.stream(ctx, name, r, false, 0)
 }
@@ -179,7 +180,9 @@ func (im *Importer) stream(ctx context.Context, name string, r io.Reader, found 
 
 // isAccessory reports whether a file's name says that it is not a certificate.
 func isAccessory(name string) bool {
-	return slices.Contains([]string{".key", ".pub", ".csv", ".json", ".log", ".md", ".txt", ".tlog-proof", ".batch", ".receipts", ".part"},
+	return slices.Contains([]string{
+		".key", ".pub", ".csv", ".json", ".log", ".md", ".txt", ".tlog-proof", ".batch", ".receipts", ".part",
+	},
 		strings.ToLower(filepath.Ext(name)))
 }
 
@@ -205,7 +208,9 @@ const (
 )
 
 // blocks passes the blocks of a PEM stream that have a label to add. A damaged block does not affect the next one.
-func (im *Importer) blocks(ctx context.Context, name string, r io.Reader, label string, add func(name string, block []byte) error) error {
+func (im *Importer) blocks(
+	ctx context.Context, name string, r io.Reader, label string, add func(name string, block []byte) error,
+) error {
 	s := bufio.NewScanner(r)
 	s.Buffer(nil, 2*maxSingle)
 	s.Split(func(data []byte, atEOF bool) (int, []byte, error) {
@@ -264,7 +269,8 @@ func (im *Importer) add(name string, der []byte) error {
 			it.Serial = serial
 		}
 		if issuer = im.issuerOf(cert); cert.Issued() && issuer == nil {
-			return im.sink(failure(it.Serial, fmt.Errorf("the CA %s issued it; name that CA's certificate with --ca", profile.FormatName(cert.Issuer))))
+			return im.sink(failure(it.Serial, fmt.Errorf("the CA %s issued it; name that CA's certificate with --ca",
+				profile.FormatName(cert.Issuer))))
 		}
 	} else if cert, err := x509.ParseCertificate(der); err == nil && cert.Subject.SerialNumber != "" {
 		it.Serial = cert.Subject.SerialNumber // the ledger will refuse it, and the report should name the device

@@ -57,7 +57,8 @@ func Make(ctx context.Context, w *Writer, rows *Rows, cfg MakeConfig, sink Sink)
 			if _, err := cfg.KeyArchive.Write(d.archive); err != nil {
 				return err
 			}
-			if err := w.Add(Item{Serial: d.result.Serial, DER: d.der}, uint64(cfg.Template.Profile.ID), nil); err != nil {
+			err := w.Add(Item{Serial: d.result.Serial, DER: d.der}, uint64(cfg.Template.Profile.ID), nil)
+			if err != nil {
 				return err
 			}
 		}
@@ -125,8 +126,12 @@ func archive(serial string, key, cert []byte, modified time.Time) ([]byte, error
 		name string
 		mode int64
 		data []byte
-	}{{"/key.pem", 0o600, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})}, {"/cert.pem", 0o644, ca.EncodeCertificate(cert)}} {
-		if err := w.WriteHeader(&tar.Header{Name: dir + f.name, Mode: f.mode, Size: int64(len(f.data)), ModTime: modified}); err != nil {
+	}{
+		{"/key.pem", 0o600, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})},
+		{"/cert.pem", 0o644, ca.EncodeCertificate(cert)},
+	} {
+		err := w.WriteHeader(&tar.Header{Name: dir + f.name, Mode: f.mode, Size: int64(len(f.data)), ModTime: modified})
+		if err != nil {
 			return nil, err
 		}
 		if _, err := w.Write(f.data); err != nil {

@@ -46,9 +46,9 @@ func (only Selection) take(serial string) bool {
 	return selected
 }
 
-// pick reports for each item of f whether it is selected. A CA-issued certificate also answers to the SHA-256 of its key
-// and, unless c is nil, to its serial on the ledger. Such certificates may share a subject, so pick fails if one entry
-// names several devices.
+// pick reports for each item of f whether it is selected. A CA-issued certificate also answers to the SHA-256 of its
+// key and, unless c is nil, to its serial on the ledger. Such certificates may share a subject, so pick fails if one
+// entry names several devices.
 func (only Selection) pick(ctx context.Context, f *File, c *client.Client) ([]bool, error) {
 	if only == nil {
 		return slices.Repeat([]bool{true}, f.count), nil
@@ -78,7 +78,8 @@ func (only Selection) pick(ctx context.Context, f *File, c *client.Client) ([]bo
 			}
 			if picked[p.first+i] {
 				if other := cmp.Or(named[it.Serial], device); other != device {
-					return nil, reason.New(reason.DuplicateSerial, "%q names both %s and %s; list such values instead", it.Serial, other, device)
+					return nil, reason.New(reason.DuplicateSerial, "%q names both %s and %s; list such values instead",
+						it.Serial, other, device)
 				}
 				named[it.Serial] = device
 			}
@@ -133,7 +134,9 @@ func (x changer) run(ctx context.Context, c *client.Client, f *File, only Select
 	seen := newIndex()
 	err = pipeline(ctx, inFlight, chunks(selected, maxSliceItems), work, func(changes []change) error {
 		// Two certificates of one device may need only one operation.
-		return x.apply(slices.DeleteFunc(changes, func(d change) bool { return d.body != nil && seen.add(d.body, 1) != 0 }), sink)
+		return x.apply(slices.DeleteFunc(changes, func(d change) bool {
+			return d.body != nil && seen.add(d.body, 1) != 0
+		}), sink)
 	})
 	if err = cmp.Or(err, unreadable); err != nil {
 		return err
@@ -193,16 +196,24 @@ type RecallConfig struct {
 	Send func(bodies [][]byte) ([]ledger.Verdict, error)
 }
 
-// Recall revokes the certificates that a batch has for the selected serials. A certificate that is already revoked counts
-// as done, so Recall may be called again after an interruption.
+// Recall revokes the certificates that a batch has for the selected serials. A certificate that is already revoked
+// counts as done, so Recall may be called again after an interruption.
 func Recall(ctx context.Context, f *File, cfg RecallConfig, sink Sink) error {
 	decide := func(d *client.Device, der []byte) change {
 		cert := d.Certificate(der)
 		if cert.Status == ledger.Revoked {
 			return change{Result: Result{Code: reason.AlreadyRevoked}}
 		}
-		return change{body: ledger.EncodeBody(ledger.OpStatus,
-			ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: d.Key, LogIndex: &cert.LogIndex, Reason: cfg.Reason})}
+		return change{
+			body: ledger.EncodeBody(ledger.OpStatus,
+				ledger.StatusChange{
+					Action:   ledger.Revoke,
+					Scope:    ledger.ScopeCertificate,
+					Target:   d.Key,
+					LogIndex: &cert.LogIndex,
+					Reason:   cfg.Reason,
+				}),
+		}
 	}
 	return changer{decide, cfg.Send}.run(ctx, cfg.Client, f, cfg.Only, func(r Result) error {
 		if r.Code == reason.AlreadyRevoked {
@@ -224,7 +235,11 @@ func (f *File) Drop(ctx context.Context, out io.Writer, line ledger.Signer, only
 	if err != nil {
 		return err
 	}
-	w, err := NewWriter(out, WriterConfig{Organisation: f.Organisation(), LineKey: line, Extend: &File{header: f.header}})
+	w, err := NewWriter(out, WriterConfig{
+		Organisation: f.Organisation(),
+		LineKey:      line,
+		Extend:       &File{header: f.header},
+	})
 	if err != nil {
 		return err
 	}

@@ -7,9 +7,15 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// pipeline runs work on several inputs at once, and passes the outputs to use in the order of the inputs. It holds about
-// twice as many outputs as there are workers. It stops at the first error.
-func pipeline[In, Out any](ctx context.Context, workers int, inputs iter.Seq[In], work func(context.Context, In) (Out, error), use func(Out) error) error {
+// pipeline runs work on several inputs at once, and passes the outputs to use in the order of the inputs. It holds
+// about twice as many outputs as there are workers. It stops at the first error.
+func pipeline[In, Out any](
+	ctx context.Context,
+	workers int,
+	inputs iter.Seq[In],
+	work func(context.Context, In) (Out, error),
+	use func(Out) error,
+) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(workers + 2) // the two loops below, and the workers
 	queue := make(chan chan Out, 2*workers)

@@ -39,7 +39,8 @@ type Shortfall struct {
 func (s Shortfall) Missing() uint64 { return s.Needed - s.left() }
 
 func (s Shortfall) String() string {
-	return fmt.Sprintf("%s is short by %d: the batch needs %d, and %d of %d are left", s.Quota, s.Missing(), s.Needed, s.left(), s.Limit)
+	return fmt.Sprintf("%s is short by %d: the batch needs %d, and %d of %d are left",
+		s.Quota, s.Missing(), s.Needed, s.left(), s.Limit)
 }
 
 // demand counts certificates against quotas. A line key's quota does not count what a CA issued.
@@ -80,7 +81,8 @@ func readQuotas(ctx context.Context, c *client.Client, line ledger.Hash, now tim
 			u.Published = 0
 		}
 		ofLine := len(out) == 0
-		out = append(out, Quota{h.name, ofLine, true, h.day, u.Published}, Quota{h.name, ofLine, false, h.total, u.Total})
+		out = append(out, Quota{h.name, ofLine, true, h.day, u.Published},
+			Quota{h.name, ofLine, false, h.total, u.Total})
 	}
 	return out, nil
 }

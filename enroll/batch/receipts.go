@@ -15,8 +15,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A receipts file starts with receiptsMagic, the batch id and the channel id. One frame follows for each time that a slice
-// got new results. The last frame of a slice counts.
+// A receipts file starts with receiptsMagic, the batch id and the channel id. One frame follows for each time that a
+// slice got new results. The last frame of a slice counts.
 const (
 	receiptsMagic = "quorate receipts 1\n"
 	receiptsHead  = len(receiptsMagic) + len(ledger.BatchID{}) + len(ledger.Hash{})
@@ -59,8 +59,8 @@ type journal struct {
 	offsets map[ledger.Hash]int64 // of the records that were there when it was opened, by slice
 }
 
-// openJournal opens or creates the receipts file of a batch. It drops a damaged end, such as a crash or a full disk leaves.
-// It never changes a file that belongs to something else.
+// openJournal opens or creates the receipts file of a batch. It drops a damaged end, such as a crash or a full disk
+// leaves. It never changes a file that belongs to something else.
 func openJournal(path string, id ledger.BatchID, channel ledger.Hash) (*journal, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o644)
 	if err != nil {
@@ -121,8 +121,9 @@ func (j *journal) append(r *journalRecord) error {
 
 func (j *journal) close() error { return errors.Join(j.f.Sync(), j.f.Close()) }
 
-// FindReceipts reads a receipts file once, and calls found with the receipt of each of the given serials that has one. If a
-// device has several certificates, it takes the first. A serial may be a Result's Device. It does not verify the receipts.
+// FindReceipts reads a receipts file once, and calls found with the receipt of each of the given serials that has one.
+// If a device has several certificates, it takes the first. A serial may be a Result's Device. It does not verify the
+// receipts.
 func FindReceipts(r io.ReaderAt, serials []string, found func(serial string, r Receipt) error) error {
 	magic := make([]byte, len(receiptsMagic))
 	if _, err := r.ReadAt(magic, 0); err != nil || string(magic) != receiptsMagic {
@@ -142,7 +143,8 @@ func FindReceipts(r io.ReaderAt, serials []string, found func(serial string, r R
 		case err == io.EOF:
 			return nil
 		case errors.Is(err, errDamaged):
-			return reason.New(reason.BadBatchFile, "the receipts are damaged at byte %d; submit the batch again to repair them", offset)
+			return reason.New(reason.BadBatchFile,
+				"the receipts are damaged at byte %d; submit the batch again to repair them", offset)
 		case err != nil:
 			return err
 		}
@@ -163,8 +165,11 @@ func (r *journalRecord) find(wanted map[string]bool, found func(string, Receipt)
 			continue
 		}
 		if name != res.Device && res.Device != "" &&
-			slices.ContainsFunc(r.Results[i:], func(o Result) bool { return o.Serial == name && o.Code.OK() && o.Device != res.Device }) {
-			return reason.New(reason.DuplicateSerial, "%q names several devices; give a serial on the ledger, such as %s", name, res.Device)
+			slices.ContainsFunc(r.Results[i:], func(o Result) bool {
+				return o.Serial == name && o.Code.OK() && o.Device != res.Device
+			}) {
+			return reason.New(reason.DuplicateSerial,
+				"%q names several devices; give a serial on the ledger, such as %s", name, res.Device)
 		}
 		if receipts == nil {
 			if receipts, err = r.unpack(); err != nil {

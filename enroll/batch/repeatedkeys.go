@@ -62,7 +62,8 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 				}
 				if passOf[p.first+i] = uint32(key % passes); passOf[p.first+i] == pass {
 					serial, _ := ca.Identifier.Serial(cert, ca.Key)
-					found = append(found, use{key, uint32(maphash.String(seed, label+"\x00"+serial)), uint32(p.first + i)})
+					found = append(found,
+						use{key, uint32(maphash.String(seed, label+"\x00"+serial)), uint32(p.first + i)})
 				}
 			}
 			return found, nil
@@ -75,7 +76,9 @@ func (f *File) repeatedKeys(ctx context.Context, c *client.Client, perPass int) 
 			return nil, err
 		}
 		// After sorting, a key belongs to several devices exactly if its first and its last serial differ.
-		slices.SortFunc(uses, func(a, b use) int { return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.serial, b.serial)) })
+		slices.SortFunc(uses, func(a, b use) int {
+			return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.serial, b.serial))
+		})
 		for first, end := 0, 0; first < len(uses); first = end {
 			for end < len(uses) && uses[end].key == uses[first].key {
 				end++
@@ -98,8 +101,8 @@ func keyOf(der []byte) ledger.Hash {
 	return ledger.Sum(cert.SPKI)
 }
 
-// repeatedKey returns the result of an item whose key another device of the batch has. The detail names the key, so that
-// a reader of the report can find the other devices.
+// repeatedKey returns the result of an item whose key another device of the batch has. The detail names the key, so
+// that a reader of the report can find the other devices.
 func repeatedKey(it Item) Result {
 	return Result{Serial: it.Serial, Code: reason.DuplicateKey, Detail: fmt.Sprintf("key %x", keyOf(it.DER))}
 }
@@ -124,7 +127,8 @@ func adviseRevocation(ctx context.Context, c *client.Client, owner ledger.OrgID,
 		name := d.Vendor + "/" + certifiedSerial(d.Certificates[0].DER, d.Serial)
 		advice := "revoke it with: quorate cert revoke --reason keyCompromise --offer revoke.offer " + name
 		if d.Owner != owner {
-			advice = "tell " + d.Vendor + ", or revoke the key with this board's key file: quorate cert revoke --signer key.pem"
+			advice = "tell " + d.Vendor +
+				", or revoke the key with this board's key file: quorate cert revoke --signer key.pem"
 		}
 		refused[i].Detail = fmt.Sprintf("key %x is published for %s; %s", d.KeyID, name, advice)
 	}

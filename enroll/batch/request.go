@@ -58,7 +58,11 @@ func ParseRequest(data []byte) (*Request, error) {
 	// crypto/x509 refuses subjects that OpenSSL accepts, so it reads a copy that has none.
 	subject := &profile.Certificate{Subject: outer.Info.Subject.FullBytes}
 	outer.Info.Raw, outer.Info.Subject = nil, asn1.RawValue{FullBytes: []byte{0x30, 0}}
-	outer.Info.Attributes = asn1.RawValue{Class: asn1.ClassContextSpecific, IsCompound: true, Bytes: outer.Info.Attributes.Bytes}
+	outer.Info.Attributes = asn1.RawValue{
+		Class:      asn1.ClassContextSpecific,
+		IsCompound: true,
+		Bytes:      outer.Info.Attributes.Bytes,
+	}
 	plain, _ := asn1.Marshal(outer) // After an error, the next step fails.
 	csr, err := ca.ParseCertificateRequest(plain)
 	if err != nil {
@@ -89,8 +93,8 @@ func ParseRequest(data []byte) (*Request, error) {
 // IssuerConfig describes the certificates that a vendor's CA issues.
 type IssuerConfig struct {
 	Profile *profile.Profile
-	// DNSSuffix is the domain in which requests may ask for names. A device that asks for none gets <serial>.<suffix> if
-	// the profile requires a name. Without a suffix, certificates have no DNS names.
+	// DNSSuffix is the domain in which requests may ask for names. A device that asks for none gets <serial>.<suffix>
+	// if the profile requires a name. Without a suffix, certificates have no DNS names.
 	DNSSuffix string
 }
 
@@ -133,8 +137,8 @@ func (is *Issuer) CA() *x509.Certificate { return is.parent }
 // Issue returns a DER certificate for a device. Only the key and the DNS names come from the request. A refusal is a
 // *reason.Error.
 //
-// A line's clock is often wrong, and a device keeps its certificate for life. The validity therefore begins with that of
-// the CA, and has no end (IEEE 802.1AR) unless the profile needs one.
+// A line's clock is often wrong, and a device keeps its certificate for life. The validity therefore begins with that
+// of the CA, and has no end (IEEE 802.1AR) unless the profile needs one.
 func (is *Issuer) Issue(r *Request, serial string, now time.Time) ([]byte, error) {
 	p, keyID := is.cfg.Profile, ledger.Sum(r.SPKI)
 	switch {
@@ -145,8 +149,10 @@ func (is *Issuer) Issue(r *Request, serial string, now time.Time) ([]byte, error
 	case r.key == nil:
 		return nil, reason.New(reason.KeyNotAccepted, "the key %x is of an unsupported type", keyID)
 	case now.Before(is.parent.NotBefore) || now.After(is.parent.NotAfter):
-		return nil, reason.New(reason.CANotActive, "%s is valid from %s to %s, and the clock says %s", is.parent.Subject,
-			is.parent.NotBefore.Format(time.RFC3339), is.parent.NotAfter.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+		return nil, reason.New(reason.CANotActive, "%s is valid from %s to %s, and the clock says %s",
+			is.parent.Subject,
+			is.parent.NotBefore.Format(time.RFC3339), is.parent.NotAfter.Format(time.RFC3339),
+			now.UTC().Format(time.RFC3339))
 	}
 	t := &x509.Certificate{Subject: pkix.Name{Organization: is.parent.Subject.Organization, SerialNumber: serial},
 		NotBefore: is.parent.NotBefore, NotAfter: time.Unix(profile.Latest, 0), SubjectKeyId: keyID[:20],

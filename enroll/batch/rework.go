@@ -83,8 +83,8 @@ type Review struct {
 	Activated int           `json:"activated"` // those of them that lose their activation
 }
 
-// Review looks up the devices whose keys the batch would replace, and reports each item to sink. It changes nothing. The
-// approval in its result covers a device only while it stays as Review found it.
+// Review looks up the devices whose keys the batch would replace, and reports each item to sink. It changes nothing.
+// The approval in its result covers a device only while it stays as Review found it.
 func (f *File) Review(ctx context.Context, c *client.Client, sink Sink) (*Review, error) {
 	u, err := f.newUpload(ctx, &Submitter{Client: c})
 	if err != nil {
@@ -153,7 +153,8 @@ func (u *upload) loadApproval(ctx context.Context) (err error) {
 		return err
 	}
 	if u.root, u.paths, err = u.f.Contents(); err == nil && u.root != b.Rework.Root {
-		return reason.New(reason.ReworkNotApproved, "the admins approved the contents %x, but the file has %x", b.Rework.Root, u.root)
+		return reason.New(reason.ReworkNotApproved, "the admins approved the contents %x, but the file has %x",
+			b.Rework.Root, u.root)
 	}
 	return err
 }
@@ -170,8 +171,15 @@ func (u *upload) rekeys(ctx context.Context, p extent, s *slice) ([][]byte, erro
 	above, id, ca := u.paths[slices.Index(u.f.extents, p)], u.f.ID(), s.caID()
 	for i, d := range devices {
 		if d != nil {
-			bodies[i] = ledger.EncodeBody(ledger.OpRekey, ledger.Rekey{Profile: s.Profile, Certificate: s.Items[i].DER, CA: ca, Target: d.Key,
-				Previous: d.LastEvent, Evidence: &u.root, Rework: &ledger.ReworkProof{Batch: id, Path: slices.Concat(paths[i], above), Attested: s.Attested}})
+			bodies[i] = ledger.EncodeBody(ledger.OpRekey, ledger.Rekey{
+				Profile:     s.Profile,
+				Certificate: s.Items[i].DER,
+				CA:          ca,
+				Target:      d.Key,
+				Previous:    d.LastEvent,
+				Evidence:    &u.root,
+				Rework:      &ledger.ReworkProof{Batch: id, Path: slices.Concat(paths[i], above), Attested: s.Attested},
+			})
 		}
 	}
 	return bodies, err

@@ -31,8 +31,8 @@ type Rows struct {
 }
 
 // ReadCSV reads devices from a CSV file. Its header row has the column "serial" and optionally "dns", which holds names
-// that are separated by spaces. Other columns are ignored. The separator is a comma, or a semicolon if the header has no
-// comma. Each line is one row, so that a stray quote spoils only its own line.
+// that are separated by spaces. Other columns are ignored. The separator is a comma, or a semicolon if the header has
+// no comma. Each line is one row, so that a stray quote spoils only its own line.
 func ReadCSV(r io.Reader) (*Rows, error) {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxLine)
@@ -93,8 +93,8 @@ func splitCSV(line string, separator rune) (fields []string, err error) {
 	return fields, nil
 }
 
-// ParseRange reads a range of serials such as "ACME-000001..ACME-100000". Both ends are included, and numbers are padded
-// to the width of the first.
+// ParseRange reads a range of serials such as "ACME-000001..ACME-100000". Both ends are included, and numbers are
+// padded to the width of the first.
 func ParseRange(s string) (*Rows, error) {
 	first, last, _ := strings.Cut(s, "..")
 	prefix := strings.TrimRight(first, "0123456789")

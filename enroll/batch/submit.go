@@ -30,13 +30,15 @@ type Submitter struct {
 }
 
 // Submit publishes a batch, verifies every receipt and appends the receipts to the file at receiptsPath. It returns the
-// quotas that were too small for the batch. It holds back every device whose key another device of the batch has. If the
-// admins have approved the batch as a rework, it replaces the keys of the serials that exist.
+// quotas that were too small for the batch. It holds back every device whose key another device of the batch has. If
+// the admins have approved the batch as a rework, it replaces the keys of the serials that exist.
 //
 // Submit may be interrupted at any point and called again. It skips the slices that the receipts file has in full, and
 // sends the others again, so that items which were refused get another chance. A certificate that an earlier run
 // published has the same result as one that this run publishes.
-func (s *Submitter) Submit(ctx context.Context, f *File, receiptsPath string, sink Sink) (short []Shortfall, err error) {
+func (s *Submitter) Submit(
+	ctx context.Context, f *File, receiptsPath string, sink Sink,
+) (short []Shortfall, err error) {
 	u, err := f.newUpload(ctx, s)
 	if err == nil {
 		err = u.loadApproval(ctx)
@@ -231,8 +233,16 @@ func (u *upload) send(ctx context.Context, p extent, part *slice, send sendFunc)
 	if err != nil {
 		return nil, nil, err
 	}
-	publisher := &client.Publisher{Client: u.Client, Signer: u.Uploader, Countersigners: u.Countersigners, Profile: part.Profile,
-		CA: part.caID(), Attested: part.Attested, Manifest: u.f.manifest(part), Now: u.Now}
+	publisher := &client.Publisher{
+		Client:         u.Client,
+		Signer:         u.Uploader,
+		Countersigners: u.Countersigners,
+		Profile:        part.Profile,
+		CA:             part.caID(),
+		Attested:       part.Attested,
+		Manifest:       u.f.manifest(part),
+		Now:            u.Now,
+	}
 	var items, rekeys []client.Item
 	var positions []int // of the rekeys in items
 	held, refusals := 0, u.f.heldBack(part, u.repeated[p.first:])
@@ -243,7 +253,8 @@ func (u *upload) send(ctx context.Context, p extent, part *slice, send sendFunc)
 			held++
 		}
 		if !refused && bodies[i] != nil {
-			rekeys, positions = append(rekeys, client.Item{Name: it.Serial, DER: it.DER, Body: bodies[i]}), append(positions, i)
+			rekeys, positions = append(rekeys, client.Item{Name: it.Serial, DER: it.DER, Body: bodies[i]}),
+				append(positions, i)
 		}
 	}
 	outcomes := make([]client.Outcome, len(items))

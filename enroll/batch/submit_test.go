@@ -35,13 +35,15 @@ type factory struct {
 func newFactory(t *testing.T) *factory {
 	n := devnettest.Start(t, 1)
 	return &factory{n, &Submitter{Client: n.Client, Uploader: n.Signer(t, "acme-cells", "service.key"), Now: time.Now},
-		signedBy(testkit.Must(keystore.Open(filepath.Join(n.Dir, "orgs", "acme-cells", "line.key")))), filepath.Join(t.TempDir(), "receipts")}
+		signedBy(testkit.Must(keystore.Open(filepath.Join(n.Dir, "orgs", "acme-cells", "line.key")))),
+		filepath.Join(t.TempDir(), "receipts")}
 }
 
 // administer submits an operation that the admins of acme-cells sign.
 func (x *factory) administer(t *testing.T, op ledger.Op, args any) {
 	t.Helper()
-	res := testkit.Must(x.Net.Client.Operate(t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone, time.Now(), x.AdminKeys(t, "acme-cells")...))
+	res := testkit.Must(x.Net.Client.Operate(t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone,
+		time.Now(), x.AdminKeys(t, "acme-cells")...))
 	if code := res.Verdicts[0].Code; code != reason.Accepted {
 		t.Fatalf("%s: %s", op, code)
 	}
@@ -62,7 +64,8 @@ func items(serials ...string) (out []Item) {
 func TestSubmitResumes(t *testing.T) {
 	x := newFactory(t)
 	earlier := Item{Serial: "ACME-0", DER: x.Publish(t, "ACME-0").DER}
-	f := open(encode(t, x.line, items("ACME-1", "OTHER-1", "ACME-2"), append(items("ACME-3"), earlier), items("ACME-4")))
+	f := open(encode(t, x.line, items("ACME-1", "OTHER-1", "ACME-2"), append(items("ACME-3"), earlier),
+		items("ACME-4")))
 	run := func() (all []Result) {
 		testkit.Must(x.Submit(t.Context(), f, x.receipts, func(r Result) error {
 			all = append(all, r)
@@ -77,7 +80,8 @@ func TestSubmitResumes(t *testing.T) {
 	want := run()
 	var got tally
 	testkit.Check(t, Sink(got.add).all(want))
-	got.expect(t, "ACME-1 accepted", "OTHER-1 serial-not-owned", "ACME-2 accepted", "ACME-3 accepted", "ACME-0 already-published", "ACME-4 accepted")
+	got.expect(t, "ACME-1 accepted", "OTHER-1 serial-not-owned", "ACME-2 accepted", "ACME-3 accepted",
+		"ACME-0 already-published", "ACME-4 accepted")
 	if !strings.Contains(want[1].Detail, "OTHER-1") {
 		t.Errorf("the refusal does not name the serial: %q", want[1].Detail)
 	}
@@ -89,19 +93,22 @@ func TestSubmitResumes(t *testing.T) {
 			t.Errorf("after a cut at %d: %v, want %v", cut, again, want)
 		}
 		proved := 0
-		err := FindReceipts(bytes.NewReader(testkit.Must(os.ReadFile(x.receipts))), []string{"ACME-0", "ACME-1", "OTHER-1", "ACME-2", "ACME-3", "ACME-4"}, func(serial string, r Receipt) error {
-			if testkit.Must(x509.ParseCertificate(r.Certificate)).Subject.SerialNumber == serial {
-				proved++
-			}
-			_, err := verify.Receipt(testkit.Must(input.ReadPolicy(x.Policy)), r.Proof, r.Certificate)
-			return err
-		})
+		err := FindReceipts(bytes.NewReader(testkit.Must(os.ReadFile(x.receipts))),
+			[]string{"ACME-0", "ACME-1", "OTHER-1", "ACME-2", "ACME-3", "ACME-4"},
+			func(serial string, r Receipt) error {
+				if testkit.Must(x509.ParseCertificate(r.Certificate)).Subject.SerialNumber == serial {
+					proved++
+				}
+				_, err := verify.Receipt(testkit.Must(input.ReadPolicy(x.Policy)), r.Proof, r.Certificate)
+				return err
+			})
 		if err != nil || proved != 5 {
 			t.Errorf("after a cut at %d: %d receipts, %v", cut, proved, err)
 		}
 	}
 	before := testkit.Must(os.ReadFile(x.receipts))
-	if _, err := x.Submit(t.Context(), open(encode(t, x.line, items("ACME-9"))), x.receipts, got.add); err == nil || !bytes.Equal(before, testkit.Must(os.ReadFile(x.receipts))) {
+	_, err := x.Submit(t.Context(), open(encode(t, x.line, items("ACME-9"))), x.receipts, got.add)
+	if err == nil || !bytes.Equal(before, testkit.Must(os.ReadFile(x.receipts))) {
 		t.Errorf("another batch used the receipts file: %v", err)
 	}
 }
@@ -119,11 +126,13 @@ func TestDryRunCountsTheWholeBatch(t *testing.T) {
 	f := open(encode(t, small, items("ACME-1", "ACME-2"), items("ACME-1", "ACME-3"), items("OTHER-1", "ACME-4")))
 	short := testkit.Must(x.DryRun(t.Context(), f, got.add))
 	quota := " " + reason.QuotaDay.String()
-	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-1 duplicate-serial", "ACME-3"+quota, "OTHER-1 serial-not-owned", "ACME-4"+quota)
+	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-1 duplicate-serial", "ACME-3"+quota,
+		"OTHER-1 serial-not-owned", "ACME-4"+quota)
 	if len(short) != 2 || !short[1].OfLineKey || short[1].Daily || short[1].Missing() != 2 {
 		t.Errorf("shortfalls of the dry run: %v", short)
 	}
-	short = testkit.Must(x.Submit(t.Context(), open(encode(t, small, items("ACME-1", "ACME-2", "ACME-3", "ACME-4"))), x.receipts, got.add))
+	short = testkit.Must(x.Submit(t.Context(), open(encode(t, small, items("ACME-1", "ACME-2", "ACME-3", "ACME-4"))),
+		x.receipts, got.add))
 	got.expect(t, "ACME-1 accepted", "ACME-2 accepted", "ACME-3"+quota, "ACME-4"+quota)
 	if len(short) != 2 || short[1].Missing() != 2 {
 		t.Errorf("shortfalls: %v", short)
@@ -169,14 +178,28 @@ func TestRestOfBatchStaysOffTheLog(t *testing.T) {
 func TestCertificatesOfACA(t *testing.T) {
 	x := newFactory(t)
 	key := newKey()
-	root := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Acme CA"}, NotBefore: time.Now().Add(-time.Hour),
-		NotAfter: time.Now().AddDate(5, 0, 0), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
-	root = testkit.Must(x509.ParseCertificate(testkit.Must(x509.CreateCertificate(rand.Reader, root, root, key.Public(), key))))
+	root := &x509.Certificate{
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Acme CA"}, NotBefore: time.Now().Add(-time.Hour),
+		NotAfter: time.Now().AddDate(5, 0, 0), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+	}
+	root = testkit.Must(x509.ParseCertificate(testkit.Must(x509.CreateCertificate(rand.Reader, root, root,
+		key.Public(), key))))
 	line, signer := x.registration(t), signedBy(key).LineKey
-	x.administer(t, ledger.OpCA, ledger.CA{Owner: line.Owner, Certificate: root.Raw, Namespaces: line.Namespaces, Alg: signer.Alg(),
-		Possession: testkit.Must(signer.SignCOSE(ledger.CAMessage(line.Owner, root.Raw)))})
-	issued := testkit.Must(x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{SerialNumber: "ACME-1"},
-		NotBefore: root.NotBefore, NotAfter: root.NotAfter, KeyUsage: x509.KeyUsageDigitalSignature, DNSNames: []string{"a.acme-cells.example"}}, root, newKey().Public(), key))
+	x.administer(t, ledger.OpCA, ledger.CA{
+		Owner:       line.Owner,
+		Certificate: root.Raw,
+		Namespaces:  line.Namespaces,
+		Alg:         signer.Alg(),
+		Possession:  testkit.Must(signer.SignCOSE(ledger.CAMessage(line.Owner, root.Raw))),
+	})
+	issued := testkit.Must(x509.CreateCertificate(rand.Reader, &x509.Certificate{
+		SerialNumber: big.NewInt(2),
+		Subject:      pkix.Name{SerialNumber: "ACME-1"},
+		NotBefore:    root.NotBefore,
+		NotAfter:     root.NotAfter,
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		DNSNames:     []string{"a.acme-cells.example"},
+	}, root, newKey().Public(), key))
 
 	var file bytes.Buffer
 	var got tally
@@ -206,16 +229,27 @@ func TestTransfer(t *testing.T) {
 	f := open(encode(t, x.line, items("ACME-1", "OTHER-1"), items("ACME-2")))
 	testkit.Must(x.Submit(ctx, f, x.receipts, func(Result) error { return nil }))
 	admins, taker := x.AdminKeys(t, "acme-cells"), x.Signer(t, "op-one", "service.key")
-	cfg := OfferConfig{Client: c, From: x.registration(t).Owner, To: testkit.Must(c.Registry().Key(ctx, taker.KeyID())).Owner, Keys: admins[:1],
-		Signers: []ledger.Hash{admins[0].KeyID(), admins[1].KeyID(), taker.KeyID()}, Expires: time.Now().Add(time.Hour)}
+	cfg := OfferConfig{
+		Client:  c,
+		From:    x.registration(t).Owner,
+		To:      testkit.Must(c.Registry().Key(ctx, taker.KeyID())).Owner,
+		Keys:    admins[:1],
+		Signers: []ledger.Hash{admins[0].KeyID(), admins[1].KeyID(), taker.KeyID()},
+		Expires: time.Now().Add(time.Hour),
+	}
 	var file, signed bytes.Buffer
 	var got tally
 	testkit.Check(t, WriteOffer(ctx, &file, f, cfg, got.add))
 	got.expect(t, "ACME-1 accepted", "OTHER-1 unknown-certificate", "ACME-2 accepted")
-	testkit.Check(t, testkit.Must(OpenOffers(ctx, c, bytes.NewReader(file.Bytes()), time.Now())).Sign(ctx, &signed, admins[1:2]))
+	testkit.Check(t, testkit.Must(OpenOffers(ctx, c, bytes.NewReader(file.Bytes()), time.Now())).Sign(ctx,
+		&signed, admins[1:2]))
 
-	retire := ledger.NewOffer(ledger.Tx{Channel: testkit.Must(c.Channel(ctx)), Expires: ledger.MillisOf(cfg.Expires)}, [][]byte{ledger.EncodeBody(ledger.OpRetire, ledger.Retire{})}, cfg.Signers)
-	for want, data := range map[reason.Code][]byte{reason.Malformed: signed.Bytes()[:signed.Len()-40], reason.BadBody: slices.Concat(signed.Bytes(), retire.Format())} {
+	retire := ledger.NewOffer(ledger.Tx{Channel: testkit.Must(c.Channel(ctx)), Expires: ledger.MillisOf(cfg.Expires)},
+		[][]byte{ledger.EncodeBody(ledger.OpRetire, ledger.Retire{})}, cfg.Signers)
+	for want, data := range map[reason.Code][]byte{
+		reason.Malformed: signed.Bytes()[:signed.Len()-40],
+		reason.BadBody:   slices.Concat(signed.Bytes(), retire.Format()),
+	} {
 		_, err := OpenOffers(ctx, c, bytes.NewReader(data), time.Now())
 		if code, _ := reason.CodeOf(err); code != want {
 			t.Errorf("%v, want %s", err, want)

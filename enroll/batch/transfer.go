@@ -30,8 +30,8 @@ type OfferConfig struct {
 	Only     Selection       // optional: the serials to offer
 }
 
-// WriteOffer writes an offer file for the devices of a batch. The file is a sequence of ledger.Offer, one for each transaction.
-// A device that is not published, not good, or not held by From is reported to sink and left out.
+// WriteOffer writes an offer file for the devices of a batch. The file is a sequence of ledger.Offer, one for each
+// transaction. A device that is not published, not good, or not held by From is reported to sink and left out.
 func WriteOffer(ctx context.Context, w io.Writer, f *File, cfg OfferConfig, sink Sink) error {
 	channel, err := cfg.Client.Channel(ctx)
 	if err != nil {
@@ -54,7 +54,12 @@ func (cfg *OfferConfig) transfer(d *client.Device, _ []byte) (x change) {
 	case d.Holder != cfg.From:
 		x.Code, x.Detail = reason.NotTheHolder, "organisation "+d.Holder.String()+" holds it"
 	default:
-		x.body = ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: d.Key, Previous: d.LastEvent, To: cfg.To, Evidence: cfg.Evidence})
+		x.body = ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{
+			Target:   d.Key,
+			Previous: d.LastEvent,
+			To:       cfg.To,
+			Evidence: cfg.Evidence,
+		})
 	}
 	return x
 }
@@ -141,7 +146,8 @@ func (x *Offers) add(o *ledger.Offer) error {
 	if x.Devices == 0 {
 		x.To, x.Expires, x.Signed, x.Missing = steps[0].To, o.Tx.Expires.Time(), signed, o.Missing()
 	}
-	if !slices.Equal(signed, x.Signed) || !slices.Equal(o.Missing(), x.Missing) || !o.Tx.Expires.Time().Equal(x.Expires) ||
+	if !slices.Equal(signed, x.Signed) || !slices.Equal(o.Missing(), x.Missing) ||
+		!o.Tx.Expires.Time().Equal(x.Expires) ||
 		slices.ContainsFunc(steps, func(t *ledger.Transfer) bool { return t.To != x.To }) {
 		return reason.New(reason.Malformed, "the parts of the offer differ in their recipient, expiry or signers")
 	}
@@ -162,7 +168,9 @@ func transfersIn(o *ledger.Offer) (steps []*ledger.Transfer, err error) {
 }
 
 // verifySignatures checks the signatures that an offer has. keys caches the registered keys.
-func verifySignatures(ctx context.Context, c *client.Client, o *ledger.Offer, keys map[ledger.Hash]*profile.PublicKey) error {
+func verifySignatures(
+	ctx context.Context, c *client.Client, o *ledger.Offer, keys map[ledger.Hash]*profile.PublicKey,
+) error {
 	for _, s := range o.Signatures() {
 		if keys[s.KeyID] == nil {
 			k, err := c.Registry().Key(ctx, s.KeyID)
@@ -208,7 +216,9 @@ func offerParts(r io.ReaderAt) iter.Seq[[]byte] {
 }
 
 // each parses the parts again, runs work on several at once, and passes the results to sink.
-func (x *Offers) each(ctx context.Context, workers int, work func(context.Context, *ledger.Offer) ([]Result, error), sink Sink) error {
+func (x *Offers) each(
+	ctx context.Context, workers int, work func(context.Context, *ledger.Offer) ([]Result, error), sink Sink,
+) error {
 	changed, n := errors.New("the offer file changed while it was being read"), 0
 	err := pipeline(ctx, workers, offerParts(x.r), func(ctx context.Context, text []byte) ([]Result, error) {
 		o, err := ledger.ParseOffer(text)
@@ -228,11 +238,12 @@ func (x *Offers) each(ctx context.Context, workers int, work func(context.Contex
 
 // Sign writes a copy of the offer file with the signatures of further keys.
 func (x *Offers) Sign(ctx context.Context, w io.Writer, keys []ledger.Signer) error {
-	return x.each(ctx, 1, func(_ context.Context, o *ledger.Offer) ([]Result, error) { return nil, signAndWrite(w, o, keys) }, nil)
+	return x.each(ctx, 1,
+		func(_ context.Context, o *ledger.Offer) ([]Result, error) { return nil, signAndWrite(w, o, keys) }, nil)
 }
 
-// List reports the offer's devices, with their serials as the ledger proves them. It refuses those that are no longer good
-// or have changed since the offer was made.
+// List reports the offer's devices, with their serials as the ledger proves them. It refuses those that are no longer
+// good or have changed since the offer was made.
 func (x *Offers) List(ctx context.Context, sink Sink) error {
 	return x.each(ctx, inFlight, x.describe, sink)
 }
@@ -268,8 +279,8 @@ func (x *Offers) describe(ctx context.Context, o *ledger.Offer) ([]Result, error
 	return out, nil
 }
 
-// Accept adds the missing signatures and submits the transfers. Each device is transferred or refused on its own. Accept
-// may be called again after an interruption, because the ledger remembers the result of each transaction.
+// Accept adds the missing signatures and submits the transfers. Each device is transferred or refused on its own.
+// Accept may be called again after an interruption, because the ledger remembers the result of each transaction.
 func (x *Offers) Accept(ctx context.Context, keys []ledger.Signer, sink Sink) error {
 	return x.each(ctx, inFlight, func(ctx context.Context, o *ledger.Offer) ([]Result, error) {
 		out, err := x.describe(ctx, o)

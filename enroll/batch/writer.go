@@ -48,7 +48,12 @@ type openSlice struct {
 
 // NewWriter starts a batch file.
 func NewWriter(out io.Writer, cfg WriterConfig) (*Writer, error) {
-	w := &Writer{w: out, line: cfg.LineKey, all: sha256.New(), header: header{Organisation: cfg.Organisation, LineKey: cfg.SPKI}}
+	w := &Writer{
+		w:      out,
+		line:   cfg.LineKey,
+		all:    sha256.New(),
+		header: header{Organisation: cfg.Organisation, LineKey: cfg.SPKI},
+	}
 	rand.Read(w.header.Nonce[:])
 	old := cfg.Extend
 	if old != nil {
@@ -88,8 +93,8 @@ func (w *Writer) Add(it Item, profile uint64, ca []byte) error {
 	return w.add(it, slice{Profile: profile, CA: ca})
 }
 
-// AddAttested is like Add for a certificate that ca issued for a verified certificate request. The line key then attests
-// that the device possesses its key.
+// AddAttested is like Add for a certificate that ca issued for a verified certificate request. The line key then
+// attests that the device possesses its key.
 func (w *Writer) AddAttested(it Item, profile uint64, ca []byte) error {
 	return w.add(it, slice{Profile: profile, CA: ca, Attested: true})
 }

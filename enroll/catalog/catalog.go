@@ -63,7 +63,8 @@ func (c *Catalog) Program(ctx context.Context, name string) (*authority.Program,
 		return p, nil
 	}
 	var stored string
-	found, err := store.Found(c.reads.QueryRowContext(ctx, `SELECT definition FROM templates WHERE name = $1`, name), &stored)
+	found, err := store.Found(c.reads.QueryRowContext(ctx, `SELECT definition FROM templates WHERE name = $1`, name),
+		&stored)
 	if err != nil || !found {
 		return nil, cmp.Or(err, notFound(name))
 	}
@@ -136,7 +137,8 @@ func (c *Catalog) Add(ctx context.Context, def authority.Definition, file string
 	}
 	return c.change(ctx, func(t *store.Tx) error {
 		if c.cfg.CA().Builtin(authority.Template(def.Name)) != nil ||
-			!t.Change(`INSERT INTO templates (name, definition) VALUES ($1, $2) ON CONFLICT DO NOTHING`, def.Name, encode(def)) {
+			!t.Change(`INSERT INTO templates (name, definition) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
+				def.Name, encode(def)) {
 			return cmp.Or[error](t.Err(), reason.New(reason.TemplateExists, "there is a template %q already", def.Name))
 		}
 		return nil
@@ -151,7 +153,8 @@ func (c *Catalog) Update(ctx context.Context, def authority.Definition, file str
 		return err
 	}
 	if def.Kind != "" && def.Kind != old.Kind {
-		return reason.New(reason.TemplateInvalid, "the kind of template %q is %s and cannot change; add another template", def.Name, old.Kind)
+		return reason.New(reason.TemplateInvalid,
+			"the kind of template %q is %s and cannot change; add another template", def.Name, old.Kind)
 	}
 	def.Kind, def.Text, def.Validity = old.Kind, cmp.Or(def.Text, old.Text), cmp.Or(def.Validity, old.Validity)
 	if len(def.Keys) == 0 {
@@ -190,7 +193,8 @@ func (c *Catalog) Remove(ctx context.Context, name string) error {
 		var user string
 		found, err := t.Row(`SELECT 'the profile ' || profile FROM template_defaults WHERE template = $1
 			UNION ALL SELECT 'the device ' || device FROM inventory WHERE template = $1 AND template <> ''
-			UNION ALL SELECT 'the credential ' || id FROM enroll_credentials WHERE template = $1 AND revoked = 0 LIMIT 1`, []any{name}, &user)
+			UNION ALL SELECT 'the credential ' || id FROM enroll_credentials
+			WHERE template = $1 AND revoked = 0 LIMIT 1`, []any{name}, &user)
 		if found {
 			return reason.New(reason.TemplateInUse, "%s uses template %q", user, name)
 		}
@@ -200,7 +204,8 @@ func (c *Catalog) Remove(ctx context.Context, name string) error {
 
 // Use keeps a template from being removed until a transaction ends. It refuses one that has been removed.
 func Use(t *store.Tx, name string) error {
-	if name != "" && authority.Template(name).Profile() == 0 && !t.Change(`UPDATE templates SET name = name WHERE name = $1`, name) {
+	if name != "" && authority.Template(name).Profile() == 0 &&
+		!t.Change(`UPDATE templates SET name = name WHERE name = $1`, name) {
 		return cmp.Or(t.Err(), notFound(name))
 	}
 	return nil
@@ -220,13 +225,15 @@ func (c *Catalog) SetDefault(ctx context.Context, profile, name string) error {
 }
 
 func notADevice(profile string) error {
-	return reason.New(reason.TemplateNotAllowed, "the profile %q is not that of a device; those are small-cell and iot", profile)
+	return reason.New(reason.TemplateNotAllowed, "the profile %q is not that of a device; those are small-cell and iot",
+		profile)
 }
 
 func (c *Catalog) deviceProgram(ctx context.Context, name string) (*authority.Program, error) {
 	p, err := c.Program(ctx, name)
 	if err == nil && !p.Kind.IsDevice() {
-		return nil, reason.New(reason.TemplateNotAllowed, "template %q is of the kind %s, which is not for devices", name, p.Kind)
+		return nil, reason.New(reason.TemplateNotAllowed, "template %q is of the kind %s, which is not for devices",
+			name, p.Kind)
 	}
 	return p, err
 }
@@ -235,8 +242,10 @@ func (c *Catalog) deviceProgram(ctx context.Context, name string) (*authority.Pr
 func (c *Catalog) Request(ctx context.Context, vendor, serial, profile string) (req authority.Request, err error) {
 	req = authority.Request{Vendor: vendor, Serial: serial, Profile: profile}
 	var name string
-	found, err := store.Found(c.reads.QueryRowContext(ctx, `SELECT COALESCE(NULLIF(v.template, ''), d.template), COALESCE(v.attributes, '{}')
-		FROM template_defaults d LEFT JOIN inventory v ON v.device = $2 WHERE d.profile = $1`, profile, holder(req)), &name, store.JSON(&req.Inventory))
+	found, err := store.Found(c.reads.QueryRowContext(ctx,
+		`SELECT COALESCE(NULLIF(v.template, ''), d.template), COALESCE(v.attributes, '{}')
+		FROM template_defaults d LEFT JOIN inventory v ON v.device = $2 WHERE d.profile = $1`, profile, holder(req)),
+		&name, store.JSON(&req.Inventory))
 	if err != nil || !found {
 		return req, cmp.Or(err, notADevice(profile))
 	}
@@ -268,15 +277,19 @@ func (c *Catalog) try(ctx context.Context, def authority.Definition, file string
 	d, err := c.cfg.CA().Draft(req)
 	if err == nil {
 		d.DNSNames = slices.DeleteFunc(d.DNSNames, func(name string) bool { return strings.HasSuffix(name, unknown) })
-		d.URIs = slices.DeleteFunc(d.URIs, func(uri *url.URL) bool { return strings.HasSuffix(uri.Hostname(), unknown) })
+		d.URIs = slices.DeleteFunc(d.URIs, func(uri *url.URL) bool {
+			return strings.HasSuffix(uri.Hostname(), unknown)
+		})
 		if err := c.cfg.Check(ctx, req, d); err != nil {
 			return nil, restate(err, reason.TemplateInvalid, "")
 		}
 		_, err = c.cfg.CA().Preview(req)
 	}
-	// The function "fail" gives the code TemplateNotAllowed. The template may be meant for a later issuer with other constraints.
+	// The function "fail" gives the code TemplateNotAllowed. The template may be meant for a later issuer with other
+	// constraints.
 	code, _ := reason.CodeOf(err)
-	if err == nil || code == reason.TemplateNotAllowed || code == reason.ChainInvalid || strings.Contains(strings.ToLower(err.Error()), unknown) {
+	if err == nil || code == reason.TemplateNotAllowed || code == reason.ChainInvalid ||
+		strings.Contains(strings.ToLower(err.Error()), unknown) {
 		return p, nil
 	}
 	return nil, restate(err, reason.TemplateInvalid, "")

@@ -37,9 +37,15 @@ func newFixture(t *testing.T, db *sql.DB) *fixture {
 	cfg := authority.CAConfig{Key: key, CommonName: "Root", Organization: "One", Now: f.now, Validity: 1000 * time.Hour}
 	root := testkit.Must(authority.NewRoot(cfg))
 	cfg.CommonName = "Issuing CA"
-	a := testkit.Must(authority.New(authority.Config{Chain: []*x509.Certificate{testkit.Must(authority.NewIssuingCA(cfg, root, key)), root}, Key: key,
-		Organization: "One", DeviceDomain: "devices.one.example", OCSPURLs: []string{"http://ca.example/ocsp"},
-		IssuerURL: "http://ca.example/ca.der", CRL: crl.Layout{BaseURL: "http://ca.example/crl"}}))
+	a := testkit.Must(authority.New(authority.Config{
+		Chain:        []*x509.Certificate{testkit.Must(authority.NewIssuingCA(cfg, root, key)), root},
+		Key:          key,
+		Organization: "One",
+		DeviceDomain: "devices.one.example",
+		OCSPURLs:     []string{"http://ca.example/ocsp"},
+		IssuerURL:    "http://ca.example/ca.der",
+		CRL:          crl.Layout{BaseURL: "http://ca.example/crl"},
+	}))
 	owned := func(_ context.Context, _ authority.Request, d *authority.Draft) error {
 		for _, host := range d.Hosts() {
 			if !strings.HasSuffix(host, ".one.example") {
@@ -48,7 +54,9 @@ func newFixture(t *testing.T, db *sql.DB) *fixture {
 		}
 		return nil
 	}
-	config := catalog.Config{DB: db, CA: func() *authority.Authority { return a }, Check: owned, Now: func() time.Time { return f.now }}
+	config := catalog.Config{
+		DB: db, CA: func() *authority.Authority { return a }, Check: owned, Now: func() time.Time { return f.now },
+	}
 	f.Catalog, f.other = catalog.New(config), catalog.New(config)
 	return f
 }
@@ -141,7 +149,8 @@ func testInventory(f *fixture) {
 
 	// An unfinished import has no effect. Another one takes its name, so it cannot finish.
 	row := catalog.Row{Vendor: "acme", Serial: "A", Attributes: map[string]string{"dns": "late.one.example"}, Line: 7}
-	late, abandoned := testkit.Must(f.Advance(ctx, catalog.Part{Rows: []catalog.Row{row}})), testkit.Must(f.Advance(ctx, catalog.Part{Rows: []catalog.Row{row}}))
+	late := testkit.Must(f.Advance(ctx, catalog.Part{Rows: []catalog.Row{row}}))
+	abandoned := testkit.Must(f.Advance(ctx, catalog.Part{Rows: []catalog.Row{row}}))
 	f.named("A", "b.one.example")
 	testkit.Must(f.UpdateRow(ctx, catalog.RowChange{Device: "acme/C", Set: row.Attributes}))
 	_, err = f.other.Advance(ctx, catalog.Part{Import: late.Import, Finish: true})
@@ -167,7 +176,8 @@ func testInventory(f *fixture) {
 func testTemplates(f *fixture) {
 	ctx := f.t.Context()
 	f.refused(f.Add(ctx, ran("{{ .Inventory.host }}.two.example"), "ran.tpl"), reason.TemplateInvalid, "ran.tpl:2: ")
-	f.refused(f.Add(ctx, ran(`a.one.example"], "basicConstraints": {"isCA": true}, "ipAddresses": ["{{ .Inventory.x }}`), "ran.tpl"),
+	f.refused(f.Add(ctx,
+		ran(`a.one.example"], "basicConstraints": {"isCA": true}, "ipAddresses": ["{{ .Inventory.x }}`), "ran.tpl"),
 		reason.TemplateInvalid, "ran.tpl:2: basicConstraints")
 	f.ok(f.Add(ctx, ran("{{ .Inventory.host }}.ran.one.example"), "ran.tpl"))
 	f.refused(f.Add(ctx, ran("a.one.example"), ""), reason.TemplateExists, "ran")
@@ -183,7 +193,8 @@ func testTemplates(f *fixture) {
 		"cells.csv:3: e.ran.one.example is also on line 2")
 	f.ok(f.load(header+"acme,E,ran,e\n", catalog.ImportOptions{}))
 	f.named("E", "e.ran.one.example")
-	f.refused(f.Update(ctx, ran("{{ .Inventory.typo }}.one.example"), "new.tpl"), reason.TemplateInvalid, "acme/E: new.tpl:2:")
+	f.refused(f.Update(ctx, ran("{{ .Inventory.typo }}.one.example"), "new.tpl"), reason.TemplateInvalid,
+		"acme/E: new.tpl:2:")
 	f.ok(f.Update(ctx, ran("{{ .Device.Serial | lower }}.new.one.example"), "new.tpl"))
 	f.named("E", "e.new.one.example")
 
@@ -218,7 +229,8 @@ func TestLargeImport(t *testing.T) {
 		t.Logf("%s: imported %d rows in %v", name, count, time.Since(start))
 		start = time.Now()
 		f.named("S-4321", "cell-4321.one.example")
-		f.refused(f.load("vendor,serial,ip\nacme,X,10.0.0.9\n", catalog.ImportOptions{}), reason.InventoryInvalid, "acme/S-9")
+		f.refused(f.load("vendor,serial,ip\nacme,X,10.0.0.9\n", catalog.ImportOptions{}),
+			reason.InventoryInvalid, "acme/S-9")
 		testkit.Must(f.Rows(t.Context(), "acme/S-3", 10))
 		t.Logf("%s: a lookup, a change and a list took %v", name, time.Since(start))
 		f.stored(count)

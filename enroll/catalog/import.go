@@ -82,7 +82,8 @@ func Import(ctx context.Context, to Importer, rows iter.Seq2[Row, error], opts I
 func (c *Catalog) Advance(ctx context.Context, part Part) (progress Progress, err error) {
 	if part.Import == 0 {
 		part.Import = 1 + rand.Int64N(1<<52) // JSON readers keep such a number exactly.
-		_, err = c.cfg.DB.ExecContext(ctx, `INSERT INTO inventory_imports (id, touched) VALUES ($1, $2)`, part.Import, c.cfg.Now().UnixMilli())
+		_, err = c.cfg.DB.ExecContext(ctx, `INSERT INTO inventory_imports (id, touched) VALUES ($1, $2)`,
+			part.Import, c.cfg.Now().UnixMilli())
 	}
 	if err == nil && len(part.Rows) > 0 {
 		err = c.stage(ctx, part)
@@ -92,7 +93,8 @@ func (c *Catalog) Advance(ctx context.Context, part Part) (progress Progress, er
 	}
 	if _, refused := reason.CodeOf(err); refused {
 		// If this fails, the import's lease ends it.
-		_, _ = c.cfg.DB.ExecContext(ctx, `UPDATE inventory_imports SET revision = -1 WHERE id = $1 AND revision = 0`, part.Import)
+		_, _ = c.cfg.DB.ExecContext(ctx, `UPDATE inventory_imports SET revision = -1 WHERE id = $1 AND revision = 0`,
+			part.Import)
 	}
 	progress.Import = part.Import
 	return progress, err
@@ -120,7 +122,8 @@ func (c *Catalog) stage(ctx context.Context, part Part) error {
 		}
 	}
 	return store.Transact(ctx, c.cfg.DB, func(t *store.Tx) error {
-		if !t.Change(`UPDATE inventory_imports SET touched = $2, checked_at = -1 WHERE id = $1 AND revision = 0`, part.Import, c.cfg.Now().UnixMilli()) {
+		if !t.Change(`UPDATE inventory_imports SET touched = $2, checked_at = -1 WHERE id = $1 AND revision = 0`,
+			part.Import, c.cfg.Now().UnixMilli()) {
 			return cmp.Or(t.Err(), ended(part))
 		}
 		if insert(t, `inventory_rows (device, import_id, line, template, attributes)`, rows) < len(rows) {
@@ -143,7 +146,8 @@ func insert(t *store.Tx, table string, rows [][]any) (count int) {
 			}
 			fmt.Fprintf(&values, "%s$%d", separator, i+1)
 		}
-		n, _ := t.Exec(`INSERT INTO `+table+` VALUES `+values.String()[len("), "):]+`) ON CONFLICT DO NOTHING`, args...) // t keeps the error.
+		// t keeps the error.
+		n, _ := t.Exec(`INSERT INTO `+table+` VALUES `+values.String()[len("), "):]+`) ON CONFLICT DO NOTHING`, args...)
 		count += int(n)
 	}
 	return count
@@ -151,7 +155,9 @@ func insert(t *store.Tx, table string, rows [][]any) (count int) {
 
 // namesOf applies a row's template and returns the names that result. A row without a template does not show its
 // device's profile, so it must suit one of the defaults that the operator has chosen. programs is a cache.
-func (c *Catalog) namesOf(ctx context.Context, row Row, programs map[string][]*authority.Program) (names []name, err error) {
+func (c *Catalog) namesOf(
+	ctx context.Context, row Row, programs map[string][]*authority.Program,
+) (names []name, err error) {
 	if programs[row.Template] == nil {
 		if programs[row.Template], err = c.candidates(ctx, row.Template); err != nil {
 			return nil, err
@@ -176,7 +182,8 @@ func (c *Catalog) namesOf(ctx context.Context, row Row, programs map[string][]*a
 func (c *Catalog) candidates(ctx context.Context, template string) (programs []*authority.Program, err error) {
 	names := []string{template}
 	if template == "" {
-		names, err = store.Collect(ctx, c.reads, store.Single[string], `SELECT DISTINCT template FROM template_defaults WHERE template <> profile`)
+		names, err = store.Collect(ctx, c.reads, store.Single[string],
+			`SELECT DISTINCT template FROM template_defaults WHERE template <> profile`)
 		if len(names) == 0 {
 			names = []string{string(authority.SmallCell)}
 		}
@@ -190,7 +197,8 @@ func (c *Catalog) candidates(ctx context.Context, template string) (programs []*
 
 // pageEnd returns the last device of the page of an import's rows that follows after, or "" if there is no such page.
 func pageEnd(t *store.Tx, id int64, after string) (last string, err error) {
-	_, err = t.Row(`SELECT COALESCE(MAX(device), '') FROM (SELECT device FROM inventory_rows WHERE import_id = $1 AND device > $2
+	_, err = t.Row(`SELECT COALESCE(MAX(device), '')
+		FROM (SELECT device FROM inventory_rows WHERE import_id = $1 AND device > $2
 		ORDER BY device LIMIT $3) page`, []any{id, after, pageRows}, &last)
 	return last, err
 }
@@ -201,9 +209,11 @@ func (c *Catalog) finishPage(ctx context.Context, part Part) (done bool, err err
 	err = store.Transact(ctx, c.cfg.DB, func(t *store.Tx) error {
 		var current, revision, checkedAt int64
 		var after string
-		_, _ = t.Row(`UPDATE catalog_revision SET revision = revision RETURNING revision`, nil, &current) // t keeps the error.
+		// t keeps the error.
+		_, _ = t.Row(`UPDATE catalog_revision SET revision = revision RETURNING revision`, nil, &current)
 		found, err := t.Row(`UPDATE inventory_imports SET touched = $2 WHERE id = $1 AND revision >= 0
-			RETURNING revision, checked_at, checked_to`, []any{part.Import, c.cfg.Now().UnixMilli()}, &revision, &checkedAt, &after)
+			RETURNING revision, checked_at, checked_to`, []any{part.Import, c.cfg.Now().UnixMilli()}, &revision,
+			&checkedAt, &after)
 		if err != nil || !found {
 			return cmp.Or(err, ended(part))
 		}
@@ -217,7 +227,8 @@ func (c *Catalog) finishPage(ctx context.Context, part Part) (done bool, err err
 		if done = last == ""; err != nil || done {
 			return cmp.Or(err, commit(t, part, current+1))
 		}
-		t.Change(`UPDATE inventory_imports SET checked_at = $2, checked_to = $3 WHERE id = $1`, part.Import, current, last)
+		t.Change(`UPDATE inventory_imports SET checked_at = $2, checked_to = $3 WHERE id = $1`,
+			part.Import, current, last)
 		return c.checkPage(t, part, after, last)
 	})
 	return done && err == nil, err
@@ -248,11 +259,14 @@ func (c *Catalog) checkPage(t *store.Tx, part Part, after, last string) error {
 	found, err := t.Row(`SELECT p.line, n.scope, n.label, o.device,
 			COALESCE((SELECT line FROM inventory_rows WHERE device = o.device AND import_id = $2), 0)
 		FROM inventory_rows p CROSS JOIN inventory_names n CROSS JOIN inventory_names o`+pageNames+`
-		AND o.scope = n.scope AND o.label = n.label AND o.device <> n.device AND (o.import_id = $2 OR $5 AND `+reserved+`
+		AND o.scope = n.scope AND o.label = n.label AND o.device <> n.device AND (o.import_id = $2 OR $5 AND `+reserved+
+		`
 			AND NOT EXISTS (SELECT 1 FROM inventory_rows WHERE device = o.device AND import_id = $2))
-		UNION ALL SELECT p.line, n.scope, n.label, '', 0 FROM inventory_rows p CROSS JOIN inventory_names n CROSS JOIN certified_names c`+
+		UNION ALL SELECT p.line, n.scope, n.label, '', 0
+		FROM inventory_rows p CROSS JOIN inventory_names n CROSS JOIN certified_names c`+
 		pageNames+`AND c.scope = n.scope AND c.label IN (n.label, '*') AND c.device = '' AND `+certified+` LIMIT 1`,
-		[]any{c.cfg.Now().UnixMilli(), part.Import, after, last, !part.Replace}, &line, &n.scope, &n.label, &other, &otherLine)
+		[]any{c.cfg.Now().UnixMilli(), part.Import, after, last, !part.Replace}, &line, &n.scope, &n.label,
+		&other, &otherLine)
 	switch {
 	case err != nil:
 		return err
@@ -262,7 +276,8 @@ func (c *Catalog) checkPage(t *store.Tx, part Part, after, last string) error {
 		return invalidRow(part.File, line, "%s belongs to %s", n, describeHolder(other))
 	}
 	templates, err := store.Collect(t.Context(), t, store.Single[string],
-		`SELECT DISTINCT template FROM inventory_rows WHERE import_id = $1 AND device > $2 AND device <= $3`, part.Import, after, last)
+		`SELECT DISTINCT template FROM inventory_rows WHERE import_id = $1 AND device > $2 AND device <= $3`,
+		part.Import, after, last)
 	for _, template := range templates {
 		err = cmp.Or(err, restate(Use(t, template), reason.InventoryInvalid, part.File+": "))
 	}
@@ -272,7 +287,8 @@ func (c *Catalog) checkPage(t *store.Tx, part Part, after, last string) error {
 // Sweep deletes the rows that later imports have replaced, and those of discarded and abandoned imports. Call it
 // regularly. Several instances may do so at the same time.
 func (c *Catalog) Sweep(ctx context.Context) error {
-	_, err := c.cfg.DB.ExecContext(ctx, `UPDATE inventory_imports SET revision = -1 WHERE revision = 0 AND touched < $1`,
+	_, err := c.cfg.DB.ExecContext(ctx,
+		`UPDATE inventory_imports SET revision = -1 WHERE revision = 0 AND touched < $1`,
 		c.cfg.Now().Add(-importLease).UnixMilli())
 	if err != nil {
 		return fmt.Errorf("deleting old imports: %w", err)
@@ -290,7 +306,8 @@ func (c *Catalog) Sweep(ctx context.Context) error {
 }
 
 func (c *Catalog) sweep(ctx context.Context, id, revision int64) error {
-	const page = `device IN (SELECT device FROM inventory_rows WHERE import_id = $1 AND device > $2 AND device <= $3) AND `
+	const page = `device IN (SELECT device FROM inventory_rows WHERE import_id = $1 AND device > $2 AND device <= $3)
+		AND `
 	for after := ""; ; {
 		var last string
 		err := store.Transact(ctx, c.cfg.DB, func(t *store.Tx) (err error) {

@@ -39,7 +39,14 @@ type Row struct {
 func (r Row) Device() string { return r.Vendor + "/" + r.Serial }
 
 func (r Row) request(p *authority.Program) authority.Request {
-	return authority.Request{Template: p.Kind, Program: p, Vendor: r.Vendor, Serial: r.Serial, Profile: string(p.Kind), Inventory: r.Attributes}
+	return authority.Request{
+		Template:  p.Kind,
+		Program:   p,
+		Vendor:    r.Vendor,
+		Serial:    r.Serial,
+		Profile:   string(p.Kind),
+		Inventory: r.Attributes,
+	}
 }
 
 // check checks the form of the attributes.
@@ -51,8 +58,10 @@ func (r Row) check() error {
 		if err := checkAttributeName(name); err != nil {
 			return err
 		}
-		if len(value) > maxValue || !utf8.ValidString(value) || strings.ContainsAny(value, `"\`) || strings.ContainsFunc(value, unicode.IsControl) {
-			return fmt.Errorf("the %s %.80q is not UTF-8 of at most %d bytes without quotation marks, backslashes and control characters",
+		if len(value) > maxValue || !utf8.ValidString(value) || strings.ContainsAny(value, `"\`) ||
+			strings.ContainsFunc(value, unicode.IsControl) {
+			return fmt.Errorf("the %s %.80q is not UTF-8 of at most %d bytes without quotation marks, "+
+				"backslashes and control characters",
 				name, value, maxValue)
 		}
 	}
@@ -60,7 +69,8 @@ func (r Row) check() error {
 }
 
 func checkAttributeName(name string) error {
-	if name == "" || len(name) > maxName || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_") != "" || name[0] < 'a' ||
+	if name == "" || len(name) > maxName || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_") != "" ||
+		name[0] < 'a' ||
 		slices.Contains([]string{"vendor", "serial", "template"}, name) {
 		return fmt.Errorf("%.80q is not an attribute name; use lower-case letters, digits and underscores", name)
 	}
@@ -79,8 +89,8 @@ func position(file string, line int) string {
 	return fmt.Sprintf("%s:%d", file, line)
 }
 
-// ReadCSV reads an inventory in the format of RFC 4180. The first line names the columns: "vendor", "serial", optionally
-// "template", and the attributes. The sequence ends with the first error, which names the file and the line.
+// ReadCSV reads an inventory in the format of RFC 4180. The first line names the columns: "vendor", "serial",
+// optionally "template", and the attributes. The sequence ends with the first error, which names the file and the line.
 func ReadCSV(r io.Reader, file string) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		records := csv.NewReader(r)
@@ -112,7 +122,8 @@ func readHeader(records *csv.Reader, file string) ([]string, error) {
 		return nil, err
 	}
 	for i, name := range columns {
-		name = strings.ToLower(strings.TrimSpace(strings.TrimPrefix(name, "\ufeff"))) // Spreadsheets write a byte order mark.
+		// Spreadsheets write a byte order mark.
+		name = strings.ToLower(strings.TrimSpace(strings.TrimPrefix(name, "\ufeff")))
 		if columns[i] = name; slices.Contains(columns[:i], name) {
 			return nil, invalidRow(file, 1, "there are two columns %q", name)
 		}
@@ -149,7 +160,8 @@ func readRow(records *csv.Reader, columns []string, file string) (Row, error) {
 
 // rows returns the rows that meet a condition.
 func (c *Catalog) rows(ctx context.Context, where string, args ...any) ([]Row, error) {
-	rows, err := store.Collect(ctx, c.reads, func(r *Row) []any { return []any{&r.Vendor, &r.Template, store.JSON(&r.Attributes)} },
+	rows, err := store.Collect(ctx, c.reads,
+		func(r *Row) []any { return []any{&r.Vendor, &r.Template, store.JSON(&r.Attributes)} },
 		`SELECT device, template, attributes FROM inventory WHERE `+where, args...)
 	for i := range rows {
 		rows[i].Vendor, rows[i].Serial, _ = strings.Cut(rows[i].Vendor, "/")

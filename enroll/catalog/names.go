@@ -60,19 +60,22 @@ func (c *Catalog) ClaimOf(req authority.Request, d *authority.Draft) Claim {
 // Record stores a claim for a request that the same transaction puts into the journal.
 func (claim Claim) Record(t *store.Tx, request string) {
 	for _, n := range claim.names {
-		t.Change(`INSERT INTO certified_names (request, device, scope, label) VALUES ($1, $2, $3, $4)`, request, claim.holder, n.scope, n.label)
+		t.Change(`INSERT INTO certified_names (request, device, scope, label) VALUES ($1, $2, $3, $4)`,
+			request, claim.holder, n.scope, n.label)
 	}
 }
 
 // certified is the condition that the row c of certified_names is in a certificate that may be valid at the time $1.
-const certified = `EXISTS (SELECT 1 FROM enroll_requests r WHERE r.id = c.request AND r.state <> 'refused' AND r.revoked = 0
-	AND (r.not_after = 0 OR r.not_after > CAST($1 AS BIGINT)))` // Without the cast, SQLite plans the query again for each value.
+// Without the cast, SQLite plans the query again for each value.
+const certified = `EXISTS (SELECT 1 FROM enroll_requests r WHERE r.id = c.request AND r.state <> 'refused'
+	AND r.revoked = 0
+	AND (r.not_after = 0 OR r.not_after > CAST($1 AS BIGINT)))`
 
 // reserved is the condition that the row o of inventory_names belongs to a row that counts.
 const reserved = `EXISTS (SELECT 1 FROM inventory v WHERE v.device = o.device AND v.import_id = o.import_id)`
 
-// CheckFree refuses a claim with reason.DeviceNameTaken if another holder has one of its names, in the inventory or in a
-// certificate. Call it again once the claim is recorded: of two requests that race, at least one then sees the other.
+// CheckFree refuses a claim with reason.DeviceNameTaken if another holder has one of its names, in the inventory or in
+// a certificate. Call it again once the claim is recorded: of two requests that race, at least one then sees the other.
 func (c *Catalog) CheckFree(ctx context.Context, claim Claim) error {
 	for _, n := range claim.names {
 		label := `label IN ($4, '*')`
@@ -81,8 +84,10 @@ func (c *Catalog) CheckFree(ctx context.Context, claim Claim) error {
 		}
 		var other, where string
 		found, err := store.Found(c.reads.QueryRowContext(ctx, `
-			SELECT device, 'the inventory' FROM inventory_names o WHERE scope = $3 AND `+label+` AND device <> $2 AND `+reserved+`
-			UNION ALL SELECT device, 'a certificate' FROM certified_names c WHERE scope = $3 AND `+label+` AND device <> $2 AND `+certified+`
+			SELECT device, 'the inventory' FROM inventory_names o WHERE scope = $3 AND `+label+
+			` AND device <> $2 AND `+reserved+`
+			UNION ALL SELECT device, 'a certificate' FROM certified_names c WHERE scope = $3 AND `+label+
+			` AND device <> $2 AND `+certified+`
 			LIMIT 1`, c.cfg.Now().UnixMilli(), claim.holder, n.scope, n.label), &other, &where)
 		if err != nil {
 			return fmt.Errorf("looking up a name: %w", err)

@@ -31,7 +31,9 @@ type Client struct {
 
 // Enroll returns a certificate for newKey. It authenticates with cert and its private key, which may be newKey. While
 // the certificate is pending, Enroll polls until ctx ends. A refusal by a Quorate service is a *reason.Error.
-func (c *Client) Enroll(ctx context.Context, cert *x509.Certificate, key, newKey crypto.Signer) (*x509.Certificate, error) {
+func (c *Client) Enroll(
+	ctx context.Context, cert *x509.Certificate, key, newKey crypto.Signer,
+) (*x509.Certificate, error) {
 	request, err := newCertReqMsg(cert.RawSubject, newKey)
 	if err != nil {
 		return nil, err
@@ -125,7 +127,11 @@ func (c *Client) verify(m *message) error {
 	if c.Roots == nil || !signer.IsCA && m.Body.Tag != bodyError {
 		return errors.New("the signer is not a trusted CA")
 	}
-	opts := x509.VerifyOptions{Roots: c.Roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	opts := x509.VerifyOptions{
+		Roots:         c.Roots,
+		Intermediates: x509.NewCertPool(),
+		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	}
 	for _, raw := range m.ExtraCerts {
 		if cert, err := x509.ParseCertificate(raw.FullBytes); err == nil {
 			opts.Intermediates.AddCert(cert)
@@ -157,7 +163,8 @@ func readAnswer(m *message, key crypto.PublicKey) (*x509.Certificate, time.Durat
 		return nil, time.Duration(max(1, poll.CheckAfter)) * time.Second, nil
 	}
 	var content certRepMessage
-	if m.Body.Tag != bodyIP || unmarshal(m.Body.Bytes, &content, "CertRepMessage") != nil || len(content.Responses) != 1 {
+	if m.Body.Tag != bodyIP || unmarshal(m.Body.Bytes, &content, "CertRepMessage") != nil ||
+		len(content.Responses) != 1 {
 		return nil, 0, errors.New("the response is not an ip with one CertResponse")
 	}
 	response := content.Responses[0]

@@ -73,7 +73,10 @@ func rootUpdate(updates []enroll.RootUpdate, root []byte) ([]byte, error) {
 		if root != nil && !slices.Equal(root, u.OldWithOld.Raw) {
 			continue
 		}
-		content := rootCAKeyUpdate{NewWithNew: asn1.RawValue{FullBytes: u.NewWithNew.Raw}, NewWithOld: tagged(0, u.NewWithOld.Raw)}
+		content := rootCAKeyUpdate{
+			NewWithNew: asn1.RawValue{FullBytes: u.NewWithNew.Raw},
+			NewWithOld: tagged(0, u.NewWithOld.Raw),
+		}
 		if u.OldWithNew != nil {
 			content.OldWithNew = tagged(1, u.OldWithNew.Raw)
 		}
@@ -82,15 +85,17 @@ func rootUpdate(updates []enroll.RootUpdate, root []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// requestTemplate returns the issuer and the names that a client should ask for (RFC 9483 section 4.3.3). A system keeps
-// the names of its certificate. The holder of a credential fills in an empty DNS name. The CA chooses a device's names.
+// requestTemplate returns the issuer and the names that a client should ask for (RFC 9483 section 4.3.3). A system
+// keeps the names of its certificate. The holder of a credential fills in an empty DNS name. The CA chooses a device's
+// names.
 func requestTemplate(ca *x509.Certificate, client *enroll.Client) ([]byte, error) {
 	template := certTemplate{Issuer: tagged(3, ca.RawSubject)}
 	switch cert := client.Certificate; {
 	case client.Device != nil:
 	case cert != nil:
 		template.Subject = tagged(5, cert.RawSubject)
-		if i := slices.IndexFunc(cert.Extensions, func(e pkix.Extension) bool { return e.Id.Equal(oidSubjectAltName) }); i >= 0 {
+		i := slices.IndexFunc(cert.Extensions, func(e pkix.Extension) bool { return e.Id.Equal(oidSubjectAltName) })
+		if i >= 0 {
 			template.Extensions = cert.Extensions[i : i+1]
 		}
 	default:
@@ -106,8 +111,10 @@ func (s *server) crlUpdate(ctx context.Context, der []byte) ([]byte, error) {
 		return nil, err
 	}
 	var names []asn1.RawValue
-	if status.Source.Tag != 0 || unmarshal(asSequence(asn1.RawValue{FullBytes: status.Source.Bytes}), &names, "") != nil || len(names) == 0 {
-		return nil, reason.New(reason.RequestUnsupported, "a CA has several CRLs; name the distribution point of a certificate")
+	if status.Source.Tag != 0 ||
+		unmarshal(asSequence(asn1.RawValue{FullBytes: status.Source.Bytes}), &names, "") != nil || len(names) == 0 {
+		return nil, reason.New(reason.RequestUnsupported,
+			"a CA has several CRLs; name the distribution point of a certificate")
 	}
 	if der, err = s.CRL(ctx, string(names[0].Bytes)); err != nil {
 		return nil, err

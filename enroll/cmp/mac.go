@@ -76,14 +76,17 @@ func parseMACScheme(id pkix.AlgorithmIdentifier) (s macScheme, err error) {
 	} else {
 		var p pbmParameter
 		err = unmarshal(id.Parameters.FullBytes, &p, "PBMParameter")
-		s = macScheme{p.Salt, p.Iterations, oneWayFunctions[p.OWF.Algorithm.String()], hmacs[p.MAC.Algorithm.String()], 0}
+		s = macScheme{p.Salt, p.Iterations, oneWayFunctions[p.OWF.Algorithm.String()],
+			hmacs[p.MAC.Algorithm.String()], 0}
 	}
 	switch {
 	case err != nil:
 	case s.kdf == nil || s.mac == nil:
-		err = refuse(badAlg, reason.RequestUnsupported, "the MAC must use HMAC, with SHA-1, SHA-256, SHA-384 or SHA-512")
+		err = refuse(badAlg, reason.RequestUnsupported,
+			"the MAC must use HMAC, with SHA-1, SHA-256, SHA-384 or SHA-512")
 	case s.iterations < 1 || s.iterations > maxIterations || len(s.salt) > maxSaltSize:
-		err = refuse(badAlg, reason.RequestUnsupported, "the MAC has %d iterations and %d bytes of salt; the limits are %d and %d",
+		err = refuse(badAlg, reason.RequestUnsupported,
+			"the MAC has %d iterations and %d bytes of salt; the limits are %d and %d",
 			s.iterations, len(s.salt), maxIterations, maxSaltSize)
 	}
 	return s, err
@@ -92,9 +95,11 @@ func parseMACScheme(id pkix.AlgorithmIdentifier) (s macScheme, err error) {
 func parsePBMAC1(der []byte) (macScheme, error) {
 	var p pbmac1Parameters
 	var kdf pbkdf2Parameters
-	if unmarshal(der, &p, "") != nil || !p.KDF.Algorithm.Equal(oidPBKDF2) || unmarshal(p.KDF.Parameters.FullBytes, &kdf, "") != nil ||
+	if unmarshal(der, &p, "") != nil || !p.KDF.Algorithm.Equal(oidPBKDF2) ||
+		unmarshal(p.KDF.Parameters.FullBytes, &kdf, "") != nil ||
 		kdf.KeySize < minMACKeySize || kdf.KeySize > maxMACKeySize {
-		return macScheme{}, refuse(badAlg, reason.RequestUnsupported, "PBMAC1 must use PBKDF2 with a keyLength of %d to %d bytes",
+		return macScheme{}, refuse(badAlg, reason.RequestUnsupported,
+			"PBMAC1 must use PBKDF2 with a keyLength of %d to %d bytes",
 			minMACKeySize, maxMACKeySize)
 	}
 	s := macScheme{kdf.Salt, kdf.Iterations, sha1.New, hmacs[p.MAC.Algorithm.String()], kdf.KeySize}
@@ -133,7 +138,8 @@ func (k *macKey) sum(data []byte) []byte {
 
 // protect encodes a message with a MAC. The first certificate names the sender, and all of them go into extraCerts.
 func (k *macKey) protect(h header, bodyType int, body any, certs []*x509.Certificate) ([]byte, error) {
-	h.Sender, h.SenderKID, h.ProtectionAlg = tagged(tagDirectoryName, certs[0].RawSubject), []byte(k.credential), k.algorithm
+	h.Sender, h.SenderKID, h.ProtectionAlg = tagged(tagDirectoryName, certs[0].RawSubject),
+		[]byte(k.credential), k.algorithm
 	return encodeMessage(h, bodyType, body, certs, func(data []byte) (asn1.BitString, error) {
 		sum := k.sum(data)
 		return asn1.BitString{Bytes: sum, BitLength: 8 * len(sum)}, nil
@@ -157,7 +163,8 @@ func (m *message) credentialID() string {
 // verifyMAC checks that the message has a MAC under the secret of a credential, and sets m.mac.
 func (s *server) verifyMAC(ctx context.Context, m *message, id string) (*enroll.Client, error) {
 	if !m.hasMAC() {
-		return nil, refuse(wrongIntegrity, reason.ClientUnauthenticated, "a transaction that began with a MAC must continue with one")
+		return nil, refuse(wrongIntegrity, reason.ClientUnauthenticated,
+			"a transaction that began with a MAC must continue with one")
 	}
 	scheme, err := parseMACScheme(m.header.ProtectionAlg)
 	if err != nil {

@@ -19,7 +19,10 @@ import (
 const hostName = "gw." + enrolltest.Namespace
 
 func withParameters(oid asn1.ObjectIdentifier, parameters any) pkix.AlgorithmIdentifier {
-	return pkix.AlgorithmIdentifier{Algorithm: oid, Parameters: asn1.RawValue{FullBytes: testkit.Must(asn1.Marshal(parameters))}}
+	return pkix.AlgorithmIdentifier{
+		Algorithm:  oid,
+		Parameters: asn1.RawValue{FullBytes: testkit.Must(asn1.Marshal(parameters))},
+	}
 }
 
 // pbmac1Key returns a key for PBMAC1 with PBKDF2-HMAC-SHA-256 and HMAC-SHA-512.
@@ -36,7 +39,10 @@ func pbmac1Key(secret string, iterations, keySize int) *macKey {
 // newSystemIR returns a request of a gateway that has only a credential.
 func newSystemIR(t testing.TB) *draft {
 	key, subject := enrolltest.NewKey(t), testkit.Must(asn1.Marshal(pkix.Name{CommonName: hostName}.ToRDNSequence()))
-	return &draft{header: newHeader(time.Now()), bodyType: bodyIR, body: []certReqMsg{*testkit.Must(newCertReqMsg(subject, key))}, key: key}
+	return &draft{
+		header: newHeader(time.Now()), bodyType: bodyIR, body: []certReqMsg{*testkit.Must(newCertReqMsg(subject, key))},
+		key: key,
+	}
 }
 
 func (f *fixture) sendWithMAC(d *draft, key *macKey) *message {
@@ -56,17 +62,21 @@ func TestPBMAC1(t *testing.T) {
 	conf.cert = cert
 	wantRefusal(t, f.send(conf), reason.ClientUnauthenticated, wrongIntegrity)
 	wantRefusal(t, f.sendWithMAC(conf, pbmac1Key("wrong", 1000, 64)), reason.CredentialRefused, badMessageCheck)
-	if m := f.sendWithMAC(conf, pbmac1Key(enrolltest.CredentialSecret, 1, 32)); m.Body.Tag != bodyPKIConf || !f.issuer.Record(cert).Confirmed {
+	m := f.sendWithMAC(conf, pbmac1Key(enrolltest.CredentialSecret, 1, 32))
+	if m.Body.Tag != bodyPKIConf || !f.issuer.Record(cert).Confirmed {
 		t.Errorf("certConf: %v", statusOf(m).err())
 	}
 }
 
 func TestMACRefusals(t *testing.T) {
 	f := newFixture(t)
-	good, unknown, costly := pbmac1Key(enrolltest.CredentialSecret, 1, 32), pbmac1Key(enrolltest.CredentialSecret, 1, 32), pbmac1Key("", 1, 32)
+	good := pbmac1Key(enrolltest.CredentialSecret, 1, 32)
+	unknown := pbmac1Key(enrolltest.CredentialSecret, 1, 32)
+	costly := pbmac1Key("", 1, 32)
 	unknown.credential = "another"
-	costly.algorithm = withParameters(oidPasswordBasedMac, pbmParameter{nil, pkix.AlgorithmIdentifier{Algorithm: asn1.ObjectIdentifier{1, 3, 14, 3, 2, 26}},
-		1 << 40, pkix.AlgorithmIdentifier{Algorithm: asn1.ObjectIdentifier{1, 2, 840, 113549, 2, 9}}})
+	costly.algorithm = withParameters(oidPasswordBasedMac,
+		pbmParameter{nil, pkix.AlgorithmIdentifier{Algorithm: asn1.ObjectIdentifier{1, 3, 14, 3, 2, 26}},
+			1 << 40, pkix.AlgorithmIdentifier{Algorithm: asn1.ObjectIdentifier{1, 2, 840, 113549, 2, 9}}})
 	for _, tt := range []struct {
 		name     string
 		key      *macKey
@@ -77,7 +87,8 @@ func TestMACRefusals(t *testing.T) {
 		{"wrong secret", pbmac1Key("wrong", 1, 32), bodyIR, reason.CredentialRefused, badMessageCheck},
 		{"unknown id", unknown, bodyIR, reason.CredentialRefused, badMessageCheck},
 		{"endless PasswordBasedMac", costly, bodyIR, reason.RequestUnsupported, badAlg},
-		{"too many iterations", pbmac1Key(enrolltest.CredentialSecret, maxIterations+1, 32), bodyIR, reason.RequestUnsupported, badAlg},
+		{"too many iterations", pbmac1Key(enrolltest.CredentialSecret, maxIterations+1, 32), bodyIR,
+			reason.RequestUnsupported, badAlg},
 		{"key of one byte", pbmac1Key(enrolltest.CredentialSecret, 1, 1), bodyIR, reason.RequestUnsupported, badAlg},
 		{"kur", good, bodyKUR, reason.ClientUnauthenticated, wrongIntegrity},
 		{"rr", good, bodyRR, reason.ClientUnauthenticated, wrongIntegrity},
@@ -110,7 +121,8 @@ func TestNestedMessage(t *testing.T) {
 	}
 	wantRefusal(t, f.send(nest(ra, newIR(f.issuer.AddDevice(enrolltest.Revoked)))), reason.ClientRevoked, certRevoked)
 	wantRefusal(t, f.send(nest(newIR(device), newIR(device))), reason.RequestUnsupported, notAuthorized)
-	wantRefusal(t, f.send(nest(&draft{cert: ra.cert, key: device.Key}, newIR(device))), reason.ClientUnauthenticated, badMessageCheck)
+	wantRefusal(t, f.send(nest(&draft{cert: ra.cert, key: device.Key}, newIR(device))), reason.ClientUnauthenticated,
+		badMessageCheck)
 	batch := nest(ra, newIR(device))
 	batch.TransactionID = randomBytes(16)
 	wantRefusal(t, f.send(batch), reason.RequestUnsupported, badRequest)
@@ -120,7 +132,10 @@ func FuzzMACScheme(f *testing.F) {
 	f.Add(pbmac1Key("", 1, 32).algorithm.Parameters.FullBytes)
 	f.Fuzz(func(t *testing.T, parameters []byte) {
 		for _, oid := range []asn1.ObjectIdentifier{oidPBMAC1, oidPasswordBasedMac} {
-			scheme, err := parseMACScheme(pkix.AlgorithmIdentifier{Algorithm: oid, Parameters: asn1.RawValue{FullBytes: parameters}})
+			scheme, err := parseMACScheme(pkix.AlgorithmIdentifier{
+				Algorithm:  oid,
+				Parameters: asn1.RawValue{FullBytes: parameters},
+			})
 			if err == nil && len(testkit.Must(scheme.deriveKey("secret"))) < minMACKeySize {
 				t.Error("the key is too short")
 			}

@@ -161,7 +161,8 @@ func unmarshalOne[T any](der []byte, typeName string) (*T, error) {
 		return nil, err
 	}
 	if len(list) != 1 {
-		return nil, reason.New(reason.RequestUnsupported, "the %s has %d elements; send exactly one", typeName, len(list))
+		return nil, reason.New(reason.RequestUnsupported, "the %s has %d elements; send exactly one",
+			typeName, len(list))
 	}
 	return &list[0], nil
 }

@@ -26,9 +26,12 @@ import (
 // openssl runs "openssl cmp" with a certificate and its key, and returns the output.
 func (f *fixture) openssl(cert *x509.Certificate, key crypto.Signer, args ...string) (string, error) {
 	certFile := enrolltest.CertificateFile(f.t, cert)
-	common := []string{"cmp", "-server", f.client.URL, "-no_proxy", "127.0.0.1", "-cert", certFile, "-extracerts", certFile,
-		"-key", enrolltest.KeyFile(f.t, key), "-trusted", enrolltest.CertificateFile(f.t, f.issuer.Root)}
-	out, err := exec.CommandContext(f.t.Context(), testtier.Peer(f.t, "openssl"), append(common, args...)...).CombinedOutput()
+	common := []string{
+		"cmp", "-server", f.client.URL, "-no_proxy", "127.0.0.1", "-cert", certFile, "-extracerts", certFile, "-key",
+		enrolltest.KeyFile(f.t, key), "-trusted", enrolltest.CertificateFile(f.t, f.issuer.Root),
+	}
+	out, err := exec.CommandContext(f.t.Context(), testtier.Peer(f.t, "openssl"),
+		append(common, args...)...).CombinedOutput()
 	return string(out), err
 }
 
@@ -64,7 +67,8 @@ func readCertificates(t testing.TB, path string) []*x509.Certificate {
 func TestOpenSSLLifecycle(t *testing.T) {
 	f := newFixture(t)
 	d, key := f.issuer.AddDevice(enrolltest.Good), enrolltest.NewKey(t)
-	first := f.opensslEnroll(d.Certificate, d.Key, key, "-cmd", "ir", "-subject", "/CN=anything", "-sans", "www.op-one.example")
+	first := f.opensslEnroll(d.Certificate, d.Key, key, "-cmd", "ir", "-subject", "/CN=anything",
+		"-sans", "www.op-one.example")
 	if !slices.Equal(first.DNSNames, []string{d.DNSName}) {
 		t.Errorf("the certificate has the names %v, want only %s", first.DNSNames, d.DNSName)
 	}
@@ -80,10 +84,12 @@ func TestOpenSSLLifecycle(t *testing.T) {
 	f.opensslEnroll(first, key, enrolltest.NewKey(t), "-cmd", "kur", "-path", Path+"/p/cell/keyupdate")
 
 	csr := filepath.Join(t.TempDir(), "csr.der")
-	if err := os.WriteFile(csr, testkit.Must(x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)), 0o600); err != nil {
+	if err := os.WriteFile(csr,
+		testkit.Must(x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if cert := f.opensslEnroll(d.Certificate, d.Key, key, "-cmd", "p10cr", "-csr", csr); !f.issuer.Record(cert).Confirmed {
+	cert := f.opensslEnroll(d.Certificate, d.Key, key, "-cmd", "p10cr", "-csr", csr)
+	if !f.issuer.Record(cert).Confirmed {
 		t.Error("the certificate from p10cr is not confirmed")
 	}
 
@@ -92,11 +98,13 @@ func TestOpenSSLLifecycle(t *testing.T) {
 	if r := f.issuer.Record(first); err != nil || !r.Revoked || r.CRLReason != 1 {
 		t.Errorf("rr: %v, revoked = %v, reason = %d\n%s", err, r.Revoked, r.CRLReason, out)
 	}
-	if out, err = f.openssl(d.Certificate, d.Key, revoke...); err == nil || !strings.Contains(out, "certificate-already-revoked") {
+	out, err = f.openssl(d.Certificate, d.Key, revoke...)
+	if err == nil || !strings.Contains(out, "certificate-already-revoked") {
 		t.Errorf("second rr: %v\n%s", err, out)
 	}
 
-	if out, err = f.openssl(d.Certificate, d.Key, "-cmd", "genm", "-infotype", "caCerts"); err != nil || !strings.Contains(out, "id-it-caCerts") {
+	out, err = f.openssl(d.Certificate, d.Key, "-cmd", "genm", "-infotype", "caCerts")
+	if err != nil || !strings.Contains(out, "id-it-caCerts") {
 		t.Errorf("genm: %v\n%s", err, out)
 	}
 }
@@ -115,7 +123,8 @@ func TestOpenSSLKeyTypes(t *testing.T) {
 				template.RawSubject, template.Subject.CommonName, template.SubjectKeyId = nil, "CMP signer", nil
 				template.PublicKey = nil
 				der := testkit.Must(x509.CreateCertificate(rand.Reader, &template, issuer.CA, key.Public(), issuer.Key))
-				c.Signer, c.Chain = key, append([]*x509.Certificate{testkit.Must(x509.ParseCertificate(der))}, c.Chain...)
+				c.Signer, c.Chain = key, append([]*x509.Certificate{testkit.Must(x509.ParseCertificate(der))},
+					c.Chain...)
 			})
 			d := f.issuer.AddDeviceWithKey(enrolltest.Good, key)
 			if _, err := f.client.Enroll(t.Context(), d.Certificate, key, key); err != nil {
@@ -153,21 +162,26 @@ func TestOpenSSLShowsRefusals(t *testing.T) {
 		{enrolltest.Good, "-1", "badPOP", "bad-proof-of-possession (604)"}, // none
 	} {
 		d := f.issuer.AddDevice(tt.status)
-		out, err := f.openssl(d.Certificate, d.Key, "-cmd", "ir", "-popo", tt.popo, "-certout", filepath.Join(t.TempDir(), "op.pem"))
-		if err == nil || !strings.Contains(out, tt.failInfo) || !strings.Contains(out, tt.text) || f.issuer.Signed() != 0 {
+		out, err := f.openssl(d.Certificate, d.Key, "-cmd", "ir", "-popo", tt.popo,
+			"-certout", filepath.Join(t.TempDir(), "op.pem"))
+		if err == nil || !strings.Contains(out, tt.failInfo) || !strings.Contains(out, tt.text) ||
+			f.issuer.Signed() != 0 {
 			t.Errorf("want %s and %s, got: %v, %d signed\n%s", tt.failInfo, tt.text, err, f.issuer.Signed(), out)
 		}
 	}
 }
 
-// TestOpenSSLCredential enrols a gateway that has no trust anchor yet. The gateway then renews and revokes its certificate.
+// TestOpenSSLCredential enrols a gateway that has no trust anchor yet. The gateway then renews and revokes its
+// certificate.
 func TestOpenSSLCredential(t *testing.T) {
 	for name, find := range map[string]func(testing.TB) string{
 		"system": func(t testing.TB) string { return testtier.Peer(t, "openssl") }, "4": testtier.OpenSSL4,
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, dir := newFixture(t, publishAfterOnePoll), t.TempDir()
-			first, second, root := filepath.Join(dir, "first.pem"), filepath.Join(dir, "second.pem"), filepath.Join(dir, "root.pem")
+			first := filepath.Join(dir, "first.pem")
+			second := filepath.Join(dir, "second.pem")
+			root := filepath.Join(dir, "root.pem")
 			run := func(args ...string) string {
 				t.Helper()
 				args = append([]string{"cmp", "-server", f.client.URL, "-no_proxy", "127.0.0.1"}, args...)
@@ -179,13 +193,15 @@ func TestOpenSSLCredential(t *testing.T) {
 			}
 			key := enrolltest.KeyFile(t, enrolltest.NewKey(t))
 			f.issuer.SetPending(true)
-			out := run("-cmd", "ir", "-ref", enrolltest.CredentialID, "-secret", "pass:"+enrolltest.CredentialSecret, "-newkey", key,
+			out := run("-cmd", "ir", "-ref", enrolltest.CredentialID, "-secret", "pass:"+enrolltest.CredentialSecret,
+				"-newkey", key,
 				"-subject", "/CN=mine", "-sans", hostName, "-days", "900", "-certout", first, "-cacertsout", root)
 			if !strings.Contains(out, "differs from the request in: validity, subject\"") {
 				t.Errorf("the response does not list the differences:\n%s", out)
 			}
 			cert := readCertificates(t, first)[0]
-			if !f.issuer.Record(cert).Confirmed || cert.DNSNames[0] != hostName || !readCertificates(t, root)[0].Equal(f.issuer.Root) {
+			if !f.issuer.Record(cert).Confirmed || cert.DNSNames[0] != hostName ||
+				!readCertificates(t, root)[0].Equal(f.issuer.Root) {
 				t.Errorf("the certificate for %v is not confirmed, or caPubs is not the root", cert.DNSNames)
 			}
 			own := []string{"-trusted", root, "-cert", first, "-key", key}

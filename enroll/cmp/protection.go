@@ -23,14 +23,16 @@ func algorithmFor(key crypto.PublicKey) (algorithm, error) {
 	return algorithm{alg}, err
 }
 
-// findAlgorithm returns the accepted signature algorithm that a peer names. It ignores the parameters, so it finds no PSS.
+// findAlgorithm returns the accepted signature algorithm that a peer names. It ignores the parameters, so it finds no
+// PSS.
 func findAlgorithm(id pkix.AlgorithmIdentifier) (algorithm, error) {
 	der, _ := asn1.Marshal(pkix.AlgorithmIdentifier{Algorithm: id.Algorithm}) // After an error, no algorithm is found.
 	if alg := profile.ParseAnySigAlg(der); alg != 0 {
 		return algorithm{alg}, nil
 	}
 	return algorithm{}, refuse(badAlg, reason.RequestUnsupported,
-		"algorithm %v is not supported; sign with Ed25519, ML-DSA, SM2 and SM3, or ECDSA or RSA PKCS #1 v1.5 and SHA-2", id.Algorithm)
+		"algorithm %v is not supported; sign with Ed25519, ML-DSA, SM2 and SM3, or ECDSA or RSA PKCS #1 v1.5 and SHA-2",
+		id.Algorithm)
 }
 
 func (a algorithm) identifier() (id pkix.AlgorithmIdentifier) {
@@ -69,7 +71,9 @@ func protect(h header, bodyType int, body any, key crypto.Signer, certs []*x509.
 	}
 	h.Sender, h.SenderKID = tagged(tagDirectoryName, certs[0].RawSubject), certs[0].SubjectKeyId
 	h.ProtectionAlg = alg.identifier()
-	return encodeMessage(h, bodyType, body, certs, func(data []byte) (asn1.BitString, error) { return alg.sign(key, data) })
+	return encodeMessage(h, bodyType, body, certs, func(data []byte) (asn1.BitString, error) {
+		return alg.sign(key, data)
+	})
 }
 
 // encodeMessage encodes a message with the protection that a function computes from its protected part.

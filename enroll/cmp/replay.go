@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	maxRepeats    = 5       // how often an instance answers the same message; a client repeats one if it loses the response
+	// how often an instance answers the same message; a client repeats one if it loses the response
+	maxRepeats    = 5
 	maxRemembered = 1 << 16 // messages in each generation of a repeatCounter
 	maxUnissued   = 60      // requests of one key in a minute that the CA's key answers without a new certificate
 )
@@ -24,7 +25,8 @@ type repeatCounter struct {
 	current, former map[[sha256.Size]byte]uint8
 }
 
-// admit counts an authenticated message. Unless it has arrived too often, admit marks it as one that the CA's key answers.
+// admit counts an authenticated message. Unless it has arrived too often, admit marks it as one that the CA's key
+// answers.
 //
 // A transaction whose request has ended gets only a few different messages of each type. Its key may have been revoked
 // since, and could sign new ones without end. Repeats do not count there, because anyone on the path can send them.
@@ -32,8 +34,10 @@ func (c *repeatCounter) admit(m *message, ended bool) error {
 	id := sha256.Sum256(slices.Concat(m.Header.FullBytes, m.Body.FullBytes)) // An attacker can change the other parts.
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if ended && c.current[id] == 0 && c.former[id] == 0 && !c.count(sha256.Sum256(fmt.Appendf(nil, "%s %d", requestID(m), m.Body.Tag)), maxRepeats) {
-		return reason.New(reason.RequestReplayed, "the service has answered %d such messages in this transaction", maxRepeats)
+	if ended && c.current[id] == 0 && c.former[id] == 0 &&
+		!c.count(sha256.Sum256(fmt.Appendf(nil, "%s %d", requestID(m), m.Body.Tag)), maxRepeats) {
+		return reason.New(reason.RequestReplayed, "the service has answered %d such messages in this transaction",
+			maxRepeats)
 	}
 	if !c.count(id, maxRepeats) {
 		return reason.New(reason.RequestReplayed, "the service has answered this message %d times", maxRepeats)
@@ -53,13 +57,15 @@ func (c *repeatCounter) count(id [sha256.Size]byte, limit uint8) bool {
 }
 
 // budget refuses a client that has had too many answers without a certificate in this minute. The issuer limits only
-// certificates, so one device could otherwise keep a slow hardware module busy. The function spend counts such an answer.
+// certificates, so one device could otherwise keep a slow hardware module busy. The function spend counts such an
+// answer.
 func (c *repeatCounter) budget(key ledger.Hash, now time.Time) (spend func(), err error) {
 	id := sha256.Sum256(fmt.Appendf(nil, "%x %d", key, now.Unix()/60))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if max(c.current[id], c.former[id]) >= maxUnissued {
-		return nil, reason.New(reason.IssuanceLimitReached, "this key has sent %d other requests in a minute; retry in a minute", maxUnissued)
+		return nil, reason.New(reason.IssuanceLimitReached,
+			"this key has sent %d other requests in a minute; retry in a minute", maxUnissued)
 	}
 	return func() {
 		c.mu.Lock()

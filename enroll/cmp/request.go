@@ -107,7 +107,8 @@ func parseKeyRequest(m *message) (keyRequest, error) {
 	}
 	spki := asSequence(t.PublicKey)
 	if spki == nil {
-		return out, refuse(badCertTemplate, reason.RequestUnsupported, "the request has no public key; the CA generates none")
+		return out, refuse(badCertTemplate, reason.RequestUnsupported,
+			"the request has no public key; the CA generates none")
 	}
 	key, err := parseKey(spki)
 	if err != nil {

@@ -57,7 +57,8 @@ type Config struct {
 	// Delegate returns the key and the chain that protect the error messages to unauthenticated clients, so that they
 	// cannot make Signer sign. If it is nil, Signer protects those too.
 	Delegate func() (crypto.Signer, []*x509.Certificate, error)
-	// CRL returns the DER CRL of a distribution point. A client chooses the URL. If CRL is nil, clients cannot ask for CRLs.
+	// CRL returns the DER CRL of a distribution point. A client chooses the URL. If CRL is nil, clients cannot ask for
+	// CRLs.
 	CRL func(ctx context.Context, url string) ([]byte, error)
 	// Wait is how long a request waits for the ledger. After that time, the server asks the client to
 	// poll. The default is 10 seconds.
@@ -164,11 +165,13 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // readMessage returns the request's message and the HTTP status of the response.
 func readMessage(w http.ResponseWriter, r *http.Request) (*message, int, error) {
 	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != contentType {
-		return nil, http.StatusUnsupportedMediaType, reason.New(reason.RequestMalformed, "Content-Type must be %s", contentType)
+		return nil, http.StatusUnsupportedMediaType, reason.New(reason.RequestMalformed, "Content-Type must be %s",
+			contentType)
 	}
 	der, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxMessageSize))
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return nil, http.StatusRequestEntityTooLarge, reason.New(reason.RequestTooLarge, "the limit is %d bytes", maxMessageSize)
+		return nil, http.StatusRequestEntityTooLarge, reason.New(reason.RequestTooLarge, "the limit is %d bytes",
+			maxMessageSize)
 	} else if err != nil {
 		return nil, http.StatusBadRequest, reason.New(reason.RequestMalformed, "the request body is incomplete")
 	}
@@ -254,7 +257,8 @@ func (s *server) unwrap(ctx context.Context, m *message) (*message, error) {
 		return m, err
 	}
 	if client.Device != nil {
-		return m, refuse(notAuthorized, reason.RequestUnsupported, "only one of the operator's systems may send a nested message")
+		return m, refuse(notAuthorized, reason.RequestUnsupported,
+			"only one of the operator's systems may send a nested message")
 	}
 	raw, err := unmarshalOne[asn1.RawValue](m.Body.Bytes, "NestedMessageContent")
 	if err != nil {
@@ -265,7 +269,8 @@ func (s *server) unwrap(ctx context.Context, m *message) (*message, error) {
 		return m, err
 	}
 	if !slices.Equal(inner.header.TransactionID, m.header.TransactionID) {
-		return m, reason.New(reason.RequestUnsupported, "a nested message must have the transactionID of the request in it")
+		return m, reason.New(reason.RequestUnsupported,
+			"a nested message must have the transactionID of the request in it")
 	}
 	return inner, nil
 }
@@ -279,7 +284,8 @@ func (h *header) check(now time.Time, maxSkew time.Duration) error {
 	case len(h.TransactionID) < 8 || len(h.TransactionID) > 64:
 		return reason.New(reason.RequestMalformed, "transactionID has %d bytes; it needs 8 to 64", len(h.TransactionID))
 	case len(h.SenderNonce) < 16 || len(h.SenderNonce) > 64:
-		return refuse(badSenderNonce, reason.RequestMalformed, "senderNonce has %d bytes; it needs 16 to 64", len(h.SenderNonce))
+		return refuse(badSenderNonce, reason.RequestMalformed, "senderNonce has %d bytes; it needs 16 to 64",
+			len(h.SenderNonce))
 	case !h.MessageTime.IsZero() && now.Sub(h.MessageTime).Abs() > maxSkew:
 		return refuse(badTime, reason.RequestReplayed, "messageTime %s is more than %v from the service's time, %s",
 			h.MessageTime.UTC().Format(time.RFC3339), maxSkew, now.UTC().Format(time.RFC3339))
@@ -289,7 +295,13 @@ func (h *header) check(now time.Time, maxSkew time.Duration) error {
 
 // encode addresses and protects the reply to a request. The request is nil if it could not be parsed.
 func (s *server) encode(request *message, rep *reply) ([]byte, error) {
-	h := header{Version: cmp2000, Recipient: nullDN(), MessageTime: s.Now().UTC(), SenderNonce: rep.nonce, GeneralInfo: rep.info}
+	h := header{
+		Version:     cmp2000,
+		Recipient:   nullDN(),
+		MessageTime: s.Now().UTC(),
+		SenderNonce: rep.nonce,
+		GeneralInfo: rep.info,
+	}
 	if h.SenderNonce == nil {
 		h.SenderNonce = randomBytes(16)
 	}

@@ -74,7 +74,8 @@ func newIR(d *enrolltest.Device) *draft {
 
 // then returns the request that follows a response. Like a 3GPP base station, it omits extraCerts.
 func (d *draft) then(response *message, bodyType int, body any) *draft {
-	return &draft{d.next(response, time.Now()), bodyType, body, d.cert, d.key, func(m *pkiMessage) { m.ExtraCerts = nil }}
+	return &draft{d.next(response, time.Now()), bodyType, body, d.cert, d.key,
+		func(m *pkiMessage) { m.ExtraCerts = nil }}
 }
 
 func (d *draft) request() *certReqMsg { return &d.body.([]certReqMsg)[0] }
@@ -130,7 +131,8 @@ func statusOf(m *message) statusInfo {
 func wantRefusal(t *testing.T, m *message, code reason.Code, bit failBit) {
 	t.Helper()
 	status := statusOf(m)
-	if got, _ := reason.CodeOf(status.err()); status.Status != statusRejection || got != code || status.FailInfo.At(int(bit)) != 1 {
+	got, _ := reason.CodeOf(status.err())
+	if status.Status != statusRejection || got != code || status.FailInfo.At(int(bit)) != 1 {
 		t.Errorf("got %v with failInfo %x, want %v with bit %d", status.err(), status.FailInfo.Bytes, code, bit)
 	}
 }
@@ -151,7 +153,8 @@ func TestRefusals(t *testing.T) {
 		{"revoked", as(enrolltest.Revoked), reason.ClientRevoked, certRevoked},
 		{"suspended", as(enrolltest.Suspended), reason.ClientSuspended, signerNotTrusted},
 		{"held by another", as(enrolltest.HeldByAnother), reason.DeviceNotHeld, notAuthorized},
-		{"another device's certificate", func(d *draft) { d.cert = other.Certificate }, reason.ClientUnauthenticated, badMessageCheck},
+		{"another device's certificate", func(d *draft) { d.cert = other.Certificate }, reason.ClientUnauthenticated,
+			badMessageCheck},
 		{"unsigned", func(d *draft) { d.tamper = func(m *pkiMessage) { m.Protection = asn1.BitString{} } },
 			reason.ClientUnauthenticated, badMessageCheck},
 		{"no extraCerts", func(d *draft) { d.tamper = func(m *pkiMessage) { m.ExtraCerts = nil } },
@@ -159,27 +162,34 @@ func TestRefusals(t *testing.T) {
 		{"body replaced", func(d *draft) {
 			d.tamper = func(m *pkiMessage) { m.Body = tagged(bodyIR, testkit.Must(asn1.Marshal(newIR(other).body))) }
 		}, reason.ClientUnauthenticated, badMessageCheck},
-		{"proof by another key", func(d *draft) { d.request().Request = newIR(other).request().Request }, reason.BadProofOfPossession, badPOP},
-		{"raVerified", func(d *draft) { d.request().Proof.FullBytes = []byte{0x80, 0} }, reason.BadProofOfPossession, badPOP},
-		{"poposkInput of another sender", func(d *draft) { d.signInput(other.Certificate.RawSubject) }, reason.BadProofOfPossession, badPOP},
+		{"proof by another key", func(d *draft) { d.request().Request = newIR(other).request().Request },
+			reason.BadProofOfPossession, badPOP},
+		{"raVerified", func(d *draft) { d.request().Proof.FullBytes = []byte{0x80, 0} },
+			reason.BadProofOfPossession, badPOP},
+		{"poposkInput of another sender", func(d *draft) { d.signInput(other.Certificate.RawSubject) },
+			reason.BadProofOfPossession, badPOP},
 		{"forged CSR", func(d *draft) {
 			csr := testkit.Must(x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, d.key))
 			csr[len(csr)-1] ^= 1
 			d.bodyType, d.body = bodyP10CR, asn1.RawValue{FullBytes: csr}
 		}, reason.BadProofOfPossession, badPOP},
 		{"weak key", func(d *draft) {
-			*d.request() = *testkit.Must(newCertReqMsg(d.cert.RawSubject, testkit.Must(rsa.GenerateKey(rand.Reader, 1024))))
+			*d.request() = *testkit.Must(newCertReqMsg(d.cert.RawSubject,
+				testkit.Must(rsa.GenerateKey(rand.Reader, 1024))))
 		}, reason.KeyNotAccepted, badCertTemplate},
-		{"two requests", func(d *draft) { d.body = []certReqMsg{*d.request(), *d.request()} }, reason.RequestUnsupported, badRequest},
+		{"two requests", func(d *draft) { d.body = []certReqMsg{*d.request(), *d.request()} },
+			reason.RequestUnsupported, badRequest},
 		{"malformed body", func(d *draft) { d.body = 7 }, reason.RequestMalformed, badDataFormat},
 		{"oversized", func(d *draft) { d.body = make([]byte, maxMessageSize) }, reason.RequestTooLarge, badRequest},
 		{"key recovery", func(d *draft) { d.bodyType = 9 }, reason.RequestUnsupported, badRequest},
 		{"kur by the identity", func(d *draft) { d.bodyType = bodyKUR }, reason.CertificateNotIssued, badCertID},
 		{"unknown genm", func(d *draft) { d.bodyType, d.body = bodyGenM, []typeAndValue{{Type: oidCRLReason}} },
 			reason.RequestUnsupported, badRequest},
-		{"unknown transaction", func(d *draft) { d.bodyType, d.body = bodyPollReq, []pollRequest{{}} }, reason.TransactionUnknown, badRequest},
+		{"unknown transaction", func(d *draft) { d.bodyType, d.body = bodyPollReq, []pollRequest{{}} },
+			reason.TransactionUnknown, badRequest},
 		{"old", func(d *draft) { d.MessageTime = d.MessageTime.Add(-time.Hour) }, reason.RequestReplayed, badTime},
-		{"from the future", func(d *draft) { d.MessageTime = d.MessageTime.Add(time.Hour) }, reason.RequestReplayed, badTime},
+		{"from the future", func(d *draft) { d.MessageTime = d.MessageTime.Add(time.Hour) },
+			reason.RequestReplayed, badTime},
 		{"short nonce", func(d *draft) { d.SenderNonce = d.SenderNonce[:8] }, reason.RequestMalformed, badSenderNonce},
 		{"no transactionID", func(d *draft) { d.TransactionID = nil }, reason.RequestMalformed, badDataFormat},
 		{"version 1", func(d *draft) { d.Version = 1 }, reason.RequestUnsupported, unsupportedVersion},
@@ -201,7 +211,8 @@ func TestRefusals(t *testing.T) {
 func (d *draft) signInput(sender []byte) {
 	alg := testkit.Must(algorithmFor(d.key.Public()))
 	input := testkit.Must(asn1.Marshal(popoSigningKeyInput{
-		tagged(0, testkit.Must(asn1.Marshal(tagged(tagDirectoryName, sender)))), asn1.RawValue{FullBytes: d.cert.RawSubjectPublicKeyInfo},
+		tagged(0, testkit.Must(asn1.Marshal(tagged(tagDirectoryName, sender)))),
+		asn1.RawValue{FullBytes: d.cert.RawSubjectPublicKeyInfo},
 	}))
 	proof := popoSigningKey{Algorithm: alg.identifier(), Signature: testkit.Must(alg.sign(d.key, input))}
 	proof.Input.FullBytes = append([]byte{0xa0}, input[1:]...)
@@ -238,11 +249,27 @@ func TestConfirmation(t *testing.T) {
 		{name: "accepted", change: func(*draft) {}, confirmed: true},
 		{name: "rejected", change: func(d *draft) { status(d).Status.Status = statusRejection }, revoked: true},
 		{name: "empty", change: func(d *draft) { d.body = []certStatus{} }, revoked: true},
-		{name: "error message", change: func(d *draft) { d.bodyType, d.body = bodyError, errorContent{} }, revoked: true},
-		{name: "wrong hash", change: func(d *draft) { status(d).CertHash[0] ^= 1 }, code: reason.CertificateNotIssued, bit: badCertID},
-		{name: "wrong nonce", change: func(d *draft) { d.RecipNonce[0] ^= 1 }, code: reason.RequestMalformed, bit: badRecipientNonce},
-		{name: "rejected by another device", code: reason.ClientUnauthenticated, bit: badMessageCheck,
-			change: func(d *draft) { d.cert, d.key, d.tamper, d.body = other.Certificate, other.Key, nil, []certStatus{} }},
+		{
+			name:    "error message",
+			change:  func(d *draft) { d.bodyType, d.body = bodyError, errorContent{} },
+			revoked: true,
+		},
+		{
+			name: "wrong hash", change: func(d *draft) { status(d).CertHash[0] ^= 1 },
+			code: reason.CertificateNotIssued, bit: badCertID,
+		},
+		{
+			name: "wrong nonce", change: func(d *draft) { d.RecipNonce[0] ^= 1 }, code: reason.RequestMalformed,
+			bit: badRecipientNonce,
+		},
+		{
+			name: "rejected by another device",
+			code: reason.ClientUnauthenticated,
+			bit:  badMessageCheck,
+			change: func(d *draft) {
+				d.cert, d.key, d.tamper, d.body = other.Certificate, other.Key, nil, []certStatus{}
+			},
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			ir := newIR(f.issuer.AddDevice(enrolltest.Good))
@@ -298,8 +325,8 @@ func TestAbandonedWhilePolling(t *testing.T) {
 	wantRefusal(t, f.send(ir.then(ip, bodyPollReq, []pollRequest{{}})), reason.RequestAbandoned, systemUnavail)
 }
 
-// TestOldTransaction checks that the key of a revoked device gets only a few answers from the CA's key, and that replays
-// by others do not use them up.
+// TestOldTransaction checks that the key of a revoked device gets only a few answers from the CA's key, and that
+// replays by others do not use them up.
 func TestOldTransaction(t *testing.T) {
 	f := newFixture(t)
 	server := httptest.NewServer(f.handler)
@@ -347,7 +374,8 @@ func TestCACertificates(t *testing.T) {
 	d := newIR(f.issuer.AddDevice(enrolltest.Good))
 	d.bodyType, d.body = bodyGenM, []typeAndValue{{Type: oidCACerts}}
 	answer := testkit.Must(unmarshalOne[typeAndValue](f.send(d).Body.Bytes, "GenRepContent"))
-	if certs := testkit.Must(x509.ParseCertificates(answer.Value.Bytes)); len(certs) != 2 || !certs[0].Equal(f.issuer.CA) || !certs[1].Equal(f.issuer.Root) {
+	certs := testkit.Must(x509.ParseCertificates(answer.Value.Bytes))
+	if len(certs) != 2 || !certs[0].Equal(f.issuer.CA) || !certs[1].Equal(f.issuer.Root) {
 		t.Errorf("got %d certificates, want the issuing CA and the root", len(certs))
 	}
 }
@@ -390,7 +418,11 @@ func TestConfigIsChecked(t *testing.T) {
 	issuer := enrolltest.New(t)
 	certSignOnly := *issuer.CA
 	certSignOnly.KeyUsage = x509.KeyUsageCertSign
-	for name, chain := range map[string][]*x509.Certificate{"no chain": nil, "another key": {issuer.Root}, "key usage": {&certSignOnly}} {
+	for name, chain := range map[string][]*x509.Certificate{
+		"no chain":    nil,
+		"another key": {issuer.Root},
+		"key usage":   {&certSignOnly},
+	} {
 		if _, err := NewHandler(Config{Issuer: issuer, Signer: issuer.Key, Chain: chain}); err == nil {
 			t.Errorf("%s: NewHandler succeeded", name)
 		}
@@ -409,11 +441,14 @@ func FuzzHandler(f *testing.F) {
 	ir := newIR(device)
 	ip := fx.send(ir)
 	f.Add(uint8(bodyIR), ir.encode())
-	f.Add(uint8(bodyP10CR), testkit.Must(x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, device.Key)))
+	f.Add(uint8(bodyP10CR),
+		testkit.Must(x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, device.Key)))
 	for bodyType, body := range map[uint8]any{
 		bodyIR: ir.body, bodyCertConf: []certStatus{{CertHash: []byte{1}}}, bodyPollReq: []pollRequest{{}},
 		bodyGenM: []typeAndValue{{Type: oidCACerts}},
-		bodyRR:   []revDetails{{Template: certTemplate{Serial: big.NewInt(1), Issuer: tagged(3, fx.issuer.CA.RawSubject)}}},
+		bodyRR: []revDetails{
+			{Template: certTemplate{Serial: big.NewInt(1), Issuer: tagged(3, fx.issuer.CA.RawSubject)}},
+		},
 	} {
 		f.Add(bodyType, testkit.Must(asn1.Marshal(body)))
 	}

@@ -50,7 +50,9 @@ func (t *transaction) sent(nonce []byte) bool {
 func requestID(m *message) string { return "cmp/" + hex.EncodeToString(m.header.TransactionID) }
 
 // begin answers an ir, cr, p10cr or kur from an authenticated client. The signer is nil if the message has a MAC.
-func (s *server) begin(ctx context.Context, m *message, signer *x509.Certificate, client *enroll.Client, refused func()) *reply {
+func (s *server) begin(
+	ctx context.Context, m *message, signer *x509.Certificate, client *enroll.Client, refused func(),
+) *reply {
 	t := &transaction{Credential: client.Credential, NonceKey: randomBytes(16), ResponseType: bodyCP}
 	if signer != nil {
 		t.ClientKey = signer.RawSubjectPublicKeyInfo
@@ -98,7 +100,8 @@ func (s *server) issue(ctx context.Context, m *message, asked *keyRequest, t *tr
 // checkUpdate checks that a kur is signed with the operator certificate that it updates (RFC 9483 section 4.1.3).
 func checkUpdate(signer *x509.Certificate, old *certID) error {
 	if signer == nil {
-		return refuse(badCertID, reason.CertificateNotIssued, "a kur must be signed with a certificate from this CA; send an ir")
+		return refuse(badCertID, reason.CertificateNotIssued,
+			"a kur must be signed with a certificate from this CA; send an ir")
 	}
 	if old != nil && (!isDirectoryName(old.Issuer, signer.RawIssuer) || old.Serial.Cmp(signer.SerialNumber) != 0) {
 		return reason.New(reason.NotOwnCertificate, "oldCertID does not name the certificate that signed the kur")
@@ -107,7 +110,9 @@ func checkUpdate(signer *x509.Certificate, old *certID) error {
 }
 
 // certReply returns the ip, cp or kup for the outcome of a request.
-func (s *server) certReply(ctx context.Context, t *transaction, asked *keyRequest, issued *enroll.Issued, err error) *reply {
+func (s *server) certReply(
+	ctx context.Context, t *transaction, asked *keyRequest, issued *enroll.Issued, err error,
+) *reply {
 	rep := &reply{bodyType: t.ResponseType, nonce: t.newNonce()}
 	response := certResponse{CertReqID: t.CertReqID}
 	var roots []asn1.RawValue
@@ -151,7 +156,8 @@ func (s *server) resume(ctx context.Context, m *message) (*reply, error) {
 		return nil, err
 	}
 	if !t.sent(m.header.RecipNonce) {
-		return nil, refuse(badRecipientNonce, reason.RequestMalformed, "recipNonce is not from a response in this transaction")
+		return nil, refuse(badRecipientNonce, reason.RequestMalformed,
+			"recipNonce is not from a response in this transaction")
 	}
 	err := s.repeats.admit(m, !errors.Is(outcome, enroll.ErrPending))
 	switch {
@@ -184,7 +190,9 @@ func (s *server) verifyContinuation(ctx context.Context, m *message, t *transact
 }
 
 // poll answers a pollReq (RFC 9483 section 4.4), given what Result returned.
-func (s *server) poll(ctx context.Context, m *message, t *transaction, issued *enroll.Issued, outcome error) (*reply, error) {
+func (s *server) poll(
+	ctx context.Context, m *message, t *transaction, issued *enroll.Issued, outcome error,
+) (*reply, error) {
 	asked, err := unmarshalOne[pollRequest](m.Body.Bytes, "PollReqContent")
 	if err != nil {
 		return nil, err
@@ -226,7 +234,8 @@ func (s *server) confirm(ctx context.Context, m *message, t *transaction, issued
 	sameID := status.CertReqID == t.CertReqID || t.CertReqID == p10CertReqID
 	switch {
 	case !sameID || !bytes.Equal(hash, status.CertHash):
-		return reason.New(reason.CertificateNotIssued, "certReqId and certHash do not name this transaction's certificate")
+		return reason.New(reason.CertificateNotIssued,
+			"certReqId and certHash do not name this transaction's certificate")
 	case !status.Status.granted():
 		return s.withdraw(ctx, issued)
 	case issued.Revoked:
@@ -235,8 +244,8 @@ func (s *server) confirm(ctx context.Context, m *message, t *transaction, issued
 	return s.Issuer.Confirm(ctx, requestID(m))
 }
 
-// withdraw revokes a certificate that its client has rejected. That is possible only until the confirmation, because the
-// transaction's key may be stolen later, and other systems may have its secret.
+// withdraw revokes a certificate that its client has rejected. That is possible only until the confirmation, because
+// the transaction's key may be stolen later, and other systems may have its secret.
 func (s *server) withdraw(ctx context.Context, issued *enroll.Issued) error {
 	if !issued.Unconfirmed && !issued.Revoked {
 		return refuse(badRequest, reason.RequestMalformed, "the certificate is confirmed; send an rr to revoke it")

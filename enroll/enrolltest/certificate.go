@@ -138,7 +138,9 @@ func sign(template, parent *x509.Certificate, pub crypto.PublicKey, key crypto.S
 	return x509.ParseCertificate(der)
 }
 
-func mustSign(t testing.TB, template, parent *x509.Certificate, pub crypto.PublicKey, key crypto.Signer) *x509.Certificate {
+func mustSign(
+	t testing.TB, template, parent *x509.Certificate, pub crypto.PublicKey, key crypto.Signer,
+) *x509.Certificate {
 	cert, err := sign(template, parent, pub, key)
 	if err != nil {
 		t.Fatal(err)

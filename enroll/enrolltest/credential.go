@@ -15,7 +15,9 @@ const (
 )
 
 // AuthenticateCredential accepts CredentialID with CredentialSecret.
-func (i *Issuer) AuthenticateCredential(_ context.Context, id string, proves func(string) bool) (*enroll.Client, error) {
+func (i *Issuer) AuthenticateCredential(
+	_ context.Context, id string, proves func(string) bool,
+) (*enroll.Client, error) {
 	if id != CredentialID || !proves(CredentialSecret) {
 		return nil, reason.New(reason.CredentialRefused, "the credential is unknown or the secret is wrong")
 	}

@@ -46,7 +46,8 @@ func (i *Issuer) AddDeviceWithKey(status Status, key crypto.Signer) *Device {
 // AddVendorDevice adds a device with a new P-256 key and a certificate from a new vendor CA.
 func (i *Issuer) AddVendorDevice(status Status) *Device {
 	caKey := NewKey(i.t)
-	return i.addDevice(status, NewKey(i.t), mustSign(i.t, caTemplate("acme-cells CA"), nil, caKey.Public(), caKey), caKey)
+	return i.addDevice(status, NewKey(i.t), mustSign(i.t, caTemplate("acme-cells CA"), nil, caKey.Public(), caKey),
+		caKey)
 }
 
 func (i *Issuer) addDevice(status Status, key crypto.Signer, ca *x509.Certificate, caKey crypto.Signer) *Device {

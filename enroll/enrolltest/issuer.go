@@ -128,7 +128,9 @@ func (i *Issuer) Trust() enroll.Trust {
 }
 
 // Authenticate accepts the certificate of a good device, and a good certificate from Issue.
-func (i *Issuer) Authenticate(_ context.Context, cert *x509.Certificate, _ ...*x509.Certificate) (*enroll.Client, error) {
+func (i *Issuer) Authenticate(
+	_ context.Context, cert *x509.Certificate, _ ...*x509.Certificate,
+) (*enroll.Client, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.unavailable {

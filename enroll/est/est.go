@@ -1,10 +1,11 @@
 // Package est serves Enrollment over Secure Transport (RFC 7030, as clarified by RFC 8951).
 //
-// A client authenticates with a TLS client certificate: a device's published identity, or an operator certificate. One of
-// the operator's systems may instead send a credential's id and secret by HTTP Basic authentication.
+// A client authenticates with a TLS client certificate: a device's published identity, or an operator certificate. One
+// of the operator's systems may instead send a credential's id and secret by HTTP Basic authentication.
 //
-// The listener must use tls.RequestClientCert, because the ledger decides which certificates are trusted. It should also
-// set DynamicRecordSizingDisabled, because strongSwan's pki fails at random if a response spans several TLS records.
+// The listener must use tls.RequestClientCert, because the ledger decides which certificates are trusted. It should
+// also set DynamicRecordSizingDisabled, because strongSwan's pki fails at random if a response spans several TLS
+// records.
 //
 // docs/guides/operator/est.md describes the protocol for device engineers.
 package est

@@ -28,7 +28,10 @@ import (
 )
 
 func newCSR(key crypto.Signer) []byte {
-	template := &x509.CertificateRequest{Subject: pkix.Name{CommonName: "anything"}, DNSNames: []string{"www.op-one.example"}}
+	template := &x509.CertificateRequest{
+		Subject:  pkix.Name{CommonName: "anything"},
+		DNSNames: []string{"www.op-one.example"},
+	}
 	return testkit.Must(x509.CreateCertificateRequest(rand.Reader, template, key))
 }
 
@@ -82,7 +85,8 @@ func TestRefusals(t *testing.T) {
 		{"suspended", device(enrolltest.Suspended), csr, 403, reason.ClientSuspended},
 		{"held by another", device(enrolltest.HeldByAnother), csr, 403, reason.DeviceNotHeld},
 		{"forged CSR", good, encode(forged), 400, reason.BadProofOfPossession},
-		{"weak key", good, encode(newCSR(testkit.Must(ecdsa.GenerateKey(elliptic.P224(), rand.Reader)))), 400, reason.KeyNotAccepted},
+		{"weak key", good, encode(newCSR(testkit.Must(ecdsa.GenerateKey(elliptic.P224(), rand.Reader)))), 400,
+			reason.KeyNotAccepted},
 		{"empty", good, "", 400, reason.RequestMalformed},
 		{"not base64", good, "?", 400, reason.RequestMalformed},
 		{"not a CSR", good, encode(good.Raw), 400, reason.RequestMalformed},
@@ -117,7 +121,8 @@ func TestPassword(t *testing.T) {
 	issuer.Refuse(nil)
 
 	// An unknown certificate does not spoil a good password, and a stale password does not spoil a good certificate.
-	first := decodeCertificates(t, send(issuer.AddDevice(enrolltest.Unpublished).Certificate, enrolltest.CredentialSecret).Body.String())[0]
+	first := decodeCertificates(t,
+		send(issuer.AddDevice(enrolltest.Unpublished).Certificate, enrolltest.CredentialSecret).Body.String())[0]
 	second := decodeCertificates(t, send(first, "stale").Body.String())[0]
 	if first.Equal(second) || first.DNSNames[0] != "www.op-one.example" || second.DNSNames[0] != first.DNSNames[0] {
 		t.Errorf("got certificates for %v and %v, want two for the requested name", first.DNSNames, second.DNSNames)
@@ -153,8 +158,10 @@ func TestRepeatedRequest(t *testing.T) {
 	expect := func(step string, status, signed int) string {
 		t.Helper()
 		w := post(cfg, d.Certificate, encode(newCSR(d.Key))) // every CSR has another signature
-		if w.Code != status || issuer.Signed() != signed || status == http.StatusAccepted && w.Header().Get("Retry-After") == "" {
-			t.Fatalf("%s: status %d, %d signed, header %v; want %d, %d", step, w.Code, issuer.Signed(), w.Header(), status, signed)
+		if w.Code != status || issuer.Signed() != signed ||
+			status == http.StatusAccepted && w.Header().Get("Retry-After") == "" {
+			t.Fatalf("%s: status %d, %d signed, header %v; want %d, %d",
+				step, w.Code, issuer.Signed(), w.Header(), status, signed)
 		}
 		return w.Body.String()
 	}

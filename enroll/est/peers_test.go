@@ -37,8 +37,13 @@ func (i publishingIssuer) Issue(ctx context.Context, req enroll.Request) (*enrol
 
 func startServer(t *testing.T) (*enrolltest.Issuer, string) {
 	issuer := enrolltest.New(t)
-	server := httptest.NewUnstartedServer(testkit.Must(NewHandler(Config{Issuer: publishingIssuer{issuer}, RetryAfter: time.Second})))
-	server.TLS = &tls.Config{Certificates: []tls.Certificate{issuer.TLSCertificate()}, ClientAuth: tls.RequestClientCert}
+	server := httptest.NewUnstartedServer(testkit.Must(NewHandler(Config{
+		Issuer: publishingIssuer{issuer}, RetryAfter: time.Second,
+	})))
+	server.TLS = &tls.Config{
+		Certificates: []tls.Certificate{issuer.TLSCertificate()},
+		ClientAuth:   tls.RequestClientCert,
+	}
 	server.TLS.DynamicRecordSizingDisabled = true // see the package comment
 	server.StartTLS()
 	t.Cleanup(server.Close)
@@ -78,8 +83,10 @@ func TestStrongSwan(t *testing.T) {
 	issuer.SetPending(true)
 	for range 2 {
 		newKey := enrolltest.NewKey(t)
-		csr := run(t, nil, "pki", "--req", "--in", enrolltest.KeyFile(t, newKey), "--type", "priv", "--dn", "CN=anything")
-		der := run(t, csr, "pki", "--est", "--url", url, "--cacert", root, "--cacert", enrolltest.CertificateFile(t, issuer.CA),
+		csr := run(t, nil, "pki", "--req", "--in", enrolltest.KeyFile(t, newKey), "--type", "priv",
+			"--dn", "CN=anything")
+		der := run(t, csr, "pki", "--est", "--url", url, "--cacert", root,
+			"--cacert", enrolltest.CertificateFile(t, issuer.CA),
 			"--cert", enrolltest.CertificateFile(t, cert), "--key", enrolltest.KeyFile(t, key), "--interval", "1")
 		cert, key = testkit.Must(x509.ParseCertificate(der)), newKey
 		checkIssued(t, cert, d, key)
@@ -99,7 +106,8 @@ func TestLargeResponseFitsOneRecord(t *testing.T) {
 	defer conn.Close()
 	testkit.Must(conn.Write([]byte("GET " + Path + "/cacerts HTTP/1.1\r\nHost: localhost\r\n\r\n")))
 	record := make([]byte, 16<<10) // Each read returns one record.
-	res := testkit.Must(http.ReadResponse(bufio.NewReader(bytes.NewReader(record[:testkit.Must(conn.Read(record))])), nil))
+	res := testkit.Must(http.ReadResponse(bufio.NewReader(bytes.NewReader(record[:testkit.Must(conn.Read(record))])),
+		nil))
 	if n := testkit.Must(conn.Read(record)); n <= 4096 || int64(n) != res.ContentLength {
 		t.Errorf("the second record has %d of the body's %d bytes, want all and more than 4096", n, res.ContentLength)
 	}
@@ -108,11 +116,13 @@ func TestLargeResponseFitsOneRecord(t *testing.T) {
 func TestCurl(t *testing.T) {
 	issuer, url := startServer(t)
 	curl := func(stdin []byte, operation string, args ...string) string {
-		args = append(args, "-sS", "--noproxy", "*", "--cacert", enrolltest.CertificateFile(t, issuer.Root), url+Path+operation)
+		args = append(args, "-sS", "--noproxy", "*", "--cacert", enrolltest.CertificateFile(t, issuer.Root),
+			url+Path+operation)
 		return string(run(t, stdin, "curl", args...))
 	}
 	cacerts := curl(nil, "/cacerts")
-	listed := run(t, run(t, []byte(cacerts), "openssl", "base64", "-d"), "openssl", "pkcs7", "-inform", "DER", "-print_certs")
+	listed := run(t, run(t, []byte(cacerts), "openssl", "base64", "-d"), "openssl", "pkcs7", "-inform", "DER",
+		"-print_certs")
 	if n := bytes.Count(listed, []byte("BEGIN CERTIFICATE")); n != 2 || strings.Index(cacerts, "\n") != 64 {
 		t.Errorf("cacerts has %d certificates, want 2 in lines of 64 characters:\n%s", n, cacerts)
 	}
@@ -121,8 +131,12 @@ func TestCurl(t *testing.T) {
 	}
 
 	d := issuer.AddVendorDevice(enrolltest.Good)
-	auth := []string{"--cert", enrolltest.CertificateFile(t, d.Certificate), "--key", enrolltest.KeyFile(t, d.Key), "--data-binary", "@-"}
-	if got := curl([]byte(encode(newCSR(d.Key))), "/simpleenroll", auth...); !strings.HasPrefix(got, "request-unsupported") {
+	auth := []string{
+		"--cert", enrolltest.CertificateFile(t, d.Certificate), "--key", enrolltest.KeyFile(t, d.Key), "--data-binary",
+		"@-",
+	}
+	got := curl([]byte(encode(newCSR(d.Key))), "/simpleenroll", auth...)
+	if !strings.HasPrefix(got, "request-unsupported") {
 		t.Errorf("a form post got %q", got)
 	}
 	for operation, format := range map[string]func([]byte) []byte{

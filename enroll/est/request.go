@@ -74,7 +74,8 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*enroll.Cli
 		}
 	}
 	if !hasPassword {
-		return nil, nil, reason.New(reason.ClientUnauthenticated, "the request needs a TLS client certificate or a password")
+		return nil, nil, reason.New(reason.ClientUnauthenticated,
+			"the request needs a TLS client certificate or a password")
 	}
 	client, err := s.Issuer.AuthenticateCredential(ctx, id, enroll.Password(password))
 	return client, []byte(id), err

@@ -47,8 +47,11 @@ func followFew(_ *http.Request, via []*http.Request) error {
 
 func (r *Registry) crls(ctx context.Context, where string, args ...any) ([]CRL, error) {
 	list, err := store.Collect(ctx, r.reads, func(c *CRL) []any {
-		return []any{&c.ca, &c.URL, store.Millis(&c.ThisUpdate), store.Millis(&c.NextUpdate), &c.Problem, &c.digest, &c.signer}
-	}, `SELECT ca, url, this_update, next_update, problem, digest, signer FROM foreign_crls WHERE `+where+` ORDER BY fetch_at, url`, args...)
+		return []any{
+			&c.ca, &c.URL, store.Millis(&c.ThisUpdate), store.Millis(&c.NextUpdate), &c.Problem, &c.digest, &c.signer,
+		}
+	}, `SELECT ca, url, this_update, next_update, problem, digest, signer FROM foreign_crls WHERE `+where+
+		` ORDER BY fetch_at, url`, args...)
 	for i, c := range list {
 		if c.NextUpdate.Unix() == 0 {
 			list[i].NextUpdate = time.Time{}
@@ -69,13 +72,14 @@ func setCRLs(t *store.Tx, v *vendor) error {
 		}
 	}
 	t.Change(`DELETE FROM foreign_crls WHERE `+where.String(), where.Args...)
-	t.Change(`DELETE FROM foreign_revoked WHERE ca = $1 AND hold > 0 AND url NOT IN (SELECT url FROM foreign_crls WHERE ca = $1)`, v.Name)
+	t.Change(`DELETE FROM foreign_revoked WHERE ca = $1 AND hold > 0 AND url NOT IN (SELECT url FROM foreign_crls
+		WHERE ca = $1)`, v.Name)
 	_, err := t.Exec(`UPDATE foreign_crls SET fetch_at = 0 WHERE ca = $1`, v.Name)
 	return err
 }
 
-// discover starts to follow the CRLs that a verified chain names, unless the CA's registration lists its own. It reports
-// whether any of them is new.
+// discover starts to follow the CRLs that a verified chain names, unless the CA's registration lists its own. It
+// reports whether any of them is new.
 func (r *Registry) discover(ctx context.Context, v *vendor, chain []*x509.Certificate) (added bool, _ error) {
 	for i, parent := range chain[1:] {
 		at := slices.IndexFunc(chain[i].CRLDistributionPoints, isHTTP)
@@ -84,12 +88,15 @@ func (r *Registry) discover(ctx context.Context, v *vendor, chain []*x509.Certif
 		}
 		url := chain[i].CRLDistributionPoints[at]
 		var count, known int
-		err := r.reads.QueryRowContext(ctx, `SELECT COUNT(*), COUNT(CASE WHEN url = $2 THEN 1 END) FROM foreign_crls WHERE ca = $1`,
+		err := r.reads.QueryRowContext(ctx,
+			`SELECT COUNT(*), COUNT(CASE WHEN url = $2 THEN 1 END) FROM foreign_crls WHERE ca = $1`,
 			v.Name, url).Scan(&count, &known)
 		if err == nil && known == 0 && count >= maxCRLs {
-			err = reason.New(reason.ForeignCRLRefused, "%s has %d CRLs, so the service cannot follow %s too; choose them with --crl", v.Name, count, url)
+			err = reason.New(reason.ForeignCRLRefused,
+				"%s has %d CRLs, so the service cannot follow %s too; choose them with --crl", v.Name, count, url)
 		} else if err == nil && known == 0 {
-			_, err = r.cfg.DB.ExecContext(ctx, `INSERT INTO foreign_crls (ca, url, signer) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+			_, err = r.cfg.DB.ExecContext(ctx,
+				`INSERT INTO foreign_crls (ca, url, signer) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
 				v.Name, url, parent.Raw)
 			// A client that disconnects must not make the fetch fail.
 			err = errors.Join(err, r.fetchDue(context.WithoutCancel(ctx), `ca = $2 AND url = $3`, v.Name, url))
@@ -102,8 +109,8 @@ func (r *Registry) discover(ctx context.Context, v *vendor, chain []*x509.Certif
 	return added, nil
 }
 
-// Refresh fetches the CRLs that are due. Its error lists every CRL that is unreachable, refused or stale, also if it was
-// not due. Call it every few seconds.
+// Refresh fetches the CRLs that are due. Its error lists every CRL that is unreachable, refused or stale, also if it
+// was not due. Call it every few seconds.
 func (r *Registry) Refresh(ctx context.Context) error {
 	failure := r.fetchDue(ctx, `1 = 1`)
 	failed, err := r.crls(ctx, `problem <> ''`)
@@ -130,7 +137,8 @@ func (r *Registry) fetchDue(ctx context.Context, where string, args ...any) erro
 func (r *Registry) fetch(ctx context.Context, c CRL) error {
 	const row = ` WHERE ca = $1 AND url = $2`
 	now := r.cfg.Now()
-	claimed, err := store.Changed(r.cfg.DB.ExecContext(ctx, `UPDATE foreign_crls SET fetch_at = $4`+row+` AND fetch_at <= $3`,
+	claimed, err := store.Changed(r.cfg.DB.ExecContext(ctx,
+		`UPDATE foreign_crls SET fetch_at = $4`+row+` AND fetch_at <= $3`,
 		c.ca, c.URL, now.UnixMilli(), now.Add(retryInterval).UnixMilli()))
 	if !claimed {
 		return err
@@ -149,7 +157,8 @@ func (r *Registry) fetch(ctx context.Context, c CRL) error {
 		list, problem = readCRL(raw, signers, c.ThisUpdate, now)
 	}
 	if problem != nil {
-		_, err := r.cfg.DB.ExecContext(ctx, `UPDATE foreign_crls SET problem = $3`+row, c.ca, c.URL, fmt.Sprintf("%.500s", strings.ToValidUTF8(problem.Error(), "?")))
+		_, err := r.cfg.DB.ExecContext(ctx, `UPDATE foreign_crls SET problem = $3`+row, c.ca, c.URL,
+			fmt.Sprintf("%.500s", strings.ToValidUTF8(problem.Error(), "?")))
 		return err
 	}
 	digest := fmt.Sprintf("%x", ledger.Sum(raw))
@@ -164,8 +173,10 @@ func (r *Registry) fetch(ctx context.Context, c CRL) error {
 	} else if !end.IsZero() && end.Before(next) {
 		next = slices.MaxFunc([]time.Time{end, now.Add(time.Minute)}, time.Time.Compare)
 	}
-	_, err = r.cfg.DB.ExecContext(ctx, `UPDATE foreign_crls SET this_update = $3, next_update = $4, digest = $5, problem = $6, fetch_at = $7`+
-		row+` AND this_update <= $3`, c.ca, c.URL, list.ThisUpdate.UnixMilli(), max(list.NextUpdate.UnixMilli(), 0), digest, stale, next.UnixMilli())
+	_, err = r.cfg.DB.ExecContext(ctx,
+		`UPDATE foreign_crls SET this_update = $3, next_update = $4, digest = $5, problem = $6, fetch_at = $7`+
+			row+` AND this_update <= $3`, c.ca, c.URL, list.ThisUpdate.UnixMilli(), max(list.NextUpdate.UnixMilli(), 0),
+		digest, stale, next.UnixMilli())
 	return err
 }
 
@@ -194,19 +205,24 @@ func readCRL(raw []byte, signers []*x509.Certificate, last, now time.Time) (*rev
 	})
 	switch {
 	case i < 0:
-		return nil, reason.New(reason.ForeignCRLRefused, "no certificate of the CA verifies the signature of %.200q", tbs.Issuer.String())
+		return nil, reason.New(reason.ForeignCRLRefused, "no certificate of the CA verifies the signature of %.200q",
+			tbs.Issuer.String())
 	case tbs.ThisUpdate.Before(last) || tbs.ThisUpdate.Unix() <= 0 || tbs.ThisUpdate.After(now.Add(time.Hour)):
-		return nil, reason.New(reason.ForeignCRLRefused, "its time %s is in the future or before that of the last CRL", tbs.ThisUpdate.Format(time.RFC3339))
+		return nil, reason.New(reason.ForeignCRLRefused, "its time %s is in the future or before that of the last CRL",
+			tbs.ThisUpdate.Format(time.RFC3339))
 	}
 	list, issuer := &revocationList{ThisUpdate: tbs.ThisUpdate, NextUpdate: tbs.NextUpdate}, keyID(signers[i])
 	for _, e := range tbs.RevokedCertificates {
 		has := func(oid string, value ...byte) bool {
-			return slices.ContainsFunc(e.Extensions, func(x pkix.Extension) bool { return x.Id.String() == oid && bytes.HasSuffix(x.Value, value) })
+			return slices.ContainsFunc(e.Extensions, func(x pkix.Extension) bool {
+				return x.Id.String() == oid && bytes.HasSuffix(x.Value, value)
+			})
 		}
 		const reasonCode, certificateIssuer = "2.5.29.21", "2.5.29.29"
 		switch {
 		case has(certificateIssuer):
-			return nil, reason.New(reason.ForeignCRLRefused, "entry %X has another issuer, and indirect CRLs are not supported", e.SerialNumber)
+			return nil, reason.New(reason.ForeignCRLRefused,
+				"entry %X has another issuer, and indirect CRLs are not supported", e.SerialNumber)
 		case has(reasonCode, ledger.CertificateHold):
 			list.entries = append(list.entries, revocation{link(issuer, e.SerialNumber), tbs.ThisUpdate.UnixMilli()})
 		case !has(reasonCode, ledger.RemoveFromCRL) && e.SerialNumber.BitLen() <= 512:
@@ -216,11 +232,12 @@ func readCRL(raw []byte, signers []*x509.Certificate, last, now time.Time) (*rev
 	return list, nil
 }
 
-// apply stores the entries of a CRL, and makes the devices that it lists due for a check. Revocations are never taken back,
-// so an attacker who substitutes another CRL of the same CA cannot restore a revoked device.
+// apply stores the entries of a CRL, and makes the devices that it lists due for a check. Revocations are never taken
+// back, so an attacker who substitutes another CRL of the same CA cannot restore a revoked device.
 func (r *Registry) apply(ctx context.Context, c CRL, list *revocationList) error {
 	for page := range slices.Chunk(list.entries, PartSize) {
-		_, err := store.ExecEach(ctx, r.cfg.DB, `INSERT INTO foreign_revoked (ca, link, url, hold) VALUES ($1, $2, $3, $4)
+		_, err := store.ExecEach(ctx, r.cfg.DB, `INSERT INTO foreign_revoked (ca, link, url, hold)
+			VALUES ($1, $2, $3, $4)
 			ON CONFLICT (ca, link) DO UPDATE SET url = $3, hold = $4 WHERE foreign_revoked.hold > 0`, page,
 			func(e revocation) []any { return []any{c.ca, e.link, c.URL, e.hold} })
 		if err != nil {
@@ -228,7 +245,8 @@ func (r *Registry) apply(ctx context.Context, c CRL, list *revocationList) error
 		}
 	}
 	return store.Transact(ctx, r.cfg.DB, func(t *store.Tx) error {
-		t.Change(`DELETE FROM foreign_revoked WHERE ca = $1 AND url = $2 AND hold > 0 AND hold < $3`, c.ca, c.URL, list.ThisUpdate.UnixMilli())
+		t.Change(`DELETE FROM foreign_revoked WHERE ca = $1 AND url = $2 AND hold > 0 AND hold < $3`,
+			c.ca, c.URL, list.ThisUpdate.UnixMilli())
 		t.Change(`UPDATE foreign_devices AS d SET check_at = 0 WHERE ca = $1 AND ended = 0 AND `+revoked, c.ca)
 		return nil
 	})

@@ -30,10 +30,13 @@ const (
 
 // The conditions on a row d of foreign_devices: its CA admits it, and a CRL lists a certificate of its chain.
 const (
-	admitted = `EXISTS (SELECT 1 FROM foreign_cas c WHERE c.name = d.ca AND c.key_ids LIKE '%' || d.anchor || '%' AND (c.admit_all = 1 OR
+	admitted = `EXISTS (SELECT 1 FROM foreign_cas c WHERE c.name = d.ca AND c.key_ids LIKE '%' || d.anchor || '%'
+		AND (c.admit_all = 1 OR
 		EXISTS (SELECT 1 FROM foreign_entries e CROSS JOIN foreign_notes n
-			WHERE e.entry IN (d.serial, d.alias, '` + keyEntry + `' || d.key_id) AND n.id = e.note AND n.ca = d.ca AND n.state = 'active')))`
-	revoked = `EXISTS (SELECT 1 FROM foreign_revoked r WHERE r.ca = d.ca AND r.link IN (d.link1, d.link2, d.link3, d.link4))`
+			WHERE e.entry IN (d.serial, d.alias, '` + keyEntry +
+		`' || d.key_id) AND n.id = e.note AND n.ca = d.ca AND n.state = 'active')))`
+	revoked = `EXISTS (SELECT 1 FROM foreign_revoked r
+		WHERE r.ca = d.ca AND r.link IN (d.link1, d.link2, d.link3, d.link4))`
 )
 
 // A Device is a device that a foreign CA admits.
@@ -53,9 +56,12 @@ func issued(parent, cert *x509.Certificate) bool {
 	return bytes.Equal(cert.RawIssuer, parent.RawSubject) && cert.CheckSignatureFrom(parent) == nil
 }
 
-// Admit returns an operator's foreign device that has a certificate, or why there is none. sent has the other certificates
-// that the client sent, in any order. Both results are nil if the certificate does not name a foreign CA as its issuer.
-func (r *Registry) Admit(ctx context.Context, operator ledger.OrgID, cert *x509.Certificate, sent []*x509.Certificate) (*Device, error) {
+// Admit returns an operator's foreign device that has a certificate, or why there is none. sent has the other
+// certificates that the client sent, in any order. Both results are nil if the certificate does not name a foreign CA
+// as its issuer.
+func (r *Registry) Admit(
+	ctx context.Context, operator ledger.OrgID, cert *x509.Certificate, sent []*x509.Certificate,
+) (*Device, error) {
 	cas, refusal := r.current(ctx)
 	for _, v := range cas {
 		chain, err := v.verify(cert, sent[:min(len(sent), maxSent)], r.cfg.Now())
@@ -79,29 +85,35 @@ func (r *Registry) Admit(ctx context.Context, operator ledger.OrgID, cert *x509.
 		case err != nil:
 			return nil, err
 		case isRevoked:
-			return nil, reason.New(reason.ClientRevoked, "a CRL of %s lists certificate %X or a CA above it", v.Name, cert.SerialNumber)
+			return nil, reason.New(reason.ClientRevoked, "a CRL of %s lists certificate %X or a CA above it",
+				v.Name, cert.SerialNumber)
 		case isAdmitted:
 			return d, nil
 		}
 		// Another registration may have the same root.
-		refusal = reason.New(reason.NotOnDeliveryNote, "no delivery note of %s lists the serial %q or the key %s", v.Name, d.Serial, keyID(cert))
+		refusal = reason.New(reason.NotOnDeliveryNote, "no delivery note of %s lists the serial %q or the key %s",
+			v.Name, d.Serial, keyID(cert))
 	}
 	return nil, refusal
 }
 
 // evaluate reports whether a device's CA admits it, and whether a CRL lists a certificate of its chain.
 func (r *Registry) evaluate(ctx context.Context, d *Device) (isAdmitted, isRevoked bool, err error) {
-	err = r.reads.QueryRowContext(ctx, `SELECT `+admitted+`, `+revoked+` FROM (SELECT $1 || '' AS ca, $2 || '' AS serial, $3 || '' AS alias,
-		$4 || '' AS key_id, $5 || '' AS anchor, $6 || '' AS link1, $7 || '' AS link2, $8 || '' AS link3, $9 || '' AS link4) d`,
+	err = r.reads.QueryRowContext(ctx,
+		`SELECT `+admitted+`, `+revoked+` FROM (SELECT $1 || '' AS ca, $2 || '' AS serial, $3 || '' AS alias,
+		$4 || '' AS key_id, $5 || '' AS anchor, $6 || '' AS link1, $7 || '' AS link2, $8 || '' AS link3,
+		$9 || '' AS link4) d`,
 		d.row...).Scan(&isAdmitted, &isRevoked)
 	return isAdmitted, isRevoked, err
 }
 
-// verify returns the chain from a certificate to one of the vendor's. Both results are nil if no certificate of the vendor
-// has the name of its issuer.
+// verify returns the chain from a certificate to one of the vendor's. Both results are nil if no certificate of the
+// vendor has the name of its issuer.
 func (v *vendor) verify(cert *x509.Certificate, sent []*x509.Certificate, now time.Time) ([]*x509.Certificate, error) {
-	// The search goes down from the registered certificates, so a stranger cannot choose the keys that verify signatures.
-	known, opts := slices.Clone(v.certificates), x509.VerifyOptions{Roots: v.roots, Intermediates: x509.NewCertPool(), CurrentTime: now,
+	// The search goes down from the registered certificates, so a stranger cannot choose the keys that verify
+	// signatures.
+	known := slices.Clone(v.certificates)
+	opts := x509.VerifyOptions{Roots: v.roots, Intermediates: x509.NewCertPool(), CurrentTime: now,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 	for i := 0; i < len(known); i++ {
 		opts.Intermediates.AddCert(known[i])
@@ -111,11 +123,14 @@ func (v *vendor) verify(cert *x509.Certificate, sent []*x509.Certificate, now ti
 			}
 		}
 	}
-	if !slices.ContainsFunc(known, func(c *x509.Certificate) bool { return bytes.Equal(c.RawSubject, cert.RawIssuer) }) {
+	if !slices.ContainsFunc(known, func(c *x509.Certificate) bool {
+		return bytes.Equal(c.RawSubject, cert.RawIssuer)
+	}) {
 		return nil, nil
 	}
 	leaf := *cert
-	leaf.UnhandledCriticalExtensions = nil // identify reads them. crypto/x509 does not know the names of TPMs and of RFC 4108.
+	// identify reads them. crypto/x509 does not know the names of TPMs and of RFC 4108.
+	leaf.UnhandledCriticalExtensions = nil
 	chains, err := leaf.Verify(opts)
 	if err != nil {
 		if i := slices.IndexFunc(append(known, cert), func(c *x509.Certificate) bool {
@@ -126,10 +141,12 @@ func (v *vendor) verify(cert *x509.Certificate, sent []*x509.Certificate, now ti
 		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 			return nil, checkDates(invalid.Cert, now)
 		}
-		return nil, reason.New(reason.ForeignChainRefused, "the certificate from %q has no valid chain to %s: %v", cert.Issuer, v.Name, err)
+		return nil, reason.New(reason.ForeignChainRefused, "the certificate from %q has no valid chain to %s: %v",
+			cert.Issuer, v.Name, err)
 	}
 	if len(chains[0]) < 2 || len(chains[0]) > maxLinks+1 || cert.IsCA {
-		return nil, reason.New(reason.ForeignChainRefused, "%q is a CA, or is more than %d certificates below %s", cert.Subject, maxLinks, v.Name)
+		return nil, reason.New(reason.ForeignChainRefused, "%q is a CA, or is more than %d certificates below %s",
+			cert.Subject, maxLinks, v.Name)
 	}
 	return chains[0], nil
 }
@@ -164,17 +181,27 @@ func (v *vendor) identify(operator ledger.OrgID, chain []*x509.Certificate) (*De
 	for i, parent := range chain[1:] {
 		row[5+i] = link(keyID(parent), chain[i].SerialNumber)
 	}
-	return &Device{ledger.Foreign{Operator: operator, Vendor: v.Name, Serial: serial, Profile: v.profile, SPKI: cert.RawSubjectPublicKeyInfo,
-		Certificate: ledger.Sum(cert.Raw), CA: ledger.Sum(anchor.Raw)}, row}, nil
+	return &Device{ledger.Foreign{
+		Operator:    operator,
+		Vendor:      v.Name,
+		Serial:      serial,
+		Profile:     v.profile,
+		SPKI:        cert.RawSubjectPublicKeyInfo,
+		Certificate: ledger.Sum(cert.Raw),
+		CA:          ledger.Sum(anchor.Raw),
+	}, row}, nil
 }
 
 // Watch records in t that the device enrols, so that [Registry.Due] returns it from now on.
 func (d *Device) Watch(t *store.Tx, now time.Time) {
-	t.Change(`INSERT INTO foreign_devices (ca, serial, alias, key_id, anchor, link1, link2, link3, link4, id, certificate, check_at)
-		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12) ON CONFLICT (id) DO UPDATE SET alias = $3, anchor = $5, link1 = $6,
+	t.Change(`INSERT INTO foreign_devices (ca, serial, alias, key_id, anchor, link1, link2, link3, link4, id,
+		certificate, check_at)
+		VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12) ON CONFLICT (id)
+		DO UPDATE SET alias = $3, anchor = $5, link1 = $6,
 		link2 = $7, link3 = $8, link4 = $9, certificate = $11, ended = 0,
 		check_at = CASE WHEN foreign_devices.check_at < $12 THEN foreign_devices.check_at ELSE $12 END`,
-		append(slices.Clip(d.row), fmt.Sprintf("%x", d.ID()), fmt.Sprintf("%x", d.Certificate), now.Add(firstCheck).UnixMilli())...)
+		append(slices.Clip(d.row), fmt.Sprintf("%x", d.ID()), fmt.Sprintf("%x", d.Certificate),
+			now.Add(firstCheck).UnixMilli())...)
 }
 
 // Enrolled is an enrolled device that is due for a check.
@@ -193,9 +220,11 @@ type Enrolled struct {
 func (r *Registry) Due(ctx context.Context) ([]Enrolled, error) {
 	list, err := store.Collect(ctx, r.reads, func(e *Enrolled) []any {
 		return []any{&e.ID, &e.Key, &e.Certificate, &e.Name, &e.ended, &e.checkAt, &e.Why}
-	}, `SELECT id, key_id, certificate, ca || '/' || serial, ended, check_at, CASE WHEN `+revoked+` THEN 'the vendor''s CRL lists it'
+	}, `SELECT id, key_id, certificate, ca || '/' || serial, ended, check_at, CASE WHEN `+revoked+
+		` THEN 'the vendor''s CRL lists it'
 		WHEN NOT `+admitted+` THEN 'its CA no longer admits it' ELSE '' END
-		FROM foreign_devices d WHERE check_at <= $1 ORDER BY check_at LIMIT $2`, r.cfg.Now().UnixMilli(), store.MaxBatch)
+		FROM foreign_devices d WHERE check_at <= $1 ORDER BY check_at LIMIT $2`,
+		r.cfg.Now().UnixMilli(), store.MaxBatch)
 	return list, store.Wrap("listing the foreign devices to check", err)
 }
 
@@ -210,9 +239,12 @@ func (r *Registry) Checked(ctx context.Context, devices []Enrolled) error {
 			if e.Why != "" {
 				ended, next = 1, now.Add(firstCheck)
 			}
-			if e.Why == "" || !e.ended || !t.Change(`DELETE FROM foreign_devices`+unchanged+` AND ended = 1 AND NOT EXISTS
-				(SELECT 1 FROM enroll_requests WHERE log_index IS NULL AND refusal = 0 AND device_key = $1)`, e.ID, e.checkAt, e.Certificate) {
-				t.Change(`UPDATE foreign_devices SET ended = $4, check_at = $5`+unchanged, e.ID, e.checkAt, e.Certificate, ended, next.UnixMilli())
+			if e.Why == "" || !e.ended ||
+				!t.Change(`DELETE FROM foreign_devices`+unchanged+` AND ended = 1 AND NOT EXISTS
+				(SELECT 1 FROM enroll_requests WHERE log_index IS NULL AND refusal = 0 AND device_key = $1)`,
+					e.ID, e.checkAt, e.Certificate) {
+				t.Change(`UPDATE foreign_devices SET ended = $4, check_at = $5`+unchanged, e.ID, e.checkAt,
+					e.Certificate, ended, next.UnixMilli())
 			}
 		}
 		return nil

@@ -17,7 +17,11 @@ func TestReadNote(t *testing.T) {
 	if want := []string{"A-1", "B,2"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
-	for text, want := range map[string]string{"serial\n": "lists no device", "A\n" + strings.Repeat("x", 200): "lot.csv:2", "\"A": "line 1"} {
+	for text, want := range map[string]string{
+		"serial\n":                       "lists no device",
+		"A\n" + strings.Repeat("x", 200): "lot.csv:2",
+		"\"A":                            "line 1",
+	} {
 		if _, err := ReadNote(strings.NewReader(text), "lot.csv"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.20q: got %v, want %q", text, err, want)
 		}
@@ -44,7 +48,8 @@ func TestReadNoteAsToolsWriteIt(t *testing.T) {
 func FuzzReadNote(f *testing.F) {
 	f.Add("serial\nA-1,x\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		if entries, err := ReadNote(strings.NewReader(text), "lot.csv"); err == nil && (len(entries) == 0 || slices.Contains(entries, "")) {
+		entries, err := ReadNote(strings.NewReader(text), "lot.csv")
+		if err == nil && (len(entries) == 0 || slices.Contains(entries, "")) {
 			t.Errorf("accepted %q", entries)
 		}
 	})
@@ -52,9 +57,16 @@ func FuzzReadNote(f *testing.F) {
 
 func FuzzReadCRL(f *testing.F) {
 	key, now := ed25519.NewKeyFromSeed(make([]byte, 32)), time.Unix(1_800_000_000, 0)
-	ca := &x509.Certificate{Subject: pkix.Name{CommonName: "CA"}, SubjectKeyId: []byte{1}, KeyUsage: x509.KeyUsageCRLSign, PublicKey: key.Public()}
-	der, err := x509.CreateRevocationList(rand.Reader, &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: now, NextUpdate: now,
-		RevokedCertificateEntries: []x509.RevocationListEntry{{SerialNumber: big.NewInt(10), RevocationTime: now}}}, ca, key)
+	ca := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "CA"}, SubjectKeyId: []byte{1}, KeyUsage: x509.KeyUsageCRLSign,
+		PublicKey: key.Public(),
+	}
+	der, err := x509.CreateRevocationList(rand.Reader, &x509.RevocationList{
+		Number:                    big.NewInt(1),
+		ThisUpdate:                now,
+		NextUpdate:                now,
+		RevokedCertificateEntries: []x509.RevocationListEntry{{SerialNumber: big.NewInt(10), RevocationTime: now}},
+	}, ca, key)
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -94,8 +94,8 @@ func ReadNote(r io.Reader, file string) (entries []string, err error) {
 	}
 }
 
-// normalise returns the spelling in which an entry is stored. Tools print serial numbers with and without colons, spaces
-// and leading zeros.
+// normalise returns the spelling in which an entry is stored. Tools print serial numbers with and without colons,
+// spaces and leading zeros.
 func (v *vendor) normalise(entry string) string {
 	if key, err := ledger.ParseHash(entry); err == nil {
 		return fmt.Sprintf("%s%x", keyEntry, key)
@@ -114,22 +114,27 @@ func (r *Registry) Import(ctx context.Context, p Part) (int64, error) {
 		return 0, err
 	}
 	if !profile.ValidIssuedSerial(p.Name) || len(p.Entries) > PartSize {
-		return 0, refused("the name %.80q is not 1 to 64 characters, or the step has more than %d entries", p.Name, PartSize)
+		return 0, refused("the name %.80q is not 1 to 64 characters, or the step has more than %d entries",
+			p.Name, PartSize)
 	}
 	now := r.cfg.Now().UnixMilli()
 	stage := func(t *store.Tx) error {
 		if p.Import == 0 {
 			p.Import = 1 + rand.Int64N(1<<52) // JSON readers keep such a number exactly.
-			t.Change(`INSERT INTO foreign_notes (id, ca, name, state, touched) VALUES ($1, $2, $3, 'open', $4)`, p.Import, p.CA, p.Name, now)
+			t.Change(`INSERT INTO foreign_notes (id, ca, name, state, touched) VALUES ($1, $2, $3, 'open', $4)`,
+				p.Import, p.CA, p.Name, now)
 		}
-		if !t.Change(`UPDATE foreign_notes SET touched = $4 WHERE id = $1 AND ca = $2 AND name = $3 AND state = 'open'`, p.Import, p.CA, p.Name, now) {
-			return cmp.Or(t.Err(), refused("the import of %s has ended or was idle for too long; start it again", p.Name))
+		if !t.Change(`UPDATE foreign_notes SET touched = $4 WHERE id = $1 AND ca = $2 AND name = $3 AND state = 'open'`,
+			p.Import, p.CA, p.Name, now) {
+			return cmp.Or(t.Err(), refused("the import of %s has ended or was idle for too long; start it again",
+				p.Name))
 		}
 		for _, entry := range p.Entries {
 			if !profile.ValidIssuedSerial(entry) {
 				return refused("%.80q is neither a serial nor a key hash", entry)
 			}
-			t.Change(`INSERT INTO foreign_entries (entry, note) VALUES ($1, $2) ON CONFLICT DO NOTHING`, v.normalise(entry), p.Import)
+			t.Change(`INSERT INTO foreign_entries (entry, note) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
+				v.normalise(entry), p.Import)
 		}
 		return nil
 	}
@@ -162,7 +167,8 @@ func (n Note) Cursor() string { return n.CA + "/" + n.Name }
 
 // Notes returns at most limit delivery notes that follow a cursor.
 func (r *Registry) Notes(ctx context.Context, after string, limit int) ([]Note, error) {
-	list, err := store.Collect(ctx, r.reads, func(n *Note) []any { return []any{&n.CA, &n.Name, store.Millis(&n.Imported), &n.Entries} },
+	list, err := store.Collect(ctx, r.reads,
+		func(n *Note) []any { return []any{&n.CA, &n.Name, store.Millis(&n.Imported), &n.Entries} },
 		`SELECT ca, name, touched, (SELECT COUNT(*) FROM foreign_entries WHERE note = id) FROM foreign_notes
 		WHERE state = 'active' AND ca || '/' || name > $1 ORDER BY ca || '/' || name LIMIT $2`, after, limit)
 	return list, store.Wrap("listing the delivery notes", err)
@@ -170,9 +176,11 @@ func (r *Registry) Notes(ctx context.Context, after string, limit int) ([]Note, 
 
 // Sweep deletes discarded notes and abandoned imports. Call it regularly.
 func (r *Registry) Sweep(ctx context.Context) error {
-	_, abandoned := r.cfg.DB.ExecContext(ctx, `UPDATE foreign_notes SET state = 'discarded' WHERE state = 'open' AND touched < $1`,
+	_, abandoned := r.cfg.DB.ExecContext(ctx,
+		`UPDATE foreign_notes SET state = 'discarded' WHERE state = 'open' AND touched < $1`,
 		r.cfg.Now().Add(-importLease).UnixMilli())
-	entries := store.NewWriter(r.cfg.DB).Drain(ctx, `DELETE FROM foreign_entries WHERE (entry, note) IN (SELECT entry, note
+	entries := store.NewWriter(r.cfg.DB).Drain(ctx,
+		`DELETE FROM foreign_entries WHERE (entry, note) IN (SELECT entry, note
 		FROM foreign_notes CROSS JOIN foreign_entries WHERE state = 'discarded' AND note = id LIMIT 2000)`)
 	_, notes := r.cfg.DB.ExecContext(ctx, `DELETE FROM foreign_notes WHERE state = 'discarded'
 		AND NOT EXISTS (SELECT 1 FROM foreign_entries WHERE note = id)`)

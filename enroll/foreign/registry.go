@@ -1,6 +1,6 @@
 // Package foreign decides which devices of vendors outside the consortium an operator's service admits. It keeps the
-// vendors' CA certificates, the delivery notes and the vendors' CRLs in SQL, so that all instances agree. It does not use
-// the ledger: package enroll publishes and revokes the devices. docs/guides/operator/foreign.md is the guide.
+// vendors' CA certificates, the delivery notes and the vendors' CRLs in SQL, so that all instances agree. It does not
+// use the ledger: package enroll publishes and revokes the devices. docs/guides/operator/foreign.md is the guide.
 package foreign
 
 import (
@@ -90,8 +90,12 @@ type vendor struct {
 
 // New returns a Registry. It does not contact the database.
 func New(cfg Config) *Registry {
-	return &Registry{cfg: cfg, reads: store.NewStatements(cfg.DB), http: outbound.New(outbound.Config{Policy: cfg.Outbound,
-		Timeout: fetchTimeout, MaxBody: maxCRLSize, Redirect: followFew})}
+	return &Registry{
+		cfg:   cfg,
+		reads: store.NewStatements(cfg.DB),
+		http: outbound.New(outbound.Config{Policy: cfg.Outbound,
+			Timeout: fetchTimeout, MaxBody: maxCRLSize, Redirect: followFew}),
+	}
 }
 
 func refused(format string, args ...any) error {
@@ -104,13 +108,16 @@ func parse(ca CA) (v *vendor, err error) {
 	v = &vendor{CA: ca, roots: x509.NewCertPool()}
 	switch {
 	case !ledger.ValidForeignName(ca.Name):
-		return nil, refused("the name %.80q is not %q and up to 24 lower-case letters, digits and inner hyphens", ca.Name, ledger.ForeignPrefix)
+		return nil, refused("the name %.80q is not %q and up to 24 lower-case letters, digits and inner hyphens",
+			ca.Name, ledger.ForeignPrefix)
 	case len(ca.Certificates) == 0 || len(ca.Certificates) > maxCertificates || len(ca.CRLs) > maxCRLs:
-		return nil, refused("a CA has 1 to %d certificates and at most %d CRLs; got %d and %d", maxCertificates, maxCRLs, len(ca.Certificates), len(ca.CRLs))
+		return nil, refused("a CA has 1 to %d certificates and at most %d CRLs; got %d and %d",
+			maxCertificates, maxCRLs, len(ca.Certificates), len(ca.CRLs))
 	case !authority.Template(ca.Profile).IsDevice():
 		return nil, refused("%.80q is not a profile of devices; use small-cell or iot", ca.Profile)
 	}
-	if i := slices.IndexFunc(ca.CRLs, func(u string) bool { return !isHTTP(u) }); i >= 0 && !slices.Equal(ca.CRLs, []string{NoCRL}) {
+	i := slices.IndexFunc(ca.CRLs, func(u string) bool { return !isHTTP(u) })
+	if i >= 0 && !slices.Equal(ca.CRLs, []string{NoCRL}) {
 		return nil, refused("%.200q is not an http or https URL", ca.CRLs[i])
 	}
 	p, _ := profile.ByName(ca.Profile)
@@ -132,7 +139,8 @@ func parse(ca CA) (v *vendor, err error) {
 		v.certificates = append(v.certificates, cert)
 	}
 	for _, cert := range v.certificates {
-		if issued(cert, cert) || !slices.ContainsFunc(v.certificates, func(parent *x509.Certificate) bool { return issued(parent, cert) }) {
+		if issued(cert, cert) ||
+			!slices.ContainsFunc(v.certificates, func(parent *x509.Certificate) bool { return issued(parent, cert) }) {
 			v.roots.AddCert(cert)
 		}
 	}
@@ -153,7 +161,8 @@ func (r *Registry) current(ctx context.Context) ([]*vendor, error) {
 	if s := r.loaded.Load(); s != nil && s.revision == next.revision {
 		return s.cas, nil
 	}
-	cas, err := store.Collect(ctx, r.reads, func(ca *CA) []any { return []any{store.JSON(ca)} }, `SELECT definition FROM foreign_cas`)
+	cas, err := store.Collect(ctx, r.reads, func(ca *CA) []any { return []any{store.JSON(ca)} },
+		`SELECT definition FROM foreign_cas`)
 	if err != nil {
 		return nil, err
 	}
@@ -179,15 +188,17 @@ func (r *Registry) vendor(ctx context.Context, name string) (*vendor, error) {
 
 func unknown(name string) error { return refused("there is no foreign CA %.80q", name) }
 
-// change applies a change to a CA or its delivery notes, and schedules the revocation of the enrolled devices that the CA
-// then no longer admits. Unless revoke is set, it refuses a change that affects such a device.
+// change applies a change to a CA or its delivery notes, and schedules the revocation of the enrolled devices that the
+// CA then no longer admits. Unless revoke is set, it refuses a change that affects such a device.
 func (r *Registry) change(ctx context.Context, ca string, revoke bool, apply func(*store.Tx) error) error {
 	return store.Transact(ctx, r.cfg.DB, func(t *store.Tx) error {
 		t.Change(`UPDATE foreign_revision SET revision = revision + 1`)
 		if err := apply(t); err != nil {
 			return cmp.Or(t.Err(), err)
 		}
-		n, err := t.Exec(`UPDATE foreign_devices AS d SET check_at = 0 WHERE ca = $1 AND ended = 0 AND check_at > 0 AND NOT `+admitted, ca)
+		n, err := t.Exec(
+			`UPDATE foreign_devices AS d SET check_at = 0 WHERE ca = $1 AND ended = 0 AND check_at > 0 AND NOT `+
+				admitted, ca)
 		if n > 0 && !revoke {
 			return refused("%s would no longer admit %d of its enrolled devices; add --revoke to revoke them", ca, n)
 		}
@@ -197,12 +208,13 @@ func (r *Registry) change(ctx context.Context, ca string, revoke bool, apply fun
 
 // Add registers a CA, and fetches its CRLs. An unreachable CRL is not an error; [Registry.Status] reports it.
 func (r *Registry) Add(ctx context.Context, ca CA) error {
-	return r.put(ctx, ca, false, `INSERT INTO foreign_cas (name, definition, key_ids, admit_all) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
+	return r.put(ctx, ca, false,
+		`INSERT INTO foreign_cas (name, definition, key_ids, admit_all) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
 		refused("the foreign CA %s exists already", ca.Name))
 }
 
-// Update replaces a CA's registration, and fetches its CRLs again. The identifier and the profile cannot change, because
-// the ledger has them. Update refuses to drop enrolled devices unless revoke is set.
+// Update replaces a CA's registration, and fetches its CRLs again. The identifier and the profile cannot change,
+// because the ledger has them. Update refuses to drop enrolled devices unless revoke is set.
 func (r *Registry) Update(ctx context.Context, ca CA, revoke bool) error {
 	old, err := r.vendor(ctx, ca.Name)
 	if err != nil {
@@ -211,7 +223,8 @@ func (r *Registry) Update(ctx context.Context, ca CA, revoke bool) error {
 	if ca.Identifier != old.Identifier || ca.Profile != old.Profile {
 		return refused("the identifier and the profile of %s must stay %s and %s", ca.Name, old.Identifier, old.Profile)
 	}
-	return r.put(ctx, ca, revoke, `UPDATE foreign_cas SET definition = $2, key_ids = $3, admit_all = $4 WHERE name = $1`, unknown(ca.Name))
+	return r.put(ctx, ca, revoke,
+		`UPDATE foreign_cas SET definition = $2, key_ids = $3, admit_all = $4 WHERE name = $1`, unknown(ca.Name))
 }
 
 // put stores a CA with a statement. unchanged is the error if that changes no row.
@@ -226,7 +239,8 @@ func (r *Registry) put(ctx context.Context, ca CA, revoke bool, statement string
 	}
 	definition, _ := json.Marshal(v.CA) // strings cannot fail
 	err = r.change(ctx, ca.Name, revoke, func(t *store.Tx) error {
-		if !t.Change(statement, ca.Name, string(definition), strings.Join(keys, " "), map[bool]int{true: 1}[ca.AdmitAll]) {
+		if !t.Change(statement, ca.Name, string(definition), strings.Join(keys, " "),
+			map[bool]int{true: 1}[ca.AdmitAll]) {
 			return unchanged
 		}
 		return setCRLs(t, v)
@@ -259,7 +273,8 @@ func (r *Registry) List(ctx context.Context, after string) (list []Status, err e
 		}
 		s, now := Status{CA: v.CA}, r.cfg.Now()
 		for _, cert := range v.certificates {
-			if end := cert.NotAfter; s.Expires.Before(now) && end.After(s.Expires) || end.After(now) && end.Before(s.Expires) {
+			end := cert.NotAfter
+			if s.Expires.Before(now) && end.After(s.Expires) || end.After(now) && end.Before(s.Expires) {
 				s.Expires = end
 			}
 			s.Subjects = append(s.Subjects, cert.Subject.String())
@@ -279,7 +294,8 @@ func (r *Registry) Status(ctx context.Context, name string) (Status, error) {
 	if i < 0 {
 		return Status{}, cmp.Or(err, unknown(name))
 	}
-	err = r.reads.QueryRowContext(ctx, `SELECT COUNT(*) FROM foreign_devices WHERE ca = $1 AND ended = 0`, name).Scan(&list[i].Devices)
+	err = r.reads.QueryRowContext(ctx, `SELECT COUNT(*) FROM foreign_devices WHERE ca = $1 AND ended = 0`,
+		name).Scan(&list[i].Devices)
 	return list[i], store.Wrap("reading the status of foreign CAs", err)
 }
 

@@ -50,8 +50,9 @@ type KeyringConfig struct {
 type Keyring struct {
 	cfg KeyringConfig
 
-	mu     sync.Mutex
-	unused *rsa.PrivateKey // kept after a failure, because anyone can cause another attempt and keys are slow to generate
+	mu sync.Mutex
+	// kept after a failure, because anyone can cause another attempt and keys are slow to generate
+	unused *rsa.PrivateKey
 }
 
 // NewKeyring returns a keyring. It creates no RA until one is needed.
@@ -68,7 +69,8 @@ func (k *Keyring) RAs(ctx context.Context) ([]RA, error) {
 		return nil, err
 	}
 	i := slices.IndexFunc(ras, func(ra RA) bool {
-		return now.Before(ra.Certificate.NotBefore.Add(raValidity/2)) && ra.Certificate.CheckSignatureFrom(ca.Chain()[0]) == nil
+		return now.Before(ra.Certificate.NotBefore.Add(raValidity/2)) &&
+			ra.Certificate.CheckSignatureFrom(ca.Chain()[0]) == nil
 	})
 	if i >= 0 {
 		ras[0], ras[i] = ras[i], ras[0]
@@ -88,7 +90,8 @@ func (k *Keyring) load(ctx context.Context, now time.Time) ([]RA, error) {
 		cert, key []byte
 	}
 	rows, err := store.Collect(ctx, k.cfg.DB, func(r *row) []any { return []any{&r.serial, &r.cert, &r.key} },
-		`SELECT serial, certificate, private_key FROM scep_authorities WHERE not_after > $1 ORDER BY not_after DESC, serial`,
+		`SELECT serial, certificate, private_key FROM scep_authorities WHERE not_after > $1
+			ORDER BY not_after DESC, serial`,
 		now.UnixMilli())
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", enroll.ErrUnavailable, err)
@@ -129,7 +132,8 @@ func (k *Keyring) create(ctx context.Context, ca Signer, now time.Time) (ra RA, 
 	if err != nil {
 		return RA{}, err
 	}
-	if _, err := k.cfg.DB.ExecContext(ctx, `DELETE FROM scep_authorities WHERE not_after <= $1`, now.UnixMilli()); err != nil {
+	if _, err := k.cfg.DB.ExecContext(ctx, `DELETE FROM scep_authorities WHERE not_after <= $1`,
+		now.UnixMilli()); err != nil {
 		return RA{}, err
 	}
 	ra.Key, k.unused = k.unused, nil

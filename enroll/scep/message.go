@@ -49,11 +49,14 @@ type message struct {
 func parseMessage(der []byte) (*message, error) {
 	signed, err := pkcs7.Parse(der)
 	if err != nil || len(signed.Signers) != 1 || signed.GetOnlySigner() == nil {
-		return nil, reason.New(reason.RequestMalformed, "the message is not a CMS SignedData with one signer and its certificate")
+		return nil, reason.New(reason.RequestMalformed,
+			"the message is not a CMS SignedData with one signer and its certificate")
 	}
 	m := &message{der: der, signer: signed.GetOnlySigner(), certificates: signed.Certificates, envelope: signed.Content}
-	if key, ok := m.signer.PublicKey.(*rsa.PublicKey); !ok || key.N.BitLen() < minKeyBits || key.N.BitLen() > maxKeyBits {
-		return nil, reason.New(reason.KeyNotAccepted, "SCEP needs a signer with an RSA key of %d to %d bits", minKeyBits, maxKeyBits)
+	key, ok := m.signer.PublicKey.(*rsa.PublicKey)
+	if !ok || key.N.BitLen() < minKeyBits || key.N.BitLen() > maxKeyBits {
+		return nil, reason.New(reason.KeyNotAccepted, "SCEP needs a signer with an RSA key of %d to %d bits",
+			minKeyBits, maxKeyBits)
 	}
 	if err := signed.Verify(); err != nil {
 		return nil, reason.New(reason.ClientUnauthenticated, "the signature of the message is invalid: %v", err)
@@ -61,7 +64,8 @@ func parseMessage(der []byte) (*message, error) {
 	if errors.Join(signed.UnmarshalSignedAttribute(oidMessageType, &m.messageType),
 		signed.UnmarshalSignedAttribute(oidTransactionID, &m.transactionID),
 		signed.UnmarshalSignedAttribute(oidSenderNonce, &m.nonce)) != nil {
-		return nil, reason.New(reason.RequestMalformed, "the message needs a messageType, a transactionID and a senderNonce")
+		return nil, reason.New(reason.RequestMalformed,
+			"the message needs a messageType, a transactionID and a senderNonce")
 	}
 	return m, nil
 }
@@ -108,7 +112,8 @@ func (m *message) reply(ra RA, status smallscep.PKIStatus, envelope []byte, more
 		{Type: oidTransactionID, Value: m.transactionID},
 		{Type: oidSenderNonce, Value: randomBytes(16)}, {Type: oidRecipientNonce, Value: m.nonce},
 	}, more...)
-	if err := signed.AddSigner(ra.Certificate, ra.Key, pkcs7.SignerInfoConfig{ExtraSignedAttributes: attributes}); err != nil {
+	if err := signed.AddSigner(ra.Certificate, ra.Key,
+		pkcs7.SignerInfoConfig{ExtraSignedAttributes: attributes}); err != nil {
 		return nil, err
 	}
 	// Every CMS implementation knows this name of the signature (RFC 3370 section 3.2), and strongSwan knows no other.
@@ -167,10 +172,14 @@ func encrypt(content []byte, to *x509.Certificate) ([]byte, error) {
 		return nil, reason.New(reason.KeyNotAccepted, "cannot encrypt to the signer's key: %v", err)
 	}
 	return asn1.Marshal(envelope{pkcs7.OIDEnvelopedData, envelopedData{
-		Recipients: []recipientInfo{{Recipient: issuerAndSerial{asn1.RawValue{FullBytes: to.RawIssuer}, to.SerialNumber},
-			Algorithm: rsaEncryption(), Key: encryptedKey}},
-		Content: encryptedContent{pkcs7.OIDData, pkix.AlgorithmIdentifier{Algorithm: pkcs7.OIDEncryptionAlgorithmAES128CBC,
-			Parameters: asn1.RawValue{Tag: asn1.TagOctetString, Bytes: iv}}, data},
+		Recipients: []recipientInfo{
+			{Recipient: issuerAndSerial{asn1.RawValue{FullBytes: to.RawIssuer}, to.SerialNumber},
+				Algorithm: rsaEncryption(), Key: encryptedKey},
+		},
+		Content: encryptedContent{pkcs7.OIDData, pkix.AlgorithmIdentifier{
+			Algorithm:  pkcs7.OIDEncryptionAlgorithmAES128CBC,
+			Parameters: asn1.RawValue{Tag: asn1.TagOctetString, Bytes: iv},
+		}, data},
 	}})
 }
 

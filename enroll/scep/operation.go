@@ -35,7 +35,8 @@ func (s *server) answer(ctx context.Context, der []byte) ([]byte, error) {
 		issued, err = s.issue(ctx, m, ra)
 	case smallscep.CertPoll:
 		if issued, err = s.series(m).Latest(ctx); errors.Is(err, enroll.ErrNotFound) {
-			err = reason.New(reason.TransactionUnknown, "the signer has no open request with this transactionID; send a new request")
+			err = reason.New(reason.TransactionUnknown,
+				"the signer has no open request with this transactionID; send a new request")
 		}
 	default:
 		err = reason.New(reason.RequestUnsupported, "messageType %.8q is not supported", string(m.messageType))
@@ -66,8 +67,9 @@ func (s *server) series(m *message) enroll.Series {
 	return enroll.Series{Issuer: s.Issuer, Name: name, Now: s.Now(), UniqueEvidence: true}
 }
 
-// issue processes a PKCSReq or a RenewalReq. Clients choose between the two in different ways, so only the signer counts.
-// A good certificate comes before the challenge, because clients keep sending their first challenge when they renew.
+// issue processes a PKCSReq or a RenewalReq. Clients choose between the two in different ways, so only the signer
+// counts. A good certificate comes before the challenge, because clients keep sending their first challenge when they
+// renew.
 //
 // Anyone can sign a changed copy of another client's envelope, and the answers must not reveal its content (RFC 8894
 // section 7.6). The refusal is therefore the same until the content has proved to be a valid request, and, unless the
@@ -89,8 +91,9 @@ func (s *server) issue(ctx context.Context, m *message, ra RA) (*enroll.Issued, 
 	case refusal != nil && !m.selfIssued():
 		return nil, refusal
 	default:
-		return nil, reason.New(reason.ClientUnauthenticated, "the envelope must be for the RA from GetCACert, and a new "+
-			"client's must have a PKCS #10 request for the signer's key with a challenge password")
+		return nil, reason.New(reason.ClientUnauthenticated,
+			"the envelope must be for the RA from GetCACert, and a new "+
+				"client's must have a PKCS #10 request for the signer's key with a challenge password")
 	}
 	// The journal keeps only a hash of the request, because the request has the challenge.
 	evidence := sha256.Sum256(slices.Concat(csr.Raw, m.nonce))

@@ -18,8 +18,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// runClient runs a script that must enrol with first.pem as the result, and then renew with second.pem as the result. If
-// the fixture's certificates are pending, the first is published after the client has been told to poll.
+// runClient runs a script that must enrol with first.pem as the result, and then renew with second.pem as the result.
+// If the fixture's certificates are pending, the first is published after the client has been told to poll.
 func (f *fixture) runClient(peer, script string) {
 	testtier.Peer(f.t, peer)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -39,8 +39,10 @@ func (f *fixture) runClient(peer, script string) {
 	for file, credential := range map[string]string{"first.pem": enrolltest.CredentialID, "second.pem": ""} {
 		block, _ := pem.Decode(testkit.Must(os.ReadFile(filepath.Join(cmd.Dir, file))))
 		cert := testkit.Must(x509.ParseCertificate(block.Bytes))
-		if got := f.Record(cert).Request.Client.Credential; got != credential || !slices.Equal(cert.DNSNames, []string{hostName}) {
-			f.t.Errorf("%s has the names %v and came from the credential %q, want %q", file, cert.DNSNames, got, credential)
+		got := f.Record(cert).Request.Client.Credential
+		if got != credential || !slices.Equal(cert.DNSNames, []string{hostName}) {
+			f.t.Errorf("%s has the names %v and came from the credential %q, want %q",
+				file, cert.DNSNames, got, credential)
 		}
 	}
 }

@@ -1,8 +1,8 @@
 // Package scep serves the Simple Certificate Enrolment Protocol (RFC 8894).
 //
-// A new client sends a credential as its challenge password, in the form ID:SECRET. A client that has a certificate with
-// an RSA key signs its request with that key instead. Clients encrypt their requests to a registration authority (RA)
-// with an RSA key, which also signs the responses, so the CA's key can be of any type.
+// A new client sends a credential as its challenge password, in the form ID:SECRET. A client that has a certificate
+// with an RSA key signs its request with that key instead. Clients encrypt their requests to a registration authority
+// (RA) with an RSA key, which also signs the responses, so the CA's key can be of any type.
 //
 // docs/guides/operator/scep.md describes the protocol for device engineers.
 package scep
@@ -47,8 +47,8 @@ type Issuer interface {
 // Config configures the handler. Issuer and RAs are required.
 type Config struct {
 	Issuer Issuer
-	// RAs returns at least one RA. The first is given to clients, and Issuer's CA has signed it. The others still decrypt
-	// the requests of clients that fetched them earlier. See [Keyring.RAs].
+	// RAs returns at least one RA. The first is given to clients, and Issuer's CA has signed it. The others still
+	// decrypt the requests of clients that fetched them earlier. See [Keyring.RAs].
 	RAs func(ctx context.Context) ([]RA, error)
 	// Wait is how long a request waits for the ledger. After that time, the server asks the client to
 	// poll. The default is 10 seconds.
@@ -92,7 +92,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			body, err = s.answer(ctx, body)
 		}
 	default:
-		err = reason.New(reason.RequestUnsupported, "the parameter operation must be GetCACaps, GetCACert or PKIOperation")
+		err = reason.New(reason.RequestUnsupported,
+			"the parameter operation must be GetCACaps, GetCACert or PKIOperation")
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	if err != nil {

@@ -84,7 +84,8 @@ func (f *fixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func selfSigned(key crypto.Signer) *x509.Certificate {
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: "new"}, NotAfter: time.Now().Add(time.Hour)}
-	return testkit.Must(x509.ParseCertificate(testkit.Must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))))
+	return testkit.Must(x509.ParseCertificate(testkit.Must(x509.CreateCertificate(rand.Reader, template, template,
+		key.Public(), key))))
 }
 
 // A draft is a request that a test can change before it is signed.
@@ -96,8 +97,10 @@ type draft struct {
 }
 
 func newCSR(key crypto.Signer, name, challenge string) []byte {
-	return testkit.Must(x509util.CreateCertificateRequest(rand.Reader, &x509util.CertificateRequest{ChallengePassword: challenge,
-		CertificateRequest: x509.CertificateRequest{Subject: pkix.Name{CommonName: name}}}, key))
+	return testkit.Must(x509util.CreateCertificateRequest(rand.Reader, &x509util.CertificateRequest{
+		ChallengePassword:  challenge,
+		CertificateRequest: x509.CertificateRequest{Subject: pkix.Name{CommonName: name}},
+	}, key))
 }
 
 func (f *fixture) newRequest(name, challenge string) *draft {
@@ -108,7 +111,9 @@ func (f *fixture) newRequest(name, challenge string) *draft {
 func (d *draft) encode() []byte {
 	signed := testkit.Must(pkcs7.NewSignedData(d.envelope))
 	if err := signed.AddSigner(d.signer, d.key, pkcs7.SignerInfoConfig{ExtraSignedAttributes: []pkcs7.Attribute{
-		{Type: oidMessageType, Value: d.messageType}, {Type: oidTransactionID, Value: "1"}, {Type: oidSenderNonce, Value: randomBytes(16)},
+		{Type: oidMessageType, Value: d.messageType},
+		{Type: oidTransactionID, Value: "1"},
+		{Type: oidSenderNonce, Value: randomBytes(16)},
 	}}); err != nil {
 		panic(err)
 	}
@@ -165,7 +170,8 @@ func TestEnrolAndRenew(t *testing.T) {
 	}
 
 	next := testKeys()[2]
-	renewal := &draft{smallscep.RenewalReq, testkit.Must(encrypt(newCSR(next, "other.op-one.example", "stale"), f.ra())), first, d.key}
+	renewal := &draft{smallscep.RenewalReq,
+		testkit.Must(encrypt(newCSR(next, "other.op-one.example", "stale"), f.ra())), first, d.key}
 	captured := renewal.encode()
 	got, second := renewal.outcome(f.post(captured))
 	if got != "issued" || !next.PublicKey.Equal(second.PublicKey) || !slices.Equal(second.DNSNames, first.DNSNames) {
@@ -202,7 +208,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestNoOracle signs another client's envelope, intact and with damage to each of its layers. All answers must be alike.
+// TestNoOracle signs another client's envelope, intact and with damage to each of its layers. All answers must be
+// alike.
 func TestNoOracle(t *testing.T) {
 	f := newFixture(t)
 	victim, key := f.newRequest(hostName, challenge).envelope, testKeys()[2]
@@ -215,7 +222,11 @@ func TestNoOracle(t *testing.T) {
 	if !strings.HasPrefix(want, "failure 1 ") {
 		t.Fatalf("another client's envelope got %q", want)
 	}
-	for part, offset := range map[string]int{"RSA padding": 200, "CBC padding": len(victim) - 17, "signature": len(victim) - 64} {
+	for part, offset := range map[string]int{
+		"RSA padding": 200,
+		"CBC padding": len(victim) - 17,
+		"signature":   len(victim) - 64,
+	} {
 		damaged := bytes.Clone(victim)
 		damaged[offset] ^= 0x40
 		if got := send(damaged); got != want {
@@ -227,7 +238,8 @@ func TestNoOracle(t *testing.T) {
 func TestGet(t *testing.T) {
 	f := newFixture(t)
 	d, w := f.newRequest(hostName, challenge), httptest.NewRecorder()
-	f.ServeHTTP(w, httptest.NewRequest("GET", Path+"?operation=PKIOperation&message="+base64.StdEncoding.EncodeToString(d.encode()), nil))
+	f.ServeHTTP(w, httptest.NewRequest("GET",
+		Path+"?operation=PKIOperation&message="+base64.StdEncoding.EncodeToString(d.encode()), nil))
 	if got, _ := d.outcome(w); got != "issued" {
 		t.Errorf("a GET with unescaped base64 got %q", got)
 	}
@@ -241,7 +253,8 @@ func TestRARenewsItself(t *testing.T) {
 	}
 	f.now = f.now.Add(time.Hour)
 	second := f.ra()
-	if signer := testkit.Must(pkcs7.Parse(f.post(old.encode()).Body.Bytes())).GetOnlySigner(); second.Equal(first) || !signer.Equal(first) {
+	signer := testkit.Must(pkcs7.Parse(f.post(old.encode()).Body.Bytes())).GetOnlySigner()
+	if second.Equal(first) || !signer.Equal(first) {
 		t.Error("the RA was not replaced, or the old one did not answer its client")
 	}
 	f.expect(old, "issued")
@@ -255,7 +268,9 @@ func TestRARenewsItself(t *testing.T) {
 	}
 
 	f.now = first.NotAfter
-	if slices.ContainsFunc(testkit.Must(f.keyring().RAs(t.Context())), func(ra RA) bool { return ra.Certificate.Equal(first) }) {
+	if slices.ContainsFunc(testkit.Must(f.keyring().RAs(t.Context())), func(ra RA) bool {
+		return ra.Certificate.Equal(first)
+	}) {
 		t.Error("an expired RA is still in use")
 	}
 	var rows int
@@ -271,7 +286,9 @@ func TestRARenewsItself(t *testing.T) {
 func FuzzHandler(f *testing.F) {
 	fx := newFixture(f)
 	d, ras := fx.newRequest(hostName, challenge), testkit.Must(fx.keyring().RAs(f.Context()))
-	handler := testkit.Must(NewHandler(Config{Issuer: fx.Issuer, Now: fx.cfg.Now, RAs: func(context.Context) ([]RA, error) { return ras, nil }}))
+	handler := testkit.Must(NewHandler(Config{
+		Issuer: fx.Issuer, Now: fx.cfg.Now, RAs: func(context.Context) ([]RA, error) { return ras, nil },
+	}))
 	for layers := range uint8(3) {
 		f.Add(layers, d.encode())
 		f.Add(layers, d.envelope)

@@ -36,7 +36,11 @@ type Answer struct {
 }
 
 func newAnswer(serial string, der, issuer []byte) Answer {
-	a := Answer{Serial: serial, Certificate: string(ca.EncodeCertificate(der)), Possession: ledger.PossessionName(ledger.PossessionSelf)}
+	a := Answer{
+		Serial:      serial,
+		Certificate: string(ca.EncodeCertificate(der)),
+		Possession:  ledger.PossessionName(ledger.PossessionSelf),
+	}
 	if issuer != nil {
 		a.Issuer, a.Possession = string(ca.EncodeCertificate(issuer)), ledger.PossessionName(ledger.PossessionAttested)
 	}
@@ -110,7 +114,8 @@ func (s *Station) parse(in Request) (d device, err error) {
 	case in.Serial != "" && in.Serial != d.serial:
 		return d, reason.New(reason.SerialDiffers, "the subject has %q, and the request has %q", d.serial, in.Serial)
 	case !strings.HasPrefix(d.serial, s.cfg.SerialPrefix):
-		return d, reason.New(reason.SerialNotOwned, "%q does not begin with %q; name the device in the field serial", d.serial, s.cfg.SerialPrefix)
+		return d, reason.New(reason.SerialNotOwned, "%q does not begin with %q; name the device in the field serial",
+			d.serial, s.cfg.SerialPrefix)
 	}
 	return d, nil
 }
@@ -142,13 +147,15 @@ func (s *Station) repeated(ctx context.Context, d device) (_ Answer, known bool,
 	}
 	switch {
 	case !bytes.Equal(first.key, d.key):
-		err = reason.New(reason.DuplicateSerial, "%s has another key, and is %s; a supervisor can remove it", d.serial, first.State)
+		err = reason.New(reason.DuplicateSerial, "%s has another key, and is %s; a supervisor can remove it",
+			d.serial, first.State)
 	case first.State == "held" || first.State == "revoke" || first.State == "blocked":
 		err = reason.New(reason.DuplicateKey, "%s", first.Detail)
 	case first.Serial != d.serial:
 		err = s.holdBack(ctx, first.Serial, d)
 	case d.csr == nil && !bytes.Equal(first.der, d.der), d.csr != nil && first.issuer == nil:
-		err = reason.New(reason.DuplicateSerial, "%s has another certificate for this key; fetch that one, or have a supervisor remove it", d.serial)
+		err = reason.New(reason.DuplicateSerial,
+			"%s has another certificate for this key; fetch that one, or have a supervisor remove it", d.serial)
 	}
 	return newAnswer(first.Serial, first.der, first.issuer), true, err
 }
@@ -157,10 +164,12 @@ func (s *Station) repeated(ctx context.Context, d device) (_ Answer, known bool,
 func (s *Station) holdBack(ctx context.Context, first string, d device) error {
 	detail := fmt.Sprintf("%s and %s have the same key, so both are held back", first, d.serial)
 	if d.csr != nil && d.serial != cmp.Or(d.csr.Serial, d.csr.CommonName) {
-		detail += fmt.Sprintf("; only the client %s named the second, so it may have replayed the first one's CSR", admin.Caller(ctx).Name)
+		detail += fmt.Sprintf("; only the client %s named the second, so it may have replayed the first one's CSR",
+			admin.Caller(ctx).Name)
 	}
 	_, err := s.writer.ExecThen(ctx, func(tx *store.Tx) { markStale(tx, first) },
-		`UPDATE certificates SET state = IIF(batch = '', 'held', 'revoke'), code = $2, detail = $3 WHERE key = $1`, d.key, reason.DuplicateKey, detail)
+		`UPDATE certificates SET state = IIF(batch = '', 'held', 'revoke'), code = $2, detail = $3 WHERE key = $1`,
+		d.key, reason.DuplicateKey, detail)
 	s.Log.Error("two devices have the same key", "first", first, "second", d.serial, "client", admin.Caller(ctx).Name)
 	if err != nil {
 		return errors.Join(reason.New(reason.NotStored, "%s", detail), err)

@@ -22,12 +22,18 @@ func (s *Station) newAPI() http.Handler {
 	route := func(pattern, action string, role admin.Role, summary string) admin.Route {
 		return admin.Route{Pattern: pattern, Action: action, Role: role, Summary: summary}
 	}
-	admin.Add(api, route("POST /v1/certificates", "certificate.add", RoleLine, "Sign a CSR, or accept a self-issued certificate."), s.accept)
-	admin.Add(api, route("POST /v1/certificates/show", "certificate.show", RoleLine, "Show a device's state, and its receipt once it is published."), s.show)
-	admin.Add(api, route("POST /v1/certificates/list", "certificate.list", RoleLine, "List the certificates, oldest first."), s.list)
-	admin.Add(api, route("POST /v1/certificates/retry", "certificate.retry", RoleSupervisor, "Upload the refused certificates again."), s.retry)
-	admin.Add(api, route("POST /v1/certificates/release", "certificate.release", RoleSupervisor, "Stop holding a device back."), s.release)
-	admin.Add(api, route("POST /v1/certificates/remove", "certificate.remove", RoleSupervisor, "Forget a device. This revokes nothing."), s.remove)
+	admin.Add(api, route("POST /v1/certificates", "certificate.add", RoleLine,
+		"Sign a CSR, or accept a self-issued certificate."), s.accept)
+	admin.Add(api, route("POST /v1/certificates/show", "certificate.show", RoleLine,
+		"Show a device's state, and its receipt once it is published."), s.show)
+	admin.Add(api, route("POST /v1/certificates/list", "certificate.list", RoleLine,
+		"List the certificates, oldest first."), s.list)
+	admin.Add(api, route("POST /v1/certificates/retry", "certificate.retry", RoleSupervisor,
+		"Upload the refused certificates again."), s.retry)
+	admin.Add(api, route("POST /v1/certificates/release", "certificate.release", RoleSupervisor,
+		"Stop holding a device back."), s.release)
+	admin.Add(api, route("POST /v1/certificates/remove", "certificate.remove", RoleSupervisor,
+		"Forget a device. This revokes nothing."), s.remove)
 	admin.Add(api, route("GET /v1/status", "station.status", RoleLine, "Count the certificates that wait."), s.status)
 	return api
 }
@@ -63,7 +69,8 @@ func openStates() []string { return []string{"queued", "batched", "refused", "he
 
 const countState = `SELECT COUNT(*) FROM certificates WHERE state = $1`
 
-// A row is a row of the table certificates. One more state exists: a blocked row keeps a repeated key, without a serial.
+// A row is a row of the table certificates. One more state exists: a blocked row keeps a repeated key, without a
+// serial.
 type row struct {
 	Record           // without the certificates in PEM
 	id, profile      uint64
@@ -74,9 +81,13 @@ type row struct {
 // rows returns the certificates that match an SQL condition, which may end with ORDER BY and LIMIT.
 func (s *Station) rows(ctx context.Context, condition string, args ...any) ([]row, error) {
 	return store.Collect(ctx, s.reader, func(r *row) []any {
-		return []any{&r.id, &r.Serial, &r.key, &r.der, &r.issuer, &r.profile, &r.Client, store.Millis(&r.Accepted), &r.State, &r.Batch,
-			&r.Code, &r.Detail, &r.LogIndex, &r.label}
-	}, `SELECT id, COALESCE(serial, ''), key, der, (SELECT der FROM issuers WHERE issuers.id = issuer), profile, client, accepted, state,
+		return []any{
+			&r.id, &r.Serial, &r.key, &r.der, &r.issuer, &r.profile, &r.Client, store.Millis(&r.Accepted), &r.State,
+			&r.Batch, &r.Code, &r.Detail, &r.LogIndex, &r.label,
+		}
+	},
+		`SELECT id, COALESCE(serial, ''), key, der, (SELECT der FROM issuers WHERE issuers.id = issuer), profile,
+			client, accepted, state,
 		batch, code, detail, log_index, label FROM certificates WHERE `+condition, args...)
 }
 
@@ -130,7 +141,8 @@ func (s *Station) list(ctx context.Context, in Search) (admin.Page[Record], erro
 	if in.State == "" {
 		state = `$1 = '' AND serial IS NOT NULL`
 	}
-	rows, err := s.rows(ctx, state+` AND $2 IN ('', client) AND id > $3 ORDER BY id LIMIT $4`, in.State, in.Client, after, in.Size())
+	rows, err := s.rows(ctx, state+` AND $2 IN ('', client) AND id > $3 ORDER BY id LIMIT $4`, in.State, in.Client,
+		after, in.Size())
 	records := make([]Record, len(rows))
 	for i, r := range rows {
 		records[i], after = r.record(), int64(r.id)
@@ -141,7 +153,9 @@ func (s *Station) list(ctx context.Context, in Search) (admin.Page[Record], erro
 // retry queues the refused certificates again, and ends a pause of the uploads.
 func (s *Station) retry(ctx context.Context, _ struct{}) (Status, error) {
 	s.failure.Store(nil)
-	if _, err := s.writer.Exec(ctx, `UPDATE certificates SET state = 'queued', code = 0, detail = '' WHERE state = 'refused'`); err != nil {
+	_, err := s.writer.Exec(ctx,
+		`UPDATE certificates SET state = 'queued', code = 0, detail = '' WHERE state = 'refused'`)
+	if err != nil {
 		return Status{}, err
 	}
 	return s.status(ctx, struct{}{})
@@ -150,7 +164,8 @@ func (s *Station) retry(ctx context.Context, _ struct{}) (Status, error) {
 // release undoes holdBack. The station cannot tell a second board from a replayed CSR, so a person decides.
 func (s *Station) release(ctx context.Context, in Device) (Record, error) {
 	s.Log.Info("releasing a device", "serial", in.Serial, "client", admin.Caller(ctx).Name)
-	if _, err := s.writer.Exec(ctx, `UPDATE certificates SET state = IIF(log_index > 0, 'published', 'queued'), code = 0, detail = ''
+	if _, err := s.writer.Exec(ctx,
+		`UPDATE certificates SET state = IIF(log_index > 0, 'published', 'queued'), code = 0, detail = ''
 		WHERE serial = $1 AND state IN ('held', 'revoke')`, in.Serial); err != nil {
 		return Record{}, err
 	}
@@ -167,7 +182,8 @@ func (s *Station) remove(ctx context.Context, in Device) (Record, error) {
 	s.Log.Info("removing a device", "serial", in.Serial, "state", r.State, "client", admin.Caller(ctx).Name)
 	return r.record(), store.Transact(ctx, s.db, func(tx *store.Tx) error {
 		markStale(tx, in.Serial)
-		tx.Change(`UPDATE certificates SET serial = NULL, state = 'blocked' WHERE serial = $1 AND state IN ('held', 'revoke')`, in.Serial)
+		tx.Change(`UPDATE certificates SET serial = NULL, state = 'blocked'
+			WHERE serial = $1 AND state IN ('held', 'revoke')`, in.Serial)
 		tx.Change(`DELETE FROM certificates WHERE serial = $1`, in.Serial)
 		return nil
 	})

@@ -40,7 +40,8 @@ func (s *Station) batchIDs(ctx context.Context, condition string, args ...any) (
 
 // markStale keeps the station from uploading the batch that has a serial.
 func markStale(tx *store.Tx, serial string) {
-	tx.Change(`UPDATE batches SET state = 'stale' WHERE state = 'closed' AND id = (SELECT batch FROM certificates WHERE serial = $1)`, serial)
+	tx.Change(`UPDATE batches SET state = 'stale'
+		WHERE state = 'closed' AND id = (SELECT batch FROM certificates WHERE serial = $1)`, serial)
 }
 
 // closeBatches writes batch files for as long as the queue fills one, or has a certificate that is old enough.
@@ -48,7 +49,8 @@ func (s *Station) closeBatches(ctx context.Context) error {
 	for ctx.Err() == nil {
 		var count int
 		var oldest time.Time
-		err := s.reader.QueryRowContext(ctx, `SELECT COUNT(*), MIN(accepted) FROM (SELECT accepted FROM certificates WHERE state = 'queued' LIMIT $1)`,
+		err := s.reader.QueryRowContext(ctx,
+			`SELECT COUNT(*), MIN(accepted) FROM (SELECT accepted FROM certificates WHERE state = 'queued' LIMIT $1)`,
 			s.cfg.BatchSize).Scan(&count, store.Millis(&oldest))
 		// The age is negative after the clock was set back.
 		if err != nil || count == 0 || count < s.cfg.BatchSize && s.Now().Sub(oldest).Abs() < s.cfg.batchAge {
@@ -91,7 +93,8 @@ func (s *Station) closeBatch(ctx context.Context) error {
 	err = store.Transact(ctx, s.db, func(tx *store.Tx) error {
 		state := "closed"
 		for _, r := range rows {
-			if !tx.Change(`UPDATE certificates SET state = 'batched', earlier = TRIM(earlier || ' ' || batch), batch = $1
+			if !tx.Change(`UPDATE certificates SET state = 'batched', earlier = TRIM(earlier || ' ' || batch),
+				batch = $1
 				WHERE id = $2 AND state = 'queued'`, id, r.id) {
 				state = "stale" // The certificate was held back or removed meanwhile.
 			}
@@ -145,7 +148,9 @@ func (s *Station) uploadBatches(ctx context.Context) error {
 
 // postpones reports whether a refusal would also meet the later batches, and ends without a change of the certificates.
 func postpones(code reason.Code) bool {
-	return slices.Contains([]reason.Code{reason.QuotaDay, reason.QuotaTotal, reason.LineKeyNotActive, reason.OrganisationState}, code)
+	return slices.Contains([]reason.Code{
+		reason.QuotaDay, reason.QuotaTotal, reason.LineKeyNotActive, reason.OrganisationState,
+	}, code)
 }
 
 // openPolicy opens the trust policy unless it is open. One that has expired while the factory was offline stops only
@@ -154,8 +159,13 @@ func (s *Station) openPolicy() error {
 	if s.policy.Load() != nil {
 		return nil
 	}
-	keeper, err := trustpolicy.Open(trustpolicy.Config{Classical: true, File: s.cfg.Path(s.cfg.Policy), Copy: s.cfg.statePath(trustpolicy.CopyName),
-		Client: client.Config{Nodes: s.cfg.Nodes, Now: s.Now, Wait: time.Minute}, Log: s.Log})
+	keeper, err := trustpolicy.Open(trustpolicy.Config{
+		Classical: true,
+		File:      s.cfg.Path(s.cfg.Policy),
+		Copy:      s.cfg.statePath(trustpolicy.CopyName),
+		Client:    client.Config{Nodes: s.cfg.Nodes, Now: s.Now, Wait: time.Minute},
+		Log:       s.Log,
+	})
 	if err == nil {
 		s.policy.Store(keeper)
 		s.Go(keeper.Run)
@@ -199,10 +209,11 @@ func (s *Station) upload(ctx context.Context, id string) error {
 	return s.storeResults(ctx, f, results, now)
 }
 
-// refuseRevoked refuses those certificates of a batch that were in an earlier batch which is revoked. The new batch's id
-// would otherwise undo the admins' decision. It reports whether this has made the batch stale.
+// refuseRevoked refuses those certificates of a batch that were in an earlier batch which is revoked. The new batch's
+// id would otherwise undo the admins' decision. It reports whether this has made the batch stale.
 func (s *Station) refuseRevoked(ctx context.Context, c *client.Client, id string) (stale bool, err error) {
-	lists, err := store.Collect(ctx, s.reader, store.Single[string], `SELECT DISTINCT earlier FROM certificates WHERE batch = $1`, id)
+	lists, err := store.Collect(ctx, s.reader, store.Single[string],
+		`SELECT DISTINCT earlier FROM certificates WHERE batch = $1`, id)
 	for _, earlier := range slices.Compact(slices.Sorted(strings.FieldsSeq(strings.Join(lists, " ")))) {
 		var b record.Batch
 		key, _ := ledger.ParseBatchID(earlier) // The station wrote it.
@@ -210,8 +221,10 @@ func (s *Station) refuseRevoked(ctx context.Context, c *client.Client, id string
 			return false, err
 		} else if len(b.BulkRevocations) > 0 {
 			return true, store.Transact(ctx, s.db, func(tx *store.Tx) error {
-				tx.Change(`UPDATE certificates SET state = 'refused', code = $3, detail = $4 WHERE batch = $1 AND +state = 'batched'
-					AND INSTR(earlier, $2)`, id, earlier, reason.BatchRevoked, reason.New(reason.BatchRevoked, "batch %s", earlier).Error())
+				tx.Change(`UPDATE certificates SET state = 'refused', code = $3, detail = $4
+					WHERE batch = $1 AND +state = 'batched'
+					AND INSTR(earlier, $2)`,
+					id, earlier, reason.BatchRevoked, reason.New(reason.BatchRevoked, "batch %s", earlier).Error())
 				tx.Change(`UPDATE batches SET state = 'stale' WHERE id = $1`, id)
 				return nil
 			})
@@ -236,17 +249,21 @@ func (s *Station) storeResults(ctx context.Context, f *batch.File, results []bat
 		for i, r := range results {
 			switch {
 			case r.Code.OK(): // A certificate that was held back meanwhile keeps its state.
-				tx.Change(`UPDATE certificates SET state = IIF(state IN ('batched', 'refused'), 'published', state), log_index = $3, label = $4,
-					code = IIF(state = 'refused', 0, code), detail = IIF(state = 'refused', '', detail) WHERE key = $1 AND batch = $2`,
+				tx.Change(`UPDATE certificates SET state = IIF(state IN ('batched', 'refused'), 'published', state),
+					log_index = $3, label = $4,
+					code = IIF(state = 'refused', 0, code), detail = IIF(state = 'refused', '', detail)
+					WHERE key = $1 AND batch = $2`,
 					keys[i], id, r.LogIndex, r.Serial)
 			case postpones(r.Code):
 				postponed = fmt.Errorf("batch %s: %w", id, reason.New(r.Code, "%s", r.Detail))
 			default:
-				tx.Change(`UPDATE certificates SET state = 'refused', code = $3, detail = $4 WHERE key = $1 AND batch = $2 AND state = 'batched'`,
+				tx.Change(`UPDATE certificates SET state = 'refused', code = $3, detail = $4
+					WHERE key = $1 AND batch = $2 AND state = 'batched'`,
 					keys[i], id, r.Code, reason.New(r.Code, "%s", r.Detail).Error())
 			}
 		}
-		tx.Change(`UPDATE batches SET submitted = $2, state = IIF(state = 'closed' AND $3, 'uploaded', state) WHERE id = $1`,
+		tx.Change(`UPDATE batches SET submitted = $2, state = IIF(state = 'closed' AND $3, 'uploaded', state)
+			WHERE id = $1`,
 			id, now.UnixMilli(), postponed == nil)
 		return nil
 	})
@@ -274,11 +291,12 @@ func (s *Station) removeOld(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.retire(ctx, ids, `DELETE FROM certificates WHERE batch = $1 AND +state = 'published'`, `DELETE FROM batches WHERE id = $1`)
+	return s.retire(ctx, ids, `DELETE FROM certificates WHERE batch = $1 AND +state = 'published'`,
+		`DELETE FROM batches WHERE id = $1`)
 }
 
-// retire runs statements in one transaction for each batch. It then deletes the station's files that belong to no batch.
-// In the statements, +state keeps SQLite from choosing the index of states.
+// retire runs statements in one transaction for each batch. It then deletes the station's files that belong to no
+// batch. In the statements, +state keeps SQLite from choosing the index of states.
 func (s *Station) retire(ctx context.Context, ids []string, statements ...string) error {
 	for _, id := range ids {
 		err := store.Transact(ctx, s.db, func(tx *store.Tx) error {

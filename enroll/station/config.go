@@ -61,7 +61,8 @@ func (c *Config) Check() (err error) {
 		return fmt.Errorf("batch_age: %w", err)
 	}
 	switch address, _ := netip.ParseAddrPort(c.Listen); {
-	case c.Listen == "" || c.State == "" || len(c.Nodes) == 0 || c.Policy == "" || c.Organisation == "" || c.LineKey == "" || c.SerialPrefix == "":
+	case c.Listen == "" || c.State == "" || len(c.Nodes) == 0 || c.Policy == "" || c.Organisation == "" ||
+		c.LineKey == "" || c.SerialPrefix == "":
 		return errors.New("listen, state, nodes, policy, organisation, line_key and serial_prefix are required")
 	case c.TLS == nil && !address.Addr().IsLoopback():
 		return fmt.Errorf("listen: %s is not a loopback IP address, so tls is required", c.Listen)
@@ -78,7 +79,8 @@ func (c *Config) Check() (err error) {
 // CheckFiles reads the files that the configuration names. It changes nothing.
 func (c *Config) CheckFiles() error {
 	_, _, err := c.openKeys()
-	return cmp.Or(err, c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Policy), c.statePath(trustpolicy.CopyName), c.Nodes, true))
+	return cmp.Or(err, c.Settings.CheckFiles(),
+		trustpolicy.Check(c.Path(c.Policy), c.statePath(trustpolicy.CopyName), c.Nodes, true))
 }
 
 // openKeys returns the line key, and the CA if there is one.
@@ -87,7 +89,8 @@ func (c *Config) openKeys() (line batch.WriterConfig, issuer *batch.Issuer, err 
 	if line.LineKey, line.SPKI, err = input.ReadSigner(c.Path(c.LineKey)); err != nil || c.CA == "" {
 		return line, nil, err
 	}
-	issuer, err = batch.OpenIssuer(c.Path(c.CA), c.Path(c.CAKey), batch.IssuerConfig{Profile: c.profile, DNSSuffix: c.DNSSuffix})
+	issuer, err = batch.OpenIssuer(c.Path(c.CA), c.Path(c.CAKey),
+		batch.IssuerConfig{Profile: c.profile, DNSSuffix: c.DNSSuffix})
 	return line, issuer, err
 }
 

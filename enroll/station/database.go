@@ -16,19 +16,24 @@ import (
 
 // schema creates the tables. Times are Unix milliseconds. Record describes the states of a certificate.
 //
-// A batch is closed and then uploaded. A closed batch that must not be uploaded becomes stale, and the station then queues
-// its waiting certificates again. If a part of it was submitted, it stays as replaced.
+// A batch is closed and then uploaded. A closed batch that must not be uploaded becomes stale, and the station then
+// queues its waiting certificates again. If a part of it was submitted, it stays as replaced.
 const schema = `
-CREATE TABLE IF NOT EXISTS clients (name TEXT PRIMARY KEY, role TEXT NOT NULL, token BLOB NOT NULL UNIQUE); -- its SHA-256
+CREATE TABLE IF NOT EXISTS clients (name TEXT PRIMARY KEY, role TEXT NOT NULL,
+	token BLOB NOT NULL UNIQUE); -- its SHA-256
 -- id covers the CA's name and key, so a renewed certificate replaces its predecessor.
 CREATE TABLE IF NOT EXISTS issuers (id BLOB PRIMARY KEY, der BLOB NOT NULL);
-CREATE TABLE IF NOT EXISTS batches (id TEXT PRIMARY KEY, state TEXT NOT NULL, line_key BLOB NOT NULL, submitted BIGINT NOT NULL);
+CREATE TABLE IF NOT EXISTS batches (id TEXT PRIMARY KEY, state TEXT NOT NULL, line_key BLOB NOT NULL,
+submitted BIGINT NOT NULL);
 CREATE INDEX IF NOT EXISTS batches_by_state ON batches (state);
-CREATE TABLE IF NOT EXISTS certificates (id INTEGER PRIMARY KEY AUTOINCREMENT, serial TEXT UNIQUE, key BLOB NOT NULL UNIQUE,
-	der BLOB NOT NULL, issuer BLOB REFERENCES issuers, profile BIGINT NOT NULL, client TEXT NOT NULL, accepted BIGINT NOT NULL,
+CREATE TABLE IF NOT EXISTS certificates (id INTEGER PRIMARY KEY AUTOINCREMENT, serial TEXT UNIQUE,
+key BLOB NOT NULL UNIQUE,
+	der BLOB NOT NULL, issuer BLOB REFERENCES issuers, profile BIGINT NOT NULL, client TEXT NOT NULL,
+	accepted BIGINT NOT NULL,
 	state TEXT NOT NULL DEFAULT 'queued', batch TEXT NOT NULL DEFAULT '', -- the last batch that had it
 	earlier TEXT NOT NULL DEFAULT '', -- the batches that had it before, separated by spaces
-	code BIGINT NOT NULL DEFAULT 0, detail TEXT NOT NULL DEFAULT '', log_index BIGINT NOT NULL DEFAULT 0, label TEXT NOT NULL DEFAULT '');
+	code BIGINT NOT NULL DEFAULT 0, detail TEXT NOT NULL DEFAULT '', log_index BIGINT NOT NULL DEFAULT 0,
+	label TEXT NOT NULL DEFAULT '');
 CREATE INDEX IF NOT EXISTS certificates_by_state ON certificates (state);
 CREATE INDEX IF NOT EXISTS certificates_by_batch ON certificates (batch);`
 
@@ -75,7 +80,8 @@ func (c *Clients) Close() error { return c.db.Close() }
 
 // List returns the clients, without their tokens.
 func (c *Clients) List(ctx context.Context) ([]Client, error) {
-	list, err := store.Collect(ctx, c.db, func(c *Client) []any { return []any{&c.Name, &c.Role} }, `SELECT name, role FROM clients ORDER BY name`)
+	list, err := store.Collect(ctx, c.db, func(c *Client) []any { return []any{&c.Name, &c.Role} },
+		`SELECT name, role FROM clients ORDER BY name`)
 	return list, store.Wrap("listing the station's clients", err)
 }
 
@@ -92,7 +98,8 @@ func (c *Clients) Add(ctx context.Context, name string, role admin.Role) ([]Clie
 // Rotate replaces a client's token.
 func (c *Clients) Rotate(ctx context.Context, name string) ([]Client, error) {
 	token := rand.Text()
-	return c.change(ctx, Client{Name: name, Token: token}, "does not exist", `UPDATE clients SET token = $2 WHERE name = $1`, hashOf([]byte(token)))
+	return c.change(ctx, Client{Name: name, Token: token}, "does not exist",
+		`UPDATE clients SET token = $2 WHERE name = $1`, hashOf([]byte(token)))
 }
 
 // Remove removes a client. Its certificates stay.
@@ -102,7 +109,8 @@ func (c *Clients) Remove(ctx context.Context, name string) ([]Client, error) {
 
 // change runs a statement whose first argument is the client's name. otherwise says why it may change no row.
 func (c *Clients) change(ctx context.Context, client Client, otherwise, query string, args ...any) ([]Client, error) {
-	found, err := store.Found(c.db.QueryRowContext(ctx, query+` RETURNING role`, append([]any{client.Name}, args...)...), &client.Role)
+	found, err := store.Found(c.db.QueryRowContext(ctx, query+` RETURNING role`,
+		append([]any{client.Name}, args...)...), &client.Role)
 	if err == nil && !found {
 		err = fmt.Errorf("the client %q %s", client.Name, otherwise)
 	}

@@ -1,8 +1,8 @@
 // Package station is the HTTP service on a production line. It accepts self-issued certificates and signs certificate
 // requests, also while the factory is offline. It collects the certificates in batches and uploads those when it can.
 //
-// An SQLite database is the only record of what the station has acknowledged. Batch files derive from it, so a batch that
-// is damaged or out of date is replaced by a new one. docs/guides/factory/station.md is the user guide.
+// An SQLite database is the only record of what the station has acknowledged. Batch files derive from it, so a batch
+// that is damaged or out of date is replaced by a new one. docs/guides/factory/station.md is the user guide.
 package station
 
 import (
@@ -47,11 +47,13 @@ type Station struct {
 	writer   *store.Writer
 	reader   *store.Statements
 
-	files     sync.Mutex                         // held while batch files are created or deleted
-	policy    atomic.Pointer[trustpolicy.Keeper] // nil until a trust policy could be opened
-	confirmed atomic.Int64                       // the last time, in Unix milliseconds, at which the ledger agreed with the clock
-	keyEnds   atomic.Uint64                      // when the line key expires, in Unix milliseconds; 0 if never or unknown
-	failure   atomic.Pointer[uploadFailure]      // nil if the last upload worked
+	files  sync.Mutex                         // held while batch files are created or deleted
+	policy atomic.Pointer[trustpolicy.Keeper] // nil until a trust policy could be opened
+	// the last time, in Unix milliseconds, at which the ledger agreed with the clock
+	confirmed atomic.Int64
+	// when the line key expires, in Unix milliseconds; 0 if never or unknown
+	keyEnds atomic.Uint64
+	failure atomic.Pointer[uploadFailure] // nil if the last upload worked
 }
 
 // Start starts a station. It needs neither a node nor a valid trust policy. The caller must call Stop or Wait.
@@ -107,7 +109,8 @@ func (s *Station) open() (err error) {
 			renewed = tx.Change(`UPDATE issuers SET der = $2 WHERE id = $1 AND der != $2`, s.issuerID, ca.Raw)
 			tx.Change(`INSERT INTO issuers VALUES ($1, $2) ON CONFLICT DO NOTHING`, s.issuerID, ca.Raw)
 		}
-		tx.Change(`UPDATE batches SET state = 'stale' WHERE state = 'closed' AND ($1 OR line_key != $2)`, renewed, hashOf(s.line.SPKI))
+		tx.Change(`UPDATE batches SET state = 'stale' WHERE state = 'closed' AND ($1 OR line_key != $2)`,
+			renewed, hashOf(s.line.SPKI))
 		var confirmed int64
 		_, err := tx.Row(`SELECT COALESCE(MAX(submitted), 0) FROM batches`, nil, &confirmed)
 		s.confirmed.Store(confirmed)
@@ -138,19 +141,27 @@ func (s *Station) monitor() {
 		}))
 	}
 	for _, state := range openStates() {
-		gauge(prometheus.GaugeOpts{Name: "quorate_station_certificates", Help: "Certificates that wait for the ledger or for a person.",
-			ConstLabels: prometheus.Labels{"state": state}}, countState, state)
+		gauge(prometheus.GaugeOpts{
+			Name:        "quorate_station_certificates",
+			Help:        "Certificates that wait for the ledger or for a person.",
+			ConstLabels: prometheus.Labels{"state": state},
+		}, countState, state)
 	}
 	gauge(prometheus.GaugeOpts{Name: "quorate_station_backlog_timestamp_seconds",
 		Help: "When the station accepted the oldest certificate that waits for the ledger, or 0 if none waits."},
 		`SELECT COALESCE(MIN(accepted), 0) / 1000 FROM certificates WHERE id IN (
-			(SELECT MIN(id) FROM certificates WHERE state = 'queued'), (SELECT MIN(id) FROM certificates WHERE state = 'batched'))`)
+			(SELECT MIN(id) FROM certificates WHERE state = 'queued'), (SELECT MIN(id) FROM certificates
+			WHERE state = 'batched'))`)
 }
 
 // expiries lists what expires. While the station is offline, it repeats the last known expiry of the line key.
 func (s *Station) expiries(ctx context.Context) (items []daemon.Expiry) {
 	if s.issuer != nil {
-		items = append(items, daemon.Expiry{Kind: "vendor_ca", Name: s.issuer.CA().Subject.String(), At: s.issuer.CA().NotAfter})
+		items = append(items, daemon.Expiry{
+			Kind: "vendor_ca",
+			Name: s.issuer.CA().Subject.String(),
+			At:   s.issuer.CA().NotAfter,
+		})
 	}
 	if keeper := s.policy.Load(); keeper != nil {
 		if at := keeper.Policy().Expires; at != 0 {

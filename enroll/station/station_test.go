@@ -62,9 +62,12 @@ func newFactory(t *testing.T) *factory {
 		proxy.ServeHTTP(w, r)
 	}))
 	t.Cleanup(link.Close)
-	f.cfg = Config{Settings: daemon.Settings{Dir: t.TempDir()}, Listen: "127.0.0.1:0", State: "state", Nodes: []string{link.URL},
-		Policy: f.net.Policy, Organisation: "acme-cells", LineKey: filepath.Join(f.net.Dir, "orgs", "acme-cells", "line.key"),
-		SerialPrefix: "ACME-", DNSSuffix: "acme-cells.example", BatchAge: "0s"}
+	f.cfg = Config{
+		Settings: daemon.Settings{Dir: t.TempDir()}, Listen: "127.0.0.1:0", State: "state", Nodes: []string{link.URL},
+		Policy: f.net.Policy, Organisation: "acme-cells",
+		LineKey: filepath.Join(f.net.Dir, "orgs", "acme-cells", "line.key"), SerialPrefix: "ACME-",
+		DNSSuffix: "acme-cells.example", BatchAge: "0s",
+	}
 	f.register(f.newCA("first"))
 	f.token = testkit.Must(f.clients().Add(t.Context(), "supervisor", RoleSupervisor))[0].Token
 	return f
@@ -84,7 +87,9 @@ func (f *factory) start() {
 		testkit.Must(0, f.Stop())
 	}
 	cfg := f.cfg
-	s := testkit.Must(Start(&cfg, daemon.Options{Now: func() time.Time { return f.now().Add(time.Duration(f.skew.Load())) }}))
+	s := testkit.Must(Start(&cfg, daemon.Options{
+		Now: func() time.Time { return f.now().Add(time.Duration(f.skew.Load())) },
+	}))
 	f.t.Cleanup(func() { s.Stop() })
 	f.Station = s
 }
@@ -96,8 +101,11 @@ func (f *factory) newCA(name string) ledger.CA { return f.newCAWithSubject(name,
 func (f *factory) newCAWithSubject(name string, subject []byte) ledger.CA {
 	f.cfg.CA, f.cfg.CAKey = f.cfg.Path(name+".pem"), f.cfg.Path(name+".key")
 	key := testkit.Must(keystore.Create(f.cfg.CAKey, profile.P256))
-	t := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().AddDate(-1, 0, 0), NotAfter: time.Now().AddDate(5, 0, 0),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, RawSubject: subject}
+	t := &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().AddDate(-1, 0, 0),
+		NotAfter: time.Now().AddDate(5, 0, 0), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		RawSubject: subject,
+	}
 	der := testkit.Must(x509.CreateCertificate(rand.Reader, t, t, key.Public(), key))
 	testkit.Must(0, ca.WriteCertificate(f.cfg.CA, der))
 	signer, _, _ := input.SignerOf(key, nil)
@@ -111,13 +119,15 @@ func (f *factory) newLineKey(name string, quota uint64) {
 	line := f.registration()
 	f.cfg.LineKey = f.cfg.Path(name + ".key")
 	signer, spki, _ := input.SignerOf(keystore.Create(f.cfg.LineKey, profile.P256))
-	line.SPKI, line.Alg, line.QuotaDay, line.Expires = spki, signer.Alg(), quota, ledger.MillisOf(f.now().AddDate(1, 0, 0))
+	line.SPKI, line.Alg, line.QuotaDay, line.Expires = spki, signer.Alg(), quota,
+		ledger.MillisOf(f.now().AddDate(1, 0, 0))
 	line.Possession = testkit.Must(signer.SignCOSE(ledger.PossessionMessage(line.Owner, spki)))
 	f.administer(ledger.OpLineKey, line)
 }
 
 func (f *factory) registration() ledger.LineKey {
-	return *testkit.Must(f.net.Client.Registry().EndorsingKey(f.t.Context(), f.net.Signer(f.t, "acme-cells", "line.key").KeyID())).Line
+	return *testkit.Must(f.net.Client.Registry().EndorsingKey(f.t.Context(),
+		f.net.Signer(f.t, "acme-cells", "line.key").KeyID())).Line
 }
 
 func (f *factory) register(registration ledger.CA) { f.administer(ledger.OpCA, registration) }
@@ -125,7 +135,9 @@ func (f *factory) register(registration ledger.CA) { f.administer(ledger.OpCA, r
 func (f *factory) administer(op ledger.Op, args any) {
 	f.t.Helper()
 	bodies := [][]byte{ledger.EncodeBody(op, args)}
-	if code := testkit.Must(f.net.Client.Operate(f.t.Context(), bodies, ledger.EachAlone, f.now(), f.net.AdminKeys(f.t, "acme-cells")...)).Verdicts[0].Code; !code.OK() {
+	code := testkit.Must(f.net.Client.Operate(f.t.Context(), bodies, ledger.EachAlone, f.now(),
+		f.net.AdminKeys(f.t, "acme-cells")...)).Verdicts[0].Code
+	if !code.OK() {
 		f.t.Fatalf("%s: %s", op, code)
 	}
 }
@@ -201,13 +213,19 @@ func newKey() crypto.Signer { return testkit.Must(ca.GenerateKey(profile.P256, r
 
 func csr(serial string, key crypto.Signer, names ...string) Request {
 	t := &x509.CertificateRequest{Subject: pkix.Name{SerialNumber: serial}, DNSNames: names}
-	return Request{CSR: base64.StdEncoding.EncodeToString(testkit.Must(x509.CreateCertificateRequest(rand.Reader, t, key)))}
+	return Request{
+		CSR: base64.StdEncoding.EncodeToString(testkit.Must(x509.CreateCertificateRequest(rand.Reader, t, key))),
+	}
 }
 
 func selfIssued(serial string, key crypto.Signer) Request {
 	p, _ := profile.ByName("small-cell")
-	return Request{Certificate: string(ca.EncodeCertificate(testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial,
-		DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: time.Now(), Rand: rand.Reader}))))}
+	return Request{
+		Certificate: string(ca.EncodeCertificate(testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{
+			Profile: p, Key: key, Serial: serial, DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"},
+			NotBefore: time.Now(), Rand: rand.Reader,
+		})))),
+	}
 }
 
 func named(serial string, in Request) Request {
@@ -252,7 +270,8 @@ func TestOffline(t *testing.T) {
 	f.await("ACME-2", "batched")
 	f.await("ACME-3", "queued")
 	f.awaitUploadError("no node")
-	if f.gauge("quorate_station_certificates", "batched") != 2 || f.gauge("quorate_station_backlog_timestamp_seconds", "") == 0 {
+	if f.gauge("quorate_station_certificates", "batched") != 2 ||
+		f.gauge("quorate_station_backlog_timestamp_seconds", "") == 0 {
 		t.Error("the metrics do not show the backlog")
 	}
 
@@ -273,7 +292,9 @@ func TestOffline(t *testing.T) {
 		}
 		found := testkit.Must(f.net.Client.Find(t.Context(), derOf(r.Answer)))
 		// The line's statement must not reserve the key against other organisations.
-		if e := found.Effects; e.Possession != want || r.Possession != ledger.PossessionName(want) || e.Unproven != (serial == "ACME-1") || found.LogIndex != r.LogIndex {
+		e := found.Effects
+		if e.Possession != want || r.Possession != ledger.PossessionName(want) || e.Unproven != (serial == "ACME-1") ||
+			found.LogIndex != r.LogIndex {
 			t.Errorf("%s: the log has %+v, and the station has %+v", serial, e, r)
 		}
 	}
@@ -282,8 +303,10 @@ func TestOffline(t *testing.T) {
 	if f.gauge("quorate_station_backlog_timestamp_seconds", "") != 0 {
 		t.Error("the metrics still show a backlog")
 	}
-	page := call[admin.Page[Record]](f, "certificates/list", Search{PageRequest: admin.PageRequest{Limit: 2}}, reason.Accepted)
-	rest := call[admin.Page[Record]](f, "certificates/list", Search{admin.PageRequest{After: page.Next}, "published", "supervisor"}, reason.Accepted)
+	page := call[admin.Page[Record]](f, "certificates/list", Search{PageRequest: admin.PageRequest{Limit: 2}},
+		reason.Accepted)
+	rest := call[admin.Page[Record]](f, "certificates/list",
+		Search{admin.PageRequest{After: page.Next}, "published", "supervisor"}, reason.Accepted)
 	if len(page.Items) != 2 || len(rest.Items) != 1 || rest.Items[0].Serial != "ACME-3" {
 		t.Errorf("the pages are %+v and %+v", page, rest)
 	}
@@ -302,7 +325,8 @@ func TestRefusals(t *testing.T) {
 		{Request{}, reason.BadRequest},
 		{Request{CSR: "not a request"}, reason.RequestMalformed},
 		{Request{Certificate: csr("ACME-2", newKey()).CSR}, reason.NotACertificate},
-		{Request{CSR: base64.StdEncoding.EncodeToString(bytes.Replace(forged, []byte("ACME-8"), []byte("ACME-9"), 1))}, reason.BadProofOfPossession},
+		{Request{CSR: base64.StdEncoding.EncodeToString(bytes.Replace(forged, []byte("ACME-8"), []byte("ACME-9"), 1))},
+			reason.BadProofOfPossession},
 		{csr("OTHER-1", newKey()), reason.SerialNotOwned},
 		{selfIssued("OTHER-1", newKey()), reason.SerialNotOwned},
 		{csr("ACME-2", newKey(), "www.op-one.example"), reason.NameNotOwned},
@@ -351,13 +375,15 @@ func TestClients(t *testing.T) {
 	next := testkit.Must(clients.Rotate(ctx, "fixture"))[0].Token
 	f.send(csr("ACME-2", newKey()), reason.StationTokenRefused)
 	f.token = next
-	description := testkit.Must(openapi3.NewLoader().LoadFromData(call[json.RawMessage](f, "openapi.json", nil, reason.Accepted)))
+	description := testkit.Must(openapi3.NewLoader().LoadFromData(call[json.RawMessage](f, "openapi.json", nil,
+		reason.Accepted)))
 	if err := description.Validate(ctx); err != nil || description.Paths.Find("/v1/certificates") == nil {
 		t.Errorf("the OpenAPI description is incomplete or invalid: %v", err)
 	}
 	testkit.Must(clients.Remove(ctx, "fixture"))
 	f.send(csr("ACME-2", newKey()), reason.StationTokenRefused)
-	if all := testkit.Must(clients.List(ctx)); len(all) != 1 || all[0] != (Client{Name: "supervisor", Role: RoleSupervisor}) {
+	all := testkit.Must(clients.List(ctx))
+	if len(all) != 1 || all[0] != (Client{Name: "supervisor", Role: RoleSupervisor}) {
 		t.Errorf("the clients are %v", all)
 	}
 	f.cfg.Listen = "0.0.0.0:0"
@@ -396,7 +422,9 @@ func TestRepeatedKey(t *testing.T) {
 		t.Error("the batch file with the repeated key still exists")
 	}
 	f.send(csr("ACME-13", published), reason.DuplicateKey)
-	if r := f.await("ACME-3", "revoke"); r.LogIndex == 0 || !strings.Contains(r.Detail, "ACME-13") || f.gauge("quorate_station_certificates", "revoke") != 2 {
+	r := f.await("ACME-3", "revoke")
+	if r.LogIndex == 0 || !strings.Contains(r.Detail, "ACME-13") ||
+		f.gauge("quorate_station_certificates", "revoke") != 2 {
 		t.Errorf("the published device is not reported for revocation: %+v", r)
 	}
 }
@@ -426,7 +454,8 @@ func TestReplayedRequest(t *testing.T) {
 	}
 }
 
-// TestRevokedBatch checks that neither a new line key nor a retry publishes the rest of a batch that the admins revoked.
+// TestRevokedBatch checks that neither a new line key nor a retry publishes the rest of a batch that the admins
+// revoked.
 func TestRevokedBatch(t *testing.T) {
 	f := newFactory(t)
 	f.cfg.BatchSize, f.cfg.BatchAge = 2, "1h"
@@ -523,7 +552,8 @@ func TestClock(t *testing.T) {
 	f.await("ACME-2", "published")
 	testkit.Must(0, f.removeOld(t.Context()))
 	call[Record](f, "certificates/show", Device{"ACME-1"}, reason.NotFound)
-	if files := testkit.Must(filepath.Glob(f.batchPath(old, ".*"))); len(files) > 0 || f.await("ACME-2", "published").Receipt == "" {
+	files := testkit.Must(filepath.Glob(f.batchPath(old, ".*")))
+	if len(files) > 0 || f.await("ACME-2", "published").Receipt == "" {
 		t.Errorf("the old batch left %v, or the new one lost its receipts", files)
 	}
 }

@@ -26,21 +26,32 @@ const (
 
 // An App is the public registration of an OAuth client. Only its name and its number of rotations can change.
 type App struct {
-	ID       string `json:"id"`       // the client id: 1 to 64 letters, digits, - and _
-	Name     string `json:"name"`     // one line of at most 100 bytes
-	Origin   string `json:"origin"`   // https://host[:port], or http:// on localhost or 127.0.0.1
-	Kind     string `json:"kind"`     // Server, Browser or Native
-	Sector   string `json:"sector"`   // the host from which subject identifiers derive (OpenID Connect Core, section 8.1)
+	ID     string `json:"id"`     // the client id: 1 to 64 letters, digits, - and _
+	Name   string `json:"name"`   // one line of at most 100 bytes
+	Origin string `json:"origin"` // https://host[:port], or http:// on localhost or 127.0.0.1
+	Kind   string `json:"kind"`   // Server, Browser or Native
+	// the host from which subject identifiers derive (OpenID Connect Core, section 8.1)
+	Sector   string `json:"sector"`
 	Operator string `json:"operator"` // the operator that registered it; Register ignores this field
-	// Rotations counts the replacements of the app's credentials, so that its operator notices outdated ones in a restored
-	// database. Register ignores this field.
+	// Rotations counts the replacements of the app's credentials, so that its operator notices outdated ones in a
+	// restored database. Register ignores this field.
 	Rotations int64 `json:"rotations"`
 }
 
 // Register registers an app for the calling operator, or changes its name.
 func Register(ctx context.Context, l registry.Ledger, app App) error {
-	return registry.One(l.Call(ctx, registry.Call{Contract: Contract, Command: "register", Work: work,
-		Arguments: map[string]any{"id": app.ID, "name": app.Name, "origin": app.Origin, "kind": app.Kind, "sector": app.Sector}}))
+	return registry.One(l.Call(ctx, registry.Call{
+		Contract: Contract,
+		Command:  "register",
+		Work:     work,
+		Arguments: map[string]any{
+			"id":     app.ID,
+			"name":   app.Name,
+			"origin": app.Origin,
+			"kind":   app.Kind,
+			"sector": app.Sector,
+		},
+	}))
 }
 
 // Rotate raises App.Rotations for one of the calling operator's apps.
@@ -51,7 +62,12 @@ func Rotate(ctx context.Context, l registry.Ledger, id string, rotations int64) 
 
 // Remove removes one of the calling operator's apps.
 func Remove(ctx context.Context, l registry.Ledger, id string) error {
-	return registry.One(l.Call(ctx, registry.Call{Contract: Contract, Command: "remove", Work: work, Arguments: map[string]any{"id": id}}))
+	return registry.One(l.Call(ctx, registry.Call{
+		Contract:  Contract,
+		Command:   "remove",
+		Work:      work,
+		Arguments: map[string]any{"id": id},
+	}))
 }
 
 // Lookup returns any operator's app from the verified local copy, or reason.UnknownApp.

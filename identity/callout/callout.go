@@ -70,7 +70,8 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("creating the webhook's secret: %w", err)
 	}
-	return c, errors.Join(cfg.Metrics.Register(c.calls), cfg.Metrics.Register(c.expired), cfg.Metrics.Register(c.oldest))
+	return c, errors.Join(cfg.Metrics.Register(c.calls), cfg.Metrics.Register(c.expired),
+		cfg.Metrics.Register(c.oldest))
 }
 
 func newSecret() []byte {
@@ -86,17 +87,20 @@ func (c *Client) Rotate(ctx context.Context, overlap time.Duration) (string, err
 		return "", reason.New(reason.BadRequest, "the overlap is %v, but must be from 0 to %v", overlap, MaxOverlap)
 	}
 	secret, now := newSecret(), c.cfg.Now()
-	return "whsec_" + base64.StdEncoding.EncodeToString(secret), store.Transact(ctx, c.cfg.DB, func(tx *store.Tx) error {
-		var generation int64
-		if _, err := tx.Row(`SELECT COALESCE(max(generation), 0) + 1 FROM webhook_secrets`, nil, &generation); err != nil {
+	return "whsec_" + base64.StdEncoding.EncodeToString(secret), store.Transact(ctx,
+		c.cfg.DB, func(tx *store.Tx) error {
+			var generation int64
+			if _, err := tx.Row(`SELECT COALESCE(max(generation), 0) + 1 FROM webhook_secrets`, nil,
+				&generation); err != nil {
+				return err
+			}
+			encrypted, err := c.cfg.Secrets.Encrypt(ctx, tx, secretColumn, generation, secret)
+			tx.Change(`UPDATE webhook_secrets SET expires = $1 WHERE expires IS NULL OR expires > $1`,
+				now.Add(overlap).UnixMilli())
+			tx.Change(`DELETE FROM webhook_secrets WHERE expires <= $1`, now.UnixMilli())
+			tx.Change(`INSERT INTO webhook_secrets (generation, secret) VALUES ($1, $2)`, generation, encrypted)
 			return err
-		}
-		encrypted, err := c.cfg.Secrets.Encrypt(ctx, tx, secretColumn, generation, secret)
-		tx.Change(`UPDATE webhook_secrets SET expires = $1 WHERE expires IS NULL OR expires > $1`, now.Add(overlap).UnixMilli())
-		tx.Change(`DELETE FROM webhook_secrets WHERE expires <= $1`, now.UnixMilli())
-		tx.Change(`INSERT INTO webhook_secrets (generation, secret) VALUES ($1, $2)`, generation, encrypted)
-		return err
-	})
+		})
 }
 
 // sign returns the headers of a request, with one signature for each current secret.
@@ -132,7 +136,8 @@ type endpoint struct {
 // endpoint checks a URL. Requests carry links and answers carry identities, so only a local URL may lack TLS.
 func (c *Client) endpoint(name, address string) (endpoint, error) {
 	u, err := url.Parse(address)
-	if err != nil || u.Host == "" || u.Scheme != "https" && (u.Scheme != "http" || u.Hostname() != "localhost" && u.Hostname() != "127.0.0.1") {
+	if err != nil || u.Host == "" ||
+		u.Scheme != "https" && (u.Scheme != "http" || u.Hostname() != "localhost" && u.Hostname() != "127.0.0.1") {
 		return endpoint{}, fmt.Errorf("%s_url must start with https://, http://localhost or http://127.0.0.1", name)
 	}
 	c.calls.WithLabelValues(name, "failed") // An alert needs the series before its first increase.

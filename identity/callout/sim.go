@@ -64,8 +64,8 @@ func (c *Client) SIM(url string) (*SIM, error) {
 	return &SIM{e}, err
 }
 
-// Sign has a message signed with one of these keys, and waits until ctx ends. If the result is Signed, Sign has verified
-// the signature and converted it to DER. A missing, malformed or false answer gives reason.CalloutFailed.
+// Sign has a message signed with one of these keys, and waits until ctx ends. If the result is Signed, Sign has
+// verified the signature and converted it to DER. A missing, malformed or false answer gives reason.CalloutFailed.
 func (s *SIM) Sign(ctx context.Context, r SignRequest, message []byte, keys []login.Key) (a SignAnswer, err error) {
 	r.Hash = login.Challenge(message)
 	for _, k := range keys {
@@ -79,7 +79,8 @@ func (s *SIM) Sign(ctx context.Context, r SignRequest, message []byte, keys []lo
 			return errors.New("the answer lacks the code that the person has typed")
 		}
 		if raw := a.Signature; len(raw) == 64 {
-			a.Signature, _ = asn1.Marshal([]*big.Int{new(big.Int).SetBytes(raw[:32]), new(big.Int).SetBytes(raw[32:])}) // It cannot fail.
+			// It cannot fail.
+			a.Signature, _ = asn1.Marshal([]*big.Int{new(big.Int).SetBytes(raw[:32]), new(big.Int).SetBytes(raw[32:])})
 		}
 		for _, k := range keys {
 			if a.Result == Signed && k.Verify(message, login.Signature{Value: a.Signature}) == nil {

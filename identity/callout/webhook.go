@@ -27,7 +27,8 @@ const (
 	KeyRemovalScheduled = "key.removal-scheduled"
 )
 
-// A Lane is a part of the queue with its own limit and its own sender, so that a flood in one does not delay the others.
+// A Lane is a part of the queue with its own limit and its own sender, so that a flood in one does not delay the
+// others.
 type Lane string
 
 // The lanes, by the party that caused an event.
@@ -86,7 +87,11 @@ func (c *Client) Webhook(url string) (*Webhook, error) {
 		return nil, nil
 	}
 	e, err := c.endpoint("webhook", url)
-	w := &Webhook{endpoint: e, writer: store.NewWriter(c.cfg.DB), queued: map[Lane]*atomic.Int64{Notices: {}, Apps: {}, Anonymous: {}}}
+	w := &Webhook{
+		endpoint: e,
+		writer:   store.NewWriter(c.cfg.DB),
+		queued:   map[Lane]*atomic.Int64{Notices: {}, Apps: {}, Anonymous: {}},
+	}
 	for lane := range w.queued {
 		c.expired.WithLabelValues(string(lane))
 	}
@@ -96,20 +101,29 @@ func (c *Client) Webhook(url string) (*Webhook, error) {
 // Quotas returns the use of each lane.
 func (w *Webhook) Quotas(context.Context) (list []daemon.Quota) {
 	for lane, n := range w.queued {
-		list = append(list, daemon.Quota{Kind: "webhook_queue", Name: string(lane), Used: uint64(n.Load()), Limit: MaxQueued})
+		list = append(list, daemon.Quota{
+			Kind:  "webhook_queue",
+			Name:  string(lane),
+			Used:  uint64(n.Load()),
+			Limit: MaxQueued,
+		})
 	}
 	return list
 }
 
-// Prepare returns an event's id, and the function that queues it in the caller's transaction. The sender names the party
-// that caused the event. Prepare fails with reason.WebhookQueueFull, except for the loss of a key or of a person. Those
-// must be neither refused nor hidden, and there are only as many as were added before.
+// Prepare returns an event's id, and the function that queues it in the caller's transaction. The sender names the
+// party that caused the event. Prepare fails with reason.WebhookQueueFull, except for the loss of a key or of a person.
+// Those must be neither refused nor hidden, and there are only as many as were added before.
 //
 // An event without a DID is queued only if its number belongs to an active subscriber, and the caller does not learn
-// whether it does. An event in the lane Notices is held until Settle is called. PersonPorted is not, and outlives its person.
-func (w *Webhook) Prepare(ctx context.Context, lane Lane, sender string, e Event) (id string, queue func(*store.Tx), err error) {
+// whether it does. An event in the lane Notices is held until Settle is called. PersonPorted is not, and outlives its
+// person.
+func (w *Webhook) Prepare(
+	ctx context.Context, lane Lane, sender string, e Event,
+) (id string, queue func(*store.Tx), err error) {
 	var own int
-	if err := w.reads.QueryRowContext(ctx, `SELECT count(*) FROM webhook_events WHERE sender = $1`, sender).Scan(&own); err != nil {
+	if err := w.reads.QueryRowContext(ctx, `SELECT count(*) FROM webhook_events WHERE sender = $1`,
+		sender).Scan(&own); err != nil {
 		return "", nil, fmt.Errorf("preparing a webhook event: %w", err)
 	}
 	if (own >= maxPerSender || w.queued[lane].Load() >= MaxQueued) && e.Type != KeyRemoved && e.Type != PersonPorted {
@@ -133,15 +147,18 @@ func (w *Webhook) Prepare(ctx context.Context, lane Lane, sender string, e Event
 	}
 	return id, func(tx *store.Tx) {
 		tx.Change(`INSERT INTO webhook_events (id, lane, sender, type, did, body, held, created_at, next_at, expires)
-			SELECT $1, $2, $10, $3, `+person+`, $4, CAST($5 AS BIGINT), CAST($6 AS BIGINT), CAST($7 AS BIGINT), CAST($8 AS BIGINT) FROM persons WHERE `+owner,
-			id, string(lane), e.Type, body, held, now.UnixMilli(), due.UnixMilli(), e.Data.Expires.UnixMilli(), name, sender)
+			SELECT $1, $2, $10, $3, `+person+`, $4, CAST($5 AS BIGINT), CAST($6 AS BIGINT), CAST($7 AS BIGINT),
+				CAST($8 AS BIGINT) FROM persons WHERE `+owner,
+			id, string(lane), e.Type, body, held, now.UnixMilli(), due.UnixMilli(), e.Data.Expires.UnixMilli(), name,
+			sender)
 	}, err
 }
 
 // Settle releases a held event if the change that it reports has happened, and otherwise deletes it.
 func (w *Webhook) Settle(ctx context.Context, id string, happened bool) (err error) {
 	if happened {
-		_, err = w.writer.Exec(ctx, `UPDATE webhook_events SET held = 0, next_at = $2 WHERE id = $1`, id, w.cfg.Now().UnixMilli())
+		_, err = w.writer.Exec(ctx, `UPDATE webhook_events SET held = 0, next_at = $2 WHERE id = $1`,
+			id, w.cfg.Now().UnixMilli())
 	} else {
 		_, err = w.writer.Exec(ctx, `DELETE FROM webhook_events WHERE id = $1`, id)
 	}
@@ -180,17 +197,21 @@ type Delivery struct {
 	expiresAt time.Time
 }
 
-const selectDeliveries = `SELECT id, type, coalesce(did, ''), created_at, attempts, next_at, last_error, body, held, expires
+const selectDeliveries = `SELECT id, type, coalesce(did, ''), created_at, attempts, next_at, last_error, body,
+	held, expires
 	FROM webhook_events WHERE `
 
 func (d *Delivery) columns() []any {
-	return []any{&d.ID, &d.Type, &d.DID, store.Millis(&d.CreatedAt), &d.Attempts, store.Millis(&d.NextAttempt), &d.LastError,
-		&d.body, &d.held, store.Millis(&d.expiresAt)}
+	return []any{
+		&d.ID, &d.Type, &d.DID, store.Millis(&d.CreatedAt), &d.Attempts, store.Millis(&d.NextAttempt), &d.LastError,
+		&d.body, &d.held, store.Millis(&d.expiresAt),
+	}
 }
 
 // Deliveries returns the waiting events whose ids follow after.
 func (c *Client) Deliveries(ctx context.Context, after string, limit int) ([]Delivery, error) {
-	list, err := store.Collect(ctx, c.reads, (*Delivery).columns, selectDeliveries+`id > $1 ORDER BY id LIMIT $2`, after, limit)
+	list, err := store.Collect(ctx, c.reads, (*Delivery).columns, selectDeliveries+`id > $1 ORDER BY id LIMIT $2`,
+		after, limit)
 	return list, store.Wrap("listing the webhook deliveries", err)
 }
 
@@ -199,7 +220,8 @@ func (w *Webhook) Deliver(ctx context.Context, lane Lane, confirm Confirm) error
 	var counted time.Time
 	for {
 		now := w.cfg.Now()
-		due, err := store.Collect(ctx, w.reads, (*Delivery).columns, selectDeliveries+`lane = $1 AND next_at <= $2 ORDER BY next_at LIMIT $3`,
+		due, err := store.Collect(ctx, w.reads, (*Delivery).columns,
+			selectDeliveries+`lane = $1 AND next_at <= $2 ORDER BY next_at LIMIT $3`,
 			string(lane), now.UnixMilli(), concurrency)
 		if err == nil && (now.Sub(counted) > time.Second || len(due) == 0 && !counted.IsZero()) {
 			counted, err = now, w.count(ctx, lane, now)
@@ -221,7 +243,8 @@ func (w *Webhook) Deliver(ctx context.Context, lane Lane, confirm Confirm) error
 
 func (w *Webhook) count(ctx context.Context, lane Lane, now time.Time) error {
 	var events, oldest int64
-	err := w.reads.QueryRowContext(ctx, `SELECT count(*), COALESCE(min(created_at), $2) FROM webhook_events WHERE lane = $1`,
+	err := w.reads.QueryRowContext(ctx,
+		`SELECT count(*), COALESCE(min(created_at), $2) FROM webhook_events WHERE lane = $1`,
 		string(lane), now.UnixMilli()).Scan(&events, &oldest)
 	if err == nil {
 		w.queued[lane].Store(events)
@@ -232,7 +255,8 @@ func (w *Webhook) count(ctx context.Context, lane Lane, now time.Time) error {
 
 // attempt delivers an event, unless another instance has taken it. It records the outcome.
 func (w *Webhook) attempt(ctx context.Context, lane Lane, d Delivery, confirm Confirm) error {
-	taken, err := w.writer.Exec(ctx, `UPDATE webhook_events SET attempts = attempts + 1, next_at = $3 WHERE id = $1 AND attempts = $2`,
+	taken, err := w.writer.Exec(ctx,
+		`UPDATE webhook_events SET attempts = attempts + 1, next_at = $3 WHERE id = $1 AND attempts = $2`,
 		d.ID, d.Attempts, w.cfg.Now().Add(lease).UnixMilli())
 	if !taken || err != nil {
 		return err

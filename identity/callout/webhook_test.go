@@ -42,7 +42,11 @@ type rig struct {
 
 func newRig(t *testing.T, db *sql.DB) *rig {
 	r := &rig{t: t, got: make(chan received, 1000)}
-	r.cfg = Config{DB: db, Secrets: secretstest.Open(t, db), Now: func() time.Time { return time.Now().Add(time.Duration(r.ahead.Load())) }}
+	r.cfg = Config{
+		DB:      db,
+		Secrets: secretstest.Open(t, db),
+		Now:     func() time.Time { return time.Now().Add(time.Duration(r.ahead.Load())) },
+	}
 	testkit.Must(db.Exec(`INSERT INTO persons (did, phone) VALUES ('did:alice', $1)`, number))
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		r.got <- received{req.Header, testkit.Must(io.ReadAll(req.Body))}
@@ -104,7 +108,8 @@ func (r *rig) testRotation(t *testing.T) {
 		r.deliver(w, 0, 1)
 		got := <-r.got
 		for _, secret := range secrets {
-			list += map[bool]string{true: "y", false: "n"}[testkit.Must(standardwebhooks.NewWebhook(secret)).Verify(got.body, got.header) == nil]
+			list += map[bool]string{true: "y", false: "n"}[testkit.Must(standardwebhooks.NewWebhook(secret)).Verify(
+				got.body, got.header) == nil]
 		}
 		return list
 	}
@@ -125,19 +130,22 @@ func (r *rig) testRetries(t *testing.T) {
 	testkit.Must(0, r.queue(w, Apps))
 	r.deliver(w, 0, 1)
 	first := <-r.got
-	if list := testkit.Must(w.Deliveries(t.Context(), "", 10)); len(list) != 1 || list[0].Attempts != 1 || !strings.Contains(list[0].LastError, "302") ||
+	list := testkit.Must(w.Deliveries(t.Context(), "", 10))
+	if len(list) != 1 || list[0].Attempts != 1 || !strings.Contains(list[0].LastError, "302") ||
 		strings.Contains(string(list[0].body), "secret") {
 		t.Errorf("the queue is %+v", list)
 	}
 	w = r.instance()
 	r.status.Store(http.StatusOK)
 	r.deliver(w, time.Minute, 1)
-	if again := <-r.got; again.header.Get("Webhook-Id") != first.header.Get("Webhook-Id") || string(again.body) != string(first.body) {
+	again := <-r.got
+	if again.header.Get("Webhook-Id") != first.header.Get("Webhook-Id") || string(again.body) != string(first.body) {
 		t.Errorf("after a restart, the event is %s", again.body)
 	}
 	testkit.Must(0, r.queue(w, Apps))
 	r.deliver(w, time.Hour, 0)
-	if n := testutil.ToFloat64(w.expired.WithLabelValues(string(Apps))); n != 1 || len(testkit.Must(w.Deliveries(t.Context(), "", 10))) != 0 {
+	n := testutil.ToFloat64(w.expired.WithLabelValues(string(Apps)))
+	if n != 1 || len(testkit.Must(w.Deliveries(t.Context(), "", 10))) != 0 {
 		t.Errorf("%v events expired", n)
 	}
 }
@@ -161,7 +169,8 @@ func (r *rig) testLimit(t *testing.T) {
 		INSERT INTO webhook_events (id, lane, sender, type, did, body, held, created_at, next_at, expires)
 		SELECT CAST(i AS TEXT), 'anonymous', 'flooder', '', 'did:alice', '', 0, 0, 9000000000000, 0 FROM n`))
 	testkit.Must(0, w.Deliver(t.Context(), Anonymous, nil))
-	if n := w.queued[Anonymous].Load(); n != maxPerSender || testutil.ToFloat64(w.oldest.WithLabelValues(string(Anonymous))) < 1 {
+	n := w.queued[Anonymous].Load()
+	if n != maxPerSender || testutil.ToFloat64(w.oldest.WithLabelValues(string(Anonymous))) < 1 {
 		t.Errorf("the lane has %d events", n)
 	}
 	_, _, err := w.Prepare(t.Context(), Anonymous, "flooder", Event{})
@@ -181,7 +190,12 @@ func (r *rig) testLimit(t *testing.T) {
 func TestURLsNeedTLS(t *testing.T) {
 	t.Parallel()
 	c := &Client{calls: prometheus.NewCounterVec(prometheus.CounterOpts{}, []string{"callout", "result"})}
-	for url, valid := range map[string]bool{"https://sms.example/x": true, "http://127.0.0.1:1": true, "http://sms.example": false, "sms": false} {
+	for url, valid := range map[string]bool{
+		"https://sms.example/x": true,
+		"http://127.0.0.1:1":    true,
+		"http://sms.example":    false,
+		"sms":                   false,
+	} {
 		if _, err := c.SIM(url); (err == nil) != valid {
 			t.Errorf("%s: %v", url, err)
 		}

@@ -213,5 +213,6 @@ func (s *server) errorInfo(err error) *errorInfo {
 	if !errors.Is(err, context.Canceled) {
 		s.Logger.Error("a CAMARA request failed", "error", err)
 	}
-	return &errorInfo{http.StatusInternalServerError, "INTERNAL", "The request failed. The operator's log has the cause."}
+	return &errorInfo{http.StatusInternalServerError, "INTERNAL",
+		"The request failed. The operator's log has the cause."}
 }

@@ -83,9 +83,11 @@ func TestOperations(t *testing.T) {
 		{verify, "sim", plain, 200, `{"devicePhoneNumberVerified":true}`},
 		{verify, "sim", `{"phoneNumber":"+123456780"}`, 200, `{"devicePhoneNumberVerified":false}`},
 		{verify, "sim", `{"hashedPhoneNumber":"` + numberHash + `"}`, 200, `{"devicePhoneNumberVerified":true}`},
-		{verify, "sim", `{"hashedPhoneNumber":"` + strings.Repeat("A", 64) + `"}`, 200, `{"devicePhoneNumberVerified":false}`},
+		{verify, "sim", `{"hashedPhoneNumber":"` + strings.Repeat("A", 64) + `"}`, 200,
+			`{"devicePhoneNumberVerified":false}`},
 		{verify, "sim", `{"hashedPhoneNumber":"abcd"}`, 400, "INVALID_ARGUMENT"},
-		{verify, "sim", `{"phoneNumber":"` + number + `","hashedPhoneNumber":"` + numberHash + `"}`, 400, "INVALID_ARGUMENT"},
+		{verify, "sim", `{"phoneNumber":"` + number + `","hashedPhoneNumber":"` + numberHash + `"}`, 400,
+			"INVALID_ARGUMENT"},
 		{verify, "sim", `{"phoneNumber":"123456789"}`, 400, "INVALID_ARGUMENT"},
 		{verify, "sim", `{}`, 400, "INVALID_ARGUMENT"},
 		{verify, "spent", plain, 401, "UNAUTHENTICATED"},
@@ -126,8 +128,10 @@ func TestOperations(t *testing.T) {
 		if json.Unmarshal(w.Body.Bytes(), &info) == nil && info.Status == c.status && info.Message != "" {
 			got = info.Code
 		}
-		if w.Code != c.status || got != c.want || w.Header().Get("x-correlator") != "a-1" || strings.Contains(info.Message, "secret") {
-			t.Errorf("%s with %q and %.80s: got %d %v %s, want %d %s", c.route, c.token, c.body, w.Code, w.Header(), w.Body, c.status, c.want)
+		if w.Code != c.status || got != c.want || w.Header().Get("x-correlator") != "a-1" ||
+			strings.Contains(info.Message, "secret") {
+			t.Errorf("%s with %q and %.80s: got %d %v %s, want %d %s",
+				c.route, c.token, c.body, w.Code, w.Header(), w.Body, c.status, c.want)
 		}
 	}
 }
@@ -143,7 +147,9 @@ func FuzzBodies(f *testing.F) {
 	f.Add(`{"phoneNumber":"+123456789","maxAge":1}`)
 	f.Add(`{"hashedPhoneNumber":"` + numberHash + `"}`)
 	f.Fuzz(func(t *testing.T, body string) {
-		for _, path := range []string{NumberVerificationPath + "verify", SIMSwapPath + "check", SIMSwapPath + "retrieve-date"} {
+		for _, path := range []string{
+			NumberVerificationPath + "verify", SIMSwapPath + "check", SIMSwapPath + "retrieve-date",
+		} {
 			if w := send(http.MethodPost, path, "sim", "", body); w.Code >= 500 || !json.Valid(w.Body.Bytes()) {
 				t.Errorf("%s: got %d %s", path, w.Code, w.Body)
 			}

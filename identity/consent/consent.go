@@ -24,7 +24,11 @@ const (
 
 // Give returns the call that records a consent to an app.
 func Give(c *login.Consent) registry.Call {
-	return registry.Call{Contract: Contract, Command: "give", Arguments: map[string]any{"id": c.ID, "commitment": c.Commitment()}}
+	return registry.Call{
+		Contract:  Contract,
+		Command:   "give",
+		Arguments: map[string]any{"id": c.ID, "commitment": c.Commitment()},
+	}
 }
 
 // Withdraw returns the call that withdraws a consent to an app.

@@ -17,8 +17,8 @@ const (
 	digestGroup = 8
 )
 
-// selectClaims returns the named claims about a person on a day. Without names, it returns all the claims of their record
-// and age_over_18 if that is known.
+// selectClaims returns the named claims about a person on a day. Without names, it returns all the claims of their
+// record and age_over_18 if that is known.
 func selectClaims(r *person.Record, names []string, day time.Time) (map[string]any, error) {
 	if len(names) == 0 {
 		names = slices.DeleteFunc(slices.Collect(maps.Keys(r.Claims)), reserved)
@@ -30,12 +30,14 @@ func selectClaims(r *person.Record, names []string, day time.Time) (map[string]a
 	for _, name := range names {
 		value, known := claimOf(r, name, day)
 		if !known || reserved(name) {
-			return nil, reason.New(reason.BadCredentialRequest, "the person has no claim %.64q that a credential can carry", name)
+			return nil, reason.New(reason.BadCredentialRequest,
+				"the person has no claim %.64q that a credential can carry", name)
 		}
 		claims[name] = value
 	}
 	if len(claims) > maxClaims {
-		return nil, reason.New(reason.BadCredentialRequest, "a credential holds %d claims, not %d; name the ones to include", maxClaims, len(claims))
+		return nil, reason.New(reason.BadCredentialRequest,
+			"a credential holds %d claims, not %d; name the ones to include", maxClaims, len(claims))
 	}
 	return claims, nil
 }

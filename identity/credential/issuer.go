@@ -106,8 +106,8 @@ type Batch struct {
 // Issue returns a credential for each of 1 to MaxBatch distinct P-256 public keys of an active person. The credentials
 // share only the issuer and the dates, which all credentials of that day share.
 //
-// Without names, they carry all of the person's claims. The name phone_number adds the number. A name such as age_over_21
-// is computed from the claim birthdate, which is the default for age_over_18.
+// Without names, they carry all of the person's claims. The name phone_number adds the number. A name such as
+// age_over_21 is computed from the claim birthdate, which is the default for age_over_18.
 func (i *Issuer) Issue(ctx context.Context, did string, keys []jose.JSONWebKey, names []string) (*Batch, error) {
 	if err := checkHolderKeys(keys); err != nil {
 		return nil, err
@@ -131,7 +131,8 @@ func (i *Issuer) Issue(ctx context.Context, did string, keys []jose.JSONWebKey, 
 	batch := &Batch{Claims: slices.Sorted(maps.Keys(claims)), Expires: today.AddDate(0, 0, i.cfg.ValidityDays)}
 	indexes, err := i.reserve(ctx, did, len(keys), batch.Expires)
 	if err == nil {
-		_, err = i.cfg.DB.ExecContext(ctx, `UPDATE credential_keys SET needed_until = $2 WHERE generation = $1 AND needed_until < $2`,
+		_, err = i.cfg.DB.ExecContext(ctx,
+			`UPDATE credential_keys SET needed_until = $2 WHERE generation = $1 AND needed_until < $2`,
 			key.generation, batch.Expires.UnixMilli())
 	}
 	if err == nil {
@@ -142,7 +143,13 @@ func (i *Issuer) Issue(ctx context.Context, did string, keys []jose.JSONWebKey, 
 		return nil, fmt.Errorf("recording the credentials: %w", err)
 	}
 	for n, holder := range keys {
-		body := payload{Issuer: i.cfg.URL, Type: Type, IssuedAt: today.Unix(), Expires: batch.Expires.Unix(), Algorithm: hashAlgorithm}
+		body := payload{
+			Issuer:    i.cfg.URL,
+			Type:      Type,
+			IssuedAt:  today.Unix(),
+			Expires:   batch.Expires.Unix(),
+			Algorithm: hashAlgorithm,
+		}
 		body.Confirmation.Key = &jose.JSONWebKey{Key: holder.Key} // Other members, such as kid, could link the batch.
 		body.Status.List = &statusReference{Index: indexes[n], URI: i.statusURL(key)}
 		var disclosures string
@@ -168,7 +175,8 @@ func checkHolderKeys(keys []jose.JSONWebKey) error {
 			return reason.New(reason.BadCredentialRequest, "key %d is not a P-256 public key", n+1)
 		}
 		if slices.ContainsFunc(keys[:n], func(other jose.JSONWebKey) bool { return key.Equal(other.Key) }) {
-			return reason.New(reason.BadCredentialRequest, "key %d repeats an earlier key, which would link the credentials", n+1)
+			return reason.New(reason.BadCredentialRequest,
+				"key %d repeats an earlier key, which would link the credentials", n+1)
 		}
 	}
 	return nil
@@ -177,7 +185,8 @@ func checkHolderKeys(keys []jose.JSONWebKey) error {
 // reserve assigns n random entries of the status list to a person.
 func (i *Issuer) reserve(ctx context.Context, did string, n int, expires time.Time) (indexes []int64, err error) {
 	err = store.Transact(ctx, i.cfg.DB, func(tx *store.Tx) error {
-		// This locks the person's row. A concurrent suspension either comes first, or waits and revokes the new entries.
+		// This locks the person's row. A concurrent suspension either comes first, or waits and revokes the new
+		// entries.
 		active, err := tx.Exec(`UPDATE persons SET suspended = 0 WHERE did = $1 AND suspended = 0`, did)
 		if err != nil {
 			return err
@@ -210,7 +219,8 @@ func (i *Issuer) reserve(ctx context.Context, did string, n int, expires time.Ti
 // Revoke disconnects a person's wallets, revokes all their credentials and returns the number of those. With the error
 // reason.WithdrawalPending, the revocation is stored and reaches the ledger later.
 func (i *Issuer) Revoke(ctx context.Context, did string) (int64, error) {
-	if _, err := i.cfg.Persons.Get(ctx, did); isCode(err, reason.UnknownPerson) { // No other failure stops a revocation.
+	// No other failure stops a revocation.
+	if _, err := i.cfg.Persons.Get(ctx, did); isCode(err, reason.UnknownPerson) {
 		return 0, err
 	}
 	if _, err := i.cfg.DB.ExecContext(ctx, `DELETE FROM credential_wallets WHERE did = $1`, did); err != nil {

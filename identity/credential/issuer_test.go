@@ -45,7 +45,8 @@ func newWorld(t *testing.T, db *sql.DB, listSize int64) *world {
 		return testkit.Must(w.persons.Enrol(t.Context(), person.Enrolment{Phone: phone, Claims: claims,
 			Possession: testkit.Must(person.ProvePossession(newKey(), phone))}))[0].DID
 	}
-	w.alice, w.bob = enrol("+8613800000001", map[string]any{"name": "Alice", "age_over_18": true}), enrol("+8613800000002", nil)
+	w.alice, w.bob = enrol("+8613800000001", map[string]any{"name": "Alice", "age_over_18": true}),
+		enrol("+8613800000002", nil)
 	return w
 }
 
@@ -82,11 +83,13 @@ func TestBatchIsUnlinkable(t *testing.T) {
 	seen := map[string]bool{}
 	var indexes []int64
 	for _, c := range batch {
-		if c.IssuedAt != noon().Add(-12*time.Hour).Unix() || c.Expires != c.IssuedAt+7*86400 || len(c.Digests) != len(other.Digests) {
+		if c.IssuedAt != noon().Add(-12*time.Hour).Unix() || c.Expires != c.IssuedAt+7*86400 ||
+			len(c.Digests) != len(other.Digests) {
 			t.Errorf("the times or the number of digests tell the person apart: %+v", c.payload)
 		}
 		visible := string(c.signed.UnsafePayloadWithoutVerification())
-		if strings.Contains(visible, `"kid"`) || strings.Contains(visible, w.alice) || strings.Contains(visible, `"Alice`) {
+		if strings.Contains(visible, `"kid"`) || strings.Contains(visible, w.alice) ||
+			strings.Contains(visible, `"Alice`) {
 			t.Errorf("the credential shows %s", visible)
 		}
 		for _, value := range append(c.Digests, string(testkit.Must(c.Confirmation.Key.MarshalJSON()))) {
@@ -101,7 +104,11 @@ func TestBatchIsUnlinkable(t *testing.T) {
 		t.Errorf("the status indexes are not random: %d", indexes)
 	}
 	keys := holderKeys(1)
-	for name, keys := range map[string][]jose.JSONWebKey{"no keys": nil, "one key twice": append(keys, keys...), "a private key": {{Key: newKey()}}} {
+	for name, keys := range map[string][]jose.JSONWebKey{
+		"no keys":       nil,
+		"one key twice": append(keys, keys...),
+		"a private key": {{Key: newKey()}},
+	} {
 		expect(t, name, errOf(w.one.Issue(t.Context(), w.alice, keys, nil)), reason.BadCredentialRequest)
 	}
 }
@@ -147,7 +154,9 @@ func TestRestoreEndsAllCredentials(t *testing.T) {
 	db := storetest.SQLite(t)
 	w, ctx := newWorld(t, db, 0), t.Context()
 	restore := func() {
-		expect(t, "the restore", store.Transact(ctx, db, func(tx *store.Tx) error { return AfterRestore(ctx, tx, w.one.cfg.Secrets, w.now()) }), 0)
+		expect(t, "the restore", store.Transact(ctx, db, func(tx *store.Tx) error {
+			return AfterRestore(ctx, tx, w.one.cfg.Secrets, w.now())
+		}), 0)
 		expect(t, "publishing", w.two.publish(ctx), 0)
 	}
 	if restore(); testkit.Must(w.one.readAnchor()).Version != 0 {
@@ -155,7 +164,8 @@ func TestRestoreEndsAllCredentials(t *testing.T) {
 	}
 	w.issue(w.one, w.alice, 1)
 	old := w.one.jwk(testkit.Must(w.one.readKeys(ctx))[0]).KeyID
-	testkit.Must(db.ExecContext(ctx, `DELETE FROM credentials`)) // The backup has neither the credential nor its revocation.
+	// The backup has neither the credential nor its revocation.
+	testkit.Must(db.ExecContext(ctx, `DELETE FROM credentials`))
 	if restore(); testkit.Must(w.one.readAnchor()).key("op-one", old) != nil {
 		t.Error("the ledger still has the key from before the restore")
 	}

@@ -36,7 +36,12 @@ type signingKey struct {
 func keyID(operator string, point []byte) string { return operator + ":" + digest(string(point))[:22] }
 
 func (i *Issuer) jwk(k signingKey) jose.JSONWebKey {
-	return jose.JSONWebKey{Key: k.private, KeyID: keyID(i.cfg.Ledger.Operator(), k.point), Algorithm: string(jose.ES256), Use: "sig"}
+	return jose.JSONWebKey{
+		Key:       k.private,
+		KeyID:     keyID(i.cfg.Ledger.Operator(), k.point),
+		Algorithm: string(jose.ES256),
+		Use:       "sig",
+	}
 }
 
 // activeKey returns the key that signs now. The keys are in order of generation, and there is at least one.
@@ -94,7 +99,9 @@ func (i *Issuer) Expiries(context.Context) []daemon.Expiry {
 	if s == nil {
 		return nil
 	}
-	return []daemon.Expiry{{Kind: "credential_key", At: s.keys[len(s.keys)-1].activeFrom.Add(keyLifetime), Automatic: true}}
+	return []daemon.Expiry{
+		{Kind: "credential_key", At: s.keys[len(s.keys)-1].activeFrom.Add(keyLifetime), Automatic: true},
+	}
 }
 
 // ReplaceKey replaces all of the issuer's keys, if it has any, here and on the ledger. All earlier credentials become
@@ -135,7 +142,8 @@ func addKey(ctx context.Context, db store.Querier, vault *secrets.Store, generat
 	if scalar, err = vault.Encrypt(ctx, db, keyColumn, generation, scalar); err != nil {
 		return err
 	}
-	_, err = store.Collect(ctx, db, store.Single[int64], `INSERT INTO credential_keys (generation, active_from, private_key) VALUES ($1, $2, $3)
+	_, err = store.Collect(ctx, db, store.Single[int64],
+		`INSERT INTO credential_keys (generation, active_from, private_key) VALUES ($1, $2, $3)
 		ON CONFLICT DO NOTHING RETURNING generation`, generation, day.Truncate(oneDay).UnixMilli(), scalar)
 	return err
 }
@@ -146,7 +154,8 @@ func (i *Issuer) readKeys(ctx context.Context) (keys []signingKey, err error) {
 		signingKey
 		scalar []byte
 	}
-	rows, err := store.Collect(ctx, i.cfg.DB, func(r *row) []any { return []any{&r.generation, store.Millis(&r.activeFrom), &r.scalar} },
+	rows, err := store.Collect(ctx, i.cfg.DB,
+		func(r *row) []any { return []any{&r.generation, store.Millis(&r.activeFrom), &r.scalar} },
 		`SELECT generation, active_from, private_key FROM credential_keys ORDER BY generation`)
 	if err != nil {
 		return nil, err

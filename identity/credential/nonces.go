@@ -15,8 +15,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A NonceDir is a directory with an empty file for each open challenge. Using a nonce deletes its file, so a nonce works
-// once, also across restarts and when several processes share the directory.
+// A NonceDir is a directory with an empty file for each open challenge. Using a nonce deletes its file, so a nonce
+// works once, also across restarts and when several processes share the directory.
 type NonceDir string
 
 const nonceSuffix = ".nonce"

@@ -19,22 +19,24 @@ import (
 // fetchRanges returns the proofs of an operator's number ranges, by prefix.
 func fetchRanges(ctx context.Context, nodes *client.Client, operator string) (map[string]login.Evidence, error) {
 	ranges := map[string]login.Evidence{}
-	for item, err := range nodes.Contracts().QueryAll(ctx, numbers.Contract, "ranges", map[string]any{"holder": operator}) {
+	for item, err := range nodes.Contracts().QueryAll(ctx, numbers.Contract, "ranges",
+		map[string]any{"holder": operator}) {
 		var v *client.Value
 		prefix, _ := item.(string)
 		if err == nil {
 			v, err = nodes.Contracts().Get(ctx, numbers.Contract, numbers.RangePrefix+prefix)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("reading the issuer's number ranges: %v", err) // ledger.ErrNotFound has another meaning in Fetch.
+			// ledger.ErrNotFound has another meaning in Fetch.
+			return nil, fmt.Errorf("reading the issuer's number ranges: %v", err)
 		}
 		ranges[prefix] = login.Evidence{Receipt: string(v.Receipt), Status: string(v.StatusProof)}
 	}
 	return ranges, nil
 }
 
-// verifyNumber sets the claim phone_number_verified if the number was disclosed, whatever the issuer said. A ported number
-// is never verified: its statement names the person's DID, so a credential does not carry it.
+// verifyNumber sets the claim phone_number_verified if the number was disclosed, whatever the issuer said. A ported
+// number is never verified: its statement names the person's DID, so a credential does not carry it.
 func (v *Verifier) verifyNumber(issuer string, claims map[string]any, now time.Time) {
 	delete(claims, "phone_number_verified")
 	if _, shown := claims["phone_number"]; !shown {

@@ -1,7 +1,7 @@
 package credential
 
-// This file keeps the connections of wallets. A connection is one row of credential_wallets. It begins as an offer, whose
-// code the wallet exchanges for an access token and a refresh token. Each exchange replaces both.
+// This file keeps the connections of wallets. A connection is one row of credential_wallets. It begins as an offer,
+// whose code the wallet exchanges for an access token and a refresh token. Each exchange replaces both.
 
 import (
 	"cmp"
@@ -48,17 +48,25 @@ func (i *Issuer) Offer(ctx context.Context, did, loginKey string) (*Offer, error
 	code, expires := rand.Text(), i.cfg.Now().Add(offerLifetime)
 	err := store.Transact(ctx, i.cfg.DB, func(tx *store.Tx) error {
 		tx.Change(`DELETE FROM credential_wallets WHERE did = $1 AND grant_hash NOT IN
-			(SELECT grant_hash FROM credential_wallets WHERE did = $1 AND grant_type = $2 ORDER BY expires DESC LIMIT $3)`, did, grantRefresh, maxWallets-1)
-		tx.Change(`INSERT INTO credential_wallets (grant_hash, grant_type, did, login_key, expires) VALUES ($1, $2, $3, $4, $5)`,
+			(SELECT grant_hash FROM credential_wallets WHERE did = $1 AND grant_type = $2
+			ORDER BY expires DESC LIMIT $3)`, did, grantRefresh, maxWallets-1)
+		tx.Change(`INSERT INTO credential_wallets (grant_hash, grant_type, did, login_key, expires)
+			VALUES ($1, $2, $3, $4, $5)`,
 			digest(code), grantOffer, did, loginKey, expires.UnixMilli())
 		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("storing the offer: %w", err)
 	}
-	offer, err := json.Marshal(object{"credential_issuer": i.cfg.URL, "credential_configuration_ids": []string{configurationID},
-		"grants": object{grantOffer: object{"pre-authorized_code": code}}})
-	return &Offer{URL: "openid-credential-offer://?credential_offer=" + url.QueryEscape(string(offer)), Expires: expires}, err
+	offer, err := json.Marshal(object{
+		"credential_issuer":            i.cfg.URL,
+		"credential_configuration_ids": []string{configurationID},
+		"grants":                       object{grantOffer: object{"pre-authorized_code": code}},
+	})
+	return &Offer{
+		URL:     "openid-credential-offer://?credential_offer=" + url.QueryEscape(string(offer)),
+		Expires: expires,
+	}, err
 }
 
 // EndOffer ends a person's unused offer, if it was made with the login key that has this id.
@@ -93,7 +101,8 @@ func (i *Issuer) exchange(ctx context.Context, grantType, secret string) (access
 	changed, err := store.Changed(i.cfg.DB.ExecContext(ctx, `UPDATE credential_wallets
 		SET grant_hash = $1, grant_type = $2, expires = $3, access = $4, access_expires = $5, family = $9
 		WHERE grant_hash = $6 AND grant_type = $7 AND expires > $8`,
-		digest(refresh), grantRefresh, now.Add(walletLifetime).UnixMilli(), digest(access), now.Add(offerLifetime).UnixMilli(),
+		digest(refresh), grantRefresh, now.Add(walletLifetime).UnixMilli(), digest(access),
+		now.Add(offerLifetime).UnixMilli(),
 		digest(secret), grantType, now.UnixMilli(), digest(family)))
 	if err == nil && !changed {
 		_, err = i.cfg.DB.ExecContext(ctx, `DELETE FROM credential_wallets WHERE family = $1`, digest(family))
@@ -105,7 +114,8 @@ func (i *Issuer) exchange(ctx context.Context, grantType, secret string) (access
 // bearer returns the person whose wallet has an access token.
 func (i *Issuer) bearer(ctx context.Context, access string) (*person.Person, error) {
 	var did, loginKey string
-	found, err := store.Found(i.cfg.DB.QueryRowContext(ctx, `SELECT did, login_key FROM credential_wallets WHERE access = $1 AND access_expires > $2`,
+	found, err := store.Found(i.cfg.DB.QueryRowContext(ctx,
+		`SELECT did, login_key FROM credential_wallets WHERE access = $1 AND access_expires > $2`,
 		digest(access), i.cfg.Now().UnixMilli()), &did, &loginKey)
 	if err != nil {
 		return nil, err
@@ -118,18 +128,23 @@ func (i *Issuer) bearer(ctx context.Context, access string) (*person.Person, err
 
 // countIssued adds n to a person's credentials of today. The limit keeps one subscriber from filling the status list.
 func (i *Issuer) countIssued(ctx context.Context, did string, n int) error {
-	counted, err := store.Changed(i.cfg.DB.ExecContext(ctx, `INSERT INTO credential_counts (did, day, issued) VALUES ($1, $2, $3)
+	counted, err := store.Changed(i.cfg.DB.ExecContext(ctx, `INSERT INTO credential_counts (did, day, issued)
+		VALUES ($1, $2, $3)
 		ON CONFLICT (did, day) DO UPDATE SET issued = credential_counts.issued + excluded.issued
-		WHERE credential_counts.issued + excluded.issued <= $4`, did, i.cfg.Now().Truncate(oneDay).UnixMilli(), n, walletDaily))
+		WHERE credential_counts.issued + excluded.issued <= $4`,
+		did, i.cfg.Now().Truncate(oneDay).UnixMilli(), n, walletDaily))
 	if err == nil && !counted {
-		err = reason.New(reason.BadCredentialRequest, "a person's wallets get %d credentials a day; retry after 00:00 UTC", walletDaily)
+		err = reason.New(reason.BadCredentialRequest,
+			"a person's wallets get %d credentials a day; retry after 00:00 UTC", walletDaily)
 	}
 	return err
 }
 
 // Holdings returns how many wallets are connected to a person, and how many valid credentials the person has.
 func (i *Issuer) Holdings(ctx context.Context, did string) (wallets, credentials int, err error) {
-	err = i.cfg.DB.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM credential_wallets WHERE did = $1 AND expires > $2 AND grant_type = $3),
-		(SELECT count(*) FROM credentials WHERE did = $1 AND expires > $2)`, did, i.cfg.Now().UnixMilli(), grantRefresh).Scan(&wallets, &credentials)
+	err = i.cfg.DB.QueryRowContext(ctx,
+		`SELECT (SELECT count(*) FROM credential_wallets WHERE did = $1 AND expires > $2 AND grant_type = $3),
+		(SELECT count(*) FROM credentials WHERE did = $1 AND expires > $2)`,
+		did, i.cfg.Now().UnixMilli(), grantRefresh).Scan(&wallets, &credentials)
 	return wallets, credentials, store.Wrap("counting a person's credentials", err)
 }

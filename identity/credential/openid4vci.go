@@ -1,6 +1,7 @@
 package credential
 
-// This file serves OpenID for Verifiable Credential Issuance 1.0 with the pre-authorized code flow, and the issuer's keys.
+// This file serves OpenID for Verifiable Credential Issuance 1.0 with the pre-authorized code flow, and the issuer's
+// keys.
 
 import (
 	"cmp"
@@ -43,9 +44,14 @@ func walletClaims() []string {
 
 // Mount adds the routes that must be reachable at Config.URL.
 func (i *Issuer) Mount(mux *http.ServeMux) {
-	server := object{"issuer": i.cfg.URL + walletPath, "token_endpoint": i.cfg.URL + walletPath + "/token",
-		"grant_types_supported": []string{grantOffer, grantRefresh}, "response_types_supported": []string{},
-		"token_endpoint_auth_methods_supported": []string{"none"}, "pre-authorized_grant_anonymous_access_supported": true}
+	server := object{
+		"issuer":                                          i.cfg.URL + walletPath,
+		"token_endpoint":                                  i.cfg.URL + walletPath + "/token",
+		"grant_types_supported":                           []string{grantOffer, grantRefresh},
+		"response_types_supported":                        []string{},
+		"token_endpoint_auth_methods_supported":           []string{"none"},
+		"pre-authorized_grant_anonymous_access_supported": true,
+	}
 	fixed := func(o object) endpoint { return func(*http.Request) (object, error) { return o, nil } }
 	for path, e := range map[string]endpoint{
 		"/.well-known/jwt-vc-issuer":                           i.serveKeys,
@@ -69,15 +75,26 @@ func (i *Issuer) metadata() object {
 		claims = append(claims, object{"path": []string{name}})
 	}
 	algorithms := []jose.SignatureAlgorithm{jose.ES256}
-	return object{"credential_issuer": i.cfg.URL, "authorization_servers": []string{i.cfg.URL + walletPath},
-		"credential_endpoint": i.cfg.URL + walletPath + "/credential", "nonce_endpoint": i.cfg.URL + walletPath + "/nonce",
-		"batch_credential_issuance": object{"batch_size": walletBatch}, "display": []object{{"name": i.cfg.Name()}},
-		"credential_configurations_supported": object{configurationID: object{"format": credentialJWT, "vct": Type,
-			"cryptographic_binding_methods_supported": []string{"jwk"}, "credential_signing_alg_values_supported": algorithms,
-			"proof_types_supported": object{"jwt": object{"proof_signing_alg_values_supported": algorithms}},
+	return object{
+		"credential_issuer":         i.cfg.URL,
+		"authorization_servers":     []string{i.cfg.URL + walletPath},
+		"credential_endpoint":       i.cfg.URL + walletPath + "/credential",
+		"nonce_endpoint":            i.cfg.URL + walletPath + "/nonce",
+		"batch_credential_issuance": object{"batch_size": walletBatch},
+		"display":                   []object{{"name": i.cfg.Name()}},
+		"credential_configurations_supported": object{configurationID: object{
+			"format": credentialJWT,
+			"vct":    Type,
+			"cryptographic_binding_methods_supported": []string{"jwk"},
+			"credential_signing_alg_values_supported": algorithms,
+			"proof_types_supported": object{
+				"jwt": object{"proof_signing_alg_values_supported": algorithms},
+			},
 			"credential_metadata": object{"claims": claims,
 				"display": []object{{"name": i.cfg.Name() + " subscriber", "locale": "en"},
-					{"name": i.cfg.Name() + " 用户凭证", "locale": "zh"}}}}}}
+					{"name": i.cfg.Name() + " 用户凭证", "locale": "zh"}}},
+		}},
+	}
 }
 
 // An endpoint answers with JSON. Its error is an *oauthError if the client is at fault.
@@ -148,12 +165,17 @@ func (i *Issuer) serveToken(r *http.Request) (object, error) {
 		return nil, refuse("unsupported_grant_type", "the grant type must be %s or %s", grantOffer, grantRefresh)
 	}
 	access, refresh, err := i.exchange(r.Context(), grantType, r.PostFormValue(parameter))
-	return object{"access_token": access, "token_type": "Bearer", "expires_in": int(offerLifetime.Seconds()), "refresh_token": refresh},
+	return object{
+			"access_token":  access,
+			"token_type":    "Bearer",
+			"expires_in":    int(offerLifetime.Seconds()),
+			"refresh_token": refresh,
+		},
 		blame(err, "invalid_grant", reason.BadGrant)
 }
 
-// nonces returns the nonces of this period and the previous one. Anyone can ask for one, so none is stored. A nonce only
-// shows that a proof is recent.
+// nonces returns the nonces of this period and the previous one. Anyone can ask for one, so none is stored. A nonce
+// only shows that a proof is recent.
 func (i *Issuer) nonces(ctx context.Context) (valid [2]string, err error) {
 	key, err := i.cfg.Secrets.Key(ctx, "credential-nonce")
 	for age := range valid {
@@ -175,7 +197,8 @@ func (i *Issuer) serveCredentials(r *http.Request) (object, error) {
 	_, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	p, err := i.bearer(ctx, token)
 	if err != nil {
-		return nil, blame(err, "invalid_token", reason.BadGrant, reason.UnknownPerson, reason.PersonSuspended, reason.UnknownPersonKey)
+		return nil, blame(err, "invalid_token", reason.BadGrant, reason.UnknownPerson, reason.PersonSuspended,
+			reason.UnknownPersonKey)
 	}
 	nonces, err := i.nonces(ctx)
 	if err != nil {
@@ -218,17 +241,20 @@ func provenKeys(body io.Reader, issuer string, nonces [2]string) (keys []jose.JS
 		Proof         struct{ JWT string } // as in draft 15, which many wallets still follow
 	}
 	if json.NewDecoder(body).Decode(&request) != nil {
-		return nil, refuse("invalid_credential_request", "the body is not the expected JSON of at most %d bytes", maxRequest)
+		return nil, refuse("invalid_credential_request", "the body is not the expected JSON of at most %d bytes",
+			maxRequest)
 	}
 	if request.Configuration != configurationID {
-		return nil, refuse("unknown_credential_configuration", "the only credential_configuration_id is %s", configurationID)
+		return nil, refuse("unknown_credential_configuration", "the only credential_configuration_id is %s",
+			configurationID)
 	}
 	proofs := request.Proofs.JWT
 	if len(proofs) == 0 {
 		proofs = []string{request.Proof.JWT}
 	}
 	if len(proofs) > walletBatch {
-		return nil, refuse("invalid_credential_request", "a request has at most %d proofs, not %d", walletBatch, len(proofs))
+		return nil, refuse("invalid_credential_request", "a request has at most %d proofs, not %d",
+			walletBatch, len(proofs))
 	}
 	for n, proof := range proofs {
 		var claims struct {
@@ -241,7 +267,8 @@ func provenKeys(body io.Reader, issuer string, nonces [2]string) (keys []jose.JS
 		}
 		key := cmp.Or(signed.Signatures[0].Protected.JSONWebKey, new(jose.JSONWebKey))
 		if _, err := signed.Verify(key); err != nil || !claims.Audience.Contains(issuer) {
-			return nil, refuse("invalid_proof", "proof %d must be signed by the jwk in its header, and its aud must be %s", n+1, issuer)
+			return nil, refuse("invalid_proof",
+				"proof %d must be signed by the jwk in its header, and its aud must be %s", n+1, issuer)
 		}
 		if !slices.Contains(nonces[:], claims.Nonce) {
 			return nil, refuse("invalid_nonce", "the nonce of proof %d is unknown or has expired; fetch a new one", n+1)

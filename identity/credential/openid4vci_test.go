@@ -55,11 +55,15 @@ func proof(signer *ecdsa.PrivateKey, header any, typ jose.ContentType, audience 
 		options.WithHeader("jwk", jose.JSONWebKey{Key: header})
 	}
 	s := testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: signer}, options))
-	return testkit.Must(testkit.Must(s.Sign(testkit.Must(json.Marshal(object{"aud": audience, "nonce": nonce})))).CompactSerialize())
+	return testkit.Must(testkit.Must(s.Sign(testkit.Must(json.Marshal(object{"aud": audience, "nonce": nonce})))).
+		CompactSerialize())
 }
 
 func request(proofs ...string) string {
-	return string(testkit.Must(json.Marshal(object{"credential_configuration_id": configurationID, "proofs": object{"jwt": proofs}})))
+	return string(testkit.Must(json.Marshal(object{
+		"credential_configuration_id": configurationID,
+		"proofs":                      object{"jwt": proofs},
+	})))
 }
 
 // fetch asks for n credentials.
@@ -121,7 +125,8 @@ func testWallets(t *testing.T, db *sql.DB) {
 		tokens = w.token(w.offer(w.alice, ""))
 	}
 	w.answers("a displaced wallet", w.renew(renewed), "invalid_grant")
-	if wallets, credentials, err := w.one.Holdings(ctx, w.alice); wallets != maxWallets || credentials != walletDaily+1 {
+	wallets, credentials, err := w.one.Holdings(ctx, w.alice)
+	if wallets != maxWallets || credentials != walletDaily+1 {
 		t.Errorf("Alice has %d wallets and %d credentials: %v", wallets, credentials, err)
 	}
 	testkit.Must(w.one.Revoke(ctx, w.alice))
@@ -152,13 +157,15 @@ func TestProofs(t *testing.T) {
 		want       any
 	}{
 		{"a proof", request(good), nil},
-		{"the form of draft 15", `{"credential_configuration_id":"subscriber","proof":{"proof_type":"jwt","jwt":"` + good + `"}}`, nil},
+		{"the form of draft 15",
+			`{"credential_configuration_id":"subscriber","proof":{"proof_type":"jwt","jwt":"` + good + `"}}`, nil},
 		{"no proof", request(), "invalid_proof"},
 		{"one key twice", request(good, good), "invalid_proof"},
 		{"another's key", request(proof(newKey(), key.Public(), proofJWT, issuerURL, nonce)), "invalid_proof"},
 		{"no key", request(proof(key, nil, proofJWT, issuerURL, nonce)), "invalid_proof"},
 		{"another type", request(proof(key, key.Public(), keyBindingJWT, issuerURL, nonce)), "invalid_proof"},
-		{"another issuer", request(proof(key, key.Public(), proofJWT, "https://op-two.example", nonce)), "invalid_proof"},
+		{"another issuer", request(proof(key, key.Public(), proofJWT, "https://op-two.example", nonce)),
+			"invalid_proof"},
 		{"an old nonce", request(proof(key, key.Public(), proofJWT, issuerURL, old)), "invalid_nonce"},
 		{"no nonce", request(proof(key, key.Public(), proofJWT, issuerURL, nil)), "invalid_nonce"},
 		{"another credential", `{"credential_configuration_id":"passport"}`, "unknown_credential_configuration"},
@@ -171,14 +178,15 @@ func FuzzCredentialRequest(f *testing.F) {
 	key := newKey()
 	f.Add([]byte(request(proof(key, key.Public(), proofJWT, issuerURL, "a"))))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		if keys, err := provenKeys(bytes.NewReader(body), issuerURL, [2]string{"a", "b"}); err == nil && !keys[0].IsPublic() {
+		keys, err := provenKeys(bytes.NewReader(body), issuerURL, [2]string{"a", "b"})
+		if err == nil && !keys[0].IsPublic() {
 			t.Errorf("accepted the key %v", keys[0])
 		}
 	})
 }
 
-// TestKeyRotation issues a credential every few days. Its key must have been on the ledger for days before, and must stay
-// there and in the issuer's metadata until the credential expires.
+// TestKeyRotation issues a credential every few days. Its key must have been on the ledger for days before, and must
+// stay there and in the issuer's metadata until the credential expires.
 func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	for validity, maxKeys := range map[int]int{7: 2, 366: 15} {

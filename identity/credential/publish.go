@@ -37,8 +37,8 @@ type snapshot struct {
 	anchor     anchor // without a version
 }
 
-// Run publishes revocations, rotates the key and deletes what has expired, until ctx ends. It polls the database, because
-// suspensions, erasures and other instances revoke credentials there.
+// Run publishes revocations, rotates the key and deletes what has expired, until ctx ends. It polls the database,
+// because suspensions, erasures and other instances revoke credentials there.
 func (i *Issuer) Run(ctx context.Context) {
 	var maintained time.Time
 	daemon.Every(ctx, i.cfg.Logger, "publish the status list", pollInterval, func(ctx context.Context) (err error) {
@@ -53,7 +53,9 @@ func (i *Issuer) Run(ctx context.Context) {
 
 func (i *Issuer) maintain(ctx context.Context, now time.Time) error {
 	// The extra day keeps a revocation in the list for verifiers whose clocks are behind.
-	for _, rows := range []string{"credentials WHERE expires", "credential_wallets WHERE expires", "credential_counts WHERE day"} {
+	for _, rows := range []string{
+		"credentials WHERE expires", "credential_wallets WHERE expires", "credential_counts WHERE day",
+	} {
 		if _, err := i.cfg.DB.ExecContext(ctx, `DELETE FROM `+rows+` < $1`, now.Add(-oneDay).UnixMilli()); err != nil {
 			return err
 		}
@@ -70,8 +72,8 @@ func (i *Issuer) Quotas(ctx context.Context) []daemon.Quota {
 	return []daemon.Quota{q}
 }
 
-// publish makes the ledger name the issuer's keys and the database's status list. It sends no request if the ledger does
-// already, or if the issuer has no key.
+// publish makes the ledger name the issuer's keys and the database's status list. It sends no request if the ledger
+// does already, or if the issuer has no key.
 func (i *Issuer) publish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
@@ -94,8 +96,13 @@ func (i *Issuer) publish(ctx context.Context) error {
 		case old.sameAs(s.anchor):
 			return nil
 		}
-		err = registry.One(i.cfg.Ledger.Call(ctx, registry.Call{Contract: Contract, Command: "publish", Work: publishWork, Arguments: map[string]any{
-			"version": old.Version + 1, "keys": s.anchor.Keys, "url": s.anchor.URL, "digest": s.anchor.Digest}}))
+		err = registry.One(i.cfg.Ledger.Call(ctx, registry.Call{
+			Contract: Contract,
+			Command:  "publish",
+			Work:     publishWork,
+			Arguments: map[string]any{
+				"version": old.Version + 1, "keys": s.anchor.Keys, "url": s.anchor.URL, "digest": s.anchor.Digest},
+		}))
 		if !registry.Refused(err, refusedChanged) {
 			return err
 		}
@@ -126,7 +133,8 @@ func (i *Issuer) refresh(ctx context.Context) (*snapshot, error) {
 		points = append(points, k.point...)
 	}
 	var revoked tally
-	err = i.cfg.DB.QueryRowContext(ctx, `SELECT count(*), CAST(coalesce(sum(status_index), 0) AS BIGINT) FROM credentials
+	err = i.cfg.DB.QueryRowContext(ctx, `SELECT count(*), CAST(coalesce(sum(status_index), 0) AS BIGINT)
+		FROM credentials
 		WHERE did IS NULL`).Scan(&revoked.count, &revoked.sum)
 	if err != nil {
 		return nil, err
@@ -147,7 +155,8 @@ func (i *Issuer) refresh(ctx context.Context) (*snapshot, error) {
 func (i *Issuer) readList(ctx context.Context) (list statusList, revoked tally, err error) {
 	// Entries beyond the configured size are left from a time when it was larger.
 	var last int64
-	if err := i.cfg.DB.QueryRowContext(ctx, `SELECT coalesce(max(status_index), 0) FROM credentials`).Scan(&last); err != nil {
+	if err := i.cfg.DB.QueryRowContext(ctx,
+		`SELECT coalesce(max(status_index), 0) FROM credentials`).Scan(&last); err != nil {
 		return nil, revoked, err
 	}
 	last = max(last, i.cfg.ListSize-1)
@@ -184,10 +193,11 @@ func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, token) // The client may be gone.
 }
 
-// signToken returns a token for each waiting request, which names the generation of a key. The default is the active key.
-// Anyone can ask, so requests share the work.
+// signToken returns a token for each waiting request, which names the generation of a key. The default is the active
+// key. Anyone can ask, so requests share the work.
 func (i *Issuer) signToken(ctx context.Context, requests []string) (tokens []string, err error) {
-	// Run logs a failure. Clients that rely on the token's signature need the list also while the ledger is unreachable.
+	// Run logs a failure. Clients that rely on the token's signature need the list also while the ledger is
+	// unreachable.
 	err = i.publish(ctx)
 	s := i.current.Load()
 	switch {
@@ -199,11 +209,16 @@ func (i *Issuer) signToken(ctx context.Context, requests []string) (tokens []str
 	now, signed := i.cfg.Now(), map[int64]string{}
 	for _, generation := range requests {
 		key := activeKey(s.keys, now)
-		if n := slices.IndexFunc(s.keys, func(k signingKey) bool { return fmt.Sprint(k.generation) == generation }); n >= 0 {
+		n := slices.IndexFunc(s.keys, func(k signingKey) bool { return fmt.Sprint(k.generation) == generation })
+		if n >= 0 {
 			key = s.keys[n]
 		}
 		if signed[key.generation] == "" {
-			claims := statusToken{Subject: i.statusURL(key), IssuedAt: now.Unix(), Expires: now.Add(tokenLifetime).Unix()}
+			claims := statusToken{
+				Subject:  i.statusURL(key),
+				IssuedAt: now.Unix(),
+				Expires:  now.Add(tokenLifetime).Unix(),
+			}
 			claims.StatusList.Bits, claims.StatusList.List = 1, s.compressed
 			if signed[key.generation], err = signJWT(i.jwk(key), statusListJWT, claims); err != nil {
 				return nil, err

@@ -98,7 +98,8 @@ func signJWT(key any, typ jose.ContentType, claims any) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: key}, new(jose.SignerOptions).WithType(typ))
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: key},
+		new(jose.SignerOptions).WithType(typ))
 	if err != nil {
 		return "", err
 	}
@@ -177,7 +178,8 @@ func parseSDJWT(text string) (*sdJWT, error) {
 	case s.Type != Type:
 		return nil, reason.New(reason.BadPresentation, "the credential's type is %.80q, not %s", s.Type, Type)
 	case s.Algorithm != "" && s.Algorithm != hashAlgorithm:
-		return nil, reason.New(reason.BadPresentation, "the hash algorithm is %.20q, not %s", s.Algorithm, hashAlgorithm)
+		return nil, reason.New(reason.BadPresentation, "the hash algorithm is %.20q, not %s",
+			s.Algorithm, hashAlgorithm)
 	case s.Confirmation.Key == nil || !s.Confirmation.Key.IsPublic() || s.Status.List == nil:
 		return nil, reason.New(reason.BadPresentation, "the credential must name a holder's key and a status list")
 	}

@@ -82,8 +82,10 @@ func TestRefusals(t *testing.T) {
 		want   reason.Code
 	}{
 		{"unchanged", func(*draft) {}, reason.Accepted},
-		{"altered disclosure", func(d *draft) { d.disclosures[0] = encode([]byte(`["salt","age_over_18",true]`)) }, reason.BadDisclosure},
-		{"repeated disclosure", func(d *draft) { d.disclosures = append(d.disclosures, d.disclosures[0]) }, reason.BadDisclosure},
+		{"altered disclosure", func(d *draft) { d.disclosures[0] = encode([]byte(`["salt","age_over_18",true]`)) },
+			reason.BadDisclosure},
+		{"repeated disclosure", func(d *draft) { d.disclosures = append(d.disclosures, d.disclosures[0]) },
+			reason.BadDisclosure},
 		{"repeated digest", func(d *draft) { d.Digests = append(d.Digests, d.Digests[0]) }, reason.BadDisclosure},
 		{"second value of a claim", func(d *draft) { d.add(`["other","age_over_18",true]`) }, reason.BadDisclosure},
 		{"disclosed expiry", func(d *draft) { d.add(`["salt","exp",9999999999]`) }, reason.BadDisclosure},
@@ -110,7 +112,8 @@ func TestRefusals(t *testing.T) {
 	}
 	d := newDraft()
 	text := d.sign()
-	expect(t, "no key binding", errOf(verifyText(text[:strings.LastIndex(text, "~")+1], &d.issuer.PublicKey)), reason.BadKeyBinding)
+	expect(t, "no key binding", errOf(verifyText(text[:strings.LastIndex(text, "~")+1], &d.issuer.PublicKey)),
+		reason.BadKeyBinding)
 }
 
 func FuzzPresentation(f *testing.F) {
@@ -122,7 +125,8 @@ func FuzzPresentation(f *testing.F) {
 		}
 		signed := newDraft()
 		signed.add(disclosure)
-		if claims, err := verifyText(signed.sign(), &signed.issuer.PublicKey); err == nil && claims["age_over_18"] != false {
+		claims, err := verifyText(signed.sign(), &signed.issuer.PublicKey)
+		if err == nil && claims["age_over_18"] != false {
 			t.Errorf("a disclosure replaced a claim: %v", claims)
 		}
 	})
@@ -150,12 +154,16 @@ func TestSelectClaims(t *testing.T) {
 		want  claims // nil for a refusal
 	}{
 		{claims{"birthdate": "2012-05-01", "exp": 1}, nil, claims{"birthdate": "2012-05-01", "age_over_18": true}},
-		{claims{"birthdate": "2012-05-02"}, []string{"age_over_18", "age_over_16"}, claims{"age_over_18": false, "age_over_16": true}},
-		{claims{"age_over_18": true}, []string{"age_over_18", "phone_number"}, claims{"age_over_18": true, "phone_number": "+8613800000001"}},
+		{claims{"birthdate": "2012-05-02"}, []string{"age_over_18", "age_over_16"},
+			claims{"age_over_18": false, "age_over_16": true}},
+		{claims{"age_over_18": true}, []string{"age_over_18", "phone_number"}, claims{
+			"age_over_18": true, "phone_number": "+8613800000001",
+		}},
 		{claims{"birthdate": "0000-05-01"}, []string{"age_over_18"}, nil},
 		{claims{"status": "gold"}, []string{"status"}, nil},
 	} {
-		got, err := selectClaims(&person.Record{Phone: "+8613800000001", Claims: c.have}, c.names, noon().Truncate(oneDay))
+		got, err := selectClaims(&person.Record{Phone: "+8613800000001", Claims: c.have}, c.names,
+			noon().Truncate(oneDay))
 		if !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%v of %v: got %v, %v", c.names, c.have, got, err)
 		}

@@ -123,8 +123,8 @@ type IssuerProof struct {
 	Ranges     map[string]login.Evidence `json:"ranges,omitempty"` // of the operator's number ranges, by prefix
 }
 
-// Fetch downloads an operator's status list from its service, and the proof of the list's hash from the nodes. The error
-// wraps ledger.ErrNotFound if the operator has never issued a credential.
+// Fetch downloads an operator's status list from its service, and the proof of the list's hash from the nodes. The
+// error wraps ledger.ErrNotFound if the operator has never issued a credential.
 func Fetch(ctx context.Context, nodes *client.Client, policy outbound.Policy, operator string) (*IssuerProof, error) {
 	// A token has the list in base64 twice.
 	web := outbound.New(outbound.Config{Policy: policy, Timeout: time.Minute, MaxBody: MaxListSize / 4})
@@ -171,7 +171,8 @@ func fetchAnchor(ctx context.Context, nodes *client.Client, operator string) (lo
 	return login.Evidence{Receipt: string(v.Receipt), Status: string(v.StatusProof)}, a, err
 }
 
-// downloadList returns the compressed list in a token. It ignores the token's signature, because the ledger has the hash.
+// downloadList returns the compressed list in a token. It ignores the token's signature, because the ledger has the
+// hash.
 func downloadList(ctx context.Context, web *http.Client, url string) (string, error) {
 	body, err := outbound.Get(ctx, web, url, MaxListSize/4)
 	if err != nil {

@@ -31,7 +31,8 @@ type Verifier struct {
 	Trust *verify.Trust
 	// Issuers has a proof from [Fetch] for each accepted operator, by its short name.
 	Issuers map[string]*IssuerProof
-	// MaxAge limits the age of those proofs, and thus how long a revoked credential passes. The default is DefaultMaxAge.
+	// MaxAge limits the age of those proofs, and thus how long a revoked credential passes. The default is
+	// DefaultMaxAge.
 	MaxAge   time.Duration
 	Audience string // the verifier's name, which the holder signs
 	Nonces   Nonces
@@ -79,7 +80,12 @@ func (v *Verifier) Verify(presentation string, now time.Time) (*Result, error) {
 	if err := v.Nonces.Use(nonce, now); err != nil {
 		return nil, err
 	}
-	return &Result{Issuer: issuer.name, Claims: claims, Expires: time.Unix(s.Expires, 0).UTC(), StatusAsOf: issuer.asOf}, nil
+	return &Result{
+		Issuer:     issuer.name,
+		Claims:     claims,
+		Expires:    time.Unix(s.Expires, 0).UTC(),
+		StatusAsOf: issuer.asOf,
+	}, nil
 }
 
 // FormatClaim returns a string as it is, and any other value of a claim as JSON.
@@ -109,7 +115,8 @@ func (v *Verifier) issuer(kid string, now time.Time) (*provenIssuer, error) {
 	if proof == nil {
 		return nil, reason.New(reason.UnknownIssuer, "%.120q", name)
 	}
-	written, status, err := verify.Value(v.Trust, []byte(proof.Evidence.Receipt), []byte(proof.Evidence.Status), Contract, name,
+	written, status, err := verify.Value(v.Trust, []byte(proof.Evidence.Receipt), []byte(proof.Evidence.Status),
+		Contract, name,
 		now, cmp.Or(v.MaxAge, DefaultMaxAge))
 	if err != nil {
 		return nil, fmt.Errorf("checking the proof of the issuer %s: %w", name, err)
@@ -125,7 +132,9 @@ func (v *Verifier) issuer(kid string, now time.Time) (*provenIssuer, error) {
 
 // verify checks a presentation's signatures, disclosures and times (RFC 9901, section 7.3). It returns the claims and
 // the nonce that the holder signed.
-func (s *sdJWT) verify(issuer *ecdsa.PublicKey, audience string, now time.Time) (claims map[string]any, nonce string, err error) {
+func (s *sdJWT) verify(
+	issuer *ecdsa.PublicKey, audience string, now time.Time,
+) (claims map[string]any, nonce string, err error) {
 	if _, err := s.signed.Verify(issuer); err != nil {
 		return nil, "", reason.New(reason.BadPresentation, "the issuer's signature is wrong")
 	}
@@ -147,9 +156,11 @@ func (s *sdJWT) verify(issuer *ecdsa.PublicKey, audience string, now time.Time) 
 	case binding.Hash != digest(s.bound):
 		return nil, "", reason.New(reason.BadKeyBinding, "the holder signed other disclosures")
 	case binding.Audience != audience:
-		return nil, "", reason.New(reason.BadKeyBinding, "the presentation is for %.80q, not %q", binding.Audience, audience)
+		return nil, "", reason.New(reason.BadKeyBinding, "the presentation is for %.80q, not %q",
+			binding.Audience, audience)
 	case now.Sub(time.Unix(binding.IssuedAt, 0)).Abs() > answerWindow:
-		return nil, "", reason.New(reason.BadKeyBinding, "the holder signed at %s", time.Unix(binding.IssuedAt, 0).UTC().Format(time.RFC3339))
+		return nil, "", reason.New(reason.BadKeyBinding, "the holder signed at %s",
+			time.Unix(binding.IssuedAt, 0).UTC().Format(time.RFC3339))
 	}
 	return claims, binding.Nonce, nil
 }

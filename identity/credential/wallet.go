@@ -74,10 +74,13 @@ type Challenge struct {
 }
 
 // Present answers a challenge with the newest credential that has all the named claims, and discloses only those. It
-// deletes that credential, so that no two presentations can be linked. If there is none, it returns reason.NoCredential.
+// deletes that credential, so that no two presentations can be linked. If there is none, it returns
+// reason.NoCredential.
 //
 // It passes the presentation to prepare first, and keeps the credential if prepare fails.
-func (w Wallet) Present(c Challenge, claims []string, now time.Time, prepare func(presentation string) error) (string, error) {
+func (w Wallet) Present(
+	c Challenge, claims []string, now time.Time, prepare func(presentation string) error,
+) (string, error) {
 	files, err := os.ReadDir(string(w))
 	if err != nil {
 		return "", err
@@ -120,8 +123,8 @@ func presentFile(path string, c Challenge, claims []string, now time.Time) (stri
 	return Present(h.Credential, key, c, claims, now)
 }
 
-// Present returns a presentation that discloses the named top-level claims of a credential, signed with the holder's key.
-// It returns reason.NoCredential if the credential has expired or lacks one of the claims.
+// Present returns a presentation that discloses the named top-level claims of a credential, signed with the holder's
+// key. It returns reason.NoCredential if the credential has expired or lacks one of the claims.
 func Present(credential string, key *ecdsa.PrivateKey, c Challenge, claims []string, now time.Time) (string, error) {
 	s, err := parseSDJWT(credential)
 	if err != nil {
@@ -140,7 +143,12 @@ func Present(credential string, key *ecdsa.PrivateKey, c Challenge, claims []str
 		}
 		text += s.disclosures[i].encoded + separator
 	}
-	binding, err := signJWT(key, keyBindingJWT, keyBinding{IssuedAt: now.Unix(), Audience: c.Audience, Nonce: c.Nonce, Hash: digest(text)})
+	binding, err := signJWT(key, keyBindingJWT, keyBinding{
+		IssuedAt: now.Unix(),
+		Audience: c.Audience,
+		Nonce:    c.Nonce,
+		Hash:     digest(text),
+	})
 	return text + binding, err
 }
 
@@ -148,7 +156,8 @@ func Present(credential string, key *ecdsa.PrivateKey, c Challenge, claims []str
 func QRCode(presentation string) ([]byte, error) {
 	const capacity, pixelsPerModule = 2953, 5 // the bytes in the largest code, at the lowest level of error correction
 	if len(presentation) > capacity {
-		return nil, fmt.Errorf("the presentation has %d bytes and a QR code holds %d; disclose fewer claims", len(presentation), capacity)
+		return nil, fmt.Errorf("the presentation has %d bytes and a QR code holds %d; disclose fewer claims",
+			len(presentation), capacity)
 	}
 	return qrcode.Encode(presentation, qrcode.Low, -pixelsPerModule)
 }

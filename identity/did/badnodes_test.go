@@ -30,7 +30,8 @@ func TestClientSkipsBadNodes(t *testing.T) {
 		t.Errorf("got %+v, %v", result, err)
 	}
 	c.Nodes = c.Nodes[:2]
-	if _, err := c.Resolve(t.Context(), did.URL{DID: id}); err == nil || !strings.Contains(err.Error(), "did-not-proved") {
+	_, err := c.Resolve(t.Context(), did.URL{DID: id})
+	if err == nil || !strings.Contains(err.Error(), "did-not-proved") {
 		t.Errorf("without an honest node: %v", err)
 	}
 }

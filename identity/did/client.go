@@ -37,7 +37,9 @@ func (c *Client) Resolve(ctx context.Context, u URL) (*Result, error) {
 	nodes, order := c.Nodes, failover.New(len(c.Nodes), 0)
 	var newest *Result
 	failure := client.ErrNoNode
-	for a := range failover.Ask(ctx, order, 0, func(ctx context.Context, node int) ([]byte, error) { return c.fetch(ctx, nodes[node], u) }) {
+	for a := range failover.Ask(ctx, order, 0, func(ctx context.Context, node int) ([]byte, error) {
+		return c.fetch(ctx, nodes[node], u)
+	}) {
 		var result *Result
 		if a.Err == nil {
 			result, a.Err = Verify(c.Trust, u, a.Value, c.Now(), cmp.Or(c.MaxAge, DefaultMaxAge))

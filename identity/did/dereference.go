@@ -63,9 +63,11 @@ var traversal = regexp.MustCompile(`\.\.|//|[\\%\x00-\x1f]`)
 // parseReference parses a relative reference that stays below any endpoint, and adds a fragment to it.
 func parseReference(relativeRef, fragment string) (*url.URL, error) {
 	ref, err := url.Parse(relativeRef + "#" + fragment)
-	if err != nil || ref.Scheme != "" || strings.HasPrefix(relativeRef, "//") || strings.ContainsAny(relativeRef, "# ") ||
+	if err != nil || ref.Scheme != "" || strings.HasPrefix(relativeRef, "//") ||
+		strings.ContainsAny(relativeRef, "# ") ||
 		traversal.MatchString(ref.Path) {
-		return nil, reason.New(reason.InvalidDIDURL, "%.100q is not a path or a query below the service's endpoint", relativeRef)
+		return nil, reason.New(reason.InvalidDIDURL, "%.100q is not a path or a query below the service's endpoint",
+			relativeRef)
 	}
 	return ref, nil
 }

@@ -35,10 +35,11 @@ func endpointsOf(query string) (string, error) {
 
 func TestDereferenceServices(t *testing.T) {
 	for query, want := range map[string]string{
-		"service=files":                                    "https://op.example/files/v1",
-		"service=%23files":                                 "https://op.example/files/v1",
-		"service=" + operatorDID + "%23home":               "https://op.example",
-		"serviceType=Files":                                "https://op.example/files/v1 https://op.example/shared/?tenant=a",
+		"service=files":                      "https://op.example/files/v1",
+		"service=%23files":                   "https://op.example/files/v1",
+		"service=" + operatorDID + "%23home": "https://op.example",
+		"serviceType=Files": "https://op.example/files/v1 " +
+			"https://op.example/shared/?tenant=a",
 		"service=files#a%20b":                              "https://op.example/files/v1#a%20b",
 		"service=files&relativeRef=a/b/":                   "https://op.example/files/v1/a/b/",
 		"service=files&relativeRef=%2Fa%2520b%3Fv%3D2#top": "https://op.example/files/v1/a%20b?v=2#top",
@@ -61,8 +62,11 @@ func TestDereferenceServices(t *testing.T) {
 }
 
 func TestRelativeRefCannotLeaveTheEndpoint(t *testing.T) {
-	for _, ref := range []string{"https://evil.example", "//evil.example", "///evil.example", `/\evil.example`, "/%2fevil.example",
-		"javascript:alert(1)", "..", "a/../../b", "%2e%2E/b", "%252e%252e/b", "..;/b", "a%5cb", ".%09./b", "a\r\nSet-Cookie:x", "a#b", "%"} {
+	for _, ref := range []string{
+		"https://evil.example", "//evil.example", "///evil.example", `/\evil.example`, "/%2fevil.example",
+		"javascript:alert(1)", "..", "a/../../b", "%2e%2E/b", "%252e%252e/b", "..;/b", "a%5cb", ".%09./b",
+		"a\r\nSet-Cookie:x", "a#b", "%",
+	} {
 		got, err := endpointsOf("service=files&relativeRef=" + url.QueryEscape(ref))
 		if code, _ := reason.CodeOf(err); code != reason.InvalidDIDURL {
 			t.Errorf("%q: got %q, %v", ref, got, err)
@@ -78,7 +82,8 @@ func FuzzRelativeRef(f *testing.F) {
 			return
 		}
 		u, err := url.Parse(got)
-		if err != nil || u.Scheme != "https" || u.Host != "op.example" || !strings.HasPrefix(path.Clean(u.Path)+"/", "/files/v1/") {
+		if err != nil || u.Scheme != "https" || u.Host != "op.example" ||
+			!strings.HasPrefix(path.Clean(u.Path)+"/", "/files/v1/") {
 			t.Errorf("%q leads to %q: %v", ref, got, err)
 		}
 	})

@@ -25,7 +25,9 @@ func deriveDevice(namedBy uint8) func(*resolution) (*state, error) {
 			return nil, err
 		}
 		d := &device{id: ledger.Device(vendor, namedBy, strings.Join(r.Parts[1:], "/"))}
-		entries, err := r.entries("device", func(x *index) ([]uint64, error) { return x.deviceVersion(d.id, r.includes) })
+		entries, err := r.entries("device", func(x *index) ([]uint64, error) {
+			return x.deviceVersion(d.id, r.includes)
+		})
 		if err != nil {
 			return nil, err
 		}

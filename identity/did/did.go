@@ -1,4 +1,5 @@
-// Package did resolves the decentralised identifiers of the did:quorate method. docs/reference/did-method.md specifies it.
+// Package did resolves the decentralised identifiers of the did:quorate method. docs/reference/did-method.md specifies
+// it.
 //
 // A DID document is not stored. It is derived from log entries, whose receipts and status proofs travel in its
 // metadata. [NewHandler] serves the HTTP binding of W3C DID Resolution on a node. [Verify] checks the proofs in an
@@ -89,11 +90,13 @@ func Parse(s string) (DID, error) {
 		}
 	}
 	if len(parts) < 2 || kindOf(parts[1]) == nil {
-		return DID{}, reason.New(reason.InvalidDID, "want a kind of subject, such as org or device, after the consortium")
+		return DID{}, reason.New(reason.InvalidDID,
+			"want a kind of subject, such as org or device, after the consortium")
 	}
 	d := DID{Consortium: parts[0], Kind: parts[1], Parts: parts[2:]}
 	if want := kindOf(d.Kind).parts; len(d.Parts) != len(want) {
-		return DID{}, reason.New(reason.InvalidDID, "want %s<consortium>:%s:<%s>", methodPrefix, d.Kind, strings.Join(want, ">:<"))
+		return DID{}, reason.New(reason.InvalidDID, "want %s<consortium>:%s:<%s>",
+			methodPrefix, d.Kind, strings.Join(want, ">:<"))
 	}
 	if d.Kind == "foreign" && !ledger.ValidForeignName(d.Parts[1]) {
 		return DID{}, reason.New(reason.InvalidDID, "%.100q is not the name of a foreign CA", d.Parts[1])
@@ -128,7 +131,8 @@ func ParseURL(s string) (URL, error) {
 		return URL{}, err
 	}
 	if hasPath {
-		return URL{}, reason.New(reason.DIDNotFound, "did:quorate has no resources at paths; write a / in a serial as %%2F")
+		return URL{}, reason.New(reason.DIDNotFound,
+			"did:quorate has no resources at paths; write a / in a serial as %%2F")
 	}
 	options, err := url.ParseQuery(query)
 	if err != nil {
@@ -158,7 +162,8 @@ func (u *URL) SetOptions(options url.Values) error {
 		case "versionTime":
 			u.VersionTime, err = time.Parse(time.RFC3339, value)
 			if err != nil || formatTime(u.VersionTime) != value || u.VersionTime.Unix() < 0 {
-				return reason.New(reason.InvalidDIDOptions, "versionTime %.40q is not a time such as 2026-01-31T12:00:00Z", value)
+				return reason.New(reason.InvalidDIDOptions,
+					"versionTime %.40q is not a time such as 2026-01-31T12:00:00Z", value)
 			}
 		case "service":
 			u.Service = value

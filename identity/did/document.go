@@ -90,7 +90,8 @@ type Metadata struct {
 	Proof         []Proof   `json:"proof,omitempty"`
 }
 
-// A Proof proves one log entry that a document is derived from. docs/reference/formats/README.md defines receipts and status proofs.
+// A Proof proves one log entry that a document is derived from. docs/reference/formats/README.md defines receipts and
+// status proofs.
 type Proof struct {
 	Type        string `json:"type"` // always "QuorateLogEntry"
 	Role        string `json:"role"` // what the derivation uses the entry for

@@ -174,14 +174,19 @@ func render(result *Result, u URL, mediaType string) (a *answer, err error) {
 	switch {
 	case mediaType == MediaURIList && content != nil:
 		if !u.selectsServices() {
-			return nil, reason.New(reason.DIDMediaTypeNotSupported, "%s needs the parameter service or serviceType", mediaType)
+			return nil, reason.New(reason.DIDMediaTypeNotSupported, "%s needs the parameter service or serviceType",
+				mediaType)
 		}
 		a.status, a.location = http.StatusSeeOther, doc.Service[0].Endpoint
 		return a, nil
 	case mediaType == MediaDereferencing, mediaType == MediaResolution && u.Fragment != "":
 		a.mediaType, content = MediaDereferencing, dereferenced{content, result.Resolution, result.Metadata}
 	case mediaType == MediaResolution, content == nil:
-		a.mediaType, content = MediaResolution, Result{Document: doc, Resolution: result.Resolution, Metadata: result.Metadata}
+		a.mediaType, content = MediaResolution, Result{
+			Document:   doc,
+			Resolution: result.Resolution,
+			Metadata:   result.Metadata,
+		}
 	}
 	a.body, err = json.Marshal(content)
 	return a, err
@@ -219,7 +224,14 @@ func (h *handler) failure(ctx context.Context, req request, err error) *answer {
 		h.Logger.Error("resolving a DID failed", "err", err)
 	}
 	r := reason.Of(e.Code)
-	p := &Problem{Type: "https://www.w3.org/ns/did#" + name, Title: r.Sentence, Status: status, Detail: e.Detail, Code: e.Code, Reason: r.Slug}
+	p := &Problem{
+		Type:   "https://www.w3.org/ns/did#" + name,
+		Title:  r.Sentence,
+		Status: status,
+		Detail: e.Detail,
+		Code:   e.Code,
+		Reason: r.Slug,
+	}
 	a, _ := render(&Result{Resolution: ResolutionMetadata{Error: p}}, URL{}, req.mediaType) // A Problem always encodes.
 	return a
 }

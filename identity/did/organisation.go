@@ -79,13 +79,15 @@ func (r *resolution) registration(name string) (ledger.OrgID, *entry, error) {
 		return ledger.OrgID{}, nil, r.notFound()
 	}
 	first := entries[0]
-	if org, ok := first.args.(*ledger.Organisation); ok && len(entries) == 1 && org.Name == name && first.Op.Effects.Owner != nil {
+	org, ok := first.args.(*ledger.Organisation)
+	if ok && len(entries) == 1 && org.Name == name && first.Op.Effects.Owner != nil {
 		return *first.Op.Effects.Owner, first, nil
 	}
 	if p := approved(entries); p != nil && len(first.Op.Effects.Members) > 0 {
 		for i, body := range p.Bodies {
 			if org, ok := argsOf(body).(*ledger.Organisation); ok && org.Name == name {
-				return ledger.RecordID(ledger.ProposalSeed(p.Nonce, first.Op.Effects.Members[0]), uint16(i)), entries[1], nil
+				return ledger.RecordID(ledger.ProposalSeed(p.Nonce, first.Op.Effects.Members[0]),
+					uint16(i)), entries[1], nil
 			}
 		}
 	}

@@ -40,8 +40,10 @@ func TestJavaScriptResolverVerifiesJWT(t *testing.T) {
 	thumbprint := testkit.Must((&jose.JSONWebKey{Key: device.Key.Public()}).Thumbprint(crypto.SHA256))
 	kid := id.String() + "#" + base64.RawURLEncoding.EncodeToString(thumbprint)
 	verifyJWT := func(key crypto.Signer) (string, error) {
-		signer := testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: key}, new(jose.SignerOptions).WithHeader("kid", kid)))
-		jwt := testkit.Must(testkit.Must(signer.Sign(fmt.Appendf(nil, `{"iss":%q,"reading":42}`, id))).CompactSerialize())
+		signer := testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: key},
+			new(jose.SignerOptions).WithHeader("kid", kid)))
+		jwt := testkit.Must(testkit.Must(signer.Sign(fmt.Appendf(nil, `{"iss":%q,"reading":42}`,
+			id))).CompactSerialize())
 		out, err := exec.Command(node, "testdata/peer/verify.js", net.Nodes[0], jwt).CombinedOutput()
 		return string(out), err
 	}
@@ -55,12 +57,15 @@ func TestJavaScriptResolverVerifiesJWT(t *testing.T) {
 
 func TestJavaScriptResolverFollowsAService(t *testing.T) {
 	node := resolverPeer(t)
-	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "served ", r.URL) }))
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, "served ", r.URL)
+	}))
 	defer site.Close()
 	net := devnettest.Start(t, 1)
 	record := endpoints.Record{Services: []endpoints.Service{{ID: "files", Type: "Files", URL: site.URL + "/files"},
 		{ID: "login", Type: "OpenIDProvider", URL: "https://op-one.example"}}}
-	if err := endpoints.Update(t.Context(), &client.Caller{Client: net.Client, Signer: net.Signer(t, "op-one", "service.key")}, record); err != nil {
+	if err := endpoints.Update(t.Context(),
+		&client.Caller{Client: net.Client, Signer: net.Signer(t, "op-one", "service.key")}, record); err != nil {
 		t.Fatal(err)
 	}
 	const didURL = "did:quorate:quorate.example:org:op-one?service=files&relativeRef=%2Fterms.pdf%3Fv%3D2#page-3"

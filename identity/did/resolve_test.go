@@ -42,7 +42,11 @@ type world struct {
 
 func newWorld(t testing.TB) *world {
 	w := &world{Chronicle: ledgertest.NewChronicle(ledgertest.Bootstrap(1, 1)), t: t, now: ledgertest.Start}
-	w.handler = did.NewHandler(did.Config{Ledger: w, Now: func() time.Time { return w.now }, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+	w.handler = did.NewHandler(did.Config{
+		Ledger: w,
+		Now:    func() time.Time { return w.now },
+		Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
+	})
 	return w
 }
 
@@ -61,7 +65,10 @@ func (w *world) do(op ledger.Op, args any, signers string) uint64 {
 
 // publish publishes a certificate over a named key. It is valid for some years, or for the longest time if years is 0.
 func (w *world) publish(serial, key string, years int) uint64 {
-	cfg := ca.SelfIssueConfig{Key: w.C.Key(key), Serial: serial, DNSNames: []string{"cell.acme-cells.example"}, NotBefore: w.now, Rand: rand.Reader}
+	cfg := ca.SelfIssueConfig{
+		Key: w.C.Key(key), Serial: serial, DNSNames: []string{"cell.acme-cells.example"}, NotBefore: w.now,
+		Rand: rand.Reader,
+	}
 	cfg.Profile, _ = profile.ByID(1)
 	if years > 0 {
 		cfg.NotAfter = w.now.AddDate(years, 0, 0)
@@ -71,7 +78,9 @@ func (w *world) publish(serial, key string, years int) uint64 {
 }
 
 func (w *world) change(action ledger.Action, why uint64, key string) uint64 {
-	return w.do(ledger.OpStatus, ledger.StatusChange{Action: action, Scope: ledger.ScopeKey, Reason: why, Target: ledger.Sum(w.C.SPKI(key))}, admins)
+	return w.do(ledger.OpStatus, ledger.StatusChange{
+		Action: action, Scope: ledger.ScopeKey, Reason: why, Target: ledger.Sum(w.C.SPKI(key)),
+	}, admins)
 }
 
 func (w *world) rekey(from, to string, previous uint64) uint64 {
@@ -83,10 +92,18 @@ func (w *world) rekey(from, to string, previous uint64) uint64 {
 
 // decide proposes an operation and approves it.
 func (w *world) decide(op ledger.Op, args any) uint64 {
-	p := ledger.Propose{Title: "test", Bodies: [][]byte{ledger.EncodeBody(op, args)}, Expires: ledger.MillisOf(w.now.Add(time.Hour))}
+	p := ledger.Propose{
+		Title:   "test",
+		Bodies:  [][]byte{ledger.EncodeBody(op, args)},
+		Expires: ledger.MillisOf(w.now.Add(time.Hour)),
+	}
 	p.Nonce[0] = byte(len(w.Entries))
 	proposal := w.do(ledger.OpPropose, p, "ca-a/governance")
-	return w.do(ledger.OpVote, ledger.Vote{Proposal: proposal, Choice: ledger.Approve, Digest: ledger.Sum(ledger.EncodeBody(ledger.OpPropose, p))}, "ca-a/governance")
+	return w.do(ledger.OpVote, ledger.Vote{
+		Proposal: proposal,
+		Choice:   ledger.Approve,
+		Digest:   ledger.Sum(ledger.EncodeBody(ledger.OpPropose, p)),
+	}, "ca-a/governance")
 }
 
 func (w *world) get(path, accept string) *httptest.ResponseRecorder {
@@ -111,10 +128,12 @@ func (w *world) expect(u string, status did.Status, version uint64, key string) 
 	gone := status == did.Revoked || status == did.Retired
 	if m := r.Metadata; m.Status != status || m.VersionID != strconv.FormatUint(version, 10) || m.Deactivated != gone ||
 		(resp.Code == http.StatusGone) != gone || (r.Document == nil) != gone {
-		w.t.Fatalf("%s: HTTP %d, %s, version %s; want %s, version %d", u, resp.Code, m.Status, m.VersionID, status, version)
+		w.t.Fatalf("%s: HTTP %d, %s, version %s; want %s, version %d",
+			u, resp.Code, m.Status, m.VersionID, status, version)
 	}
 	doc := testkit.Must(json.Marshal(r.Document))
-	if key == "" && bytes.Contains(doc, []byte("#")) || key != "" && (len(r.Document.VerificationMethod) != 1 || !bytes.Contains(doc, w.x(key))) {
+	if key == "" && bytes.Contains(doc, []byte("#")) ||
+		key != "" && (len(r.Document.VerificationMethod) != 1 || !bytes.Contains(doc, w.x(key))) {
 		w.t.Fatalf("%s: want key %q in %s", u, key, doc)
 	}
 	return r
@@ -144,12 +163,14 @@ func TestDeviceVersions(t *testing.T) {
 	step(w.change(ledger.Suspend, ledger.CertificateHold, "a"), did.Suspended, "")
 	step(w.change(ledger.Resume, ledger.RemoveFromCRL, "a"), did.Active, "a")
 	step(w.publish("ACME-1", "a", 1), did.Active, "a")
-	step(w.do(ledger.OpStatus, ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &first,
-		Target: ledger.Sum(w.C.SPKI("a"))}, admins), did.Active, "a")
+	step(w.do(ledger.OpStatus, ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &first, Target: ledger.Sum(w.C.SPKI("a")),
+	}, admins), did.Active, "a")
 	lifecycle := step(w.rekey("a", "b", first), did.Active, "device/b")
 	step(w.change(ledger.Revoke, ledger.KeyCompromise, "device/b"), did.Revoked, "")
 	lifecycle = step(w.rekey("device/b", "c", lifecycle), did.Active, "device/c")
-	step(w.do(ledger.OpRetire, ledger.Retire{Target: ledger.Sum(w.C.SPKI("device/c")), Previous: lifecycle}, admins), did.Retired, "")
+	step(w.do(ledger.OpRetire, ledger.Retire{Target: ledger.Sum(w.C.SPKI("device/c")), Previous: lifecycle}, admins),
+		did.Retired, "")
 
 	for i, v := range versions {
 		w.expect(cell+"?versionTime="+v.time.Add(59*time.Second).Format(time.RFC3339), v.status, v.id, v.key)
@@ -161,7 +182,10 @@ func TestDeviceVersions(t *testing.T) {
 			t.Errorf("version %d is followed by %q", v.id, m.NextVersionID)
 		}
 	}
-	for _, query := range []string{fmt.Sprint("?versionId=", first+1), "?versionTime=" + ledgertest.Start.Format(time.RFC3339)} {
+	for _, query := range []string{
+		fmt.Sprint("?versionId=", first+1),
+		"?versionTime=" + ledgertest.Start.Format(time.RFC3339),
+	} {
 		if resp := w.get(cell+query, ""); resp.Code != http.StatusNotFound {
 			t.Errorf("%s: HTTP %d", query, resp.Code)
 		}
@@ -177,17 +201,22 @@ func TestExpiryAndBulkRevocation(t *testing.T) {
 	w.expect(cell, did.Expired, first, "")
 	w.expect(fmt.Sprint(cell, "?versionId=", first), did.Active, first, "a")
 	line := ledger.Sum(w.C.SPKI("acme-cells/line"))
-	bulkRevocation := w.do(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: first, Reason: ledger.PrivilegeWithdrawn}, admins)
+	bulkRevocation := w.do(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: line[:], From: first, Reason: ledger.PrivilegeWithdrawn,
+	}, admins)
 	w.expect(cell, did.Revoked, bulkRevocation, "")
 }
 
 func TestOrganisation(t *testing.T) {
 	const org = "did:quorate:test.example:org:newcomer"
 	w := newWorld(t)
-	registered := w.decide(ledger.OpOrganisation, ledger.Organisation{Name: "newcomer", LegalName: "Newcomer", Roles: ledger.RoleOperator,
-		AdminKeys: [][]byte{w.C.SPKI("newcomer/admin")}, AdminM: 1, Profiles: []uint64{}})
+	registered := w.decide(ledger.OpOrganisation, ledger.Organisation{
+		Name: "newcomer", LegalName: "Newcomer", Roles: ledger.RoleOperator,
+		AdminKeys: [][]byte{w.C.SPKI("newcomer/admin")}, AdminM: 1, Profiles: []uint64{},
+	})
 	w.expect(org, did.Active, registered, "")
-	id := ledgertest.Registered(w.Records(t.Context(), record.KindOrg, nil, nil), func(o *record.Org) string { return o.Name })["newcomer"]
+	id := ledgertest.Registered(w.Records(t.Context(), record.KindOrg, nil, nil),
+		func(o *record.Org) string { return o.Name })["newcomer"]
 	set := func(s ledger.OrgState) uint64 {
 		return w.decide(ledger.OpOrganisationChange, ledger.OrganisationChange{Organisation: id, State: &s})
 	}
@@ -201,7 +230,8 @@ func TestHTTPBinding(t *testing.T) {
 	const odd = "did:quorate:test.example:device:acme-cells:ACME-2%2FB%3A1"
 	w.publish("ACME-1", "a", 0)
 	key := w.expect(odd, did.Active, w.publish("ACME-2/B:1", "b", 0), "b").Document.Authentication[0]
-	const result, problem = `{"didDocument":{"@context"`, `{"didDocument":null,"didResolutionMetadata":{"error":{"type":"https://www.w3.org/ns/did#`
+	const result, problem = `{"didDocument":{"@context"`,
+		`{"didDocument":null,"didResolutionMetadata":{"error":{"type":"https://www.w3.org/ns/did#`
 	for _, tt := range []struct {
 		path, accept    string
 		status          int
@@ -212,7 +242,8 @@ func TestHTTPBinding(t *testing.T) {
 		{cell, "*/*, application/did", 200, did.MediaDocument, `{"@context"`},
 		{cell, "application/did;q=0.1, application/did-resolution", 200, did.MediaResolution, result},
 		{cell, "application/ld+json", 200, "application/ld+json", `{"@context"`},
-		{cell + "?noCache=true", `application/ld+json;profile="https://w3id.org/did-resolution"`, 200, did.MediaResolution, result},
+		{cell + "?noCache=true", `application/ld+json;profile="https://w3id.org/did-resolution"`, 200,
+			did.MediaResolution, result},
 		{url.QueryEscape(odd), "", 200, did.MediaResolution, result},
 		{url.PathEscape(odd), "", 200, did.MediaResolution, result},
 		{url.QueryEscape(key), did.MediaDocument, 200, did.MediaDocument, `{"id":"` + key},
@@ -223,7 +254,8 @@ func TestHTTPBinding(t *testing.T) {
 		{"did:quorate:other.example:org:op-one", "", 404, did.MediaResolution, problem + "NOT_FOUND"},
 		{"", "", 400, did.MediaResolution, problem + "INVALID_DID"},
 		{cell + "?versionId=x", "", 400, did.MediaResolution, problem + "INVALID_OPTIONS"},
-		{cell, "application/did+cbor, application/did;q=0", 406, did.MediaResolution, problem + "REPRESENTATION_NOT_SUPPORTED"},
+		{cell, "application/did+cbor, application/did;q=0", 406, did.MediaResolution,
+			problem + "REPRESENTATION_NOT_SUPPORTED"},
 		{"did:web:example.com", "", 501, did.MediaResolution, problem + "METHOD_NOT_SUPPORTED"},
 		{cell + "?service=x", "", 404, did.MediaResolution, problem + "NOT_FOUND"},
 		{cell + "?service=x&relativeRef=..", did.MediaURIList, 400, did.MediaResolution, problem + "INVALID_DID_URL"},
@@ -231,11 +263,13 @@ func TestHTTPBinding(t *testing.T) {
 		{cell + "?hl=x", "", 501, did.MediaResolution, problem + "FEATURE_NOT_SUPPORTED"},
 	} {
 		resp := w.get(tt.path, tt.accept)
-		if got := resp.Header().Get("Content-Type"); resp.Code != tt.status || got != tt.mediaType || !strings.HasPrefix(resp.Body.String(), tt.body) {
+		got := resp.Header().Get("Content-Type")
+		if resp.Code != tt.status || got != tt.mediaType || !strings.HasPrefix(resp.Body.String(), tt.body) {
 			t.Errorf("%s, Accept %q: HTTP %d, %s: %.200s", tt.path, tt.accept, resp.Code, got, resp.Body)
 		}
 	}
-	if body := w.get(cell, "text/csv").Body.String(); !strings.Contains(body, reason.DIDMediaTypeNotSupported.String()) {
+	body := w.get(cell, "text/csv").Body.String()
+	if !strings.Contains(body, reason.DIDMediaTypeNotSupported.String()) {
 		t.Errorf("an unsupported media type: got %s", body)
 	}
 	w.now = w.now.Add(did.DefaultMaxAge + time.Second)
@@ -270,18 +304,24 @@ func TestVerifyRejectsLies(t *testing.T) {
 		t.Fatal(err)
 	}
 	reject("another key", cell, bytes.ReplaceAll(good, w.x("a"), w.x("other")), reason.DIDNotProved)
-	reject("another device's proofs", cell, bytes.ReplaceAll(other, []byte(":ACME-2"), []byte(":ACME-1")), reason.DIDNotProved)
-	reject("an added member", cell, bytes.Replace(good, []byte(`"id"`), []byte(`"keyAgreement":["x"],"id"`), 1), reason.DIDNotProved)
+	reject("another device's proofs", cell, bytes.ReplaceAll(other, []byte(":ACME-2"), []byte(":ACME-1")),
+		reason.DIDNotProved)
+	reject("an added member", cell, bytes.Replace(good, []byte(`"id"`), []byte(`"keyAgreement":["x"],"id"`), 1),
+		reason.DIDNotProved)
 	for _, swap := range [][2]string{{":test.example:", ":other.example:"}, {":acme-cells", ":other-cells"}} {
-		reject("renamed to "+swap[1], strings.Replace(cell, swap[0], swap[1], 1), bytes.ReplaceAll(good, []byte(swap[0]), []byte(swap[1])), reason.DIDNotProved)
+		reject("renamed to "+swap[1], strings.Replace(cell, swap[0], swap[1], 1),
+			bytes.ReplaceAll(good, []byte(swap[0]), []byte(swap[1])), reason.DIDNotProved)
 	}
-	reject("an added service", cell, edit(good, func(r *did.Result) { r.Document.Service = []did.Service{{}} }), reason.DIDNotProved)
-	reject("no status proof", cell, edit(good, func(r *did.Result) { r.Metadata.Proof[1].StatusProof = "" }), reason.DIDNotProved)
+	reject("an added service", cell, edit(good, func(r *did.Result) { r.Document.Service = []did.Service{{}} }),
+		reason.DIDNotProved)
+	reject("no status proof", cell, edit(good, func(r *did.Result) { r.Metadata.Proof[1].StatusProof = "" }),
+		reason.DIDNotProved)
 	reject("a forged certificate", cell, edit(good, func(r *did.Result) { r.Metadata.Proof[1].Certificate[50]++ }), 0)
 
 	withStatus := func() []byte { // The first version as if it were the last, with a current status proof.
 		return edit(good, func(r *did.Result) {
-			r.Metadata.AsOf, r.Metadata.Proof[1].StatusProof = w.now, string(testkit.Must(w.Status(t.Context(), first)).Proof)
+			r.Metadata.AsOf, r.Metadata.Proof[1].StatusProof = w.now,
+				string(testkit.Must(w.Status(t.Context(), first)).Proof)
 		})
 	}
 	w.change(ledger.Suspend, ledger.CertificateHold, "a")
@@ -289,8 +329,10 @@ func TestVerifyRejectsLies(t *testing.T) {
 	w.change(ledger.Resume, ledger.RemoveFromCRL, "a")
 	w.rekey("a", "b", first)
 	reject("a hidden rekey", cell, withStatus(), reason.DIDNotProved)
-	reject("a rekey hidden from a past version", cell+"?versionTime="+w.now.Format(time.RFC3339), withStatus(), reason.DIDNotProved)
-	reject("reordered entries", cell, edit(w.get(cell, "").Body.Bytes(), func(r *did.Result) { slices.Reverse(r.Metadata.Proof) }), reason.DIDNotProved)
+	reject("a rekey hidden from a past version", cell+"?versionTime="+w.now.Format(time.RFC3339), withStatus(),
+		reason.DIDNotProved)
+	reject("reordered entries", cell, edit(w.get(cell, "").Body.Bytes(),
+		func(r *did.Result) { slices.Reverse(r.Metadata.Proof) }), reason.DIDNotProved)
 	w.now = w.now.Add(did.DefaultMaxAge)
 	reject("an old answer", cell, edit(good, func(r *did.Result) { r.Metadata.AsOf = w.now }), reason.Stale)
 }
@@ -301,7 +343,8 @@ func FuzzVerify(f *testing.F) {
 	f.Add(w.get(cell, "").Body.Bytes())
 	f.Fuzz(func(t *testing.T, answer []byte) {
 		r, err := w.verify(cell, answer)
-		if err == nil && r.Metadata.Status == did.Active && !bytes.Contains(r.Document.VerificationMethod[0].PublicKeyJWK, w.x("a")) {
+		if err == nil && r.Metadata.Status == did.Active &&
+			!bytes.Contains(r.Document.VerificationMethod[0].PublicKeyJWK, w.x("a")) {
 			t.Errorf("accepted %s", answer)
 		}
 	})

@@ -42,7 +42,8 @@ const maxWritesBack = 1000
 // writes finds the last write to a key that belongs to the requested version, and the write after it.
 func (x *index) writes(contract, key string, includes func(*entry) bool) ([]uint64, error) {
 	var rec record.Value
-	if found, err := x.get.Into(record.KindValue, record.ContractKey(contract, []byte(key)), &rec); err != nil || !found {
+	found, err := x.get.Into(record.KindValue, record.ContractKey(contract, []byte(key)), &rec)
+	if err != nil || !found {
 		return nil, err
 	}
 	var next []uint64

@@ -29,7 +29,13 @@ func Verify(trust tlog.NoteVerifier, u URL, answer []byte, now time.Time, maxAge
 	if err := (&verify.VerifiedStatus{AsOf: asOf}).Fresh(now, maxAge); err != nil {
 		return nil, err
 	}
-	c := &checker{trust: tlog.CachingVerifier(trust), consortium: u.Consortium, proofs: claimed.Metadata.Proof, now: now, maxAge: maxAge}
+	c := &checker{
+		trust:      tlog.CachingVerifier(trust),
+		consortium: u.Consortium,
+		proofs:     claimed.Metadata.Proof,
+		now:        now,
+		maxAge:     maxAge,
+	}
 	result, err := (&resolution{URL: u, evidence: c, asOf: asOf}).run()
 	if code, _ := reason.CodeOf(err); code == reason.DIDNotFound {
 		return nil, unproved("the proofs are not of %s%s", u.DID, u.query())
@@ -76,7 +82,8 @@ func (c *checker) entries(role string, _ func(*index) ([]uint64, error)) (entrie
 			return nil, err
 		}
 		if consortiumOf(checkpoint.Origin) != c.consortium {
-			return nil, unproved("the proofs are from the log %s, not from the consortium %s", checkpoint.Origin, c.consortium)
+			return nil, unproved("the proofs are from the log %s, not from the consortium %s",
+				checkpoint.Origin, c.consortium)
 		}
 		if n := len(entries); n > 0 && proof.Index <= entries[n-1].index {
 			return nil, unproved("entry %d is out of order", proof.Index)

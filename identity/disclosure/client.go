@@ -43,8 +43,14 @@ type Terms struct {
 
 // File puts a request on the ledger. The caller must sign with a regulator's service key.
 func File(ctx context.Context, caller *client.Caller, o Opening, t Terms) error {
-	call, err := client.NewCall(Contract, "request", "", map[string]any{"id": o.ID, "app": t.App, "reference": t.Reference,
-		"commitment": o.commitment(), "recipient": t.Recipient.String(), "expires": t.Expires.Unix()})
+	call, err := client.NewCall(Contract, "request", "", map[string]any{
+		"id":         o.ID,
+		"app":        t.App,
+		"reference":  t.Reference,
+		"commitment": o.commitment(),
+		"recipient":  t.Recipient.String(),
+		"expires":    t.Expires.Unix(),
+	})
 	if err == nil {
 		_, err = caller.Call(ctx, call)
 	}
@@ -66,8 +72,8 @@ func Get(ctx context.Context, c *client.Client, id string) (*Request, error) {
 	return requestOf(v.Value)
 }
 
-// List returns the requests whose ids start with prefix, with all their approvals. A node reports them, and they are not
-// verified.
+// List returns the requests whose ids start with prefix, with all their approvals. A node reports them, and they are
+// not verified.
 func List(ctx context.Context, c *client.Client, prefix string) ([]*Request, error) {
 	list := []*Request{}
 	for item, err := range c.Contracts().QueryAll(ctx, Contract, "requests", map[string]any{"id": prefix}) {
@@ -92,13 +98,17 @@ func requestOf(value any) (*Request, error) {
 }
 
 // Approval returns the operations with which an operator's admins approve a request. The last one is the approval. The
-// others withdraw appointments that are no longer needed, because a key can have only ledger.MaxOwnRoles of them. Submit
-// them with ledger.EachAlone.
-func Approval(ctx context.Context, c *client.Client, r *Request, operator string, id ledger.OrgID) (bodies [][]byte, _ error) {
+// others withdraw appointments that are no longer needed, because a key can have only ledger.MaxOwnRoles of them.
+// Submit them with ledger.EachAlone.
+func Approval(
+	ctx context.Context, c *client.Client, r *Request, operator string, id ledger.OrgID,
+) (bodies [][]byte, _ error) {
 	if operator != r.Operator && operator != r.Home {
-		return nil, reason.New(reason.NotAuthorised, "the request does not name %s as the app's operator or the home operator", operator)
+		return nil, reason.New(reason.NotAuthorised,
+			"the request does not name %s as the app's operator or the home operator", operator)
 	}
-	spent, _, err := c.Contracts().Query(ctx, Contract, "spent", map[string]any{"key": r.Key, "operator": operator}, contract.Page{})
+	spent, _, err := c.Contracts().Query(ctx, Contract, "spent", map[string]any{"key": r.Key, "operator": operator},
+		contract.Page{})
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +128,9 @@ func Approval(ctx context.Context, c *client.Client, r *Request, operator string
 
 // Fetch asks the app's operator for the result of a request, decrypts it, and checks that the operator that it names
 // has recorded it on the ledger. While an approval is missing, it fails with reason.DisclosureNotApproved.
-func Fetch(ctx context.Context, c *client.Client, policy outbound.Policy, o Opening, key *age.X25519Identity) (*Result, error) {
+func Fetch(
+	ctx context.Context, c *client.Client, policy outbound.Policy, o Opening, key *age.X25519Identity,
+) (*Result, error) {
 	r, err := Get(ctx, c, o.ID)
 	if err != nil {
 		return nil, err
@@ -127,7 +139,8 @@ func Fetch(ctx context.Context, c *client.Client, policy outbound.Policy, o Open
 		return nil, reason.New(reason.DisclosureMismatch, "the sub or the salt differs")
 	}
 	if key.Recipient().String() != r.Recipient {
-		return nil, reason.New(reason.DisclosureMismatch, "the result is encrypted to %s, and the key is %s", r.Recipient, key.Recipient())
+		return nil, reason.New(reason.DisclosureMismatch, "the result is encrypted to %s, and the key is %s",
+			r.Recipient, key.Recipient())
 	}
 	services, err := endpoints.Get(ctx, c, r.Operator)
 	if err != nil {

@@ -1,9 +1,10 @@
-// Package disclosure lets a regulator learn who is behind one account at an app, if the admins of the app's operator and
-// of the person's home operator approve. It has the standard contract that records each step, and a client for each party.
+// Package disclosure lets a regulator learn who is behind one account at an app, if the admins of the app's operator
+// and of the person's home operator approve. It has the standard contract that records each step, and a client for each
+// party.
 //
-// The regulator files a [Request] and sends its [Opening] to the app's operator. That operator finds the person's DID and
-// sends a [Referral] to the home operator, which encrypts a [Result] to the regulator's key. The ledger gets only salted
-// commitments to the sub and the DID, and the hash of the encrypted result.
+// The regulator files a [Request] and sends its [Opening] to the app's operator. That operator finds the person's DID
+// and sends a [Referral] to the home operator, which encrypts a [Result] to the regulator's key. The ledger gets only
+// salted commitments to the sub and the DID, and the hash of the encrypted result.
 package disclosure
 
 import (
@@ -80,7 +81,8 @@ func decodeRequest(value []byte) (*Request, error) {
 // Status describes how far a request has come: "disclosed", "expired", "approved", or "pending: " and the next step.
 func (r *Request) Status(now time.Time) string {
 	switch {
-	case len(r.Results) > 0 && (slices.Contains(r.Approvals, r.Home) || now.Unix() >= r.Expires): // Porting changes Home.
+	case len(r.Results) > 0 && (slices.Contains(r.Approvals, r.Home) || now.Unix() >= r.Expires):
+		// Porting changes Home.
 		return "disclosed"
 	case now.Unix() >= r.Expires:
 		return "expired"

@@ -83,10 +83,16 @@ func Disclose(ctx context.Context, l registry.Ledger, r *Request, result Result)
 
 // call runs a command and translates the contract's refusals.
 func call(ctx context.Context, l registry.Ledger, command string, arguments map[string]any) error {
-	err := registry.One(l.Call(ctx, registry.Call{Contract: Contract, Command: command, Arguments: arguments, Work: work}))
+	err := registry.One(l.Call(ctx, registry.Call{
+		Contract:  Contract,
+		Command:   command,
+		Arguments: arguments,
+		Work:      work,
+	}))
 	switch {
 	case registry.Refused(err, refusedNotApproved):
-		return reason.New(reason.DisclosureNotApproved, "the admins of %s must run: quorate audit disclosure approve %s",
+		return reason.New(reason.DisclosureNotApproved,
+			"the admins of %s must run: quorate audit disclosure approve %s",
 			l.Operator(), arguments["id"])
 	case registry.Refused(err, refusedExpired):
 		return reason.New(reason.DisclosureExpired, "")

@@ -82,8 +82,9 @@ func Update(ctx context.Context, caller *client.Caller, r Record, remove ...stri
 	return nil
 }
 
-// Get returns an organisation's record, verified as current by [client.Contracts.Get]. The error wraps ledger.ErrNotFound
-// if there is none. Unlike DID resolution, Get also returns the record of a suspended or ended organisation.
+// Get returns an organisation's record, verified as current by [client.Contracts.Get]. The error wraps
+// ledger.ErrNotFound if there is none. Unlike DID resolution, Get also returns the record of a suspended or ended
+// organisation.
 func Get(ctx context.Context, c *client.Client, organisation string) (*Record, error) {
 	v, err := c.Contracts().Get(ctx, Name, organisation)
 	if err != nil {

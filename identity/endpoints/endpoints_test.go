@@ -25,11 +25,15 @@ func TestUpdateAndGet(t *testing.T) {
 	offCurve := endpoints.Key{"kid": "bad", "kty": "EC", "crv": "P-256", "x": key["x"], "y": key["x"]}
 	login := endpoints.Service{ID: "login", Type: "OpenIDProvider", URL: "http://localhost:8080/oidc"}
 	caller := &client.Caller{Client: net.Client, Signer: net.Signer(t, "op-one", "service.key")}
-	testkit.Check(t, endpoints.Update(t.Context(), caller, endpoints.Record{Services: []endpoints.Service{login}, Keys: []endpoints.Key{key, offCurve}}))
+	testkit.Check(t, endpoints.Update(t.Context(), caller, endpoints.Record{
+		Services: []endpoints.Service{login},
+		Keys:     []endpoints.Key{key, offCurve},
+	}))
 
 	r, err := endpoints.Get(t.Context(), net.Client, "op-one")
 	testkit.Check(t, err)
-	if keys := r.KeySet().Keys; r.Service("login") != login.URL || len(keys) != 1 || !private.PublicKey.Equal(keys[0].Key) {
+	keys := r.KeySet().Keys
+	if r.Service("login") != login.URL || len(keys) != 1 || !private.PublicKey.Equal(keys[0].Key) {
 		t.Errorf("got %+v", r)
 	}
 	if _, err := endpoints.Get(t.Context(), net.Client, "op-two"); !errors.Is(err, ledger.ErrNotFound) {

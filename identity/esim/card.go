@@ -165,7 +165,8 @@ func (c *Card) EnsureKey() (crypto.Signer, error) {
 }
 
 func (c *Card) parseKey(response []byte) (crypto.Signer, error) {
-	public, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), find(find(find(response, tagPublicKey), tagECCKey), tagPoint))
+	public, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(),
+		find(find(find(response, tagPublicKey), tagECCKey), tagPoint))
 	if err != nil {
 		return nil, fmt.Errorf("%w: it holds no P-256 key", errMalformed)
 	}

@@ -20,8 +20,9 @@ const modemTimeout = 30 * time.Second
 
 // A modem sends commands to its card with AT+CSIM (3GPP TS 27.007, clause 8.17).
 type modem struct {
-	port  *os.File
-	lines *bufio.Scanner // After a timeout it stays failed, so a late answer is never taken for that of another command.
+	port *os.File
+	// After a timeout it stays failed, so a late answer is never taken for that of another command.
+	lines *bufio.Scanner
 }
 
 // openModem opens a serial device in raw mode. It keeps the device's speed, which USB modems ignore.

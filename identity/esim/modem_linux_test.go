@@ -20,7 +20,8 @@ func TestModem(t *testing.T) {
 		t.Fatal(err)
 	}
 	device := fmt.Sprintf("/dev/pts/%d", testkit.Must(unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)))
-	defer testkit.Must(os.OpenFile(device, os.O_RDWR|syscall.O_NOCTTY, 0)).Close() // This keeps the line up between sessions.
+	// This keeps the line up between sessions.
+	defer testkit.Must(os.OpenFile(device, os.O_RDWR|syscall.O_NOCTTY, 0)).Close()
 	go func() {
 		card, in := NewSoftCard(), bufio.NewReader(master)
 		for {

@@ -68,7 +68,9 @@ func (c *SoftCard) save(keys map[string][]byte) error {
 	if c.path == "" {
 		return nil
 	}
-	return durable.Write(c.path, 0o600, func(w io.Writer) error { return json.NewEncoder(w).Encode(softFile{softFormat, keys}) })
+	return durable.Write(c.path, 0o600, func(w io.Writer) error {
+		return json.NewEncoder(w).Encode(softFile{softFormat, keys})
+	})
 }
 
 // Close resets the card, as a loss of power does. The keys remain.
@@ -97,7 +99,8 @@ func (c *SoftCard) execute(apdu []byte) ([]byte, error) {
 	cla, ins, p1, p2 := apdu[0], apdu[1], apdu[2], apdu[3]
 	var data []byte
 	if len(apdu) > 5 {
-		if data = apdu[5:]; len(data) != int(apdu[4]) && len(data) != int(apdu[4])+1 { // The expected length may follow.
+		// The expected length may follow.
+		if data = apdu[5:]; len(data) != int(apdu[4]) && len(data) != int(apdu[4])+1 {
 			return nil, statusLength
 		}
 		data = data[:apdu[4]]
@@ -157,7 +160,8 @@ func (c *SoftCard) applet(channel *softChannel, ins, p1 byte, data []byte) (resp
 	case ins == insSignInit && p1 == sessionClose:
 		return nil, nil
 	case ins == insSignInit:
-		if !bytes.Equal(find(data, tagMode), []byte{modePadAndSign}) || !bytes.Equal(find(data, tagHashAlgorithm), []byte{0, hashSHA256}) ||
+		if !bytes.Equal(find(data, tagMode), []byte{modePadAndSign}) ||
+			!bytes.Equal(find(data, tagHashAlgorithm), []byte{0, hashSHA256}) ||
 			!bytes.Equal(find(data, tagSignatureAlgorithm), []byte{algorithmECDSA}) {
 			return nil, statusData
 		}

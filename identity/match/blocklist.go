@@ -38,14 +38,18 @@ func (s *Service) Block(ctx context.Context, blocks []Block) error {
 			return reason.New(reason.BadMatchRequest, "entry %d: %s", i+1, phoneForm)
 		}
 		if !slices.Contains(Reasons(), b.Reason) {
-			return reason.New(reason.BadMatchRequest, "entry %d: the reason must be one of %s", i+1, strings.Join(Reasons(), ", "))
+			return reason.New(reason.BadMatchRequest, "entry %d: the reason must be one of %s",
+				i+1, strings.Join(Reasons(), ", "))
 		}
 		if !b.Expires.After(now) || b.Expires.After(now.AddDate(0, 0, MaxBlockDays+1)) {
-			return reason.New(reason.BadMatchRequest, "entry %d: the expiry must be within the next %d days", i+1, MaxBlockDays)
+			return reason.New(reason.BadMatchRequest, "entry %d: the expiry must be within the next %d days",
+				i+1, MaxBlockDays)
 		}
 	}
 	// The rows are locked in the order of a build, so that the two cannot deadlock.
-	blocks = slices.SortedStableFunc(slices.Values(blocks), func(a, b Block) int { return strings.Compare(a.Phone, b.Phone) })
+	blocks = slices.SortedStableFunc(slices.Values(blocks), func(a, b Block) int {
+		return strings.Compare(a.Phone, b.Phone)
+	})
 	_, err := store.ExecEach(ctx, s.cfg.DB, `INSERT INTO match_blocklist (phone, reason, expires) VALUES ($1, $2, $3)
 		ON CONFLICT (phone) DO UPDATE SET reason = excluded.reason, expires = excluded.expires, epoch = 0`,
 		blocks, func(b Block) []any { return []any{b.Phone, b.Reason, b.Expires.UnixMilli()} })
@@ -58,7 +62,8 @@ func (s *Service) Unblock(ctx context.Context, phones []string) (int64, error) {
 	if len(phones) > MaxChanges {
 		return 0, reason.New(reason.BadMatchRequest, "a request has at most %d numbers", MaxChanges)
 	}
-	n, err := store.ExecEach(ctx, s.cfg.DB, `DELETE FROM match_blocklist WHERE phone = $1`, slices.Sorted(slices.Values(phones)),
+	n, err := store.ExecEach(ctx, s.cfg.DB, `DELETE FROM match_blocklist WHERE phone = $1`,
+		slices.Sorted(slices.Values(phones)),
 		func(phone string) []any { return []any{phone} })
 	return n, store.Wrap("removing from the blocklist", err)
 }

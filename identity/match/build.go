@@ -67,7 +67,8 @@ func (s *Service) maintain(ctx context.Context) error {
 	if err := s.announce(ctx); err != nil {
 		return fmt.Errorf("announcing the operator on the ledger: %w", err)
 	}
-	_, err = s.cfg.DB.ExecContext(ctx, `UPDATE match_membership SET completed = $1, built_at = $2 WHERE completed <= $1 AND client_key = $3`,
+	_, err = s.cfg.DB.ExecContext(ctx,
+		`UPDATE match_membership SET completed = $1, built_at = $2 WHERE completed <= $1 AND client_key = $3`,
 		m.requested, s.cfg.Now().UnixMilli(), m.encrypted)
 	return err
 }
@@ -81,7 +82,8 @@ type epochKey struct {
 // currentKey returns the newest key. It first generates one if there is none, if that is too old, or if rotate is set.
 func (s *Service) currentKey(ctx context.Context, rotate bool) (key epochKey, err error) {
 	var seed []byte
-	err = s.cfg.DB.QueryRowContext(ctx, `SELECT epoch, seed FROM match_keys ORDER BY epoch DESC LIMIT 1`).Scan(&key.epoch, &seed)
+	err = s.cfg.DB.QueryRowContext(ctx, `SELECT epoch, seed FROM match_keys ORDER BY epoch DESC LIMIT 1`).Scan(
+		&key.epoch, &seed)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return key, err
 	}
@@ -90,7 +92,8 @@ func (s *Service) currentKey(ctx context.Context, rotate bool) (key epochKey, er
 		if seed, err = s.cfg.Secrets.Encrypt(ctx, s.cfg.DB, "match_keys.seed", epoch, newSeed()); err != nil {
 			return key, err
 		}
-		_, err := s.cfg.DB.ExecContext(ctx, `INSERT INTO match_keys (epoch, membership, seed) VALUES ($1, 1, $2) ON CONFLICT DO NOTHING`, epoch, seed)
+		_, err := s.cfg.DB.ExecContext(ctx,
+			`INSERT INTO match_keys (epoch, membership, seed) VALUES ($1, 1, $2) ON CONFLICT DO NOTHING`, epoch, seed)
 		if err != nil {
 			return key, err
 		}
@@ -111,7 +114,8 @@ type listHead struct {
 
 func (s *Service) listHead(ctx context.Context) (h listHead, err error) {
 	err = s.cfg.DB.QueryRowContext(ctx, `SELECT l.version, l.epoch, l.size, l.digest, k.seed FROM match_lists l
-		JOIN match_keys k ON k.epoch = l.epoch ORDER BY l.version DESC LIMIT 1`).Scan(&h.version, &h.epoch, &h.size, &h.digest, &h.seed)
+		JOIN match_keys k ON k.epoch = l.epoch ORDER BY l.version DESC LIMIT 1`).Scan(&h.version, &h.epoch, &h.size,
+		&h.digest, &h.seed)
 	if errors.Is(err, sql.ErrNoRows) {
 		return h, nil
 	}
@@ -132,7 +136,8 @@ func (s *Service) build(ctx context.Context) (stored bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if _, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM match_blocklist WHERE expires <= $1`, s.cfg.Now().UnixMilli()); err != nil {
+	if _, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM match_blocklist WHERE expires <= $1`,
+		s.cfg.Now().UnixMilli()); err != nil {
 		return false, err
 	}
 	list := make(tagList, 0, old.size*entrySize)
@@ -145,8 +150,10 @@ func (s *Service) build(ctx context.Context) (stored bool, err error) {
 	sum := sha256.Sum256(list)
 	digest := strconv.FormatInt(key.epoch, 10) + "-" + hex.EncodeToString(sum[:])
 	if digest != old.digest {
-		added, err := store.Affected(s.cfg.DB.ExecContext(ctx, `INSERT INTO match_lists (version, epoch, digest, size, entries)
-			VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING`, old.version+1, key.epoch, digest, list.Len(), []byte(list)))
+		added, err := store.Affected(s.cfg.DB.ExecContext(ctx,
+			`INSERT INTO match_lists (version, epoch, digest, size, entries)
+			VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING`,
+			old.version+1, key.epoch, digest, list.Len(), []byte(list)))
 		if err != nil || added == 0 {
 			return false, err
 		}
@@ -222,13 +229,15 @@ func (s *Service) tagRows(ctx context.Context, rows []row, from source, key epoc
 	if err := workers.Wait(); err != nil {
 		return err
 	}
-	_, err := store.ExecEach(ctx, s.cfg.DB, from.save, slices.DeleteFunc(stale, func(r *row) bool { return r.entries == nil }), from.saved)
+	_, err := store.ExecEach(ctx, s.cfg.DB, from.save,
+		slices.DeleteFunc(stale, func(r *row) bool { return r.entries == nil }), from.saved)
 	return err
 }
 
 func blockedNumbers() source {
 	return source{
-		page: `SELECT phone, '', reason, expires, epoch, entries FROM match_blocklist WHERE phone > $1 ORDER BY phone LIMIT $2`,
+		page: `SELECT phone, '', reason, expires, epoch, entries FROM match_blocklist WHERE phone > $1
+			ORDER BY phone LIMIT $2`,
 		tag: func(_ context.Context, key oprf.Server, r *row) (tagList, error) {
 			output, err := key.FullEvaluate(numberInput(r.phone))
 			value := uint64(max(0, slices.Index(Reasons(), r.reason)))<<reasonShift | uint64(r.expires/1000)
@@ -250,8 +259,8 @@ func (s *Service) subscribers() source {
 	}
 }
 
-// tagSubscriber returns a subscriber's entries, or nil if the ledger does not confirm the subscriber. Package person deletes
-// the cached entries when the number or the claims change.
+// tagSubscriber returns a subscriber's entries, or nil if the ledger does not confirm the subscriber. Package person
+// deletes the cached entries when the number or the claims change.
 func (s *Service) tagSubscriber(ctx context.Context, key oprf.Server, r *row) (tagList, error) {
 	p, err := s.cfg.Persons.Get(ctx, r.did)
 	if isCode(err, reason.UnknownPerson) || isCode(err, reason.RecordMismatch) {

@@ -63,9 +63,10 @@ type Warning struct {
 
 // A Result answers one query.
 type Result struct {
-	Phone        string    `json:"phone"`
-	SubscriberOf []string  `json:"subscriber_of,omitempty"` // the sources that have the number as a subscriber, and may assert it
-	ClaimedBy    []string  `json:"claimed_by,omitempty"`    // the other sources that say that they have it
+	Phone string `json:"phone"`
+	// the sources that have the number as a subscriber, and may assert it
+	SubscriberOf []string  `json:"subscriber_of,omitempty"`
+	ClaimedBy    []string  `json:"claimed_by,omitempty"` // the other sources that say that they have it
 	Warnings     []Warning `json:"warnings,omitempty"`
 }
 
@@ -140,7 +141,8 @@ func (s *Service) checkOwners(ctx context.Context, r *Result) (failure error) {
 // inputsOf returns the OPRF input of each query's number, followed by that of its identity if it has one.
 func inputsOf(queries []Query) (inputs [][]byte, err error) {
 	if len(queries) < 1 || len(queries) > MaxQueries {
-		return nil, reason.New(reason.BadMatchRequest, "a request has 1 to %d queries, not %d", MaxQueries, len(queries))
+		return nil, reason.New(reason.BadMatchRequest, "a request has 1 to %d queries, not %d",
+			MaxQueries, len(queries))
 	}
 	for i, q := range queries {
 		if refusal, ok := errors.AsType[*reason.Error](q.Check()); ok {
@@ -198,7 +200,9 @@ func (s *Service) ask(ctx context.Context, own membership, source string, inputs
 	return a
 }
 
-func (s *Service) exchange(ctx context.Context, own membership, source string, inputs [][]byte) (tagList, [][]byte, error) {
+func (s *Service) exchange(
+	ctx context.Context, own membership, source string, inputs [][]byte,
+) (tagList, [][]byte, error) {
 	record, err := s.member(source)
 	if err != nil {
 		return nil, nil, err
@@ -255,7 +259,12 @@ func (r *Result) add(source string, list tagList, number, identity []byte, now t
 		// The limit keeps a dishonest source from sending a time that JSON cannot hold.
 		expires := min(int64(value&(1<<reasonShift-1)), now.AddDate(0, 0, MaxBlockDays+1).Unix())
 		if now.Unix() < expires {
-			r.Warnings = append(r.Warnings, Warning{Source: source, Kind: Blocklisted, Reason: reasons[index], Expires: time.Unix(expires, 0).UTC()})
+			r.Warnings = append(r.Warnings, Warning{
+				Source:  source,
+				Kind:    Blocklisted,
+				Reason:  reasons[index],
+				Expires: time.Unix(expires, 0).UTC(),
+			})
 		}
 	}
 	hasIdentity, subscriber := list.find(subscriberEntry, number)
@@ -264,6 +273,10 @@ func (r *Result) add(source string, list tagList, number, identity []byte, now t
 	}
 	r.SubscriberOf = append(r.SubscriberOf, source)
 	if _, same := list.find(identityEntry, identity); identity != nil && hasIdentity == 1 && !same {
-		r.Warnings = append(r.Warnings, Warning{Source: source, Kind: IdentityConflict, Expires: now.Add(conflictLifetime).UTC().Truncate(time.Second)})
+		r.Warnings = append(r.Warnings, Warning{
+			Source:  source,
+			Kind:    IdentityConflict,
+			Expires: now.Add(conflictLifetime).UTC().Truncate(time.Second),
+		})
 	}
 }

@@ -26,7 +26,8 @@ const (
 	maxElements  = 2 * MaxQueries // in one request
 )
 
-// Handler returns the routes below Path. Its listener must request TLS client certificates without verifying their chains.
+// Handler returns the routes below Path. Its listener must request TLS client certificates without verifying their
+// chains.
 func (s *Service) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET "+listPath, s.route(s.serveList))
@@ -75,7 +76,8 @@ func (s *Service) admit(r *http.Request) (_ *visit, err error) {
 	return v, err
 }
 
-// authenticate returns the active operator that the client certificate names, if the contract has its key for that operator.
+// authenticate returns the active operator that the client certificate names, if the contract has its key for that
+// operator.
 func (s *Service) authenticate(r *http.Request) (string, error) {
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
 		return "", reason.New(reason.NotMatching, "the request has no client certificate")
@@ -127,7 +129,8 @@ func (s *Service) loadList(ctx context.Context, digest string) (tagList, error) 
 	defer s.served.Unlock()
 	if s.served.digest != digest {
 		var entries []byte
-		if err := s.cfg.DB.QueryRowContext(ctx, `SELECT entries FROM match_lists WHERE digest = $1`, digest).Scan(&entries); err != nil {
+		err := s.cfg.DB.QueryRowContext(ctx, `SELECT entries FROM match_lists WHERE digest = $1`, digest).Scan(&entries)
+		if err != nil {
 			return nil, err
 		}
 		s.served.digest, s.served.list = digest, entries

@@ -47,8 +47,8 @@ func expect(t *testing.T, what string, err error, want reason.Code) {
 	}
 }
 
-// A world has op-one, which asks, and op-two, which answers. Each request reaches a new instance of op-two's service, so
-// only its database carries state.
+// A world has op-one, which asks, and op-two, which answers. Each request reaches a new instance of op-two's service,
+// so only its database carries state.
 type world struct {
 	t                *testing.T
 	ledger           *registrytest.Consortium
@@ -77,7 +77,10 @@ func (w *world) clock() (now time.Time) {
 func (w *world) advance(d time.Duration) { w.locked(func() { w.now = w.now.Add(d) }) }
 
 func newWorld(t *testing.T, ownerDB *sql.DB) *world {
-	w := &world{t: t, ledger: registrytest.New(t), now: time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC), active: []string{"op-one", "op-two"}}
+	w := &world{
+		t: t, ledger: registrytest.New(t), now: time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC),
+		active: []string{"op-one", "op-two"},
+	}
 	w.ledger.Deploy(t, Contract, standard.Match)
 	server := httptest.NewUnstartedServer(w)
 	server.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
@@ -85,12 +88,20 @@ func newWorld(t *testing.T, ownerDB *sql.DB) *world {
 	t.Cleanup(server.Close)
 	join := func(name string, db *sql.DB) *Service {
 		l := w.ledger.Operator(name)
-		s := New(Config{DB: db, Secrets: secretstest.Open(t, db),
-			Ledger: l, Persons: testkit.Must(person.New(person.Config{DB: db, Ledger: l, Consortium: "test"})),
-			Outbound: outbound.Loopback(), URL: server.URL, Root: server.Certificate, Now: w.clock, Operators: func(context.Context) (names []string, _ error) {
+		s := New(Config{
+			DB:       db,
+			Secrets:  secretstest.Open(t, db),
+			Ledger:   l,
+			Persons:  testkit.Must(person.New(person.Config{DB: db, Ledger: l, Consortium: "test"})),
+			Outbound: outbound.Loopback(),
+			URL:      server.URL,
+			Root:     server.Certificate,
+			Now:      w.clock,
+			Operators: func(context.Context) (names []string, _ error) {
 				w.locked(func() { names = append(names, w.active...) })
 				return names, nil
-			}})
+			},
+		})
 		expect(t, "joining", s.Join(t.Context()), reason.Accepted)
 		w.publish(s)
 		return s
@@ -190,10 +201,12 @@ func testWarnings(w *world) {
 	w.expect(Query{alice, "Mallory", "11010119900101123X"}, true, conflict)
 	w.expect(Query{alice, "Alice Wang", "2"}, true, conflict)
 	w.expect(Query{bob, "Mallory", "2"}, true, spam) // op-two has no ID number to compare.
-	if r := w.check(Query{alice, "Mallory", "2"}, Query{Phone: crook}).Results; r[0].Warnings[0] != conflict || r[1].Warnings[0] != fraud {
+	r := w.check(Query{alice, "Mallory", "2"}, Query{Phone: crook}).Results
+	if r[0].Warnings[0] != conflict || r[1].Warnings[0] != fraud {
 		w.t.Errorf("a batch gives %+v", r)
 	}
-	expect(w.t, "a name alone", errOf(w.requester.Check(ctx, Request{Queries: []Query{{Phone: alice, Name: "Alice"}}})), reason.BadMatchRequest)
+	expect(w.t, "a name alone", errOf(w.requester.Check(ctx, Request{Queries: []Query{{Phone: alice, Name: "Alice"}}})),
+		reason.BadMatchRequest)
 
 	w.advance(time.Hour) // An entry expires even in a list that still has it.
 	w.expect(Query{Phone: crook}, false)
@@ -202,7 +215,8 @@ func testWarnings(w *world) {
 	expect(w.t, "the periodic build", w.owner.maintain(ctx), reason.Accepted)
 	w.expect(Query{Phone: alice}, false)
 	w.expect(Query{Phone: bob}, true, stolen)
-	if left := testkit.Must(w.owner.Blocklist(ctx, "")); len(left) != 1 || testkit.Must(w.owner.Unblock(ctx, []string{bob, crook})) != 1 {
+	left := testkit.Must(w.owner.Blocklist(ctx, ""))
+	if len(left) != 1 || testkit.Must(w.owner.Unblock(ctx, []string{bob, crook})) != 1 {
 		w.t.Errorf("the blocklist had %v", left)
 	}
 	w.publish(w.owner)
@@ -221,15 +235,17 @@ func TestWarningsNameWhoHoldsTheNumber(t *testing.T) {
 		t.Errorf("a claim about a rival's number gives %+v", r)
 	}
 
-	testkit.Must(w.owner.cfg.Persons.Apply(ctx, person.Change{Person: did, Event: person.Update, Date: time.Now(), NewPhone: bob,
-		Claims: map[string]any{"name": "Alice"}}))
+	testkit.Must(w.owner.cfg.Persons.Apply(ctx, person.Change{
+		Person: did, Event: person.Update, Date: time.Now(), NewPhone: bob, Claims: map[string]any{"name": "Alice"},
+	}))
 	w.publish(w.owner)
 	w.expect(Query{Phone: alice}, false)
 	w.expect(Query{bob, "Alice", "2"}, true)
 
 	w.advance(8 * 24 * time.Hour)
 	w.publish(w.owner)
-	if days := testkit.Must(store.Collect(ctx, w.owner.cfg.DB, store.Single[string], `SELECT day FROM match_usage`)); len(days) > 0 {
+	days := testkit.Must(store.Collect(ctx, w.owner.cfg.DB, store.Single[string], `SELECT day FROM match_usage`))
+	if len(days) > 0 {
 		t.Errorf("the counts of %v are still there", days)
 	}
 }
@@ -293,7 +309,8 @@ func TestRotation(t *testing.T) {
 	if bytes.Contains(first, second[:tagSize]) || bytes.Contains(second, list()[:tagSize]) {
 		t.Error("a tag survived a rotation")
 	}
-	if keys := testkit.Must(store.Collect(ctx, w.owner.cfg.DB, store.Single[int64], `SELECT epoch FROM match_keys`)); len(keys) != 1 {
+	keys := testkit.Must(store.Collect(ctx, w.owner.cfg.DB, store.Single[int64], `SELECT epoch FROM match_keys`))
+	if len(keys) != 1 {
 		t.Errorf("old keys are left: %d", keys)
 	}
 	w.locked(func() {
@@ -311,7 +328,9 @@ func TestOversizedList(t *testing.T) {
 		w.Header().Set("Content-Length", "480000000")
 	}))
 	defer server.Close()
-	p := testkit.Must((&Service{cfg: Config{Outbound: outbound.Loopback(), MaxEntries: 4_000_000}}).newPeer(&member{URL: server.URL, Root: server.Certificate().Raw},
+	p := testkit.Must((&Service{cfg: Config{Outbound: outbound.Loopback(), MaxEntries: 4_000_000}}).newPeer(&member{
+		URL: server.URL, Root: server.Certificate().Raw,
+	},
 		"op-one", ed25519.NewKeyFromSeed(newSeed())))
 	if _, err := p.list(t.Context()); err == nil || !strings.Contains(err.Error(), "match.max_entries") {
 		t.Errorf("got %v, want a refusal that names the setting", err)
@@ -325,9 +344,13 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 	impostor := testkit.Must(w.owner.newPeer(record, "op-one", ed25519.NewKeyFromSeed(newSeed())))
 	expect(t, "a key that is not on the ledger", errOf(impostor.list(ctx)), reason.NotMatching)
 	anonymous := testkit.Must(w.owner.newPeer(record, "op-one", impostor.key))
-	anonymous.http = outbound.New(outbound.Config{Policy: outbound.Loopback(), TLS: &tls.Config{InsecureSkipVerify: true}})
+	anonymous.http = outbound.New(outbound.Config{
+		Policy: outbound.Loopback(),
+		TLS:    &tls.Config{InsecureSkipVerify: true},
+	})
 	expect(t, "no certificate", errOf(anonymous.evaluate(ctx, "", [][]byte{{1}})), reason.NotMatching)
-	public := testkit.Must(New(Config{DB: w.owner.cfg.DB, Ledger: w.owner.cfg.Ledger}).newPeer(record, "op-one", impostor.key))
+	public := testkit.Must(New(Config{DB: w.owner.cfg.DB, Ledger: w.owner.cfg.Ledger}).newPeer(record, "op-one",
+		impostor.key))
 	expect(t, "a loopback address", errOf(public.list(ctx)), reason.AddressRefused)
 
 	w.expect(q, false)
@@ -351,7 +374,8 @@ func FuzzElements(f *testing.F) {
 	f.Add(make([]byte, elementSize))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		elements, ok := decodeElements(data)
-		if ok && (len(elements)*elementSize != len(data) || bytes.Equal(data[:elementSize], make([]byte, elementSize))) {
+		if ok &&
+			(len(elements)*elementSize != len(data) || bytes.Equal(data[:elementSize], make([]byte, elementSize))) {
 			t.Errorf("accepted %x", data)
 		}
 	})

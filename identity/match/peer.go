@@ -63,7 +63,8 @@ func (s *Service) closePeers() {
 	}
 }
 
-// newPeer returns a client that trusts only the record's root, and presents a self-signed certificate in the name of self.
+// newPeer returns a client that trusts only the record's root, and presents a self-signed certificate in the name of
+// self.
 func (s *Service) newPeer(record *member, self string, key ed25519.PrivateKey) (*peer, error) {
 	root, err := x509.ParseCertificate(record.Root)
 	if err != nil {
@@ -90,7 +91,8 @@ func (p *peer) send(ctx context.Context, method, path, header, value string, bod
 	req.Header.Set(header, value)
 	resp, err := p.http.Do(req)
 	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return nil, reason.New(reason.BadMatchAnswer, "the answer has more than %d entries; to accept it, raise match.max_entries",
+		return nil, reason.New(reason.BadMatchAnswer,
+			"the answer has more than %d entries; to accept it, raise match.max_entries",
 			tooLarge.Limit/entrySize)
 	}
 	if err != nil || resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusNotModified {

@@ -10,7 +10,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// DefaultQuota is the number of blinded elements that each other operator may send in a UTC day, until SetQuota is called.
+// DefaultQuota is the number of blinded elements that each other operator may send in a UTC day, until SetQuota is
+// called.
 const DefaultQuota = 10_000
 
 // A Quota is the number of blinded elements that an operator may send in a UTC day.
@@ -51,8 +52,10 @@ func (s *Service) today() string { return s.cfg.Now().UTC().Format(time.DateOnly
 func (s *Service) charge(ctx context.Context, operator string, quota, n int64) (err error) {
 	var charged int64
 	if n <= quota {
-		charged, err = store.Affected(s.cfg.DB.ExecContext(ctx, `INSERT INTO match_usage (day, operator, answered) VALUES ($1, $2, $3)
-			ON CONFLICT (day, operator) DO UPDATE SET answered = match_usage.answered + $3 WHERE match_usage.answered + $3 <= $4`,
+		charged, err = store.Affected(s.cfg.DB.ExecContext(ctx, `INSERT INTO match_usage (day, operator, answered)
+			VALUES ($1, $2, $3)
+			ON CONFLICT (day, operator) DO UPDATE SET answered = match_usage.answered + $3
+			WHERE match_usage.answered + $3 <= $4`,
 			s.today(), operator, n, quota))
 	}
 	if err == nil && charged == 0 {
@@ -62,12 +65,14 @@ func (s *Service) charge(ctx context.Context, operator string, quota, n int64) (
 }
 
 func (s *Service) overQuota(operator string, quota int64) error {
-	return reason.New(reason.MatchQuota, "the request exceeds the %d elements per day that %s allows %s", quota, s.cfg.Ledger.Operator(), operator)
+	return reason.New(reason.MatchQuota, "the request exceeds the %d elements per day that %s allows %s",
+		quota, s.cfg.Ledger.Operator(), operator)
 }
 
 // countSent records that an operator has answered n of this operator's elements.
 func (s *Service) countSent(ctx context.Context, operator string, n int) error {
-	_, err := s.cfg.DB.ExecContext(context.WithoutCancel(ctx), `INSERT INTO match_usage (day, operator, sent) VALUES ($1, $2, $3)
+	_, err := s.cfg.DB.ExecContext(context.WithoutCancel(ctx), `INSERT INTO match_usage (day, operator, sent)
+		VALUES ($1, $2, $3)
 		ON CONFLICT (day, operator) DO UPDATE SET sent = match_usage.sent + $3`, s.today(), operator, n)
 	return err
 }
@@ -120,16 +125,23 @@ func (s *Service) usage(ctx context.Context) ([]Usage, error) {
 
 // reportUsage sends the counts that have grown to the ledger, and deletes those that are more than a week old.
 func (s *Service) reportUsage(ctx context.Context) error {
-	grown, err := store.Collect(ctx, s.cfg.DB, func(u *Usage) []any { return []any{&u.Day, &u.Operator, &u.Sent, &u.Answered} },
+	grown, err := store.Collect(ctx, s.cfg.DB,
+		func(u *Usage) []any { return []any{&u.Day, &u.Operator, &u.Sent, &u.Answered} },
 		`SELECT day, operator, sent, answered FROM match_usage WHERE sent + answered > reported ORDER BY day, operator`)
 	if err != nil {
 		return err
 	}
 	for _, u := range grown {
-		if err := s.call(ctx, "count", map[string]any{"day": u.Day, "peer": u.Operator, "sent": u.Sent, "answered": u.Answered}); err != nil {
+		if err := s.call(ctx, "count", map[string]any{
+			"day":      u.Day,
+			"peer":     u.Operator,
+			"sent":     u.Sent,
+			"answered": u.Answered,
+		}); err != nil {
 			return err
 		}
-		_, err := s.cfg.DB.ExecContext(ctx, `UPDATE match_usage SET reported = $3 WHERE day = $1 AND operator = $2`, u.Day, u.Operator, u.Sent+u.Answered)
+		_, err := s.cfg.DB.ExecContext(ctx, `UPDATE match_usage SET reported = $3 WHERE day = $1 AND operator = $2`,
+			u.Day, u.Operator, u.Sent+u.Answered)
 		if err != nil {
 			return err
 		}

@@ -1,10 +1,10 @@
 // Package match lets an operator check phone numbers against other operators' blocklists and subscribers, without
 // revealing the numbers.
 //
-// Each operator holds a secret key for an oblivious pseudorandom function (RFC 9497, ristretto255-SHA512, base mode). It
-// gives the others a list of tags, which are the function's outputs for its numbers. To check a number, an operator has
-// the list's owner evaluate the blinded number, and then looks the result up in its own copy of the list. A daily quota on
-// blinded elements keeps it from trying all numbers.
+// Each operator holds a secret key for an oblivious pseudorandom function (RFC 9497, ristretto255-SHA512, base mode).
+// It gives the others a list of tags, which are the function's outputs for its numbers. To check a number, an operator
+// has the list's owner evaluate the blinded number, and then looks the result up in its own copy of the list. A daily
+// quota on blinded elements keeps it from trying all numbers.
 //
 // Operators talk over mutual TLS. The ledger has their URLs, their TLS keys and the daily counts, but no tags.
 package match
@@ -64,8 +64,8 @@ type Config struct {
 	Now        func() time.Time // the default is time.Now
 }
 
-// A Service is one operator's side of the exchange. It does nothing until Join is called. It is safe for concurrent use,
-// and several instances may share a database.
+// A Service is one operator's side of the exchange. It does nothing until Join is called. It is safe for concurrent
+// use, and several instances may share a database.
 type Service struct {
 	cfg     Config
 	numbers *numbers.Service
@@ -103,7 +103,8 @@ func New(cfg Config) *Service {
 
 // Join makes the operator take part. Run then builds its first list and announces it on the ledger.
 func (s *Service) Join(ctx context.Context) error {
-	err := s.storeNewClientKey(ctx, `INSERT INTO match_membership (id, client_key) VALUES (1, $1) ON CONFLICT DO NOTHING`)
+	err := s.storeNewClientKey(ctx,
+		`INSERT INTO match_membership (id, client_key) VALUES (1, $1) ON CONFLICT DO NOTHING`)
 	if err != nil {
 		return err
 	}
@@ -119,7 +120,8 @@ func (s *Service) storeNewClientKey(ctx context.Context, statement string) error
 	return err
 }
 
-// ReplaceKeys replaces the client key, here and on the ledger, and calls Rotate. It does nothing unless the operator has joined.
+// ReplaceKeys replaces the client key, here and on the ledger, and calls Rotate. It does nothing unless the operator
+// has joined.
 func (s *Service) ReplaceKeys(ctx context.Context) error {
 	if err := s.storeNewClientKey(ctx, `UPDATE match_membership SET client_key = $1`); err != nil {
 		return err
@@ -275,7 +277,12 @@ func (s *Service) announce(ctx context.Context) error {
 func (s *Service) call(ctx context.Context, command string, arguments map[string]any) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	return registry.One(s.cfg.Ledger.Call(ctx, registry.Call{Contract: Contract, Command: command, Arguments: arguments, Work: callWork}))
+	return registry.One(s.cfg.Ledger.Call(ctx, registry.Call{
+		Contract:  Contract,
+		Command:   command,
+		Arguments: arguments,
+		Work:      callWork,
+	}))
 }
 
 // refreshLedger tries to update the local copy, so that it has an operator that joined a moment ago.

@@ -24,8 +24,8 @@ const (
 // maxEntries is the largest number of entries in a tag list.
 const maxEntries = 20_000_000
 
-// Kinds of entries. The first two derive from the OPRF output for a number, so one blinded element answers both. The third
-// needs an element of its own; otherwise an operator could try names and ID numbers without limit.
+// Kinds of entries. The first two derive from the OPRF output for a number, so one blinded element answers both. The
+// third needs an element of its own; otherwise an operator could try names and ID numbers without limit.
 const (
 	blockedEntry    = 'b' // the value is the index of the reason in the top byte, and the expiry in Unix seconds below
 	subscriberEntry = 's' // the value is 1 if the list also has an identityEntry for the subscriber
@@ -57,7 +57,8 @@ func normalise(text string) string {
 	}, norm.NFKC.String(text))
 }
 
-// deriveEntry returns the tag of an OPRF output, and the mask that hides the entry's value from anyone without that output.
+// deriveEntry returns the tag of an OPRF output, and the mask that hides the entry's value from anyone without that
+// output.
 func deriveEntry(kind byte, output []byte) (tag []byte, mask uint64) {
 	sum := sha256.Sum256(append([]byte{kind}, output...))
 	return sum[:tagSize], binary.BigEndian.Uint64(sum[tagSize:])

@@ -25,9 +25,10 @@ const Lifetime = 90 * 24 * time.Hour
 // It names the person, because the ledger says at every moment which operator serves them. When they port again, port
 // back or are erased, the statement is useless to its recipient at once, although nobody has revoked it.
 type Statement struct {
-	Number    string `json:"number"` // E.164
-	DID       string `json:"did"`
-	Salt      string `json:"salt"`   // hides the DID in a Notice; the holder always uses the same for this number and DID
+	Number string `json:"number"` // E.164
+	DID    string `json:"did"`
+	// hides the DID in a Notice; the holder always uses the same for this number and DID
+	Salt      string `json:"salt"`
 	Holder    string `json:"holder"` // short names of operators
 	Recipient string `json:"recipient"`
 	Expires   int64  `json:"expires"`             // Unix seconds
@@ -54,7 +55,8 @@ func (s *Statement) notice() Notice {
 }
 
 func (n Notice) message() []byte {
-	return append([]byte("quorate/number/statement/1\n"), ledger.Encode([]any{n.Number, n.Person, n.Holder, n.Recipient, n.Expires})...)
+	return append([]byte("quorate/number/statement/1\n"),
+		ledger.Encode([]any{n.Number, n.Person, n.Holder, n.Recipient, n.Expires})...)
 }
 
 // check returns reason.BadNumberStatement unless the key has signed the notice and it is current.
@@ -79,7 +81,9 @@ type Assertion struct {
 
 // contradicts reports whether one of these notices is about another person than the assertion's.
 func (a Assertion) contradicts(noticed []Notice, salt string) bool {
-	return slices.ContainsFunc(noticed, func(n Notice) bool { return !bytes.Equal(n.Person, commitment(a.Number, a.DID, salt)) })
+	return slices.ContainsFunc(noticed, func(n Notice) bool {
+		return !bytes.Equal(n.Person, commitment(a.Number, a.DID, salt))
+	})
 }
 
 // Facts are what the deciding party knows about a number.
@@ -114,7 +118,8 @@ func Decide(a Assertion, f Facts, now time.Time) error {
 	case f.Rangeless:
 		return reason.New(reason.NumberNotHeld, "%s holds no number range, so it cannot assert any number", a.Operator)
 	case s == nil:
-		return reason.New(reason.NumberNotHeld, "the number is in a range of %s, and %s has no statement for it", f.Holder, a.Operator)
+		return reason.New(reason.NumberNotHeld, "the number is in a range of %s, and %s has no statement for it",
+			f.Holder, a.Operator)
 	case s.Number != a.Number || s.DID != a.DID || s.Recipient != a.Operator || s.Holder != f.Holder:
 		return reason.New(reason.BadNumberStatement, "it names another number, person, recipient or holder")
 	case f.PortedWith != "" && f.PortedWith != a.DID || a.contradicts(f.Noticed, s.Salt):

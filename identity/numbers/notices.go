@@ -38,9 +38,11 @@ type Page struct {
 // Notices returns the notices about this operator's subscribers that follow a cursor.
 func (s *Service) Notices(ctx context.Context, after Cursor) (page Page, err error) {
 	now := s.cfg.Now()
-	list, err := store.Collect(ctx, s.reads, func(t *Statement) []any { return append(t.fields(), &page.Next.Received) },
+	list, err := store.Collect(ctx, s.reads,
+		func(t *Statement) []any { return append(t.fields(), &page.Next.Received) },
 		`SELECT `+columns+`, n.received FROM ported_numbers n JOIN persons p ON p.phone = n.phone AND p.did = n.did
-		WHERE n.recipient = $1 AND (n.received, n.phone) > ($2, $3) AND n.expires > $4 ORDER BY n.received, n.phone LIMIT $5`,
+		WHERE n.recipient = $1 AND (n.received, n.phone) > ($2, $3) AND n.expires > $4
+		ORDER BY n.received, n.phone LIMIT $5`,
 		s.self, after.Received, after.Number, now.Unix(), pageSize)
 	for _, t := range list {
 		page.Notices, page.Next.Number = append(page.Notices, t.notice()), t.Number
@@ -67,7 +69,9 @@ type Copier struct {
 func (s *Service) Copy(ctx context.Context, c *Copier) error {
 	if now := s.cfg.Now(); now.Sub(c.began) >= recopyInterval {
 		var kept int
-		if err := s.reads.QueryRowContext(ctx, `SELECT count(*) FROM number_notices WHERE recipient = $1`, c.Recipient).Scan(&kept); err != nil {
+		err := s.reads.QueryRowContext(ctx, `SELECT count(*) FROM number_notices WHERE recipient = $1`,
+			c.Recipient).Scan(&kept)
+		if err != nil {
 			return fmt.Errorf("storing the porting notices: %w", err)
 		}
 		c.next, c.began, c.swept, c.room = Cursor{}, now, false, maxNotices-kept
@@ -86,13 +90,14 @@ func (s *Service) Copy(ctx context.Context, c *Copier) error {
 	if c.swept || more {
 		return nil
 	}
-	_, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM number_notices WHERE recipient = $1 AND listed < $2`, c.Recipient, c.began.UnixMilli())
+	_, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM number_notices WHERE recipient = $1 AND listed < $2`,
+		c.Recipient, c.began.UnixMilli())
 	c.swept = err == nil
 	return store.Wrap("storing the porting notices", err)
 }
 
-// keep stores the valid notices of a page. An invalid one keeps its stored predecessor from being withdrawn, because the
-// holder could otherwise end all notices by replacing its key.
+// keep stores the valid notices of a page. An invalid one keeps its stored predecessor from being withdrawn, because
+// the holder could otherwise end all notices by replacing its key.
 func (s *Service) keep(ctx context.Context, c *Copier, notices []Notice) error {
 	now, valid := s.cfg.Now(), make([]bool, len(notices))
 	for i, n := range notices {
@@ -102,18 +107,21 @@ func (s *Service) keep(ctx context.Context, c *Copier, notices []Notice) error {
 			return err
 		}
 		// A holder could otherwise fill this table, or contradict a statement, with notices to itself.
-		valid[i] = n.Holder == holder && n.Recipient == c.Recipient && holder != c.Recipient && len(n.Person) == 32 && n.check(key, now) == nil
+		valid[i] = n.Holder == holder && n.Recipient == c.Recipient && holder != c.Recipient && len(n.Person) == 32 &&
+			n.check(key, now) == nil
 	}
 	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		for i, n := range notices {
-			known := tx.Change(`UPDATE number_notices SET listed = $3 WHERE phone = $1 AND recipient = $2`, n.Number, c.Recipient, now.UnixMilli())
+			known := tx.Change(`UPDATE number_notices SET listed = $3 WHERE phone = $1 AND recipient = $2`,
+				n.Number, c.Recipient, now.UnixMilli())
 			if !valid[i] || !known && c.room <= 0 {
 				continue
 			}
 			if !known {
 				c.room--
 			}
-			tx.Change(`INSERT INTO number_notices (phone, recipient, holder, person, expires, listed) VALUES ($1, $2, $3, $4, $5, $6)
+			tx.Change(`INSERT INTO number_notices (phone, recipient, holder, person, expires, listed)
+				VALUES ($1, $2, $3, $4, $5, $6)
 				ON CONFLICT (phone, recipient) DO UPDATE SET holder = $3, person = $4, expires = $5`,
 				n.Number, c.Recipient, n.Holder, n.Person, n.Expires, now.UnixMilli())
 		}

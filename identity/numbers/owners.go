@@ -1,7 +1,8 @@
 package numbers
 
-// This file has the evidence that a notice has ended. Its recipient may never withdraw it, so the number's next operator
-// shows whom the notice is about, and the ledger says whether the recipient still serves that person. See decision 21.
+// This file has the evidence that a notice has ended. Its recipient may never withdraw it, so the number's next
+// operator shows whom the notice is about, and the ledger says whether the recipient still serves that person. See
+// decision 21.
 
 import (
 	"bytes"
@@ -27,7 +28,8 @@ type Owner struct {
 // FormerOwners returns the other persons whom the unexpired statements about a subscriber's number name.
 func (s *Service) FormerOwners(ctx context.Context, did, number string) ([]Owner, error) {
 	list, err := store.Collect(ctx, s.reads, func(o *Owner) []any { return []any{&o.DID, &o.Salt, &o.Expires} },
-		`SELECT did, salt, expires FROM number_owners WHERE phone = $1 AND did <> $2 AND expires > $3 ORDER BY expires DESC LIMIT $4`,
+		`SELECT did, salt, expires FROM number_owners WHERE phone = $1 AND did <> $2 AND expires > $3
+			ORDER BY expires DESC LIMIT $4`,
 		number, did, s.cfg.Now().Unix(), maxOwners)
 	return list, store.Wrap("reading a number's former owners", err)
 }
@@ -43,8 +45,10 @@ func (s *Service) storeOwners(ctx context.Context, number string, replace bool, 
 		}
 		for _, o := range owners[:min(len(owners), maxOwners)] {
 			if len(o.DID)+len(o.Salt) <= maxOwnerSize {
-				tx.Change(`INSERT INTO number_owners (phone, did, salt, expires) VALUES ($1, $2, $3, $4) ON CONFLICT (phone, did)
-					DO UPDATE SET salt = $3, expires = $4`, number, o.DID, o.Salt, min(o.Expires, s.cfg.Now().Add(Lifetime).Unix()))
+				tx.Change(`INSERT INTO number_owners (phone, did, salt, expires) VALUES ($1, $2, $3, $4)
+					ON CONFLICT (phone, did)
+					DO UPDATE SET salt = $3, expires = $4`,
+					number, o.DID, o.Salt, min(o.Expires, s.cfg.Now().Add(Lifetime).Unix()))
 			}
 		}
 		return tx.Err()
@@ -59,7 +63,9 @@ func (s *Service) dropEnded(a Assertion, f *Facts) error {
 			return err
 		}
 		person := commitment(a.Number, o.DID, o.Salt)
-		f.Noticed = slices.DeleteFunc(f.Noticed, func(n Notice) bool { return bytes.Equal(n.Person, person) && n.Recipient != home })
+		f.Noticed = slices.DeleteFunc(f.Noticed, func(n Notice) bool {
+			return bytes.Equal(n.Person, person) && n.Recipient != home
+		})
 	}
 	return nil
 }

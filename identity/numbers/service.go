@@ -75,7 +75,9 @@ func (s *Service) HoldsRange(operator string) (bool, error) {
 
 // RecordRanges brings the contract's copy of the ranges up to date. The list comes from a node and is only a hint,
 // because the contract checks every change.
-func (s *Service) RecordRanges(ctx context.Context, namespaces []client.Namespace, organisations []client.Organisation) error {
+func (s *Service) RecordRanges(
+	ctx context.Context, namespaces []client.Namespace, organisations []client.Organisation,
+) error {
 	names, holders := map[ledger.OrgID]string{}, map[string]string{}
 	for _, o := range organisations {
 		names[o.ID] = o.Name
@@ -123,8 +125,9 @@ func (s *Service) home(did string) (string, error) {
 // A state is everything that the operator knows about one number.
 type state struct {
 	Facts
-	row  Statement // from ported_numbers; its Number is empty if there is none
-	with string    // the operator that serves the row's person now, or else the row's recipient; empty if the row is void
+	row Statement // from ported_numbers; its Number is empty if there is none
+	// the operator that serves the row's person now, or else the row's recipient; empty if the row is void
+	with string
 }
 
 const columns = `n.phone, n.did, n.salt, n.holder, n.recipient, n.expires, n.signature`
@@ -140,7 +143,8 @@ func (s *Service) read(ctx context.Context, number string) (st state, err error)
 	if err = s.readOwners(ctx, number, &st.Facts); err != nil {
 		return st, err
 	}
-	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT `+columns+` FROM ported_numbers n WHERE phone = $1`, number), st.row.fields()...)
+	found, err := store.Found(s.reads.QueryRowContext(ctx, `SELECT `+columns+` FROM ported_numbers n WHERE phone = $1`,
+		number), st.row.fields()...)
 	// The holder's own record never expires. Another holder's statement counts until it expires or the range moves.
 	if found && (st.Holder == s.self || st.row.Holder == st.Holder && s.cfg.Now().Unix() < st.row.Expires) {
 		if st.with = st.row.Recipient; st.row.DID != "" {
@@ -161,14 +165,16 @@ func (s *Service) read(ctx context.Context, number string) (st state, err error)
 func (s *Service) readOwners(ctx context.Context, number string, f *Facts) error {
 	query, args := `SELECT did, CAST(NULL AS BYTEA), '' FROM persons WHERE phone = $1`, []any{number}
 	if f.Holder != s.self {
-		query += ` UNION ALL SELECT '', person, recipient FROM number_notices WHERE phone = $1 AND holder = $2 AND expires > $3`
+		query += ` UNION ALL SELECT '', person, recipient FROM number_notices WHERE phone = $1 AND holder = $2
+			AND expires > $3`
 		args = append(args, f.Holder, s.cfg.Now().Unix())
 	}
 	type row struct {
 		did string
 		Notice
 	}
-	rows, err := store.Collect(ctx, s.reads, func(r *row) []any { return []any{&r.did, &r.Person, &r.Recipient} }, query, args...)
+	rows, err := store.Collect(ctx, s.reads, func(r *row) []any { return []any{&r.did, &r.Person, &r.Recipient} },
+		query, args...)
 	for _, r := range rows {
 		if r.did != "" {
 			f.Subscriber, f.Noticed = r.did, nil
@@ -228,7 +234,8 @@ func (s *Service) Check(ctx context.Context, a Assertion) error {
 	if err := s.decide(a, st.Facts); err != nil || st.Holder == a.Operator || st.Holder == s.self {
 		return err
 	}
-	if bytes.Equal(st.row.Signature, a.Statement.Signature) || st.Ported && st.row.Recipient == a.Operator && st.row.Expires > a.Statement.Expires {
+	if bytes.Equal(st.row.Signature, a.Statement.Signature) ||
+		st.Ported && st.row.Recipient == a.Operator && st.row.Expires > a.Statement.Expires {
 		return nil
 	}
 	return s.store(ctx, a.Statement)
@@ -251,7 +258,8 @@ func (s *Service) CheckUnshown(ctx context.Context, operator, number string) err
 }
 
 func (s *Service) store(ctx context.Context, t *Statement) error {
-	_, err := s.cfg.DB.ExecContext(ctx, `INSERT INTO ported_numbers (phone, did, holder, recipient, expires, signature, salt, received)
+	_, err := s.cfg.DB.ExecContext(ctx,
+		`INSERT INTO ported_numbers (phone, did, holder, recipient, expires, signature, salt, received)
 		VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT (phone)
 		DO UPDATE SET did = $2, holder = $3, recipient = $4, expires = $5, signature = $6, salt = $7, received = $8`,
 		t.Number, t.DID, t.Holder, t.Recipient, t.Expires, t.Signature, t.Salt, s.cfg.Now().UnixMilli())

@@ -47,7 +47,9 @@ func (st *state) left(did, operator string) bool {
 // Issue signs statements for the operator to, which the caller has authenticated. It leaves out the requests that it
 // refuses, without a reason, so that the operator learns nothing about other people's numbers. salt returns a secret
 // that depends only on its arguments.
-func (s *Service) Issue(ctx context.Context, to string, requests []Request, salt func(number, did string) string) (issued []Grant, err error) {
+func (s *Service) Issue(
+	ctx context.Context, to string, requests []Request, salt func(number, did string) string,
+) (issued []Grant, err error) {
 	if len(requests) > MaxRequests {
 		return nil, reason.New(reason.TooLarge, "a request names at most %d numbers", MaxRequests)
 	}
@@ -73,8 +75,10 @@ func (s *Service) Issue(ctx context.Context, to string, requests []Request, salt
 		t := Statement{Number: r.Number, DID: r.DID, Salt: salt(r.Number, r.DID), Holder: s.self, Recipient: to,
 			Expires: s.cfg.Now().Add(Lifetime).Truncate(24 * time.Hour).Unix()}
 		t.Signature = ed25519.Sign(key, t.notice().message())
-		// The condition keeps concurrent requests from giving a number to two persons, or from reviving one that was taken back.
-		stored, err := store.Changed(s.cfg.DB.ExecContext(ctx, `UPDATE ported_numbers SET did = $2, holder = $3, recipient = $4,
+		// The condition keeps concurrent requests from giving a number to two persons, or from reviving one that was
+		// taken back.
+		stored, err := store.Changed(s.cfg.DB.ExecContext(ctx,
+			`UPDATE ported_numbers SET did = $2, holder = $3, recipient = $4,
 			expires = $5, signature = $6, salt = $7 WHERE phone = $1 AND did IN ('', $2)`,
 			t.Number, t.DID, t.Holder, to, t.Expires, t.Signature, t.Salt))
 		if err == nil && !stored && st.Subscriber == r.DID {
@@ -103,7 +107,8 @@ func (s *Service) CheckArrival(ctx context.Context, r Request) error {
 	if err := errors.Join(err1, err2); err != nil || st.Holder != s.self || home != "" && st.left(r.DID, home) {
 		return err
 	}
-	return reason.New(reason.NumberNotHeld, "the number is in a range of %s, and was not ported away with this person", s.self)
+	return reason.New(reason.NumberNotHeld, "the number is in a range of %s, and was not ported away with this person",
+		s.self)
 }
 
 // publishedKey returns the key for statements, once the ledger has it.
@@ -118,10 +123,15 @@ func (s *Service) publishedKey(ctx context.Context) (ed25519.PrivateKey, error) 
 	if bytes.Equal(public, published) {
 		return key, nil
 	}
-	return key, registry.One(s.cfg.Ledger.Call(ctx, registry.Call{Contract: Contract, Command: "set_key", Arguments: map[string]any{"key": public}}))
+	return key, registry.One(s.cfg.Ledger.Call(ctx, registry.Call{
+		Contract:  Contract,
+		Command:   "set_key",
+		Arguments: map[string]any{"key": public},
+	}))
 }
 
-// ReplaceKey replaces the key for statements, here and on the ledger. The recipients notice, and renew their statements.
+// ReplaceKey replaces the key for statements, here and on the ledger. The recipients notice, and renew their
+// statements.
 func (s *Service) ReplaceKey(ctx context.Context) error {
 	if err := s.cfg.Secrets.DeleteKey(ctx, keyName); err != nil {
 		return err
@@ -247,7 +257,8 @@ func (o *obtainer) fetch(ctx context.Context, holder string, requests []Request)
 // keeps those of the operator's subscribers, for Expiries.
 func (s *Service) purge(ctx context.Context) error {
 	for _, table := range []string{"number_notices", "number_owners"} {
-		if _, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM `+table+` WHERE expires <= $1`, s.cfg.Now().Unix()); err != nil {
+		_, err := s.cfg.DB.ExecContext(ctx, `DELETE FROM `+table+` WHERE expires <= $1`, s.cfg.Now().Unix())
+		if err != nil {
 			return err
 		}
 	}
@@ -259,7 +270,8 @@ func (s *Service) purge(ctx context.Context) error {
 		for _, t := range page {
 			st, err := s.read(ctx, t.Number)
 			if err == nil && !st.Ported && (st.Subscriber != t.DID || st.Holder == s.self) {
-				_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM ported_numbers WHERE phone = $1 AND did = $2 AND recipient = $3 AND expires = $4`,
+				_, err = s.cfg.DB.ExecContext(ctx,
+					`DELETE FROM ported_numbers WHERE phone = $1 AND did = $2 AND recipient = $3 AND expires = $4`,
 					t.Number, st.row.DID, st.row.Recipient, st.row.Expires)
 			}
 			if err != nil {
@@ -276,7 +288,8 @@ func (s *Service) Expiries(ctx context.Context) []daemon.Expiry {
 	list, _ := store.Collect(ctx, s.cfg.DB, func(e *daemon.Expiry) []any {
 		e.Kind, e.Automatic = "number_statement", true
 		return []any{&e.Name, store.Millis(&e.At)}
-	}, `SELECT n.holder, min(n.expires) * 1000 FROM ported_numbers n JOIN persons p ON p.phone = n.phone AND p.did = n.did
+	}, `SELECT n.holder, min(n.expires) * 1000 FROM ported_numbers n JOIN persons p ON p.phone = n.phone
+		AND p.did = n.did
 		WHERE n.recipient = $1 GROUP BY n.holder`, s.self)
 	return list
 }

@@ -29,8 +29,12 @@ import (
 func TestAccessibility(t *testing.T) {
 	testtier.Soak(t)
 	samples, mux := samplePages(), http.NewServeMux()
-	renderer := testkit.Must(pages.New(pages.Brand{Name: "Example Mobile", HelpURL: "https://help.example/", PrivacyURL: "https://help.example/privacy",
-		TermsURL: "https://help.example/terms"}))
+	renderer := testkit.Must(pages.New(pages.Brand{
+		Name:       "Example Mobile",
+		HelpURL:    "https://help.example/",
+		PrivacyURL: "https://help.example/privacy",
+		TermsURL:   "https://help.example/terms",
+	}))
 	mux.Handle("/assets/style.css", pages.Assets())
 	mux.Handle("/assets/script.js", pages.Assets())
 	mux.HandleFunc("/assets/logo", renderer.ServeLogo)
@@ -54,9 +58,11 @@ func TestAccessibility(t *testing.T) {
 				continue // They differ only in their texts.
 			}
 			for language, footer := range map[string]string{"en": "Privacy", "zh": "隐私政策"} {
-				run(c, chromedp.Evaluate[bool](fmt.Sprintf(`document.body.dataset.old = "", location.href = %q, true`, server.URL+"/"+name+"?lang="+language)))
+				run(c, chromedp.Evaluate[bool](fmt.Sprintf(`document.body.dataset.old = "", location.href = %q, true`,
+					server.URL+"/"+name+"?lang="+language)))
 				c.read(`html:lang(`+language+`) body:not([data-old]) main`, "id")
-				run(c, chromedp.Evaluate[bool](`document.querySelectorAll("details, .problem").forEach(e => { e.open = true; e.hidden = false }), true`))
+				run(c, chromedp.Evaluate[bool](`document.querySelectorAll("details, .problem").forEach(e => { e.open `+
+					`= true; e.hidden = false }), true`))
 				c.look(scheme+"-"+language+"-"+name, "main", footer)
 				if findings := browsertest.Audit(t, c.ctx); findings != "" {
 					t.Errorf("%s, %s, %s: %s", name, language, scheme, findings)
@@ -111,14 +117,19 @@ func TestPortingInChromium(t *testing.T) {
 // takePasskeys empties the authenticator.
 func (c *chromium) takePasskeys() []*webauthn.Credential {
 	defer c.forgetPasskeys()
-	return testkit.Must(chromedp.Call(c.ctx, webauthn.GetCredentials, webauthn.GetCredentialsParams{AuthenticatorID: c.authenticator})).Credentials
+	return testkit.Must(chromedp.Call(c.ctx, webauthn.GetCredentials,
+		webauthn.GetCredentialsParams{AuthenticatorID: c.authenticator})).Credentials
 }
 
 func (c *chromium) givePasskeys(list []*webauthn.Credential) {
 	for _, passkey := range list {
 		// The library's own command has a field that Chromium refuses.
-		testkit.Must(chromedp.Call(c.ctx, cdp.Command[object, cdp.Empty]{Method: webauthn.CommandAddCredential}, object{"authenticatorId": c.authenticator,
-			"credential": object{"credentialId": passkey.CredentialID, "isResidentCredential": true, "rpId": passkey.RpID,
-				"privateKey": passkey.PrivateKey, "userHandle": passkey.UserHandle, "signCount": passkey.SignCount}}))
+		testkit.Must(chromedp.Call(c.ctx, cdp.Command[object, cdp.Empty]{Method: webauthn.CommandAddCredential}, object{
+			"authenticatorId": c.authenticator,
+			"credential": object{
+				"credentialId": passkey.CredentialID, "isResidentCredential": true, "rpId": passkey.RpID,
+				"privateKey": passkey.PrivateKey, "userHandle": passkey.UserHandle, "signCount": passkey.SignCount,
+			},
+		}))
 	}
 }

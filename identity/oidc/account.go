@@ -46,8 +46,13 @@ func (p *accountPages) mount(mux *http.ServeMux) {
 	mux.Handle("GET /account", p.responder.page(p.showAccount))
 	mux.Handle("POST /account/sign-out", p.responder.page(p.signOut))
 	mux.Handle("GET /account/lost", p.responder.page(p.showLost))
-	for name, change := range map[string]accountChange{"end-session": p.endSession, "withdraw": p.withdraw, "edit-key": p.editKey,
-		"lost": p.reportLost, "revoke-credentials": p.revokeCredentials} {
+	for name, change := range map[string]accountChange{
+		"end-session":        p.endSession,
+		"withdraw":           p.withdraw,
+		"edit-key":           p.editKey,
+		"lost":               p.reportLost,
+		"revoke-credentials": p.revokeCredentials,
+	} {
 		mux.Handle("POST /account/"+name, p.responder.page(p.changing(change)))
 	}
 	mux.Handle("POST /account/wallet", p.responder.page(p.managing(p.offerCredentials)))
@@ -150,7 +155,14 @@ func (p *accountPages) showAccount(w http.ResponseWriter, r *http.Request) error
 
 func (p *accountPages) keysOf(a *account) (list []pages.Key) {
 	for _, k := range a.person.Keys {
-		key := pages.Key{ID: k.ID(), Kind: k.Kind, Name: k.Name, AddedAt: k.AddedAt, Current: k.ID() == a.key.ID(), RemoveAt: k.Removal.At}
+		key := pages.Key{
+			ID:       k.ID(),
+			Kind:     k.Kind,
+			Name:     k.Name,
+			AddedAt:  k.AddedAt,
+			Current:  k.ID() == a.key.ID(),
+			RemoveAt: k.Removal.At,
+		}
 		if k.CoolingOff(p.cfg.Now()) {
 			key.CoolingOffUntil = time.Unix(k.CoolingOffUntil, 0)
 		}
@@ -170,7 +182,10 @@ func (p *accountPages) offerCredentials(w http.ResponseWriter, r *http.Request, 
 	}
 	image, err := credential.QRCode(offer.URL)
 	if err == nil {
-		p.pages.Render(w, r, http.StatusOK, pages.Offer{URL: template.URL(offer.URL), QR: base64.StdEncoding.EncodeToString(image)})
+		p.pages.Render(w, r, http.StatusOK, pages.Offer{
+			URL: template.URL(offer.URL),
+			QR:  base64.StdEncoding.EncodeToString(image),
+		})
 	}
 	return err
 }
@@ -182,14 +197,19 @@ func (p *accountPages) browsersOf(ctx context.Context, a *account) (list []pages
 		if b.Flow != flowBrowser || b.Local == nil || a.person.Key(b.Local.KeyID) == nil {
 			continue
 		}
-		entry := pages.Browser{ID: b.id, KeyKind: a.person.Key(b.Local.KeyID).Kind, SignedIn: time.Unix(b.Local.Time, 0),
-			Current: b.id == a.session.Browser}
+		entry := pages.Browser{
+			ID:       b.id,
+			KeyKind:  a.person.Key(b.Local.KeyID).Kind,
+			SignedIn: time.Unix(b.Local.Time, 0),
+			Current:  b.id == a.session.Browser,
+		}
 		for _, s := range all {
 			if s.Browser != b.id || p.sessions.expired(s) {
 				continue
 			}
 			entry.Outranks = entry.Outranks || !entry.Current && p.outranks(s, a)
-			if app, err := apps.Lookup(p.cfg.Ledger, s.Ask.ClientID); err == nil && !slices.Contains(entry.Origins, app.Origin) {
+			app, err := apps.Lookup(p.cfg.Ledger, s.Ask.ClientID)
+			if err == nil && !slices.Contains(entry.Origins, app.Origin) {
 				entry.Origins = append(entry.Origins, app.Origin)
 			}
 		}
@@ -254,7 +274,8 @@ func (p *accountPages) consentedApps(r *http.Request, a *account) (list []pages.
 	return list, nil
 }
 
-// withdraw withdraws all consents to one app. A key in its cooling-off period can give consent, so it can withdraw it too.
+// withdraw withdraws all consents to one app. A key in its cooling-off period can give consent, so it can withdraw it
+// too.
 func (p *accountPages) withdraw(ctx context.Context, r *http.Request, a *account) error {
 	app := r.PostFormValue("app")
 	if app == "" {
@@ -262,7 +283,8 @@ func (p *accountPages) withdraw(ctx context.Context, r *http.Request, a *account
 	}
 	receipts, err := p.cfg.Persons.Consents(ctx, a.person.DID, app)
 	for _, receipt := range receipts {
-		if err := p.cfg.Persons.WithdrawConsent(ctx, a.person.DID, receipt.Consent.ID); err != nil && !is(err, reason.WithdrawalPending) {
+		err := p.cfg.Persons.WithdrawConsent(ctx, a.person.DID, receipt.Consent.ID)
+		if err != nil && !is(err, reason.WithdrawalPending) {
 			return err
 		}
 	}

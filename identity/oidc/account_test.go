@@ -24,8 +24,10 @@ func (o *operator) complete() *operator {
 	cfg.Brand = pages.Brand{Name: "Example Mobile", HelpURL: "https://help.example/"}
 	o.Provider = testkit.Must(New(ctx, cfg))
 	o.ledger.Deploy(o.t, credential.Contract, standard.Credentials)
-	o.ServeWallets(testkit.Must(credential.NewIssuer(credential.Config{DB: cfg.DB, Secrets: cfg.Secrets, Ledger: cfg.Ledger, Persons: cfg.Persons,
-		URL: cfg.Issuer, Trail: cfg.Trail, Now: o.now})))
+	o.ServeWallets(testkit.Must(credential.NewIssuer(credential.Config{
+		DB: cfg.DB, Secrets: cfg.Secrets, Ledger: cfg.Ledger, Persons: cfg.Persons, URL: cfg.Issuer, Trail: cfg.Trail,
+		Now: o.now,
+	})))
 	o.current.Store(o.Provider)
 	return o
 }
@@ -191,7 +193,8 @@ func TestSIMChangeEndsTheOldCard(t *testing.T) {
 	o.only(callout.KeyAdded)
 	for _, s := range []*subscriber{alice, bob} {
 		change := person.Change{Person: s.did, Event: person.SIMChange, Date: swapped}
-		if r := testkit.Must(o.cfg.Persons.Apply(ctx, change, change)); r[0].Err != nil || r[0].Existing || !r[1].Existing {
+		r := testkit.Must(o.cfg.Persons.Apply(ctx, change, change))
+		if r[0].Err != nil || r[0].Existing || !r[1].Existing {
 			t.Errorf("the results are %+v", r)
 		}
 		o.only(callout.KeyRemoved)
@@ -226,7 +229,8 @@ func TestPortingWithAPasskey(t *testing.T) {
 	alice, shop := one.enrol(aliceNumber, "Alice"), one.register(Registration{})
 	sub := shop.claims(shop.signInVia(one, alice))["sub"]
 	old, next := one.endorsedPasskey(alice), two.authenticator()
-	expect(t, errOf(two.PortIn(ctx, alice.porting(two, nil))), reason.PortingNotSigned) // The card cannot end the passkey.
+	// The card cannot end the passkey.
+	expect(t, errOf(two.PortIn(ctx, alice.porting(two, nil))), reason.PortingNotSigned)
 	testkit.Must(one.cfg.Persons.RemoveKey(ctx, alice.did, one.keysOfPerson(alice.did)[0].ID()))
 
 	t.Log("a revocation ends a move that has begun")
@@ -242,7 +246,8 @@ func TestPortingWithAPasskey(t *testing.T) {
 	leaked.open(leaked.next.String()).shows(t, http.StatusBadRequest, "porting-outdated")
 
 	t.Log("a forged link, and a link for another number")
-	has(t, next.ceremony(newTab(), two.cfg.Issuer+portInPath, object{"link": encodeJSON(move{Phone: aliceNumber}) + ".mac"}), "code", float64(reason.PortingOutdated))
+	has(t, next.ceremony(newTab(), two.cfg.Issuer+portInPath,
+		object{"link": encodeJSON(move{Phone: aliceNumber}) + ".mac"}), "code", float64(reason.PortingOutdated))
 	b := confirmMove(t, testkit.Must(two.NewPortingLink(ctx, bobNumber, "op-one")), old, next)
 	b.open(b.next.String()).shows(t, http.StatusBadRequest, "porting-not-signed")
 
@@ -269,7 +274,8 @@ func TestPortingWithAPasskey(t *testing.T) {
 	expect(t, errOf(two.PortIn(ctx, &request)), reason.BadPersonData)
 	returnWith(request).shows(t, http.StatusOK, "Your account has moved")
 	b.open(result).shows(t, http.StatusOK, "Your account has moved")
-	if keys := two.keysOfPerson(alice.did); len(keys) != 1 || keys[0].ID() != testkit.Must(login.CardKey(next.key)).ID() || len(keys[0].Endorsements) != 2 {
+	keys := two.keysOfPerson(alice.did)
+	if len(keys) != 1 || keys[0].ID() != testkit.Must(login.CardKey(next.key)).ID() || len(keys[0].Endorsements) != 2 {
 		t.Fatalf("op-two has the keys %+v", keys)
 	}
 

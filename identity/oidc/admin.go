@@ -11,8 +11,8 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 )
 
-// RegisterApp registers an app here and on the ledger. An unacceptable registration gives reason.BadApp. Nobody can sign
-// in to the app until its site serves Client.Publish, unless it is exempt.
+// RegisterApp registers an app here and on the ledger. An unacceptable registration gives reason.BadApp. Nobody can
+// sign in to the app until its site serves Client.Publish, unless it is exempt.
 func (p *Provider) RegisterApp(ctx context.Context, r Registration) (*Client, error) {
 	return p.registrar.register(ctx, r)
 }
@@ -71,8 +71,9 @@ func (p *Provider) RenewStatements(ctx context.Context) (numbers.Renewal, error)
 	return p.verifier.renewStatements(ctx)
 }
 
-// PreviewDisclosure returns what the regulator would learn, for the admins who must approve a request. The app's operator
-// passes the whole opening, and learns only the home operator of a visitor. The home operator passes only the id.
+// PreviewDisclosure returns what the regulator would learn, for the admins who must approve a request. The app's
+// operator passes the whole opening, and learns only the home operator of a visitor. The home operator passes only the
+// id.
 func (p *Provider) PreviewDisclosure(ctx context.Context, o disclosure.Opening) (*disclosure.Result, error) {
 	return p.disclosures.preview(ctx, o)
 }

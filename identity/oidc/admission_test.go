@@ -154,7 +154,8 @@ func TestOperatorTakenOffTheList(t *testing.T) {
 	has(t, shop.redeem(unredeemed), "error", "invalid_grant")
 	has(t, shop.userinfo(tokens), "error", "invalid_token")
 	has(t, shop.post(introspectionPath, "token", tokens.text("access_token")), "active", false)
-	b.open(shop.authorizeURL("openid")).shows(t, http.StatusOK, "/via/op-three") // The visitor's session does not count.
+	// The visitor's session does not count.
+	b.open(shop.authorizeURL("openid")).shows(t, http.StatusOK, "/via/op-three")
 }
 
 func TestRequiredGroup(t *testing.T) {

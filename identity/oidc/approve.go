@@ -158,7 +158,9 @@ func (ap *approvals) answerFromPhone(ctx context.Context, a phone.Answer) (none 
 
 // approve records the approval of a waiting session. The caller has read the person from the person service, which
 // checks their keys against the ledger, and has verified the answer's signature with one of those keys.
-func (ap *approvals) approve(ctx context.Context, s *session, r *phone.Request, who *person.Person, a phone.Answer) (err error) {
+func (ap *approvals) approve(
+	ctx context.Context, s *session, r *phone.Request, who *person.Person, a phone.Answer,
+) (err error) {
 	if who.Status != login.Active {
 		return reason.New(reason.PersonSuspended, "")
 	}
@@ -184,10 +186,15 @@ func (ap *approvals) approve(ctx context.Context, s *session, r *phone.Request, 
 	case phone.Account:
 		err = ap.sessions.forgetMissed(ctx, ap.hasher.target(who.Phone))
 	case phone.AddKey:
-		err = ap.addPasskey(ctx, s, who, login.Endorsement{By: key.Key, Version: s.NewKey.Version, Signature: a.Signature})
+		err = ap.addPasskey(ctx, s, who, login.Endorsement{
+			By:        key.Key,
+			Version:   s.NewKey.Version,
+			Signature: a.Signature,
+		})
 	case phone.SignIn:
 		signed := login.SignedApproval{Approval: r.Approved(a.Consent), Key: key.Key, Signature: a.Signature}
-		s.Local.ConsentID, err = ap.recordConsent(ctx, &person.Authentication{Person: who, Key: key, Signed: signed}, a.Consent)
+		s.Local.ConsentID, err = ap.recordConsent(ctx, &person.Authentication{Person: who, Key: key, Signed: signed},
+			a.Consent)
 		s.Local.Claims, s.Scopes = a.Consent.Claims, grantedScopes(s.Ask.Scopes, a.Consent.Claims)
 		if slices.Contains(a.Consent.Claims, phone.ProofClaim) {
 			s.Local.Signed = &signed
@@ -229,7 +236,8 @@ func checkConsent(r *phone.Request, c *login.Consent) error {
 	return reason.New(reason.ApprovalMismatch, "the consent does not fit the request")
 }
 
-// recordConsent returns the id of a consent that covers a login. It writes to the ledger only if the person's choice is new.
+// recordConsent returns the id of a consent that covers a login. It writes to the ledger only if the person's choice is
+// new.
 func (ap *approvals) recordConsent(ctx context.Context, a *person.Authentication, c *login.Consent) (string, error) {
 	id, claims, err := ap.rememberedConsent(ctx, a.Person, c.ClientID, c.Scopes)
 	if err != nil || id != "" && subset(claims, c.Claims) && subset(c.Claims, claims) {
@@ -241,13 +249,17 @@ func (ap *approvals) recordConsent(ctx context.Context, a *person.Authentication
 // rememberedConsent returns the newest consent that answers a request for these scopes, and the claims that the person
 // releases under it. The id is "" if there is none. A claim that the person has declined since stays declined, and a
 // consent does not count once its key has been removed.
-func (ap *approvals) rememberedConsent(ctx context.Context, who *person.Person, clientID string, scopes []string) (id string, claims []string, err error) {
+func (ap *approvals) rememberedConsent(
+	ctx context.Context, who *person.Person, clientID string, scopes []string,
+) (id string, claims []string, err error) {
 	receipts, err := ap.cfg.Persons.Consents(ctx, who.DID, clientID)
 	claims = claimsOf(scopes)
 	for _, receipt := range receipts {
 		c := receipt.Consent
 		asked := claimsOf(c.Scopes)
-		claims = slices.DeleteFunc(claims, func(name string) bool { return slices.Contains(asked, name) && !slices.Contains(c.Claims, name) })
+		claims = slices.DeleteFunc(claims, func(name string) bool {
+			return slices.Contains(asked, name) && !slices.Contains(c.Claims, name)
+		})
 		if c.Purpose == purposeOf(scopes) && subset(scopes, c.Scopes) && who.Key(receipt.Key.ID()) != nil &&
 			ap.cfg.Now().Add(grantLifetime(scopes)).Unix() < c.Expires {
 			return c.ID, claims, nil

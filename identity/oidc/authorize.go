@@ -1,7 +1,8 @@
 package oidc
 
-// This file has the authorization endpoint. The library checks the client, the redirect URI, the response type and PKCE.
-// It would refuse unknown scopes and expired hints, and ignore other demands, so the remaining parameters are read here.
+// This file has the authorization endpoint. The library checks the client, the redirect URI, the response type and
+// PKCE. It would refuse unknown scopes and expired hints, and ignore other demands, so the remaining parameters are
+// read here.
 
 import (
 	"encoding/json"
@@ -25,7 +26,9 @@ import (
 const clockSkew = time.Minute
 
 // ownParameters are the parameters of an authentication request that the library must not see.
-var ownParameters = []string{"prompt", "max_age", "display", "acr_values", "claims", "id_token_hint", "request", "request_uri", "resource"}
+var ownParameters = []string{
+	"prompt", "max_age", "display", "acr_values", "claims", "id_token_hint", "request", "request_uri", "resource",
+}
 
 // A demand is what an app requires of the authentication (OpenID Connect Core, sections 3.1.2.1 and 5.5.1).
 type demand struct {
@@ -106,7 +109,8 @@ func (a *ask) readClaims(parameter string) error {
 		}
 		acrs, restricted := requests["acr"].values()
 		if acrs = intersect(acrValues, acrs); restricted && requests["acr"].Essential {
-			if a.Required = slices.DeleteFunc(acrs, func(acr string) bool { return !a.accepts(acr) }); len(a.Required) == 0 {
+			a.Required = slices.DeleteFunc(acrs, func(acr string) bool { return !a.accepts(acr) })
+			if len(a.Required) == 0 {
 				return reason.New(reason.LoginTooWeak, "the values of acr are %s", strings.Join(acrValues, ", "))
 			}
 		} else if len(acrs) > 0 {
@@ -138,16 +142,27 @@ func (a *ask) readFreshness(form url.Values, now time.Time) error {
 
 // askOf checks the parts of an authentication request that the library leaves open. The form has all its parameters.
 func (pr *protocol) askOf(as *goidc.AuthnSession, form url.Values, app *clientRecord) (ask, error) {
-	a := ask{ClientID: as.ClientID, Scopes: strings.Fields(as.Scopes), Nonce: as.Nonce, Message: as.BindingMessage,
-		RedirectURI: as.RedirectURI, ResponseMode: string(as.ResponseMode), State: as.State, CodeChallenge: as.CodeChallenge}
+	a := ask{
+		ClientID:      as.ClientID,
+		Scopes:        strings.Fields(as.Scopes),
+		Nonce:         as.Nonce,
+		Message:       as.BindingMessage,
+		RedirectURI:   as.RedirectURI,
+		ResponseMode:  string(as.ResponseMode),
+		State:         as.State,
+		CodeChallenge: as.CodeChallenge,
+	}
 	a.Preferred = intersect(acrValues, strings.Fields(form.Get("acr_values")))
 	a.Unverified = app.unverified(a.RedirectURI)
 	for _, name := range []string{"request", "request_uri"} {
 		if form.Get(name) != "" {
-			return a, goidc.NewError(goidc.ErrorCode(name+"_not_supported"), "send the parameters in the request itself")
+			return a, goidc.NewError(goidc.ErrorCode(name+"_not_supported"),
+				"send the parameters in the request itself")
 		}
 	}
-	for _, name := range slices.Concat(ownParameters, []string{"client_id", "redirect_uri", "scope", "state", "nonce", "code_challenge"}) {
+	for _, name := range slices.Concat(ownParameters, []string{
+		"client_id", "redirect_uri", "scope", "state", "nonce", "code_challenge",
+	}) {
 		if len(form[name]) > 1 && name != "resource" {
 			return a, invalidRequest(name + " appears more than once")
 		}
@@ -155,7 +170,8 @@ func (pr *protocol) askOf(as *goidc.AuthnSession, form url.Values, app *clientRe
 	if token := form.Get("id_token_hint"); token != "" {
 		hint := pr.keys.idTokenHint(token)
 		if hint == nil || hint.ClientID != a.ClientID {
-			return a, invalidRequest("id_token_hint must be an ID token of this app, signed with a key that is still published")
+			return a, invalidRequest("id_token_hint must be an ID token of this app, " +
+				"signed with a key that is still published")
 		}
 		a.Subject = hint.Subject
 	}
@@ -174,7 +190,8 @@ func (pr *protocol) askOf(as *goidc.AuthnSession, form url.Values, app *clientRe
 	case len(a.State) > 4096 || len(a.Nonce) > 512 || len(a.CodeChallenge) > 128:
 		return a, invalidRequest("state, nonce or code_challenge is too long")
 	case len(a.Message) > 140 || !displayPattern.MatchString(a.Message):
-		return a, goidc.NewError(goidc.ErrorCodeInvalidBindingMessage, "binding_message must be one line of at most 140 bytes")
+		return a, goidc.NewError(goidc.ErrorCodeInvalidBindingMessage,
+			"binding_message must be one line of at most 140 bytes")
 	case severalPurposes(a.Scopes):
 		return a, goidc.NewError(goidc.ErrorCodeInvalidScope, "a request can state only one purpose")
 	}
@@ -190,13 +207,14 @@ func grantable(scopes []string, nonce string) []string {
 	})
 }
 
-// resourcesOf returns the values of the parameter resource (RFC 8707). Each must lie in one of these origins, so that no
-// app gets a token that another site's API would accept.
+// resourcesOf returns the values of the parameter resource (RFC 8707). Each must lie in one of these origins, so that
+// no app gets a token that another site's API would accept.
 func resourcesOf(form url.Values, origins ...string) ([]string, error) {
 	resources := slices.DeleteFunc(slices.Clone(form["resource"]), func(uri string) bool { return uri == "" })
 	for _, uri := range resources {
 		u, err := url.Parse(uri)
-		if err != nil || !slices.Contains(origins, originOf(u)) || strings.Contains(uri, "#") || len(uri) > 200 || len(resources) > 4 {
+		if err != nil || !slices.Contains(origins, originOf(u)) || strings.Contains(uri, "#") || len(uri) > 200 ||
+			len(resources) > 4 {
 			return nil, goidc.NewError(goidc.ErrorCodeInvalidTarget,
 				"a request can name four resources of at most 200 bytes, in "+strings.Join(origins, " or "))
 		}
@@ -227,7 +245,9 @@ func asGET(w http.ResponseWriter, r *http.Request) {
 }
 
 // authenticate starts the login of an authorization request that the library has accepted.
-func (pr *protocol) authenticate(_ http.ResponseWriter, r *http.Request, as *goidc.AuthnSession, _ *goidc.Client) (goidc.Status, error) {
+func (pr *protocol) authenticate(
+	_ http.ResponseWriter, r *http.Request, as *goidc.AuthnSession, _ *goidc.Client,
+) (goidc.Status, error) {
 	x := exchangeOf(r.Context())
 	a, err := pr.askOf(as, x.form, x.app)
 	a.Message = "" // Only CIBA has a binding message. Anybody can write one into this request's URL.

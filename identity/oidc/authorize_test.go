@@ -16,11 +16,15 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-var withPKCE = []string{"code_challenge", base64.RawURLEncoding.EncodeToString(digest(verifier)), "code_challenge_method", "S256"}
+var withPKCE = []string{
+	"code_challenge", base64.RawURLEncoding.EncodeToString(digest(verifier)), "code_challenge_method", "S256",
+}
 
 // public returns a public client of shop.example, in a new browser.
 func (o *operator) public(t *testing.T, who *subscriber, kind string, uris ...string) visitor {
-	c := testkit.Must(o.RegisterApp(t.Context(), Registration{Name: "Shop", Kind: kind, Origin: "https://shop.example", RedirectURIs: uris}))
+	c := testkit.Must(o.RegisterApp(t.Context(), Registration{
+		Name: "Shop", Kind: kind, Origin: "https://shop.example", RedirectURIs: uris,
+	}))
 	return visitor{&app{c, t}, newTab(), t, who, aliceNumber, ""}
 }
 
@@ -32,7 +36,8 @@ func (v visitor) loginWithPKCE(pairs ...string) object {
 }
 
 func (v visitor) rotate(tokens object) object {
-	return v.post(tokenPath, "grant_type", "refresh_token", "refresh_token", tokens.text("refresh_token"), "client_id", v.ID)
+	return v.post(tokenPath, "grant_type", "refresh_token", "refresh_token", tokens.text("refresh_token"),
+		"client_id", v.ID)
 }
 
 func TestNativeRedirects(t *testing.T) {
@@ -41,10 +46,13 @@ func TestNativeRedirects(t *testing.T) {
 		t.Error("an empty path differs from /")
 	}
 	o, alice, _ := setup(t)
-	v := o.public(t, alice, apps.Native, "example.shop.app:/cb", "http://127.0.0.1/cb", "http://[::1]:80/cb", "http://localhost/cb",
+	v := o.public(t, alice, apps.Native, "example.shop.app:/cb", "http://127.0.0.1/cb", "http://[::1]:80/cb",
+		"http://localhost/cb",
 		"https://shop.example/cb")
 	v.stopAt = "/cb?"
-	for _, uri := range []string{"example.shop.app:/cb", "http://127.0.0.1:51004/cb", "http://[::1]:51004/cb", "http://localhost:1/cb"} {
+	for _, uri := range []string{
+		"example.shop.app:/cb", "http://127.0.0.1:51004/cb", "http://[::1]:51004/cb", "http://localhost:1/cb",
+	} {
 		v.RedirectURIs = []string{uri}
 		v.open(v.address(withPKCE...)).shows(t, http.StatusOK, `id="unverified"`)
 		v.claims(v.loginWithPKCE())
@@ -53,12 +61,15 @@ func TestNativeRedirects(t *testing.T) {
 		}
 		v.needsApproval(withPKCE...)
 	}
-	v.RedirectURIs = []string{"https://shop.example/cb"} // The operating system gives this one only to the site's own app.
+	// The operating system gives this one only to the site's own app.
+	v.RedirectURIs = []string{"https://shop.example/cb"}
 	v.open(v.address(withPKCE...))
 	v.claims(v.tokens("code_verifier", verifier))
 
-	for _, uri := range []string{"http://127.0.0.1:1/other", "http://127.0.0.1:1@evil.example/cb", "http://127.0.0.2:1/cb",
-		"https://shop.example:1/cb", "example.shop.app:/other"} {
+	for _, uri := range []string{
+		"http://127.0.0.1:1/other", "http://127.0.0.1:1@evil.example/cb", "http://127.0.0.2:1/cb",
+		"https://shop.example:1/cb", "example.shop.app:/other",
+	} {
 		v.open(v.address("redirect_uri", uri)).shows(t, http.StatusBadRequest, "redirect_uri")
 	}
 	server := v.at(o.register(Registration{RedirectURIs: []string{"http://127.0.0.1:1/cb"}}))
@@ -76,7 +87,9 @@ func TestPublicClient(t *testing.T) {
 	hasError(t, v.tokens(), "invalid_grant", reason.BadGrant)
 
 	t.Log("the id of a login, which is in its access token, cannot end it")
-	has(t, v.rotate(object{"refresh_token": first.text("refresh_token")[:idLength] + strings.Repeat("A", 2*secretLength)}), "error", "invalid_grant")
+	has(t,
+		v.rotate(object{"refresh_token": first.text("refresh_token")[:idLength] + strings.Repeat("A", 2*secretLength)}),
+		"error", "invalid_grant")
 	second := v.rotate(first)
 	o.restart()
 	has(t, v.rotate(first), "refresh_token", second["refresh_token"]) // The app has lost the response.
@@ -106,14 +119,27 @@ func TestPublicClient(t *testing.T) {
 func TestCORS(t *testing.T) {
 	t.Parallel()
 	o := newWorld(t).operator("op-one")
-	for path, open := range map[string]bool{discoveryPath: true, "/jwks": true, tokenPath: true, userinfoPath: true, "/revoke": true,
-		authorizePath: false, accountPath: false, logoutPath: false, introspectionPath: false} {
+	for path, open := range map[string]bool{
+		discoveryPath:     true,
+		"/jwks":           true,
+		tokenPath:         true,
+		userinfoPath:      true,
+		"/revoke":         true,
+		authorizePath:     false,
+		accountPath:       false,
+		logoutPath:        false,
+		introspectionPath: false,
+	} {
 		for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodOptions} {
 			w, r := httptest.NewRecorder(), httptest.NewRequest(method, path, nil)
 			r.Header.Set("Origin", "https://shop.example")
 			o.ServeHTTP(w, r)
-			if h := w.Header(); (h.Get("Access-Control-Allow-Origin") == "*") != open || h.Get("Access-Control-Allow-Credentials") != "" ||
-				open && method == http.MethodOptions && (w.Code != http.StatusNoContent || !strings.Contains(h.Get("Access-Control-Allow-Headers"), "Authorization")) {
+			h := w.Header()
+			if (h.Get("Access-Control-Allow-Origin") == "*") != open ||
+				h.Get("Access-Control-Allow-Credentials") != "" ||
+				open && method == http.MethodOptions &&
+					(w.Code != http.StatusNoContent ||
+						!strings.Contains(h.Get("Access-Control-Allow-Headers"), "Authorization")) {
 				t.Errorf("%s %s answers %d with %v", method, path, w.Code, h)
 			}
 		}
@@ -123,8 +149,10 @@ func TestCORS(t *testing.T) {
 func TestIntrospection(t *testing.T) {
 	t.Parallel()
 	o, alice, shop := setup(t)
-	v, web := visitor{shop, newTab(), t, alice, aliceNumber, ""}, o.public(t, alice, apps.Browser, "https://shop.example/cb")
-	sibling, bank := o.register(Registration{}), o.register(Registration{RedirectURIs: []string{"https://bank.example/cb"}})
+	v := visitor{shop, newTab(), t, alice, aliceNumber, ""}
+	web := o.public(t, alice, apps.Browser, "https://shop.example/cb")
+	sibling := o.register(Registration{})
+	bank := o.register(Registration{RedirectURIs: []string{"https://bank.example/cb"}})
 	tokens, webTokens := v.login(), web.loginWithPKCE()
 	inspect := func(a *app, token string) object { return a.post(introspectionPath, "token", token, "client_id", a.ID) }
 	for _, kind := range []string{"access_token", "refresh_token"} {
@@ -147,7 +175,8 @@ func TestAudience(t *testing.T) {
 	v := visitor{shop, newTab(), t, alice, aliceNumber, ""}
 	check := func(tokens object, want string) {
 		t.Helper()
-		if got := fmt.Sprint(v.post(introspectionPath, "token", tokens.text("access_token"))["aud"]); got != "["+v.Issuer+" "+want+"]" {
+		got := fmt.Sprint(v.post(introspectionPath, "token", tokens.text("access_token"))["aud"])
+		if got != "["+v.Issuer+" "+want+"]" {
 			t.Errorf("the audience is %s, want %s", got, want)
 		}
 	}
@@ -155,7 +184,8 @@ func TestAudience(t *testing.T) {
 	tokens := v.silently("resource", "https://shop.example/orders")
 	check(tokens, "https://shop.example/orders")
 	refresh := func(resource string) object {
-		return v.post(tokenPath, "grant_type", "refresh_token", "refresh_token", tokens.text("refresh_token"), "resource", resource)
+		return v.post(tokenPath, "grant_type", "refresh_token", "refresh_token", tokens.text("refresh_token"),
+			"resource", resource)
 	}
 	check(refresh("https://shop.example/cart"), "https://shop.example/cart")
 	hasError(t, refresh("https://bank.example/"), "invalid_target", reason.BadOAuthRequest)
@@ -171,7 +201,8 @@ func TestScopesOfStockClients(t *testing.T) {
 	v.approve("phone_number")
 	tokens := v.tokens("scope", asked)
 	refresh := func(scope string) object {
-		return v.post(tokenPath, "grant_type", "refresh_token", "refresh_token", tokens.text("refresh_token"), "scope", scope)
+		return v.post(tokenPath, "grant_type", "refresh_token", "refresh_token", tokens.text("refresh_token"),
+			"scope", scope)
 	}
 	has(t, tokens, "scope", "email openid profile")
 	has(t, v.userinfo(refresh(asked)), "name", "Alice", "phone_number", nil)
@@ -184,9 +215,19 @@ func TestBadAuthorizationRequests(t *testing.T) {
 	o, alice, shop := setup(t)
 	v := visitor{shop, newTab(), t, alice, aliceNumber, ""}
 	foreign := o.register(Registration{}).signIn(alice, aliceNumber, "openid")
-	for _, pairs := range [][]string{{"prompt", "none login"}, {"prompt", "none", "prompt", "login"}, {"max_age", "-1"}, {"max_age", "soon"},
-		{"claims", "{"}, {"claims", `{"id_token":{"sub":{"value":1}}}`}, {"id_token_hint", "junk"}, {"id_token_hint", foreign.text("id_token")},
-		{"id_token_hint", v.login().text("access_token")}, {"response_mode", "jwt"}, {"scope", "profile"}} {
+	for _, pairs := range [][]string{
+		{"prompt", "none login"},
+		{"prompt", "none", "prompt", "login"},
+		{"max_age", "-1"},
+		{"max_age", "soon"},
+		{"claims", "{"},
+		{"claims", `{"id_token":{"sub":{"value":1}}}`},
+		{"id_token_hint", "junk"},
+		{"id_token_hint", foreign.text("id_token")},
+		{"id_token_hint", v.login().text("access_token")},
+		{"response_mode", "jwt"},
+		{"scope", "profile"},
+	} {
 		t.Log(pairs)
 		v.fails("invalid_request", reason.BadOAuthRequest, pairs...)
 	}
@@ -214,8 +255,10 @@ func TestResponseModes(t *testing.T) {
 func FuzzAuthorize(f *testing.F) {
 	o, _, shop := setup(f)
 	query := testkit.Must(url.Parse(shop.authorizeURL("openid"))).RawQuery
-	for _, extra := range []string{"", "prompt=none", "claims=" + url.QueryEscape(demandPasskey), "max_age=1&resource=x", "id_token_hint=a.b.c",
-		"post_logout_redirect_uri=https://evil.example", "redirect_uri=https://evil.example&request=x"} {
+	for _, extra := range []string{
+		"", "prompt=none", "claims=" + url.QueryEscape(demandPasskey), "max_age=1&resource=x", "id_token_hint=a.b.c",
+		"post_logout_redirect_uri=https://evil.example", "redirect_uri=https://evil.example&request=x",
+	} {
 		f.Add(extra)
 	}
 	allowed := regexp.MustCompile(`^(/login/|https://shop\.example/cb[?#]error=)`)

@@ -35,14 +35,23 @@ func startChromium(t *testing.T) *chromium {
 	c := &chromium{t: t, ctx: ctx}
 	run(c, chromedp.EmulateViewport(360, 720, chromedp.EmulateMobile))
 	testkit.Must(chromedp.Call(ctx, webauthn.Enable, webauthn.EnableParams{}))
-	c.authenticator = testkit.Must(chromedp.Call(ctx, webauthn.AddVirtualAuthenticator, webauthn.AddVirtualAuthenticatorParams{Options: &webauthn.VirtualAuthenticatorOptions{
-		Protocol: webauthn.AuthenticatorProtocolCtap2, Transport: webauthn.AuthenticatorTransportInternal,
-		HasResidentKey: true, HasUserVerification: true, IsUserVerified: true, AutomaticPresenceSimulation: true}})).AuthenticatorID
+	c.authenticator = testkit.Must(chromedp.Call(ctx, webauthn.AddVirtualAuthenticator,
+		webauthn.AddVirtualAuthenticatorParams{
+			Options: &webauthn.VirtualAuthenticatorOptions{
+				Protocol:                    webauthn.AuthenticatorProtocolCtap2,
+				Transport:                   webauthn.AuthenticatorTransportInternal,
+				HasResidentKey:              true,
+				HasUserVerification:         true,
+				IsUserVerified:              true,
+				AutomaticPresenceSimulation: true,
+			},
+		})).AuthenticatorID
 	return c
 }
 
 func (c *chromium) forgetPasskeys() {
-	testkit.Must(chromedp.Call(c.ctx, webauthn.ClearCredentials, webauthn.ClearCredentialsParams{AuthenticatorID: c.authenticator}))
+	testkit.Must(chromedp.Call(c.ctx, webauthn.ClearCredentials,
+		webauthn.ClearCredentialsParams{AuthenticatorID: c.authenticator}))
 }
 
 func run[T any](c *chromium, action chromedp.Action[T]) T {
@@ -53,7 +62,8 @@ func run[T any](c *chromium, action chromedp.Action[T]) T {
 // read waits until a loaded page has an element, and returns a property of it. It outlasts navigations.
 func (c *chromium) read(selector, property string) string {
 	c.t.Helper()
-	script := fmt.Sprintf(`document.readyState == "complete" ? [...document.querySelectorAll(%q)].map(e => e.%s) : []`, selector, property)
+	script := fmt.Sprintf(`document.readyState == "complete" ? [...document.querySelectorAll(%q)].map(e => e.%s) : []`,
+		selector, property)
 	retry := time.NewTicker(20 * time.Millisecond)
 	defer retry.Stop()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-retry.C {
@@ -61,14 +71,16 @@ func (c *chromium) read(selector, property string) string {
 			return found[0]
 		}
 	}
-	c.t.Fatalf("there is no %s in: %s", selector, run(c, chromedp.Evaluate[string](`location.href + "\n" + document.body.innerText`)))
+	c.t.Fatalf("there is no %s in: %s",
+		selector, run(c, chromedp.Evaluate[string](`location.href + "\n" + document.body.innerText`)))
 	return ""
 }
 
 func (c *chromium) click(selector string) {
 	c.t.Helper()
 	c.read(selector, "id")
-	run(c, chromedp.Evaluate[bool](fmt.Sprintf(`setTimeout(e => e.click(), 0, document.querySelector(%q)), true`, selector)))
+	run(c, chromedp.Evaluate[bool](fmt.Sprintf(`setTimeout(e => e.click(), 0, document.querySelector(%q)), true`,
+		selector)))
 }
 
 // enter types a number and submits it.
@@ -86,11 +98,14 @@ func (c *chromium) look(name, selector, text string) {
 	if got := c.read("body", "innerText"); !strings.Contains(got, text) || strings.Contains(got, "%!") {
 		c.t.Errorf("%s: want %q in:\n%s", name, text, got)
 	}
-	if !run(c, chromedp.Evaluate[bool](`document.documentElement.scrollWidth <= 360 && document.styleSheets[0].cssRules.length > 0 &&
+	if !run(c,
+		chromedp.Evaluate[bool](
+			`document.documentElement.scrollWidth <= 360 && document.styleSheets[0].cssRules.length > 0 &&
 		[...document.images].every(image => image.naturalWidth > 0)`)) {
 		c.t.Errorf("%s is too wide, or lacks its style or an image", name)
 	}
-	expect(c.t, os.WriteFile(filepath.Join(c.t.ArtifactDir(), name+".png"), run(c, chromedp.FullScreenshot(100)), 0o644), reason.Accepted)
+	expect(c.t, os.WriteFile(filepath.Join(c.t.ArtifactDir(), name+".png"), run(c, chromedp.FullScreenshot(100)),
+		0o644), reason.Accepted)
 }
 
 // approve types the page's matching code on a phone.
@@ -134,7 +149,8 @@ func TestPagesInChromium(t *testing.T) {
 	open(one.cfg.Issuer)
 	c.click("#by-qr")
 	c.look("en-5-qr", "#qr", "Scan")
-	expect(t, alice.Approve(c.ctx, testkit.Must(alice.Scan(c.ctx, c.read("#qr", "href"))), phone.Choice{}), reason.Accepted)
+	expect(t, alice.Approve(c.ctx, testkit.Must(alice.Scan(c.ctx, c.read("#qr", "href"))), phone.Choice{}),
+		reason.Accepted)
 	c.click("#add-passkey")
 	c.look("en-6-new-passkey", "#code", "new passkey")
 	c.approve(alice)
@@ -183,7 +199,8 @@ func TestPagesInChromium(t *testing.T) {
 	t.Log("again without an approval, by form_post; signing out of both operators")
 	open(shop.authorizeURL("openid") + "&response_mode=form_post")
 	has(t, shop.claims(finish()), "acr", ACRCard)
-	open(one.cfg.Issuer + logoutPath + "?" + form("client_id", shop.ID, "post_logout_redirect_uri", callback.URL+"/?error=out").Encode())
+	open(one.cfg.Issuer + logoutPath + "?" +
+		form("client_id", shop.ID, "post_logout_redirect_uri", callback.URL+"/?error=out").Encode())
 	c.look("zh-6-logout", "#logout", "退出登录")
 	c.click("#logout")
 	c.read("#result", "id")
@@ -194,7 +211,9 @@ func TestPagesInChromium(t *testing.T) {
 	}
 
 	t.Log("without a card, through the operator's link")
-	carol := testkit.Must(one.cfg.Persons.Enrol(t.Context(), person.Enrolment{Phone: "+8613800000003", NoCard: true}))[0]
+	carol := testkit.Must(one.cfg.Persons.Enrol(t.Context(), person.Enrolment{
+		Phone: "+8613800000003", NoCard: true,
+	}))[0]
 	link := testkit.Must(one.NewPasskeyLink(t.Context(), carol.DID))
 	c.forgetPasskeys()
 	open(link.URL)

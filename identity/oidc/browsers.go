@@ -80,9 +80,11 @@ func (bs *browsers) browserFor(r *http.Request, s *session) (*session, error) {
 	return b, nil
 }
 
-// issue stores an approved session with a new secret, which it returns. If the person has just approved, the same commit
-// signs the browser in.
-func (bs *browsers) issue(w http.ResponseWriter, r *http.Request, s *session, lifetime time.Duration) (secret string, err error) {
+// issue stores an approved session with a new secret, which it returns. If the person has just approved, the same
+// commit signs the browser in.
+func (bs *browsers) issue(
+	w http.ResponseWriter, r *http.Request, s *session, lifetime time.Duration,
+) (secret string, err error) {
 	secret, s.Secret = s.newToken()
 	s.AskedAt = bs.cfg.Now()
 	s.advance(stateIssued, s.AskedAt.Add(lifetime))
@@ -116,7 +118,8 @@ func (bs *browsers) issue(w http.ResponseWriter, r *http.Request, s *session, li
 	if s.Local != nil && s.Local.ConsentID != "" {
 		mark := bs.cookies.mark(s.Local.ConsentID)
 		marks := append(slices.DeleteFunc(bs.cookies.marks(r), func(m string) bool { return m == mark }), mark)
-		bs.cookies.set(w, bs.cookies.siteCookie(marksCookie), strings.Join(marks[max(0, len(marks)-maxMarks):], "."), "/", phone.ConsentLifetime*time.Second)
+		bs.cookies.set(w, bs.cookies.siteCookie(marksCookie), strings.Join(marks[max(0, len(marks)-maxMarks):], "."),
+			"/", phone.ConsentLifetime*time.Second)
 	}
 	return secret, nil
 }

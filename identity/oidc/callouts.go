@@ -61,7 +61,10 @@ func promptOf(r *phone.Request) callout.Prompt {
 
 // announce makes the next save of a waiting session queue its event for the webhook, if it has one.
 func (p *prompter) announce(ctx context.Context, s *session, number string) (err error) {
-	e := callout.Event{Type: callout.LoginRequest, Data: callout.Data{Phone: number, Expires: s.Deadline, Language: s.language}}
+	e := callout.Event{
+		Type: callout.LoginRequest,
+		Data: callout.Data{Phone: number, Expires: s.Deadline, Language: s.language},
+	}
 	switch {
 	case s.Method == methodLink:
 		e.Type, e.Data.URL = callout.OnboardingLink, p.onboardingURL(s, number)
@@ -73,7 +76,8 @@ func (p *prompter) announce(ctx context.Context, s *session, number string) (err
 		if e.Data.Prompt = promptOf(r); s.ByPasskey {
 			e.Data.URL = p.cfg.Issuer + approvalPath + s.id
 		}
-	case s.Method == methodPhone && s.anonymous() && !p.cfg.Phones.App: // A request that takes no pass to the SIM must not count.
+	case s.Method == methodPhone && s.anonymous() && !p.cfg.Phones.App:
+		// A request that takes no pass to the SIM must not count.
 		_, err := p.clients.app(s)
 		return err
 	default:
@@ -94,7 +98,8 @@ func (p *prompter) announce(ctx context.Context, s *session, number string) (err
 // maxPrompts is how many requests of anonymous browsers wait at the SIM platform, and how many others.
 const maxPrompts = 1000
 
-// prompts are the requests that wait at the SIM platform. When all slots are taken, the sender with the most gives one up.
+// prompts are the requests that wait at the SIM platform. When all slots are taken, the sender with the most gives one
+// up.
 type prompts struct {
 	anonymous, others *share.Slots
 	running           sync.WaitGroup
@@ -115,8 +120,9 @@ func newPrompts() *prompts {
 func (p *prompter) promptSIM(s session, number string) {
 	p.prompts.running.Go(func() {
 		err := p.askSIM(p.prompts.ctx, &s, number)
-		if err != nil && p.prompts.ctx.Err() == nil && !is(err, reason.UnknownPerson, reason.LoginNotPending, reason.LoginTooWeak,
-			reason.WrongPerson, reason.WrongMatchingCode, reason.KeyCoolingOff) {
+		if err != nil && p.prompts.ctx.Err() == nil &&
+			!is(err, reason.UnknownPerson, reason.LoginNotPending, reason.LoginTooWeak,
+				reason.WrongPerson, reason.WrongMatchingCode, reason.KeyCoolingOff) {
 			p.cfg.Logger.Warn("cannot ask a SIM to approve a login", "error", err)
 		}
 	})
@@ -149,8 +155,10 @@ func (p *prompter) askSIM(ctx context.Context, s *session, number string) error 
 		s.conclude(who.DID, "denied", "method="+s.Method)
 		err = p.sessions.deny(ctx, s)
 	case s.Flow == flowCIBA && !s.ByPasskey && !p.cfg.Phones.App:
-		// No other answer can come. A browser keeps waiting, because a failure would reveal that the number is enrolled.
-		if s.Refusal = reason.CalloutFailed; err != nil { // The platform's outage must not count against the app for a day.
+		// No other answer can come. A browser keeps waiting, because a failure would reveal that the number is
+		// enrolled.
+		// The platform's outage must not count against the app for a day.
+		if s.Refusal = reason.CalloutFailed; err != nil {
 			s.purgeAt = s.AskedAt.Add(pageLifetime)
 		}
 		_ = p.sessions.deny(ctx, s) // Otherwise the request expires.
@@ -158,7 +166,9 @@ func (p *prompter) askSIM(ctx context.Context, s *session, number string) error 
 	return err
 }
 
-func (p *prompter) callSIM(ctx context.Context, s *session, r callout.SignRequest, message []byte, keys []login.Key) (callout.SignAnswer, error) {
+func (p *prompter) callSIM(
+	ctx context.Context, s *session, r callout.SignRequest, message []byte, keys []login.Key,
+) (callout.SignAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Deadline.Sub(p.cfg.Now()))
 	defer cancel()
 	slots := p.prompts.others
@@ -176,9 +186,14 @@ func (p *prompter) callSIM(ctx context.Context, s *session, r callout.SignReques
 // tokenOwner returns the number of an operator token. Each token works once.
 func (p *prompter) tokenOwner(ctx context.Context, token, clientID, origin string) (string, error) {
 	if p.cfg.Phones.Tokens == nil || strings.TrimSpace(token) == "" || len(token) > 8<<10 {
-		return "", invalidRequest("an operator token has 1 to 8192 bytes, and needs an operator with an entitlement server")
+		return "", invalidRequest("an operator token has 1 to 8192 bytes, and needs an operator with an " +
+			"entitlement server")
 	}
-	number, err := p.cfg.Phones.Tokens.Owner(ctx, callout.TokenRequest{Token: token, ClientID: clientID, AppOrigin: origin})
+	number, err := p.cfg.Phones.Tokens.Owner(ctx, callout.TokenRequest{
+		Token:     token,
+		ClientID:  clientID,
+		AppOrigin: origin,
+	})
 	if is(err, reason.CalloutFailed) { // The cause may name internal hosts.
 		p.cfg.Logger.Warn("cannot check an operator token", "error", err)
 		err = reason.New(reason.CalloutFailed, "")
@@ -186,7 +201,8 @@ func (p *prompter) tokenOwner(ctx context.Context, token, clientID, origin strin
 	if err != nil {
 		return "", err
 	}
-	fresh, err := p.writer.Exec(ctx, `INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
+	fresh, err := p.writer.Exec(ctx,
+		`INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
 		digest(tokenHint+token), p.cfg.Now().Add(24*time.Hour).UnixMilli())
 	if err == nil && !fresh {
 		err = reason.New(reason.BadOperatorToken, "")

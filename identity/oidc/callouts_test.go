@@ -50,7 +50,8 @@ func TestSIMCallout(t *testing.T) {
 	b.enter("138 0000 0001", "name")
 	b.stopAt = "shop.example/"
 	o.prompter.prompts.running.Wait()
-	if r := <-asked; r.Phone != aliceNumber || r.AppOrigin != "https://shop.example" || len(r.Code) != 4 || len(r.Claims) != 1 {
+	r := <-asked
+	if r.Phone != aliceNumber || r.AppOrigin != "https://shop.example" || len(r.Code) != 4 || len(r.Claims) != 1 {
 		t.Errorf("the platform got %+v", r)
 	}
 	has(t, shop.claims(shop.redeem(b.result("code"))), "acr", ACRCard, "name", "Alice", "birthdate", nil)
@@ -74,10 +75,14 @@ func TestSIMPlatformMisbehaves(t *testing.T) {
 		"unreachable":     {func() { s.answers(nil) }, reason.CalloutFailed},
 		"another's card":  {func() { s.signsWith(bob.card) }, reason.CalloutFailed},
 		"an unknown card": {func() { s.signsWith(newCard()) }, reason.CalloutFailed},
-		"another request": {func() { s.answers(says(object{"result": "signed", "signature": another})) }, reason.CalloutFailed},
-		"no signature":    {func() { s.answers(says(object{"result": "signed", "KeyID": "x"})) }, reason.CalloutFailed},
-		"too large":       {func() { s.answers(says(object{"result": "declined", "x": strings.Repeat("x", 1<<20)})) }, reason.CalloutFailed},
-		"a failure":       {func() { s.answers(func(w http.ResponseWriter, _ *http.Request, _ []byte) { w.WriteHeader(500) }) }, reason.CalloutFailed},
+		"another request": {func() { s.answers(says(object{"result": "signed", "signature": another})) },
+			reason.CalloutFailed},
+		"no signature": {func() { s.answers(says(object{"result": "signed", "KeyID": "x"})) }, reason.CalloutFailed},
+		"too large": {func() { s.answers(says(object{"result": "declined", "x": strings.Repeat("x", 1<<20)})) },
+			reason.CalloutFailed},
+		"a failure": {func() {
+			s.answers(func(w http.ResponseWriter, _ *http.Request, _ []byte) { w.WriteHeader(500) })
+		}, reason.CalloutFailed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o.skip(pageLifetime)
@@ -137,8 +142,12 @@ func TestOperatorToken(t *testing.T) {
 
 	tokens := bank.poll(ask("first", "openid "+camara.ScopeVerify))
 	has(t, bank.claims(tokens), "acr", ACRNetwork, "consent", nil)
-	req := testkit.Must(http.NewRequest(http.MethodPost, o.cfg.Issuer+camara.NumberVerificationPath+"verify", strings.NewReader(`{"phoneNumber":"`+aliceNumber+`"}`)))
-	req.Header = http.Header{"Authorization": {"Bearer " + tokens.text("access_token")}, "Content-Type": {"application/json"}}
+	req := testkit.Must(http.NewRequest(http.MethodPost, o.cfg.Issuer+camara.NumberVerificationPath+"verify",
+		strings.NewReader(`{"phoneNumber":"`+aliceNumber+`"}`)))
+	req.Header = http.Header{
+		"Authorization": {"Bearer " + tokens.text("access_token")},
+		"Content-Type":  {"application/json"},
+	}
 	has(t, decode(http.DefaultClient.Do(req)), "devicePhoneNumberVerified", true)
 	describes(t, ask("first", "openid"), "unknown_user_id", reason.BadOperatorToken)
 	silent := bank.poll(ask("second", "openid"))
@@ -149,7 +158,12 @@ func TestOperatorToken(t *testing.T) {
 	}
 
 	// For anything else, the token only says whom to ask.
-	for _, more := range [][]string{{"openid profile"}, {"openid offline_access"}, {"openid login_proof", "nonce", "n"}, {"openid", "acr_values", ACRCard}} {
+	for _, more := range [][]string{
+		{"openid profile"},
+		{"openid offline_access"},
+		{"openid login_proof", "nonce", "n"},
+		{"openid", "acr_values", ACRCard},
+	} {
 		started := ask(rand.Text(), more[0], more[1:]...)
 		has(t, bank.poll(started), "error", "authorization_pending")
 		if e := s.only(callout.LoginRequest); e.Phone != aliceNumber || e.URL != "" {
@@ -191,19 +205,24 @@ func TestKeyNotices(t *testing.T) {
 	o, alice, _ := setup(t)
 	s, ctx := o.connect(false), t.Context()
 	add := func() (*person.Person, error) {
-		return o.cfg.Persons.AddKey(ctx, alice.did, person.NewKey{Card: new(testkit.Must(person.ProvePossession(newCard(), aliceNumber)))})
+		return o.cfg.Persons.AddKey(ctx, alice.did, person.NewKey{
+			Card: new(testkit.Must(person.ProvePossession(newCard(), aliceNumber))),
+		})
 	}
 	who := testkit.Must(add())
 	added := s.only(callout.KeyAdded)
 	testkit.Must(o.cfg.Persons.RemoveKey(ctx, alice.did, added.KeyID))
-	if removed := s.only(callout.KeyRemoved); removed.KeyID != who.Keys[1].ID() || removed.DID != alice.did || removed.Phone != aliceNumber {
+	removed := s.only(callout.KeyRemoved)
+	if removed.KeyID != who.Keys[1].ID() || removed.DID != alice.did || removed.Phone != aliceNumber {
 		t.Errorf("the notice is %+v", removed)
 	}
 
 	// An instance is killed after it has queued two notices. Only one of the changes reached the ledger.
 	for _, id := range []string{who.Keys[0].ID(), added.KeyID} {
-		_, queue, err := o.cfg.Phones.Webhook.Prepare(ctx, callout.Notices, alice.did, callout.Event{Type: callout.KeyAdded,
-			Data: callout.Data{Phone: aliceNumber, DID: alice.did, KeyID: id, Expires: o.now().Add(time.Hour)}})
+		_, queue, err := o.cfg.Phones.Webhook.Prepare(ctx, callout.Notices, alice.did, callout.Event{
+			Type: callout.KeyAdded,
+			Data: callout.Data{Phone: aliceNumber, DID: alice.did, KeyID: id, Expires: o.now().Add(time.Hour)},
+		})
 		expect(t, store.Transact(ctx, o.cfg.DB, func(tx *store.Tx) error { queue(tx); return err }), reason.Accepted)
 	}
 	if events := s.delivered(); len(events) != 0 {
@@ -226,7 +245,9 @@ func TestPhoneAPIMatchesItsDescription(t *testing.T) {
 	o, alice, shop := setup(t)
 	api, seen := describedIn(t, "phone/openapi.yaml"), map[string]bool{}
 	spy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, response, operation := testkit.Must(io.ReadAll(r.Body)), httptest.NewRecorder(), api.Paths.Find(r.URL.Path).Post
+		body := testkit.Must(io.ReadAll(r.Body))
+		response := httptest.NewRecorder()
+		operation := api.Paths.Find(r.URL.Path).Post
 		r.Body, seen[r.URL.Path] = io.NopCloser(bytes.NewReader(body)), true
 		o.ServeHTTP(response, r)
 		conforms(t, operation.RequestBody.Value.Content, body)
@@ -236,7 +257,8 @@ func TestPhoneAPIMatchesItsDescription(t *testing.T) {
 	defer spy.Close()
 	alice.Client = testkit.Must(phone.New(phone.Config{Issuer: o.cfg.Issuer, Card: alice.card,
 		HTTP: &http.Client{Transport: &http.Transport{Proxy: http.ProxyURL(testkit.Must(url.Parse(spy.URL)))}}}))
-	shop.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid phone dpv:Marketing", "nonce", "n", "binding_message", "Hello")
+	shop.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid phone dpv:Marketing", "nonce", "n",
+		"binding_message", "Hello")
 	alice.approve()
 	b := newTab().open(o.cfg.Issuer + accountPath).enter(aliceNumber)
 	alice.approve()

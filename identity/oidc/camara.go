@@ -35,7 +35,8 @@ var camaraChoices = []choice{
 // lineOf returns the facts about a person's line that they have released, or nil if there are none.
 func lineOf(who *person.Person, key *person.Key, released []string) *camara.Line {
 	var line camara.Line
-	if key.Kind == login.Card && (slices.Contains(released, claimNumberCheck) || slices.Contains(released, claimSIMNumber)) {
+	if key.Kind == login.Card &&
+		(slices.Contains(released, claimNumberCheck) || slices.Contains(released, claimSIMNumber)) {
 		line.Phone, line.BySIM = who.Phone, true
 	}
 	if slices.Contains(released, claimSIMChange) {

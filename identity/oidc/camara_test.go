@@ -40,11 +40,13 @@ func TestNumberVerification(t *testing.T) {
 	has(t, tokens, "expires_in", 300.0, "refresh_token", nil)
 	has(t, shop.userinfo(tokens), "phone_number", nil, "sub", shop.claims(tokens)["sub"])
 	has(t, shop.camara(tokens, numberPath, ""), "code", "PERMISSION_DENIED")
-	has(t, shop.camara(object{"access_token": tokens["id_token"]}, verifyPath, aboutNumber(aliceNumber)), "code", "UNAUTHENTICATED")
+	has(t, shop.camara(object{"access_token": tokens["id_token"]}, verifyPath, aboutNumber(aliceNumber)), "code",
+		"UNAUTHENTICATED")
 	has(t, shop.camara(tokens, verifyPath, aboutNumber(bobNumber)), "devicePhoneNumberVerified", false)
 	has(t, shop.camara(tokens, verifyPath, aboutNumber(aliceNumber)), "code", "UNAUTHENTICATED")
 
-	has(t, shop.camara(shop.signIn(alice, aliceNumber, scope), verifyPath, aboutNumber(aliceNumber)), "devicePhoneNumberVerified", true)
+	has(t, shop.camara(shop.signIn(alice, aliceNumber, scope), verifyPath, aboutNumber(aliceNumber)),
+		"devicePhoneNumberVerified", true)
 	declined := shop.signIn(alice, aliceNumber, scope, claimNumberCheck)
 	has(t, shop.camara(declined, verifyPath, aboutNumber(aliceNumber)), "code", "PERMISSION_DENIED")
 
@@ -95,7 +97,8 @@ func TestCAMARAAcrossOperators(t *testing.T) {
 	t.Parallel()
 	one, two, bob, shop := setupTwo(t)
 	signIn := func(claims ...string) object {
-		b := shop.atHome(newTab(), "openid number-verification:device-phone-number:read sim-swap").enter(bobNumber, claims...)
+		b := shop.atHome(newTab(), "openid number-verification:device-phone-number:read sim-swap").enter(bobNumber,
+			claims...)
 		bob.approve()
 		return shop.redeem(b.result("code"))
 	}

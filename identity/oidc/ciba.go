@@ -40,7 +40,8 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 			return pr.responder.protocolError(err)
 		}
 	} else if !byNumber || !phonePattern.MatchString(number) {
-		return invalidRequest("login_hint must be operatortoken: and a token, or tel: and a number in E.164 form; encode + as %2B")
+		return invalidRequest("login_hint must be operatortoken: and a token, or tel: and a number in E.164 form; " +
+			"encode + as %2B")
 	}
 	who, err := pr.cfg.Persons.ByPhone(ctx, number)
 	if err == nil {
@@ -76,13 +77,15 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 }
 
 func errUnknownUser() error {
-	return goidc.NewError(goidc.ErrorCodeUnknownUserID, "the number has no active subscriber with a key that can approve this request")
+	return goidc.NewError(goidc.ErrorCodeUnknownUserID,
+		"the number has no active subscriber with a key that can approve this request")
 }
 
 // tokenSuffices reports whether an operator token answers a request without the person. The phone has asked the person
 // before it gave the app the token, but only about their number. Anything else needs their signature.
 func (a *ask) tokenSuffices() bool {
-	return subset(claimsOf(a.Scopes), []string{claimNumberCheck, claimSIMNumber}) && !slices.Contains(a.Scopes, scopeOffline) &&
+	return subset(claimsOf(a.Scopes), []string{claimNumberCheck, claimSIMNumber}) &&
+		!slices.Contains(a.Scopes, scopeOffline) &&
 		!a.Fresh && a.accepts(ACRNetwork) && (len(a.Preferred) == 0 || slices.Contains(a.Preferred, ACRNetwork))
 }
 
@@ -118,13 +121,14 @@ func (p *signInPages) mountApproval(mux *http.ServeMux) {
 	mux.Handle("GET "+approvalPath+"{id}", p.responder.page(waiting(p.showApproval)))
 	mux.Handle("POST "+approvalPath+"{id}/passkey/options", p.responder.script(waiting(p.beginAssertion)))
 	mux.Handle("POST "+approvalPath+"{id}/passkey", p.responder.script(waiting(p.finishAssertion)))
-	mux.Handle("POST "+approvalPath+"{id}/cancel", p.responder.page(waiting(func(w http.ResponseWriter, r *http.Request, s *session) error {
-		if err := p.sessions.deny(r.Context(), s); err != nil {
-			return err
-		}
-		http.Redirect(w, r, answeredPath, http.StatusSeeOther)
-		return nil
-	})))
+	mux.Handle("POST "+approvalPath+"{id}/cancel",
+		p.responder.page(waiting(func(w http.ResponseWriter, r *http.Request, s *session) error {
+			if err := p.sessions.deny(r.Context(), s); err != nil {
+				return err
+			}
+			http.Redirect(w, r, answeredPath, http.StatusSeeOther)
+			return nil
+		})))
 	mux.HandleFunc("GET "+answeredPath, func(w http.ResponseWriter, r *http.Request) {
 		p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: "answered"})
 	})

@@ -12,11 +12,13 @@ import (
 
 // Values of the claim acr.
 const (
-	ACRCard       = "urn:quorate:acr:sim"         // the key on the person's eSIM
-	ACRPasskey    = "phr"                         // a passkey; "phishing-resistant" in OpenID Connect EAP ACR Values 1.0
+	ACRCard = "urn:quorate:acr:sim" // the key on the person's eSIM
+	// a passkey; "phishing-resistant" in OpenID Connect EAP ACR Values 1.0
+	ACRPasskey    = "phr"
 	ACRCoolingOff = "urn:quorate:acr:cooling-off" // a recent key of either kind that no earlier key endorsed
 
-	ACRRemotePasskey = "urn:quorate:acr:passkey" // a passkey that approved a CIBA request, which anyone could have caused
+	// a passkey that approved a CIBA request, which anyone could have caused
+	ACRRemotePasskey = "urn:quorate:acr:passkey"
 	ACRNetwork       = "urn:quorate:acr:network" // an operator token; the person signed nothing
 )
 

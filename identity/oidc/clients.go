@@ -34,7 +34,8 @@ type Registration struct {
 	// Origin is the app's site. The default is the origin of the redirect URIs, which must all have this origin. A
 	// server or native app may also redirect to a loopback address, and a native app to a private-use scheme.
 	Origin string `json:"origin,omitempty"`
-	// Sector is the host from which sub derives, so apps with one sector share their users. The default is Origin's host.
+	// Sector is the host from which sub derives, so apps with one sector share their users. The default is Origin's
+	// host.
 	Sector                 string   `json:"sector,omitempty"`
 	RedirectURIs           []string `json:"redirect_uris,omitempty"`
 	PostLogoutRedirectURIs []string `json:"post_logout_redirect_uris,omitempty"`
@@ -43,7 +44,8 @@ type Registration struct {
 	BackchannelLogoutURI string `json:"backchannel_logout_uri,omitempty"`
 	// SIMSwap lets the app ask the SIM Swap API about any of the operator's numbers, without the person's consent.
 	SIMSwap bool `json:"sim_swap,omitempty"`
-	// Exempt lets the operator's own subscribers sign in although the app's site serves no file, as an intranet app needs.
+	// Exempt lets the operator's own subscribers sign in although the app's site serves no file, as an intranet app
+	// needs.
 	Exempt bool `json:"exempt,omitempty"`
 	// Operators names the operators whose subscribers the app admits, and may have RangeHolders. The app's own operator
 	// always counts. The default is RangeHolders, unless the app is exempt or has a Group: such an app has no visitors.
@@ -90,7 +92,14 @@ type clients struct {
 
 // listing returns the part of a registration that is on the ledger.
 func (c *clients) listing(id string, r *clientRecord) *apps.App {
-	return &apps.App{ID: id, Name: r.Name, Origin: r.Origin, Kind: r.Kind, Sector: r.Sector, Operator: c.cfg.Ledger.Operator()}
+	return &apps.App{
+		ID:       id,
+		Name:     r.Name,
+		Origin:   r.Origin,
+		Kind:     r.Kind,
+		Sector:   r.Sector,
+		Operator: c.cfg.Ledger.Operator(),
+	}
 }
 
 // onDevice reports whether a URI leads to a program on the person's device: it has a private-use scheme (RFC 8252,
@@ -120,7 +129,8 @@ func (r *Registration) checkRedirects() error {
 		u, err := url.Parse(uri)
 		switch {
 		case err != nil || strings.Contains(uri, "#") || len(uri) > 1000:
-			return reason.New(reason.BadApp, "the redirect URI %.100q must be a URI of at most 1000 bytes without a fragment", uri)
+			return reason.New(reason.BadApp,
+				"the redirect URI %.100q must be a URI of at most 1000 bytes without a fragment", uri)
 		case r.offOrigin(u):
 			loopback = cmp.Or(loopback, originOf(u))
 			continue
@@ -166,7 +176,8 @@ func (r *Registration) normalise() error {
 	case !slices.Contains([]string{apps.Server, apps.Browser, apps.Native}, r.Kind):
 		return reason.New(reason.BadApp, "the kind must be server, browser or native, not %.20q", r.Kind)
 	case r.public() && (r.CIBA || r.SIMSwap || r.JWKS != nil):
-		return reason.New(reason.BadApp, "a %s app cannot keep credentials, so it cannot have keys, CIBA or SIM Swap", r.Kind)
+		return reason.New(reason.BadApp, "a %s app cannot keep credentials, so it cannot have keys, CIBA or SIM Swap",
+			r.Kind)
 	case strings.TrimSpace(r.Name) == "" || len(r.Name) > 100 || !displayPattern.MatchString(r.Name):
 		return reason.New(reason.BadApp, "the name must be one line of 1 to 100 bytes")
 	case len(r.RedirectURIs) > maxClientItems || len(r.RedirectURIs) == 0 && !r.CIBA && !r.SIMSwap:
@@ -214,14 +225,16 @@ func (c *clients) registered(ctx context.Context, id string) (*clientRecord, err
 		return nil, reason.New(reason.UnknownApp, "it is registered with %s", app.Operator)
 	}
 	record := new(clientRecord)
-	found, err := store.Found(c.reader.QueryRowContext(ctx, `SELECT data FROM oidc_clients WHERE id = $1`, id), &record.stored)
+	found, err := store.Found(c.reader.QueryRowContext(ctx, `SELECT data FROM oidc_clients WHERE id = $1`, id),
+		&record.stored)
 	if err != nil || !found {
 		return nil, cmp.Or[error](err, reason.New(reason.UnknownApp, ""))
 	}
 	if err := json.Unmarshal([]byte(record.stored), record); err != nil {
 		return nil, fmt.Errorf("decoding app %s: %w", id, err)
 	}
-	if record.Name = app.Name; record.Rotations < app.Rotations { // A restore has brought back credentials that were replaced.
+	// A restore has brought back credentials that were replaced.
+	if record.Name = app.Name; record.Rotations < app.Rotations {
 		record.SecretHash, record.JWKS, record.Retired, record.Rotations = nil, nil, nil, app.Rotations
 	}
 	return record, nil

@@ -1,7 +1,7 @@
 package oidc
 
-// These tests make the checks of the OpenID Foundation's Basic OP and Config OP test plans. Each subtest is named after a
-// module of a plan. They are our own code, and passing them is not a certification.
+// These tests make the checks of the OpenID Foundation's Basic OP and Config OP test plans. Each subtest is named after
+// a module of a plan. They are our own code, and passing them is not a certification.
 
 import (
 	"encoding/base64"
@@ -37,7 +37,8 @@ func (v visitor) at(a *app) visitor { v.app = a; return v }
 
 // address returns an authorization request without PKCE. It takes names and values in turn; "" removes a parameter.
 func (v visitor) address(pairs ...string) string {
-	query := form("client_id", v.ID, "redirect_uri", v.RedirectURIs[0], "response_type", "code", "scope", "openid", "state", "s", "nonce", "n")
+	query := form("client_id", v.ID, "redirect_uri", v.RedirectURIs[0], "response_type", "code", "scope", "openid",
+		"state", "s", "nonce", "n")
 	for name, values := range form(pairs...) {
 		if query[name] = values; values[0] == "" {
 			delete(query, name)
@@ -96,7 +97,9 @@ func (v visitor) silently(pairs ...string) object {
 // refused checks that the browser is on its way to the app with an error.
 func (v visitor) refused(name string, code reason.Code) {
 	v.t.Helper()
-	if got := v.response(); got.Has("code") || got.Get("error") != name || !strings.HasPrefix(got.Get("error_description"), code.String()+": ") {
+	got := v.response()
+	if got.Has("code") || got.Get("error") != name ||
+		!strings.HasPrefix(got.Get("error_description"), code.String()+": ") {
 		v.t.Fatalf("got %v, want %s and %v", got, name, code)
 	}
 }
@@ -201,11 +204,22 @@ func reusesCode(o *operator, pause time.Duration) func(visitor) {
 func TestBasicOPPlan(t *testing.T) {
 	t.Parallel()
 	o, card := newWorld(t).operator("op-one"), newCard()
-	enrolled := testkit.Must(o.cfg.Persons.Enrol(t.Context(), person.Enrolment{Phone: aliceNumber, Possession: testkit.Must(person.ProvePossession(card, aliceNumber)),
-		Claims: map[string]any{"name": "Alice Li", "nickname": "Al", "preferred_username": "alice", "birthdate": "1990-01-02",
-			"email": "alice@mail.example", "email_verified": true, "address": "1 Main Street"}}))[0]
+	enrolled := testkit.Must(o.cfg.Persons.Enrol(t.Context(), person.Enrolment{
+		Phone:      aliceNumber,
+		Possession: testkit.Must(person.ProvePossession(card, aliceNumber)),
+		Claims: map[string]any{
+			"name":               "Alice Li",
+			"nickname":           "Al",
+			"preferred_username": "alice",
+			"birthdate":          "1990-01-02",
+			"email":              "alice@mail.example",
+			"email_verified":     true,
+			"address":            "1 Main Street",
+		},
+	}))[0]
 	alice, shop, other := o.phoneWith(enrolled.DID, card), o.register(Registration{}), o.register(Registration{})
-	profile, email := []string{"name", "nickname", "preferred_username", "birthdate"}, []string{"email", "email_verified"}
+	profile := []string{"name", "nickname", "preferred_username", "birthdate"}
+	email := []string{"email", "email_verified"}
 	phone := []string{"phone_number", "phone_number_verified"}
 	userinfo := func(method string, inBody bool) func(visitor) {
 		return func(v visitor) {
@@ -213,7 +227,8 @@ func TestBasicOPPlan(t *testing.T) {
 			req := testkit.Must(http.NewRequest(method, v.Issuer+userinfoPath, nil))
 			req.Header.Set("Authorization", "Bearer "+tokens.text("access_token"))
 			if inBody {
-				req = testkit.Must(http.NewRequest(method, v.Issuer+userinfoPath, strings.NewReader("access_token="+tokens.text("access_token"))))
+				req = testkit.Must(http.NewRequest(method, v.Issuer+userinfoPath,
+					strings.NewReader("access_token="+tokens.text("access_token"))))
 				req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 			}
 			resp := testkit.Must(http.DefaultClient.Do(req))
@@ -233,27 +248,36 @@ func TestBasicOPPlan(t *testing.T) {
 				v.t.Errorf("the code %q is too short", code)
 			}
 		}},
-		{"oidcc-response-type-missing", func(v visitor) { v.fails("invalid_request", reason.BadOAuthRequest, "response_type", "") }},
+		{"oidcc-response-type-missing", func(v visitor) {
+			v.fails("invalid_request", reason.BadOAuthRequest, "response_type", "")
+		}},
 		{"oidcc-idtoken-signature", func(v visitor) {
 			if h := header(v.login().text("id_token")); h.Algorithm != "RS256" || h.KeyID == "" {
 				v.t.Errorf("the header is %+v", h)
 			}
 		}},
-		{"oidcc-idtoken-unsigned", func(v visitor) { // The plan asks nothing more of a provider that does not offer "none".
-			if slices.Contains(decode(http.Get(v.Issuer + discoveryPath))["id_token_signing_alg_values_supported"].([]any), "none") {
+		// The plan asks nothing more of a provider that does not offer "none".
+		{"oidcc-idtoken-unsigned", func(v visitor) {
+			if slices.Contains(
+				decode(http.Get(v.Issuer + discoveryPath))["id_token_signing_alg_values_supported"].([]any), "none") {
 				v.t.Error("the provider offers unsigned ID tokens")
 			}
-			expect(v.t, errOf(o.RegisterApp(v.t.Context(), Registration{Name: "Shop", RedirectURIs: v.RedirectURIs, IDTokenAlg: "none"})), reason.BadApp)
+			expect(v.t,
+				errOf(o.RegisterApp(v.t.Context(),
+					Registration{Name: "Shop", RedirectURIs: v.RedirectURIs, IDTokenAlg: "none"})), reason.BadApp)
 		}},
 		{"oidcc-userinfo-get", userinfo(http.MethodGet, false)},
 		{"oidcc-userinfo-post-header", userinfo(http.MethodPost, false)},
 		{"oidcc-userinfo-post-body", userinfo(http.MethodPost, true)},
-		{"oidcc-ensure-request-without-nonce-succeeds-for-code-flow", func(v visitor) { has(v.t, v.checkTokens(v.login("nonce", "")), "nonce", nil) }},
+		{"oidcc-ensure-request-without-nonce-succeeds-for-code-flow", func(v visitor) {
+			has(v.t, v.checkTokens(v.login("nonce", "")), "nonce", nil)
+		}},
 		{"oidcc-scope-profile", releases("openid profile", profile...)},
 		{"oidcc-scope-email", releases("openid email", email...)},
 		{"oidcc-scope-address", releases("openid address", "address")},
 		{"oidcc-scope-phone", releases("openid phone", phone...)},
-		{"oidcc-scope-all", releases("openid email phone address profile", slices.Concat(profile, email, phone, []string{"address"})...)},
+		{"oidcc-scope-all", releases("openid email phone address profile",
+			slices.Concat(profile, email, phone, []string{"address"})...)},
 		{"oidcc-alternate-happy-flow", func(v visitor) {
 			endpoint, query, _ := strings.Cut(v.address("scope", "email openid"), "?")
 			parameters := strings.Split(query, "&")
@@ -265,7 +289,9 @@ func TestBasicOPPlan(t *testing.T) {
 		{"oidcc-display-page", succeeds("display", "page")},
 		{"oidcc-display-popup", succeeds("display", "popup")},
 		{"oidcc-prompt-login", asksAgain(o, "prompt", "login")},
-		{"oidcc-prompt-none-not-logged-in", func(v visitor) { v.fails("login_required", reason.ApprovalRequired, "prompt", "none") }},
+		{"oidcc-prompt-none-not-logged-in", func(v visitor) {
+			v.fails("login_required", reason.ApprovalRequired, "prompt", "none")
+		}},
 		{"oidcc-prompt-none-logged-in", repeats(o, func(object) []string { return []string{"prompt", "none"} })},
 		{"oidcc-max-age-1", asksAgain(o, "max_age", "1")},
 		{"oidcc-max-age-10000", repeats(o, func(object) []string { return []string{"max_age", "10000"} })},
@@ -283,7 +309,8 @@ func TestBasicOPPlan(t *testing.T) {
 		{"oidcc-codereuse", reusesCode(o, 0)},
 		{"oidcc-codereuse-30seconds", reusesCode(o, 30*time.Second)},
 		{"oidcc-ensure-registered-redirect-uri", func(v visitor) {
-			v.open(v.address("redirect_uri", v.RedirectURIs[0]+"/other")).shows(v.t, http.StatusBadRequest, "redirect_uri")
+			v.open(v.address("redirect_uri", v.RedirectURIs[0]+"/other")).shows(v.t, http.StatusBadRequest,
+				"redirect_uri")
 		}},
 		{"oidcc-ensure-post-request-succeeds", func(v visitor) {
 			v.show(v.PostForm(v.Issuer+authorizePath, testkit.Must(url.Parse(v.address())).Query()))
@@ -293,17 +320,20 @@ func TestBasicOPPlan(t *testing.T) {
 		{"oidcc-server-client-secret-post", func(v visitor) {
 			v.open(v.address())
 			v.approve()
-			v.checkTokens(decode(http.PostForm(v.Issuer+tokenPath, form("grant_type", "authorization_code", "code", v.response().Get("code"),
-				"redirect_uri", v.RedirectURIs[0], "client_id", v.ID, "client_secret", v.Secret))))
+			v.checkTokens(decode(http.PostForm(v.Issuer+tokenPath,
+				form("grant_type", "authorization_code", "code", v.response().Get("code"),
+					"redirect_uri", v.RedirectURIs[0], "client_id", v.ID, "client_secret", v.Secret))))
 		}},
 		{"oidcc-request-uri-unsigned-supported-correctly-or-rejected-as-unsupported", func(v visitor) {
-			v.fails("request_uri_not_supported", reason.BadOAuthRequest, "request_uri", "https://shop.example/request#hash")
+			v.fails("request_uri_not_supported", reason.BadOAuthRequest, "request_uri",
+				"https://shop.example/request#hash")
 		}},
 		{"oidcc-unsigned-request-object-supported-correctly-or-rejected-as-unsupported", func(v visitor) {
 			v.fails("request_not_supported", reason.BadOAuthRequest, "request", unsigned(v.address()))
 		}},
 		{"oidcc-claims-essential", func(v visitor) {
-			has(v.t, v.userinfo(v.login("claims", `{"userinfo":{"name":{"essential":true}}}`)), "name", "Alice Li", "email", nil)
+			has(v.t, v.userinfo(v.login("claims", `{"userinfo":{"name":{"essential":true}}}`)), "name",
+				"Alice Li", "email", nil)
 		}},
 		{"oidcc-ensure-request-object-with-redirect-uri", func(v visitor) {
 			v.open(v.address("request", unsigned(v.address()), "redirect_uri", v.RedirectURIs[0]+"_invalid")).
@@ -313,9 +343,12 @@ func TestBasicOPPlan(t *testing.T) {
 			tokens := v.login("scope", "openid offline_access", "prompt", "consent")
 			first := v.checkTokens(tokens)
 			o.skip(2 * time.Second)
-			refreshed := v.post(tokenPath, "grant_type", "refresh_token", "refresh_token", tokens.text("refresh_token"), "scope", "openid offline_access")
-			has(v.t, v.checkTokens(refreshed), "sub", first["sub"], "auth_time", first["auth_time"], "azp", first["azp"])
-			if refreshed["access_token"] == tokens["access_token"] || !regexp.MustCompile(`^[ -~]{22,}$`).MatchString(tokens.text("refresh_token")) {
+			refreshed := v.post(tokenPath, "grant_type", "refresh_token", "refresh_token", tokens.text("refresh_token"),
+				"scope", "openid offline_access")
+			has(v.t, v.checkTokens(refreshed), "sub", first["sub"], "auth_time", first["auth_time"],
+				"azp", first["azp"])
+			if refreshed["access_token"] == tokens["access_token"] ||
+				!regexp.MustCompile(`^[ -~]{22,}$`).MatchString(tokens.text("refresh_token")) {
 				v.t.Errorf("got %v after %v", refreshed, tokens)
 			}
 			hasError(v.t, other.refresh(refreshed), "invalid_grant", reason.BadGrant)
@@ -344,20 +377,32 @@ func TestConfigOPPlan(t *testing.T) {
 		if resp.StatusCode != http.StatusOK || resp.Header.Get("Content-Type") != "application/json" {
 			t.Errorf("got %s with the header %v", resp.Status, resp.Header)
 		}
-		has(t, document, "issuer", o.cfg.Issuer, "request_parameter_supported", false, "request_uri_parameter_supported", false,
+		has(t, document, "issuer", o.cfg.Issuer, "request_parameter_supported", false,
+			"request_uri_parameter_supported", false,
 			"claims_parameter_supported", true, "registration_endpoint", nil)
-		for _, name := range []string{"authorization_endpoint", "token_endpoint", "userinfo_endpoint", "jwks_uri", "end_session_endpoint",
-			"introspection_endpoint", "revocation_endpoint", "backchannel_authentication_endpoint"} {
+		for _, name := range []string{
+			"authorization_endpoint", "token_endpoint", "userinfo_endpoint", "jwks_uri", "end_session_endpoint",
+			"introspection_endpoint", "revocation_endpoint", "backchannel_authentication_endpoint",
+		} {
 			if !strings.HasPrefix(document.text(name), "https://login.example/") {
 				t.Errorf("%s is %v", name, document[name])
 			}
 		}
-		for name, want := range map[string]string{"response_types_supported": "code", "subject_types_supported": "pairwise",
-			"id_token_signing_alg_values_supported": "RS256", "claims_supported": "sub", "grant_types_supported": "authorization_code",
-			"scopes_supported": "openid", "code_challenge_methods_supported": "S256", "ui_locales_supported": "en",
-			"token_endpoint_auth_methods_supported": "none", "response_modes_supported": "form_post"} {
+		for name, want := range map[string]string{
+			"response_types_supported":              "code",
+			"subject_types_supported":               "pairwise",
+			"id_token_signing_alg_values_supported": "RS256",
+			"claims_supported":                      "sub",
+			"grant_types_supported":                 "authorization_code",
+			"scopes_supported":                      "openid",
+			"code_challenge_methods_supported":      "S256",
+			"ui_locales_supported":                  "en",
+			"token_endpoint_auth_methods_supported": "none",
+			"response_modes_supported":              "form_post",
+		} {
 			list, _ := document[name].([]any)
-			if !slices.Contains(list, any(want)) || slices.ContainsFunc(list, func(v any) bool { return strings.ContainsAny(v.(string), ` "\`) }) {
+			if !slices.Contains(list, any(want)) ||
+				slices.ContainsFunc(list, func(v any) bool { return strings.ContainsAny(v.(string), ` "\`) }) {
 				t.Errorf("%s is %v", name, document[name])
 			}
 		}

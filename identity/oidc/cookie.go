@@ -64,8 +64,9 @@ type cookies struct {
 	secure bool // whether the issuer is https
 }
 
-// bind sends a session to the browser. The cookie's MAC covers the session's id and the browser's binding cookie. Without
-// the latter, another host of the domain could plant its own login in a person's browser, and collect the result.
+// bind sends a session to the browser. The cookie's MAC covers the session's id and the browser's binding cookie.
+// Without the latter, another host of the domain could plant its own login in a person's browser, and collect the
+// result.
 func (c *cookies) bind(w http.ResponseWriter, r *http.Request, s *session) error {
 	binding := cookie(r, c.siteCookie(bindingCookie))
 	if binding == "" {

@@ -42,7 +42,8 @@ func (r *clientRecord) credentials(now time.Time) (hashes []byte, keys []jose.JS
 
 // matchesAny reports whether a secret has one of the hashes that clientRecord.credentials returned.
 func matchesAny(hashes []byte, secret string) bool {
-	return slices.ContainsFunc(slices.Collect(slices.Chunk(hashes, sha256.Size)), func(h []byte) bool { return matches(h, secret) })
+	return slices.ContainsFunc(slices.Collect(slices.Chunk(hashes, sha256.Size)),
+		func(h []byte) bool { return matches(h, secret) })
 }
 
 // newSecret gives a server app without keys a new secret, and returns it. Any other app has none.
@@ -76,7 +77,8 @@ func (rg *registrar) rotate(ctx context.Context, rotation Rotation) (*Client, er
 	brief, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if err := apps.Rotate(brief, rg.cfg.Ledger, rotation.ID, record.Rotations); err != nil {
-		rg.cfg.Logger.Warn("the ledger lacks the rotation of an app, so a restore could undo it until a retry succeeds", "app", rotation.ID, "error", err)
+		rg.cfg.Logger.Warn("the ledger lacks the rotation of an app, so a restore could undo it until a retry succeeds",
+			"app", rotation.ID, "error", err)
 	}
 	return rg.describeClient(ctx, rotation.ID, record, secret)
 }
@@ -113,7 +115,8 @@ func (r *clientRecord) rotate(rotation Rotation, now time.Time) (secret string, 
 	case overlap > MaxOverlap:
 		return "", reason.New(reason.BadApp, "the overlap can be at most 30 days")
 	case len(r.Retired) > maxClientItems:
-		return "", reason.New(reason.BadApp, "%d earlier credentials are still valid; rotate without an overlap", maxClientItems)
+		return "", reason.New(reason.BadApp, "%d earlier credentials are still valid; rotate without an overlap",
+			maxClientItems)
 	}
 	if err := r.normalise(); err != nil {
 		return "", err
@@ -124,7 +127,8 @@ func (r *clientRecord) rotate(rotation Rotation, now time.Time) (secret string, 
 	for _, key := range keys {
 		thumbprint, _ := key.Thumbprint(crypto.SHA256) // The keys are valid.
 		if other, ok := seen[key.KeyID]; ok && !bytes.Equal(other, thumbprint) {
-			return "", reason.New(reason.BadApp, "two keys would have the kid %.64q; give the new key another kid", key.KeyID)
+			return "", reason.New(reason.BadApp, "two keys would have the kid %.64q; give the new key another kid",
+				key.KeyID)
 		}
 		seen[key.KeyID] = thumbprint
 	}

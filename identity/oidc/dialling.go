@@ -22,7 +22,8 @@ var diallingPattern = regexp.MustCompile(`^([1-9][0-9]{0,2})? [0-9]{0,2}$`)
 
 func (d Dialling) check() error {
 	if !diallingPattern.MatchString(d.CountryCode + " " + d.TrunkPrefix) {
-		return fmt.Errorf("country_code is %q and trunk_prefix is %q; want digits such as \"44\" and \"0\"", d.CountryCode, d.TrunkPrefix)
+		return fmt.Errorf("country_code is %q and trunk_prefix is %q; want digits such as \"44\" and \"0\"",
+			d.CountryCode, d.TrunkPrefix)
 	}
 	return nil
 }

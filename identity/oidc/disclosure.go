@@ -60,7 +60,9 @@ func (d *disclosures) discloseSubject(ctx context.Context, o disclosure.Opening)
 }
 
 // referralOf finds the person who has a sub at a request's app, and their home operator.
-func (d *disclosures) referralOf(ctx context.Context, r *disclosure.Request, sub string) (f disclosure.Referral, home string, err error) {
+func (d *disclosures) referralOf(
+	ctx context.Context, r *disclosure.Request, sub string,
+) (f disclosure.Referral, home string, err error) {
 	app, _, err := apps.Find(d.cfg.Ledger, r.App) // Removing an app does not hide its users.
 	if err != nil {
 		return f, "", err
@@ -84,7 +86,8 @@ func (d *disclosures) preview(ctx context.Context, o disclosure.Opening) (*discl
 		return nil, err
 	}
 	f, self := disclosure.Referral{ID: r.ID}, d.cfg.Ledger.Operator()
-	_, err = store.Found(d.cfg.DB.QueryRowContext(ctx, `SELECT did, salt FROM disclosure_referrals WHERE id = $1`, r.ID), &f.DID, &f.Salt)
+	_, err = store.Found(d.cfg.DB.QueryRowContext(ctx, `SELECT did, salt FROM disclosure_referrals WHERE id = $1`,
+		r.ID), &f.DID, &f.Salt)
 	switch {
 	case err != nil:
 		return nil, store.Wrap("looking up the subject", err)
@@ -93,7 +96,8 @@ func (d *disclosures) preview(ctx context.Context, o disclosure.Opening) (*discl
 	case r.Names(f):
 		return d.resultOf(ctx, r, f.DID)
 	case r.Operator != self || !r.Opens(o):
-		return nil, reason.New(reason.DisclosureMismatch, "%s has been told neither the sub nor the person; the app's operator needs the request file", self)
+		return nil, reason.New(reason.DisclosureMismatch,
+			"%s has been told neither the sub nor the person; the app's operator needs the request file", self)
 	}
 	f, home, err := d.referralOf(ctx, r, o.Subject)
 	if err != nil || home != self {
@@ -146,7 +150,9 @@ func (d *disclosures) discloseToOperator(ctx context.Context, in envelope) (out 
 }
 
 // disclosePerson encrypts one of the operator's subscribers to the regulator, if the ledger allows it.
-func (d *disclosures) disclosePerson(ctx context.Context, referral disclosure.Referral) (answer disclosure.Answer, err error) {
+func (d *disclosures) disclosePerson(
+	ctx context.Context, referral disclosure.Referral,
+) (answer disclosure.Answer, err error) {
 	r, err := disclosure.Lookup(ctx, d.cfg.Ledger, referral.ID)
 	if err != nil {
 		return answer, err
@@ -155,7 +161,8 @@ func (d *disclosures) disclosePerson(ctx context.Context, referral disclosure.Re
 		return answer, reason.New(reason.DisclosureMismatch, "")
 	}
 	_, err = d.writer.Exec(ctx, `INSERT INTO disclosure_referrals (id, did, salt, purge_at)
-		SELECT $1, did, $3, CAST($4 AS BIGINT) FROM persons WHERE did = $2 ON CONFLICT DO NOTHING`, r.ID, referral.DID, referral.Salt, r.Expires*1000)
+		SELECT $1, did, $3, CAST($4 AS BIGINT) FROM persons WHERE did = $2 ON CONFLICT DO NOTHING`,
+		r.ID, referral.DID, referral.Salt, r.Expires*1000)
 	if err != nil {
 		return answer, err
 	}
@@ -181,6 +188,12 @@ func (d *disclosures) resultOf(ctx context.Context, r *disclosure.Request, did s
 		return nil, err
 	}
 	consented, err := d.cfg.Persons.EverConsented(ctx, who.DID, r.App)
-	return &disclosure.Result{DID: who.DID, Operator: d.cfg.Ledger.Operator(), Status: who.Status, Phone: who.Phone, Claims: who.Claims,
-		Consented: consented}, err
+	return &disclosure.Result{
+		DID:       who.DID,
+		Operator:  d.cfg.Ledger.Operator(),
+		Status:    who.Status,
+		Phone:     who.Phone,
+		Claims:    who.Claims,
+		Consented: consented,
+	}, err
 }

@@ -1,6 +1,7 @@
 package oidc
 
-// This file reports errors to apps. Each has the standard's error code, and a description that starts with a reason code.
+// This file reports errors to apps. Each has the standard's error code, and a description that starts with a reason
+// code.
 
 import (
 	"cmp"
@@ -31,7 +32,8 @@ func (re *responder) protocolError(err error) error {
 		return err
 	}
 	switch refused := re.refusal(err); refused.Code {
-	case reason.LoginNotPending, reason.LoginEnded, reason.UnknownApp, reason.UntrustedOperator, reason.RefreshTokenReused:
+	case reason.LoginNotPending, reason.LoginEnded, reason.UnknownApp, reason.UntrustedOperator,
+		reason.RefreshTokenReused:
 		return goidc.WrapError(goidc.ErrorCodeInvalidGrant, "", errors.Join(refused, goidc.ErrNotFound))
 	case reason.LoginFlood:
 		return goidc.WrapError(goidc.ErrorCodeSlowDown, "", refused).WithStatusCode(http.StatusTooManyRequests)
@@ -56,12 +58,14 @@ func explain(err error) goidc.Error {
 	case errors.Is(err, errUnavailable):
 		e = goidc.NewError(errorUnavailable, "").WithStatusCode(http.StatusServiceUnavailable)
 	case !ok:
-		e, code = goidc.NewError("server_error", "").WithStatusCode(http.StatusInternalServerError), reason.ServiceFailed
+		e, code = goidc.NewError("server_error", "").WithStatusCode(http.StatusInternalServerError),
+			reason.ServiceFailed
 	case e.Code == goidc.ErrorCodeAuthPending:
 		return e
 	case e.Code == goidc.ErrorCodeInvalidClient || e.Code == goidc.ErrorCodeUnauthorizedClient:
 		code, detail = reason.BadAppCredentials, ""
-	case e.Code == goidc.ErrorCodeInvalidGrant || e.Code == goidc.ErrorCodeInvalidToken || e.Code == goidc.ErrorCodeExpiredToken:
+	case e.Code == goidc.ErrorCodeInvalidGrant || e.Code == goidc.ErrorCodeInvalidToken ||
+		e.Code == goidc.ErrorCodeExpiredToken:
 		code, detail = reason.BadGrant, ""
 	case e.Code == goidc.ErrorCodeUnknownUserID:
 		code = reason.UnknownPerson
@@ -108,9 +112,15 @@ func (pr *protocol) report(x *exchange) {
 				ResponseMode: x.form.Get("response_mode"), State: x.form.Get("state")}, parameters)
 			return
 		}
-		status, page := http.StatusBadRequest, pages.Message{Topic: "bad-request", Detail: string(e.Code) + ": " + e.Description}
+		status, page := http.StatusBadRequest, pages.Message{
+			Topic:  "bad-request",
+			Detail: string(e.Code) + ": " + e.Description,
+		}
 		if is(x.err, reason.AppUnproved) {
-			status, page = http.StatusForbidden, pages.Message{Topic: "unproved", Detail: reason.Of(reason.AppUnproved).Slug}
+			status, page = http.StatusForbidden, pages.Message{
+				Topic:  "unproved",
+				Detail: reason.Of(reason.AppUnproved).Slug,
+			}
 		} else if e.StatusCode() >= http.StatusInternalServerError {
 			status, page.Topic = e.StatusCode(), "unavailable"
 		}

@@ -2,8 +2,8 @@ package oidc
 
 // This file implements login across operators. The app's operator sends the browser to the home operator with a signed
 // referral. The person approves there, and the browser returns with a ticket. The app's operator presents that ticket
-// over the back channel whenever the app needs the login's claims. Each side checks the other's signature with the token
-// keys on the ledger.
+// over the back channel whenever the app needs the login's claims. Each side checks the other's signature with the
+// token keys on the ledger.
 
 import (
 	"context"
@@ -72,7 +72,8 @@ func (so *signOn) refer(w http.ResponseWriter, r *http.Request, s *session) erro
 
 // referTo sends the browser to a home operator. With silent, that operator sends it back unless its session counts.
 func (so *signOn) referTo(w http.ResponseWriter, r *http.Request, s *session, home *Operator, silent bool) error {
-	// The home operator must not learn the sub. It cannot tell whether its session is the right person's, so it asks again.
+	// The home operator must not learn the sub. It cannot tell whether its session is the right person's, so it asks
+	// again.
 	d := s.Ask.demand
 	d.Silent, d.Fresh, d.Subject = silent, d.Fresh || d.Subject != "" && !silent, ""
 	if silent && !s.Ask.Silent && len(d.Required) == 0 {
@@ -96,7 +97,8 @@ func (so *signOn) acceptReferral(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	app, err := apps.Lookup(so.cfg.Ledger, ref.ClientID)
-	if is(err, reason.UnknownApp) && so.cfg.Ledger.Refresh(r.Context()) == nil { // It may have been registered a moment ago.
+	// It may have been registered a moment ago.
+	if is(err, reason.UnknownApp) && so.cfg.Ledger.Refresh(r.Context()) == nil {
 		app, err = apps.Lookup(so.cfg.Ledger, ref.ClientID)
 	}
 	if err != nil {
@@ -105,18 +107,27 @@ func (so *signOn) acceptReferral(w http.ResponseWriter, r *http.Request) error {
 	if app.Operator != from.Name {
 		return reason.New(reason.UntrustedOperator, "%s has not registered the app", from.Name)
 	}
-	if !login.ValidID(ref.RequestID) || len(ref.Scopes) > 16 || len(ref.Nonce) > 512 || slices.ContainsFunc(ref.Scopes, unknownScope) ||
+	if !login.ValidID(ref.RequestID) || len(ref.Scopes) > 16 || len(ref.Nonce) > 512 ||
+		slices.ContainsFunc(ref.Scopes, unknownScope) ||
 		len(ref.Demand.Required)+len(ref.Demand.Preferred) > 2*len(acrValues) || ref.Demand.Subject != "" ||
 		!subset(slices.Concat(ref.Demand.Required, ref.Demand.Preferred), acrValues) || severalPurposes(ref.Scopes) {
 		return reason.New(reason.UntrustedOperator, "the referral is malformed")
 	}
 	ref.Scopes = withoutScope(ref.Scopes, scopeGroups) // Groups are only for the operator's own apps.
-	return so.enter(w, r, so.sessions.draft(flowOperator, ask{ClientID: ref.ClientID, Scopes: ref.Scopes, Nonce: ref.Nonce,
-		Operator: from.Name, Issuer: from.Issuer, RequestID: ref.RequestID, demand: ref.Demand}), "")
+	return so.enter(w, r, so.sessions.draft(flowOperator, ask{
+		ClientID:  ref.ClientID,
+		Scopes:    ref.Scopes,
+		Nonce:     ref.Nonce,
+		Operator:  from.Name,
+		Issuer:    from.Issuer,
+		RequestID: ref.RequestID,
+		demand:    ref.Demand,
+	}), "")
 }
 
 func unknownScope(scope string) bool {
-	return scope != "openid" && scope != scopeOffline && !purposePattern.MatchString(scope) && claimsOf([]string{scope}) == nil
+	return scope != "openid" && scope != scopeOffline && !purposePattern.MatchString(scope) &&
+		claimsOf([]string{scope}) == nil
 }
 
 // sendBack returns the browser to the app's operator, with a ticket if the person has approved.

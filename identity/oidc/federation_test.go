@@ -65,7 +65,9 @@ func TestAcrossOperators(t *testing.T) {
 
 	expect(t, two.cfg.Persons.Erase(t.Context(), bob.did), reason.Accepted)
 	expect(t, one.subjects.forgetErasedVisitors(t.Context()), reason.Accepted)
-	if left := testkit.Must(store.Collect(t.Context(), one.cfg.DB, store.Single[string], `SELECT did FROM oidc_subjects UNION SELECT did FROM oidc_sessions WHERE did IS NOT NULL`)); left != nil {
+	left := testkit.Must(store.Collect(t.Context(), one.cfg.DB, store.Single[string],
+		`SELECT did FROM oidc_subjects UNION SELECT did FROM oidc_sessions WHERE did IS NOT NULL`))
+	if left != nil {
 		t.Errorf("op-one still knows %v", left)
 	}
 }
@@ -80,10 +82,12 @@ func TestSubjectSurvivesRestore(t *testing.T) {
 		bob.approve()
 		return a.claims(a.redeem(b.result("code")))["sub"]
 	}
-	visit(one.register(Registration{RedirectURIs: []string{"https://other.shop.example/cb"}})) // The first app must not matter.
+	// The first app must not matter.
+	visit(one.register(Registration{RedirectURIs: []string{"https://other.shop.example/cb"}}))
 	own, visitor := shop.claims(shop.signIn(alice, number, "openid"))["sub"], visit(shop)
 
-	testkit.Must(one.cfg.DB.ExecContext(t.Context(), `DELETE FROM oidc_subjects`)) // The backup is older than their first logins.
+	// The backup is older than their first logins.
+	testkit.Must(one.cfg.DB.ExecContext(t.Context(), `DELETE FROM oidc_subjects`))
 	one.restart()
 	has(t, shop.claims(shop.signIn(alice, number, "openid")), "sub", own)
 	if got := visit(shop); got != visitor {
@@ -135,7 +139,8 @@ func TestTickets(t *testing.T) {
 	thief := newTab().open(shop.authorizeURL("openid"))
 	own := thief.url
 	thief.open(back).shows(t, http.StatusForbidden, "another browser")
-	thief.open(own+"/return?"+testkit.Must(url.Parse(back)).RawQuery).shows(t, http.StatusBadRequest, "untrusted-operator")
+	thief.open(own+"/return?"+testkit.Must(url.Parse(back)).RawQuery).shows(t, http.StatusBadRequest,
+		"untrusted-operator")
 	stranger := one.operator("op-three")
 	inquire := envelope{testkit.Must(stranger.peers.seal(typeInquiry, "op-two", inquiry{Ticket: ticket}))}
 	expect(t, errOf(two.releaser.releaseToOperator(t.Context(), inquire)), reason.LoginEnded)
@@ -149,11 +154,14 @@ func TestOnlyTheHomeOperatorSpeaksForAPerson(t *testing.T) {
 	one, two, _, shop := setupTwo(t)
 	alice := one.enrol(aliceNumber, "Alice")
 	b := newTab().open(shop.authorizeURL("openid"))
-	two.current.Store(&Provider{keys: two.keys, handler: serveJSON(two.responder, func(_ context.Context, in envelope) (envelope, error) {
-		var q inquiry
-		testkit.Must(two.peers.open(typeInquiry, in.JWT, &q))
-		lie := &release{DID: alice.did, RequestID: path.Base(b.url), Consent: login.Consent{ClientID: shop.ID}}
-		return envelope{testkit.Must(two.peers.seal(typeRelease, "op-one", releaseResponse{q.Challenge, lie}))}, nil
-	})})
+	two.current.Store(&Provider{
+		keys: two.keys,
+		handler: serveJSON(two.responder, func(_ context.Context, in envelope) (envelope, error) {
+			var q inquiry
+			testkit.Must(two.peers.open(typeInquiry, in.JWT, &q))
+			lie := &release{DID: alice.did, RequestID: path.Base(b.url), Consent: login.Consent{ClientID: shop.ID}}
+			return envelope{testkit.Must(two.peers.seal(typeRelease, "op-one", releaseResponse{q.Challenge, lie}))}, nil
+		}),
+	})
 	b.show(b.Get(b.url+"/return?operator=op-two&ticket=x")).shows(t, http.StatusBadRequest, "untrusted-operator")
 }

@@ -1,6 +1,7 @@
 package oidc
 
-// This file implements the library's storage interfaces. The library's sessions and grants are views of one session row.
+// This file implements the library's storage interfaces. The library's sessions and grants are views of one session
+// row.
 
 import (
 	"cmp"
@@ -67,7 +68,8 @@ func (*protocol) DeleteClient(context.Context, string) error { return errors.Err
 
 // useAssertion accepts the id of a client assertion once for each app.
 func (pr *protocol) useAssertion(ctx context.Context, jti string) error {
-	fresh, err := pr.writer.Exec(ctx, `INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
+	fresh, err := pr.writer.Exec(ctx,
+		`INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
 		digest(exchangeOf(ctx).appID+" "+jti), pr.cfg.Now().Add(2*assertionLifetime).UnixMilli())
 	if err == nil && !fresh {
 		return errors.New("the assertion has been used before")
@@ -84,7 +86,11 @@ func (pr *protocol) expiry(s *session) int {
 }
 
 func parametersOf(s *session) goidc.AuthorizationParameters {
-	return goidc.AuthorizationParameters{RedirectURI: s.Ask.RedirectURI, Nonce: s.Ask.Nonce, CodeChallenge: s.Ask.CodeChallenge}
+	return goidc.AuthorizationParameters{
+		RedirectURI:   s.Ask.RedirectURI,
+		Nonce:         s.Ask.Nonce,
+		CodeChallenge: s.Ask.CodeChallenge,
+	}
 }
 
 // SaveSession implements goidc.AuthManager. The provider stores its sessions itself.
@@ -104,7 +110,12 @@ func (pr *protocol) SessionByAuthReqID(ctx context.Context, _ string) (*goidc.Au
 	case s.State == stateDenied: // CIBA has only this error for a denial.
 		return nil, goidc.WrapError(goidc.ErrorCodeAccessDenied, "", s.denial()).WithStatusCode(http.StatusBadRequest)
 	default:
-		return &goidc.AuthnSession{ID: s.id, ClientID: s.Ask.ClientID, Status: goidc.StatusPending, ExpiresAt: pr.expiry(s)}, nil
+		return &goidc.AuthnSession{
+			ID:        s.id,
+			ClientID:  s.Ask.ClientID,
+			Status:    goidc.StatusPending,
+			ExpiresAt: pr.expiry(s),
+		}, nil
 	}
 }
 
@@ -112,8 +123,16 @@ func (pr *protocol) SessionByAuthReqID(ctx context.Context, _ string) (*goidc.Au
 func (pr *protocol) grant(ctx context.Context, s *session) *goidc.Grant {
 	exchangeOf(ctx).session = s
 	expires := pr.expiry(s)
-	g := &goidc.Grant{ID: s.id, Subject: s.Subject, ClientID: s.Ask.ClientID, Scopes: strings.Join(s.Scopes, " "),
-		AuthParams: parametersOf(s), AuthCodeExpiresAt: expires, AuthReqIDExpiresAt: expires, RefreshTokenExpiresAt: expires}
+	g := &goidc.Grant{
+		ID:                    s.id,
+		Subject:               s.Subject,
+		ClientID:              s.Ask.ClientID,
+		Scopes:                strings.Join(s.Scopes, " "),
+		AuthParams:            parametersOf(s),
+		AuthCodeExpiresAt:     expires,
+		AuthReqIDExpiresAt:    expires,
+		RefreshTokenExpiresAt: expires,
+	}
 	if s.State == stateRedeemed {
 		g.AuthCodeConsumedAt, g.AuthReqIDConsumedAt = 1, 1
 	}
@@ -173,7 +192,8 @@ func (pr *protocol) nextRefreshToken(ctx context.Context) string {
 	if !x.app.public() {
 		return token
 	}
-	return familyOf(token) + hex.EncodeToString(digest(keyedHash(pr.keys.ring().cookie, "refresh "+token))[:secretLength/2])
+	return familyOf(token) +
+		hex.EncodeToString(digest(keyedHash(pr.keys.ring().cookie, "refresh "+token))[:secretLength/2])
 }
 
 // repeatsRefresh reports whether the request has the token that the session's latest refresh replaced a moment ago.
@@ -236,7 +256,8 @@ func (pr *protocol) handleGrant(ctx context.Context, kind goidc.GrantType, g *go
 	x := exchangeOf(ctx)
 	if kind == goidc.GrantClientCredentials {
 		if !twoLegged(strings.Fields(g.Scopes)) {
-			return goidc.NewError(goidc.ErrorCodeInvalidScope, "client_credentials allows the scopes of SIM Swap and one purpose")
+			return goidc.NewError(goidc.ErrorCodeInvalidScope,
+				"client_credentials allows the scopes of SIM Swap and one purpose")
 		}
 		x.session = pr.sessions.draft(flowClient, ask{ClientID: g.ClientID})
 		g.ID = x.session.id
@@ -244,8 +265,8 @@ func (pr *protocol) handleGrant(ctx context.Context, kind goidc.GrantType, g *go
 	return pr.prepareTokens(ctx, x.session, false)
 }
 
-// inspect fails with reason.LoginEnded unless a session's tokens are valid and the caller may know that. An app sees its
-// own tokens, and the server of a site also sees those of the site's browser and native apps.
+// inspect fails with reason.LoginEnded unless a session's tokens are valid and the caller may know that. An app sees
+// its own tokens, and the server of a site also sees those of the site's browser and native apps.
 func (pr *protocol) inspect(ctx context.Context, s *session) error {
 	x := exchangeOf(ctx)
 	owner, err := pr.clients.get(ctx, s.Ask.ClientID)
@@ -281,7 +302,9 @@ func (pr *protocol) prepareUserinfo(ctx context.Context, s *session) error {
 	var claims struct {
 		Scope string `json:"scope"`
 	}
-	if token, err := jwt.ParseSigned(strings.Fields(x.r.Header.Get("Authorization"))[1], []jose.SignatureAlgorithm{jose.ES256}); err == nil {
+	token, err := jwt.ParseSigned(strings.Fields(x.r.Header.Get("Authorization"))[1],
+		[]jose.SignatureAlgorithm{jose.ES256})
+	if err == nil {
 		_ = token.UnsafeClaimsWithoutVerification(&claims) // The library has verified the token.
 	}
 	x.release.Claims = intersect(x.release.Claims, claimsOf(strings.Fields(claims.Scope)))
@@ -321,7 +344,8 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 		s.Refresh, s.RotatedAt = digest(g.RefreshToken), now
 		err := pr.sessions.save(ctx, s)
 		if is(err, reason.LoginNotPending) { // Another request has just used the same token.
-			if s, err = pr.sessions.get(ctx, s.id); err == nil && s.State == stateRedeemed && !pr.repeatsRefresh(ctx, s) {
+			s, err = pr.sessions.get(ctx, s.id)
+			if err == nil && s.State == stateRedeemed && !pr.repeatsRefresh(ctx, s) {
 				return pr.refuseReuse(ctx, s)
 			} else if err == nil && s.State != stateRedeemed {
 				err = reason.New(reason.LoginEnded, "")

@@ -117,14 +117,19 @@ func (w *world) operatorOn(name, database string) *operator {
 	if !servicedb.IsPostgres(database) { // No test here cuts the power.
 		testkit.Must(db.ExecContext(ctx, `PRAGMA synchronous = OFF`))
 	}
-	o.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { o.current.Load().ServeHTTP(w, r) }))
+	o.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		o.current.Load().ServeHTTP(w, r)
+	}))
 	w.t.Cleanup(func() { o.server.Close(); db.Close() })
 	vault := secretstest.Open(w.t, db)
 	addFirstKeys(ctx, db, vault, w.now())
-	o.Provider = testkit.Must(New(ctx, Config{Issuer: strings.Replace(o.server.URL, "127.0.0.1", "localhost", 1), DB: db, Secrets: vault,
-		Ledger: ledger, Phones: Phones{App: true},
-		Persons: testkit.Must(person.New(person.Config{DB: db, Ledger: ledger, Consortium: "test", Now: w.now})), Directory: w,
-		Sites: w.internet, AcceptUncheckedApps: w.internet == nil, Outbound: outbound.Loopback(), Now: w.now}))
+	o.Provider = testkit.Must(New(ctx, Config{
+		Issuer: strings.Replace(o.server.URL, "127.0.0.1", "localhost", 1), DB: db, Secrets: vault, Ledger: ledger,
+		Phones:    Phones{App: true},
+		Persons:   testkit.Must(person.New(person.Config{DB: db, Ledger: ledger, Consortium: "test", Now: w.now})),
+		Directory: w, Sites: w.internet, AcceptUncheckedApps: w.internet == nil, Outbound: outbound.Loopback(),
+		Now: w.now,
+	}))
 	o.current.Store(o.Provider)
 	expect(w.t, o.Maintain(ctx), reason.Accepted)
 	return o
@@ -135,9 +140,17 @@ var sharedRSAKey = sync.OnceValue(func() *rsa.PrivateKey { return testkit.Must(r
 
 // addFirstKeys stores an operator's first generation of token keys. The key for messages between operators is its own.
 func addFirstKeys(ctx context.Context, db *sql.DB, vault *secrets.Store, now time.Time) {
-	keys := testkit.Must(json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{
-		{Key: sharedRSAKey(), Algorithm: "RS256", Use: "sig", KeyID: KeyIDPrefix + rand.Text()},
-		{Key: testkit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), Algorithm: "ES256", Use: "sig", KeyID: KeyIDPrefix + rand.Text()}}}))
+	keys := testkit.Must(json.Marshal(jose.JSONWebKeySet{
+		Keys: []jose.JSONWebKey{
+			{Key: sharedRSAKey(), Algorithm: "RS256", Use: "sig", KeyID: KeyIDPrefix + rand.Text()},
+			{
+				Key:       testkit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)),
+				Algorithm: "ES256",
+				Use:       "sig",
+				KeyID:     KeyIDPrefix + rand.Text(),
+			},
+		},
+	}))
 	testkit.Must(db.ExecContext(ctx, `INSERT INTO oidc_keys (generation, active_from, jwks) VALUES (1, $1, $2)`,
 		now.UnixMilli(), testkit.Must(vault.Encrypt(ctx, db, "oidc_keys.jwks", int64(1), keys))))
 }
@@ -158,13 +171,23 @@ func newCard() crypto.Signer {
 }
 
 func (o *operator) phoneWith(did string, card crypto.Signer) *subscriber {
-	return &subscriber{testkit.Must(phone.New(phone.Config{Issuer: o.cfg.Issuer, Card: card, Now: o.now})), o.t, did, card}
+	return &subscriber{testkit.Must(phone.New(phone.Config{Issuer: o.cfg.Issuer, Card: card, Now: o.now})),
+		o.t, did, card}
 }
 
 func (o *operator) enrol(number, name string) *subscriber {
 	card := newCard()
-	enrolled := testkit.Must(o.cfg.Persons.Enrol(o.t.Context(), person.Enrolment{Phone: number, Possession: testkit.Must(person.ProvePossession(card, number)),
-		SIMChangedAt: o.now(), Claims: map[string]any{"name": name, "given_name": name, "birthdate": "1990-01-02", "id_number": "secret"}}))[0]
+	enrolled := testkit.Must(o.cfg.Persons.Enrol(o.t.Context(), person.Enrolment{
+		Phone:        number,
+		Possession:   testkit.Must(person.ProvePossession(card, number)),
+		SIMChangedAt: o.now(),
+		Claims: map[string]any{
+			"name":       name,
+			"given_name": name,
+			"birthdate":  "1990-01-02",
+			"id_number":  "secret",
+		},
+	}))[0]
 	expect(o.t, enrolled.Err, reason.Accepted)
 	return o.phoneWith(enrolled.DID, card)
 }
@@ -240,11 +263,13 @@ func (a *app) ask(number, scope string) object {
 }
 
 func (a *app) poll(started object) object {
-	return a.post("/token", "grant_type", "urn:openid:params:grant-type:ciba", "auth_req_id", started.text("auth_req_id"))
+	return a.post("/token", "grant_type", "urn:openid:params:grant-type:ciba", "auth_req_id",
+		started.text("auth_req_id"))
 }
 
 func (a *app) redeem(code string) object {
-	return a.post("/token", "grant_type", "authorization_code", "code", code, "redirect_uri", a.RedirectURIs[0], "code_verifier", verifier)
+	return a.post("/token", "grant_type", "authorization_code", "code", code, "redirect_uri", a.RedirectURIs[0],
+		"code_verifier", verifier)
 }
 
 func (a *app) refresh(tokens object) object {
@@ -275,7 +300,8 @@ func (a *app) keys() (set jose.JSONWebKeySet) {
 // claims verifies the ID token in a response.
 func (a *app) claims(tokens object) (claims object) {
 	a.t.Helper()
-	token, err := jwt.ParseSigned(tokens.text("id_token"), []jose.SignatureAlgorithm{jose.SignatureAlgorithm(a.IDTokenAlg)})
+	token, err := jwt.ParseSigned(tokens.text("id_token"),
+		[]jose.SignatureAlgorithm{jose.SignatureAlgorithm(a.IDTokenAlg)})
 	if err == nil {
 		err = token.Claims(a.keys(), &claims)
 	}
@@ -296,8 +322,10 @@ func has(t testing.TB, o object, pairs ...any) {
 }
 
 func (a *app) authorizeURL(scope string) string {
-	return a.Issuer + "/authorize?" + form("client_id", a.ID, "redirect_uri", a.RedirectURIs[0], "response_type", "code", "scope", scope,
-		"state", "s", "nonce", "n", "code_challenge", base64.RawURLEncoding.EncodeToString(digest(verifier)), "code_challenge_method", "S256").Encode()
+	return a.Issuer + "/authorize?" + form("client_id", a.ID, "redirect_uri", a.RedirectURIs[0], "response_type",
+		"code", "scope", scope,
+		"state", "s", "nonce", "n", "code_challenge", base64.RawURLEncoding.EncodeToString(digest(verifier)),
+		"code_challenge_method", "S256").Encode()
 }
 
 // A tab is a browser without scripts. It does not follow a redirect whose URL contains stopAt.

@@ -171,7 +171,8 @@ func (tk *tokenKeys) addGeneration(ctx context.Context, number int64, activeFrom
 	if encoded, err = tk.cfg.Secrets.Encrypt(ctx, tk.reader, "oidc_keys.jwks", number, encoded); err != nil {
 		return err
 	}
-	_, err = tk.writer.Exec(ctx, `INSERT INTO oidc_keys (generation, active_from, jwks) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+	_, err = tk.writer.Exec(ctx,
+		`INSERT INTO oidc_keys (generation, active_from, jwks) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
 		number, activeFrom.UnixMilli(), encoded)
 	return err
 }
@@ -179,7 +180,8 @@ func (tk *tokenKeys) addGeneration(ctx context.Context, number int64, activeFrom
 // replace implements Provider.ReplaceKeys.
 func (tk *tokenKeys) replace(ctx context.Context) error {
 	var next int64
-	if err := tk.reader.QueryRowContext(ctx, `SELECT coalesce(max(generation), 0) + 1 FROM oidc_keys`).Scan(&next); err != nil {
+	if err := tk.reader.QueryRowContext(ctx,
+		`SELECT coalesce(max(generation), 0) + 1 FROM oidc_keys`).Scan(&next); err != nil {
 		return fmt.Errorf("replacing the token keys: %w", err)
 	}
 	err := cmp.Or(tk.cfg.Secrets.DeleteKey(ctx, cookieKeyName), tk.addGeneration(ctx, next, tk.cfg.Now()))
@@ -217,7 +219,12 @@ func (tk *tokenKeys) noticeReplacement(ctx context.Context, requests []struct{})
 func (tk *tokenKeys) publish(ctx context.Context) error {
 	for {
 		ring := tk.ring()
-		if err := tk.cfg.Directory.Sync(ctx, Operator{Name: tk.cfg.Ledger.Operator(), Issuer: tk.cfg.Issuer, Keys: ring.public}); err != nil {
+		err := tk.cfg.Directory.Sync(ctx, Operator{
+			Name:   tk.cfg.Ledger.Operator(),
+			Issuer: tk.cfg.Issuer,
+			Keys:   ring.public,
+		})
+		if err != nil {
 			return err
 		}
 		if err := tk.refresh(ctx); err != nil || tk.ring().oldest == ring.oldest {
@@ -240,7 +247,8 @@ type hint struct {
 func (tk *tokenKeys) idTokenHint(token string) *hint {
 	var h hint
 	parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.RS256, jose.ES256})
-	if err != nil || parsed.Claims(jose.JSONWebKeySet{Keys: tk.ring().public}, &h) != nil || h.Issuer != tk.cfg.Issuer || h.AuthTime == 0 {
+	if err != nil || parsed.Claims(jose.JSONWebKeySet{Keys: tk.ring().public}, &h) != nil ||
+		h.Issuer != tk.cfg.Issuer || h.AuthTime == 0 {
 		return nil
 	}
 	return &h

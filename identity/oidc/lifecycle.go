@@ -38,7 +38,8 @@ func (rg *registrar) register(ctx context.Context, r Registration) (*Client, err
 		return nil, err
 	}
 	// A row counts only once the ledger has the app, so a failure after this statement leaves nothing usable behind.
-	_, err = rg.writer.Exec(ctx, `INSERT INTO oidc_clients (id, data, created_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+	_, err = rg.writer.Exec(ctx,
+		`INSERT INTO oidc_clients (id, data, created_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
 		id, string(encoded), rg.cfg.Now().UnixMilli())
 	if err != nil {
 		return nil, fmt.Errorf("storing the app: %w", err)
@@ -61,7 +62,8 @@ func (rg *registrar) show(ctx context.Context, id string) (*Client, error) {
 // list implements Provider.Apps.
 func (rg *registrar) list(ctx context.Context, after string, limit int) (list []Client, err error) {
 	for len(list) < limit {
-		ids, err := store.Collect(ctx, rg.cfg.DB, store.Single[string], `SELECT id FROM oidc_clients WHERE id > $1 ORDER BY id LIMIT $2`,
+		ids, err := store.Collect(ctx, rg.cfg.DB, store.Single[string],
+			`SELECT id FROM oidc_clients WHERE id > $1 ORDER BY id LIMIT $2`,
 			after, limit-len(list))
 		if err != nil || len(ids) == 0 {
 			return list, store.Wrap("listing the apps", err)
@@ -152,8 +154,11 @@ func (rg *registrar) remove(ctx context.Context, id string) error {
 	return cmp.Or(err, rg.sites.Forget(ctx, id))
 }
 
-// changeClient applies a change to an app's record. It starts again if another request has changed the record meanwhile.
-func (rg *registrar) changeClient(ctx context.Context, id string, change func(*clientRecord) error) (*clientRecord, error) {
+// changeClient applies a change to an app's record. It starts again if another request has changed the record
+// meanwhile.
+func (rg *registrar) changeClient(
+	ctx context.Context, id string, change func(*clientRecord) error,
+) (*clientRecord, error) {
 	for {
 		record, err := rg.clients.registered(ctx, id)
 		if err != nil {
@@ -166,7 +171,8 @@ func (rg *registrar) changeClient(ctx context.Context, id string, change func(*c
 		if err != nil {
 			return nil, err
 		}
-		saved, err := rg.writer.Exec(ctx, `UPDATE oidc_clients SET data = $2 WHERE id = $1 AND data = $3`, id, string(encoded), record.stored)
+		saved, err := rg.writer.Exec(ctx, `UPDATE oidc_clients SET data = $2 WHERE id = $1 AND data = $3`,
+			id, string(encoded), record.stored)
 		if saved || err != nil {
 			return record, err
 		}
@@ -182,9 +188,17 @@ func (rg *registrar) checkClient(ctx context.Context, id string, r *clientRecord
 }
 
 // describeClient returns an app as admins see it.
-func (rg *registrar) describeClient(ctx context.Context, id string, r *clientRecord, secret string) (_ *Client, err error) {
+func (rg *registrar) describeClient(
+	ctx context.Context, id string, r *clientRecord, secret string,
+) (_ *Client, err error) {
 	app := rg.clients.listing(id, r)
-	c := &Client{ID: id, Secret: secret, Issuer: rg.cfg.Issuer, Registration: r.Registration, Publish: site.Publications(app)}
+	c := &Client{
+		ID:           id,
+		Secret:       secret,
+		Issuer:       rg.cfg.Issuer,
+		Registration: r.Registration,
+		Publish:      site.Publications(app),
+	}
 	c.Admits = append([]string{app.Operator}, r.visitors(app.Operator)...)
 	for _, old := range r.Retired {
 		if old.Expires.After(rg.cfg.Now()) && old.Expires.After(c.OverlapUntil) {

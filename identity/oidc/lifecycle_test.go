@@ -36,16 +36,23 @@ func TestRotationKeepsUsers(t *testing.T) {
 	works := func(want bool, credentials ...any) {
 		t.Helper()
 		for _, credential := range credentials {
-			a, pairs := &app{&Client{ID: shop.ID, Issuer: shop.Issuer}, t}, []string{"login_hint", "tel:" + bobNumber, "scope", "openid"}
+			a := &app{&Client{ID: shop.ID, Issuer: shop.Issuer}, t}
+			pairs := []string{"login_hint", "tel:" + bobNumber, "scope", "openid"}
 			if key, ok := credential.(jose.JSONWebKey); ok {
-				assertion := testkit.Must(jwt.Signed(testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: key}, nil))).
-					Claims(jwt.Claims{Issuer: a.ID, Subject: a.ID, Audience: jwt.Audience{a.Issuer}, ID: login.NewID(),
-						IssuedAt: jwt.NewNumericDate(time.Now()), Expiry: jwt.NewNumericDate(time.Now().Add(5 * time.Minute))}).Serialize())
-				pairs = append(pairs, "client_assertion", assertion, "client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer")
+				assertion := testkit.Must(
+					jwt.Signed(testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: key}, nil))).
+						Claims(jwt.Claims{
+							Issuer: a.ID, Subject: a.ID, Audience: jwt.Audience{a.Issuer}, ID: login.NewID(),
+							IssuedAt: jwt.NewNumericDate(time.Now()),
+							Expiry:   jwt.NewNumericDate(time.Now().Add(5 * time.Minute)),
+						}).Serialize())
+				pairs = append(pairs, "client_assertion", assertion, "client_assertion_type",
+					"urn:ietf:params:oauth:client-assertion-type:jwt-bearer")
 			} else {
 				a.Secret = credential.(string)
 			}
-			has(t, a.post("/bc-authorize", pairs...), "error", map[bool]string{true: "unknown_user_id", false: "invalid_client"}[want])
+			has(t, a.post("/bc-authorize", pairs...), "error",
+				map[bool]string{true: "unknown_user_id", false: "invalid_client"}[want])
 		}
 	}
 	newKey := func(id string) jose.JSONWebKey {
@@ -89,8 +96,12 @@ func TestUpdateAndList(t *testing.T) {
 	o := newWorld(t).operatorOn("op-one", storetest.Postgres(t))
 	ctx, shop := t.Context(), o.register(Registration{})
 	old := shop.authorizeURL("openid")
-	expect(t, errOf(o.UpdateApp(ctx, Update{ID: shop.ID, RedirectURIs: &[]string{"https://bank.example/cb"}})), reason.BadApp)
-	shop.Registration = testkit.Must(o.UpdateApp(ctx, Update{ID: shop.ID, RedirectURIs: &[]string{"https://shop.example/new"}})).Registration
+	expect(t, errOf(o.UpdateApp(ctx, Update{ID: shop.ID, RedirectURIs: &[]string{"https://bank.example/cb"}})),
+		reason.BadApp)
+	shop.Registration = testkit.Must(o.UpdateApp(ctx, Update{
+		ID:           shop.ID,
+		RedirectURIs: &[]string{"https://shop.example/new"},
+	})).Registration
 	if newTab().open(old).status != 400 || newTab().open(shop.authorizeURL("openid")).status != 200 || !shop.CIBA {
 		t.Errorf("the update did not replace exactly the redirect URI: %+v", shop.Registration)
 	}
@@ -119,7 +130,8 @@ func TestRemoval(t *testing.T) {
 	visit := testkit.Must(one.sessions.named(ctx, grants[0].text("refresh_token")))
 	other := one.register(Registration{})
 	kept := other.signIn(alice, aliceNumber, "openid profile")
-	consents := append(testkit.Must(one.cfg.Persons.Consents(ctx, alice.did, shop.ID)), testkit.Must(two.cfg.Persons.Consents(ctx, bob.did, shop.ID))...)
+	consents := append(testkit.Must(one.cfg.Persons.Consents(ctx, alice.did, shop.ID)),
+		testkit.Must(two.cfg.Persons.Consents(ctx, bob.did, shop.ID))...)
 	listed := testkit.Must(apps.Lookup(one.cfg.Ledger, shop.ID))
 
 	expect(t, two.RemoveApp(ctx, shop.ID), reason.UnknownApp)

@@ -55,7 +55,8 @@ func (s *session) part() (pattern string, weight, size int) {
 
 // forgetMissed lets all apps prompt a number again.
 func (t *sessions) forgetMissed(ctx context.Context, target string) error {
-	_, err := t.writer.Exec(ctx, `UPDATE oidc_sessions SET sender = NULL WHERE target = $1 AND sender || '' LIKE $2`, target, cibaPrefix+"%")
+	_, err := t.writer.Exec(ctx, `UPDATE oidc_sessions SET sender = NULL WHERE target = $1 AND sender || '' LIKE $2`,
+		target, cibaPrefix+"%")
 	return err
 }
 
@@ -71,11 +72,13 @@ func (t *sessions) currentAllowance(ctx context.Context) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if now := t.now(); now.Sub(t.counted).Abs() >= time.Second {
-		err := t.db.QueryRowContext(ctx, `SELECT count(*) FROM oidc_sessions WHERE sender IS NOT NULL AND sender LIKE $1 AND purge_at > $2`,
+		err := t.db.QueryRowContext(ctx,
+			`SELECT count(*) FROM oidc_sessions WHERE sender IS NOT NULL AND sender LIKE $1 AND purge_at > $2`,
 			addressPrefix+"%", now.UnixMilli()).Scan(&t.anonymous)
 		if excess := t.anonymous - maxAnonymous; err == nil && excess > 0 {
 			_, err = t.writer.Exec(ctx, `DELETE FROM oidc_sessions WHERE id IN (SELECT id FROM oidc_sessions
-				WHERE sender LIKE $1 AND purge_at > $2 ORDER BY purge_at LIMIT $3)`, addressPrefix+"%", now.UnixMilli(), excess)
+				WHERE sender LIKE $1 AND purge_at > $2 ORDER BY purge_at LIMIT $3)`, addressPrefix+"%",
+				now.UnixMilli(), excess)
 		}
 		if err != nil {
 			return 0, err
@@ -123,8 +126,10 @@ func (t *sessions) trim(ctx context.Context) error {
 // insertWaiting stores a new request, given the columns that save has prepared. It fails with reason.AddressFlood or
 // reason.LoginFlood if that would exceed a limit. The statement checks the limits, so they hold for all instances.
 func (t *sessions) insertWaiting(ctx context.Context, s *session, columns []any) error {
-	// One concatenation keeps the lookup on the target's index. The other keeps SQLite from planning again for each pattern.
-	query := insertSession + ` AND (SELECT count(*) + COALESCE(sum(CASE WHEN sender = $7 THEN CAST($10 AS BIGINT) END), 0)
+	// One concatenation keeps the lookup on the target's index. The other keeps SQLite from planning again for each
+	// pattern.
+	query := insertSession +
+		` AND (SELECT count(*) + COALESCE(sum(CASE WHEN sender = $7 THEN CAST($10 AS BIGINT) END), 0)
 		FROM oidc_sessions WHERE target = $3 AND purge_at > $8 AND sender || '' LIKE $9 || '') < CAST($11 AS BIGINT)`
 	now := t.now().UnixMilli()
 	pattern, weight, size := s.part()
@@ -135,7 +140,8 @@ func (t *sessions) insertWaiting(ctx context.Context, s *session, columns []any)
 		if allowed, err = t.currentAllowance(ctx); err != nil {
 			return err
 		}
-		query, args = query+` AND (SELECT count(*) FROM oidc_sessions WHERE sender = $7 AND purge_at > $8) < $12`, append(args, allowed)
+		query, args = query+` AND (SELECT count(*) FROM oidc_sessions WHERE sender = $7 AND purge_at > $8) < $12`,
+			append(args, allowed)
 	}
 	if stored, err := t.writer.ExecThen(ctx, s.event, query+` ON CONFLICT DO NOTHING`, args...); stored || err != nil {
 		return err
@@ -143,7 +149,8 @@ func (t *sessions) insertWaiting(ctx context.Context, s *session, columns []any)
 	var exists bool
 	var used int
 	err := t.db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM oidc_sessions WHERE id = $1),
-		(SELECT count(*) FROM oidc_sessions WHERE sender = $2 AND purge_at > $3)`, s.id, s.sender, now).Scan(&exists, &used)
+		(SELECT count(*) FROM oidc_sessions WHERE sender = $2 AND purge_at > $3)`, s.id, s.sender, now).Scan(&exists,
+		&used)
 	switch {
 	case err != nil:
 		return err
@@ -152,7 +159,8 @@ func (t *sessions) insertWaiting(ctx context.Context, s *session, columns []any)
 	case s.target == "" || anonymous && used >= allowed:
 		return reason.New(reason.AddressFlood, "")
 	case s.unsolicited():
-		return reason.New(reason.LoginFlood, "the person has left %d requests of this app unapproved; send matching_code=true", maxMissed)
+		return reason.New(reason.LoginFlood,
+			"the person has left %d requests of this app unapproved; send matching_code=true", maxMissed)
 	}
 	return reason.New(reason.LoginFlood, "")
 }

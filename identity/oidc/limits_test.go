@@ -82,7 +82,8 @@ func TestStrangersCannotBlockANumber(t *testing.T) {
 	for range maxUnapproved {
 		own.open(bank.authorizeURL("openid") + "&prompt=login").enter(bobNumber)
 	}
-	if list := testkit.Must(o.sessions.sentTo(t.Context(), o.hasher.target(bobNumber))); len(list) == 0 || !list[0].anonymous() {
+	list := testkit.Must(o.sessions.sentTo(t.Context(), o.hasher.target(bobNumber)))
+	if len(list) == 0 || !list[0].anonymous() {
 		t.Error("a browser counts as known for another number")
 	}
 }
@@ -135,7 +136,8 @@ func TestLoginInCookie(t *testing.T) {
 	b := newTab().open(address.String())
 	o.restart()
 	newTab().open(address.String()).submit("cancel")
-	if rows := testkit.Must(store.Collect(t.Context(), o.cfg.DB, store.Single[string], `SELECT id FROM oidc_sessions`)); rows != nil {
+	rows := testkit.Must(store.Collect(t.Context(), o.cfg.DB, store.Single[string], `SELECT id FROM oidc_sessions`))
+	if rows != nil {
 		t.Errorf("%d logins are stored before anyone has chosen a method", len(rows))
 	}
 	r := httptest.NewRequest(http.MethodGet, b.url, nil)

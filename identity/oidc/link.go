@@ -1,7 +1,7 @@
 package oidc
 
-// This file serves the page on which a person without a usable key creates a passkey. The operator sends them a link whose
-// token is in the fragment, so that it stays out of the logs of proxies.
+// This file serves the page on which a person without a usable key creates a passkey. The operator sends them a link
+// whose token is in the fragment, so that it stays out of the logs of proxies.
 
 import (
 	"context"
@@ -60,7 +60,8 @@ func (p *linkPages) mountLink(mux *http.ServeMux) {
 	mux.Handle("POST "+linkPath, serveJSON(p.responder, p.finishLink))
 }
 
-// linkChallenge returns the WebAuthn challenge of a link. It needs no state, because the token is random and works once.
+// linkChallenge returns the WebAuthn challenge of a link. It needs no state, because the token is random and works
+// once.
 func linkChallenge(token string) []byte { return digest("passkey link " + token) }
 
 func (p *linkPages) beginLink(ctx context.Context, in ceremonyResult) (*ceremony, error) {

@@ -39,7 +39,11 @@ type logouts struct {
 // readLogout returns the confirmation page for a logout request, and the request's ID token if it is valid. A bad
 // request loses its redirect, but the person can still sign out.
 func (l *logouts) readLogout(r *http.Request) (page pages.Logout, h *hint, err error) {
-	page = pages.Logout{ClientID: r.FormValue("client_id"), RedirectURI: r.FormValue("post_logout_redirect_uri"), State: r.FormValue("state")}
+	page = pages.Logout{
+		ClientID:    r.FormValue("client_id"),
+		RedirectURI: r.FormValue("post_logout_redirect_uri"),
+		State:       r.FormValue("state"),
+	}
 	bad := func(detail string) (pages.Logout, *hint, error) {
 		return pages.Logout{Detail: reason.New(reason.BadLogout, "%s", detail).Error()}, nil, nil
 	}

@@ -38,7 +38,10 @@ func (o *operator) copiesFrom(recipient string, notices ...numbers.Notice) {
 
 func TestHolderAssertsAPortedNumber(t *testing.T) {
 	t.Parallel()
-	t.Run("SQLite", func(t *testing.T) { w := newWorld(t); testNotices(t, w.operator("op-two"), w.operator("op-three")) })
+	t.Run("SQLite", func(t *testing.T) {
+		w := newWorld(t)
+		testNotices(t, w.operator("op-two"), w.operator("op-three"))
+	})
 	t.Run("PostgreSQL", func(t *testing.T) {
 		testtier.Soak(t)
 		w := newWorld(t)
@@ -55,7 +58,8 @@ func testNotices(t *testing.T, two, three *operator) {
 	mallory := one.enrol(aliceNumber, "Mallory")
 	believes := func(want bool, when string) {
 		t.Helper()
-		if three.asserts("op-one", mallory.did, nil) != want || (three.numbers.CheckUnshown(ctx, "op-one", aliceNumber) == nil) != want {
+		if three.asserts("op-one", mallory.did, nil) != want ||
+			(three.numbers.CheckUnshown(ctx, "op-one", aliceNumber) == nil) != want {
 			t.Errorf("%s, op-three believes the holder: %t", when, !want)
 		}
 	}
@@ -65,7 +69,8 @@ func testNotices(t *testing.T, two, three *operator) {
 	if got := fmt.Sprint(three.Quotas(ctx)); !strings.Contains(got, "op-two 1 ") {
 		t.Errorf("the quotas are %s", got)
 	}
-	if page := testkit.Must(json.Marshal(testkit.Must(two.numbers.Notices(ctx, numbers.Cursor{})))); strings.Contains(string(page), alice.did) ||
+	page := testkit.Must(json.Marshal(testkit.Must(two.numbers.Notices(ctx, numbers.Cursor{}))))
+	if strings.Contains(string(page), alice.did) ||
 		strings.Contains(string(page), one.hasher.numberSalt(aliceNumber, alice.did)) {
 		t.Errorf("the notices reveal the person: %s", page)
 	}
@@ -121,13 +126,15 @@ func TestRecipientListsFalseNotices(t *testing.T) {
 func TestNoticesComeInPages(t *testing.T) {
 	t.Parallel()
 	two, ctx := newWorld(t).operator("op-two"), t.Context()
-	two.report(person.Change{Person: bobNumber, Event: person.Ported, To: "op-one"}) // This is not a number of its subscribers.
+	// This is not a number of its subscribers.
+	two.report(person.Change{Person: bobNumber, Event: person.Ported, To: "op-one"})
 	const all = 1500
 	expect(t, store.Transact(ctx, two.cfg.DB, func(tx *store.Tx) error {
 		for n := range all {
 			number := fmt.Sprint("+86138", 10_000_000+n)
 			tx.Change(`INSERT INTO persons (did, phone) VALUES ($1, $1)`, number)
-			tx.Change(`INSERT INTO ported_numbers (phone, did, recipient, expires, received) VALUES ($1, $1, 'op-two', $2, $3)`,
+			tx.Change(`INSERT INTO ported_numbers (phone, did, recipient, expires, received)
+				VALUES ($1, $1, 'op-two', $2, $3)`,
 				number, two.now().Unix()+3600, n%2)
 		}
 		return tx.Err()
@@ -138,8 +145,10 @@ func TestNoticesComeInPages(t *testing.T) {
 	for _, n := range append(first.Notices, second.Notices...) {
 		seen[n.Number] = true
 	}
-	if rest := testkit.Must(two.numbers.Notices(ctx, second.Next)); len(seen) != all || !first.More || second.More || rest.Notices != nil {
-		t.Errorf("the pages have %d, %d and %d notices about %d numbers", len(first.Notices), len(second.Notices), len(rest.Notices), len(seen))
+	rest := testkit.Must(two.numbers.Notices(ctx, second.Next))
+	if len(seen) != all || !first.More || second.More || rest.Notices != nil {
+		t.Errorf("the pages have %d, %d and %d notices about %d numbers",
+			len(first.Notices), len(second.Notices), len(rest.Notices), len(seen))
 	}
 }
 
@@ -153,7 +162,8 @@ func TestFormerRecipientKeepsANotice(t *testing.T) {
 	t.Run("PostgreSQL", func(t *testing.T) {
 		testtier.Soak(t)
 		w := newWorld(t)
-		testFormerRecipient(t, w.operatorOn("op-one", storetest.Postgres(t)), w.operatorOn("op-three", storetest.Postgres(t)))
+		testFormerRecipient(t, w.operatorOn("op-one", storetest.Postgres(t)),
+			w.operatorOn("op-three", storetest.Postgres(t)))
 	})
 }
 

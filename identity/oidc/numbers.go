@@ -66,7 +66,8 @@ type numberVerifier struct {
 	quotas atomic.Pointer[[]daemon.Quota] // see copyNotices
 }
 
-// verifyOwnNumber is verifyNumber for a subscriber. If the person has released their number, it adds the evidence for it.
+// verifyOwnNumber is verifyNumber for a subscriber. If the person has released their number, it adds the evidence for
+// it.
 func (v *numberVerifier) verifyOwnNumber(ctx context.Context, r *release) error {
 	r.Home = v.cfg.Ledger.Operator()
 	return r.verifyNumber(func(number string) (err error) {
@@ -85,9 +86,17 @@ func (v *numberVerifier) verifyOwnNumber(ctx context.Context, r *release) error 
 func (v *numberVerifier) verifyVisitorNumber(ctx context.Context, r *release, home string) error {
 	r.Home = home
 	err := r.verifyNumber(func(number string) error {
-		a := numbers.Assertion{Operator: home, DID: r.DID, Number: number, Statement: r.Statement, Salt: r.NumberSalt, Former: r.FormerOwners}
+		a := numbers.Assertion{
+			Operator:  home,
+			DID:       r.DID,
+			Number:    number,
+			Statement: r.Statement,
+			Salt:      r.NumberSalt,
+			Former:    r.FormerOwners,
+		}
 		err := v.numbers.Check(ctx, a)
-		if is(err, reason.BadNumberStatement) && v.cfg.Ledger.Refresh(ctx) == nil { // The holder may have just published its key.
+		// The holder may have just published its key.
+		if is(err, reason.BadNumberStatement) && v.cfg.Ledger.Refresh(ctx) == nil {
 			err = v.numbers.Check(ctx, a)
 		}
 		return err
@@ -108,9 +117,12 @@ func (v *numberVerifier) renewStatements(ctx context.Context) (numbers.Renewal, 
 }
 
 // askForStatements is a numbers.Requester.
-func (v *numberVerifier) askForStatements(ctx context.Context, holder string, requests []numbers.Request) ([]numbers.Grant, error) {
+func (v *numberVerifier) askForStatements(
+	ctx context.Context, holder string, requests []numbers.Request,
+) ([]numbers.Grant, error) {
 	var answer statements
-	err := v.peers.askHome(ctx, holder, question{statementsPath, typeStatementRequest, typeStatements}, statements{Requests: requests}, &answer)
+	err := v.peers.askHome(ctx, holder, question{statementsPath, typeStatementRequest, typeStatements},
+		statements{Requests: requests}, &answer)
 	return answer.Issued, err
 }
 
@@ -152,14 +164,19 @@ func (v *numberVerifier) copyNotices(ctx context.Context, copiers map[string]*nu
 	var copying sync.WaitGroup
 	for i, o := range others {
 		if copiers[o.Name] == nil {
-			copiers[o.Name] = &numbers.Copier{Recipient: o.Name, Fetch: func(ctx context.Context, after numbers.Cursor) (page numbers.Page, err error) {
-				err = v.peers.askHome(ctx, o.Name, question{noticesPath, typeNoticeRequest, typeNotices}, after, &page)
-				return page, err
-			}}
+			copiers[o.Name] = &numbers.Copier{
+				Recipient: o.Name,
+				Fetch: func(ctx context.Context, after numbers.Cursor) (page numbers.Page, err error) {
+					err = v.peers.askHome(ctx, o.Name, question{noticesPath, typeNoticeRequest, typeNotices}, after,
+						&page)
+					return page, err
+				},
+			}
 		}
 		c := copiers[o.Name]
 		copying.Go(func() {
-			if err := v.numbers.Copy(ctx, c); ctx.Err() == nil && !is(err, reason.HomeUnavailable, reason.UntrustedOperator) {
+			err := v.numbers.Copy(ctx, c)
+			if ctx.Err() == nil && !is(err, reason.HomeUnavailable, reason.UntrustedOperator) {
 				errs[i] = err
 			}
 			quotas[i] = c.Quota()

@@ -12,7 +12,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// expectNumber signs a person in, and checks what the ID token, userinfo and Number Verification say about their number.
+// expectNumber signs a person in, and checks what the ID token, userinfo and Number Verification say about their
+// number.
 func (a *app) expectNumber(home *operator, s *subscriber, number string, verified bool) object {
 	a.t.Helper()
 	b, name := newTab().open(a.authorizeURL("openid phone number-verification:verify")), home.cfg.Ledger.Operator()
@@ -29,7 +30,8 @@ func (a *app) expectNumber(home *operator, s *subscriber, number string, verifie
 			has(a.t, claims, "phone_number", nil, "phone_number_verified", nil)
 		}
 	}
-	if got := a.camara(tokens, verifyPath, aboutNumber(number)); (got["devicePhoneNumberVerified"] == true) != verified {
+	got := a.camara(tokens, verifyPath, aboutNumber(number))
+	if (got["devicePhoneNumberVerified"] == true) != verified {
 		a.t.Errorf("Number Verification answers %v", got)
 	}
 	return a.claims(tokens)
@@ -37,7 +39,8 @@ func (a *app) expectNumber(home *operator, s *subscriber, number string, verifie
 
 func (o *operator) expectRenewal(renewed, refused int) {
 	o.t.Helper()
-	if got := testkit.Must(o.RenewStatements(o.t.Context())); got != (numbers.Renewal{Renewed: renewed, Refused: refused}) {
+	got := testkit.Must(o.RenewStatements(o.t.Context()))
+	if got != (numbers.Renewal{Renewed: renewed, Refused: refused}) {
 		o.t.Errorf("got %+v, want %d renewed and %d refused", got, renewed, refused)
 	}
 }
@@ -51,7 +54,11 @@ func (o *operator) report(c person.Change) {
 
 // asserts returns what an operator decides if another one asserts Alice's number, whatever its own software would do.
 func (o *operator) asserts(home, did string, s *numbers.Statement) bool {
-	r := &release{DID: did, Statement: s, Attributes: map[string]any{"phone_number": aliceNumber, "phone_number_verified": true}}
+	r := &release{
+		DID:        did,
+		Statement:  s,
+		Attributes: map[string]any{"phone_number": aliceNumber, "phone_number_verified": true},
+	}
 	expect(o.t, o.verifier.verifyVisitorNumber(o.t.Context(), r, home), reason.Accepted)
 	return r.Attributes["phone_number_verified"] == true
 }
@@ -148,7 +155,8 @@ func testRenewal(t *testing.T, one, two *operator) {
 	two.expectRenewal(0, 0)
 	skip(46)
 	two.expectRenewal(1, 0)
-	if e := two.numbers.Expiries(ctx); len(e) != 1 || e[0].Name != "op-one" || e[0].At.Sub(two.now()) < numbers.Lifetime-25*time.Hour {
+	e := two.numbers.Expiries(ctx)
+	if len(e) != 1 || e[0].Name != "op-one" || e[0].At.Sub(two.now()) < numbers.Lifetime-25*time.Hour {
 		t.Errorf("the expiries are %+v", e)
 	}
 
@@ -182,8 +190,16 @@ func TestClaimsCanBeCorrected(t *testing.T) {
 	one := newWorld(t).operator("op-one")
 	shop, alice := one.register(Registration{}), one.enrol(aliceNumber, "Alise")
 	sub := shop.expectNumber(one, alice, aliceNumber, true).text("sub")
-	one.report(person.Change{Person: aliceNumber, Event: person.Update, NewPhone: newNumber,
-		Claims: map[string]any{"name": "Alice", "email": "alice@example.org", "address": person.ClaimValue(`{"country":"CN"}`)}})
+	one.report(person.Change{
+		Person:   aliceNumber,
+		Event:    person.Update,
+		NewPhone: newNumber,
+		Claims: map[string]any{
+			"name":    "Alice",
+			"email":   "alice@example.org",
+			"address": person.ClaimValue(`{"country":"CN"}`),
+		},
+	})
 	b := newTab().open(shop.authorizeURL("openid profile email address")).enter(newNumber, "name", "email", "address")
 	alice.approve()
 	claims := shop.claims(shop.redeem(b.result("code")))

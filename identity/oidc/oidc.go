@@ -1,9 +1,10 @@
 // Package oidc is an operator's OpenID Connect provider. People approve a login with the key on their eSIM or with a
 // passkey, and subscribers of other operators sign in through their home operator.
 //
-// The library github.com/luikyv/go-oidc speaks the protocol to apps; see protocol.go, authorize.go and grants.go. All state
-// is in SQL, where one row follows a login from the choice of a method to the end of its refresh token. Every change of
-// that row is conditional on its version, so each step happens once even if several instances share the database.
+// The library github.com/luikyv/go-oidc speaks the protocol to apps; see protocol.go, authorize.go and grants.go. All
+// state is in SQL, where one row follows a login from the choice of a method to the end of its refresh token. Every
+// change of that row is conditional on its version, so each step happens once even if several instances share the
+// database.
 //
 // The provider stores no attributes. Each token or userinfo request reads them from the home operator's records, after
 // checking the person, the key and the consent against the ledger. A withdrawal therefore takes effect at once.
@@ -88,8 +89,8 @@ const maxBody = 64 << 10
 
 // Config configures a Provider.
 type Config struct {
-	// Issuer is the provider's public URL, without a path. It must be https, except on localhost and 127.0.0.1. Passkeys
-	// need a host name instead of an address.
+	// Issuer is the provider's public URL, without a path. It must be https, except on localhost and 127.0.0.1.
+	// Passkeys need a host name instead of an address.
 	Issuer    string
 	DB        *sql.DB        // from servicedb.Open; the same database as that of Persons
 	Secrets   *secrets.Store // for DB
@@ -180,7 +181,8 @@ type Provider struct {
 // New returns a provider. It needs only the database. The caller should also start Run.
 func New(ctx context.Context, cfg Config) (*Provider, error) {
 	if cfg.DB == nil || cfg.Secrets == nil || cfg.Persons == nil || cfg.Ledger == nil || cfg.Directory == nil {
-		return nil, errors.New("the provider needs a database with its secrets, the person service, a ledger and a directory")
+		return nil, errors.New("the provider needs a database with its secrets, the person service, " +
+			"a ledger and a directory")
 	}
 	u, err := url.Parse(cfg.Issuer)
 	if err != nil || originOf(u) != cfg.Issuer {
@@ -245,7 +247,8 @@ func (p *Provider) routes() *http.ServeMux {
 // Name returns the operator's name as people see it.
 func (p *Provider) Name() string { return p.cfg.name() }
 
-// ServeWallets adds an issuer's routes, and offers its credentials on the account page. Call it before the first request.
+// ServeWallets adds an issuer's routes, and offers its credentials on the account page. Call it before the first
+// request.
 func (p *Provider) ServeWallets(issuer *credential.Issuer) {
 	p.accounts.wallets = issuer
 	issuer.Mount(p.mux)
@@ -267,16 +270,17 @@ func (p *Provider) Run(ctx context.Context) {
 	sites.Go(func() {
 		daemon.Every(ctx, p.cfg.Logger, "record the rotations of apps", 5*time.Minute, p.registrar.recordRotations)
 	})
-	// Requests to other operators need the list of operators, and this one's published keys. The first Maintain provides
-	// both. If it fails, those tasks start too, and report what they lack.
+	// Requests to other operators need the list of operators, and this one's published keys. The first Maintain
+	// provides both. If it fails, those tasks start too, and report what they lack.
 	maintained := make(chan struct{})
 	tried := sync.OnceFunc(func() { close(maintained) })
 	sites.Go(func() {
 		<-maintained
-		daemon.Every(ctx, p.cfg.Logger, "renew the statements about ported numbers", 15*time.Minute, func(ctx context.Context) error {
-			_, err := p.RenewStatements(ctx)
-			return err
-		})
+		daemon.Every(ctx, p.cfg.Logger, "renew the statements about ported numbers",
+			15*time.Minute, func(ctx context.Context) error {
+				_, err := p.RenewStatements(ctx)
+				return err
+			})
 	})
 	sites.Go(func() {
 		defer p.notices.wait()
@@ -294,7 +298,8 @@ func (p *Provider) Run(ctx context.Context) {
 		err := p.Maintain(ctx)
 		tried()
 		if err == nil && p.cfg.Now().Sub(swept) > time.Hour {
-			err, swept = errors.Join(p.subjects.forgetErasedVisitors(ctx), p.sessions.trim(ctx), p.cfg.Persons.WithdrawFromRemovedApps(ctx)), p.cfg.Now()
+			err, swept = errors.Join(p.subjects.forgetErasedVisitors(ctx), p.sessions.trim(ctx),
+				p.cfg.Persons.WithdrawFromRemovedApps(ctx)), p.cfg.Now()
 		}
 		return err
 	})
@@ -306,7 +311,8 @@ func (p *Provider) Maintain(ctx context.Context) error {
 		return fmt.Errorf("rotating the token keys: %w", err)
 	}
 	for _, table := range []string{"oidc_sessions", "oidc_assertions", "oidc_logouts", "disclosure_referrals"} {
-		err := p.writer.Drain(ctx, `DELETE FROM `+table+` WHERE id IN (SELECT id FROM `+table+` WHERE purge_at <= $1 LIMIT 500)`,
+		err := p.writer.Drain(ctx,
+			`DELETE FROM `+table+` WHERE id IN (SELECT id FROM `+table+` WHERE purge_at <= $1 LIMIT 500)`,
 			p.cfg.Now().UnixMilli())
 		if err != nil {
 			return fmt.Errorf("deleting expired logins: %w", err)

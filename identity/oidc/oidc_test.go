@@ -38,14 +38,17 @@ func TestCodeFlow(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o := newWorld(t).operatorOn("op-one", database(t))
 			alice, shop := o.enrol(aliceNumber, "Alice"), o.register(Registration{})
-			b := newTab().open(shop.authorizeURL("openid profile phone dpv:Marketing") + "&login_hint=tel:%2B8613800000001")
+			b := newTab().open(shop.authorizeURL("openid profile phone dpv:Marketing") +
+				"&login_hint=tel:%2B8613800000001")
 			b.shows(t, http.StatusOK, `8613800000001"`)
 			o.restart()
-			b.submit("start", "method", "phone", "phone", "+86 138-0000-0001").shows(t, http.StatusOK, "Purpose: marketing")
+			b.submit("start", "method", "phone", "phone", "+86 138-0000-0001").shows(t, http.StatusOK,
+				"Purpose: marketing")
 			b.enter(aliceNumber, "name", "birthdate", "email")
 			o.restart()
 			r := alice.request()
-			if r.Approval.AppOrigin != "https://shop.example" || strings.Join(r.Approval.Claims, " ") != "name birthdate" {
+			if r.Approval.AppOrigin != "https://shop.example" ||
+				strings.Join(r.Approval.Claims, " ") != "name birthdate" {
 				t.Fatalf("the phone got %+v", r)
 			}
 			choice := phone.Choice{Code: matchingCode.FindStringSubmatch(b.body)[1], Declined: []string{"birthdate"}}
@@ -64,7 +67,8 @@ func TestCodeFlow(t *testing.T) {
 			for _, got := range []object{claims, shop.userinfo(tokens), shop.claims(shop.refresh(tokens))} {
 				has(t, got, "sub", claims["sub"], "name", "Alice", "given_name", "Alice",
 					"birthdate", nil, "phone_number", nil, "id_number", nil, "login_proof", nil)
-				if text := string(testkit.Must(json.Marshal(got))); strings.Contains(text, "did:") || strings.Contains(text, `"spki"`) {
+				text := string(testkit.Must(json.Marshal(got)))
+				if strings.Contains(text, "did:") || strings.Contains(text, `"spki"`) {
 					t.Errorf("the app can link the person: %s", text)
 				}
 			}
@@ -75,7 +79,9 @@ func TestCodeFlow(t *testing.T) {
 			o.skip(browserLifetime + answerLifetime)
 			expect(t, o.Maintain(t.Context()), reason.Accepted)
 			expect(t, o.subjects.forgetErasedVisitors(t.Context()), reason.Accepted)
-			if left := testkit.Must(store.Collect(t.Context(), o.cfg.DB, store.Single[string], `SELECT id FROM oidc_sessions`)); len(left) > 0 {
+			left := testkit.Must(store.Collect(t.Context(), o.cfg.DB, store.Single[string],
+				`SELECT id FROM oidc_sessions`))
+			if len(left) > 0 {
 				t.Errorf("expired sessions remain: %v", left)
 			}
 		})
@@ -102,7 +108,8 @@ func TestCIBA(t *testing.T) {
 	has(t, shop.poll(denied), "error", "access_denied")
 	has(t, shop.ask(bobNumber, "openid"), "error", "unknown_user_id")
 	has(t, shop.ask(aliceNumber, "openid dpv:Marketing dpv:Advertising"), "error", "invalid_scope")
-	has(t, shop.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid", "binding_message", "a\x1b[2J"),
+	has(t,
+		shop.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid", "binding_message", "a\x1b[2J"),
 		"error", "invalid_binding_message")
 
 	o.skip(2 * onlineLifetime)
@@ -147,8 +154,12 @@ func TestWhatEndsAGrant(t *testing.T) {
 		name string
 		end  func(tokens object)
 	}{
-		{"revoking the access token", func(tokens object) { shop.post("/revoke", "token", tokens.text("access_token")) }},
-		{"revoking the refresh token", func(tokens object) { shop.post("/revoke", "token", tokens.text("refresh_token")) }},
+		{"revoking the access token", func(tokens object) {
+			shop.post("/revoke", "token", tokens.text("access_token"))
+		}},
+		{"revoking the refresh token", func(tokens object) {
+			shop.post("/revoke", "token", tokens.text("refresh_token"))
+		}},
 		{"withdrawing consent", func(object) { o.withdraw(alice) }},
 		{"removing the key", func(object) {
 			card := newCard()
@@ -177,14 +188,19 @@ func TestClientAuthentication(t *testing.T) {
 
 	key := jose.JSONWebKey{Key: testkit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), KeyID: "1"}
 	bank := o.register(Registration{JWKS: &jose.JSONWebKeySet{Keys: []jose.JSONWebKey{key.Public()}}})
-	assertion := testkit.Must(jwt.Signed(testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: key}, nil))).
-		Claims(jwt.Claims{Issuer: bank.ID, Subject: bank.ID, Audience: jwt.Audience{bank.Issuer}, ID: "once",
-			IssuedAt: jwt.NewNumericDate(time.Now()), Expiry: jwt.NewNumericDate(time.Now().Add(5 * time.Minute))}).Serialize())
+	assertion := testkit.Must(jwt.Signed(testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: key},
+		nil))).
+		Claims(jwt.Claims{
+			Issuer: bank.ID, Subject: bank.ID, Audience: jwt.Audience{bank.Issuer}, ID: "once",
+			IssuedAt: jwt.NewNumericDate(time.Now()), Expiry: jwt.NewNumericDate(time.Now().Add(5 * time.Minute)),
+		}).Serialize())
 	for _, want := range []any{nil, "invalid_client"} {
-		has(t, bank.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid", "client_assertion", assertion,
+		has(t, bank.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid",
+			"client_assertion", assertion,
 			"client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"), "error", want)
 	}
-	has(t, bank.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid", "client_id", bank.ID), "error", "invalid_client")
+	has(t, bank.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid", "client_id", bank.ID),
+		"error", "invalid_client")
 }
 
 func TestBadRegistrations(t *testing.T) {
@@ -213,7 +229,8 @@ func TestBadRegistrations(t *testing.T) {
 	}
 	discovery := decode(http.Get(o.cfg.Issuer + discoveryPath))
 	has(t, discovery, "issuer", o.cfg.Issuer, "registration_endpoint", nil)
-	if status := newTab().show(http.Post(o.cfg.Issuer+"/register", "application/json", strings.NewReader("{}"))).status; status != http.StatusNotFound {
+	status := newTab().show(http.Post(o.cfg.Issuer+"/register", "application/json", strings.NewReader("{}"))).status
+	if status != http.StatusNotFound {
 		t.Errorf("dynamic registration answers %d", status)
 	}
 }
@@ -224,7 +241,8 @@ func TestKeyRotation(t *testing.T) {
 	signer := func() string {
 		tokens := shop.signIn(alice, aliceNumber, "openid")
 		shop.claims(tokens)
-		return testkit.Must(jwt.ParseSigned(tokens.text("id_token"), []jose.SignatureAlgorithm{jose.RS256})).Headers[0].KeyID
+		return testkit.Must(jwt.ParseSigned(tokens.text("id_token"),
+			[]jose.SignatureAlgorithm{jose.RS256})).Headers[0].KeyID
 	}
 	first := signer()
 	for _, step := range []struct {
@@ -235,7 +253,8 @@ func TestKeyRotation(t *testing.T) {
 		o.skip(step.skip + time.Second)
 		expect(t, o.Maintain(t.Context()), reason.Accepted)
 		served, published := shop.keys().Keys, o.published["op-one"].Keys
-		if len(served) != step.keys || len(published) != step.keys || (signer() == first) != step.firstSigns || !served[0].IsPublic() {
+		if len(served) != step.keys || len(published) != step.keys || (signer() == first) != step.firstSigns ||
+			!served[0].IsPublic() {
 			t.Fatalf("%+v: %d keys are served and %d are published", step, len(served), len(published))
 		}
 	}

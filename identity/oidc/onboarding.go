@@ -29,16 +29,18 @@ func (p *linkPages) mountOnboarding(mux *http.ServeMux) {
 	mux.Handle("GET "+setupPath+"/qr.png", p.responder.page(func(w http.ResponseWriter, _ *http.Request) error {
 		return writeQR(w, p.cfg.Issuer+setupPath)
 	}))
-	mux.Handle("GET /login/{id}/setup", p.responder.page(p.cookies.inBrowser(func(w http.ResponseWriter, r *http.Request, s *session) error {
-		if s.State != stateNew {
-			return p.responder.moveOn(w, r, s)
-		}
-		return p.signIn.showMethods(w, r, s, http.StatusOK, entry{setup: true, number: cookie(r, hintCookie)})
-	})))
-	mux.Handle("GET /login/{id}/link", p.responder.page(p.onLink(func(w http.ResponseWriter, r *http.Request, s *session) error {
-		p.pages.Render(w, r, http.StatusOK, pages.PasskeyRegistration{Path: r.URL.Path})
-		return nil
-	})))
+	mux.Handle("GET /login/{id}/setup",
+		p.responder.page(p.cookies.inBrowser(func(w http.ResponseWriter, r *http.Request, s *session) error {
+			if s.State != stateNew {
+				return p.responder.moveOn(w, r, s)
+			}
+			return p.signIn.showMethods(w, r, s, http.StatusOK, entry{setup: true, number: cookie(r, hintCookie)})
+		})))
+	mux.Handle("GET /login/{id}/link",
+		p.responder.page(p.onLink(func(w http.ResponseWriter, r *http.Request, s *session) error {
+			p.pages.Render(w, r, http.StatusOK, pages.PasskeyRegistration{Path: r.URL.Path})
+			return nil
+		})))
 	mux.Handle("POST /login/{id}/link/options", p.responder.script(p.onLink(p.beginOnboarding)))
 	mux.Handle("POST /login/{id}/link", p.responder.script(p.onLink(p.finishOnboarding)))
 }
@@ -61,7 +63,8 @@ func (p *linkPages) onLink(h func(http.ResponseWriter, *http.Request, *session) 
 		}
 		s, err := p.cookies.resume(r)
 		if is(err, reason.WrongBrowser, reason.LoginNotPending) ||
-			err == nil && (s.Method != methodLink || s.State != stateWaiting || p.cfg.Now().Sub(s.AskedAt) >= pageLifetime) {
+			err == nil &&
+				(s.Method != methodLink || s.State != stateWaiting || p.cfg.Now().Sub(s.AskedAt) >= pageLifetime) {
 			err = reason.New(reason.BadOnboardingLink, "")
 		}
 		if err != nil {
@@ -100,7 +103,8 @@ func (p *linkPages) finishOnboarding(w http.ResponseWriter, r *http.Request, s *
 	if err != nil {
 		return err
 	}
-	passkey, err := p.passkeys.verifyRegistration(passkeyUser{Person: who}, base64.RawURLEncoding.EncodeToString(linkChallenge(in.Link)), in.Credential)
+	passkey, err := p.passkeys.verifyRegistration(passkeyUser{Person: who},
+		base64.RawURLEncoding.EncodeToString(linkChallenge(in.Link)), in.Credential)
 	if err != nil {
 		return reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
 	}

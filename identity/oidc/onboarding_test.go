@@ -59,7 +59,8 @@ func TestOnboarding(t *testing.T) {
 	o.imported(bobNumber, oldSIM)
 	passkey, b := o.authenticator(), newTab().open(shop.authorizeURL("openid profile"))
 	b.askForLink("139 0000 0002").shows(t, http.StatusOK, "Your number: &#43;8613900000002")
-	stored := testkit.Must(store.Collect(t.Context(), o.cfg.DB, store.Single[string], `SELECT body FROM webhook_events UNION SELECT data FROM oidc_sessions`))
+	stored := testkit.Must(store.Collect(t.Context(), o.cfg.DB, store.Single[string],
+		`SELECT body FROM webhook_events UNION SELECT data FROM oidc_sessions`))
 	if len(stored) != 2 || strings.Contains(strings.Join(stored, ""), bobNumber[1:]) {
 		t.Errorf("the database has %q", stored)
 	}
@@ -70,7 +71,8 @@ func TestOnboarding(t *testing.T) {
 	second := s.only(callout.OnboardingLink).URL
 	refusedWith(t, passkey.useLink(other, link), reason.BadOnboardingLink)
 	refusedWith(t, passkey.useLink(other, other.url+"/link"+link[strings.Index(link, "#"):]), reason.BadOnboardingLink)
-	refusedWith(t, passkey.useLink(b, strings.Replace(link, bobNumber[1:], aliceNumber[1:], 1)), reason.BadOnboardingLink)
+	refusedWith(t, passkey.useLink(b, strings.Replace(link, bobNumber[1:], aliceNumber[1:], 1)),
+		reason.BadOnboardingLink)
 	refusedWith(t, passkey.useLink(b, b.url+"/link#"), reason.BadOnboardingLink)
 	newTab().open(link).shows(t, http.StatusForbidden, "bad-onboarding-link")
 
@@ -167,9 +169,15 @@ func TestPageOffersOnlyWhatIsSetUp(t *testing.T) {
 		o.restart()
 		b := newTab().open(shop.authorizeURL("openid"))
 		page, last := b.body, 0
-		for id, method := range map[string]string{"by-passkey": "passkey", "setup": "link", "by-phone": "phone", "by-qr": "qr"} {
+		for id, method := range map[string]string{
+			"by-passkey": "passkey",
+			"setup":      "link",
+			"by-phone":   "phone",
+			"by-qr":      "qr",
+		} {
 			at, offered := strings.Index(page, `id="`+id+`"`), strings.Contains(want, id)
-			started := newTab().open(shop.authorizeURL("openid")).submit("start", "method", method, "phone", bobNumber).status == http.StatusOK
+			started := newTab().open(shop.authorizeURL("openid")).submit("start", "method", method, "phone",
+				bobNumber).status == http.StatusOK
 			if at >= 0 != offered || started != offered {
 				t.Errorf("want %s, but %s is at %d, and started is %t", want, id, at, started)
 			}
@@ -233,7 +241,8 @@ func TestPasskeyApprovesCIBA(t *testing.T) {
 	bobs, _ := s.onboard(bobNumber)
 	carols, _ := s.onboard(carolNumber)
 
-	started := bank.post("/bc-authorize", "login_hint", "tel:"+bobNumber, "scope", "openid profile phone", "binding_message", "Pay 5 EUR")
+	started := bank.post("/bc-authorize", "login_hint", "tel:"+bobNumber, "scope", "openid profile phone",
+		"binding_message", "Pay 5 EUR")
 	link := s.only(callout.LoginRequest).URL
 	b := newTab().open(link)
 	b.shows(t, http.StatusOK, "Pay 5 EUR")
@@ -251,5 +260,6 @@ func TestPasskeyApprovesCIBA(t *testing.T) {
 
 	// A passkey resists phishing only in the browser that began a login, so that login has no such page.
 	b = newTab().open(bank.authorizeURL("openid")).submit("start", "method", "passkey")
-	refusedWith(t, bobs.ceremony(newTab(), strings.Replace(b.url, "/login/", approvalPath, 1)+"/passkey", object{}), reason.LoginNotPending)
+	refusedWith(t, bobs.ceremony(newTab(), strings.Replace(b.url, "/login/", approvalPath, 1)+"/passkey", object{}),
+		reason.LoginNotPending)
 }

@@ -44,7 +44,8 @@ func TestOnboardingInChromium(t *testing.T) {
 		open(link.URL)
 		look("6-used", "code", "works once", "只能使用一次")
 
-		started := bank.post("/bc-authorize", "login_hint", "tel:+86"+national, "scope", "openid phone profile", "binding_message", "Pay 5 EUR")
+		started := bank.post("/bc-authorize", "login_hint", "tel:+86"+national, "scope", "openid phone profile",
+			"binding_message", "Pay 5 EUR")
 		open(s.only(callout.LoginRequest).URL)
 		c.read("[value=phone_number]", "checked = ''")
 		look("7-approve", "#use-passkey", "Pay 5 EUR", "确认此次登录")

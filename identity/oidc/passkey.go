@@ -87,7 +87,9 @@ func (rp *relyingParty) assertionOptions(message []byte) (*wire.CredentialAssert
 }
 
 // verifyAssertion returns the person whose passkey signed a message, and the key and signature.
-func (rp *relyingParty) verifyAssertion(ctx context.Context, encoded, message []byte) (who *person.Person, a phone.Answer, err error) {
+func (rp *relyingParty) verifyAssertion(
+	ctx context.Context, encoded, message []byte,
+) (who *person.Person, a phone.Answer, err error) {
 	parsed, err := wire.ParseCredentialRequestResponseBytes(encoded)
 	if err != nil {
 		return nil, a, reason.New(reason.BadRequest, "the WebAuthn assertion is malformed")
@@ -98,8 +100,14 @@ func (rp *relyingParty) verifyAssertion(ctx context.Context, encoded, message []
 	}
 	// The library's record is outside the commitment, so the committed key must verify the signature as well.
 	raw := parsed.Raw.AssertionResponse
-	a = phone.Answer{KeyID: passkey.Key.ID(),
-		Signature: login.Signature{Value: raw.Signature, AuthenticatorData: raw.AuthenticatorData, ClientDataJSON: raw.ClientDataJSON}}
+	a = phone.Answer{
+		KeyID: passkey.Key.ID(),
+		Signature: login.Signature{
+			Value:             raw.Signature,
+			AuthenticatorData: raw.AuthenticatorData,
+			ClientDataJSON:    raw.ClientDataJSON,
+		},
+	}
 	if err := passkey.Key.Verify(message, a.Signature); err != nil {
 		return nil, a, err
 	}
@@ -112,11 +120,13 @@ func (rp *relyingParty) verifyAssertion(ctx context.Context, encoded, message []
 	// The credential's id has identified the person. A ported person's passkey was created before their DID was known.
 	parsed.Response.UserHandle = nil
 	user := passkeyUser{who, []webauthn.Credential{stored}}
-	used, err := rp.library.ValidateLogin(user, rp.ceremonyData(user, base64.RawURLEncoding.EncodeToString(login.Challenge(message))), parsed)
+	used, err := rp.library.ValidateLogin(user,
+		rp.ceremonyData(user, base64.RawURLEncoding.EncodeToString(login.Challenge(message))), parsed)
 	if err != nil {
 		return nil, a, reason.New(reason.BadPersonSignature, "%v", err)
 	}
-	if used.Authenticator.CloneWarning && !stored.Flags.BackupEligible { // The copies of a synced passkey count separately.
+	// The copies of a synced passkey count separately.
+	if used.Authenticator.CloneWarning && !stored.Flags.BackupEligible {
 		return nil, a, reason.New(reason.BadPersonSignature, "the passkey's signature counter has gone backwards")
 	}
 	if used.Authenticator.SignCount != stored.Authenticator.SignCount {
@@ -134,7 +144,9 @@ func (rp *relyingParty) ceremonyData(user passkeyUser, challenge string) webauth
 
 // passkeyAlgorithms returns the algorithms that login.Key supports.
 func passkeyAlgorithms() (list []wire.CredentialParameter) {
-	for _, alg := range []webauthncose.COSEAlgorithmIdentifier{webauthncose.AlgES256, webauthncose.AlgEdDSA, webauthncose.AlgRS256} {
+	for _, alg := range []webauthncose.COSEAlgorithmIdentifier{
+		webauthncose.AlgES256, webauthncose.AlgEdDSA, webauthncose.AlgRS256,
+	} {
 		list = append(list, wire.CredentialParameter{Type: wire.PublicKeyCredentialType, Algorithm: alg})
 	}
 	return list
@@ -151,7 +163,9 @@ func (rp *relyingParty) descriptors(
 }
 
 // creationOptions returns the options for a person's next passkey, with a random challenge.
-func (rp *relyingParty) creationOptions(ctx context.Context, who *person.Person) (*wire.PublicKeyCredentialCreationOptions, error) {
+func (rp *relyingParty) creationOptions(
+	ctx context.Context, who *person.Person,
+) (*wire.PublicKeyCredentialCreationOptions, error) {
 	existing, err := rp.descriptors(ctx, who)
 	if err != nil {
 		return nil, err

@@ -3,8 +3,8 @@ package oidc
 // This file lets a person port with a passkey, which works only on its own operator's pages.
 //
 // The new operator identifies its customer and gives them a link. They create a passkey there. Their browser takes its
-// public key to the old operator, where their old passkey endorses it, and brings the endorsement back. The new operator
-// uses only the key that it has registered in that browser, so the old operator cannot substitute another.
+// public key to the old operator, where their old passkey endorses it, and brings the endorsement back. The new
+// operator uses only the key that it has registered in that browser, so the old operator cannot substitute another.
 
 import (
 	"cmp"
@@ -54,22 +54,31 @@ func decodeJSON(text string, v any) bool {
 // newLink implements Provider.NewPortingLink.
 func (p *porting) newLink(ctx context.Context, number, from string) (*PasskeyLink, error) {
 	if p.passkeys == nil || !phonePattern.MatchString(number) {
-		return nil, reason.New(reason.BadRequest, "the link needs a number in E.164 form, and an issuer with a host name")
+		return nil, reason.New(reason.BadRequest,
+			"the link needs a number in E.164 form, and an issuer with a host name")
 	}
 	_, err := p.peers.other(from)
 	if err := cmp.Or(err, p.checkDestination(p.cfg.Ledger.Operator())); err != nil {
 		return nil, err
 	}
-	m := move{Operator: from, Phone: number, Expires: p.cfg.Now().Add(person.PortingLifetime).UTC().Truncate(time.Millisecond)}
+	m := move{
+		Operator: from,
+		Phone:    number,
+		Expires:  p.cfg.Now().Add(person.PortingLifetime).UTC().Truncate(time.Millisecond),
+	}
 	_, err = p.writer.Exec(ctx, `INSERT INTO oidc_assertions (id, purge_at) VALUES ($1, $2)
 		ON CONFLICT (id) DO UPDATE SET purge_at = $2`,
 		p.hasher.portingLinkID(number), m.Expires.UnixMilli())
-	return &PasskeyLink{URL: p.cfg.Issuer + portInPath + "#" + p.cookies.stamp(arrivalCookie, encodeJSON(m)), Expires: m.Expires}, store.Wrap("storing the porting link", err)
+	return &PasskeyLink{
+		URL:     p.cfg.Issuer + portInPath + "#" + p.cookies.stamp(arrivalCookie, encodeJSON(m)),
+		Expires: m.Expires,
+	}, store.Wrap("storing the porting link", err)
 }
 
 // revokeLink implements Provider.RevokePortingLink.
 func (p *porting) revokeLink(ctx context.Context, number string) error {
-	if found, err := p.writer.Exec(ctx, `DELETE FROM oidc_assertions WHERE id = $1`, p.hasher.portingLinkID(number)); found || err != nil {
+	found, err := p.writer.Exec(ctx, `DELETE FROM oidc_assertions WHERE id = $1`, p.hasher.portingLinkID(number))
+	if found || err != nil {
 		return store.Wrap("revoking the porting link", err)
 	}
 	return reason.New(reason.NotFound, "the number has no porting link")
@@ -81,7 +90,8 @@ func (p *porting) arrivalIn(ctx context.Context, link string) (move, error) {
 	if err != nil {
 		return m, err
 	}
-	newest, err := store.Found(p.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM oidc_assertions WHERE id = $1 AND purge_at = $2`,
+	newest, err := store.Found(p.cfg.DB.QueryRowContext(ctx,
+		`SELECT 1 FROM oidc_assertions WHERE id = $1 AND purge_at = $2`,
 		p.hasher.portingLinkID(m.Phone), m.Expires.UnixMilli()), new(int))
 	if err == nil && !newest {
 		err = reason.New(reason.PortingOutdated, "the link was revoked, or a newer one has replaced it")
@@ -130,7 +140,8 @@ func (p *porting) registerArrival(w http.ResponseWriter, r *http.Request) error 
 	if err := cmp.Or(err, p.sessions.countApproval(m.Phone)); err != nil {
 		return err
 	}
-	passkey, err := p.passkeys.verifyRegistration(passkeyUser{Person: m.newcomer()}, base64.RawURLEncoding.EncodeToString(linkChallenge(in.Link)), in.Credential)
+	passkey, err := p.passkeys.verifyRegistration(passkeyUser{Person: m.newcomer()},
+		base64.RawURLEncoding.EncodeToString(linkChallenge(in.Link)), in.Credential)
 	if err != nil {
 		return reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
 	}
@@ -143,7 +154,9 @@ func (p *porting) registerArrival(w http.ResponseWriter, r *http.Request) error 
 		return err
 	}
 	p.cookies.set(w, p.cookies.siteCookie(arrivalCookie), secret+"~"+in.Link, "/", moveLifetime)
-	p.responder.reply(w, map[string]string{"next": old.Issuer + portOutPath + "?request=" + sealed + "&lang=" + p.pages.Language(r)}, nil)
+	p.responder.reply(w, map[string]string{
+		"next": old.Issuer + portOutPath + "?request=" + sealed + "&lang=" + p.pages.Language(r),
+	}, nil)
 	return nil
 }
 
@@ -196,8 +209,16 @@ func (p *porting) sendToNewOperator(w http.ResponseWriter, r *http.Request, s *s
 		return err
 	}
 	e := s.NewKey.Endorsement
-	request := person.Porting{DID: s.DID, Version: e.Version, Phone: who.Phone, To: to.Name, Expires: p.cfg.Now().Add(moveLifetime).Unix(),
-		NewPasskey: &s.NewKey.Passkey.Key, Key: e.By, Endorsement: e.Signature}
+	request := person.Porting{
+		DID:         s.DID,
+		Version:     e.Version,
+		Phone:       who.Phone,
+		To:          to.Name,
+		Expires:     p.cfg.Now().Add(moveLifetime).Unix(),
+		NewPasskey:  &s.NewKey.Passkey.Key,
+		Key:         e.By,
+		Endorsement: e.Signature,
+	}
 	request.Permit = p.permit(&request)
 	request.Phone, request.NewPasskey = "", nil
 	http.Redirect(w, r, to.Issuer+portInPath+"/return?request="+encodeJSON(request), http.StatusSeeOther)
@@ -216,7 +237,8 @@ func (p *porting) finishArrival(w http.ResponseWriter, r *http.Request) error {
 	if err != nil || !decodeJSON(r.FormValue("request"), &request) {
 		return cmp.Or[error](err, reason.New(reason.BadRequest, ""))
 	}
-	request.Phone, request.NewCard, request.NewPasskey, request.Registered = m.Phone, nil, &s.NewKey.Passkey.Key, &s.NewKey.Passkey
+	request.Phone, request.NewCard, request.NewPasskey, request.Registered = m.Phone, nil, &s.NewKey.Passkey.Key,
+		&s.NewKey.Passkey
 	if _, err := p.portIn(audittrail.WithActor(r.Context(), "porting-link"), &request); err != nil {
 		return err
 	}

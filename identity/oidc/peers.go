@@ -75,15 +75,19 @@ func (p *peers) seal(kind, to string, message any) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return jwt.Signed(signer).Claims(message).Claims(jwt.Claims{Issuer: p.cfg.Ledger.Operator(), Audience: jwt.Audience{to},
-		Expiry: jwt.NewNumericDate(p.cfg.Now().Add(time.Minute))}).Serialize()
+	return jwt.Signed(signer).Claims(message).Claims(jwt.Claims{
+		Issuer:   p.cfg.Ledger.Operator(),
+		Audience: jwt.Audience{to},
+		Expiry:   jwt.NewNumericDate(p.cfg.Now().Add(time.Minute)),
+	}).Serialize()
 }
 
 // open verifies and decodes a message from another operator, and returns the sender.
 func (p *peers) open(kind, sealed string, message any) (*Operator, error) {
 	var claims jwt.Claims
 	token, err := jwt.ParseSigned(sealed, []jose.SignatureAlgorithm{jose.ES256})
-	if err != nil || token.Headers[0].ExtraHeaders[jose.HeaderType] != kind || token.UnsafeClaimsWithoutVerification(&claims) != nil {
+	if err != nil || token.Headers[0].ExtraHeaders[jose.HeaderType] != kind ||
+		token.UnsafeClaimsWithoutVerification(&claims) != nil {
 		return nil, reason.New(reason.UntrustedOperator, "the message is not a %s", kind)
 	}
 	from, err := p.other(claims.Issuer)
@@ -93,7 +97,8 @@ func (p *peers) open(kind, sealed string, message any) (*Operator, error) {
 	if !slices.ContainsFunc(from.Keys, func(k jose.JSONWebKey) bool { return token.Claims(k.Key, message) == nil }) {
 		return nil, reason.New(reason.UntrustedOperator, "no token key of %s has signed the message", from.Name)
 	}
-	if claims.Expiry == nil || claims.Validate(jwt.Expected{AnyAudience: jwt.Audience{p.cfg.Ledger.Operator()}, Time: p.cfg.Now()}) != nil {
+	if claims.Expiry == nil ||
+		claims.Validate(jwt.Expected{AnyAudience: jwt.Audience{p.cfg.Ledger.Operator()}, Time: p.cfg.Now()}) != nil {
 		return nil, reason.New(reason.UntrustedOperator, "the message has expired or is for another operator")
 	}
 	return from, nil
@@ -101,7 +106,9 @@ func (p *peers) open(kind, sealed string, message any) (*Operator, error) {
 
 // askHome sends a signed request to a home operator, and verifies and decodes the response. It returns the operator's
 // refusal if that has one of the expected codes. Any other failure to get a response is reason.HomeUnavailable.
-func (p *peers) askHome(ctx context.Context, name string, q question, request, response any, expected ...reason.Code) error {
+func (p *peers) askHome(
+	ctx context.Context, name string, q question, request, response any, expected ...reason.Code,
+) error {
 	home, err := p.other(name)
 	if err != nil {
 		return err

@@ -74,7 +74,8 @@ func (p *porting) portIn(ctx context.Context, r *person.Porting) (*person.Person
 		return nil, err
 	}
 	if result, err := p.numbers.Obtain(ctx, p.verifier.askForStatements, arrival); err != nil || result.Refused > 0 {
-		p.cfg.Logger.Warn("a ported number is unverified until its range's holder issues a statement", "did", who.DID, "error", err)
+		p.cfg.Logger.Warn("a ported number is unverified until its range's holder issues a statement", "did",
+			who.DID, "error", err)
 	}
 	return who, nil
 }

@@ -63,9 +63,12 @@ func TestPortingKeepsEverySub(t *testing.T) {
 	}
 
 	card := newCard()
-	away := alice.porting(two, func(r *person.Porting) { r.NewCard = new(testkit.Must(person.ProvePossession(card, aliceNumber))) })
+	away := alice.porting(two, func(r *person.Porting) {
+		r.NewCard = new(testkit.Must(person.ProvePossession(card, aliceNumber)))
+	})
 	testkit.Must(two.PortIn(ctx, away))
-	if p := testkit.Must(two.PortIn(ctx, away)); p.Version != 2 || len(p.Keys) != 1 || len(p.Keys[0].Endorsements) != 1 {
+	p := testkit.Must(two.PortIn(ctx, away))
+	if p.Version != 2 || len(p.Keys) != 1 || len(p.Keys[0].Endorsements) != 1 {
 		t.Errorf("after a repeated porting, op-two has %+v", p)
 	}
 	expect(t, errOf(two.phoneWith(alice.did, alice.card).Pending(ctx)), reason.UnknownPerson)
@@ -99,12 +102,17 @@ func TestOldOperatorNoLongerSpeaksForAPerson(t *testing.T) {
 	one, two, three := w.operator("op-one"), w.operator("op-two"), w.operator("op-three")
 	alice, shop := one.enrol(aliceNumber, "Alice"), three.register(Registration{})
 	tokens := shop.signInVia(one, alice)
-	stale := testkit.Must(three.releaser.releaseFromHome(t.Context(), testkit.Must(three.sessions.named(t.Context(), tokens.text("refresh_token"))), false))
-	liar := &Provider{keys: one.keys, handler: serveJSON(one.responder, func(_ context.Context, in envelope) (envelope, error) {
-		var q inquiry
-		testkit.Must(one.peers.open(typeInquiry, in.JWT, &q))
-		return envelope{testkit.Must(one.peers.seal(typeRelease, "op-three", releaseResponse{q.Challenge, stale}))}, nil
-	})}
+	stale := testkit.Must(three.releaser.releaseFromHome(t.Context(),
+		testkit.Must(three.sessions.named(t.Context(), tokens.text("refresh_token"))), false))
+	liar := &Provider{
+		keys: one.keys,
+		handler: serveJSON(one.responder, func(_ context.Context, in envelope) (envelope, error) {
+			var q inquiry
+			testkit.Must(one.peers.open(typeInquiry, in.JWT, &q))
+			return envelope{testkit.Must(one.peers.seal(typeRelease, "op-three", releaseResponse{q.Challenge, stale}))},
+				nil
+		}),
+	}
 	request := alice.porting(two, nil)
 	one.current.Store(liar)
 	has(t, shop.refresh(tokens), "error", nil)
@@ -124,7 +132,8 @@ func TestPortingWithoutThePerson(t *testing.T) {
 		t.Helper()
 		t.Log(name)
 		expect(t, errOf(at.PortIn(ctx, r)), want)
-		if testkit.Must(one.cfg.Persons.Entry(alice.did)).Operator != "op-one" || one.count("person_departures") != "0" {
+		if testkit.Must(one.cfg.Persons.Entry(alice.did)).Operator != "op-one" ||
+			one.count("person_departures") != "0" {
 			t.Fatal("Alice was released")
 		}
 	}
@@ -138,17 +147,21 @@ func TestPortingWithoutThePerson(t *testing.T) {
 	forged := altered(func(r *person.Porting) { expect(t, r.Sign(thief), reason.Accepted) })
 	refused("no signature", two, altered(func(r *person.Porting) { r.Signature.Value = nil }), reason.PortingNotSigned)
 	refused("a stranger's card", two, forged, reason.PortingNotSigned)
-	refused("another subscriber's card", two, bob.porting(two, func(r *person.Porting) { r.DID = alice.did }), reason.PortingNotSigned)
+	refused("another subscriber's card", two, bob.porting(two, func(r *person.Porting) { r.DID = alice.did }),
+		reason.PortingNotSigned)
 	refused("an added card", two, altered(func(r *person.Porting) { r.NewCard = &stolen }), reason.PortingNotSigned)
-	refused("an altered operator", three, altered(func(r *person.Porting) { r.To = "op-three" }), reason.PortingNotSigned)
+	refused("an altered operator", three, altered(func(r *person.Porting) { r.To = "op-three" }),
+		reason.PortingNotSigned)
 	refused("another operator", three, alice.porting(two, nil), reason.PortingElsewhere)
-	refused("expires", two, alice.porting(two, func(r *person.Porting) { r.Expires = w.now().Unix() }), reason.PortingOutdated)
+	refused("expires", two, alice.porting(two, func(r *person.Porting) { r.Expires = w.now().Unix() }),
+		reason.PortingOutdated)
 	intercepted := envelope{testkit.Must(three.peers.seal(typePorting, "op-one", alice.porting(two, nil)))}
 	expect(t, errOf(one.porting.portOut(ctx, intercepted)), reason.PortingElsewhere)
 
 	// The new operator does not rely on the old one's check.
 	var record []byte
-	expect(t, one.cfg.DB.QueryRow(`SELECT body FROM person_records WHERE did = $1`, alice.did).Scan(&record), reason.Accepted)
+	expect(t, one.cfg.DB.QueryRow(`SELECT body FROM person_records WHERE did = $1`, alice.did).Scan(&record),
+		reason.Accepted)
 	fetch := func(string) ([]byte, error) { return record, nil }
 	expect(t, errOf(two.cfg.Persons.PortIn(ctx, forged, nil, fetch)), reason.PortingNotSigned)
 	// The ledger refuses a porting that the old operator has not released, and nothing stays behind.

@@ -125,7 +125,11 @@ func (pr *protocol) configure() error {
 	library, err := provider.New(provider.Config{Issuer: pr.cfg.Issuer, Manager: pr, JWKS: keys,
 		IDTokenAlgs: []goidc.SignatureAlgorithm{goidc.SigAlgRS256, goidc.SigAlgES256}},
 		slices.Concat(pr.grantOptions(), pr.clientOptions(), pr.tokenOptions(),
-			[]provider.Option{provider.WithScopes(scopes...), provider.WithOpenIDScopeRequired(), provider.WithClaims(claims...)})...)
+			[]provider.Option{
+				provider.WithScopes(scopes...),
+				provider.WithOpenIDScopeRequired(),
+				provider.WithClaims(claims...),
+			})...)
 	if err != nil {
 		return fmt.Errorf("configuring OpenID Connect: %w", err)
 	}
@@ -136,14 +140,22 @@ func (pr *protocol) configure() error {
 func (pr *protocol) grantOptions() []provider.Option {
 	always := func(*http.Request, *goidc.AuthnSession, *goidc.Client) bool { return true }
 	return []provider.Option{
-		provider.WithAuthCodeGrant(provider.AuthCodeGrantConfig{Manager: pr, ResponseTypes: []goidc.ResponseType{goidc.ResponseTypeCode}},
+		provider.WithAuthCodeGrant(provider.AuthCodeGrantConfig{
+			Manager:       pr,
+			ResponseTypes: []goidc.ResponseType{goidc.ResponseTypeCode},
+		},
 			provider.WithAuthPolicies(goidc.NewPolicy(policyID, always, pr.authenticate)),
 			provider.WithPKCE([]goidc.CodeChallengeMethod{goidc.CodeChallengeMethodSHA256}),
-			provider.WithIssuerResponseParameter(), provider.WithFormPostResponseMode(), provider.WithClaimsParameter()),
-		provider.WithCIBAGrant(provider.CIBAGrantConfig{Manager: pr, DeliveryModes: []goidc.CIBATokenDeliveryMode{goidc.CIBADeliveryModePoll}},
+			provider.WithIssuerResponseParameter(), provider.WithFormPostResponseMode(),
+			provider.WithClaimsParameter()),
+		provider.WithCIBAGrant(provider.CIBAGrantConfig{
+			Manager:       pr,
+			DeliveryModes: []goidc.CIBATokenDeliveryMode{goidc.CIBADeliveryModePoll},
+		},
 			provider.WithCIBASessionHandler(pr.beginCIBA), provider.WithCIBAPollingInterval(1),
 			provider.WithCIBALifetime(int(answerLifetime.Seconds()))),
-		provider.WithRefreshTokenGrant(pr, provider.WithRefreshTokenRotation(), provider.WithRefreshTokenFunc(pr.nextRefreshToken)),
+		provider.WithRefreshTokenGrant(pr, provider.WithRefreshTokenRotation(),
+			provider.WithRefreshTokenFunc(pr.nextRefreshToken)),
 		provider.WithClientCredentialsGrant(),
 		provider.WithGrantHandler(pr.handleGrant),
 		provider.WithErrorHandler(func(ctx context.Context, err error) {
@@ -189,13 +201,16 @@ func (pr *protocol) tokenOptions() []provider.Option {
 		provider.WithTokenClaims(func(ctx context.Context, _ *goidc.Token, _ *goidc.Grant) map[string]any {
 			return map[string]any{"aud": slices.Compact(append([]string{pr.cfg.Issuer}, exchangeOf(ctx).audience...))}
 		}),
-		// The library would refuse a token that an app may not see, and so reveal that it is valid. See protocol.inspect.
+		// The library would refuse a token that an app may not see, and so reveal that it is valid. See
+		// protocol.inspect.
 		provider.WithTokenIntrospection(func(context.Context, *goidc.Client, goidc.TokenInfo) bool { return true }),
 		provider.WithIDTokenLifetime(lifetime),
 		provider.WithACRs(ACRCard, ACRPasskey, ACRRemotePasskey, ACRNetwork, ACRCoolingOff),
 		// The subject of a grant is pairwise already.
 		provider.WithSubjectIdentifiers([]goidc.SubIdentifierType{goidc.SubIdentifierPairwise},
-			provider.WithPairwiseSubjectFunc(func(_ context.Context, sub string, _ *goidc.Client) string { return sub })),
+			provider.WithPairwiseSubjectFunc(func(_ context.Context, sub string, _ *goidc.Client) string {
+				return sub
+			})),
 		provider.WithIDTokenClaims(pr.idToken),
 		provider.WithUserInfoClaims(pr.userinfo),
 		provider.WithTokenRevocation(func(context.Context, *goidc.Client) bool { return true },
@@ -326,7 +341,8 @@ func (pr *protocol) serveConsentProof(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	evidence, err := consent.Prove(r.Context(), pr.cfg.Ledger, id)
-	if is(err, reason.NotFound) && pr.cfg.Ledger.Refresh(r.Context()) == nil { // Another operator may have just written it.
+	// Another operator may have just written it.
+	if is(err, reason.NotFound) && pr.cfg.Ledger.Refresh(r.Context()) == nil {
 		evidence, err = consent.Prove(r.Context(), pr.cfg.Ledger, id)
 	}
 	pr.responder.reply(w, evidence, err)

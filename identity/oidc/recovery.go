@@ -77,7 +77,11 @@ func (p *accountPages) reportLost(ctx context.Context, r *http.Request, a *accou
 		}
 	}
 	return errors.Join(append(failures, err, p.revokeCredentials(ctx, r, a),
-		p.cfg.Trail.Write(ctx, audittrail.Event{Action: "person.lost-phone", Target: "person:" + did, Result: audittrail.OK}))...)
+		p.cfg.Trail.Write(ctx, audittrail.Event{
+			Action: "person.lost-phone",
+			Target: "person:" + did,
+			Result: audittrail.OK,
+		}))...)
 }
 
 // outranks reports whether a session is a visit to the account page with a stronger key than that of a. Such a visit
@@ -87,7 +91,8 @@ func (p *accountPages) outranks(s *session, a *account) bool {
 		return false
 	}
 	key, now := a.person.Key(s.Local.KeyID), p.cfg.Now()
-	return key != nil && !key.CoolingOff(now) && (a.key.CoolingOff(now) || key.Kind == login.Passkey && a.key.Kind != login.Passkey)
+	return key != nil && !key.CoolingOff(now) &&
+		(a.key.CoolingOff(now) || key.Kind == login.Passkey && a.key.Kind != login.Passkey)
 }
 
 func (p *accountPages) revokeCredentials(ctx context.Context, _ *http.Request, a *account) (err error) {

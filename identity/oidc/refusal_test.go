@@ -143,7 +143,8 @@ func TestReusedCode(t *testing.T) {
 	has(t, shop.userinfo(tokens), "error", "invalid_token") // RFC 6749, section 4.1.2
 
 	has(t, o.register(Registration{}).redeem(issue()), "error", "invalid_grant")
-	has(t, shop.post("/token", "grant_type", "authorization_code", "code", issue(), "redirect_uri", shop.RedirectURIs[0],
+	has(t, shop.post("/token", "grant_type", "authorization_code", "code", issue(), "redirect_uri",
+		shop.RedirectURIs[0],
 		"code_verifier", verifier+"x"), "error", "invalid_grant")
 
 	var wg sync.WaitGroup
@@ -164,7 +165,9 @@ func TestReusedCode(t *testing.T) {
 func TestUnregisteredRedirect(t *testing.T) {
 	t.Parallel()
 	_, _, shop := setup(t)
-	for _, uri := range []string{"https://shop.example/cb/other", "https://shop.example/cb?x=1", "https://evil.shop.example/cb", ""} {
+	for _, uri := range []string{
+		"https://shop.example/cb/other", "https://shop.example/cb?x=1", "https://evil.shop.example/cb", "",
+	} {
 		shop.RedirectURIs = []string{uri}
 		for _, scope := range []string{"openid", "unknown"} { // Not even an error may go there.
 			newTab().open(shop.authorizeURL(scope)).shows(t, http.StatusBadRequest, "invalid_request")
@@ -244,7 +247,8 @@ func TestBrowserDoesNotLearnWhoSubscribes(t *testing.T) {
 			id := path.Base(b.url)
 			for _, step := range []func(){func() { b.enter(number) }, func() { b.open(b.url + "/status") }} {
 				step()
-				all += http.StatusText(b.status) + matchingCode.ReplaceAllString(strings.NewReplacer(id, "", number[1:], "").Replace(b.body), "")
+				all += http.StatusText(b.status) +
+					matchingCode.ReplaceAllString(strings.NewReplacer(id, "", number[1:], "").Replace(b.body), "")
 			}
 		}
 		return all

@@ -26,13 +26,14 @@ type release struct {
 	Claims       []string           `json:"claims,omitempty"` // the choices that the person released
 	Attributes   map[string]any     `json:"attributes,omitempty"`
 	Proof        *login.Proof       `json:"proof,omitempty"`
-	Line         *camara.Line       `json:"line,omitempty"`          // for the CAMARA APIs
-	Seed         string             `json:"seed,omitempty"`          // for another operator; see subjects.of
-	SessionID    string             `json:"sid,omitempty"`           // for another operator
-	Statement    *numbers.Statement `json:"statement,omitempty"`     // for another operator, with a ported number
-	NumberSalt   string             `json:"number_salt,omitempty"`   // for another operator, with a number of the home operator's range
-	FormerOwners []numbers.Owner    `json:"former_owners,omitempty"` // for another operator, with a recycled number
-	Home         string             `json:"-"`                       // the operator that endorses the person
+	Line         *camara.Line       `json:"line,omitempty"`      // for the CAMARA APIs
+	Seed         string             `json:"seed,omitempty"`      // for another operator; see subjects.of
+	SessionID    string             `json:"sid,omitempty"`       // for another operator
+	Statement    *numbers.Statement `json:"statement,omitempty"` // for another operator, with a ported number
+	// for another operator, with a number of the home operator's range
+	NumberSalt   string          `json:"number_salt,omitempty"`
+	FormerOwners []numbers.Owner `json:"former_owners,omitempty"` // for another operator, with a recycled number
+	Home         string          `json:"-"`                       // the operator that endorses the person
 }
 
 // pick returns the attributes that belong to the released choices.
@@ -135,10 +136,18 @@ func (rl *releaser) releaseLocally(ctx context.Context, s *session, withProof bo
 			return nil, err
 		}
 	}
-	r := &release{DID: s.DID, RequestID: s.Ask.RequestID, ACR: s.Local.ACR, AuthTime: s.Local.Time, Consent: receipt.Consent,
-		Claims: s.Local.Claims, Attributes: pick(attributes, s.Local.Claims), Line: lineOf(who, key, s.Local.Claims),
+	r := &release{
+		DID:        s.DID,
+		RequestID:  s.Ask.RequestID,
+		ACR:        s.Local.ACR,
+		AuthTime:   s.Local.Time,
+		Consent:    receipt.Consent,
+		Claims:     s.Local.Claims,
+		Attributes: pick(attributes, s.Local.Claims),
+		Line:       lineOf(who, key, s.Local.Claims),
 		// The exact time would let two apps recognise the same person.
-		KeyChangedAt: who.KeyChangedAt.Truncate(time.Hour).Unix()}
+		KeyChangedAt: who.KeyChangedAt.Truncate(time.Hour).Unix(),
+	}
 	if err := rl.verifier.verifyOwnNumber(ctx, r); err != nil {
 		return nil, err
 	}
@@ -153,7 +162,9 @@ func (rl *releaser) releaseFromHome(ctx context.Context, s *session, withProof b
 	home, q := s.Remote.Operator, inquiry{Ticket: s.Remote.Ticket, WithProof: withProof, Challenge: login.NewID()}
 	q.First = s.State != stateRedeemed
 	var response releaseResponse
-	if err := rl.peers.askHome(ctx, home, question{releasePath, typeInquiry, typeRelease}, q, &response, reason.LoginEnded, reason.AppUnproved); err != nil {
+	err := rl.peers.askHome(ctx, home, question{releasePath, typeInquiry, typeRelease}, q, &response, reason.LoginEnded,
+		reason.AppUnproved)
+	if err != nil {
 		return nil, err
 	}
 	r := response.Release
@@ -222,7 +233,8 @@ func approver(ctx context.Context, persons *person.Service, s *session) (*person
 	if s.Method == methodToken { // The token stands for the SIM, until the number gets another.
 		key = &person.Key{Key: login.Key{Kind: login.Card}, AddedAt: who.SIMChangedAt}
 	}
-	if who.Status != login.Active || key == nil || key.AddedAt.Unix() > s.Local.Time { // A removed key may have been added again.
+	// A removed key may have been added again.
+	if who.Status != login.Active || key == nil || key.AddedAt.Unix() > s.Local.Time {
 		return nil, nil, reason.New(reason.LoginEnded, "")
 	}
 	return who, key, nil

@@ -45,7 +45,8 @@ func (re *responder) page(h handler) http.Handler {
 			status, topic = http.StatusForbidden, "not-allowed"
 		case reason.PortingNotSigned, reason.PortingOutdated, reason.PhoneTaken, reason.NumberNotHeld:
 			topic = "not-ported"
-		case reason.ServiceFailed, reason.RegistryStale, reason.HomeUnavailable, reason.LedgerUnavailable, reason.WebhookQueueFull:
+		case reason.ServiceFailed, reason.RegistryStale, reason.HomeUnavailable, reason.LedgerUnavailable,
+			reason.WebhookQueueFull:
 			status, topic = http.StatusServiceUnavailable, "unavailable"
 		}
 		message := pages.Message{Topic: topic, Detail: reason.Of(code).Slug}

@@ -56,14 +56,16 @@ func (c *cookies) sendersOf(r *http.Request, number string) (senders []string) {
 	typed := strings.ToUpper(strings.Join(strings.Fields(r.PostFormValue("pass")), ""))
 	for _, shown := range []string{typed, cookie(r, c.siteCookie(passCookie))} {
 		if now := c.cfg.Now(); shown != "" &&
-			(matches(digest(c.hasher.pass(number, now)), shown) || matches(digest(c.hasher.pass(number, now.Add(-passPeriod))), shown)) {
+			(matches(digest(c.hasher.pass(number, now)), shown) ||
+				matches(digest(c.hasher.pass(number, now.Add(-passPeriod))), shown)) {
 			senders = append(senders, passSender)
 		}
 	}
 	return append(senders, c.hasher.senderOf(r))
 }
 
-// pass returns a number's pass at a time: ten letters and digits. It authenticates nobody, and only selects an allowance.
+// pass returns a number's pass at a time: ten letters and digits. It authenticates nobody, and only selects an
+// allowance.
 func (h *hasher) pass(number string, at time.Time) string {
 	const alphabet = "ABCDEFGHJKLMNPQRSTUVWXYZ23456789" // without the characters that people confuse
 	mac := h.sum("pass " + number + " " + at.UTC().Truncate(passPeriod).Format(time.RFC3339))
@@ -90,6 +92,7 @@ func (c *cookies) rememberNumber(w http.ResponseWriter, r *http.Request, s *sess
 		return
 	}
 	if who, err := c.cfg.Persons.Get(r.Context(), s.DID); err == nil { // The login works without the cookie.
-		c.set(w, c.siteCookie(knownCookie), c.hasher.knownMark(who.Phone, c.hasher.sum("owner " + who.DID)[:22]), "/", 365*24*time.Hour)
+		c.set(w, c.siteCookie(knownCookie), c.hasher.knownMark(who.Phone, c.hasher.sum("owner " + who.DID)[:22]), "/",
+			365*24*time.Hour)
 	}
 }

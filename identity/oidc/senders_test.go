@@ -19,7 +19,8 @@ import (
 
 // flood asks a number from one new address after another, until the page refuses.
 func (o *operator) flood(method, number string) {
-	for n := byte(10); tabAt(n).open(o.cfg.Issuer+accountPath).submit("start", "method", method, "phone", number).status == http.StatusOK; n++ {
+	for n := byte(10); tabAt(n).open(o.cfg.Issuer+accountPath).submit("start", "method", method, "phone",
+		number).status == http.StatusOK; n++ {
 	}
 	o.prompter.prompts.running.Wait()
 }
@@ -37,13 +38,18 @@ func TestPassLetsTheOwnerAskTheirSIM(t *testing.T) {
 	}
 	pass := (<-prompts).Pass
 	b := tabAt(3).open(shop.authorizeURL("openid profile"))
-	for _, wrong := range []string{"", "AAAAAAAAAA", o.hasher.pass(bobNumber, o.now()), o.hasher.pass(aliceNumber, o.now().Add(-2*passPeriod))} {
-		b.submit("start", "method", "phone", "phone", aliceNumber, "consent", "yes", "pass", wrong).shows(t, http.StatusTooManyRequests, `id="pass"`)
+	for _, wrong := range []string{
+		"", "AAAAAAAAAA", o.hasher.pass(bobNumber, o.now()), o.hasher.pass(aliceNumber, o.now().Add(-2*passPeriod)),
+	} {
+		b.submit("start", "method", "phone", "phone", aliceNumber, "consent", "yes", "pass", wrong).shows(t,
+			http.StatusTooManyRequests, `id="pass"`)
 	}
 	s.signsWith(alice.card)
-	b.submit("start", "method", "phone", "phone", aliceNumber, "pass", pass).shows(t, http.StatusOK, `name="pass" value="`+pass)
+	b.submit("start", "method", "phone", "phone", aliceNumber, "pass", pass).shows(t, http.StatusOK,
+		`name="pass" value="`+pass)
 	b.stopAt = "/login/" // The SIM may answer before the browser loads the page with the code.
-	b.submit("start", "method", "phone", "phone", aliceNumber, "consent", "yes", "pass", strings.ToLower(pass[:5]+" "+pass[5:]))
+	b.submit("start", "method", "phone", "phone", aliceNumber, "consent", "yes", "pass",
+		strings.ToLower(pass[:5]+" "+pass[5:]))
 	b.stopAt = "shop.example/"
 	o.prompter.prompts.running.Wait()
 	has(t, shop.claims(shop.redeem(b.result("code"))), "acr", ACRCard)
@@ -100,14 +106,18 @@ func TestFullTableAdmitsANewAddress(t *testing.T) {
 		"SQLite": storetest.SQLiteFile, "PostgreSQL": storetest.Postgres} {
 		t.Run(name, func(t *testing.T) {
 			o := newWorld(t).operatorOn("op-one", database(t))
-			testkit.Must(o.cfg.DB.ExecContext(t.Context(), `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < $1)
-				INSERT INTO oidc_sessions (id, version, sender, data, purge_at) SELECT 'id' || i, 1, 'address:' || i, '{}', CAST($2 AS BIGINT) + i FROM n`,
+			testkit.Must(o.cfg.DB.ExecContext(t.Context(),
+				`WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < $1)
+				INSERT INTO oidc_sessions (id, version, sender, data, purge_at)
+				SELECT 'id' || i, 1, 'address:' || i, '{}', CAST($2 AS BIGINT) + i FROM n`,
 				maxAnonymous+5, o.now().Add(pageLifetime/2).UnixMilli()))
 			b := tabAt(2).open(o.cfg.Issuer+accountPath).submit("start", "method", "qr")
 			o.skip(time.Second)
 			tabAt(3).open(o.cfg.Issuer+accountPath).submit("start", "method", "qr").shows(t, http.StatusOK, "qr.png")
 			b.open(b.url).shows(t, http.StatusOK, "qr.png")
-			if n := testkit.Must(store.Collect(t.Context(), o.cfg.DB, store.Single[int], `SELECT count(*) FROM oidc_sessions`))[0]; n != maxAnonymous+1 {
+			n := testkit.Must(store.Collect(t.Context(), o.cfg.DB, store.Single[int],
+				`SELECT count(*) FROM oidc_sessions`))[0]
+			if n != maxAnonymous+1 {
 				t.Errorf("the table has %d rows", n)
 			}
 			expect(t, o.sessions.forgetMissed(t.Context(), o.hasher.target(aliceNumber)), reason.Accepted)
@@ -121,13 +131,15 @@ func TestSIMPromptNeedsTheTypedCode(t *testing.T) {
 	s := o.connect(false)
 	for _, typed := range []string{"", "guess"} {
 		s.answers(func(w http.ResponseWriter, r *http.Request, body []byte) {
-			signature := testkit.Must(alice.card.Sign(rand.Reader, unmarshal[callout.SignRequest](body).Hash, crypto.SHA256))
+			signature := testkit.Must(alice.card.Sign(rand.Reader, unmarshal[callout.SignRequest](body).Hash,
+				crypto.SHA256))
 			says(callout.SignAnswer{Result: callout.Signed, Signature: signature, Code: typed})(w, r, body)
 		})
 		b := newTab().open(shop.authorizeURL("openid"))
 		b.stopAt = "/login/"
 		b.enter(aliceNumber).stopAt = "shop.example/"
-		started := shop.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid", "matching_code", "true")
+		started := shop.post("/bc-authorize", "login_hint", "tel:"+aliceNumber, "scope", "openid",
+			"matching_code", "true")
 		o.prompter.prompts.running.Wait()
 		if b.result("code") != "" {
 			t.Errorf("the code %q approves a browser's login", typed)

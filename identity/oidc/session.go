@@ -167,8 +167,13 @@ func (s *session) conclude(did, result, detail string) {
 	if s.Local != nil && result == audittrail.OK {
 		detail += claimsDetail(s.Local.Claims)
 	}
-	s.outcome = &audittrail.Event{Actor: "person:" + did, Action: "person.login", Target: "app:" + s.Ask.ClientID, Result: result,
-		Detail: "flow=" + string(s.Flow) + " " + detail}
+	s.outcome = &audittrail.Event{
+		Actor:  "person:" + did,
+		Action: "person.login",
+		Target: "app:" + s.Ask.ClientID,
+		Result: result,
+		Detail: "flow=" + string(s.Flow) + " " + detail,
+	}
 }
 
 // sessions is the table oidc_sessions.
@@ -245,7 +250,8 @@ func (t *sessions) save(ctx context.Context, s *session) error {
 	saved := true
 	switch {
 	case s.version > 0:
-		saved, err = t.writer.ExecThen(ctx, record, `UPDATE oidc_sessions SET version = $2 + 1, target = $3, did = $4, data = $5,
+		saved, err = t.writer.ExecThen(ctx, record,
+			`UPDATE oidc_sessions SET version = $2 + 1, target = $3, did = $4, data = $5,
 			purge_at = $6, sender = $7 WHERE id = $1 AND version = $2`, columns...)
 	case s.State == stateWaiting:
 		err = t.insertWaiting(ctx, s, columns)
@@ -268,8 +274,10 @@ func (t *sessions) delete(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	_, err = t.writer.ExecThen(ctx, record, `UPDATE oidc_sessions SET version = version + 1, target = NULL, sender = NULL, did = NULL,
-		data = $2, purge_at = $3 WHERE id = $1`, s.id, `{"state":"`+string(stateEnded)+`"}`, t.now().Add(pageLifetime).UnixMilli())
+	_, err = t.writer.ExecThen(ctx, record,
+		`UPDATE oidc_sessions SET version = version + 1, target = NULL, sender = NULL, did = NULL,
+		data = $2, purge_at = $3 WHERE id = $1`,
+		s.id, `{"state":"`+string(stateEnded)+`"}`, t.now().Add(pageLifetime).UnixMilli())
 	return err
 }
 
@@ -282,7 +290,8 @@ func (t *sessions) get(ctx context.Context, id string) (*session, error) {
 		return nil, reason.New(reason.LoginNotPending, "")
 	}
 	var s *session
-	found, err := store.Found(t.db.QueryRowContext(ctx, selectSessions+`id = $2`, t.now().UnixMilli(), id), newSession(&s)...)
+	found, err := store.Found(t.db.QueryRowContext(ctx, selectSessions+`id = $2`, t.now().UnixMilli(), id),
+		newSession(&s)...)
 	if err == nil && !found {
 		return nil, reason.New(reason.LoginNotPending, "")
 	}
@@ -305,7 +314,8 @@ func (t *sessions) bySecret(ctx context.Context, f flow, token string) (*session
 
 // sentTo returns the unapproved sessions of a target, newest first.
 func (t *sessions) sentTo(ctx context.Context, target string) ([]*session, error) {
-	return store.Collect(ctx, t.db, newSession, selectSessions+`target = $2 ORDER BY purge_at DESC`, t.now().UnixMilli(), target)
+	return store.Collect(ctx, t.db, newSession, selectSessions+`target = $2 ORDER BY purge_at DESC`,
+		t.now().UnixMilli(), target)
 }
 
 // of returns the approved sessions of a person, newest first.

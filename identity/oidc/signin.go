@@ -55,9 +55,16 @@ func (p *signInPages) frame(s *session) (pages.Login, error) {
 	if err != nil {
 		return pages.Login{}, err
 	}
-	return pages.Login{Path: signInPath(s.id), AppName: app.Name, AppOrigin: app.Origin, Account: app.ID == accountClient,
-		AddKey: s.Flow == flowAddKey, Passkeys: p.passkeys != nil && s.Ask.allows(methodPasskey),
-		Unverified: s.Ask.Unverified, Summary: p.approvals.requestFor(s, app).Summary()}, nil
+	return pages.Login{
+		Path:       signInPath(s.id),
+		AppName:    app.Name,
+		AppOrigin:  app.Origin,
+		Account:    app.ID == accountClient,
+		AddKey:     s.Flow == flowAddKey,
+		Passkeys:   p.passkeys != nil && s.Ask.allows(methodPasskey),
+		Unverified: s.Ask.Unverified,
+		Summary:    p.approvals.requestFor(s, app).Summary(),
+	}, nil
 }
 
 // showSignIn shows the current step of a session, or sends the browser on once the person has answered.
@@ -72,9 +79,16 @@ func (p *signInPages) showSignIn(w http.ResponseWriter, r *http.Request, s *sess
 	if err != nil {
 		return err
 	}
-	p.pages.Render(w, r, http.StatusOK, pages.Waiting{Login: frame, Method: s.Method, Code: s.Code, Phone: cookie(r, hintCookie),
-		App: p.cfg.Phones.App, SIM: p.cfg.Phones.SIM != nil,
-		Link: p.cfg.Issuer + phone.ScanPath + s.id, Expired: p.sessions.expired(s)})
+	p.pages.Render(w, r, http.StatusOK, pages.Waiting{
+		Login:   frame,
+		Method:  s.Method,
+		Code:    s.Code,
+		Phone:   cookie(r, hintCookie),
+		App:     p.cfg.Phones.App,
+		SIM:     p.cfg.Phones.SIM != nil,
+		Link:    p.cfg.Issuer + phone.ScanPath + s.id,
+		Expired: p.sessions.expired(s),
+	})
 	return nil
 }
 
@@ -92,9 +106,18 @@ func (p *signInPages) showMethods(w http.ResponseWriter, r *http.Request, s *ses
 		return err
 	}
 	offers := func(method string) bool { return p.prompter.offers(method) && s.Ask.allows(method) }
-	page := pages.SignIn{Login: frame, Phone: e.number, Problem: e.problem, CountryCode: p.cfg.Phones.CountryCode,
-		ByPhone: offers(methodPhone), ByQR: offers(methodQR), ByLink: offers(methodLink), Setup: e.setup, Ready: r.URL.Query().Has("ready"),
-		WantsPasskey: slices.Equal(s.Ask.Preferred, []string{ACRPasskey}) || !s.Ask.allows(methodPhone)}
+	page := pages.SignIn{
+		Login:        frame,
+		Phone:        e.number,
+		Problem:      e.problem,
+		CountryCode:  p.cfg.Phones.CountryCode,
+		ByPhone:      offers(methodPhone),
+		ByQR:         offers(methodQR),
+		ByLink:       offers(methodLink),
+		Setup:        e.setup,
+		Ready:        r.URL.Query().Has("ready"),
+		WantsPasskey: slices.Equal(s.Ask.Preferred, []string{ACRPasskey}) || !s.Ask.allows(methodPhone),
+	}
 	if s.Flow == flowCode {
 		others, _ := p.admission.homes(r.Context(), s) // The operator's own subscribers can sign in without the list.
 		for _, o := range others {
@@ -113,7 +136,8 @@ func (p *signInPages) start(w http.ResponseWriter, r *http.Request, s *session) 
 	}
 	method, typed := r.PostFormValue("method"), r.PostFormValue("phone")
 	var number string
-	if method == methodPhone || method == methodLink { // Only these count against a number, so only they can use its pass.
+	// Only these count against a number, so only they can use its pass.
+	if method == methodPhone || method == methodLink {
 		number = p.cfg.Phones.e164(typed)
 	}
 	refuse := func(status int, problem string) error {
@@ -150,8 +174,10 @@ func (p *signInPages) start(w http.ResponseWriter, r *http.Request, s *session) 
 	if number != "" {
 		p.cookies.set(w, hintCookie, number, signInPath(s.id), pageLifetime)
 	}
-	if declined := slices.DeleteFunc(asked, func(c string) bool { return slices.Contains(offered, c) }); len(declined) > 0 {
-		p.cookies.set(w, declinedCookie+s.Ask.ClientID, strings.Join(declined, "."), "/login/", phone.ConsentLifetime*time.Second)
+	declined := slices.DeleteFunc(asked, func(c string) bool { return slices.Contains(offered, c) })
+	if len(declined) > 0 {
+		p.cookies.set(w, declinedCookie+s.Ask.ClientID, strings.Join(declined, "."), "/login/",
+			phone.ConsentLifetime*time.Second)
 	} else if len(offered) > 0 {
 		p.cookies.set(w, declinedCookie+s.Ask.ClientID, "", "/login/", -time.Second)
 	}

@@ -1,11 +1,11 @@
 package oidc
 
-// This file implements single sign-on. An approved login also signs its browser in, as a session of flowBrowser. A later
-// request from that browser needs no approval if a signed consent covers it.
+// This file implements single sign-on. An approved login also signs its browser in, as a session of flowBrowser. A
+// later request from that browser needs no approval if a signed consent covers it.
 //
-// An app can relay a matching code or a QR code, and so have the person sign in a browser that the app controls. A login
-// with the eSIM therefore counts only for the consents that the person has approved in the same browser. A passkey
-// cannot be relayed, so it counts for every consent.
+// An app can relay a matching code or a QR code, and so have the person sign in a browser that the app controls. A
+// login with the eSIM therefore counts only for the consents that the person has approved in the same browser. A
+// passkey cannot be relayed, so it counts for every consent.
 
 import (
 	"cmp"
@@ -41,14 +41,15 @@ type signOn struct {
 	porting   *porting
 }
 
-// enter starts a login for an app. It shows the sign-in page unless the browser's session counts. The number is the app's
-// login_hint, or "".
+// enter starts a login for an app. It shows the sign-in page unless the browser's session counts. The number is the
+// app's login_hint, or "".
 func (so *signOn) enter(w http.ResponseWriter, r *http.Request, s *session, number string) error {
 	b, err := so.reusableBrowser(r, s)
 	switch {
 	case err != nil:
 		return err
-	case b != nil && b.Remote != nil && s.Flow == flowCode: // Only the home operator knows whether the login still counts.
+	case b != nil && b.Remote != nil && s.Flow == flowCode:
+		// Only the home operator knows whether the login still counts.
 		if home, err := so.admission.home(r.Context(), s, b.Remote.Operator); err == nil {
 			return cmp.Or(so.cookies.bind(w, r, s), so.referTo(w, r, s, home, true))
 		}
@@ -57,7 +58,8 @@ func (so *signOn) enter(w http.ResponseWriter, r *http.Request, s *session, numb
 		if err == nil {
 			return so.conclude(w, r, s)
 		}
-		if !is(err, reason.ApprovalRequired, reason.LoginEnded, reason.LoginFlood, reason.UnknownPerson, reason.RecordMismatch) {
+		if !is(err, reason.ApprovalRequired, reason.LoginEnded, reason.LoginFlood, reason.UnknownPerson,
+			reason.RecordMismatch) {
 			return err
 		}
 	}
@@ -74,7 +76,8 @@ func (so *signOn) enter(w http.ResponseWriter, r *http.Request, s *session, numb
 // reusableBrowser returns the browser's session, or nil if it has expired or the request rules it out. A proof
 // and a verified number both tell the app that the person has the key now.
 func (so *signOn) reusableBrowser(r *http.Request, s *session) (*session, error) {
-	if s.Ask.Fresh || s.Ask.Unverified || slices.Contains(s.Ask.Scopes, phone.ProofClaim) || camara.VerifiesNumber(s.Ask.Scopes) {
+	if s.Ask.Fresh || s.Ask.Unverified || slices.Contains(s.Ask.Scopes, phone.ProofClaim) ||
+		camara.VerifiesNumber(s.Ask.Scopes) {
 		return nil, nil
 	}
 	b, err := so.browsers.current(r)

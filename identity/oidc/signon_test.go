@@ -32,7 +32,8 @@ func forBoth(t *testing.T, test func(t *testing.T, o, home *operator, v visitor)
 			if name != "op-one" {
 				home, v.home = o.operator(name), name
 			}
-			v.app, v.who = o.register(Registration{PostLogoutRedirectURIs: []string{signedOutURI}}), home.enrol(aliceNumber, "Alice")
+			v.app, v.who = o.register(Registration{PostLogoutRedirectURIs: []string{signedOutURI}}),
+				home.enrol(aliceNumber, "Alice")
 			test(t, o, home, v)
 		})
 	}
@@ -108,7 +109,8 @@ func TestWhatEndsASession(t *testing.T) {
 				expect(t, persons.Resume(ctx, v.who.did), reason.Accepted)
 			}},
 			{"a restored database", func() {
-				expect(t, store.Transact(ctx, home.cfg.DB, func(tx *store.Tx) error { EndSessions(tx); return nil }), reason.Accepted)
+				expect(t, store.Transact(ctx, home.cfg.DB, func(tx *store.Tx) error { EndSessions(tx); return nil }),
+					reason.Accepted)
 			}},
 			{"a removed key that was added again", func() {
 				addKey(home.phoneWith(v.who.did, newCard()))
@@ -141,8 +143,11 @@ func TestLogout(t *testing.T) {
 		stranger := v.signIn(o.enrol("+8613800000003", "Eve"), "+8613800000003", "openid")
 
 		t.Log("without an ID token of this session, the person must confirm")
-		for _, token := range []string{"", "junk", old.text("id_token"), stranger.text("id_token"), tokens.text("access_token")} {
-			v.logout("id_token_hint", token, "client_id", v.ID, "post_logout_redirect_uri", signedOutURI).shows(t, http.StatusOK, `id="logout"`)
+		for _, token := range []string{
+			"", "junk", old.text("id_token"), stranger.text("id_token"), tokens.text("access_token"),
+		} {
+			v.logout("id_token_hint", token, "client_id", v.ID, "post_logout_redirect_uri", signedOutURI).shows(t,
+				http.StatusOK, `id="logout"`)
 		}
 		v.logout("id_token_hint", tokens.text("id_token"), "post_logout_redirect_uri", v.RedirectURIs[0]).
 			shows(t, http.StatusOK, reason.BadLogout.String())
@@ -154,13 +159,18 @@ func TestLogout(t *testing.T) {
 
 		t.Log("an expired ID token is enough")
 		var claims object
-		expect(t, testkit.Must(jwt.ParseSigned(tokens.text("id_token"), []jose.SignatureAlgorithm{jose.RS256})).UnsafeClaimsWithoutVerification(&claims), reason.Accepted)
+		expect(t,
+			testkit.Must(jwt.ParseSigned(tokens.text("id_token"),
+				[]jose.SignatureAlgorithm{jose.RS256})).UnsafeClaimsWithoutVerification(&claims), reason.Accepted)
 		claims["exp"], claims["auth_time"] = 1, int64(claims["auth_time"].(float64))
-		expired := testkit.Must(jwt.Signed(testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: jose.RS256, Key: o.keys.ring().signer(jose.RS256)}, nil))).
+		expired := testkit.Must(jwt.Signed(testkit.Must(jose.NewSigner(jose.SigningKey{
+			Algorithm: jose.RS256, Key: o.keys.ring().signer(jose.RS256),
+		}, nil))).
 			Claims(map[string]any(claims)).Serialize())
 		v.silently("id_token_hint", expired)
 		stolen := v.Jar.Cookies(testkit.Must(url.Parse(v.Issuer)))
-		if next := v.logout("id_token_hint", expired, "post_logout_redirect_uri", signedOutURI, "state", "a b").next; next.String() != signedOutURI+"?state=a+b" {
+		next := v.logout("id_token_hint", expired, "post_logout_redirect_uri", signedOutURI, "state", "a b").next
+		if next.String() != signedOutURI+"?state=a+b" {
 			t.Errorf("the browser goes to %v", next)
 		}
 		v.Jar.SetCookies(testkit.Must(url.Parse(v.Issuer)), stolen)
@@ -171,13 +181,15 @@ func TestLogout(t *testing.T) {
 
 		t.Log("a confirmation signs out, but leads only to a registered address")
 		v.login() // This also shows that the session at home has ended.
-		v.show(v.PostForm(v.Issuer+logoutPath+"/confirm", form("client_id", v.ID, "post_logout_redirect_uri", "https://evil.shop.example/"))).
+		v.show(v.PostForm(v.Issuer+logoutPath+"/confirm",
+			form("client_id", v.ID, "post_logout_redirect_uri", "https://evil.shop.example/"))).
 			shows(t, http.StatusOK, "You are signed out")
 		v.needsApproval()
 
 		if tokens = v.login(); home != o {
 			home.server.Close()
-			v.logout("id_token_hint", tokens.text("id_token")).shows(t, http.StatusServiceUnavailable, "may still be signed in")
+			v.logout("id_token_hint", tokens.text("id_token")).shows(t, http.StatusServiceUnavailable,
+				"may still be signed in")
 			hasError(t, v.refresh(tokens), "invalid_grant", reason.LoginEnded)
 		}
 	})
@@ -188,7 +200,9 @@ func TestOnlyTheAppsOperatorSignsAVisitorOut(t *testing.T) {
 	one, two, bob, shop := setupTwo(t)
 	v := visitor{shop, newTab(), t, bob, bobNumber, "op-two"}
 	s := testkit.Must(one.sessions.named(t.Context(), v.login().text("refresh_token")))
-	testkit.Must(two.logouts.logoutForOperator(t.Context(), envelope{testkit.Must(one.operator("op-three").peers.seal(typeLogout, "op-two", inquiry{Ticket: s.Remote.Ticket}))}))
+	testkit.Must(two.logouts.logoutForOperator(t.Context(),
+		envelope{testkit.Must(one.operator("op-three").peers.seal(typeLogout, "op-two",
+			inquiry{Ticket: s.Remote.Ticket}))}))
 	v.silently()
 }
 
@@ -252,11 +266,13 @@ func TestDemands(t *testing.T) {
 		if v.open(v.address("claims", demandPasskey)); v.home != "" {
 			v.open(v.url + "/via/" + v.home)
 		}
-		if v.shows(t, http.StatusOK, `id="by-passkey"`); strings.Contains(v.body, `id="by-phone"`) || strings.Contains(v.body, `id="by-qr"`) {
+		if v.shows(t, http.StatusOK, `id="by-passkey"`); strings.Contains(v.body, `id="by-phone"`) ||
+			strings.Contains(v.body, `id="by-qr"`) {
 			t.Error("the page offers the eSIM")
 		}
 		v.enter(aliceNumber).shows(t, http.StatusBadRequest, reason.LoginTooWeak.String())
-		v.fails("unmet_authentication_requirements", reason.LoginTooWeak, "claims", `{"id_token":{"acr":{"essential":true,"value":"gold"}}}`)
+		v.fails("unmet_authentication_requirements", reason.LoginTooWeak, "claims",
+			`{"id_token":{"acr":{"essential":true,"value":"gold"}}}`)
 
 		t.Log("a preference asks again, but never ends a login")
 		has(t, v.claims(v.silently("acr_values", ACRPasskey, "prompt", "none")), "acr", ACRCard)
@@ -266,7 +282,8 @@ func TestDemands(t *testing.T) {
 		card := newCard()
 		possession := testkit.Must(person.ProvePossession(card, aliceNumber))
 		testkit.Must(home.cfg.Persons.AddKey(t.Context(), v.who.did, person.NewKey{Card: &possession}))
-		if v.open(v.address("prompt", "login", "claims", strings.Replace(demandPasskey, ACRPasskey, ACRCard, 1))); v.home != "" {
+		if v.open(v.address("prompt", "login", "claims",
+			strings.Replace(demandPasskey, ACRPasskey, ACRCard, 1))); v.home != "" {
 			v.open(v.url + "/via/" + v.home)
 		}
 		v.enter(aliceNumber)

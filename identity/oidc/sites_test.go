@@ -77,14 +77,17 @@ func (o *operator) proved(web *internet, r Registration) *app {
 
 func (o *operator) expectProof(a *app, proved bool, problem string) {
 	o.t.Helper()
-	if got := testkit.Must(o.ShowApp(o.t.Context(), a.ID)).Proof; got.Proved != proved || !strings.Contains(got.Problem, problem) {
+	got := testkit.Must(o.ShowApp(o.t.Context(), a.ID)).Proof
+	if got.Proved != proved || !strings.Contains(got.Problem, problem) {
 		o.t.Fatalf("got %+v, want %v and %q", got, proved, problem)
 	}
 }
 
 // referTo returns the URL with which an operator sends a browser to another, whatever it knows about the app.
 func (o *operator) referTo(home *operator, clientID string) string {
-	sealed := testkit.Must(o.peers.seal(typeReferral, home.cfg.Ledger.Operator(), referral{RequestID: login.NewID(), ClientID: clientID, Scopes: []string{"openid"}}))
+	sealed := testkit.Must(o.peers.seal(typeReferral, home.cfg.Ledger.Operator(), referral{
+		RequestID: login.NewID(), ClientID: clientID, Scopes: []string{"openid"},
+	}))
 	return home.cfg.Issuer + referralPath + "?request=" + sealed
 }
 
@@ -133,7 +136,10 @@ func TestExemptionIsForOwnSubscribers(t *testing.T) {
 
 	t.Log("an exempt app gets neither the sector nor the origin of a site that lists its apps, even during an outage")
 	bank := one.proved(web, at("bank.example.com"))
-	for _, fake := range []Registration{{Origin: wiki.Origin, Sector: bank.Sector}, {Origin: bank.Origin, Sector: wiki.Sector}} {
+	for _, fake := range []Registration{
+		{Origin: wiki.Origin, Sector: bank.Sector},
+		{Origin: bank.Origin, Sector: wiki.Sector},
+	} {
 		web.publish(bank.Publish...)
 		fake.Exempt, fake.RedirectURIs = true, []string{}
 		a := one.register(fake)
@@ -165,7 +171,8 @@ func TestWithdrawnApp(t *testing.T) {
 	expect(t, alice.Approve(ctx, pushed, phone.Choice{}), reason.AppUnproved)
 	expect(t, errOf(alice.Scan(ctx, strings.Replace(qr.url, "/login/", phone.ScanPath, 1))), reason.AppUnproved)
 	passkey.open(passkey.url).shows(t, http.StatusForbidden, "app-unproved")
-	if b := newTab().open(shop.authorizeURL("openid")); b.status == http.StatusOK || !strings.Contains(b.body, "app-unproved") {
+	b := newTab().open(shop.authorizeURL("openid"))
+	if b.status == http.StatusOK || !strings.Contains(b.body, "app-unproved") {
 		t.Errorf("a new login gets %d: %s", b.status, b.body)
 	}
 	has(t, shop.ask(aliceNumber, "openid"), "auth_req_id", nil)
@@ -227,7 +234,8 @@ func TestProofOverTime(t *testing.T) {
 
 			expect(t, one.RemoveApp(ctx, shop.ID), reason.Accepted)
 			after(day, reason.UnknownApp)
-			if left := testkit.Must(store.Collect(ctx, two.cfg.DB, store.Single[string], `SELECT id FROM app_proofs`)); left != nil {
+			left := testkit.Must(store.Collect(ctx, two.cfg.DB, store.Single[string], `SELECT id FROM app_proofs`))
+			if left != nil {
 				t.Errorf("results remain for %v", left)
 			}
 		})
@@ -244,7 +252,9 @@ func TestSectorAndName(t *testing.T) {
 	u := Update{ID: shop.ID, Name: "Mall"}
 	expect(t, errOf(o.UpdateApp(ctx, u)), reason.AppUnproved)
 	file := shop.Publish[0]
-	file.File.Apps = append(file.File.Apps, site.Entry{Operator: "op-one", ID: shop.ID, Name: "Mall", Kind: apps.Server})
+	file.File.Apps = append(file.File.Apps, site.Entry{
+		Operator: "op-one", ID: shop.ID, Name: "Mall", Kind: apps.Server,
+	})
 	web.publish(file)
 	testkit.Must(o.UpdateApp(ctx, u))
 	shop.ask(aliceNumber, "openid")
@@ -270,14 +280,19 @@ func TestOperatorCannotCauseUnlimitedRequests(t *testing.T) {
 	w, web := newStrictWorld(t)
 	one := w.operator("op-one")
 	for i := range 200 {
-		fake := &apps.App{ID: fmt.Sprint(i / 2), Operator: "op-two", Origin: "https://victim.example.com", Sector: "victim.example.com"}
+		fake := &apps.App{
+			ID: fmt.Sprint(i / 2), Operator: "op-two", Origin: "https://victim.example.com",
+			Sector: "victim.example.com",
+		}
 		expect(t, one.sites.Require(fake), reason.AppUnproved)
 	}
 	// The clock is real, so a very slow run may see a second minute.
 	if n := web.requests.Load(); n < 60 || n >= 100 {
 		t.Errorf("100 apps caused %d requests", n)
 	}
-	honest := &apps.App{ID: "shop", Operator: "op-three", Origin: "https://shop.example.com", Sector: "shop.example.com"}
+	honest := &apps.App{
+		ID: "shop", Operator: "op-three", Origin: "https://shop.example.com", Sector: "shop.example.com",
+	}
 	web.publish(site.Publications(honest)...)
 	expect(t, one.sites.Require(honest), reason.Accepted)
 }

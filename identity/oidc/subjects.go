@@ -49,7 +49,8 @@ func (t *subjects) of(ctx context.Context, did string, local bool, seed, clientI
 		if secret, err = t.cfg.Secrets.Encrypt(ctx, t.reader, "oidc_subjects.secret", did, secret); err != nil {
 			return "", err
 		}
-		_, err = t.writer.Exec(ctx, `INSERT INTO oidc_subjects (did, person, secret) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+		_, err = t.writer.Exec(ctx,
+			`INSERT INTO oidc_subjects (did, person, secret) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
 			did, sql.NullString{String: did, Valid: local}, secret)
 		if err == nil {
 			err = read()
@@ -64,7 +65,8 @@ func (t *subjects) of(ctx context.Context, did string, local bool, seed, clientI
 // forgetErasedVisitors deletes the pairwise secrets and sessions of other operators' subscribers after their erasure.
 func (t *subjects) forgetErasedVisitors(ctx context.Context) error {
 	for after := ""; ; {
-		dids, err := store.Collect(ctx, t.cfg.DB, store.Single[string], `SELECT did FROM oidc_subjects WHERE person IS NULL AND did > $1 ORDER BY did LIMIT 1000`, after)
+		dids, err := store.Collect(ctx, t.cfg.DB, store.Single[string],
+			`SELECT did FROM oidc_subjects WHERE person IS NULL AND did > $1 ORDER BY did LIMIT 1000`, after)
 		if err != nil || len(dids) == 0 {
 			return err
 		}

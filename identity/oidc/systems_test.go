@@ -70,7 +70,9 @@ type systems struct {
 func (o *operator) connect(app bool) *systems {
 	t, cfg := o.t, o.cfg
 	s := &systems{operator: o, metrics: prometheus.NewRegistry()}
-	client := testkit.Must(callout.New(t.Context(), callout.Config{DB: cfg.DB, Secrets: cfg.Secrets, Metrics: s.metrics, Now: o.now}))
+	client := testkit.Must(callout.New(t.Context(), callout.Config{
+		DB: cfg.DB, Secrets: cfg.Secrets, Metrics: s.metrics, Now: o.now,
+	}))
 	verifier := testkit.Must(standardwebhooks.NewWebhook(testkit.Must(client.Rotate(t.Context(), 0))))
 	api := describedIn(t, "../callout/openapi.yaml")
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -82,7 +84,8 @@ func (o *operator) connect(app bool) *systems {
 		s.mu.Lock()
 		answer := s.answer
 		if r.URL.Path == "/webhook" {
-			s.events, answer = append(s.events, *unmarshal[callout.Event](body)), func(http.ResponseWriter, *http.Request, []byte) {}
+			s.events, answer = append(s.events, *unmarshal[callout.Event](body)),
+				func(http.ResponseWriter, *http.Request, []byte) {}
 		}
 		s.mu.Unlock()
 		if answer == nil {
@@ -90,9 +93,16 @@ func (o *operator) connect(app bool) *systems {
 		}
 		answer(w, r, body)
 	}))
-	cfg.Phones = Phones{App: app, SIM: testkit.Must(client.SIM(server.URL + "/sign")), Tokens: testkit.Must(client.Tokens(server.URL + "/token")),
-		Webhook: testkit.Must(client.Webhook(server.URL + "/webhook")), Dialling: Dialling{CountryCode: "86"}}
-	cfg.Persons = testkit.Must(person.New(person.Config{DB: cfg.DB, Ledger: cfg.Ledger, Consortium: "test", Webhook: cfg.Phones.Webhook, Now: o.now}))
+	cfg.Phones = Phones{
+		App:      app,
+		SIM:      testkit.Must(client.SIM(server.URL + "/sign")),
+		Tokens:   testkit.Must(client.Tokens(server.URL + "/token")),
+		Webhook:  testkit.Must(client.Webhook(server.URL + "/webhook")),
+		Dialling: Dialling{CountryCode: "86"},
+	}
+	cfg.Persons = testkit.Must(person.New(person.Config{
+		DB: cfg.DB, Ledger: cfg.Ledger, Consortium: "test", Webhook: cfg.Phones.Webhook, Now: o.now,
+	}))
 	o.Provider = testkit.Must(New(t.Context(), cfg))
 	o.current.Store(o.Provider)
 	t.Cleanup(func() { o.prompter.stop(); server.Close() })
@@ -155,7 +165,11 @@ type authenticator struct {
 }
 
 func (o *operator) authenticator() *authenticator {
-	return &authenticator{origin: o.cfg.Issuer, id: []byte(rand.Text()), key: testkit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))}
+	return &authenticator{
+		origin: o.cfg.Issuer,
+		id:     []byte(rand.Text()),
+		key:    testkit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)),
+	}
 }
 
 // ceremony creates the passkey if the options ask for that, and otherwise signs. It returns the last response.
@@ -178,12 +192,23 @@ func (a *authenticator) ceremony(b *tab, url string, in object) object {
 		point := testkit.Must(a.key.PublicKey.Bytes())
 		data[32], a.user = 0x45, user["id"]
 		data = append(append(append(data, make([]byte, 17)...), byte(len(a.id))), a.id...)
-		data = append(data, testkit.Must(cbor.Marshal(map[int]any{1: 2, 3: -7, -1: 1, -2: point[1:33], -3: point[33:]}))...)
-		response["attestationObject"] = text(testkit.Must(cbor.Marshal(object{"fmt": "none", "attStmt": object{}, "authData": data})))
+		data = append(data, testkit.Must(cbor.Marshal(map[int]any{
+			1:  2,
+			3:  -7,
+			-1: 1,
+			-2: point[1:33],
+			-3: point[33:],
+		}))...)
+		response["attestationObject"] = text(testkit.Must(cbor.Marshal(object{
+			"fmt": "none", "attStmt": object{}, "authData": data,
+		})))
 	} else {
 		response["authenticatorData"], response["userHandle"] = text(data), a.user
-		response["signature"] = text(testkit.Must(ecdsa.SignASN1(rand.Reader, a.key, digest(string(data)+string(digest(string(client)))))))
+		response["signature"] = text(testkit.Must(ecdsa.SignASN1(rand.Reader, a.key,
+			digest(string(data)+string(digest(string(client)))))))
 	}
-	in["state"], in["credential"] = begun["state"], object{"id": text(a.id), "rawId": text(a.id), "type": "public-key", "response": response}
+	in["state"], in["credential"] = begun["state"], object{
+		"id": text(a.id), "rawId": text(a.id), "type": "public-key", "response": response,
+	}
 	return post(url)
 }

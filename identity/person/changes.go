@@ -24,7 +24,8 @@ const (
 	SIMChange   = "sim-change"  // the number has got another SIM, which ends the keys of earlier cards
 	Termination = "termination" // the contract has ended; see ScheduleErasure
 	Recycled    = "recycled"    // like Termination, and the number is free for its next owner at once
-	Ported      = "ported"      // like Recycled, but the number has left for the operator To without its subscriber's DID
+	// like Recycled, but the number has left for the operator To without its subscriber's DID
+	Ported = "ported"
 )
 
 // A Change is one event in the life of a subscriber or a number.
@@ -55,7 +56,8 @@ func (c *Change) check(now time.Time) error {
 	case (c.Event == Update) != (c.NewPhone != "" || len(c.Claims)+len(c.AddGroups)+len(c.RemoveGroups) > 0):
 		return reason.New(reason.BadPersonData, "an update needs a new number, a claim or a group; no other event does")
 	case (c.Event == Ported) != (c.To != "") || c.To != "" && !ledger.ValidName(c.To):
-		return reason.New(reason.BadPersonData, "the event ported needs the short name of an operator, and no other event takes one")
+		return reason.New(reason.BadPersonData,
+			"the event ported needs the short name of an operator, and no other event takes one")
 	case c.Date.IsZero() && (c.Event != Update || c.NewPhone != ""):
 		return reason.New(reason.BadPersonData, "the event needs its date")
 	}
@@ -64,7 +66,8 @@ func (c *Change) check(now time.Time) error {
 
 func checkDate(date, now time.Time) error {
 	if !date.IsZero() && (date.Unix() <= 0 || date.After(now.Add(5*time.Minute))) {
-		return reason.New(reason.BadPersonData, "the date %s is in the future or before 1970", date.Format(time.RFC3339))
+		return reason.New(reason.BadPersonData, "the date %s is in the future or before 1970",
+			date.Format(time.RFC3339))
 	}
 	return nil
 }
@@ -81,8 +84,8 @@ type step struct {
 	notices    notices
 }
 
-// Apply applies up to MaxEnrolments changes in order, and returns a result for each. Existing is set if a change had been
-// applied before. The changes share ledger transactions. If Apply itself fails, repeat the call.
+// Apply applies up to MaxEnrolments changes in order, and returns a result for each. Existing is set if a change had
+// been applied before. The changes share ledger transactions. If Apply itself fails, repeat the call.
 func (s *Service) Apply(ctx context.Context, changes ...Change) ([]Enrolled, error) {
 	if len(changes) > MaxEnrolments {
 		return nil, reason.New(reason.TooLarge, "a request can have at most %d changes", MaxEnrolments)
@@ -101,7 +104,8 @@ func (s *Service) Apply(ctx context.Context, changes ...Change) ([]Enrolled, err
 			return nil, err
 		}
 		names := []string{st.Person, st.NewPhone, st.phone, st.result.DID}
-		if slices.ContainsFunc(names, func(name string) bool { return touched[name] }) { // The change depends on an earlier one.
+		// The change depends on an earlier one.
+		if slices.ContainsFunc(names, func(name string) bool { return touched[name] }) {
 			if err := s.changes.commit(ctx, steps); err != nil {
 				return nil, err
 			}
@@ -134,7 +138,8 @@ func (a *changeApplier) plan(ctx context.Context, st *step) error {
 		return err
 	}
 	var eraseAt, since int64
-	found, err := store.Found(a.reads.QueryRowContext(ctx, `SELECT did, coalesce(phone, ''), erase_at, phone_since FROM persons
+	found, err := store.Found(a.reads.QueryRowContext(ctx,
+		`SELECT did, coalesce(phone, ''), erase_at, phone_since FROM persons
 		WHERE did = $1 OR phone = $1 OR local_id = $2`, st.Person, localID(st.Person)),
 		&st.result.DID, &st.phone, &eraseAt, &since)
 	if err != nil {
@@ -157,8 +162,10 @@ func (a *changeApplier) plan(ctx context.Context, st *step) error {
 		if eraseAt != 0 && !st.ends() {
 			return reason.New(reason.ErasurePending, "")
 		}
-		if !st.Date.IsZero() && st.Date.UnixMilli() < since && st.Event != SIMChange { // A late report concerns a former owner.
-			return reason.New(reason.OutdatedEvent, "the subscriber got the number at %s", time.UnixMilli(since).UTC().Format(time.RFC3339))
+		// A late report concerns a former owner.
+		if !st.Date.IsZero() && st.Date.UnixMilli() < since && st.Event != SIMChange {
+			return reason.New(reason.OutdatedEvent, "the subscriber got the number at %s",
+				time.UnixMilli(since).UTC().Format(time.RFC3339))
 		}
 	}
 	switch {
@@ -175,12 +182,14 @@ func (a *changeApplier) plan(ctx context.Context, st *step) error {
 
 // releasedAt returns when a number last lost its owner, in Unix milliseconds, or 0.
 func releasedAt(ctx context.Context, q store.Querier, phone string) (int64, error) {
-	times, err := store.Collect(ctx, q, store.Single[int64], `SELECT released_at FROM released_numbers WHERE phone = $1`, phone)
+	times, err := store.Collect(ctx, q, store.Single[int64],
+		`SELECT released_at FROM released_numbers WHERE phone = $1`, phone)
 	return cmp.Or(times...), err
 }
 
 func outdated(released int64) error {
-	return reason.New(reason.OutdatedEvent, "the number lost its owner at %s", time.UnixMilli(released).UTC().Format(time.RFC3339))
+	return reason.New(reason.OutdatedEvent, "the number lost its owner at %s",
+		time.UnixMilli(released).UTC().Format(time.RFC3339))
 }
 
 // planRecord computes the person's next record.
@@ -204,7 +213,8 @@ func (a *changeApplier) planRecord(ctx context.Context, st *step) (err error) {
 			return cmp.Or(err, error(reason.New(reason.PhoneTaken, "another subscriber has the new number")))
 		}
 	}
-	// For the new number, a move to this person's SIM is a swap. A link that was sent earlier may be in the wrong hands.
+	// For the new number, a move to this person's SIM is a swap. A link that was sent earlier may be in the wrong
+	// hands.
 	moved := next.Phone != st.old.Phone
 	if date := st.Date.UTC().Truncate(time.Second); (st.Event == SIMChange || moved) && date.After(next.SIMChangedAt) {
 		next.SIMChangedAt = date
@@ -292,7 +302,8 @@ func (a *changeApplier) commit(ctx context.Context, steps []*step) error {
 
 // stageChange stores a step's record, unless it equals the old one.
 func (a *changeApplier) stageChange(ctx context.Context, tx *store.Tx, st *step) (err error) {
-	if !st.retracts() && st.dropped == nil && len(st.next.Claims) == len(st.old.Claims) && st.next.SIMChangedAt.Equal(st.old.SIMChangedAt) {
+	if !st.retracts() && st.dropped == nil && len(st.next.Claims) == len(st.old.Claims) &&
+		st.next.SIMChangedAt.Equal(st.old.SIMChangedAt) {
 		st.result.Existing = true
 		return nil
 	}
@@ -306,7 +317,8 @@ func (a *changeApplier) stageChange(ctx context.Context, tx *store.Tx, st *step)
 	return err
 }
 
-// revokeCredentials runs before the ledger has the change, in case of a crash, and afterwards for those issued meanwhile.
+// revokeCredentials runs before the ledger has the change, in case of a crash, and afterwards for those issued
+// meanwhile.
 func (st *step) revokeCredentials(tx *store.Tx) {
 	if st.retracts() {
 		tx.Change(`UPDATE credentials SET did = NULL WHERE did = $1`, st.old.DID)
@@ -326,14 +338,17 @@ func (st *step) complete(tx *store.Tx) {
 	if commitment == nil {
 		commitment = st.old.Commitment
 	}
-	tx.Change(`DELETE FROM person_records WHERE did = $1 AND version <= $2 AND commitment <> $3`, did, int64(st.next.Version), commitment)
+	tx.Change(`DELETE FROM person_records WHERE did = $1 AND version <= $2 AND commitment <> $3`,
+		did, int64(st.next.Version), commitment)
 	if st.NewPhone == "" || st.NewPhone == st.phone {
 		return
 	}
 	st.result.Existing = false
-	if !tx.Change(`UPDATE persons SET phone = $2, phone_since = $3 WHERE did = $1 AND NOT EXISTS (SELECT 1 FROM persons WHERE phone = $2)`,
+	if !tx.Change(`UPDATE persons SET phone = $2, phone_since = $3
+		WHERE did = $1 AND NOT EXISTS (SELECT 1 FROM persons WHERE phone = $2)`,
 		did, st.NewPhone, st.Date.UnixMilli()) {
-		st.result.Err = reason.New(reason.PhoneTaken, "another subscriber has just got the new number; give this one another")
+		st.result.Err = reason.New(reason.PhoneTaken,
+			"another subscriber has just got the new number; give this one another")
 	} else {
 		st.release(tx)
 	}
@@ -355,7 +370,8 @@ func (a *changeApplier) end(ctx context.Context, tx *store.Tx, st *step) ([]with
 		tx.Change(`DELETE FROM ported_numbers WHERE phone = $1`, st.phone)
 	case Ported:
 		tx.Change(`INSERT INTO ported_numbers (phone, recipient) VALUES ($1, $2) ON CONFLICT (phone) DO UPDATE
-			SET did = '', holder = '', recipient = $2, expires = 0, signature = NULL WHERE ported_numbers.recipient <> $2`, st.phone, st.To)
+			SET did = '', holder = '', recipient = $2, expires = 0, signature = NULL
+			WHERE ported_numbers.recipient <> $2`, st.phone, st.To)
 	}
 	if st.result.DID == "" {
 		return nil, tx.Err()

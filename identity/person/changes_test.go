@@ -57,7 +57,9 @@ func testBatch(w *world) {
 		{person.Change{Person: otherPhone, Event: person.Termination, Date: w.now}, reason.UnknownPerson},
 		{person.Change{Person: alicePhone, Event: person.Update, Date: w.now, NewPhone: bobPhone}, reason.PhoneTaken},
 		{person.Change{Person: alicePhone, Event: person.Update, Date: w.daysAgo(2), NewPhone: otherPhone}, 0},
-		{person.Change{Person: otherPhone, Event: person.Update, Claims: claims{"name": nil, "email": "a@example.org"}}, 0},
+		{person.Change{
+			Person: otherPhone, Event: person.Update, Claims: claims{"name": nil, "email": "a@example.org"},
+		}, 0},
 	}
 	var changes []person.Change
 	for _, r := range rows {
@@ -67,7 +69,8 @@ func testBatch(w *world) {
 		expect(w.t, "change "+string(rune('0'+i)), r.Err, rows[i].want)
 	}
 	alice := testkit.Must(w.ByPhone(ctx, otherPhone))
-	if alice.DID != w.alice || len(alice.Claims) != 1 || alice.Claims["email"] == nil || !alice.SIMChangedAt.Equal(w.daysAgo(2)) ||
+	if alice.DID != w.alice || len(alice.Claims) != 1 || alice.Claims["email"] == nil ||
+		!alice.SIMChangedAt.Equal(w.daysAgo(2)) ||
 		!testkit.Must(w.Get(ctx, bob)).SIMChangedAt.Equal(w.daysAgo(30)) || w.count("person_records") != 2 {
 		w.t.Errorf("Alice is %+v", alice.Record)
 	}
@@ -93,7 +96,8 @@ func testRecycling(w *world) {
 
 	recycled := person.Change{Person: alicePhone, Event: person.Recycled, Date: w.daysAgo(5)}
 	w.apply(recycled, reason.Accepted)
-	expect(w.t, "an old export", enrol(person.Enrolment{Phone: alicePhone, NoCard: true, SIMChangedAt: w.daysAgo(400)}), reason.OutdatedEvent)
+	expect(w.t, "an old export", enrol(person.Enrolment{Phone: alicePhone, NoCard: true, SIMChangedAt: w.daysAgo(400)}),
+		reason.OutdatedEvent)
 	next := testkit.Must(w.Enrol(ctx, person.Enrolment{Phone: alicePhone, NoCard: true}))[0].DID
 	expect(w.t, "the former owner's link", errOf(w.Onboarding(ctx, alicePhone, w.daysAgo(6))), reason.BadOnboardingLink)
 	expect(w.t, "cancelling after the recycling", w.CancelErasure(ctx, w.alice), reason.PhoneTaken)
@@ -119,8 +123,11 @@ func TestLateEventSparesTheNextOwner(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	const moved = "+8613800000077"
-	expect(t, "enrolling", testkit.Must(w.Enrol(t.Context(), person.Enrolment{Phone: bobPhone, NoCard: true, Date: w.daysAgo(9)}))[0].Err, reason.Accepted)
-	w.apply(person.Change{Person: alicePhone, Event: person.Update, NewPhone: moved, Date: w.daysAgo(9)}, reason.Accepted)
+	expect(t, "enrolling",
+		testkit.Must(w.Enrol(t.Context(), person.Enrolment{Phone: bobPhone, NoCard: true, Date: w.daysAgo(9)}))[0].Err,
+		reason.Accepted)
+	w.apply(person.Change{Person: alicePhone, Event: person.Update, NewPhone: moved, Date: w.daysAgo(9)},
+		reason.Accepted)
 	for _, phone := range []string{bobPhone, moved} {
 		w.apply(person.Change{Person: phone, Event: person.Recycled, Date: w.daysAgo(10)}, reason.OutdatedEvent)
 		w.apply(person.Change{Person: phone, Event: person.Termination, Date: w.daysAgo(8)}, reason.Accepted)
@@ -154,7 +161,8 @@ func TestInterruptedChangeOfNumber(t *testing.T) {
 	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
 	move := person.Change{Person: alicePhone, Event: person.Update, Date: w.now, NewPhone: otherPhone}
-	testkit.Must(w.db.Exec(`CREATE TRIGGER crash BEFORE UPDATE OF phone ON persons BEGIN SELECT RAISE(FAIL, 'crash'); END`))
+	testkit.Must(
+		w.db.Exec(`CREATE TRIGGER crash BEFORE UPDATE OF phone ON persons BEGIN SELECT RAISE(FAIL, 'crash'); END`))
 	if _, err := w.Apply(ctx, move); err == nil {
 		t.Fatal("the change was not interrupted")
 	}

@@ -27,12 +27,14 @@ func (s *Service) GiveConsent(ctx context.Context, a *Authentication, c login.Co
 	if err != nil {
 		return err
 	}
-	_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO person_consents (id, did, client_id, receipt, issued_at) VALUES ($1, $2, $3, $4, $5)
+	_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO person_consents (id, did, client_id, receipt, issued_at)
+		VALUES ($1, $2, $3, $4, $5)
 		ON CONFLICT DO NOTHING`, c.ID, a.Person.DID, c.ClientID, string(encoded), s.cfg.Now().UnixMilli())
 	if err != nil {
 		return fmt.Errorf("storing the receipt: %w", err)
 	}
-	if err := registry.One(s.cfg.Ledger.Call(ctx, consent.Give(&c))); err != nil && !registry.Refused(err, consent.IDTaken) {
+	if err := registry.One(s.cfg.Ledger.Call(ctx, consent.Give(&c))); err != nil &&
+		!registry.Refused(err, consent.IDTaken) {
 		return fmt.Errorf("publishing the consent: %w", err)
 	}
 	if _, err = s.Consent(ctx, a.Person.DID, c.ID); is(err, reason.ConsentNotCurrent) {
@@ -64,13 +66,15 @@ func (s *Service) Consent(ctx context.Context, did, id string) (*login.Receipt, 
 // EverConsented reports whether the operator holds a consent of a person to an app, even one that has ended.
 func (s *Service) EverConsented(ctx context.Context, did, clientID string) (bool, error) {
 	var n int64
-	err := s.cfg.DB.QueryRowContext(ctx, `SELECT count(*) FROM person_consents WHERE did = $1 AND client_id = $2`, did, clientID).Scan(&n)
+	err := s.cfg.DB.QueryRowContext(ctx, `SELECT count(*) FROM person_consents WHERE did = $1 AND client_id = $2`,
+		did, clientID).Scan(&n)
 	return n > 0, store.Wrap("looking up the consents", err)
 }
 
 func (s *Service) currentConsents(ctx context.Context, condition, did, argument string) ([]login.Receipt, error) {
 	rows, err := store.Collect(ctx, s.reads, store.Single[[]byte],
-		`SELECT receipt FROM person_consents WHERE did = $1 AND withdrawn = 0 AND `+condition+` ORDER BY issued_at DESC`, did, argument)
+		`SELECT receipt FROM person_consents WHERE did = $1 AND withdrawn = 0 AND `+condition+
+			` ORDER BY issued_at DESC`, did, argument)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +97,8 @@ func (s *Service) currentConsents(ctx context.Context, condition, did, argument 
 // reason.WithdrawalPending, the withdrawal is in effect at this operator and reaches the ledger later.
 func (s *Service) WithdrawConsent(ctx context.Context, did, id string) error {
 	return s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
-		found, err := store.Changed(tx.ExecContext(ctx, `UPDATE person_consents SET withdrawn = 1 WHERE did = $1 AND id = $2`, did, id))
+		found, err := store.Changed(tx.ExecContext(ctx,
+			`UPDATE person_consents SET withdrawn = 1 WHERE did = $1 AND id = $2`, did, id))
 		if err == nil && !found {
 			err = reason.New(reason.ConsentNotCurrent, "the person has no such consent")
 		}
@@ -103,7 +108,8 @@ func (s *Service) WithdrawConsent(ctx context.Context, did, id string) error {
 
 // WithdrawFromRemovedApps withdraws all consents to apps that their operators have removed.
 func (s *Service) WithdrawFromRemovedApps(ctx context.Context) error {
-	ids, err := store.Collect(ctx, s.cfg.DB, store.Single[string], `SELECT DISTINCT client_id FROM person_consents WHERE withdrawn = 0`)
+	ids, err := store.Collect(ctx, s.cfg.DB, store.Single[string],
+		`SELECT DISTINCT client_id FROM person_consents WHERE withdrawn = 0`)
 	if err != nil {
 		return fmt.Errorf("listing the consents: %w", err)
 	}
@@ -111,9 +117,11 @@ func (s *Service) WithdrawFromRemovedApps(ctx context.Context) error {
 		// If the ledger's copy is stale, the next call finds the app.
 		for _, more, _ := apps.Find(s.cfg.Ledger, id); more; {
 			err := s.withdrawals.queue(ctx, func(tx *store.Tx) ([]withdrawal, error) {
-				list, err := store.Collect(ctx, tx, func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
+				list, err := store.Collect(ctx, tx,
+					func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
 					`UPDATE person_consents SET withdrawn = 1
-					WHERE id IN (SELECT id FROM person_consents WHERE client_id = $1 AND withdrawn = 0 LIMIT 500) RETURNING id`, id)
+					WHERE id IN (SELECT id FROM person_consents WHERE client_id = $1 AND withdrawn = 0 LIMIT 500)
+					RETURNING id`, id)
 				more = len(list) > 0
 				return list, err
 			})

@@ -54,7 +54,8 @@ func NewCSVReader(r io.Reader) (*CSVReader, error) {
 	}
 	for i, name := range c.columns {
 		if !claimPattern.MatchString(name) || slices.Index(c.columns, name) != i {
-			return nil, reason.New(reason.BadPersonData, "column %d needs a unique name of lower-case letters, digits and underscores", i+1)
+			return nil, reason.New(reason.BadPersonData,
+				"column %d needs a unique name of lower-case letters, digits and underscores", i+1)
 		}
 	}
 	return c, nil
@@ -126,7 +127,8 @@ func (row *Row) classify(c Change, base64OK bool) error {
 	hasCard, hasKey := row.Card != "", row.SPKI != nil
 	switch enrol := c.Event == "" || c.Event == "enrol"; {
 	case !enrol && (hasCard || hasKey || !row.SIMChangedAt.IsZero()), enrol && c.NewPhone+c.To != "":
-		return reason.New(reason.BadPersonData, "only an enrolment has a key or sim_changed_at, and it has no new_phone and no to")
+		return reason.New(reason.BadPersonData,
+			"only an enrolment has a key or sim_changed_at, and it has no new_phone and no to")
 	case row.ID != "" && row.Phone != "":
 		return reason.New(reason.BadPersonData, "a line has either a phone number or an id")
 	case !enrol && row.Groups != nil, enrol && len(c.AddGroups)+len(c.RemoveGroups) > 0:
@@ -138,7 +140,8 @@ func (row *Row) classify(c Change, base64OK bool) error {
 		}
 		return nil
 	case !base64OK || len(row.SPKI)+len(row.Proof) > 1024 || hasCard && hasKey || row.keyless() == (hasCard || hasKey):
-		return reason.New(reason.BadPersonData, "a line needs either a card, or a public key and a proof in base64, or no_card set to true")
+		return reason.New(reason.BadPersonData,
+			"a line needs either a card, or a public key and a proof in base64, or no_card set to true")
 	}
 	row.Date = c.Date
 	return row.CheckAttributes()
@@ -151,7 +154,8 @@ func ParseDate(text string) (time.Time, error) {
 			return t.UTC(), nil
 		}
 	}
-	return time.Time{}, reason.New(reason.BadPersonData, "a date has the form 2026-03-01 or 2026-03-01T09:30:00+08:00, and is after 1970")
+	return time.Time{}, reason.New(reason.BadPersonData,
+		"a date has the form 2026-03-01 or 2026-03-01T09:30:00+08:00, and is after 1970")
 }
 
 // ClaimValue returns the value of a claim's text. That is JSON if the text is true, false, null or a JSON object, such
@@ -160,7 +164,8 @@ func ClaimValue(text string) (value any) {
 	if text == "TRUE" || text == "FALSE" {
 		return text == "TRUE"
 	}
-	if (text == "true" || text == "false" || text == "null" || strings.HasPrefix(text, "{")) && json.Unmarshal([]byte(text), &value) == nil {
+	if (text == "true" || text == "false" || text == "null" || strings.HasPrefix(text, "{")) &&
+		json.Unmarshal([]byte(text), &value) == nil {
 		return value
 	}
 	return text

@@ -22,7 +22,8 @@ func TestCSVFromSpreadsheet(t *testing.T) {
 		switch row, err := reader.Read(); {
 		case err != nil:
 			t.Errorf("%q: %v", lines, err)
-		case refusal == "" && (row.Err != nil || !row.NoCard || row.Claims["age_over_18"] != false || row.Claims["name"] != "True"):
+		case refusal == "" &&
+			(row.Err != nil || !row.NoCard || row.Claims["age_over_18"] != false || row.Claims["name"] != "True"):
 			t.Errorf("%q gave %+v", lines, row)
 		case refusal != "" && (row.Err == nil || !strings.Contains(row.Err.Error(), refusal)):
 			t.Errorf("%q gave the error %v, want %q", lines, row.Err, refusal)

@@ -56,14 +56,16 @@ func (ds *departures) settle(ctx context.Context) error {
 func (ds *departures) settleOne(
 	ctx context.Context, tx *store.Tx, d departure, gone bool, notice func(*store.Tx),
 ) ([]withdrawal, error) {
-	first, err := store.Changed(tx.ExecContext(ctx, `DELETE FROM person_departures WHERE did = $1 AND version = $2`, d.did, d.version))
+	first, err := store.Changed(tx.ExecContext(ctx, `DELETE FROM person_departures WHERE did = $1 AND version = $2`,
+		d.did, d.version))
 	if err != nil || !first || !gone {
 		return nil, err
 	}
 	notice(tx)
 	ds.suspender.signOut(tx, d.did, "")
 	// If the number is in this operator's ranges, package numbers needs to know with whom it has left.
-	_, err = tx.ExecContext(ctx, `INSERT INTO ported_numbers (phone, did) SELECT phone, did FROM persons WHERE did = $1 AND phone IS NOT NULL
+	_, err = tx.ExecContext(ctx, `INSERT INTO ported_numbers (phone, did) SELECT phone, did FROM persons
+		WHERE did = $1 AND phone IS NOT NULL
 		ON CONFLICT (phone) DO UPDATE SET did = excluded.did, holder = '', recipient = '', expires = 0, signature = NULL
 		WHERE ported_numbers.did <> excluded.did`, d.did)
 	if err != nil {

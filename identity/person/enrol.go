@@ -119,7 +119,9 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 
 // stage stores the valid requests and fills in their results. It returns the calls that publish them, and the index of
 // each call's request.
-func (s *Service) stage(ctx context.Context, requests []Enrolment, results []Enrolled) (calls []registry.Call, callers []int, err error) {
+func (s *Service) stage(
+	ctx context.Context, requests []Enrolment, results []Enrolled,
+) (calls []registry.Call, callers []int, err error) {
 	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		seen := map[string]bool{}
 		for i, r := range requests {
@@ -176,7 +178,14 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 			return nil, err
 		}
 	}
-	record := Record{Version: 1, Phone: r.Phone, Claims: r.Claims, KeyChangedAt: s.cfg.now(), SIMChangedAt: r.SIMChangedAt.UTC(), Keys: []Key{}}
+	record := Record{
+		Version:      1,
+		Phone:        r.Phone,
+		Claims:       r.Claims,
+		KeyChangedAt: s.cfg.now(),
+		SIMChangedAt: r.SIMChangedAt.UTC(),
+		Keys:         []Key{},
+	}
 	if !r.keyless() {
 		record.Keys = []Key{{Key: r.Key(), AddedAt: s.cfg.now()}}
 		err = indexKey(ctx, tx, result.DID, r.Key().ID(), nil)
@@ -207,7 +216,8 @@ func (s *Service) compare(ctx context.Context, did string, r Enrolment) error {
 	want, _ := json.Marshal(r.Claims)
 	sameCard := p.Key(r.Key().ID()) != nil || r.keyless() && !p.HasCard()
 	if !sameCard || len(p.Claims)+len(r.Claims) > 0 && !bytes.Equal(have, want) {
-		return reason.New(reason.PhoneTaken, "send an update for the same person, or report the number as recycled for another")
+		return reason.New(reason.PhoneTaken,
+			"send an update for the same person, or report the number as recycled for another")
 	}
 	if len(r.Groups) == 0 {
 		return nil
@@ -236,13 +246,15 @@ func indexKey(ctx context.Context, tx *store.Tx, did, keyID string, passkey *Pas
 	if passkey != nil {
 		credentialID, credential = passkey.CredentialID, passkey.Credential
 	}
-	inserted, err := store.Changed(tx.ExecContext(ctx, `INSERT INTO person_keys (id, did, credential_id, credential) VALUES ($1, $2, $3, $4)
+	inserted, err := store.Changed(tx.ExecContext(ctx, `INSERT INTO person_keys (id, did, credential_id, credential)
+		VALUES ($1, $2, $3, $4)
 		ON CONFLICT DO NOTHING`, keyID, did, credentialID, credential))
 	if inserted || err != nil {
 		return err
 	}
 	// An earlier attempt may have reserved the key for the same person.
-	err = tx.QueryRowContext(ctx, `SELECT id FROM person_keys WHERE id = $1 AND did = $2 AND contract IS NULL`, keyID, did).Scan(&keyID)
+	err = tx.QueryRowContext(ctx, `SELECT id FROM person_keys WHERE id = $1 AND did = $2 AND contract IS NULL`,
+		keyID, did).Scan(&keyID)
 	if errors.Is(err, sql.ErrNoRows) {
 		return reason.New(reason.PersonKeyTaken, "")
 	}

@@ -95,7 +95,8 @@ func (s *Service) CancelErasure(ctx context.Context, did string) error {
 		return err
 	}
 	if p.Phone == "" && p.ID == "" {
-		return reason.New(reason.PhoneTaken, "the person's number has been recycled; first give them a number with an update")
+		return reason.New(reason.PhoneTaken,
+			"the person's number has been recycled; first give them a number with an update")
 	}
 	var wasSuspended int64
 	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
@@ -114,7 +115,8 @@ func (s *Service) CancelErasure(ctx context.Context, did string) error {
 	return s.Resume(ctx, did)
 }
 
-// PostponeErasures starts the delay of all scheduled erasures again. A restored database has those that were cancelled since.
+// PostponeErasures starts the delay of all scheduled erasures again. A restored database has those that were cancelled
+// since.
 func PostponeErasures(tx *store.Tx, now time.Time) {
 	tx.Change(`UPDATE persons SET erase_at = $1 WHERE erase_at > 0`, now.Add(ErasureDelay).UnixMilli())
 }
@@ -130,14 +132,19 @@ func (s *Service) eraseDue(ctx context.Context) error {
 	err = s.withdrawals.queue(ctx, func(tx *store.Tx) (list []withdrawal, _ error) {
 		for _, did := range slices.Sorted(slices.Values(due)) {
 			// This locks the row against a cancellation and against other instances.
-			if !tx.Change(`UPDATE persons SET suspended = 1 WHERE did = $1 AND erase_at > 0 AND erase_at <= $2`, did, now.UnixMilli()) {
+			if !tx.Change(`UPDATE persons SET suspended = 1 WHERE did = $1 AND erase_at > 0 AND erase_at <= $2`,
+				did, now.UnixMilli()) {
 				continue
 			}
 			more, err := erase(ctx, tx, did)
 			if err != nil {
 				return nil, err
 			}
-			s.cfg.Trail.Record(tx, audittrail.Event{Action: "person.erased", Target: "person:" + did, Result: audittrail.OK})
+			s.cfg.Trail.Record(tx, audittrail.Event{
+				Action: "person.erased",
+				Target: "person:" + did,
+				Result: audittrail.OK,
+			})
 			list = append(list, more...)
 		}
 		tx.Change(`DELETE FROM released_numbers WHERE released_at < $1`, now.Add(-releaseMemory).UnixMilli())

@@ -44,7 +44,9 @@ func (ke *keyEditor) add(ctx context.Context, p *Person, n NewKey) (_ *Person, e
 			key.CoolingOffUntil = ke.cfg.now().Add(ke.cfg.CoolingOff).Unix()
 		}
 	}
-	err = store.Transact(ctx, ke.cfg.DB, func(tx *store.Tx) error { return indexKey(ctx, tx, p.DID, key.ID(), n.Passkey) })
+	err = store.Transact(ctx, ke.cfg.DB, func(tx *store.Tx) error {
+		return indexKey(ctx, tx, p.DID, key.ID(), n.Passkey)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +101,8 @@ func (ke *keyEditor) remove(ctx context.Context, p *Person, keyID string) (_ *Pe
 	return p, err
 }
 
-// edit publishes a record in which change has changed a key's name or removal. Apps do not see that as a change of keys.
+// edit publishes a record in which change has changed a key's name or removal. Apps do not see that as a change of
+// keys.
 func (ke *keyEditor) edit(ctx context.Context, p *Person, keyID, action string, change func(*Key)) error {
 	next := p.Record
 	next.Keys = slices.Clone(p.Keys)
@@ -154,7 +157,8 @@ func (ke *keyEditor) publish(ctx context.Context, p *Person, next Record, action
 	if err := cmp.Or(err, ke.cfg.Trail.Write(ctx, change)); err != nil {
 		return nil, err
 	}
-	_, err = ke.cfg.DB.ExecContext(ctx, `DELETE FROM person_records WHERE did = $1 AND version <= $2 AND commitment <> $3`,
+	_, err = ke.cfg.DB.ExecContext(ctx,
+		`DELETE FROM person_records WHERE did = $1 AND version <= $2 AND commitment <> $3`,
 		p.DID, int64(next.Version), commitment)
 	if err != nil {
 		return nil, fmt.Errorf("deleting the old record: %w", err)

@@ -35,12 +35,14 @@ type NewKey struct {
 func (n *NewKey) key(phone string) (login.Key, error) {
 	switch p := n.Passkey; {
 	case (n.Card == nil) == (p == nil) || len(n.Name) > 100:
-		return login.Key{}, reason.New(reason.BadPersonData, "a new key is a card key or a passkey, with a name of at most 100 bytes")
+		return login.Key{}, reason.New(reason.BadPersonData,
+			"a new key is a card key or a passkey, with a name of at most 100 bytes")
 	case p == nil && phone == "": // Requests reach a card through its number.
 		return login.Key{}, reason.New(reason.BadPersonData, "a person without a number can have only passkeys")
 	case p == nil:
 		return n.Card.Key(), n.Card.verify(phone)
-	case p.Key.Kind != login.Passkey || len(p.CredentialID) == 0 || len(p.CredentialID) > 1023 || len(p.Credential) > 16<<10:
+	case p.Key.Kind != login.Passkey || len(p.CredentialID) == 0 || len(p.CredentialID) > 1023 ||
+		len(p.Credential) > 16<<10:
 		return login.Key{}, reason.New(reason.BadPersonData, "the passkey's kind, credential id or size is wrong")
 	default:
 		return p.Key, p.Key.Check()
@@ -81,7 +83,12 @@ func without(keys []Key, keyID string) []Key {
 // person's new record, before the ledger sees it, so that no interruption can leave a change unrecorded.
 // The event has that record's version but no key id, because it outlives the person's erasure.
 func keyChange(did, action string, version uint64) audittrail.Event {
-	return audittrail.Event{Action: action, Target: "person:" + did, Result: audittrail.Started, Detail: fmt.Sprint("version=", version)}
+	return audittrail.Event{
+		Action: action,
+		Target: "person:" + did,
+		Result: audittrail.Started,
+		Detail: fmt.Sprint("version=", version),
+	}
 }
 
 // Passkeys returns a person's passkeys.
@@ -90,8 +97,10 @@ func (s *Service) Passkeys(ctx context.Context, p *Person) ([]Passkey, error) {
 		id string
 		Passkey
 	}
-	rows, err := store.Collect(ctx, s.cfg.DB, func(r *row) []any { return []any{&r.id, &r.CredentialID, &r.Credential} },
-		`SELECT id, credential_id, credential FROM person_keys WHERE did = $1 AND credential_id IS NOT NULL ORDER BY id`, p.DID)
+	rows, err := store.Collect(ctx, s.cfg.DB,
+		func(r *row) []any { return []any{&r.id, &r.CredentialID, &r.Credential} },
+		`SELECT id, credential_id, credential FROM person_keys WHERE did = $1 AND credential_id IS NOT NULL
+			ORDER BY id`, p.DID)
 	var passkeys []Passkey
 	for _, r := range rows {
 		if key := p.Key(r.id); key != nil {
@@ -106,7 +115,8 @@ func (s *Service) Passkeys(ctx context.Context, p *Person) ([]Passkey, error) {
 func (s *Service) ByCredential(ctx context.Context, credentialID []byte) (*Person, *Passkey, error) {
 	var keyID string
 	passkey := &Passkey{CredentialID: credentialID}
-	err := s.cfg.DB.QueryRowContext(ctx, `SELECT id, credential FROM person_keys WHERE credential_id = $1`, credentialID).
+	err := s.cfg.DB.QueryRowContext(ctx, `SELECT id, credential FROM person_keys WHERE credential_id = $1`,
+		credentialID).
 		Scan(&keyID, &passkey.Credential)
 	if err != nil {
 		return nil, nil, lookupError(err)
@@ -121,6 +131,7 @@ func (s *Service) ByCredential(ctx context.Context, credentialID []byte) (*Perso
 
 // UpdateCredential replaces the opaque record of a passkey, for example to store its signature counter.
 func (s *Service) UpdateCredential(ctx context.Context, credentialID, credential []byte) error {
-	_, err := s.cfg.DB.ExecContext(ctx, `UPDATE person_keys SET credential = $2 WHERE credential_id = $1`, credentialID, credential)
+	_, err := s.cfg.DB.ExecContext(ctx, `UPDATE person_keys SET credential = $2 WHERE credential_id = $1`,
+		credentialID, credential)
 	return store.Wrap("storing the passkey", err)
 }

@@ -56,7 +56,8 @@ func (s *Service) ByLink(ctx context.Context, token string) (*Person, error) {
 		return nil, err
 	}
 	hash := sha256.Sum256([]byte(token))
-	if err != nil || p.Link == nil || subtle.ConstantTimeCompare(p.Link.Hash, hash[:]) != 1 || !s.cfg.now().Before(p.Link.Expires) {
+	if err != nil || p.Link == nil || subtle.ConstantTimeCompare(p.Link.Hash, hash[:]) != 1 ||
+		!s.cfg.now().Before(p.Link.Expires) {
 		return nil, refusal
 	}
 	if p.Status != login.Active && !p.Link.Suspended {

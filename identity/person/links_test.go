@@ -13,7 +13,8 @@ import (
 func TestLinks(t *testing.T) {
 	t.Parallel()
 	w, ctx := newWorld(t), t.Context()
-	row := testkit.Must(testkit.Must(person.NewCSVReader(strings.NewReader("phone,no_card\n" + bobPhone + ",true\n"))).Read())
+	row := testkit.Must(testkit.Must(person.NewCSVReader(strings.NewReader("phone,no_card\n" + bobPhone + ",true\n"))).
+		Read())
 	expect(t, "reading", row.Err, ok)
 	bob := testkit.Must(w.Enrol(ctx, row.Enrolment))[0]
 	expect(t, "enrolling", bob.Err, ok)

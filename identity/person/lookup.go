@@ -63,7 +63,8 @@ func (r *recordReader) read(ctx context.Context, did string) (*Person, error) {
 	var suspended int64
 	var encoded []byte
 	err = r.reads.QueryRowContext(ctx, `SELECT p.suspended, r.body FROM persons p
-		LEFT JOIN person_records r ON r.did = p.did AND r.commitment = $2 WHERE p.did = $1`, did, entry.Commitment).Scan(&suspended, &encoded)
+		LEFT JOIN person_records r ON r.did = p.did AND r.commitment = $2 WHERE p.did = $1`,
+		did, entry.Commitment).Scan(&suspended, &encoded)
 	if err != nil {
 		return nil, lookupError(err)
 	}

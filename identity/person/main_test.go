@@ -34,7 +34,11 @@ func newCard() crypto.Signer {
 func keyOf(card crypto.Signer) login.Key { return testkit.Must(login.CardKey(card)) }
 
 func enrolment(phone string, card crypto.Signer) person.Enrolment {
-	return person.Enrolment{Phone: phone, Claims: map[string]any{"name": "Name of " + phone}, Possession: testkit.Must(person.ProvePossession(card, phone))}
+	return person.Enrolment{
+		Phone:      phone,
+		Claims:     map[string]any{"name": "Name of " + phone},
+		Possession: testkit.Must(person.ProvePossession(card, phone)),
+	}
 }
 
 // A world is an operator's service with Alice enrolled.
@@ -51,7 +55,9 @@ type world struct {
 func newWorld(t *testing.T) *world { return newWorldOn(t, storetest.SQLite(t)) }
 
 func newWorldOn(t *testing.T, db *sql.DB) *world {
-	w := &world{t: t, db: db, ledger: registrytest.New(t), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), card: newCard()}
+	w := &world{
+		t: t, db: db, ledger: registrytest.New(t), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), card: newCard(),
+	}
 	w.Service = testkit.Must(person.New(person.Config{DB: db, Ledger: w.ledger.Operator("op-one"), Consortium: "test",
 		Now: func() time.Time { return w.now }}))
 	w.alice = w.enrol(alicePhone, w.card)
@@ -66,8 +72,10 @@ func (w *world) enrol(phone string, card crypto.Signer) string {
 }
 
 func (w *world) approve(card crypto.Signer, consent []byte) login.SignedApproval {
-	a := login.Approval{Issuer: "https://op-one.example", ClientID: "shop", RequestID: "1", Nonce: "n", Scopes: []string{"openid"},
-		Expires: w.now.Add(time.Minute).Unix(), Consent: consent}
+	a := login.Approval{
+		Issuer: "https://op-one.example", ClientID: "shop", RequestID: "1", Nonce: "n", Scopes: []string{"openid"},
+		Expires: w.now.Add(time.Minute).Unix(), Consent: consent,
+	}
 	return login.SignedApproval{Approval: a, Key: keyOf(card), Signature: testkit.Must(login.Sign(card, a.Message()))}
 }
 
@@ -80,7 +88,8 @@ func (w *world) login(card crypto.Signer) (*person.Authentication, error) {
 func (w *world) addKey(card, endorser crypto.Signer) error {
 	key := person.NewKey{Card: new(testkit.Must(person.ProvePossession(card, alicePhone)))}
 	if endorser != nil {
-		key.Endorsement = testkit.Must(login.Endorse(endorser, w.alice, testkit.Must(w.Get(w.t.Context(), w.alice)).Version, keyOf(card)))
+		key.Endorsement = testkit.Must(login.Endorse(endorser, w.alice,
+			testkit.Must(w.Get(w.t.Context(), w.alice)).Version, keyOf(card)))
 	}
 	return errOf(w.AddKey(w.t.Context(), w.alice, key))
 }
@@ -88,14 +97,18 @@ func (w *world) addKey(card, endorser crypto.Signer) error {
 // consent records a consent of Alice that lasts an hour.
 func (w *world) consent() login.Consent {
 	w.t.Helper()
-	c := login.Consent{ID: login.NewID(), Salt: login.NewSalt(), ClientID: "shop", Scopes: []string{"openid"}, Expires: w.now.Add(time.Hour).Unix()}
+	c := login.Consent{
+		ID: login.NewID(), Salt: login.NewSalt(), ClientID: "shop", Scopes: []string{"openid"},
+		Expires: w.now.Add(time.Hour).Unix(),
+	}
 	a := testkit.Must(w.Authenticate(w.t.Context(), w.alice, w.approve(w.card, c.Commitment())))
 	expect(w.t, "giving consent", w.GiveConsent(w.t.Context(), a, c), reason.Accepted)
 	return c
 }
 
 func (w *world) pseudonym(contract string, key crypto.Signer) error {
-	return errOf(w.AddPseudonym(w.t.Context(), w.alice, contract, testkit.Must(person.ProvePossession(key, alicePhone))))
+	return errOf(w.AddPseudonym(w.t.Context(), w.alice, contract,
+		testkit.Must(person.ProvePossession(key, alicePhone))))
 }
 
 func (w *world) hasRole(contract string, key crypto.Signer) bool {

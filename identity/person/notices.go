@@ -40,7 +40,11 @@ func (n *notifier) noticesOf(ctx context.Context, p *Person, next *Record) (noti
 		return nil, err
 	}
 	list := notices{}
-	for kind, keys := range map[string][]Key{callout.KeyAdded: next.Keys, callout.KeyRemoved: stored.Keys, callout.KeyRemovalScheduled: next.Keys} {
+	for kind, keys := range map[string][]Key{
+		callout.KeyAdded:            next.Keys,
+		callout.KeyRemoved:          stored.Keys,
+		callout.KeyRemovalScheduled: next.Keys,
+	} {
 		for _, k := range keys {
 			if stored.shows(kind, k.ID()) || !next.shows(kind, k.ID()) {
 				continue
@@ -63,11 +67,13 @@ func (n *notifier) noticesOf(ctx context.Context, p *Person, next *Record) (noti
 // departureNotice prepares the notice that a person has been ported away.
 func (n *notifier) departureNotice(ctx context.Context, did string) (queue func(*store.Tx), err error) {
 	data := callout.Data{DID: did, Expires: n.cfg.now().Add(noticeLifetime)}
-	found, err := store.Found(n.reads.QueryRowContext(ctx, `SELECT phone FROM persons WHERE did = $1 AND phone IS NOT NULL`, did), &data.Phone)
+	found, err := store.Found(n.reads.QueryRowContext(ctx,
+		`SELECT phone FROM persons WHERE did = $1 AND phone IS NOT NULL`, did), &data.Phone)
 	if !found || n.cfg.Webhook == nil {
 		return func(*store.Tx) {}, err
 	}
-	_, queue, err = n.cfg.Webhook.Prepare(ctx, callout.Notices, did, callout.Event{Type: callout.PersonPorted, Data: data})
+	_, queue, err = n.cfg.Webhook.Prepare(ctx, callout.Notices, did,
+		callout.Event{Type: callout.PersonPorted, Data: data})
 	return queue, err
 }
 
@@ -75,7 +81,8 @@ func (n *notifier) departureNotice(ctx context.Context, did string) (queue func(
 func (n *notifier) settle(ctx context.Context, list notices, outcome error) {
 	for id := range list {
 		if outcome == nil || is(outcome, reason.PersonChanged) {
-			_ = n.cfg.Webhook.Settle(context.WithoutCancel(ctx), id, outcome == nil) // ConfirmNotice makes up for a failure.
+			// ConfirmNotice makes up for a failure.
+			_ = n.cfg.Webhook.Settle(context.WithoutCancel(ctx), id, outcome == nil)
 		}
 	}
 }

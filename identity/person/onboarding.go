@@ -24,7 +24,8 @@ func (s *Service) Onboarding(ctx context.Context, phone string, sent time.Time) 
 	if is(err, reason.UnknownPerson) || err == nil && (p.Status != login.Active || p.everHadKey()) {
 		return nil, reason.New(reason.BadOnboardingLink, "")
 	}
-	if released, failure := releasedAt(ctx, s.reads, phone); err != nil || failure != nil || released < sent.UnixMilli() {
+	released, failure := releasedAt(ctx, s.reads, phone)
+	if err != nil || failure != nil || released < sent.UnixMilli() {
 		return p, cmp.Or(err, failure)
 	}
 	return nil, reason.New(reason.BadOnboardingLink, "") // It went to the number's former owner.

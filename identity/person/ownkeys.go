@@ -2,8 +2,8 @@ package person
 
 // This file has the changes that a person makes to their own keys.
 //
-// A site can relay a matching code or a SIM's prompt, and so act with a person's card. It cannot do that with a passkey.
-// A card therefore removes a passkey only after the cooling-off period, in which the person can object.
+// A site can relay a matching code or a SIM's prompt, and so act with a person's card. It cannot do that with a
+// passkey. A card therefore removes a passkey only after the cooling-off period, in which the person can object.
 
 import (
 	"cmp"
@@ -48,7 +48,9 @@ func (s *Service) RemoveOwnKey(ctx context.Context, did string, by *Key, keyID s
 		return err
 	}
 	removal := Removal{At: s.cfg.now().Add(s.cfg.CoolingOff), By: by.ID()}
-	_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO person_key_removals (did, due) VALUES ($1, $2) ON CONFLICT DO NOTHING`, did, removal.At.UnixMilli())
+	_, err = s.cfg.DB.ExecContext(ctx,
+		`INSERT INTO person_key_removals (did, due) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
+		did, removal.At.UnixMilli())
 	if err != nil {
 		return fmt.Errorf("scheduling the removal of a key: %w", err)
 	}
@@ -71,14 +73,16 @@ func (s *Service) RenameKey(ctx context.Context, p *Person, keyID, name string) 
 // RemoveDueKeys completes the removals whose time has come. Those of a suspended person wait. Run calls it regularly.
 func (s *Service) RemoveDueKeys(ctx context.Context) error {
 	now := s.cfg.now()
-	dids, failed := store.Collect(ctx, s.cfg.DB, store.Single[string], `SELECT DISTINCT did FROM person_key_removals JOIN persons USING (did)
+	dids, failed := store.Collect(ctx, s.cfg.DB, store.Single[string],
+		`SELECT DISTINCT did FROM person_key_removals JOIN persons USING (did)
 		WHERE due <= $1 AND suspended = 0`, now.UnixMilli())
 	for _, did := range dids {
 		p, err := s.Get(ctx, did)
 		for err == nil {
 			i := slices.IndexFunc(p.Keys, func(k Key) bool { return k.Removal.By != "" && !now.Before(k.Removal.At) })
 			if i < 0 {
-				_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_key_removals WHERE did = $1 AND due <= $2`, did, now.UnixMilli())
+				_, err = s.cfg.DB.ExecContext(ctx, `DELETE FROM person_key_removals WHERE did = $1 AND due <= $2`,
+					did, now.UnixMilli())
 				break
 			}
 			p, err = s.keys.removeAndSignOut(audittrail.WithActor(ctx, "person:"+did), p, p.Keys[i].ID())

@@ -55,7 +55,8 @@ func (r *Porting) Message() []byte {
 	} else if r.NewPasskey != nil {
 		newKey = append(newKey, r.NewPasskey.SPKI...)
 	}
-	return append([]byte("quorate/person/porting/1\n"), ledger.Encode([]any{r.DID, r.Version, r.Phone, r.To, r.Expires, newKey})...)
+	return append([]byte("quorate/person/porting/1\n"),
+		ledger.Encode([]any{r.DID, r.Version, r.Phone, r.To, r.Expires, newKey})...)
 }
 
 // Sign sets Key, Signature and Endorsement with one of the person's current cards.
@@ -78,7 +79,8 @@ func (s *Service) checkPorting(p *Person, r *Porting) (Key, error) {
 	}
 	kind, message, signature := login.Card, r.Message(), r.Signature
 	if r.NewPasskey != nil {
-		kind, message, signature = login.Passkey, login.EndorsementMessage(r.DID, r.Version, *r.NewPasskey), r.Endorsement
+		kind, message, signature = login.Passkey, login.EndorsementMessage(r.DID, r.Version, *r.NewPasskey),
+			r.Endorsement
 	}
 	by, err := p.match(r.Key)
 	switch {
@@ -91,9 +93,11 @@ func (s *Service) checkPorting(p *Person, r *Porting) (Key, error) {
 	case by.CoolingOff(s.cfg.now()):
 		return Key{}, reason.New(reason.KeyCoolingOff, "the key can sign a porting request from %s",
 			time.Unix(by.CoolingOffUntil, 0).UTC().Format(time.RFC3339))
-	case kind == login.Card && slices.ContainsFunc(p.Keys, func(k Key) bool { return k.Kind == login.Passkey && !k.CoolingOff(s.cfg.now()) }):
+	case kind == login.Card &&
+		slices.ContainsFunc(p.Keys, func(k Key) bool { return k.Kind == login.Passkey && !k.CoolingOff(s.cfg.now()) }):
 		// Porting ends all other keys, and a card cannot remove such a passkey at once.
-		return Key{}, reason.New(reason.PortingNotSigned, "the person has a passkey, so they must port with a porting link or remove it first")
+		return Key{}, reason.New(reason.PortingNotSigned,
+			"the person has a passkey, so they must port with a porting link or remove it first")
 	case r.NewCard == nil && r.NewPasskey == nil:
 		return *by, nil
 	}
@@ -103,7 +107,11 @@ func (s *Service) checkPorting(p *Person, r *Porting) (Key, error) {
 	} else if key.Key, err = (&NewKey{Card: r.NewCard}).key(p.Phone); err != nil {
 		return Key{}, err
 	}
-	key.Endorsements, err = s.keys.endorse(p, key.Key, login.Endorsement{By: r.Key, Version: r.Version, Signature: r.Endorsement})
+	key.Endorsements, err = s.keys.endorse(p, key.Key, login.Endorsement{
+		By:        r.Key,
+		Version:   r.Version,
+		Signature: r.Endorsement,
+	})
 	return key, err
 }
 
@@ -125,7 +133,8 @@ func (s *Service) PortOut(ctx context.Context, r *Porting) (record []byte, err e
 		return nil, fmt.Errorf("storing the departure: %w", err)
 	}
 	call := personCall("port_out", idOf(p.DID))
-	call.Work, call.Arguments["version"], call.Arguments["to"], call.Arguments["expires"] = portingWork, p.Version, r.To, r.Expires
+	call.Work, call.Arguments["version"], call.Arguments["to"], call.Arguments["expires"] = portingWork, p.Version,
+		r.To, r.Expires
 	if err := registry.One(s.cfg.Ledger.Call(ctx, call)); err != nil {
 		return nil, portingError(err)
 	}
@@ -148,10 +157,12 @@ type Fetch func(operator string) ([]byte, error)
 // operator is among the trusted ones. They have one key afterwards, and no groups, pseudonyms or consents.
 func (s *Service) PortIn(ctx context.Context, r *Porting, trusted []string, fetch Fetch) (*Person, error) {
 	if r.To != s.cfg.Ledger.Operator() {
-		return nil, reason.New(reason.PortingElsewhere, "it is for %.64q, and this is %s", r.To, s.cfg.Ledger.Operator())
+		return nil, reason.New(reason.PortingElsewhere, "it is for %.64q, and this is %s",
+			r.To, s.cfg.Ledger.Operator())
 	}
 	if r.NewPasskey != nil && r.Registered == nil {
-		return nil, reason.New(reason.BadPersonData, "this operator has not registered the new passkey; send the person a porting link")
+		return nil, reason.New(reason.BadPersonData,
+			"this operator has not registered the new passkey; send the person a porting link")
 	}
 	if err := s.cfg.Ledger.Refresh(ctx); err != nil {
 		return nil, err
@@ -221,7 +232,8 @@ func (s *Service) takeOver(ctx context.Context, r *Porting, entry *login.PersonE
 // stageArrival stores the first record of a ported person, and returns its commitment.
 func (s *Service) stageArrival(ctx context.Context, did string, r Record) (commitment []byte, err error) {
 	err = store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
-		_, err := tx.ExecContext(ctx, `INSERT INTO persons (did, phone) VALUES ($1, $2) ON CONFLICT (did) DO NOTHING`, did, r.Phone)
+		_, err := tx.ExecContext(ctx, `INSERT INTO persons (did, phone) VALUES ($1, $2) ON CONFLICT (did) DO NOTHING`,
+			did, r.Phone)
 		if err != nil {
 			return err
 		}
@@ -241,7 +253,9 @@ func (s *Service) unstageArrival(ctx context.Context, did string, commitment []b
 	return store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
 		_, err := tx.ExecContext(ctx, `DELETE FROM person_records WHERE did = $1 AND commitment = $2`, did, commitment)
 		if err == nil {
-			_, err = tx.ExecContext(ctx, `DELETE FROM persons WHERE did = $1 AND did NOT IN (SELECT did FROM person_records WHERE did = $1)`, did)
+			_, err = tx.ExecContext(ctx,
+				`DELETE FROM persons WHERE did = $1 AND did NOT IN (SELECT did FROM person_records WHERE did = $1)`,
+				did)
 		}
 		return err
 	})

@@ -83,7 +83,8 @@ func (s *Service) AddPseudonym(ctx context.Context, did, contract string, key Po
 
 // reservePseudonym stores a pseudonym and reports whether it is new.
 func (s *Service) reservePseudonym(ctx context.Context, did string, p Pseudonym) (bool, error) {
-	inserted, err := store.Changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO person_keys (id, did, contract) VALUES ($1, $2, $3)
+	inserted, err := store.Changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO person_keys (id, did, contract)
+		VALUES ($1, $2, $3)
 		ON CONFLICT DO NOTHING`, p.Key, did, p.Contract))
 	if inserted || err != nil {
 		return inserted, err
@@ -126,7 +127,8 @@ func (s *Service) appoint(ctx context.Context, did string, list ...Pseudonym) ([
 func (s *Service) RemovePseudonym(ctx context.Context, did, contract string) error {
 	return s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
 		p := Pseudonym{Contract: contract}
-		err := tx.QueryRowContext(ctx, `DELETE FROM person_keys WHERE did = $1 AND contract = $2 RETURNING id`, did, contract).Scan(&p.Key)
+		err := tx.QueryRowContext(ctx, `DELETE FROM person_keys WHERE did = $1 AND contract = $2 RETURNING id`,
+			did, contract).Scan(&p.Key)
 		if errors.Is(err, sql.ErrNoRows) {
 			err = reason.New(reason.UnknownPersonKey, "the person has no pseudonym in this contract")
 		}

@@ -49,7 +49,8 @@ type Key struct {
 	Name    string    `json:"name,omitempty"` // for display
 	AddedAt time.Time `json:"added_at"`
 	Removal Removal   `json:"removal,omitzero"`
-	// CoolingOffUntil is set, in Unix seconds, if the key was added without an endorsement, or by a card beside a passkey.
+	// CoolingOffUntil is set, in Unix seconds, if the key was added without an endorsement, or by a card beside a
+	// passkey.
 	CoolingOffUntil int64               `json:"cooling_off_until,omitempty"`
 	Endorsements    []login.Endorsement `json:"endorsements,omitempty"` // as in login.Proof
 }
@@ -162,7 +163,8 @@ func checkClaims(claims map[string]any) error {
 			return reason.New(reason.BadGroup, "groups are not a claim of the record; add the person to each group")
 		}
 		if !claimPattern.MatchString(name) || value == nil {
-			return reason.New(reason.BadPersonData, "a claim needs a value, and a name of lower-case letters, digits and underscores")
+			return reason.New(reason.BadPersonData,
+				"a claim needs a value, and a name of lower-case letters, digits and underscores")
 		}
 	}
 	if encoded, err := json.Marshal(claims); err != nil || len(encoded) > maxClaims {

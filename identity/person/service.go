@@ -138,7 +138,8 @@ func (s *Service) ByPhone(ctx context.Context, phone string) (*Person, error) {
 // ByKey is like Get, but finds the person by the id of one of their login keys.
 func (s *Service) ByKey(ctx context.Context, keyID string) (*Person, error) {
 	var did string
-	err := s.reads.QueryRowContext(ctx, `SELECT did FROM person_keys WHERE id = $1 AND contract IS NULL`, keyID).Scan(&did)
+	err := s.reads.QueryRowContext(ctx, `SELECT did FROM person_keys WHERE id = $1 AND contract IS NULL`,
+		keyID).Scan(&did)
 	if err != nil {
 		return nil, lookupError(err)
 	}

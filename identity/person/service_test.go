@@ -32,17 +32,24 @@ func TestEnrol(t *testing.T) {
 	renamed := enrolment(alicePhone, w.card)
 	renamed.Claims = nil
 	before := w.ledger.Requests()
-	results := testkit.Must(w.Enrol(t.Context(), enrolment(bobPhone, bob), enrolment(alicePhone, w.card), enrolment(bobPhone, newCard()),
-		enrolment("13800000005", newCard()), stolen, enrolment("+8613800000006", w.card), enrolment("+8613800000007", newCard())))
-	for i, want := range []reason.Code{ok, ok, reason.PhoneTaken, reason.BadPersonData, reason.BadPersonSignature, reason.PersonKeyTaken, ok} {
+	results := testkit.Must(w.Enrol(t.Context(), enrolment(bobPhone, bob), enrolment(alicePhone, w.card),
+		enrolment(bobPhone, newCard()),
+		enrolment("13800000005", newCard()), stolen, enrolment("+8613800000006", w.card),
+		enrolment("+8613800000007", newCard())))
+	for i, want := range []reason.Code{
+		ok, ok, reason.PhoneTaken, reason.BadPersonData, reason.BadPersonSignature, reason.PersonKeyTaken, ok,
+	} {
 		expect(t, fmt.Sprint("enrolment ", i), results[i].Err, want)
 	}
-	if results[0].Existing || !results[1].Existing || results[1].DID != w.alice || w.count("persons") != 3 || w.ledger.Requests() != before+1 {
+	if results[0].Existing || !results[1].Existing || results[1].DID != w.alice || w.count("persons") != 3 ||
+		w.ledger.Requests() != before+1 {
 		t.Errorf("got %+v and %d persons after %d requests", results, w.count("persons"), w.ledger.Requests()-before)
 	}
-	expect(t, "another key", testkit.Must(w.Enrol(t.Context(), enrolment(alicePhone, newCard())))[0].Err, reason.PhoneTaken)
+	expect(t, "another key", testkit.Must(w.Enrol(t.Context(), enrolment(alicePhone, newCard())))[0].Err,
+		reason.PhoneTaken)
 	expect(t, "other claims", testkit.Must(w.Enrol(t.Context(), renamed))[0].Err, reason.PhoneTaken)
-	if p := testkit.Must(w.ByPhone(t.Context(), bobPhone)); p.DID != results[0].DID || p.Claims["name"] != "Name of "+bobPhone {
+	p := testkit.Must(w.ByPhone(t.Context(), bobPhone))
+	if p.DID != results[0].DID || p.Claims["name"] != "Name of "+bobPhone {
 		t.Errorf("got %+v", p)
 	}
 }
@@ -66,7 +73,8 @@ func TestAuthenticate(t *testing.T) {
 	w, bob := newWorld(t), newCard()
 	w.enrol(bobPhone, bob)
 	before := w.ledger.Requests()
-	if a := testkit.Must(w.login(w.card)); a.CoolingOff || a.Person.Phone != alicePhone || w.ledger.Requests() != before {
+	a := testkit.Must(w.login(w.card))
+	if a.CoolingOff || a.Person.Phone != alicePhone || w.ledger.Requests() != before {
 		t.Errorf("got %+v after %d requests", a, w.ledger.Requests()-before)
 	}
 	expect(t, "another person's card", errOf(w.login(bob)), reason.UnknownPersonKey)
@@ -97,7 +105,8 @@ func TestChangesToTheDatabaseAlone(t *testing.T) {
 	}
 
 	encode := base64.StdEncoding.EncodeToString
-	testkit.Must(w.db.Exec(`UPDATE person_records SET body = replace(body, $1, $2)`, encode(keyOf(w.card).SPKI), encode(keyOf(mallory).SPKI)))
+	testkit.Must(w.db.Exec(`UPDATE person_records SET body = replace(body, $1, $2)`,
+		encode(keyOf(w.card).SPKI), encode(keyOf(mallory).SPKI)))
 	expect(t, "a swapped key", errOf(w.login(mallory)), reason.RecordMismatch)
 	expect(t, "the next change must not publish the swap", w.addKey(newCard(), nil), reason.RecordMismatch)
 	expect(t, "erasure needs no valid record", w.Erase(t.Context(), w.alice), ok)
@@ -114,7 +123,8 @@ func testKeys(t *testing.T, w *world) {
 	expect(t, "endorsed by a stranger", w.addKey(second, newCard()), reason.UnknownPersonKey)
 	proof := testkit.Must(person.ProvePossession(second, alicePhone))
 	forAnother := testkit.Must(login.Endorse(w.card, w.alice, 1, keyOf(recovered)))
-	expect(t, "another key's endorsement", errOf(w.AddKey(ctx, w.alice, person.NewKey{Card: &proof, Endorsement: forAnother})), reason.BadPersonSignature)
+	expect(t, "another key's endorsement",
+		errOf(w.AddKey(ctx, w.alice, person.NewKey{Card: &proof, Endorsement: forAnother})), reason.BadPersonSignature)
 	endorsed := person.NewKey{Card: &proof, Endorsement: testkit.Must(login.Endorse(w.card, w.alice, 1, keyOf(second)))}
 	testkit.Must(w.AddKey(ctx, w.alice, endorsed))
 	if a := testkit.Must(w.login(second)); a.CoolingOff || !a.Person.KeyChangedAt.Equal(w.now) {
@@ -139,11 +149,16 @@ func testKeys(t *testing.T, w *world) {
 	w.now = w.now.Add(person.DefaultCoolingOff)
 	expect(t, "endorsing later", w.addKey(second, recovered), ok)
 
-	passkey := person.Passkey{Key: login.Key{Kind: login.Passkey, SPKI: keyOf(newCard()).SPKI, RPID: "localhost"}, CredentialID: []byte{0, 1}, Credential: []byte("old")}
+	passkey := person.Passkey{
+		Key:          login.Key{Kind: login.Passkey, SPKI: keyOf(newCard()).SPKI, RPID: "localhost"},
+		CredentialID: []byte{0, 1},
+		Credential:   []byte("old"),
+	}
 	p := testkit.Must(w.AddKey(ctx, w.alice, person.NewKey{Passkey: &passkey}))
 	expect(t, "updating", w.UpdateCredential(ctx, passkey.CredentialID, []byte("new")), ok)
 	owner, found, err := w.ByCredential(ctx, passkey.CredentialID)
-	if err != nil || owner.DID != w.alice || string(found.Credential) != "new" || found.Key.RPID != "localhost" || len(testkit.Must(w.Passkeys(ctx, p))) != 1 {
+	if err != nil || owner.DID != w.alice || string(found.Credential) != "new" || found.Key.RPID != "localhost" ||
+		len(testkit.Must(w.Passkeys(ctx, p))) != 1 {
 		t.Errorf("got %+v, %v", found, err)
 	}
 	for range login.MaxKeys - len(p.Keys) {
@@ -165,12 +180,16 @@ func testConsents(t *testing.T, w *world) {
 	expect(t, "the receipt", testkit.Must(w.Consent(ctx, w.alice, first.ID)).Verify(), ok)
 	wider := first
 	wider.ID, wider.Claims = login.NewID(), []string{"name"}
-	expect(t, "a consent that was not signed", w.GiveConsent(ctx, testkit.Must(w.login(w.card)), wider), reason.ApprovalMismatch)
-	expect(t, "withdrawing another person's consent", w.WithdrawConsent(ctx, w.enrol(bobPhone, newCard()), first.ID), reason.ConsentNotCurrent)
+	expect(t, "a consent that was not signed", w.GiveConsent(ctx, testkit.Must(w.login(w.card)), wider),
+		reason.ApprovalMismatch)
+	expect(t, "withdrawing another person's consent", w.WithdrawConsent(ctx, w.enrol(bobPhone, newCard()), first.ID),
+		reason.ConsentNotCurrent)
 
 	expect(t, "withdrawing", w.WithdrawConsent(ctx, w.alice, first.ID), ok)
-	expect(t, "at another operator", consent.Check(w.ledger.Operator("op-two"), &first, w.now), reason.ConsentNotCurrent)
-	if list := testkit.Must(w.Consents(ctx, w.alice, "")); len(list) != 1 || list[0].Consent.ID != second.ID || len(testkit.Must(w.Consents(ctx, w.alice, "bank"))) != 0 {
+	expect(t, "at another operator", consent.Check(w.ledger.Operator("op-two"), &first, w.now),
+		reason.ConsentNotCurrent)
+	list := testkit.Must(w.Consents(ctx, w.alice, ""))
+	if len(list) != 1 || list[0].Consent.ID != second.ID || len(testkit.Must(w.Consents(ctx, w.alice, "bank"))) != 0 {
 		t.Errorf("got %+v", list)
 	}
 	w.now = w.now.Add(time.Hour)
@@ -192,7 +211,8 @@ func testSuspendAndErase(t *testing.T, w *world) {
 	expect(t, "a pseudonym as a login key", w.addKey(key, nil), reason.PersonKeyTaken)
 	check := func(status string) {
 		t.Helper()
-		if got := testkit.Must(w.Entry(w.alice)).Status; got != status || w.hasRole("consent", key) != (status == login.Active) {
+		got := testkit.Must(w.Entry(w.alice)).Status
+		if got != status || w.hasRole("consent", key) != (status == login.Active) {
 			t.Fatalf("Alice is %s, want %s; her pseudonym has its role: %v", got, status, w.hasRole("consent", key))
 		}
 	}
@@ -239,8 +259,10 @@ func TestWithdrawalsDuringAnOutage(t *testing.T) {
 		w.ledger.SetDown(false)
 		time.Sleep(time.Minute) // of the test's own clock
 		synctest.Wait()
-		expect(t, "the ledger's consent", consent.Check(w.ledger.Operator("op-two"), &given, w.now), reason.ConsentNotCurrent)
-		if status := testkit.Must(w.Entry(w.alice)).Status; status != login.Erased || w.hasRole("parking", key) || w.count("person_withdrawals") != 0 {
+		expect(t, "the ledger's consent", consent.Check(w.ledger.Operator("op-two"), &given, w.now),
+			reason.ConsentNotCurrent)
+		status := testkit.Must(w.Entry(w.alice)).Status
+		if status != login.Erased || w.hasRole("parking", key) || w.count("person_withdrawals") != 0 {
 			t.Errorf("Alice is %s, and %d withdrawals remain", status, w.count("person_withdrawals"))
 		}
 	})
@@ -260,8 +282,10 @@ func TestApps(t *testing.T) {
 	t.Parallel()
 	ledger := registrytest.New(t)
 	one, two := ledger.Operator("op-one"), ledger.Operator("op-two")
-	app := apps.App{ID: strings.Repeat("a", 64), Name: strings.Repeat("n", 100), Origin: "https://" + strings.Repeat("o", 192), Operator: "op-one",
-		Kind: apps.Browser, Sector: strings.Repeat("s.", 95) + "ss"}
+	app := apps.App{
+		ID: strings.Repeat("a", 64), Name: strings.Repeat("n", 100), Origin: "https://" + strings.Repeat("o", 192),
+		Operator: "op-one", Kind: apps.Browser, Sector: strings.Repeat("s.", 95) + "ss",
+	}
 	expect(t, "registering", apps.Register(t.Context(), one, app), ok)
 	if got := testkit.Must(apps.Lookup(two, app.ID)); *got != app {
 		t.Errorf("got %+v", got)
@@ -278,7 +302,9 @@ func FuzzCSV(f *testing.F) {
 		reader, err := person.NewCSVReader(strings.NewReader(text))
 		for err == nil {
 			var row person.Row
-			if row, err = reader.Read(); err == nil && row.Err == nil && row.Change == nil && !row.NoCard && (row.Phone == "" || row.Card == "" && row.SPKI == nil) {
+			row, err = reader.Read()
+			if err == nil && row.Err == nil && row.Change == nil && !row.NoCard &&
+				(row.Phone == "" || row.Card == "" && row.SPKI == nil) {
 				t.Errorf("accepted %+v", row)
 			}
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// Suspend stops a person's logins at once, revokes their credentials and withdraws the roles of their pseudonyms. With the
-// error reason.WithdrawalPending, the suspension is in effect at this operator and reaches the ledger later.
+// Suspend stops a person's logins at once, revokes their credentials and withdraws the roles of their pseudonyms. With
+// the error reason.WithdrawalPending, the suspension is in effect at this operator and reaches the ledger later.
 func (s *Service) Suspend(ctx context.Context, did string) error {
 	return s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
 		return s.suspender.signOutAndSuspend(ctx, tx, did)
@@ -73,7 +73,8 @@ func suspend(ctx context.Context, tx *store.Tx, did string, final bool) ([]withd
 }
 
 func setSuspended(ctx context.Context, tx *store.Tx, did string, suspended int64) error {
-	found, err := store.Changed(tx.ExecContext(ctx, `UPDATE persons SET suspended = $2 WHERE did = $1 AND (erase_at = 0 OR suspended <= $2)`,
+	found, err := store.Changed(tx.ExecContext(ctx,
+		`UPDATE persons SET suspended = $2 WHERE did = $1 AND (erase_at = 0 OR suspended <= $2)`,
 		did, suspended))
 	if err == nil && !found {
 		return reason.New(reason.UnknownPerson, "")
@@ -96,7 +97,9 @@ func (s *Service) Resume(ctx context.Context, did string) error {
 	if err := registry.One(s.cfg.Ledger.Call(ctx, personCall("resume", idOf(did)))); err != nil {
 		return fmt.Errorf("publishing the status: %w", err)
 	}
-	if err := store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error { return setSuspended(ctx, tx, did, 0) }); err != nil {
+	if err := store.Transact(ctx, s.cfg.DB, func(tx *store.Tx) error {
+		return setSuspended(ctx, tx, did, 0)
+	}); err != nil {
 		return fmt.Errorf("recording the resumption: %w", err)
 	}
 	own, err := s.Pseudonyms(ctx, did)
@@ -111,7 +114,8 @@ func (s *Service) Resume(ctx context.Context, did string) error {
 // withdraws their pseudonyms and consents. With the error reason.WithdrawalPending, the data is gone and the ledger
 // follows later.
 func (s *Service) Erase(ctx context.Context, did string) error {
-	if err := s.departures.settle(ctx); err != nil { // Erasing a ported person would destroy their sub at this operator's apps.
+	// Erasing a ported person would destroy their sub at this operator's apps.
+	if err := s.departures.settle(ctx); err != nil {
 		return err
 	}
 	err := s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return erase(ctx, tx, did) })
@@ -134,7 +138,8 @@ func remove(ctx context.Context, tx *store.Tx, did string) ([]withdrawal, error)
 	if err != nil {
 		return nil, err
 	}
-	consents, err := store.Collect(ctx, tx, func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
+	consents, err := store.Collect(ctx, tx,
+		func(w *withdrawal) []any { w.kind = withdrawConsent; return []any{&w.subject} },
 		`SELECT id FROM person_consents WHERE did = $1 AND withdrawn = 0`, did)
 	if err != nil {
 		return nil, err
@@ -143,7 +148,8 @@ func remove(ctx context.Context, tx *store.Tx, did string) ([]withdrawal, error)
 	return append(list, consents...), err
 }
 
-// scheduleErasure returns the withdrawals for the ledger. It records the action in the audit trail, unless that is empty.
+// scheduleErasure returns the withdrawals for the ledger. It records the action in the audit trail, unless that is
+// empty.
 func (s *suspender) scheduleErasure(ctx context.Context, tx *store.Tx, did, action string) ([]withdrawal, error) {
 	tx.Change(`UPDATE persons SET erase_at = $2, was_suspended = suspended WHERE did = $1 AND erase_at = 0`,
 		did, s.cfg.now().Add(ErasureDelay).UnixMilli())

@@ -56,7 +56,8 @@ func (q *withdrawalQueue) queue(ctx context.Context, change func(*store.Tx) ([]w
 			return err
 		}
 		for _, w := range list {
-			_, err := tx.ExecContext(ctx, `INSERT INTO person_withdrawals (id, kind, subject, contract) VALUES ($1, $2, $3, $4)`,
+			_, err := tx.ExecContext(ctx,
+				`INSERT INTO person_withdrawals (id, kind, subject, contract) VALUES ($1, $2, $3, $4)`,
 				login.NewID(), w.kind, w.subject, w.contract)
 			if err != nil {
 				return err
@@ -80,7 +81,8 @@ func (q *withdrawalQueue) flush(ctx context.Context) error {
 	q.flushing.Lock()
 	defer q.flushing.Unlock()
 	// Roles come first, so that a pseudonym cannot sign a grant after its grants were withdrawn.
-	queued, err := store.Collect(ctx, q.cfg.DB, func(w *withdrawal) []any { return []any{&w.id, &w.kind, &w.subject, &w.contract} },
+	queued, err := store.Collect(ctx, q.cfg.DB,
+		func(w *withdrawal) []any { return []any{&w.id, &w.kind, &w.subject, &w.contract} },
 		`SELECT id, kind, subject, contract FROM person_withdrawals ORDER BY kind <> $1, id`, withdrawRole)
 	if err != nil || len(queued) == 0 {
 		return err

@@ -45,7 +45,11 @@ func Hook(contracts []string) mirror.Hook {
 		}
 		return tx.Set(key, append(binary.BigEndian.AppendUint64(nil, e.Index), w.Value...))
 	}
-	return mirror.Hook{Name: hookName, Settings: strings.Join(slices.Sorted(slices.Values(contracts)), ","), Apply: apply}
+	return mirror.Hook{
+		Name:     hookName,
+		Settings: strings.Join(slices.Sorted(slices.Values(contracts)), ","),
+		Apply:    apply,
+	}
 }
 
 // Config configures a Connection.
@@ -200,7 +204,13 @@ func (c *Connection) Appoint(ctx context.Context, appointments ...Appointment) (
 		var bodies [][]byte
 		for _, a := range batch {
 			bodies = append(bodies, ledger.EncodeBody(ledger.OpAppoint,
-				ledger.Appoint{Contract: a.Contract, Organisation: c.cfg.OperatorID, Key: a.Key, Role: a.Role, Withdraw: a.Withdraw}))
+				ledger.Appoint{
+					Contract:     a.Contract,
+					Organisation: c.cfg.OperatorID,
+					Key:          a.Key,
+					Role:         a.Role,
+					Withdraw:     a.Withdraw,
+				}))
 		}
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
 		result, err := c.cfg.Client.Operate(limited, bodies, ledger.EachAlone, c.cfg.Now(), c.cfg.Signer)

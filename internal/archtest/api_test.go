@@ -17,8 +17,10 @@ import (
 var update = flag.Bool("update", false, "rewrite the lists of linked modules")
 
 // supported lists the packages that ARCHITECTURE.md names as the supported Go API.
-var supported = []string{"./verify/...", "./reason", "./ledger", "./client", "./ledger/wire", "./client/follow", "./client/mirror",
-	"./client/sealedvalue", "./client/online", "./ledger/record"}
+var supported = []string{
+	"./verify/...", "./reason", "./ledger", "./client", "./ledger/wire", "./client/follow", "./client/mirror",
+	"./client/sealedvalue", "./client/online", "./ledger/record",
+}
 
 // goLines runs the go command and returns the lines that it printed. env has further environment variables.
 func goLines(t *testing.T, env []string, args ...string) []string {
@@ -51,12 +53,14 @@ func TestLinkedModules(t *testing.T) {
 		want := strings.Fields(string(data))
 		for _, m := range got {
 			if !slices.Contains(want, m) {
-				t.Errorf("%s now links %s; if it must, run go test ./internal/archtest -run LinkedModules -update", program, m)
+				t.Errorf("%s now links %s; if it must, run go test ./internal/archtest -run LinkedModules -update",
+					program, m)
 			}
 		}
 		for _, m := range want {
 			if !slices.Contains(got, m) {
-				t.Errorf("%s no longer links %s; run go test ./internal/archtest -run LinkedModules -update", program, m)
+				t.Errorf("%s no longer links %s; run go test ./internal/archtest -run LinkedModules -update",
+					program, m)
 			}
 		}
 	}
@@ -65,11 +69,14 @@ func TestLinkedModules(t *testing.T) {
 // TestSupportedAPI checks that another module can name every type that the supported packages expose.
 func TestSupportedAPI(t *testing.T) {
 	exports := map[string]string{}
-	for _, line := range goLines(t, nil, append([]string{"list", "-deps", "-export", "-f", "{{.ImportPath}}={{.Export}}"}, supported...)...) {
+	for _, line := range goLines(t, nil,
+		append([]string{"list", "-deps", "-export", "-f", "{{.ImportPath}}={{.Export}}"}, supported...)...) {
 		path, file, _ := strings.Cut(line, "=")
 		exports[path] = file
 	}
-	imports := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
+	imports := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
+		return os.Open(exports[path])
+	})
 	seen := map[types.Type]bool{}
 	for _, path := range goLines(t, nil, append([]string{"list"}, supported...)...) {
 		pkg, err := imports.Import(path)
@@ -158,6 +165,7 @@ func TestOtherModule(t *testing.T) {
 		}
 	}
 	quorate := strings.TrimSuffix(module, "/")
-	goLines(t, nil, "-C", dir, "mod", "edit", "-module=example.com/program", "-require="+quorate+"@v0.0.0", "-replace="+quorate+"="+root)
+	goLines(t, nil, "-C", dir, "mod", "edit", "-module=example.com/program", "-require="+quorate+"@v0.0.0",
+		"-replace="+quorate+"="+root)
 	goLines(t, nil, "-C", dir, "build", "-o", os.DevNull, ".")
 }

@@ -11,7 +11,9 @@ import (
 
 // TestNoClock checks that the packages that take the time as an argument do not read the system clock.
 func TestNoClock(t *testing.T) {
-	for _, dir := range append([]string{"ca", "client/audit", "ledger/cosign", "ledger/tlog", "verify", "client/online", "verify/login"}, deterministic...) {
+	for _, dir := range append([]string{
+		"ca", "client/audit", "ledger/cosign", "ledger/tlog", "verify", "client/online", "verify/login",
+	}, deterministic...) {
 		names, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil || len(names) == 0 {
 			t.Fatalf("no Go files in %s: %v", dir, err)

@@ -27,35 +27,45 @@ const (
 	transitive = true  // the rule covers everything that the package links
 )
 
-// importRules say what packages must not import, although the floors allow it. They do not apply to test files, nor to helper packages whose name
-// ends in "test" unless a rule names one. A new package needs no entry.
+// importRules say what packages must not import, although the floors allow it. They do not apply to test files, nor to
+// helper packages whose name ends in "test" unless a rule names one. A new package needs no entry.
 var importRules = []struct {
 	packages, banned []string
 	transitive       bool
 	why              string
 }{
-	{services, []string{"ledger/node", "ledger/state"}, direct, "a service reaches the ledger through its client interfaces"},
+	{services, []string{"ledger/node", "ledger/state"}, direct,
+		"a service reaches the ledger through its client interfaces"},
 
 	{deterministic, []string{"crypto/x509"}, transitive, "what it accepts changes between Go releases"},
 	{deterministic, []string{"encoding/asn1"}, direct, "what it accepts changes between Go releases"},
 	{deterministic, []string{"os", "net/http"}, direct, "a verdict depends only on the log"},
 	{append([]string{"ca"}, deterministic...), random, direct, "the same input must give the same output"},
-	{[]string{"policies", "policies/contract/..."}, []string{"net/http"}, transitive, "rules and contracts have no network access"},
-	{[]string{"ledger/state", "ledger/commit"}, []string{"go.starlark.net/..."}, transitive, "the interpreter is passed in"},
+	{[]string{"policies", "policies/contract/..."}, []string{"net/http"}, transitive,
+		"rules and contracts have no network access"},
+	{[]string{"ledger/state", "ledger/commit"}, []string{"go.starlark.net/..."}, transitive,
+		"the interpreter is passed in"},
 
-	{verifiers, []string{"ledger/node", "ledger/state", "github.com/cockroachdb/pebble/...", "github.com/hashicorp/raft/...",
-		"go.starlark.net/..."}, transitive, "relying parties link no node, database or interpreter"},
+	{verifiers, []string{
+		"ledger/node", "ledger/state", "github.com/cockroachdb/pebble/...", "github.com/hashicorp/raft/...",
+		"go.starlark.net/...",
+	}, transitive, "relying parties link no node, database or interpreter"},
 	{[]string{"verify"}, []string{"net/http"}, direct, "verification works offline"},
-	{[]string{"client/audit", "ledger/fsck"}, []string{"ledger/node"}, transitive, "a checker is independent of the code it checks"},
+	{[]string{"client/audit", "ledger/fsck"}, []string{"ledger/node"}, transitive,
+		"a checker is independent of the code it checks"},
 	{[]string{"client/audit"}, random, direct, "an auditor's samples must be unpredictable"},
 
-	{[]string{"daemon"}, []string{"daemon/store", "ledger/node", "github.com/cockroachdb/pebble/...", "github.com/spf13/cobra"},
+	{[]string{"daemon"}, []string{
+		"daemon/store", "ledger/node", "github.com/cockroachdb/pebble/...", "github.com/spf13/cobra",
+	},
 		transitive, "every daemon links the frame"},
 
 	{[]string{"client"}, []string{"ledger/api", "github.com/go-chi/chi/..."}, transitive, "a client links no server"},
-	{[]string{"programs/cli"}, []string{"programs/member", "ledger/state", "github.com/cockroachdb/pebble/..."}, transitive,
+	{[]string{"programs/cli"}, []string{"programs/member", "ledger/state", "github.com/cockroachdb/pebble/..."},
+		transitive,
 		"every program links the command frame"},
-	{[]string{"cmd/quorate-gateway"}, []string{"ledger/node", "ledger/state", "daemon/store"}, transitive, "an exposed machine runs little code"},
+	{[]string{"cmd/quorate-gateway"}, []string{"ledger/node", "ledger/state", "daemon/store"}, transitive,
+		"an exposed machine runs little code"},
 	{[]string{"cmd/quorate-node"}, []string{"enroll/...", "identity/oidc/...", "identity/person", "slicing/...",
 		"programs/operator"}, transitive, "the machine with a member's keys runs no operator's service"},
 
@@ -92,7 +102,8 @@ func TestImports(t *testing.T) {
 		}
 		name := strings.TrimPrefix(p.ImportPath, module)
 		for _, rule := range importRules {
-			if !matches(rule.packages, name) || strings.HasSuffix(name, "test") && !slices.Contains(rule.packages, name) {
+			if !matches(rule.packages, name) ||
+				strings.HasSuffix(name, "test") && !slices.Contains(rule.packages, name) {
 				continue
 			}
 			imports := p.Imports

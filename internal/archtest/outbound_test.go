@@ -19,10 +19,13 @@ var ownClients = map[string][]string{
 	"it probes the daemon's own listener": {"daemon/readiness.go"},
 	"the user names the nodes": {"client", "client/audit", "client/online", "identity/did/client.go",
 		"programs/operator/service.go"},
-	"the user names the service":                                                    {"identity/oidc/phone", "daemon/admin"},
-	"the configuration names the CRL servers and the routes":                        {"gateway/gateway.go", "slicing/gate"},
+	"the user names the service": {"identity/oidc/phone",
+		"daemon/admin"},
+	"the configuration names the CRL servers and the routes": {"gateway/gateway.go",
+		"slicing/gate"},
 	"a quorum approves the members' addresses, and the port admits only their keys": {"ledger/peer"},
-	"it calls only servers that it has started": {"cmd/quorate-bench", "e2e/...", "programs/cli/demo", "programs/devnet/...",
+	"it calls only servers that it has started": {"cmd/quorate-bench", "e2e/...", "programs/cli/demo",
+		"programs/devnet/...",
 		"scenarios/serve.go"},
 }
 
@@ -30,7 +33,8 @@ var ownClients = map[string][]string{
 func TestOutboundClients(t *testing.T) {
 	err := filepath.WalkDir(".", func(name string, _ fs.DirEntry, err error) error {
 		name = filepath.ToSlash(name)
-		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") || strings.HasSuffix(path.Dir(name), "test") {
+		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") ||
+			strings.HasSuffix(path.Dir(name), "test") {
 			return err
 		}
 		for _, patterns := range ownClients {
@@ -46,7 +50,8 @@ func TestOutboundClients(t *testing.T) {
 			if pointer, ok := node.(*ast.StarExpr); ok && httpName(pointer.X) != "" {
 				return false // A *http.Client was created elsewhere.
 			}
-			if used := httpName(node); slices.Contains([]string{"Client", "Transport", "DefaultClient", "DefaultTransport", "Get",
+			used := httpName(node)
+			if slices.Contains([]string{"Client", "Transport", "DefaultClient", "DefaultTransport", "Get",
 				"Head", "Post", "PostForm"}, used) {
 				t.Errorf("%s uses http.%s; use internal/outbound, or explain the exception in ownClients", name, used)
 			}

@@ -13,7 +13,8 @@ import (
 	"testing"
 )
 
-// domainPrefix matches a domain separation string, such as "quorate/seal/1" or "quorate batch 1", at the start of a text.
+// domainPrefix matches a domain separation string, such as "quorate/seal/1" or "quorate batch 1", at the start of a
+// text.
 var domainPrefix = regexp.MustCompile(`^quorate([/-][a-z/-]+/[0-9]+| [a-z]+ [0-9]+\n)`)
 
 // TestDomainPrefixesAreDistinct checks that each domain separation string is written only once in the source, and that
@@ -55,7 +56,8 @@ func stringLiterals(path string, source []byte) iter.Seq2[string, string] {
 		var s scanner.Scanner
 		s.Init(file, source, nil, 0)
 		for pos, kind, literal := s.Scan(); kind != token.EOF; pos, kind, literal = s.Scan() {
-			if text, err := strconv.Unquote(literal); kind == token.STRING && err == nil && !yield(text, file.Position(pos).String()) {
+			text, err := strconv.Unquote(literal)
+			if kind == token.STRING && err == nil && !yield(text, file.Position(pos).String()) {
 				return
 			}
 		}

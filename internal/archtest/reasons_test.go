@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestEveryReasonIsTested fails if no test names a reason code, by its Go name or by its slug. The slug may be in capitals
-// with underscores, as the slice gate sends it.
+// TestEveryReasonIsTested fails if no test names a reason code, by its Go name or by its slug. The slug may be in
+// capitals with underscores, as the slice gate sends it.
 func TestEveryReasonIsTested(t *testing.T) {
 	files, err := exec.Command("git", "ls-files", "--cached", "--others", "--exclude-standard",
 		"*_test.go", "*.txtar", "*test/*.go", "testdata", ":!reason").Output()
@@ -31,7 +31,8 @@ func TestEveryReasonIsTested(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, row := range regexp.MustCompile(`(\w+) += code\(\d+, "([a-z0-9-]+)"`).FindAllStringSubmatch(string(text), -1) {
+		for _, row := range regexp.MustCompile(`(\w+) += code\(\d+, "([a-z0-9-]+)"`).FindAllStringSubmatch(string(text),
+			-1) {
 			if count++; !named["reason."+row[1]] && !named[row[2]] {
 				t.Errorf("no test provokes reason.%s (%s)", row[1], row[2])
 			}

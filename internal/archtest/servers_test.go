@@ -44,7 +44,8 @@ func startsServer(file *ast.File) (starts bool) {
 		case *ast.SelectorExpr:
 			if pkg, ok := n.X.(*ast.Ident); ok {
 				switch pkg.Name + "." + n.Sel.Name {
-				case "http.Server", "http.Serve", "http.ServeTLS", "http.ListenAndServe", "http.ListenAndServeTLS", "http2.Server",
+				case "http.Server", "http.Serve", "http.ServeTLS", "http.ListenAndServe", "http.ListenAndServeTLS",
+					"http2.Server",
 					"httptest.NewServer", "httptest.NewTLSServer", "httptest.NewUnstartedServer":
 					starts = true
 				}

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestEveryWeaknessHasAReason checks that the threat model says why each weakness in bold is acceptable. The reason must
-// be in the same paragraph or table row, before the next weakness.
+// TestEveryWeaknessHasAReason checks that the threat model says why each weakness in bold is acceptable. The reason
+// must be in the same paragraph or table row, before the next weakness.
 func TestEveryWeaknessHasAReason(t *testing.T) {
 	text, err := os.ReadFile("docs/concepts/threats.md")
 	if err != nil {

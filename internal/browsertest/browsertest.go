@@ -18,8 +18,10 @@ import (
 // Start opens a tab in a new Chromium that prefers English, and closes it when the test ends. The browser resolves
 // insecure.test to this machine, for pages that must not be a secure context.
 func Start(t testing.TB) (tab context.Context) {
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(testtier.Peer(t, "chromium")), chromedp.DisableGPU,
-		chromedp.WSURLReadTimeout(2*time.Minute), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(testtier.Peer(t, "chromium")),
+		chromedp.DisableGPU,
+		chromedp.WSURLReadTimeout(2*time.Minute), chromedp.Flag("disable-quic", true),
+		chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("accept-lang", "en"), chromedp.Flag("no-proxy-server", true),
 		chromedp.Flag("host-resolver-rules", "MAP insecure.test 127.0.0.1"))
 	if os.Geteuid() == 0 {
@@ -57,7 +59,8 @@ func PreferScheme(t testing.TB, tab context.Context, scheme string) {
 func Audit(t testing.TB, tab context.Context) string {
 	t.Helper()
 	module, _ := exec.Command("go", "env", "GOMOD").Output() // Without it, the file is missing.
-	axe, err := os.ReadFile(filepath.Join(filepath.Dir(string(module)), "e2e/login/testdata/peer/node_modules/axe-core/axe.min.js"))
+	axe, err := os.ReadFile(filepath.Join(filepath.Dir(string(module)),
+		"e2e/login/testdata/peer/node_modules/axe-core/axe.min.js"))
 	if err != nil {
 		testtier.Missing(t, "npm's axe-core")
 	}

@@ -13,8 +13,8 @@ import (
 	"runtime"
 )
 
-// WriteFile atomically replaces the named file with data. When it returns nil, the new content is durable. The file gets
-// the permissions perm, before the umask, also if it existed.
+// WriteFile atomically replaces the named file with data. When it returns nil, the new content is durable. The file
+// gets the permissions perm, before the umask, also if it existed.
 func WriteFile(name string, data []byte, perm fs.FileMode) error {
 	return Write(name, perm, func(w io.Writer) error {
 		_, err := w.Write(data)
@@ -42,8 +42,8 @@ func Write(name string, perm fs.FileMode, fill func(io.Writer) error) error {
 	return SyncDir(filepath.Dir(name))
 }
 
-// WriteFileUnsynced is like WriteFile, but does not wait for the disk. Other processes see the whole file or none, but a
-// power cut may lose it. It suits many small files that can be written again.
+// WriteFileUnsynced is like WriteFile, but does not wait for the disk. Other processes see the whole file or none, but
+// a power cut may lose it. It suits many small files that can be written again.
 func WriteFileUnsynced(name string, data []byte, perm fs.FileMode) error {
 	tmp := name + ".tmp"
 	err := os.WriteFile(tmp, data, perm)

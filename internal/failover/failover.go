@@ -115,7 +115,9 @@ type Answer[T any] struct {
 //
 // Each node gets the time extra on top of the patience. Once all nodes have been asked and half of them have answered,
 // Ask gives up on the rest soon, and yields nothing for them. An error counts as an answer if it has a reason code.
-func Ask[T any](ctx context.Context, n *Nodes, extra time.Duration, ask func(ctx context.Context, node int) (T, error)) iter.Seq[Answer[T]] {
+func Ask[T any](
+	ctx context.Context, n *Nodes, extra time.Duration, ask func(ctx context.Context, node int) (T, error),
+) iter.Seq[Answer[T]] {
 	return func(yield func(Answer[T]) bool) {
 		count, first := len(n.nodes), n.First()
 		if count == 1 {

@@ -60,7 +60,8 @@ func TestAsk(t *testing.T) {
 		{"only a slow node works", []node{slow, refused}, 0, 0, slow.delay, slow.delay},
 		{"a silent node does not delay a negative answer for long", []node{silent, lacking}, 0, -1, 2 * p, p / 4},
 		{"one quick denial does not beat slow nodes", []node{lacking, slow, slow, slow}, 0, 1, slow.delay, slow.delay},
-		{"a request that takes a while is not repeated", []node{slow, healthy}, failover.Long, 0, slow.delay, slow.delay},
+		{"a request that takes a while is not repeated", []node{slow, healthy}, failover.Long, 0,
+			slow.delay, slow.delay},
 		{"unless it takes too long", []node{silent, healthy}, failover.Long, 1, p + failover.Long, p + failover.Long},
 	} {
 		t.Run(c.name, func(t *testing.T) {

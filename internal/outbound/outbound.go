@@ -32,19 +32,33 @@ type Config struct {
 
 // New returns a client. A request to an address that the policy does not allow fails with reason.AddressRefused.
 func New(cfg Config) *http.Client {
-	t := &transport{maxBody: cmp.Or(cfg.MaxBody, 1<<20), Transport: &http.Transport{DialContext: cfg.Policy.Dial,
-		TLSClientConfig: cfg.TLS, DisableCompression: true, MaxResponseHeaderBytes: 32 << 10,
-		MaxIdleConns: 256, MaxIdleConnsPerHost: 32, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: 10 * time.Second}}
+	t := &transport{
+		maxBody: cmp.Or(cfg.MaxBody, 1<<20),
+		Transport: &http.Transport{
+			DialContext:            cfg.Policy.Dial,
+			TLSClientConfig:        cfg.TLS,
+			DisableCompression:     true,
+			MaxResponseHeaderBytes: 32 << 10,
+			MaxIdleConns:           256,
+			MaxIdleConnsPerHost:    32,
+			IdleConnTimeout:        time.Minute,
+			TLSHandshakeTimeout:    10 * time.Second,
+		},
+	}
 	if cfg.Dial != nil {
 		t.DialContext = cfg.Dial
 	} else if cfg.Policy.Proxy != "" { // The user chose the proxy, so it may have any address.
 		t.DialContext, t.Proxy = (&net.Dialer{Timeout: 10 * time.Second}).DialContext, cfg.Policy.proxyFor
 	}
-	return WithoutRedirects(&http.Client{Transport: t, Timeout: cmp.Or(cfg.Timeout, 10*time.Second), CheckRedirect: cfg.Redirect})
+	return WithoutRedirects(&http.Client{
+		Transport:     t,
+		Timeout:       cmp.Or(cfg.Timeout, 10*time.Second),
+		CheckRedirect: cfg.Redirect,
+	})
 }
 
-// Named returns a client for a server that the user has named, at any address. It gives up after two minutes and follows
-// no redirect. All such clients share their connections, and use the environment's proxy.
+// Named returns a client for a server that the user has named, at any address. It gives up after two minutes and
+// follows no redirect. All such clients share their connections, and use the environment's proxy.
 func Named() *http.Client { return WithoutRedirects(&http.Client{Timeout: 2 * time.Minute}) }
 
 // Get returns the body of a URL. It fails unless the status is 200 and the body has at most limit bytes.
@@ -64,9 +78,9 @@ func Get(ctx context.Context, c *http.Client, url string, limit int64) ([]byte, 
 	return io.ReadAll(http.MaxBytesReader(nil, resp.Body, limit))
 }
 
-// WithoutRedirects returns a client like c that does not follow redirects, unless c has its own rule for them. It is for
-// a server whose URL the user chose but which another party runs, such as a node. That party chooses the target of a
-// redirect, which may be an internal host.
+// WithoutRedirects returns a client like c that does not follow redirects, unless c has its own rule for them. It is
+// for a server whose URL the user chose but which another party runs, such as a node. That party chooses the target of
+// a redirect, which may be an internal host.
 func WithoutRedirects(c *http.Client) *http.Client {
 	if c.CheckRedirect != nil {
 		return c

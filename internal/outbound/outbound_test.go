@@ -22,7 +22,8 @@ func TestCheck(t *testing.T) {
 		addresses string
 	}{
 		{Policy{}, true, "1.1.1.1 172.32.0.1 2606:4700::1 ::ffff:1.1.1.1 64:ff9b::1.1.1.1"},
-		{Policy{}, false, "0.0.0.0 127.0.0.2 10.1.2.3 172.31.0.1 192.168.0.1 100.64.0.1 169.254.169.254 168.63.129.16 224.0.0.1 255.255.255.255"},
+		{Policy{}, false, "0.0.0.0 127.0.0.2 10.1.2.3 172.31.0.1 192.168.0.1 100.64.0.1 169.254.169.254 " +
+			"168.63.129.16 224.0.0.1 255.255.255.255"},
 		{Policy{}, false, ":: ::1 fe80::1%eth0 fd00::1 fec0::1 ff02::1 ::ffff:127.0.0.1 ::127.0.0.1 ::ffff:0:10.0.0.1"},
 		{Policy{}, false, "64:ff9b::127.0.0.1 64:ff9b::169.254.169.254 64:ff9b:1::10.0.0.1 2002:7f00:1:: 2001::1"},
 		{private, true, "1.1.1.1 10.1.2.3 ::ffff:10.1.2.3 64:ff9b::10.1.2.3 fd00::1%eth0 169.254.7.7"},
@@ -80,14 +81,15 @@ func TestClient(t *testing.T) {
 		url  string
 		want func(error) bool
 	}{
-		"allowed":                  {local, server.URL, succeeded},
-		"loopback":                 {Config{}, server.URL, refused},
-		"a name for loopback":      {Config{}, strings.Replace(server.URL, "127.0.0.1", "localhost", 1), refused},
-		"an unfollowed redirect":   {local, server.URL + "/redirect", succeeded},
-		"a followed redirect":      {following, server.URL + "/redirect", refused},
-		"a large announced body":   {local, server.URL + "/announced", tooLarge},
-		"an endless body":          {local, server.URL + "/endless", tooLarge},
-		"a stalled body":           {Config{Policy: Loopback(), Timeout: 100 * time.Millisecond}, server.URL + "/stalled", os.IsTimeout},
+		"allowed":                {local, server.URL, succeeded},
+		"loopback":               {Config{}, server.URL, refused},
+		"a name for loopback":    {Config{}, strings.Replace(server.URL, "127.0.0.1", "localhost", 1), refused},
+		"an unfollowed redirect": {local, server.URL + "/redirect", succeeded},
+		"a followed redirect":    {following, server.URL + "/redirect", refused},
+		"a large announced body": {local, server.URL + "/announced", tooLarge},
+		"an endless body":        {local, server.URL + "/endless", tooLarge},
+		"a stalled body": {Config{Policy: Loopback(), Timeout: 100 * time.Millisecond},
+			server.URL + "/stalled", os.IsTimeout},
 		"public through the proxy": {proxied, "http://1.1.1.1/", succeeded},
 		"private through a proxy":  {proxied, "http://10.0.0.1/", refused},
 	} {

@@ -66,7 +66,8 @@ func (p Policy) check(a netip.Addr) error {
 	if slices.Contains(p.Allow, alone) || !contains(metadata, a) && (public || contains(p.Allow, a)) {
 		return nil
 	}
-	return reason.New(reason.AddressRefused, "%s is not a public address; to allow it, add %s to %s", a, alone, cmp.Or(p.Flag, Setting))
+	return reason.New(reason.AddressRefused, "%s is not a public address; to allow it, add %s to %s",
+		a, alone, cmp.Or(p.Flag, Setting))
 }
 
 // Dial is like net.Dialer.DialContext, but fails with reason.AddressRefused for an address that the policy does not
@@ -96,7 +97,8 @@ func (p Policy) proxyURL() (*url.URL, error) {
 	}
 	u, err := url.Parse(p.Proxy)
 	if err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "socks5"}, u.Scheme) {
-		return nil, errors.New("the outbound proxy must be an http, https or socks5 URL, such as http://proxy.example:3128")
+		return nil, errors.New("the outbound proxy must be an http, https or socks5 URL, " +
+			"such as http://proxy.example:3128")
 	}
 	return u, nil
 }

@@ -16,8 +16,13 @@ func FuzzRead(f *testing.F) {
 	f.Add(ContentType, []byte(`{"code":0}`))
 	f.Add("text/html", []byte("<html>"))
 	f.Fuzz(func(t *testing.T, kind string, body []byte) {
-		resp := &http.Response{Status: "400 Bad Request", StatusCode: 400, Header: http.Header{"Content-Type": {kind}}, Request: &http.Request{URL: &url.URL{Scheme: "http", Host: "node.example"}},
-			Body: io.NopCloser(bytes.NewReader(body))}
+		resp := &http.Response{
+			Status:     "400 Bad Request",
+			StatusCode: 400,
+			Header:     http.Header{"Content-Type": {kind}},
+			Request:    &http.Request{URL: &url.URL{Scheme: "http", Host: "node.example"}},
+			Body:       io.NopCloser(bytes.NewReader(body)),
+		}
 		why := Read(resp)
 		if code, coded := reason.CodeOf(why); why == nil || coded && code == reason.Accepted || why.Error() == "" {
 			t.Errorf("%q of %s is read as %v", body, kind, why)

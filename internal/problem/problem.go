@@ -31,10 +31,12 @@ type Details struct {
 // Status returns the HTTP status for a reason code.
 func Status(c reason.Code) int {
 	switch c {
-	case reason.UnknownPerson, reason.UnknownApp, reason.NotFound, reason.UnknownChannel, reason.UnknownContract, reason.ConsoleOff:
+	case reason.UnknownPerson, reason.UnknownApp, reason.NotFound, reason.UnknownChannel, reason.UnknownContract,
+		reason.ConsoleOff:
 		return http.StatusNotFound
 	case reason.Busy, reason.Stopping, reason.Diverged, reason.Halted, reason.Starting, reason.LedgerUnavailable,
-		reason.RegistryStale, reason.WithdrawalPending, reason.HomeUnavailable, reason.IndexUnavailable, reason.DatabaseRestored,
+		reason.RegistryStale, reason.WithdrawalPending, reason.HomeUnavailable, reason.IndexUnavailable,
+		reason.DatabaseRestored,
 		reason.ClockWrong, reason.NotStored, reason.PostQuantumBehind, reason.HandoverUnproved:
 		return http.StatusServiceUnavailable
 	case reason.RateLimited:
@@ -82,7 +84,8 @@ func Read(resp *http.Response) error {
 	if err != nil || resp.Header.Get("Content-Type") != ContentType || d.Code == reason.Accepted {
 		at := *resp.Request.URL
 		at.User = nil // It may have a password.
-		return fmt.Errorf("%s returned %s, which is not a response from a Quorate node; check the URL", &at, resp.Status)
+		return fmt.Errorf("%s returned %s, which is not a response from a Quorate node; check the URL",
+			&at, resp.Status)
 	}
 	return &reason.Error{Code: d.Code, Detail: d.Detail}
 }

@@ -101,8 +101,8 @@ func (p *Slots) WithEviction(patience, wait time.Duration) *Slots {
 	return p
 }
 
-// WithPace makes each request hold its slot for at least d, and returns p. The pool then also limits the rate of requests,
-// to its total in each period d, and shares that rate fairly among the clients that wait.
+// WithPace makes each request hold its slot for at least d, and returns p. The pool then also limits the rate of
+// requests, to its total in each period d, and shares that rate fairly among the clients that wait.
 func (p *Slots) WithPace(d time.Duration) *Slots {
 	p.pace = d
 	return p

@@ -107,7 +107,8 @@ func TestSlotsAreFair(t *testing.T) {
 		}
 		d1() // Releasing an evicted slot must not free it twice.
 		if p.taken != 4 || p.evicting != 0 || len(p.by) != 4 {
-			t.Errorf("%d slots are taken by %d clients with %d evictions pending, want 4, 4 and 0", p.taken, len(p.by), p.evicting)
+			t.Errorf("%d slots are taken by %d clients with %d evictions pending, want 4, 4 and 0",
+				p.taken, len(p.by), p.evicting)
 		}
 	})
 }
@@ -120,7 +121,14 @@ func TestBucket(t *testing.T) {
 	for i, c := range []struct {
 		later time.Duration
 		want  int
-	}{{0, 3}, {400 * time.Millisecond, 0}, {100 * time.Millisecond, 1}, {-time.Hour, 0}, {time.Hour, 0}, {time.Minute, 3}} {
+	}{
+		{0, 3},
+		{400 * time.Millisecond, 0},
+		{100 * time.Millisecond, 1},
+		{-time.Hour, 0},
+		{time.Hour, 0},
+		{time.Minute, 3},
+	} {
 		now = now.Add(c.later)
 		got := 0
 		for ; b.Has(3, 2, now); got++ {

@@ -43,8 +43,8 @@ func OpenSSL4(t testing.TB) string {
 	return CondaPeer(t, "/opt/openssl4/bin/openssl")
 }
 
-// CondaPeer is like Peer, for the path of a program that .ci/peers installs from conda-forge because Debian lacks it. A test
-// is skipped without it even in CI, unless micromamba is there to install it.
+// CondaPeer is like Peer, for the path of a program that .ci/peers installs from conda-forge because Debian lacks it. A
+// test is skipped without it even in CI, unless micromamba is there to install it.
 func CondaPeer(t testing.TB, path string) string {
 	t.Helper()
 	if _, err := exec.LookPath("micromamba"); err == nil {
@@ -71,7 +71,8 @@ func skip(t testing.TB, why string) {
 	t.Helper()
 	t.Cleanup(func() {
 		if t.Skipped() && !testing.Verbose() { // Without a terminal the write fails, and only -v shows the skip.
-			_ = os.WriteFile("/dev/tty", fmt.Appendf(nil, "SKIP\t%s %s: %s\n", filepath.Base(os.Args[0]), t.Name(), why), 0o600)
+			_ = os.WriteFile("/dev/tty", fmt.Appendf(nil, "SKIP\t%s %s: %s\n",
+				filepath.Base(os.Args[0]), t.Name(), why), 0o600)
 		}
 	})
 	t.Skip(why)

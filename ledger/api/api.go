@@ -137,8 +137,14 @@ func (a *api) head(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeJSON(w, wire.Head{Channel: hex.EncodeToString(h.Channel[:]), Origin: h.Origin, Height: h.Height, Size: h.Size,
-		Root: hex.EncodeToString(h.Root[:]), Time: h.Time})
+	return writeJSON(w, wire.Head{
+		Channel: hex.EncodeToString(h.Channel[:]),
+		Origin:  h.Origin,
+		Height:  h.Height,
+		Size:    h.Size,
+		Root:    hex.EncodeToString(h.Root[:]),
+		Time:    h.Time,
+	})
 }
 
 func (a *api) checkpoint(w http.ResponseWriter, r *http.Request) error {
@@ -310,7 +316,8 @@ func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 	prefix, err1 := hex.DecodeString(r.URL.Query().Get("prefix"))
 	after, err2 := hex.DecodeString(r.URL.Query().Get("after"))
 	if err1 != nil || err2 != nil || len(kind) != 1 || !record.Kind(kind[0]).Known() {
-		return reason.New(reason.BadRequest, "kind must be the letter of a record kind; prefix and after must be hexadecimal")
+		return reason.New(reason.BadRequest,
+			"kind must be the letter of a record kind; prefix and after must be hexadecimal")
 	}
 	if len(after) == 0 {
 		after = nil // start at the first record, whose key may be empty
@@ -335,7 +342,10 @@ func (a *api) records(w http.ResponseWriter, r *http.Request) error {
 			defer leave()
 			placed = true
 		}
-		out.Records = append(out.Records, wire.Record{Key: hex.EncodeToString(rec.Key), Value: hex.EncodeToString(rec.Value)})
+		out.Records = append(out.Records, wire.Record{
+			Key:   hex.EncodeToString(rec.Key),
+			Value: hex.EncodeToString(rec.Value),
+		})
 	}
 	return writeJSON(w, out)
 }

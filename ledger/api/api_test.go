@@ -76,9 +76,11 @@ func serveOf(t *testing.T, c *ledgertest.Consortium, certificates int) *testNode
 			t.Error(err)
 		}
 	})
-	s.server = httptest.NewServer(described(t, api.New(api.Config{Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node,
+	s.server = httptest.NewServer(described(t, api.New(api.Config{
+		Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node,
 		AbsenceSigner: api.AbsenceSigner{Member: 1, Key: s.c.Signer("ca-a/responder")},
-		Logger:        slog.New(noErrors{t})})))
+		Logger:        slog.New(noErrors{t}),
+	})))
 	t.Cleanup(s.server.Close)
 	s.oracle = &nodetest.Oracle{C: s.c}
 	var work []nodetest.Submission
@@ -88,7 +90,10 @@ func serveOf(t *testing.T, c *ledgertest.Consortium, certificates int) *testNode
 			der := s.c.Device(fmt.Sprintf("ACME-%d", n), "acme-cells.example", 0)
 			ders, bodies = append(ders, der), append(bodies, ledgertest.Publish(der))
 		}
-		work = append(work, nodetest.Submission{Raw: s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: uint64(n)}, bodies, "acme-cells/line"), DERs: ders})
+		work = append(work, nodetest.Submission{
+			Raw:  s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: uint64(n)}, bodies, "acme-cells/line"),
+			DERs: ders,
+		})
 	}
 	err = nodetest.Run(t.Context(), s.client(t), work, func(a nodetest.Acked, h ledger.Head) {
 		s.oracle.Acked = append(s.oracle.Acked, a)
@@ -251,7 +256,8 @@ func TestTilesThroughXMod(t *testing.T) {
 	for _, h := range pr.Hashes {
 		path = append(path, h)
 	}
-	if err := xtlog.CheckRecord(path, int64(cp.Size), xtlog.Hash(cp.Hash), int64(pr.Index), xtlog.RecordHash(got[20])); err != nil {
+	if err := xtlog.CheckRecord(path, int64(cp.Size), xtlog.Hash(cp.Hash), int64(pr.Index),
+		xtlog.RecordHash(got[20])); err != nil {
 		t.Error(err)
 	}
 	if _, _, _, err := flog.ParseCheckpoint(pr.Checkpoint, p.Origin, logKey, cosigner); err != nil {
@@ -300,7 +306,8 @@ func TestMethods(t *testing.T) {
 func TestProblems(t *testing.T) {
 	s := serve(t, 1)
 	big := bytes.Repeat([]byte{0}, ledger.MaxSubmission+1)
-	other := s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Channel: &ledger.Hash{1}}, [][]byte{{0x80}}, "acme-cells/line")
+	other := s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Channel: &ledger.Hash{1}}, [][]byte{{0x80}},
+		"acme-cells/line")
 	for _, c := range []struct {
 		name, method, path string
 		body               []byte
@@ -321,7 +328,8 @@ func TestProblems(t *testing.T) {
 		{"entry beyond the log", "GET", "/v1/main/entries/99999", nil, reason.NotFound, 404},
 		{"entry with a leading zero", "GET", "/v1/main/receipts/01", nil, reason.BadRequest, 400},
 		{"negative entry", "GET", "/v1/main/receipts/-1", nil, reason.BadRequest, 400},
-		{"unknown transaction id", "GET", "/v1/main/transactions/" + strings.Repeat("0", 64), nil, reason.NotFound, 404},
+		{"unknown transaction id", "GET", "/v1/main/transactions/" + strings.Repeat("0", 64), nil,
+			reason.NotFound, 404},
 		{"malformed transaction id", "GET", "/v1/main/transactions/xyz", nil, reason.BadRequest, 400},
 		{"too many receipts", "POST", "/v1/main/receipts", manyIndexes(1025), reason.BadRequest, 400},
 		{"tile beyond the log", "GET", "/log/main/0/tile/0/009", nil, reason.NotFound, 404},
@@ -329,10 +337,14 @@ func TestProblems(t *testing.T) {
 		{"unknown record kind", "GET", "/v1/main/records/%00", nil, reason.BadRequest, 400},
 		{"too many statuses", "POST", "/v1/main/status", manyIndexes(wire.MaxStatuses + 1), reason.BadRequest, 400},
 		{"a status twice", "POST", "/v1/main/status", []byte(`{"log_indexes":[1,1]}`), reason.BadRequest, 400},
-		{"statuses beyond the log", "POST", "/v1/main/status", []byte(`{"log_indexes":[1,99999]}`), reason.NotFound, 404},
-		{"an unknown JSON field", "POST", "/v1/main/status", []byte(`{"log_indexes":[1],"more":1}`), reason.BadRequest, 400},
-		{"two requests in one", "POST", "/v1/main/status", []byte(`{"log_indexes":[1]}{"log_indexes":[2]}`), reason.BadRequest, 400},
-		{"a log index that is not a number", "POST", "/v1/main/status", []byte(`{"log_indexes":["1"]}`), reason.BadRequest, 400},
+		{"statuses beyond the log", "POST", "/v1/main/status", []byte(`{"log_indexes":[1,99999]}`),
+			reason.NotFound, 404},
+		{"an unknown JSON field", "POST", "/v1/main/status", []byte(`{"log_indexes":[1],"more":1}`),
+			reason.BadRequest, 400},
+		{"two requests in one", "POST", "/v1/main/status", []byte(`{"log_indexes":[1]}{"log_indexes":[2]}`),
+			reason.BadRequest, 400},
+		{"a log index that is not a number", "POST", "/v1/main/status", []byte(`{"log_indexes":["1"]}`),
+			reason.BadRequest, 400},
 		{"a request for statuses too large", "POST", "/v1/main/status", big, reason.TooLarge, 413},
 		{"a receipt twice", "POST", "/v1/main/receipts", []byte(`{"log_indexes":[1,1]}`), reason.BadRequest, 400},
 		{"events beyond the log", "GET", "/v1/main/events?from=99999", nil, reason.NotFound, 404},
@@ -354,7 +366,8 @@ func TestProblems(t *testing.T) {
 			if err := json.NewDecoder(resp.Body).Decode(&d); err != nil {
 				t.Fatal(err)
 			}
-			if resp.Header.Get("Content-Type") != problem.ContentType || resp.StatusCode != c.status || d.Code != c.code ||
+			if resp.Header.Get("Content-Type") != problem.ContentType || resp.StatusCode != c.status ||
+				d.Code != c.code ||
 				d.Status != c.status || d.Reason != c.code.String() || d.Title == "" {
 				t.Errorf("%s %s: %+v, want %s", resp.Status, resp.Header.Get("Content-Type"), d, c.code)
 			}

@@ -46,7 +46,8 @@ func (a *api) logIndexes(w http.ResponseWriter, r *http.Request, limit int) (q w
 		return q, err
 	}
 	if len(q.LogIndexes) > limit {
-		return q, reason.New(reason.BadRequest, "the request has %d log indexes; the limit is %d", len(q.LogIndexes), limit)
+		return q, reason.New(reason.BadRequest, "the request has %d log indexes; the limit is %d",
+			len(q.LogIndexes), limit)
 	}
 	seen := make(map[uint64]bool, len(q.LogIndexes))
 	for _, i := range q.LogIndexes {

@@ -37,7 +37,8 @@ func (s *testNode) suspend(t *testing.T, serial string, index uint64) {
 	t.Helper()
 	body := ledgertest.Change(ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeCertificate,
 		Target: ledger.Sum(s.c.SPKI("device/" + serial)), LogIndex: &index, Reason: ledger.CertificateHold})
-	res, err := s.client(t).Submit(t.Context(), s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{body}, "acme-cells/line"))
+	res, err := s.client(t).Submit(t.Context(),
+		s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{body}, "acme-cells/line"))
 	if err != nil || !res.Verdicts[0].Code.OK() {
 		t.Fatalf("%v %v", res, err)
 	}
@@ -106,16 +107,22 @@ func TestBatchStatusesFromDishonestNodes(t *testing.T) {
 		answer []byte
 		code   reason.Code
 	}{
-		{"a neighbour's good proof for a suspended entry", edit(t, new, func(a *wire.Statuses) { a.Of[7] = a.Of[8] }), reason.BadCause},
+		{"a neighbour's good proof for a suspended entry", edit(t, new, func(a *wire.Statuses) { a.Of[7] = a.Of[8] }),
+			reason.BadCause},
 		{"another entry's suspension", edit(t, new, func(a *wire.Statuses) { a.Of[8] = a.Of[7] }), reason.BadCause},
 		{"one too few", edit(t, new, func(a *wire.Statuses) { a.Of = a.Of[1:] }), reason.AnswerNotTrusted},
-		{"a proof index out of range", edit(t, new, func(a *wire.Statuses) { a.Of[3] = len(a.Proofs) }), reason.AnswerNotTrusted},
+		{"a proof index out of range", edit(t, new, func(a *wire.Statuses) { a.Of[3] = len(a.Proofs) }),
+			reason.AnswerNotTrusted},
 		{"a negative proof index", edit(t, new, func(a *wire.Statuses) { a.Of[3] = -1 }), reason.AnswerNotTrusted},
-		{"a changed index", edit(t, new, func(a *wire.Statuses) { a.Proofs[0] = strings.Replace(a.Proofs[0], "index ", "index 1", 1) }), reason.NotIncluded},
+		{"a changed index",
+			edit(t, new, func(a *wire.Statuses) { a.Proofs[0] = strings.Replace(a.Proofs[0], "index ", "index 1", 1) }),
+			reason.NotIncluded},
 		{"not JSON", []byte("<html>"), reason.AnswerNotTrusted},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			liar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(c.answer) }))
+			liar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_, _ = w.Write(c.answer)
+			}))
 			defer liar.Close()
 			single, err := client.New(client.Config{Nodes: []string{liar.URL}, Policy: s.c.Policy()})
 			if err != nil {

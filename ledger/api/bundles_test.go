@@ -52,7 +52,10 @@ func TestBundleConcurrencyLimit(t *testing.T) {
 	t.Cleanup(release)
 	get := func(from byte, tile string) error {
 		dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, from)}}
-		resp, err := (&http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}, Timeout: 30 * time.Second}).Get(s.URL + "/log/main/0/tile/" + tile)
+		resp, err := (&http.Client{
+			Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true},
+			Timeout:   30 * time.Second,
+		}).Get(s.URL + "/log/main/0/tile/" + tile)
 		if err != nil {
 			return err
 		}

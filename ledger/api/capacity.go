@@ -53,12 +53,18 @@ func NewCapacity(followers int) *Capacity {
 	}
 	of := func(total int) *share.Slots { return share.NewDividedSlots(total, 4) }
 	return &Capacity{
-		bodies: of(maxBodies).WithEviction(evictAfter, slotWait), urgent: of(maxUrgent), dryRuns: of(maxDryRuns).WithEviction(evictAfter, slotWait),
-		batches: of(maxBatches).WithEviction(evictAfter, slotWait), pages: of(maxPages).WithEviction(evictAfter, slotWait),
+		bodies:      of(maxBodies).WithEviction(evictAfter, slotWait),
+		urgent:      of(maxUrgent),
+		dryRuns:     of(maxDryRuns).WithEviction(evictAfter, slotWait),
+		batches:     of(maxBatches).WithEviction(evictAfter, slotWait),
+		pages:       of(maxPages).WithEviction(evictAfter, slotWait),
 		delegations: of(maxDelegations).WithEviction(evictAfter, slotWait),
-		snapshots:   of(maxSnapshots).WithEviction(0, snapshotWait), bundles: of(maxBundles).WithEviction(evictBundleAfter, slotWait),
-		queries: of(maxQueries).WithEviction(evictAfter, slotWait), updates: of(maxUpdates).WithEviction(evictAfter, slotWait),
-		followers: share.NewSlots(MaxFollowers, followers), decoding: make(chan struct{}, runtime.GOMAXPROCS(0)),
+		snapshots:   of(maxSnapshots).WithEviction(0, snapshotWait),
+		bundles:     of(maxBundles).WithEviction(evictBundleAfter, slotWait),
+		queries:     of(maxQueries).WithEviction(evictAfter, slotWait),
+		updates:     of(maxUpdates).WithEviction(evictAfter, slotWait),
+		followers:   share.NewSlots(MaxFollowers, followers),
+		decoding:    make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 }
 

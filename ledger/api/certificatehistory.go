@@ -129,7 +129,9 @@ func (x historyReader) certificate(der []byte, before uint64, now time.Time) (*w
 
 // find looks a certificate up, and adds the details of its key to out. It returns nil if the certificate is not
 // published.
-func (x historyReader) find(out *wire.CertificateHistory, cert *profile.Certificate, sum ledger.Hash) (info *record.CertificateInfo, err error) {
+func (x historyReader) find(
+	out *wire.CertificateHistory, cert *profile.Certificate, sum ledger.Hash,
+) (info *record.CertificateInfo, err error) {
 	key := ledger.Sum(cert.SPKI)
 	out.Key = hex.EncodeToString(key[:])
 	get := record.GetterOf(x.ctx, x.reader)

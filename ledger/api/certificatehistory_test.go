@@ -31,7 +31,8 @@ func (s *testNode) history(t *testing.T) (published, refused []byte, index uint6
 	nonce := uint64(5000)
 	send := func(body []byte, signers ...string) ledger.Result {
 		nonce++
-		res, err := s.node.Submit(t.Context(), s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, signers...))
+		res, err := s.node.Submit(t.Context(),
+			s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, signers...))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +40,10 @@ func (s *testNode) history(t *testing.T) (published, refused []byte, index uint6
 	}
 	index = send(ledgertest.Publish(published), "acme-cells/line").Verdicts[0].LogIndex // it is published already
 	change := func(a ledger.Action, why uint64) {
-		body := ledgertest.Change(ledger.StatusChange{Action: a, Scope: ledger.ScopeCertificate, Reason: why, LogIndex: &index, Target: ledger.Sum(s.c.SPKI("device/ACME-0"))})
+		body := ledgertest.Change(ledger.StatusChange{
+			Action: a, Scope: ledger.ScopeCertificate, Reason: why, LogIndex: &index,
+			Target: ledger.Sum(s.c.SPKI("device/ACME-0")),
+		})
 		if v := send(body, "acme-cells/admin-1", "acme-cells/admin-2").Verdicts[0]; v.Code != reason.Accepted {
 			t.Fatal(v.Code)
 		}
@@ -55,8 +59,8 @@ func (s *testNode) history(t *testing.T) (published, refused []byte, index uint6
 	return published, refused, index
 }
 
-// TestCertificateHistory checks that the history is complete, ordered and proved, and is the same by certificate and by log
-// index.
+// TestCertificateHistory checks that the history is complete, ordered and proved, and is the same by certificate and by
+// log index.
 func TestCertificateHistory(t *testing.T) {
 	s := serve(t, 3)
 	published, refused, index := s.history(t)
@@ -72,19 +76,24 @@ func TestCertificateHistory(t *testing.T) {
 	for _, x := range e.Changes {
 		got = append(got, x.Change.Action+" by "+x.Change.By)
 	}
-	want := []string{"organisation", "line-key", "namespace", "namespace", "suspend by owner", "resume by owner", "revoke by owner"}
-	if !slices.Equal(got, want) || e.Publication.LogIndex != index || e.Status != "revoked" || e.Expect.OCSP != "revoked, superseded" ||
+	want := []string{
+		"organisation", "line-key", "namespace", "namespace", "suspend by owner", "resume by owner", "revoke by owner",
+	}
+	if !slices.Equal(got, want) || e.Publication.LogIndex != index || e.Status != "revoked" ||
+		e.Expect.OCSP != "revoked, superseded" ||
 		e.Expect.Verdict.Code != reason.RevokedCertificate || len(e.Refusals) != 0 {
 		t.Errorf("%v %s %+v", got, e.Status, e.Expect)
 	}
 	var byIndex wire.CertificateHistory
-	if err := json.Unmarshal(s.get(t, fmt.Sprintf("/v1/main/history/certificate/%d", index)), &byIndex); err != nil || byIndex.Certificate != e.Certificate || len(byIndex.Changes) != 3 {
+	if err := json.Unmarshal(s.get(t, fmt.Sprintf("/v1/main/history/certificate/%d", index)), &byIndex); err != nil ||
+		byIndex.Certificate != e.Certificate || len(byIndex.Changes) != 3 {
 		t.Errorf("by entry: %+v %v", byIndex.Certificate, err)
 	}
 	if e, err = c.CertificateHistory(t.Context(), refused); err != nil {
 		t.Fatal(err)
 	}
-	if len(e.Refusals) != 2 || e.Refusals[0].Code != reason.NameNotOwned || e.Refusals[1].LogIndex <= e.Refusals[0].LogIndex || e.Published != nil ||
+	if len(e.Refusals) != 2 || e.Refusals[0].Code != reason.NameNotOwned ||
+		e.Refusals[1].LogIndex <= e.Refusals[0].LogIndex || e.Published != nil ||
 		e.Expect.Verdict.Code != reason.UnknownCertificate {
 		t.Errorf("%+v", e.Expect)
 	}
@@ -100,12 +109,14 @@ func (h pendingNode) RevocationPending(_ context.Context, index uint64) (time.Ti
 	return ledgertest.Start, index == h.logIndex, nil
 }
 
-// TestCertificateHistoryPendingRevocation checks that the history includes what OCSP reports while a revocation is not yet
-// final.
+// TestCertificateHistoryPendingRevocation checks that the history includes what OCSP reports while a revocation is not
+// yet final.
 func TestCertificateHistoryPendingRevocation(t *testing.T) {
 	s := serve(t, 2)
 	index := s.published()[1]
-	server := httptest.NewServer(api.New(api.Config{Channel: "main", Reader: pendingNode{s.node, index}, Logger: slog.New(slog.DiscardHandler)}))
+	server := httptest.NewServer(api.New(api.Config{
+		Channel: "main", Reader: pendingNode{s.node, index}, Logger: slog.New(slog.DiscardHandler),
+	}))
 	defer server.Close()
 	c, err := client.New(client.Config{Nodes: []string{server.URL}, Policy: s.c.Policy()})
 	if err != nil {
@@ -148,15 +159,16 @@ func TestExpectDependsOnTime(t *testing.T) {
 	}
 }
 
-// TestCertificateHistoryIsBounded checks that a very long history is returned in pages, so that it neither hides entries nor
-// stalls the node.
+// TestCertificateHistoryIsBounded checks that a very long history is returned in pages, so that it neither hides
+// entries nor stalls the node.
 func TestCertificateHistoryIsBounded(t *testing.T) {
 	s := serve(t, 1)
 	der, foreign := s.c.Device("ACME-0", "acme-cells.example", 0), s.c.Device("ACME-500", "other-cells.example", 0)
 	nonce, last := uint64(9000), uint64(0)
 	send := func(signers []string, bodies ...[]byte) {
 		nonce++
-		res, err := s.node.Submit(t.Context(), s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, bodies, signers...))
+		res, err := s.node.Submit(t.Context(),
+			s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, bodies, signers...))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -181,13 +193,21 @@ func TestCertificateHistoryIsBounded(t *testing.T) {
 	target := ledger.Sum(s.c.SPKI("device/ACME-0"))
 	var flips [][]byte
 	for range 105 {
-		flips = append(flips, ledgertest.Change(ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeCertificate, Reason: ledger.CertificateHold, LogIndex: &index, Target: target}),
-			ledgertest.Change(ledger.StatusChange{Action: ledger.Resume, Scope: ledger.ScopeCertificate, Reason: ledger.RemoveFromCRL, LogIndex: &index, Target: target}))
+		flips = append(flips, ledgertest.Change(ledger.StatusChange{
+			Action: ledger.Suspend, Scope: ledger.ScopeCertificate, Reason: ledger.CertificateHold, LogIndex: &index,
+			Target: target,
+		}),
+			ledgertest.Change(ledger.StatusChange{
+				Action: ledger.Resume, Scope: ledger.ScopeCertificate, Reason: ledger.RemoveFromCRL, LogIndex: &index,
+				Target: target,
+			}))
 	}
 	send([]string{"acme-cells/admin-1", "acme-cells/admin-2"}, flips...)
 	line := ledger.Sum(s.c.SPKI("acme-cells/line"))
 	send([]string{"acme-cells/admin-1", "acme-cells/admin-2"},
-		ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: index, Reason: ledger.PrivilegeWithdrawn}))
+		ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+			Scope: ledger.ScopeLineKey, Target: line[:], From: index, Reason: ledger.PrivilegeWithdrawn,
+		}))
 	var page wire.CertificateHistory
 	if err := json.Unmarshal(s.get(t, fmt.Sprint("/v1/main/history/certificate/", index)), &page); err != nil {
 		t.Fatal(err)
@@ -216,7 +236,8 @@ func TestCertificateHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// TestCertificateHistoryRejectsTampering edits histories, and checks that the client rejects everything that is not proved.
+// TestCertificateHistoryRejectsTampering edits histories, and checks that the client rejects everything that is not
+// proved.
 func TestCertificateHistoryRejectsTampering(t *testing.T) {
 	s := serve(t, 3)
 	published, refused, _ := s.history(t)
@@ -227,11 +248,16 @@ func TestCertificateHistoryRejectsTampering(t *testing.T) {
 		ok    bool
 	}{
 		{"nothing", published, func(*wire.CertificateHistory) {}, true},
-		{"the expectation", published, func(e *wire.CertificateHistory) { e.Expect.OCSP = "good" }, true}, // the client recomputes it
+		// the client recomputes it
+		{"the expectation", published, func(e *wire.CertificateHistory) { e.Expect.OCSP = "good" }, true},
 		{"another certificate", published, func(e *wire.CertificateHistory) { e.Certificate = e.Key }, false},
 		{"another key", published, func(e *wire.CertificateHistory) { e.Key = e.Certificate }, false},
-		{"another owner", published, func(e *wire.CertificateHistory) { e.Publication.Publication.Owner = "00" }, false},
-		{"another evidence", published, func(e *wire.CertificateHistory) { e.Publication.Publication.Evidence = "chain" }, false},
+		{"another owner", published, func(e *wire.CertificateHistory) {
+			e.Publication.Publication.Owner = "00"
+		}, false},
+		{"another evidence", published, func(e *wire.CertificateHistory) {
+			e.Publication.Publication.Evidence = "chain"
+		}, false},
 		{"another name of the owner", published, func(e *wire.CertificateHistory) { renameOwner(&e.Grants[0]) }, false},
 		{"a grant left out", published, func(e *wire.CertificateHistory) { e.Grants = e.Grants[1:] }, false},
 		{"another entry as a grant", published, func(e *wire.CertificateHistory) { e.Grants[0] = e.Changes[0] }, false},
@@ -239,14 +265,21 @@ func TestCertificateHistoryRejectsTampering(t *testing.T) {
 		{"all changes left out", published, func(e *wire.CertificateHistory) { e.Changes = nil }, false},
 		{"changes out of order", published, func(e *wire.CertificateHistory) { slices.Reverse(e.Changes) }, false},
 		{"a change twice", published, func(e *wire.CertificateHistory) { e.Changes[1] = e.Changes[0] }, false},
-		{"another reason", published, func(e *wire.CertificateHistory) { e.Changes[2].Change.Reason = "keyCompromise" }, false},
-		{"the receipt of another entry", published, func(e *wire.CertificateHistory) { e.Changes[1].Receipt = e.Changes[0].Receipt }, false},
+		{"another reason", published, func(e *wire.CertificateHistory) {
+			e.Changes[2].Change.Reason = "keyCompromise"
+		}, false},
+		{"the receipt of another entry", published, func(e *wire.CertificateHistory) {
+			e.Changes[1].Receipt = e.Changes[0].Receipt
+		}, false},
 		{"another status", published, func(e *wire.CertificateHistory) { e.Status = "good" }, false},
 		{"no status proof", published, func(e *wire.CertificateHistory) { e.StatusProof = "" }, false},
 		{"not published, yet changed", published, func(e *wire.CertificateHistory) { e.Publication = nil }, false},
 		{"refused", refused, func(*wire.CertificateHistory) {}, true},
-		{"the sentence", refused, func(e *wire.CertificateHistory) { e.Refusals[0].Sentence = "Pay us." }, true}, // the client recomputes it
-		{"refused for another reason", refused, func(e *wire.CertificateHistory) { e.Refusals[0].Code = reason.KeyBlocklisted }, false},
+		// the client recomputes it
+		{"the sentence", refused, func(e *wire.CertificateHistory) { e.Refusals[0].Sentence = "Pay us." }, true},
+		{"refused for another reason", refused, func(e *wire.CertificateHistory) {
+			e.Refusals[0].Code = reason.KeyBlocklisted
+		}, false},
 		{"refused as another profile", refused, func(e *wire.CertificateHistory) { e.Refusals[0].Profile = 2 }, false},
 		{"another operation", refused, func(e *wire.CertificateHistory) { e.Refusals[0].Position = 1 }, false},
 	} {
@@ -263,7 +296,8 @@ func TestCertificateHistoryRejectsTampering(t *testing.T) {
 	}
 }
 
-// tamperingClient returns a client of a node whose JSON responses of type T are edited. All other responses pass unchanged.
+// tamperingClient returns a client of a node whose JSON responses of type T are edited. All other responses pass
+// unchanged.
 func tamperingClient[T any](t *testing.T, s *testNode, alter func(*T)) *client.Client {
 	t.Helper()
 	between := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -302,33 +336,39 @@ func (l *lifecycleNode) refusedRekeys(many int) (next []byte, tx uint64) {
 	next = l.c.DeviceKey("ACME-1", "acme-cells.example", "device/ACME-1b", 0)
 	var bodies [][]byte
 	for i := range many {
-		r := &ledger.Rekey{Profile: 1, Certificate: next, Target: ledger.Sum(l.c.SPKI("device/ACME-1")), Previous: l.last + 1 + uint64(i), Evidence: &ledger.Hash{1}}
+		r := &ledger.Rekey{
+			Profile: 1, Certificate: next, Target: ledger.Sum(l.c.SPKI("device/ACME-1")),
+			Previous: l.last + 1 + uint64(i), Evidence: &ledger.Hash{1},
+		}
 		r.Alg, r.Proof = l.c.Prove(r, "ACME-1b", l.orgs["acme-cells"])
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpRekey, r))
 	}
 	l.nonce++
-	res, err := l.node.Submit(l.t.Context(), l.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1<<32 + l.nonce}, bodies, strings.Fields(owners)...))
+	res, err := l.node.Submit(l.t.Context(),
+		l.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1<<32 + l.nonce}, bodies, strings.Fields(owners)...))
 	if err != nil || res.Verdicts[0].Code != reason.LifecycleChanged {
 		l.t.Fatal(res, err)
 	}
 	return next, res.LogIndex
 }
 
-// TestCertificateHistoryRefusedRekeys checks that a refused rekey is found by both its new and its old certificate, and is proved
-// by the transaction's digest.
+// TestCertificateHistoryRefusedRekeys checks that a refused rekey is found by both its new and its old certificate, and
+// is proved by the transaction's digest.
 func TestCertificateHistoryRefusedRekeys(t *testing.T) {
 	l := newLifecycleNode(t)
 	next, tx := l.refusedRekeys(1)
 	for _, der := range [][]byte{next, l.c.Device("ACME-1", "acme-cells.example", 0)} {
 		e, err := l.client(t).CertificateHistory(t.Context(), der)
-		if err != nil || len(e.Refusals) != 1 || e.Refusals[0].LogIndex != tx || e.Refusals[0].Code != reason.LifecycleChanged {
+		if err != nil || len(e.Refusals) != 1 || e.Refusals[0].LogIndex != tx ||
+			e.Refusals[0].Code != reason.LifecycleChanged {
 			t.Fatalf("%+v %v", e, err)
 		}
 		if sum := ledger.Sum(next); e.Refusals[0].Rekey.New != hex.EncodeToString(sum[:]) {
 			t.Errorf("%+v", e.Refusals[0].Rekey)
 		}
 	}
-	if e, err := l.client(t).CertificateHistory(t.Context(), l.c.Device("ACME-2", "acme-cells.example", 0)); err != nil || len(e.Refusals) != 0 {
+	e, err := l.client(t).CertificateHistory(t.Context(), l.c.Device("ACME-2", "acme-cells.example", 0))
+	if err != nil || len(e.Refusals) != 0 {
 		t.Errorf("another device's: %+v %v", e, err)
 	}
 	for _, c := range []struct {
@@ -337,7 +377,8 @@ func TestCertificateHistoryRefusedRekeys(t *testing.T) {
 		ok    bool
 	}{
 		{"nothing", func(*wire.Refused) {}, true},
-		{"another new certificate", func(r *wire.Refused) { r.Rekey.New = r.Rekey.Old }, true}, // the client recomputes it
+		// the client recomputes it
+		{"another new certificate", func(r *wire.Refused) { r.Rekey.New = r.Rekey.Old }, true},
 		{"another body", func(r *wire.Refused) { r.Rekey.Body[len(r.Rekey.Body)-1] ^= 1 }, false},
 		{"a malformed body", func(r *wire.Refused) { r.Rekey.Body = []byte("x") }, false},
 		{"another profile", func(r *wire.Refused) { r.Profile = 2 }, false},
@@ -345,7 +386,8 @@ func TestCertificateHistoryRefusedRekeys(t *testing.T) {
 		{"as a publication", func(r *wire.Refused) { r.Rekey = nil }, false},
 	} {
 		cl := tamperingClient(t, l.testNode, func(e *wire.CertificateHistory) { c.alter(&e.Refusals[0]) })
-		if e, err := cl.CertificateHistory(t.Context(), next); (err == nil) != c.ok || c.ok && e.Refusals[0].Rekey.New == e.Refusals[0].Rekey.Old {
+		e, err := cl.CertificateHistory(t.Context(), next)
+		if (err == nil) != c.ok || c.ok && e.Refusals[0].Rekey.New == e.Refusals[0].Rekey.Old {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}

@@ -84,7 +84,11 @@ func (a *api) command(w http.ResponseWriter, r *http.Request) error {
 	if v.Code != reason.Accepted {
 		return &reason.Error{Code: v.Code, Detail: cmp.Or(v.Call, new(ledger.CallOutcome)).Message}
 	}
-	return writeJSON(w, wire.CommandResult{Transaction: hex.EncodeToString(res.ID[:]), LogIndex: v.LogIndex, CallOutcome: wire.DescribeOutcome(v.Call)})
+	return writeJSON(w, wire.CommandResult{
+		Transaction: hex.EncodeToString(res.ID[:]),
+		LogIndex:    v.LogIndex,
+		CallOutcome: wire.DescribeOutcome(v.Call),
+	})
 }
 
 func readCommand(w http.ResponseWriter, r *http.Request) (*wire.Command, error) {
@@ -110,7 +114,12 @@ func (a *api) commandOffer(r *http.Request, c *wire.Command) (*ledger.Offer, *pr
 	if err != nil {
 		return nil, nil, err
 	}
-	algorithms := map[string]int64{"": ledger.AlgES256, "ES256": ledger.AlgES256, "ES384": ledger.AlgES384, "EdDSA": ledger.AlgEdDSA}
+	algorithms := map[string]int64{
+		"":      ledger.AlgES256,
+		"ES256": ledger.AlgES256,
+		"ES384": ledger.AlgES384,
+		"EdDSA": ledger.AlgEdDSA,
+	}
 	for _, a := range profile.Algorithms() {
 		if a.Kind.PostQuantum() {
 			algorithms[a.Name] = a.COSE
@@ -118,9 +127,15 @@ func (a *api) commandOffer(r *http.Request, c *wire.Command) (*ledger.Offer, *pr
 	}
 	signer := &presigned{alg: algorithms[c.Algorithm], signature: c.Signature}
 	if signer.id, err = ledger.ParseHash(c.Key); err != nil || signer.alg == 0 {
-		return nil, nil, reason.New(reason.BadRequest, "key must be a key id, and algorithm one of ES256, ES384, EdDSA, ML-DSA-44, ML-DSA-65 and ML-DSA-87")
+		return nil, nil, reason.New(reason.BadRequest,
+			"key must be a key id, and algorithm one of ES256, ES384, EdDSA, ML-DSA-44, ML-DSA-65 and ML-DSA-87")
 	}
-	tx := ledger.Tx{Channel: head.Channel, Expires: ledger.MillisOf(c.Expires), Nonce: [16]byte(c.Nonce), Work: cmp.Or(c.Work, contract.MaxCallWork)}
+	tx := ledger.Tx{
+		Channel: head.Channel,
+		Expires: ledger.MillisOf(c.Expires),
+		Nonce:   [16]byte(c.Nonce),
+		Work:    cmp.Or(c.Work, contract.MaxCallWork),
+	}
 	offer := ledger.NewOffer(tx, [][]byte{ledger.EncodeBody(ledger.OpCall, call)}, []ledger.Hash{signer.id})
 	return offer, signer, offer.Sign(signer)
 }
@@ -133,15 +148,18 @@ func (a *api) commandCall(r *http.Request, c *wire.Command, channel ledger.Hash)
 	}
 	f := d.Command(chi.URLParam(r, "command"))
 	if f == nil {
-		return nil, reason.New(reason.UnknownCommand, "%s has no command %.40q", record.Name, chi.URLParam(r, "command"))
+		return nil, reason.New(reason.UnknownCommand, "%s has no command %.40q",
+			record.Name, chi.URLParam(r, "command"))
 	}
 	if c.CallFile != "" {
 		file, err := ledger.ParseCallFile([]byte(c.CallFile))
 		if err != nil {
 			return nil, err
 		}
-		if file.Channel != channel || file.Call.Contract != record.Name || file.Call.Command != f.Name || c.Arguments != nil || c.Business != "" {
-			return nil, reason.New(reason.BadRequest, "call_file must hold a call of this command, and replaces arguments and business")
+		if file.Channel != channel || file.Call.Contract != record.Name || file.Call.Command != f.Name ||
+			c.Arguments != nil || c.Business != "" {
+			return nil, reason.New(reason.BadRequest,
+				"call_file must hold a call of this command, and replaces arguments and business")
 		}
 		return &file.Call, nil
 	}

@@ -49,7 +49,9 @@ func (a *api) contractHistory(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, out)
 }
 
-func (a *api) keyHistory(ctx context.Context, out *wire.ContractHistory, name, key string, from uint64, limit int) (err error) {
+func (a *api) keyHistory(
+	ctx context.Context, out *wire.ContractHistory, name, key string, from uint64, limit int,
+) (err error) {
 	if out.Next = from; from == 0 {
 		if out.Next, err = a.currentWrite(ctx, name, key); err != nil {
 			return err
@@ -68,7 +70,9 @@ func (a *api) keyHistory(ctx context.Context, out *wire.ContractHistory, name, k
 	return nil
 }
 
-func (a *api) businessHistory(ctx context.Context, out *wire.ContractHistory, prefix []byte, from uint64, limit int) error {
+func (a *api) businessHistory(
+	ctx context.Context, out *wire.ContractHistory, prefix []byte, from uint64, limit int,
+) error {
 	indexes, err := a.indexedCalls(ctx, prefix, from, limit+1)
 	if err != nil {
 		return err
@@ -90,7 +94,8 @@ func (a *api) businessHistory(ctx context.Context, out *wire.ContractHistory, pr
 
 // indexedCalls returns the indexes of up to limit calls that are listed under a prefix, starting at from.
 func (a *api) indexedCalls(ctx context.Context, prefix []byte, from uint64, limit int) (indexes []uint64, _ error) {
-	for rec, err := range a.cfg.Reader.Records(ctx, record.KindBusiness, prefix, record.CallKey(prefix, max(from, 1)-1)) {
+	for rec, err := range a.cfg.Reader.Records(ctx, record.KindBusiness, prefix,
+		record.CallKey(prefix, max(from, 1)-1)) {
 		if err != nil {
 			return nil, err
 		}
@@ -163,7 +168,9 @@ func (a *api) streamEvents(w http.ResponseWriter, r *http.Request, f *feed, name
 }
 
 // awaitEvents returns the next page of events. The page is empty if there were none within the wait.
-func (a *api) awaitEvents(ctx context.Context, f *feed, name string, from uint64, wait time.Duration) (*wire.ContractEvents, error) {
+func (a *api) awaitEvents(
+	ctx context.Context, f *feed, name string, from uint64, wait time.Duration,
+) (*wire.ContractEvents, error) {
 	page, enough := &wire.ContractEvents{Calls: []wire.Event{}, Next: from}, time.After(wait)
 	for {
 		_, changed, err := f.head(ctx)

@@ -26,21 +26,40 @@ func contractDescription(channel string, c *record.Contract, d *contract.Declara
 	entries := object{"type": "array", "items": object{"type": "object"}}
 	key, from := urlParameter("key", text, true), urlParameter("from", integer, false)
 	paths := object{
-		"/value": object{"get": describeRoute("value", "The current value of a key, with its proofs.",
-			recordSchema(object{"key": text, "value": anything, "log_index": integer, "receipt": text, "status_proof": text}), key)},
-		"/history": object{"get": describeRoute("history", "The writes to a key, or the calls with a business id.",
-			recordSchema(object{"entries": entries, "next": integer}),
-			urlParameter("key", text, false), urlParameter("business", text, false), from, urlParameter("limit", integer, false))},
-		"/events": object{"get": describeRoute("events", "The calls that emitted events. Accept: text/event-stream selects a stream.",
-			recordSchema(object{"calls": entries, "next": integer}), from, urlParameter("wait", integer, false))},
+		"/value": object{
+			"get": describeRoute("value", "The current value of a key, with its proofs.",
+				recordSchema(object{
+					"key":          text,
+					"value":        anything,
+					"log_index":    integer,
+					"receipt":      text,
+					"status_proof": text,
+				}), key),
+		},
+		"/history": object{
+			"get": describeRoute("history", "The writes to a key, or the calls with a business id.",
+				recordSchema(object{"entries": entries, "next": integer}),
+				urlParameter("key", text, false), urlParameter("business", text, false), from,
+				urlParameter("limit", integer, false)),
+		},
+		"/events": object{
+			"get": describeRoute("events", "The calls that emitted events. Accept: text/event-stream selects a stream.",
+				recordSchema(object{"calls": entries, "next": integer}), from, urlParameter("wait", integer, false)),
+		},
 	}
 	for _, f := range d.Commands {
 		command := commandSchema(f)
 		prepare := describeRoute("prepare_"+f.Name, "Returns the bytes to sign for a call of "+f.Name+".", command)
-		call := describeRoute("call_"+f.Name, f.Doc, recordSchema(object{"transaction": text, "log_index": integer, "work": integer, "result": anything}))
+		call := describeRoute("call_"+f.Name, f.Doc, recordSchema(object{
+			"transaction": text,
+			"log_index":   integer,
+			"work":        integer,
+			"result":      anything,
+		}))
 		prepare["requestBody"] = object{"required": true, "content": mediaSchema("application/json", command)}
 		call["requestBody"] = prepare["requestBody"]
-		paths["/commands/"+f.Name+"/prepare"], paths["/commands/"+f.Name] = object{"post": prepare}, object{"post": call}
+		paths["/commands/"+f.Name+"/prepare"], paths["/commands/"+f.Name] = object{"post": prepare},
+			object{"post": call}
 	}
 	for _, f := range d.Queries {
 		result := recordSchema(object{"result": anything, "next": text})
@@ -58,9 +77,16 @@ func contractDescription(channel string, c *record.Contract, d *contract.Declara
 func commandSchema(f contract.Function) object {
 	text, binary := object{"type": "string"}, object{"type": "string", "contentEncoding": "base64"}
 	schema := recordSchema(object{
-		"arguments": typeSchema(contract.Type{Kind: "record", Fields: f.Arguments}), "business": text, "call_file": text,
-		"key": text, "algorithm": object{"enum": []string{"ES256", "ES384", "EdDSA"}}, "work": object{"type": "integer"},
-		"nonce": binary, "expires": object{"type": "string", "format": "date-time"}, "to_be_signed": binary, "signature": binary,
+		"arguments":    typeSchema(contract.Type{Kind: "record", Fields: f.Arguments}),
+		"business":     text,
+		"call_file":    text,
+		"key":          text,
+		"algorithm":    object{"enum": []string{"ES256", "ES384", "EdDSA"}},
+		"work":         object{"type": "integer"},
+		"nonce":        binary,
+		"expires":      object{"type": "string", "format": "date-time"},
+		"to_be_signed": binary,
+		"signature":    binary,
 	})
 	schema["required"] = []string{"key"}
 	return schema
@@ -77,7 +103,12 @@ func queryParameters(f contract.Function) (parameters []object) {
 	}
 	if f.Paged {
 		parameters = append(parameters, urlParameter("page.after", object{"type": "string"}, false),
-			urlParameter("page.limit", object{"type": "integer", "minimum": 1, "maximum": maxPage, "default": defaultPage}, false))
+			urlParameter("page.limit", object{
+				"type":    "integer",
+				"minimum": 1,
+				"maximum": maxPage,
+				"default": defaultPage,
+			}, false))
 	}
 	return parameters
 }
@@ -111,11 +142,23 @@ func typeSchema(t contract.Type) object {
 }
 
 func describeRoute(id, description string, answer object, parameters ...object) object {
-	refusal := recordSchema(object{"code": object{"type": "integer"}, "reason": object{"type": "string"}, "detail": object{"type": "string"}})
-	return object{"operationId": id, "description": description, "parameters": append([]object{}, parameters...), "responses": object{
-		"200":     object{"description": "Success", "content": mediaSchema("application/json", answer)},
-		"default": object{"description": "A refusal (RFC 9457)", "content": mediaSchema(problem.ContentType, refusal)},
-	}}
+	refusal := recordSchema(object{
+		"code":   object{"type": "integer"},
+		"reason": object{"type": "string"},
+		"detail": object{"type": "string"},
+	})
+	return object{
+		"operationId": id,
+		"description": description,
+		"parameters":  append([]object{}, parameters...),
+		"responses": object{
+			"200": object{"description": "Success", "content": mediaSchema("application/json", answer)},
+			"default": object{
+				"description": "A refusal (RFC 9457)",
+				"content":     mediaSchema(problem.ContentType, refusal),
+			},
+		},
+	}
 }
 
 func urlParameter(name string, schema object, required bool) object {

@@ -27,17 +27,27 @@ type Contracts interface {
 
 // The reasons for which a node refuses a transaction with a work limit, and those for which a contract's code fails.
 var (
-	paying  = []reason.Code{reason.NotAuthorised, reason.RightMissing, reason.ServiceKeyRevoked, reason.LineKeyNotActive, reason.OrganisationState, reason.WorkQuota}
-	running = []reason.Code{reason.BadContract, reason.UnknownCommand, reason.BadArguments, reason.OutOfWork, reason.ContractFailed, reason.ContractRefused}
+	paying = []reason.Code{
+		reason.NotAuthorised, reason.RightMissing, reason.ServiceKeyRevoked, reason.LineKeyNotActive,
+		reason.OrganisationState, reason.WorkQuota,
+	}
+	running = []reason.Code{
+		reason.BadContract, reason.UnknownCommand, reason.BadArguments, reason.OutOfWork, reason.ContractFailed,
+		reason.ContractRefused,
+	}
 )
 
 // contractRoutes registers the routes that every contract has.
 func (a *api) contractRoutes(r routes) {
-	reading := []reason.Code{reason.UnknownContract, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited}
+	reading := []reason.Code{
+		reason.UnknownContract, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited,
+	}
 	querying := slices.Concat(reading, running, []reason.Code{reason.TooLarge, reason.Timeout})
-	calling := slices.Concat(querying, paying, []reason.Code{reason.Malformed, reason.Expired, reason.ExpiryTooFar, reason.BadSignature,
-		reason.NotAuthenticated, reason.Diverged, reason.Halted, reason.WrongChannel, reason.ContractPaused, reason.NotASigner, reason.CallNotAllowed, reason.BadCallSignature,
-		reason.CallExpired, reason.CallRepeated, reason.WrongSubmitter})
+	calling := slices.Concat(querying, paying, []reason.Code{
+		reason.Malformed, reason.Expired, reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated,
+		reason.Diverged, reason.Halted, reason.WrongChannel, reason.ContractPaused, reason.NotASigner,
+		reason.CallNotAllowed, reason.BadCallSignature, reason.CallExpired, reason.CallRepeated, reason.WrongSubmitter,
+	})
 	r.get("/contracts", a.listContracts)
 	r.get("/contracts/{contract}", a.showContract, reason.UnknownContract, reason.BadContract)
 	r.get("/contracts/{contract}/openapi.json", a.contractOpenAPI, reason.UnknownContract, reason.BadContract)
@@ -51,7 +61,11 @@ func (a *api) contractRoutes(r routes) {
 }
 
 func describeContract(c *record.Contract) wire.Contract {
-	return wire.Contract{Deployment: *wire.DescribeDeployment(&c.Deploy), Code: hex.EncodeToString(c.Code[:]), LogIndex: c.LogIndex}
+	return wire.Contract{
+		Deployment: *wire.DescribeDeployment(&c.Deploy),
+		Code:       hex.EncodeToString(c.Code[:]),
+		LogIndex:   c.LogIndex,
+	}
 }
 
 func (a *api) listContracts(w http.ResponseWriter, r *http.Request) error {
@@ -240,7 +254,12 @@ func (a *api) value(w http.ResponseWriter, r *http.Request) error {
 		if entry.Write == nil {
 			return record.ErrBadRecord
 		}
-		return writeJSON(w, wire.Value{Write: *entry.Write, LogIndex: index, Receipt: entry.Receipt, StatusProof: string(status.Proof)})
+		return writeJSON(w, wire.Value{
+			Write:       *entry.Write,
+			LogIndex:    index,
+			Receipt:     entry.Receipt,
+			StatusProof: string(status.Proof),
+		})
 	}
 	return ledger.ErrBusy
 }

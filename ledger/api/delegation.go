@@ -36,5 +36,7 @@ func (a *api) delegate(w http.ResponseWriter, r *http.Request) error {
 }
 
 // delegating lists the reasons for which a responder certificate can be rejected.
-var delegating = []reason.Code{reason.TooLarge, reason.BadRequest, reason.DelegationForm, reason.DelegationKey, reason.DelegationIssuer, reason.DelegationNotNow,
-	reason.DelegationTooLong, reason.DelegationEndsSooner, reason.Busy, reason.RateLimited}
+var delegating = []reason.Code{
+	reason.TooLarge, reason.BadRequest, reason.DelegationForm, reason.DelegationKey, reason.DelegationIssuer,
+	reason.DelegationNotNow, reason.DelegationTooLong, reason.DelegationEndsSooner, reason.Busy, reason.RateLimited,
+}

@@ -37,7 +37,8 @@ func TestDelegationLimits(t *testing.T) {
 	h := described(t, api.New(api.Config{Channel: "main", Delegations: x, Logger: slog.New(slog.DiscardHandler)}))
 	give := func(size int) reason.Code {
 		w := httptest.NewRecorder()
-		h.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v1/main/delegations", bytes.NewReader(make([]byte, size))))
+		h.ServeHTTP(w,
+			httptest.NewRequest(http.MethodPost, "/v1/main/delegations", bytes.NewReader(make([]byte, size))))
 		if w.Code == http.StatusOK {
 			return reason.Accepted
 		}

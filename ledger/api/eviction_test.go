@@ -29,7 +29,9 @@ func TestSlowSubmittersAreEvicted(t *testing.T) {
 	testtier.Soak(t)
 	t.Parallel()
 	s := serve(t, 1)
-	web := httptest.NewServer(api.New(api.Config{Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node, Logger: slog.New(slog.DiscardHandler)}))
+	web := httptest.NewServer(api.New(api.Config{
+		Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node, Logger: slog.New(slog.DiscardHandler),
+	}))
 	defer web.Close()
 	at := web.Listener.Addr().String()
 	refused := make(chan string, 4*65)
@@ -40,7 +42,8 @@ func TestSlowSubmittersAreEvicted(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			if _, err := fmt.Fprintf(c, "POST /v1/main/transactions HTTP/1.1\r\nHost: %s\r\nContent-Length: 400000\r\n\r\n", at); err != nil {
+			if _, err := fmt.Fprintf(c,
+				"POST /v1/main/transactions HTTP/1.1\r\nHost: %s\r\nContent-Length: 400000\r\n\r\n", at); err != nil {
 				t.Fatal(err)
 			}
 			go func() {
@@ -48,11 +51,13 @@ func TestSlowSubmittersAreEvicted(t *testing.T) {
 				refused <- line
 			}()
 		}
-		if got := <-refused; !strings.Contains(got, "429") { // one request exceeds its share, and all the others have a slot
+		// one request exceeds its share, and all the others have a slot
+		if got := <-refused; !strings.Contains(got, "429") {
 			t.Fatalf("answered %q", got)
 		}
 	}
-	tx := s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 7000}, [][]byte{ledgertest.Publish(s.c.Device("ACME-7000", "acme-cells.example", 0))}, "acme-cells/line")
+	tx := s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 7000},
+		[][]byte{ledgertest.Publish(s.c.Device("ACME-7000", "acme-cells.example", 0))}, "acme-cells/line")
 	c := http.Client{Transport: &http.Transport{DialContext: from(1), DisableKeepAlives: true}}
 	resp, err := c.Post(web.URL+"/v1/main/transactions", "application/cbor", bytes.NewReader(tx))
 	if err != nil {

@@ -18,7 +18,10 @@ func TestRevocationsHaveLongExpiry(t *testing.T) {
 	admins := []ledger.Signer{s.c.Signer("acme-cells/admin-1"), s.c.Signer("acme-cells/admin-2")}
 	suspend := func(serial string, index uint64, now time.Time) uint64 {
 		t.Helper()
-		change := ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeCertificate, Target: ledger.Sum(s.c.SPKI("device/" + serial)), LogIndex: &index, Reason: ledger.CertificateHold}
+		change := ledger.StatusChange{
+			Action: ledger.Suspend, Scope: ledger.ScopeCertificate, Target: ledger.Sum(s.c.SPKI("device/" + serial)),
+			LogIndex: &index, Reason: ledger.CertificateHold,
+		}
 		done, err := c.Change(t.Context(), []client.StatusChange{{StatusChange: change, Of: index}}, now, admins...)
 		if err != nil || !done[0].Code.OK() || done[0].Err != nil {
 			t.Fatalf("%+v, %v", done, err)
@@ -56,18 +59,23 @@ func TestRevocationsHaveLongExpiry(t *testing.T) {
 	lasts("a suspension", suspend("ACME-0", indexes[0], now), now, day)
 	ahead := now.Add(5 * time.Minute)
 	lasts("a suspension with a clock that is ahead", suspend("ACME-1", indexes[1], ahead), ahead, time.Hour)
-	lasts("a publication", operate(ledgertest.Publish(s.c.Device("ACME-9", "acme-cells.example", 0)), s.c.Signer("acme-cells/line")), now, time.Hour)
+	lasts("a publication", operate(ledgertest.Publish(s.c.Device("ACME-9", "acme-cells.example", 0)),
+		s.c.Signer("acme-cells/line")), now, time.Hour)
 	untrusting, err := client.New(client.Config{Nodes: []string{s.server.URL}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for serial, c := range map[string]*client.Client{"ACME-2": c, "ACME-3": untrusting} {
-		v, err := c.RevokeKey(t.Context(), client.NewCompromise(s.c.Signer("device/"+serial), s.c.SPKI("device/"+serial), now))
+		v, err := c.RevokeKey(t.Context(),
+			client.NewCompromise(s.c.Signer("device/"+serial), s.c.SPKI("device/"+serial), now))
 		if err != nil || !v.Code.OK() {
 			t.Fatalf("%s: %+v, %v", serial, v, err)
 		}
 		lasts("a self-revocation of "+serial, v.LogIndex-1, now, day)
 	}
 	line := ledger.Sum(s.c.SPKI("acme-cells/line"))
-	lasts("a bulk revocation", operate(ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: indexes[3], Reason: ledger.PrivilegeWithdrawn}), admins...), now, day)
+	lasts("a bulk revocation",
+		operate(ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+			Scope: ledger.ScopeLineKey, Target: line[:], From: indexes[3], Reason: ledger.PrivilegeWithdrawn,
+		}), admins...), now, day)
 }

@@ -66,7 +66,8 @@ func parseFeedRequest(r *http.Request) (feedRequest, error) {
 			q.from = n
 		case "wait":
 			if n > uint64(maxWait/time.Second) || q.stream {
-				return q, reason.New(reason.BadRequest, "wait must be at most %d seconds, and is not allowed for a stream", maxWait/time.Second)
+				return q, reason.New(reason.BadRequest,
+					"wait must be at most %d seconds, and is not allowed for a stream", maxWait/time.Second)
 			}
 			q.wait = time.Duration(n) * time.Second
 		case "bare":
@@ -146,7 +147,9 @@ func (f *feed) head(ctx context.Context) (ledger.Head, <-chan struct{}, error) {
 
 // poll responds with a page when there are new entries or the wait has expired. An empty page still has the newest
 // checkpoint.
-func (f *feed) poll(w http.ResponseWriter, r *http.Request, q feedRequest, h ledger.Head, changed <-chan struct{}) error {
+func (f *feed) poll(
+	w http.ResponseWriter, r *http.Request, q feedRequest, h ledger.Head, changed <-chan struct{},
+) error {
 	enough := time.NewTimer(q.wait)
 	defer enough.Stop()
 	for waiting := q.wait > 0; waiting && h.Size == q.from; {
@@ -208,7 +211,9 @@ func (f *feed) extendDeadline(w http.ResponseWriter) error {
 
 // stream writes server-sent events until the client disconnects or the server stops. It cannot send an error status
 // after the first byte, so an error ends the stream. The follower then reconnects with Last-Event-ID.
-func (f *feed) stream(w http.ResponseWriter, r *http.Request, next uint64, h ledger.Head, changed <-chan struct{}) error {
+func (f *feed) stream(
+	w http.ResponseWriter, r *http.Request, next uint64, h ledger.Head, changed <-chan struct{},
+) error {
 	w.Header().Set("Content-Type", mediaStream)
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Accel-Buffering", "no") // stop nginx from buffering events

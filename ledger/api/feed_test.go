@@ -55,7 +55,8 @@ func (s *testNode) head(t *testing.T) ledger.Head {
 func (s *testNode) publish(t *testing.T, n int) ledger.Result {
 	t.Helper()
 	der := s.c.Device(fmt.Sprintf("ACME-%d", n), "acme-cells.example", 0)
-	raw := s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: uint64(n)}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line")
+	raw := s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: uint64(n)}, [][]byte{ledgertest.Publish(der)},
+		"acme-cells/line")
 	res, err := s.node.Submit(t.Context(), raw)
 	if err != nil {
 		t.Fatal(err)
@@ -138,10 +139,12 @@ func TestEventStream(t *testing.T) {
 	s := serve(t, 400)
 	h := s.head(t)
 	web := s.withConfig(t, api.Config{}, nil)
-	all, late := stream(t, web.URL+"/v1/main/events", ""), stream(t, web.URL+fmt.Sprintf("/v1/main/events?from=%d", h.Size), "")
+	all := stream(t, web.URL+"/v1/main/events", "")
+	late := stream(t, web.URL+fmt.Sprintf("/v1/main/events?from=%d", h.Size), "")
 	s.entries(t, all, 0, h.Size)
 	for {
-		if e := event(t, late); e.event == "checkpoint" { // it has no entries yet, and first gets the current checkpoint
+		// it has no entries yet, and first gets the current checkpoint
+		if e := event(t, late); e.event == "checkpoint" {
 			break
 		}
 	}
@@ -241,7 +244,9 @@ func TestFollowerRejectsTampering(t *testing.T) {
 		{"no proof", func(p *wire.Events) { p.Path = nil }, false},
 		{"another proof", func(p *wire.Events) { p.Path[0], p.Path[1] = p.Path[1], p.Path[0] }, false},
 		{"a malformed proof", func(p *wire.Events) { p.Path[0] = "x" }, false},
-		{"a checkpoint without cosignatures", func(p *wire.Events) { p.Checkpoint = p.Checkpoint[:strings.Index(p.Checkpoint, "ca-a")] }, false},
+		{"a checkpoint without cosignatures", func(p *wire.Events) {
+			p.Checkpoint = p.Checkpoint[:strings.Index(p.Checkpoint, "ca-a")]
+		}, false},
 		{"another start index", func(p *wire.Events) { p.From = 1 }, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -321,7 +326,8 @@ func TestSlowFollower(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer slow.Close()
-	if _, err := io.WriteString(slow, "GET /v1/main/events HTTP/1.1\r\nHost: q\r\nAccept: text/event-stream\r\n\r\n"); err != nil {
+	if _, err := io.WriteString(slow,
+		"GET /v1/main/events HTTP/1.1\r\nHost: q\r\nAccept: text/event-stream\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadFull(slow, make([]byte, 64)); err != nil { // the server has started to write
@@ -366,7 +372,8 @@ func TestPollOutlivesTimeouts(t *testing.T) {
 	}
 	defer resp.Body.Close()
 	var page wire.Events
-	if err := json.NewDecoder(resp.Body).Decode(&page); err != nil || resp.StatusCode != http.StatusOK || page.Next != h.Size {
+	if err := json.NewDecoder(resp.Body).Decode(&page); err != nil || resp.StatusCode != http.StatusOK ||
+		page.Next != h.Size {
 		t.Errorf("%s %+v %v", resp.Status, page, err)
 	}
 }
@@ -419,7 +426,10 @@ func TestFollowersShareReads(t *testing.T) {
 	testtier.Soak(t)
 	s := serve(t, 300)
 	reader := &countingReader{Reader: s.node, broken: true}
-	h := api.New(api.Config{Channel: "main", Reader: reader, Submit: s.node, Capacity: api.NewCapacity(300), Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+	h := api.New(api.Config{
+		Channel: "main", Reader: reader, Submit: s.node, Capacity: api.NewCapacity(300),
+		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+	})
 	ask := func() int {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/main/events?from=0", nil))

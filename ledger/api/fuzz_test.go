@@ -48,10 +48,14 @@ func FuzzDescribe(f *testing.F) {
 	op := ledger.OpEntry{Tx: 1, Body: ledgertest.Publish(der), Effects: ledger.Effects{Time: 1, ProtocolVersion: 1}}
 	f.Add(op.Encode())
 	index := uint64(7)
-	op.Body = ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &index})
+	op.Body = ledgertest.Change(ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &index,
+	})
 	f.Add(op.Encode())
 	never := ledger.Millis(1 << 60)
-	op.Body, op.Effects.Time = ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Invalidity: &never}), never
+	op.Body, op.Effects.Time = ledgertest.Change(ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeKey, Invalidity: &never,
+	}), never
 	f.Add(op.Encode())
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		e, err := wire.Describe(1, raw)
@@ -72,7 +76,10 @@ func FuzzDescribe(f *testing.F) {
 // FuzzBodies checks that a JSON request body is within the limits, or is refused with a reason that openapi.json lists.
 func FuzzBodies(f *testing.F) {
 	name := `"key":"` + strings.Repeat("0a", 32) + `","certificate":"` + strings.Repeat("0b", 32) + `"`
-	for _, s := range []string{`{"log_indexes":[1,2]}`, `{"log_indexes":[1,1]}`, `{"log_indexes":[-1]} x`, `{"certificates":[{` + name + `}]}`, `{"certificates":[{` + name + `},{` + name + `}]}`, `[]`} {
+	for _, s := range []string{
+		`{"log_indexes":[1,2]}`, `{"log_indexes":[1,1]}`, `{"log_indexes":[-1]} x`, `{"certificates":[{` + name + `}]}`,
+		`{"certificates":[{` + name + `},{` + name + `}]}`, `[]`,
+	} {
 		f.Add([]byte(s))
 	}
 	a := &api{slots: NewCapacity(0)}

@@ -44,7 +44,13 @@ func readHistory(ctx context.Context, reader record.Reader, device ledger.Hash) 
 	if err != nil {
 		return nil, err
 	}
-	out := &wire.History{Device: hex.EncodeToString(device[:]), AsOf: h.Time, Size: h.Size, Certificates: []wire.PublicationHistory{}, Activations: []wire.ActivationHistory{}}
+	out := &wire.History{
+		Device:       hex.EncodeToString(device[:]),
+		AsOf:         h.Time,
+		Size:         h.Size,
+		Certificates: []wire.PublicationHistory{},
+		Activations:  []wire.ActivationHistory{},
+	}
 	get := record.GetterOf(ctx, reader)
 	var d record.Device
 	found, err := get.Into(record.KindDevice, device[:], &d)
@@ -100,7 +106,9 @@ func readHistory(ctx context.Context, reader record.Reader, device ledger.Hash) 
 
 // certificates returns the log indexes of a device's newest certificates, across its current and earlier keys, oldest
 // first.
-func (x historyReader) certificates(out *wire.History, key ledger.Hash) (indexes []uint64, owner ledger.OrgID, err error) {
+func (x historyReader) certificates(
+	out *wire.History, key ledger.Hash,
+) (indexes []uint64, owner ledger.OrgID, err error) {
 	keys := []ledger.Hash{key}
 	for _, e := range slices.Backward(out.Lifecycle) {
 		if e.Lifecycle.Step == ledger.OpRekey.String() {
@@ -154,8 +162,10 @@ func (x historyReader) organisations(out *wire.History, owner ledger.OrgID) erro
 		if !found {
 			return fmt.Errorf("device %s was held by %s, which is not registered", out.Device, s)
 		}
-		for _, index := range []uint64{org.LogIndex, org.Decision} { // the registration or proposal, and the deciding vote
-			if index == 0 || slices.ContainsFunc(out.Organisations, func(p wire.Proved) bool { return p.LogIndex == index }) {
+		// the registration or proposal, and the deciding vote
+		for _, index := range []uint64{org.LogIndex, org.Decision} {
+			if index == 0 ||
+				slices.ContainsFunc(out.Organisations, func(p wire.Proved) bool { return p.LogIndex == index }) {
 				continue
 			}
 			p, err := x.prove(index)
@@ -204,7 +214,9 @@ func (x historyReader) bulkRevokedBy(p *wire.Publication, index uint64) (out []u
 
 // statusHistory returns an entry's status and its newest changes below the log index before, limited to most. For a
 // publication, the changes include the bulk revocations that cover it.
-func (x historyReader) statusHistory(index, before uint64, most int, pub *wire.Publication) (out wire.Course, err error) {
+func (x historyReader) statusHistory(
+	index, before uint64, most int, pub *wire.Publication,
+) (out wire.Course, err error) {
 	after := record.ChangeKey(index, before)
 	indexes, more, err := x.newest(record.KindChange, after[:8], after, most, func(key []byte) (uint64, error) {
 		_, change, err := record.ParseChangeKey(key)
@@ -248,7 +260,9 @@ func (x historyReader) lifecycle(device ledger.Hash) ([]wire.Proved, bool, error
 
 // newest reads up to most log indexes from records that sort newest first. It returns them oldest first, and reports
 // whether there are more.
-func (x historyReader) newest(kind record.Kind, prefix, after []byte, most int, parse func(key []byte) (uint64, error)) (indexes []uint64, more bool, err error) {
+func (x historyReader) newest(
+	kind record.Kind, prefix, after []byte, most int, parse func(key []byte) (uint64, error),
+) (indexes []uint64, more bool, err error) {
 	for rec, err := range x.reader.Records(x.ctx, kind, prefix, after) {
 		if err != nil {
 			return nil, false, err

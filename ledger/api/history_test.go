@@ -50,7 +50,8 @@ func newLifecycleNode(t *testing.T) *lifecycleNode {
 func (l *lifecycleNode) send(body []byte, signers string) uint64 {
 	l.t.Helper()
 	l.nonce++
-	res, err := l.node.Submit(l.t.Context(), l.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1<<32 + l.nonce}, [][]byte{body}, strings.Fields(signers)...))
+	res, err := l.node.Submit(l.t.Context(), l.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1<<32 + l.nonce},
+		[][]byte{body}, strings.Fields(signers)...))
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -79,7 +80,10 @@ func (l *lifecycleNode) activate(key string) {
 // rekey submits a rekey that the old key signs, or the owner alone.
 func (l *lifecycleNode) rekey(from, to string, single bool) {
 	spki := l.c.SPKI("device/" + from)
-	r := &ledger.Rekey{Profile: 1, Certificate: l.c.DeviceKey("ACME-1", "acme-cells.example", "device/"+to, 0), Target: ledger.Sum(spki), Previous: l.last, SPKI: spki}
+	r := &ledger.Rekey{
+		Profile: 1, Certificate: l.c.DeviceKey("ACME-1", "acme-cells.example", "device/"+to, 0),
+		Target: ledger.Sum(spki), Previous: l.last, SPKI: spki,
+	}
 	signers := "acme-cells/line device/" + from
 	if single {
 		r.SPKI, r.Evidence, signers = nil, &ledger.Hash{1}, owners
@@ -89,7 +93,9 @@ func (l *lifecycleNode) rekey(from, to string, single bool) {
 }
 
 func (l *lifecycleNode) changeActivation(a ledger.Action, why uint64, key string) {
-	l.send(ledgertest.Change(ledger.StatusChange{Action: a, Scope: ledger.ScopeCustody, Reason: why, Target: ledger.Sum(l.c.SPKI("device/" + key))}), operator)
+	l.send(ledgertest.Change(ledger.StatusChange{
+		Action: a, Scope: ledger.ScopeCustody, Reason: why, Target: ledger.Sum(l.c.SPKI("device/" + key)),
+	}), operator)
 }
 
 // all transfers, activates, suspends and resumes the device. It then rekeys it by the old key and by the owner,
@@ -112,7 +118,8 @@ func TestHistory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(h.Lifecycle) != 0 || h.Next != l.last || h.Holder != h.Owner || h.Names[h.Owner] != "acme-cells" || len(h.Keys) != 1 {
+	if len(h.Lifecycle) != 0 || h.Next != l.last || h.Holder != h.Owner || h.Names[h.Owner] != "acme-cells" ||
+		len(h.Keys) != 1 {
 		t.Errorf("a device without events: %+v", h)
 	}
 	l.all()
@@ -130,23 +137,29 @@ func TestHistory(t *testing.T) {
 	for _, s := range h.Activations {
 		statuses = append(statuses, "use "+s.Status.String())
 	}
-	want := "transfer op-one activate op-one rekey op-one rekey op-one activate op-one return acme-cells: revoked revoked good use revoked use revoked"
+	want := "transfer op-one activate op-one rekey op-one rekey op-one activate op-one return acme-cells: " +
+		"revoked revoked good use revoked use revoked"
 	if got := strings.Join(steps, " ") + ": " + strings.Join(statuses, " "); got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}
-	if h.Next != l.last || h.Holder != h.Owner || h.Retired || len(h.Keys) != 3 || h.MoreLifecycle || h.MoreCertificates || h.MoreActivations {
+	if h.Next != l.last || h.Holder != h.Owner || h.Retired || len(h.Keys) != 3 || h.MoreLifecycle ||
+		h.MoreCertificates || h.MoreActivations {
 		t.Errorf("%+v", h)
 	}
 	// The first activation was suspended, resumed and ended by the second rekey. The return ended the second.
-	if n := len(h.History.Activations[0].Changes); n != 3 || h.Activations[0].Change.Reason != ledger.Superseded || h.Activations[1].Change.Reason != ledger.Cessation {
+	n := len(h.History.Activations[0].Changes)
+	if n != 3 || h.Activations[0].Change.Reason != ledger.Superseded ||
+		h.Activations[1].Change.Reason != ledger.Cessation {
 		t.Errorf("the first activation has %d changes and ended for reason %d", n, h.Activations[0].Change.Reason)
 	}
 	// Each of the device's certificates leads to the same device.
 	e, err := c.CertificateHistory(t.Context(), l.c.Device("ACME-1", "acme-cells.example", 0))
-	if err != nil || *e.Published.Effects.Device != l.device || e.Expect.OCSP != "revoked, superseded" || len(e.Changes) != 1 {
+	if err != nil || *e.Published.Effects.Device != l.device || e.Expect.OCSP != "revoked, superseded" ||
+		len(e.Changes) != 1 {
 		t.Errorf("explained: %+v %v", e, err)
 	}
-	if e, err = c.CertificateHistory(t.Context(), l.c.DeviceKey("ACME-1", "acme-cells.example", "device/ACME-1c", 0)); err != nil || *e.Published.Effects.Device != l.device || e.Expect.OCSP != "good" ||
+	e, err = c.CertificateHistory(t.Context(), l.c.DeviceKey("ACME-1", "acme-cells.example", "device/ACME-1c", 0))
+	if err != nil || *e.Published.Effects.Device != l.device || e.Expect.OCSP != "good" ||
 		e.Published.Effects.Evidence != ledger.EvidenceOwner {
 		t.Errorf("explained: %+v %v", e, err)
 	}
@@ -156,17 +169,20 @@ func TestHistory(t *testing.T) {
 	if _, err := c.History(t.Context(), ledger.Hash{1}, 0); !errors.Is(err, ledger.ErrNotFound) {
 		t.Errorf("an unknown device: %v", err)
 	}
-	if old, err := c.HistoryOf(t.Context(), ledger.Sum(l.c.SPKI("device/ACME-1b")), 0); err != nil || old.Device != h.Device {
+	if old, err := c.HistoryOf(t.Context(), ledger.Sum(l.c.SPKI("device/ACME-1b")), 0); err != nil ||
+		old.Device != h.Device {
 		t.Errorf("by an old key: %v", err)
 	}
-	if _, err := c.HistoryOf(t.Context(), ledger.Sum(l.c.SPKI("device/ACME-2")), 0); !errors.Is(err, ledger.ErrNotFound) {
+	if _, err := c.HistoryOf(t.Context(), ledger.Sum(l.c.SPKI("device/ACME-2")), 0); !errors.Is(err,
+		ledger.ErrNotFound) {
 		t.Errorf("by an unknown key: %v", err)
 	}
 	o, err := c.Registry().Organisation(t.Context(), "op-one")
 	if err != nil || o.ID != l.orgs["op-one"] {
 		t.Errorf("%+v %v", o, err)
 	}
-	if again, err := c.Registry().OrganisationOf(t.Context(), l.orgs["op-one"]); err != nil || again.Name != "op-one" || len(again.AdminKeys) != 1 {
+	if again, err := c.Registry().OrganisationOf(t.Context(), l.orgs["op-one"]); err != nil || again.Name != "op-one" ||
+		len(again.AdminKeys) != 1 {
 		t.Errorf("%+v %v", again, err)
 	}
 	if _, err := c.Registry().OrganisationOf(t.Context(), ledger.OrgID{1}); !errors.Is(err, ledger.ErrNotFound) {
@@ -190,22 +206,39 @@ func TestHistoryRejectsTampering(t *testing.T) {
 		{"an event left out", func(h *wire.History) { h.Lifecycle = cut(h.Lifecycle, 1) }, false},
 		{"a rekey left out", func(h *wire.History) { h.Lifecycle = cut(h.Lifecycle, 2) }, false},
 		{"all events left out", func(h *wire.History) { h.Lifecycle, h.Activations = nil, nil }, false},
-		{"the first event left out, and more announced", func(h *wire.History) { h.Lifecycle, h.MoreLifecycle = h.Lifecycle[1:], true }, true},
-		{"the last events left out", func(h *wire.History) { h.Lifecycle = h.Lifecycle[:3]; h.Activations = h.Activations[:1] }, false},
+		{"the first event left out, and more announced", func(h *wire.History) {
+			h.Lifecycle, h.MoreLifecycle = h.Lifecycle[1:], true
+		}, true},
+		{"the last events left out", func(h *wire.History) {
+			h.Lifecycle = h.Lifecycle[:3]
+			h.Activations = h.Activations[:1]
+		}, false},
 		{"events out of order", func(h *wire.History) { slices.Reverse(h.Lifecycle) }, false},
 		{"an event twice", func(h *wire.History) { h.Lifecycle = append(h.Lifecycle, h.Lifecycle[5]) }, false},
-		{"another holder", func(h *wire.History) { h.Lifecycle[5].Lifecycle.Holder = h.Lifecycle[0].Lifecycle.Holder }, false},
+		{"another holder", func(h *wire.History) {
+			h.Lifecycle[5].Lifecycle.Holder = h.Lifecycle[0].Lifecycle.Holder
+		}, false},
 		{"another previous event", func(h *wire.History) { h.Lifecycle[1].Lifecycle.Previous++ }, false},
-		{"a status change among the events", func(h *wire.History) { h.Lifecycle[1] = h.Activations[0].Changes[0] }, false},
-		{"the receipt of another entry", func(h *wire.History) { h.Lifecycle[1].Receipt = h.Lifecycle[0].Receipt }, false},
-		{"another certificate's publication", func(h *wire.History) { h.Certificates[0].Publication = h.Certificates[1].Publication }, false},
+		{"a status change among the events", func(h *wire.History) {
+			h.Lifecycle[1] = h.Activations[0].Changes[0]
+		}, false},
+		{"the receipt of another entry", func(h *wire.History) {
+			h.Lifecycle[1].Receipt = h.Lifecycle[0].Receipt
+		}, false},
+		{"another certificate's publication", func(h *wire.History) {
+			h.Certificates[0].Publication = h.Certificates[1].Publication
+		}, false},
 		{"a certificate left out", func(h *wire.History) { h.Certificates = h.Certificates[1:] }, false},
 		{"no certificate", func(h *wire.History) { h.Certificates = nil }, false},
 		{"another status", func(h *wire.History) { h.Certificates[0].Status = "good" }, false},
 		{"a revocation left out", func(h *wire.History) { h.Certificates[0].Changes = nil }, false},
-		{"another certificate's status proof", func(h *wire.History) { h.Certificates[0].StatusProof = h.Certificates[2].StatusProof }, false},
+		{"another certificate's status proof", func(h *wire.History) {
+			h.Certificates[0].StatusProof = h.Certificates[2].StatusProof
+		}, false},
 		{"an activation left out", func(h *wire.History) { h.Activations = h.Activations[1:] }, false},
-		{"an activation left out, and more announced", func(h *wire.History) { h.Activations, h.MoreActivations = h.Activations[1:], true }, true},
+		{"an activation left out, and more announced", func(h *wire.History) {
+			h.Activations, h.MoreActivations = h.Activations[1:], true
+		}, true},
 		{"activations out of order", func(h *wire.History) { slices.Reverse(h.Activations) }, false},
 		{"an ended activation shown as good", func(h *wire.History) { h.Activations[1].Status = "good" }, false},
 		{"the end of an activation left out", func(h *wire.History) { h.Activations[1].Changes = nil }, false},
@@ -230,11 +263,20 @@ func TestHistoryRejectsTampering(t *testing.T) {
 // admitted by vote.
 func TestHistoryOfAVotedHolder(t *testing.T) {
 	l := newLifecycleNode(t)
-	body := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{Title: "Let op-new in", Expires: ledger.MillisOf(ledgertest.Start.Add(time.Hour)), Nonce: [16]byte{9},
-		Bodies: [][]byte{ledger.EncodeBody(ledger.OpOrganisation, ledger.Organisation{Name: "op-new", LegalName: "New", Roles: ledger.RoleOperator,
-			AdminKeys: [][]byte{l.c.SPKI("op-new/admin-1")}, AdminM: 1, Profiles: []uint64{}})}})
+	body := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{
+		Title:   "Let op-new in",
+		Expires: ledger.MillisOf(ledgertest.Start.Add(time.Hour)),
+		Nonce:   [16]byte{9},
+		Bodies: [][]byte{
+			ledger.EncodeBody(ledger.OpOrganisation, ledger.Organisation{
+				Name: "op-new", LegalName: "New", Roles: ledger.RoleOperator,
+				AdminKeys: [][]byte{l.c.SPKI("op-new/admin-1")}, AdminM: 1, Profiles: []uint64{},
+			}),
+		},
+	})
 	at := l.send(body, "ca-a/governance")
-	l.send(ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: at, Choice: ledger.Approve, Digest: ledger.Sum(body)}), "ca-a/governance")
+	l.send(ledger.EncodeBody(ledger.OpVote,
+		ledger.Vote{Proposal: at, Choice: ledger.Approve, Digest: ledger.Sum(body)}), "ca-a/governance")
 	o, err := l.client(t).Registry().Organisation(t.Context(), "op-new")
 	if err != nil {
 		t.Fatal(err)
@@ -248,8 +290,12 @@ func TestHistoryOfAVotedHolder(t *testing.T) {
 	}{
 		{"nothing", func(*wire.History) {}, true},
 		{"the vote left out", func(h *wire.History) { h.Organisations = h.Organisations[:2] }, false},
-		{"the proposal left out", func(h *wire.History) { h.Organisations = slices.Delete(h.Organisations, 1, 2) }, false},
-		{"a vote before its proposal", func(h *wire.History) { h.Organisations[1], h.Organisations[2] = h.Organisations[2], h.Organisations[1] }, false},
+		{"the proposal left out", func(h *wire.History) {
+			h.Organisations = slices.Delete(h.Organisations, 1, 2)
+		}, false},
+		{"a vote before its proposal", func(h *wire.History) {
+			h.Organisations[1], h.Organisations[2] = h.Organisations[2], h.Organisations[1]
+		}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h, err := tamperingClient(t, l.testNode, c.alter).History(t.Context(), l.device, 0)
@@ -277,8 +323,10 @@ func TestHistoryIsBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(h.Lifecycle) != 100 || !h.MoreLifecycle || len(h.Certificates) != 16 || !h.MoreCertificates || h.Next != l.last {
-		t.Errorf("%d events (%v), %d certificates (%v), next %d of %d", len(h.Lifecycle), h.MoreLifecycle, len(h.Certificates), h.MoreCertificates, h.Next, l.last)
+	if len(h.Lifecycle) != 100 || !h.MoreLifecycle || len(h.Certificates) != 16 || !h.MoreCertificates ||
+		h.Next != l.last {
+		t.Errorf("%d events (%v), %d certificates (%v), next %d of %d",
+			len(h.Lifecycle), h.MoreLifecycle, len(h.Certificates), h.MoreCertificates, h.Next, l.last)
 	}
 }
 

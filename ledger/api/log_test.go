@@ -20,8 +20,10 @@ import (
 func (s *testNode) inLog(t *testing.T, number uint64) (*client.Client, *httptest.Server) {
 	t.Helper()
 	n := &nodetest.LaterLog{Member: s.node, C: s.c, Number: number}
-	web := httptest.NewServer(described(t, api.New(api.Config{Channel: "main", Reader: n, Submit: n, Epochs: n, Sealed: n, Changed: n.Changed,
-		AbsenceSigner: api.AbsenceSigner{Member: 1, Key: s.c.Signer("ca-a/responder")}, Logger: slog.New(noErrors{t})})))
+	web := httptest.NewServer(described(t, api.New(api.Config{
+		Channel: "main", Reader: n, Submit: n, Epochs: n, Sealed: n, Changed: n.Changed,
+		AbsenceSigner: api.AbsenceSigner{Member: 1, Key: s.c.Signer("ca-a/responder")}, Logger: slog.New(noErrors{t}),
+	})))
 	t.Cleanup(web.Close)
 	c, err := client.New(client.Config{Nodes: []string{web.URL}, Policy: s.c.Set.PolicyUntil(0, 0)})
 	if err != nil {
@@ -55,7 +57,9 @@ func TestLogURLs(t *testing.T) {
 			t.Errorf("log %s: %d, %q, %v", log, code, c.Origin, err)
 		}
 	}
-	for _, log := range []string{"0", "3", "02", "+2", "-1", "0x2", "a", "18446744073709551616", "18446744073709551615"} {
+	for _, log := range []string{
+		"0", "3", "02", "+2", "-1", "0x2", "a", "18446744073709551616", "18446744073709551615",
+	} {
 		if code, _ := fetch(t, web.URL+"/log/main/"+log+"/checkpoint"); code != http.StatusNotFound {
 			t.Errorf("checkpoint of log %q: %d", log, code)
 		}
@@ -137,7 +141,8 @@ func TestFollowIntoLaterLog(t *testing.T) {
 	if err != nil || h.Size <= known.Size {
 		t.Fatal(h, err)
 	}
-	if err := liar.Continues(t.Context(), known, tlog.Checkpoint{Origin: h.Origin, Size: h.Size, Root: h.Root}); !refused(err) {
+	if err := liar.Continues(t.Context(), known,
+		tlog.Checkpoint{Origin: h.Origin, Size: h.Size, Root: h.Root}); !refused(err) {
 		t.Errorf("another history continues: %v", err)
 	}
 }
@@ -148,7 +153,9 @@ func TestFollowerMeetsAnotherHistory(t *testing.T) {
 	s, other := serve(t, 5), serve(t, 6)
 	node := &nodetest.LaterLog{Member: s.node, C: s.c}
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		api.New(api.Config{Channel: "main", Reader: node, Submit: node, Epochs: node, Logger: slog.New(noErrors{t})}).ServeHTTP(w, r)
+		api.New(api.Config{
+			Channel: "main", Reader: node, Submit: node, Epochs: node, Logger: slog.New(noErrors{t}),
+		}).ServeHTTP(w, r)
 	}))
 	defer web.Close()
 	c, err := client.New(client.Config{Nodes: []string{web.URL}, Policy: s.c.Policy()})

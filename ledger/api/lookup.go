@@ -30,7 +30,8 @@ type AbsenceSigner struct {
 
 func parseNames(in []wire.CertificateName) (out []ledger.CertificateName, err error) {
 	if len(in) == 0 || len(in) > ledger.MaxOperations {
-		return nil, reason.New(reason.BadRequest, "the request has %d certificates; send 1 to %d", len(in), ledger.MaxOperations)
+		return nil, reason.New(reason.BadRequest, "the request has %d certificates; send 1 to %d",
+			len(in), ledger.MaxOperations)
 	}
 	seen := make(map[ledger.CertificateName]bool, len(in))
 	for _, x := range in {
@@ -96,7 +97,8 @@ func (a *api) certificates(w http.ResponseWriter, r *http.Request) error {
 // admitBatch waits until the tree has at least the given size, and then takes a slot for a batch request.
 func (a *api) admitBatch(w http.ResponseWriter, r *http.Request, size uint64) (leave func(), err error) {
 	if size > 0 {
-		if err := a.wait(w, r, func(ctx context.Context) error { return a.cfg.Settler.Reached(ctx, size) }); err != nil {
+		err := a.wait(w, r, func(ctx context.Context) error { return a.cfg.Settler.Reached(ctx, size) })
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -79,7 +79,8 @@ func TestLookupFromDishonestNodes(t *testing.T) {
 	ask := mustJSON(t, wire.Certificates{Certificates: []wire.CertificateName{wire.Name(nameOf(t, never))}})
 	real := s.post(t, "/v1/main/certificates", ask)
 	other := s.c.Device("ACME-other", "acme-cells.example", 0)
-	another := s.post(t, "/v1/main/certificates", mustJSON(t, wire.Certificates{Certificates: []wire.CertificateName{wire.Name(nameOf(t, other))}}))
+	another := s.post(t, "/v1/main/certificates",
+		mustJSON(t, wire.Certificates{Certificates: []wire.CertificateName{wire.Name(nameOf(t, other))}}))
 	s.suspend(t, "ACME-0", s.published()[0])
 	newer := s.post(t, "/v1/main/certificates", ask)
 	var fresh wire.CertificateIndexes
@@ -98,10 +99,13 @@ func TestLookupFromDishonestNodes(t *testing.T) {
 		{"what was true before", real, nil, 1, 0},
 		{"the same, too old", real, reason.New(reason.Stale, "%v", old), 0, reason.Stale},
 		{"a statement about another certificate", another, nil, 0, reason.AnswerNotTrusted},
-		{"an old statement under a newer epoch", edit(t, real, func(p *wire.CertificateIndexes) { p.Epoch = fresh.Epoch }), nil, 0, reason.BadAbsence},
-		{"no statement", edit(t, real, func(p *wire.CertificateIndexes) { p.Absence = nil }), nil, 0, reason.BadAbsence},
+		{"an old statement under a newer epoch",
+			edit(t, real, func(p *wire.CertificateIndexes) { p.Epoch = fresh.Epoch }), nil, 0, reason.BadAbsence},
+		{"no statement", edit(t, real, func(p *wire.CertificateIndexes) { p.Absence = nil }), nil, 0,
+			reason.BadAbsence},
 		{"no epoch", edit(t, real, func(p *wire.CertificateIndexes) { p.Epoch = "" }), nil, 0, reason.BadProofFile},
-		{"one bit changed", edit(t, real, func(p *wire.CertificateIndexes) { p.Absence[50] ^= 1 }), nil, 0, reason.BadAbsence},
+		{"one bit changed", edit(t, real, func(p *wire.CertificateIndexes) { p.Absence[50] ^= 1 }), nil, 0,
+			reason.BadAbsence},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			liar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -117,7 +121,8 @@ func TestLookupFromDishonestNodes(t *testing.T) {
 				t.Fatal(err)
 			}
 			places, err := cl.Lookup(t.Context(), [][]byte{never}, func(*verify.Epoch) error { return c.fresh })
-			if err != nil || places[0].Found != nil || len(places[0].Absent) != c.absent || codeOf(places[0].Doubt) != c.code {
+			if err != nil || places[0].Found != nil || len(places[0].Absent) != c.absent ||
+				codeOf(places[0].Doubt) != c.code {
 				t.Errorf("%+v %v, want %d and %s", places, err, c.absent, c.code)
 			}
 		})
@@ -130,7 +135,8 @@ func TestLookupNeedsEnoughMembers(t *testing.T) {
 	c := nodetest.NewCluster(t, 7, 4)
 	c.Start(c.Names()...)
 	never, der := c.C.Device("ACME-never", "acme-cells.example", 0), c.C.Device("ACME-1", "acme-cells.example", 0)
-	if _, err := c.Submit(t.Context(), "ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line")); err != nil {
+	if _, err := c.Submit(t.Context(), "ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1},
+		[][]byte{ledgertest.Publish(der)}, "acme-cells/line")); err != nil {
 		t.Fatal(err)
 	}
 	c.WaitForSameHeight(t.Context())
@@ -140,8 +146,16 @@ func TestLookupNeedsEnoughMembers(t *testing.T) {
 		if reader == nil {
 			reader = n
 		}
-		h := api.New(api.Config{Channel: "main", Reader: reader, Epochs: n, Logger: slog.New(slog.DiscardHandler),
-			AbsenceSigner: api.AbsenceSigner{Member: c.C.Set.Members[slices.Index(c.Names(), as)].Number, Key: c.C.Signer(key)}})
+		h := api.New(api.Config{
+			Channel: "main",
+			Reader:  reader,
+			Epochs:  n,
+			Logger:  slog.New(slog.DiscardHandler),
+			AbsenceSigner: api.AbsenceSigner{
+				Member: c.C.Set.Members[slices.Index(c.Names(), as)].Number,
+				Key:    c.C.Signer(key),
+			},
+		})
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			asked[label]++
 			h.ServeHTTP(w, r)
@@ -149,7 +163,9 @@ func TestLookupNeedsEnoughMembers(t *testing.T) {
 		t.Cleanup(s.Close)
 		return s.URL
 	}
-	a, b, d := serve("a", "ca-a", "ca-a/responder", nil), serve("b", "ca-b", "ca-b/responder", nil), serve("d", "ca-d", "ca-d/responder", nil)
+	a := serve("a", "ca-a", "ca-a/responder", nil)
+	b := serve("b", "ca-b", "ca-b/responder", nil)
+	d := serve("d", "ca-d", "ca-d/responder", nil)
 	posing := serve("posing", "ca-b", "ca-a/responder", nil)
 	liar := serve("liar", "ca-c", "ca-c/responder", denyingNode{c.Node("ca-a")})
 	for _, x := range []struct {
@@ -181,7 +197,8 @@ func TestLookupNeedsEnoughMembers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := cl.Lookup(t.Context(), [][]byte{never}, func(*verify.Epoch) error { return nil }); err != nil || asked["d"] != 0 {
+	if _, err := cl.Lookup(t.Context(), [][]byte{never}, func(*verify.Epoch) error { return nil }); err != nil ||
+		asked["d"] != 0 {
 		t.Errorf("a third node was asked although two had answered: %v %v", asked, err)
 	}
 }
@@ -194,7 +211,10 @@ func TestLookupSkipsHangingNode(t *testing.T) {
 	slow, answers := hanging(t, s.server.URL)
 	lookup := func(patience time.Duration, nodes ...string) {
 		t.Helper()
-		cl, err := client.New(client.Config{Nodes: nodes, Policy: s.c.Policy(), Patience: patience, HTTP: &http.Client{}}) // this HTTP client has no timeout
+		// this HTTP client has no timeout
+		cl, err := client.New(client.Config{
+			Nodes: nodes, Policy: s.c.Policy(), Patience: patience, HTTP: &http.Client{},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -212,7 +232,8 @@ func TestLookupSkipsHangingNode(t *testing.T) {
 
 // forward proxies a request to the node at an HTTP URL.
 func forward(w http.ResponseWriter, r *http.Request, node string) {
-	httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(node, "http://")}).ServeHTTP(w, r)
+	httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(node, "http://")}).ServeHTTP(w,
+		r)
 }
 
 // hanging starts a node that hangs until answers is called, and then proxies to another node.
@@ -271,10 +292,13 @@ func TestLookupRefusals(t *testing.T) {
 	}
 	// A request of the maximum size gets a signed answer.
 	var got wire.CertificateIndexes
-	if err := json.Unmarshal(s.post(t, "/v1/main/certificates", mustJSON(t, wire.Certificates{Certificates: many[1:]})), &got); err != nil {
+	err := json.Unmarshal(s.post(t, "/v1/main/certificates", mustJSON(t, wire.Certificates{Certificates: many[1:]})),
+		&got)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if _, x, err := ledger.ParseAbsence(got.Absence); err != nil || len(x.Absent) != ledger.MaxOperations || len(got.LogIndexes) != ledger.MaxOperations {
+	if _, x, err := ledger.ParseAbsence(got.Absence); err != nil || len(x.Absent) != ledger.MaxOperations ||
+		len(got.LogIndexes) != ledger.MaxOperations {
 		t.Errorf("%v", err)
 	}
 }

@@ -85,14 +85,19 @@ func newRevokedSite(t *testing.T) *revokedSite {
 	c.Start(c.Names()...)
 	submit := func(nonce uint64, body []byte, by ...string) ledger.Result {
 		t.Helper()
-		res, err := c.Submit(t.Context(), "ca-d", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, by...))
+		res, err := c.Submit(t.Context(), "ca-d",
+			c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, by...))
 		if err != nil || res.Verdicts[0].Code != reason.Accepted {
 			t.Fatal(res, err)
 		}
 		return res
 	}
 	der := c.C.Device("ACME-1", "acme-cells.example", 0)
-	s := &revokedSite{Cluster: c, t: t, logIndex: submit(1, ledgertest.Publish(der), "acme-cells/line").Verdicts[0].LogIndex}
+	s := &revokedSite{
+		Cluster:  c,
+		t:        t,
+		logIndex: submit(1, ledgertest.Publish(der), "acme-cells/line").Verdicts[0].LogIndex,
+	}
 	s.before.Member = c.Node("ca-d")
 	head, err := s.before.Member.Head(t.Context())
 	if err != nil {
@@ -105,8 +110,10 @@ func newRevokedSite(t *testing.T) *revokedSite {
 	if s.before.status, err = s.before.Member.Status(t.Context(), s.logIndex); err != nil {
 		t.Fatal(err)
 	}
-	submit(2, ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/ACME-1")), LogIndex: &s.logIndex,
-		Reason: ledger.Superseded}), "acme-cells/admin-1", "acme-cells/admin-2")
+	submit(2, ledgertest.Change(ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/ACME-1")),
+		LogIndex: &s.logIndex, Reason: ledger.Superseded,
+	}), "acme-cells/admin-1", "acme-cells/admin-2")
 	c.WaitForSameHeight(t.Context())
 	return s
 }
@@ -117,10 +124,20 @@ func (s *revokedSite) serve(as, key string, n interface {
 	api.Epochs
 	api.Settler
 }) string {
-	h := api.New(api.Config{Channel: "main", Reader: n, Epochs: n, Settler: n, Logger: slog.New(slog.DiscardHandler),
-		AbsenceSigner: api.AbsenceSigner{Member: s.C.Set.Members[slices.Index(s.Names(), as)].Number, Key: s.C.Signer(key + "/responder")}})
+	h := api.New(api.Config{
+		Channel: "main",
+		Reader:  n,
+		Epochs:  n,
+		Settler: n,
+		Logger:  slog.New(slog.DiscardHandler),
+		AbsenceSigner: api.AbsenceSigner{
+			Member: s.C.Set.Members[slices.Index(s.Names(), as)].Number,
+			Key:    s.C.Signer(key + "/responder"),
+		},
+	})
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if s.silent.Load() && as != "ca-d" && (strings.Contains(r.URL.Path, "/status") || strings.HasSuffix(r.URL.Path, "/certificates")) {
+		if s.silent.Load() && as != "ca-d" &&
+			(strings.Contains(r.URL.Path, "/status") || strings.HasSuffix(r.URL.Path, "/certificates")) {
 			w.WriteHeader(http.StatusBadGateway)
 			return
 		}
@@ -142,7 +159,8 @@ func (s *revokedSite) client(nodes ...string) *client.Client {
 // reportUnknown returns the members that report an unpublished certificate as unknown.
 func (s *revokedSite) reportUnknown(cl *client.Client) []string {
 	s.t.Helper()
-	places, err := cl.Lookup(s.t.Context(), [][]byte{s.C.Device("ACME-never", "acme-cells.example", 0)}, func(*verify.Epoch) error { return nil })
+	places, err := cl.Lookup(s.t.Context(), [][]byte{s.C.Device("ACME-never", "acme-cells.example", 0)},
+		func(*verify.Epoch) error { return nil })
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -153,7 +171,9 @@ func (s *revokedSite) reportUnknown(cl *client.Client) []string {
 // one of them serves an old state, a revoked certificate is never reported as good, even when no other node answers.
 func TestNewestNeedsQuorum(t *testing.T) {
 	s := newRevokedSite(t)
-	a, b, d := s.serve("ca-a", "ca-a", s.Node("ca-a")), s.serve("ca-b", "ca-b", s.Node("ca-b")), s.serve("ca-d", "ca-d", &s.before)
+	a := s.serve("ca-a", "ca-a", s.Node("ca-a"))
+	b := s.serve("ca-b", "ca-b", s.Node("ca-b"))
+	d := s.serve("ca-d", "ca-d", &s.before)
 	posing := s.serve("ca-c", "ca-a", s.Node("ca-a"))
 	for _, x := range []struct {
 		name  string
@@ -198,7 +218,8 @@ func TestNewestWaitsForCosignedState(t *testing.T) {
 	s := newRevokedSite(t)
 	a, b, d := s.before, s.before, &laggingMember{outdatedMember: s.before, cosigned: true}
 	a.Member, b.Member = s.Node("ca-a"), s.Node("ca-b")
-	now, err := s.client(s.serve("ca-a", "ca-a", &a), s.serve("ca-b", "ca-b", &b), s.serve("ca-d", "ca-d", d)).Newest(t.Context())
+	now, err := s.client(s.serve("ca-a", "ca-a", &a), s.serve("ca-b", "ca-b", &b),
+		s.serve("ca-d", "ca-d", d)).Newest(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +233,8 @@ func TestNewestWaitsForCosignedState(t *testing.T) {
 func TestNewestWaitsForLaggingMember(t *testing.T) {
 	s := newRevokedSite(t)
 	behind := &laggingMember{outdatedMember: s.before}
-	now, err := s.client(s.serve("ca-d", "ca-d", behind), s.serve("ca-a", "ca-a", s.Node("ca-a")), s.serve("ca-b", "ca-b", s.Node("ca-b"))).Newest(t.Context())
+	now, err := s.client(s.serve("ca-d", "ca-d", behind), s.serve("ca-a", "ca-a", s.Node("ca-a")),
+		s.serve("ca-b", "ca-b", s.Node("ca-b"))).Newest(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -53,7 +53,8 @@ func described(t *testing.T) (document, chi.Routes) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/openapi.json", nil))
 	var d document
-	if err := json.Unmarshal(w.Body.Bytes(), &d); err != nil || w.Code != http.StatusOK || !strings.HasPrefix(d.OpenAPI, "3.1.") {
+	err := json.Unmarshal(w.Body.Bytes(), &d)
+	if err != nil || w.Code != http.StatusOK || !strings.HasPrefix(d.OpenAPI, "3.1.") {
 		t.Fatalf("%d, OpenAPI %q, %v", w.Code, d.OpenAPI, err)
 	}
 	return d, h.(chi.Routes)
@@ -166,7 +167,8 @@ func checkRefusals(t *testing.T, name string, op operation, refusals []reason.Co
 // TestOpenAPIReferences checks that every reference in the document resolves.
 func TestOpenAPIReferences(t *testing.T) {
 	d, _ := described(t)
-	for _, m := range regexp.MustCompile(`"\$ref": "#/components/([a-z]+)/([A-Za-z]+)"`).FindAllSubmatch(openAPIDocument, -1) {
+	for _, m := range regexp.MustCompile(`"\$ref": "#/components/([a-z]+)/([A-Za-z]+)"`).FindAllSubmatch(
+		openAPIDocument, -1) {
 		_, isSchema := d.Components.Schemas[string(m[2])]
 		_, isParameter := d.Components.Parameters[string(m[2])]
 		if (string(m[1]) == "schemas") != isSchema || (string(m[1]) == "parameters") != isParameter {

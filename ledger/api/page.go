@@ -92,7 +92,11 @@ func (p *pages) forget(key pageKey, failed *page) {
 
 // build creates a page from at most one entry bundle and the tiles of the consistency proof.
 func (p *pages) build(ctx context.Context, from uint64, h ledger.Head, bare bool) (wire.Events, error) {
-	out := wire.Events{From: from, Events: []json.RawMessage{}, Proven: wire.Proven{Next: from, Checkpoint: string(h.Note), Path: []string{}}}
+	out := wire.Events{
+		From:   from,
+		Events: []json.RawMessage{},
+		Proven: wire.Proven{Next: from, Checkpoint: string(h.Note), Path: []string{}},
+	}
 	if bundle, ok := tlog.TileAt(tlog.EntriesLevel, from/tlog.TileWidth, h.Size); ok && from < h.Size {
 		raw, err := p.reader.Tile(ctx, bundle)
 		if err != nil {

@@ -29,7 +29,8 @@ func (a *api) chooseProofs(next http.Handler) http.Handler {
 		switch kind := r.Header.Get(wire.HeaderProofs); {
 		case kind == "" || strings.HasSuffix(r.URL.Path, "/transactions"):
 		case a.cfg.PostQuantum == nil:
-			problem.Write(w, reason.New(reason.PostQuantumBehind, "a replica has only classical proofs; ask a member's node"))
+			problem.Write(w,
+				reason.New(reason.PostQuantumBehind, "a replica has only classical proofs; ask a member's node"))
 			return
 		case kind != wire.ProofsPostQuantum:
 			problem.Write(w, reason.New(reason.PostQuantumBehind, "this node has no proofs of the kind %.40q", kind))

@@ -35,10 +35,13 @@ func TestRevocationsHaveOwnSlots(t *testing.T) { synctest.Test(t, urgentPlaces) 
 
 func urgentPlaces(t *testing.T) {
 	c := ledgertest.Bootstrap(3, 1)
-	published := c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line")
+	published := c.Tx(ledgertest.Start, ledgertest.TxOptions{},
+		[][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line")
 	index := uint64(7)
-	revocation := c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,
-		Target: ledger.Sum(c.SPKI("device/ACME-1")), LogIndex: &index, Reason: ledger.Superseded})}, "acme-cells/admin-1", "acme-cells/admin-2")
+	revocation := c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{
+		ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,
+			Target: ledger.Sum(c.SPKI("device/ACME-1")), LogIndex: &index, Reason: ledger.Superseded}),
+	}, "acme-cells/admin-1", "acme-cells/admin-2")
 	node := stalledLedger{asked: make(chan struct{})}
 	h := api.New(api.Config{Channel: "main", Submit: node, Logger: slog.New(slog.DiscardHandler)})
 	ctx, end := context.WithCancel(t.Context())

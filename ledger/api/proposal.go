@@ -78,14 +78,20 @@ func (x historyReader) proposal(index uint64) (*wire.ProposalPage, error) {
 		return nil, err
 	}
 	var rec record.Proposal
-	found, err := record.GetterOf(x.ctx, x.reader).Into(record.KindProposal, binary.BigEndian.AppendUint64(nil, index), &rec)
+	found, err := record.GetterOf(x.ctx, x.reader).Into(record.KindProposal, binary.BigEndian.AppendUint64(nil, index),
+		&rec)
 	if err != nil {
 		return nil, err
 	}
 	if !found {
 		return nil, reason.New(reason.NotFound, "log entry %d is not a proposal", index)
 	}
-	out := &wire.ProposalPage{AsOf: h.Time, Size: h.Size, Votes: []wire.Proved{}, Status: wire.DescribeProposalStatus(&rec)}
+	out := &wire.ProposalPage{
+		AsOf:   h.Time,
+		Size:   h.Size,
+		Votes:  []wire.Proved{},
+		Status: wire.DescribeProposalStatus(&rec),
+	}
 	if out.Proposal, err = x.prove(index); err != nil {
 		return nil, err
 	}

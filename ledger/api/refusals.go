@@ -64,7 +64,15 @@ func (x historyReader) refusals(out *wire.CertificateHistory, der []byte, cert *
 			return fmt.Errorf("entry %d is indexed as a rejection but is not one", f.tx)
 		}
 		v := proved.Transaction.Verdicts[f.position]
-		r := wire.Refused{Proved: proved, Position: uint64(f.position), Profile: f.profile, Rekey: f.rekey, Code: v.Code, Reason: v.Reason, Sentence: reason.Of(v.Code).Sentence}
+		r := wire.Refused{
+			Proved:   proved,
+			Position: uint64(f.position),
+			Profile:  f.profile,
+			Rekey:    f.rekey,
+			Code:     v.Code,
+			Reason:   v.Reason,
+			Sentence: reason.Of(v.Code).Sentence,
+		}
 		if f.ca != nil {
 			r.Issuer = hex.EncodeToString(f.ca[:])
 		}
@@ -103,7 +111,13 @@ func (x historyReader) rekeys(der []byte, cert *profile.Certificate) (found []at
 			return nil, err
 		}
 		if described, step := wire.RekeyOf(rec.Value, der, cert); described != nil {
-			found = append(found, attempt{tx: tx, position: position, profile: step.Profile, ca: step.CA, rekey: described})
+			found = append(found, attempt{
+				tx:       tx,
+				position: position,
+				profile:  step.Profile,
+				ca:       step.CA,
+				rekey:    described,
+			})
 		}
 	}
 	return found, nil

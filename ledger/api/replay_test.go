@@ -56,7 +56,10 @@ func TestStaleNodeIsSkipped(t *testing.T) {
 		{"with the default age", []string{old, s.server.URL}, 0, false, ledger.Suspended},
 	} {
 		c := func() *client.Client { // a new client for each request, so that it starts with the first node
-			c, err := client.New(client.Config{Nodes: x.nodes, Policy: s.c.Set.PolicyUntil(0, ledgertest.Start.Add(24*time.Hour).Unix()), Now: s.clock.Now, MaxAge: x.maxAge})
+			c, err := client.New(client.Config{
+				Nodes: x.nodes, Policy: s.c.Set.PolicyUntil(0, ledgertest.Start.Add(24*time.Hour).Unix()),
+				Now: s.clock.Now, MaxAge: x.maxAge,
+			})
 			if err != nil {
 				t.Fatal(err)
 			}

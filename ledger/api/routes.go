@@ -19,14 +19,22 @@ import (
 func (a *api) v1(r routes) {
 	r.get("/", a.head)
 	r.get("/checkpoint", a.checkpoint)
-	r.post("/transactions", a.submit, slices.Concat(paying, []reason.Code{reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate, reason.WrongChannel, reason.Expired,
-		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.BadStatement, reason.NotAMember, reason.Diverged, reason.Halted, reason.Busy, reason.RateLimited, reason.Timeout, reason.RevocationPending})...)
+	r.post("/transactions", a.submit, slices.Concat(paying, []reason.Code{
+		reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate,
+		reason.WrongChannel, reason.Expired, reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated,
+		reason.Replayed, reason.BadStatement, reason.NotAMember, reason.Diverged, reason.Halted, reason.Busy,
+		reason.RateLimited, reason.Timeout, reason.RevocationPending,
+	})...)
 	r.get("/transactions/{id}", a.result, reason.BadRequest, reason.NotFound)
-	r.post("/dry-run", a.dryRun, slices.Concat(paying, []reason.Code{reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate, reason.WrongChannel, reason.Expired,
-		reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated, reason.Replayed, reason.Busy, reason.RateLimited})...)
+	r.post("/dry-run", a.dryRun, slices.Concat(paying, []reason.Code{
+		reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate,
+		reason.WrongChannel, reason.Expired, reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated,
+		reason.Replayed, reason.Busy, reason.RateLimited,
+	})...)
 	r.get("/entries/{index}", a.entry, reason.BadRequest, reason.NotFound)
 	r.get("/receipts/{index}", a.receipt, reason.BadRequest, reason.NotFound)
-	r.post("/receipts", a.receipts, reason.BadRequest, reason.NotFound, reason.TooLarge, reason.Busy, reason.RateLimited)
+	r.post("/receipts", a.receipts, reason.BadRequest, reason.NotFound, reason.TooLarge, reason.Busy,
+		reason.RateLimited)
 	r.get("/status/{index}", a.status, reason.BadRequest, reason.NotFound)
 	r.post("/status", a.statuses, reason.BadRequest, reason.NotFound, reason.TooLarge, reason.Busy, reason.RateLimited)
 	r.post("/certificates", a.certificates, reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)
@@ -45,11 +53,14 @@ func (a *api) v1(r routes) {
 	r.post("/history/certificate", a.historyByCertificate,
 		reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)
 	a.contractRoutes(r)
-	r.get("/events", newFeed(a.cfg, a.slots.followers).serve, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)
+	r.get("/events", newFeed(a.cfg, a.slots.followers).serve, reason.BadRequest, reason.NotFound, reason.Busy,
+		reason.RateLimited)
 }
 
 // everyRoute lists the reasons that any route of a channel can return.
-var everyRoute = []reason.Code{reason.UnknownChannel, reason.Internal, reason.Stopping, reason.Starting, reason.PostQuantumBehind}
+var everyRoute = []reason.Code{
+	reason.UnknownChannel, reason.Internal, reason.Stopping, reason.Starting, reason.PostQuantumBehind,
+}
 
 // routes registers endpoints at a router.
 type routes struct {
@@ -103,11 +114,14 @@ func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	refusal := e.a.refusal(r, err)
 	if refusal.Code == reason.Timeout && problem.Evicted(r) && !slices.Contains(e.refusals, reason.Timeout) {
-		refusal = reason.New(reason.Busy, "") // an evicted read leaves nothing pending, so the client can try another node
+		// an evicted read leaves nothing pending, so the client can try another node
+		refusal = reason.New(reason.Busy, "")
 	}
 	_, byContract := refusal.Code.Refusal()
-	if !byContract && !slices.Contains(e.refusals, refusal.Code) && !slices.Contains(everyRoute, refusal.Code) && r.Context().Err() == nil {
-		e.a.cfg.Logger.Error("returned a reason that openapi.json does not list", "path", r.URL.Path, "reason", refusal.Code.String())
+	if !byContract && !slices.Contains(e.refusals, refusal.Code) && !slices.Contains(everyRoute, refusal.Code) &&
+		r.Context().Err() == nil {
+		e.a.cfg.Logger.Error("returned a reason that openapi.json does not list", "path", r.URL.Path, "reason",
+			refusal.Code.String())
 	}
 	problem.Refuse(w, r, refusal)
 }

@@ -42,7 +42,9 @@ func (a *api) snapshotUpdate(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return sendSnapshot(w, r, a.slots.updates, func() ([]byte, error) { return a.cfg.Epochs.SnapshotUpdate(r.Context(), size) })
+	return sendSnapshot(w, r, a.slots.updates, func() ([]byte, error) {
+		return a.cfg.Epochs.SnapshotUpdate(r.Context(), size)
+	})
 }
 
 // sendSnapshot occupies one of the slots while it makes and sends a snapshot or an update.

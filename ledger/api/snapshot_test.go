@@ -137,7 +137,11 @@ func (d *deadlines) SetWriteDeadline(t time.Time) error { d.set = append(d.set, 
 
 // TestSnapshotDeadline checks that the write deadline is proportional to the size of the response.
 func TestSnapshotDeadline(t *testing.T) {
-	for length, want := range map[int64]time.Duration{1: 20 * time.Second, 64 << 10: 21 * time.Second, 4 << 20: 84 * time.Second} {
+	for length, want := range map[int64]time.Duration{
+		1:        20 * time.Second,
+		64 << 10: 21 * time.Second,
+		4 << 20:  84 * time.Second,
+	} {
 		h := api.New(api.Config{Channel: "main", Logger: slog.New(slog.DiscardHandler),
 			Epochs: epochs{snapshot: func() []byte { return make([]byte, length) }}})
 		w := &deadlines{ResponseRecorder: httptest.NewRecorder()}

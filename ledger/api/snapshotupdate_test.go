@@ -55,9 +55,12 @@ func TestSnapshotUpdates(t *testing.T) {
 		t.Errorf("nothing has changed, but the update has the chunks %v", got)
 	}
 	index := s.oracle.Acked[0].Result.Verdicts[0].LogIndex
-	revoke := ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &index, Reason: ledger.KeyCompromise,
-		Target: ledger.Sum(s.c.SPKI("device/ACME-0"))})
-	if res, err := s.node.Submit(t.Context(), s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1}, [][]byte{revoke}, "acme-cells/admin-1", "acme-cells/admin-2")); err != nil || !res.Verdicts[0].Code.OK() {
+	revoke := ledgertest.Change(ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &index, Reason: ledger.KeyCompromise,
+		Target: ledger.Sum(s.c.SPKI("device/ACME-0")),
+	})
+	if res, err := s.node.Submit(t.Context(), s.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1}, [][]byte{revoke},
+		"acme-cells/admin-1", "acme-cells/admin-2")); err != nil || !res.Verdicts[0].Code.OK() {
 		t.Fatal(res, err)
 	}
 	if got := chunksOf(t, s.get(t, path)); !slices.Contains(got, 0) || slices.Contains(got, 1) {
@@ -65,7 +68,9 @@ func TestSnapshotUpdates(t *testing.T) {
 	}
 
 	// ask uses a node that answers requests for updates with update, and then the other nodes.
-	ask := func(previous *verify.Snapshot, update func(http.ResponseWriter), others ...string) (*verify.Snapshot, error) {
+	ask := func(
+		previous *verify.Snapshot, update func(http.ResponseWriter), others ...string,
+	) (*verify.Snapshot, error) {
 		first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.Contains(r.URL.Path, "/snapshot/") {
 				update(w)

@@ -33,7 +33,9 @@ func (s *fixedSubmitter) Submit(context.Context, []byte) (res ledger.Result, err
 func TestSubmissionsCounted(t *testing.T) {
 	var node fixedSubmitter
 	var counted api.Submissions
-	h := api.New(api.Config{Channel: "main", Submit: &node, Submissions: &counted, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+	h := api.New(api.Config{
+		Channel: "main", Submit: &node, Submissions: &counted, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+	})
 	accepted, refused, busy, late := [4]uint64{1}, [4]uint64{1: 1}, [4]uint64{2: 1}, [4]uint64{3: 1}
 	for _, c := range []struct {
 		name string
@@ -53,7 +55,8 @@ func TestSubmissionsCounted(t *testing.T) {
 		{"not final in time", fixedSubmitter{err: fmt.Errorf("waiting: %w", context.DeadlineExceeded)}, 1, late},
 	} {
 		node = c.says
-		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/v1/main/transactions", strings.NewReader(strings.Repeat("x", c.body))))
+		h.ServeHTTP(httptest.NewRecorder(),
+			httptest.NewRequest("POST", "/v1/main/transactions", strings.NewReader(strings.Repeat("x", c.body))))
 		got := [4]uint64{counted.Accepted.Swap(0), counted.Refused.Swap(0), counted.Busy.Swap(0), counted.Late.Swap(0)}
 		if got != c.want {
 			t.Errorf("%s: counted as %d, want %d", c.name, got, c.want)

@@ -37,7 +37,8 @@ type cosignatures struct {
 const maxEarly = 2 * ledger.MaxPending
 
 func newCosignatures() cosignatures {
-	return cosignatures{map[uint64]map[voter]cosignature{}, map[voter][]cosignature{}, map[voter][]cosignature{}, map[voter]cosignature{}}
+	return cosignatures{map[uint64]map[voter]cosignature{}, map[voter][]cosignature{}, map[voter][]cosignature{},
+		map[voter]cosignature{}}
 }
 
 // count keeps a cosignature on this node's root. It reports false if that key has an equally recent one already.
@@ -104,7 +105,9 @@ func (v cosignatures) contradict(x cosignature) bool {
 // against returns how many members of b have cosigned the same conflicting checkpoint as x.
 func (v cosignatures) against(x cosignature, b *committee) (n int) {
 	for _, m := range b.members {
-		if slices.ContainsFunc(v.other[m.voter], func(o cosignature) bool { return o.Size == x.Size && o.Root == x.Root }) {
+		if slices.ContainsFunc(v.other[m.voter], func(o cosignature) bool {
+			return o.Size == x.Size && o.Root == x.Root
+		}) {
 			n++
 		}
 	}

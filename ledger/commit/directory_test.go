@@ -40,7 +40,8 @@ func (m *simMember) fsck() error {
 	}
 	findings, _, err := fsck.Check(fsck.Config{FS: fs, Dir: nodeDir, Engines: policies.NewEngines(),
 		Member: name(m.id)})
-	findings = slices.DeleteFunc(findings, func(f fsck.Finding) bool { return f.Path == layout.Rejoin }) // the member was wiped, and has not signed since
+	// the member was wiped, and has not signed since
+	findings = slices.DeleteFunc(findings, func(f fsck.Finding) bool { return f.Path == layout.Rejoin })
 	if err == nil && len(findings) > 0 {
 		err = fmt.Errorf("fsck: %v", findings)
 	}
@@ -58,7 +59,8 @@ func (m *simMember) writeLog(fs vfs.FS, note []byte) error {
 	if m.w.bug == corruptLog {
 		entries = append(entries[:len(entries)-1:len(entries)-1], []byte("another entry"))
 	}
-	err = errors.Join(t.Append(entries), t.Close(), durablefs.Replace(fs, path.Join(nodeDir, layout.Genesis), m.w.h.c.Genesis))
+	err = errors.Join(t.Append(entries), t.Close(),
+		durablefs.Replace(fs, path.Join(nodeDir, layout.Genesis), m.w.h.c.Genesis))
 	if len(note) > 0 {
 		err = errors.Join(err, durablefs.Replace(fs, path.Join(log, layout.Checkpoint), note))
 	}
@@ -82,7 +84,10 @@ func (m *simMember) writeMemory(fs vfs.FS) error {
 			o.Statement, o.Key = d.memory.Statement, v
 		}
 	}
-	s, err := cosign.Open(cosign.Config{FS: fs, Path: path.Join(nodeDir, layout.Signer), Keys: keys, Name: h.names[m.id], Origin: h.c.Set.Origin, Channel: h.c.Channel, Inception: true})
+	s, err := cosign.Open(cosign.Config{
+		FS: fs, Path: path.Join(nodeDir, layout.Signer), Keys: keys, Name: h.names[m.id], Origin: h.c.Set.Origin,
+		Channel: h.c.Channel, Inception: true,
+	})
 	if err != nil {
 		return err
 	}
@@ -93,7 +98,9 @@ func (m *simMember) writeMemory(fs vfs.FS) error {
 // writeIndex writes the records, and the Final record that ledger/node would write.
 func (m *simMember) writeIndex(fs vfs.FS, note []byte) error {
 	d := m.disk
-	db, err := pebble.Open(path.Join(nodeDir, layout.Index), &pebble.Options{FS: fs, FormatMajorVersion: pebble.FormatNewest, Logger: silentLogger{}, MemTableSize: 256 << 10})
+	db, err := pebble.Open(path.Join(nodeDir, layout.Index), &pebble.Options{
+		FS: fs, FormatMajorVersion: pebble.FormatNewest, Logger: silentLogger{}, MemTableSize: 256 << 10,
+	})
 	if err != nil {
 		return err
 	}
@@ -107,7 +114,10 @@ func (m *simMember) writeIndex(fs vfs.FS, note []byte) error {
 		}
 	}
 	ch := m.w.h.channel[d.height]
-	f := layout.Final{Version: layout.FinalVersion, Height: d.height, Size: d.frontier.Size(), Root: d.frontier.Root(), View: ch.View, Header: ch.Header, Checkpoint: note}
+	f := layout.Final{
+		Version: layout.FinalVersion, Height: d.height, Size: d.frontier.Size(), Root: d.frontier.Root(), View: ch.View,
+		Header: ch.Header, Checkpoint: note,
+	}
 	return errors.Join(b.Set([]byte(layout.FinalKey), ledger.Encode(f), nil), b.Commit(pebble.Sync), db.Close())
 }
 

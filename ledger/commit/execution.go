@@ -145,7 +145,8 @@ func (m *Machine) executeAnyLog(b *ledger.Block, index uint64) ([]Output, error)
 		case b.Hash != mem.Header:
 		default:
 			m.Diverge(fmt.Errorf(
-				"re-executing the log to size %d gives a different root from the one that this member signed", mem.Size))
+				"re-executing the log to size %d gives a different root from the one that this member signed",
+				mem.Size))
 			return nil, nil
 		}
 	}

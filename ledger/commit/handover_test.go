@@ -42,7 +42,8 @@ func newHandoverTest(t *testing.T) *handoverTest {
 
 	now := w.now() + 60_000
 	document := c.After(c.Set, c.Rotates("ca-b", 2, ledger.KeyCosigning))
-	change, _, err := c.Block(x.State.Channel(), (w.now() + 1000).Time(), 1, c.ChangeMembers(c.Set, document, (w.now()+1000).Time(), 1, x.State.Size())...)
+	change, _, err := c.Block(x.State.Channel(), (w.now() + 1000).Time(), 1,
+		c.ChangeMembers(c.Set, document, (w.now()+1000).Time(), 1, x.State.Size())...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +54,9 @@ func newHandoverTest(t *testing.T) *handoverTest {
 	w.states, w.blocks = append(w.states, after.State), append(w.blocks, change)
 	w.grow(1)
 
-	m, err := commit.New(commit.Config{Final: x.State, Self: c.Set.CosignerName("ca-a"), Keys: w.ownKeys(0), Facts: state.Direct{}})
+	m, err := commit.New(commit.Config{
+		Final: x.State, Self: c.Set.CosignerName("ca-a"), Keys: w.ownKeys(0), Facts: state.Direct{},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +73,12 @@ func (c *handoverTest) feed(in commit.Input) {
 		case commit.Sign:
 			c.signs = append(c.signs, o.Statement.Height)
 			cp := tlog.Checkpoint{Origin: c.w.policy.Origin, Size: o.Statement.Size, Root: o.Statement.Root}
-			c.feed(commit.Remembered{Signed: commit.Signed{Statement: o.Statement, Signature: tlog.Cosign(cp, o.Key.Name, o.Statement.Time, c.w.c.Key("ca-a/cosigning"))}})
+			c.feed(commit.Remembered{
+				Signed: commit.Signed{
+					Statement: o.Statement,
+					Signature: tlog.Cosign(cp, o.Key.Name, o.Statement.Time, c.w.c.Key("ca-a/cosigning")),
+				},
+			})
 		case commit.Release:
 			c.released = append(c.released, o.Signed.Size)
 		case commit.Finalise:
@@ -96,7 +104,10 @@ func (c *handoverTest) deliverAll() {
 func (c *handoverTest) cosign(height int, key string) {
 	cp := c.w.checkpoint(height)
 	name, _, _ := strings.Cut(key, "/")
-	c.feed(commit.Cosigned{Checkpoint: cp, Signature: tlog.Cosign(cp, c.w.c.Set.CosignerName(name), uint64(c.now/1000), c.w.c.Key(key))})
+	c.feed(commit.Cosigned{
+		Checkpoint: cp,
+		Signature:  tlog.Cosign(cp, c.w.c.Set.CosignerName(name), uint64(c.now/1000), c.w.c.Key(key)),
+	})
 }
 
 // TestHandover checks that a key rotation becomes final with a quorum of the old keys, and that the member signs

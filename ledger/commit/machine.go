@@ -282,7 +282,9 @@ func (m *Machine) Step(in Input, now ledger.Millis) (out []Output, err error) {
 	case Begun:
 		m.onBegun(in.Log)
 	}
-	for _, next := range []func() ([]Output, error){m.advance, func() ([]Output, error) { return m.recover(in, now) }, m.advance} {
+	for _, next := range []func() ([]Output, error){
+		m.advance, func() ([]Output, error) { return m.recover(in, now) }, m.advance,
+	} {
 		if m.diverged != nil {
 			break
 		}

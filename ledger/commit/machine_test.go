@@ -57,7 +57,8 @@ func (w *world) now() ledger.Millis { return w.states[len(w.states)-1].Channel()
 func (w *world) blockAfter(s *state.State, at ledger.Millis, view uint64, device string) *ledger.Block {
 	w.t.Helper()
 	w.nonce++
-	tx := w.c.Tx(at.Time(), ledgertest.TxOptions{Nonce: w.nonce}, [][]byte{ledgertest.Publish(w.c.Device(device, "acme-cells.example", 0))}, "acme-cells/line")
+	tx := w.c.Tx(at.Time(), ledgertest.TxOptions{Nonce: w.nonce},
+		[][]byte{ledgertest.Publish(w.c.Device(device, "acme-cells.example", 0))}, "acme-cells/line")
 	b, _, err := w.c.Block(s.Channel(), at.Time(), view, tx)
 	if err != nil {
 		w.t.Fatal(err)
@@ -87,7 +88,10 @@ func name(member int) string { return "ca-" + string(rune('a'+member)) }
 
 // cosign returns a member's cosignature.
 func (w *world) cosign(member int, cp tlog.Checkpoint, at ledger.Millis) commit.Cosigned {
-	return commit.Cosigned{Checkpoint: cp, Signature: tlog.Cosign(cp, w.c.Set.CosignerName(name(member)), uint64(at/1000), w.key(member))}
+	return commit.Cosigned{
+		Checkpoint: cp,
+		Signature:  tlog.Cosign(cp, w.c.Set.CosignerName(name(member)), uint64(at/1000), w.key(member)),
+	}
 }
 
 func (w *world) key(member int) ed25519.PrivateKey { return w.c.Key(name(member) + "/cosigning") }
@@ -97,8 +101,12 @@ func (w *world) key(member int) ed25519.PrivateKey { return w.c.Key(name(member)
 func (w *world) votes(b *ledger.Block) (in []commit.Input) {
 	for i := min(1, len(w.c.Set.Members)-1); i < len(w.c.Set.Members); i++ {
 		key := name(i) + "/block"
-		v := &ledger.LogVote{Version: 1, Channel: w.c.Channel, Height: b.Header.Height, Header: b.Hash, Key: ledger.Sum(w.c.SPKI(key))}
-		in = append(in, commit.Vote{Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, w.c.Key(key)), Header: &b.Signed, Decoded: v}})
+		v := &ledger.LogVote{
+			Version: 1, Channel: w.c.Channel, Height: b.Header.Height, Header: b.Hash, Key: ledger.Sum(w.c.SPKI(key)),
+		}
+		in = append(in, commit.Vote{
+			Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, w.c.Key(key)), Header: &b.Signed, Decoded: v},
+		})
 	}
 	return in
 }
@@ -146,7 +154,9 @@ func (w *world) start(height int, memory *commit.Signed) *driver {
 		w.t.Fatal(err)
 	}
 	d := &driver{w: w, store: store, memory: memory, now: w.states[height].Channel().Time}
-	d.m, err = commit.New(commit.Config{Final: s, Self: w.c.Set.CosignerName(name(0)), Keys: w.ownKeys(0), Memory: memory, Facts: state.Direct{}})
+	d.m, err = commit.New(commit.Config{
+		Final: s, Self: w.c.Set.CosignerName(name(0)), Keys: w.ownKeys(0), Memory: memory, Facts: state.Direct{},
+	})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -179,12 +189,17 @@ func (d *driver) perform(o commit.Output) commit.Input {
 		if d.m.Divergence() != nil {
 			t.Error("a diverged machine requested a signature")
 		}
-		if m := d.memory; m != nil && (o.Statement.Size < m.Size || o.Statement.Time < m.Time || (o.Statement.Size == m.Size && o.Statement.Root != m.Root)) {
+		m := d.memory
+		if m != nil && (o.Statement.Size < m.Size || o.Statement.Time < m.Time ||
+			(o.Statement.Size == m.Size && o.Statement.Root != m.Root)) {
 			t.Errorf("asked to sign %+v after %+v", o.Statement, m.Statement)
 		}
 		d.asked = append(d.asked, o.Statement)
 		cp := tlog.Checkpoint{Origin: d.w.policy.Origin, Size: o.Statement.Size, Root: o.Statement.Root}
-		s := commit.Signed{Statement: o.Statement, Signature: tlog.Cosign(cp, d.w.c.Set.CosignerName(name(0)), o.Statement.Time, d.w.key(0))}
+		s := commit.Signed{
+			Statement: o.Statement,
+			Signature: tlog.Cosign(cp, d.w.c.Set.CosignerName(name(0)), o.Statement.Time, d.w.key(0)),
+		}
 		if d.delaySign {
 			d.later = append(d.later, commit.Remembered{Signed: s})
 			return nil
@@ -222,7 +237,8 @@ func (d *driver) perform(o commit.Output) commit.Input {
 // checkTrusted checks that relying parties accept the checkpoint.
 func (d *driver) checkTrusted(cp tlog.Checkpoint, cosigners []tlog.Signature) {
 	d.w.t.Helper()
-	note := tlog.FormatNote(cp, append([]tlog.Signature{tlog.SignCheckpoint(cp, cp.Origin, d.w.c.Key(name(0)+"/log"))}, cosigners...))
+	note := tlog.FormatNote(cp, append([]tlog.Signature{tlog.SignCheckpoint(cp, cp.Origin, d.w.c.Key(name(0)+"/log"))},
+		cosigners...))
 	if _, err := d.w.policy.Verify(note); err != nil {
 		d.w.t.Errorf("the note of size %d: %v", cp.Size, err)
 	}
@@ -318,8 +334,12 @@ func TestInvalidCosignaturesDoNotCount(t *testing.T) {
 		"one peer twice": func(at ledger.Millis) []commit.Input {
 			return []commit.Input{w.cosign(1, cp, at), w.cosign(1, cp, at+5000)}
 		},
-		"unknown cosigner": func(at ledger.Millis) []commit.Input { return []commit.Input{w.cosign(1, cp, at), w.cosign(4, cp, at)} },
-		"time zero":        func(at ledger.Millis) []commit.Input { return []commit.Input{w.cosign(1, cp, at), w.cosign(2, cp, 0)} },
+		"unknown cosigner": func(at ledger.Millis) []commit.Input {
+			return []commit.Input{w.cosign(1, cp, at), w.cosign(4, cp, at)}
+		},
+		"time zero": func(at ledger.Millis) []commit.Input {
+			return []commit.Input{w.cosign(1, cp, at), w.cosign(2, cp, 0)}
+		},
 		"another root": func(at ledger.Millis) []commit.Input {
 			return []commit.Input{w.cosign(1, cp, at), w.cosign(2, other, at)}
 		},
@@ -433,8 +453,12 @@ func TestSignatureCountsOnlyOnceDurable(t *testing.T) {
 func (w *world) signed(height int, at ledger.Millis) *commit.Signed {
 	c := w.states[height].Channel()
 	x := w.cosign(0, w.checkpoint(height), at)
-	return &commit.Signed{Statement: commit.Statement{Height: c.Height, Size: c.Size, Root: x.Checkpoint.Root, Header: c.Header, Time: uint64(at / 1000)},
-		Signature: x.Signature}
+	return &commit.Signed{
+		Statement: commit.Statement{
+			Height: c.Height, Size: c.Size, Root: x.Checkpoint.Root, Header: c.Header, Time: uint64(at / 1000),
+		},
+		Signature: x.Signature,
+	}
 }
 
 // TestSignerMemoryAheadOfTree checks that a restarted member signs nothing until re-execution reaches the root in its
@@ -447,7 +471,9 @@ func TestSignerMemoryAheadOfTree(t *testing.T) {
 	d.now = w.now()
 	d.step(commit.Tick{Heard: 7})
 	d.deliver(1, 2)
-	if len(d.asked) > 0 || slices.ContainsFunc(take[commit.Release](d), func(r commit.Release) bool { return r.Signed.Statement != memory.Statement }) {
+	if len(d.asked) > 0 || slices.ContainsFunc(take[commit.Release](d), func(r commit.Release) bool {
+		return r.Signed.Statement != memory.Statement
+	}) {
 		t.Fatal("the member signed a tree below its signer memory")
 	}
 	d.reset()
@@ -478,9 +504,11 @@ func TestReexecutionGivesAnotherRoot(t *testing.T) {
 		}
 		d.reset()
 		d.now += 1_000_000
-		d.step(commit.Tick{Heard: 7}, commit.Deliver{Block: w.blocks[2], Index: 2}, commit.Deliver{Block: w.blocks[3], Index: 3})
+		d.step(commit.Tick{Heard: 7}, commit.Deliver{Block: w.blocks[2], Index: 2},
+			commit.Deliver{Block: w.blocks[3], Index: 3})
 		for i := 1; i < 4; i++ {
-			d.step(w.cosign(i, w.checkpoint(1), d.now), w.cosign(i, w.checkpoint(2), d.now), w.cosign(i, w.checkpoint(3), d.now))
+			d.step(w.cosign(i, w.checkpoint(1), d.now), w.cosign(i, w.checkpoint(2), d.now),
+				w.cosign(i, w.checkpoint(3), d.now))
 		}
 		if len(d.out) > 0 {
 			t.Errorf("a diverged machine emitted %T", d.out[0])

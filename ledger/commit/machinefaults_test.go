@@ -27,20 +27,35 @@ func TestQuorumOnAnotherRoot(t *testing.T) {
 		conflict int
 		diverged bool
 	}{
-		{"two peers", []commit.Input{w.cosign(1, other(w.states[2].Size()), w.now()), w.cosign(2, other(w.states[2].Size()), w.now())}, 2, false},
-		{"one peer three times", []commit.Input{w.cosign(1, other(w.states[2].Size()), w.now()), w.cosign(1, other(w.states[2].Size()), w.now()+1000),
-			w.cosign(1, other(w.states[2].Size()), w.now()+2000)}, 1, false},
-		{"three peers with three different roots", []commit.Input{w.cosign(1, other(w.states[2].Size()), w.now()),
+		{"two peers", []commit.Input{
+			w.cosign(1, other(w.states[2].Size()), w.now()),
+			w.cosign(2, other(w.states[2].Size()), w.now()),
+		}, 2, false},
+		{"one peer three times", []commit.Input{
+			w.cosign(1, other(w.states[2].Size()), w.now()),
+			w.cosign(1, other(w.states[2].Size()), w.now()+1000),
+			w.cosign(1, other(w.states[2].Size()), w.now()+2000),
+		}, 1, false},
+		{"three peers with three different roots", []commit.Input{
+			w.cosign(1, other(w.states[2].Size()), w.now()),
 			w.cosign(2, tlog.Checkpoint{Origin: w.policy.Origin, Size: w.states[2].Size()}, w.now()),
-			w.cosign(3, tlog.Checkpoint{Origin: w.policy.Origin, Size: w.states[2].Size(), Root: ledger.Hash{9}}, w.now())}, 3, false},
-		{"three peers", []commit.Input{w.cosign(1, other(w.states[2].Size()), w.now()), w.cosign(2, other(w.states[2].Size()), w.now()),
-			w.cosign(3, other(w.states[2].Size()), w.now())}, 3, true},
+			w.cosign(3, tlog.Checkpoint{
+				Origin: w.policy.Origin, Size: w.states[2].Size(), Root: ledger.Hash{9},
+			}, w.now()),
+		}, 3, false},
+		{"three peers", []commit.Input{
+			w.cosign(1, other(w.states[2].Size()), w.now()),
+			w.cosign(2, other(w.states[2].Size()), w.now()),
+			w.cosign(3, other(w.states[2].Size()), w.now()),
+		}, 3, true},
 		{"three peers at a size where no block ends", []commit.Input{w.cosign(1, other(w.states[2].Size()-1), w.now()),
-			w.cosign(2, other(w.states[2].Size()-1), w.now()), w.cosign(3, other(w.states[2].Size()-1), w.now())}, 3, true},
+			w.cosign(2, other(w.states[2].Size()-1), w.now()), w.cosign(3, other(w.states[2].Size()-1), w.now())}, 3,
+			true},
 		{"three peers at the final size", []commit.Input{w.cosign(1, other(w.states[1].Size()), w.now()),
 			w.cosign(2, other(w.states[1].Size()), w.now()), w.cosign(3, other(w.states[1].Size()), w.now())}, 3, true},
 		{"three peers below the final size", []commit.Input{w.cosign(1, other(w.states[0].Size()), w.now()),
-			w.cosign(2, other(w.states[0].Size()), w.now()), w.cosign(3, other(w.states[0].Size()), w.now())}, 0, false},
+			w.cosign(2, other(w.states[0].Size()), w.now()), w.cosign(3, other(w.states[0].Size()), w.now())}, 0,
+			false},
 	} {
 		for _, early := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, early %v", tc.name, early), func(t *testing.T) {
@@ -66,7 +81,8 @@ func TestQuorumOnAnotherRoot(t *testing.T) {
 						t.Error("the evidence does not verify")
 					}
 				}
-				if got := d.m.Divergence() != nil; got != tc.diverged || len(take[commit.Diverged](d)) != map[bool]int{true: 1}[got] {
+				got := d.m.Divergence() != nil
+				if got != tc.diverged || len(take[commit.Diverged](d)) != map[bool]int{true: 1}[got] {
 					t.Errorf("diverged: %v", d.m.Divergence())
 				}
 				if !tc.diverged {
@@ -89,12 +105,13 @@ func TestOwnNewerSignatureDiverges(t *testing.T) {
 		in       commit.Cosigned
 		diverged bool
 	}{
-		"the stored signature":              {w.cosign(0, w.checkpoint(2), w.now()), false},
-		"an older time":                     {w.cosign(0, w.checkpoint(2), w.now()-5000), false},
-		"a smaller size":                    {w.cosign(0, w.checkpoint(1), w.now()+9000), false},
-		"a newer time":                      {w.cosign(0, w.checkpoint(2), w.now()+9000), true},
-		"a larger size":                     {w.cosign(0, w.checkpoint(3), w.now()), true},
-		"a different root at the same size": {w.cosign(0, tlog.Checkpoint{Origin: w.policy.Origin, Size: w.states[2].Size()}, w.now()), true},
+		"the stored signature": {w.cosign(0, w.checkpoint(2), w.now()), false},
+		"an older time":        {w.cosign(0, w.checkpoint(2), w.now()-5000), false},
+		"a smaller size":       {w.cosign(0, w.checkpoint(1), w.now()+9000), false},
+		"a newer time":         {w.cosign(0, w.checkpoint(2), w.now()+9000), true},
+		"a larger size":        {w.cosign(0, w.checkpoint(3), w.now()), true},
+		"a different root at the same size": {w.cosign(0,
+			tlog.Checkpoint{Origin: w.policy.Origin, Size: w.states[2].Size()}, w.now()), true},
 	} {
 		w.t = t
 		d := w.start(2, w.signed(2, w.now()))
@@ -314,7 +331,8 @@ func TestRefreshByPeers(t *testing.T) {
 	d.reset()
 	d.delayFinalise = true
 	d.deliver(1, 1)
-	d.step(w.cosign(1, w.checkpoint(1), d.now), w.cosign(2, w.checkpoint(1), d.now), w.cosign(3, w.checkpoint(0), d.now+9000))
+	d.step(w.cosign(1, w.checkpoint(1), d.now), w.cosign(2, w.checkpoint(1), d.now),
+		w.cosign(3, w.checkpoint(0), d.now+9000))
 	if len(take[commit.Finalise](d)) != 1 || len(take[commit.Refresh](d)) > 0 {
 		t.Error("the older checkpoint would replace the newer")
 	}
@@ -344,7 +362,8 @@ func TestInvalidBlocksHaveNoEffect(t *testing.T) {
 		d.reset()
 		d.step(commit.Deliver{Block: b, Index: 9})
 		r := take[commit.Repool](d)
-		if len(r) != 1 || len(r[0].Txs) != 1 || r[0].Txs[0].ID != b.Txs[0].ID || !errors.Is(r[0].Why, state.ErrInvalidBlock) {
+		if len(r) != 1 || len(r[0].Txs) != 1 || r[0].Txs[0].ID != b.Txs[0].ID ||
+			!errors.Is(r[0].Why, state.ErrInvalidBlock) {
 			t.Errorf("%s: %v", name, d.out)
 		}
 		if d.m.Head().Channel().Header != head.Header {
@@ -378,7 +397,10 @@ func TestRandomSchedules(t *testing.T) {
 		first := ledgertest.Seed(t)
 		for round := range rounds {
 			seed := first + uint64(round)
-			if !t.Run(fmt.Sprintf("%d members, seed %d", n, seed), func(t *testing.T) { w.t = t; schedule(t, w, n, seed) }) {
+			if !t.Run(fmt.Sprintf("%d members, seed %d", n, seed), func(t *testing.T) {
+				w.t = t
+				schedule(t, w, n, seed)
+			}) {
 				return
 			}
 		}

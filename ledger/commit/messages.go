@@ -25,11 +25,14 @@ type Signed struct {
 // Promises are a member's commitments other than its newest cosignature. The signer memory stores them and replaces
 // them as a whole. A member that has promised nothing has nil Promises.
 type Promises struct {
-	Sealed      uint64                    `cbor:"1,keyasint"`           // the member never again signs in a log below this number
-	Log         uint64                    `cbor:"2,keyasint"`           // the log that Votes and Opening belong to
-	Votes       []Voted                   `cbor:"3,keyasint"`           // above the final height, ascending; at most MaxVotes
-	Opening     *ledger.Hash              `cbor:"4,keyasint,omitempty"` // hash of the opening that the member voted for
-	Certificate *ledger.QuorumCertificate `cbor:"5,keyasint,omitempty"` // the newest certificate that the member relied on
+	// the member never again signs in a log below this number
+	Sealed uint64 `cbor:"1,keyasint"`
+	Log    uint64 `cbor:"2,keyasint"` // the log that Votes and Opening belong to
+	// above the final height, ascending; at most MaxVotes
+	Votes   []Voted      `cbor:"3,keyasint"`
+	Opening *ledger.Hash `cbor:"4,keyasint,omitempty"` // hash of the opening that the member voted for
+	// the newest certificate that the member relied on
+	Certificate *ledger.QuorumCertificate `cbor:"5,keyasint,omitempty"`
 	Position    *ledger.Position          `cbor:"6,keyasint,omitempty"` // the position in its only seal of log Sealed-1
 }
 
@@ -177,9 +180,9 @@ type (
 		Message *ledger.OpeningMessage // includes the certificate
 		Blocks  []*Pending
 	}
-	// FetchBlock asks the driver to fetch a missing block that a quorum voted for or that an opening starts at. The driver
-	// requests it from peers by hash and passes it back as Fetched. If the height is final at a peer, the driver may
-	// catch up from tiles instead. The machine repeats the request until it has the block.
+	// FetchBlock asks the driver to fetch a missing block that a quorum voted for or that an opening starts at. The
+	// driver requests it from peers by hash and passes it back as Fetched. If the height is final at a peer, the driver
+	// may catch up from tiles instead. The machine repeats the request until it has the block.
 	FetchBlock struct {
 		Height uint64
 		Header ledger.Hash

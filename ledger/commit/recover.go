@@ -32,8 +32,8 @@ func (m *Machine) recover(in Input, now ledger.Millis) (out []Output, err error)
 	return append(out, m.updateWant()...), nil
 }
 
-// IncomingMembers returns the member set that a pending block introduces, but only while the members are changing to a new log.
-// Otherwise it returns nil. The new log may need those members to open if current members are silent.
+// IncomingMembers returns the member set that a pending block introduces, but only while the members are changing to a
+// new log. Otherwise it returns nil. The new log may need those members to open if current members are silent.
 func (m *Machine) IncomingMembers() *ledger.MemberSet {
 	if m.seals.want == nil && !m.memory.leaving() && m.chain.finality.log == m.chain.log {
 		return nil

@@ -116,10 +116,14 @@ func (t *recoverySim) blockOn(o *simOrderer, c *recoveryMember, on *ledger.Block
 	if h.Log != c.m.Log() {
 		return nil
 	}
-	return t.newBlock(c, nil, record.Channel{Channel: t.c.Channel, Log: h.Log, Height: h.Height, Header: on.Hash, Time: h.Time}, view)
+	return t.newBlock(c, nil, record.Channel{
+		Channel: t.c.Channel, Log: h.Log, Height: h.Height, Header: on.Hash, Time: h.Time,
+	}, view)
 }
 
-func (t *recoverySim) newBlock(c *recoveryMember, opening *ledger.SignedOpening, on record.Channel, view uint64) *ledger.Block {
+func (t *recoverySim) newBlock(
+	c *recoveryMember, opening *ledger.SignedOpening, on record.Channel, view uint64,
+) *ledger.Block {
 	tx := t.txs[t.next%len(t.txs)] // a reused transaction is a replay, but its block is still valid
 	t.next++
 	txs, key := [][]byte{tx}, name(c.id)+"/block"
@@ -163,7 +167,11 @@ func (t *recoverySim) lie() {
 	case 3, 4:
 		in = t.falseSeals(c)
 	case 5:
-		w := commit.Wanted{Member: t.names[c.id], Log: c.m.Log() + []uint64{0, 0, 1, 1 << 60}[t.rng.IntN(4)], None: t.rng.IntN(3) == 0}
+		w := commit.Wanted{
+			Member: t.names[c.id],
+			Log:    c.m.Log() + []uint64{0, 0, 1, 1 << 60}[t.rng.IntN(4)],
+			None:   t.rng.IntN(3) == 0,
+		}
 		in = []commit.Input{w}
 	default:
 		in = t.falseOpenings(c)
@@ -183,16 +191,23 @@ func (t *recoverySim) falseVotes(c *recoveryMember) (in []commit.Input) {
 	height := c.m.Final().Channel().Height + uint64(t.rng.IntN(4))
 	for _, hash := range t.made[height] {
 		b := t.nodes[hash].block
-		v := &ledger.LogVote{Version: 1, Channel: t.c.Channel, Log: b.Header.Log, Height: height, Header: hash, Key: own}
-		in = append(in, commit.Vote{Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, key), Header: &b.Signed, Decoded: v}})
+		v := &ledger.LogVote{
+			Version: 1, Channel: t.c.Channel, Log: b.Header.Log, Height: height, Header: hash, Key: own,
+		}
+		in = append(in, commit.Vote{
+			Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, key), Header: &b.Signed, Decoded: v},
+		})
 	}
 	for _, s := range t.openings {
 		hash := s.Opening.Hash()
 		if t.rng.IntN(4) > 0 || s.Decoded.Log <= c.m.Log() {
 			continue
 		}
-		v := &ledger.LogVote{Version: 1, Channel: t.c.Channel, Log: s.Decoded.Log, Height: s.Decoded.Start.Height, Header: s.Decoded.Start.Header, Key: own, Opening: &hash,
-			Final: s.Decoded.ShowsFinal() != (t.rng.IntN(4) == 0)}
+		v := &ledger.LogVote{
+			Version: 1, Channel: t.c.Channel, Log: s.Decoded.Log, Height: s.Decoded.Start.Height,
+			Header: s.Decoded.Start.Header, Key: own, Opening: &hash,
+			Final: s.Decoded.ShowsFinal() != (t.rng.IntN(4) == 0),
+		}
 		in = append(in, commit.Vote{Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, key), Decoded: v}})
 	}
 	return in
@@ -203,11 +218,18 @@ func (t *recoverySim) falseCosignatures(c *recoveryMember) (in []commit.Input) {
 	key := t.anyCosigningKey(c)
 	for _, hash := range t.made[height] {
 		x := t.nodes[hash]
-		cp := tlog.Checkpoint{Origin: t.c.Set.Origin(c.m.Log() - min(c.m.Log(), uint64(t.rng.IntN(2)))), Size: x.size, Root: x.root}
+		cp := tlog.Checkpoint{
+			Origin: t.c.Set.Origin(c.m.Log() - min(c.m.Log(), uint64(t.rng.IntN(2)))),
+			Size:   x.size,
+			Root:   x.root,
+		}
 		if t.rng.IntN(8) == 0 {
 			cp.Root[0] ^= 1
 		}
-		s := commit.Cosigned{Checkpoint: cp, Signature: tlog.Cosign(cp, t.names[c.id], uint64(c.clock()/1000), t.private[idOf(key)])}
+		s := commit.Cosigned{
+			Checkpoint: cp,
+			Signature:  tlog.Cosign(cp, t.names[c.id], uint64(c.clock()/1000), t.private[idOf(key)]),
+		}
 		t.oracle.cosigned(s)
 		in = append(in, s)
 	}
@@ -227,7 +249,11 @@ func (t *recoverySim) position(c *recoveryMember) (ledger.Position, *ledger.Quor
 			return ledger.Position{Log: log + uint64(t.rng.IntN(3)), Height: x.height, Header: x.block.Hash}, nil
 		}
 	}
-	return ledger.Position{Log: log, Height: c.m.Final().Channel().Height + uint64(t.rng.IntN(3)), Header: ledger.Hash{byte(t.rng.IntN(3))}}, nil
+	return ledger.Position{
+		Log:    log,
+		Height: c.m.Final().Channel().Height + uint64(t.rng.IntN(3)),
+		Header: ledger.Hash{byte(t.rng.IntN(3))},
+	}, nil
 }
 
 func (t *recoverySim) falseSeals(c *recoveryMember) []commit.Input {

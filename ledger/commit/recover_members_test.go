@@ -21,8 +21,11 @@ var changingFixtures = newFixtures(3, 1)
 
 // changeEvents are the events that schedules with member changes must reach between them. TestRecoverRareEvents covers
 // those that are too rare to require.
-var changeEvents = []string{"a member added", "a member replaced", "a cosigning key rotated", "a block key rotated", "handovers final", "handovers final in a later log",
-	"logs that start at a handover", "logs that start at a handover that was not final", "catches up over a handover", "stopped permanently"}
+var changeEvents = []string{
+	"a member added", "a member replaced", "a cosigning key rotated", "a block key rotated", "handovers final",
+	"handovers final in a later log", "logs that start at a handover",
+	"logs that start at a handover that was not final", "catches up over a handover", "stopped permanently",
+}
 
 // generations is the number of key generations that a member can have.
 const generations = 7
@@ -37,7 +40,8 @@ func (g *fixture) addKeys(i int) {
 	var vkeys []tlog.VKey
 	var keys []ledger.Hash
 	for k := 1; k <= last; k++ {
-		cosigning, block := g.c.Key(ledgertest.KeyName(name(i), ledger.KeyCosigning, k)), g.c.Key(ledgertest.KeyName(name(i), ledger.KeyBlock, k))
+		cosigning := g.c.Key(ledgertest.KeyName(name(i), ledger.KeyCosigning, k))
+		block := g.c.Key(ledgertest.KeyName(name(i), ledger.KeyBlock, k))
 		v := tlog.VKey{Name: g.names[i], Type: tlog.TypeCosignature, Public: cosigning.Public().(ed25519.PublicKey)}
 		id := ledger.Sum(ledger.Ed25519SPKI(block.Public().(ed25519.PublicKey)))
 		g.private[idOf(v)], g.private[id] = cosigning, block
@@ -51,12 +55,14 @@ func idOf(k tlog.VKey) ledger.Hash { return ledger.Sum(ledger.Ed25519SPKI(k.Publ
 
 // describe summarises a member's state for the log of a failed schedule.
 func (c *recoveryMember) describe() string {
-	s := fmt.Sprintf("%s dishonest %v, active %v, gone %v, final at %d (handover %v)", name(c.id), c.dishonest, c.activeSet(), c.gone, c.last().height, c.last().handover())
+	s := fmt.Sprintf("%s dishonest %v, active %v, gone %v, final at %d (handover %v)",
+		name(c.id), c.dishonest, c.activeSet(), c.gone, c.last().height, c.last().handover())
 	if !c.up() {
 		return s + ", down"
 	}
 	r := c.m.Recovery()
-	return s + fmt.Sprintf(", head %d, log %d, final in %d, %+v, electors %d, after %d", c.m.Head().Channel().Height, c.m.Log(), c.disk.finalLog, r, len(c.last().now.Members), len(c.last().after.Members))
+	return s + fmt.Sprintf(", head %d, log %d, final in %d, %+v, electors %d, after %d", c.m.Head().Channel().Height,
+		c.m.Log(), c.disk.finalLog, r, len(c.last().now.Members), len(c.last().after.Members))
 }
 
 // byKey returns the member that owns a block key, or -1.
@@ -232,7 +238,9 @@ func (c *recoveryMember) dismiss() {
 	if !c.t.changesMembers || x.after.ByName(name(c.id)) != nil || x.now.ByName(name(c.id)) == nil {
 		return
 	}
-	behind := slices.ContainsFunc(c.t.honest(), func(p *recoveryMember) bool { return x.has(p) && len(p.disk.chain) < len(c.disk.chain) })
+	behind := slices.ContainsFunc(c.t.honest(), func(p *recoveryMember) bool {
+		return x.has(p) && len(p.disk.chain) < len(c.disk.chain)
+	})
 	if c.gone = !behind && c.t.rng.IntN(2) == 0; c.gone {
 		c.t.log("%s has stopped permanently", name(c.id))
 		c.t.stats["stopped permanently"]++
@@ -336,7 +344,8 @@ func (j *recoveryOracle) memberSets() []*ledger.MemberSet {
 		if !c.up() || len(c.disk.chain) < len(j.chain) {
 			continue
 		}
-		sets, refusal := ledger.Walk(ledger.Sum(ledger.Encode(j.t.c.Set)), c.m.Final().MemberLinks(1), profile.VerifySPKI)
+		sets, refusal := ledger.Walk(ledger.Sum(ledger.Encode(j.t.c.Set)), c.m.Final().MemberLinks(1),
+			profile.VerifySPKI)
 		if refusal != nil {
 			j.fail("the chain of member sets does not verify: %v", refusal)
 		}
@@ -350,7 +359,8 @@ func (j *recoveryOracle) memberSets() []*ledger.MemberSet {
 func (j *recoveryOracle) checkPublished(n published, sets []*ledger.MemberSet) {
 	x := j.t.trees[tree{n.cp.Size, n.cp.Root}]
 	log, _ := j.t.c.Set.LogOf(n.cp.Origin)
-	note := tlog.FormatNote(n.cp, append([]tlog.Signature{tlog.SignCheckpoint(n.cp, n.cp.Origin, j.t.c.Key(name(n.by)+"/log"))}, n.cosigners...))
+	note := tlog.FormatNote(n.cp,
+		append([]tlog.Signature{tlog.SignCheckpoint(n.cp, n.cp.Origin, j.t.c.Key(name(n.by)+"/log"))}, n.cosigners...))
 	var err error
 	for _, set := range sets {
 		if set.Number != x.after.Number && (x.now == nil || set.Number != x.now.Number) {

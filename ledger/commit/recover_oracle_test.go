@@ -31,8 +31,17 @@ type published struct {
 }
 
 func newRecoveryOracle(t *recoverySim) *recoveryOracle {
-	j := &recoveryOracle{t: t, on: map[tlog.Checkpoint]map[string]bool{}, cosigners: map[*ledger.MemberSet][]string{}, quorate: map[tlog.Checkpoint]bool{}, votes: map[string]ledger.Hash{}, seals: make([]uint64, t.n),
-		cosigs: make([]map[uint64]map[uint64]ledger.Hash, t.n), largest: make([]map[uint64]uint64, t.n), chain: []ledger.Hash{t.block.Hash}}
+	j := &recoveryOracle{
+		t:         t,
+		on:        map[tlog.Checkpoint]map[string]bool{},
+		cosigners: map[*ledger.MemberSet][]string{},
+		quorate:   map[tlog.Checkpoint]bool{},
+		votes:     map[string]ledger.Hash{},
+		seals:     make([]uint64, t.n),
+		cosigs:    make([]map[uint64]map[uint64]ledger.Hash, t.n),
+		largest:   make([]map[uint64]uint64, t.n),
+		chain:     []ledger.Hash{t.block.Hash},
+	}
 	for i := range t.n {
 		j.cosigs[i], j.largest[i] = map[uint64]map[uint64]ledger.Hash{}, map[uint64]uint64{}
 	}
@@ -57,7 +66,8 @@ func (j *recoveryOracle) cosigned(c commit.Cosigned) {
 	}
 	for o := range j.quorate {
 		if !j.consistent(o, c.Checkpoint) {
-			j.fail("a quorum cosigned size %d of %s and size %d of %s: two histories", o.Size, o.Origin, c.Checkpoint.Size, c.Checkpoint.Origin)
+			j.fail("a quorum cosigned size %d of %s and size %d of %s: two histories",
+				o.Size, o.Origin, c.Checkpoint.Size, c.Checkpoint.Origin)
 		}
 	}
 	j.quorate[c.Checkpoint] = true
@@ -117,7 +127,8 @@ func (j *recoveryOracle) signs(c *recoveryMember, s commit.Statement) {
 	j.largest[c.id][s.Log] = s.Size
 	for _, other := range j.t.honest() {
 		if root, ok := j.cosigs[other.id][s.Log][s.Size]; ok && root != s.Root {
-			j.fail("%s cosigns size %d of log %d with a different root than %s", name(c.id), s.Size, s.Log, name(other.id))
+			j.fail("%s cosigns size %d of log %d with a different root than %s",
+				name(c.id), s.Size, s.Log, name(other.id))
 		}
 	}
 	if j.cosigs[c.id][s.Log] == nil {
@@ -156,7 +167,8 @@ func (j *recoveryOracle) published(c *recoveryMember, cp tlog.Checkpoint, cosign
 func (j *recoveryOracle) equivocated(c *recoveryMember, e commit.Equivocation) {
 	a, err := e.A.Decode()
 	b, err2 := e.B.Decode()
-	if err != nil || err2 != nil || a.Proposer != b.Proposer || a.Log != b.Log || a.Height != b.Height || a.View != b.View || e.A.Hash() == e.B.Hash() {
+	if err != nil || err2 != nil || a.Proposer != b.Proposer || a.Log != b.Log || a.Height != b.Height ||
+		a.View != b.View || e.A.Hash() == e.B.Hash() {
 		j.fail("%s reports an equivocation without valid evidence", name(c.id))
 		return
 	}
@@ -179,7 +191,8 @@ func (j *recoveryOracle) doubleVote(c *recoveryMember, d commit.DoubleVote) {
 
 func (j *recoveryOracle) conflict(c *recoveryMember, x commit.Conflict) {
 	if i := slices.Index(j.t.names, x.Signature.Name); !c.dishonest && (i < 0 || !j.t.members[i].dishonest) {
-		j.fail("%s accuses %s of a cosignature on size %d of %s", name(c.id), x.Signature.Name, x.Checkpoint.Size, x.Checkpoint.Origin)
+		j.fail("%s accuses %s of a cosignature on size %d of %s",
+			name(c.id), x.Signature.Name, x.Checkpoint.Size, x.Checkpoint.Origin)
 	}
 }
 

@@ -49,8 +49,10 @@ func newFixtures(four, seven int) map[int]func() (*fixture, error) {
 
 // newFixture creates a consortium of n members and spare future members.
 func newFixture(n, spare int) (*fixture, error) {
-	g := &fixture{c: ledgertest.BootstrapGoverned(uint64(300+n), n, spare), n: n + spare, changesMembers: spare > 0, facts: &facts{}, store: &ledgertest.MemStore{},
-		private: map[ledger.Hash]ed25519.PrivateKey{}}
+	g := &fixture{
+		c: ledgertest.BootstrapGoverned(uint64(300+n), n, spare), n: n + spare, changesMembers: spare > 0,
+		facts: &facts{}, store: &ledgertest.MemStore{}, private: map[ledger.Hash]ed25519.PrivateKey{},
+	}
 	g.f = n - int(g.c.Set.Quorum)
 	var err error
 	if g.block, err = ledger.ParseBlock(g.c.Genesis); err != nil {
@@ -177,12 +179,22 @@ func (t *recoverySim) count(what string) {
 }
 
 func newRecoverySim(g *fixture, rng *rand.Rand, s stats) *recoverySim {
-	t := &recoverySim{fixture: g, rng: rng, now: g.block.Header.Time, side: make([]int, g.n), logs: map[uint64]*simOrderer{}, nodes: map[ledger.Hash]*executedBlock{}, made: map[uint64][]ledger.Hash{}, trees: map[tree]*executedBlock{}, proposedChange: map[ledger.Hash]string{},
-		seals: map[uint64][]*ledger.SealMessage{}, stats: s, log: func(string, ...any) {}}
+	t := &recoverySim{
+		fixture: g, rng: rng, now: g.block.Header.Time, side: make([]int, g.n), logs: map[uint64]*simOrderer{},
+		nodes: map[ledger.Hash]*executedBlock{}, made: map[uint64][]ledger.Hash{}, trees: map[tree]*executedBlock{},
+		proposedChange: map[ledger.Hash]string{}, seals: map[uint64][]*ledger.SealMessage{}, stats: s,
+		log: func(string, ...any) {},
+	}
 	t.oracle = newRecoveryOracle(t)
 	t.learn(g.block, g.genesis.State, g.genesis.Entries)
 	for i := range g.n {
-		t.members = append(t.members, &recoveryMember{t: t, id: i, disk: recoveryDisk{store: g.store.Clone(), frontier: g.frontier.Clone(), chain: []ledger.Hash{g.block.Hash}}})
+		t.members = append(t.members, &recoveryMember{
+			t:  t,
+			id: i,
+			disk: recoveryDisk{
+				store: g.store.Clone(), frontier: g.frontier.Clone(), chain: []ledger.Hash{g.block.Hash},
+			},
+		})
 	}
 	return t
 }
@@ -210,7 +222,9 @@ func (t *recoverySim) learn(b *ledger.Block, s *state.State, entries [][]byte) {
 func (t *recoverySim) orderer(log uint64) *simOrderer {
 	o := t.logs[log]
 	if o == nil {
-		o = &simOrderer{leader: t.rng.IntN(t.n), view: 1, given: make([][]*ledger.Block, t.n), signed: map[[2]uint64]bool{}}
+		o = &simOrderer{
+			leader: t.rng.IntN(t.n), view: 1, given: make([][]*ledger.Block, t.n), signed: map[[2]uint64]bool{},
+		}
 		if t.healed {
 			o.lead(t)
 		}
@@ -221,7 +235,8 @@ func (t *recoverySim) orderer(log uint64) *simOrderer {
 
 // lead makes a random honest member the leader.
 func (o *simOrderer) lead(t *recoverySim) {
-	for o.leader = t.rng.IntN(t.n); t.members[o.leader].dishonest || t.activeSet().ByName(name(o.leader)) == nil; o.leader = t.rng.IntN(t.n) {
+	for o.leader = t.rng.IntN(t.n); t.members[o.leader].dishonest ||
+		t.activeSet().ByName(name(o.leader)) == nil; o.leader = t.rng.IntN(t.n) {
 	}
 	o.view++
 }
@@ -267,8 +282,11 @@ func (c *recoveryMember) restart() {
 // begin creates a machine from the member's disk.
 func (c *recoveryMember) begin(st *state.State, seen commit.Traces, memory *commit.Signed) {
 	var err error
-	c.m, err = commit.New(commit.Config{Final: st, Cosigners: c.disk.cosigners, FinalLog: c.disk.finalLog, Self: c.t.names[c.id], Keys: c.t.vkeys[c.id],
-		BlockKeys: c.t.keys[c.id], Memory: memory, Promises: c.disk.promises, Opened: c.disk.opened, Seen: seen, Facts: c.t.facts, StuckAfter: c.t.stuck})
+	c.m, err = commit.New(commit.Config{
+		Final: st, Cosigners: c.disk.cosigners, FinalLog: c.disk.finalLog, Self: c.t.names[c.id], Keys: c.t.vkeys[c.id],
+		BlockKeys: c.t.keys[c.id], Memory: memory, Promises: c.disk.promises, Opened: c.disk.opened, Seen: seen,
+		Facts: c.t.facts, StuckAfter: c.t.stuck,
+	})
 	if err != nil {
 		c.m = nil
 		c.t.oracle.fail("%s cannot start: %v", name(c.id), err)
@@ -441,7 +459,10 @@ func (c *recoveryMember) sign(o commit.Sign, k crashPoint) {
 		t.seals[o.Seal.Log] = append(t.seals[o.Seal.Log], &ledger.SealMessage{Seal: s, Decoded: o.Seal})
 	}
 	if st := o.Statement; st.Size > 0 {
-		in.Signed = commit.Signed{Statement: st, Signature: tlog.Cosign(c.checkpoint(st), t.names[c.id], st.Time, t.private[idOf(o.Key)])}
+		in.Signed = commit.Signed{
+			Statement: st,
+			Signature: tlog.Cosign(c.checkpoint(st), t.names[c.id], st.Time, t.private[idOf(o.Key)]),
+		}
 		t.oracle.signs(c, st)
 		c.disk.memory = &in.Signed
 	}
@@ -495,7 +516,8 @@ func (c *recoveryMember) fetch() {
 
 // catchUp copies a peer's final blocks.
 func (c *recoveryMember) catchUp(peer *recoveryMember) {
-	if !c.up() || c.busy() || c.dishonest && !c.t.changesMembers || peer.dishonest || !c.mayFollow(peer) || len(peer.disk.chain) <= len(c.disk.chain) || c.m.Divergence() != nil {
+	if !c.up() || c.busy() || c.dishonest && !c.t.changesMembers || peer.dishonest || !c.mayFollow(peer) ||
+		len(peer.disk.chain) <= len(c.disk.chain) || c.m.Divergence() != nil {
 		return
 	}
 	t := c.t

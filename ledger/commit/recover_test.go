@@ -19,24 +19,37 @@ import (
 // test -v -run 'TestRecover$'.
 func TestRecover(t *testing.T) {
 	must := append(slices.Clone(recoveryEvents), changeEvents...)
-	runSchedules(t, counts{short: 60, long: 600}, must, 400, func(seed uint64, s stats, report func(string, ...any)) error {
-		return runRecovery(seed, scenario{changesMembers: seed%2 == 1, holdsBack: true}, s, report)
-	})
+	runSchedules(t, counts{short: 60, long: 600}, must,
+		400, func(seed uint64, s stats, report func(string, ...any)) error {
+			return runRecovery(seed, scenario{changesMembers: seed%2 == 1, holdsBack: true}, s, report)
+		})
 }
 
 // TestRecoverFew is like TestRecover with two or three members, which a fourth may join. No member is dishonest while
 // the quorum needs all of them.
 func TestRecoverFew(t *testing.T) {
-	must := []string{"crashes", "votes", "seals", "logs opened", "blocks requested", "catches up", "recoveries", "a member added", "a member removed", "a member replaced", "handovers final", "handovers final in a later log"}
-	runSchedules(t, counts{short: 30, long: 600}, must, 200, func(seed uint64, s stats, report func(string, ...any)) error {
-		return runRecovery(seed, scenario{changesMembers: true, few: true, holdsBack: true}, s, report)
-	})
+	must := []string{
+		"crashes", "votes", "seals", "logs opened", "blocks requested", "catches up", "recoveries", "a member added",
+		"a member removed", "a member replaced", "handovers final", "handovers final in a later log",
+	}
+	runSchedules(t, counts{short: 30, long: 600}, must,
+		200, func(seed uint64, s stats, report func(string, ...any)) error {
+			return runRecovery(seed, scenario{changesMembers: true, few: true, holdsBack: true}, s, report)
+		})
 }
 
 // TestRecoverWithLoneSeal runs schedules in which a member seals a log alone, and later becomes necessary for the
 // quorum.
 func TestRecoverWithLoneSeal(t *testing.T) {
-	for seed, few := range map[uint64]bool{49: false, 60: true, 1076: true, 1211: true, 2217: true, 3131: true, 3278: true} {
+	for seed, few := range map[uint64]bool{
+		49:   false,
+		60:   true,
+		1076: true,
+		1211: true,
+		2217: true,
+		3131: true,
+		3278: true,
+	} {
 		if err := runRecovery(seed, scenario{changesMembers: true, few: few}, stats{}, nil); err != nil {
 			t.Errorf("%d: %v", seed, err)
 		}
@@ -44,9 +57,13 @@ func TestRecoverWithLoneSeal(t *testing.T) {
 }
 
 // recoveryEvents are the events that the schedules must reach between them for the test to be meaningful.
-var recoveryEvents = []string{"crashes", "votes", "seals", "openings proposed", "dishonest openings", "logs opened", "blocks requested", "final in the next log without a block", "equivocations", "double votes",
-	"catches up", "dishonest proposals", "headers signed twice", "lies", "recoveries", "openings with non-final blocks", "crashes at an opening",
-	"equivocations among 4", "logs opened among 4", "recoveries among 4", "equivocations among 7", "logs opened among 7", "recoveries among 7"}
+var recoveryEvents = []string{
+	"crashes", "votes", "seals", "openings proposed", "dishonest openings", "logs opened", "blocks requested",
+	"final in the next log without a block", "equivocations", "double votes", "catches up", "dishonest proposals",
+	"headers signed twice", "lies", "recoveries", "openings with non-final blocks", "crashes at an opening",
+	"equivocations among 4", "logs opened among 4", "recoveries among 4", "equivocations among 7",
+	"logs opened among 7", "recoveries among 7",
+}
 
 // TestRecoverIsDeterministic checks that a seed always gives the same schedule.
 func TestRecoverIsDeterministic(t *testing.T) {
@@ -61,7 +78,8 @@ func TestRecoverFindsForgottenPromises(t *testing.T) {
 	seed := ledgertest.Seed(t)
 	const most = 500
 	for i := range uint64(most) {
-		if err := runRecovery(seed+i, scenario{changesMembers: (seed+i)%2 == 1, forgets: true}, stats{}, nil); err != nil {
+		err := runRecovery(seed+i, scenario{changesMembers: (seed+i)%2 == 1, forgets: true}, stats{}, nil)
+		if err != nil {
 			t.Logf("schedule %d: %v", i+1, err)
 			return
 		}
@@ -73,7 +91,8 @@ func TestRecoverFindsForgottenPromises(t *testing.T) {
 func TestRecoverRegressions(t *testing.T) {
 	for seed, found := range map[uint64]string{
 		1795860229614108850: "a member forgot its votes when its orderer delivered a different chain after a crash",
-		1795860183317471337: "after a crash, the orderer redelivered an abandoned branch, and the member accused honest peers",
+		1795860183317471337: "after a crash, the orderer redelivered an abandoned branch, " +
+			"and the member accused honest peers",
 		1795860154231347406: "after a crash, the orderer redelivered an abandoned branch, and the member diverged",
 		1795860318200790807: "genesis had no quorum of cosignatures, and no log could open from it",
 	} {
@@ -82,14 +101,18 @@ func TestRecoverRegressions(t *testing.T) {
 		}
 	}
 	for seed, found := range map[uint64]string{
-		183:                 "two branches had member sets with the same number, and the log stopped",
-		103:                 "two branches had member sets with the same number, and their quorums were confused",
-		73:                  "a future member published a checkpoint that its log key could not sign",
-		1191:                "a member whose block key changed at the start sealed with one key, and one set had no quorum of seals",
-		1187:                "a member counted votes above a handover with the old quorum, and sealed a position that no peer could verify",
+		183: "two branches had member sets with the same number, and the log stopped",
+		103: "two branches had member sets with the same number, and their quorums were confused",
+		73:  "a future member published a checkpoint that its log key could not sign",
+		1191: "a member whose block key changed at the start sealed with one key, " +
+			"and one set had no quorum of seals",
+		1187: "a member counted votes above a handover with the old quorum, " +
+			"and sealed a position that no peer could verify",
 		1795881928033061125: "a member was in a log that the next one skipped, and could not reach that log's start",
-		38357127536177:      "a block above the certified one removed the incoming member again, so no peer connected to it and no log could open",
-		181:                 "a log that started at a final handover ended without a block, and a removed member's seal was required again",
+		38357127536177: "a block above the certified one removed the incoming member again, " +
+			"so no peer connected to it and no log could open",
+		181: "a log that started at a final handover ended without a block, " +
+			"and a removed member's seal was required again",
 	} {
 		if err := runRecovery(seed, scenario{changesMembers: true, fewerFaults: true}, stats{}, nil); err != nil {
 			t.Errorf("%d (%s): %v", seed, found, err)
@@ -100,7 +123,12 @@ func TestRecoverRegressions(t *testing.T) {
 // TestRecoverRareEvents runs schedules that reach rare events. A change to the simulator's use of random numbers
 // requires new seeds.
 func TestRecoverRareEvents(t *testing.T) {
-	for seed, rare := range map[uint64]string{4: "a member removed", 38: "a member removed", 207: "two sets of one number", 531: "two sets of one number"} {
+	for seed, rare := range map[uint64]string{
+		4:   "a member removed",
+		38:  "a member removed",
+		207: "two sets of one number",
+		531: "two sets of one number",
+	} {
 		s := stats{}
 		if err := runRecovery(seed, scenario{changesMembers: true}, s, nil); err != nil || s[rare] == 0 {
 			t.Errorf("%d: %v; %d times %s", seed, err, s[rare], rare)
@@ -152,7 +180,8 @@ func runRecovery(seed uint64, k scenario, s stats, report func(string, ...any)) 
 		t.log = report
 	}
 	if k.few {
-		t.stuck = 1000 + ledger.Millis(rng.IntN(20_000)) // without dishonest members, only a short timeout makes a log seem stalled
+		// without dishonest members, only a short timeout makes a log seem stalled
+		t.stuck = 1000 + ledger.Millis(rng.IntN(20_000))
 	}
 	if k.changesMembers {
 		t.corrupt()
@@ -161,7 +190,10 @@ func runRecovery(seed uint64, k scenario, s stats, report func(string, ...any)) 
 			t.members[i].dishonest = rng.IntN(8) > 0
 		}
 	}
-	f := faultRates{drop: randomRate(rng, 300), crash: randomRate(rng, 40), part: randomRate(rng, 20), catch: randomRate(rng, 20), change: randomRate(rng, 20), lie: randomRate(rng, 100), slow: rng.IntN(2 * n), maxStep: 20 + rng.IntN(200)}
+	f := faultRates{
+		drop: randomRate(rng, 300), crash: randomRate(rng, 40), part: randomRate(rng, 20), catch: randomRate(rng, 20),
+		change: randomRate(rng, 20), lie: randomRate(rng, 100), slow: rng.IntN(2 * n), maxStep: 20 + rng.IntN(200),
+	}
 	if rng.IntN(4) > 0 {
 		for i, c := range t.members {
 			if c.dishonest && t.c.Set.ByName(name(i)) != nil {
@@ -345,7 +377,9 @@ func (t *recoverySim) heal() {
 			}
 			t.settle()
 		}
-		if len(t.oracle.chain) > before && !slices.ContainsFunc(t.honest(), func(c *recoveryMember) bool { return c.activeSet() && len(c.disk.chain) <= before }) {
+		if len(t.oracle.chain) > before && !slices.ContainsFunc(t.honest(), func(c *recoveryMember) bool {
+			return c.activeSet() && len(c.disk.chain) <= before
+		}) {
 			if t.newest() > log {
 				t.count("recoveries")
 			}
@@ -356,6 +390,7 @@ func (t *recoverySim) heal() {
 		for _, c := range t.members {
 			t.log("%s", c.describe())
 		}
-		t.oracle.fail("no new block became final after healing, from height %d of log %d; log %d is open", before-1, log, t.newest())
+		t.oracle.fail("no new block became final after healing, from height %d of log %d; log %d is open",
+			before-1, log, t.newest())
 	}
 }

@@ -20,7 +20,8 @@ func (t *recoverySim) signTwice(o *simOrderer, c *recoveryMember, other func(mem
 	if a.Opening != nil {
 		opening = a.Opening.Raw
 	}
-	b, err := ledger.ParseBlock(ledger.EncodeBlock(ledgertest.SignAgain(a.Signed, t.private[a.Header.Proposer], 1), opening, a.Txs))
+	b, err := ledger.ParseBlock(ledger.EncodeBlock(ledgertest.SignAgain(a.Signed, t.private[a.Header.Proposer], 1),
+		opening, a.Txs))
 	if err != nil {
 		t.oracle.fail("a header signed twice: %v", err)
 		return

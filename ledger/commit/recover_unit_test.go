@@ -58,8 +58,15 @@ func (c *recoveryMember) feed(t *testing.T, in commit.Input) []commit.Output {
 
 // voteOf returns a member's vote for a block.
 func (t *recoverySim) voteOf(member int, b *ledger.Block) commit.Input {
-	v := &ledger.LogVote{Version: 1, Channel: t.c.Channel, Log: b.Header.Log, Height: b.Header.Height, Header: b.Hash, Key: t.keys[member][0]}
-	return commit.Vote{Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, t.c.Key(name(member)+"/block")), Header: &b.Signed, Decoded: v}}
+	v := &ledger.LogVote{
+		Version: 1, Channel: t.c.Channel, Log: b.Header.Log, Height: b.Header.Height, Header: b.Hash,
+		Key: t.keys[member][0],
+	}
+	return commit.Vote{
+		Message: &ledger.VoteMessage{
+			Vote: ledger.SignVote(v, t.c.Key(name(member)+"/block")), Header: &b.Signed, Decoded: v,
+		},
+	}
 }
 
 // first returns the first output of type T, and the number of such outputs.
@@ -116,7 +123,8 @@ func TestCosignsWhatAQuorumVotedFor(t *testing.T) {
 	if _, cosigned, _ = votesIn(out); len(cosigned) != 1 || cosigned[0] != 1 {
 		t.Fatalf("after three votes, the member cosigned %v", cosigned)
 	}
-	if s, _ := first[commit.Sign](out); s.Promises == nil || s.Promises.Certificate == nil || s.Promises.Certificate.Header != b.Hash {
+	s, _ := first[commit.Sign](out)
+	if s.Promises == nil || s.Promises.Certificate == nil || s.Promises.Certificate.Header != b.Hash {
 		t.Error("the signer memory lacks the certificate")
 	}
 	if len(a.m.Executed()) != 1 || a.m.Ordered() {
@@ -136,7 +144,10 @@ func TestExecutesWhatOthersHaveCosigned(t *testing.T) {
 		if len(a.m.Executed()) > 0 {
 			t.Fatalf("the block was executed after %d members cosigned a larger tree", i-1)
 		}
-		out := a.feed(t, commit.Cosigned{Checkpoint: cp, Signature: tlog.Cosign(cp, w.names[i], uint64(w.now/1000), w.c.Key(name(i)+"/cosigning"))})
+		out := a.feed(t, commit.Cosigned{
+			Checkpoint: cp,
+			Signature:  tlog.Cosign(cp, w.names[i], uint64(w.now/1000), w.c.Key(name(i)+"/cosigning")),
+		})
 		if _, cosigned, _ := votesIn(out); len(cosigned) > 0 {
 			t.Fatal("the member cosigned without a certificate")
 		}
@@ -193,7 +204,8 @@ func TestInvalidBlockBetweenValidOnes(t *testing.T) {
 func TestNoVoteForOversizedBlock(t *testing.T) {
 	w, a := startOne(t)
 	on := a.m.Head().Channel()
-	b, _, err := w.c.BlockOf(name(1)+"/block", nil, on, on.Time.Time().Add(time.Second), 1, slices.Repeat(w.txs[:1], ledger.MaxUnlogged+1)...)
+	b, _, err := w.c.BlockOf(name(1)+"/block", nil, on, on.Time.Time().Add(time.Second), 1,
+		slices.Repeat(w.txs[:1], ledger.MaxUnlogged+1)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +229,8 @@ func TestQueuedBlocksAreBounded(t *testing.T) {
 		return w.newBlock(w.members[1], nil, on, view)
 	}
 	far := junk(1, 1<<60)
-	if back, n := first[commit.Repool](a.feed(t, commit.Deliver{Block: far, Index: 2})); n != 1 || back.Header != far.Hash {
+	back, n := first[commit.Repool](a.feed(t, commit.Deliver{Block: far, Index: 2}))
+	if n != 1 || back.Header != far.Hash {
 		t.Errorf("%d blocks far above the head were rejected, want 1", n)
 	}
 	for i := range uint64(100) {
@@ -327,7 +340,8 @@ func TestSealAndTimeouts(t *testing.T) {
 		if want := ledger.Millis(5000) << (log - 1); passed != want {
 			t.Errorf("the member asked to seal log %d after %d ms, want %d", log, passed, want)
 		}
-		if _, _, seal := votesIn(a.wantFrom(t, log, 1, 2)); seal == nil || seal.Log != log || seal.Position.Header != next.Hash {
+		_, _, seal := votesIn(a.wantFrom(t, log, 1, 2))
+		if seal == nil || seal.Log != log || seal.Position.Header != next.Hash {
 			t.Fatalf("log %d: %+v", log, seal)
 		}
 	}
@@ -410,8 +424,13 @@ func TestEveryMemberIsNeeded(t *testing.T) {
 	if !a.want.None {
 		t.Fatal("the member asked for a seal")
 	}
-	s := &ledger.Seal{Version: 1, Channel: w.c.Channel, Position: ledger.Position{Height: on.Height, Header: on.Header}, Key: w.keys[1][0]}
-	_, _, seal := votesIn(a.feed(t, commit.Sealed{Message: &ledger.SealMessage{Seal: ledger.SignSeal(s, w.private[s.Key]), Decoded: s}}))
+	s := &ledger.Seal{
+		Version: 1, Channel: w.c.Channel, Position: ledger.Position{Height: on.Height, Header: on.Header},
+		Key: w.keys[1][0],
+	}
+	_, _, seal := votesIn(a.feed(t, commit.Sealed{
+		Message: &ledger.SealMessage{Seal: ledger.SignSeal(s, w.private[s.Key]), Decoded: s},
+	}))
 	if a.want.None || seal == nil || seal.Log != 0 {
 		t.Errorf("the member did not follow another member's seal: %+v", seal)
 	}
@@ -421,8 +440,12 @@ func TestEveryMemberIsNeeded(t *testing.T) {
 // above it, cosigns the start under the new origin, and has its position in the new log.
 func TestOpensAndSigns(t *testing.T) {
 	w, a := startOne(t)
-	genesis, last := tlog.Checkpoint{Origin: w.c.Set.Origin(0), Size: a.m.Head().Size(), Root: a.m.Head().Root()}, uint64(w.now/1000)
-	a.feed(t, commit.Cosigned{Checkpoint: genesis, Signature: tlog.Cosign(genesis, w.names[3], last, w.c.Key(name(3)+"/cosigning"))})
+	genesis := tlog.Checkpoint{Origin: w.c.Set.Origin(0), Size: a.m.Head().Size(), Root: a.m.Head().Root()}
+	last := uint64(w.now / 1000)
+	a.feed(t, commit.Cosigned{
+		Checkpoint: genesis,
+		Signature:  tlog.Cosign(genesis, w.names[3], last, w.c.Key(name(3)+"/cosigning")),
+	})
 	b := w.newBlock(a, nil, a.m.Head().Channel(), 1)
 	w.now = b.Header.Time
 	a.feed(t, commit.Deliver{Block: b, Index: 1})
@@ -444,14 +467,19 @@ func TestOpensAndSigns(t *testing.T) {
 	hash := o.Hash()
 	var out []commit.Output
 	for _, i := range []int{1, 2} {
-		v := &ledger.LogVote{Version: 1, Channel: w.c.Channel, Log: 1, Height: 1, Header: b.Hash, Key: w.keys[i][0], Opening: &hash}
-		out = a.feed(t, commit.Vote{Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, w.c.Key(name(i)+"/block")), Decoded: v}})
+		v := &ledger.LogVote{
+			Version: 1, Channel: w.c.Channel, Log: 1, Height: 1, Header: b.Hash, Key: w.keys[i][0], Opening: &hash,
+		}
+		out = a.feed(t, commit.Vote{
+			Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, w.c.Key(name(i)+"/block")), Decoded: v},
+		})
 		if _, n := first[commit.Opened](out); n != i-1 {
 			t.Fatalf("%d votes: %d opened", i+1, n)
 		}
 	}
 	opened, _ := first[commit.Opened](out)
-	if len(opened.Blocks) != 1 || opened.Blocks[0].Block.Hash != b.Hash || a.m.Log() != 1 || a.m.Head().Channel().Height != 1 {
+	if len(opened.Blocks) != 1 || opened.Blocks[0].Block.Hash != b.Hash || a.m.Log() != 1 ||
+		a.m.Head().Channel().Height != 1 {
 		t.Errorf("%d blocks, log %d, height %d", len(opened.Blocks), a.m.Log(), a.m.Head().Channel().Height)
 	}
 	s, _ := first[commit.Sign](out)
@@ -464,7 +492,10 @@ func TestOpensAndSigns(t *testing.T) {
 	}
 	cp := tlog.Checkpoint{Origin: w.c.Set.Origin(1), Size: w.nodes[b.Hash].size, Root: w.nodes[b.Hash].root}
 	for _, i := range []int{1, 2} {
-		a.feed(t, commit.Cosigned{Checkpoint: cp, Signature: tlog.Cosign(cp, w.names[i], uint64(w.now/1000), w.c.Key(name(i)+"/cosigning"))})
+		a.feed(t, commit.Cosigned{
+			Checkpoint: cp,
+			Signature:  tlog.Cosign(cp, w.names[i], uint64(w.now/1000), w.c.Key(name(i)+"/cosigning")),
+		})
 	}
 	if a.m.Final().Channel().Height != 1 || a.disk.finalLog != 1 {
 		t.Errorf("final: height %d of log %d", a.m.Final().Channel().Height, a.disk.finalLog)
@@ -500,16 +531,22 @@ func TestOpeningAtMissingBlock(t *testing.T) {
 	}
 	a.drain(t)
 	out = a.feed(t, commit.Fetched{Block: theirs})
-	if votes, _, _ = votesIn(out); len(votes) != 1 || votes[0].Opening == nil || a.m.Head().Channel().Header != theirs.Hash {
+	votes, _, _ = votesIn(out)
+	if len(votes) != 1 || votes[0].Opening == nil || a.m.Head().Channel().Header != theirs.Hash {
 		t.Fatalf("with the block: votes %v, height %d", votes, a.m.Head().Channel().Height)
 	}
 	hash := o.Hash()
 	for _, i := range []int{1, 2} {
-		v := &ledger.LogVote{Version: 1, Channel: w.c.Channel, Log: 1, Height: 1, Header: theirs.Hash, Key: w.keys[i][0], Opening: &hash}
-		out = a.feed(t, commit.Vote{Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, w.c.Key(name(i)+"/block")), Decoded: v}})
+		v := &ledger.LogVote{
+			Version: 1, Channel: w.c.Channel, Log: 1, Height: 1, Header: theirs.Hash, Key: w.keys[i][0], Opening: &hash,
+		}
+		out = a.feed(t, commit.Vote{
+			Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, w.c.Key(name(i)+"/block")), Decoded: v},
+		})
 	}
 	opened, n := first[commit.Opened](out)
-	if n != 1 || len(opened.Blocks) != 1 || opened.Blocks[0].Block.Hash != theirs.Hash || a.m.Final().Channel().Height != 0 {
+	if n != 1 || len(opened.Blocks) != 1 || opened.Blocks[0].Block.Hash != theirs.Hash ||
+		a.m.Final().Channel().Height != 0 {
 		t.Errorf("%d opened, %d blocks, final at height %d", n, len(opened.Blocks), a.m.Final().Channel().Height)
 	}
 }
@@ -567,7 +604,9 @@ func TestVotesForMissingBlockDoNotCertify(t *testing.T) {
 	w, a := startOne(t)
 	genesis := a.m.Head().Channel()
 	b := w.newBlock(a, nil, genesis, 1)
-	above := w.newBlock(a, nil, record.Channel{Channel: w.c.Channel, Height: 1, Header: b.Hash, Time: b.Header.Time, View: 1}, 1)
+	above := w.newBlock(a, nil, record.Channel{
+		Channel: w.c.Channel, Height: 1, Header: b.Hash, Time: b.Header.Time, View: 1,
+	}, 1)
 	w.now = above.Header.Time
 	for _, i := range []int{1, 2, 3} {
 		a.feed(t, w.voteOf(i, above))
@@ -579,12 +618,22 @@ func TestVotesForMissingBlockDoNotCertify(t *testing.T) {
 
 // invalidOpening returns a signed opening of log 1 with a forged certificate for its start. If voted is set, the
 // opening itself has a forged certificate too.
-func (t *recoverySim) invalidOpening(tb testing.TB, member int, start ledger.Position, voted bool, voter byte) commit.Input {
+func (t *recoverySim) invalidOpening(
+	tb testing.TB, member int, start ledger.Position, voted bool, voter byte,
+) commit.Input {
 	tb.Helper()
 	key := t.c.Key(name(member) + "/block")
-	seal := ledger.SignSeal(&ledger.Seal{Version: 1, Channel: t.c.Channel, Position: start, Key: t.keys[member][0]}, key)
-	o := &ledger.Opening{Version: 1, Channel: t.c.Channel, Log: 1, Start: start, Seals: []ledger.SignedSeal{seal}, Key: t.keys[member][0]}
-	none := ledger.QuorumCertificate{Version: 1, Channel: t.c.Channel, Height: start.Height, Header: start.Header, Votes: []ledger.CertifiedBy{{Key: ledger.Hash{voter}, Signature: make([]byte, 64)}}}
+	seal := ledger.SignSeal(&ledger.Seal{
+		Version: 1, Channel: t.c.Channel, Position: start, Key: t.keys[member][0],
+	}, key)
+	o := &ledger.Opening{
+		Version: 1, Channel: t.c.Channel, Log: 1, Start: start, Seals: []ledger.SignedSeal{seal},
+		Key: t.keys[member][0],
+	}
+	none := ledger.QuorumCertificate{
+		Version: 1, Channel: t.c.Channel, Height: start.Height, Header: start.Header,
+		Votes: []ledger.CertifiedBy{{Key: ledger.Hash{voter}, Signature: make([]byte, 64)}},
+	}
 	o.Certificate = &none
 	m := &ledger.OpeningMessage{Opening: ledger.SignOpening(o, key)}
 	if voted {
@@ -612,7 +661,10 @@ func TestUnverifiableOpeningIsIgnored(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			in := []commit.Input{w.invalidOpening(t, 3, nowhere, voted, 0), commit.Opening{Message: &ledger.OpeningMessage{Opening: *o, Decoded: d}}}
+			in := []commit.Input{
+				w.invalidOpening(t, 3, nowhere, voted, 0),
+				commit.Opening{Message: &ledger.OpeningMessage{Opening: *o, Decoded: d}},
+			}
 			if after {
 				slices.Reverse(in)
 			}
@@ -642,7 +694,10 @@ func TestUnverifiableOpeningIsIgnored(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, n := first[commit.Opened](a.feed(t, commit.Opening{Message: &ledger.OpeningMessage{Opening: *o, Certificate: c, Decoded: d}})); n != 1 {
+		_, n := first[commit.Opened](a.feed(t, commit.Opening{
+			Message: &ledger.OpeningMessage{Opening: *o, Certificate: c, Decoded: d},
+		}))
+		if n != 1 {
 			t.Errorf("voted %v: a quorum's opening opened %d logs", voted, n)
 		}
 	}
@@ -655,8 +710,13 @@ func (t *recoverySim) openingVote(member int, o *ledger.SignedOpening, on record
 	if err != nil {
 		panic(err)
 	}
-	v := &ledger.LogVote{Version: 1, Channel: t.c.Channel, Log: d.Log, Height: on.Height, Header: on.Header, Key: t.keys[member][0], Opening: &hash}
-	return commit.Vote{Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, t.c.Key(name(member)+"/block")), Decoded: v}}
+	v := &ledger.LogVote{
+		Version: 1, Channel: t.c.Channel, Log: d.Log, Height: on.Height, Header: on.Header, Key: t.keys[member][0],
+		Opening: &hash,
+	}
+	return commit.Vote{
+		Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, t.c.Key(name(member)+"/block")), Decoded: v},
+	}
 }
 
 // TestInvalidOpeningsAreNotCached checks that a dishonest member cannot fill the verification cache with invalid

@@ -13,12 +13,17 @@ import (
 func TestRestartKeepsCosigners(t *testing.T) {
 	w := newWorld(t, 4)
 	w.grow(2)
-	stored := []tlog.Signature{tlog.Cosign(w.checkpoint(0), w.c.Set.CosignerName("nobody"), 1, w.c.Key("nobody/cosigning"))}
+	stored := []tlog.Signature{
+		tlog.Cosign(w.checkpoint(0), w.c.Set.CosignerName("nobody"), 1, w.c.Key("nobody/cosigning")),
+	}
 	for i := 1; i <= 3; i++ {
 		stored = append(stored, w.cosign(i, w.checkpoint(0), w.now()).Signature)
 	}
 	d := w.start(0, nil)
-	m, err := commit.New(commit.Config{Final: d.m.Final(), Cosigners: stored, Self: w.c.Set.CosignerName(name(0)), Keys: w.ownKeys(0), Facts: state.Direct{}})
+	m, err := commit.New(commit.Config{
+		Final: d.m.Final(), Cosigners: stored, Self: w.c.Set.CosignerName(name(0)), Keys: w.ownKeys(0),
+		Facts: state.Direct{},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

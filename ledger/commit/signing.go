@@ -67,7 +67,14 @@ func (m *Machine) cosign(out *Sign, now ledger.Millis) {
 		t = max(t, m.memory.signed.Time) // the time must not decrease if the clock is set back
 	}
 	m.signedAt = now
-	out.Statement = Statement{Log: m.chain.log, Height: c.Height, Size: s.Size(), Root: s.Root(), Header: c.Header, Time: t}
+	out.Statement = Statement{
+		Log:    m.chain.log,
+		Height: c.Height,
+		Size:   s.Size(),
+		Root:   s.Root(),
+		Header: c.Header,
+		Time:   t,
+	}
 	out.Key = key
 }
 

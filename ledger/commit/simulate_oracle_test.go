@@ -36,9 +36,12 @@ type shownCheckpoint struct {
 }
 
 func newOracle(w *sim) *oracle {
-	o := &oracle{w: w, made: maps.Clone(w.h.made), on: map[tlog.Checkpoint]map[uint32]bool{}, last: make([]*commit.Signed, w.h.n), known: map[string]bool{}, roots: map[uint64]ledger.Hash{},
-		final: make([]uint64, w.h.n), least: make([]uint64, w.h.n), notes: map[uint64]bool{}, shown: make([]shownCheckpoint, w.h.n), given: map[uint64]issuedReceipt{},
-		freshness: newFreshness()}
+	o := &oracle{
+		w: w, made: maps.Clone(w.h.made), on: map[tlog.Checkpoint]map[uint32]bool{},
+		last: make([]*commit.Signed, w.h.n), known: map[string]bool{}, roots: map[uint64]ledger.Hash{},
+		final: make([]uint64, w.h.n), least: make([]uint64, w.h.n), notes: map[uint64]bool{},
+		shown: make([]shownCheckpoint, w.h.n), given: map[uint64]issuedReceipt{}, freshness: newFreshness(),
+	}
 	for _, t := range w.h.trust {
 		o.trust = append(o.trust, tlog.CachingVerifier(t))
 	}
@@ -97,7 +100,8 @@ func (o *oracle) signed(m *simMember, s commit.Signed) {
 		o.fail("%s signed size %d at time %d after size %d at time %d", name(m.id), s.Size, s.Time, l.Size, l.Time)
 	}
 	if s.Size < o.least[m.id] {
-		o.fail("%s was wiped, and signed size %d although its peers have finalised size %d", name(m.id), s.Size, o.least[m.id])
+		o.fail("%s was wiped, and signed size %d although its peers have finalised size %d",
+			name(m.id), s.Size, o.least[m.id])
 	}
 	o.last[m.id] = &s
 	o.dated(m, s)
@@ -114,7 +118,8 @@ func (o *oracle) finalised(m *simMember, f commit.Finalise) {
 	// Each member set must have signed the last block of its own range, whoever signed the blocks above.
 	for h := m.disk.height + 1; h <= last && o.err == nil; h++ {
 		if p := o.w.h.now[h]; (h == last || o.w.h.handover(int(h))) && countSigners(p, o.on[o.w.h.cps[h]]) < p.Quorum {
-			o.fail("%s finalises height %d, which %d of its %d electors have signed", name(m.id), h, countSigners(p, o.on[o.w.h.cps[h]]), p.N())
+			o.fail("%s finalises height %d, which %d of its %d electors have signed",
+				name(m.id), h, countSigners(p, o.on[o.w.h.cps[h]]), p.N())
 		}
 	}
 	o.becameFinal(last)
@@ -127,7 +132,8 @@ func (o *oracle) durable(m *simMember) {
 		o.fail("%s: height %d was final, now %d", name(m.id), o.final[m.id], m.disk.height)
 	}
 	o.final[m.id] = m.disk.height
-	if m.disk.frontier.Size() != o.w.h.cps[m.disk.height].Size || m.disk.frontier.Root() != o.w.h.cps[m.disk.height].Root {
+	if m.disk.frontier.Size() != o.w.h.cps[m.disk.height].Size ||
+		m.disk.frontier.Root() != o.w.h.cps[m.disk.height].Root {
 		o.fail("%s: the entries up to height %d have a different root", name(m.id), m.disk.height)
 	}
 }
@@ -294,7 +300,8 @@ func (o *oracle) end() {
 			}
 			continue
 		}
-		if c, cp := m.m.Final(), w.h.cps[w.to]; m.disk.height != uint64(w.to) || c.Size() != cp.Size || c.Root() != cp.Root || m.m.Pending() != 0 {
+		c, cp := m.m.Final(), w.h.cps[w.to]
+		if m.disk.height != uint64(w.to) || c.Size() != cp.Size || c.Root() != cp.Root || m.m.Pending() != 0 {
 			o.fail("%s ends at height %d of %d, %d pending", name(m.id), m.disk.height, w.to, m.m.Pending())
 			return
 		}
@@ -323,10 +330,13 @@ type stats map[string]int
 
 // simulationEvents are the events that the schedules must reach between them for the test to be meaningful.
 var simulationEvents = []string{
-	"schedules", "4 constant members", "7 constant members", "votes", "false votes", "double votes", "crashes", "signatures lost by a crash", "signatures durable but not reported", "final blocks lost by a crash",
-	"final blocks durable but not reported", "starts with a memory ahead", "early cosignatures", "blocks ahead of the clock", "refreshed",
+	"schedules", "4 constant members", "7 constant members", "votes", "false votes", "double votes", "crashes",
+	"signatures lost by a crash", "signatures durable but not reported", "final blocks lost by a crash",
+	"final blocks durable but not reported", "starts with a memory ahead", "early cosignatures",
+	"blocks ahead of the clock", "refreshed",
 	"handovers", "blocks without effect", "conflicts", "signatures", "finalised", "dropped",
 	"doubled", "partitions", "clocks set", "lies", "echoes",
-	"rollbacks", "catches up", "catches up below its executed blocks", "wiped", "rejoins", "rolled back, and continued", "rolled back, and diverged", "final before healing", "final in the end",
+	"rollbacks", "catches up", "catches up below its executed blocks", "wiped", "rejoins", "rolled back, and continued",
+	"rolled back, and diverged", "final before healing", "final in the end",
 	"old trees cosigned late", "renewals beside a backdating member",
 }

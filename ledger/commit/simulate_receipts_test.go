@@ -108,7 +108,8 @@ func (h *history) extendTrust(s *state.State) error {
 		h.trust = append(h.trust, h.trust[height])
 		return nil
 	}
-	epoch, _, err := receiptOf(slices.Concat(h.entries...), s.Size()-1, h.note(h.cps[height], h.disks[height][0].cosigners))
+	epoch, _, err := receiptOf(slices.Concat(h.entries...), s.Size()-1,
+		h.note(h.cps[height], h.disks[height][0].cosigners))
 	if err != nil {
 		return err
 	}

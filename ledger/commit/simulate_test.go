@@ -22,9 +22,10 @@ import (
 // To repeat a failed schedule and log every step, set QUORATE_SEED to its seed and QUORATE_SCHEDULES to 1, and run go
 // test -v -run 'TestSimulate$'. A long run, such as QUORATE_SCHEDULES=120000, also needs -timeout 0.
 func TestSimulate(t *testing.T) {
-	runSchedules(t, counts{short: 300, long: 12_200}, simulationEvents, 1000, func(seed uint64, s stats, report func(string, ...any)) error {
-		return runSchedule(seed, noBug, s, report)
-	})
+	runSchedules(t, counts{short: 300, long: 12_200}, simulationEvents,
+		1000, func(seed uint64, s stats, report func(string, ...any)) error {
+			return runSchedule(seed, noBug, s, report)
+		})
 }
 
 // counts says how many schedules the soak runs with and without -short. The gate runs an eighth of the short number.
@@ -32,7 +33,13 @@ type counts struct{ short, long int }
 
 // runSchedules runs schedules with consecutive seeds on all processors. If it runs enough of them, it also checks that
 // they reached every required event.
-func runSchedules(t *testing.T, c counts, must []string, enough int, run func(seed uint64, s stats, report func(string, ...any)) error) {
+func runSchedules(
+	t *testing.T,
+	c counts,
+	must []string,
+	enough int,
+	run func(seed uint64, s stats, report func(string, ...any)) error,
+) {
 	schedules := c.short / 8
 	switch {
 	case testtier.Long():
@@ -85,7 +92,9 @@ func runSchedules(t *testing.T, c counts, must []string, enough int, run func(se
 // TestSimulateIsDeterministic checks that a seed always gives the same schedule.
 func TestSimulateIsDeterministic(t *testing.T) {
 	testtier.Soak(t)
-	checkDeterministic(t, 20, func(seed uint64, report func(string, ...any)) error { return runSchedule(seed, noBug, stats{}, report) })
+	checkDeterministic(t, 20, func(seed uint64, report func(string, ...any)) error {
+		return runSchedule(seed, noBug, stats{}, report)
+	})
 }
 
 // checkDeterministic runs each of n schedules twice, and compares their logs.
@@ -94,7 +103,8 @@ func checkDeterministic(t *testing.T, n uint64, run func(seed uint64, report fun
 	for i := range n {
 		var runs [2]strings.Builder
 		for k := range runs {
-			if err := run(seed+i, func(format string, args ...any) { fmt.Fprintf(&runs[k], format+"\n", args...) }); err != nil {
+			err := run(seed+i, func(format string, args ...any) { fmt.Fprintf(&runs[k], format+"\n", args...) })
+			if err != nil {
 				t.Fatalf("QUORATE_SEED=%d: %v", seed+i, err)
 			}
 		}
@@ -109,7 +119,13 @@ func checkDeterministic(t *testing.T, n uint64, run func(seed uint64, report fun
 func TestSimulatorFindsPlantedBugs(t *testing.T) {
 	testtier.Soak(t)
 	seed := ledgertest.Seed(t)
-	says := map[bug]string{loseRecord: "DIFFERS index: ", moveEntry: "does not verify", loseEntry: "lacks that entry", corruptLog: "DIFFERS log/0/edge", corruptIndex: "DIFFERS index: channel record"}
+	says := map[bug]string{
+		loseRecord:   "DIFFERS index: ",
+		moveEntry:    "does not verify",
+		loseEntry:    "lacks that entry",
+		corruptLog:   "DIFFERS log/0/edge",
+		corruptIndex: "DIFFERS index: channel record",
+	}
 	for b := noBug + 1; b < bugs; b++ {
 		t.Run(b.String(), func(t *testing.T) {
 			t.Parallel()
@@ -180,7 +196,8 @@ func TestSimulateQuorumCrashesBeforeItSigns(t *testing.T) {
 				if m.disk.height != 1 {
 					t.Errorf("%s: height %d", name(i), m.disk.height)
 				}
-				if !remembered && i < h.now[0].Quorum && m.disk.memory.Time < uint64((crashed-ledger.MaxTimeAhead)/1000) {
+				if !remembered && i < h.now[0].Quorum &&
+					m.disk.memory.Time < uint64((crashed-ledger.MaxTimeAhead)/1000) {
 					t.Errorf("%s signed at %d", name(i), m.disk.memory.Time)
 				}
 			}

@@ -16,7 +16,8 @@ func (m *simMember) catchUp() { m.catchUpWith(m.w.randomMember()) }
 func (w *sim) catchUpFutureMembers() {
 	for _, m := range w.members {
 		for _, p := range w.members {
-			if m.up() && w.oracle.err == nil && !has(w.h.now[m.disk.height], m) && !has(w.h.next[m.disk.height], m) && int(m.disk.height) < m.due() {
+			if m.up() && w.oracle.err == nil && !has(w.h.now[m.disk.height], m) && !has(w.h.next[m.disk.height], m) &&
+				int(m.disk.height) < m.due() {
 				m.catchUpWith(p)
 				m.restart()
 			}
@@ -62,8 +63,11 @@ func (m *simMember) catchUpWith(peer *simMember) {
 	if len(above) > 0 {
 		w.stats["catches up below its executed blocks"]++
 	}
-	machine, err := commit.New(commit.Config{Final: st, Cosigners: cosigners, Self: w.h.names[m.id], Keys: w.h.vkeys[m.id], Memory: m.m.Memory(), Promises: m.disk.promises, BlockKeys: w.h.blockKeys(m.id),
-		MinSize: m.least, Seen: m.m.Traces(), Facts: w.h.facts})
+	machine, err := commit.New(commit.Config{
+		Final: st, Cosigners: cosigners, Self: w.h.names[m.id], Keys: w.h.vkeys[m.id], Memory: m.m.Memory(),
+		Promises: m.disk.promises, BlockKeys: w.h.blockKeys(m.id), MinSize: m.least, Seen: m.m.Traces(),
+		Facts: w.h.facts,
+	})
 	if err != nil {
 		w.oracle.fail("%s cannot continue from height %d: %v", name(m.id), height, err)
 		return
@@ -109,7 +113,10 @@ func (m *simMember) recall() (newest *commit.Signed, least uint64, ok bool) {
 		}
 		for _, v := range w.h.now[0].Witnesses {
 			if at, ok := tlog.VerifyCosignature(cp, v.Key, sig); ok {
-				newest = &commit.Signed{Signature: sig, Statement: commit.Statement{Size: cp.Size, Root: cp.Root, Time: at}}
+				newest = &commit.Signed{
+					Signature: sig,
+					Statement: commit.Statement{Size: cp.Size, Root: cp.Root, Time: at},
+				}
 			}
 		}
 	}

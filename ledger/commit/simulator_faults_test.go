@@ -14,8 +14,10 @@ import (
 // faults holds the probability of each kind of fault in a schedule, per thousand.
 type faults struct {
 	drop, double, echo, crash, part, clock, lie, again, roll, catch, wipe int
-	together                                                              bool // a member performs all outputs before the next input, as ledger/node does
-	side                                                                  int  // the index of a slow member, if there is one with that index
+	// a member performs all outputs before the next input, as ledger/node does
+	together bool
+	// the index of a slow member, if there is one with that index
+	side int
 }
 
 // drawFaults chooses the faults of a schedule. Each kind is either on or off, so some schedules have only one.
@@ -26,8 +28,10 @@ func drawFaults(rng *rand.Rand) faults {
 		}
 		return 1 + rng.IntN(most)
 	}
-	f := faults{drop: some(500), double: some(200), echo: some(20), crash: some(60), part: some(30), clock: some(30), lie: some(80), again: some(20),
-		together: rng.IntN(3) > 0, side: rng.IntN(2 * 7)}
+	f := faults{
+		drop: some(500), double: some(200), echo: some(20), crash: some(60), part: some(30), clock: some(30),
+		lie: some(80), again: some(20), together: rng.IntN(3) > 0, side: rng.IntN(2 * 7),
+	}
 	if rng.IntN(12) == 0 {
 		f.drop, f.crash, f.part, f.clock = 0, 0, 0, 0
 	}
@@ -227,7 +231,9 @@ func (w *sim) injectFaults(f faults, step, snapshot int) {
 	if w.chance(f.clock) {
 		w.stats["clocks set"]++
 		m := w.randomMember()
-		m.skew = []int64{0, w.rng.Int64N(40_000) - 20_000, 3_600_000, -3_600_000, w.rng.Int64N(7_200_000) - 3_600_000}[w.rng.IntN(5)]
+		m.skew = []int64{
+			0, w.rng.Int64N(40_000) - 20_000, 3_600_000, -3_600_000, w.rng.Int64N(7_200_000) - 3_600_000,
+		}[w.rng.IntN(5)]
 		w.log("%s: clock %d", name(m.id), m.skew)
 	}
 	if w.chance(f.again) {
@@ -350,8 +356,12 @@ func (w *sim) falseVotes(liar int) (made []commit.Input) {
 			continue
 		}
 		w.stats["false votes"] += i
-		v := &ledger.LogVote{Version: 1, Channel: w.h.c.Channel, Height: own.Height, Header: signed.Hash(), Key: own.Proposer}
-		made = append(made, commit.Vote{Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, key), Header: &signed, Decoded: v}})
+		v := &ledger.LogVote{
+			Version: 1, Channel: w.h.c.Channel, Height: own.Height, Header: signed.Hash(), Key: own.Proposer,
+		}
+		made = append(made, commit.Vote{
+			Message: &ledger.VoteMessage{Vote: ledger.SignVote(v, key), Header: &signed, Decoded: v},
+		})
 	}
 	return made
 }

@@ -95,8 +95,11 @@ func histories() (out []func() (*history, error)) {
 // newHistory builds a history of n members. If members is not nil, it drives random changes of the set, and two more
 // members may join.
 func newHistory(n int, members *rand.Rand) (*history, error) {
-	h := &history{n: n, facts: &facts{}, roots: map[uint64]ledger.Hash{}, effective: map[*ledger.Parsed]bool{}, made: map[string]statement{},
-		height: map[uint64]int{}, keys: map[string]ed25519.PrivateKey{}, vkeys: make([][]tlog.VKey, n)}
+	h := &history{
+		n: n, facts: &facts{}, roots: map[uint64]ledger.Hash{}, effective: map[*ledger.Parsed]bool{},
+		made: map[string]statement{}, height: map[uint64]int{}, keys: map[string]ed25519.PrivateKey{},
+		vkeys: make([][]tlog.VKey, n),
+	}
 	if members == nil {
 		h.c = ledgertest.Bootstrap(uint64(100+n), n)
 	} else {
@@ -138,7 +141,8 @@ func newHistory(n int, members *rand.Rand) (*history, error) {
 			frontier.Append(tlog.LeafHash(l))
 		}
 		if head.Root() != frontier.Root() || fold.Root() != frontier.Root() || executed.Sum() != folded.Sum() {
-			return nil, fmt.Errorf("height %d: executing the block and applying its entries give different states", height)
+			return nil, fmt.Errorf("height %d: executing the block and applying its entries give different states",
+				height)
 		}
 		h.entries = append(h.entries, x.Entries)
 		if err := h.add(b, head, folded, frontier); err != nil {
@@ -202,8 +206,12 @@ func (h *history) add(b *ledger.Block, s *state.State, store *ledgertest.MemStor
 			sig := tlog.Cosign(cp, h.names[i], seconds, h.keys[v.Key.String()])
 			all = append(all, sig)
 			h.made[string(sig.Bytes)] = statement{cp, sig.Name, sig.ID}
-			disks[i].memory = &commit.Signed{Signature: sig,
-				Statement: commit.Statement{Log: c.Log, Height: c.Height, Size: cp.Size, Root: cp.Root, Header: c.Header, Time: seconds}}
+			disks[i].memory = &commit.Signed{
+				Signature: sig,
+				Statement: commit.Statement{
+					Log: c.Log, Height: c.Height, Size: cp.Size, Root: cp.Root, Header: c.Header, Time: seconds,
+				},
+			}
 		}
 	}
 	store = store.Clone()
@@ -276,7 +284,9 @@ func (w *historyWriter) device(k int) []byte {
 // change returns a status change for the first device.
 func (w *historyWriter) change(a ledger.Action, why uint64) []byte {
 	spki := w.h.c.SPKI("device/ACME-1")
-	return ledgertest.Change(ledger.StatusChange{Target: ledger.Sum(spki), Action: a, Scope: ledger.ScopeCertificate, LogIndex: &w.indexes[0], Reason: why})
+	return ledgertest.Change(ledger.StatusChange{
+		Target: ledger.Sum(spki), Action: a, Scope: ledger.ScopeCertificate, LogIndex: &w.indexes[0], Reason: why,
+	})
 }
 
 func (w *historyWriter) block(head *state.State) (*ledger.Block, error) {
@@ -294,7 +304,10 @@ func (w *historyWriter) block(head *state.State) (*ledger.Block, error) {
 	case 3:
 		txs = [][]byte{w.tx(at, [][]byte{w.change(ledger.Suspend, ledger.CertificateHold)}, admins...), publish}
 	case 4:
-		txs = [][]byte{w.tx(at, [][]byte{w.change(ledger.Resume, ledger.RemoveFromCRL)}, admins...), w.tx(at, [][]byte{w.device(1), w.device(50 + height)}, line)}
+		txs = [][]byte{
+			w.tx(at, [][]byte{w.change(ledger.Resume, ledger.RemoveFromCRL)}, admins...),
+			w.tx(at, [][]byte{w.device(1), w.device(50 + height)}, line),
+		}
 	case 5: // expired, so the block has only its epoch entry
 		txs = [][]byte{w.tx(at.Add(-2*time.Hour), [][]byte{w.device(50 + height)}, line)}
 	case 0:
@@ -407,7 +420,8 @@ func (w *historyWriter) complete() error {
 		return fmt.Errorf("the members change %d times", w.h.changes)
 	}
 	if w.codes[reason.Accepted] < historyLength-4 || len(w.codes) < 3 || w.changes < 4 || w.unlogged < 4 {
-		return fmt.Errorf("the history is too uniform: verdicts %v, %d status changes, %d unlogged refusals", w.codes, w.changes, w.unlogged)
+		return fmt.Errorf("the history is too uniform: verdicts %v, %d status changes, %d unlogged refusals",
+			w.codes, w.changes, w.unlogged)
 	}
 	return nil
 }
@@ -446,7 +460,8 @@ func (f *facts) Rule(digest ledger.Hash, text string) (ledger.Rule, error) {
 
 // Transaction implements state.Facts.
 func (f *facts) Transaction(spki []byte, s ledger.Signature) bool {
-	key := sha256.Sum256(fmt.Appendf(nil, "%d %x %x %x", s.Alg, sha256.Sum256(spki), sha256.Sum256(s.ToBeSigned), s.Bytes))
+	key := sha256.Sum256(fmt.Appendf(nil, "%d %x %x %x",
+		s.Alg, sha256.Sum256(spki), sha256.Sum256(s.ToBeSigned), s.Bytes))
 	return f.check(key, func() bool { return state.Direct{}.Transaction(spki, s) })
 }
 

@@ -78,13 +78,18 @@ const (
 )
 
 func (b bug) String() string {
-	return []string{"none", "release before memory", "forget the memory", "final in memory only", "remembered though lost", "publish unverified",
-		"skip blocks", "lose a record", "wrong time", "two copies",
-		"forget pending blocks", "recall nothing", "move an entry", "lose an entry", "corrupt log", "corrupt index"}[b]
+	return []string{
+		"none", "release before memory", "forget the memory", "final in memory only", "remembered though lost",
+		"publish unverified", "skip blocks", "lose a record", "wrong time", "two copies", "forget pending blocks",
+		"recall nothing", "move an entry", "lose an entry", "corrupt log", "corrupt index",
+	}[b]
 }
 
 func newSim(h *history, rng *rand.Rand, from, to int, s stats) *sim {
-	w := &sim{h: h, rng: rng, from: from, to: to, now: h.channel[from].Time, side: make([]int, h.n), stats: s, log: func(string, ...any) {}}
+	w := &sim{
+		h: h, rng: rng, from: from, to: to, now: h.channel[from].Time, side: make([]int, h.n), stats: s,
+		log: func(string, ...any) {},
+	}
 	w.oracle = newOracle(w)
 	w.ordered = h.end(from)
 	for i := range h.n {
@@ -156,8 +161,10 @@ func (m *simMember) restart() {
 		w.oracle.fail("%s cannot load height %d: %v", name(m.id), m.disk.height, err)
 		return
 	}
-	cfg := commit.Config{Final: st, Cosigners: m.disk.cosigners, Self: w.h.names[m.id], Keys: w.h.vkeys[m.id], Memory: m.disk.memory, Promises: m.disk.promises,
-		BlockKeys: w.h.blockKeys(m.id), Facts: w.h.facts}
+	cfg := commit.Config{
+		Final: st, Cosigners: m.disk.cosigners, Self: w.h.names[m.id], Keys: w.h.vkeys[m.id], Memory: m.disk.memory,
+		Promises: m.disk.promises, BlockKeys: w.h.blockKeys(m.id), Facts: w.h.facts,
+	}
 	if m.wiped {
 		var ok bool
 		if cfg.Memory, cfg.MinSize, ok = m.recall(); !ok {
@@ -290,7 +297,11 @@ func (m *simMember) sign(o commit.Sign, c crashPoint) {
 	if w.bug == ownTime {
 		st.Time = uint64(m.clock() / 1000)
 	}
-	s := commit.Signed{Statement: st, Signature: w.cosignBy(key, tlog.Checkpoint{Origin: w.h.origin, Size: st.Size, Root: st.Root}, st.Time).Signature}
+	s := commit.Signed{
+		Statement: st,
+		Signature: w.cosignBy(key, tlog.Checkpoint{Origin: w.h.origin, Size: st.Size, Root: st.Root},
+			st.Time).Signature,
+	}
 	if w.bug == releaseBeforeMemory {
 		m.release(s)
 	}
@@ -308,7 +319,8 @@ func (m *simMember) sign(o commit.Sign, c crashPoint) {
 	if w.bug == twoCopies && w.rng.IntN(8) == 0 {
 		other := s
 		other.Root[0] ^= 1
-		other.Signature = w.cosignBy(key, tlog.Checkpoint{Origin: w.h.origin, Size: st.Size, Root: other.Root}, st.Time).Signature
+		other.Signature = w.cosignBy(key, tlog.Checkpoint{Origin: w.h.origin, Size: st.Size, Root: other.Root},
+			st.Time).Signature
 		m.release(other)
 	}
 	in.Signed = s
@@ -322,7 +334,10 @@ func (m *simMember) sign(o commit.Sign, c crashPoint) {
 func (m *simMember) release(s commit.Signed) {
 	w := m.w
 	w.oracle.signed(m, s)
-	c := commit.Cosigned{Checkpoint: tlog.Checkpoint{Origin: w.h.origin, Size: s.Size, Root: s.Root}, Signature: s.Signature}
+	c := commit.Cosigned{
+		Checkpoint: tlog.Checkpoint{Origin: w.h.origin, Size: s.Size, Root: s.Root},
+		Signature:  s.Signature,
+	}
 	w.logged = append(w.logged, c)
 	m.send(c)
 }
@@ -444,7 +459,8 @@ func (w *sim) heal() {
 		w.now += commit.BackdatedDelay
 		w.tick()
 	}
-	if w.lossless && w.oracle.err == nil && slices.ContainsFunc(w.members, func(m *simMember) bool { return !m.finished() }) {
+	if w.lossless && w.oracle.err == nil &&
+		slices.ContainsFunc(w.members, func(m *simMember) bool { return !m.finished() }) {
 		w.oracle.fail("blocks are not final without a renewal, although no message was lost")
 	}
 	for range 4 {
@@ -491,5 +507,6 @@ func (m *simMember) due() int {
 
 // finished reports whether a member has finalised all that is due. A dishonest member always counts as finished.
 func (m *simMember) finished() bool {
-	return m.byzantine || m.up() && (m.m.Final().Channel().Height >= uint64(m.due()) || m.rolledBack && m.m.Divergence() != nil)
+	return m.byzantine ||
+		m.up() && (m.m.Final().Channel().Height >= uint64(m.due()) || m.rolledBack && m.m.Divergence() != nil)
 }

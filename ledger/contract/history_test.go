@@ -68,7 +68,9 @@ func fold(t *testing.T, blocks [][][]byte) (*state.State, memoryStore) {
 }
 
 // transact submits calls as one transaction.
-func transact(t *testing.T, n *devnettest.Net, mode ledger.Mode, work uint64, calls ...*ledger.Call) (ledger.Result, error) {
+func transact(
+	t *testing.T, n *devnettest.Net, mode ledger.Mode, work uint64, calls ...*ledger.Call,
+) (ledger.Result, error) {
 	s, err := ledger.SignTx(newTx(t, n, mode, work), bodies(calls), ledger.ForLedger, n.Caller(t, "op-two").Signer)
 	if err != nil {
 		return ledger.Result{}, err
@@ -138,7 +140,8 @@ func TestRandomHistory(t *testing.T) {
 		}
 	}
 	if !maps.EqualFunc(executed, folded, bytes.Equal) {
-		t.Errorf("the %d records of the node that executed differ from the %d that folding gives", len(executed), len(folded))
+		t.Errorf("the %d records of the node that executed differ from the %d that folding gives",
+			len(executed), len(folded))
 	}
 
 	s, facts := state.Empty(memoryStore{}), newFacts()
@@ -176,7 +179,8 @@ func TestForgedWrites(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrBadEntries", what, err)
 		}
 	}
-	_, audit, err := state.Revalidate(before, forge(func(w *ledger.WriteEntry) { w.Value = []byte{3} }), newFacts(), nil)
+	_, audit, err := state.Revalidate(before, forge(func(w *ledger.WriteEntry) { w.Value = []byte{3} }),
+		newFacts(), nil)
 	if err != nil || len(audit.Differs) != 1 || audit.Differs[0].Code != reason.OtherEffects {
 		t.Errorf("an audit of a forged value: got %+v, %v", audit, err)
 	}
@@ -240,7 +244,8 @@ func TestWorkLimits(t *testing.T) {
 		wantCode(t, fmt.Sprint(test.used), err, test.want)
 	}
 
-	_, err = transact(t, n, ledger.EachAlone, contract.MaxCallWork, slices.Repeat([]*ledger.Call{newCall(t, "who", "", nil)}, 11)...)
+	_, err = transact(t, n, ledger.EachAlone, contract.MaxCallWork,
+		slices.Repeat([]*ledger.Call{newCall(t, "who", "", nil)}, 11)...)
 	wantCode(t, "a transaction with more work than a block", err, reason.Malformed)
 	txs := slices.Repeat([]*ledger.Parsed{tx}, int(contract.MaxBlockWork/tx.Tx.Work)+1)
 	genesis := blocks(t, n)[0]
@@ -255,7 +260,9 @@ func TestManyCallsPagesAndEvents(t *testing.T) {
 	const count = 300
 	var calls []*ledger.Call
 	for i := range count {
-		calls = append(calls, newCall(t, "put", "B-1", args{"key": fmt.Sprintf("k/%03d", i), "value": i, "fail_after": i == 7}))
+		calls = append(calls, newCall(t, "put", "B-1", args{
+			"key": fmt.Sprintf("k/%03d", i), "value": i, "fail_after": i == 7,
+		}))
 	}
 	calls[100], calls[200] = newCall(t, "spin", "", args{"turns": 3000}), newCall(t, "spin", "", args{"turns": -1})
 	results, err := n.Caller(t, "op-one").CallMany(t.Context(), calls)
@@ -263,7 +270,10 @@ func TestManyCallsPagesAndEvents(t *testing.T) {
 		t.Fatalf("got %d results, %v", len(results), err)
 	}
 	for i, r := range results {
-		wantCode(t, fmt.Sprint("call ", i), r.Err(), map[int]reason.Code{7: reason.ContractRefused + 7, 200: reason.OutOfWork}[i])
+		wantCode(t, fmt.Sprint("call ", i), r.Err(), map[int]reason.Code{
+			7:   reason.ContractRefused + 7,
+			200: reason.OutOfWork,
+		}[i])
 	}
 	if used := len(blocks(t, n)); used > 20 {
 		t.Errorf("the calls took %d blocks; their limits are too high", used)

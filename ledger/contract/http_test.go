@@ -34,7 +34,8 @@ func TestHTTP(t *testing.T) {
 	n := start(t)
 	base, key := n.Nodes[0]+"/v1/main/contracts/store", n.Caller(t, "op-one").Signer
 	signed := func(arguments string, change func(*wire.Command)) string {
-		_, answer := request(t, base+"/commands/put/prepare", fmt.Sprintf(`{"key":"%x","business":"B-1","arguments":%s}`, key.KeyID(), arguments))
+		_, answer := request(t, base+"/commands/put/prepare",
+			fmt.Sprintf(`{"key":"%x","business":"B-1","arguments":%s}`, key.KeyID(), arguments))
 		var c wire.Command
 		err := json.Unmarshal([]byte(answer), &c)
 		testkit.Check(t, err)
@@ -74,9 +75,11 @@ func TestHTTP(t *testing.T) {
 		{"/history?key=a&from=1", "", 400, "not a write"},
 		{"/history?business=B-2", "", 200, `{"entries":[]}`},
 		{"/events?from=1000000&wait=0", "", 200, `{"calls":[],"next":1000000}`},
-		{"/openapi.json", "", 200, `"fail_after":{"type":"boolean"},"key":{"type":"string"},"value":{"type":"integer"}},"required":["key"]`},
+		{"/openapi.json", "", 200,
+			`"fail_after":{"type":"boolean"},"key":{"type":"string"},"value":{"type":"integer"}},"required":["key"]`},
 	} {
-		if status, answer := request(t, base+test.path, test.body); status != test.status || !strings.Contains(answer, test.want) {
+		status, answer := request(t, base+test.path, test.body)
+		if status != test.status || !strings.Contains(answer, test.want) {
 			t.Errorf("%s: got %d %.300s\nwant %d with %s", test.path, status, answer, test.status, test.want)
 		}
 	}
@@ -87,7 +90,8 @@ func TestEventStreamResumes(t *testing.T) {
 	put(t, n, "first", 1)
 	last := "0"
 	for _, key := range []string{"first", "second"} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, n.Nodes[0]+"/v1/main/contracts/store/events", nil)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+			n.Nodes[0]+"/v1/main/contracts/store/events", nil)
 		testkit.Check(t, err)
 		req.Header = http.Header{"Accept": {"text/event-stream"}, "Last-Event-Id": {last}}
 		resp, err := http.DefaultClient.Do(req)

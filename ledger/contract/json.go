@@ -72,7 +72,8 @@ func parseWord(text string, t Type, path string) (any, error) {
 	switch {
 	case t.Kind == "bool" && (text == "true" || text == "false"):
 		return text == "true", nil
-	case t.Kind == "record", t.Kind == "list" && strings.HasPrefix(text, "["), t.Kind == "any" && json.Valid([]byte(text)):
+	case t.Kind == "record", t.Kind == "list" && strings.HasPrefix(text, "["), t.Kind == "any" &&
+		json.Valid([]byte(text)):
 		return parseJSON([]byte(text), t, path)
 	case t.Kind == "list":
 		list := []any{}
@@ -135,7 +136,8 @@ func fromJSON(v any, t Type, path string, depth int) (_ any, err error) {
 			if f := findField(t.Fields, name); f != nil {
 				fieldType = f.Type
 			}
-			if v[name], err = fromJSON(v[name], fieldType, fieldPath(path, fmt.Sprintf("%.40s", name)), depth+1); err != nil {
+			v[name], err = fromJSON(v[name], fieldType, fieldPath(path, fmt.Sprintf("%.40s", name)), depth+1)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -68,7 +68,8 @@ func TestValueIsProvedUntilOverwritten(t *testing.T) {
 	testkit.Check(t, err)
 	_, _, err = verify.Value(n.Client.Trust(), first.Receipt, status.Proof, "store", "a", time.Now(), time.Hour)
 	wantCode(t, "a new proof of the old value", err, reason.ValueReplaced)
-	_, _, err = verify.Value(n.Client.Trust(), first.Receipt, first.StatusProof, "store", "a", time.Now().Add(2*time.Hour), time.Hour)
+	_, _, err = verify.Value(n.Client.Trust(), first.Receipt, first.StatusProof, "store", "a",
+		time.Now().Add(2*time.Hour), time.Hour)
 	wantCode(t, "an old proof", err, reason.Stale)
 	_, _, err = verify.Value(n.Client.Trust(), first.Receipt, first.StatusProof, "store", "b", time.Now(), time.Hour)
 	wantCode(t, "the proof of another key", err, reason.NotAValue)
@@ -120,7 +121,8 @@ func TestBadCallsChangeNothing(t *testing.T) {
 	testkit.Check(t, err)
 	var usage record.Usage
 	_, err = record.GetterOf(t.Context(), n.Client).Into(record.KindUsage, owner[:], &usage)
-	if sameDay := usage.Day == ledger.MillisOf(last.Written).Day(); err != nil || sameDay && usage.Work != 9*contract.MaxCallWork+ledger.AppointmentWork {
+	sameDay := usage.Day == ledger.MillisOf(last.Written).Day()
+	if err != nil || sameDay && usage.Work != 9*contract.MaxCallWork+ledger.AppointmentWork {
 		t.Errorf("got %d units charged, %v; want the limits of all nine calls, and one call right", usage.Work, err)
 	}
 
@@ -129,7 +131,8 @@ func TestBadCallsChangeNothing(t *testing.T) {
 		wantCode(t, "a key that is not a service key", err, reason.NotAuthorised)
 	}
 	body := ledger.EncodeBody(ledger.OpCall, newCall(t, "who", "", nil))
-	res, err := n.Client.Operate(t.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), n.Caller(t, "op-one").Signer)
+	res, err := n.Client.Operate(t.Context(), [][]byte{body}, ledger.EachAlone, time.Now(),
+		n.Caller(t, "op-one").Signer)
 	if err != nil || res.Verdicts[0].Code != reason.OutOfWork {
 		t.Errorf("a call without a work limit: got %v, %v", res.Verdicts, err)
 	}
@@ -147,8 +150,12 @@ func TestSigners(t *testing.T) {
 	n.Appoint(t, "op-one", "store", device.Key, "sensor", "bay-1")
 	n.Appoint(t, "op-one", "store", revoked.Key, "sensor", "bay-2")
 	n.Appoint(t, "op-two", "store", partner, "clerk", "")
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: devnettest.KeyID(t, revoked.Key), Reason: ledger.Cessation}
-	_, err := n.Client.Change(ctx, []client.StatusChange{{StatusChange: change, Of: revoked.LogIndex}}, time.Now(), n.AdminKeys(t, "acme-cells")...)
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: devnettest.KeyID(t, revoked.Key),
+		Reason: ledger.Cessation,
+	}
+	_, err := n.Client.Change(ctx, []client.StatusChange{{StatusChange: change, Of: revoked.LogIndex}}, time.Now(),
+		n.AdminKeys(t, "acme-cells")...)
 	testkit.Check(t, err)
 
 	admins := n.AdminKeys(t, "op-one")
@@ -162,20 +169,26 @@ func TestSigners(t *testing.T) {
 		{"and repeats it", role(person, "person", false), []ledger.Signer{service}, reason.Accepted},
 		{"and another", role(withdrawn, "person", false), []ledger.Signer{service}, reason.Accepted},
 		{"and withdraws it", role(withdrawn, "", true), []ledger.Signer{service}, reason.Accepted},
-		{"a service key appoints a device", role(device.Key, "lock", false), []ledger.Signer{service}, reason.NotAuthorised},
-		{"a service key appoints a service key", role(partner, "boss", false), []ledger.Signer{service}, reason.NotAuthorised},
-		{"a service key withdraws a device", role(device.Key, "sensor", true), []ledger.Signer{service}, reason.NotAuthorised},
-		{"a line key appoints", role(stranger, "person", false), []ledger.Signer{n.Signer(t, "acme-cells", "line.key")}, reason.NotAuthorised},
+		{"a service key appoints a device", role(device.Key, "lock", false), []ledger.Signer{service},
+			reason.NotAuthorised},
+		{"a service key appoints a service key", role(partner, "boss", false), []ledger.Signer{service},
+			reason.NotAuthorised},
+		{"a service key withdraws a device", role(device.Key, "sensor", true), []ledger.Signer{service},
+			reason.NotAuthorised},
+		{"a line key appoints", role(stranger, "person", false), []ledger.Signer{n.Signer(t, "acme-cells", "line.key")},
+			reason.NotAuthorised},
 		{"admins withdraw another organisation's role", role(partner, "clerk", true), admins, reason.NotAppointed},
 		{"admins appoint a revoked device", role(revoked.Key, "lock", false), admins, reason.NotAppointable},
-		{"admins appoint an admin key", []ledger.Appoint{{Contract: "store", Key: admins[0].KeyID(), Role: "boss"}}, admins, reason.NotAppointable},
+		{"admins appoint an admin key", []ledger.Appoint{{Contract: "store", Key: admins[0].KeyID(), Role: "boss"}},
+			admins, reason.NotAppointable},
 		{"an unknown contract", []ledger.Appoint{{Contract: "nothing", Role: "boss"}}, admins, reason.UnknownContract},
 	} {
 		wantCode(t, test.what, n.Client.Contracts().Appoint(ctx, test.roles, test.by...), test.want)
 	}
 
 	who, err := n.Call(t, "op-one", "store", "who", nil, partner, device.Key, person)
-	const want = "[service op-one  service op-two op-two:clerk: device acme-cells op-one:sensor:bay-1 key None op-one:person:]"
+	const want = "[service op-one  service op-two op-two:clerk: device acme-cells op-one:sensor:bay-1 key None " +
+		"op-one:person:]"
 	if err != nil || fmt.Sprint(who) != want {
 		t.Errorf("got signers %v, %v\nwant %s", who, err, want)
 	}
@@ -183,7 +196,10 @@ func TestSigners(t *testing.T) {
 	if err != nil || fmt.Sprint(who) != "[service op-one  key None  key None ]" {
 		t.Errorf("got signers %v, %v; want two bare keys without roles", who, err)
 	}
-	for what, key := range map[string]crypto.Signer{"a revoked device": revoked.Key, "the submitter again": n.ServiceKey(t, "op-one")} {
+	for what, key := range map[string]crypto.Signer{
+		"a revoked device":    revoked.Key,
+		"the submitter again": n.ServiceKey(t, "op-one"),
+	} {
 		_, err := n.Call(t, "op-one", "store", "who", nil, key)
 		wantCode(t, what, err, reason.NotASigner)
 	}
@@ -195,7 +211,8 @@ func TestSigners(t *testing.T) {
 		{revoked.DER, "001-02", "[acme-cells false false]"},
 		{[]byte("junk"), "00101", "[<nil> <nil> true]"},
 	} {
-		got, _, err := n.Client.Contracts().Query(ctx, "store", "inspect", args{"der": test.der, "plmn": test.plmn}, contract.Page{})
+		got, _, err := n.Client.Contracts().Query(ctx, "store", "inspect", args{"der": test.der, "plmn": test.plmn},
+			contract.Page{})
 		if err != nil || fmt.Sprint(got) != test.want {
 			t.Errorf("got %v, %v; want %s", got, err, test.want)
 		}
@@ -207,7 +224,8 @@ func TestUnprovenDeviceSignsForItsHolder(t *testing.T) {
 	key := devnettest.NewKey(t)
 	n.PublishUnproven(t, "bolt-sensors", "iot", "BOLT-1", key.Public(), "")
 	own := n.PublishUnproven(t, "acme-cells", "small-cell", "ACME-1", key.Public(), "op-one")
-	testkit.Check(t, n.Client.Contracts().Appoint(t.Context(), []ledger.Appoint{{Contract: "store", Key: own.Key, Role: "sensor"}}, n.AdminKeys(t, "op-one")...))
+	testkit.Check(t, n.Client.Contracts().Appoint(t.Context(),
+		[]ledger.Appoint{{Contract: "store", Key: own.Key, Role: "sensor"}}, n.AdminKeys(t, "op-one")...))
 	for submitter, want := range map[string]string{
 		"op-one": "[service op-one  device op-one op-one:sensor:]",
 		"op-two": "[service op-two  key None ]",
@@ -216,7 +234,8 @@ func TestUnprovenDeviceSignsForItsHolder(t *testing.T) {
 			t.Errorf("got signers %v, %v; want %s", who, err, want)
 		}
 	}
-	got, _, err := n.Client.Contracts().Query(t.Context(), "store", "inspect", args{"der": own.Certificates[0].DER, "plmn": "001-01"}, contract.Page{})
+	got, _, err := n.Client.Contracts().Query(t.Context(), "store", "inspect",
+		args{"der": own.Certificates[0].DER, "plmn": "001-01"}, contract.Page{})
 	if err != nil || fmt.Sprint(got) != "[acme-cells true true]" {
 		t.Errorf("got %v, %v; want the vendor's good device", got, err)
 	}
@@ -240,7 +259,8 @@ func TestSignedCallCountsOnce(t *testing.T) {
 		{"other arguments", "op-one", same, func(c *ledger.Call) { c.Arguments = nil }, reason.BadCallSignature},
 		{"as signed", "op-one", same, same, reason.Accepted},
 		{"with other signature bytes", "op-one", same, same, reason.CallRepeated},
-		{"without the signature", "op-one", same, func(c *ledger.Call) { c.Signed.Signatures = nil }, reason.CallRepeated},
+		{"without the signature", "op-one", same, func(c *ledger.Call) { c.Signed.Signatures = nil },
+			reason.CallRepeated},
 		{"a new nonce", "op-one", func(c *ledger.Call) { c.Signed.Nonce[0]++ }, same, reason.Accepted},
 	} {
 		call := newCall(t, "put", "B-1", args{"key": "a", "value": 1})
@@ -286,7 +306,8 @@ func TestSeal(t *testing.T) {
 	commitment, salt := client.Commit([]byte("body"))
 	testkit.Check(t, client.CheckCommitment(commitment, salt, []byte("body")))
 	other, otherSalt := client.Commit([]byte("body"))
-	if client.CheckCommitment(commitment, salt, []byte("Body")) == nil || client.CheckCommitment(commitment, otherSalt, []byte("body")) == nil ||
+	if client.CheckCommitment(commitment, salt, []byte("Body")) == nil ||
+		client.CheckCommitment(commitment, otherSalt, []byte("body")) == nil ||
 		client.CheckCommitment(other, append(otherSalt, 'b'), []byte("ody")) == nil {
 		t.Error("a wrong body or salt matches a commitment")
 	}

@@ -35,7 +35,8 @@ func TestHostileProposals(t *testing.T) {
 	began, n := ledger.MillisOf(time.Now()), start(t)
 	member := n.Governors(t)[0]
 	const contractWork = ledger.MaxSourcePart*contract.SourceByteWork + contract.MaxCallWork
-	const endlessRule = "X = ',,,,,,,,,'.split(',') + []\nY = [1 for a in X for b in X for c in X for d in X]\ndef admit(c): return True"
+	const endlessRule = "X = ',,,,,,,,,'.split(',') + []\nY = [1 for a in X for b in X for c in X for d in X]\n" +
+		"def admit(c): return True"
 	const ruleWork = uint64(len(endlessRule))*contract.SourceByteWork + contract.MaxRuleWork
 	split := proposalOf(deployment(t, n, member, "split", `X = "a b".rsplit(None, 1 << 40)`))
 	endless := deployment(t, n, member, "endless", "X = [0 for _ in range(1 << 40)]")
@@ -52,12 +53,14 @@ func TestHostileProposals(t *testing.T) {
 		{"a huge maxsplit", split, contractWork, reason.Accepted},
 		{"an endless contract", proposalOf(endless), contractWork, reason.BadContract},
 		{"the same with too little work", proposalOf(endless), contractWork - 1, reason.OutOfWork},
-		{"more contracts than fit in a block", proposalOf(slices.Repeat([][]byte{endless}, 16)...), contract.MaxBlockWork, reason.OutOfWork},
+		{"more contracts than fit in a block", proposalOf(slices.Repeat([][]byte{endless}, 16)...),
+			contract.MaxBlockWork, reason.OutOfWork},
 		{"an endless rule", rule, ruleWork, reason.RuleWorkLimit},
 		{"the same with too little work", rule, ruleWork - 1, reason.OutOfWork},
 		{"a call by a governance key", call, contract.MaxCallWork, reason.NotAuthorised},
 	} {
-		tx, err := ledger.SignTx(newTx(t, n, ledger.AllOrNothing, test.work), [][]byte{test.body}, ledger.ForLedger, member)
+		tx, err := ledger.SignTx(newTx(t, n, ledger.AllOrNothing, test.work), [][]byte{test.body},
+			ledger.ForLedger, member)
 		testkit.Check(t, err)
 		res, err := n.Client.Transact(t.Context(), tx)
 		if err != nil || res.Verdicts[0].Code != test.want {

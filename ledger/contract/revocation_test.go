@@ -12,7 +12,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// TestRevocationsAmongCalls checks that both revocations and calls become final when four members receive them together.
+// TestRevocationsAmongCalls checks that both revocations and calls become final when four members receive them
+// together.
 func TestRevocationsAmongCalls(t *testing.T) {
 	t.Parallel()
 	n := devnettest.Start(t, 4)
@@ -23,8 +24,10 @@ func TestRevocationsAmongCalls(t *testing.T) {
 		device := n.Publish(t, fmt.Sprint("ACME-", i))
 		cert, err := profile.Read(device.DER)
 		testkit.Check(t, err)
-		body := ledger.EncodeBody(ledger.OpStatus, ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,
-			Target: ledger.Sum(cert.SPKI), LogIndex: &device.LogIndex, Reason: ledger.Superseded})
+		body := ledger.EncodeBody(ledger.OpStatus, ledger.StatusChange{
+			Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(cert.SPKI),
+			LogIndex: &device.LogIndex, Reason: ledger.Superseded,
+		})
 		revoked := make(chan error, 1)
 		go func() {
 			result, err := n.Client.Operate(t.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), admins...)

@@ -24,7 +24,8 @@ import (
 // operate submits one operation, and returns its refusal or nil.
 func operate(t *testing.T, n *devnettest.Net, op ledger.Op, arguments any, keys []ledger.Signer) error {
 	t.Helper()
-	result, err := n.Client.Operate(t.Context(), [][]byte{ledger.EncodeBody(op, arguments)}, ledger.EachAlone, time.Now(), keys...)
+	result, err := n.Client.Operate(t.Context(), [][]byte{ledger.EncodeBody(op, arguments)}, ledger.EachAlone,
+		time.Now(), keys...)
 	testkit.Check(t, err)
 	return (&client.CallResult{Code: result.Verdicts[0].Code}).Err()
 }
@@ -50,11 +51,16 @@ func TestCallRights(t *testing.T) {
 	key, caller := newServiceKey(t, n, ledger.CallRight{Contract: "apps"})
 	id := caller.Signer.KeyID()
 	change := func(remove bool, commands ...string) ledger.CallRightChange {
-		return ledger.CallRightChange{Key: id, Right: ledger.CallRight{Contract: "store", Commands: commands}, Remove: remove}
+		return ledger.CallRightChange{
+			Key: id, Right: ledger.CallRight{Contract: "store", Commands: commands}, Remove: remove,
+		}
 	}
 	var yes, refused = reason.Accepted, reason.CallNotAllowed
-	testkit.Check(t, n.Client.Contracts().Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{2}, Role: "person"}}, admins...))
-	err := n.Client.Contracts().Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{2}, Withdraw: true}}, caller.Signer)
+	testkit.Check(t, n.Client.Contracts().Appoint(ctx, []ledger.Appoint{
+		{Contract: "store", Key: ledger.Hash{2}, Role: "person"},
+	}, admins...))
+	err := n.Client.Contracts().Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{2}, Withdraw: true}},
+		caller.Signer)
 	wantCode(t, "withdrawing in a contract that the key could never call", err, refused)
 	for _, step := range []struct {
 		what             string
@@ -62,10 +68,13 @@ func TestCallRights(t *testing.T) {
 		by               []ledger.Signer
 		result, who, put reason.Code
 	}{
-		{"the key changes its own rights", change(false), []ledger.Signer{caller.Signer}, reason.NotAuthorised, refused, refused},
+		{"the key changes its own rights", change(false), []ledger.Signer{caller.Signer}, reason.NotAuthorised,
+			refused, refused},
 		{"too few admins", change(false), admins[:1], reason.NotAuthorised, refused, refused},
-		{"another organisation's admins", change(false), n.AdminKeys(t, "op-two"), reason.NotAuthorised, refused, refused},
-		{"an admin key gets a right", ledger.CallRightChange{Key: admins[0].KeyID(), Right: change(false).Right}, admins, reason.NotACaller, refused, refused},
+		{"another organisation's admins", change(false), n.AdminKeys(t, "op-two"), reason.NotAuthorised,
+			refused, refused},
+		{"an admin key gets a right", ledger.CallRightChange{Key: admins[0].KeyID(), Right: change(false).Right},
+			admins, reason.NotACaller, refused, refused},
 		{"all commands", change(false), admins, yes, yes, yes},
 		{"one command", change(false, "who"), admins, yes, yes, refused},
 		{"a removal", change(true), admins, yes, refused, refused},
@@ -79,11 +88,13 @@ func TestCallRights(t *testing.T) {
 			_, err = n.Caller(t, "op-two").Try(ctx, call, key)
 			wantCode(t, step.what+": cosigning "+call.Command, err, want)
 		}
-		err := n.Client.Contracts().Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{1}, Role: "person"}}, caller.Signer)
+		err := n.Client.Contracts().Appoint(ctx,
+			[]ledger.Appoint{{Contract: "store", Key: ledger.Hash{1}, Role: "person"}}, caller.Signer)
 		wantCode(t, step.what+": appointing", err, step.who)
 	}
 	// A suspension must reach a pseudonym even if the key may no longer call the contract.
-	testkit.Check(t, n.Client.Contracts().Appoint(ctx, []ledger.Appoint{{Contract: "store", Key: ledger.Hash{1}, Withdraw: true}}, caller.Signer))
+	testkit.Check(t, n.Client.Contracts().Appoint(ctx,
+		[]ledger.Appoint{{Contract: "store", Key: ledger.Hash{1}, Withdraw: true}}, caller.Signer))
 	if rights, err := n.Client.Contracts().CallRights(ctx, id); err != nil || fmt.Sprint(rights) != "[apps]" {
 		t.Errorf("got rights %v, %v; want only apps", rights, err)
 	}
@@ -94,7 +105,13 @@ func zeroValues(fields []contract.Field) args {
 	values := args{}
 	for _, f := range fields {
 		if !f.Optional {
-			values[f.Name] = map[string]any{"int": 0, "bool": false, "string": "", "bytes": []byte{}, "list": []any{}}[f.Type.Kind]
+			values[f.Name] = map[string]any{
+				"int":    0,
+				"bool":   false,
+				"string": "",
+				"bytes":  []byte{},
+				"list":   []any{},
+			}[f.Type.Kind]
 		}
 	}
 	return values
@@ -128,7 +145,8 @@ func TestIdentityContractsNeedAnAppointedKey(t *testing.T) {
 			if code, _ := reason.CodeOf(err); code != missingRole || !strings.Contains(err.Error(), message) {
 				t.Errorf("%s %s without the role: got %v", row.Name, command.Name, err)
 			}
-			if _, err = n.Caller(t, "op-one").Try(t.Context(), call); err != nil && strings.Contains(err.Error(), message) {
+			_, err = n.Caller(t, "op-one").Try(t.Context(), call)
+			if err != nil && strings.Contains(err.Error(), message) {
 				t.Errorf("%s %s with the key from genesis: got %v", row.Name, command.Name, err)
 			}
 		}
@@ -139,14 +157,18 @@ func TestRolesFromRivalsCostNothing(t *testing.T) {
 	t.Parallel()
 	n := devnettest.Start(t, 1)
 	ctx, victim := t.Context(), n.Caller(t, "op-one")
-	enrol, err := client.NewCall("persons", "enrol", "", args{"id": strings.Repeat("ab", 16), "commitment": make([]byte, 32)})
+	enrol, err := client.NewCall("persons", "enrol", "", args{
+		"id": strings.Repeat("ab", 16), "commitment": make([]byte, 32),
+	})
 	testkit.Check(t, err)
 	before, err := victim.Try(ctx, enrol)
 	testkit.Check(t, err)
 
 	var roles []ledger.Appoint
 	for i := range ledger.MaxOwnRoles + 1 {
-		roles = append(roles, ledger.Appoint{Contract: "persons", Key: victim.Signer.KeyID(), Role: access.Role, Scope: fmt.Sprint(i)})
+		roles = append(roles, ledger.Appoint{
+			Contract: "persons", Key: victim.Signer.KeyID(), Role: access.Role, Scope: fmt.Sprint(i),
+		})
 	}
 	for _, rival := range []string{"acme-cells", "bolt-sensors", "op-two"} {
 		admins := n.AdminKeys(t, rival)
@@ -157,13 +179,15 @@ func TestRolesFromRivalsCostNothing(t *testing.T) {
 		var usage record.Usage
 		_, err = record.GetterOf(ctx, n.Client).Into(record.KindUsage, id[:], &usage)
 		if err != nil || usage.Work != ledger.MaxOwnRoles*ledger.AppointmentWork {
-			t.Errorf("%s was charged %d units, %v; want those of %d appointments", rival, usage.Work, err, ledger.MaxOwnRoles)
+			t.Errorf("%s was charged %d units, %v; want those of %d appointments",
+				rival, usage.Work, err, ledger.MaxOwnRoles)
 		}
 	}
 	if after, err := victim.Call(ctx, enrol); err != nil || after.Work != before.Work {
 		t.Errorf("got %+v, %v; want the same work as before, %d", after, err, before.Work)
 	}
-	testkit.Check(t, n.Client.Contracts().Appoint(ctx, roles[2:], n.AdminKeys(t, "op-one")...)) // The owner's limit is unaffected.
+	// The owner's limit is unaffected.
+	testkit.Check(t, n.Client.Contracts().Appoint(ctx, roles[2:], n.AdminKeys(t, "op-one")...))
 }
 
 func TestAppointmentsNeedWork(t *testing.T) {
@@ -184,7 +208,9 @@ func TestAppointmentsNeedWork(t *testing.T) {
 	tx := parsed(t, newTx(t, n, ledger.EachAlone, 0), slices.Concat(give[:1], give, take), admins...)
 	verdicts, err := state.Try(s.On(records), tx, now, newFacts())
 	testkit.Check(t, err)
-	for i, want := range []reason.Code{reason.Accepted, reason.AppointmentQuota, reason.AppointmentQuota, reason.Accepted, reason.Accepted} {
+	for i, want := range []reason.Code{
+		reason.Accepted, reason.AppointmentQuota, reason.AppointmentQuota, reason.Accepted, reason.Accepted,
+	} {
 		if verdicts[i].Code != want {
 			t.Errorf("operation %d: got %s, want %s", i, verdicts[i].Code, want)
 		}

@@ -34,9 +34,11 @@ func TestEncoding(t *testing.T) {
 }
 
 func TestDecodeRejects(t *testing.T) {
-	for _, text := range []string{"", "1817", "1900ff", "0000", "f90014", "f814", "f7", "fb3ff199999999999a", "9fff", "61ff",
-		"a10101", "a2616201616101", "a2616101616101", "c24101", "c249000100000000000000", "c100", "5bffffffffffffffff",
-		strings.Repeat("81", MaxDepth+1) + "00", "c2590201" + strings.Repeat("01", 513)} {
+	for _, text := range []string{
+		"", "1817", "1900ff", "0000", "f90014", "f814", "f7", "fb3ff199999999999a", "9fff", "61ff", "a10101",
+		"a2616201616101", "a2616101616101", "c24101", "c249000100000000000000", "c100", "5bffffffffffffffff",
+		strings.Repeat("81", MaxDepth+1) + "00", "c2590201" + strings.Repeat("01", 513),
+	} {
 		data, _ := hex.DecodeString(text)
 		if v, err := DecodeValue(data); err == nil {
 			t.Errorf("%s decodes as %v", text, v)
@@ -50,7 +52,11 @@ func TestParseWords(t *testing.T) {
 		{Name: "s", Type: Type{Kind: "string"}, Optional: true},
 		{Name: "ok", Type: Type{Kind: "bool"}, Optional: true},
 		{Name: "l", Type: Type{Kind: "list", Elem: &Type{Kind: "int"}}, Optional: true},
-		{Name: "r", Type: Type{Kind: "record", Fields: []Field{{Name: "b", Type: Type{Kind: "bytes"}}}}, Optional: true},
+		{
+			Name:     "r",
+			Type:     Type{Kind: "record", Fields: []Field{{Name: "b", Type: Type{Kind: "bytes"}}}},
+			Optional: true,
+		},
 	}
 	for words, want := range map[string]string{
 		`n=1 s=2 ok=true l=1,2`:        `{"l":[1,2],"n":1,"ok":true,"s":"2"}`,

@@ -65,7 +65,8 @@ func checkPromised(p *commit.Promises, v *ledger.LogVote) error {
 	case v.Log != p.Log,
 		v.Opening != nil && (p.Opening == nil || *p.Opening != *v.Opening),
 		v.Opening == nil && !slices.Contains(p.Votes, commit.Voted{Height: v.Height, Header: v.Header}):
-		return fmt.Errorf("the vote at height %d of log %d is not recorded in the promises: %w", v.Height, v.Log, ErrContradiction)
+		return fmt.Errorf("the vote at height %d of log %d is not recorded in the promises: %w",
+			v.Height, v.Log, ErrContradiction)
 	}
 	return nil
 }
@@ -81,10 +82,12 @@ func checkPromisesKept(old, next *commit.Promises) error {
 	}
 	switch {
 	case next.Sealed < old.Sealed, next.Log < old.Log:
-		return fmt.Errorf("the promises go back to sealed=%d, log=%d from sealed=%d, log=%d: %w", next.Sealed, next.Log, old.Sealed, old.Log, ErrContradiction)
+		return fmt.Errorf("the promises go back to sealed=%d, log=%d from sealed=%d, log=%d: %w",
+			next.Sealed, next.Log, old.Sealed, old.Log, ErrContradiction)
 	case next.Sealed == old.Sealed && old.Position != nil && (next.Position == nil || *next.Position != *old.Position):
 		return fmt.Errorf("a second seal of log %d: %w", old.Sealed-1, ErrContradiction)
-	case old.Certificate != nil && (next.Certificate == nil || next.Certificate.Position().Compare(old.Certificate.Position()) < 0):
+	case old.Certificate != nil &&
+		(next.Certificate == nil || next.Certificate.Position().Compare(old.Certificate.Position()) < 0):
 		return fmt.Errorf("the quorum certificate is older than the stored one: %w", ErrContradiction)
 	case next.Log > old.Log:
 		return nil

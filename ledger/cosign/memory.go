@@ -131,7 +131,11 @@ func Open(cfg Config) (*Signer, error) {
 // VKeys returns the verifier keys of the cosigning keys.
 func (s *Signer) VKeys() (out []tlog.VKey) {
 	for _, k := range s.cfg.Keys {
-		out = append(out, tlog.VKey{Name: s.cfg.Name, Type: tlog.TypeCosignature, Public: k.Public().(ed25519.PublicKey)})
+		out = append(out, tlog.VKey{
+			Name:   s.cfg.Name,
+			Type:   tlog.TypeCosignature,
+			Public: k.Public().(ed25519.PublicKey),
+		})
 	}
 	return out
 }
@@ -163,7 +167,8 @@ func Parse(raw []byte, channel ledger.Hash, origin func(log uint64) string, key 
 		if err := checkForm(m.promises); err != nil {
 			return nil, err
 		}
-		if empty := (record{Version: 1, Channel: channel, Signature: []byte{}, Promises: m.promises, Sequence: r.Sequence}); bytes.Equal(empty.sum(), r.Sum) {
+		empty := (record{Version: 1, Channel: channel, Signature: []byte{}, Promises: m.promises, Sequence: r.Sequence})
+		if bytes.Equal(empty.sum(), r.Sum) {
 			return m, nil
 		}
 	}
@@ -172,7 +177,17 @@ func Parse(raw []byte, channel ledger.Hash, origin func(log uint64) string, key 
 	if !ok || t != r.Time {
 		return nil, errors.New("its signature does not verify")
 	}
-	m.last = &commit.Signed{Statement: commit.Statement{Log: r.Log, Height: r.Height, Size: r.Size, Root: r.Root, Header: r.Header, Time: r.Time}, Signature: sig}
+	m.last = &commit.Signed{
+		Statement: commit.Statement{
+			Log:    r.Log,
+			Height: r.Height,
+			Size:   r.Size,
+			Root:   r.Root,
+			Header: r.Header,
+			Time:   r.Time,
+		},
+		Signature: sig,
+	}
 	return m, nil
 }
 
@@ -237,7 +252,8 @@ func (s *Signer) Sign(o commit.Sign) (out commit.Remembered, err error) {
 func (m *Memory) record(channel ledger.Hash) record {
 	r := record{Version: 1, Channel: channel, Signature: []byte{}, Promises: m.promises, Sequence: m.sequence}
 	if l := m.last; l != nil {
-		r.Log, r.Height, r.Size, r.Root, r.Header, r.Time, r.Signature = l.Log, l.Height, l.Size, l.Root, l.Header, l.Time, l.Signature.Bytes
+		r.Log, r.Height, r.Size, r.Root, r.Header, r.Time, r.Signature = l.Log, l.Height, l.Size, l.Root, l.Header,
+			l.Time, l.Signature.Bytes
 	}
 	r.Sum = r.sum()
 	return r

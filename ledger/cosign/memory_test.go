@@ -24,11 +24,17 @@ import (
 const file = "node/signer"
 
 // ownKey is the key of the tests' signer.
-var ownKey = tlog.VKey{Name: "test.example/ca-a", Type: tlog.TypeCosignature, Public: ed25519.NewKeyFromSeed(make([]byte, 32)).Public().(ed25519.PublicKey)}
+var ownKey = tlog.VKey{
+	Name:   "test.example/ca-a",
+	Type:   tlog.TypeCosignature,
+	Public: ed25519.NewKeyFromSeed(make([]byte, 32)).Public().(ed25519.PublicKey),
+}
 
 func config(fs vfs.FS, inception bool) cosign.Config {
-	return cosign.Config{FS: fs, Path: file, Keys: []crypto.Signer{ed25519.NewKeyFromSeed(make([]byte, 32))}, Name: "test.example/ca-a",
-		Origin: origin, Channel: ledger.Hash{7}, Inception: inception}
+	return cosign.Config{
+		FS: fs, Path: file, Keys: []crypto.Signer{ed25519.NewKeyFromSeed(make([]byte, 32))}, Name: "test.example/ca-a",
+		Origin: origin, Channel: ledger.Hash{7}, Inception: inception,
+	}
 }
 
 func origin(log uint64) string { return fmt.Sprintf("test.example/main/%d", log) }
@@ -45,7 +51,10 @@ func vkey() tlog.VKey {
 }
 
 func statement(height uint64) commit.Statement {
-	return commit.Statement{Height: height, Size: 14 + 3*height, Root: ledger.Hash{byte(height)}, Header: ledger.Hash{1, byte(height)}, Time: 1000 + height}
+	return commit.Statement{
+		Height: height, Size: 14 + 3*height, Root: ledger.Hash{byte(height)}, Header: ledger.Hash{1, byte(height)},
+		Time: 1000 + height,
+	}
 }
 
 func mem(t *testing.T) *vfs.MemFS {
@@ -77,10 +86,13 @@ func TestSignRemembers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if at, ok := tlog.VerifyCosignature(tlog.Checkpoint{Origin: "test.example/main/0", Size: out.Size, Root: out.Root}, vkey(), out.Signature); !ok || at != out.Time {
+		at, ok := tlog.VerifyCosignature(tlog.Checkpoint{Origin: "test.example/main/0", Size: out.Size, Root: out.Root},
+			vkey(), out.Signature)
+		if !ok || at != out.Time {
 			t.Fatal("the cosignature does not verify")
 		}
-		if got := open(t, fs, false).Last(); got.Statement != statement(h) || !bytes.Equal(got.Signature.Bytes, out.Signature.Bytes) {
+		got := open(t, fs, false).Last()
+		if got.Statement != statement(h) || !bytes.Equal(got.Signature.Bytes, out.Signature.Bytes) {
 			t.Fatalf("the memory has %+v", got)
 		}
 	}
@@ -148,8 +160,8 @@ func TestNeverContradicts(t *testing.T) {
 	}
 }
 
-// TestRefusesSecondRootAtOneSize checks that nothing but the root needs to differ for a refusal. It covers a memory with
-// promises, a restart, and a member that has replaced its key.
+// TestRefusesSecondRootAtOneSize checks that nothing but the root needs to differ for a refusal. It covers a memory
+// with promises, a restart, and a member that has replaced its key.
 func TestRefusesSecondRootAtOneSize(t *testing.T) {
 	for name, promises := range map[string]*commit.Promises{"no promises": nil, "promises": {}} {
 		t.Run(name, func(t *testing.T) {
@@ -200,7 +212,8 @@ func TestCrashInSign(t *testing.T) {
 		crash := func(done bool) {
 			for _, kept := range []int{0, 100, 50, 50, 50} {
 				crashes++
-				s, err := cosign.Open(config(fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng}), false))
+				s, err := cosign.Open(config(fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng}),
+					false))
 				switch {
 				case first && !done && errors.Is(err, cosign.ErrMissing):
 					continue
@@ -314,7 +327,8 @@ func TestOpenedMemoryIsDurable(t *testing.T) {
 					t.Fatal(err)
 				}
 				left, err := openBlock(fs.CrashClone(vfs.CrashCloneCfg{}), false)
-				if err != nil || !bytes.Equal(ledger.Encode(left.Promises()), ledger.Encode(found.Promises())) || left.Last() != nil && left.Last().Statement != found.Last().Statement {
+				if err != nil || !bytes.Equal(ledger.Encode(left.Promises()), ledger.Encode(found.Promises())) ||
+					left.Last() != nil && left.Last().Statement != found.Last().Statement {
 					t.Errorf("%s, fault at step %d, after it %v: the opened memory was lost, %v", name, k, after, err)
 				}
 			}
@@ -363,7 +377,8 @@ func TestEveryBitCounts(t *testing.T) {
 	if _, err := cosign.Parse(raw, ledger.Hash{8}, origin, vkey()); err == nil {
 		t.Error("the memory parses for another channel")
 	}
-	if _, err := cosign.Parse(raw, ledger.Hash{7}, func(uint64) string { return "test.example/main/1" }, vkey()); err == nil {
+	if _, err := cosign.Parse(raw, ledger.Hash{7}, func(uint64) string { return "test.example/main/1" },
+		vkey()); err == nil {
 		t.Error("the memory parses for another log")
 	}
 	other := vkey()

@@ -32,7 +32,9 @@ func openBlock(fs vfs.FS, inception bool) (*cosign.Signer, error) {
 func header(height uint64) ledger.Hash { return ledger.Hash{2, byte(height)} }
 
 func voteAt(log, height uint64) *ledger.LogVote {
-	return &ledger.LogVote{Version: 1, Channel: ledger.Hash{7}, Log: log, Height: height, Header: header(height), Key: blockKeyID()}
+	return &ledger.LogVote{
+		Version: 1, Channel: ledger.Hash{7}, Log: log, Height: height, Header: header(height), Key: blockKeyID(),
+	}
 }
 
 func voted(heights ...uint64) (out []commit.Voted) {
@@ -44,14 +46,19 @@ func voted(heights ...uint64) (out []commit.Voted) {
 
 // votes returns a request to vote at the last of the heights in log 0, with promises for all of them.
 func votes(heights ...uint64) commit.Sign {
-	return commit.Sign{Votes: []*ledger.LogVote{voteAt(0, heights[len(heights)-1])}, Promises: &commit.Promises{Votes: voted(heights...)}}
+	return commit.Sign{
+		Votes:    []*ledger.LogVote{voteAt(0, heights[len(heights)-1])},
+		Promises: &commit.Promises{Votes: voted(heights...)},
+	}
 }
 
 // seal returns a request to seal a log at a height.
 func seal(log, height uint64) commit.Sign {
 	at := ledger.Position{Log: log, Height: height, Header: header(height)}
-	return commit.Sign{Seal: &ledger.Seal{Version: 1, Channel: ledger.Hash{7}, Log: log, Position: at, Key: blockKeyID()},
-		Promises: &commit.Promises{Sealed: log + 1, Position: &at, Votes: voted(6, 7)}}
+	return commit.Sign{
+		Seal:     &ledger.Seal{Version: 1, Channel: ledger.Hash{7}, Log: log, Position: at, Key: blockKeyID()},
+		Promises: &commit.Promises{Sealed: log + 1, Position: &at, Votes: voted(6, 7)},
+	}
 }
 
 // TestPromisesRemembered signs votes, a cosignature and a seal in turn. Each must verify, and must be in the memory
@@ -70,18 +77,21 @@ func TestPromisesRemembered(t *testing.T) {
 			t.Fatalf("step %d: %v", i, err)
 		}
 		for j := range out.Votes {
-			if v, err := out.Votes[j].Decode(); err != nil || *v != *step.Votes[j] || !out.Votes[j].VerifiedBy(blockKey.Public().(ed25519.PublicKey)) {
+			v, err := out.Votes[j].Decode()
+			if err != nil || *v != *step.Votes[j] || !out.Votes[j].VerifiedBy(blockKey.Public().(ed25519.PublicKey)) {
 				t.Errorf("step %d: vote %+v, %v", i, v, err)
 			}
 		}
-		if (out.Seal != nil) != (step.Seal != nil) || out.Seal != nil && !out.Seal.VerifiedBy(blockKey.Public().(ed25519.PublicKey)) {
+		if (out.Seal != nil) != (step.Seal != nil) ||
+			out.Seal != nil && !out.Seal.VerifiedBy(blockKey.Public().(ed25519.PublicKey)) {
 			t.Errorf("step %d: seal %+v", i, out.Seal)
 		}
 		again, err := openBlock(fs, false)
 		if err != nil {
 			t.Fatalf("step %d: %v", i, err)
 		}
-		if !bytes.Equal(ledger.Encode(again.Promises()), ledger.Encode(step.Promises)) || (again.Last() != nil) != (i > 0) {
+		if !bytes.Equal(ledger.Encode(again.Promises()), ledger.Encode(step.Promises)) ||
+			(again.Last() != nil) != (i > 0) {
 			t.Errorf("step %d: the memory has %+v, %+v", i, again.Promises(), again.Last())
 		}
 		if i%2 == 1 {
@@ -102,7 +112,9 @@ func TestNeverBreaksPromises(t *testing.T) {
 		v.Opening = &o
 		return commit.Sign{Votes: []*ledger.LogVote{v}, Promises: &commit.Promises{Sealed: log, Log: log, Opening: &o}}
 	}
-	cert := &ledger.QuorumCertificate{Version: 1, Channel: ledger.Hash{7}, Height: 6, Header: header(6), Votes: []ledger.CertifiedBy{}}
+	cert := &ledger.QuorumCertificate{
+		Version: 1, Channel: ledger.Hash{7}, Height: 6, Header: header(6), Votes: []ledger.CertifiedBy{},
+	}
 	lower := *cert
 	lower.Height = 5
 	certified := votes(6, 7)
@@ -124,28 +136,40 @@ func TestNeverBreaksPromises(t *testing.T) {
 			s.Votes[0].Header[9]++
 			s.Promises.Votes[1].Header[9]++
 		}), false},
-		"a vote missing from the promises": {votes(6, 7), edit(votes(6, 7), func(s *commit.Sign) { s.Votes[0].Height = 8 }), false},
-		"a vote below":                     {votes(7), votes(6), false},
-		"a vote between":                   {votes(6, 8), votes(6, 7, 8), false},
-		"the newest vote is dropped":       {votes(6, 7), votes(6), false},
-		"out of order":                     {votes(6), votes(6, 8, 7), false},
-		"a vote after the seal":            {seal(0, 6), edit(votes(6, 7, 8), func(s *commit.Sign) { s.Promises.Sealed = 1; s.Promises.Position = seal(0, 6).Promises.Position }), false},
-		"a vote that unseals":              {seal(0, 6), votes(6, 7, 8), false},
-		"a cosignature after the seal":     {seal(0, 6), commit.Sign{Statement: statement(9), Key: ownKey}, false},
-		"the same seal":                    {seal(0, 6), seal(0, 6), true},
-		"another position":                 {seal(0, 6), seal(0, 5), false},
-		"a seal missing from the promises": {seal(0, 6), edit(seal(1, 6), func(s *commit.Sign) { s.Promises = seal(0, 6).Promises }), false},
-		"the next log's opening":           {seal(0, 6), edit(openingVote(1, opening), func(s *commit.Sign) { s.Promises.Position = seal(0, 6).Promises.Position }), true},
-		"a smaller tree in the next log":   {openingVote(1, opening), commit.Sign{Statement: commit.Statement{Log: 1, Height: 4, Size: 20, Time: 2000}, Key: ownKey}, true},
-		"another opening":                  {openingVote(1, opening), openingVote(1, other), false},
-		"an opening of a later log":        {openingVote(1, opening), openingVote(2, other), true},
-		"an opening of an earlier log":     {openingVote(2, opening), openingVote(1, other), false},
-		"a vote in the log before":         {openingVote(1, opening), edit(votes(8), func(s *commit.Sign) { s.Promises.Sealed = 1 }), false},
-		"a cosignature in the log before":  {openingVote(1, opening), commit.Sign{Statement: statement(9), Key: ownKey}, false},
-		"the same certificate":             {certified, withCert(cert), true},
-		"no certificate":                   {certified, withCert(nil), false},
-		"a lower certificate":              {certified, withCert(&lower), false},
-		"a vote and no promises":           {votes(6), commit.Sign{Votes: votes(7).Votes}, false},
+		"a vote missing from the promises": {votes(6, 7),
+			edit(votes(6, 7), func(s *commit.Sign) { s.Votes[0].Height = 8 }), false},
+		"a vote below":               {votes(7), votes(6), false},
+		"a vote between":             {votes(6, 8), votes(6, 7, 8), false},
+		"the newest vote is dropped": {votes(6, 7), votes(6), false},
+		"out of order":               {votes(6), votes(6, 8, 7), false},
+		"a vote after the seal": {seal(0, 6), edit(votes(6, 7, 8), func(s *commit.Sign) {
+			s.Promises.Sealed = 1
+			s.Promises.Position = seal(0, 6).Promises.Position
+		}), false},
+		"a vote that unseals":          {seal(0, 6), votes(6, 7, 8), false},
+		"a cosignature after the seal": {seal(0, 6), commit.Sign{Statement: statement(9), Key: ownKey}, false},
+		"the same seal":                {seal(0, 6), seal(0, 6), true},
+		"another position":             {seal(0, 6), seal(0, 5), false},
+		"a seal missing from the promises": {seal(0, 6),
+			edit(seal(1, 6), func(s *commit.Sign) { s.Promises = seal(0, 6).Promises }), false},
+		"the next log's opening": {seal(0, 6), edit(openingVote(1, opening), func(s *commit.Sign) {
+			s.Promises.Position = seal(0, 6).Promises.Position
+		}), true},
+		"a smaller tree in the next log": {openingVote(1, opening), commit.Sign{
+			Statement: commit.Statement{Log: 1, Height: 4, Size: 20, Time: 2000},
+			Key:       ownKey,
+		}, true},
+		"another opening":              {openingVote(1, opening), openingVote(1, other), false},
+		"an opening of a later log":    {openingVote(1, opening), openingVote(2, other), true},
+		"an opening of an earlier log": {openingVote(2, opening), openingVote(1, other), false},
+		"a vote in the log before": {openingVote(1, opening),
+			edit(votes(8), func(s *commit.Sign) { s.Promises.Sealed = 1 }), false},
+		"a cosignature in the log before": {openingVote(1, opening), commit.Sign{Statement: statement(9), Key: ownKey},
+			false},
+		"the same certificate":   {certified, withCert(cert), true},
+		"no certificate":         {certified, withCert(nil), false},
+		"a lower certificate":    {certified, withCert(&lower), false},
+		"a vote and no promises": {votes(6), commit.Sign{Votes: votes(7).Votes}, false},
 	} {
 		for _, restart := range []bool{false, true} {
 			fs := mem(t)
@@ -166,7 +190,8 @@ func TestNeverBreaksPromises(t *testing.T) {
 			}
 			kept := ledger.Encode(s.Promises())
 			_, err = s.Sign(tc.then)
-			if (err == nil) != tc.ok || err != nil && !errors.Is(err, cosign.ErrContradiction) && name != "out of order" {
+			if (err == nil) != tc.ok ||
+				err != nil && !errors.Is(err, cosign.ErrContradiction) && name != "out of order" {
 				t.Errorf("%s, restart %v: %v", name, restart, err)
 			}
 			again, err := openBlock(fs, false)
@@ -266,7 +291,8 @@ func TestDamagedSector(t *testing.T) {
 	for at := 0; at < len(raw); at += 512 {
 		b := bytes.Clone(raw)
 		clear(b[at : at+512])
-		if m, err := cosign.Parse(b, ledger.Hash{7}, origin, vkey()); err != nil || !bytes.Equal(ledger.Encode(m.Promises()), want) {
+		m, err := cosign.Parse(b, ledger.Hash{7}, origin, vkey())
+		if err != nil || !bytes.Equal(ledger.Encode(m.Promises()), want) {
 			t.Fatalf("sector at %d: %v", at, err)
 		}
 		if damaged := cosign.DamagedSlots(b); damaged != 1 && at%(16<<10) == 0 && at > 0 {
@@ -305,7 +331,8 @@ func TestTornSlot(t *testing.T) {
 				after[0], damaged = 0, true
 			}
 		}
-		if m, err := cosign.Parse(after, ledger.Hash{7}, origin, vkey()); !damaged || err != nil || !bytes.Equal(ledger.Encode(m.Promises()), want) {
+		if m, err := cosign.Parse(after, ledger.Hash{7}, origin, vkey()); !damaged || err != nil ||
+			!bytes.Equal(ledger.Encode(m.Promises()), want) {
 			t.Errorf("after vote %d: %v", len(heights), err)
 		}
 	}

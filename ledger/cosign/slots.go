@@ -65,8 +65,8 @@ func newest(raw []byte) (*record, error) {
 	return best, nil
 }
 
-// DamagedSlots returns the number of slots in a memory file that have one readable and one unreadable copy. The cause is a
-// damaged sector or a torn write. No data is lost, and later writes repair the slots.
+// DamagedSlots returns the number of slots in a memory file that have one readable and one unreadable copy. The cause
+// is a damaged sector or a torn write. No data is lost, and later writes repair the slots.
 func DamagedSlots(raw []byte) (n int) {
 	if len(raw) != fileSize {
 		return 0

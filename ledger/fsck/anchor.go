@@ -35,7 +35,8 @@ func (c *checker) anchor() {
 	c.checkCheckpoint(catching)
 	if v != nil || err != nil {
 		if catching {
-			c.note(layout.Index, "is at size %d of %d: the node was stopped while catching up, and will continue at the next start", f.Size, of)
+			c.note(layout.Index, "is at size %d of %d: the node was stopped while catching up, "+
+				"and will continue at the next start", f.Size, of)
 			c.want = anchor{f.Size, f.Root, "the final record in the index", true}
 			return
 		}
@@ -58,7 +59,8 @@ func (c *checker) anchor() {
 		c.want = anchor{f.Size, f.Root, "the final record in the index", false}
 	default:
 		c.want = anchor{size: c.readable()}
-		c.note(layout.Log(0), "no checkpoint or index gives the log's size, so the log is checked as far as it is readable")
+		c.note(layout.Log(0),
+			"no checkpoint or index gives the log's size, so the log is checked as far as it is readable")
 	}
 }
 
@@ -127,7 +129,8 @@ func (c *checker) checkCheckpoint(catching bool) {
 // data loss, or if the index does not yet have the block that admits it.
 func (c *checker) unsigned() bool {
 	_, rejoins := c.files[layout.Rejoin]
-	return rejoins || len(c.policies) > 0 && !slices.ContainsFunc(c.witnesses(), func(w tlog.PolicyWitness) bool { return w.Name == c.cfg.Member })
+	return rejoins || len(c.policies) > 0 &&
+		!slices.ContainsFunc(c.witnesses(), func(w tlog.PolicyWitness) bool { return w.Name == c.cfg.Member })
 }
 
 // checkLog reads the whole log, and checks its Merkle tree, header chain and state.
@@ -180,7 +183,8 @@ func (c *checker) comparePublished() {
 			c.differs(checkpointOf(c.newest), "the log has a different root at size %d", c.file.Size)
 			return
 		}
-		c.note(checkpointOf(c.newest), "has size %d, but the index has size %d; this is normal after a crash, and the next start updates it", c.file.Size, size)
+		c.note(checkpointOf(c.newest), "has size %d, but the index has size %d; this is normal after a crash, "+
+			"and the next start updates it", c.file.Size, size)
 	}
 }
 
@@ -236,7 +240,8 @@ func (c *checker) checkMemory() {
 		if m, err = cosign.Parse(raw, c.channel, c.members.Origin, w.Key); err == nil {
 			c.memory = m.Last()
 			if n := cosign.DamagedSlots(raw); n > 0 {
-				c.note(layout.Signer, "%d of its redundant copies cannot be read; the others are intact, and later writes will repair the file", n)
+				c.note(layout.Signer, "%d of its redundant copies cannot be read; the others are intact, "+
+					"and later writes will repair the file", n)
 			}
 			return
 		}
@@ -295,7 +300,8 @@ func (c *checker) compareMemory() {
 		c.differs(layout.Signer, "belongs to log %d, but the newest is %d", m.Log, newest)
 	}
 	if m.Size > c.want.size {
-		c.note(layout.Signer, "is at height %d, ahead of the index; this is normal after a crash, and the orderer will deliver the block again", m.Height)
+		c.note(layout.Signer, "is at height %d, ahead of the index; this is normal after a crash, "+
+			"and the orderer will deliver the block again", m.Height)
 		return
 	}
 	if !c.folded {
@@ -309,7 +315,8 @@ func (c *checker) compareMemory() {
 		c.differs(layout.Signer, "the root signed at size %d differs from the log's root", m.Size)
 	}
 	if b, ok := c.chain.bySize[m.Size]; !ok || b.height != m.Height || b.header != m.Header {
-		c.differs(layout.Signer, "height %d with header %x was signed at size %d; the log has height %d with header %x there",
+		c.differs(layout.Signer,
+			"height %d with header %x was signed at size %d; the log has height %d with header %x there",
 			m.Height, m.Header, m.Size, b.height, b.header)
 	}
 }

@@ -50,9 +50,11 @@ func makeLog(t *testing.T) log {
 	tx := func(n uint64, mode ledger.Mode, bodies ...[]byte) []byte {
 		return c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: n, Mode: mode}, bodies, "acme-cells/line")
 	}
-	late := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 9, Expires: ledgertest.Start}, [][]byte{pub("ACME-9")}, "acme-cells/line")
+	late := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 9, Expires: ledgertest.Start}, [][]byte{pub("ACME-9")},
+		"acme-cells/line")
 	b, _, err = c.Block(l.on, ledgertest.Start.Add(time.Second), 1,
-		tx(1, ledger.EachAlone, pub("ACME-1"), pub("OTHER-2")), late, tx(2, ledger.AllOrNothing, pub("ACME-3"), pub("OTHER-3")),
+		tx(1, ledger.EachAlone, pub("ACME-1"), pub("OTHER-2")), late,
+		tx(2, ledger.AllOrNothing, pub("ACME-3"), pub("OTHER-3")),
 		tx(3, ledger.EachAlone, pub("ACME-4")))
 	if err != nil {
 		t.Fatal(err)
@@ -62,7 +64,8 @@ func makeLog(t *testing.T) log {
 		t.Fatal(err)
 	}
 	l.entries = y.Entries
-	b, _, err = c.Block(y.State.Channel(), ledgertest.Start.Add(2*time.Second), 1, tx(4, ledger.EachAlone, pub("ACME-5")))
+	b, _, err = c.Block(y.State.Channel(), ledgertest.Start.Add(2*time.Second), 1,
+		tx(4, ledger.EachAlone, pub("ACME-5")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,29 +122,46 @@ func TestBlockConsistency(t *testing.T) {
 		change func(e *ledger.Entry)
 		want   string
 	}{
-		{"another key signs the header", 5, func(e *ledger.Entry) { resign(e, l.c.Key("ca-a/log"), same) }, "header-unsigned"},
-		{"another proposer", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Proposer[0]++ }) }, "header-unsigned"},
-		{"another payload", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Payload[0]++ }) }, "the payload hash"},
-		{"another unlogged transaction", 5, func(e *ledger.Entry) { e.Epoch.Unlogged[0].EntryHash[0]++ }, "the payload hash"},
-		{"an unlogged transaction elsewhere", 5, func(e *ledger.Entry) { e.Epoch.Unlogged[0].Position = 7 }, "out of place"},
-		{"an unlogged transaction twice", 5, func(e *ledger.Entry) { e.Epoch.Unlogged = append(e.Epoch.Unlogged, e.Epoch.Unlogged[0]) }, "out of place"},
+		{"another key signs the header", 5, func(e *ledger.Entry) { resign(e, l.c.Key("ca-a/log"), same) },
+			"header-unsigned"},
+		{"another proposer", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Proposer[0]++ }) },
+			"header-unsigned"},
+		{"another payload", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Payload[0]++ }) },
+			"the payload hash"},
+		{"another unlogged transaction", 5, func(e *ledger.Entry) { e.Epoch.Unlogged[0].EntryHash[0]++ },
+			"the payload hash"},
+		{"an unlogged transaction elsewhere", 5, func(e *ledger.Entry) { e.Epoch.Unlogged[0].Position = 7 },
+			"out of place"},
+		{"an unlogged transaction twice", 5,
+			func(e *ledger.Entry) { e.Epoch.Unlogged = append(e.Epoch.Unlogged, e.Epoch.Unlogged[0]) }, "out of place"},
 		{"an unlogged transaction that is not in the block", 5, func(e *ledger.Entry) {
 			e.Epoch.Unlogged = append(e.Epoch.Unlogged, ledger.Unlogged{Position: 9})
 		}, "out of place"},
-		{"another previous header", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Previous[0]++ }) }, "cannot be applied"},
-		{"another height", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Height++ }) }, "cannot be applied"},
-		{"an earlier time", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Time = 1 }) }, "is not after the previous"},
-		{"view 0", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.View = 0 }) }, "cannot be applied"},
+		{"another previous header", 5, func(e *ledger.Entry) {
+			resign(e, block, func(h *ledger.Header) { h.Previous[0]++ })
+		}, "cannot be applied"},
+		{"another height", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Height++ }) },
+			"cannot be applied"},
+		{"an earlier time", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Time = 1 }) },
+			"is not after the previous"},
+		{"view 0", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.View = 0 }) },
+			"cannot be applied"},
 		{"another status root", 5, func(e *ledger.Entry) { e.Epoch.StatusRoot[0]++ }, "cannot be applied"},
-		{"another body", 1, func(e *ledger.Entry) { e.Op.Body = ledgertest.Publish(l.c.Device("ACME-77", "acme-cells.example", 0)) }, "not the operation that was signed"},
+		{"another body", 1, func(e *ledger.Entry) {
+			e.Op.Body = ledgertest.Publish(l.c.Device("ACME-77", "acme-cells.example", 0))
+		}, "not the operation that was signed"},
 		{"another position", 1, func(e *ledger.Entry) { e.Op.Position = 1 }, "is out of place"},
 		{"another transaction", 1, func(e *ledger.Entry) { e.Op.Tx = 16 }, "is out of place"},
 		{"another time", 1, func(e *ledger.Entry) { e.Op.Effects.Time++ }, "its time differs"},
 		{"other rules", 1, func(e *ledger.Entry) { e.Op.Effects.ProtocolVersion++ }, "wrong protocol version"},
-		{"a refusal that was accepted", 0, func(e *ledger.Entry) { e.Tx.Codes[1] = reason.Accepted }, "operations of entry 14 are missing"},
-		{"an acceptance that was refused", 0, func(e *ledger.Entry) { e.Tx.Codes[0] = reason.QuotaDay }, "is out of place"},
-		{"an extra verdict", 0, func(e *ledger.Entry) { e.Tx.Codes = append(e.Tx.Codes, reason.QuotaDay) }, "3 results for 2 operations"},
-		{"neither all nor nothing", 2, func(e *ledger.Entry) { e.Tx.Codes[0] = reason.AlreadyPublished }, "all-or-nothing"},
+		{"a refusal that was accepted", 0, func(e *ledger.Entry) { e.Tx.Codes[1] = reason.Accepted },
+			"operations of entry 14 are missing"},
+		{"an acceptance that was refused", 0, func(e *ledger.Entry) { e.Tx.Codes[0] = reason.QuotaDay },
+			"is out of place"},
+		{"an extra verdict", 0, func(e *ledger.Entry) { e.Tx.Codes = append(e.Tx.Codes, reason.QuotaDay) },
+			"3 results for 2 operations"},
+		{"neither all nor nothing", 2, func(e *ledger.Entry) { e.Tx.Codes[0] = reason.AlreadyPublished },
+			"all-or-nothing"},
 		{"an epoch that claims another first entry", 5, func(e *ledger.Entry) { e.Epoch.First++ }, "cannot be applied"},
 	} {
 		got := fsck.FoldBlocks(l.genesis, l.genesis, l.mutate(t, x.entry, x.change))
@@ -149,13 +169,16 @@ func TestBlockConsistency(t *testing.T) {
 			t.Errorf("%s: %v", x.name, got)
 		}
 	}
-	if got := fsck.FoldBlocks(ledgerGenesis(t, 12), l.genesis); len(got) != 1 || !strings.Contains(got[0].What, "does not match genesis.block") {
+	got := fsck.FoldBlocks(ledgerGenesis(t, 12), l.genesis)
+	if len(got) != 1 || !strings.Contains(got[0].What, "does not match genesis.block") {
 		t.Errorf("another genesis: %v", got)
 	}
-	if got := fsck.FoldBlocks(nil, l.genesis, l.entries[:3]); len(got) != 1 || !strings.Contains(got[0].What, "inside the block") {
+	if got := fsck.FoldBlocks(nil, l.genesis, l.entries[:3]); len(got) != 1 ||
+		!strings.Contains(got[0].What, "inside the block") {
 		t.Errorf("half a block: %v", got)
 	}
-	if got := fsck.FoldBlocks(nil, l.genesis, [][]byte{{0x80}}); len(got) != 1 || !strings.Contains(got[0].What, "is malformed") {
+	if got := fsck.FoldBlocks(nil, l.genesis, [][]byte{{0x80}}); len(got) != 1 ||
+		!strings.Contains(got[0].What, "is malformed") {
 		t.Errorf("no entry: %v", got)
 	}
 }
@@ -203,10 +226,12 @@ func TestRevalidation(t *testing.T) {
 		return out
 	}
 	bad := forge(l.entries, 3)
-	if got := fsck.FoldBlocks(nil, l.genesis, bad); len(got) != 1 || !strings.Contains(got[0].What, "the log accepts it, but the rules refuse it: bad-signature") {
+	got := fsck.FoldBlocks(nil, l.genesis, bad)
+	if len(got) != 1 || !strings.Contains(got[0].What, "the log accepts it, but the rules refuse it: bad-signature") {
 		t.Errorf("%v", got)
 	}
-	if got := fsck.FoldBlocks(nil, l.genesis, l.entries, forge(l.whole, 0)); len(got) != 1 || !strings.Contains(got[0].What, "fails validation") {
+	if got := fsck.FoldBlocks(nil, l.genesis, l.entries, forge(l.whole, 0)); len(got) != 1 ||
+		!strings.Contains(got[0].What, "fails validation") {
 		t.Errorf("%v", got)
 	}
 	// These effects differ from those that validation gives.
@@ -218,7 +243,8 @@ func TestRevalidation(t *testing.T) {
 	e.Op.Effects.Protection = &two
 	whole := slices.Clone(l.whole)
 	whole[1] = e.Op.Encode()
-	if got := fsck.FoldBlocks(nil, l.genesis, l.entries, whole); len(got) != 1 || !strings.Contains(got[0].What, "fails validation") {
+	if got := fsck.FoldBlocks(nil, l.genesis, l.entries, whole); len(got) != 1 ||
+		!strings.Contains(got[0].What, "fails validation") {
 		t.Errorf("%v", got)
 	}
 }
@@ -267,7 +293,8 @@ func TestTileDamage(t *testing.T) {
 		if err := fs.Remove(name); err != nil {
 			t.Fatal(err)
 		}
-		if got := fsck.ReadTree(fs, "d", size, root); len(got) != 1 || got[0].Path != "log/0/"+x.want || got[0].What != "is missing" {
+		got := fsck.ReadTree(fs, "d", size, root)
+		if len(got) != 1 || got[0].Path != "log/0/"+x.want || got[0].What != "is missing" {
 			t.Errorf("%s is missing: %v", x.flip, got)
 		}
 		put(t, fs, name, data)

@@ -49,7 +49,8 @@ func TestCrashLeavesNoDifference(t *testing.T) {
 			}
 			for _, f := range findings {
 				if !f.Note {
-					t.Errorf("seed %d: crash before step %d (%s %s), %d%% kept: %v", seed, op.N, op.Kind, op.Path, kept, f)
+					t.Errorf("seed %d: crash before step %d (%s %s), %d%% kept: %v",
+						seed, op.N, op.Kind, op.Path, kept, f)
 				}
 				what, _, _ := strings.Cut(f.What, " ")
 				notes[strings.TrimRight(f.Path, "0123456789")+" "+what]++
@@ -67,7 +68,9 @@ func TestCrashLeavesNoDifference(t *testing.T) {
 
 // opens reports whether Pebble can open the index for writing.
 func opens(fs vfs.FS) bool {
-	db, err := pebble.Open("node/index", &pebble.Options{FS: fs, FormatMajorVersion: pebble.FormatNewest, Logger: silent{}})
+	db, err := pebble.Open("node/index", &pebble.Options{
+		FS: fs, FormatMajorVersion: pebble.FormatNewest, Logger: silent{},
+	})
 	return err == nil && db.Close() == nil
 }
 
@@ -108,13 +111,19 @@ func TestMixedFiles(t *testing.T) {
 		}
 		return out
 	}
-	for prefix, want := range map[string]string{"index/": "index", "log/0/edge": "log/0/edge", "log/0/tile/": "log/0/tile/0/000"} {
+	for prefix, want := range map[string]string{
+		"index/":      "index",
+		"log/0/edge":  "log/0/edge",
+		"log/0/tile/": "log/0/tile/0/000",
+	} {
 		from := before
 		if prefix == "log/0/tile/" {
 			from = nil
 		}
 		findings, _ := mix(from, prefix).check(t)
-		if !slices.ContainsFunc(findings, func(f fsck.Finding) bool { return !f.Note && strings.HasPrefix(f.Path, want) }) {
+		if !slices.ContainsFunc(findings, func(f fsck.Finding) bool {
+			return !f.Note && strings.HasPrefix(f.Path, want)
+		}) {
 			t.Errorf("%s of an earlier day: %v", prefix, findings)
 		}
 	}
@@ -159,8 +168,15 @@ func TestSignerMemory(t *testing.T) {
 		if err := d.fs.Remove("node/signer"); err != nil {
 			t.Fatal(err)
 		}
-		s, err := cosign.Open(cosign.Config{FS: d.fs, Path: "node/signer", Keys: []crypto.Signer{d.c.Key("ca-a/cosigning")}, Name: "test.example/ca-a",
-			Origin: func(log uint64) string { return fmt.Sprintf("test.example/main/%d", log) }, Channel: d.c.Channel, Inception: true})
+		s, err := cosign.Open(cosign.Config{
+			FS:        d.fs,
+			Path:      "node/signer",
+			Keys:      []crypto.Signer{d.c.Key("ca-a/cosigning")},
+			Name:      "test.example/ca-a",
+			Origin:    func(log uint64) string { return fmt.Sprintf("test.example/main/%d", log) },
+			Channel:   d.c.Channel,
+			Inception: true,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -174,7 +190,8 @@ func TestSignerMemory(t *testing.T) {
 			if len(findings) > 0 {
 				t.Error(findings)
 			}
-		} else if !reports(findings, "signer") || slices.ContainsFunc(findings, func(f fsck.Finding) bool { return f.Path != "signer" }) {
+		} else if !reports(findings, "signer") ||
+			slices.ContainsFunc(findings, func(f fsck.Finding) bool { return f.Path != "signer" }) {
 			t.Errorf("another %s: %v", name, findings)
 		}
 	}

@@ -50,7 +50,9 @@ func TestDelegationFiles(t *testing.T) {
 	} {
 		put(t, d.fs, "node/"+c.name, c.data)
 		findings, _ := d.check(t)
-		if c.want == "" && len(findings) > 0 || c.want != "" && (len(findings) != 1 || findings[0].Note != c.note || findings[0].Path != c.name || !strings.Contains(findings[0].What, c.want)) {
+		if c.want == "" && len(findings) > 0 ||
+			c.want != "" && (len(findings) != 1 || findings[0].Note != c.note || findings[0].Path != c.name ||
+				!strings.Contains(findings[0].What, c.want)) {
 			t.Errorf("%s, want %q: %v", c.name, c.want, findings)
 		}
 		if err := d.fs.Remove("node/" + c.name); err != nil {

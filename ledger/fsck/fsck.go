@@ -250,7 +250,8 @@ func (c *checker) checkOtherFiles() {
 	for _, name := range slices.Sorted(mapKeys(c.files)) {
 		dir := name[:strings.IndexByte(name+"/", '/')]
 		switch {
-		case name == layout.Genesis || name == layout.Signer || name == layout.Opened || dir == layout.Index || dir == layout.Orderer || c.isLogFile(name):
+		case name == layout.Genesis || name == layout.Signer || name == layout.Opened || dir == layout.Index ||
+			dir == layout.Orderer || c.isLogFile(name):
 		case name == layout.Lock:
 			if c.files[name] > 0 {
 				c.differs(name, "has %d bytes, but must be empty", c.files[name])
@@ -295,7 +296,8 @@ func (c *checker) checkPendingRevocation(name string) {
 		return
 	}
 	if _, _, err := layout.ParsePendingRevocation(name, raw); err != nil {
-		c.differs(name, "is invalid: %v; submit the revocation whose ID is the file name again, then remove the file", err)
+		c.differs(name, "is invalid: %v; submit the revocation whose ID is the file name again, then remove the file",
+			err)
 	}
 }
 
@@ -317,19 +319,22 @@ func (c *checker) checkDelegation(name string) {
 		return
 	}
 	if _, _, err := layout.ParseDelegation(name, raw); err != nil {
-		c.differs(name, "is invalid: %v; remove the file, and ask the CA for a new responder certificate (quorate org ca responders)", err)
+		c.differs(name, "is invalid: %v; remove the file, and ask the CA for a new responder certificate "+
+			"(quorate org ca responders)", err)
 	}
 }
 
 // isReplaceable reports whether a node writes the named file with durablefs.Replace, which can leave a temporary file.
 func (c *checker) isReplaceable(name string) bool {
-	if name == layout.Genesis || name == layout.Signer || name == layout.Opened || name == layout.Diverged || name == layout.Rejoin || name == layout.Executing {
+	if name == layout.Genesis || name == layout.Signer || name == layout.Opened || name == layout.Diverged ||
+		name == layout.Rejoin || name == layout.Executing {
 		return true
 	}
 	if _, ok := logOf(name); ok {
 		return true
 	}
-	if slices.Contains([]string{layout.Pending, layout.Delegations, layout.Statements, layout.Handovers}, path.Dir(name)) {
+	if slices.Contains([]string{layout.Pending, layout.Delegations, layout.Statements, layout.Handovers},
+		path.Dir(name)) {
 		return true
 	}
 	rest, ok := strings.CutPrefix(name, layout.Log(0)+"/")

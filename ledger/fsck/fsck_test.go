@@ -28,7 +28,9 @@ import (
 func workload(c *ledgertest.Consortium) []nodetest.Submission {
 	var out []nodetest.Submission
 	add := func(bodies [][]byte, signers ...string) {
-		out = append(out, nodetest.Submission{Raw: c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: uint64(len(out) + 1)}, bodies, signers...)})
+		out = append(out, nodetest.Submission{
+			Raw: c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: uint64(len(out) + 1)}, bodies, signers...),
+		})
 	}
 	publish := func(from, to int) {
 		var bodies [][]byte
@@ -48,7 +50,8 @@ func workload(c *ledgertest.Consortium) []nodetest.Submission {
 	change(ledger.Suspend, ledger.CertificateHold, nil, "acme-cells/line")
 	change(ledger.Resume, ledger.RemoveFromCRL, nil, "acme-cells/admin-1", "acme-cells/admin-2")
 	change(ledger.Revoke, ledger.KeyCompromise, c.SPKI("device/ACME-0"), "device/ACME-0")
-	change(ledger.Resume, ledger.RemoveFromCRL, nil, "acme-cells/admin-1", "acme-cells/admin-3") // refused, but recorded on the log
+	// refused, but recorded on the log
+	change(ledger.Resume, ledger.RemoveFromCRL, nil, "acme-cells/admin-1", "acme-cells/admin-3")
 	publish(240, 242)
 	return out
 }
@@ -225,7 +228,9 @@ func TestDirectoryInUse(t *testing.T) {
 
 // flips flips bits of a file in turn and runs a check for each. The soak tier tries every bit of a small file.
 // Otherwise it tries a sample that includes the first and the last.
-func (d dir) flips(t *testing.T, name string, data []byte, sample int, verify func(bit int, findings []fsck.Finding, sum fsck.Summary)) {
+func (d dir) flips(
+	t *testing.T, name string, data []byte, sample int, verify func(bit int, findings []fsck.Finding, sum fsck.Summary),
+) {
 	t.Helper()
 	bits := []int{0, 7, 8*len(data) - 1, 8*len(data) - 8}
 	if testtier.Long() {
@@ -295,7 +300,8 @@ func TestMissingOrUnexpectedFile(t *testing.T) {
 	d := build(t)
 	for name, data := range contents(t, d.fs, "node") {
 		rel := strings.TrimPrefix(name, "node/")
-		if strings.HasPrefix(rel, "index/") || strings.HasPrefix(rel, "orderer/") || rel == "LOCK" || rel == "executing" {
+		if strings.HasPrefix(rel, "index/") || strings.HasPrefix(rel, "orderer/") || rel == "LOCK" ||
+			rel == "executing" {
 			continue
 		}
 		if err := d.fs.Remove(name); err != nil {
@@ -310,9 +316,20 @@ func TestMissingOrUnexpectedFile(t *testing.T) {
 		}
 		put(t, d.fs, name, data)
 	}
-	for name, note := range map[string]bool{"x": false, "log/0/tile/0/001": true, "log/0/tile/entries/002": true, "log/0/tile/0/001.p/3": false,
-		"log/0/tile/1/000": true, "log/1/edge": false, "signer.tmp": true, "log/0/edge.tmp": true, "x.tmp": false, "orderer/x": false,
-		"orderer/1-1.blocks": false, "log/0/tile/0/000.tmp": true} {
+	for name, note := range map[string]bool{
+		"x":                      false,
+		"log/0/tile/0/001":       true,
+		"log/0/tile/entries/002": true,
+		"log/0/tile/0/001.p/3":   false,
+		"log/0/tile/1/000":       true,
+		"log/1/edge":             false,
+		"signer.tmp":             true,
+		"log/0/edge.tmp":         true,
+		"x.tmp":                  false,
+		"orderer/x":              false,
+		"orderer/1-1.blocks":     false,
+		"log/0/tile/0/000.tmp":   true,
+	} {
 		put(t, d.fs, "node/"+name, []byte("x"))
 		findings, _ := d.check(t)
 		if len(findings) != 1 || findings[0].Path != name || findings[0].Note != note {

@@ -144,17 +144,46 @@ func verifyTable(fsys vfs.FS, name string) error {
 }
 
 // kinds has the display names of the record kinds.
-var kinds = map[record.Kind]string{record.KindKey: "key", record.KindPublication: "publication", record.KindDevice: "device", record.KindInstance: "instance", record.KindCertID: "CertID",
-	record.KindBatch: "batch", record.KindOperator: "operator certificate", record.KindOperatorDER: "operator certificate hash",
-	record.KindUnprovenKey: "unproven key", record.KindUnprovenDER: "unproven certificate hash",
-	record.KindTx: "transaction", record.KindOrg: "organisation", record.KindNamespace: "namespace", record.KindRegistry: "registered key",
-	record.KindUsage: "usage", record.KindChunk: "status chunk", record.KindChange: "status change", record.KindLifecycle: "lifecycle event", record.KindRefusal: "refusal",
-	record.KindProposal: "proposal", record.KindRule: "rule", record.KindRun: "endorsed run", record.KindCA: "CA",
-	record.KindContract: "contract", record.KindValue: "value", record.KindRoles: "roles", record.KindCallRight: "call right", record.KindBusiness: "call",
-	record.KindSource: "source", record.KindSignedCall: "signed call",
-	record.KindImported: "imported device", record.KindMainSet: "main channel's member set", record.KindMainChunk: "main channel's status chunk",
-	record.KindCrash: "crashed transaction", record.KindQuarantine: "quarantine",
-	record.KindHeight: "block", record.KindChannel: "channel", record.KindRekey: "refused rekey"}
+var kinds = map[record.Kind]string{
+	record.KindKey:         "key",
+	record.KindPublication: "publication",
+	record.KindDevice:      "device",
+	record.KindInstance:    "instance",
+	record.KindCertID:      "CertID",
+	record.KindBatch:       "batch",
+	record.KindOperator:    "operator certificate",
+	record.KindOperatorDER: "operator certificate hash",
+	record.KindUnprovenKey: "unproven key",
+	record.KindUnprovenDER: "unproven certificate hash",
+	record.KindTx:          "transaction",
+	record.KindOrg:         "organisation",
+	record.KindNamespace:   "namespace",
+	record.KindRegistry:    "registered key",
+	record.KindUsage:       "usage",
+	record.KindChunk:       "status chunk",
+	record.KindChange:      "status change",
+	record.KindLifecycle:   "lifecycle event",
+	record.KindRefusal:     "refusal",
+	record.KindProposal:    "proposal",
+	record.KindRule:        "rule",
+	record.KindRun:         "endorsed run",
+	record.KindCA:          "CA",
+	record.KindContract:    "contract",
+	record.KindValue:       "value",
+	record.KindRoles:       "roles",
+	record.KindCallRight:   "call right",
+	record.KindBusiness:    "call",
+	record.KindSource:      "source",
+	record.KindSignedCall:  "signed call",
+	record.KindImported:    "imported device",
+	record.KindMainSet:     "main channel's member set",
+	record.KindMainChunk:   "main channel's status chunk",
+	record.KindCrash:       "crashed transaction",
+	record.KindQuarantine:  "quarantine",
+	record.KindHeight:      "block",
+	record.KindChannel:     "channel",
+	record.KindRekey:       "refused rekey",
+}
 
 func recordName(key []byte) string {
 	kind, ok := kinds[record.Kind(key[0])]
@@ -174,7 +203,8 @@ func (c *checker) compareRecords() {
 		return
 	}
 	if !c.folded {
-		c.note(layout.Index, "its records were not compared, because the log could not be verified up to size %d", c.want.size)
+		c.note(layout.Index, "its records were not compared, because the log could not be verified up to size %d",
+			c.want.size)
 		return
 	}
 	count := 0
@@ -210,7 +240,8 @@ func (c *checker) compareRecords() {
 			case len(key) == 0 || !known:
 				differs(append(key, make([]byte, max(0, 1-len(key)))...), "does not follow from the log")
 			case !bytes.Equal(got, want):
-				differs(key, "differs from the record rebuilt from the log, at byte %d of %d", firstDifference(got, want), len(got))
+				differs(key, "differs from the record rebuilt from the log, at byte %d of %d",
+					firstDifference(got, want), len(got))
 			}
 		}
 		return it.Error()
@@ -233,7 +264,8 @@ func (c *checker) refusedRekey(key, body []byte) bool {
 		return false
 	}
 	tx, position, err := record.ParseRekeyKey(key[1:])
-	_, refused := c.chain.store[string(state.Key(record.KindRefusal, record.RefusalKey(ledger.Sum(body), tx, position)))]
+	_, refused := c.chain.store[string(state.Key(record.KindRefusal,
+		record.RefusalKey(ledger.Sum(body), tx, position)))]
 	return err == nil && refused
 }
 

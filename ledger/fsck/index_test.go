@@ -61,14 +61,17 @@ func TestMissingIndexFile(t *testing.T) {
 	d := build(t)
 	for name, data := range contents(t, d.fs, "node/index") {
 		base := path.Base(name)
-		if base == "LOCK" || strings.HasPrefix(base, "OPTIONS") || (strings.HasPrefix(base, "MANIFEST") && base != d.manifest(t)) {
+		if base == "LOCK" || strings.HasPrefix(base, "OPTIONS") ||
+			(strings.HasPrefix(base, "MANIFEST") && base != d.manifest(t)) {
 			continue
 		}
 		if err := d.fs.Remove(name); err != nil {
 			t.Fatal(err)
 		}
 		findings, _ := d.check(t)
-		if !slices.ContainsFunc(findings, func(f fsck.Finding) bool { return !f.Note && strings.HasPrefix(f.Path, "index") }) {
+		if !slices.ContainsFunc(findings, func(f fsck.Finding) bool {
+			return !f.Note && strings.HasPrefix(f.Path, "index")
+		}) {
 			t.Errorf("%s is missing: %v", name, findings)
 		}
 		put(t, d.fs, name, data)
@@ -79,7 +82,9 @@ func TestMissingIndexFile(t *testing.T) {
 func (d dir) edit(t *testing.T, change func(b *pebble.Batch)) []fsck.Finding {
 	t.Helper()
 	before := contents(t, d.fs, "node/index")
-	db, err := pebble.Open("node/index", &pebble.Options{FS: d.fs, FormatMajorVersion: pebble.FormatNewest, Logger: silent{}})
+	db, err := pebble.Open("node/index", &pebble.Options{
+		FS: d.fs, FormatMajorVersion: pebble.FormatNewest, Logger: silent{},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +129,9 @@ func (d dir) records(t *testing.T) map[string][]byte {
 	for name, data := range contents(t, d.fs, "node/index") {
 		put(t, mem, name, data)
 	}
-	db, err := pebble.Open("node/index", &pebble.Options{FS: mem, FormatMajorVersion: pebble.FormatNewest, Logger: silent{}})
+	db, err := pebble.Open("node/index", &pebble.Options{
+		FS: mem, FormatMajorVersion: pebble.FormatNewest, Logger: silent{},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,8 +148,19 @@ func (d dir) records(t *testing.T) map[string][]byte {
 	return out
 }
 
-var kindNames = map[record.Kind]string{'k': "key", 'd': "device", 'i': "CertID", 't': "transaction", 'o': "organisation",
-	'n': "namespace", 'r': "registered key", 'u': "usage", 'c': "status chunk", 'h': "block", 'm': "channel"}
+var kindNames = map[record.Kind]string{
+	'k': "key",
+	'd': "device",
+	'i': "CertID",
+	't': "transaction",
+	'o': "organisation",
+	'n': "namespace",
+	'r': "registered key",
+	'u': "usage",
+	'c': "status chunk",
+	'h': "block",
+	'm': "channel",
+}
 
 // TestRecords checks that a changed bit, a deletion and an addition are reported for every kind of record.
 func TestRecords(t *testing.T) {
@@ -164,12 +182,14 @@ func TestRecords(t *testing.T) {
 				t.Errorf("bit %d of %s: %v", bit, name, got)
 			}
 		}
-		if got := d.edit(t, func(b *pebble.Batch) { b.Delete([]byte(key), nil) }); len(got) != 1 || !mentions(got, name+": is missing") {
+		got := d.edit(t, func(b *pebble.Batch) { b.Delete([]byte(key), nil) })
+		if len(got) != 1 || !mentions(got, name+": is missing") {
 			t.Errorf("%s deleted: %v", name, got)
 		}
 		extra := append([]byte(key), 'x')
 		name = fmt.Sprintf("%s record %x", kindNames[record.Kind(kind)], extra[1:])
-		if got := d.edit(t, func(b *pebble.Batch) { b.Set(extra, value, nil) }); len(got) != 1 || !mentions(got, name+": does not follow from the log") {
+		if got := d.edit(t, func(b *pebble.Batch) { b.Set(extra, value, nil) }); len(got) != 1 ||
+			!mentions(got, name+": does not follow from the log") {
 			t.Errorf("%s added: %v", name, got)
 		}
 	}
@@ -179,13 +199,15 @@ func TestRecords(t *testing.T) {
 		}
 	}
 	for _, key := range []string{"zz", "\x00", ""} {
-		if got := d.edit(t, func(b *pebble.Batch) { b.Set([]byte(key), []byte("x"), nil) }); len(got) != 1 || !mentions(got, "does not follow from the log") {
+		got := d.edit(t, func(b *pebble.Batch) { b.Set([]byte(key), []byte("x"), nil) })
+		if len(got) != 1 || !mentions(got, "does not follow from the log") {
 			t.Errorf("key %q: %v", key, got)
 		}
 	}
 	// The records of refused rekeys do not follow from the log, but the log must show that they were refused.
 	note := state.Key(record.KindRekey, record.RekeyKey(1, 0))
-	if got := d.edit(t, func(b *pebble.Batch) { b.Set(note, []byte("x"), nil) }); len(got) != 1 || !mentions(got, "refused rekey record 00000000000000010000: does not follow from the log") {
+	if got := d.edit(t, func(b *pebble.Batch) { b.Set(note, []byte("x"), nil) }); len(got) != 1 ||
+		!mentions(got, "refused rekey record 00000000000000010000: does not follow from the log") {
 		t.Errorf("a rekey that was never refused: %v", got)
 	}
 	got := d.edit(t, func(b *pebble.Batch) { b.DeleteRange([]byte("i"), []byte("j"), nil) })
@@ -212,11 +234,13 @@ func TestFinalRecord(t *testing.T) {
 		if f, err := layout.ParseFinal(bad); err == nil && f.Index != sound.Index {
 			continue // The position in Raft's log does not follow from the ledger's log.
 		}
-		if got := d.edit(t, func(b *pebble.Batch) { b.Set([]byte(layout.FinalKey), bad, nil) }); !mentions(got, "final record") {
+		got := d.edit(t, func(b *pebble.Batch) { b.Set([]byte(layout.FinalKey), bad, nil) })
+		if !mentions(got, "final record") {
 			t.Fatalf("bit %d: %v", bit, got)
 		}
 	}
-	if got := d.edit(t, func(b *pebble.Batch) { b.Delete([]byte(layout.FinalKey), nil) }); len(got) != 1 || !mentions(got, "final record: is missing") {
+	got := d.edit(t, func(b *pebble.Batch) { b.Delete([]byte(layout.FinalKey), nil) })
+	if len(got) != 1 || !mentions(got, "final record: is missing") {
 		t.Errorf("deleted: %v", got)
 	}
 	set := func(field string, change func(f *layout.Final)) {
@@ -226,7 +250,8 @@ func TestFinalRecord(t *testing.T) {
 			t.Fatal(err)
 		}
 		change(f)
-		if got := d.edit(t, func(b *pebble.Batch) { b.Set([]byte(layout.FinalKey), ledger.Encode(f), nil) }); !mentions(got, "final record: "+field) {
+		got := d.edit(t, func(b *pebble.Batch) { b.Set([]byte(layout.FinalKey), ledger.Encode(f), nil) })
+		if !mentions(got, "final record: "+field) {
 			t.Errorf("%s: %v", field, got)
 		}
 	}
@@ -250,9 +275,13 @@ func TestFinalRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	cp := tlog.Checkpoint{Origin: "test.example/main/0", Size: f.Size + 40, Root: ledger.Hash{1}}
-	f.Checkpoint = tlog.FormatNote(cp, []tlog.Signature{tlog.Cosign(cp, "test.example/ca-a", uint64(ledgertest.Start.Unix()), d.c.Key("ca-a/cosigning")),
-		tlog.Cosign(cp, "test.example/ca-x", uint64(ledgertest.Start.Unix()), d.c.Key("ca-x/cosigning"))})
-	if got := d.edit(t, func(b *pebble.Batch) { b.Set([]byte(layout.FinalKey), ledger.Encode(f), nil) }); slices.ContainsFunc(got, func(f fsck.Finding) bool { return !f.Note }) {
+	f.Checkpoint = tlog.FormatNote(cp, []tlog.Signature{
+		tlog.Cosign(cp, "test.example/ca-a", uint64(ledgertest.Start.Unix()), d.c.Key("ca-a/cosigning")),
+		tlog.Cosign(cp, "test.example/ca-x", uint64(ledgertest.Start.Unix()), d.c.Key("ca-x/cosigning")),
+	})
+	if got := d.edit(t,
+		func(b *pebble.Batch) { b.Set([]byte(layout.FinalKey), ledger.Encode(f), nil) }); slices.ContainsFunc(got,
+		func(f fsck.Finding) bool { return !f.Note }) {
 		t.Errorf("while it caught up: %v", got)
 	}
 }

@@ -94,9 +94,12 @@ func (c *checker) compareLogs() {
 	}
 	// The node writes the file after the index record, when it is idle or at the next start. A crash can come in
 	// between.
-	if n := len(c.chain.begins); n > 0 && c.chain.begins[n-1].log == c.newest && c.chain.st.Channel().Height-c.chain.begins[n-1].height >= ledger.MaxPending {
+	n := len(c.chain.begins)
+	if n > 0 && c.chain.begins[n-1].log == c.newest &&
+		c.chain.st.Channel().Height-c.chain.begins[n-1].height >= ledger.MaxPending {
 		c.differs(checkpointOf(c.newest), "is missing")
 		return
 	}
-	c.note(checkpointOf(c.newest), "is missing; this is normal after a crash at the start of a log, and the next start writes it")
+	c.note(checkpointOf(c.newest),
+		"is missing; this is normal after a crash at the start of a log, and the next start writes it")
 }

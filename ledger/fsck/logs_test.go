@@ -72,7 +72,8 @@ func (l *reopenedLog) block(t *testing.T, o *ledger.SignedOpening) {
 	l.nonce++
 	at := ledgertest.Start.Add(time.Duration(l.nonce) * time.Second)
 	der := l.c.Device(fmt.Sprint("ACME-", l.nonce), "acme-cells.example", 0)
-	tx := l.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: l.nonce}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line")
+	tx := l.c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: l.nonce}, [][]byte{ledgertest.Publish(der)},
+		"acme-cells/line")
 	b, _, err := l.c.BlockBy("ca-a", o, l.head().Channel(), at, 1, tx)
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +86,9 @@ func (l *reopenedLog) block(t *testing.T, o *ledger.SignedOpening) {
 }
 
 // again returns the blocks with the last one edited by change. It recomputes the payload hash and the header.
-func (l *reopenedLog) again(t *testing.T, change func(entries []*ledger.Entry, h *ledger.Header) []*ledger.Entry) [][][]byte {
+func (l *reopenedLog) again(
+	t *testing.T, change func(entries []*ledger.Entry, h *ledger.Header) []*ledger.Entry,
+) [][][]byte {
 	t.Helper()
 	var entries []*ledger.Entry
 	for _, raw := range l.blocks[len(l.blocks)-1] {
@@ -130,7 +133,11 @@ func swap(t *testing.T, o *ledger.SignedOpening) func([]*ledger.Entry, *ledger.H
 		if err != nil {
 			t.Fatal(err)
 		}
-		entries[0] = &ledger.Entry{Opening: &ledger.OpeningEntry{BlockOpening: ledger.BlockOpening{Raw: o.Encode(), Signed: signed, Decoded: decoded}}}
+		entries[0] = &ledger.Entry{
+			Opening: &ledger.OpeningEntry{
+				BlockOpening: ledger.BlockOpening{Raw: o.Encode(), Signed: signed, Decoded: decoded},
+			},
+		}
 		return entries
 	}
 }
@@ -148,11 +155,21 @@ func TestOpenings(t *testing.T) {
 		change func([]*ledger.Entry, *ledger.Header) []*ledger.Entry
 		want   string
 	}{
-		"unchanged":                    {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return e }, ""},
-		"without its opening":          {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return e[1:] }, "belongs to another log"},
-		"back to an earlier log":       {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 0; return e[1:] }, "belongs to another log"},
-		"the header of another log":    {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 5; return e }, "opens log 4, but its block belongs to log 5"},
-		"the header of the log before": {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry { h.Log = 3; return e }, "opens log 4, but its block belongs to log 3"},
+		"unchanged": {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return e }, ""},
+		"without its opening": {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return e[1:] },
+			"belongs to another log"},
+		"back to an earlier log": {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry {
+			h.Log = 0
+			return e[1:]
+		}, "belongs to another log"},
+		"the header of another log": {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry {
+			h.Log = 5
+			return e
+		}, "opens log 4, but its block belongs to log 5"},
+		"the header of the log before": {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry {
+			h.Log = 3
+			return e
+		}, "opens log 4, but its block belongs to log 3"},
 		"the opening behind a transaction": {func(e []*ledger.Entry, h *ledger.Header) []*ledger.Entry {
 			h.Log = 3
 			e[2].Op.Tx--
@@ -160,7 +177,9 @@ func TestOpenings(t *testing.T) {
 			e[0], e[1], e[2] = e[1], e[2], e[0]
 			return e
 		}, "an opening inside a block"},
-		"two openings": {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry { return append([]*ledger.Entry{e[0]}, e...) }, "an opening inside a block"},
+		"two openings": {func(e []*ledger.Entry, _ *ledger.Header) []*ledger.Entry {
+			return append([]*ledger.Entry{e[0]}, e...)
+		}, "an opening inside a block"},
 		"another start": {swap(t, from.opening(4, func(o *ledger.Opening) {
 			o.Start.Height--
 			o.Certificate.Height--
@@ -176,8 +195,10 @@ func TestOpenings(t *testing.T) {
 		"a seal of another key": {swap(t, from.opening(4, func(o *ledger.Opening) {
 			o.Seals[0].Signature = ledger.SignSeal(&ledger.Seal{Version: 1}, other).Signature
 		})), "bad-seal"},
-		"a vote too few":        {swap(t, from.opening(4, func(o *ledger.Opening) { o.Certificate.Votes = o.Certificate.Votes[1:] })), "bad-vote"},
-		"another member's turn": {swap(t, from.opening(4, func(o *ledger.Opening) { o.Key = from.c.Set.Proposer(5) })), "bad-opening"},
+		"a vote too few": {swap(t,
+			from.opening(4, func(o *ledger.Opening) { o.Certificate.Votes = o.Certificate.Votes[1:] })), "bad-vote"},
+		"another member's turn": {swap(t, from.opening(4, func(o *ledger.Opening) { o.Key = from.c.Set.Proposer(5) })),
+			"bad-opening"},
 	} {
 		got := fsck.FoldBlocks(l.blocks[0], l.again(t, c.change)...)
 		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) == 0 || !strings.Contains(got[0].What, c.want)) {
@@ -189,7 +210,11 @@ func TestOpenings(t *testing.T) {
 // resealed returns new seals for an opening's current start.
 func resealed(l *reopenedLog, o *ledger.Opening) (out []ledger.SignedSeal) {
 	for _, m := range l.c.Set.Members[:l.c.Set.Quorum] {
-		out = append(out, ledger.SignSeal(&ledger.Seal{Version: 1, Channel: o.Channel, Log: o.Log - 1, Position: o.Start, Key: ledger.Sum(l.c.SPKI(m.Name + "/block"))}, l.c.Key(m.Name+"/block")))
+		out = append(out,
+			ledger.SignSeal(&ledger.Seal{
+				Version: 1, Channel: o.Channel, Log: o.Log - 1, Position: o.Start,
+				Key: ledger.Sum(l.c.SPKI(m.Name + "/block")),
+			}, l.c.Key(m.Name+"/block")))
 	}
 	return out
 }
@@ -218,7 +243,9 @@ func TestCheckpointFiles(t *testing.T) {
 	file := func(log uint64) string { return path.Join("node", layout.Log(log), layout.Checkpoint) }
 	// Log 2 began with the newest tree. Log 1 was sealed before anything was final in it.
 	final.Checkpoint = in(2, nil)
-	db, err := pebble.Open("node/index", &pebble.Options{FS: d.fs, FormatMajorVersion: pebble.FormatNewest, Logger: silent{}})
+	db, err := pebble.Open("node/index", &pebble.Options{
+		FS: d.fs, FormatMajorVersion: pebble.FormatNewest, Logger: silent{},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -242,15 +269,22 @@ func TestCheckpointFiles(t *testing.T) {
 	}{
 		"log 1 has one too": {1, in(1, nil), "", "", true},
 		"log 0 has none":    {0, nil, "", "", true},
-		"the newest is missing, as when a log begins": {2, nil, "log/2/checkpoint", "normal after a crash at the start of a log", true},
-		"log 2's under log 1":                         {1, in(2, nil), "log/1/checkpoint", "it belongs to log 2", false},
-		"log 0's under log 2":                         {2, old, "log/2/checkpoint", "it belongs to log 0", false},
-		"a log that does not exist":                   {3, in(3, nil), "log/3/checkpoint", "the newest is 2", false},
-		"a sealed log with another root":              {0, in(0, func(c *tlog.Checkpoint) { c.Root[0]++ }), member, "different root", false},
-		"a sealed log of a larger tree":               {0, in(0, func(c *tlog.Checkpoint) { c.Size++ }), member, "different root", false},
-		"a sealed log of a size within a block":       {0, in(0, func(c *tlog.Checkpoint) { c.Size-- }), member, "different root", false},
-		"another channel":                             {0, in(0, func(c *tlog.Checkpoint) { c.Origin = "test.example/other/0" }), member, "wrong-origin", false},
-		"leading zeros":                               {0, in(0, func(c *tlog.Checkpoint) { c.Origin = "test.example/main/00" }), member, "wrong-origin", false},
+		"the newest is missing, as when a log begins": {2, nil, "log/2/checkpoint",
+			"normal after a crash at the start of a log", true},
+		"log 2's under log 1": {1, in(2, nil), "log/1/checkpoint",
+			"it belongs to log 2", false},
+		"log 0's under log 2":       {2, old, "log/2/checkpoint", "it belongs to log 0", false},
+		"a log that does not exist": {3, in(3, nil), "log/3/checkpoint", "the newest is 2", false},
+		"a sealed log with another root": {0, in(0, func(c *tlog.Checkpoint) { c.Root[0]++ }), member,
+			"different root", false},
+		"a sealed log of a larger tree": {0, in(0, func(c *tlog.Checkpoint) { c.Size++ }), member,
+			"different root", false},
+		"a sealed log of a size within a block": {0, in(0, func(c *tlog.Checkpoint) { c.Size-- }), member,
+			"different root", false},
+		"another channel": {0,
+			in(0, func(c *tlog.Checkpoint) { c.Origin = "test.example/other/0" }), member, "wrong-origin", false},
+		"leading zeros": {0,
+			in(0, func(c *tlog.Checkpoint) { c.Origin = "test.example/main/00" }), member, "wrong-origin", false},
 	} {
 		if c.note == nil {
 			if err := d.fs.Remove(file(c.file)); err != nil {
@@ -260,7 +294,9 @@ func TestCheckpointFiles(t *testing.T) {
 			put(t, d.fs, file(c.file), c.note)
 		}
 		got, _ := d.check(t)
-		if c.at == "" && len(got) > 0 || c.at != "" && (len(got) != 1 || got[0].Path != c.at || !strings.Contains(got[0].What, c.want) || got[0].Note != c.okay) {
+		if c.at == "" && len(got) > 0 ||
+			c.at != "" && (len(got) != 1 || got[0].Path != c.at || !strings.Contains(got[0].What, c.want) ||
+				got[0].Note != c.okay) {
 			t.Errorf("%s: %v, want %s: %s", name, got, c.at, c.want)
 		}
 		for _, log := range []uint64{1, 3} {
@@ -281,7 +317,9 @@ func TestSkippedLog(t *testing.T) {
 	l := openLogs(t)
 	end := l.states[len(l.states)-1]
 	for log, sound := range map[uint64]bool{1: true, 4: false} {
-		m := &commit.Signed{Statement: commit.Statement{Log: log, Height: end.Channel().Height, Size: end.Size(), Root: ledger.Hash{1}}}
+		m := &commit.Signed{
+			Statement: commit.Statement{Log: log, Height: end.Channel().Height, Size: end.Size(), Root: ledger.Hash{1}},
+		}
 		got := fsck.CompareLeftOut(m, &ledger.Opening{Log: log, Start: ledger.Position{Height: 1}}, l.blocks...)
 		if len(got) < 2 || slices.ContainsFunc(got, func(f fsck.Finding) bool { return f.Note != sound }) {
 			t.Errorf("log %d: %v", log, got)
@@ -293,7 +331,9 @@ func TestSealedLogEndsBeforeNextBegins(t *testing.T) {
 	l := openLogs(t)
 	at := func(log uint64, block int) *tlog.Verified {
 		st := l.states[block]
-		return &tlog.Verified{Checkpoint: tlog.Checkpoint{Origin: l.c.Set.Origin(log), Size: st.Size(), Root: st.Root()}}
+		return &tlog.Verified{
+			Checkpoint: tlog.Checkpoint{Origin: l.c.Set.Origin(log), Size: st.Size(), Root: st.Root()},
+		}
 	}
 	long := openLogs(t)
 	for range ledger.MaxPending - 1 {
@@ -312,18 +352,24 @@ func TestSealedLogEndsBeforeNextBegins(t *testing.T) {
 	}{
 		{"each where the next began", 4, false, []*tlog.Verified{at(0, 1), at(3, 3)}, l.blocks, "", false},
 		{"each before", 4, false, []*tlog.Verified{at(0, 0), at(3, 1)}, l.blocks, "", false},
-		{"logs without a block", 9, false, []*tlog.Verified{at(0, 1), at(1, 1), at(2, 0), at(3, 3), at(4, 4), at(8, 4)}, l.blocks, "", false},
-		{"log 0 beyond the beginning of log 3", 4, false, []*tlog.Verified{at(0, 2)}, l.blocks, "log 3 began at size", false},
-		{"log 2 beyond the beginning of log 3", 4, false, []*tlog.Verified{at(2, 3)}, l.blocks, "log 3 began at size", false},
-		{"log 3 beyond the beginning of log 4", 4, false, []*tlog.Verified{at(3, 4)}, l.blocks, "log 4 began at size", false},
-		{"a block of a later log than the newest checkpoint", 3, false, nil, l.blocks, "the last block belongs to log 4", false},
+		{"logs without a block", 9, false, []*tlog.Verified{at(0, 1), at(1, 1), at(2, 0), at(3, 3), at(4, 4), at(8, 4)},
+			l.blocks, "", false},
+		{"log 0 beyond the beginning of log 3", 4, false, []*tlog.Verified{at(0, 2)}, l.blocks,
+			"log 3 began at size", false},
+		{"log 2 beyond the beginning of log 3", 4, false, []*tlog.Verified{at(2, 3)}, l.blocks,
+			"log 3 began at size", false},
+		{"log 3 beyond the beginning of log 4", 4, false, []*tlog.Verified{at(3, 4)}, l.blocks,
+			"log 4 began at size", false},
+		{"a block of a later log than the newest checkpoint", 3, false, nil, l.blocks,
+			"the last block belongs to log 4", false},
 		{"missing, just begun", 4, true, nil, l.blocks, "normal after a crash", true},
 		{"missing, and it has no block", 5, true, nil, long.blocks, "normal after a crash", true},
 		{"missing, and it has as many blocks as may wait", 4, true, nil, long.blocks, "normal after a crash", true},
 		{"missing for long", 4, true, nil, longer.blocks, "is missing", false},
 	} {
 		got := fsck.CompareLogs(c.newest, c.missing, c.sealed, c.blocks...)
-		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0].What, c.want) || got[0].Note != c.note) {
+		if c.want == "" && len(got) > 0 ||
+			c.want != "" && (len(got) != 1 || !strings.Contains(got[0].What, c.want) || got[0].Note != c.note) {
 			t.Errorf("%s: %v, want %q", c.name, got, c.want)
 		}
 	}

@@ -20,7 +20,10 @@ func (c *checker) memberSets() {
 	}
 	var links []ledger.MemberSetLink
 	err := guard(func() error {
-		it, err := c.index.db.NewIter(&pebble.IterOptions{LowerBound: []byte{byte(record.KindMemberSet)}, UpperBound: []byte{byte(record.KindMemberSet) + 1}})
+		it, err := c.index.db.NewIter(&pebble.IterOptions{
+			LowerBound: []byte{byte(record.KindMemberSet)},
+			UpperBound: []byte{byte(record.KindMemberSet) + 1},
+		})
 		if err != nil {
 			return err
 		}
@@ -87,7 +90,10 @@ func (c *checker) checkHandover(name string) {
 	}
 	witnesses := c.sets[i-1].PolicyOfKind(true, 0, 0).Witnesses
 	for _, s := range sigs {
-		if !slices.ContainsFunc(witnesses, func(w tlog.PolicyWitness) bool { _, ok := tlog.VerifyCosignature(cp, w.Key, s); return ok }) {
+		if !slices.ContainsFunc(witnesses, func(w tlog.PolicyWitness) bool {
+			_, ok := tlog.VerifyCosignature(cp, w.Key, s)
+			return ok
+		}) {
 			c.differs(name, "has an invalid cosignature by %.80q; %s", s.Name, remedy)
 		}
 	}

@@ -11,7 +11,8 @@ import (
 // skipped that log number: this member then opened it alone, and later followed them.
 func (c *checker) startsElsewhere(o *ledger.Opening) {
 	if slices.ContainsFunc(c.chain.begins, func(b beginning) bool { return b.log == o.Log }) {
-		c.differs(layout.Opened, "log %d starts from a header at height %d that differs from the one on the log", o.Log, o.Start.Height)
+		c.differs(layout.Opened, "log %d starts from a header at height %d that differs from the one on the log",
+			o.Log, o.Start.Height)
 		return
 	}
 	c.note(layout.Opened, "belongs to log %d, which the other members skipped", o.Log)
@@ -34,7 +35,8 @@ func (c *checker) checkOpened() {
 	case c.members != nil && m.Decoded.Channel != c.channel:
 		c.differs(layout.Opened, "belongs to another channel")
 		return
-	case c.folded && m.Decoded.Start.Height < uint64(len(c.chain.headers)) && m.Decoded.Log <= c.chain.st.Channel().Log &&
+	case c.folded && m.Decoded.Start.Height < uint64(len(c.chain.headers)) &&
+		m.Decoded.Log <= c.chain.st.Channel().Log &&
 		c.chain.headers[m.Decoded.Start.Height] != m.Decoded.Start.Header:
 		c.startsElsewhere(m.Decoded)
 	}

@@ -178,10 +178,12 @@ func (t *tree) edge() {
 	switch at := binary.BigEndian.Uint64(data); {
 	case at == number && len(entries) >= want:
 		if len(entries) > want || rest > 0 {
-			t.c.note(name, "goes beyond the index's size by %d entries and %d bytes; this is normal after a crash", len(entries)-want, rest)
+			t.c.note(name, "goes beyond the index's size by %d entries and %d bytes; this is normal after a crash",
+				len(entries)-want, rest)
 		}
 	case at > number && t.c.bundlesFrom(number, at):
-		t.c.note(name, "belongs to bundle %d, but the index ends in bundle %d; this is normal after a crash", at, number)
+		t.c.note(name, "belongs to bundle %d, but the index ends in bundle %d; this is normal after a crash",
+			at, number)
 		if want == 0 {
 			return
 		}

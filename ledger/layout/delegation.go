@@ -26,7 +26,8 @@ type Delegation struct {
 // DelegationOf returns the path of a CA's Delegation file, relative to the data directory. CA certificates with the
 // same subject and key share one file.
 func DelegationOf(ca *x509.Certificate) string {
-	return path.Join(Delegations, fmt.Sprintf("%x", ledger.Sum(append(bytes.Clone(ca.RawSubject), ca.RawSubjectPublicKeyInfo...))))
+	return path.Join(Delegations,
+		fmt.Sprintf("%x", ledger.Sum(append(bytes.Clone(ca.RawSubject), ca.RawSubjectPublicKeyInfo...))))
 }
 
 // Encode returns the file's bytes.

@@ -57,7 +57,8 @@ func ParseOpened(raw []byte) (*ledger.OpeningMessage, []*ledger.Block, error) {
 		if err != nil {
 			return nil, nil, fmt.Errorf("block %d: %w", i, err)
 		}
-		if h := b.Header; h.Height != m.Decoded.Start.Height-uint64(len(o.Blocks)-1-i) || i > 0 && h.Previous != blocks[i-1].Hash {
+		h := b.Header
+		if h.Height != m.Decoded.Start.Height-uint64(len(o.Blocks)-1-i) || i > 0 && h.Previous != blocks[i-1].Hash {
 			return nil, nil, fmt.Errorf("block %d is not part of the chain that leads to the log's start", i)
 		}
 		blocks = append(blocks, b)

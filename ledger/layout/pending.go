@@ -84,7 +84,8 @@ func ParsePendingRevocation(name string, raw []byte) (*PendingRevocation, *ledge
 	if err := ledger.Decode(raw, &h); err != nil {
 		return nil, nil, err
 	}
-	if h.Version != h.version() || len(h.LogIndexes)%8 != 0 || len(h.LogIndexes) > 8*MaxPendingIndexes || !bytes.Equal(h.Sum, h.sum()) {
+	if h.Version != h.version() || len(h.LogIndexes)%8 != 0 || len(h.LogIndexes) > 8*MaxPendingIndexes ||
+		!bytes.Equal(h.Sum, h.sum()) {
 		return nil, nil, errors.New("the file is damaged or has an unsupported version")
 	}
 	tx, err := ledger.ParseSubmission(h.Tx, ledger.ForLedger)

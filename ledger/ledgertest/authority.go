@@ -22,8 +22,16 @@ type Authority struct {
 
 // Authority creates a self-signed CA certificate for a named key.
 func (c *Consortium) Authority(key string) *Authority {
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: key}, NotBefore: Start, NotAfter: Start.AddDate(10, 0, 0),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, SubjectKeyId: []byte(key)}
+	template := &x509.Certificate{
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: key},
+		NotBefore:             Start,
+		NotAfter:              Start.AddDate(10, 0, 0),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+		SubjectKeyId:          []byte(key),
+	}
 	a := &Authority{key: c.Key(key)}
 	a.DER = sign(template, template, a.key.Public(), a.key)
 	var err error
@@ -35,15 +43,27 @@ func (c *Consortium) Authority(key string) *Authority {
 
 // Delegate issues a delegated OCSP responder certificate for key.
 func (a *Authority) Delegate(key crypto.PublicKey) []byte {
-	return sign(&x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "responder"}, KeyUsage: x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning}, NotBefore: Start, NotAfter: Start.AddDate(0, 0, 7)}, a.cert, key, a.key)
+	return sign(&x509.Certificate{
+		SerialNumber: big.NewInt(2),
+		Subject:      pkix.Name{CommonName: "responder"},
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning},
+		NotBefore:    Start,
+		NotAfter:     Start.AddDate(0, 0, 7),
+	}, a.cert, key, a.key)
 }
 
 // Issue issues a device certificate for a named key. The certificate's serial number is number, and the device's is
 // serial.
 func (c *Consortium) Issue(a *Authority, number int64, serial, dns, key string) []byte {
-	return sign(&x509.Certificate{SerialNumber: big.NewInt(number), Subject: pkix.Name{SerialNumber: serial}, DNSNames: []string{strings.ToLower(serial) + "." + dns},
-		KeyUsage: x509.KeyUsageDigitalSignature, NotBefore: Start, NotAfter: Start.AddDate(1, 0, 0)}, a.cert, c.Key(key).Public(), a.key)
+	return sign(&x509.Certificate{
+		SerialNumber: big.NewInt(number),
+		Subject:      pkix.Name{SerialNumber: serial},
+		DNSNames:     []string{strings.ToLower(serial) + "." + dns},
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		NotBefore:    Start,
+		NotAfter:     Start.AddDate(1, 0, 0),
+	}, a.cert, c.Key(key).Public(), a.key)
 }
 
 // Sign issues a certificate from a template.
@@ -66,7 +86,13 @@ func (c *Consortium) Register(a *Authority, key string, owner ledger.OrgID, name
 	if err != nil {
 		panic(err)
 	}
-	return ledger.EncodeBody(ledger.OpCA, ledger.CA{Owner: owner, Certificate: a.DER, Alg: s.Alg(), Possession: sig, Namespaces: namespaces})
+	return ledger.EncodeBody(ledger.OpCA, ledger.CA{
+		Owner:       owner,
+		Certificate: a.DER,
+		Alg:         s.Alg(),
+		Possession:  sig,
+		Namespaces:  namespaces,
+	})
 }
 
 // Registered maps the name of each record to its ID.

@@ -125,7 +125,8 @@ func (x *Chronicle) Cosign(at time.Time, members ...string) {
 		if len(sigs) == 0 {
 			sigs = append(sigs, tlog.SignCheckpoint(cp, x.origin, x.C.Key(x.C.nameOf(m, ledger.KeyLog))))
 		}
-		sigs = append(sigs, tlog.Cosign(cp, x.set.CosignerName(name), uint64(at.Unix()), x.C.Key(x.C.nameOf(m, ledger.KeyCosigning))))
+		sigs = append(sigs,
+			tlog.Cosign(cp, x.set.CosignerName(name), uint64(at.Unix()), x.C.Key(x.C.nameOf(m, ledger.KeyCosigning))))
 	}
 	x.note, x.signed = tlog.FormatNote(cp, sigs), at
 }
@@ -134,7 +135,15 @@ func (x *Chronicle) Cosign(at time.Time, members ...string) {
 func (x *Chronicle) Head(context.Context) (ledger.Head, error) {
 	ch := x.State.Channel()
 	cp, _, err := tlog.ParseNote(x.note)
-	return ledger.Head{Channel: ch.Channel, Origin: x.origin, Height: ch.Height, Size: cp.Size, Root: cp.Root, Note: x.note, Time: x.signed}, err
+	return ledger.Head{
+		Channel: ch.Channel,
+		Origin:  x.origin,
+		Height:  ch.Height,
+		Size:    cp.Size,
+		Root:    cp.Root,
+		Note:    x.note,
+		Time:    x.signed,
+	}, err
 }
 
 // Entry implements record.Reader.
@@ -216,8 +225,13 @@ func (x *Chronicle) Status(ctx context.Context, index uint64) (ledger.StatusAnsw
 		return out, err
 	}
 	out.Status = chunk.Get(index)
-	extra := ledger.StatusExtra{Version: 1, Number: index / ledger.ChunkEntries, Chunk: chunk[:], Path: x.State.Chunks().Path(index / ledger.ChunkEntries),
-		Epoch: x.Entries[len(x.Entries)-1]}
+	extra := ledger.StatusExtra{
+		Version: 1,
+		Number:  index / ledger.ChunkEntries,
+		Chunk:   chunk[:],
+		Path:    x.State.Chunks().Path(index / ledger.ChunkEntries),
+		Epoch:   x.Entries[len(x.Entries)-1],
+	}
 	if extra.Path == nil {
 		extra.Path = []ledger.Hash{}
 	}

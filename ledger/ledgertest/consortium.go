@@ -24,8 +24,8 @@ import (
 // Start is the genesis time of every test consortium.
 var Start = time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
 
-// Consortium is a test consortium. Its keys are derived, so tests are reproducible. All but the members' ML-DSA keys are
-// Ed25519. It has these organisations:
+// Consortium is a test consortium. Its keys are derived, so tests are reproducible. All but the members' ML-DSA keys
+// are Ed25519. It has these organisations:
 //
 //   - the members ca-a, ca-b and so on
 //   - the vendor acme-cells (serial prefix ACME-, DNS suffix acme-cells.example, two line keys, 2 of 3 admins)
@@ -104,7 +104,13 @@ type Quotas struct{ Day, Total uint64 }
 // GenesisConfig returns the genesis description and the members' governance signers. A test can edit the description
 // before it calls Use.
 func (c *Consortium) GenesisConfig(members int, q Quotas) (*ledger.GenesisConfig, []ledger.Signer) {
-	f := &ledger.GenesisConfig{Consortium: "test.example", Channel: "main", ProtocolVersion: ledger.NewestProtocolVersion, Quorum: uint64(2*members/3 + 1), Time: ledger.MillisOf(Start)}
+	f := &ledger.GenesisConfig{
+		Consortium:      "test.example",
+		Channel:         "main",
+		ProtocolVersion: ledger.NewestProtocolVersion,
+		Quorum:          uint64(2*members/3 + 1),
+		Time:            ledger.MillisOf(Start),
+	}
 	binary.BigEndian.PutUint64(f.Nonce[:], c.Seed)
 	org := func(name string, roles uint64, admins int, m uint64) {
 		o := ledger.Organisation{Name: name, LegalName: name, Roles: roles, AdminM: m, Profiles: []uint64{}}
@@ -117,8 +123,17 @@ func (c *Consortium) GenesisConfig(members int, q Quotas) (*ledger.GenesisConfig
 		f.Organisations = append(f.Organisations, o)
 	}
 	line := func(owner, key string) {
-		f.LineKeys = append(f.LineKeys, ledger.GenesisLineKey{Owner: owner, Signer: c.Signer(key), LineKey: ledger.LineKey{
-			SPKI: c.SPKI(key), Profiles: []uint64{1}, Rights: ledger.RightPublish | ledger.RightSuspend, QuotaDay: q.Day, QuotaTotal: q.Total}})
+		f.LineKeys = append(f.LineKeys, ledger.GenesisLineKey{
+			Owner:  owner,
+			Signer: c.Signer(key),
+			LineKey: ledger.LineKey{
+				SPKI:       c.SPKI(key),
+				Profiles:   []uint64{1},
+				Rights:     ledger.RightPublish | ledger.RightSuspend,
+				QuotaDay:   q.Day,
+				QuotaTotal: q.Total,
+			},
+		})
 	}
 	var gov []ledger.Signer
 	for i := range members {
@@ -244,7 +259,12 @@ type TxOptions struct {
 
 // Tx returns an encoded transaction, signed by the named keys.
 func (c *Consortium) Tx(now time.Time, o TxOptions, bodies [][]byte, signers ...string) []byte {
-	tx := ledger.Tx{Channel: c.Channel, Expires: ledger.MillisOf(now.Add(time.Hour)), Mode: o.Mode, Work: cmp.Or(o.Work, ledger.ProposalWork(bodies))}
+	tx := ledger.Tx{
+		Channel: c.Channel,
+		Expires: ledger.MillisOf(now.Add(time.Hour)),
+		Mode:    o.Mode,
+		Work:    cmp.Or(o.Work, ledger.ProposalWork(bodies)),
+	}
 	tx.Weight = o.Weight
 	binary.BigEndian.PutUint64(tx.Nonce[:], o.Nonce)
 	if o.Channel != nil {
@@ -282,18 +302,24 @@ func (c *Consortium) Prove(step ledger.LifecycleStep, device string, org ledger.
 func Change(c ledger.StatusChange) []byte { return ledger.EncodeBody(ledger.OpStatus, c) }
 
 // Block builds the block that follows the given channel record. The member ca-a proposes and signs it.
-func (c *Consortium) Block(on record.Channel, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
+func (c *Consortium) Block(
+	on record.Channel, now time.Time, view uint64, txs ...[]byte,
+) (*ledger.Block, []byte, error) {
 	return c.BlockBy("ca-a", nil, on, now, view, txs...)
 }
 
 // BlockBy is like Block, but the named member proposes it with its first block key. If opening is not nil, the block
 // begins that log.
-func (c *Consortium) BlockBy(member string, opening *ledger.SignedOpening, on record.Channel, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
+func (c *Consortium) BlockBy(
+	member string, opening *ledger.SignedOpening, on record.Channel, now time.Time, view uint64, txs ...[]byte,
+) (*ledger.Block, []byte, error) {
 	return c.BlockOf(member+"/block", opening, on, now, view, txs...)
 }
 
 // BlockOf is like BlockBy, but uses the named block key.
-func (c *Consortium) BlockOf(key string, opening *ledger.SignedOpening, on record.Channel, now time.Time, view uint64, txs ...[]byte) (*ledger.Block, []byte, error) {
+func (c *Consortium) BlockOf(
+	key string, opening *ledger.SignedOpening, on record.Channel, now time.Time, view uint64, txs ...[]byte,
+) (*ledger.Block, []byte, error) {
 	var in []*ledger.Parsed
 	for _, raw := range txs {
 		p, err := ledger.ParseSubmission(raw, ledger.ForLedger)
@@ -310,8 +336,17 @@ func (c *Consortium) BlockOf(key string, opening *ledger.SignedOpening, on recor
 		}
 		log, opens = o.Log, opening.Encode()
 	}
-	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: on.Channel, Log: log, Height: on.Height + 1, View: view, Previous: on.Header,
-		Payload: ledger.PayloadHash(opens, in), Time: max(ledger.MillisOf(now), on.Time+1), Proposer: ledger.Sum(c.SPKI(key))}
+	h := &ledger.Header{
+		Version:  ledger.HeaderVersion,
+		Channel:  on.Channel,
+		Log:      log,
+		Height:   on.Height + 1,
+		View:     view,
+		Previous: on.Header,
+		Payload:  ledger.PayloadHash(opens, in),
+		Time:     max(ledger.MillisOf(now), on.Time+1),
+		Proposer: ledger.Sum(c.SPKI(key)),
+	}
 	raw := ledger.EncodeBlock(ledger.SignHeader(h, c.Key(key)), opens, in)
 	b, err := ledger.ParseBlock(raw)
 	return b, raw, err

@@ -70,7 +70,8 @@ func (d *Described) Handler(next http.Handler, fail func(error)) http.Handler {
 		if r.Context().Err() != nil || r.Method == http.MethodHead {
 			return // The request was cancelled, or the response has no body.
 		}
-		if err := d.Check(r.Method, r.URL.Path, seen.status, w.Header().Get("Content-Type"), seen.body.Bytes()); err != nil {
+		err := d.Check(r.Method, r.URL.Path, seen.status, w.Header().Get("Content-Type"), seen.body.Bytes())
+		if err != nil {
 			fail(err)
 		}
 	})
@@ -209,7 +210,8 @@ func (d *Described) conforms(raw json.RawMessage, v any, at string) error {
 	case json.Number:
 		f, err := v.Float64()
 		if err != nil || !s.Type.has("number") && (!s.Type.has("integer") || strings.ContainsAny(v.String(), ".eE")) ||
-			s.Minimum != nil && f < *s.Minimum || s.Maximum != nil && f > *s.Maximum || len(s.Enum) > 0 && !slices.Contains(s.Enum, any(f)) {
+			s.Minimum != nil && f < *s.Minimum || s.Maximum != nil && f > *s.Maximum ||
+			len(s.Enum) > 0 && !slices.Contains(s.Enum, any(f)) {
 			return fmt.Errorf("%s: %s is not what is described: %s", at, v, raw)
 		}
 	case bool:

@@ -11,15 +11,21 @@ import (
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-// BootstrapGoverned creates a consortium with spare organisations that can become members later. Their names continue the
-// alphabet: with four members, the first is ca-e.
+// BootstrapGoverned creates a consortium with spare organisations that can become members later. Their names continue
+// the alphabet: with four members, the first is ca-e.
 func BootstrapGoverned(seed uint64, members, spare int) *Consortium {
 	c := WithoutGenesis(seed)
 	f, gov := c.GenesisConfig(members, Quotas{Day: 1_000_000, Total: 100_000_000})
 	for i := range spare {
 		name := "ca-" + string(rune('a'+members+i))
-		f.Organisations = append(f.Organisations, ledger.Organisation{Name: name, LegalName: name, Roles: ledger.RoleMember, AdminM: 1,
-			AdminKeys: [][]byte{c.SPKI(name + "/admin-1")}, Profiles: []uint64{}})
+		f.Organisations = append(f.Organisations, ledger.Organisation{
+			Name:      name,
+			LegalName: name,
+			Roles:     ledger.RoleMember,
+			AdminM:    1,
+			AdminKeys: [][]byte{c.SPKI(name + "/admin-1")},
+			Profiles:  []uint64{},
+		})
 	}
 	if err := c.Use(f, gov); err != nil {
 		panic(err)
@@ -28,8 +34,15 @@ func BootstrapGoverned(seed uint64, members, spare int) *Consortium {
 }
 
 // keyNames are the names of a member's keys, by purpose.
-var keyNames = map[uint64]string{ledger.KeyLog: "log", ledger.KeyCosigning: "cosigning", ledger.KeyBlock: "block", ledger.KeyTLS: "tls",
-	ledger.KeyResponder: "responder", ledger.KeyGovernance: "governance", ledger.KeyMLDSA: "mldsa"}
+var keyNames = map[uint64]string{
+	ledger.KeyLog:        "log",
+	ledger.KeyCosigning:  "cosigning",
+	ledger.KeyBlock:      "block",
+	ledger.KeyTLS:        "tls",
+	ledger.KeyResponder:  "responder",
+	ledger.KeyGovernance: "governance",
+	ledger.KeyMLDSA:      "mldsa",
+}
 
 // Member returns a member set entry for a registered organisation. Keys of generation 1 have names such as "ca-e/log",
 // and keys of generation 2 have names such as "ca-e/log-2".
@@ -120,8 +133,15 @@ func (c *Consortium) SignedByAll(before *ledger.MemberSet, document []byte) ledg
 // ProvenChain returns a proven chain of member sets. Its proof is a log with a single epoch, which names the last
 // link's document and is cosigned by a quorum of the set by.
 func (c *Consortium) ProvenChain(links []ledger.MemberSetLink, by *ledger.MemberSet) *ledger.MemberChain {
-	epoch := ledger.Epoch{Header: ledger.SignedHeader{Header: ledger.Encode(&ledger.Header{Version: ledger.HeaderVersion}), Signature: []byte{}}, ProtocolVersion: 1,
-		MemberSet: ledger.Sum(links[len(links)-1].Document), Unlogged: []ledger.Unlogged{}}
+	epoch := ledger.Epoch{
+		Header: ledger.SignedHeader{
+			Header:    ledger.Encode(&ledger.Header{Version: ledger.HeaderVersion}),
+			Signature: []byte{},
+		},
+		ProtocolVersion: 1,
+		MemberSet:       ledger.Sum(links[len(links)-1].Document),
+		Unlogged:        []ledger.Unlogged{},
+	}
 	entry := epoch.Encode()
 	cp := tlog.Checkpoint{Origin: by.Origin(0), Size: 1, Root: tlog.LeafHash(entry)}
 	sigs := []tlog.Signature{tlog.SignCheckpoint(cp, cp.Origin, c.Key(c.nameOf(&by.Members[0], ledger.KeyLog)))}
@@ -129,7 +149,10 @@ func (c *Consortium) ProvenChain(links []ledger.MemberSetLink, by *ledger.Member
 		m := &by.Members[i]
 		sigs = append(sigs, tlog.Cosign(cp, by.CosignerName(m.Name), 1, c.Key(c.nameOf(m, ledger.KeyCosigning))))
 	}
-	proof := tlog.Proof{Extra: ledger.Encode(ledger.ReceiptExtra{Version: 1, Before: entry, After: []byte{}}), Note: tlog.FormatNote(cp, sigs)}
+	proof := tlog.Proof{
+		Extra: ledger.Encode(ledger.ReceiptExtra{Version: 1, Before: entry, After: []byte{}}),
+		Note:  tlog.FormatNote(cp, sigs),
+	}
 	return &ledger.MemberChain{Version: 1, Links: links, Epoch: proof.Format()}
 }
 
@@ -148,31 +171,49 @@ func (c *Consortium) nameOf(m *ledger.Member, purpose uint64) string {
 
 // ChangeMembers returns the two transactions that change the member set: a proposal and a unanimous vote. They must be
 // the first in a block that extends a log of the given size.
-func (c *Consortium) ChangeMembers(before *ledger.MemberSet, document []byte, at time.Time, nonce, size uint64) [][]byte {
+func (c *Consortium) ChangeMembers(
+	before *ledger.MemberSet, document []byte, at time.Time, nonce, size uint64,
+) [][]byte {
 	propose, body := c.ProposeChange(before, document, at, nonce)
 	return [][]byte{propose, c.VoteChange(before, document, at, nonce+1, size+1, body)}
 }
 
 // ProposeChange returns the transaction that proposes a member set, and its operation body.
-func (c *Consortium) ProposeChange(before *ledger.MemberSet, document []byte, at time.Time, nonce uint64) (tx, body []byte) {
+func (c *Consortium) ProposeChange(
+	before *ledger.MemberSet, document []byte, at time.Time, nonce uint64,
+) (tx, body []byte) {
 	body = c.ProposeMembers(document, c.SignedByAll(before, document).Signatures, at, nonce)
 	return c.Tx(at, TxOptions{Nonce: nonce}, [][]byte{body}, c.governanceOf(before.Members[0])), body
 }
 
 // VoteChange returns the transaction in which all members approve the proposal at the given log index.
-func (c *Consortium) VoteChange(before *ledger.MemberSet, document []byte, at time.Time, nonce, index uint64, body []byte) []byte {
+func (c *Consortium) VoteChange(
+	before *ledger.MemberSet, document []byte, at time.Time, nonce, index uint64, body []byte,
+) []byte {
 	var voters []string
 	for _, x := range before.Members {
 		voters = append(voters, c.governanceOf(x))
 	}
-	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: index, Choice: ledger.Approve, Digest: ledger.Sum(body), Signatures: c.SignSet(document, voters...)})
+	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+		Proposal:   index,
+		Choice:     ledger.Approve,
+		Digest:     ledger.Sum(body),
+		Signatures: c.SignSet(document, voters...),
+	})
 	return c.Tx(at, TxOptions{Nonce: nonce}, [][]byte{vote}, voters...)
 }
 
 // ProposeMembers returns the operation body that proposes a member set.
-func (c *Consortium) ProposeMembers(document []byte, signatures []ledger.MemberSignature, at time.Time, nonce uint64) []byte {
-	p := ledger.Propose{Title: "members", Expires: ledger.MillisOf(at.Add(time.Hour)),
-		Bodies: [][]byte{ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: document, Signatures: signatures})}}
+func (c *Consortium) ProposeMembers(
+	document []byte, signatures []ledger.MemberSignature, at time.Time, nonce uint64,
+) []byte {
+	p := ledger.Propose{
+		Title:   "members",
+		Expires: ledger.MillisOf(at.Add(time.Hour)),
+		Bodies: [][]byte{
+			ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: document, Signatures: signatures}),
+		},
+	}
 	binary.BigEndian.PutUint64(p.Nonce[:], nonce)
 	return ledger.EncodeBody(ledger.OpPropose, p)
 }

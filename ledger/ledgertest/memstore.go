@@ -39,7 +39,8 @@ func (s *MemStore) Clone() *MemStore { return &MemStore{maps.Clone(s.records)} }
 func (s *MemStore) Records(kind record.Kind, prefix []byte) iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		for _, k := range slices.Sorted(maps.Keys(s.records)) {
-			if k[0] == byte(kind) && bytes.HasPrefix([]byte(k[1:]), prefix) && !yield(record.Record{Key: []byte(k[1:]), Value: s.records[k]}, nil) {
+			if k[0] == byte(kind) && bytes.HasPrefix([]byte(k[1:]), prefix) &&
+				!yield(record.Record{Key: []byte(k[1:]), Value: s.records[k]}, nil) {
 				return
 			}
 		}

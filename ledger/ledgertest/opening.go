@@ -14,8 +14,21 @@ func (c *Consortium) Opening(on record.Channel, log uint64) *ledger.SignedOpenin
 	for _, m := range c.Set.Members[:c.Set.Quorum] {
 		key := c.Key(m.Name + "/block")
 		id := ledger.Sum(m.Keys[ledger.KeyBlock])
-		o.Seals = append(o.Seals, ledger.SignSeal(&ledger.Seal{Version: 1, Channel: on.Channel, Log: log - 1, Position: start, Key: id}, key))
-		votes = append(votes, ledger.SignVote(&ledger.LogVote{Version: 1, Channel: on.Channel, Log: on.Log, Height: on.Height, Header: on.Header, Key: id}, key))
+		o.Seals = append(o.Seals, ledger.SignSeal(&ledger.Seal{
+			Version:  1,
+			Channel:  on.Channel,
+			Log:      log - 1,
+			Position: start,
+			Key:      id,
+		}, key))
+		votes = append(votes, ledger.SignVote(&ledger.LogVote{
+			Version: 1,
+			Channel: on.Channel,
+			Log:     on.Log,
+			Height:  on.Height,
+			Header:  on.Header,
+			Key:     id,
+		}, key))
 	}
 	var err error
 	if o.Certificate, err = ledger.Certify(votes); err != nil {

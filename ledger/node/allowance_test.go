@@ -17,8 +17,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// TestByteAllowance lets an organisation use up its allowance. The node remembers that after a restart, and still accepts
-// revocations. Package state tests the rules in detail.
+// TestByteAllowance lets an organisation use up its allowance. The node remembers that after a restart, and still
+// accepts revocations. Package state tests the rules in detail.
 func TestByteAllowance(t *testing.T) {
 	c, fs, clock := ledgertest.Bootstrap(6, 1), vfs.NewMem(), &ledgertest.Clock{}
 	mustInit(t, c, fs)
@@ -44,8 +44,9 @@ func TestByteAllowance(t *testing.T) {
 			t.Fatalf("%s: got %s, %v; want %s", what, got, err, want)
 		}
 	}
-	published, err := n.Submit(t.Context(), sign([][]byte{ledgertest.Publish(c.Device("ACME-0", "acme-cells.example", 0)),
-		ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line"))
+	published, err := n.Submit(t.Context(),
+		sign([][]byte{ledgertest.Publish(c.Device("ACME-0", "acme-cells.example", 0)),
+			ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,11 +97,14 @@ func TestLeaderStaysWithinItsAllowance(t *testing.T) {
 		return c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, signers...)
 	}
 	publish := func(i int) []byte {
-		return sign(uint64(i), ledgertest.Publish(c.Device(fmt.Sprint("ACME-", i), "acme-cells.example", 0)), "acme-cells/line")
+		return sign(uint64(i), ledgertest.Publish(c.Device(fmt.Sprint("ACME-", i), "acme-cells.example", 0)),
+			"acme-cells/line")
 	}
 	revoke := func(nonce uint64) []byte {
-		return sign(nonce, ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Reason: ledger.Cessation,
-			Target: ledger.Sum(c.SPKI("device/ACME-1"))}), "acme-cells/admin-1", "acme-cells/admin-2")
+		return sign(nonce, ledgertest.Change(ledger.StatusChange{
+			Action: ledger.Revoke, Scope: ledger.ScopeKey, Reason: ledger.Cessation,
+			Target: ledger.Sum(c.SPKI("device/ACME-1")),
+		}), "acme-cells/admin-1", "acme-cells/admin-2")
 	}
 	cfg := nodetest.Config(c, fs, &ledgertest.Clock{})
 	n, err := node.Open(t.Context(), cfg)
@@ -109,7 +113,8 @@ func TestLeaderStaysWithinItsAllowance(t *testing.T) {
 	}
 	_, refused := n.Submit(t.Context(), revoke(1)) // It has no target yet, and is charged to the admins.
 	_, published := n.Submit(t.Context(), publish(1))
-	proposer, count := ledger.Sum(c.SPKI("ca-a/block")), record.ByteCount{Used: 3 << 28, Second: uint64(ledgertest.Start.Unix())}
+	proposer := ledger.Sum(c.SPKI("ca-a/block"))
+	count := record.ByteCount{Used: 3 << 28, Second: uint64(ledgertest.Start.Unix())}
 	err = cmp.Or(refused, published, node.EditRecords(n, record.KindChannel, func(ch *record.Channel) {
 		ch.Wasted = map[ledger.Hash]record.ByteCount{proposer: count}
 	}), node.EditRecords(n, record.KindUsage, func(u *record.Usage) { u.Bytes.Used <<= 32 }), n.Close())
@@ -129,7 +134,8 @@ func TestLeaderStaysWithinItsAllowance(t *testing.T) {
 		}
 	}
 	var ch record.Channel
-	if _, err := record.GetterOf(t.Context(), n).Into(record.KindChannel, nil, &ch); err != nil || ch.Wasted[proposer] != count {
+	if _, err := record.GetterOf(t.Context(), n).Into(record.KindChannel, nil, &ch); err != nil ||
+		ch.Wasted[proposer] != count {
 		t.Errorf("the leader's count is %v: %v", ch.Wasted[proposer], err)
 	}
 	if _, err := n.Submit(t.Context(), block[1]); err == nil {

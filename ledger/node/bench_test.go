@@ -30,7 +30,8 @@ func BenchmarkPublish(b *testing.B) {
 		b.StopTimer()
 		var bodies [][]byte
 		for k := range certificates {
-			bodies = append(bodies, ledgertest.Publish(c.Device(fmt.Sprintf("ACME-%d", i*certificates+k), "acme-cells.example", 0)))
+			bodies = append(bodies,
+				ledgertest.Publish(c.Device(fmt.Sprintf("ACME-%d", i*certificates+k), "acme-cells.example", 0)))
 		}
 		raw := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: uint64(i + 1)}, bodies, "acme-cells/line")
 		b.StartTimer()
@@ -56,7 +57,8 @@ func BenchmarkOne(b *testing.B) {
 	for b.Loop() {
 		i++
 		der := c.C.Device(fmt.Sprintf("ACME-%d", i), "acme-cells.example", 0)
-		raw := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: uint64(i)}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line")
+		raw := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: uint64(i)}, [][]byte{ledgertest.Publish(der)},
+			"acme-cells/line")
 		if _, err := c.Submit(b.Context(), leader, raw); err != nil {
 			b.Fatal(err)
 		}

@@ -30,7 +30,8 @@ const (
 	maxSeals    = 4
 	maxOpenings = 4
 	maxNote     = 4 << 10
-	maxMessage  = maxNotes*(maxNote+8) + maxVotes*(ledger.MaxVoteMessage+8) + maxSeals*(ledger.MaxSealMessage+8) + maxOpenings*(ledger.MaxOpeningMessage+8) + 64
+	maxMessage  = maxNotes*(maxNote+8) + maxVotes*(ledger.MaxVoteMessage+8) + maxSeals*(ledger.MaxSealMessage+8) +
+		maxOpenings*(ledger.MaxOpeningMessage+8) + 64
 )
 
 // lists returns the bundle's lists, each with its maximum item count and its maximum item size in bytes.
@@ -41,7 +42,12 @@ func (b *bundle) lists() []struct {
 	return []struct {
 		of         *[][]byte
 		most, size int
-	}{{&b.Notes, maxNotes, maxNote}, {&b.Votes, maxVotes, ledger.MaxVoteMessage}, {&b.Seals, maxSeals, ledger.MaxSealMessage}, {&b.Openings, maxOpenings, ledger.MaxOpeningMessage}}
+	}{
+		{&b.Notes, maxNotes, maxNote},
+		{&b.Votes, maxVotes, ledger.MaxVoteMessage},
+		{&b.Seals, maxSeals, ledger.MaxSealMessage},
+		{&b.Openings, maxOpenings, ledger.MaxOpeningMessage},
+	}
 }
 
 func (b *bundle) empty() bool { return len(b.Notes)+len(b.Votes)+len(b.Seals)+len(b.Openings) == 0 }
@@ -80,7 +86,8 @@ func parseBundle(raw []byte) (*bundle, error) {
 	}
 	for _, l := range b.lists() {
 		if len(*l.of) > l.most || slices.ContainsFunc(*l.of, func(x []byte) bool { return len(x) > l.size }) {
-			return nil, fmt.Errorf("a list of %d items exceeds the limit of %d items of %d bytes each", len(*l.of), l.most, l.size)
+			return nil, fmt.Errorf("a list of %d items exceeds the limit of %d items of %d bytes each",
+				len(*l.of), l.most, l.size)
 		}
 	}
 	return b, nil

@@ -21,22 +21,34 @@ func sampleBundles(t testing.TB) (out [][]byte, cosigner string) {
 		t.Fatal(err)
 	}
 	on := record.Channel{Channel: c.Channel, Header: g.Hash, Time: g.Header.Time}
-	b, _, err := c.Block(on, ledgertest.Start, 1, c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line"))
+	b, _, err := c.Block(on, ledgertest.Start, 1, c.Tx(ledgertest.Start, ledgertest.TxOptions{},
+		[][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	cp := tlog.Checkpoint{Origin: c.Set.Origin(1), Size: 7, Root: ledger.Hash{7}}
 	note := tlog.FormatNote(cp, []tlog.Signature{tlog.Cosign(cp, cosigner, 1_800_000_000, c.Key("ca-b/cosigning"))})
 	key := ledger.Sum(c.SPKI("ca-b/block"))
-	vote := &ledger.VoteMessage{Header: &b.Signed, Vote: ledger.SignVote(&ledger.LogVote{Version: 1, Channel: c.Channel, Height: 1, Header: b.Hash, Key: key}, c.Key("ca-b/block"))}
-	seal := &ledger.SealMessage{Seal: ledger.SignSeal(&ledger.Seal{Version: 1, Channel: c.Channel, Position: ledger.Position{Height: 1, Header: b.Hash}, Key: key}, c.Key("ca-b/block"))}
-	opening := &ledger.OpeningMessage{Opening: *c.Opening(record.Channel{Channel: c.Channel, Height: 1, Header: b.Hash}, 1)}
+	vote := &ledger.VoteMessage{
+		Header: &b.Signed,
+		Vote: ledger.SignVote(&ledger.LogVote{Version: 1, Channel: c.Channel, Height: 1, Header: b.Hash, Key: key},
+			c.Key("ca-b/block")),
+	}
+	seal := &ledger.SealMessage{
+		Seal: ledger.SignSeal(&ledger.Seal{
+			Version: 1, Channel: c.Channel, Position: ledger.Position{Height: 1, Header: b.Hash}, Key: key,
+		}, c.Key("ca-b/block")),
+	}
+	opening := &ledger.OpeningMessage{
+		Opening: *c.Opening(record.Channel{Channel: c.Channel, Height: 1, Header: b.Hash}, 1),
+	}
 	want := uint64(0)
 	return [][]byte{
 		node.MakeBundle(nil, nil, nil, nil, nil),
 		node.MakeBundle([][]byte{note}, nil, nil, nil, nil),
 		node.MakeBundle(nil, nil, nil, nil, &want),
-		node.MakeBundle([][]byte{note}, [][]byte{vote.Encode()}, [][]byte{seal.Encode()}, [][]byte{opening.Encode()}, &want),
+		node.MakeBundle([][]byte{note}, [][]byte{vote.Encode()}, [][]byte{seal.Encode()},
+			[][]byte{opening.Encode()}, &want),
 	}, cosigner
 }
 

@@ -17,9 +17,9 @@ const (
 // callPause makes a leader hold contract calls back until the revocations that it knows of are final. A block of calls
 // occupies every member's loop for long, and each step of a revocation could otherwise wait for another one.
 //
-// There is one pause after each block of calls. It waits only for the revocations that arrived before it began, and for no
-// longer than that block took. Calls therefore keep half of the time, however many revocations arrive.
-// It is safe for concurrent use.
+// There is one pause after each block of calls. It waits only for the revocations that arrived before it began, and for
+// no longer than that block took. Calls therefore keep half of the time, however many revocations arrive. It is safe
+// for concurrent use.
 type callPause struct {
 	mu               sync.Mutex
 	arrived, awaited map[ledger.Hash]bool // urgent transactions that are not final, for the next pause and for this one
@@ -76,9 +76,9 @@ func (p *callPause) final(id ledger.Hash) {
 	}
 }
 
-// pauseCalls implements order.PoolConfig.Pause. It first waits until the last block is executed, so that the next one is
-// filled as late as possible. After a block of calls it waits until that is final. A leader that ran ahead of the other
-// members would queue a second block of calls at them, ahead of the next revocation.
+// pauseCalls implements order.PoolConfig.Pause. It first waits until the last block is executed, so that the next one
+// is filled as late as possible. After a block of calls it waits until that is final. A leader that ran ahead of the
+// other members would queue a second block of calls at them, ahead of the next revocation.
 func (d *driver) pauseCalls(ctx context.Context) (pause <-chan struct{}) {
 	for d.loop.run(ctx, func() error {
 		if d.machine.Ordered() || d.machine.Pending() > 0 && d.pause.justProposed(d.cfg.Now()) {

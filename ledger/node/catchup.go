@@ -106,7 +106,8 @@ func (c *catchUp) ifStalled(seen observation) {
 	}
 	c.standstill.since = now
 	if !halted {
-		c.cfg.Log.Warn("other members are ahead and the orderer delivers no blocks; catching up from peers", "size", size)
+		c.cfg.Log.Warn("other members are ahead and the orderer delivers no blocks; catching up from peers", "size",
+			size)
 	}
 	c.tasks.start(func() {
 		defer c.catchingUp.Store(false)
@@ -257,7 +258,8 @@ func (c *catchUp) fetchMissingBlocks(ctx context.Context) {
 
 func (c *catchUp) fetchBlock(ctx context.Context, o commit.FetchBlock) (err error) {
 	for _, peer := range c.roster.others() {
-		raw, peerErr := c.peers.do(ctx, http.MethodGet, peer, pathBlock+hex.EncodeToString(o.Header[:]), nil, blockLimit)
+		raw, peerErr := c.peers.do(ctx, http.MethodGet, peer, pathBlock+hex.EncodeToString(o.Header[:]),
+			nil, blockLimit)
 		if peerErr == nil {
 			b, peerErr := ledger.ParseBlock(raw)
 			if peerErr == nil && b.Hash == o.Header {

@@ -144,9 +144,11 @@ func TestCatchUpPartEndsAtDeadline(t *testing.T) {
 	for i := range uint64(3) {
 		var bodies [][]byte
 		for k := range uint64(200) {
-			bodies = append(bodies, ledgertest.Publish(c.Device(fmt.Sprintf("ACME-%d", i*200+k), "acme-cells.example", 0)))
+			bodies = append(bodies,
+				ledgertest.Publish(c.Device(fmt.Sprintf("ACME-%d", i*200+k), "acme-cells.example", 0)))
 		}
-		if _, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: i}, bodies, "acme-cells/line")); err != nil {
+		_, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: i}, bodies, "acme-cells/line"))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -56,5 +56,6 @@ func (c *clocks) wrong(now time.Time, members int) error {
 	if 2*n <= members {
 		return nil
 	}
-	return fmt.Errorf("this node's clock is more than %ds %s those of %d other members", ledger.MaxTimeAhead/1000, which, n)
+	return fmt.Errorf("this node's clock is more than %ds %s those of %d other members",
+		ledger.MaxTimeAhead/1000, which, n)
 }

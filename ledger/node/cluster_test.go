@@ -243,9 +243,16 @@ func TestNoResultWithoutCosignatures(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	suspend := ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeCertificate, Target: ledger.Sum(cert.SPKI), LogIndex: &index, Reason: ledger.CertificateHold}
+	suspend := ledger.StatusChange{
+		Action: ledger.Suspend, Scope: ledger.ScopeCertificate, Target: ledger.Sum(cert.SPKI), LogIndex: &index,
+		Reason: ledger.CertificateHold,
+	}
 	der := c.C.Device("ACME-2", "acme-cells.example", 0)
-	s := nodetest.Submission{DERs: [][]byte{der, nil}, Raw: c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Publish(der), ledgertest.Change(suspend)}, "acme-cells/line")}
+	s := nodetest.Submission{
+		DERs: [][]byte{der, nil},
+		Raw: c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2},
+			[][]byte{ledgertest.Publish(der), ledgertest.Change(suspend)}, "acme-cells/line"),
+	}
 	type done struct {
 		name string
 		res  ledger.Result
@@ -379,7 +386,9 @@ func TestCatchUpRejectsFalseEntries(t *testing.T) {
 		"extra entry":   func(e [][]byte) [][]byte { return append(e, e[len(e)-1]) },
 		strangers:       func(e [][]byte) [][]byte { return e },
 	}
-	nobody := tlog.FormatNote(tlog.Checkpoint{}, []tlog.Signature{{Name: "nobody.example", ID: 1, Bytes: make([]byte, 64)}})
+	nobody := tlog.FormatNote(tlog.Checkpoint{}, []tlog.Signature{
+		{Name: "nobody.example", ID: 1, Bytes: make([]byte, 64)},
+	})
 	nobody = nobody[bytes.Index(nobody, []byte("\n\n"))+2:]
 	for what, lie := range lies {
 		t.Run(what, func(t *testing.T) {
@@ -450,7 +459,9 @@ func TestConflictingCosignatureIsStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := tlog.Checkpoint{Origin: head.Origin, Size: head.Size, Root: ledger.Sum([]byte("another tree"))}
-	note := tlog.FormatNote(other, []tlog.Signature{tlog.Cosign(other, c.C.Set.CosignerName("ca-d"), uint64(c.Now().Unix()), c.C.Key("ca-d/cosigning"))})
+	note := tlog.FormatNote(other, []tlog.Signature{
+		tlog.Cosign(other, c.C.Set.CosignerName("ca-d"), uint64(c.Now().Unix()), c.C.Key("ca-d/cosigning")),
+	})
 	message := node.MakeBundle([][]byte{note}, nil, nil, nil, nil)
 	liar := c.As("ca-d")
 	post := func(to string, body []byte, want int) {

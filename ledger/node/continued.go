@@ -90,8 +90,9 @@ func (p *peers) doubts(peer string, cp tlog.Checkpoint) bool {
 	return p.heads.note(peer, cp, len(set.Members)-int(set.Quorum))
 }
 
-// checkNotAbandoned returns an error for a cosigned checkpoint that goes beyond the point at which a later log continued.
-// Catching up to it would take this node to another history, and waiting for its size would stop this node from signing.
+// checkNotAbandoned returns an error for a cosigned checkpoint that goes beyond the point at which a later log
+// continued. Catching up to it would take this node to another history, and waiting for its size would stop this node
+// from signing.
 func (p *peers) checkNotAbandoned(cp tlog.Checkpoint) error {
 	abandoned := cp.Log() < p.continued.Log && cp.Size > p.continued.Size
 	if v, err := p.store.Acquire(); err == nil { // This also protects a member that did not apply the plan itself.

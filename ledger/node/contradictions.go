@@ -105,7 +105,9 @@ func (e *evidence) completeOne(ctx context.Context, name string) (done bool, err
 // contradict builds a contradiction from a member's cosignature on cp, which is not a checkpoint of this log, and the
 // same member's cosignature on the final checkpoint. It returns nil if the final checkpoint lacks that cosignature or
 // is smaller than cp.
-func (e *evidence) contradict(ctx context.Context, cp tlog.Checkpoint, sig tlog.Signature) (*ledger.Contradiction, error) {
+func (e *evidence) contradict(
+	ctx context.Context, cp tlog.Checkpoint, sig tlog.Signature,
+) (*ledger.Contradiction, error) {
 	head, err := e.store.Head(ctx)
 	if err != nil {
 		return nil, err
@@ -130,5 +132,12 @@ func (e *evidence) contradict(ctx context.Context, cp tlog.Checkpoint, sig tlog.
 	if err != nil {
 		return nil, err
 	}
-	return &ledger.Contradiction{Version: 1, Kind: ledger.TwoCheckpoints, First: a, Second: b, Root: &root, Consistency: path}, nil
+	return &ledger.Contradiction{
+		Version:     1,
+		Kind:        ledger.TwoCheckpoints,
+		First:       a,
+		Second:      b,
+		Root:        &root,
+		Consistency: path,
+	}, nil
 }

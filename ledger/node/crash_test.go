@@ -29,7 +29,10 @@ func workload(c *ledgertest.Consortium) []nodetest.Submission {
 	nonce := uint64(0)
 	add := func(ders [][]byte, bodies [][]byte, signers ...string) {
 		nonce++
-		out = append(out, nodetest.Submission{Raw: c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, bodies, signers...), DERs: ders})
+		out = append(out, nodetest.Submission{
+			Raw:  c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, bodies, signers...),
+			DERs: ders,
+		})
 	}
 	publish := func(from, to int) {
 		var ders, bodies [][]byte
@@ -53,7 +56,8 @@ func workload(c *ledgertest.Consortium) []nodetest.Submission {
 	change(ledger.Resume, ledger.RemoveFromCRL, "acme-cells/admin-1", "acme-cells/admin-2")
 	change(ledger.Revoke, ledger.KeyCompromise, "acme-cells/admin-1", "acme-cells/admin-3")
 	change(ledger.Resume, ledger.RemoveFromCRL, "acme-cells/admin-1", "acme-cells/admin-3") // refused, but logged
-	out = append(out, out[0])                                                               // a replay returns the earlier result
+	// a replay returns the earlier result
+	out = append(out, out[0])
 	publish(241, 244)
 	return out
 }
@@ -147,7 +151,8 @@ func TestCrashEverywhere(t *testing.T) {
 		for _, kept := range ways {
 			clone := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng})
 			if err := checkRecovery(c, clone, known, op.N); err != nil {
-				t.Errorf("crash before step %d (%s %s), %d%% of unsynced data kept: %v", op.N, op.Kind, op.Path, kept, err)
+				t.Errorf("crash before step %d (%s %s), %d%% of unsynced data kept: %v",
+					op.N, op.Kind, op.Path, kept, err)
 			}
 			checked++
 		}
@@ -190,13 +195,15 @@ func checkRecovery(c *ledgertest.Consortium, fs vfs.FS, o *nodetest.Oracle, step
 	if err == nil {
 		taken := false
 		der := c.Device(fmt.Sprintf("ACME-9%d", step), "acme-cells.example", 0)
-		raw := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line")
-		err = nodetest.Run(ctx, n, []nodetest.Submission{{Raw: raw, DERs: [][]byte{der}}}, func(a nodetest.Acked, h ledger.Head) {
-			taken = true
-			o := o.Clone()
-			o.Acked = append(o.Acked, a)
-			err = errors.Join(o.See(h), o.Check(ctx, n))
-		})
+		raw := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{ledgertest.Publish(der)},
+			"acme-cells/line")
+		err = nodetest.Run(ctx, n, []nodetest.Submission{{Raw: raw, DERs: [][]byte{der}}},
+			func(a nodetest.Acked, h ledger.Head) {
+				taken = true
+				o := o.Clone()
+				o.Acked = append(o.Acked, a)
+				err = errors.Join(o.See(h), o.Check(ctx, n))
+			})
 		if err == nil && !taken {
 			err = errors.New("the node accepts no new transaction")
 		}
@@ -244,8 +251,8 @@ func faultAt(t *testing.T, k int, persisted bool) bool {
 	count, hit := 0, false
 	var opened atomic.Bool
 	fault := func(op ledgertest.Op) error {
-		// Pebble exits the process if a write fails, and so does Raft if it cannot store a new term. TestCrashEverywhere
-		// covers those cases.
+		// Pebble exits the process if a write fails, and so does Raft if it cannot store a new term.
+		// TestCrashEverywhere covers those cases.
 		if strings.Contains(op.Path, "/index") || strings.HasSuffix(op.Path, "raft.db") && !opened.Load() {
 			return nil
 		}

@@ -36,7 +36,8 @@ func (p *peers) verifyAhead(ctx context.Context, peer string, note []byte) (*tlo
 	return verifyThrough(s.set, chain.Links, note)
 }
 
-// verifyThrough follows links from a known member set, and verifies the checkpoint against the newest set that accepts it.
+// verifyThrough follows links from a known member set, and verifies the checkpoint against the newest set that accepts
+// it.
 func verifyThrough(known *ledger.MemberSet, links []ledger.MemberSetLink, note []byte) (*tlog.Verified, error) {
 	sets, refusal := ledger.Walk(ledger.Sum(ledger.Encode(known)), links, profile.VerifySPKI)
 	if refusal != nil {
@@ -96,7 +97,9 @@ func (x *exchange) discoverMemberSets(ctx context.Context) (doubted bool) {
 		}
 		next := *s
 		next.newest = sets[len(sets)-1]
-		followed, err := x.cfg.Network.FollowIf(next.newest, sets[len(sets)-2], func() bool { return x.peers.confirmMemberSet(ctx, sets) })
+		followed, err := x.cfg.Network.FollowIf(next.newest, sets[len(sets)-2], func() bool {
+			return x.peers.confirmMemberSet(ctx, sets)
+		})
 		if err != nil {
 			x.cfg.Log.Warn("cannot switch to a newer member set", "set", next.newest.Number, "err", err)
 			continue
@@ -106,7 +109,8 @@ func (x *exchange) discoverMemberSets(ctx context.Context) (doubted bool) {
 			doubted = true
 			continue
 		}
-		if !x.roster.sets.CompareAndSwap(s, &next) { // the log advanced in the meantime; the next call starts from there
+		// the log advanced in the meantime; the next call starts from there
+		if !x.roster.sets.CompareAndSwap(s, &next) {
 			return doubted
 		}
 		x.follow(next.newest)
@@ -126,7 +130,8 @@ func (p *peers) confirmMemberSet(ctx context.Context, sets []*ledger.MemberSet) 
 			continue
 		}
 		theirs, err := p.setsAfter(ctx, m.Name, known)
-		if err == nil && slices.ContainsFunc(theirs, func(x *ledger.MemberSet) bool { return ledger.Sum(ledger.Encode(x)) == id }) {
+		if err == nil &&
+			slices.ContainsFunc(theirs, func(x *ledger.MemberSet) bool { return ledger.Sum(ledger.Encode(x)) == id }) {
 			shown++
 		}
 	}
@@ -156,7 +161,8 @@ func (p *peers) confirmRemoval(ctx context.Context, peer string, why error) erro
 			continue
 		}
 		stayed++
-		if theirs, err := p.setsAfter(ctx, m.Name, known); err == nil && theirs[len(theirs)-1].ByName(p.cfg.Member) == nil {
+		theirs, err := p.setsAfter(ctx, m.Name, known)
+		if err == nil && theirs[len(theirs)-1].ByName(p.cfg.Member) == nil {
 			logged++
 		}
 	}

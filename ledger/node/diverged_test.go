@@ -159,13 +159,23 @@ func TestRejoinKeepsNewerSignerMemory(t *testing.T) {
 func (c *cluster) storeCosignature(name string, cp tlog.Checkpoint) {
 	c.t.Helper()
 	key := c.C.Key(name + "/cosigning")
-	s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(c.Dir(name), layout.Signer), Keys: []crypto.Signer{key},
-		Name: c.C.Set.CosignerName(name), Origin: c.C.Set.Origin, Channel: c.C.Channel, Block: []crypto.Signer{c.C.Key(ledgertest.KeyName(name, ledger.KeyBlock, 1))}})
+	s, err := cosign.Open(cosign.Config{
+		FS:      vfs.Default,
+		Path:    filepath.Join(c.Dir(name), layout.Signer),
+		Keys:    []crypto.Signer{key},
+		Name:    c.C.Set.CosignerName(name),
+		Origin:  c.C.Set.Origin,
+		Channel: c.C.Channel,
+		Block:   []crypto.Signer{c.C.Key(ledgertest.KeyName(name, ledger.KeyBlock, 1))},
+	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	last := s.Last()
-	st := commit.Statement{Log: last.Log, Height: last.Height + 1, Size: cp.Size, Root: cp.Root, Time: max(last.Time, uint64(c.Now().Unix()))}
+	st := commit.Statement{
+		Log: last.Log, Height: last.Height + 1, Size: cp.Size, Root: cp.Root,
+		Time: max(last.Time, uint64(c.Now().Unix())),
+	}
 	if _, err = s.Sign(commit.Sign{Statement: st, Key: s.VKeys()[0]}); err != nil {
 		c.t.Fatal(err)
 	}

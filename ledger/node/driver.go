@@ -321,7 +321,8 @@ func (d *driver) openMachine(st *state.State, f *layout.Final, memory *commit.Si
 			return errors.New("the stored checkpoint does not match the stored log")
 		}
 		if reached {
-			cosigners = slices.DeleteFunc(sigs, func(s tlog.Signature) bool { return s.Name == cp.Origin }) // drop the log's signature
+			// drop the log's signature
+			cosigners = slices.DeleteFunc(sigs, func(s tlog.Signature) bool { return s.Name == cp.Origin })
 			finalLog, _ = d.roster.members().LogOf(cp.Origin)
 		}
 	}
@@ -337,11 +338,24 @@ func (d *driver) openMachine(st *state.State, f *layout.Final, memory *commit.Si
 		log = o.Decoded.Log
 	}
 	millis := func(d time.Duration) ledger.Millis { return ledger.Millis(d.Milliseconds()) }
-	machine, err := commit.New(commit.Config{FinalLog: finalLog, Opened: d.opened, Promises: d.promises(st, log), BlockKeys: d.signer.BlockKeys(),
-		ContestedAfter: millis(d.cfg.ContestedAfter), StuckAfter: millis(d.cfg.StuckAfter), OpenAfter: millis(d.cfg.OpenAfter),
-		Final: st, Cosigners: cosigners, Keys: d.signer.VKeys(),
-		Self: d.roster.members().CosignerName(d.cfg.Member), Memory: memory, RenewInterval: millis(d.cfg.Resign),
-		Execute: d.execute, MinSize: d.minSignSize, Seen: seen})
+	machine, err := commit.New(commit.Config{
+		FinalLog:       finalLog,
+		Opened:         d.opened,
+		Promises:       d.promises(st, log),
+		BlockKeys:      d.signer.BlockKeys(),
+		ContestedAfter: millis(d.cfg.ContestedAfter),
+		StuckAfter:     millis(d.cfg.StuckAfter),
+		OpenAfter:      millis(d.cfg.OpenAfter),
+		Final:          st,
+		Cosigners:      cosigners,
+		Keys:           d.signer.VKeys(),
+		Self:           d.roster.members().CosignerName(d.cfg.Member),
+		Memory:         memory,
+		RenewInterval:  millis(d.cfg.Resign),
+		Execute:        d.execute,
+		MinSize:        d.minSignSize,
+		Seen:           seen,
+	})
 	if err != nil {
 		return err
 	}

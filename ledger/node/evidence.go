@@ -43,7 +43,8 @@ func (e *evidence) keepConflict(o commit.Conflict) error {
 	member := strings.TrimPrefix(o.Signature.Name, e.roster.members().CosignerName(""))
 	kept, err := e.keepFile(member, fmt.Sprint(o.Checkpoint.Size), note)
 	if e.shouldLog(member, kept) {
-		e.cfg.Log.Error("EVIDENCE: a member cosigned a checkpoint that conflicts with this node's log", "member", member, "note", string(note))
+		e.cfg.Log.Error("EVIDENCE: a member cosigned a checkpoint that conflicts with this node's log", "member",
+			member, "note", string(note))
 	}
 	return err
 }
@@ -76,7 +77,9 @@ func (e *evidence) keepFile(against, about string, data []byte) (kept bool, err 
 	if err != nil {
 		return false, fmt.Errorf("storing evidence: %w", err)
 	}
-	there = slices.DeleteFunc(there, func(x string) bool { return x[:max(strings.LastIndexByte(x, '-'), 0)] != against })
+	there = slices.DeleteFunc(there, func(x string) bool {
+		return x[:max(strings.LastIndexByte(x, '-'), 0)] != against
+	})
 	if len(there) >= maxEvidence {
 		return false, nil
 	}
@@ -98,7 +101,8 @@ func (e *evidence) keepContradiction(c *ledger.Contradiction) error {
 	id := fact.ID()
 	kept, err := e.keepFile(fmt.Sprintf("%v-%d", fact.Kind, fact.Member), fmt.Sprintf("%x", id[:8]), c.Encode())
 	if e.shouldLog(fmt.Sprint("member ", fact.Member), kept) {
-		e.cfg.Log.Error("EVIDENCE: a member signed contradictory statements", "member", fact.Member, "what", fact.String())
+		e.cfg.Log.Error("EVIDENCE: a member signed contradictory statements", "member", fact.Member, "what",
+			fact.String())
 	}
 	return err
 }

@@ -137,7 +137,8 @@ func (x *exchange) drop(peer string) {
 
 // release puts this member's cosignature into every outbox. The signer memory must already contain it.
 func (x *exchange) release(s commit.Signed) {
-	note := tlog.FormatNote(tlog.Checkpoint{Origin: x.roster.members().Origin(s.Log), Size: s.Size, Root: s.Root}, []tlog.Signature{s.Signature})
+	note := tlog.FormatNote(tlog.Checkpoint{Origin: x.roster.members().Origin(s.Log), Size: s.Size, Root: s.Root},
+		[]tlog.Signature{s.Signature})
 	x.mu.Lock()
 	// An older one is a resent cosignature on a membership change.
 	if s.Log > x.ownAt.Log || s.Log == x.ownAt.Log && s.Size >= x.ownAt.Size {

@@ -85,7 +85,11 @@ func (m *Member) CatchUpWithFirstPending(ctx context.Context, cosign func(tlog.C
 			return err
 		}
 		last := blocks[0].State
-		src := &source{note: cosign(tlog.Checkpoint{Origin: m.roster.members().Origin(m.driver.machine.Log()), Size: last.Size(), Root: last.Root()})}
+		src := &source{
+			note: cosign(tlog.Checkpoint{
+				Origin: m.roster.members().Origin(m.driver.machine.Log()), Size: last.Size(), Root: last.Root(),
+			}),
+		}
 		if src.target, err = final.VerifyBy(m.roster.members(), src.note); err != nil {
 			return err
 		}
@@ -157,7 +161,11 @@ func (m *Member) Validate(ctx context.Context, view uint64, block []byte) error 
 }
 
 // WithDial wraps the node's connections to the other members' orderers, so that a test can tamper with them.
-func (c *Config) WithDial(dial func(log uint64, dial func(ctx context.Context, member string) (net.Conn, error)) func(ctx context.Context, member string) (net.Conn, error)) {
+func (c *Config) WithDial(
+	dial func(
+		log uint64, dial func(ctx context.Context, member string) (net.Conn, error),
+	) func(ctx context.Context, member string) (net.Conn, error),
+) {
 	c.dial = dial
 }
 
@@ -242,7 +250,8 @@ func Enough(set *ledger.MemberSet, others ...string) bool {
 
 // RetryPending retries the pending revocations, as a tick does, and waits for their recheck.
 func (m *Member) RetryPending(ctx context.Context) error {
-	if err := m.loop.run(ctx, func() error { m.revocations.TickLeader(m.ordering.leaderView().leader); return nil }); err != nil {
+	err := m.loop.run(ctx, func() error { m.revocations.TickLeader(m.ordering.leaderView().leader); return nil })
+	if err != nil {
 		return err
 	}
 	m.watchdog.rechecking.Lock()
@@ -293,7 +302,11 @@ func (m *Member) PartOf(ctx context.Context, other *Member, until time.Time) (en
 	if err != nil {
 		return 0, err
 	}
-	src := &source{target: &tlog.Verified{Checkpoint: tlog.Checkpoint{Origin: h.Origin, Size: h.Size, Root: h.Root}}, tiles: other.store.Tiles(), until: until}
+	src := &source{
+		target: &tlog.Verified{Checkpoint: tlog.Checkpoint{Origin: h.Origin, Size: h.Size, Root: h.Root}},
+		tiles:  other.store.Tiles(),
+		until:  until,
+	}
 	p, err := src.next(from, 0)
 	if err != nil {
 		return 0, err
@@ -344,7 +357,9 @@ type fixedBlock struct {
 	txs     [][]byte
 }
 
-func (f fixedBlock) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
+func (f fixedBlock) Assemble(
+	ctx context.Context, prev order.Ref, view uint64, txs [][]byte,
+) ([]byte, order.Ref, error) {
 	if slices.Equal(txs[0], f.trigger) {
 		txs = f.txs
 	}

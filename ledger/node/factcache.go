@@ -36,8 +36,12 @@ const (
 )
 
 func newFactCache(engines state.Engines) *factCache {
-	f := &factCache{examined: generations[*state.Examined]{most: keptExamined, room: keptBodies}, valid: generations[struct{}]{most: keptSignatures},
-		rules: engines.Rules, contracts: engines.Contracts}
+	f := &factCache{
+		examined:  generations[*state.Examined]{most: keptExamined, room: keptBodies},
+		valid:     generations[struct{}]{most: keptSignatures},
+		rules:     engines.Rules,
+		contracts: engines.Contracts,
+	}
 	f.examined.onEvict = func(digest ledger.Hash, x *state.Examined) {
 		if x.FoundSelfSigned() {
 			f.valid.put(digest, struct{}{}, 0)
@@ -109,7 +113,8 @@ func (f *factCache) Operation(digest ledger.Hash, body []byte) *state.Examined {
 	if ok {
 		return x
 	}
-	x = state.Examine(bytes.Clone(body)) // copy the body so that the cache does not retain the whole submission or block
+	// copy the body so that the cache does not retain the whole submission or block
+	x = state.Examine(bytes.Clone(body))
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if before, ok := f.examined.get(digest); ok {

@@ -27,7 +27,9 @@ func TestStrangersCertificatesAreNotVerified(t *testing.T) {
 // TestFactCacheIsBounded checks that the cache is limited in bytes. Anyone can add a body that names a CA, and the
 // largest bodies are 30 times the usual size.
 func TestFactCacheIsBounded(t *testing.T) {
-	body := ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: make([]byte, 16_000), CA: &ledger.Hash{}})
+	body := ledger.EncodeBody(ledger.OpPublish, ledger.Publish{
+		Profile: 1, Certificate: make([]byte, 16_000), CA: &ledger.Hash{},
+	})
 	if kept := node.Examine(body, 1<<15); kept > 40<<20 {
 		t.Errorf("the cache keeps %d MiB", kept>>20)
 	}
@@ -39,7 +41,8 @@ func TestFactCacheIsBounded(t *testing.T) {
 // TestFactCacheKeepsVerifiedSignatures checks that a signature is verified only once, even if many other bodies arrive
 // before its transaction is executed.
 func TestFactCacheKeepsVerifiedSignatures(t *testing.T) {
-	if c := ledgertest.Bootstrap(7, 1); !node.StaysChecked(ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0)), 1<<15) {
+	c := ledgertest.Bootstrap(7, 1)
+	if !node.StaysChecked(ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0)), 1<<15) {
 		t.Error("the cache forgot a verified signature")
 	}
 }

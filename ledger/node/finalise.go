@@ -34,8 +34,16 @@ func (d *driver) finalise(o commit.Finalise) (commit.Input, error) {
 	if last.Index > 0 {
 		d.finalIndex = last.Index
 	}
-	f := &layout.Final{Version: layout.FinalVersion, Height: last.Block.Header.Height, Size: o.Checkpoint.Size, Root: o.Checkpoint.Root, Index: d.finalIndex,
-		View: last.Block.Header.View, Header: last.Block.Hash, Checkpoint: note}
+	f := &layout.Final{
+		Version:    layout.FinalVersion,
+		Height:     last.Block.Header.Height,
+		Size:       o.Checkpoint.Size,
+		Root:       o.Checkpoint.Root,
+		Index:      d.finalIndex,
+		View:       last.Block.Header.View,
+		Header:     last.Block.Hash,
+		Checkpoint: note,
+	}
 	if err := d.noteUnsigned(last.State); err != nil {
 		return nil, err
 	}
@@ -81,7 +89,16 @@ func (d *driver) refresh(o commit.Refresh) error {
 		// checkpoint of a new log has a new origin. At a membership change, other members may still need this member's
 		// cosignature after it has signed later checkpoints.
 		ch := st.Channel()
-		f := &layout.Final{Version: layout.FinalVersion, Height: ch.Height, Size: o.Checkpoint.Size, Root: o.Checkpoint.Root, Index: d.finalIndex, View: ch.View, Header: ch.Header, Checkpoint: note}
+		f := &layout.Final{
+			Version:    layout.FinalVersion,
+			Height:     ch.Height,
+			Size:       o.Checkpoint.Size,
+			Root:       o.Checkpoint.Root,
+			Index:      d.finalIndex,
+			View:       ch.View,
+			Header:     ch.Header,
+			Checkpoint: note,
+		}
 		if err := d.noteUnsigned(st); err != nil {
 			return err
 		}
@@ -125,7 +142,8 @@ func (d *driver) adopt(src *source, p *part) error {
 	// If the part reaches this member's last cosignature, it must contain the tree that the member signed.
 	memory := d.machine.Memory()
 	if memory != nil && memory.Size <= last.Size() && !signedOn(*memory, p.from, blocks) {
-		d.machine.Diverge(fmt.Errorf("this member's signed root at size %d differs from the one that a quorum cosigned", memory.Size))
+		d.machine.Diverge(fmt.Errorf("this member's signed root at size %d differs from the one that a quorum cosigned",
+			memory.Size))
 		return errors.Join(d.machine.Divergence(), d.step(d.tick()))
 	}
 	if last.Size() == src.target.Size {

@@ -30,7 +30,9 @@ func (c pinnedConn) Write(p []byte) (int, error) {
 
 // configure makes a member respect the pin.
 func (t *leaderPin) configure(name string, cfg *node.Config) {
-	cfg.WithDial(func(log uint64, dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
+	cfg.WithDial(func(
+		log uint64, dial func(context.Context, string) (net.Conn, error),
+	) func(context.Context, string) (net.Conn, error) {
 		return func(ctx context.Context, member string) (net.Conn, error) {
 			conn, err := dial(ctx, member)
 			if err != nil || log > 0 {

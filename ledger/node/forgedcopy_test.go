@@ -52,7 +52,8 @@ func (f *forger) Assemble(ctx context.Context, prev order.Ref, view uint64, txs 
 func TestForgedCopyInPool(t *testing.T) {
 	c := ledgertest.Bootstrap(19, 1)
 	n, clock := startSingle(t, c)
-	right := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line")
+	right := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 1},
+		[][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line")
 	tx, err := ledger.ParseSubmission(right, ledger.ForLedger)
 	if err != nil {
 		t.Fatal(err)
@@ -90,13 +91,17 @@ func TestForgedCopyInBlock(t *testing.T) {
 		t.Fatal(err)
 	}
 	index := published.Verdicts[0].LogIndex
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/OTHER-1")), LogIndex: &index, Reason: ledger.Superseded}
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/OTHER-1")),
+		LogIndex: &index, Reason: ledger.Superseded,
+	}
 	f.once.Store(true)
 	var res ledger.Result
 	answered := make(chan error, 1)
 	go func() {
 		var err error
-		res, err = n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(change)}, "other-cells/admin-1"))
+		res, err = n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2},
+			[][]byte{ledgertest.Change(change)}, "other-cells/admin-1"))
 		answered <- err
 	}()
 	<-f.done

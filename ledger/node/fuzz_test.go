@@ -12,9 +12,16 @@ import (
 func FuzzParseBundle(f *testing.F) {
 	const cosigner = "quorate.example/ca-a"
 	cp := tlog.Checkpoint{Origin: "quorate.example/main/0", Size: 7, Root: tlog.Hash{1}}
-	note := tlog.FormatNote(cp, []tlog.Signature{tlog.Cosign(cp, cosigner, 9, ed25519.NewKeyFromSeed(make([]byte, 32)))})
+	note := tlog.FormatNote(cp, []tlog.Signature{
+		tlog.Cosign(cp, cosigner, 9, ed25519.NewKeyFromSeed(make([]byte, 32))),
+	})
 	want := uint64(3)
-	for _, b := range []bundle{{}, {Notes: [][]byte{note}}, {Notes: [][]byte{note}, Votes: [][]byte{{1}}, Seals: [][]byte{{2}}, Openings: [][]byte{{3}}, Want: &want}, {Want: &want}} {
+	for _, b := range []bundle{
+		{},
+		{Notes: [][]byte{note}},
+		{Notes: [][]byte{note}, Votes: [][]byte{{1}}, Seals: [][]byte{{2}}, Openings: [][]byte{{3}}, Want: &want},
+		{Want: &want},
+	} {
 		raw := b.encode()
 		f.Add(raw)
 		f.Add(raw[:len(raw)/2])

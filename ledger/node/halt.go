@@ -108,7 +108,13 @@ func (g *guard) halted(at progress) bool { return g.unfinished(at).Count >= maxA
 // takes down the whole machine. The last attempt durably names each transaction before it runs.
 func (g *guard) execute(at progress, parent *state.State, b *ledger.Block) (*state.Executed, error) {
 	watch := state.Supervision{Refuse: g.refusedIn(b.Hash)}
-	now := layout.Attempt{Log: b.Header.Log, Height: b.Header.Height, Block: b.Hash, Count: 1, Refused: uint32(len(watch.Refuse))}
+	now := layout.Attempt{
+		Log:     b.Header.Log,
+		Height:  b.Header.Height,
+		Block:   b.Hash,
+		Count:   1,
+		Refused: uint32(len(watch.Refuse)),
+	}
 	afterwards := g.unfinished(at)
 	if afterwards.Block == b.Hash {
 		now.Count, afterwards = afterwards.Count+1, layout.Attempt{}
@@ -164,7 +170,8 @@ func (g *guard) haltReport(at progress) *wire.Halt {
 // logHalt logs that the node has started in the halted state.
 func (g *guard) logHalt(at progress) {
 	if h := g.haltReport(at); h != nil {
-		g.cfg.Log.Error("HALTED: this node crashed twice in one block and does not execute it again", "height", h.Height, "block", h.Block,
+		g.cfg.Log.Error("HALTED: this node crashed twice in one block and does not execute it again", "height",
+			h.Height, "block", h.Block,
 			"transaction", h.Transaction, "then", `see "A block crashes the nodes" in docs/guides/member/operations.md`)
 	}
 }

@@ -68,7 +68,8 @@ func (c *fragileCluster) fatal(member string) []byte {
 	c.serial++
 	p := ledger.Propose{Title: "test", Expires: ledger.MillisOf(c.Now().Add(time.Hour)),
 		Bodies: [][]byte{ledger.EncodeBody(ledger.OpRule, ledger.RuleChange{Text: fatalRule})}}
-	return c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: uint64(c.serial)}, [][]byte{ledger.EncodeBody(ledger.OpPropose, p)}, member+"/governance")
+	return c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: uint64(c.serial)},
+		[][]byte{ledger.EncodeBody(ledger.OpPropose, p)}, member+"/governance")
 }
 
 // supervise restarts the members that fail, until done returns true.
@@ -138,7 +139,9 @@ func (c *fragileCluster) statement(h *wire.Halt, o ledgertest.TxOptions, ids []l
 	for _, m := range members {
 		keys = append(keys, m+"/governance")
 	}
-	body := ledger.EncodeBody(ledger.OpCrashStatement, ledger.CrashStatement{Height: h.Height, Block: block, Transactions: ids})
+	body := ledger.EncodeBody(ledger.OpCrashStatement, ledger.CrashStatement{
+		Height: h.Height, Block: block, Transactions: ids,
+	})
 	return c.C.Tx(c.Now(), o, [][]byte{body}, keys...)
 }
 
@@ -169,7 +172,8 @@ func TestStatementResumesHaltedMembers(t *testing.T) {
 	fatal := c.fatal("ca-d")
 	ids := []ledger.Hash{c.id(fatal)}
 	halt := c.crashWith(fatal, c.Names()...)
-	if h := c.health("ca-b"); h.OK || halt.Transaction != hex.EncodeToString(ids[0][:]) || !strings.Contains(h.Error, halt.Transaction) {
+	h := c.health("ca-b")
+	if h.OK || halt.Transaction != hex.EncodeToString(ids[0][:]) || !strings.Contains(h.Error, halt.Transaction) {
 		t.Fatalf("the node does not name transaction %x: %+v", ids[0], h)
 	}
 	if err := c.oracle.Check(c.ctx, c.Node("ca-b")); err != nil {
@@ -180,9 +184,11 @@ func TestStatementResumesHaltedMembers(t *testing.T) {
 	quorum, other, usual := []string{"ca-a", "ca-b", "ca-c"}, ledger.Hash{1}, ledgertest.TxOptions{}
 	elsewhere := &wire.Halt{Height: halt.Height, Block: hex.EncodeToString(other[:])}
 	c.expect("too few signers", c.result("ca-a", c.statement(halt, usual, ids, "ca-a", "ca-b")), reason.NotAuthorised)
-	c.expect("another channel", c.result("ca-a", c.statement(halt, ledgertest.TxOptions{Channel: &other}, ids, quorum...)), reason.WrongChannel)
+	c.expect("another channel",
+		c.result("ca-a", c.statement(halt, ledgertest.TxOptions{Channel: &other}, ids, quorum...)), reason.WrongChannel)
 	c.expect("another block", c.result("ca-a", c.statement(elsewhere, usual, ids, quorum...)), reason.BadStatement)
-	c.expect("another transaction", c.result("ca-a", c.statement(halt, usual, []ledger.Hash{other}, quorum...)), reason.BadStatement)
+	c.expect("another transaction", c.result("ca-a", c.statement(halt, usual, []ledger.Hash{other}, quorum...)),
+		reason.BadStatement)
 
 	// Two members get different copies, one of which has expired. All must reach the same log.
 	expired := c.statement(halt, ledgertest.TxOptions{Expires: c.Now().Add(-time.Hour)}, ids, quorum...)

@@ -39,9 +39,10 @@ func TestFaultDuringHandover(t *testing.T) {
 		for nth := range most {
 			for _, after := range []bool{false, true} {
 				when := map[bool]string{false: "before", true: "after"}[after]
-				t.Run(strings.ReplaceAll(at.kind+" "+at.file, "/", "-")+" "+string(rune('1'+nth))+" "+when, func(t *testing.T) {
-					runHandoverFault(t, at.kind, at.file, int64(nth), after)
-				})
+				t.Run(strings.ReplaceAll(at.kind+" "+at.file, "/", "-")+" "+string(rune('1'+nth))+" "+when,
+					func(t *testing.T) {
+						runHandoverFault(t, at.kind, at.file, int64(nth), after)
+					})
 			}
 		}
 	}
@@ -63,7 +64,8 @@ func runHandoverFault(t *testing.T, kind, file string, nth int64, after bool) {
 			return
 		}
 		fault := func(op ledgertest.Op) error {
-			if !armed.Load() || op.Kind != kind || !strings.HasPrefix(op.Path, filepath.Join(cfg.Dir, file)) || left.Add(-1) >= 0 || !armed.CompareAndSwap(true, false) {
+			if !armed.Load() || op.Kind != kind || !strings.HasPrefix(op.Path, filepath.Join(cfg.Dir, file)) ||
+				left.Add(-1) >= 0 || !armed.CompareAndSwap(true, false) {
 				return nil
 			}
 			return errInjected

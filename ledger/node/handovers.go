@@ -19,8 +19,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A post-quantum trust policy follows a change of members only if the old members have cosigned it with ML-DSA. They may
-// destroy their keys afterwards, so every node stores those cosignatures and passes them on.
+// A post-quantum trust policy follows a change of members only if the old members have cosigned it with ML-DSA. They
+// may destroy their keys afterwards, so every node stores those cosignatures and passes them on.
 
 const (
 	pathHandover  = "/peer/1/handover/" // followed by the number of the new member set
@@ -119,7 +119,8 @@ func (q *postQuantum) collectHandovers(ctx context.Context) {
 func (q *postQuantum) completeHandover(ctx context.Context, number uint64) (proved, complete bool) {
 	h, err := q.readHandover(number)
 	if err != nil {
-		return errors.Is(err, ledger.ErrNotFound) || errors.Is(err, ledger.ErrStopping), false // no alarm while catching up
+		// no alarm while catching up
+		return errors.Is(err, ledger.ErrNotFound) || errors.Is(err, ledger.ErrStopping), false
 	}
 	now := q.roster.members()
 	remains := func(member string) bool { // a member that has replaced its key can no longer sign
@@ -161,7 +162,8 @@ func (q *postQuantum) handoverReceipt(ctx context.Context, number uint64) ([]byt
 	h, err := q.readHandover(number)
 	for err == nil && len(h.signed) < h.policy.Quorum {
 		if !sleep(ctx, roundPause, nil) {
-			return nil, reason.New(reason.HandoverUnproved, "member set %d lacks the cosignatures of %v", number, h.missing())
+			return nil, reason.New(reason.HandoverUnproved, "member set %d lacks the cosignatures of %v",
+				number, h.missing())
 		}
 		h, err = q.readHandover(number)
 	}

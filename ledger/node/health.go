@@ -89,13 +89,15 @@ func (d *driver) loopHealth() (h wire.Health) {
 		h.Error = err.Error()
 	}
 	if waits := d.cfg.Now().Sub(d.stuck); d.stuckAt != 0 && waits > stuckFor {
-		h.Error = fmt.Sprintf("height %d has been waiting for a quorum of cosignatures for %s", d.stuckAt, waits.Round(time.Second))
+		h.Error = fmt.Sprintf("height %d has been waiting for a quorum of cosignatures for %s",
+			d.stuckAt, waits.Round(time.Second))
 	}
 	if !d.maySign {
 		h.Error = d.peers.waitingForQuorum()
 	}
 	if h.Recovery.Sealed {
-		h.Error = fmt.Sprintf("this member has sealed log %d; publishing resumes when a quorum has sealed it and opened the next log", h.Recovery.Log)
+		h.Error = fmt.Sprintf("this member has sealed log %d; publishing resumes when a quorum has sealed it and "+
+			"opened the next log", h.Recovery.Log)
 	}
 	if d.cfg.Listen == nil && len(d.roster.others()) > 0 {
 		h.Error = "the channel has other members, but this node does not listen for them; set listen_peers and peers"
@@ -109,7 +111,15 @@ func (d *driver) loopHealth() (h wire.Health) {
 // recovery returns the commit machine's recovery state, with member names. It runs on the loop.
 func (d *driver) recovery() wire.RecoveryHealth {
 	r := d.machine.Recovery()
-	out := wire.RecoveryHealth{Log: d.machine.Log(), ToleratesFault: r.ToleratesFault, Voted: r.Voted, Certified: r.Certified, Sealed: r.Sealed > d.machine.Log(), Contested: r.Contested, Wants: map[string]uint64{}}
+	out := wire.RecoveryHealth{
+		Log:            d.machine.Log(),
+		ToleratesFault: r.ToleratesFault,
+		Voted:          r.Voted,
+		Certified:      r.Certified,
+		Sealed:         r.Sealed > d.machine.Log(),
+		Contested:      r.Contested,
+		Wants:          map[string]uint64{},
+	}
 	for _, m := range d.roster.members().Members {
 		if log, ok := r.Wants[d.roster.members().CosignerName(m.Name)]; ok {
 			out.Wants[m.Name] = log

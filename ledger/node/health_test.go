@@ -34,7 +34,9 @@ func TestHealthOfSilentMember(t *testing.T) {
 	c.Start("ca-a")
 	c.publish("ca-a", 1)
 	h := c.health("ca-a")
-	if at := h.Cosigned["ca-d"]; !slices.Equal(h.Unreachable, []string{"ca-d"}) || at.Before(stopped) || at.After(c.Now()) || len(h.Cosigned) != 4 {
+	at := h.Cosigned["ca-d"]
+	if !slices.Equal(h.Unreachable, []string{"ca-d"}) || at.Before(stopped) || at.After(c.Now()) ||
+		len(h.Cosigned) != 4 {
 		t.Errorf("after a restart at %s: got %v, unheard %v", stopped, h.Cosigned, h.Unreachable)
 	}
 	c.Start("ca-d")
@@ -56,7 +58,8 @@ func TestHealthWithExtremeCosignatureTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	cp := tlog.Checkpoint{Origin: head.Origin, Size: head.Size, Root: head.Root}
-	if err := c.Node("ca-a").DeliverCosignature(c.ctx, cp, tlog.Cosign(cp, c.C.Set.CosignerName("ca-d"), 1<<62, c.C.Key("ca-d/cosigning"))); err != nil {
+	if err := c.Node("ca-a").DeliverCosignature(c.ctx, cp,
+		tlog.Cosign(cp, c.C.Set.CosignerName("ca-d"), 1<<62, c.C.Key("ca-d/cosigning"))); err != nil {
 		t.Fatal(err)
 	}
 	h := c.health("ca-a")
@@ -76,7 +79,8 @@ func TestHealthOfBlockedNode(t *testing.T) {
 	c.Node("ca-a").Hang(release)
 	h := c.health("ca-a")
 	close(release)
-	if h.OK || !strings.Contains(h.Error, "has not responded") || h.Height != before.Height || h.ProtocolVersion != before.ProtocolVersion || h.MemberSet != before.MemberSet {
+	if h.OK || !strings.Contains(h.Error, "has not responded") || h.Height != before.Height ||
+		h.ProtocolVersion != before.ProtocolVersion || h.MemberSet != before.MemberSet {
 		t.Errorf("got %+v; before the loop blocked: %+v", h, before)
 	}
 }

@@ -125,7 +125,8 @@ func (w *watchdog) pressLeader(leader string, x overdue) {
 		w.offerOverdue(ctx, leader, x)
 		return
 	}
-	if engine := w.ordering.raft(); w.idle.drop(x) && engine != nil && w.ordering.leaderView().leader == leader && engine.Depose() != "" {
+	engine := w.ordering.raft()
+	if w.idle.drop(x) && engine != nil && w.ordering.leaderView().leader == leader && engine.Depose() != "" {
 		w.deposals.Add(1)
 		w.cfg.Log.Warn("the leader orders nothing although a transaction waits; this member will ignore it for a while",
 			"leader", leader, "id", x.tx.ID, "from", x.from)

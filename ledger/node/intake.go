@@ -177,8 +177,9 @@ func (in *intake) submitToOrderer(ctx context.Context, tx *ledger.Parsed, submis
 }
 
 const (
-	leaderCheckInterval = 150 * time.Millisecond // interval between leader checks of a waiting transaction, plus up to 255 ms
-	resubmit            = 8                      // leader checks after which the transaction is resubmitted anyway
+	// interval between leader checks of a waiting transaction, plus up to 255 ms
+	leaderCheckInterval = 150 * time.Millisecond
+	resubmit            = 8 // leader checks after which the transaction is resubmitted anyway
 )
 
 // accept rejects a transaction that would produce no log entry. Otherwise it verifies the signatures on all cores
@@ -262,7 +263,8 @@ func (in *intake) acceptable(head *state.State, tx *ledger.Parsed, fromPeer bool
 			return reason.New(reason.RateLimited, "key %x", id)
 		}
 	}
-	// A peer gets all that a block allows, because a member stops following a leader that refuses its pending revocation.
+	// A peer gets all that a block allows, because a member stops following a leader that refuses its pending
+	// revocation.
 	if !fromPeer {
 		if refusal, err = state.CheckAllowance(head, tx, in.cfg.blockTime(head), in.facts.forState()); refusal != nil {
 			return refusal
@@ -278,9 +280,9 @@ func (in *intake) acceptable(head *state.State, tx *ledger.Parsed, fromPeer bool
 	return nil
 }
 
-// poolAccount returns the account that a transaction counts against in the pool: that of its signer's organisation in the
-// final state. Admins have a second account, so that stolen keys cannot crowd out their own revocation. Transactions whose
-// organisation is unknown share one account.
+// poolAccount returns the account that a transaction counts against in the pool: that of its signer's organisation in
+// the final state. Admins have a second account, so that stolen keys cannot crowd out their own revocation.
+// Transactions whose organisation is unknown share one account.
 func (in *intake) poolAccount(raw []byte) string {
 	tx, err := in.parsed.submission(raw)
 	if err != nil {
@@ -309,10 +311,12 @@ const maxMixed = 16
 // checkBulkRevocations rejects a transaction that has too many bulk revocations or could roll one back.
 func checkBulkRevocations(tx *ledger.Parsed) error {
 	if n := ledger.CountBulkRevocations(tx.Bodies); n > ledger.MaxBulkRevocationsPerTx {
-		return reason.New(reason.TooLarge, "the transaction has %d bulk revocations (limit %d); submit the rest separately", n, ledger.MaxBulkRevocationsPerTx)
+		return reason.New(reason.TooLarge, "the transaction has %d bulk revocations (limit %d); "+
+			"submit the rest separately", n, ledger.MaxBulkRevocationsPerTx)
 	}
 	if ledger.UndoesBulkRevocations(tx) {
-		return reason.New(reason.Reserved, "an all-or-nothing transaction cannot combine a bulk revocation or a vote with other operations")
+		return reason.New(reason.Reserved,
+			"an all-or-nothing transaction cannot combine a bulk revocation or a vote with other operations")
 	}
 	return nil
 }

@@ -77,7 +77,11 @@ func (ring *keyring) haveKeys() error {
 	if m.ByName(ring.cfg.Member) == nil {
 		return nil
 	}
-	for purpose, name := range map[uint64]string{ledger.KeyLog: "log", ledger.KeyCosigning: "cosigning", ledger.KeyBlock: "block"} {
+	for purpose, name := range map[uint64]string{
+		ledger.KeyLog:       "log",
+		ledger.KeyCosigning: "cosigning",
+		ledger.KeyBlock:     "block",
+	} {
 		if ring.keyIn(m, purpose) == nil {
 			return fmt.Errorf("%w: the %s key of %s in member set %d", ErrKeys, name, ring.cfg.Member, m.Number)
 		}

@@ -17,11 +17,16 @@ func TestUrgentLane(t *testing.T) {
 	c := ledgertest.Bootstrap(6, 1)
 	index := uint64(20)
 	status := func(a ledger.Action, why uint64) []byte {
-		return ledgertest.Change(ledger.StatusChange{Action: a, Scope: ledger.ScopeCertificate, LogIndex: &index, Reason: why, Target: ledger.Sum(c.SPKI("device/ACME-0"))})
+		return ledgertest.Change(ledger.StatusChange{
+			Action: a, Scope: ledger.ScopeCertificate, LogIndex: &index, Reason: why,
+			Target: ledger.Sum(c.SPKI("device/ACME-0")),
+		})
 	}
 	revoke, suspend := status(ledger.Revoke, ledger.Superseded), status(ledger.Suspend, ledger.CertificateHold)
 	line := ledger.Sum(c.SPKI("acme-cells/line"))
-	bulkRevoke := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:]})
+	bulkRevoke := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: line[:],
+	})
 	publish := func(n int) (out [][]byte) {
 		for i := range n {
 			out = append(out, ledgertest.Publish(c.Device(fmt.Sprintf("ACME-%d", i), "acme-cells.example", 0)))
@@ -54,7 +59,8 @@ func TestUrgentLane(t *testing.T) {
 			t.Errorf("%s: %v", x.name, err)
 		}
 		_, err = n.DryRun(t.Context(), raw)
-		if code, _ := reason.CodeOf(err); (code == reason.TooLarge) != (x.refused && ledger.CountBulkRevocations(x.bodies) > 0) {
+		code, _ := reason.CodeOf(err)
+		if (code == reason.TooLarge) != (x.refused && ledger.CountBulkRevocations(x.bodies) > 0) {
 			t.Errorf("%s, dry run: %v", x.name, err)
 		}
 	}
@@ -65,8 +71,13 @@ func TestUrgentLane(t *testing.T) {
 func TestWorkIsNeverUrgent(t *testing.T) {
 	c := ledgertest.Bootstrap(6, 1)
 	index := uint64(20)
-	for action, why := range map[ledger.Action]uint64{ledger.Revoke: ledger.Superseded, ledger.Suspend: ledger.CertificateHold} {
-		body := ledgertest.Change(ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate, LogIndex: &index, Reason: why})
+	for action, why := range map[ledger.Action]uint64{
+		ledger.Revoke:  ledger.Superseded,
+		ledger.Suspend: ledger.CertificateHold,
+	} {
+		body := ledgertest.Change(ledger.StatusChange{
+			Action: action, Scope: ledger.ScopeCertificate, LogIndex: &index, Reason: why,
+		})
 		for _, work := range []uint64{0, ledger.MinCallWork} {
 			raw := c.Tx(ledgertest.Start, ledgertest.TxOptions{Work: work}, [][]byte{body}, "acme-cells/line")
 			if _, urgent := node.Classify(raw); urgent != (work == 0) {

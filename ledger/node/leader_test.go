@@ -63,7 +63,8 @@ func TestLeadershipMoves(t *testing.T) {
 	var answered atomic.Bool
 	moves := 0
 	moving.Go(func() {
-		// On a slow machine no leader commits anything in the shortest pause, so the pause grows until a result arrives.
+		// On a slow machine no leader commits anything in the shortest pause, so the pause grows until a result
+		// arrives.
 		const shortest = 50 * time.Millisecond
 		for pause := shortest; ; pause += pause / 10 {
 			if answered.Swap(false) {
@@ -134,7 +135,8 @@ func TestLeaderDiverges(t *testing.T) {
 		t.Fatal(err)
 	}
 	cp := tlog.Checkpoint{Origin: head.Origin, Size: head.Size + 1000, Root: ledger.Sum([]byte("elsewhere"))}
-	if err := c.Node(first).DeliverCosignature(c.ctx, cp, tlog.Cosign(cp, c.C.Set.CosignerName(first), uint64(c.Now().Unix()), c.C.Key(first+"/cosigning"))); err != nil {
+	if err := c.Node(first).DeliverCosignature(c.ctx, cp,
+		tlog.Cosign(cp, c.C.Set.CosignerName(first), uint64(c.Now().Unix()), c.C.Key(first+"/cosigning"))); err != nil {
 		t.Fatal(err)
 	}
 	_, err = c.Submit(c.ctx, first, c.tx(1).Raw)

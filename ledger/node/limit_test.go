@@ -37,9 +37,12 @@ func TestDeviceKeysAreLimited(t *testing.T) {
 			action, why = ledger.Resume, ledger.RemoveFromCRL
 		}
 		index := firstIndex
-		body := ledgertest.Change(ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate, Reason: why, LogIndex: &index,
-			Target: ledger.Sum(c.SPKI("device/ACME-0")), SPKI: c.SPKI("device/ACME-0")})
-		_, err := n.Submit(t.Context(), c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, signers...))
+		body := ledgertest.Change(ledger.StatusChange{
+			Action: action, Scope: ledger.ScopeCertificate, Reason: why, LogIndex: &index,
+			Target: ledger.Sum(c.SPKI("device/ACME-0")), SPKI: c.SPKI("device/ACME-0"),
+		})
+		_, err := n.Submit(t.Context(),
+			c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, signers...))
 		return err
 	}
 	limited := func(err error) bool {
@@ -66,9 +69,12 @@ func TestDeviceKeysAreLimited(t *testing.T) {
 	}
 	// A key can always report its own compromise.
 	index := firstIndex
-	revoke := ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Reason: ledger.KeyCompromise, LogIndex: &index,
-		Target: ledger.Sum(c.SPKI("device/ACME-0")), SPKI: c.SPKI("device/ACME-0")})
-	if _, err := n.Submit(t.Context(), c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{revoke}, "device/ACME-0")); err != nil {
+	revoke := ledgertest.Change(ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Reason: ledger.KeyCompromise, LogIndex: &index,
+		Target: ledger.Sum(c.SPKI("device/ACME-0")), SPKI: c.SPKI("device/ACME-0"),
+	})
+	if _, err := n.Submit(t.Context(),
+		c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{revoke}, "device/ACME-0")); err != nil {
 		t.Fatalf("the key's own revocation: %v", err)
 	}
 	if err := n.Close(); err != nil {
@@ -90,7 +96,8 @@ func TestRevokedKeysAreLimited(t *testing.T) {
 	nonce := uint64(0)
 	submit := func(body []byte, signers ...string) reason.Code {
 		nonce++
-		res, err := n.Submit(t.Context(), c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, signers...))
+		res, err := n.Submit(t.Context(),
+			c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, signers...))
 		if err == nil {
 			return res.Verdicts[0].Code
 		}
@@ -112,7 +119,10 @@ func TestRevokedKeysAreLimited(t *testing.T) {
 	}
 	bulkRevoke := func(scope ledger.Scope, target []byte) {
 		t.Helper()
-		if got := submit(ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: scope, Target: target, Reason: ledger.PrivilegeWithdrawn}), one, two); got != reason.Accepted {
+		got := submit(ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+			Scope: scope, Target: target, Reason: ledger.PrivilegeWithdrawn,
+		}), one, two)
+		if got != reason.Accepted {
 			t.Fatal(got)
 		}
 	}
@@ -145,9 +155,13 @@ func TestRelaysOfAMemberAreNotLimited(t *testing.T) {
 		t.Fatal(err)
 	}
 	n, _ := startSingle(t, c)
-	body := ledger.EncodeBody(ledger.OpRelay, ledger.Relay{Members: &ledger.MemberSetLink{Document: ledger.Encode(main.Set)}})
+	body := ledger.EncodeBody(ledger.OpRelay, ledger.Relay{
+		Members: &ledger.MemberSetLink{Document: ledger.Encode(main.Set)},
+	})
 	for nonce := range uint64(12) {
-		if _, err := n.Submit(t.Context(), c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce + 1}, [][]byte{body}, "ca-a/block")); err != nil {
+		_, err := n.Submit(t.Context(),
+			c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce + 1}, [][]byte{body}, "ca-a/block"))
+		if err != nil {
 			t.Fatalf("relay %d: %v", nonce, err)
 		}
 	}

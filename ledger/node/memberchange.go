@@ -43,14 +43,16 @@ func (d *driver) follow(s *membership) error {
 		switch err := d.cfg.Network.Follow(s.set, s.before); {
 		// The node keeps its old TLS key and still cosigns; Health reports the missing key.
 		case errors.Is(err, peer.ErrNoKey):
-			d.cfg.Log.Error("A KEY IS MISSING: put the new key file next to the old one and restart this node", "err", err)
+			d.cfg.Log.Error("A KEY IS MISSING: put the new key file next to the old one and restart this node", "err",
+				err)
 		case err != nil:
 			return err
 		}
 		d.exchange.follow(s.set)
 	}
 	if s.set.ByName(d.cfg.Member) == nil && s.before != nil && s.before.ByName(d.cfg.Member) != nil {
-		d.cfg.Log.Error("REMOVED: this member was removed from the consortium; the node will stop shortly", "set", s.set.Number)
+		d.cfg.Log.Error("REMOVED: this member was removed from the consortium; the node will stop shortly",
+			"set", s.set.Number)
 		d.removedAt = d.cfg.Now()
 	}
 	return nil

@@ -68,7 +68,9 @@ func (t *tally) missing() (out []string) {
 
 // gather asks the members concurrently for notes, and adds them to t. It waits a little longer than for a quorum,
 // so that a slightly slower member does not appear to withhold its cosignature.
-func (q *postQuantum) gather(ctx context.Context, t *tally, members []string, ask func(ctx context.Context, member string) ([]byte, error)) {
+func (q *postQuantum) gather(
+	ctx context.Context, t *tally, members []string, ask func(ctx context.Context, member string) ([]byte, error),
+) {
 	answers := make(chan []byte, len(members))
 	for _, member := range members {
 		go func() {

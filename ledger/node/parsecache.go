@@ -25,7 +25,9 @@ func (p *parseCache) block(raw []byte) (*ledger.Block, error) {
 
 // submission parses a transaction for the ledger or returns the cached result, which the caller must not modify.
 func (p *parseCache) submission(raw []byte) (*ledger.Parsed, error) {
-	return p.submissions.parse(raw, func(raw []byte) (*ledger.Parsed, error) { return parseSubmission(raw, ledger.ForLedger) })
+	return p.submissions.parse(raw, func(raw []byte) (*ledger.Parsed, error) {
+		return parseSubmission(raw, ledger.ForLedger)
+	})
 }
 
 // parseSubmission parses a transaction from a client or a peer. It rejects one that carries something else instead of a
@@ -113,7 +115,8 @@ func (p *parseCache) weight(raw []byte) uint64 {
 // revocations.
 func checkCalls(tx *ledger.Parsed) error {
 	if tx.Tx.Work > 0 && (ledger.Revokes(tx) || urgent(tx)) {
-		return reason.New(reason.Malformed, "a transaction with a work limit cannot revoke or only change statuses; send those separately")
+		return reason.New(reason.Malformed,
+			"a transaction with a work limit cannot revoke or only change statuses; send those separately")
 	}
 	return nil
 }

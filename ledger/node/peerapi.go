@@ -68,7 +68,8 @@ func (api *peerAPI) handler() http.Handler {
 func (api *peerAPI) forMembers(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if s := api.roster.sets.Load(); s.left(peer.Of(r.Context())) {
-			refusePeer(w, reason.New(reason.NotAMember, "%q left with member set %d", peer.Of(r.Context()), s.set.Number))
+			refusePeer(w, reason.New(reason.NotAMember, "%q left with member set %d",
+				peer.Of(r.Context()), s.set.Number))
 			return
 		}
 		h(w, r)
@@ -123,7 +124,9 @@ func (api *peerAPI) serveRevocation(w http.ResponseWriter, r *http.Request) {
 }
 
 // serveSubmission reads a transaction, checks it as if a user had sent it, and passes it to then.
-func (api *peerAPI) serveSubmission(w http.ResponseWriter, r *http.Request, then func(tx *ledger.Parsed, raw []byte) error) {
+func (api *peerAPI) serveSubmission(
+	w http.ResponseWriter, r *http.Request, then func(tx *ledger.Parsed, raw []byte) error,
+) {
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxSubmission))
 	if err != nil {
 		refusePeer(w, err)
@@ -219,8 +222,8 @@ func refusePeer(w http.ResponseWriter, err error) {
 	problem.Write(w, why)
 }
 
-// serveOverdue receives a transaction that has waited for a round at another member. A leader takes one from each member
-// per tick at most, so a member cannot use this path to evade the rate limits.
+// serveOverdue receives a transaction that has waited for a round at another member. A leader takes one from each
+// member per tick at most, so a member cannot use this path to evade the rate limits.
 func (api *peerAPI) serveOverdue(w http.ResponseWriter, r *http.Request) {
 	x := overdue{from: peer.Of(r.Context()), waited: api.idle.round}
 	var err error
@@ -289,8 +292,15 @@ func (api *peerAPI) servePosition(w http.ResponseWriter, r *http.Request) {
 		refusePeer(w, reason.New(reason.NotFound, "%v", err))
 		return
 	}
-	_, _ = w.Write(ledger.Encode(position{Version: 1, Term: at.Term, Height: at.Head.Height, Header: at.Head.Hash, View: at.Head.View,
-		Configured: at.Configured, Configuration: at.Configuration}))
+	_, _ = w.Write(ledger.Encode(position{
+		Version:       1,
+		Term:          at.Term,
+		Height:        at.Head.Height,
+		Header:        at.Head.Hash,
+		View:          at.Head.View,
+		Configured:    at.Configured,
+		Configuration: at.Configuration,
+	}))
 }
 
 // serveMLDSA answers a peer's final checkpoint with this member's ML-DSA cosignature on it.

@@ -24,13 +24,16 @@ func TestBundlesPerPeerAreLimited(t *testing.T) {
 		t.Fatal(err)
 	}
 	cp := tlog.Checkpoint{Origin: head.Origin, Size: head.Size, Root: head.Root}
-	note := tlog.FormatNote(cp, []tlog.Signature{tlog.Cosign(cp, c.C.Set.CosignerName("ca-d"), uint64(c.Now().Unix()), c.C.Key("ca-d/cosigning"))})
+	note := tlog.FormatNote(cp, []tlog.Signature{
+		tlog.Cosign(cp, c.C.Set.CosignerName("ca-d"), uint64(c.Now().Unix()), c.C.Key("ca-d/cosigning")),
+	})
 	bundle := node.MakeBundle([][]byte{note}, nil, nil, nil, nil)
 	greedy, answers, release := c.As("ca-d"), make(chan int), make(chan struct{})
 	c.Node("ca-a").Hang(release)
 	for range 5 {
 		go func() {
-			resp, err := greedy.Post("http://ca-a/peer/1/cosignatures", "application/octet-stream", bytes.NewReader(bundle))
+			resp, err := greedy.Post("http://ca-a/peer/1/cosignatures", "application/octet-stream",
+				bytes.NewReader(bundle))
 			if err != nil {
 				t.Error(err)
 				answers <- 0
@@ -58,20 +61,26 @@ func TestBundlesPerPeerAreLimited(t *testing.T) {
 func TestMixedRevocationFromPeerIsRejected(t *testing.T) {
 	c := newCluster(t, 4, 0)
 	der := c.C.Device("ACME-victim", "acme-cells.example", 0)
-	published, err := c.Submit(c.ctx, "ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line"))
+	published, err := c.Submit(c.ctx, "ca-a",
+		c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.WaitForSameHeight(c.ctx)
 	index := published.Verdicts[0].LogIndex
-	bodies := [][]byte{ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &index, Target: ledger.Sum(c.C.SPKI("device/ACME-victim")),
-		Reason: ledger.Superseded})}
+	bodies := [][]byte{
+		ledgertest.Change(ledger.StatusChange{
+			Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &index,
+			Target: ledger.Sum(c.C.SPKI("device/ACME-victim")), Reason: ledger.Superseded,
+		}),
+	}
 	for i := range 16 {
 		bodies = append(bodies, ledgertest.Publish(c.C.Device(fmt.Sprintf("ACME-more-%d", i), "acme-cells.example", 0)))
 	}
 	c.Stop("ca-d")
 	resp, err := c.As("ca-d").Post("http://ca-a/peer/1/revocation", "application/octet-stream",
-		bytes.NewReader(c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, bodies, "acme-cells/admin-1", "acme-cells/admin-2")))
+		bytes.NewReader(c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, bodies, "acme-cells/admin-1",
+			"acme-cells/admin-2")))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -93,7 +93,9 @@ func readAnswer(resp *http.Response, peer string, limit int64) ([]byte, error) {
 // unable to accept the transaction.
 func (p *peers) forward(ctx context.Context, leader string, tx []byte) error {
 	_, err := p.post(ctx, leader, pathSubmit, tx, 1<<10)
-	if code, ok := reason.CodeOf(err); ok && (code == reason.Busy || code == reason.Stopping || code == reason.Diverged || code == reason.Halted || code == reason.RateLimited) || err != nil && !ok {
+	code, ok := reason.CodeOf(err)
+	if ok && (code == reason.Busy || code == reason.Stopping || code == reason.Diverged || code == reason.Halted ||
+		code == reason.RateLimited) || err != nil && !ok {
 		return fmt.Errorf("the leader %s did not accept the transaction (%v): %w", leader, err, order.ErrBusy)
 	}
 	return err

@@ -14,7 +14,9 @@ import (
 
 func bulkRevokeLineKey(c *ledgertest.Consortium, key string, from uint64) []byte {
 	id := ledger.Sum(c.SPKI(key))
-	return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: id[:], From: from, Reason: ledger.PrivilegeWithdrawn})
+	return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: id[:], From: from, Reason: ledger.PrivilegeWithdrawn,
+	})
 }
 
 // awaitPending waits until a certificate has a pending revocation at the node, or until it has none.
@@ -54,14 +56,17 @@ func TestPendingBulkRevocation(t *testing.T) {
 	c.WaitForSameHeight(ctx)
 	c.Stop("ca-c")
 	c.Stop("ca-d")
-	bulkRevocation := tx([]string{"acme-cells/admin-1", "acme-cells/admin-2"}, bulkRevokeLineKey(c.C, "acme-cells/line", first), bulkRevokeLineKey(c.C, "other-cells/line", 0))
+	bulkRevocation := tx([]string{"acme-cells/admin-1", "acme-cells/admin-2"},
+		bulkRevokeLineKey(c.C, "acme-cells/line", first), bulkRevokeLineKey(c.C, "other-cells/line", 0))
 	go func() { _, _ = c.Node("ca-a").Submit(ctx, bulkRevocation) }()
 	only := func(name string) {
 		t.Helper()
 		n := c.Node(name)
 		c.awaitPending(n, last, true)
 		if !isPending(t, n, first) || isPending(t, n, before) || isPending(t, n, others) {
-			t.Errorf("%s: pending for the first covered certificate: %v, an earlier one: %v, another organisation's: %v", name, isPending(t, n, first), isPending(t, n, before), isPending(t, n, others))
+			t.Errorf("%s: pending for the first covered certificate: %v, an earlier one: %v, "+
+				"another organisation's: %v", name, isPending(t, n, first), isPending(t, n, before),
+				isPending(t, n, others))
 		}
 	}
 	only("ca-a")
@@ -92,7 +97,8 @@ func TestPendingBulkRevocationByNewAdmins(t *testing.T) {
 	c := &cluster{Cluster: nodetest.NewCluster(t, 21, 4), t: t, ctx: ctx}
 	c.Start(c.Names()...)
 	one, two := "acme-cells/admin-1", "acme-cells/admin-2"
-	index := c.submitOne("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line"))
+	index := c.submitOne("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1},
+		[][]byte{ledgertest.Publish(c.C.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line"))
 	final, name := c.WaitForSameHeight(ctx), c.leader()
 	leader := c.Node(name)
 	c.DropCosignatures(true) // blocks are ordered, and none becomes final
@@ -100,11 +106,15 @@ func TestPendingBulkRevocationByNewAdmins(t *testing.T) {
 	for _, admin := range []string{one, two} {
 		fewer.Admins = append(fewer.Admins, ledger.Admin{SPKI: c.C.SPKI(admin)})
 	}
-	go leader.Submit(ctx, c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledger.EncodeBody(ledger.OpOrganisationChange, fewer)}, one, two))
+	go leader.Submit(ctx, c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{
+		ledger.EncodeBody(ledger.OpOrganisationChange, fewer),
+	}, one, two))
 	c.awaitHeight(name, "a block that is not final", func(height uint64) bool { return height > final })
-	go leader.Submit(ctx, c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 3}, [][]byte{bulkRevokeLineKey(c.C, "acme-cells/line", index)}, one))
+	go leader.Submit(ctx, c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 3},
+		[][]byte{bulkRevokeLineKey(c.C, "acme-cells/line", index)}, one))
 	c.awaitPending(leader, index, true)
-	for _, ahead := range []time.Duration{0, 7 * time.Second} { // the node checks it again after a leader has led for a whole tick
+	// the node checks it again after a leader has led for a whole tick
+	for _, ahead := range []time.Duration{0, 7 * time.Second} {
 		c.SetClock(name, ahead)
 		if err := leader.RetryPending(ctx); err != nil {
 			t.Fatal(err)

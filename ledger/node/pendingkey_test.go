@@ -24,7 +24,8 @@ func TestPendingKeyRevocation(t *testing.T) {
 	}
 	publish := func(serial string, variant int) uint64 {
 		t.Helper()
-		res, err := n.Submit(t.Context(), tx(ledgertest.Publish(c.Device(serial, "acme-cells.example", variant)), "acme-cells/line"))
+		res, err := n.Submit(t.Context(),
+			tx(ledgertest.Publish(c.Device(serial, "acme-cells.example", variant)), "acme-cells/line"))
 		if err != nil || res.Verdicts[0].Code != reason.Accepted {
 			t.Fatal(res, err)
 		}
@@ -38,7 +39,10 @@ func TestPendingKeyRevocation(t *testing.T) {
 			t.Fatal(err)
 		}
 		spki := c.SPKI("device/" + serial)
-		r := &ledger.Rekey{Profile: 1, Certificate: c.DeviceKey(serial, "acme-cells.example", "device/"+serial+"b", 0), Target: ledger.Sum(spki), SPKI: spki, Previous: index}
+		r := &ledger.Rekey{
+			Profile: 1, Certificate: c.DeviceKey(serial, "acme-cells.example", "device/"+serial+"b", 0),
+			Target: ledger.Sum(spki), SPKI: spki, Previous: index,
+		}
 		r.Alg, r.Proof = c.Prove(r, serial+"b", rec.Owner)
 		step := tx(ledger.EncodeBody(ledger.OpRekey, r), "acme-cells/line", "device/"+serial)
 		leader.except.Store(&step)
@@ -50,7 +54,10 @@ func TestPendingKeyRevocation(t *testing.T) {
 	}
 	first, other := publish("ACME-1", 0), publish("ACME-2", 0)
 	leader.on.Store(true)
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &first, Target: ledger.Sum(c.SPKI("device/ACME-1")), Reason: ledger.KeyCompromise}
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &first,
+		Target: ledger.Sum(c.SPKI("device/ACME-1")), Reason: ledger.KeyCompromise,
+	}
 	revocation := tx(ledgertest.Change(change), "acme-cells/admin-1", "acme-cells/admin-2")
 	decided := make(chan error, 1)
 	submit := func() {
@@ -63,7 +70,8 @@ func TestPendingKeyRevocation(t *testing.T) {
 	expect := func(when string) {
 		t.Helper()
 		if !isPending(t, n, first) || !isPending(t, n, second) || isPending(t, n, other) {
-			t.Errorf("%s: pending for the first certificate: %v, the second: %v, another device's: %v", when, isPending(t, n, first), isPending(t, n, second), isPending(t, n, other))
+			t.Errorf("%s: pending for the first certificate: %v, the second: %v, another device's: %v",
+				when, isPending(t, n, first), isPending(t, n, second), isPending(t, n, other))
 		}
 		if err := rekey("ACME-1", first); !errors.Is(err, ledger.ErrBusy) {
 			t.Errorf("%s: rekeying with the revoked key: %v", when, err)

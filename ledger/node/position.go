@@ -39,7 +39,12 @@ func (p *peers) position(log uint64) func(ctx context.Context, peer string, inde
 		if at.Version != 1 {
 			return order.Position{}, fmt.Errorf("a position of version %d", at.Version)
 		}
-		return order.Position{Term: at.Term, Head: order.Ref{Height: at.Height, Hash: at.Header, View: at.View}, Configured: at.Configured, Configuration: at.Configuration}, nil
+		return order.Position{
+			Term:          at.Term,
+			Head:          order.Ref{Height: at.Height, Hash: at.Header, View: at.View},
+			Configured:    at.Configured,
+			Configuration: at.Configuration,
+		}, nil
 	}
 }
 

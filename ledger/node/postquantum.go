@@ -20,7 +20,8 @@ import (
 // docs/decisions/23-post-quantum-proofs.md gives the reasons.
 
 const (
-	supersededAfter = time.Minute            // how long after the next block's time a tree may still be called the newest
+	// how long after the next block's time a tree may still be called the newest
+	supersededAfter = time.Minute
 	roundPause      = 200 * time.Millisecond // shortest pause between two rounds, if a reader waits
 	roundInterval   = time.Second            // pause between two rounds otherwise
 	readerWait      = 2 * time.Second        // how long a reader waits for ML-DSA cosignatures
@@ -146,7 +147,9 @@ func (q *postQuantum) health() wire.PostQuantumHealth {
 // checkFinal checks that cp is a tree of this node's final log, and returns the time for this member's ML-DSA
 // cosignature. That time is never later than the one at which a quorum last called the tree the newest. A cosignature
 // therefore cannot make an old status look fresh, and it ages while members withhold their renewals.
-func (q *postQuantum) checkFinal(ctx context.Context, cp tlog.Checkpoint, note []byte) (set *ledger.MemberSet, at uint64, err error) {
+func (q *postQuantum) checkFinal(
+	ctx context.Context, cp tlog.Checkpoint, note []byte,
+) (set *ledger.MemberSet, at uint64, err error) {
 	if err := q.store.Reached(ctx, cp.Size); err != nil {
 		return nil, 0, fmt.Errorf("%w: %w", ledger.ErrBusy, err)
 	}

@@ -29,10 +29,14 @@ import (
 func (c *cluster) postQuantumClient(name string) *client.Client {
 	c.t.Helper()
 	n := c.Node(name)
-	srv := httptest.NewServer(api.New(api.Config{Channel: "main", Reader: n, Submit: n, Epochs: n, Settler: n, PostQuantum: n,
-		Changed: n.Changed, Logger: slog.New(slog.DiscardHandler)}))
+	srv := httptest.NewServer(api.New(api.Config{
+		Channel: "main", Reader: n, Submit: n, Epochs: n, Settler: n, PostQuantum: n, Changed: n.Changed,
+		Logger: slog.New(slog.DiscardHandler),
+	}))
 	c.t.Cleanup(srv.Close)
-	out, err := client.New(client.Config{Nodes: []string{srv.URL}, Policy: c.C.Set.PolicyOfKind(true, 0, 0), Now: c.Now})
+	out, err := client.New(client.Config{
+		Nodes: []string{srv.URL}, Policy: c.C.Set.PolicyOfKind(true, 0, 0), Now: c.Now,
+	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -116,7 +120,8 @@ func TestPostQuantumDishonestMember(t *testing.T) {
 	mallory := c.As("ca-d")
 	ask := func(cp tlog.Checkpoint, at time.Time) (status int, note []byte) {
 		c.eventually("asking ca-a", func() error {
-			resp, err := mallory.Post("http://ca-a/peer/1/mldsa", "", bytes.NewReader(c.C.Cosign(cp, uint64(at.Unix()))))
+			resp, err := mallory.Post("http://ca-a/peer/1/mldsa", "",
+				bytes.NewReader(c.C.Cosign(cp, uint64(at.Unix()))))
 			if err != nil {
 				return err
 			}
@@ -146,7 +151,8 @@ func TestPostQuantumDishonestMember(t *testing.T) {
 		if err != nil {
 			t.Fatalf("ca-a refused an earlier tree: %s", note)
 		}
-		if at, ok := tlog.VerifyCosignature(cp, key, sigs[0]); !ok || int64(at) > min(attested.Unix(), superseded.Add(time.Minute).Unix()) {
+		at, ok := tlog.VerifyCosignature(cp, key, sigs[0])
+		if !ok || int64(at) > min(attested.Unix(), superseded.Add(time.Minute).Unix()) {
 			t.Errorf("the cosignature on a tree attested at %v has the time %d, and is valid: %v", attested, at, ok)
 		}
 	}
@@ -212,7 +218,9 @@ func TestPostQuantumMembersChange(t *testing.T) {
 	}
 	c.Stop("ca-d")
 
-	c.Configure = func(name string, cfg *node.Config) { cfg.MLDSAKeys = []crypto.Signer{c.C.MLDSAKey(name + "/mldsa-2")} }
+	c.Configure = func(name string, cfg *node.Config) {
+		cfg.MLDSAKeys = []crypto.Signer{c.C.MLDSAKey(name + "/mldsa-2")}
+	}
 	c.Stop("ca-c")
 	c.Wipe("ca-c")
 	c.Start("ca-c")

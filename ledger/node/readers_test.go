@@ -97,15 +97,19 @@ func TestRecordLookup(t *testing.T) {
 		}
 		return value
 	}
-	for _, kind := range []record.Kind{record.KindKey, record.KindPublication, record.KindDevice, record.KindCertID, record.KindTx, record.KindOrg,
-		record.KindNamespace, record.KindRegistry, record.KindUsage, record.KindChunk, record.KindHeight, record.KindChannel} {
+	for _, kind := range []record.Kind{
+		record.KindKey, record.KindPublication, record.KindDevice, record.KindCertID, record.KindTx, record.KindOrg,
+		record.KindNamespace, record.KindRegistry, record.KindUsage, record.KindChunk, record.KindHeight,
+		record.KindChannel,
+	} {
 		all := walk(kind, nil, nil)
 		if len(all) == 0 {
 			t.Errorf("no records of kind %c", kind)
 		}
 		for i, want := range all[:min(len(all), 20)] {
 			got := walk(kind, want.Key, nil)
-			if len(got) == 0 || !bytes.Equal(got[0].Key, want.Key) || !bytes.Equal(got[0].Value, want.Value) || len(got) > 1 && len(want.Key) > 0 {
+			if len(got) == 0 || !bytes.Equal(got[0].Key, want.Key) || !bytes.Equal(got[0].Value, want.Value) ||
+				len(got) > 1 && len(want.Key) > 0 {
 				t.Errorf("kind %c, record %d: %x, want %x", kind, i, got, want)
 			}
 			if got := one(kind, want.Key); !bytes.Equal(got, want.Value) {
@@ -125,7 +129,8 @@ func TestRecordLookup(t *testing.T) {
 			if got := walk(kind, append(bytes.Clone(want.Key), 0), nil); len(got) != 0 {
 				t.Errorf("kind %c, record %d: a scan with a longer prefix returned %x", kind, i, got)
 			}
-			if got := walk(kind, want.Key[:len(want.Key)-1], nil); !slices.ContainsFunc(got, func(r record.Record) bool { return bytes.Equal(r.Value, want.Value) }) {
+			if got := walk(kind, want.Key[:len(want.Key)-1], nil); !slices.ContainsFunc(got,
+				func(r record.Record) bool { return bytes.Equal(r.Value, want.Value) }) {
 				t.Errorf("kind %c, record %d: a scan with a shorter prefix missed it", kind, i)
 			}
 		}
@@ -148,7 +153,8 @@ func TestConcurrentRecordLookups(t *testing.T) {
 		record.Record
 	}
 	var all []asked
-	for _, kind := range []record.Kind{record.KindPublication, record.KindCertID, record.KindRegistry} { // these records never change
+	// these records never change
+	for _, kind := range []record.Kind{record.KindPublication, record.KindCertID, record.KindRegistry} {
 		for r, err := range n.Records(t.Context(), kind, nil, nil) {
 			if err != nil {
 				t.Fatal(err)
@@ -265,8 +271,12 @@ func TestDuplicateSubmissionsCountOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	index := firstIndex
-	raw := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 77}, [][]byte{ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke,
-		Scope: ledger.ScopeCertificate, LogIndex: &index, Target: ledger.Sum(c.SPKI("device/ACME-0")), SPKI: c.SPKI("device/ACME-0")})}, "device/ACME-0")
+	raw := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 77}, [][]byte{
+		ledgertest.Change(ledger.StatusChange{
+			Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &index,
+			Target: ledger.Sum(c.SPKI("device/ACME-0")), SPKI: c.SPKI("device/ACME-0"),
+		}),
+	}, "device/ACME-0")
 	results := make(chan error, 30)
 	for range cap(results) {
 		go func() {
@@ -294,7 +304,9 @@ func TestCertIDRecordPrefixes(t *testing.T) {
 	c := ledgertest.Bootstrap(4, 1)
 	n, _ := startSingle(t, c)
 	der := c.Device("ACME-1", "acme-cells.example", 0)
-	if _, err := n.Submit(t.Context(), c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line")); err != nil {
+	_, err := n.Submit(t.Context(),
+		c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line"))
+	if err != nil {
 		t.Fatal(err)
 	}
 	walk := func(prefix []byte) (keys [][]byte) {

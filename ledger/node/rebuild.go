@@ -34,7 +34,8 @@ type Rebuilt struct {
 	blocks      [][]byte                  // from final to head
 }
 
-// rebuildLayers is the number of blocks that Rebuild validates before it stores them. Each one slows reads of the state.
+// rebuildLayers is the number of blocks that Rebuild validates before it stores them. Each one slows reads of the
+// state.
 const rebuildLayers = 64
 
 // Rebuild creates cfg.Dir as [Init] does, and fills it from an untrusted copy of the log: a checkpoint (note) and the
@@ -150,7 +151,13 @@ func (r *Rebuilt) Members() (*ledger.MemberSet, error) { return r.head.Members()
 
 // Plan returns the plan to continue from the newest block in the given log.
 func (r *Rebuilt) Plan(log uint64) layout.Plan {
-	return layout.Plan{Start: r.position, Size: r.head.Size(), Root: r.head.Root(), Time: r.head.Channel().Time, Log: log}
+	return layout.Plan{
+		Start: r.position,
+		Size:  r.head.Size(),
+		Root:  r.head.Root(),
+		Time:  r.head.Channel().Time,
+		Log:   log,
+	}
 }
 
 // FinalLog returns the number of the log in which a quorum cosigned the copy.
@@ -185,7 +192,8 @@ func (r *Rebuilt) Extend(c *ledger.QuorumCertificate, known map[ledger.Hash]*led
 	var chain []*ledger.Block
 	for hash := c.Header; hash != r.final.Channel().Header; hash = known[hash].Header.Previous {
 		if known[hash] == nil || len(chain) == layout.MaxOpenedBlocks {
-			return fmt.Errorf("no source has the blocks from height %d to height %d", r.final.Channel().Height, c.Height)
+			return fmt.Errorf("no source has the blocks from height %d to height %d",
+				r.final.Channel().Height, c.Height)
 		}
 		chain = append(chain, known[hash])
 	}
@@ -209,7 +217,8 @@ func (r *Rebuilt) Extend(c *ledger.QuorumCertificate, known map[ledger.Hash]*led
 	return nil
 }
 
-// CheckApproval returns an error unless a quorum of this channel's governance keys has signed tx. It ignores the expiry.
+// CheckApproval returns an error unless a quorum of this channel's governance keys has signed tx. It ignores the
+// expiry.
 func (r *Rebuilt) CheckApproval(tx *ledger.Parsed) error {
 	return refusalOr(r.head.CheckStatementSignatures(tx, r.facts))
 }
@@ -223,10 +232,17 @@ func (r *Rebuilt) Seal(log uint64) error {
 	if err := durablefs.Replace(cfg.FS, path.Join(cfg.Dir, layout.Continued), applied.Encode()); err != nil {
 		return err
 	}
-	s, err := cosign.Open(cosign.Config{FS: cfg.FS, Path: path.Join(cfg.Dir, layout.Signer), Channel: r.final.Channel().Channel, Inception: true})
+	s, err := cosign.Open(cosign.Config{
+		FS:        cfg.FS,
+		Path:      path.Join(cfg.Dir, layout.Signer),
+		Channel:   r.final.Channel().Channel,
+		Inception: true,
+	})
 	if err != nil {
 		return err
 	}
-	_, err = s.Sign(commit.Sign{Promises: &commit.Promises{Sealed: log, Log: r.finalLog, Position: &r.position, Certificate: r.certificate}})
+	_, err = s.Sign(commit.Sign{
+		Promises: &commit.Promises{Sealed: log, Log: r.finalLog, Position: &r.position, Certificate: r.certificate},
+	})
 	return errors.Join(err, s.Close())
 }

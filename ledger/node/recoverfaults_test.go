@@ -36,7 +36,8 @@ func TestFaultWhileALogOpens(t *testing.T) {
 				c := newByzantineCluster(t, func(name string, cfg *node.Config) {
 					fault := func(op ledgertest.Op) error {
 						at := armed.Load()
-						if at == nil || *at != name || op.Kind != step.kind || !strings.HasPrefix(op.Path, filepath.Join(cfg.Dir, step.file)) {
+						if at == nil || *at != name || op.Kind != step.kind ||
+							!strings.HasPrefix(op.Path, filepath.Join(cfg.Dir, step.file)) {
 							return nil
 						}
 						armed.Store(nil)
@@ -90,7 +91,9 @@ func TestFirstCheckpointOfALog(t *testing.T) {
 	c := newByzantineCluster(t, func(name string, cfg *node.Config) {
 		cfg.FS = &ledgertest.HookFS{FS: cfg.FS, Before: func(op ledgertest.Op) error {
 			// The node writes this file only after it has served the checkpoint.
-			if at := armed.Load(); at == nil || *at != name || op.Kind != "rename" || op.Path != filepath.Join(cfg.Dir, layout.Log(1), layout.Checkpoint) {
+			at := armed.Load()
+			if at == nil || *at != name || op.Kind != "rename" ||
+				op.Path != filepath.Join(cfg.Dir, layout.Log(1), layout.Checkpoint) {
 				return nil
 			}
 			armed.Store(nil)
@@ -109,7 +112,8 @@ func TestFirstCheckpointOfALog(t *testing.T) {
 	c.Start(victim)
 	again, err := c.Node(victim).Head(c.ctx)
 	if err != nil || again.Origin != shown.Origin || again.Size < shown.Size {
-		t.Errorf("the member served size %d of %s, and after a restart size %d of %s: %v", shown.Size, shown.Origin, again.Size, again.Origin, err)
+		t.Errorf("the member served size %d of %s, and after a restart size %d of %s: %v",
+			shown.Size, shown.Origin, again.Size, again.Origin, err)
 	}
 	c.Start(c.except(victim)...)
 	c.publish(victim, 1)

@@ -93,7 +93,8 @@ func (d *driver) persistOpening(o commit.Opened) error {
 		return fmt.Errorf("recording the opening of log %d: %w", opening.Log, err)
 	}
 	d.opened = o.Message
-	d.cfg.Log.Error("LOG OPENED: the previous log is sealed, and the channel continues in a new log", "log", opening.Log, "start", opening.Start.Height, "undecided", d.machine.Pending())
+	d.cfg.Log.Error("LOG OPENED: the previous log is sealed, and the channel continues in a new log", "log",
+		opening.Log, "start", opening.Start.Height, "undecided", d.machine.Pending())
 	d.ordering.signalLogChange()
 	return nil
 }

@@ -77,7 +77,9 @@ func newByzantineCluster(t *testing.T, more ...func(name string, cfg *node.Confi
 			m(name, cfg)
 		}
 		l := c.liars[name]
-		cfg.WithDial(func(log uint64, dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
+		cfg.WithDial(func(
+			log uint64, dial func(context.Context, string) (net.Conn, error),
+		) func(context.Context, string) (net.Conn, error) {
 			return func(ctx context.Context, member string) (net.Conn, error) {
 				conn, err := dial(ctx, member)
 				if err != nil || log > 0 {
@@ -159,11 +161,13 @@ func TestLeaderEquivocates(t *testing.T) {
 		if err != nil || len(kept) == 0 {
 			t.Errorf("%s has the evidence files %v, %v", name, kept, err)
 		}
-		if left, err := filepath.Glob(filepath.Join(c.Dir(name), layout.Orderer, "raft.db")); err != nil || len(left) > 0 {
+		if left, err := filepath.Glob(filepath.Join(c.Dir(name), layout.Orderer, "raft.db")); err != nil ||
+			len(left) > 0 {
 			t.Errorf("%s still has the orderer's files of log 0: %v, %v", name, left, err)
 		}
 		h, err := c.Node(name).Health(c.ctx) // there may be no leader at this moment
-		if err != nil || h.Diverged != "" || h.Recovery.Log == 0 || !slices.Equal(h.Recovery.Dishonest, []string{leader}) || len(h.Recovery.Wants) > 0 {
+		if err != nil || h.Diverged != "" || h.Recovery.Log == 0 ||
+			!slices.Equal(h.Recovery.Dishonest, []string{leader}) || len(h.Recovery.Wants) > 0 {
 			t.Errorf("%s: %+v, %v", name, h, err)
 		}
 	}
@@ -233,7 +237,8 @@ func (c *byzantineCluster) deceiveOneMember() {
 	c.publish("ca-a", 2)
 	var leader string
 	var honest []string
-	for lied := uint64(0); lied == 0; lied = c.liars[leader].Lied() { // the leader may change before it proposes a block
+	// the leader may change before it proposes a block
+	for lied := uint64(0); lied == 0; lied = c.liars[leader].Lied() {
 		leader = c.leader()
 		honest = c.except(leader)
 		c.liars[leader].lie(honest[2])
@@ -272,7 +277,8 @@ func TestEvidenceSpreadsToAllMembers(t *testing.T) {
 	}
 	proof := c.C.TwoHeaders("ca-d/block", ledger.Header{Channel: c.C.Channel, Height: 7, View: 3, Time: 5}).Encode()
 	name := filepath.Join(dir, ledger.TwoHeaders.String()+"-0")
-	if err := errors.Join(os.WriteFile(name+layout.Temporary, proof, 0o600), os.Rename(name+layout.Temporary, name)); err != nil {
+	err := errors.Join(os.WriteFile(name+layout.Temporary, proof, 0o600), os.Rename(name+layout.Temporary, name))
+	if err != nil {
 		t.Fatal(err)
 	}
 	for c.awaitSameBans() != "[ca-d]" { // at first, no member is banned

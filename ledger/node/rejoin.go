@@ -76,7 +76,8 @@ func (r *recall) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 				continue
 			}
 			if newest != nil && newest.Log == s.Log && newest.Size == s.Size && newest.Root != s.Root {
-				return nil, fmt.Errorf("this member's key signed two roots at size %d of log %d; rotate the key", s.Size, s.Log)
+				return nil, fmt.Errorf("this member's key signed two roots at size %d of log %d; rotate the key",
+					s.Size, s.Log)
 			}
 			if newest == nil || newerThan(s, newest) {
 				newest = s
@@ -88,7 +89,8 @@ func (r *recall) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 		}
 		r.exchange.discoverMemberSets(ctx)
 		if !sleep(ctx, catchUpPause, nil) {
-			return nil, fmt.Errorf("%d of the required %d peers have reported this member's last cosignature: %w", len(heard), r.roster.sets.Load().newest.Quorum-1, ctx.Err())
+			return nil, fmt.Errorf("%d of the required %d peers have reported this member's last cosignature: %w",
+				len(heard), r.roster.sets.Load().newest.Quorum-1, ctx.Err())
 		}
 	}
 }
@@ -110,8 +112,11 @@ func (r *recall) ask(ctx context.Context) (enough bool, err error) {
 		}
 		s, err := r.fetchOwnCosignature(ctx, peer)
 		// Signatures in the logs that a plan has sealed no longer bind this member.
-		if s != nil && s.Log >= r.fromLog && (r.own == nil || newerThan(s, r.own) || s.Log == r.own.Log && s.Size == r.own.Size && s.Root != r.own.Root) {
-			return false, fmt.Errorf("%s has this member's cosignature for tree size %d: %w", peer, s.Size, ErrRolledBack)
+		if s != nil && s.Log >= r.fromLog &&
+			(r.own == nil || newerThan(s, r.own) ||
+				s.Log == r.own.Log && s.Size == r.own.Size && s.Root != r.own.Root) {
+			return false, fmt.Errorf("%s has this member's cosignature for tree size %d: %w",
+				peer, s.Size, ErrRolledBack)
 		}
 		if err == nil {
 			err = r.peers.fetchHead(ctx, peer) // the peer may have forgotten cosignatures on its final log
@@ -183,7 +188,10 @@ func (r *recall) fetchOwnCosignature(ctx context.Context, peer string) (*commit.
 	}
 	for _, key := range r.keys {
 		if at, ok := tlog.VerifyCosignature(cp, key, sigs[0]); ok {
-			return &commit.Signed{Statement: commit.Statement{Log: log, Size: cp.Size, Root: cp.Root, Time: at}, Signature: sigs[0]}, nil
+			return &commit.Signed{
+				Statement: commit.Statement{Log: log, Size: cp.Size, Root: cp.Root, Time: at},
+				Signature: sigs[0],
+			}, nil
 		}
 	}
 	return nil, errors.New("the peer's response is not signed by this member's key")

@@ -86,7 +86,8 @@ func TestWithdrawnRemovalIsIgnored(t *testing.T) {
 // it an addition that was later withdrawn.
 func TestWithdrawnAdditionIsIgnored(t *testing.T) {
 	t.Parallel()
-	startWithWithdrawnChange(t, ledgertest.BootstrapGoverned(15, 4, 1).Joins("ca-e"), func(c *cluster) { c.Wipe("ca-d") })
+	startWithWithdrawnChange(t, ledgertest.BootstrapGoverned(15, 4, 1).Joins("ca-e"),
+		func(c *cluster) { c.Wipe("ca-d") })
 }
 
 // startWithWithdrawnChange checks that ca-d starts although ca-a shows it a change that never took effect. It calls
@@ -98,7 +99,13 @@ func startWithWithdrawnChange(t *testing.T, edit func(*ledger.MemberSet), away f
 	c.Start("ca-b", "ca-c", "ca-d")
 	c.publish("ca-b", 1)
 	genesis := c.C.Set
-	chain := ledger.MemberChain{Version: 1, Links: []ledger.MemberSetLink{{Document: ledger.Encode(genesis)}, c.C.SignedByAll(genesis, c.C.After(genesis, edit))}}
+	chain := ledger.MemberChain{
+		Version: 1,
+		Links: []ledger.MemberSetLink{
+			{Document: ledger.Encode(genesis)},
+			c.C.SignedByAll(genesis, c.C.After(genesis, edit)),
+		},
+	}
 	if _, refusal := ledger.Walk(ledger.Sum(ledger.Encode(genesis)), chain.Links, profile.VerifySPKI); refusal != nil {
 		t.Fatal(refusal) // the chain must be valid for the test to mean anything
 	}
@@ -155,7 +162,8 @@ func TestRejoinWithRotatedKeys(t *testing.T) {
 		cfg.WrapExchange = func(way http.RoundTripper) http.RoundTripper {
 			return roundTrip(func(r *http.Request) (*http.Response, error) {
 				resp, err := way.RoundTrip(r)
-				if r.URL.Host == "ca-c" && tried.Add(1) == 2 { // it has asked ca-c twice, so it is waiting for confirmation
+				// it has asked ca-c twice, so it is waiting for confirmation
+				if r.URL.Host == "ca-c" && tried.Add(1) == 2 {
 					close(single)
 				}
 				return resp, err

@@ -122,7 +122,8 @@ type Copy struct {
 	// The copy stores entries when they reach a checkpoint or fill a part, so that it seldom stops between checkpoints.
 	entries [][]byte
 	bytes   int
-	// goal is the first checkpoint that the copy has seen and not reached. On a busy log, the newest one is always ahead.
+	// goal is the first checkpoint that the copy has seen and not reached. On a busy log, the newest one is always
+	// ahead.
 	goal     tlog.Checkpoint
 	goalNote []byte
 }
@@ -150,7 +151,8 @@ func (c *Copy) Append(entries [][]byte, note []byte) error {
 		if len(entries) == 0 {
 			return nil // The node has not seen the later log yet.
 		}
-		return fmt.Errorf("the node offers entries of log %d, which the members abandoned for log %d", cp.Log(), c.log())
+		return fmt.Errorf("the node offers entries of log %d, which the members abandoned for log %d",
+			cp.Log(), c.log())
 	}
 	for _, e := range entries {
 		c.entries, c.bytes = append(c.entries, e), c.bytes+len(e)
@@ -220,7 +222,8 @@ func (c *Copy) newer(cp tlog.Checkpoint, note []byte, st *state.State) ([]byte, 
 		return nil, fmt.Errorf("verifying the checkpoint at size %d: %w", cp.Size, err)
 	}
 	head, _ := c.to.Head(context.Background()) // It is zero before the first checkpoint.
-	if head.Origin == cp.Origin && head.Size == cp.Size && cmp.Or(cmp.Compare(int64(v.Time), head.Time.Unix()), len(note)-len(head.Note)) <= 0 {
+	if head.Origin == cp.Origin && head.Size == cp.Size &&
+		cmp.Or(cmp.Compare(int64(v.Time), head.Time.Unix()), len(note)-len(head.Note)) <= 0 {
 		return nil, nil
 	}
 	return note, nil

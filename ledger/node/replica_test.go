@@ -34,9 +34,13 @@ type testReplica struct {
 
 func newTestReplica(t *testing.T) *testReplica {
 	c := ledgertest.BootstrapGoverned(1, 4, 1)
-	r := &testReplica{t: t, log: ledgertest.NewChronicle(c), cfg: node.Config{FS: vfs.NewMem(), Dir: "node", Engines: policies.NewEngines(),
-		Genesis: c.Genesis,
-		Now:     (&ledgertest.Clock{}).Now, Log: slog.New(slog.DiscardHandler)}}
+	r := &testReplica{
+		t:   t,
+		log: ledgertest.NewChronicle(c),
+		cfg: node.Config{FS: vfs.NewMem(), Dir: "node", Engines: policies.NewEngines(),
+			Genesis: c.Genesis,
+			Now:     (&ledgertest.Clock{}).Now, Log: slog.New(slog.DiscardHandler)},
+	}
 	if err := node.Init(r.cfg); err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +67,8 @@ func (r *testReplica) restart(trust tlog.NoteVerifier) {
 	if err := r.Close(); err != nil {
 		r.t.Fatal(err)
 	}
-	if findings, _, err := fsck.Check(fsck.Config{FS: r.cfg.FS, Dir: "node", Engines: policies.NewEngines()}); err != nil || fsck.Differs(findings) {
+	findings, _, err := fsck.Check(fsck.Config{FS: r.cfg.FS, Dir: "node", Engines: policies.NewEngines()})
+	if err != nil || fsck.Differs(findings) {
 		r.t.Fatalf("fsck: %v, %v", findings, err)
 	}
 	r.open(trust)
@@ -80,7 +85,8 @@ func (r *testReplica) cosign(seconds int) ledger.Head {
 func (r *testReplica) grow(seconds int) ledger.Head {
 	c, at := r.log.C, ledgertest.Start.Add(time.Duration(seconds)*time.Second)
 	der := c.Device(fmt.Sprint("ACME-", seconds), "acme-cells.example", 0)
-	r.log.Block(at, state.Direct{}, c.Tx(at, ledgertest.TxOptions{Nonce: uint64(seconds)}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line"))
+	r.log.Block(at, state.Direct{},
+		c.Tx(at, ledgertest.TxOptions{Nonce: uint64(seconds)}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line"))
 	return r.cosign(seconds)
 }
 
@@ -97,7 +103,8 @@ func (r *testReplica) serves(want ledger.Head) {
 	r.t.Helper()
 	got, _ := r.Head(r.t.Context())
 	if got.Origin != want.Origin || got.Size != want.Size || !got.Time.Equal(want.Time) {
-		r.t.Fatalf("the replica serves size %d of %q as of %v, want size %d of %q as of %v", got.Size, got.Origin, got.Time, want.Size, want.Origin, want.Time)
+		r.t.Fatalf("the replica serves size %d of %q as of %v, want size %d of %q as of %v",
+			got.Size, got.Origin, got.Time, want.Size, want.Origin, want.Time)
 	}
 }
 
@@ -170,7 +177,8 @@ func TestReplicaFollowsMembersAndLogs(t *testing.T) {
 	r.grow(2)
 	r.log.Cosign(at, "ca-a", "ca-b", "ca-c")
 	byFormer, _ := r.log.Head(t.Context())
-	if err := r.copy.Append(r.log.Entries[r.sent:], byFormer.Note); err == nil || r.copy.Position().Size != changed.Size {
+	if err := r.copy.Append(r.log.Entries[r.sent:], byFormer.Note); err == nil ||
+		r.copy.Position().Size != changed.Size {
 		t.Fatalf("a checkpoint of the former members: %v", err)
 	}
 	r.log.Elect(next)
@@ -189,7 +197,8 @@ func TestReplicaFollowsMembersAndLogs(t *testing.T) {
 	}
 	r.log = abandoned
 	lost := r.grow(4)
-	if err := r.copy.Append(r.log.Entries[r.sent:], lost.Note); err == nil || !strings.Contains(err.Error(), "abandoned") {
+	if err := r.copy.Append(r.log.Entries[r.sent:], lost.Note); err == nil ||
+		!strings.Contains(err.Error(), "abandoned") {
 		t.Errorf("entries of the sealed log: %v", err)
 	}
 	r.restart(next.Policy(1))

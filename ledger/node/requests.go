@@ -174,7 +174,11 @@ func (d *driver) pendingBlocks(ctx context.Context, log uint64) ([]order.Ordered
 	return onLoop(ctx, d.loop, func() (out []order.Ordered, err error) {
 		for _, next := range d.machine.Above(d.machine.Final().Channel().Height) {
 			if h := next.Block.Header; h.Log == log {
-				out = append(out, order.Ordered{Ref: order.Ref{Height: h.Height, Hash: next.Block.Hash, View: h.View}, Index: next.Index, Block: encodeBlock(next.Block)})
+				out = append(out, order.Ordered{
+					Ref:   order.Ref{Height: h.Height, Hash: next.Block.Hash, View: h.View},
+					Index: next.Index,
+					Block: encodeBlock(next.Block),
+				})
 			}
 		}
 		return out, nil

@@ -148,10 +148,13 @@ func TestRestoreCompactsIndex(t *testing.T) {
 	n, head := donor(t, c)
 	mem := vfs.NewMem()
 	initForRestore(t, restoreConfig(c, mem))
-	if err := node.Restore(t.Context(), restoreConfig(c, mem), head.Note, nodeTiles{ctx: t.Context(), n: n}); err != nil {
+	if err := node.Restore(t.Context(), restoreConfig(c, mem), head.Note,
+		nodeTiles{ctx: t.Context(), n: n}); err != nil {
 		t.Fatal(err)
 	}
-	db, err := pebble.Open("node/index", &pebble.Options{FS: mem, FormatMajorVersion: pebble.FormatNewest, ReadOnly: true})
+	db, err := pebble.Open("node/index", &pebble.Options{
+		FS: mem, FormatMajorVersion: pebble.FormatNewest, ReadOnly: true,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -37,7 +37,9 @@ func isPending(t *testing.T, n *node.Member, index uint64) bool {
 }
 
 // publishToRevoke publishes a certificate, and returns its log index and a transaction that revokes it.
-func publishToRevoke(t *testing.T, n *node.Member, c *ledgertest.Consortium, clock *ledgertest.Clock) (index uint64, revocation []byte) {
+func publishToRevoke(
+	t *testing.T, n *node.Member, c *ledgertest.Consortium, clock *ledgertest.Clock,
+) (index uint64, revocation []byte) {
 	t.Helper()
 	published, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 1},
 		[][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line"))
@@ -45,8 +47,12 @@ func publishToRevoke(t *testing.T, n *node.Member, c *ledgertest.Consortium, clo
 		t.Fatal(err)
 	}
 	index = published.Verdicts[0].LogIndex
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/ACME-1")), LogIndex: &index, Reason: ledger.Superseded}
-	return index, c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2")
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/ACME-1")),
+		LogIndex: &index, Reason: ledger.Superseded,
+	}
+	return index, c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(change)},
+		"acme-cells/admin-1", "acme-cells/admin-2")
 }
 
 // TestPendingRevocationSurvivesCrash simulates a crash at every file system operation while a revocation is accepted
@@ -68,7 +74,11 @@ func TestPendingRevocationSurvivesCrash(t *testing.T) {
 	hook.Watch(func(op ledgertest.Op) error {
 		pending := isPending(t, n, index)
 		for _, kept := range []int{0, 100} {
-			crashes = append(crashes, crash{op: op, pending: pending, fs: mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng})})
+			crashes = append(crashes, crash{
+				op:      op,
+				pending: pending,
+				fs:      mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rng}),
+			})
 		}
 		return nil
 	})
@@ -84,7 +94,8 @@ func TestPendingRevocationSurvivesCrash(t *testing.T) {
 			wasPending++
 		}
 		if err := x.verify(c, index); err != nil {
-			t.Errorf("crash before step %d (%s %s), visible as pending: %v: %v", x.op.N, x.op.Kind, x.op.Path, x.pending, err)
+			t.Errorf("crash before step %d (%s %s), visible as pending: %v: %v",
+				x.op.N, x.op.Kind, x.op.Path, x.pending, err)
 		}
 	}
 	if left, err := mem.List("node/" + layout.Pending); err != nil || len(left) > 0 {
@@ -109,7 +120,8 @@ func TestPendingRevocationOutlivesRequest(t *testing.T) {
 	left := make(chan struct{})
 	var armed atomic.Bool
 	cfg.Now = func() time.Time {
-		if stack := make([]byte, 1<<12); armed.Load() && bytes.Contains(stack[:runtime.Stack(stack, false)], []byte("(*intake).addRevocation.func")) {
+		stack := make([]byte, 1<<12)
+		if armed.Load() && bytes.Contains(stack[:runtime.Stack(stack, false)], []byte("(*intake).addRevocation.func")) {
 			armed.Store(false)
 			leave()
 			select {
@@ -182,13 +194,19 @@ func TestDamagedPendingRevocation(t *testing.T) {
 	mem := vfs.NewMem()
 	mustInit(t, c, mem)
 	index := uint64(3)
-	raw := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,
-		Target: ledger.Sum(c.SPKI("device/ACME-1")), LogIndex: &index, Reason: ledger.Superseded})}, "acme-cells/admin-1", "acme-cells/admin-2")
+	raw := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: 2}, [][]byte{
+		ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,
+			Target: ledger.Sum(c.SPKI("device/ACME-1")), LogIndex: &index, Reason: ledger.Superseded}),
+	}, "acme-cells/admin-1", "acme-cells/admin-2")
 	tx, err := ledger.ParseSubmission(raw, ledger.ForLedger)
 	if err != nil {
 		t.Fatal(err)
 	}
-	sound := layout.PendingRevocation{Since: ledger.MillisOf(ledgertest.Start), Tx: raw, LogIndexes: layout.EncodeIndexes([]uint64{index})}.Encode()
+	sound := layout.PendingRevocation{
+		Since:      ledger.MillisOf(ledgertest.Start),
+		Tx:         raw,
+		LogIndexes: layout.EncodeIndexes([]uint64{index}),
+	}.Encode()
 	name := "node/" + layout.PendingFile(tx.ID)
 	if err := durablefs.MkdirAll(mem, "node", "node/"+layout.Pending); err != nil {
 		t.Fatal(err)
@@ -252,8 +270,10 @@ func TestAllPendingRevocationsAreReloaded(t *testing.T) {
 	}
 	files := map[string][]byte{} // transactions by file name
 	for nonce := range uint64(8) {
-		raw := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey,
-			Target: ledger.Hash{1}, Reason: ledger.Superseded})}, "acme-cells/admin-1", "acme-cells/admin-2")
+		raw := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{
+			ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey,
+				Target: ledger.Hash{1}, Reason: ledger.Superseded}),
+		}, "acme-cells/admin-1", "acme-cells/admin-2")
 		tx, err := ledger.ParseSubmission(raw, ledger.ForLedger)
 		if err != nil {
 			t.Fatal(err)
@@ -265,7 +285,12 @@ func TestAllPendingRevocationsAreReloaded(t *testing.T) {
 		for k := range indexes {
 			indexes[k] = uint64(i%4*layout.MaxPendingIndexes + k)
 		}
-		if err := durablefs.Replace(mem, name, layout.PendingRevocation{Since: ledger.MillisOf(ledgertest.Start), Tx: files[name], LogIndexes: layout.EncodeIndexes(indexes)}.Encode()); err != nil {
+		err := durablefs.Replace(mem, name, layout.PendingRevocation{
+			Since:      ledger.MillisOf(ledgertest.Start),
+			Tx:         files[name],
+			LogIndexes: layout.EncodeIndexes(indexes),
+		}.Encode())
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -329,12 +354,17 @@ func TestPendingRevocationByNonFinalKey(t *testing.T) {
 	c := &cluster{Cluster: nodetest.NewCluster(t, 16, 4), t: t, ctx: ctx}
 	c.Withheld = time.Hour
 	c.Start(c.Names()...)
-	index := c.submitOne("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
+	index := c.submitOne("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1},
+		[][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
 	c.WaitForSameHeight(ctx)
 	c.DropCosignatures(true) // blocks are ordered, and none becomes final
 	rotation := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{newAdmin(t, c.C)}, "other-cells/admin-1")
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/OTHER-1")), LogIndex: &index, Reason: ledger.Superseded}
-	revocation := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 3}, [][]byte{ledgertest.Change(change)}, "other-cells/admin-9")
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/OTHER-1")),
+		LogIndex: &index, Reason: ledger.Superseded,
+	}
+	revocation := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 3}, [][]byte{ledgertest.Change(change)},
+		"other-cells/admin-9")
 	pause := time.NewTicker(50 * time.Millisecond)
 	defer pause.Stop()
 	leader := ""
@@ -345,7 +375,8 @@ func TestPendingRevocationByNonFinalKey(t *testing.T) {
 			}
 		}
 		if n := c.Node(leader); n != nil {
-			for _, raw := range [][]byte{rotation, revocation} { // the revocation is refused until the key is registered
+			// the revocation is refused until the key is registered
+			for _, raw := range [][]byte{rotation, revocation} {
 				go func() { _, _ = n.Submit(ctx, raw) }()
 			}
 			pending = isPending(t, n, index)

@@ -31,8 +31,12 @@ func TestWithheldRevocation(t *testing.T) {
 	}
 	index := published.Result.Verdicts[0].LogIndex
 	spki := c.C.SPKI("device/ACME-1")
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(spki), LogIndex: &index, Reason: ledger.Superseded}
-	raw := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2")
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(spki), LogIndex: &index,
+		Reason: ledger.Superseded,
+	}
+	raw := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{ledgertest.Change(change)},
+		"acme-cells/admin-1", "acme-cells/admin-2")
 	n := c.Node(other)
 	go n.Submit(c.ctx, raw) // the members must finish it without a waiting client
 	for !n.Deposed() {
@@ -69,16 +73,22 @@ func TestPendingRevocationWithoutQuorum(t *testing.T) {
 	c.publish("ca-a", 1)
 	c.WaitForSameHeight(c.ctx)
 	index := c.oracle.Acked[len(c.oracle.Acked)-1].Result.Verdicts[0].LogIndex
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/ACME-1")), LogIndex: &index, Reason: ledger.Superseded}
-	raw := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2")
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/ACME-1")),
+		LogIndex: &index, Reason: ledger.Superseded,
+	}
+	raw := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1 << 40}, [][]byte{ledgertest.Change(change)},
+		"acme-cells/admin-1", "acme-cells/admin-2")
 	c.Stop("ca-c")
 	c.Stop("ca-d")
-	for pending := 0; pending < 3 && c.ctx.Err() == nil; { // at first, a leader may not know that it has lost its quorum
+	// at first, a leader may not know that it has lost its quorum
+	for pending := 0; pending < 3 && c.ctx.Err() == nil; {
 		if isPending(t, c.Node("ca-a"), index) {
 			pending++
 		}
 		soon, cancel := context.WithTimeout(c.ctx, time.Second)
-		if _, err := c.Node("ca-a").Submit(soon, raw); pending > 0 && (!errors.Is(err, ledger.ErrRevocationPending) || errors.Is(err, ledger.ErrBusy)) {
+		_, err := c.Node("ca-a").Submit(soon, raw)
+		if pending > 0 && (!errors.Is(err, ledger.ErrRevocationPending) || errors.Is(err, ledger.ErrBusy)) {
 			t.Errorf("without a quorum: %v", err)
 		}
 		cancel()
@@ -115,8 +125,12 @@ func TestPendingRevocationEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	index, before := published.Verdicts[0].LogIndex, n.PendingVersion()
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/ACME-1")), LogIndex: &index, Reason: ledger.Superseded}
-	res, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2"))
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/ACME-1")),
+		LogIndex: &index, Reason: ledger.Superseded,
+	}
+	res, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2},
+		[][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,12 +157,18 @@ func TestPendingRevocationEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	line := ledger.Sum(c.SPKI("acme-cells/line"))
-	bulkRevoke := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: line[:], From: index + 1, Reason: ledger.PrivilegeWithdrawn})
-	if _, err = n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 4}, [][]byte{bulkRevoke}, "acme-cells/admin-1", "acme-cells/admin-2")); err != nil {
+	bulkRevoke := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: line[:], From: index + 1, Reason: ledger.PrivilegeWithdrawn,
+	})
+	_, err = n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 4}, [][]byte{bulkRevoke},
+		"acme-cells/admin-1", "acme-cells/admin-2"))
+	if err != nil {
 		t.Fatal(err)
 	}
 	st, err := n.Status(t.Context(), second.Verdicts[0].LogIndex)
-	if pending := isPending(t, n, second.Verdicts[0].LogIndex); err != nil || pending || n.PendingVersion() < before+2 || st.Status != ledger.Revoked {
-		t.Errorf("after the bulk revocation: %s, pending: %v, version %d after %d (%v)", st.Status, pending, n.PendingVersion(), before, err)
+	pending := isPending(t, n, second.Verdicts[0].LogIndex)
+	if err != nil || pending || n.PendingVersion() < before+2 || st.Status != ledger.Revoked {
+		t.Errorf("after the bulk revocation: %s, pending: %v, version %d after %d (%v)",
+			st.Status, pending, n.PendingVersion(), before, err)
 	}
 }

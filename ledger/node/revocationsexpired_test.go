@@ -56,13 +56,20 @@ func TestExpiredPendingRevocationIsLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 		published, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 1},
-			[][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0)), ledgertest.Publish(c.Device("ACME-2", "acme-cells.example", 0))}, "acme-cells/line"))
+			[][]byte{
+				ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0)),
+				ledgertest.Publish(c.Device("ACME-2", "acme-cells.example", 0)),
+			}, "acme-cells/line"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		revoke := func(nonce uint64, serial string, index uint64) error {
-			change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/" + serial)), LogIndex: &index, Reason: ledger.Superseded}
-			_, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2"))
+			change := ledger.StatusChange{
+				Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/" + serial)),
+				LogIndex: &index, Reason: ledger.Superseded,
+			}
+			_, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: nonce},
+				[][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2"))
 			return err
 		}
 		if err := revoke(2, "ACME-1", published.Verdicts[0].LogIndex); err != nil {
@@ -96,7 +103,8 @@ func TestExpiredPendingRevocationIsLogged(t *testing.T) {
 		}
 		if err := <-ended; err == nil {
 			t.Error("the submission of an expired revocation succeeded")
-		} else if code, _ := reason.CodeOf(err); !stopped && code != reason.Expired && !errors.Is(err, ledger.ErrStopping) {
+		} else if code, _ := reason.CodeOf(err); !stopped && code != reason.Expired &&
+			!errors.Is(err, ledger.ErrStopping) {
 			t.Errorf("the submission returned %v", err)
 		}
 	}
@@ -111,12 +119,17 @@ func TestOrderedRevocationDoesNotExpire(t *testing.T) {
 	t.Cleanup(cancel)
 	c := &cluster{Cluster: nodetest.NewCluster(t, 20, 4), t: t, ctx: ctx}
 	c.Start(c.Names()...)
-	index := c.submitOne("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
+	index := c.submitOne("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1},
+		[][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
 	final, name := c.WaitForSameHeight(ctx), c.leader()
 	leader := c.Node(name)
 	c.DropCosignatures(true) // blocks are ordered, and none becomes final
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/OTHER-1")), LogIndex: &index, Reason: ledger.Superseded}
-	go leader.Submit(ctx, c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(change)}, "other-cells/admin-1"))
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/OTHER-1")),
+		LogIndex: &index, Reason: ledger.Superseded,
+	}
+	go leader.Submit(ctx, c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(change)},
+		"other-cells/admin-1"))
 	c.awaitHeight(name, "a block that is not final", func(height uint64) bool { return height > final })
 	c.SetClock(name, 2*time.Hour)
 	if err := leader.RetryPending(ctx); err != nil {

@@ -25,8 +25,10 @@ func TestNoRoomForPendingRevocation(t *testing.T) {
 	}
 	revocation := func(i int, signers ...string) []byte {
 		spki := c.SPKI(fmt.Sprintf("device/ACME-%d", i))
-		return c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 10}, [][]byte{ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,
-			LogIndex: &entries[i], Target: ledger.Sum(spki), SPKI: spki, Reason: ledger.KeyCompromise})}, signers...)
+		return c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 10}, [][]byte{
+			ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,
+				LogIndex: &entries[i], Target: ledger.Sum(spki), SPKI: spki, Reason: ledger.KeyCompromise}),
+		}, signers...)
 	}
 	full := n.FillPending(ledger.Sum(c.SPKI("acme-cells/admin-1")))
 	raw := revocation(0, "acme-cells/admin-1", "acme-cells/admin-2")

@@ -34,7 +34,9 @@ func (s *pausedLeader) orders(a order.App) order.App {
 	return s
 }
 
-func (s *pausedLeader) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
+func (s *pausedLeader) Assemble(
+	ctx context.Context, prev order.Ref, view uint64, txs [][]byte,
+) ([]byte, order.Ref, error) {
 	if s.once.CompareAndSwap(true, false) {
 		close(s.reached)
 		<-s.release
@@ -71,7 +73,8 @@ func TestRightsLostInABlock(t *testing.T) {
 	}
 	defer n.Close()
 	publication := func(nonce uint64, serial string) []byte {
-		return c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{ledgertest.Publish(c.Device(serial, "acme-cells.example", 0))}, "acme-cells/line")
+		return c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: nonce},
+			[][]byte{ledgertest.Publish(c.Device(serial, "acme-cells.example", 0))}, "acme-cells/line")
 	}
 	s.once.Store(true)
 	first := make(chan error, 1)
@@ -83,8 +86,10 @@ func TestRightsLostInABlock(t *testing.T) {
 	rotation := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{newAdmin(t, c)}, "other-cells/admin-1")
 	waiting := [][]byte{rotation}
 	for i := range uint64(ledger.MaxUnlogged + 1) {
-		body := ledgertest.Publish(c.Device("ACME-2", "acme-cells.example", 0)) // refused, and in the same lane as the key change
-		waiting = append(waiting, c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 100 + i}, [][]byte{body}, "other-cells/admin-1"))
+		// refused, and in the same lane as the key change
+		body := ledgertest.Publish(c.Device("ACME-2", "acme-cells.example", 0))
+		waiting = append(waiting,
+			c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 100 + i}, [][]byte{body}, "other-cells/admin-1"))
 	}
 	for _, raw := range waiting {
 		if err := n.Order(t.Context(), raw); err != nil {
@@ -149,10 +154,15 @@ func TestPendingRevocationEndsWhenSignerLosesRight(t *testing.T) {
 		_, err := n.Submit(t.Context(), raw)
 		answer <- err
 	}
-	go submit(rotated, c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{newAdmin(t, c)}, "other-cells/admin-1"))
+	go submit(rotated,
+		c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{newAdmin(t, c)}, "other-cells/admin-1"))
 	<-s.reached
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/OTHER-1")), LogIndex: &index, Reason: ledger.Superseded}
-	revocation := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 3}, [][]byte{ledgertest.Change(change)}, "other-cells/admin-1")
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/OTHER-1")),
+		LogIndex: &index, Reason: ledger.Superseded,
+	}
+	revocation := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 3}, [][]byte{ledgertest.Change(change)},
+		"other-cells/admin-1")
 	go submit(revoked, revocation)
 	until(true, "the revocation is not pending")
 	close(s.release)

@@ -44,15 +44,21 @@ func newSealedAlone(t *testing.T, seed uint64) *cluster {
 func (c *cluster) storeSeal(name string) {
 	c.t.Helper()
 	block := c.C.Key(name + "/block")
-	s, err := cosign.Open(cosign.Config{FS: vfs.Default, Path: filepath.Join(c.Dir(name), layout.Signer), Keys: []crypto.Signer{c.C.Key(name + "/cosigning")},
-		Name: c.C.Set.CosignerName(name), Origin: c.C.Set.Origin, Channel: c.C.Channel, Block: []crypto.Signer{block}})
+	s, err := cosign.Open(cosign.Config{
+		FS: vfs.Default, Path: filepath.Join(c.Dir(name), layout.Signer),
+		Keys: []crypto.Signer{c.C.Key(name + "/cosigning")}, Name: c.C.Set.CosignerName(name), Origin: c.C.Set.Origin,
+		Channel: c.C.Channel, Block: []crypto.Signer{block},
+	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	last, next := s.Last(), *s.Promises()
 	at := ledger.Position{Log: last.Log, Height: last.Height, Header: last.Header}
 	next.Sealed, next.Position = 1, &at
-	seal := &ledger.Seal{Version: 1, Channel: c.C.Channel, Position: at, Key: ledger.Sum(ledger.Ed25519SPKI(block.Public().(ed25519.PublicKey)))}
+	seal := &ledger.Seal{
+		Version: 1, Channel: c.C.Channel, Position: at,
+		Key: ledger.Sum(ledger.Ed25519SPKI(block.Public().(ed25519.PublicKey))),
+	}
 	if _, err := s.Sign(commit.Sign{Seal: seal, Promises: &next}); err != nil {
 		c.t.Fatal(err)
 	}

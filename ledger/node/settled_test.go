@@ -26,7 +26,8 @@ func TestSignedSoFar(t *testing.T) {
 		{"signed in the next log, which has no final block", signedSoFar{newest: signed(1, 6)}, "0", 5, false},
 		{"may have signed more than it remembers", signedSoFar{newest: signed(0, 5), least: 6}, "0", 5, false},
 		{"the possibly signed size is final", signedSoFar{newest: signed(0, 5), least: 6}, "0", 6, true},
-		{"the possibly signed size is not reached in a later log", signedSoFar{newest: signed(0, 5), least: 6}, "1", 5, false},
+		{"the possibly signed size is not reached in a later log", signedSoFar{newest: signed(0, 5), least: 6},
+			"1", 5, false},
 	} {
 		if got := c.p.within(ledger.Head{Origin: "quorate.example/main/" + c.log, Size: c.size}); got != c.want {
 			t.Errorf("%s: got %v", c.name, got)

@@ -14,7 +14,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// TestKeyInPlaceOfCertificate sends a private key as the certificate of each kind of operation, on each path into a node.
+// TestKeyInPlaceOfCertificate sends a private key as the certificate of each kind of operation, on each path into a
+// node.
 func TestKeyInPlaceOfCertificate(t *testing.T) {
 	c := newCluster(t, 4, 0)
 	n := c.Node("ca-a")
@@ -32,10 +33,14 @@ func TestKeyInPlaceOfCertificate(t *testing.T) {
 	for name, body := range map[string][]byte{
 		"publication":  ledgertest.Publish(key),
 		"appended key": ledgertest.Publish(slices.Concat(cert, key)),
-		"commitment":   ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Certificate: key, Commitment: new(ledger.Hash)}),
-		"rekey":        ledger.EncodeBody(ledger.OpRekey, ledger.Rekey{Profile: 1, Certificate: key}),
-		"CA":           ledger.EncodeBody(ledger.OpCA, ledger.CA{Certificate: key}),
-		"proposal":     ledger.EncodeBody(ledger.OpPropose, ledger.Propose{Title: "x", Bodies: [][]byte{ledgertest.Publish(key)}}),
+		"commitment": ledger.EncodeBody(ledger.OpPublish, ledger.Publish{
+			Certificate: key, Commitment: new(ledger.Hash),
+		}),
+		"rekey": ledger.EncodeBody(ledger.OpRekey, ledger.Rekey{Profile: 1, Certificate: key}),
+		"CA":    ledger.EncodeBody(ledger.OpCA, ledger.CA{Certificate: key}),
+		"proposal": ledger.EncodeBody(ledger.OpPropose, ledger.Propose{
+			Title: "x", Bodies: [][]byte{ledgertest.Publish(key)},
+		}),
 	} {
 		check := func(path string, err error) {
 			t.Helper()
@@ -60,7 +65,8 @@ func TestKeyInPlaceOfCertificate(t *testing.T) {
 			}
 			answer, err := io.ReadAll(resp.Body)
 			resp.Body.Close()
-			if err != nil || resp.StatusCode != http.StatusBadRequest || !bytes.Contains(answer, []byte("not-a-certificate")) {
+			if err != nil || resp.StatusCode != http.StatusBadRequest ||
+				!bytes.Contains(answer, []byte("not-a-certificate")) {
 				t.Errorf("%s, peer %s: got %s %s (%v)", name, path, resp.Status, answer, err)
 			}
 		}
@@ -68,7 +74,8 @@ func TestKeyInPlaceOfCertificate(t *testing.T) {
 
 	// A certificate with the right shape and a wrong signature still gets a logged refusal.
 	cert[len(cert)-1] ^= 1
-	res, err := c.Submit(c.ctx, "ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(cert)}, "acme-cells/line"))
+	res, err := c.Submit(c.ctx, "ca-a",
+		c.C.Tx(c.Now(), ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(cert)}, "acme-cells/line"))
 	if err != nil || res.LogIndex == 0 || res.Verdicts[0].Code != reason.SelfSignature {
 		t.Errorf("got %+v, %v, want a logged self-signature refusal", res, err)
 	}

@@ -22,8 +22,16 @@ func (d *driver) openSigner(st *state.State, f *layout.Final) error {
 	}
 	// The signer memory may be absent in three cases. Before the first checkpoint, no signature has left the node. A
 	// recovering member learns from its peers what it signed. A node that is not yet a member has signed nothing.
-	d.signer, err = cosign.Open(cosign.Config{FS: d.cfg.FS, Path: path.Join(d.cfg.Dir, layout.Signer), Keys: d.keyring.keysFor(ledger.KeyCosigning),
-		Name: d.roster.members().CosignerName(d.cfg.Member), Origin: d.roster.members().Origin, Channel: ch.Channel, Block: d.keyring.keysFor(ledger.KeyBlock), Inception: len(f.Checkpoint) == 0 || d.rejoins || d.roster.members().ByName(d.cfg.Member) == nil})
+	d.signer, err = cosign.Open(cosign.Config{
+		FS:        d.cfg.FS,
+		Path:      path.Join(d.cfg.Dir, layout.Signer),
+		Keys:      d.keyring.keysFor(ledger.KeyCosigning),
+		Name:      d.roster.members().CosignerName(d.cfg.Member),
+		Origin:    d.roster.members().Origin,
+		Channel:   ch.Channel,
+		Block:     d.keyring.keysFor(ledger.KeyBlock),
+		Inception: len(f.Checkpoint) == 0 || d.rejoins || d.roster.members().ByName(d.cfg.Member) == nil,
+	})
 	return err
 }
 

@@ -51,7 +51,8 @@ func (s *source) read(from *state.State, most int) ([][]byte, error) {
 	var logEntries [][]byte
 	whole, bytes := 0, 0 // whole counts the entries up to the last block boundary
 	late := func() bool { return !s.until.IsZero() && time.Now().After(s.until) }
-	for at := from.Size(); at < s.target.Size && (whole == 0 || len(logEntries) < most && bytes < partBytes && !late()); {
+	for at := from.Size(); at < s.target.Size &&
+		(whole == 0 || len(logEntries) < most && bytes < partBytes && !late()); {
 		tile, _ := tlog.TileAt(tlog.EntriesLevel, at/tlog.TileWidth, s.target.Size)
 		data, err := s.tiles.ReadTile(tile)
 		if err != nil {
@@ -59,7 +60,8 @@ func (s *source) read(from *state.State, most int) ([][]byte, error) {
 		}
 		entries, err := tlog.SplitBundle(data)
 		if err != nil || len(entries) != tile.Width {
-			return nil, errors.Join(fmt.Errorf("bundle %d has %d entries, not %d", tile.Index, len(entries), tile.Width), err)
+			return nil, errors.Join(fmt.Errorf("bundle %d has %d entries, not %d",
+				tile.Index, len(entries), tile.Width), err)
 		}
 		for _, raw := range entries[at%tlog.TileWidth:] {
 			logEntries, bytes = append(logEntries, raw), bytes+len(raw)
@@ -108,7 +110,8 @@ func (s *source) applyEntries(p *part) ([]*commit.Pending, error) {
 	}
 	last := blocks[len(blocks)-1].State
 	if err := tlog.VerifyConsistency(p.proof, last.Size(), s.target.Size, last.Root(), s.target.Root); err != nil {
-		return nil, fmt.Errorf("the log entries are inconsistent with the checkpoint that a quorum cosigned at size %d: %w", s.target.Size, err)
+		return nil, fmt.Errorf("the log entries are inconsistent with the checkpoint that a quorum cosigned "+
+			"at size %d: %w", s.target.Size, err)
 	}
 	return blocks, nil
 }
@@ -117,8 +120,16 @@ func (s *source) applyEntries(p *part) ([]*commit.Pending, error) {
 // is still catching up, and shows readers nothing newer until it reaches the checkpoint.
 func (s *source) final(last *state.State) *layout.Final {
 	ch := last.Channel()
-	return &layout.Final{Version: layout.FinalVersion, Height: ch.Height, Size: last.Size(), Root: last.Root(), Index: ch.Height, View: ch.View, Header: ch.Header,
-		Checkpoint: s.note}
+	return &layout.Final{
+		Version:    layout.FinalVersion,
+		Height:     ch.Height,
+		Size:       last.Size(),
+		Root:       last.Root(),
+		Index:      ch.Height,
+		View:       ch.View,
+		Header:     ch.Header,
+		Checkpoint: s.note,
+	}
 }
 
 // applyEntries applies log entries to a state and returns one state per block.

@@ -21,7 +21,8 @@ func TestStalled(t *testing.T) {
 		{"wanted", stalled{}, commit.Want{Log: 3}, 3, "ca-a", stalled{3, "ca-a"}},
 		{"the log resumed", stalled{3, "ca-a"}, none, 3, "ca-b", stalled{}},
 		{"stalled again under another leader", stalled{}, commit.Want{Log: 3}, 3, "ca-b", stalled{3, "ca-b"}},
-		{"sealed, and the next log is slow to open", stalled{3, "ca-a"}, commit.Want{Log: 4}, 3, "", stalled{3, "ca-a"}},
+		{"sealed, and the next log is slow to open", stalled{3, "ca-a"}, commit.Want{Log: 4}, 3, "",
+			stalled{3, "ca-a"}},
 		{"the next log is open", stalled{3, "ca-a"}, none, 4, "", stalled{3, "ca-a"}},
 		{"the next log stalls too", stalled{3, "ca-a"}, commit.Want{Log: 4}, 4, "ca-c", stalled{4, "ca-c"}},
 	} {

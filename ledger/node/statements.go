@@ -80,7 +80,8 @@ func (g *guard) acceptStatement(at progress, head *state.State, signed *commit.S
 	case b == nil || b.Header.Previous != head.Channel().Header:
 		return fmt.Errorf("%w: the orderer has not delivered the block again yet", ledger.ErrBusy)
 	case old != nil && !a.Covers(old.CrashStatement):
-		return reason.New(reason.BadStatement, "it must also name the transactions that an earlier statement refuses: %x", old.Transactions)
+		return reason.New(reason.BadStatement,
+			"it must also name the transactions that an earlier statement refuses: %x", old.Transactions)
 	}
 	if signed != nil && signed.Log >= b.Header.Log && signed.Size > head.Size() {
 		return reason.New(reason.BadStatement, "%s has already cosigned a result of this block", g.cfg.Member)
@@ -97,7 +98,8 @@ func (g *guard) acceptStatement(at progress, head *state.State, signed *commit.S
 		return g.failure.fail(fmt.Errorf("storing a crash statement: %w", err))
 	}
 	g.statements[a.Block] = &statement{CrashStatement: a, raw: raw}
-	g.cfg.Log.Warn("a quorum has refused transactions of the block, and this node resumes", "height", a.Height, "transactions", fmt.Sprintf("%x", a.Transactions))
+	g.cfg.Log.Warn("a quorum has refused transactions of the block, and this node resumes", "height", a.Height,
+		"transactions", fmt.Sprintf("%x", a.Transactions))
 	return nil
 }
 

@@ -17,7 +17,8 @@ func TestLeaderNeverSignsTwoHeaders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tx := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line")
+	tx := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 1},
+		[][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line")
 	lost := order.Ref{Height: head.Height + 1, Hash: ledger.Hash{1}, View: 5}
 	if err := n.ProposeAfter(t.Context(), lost, 5, tx); err == nil {
 		t.Error("the leader signed two headers for one height and view")

@@ -16,8 +16,8 @@ import (
 // This file tracks the protocol versions that the members' builds support, and warns the operator about versions that
 // this build does not support.
 
-// headerProtocolVersion is the HTTP header in which every peer request and response reports the newest protocol version that the
-// sender supports.
+// headerProtocolVersion is the HTTP header in which every peer request and response reports the newest protocol version
+// that the sender supports.
 const headerProtocolVersion = "Quorate-Protocol-Version"
 
 // peerVersions records the newest protocol version that each peer reports. It is used only for health output.
@@ -91,11 +91,14 @@ func (w *upgradeWatch) unsupported() *wire.Upgrade {
 	}
 	switch s.Stage {
 	case state.StageOpen:
-		u.Message = fmt.Sprintf("members are voting on protocol version %d (proposal %d), but %s; install a newer build before it takes effect, or vote against it", s.Version, s.LogIndex, known)
+		u.Message = fmt.Sprintf("members are voting on protocol version %d (proposal %d), but %s; "+
+			"install a newer build before it takes effect, or vote against it", s.Version, s.LogIndex, known)
 	case state.StageDecided:
-		u.Message = fmt.Sprintf("protocol version %d is approved (proposal %d) and takes effect at %s, but %s; install a newer build before then", s.Version, s.LogIndex, u.At.Format(time.RFC3339), known)
+		u.Message = fmt.Sprintf("protocol version %d is approved (proposal %d) and takes effect at %s, but %s; "+
+			"install a newer build before then", s.Version, s.LogIndex, u.At.Format(time.RFC3339), known)
 	case state.StageInForce:
-		u.Message = fmt.Sprintf("protocol version %d is active, but %s; this node serves existing data and cannot cosign new blocks; install a newer build and restart it with the same directory", s.Version, known)
+		u.Message = fmt.Sprintf("protocol version %d is active, but %s; this node serves existing data and cannot "+
+			"cosign new blocks; install a newer build and restart it with the same directory", s.Version, known)
 	}
 	return u
 }

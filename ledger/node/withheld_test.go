@@ -40,7 +40,9 @@ func (w *withholdingLeader) orders(a order.App) order.App {
 	return w
 }
 
-func (w *withholdingLeader) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
+func (w *withholdingLeader) Assemble(
+	ctx context.Context, prev order.Ref, view uint64, txs [][]byte,
+) ([]byte, order.Ref, error) {
 	if w.on.Load() {
 		all := len(txs)
 		txs = slices.DeleteFunc(slices.Clone(txs), func(raw []byte) bool {
@@ -60,7 +62,9 @@ func (w *withholdingLeader) Assemble(ctx context.Context, prev order.Ref, view u
 
 // startWithholding opens a single member with a withholdingLeader and a manual clock. The caller closes the node, and
 // can reopen it with cfg.
-func startWithholding(t *testing.T) (c *ledgertest.Consortium, clock *ledgertest.Clock, leader *withholdingLeader, n *node.Member, cfg node.Config) {
+func startWithholding(
+	t *testing.T,
+) (c *ledgertest.Consortium, clock *ledgertest.Clock, leader *withholdingLeader, n *node.Member, cfg node.Config) {
 	t.Helper()
 	c = ledgertest.Bootstrap(18, 1)
 	mem := vfs.NewMem()
@@ -84,7 +88,8 @@ func TestWithheldRevocationStopsRenewal(t *testing.T) {
 	der := c.Device("ACME-1", "acme-cells.example", 0)
 	publish := func(nonce uint64, der []byte) uint64 {
 		t.Helper()
-		res, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line"))
+		res, err := n.Submit(t.Context(),
+			c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,8 +113,12 @@ func TestWithheldRevocationStopsRenewal(t *testing.T) {
 		t.Fatal("the cosignature is not renewed although nothing is withheld")
 	}
 	leader.on.Store(true)
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/ACME-1")), LogIndex: &index, Reason: ledger.Superseded}
-	revocation := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(change)}, "acme-cells/admin-1", "acme-cells/admin-2")
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/ACME-1")),
+		LogIndex: &index, Reason: ledger.Superseded,
+	}
+	revocation := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(change)},
+		"acme-cells/admin-1", "acme-cells/admin-2")
 	decided := make(chan error, 1)
 	go func() {
 		_, err := n.Submit(t.Context(), revocation)
@@ -129,8 +138,10 @@ func TestWithheldRevocationStopsRenewal(t *testing.T) {
 	}
 	pending := func(revocations, oldest int) {
 		t.Helper()
-		if h, err := n.Health(t.Context()); err != nil || h.PendingRevocations.Revocations != revocations || int(h.PendingRevocations.Oldest) != oldest {
-			t.Errorf("the health is %+v, %v; want %d pending, the oldest for %d s", h.PendingRevocations, err, revocations, oldest)
+		h, err := n.Health(t.Context())
+		if err != nil || h.PendingRevocations.Revocations != revocations || int(h.PendingRevocations.Oldest) != oldest {
+			t.Errorf("the health is %+v, %v; want %d pending, the oldest for %d s",
+				h.PendingRevocations, err, revocations, oldest)
 		}
 	}
 	pending(1, 93)
@@ -165,16 +176,21 @@ func TestLeaderNotBlamedWithoutQuorum(t *testing.T) {
 	t.Cleanup(cancel)
 	c := &cluster{Cluster: nodetest.NewCluster(t, 22, 4), t: t, ctx: ctx}
 	c.Start(c.Names()...)
-	index := c.submitOne("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
+	index := c.submitOne("ca-a", c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1},
+		[][]byte{ledgertest.Publish(c.C.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
 	c.WaitForSameHeight(ctx)
 	leader, name := c.leader(), "ca-a"
 	if leader == name {
 		name = "ca-b"
 	}
 	c.BlockExchange(true)
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/OTHER-1")), LogIndex: &index, Reason: ledger.Superseded}
+	change := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.C.SPKI("device/OTHER-1")),
+		LogIndex: &index, Reason: ledger.Superseded,
+	}
 	follower := c.Node(name)
-	go follower.Submit(ctx, c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(change)}, "other-cells/admin-1"))
+	go follower.Submit(ctx, c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{ledgertest.Change(change)},
+		"other-cells/admin-1"))
 	c.awaitPending(follower, index, true)
 	c.SetClock(name, time.Minute)
 	for range 2 { // the first round records who leads at the new time
@@ -200,8 +216,10 @@ func runRedundantRevocation(t *testing.T, why uint64) {
 	c, clock, leader, n, _ := startWithholding(t)
 	defer n.Close()
 	index, one := publishToRevoke(t, n, c, clock)
-	own := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/ACME-1")), LogIndex: &index, SPKI: c.SPKI("device/ACME-1"),
-		Reason: why, Previous: &index}
+	own := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/ACME-1")),
+		LogIndex: &index, SPKI: c.SPKI("device/ACME-1"), Reason: why, Previous: &index,
+	}
 	other := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 3}, [][]byte{ledgertest.Change(own)}, "device/ACME-1")
 	leader.except.Store(&one)
 	leader.on.Store(true)
@@ -239,7 +257,9 @@ func runRedundantRevocation(t *testing.T, why uint64) {
 
 // ocspQuery returns a function that requests a certificate's status from a responder at the node. The responder treats
 // a state as stale after one minute.
-func ocspQuery(t *testing.T, c *ledgertest.Consortium, n *node.Member, clock *ledgertest.Clock, der []byte) func() string {
+func ocspQuery(
+	t *testing.T, c *ledgertest.Consortium, n *node.Member, clock *ledgertest.Clock, der []byte,
+) func() string {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader) // x/crypto/ocsp does not support Ed25519
 	if err != nil {
@@ -249,7 +269,9 @@ func ocspQuery(t *testing.T, c *ledgertest.Consortium, n *node.Member, clock *le
 	if err != nil {
 		t.Fatal(err)
 	}
-	responder, err := ocsp.New(ocsp.Config{Source: ocsp.NewLedgerSource(n), Key: key, Certificate: own, Now: clock.Now, Staleness: time.Minute})
+	responder, err := ocsp.New(ocsp.Config{
+		Source: ocsp.NewLedgerSource(n), Key: key, Certificate: own, Now: clock.Now, Staleness: time.Minute,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -272,7 +294,8 @@ func ocspQuery(t *testing.T, c *ledgertest.Consortium, n *node.Member, clock *le
 		if err != nil {
 			t.Fatal(err)
 		}
-		return map[int]string{second.Good: "good", second.Revoked: "revoked", second.Unknown: "unknown"}[got.Status] + ", reason " + strconv.Itoa(got.RevocationReason)
+		return map[int]string{second.Good: "good", second.Revoked: "revoked", second.Unknown: "unknown"}[got.Status] +
+			", reason " + strconv.Itoa(got.RevocationReason)
 	}
 }
 
@@ -286,7 +309,10 @@ func TestPendingRevocationSurvivesSuspension(t *testing.T) {
 	nonce := uint64(100)
 	change := func(action ledger.Action, reason uint64, signers ...string) []byte {
 		nonce++
-		x := ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/ACME-1")), LogIndex: &index, Reason: reason}
+		x := ledger.StatusChange{
+			Action: action, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/ACME-1")),
+			LogIndex: &index, Reason: reason,
+		}
 		if len(signers) == 1 {
 			x.SPKI = c.SPKI("device/ACME-1")
 		}
@@ -310,8 +336,10 @@ func TestPendingRevocationSurvivesSuspension(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if h, err := n.Health(t.Context()); err != nil || h.PendingRevocations.Revocations != 1 || h.PendingRevocations.Oldest != 0 {
-		t.Errorf("the health is %+v, %v; want one pending revocation for which the leader is not blamed", h.PendingRevocations, err)
+	h, err := n.Health(t.Context())
+	if err != nil || h.PendingRevocations.Revocations != 1 || h.PendingRevocations.Oldest != 0 {
+		t.Errorf("the health is %+v, %v; want one pending revocation for which the leader is not blamed",
+			h.PendingRevocations, err)
 	}
 	resumption := change(ledger.Resume, ledger.RemoveFromCRL, "acme-cells/admin-1", "acme-cells/admin-2")
 	leader.except.Store(&resumption)
@@ -342,7 +370,8 @@ func TestManyPendingRevocationsDuringSuspension(t *testing.T) {
 	defer n.Close()
 	var publications, suspensions, resumptions [][]byte
 	for i := range many {
-		publications = append(publications, ledgertest.Publish(c.Device("ACME-"+strconv.Itoa(i), "acme-cells.example", 0)))
+		publications = append(publications,
+			ledgertest.Publish(c.Device("ACME-"+strconv.Itoa(i), "acme-cells.example", 0)))
 	}
 	published, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{}, publications, "acme-cells/line"))
 	if err != nil {
@@ -352,12 +381,18 @@ func TestManyPendingRevocationsDuringSuspension(t *testing.T) {
 	for i, v := range published.Verdicts {
 		device := "device/ACME-" + strconv.Itoa(i)
 		change := func(action ledger.Action, why uint64, spki []byte) []byte {
-			return ledgertest.Change(ledger.StatusChange{Action: action, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI(device)), LogIndex: &v.LogIndex, Reason: why, SPKI: spki})
+			return ledgertest.Change(ledger.StatusChange{
+				Action: action, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI(device)),
+				LogIndex: &v.LogIndex, Reason: why, SPKI: spki,
+			})
 		}
 		suspensions = append(suspensions, change(ledger.Suspend, ledger.CertificateHold, nil))
 		resumptions = append(resumptions, change(ledger.Resume, ledger.RemoveFromCRL, nil))
 		clock.Advance(time.Millisecond)
-		if err := n.AddPending(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{}, [][]byte{change(ledger.Revoke, ledger.Superseded, c.SPKI(device))}, device)); err != nil {
+		err := n.AddPending(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{}, [][]byte{
+			change(ledger.Revoke, ledger.Superseded, c.SPKI(device)),
+		}, device))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

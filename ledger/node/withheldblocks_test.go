@@ -23,7 +23,9 @@ func TestMemberCatchesUpWithoutOrderer(t *testing.T) {
 	const victim = "ca-d"
 	var silent atomic.Bool
 	c.Configure = func(name string, cfg *node.Config) {
-		cfg.WithDial(func(_ uint64, dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
+		cfg.WithDial(func(
+			_ uint64, dial func(context.Context, string) (net.Conn, error),
+		) func(context.Context, string) (net.Conn, error) {
 			return func(ctx context.Context, member string) (net.Conn, error) {
 				if silent.Load() && (name == victim || member == victim) {
 					return nil, errors.New("silence")

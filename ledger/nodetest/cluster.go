@@ -66,8 +66,18 @@ func NewGovernedCluster(t testing.TB, seed uint64, n int, spare ...string) *Clus
 
 func newCluster(t testing.TB, genesis *ledgertest.Consortium, spare []string) *Cluster {
 	t.Helper()
-	c := &Cluster{Heartbeat: 200 * time.Millisecond, C: genesis, t: t, spare: spare, dir: t.TempDir(), begin: time.Now(), nodes: map[string]*node.Member{}, relays: map[string]*Relay{}, signed: map[string]*signings{},
-		skew: map[string]*atomic.Int64{}}
+	c := &Cluster{
+		Heartbeat: 200 * time.Millisecond,
+		C:         genesis,
+		t:         t,
+		spare:     spare,
+		dir:       t.TempDir(),
+		begin:     time.Now(),
+		nodes:     map[string]*node.Member{},
+		relays:    map[string]*Relay{},
+		signed:    map[string]*signings{},
+		skew:      map[string]*atomic.Int64{},
+	}
 	for _, name := range c.Names() {
 		p, err := NewRelay()
 		if err != nil {
@@ -114,13 +124,28 @@ func (c *Cluster) Dir(name string) string { return filepath.Join(c.dir, name) }
 func (c *Cluster) config(name string) node.Config {
 	second := func(p uint64) ed25519.PrivateKey { return c.C.Key(ledgertest.KeyName(name, p, 2)) }
 	log := slog.New(slog.NewTextHandler(testWriter{c.t, name}, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	return node.Config{FS: c.signed[name], Dir: c.Dir(name), Engines: policies.NewEngines(),
-		Genesis: c.C.Genesis, Member: name, LogKey: c.C.Key(name + "/log"),
-		CosigningKey: c.C.Key(name + "/cosigning"), BlockKey: c.C.Key(name + "/block"),
-		More: []node.MemberKeys{{Log: second(ledger.KeyLog), Cosigning: second(ledger.KeyCosigning), Block: second(ledger.KeyBlock)}}, Now: c.clock(name), Log: log,
-		MLDSAKeys: []crypto.Signer{c.C.MLDSAKey(name + "/mldsa"), c.C.MLDSAKey(name + "/mldsa-2")},
-		Tick:      100 * time.Millisecond, Heartbeat: c.Heartbeat, Withheld: c.Withheld, Entries: c.Entries, Part: 3,
-		WrapExchange: func(next http.RoundTripper) http.RoundTripper { return dropper{next, &c.dropping} }}
+	return node.Config{
+		FS:           c.signed[name],
+		Dir:          c.Dir(name),
+		Engines:      policies.NewEngines(),
+		Genesis:      c.C.Genesis,
+		Member:       name,
+		LogKey:       c.C.Key(name + "/log"),
+		CosigningKey: c.C.Key(name + "/cosigning"),
+		BlockKey:     c.C.Key(name + "/block"),
+		More: []node.MemberKeys{
+			{Log: second(ledger.KeyLog), Cosigning: second(ledger.KeyCosigning), Block: second(ledger.KeyBlock)},
+		},
+		Now:          c.clock(name),
+		Log:          log,
+		MLDSAKeys:    []crypto.Signer{c.C.MLDSAKey(name + "/mldsa"), c.C.MLDSAKey(name + "/mldsa-2")},
+		Tick:         100 * time.Millisecond,
+		Heartbeat:    c.Heartbeat,
+		Withheld:     c.Withheld,
+		Entries:      c.Entries,
+		Part:         3,
+		WrapExchange: func(next http.RoundTripper) http.RoundTripper { return dropper{next, &c.dropping} },
+	}
 }
 
 // testWriter writes a node's warnings to standard error if QUORATE_LOG is set.
@@ -201,8 +226,15 @@ func (c *Cluster) open(ctx context.Context, name string) (*node.Member, error) {
 		addresses[other] = p.Address()
 	}
 	cfg.Listen = l
-	cfg.Network, err = peer.New(peer.Config{Members: c.C.Set, Self: name, Key: c.C.Key(name + "/tls"),
-		More: []crypto.Signer{c.C.Key(ledgertest.KeyName(name, ledger.KeyTLS, 2))}, Addresses: addresses, Now: cfg.Now, Log: cfg.Log})
+	cfg.Network, err = peer.New(peer.Config{
+		Members:   c.C.Set,
+		Self:      name,
+		Key:       c.C.Key(name + "/tls"),
+		More:      []crypto.Signer{c.C.Key(ledgertest.KeyName(name, ledger.KeyTLS, 2))},
+		Addresses: addresses,
+		Now:       cfg.Now,
+		Log:       cfg.Log,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -283,8 +315,8 @@ func (c *Cluster) BlockExchange(cut bool) {
 	}
 }
 
-// BlockExchangeWith blocks or restores the exchange connections to one member. Raft and the member's outgoing connections
-// are not affected.
+// BlockExchangeWith blocks or restores the exchange connections to one member. Raft and the member's outgoing
+// connections are not affected.
 func (c *Cluster) BlockExchangeWith(name string, cut bool) { c.relays[name].BlockExchange(cut) }
 
 // Submit submits a transaction to a member. It retries while the member is busy or the transaction is pending.
@@ -418,7 +450,14 @@ func (c *Cluster) As(name string) *http.Client {
 	for other, p := range c.relays {
 		addresses[other] = p.Address()
 	}
-	network, err := peer.New(peer.Config{Members: c.C.Set, Self: name, Key: c.C.Key(name + "/tls"), Addresses: addresses, Now: c.Now, Log: slog.New(slog.DiscardHandler)})
+	network, err := peer.New(peer.Config{
+		Members:   c.C.Set,
+		Self:      name,
+		Key:       c.C.Key(name + "/tls"),
+		Addresses: addresses,
+		Now:       c.Now,
+		Log:       slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -433,7 +472,13 @@ func (c *Cluster) Impersonate(name string, h http.Handler) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	network, err := peer.New(peer.Config{Members: c.C.Set, Self: name, Key: c.C.Key(name + "/tls"), Now: c.Now, Log: slog.New(slog.DiscardHandler)})
+	network, err := peer.New(peer.Config{
+		Members: c.C.Set,
+		Self:    name,
+		Key:     c.C.Key(name + "/tls"),
+		Now:     c.Now,
+		Log:     slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		c.t.Fatal(err)
 	}

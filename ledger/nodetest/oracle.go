@@ -25,7 +25,13 @@ import (
 // timers do not affect a test.
 func Config(c *ledgertest.Consortium, fs vfs.FS, clock *ledgertest.Clock) node.Config {
 	log := slog.New(slog.DiscardHandler)
-	network, err := peer.New(peer.Config{Members: c.Set, Self: "ca-a", Key: c.Key("ca-a/tls"), Now: clock.Now, Log: log})
+	network, err := peer.New(peer.Config{
+		Members: c.Set,
+		Self:    "ca-a",
+		Key:     c.Key("ca-a/tls"),
+		Now:     clock.Now,
+		Log:     log,
+	})
 	if err != nil {
 		panic(err)
 	}
@@ -117,7 +123,8 @@ func (o *Oracle) acked(ctx context.Context, r record.Reader, a Acked) error {
 	if err != nil {
 		return err
 	}
-	if got.LogIndex != a.Result.LogIndex || got.Height != a.Result.Height || len(got.Verdicts) != len(a.Result.Verdicts) {
+	if got.LogIndex != a.Result.LogIndex || got.Height != a.Result.Height ||
+		len(got.Verdicts) != len(a.Result.Verdicts) {
 		return fmt.Errorf("recorded as %+v, acknowledged as %+v", got, a.Result)
 	}
 	for i, v := range a.Result.Verdicts {

@@ -104,7 +104,8 @@ func (s *signings) observe(name string) error {
 	}
 	s.seen[string(now.Signature.Bytes)] = true
 	if l := s.last; l != nil && (now.Log < l.Log || now.Log == l.Log && now.Size < l.Size || now.Time < l.Time) {
-		s.t.Errorf("%s signed size %d of log %d at %d after size %d of log %d at %d", s.member, now.Size, now.Log, now.Time, l.Size, l.Log, l.Time)
+		s.t.Errorf("%s signed size %d of log %d at %d after size %d of log %d at %d",
+			s.member, now.Size, now.Log, now.Time, l.Size, l.Log, l.Time)
 	}
 	at := signedSize{now.Log, now.Size}
 	if root, ok := s.roots[at]; ok && root != now.Root {

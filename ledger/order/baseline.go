@@ -56,7 +56,8 @@ func (b *Baseline) start(dir string, n int) error {
 		}
 		b.stores = append(b.stores, store)
 		snapshots := raft.NewInmemSnapshotStore()
-		if err := raft.BootstrapCluster(c, store, store, snapshots, t, raft.Configuration{Servers: servers}); err != nil {
+		if err := raft.BootstrapCluster(c, store, store, snapshots, t,
+			raft.Configuration{Servers: servers}); err != nil {
 			return err
 		}
 		v, err := raft.NewRaft(c, nopFSM{}, store, store, snapshots, t)

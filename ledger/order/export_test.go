@@ -32,7 +32,9 @@ const BlockBytes = blockBytes
 type Rotation struct{ t rotation }
 
 // Step records the current state of the elections, and returns the excluded members. A heartbeat is one second.
-func (t *Rotation) Step(now time.Time, term, final uint64, waits bool, leader string, members []string, f int) []string {
+func (t *Rotation) Step(
+	now time.Time, term, final uint64, waits bool, leader string, members []string, f int,
+) []string {
 	t.t = t.t.step(now, time.Second, elections{term, final, waits, leader}, members, f)
 	return t.t.out
 }
@@ -47,5 +49,7 @@ func Waits(r *Raft) bool { return r.elections().waits }
 func Send(r *Raft, to string) error {
 	var resp raft.AppendEntriesResponse
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.cfg.Self), Addr: []byte(r.cfg.Self)}
-	return r.transport.AppendEntries(raft.ServerID(to), raft.ServerAddress(to), &raft.AppendEntriesRequest{RPCHeader: header, Term: r.raft.CurrentTerm(), PrevLogEntry: 1, PrevLogTerm: 1}, &resp)
+	return r.transport.AppendEntries(raft.ServerID(to), raft.ServerAddress(to), &raft.AppendEntriesRequest{
+		RPCHeader: header, Term: r.raft.CurrentTerm(), PrevLogEntry: 1, PrevLogTerm: 1,
+	}, &resp)
 }

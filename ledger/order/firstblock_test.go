@@ -19,7 +19,10 @@ func TestFirstBlockOfALog(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range c.Set.Members[c.Set.Quorum:] { // the proposer had the seals of all members, not just a quorum's
-		o.Seals = append(o.Seals, ledger.SignSeal(&ledger.Seal{Version: 1, Channel: c.Channel, Position: o.Start, Key: ledger.Sum(m.Keys[ledger.KeyBlock])}, c.Key(m.Name+"/block")))
+		o.Seals = append(o.Seals,
+			ledger.SignSeal(&ledger.Seal{
+				Version: 1, Channel: c.Channel, Position: o.Start, Key: ledger.Sum(m.Keys[ledger.KeyBlock]),
+			}, c.Key(m.Name+"/block")))
 	}
 	who, _ := c.Set.ByBlockKey(o.Key)
 	opening := ledger.SignOpening(o, c.Key(who.Name+"/block"))
@@ -30,7 +33,8 @@ func TestFirstBlockOfALog(t *testing.T) {
 		body := make([]byte, min(ledger.MaxBody, left))
 		tx := c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, "acme-cells/line")
 		if over := len(tx) - left; over > 0 {
-			tx = c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body[:len(body)-over]}, "acme-cells/line")
+			tx = c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{body[:len(body)-over]},
+				"acme-cells/line")
 		}
 		txs, left = append(txs, tx), left-len(tx)
 	}

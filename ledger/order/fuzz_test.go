@@ -46,7 +46,11 @@ func FuzzConfiguration(f *testing.F) {
 
 // FuzzParseSnapshot checks that every accepted snapshot has exactly one encoding.
 func FuzzParseSnapshot(f *testing.F) {
-	for _, s := range []snapshot{{Version: 1, Blocks: []snapshotBlock{}}, {Version: 1, Height: 3, Blocks: []snapshotBlock{{Index: 9, Block: []byte{0x83, 1, 2, 3}}}}, {Version: 2}} {
+	for _, s := range []snapshot{
+		{Version: 1, Blocks: []snapshotBlock{}},
+		{Version: 1, Height: 3, Blocks: []snapshotBlock{{Index: 9, Block: []byte{0x83, 1, 2, 3}}}},
+		{Version: 2},
+	} {
 		raw := ledger.Encode(s)
 		f.Add(raw)
 		f.Add(raw[:len(raw)/2])
@@ -86,35 +90,51 @@ func messages() (honest, others [][]byte) {
 	h := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("b"), Addr: []byte("b")}
 	for _, say := range []func(*raft.NetworkTransport) error{
 		func(t *raft.NetworkTransport) error {
-			entries := []*raft.Log{{Index: 5, Term: 2, Type: raft.LogCommand, Data: []byte{entryVersion, 7}}, {Index: 6, Term: 2, Type: raft.LogNoop}}
-			return t.AppendEntries("a", "a", &raft.AppendEntriesRequest{RPCHeader: h, Term: 2, PrevLogEntry: 4, PrevLogTerm: 1, Entries: entries, LeaderCommitIndex: 4}, new(raft.AppendEntriesResponse))
+			entries := []*raft.Log{
+				{Index: 5, Term: 2, Type: raft.LogCommand, Data: []byte{entryVersion, 7}},
+				{Index: 6, Term: 2, Type: raft.LogNoop},
+			}
+			return t.AppendEntries("a", "a", &raft.AppendEntriesRequest{
+				RPCHeader: h, Term: 2, PrevLogEntry: 4, PrevLogTerm: 1, Entries: entries, LeaderCommitIndex: 4,
+			}, new(raft.AppendEntriesResponse))
 		},
 		func(t *raft.NetworkTransport) error { // a heartbeat
-			return t.AppendEntries("a", "a", &raft.AppendEntriesRequest{RPCHeader: h, Term: 2}, new(raft.AppendEntriesResponse))
+			return t.AppendEntries("a", "a", &raft.AppendEntriesRequest{RPCHeader: h, Term: 2},
+				new(raft.AppendEntriesResponse))
 		},
 		func(t *raft.NetworkTransport) error {
-			return t.RequestVote("a", "a", &raft.RequestVoteRequest{RPCHeader: h, Term: 3, LastLogIndex: 9, LastLogTerm: 2}, new(raft.RequestVoteResponse))
+			return t.RequestVote("a", "a", &raft.RequestVoteRequest{
+				RPCHeader: h, Term: 3, LastLogIndex: 9, LastLogTerm: 2,
+			}, new(raft.RequestVoteResponse))
 		},
 		func(t *raft.NetworkTransport) error {
-			return t.RequestPreVote("a", "a", &raft.RequestPreVoteRequest{RPCHeader: h, Term: 3}, new(raft.RequestPreVoteResponse))
+			return t.RequestPreVote("a", "a", &raft.RequestPreVoteRequest{RPCHeader: h, Term: 3},
+				new(raft.RequestPreVoteResponse))
 		},
 		func(t *raft.NetworkTransport) error {
 			return t.TimeoutNow("a", "a", &raft.TimeoutNowRequest{RPCHeader: h}, new(raft.TimeoutNowResponse))
 		},
 		func(t *raft.NetworkTransport) error {
-			in := &raft.InstallSnapshotRequest{RPCHeader: h, SnapshotVersion: 1, Term: 2, LastLogIndex: 9, LastLogTerm: 2, Configuration: raft.EncodeConfiguration(servers("abc", "")), ConfigurationIndex: 1, Size: 3}
+			in := &raft.InstallSnapshotRequest{
+				RPCHeader: h, SnapshotVersion: 1, Term: 2, LastLogIndex: 9, LastLogTerm: 2,
+				Configuration: raft.EncodeConfiguration(servers("abc", "")), ConfigurationIndex: 1, Size: 3,
+			}
 			return t.InstallSnapshot("a", "a", in, new(raft.InstallSnapshotResponse), strings.NewReader("abc"))
 		},
 		func(t *raft.NetworkTransport) error {
-			return t.RequestVote("a", "a", &raft.RequestVoteRequest{RPCHeader: h, Term: 1<<64 - 1}, new(raft.RequestVoteResponse))
+			return t.RequestVote("a", "a", &raft.RequestVoteRequest{RPCHeader: h, Term: 1<<64 - 1},
+				new(raft.RequestVoteResponse))
 		},
 		func(t *raft.NetworkTransport) error {
 			h.ID = []byte("c")
-			return t.RequestVote("a", "a", &raft.RequestVoteRequest{RPCHeader: h, Term: 3}, new(raft.RequestVoteResponse))
+			return t.RequestVote("a", "a", &raft.RequestVoteRequest{RPCHeader: h, Term: 3},
+				new(raft.RequestVoteResponse))
 		},
 	} {
 		w := &recordingConn{}
-		t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: w, MaxPool: 1, Logger: hclog.NewNullLogger()})
+		t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream: w, MaxPool: 1, Logger: hclog.NewNullLogger(),
+		})
 		_ = say(t) // there is no response
 		_ = t.Close()
 		out = append(out, w.Bytes())
@@ -155,15 +175,24 @@ func FuzzMessages(f *testing.F) {
 	f.Add(bytes.Join(honest, nil))
 	f.Add([]byte("\x00\x81\xa6Leader\xc6\xff\xff\xff\xff"))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		v := vet{initial: raft.EncodeConfiguration(servers("abc", "")), known: func() [][]string { return sets("abc") }, term: func() uint64 { return 2 }, leader: func() string { return "b" },
-			applied: func() uint64 { return 0 }, tail: minTail, checkFinalKept: func(string, []*raft.Log) error { return nil }, block: func(uint64, []byte) error { return nil }}
+		v := vet{
+			initial:        raft.EncodeConfiguration(servers("abc", "")),
+			known:          func() [][]string { return sets("abc") },
+			term:           func() uint64 { return 2 },
+			leader:         func() string { return "b" },
+			applied:        func() uint64 { return 0 },
+			tail:           minTail,
+			checkFinalKept: func(string, []*raft.Log) error { return nil },
+			block:          func(uint64, []byte) error { return nil },
+		}
 		ours, theirs := net.Pipe()
 		c := authenticatedConn{theirs, make(chan struct{})}
 		l := make(onceListener, 1)
 		l <- c
 		close(l)
 		cfg := RaftConfig{Self: "a", Listen: l, Log: slog.New(slog.DiscardHandler)}
-		tr := newTransport(t.Context(), cfg, func(uint64, uint64) bool { return false }, v, func(string, *raft.InstallSnapshotRequest, []byte) error { return nil }, hclog.NewNullLogger())
+		tr := newTransport(t.Context(), cfg, func(uint64, uint64) bool { return false }, v,
+			func(string, *raft.InstallSnapshotRequest, []byte) error { return nil }, hclog.NewNullLogger())
 		defer tr.Close()
 		go io.Copy(io.Discard, ours)
 		go func() {
@@ -223,7 +252,8 @@ func FuzzMessageReader(f *testing.F) {
 	f.Add([]byte("\x02\x81\xa4Size\xd0\xff\x00\x81\xa7Entries\x90"))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if slices.ContainsFunc(honest, func(m []byte) bool { return bytes.Equal(m, raw) }) {
-			if got, err := io.ReadAll(newMessageReader(bytes.NewReader(raw), false)); err != nil || !bytes.Equal(got, raw) {
+			got, err := io.ReadAll(newMessageReader(bytes.NewReader(raw), false))
+			if err != nil || !bytes.Equal(got, raw) {
 				t.Errorf("a valid message: %d of %d bytes passed, %v", len(got), len(raw), err)
 			}
 		}
@@ -231,7 +261,9 @@ func FuzzMessageReader(f *testing.F) {
 		l := make(onceListener, 1)
 		l <- s
 		close(l)
-		tr := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: streamLayer{l}, MaxPool: 1, Logger: hclog.NewNullLogger()})
+		tr := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream: streamLayer{l}, MaxPool: 1, Logger: hclog.NewNullLogger(),
+		})
 		defer tr.Close()
 		for {
 			select {

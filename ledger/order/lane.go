@@ -6,8 +6,9 @@ import (
 	"sort"
 )
 
-// A lane is a fair queue of accounts, each of which is a fair queue of submitters. The lane and each account have a clock
-// that counts cost. A turn is the clock's value at arrival, or the end of the party's earlier costs if that is later.
+// A lane is a fair queue of accounts, each of which is a fair queue of submitters. The lane and each account have a
+// clock that counts cost. A turn is the clock's value at arrival, or the end of the party's earlier costs if that is
+// later.
 type lane struct {
 	accounts map[string]*account // those with waiting transactions
 	bytes    int
@@ -72,7 +73,8 @@ func (a *account) turn() uint64 { return max(a.end, a.txs[0].since) }
 // next returns the account whose turn it is, or nil if the lane is empty.
 func (l *lane) next() (first *account) {
 	for _, a := range l.accounts {
-		if first == nil || a.turn() < first.turn() || a.turn() == first.turn() && a.txs[0].arrival < first.txs[0].arrival {
+		if first == nil || a.turn() < first.turn() ||
+			a.turn() == first.turn() && a.txs[0].arrival < first.txs[0].arrival {
 			first = a
 		}
 	}

@@ -40,14 +40,15 @@ type PoolConfig struct {
 	Bytes     int                                           // capacity per lane; default 64 MiB
 	Submitter int                                           // bytes per submitter and lane; default 16 MiB
 	Classify  func(tx []byte) (submitter string, lane Lane) // required; must be fast and accept any input
-	Work      func(tx []byte) uint64                        // the contract work that a transaction declares; nil means none
+	// the contract work that a transaction declares; nil means none
+	Work func(tx []byte) uint64
 	// Weight returns a transaction's signature weight, at most ledger.MaxBlockWeight. nil means none.
 	Weight func(tx []byte) uint64
-	// Account names the party that a transaction's submitter belongs to, usually an organisation. It must be fast and accept
-	// any input. If it is nil, each submitter has its own account.
+	// Account names the party that a transaction's submitter belongs to, usually an organisation. It must be fast and
+	// accept any input. If it is nil, each submitter has its own account.
 	Account func(tx []byte) string
-	// Pause is called before a block is filled while calls are waiting. It may block until a block can be proposed. If it
-	// returns a channel, blocks take no calls until that is closed. It may be nil.
+	// Pause is called before a block is filled while calls are waiting. It may block until a block can be proposed. If
+	// it returns a channel, blocks take no calls until that is closed. It may be nil.
 	Pause func(ctx context.Context) <-chan struct{}
 }
 
@@ -150,7 +151,8 @@ func (p *Pool) take(limit, count int, paused bool) [][]byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b := draft{bytes: limit, work: contract.MaxBlockWork, weight: ledger.MaxBlockWeight}
-	// A block with a revocation takes no calls, so that it is final sooner. The next block does, so that calls never starve.
+	// A block with a revocation takes no calls, so that it is final sooner. The next block does, so that calls never
+	// starve.
 	if p.yielded = paused || !p.yielded && len(p.lanes[Urgent].accounts) > 0; p.yielded {
 		b.work = 0
 	}

@@ -10,7 +10,11 @@ import (
 // TestPoolIgnoresDuplicates checks that a transaction counts once while it is in the pool, and can be added again after
 // it was taken.
 func TestPoolIgnoresDuplicates(t *testing.T) {
-	p := order.NewPool(order.PoolConfig{Bytes: 100, Submitter: 100, Classify: func([]byte) (string, order.Lane) { return "x", order.Normal }})
+	p := order.NewPool(order.PoolConfig{
+		Bytes:     100,
+		Submitter: 100,
+		Classify:  func([]byte) (string, order.Lane) { return "x", order.Normal },
+	})
 	tx := bytes.Repeat([]byte{1}, 60)
 	for range 5 {
 		if err := p.Add(tx); err != nil {

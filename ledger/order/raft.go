@@ -132,7 +132,13 @@ func NewRaft(cfg RaftConfig) *Raft {
 	if cfg.Quorum == 0 {
 		cfg.Quorum = len(cfg.Members)/2 + 1
 	}
-	r := &Raft{cfg: cfg, pool: NewPool(cfg.Pool), notify: make(chan bool), ordered: make(chan struct{}, 1), fetching: make(chan struct{}, 1)}
+	r := &Raft{
+		cfg:      cfg,
+		pool:     NewPool(cfg.Pool),
+		notify:   make(chan bool),
+		ordered:  make(chan struct{}, 1),
+		fetching: make(chan struct{}, 1),
+	}
 	r.settled = make(chan struct{})
 	r.settle = sync.OnceFunc(func() { close(r.settled) })
 	r.ctx, r.cancel = context.WithCancel(context.Background())
@@ -218,8 +224,16 @@ func (r *Raft) start() error {
 	for _, m := range r.cfg.Members {
 		servers.Servers = append(servers.Servers, raft.Server{ID: raft.ServerID(m), Address: raft.ServerAddress(m)})
 	}
-	r.transport = newTransport(r.ctx, r.cfg, hasEntry(logs, r.storage.Snapshots), vet{initial: raft.EncodeConfiguration(servers), known: r.known, term: r.term, leader: r.leader,
-		applied: r.applied, tail: max(8*r.cfg.Snapshot, minTail), checkFinalKept: r.checkFinalKept, block: r.validate}, r.vetSnapshot, c.Logger)
+	r.transport = newTransport(r.ctx, r.cfg, hasEntry(logs, r.storage.Snapshots), vet{
+		initial:        raft.EncodeConfiguration(servers),
+		known:          r.known,
+		term:           r.term,
+		leader:         r.leader,
+		applied:        r.applied,
+		tail:           max(8*r.cfg.Snapshot, minTail),
+		checkFinalKept: r.checkFinalKept,
+		block:          r.validate,
+	}, r.vetSnapshot, c.Logger)
 	r.transport.exclude(r.cfg.Outgoing)
 	// A member that has lost its log must be muted before the library can vote.
 	if err := r.mute(); err != nil {
@@ -229,7 +243,8 @@ func (r *Raft) start() error {
 	if err != nil {
 		return fmt.Errorf("writing the initial configuration: %w", err)
 	}
-	engine, err := raft.NewRaft(c, fsm{r}, logs, checkedVotes{r.storage.Votes, &r.transport.mute}, r.storage.Snapshots, r.transport)
+	engine, err := raft.NewRaft(c, fsm{r}, logs, checkedVotes{r.storage.Votes, &r.transport.mute},
+		r.storage.Snapshots, r.transport)
 	if err != nil {
 		return err
 	}
@@ -324,7 +339,8 @@ func (r *Raft) Status() Status {
 	switch {
 	case !s.Healthy:
 	case r.transport.mute.Load():
-		s.Healthy, s.Error = false, "this member is recovering its Raft log and stays out of elections until it has caught up"
+		s.Healthy, s.Error = false,
+			"this member is recovering its Raft log and stays out of elections until it has caught up"
 	case leader == "":
 		s.Healthy, s.Error = false, "no leader"
 	}

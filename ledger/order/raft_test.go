@@ -50,8 +50,14 @@ func TestRaftCloseEarly(t *testing.T) {
 	app.Lag = 3
 	raw, id := ordertest.Tx(cons, 1)
 	for round := range 20 {
-		e := order.NewRaft(order.RaftConfig{Dir: dir, Self: "ca-a", Members: []string{"ca-a"}, Log: slog.New(slog.DiscardHandler),
-			Heartbeat: heartbeat, Pool: order.PoolConfig{Classify: func([]byte) (string, order.Lane) { return "", order.Normal }}})
+		e := order.NewRaft(order.RaftConfig{
+			Dir:       dir,
+			Self:      "ca-a",
+			Members:   []string{"ca-a"},
+			Log:       slog.New(slog.DiscardHandler),
+			Heartbeat: heartbeat,
+			Pool:      order.PoolConfig{Classify: func([]byte) (string, order.Lane) { return "", order.Normal }},
+		})
 		begun := make(chan struct{})
 		blocked := sync.OnceFunc(func() { close(begun) })
 		if round > 0 {
@@ -212,8 +218,11 @@ func newRaftCluster(t *testing.T, entries uint64) *raftCluster {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	c := &raftCluster{heartbeat: heartbeat, t: t, ctx: ctx, net: &network{ports: map[string]*port{}}, names: []string{"ca-a", "ca-b", "ca-c"}, entries: entries,
-		dirs: map[string]string{}, apps: map[string]*faultyApp{}, engines: map[string]*order.Raft{}}
+	c := &raftCluster{
+		heartbeat: heartbeat, t: t, ctx: ctx, net: &network{ports: map[string]*port{}},
+		names: []string{"ca-a", "ca-b", "ca-c"}, entries: entries, dirs: map[string]string{},
+		apps: map[string]*faultyApp{}, engines: map[string]*order.Raft{},
+	}
 	genesis := ledgertest.Bootstrap(5, 1)
 	for _, n := range c.names {
 		c.dirs[n] = t.TempDir()
@@ -245,8 +254,13 @@ func (c *raftCluster) running() (out []string) {
 func (c *raftCluster) start(names ...string) {
 	c.t.Helper()
 	for _, name := range names {
-		cfg := order.RaftConfig{Dir: c.dirs[name], Self: name, Members: c.names, Listen: c.net.listen(name), Rejoin: "rejoin",
-			Dial: func(ctx context.Context, to string) (net.Conn, error) { return c.net.dial(ctx, name, to) },
+		cfg := order.RaftConfig{
+			Dir:     c.dirs[name],
+			Self:    name,
+			Members: c.names,
+			Listen:  c.net.listen(name),
+			Rejoin:  "rejoin",
+			Dial:    func(ctx context.Context, to string) (net.Conn, error) { return c.net.dial(ctx, name, to) },
 			Forward: func(_ context.Context, to string, tx []byte) error {
 				if e := c.engine(to); e != nil {
 					return e.Forwarded(tx)
@@ -259,8 +273,15 @@ func (c *raftCluster) start(names ...string) {
 				}
 				return order.Position{}, order.ErrNoPosition
 			},
-			Known: c.known, Now: func() ([]string, int) { sets := c.known(); return sets[len(sets)-1], 2 },
-			Pool: pool, Log: slog.New(slog.DiscardHandler), Heartbeat: c.heartbeat, Stuck: 5 * heartbeat, Snapshot: c.entries, Outgoing: c.outgoing}
+			Known:     c.known,
+			Now:       func() ([]string, int) { sets := c.known(); return sets[len(sets)-1], 2 },
+			Pool:      pool,
+			Log:       slog.New(slog.DiscardHandler),
+			Heartbeat: c.heartbeat,
+			Stuck:     5 * heartbeat,
+			Snapshot:  c.entries,
+			Outgoing:  c.outgoing,
+		}
 		order.SetCommitTimeout(&cfg, c.commitTimeout)
 		e := order.NewRaft(cfg)
 		c.mu.Lock()
@@ -453,7 +474,8 @@ func (c *raftCluster) hang(ending func()) (hanging, other string) {
 	other = c.other(hanging)
 	soon, cancel := context.WithTimeout(c.ctx, 40*time.Second)
 	defer cancel()
-	if err := poll(soon, func() bool { l := c.engine(other).Status().Leader; return l != "" && l != hanging }); err != nil {
+	err := poll(soon, func() bool { l := c.engine(other).Status().Leader; return l != "" && l != hanging })
+	if err != nil {
 		c.t.Fatal("the blocked member still leads")
 	}
 	return hanging, other

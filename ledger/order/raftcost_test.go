@@ -17,8 +17,14 @@ func TestDoomedMessagesAreNotValidated(t *testing.T) {
 	defer tr.Close()
 	send := func(term uint64) (passed bool, blocks int) {
 		read = 0
-		passed = tr.admit("b", raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("b"), Addr: []byte("b")}, Term: term,
-			Entries: []*raft.Log{{Index: 1, Term: term, Type: raft.LogCommand}}}})
+		passed = tr.admit("b", raft.RPC{
+			RespChan: make(chan raft.RPCResponse, 1),
+			Command: &raft.AppendEntriesRequest{
+				RPCHeader: raft.RPCHeader{ID: []byte("b"), Addr: []byte("b")},
+				Term:      term,
+				Entries:   []*raft.Log{{Index: 1, Term: term, Type: raft.LogCommand}},
+			},
+		})
 		return passed, read
 	}
 	if passed, blocks := send(5); !passed || blocks != 1 {
@@ -35,9 +41,17 @@ func TestDoomedMessagesAreNotValidated(t *testing.T) {
 
 // transportOf returns the transport of member a in term 5, which b leads.
 func transportOf(t *testing.T, block func(uint64, []byte) error) *transport {
-	v := vet{known: func() [][]string { return sets("abc") }, term: func() uint64 { return 5 }, leader: func() string { return "b" }, applied: func() uint64 { return 0 }, tail: minTail,
-		checkFinalKept: func(string, []*raft.Log) error { return nil }, block: block}
-	return newTransport(t.Context(), RaftConfig{Self: "a", Log: slog.New(slog.DiscardHandler)}, func(uint64, uint64) bool { return false }, v,
+	v := vet{
+		known:          func() [][]string { return sets("abc") },
+		term:           func() uint64 { return 5 },
+		leader:         func() string { return "b" },
+		applied:        func() uint64 { return 0 },
+		tail:           minTail,
+		checkFinalKept: func(string, []*raft.Log) error { return nil },
+		block:          block,
+	}
+	return newTransport(t.Context(), RaftConfig{Self: "a", Log: slog.New(slog.DiscardHandler)},
+		func(uint64, uint64) bool { return false }, v,
 		func(string, *raft.InstallSnapshotRequest, []byte) error { return nil }, hclog.NewNullLogger())
 }
 

@@ -38,7 +38,11 @@ func TestRaftKeepsForANewerBuild(t *testing.T) {
 	for range 6 {
 		c.nonce++
 		raw, id := ordertest.Tx(c.apps["ca-a"].C, c.nonce)
-		if err := poll(c.ctx, func() bool { err := c.engine("ca-a").Submit(c.ctx, raw); return !errors.Is(err, order.ErrBusy) }); err != nil {
+		err := poll(c.ctx, func() bool {
+			err := c.engine("ca-a").Submit(c.ctx, raw)
+			return !errors.Is(err, order.ErrBusy)
+		})
+		if err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range []string{"ca-a", "ca-b"} {
@@ -53,7 +57,8 @@ func TestRaftKeepsForANewerBuild(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := order.Snapshot(c.engine(old)); err == nil || !strings.Contains(err.Error(), order.ErrLater.Error()) { // the library does not wrap errors
+	// the library does not wrap errors
+	if err := order.Snapshot(c.engine(old)); err == nil || !strings.Contains(err.Error(), order.ErrLater.Error()) {
 		t.Errorf("got %v, want ErrLater from the snapshot", err)
 	}
 	before := len(c.apps[old].Delivered())

@@ -34,7 +34,8 @@ func TestRaftTransfersLeadershipOnClose(t *testing.T) {
 	c.stop(c.leader())
 	soon, cancel := context.WithTimeout(c.ctx, 40*time.Second)
 	defer cancel()
-	if err := poll(soon, func() bool { return slices.Contains(c.running(), c.engine(c.other()).Status().Leader) }); err != nil {
+	err := poll(soon, func() bool { return slices.Contains(c.running(), c.engine(c.other()).Status().Leader) })
+	if err != nil {
 		t.Fatal("no member leads")
 	}
 	c.order(c.other())
@@ -89,8 +90,8 @@ func TestRaftAnnouncesCommitWhenIdle(t *testing.T) {
 	}
 }
 
-// TestRaftLeadsWhatItFetched gives a member the newest block from a peer before Raft delivers it. When the member leads,
-// it must build on that block.
+// TestRaftLeadsWhatItFetched gives a member the newest block from a peer before Raft delivers it. When the member
+// leads, it must build on that block.
 func TestRaftLeadsWhatItFetched(t *testing.T) {
 	c := newRaftCluster(t, 0)
 	c.start(c.names...)
@@ -98,7 +99,12 @@ func TestRaftLeadsWhatItFetched(t *testing.T) {
 	reach := func(apart bool) {
 		c.net.mu.Lock()
 		defer c.net.mu.Unlock()
-		c.net.apart = map[[2]string]bool{{"ca-a", "ca-c"}: apart, {"ca-b", "ca-c"}: apart, {"ca-c", "ca-a"}: apart, {"ca-c", "ca-b"}: apart}
+		c.net.apart = map[[2]string]bool{
+			{"ca-a", "ca-c"}: apart,
+			{"ca-b", "ca-c"}: apart,
+			{"ca-c", "ca-a"}: apart,
+			{"ca-c", "ca-b"}: apart,
+		}
 	}
 	reach(true)
 	c.stop("ca-c") // closes its existing connections
@@ -110,7 +116,8 @@ func TestRaftLeadsWhatItFetched(t *testing.T) {
 		t.Fatal(err)
 	}
 	reach(false)
-	// From here on only ca-c stands for election, so nobody else can order a block in its place. It needs the whole log to win.
+	// From here on only ca-c stands for election, so nobody else can order a block in its place. It needs the whole log
+	// to win.
 	c.stop("ca-b")
 	err := poll(c.ctx, func() bool {
 		return order.LastIndex(c.engine("ca-c")) >= order.LastIndex(c.engine("ca-a"))

@@ -53,7 +53,8 @@ func checkConfiguration(data []byte, known [][]string) error {
 	}
 	voters, all := map[string]bool{}, map[string]bool{}
 	for _, s := range c.Servers {
-		if string(s.ID) != string(s.Address) || all[string(s.ID)] || s.Suffrage != raft.Voter && s.Suffrage != raft.Nonvoter {
+		if string(s.ID) != string(s.Address) || all[string(s.ID)] ||
+			s.Suffrage != raft.Voter && s.Suffrage != raft.Nonvoter {
 			return invalidMessage("a configuration with %q at %q", s.ID, s.Address)
 		}
 		all[string(s.ID)], voters[string(s.ID)] = true, s.Suffrage == raft.Voter
@@ -140,7 +141,9 @@ func (r *Raft) awaitRemovals(ctx context.Context) error {
 		if err := f.Error(); err != nil {
 			return err
 		}
-		left := slices.ContainsFunc(f.Configuration().Servers, func(s raft.Server) bool { return !slices.Contains(newest, string(s.ID)) })
+		left := slices.ContainsFunc(f.Configuration().Servers, func(s raft.Server) bool {
+			return !slices.Contains(newest, string(s.ID))
+		})
 		if !left || !slices.Contains(newest, r.cfg.Self) {
 			return nil
 		}
@@ -200,7 +203,9 @@ func (r *Raft) step(engine *raft.Raft) error {
 
 // next returns the next configuration change, or nil. It adds new members as non-voters, promotes them when they have
 // caught up, and then removes members that have left.
-func next(have []raft.Server, want []string, caughtUp func(name string) bool) func(*raft.Raft, time.Duration) raft.IndexFuture {
+func next(
+	have []raft.Server, want []string, caughtUp func(name string) bool,
+) func(*raft.Raft, time.Duration) raft.IndexFuture {
 	has := map[string]raft.ServerSuffrage{}
 	for _, s := range have {
 		has[string(s.ID)] = s.Suffrage

@@ -11,7 +11,9 @@ func servers(voters string, others string) (out raft.Configuration) {
 		out.Servers = append(out.Servers, raft.Server{ID: raft.ServerID(n), Address: raft.ServerAddress(n)})
 	}
 	for _, n := range others {
-		out.Servers = append(out.Servers, raft.Server{Suffrage: raft.Nonvoter, ID: raft.ServerID(n), Address: raft.ServerAddress(n)})
+		out.Servers = append(out.Servers, raft.Server{
+			Suffrage: raft.Nonvoter, ID: raft.ServerID(n), Address: raft.ServerAddress(n),
+		})
 	}
 	return out
 }

@@ -76,7 +76,9 @@ func (p *logHistory) configure(index uint64, c raft.Configuration) {
 	if len(p.configurations) == maxHistory {
 		p.configurations = slices.Clone(p.configurations[maxHistory/2:])
 	}
-	at, there := slices.BinarySearchFunc(p.configurations, index, func(x configured, i uint64) int { return compare(x.index, i) })
+	at, there := slices.BinarySearchFunc(p.configurations, index, func(x configured, i uint64) int {
+		return compare(x.index, i)
+	})
 	if !there {
 		p.configurations = slices.Insert(p.configurations, at, configured{index: index})
 	}
@@ -200,7 +202,9 @@ func (r *Raft) confirmed(ctx context.Context, sender string, index uint64, agree
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == sender || name == r.cfg.Self })
+	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return name == sender || name == r.cfg.Self
+	})
 	answers := make(chan answer, len(others))
 	for _, name := range others {
 		go func() {
@@ -231,7 +235,9 @@ func (r *Raft) confirmed(ctx context.Context, sender string, index uint64, agree
 
 // checkSnapshotPosition checks that enough members confirm the snapshot's last index, term and configuration. It also
 // checks that the snapshot omits no block up to that index, because the library would never deliver such a block.
-func (r *Raft) checkSnapshotPosition(ctx context.Context, sender string, in *raft.InstallSnapshotRequest, blocks []Ordered) error {
+func (r *Raft) checkSnapshotPosition(
+	ctx context.Context, sender string, in *raft.InstallSnapshotRequest, blocks []Ordered,
+) error {
 	c, err := configuration(in.Configuration)
 	if err != nil {
 		return err

@@ -78,9 +78,13 @@ func TestRaftSnapshotPositionIsConfirmed(t *testing.T) {
 	c.start("ca-a")
 	as, header := c.impersonate("ca-b", "ca-a")
 	whole, short := c.snapshot("ca-c", 0), c.snapshot("ca-c", 1)
-	send := func(data []byte, change func(*raft.InstallSnapshotRequest)) (resp raft.InstallSnapshotResponse, err error) {
-		req := raft.InstallSnapshotRequest{RPCHeader: header, SnapshotVersion: 1, Term: 1 << 20, LastLogIndex: index, LastLogTerm: at.Term,
-			Configuration: c.initialConfiguration(), ConfigurationIndex: at.Configured, Size: int64(len(data))}
+	send := func(
+		data []byte, change func(*raft.InstallSnapshotRequest),
+	) (resp raft.InstallSnapshotResponse, err error) {
+		req := raft.InstallSnapshotRequest{
+			RPCHeader: header, SnapshotVersion: 1, Term: 1 << 20, LastLogIndex: index, LastLogTerm: at.Term,
+			Configuration: c.initialConfiguration(), ConfigurationIndex: at.Configured, Size: int64(len(data)),
+		}
 		change(&req)
 		return resp, as.InstallSnapshot("ca-a", "ca-a", &req, &resp, bytes.NewReader(data))
 	}
@@ -97,12 +101,21 @@ func TestRaftSnapshotPositionIsConfirmed(t *testing.T) {
 		change func(*raft.InstallSnapshotRequest)
 		why    string
 	}{
-		"an absurd index":             {whole, func(r *raft.InstallSnapshotRequest) { r.LastLogIndex = 1 << 40 }, "too few members"},
-		"the next index":              {whole, func(r *raft.InstallSnapshotRequest) { r.LastLogIndex = order.LastIndex(c.engine("ca-c")) + 1 }, "too few members"},
-		"an absurd term":              {whole, func(r *raft.InstallSnapshotRequest) { r.LastLogTerm = 1 << 20 }, "its entry has term"},
-		"a wrong configuration index": {whole, func(r *raft.InstallSnapshotRequest) { r.ConfigurationIndex++ }, "different configuration"},
-		"a missing block":             {short, same, "lacks its block"},
-		"a block at a wrong index":    {ledger.Encode([]any{1, c.apps["ca-c"].Last().Height, []any{[]any{index + 1, c.apps["ca-c"].Delivered()[3]}}}), same, "at a later index"},
+		"an absurd index": {whole, func(r *raft.InstallSnapshotRequest) { r.LastLogIndex = 1 << 40 },
+			"too few members"},
+		"the next index": {whole, func(r *raft.InstallSnapshotRequest) {
+			r.LastLogIndex = order.LastIndex(c.engine("ca-c")) + 1
+		}, "too few members"},
+		"an absurd term": {whole, func(r *raft.InstallSnapshotRequest) { r.LastLogTerm = 1 << 20 },
+			"its entry has term"},
+		"a wrong configuration index": {whole, func(r *raft.InstallSnapshotRequest) { r.ConfigurationIndex++ },
+			"different configuration"},
+		"a missing block": {short, same, "lacks its block"},
+		"a block at a wrong index": {ledger.Encode([]any{
+			1,
+			c.apps["ca-c"].Last().Height,
+			[]any{[]any{index + 1, c.apps["ca-c"].Delivered()[3]}},
+		}), same, "at a later index"},
 	} {
 		if _, err := send(x.data, x.change); err == nil || !strings.Contains(err.Error(), x.why) {
 			t.Errorf("%s: %v", what, err)
@@ -129,7 +142,8 @@ func TestRaftSnapshotPositionIsConfirmed(t *testing.T) {
 	c.order("ca-a")
 	last, there := c.newest("ca-a")
 	// The member must not move back, because the library panics if an entry to apply is missing.
-	if resp, err := send(whole, func(r *raft.InstallSnapshotRequest) { r.Term = c.engine("ca-a").Status().View }); err != nil || !resp.Success {
+	resp, err := send(whole, func(r *raft.InstallSnapshotRequest) { r.Term = c.engine("ca-a").Status().View })
+	if err != nil || !resp.Success {
 		t.Errorf("%+v, %v", resp, err)
 	}
 	if now, err := c.engine("ca-a").Position(last); err != nil || now != there {
@@ -163,7 +177,8 @@ func TestRaftKeepsFinalEntries(t *testing.T) {
 	}
 	as, header := c.impersonate("ca-b", "ca-a")
 	term := c.engine("ca-a").Status().View
-	if err := as.TimeoutNow("ca-a", "ca-a", &raft.TimeoutNowRequest{RPCHeader: header}, new(raft.TimeoutNowResponse)); err == nil {
+	if err := as.TimeoutNow("ca-a", "ca-a", &raft.TimeoutNowRequest{RPCHeader: header},
+		new(raft.TimeoutNowResponse)); err == nil {
 		t.Error("a member that does not lead could trigger an election")
 	}
 	if now := c.engine("ca-a").Status().View; now != term {
@@ -177,15 +192,21 @@ func TestRaftKeepsFinalEntries(t *testing.T) {
 	for what, a := range map[string]raft.AppendEntriesRequest{
 		"below":            {PrevLogEntry: 4, PrevLogTerm: before.Term, Entries: noop(5)},
 		"the newest block": {PrevLogEntry: index - 1, PrevLogTerm: at.Term, Entries: noop(index)},
-		"from the beginning": {Entries: []*raft.Log{{Index: 1, Term: term + 9, Type: raft.LogConfiguration, Data: c.initialConfiguration()},
-			{Index: 2, Term: term + 9, Type: raft.LogNoop}}},
+		"from the beginning": {
+			Entries: []*raft.Log{
+				{Index: 1, Term: term + 9, Type: raft.LogConfiguration, Data: c.initialConfiguration()},
+				{Index: 2, Term: term + 9, Type: raft.LogNoop},
+			},
+		},
 	} {
 		a.RPCHeader, a.Term = header, term+9
-		if err := as.AppendEntries("ca-a", "ca-a", &a, new(raft.AppendEntriesResponse)); err == nil || !strings.Contains(err.Error(), "too few members") {
+		err := as.AppendEntries("ca-a", "ca-a", &a, new(raft.AppendEntriesResponse))
+		if err == nil || !strings.Contains(err.Error(), "too few members") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if got, err := c.engine("ca-a").Position(index); err != nil || got != at || order.LastIndex(c.engine("ca-a")) < index {
+	if got, err := c.engine("ca-a").Position(index); err != nil || got != at ||
+		order.LastIndex(c.engine("ca-a")) < index {
 		t.Errorf("the log was truncated: %+v, %v", got, err)
 	}
 	c.order("ca-a")
@@ -203,9 +224,11 @@ func TestRaftOutgoing(t *testing.T) {
 	as, header := c.impersonate("ca-b", "ca-a")
 	const term = 1000
 	for what, err := range map[string]error{
-		"a heartbeat": as.AppendEntries("ca-a", "ca-a", &raft.AppendEntriesRequest{RPCHeader: header, Term: term}, new(raft.AppendEntriesResponse)),
-		"a vote": as.RequestVote("ca-a", "ca-a", &raft.RequestVoteRequest{RPCHeader: header, Term: term, LastLogIndex: 1000, LastLogTerm: 999,
-			LeadershipTransfer: true}, new(raft.RequestVoteResponse)),
+		"a heartbeat": as.AppendEntries("ca-a", "ca-a", &raft.AppendEntriesRequest{RPCHeader: header, Term: term},
+			new(raft.AppendEntriesResponse)),
+		"a vote": as.RequestVote("ca-a", "ca-a", &raft.RequestVoteRequest{
+			RPCHeader: header, Term: term, LastLogIndex: 1000, LastLogTerm: 999, LeadershipTransfer: true,
+		}, new(raft.RequestVoteResponse)),
 	} {
 		if err == nil || !strings.Contains(err.Error(), "temporarily ignoring") {
 			t.Errorf("%s: %v", what, err)

@@ -22,7 +22,8 @@ func TestRaftRejoin(t *testing.T) {
 		c.stop(n)
 	}
 	mark := filepath.Join(c.dirs["ca-c"], "rejoin")
-	if err := errors.Join(os.RemoveAll(c.dirs["ca-c"]), os.Mkdir(c.dirs["ca-c"], 0o700), os.WriteFile(mark, nil, 0o600)); err != nil {
+	err := errors.Join(os.RemoveAll(c.dirs["ca-c"]), os.Mkdir(c.dirs["ca-c"], 0o700), os.WriteFile(mark, nil, 0o600))
+	if err != nil {
 		t.Fatal(err)
 	}
 	c.start("ca-a", "ca-c")
@@ -79,7 +80,8 @@ func TestRaftRejoinIdle(t *testing.T) {
 		}
 	}
 	mark := filepath.Join(c.dirs[behind], "rejoin")
-	if err := errors.Join(os.RemoveAll(c.dirs[behind]), os.Mkdir(c.dirs[behind], 0o700), os.WriteFile(mark, nil, 0o600)); err != nil {
+	err := errors.Join(os.RemoveAll(c.dirs[behind]), os.Mkdir(c.dirs[behind], 0o700), os.WriteFile(mark, nil, 0o600))
+	if err != nil {
 		t.Fatal(err)
 	}
 	c.apps[behind].Peer = c.apps[leader].App

@@ -59,7 +59,8 @@ func TestExclusionRotation(t *testing.T) {
 	names := []string{"ca-a", "ca-b", "ca-c", "ca-d"}
 	// In the phase disturbs, ca-c ends every term unless it is excluded. In withholds, it does so until another member
 	// is excluded, and then withholds its cosignatures.
-	const disturbs, withholds, elects, leads, nobody, finals = "disturbs", "withholds", "elects", "leads", "nobody", "finals"
+	const disturbs, withholds, elects, leads, nobody, finals = "disturbs", "withholds", "elects", "leads",
+		"nobody", "finals"
 	type phase struct {
 		what    string
 		seconds int
@@ -77,11 +78,13 @@ func TestExclusionRotation(t *testing.T) {
 		{"no leader, because too many members are down", 1, []phase{{nobody, 600}}, nil, false},
 		{"a short disruption", 1, []phase{{disturbs, 29}}, nil, false},
 		{"a permanent disruption", 1, []phase{{disturbs, 3000}}, []string{"ca-c"}, true},
-		{"a disruption that pauses when another member is excluded", 1, []phase{{withholds, 3000}}, []string{"ca-c"}, true},
+		{"a disruption that pauses when another member is excluded", 1, []phase{{withholds, 3000}},
+			[]string{"ca-c"}, true},
 		{"a disruption when every member is needed", 0, []phase{{disturbs, 3000}}, nil, false},
 		{"the exclusion outlasts the disruption", 1, []phase{{disturbs, 120}, {leads, 3000}}, []string{"ca-c"}, true},
 		{"the exclusion expires", 1, []phase{{disturbs, 120}, {leads, 3700}}, nil, true},
-		{"the exclusion survives a normal election", 1, []phase{{disturbs, 120}, {nobody, 3}, {elects, 1}, {leads, 60}}, []string{"ca-c"}, true},
+		{"the exclusion survives a normal election", 1, []phase{{disturbs, 120}, {nobody, 3}, {elects, 1}, {leads, 60}},
+			[]string{"ca-c"}, true},
 		{"the exclusion ends without a leader", 1, []phase{{disturbs, 120}, {nobody, 60}}, nil, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -162,7 +165,10 @@ func TestRaftWaits(t *testing.T) {
 	as, header := c.impersonate("ca-c", "ca-a")
 	c.stop("ca-b")
 	term := c.engine("ca-a").Status().View + 100
-	if err := as.RequestVote("ca-a", "ca-a", &raft.RequestVoteRequest{RPCHeader: header, Term: term, LeadershipTransfer: true}, new(raft.RequestVoteResponse)); err != nil {
+	err := as.RequestVote("ca-a", "ca-a", &raft.RequestVoteRequest{
+		RPCHeader: header, Term: term, LeadershipTransfer: true,
+	}, new(raft.RequestVoteResponse))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if !order.Waits(c.engine("ca-a")) {

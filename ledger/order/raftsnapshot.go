@@ -45,7 +45,11 @@ func parseSnapshot(raw []byte) (*snapshot, []Ordered, error) {
 		if err != nil {
 			return nil, nil, fmt.Errorf("%w: %w", errSnapshot, err)
 		}
-		out = append(out, Ordered{Ref: Ref{Height: b.Header.Height, Hash: b.Hash, View: b.Header.View}, Index: x.Index, Block: x.Block})
+		out = append(out, Ordered{
+			Ref:   Ref{Height: b.Header.Height, Hash: b.Hash, View: b.Header.View},
+			Index: x.Index,
+			Block: x.Block,
+		})
 	}
 	return &s, out, nil
 }

@@ -45,10 +45,16 @@ func TestRaftCompactsEntriesWithoutBlocks(t *testing.T) {
 	c.start("ca-a")
 	as, header := c.impersonate("ca-b", "ca-a")
 	last, term := uint64(1), uint64(1) // the initial configuration entry
-	for _, kind := range []raft.Log{{Type: raft.LogNoop}, {Type: raft.LogConfiguration, Data: c.initialConfiguration()}} {
+	for _, kind := range []raft.Log{
+		{Type: raft.LogNoop},
+		{Type: raft.LogConfiguration, Data: c.initialConfiguration()},
+	} {
 		before := last
 		for range 4 {
-			a := raft.AppendEntriesRequest{RPCHeader: header, Term: 2, PrevLogEntry: last, PrevLogTerm: term, Entries: noops(last+1, 2, 8), LeaderCommitIndex: 1 << 40}
+			a := raft.AppendEntriesRequest{
+				RPCHeader: header, Term: 2, PrevLogEntry: last, PrevLogTerm: term, Entries: noops(last+1, 2, 8),
+				LeaderCommitIndex: 1 << 40,
+			}
 			for _, e := range a.Entries {
 				e.Type, e.Data = kind.Type, kind.Data
 			}

@@ -56,7 +56,8 @@ func (p pieces) StoreLogs(logs []*raft.Log) error {
 		first := *l
 		rest := l.Data[min(len(l.Data), pieceSize):]
 		first.Index = pieceIndex(l.Index, 0)
-		first.Data = append(binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen64+len(l.Data)-len(rest)), uint64(len(l.Data))), l.Data[:len(l.Data)-len(rest)]...)
+		first.Data = append(binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen64+len(l.Data)-len(rest)),
+			uint64(len(l.Data))), l.Data[:len(l.Data)-len(rest)]...)
 		records = append(records, &first)
 		for n := 1; len(rest) > 0; n++ {
 			end := min(len(rest), pieceSize)
@@ -88,7 +89,8 @@ func (p pieces) GetLog(index uint64, l *raft.Log) error {
 	for k := 1; uint64(len(l.Data)) < size; k++ {
 		var next raft.Log
 		// Each piece is read in its own transaction, so the entry may have been replaced by one of another term.
-		if err := p.BoltStore.GetLog(pieceIndex(index, k), &next); err != nil || next.Term != l.Term || len(next.Data) == 0 {
+		err := p.BoltStore.GetLog(pieceIndex(index, k), &next)
+		if err != nil || next.Term != l.Term || len(next.Data) == 0 {
 			return fmt.Errorf("entry %d, piece %d: %w", index, k, errors.Join(err, errPiece))
 		}
 		l.Data = append(l.Data, next.Data...)

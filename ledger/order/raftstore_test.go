@@ -28,12 +28,16 @@ func checkEntries(t *testing.T, s raft.LogStore, want ...*raft.Log) {
 	first, err1 := s.FirstIndex()
 	last, err2 := s.LastIndex()
 	if err := errors.Join(err1, err2); err != nil || first != want[0].Index || last != want[len(want)-1].Index {
-		t.Fatalf("the store has entries %d to %d, %v; want %d to %d", first, last, err, want[0].Index, want[len(want)-1].Index)
+		t.Fatalf("the store has entries %d to %d, %v; want %d to %d",
+			first, last, err, want[0].Index, want[len(want)-1].Index)
 	}
 	for _, w := range want {
 		var got raft.Log
-		if err := s.GetLog(w.Index, &got); err != nil || got.Index != w.Index || got.Term != w.Term || got.Type != w.Type || !bytes.Equal(got.Data, w.Data) {
-			t.Errorf("entry %d: got %d bytes of term %d at index %d, %v; want %d bytes", w.Index, len(got.Data), got.Term, got.Index, err, len(w.Data))
+		err := s.GetLog(w.Index, &got)
+		if err != nil || got.Index != w.Index || got.Term != w.Term || got.Type != w.Type ||
+			!bytes.Equal(got.Data, w.Data) {
+			t.Errorf("entry %d: got %d bytes of term %d at index %d, %v; want %d bytes",
+				w.Index, len(got.Data), got.Term, got.Index, err, len(w.Data))
 		}
 	}
 	for _, not := range []uint64{first - 1, last + 1} {
@@ -61,7 +65,8 @@ func TestPieces(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkEntries(t, s, all...)
-	for _, beyond := range []uint64{maxIndex + 9, 1<<47 + 9, inPieces | 9, inPieces | 9<<pieceBits, 1<<64 - 1} { // a leader may request any index
+	// a leader may request any index
+	for _, beyond := range []uint64{maxIndex + 9, 1<<47 + 9, inPieces | 9, inPieces | 9<<pieceBits, 1<<64 - 1} {
 		if err := s.GetLog(beyond, &raft.Log{}); !errors.Is(err, raft.ErrLogNotFound) {
 			t.Errorf("entry %d: %v", beyond, err)
 		}
@@ -96,7 +101,12 @@ func TestPieces(t *testing.T) {
 // TestStoreWithUnsplitEntries checks that a store with unsplit entries from an older build can be read, extended and
 // truncated without a gap.
 func TestStoreWithUnsplitEntries(t *testing.T) {
-	for name, cut := range map[string][2]uint64{"the beginning": {1, 3}, "both formats, from the beginning": {1, 6}, "the end": {5, 8}, "both formats, to the end": {2, 8}} {
+	for name, cut := range map[string][2]uint64{
+		"the beginning":                    {1, 3},
+		"both formats, from the beginning": {1, 6},
+		"the end":                          {5, 8},
+		"both formats, to the end":         {2, 8},
+	} {
 		t.Run(name, func(t *testing.T) {
 			bolt := openTestStore(t)
 			s := pieces{bolt}
@@ -120,7 +130,11 @@ func TestStoreWithUnsplitEntries(t *testing.T) {
 
 // TestDeletionOrderLeavesNoGap checks that a log with both formats is deleted from its ends inwards.
 func TestDeletionOrderLeavesNoGap(t *testing.T) {
-	for _, c := range []struct{ first, last, begins uint64 }{{3, 8, 3}, {5, 9, pieceIndex(5, 0)}, {3, 9, pieceIndex(3, 0)}} {
+	for _, c := range []struct{ first, last, begins uint64 }{
+		{3, 8, 3},
+		{5, 9, pieceIndex(5, 0)},
+		{3, 9, pieceIndex(3, 0)},
+	} {
 		if got := recordRanges(3, 9, c.first, c.last); len(got) != 2 || got[0][0] != c.begins {
 			t.Errorf("%d to %d: %x", c.first, c.last, got)
 		}

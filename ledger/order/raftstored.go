@@ -19,7 +19,10 @@ func StoredBlocks(dir string, limit int) (blocks [][]byte, err error) {
 			err = fmt.Errorf("the Raft log in %s is damaged: %v", dir, why)
 		}
 	}()
-	db, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, "raft.db"), BoltOptions: &bbolt.Options{Timeout: time.Second, ReadOnly: true}})
+	db, err := raftboltdb.New(raftboltdb.Options{
+		Path:        filepath.Join(dir, "raft.db"),
+		BoltOptions: &bbolt.Options{Timeout: time.Second, ReadOnly: true},
+	})
 	if err != nil {
 		return nil, fmt.Errorf("opening the Raft log in %s: %w", dir, err)
 	}

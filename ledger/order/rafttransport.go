@@ -99,7 +99,12 @@ func (s *stream) Dial(_ raft.ServerAddress, timeout time.Duration) (net.Conn, er
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errUnreachable, err)
 	}
-	b := &bounded{Conn: c, limit: maxReply, left: maxReply, closed: context.AfterFunc(s.ended, func() { _ = c.Close() })}
+	b := &bounded{
+		Conn:   c,
+		limit:  maxReply,
+		left:   maxReply,
+		closed: context.AfterFunc(s.ended, func() { _ = c.Close() }),
+	}
 	return checkedConn{b, newMessageReader(b, true)}, nil
 }
 
@@ -110,8 +115,30 @@ func (name) Network() string  { return "member" }
 func (n name) String() string { return string(n) }
 
 // newTransport returns a transport that receives requests until Close, and sends requests until ended is done.
-func newTransport(ended context.Context, cfg RaftConfig, hasEntry func(index, term uint64) bool, v vet, snapshot func(string, *raft.InstallSnapshotRequest, []byte) error, log hclog.Logger) *transport {
-	t := &transport{ended: ended, cfg: cfg, library: log, hasEntry: hasEntry, log: cfg.Log, self: cfg.Self, vet: v, snapshot: snapshot, peers: map[string]*peerTransport{}, deposed: map[string]time.Duration{}, in: make(chan raft.RPC), quit: make(chan struct{}), begin: time.Now(), refused: logThrottle{now: time.Now}}
+func newTransport(
+	ended context.Context,
+	cfg RaftConfig,
+	hasEntry func(index, term uint64) bool,
+	v vet,
+	snapshot func(string, *raft.InstallSnapshotRequest, []byte) error,
+	log hclog.Logger,
+) *transport {
+	t := &transport{
+		ended:    ended,
+		cfg:      cfg,
+		library:  log,
+		hasEntry: hasEntry,
+		log:      cfg.Log,
+		self:     cfg.Self,
+		vet:      v,
+		snapshot: snapshot,
+		peers:    map[string]*peerTransport{},
+		deposed:  map[string]time.Duration{},
+		in:       make(chan raft.RPC),
+		quit:     make(chan struct{}),
+		begin:    time.Now(),
+		refused:  logThrottle{now: time.Now},
+	}
 	if cfg.Listen != nil {
 		go t.accept(cfg.Listen)
 		go func() { <-t.quit; _ = cfg.Listen.Close() }()
@@ -135,8 +162,20 @@ func (t *transport) peer(m string) *peerTransport {
 		return nil
 	default:
 	}
-	s := &stream{peer: m, dial: t.cfg.Dial, accept: make(chan net.Conn), large: make(chan struct{}, maxLarge), ended: t.ended, quit: make(chan struct{})}
-	p := &peerTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 3, Timeout: messageTimeout, Logger: t.library}), s, make(chan struct{}, 1)}
+	s := &stream{
+		peer:   m,
+		dial:   t.cfg.Dial,
+		accept: make(chan net.Conn),
+		large:  make(chan struct{}, maxLarge),
+		ended:  t.ended,
+		quit:   make(chan struct{}),
+	}
+	p := &peerTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:  s,
+		MaxPool: 3,
+		Timeout: messageTimeout,
+		Logger:  t.library,
+	}), s, make(chan struct{}, 1)}
 	p.SetHeartbeatHandler(func(rpc raft.RPC) { t.heartbeat(m, rpc) })
 	t.peers[m] = p
 	go t.merge(m, p)
@@ -373,7 +412,9 @@ func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 // AppendEntries implements raft.Transport. While this member leads, it waits for an unreachable peer instead of
 // returning an error. The library would back off exponentially, so a peer that returns after 30 seconds would get
 // nothing for up to ten more.
-func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *transport) AppendEntries(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	args.Entries = isolateConfiguration(args.Entries) // the library advances by the entries that were actually sent
 	for {
 		p, err := t.to(id)
@@ -428,7 +469,9 @@ func (t *transport) awaitPeer(p *peerTransport, name string, term uint64) bool {
 }
 
 // RequestVote implements raft.Transport.
-func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t *transport) RequestVote(
+	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	if t.mute.Load() {
 		return errRejoins
 	}
@@ -440,7 +483,9 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *transport) RequestPreVote(
+	id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	if t.mute.Load() {
 		return errRejoins
 	}
@@ -452,7 +497,13 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 }
 
 // InstallSnapshot implements raft.Transport.
-func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *transport) InstallSnapshot(
+	id raft.ServerID,
+	target raft.ServerAddress,
+	args *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
 	p, err := t.to(id)
 	if err != nil {
 		return err
@@ -461,7 +512,9 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 }
 
 // TimeoutNow implements raft.Transport.
-func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (t *transport) TimeoutNow(
+	id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse,
+) error {
 	p, err := t.to(id)
 	if err != nil {
 		return err

@@ -16,7 +16,8 @@ func TestCloseWaitsForHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := vet{term: func() uint64 { return 1 }, applied: func() uint64 { return 0 },
 			checkFinalKept: func(string, []*raft.Log) error { return nil }}
-		tr := newTransport(t.Context(), RaftConfig{Self: "a", Log: slog.New(slog.DiscardHandler)}, nil, v, nil, hclog.NewNullLogger())
+		tr := newTransport(t.Context(), RaftConfig{Self: "a", Log: slog.New(slog.DiscardHandler)}, nil, v, nil,
+			hclog.NewNullLogger())
 		handled, stored := 0, make(chan struct{})
 		tr.SetHeartbeatHandler(func(rpc raft.RPC) {
 			handled++

@@ -101,7 +101,8 @@ func (v vet) entries(peer string, a *raft.AppendEntriesRequest) error {
 	for i, e := range a.Entries {
 		// Terms must never decrease within a log. Otherwise a later snapshot would sort as older than an earlier one,
 		// and the library would panic at the next start.
-		if e == nil || e.Index != a.PrevLogEntry+1+uint64(i) || e.Term < term || e.Term > a.Term || len(e.Extensions) > 0 {
+		if e == nil || e.Index != a.PrevLogEntry+1+uint64(i) || e.Term < term || e.Term > a.Term ||
+			len(e.Extensions) > 0 {
 			return invalidMessage("entry %d of %d after index %d", i, len(a.Entries), a.PrevLogEntry)
 		}
 		term = e.Term
@@ -181,7 +182,8 @@ func (r *Raft) vetSnapshot(peer string, in *raft.InstallSnapshotRequest, raw []b
 		if term, ok := r.termAt(in.LastLogIndex); ok && term == in.LastLogTerm {
 			return errSnapshotApplied
 		}
-		return invalidMessage("a snapshot of index %d and term %d, which is not the entry that was applied here", in.LastLogIndex, in.LastLogTerm)
+		return invalidMessage("a snapshot of index %d and term %d, which is not the entry that was applied here",
+			in.LastLogIndex, in.LastLogTerm)
 	}
 	for _, b := range blocks {
 		if b.Index > in.LastLogIndex {

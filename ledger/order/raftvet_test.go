@@ -29,8 +29,13 @@ func (s stream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) { retu
 
 // impersonate returns a transport and a header with which a test sends arbitrary messages as a member.
 func (c *raftCluster) impersonate(name, to string) (*raft.NetworkTransport, raft.RPCHeader) {
-	tr := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{MaxPool: 1, Timeout: 10 * time.Second,
-		Stream: stream{&port{conns: make(chan net.Conn), quit: make(chan struct{})}, func() (net.Conn, error) { return c.net.dial(c.ctx, name, to) }}})
+	tr := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		MaxPool: 1,
+		Timeout: 10 * time.Second,
+		Stream: stream{&port{conns: make(chan net.Conn), quit: make(chan struct{})}, func() (net.Conn, error) {
+			return c.net.dial(c.ctx, name, to)
+		}},
+	})
 	c.t.Cleanup(func() { tr.Close() })
 	return tr, raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(name), Addr: []byte(name)}
 }
@@ -45,10 +50,13 @@ func TestRaftSenderMustMatchConnection(t *testing.T) {
 		header.ID, header.Addr = []byte(claimed), []byte(claimed)
 		var errs []error
 		errs = append(errs,
-			as.RequestPreVote("ca-a", "ca-a", &raft.RequestPreVoteRequest{RPCHeader: header, Term: 9}, new(raft.RequestPreVoteResponse)),
-			as.AppendEntries("ca-a", "ca-a", &raft.AppendEntriesRequest{RPCHeader: header, Term: 1}, new(raft.AppendEntriesResponse)))
+			as.RequestPreVote("ca-a", "ca-a", &raft.RequestPreVoteRequest{RPCHeader: header, Term: 9},
+				new(raft.RequestPreVoteResponse)),
+			as.AppendEntries("ca-a", "ca-a", &raft.AppendEntriesRequest{RPCHeader: header, Term: 1},
+				new(raft.AppendEntriesResponse)))
 		for i, err := range errs {
-			if refused := err != nil && strings.Contains(err.Error(), "names a different sender"); refused != (claimed != "ca-b") {
+			refused := err != nil && strings.Contains(err.Error(), "names a different sender")
+			if refused != (claimed != "ca-b") {
 				t.Errorf("message %d as %q: %v", i, claimed, err)
 			}
 		}
@@ -73,29 +81,74 @@ func TestRaftHostile(t *testing.T) {
 		append raft.AppendEntriesRequest
 		why    string
 	}{
-		"a malformed configuration":              {raft.AppendEntriesRequest{Term: 2, Entries: []*raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: []byte("noise")}}}, never},
-		"another configuration":                  {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2, Type: raft.LogConfiguration, Data: other}}}, never},
-		"a nil entry":                            {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{nil}}, unread},
-		"a gap":                                  {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 3, Term: 2, Type: raft.LogNoop}}, LeaderCommitIndex: 3}, never},
-		"an entry of a later term":               {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 3, Type: raft.LogNoop}}}, never},
-		"decreasing terms":                       {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2, Type: raft.LogNoop}, {Index: 3, Term: 1, Type: raft.LogNoop}}}, never},
-		"a term below the previous entry's":      {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 2, Term: 1, Type: raft.LogNoop}}}, never},
-		"an unknown entry type":                  {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2, Type: 99}}}, never},
-		"too many entries":                       {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: noops(2, 2, 20)}, unread},
-		"an index in the range of pieces":        {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1<<63 | 1<<16, PrevLogTerm: 1, Entries: noops(1<<63|1<<16+1, 2, 1)}, never},
-		"an index that collides with a piece":    {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1<<47 + 1, PrevLogTerm: 1, Entries: noops(1<<47+2, 2, 1), LeaderCommitIndex: 1 << 60}, never},
-		"data far beyond the commit index":       {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 5000, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 5001, Term: 2, Type: raft.LogConfiguration, Data: same}}, LeaderCommitIndex: 900}, never},
-		"noops very far beyond the commit index": {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1 << 21, PrevLogTerm: 1, Entries: noops(1<<21+1, 2, 8)}, never},
-		"the maximum term":                       {raft.AppendEntriesRequest{Term: 1<<64 - 1}, never},
-		"a malformed block":                      {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2, Type: raft.LogCommand, Data: []byte("\x01noise")}}}, "entry 2"},
-		"an unknown entry version":               {raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2, Type: raft.LogCommand, Data: []byte("\x02")}}}, "unsupported version"},
+		"a malformed configuration": {raft.AppendEntriesRequest{
+			Term:    2,
+			Entries: []*raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: []byte("noise")}},
+		}, never},
+		"another configuration": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 1, PrevLogTerm: 1,
+			Entries: []*raft.Log{{Index: 2, Term: 2, Type: raft.LogConfiguration, Data: other}},
+		}, never},
+		"a nil entry": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{nil},
+		}, unread},
+		"a gap": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 3, Term: 2, Type: raft.LogNoop}},
+			LeaderCommitIndex: 3,
+		}, never},
+		"an entry of a later term": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 3, Type: raft.LogNoop}},
+		}, never},
+		"decreasing terms": {raft.AppendEntriesRequest{
+			Term:         2,
+			PrevLogEntry: 1,
+			PrevLogTerm:  1,
+			Entries:      []*raft.Log{{Index: 2, Term: 2, Type: raft.LogNoop}, {Index: 3, Term: 1, Type: raft.LogNoop}},
+		}, never},
+		"a term below the previous entry's": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 1, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 2, Term: 1, Type: raft.LogNoop}},
+		}, never},
+		"an unknown entry type": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 2, Term: 2, Type: 99}},
+		}, never},
+		"too many entries": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: noops(2, 2, 20),
+		}, unread},
+		"an index in the range of pieces": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 1<<63 | 1<<16, PrevLogTerm: 1, Entries: noops(1<<63|1<<16+1, 2, 1),
+		}, never},
+		"an index that collides with a piece": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 1<<47 + 1, PrevLogTerm: 1, Entries: noops(1<<47+2, 2, 1), LeaderCommitIndex: 1 << 60,
+		}, never},
+		"data far beyond the commit index": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 5000, PrevLogTerm: 1,
+			Entries:           []*raft.Log{{Index: 5001, Term: 2, Type: raft.LogConfiguration, Data: same}},
+			LeaderCommitIndex: 900,
+		}, never},
+		"noops very far beyond the commit index": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 1 << 21, PrevLogTerm: 1, Entries: noops(1<<21+1, 2, 8),
+		}, never},
+		"the maximum term": {raft.AppendEntriesRequest{Term: 1<<64 - 1}, never},
+		"a malformed block": {raft.AppendEntriesRequest{
+			Term:         2,
+			PrevLogEntry: 1,
+			PrevLogTerm:  1,
+			Entries:      []*raft.Log{{Index: 2, Term: 2, Type: raft.LogCommand, Data: []byte("\x01noise")}},
+		}, "entry 2"},
+		"an unknown entry version": {raft.AppendEntriesRequest{
+			Term: 2, PrevLogEntry: 1, PrevLogTerm: 1,
+			Entries: []*raft.Log{{Index: 2, Term: 2, Type: raft.LogCommand, Data: []byte("\x02")}},
+		}, "unsupported version"},
 	} {
 		x.append.RPCHeader = header
-		if err := as.AppendEntries("ca-a", "ca-a", &x.append, new(raft.AppendEntriesResponse)); err == nil || !strings.Contains(err.Error(), x.why) {
+		err := as.AppendEntries("ca-a", "ca-a", &x.append, new(raft.AppendEntriesResponse))
+		if err == nil || !strings.Contains(err.Error(), x.why) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if err := as.RequestVote("ca-a", "ca-a", &raft.RequestVoteRequest{RPCHeader: header, Term: 1<<64 - 1}, new(raft.RequestVoteResponse)); err == nil || !strings.Contains(err.Error(), never) {
+	err := as.RequestVote("ca-a", "ca-a", &raft.RequestVoteRequest{RPCHeader: header, Term: 1<<64 - 1},
+		new(raft.RequestVoteResponse))
+	if err == nil || !strings.Contains(err.Error(), never) {
 		t.Errorf("a vote in the maximum term: %v", err)
 	}
 	empty := ledger.Encode([]any{1, 0, []any{}})
@@ -104,17 +157,33 @@ func TestRaftHostile(t *testing.T) {
 		data []byte
 		why  string
 	}{
-		"noise":                        {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1}, []byte("noise"), "snapshot is invalid"},
-		"an unknown version":           {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1}, ledger.Encode([]any{2, 7, []any{}}), "snapshot is invalid"},
+		"noise": {raft.InstallSnapshotRequest{
+			SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1,
+		}, []byte("noise"), "snapshot is invalid"},
+		"an unknown version": {raft.InstallSnapshotRequest{
+			SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1,
+		}, ledger.Encode([]any{2, 7, []any{}}), "snapshot is invalid"},
 		"the format of an old library": {raft.InstallSnapshotRequest{Peers: []byte("noise")}, empty, never},
-		"a different configuration":    {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: other, ConfigurationIndex: 1}, empty, never},
-		"a malformed member list":      {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: []byte("noise"), ConfigurationIndex: 1}, empty, never},
-		"a later term":                 {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1, LastLogTerm: 10}, empty, never},
-		"a height that no member has":  {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1}, ledger.Encode([]any{1, 1 << 40, []any{}}), "catching up"},
-		"a rejected block":             {raft.InstallSnapshotRequest{SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1}, ledger.Encode([]any{1, 0, []any{[]any{5, c.block(77)}}}), "refused"},
+		"a different configuration": {raft.InstallSnapshotRequest{
+			SnapshotVersion: 1, Configuration: other, ConfigurationIndex: 1,
+		}, empty, never},
+		"a malformed member list": {raft.InstallSnapshotRequest{
+			SnapshotVersion: 1, Configuration: []byte("noise"), ConfigurationIndex: 1,
+		}, empty, never},
+		"a later term": {raft.InstallSnapshotRequest{
+			SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1, LastLogTerm: 10,
+		}, empty, never},
+		"a height that no member has": {raft.InstallSnapshotRequest{
+			SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1,
+		}, ledger.Encode([]any{1, 1 << 40, []any{}}), "catching up"},
+		"a rejected block": {raft.InstallSnapshotRequest{
+			SnapshotVersion: 1, Configuration: same, ConfigurationIndex: 1,
+		}, ledger.Encode([]any{1, 0, []any{[]any{5, c.block(77)}}}), "refused"},
 	} {
-		x.req.RPCHeader, x.req.Term, x.req.LastLogIndex, x.req.LastLogTerm, x.req.Size = header, 9, 9, max(9, x.req.LastLogTerm), int64(len(x.data))
-		if err := as.InstallSnapshot("ca-a", "ca-a", &x.req, new(raft.InstallSnapshotResponse), bytes.NewReader(x.data)); err == nil || !strings.Contains(err.Error(), x.why) {
+		x.req.RPCHeader, x.req.Term, x.req.LastLogIndex, x.req.LastLogTerm, x.req.Size = header, 9, 9,
+			max(9, x.req.LastLogTerm), int64(len(x.data))
+		err := as.InstallSnapshot("ca-a", "ca-a", &x.req, new(raft.InstallSnapshotResponse), bytes.NewReader(x.data))
+		if err == nil || !strings.Contains(err.Error(), x.why) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -137,7 +206,9 @@ func TestRaftUncommittedEntriesAreBounded(t *testing.T) {
 	c.apps["ca-a"].refused.Store(0)
 	last, term := uint64(1), uint64(1) // the initial configuration entry
 	send := func(kind raft.LogType, data []byte) error {
-		a := raft.AppendEntriesRequest{RPCHeader: header, Term: 2, PrevLogEntry: last, PrevLogTerm: term, Entries: noops(last+1, 2, 8)}
+		a := raft.AppendEntriesRequest{
+			RPCHeader: header, Term: 2, PrevLogEntry: last, PrevLogTerm: term, Entries: noops(last+1, 2, 8),
+		}
 		for _, e := range a.Entries {
 			e.Type, e.Data = kind, data
 		}
@@ -185,7 +256,9 @@ func (c *raftCluster) block(view uint64) []byte {
 func (c *raftCluster) respondAs(name string, term func() uint64) {
 	l := c.net.listen(name)
 	c.t.Cleanup(func() { l.Close() })
-	tr := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{MaxPool: 1, Timeout: time.Second, Stream: stream{l, nil}})
+	tr := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		MaxPool: 1, Timeout: time.Second, Stream: stream{l, nil},
+	})
 	c.t.Cleanup(func() { tr.Close() })
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(name), Addr: []byte(name)}
 	go func() {
@@ -259,7 +332,9 @@ func TestRaftManyLongMessages(t *testing.T) {
 // allocates memory for each.
 func TestRaftManyEntries(t *testing.T) {
 	// An AppendEntries request whose only field is an array of 8 million empty maps.
-	if sent, err := newRaftCluster(t, 0).sendEndless("\x00\x81\xa7Entries\xdd\x00\x80\x00\x00", bytes.Repeat([]byte{0x80}, 1<<10), 512<<10); err == nil {
+	sent, err := newRaftCluster(t, 0).sendEndless("\x00\x81\xa7Entries\xdd\x00\x80\x00\x00",
+		bytes.Repeat([]byte{0x80}, 1<<10), 512<<10)
+	if err == nil {
 		t.Errorf("%d entries were accepted", sent)
 	}
 }
@@ -322,7 +397,8 @@ func TestRaftOversizedResponse(t *testing.T) {
 // TestRaftLongMessage checks that a member stops reading a message that is longer than any valid one.
 func TestRaftLongMessage(t *testing.T) {
 	// An AppendEntries request with one field of 4 GiB.
-	sent, err := newRaftCluster(t, 0).sendEndless("\x00\x81\xa6Leader\xc6\xff\xff\xff\xff", make([]byte, 1<<20), 256<<20)
+	sent, err := newRaftCluster(t, 0).sendEndless("\x00\x81\xa6Leader\xc6\xff\xff\xff\xff",
+		make([]byte, 1<<20), 256<<20)
 	if err == nil || errors.Is(err, net.ErrClosed) {
 		t.Errorf("%d bytes were accepted, %v", sent, err)
 	}

@@ -26,12 +26,23 @@ func TestDialRefuses(t *testing.T) {
 		cfg  *tls.Config
 		want string // a substring of the error; empty for success
 	}{
-		"control":        {&tls.Config{Certificates: []tls.Certificate{good}, NextProtos: raft}, ""},
-		"another member": {&tls.Config{Certificates: []tls.Certificate{certificate(t, c.Key("ca-c/tls"))}, NextProtos: raft}, `of "ca-c", which is not`},
-		"own key":        {&tls.Config{Certificates: []tls.Certificate{certificate(t, c.Key("ca-a/tls"))}, NextProtos: raft}, `of "ca-a", which is not`},
-		"stranger":       {&tls.Config{Certificates: []tls.Certificate{certificate(t, c.Key("stranger"))}, NextProtos: raft}, "the server presented key"},
-		"no protocol":    {&tls.Config{Certificates: []tls.Certificate{good}}, "protocol"},
-		"TLS 1.2":        {&tls.Config{Certificates: []tls.Certificate{good}, NextProtos: raft, MaxVersion: tls.VersionTLS12}, "version"},
+		"control": {&tls.Config{Certificates: []tls.Certificate{good}, NextProtos: raft}, ""},
+		"another member": {&tls.Config{
+			Certificates: []tls.Certificate{certificate(t, c.Key("ca-c/tls"))},
+			NextProtos:   raft,
+		}, `of "ca-c", which is not`},
+		"own key": {&tls.Config{
+			Certificates: []tls.Certificate{certificate(t, c.Key("ca-a/tls"))},
+			NextProtos:   raft,
+		}, `of "ca-a", which is not`},
+		"stranger": {&tls.Config{
+			Certificates: []tls.Certificate{certificate(t, c.Key("stranger"))},
+			NextProtos:   raft,
+		}, "the server presented key"},
+		"no protocol": {&tls.Config{Certificates: []tls.Certificate{good}}, "protocol"},
+		"TLS 1.2": {&tls.Config{
+			Certificates: []tls.Certificate{good}, NextProtos: raft, MaxVersion: tls.VersionTLS12,
+		}, "version"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x.cfg.ClientAuth = tls.RequireAnyClientCert
@@ -60,7 +71,8 @@ func TestWrongAddress(t *testing.T) {
 	third.Streams(peer.Raft)
 	third.serve()
 	a := newMembers(t, c, map[string]string{"ca-b": third.addr, "ca-c": third.addr}, "ca-a")[0]
-	if _, err := a.Dial(t.Context(), peer.Raft, "ca-b"); err == nil || !strings.Contains(err.Error(), `of "ca-c", which is not`) {
+	_, err := a.Dial(t.Context(), peer.Raft, "ca-b")
+	if err == nil || !strings.Contains(err.Error(), `of "ca-c", which is not`) {
 		t.Errorf("%v", err)
 	}
 	if conn, err := a.Dial(t.Context(), peer.Raft, "ca-c"); err != nil || conn.Peer() != "ca-c" {

@@ -68,7 +68,9 @@ func TestUnauthenticatedClient(t *testing.T) {
 	c := ledgertest.Bootstrap(12, 4)
 	s := newMembers(t, c, nil, "ca-a", "ca-b")
 	a, b := s[0], s[1]
-	server := b.ServeHTTP(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, "to "+peer.Of(r.Context())) }))
+	server := b.ServeHTTP(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(w, "to "+peer.Of(r.Context()))
+	}))
 	go func() { _ = server.Serve(b.Streams(peer.Exchange)) }()
 	t.Cleanup(func() { _ = server.Close() })
 	b.serve()

@@ -28,9 +28,9 @@ func Of(ctx context.Context) string {
 // connections. The caller must limit how much of a response it reads.
 func (n *Network) Client() *http.Client { return client(n.client) }
 
-// UnauthenticatedClient is like Client but does not authenticate the server, whose key may have changed. Use it only for data that
-// the caller verifies itself. It accepts any name with a configured address, even one that is in no known member set.
-// The server still authenticates this member.
+// UnauthenticatedClient is like Client but does not authenticate the server, whose key may have changed. Use it only
+// for data that the caller verifies itself. It accepts any name with a configured address, even one that is in no known
+// member set. The server still authenticates this member.
 func (n *Network) UnauthenticatedClient() *http.Client { return client(n.unauthenticated) }
 
 func client(t *http.Transport) *http.Client {

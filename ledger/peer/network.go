@@ -102,9 +102,18 @@ func New(cfg Config) (*Network, error) {
 	if cfg.Members == nil || cfg.Key == nil || cfg.Now == nil || cfg.Log == nil {
 		return nil, errors.New("peer: members, key, clock and log are required")
 	}
-	n := &Network{self: cfg.Self, certs: map[string]tls.Certificate{}, addresses: maps.Clone(cfg.Addresses), excused: map[string]bool{cfg.Self: true},
-		now: cfg.Now, log: cfg.Log, handshakeTimeout: handshakeTimeout, retiredKeyGrace: retiredKeyGrace,
-		open: map[io.Closer]connInfo{}, streams: map[string]*streams{}}
+	n := &Network{
+		self:             cfg.Self,
+		certs:            map[string]tls.Certificate{},
+		addresses:        maps.Clone(cfg.Addresses),
+		excused:          map[string]bool{cfg.Self: true},
+		now:              cfg.Now,
+		log:              cfg.Log,
+		handshakeTimeout: handshakeTimeout,
+		retiredKeyGrace:  retiredKeyGrace,
+		open:             map[io.Closer]connInfo{},
+		streams:          map[string]*streams{},
+	}
 	for name, addr := range n.addresses {
 		if addr == "" {
 			delete(n.addresses, name)
@@ -153,8 +162,8 @@ func (n *Network) Follow(set, before *ledger.MemberSet) error {
 // ErrNoKey means that this member lacks the TLS key that a member set assigns to it.
 var ErrNoKey = errors.New("peer: no key")
 
-// CheckOwnKey returns ErrNoKey if this member lacks the TLS key that set assigns to it. A node that is not in set needs no
-// key.
+// CheckOwnKey returns ErrNoKey if this member lacks the TLS key that set assigns to it. A node that is not in set needs
+// no key.
 func (n *Network) CheckOwnKey(set *ledger.MemberSet) error {
 	if row := set.ByName(n.self); row != nil {
 		if _, has := n.certs[string(row.Keys[ledger.KeyTLS])]; !has {
@@ -205,8 +214,8 @@ func (n *Network) closeRetired() {
 	}
 }
 
-// AllowPending also allows the members of a set that is not yet active on Exchange, because they may be needed before it
-// activates. It replaces the set of the previous call. A nil set allows no extra members.
+// AllowPending also allows the members of a set that is not yet active on Exchange, because they may be needed before
+// it activates. It replaces the set of the previous call. A nil set allows no extra members.
 func (n *Network) AllowPending(set *ledger.MemberSet) {
 	incoming := map[string]string{}
 	if set != nil {
@@ -244,7 +253,8 @@ func (n *Network) follow(set, before *ledger.MemberSet, earlier bool) error {
 	for _, m := range set.Members {
 		if _, ok := n.addresses[m.Name]; !ok && !n.excused[m.Name] && !earlier { // an outdated set needs no warning
 			n.excused[m.Name] = true
-			n.log.Warn("no address is configured for a member; this node can only accept its connections", "peer", m.Name)
+			n.log.Warn("no address is configured for a member; this node can only accept its connections",
+				"peer", m.Name)
 		}
 	}
 	return nil

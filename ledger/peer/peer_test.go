@@ -173,7 +173,8 @@ func TestConnectionsNameTheirPeer(t *testing.T) {
 	if _, err := a.Dial(t.Context(), peer.Raft, "ca-b"); err == nil {
 		t.Error("dialling a closed protocol succeeded")
 	}
-	for _, member := range []string{"ca-a", "ca-c", "ca-x", ""} { // itself, a member without an address, and two non-members
+	// itself, a member without an address, and two non-members
+	for _, member := range []string{"ca-a", "ca-c", "ca-x", ""} {
 		if _, err := a.Dial(t.Context(), peer.Raft, member); err == nil {
 			t.Errorf("dialling %q succeeded", member)
 		}
@@ -197,12 +198,17 @@ func TestServerRefuses(t *testing.T) {
 		cfg  *tls.Config
 		warn string
 	}{
-		"stranger":                    {base(stranger), "does not belong to a member"},
-		"another purpose":             {base(certificate(t, c.Key("ca-b/block"))), "does not belong to a member"},
-		"own key":                     {base(certificate(t, c.Key("ca-a/tls"))), "own key"},
-		"no certificate":              {base(), "certificate"},
-		"without the key":             {base(tls.Certificate{Certificate: good.Certificate, PrivateKey: c.Key("stranger")}), "signature"},
-		"borrowed chain":              {base(tls.Certificate{Certificate: append(stranger.Certificate[:1:1], good.Certificate...), PrivateKey: c.Key("stranger")}), "does not belong to a member"},
+		"stranger":        {base(stranger), "does not belong to a member"},
+		"another purpose": {base(certificate(t, c.Key("ca-b/block"))), "does not belong to a member"},
+		"own key":         {base(certificate(t, c.Key("ca-a/tls"))), "own key"},
+		"no certificate":  {base(), "certificate"},
+		"without the key": {base(tls.Certificate{
+			Certificate: good.Certificate, PrivateKey: c.Key("stranger"),
+		}), "signature"},
+		"borrowed chain": {base(tls.Certificate{
+			Certificate: append(stranger.Certificate[:1:1], good.Certificate...),
+			PrivateKey:  c.Key("stranger"),
+		}), "does not belong to a member"},
 		"unknown protocol":            {protocols("h2"), "protocol"},
 		"protocol that is not served": {protocols(peer.Exchange), "protocol"},
 		"no protocol":                 {protocols(), "did not select a supported protocol"},

@@ -201,7 +201,8 @@ func TestRefusalsDoNotFillTheLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		if err := tls.Client(conn, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}}).HandshakeContext(t.Context()); err == nil {
+		if err := tls.Client(conn, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}}).
+			HandshakeContext(t.Context()); err == nil {
 			t.Errorf("the protocol %s was accepted", protocol)
 		}
 		awaitClosed(t, conn)

@@ -29,7 +29,11 @@ func selfSigned(key crypto.Signer, now time.Time) (cert tls.Certificate, spki st
 	default:
 		return cert, "", fmt.Errorf("a key of type %T", pub)
 	}
-	form := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: now, NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)}
+	form := &x509.Certificate{
+		SerialNumber: big.NewInt(1),
+		NotBefore:    now,
+		NotAfter:     time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
+	}
 	der, err := x509.CreateCertificate(rand.Reader, form, form, key.Public(), key)
 	if err != nil {
 		return cert, "", fmt.Errorf("self-signing: %w", err)
@@ -38,7 +42,11 @@ func selfSigned(key crypto.Signer, now time.Time) (cert tls.Certificate, spki st
 	if err != nil {
 		return cert, "", fmt.Errorf("self-signing: %w", err)
 	}
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, string(leaf.RawSubjectPublicKeyInfo), nil
+	return tls.Certificate{
+		Certificate: [][]byte{der},
+		PrivateKey:  key,
+		Leaf:        leaf,
+	}, string(leaf.RawSubjectPublicKeyInfo), nil
 }
 
 // serverTLS returns the configuration for one incoming connection. The protocols and the key can change between

@@ -76,13 +76,15 @@ func (k *Key) ApplyBulkRevocations(revocations func(target []byte) ([]BulkRevoca
 				if c.Covers(t.LogIndex) && (first == nil || c.LogIndex < first.LogIndex) {
 					first = c
 				}
-				if relied && c.Covers(t.LogIndex) && c.Authority == ledger.ByQuorum && c.LogIndex > k.Activation.LogIndex {
+				if relied && c.Covers(t.LogIndex) && c.Authority == ledger.ByQuorum &&
+					c.LogIndex > k.Activation.LogIndex {
 					k.overruled = true
 				}
 			}
 		}
 		if first != nil && t.Status != ledger.Revoked {
-			t.Status, t.Cause, t.Since, t.Reason, t.Authority = ledger.Revoked, first.LogIndex, first.Time, first.Reason, first.Authority
+			t.Status, t.Cause, t.Since, t.Reason, t.Authority = ledger.Revoked, first.LogIndex, first.Time,
+				first.Reason, first.Authority
 		}
 	}
 	return nil
@@ -90,7 +92,9 @@ func (k *Key) ApplyBulkRevocations(revocations func(target []byte) ([]BulkRevoca
 
 // BulkRevocationsOf returns the bulk revocations of the line key, CA key, organisation or batch whose id is target. get
 // reads one record, and returns false if there is none.
-func BulkRevocationsOf(target []byte, get func(kind Kind, key []byte, into any) (bool, error)) ([]BulkRevocation, error) {
+func BulkRevocationsOf(
+	target []byte, get func(kind Kind, key []byte, into any) (bool, error),
+) ([]BulkRevocation, error) {
 	if len(target) == len(ledger.BatchID{}) {
 		var b Batch
 		_, err := get(KindBatch, target, &b)

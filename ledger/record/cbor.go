@@ -64,7 +64,8 @@ func (w *keyWire) append(b []byte) []byte {
 	}
 	if w.Activation != nil {
 		pair(5)
-		b = fastcbor.AppendBytes(fastcbor.AppendUint(append(b, fastcbor.Array|8), w.Activation.LogIndex), w.Activation.By[:])
+		b = fastcbor.AppendBytes(fastcbor.AppendUint(append(b, fastcbor.Array|8), w.Activation.LogIndex),
+			w.Activation.By[:])
 		if b = append(w.Activation.EntryStatus.append(b), fastcbor.True); !w.Activation.Independent {
 			b[len(b)-1] = fastcbor.False
 		}

@@ -38,14 +38,18 @@ type Channel struct {
 	Size            uint64        `cbor:"11,keyasint"` // number of log entries, including the last epoch
 	// NextProtocolVersion is the protocol version from the next height on, or 0 if it does not change. It is cleared at
 	// the end of each block, so it is never stored.
-	NextProtocolVersion uint64        `cbor:"12,keyasint,omitempty"`
-	Delay               ledger.Millis `cbor:"13,keyasint,omitempty"` // minimum activation delay of proposals that grant privileges
-	Main                *ledger.Hash  `cbor:"14,keyasint,omitempty"` // id of the main channel; nil in the main channel itself
-	MainSet             *ledger.Hash  `cbor:"15,keyasint,omitempty"` // hash of the main channel's newest member set that a Relay has proved
+	NextProtocolVersion uint64 `cbor:"12,keyasint,omitempty"`
+	// minimum activation delay of proposals that grant privileges
+	Delay ledger.Millis `cbor:"13,keyasint,omitempty"`
+	// id of the main channel; nil in the main channel itself
+	Main *ledger.Hash `cbor:"14,keyasint,omitempty"`
+	// hash of the main channel's newest member set that a Relay has proved
+	MainSet *ledger.Hash `cbor:"15,keyasint,omitempty"`
 	// QuorumRevocations lists the entries in which a quorum revoked in bulk, oldest first. Each is a big-endian u64 log
 	// index.
 	QuorumRevocations []byte `cbor:"16,keyasint,omitempty"`
-	// Wasted counts, by the id of a member's block key, the bytes of its epochs that list transactions without an entry.
+	// Wasted counts, by the id of a member's block key, the bytes of its epochs that list transactions without an
+	// entry.
 	Wasted        map[ledger.Hash]ByteCount `cbor:"17,keyasint,omitempty"`
 	Continuations ledger.Continuations      `cbor:"18,keyasint,omitempty"` // as in the last [ledger.Epoch]
 }
@@ -67,9 +71,9 @@ type Crash struct {
 }
 
 // A Quarantine restricts the signers of a transaction that crashed the members' nodes, so that they cannot do it again.
-// A quarantined organisation can neither call contracts nor make proposals, except for a [ledger.Release]. A quarantined key
-// can only revoke. The zero organisation id stands for all transactions that no registered key signs, and those can
-// then only revoke.
+// A quarantined organisation can neither call contracts nor make proposals, except for a [ledger.Release]. A
+// quarantined key can only revoke. The zero organisation id stands for all transactions that no registered key signs,
+// and those can then only revoke.
 type Quarantine struct {
 	LogIndex uint64 `cbor:"1,keyasint"`           // log index of the refused transaction
 	Released uint64 `cbor:"2,keyasint,omitempty"` // log index of the vote that ended it; 0 while it applies
@@ -78,12 +82,14 @@ type Quarantine struct {
 // A Proposal is a proposal with its votes and outcome. Its key is the proposal's u64 log index.
 type Proposal struct {
 	ledger.Propose
-	Member   uint64               `cbor:"20,keyasint"` // number of the proposing member; 0 if a report or Organisation opened it
+	// number of the proposing member; 0 if a report or Organisation opened it
+	Member   uint64               `cbor:"20,keyasint"`
 	Digest   ledger.Hash          `cbor:"21,keyasint"` // SHA-256 of its operation body
 	Proposed ledger.Millis        `cbor:"22,keyasint"` // block time
 	State    ledger.ProposalState `cbor:"23,keyasint"`
-	Votes    []ledger.MemberVote  `cbor:"24,keyasint"`           // each member's latest vote, by member number
-	Decided  ledger.Millis        `cbor:"25,keyasint,omitempty"` // block time at which it was approved, rejected, withdrawn or found expired
+	Votes    []ledger.MemberVote  `cbor:"24,keyasint"` // each member's latest vote, by member number
+	// block time at which it was approved, rejected, withdrawn or found expired
+	Decided ledger.Millis `cbor:"25,keyasint,omitempty"`
 	// LogIndex is the log index of the deciding vote or the withdrawal. If the members voted to withdraw the proposal,
 	// it is the index of the proposal to withdraw it.
 	LogIndex uint64      `cbor:"26,keyasint,omitempty"`
@@ -102,10 +108,12 @@ func (p *Proposal) Due() ledger.Millis { return p.Decided + p.Delay }
 // A StoredMemberSet is a current or past member set. Its key is the document's u64 number. These records exist only
 // after the first change of members. Until then, the only set is in the Channel.
 type StoredMemberSet struct {
-	Document   []byte                   `cbor:"1,keyasint"`
-	Signatures []ledger.MemberSignature `cbor:"2,keyasint"` // empty for the first set, which all members signed in genesis
-	LogIndex   uint64                   `cbor:"3,keyasint"` // log index of the deciding vote or of the genesis operation
-	From       uint64                   `cbor:"4,keyasint"` // first height that this set makes final
+	Document []byte `cbor:"1,keyasint"`
+	// empty for the first set, which all members signed in genesis
+	Signatures []ledger.MemberSignature `cbor:"2,keyasint"`
+	// log index of the deciding vote or of the genesis operation
+	LogIndex uint64 `cbor:"3,keyasint"`
+	From     uint64 `cbor:"4,keyasint"` // first height that this set makes final
 }
 
 // Link returns the record as a link of a chain.

@@ -67,9 +67,10 @@ func ReadSource(get Getter, parts []ledger.Hash) (source []byte, err error) {
 // A Contract is a contract as it is deployed now.
 type Contract struct {
 	ledger.Deploy
-	Code     ledger.Hash `cbor:"20,keyasint"`           // SHA-256 of the source text
-	LogIndex uint64      `cbor:"21,keyasint"`           // log index of the proposal or genesis operation that deployed it
-	Decision uint64      `cbor:"22,keyasint,omitempty"` // log index of the vote that approved the proposal
+	Code ledger.Hash `cbor:"20,keyasint"` // SHA-256 of the source text
+	// log index of the proposal or genesis operation that deployed it
+	LogIndex uint64 `cbor:"21,keyasint"`
+	Decision uint64 `cbor:"22,keyasint,omitempty"` // log index of the vote that approved the proposal
 }
 
 // ReadContract returns the record of a contract, or nil.

@@ -44,8 +44,8 @@ func (c *MainChunk) Position() ledger.EpochPosition {
 	return ledger.EpochPosition{Log: c.Log, BlockTime: c.BlockTime, Continuations: c.Continuations}
 }
 
-// Lost reports whether the main channel has lost a certificate's entry, as far as the chunk shows. The status at its log
-// index then belongs to another entry.
+// Lost reports whether the main channel has lost a certificate's entry, as far as the chunk shows. The status at its
+// log index then belongs to another entry.
 func (c *MainChunk) Lost(cert ImportedCertificate) bool {
 	return c.Continuations.Lost(cert.LogIndex, cert.Log, cert.Cosigned)
 }
@@ -65,10 +65,11 @@ func (c *MainChunk) Needed(now ledger.Millis) bool {
 	return false
 }
 
-// Differs reports whether an unverified status proof would change the status of an imported certificate, or shows a loss
-// that the chunk does not know yet.
+// Differs reports whether an unverified status proof would change the status of an imported certificate, or shows a
+// loss that the chunk does not know yet.
 func (c *MainChunk) Differs(proof *ledger.StatusExtra) bool {
-	if e, err := ledger.ParseEntry(proof.Epoch); err == nil && e.Epoch != nil && e.Epoch.Continuations.Last() != c.Continuations.Last() {
+	e, err := ledger.ParseEntry(proof.Epoch)
+	if err == nil && e.Epoch != nil && e.Epoch.Continuations.Last() != c.Continuations.Last() {
 		return true
 	}
 	next := (*ledger.Chunk)(proof.Chunk)
@@ -80,11 +81,13 @@ func (c *MainChunk) Differs(proof *ledger.StatusExtra) bool {
 	return false
 }
 
-// Update replaces the statuses. An imported certificate stays revoked even if the main channel lost its revocation. If it
-// lost the certificate too, the revocation does not pass to the new entry at that index. number is the chunk's number.
+// Update replaces the statuses. An imported certificate stays revoked even if the main channel lost its revocation. If
+// it lost the certificate too, the revocation does not pass to the new entry at that index. number is the chunk's
+// number.
 func (c *MainChunk) Update(number uint64, next ledger.Chunk, continuations ledger.Continuations) {
 	for i := range uint64(ledger.ChunkEntries) {
-		if c.Imported.Get(i) == ledger.Good && c.Statuses.Get(i) == ledger.Revoked && !continuations.Lost(number*ledger.ChunkEntries+i, c.Log, uint64(c.AsOf/1000)) {
+		if c.Imported.Get(i) == ledger.Good && c.Statuses.Get(i) == ledger.Revoked &&
+			!continuations.Lost(number*ledger.ChunkEntries+i, c.Log, uint64(c.AsOf/1000)) {
 			next.Set(i, ledger.Revoked)
 		}
 	}
@@ -101,7 +104,8 @@ func (c ImportedCertificate) Status(get Getter, now ledger.Millis) (ledger.Statu
 		return ledger.NoStatus, err
 	}
 	status := chunk.Statuses.Get(c.LogIndex)
-	if status == ledger.Good && (now > c.NotAfter || now > chunk.AsOf+ledger.ImportLifetime || chunk.AsOf+importSlack < c.Since) {
+	if status == ledger.Good &&
+		(now > c.NotAfter || now > chunk.AsOf+ledger.ImportLifetime || chunk.AsOf+importSlack < c.Since) {
 		return ledger.NoStatus, nil
 	}
 	return status, nil

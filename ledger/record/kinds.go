@@ -87,8 +87,10 @@ func (k Kind) Known() bool {
 		return true
 	case KindBatch, KindOperator, KindOperatorDER, KindUnprovenKey, KindUnprovenDER:
 		return true
-	case KindKey, KindPublication, KindDevice, KindInstance, KindCertID, KindTx, KindOrg, KindNamespace, KindRegistry, KindUsage, KindChunk, KindChange, KindLifecycle,
-		KindRefusal, KindProposal, KindRule, KindRun, KindMemberSet, KindFurther, KindCA, KindOpening, KindHeight, KindChannel:
+	case KindKey, KindPublication, KindDevice, KindInstance, KindCertID, KindTx, KindOrg, KindNamespace, KindRegistry,
+		KindUsage, KindChunk, KindChange, KindLifecycle,
+		KindRefusal, KindProposal, KindRule, KindRun, KindMemberSet, KindFurther, KindCA, KindOpening,
+		KindHeight, KindChannel:
 		return true
 	}
 	return false

@@ -53,11 +53,12 @@ type Key struct {
 	// Issued lists the log indexes of the device's operator certificates, oldest first. It includes all that are still
 	// valid, and has at most MaxOperatorCertificates elements.
 	Issued []uint64
-	// Foreign is [ledger.Foreign.Vendor] for a foreign device, and otherwise empty. Certificates then lists the publications
-	// of the device, which have no certificate.
+	// Foreign is [ledger.Foreign.Vendor] for a foreign device, and otherwise empty. Certificates then lists the
+	// publications of the device, which have no certificate.
 	Foreign string
 
-	overruled bool // set by ApplyBulkRevocations: a quorum's bulk revocation has taken the activation's independence away
+	// set by ApplyBulkRevocations: a quorum's bulk revocation has taken the activation's independence away
+	overruled bool
 }
 
 // Unproven reports whether the key was first published without proof of possession.
@@ -153,8 +154,18 @@ type statusWire struct {
 
 // Encode returns the key's stored record. The publication records are stored separately.
 func (k *Key) Encode() []byte {
-	w := keyWire{HolderID: k.HolderID, Blocklisted: k.Blocklisted, Certificates: make([]statusWire, len(k.Certificates)),
-		Lifecycle: k.Lifecycle, Activation: k.Activation, Retired: k.Retired, Successor: k.Successor, Denied: k.Denied, Issued: k.Issued, Foreign: k.Foreign}
+	w := keyWire{
+		HolderID:     k.HolderID,
+		Blocklisted:  k.Blocklisted,
+		Certificates: make([]statusWire, len(k.Certificates)),
+		Lifecycle:    k.Lifecycle,
+		Activation:   k.Activation,
+		Retired:      k.Retired,
+		Successor:    k.Successor,
+		Denied:       k.Denied,
+		Issued:       k.Issued,
+		Foreign:      k.Foreign,
+	}
 	if k.Unproven() {
 		w.KeyID = &k.KeyID
 	}
@@ -187,8 +198,20 @@ func ReadKey(get Getter, key ledger.Hash) (*Key, error) {
 	if found, err := get.Into(KindKey, key[:], &w); err != nil || !found {
 		return nil, err
 	}
-	k := &Key{ID: key, KeyID: key, HolderID: w.HolderID, Blocklisted: w.Blocklisted, Certificates: make([]CertificateInfo, len(w.Certificates)),
-		Lifecycle: w.Lifecycle, Activation: w.Activation, Retired: w.Retired, Successor: w.Successor, Denied: w.Denied, Issued: w.Issued, Foreign: w.Foreign}
+	k := &Key{
+		ID:           key,
+		KeyID:        key,
+		HolderID:     w.HolderID,
+		Blocklisted:  w.Blocklisted,
+		Certificates: make([]CertificateInfo, len(w.Certificates)),
+		Lifecycle:    w.Lifecycle,
+		Activation:   w.Activation,
+		Retired:      w.Retired,
+		Successor:    w.Successor,
+		Denied:       w.Denied,
+		Issued:       w.Issued,
+		Foreign:      w.Foreign,
+	}
 	if w.KeyID != nil {
 		k.KeyID = *w.KeyID
 	}
@@ -204,8 +227,15 @@ func ReadKey(get Getter, key ledger.Hash) (*Key, error) {
 			s.Cause, s.Since = p.LogIndex, p.Published
 		}
 		k.Owner, k.Device = p.Owner, p.Device // the same in all publications of a key
-		k.Certificates[i] = CertificateInfo{LogIndex: p.LogIndex, TBS: p.TBS, DER: p.DER, Endorser: p.Endorser, Published: p.Published,
-			NotAfter: p.NotAfter, EntryStatus: s.EntryStatus}
+		k.Certificates[i] = CertificateInfo{
+			LogIndex:    p.LogIndex,
+			TBS:         p.TBS,
+			DER:         p.DER,
+			Endorser:    p.Endorser,
+			Published:   p.Published,
+			NotAfter:    p.NotAfter,
+			EntryStatus: s.EntryStatus,
+		}
 		copy(k.Certificates[i].Batch[:], p.Batch)
 	}
 	return k, nil
@@ -247,13 +277,16 @@ type OperatorCertificate struct {
 
 // ReadOperatorCertificate returns the operator certificate at a log index, or nil if there is none. It applies the bulk
 // revocations that revocations returns for the certificate's service key, CA key and operator.
-func ReadOperatorCertificate(get Getter, index uint64, revocations func(target []byte) ([]BulkRevocation, error)) (*OperatorCertificate, error) {
+func ReadOperatorCertificate(
+	get Getter, index uint64, revocations func(target []byte) ([]BulkRevocation, error),
+) (*OperatorCertificate, error) {
 	c := new(OperatorCertificate)
 	if found, err := get.Into(KindOperator, PublicationKey(index), c); err != nil || !found {
 		return nil, err
 	}
 	if c.LogIndex != index {
-		return nil, fmt.Errorf("%w: the operator certificate stored for entry %d names entry %d", ErrBadRecord, index, c.LogIndex)
+		return nil, fmt.Errorf("%w: the operator certificate stored for entry %d names entry %d",
+			ErrBadRecord, index, c.LogIndex)
 	}
 	if c.Status == ledger.Revoked {
 		return c, nil
@@ -265,7 +298,13 @@ func ReadOperatorCertificate(get Getter, index uint64, revocations func(target [
 		}
 		for _, revocation := range all {
 			if revocation.Covers(index) && (c.Status != ledger.Revoked || revocation.LogIndex < c.Cause) {
-				c.EntryStatus = EntryStatus{Status: ledger.Revoked, Cause: revocation.LogIndex, Since: revocation.Time, Reason: revocation.Reason, Authority: revocation.Authority}
+				c.EntryStatus = EntryStatus{
+					Status:    ledger.Revoked,
+					Cause:     revocation.LogIndex,
+					Since:     revocation.Time,
+					Reason:    revocation.Reason,
+					Authority: revocation.Authority,
+				}
 			}
 		}
 	}

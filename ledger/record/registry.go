@@ -35,12 +35,13 @@ const (
 
 // A RegisteredKey is a key that may sign transactions, or the key of a registered CA.
 type RegisteredKey struct {
-	Role            uint64           `cbor:"1,keyasint"`
-	Owner           ledger.OrgID     `cbor:"2,keyasint"`
-	SPKI            []byte           `cbor:"3,keyasint"`
-	Line            *ledger.LineKey  `cbor:"4,keyasint,omitempty"` // set for KeyRoleLine
-	Member          uint64           `cbor:"5,keyasint,omitempty"` // the member's number, for KeyRoleGovernance
-	LogIndex        uint64           `cbor:"6,keyasint"`           // log index of the operation or proposal that registered it
+	Role   uint64          `cbor:"1,keyasint"`
+	Owner  ledger.OrgID    `cbor:"2,keyasint"`
+	SPKI   []byte          `cbor:"3,keyasint"`
+	Line   *ledger.LineKey `cbor:"4,keyasint,omitempty"` // set for KeyRoleLine
+	Member uint64          `cbor:"5,keyasint,omitempty"` // the member's number, for KeyRoleGovernance
+	// log index of the operation or proposal that registered it
+	LogIndex        uint64           `cbor:"6,keyasint"`
 	Decision        uint64           `cbor:"7,keyasint,omitempty"`
 	BulkRevocations []BulkRevocation `cbor:"8,keyasint,omitempty"` // bulk revocations of a line key or CA, oldest first
 
@@ -51,8 +52,9 @@ type RegisteredKey struct {
 
 // Usage holds the counters of a key, organisation or batch that quotas are checked against.
 type Usage struct {
-	Day       uint32 `cbor:"1,keyasint"` // UTC day of the daily counts
-	Published uint64 `cbor:"2,keyasint"` // publications on that day; for a governance key, proposals and parts of sources
+	Day uint32 `cbor:"1,keyasint"` // UTC day of the daily counts
+	// publications on that day; for a governance key, proposals and parts of sources
+	Published uint64 `cbor:"2,keyasint"`
 	Suspended uint64 `cbor:"3,keyasint"` // suspensions on that day
 	Total     uint64 `cbor:"4,keyasint"`
 	Work      uint64 `cbor:"12,keyasint,omitempty"` // work that an organisation declared for contract calls on that day
@@ -66,7 +68,8 @@ type Usage struct {
 	Count uint64 `cbor:"7,keyasint,omitempty"`
 }
 
-// A ByteCount is a leaky bucket of the bytes that a party has added to the log. It falls by the party's allowance in a day.
+// A ByteCount is a leaky bucket of the bytes that a party has added to the log. It falls by the party's allowance in a
+// day.
 type ByteCount struct {
 	_      struct{} `cbor:",toarray"`
 	Used   uint64   // may exceed the allowance
@@ -109,7 +112,9 @@ func (k *RegisteredKey) Countersigned(owner *Org) bool {
 	if k.Role != KeyRoleLine && k.Role != KeyRoleCA {
 		return false
 	}
-	return len(k.BulkRevocations) > 0 || owner != nil && slices.ContainsFunc(owner.BulkRevocations, func(c BulkRevocation) bool { return k.LogIndex < c.LogIndex })
+	return len(k.BulkRevocations) > 0 ||
+		owner != nil &&
+			slices.ContainsFunc(owner.BulkRevocations, func(c BulkRevocation) bool { return k.LogIndex < c.LogIndex })
 }
 
 // A ReaderKey is a key that may read a private channel.
@@ -129,7 +134,8 @@ func ReadReader(get Getter, id ledger.Hash, now ledger.Millis) (*ReaderKey, erro
 	if found, err := get.Into(KindOrg, k.Owner[:], &owner); !found || owner.State != ledger.OrgActive {
 		return nil, err
 	}
-	reads := k.Role == KeyRoleAdmin || k.Line != nil && k.Line.Rights&ledger.RightRead != 0 && k.Line.InForce(now) && !k.Countersigned(&owner)
+	reads := k.Role == KeyRoleAdmin ||
+		k.Line != nil && k.Line.Rights&ledger.RightRead != 0 && k.Line.InForce(now) && !k.Countersigned(&owner)
 	if k.Role == KeyRoleGovernance {
 		var channel Channel
 		var members ledger.MemberSet

@@ -24,7 +24,8 @@ func TestAdminsCanSign(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			signers, o.AdminKeys, change.Admins = append(signers, signer), append(o.AdminKeys, spki), append(change.Admins, ledger.Admin{SPKI: spki})
+			signers, o.AdminKeys, change.Admins = append(signers, signer), append(o.AdminKeys, spki),
+				append(change.Admins, ledger.Admin{SPKI: spki})
 		}
 		rec := new(record.Org)
 		rec.Name, rec.Roles, rec.AdminKeys, rec.AdminM = o.Name, o.Roles, o.AdminKeys, 1
@@ -32,7 +33,10 @@ func TestAdminsCanSign(t *testing.T) {
 		for _, m := range []uint64{10, 11, 14, 15} {
 			o.AdminM, change.AdminM = m, m
 			_, err := ledger.SignTx(ledger.Tx{Expires: 1 << 42}, make([][]byte, 1), ledger.ForLedger, signers[:m]...)
-			for _, refusal := range []*reason.Error{(&registry{past: ledger.NewMemberHistory()}).organisation(id, &o), existing.organisationChange(&change, func(ledger.OrgID) bool { return false })} {
+			for _, refusal := range []*reason.Error{
+				(&registry{past: ledger.NewMemberHistory()}).organisation(id, &o),
+				existing.organisationChange(&change, func(ledger.OrgID) bool { return false }),
+			} {
 				if (refusal == nil) != (err == nil) {
 					t.Errorf("%d admins with %s: the ledger says %v, but signing says %v", m, kind, refusal, err)
 				}

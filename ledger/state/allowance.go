@@ -15,12 +15,13 @@ import (
 // allowance limits everything else: refused operations, calls, lifecycle steps, registrations and signatures. Signature
 // weight counts as bytes too, so the allowance also limits the processor time that refused operations take.
 //
-// Each key has an allowance, and all keys of an account together have twice as much. One stolen key or device thus leaves
-// a whole allowance to the others. The account's record counts half of each charge, so that every record has the same limit.
+// Each key has an allowance, and all keys of an account together have twice as much. One stolen key or device thus
+// leaves a whole allowance to the others. The account's record counts half of each charge, so that every record has the
+// same limit.
 //
-// A transaction beyond its allowance gets no log entry, and its block stays valid. The check reads the counts from before
-// the block, so the leader knows the result when it assembles the block. An account can thus overdraw by one block, which
-// it must then pay back. The charges depend only on the log entries, so Execute and Fold agree on them.
+// A transaction beyond its allowance gets no log entry, and its block stays valid. The check reads the counts from
+// before the block, so the leader knows the result when it assembles the block. An account can thus overdraw by one
+// block, which it must then pay back. The charges depend only on the log entries, so Execute and Fold agree on them.
 
 // These constants are in bytes.
 const (
@@ -36,7 +37,8 @@ const ProposerAllowance = 1 << 30
 // maxPadding is how many refused operations may accompany each essential one beyond the allowance.
 const maxPadding = 100
 
-// AllowancePrefix begins the key of each usage record that counts the bytes of a key or an account. The organisation's id follows.
+// AllowancePrefix begins the key of each usage record that counts the bytes of a key or an account. The organisation's
+// id follows.
 const AllowancePrefix = "bytes of "
 
 // MemberAllowance is the allowance of a member's governance key, and that of its node, in bytes a day. No vote changes
@@ -120,7 +122,8 @@ func (s *State) billFor(env *ledger.Envelope, now ledger.Millis) (bill, error) {
 	return b, err
 }
 
-// openBill settles the previous transaction's bill, and starts that of the next before any of its operations is applied.
+// openBill settles the previous transaction's bill, and starts that of the next before any of its operations is
+// applied.
 func (f *applier) openBill(env *ledger.Envelope) error {
 	if err := f.settleBill(); err != nil || f.head.Height == 0 {
 		return err
@@ -159,17 +162,20 @@ func (f *applier) settleBill() error {
 	return charge(b.shared, b.bytes/2)
 }
 
-// CheckAllowance refuses an authenticated transaction whose signer or account has used up its allowance, unless the transaction
-// consists of essential operations that take effect. A node calls it for its clients. Blocks have more room, so that a
-// revocation that a node has accepted together with other operations is not refused later. An error means that the store
-// failed.
+// CheckAllowance refuses an authenticated transaction whose signer or account has used up its allowance, unless the
+// transaction consists of essential operations that take effect. A node calls it for its clients. Blocks have more
+// room, so that a revocation that a node has accepted together with other operations is not refused later. An error
+// means that the store failed.
 func CheckAllowance(s *State, tx *ledger.Parsed, now ledger.Millis, facts Facts) (*reason.Error, error) {
 	return s.checkAllowance(tx, now, false, s.dryRunner(tx, now, facts))
 }
 
-// checkAllowance is like CheckAllowance. If inBlock is set, one essential operation that takes effect is enough, up to twice
-// the allowance. results returns the transaction's result codes. Only the bodies of accepted operations must be present.
-func (s *State) checkAllowance(tx *ledger.Parsed, now ledger.Millis, inBlock bool, results func() ([]reason.Code, error)) (*reason.Error, error) {
+// checkAllowance is like CheckAllowance. If inBlock is set, one essential operation that takes effect is enough, up to
+// twice the allowance. results returns the transaction's result codes. Only the bodies of accepted operations must be
+// present.
+func (s *State) checkAllowance(
+	tx *ledger.Parsed, now ledger.Millis, inBlock bool, results func() ([]reason.Code, error),
+) (*reason.Error, error) {
 	b, err := s.billFor(tx.Envelope, now)
 	if err != nil || b.used < b.limit {
 		return nil, err
@@ -197,16 +203,17 @@ func (s *State) checkAllowance(tx *ledger.Parsed, now ledger.Millis, inBlock boo
 			others++
 		}
 	}
-	if err != nil || essentials > 0 && (inBlock && b.used < 2*b.limit || others == 0 && refused <= maxPadding*essentials) {
+	if err != nil ||
+		essentials > 0 && (inBlock && b.used < 2*b.limit || others == 0 && refused <= maxPadding*essentials) {
 		return nil, err
 	}
 	return refusal, nil
 }
 
-// essential reports whether an operation of tx must get through beyond the allowance. Each of these takes effect only once,
-// or counts towards a quota. A new device cannot be told from others before it has published its certificate, so nobody
-// must be able to use up the allowance for that. Anybody has a new proof to relay after each block of the main channel,
-// so only those of members count.
+// essential reports whether an operation of tx must get through beyond the allowance. Each of these takes effect only
+// once, or counts towards a quota. A new device cannot be told from others before it has published its certificate, so
+// nobody must be able to use up the allowance for that. Anybody has a new proof to relay after each block of the main
+// channel, so only those of members count.
 func essential(r *registry, tx *ledger.Parsed, body []byte) bool {
 	switch op, _, _ := ledger.ParseBody(body); op {
 	case ledger.OpRelay:
@@ -220,8 +227,8 @@ func essential(r *registry, tx *ledger.Parsed, body []byte) bool {
 	return ledger.IsRevocation(body)
 }
 
-// costly reports whether a transaction runs contracts, or may have many signatures to verify. Nobody would pay for its dry
-// run beyond the allowance. Missing bodies do not count.
+// costly reports whether a transaction runs contracts, or may have many signatures to verify. Nobody would pay for its
+// dry run beyond the allowance. Missing bodies do not count.
 func costly(tx *ledger.Parsed) bool {
 	return tx.Tx.Work > 0 || len(tx.Bodies) > maxSelfSigned && slices.ContainsFunc(tx.Bodies, func(body []byte) bool {
 		op, _, _ := ledger.ParseBody(body)
@@ -256,8 +263,8 @@ func codesOf(verdicts []ledger.Verdict) []reason.Code {
 	return codes
 }
 
-// chargeProposer charges an epoch that lists transactions without a log entry to its block's proposer. No account pays for
-// those, so a dishonest leader could otherwise fill the log with them.
+// chargeProposer charges an epoch that lists transactions without a log entry to its block's proposer. No account pays
+// for those, so a dishonest leader could otherwise fill the log with them.
 func (f *applier) chargeProposer(epoch []byte) {
 	wasted := map[ledger.Hash]record.ByteCount{} // Earlier states share the old map.
 	for key, count := range f.st.channel.Wasted {
@@ -278,10 +285,12 @@ func (s *State) checkProposer(h *ledger.Header) error {
 }
 
 // WouldWaste returns the transactions that a proposer must leave out of its next block, because they would get no log
-// entry there. Each has passed [CheckTransaction], but an earlier one in the block can change that. Finding them costs an
-// execution, so it returns none until the proposer has used half of its allowance. An honest leader thus never uses up its
-// allowance, whatever clients send. An error means that the store failed.
-func WouldWaste(s *State, proposer ledger.Hash, txs []*ledger.Parsed, now ledger.Millis, facts Facts) ([]Refused, error) {
+// entry there. Each has passed [CheckTransaction], but an earlier one in the block can change that. Finding them costs
+// an execution, so it returns none until the proposer has used half of its allowance. An honest leader thus never uses
+// up its allowance, whatever clients send. An error means that the store failed.
+func WouldWaste(
+	s *State, proposer ledger.Hash, txs []*ledger.Parsed, now ledger.Millis, facts Facts,
+) ([]Refused, error) {
 	if s.channel.Wasted[proposer].At(now, ProposerAllowance) < ProposerAllowance/2 {
 		return nil, nil
 	}

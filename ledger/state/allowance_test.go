@@ -112,7 +112,8 @@ func TestAllowanceLetsRevocationsThrough(t *testing.T) {
 				t.Errorf("having a log entry is %t", got)
 			}
 			if charged := len(accountBytes(x)); test.excess > 0 && charged > 1 {
-				t.Errorf("%d records were charged, but a key beyond its allowance must not cost its account anything", charged)
+				t.Errorf("%d records were charged, but a key beyond its allowance must not cost its account anything",
+					charged)
 			}
 		})
 	}
@@ -134,7 +135,9 @@ func (x *chain) lineAccount() (shared, own string, sharedUsed, ownUsed uint64) {
 }
 
 func setCount(x *chain, key string, used uint64) {
-	x.store.Put(map[string][]byte{key: ledger.Encode(record.Usage{Bytes: record.ByteCount{Used: used, Second: uint64(x.now.Unix())}})})
+	x.store.Put(map[string][]byte{
+		key: ledger.Encode(record.Usage{Bytes: record.ByteCount{Used: used, Second: uint64(x.now.Unix())}}),
+	})
 	x.reload()
 }
 

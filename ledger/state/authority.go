@@ -16,12 +16,16 @@ type right struct {
 
 // certificateReasons are the reasons for which a device's certificate can be revoked. cACompromise and aACompromise do
 // not apply to devices. certificateHold means a suspension, and removeFromCRL a resumption.
-var certificateReasons = []uint64{ledger.Unspecified, ledger.KeyCompromise, ledger.AffiliationChanged, ledger.Superseded,
-	ledger.Cessation, ledger.PrivilegeWithdrawn}
+var certificateReasons = []uint64{
+	ledger.Unspecified, ledger.KeyCompromise, ledger.AffiliationChanged, ledger.Superseded, ledger.Cessation,
+	ledger.PrivilegeWithdrawn,
+}
 
 // activationReasons are the reasons for which an activation can be revoked. A compromised key is reported in the key
 // scope instead.
-var activationReasons = []uint64{ledger.Unspecified, ledger.AffiliationChanged, ledger.Superseded, ledger.Cessation, ledger.PrivilegeWithdrawn}
+var activationReasons = []uint64{
+	ledger.Unspecified, ledger.AffiliationChanged, ledger.Superseded, ledger.Cessation, ledger.PrivilegeWithdrawn,
+}
 
 // rights defines which authority may change a status in which scope. A combination that is not listed is refused. Line
 // keys, CAs, batches and organisations are revoked in bulk instead; see bulkrevocation.go.
@@ -122,7 +126,8 @@ func signedByEndorser(r *registry, signers []ledger.Hash, k *record.Key, index u
 			continue
 		}
 		line := r.keys[c.Endorser]
-		return line != nil && line.Line != nil && line.Line.Rights&ledger.RightSuspend != 0 && len(line.BulkRevocations) == 0 &&
+		return line != nil && line.Line != nil && line.Line.Rights&ledger.RightSuspend != 0 &&
+			len(line.BulkRevocations) == 0 &&
 			!r.needsCountersignature(line)
 	}
 	return false

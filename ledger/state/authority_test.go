@@ -46,14 +46,16 @@ func cells() []cell {
 		{"custodian", "op-one/admin-1", key, nil, unauthorised, unauthorised, unauthorised},
 		{"quorum", quorum, cert, device, bad, 0, 0},
 		{"quorum", quorum, key, device, bad, 0, 0},
-		{"all of them", owner + " " + quorum + " acme-cells/line device/ACME-1 op-one/admin-1", cert, device, bad, 0, 0},
+		{"all of them", owner + " " + quorum + " acme-cells/line device/ACME-1 op-one/admin-1", cert,
+			device, bad, 0, 0},
 		{"line and device key", "acme-cells/line device/ACME-1", cert, device, bad, 0, 0},
 		{"the key itself", "device/ACME-1", custody, nil, unauthorised, unauthorised, unauthorised},
 		{"line key", "acme-cells/line", custody, nil, unauthorised, unauthorised, unauthorised},
 		{"owner's admins", owner, custody, nil, unauthorised, unauthorised, unauthorised},
 		{"custodian", "op-one/admin-1", custody, activationReasons, bad, 0, 0},
 		{"quorum", quorum, custody, activationReasons, bad, 0, 0},
-		{"all of them", owner + " " + quorum + " acme-cells/line device/ACME-1 op-one/admin-1", custody, activationReasons, bad, 0, 0},
+		{"all of them", owner + " " + quorum + " acme-cells/line device/ACME-1 op-one/admin-1", custody,
+			activationReasons, bad, 0, 0},
 		{"another operator", "op-two/admin-1", custody, nil, unauthorised, unauthorised, unauthorised},
 	}
 	for who, signers := range map[string]string{
@@ -64,7 +66,8 @@ func cells() []cell {
 		"two of four members":           "ca-a/governance ca-c/governance",
 		"members' admins":               "ca-a/admin-1 ca-b/admin-1 ca-c/admin-1 ca-d/admin-1",
 		"another device":                "device/ACME-2",
-		"half of each":                  "acme-cells/admin-2 ca-a/governance ca-c/governance device/ACME-2 other-cells/line",
+		"half of each": "acme-cells/admin-2 ca-a/governance ca-c/governance device/ACME-2 " +
+			"other-cells/line",
 	} {
 		for _, scope := range []ledger.Scope{cert, key, custody} {
 			out = append(out, cell{who, signers, scope, nil, unauthorised, unauthorised, unauthorised})
@@ -82,8 +85,8 @@ func cells() []cell {
 	return out
 }
 
-// startWithThirdLineKey returns a chain of four members with a second operator. Its vendor has a third line key, which lacks
-// the right to suspend.
+// startWithThirdLineKey returns a chain of four members with a second operator. Its vendor has a third line key, which
+// lacks the right to suspend.
 func startWithThirdLineKey(t *testing.T) *chain {
 	return start(t, 4, plenty, func(f *ledger.GenesisConfig) {
 		c := ledgertest.WithoutGenesis(7)
@@ -131,7 +134,8 @@ func TestStatusChangeAuthority(t *testing.T) {
 	index := c.activateDevice()
 	good := c.head
 	held := c.suspended(on(index, ledger.Suspend, 6), "device/ACME-1")
-	idle := c.suspended(ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeCustody, Reason: 6}, "op-one/admin-1")
+	idle := c.suspended(ledger.StatusChange{Action: ledger.Suspend, Scope: ledger.ScopeCustody, Reason: 6},
+		"op-one/admin-1")
 	for _, x := range cells() {
 		t.Run(fmt.Sprintf("%s/scope %d", x.who, x.scope), func(t *testing.T) {
 			c.t = t
@@ -157,7 +161,8 @@ func TestStatusChangeAuthority(t *testing.T) {
 				case (r == 6 || r == 8) && x.other != reason.ScopeUnavailable:
 					want = reason.BadReason // the reason does not fit the action, whoever signs
 				}
-				expect(fmt.Sprintf("revoke for %d", r), ask(&ledger.StatusChange{Action: ledger.Revoke, Reason: r}), want)
+				expect(fmt.Sprintf("revoke for %d", r), ask(&ledger.StatusChange{Action: ledger.Revoke, Reason: r}),
+					want)
 			}
 			for _, r := range allReasons {
 				want := reason.BadReason
@@ -165,10 +170,12 @@ func TestStatusChangeAuthority(t *testing.T) {
 					want = x.other
 				}
 				if r != 6 {
-					expect(fmt.Sprintf("suspend for %d", r), ask(&ledger.StatusChange{Action: ledger.Suspend, Reason: r}), want)
+					expect(fmt.Sprintf("suspend for %d", r),
+						ask(&ledger.StatusChange{Action: ledger.Suspend, Reason: r}), want)
 				}
 				if r != 8 {
-					expect(fmt.Sprintf("resume for %d", r), ask(&ledger.StatusChange{Action: ledger.Resume, Reason: r}), want)
+					expect(fmt.Sprintf("resume for %d", r), ask(&ledger.StatusChange{Action: ledger.Resume, Reason: r}),
+						want)
 				}
 			}
 			expect("suspend", ask(&ledger.StatusChange{Action: ledger.Suspend, Reason: 6}), x.suspend)
@@ -222,7 +229,8 @@ func TestResumeNeedsEqualOrHigherAuthority(t *testing.T) {
 func (x *chain) suspended(c ledger.StatusChange, signers string) *state.State {
 	x.t.Helper()
 	c.SPKI = x.c.SPKI("device/ACME-1")
-	e, err := state.Execute(x.head, x.next(x.tx([][]byte{x.change("ACME-1", c)}, strings.Fields(signers)...)), state.Direct{})
+	e, err := state.Execute(x.head, x.next(x.tx([][]byte{x.change("ACME-1", c)}, strings.Fields(signers)...)),
+		state.Direct{})
 	if err != nil || len(e.Results) == 0 || e.Results[0].Verdicts[0].Code != 0 {
 		x.t.Fatalf("%s suspends: %+v, %v", signers, e, err)
 	}

@@ -21,17 +21,24 @@ func (s *State) checkManifest(tx *ledger.Parsed, now ledger.Millis, facts Facts)
 	case line == nil || line.Role != record.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0:
 		return reason.New(reason.BatchSignerUnknown, "key %x", m.LineKey), nil
 	case s.registry.admins(line.Owner, signers)+1 != uint64(len(signers)):
-		return reason.New(reason.NotAnUploader, "one line key or service key must sign, and besides it only the owner's admins"), nil
+		return reason.New(reason.NotAnUploader,
+			"one line key or service key must sign, and besides it only the owner's admins"), nil
 	}
 	if !slices.Contains(signers, m.LineKey) {
-		if _, refusal := s.registry.serviceKey(signers, line.Owner, ledger.RightUpload, now, reason.NotAnUploader); refusal != nil {
+		_, refusal := s.registry.serviceKey(signers, line.Owner, ledger.RightUpload, now, reason.NotAnUploader)
+		if refusal != nil {
 			return refusal, nil
 		}
 	}
 	if ledger.WeightOf(m) > tx.Tx.Weight {
 		return weightExceeded(tx), nil
 	}
-	if !facts.Transaction(line.SPKI, ledger.Signature{KeyID: m.LineKey, Alg: m.Alg, ToBeSigned: m.Message(tx.Tx.Bodies[1:]), Bytes: m.Signature}) {
+	if !facts.Transaction(line.SPKI, ledger.Signature{
+		KeyID:      m.LineKey,
+		Alg:        m.Alg,
+		ToBeSigned: m.Message(tx.Tx.Bodies[1:]),
+		Bytes:      m.Signature,
+	}) {
 		return reason.New(reason.BatchSignature, ""), nil
 	}
 	id := m.Batch()

@@ -21,8 +21,12 @@ func uploaders(f *ledger.GenesisConfig) {
 	services(nil)(f)
 	c := ledgertest.WithoutGenesis(7)
 	for i, name := range []string{uploader, "acme-cells/caller"} {
-		key := ledger.LineKey{SPKI: c.SPKI(name), Rights: []uint64{ledger.RightUpload, ledger.RightCall}[i], QuotaDay: 1, QuotaTotal: 1}
-		f.LineKeys = append(f.LineKeys, ledger.GenesisLineKey{Owner: "acme-cells", Signer: c.Signer(name), LineKey: key})
+		key := ledger.LineKey{
+			SPKI: c.SPKI(name), Rights: []uint64{ledger.RightUpload, ledger.RightCall}[i], QuotaDay: 1, QuotaTotal: 1,
+		}
+		f.LineKeys = append(f.LineKeys, ledger.GenesisLineKey{
+			Owner: "acme-cells", Signer: c.Signer(name), LineKey: key,
+		})
 	}
 }
 
@@ -94,7 +98,9 @@ func TestBatchRevocation(t *testing.T) {
 	lot, other := &ledger.Manifest{Nonce: [16]byte{1}}, &ledger.Manifest{Nonce: [16]byte{2}}
 	first := x.slice(lot, batchLine, "ACME-1", "ACME-2")
 	id := lot.Batch()
-	revoke := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: id[:], Reason: withdrawn})
+	revoke := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeBatch, Target: id[:], Reason: withdrawn,
+	})
 	expect(t, x.one(revoke, batchOwner...), reason.UnknownBatch)
 
 	uploadSlice(x, first, uploader)
@@ -105,8 +111,14 @@ func TestBatchRevocation(t *testing.T) {
 	expect(t, revocation, reason.Accepted)
 	expect(t, x.one(revoke, batchOwner...), reason.AlreadyBulkRevoked)
 	x.reload()
-	for serial, want := range map[string]ledger.Status{"ACME-1": ledger.Revoked, "ACME-2": ledger.Revoked, "ACME-3": ledger.Good, "ACME-4": ledger.Revoked} {
-		if c := x.certificateStatus(serial); c.Status != want || want == ledger.Revoked && c.Cause != revocation.LogIndex {
+	for serial, want := range map[string]ledger.Status{
+		"ACME-1": ledger.Revoked,
+		"ACME-2": ledger.Revoked,
+		"ACME-3": ledger.Good,
+		"ACME-4": ledger.Revoked,
+	} {
+		c := x.certificateStatus(serial)
+		if c.Status != want || want == ledger.Revoked && c.Cause != revocation.LogIndex {
 			t.Errorf("%s is %s by entry %d, want %s", serial, c.Status, c.Cause, want)
 		}
 	}

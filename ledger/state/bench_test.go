@@ -41,15 +41,16 @@ func fullBlock(x *chain) []byte {
 		if err != nil {
 			x.t.Fatal(err)
 		}
-		der := issue(x.t, key, fmt.Sprintf("ACME-%d", i), []string{fmt.Sprintf("acme-%d.%s", i, dns)}, x.now.AddDate(1, 0, 0))
+		der := issue(x.t, key, fmt.Sprintf("ACME-%d", i), []string{fmt.Sprintf("acme-%d.%s", i, dns)},
+			x.now.AddDate(1, 0, 0))
 		bodies = append(bodies, ledgertest.Publish(der))
 	}
 	signed := x.next(x.tx(bodies, "acme-cells/line"))
 	return ledger.EncodeBlock(signed.Signed, nil, signed.Txs)
 }
 
-// executeFull executes a full block and returns the CPU time that it took. This includes garbage collection, and excludes
-// other processes.
+// executeFull executes a full block and returns the CPU time that it took. This includes garbage collection, and
+// excludes other processes.
 func executeFull(x *chain, raw []byte) time.Duration {
 	begun := cpuTime(x.t)
 	block, err := ledger.ParseBlock(raw)

@@ -22,7 +22,9 @@ import (
 
 // bulkRevocationReasons are the permitted reasons for a bulk revocation. keyCompromise is not among them, because the
 // stolen key is the endorser's and not the devices'. Devices' keys are blocklisted one by one.
-var bulkRevocationReasons = []uint64{ledger.Unspecified, ledger.AffiliationChanged, ledger.Superseded, ledger.Cessation, ledger.PrivilegeWithdrawn}
+var bulkRevocationReasons = []uint64{
+	ledger.Unspecified, ledger.AffiliationChanged, ledger.Superseded, ledger.Cessation, ledger.PrivilegeWithdrawn,
+}
 
 // affectedEndorsers returns the ids of the endorsers whose certificates a bulk revocation covers.
 func affectedEndorsers(r *registry, c *ledger.BulkRevocation) [][]byte {
@@ -121,7 +123,9 @@ func bulkRevocationOwner(s *State, c *ledger.BulkRevocation) (ledger.OrgID, *rea
 func checkBulkRevocationEffect(s *State, c *ledger.BulkRevocation, by ledger.Authority) (*reason.Error, error) {
 	before, err := s.bulkRevocations(c.Target)
 	if by == ledger.ByQuorum { // Only a quorum's reaches independent activations, so it may repeat the owner's.
-		before = slices.DeleteFunc(slices.Clone(before), func(c record.BulkRevocation) bool { return c.Authority != by })
+		before = slices.DeleteFunc(slices.Clone(before), func(c record.BulkRevocation) bool {
+			return c.Authority != by
+		})
 	}
 	switch {
 	case err != nil:
@@ -169,7 +173,8 @@ func firstUncovered(before []record.BulkRevocation, index uint64) uint64 {
 	return index
 }
 
-// validateBulkRevocation validates a bulk revocation that is signed directly by the owner's admins or by a quorum of members.
+// validateBulkRevocation validates a bulk revocation that is signed directly by the owner's admins or by a quorum of
+// members.
 func validateBulkRevocation(val *validator, op *operation, c *ledger.BulkRevocation) (*outcome, error) {
 	s, e := val.fold.st, &op.Effects
 	owner, refusal, err := bulkRevocationOwner(s, c)
@@ -198,7 +203,8 @@ func applyBulkRevocation(f *applier, op *operation, c *ledger.BulkRevocation) er
 	if err != nil {
 		return err
 	}
-	if refusal != nil || e.Owner == nil || *e.Owner != owner || e.Authority != ledger.ByOwner && e.Authority != ledger.ByQuorum {
+	if refusal != nil || e.Owner == nil || *e.Owner != owner ||
+		e.Authority != ledger.ByOwner && e.Authority != ledger.ByQuorum {
 		return fmt.Errorf("%w: the effects do not match the bulk revocation", ErrBadEntries)
 	}
 	f.cloneRegistry()
@@ -231,13 +237,25 @@ func (f *applier) bulkRevoke(c *ledger.BulkRevocation, by ledger.Authority, at u
 		return refusal, err
 	}
 	if f.dryRun { // no result depends on the status bits, and reading all runs is slow
-		return nil, f.recordBulkRevocation(c, record.BulkRevocation{From: c.From, LogIndex: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
+		return nil, f.recordBulkRevocation(c, record.BulkRevocation{
+			From:      c.From,
+			LogIndex:  at,
+			Time:      f.head.Time,
+			Reason:    c.Reason,
+			Authority: by,
+		})
 	}
 	runs, err := bulkRevokedRuns(f.st, c)
 	if err != nil {
 		return nil, err
 	}
-	out := ledger.BulkRevocationEffect{Scope: c.Scope, Target: c.Target, From: c.From, Reason: c.Reason, Runs: uint64(len(runs))}
+	out := ledger.BulkRevocationEffect{
+		Scope:  c.Scope,
+		Target: c.Target,
+		From:   c.From,
+		Reason: c.Reason,
+		Runs:   uint64(len(runs)),
+	}
 	hashes := make([]ledger.Hash, len(runs))
 	for i, r := range runs {
 		hashes[i] = tlog.LeafHash(ledger.Encode(r))
@@ -248,10 +266,17 @@ func (f *applier) bulkRevoke(c *ledger.BulkRevocation, by ledger.Authority, at u
 	}
 	out.Hash = tlog.Root(hashes)
 	f.bulkRevocations = append(slices.Clip(f.bulkRevocations), out)
-	if list := &f.st.channel.QuorumRevocations; by == ledger.ByQuorum && !bytes.HasSuffix(*list, Uint64Key(at)) { // A vote may enact several.
+	// A vote may enact several.
+	if list := &f.st.channel.QuorumRevocations; by == ledger.ByQuorum && !bytes.HasSuffix(*list, Uint64Key(at)) {
 		*list = slices.Concat(*list, Uint64Key(at))
 	}
-	return nil, f.recordBulkRevocation(c, record.BulkRevocation{From: c.From, LogIndex: at, Time: f.head.Time, Reason: c.Reason, Authority: by})
+	return nil, f.recordBulkRevocation(c, record.BulkRevocation{
+		From:      c.From,
+		LogIndex:  at,
+		Time:      f.head.Time,
+		Reason:    c.Reason,
+		Authority: by,
+	})
 }
 
 // recordBulkRevocation adds a bulk revocation to the record of its target. It also suspends a target that is an active
@@ -303,7 +328,9 @@ func (val *validator) signingLineKey(signers []ledger.Hash) (id ledger.Hash, adm
 		return signers[0], 0, nil
 	}
 	r := val.fold.st.registry
-	line := slices.IndexFunc(signers, func(id ledger.Hash) bool { return val.fold.st.registry.needsCountersignature(r.keys[id]) })
+	line := slices.IndexFunc(signers, func(id ledger.Hash) bool {
+		return val.fold.st.registry.needsCountersignature(r.keys[id])
+	})
 	if line >= 0 {
 		if admins = r.admins(r.keys[signers[line]].Owner, signers); admins+1 == uint64(len(signers)) {
 			return signers[line], admins, nil

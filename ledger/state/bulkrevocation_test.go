@@ -24,12 +24,16 @@ const (
 
 func revokeLineKey(x *chain, key string, from, why uint64) []byte {
 	id := ledger.Sum(x.c.SPKI(key))
-	return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: id[:], From: from, Reason: why})
+	return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: id[:], From: from, Reason: why,
+	})
 }
 
 func revokeOrganisation(x *chain, name string, from, why uint64) []byte {
 	id := organisation(x.t, x, name)
-	return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: id[:], From: from, Reason: why})
+	return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeOrganisation, Target: id[:], From: from, Reason: why,
+	})
 }
 
 // device publishes device/<serial>, signed by a line key and any further signers.
@@ -59,7 +63,9 @@ func checkStatusBits(t testing.TB, store *ledgertest.MemStore, s *state.State) (
 		if err != nil {
 			t.Fatal(err)
 		}
-		raw, err := record.ReadKey(func(kind record.Kind, key []byte) ([]byte, error) { return store.Get(state.Key(kind, key)) }, ledger.Hash(rec.Key))
+		raw, err := record.ReadKey(func(kind record.Kind, key []byte) ([]byte, error) {
+			return store.Get(state.Key(kind, key))
+		}, ledger.Hash(rec.Key))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -92,19 +98,28 @@ func TestBulkRevocationOfLineKey(t *testing.T) {
 	third := x.device("ACME-3", "acme-cells/line").LogIndex
 	x.device("ACME-4", "acme-cells/line-2")
 	fifth := x.device("ACME-5", "acme-cells/line").LogIndex
-	expect(t, x.one(x.change("ACME-3", on(third, ledger.Revoke, ledger.Cessation)), adminOne, adminTwo), reason.Accepted)
+	expect(t, x.one(x.change("ACME-3", on(third, ledger.Revoke, ledger.Cessation)), adminOne, adminTwo),
+		reason.Accepted)
 	expect(t, x.one(x.change("ACME-5", on(fifth, ledger.Suspend, 6)), "acme-cells/line"), reason.Accepted)
 	revoked, at := x.certificateStatus("ACME-3"), ledger.MillisOf(x.now.Add(time.Second))
 	revocation := x.one(revokeLineKey(x, "acme-cells/line", second, withdrawn), adminOne, adminTwo)
 	expect(t, revocation, reason.Accepted)
 	for range 2 {
-		for serial, want := range map[string]ledger.Status{"ACME-1": 1, "ACME-2": 3, "ACME-3": 3, "ACME-4": 1, "ACME-5": 3} {
+		for serial, want := range map[string]ledger.Status{
+			"ACME-1": 1,
+			"ACME-2": 3,
+			"ACME-3": 3,
+			"ACME-4": 1,
+			"ACME-5": 3,
+		} {
 			if got := x.certificateStatus(serial).Status; got != want {
 				t.Errorf("%s is %s", serial, got)
 			}
 		}
 		for _, serial := range []string{"ACME-2", "ACME-5"} {
-			if s := x.certificateStatus(serial); s.Cause != revocation.LogIndex || s.Since != at || s.Reason != withdrawn || s.Authority != ledger.ByOwner {
+			s := x.certificateStatus(serial)
+			if s.Cause != revocation.LogIndex || s.Since != at || s.Reason != withdrawn ||
+				s.Authority != ledger.ByOwner {
 				t.Errorf("%s: %+v", serial, s)
 			}
 		}
@@ -119,9 +134,12 @@ func TestBulkRevocationOfLineKey(t *testing.T) {
 	// The revocation is permanent. Only keyCompromise can replace its reason, and the date stays.
 	expect(t, x.one(x.change("ACME-5", on(fifth, ledger.Resume, 8)), adminOne, adminTwo), reason.NotSuspended)
 	expect(t, x.one(x.change("ACME-2", on(second, ledger.Suspend, 6)), adminOne, adminTwo), reason.AlreadyRevoked)
-	expect(t, x.one(x.change("ACME-2", on(second, ledger.Revoke, ledger.Cessation)), adminOne, adminTwo), reason.AlreadyRevoked)
-	expect(t, x.one(x.change("ACME-2", on(second, ledger.Revoke, ledger.KeyCompromise)), adminOne, adminTwo), reason.Accepted)
-	if s := x.certificateStatus("ACME-2"); s.Since != at || s.Reason != ledger.KeyCompromise || s.Authority != ledger.ByOwner {
+	expect(t, x.one(x.change("ACME-2", on(second, ledger.Revoke, ledger.Cessation)), adminOne, adminTwo),
+		reason.AlreadyRevoked)
+	expect(t, x.one(x.change("ACME-2", on(second, ledger.Revoke, ledger.KeyCompromise)), adminOne, adminTwo),
+		reason.Accepted)
+	s := x.certificateStatus("ACME-2")
+	if s.Since != at || s.Reason != ledger.KeyCompromise || s.Authority != ledger.ByOwner {
 		t.Errorf("after keyCompromise: %+v", s)
 	}
 	// The line key can no longer suspend anything, not even older certificates.
@@ -129,8 +147,10 @@ func TestBulkRevocationOfLineKey(t *testing.T) {
 	expect(t, x.one(x.change("ACME-1", on(first, ledger.Suspend, 6)), "acme-cells/line"), reason.NotAuthorised)
 
 	// A further bulk revocation is accepted only if it revokes something new.
-	expect(t, x.one(revokeLineKey(x, "acme-cells/line", third, withdrawn), adminOne, adminTwo), reason.AlreadyBulkRevoked)
-	expect(t, x.one(revokeLineKey(x, "acme-cells/line", first, ledger.Unspecified), adminOne, adminTwo), reason.Accepted)
+	expect(t, x.one(revokeLineKey(x, "acme-cells/line", third, withdrawn), adminOne, adminTwo),
+		reason.AlreadyBulkRevoked)
+	expect(t, x.one(revokeLineKey(x, "acme-cells/line", first, ledger.Unspecified), adminOne, adminTwo),
+		reason.Accepted)
 	if s := x.certificateStatus("ACME-1"); s.Status != ledger.Revoked || s.Reason != ledger.Unspecified {
 		t.Errorf("bulk-revoked from an earlier index: %+v", s)
 	}
@@ -188,7 +208,9 @@ func TestBulkRevocationAuthority(t *testing.T) {
 	nobody := ledger.Hash{9}
 	acme, noOrg := organisation(t, x, "acme-cells"), ledger.OrgID{9}
 	body := func(scope ledger.Scope, target []byte, why uint64) []byte {
-		return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: scope, Target: target, From: index, Reason: why})
+		return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+			Scope: scope, Target: target, From: index, Reason: why,
+		})
 	}
 	owner, quorum := []string{adminOne, adminTwo}, []string{govA, govB, govD}
 	try := func(raw []byte, signers []string) reason.Code {
@@ -204,24 +226,34 @@ func TestBulkRevocationAuthority(t *testing.T) {
 		signers []string
 		want    reason.Code
 	}{
-		"line key by its owner":            {body(ledger.ScopeLineKey, lineKey[:], withdrawn), owner, 0},
-		"line key by a quorum":             {body(ledger.ScopeLineKey, lineKey[:], withdrawn), quorum, 0},
-		"organisation by itself":           {body(ledger.ScopeOrganisation, acme[:], withdrawn), owner, 0},
-		"organisation by a quorum":         {body(ledger.ScopeOrganisation, acme[:], withdrawn), quorum, 0},
-		"line key by one admin of two":     {body(ledger.ScopeLineKey, lineKey[:], withdrawn), owner[:1], reason.NotAuthorised},
-		"line key by two members":          {body(ledger.ScopeLineKey, lineKey[:], withdrawn), quorum[:2], reason.NotAuthorised},
-		"line key by itself":               {body(ledger.ScopeLineKey, lineKey[:], withdrawn), []string{"acme-cells/line"}, reason.NotAuthorised},
-		"line key by another vendor":       {body(ledger.ScopeLineKey, lineKey[:], withdrawn), []string{"other-cells/admin-1"}, reason.NotAuthorised},
-		"organisation by another":          {body(ledger.ScopeOrganisation, acme[:], withdrawn), []string{"other-cells/admin-1"}, reason.NotAuthorised},
-		"organisation by its line key":     {body(ledger.ScopeOrganisation, acme[:], withdrawn), []string{"acme-cells/line"}, reason.NotAuthorised},
-		"no line key":                      {body(ledger.ScopeLineKey, nobody[:], withdrawn), owner, reason.UnknownLineKey},
-		"an admin key":                     {body(ledger.ScopeLineKey, sum(x.c.SPKI(adminOne)), withdrawn), owner, reason.UnknownLineKey},
-		"no organisation":                  {body(ledger.ScopeOrganisation, noOrg[:], withdrawn), quorum, reason.UnknownOrganisation},
+		"line key by its owner":    {body(ledger.ScopeLineKey, lineKey[:], withdrawn), owner, 0},
+		"line key by a quorum":     {body(ledger.ScopeLineKey, lineKey[:], withdrawn), quorum, 0},
+		"organisation by itself":   {body(ledger.ScopeOrganisation, acme[:], withdrawn), owner, 0},
+		"organisation by a quorum": {body(ledger.ScopeOrganisation, acme[:], withdrawn), quorum, 0},
+		"line key by one admin of two": {body(ledger.ScopeLineKey, lineKey[:], withdrawn), owner[:1],
+			reason.NotAuthorised},
+		"line key by two members": {body(ledger.ScopeLineKey, lineKey[:], withdrawn), quorum[:2],
+			reason.NotAuthorised},
+		"line key by itself": {body(ledger.ScopeLineKey, lineKey[:], withdrawn),
+			[]string{"acme-cells/line"}, reason.NotAuthorised},
+		"line key by another vendor": {body(ledger.ScopeLineKey, lineKey[:], withdrawn),
+			[]string{"other-cells/admin-1"}, reason.NotAuthorised},
+		"organisation by another": {body(ledger.ScopeOrganisation, acme[:], withdrawn),
+			[]string{"other-cells/admin-1"}, reason.NotAuthorised},
+		"organisation by its line key": {body(ledger.ScopeOrganisation, acme[:], withdrawn),
+			[]string{"acme-cells/line"}, reason.NotAuthorised},
+		"no line key": {body(ledger.ScopeLineKey, nobody[:], withdrawn), owner,
+			reason.UnknownLineKey},
+		"an admin key": {body(ledger.ScopeLineKey, sum(x.c.SPKI(adminOne)), withdrawn), owner,
+			reason.UnknownLineKey},
+		"no organisation": {body(ledger.ScopeOrganisation, noOrg[:], withdrawn), quorum,
+			reason.UnknownOrganisation},
 		"no CA":                            {body(ledger.ScopeCA, nobody[:], withdrawn), quorum, reason.UnknownCA},
 		"a line key as a CA":               {body(ledger.ScopeCA, lineKey[:], withdrawn), owner, reason.UnknownCA},
 		"a device's key":                   {body(ledger.ScopeKey, nobody[:], withdrawn), owner, reason.BadBody},
 		"a line key by an organisation id": {body(ledger.ScopeLineKey, acme[:], withdrawn), owner, reason.BadBody},
-		"an organisation by a key id":      {body(ledger.ScopeOrganisation, lineKey[:], withdrawn), owner, reason.BadBody},
+		"an organisation by a key id": {body(ledger.ScopeOrganisation, lineKey[:], withdrawn), owner,
+			reason.BadBody},
 	} {
 		t.Run(name, func(t *testing.T) { expect(t, ledger.Verdict{Code: try(c.raw, c.signers)}, c.want) })
 	}
@@ -231,7 +263,10 @@ func TestBulkRevocationAuthority(t *testing.T) {
 		case 0, 3, 4, 5, 9:
 			want = reason.Accepted
 		}
-		for _, raw := range [][]byte{body(ledger.ScopeLineKey, lineKey[:], why), body(ledger.ScopeOrganisation, acme[:], why)} {
+		for _, raw := range [][]byte{
+			body(ledger.ScopeLineKey, lineKey[:], why),
+			body(ledger.ScopeOrganisation, acme[:], why),
+		} {
 			if got := try(raw, owner); got != want {
 				t.Errorf("for reason %d: %s", why, got)
 			}
@@ -256,7 +291,10 @@ func TestBulkRevocationOfOrganisation(t *testing.T) {
 	expect(t, revocation, reason.Accepted)
 	for range 2 {
 		for serial, want := range map[string]ledger.Status{"ACME-1": 1, "ACME-2": 3, "ACME-3": 3, "OTHER-1": 1} {
-			if s := x.certificateStatus(serial); s.Status != want || want == 3 && (s.Cause != revocation.LogIndex || s.Authority != ledger.ByQuorum || s.Reason != ledger.Cessation) {
+			s := x.certificateStatus(serial)
+			if s.Status != want ||
+				want == 3 &&
+					(s.Cause != revocation.LogIndex || s.Authority != ledger.ByQuorum || s.Reason != ledger.Cessation) {
 				t.Errorf("%s: %+v", serial, s)
 			}
 		}
@@ -265,12 +303,15 @@ func TestBulkRevocationOfOrganisation(t *testing.T) {
 	}
 	expect(t, x.device("ACME-4", "acme-cells/line"), reason.OrganisationState)
 	expect(t, x.device("OTHER-2", "other-cells/line"), reason.Accepted)
-	key := ledger.EncodeBody(ledger.OpLineKey, lineOf(x, organisation(t, x, "acme-cells"), "acme-cells/line-9", x.namespaces("acme-cells")...))
+	key := ledger.EncodeBody(ledger.OpLineKey,
+		lineOf(x, organisation(t, x, "acme-cells"), "acme-cells/line-9", x.namespaces("acme-cells")...))
 	expect(t, x.one(key, adminOne, adminTwo), reason.OrganisationState)
 	expect(t, x.one(x.change("ACME-1", on(first, ledger.Revoke, 0)), adminOne, adminTwo), reason.Accepted)
-	expect(t, x.one(revokeOrganisation(x, "acme-cells", first+1, ledger.Cessation), adminOne, adminTwo), reason.AlreadyBulkRevoked)
+	expect(t, x.one(revokeOrganisation(x, "acme-cells", first+1, ledger.Cessation), adminOne, adminTwo),
+		reason.AlreadyBulkRevoked)
 	// After a vote the organisation can publish again. Its revoked certificates stay revoked.
-	x.wantState(x.decide(x.proposal(1, orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgActive) }))), ledger.ProposalInForce)
+	x.wantState(x.decide(x.proposal(1, orgChange(x, "acme-cells",
+		func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgActive) }))), ledger.ProposalInForce)
 	expect(t, x.device("ACME-4", "acme-cells/line", adminOne, adminTwo), reason.Accepted)
 	if s := x.certificateStatus("ACME-3"); s.Status != ledger.Revoked {
 		t.Errorf("after the organisation was restored: %+v", s)
@@ -282,16 +323,19 @@ func TestBulkRevocationOfOrganisation(t *testing.T) {
 // cause and lists the effects.
 func TestBulkRevocationByVote(t *testing.T) {
 	x := start(t, 4, plenty, nil)
-	x.wantState(x.decide(x.proposal(9, rulesBody(ledger.NewestProtocolVersion, 2*day))), ledger.ProposalInForce) // proposals that grant privileges are now delayed
+	// proposals that grant privileges are now delayed
+	x.wantState(x.decide(x.proposal(9, rulesBody(ledger.NewestProtocolVersion, 2*day))), ledger.ProposalInForce)
 	index := x.device("ACME-1", "acme-cells/line").LogIndex
 	x.device("OTHER-1", "other-cells/line")
 	held := x.proposal(1, revokeLineKey(x, "acme-cells/line", index, withdrawn))
 	held.Delay = 1
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, held), govA), reason.DelayNotAllowed)
-	both := x.proposal(2, revokeLineKey(x, "acme-cells/line", index, withdrawn), revokeOrganisation(x, "other-cells", 0, ledger.Superseded))
+	both := x.proposal(2, revokeLineKey(x, "acme-cells/line", index, withdrawn),
+		revokeOrganisation(x, "other-cells", 0, ledger.Superseded))
 	rec := x.wantState(x.decide(both), ledger.ProposalInForce)
 	for serial, why := range map[string]uint64{"ACME-1": withdrawn, "OTHER-1": ledger.Superseded} {
-		if s := x.certificateStatus(serial); s.Status != ledger.Revoked || s.Cause != rec.LogIndex || s.Reason != why || s.Authority != ledger.ByQuorum {
+		s := x.certificateStatus(serial)
+		if s.Status != ledger.Revoked || s.Cause != rec.LogIndex || s.Reason != why || s.Authority != ledger.ByQuorum {
 			t.Errorf("%s: %+v", serial, s)
 		}
 	}
@@ -299,13 +343,16 @@ func TestBulkRevocationByVote(t *testing.T) {
 	if err != nil || len(e.Op.Effects.BulkRevocations) != 2 || e.Op.Effects.Authority != ledger.ByQuorum {
 		t.Fatalf("the vote says %+v (%v)", e, err)
 	}
-	if c := e.Op.Effects.BulkRevocations[0]; c.Entries != 1 || c.Runs != 1 || !c.Covers(index, rec.LogIndex, &ledger.Effects{Endorser: &ledger.Hash{}}) != true {
+	c := e.Op.Effects.BulkRevocations[0]
+	if c.Entries != 1 || c.Runs != 1 ||
+		!c.Covers(index, rec.LogIndex, &ledger.Effects{Endorser: &ledger.Hash{}}) != true {
 		t.Errorf("bulk revocation %+v", c)
 	}
 	checkStatusBits(t, x.store, x.head)
 	// A proposal is atomic. If it also names an unknown namespace, nothing is revoked.
-	more := x.proposal(3, revokeLineKey(x, "acme-cells/line-2", 0, withdrawn), ledger.EncodeBody(ledger.OpNamespaceChange,
-		ledger.NamespaceChange{Namespace: ledger.OrgID{7}, Action: ledger.EndNamespace}))
+	more := x.proposal(3, revokeLineKey(x, "acme-cells/line-2", 0, withdrawn),
+		ledger.EncodeBody(ledger.OpNamespaceChange,
+			ledger.NamespaceChange{Namespace: ledger.OrgID{7}, Action: ledger.EndNamespace}))
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, more), govA), reason.UnknownNamespace)
 	expect(t, x.device("ACME-2", "acme-cells/line-2"), reason.Accepted)
 }
@@ -378,8 +425,10 @@ func TestFoldRejectsTamperedBulkRevocation(t *testing.T) {
 	plain := x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-2", dns, 0))}, "acme-cells/line")
 	other := organisation(t, x, "other-cells")
 	mutations := map[string]func(*ledger.Effects){
-		"no bulk revocation":  func(e *ledger.Effects) { e.BulkRevocations = nil },
-		"two":                 func(e *ledger.Effects) { e.BulkRevocations = append(e.BulkRevocations, e.BulkRevocations...) },
+		"no bulk revocation": func(e *ledger.Effects) { e.BulkRevocations = nil },
+		"two": func(e *ledger.Effects) {
+			e.BulkRevocations = append(e.BulkRevocations, e.BulkRevocations...)
+		},
 		"another start index": func(e *ledger.Effects) { e.BulkRevocations[0].From++ },
 		"another reason":      func(e *ledger.Effects) { e.BulkRevocations[0].Reason = 0 },
 		"another target":      func(e *ledger.Effects) { e.BulkRevocations[0].Target[3] ^= 1 },
@@ -425,7 +474,9 @@ func TestFoldRejectsTamperedBulkRevocation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	entry.Op.Effects.BulkRevocations = []ledger.BulkRevocationEffect{{Scope: ledger.ScopeOrganisation, Target: other[:]}}
+	entry.Op.Effects.BulkRevocations = []ledger.BulkRevocationEffect{
+		{Scope: ledger.ScopeOrganisation, Target: other[:]},
+	}
 	e.Entries[1] = entry.Op.Encode()
 	if _, err := state.Fold(x.head, e.Entries); !errors.Is(err, state.ErrBadEntries) {
 		t.Errorf("a publication with a bulk revocation: %v", err)
@@ -471,8 +522,11 @@ func TestOccupiedSerialCanBeRecovered(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	index := x.device("ACME-1", "acme-cells/line").LogIndex // with the thief's key
 	expect(t, x.one(revokeLineKey(x, "acme-cells/line", index, withdrawn), adminOne, adminTwo), reason.Accepted)
-	expect(t, x.one(ledger.EncodeBody(ledger.OpLineKey, lineOf(x, x.org("acme-cells"), "acme-cells/line-9", x.namespaces("acme-cells")...)), adminOne, adminTwo), reason.Accepted)
-	expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-1", dns, "device/ACME-1b", 0)), "acme-cells/line-9"), reason.DeviceHasAnotherKey)
+	expect(t,
+		x.one(ledger.EncodeBody(ledger.OpLineKey, lineOf(x, x.org("acme-cells"), "acme-cells/line-9",
+			x.namespaces("acme-cells")...)), adminOne, adminTwo), reason.Accepted)
+	expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-1", dns, "device/ACME-1b", 0)), "acme-cells/line-9"),
+		reason.DeviceHasAnotherKey)
 	x.mustStep(byOwnerAlone(x.rekey("ACME-1", "ACME-1b")), "ACME-1", adminOne, adminTwo)
 	if got := x.keyRecord("ACME-1b").Certificates[0].Status; got != ledger.Good {
 		t.Errorf("the device's certificate is %s", got)
@@ -493,7 +547,9 @@ func TestRestoredOrganisationNeedsCountersignature(t *testing.T) {
 	x.reload()
 	expect(t, x.device("ACME-3", "acme-cells/line"), reason.Countersignature)
 	acme := x.org("acme-cells")
-	expect(t, x.one(ledger.EncodeBody(ledger.OpLineKey, lineOf(x, acme, "acme-cells/line-9", x.namespaces("acme-cells")...)), adminOne, adminTwo), reason.Accepted)
+	expect(t,
+		x.one(ledger.EncodeBody(ledger.OpLineKey, lineOf(x, acme, "acme-cells/line-9", x.namespaces("acme-cells")...)),
+			adminOne, adminTwo), reason.Accepted)
 	expect(t, x.device("ACME-3", "acme-cells/line-9"), reason.Accepted)
 }
 
@@ -518,13 +574,19 @@ func TestRevocationsListsAcceptedOperations(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	one, two := x.device("ACME-1", "acme-cells/line").LogIndex, x.device("ACME-2", "acme-cells/line").LogIndex
 	revocation := revokeLineKey(x, "acme-cells/line", two, withdrawn)
-	raw := x.tx([][]byte{x.change("ACME-1", on(one, ledger.Revoke, ledger.Superseded)), revocation, revocation, revokeLineKey(x, "other-cells/line", 0, withdrawn)}, adminOne, adminTwo)
+	raw := x.tx([][]byte{
+		x.change("ACME-1", on(one, ledger.Revoke, ledger.Superseded)),
+		revocation,
+		revocation,
+		revokeLineKey(x, "other-cells/line", 0, withdrawn),
+	}, adminOne, adminTwo)
 	tx, err := ledger.ParseSubmission(raw, ledger.ForLedger)
 	if err != nil {
 		t.Fatal(err)
 	}
 	indexes, revocations, err := state.Revocations(x.head, tx, ledger.MillisOf(x.now), state.Direct{})
-	if err != nil || !slices.Equal(indexes, []uint64{one}) || len(revocations) != 1 || !bytes.Equal(ledger.EncodeBody(ledger.OpBulkRevocation, revocations[0]), revocation) {
+	if err != nil || !slices.Equal(indexes, []uint64{one}) || len(revocations) != 1 ||
+		!bytes.Equal(ledger.EncodeBody(ledger.OpBulkRevocation, revocations[0]), revocation) {
 		t.Errorf("%v, %+v, %v", indexes, revocations, err)
 	}
 }
@@ -533,16 +595,22 @@ func TestRevocationsListsAcceptedOperations(t *testing.T) {
 // listed. It has no log index yet, and another certificate may get the index that it would have.
 func TestRevocationsOmitsOwnPublications(t *testing.T) {
 	x := start(t, 4, plenty, nil)
-	expect(t, x.one(revokeLineKey(x, "acme-cells/line", 1000, withdrawn), adminOne, adminTwo), reason.Accepted) // from now on the admins countersign, and they may also revoke
-	bodies := [][]byte{ledgertest.Publish(x.c.Device("ACME-1", dns, 0)), x.change("ACME-1", onKey(ledger.Revoke, ledger.Superseded))}
+	// from now on the admins countersign, and they may also revoke
+	expect(t, x.one(revokeLineKey(x, "acme-cells/line", 1000, withdrawn), adminOne, adminTwo), reason.Accepted)
+	bodies := [][]byte{
+		ledgertest.Publish(x.c.Device("ACME-1", dns, 0)),
+		x.change("ACME-1", onKey(ledger.Revoke, ledger.Superseded)),
+	}
 	tx, err := ledger.ParseSubmission(x.tx(bodies, "acme-cells/line", adminOne, adminTwo), ledger.ForLedger)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if would, err := state.Try(x.head, tx, ledger.MillisOf(x.now), state.Direct{}); err != nil || would[0].Code != reason.Accepted || would[1].Code != reason.Accepted {
+	if would, err := state.Try(x.head, tx, ledger.MillisOf(x.now), state.Direct{}); err != nil ||
+		would[0].Code != reason.Accepted || would[1].Code != reason.Accepted {
 		t.Fatalf("%v, %v", would, err)
 	}
-	if indexes, _, err := state.Revocations(x.head, tx, ledger.MillisOf(x.now), state.Direct{}); err != nil || len(indexes) > 0 {
+	if indexes, _, err := state.Revocations(x.head, tx, ledger.MillisOf(x.now), state.Direct{}); err != nil ||
+		len(indexes) > 0 {
 		t.Errorf("%v, %v", indexes, err)
 	}
 }

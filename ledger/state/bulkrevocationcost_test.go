@@ -33,14 +33,17 @@ func TestRedundantBulkRevocationIsCheap(t *testing.T) {
 	first := x.device("ACME-0", "acme-cells/line").LogIndex
 	var txs [][]byte
 	for i := 1; i <= 200; i++ {
-		txs = append(txs, x.tx([][]byte{ledgertest.Publish(x.c.Device(fmt.Sprintf("ACME-%d", i), dns, 0))}, "acme-cells/line"))
+		txs = append(txs,
+			x.tx([][]byte{ledgertest.Publish(x.c.Device(fmt.Sprintf("ACME-%d", i), dns, 0))}, "acme-cells/line"))
 	}
 	x.block(txs...)
 	expect(t, x.one(revokeLineKey(x, "acme-cells/line", first, withdrawn), adminOne, adminTwo), reason.Accepted)
-	for _, from := range []uint64{0, first, first + 40} { // the first run must be read to learn that nothing precedes it
+	// the first run must be read to learn that nothing precedes it
+	for _, from := range []uint64{0, first, first + 40} {
 		read := 0
 		s := load(t, countingStore{x.store, &read}, x.all)
-		e, err := state.Execute(s, x.next(x.tx([][]byte{revokeLineKey(x, "acme-cells/line", from, withdrawn)}, adminOne, adminTwo)), facts)
+		e, err := state.Execute(s,
+			x.next(x.tx([][]byte{revokeLineKey(x, "acme-cells/line", from, withdrawn)}, adminOne, adminTwo)), facts)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -57,12 +60,14 @@ func TestTrialBulkRevocationReadsNoRuns(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	var txs [][]byte
 	for i := range 200 {
-		txs = append(txs, x.tx([][]byte{ledgertest.Publish(x.c.Device(fmt.Sprintf("ACME-%d", i), dns, 0))}, "acme-cells/line"))
+		txs = append(txs,
+			x.tx([][]byte{ledgertest.Publish(x.c.Device(fmt.Sprintf("ACME-%d", i), dns, 0))}, "acme-cells/line"))
 	}
 	x.block(txs...)
 	revocation, read := revokeLineKey(x, "acme-cells/line", 0, withdrawn), 0
 	s := load(t, countingStore{x.store, &read}, x.all)
-	if _, err := state.Execute(s, x.next(x.tx([][]byte{ledger.EncodeBody(ledger.OpPropose, x.proposal(7, revocation))}, govA)), facts); err != nil || read > 0 {
+	if _, err := state.Execute(s, x.next(x.tx([][]byte{ledger.EncodeBody(ledger.OpPropose, x.proposal(7, revocation))},
+		govA)), facts); err != nil || read > 0 {
 		t.Errorf("a proposal reads %d runs, %v", read, err)
 	}
 	tx, err := ledger.ParseSubmission(x.tx([][]byte{revocation}, adminOne, adminTwo), ledger.ForLedger)
@@ -102,7 +107,8 @@ func TestBulkRevocationsInAnyOrder(t *testing.T) {
 		switch {
 		case len(revocations) >= ledger.MaxBulkRevocationsPerTarget:
 			want = reason.TooManyBulkRevocations
-		case len(revocations) == 0 || slices.ContainsFunc(endorsed, func(index uint64) bool { return index >= from && !covered(index) }):
+		case len(revocations) == 0 ||
+			slices.ContainsFunc(endorsed, func(index uint64) bool { return index >= from && !covered(index) }):
 			want = reason.Accepted
 		}
 		v := x.one(revokeLineKey(x, "acme-cells/line", from, withdrawn), adminOne, adminTwo)
@@ -121,14 +127,17 @@ func TestBulkRevocationsInAnyOrder(t *testing.T) {
 func TestBulkRevocationsPerTransaction(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	revocation := revokeLineKey(x, "acme-cells/line", 0, withdrawn)
-	proposed := ledger.EncodeBody(ledger.OpPropose, x.proposal(1, slices.Repeat([][]byte{revocation}, ledger.MaxBulkRevocationsPerTx)...))
+	proposed := ledger.EncodeBody(ledger.OpPropose,
+		x.proposal(1, slices.Repeat([][]byte{revocation}, ledger.MaxBulkRevocationsPerTx)...))
 	for name, c := range map[string]struct {
 		bodies  [][]byte
 		signers []string
 		refused bool
 	}{
-		"at the limit":      {slices.Repeat([][]byte{revocation}, ledger.MaxBulkRevocationsPerTx), []string{adminOne, adminTwo}, false},
-		"over the limit":    {slices.Repeat([][]byte{revocation}, ledger.MaxBulkRevocationsPerTx+1), []string{adminOne, adminTwo}, true},
+		"at the limit": {slices.Repeat([][]byte{revocation}, ledger.MaxBulkRevocationsPerTx),
+			[]string{adminOne, adminTwo}, false},
+		"over the limit": {slices.Repeat([][]byte{revocation}, ledger.MaxBulkRevocationsPerTx+1),
+			[]string{adminOne, adminTwo}, true},
 		"a proposal":        {[][]byte{proposed}, []string{govA}, false},
 		"a proposal, twice": {[][]byte{proposed, proposed}, []string{govA}, true},
 		"beside a proposal": {[][]byte{revocation, proposed}, []string{govA}, true},
@@ -148,7 +157,8 @@ func TestBulkRevocationsPerTransaction(t *testing.T) {
 // back. It would make every member read all affected runs, and could be repeated freely.
 func TestBulkRevocationsCannotBeRolledBack(t *testing.T) {
 	x := start(t, 4, plenty, nil)
-	revocation, fails := revokeLineKey(x, "acme-cells/line", 0, withdrawn), revokeLineKey(x, "nobody/line", 0, withdrawn)
+	revocation := revokeLineKey(x, "acme-cells/line", 0, withdrawn)
+	fails := revokeLineKey(x, "nobody/line", 0, withdrawn)
 	proposed := ledger.EncodeBody(ledger.OpPropose, x.proposal(1, revocation))
 	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: 1, Choice: ledger.Approve})
 	for name, c := range map[string]struct {
@@ -161,7 +171,9 @@ func TestBulkRevocationsCannotBeRolledBack(t *testing.T) {
 		"within proposal": {[][]byte{proposed, proposed}, []string{govA}, true},
 		"by two votes":    {[][]byte{vote, vote}, []string{govA}, true},
 	} {
-		e, err := state.Execute(x.head, x.next(x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce + 1, Mode: ledger.AllOrNothing}, c.bodies, c.signers...)), facts)
+		e, err := state.Execute(x.head,
+			x.next(x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce + 1, Mode: ledger.AllOrNothing}, c.bodies,
+				c.signers...)), facts)
 		if err != nil {
 			t.Fatal(err)
 		}

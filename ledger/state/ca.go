@@ -51,7 +51,8 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, now ledger.Millis)
 	id, old := ca.Key.ID(), r.cas[ledger.Sum(a.Certificate)]
 	owner, known := r.caKeys[id]
 	switch {
-	case old != nil && slices.Equal(old.Namespaces, a.Namespaces) && old.Identifier == a.Identifier && old.Owner == a.Owner:
+	case old != nil && slices.Equal(old.Namespaces, a.Namespaces) && old.Identifier == a.Identifier &&
+		old.Owner == a.Owner:
 		return reason.New(reason.CARegistered, "")
 	case known && owner != a.Owner:
 		return reason.New(reason.CAOfAnotherOwner, "key %x", id)
@@ -80,8 +81,10 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, now ledger.Millis)
 		n := r.namespaces[ns]
 		return n.Type == ledger.NamespaceSerial && strings.HasPrefix(a.Identifier.Prefix, n.Value)
 	}
-	if (rule.Prefix != "" || rule.Source > ledger.FromAttribute) && len(a.Namespaces) > 0 && !slices.ContainsFunc(a.Namespaces, serials) {
-		return reason.New(reason.SerialNotOwned, "the prefix %q lies in none of the CA's serial namespaces", rule.Prefix)
+	if (rule.Prefix != "" || rule.Source > ledger.FromAttribute) && len(a.Namespaces) > 0 &&
+		!slices.ContainsFunc(a.Namespaces, serials) {
+		return reason.New(reason.SerialNotOwned, "the prefix %q lies in none of the CA's serial namespaces",
+			rule.Prefix)
 	}
 	return nil
 }
@@ -90,7 +93,8 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, now ledger.Millis)
 // before the members last replaced the owner's admin keys do not count.
 func (r *registry) roomForCA(a *ledger.CA, old *record.CA, now ledger.Millis) *reason.Error {
 	inUse := func(ca *record.CA) bool {
-		return ca != nil && len(ca.Namespaces) > 0 && ca.NotAfter >= int64(now/1000) && len(r.bulkRevocations(ca.Key[:])) == 0
+		return ca != nil && len(ca.Namespaces) > 0 && ca.NotAfter >= int64(now/1000) &&
+			len(r.bulkRevocations(ca.Key[:])) == 0
 	}
 	all, active, since := 0, 0, r.lastAdminReset(a.Owner)
 	for _, other := range r.cas {
@@ -118,7 +122,15 @@ func applyCA(f *applier, op *operation, a *ledger.CA) error {
 	}
 	f.cloneRegistry()
 	id := ledger.Sum(a.Certificate)
-	rec := &record.CA{Owner: a.Owner, Key: ca.Key.ID(), Name: ca.Subject, KeyBits: ca.KeyBits, Namespaces: a.Namespaces, NotAfter: ca.NotAfter, LogIndex: at}
+	rec := &record.CA{
+		Owner:      a.Owner,
+		Key:        ca.Key.ID(),
+		Name:       ca.Subject,
+		KeyBits:    ca.KeyBits,
+		Namespaces: a.Namespaces,
+		NotAfter:   ca.NotAfter,
+		LogIndex:   at,
+	}
 	rec.SPKI, rec.KeyID, rec.NotBefore, rec.Identifier = ca.SPKI, ca.KeyID(), ca.NotBefore, a.Identifier
 	if k := f.st.registry.keys[rec.Key]; k == nil || k.Unproven {
 		f.addKey(&record.RegisteredKey{Role: record.KeyRoleCA, Owner: a.Owner, SPKI: ca.SPKI, LogIndex: at})

@@ -20,8 +20,15 @@ import (
 // caOf returns a CA certificate for a named key. Different numbers give different certificates.
 func (x *chain) caOf(key string, number int64, change func(*x509.Certificate)) []byte {
 	x.t.Helper()
-	template := &x509.Certificate{SerialNumber: big.NewInt(number), Subject: pkix.Name{CommonName: key}, IsCA: true, BasicConstraintsValid: true,
-		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign, NotBefore: ledgertest.Start.Add(-time.Hour), NotAfter: ledgertest.Start.AddDate(10, 0, 0)}
+	template := &x509.Certificate{
+		SerialNumber:          big.NewInt(number),
+		Subject:               pkix.Name{CommonName: key},
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		NotBefore:             ledgertest.Start.Add(-time.Hour),
+		NotAfter:              ledgertest.Start.AddDate(10, 0, 0),
+	}
 	if change != nil {
 		change(template)
 	}
@@ -101,8 +108,10 @@ func TestRegisterCA(t *testing.T) {
 	try(x.registration(acme, der, "acme-ca", ledger.OrgID{1}), reason.UnknownNamespace, two...)
 	try(x.registration(acme, der, "acme-ca", namespaces["ACME-"], namespaces["ACME-"]), reason.RegistrationForm, two...)
 	try(x.registration(ledger.OrgID{9}, der, "acme-ca"), reason.NotAuthorised, two...)
-	try(x.registration(acme, x.caOf("acme-ca", 1, func(c *x509.Certificate) { c.IsCA = false }), "acme-ca"), reason.NotACA, two...)
-	try(x.registration(acme, x.caOf("acme-ca", 1, func(c *x509.Certificate) { c.NotAfter = ledgertest.Start }), "acme-ca"), reason.CAValidity, two...)
+	try(x.registration(acme, x.caOf("acme-ca", 1, func(c *x509.Certificate) { c.IsCA = false }), "acme-ca"),
+		reason.NotACA, two...)
+	try(x.registration(acme, x.caOf("acme-ca", 1, func(c *x509.Certificate) { c.NotAfter = ledgertest.Start }),
+		"acme-ca"), reason.CAValidity, two...)
 	try(x.registration(acme, x.caOf("acme-cells/line", 1, nil), "acme-cells/line"), reason.KeyTaken, two...)
 	try(x.registration(acme, x.caOf("ca-b/responder", 1, nil), "ca-b/responder"), reason.KeyTaken, two...)
 	x.publish(x.c.Device("ACME-1", dns, 0))
@@ -112,11 +121,14 @@ func TestRegisterCA(t *testing.T) {
 
 	// The key is now reserved for the CA, also after a restart.
 	for range 2 {
-		expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-2", dns, "acme-ca", 0)), "acme-cells/line"), reason.KeyOfTheConsortium)
+		expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-2", dns, "acme-ca", 0)), "acme-cells/line"),
+			reason.KeyOfTheConsortium)
 		try(x.registration(op, x.caOf("acme-ca", 3, nil), "acme-ca"), reason.CAOfAnotherOwner, "op-one/admin-1")
 		x.reload()
 	}
-	try(x.registration(acme, x.caOf("acme-ca", 2, func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.AddDate(20, 0, 0) }), "acme-ca"), reason.Accepted, two...)
+	try(x.registration(acme,
+		x.caOf("acme-ca", 2, func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.AddDate(20, 0, 0) }), "acme-ca"),
+		reason.Accepted, two...)
 	for i := range int64(ledger.MaxCAs - 1) {
 		key := fmt.Sprintf("acme-ca-%d", i)
 		try(x.registration(acme, x.caOf(key, 1, nil), key, namespaces["ACME-"]), reason.Accepted, two...)
@@ -141,7 +153,9 @@ func TestRegisterCA(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rec.Owner != acme || !bytes.Equal(rec.Name, cert.RawSubject) || rec.Key != ledger.Sum(cert.RawSubjectPublicKeyInfo) || rec.NotAfter != cert.NotAfter.Unix() || len(rec.Namespaces) != 1 {
+	if rec.Owner != acme || !bytes.Equal(rec.Name, cert.RawSubject) ||
+		rec.Key != ledger.Sum(cert.RawSubjectPublicKeyInfo) || rec.NotAfter != cert.NotAfter.Unix() ||
+		len(rec.Namespaces) != 1 {
 		t.Errorf("recorded as %+v", rec)
 	}
 }

@@ -25,7 +25,8 @@ func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, err
 	switch {
 	case k != nil && k.Role == record.KeyRoleAdmin:
 		if by, refusal := s.registry.authorOf(tx.Signers); refusal != nil || by.checkActive(s.registry) != nil {
-			return reason.New(reason.NotAuthorised, "only a service key can call contracts, and only enough admins of an active organisation can propose one"), nil
+			return reason.New(reason.NotAuthorised, "only a service key can call contracts, "+
+				"and only enough admins of an active organisation can propose one"), nil
 		}
 	case k == nil || len(tx.Signers) > 1:
 		return reason.New(reason.NotAuthorised, "only a service key can call contracts, and it signs alone"), nil
@@ -52,7 +53,8 @@ func workAccount(tx *ledger.Tx, k *record.RegisteredKey) []byte {
 
 // usableService checks that a key is a service key of an active organisation that may call contracts now.
 func (r *registry) usableService(id ledger.Hash, owner ledger.OrgID, now ledger.Millis) *reason.Error {
-	if _, refusal := r.serviceKey([]ledger.Hash{id}, owner, ledger.RightCall, now, reason.NotAuthorised); refusal != nil {
+	_, refusal := r.serviceKey([]ledger.Hash{id}, owner, ledger.RightCall, now, reason.NotAuthorised)
+	if refusal != nil {
 		return reason.New(refusal.Code, "contracts are called by a valid service key with the right call")
 	}
 	if !r.active(owner) {
@@ -211,7 +213,10 @@ func (h *host) refusal(err error) *reason.Error {
 	case errors.Is(err, contract.ErrBadArguments):
 		code = reason.BadArguments
 	}
-	return &reason.Error{Code: code, Detail: strings.ToValidUTF8(message[:min(len(message), 2*contract.MaxMessage)], "")}
+	return &reason.Error{
+		Code:   code,
+		Detail: strings.ToValidUTF8(message[:min(len(message), 2*contract.MaxMessage)], ""),
+	}
 }
 
 // applyCall applies the log entry of a call. It runs no contract code.
@@ -226,7 +231,8 @@ func applyCall(f *applier, op *operation, c *ledger.Call) error {
 		f.st.records.put(record.KindSignedCall, id[:], at)
 	}
 	if c.Business != "" {
-		f.st.records.put(record.KindBusiness, record.CallKey(record.BusinessPrefix(c.Contract, c.Business), at), c.Command)
+		f.st.records.put(record.KindBusiness, record.CallKey(record.BusinessPrefix(c.Contract, c.Business), at),
+			c.Command)
 	}
 	if len(e.Events) > 0 {
 		f.st.records.put(record.KindBusiness, record.CallKey(record.EventsPrefix(c.Contract), at), c.Command)
@@ -242,7 +248,8 @@ func (l *layer) value(name, key string) (v record.Value, err error) {
 
 // write applies a write entry. That entry gets the status good, and the key's previous entry is revoked.
 func (f *applier) write(w *ledger.WriteEntry, at uint64) error {
-	f.st.records.put(record.KindValue, record.ContractKey(w.Contract, w.Key), record.Value{LogIndex: at, Value: w.Value})
+	f.st.records.put(record.KindValue, record.ContractKey(w.Contract, w.Key),
+		record.Value{LogIndex: at, Value: w.Value})
 	runs := []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
 	if w.Previous != 0 {
 		runs = append(runs, ledger.Run{First: w.Previous, Count: 1, Status: ledger.Revoked})

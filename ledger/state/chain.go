@@ -45,7 +45,11 @@ func (r *registry) issuer(p *ledger.Publish, signers []ledger.Hash, now ledger.M
 	case r.needsCountersignature(r.keys[ca.Key]) && r.admins(ca.Owner, signers) < org.AdminM:
 		return nil, reason.New(reason.Countersignature, "")
 	}
-	line := &record.RegisteredKey{Role: record.KeyRoleCA, Owner: ca.Owner, Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces}}
+	line := &record.RegisteredKey{
+		Role:  record.KeyRoleCA,
+		Owner: ca.Owner,
+		Line:  &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces},
+	}
 	return &endorser{id: ca.Key, line: line, org: org, ca: ca}, nil
 }
 
@@ -63,7 +67,9 @@ func (v *endorser) issued(cert *profile.Certificate, facts Facts) *reason.Error 
 // authenticateNewKey authenticates a signer whose key is neither registered nor published. The key must belong to the
 // certificate that p publishes, and a registered CA must have signed that certificate. Otherwise anyone could fill the
 // log with transactions signed by new keys.
-func authenticateNewKey(r *registry, p *ledger.Publish, x *Examined, signers []ledger.Hash, now ledger.Millis, facts Facts) *reason.Error {
+func authenticateNewKey(
+	r *registry, p *ledger.Publish, x *Examined, signers []ledger.Hash, now ledger.Millis, facts Facts,
+) *reason.Error {
 	v, refusal := r.issuer(p, signers, now)
 	if refusal != nil {
 		return refusal
@@ -115,7 +121,8 @@ func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined)
 			return k != nil && k.Role == record.KeyRoleLine && k.Owner == v.ca.Owner
 		})
 		if i < 0 {
-			return nil, refuse(reason.New(reason.WrongSigners, "neither the certificate's key nor a line key of the CA's owner signed"))
+			return nil, refuse(reason.New(reason.WrongSigners,
+				"neither the certificate's key nor a line key of the CA's owner signed"))
 		}
 		line, _, refused := val.lineEndorser(signers[i], admins, p)
 		if refused != nil {
@@ -134,7 +141,9 @@ func (val *validator) byChain(tx *ledger.Parsed, p *ledger.Publish, x *Examined)
 
 // identify returns the certificate with the device serial that its CA's identifier derives, and records that serial in
 // the effects. A network function keeps its instance id instead.
-func (v *endorser) identify(cert *profile.Certificate, profileID uint64, e *ledger.Effects) (*profile.Certificate, *outcome) {
+func (v *endorser) identify(
+	cert *profile.Certificate, profileID uint64, e *ledger.Effects,
+) (*profile.Certificate, *outcome) {
 	if v.ca == nil || v.ca.Identifier.Source == ledger.FromNames || profileID == uint64(profile.NF) {
 		return cert, nil
 	}
@@ -215,7 +224,8 @@ func checkEvidence(r *registry, p *ledger.Publish, e *ledger.Effects, possession
 	switch {
 	case ca == nil:
 		return fmt.Errorf("%w: the endorsing CA is not registered", ErrBadEntries)
-	case e.Evidence != ledger.EvidenceChain || !slices.Contains(possession, e.Possession) || e.Endorser == nil || *e.Endorser != ca.Key || *e.Owner != ca.Owner:
+	case e.Evidence != ledger.EvidenceChain || !slices.Contains(possession, e.Possession) || e.Endorser == nil ||
+		*e.Endorser != ca.Key || *e.Owner != ca.Owner:
 		return fmt.Errorf("%w: the effects do not match the CA-issued publication", ErrBadEntries)
 	}
 	return nil

@@ -48,7 +48,8 @@ func checkConsent(s *State, c *ledger.Channel) *reason.Error {
 	for _, consent := range c.Consents {
 		k := s.registry.signer(consent.Key)
 		if k == nil || !profile.VerifySPKI(k.SPKI, c.ConsentMessage(s.channel.Channel), consent.Signature) {
-			return reason.New(reason.ChannelConsent, "key %x is not registered, or its signature does not verify", consent.Key)
+			return reason.New(reason.ChannelConsent, "key %x is not registered, or its signature does not verify",
+				consent.Key)
 		}
 		signers = append(signers, consent.Key)
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// draftedChannel returns the genesis block of a further channel for the consortium's first members, and the operation that
-// creates it on the main channel.
+// draftedChannel returns the genesis block of a further channel for the consortium's first members, and the operation
+// that creates it on the main channel.
 func draftedChannel(x *chain, name string, nonce byte, members int) ([]byte, *ledger.Channel) {
 	x.t.Helper()
 	d := draftChannel(x, name, nonce, members)
@@ -36,7 +36,8 @@ func draftedChannel(x *chain, name string, nonce byte, members int) ([]byte, *le
 func draftChannel(x *chain, name string, nonce byte, members int) *ledger.ChannelDraft {
 	x.t.Helper()
 	f, _ := x.c.GenesisConfig(members, plenty)
-	f.Channel, f.ProtocolVersion, f.Main, f.Nonce = name, ledger.NewestProtocolVersion, x.head.Channel().Channel, [16]byte{nonce}
+	f.Channel, f.ProtocolVersion, f.Main, f.Nonce = name, ledger.NewestProtocolVersion, x.head.Channel().Channel,
+		[16]byte{nonce}
 	d, err := f.Draft()
 	if err != nil {
 		x.t.Fatal(err)
@@ -79,7 +80,8 @@ func TestCreateFurtherChannel(t *testing.T) {
 	index := x.decide(x.proposal(1, channelBody(c)))
 	p := x.wantState(index, ledger.ProposalInForce)
 	rec := furtherChannel(x, c.ID)
-	if rec == nil || rec.Name != "b2b" || len(rec.Members) != 3 || rec.LogIndex != index || rec.Decision != p.LogIndex || rec.Restated != 0 {
+	if rec == nil || rec.Name != "b2b" || len(rec.Members) != 3 || rec.LogIndex != index ||
+		rec.Decision != p.LogIndex || rec.Restated != 0 {
 		t.Fatalf("the record says %+v", rec)
 	}
 	x.reload()
@@ -132,23 +134,33 @@ func TestFurtherChannelRefusals(t *testing.T) {
 		mutate func(*ledger.Channel)
 		want   reason.Code
 	}{
-		"the main channel's name":            {own, nil, reason.ChannelNameTaken},
-		"a name that is taken":               {named, nil, reason.ChannelNameTaken},
-		"a channel that exists":              {good, func(c *ledger.Channel) { c.ID = taken.ID }, reason.ChannelKnown},
-		"a block that exists":                {good, func(c *ledger.Channel) { c.Genesis = taken.Genesis }, reason.ChannelKnown},
-		"an unknown member":                  {good, func(c *ledger.Channel) { c.Members = []string{"ca-a", "ca-b", "nobody"} }, reason.ChannelMemberUnknown},
-		"a member that did not consent":      {good, func(c *ledger.Channel) { c.Members = []string{"ca-a", "ca-b", "ca-d"} }, reason.ChannelConsent},
-		"consent to another id":              {good, func(c *ledger.Channel) { c.ID[31] ^= 1 }, reason.ChannelConsent},
-		"consent to another name":            {good, func(c *ledger.Channel) { c.Name = "b2c" }, reason.ChannelConsent},
-		"consent to a larger member set":     {good, func(c *ledger.Channel) { c.Members, c.Consents = c.Members[:2], c.Consents[:2] }, reason.ChannelConsent},
-		"a consent signed by another member": {good, func(c *ledger.Channel) { c.Consents[1].Signature = c.Consents[0].Signature }, reason.ChannelConsent},
-		"no members":                         {good, func(c *ledger.Channel) { c.Members, c.Consents = nil, nil }, reason.BadBody},
-		"a missing consent":                  {good, func(c *ledger.Channel) { c.Consents = c.Consents[:2] }, reason.ChannelConsent},
-		"consents out of order":              {good, func(c *ledger.Channel) { slices.Reverse(c.Consents) }, reason.BadBody},
-		"a member twice":                     {good, func(c *ledger.Channel) { c.Members = []string{"ca-a", "ca-a", "ca-c"} }, reason.BadBody},
-		"no name":                            {good, func(c *ledger.Channel) { c.Name = "B2B" }, reason.BadBody},
-		"no genesis":                         {good, func(c *ledger.Channel) { c.Genesis = ledger.Hash{} }, reason.BadBody},
-		"valid":                              {good, nil, reason.Accepted},
+		"the main channel's name": {own, nil, reason.ChannelNameTaken},
+		"a name that is taken":    {named, nil, reason.ChannelNameTaken},
+		"a channel that exists":   {good, func(c *ledger.Channel) { c.ID = taken.ID }, reason.ChannelKnown},
+		"a block that exists": {good, func(c *ledger.Channel) { c.Genesis = taken.Genesis },
+			reason.ChannelKnown},
+		"an unknown member": {good,
+			func(c *ledger.Channel) { c.Members = []string{"ca-a", "ca-b", "nobody"} }, reason.ChannelMemberUnknown},
+		"a member that did not consent": {good,
+			func(c *ledger.Channel) { c.Members = []string{"ca-a", "ca-b", "ca-d"} }, reason.ChannelConsent},
+		"consent to another id":   {good, func(c *ledger.Channel) { c.ID[31] ^= 1 }, reason.ChannelConsent},
+		"consent to another name": {good, func(c *ledger.Channel) { c.Name = "b2c" }, reason.ChannelConsent},
+		"consent to a larger member set": {good,
+			func(c *ledger.Channel) { c.Members, c.Consents = c.Members[:2], c.Consents[:2] }, reason.ChannelConsent},
+		"a consent signed by another member": {good,
+			func(c *ledger.Channel) { c.Consents[1].Signature = c.Consents[0].Signature }, reason.ChannelConsent},
+		"no members": {good, func(c *ledger.Channel) { c.Members, c.Consents = nil, nil },
+			reason.BadBody},
+		"a missing consent": {good, func(c *ledger.Channel) { c.Consents = c.Consents[:2] },
+			reason.ChannelConsent},
+		"consents out of order": {good, func(c *ledger.Channel) { slices.Reverse(c.Consents) },
+			reason.BadBody},
+		"a member twice": {good,
+			func(c *ledger.Channel) { c.Members = []string{"ca-a", "ca-a", "ca-c"} }, reason.BadBody},
+		"no name": {good, func(c *ledger.Channel) { c.Name = "B2B" }, reason.BadBody},
+		"no genesis": {good, func(c *ledger.Channel) { c.Genesis = ledger.Hash{} },
+			reason.BadBody},
+		"valid": {good, nil, reason.Accepted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := *row.from

@@ -74,7 +74,9 @@ func (r *registry) loadCrashes(store Loader) error {
 		}
 		book.setQuarantine(rec.Key, q)
 	}
-	return load(store, record.KindCrash, len(ledger.Hash{}), func(k []byte, v *record.Crash) { book.setCrash(ledger.Hash(k), *v) })
+	return load(store, record.KindCrash, len(ledger.Hash{}), func(k []byte, v *record.Crash) {
+		book.setCrash(ledger.Hash(k), *v)
+	})
 }
 
 // withoutBodies returns a copy of a transaction whose operations are all missing. A refused transaction is checked in
@@ -190,7 +192,8 @@ func enactRelease(e *enactment, a *ledger.Release) (*reason.Error, error) {
 	}
 	for subject, q := range r.crashes.quarantined {
 		id := []byte(subject)
-		if subject == string(a.Organisation[:]) || len(id) == len(ledger.Hash{}) && r.keys[ledger.Hash(id)].Owner == a.Organisation {
+		if subject == string(a.Organisation[:]) ||
+			len(id) == len(ledger.Hash{}) && r.keys[ledger.Hash(id)].Owner == a.Organisation {
 			q.Released = e.by.decision
 			e.putQuarantine(id, q)
 		}
@@ -205,7 +208,8 @@ func checkStatementSigners(r *registry, signers []ledger.Hash) ([]uint64, *reaso
 		return nil, reason.New(reason.NotAMember, "only governance keys can sign a statement")
 	}
 	if n := r.countMembers(signers); n < m.Quorum {
-		return nil, reason.New(reason.NotAuthorised, "a statement needs the governance keys of %d members, but has %d", m.Quorum, n)
+		return nil, reason.New(reason.NotAuthorised, "a statement needs the governance keys of %d members, but has %d",
+			m.Quorum, n)
 	}
 	return by, nil
 }
@@ -247,7 +251,9 @@ func (s *State) awaitsFor(id ledger.Hash, a *ledger.CrashStatement) bool {
 
 // AwaitedCrashes returns the refusals whose statement is not in the log yet, oldest first.
 func (s *State) AwaitedCrashes() []record.Crash {
-	return slices.SortedFunc(maps.Values(s.registry.crashes.awaited), func(a, b record.Crash) int { return cmp.Compare(a.LogIndex, b.LogIndex) })
+	return slices.SortedFunc(maps.Values(s.registry.crashes.awaited), func(a, b record.Crash) int {
+		return cmp.Compare(a.LogIndex, b.LogIndex)
+	})
 }
 
 // neverExpires reports whether tx is a quorum's statement that the log awaits. It must get into the log however long
@@ -276,7 +282,8 @@ func validateCrashStatement(val *validator, op *operation, a *ledger.CrashStatem
 
 // applyCrashStatement applies a statement.
 func applyCrashStatement(f *applier, op *operation, a *ledger.CrashStatement) error {
-	if by, refusal := checkStatementSigners(f.st.registry, f.tx.Tx.Signers); refusal != nil || !slices.Equal(by, op.Effects.Members) || !f.st.Awaits(a) {
+	by, refusal := checkStatementSigners(f.st.registry, f.tx.Tx.Signers)
+	if refusal != nil || !slices.Equal(by, op.Effects.Members) || !f.st.Awaits(a) {
 		return fmt.Errorf("%w: the statement lacks a quorum or matches no refusal", ErrBadEntries)
 	}
 	book := f.cloneRegistry().crashes
@@ -294,8 +301,13 @@ func applyCrashStatement(f *applier, op *operation, a *ledger.CrashStatement) er
 func (a *revalidator) overdueStatements(r *reader) {
 	for _, c := range r.st.AwaitedCrashes() {
 		if r.head.Height == c.Height+ledger.MaxStatementDelay {
-			a.differs(Difference{Code: reason.RefusedAgainstRules, LogIndex: c.LogIndex, Logged: reason.Crashed, Ruled: reason.BadStatement,
-				Detail: fmt.Sprintf("no statement of a quorum follows within %d blocks", ledger.MaxStatementDelay)})
+			a.differs(Difference{
+				Code:     reason.RefusedAgainstRules,
+				LogIndex: c.LogIndex,
+				Logged:   reason.Crashed,
+				Ruled:    reason.BadStatement,
+				Detail:   fmt.Sprintf("no statement of a quorum follows within %d blocks", ledger.MaxStatementDelay),
+			})
 		}
 	}
 }

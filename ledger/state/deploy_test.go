@@ -39,7 +39,9 @@ func TestAdminsProposeOnlyContracts(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	admins := []string{"acme-cells/admin-1", "acme-cells/admin-2"}
 	parts, hashes := ledger.SplitSource([]byte("def add():\n    pass\n\ncommand(add)\n"))
-	install := ledger.EncodeBody(ledger.OpDeploy, ledger.Deploy{Name: "counter", Version: 1, Parts: hashes, Parameters: []byte{0xa0}})
+	install := ledger.EncodeBody(ledger.OpDeploy, ledger.Deploy{
+		Name: "counter", Version: 1, Parts: hashes, Parameters: []byte{0xa0},
+	})
 	propose := func(nonce byte, bodies ...[]byte) []byte {
 		return ledger.EncodeBody(ledger.OpPropose, x.proposal(nonce, bodies...))
 	}
@@ -57,23 +59,29 @@ func TestAdminsProposeOnlyContracts(t *testing.T) {
 	}
 	x.reload()
 	expect(t, x.one(propose(9, install), admins...), reason.TooManyProposals)
-	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: indexes[0], Digest: x.record(indexes[0]).Digest, Choice: ledger.Approve})
+	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+		Proposal: indexes[0], Digest: x.record(indexes[0]).Digest, Choice: ledger.Approve,
+	})
 	expect(t, x.one(vote, admins...), reason.NotAMember)
 
 	// The admins withdraw their proposal. A member cannot do that alone, but the members can by vote.
-	withdraw := func(i int) []byte { return ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: indexes[i]}) }
+	withdraw := func(i int) []byte {
+		return ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: indexes[i]})
+	}
 	expect(t, x.one(withdraw(1), govA), reason.NotTheProposer)
 	expect(t, x.one(withdraw(1), admins...), reason.Accepted)
 	x.decide(x.proposal(10, withdraw(2)))
 	x.wantState(indexes[2], ledger.ProposalWithdrawn)
 	own, _ := x.propose(x.proposal(11, install), govA)
-	expect(t, x.one(ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: own}), admins...), reason.NotTheProposer)
+	expect(t, x.one(ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: own}), admins...),
+		reason.NotTheProposer)
 	x.approve(indexes[0], govA, govB, govC)
 	x.wantState(indexes[0], ledger.ProposalInForce)
 
 	// Other admin keys of the organisation share its daily limit.
 	for i := 1 + ledger.MaxAdminProposals; i < ledger.MaxAdminTexts; i++ {
-		expect(t, x.one(ledger.EncodeBody(ledger.OpSource, ledger.Source{Text: fmt.Append(nil, "# ", i)}), admins...), reason.Accepted)
+		expect(t, x.one(ledger.EncodeBody(ledger.OpSource, ledger.Source{Text: fmt.Append(nil, "# ", i)}), admins...),
+			reason.Accepted)
 	}
 	expect(t, x.one(parts[0], admins[0], "acme-cells/admin-3"), reason.QuotaDay)
 }

@@ -17,7 +17,9 @@ func Try(s *State, tx *ledger.Parsed, now ledger.Millis, facts Facts) ([]ledger.
 // because each may cover millions of entries. A blocklisted key also appears in revocations, with ledger.ScopeKey,
 // because more certificates may be published for it before the block. The result omits revocations that a vote decides.
 // It also omits entries that the transaction itself publishes, because their log indexes are not known yet.
-func Revocations(s *State, tx *ledger.Parsed, now ledger.Millis, facts Facts) (revoked []uint64, revocations []ledger.BulkRevocation, err error) {
+func Revocations(
+	s *State, tx *ledger.Parsed, now ledger.Millis, facts Facts,
+) (revoked []uint64, revocations []ledger.BulkRevocation, err error) {
 	_, entries, err := try(s, tx, now, facts)
 	if err != nil {
 		return nil, nil, err
@@ -47,10 +49,18 @@ func Revocations(s *State, tx *ledger.Parsed, now ledger.Millis, facts Facts) (r
 			}
 			named := blocklists(a) && e.Op.Effects.Profile != ledger.OperatorProfile
 			if named {
-				revocations = append(revocations, ledger.BulkRevocation{Scope: ledger.ScopeKey, Target: a.Target[:], Reason: a.Reason})
+				revocations = append(revocations, ledger.BulkRevocation{
+					Scope:  ledger.ScopeKey,
+					Target: a.Target[:],
+					Reason: a.Reason,
+				})
 			}
 			if (!named || key != a.Target) && reportsCompromise(a, key, tx.Tx.Signers) {
-				revocations = append(revocations, ledger.BulkRevocation{Scope: ledger.ScopeKey, Target: key[:], Reason: a.Reason})
+				revocations = append(revocations, ledger.BulkRevocation{
+					Scope:  ledger.ScopeKey,
+					Target: key[:],
+					Reason: a.Reason,
+				})
 			}
 		}
 		for _, r := range e.Op.Effects.Runs {
@@ -87,8 +97,12 @@ func (s *State) dryRun(tx *ledger.Parsed, now ledger.Millis, facts Facts) ([]led
 // dryValidator returns a validator at the start of a block with the given time, whose writes are discarded.
 func (s *State) dryValidator(now ledger.Millis, facts Facts) (*validator, error) {
 	c := s.channel
-	val := &validator{facts: facts, fold: newApplier(s.next(1)), header: &ledger.Header{Version: ledger.HeaderVersion, Channel: c.Channel, Log: c.Log,
-		Height: c.Height + 1, View: c.View, Previous: c.Header, Time: now}}
+	val := &validator{
+		facts: facts,
+		fold:  newApplier(s.next(1)),
+		header: &ledger.Header{Version: ledger.HeaderVersion, Channel: c.Channel, Log: c.Log,
+			Height: c.Height + 1, View: c.View, Previous: c.Header, Time: now},
+	}
 	val.fold.head, val.fold.dryRun = val.header, true
 	return val, val.fold.enactDue()
 }

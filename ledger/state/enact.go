@@ -99,8 +99,8 @@ type enactment struct {
 
 func withdrawKind(*State, *ledger.Withdraw) kind { return kind{quorum, removesPrivileges} }
 
-// enactWithdraw withdraws another proposal by vote. Without it, only the proposer could stop an approved proposal during its
-// activation delay.
+// enactWithdraw withdraws another proposal by vote. Without it, only the proposer could stop an approved proposal
+// during its activation delay.
 func enactWithdraw(e *enactment, a *ledger.Withdraw) (*reason.Error, error) {
 	p := e.st.registry.proposals[a.Proposal]
 	if p == nil {

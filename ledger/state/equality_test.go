@@ -84,11 +84,14 @@ type coverage struct {
 
 // checkCoverage checks that a history reached all the cases that matter.
 func checkCoverage(t *testing.T, m coverage) {
-	for _, c := range []reason.Code{0, 1, 2, reason.Replayed, reason.Expired, reason.ExpiryTooFar, reason.WrongChannel, reason.NotAuthenticated,
-		reason.NotAuthorised, reason.AlreadyRevoked, reason.InstanceOfAnother, reason.InstanceHasAnotherName, reason.ProposalDecided, reason.VoteUnchanged, reason.NameTaken,
-		reason.Countersignature, reason.OrganisationState, reason.RuleRefused, reason.RuleDiffers,
-		reason.LifecycleChanged, reason.NotTheHolder, reason.AlreadyHolder, reason.NotInCustody, reason.AlreadyActivated, reason.KeySuperseded, reason.NotActivated,
-		reason.CertIDTaken, reason.WrongSigners} {
+	for _, c := range []reason.Code{
+		0, 1, 2, reason.Replayed, reason.Expired, reason.ExpiryTooFar, reason.WrongChannel, reason.NotAuthenticated,
+		reason.NotAuthorised, reason.AlreadyRevoked, reason.InstanceOfAnother, reason.InstanceHasAnotherName,
+		reason.ProposalDecided, reason.VoteUnchanged, reason.NameTaken, reason.Countersignature,
+		reason.OrganisationState, reason.RuleRefused, reason.RuleDiffers, reason.LifecycleChanged, reason.NotTheHolder,
+		reason.AlreadyHolder, reason.NotInCustody, reason.AlreadyActivated, reason.KeySuperseded, reason.NotActivated,
+		reason.CertIDTaken, reason.WrongSigners,
+	} {
 		if m.codes[c] == 0 {
 			t.Errorf("no random transaction had the result %s", c)
 		}
@@ -108,7 +111,9 @@ func checkCoverage(t *testing.T, m coverage) {
 			t.Errorf("no operation %d was accepted: %v", op, m.kinds)
 		}
 	}
-	if a := m.again; a.Transactions == 0 || a.Operations == 0 || a.Refusals == 0 || a.Signers == 0 || a.Unlogged == 0 || a.Taken[reason.NotAuthorised] == 0 || a.Taken[reason.NotApplied] == 0 {
+	a := m.again
+	if a.Transactions == 0 || a.Operations == 0 || a.Refusals == 0 || a.Signers == 0 || a.Unlogged == 0 ||
+		a.Taken[reason.NotAuthorised] == 0 || a.Taken[reason.NotApplied] == 0 {
 		t.Errorf("revalidation: %+v", *a)
 	}
 	if m.chained == 0 || m.revokedCAs == 0 {
@@ -131,8 +136,12 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 			f.Namespaces = append(f.Namespaces, spare)
 		}
 	}
-	h := &history{chain: start(t, 4, ledgertest.Quotas{Day: 60, Total: 2000}, withSpares), rng: rand.New(rand.NewPCG(seed, 1)), ders: map[string][]byte{},
-		orgs: map[string]ledger.OrgID{}}
+	h := &history{
+		chain: start(t, 4, ledgertest.Quotas{Day: 60, Total: 2000}, withSpares),
+		rng:   rand.New(rand.NewPCG(seed, 1)),
+		ders:  map[string][]byte{},
+		orgs:  map[string]ledger.OrgID{},
+	}
 	for name := range holders {
 		h.orgs[name] = h.org(name)
 	}
@@ -203,7 +212,8 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 			}
 		}
 		l := load(t, executed.store, h.all)
-		if l.Root() != executed.head.Root() || l.Chunks().Root() != executed.head.Chunks().Root() || fmt.Sprint(l.Channel()) != fmt.Sprint(executed.head.Channel()) {
+		if l.Root() != executed.head.Root() || l.Chunks().Root() != executed.head.Chunks().Root() ||
+			fmt.Sprint(l.Channel()) != fmt.Sprint(executed.head.Channel()) {
 			t.Fatal("the loaded state differs")
 		}
 		checkStatusBits(t, executed.store, l)
@@ -266,7 +276,9 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 		loaded = y.State
 	}
 	same()
-	m := coverage{again: again, codes: seen, proposals: map[ledger.ProposalState]int{}, steps: steps, kinds: map[ledger.Op]int{}}
+	m := coverage{
+		again: again, codes: seen, proposals: map[ledger.ProposalState]int{}, steps: steps, kinds: map[ledger.Op]int{},
+	}
 	h.store = executed.store
 	for _, v := range h.proposals {
 		m.proposals[h.record(v.Proposal).State]++
@@ -293,7 +305,8 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 	if demand != nil {
 		demand(t, m)
 	}
-	t.Logf("%d entries, %d transactions, %d kinds of answer, operations %v, %d bulk-revoked, %d by chain, %d CAs bulk-revoked", len(h.all), len(h.past), len(seen), m.kinds, m.bulkRevoked, m.chained, m.revokedCAs)
+	t.Logf("%d entries, %d transactions, %d kinds of answer, operations %v, %d bulk-revoked, %d by chain, "+
+		"%d CAs bulk-revoked", len(h.all), len(h.past), len(seen), m.kinds, m.bulkRevoked, m.chained, m.revokedCAs)
 }
 
 // known returns a lookup for the operation bodies of a block. It finds nothing unless all is set.

@@ -22,7 +22,8 @@ var ErrInvalidBlock = errors.New("the block has no effect")
 var ErrNewerProtocol = errors.New("the channel's protocol version is newer than this build")
 
 func newerProtocol(version uint64) error {
-	return fmt.Errorf("%w: the channel uses protocol version %d, and this build knows up to version %d; install a newer build", ErrNewerProtocol, version, ledger.NewestProtocolVersion)
+	return fmt.Errorf("%w: the channel uses protocol version %d, and this build knows up to version %d; "+
+		"install a newer build", ErrNewerProtocol, version, ledger.NewestProtocolVersion)
 }
 
 // Executed is the result of executing a block.
@@ -50,7 +51,8 @@ func (s *State) CheckHeader(h *ledger.Header, o *ledger.BlockOpening) error {
 	switch {
 	case h.Version != ledger.HeaderVersion:
 		return fmt.Errorf("%w: header version %d", ErrInvalidBlock, h.Version)
-	case s.Size() == 0 && (h.Height != 0 || h.View != 0 || h.Log != 0 || h.Channel != ledger.Hash{} || h.Previous != ledger.Hash{} || o != nil):
+	case s.Size() == 0 && (h.Height != 0 || h.View != 0 || h.Log != 0 || h.Channel != ledger.Hash{} ||
+		h.Previous != ledger.Hash{} || o != nil):
 		return fmt.Errorf("%w: %w", ErrInvalidBlock, reason.New(reason.BadGenesis, "not a genesis header"))
 	case s.Size() == 0:
 		return nil
@@ -142,9 +144,16 @@ func (val *validator) finish(b *ledger.Block) (*Executed, error) {
 	if err != nil {
 		return nil, err
 	}
-	epoch := &ledger.Epoch{Header: b.Signed, First: val.fold.first, StatusRoot: status, ProtocolVersion: st.channel.ProtocolVersion,
-		MemberSet: ledger.Sum(st.announced()), Unlogged: val.unlogged,
-		QuorumRevocations: st.channel.QuorumRevocationsHash(), Continuations: st.channel.Continuations}
+	epoch := &ledger.Epoch{
+		Header:            b.Signed,
+		First:             val.fold.first,
+		StatusRoot:        status,
+		ProtocolVersion:   st.channel.ProtocolVersion,
+		MemberSet:         ledger.Sum(st.announced()),
+		Unlogged:          val.unlogged,
+		QuorumRevocations: st.channel.QuorumRevocationsHash(),
+		Continuations:     st.channel.Continuations,
+	}
 	if epoch.Unlogged == nil {
 		epoch.Unlogged = []ledger.Unlogged{}
 	}
@@ -152,7 +161,13 @@ func (val *validator) finish(b *ledger.Block) (*Executed, error) {
 	if err := val.fold.epoch(epoch, raw); err != nil {
 		return nil, err
 	}
-	return &Executed{State: st, Entries: append(val.entries, raw), Hashes: val.fold.hashes, Results: val.results, Refused: val.refused}, nil
+	return &Executed{
+		State:   st,
+		Entries: append(val.entries, raw),
+		Hashes:  val.fold.hashes,
+		Results: val.results,
+		Refused: val.refused,
+	}, nil
 }
 
 // transaction validates and applies one transaction. It has no effect unless it is authenticated, unexpired and new.
@@ -169,7 +184,10 @@ func (val *validator) transaction(position int, tx *ledger.Parsed, crashes bool)
 		return err
 	}
 	if refusal != nil {
-		val.unlogged = append(val.unlogged, ledger.Unlogged{Position: uint64(position), EntryHash: tlog.LeafHash(tx.Raw)})
+		val.unlogged = append(val.unlogged, ledger.Unlogged{
+			Position:  uint64(position),
+			EntryHash: tlog.LeafHash(tx.Raw),
+		})
 		val.refused = append(val.refused, Refused{ID: tx.ID, Why: refusal})
 		return nil
 	}
@@ -191,7 +209,12 @@ func (val *validator) transaction(position int, tx *ledger.Parsed, crashes bool)
 		val.fold.append(l)
 	}
 	val.entries = append(append(val.entries, raw), entries...)
-	val.results = append(val.results, ledger.Result{ID: tx.ID, LogIndex: base, Height: val.header.Height, Verdicts: verdicts})
+	val.results = append(val.results, ledger.Result{
+		ID:       tx.ID,
+		LogIndex: base,
+		Height:   val.header.Height,
+		Verdicts: verdicts,
+	})
 	return nil
 }
 
@@ -265,9 +288,11 @@ func CheckTransaction(s *State, tx *ledger.Parsed, now ledger.Millis, facts Fact
 	return s.checkAllowance(tx, now, true, s.dryRunner(tx, now, facts))
 }
 
-// checkTransaction is like CheckTransaction, but ignores the allowance and allows missing (nil) bodies. It skips each signer
-// that a missing body might have authenticated, and returns those signers in open.
-func (s *State) checkTransaction(tx *ledger.Parsed, now ledger.Millis, facts Facts) (refusal *reason.Error, open []ledger.Hash, err error) {
+// checkTransaction is like CheckTransaction, but ignores the allowance and allows missing (nil) bodies. It skips each
+// signer that a missing body might have authenticated, and returns those signers in open.
+func (s *State) checkTransaction(
+	tx *ledger.Parsed, now ledger.Millis, facts Facts,
+) (refusal *reason.Error, open []ledger.Hash, err error) {
 	switch {
 	case tx.Tx.Channel != s.channel.Channel:
 		return reason.New(reason.WrongChannel, "%x", tx.Tx.Channel), nil, nil
@@ -275,7 +300,8 @@ func (s *State) checkTransaction(tx *ledger.Parsed, now ledger.Millis, facts Fac
 	case tx.Tx.Expires <= now:
 		return reason.New(reason.Expired, "at %s", tx.Tx.Expires.Time().Format("2006-01-02T15:04:05.000Z")), nil, nil
 	case tx.Tx.Expires > now+ledger.MaxExpiryAhead:
-		return reason.New(reason.ExpiryTooFar, "at %s", tx.Tx.Expires.Time().Format("2006-01-02T15:04:05.000Z")), nil, nil
+		return reason.New(reason.ExpiryTooFar, "at %s",
+			tx.Tx.Expires.Time().Format("2006-01-02T15:04:05.000Z")), nil, nil
 	}
 	if done, err := s.Applied(tx.ID); err != nil {
 		return nil, nil, err
@@ -312,10 +338,12 @@ func (s *State) checkTransaction(tx *ledger.Parsed, now ledger.Millis, facts Fac
 // is refused, because an auditor does not have the bodies of individually refused operations and could not count them.
 func checkBulkRevocationLimit(tx *ledger.Parsed) *reason.Error {
 	if n := ledger.CountBulkRevocations(tx.Bodies); n > ledger.MaxBulkRevocationsPerTx {
-		return reason.New(reason.TooLarge, "%d bulk revocations exceed the limit of %d", n, ledger.MaxBulkRevocationsPerTx)
+		return reason.New(reason.TooLarge, "%d bulk revocations exceed the limit of %d",
+			n, ledger.MaxBulkRevocationsPerTx)
 	}
 	if ledger.UndoesBulkRevocations(tx) {
-		return reason.New(reason.Reserved, "an all-or-nothing transaction cannot combine a bulk revocation or a vote with other operations")
+		return reason.New(reason.Reserved,
+			"an all-or-nothing transaction cannot combine a bulk revocation or a vote with other operations")
 	}
 	return nil
 }
@@ -330,7 +358,9 @@ const maxSelfSigned = 16
 //   - the key of a published certificate, if an operation carries its SPKI;
 //   - the key of a certificate that an operation publishes, if a registered CA issued it. If that check fails,
 //     signerKey returns the reason.
-func (s *State) signerKey(tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, facts Facts) ([]byte, *reason.Error, error) {
+func (s *State) signerKey(
+	tx *ledger.Parsed, id ledger.Hash, now ledger.Millis, facts Facts,
+) ([]byte, *reason.Error, error) {
 	if k := s.registry.signer(id); k != nil {
 		if _, in := s.registry.newestSet().governance[id]; k.Role == record.KeyRoleGovernance && !in {
 			return nil, nil, nil // the member has left or replaced this key

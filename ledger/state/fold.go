@@ -127,7 +127,8 @@ func (f *applier) transaction(env *ledger.Envelope, codes []reason.Code, raw []b
 	f.st.records.put(record.KindTx, env.ID[:], record.Tx{LogIndex: f.st.Size(), Height: f.head.Height})
 	for i, c := range codes {
 		if !c.OK() {
-			f.st.records.put(record.KindRefusal, record.RefusalKey(env.Tx.Bodies[i], f.st.Size(), uint16(i)), record.Refusal{Code: c})
+			f.st.records.put(record.KindRefusal, record.RefusalKey(env.Tx.Bodies[i], f.st.Size(), uint16(i)),
+				record.Refusal{Code: c})
 		}
 	}
 	if crashed(codes) {
@@ -175,7 +176,8 @@ func (f *applier) epoch(e *ledger.Epoch, raw []byte) error {
 	f.st.records.writeCounts()
 	f.beginMembers()
 	c := &f.st.channel
-	c.Log, c.Height, c.Header, c.View, c.Time, c.Size = f.head.Log, f.head.Height, f.headHash, f.head.View, f.head.Time, f.st.Size()
+	c.Log, c.Height, c.Header, c.View, c.Time, c.Size = f.head.Log, f.head.Height, f.headHash, f.head.View,
+		f.head.Time, f.st.Size()
 	f.st.records.put(record.KindHeight, Uint64Key(f.head.Height),
 		record.Block{First: f.first, Epoch: at, Header: f.headHash, Time: f.head.Time})
 	f.st.records.put(record.KindChannel, nil, *c)

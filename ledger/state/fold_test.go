@@ -21,8 +21,11 @@ func sample(t testing.TB) (parent *state.State, entries [][]byte, all [][][]byte
 	all = append(all, slices.Clone(x.all))
 	index := x.publish(x.c.Device("ACME-1", dns, 0))
 	all = append(all, slices.Clone(x.all[len(all[0]):]))
-	dup := x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-2", dns, 0)), ledgertest.Publish(x.c.Device("OTHER-9", dns, 0)),
-		ledgertest.Publish(x.c.Device("ACME-3", dns, 0))}, "acme-cells/line")
+	dup := x.tx([][]byte{
+		ledgertest.Publish(x.c.Device("ACME-2", dns, 0)),
+		ledgertest.Publish(x.c.Device("OTHER-9", dns, 0)),
+		ledgertest.Publish(x.c.Device("ACME-3", dns, 0)),
+	}, "acme-cells/line")
 	b := x.next(dup, dup, x.tx([][]byte{x.change("ACME-1", on(index, ledger.Suspend, 6))}, "acme-cells/line"))
 	e, err := state.Execute(x.head, b, state.Direct{})
 	if err != nil {
@@ -88,16 +91,18 @@ func TestFoldRejectsTamperedEntries(t *testing.T) {
 	const last = 4
 	old := parent.Size() - 2 // the log index of ACME-1
 	for name, tamper := range map[string]func([][]byte) [][]byte{
-		"no entries":                        func(l [][]byte) [][]byte { return nil },
-		"no epoch":                          func(l [][]byte) [][]byte { return l[:5] },
-		"epoch alone":                       func(l [][]byte) [][]byte { return l[5:] },
-		"an epoch inside":                   func(l [][]byte) [][]byte { return slices.Insert(l, 2, l[5]) },
-		"an entry missing":                  func(l [][]byte) [][]byte { return slices.Delete(l, 2, 3) },
-		"a transaction missing":             func(l [][]byte) [][]byte { return slices.Delete(l, 0, 1) },
-		"an entry twice":                    func(l [][]byte) [][]byte { return slices.Insert(l, 2, l[1]) },
-		"a transaction twice":               func(l [][]byte) [][]byte { return slices.Insert(l, 3, l[0]) },
-		"entries swapped":                   func(l [][]byte) [][]byte { l[1], l[2] = l[2], l[1]; return l },
-		"transactions swapped":              func(l [][]byte) [][]byte { return [][]byte{l[3], l[4], l[0], l[1], l[2], l[5]} },
+		"no entries":            func(l [][]byte) [][]byte { return nil },
+		"no epoch":              func(l [][]byte) [][]byte { return l[:5] },
+		"epoch alone":           func(l [][]byte) [][]byte { return l[5:] },
+		"an epoch inside":       func(l [][]byte) [][]byte { return slices.Insert(l, 2, l[5]) },
+		"an entry missing":      func(l [][]byte) [][]byte { return slices.Delete(l, 2, 3) },
+		"a transaction missing": func(l [][]byte) [][]byte { return slices.Delete(l, 0, 1) },
+		"an entry twice":        func(l [][]byte) [][]byte { return slices.Insert(l, 2, l[1]) },
+		"a transaction twice":   func(l [][]byte) [][]byte { return slices.Insert(l, 3, l[0]) },
+		"entries swapped":       func(l [][]byte) [][]byte { l[1], l[2] = l[2], l[1]; return l },
+		"transactions swapped": func(l [][]byte) [][]byte {
+			return [][]byte{l[3], l[4], l[0], l[1], l[2], l[5]}
+		},
 		"no entry":                          func(l [][]byte) [][]byte { l[1] = []byte{1, 2, 3}; return l },
 		"an empty entry":                    func(l [][]byte) [][]byte { l[1] = nil; return l },
 		"an earlier block":                  func(l [][]byte) [][]byte { return blocks[1] },
@@ -110,37 +115,57 @@ func TestFoldRejectsTamperedEntries(t *testing.T) {
 		"a refused transaction removed":     epoch(func(e *ledger.Epoch) { e.Unlogged = []ledger.Unlogged{} }),
 		"a refused transaction changed":     epoch(func(e *ledger.Epoch) { e.Unlogged[0].EntryHash[0] ^= 1 }),
 		"position of a refused transaction": epoch(func(e *ledger.Epoch) { e.Unlogged[0].Position = 2 }),
-		"position of a refused transaction out of range": epoch(func(e *ledger.Epoch) { e.Unlogged[0].Position = 1 << 63 }),
-		"a refused transaction twice":                    epoch(func(e *ledger.Epoch) { e.Unlogged = append(e.Unlogged, e.Unlogged[0]) }),
-		"header channel":                                 header(func(h *ledger.Header) { h.Channel[0] ^= 1 }),
-		"header height":                                  header(func(h *ledger.Header) { h.Height++ }),
-		"header view":                                    header(func(h *ledger.Header) { h.View = 0 }),
-		"header previous":                                header(func(h *ledger.Header) { h.Previous[0] ^= 1 }),
-		"header payload":                                 header(func(h *ledger.Header) { h.Payload[0] ^= 1 }),
-		"header time":                                    header(func(h *ledger.Header) { h.Time++ }),
-		"header version":                                 header(func(h *ledger.Header) { h.Version = 1 }),
-		"an extra verdict":                               tx(0, func(l *ledger.TxEntry) { l.Codes = append(l.Codes, 0) }),
-		"a missing verdict":                              tx(0, func(l *ledger.TxEntry) { l.Codes = l.Codes[:2] }),
-		"accepted made refused":                          tx(3, func(l *ledger.TxEntry) { l.Codes[0] = reason.NotAuthorised }),
-		"refused made accepted":                          tx(0, func(l *ledger.TxEntry) { l.Codes[1] = 0 }),
-		"envelope":                                       tx(0, func(l *ledger.TxEntry) { l.Envelope = l.Envelope[1:] }),
-		"envelope signature":                             tx(0, func(l *ledger.TxEntry) { l.Envelope = bytes.Clone(l.Envelope); l.Envelope[len(l.Envelope)-1] ^= 1 }),
-		"transaction entry":                              op(1, func(l *ledger.OpEntry) { l.Tx++ }),
-		"position":                                       op(1, func(l *ledger.OpEntry) { l.Position = 1 }),
-		"body":                                           op(1, func(l *ledger.OpEntry) { l.Body = ledgertest.Publish([]byte{1}) }),
-		"effects' time":                                  op(1, func(l *ledger.OpEntry) { l.Effects.Time++ }),
-		"effects' rules":                                 op(1, func(l *ledger.OpEntry) { l.Effects.ProtocolVersion++ }),
-		"effects in a batch":                             op(1, func(l *ledger.OpEntry) { l.Effects.Batch = new(ledger.BatchID) }),
-		"no owner":                                       op(1, func(l *ledger.OpEntry) { l.Effects.Owner = nil }),
-		"no endorser":                                    op(1, func(l *ledger.OpEntry) { l.Effects.Endorser = nil }),
-		"no device":                                      op(1, func(l *ledger.OpEntry) { l.Effects.Device = nil }),
+		"position of a refused transaction out of range": epoch(func(e *ledger.Epoch) {
+			e.Unlogged[0].Position = 1 << 63
+		}),
+		"a refused transaction twice": epoch(func(e *ledger.Epoch) {
+			e.Unlogged = append(e.Unlogged, e.Unlogged[0])
+		}),
+		"header channel":  header(func(h *ledger.Header) { h.Channel[0] ^= 1 }),
+		"header height":   header(func(h *ledger.Header) { h.Height++ }),
+		"header view":     header(func(h *ledger.Header) { h.View = 0 }),
+		"header previous": header(func(h *ledger.Header) { h.Previous[0] ^= 1 }),
+		"header payload":  header(func(h *ledger.Header) { h.Payload[0] ^= 1 }),
+		"header time":     header(func(h *ledger.Header) { h.Time++ }),
+		"header version":  header(func(h *ledger.Header) { h.Version = 1 }),
+		"an extra verdict": tx(0, func(l *ledger.TxEntry) {
+			l.Codes = append(l.Codes, 0)
+		}),
+		"a missing verdict": tx(0, func(l *ledger.TxEntry) { l.Codes = l.Codes[:2] }),
+		"accepted made refused": tx(3, func(l *ledger.TxEntry) {
+			l.Codes[0] = reason.NotAuthorised
+		}),
+		"refused made accepted": tx(0, func(l *ledger.TxEntry) { l.Codes[1] = 0 }),
+		"envelope": tx(0, func(l *ledger.TxEntry) {
+			l.Envelope = l.Envelope[1:]
+		}),
+		"envelope signature": tx(0, func(l *ledger.TxEntry) {
+			l.Envelope = bytes.Clone(l.Envelope)
+			l.Envelope[len(l.Envelope)-1] ^= 1
+		}),
+		"transaction entry": op(1, func(l *ledger.OpEntry) { l.Tx++ }),
+		"position":          op(1, func(l *ledger.OpEntry) { l.Position = 1 }),
+		"body": op(1, func(l *ledger.OpEntry) {
+			l.Body = ledgertest.Publish([]byte{1})
+		}),
+		"effects' time": op(1, func(l *ledger.OpEntry) { l.Effects.Time++ }),
+		"effects' rules": op(1, func(l *ledger.OpEntry) {
+			l.Effects.ProtocolVersion++
+		}),
+		"effects in a batch": op(1, func(l *ledger.OpEntry) {
+			l.Effects.Batch = new(ledger.BatchID)
+		}),
+		"no owner":    op(1, func(l *ledger.OpEntry) { l.Effects.Owner = nil }),
+		"no endorser": op(1, func(l *ledger.OpEntry) { l.Effects.Endorser = nil }),
+		"no device":   op(1, func(l *ledger.OpEntry) { l.Effects.Device = nil }),
 		"no effects": op(1, func(l *ledger.OpEntry) {
 			l.Effects = ledger.Effects{Time: l.Effects.Time, ProtocolVersion: l.Effects.ProtocolVersion}
 		}),
-		"no status":                 runs(1),
-		"status of the next entry":  runs(1, ledger.Run{First: parent.Size() + 2, Count: 1, Status: ledger.Good}),
-		"status revoked":            runs(1, ledger.Run{First: parent.Size() + 1, Count: 1, Status: ledger.Revoked}),
-		"status of another too":     runs(1, ledger.Run{First: parent.Size() + 1, Count: 1, Status: ledger.Good}, ledger.Run{First: old, Count: 1, Status: ledger.Good}),
+		"no status":                runs(1),
+		"status of the next entry": runs(1, ledger.Run{First: parent.Size() + 2, Count: 1, Status: ledger.Good}),
+		"status revoked":           runs(1, ledger.Run{First: parent.Size() + 1, Count: 1, Status: ledger.Revoked}),
+		"status of another too": runs(1, ledger.Run{First: parent.Size() + 1, Count: 1, Status: ledger.Good},
+			ledger.Run{First: old, Count: 1, Status: ledger.Good}),
 		"a change without effect":   runs(last),
 		"a change of another entry": runs(last, ledger.Run{First: old - 1, Count: 1, Status: ledger.Suspended}),
 		"a change of two entries":   runs(last, ledger.Run{First: old, Count: 2, Status: ledger.Suspended}),
@@ -166,7 +191,8 @@ func TestFoldRejectsTamperedEntries(t *testing.T) {
 // consistent.
 func TestFoldRejectsUnknownKeys(t *testing.T) {
 	x := start(t, 1, plenty, nil)
-	b := x.next(x.tx([][]byte{x.change("ACME-1", onKey(ledger.Suspend, 6))}, "acme-cells/admin-1", "acme-cells/admin-2"))
+	b := x.next(x.tx([][]byte{x.change("ACME-1", onKey(ledger.Suspend, 6))}, "acme-cells/admin-1",
+		"acme-cells/admin-2"))
 	e, err := state.Execute(x.head, b, state.Direct{})
 	if err != nil {
 		t.Fatal(err)
@@ -176,9 +202,14 @@ func TestFoldRejectsUnknownKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.Tx.Codes[0] = reason.Accepted
-	forged := (&ledger.OpEntry{Tx: x.head.Size(), Body: b.Txs[0].Bodies[0], Effects: ledger.Effects{Time: b.Header.Time, ProtocolVersion: 1,
-		Authority: ledger.ByOwner, Runs: []ledger.Run{{First: 3, Count: 1, Status: ledger.Suspended}}}}).Encode()
-	if _, err := state.Fold(x.head, [][]byte{l.Tx.Encode(), forged, e.Entries[1]}); !errors.Is(err, state.ErrBadEntries) {
+	forged := (&ledger.OpEntry{
+		Tx:   x.head.Size(),
+		Body: b.Txs[0].Bodies[0],
+		Effects: ledger.Effects{Time: b.Header.Time, ProtocolVersion: 1,
+			Authority: ledger.ByOwner, Runs: []ledger.Run{{First: 3, Count: 1, Status: ledger.Suspended}}},
+	}).Encode()
+	if _, err := state.Fold(x.head, [][]byte{l.Tx.Encode(), forged, e.Entries[1]}); !errors.Is(err,
+		state.ErrBadEntries) {
 		t.Errorf("%v", err)
 	}
 }
@@ -215,7 +246,8 @@ func TestFoldRejectsReplays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := state.Fold(x.head, [][]byte{e.Entries[0], reseal(e2.Entries[0], first.Txs[0])}); !errors.Is(err, state.ErrBadEntries) {
+	if _, err := state.Fold(x.head, [][]byte{e.Entries[0], reseal(e2.Entries[0], first.Txs[0])}); !errors.Is(err,
+		state.ErrBadEntries) {
 		t.Errorf("again in the next block: %v", err)
 	}
 }
@@ -277,14 +309,20 @@ func TestLoadRejectsInconsistentRecords(t *testing.T) {
 	for name, damage := range map[string]func(*ledgertest.MemStore){
 		"no channel":   func(s *ledgertest.MemStore) { s.Delete(record.KindChannel, nil) },
 		"another size": func(s *ledgertest.MemStore) { f.Append(ledger.Hash{}) },
-		"short chunk":  func(s *ledgertest.MemStore) { s.Put(map[string][]byte{"c" + string(state.Uint64Key(0)): {1}}) },
+		"short chunk": func(s *ledgertest.MemStore) {
+			s.Put(map[string][]byte{"c" + string(state.Uint64Key(0)): {1}})
+		},
 		"chunk out of range": func(s *ledgertest.MemStore) {
 			s.Put(map[string][]byte{"c" + string(state.Uint64Key(9)): make([]byte, ledger.ChunkSize)})
 		},
-		"chunk key":       func(s *ledgertest.MemStore) { s.Put(map[string][]byte{"c1": make([]byte, ledger.ChunkSize)}) },
+		"chunk key": func(s *ledgertest.MemStore) {
+			s.Put(map[string][]byte{"c1": make([]byte, ledger.ChunkSize)})
+		},
 		"key record key":  func(s *ledgertest.MemStore) { s.Put(map[string][]byte{"k1": {}}) },
 		"organisation id": func(s *ledgertest.MemStore) { s.Put(map[string][]byte{"o1": {}}) },
-		"registered key":  func(s *ledgertest.MemStore) { s.Put(map[string][]byte{"r" + string(make([]byte, 32)): {1}}) },
+		"registered key": func(s *ledgertest.MemStore) {
+			s.Put(map[string][]byte{"r" + string(make([]byte, 32)): {1}})
+		},
 	} {
 		s, edge := x.store.Clone(), f.Clone()
 		damage(s)
@@ -303,10 +341,15 @@ func TestFoldRejectsUnexpectedStatusRuns(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	open, digest := x.propose(x.proposal(1, x.newOrg("office", ledger.RoleRegulator)), govA)
 	for name, op := range map[string][]byte{
-		"propose":  x.tx([][]byte{ledger.EncodeBody(ledger.OpPropose, x.proposal(2, x.newOrg("more", ledger.RoleRegulator)))}, govB),
+		"propose": x.tx([][]byte{
+			ledger.EncodeBody(ledger.OpPropose, x.proposal(2, x.newOrg("more", ledger.RoleRegulator))),
+		}, govB),
 		"vote":     x.tx([][]byte{vote(open, digest, ledger.Approve)}, govB),
 		"withdraw": x.tx([][]byte{ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: open})}, govA),
-		"line key": x.tx([][]byte{ledger.EncodeBody(ledger.OpLineKey, lineOf(x, x.org("acme-cells"), "acme-cells/line-9", x.namespaces("acme-cells")...))}, adminOne, adminTwo),
+		"line key": x.tx([][]byte{
+			ledger.EncodeBody(ledger.OpLineKey,
+				lineOf(x, x.org("acme-cells"), "acme-cells/line-9", x.namespaces("acme-cells")...)),
+		}, adminOne, adminTwo),
 	} {
 		e, err := state.Execute(x.head, x.next(op), state.Direct{})
 		if err != nil {
@@ -315,7 +358,10 @@ func TestFoldRejectsUnexpectedStatusRuns(t *testing.T) {
 		if _, err := state.Fold(x.head, e.Entries); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		for _, run := range []ledger.Run{{First: 0, Count: 1, Status: ledger.NoStatus}, {First: 1 << 40, Count: 1, Status: ledger.Revoked}} {
+		for _, run := range []ledger.Run{
+			{First: 0, Count: 1, Status: ledger.NoStatus},
+			{First: 1 << 40, Count: 1, Status: ledger.Revoked},
+		} {
 			entry, err := ledger.ParseEntry(e.Entries[1])
 			if err != nil {
 				t.Fatal(err)

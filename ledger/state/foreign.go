@@ -19,7 +19,8 @@ const maxPerServiceKey = record.MaxCertificatesPerKey / 4
 // validateForeign validates the publication of a foreign device.
 func validateForeign(val *validator, op *operation, a *ledger.Foreign) (*outcome, error) {
 	s, tx, e := val.fold.st, op.tx, &op.Effects
-	service, refusal := s.registry.serviceKey(tx.Tx.Signers, a.Operator, ledger.RightActivate, val.header.Time, reason.NotAuthorised)
+	service, refusal := s.registry.serviceKey(tx.Tx.Signers, a.Operator, ledger.RightActivate, val.header.Time,
+		reason.NotAuthorised)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
@@ -36,7 +37,8 @@ func validateForeign(val *validator, op *operation, a *ledger.Foreign) (*outcome
 	if refusal != nil || err != nil {
 		return orRefuse(refusal, err)
 	}
-	if len(slices.DeleteFunc(slices.Clone(k.Certificates), func(c record.CertificateInfo) bool { return c.Endorser != service })) >= maxPerServiceKey {
+	if len(slices.DeleteFunc(slices.Clone(k.Certificates),
+		func(c record.CertificateInfo) bool { return c.Endorser != service })) >= maxPerServiceKey {
 		return refuse(reason.New(reason.TooManyCertificates, "")), nil
 	}
 	if refused, err := val.quota(&service, s.registry.keys[service], org); refused != nil || err != nil {
@@ -94,7 +96,9 @@ func foreignKeyFree(s *State, id, device ledger.Hash) (*reason.Error, error) {
 	case last.Status != ledger.Revoked:
 		code = reason.KeyOfAnotherDevice
 	case last.Authority == ledger.ByLineKey ||
-		slices.ContainsFunc(s.registry.bulkRevocations(last.Endorser[:]), func(c record.BulkRevocation) bool { return c.LogIndex == last.Cause }):
+		slices.ContainsFunc(s.registry.bulkRevocations(last.Endorser[:]), func(c record.BulkRevocation) bool {
+			return c.LogIndex == last.Cause
+		}):
 		return nil, nil
 	default:
 		code = reason.AlreadyRevoked
@@ -150,8 +154,15 @@ func applyForeign(f *applier, op *operation, a *ledger.Foreign) error {
 	userOf(&uses, a.Operator).Foreign = &k.ID
 	k.Certificates = append(k.Certificates, record.CertificateInfo{LogIndex: at, Published: e.Time,
 		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}})
-	rec := record.Publication{LogIndex: at, Key: k.ID, Owner: k.Owner, Device: k.Device, Endorser: *e.Endorser, Published: e.Time,
-		NotAfter: notAfter(a.Identity())}
+	rec := record.Publication{
+		LogIndex:  at,
+		Key:       k.ID,
+		Owner:     k.Owner,
+		Device:    k.Device,
+		Endorser:  *e.Endorser,
+		Published: e.Time,
+		NotAfter:  notAfter(a.Identity()),
+	}
 	f.st.records.put(record.KindUnprovenKey, k.KeyID[:], uses)
 	f.st.records.write(record.KindKey, k.ID[:], k.Encode())
 	f.st.records.write(record.KindDevice, k.Device[:], record.Device{LogIndex: at}.Encode())

@@ -12,7 +12,9 @@ import (
 
 // foreign returns a foreign device of an operator whose key is device/KEY.
 func (x *operatorChain) foreign(operator, serial, key string) *ledger.Foreign {
-	return &ledger.Foreign{Operator: x.org(operator), Vendor: "foreign-chips", Serial: serial, Profile: 1, SPKI: x.c.SPKI("device/" + key)}
+	return &ledger.Foreign{
+		Operator: x.org(operator), Vendor: "foreign-chips", Serial: serial, Profile: 1, SPKI: x.c.SPKI("device/" + key),
+	}
 }
 
 func (x *operatorChain) publishForeign(want reason.Code, a *ledger.Foreign, signers string) uint64 {
@@ -23,9 +25,12 @@ func (x *operatorChain) publishForeign(want reason.Code, a *ledger.Foreign, sign
 // issueForeign publishes an operator certificate for a foreign device, with a new key.
 func (x *operatorChain) issueForeign(want reason.Code, operator string, a *ledger.Foreign, serial string) {
 	x.t.Helper()
-	_, args, _ := ledger.ParseBody(x.request(operator, "", "new", func(c *x509.Certificate) { c.Subject.SerialNumber = serial }))
+	_, args, _ := ledger.ParseBody(x.request(operator, "", "new", func(c *x509.Certificate) {
+		c.Subject.SerialNumber = serial
+	}))
 	args.(*ledger.Issue).Device = new(a.ID())
-	if index := x.wantResult(want, ledger.EncodeBody(ledger.OpIssue, args), operator+"/service"); want == reason.Accepted {
+	index := x.wantResult(want, ledger.EncodeBody(ledger.OpIssue, args), operator+"/service")
+	if want == reason.Accepted {
 		x.issued = append(x.issued, index)
 	}
 }
@@ -47,7 +52,8 @@ func TestForeignDeviceTakesNothingFromOthers(t *testing.T) {
 	}
 	x.mustIssue("ACME-1", "ACME-1")
 	x.publishForeign(reason.Accepted, x.foreign("op-one", "ACME-2", "ACME-2"), serviceOne)
-	if index := x.publish(x.c.Device("ACME-2", dns, 0)); x.status(index) != ledger.Good || x.status(x.identity) != ledger.Good {
+	index := x.publish(x.c.Device("ACME-2", dns, 0))
+	if x.status(index) != ledger.Good || x.status(x.identity) != ledger.Good {
 		t.Error("a foreign record has affected the vendor's own")
 	}
 	named := x.foreign("op-two", "ACME-3", "ACME-3")
@@ -64,7 +70,9 @@ func TestForeignDeviceLifecycle(t *testing.T) {
 	x.publishForeign(reason.DeviceHasAnotherKey, x.foreign("op-one", "OUT-1", "clone"), serviceOne)
 	x.issueForeign(reason.NotTheDevice, "op-one", a, "OUT-2")
 	x.issueForeign(reason.Accepted, "op-one", a, "OUT-1")
-	x.wantResult(reason.ForeignDevice, ledger.EncodeBody(ledger.OpActivate, ledger.Activate{Target: a.ID(), Previous: index, Attested: &ledger.Hash{1}}), one)
+	x.wantResult(reason.ForeignDevice, ledger.EncodeBody(ledger.OpActivate, ledger.Activate{
+		Target: a.ID(), Previous: index, Attested: &ledger.Hash{1},
+	}), one)
 
 	x.wantResult(reason.NotAuthorised, changeForeign(a, on(index, ledger.Suspend, onHold)), serviceOne)
 	x.wantAccepted(changeForeign(a, on(index, ledger.Suspend, onHold)), one)
@@ -74,7 +82,8 @@ func TestForeignDeviceLifecycle(t *testing.T) {
 
 	// A service key can undo what a service key did, and cannot blocklist the key.
 	x.wantResult(reason.NotAuthorised, changeForeign(a, on(index, ledger.Revoke, ledger.KeyCompromise)), serviceOne)
-	x.wantResult(reason.NotAuthorised, changeForeign(a, on(index, ledger.Revoke, ledger.PrivilegeWithdrawn)), "op-two/service")
+	x.wantResult(reason.NotAuthorised, changeForeign(a, on(index, ledger.Revoke, ledger.PrivilegeWithdrawn)),
+		"op-two/service")
 	x.wantAccepted(changeForeign(a, on(index, ledger.Revoke, ledger.PrivilegeWithdrawn)), serviceOne)
 	x.issueForeign(reason.NoValidCertificate, "op-one", a, "OUT-1")
 	index = x.publishForeign(reason.Accepted, a, serviceOne)
@@ -88,7 +97,9 @@ func TestForeignDeviceLifecycle(t *testing.T) {
 	x.publishForeign(reason.AlreadyRevoked, x.foreign("op-one", "OUT-2", "out"), serviceOne)
 	b := x.foreign("op-one", "OUT-1", "replacement")
 	next := x.publishForeign(reason.Accepted, b, serviceOne)
-	x.wantResult(reason.KeySuperseded, ledger.EncodeBody(ledger.OpRetire, ledger.Retire{Target: a.ID(), Previous: x.foreignRecord(a).LastEvent()}), one)
+	x.wantResult(reason.KeySuperseded, ledger.EncodeBody(ledger.OpRetire, ledger.Retire{
+		Target: a.ID(), Previous: x.foreignRecord(a).LastEvent(),
+	}), one)
 	x.wantAccepted(ledger.EncodeBody(ledger.OpRetire, ledger.Retire{Target: b.ID(), Previous: next}), one)
 	x.publishForeign(reason.DeviceRetired, x.foreign("op-one", "OUT-1", "third"), serviceOne)
 }
@@ -118,7 +129,9 @@ func TestBulkRevocationOfTheServiceKeyReachesForeignDevices(t *testing.T) {
 	a := x.foreign("op-one", "OUT-1", "out")
 	index := x.publishForeign(reason.Accepted, a, serviceOne)
 	key := ledger.Sum(x.c.SPKI(serviceOne))
-	x.wantAccepted(ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: key[:], Reason: ledger.PrivilegeWithdrawn}), one)
+	x.wantAccepted(ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: key[:], Reason: ledger.PrivilegeWithdrawn,
+	}), one)
 	if x.status(index) != ledger.Revoked || x.foreignRecord(a).Certificates[0].Status != ledger.Revoked {
 		t.Error("the foreign device is not revoked")
 	}

@@ -143,7 +143,9 @@ func TestGenesisValidation(t *testing.T) {
 		{"header by a governance key", func(p *parts) {
 			p.block, p.header.Proposer = "ca-a/governance", ledger.Sum(p.c.SPKI("ca-a/governance"))
 		}, false},
-		{"header by another member", func(p *parts) { p.block, p.header.Proposer = "ca-c/block", ledger.Sum(p.c.SPKI("ca-c/block")) }, true},
+		{"header by another member", func(p *parts) {
+			p.block, p.header.Proposer = "ca-c/block", ledger.Sum(p.c.SPKI("ca-c/block"))
+		}, true},
 		{"a member did not sign", func(p *parts) { p.signers = p.signers[1:] }, false},
 		{"an extra signer", func(p *parts) { p.signers = append(p.signers, p.c.Signer("acme-cells/admin-1")) }, false},
 		{"a wrong signer", func(p *parts) { p.signers[0] = p.c.Signer("ca-a/admin-1") }, false},
@@ -152,24 +154,43 @@ func TestGenesisValidation(t *testing.T) {
 		{"no consortium", func(p *parts) { p.bodies = p.bodies[1:] }, false},
 		{"protocol version 0", rules(0), false},
 		{"a protocol version that this build does not know", rules(ledger.NewestProtocolVersion + 1), false},
-		{"a further channel", func(p *parts) { edit(p, 0, func(c *ledger.Consortium) { c.Main = &ledger.Hash{5} }) }, true},
-		{"a further channel of a zero id", func(p *parts) { edit(p, 0, func(c *ledger.Consortium) { c.Main = &ledger.Hash{} }) }, false},
-		{"consortium name", func(p *parts) { edit(p, 0, func(c *ledger.Consortium) { c.Name = "other.example" }) }, false},
+		{"a further channel", func(p *parts) {
+			edit(p, 0, func(c *ledger.Consortium) { c.Main = &ledger.Hash{5} })
+		}, true},
+		{"a further channel of a zero id", func(p *parts) {
+			edit(p, 0, func(c *ledger.Consortium) { c.Main = &ledger.Hash{} })
+		}, false},
+		{"consortium name", func(p *parts) {
+			edit(p, 0, func(c *ledger.Consortium) { c.Name = "other.example" })
+		}, false},
 		{"channel name", func(p *parts) { edit(p, 0, func(c *ledger.Consortium) { c.Channel = "other" }) }, false},
-		{"member set not a document", func(p *parts) { edit(p, 0, func(c *ledger.Consortium) { c.MemberSet = []byte{1} }) }, false},
-		{"member set 2", func(p *parts) { members(p, func(m *ledger.MemberSet) { m.Number, m.Previous = 2, ledger.Hash{1} }) }, false},
+		{"member set not a document", func(p *parts) {
+			edit(p, 0, func(c *ledger.Consortium) { c.MemberSet = []byte{1} })
+		}, false},
+		{"member set 2", func(p *parts) {
+			members(p, func(m *ledger.MemberSet) { m.Number, m.Previous = 2, ledger.Hash{1} })
+		}, false},
 		{"quorum of two thirds", func(p *parts) { members(p, func(m *ledger.MemberSet) { m.Quorum = 2 }) }, false},
 		{"quorum of more than all", func(p *parts) { members(p, func(m *ledger.MemberSet) { m.Quorum = 5 }) }, false},
 		{"quorum of all", func(p *parts) { members(p, func(m *ledger.MemberSet) { m.Quorum = 4 }) }, true},
-		{"no members", func(p *parts) { members(p, func(m *ledger.MemberSet) { m.Members, m.Quorum = nil, 0 }) }, false},
-		{"a member's key twice", func(p *parts) { members(p, func(m *ledger.MemberSet) { m.Members[0].Keys[1] = m.Members[1].Keys[1] }) }, false},
-		{"member under another organisation", func(p *parts) { members(p, func(m *ledger.MemberSet) { m.Members[0].Org = m.Members[1].Org }) }, false},
-		{"member without organisation", func(p *parts) { members(p, func(m *ledger.MemberSet) { m.Members[0].Org = ledger.OrgID{} }) }, false},
+		{"no members", func(p *parts) {
+			members(p, func(m *ledger.MemberSet) { m.Members, m.Quorum = nil, 0 })
+		}, false},
+		{"a member's key twice", func(p *parts) {
+			members(p, func(m *ledger.MemberSet) { m.Members[0].Keys[1] = m.Members[1].Keys[1] })
+		}, false},
+		{"member under another organisation", func(p *parts) {
+			members(p, func(m *ledger.MemberSet) { m.Members[0].Org = m.Members[1].Org })
+		}, false},
+		{"member without organisation", func(p *parts) {
+			members(p, func(m *ledger.MemberSet) { m.Members[0].Org = ledger.OrgID{} })
+		}, false},
 		{"member without the role", org(0, func(o *ledger.Organisation) { o.Roles = ledger.RoleOperator }), false},
 		{"member's organisation of another name", org(0, func(o *ledger.Organisation) { o.Name = "ca-z" }), false},
 		{"organisation name", org(4, func(o *ledger.Organisation) { o.Name = "Acme Cells" }), false},
 		{"organisation name twice", org(4, func(o *ledger.Organisation) { o.Name = "op-one" }), false},
-		{"legal name of 129 bytes", org(4, func(o *ledger.Organisation) { o.LegalName = strings.Repeat("x", 129) }), false},
+		{"legal name of 129 bytes", org(4, func(o *ledger.Organisation) { o.LegalName = strings.Repeat("x", 129) }),
+			false},
 		{"no roles", org(4, func(o *ledger.Organisation) { o.Roles = 0 }), false},
 		{"unknown role", org(4, func(o *ledger.Organisation) { o.Roles = 32 }), false},
 		{"no admin keys", org(4, func(o *ledger.Organisation) { o.AdminKeys = nil }), false},
@@ -194,7 +215,8 @@ func TestGenesisValidation(t *testing.T) {
 		{"two profiles", func(p *parts) {
 			edit(p, 4, func(o *ledger.Organisation) { o.Profiles = []uint64{1, 5} })
 		}, true},
-		{"profile that is 1 in 16 bits", org(4, func(o *ledger.Organisation) { o.Profiles = []uint64{0x10001} }), false},
+		{"profile that is 1 in 16 bits", org(4, func(o *ledger.Organisation) { o.Profiles = []uint64{0x10001} }),
+			false},
 		{"33 profiles", org(4, func(o *ledger.Organisation) { o.Profiles = slices.Repeat([]uint64{1}, 33) }), false},
 		{"namespace of an unknown owner", ns(0, func(n *ledger.Namespace) { n.Owner = ledger.OrgID{1} }), false},
 		{"namespace type", ns(0, func(n *ledger.Namespace) { n.Type = 3 }), false},
@@ -205,8 +227,14 @@ func TestGenesisValidation(t *testing.T) {
 		{"one PLMN granted twice", func(p *parts) { edit(p, 0, plmn("234015")); edit(p, 2, plmn("234015")) }, false},
 		{"PLMNs of one country", func(p *parts) { edit(p, 0, plmn("234015")); edit(p, 2, plmn("234016")) }, true},
 		{"number ranges", func(p *parts) { edit(p, 0, e164("+86138")); edit(p, 2, e164("+447700900")) }, true},
-		{"number range within another's", func(p *parts) { edit(p, 0, e164("+86138")); edit(p, 2, e164("+861380")) }, false},
-		{"number range around another's", func(p *parts) { edit(p, 0, e164("+86138")); edit(p, 2, e164("+86")) }, false},
+		{"number range within another's", func(p *parts) {
+			edit(p, 0, e164("+86138"))
+			edit(p, 2, e164("+861380"))
+		}, false},
+		{"number range around another's", func(p *parts) {
+			edit(p, 0, e164("+86138"))
+			edit(p, 2, e164("+86"))
+		}, false},
 		{"single number", func(p *parts) { edit(p, 0, e164("+8613800000001")) }, false},
 		{"all numbers", func(p *parts) { edit(p, 0, e164("+")) }, false},
 		{"national number range", func(p *parts) { edit(p, 0, e164("0138")) }, false},
@@ -233,7 +261,8 @@ func TestGenesisValidation(t *testing.T) {
 		{"DNS suffix of one label", ns(1, func(n *ledger.Namespace) { n.Value = "example" }), false},
 		{"DNS suffix in capitals", ns(1, func(n *ledger.Namespace) { n.Value = "ACME.example" }), false},
 		{"DNS suffix reserved", ns(1, func(n *ledger.Namespace) { n.Value = "3gppnetwork.org" }), false},
-		{"DNS suffix within the reserved", ns(1, func(n *ledger.Namespace) { n.Value = "epc.mnc015.3gppnetwork.org" }), false},
+		{"DNS suffix within the reserved", ns(1, func(n *ledger.Namespace) { n.Value = "epc.mnc015.3gppnetwork.org" }),
+			false},
 		{"DNS suffix ends like the reserved", ns(1, func(n *ledger.Namespace) { n.Value = "my3gppnetwork.org" }), true},
 		{"DNS suffix of another", ns(3, func(n *ledger.Namespace) { n.Value = "acme-cells.example" }), false},
 		{"DNS suffix within another's", ns(3, func(n *ledger.Namespace) { n.Value = "x.acme-cells.example" }), false},
@@ -262,27 +291,39 @@ func TestGenesisValidation(t *testing.T) {
 		}, false},
 		{"line key of an unknown owner", line(func(l *ledger.LineKey) { l.Owner = ledger.OrgID{1} }), false},
 		{"line key without namespaces", line(func(l *ledger.LineKey) { l.Namespaces = nil }), false},
-		{"line key with 17 namespaces", line(func(l *ledger.LineKey) { l.Namespaces = slices.Repeat(l.Namespaces[:1], 17) }), false},
+		{"line key with 17 namespaces", line(func(l *ledger.LineKey) {
+			l.Namespaces = slices.Repeat(l.Namespaces[:1], 17)
+		}), false},
 		{"line key with another's namespace", func(p *parts) {
 			var theirs []ledger.OrgID
 			edit(p, 2, func(l *ledger.LineKey) { theirs = l.Namespaces })
 			editLineKey(p, 0, "acme-cells/line", func(l *ledger.LineKey) { l.Namespaces = theirs })
 		}, false},
-		{"line key with an unknown namespace", line(func(l *ledger.LineKey) { l.Namespaces[0] = ledger.OrgID{1} }), false},
+		{"line key with an unknown namespace", line(func(l *ledger.LineKey) { l.Namespaces[0] = ledger.OrgID{1} }),
+			false},
 		{"line key without profiles", line(func(l *ledger.LineKey) { l.Profiles = nil }), false},
 		{"line key with an unknown profile", line(func(l *ledger.LineKey) { l.Profiles = []uint64{7} }), false},
-		{"line key with 33 profiles", line(func(l *ledger.LineKey) { l.Profiles = slices.Repeat([]uint64{1}, 33) }), false},
+		{"line key with 33 profiles", line(func(l *ledger.LineKey) { l.Profiles = slices.Repeat([]uint64{1}, 33) }),
+			false},
 		{"line key with 17 ranges", line(func(l *ledger.LineKey) { l.Ranges = make([]ledger.Range, 17) }), false},
-		{"line key range backwards", line(func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "A", Low: 2, High: 1}} }), false},
-		{"line key range prefix", line(func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: strings.Repeat("A", 33)}} }), false},
+		{"line key range backwards", line(func(l *ledger.LineKey) {
+			l.Ranges = []ledger.Range{{Prefix: "A", Low: 2, High: 1}}
+		}), false},
+		{"line key range prefix", line(func(l *ledger.LineKey) {
+			l.Ranges = []ledger.Range{{Prefix: strings.Repeat("A", 33)}}
+		}), false},
 		{"line key without rights", line(func(l *ledger.LineKey) { l.Rights = 0 }), false},
 		{"line key with an unknown right", line(func(l *ledger.LineKey) { l.Rights = ledger.AllRights + 1 }), false},
 		{"line key ends before it begins", line(func(l *ledger.LineKey) { l.NotBefore, l.Expires = 5, 4 }), false},
 		{"line key with a date", func(p *parts) {
 			edit(p, 0, func(l *ledger.LineKey) { l.Expires = 1 << 50 })
 		}, true},
-		{"operation not allowed in genesis", func(p *parts) { p.bodies = append(p.bodies, ledgertest.Publish(p.c.Device("ACME-1", dns, 0))) }, false},
-		{"operation unknown", func(p *parts) { p.bodies = append(p.bodies, ledger.EncodeBody(99, ledger.Namespace{})) }, false},
+		{"operation not allowed in genesis", func(p *parts) {
+			p.bodies = append(p.bodies, ledgertest.Publish(p.c.Device("ACME-1", dns, 0)))
+		}, false},
+		{"operation unknown", func(p *parts) {
+			p.bodies = append(p.bodies, ledger.EncodeBody(99, ledger.Namespace{}))
+		}, false},
 		{"body malformed", func(p *parts) { p.bodies = append(p.bodies, []byte{0xff}) }, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -21,12 +21,16 @@ const (
 
 // proposal returns a proposal of the given operations. Different nonces give different proposals.
 func (x *chain) proposal(nonce byte, bodies ...[]byte) *ledger.Propose {
-	return &ledger.Propose{Title: "a test", Bodies: bodies, Expires: ledger.MillisOf(x.now) + 7*day, Nonce: [16]byte{nonce}}
+	return &ledger.Propose{
+		Title: "a test", Bodies: bodies, Expires: ledger.MillisOf(x.now) + 7*day, Nonce: [16]byte{nonce},
+	}
 }
 
 func (x *chain) newOrg(name string, roles uint64, profiles ...uint64) []byte {
-	return ledger.EncodeBody(ledger.OpOrganisation, ledger.Organisation{Name: name, LegalName: name, Roles: roles, AdminM: 1,
-		AdminKeys: [][]byte{x.c.SPKI(name + "/admin-1")}, Profiles: append([]uint64{}, profiles...), QuotaDay: 100, QuotaTotal: 1000})
+	return ledger.EncodeBody(ledger.OpOrganisation, ledger.Organisation{
+		Name: name, LegalName: name, Roles: roles, AdminM: 1, AdminKeys: [][]byte{x.c.SPKI(name + "/admin-1")},
+		Profiles: append([]uint64{}, profiles...), QuotaDay: 100, QuotaTotal: 1000,
+	})
 }
 
 func newDNS(owner ledger.OrgID, value string, change ...func(*ledger.Namespace)) []byte {
@@ -38,7 +42,9 @@ func newDNS(owner ledger.OrgID, value string, change ...func(*ledger.Namespace))
 }
 
 func newSerial(owner ledger.OrgID, value string) []byte {
-	return ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Owner: owner, Type: ledger.NamespaceSerial, Value: value})
+	return ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{
+		Owner: owner, Type: ledger.NamespaceSerial, Value: value,
+	})
 }
 
 func rulesBody(version uint64, delay ledger.Millis) []byte {
@@ -99,8 +105,10 @@ func lineOf(x *chain, owner ledger.OrgID, key string, namespaces ...ledger.OrgID
 	if err != nil {
 		x.t.Fatal(err)
 	}
-	return ledger.LineKey{Owner: owner, SPKI: x.c.SPKI(key), Alg: s.Alg(), Possession: sig, Namespaces: namespaces, Profiles: []uint64{1},
-		Rights: ledger.RightPublish | ledger.RightSuspend, QuotaDay: 100, QuotaTotal: 1000}
+	return ledger.LineKey{
+		Owner: owner, SPKI: x.c.SPKI(key), Alg: s.Alg(), Possession: sig, Namespaces: namespaces, Profiles: []uint64{1},
+		Rights: ledger.RightPublish | ledger.RightSuspend, QuotaDay: 100, QuotaTotal: 1000,
+	}
 }
 
 // TestOnboardVendor takes a new vendor to its first certificate. The members admit it and its namespaces by vote, and
@@ -119,7 +127,8 @@ func TestOnboardVendor(t *testing.T) {
 	if rec.Height != x.head.Channel().Height || len(rec.Votes) != 3 || rec.LogIndex != rec.Votes[2].LogIndex {
 		t.Errorf("the record says %+v", rec)
 	}
-	key := ledger.EncodeBody(ledger.OpLineKey, lineOf(x, owner, "new-cells/line", ledger.RecordID(seed, 1), ledger.RecordID(seed, 2)))
+	key := ledger.EncodeBody(ledger.OpLineKey,
+		lineOf(x, owner, "new-cells/line", ledger.RecordID(seed, 1), ledger.RecordID(seed, 2)))
 	expect(t, x.one(key, govA), reason.NotAuthorised)
 	expect(t, x.one(key, "acme-cells/admin-1", "acme-cells/admin-2"), reason.NotAuthorised)
 	expect(t, x.one(key, "new-cells/admin-1"), reason.Accepted)
@@ -138,7 +147,10 @@ func TestProposalRefusals(t *testing.T) {
 	published := x.c.DeviceKey("ACME-1", dns, "device/ACME-1", 0)
 	x.publish(published)
 	mutated := func(change func(*ledger.Organisation)) []byte {
-		o := ledger.Organisation{Name: "new-cells", LegalName: "x", Roles: ledger.RoleVendor, AdminM: 1, AdminKeys: [][]byte{x.c.SPKI("new/admin")}, Profiles: []uint64{1}}
+		o := ledger.Organisation{
+			Name: "new-cells", LegalName: "x", Roles: ledger.RoleVendor, AdminM: 1,
+			AdminKeys: [][]byte{x.c.SPKI("new/admin")}, Profiles: []uint64{1},
+		}
 		change(&o)
 		return ledger.EncodeBody(ledger.OpOrganisation, o)
 	}
@@ -151,32 +163,49 @@ func TestProposalRefusals(t *testing.T) {
 	}{
 		{"an admin proposes", [][]byte{org}, nil, []string{"acme-cells/admin-1"}, reason.NotAMember},
 		{"two members propose", [][]byte{org}, nil, []string{govA, govB}, reason.NotAMember},
-		{"expired already", [][]byte{org}, func(p *ledger.Propose) { p.Expires = ledger.MillisOf(x.now) }, nil, reason.ProposalTooFar},
+		{"expired already", [][]byte{org}, func(p *ledger.Propose) { p.Expires = ledger.MillisOf(x.now) }, nil,
+			reason.ProposalTooFar},
 		{"for a year", [][]byte{org}, func(p *ledger.Propose) { p.Expires += 365 * day }, nil, reason.ProposalTooFar},
 		{"no title", [][]byte{org}, func(p *ledger.Propose) { p.Title = "" }, nil, reason.BadBody},
-		{"a long title", [][]byte{org}, func(p *ledger.Propose) { p.Title = strings.Repeat("x", 201) }, nil, reason.BadBody},
+		{"a long title", [][]byte{org}, func(p *ledger.Propose) { p.Title = strings.Repeat("x", 201) }, nil,
+			reason.BadBody},
 		{"a delay of a year", [][]byte{org}, func(p *ledger.Propose) { p.Delay = 365 * day }, nil, reason.BadBody},
 		{"nothing", nil, nil, nil, reason.BadBody},
 		{"a publication", [][]byte{ledgertest.Publish(published)}, nil, nil, reason.NotProposable},
-		{"a proposal", [][]byte{ledger.EncodeBody(ledger.OpPropose, x.proposal(9, org))}, nil, nil, reason.NotProposable},
-		{"another consortium", [][]byte{ledger.EncodeBody(ledger.OpConsortium, ledger.Consortium{})}, nil, nil, reason.NotProposable},
+		{"a proposal", [][]byte{ledger.EncodeBody(ledger.OpPropose, x.proposal(9, org))}, nil, nil,
+			reason.NotProposable},
+		{"another consortium", [][]byte{ledger.EncodeBody(ledger.OpConsortium, ledger.Consortium{})}, nil, nil,
+			reason.NotProposable},
 		{"no operation", [][]byte{{0x80}}, nil, nil, reason.BadBody},
 		{"a name that is taken", [][]byte{x.newOrg("acme-cells", ledger.RoleVendor, 1)}, nil, nil, reason.NameTaken},
 		{"the same organisation twice", [][]byte{org, org}, nil, nil, reason.NameTaken},
 		{"no roles", [][]byte{x.newOrg("new-cells", 0)}, nil, nil, reason.RegistrationForm},
-		{"more admins needed than there are", [][]byte{mutated(func(o *ledger.Organisation) { o.AdminM = 2 })}, nil, nil, reason.RegistrationForm},
-		{"a malformed admin key", [][]byte{mutated(func(o *ledger.Organisation) { o.AdminKeys[0] = []byte{1} })}, nil, nil, reason.RegistrationForm},
-		{"a member's key", [][]byte{mutated(func(o *ledger.Organisation) { o.AdminKeys[0] = x.c.SPKI("ca-b/log") })}, nil, nil, reason.KeyTaken},
-		{"a device's key", [][]byte{mutated(func(o *ledger.Organisation) { o.AdminKeys[0] = x.c.SPKI("device/ACME-1") })}, nil, nil, reason.KeyTaken},
-		{"an unknown profile", [][]byte{mutated(func(o *ledger.Organisation) { o.Profiles = []uint64{99} })}, nil, nil, reason.UnknownProfile},
-		{"a namespace of an unknown owner", [][]byte{newDNS(ledger.OrgID{1}, "new.example")}, nil, nil, reason.UnknownOrganisation},
+		{"more admins needed than there are", [][]byte{mutated(func(o *ledger.Organisation) { o.AdminM = 2 })}, nil,
+			nil, reason.RegistrationForm},
+		{"a malformed admin key", [][]byte{mutated(func(o *ledger.Organisation) { o.AdminKeys[0] = []byte{1} })}, nil,
+			nil, reason.RegistrationForm},
+		{"a member's key", [][]byte{mutated(func(o *ledger.Organisation) { o.AdminKeys[0] = x.c.SPKI("ca-b/log") })},
+			nil, nil, reason.KeyTaken},
+		{"a device's key",
+			[][]byte{mutated(func(o *ledger.Organisation) { o.AdminKeys[0] = x.c.SPKI("device/ACME-1") })}, nil, nil,
+			reason.KeyTaken},
+		{"an unknown profile", [][]byte{mutated(func(o *ledger.Organisation) { o.Profiles = []uint64{99} })}, nil, nil,
+			reason.UnknownProfile},
+		{"a namespace of an unknown owner", [][]byte{newDNS(ledger.OrgID{1}, "new.example")}, nil, nil,
+			reason.UnknownOrganisation},
 		{"an invalid name", [][]byte{newDNS(acme, "*.example")}, nil, nil, reason.RegistrationForm},
-		{"inside another owner's namespace", [][]byte{newDNS(acme, "deep.other-cells.example")}, nil, nil, reason.NamespaceOverlap},
-		{"overlapping namespaces", [][]byte{newDNS(acme, "cells.example"), newDNS(acme, "x.cells.example")}, nil, nil, reason.NamespaceOverlap},
-		{"a reserved name", [][]byte{newDNS(acme, "mnc001.mcc001.3gppnetwork.org")}, nil, nil, reason.NamespaceReserved},
-		{"two protocol versions at once", [][]byte{rulesBody(ledger.NewestProtocolVersion+2, 0)}, nil, nil, reason.RuleVersionStep},
-		{"an older protocol version", [][]byte{rulesBody(ledger.NewestProtocolVersion-1, 0)}, nil, nil, reason.RuleVersionStep},
-		{"a minimum delay of a year", [][]byte{rulesBody(ledger.NewestProtocolVersion, 365*day)}, nil, nil, reason.RegistrationForm},
+		{"inside another owner's namespace", [][]byte{newDNS(acme, "deep.other-cells.example")}, nil, nil,
+			reason.NamespaceOverlap},
+		{"overlapping namespaces", [][]byte{newDNS(acme, "cells.example"), newDNS(acme, "x.cells.example")}, nil, nil,
+			reason.NamespaceOverlap},
+		{"a reserved name", [][]byte{newDNS(acme, "mnc001.mcc001.3gppnetwork.org")}, nil, nil,
+			reason.NamespaceReserved},
+		{"two protocol versions at once", [][]byte{rulesBody(ledger.NewestProtocolVersion+2, 0)}, nil, nil,
+			reason.RuleVersionStep},
+		{"an older protocol version", [][]byte{rulesBody(ledger.NewestProtocolVersion-1, 0)}, nil, nil,
+			reason.RuleVersionStep},
+		{"a minimum delay of a year", [][]byte{rulesBody(ledger.NewestProtocolVersion, 365*day)}, nil, nil,
+			reason.RegistrationForm},
 	} {
 		p := x.proposal(1, c.bodies...)
 		if c.mutate != nil {
@@ -185,7 +214,9 @@ func TestProposalRefusals(t *testing.T) {
 		if c.signer == nil {
 			c.signer = []string{govA}
 		}
-		t.Run(c.name, func(t *testing.T) { expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, p), c.signer...), c.want) })
+		t.Run(c.name, func(t *testing.T) {
+			expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, p), c.signer...), c.want)
+		})
 	}
 	for _, body := range [][]byte{org, newDNS(acme, "a.example"), rulesBody(ledger.NewestProtocolVersion, 0)} {
 		expect(t, x.one(body, govA, govB, govC), reason.NotGenesis) // outside a proposal
@@ -206,8 +237,10 @@ func TestLineKeyRefusals(t *testing.T) {
 		{"a bad proof of possession", func(l *ledger.LineKey) { l.Possession[3] ^= 1 }, reason.LineKeyPossession},
 		{"no rights", func(l *ledger.LineKey) { l.Rights = 0 }, reason.RegistrationForm},
 		{"an unknown profile", func(l *ledger.LineKey) { l.Profiles = []uint64{77} }, reason.UnknownProfile},
-		{"a device's key", func(l *ledger.LineKey) { *l = lineOf(x, owner, "device/ACME-1", acme...) }, reason.KeyTaken},
-		{"an admin's key", func(l *ledger.LineKey) { *l = lineOf(x, owner, "op-one/admin-1", acme...) }, reason.KeyTaken},
+		{"a device's key", func(l *ledger.LineKey) { *l = lineOf(x, owner, "device/ACME-1", acme...) },
+			reason.KeyTaken},
+		{"an admin's key", func(l *ledger.LineKey) { *l = lineOf(x, owner, "op-one/admin-1", acme...) },
+			reason.KeyTaken},
 		{"valid", func(*ledger.LineKey) {}, reason.Accepted},
 	} {
 		l := lineOf(x, owner, "acme-cells/line-9", acme...)
@@ -216,7 +249,8 @@ func TestLineKeyRefusals(t *testing.T) {
 			expect(t, x.one(ledger.EncodeBody(ledger.OpLineKey, l), "acme-cells/admin-1", "acme-cells/admin-3"), c.want)
 		})
 	}
-	expect(t, x.one(ledger.EncodeBody(ledger.OpLineKey, lineOf(x, owner, "acme-cells/line-8", acme...)), "acme-cells/admin-1"), reason.NotAuthorised)
+	expect(t, x.one(ledger.EncodeBody(ledger.OpLineKey, lineOf(x, owner, "acme-cells/line-8", acme...)),
+		"acme-cells/admin-1"), reason.NotAuthorised)
 }
 
 // granted returns an organisation's record, and the log indexes of the proposal and the vote that admitted it.
@@ -256,7 +290,9 @@ func (x *chain) namespaces(name string) (ids []ledger.OrgID) {
 func TestVoteCounting(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	index, digest := x.propose(x.proposal(1, x.newOrg("new-cells", ledger.RoleVendor, 1)), govA)
-	yes, no, back := vote(index, digest, ledger.Approve), vote(index, digest, ledger.Reject), vote(index, digest, ledger.Abstain)
+	yes := vote(index, digest, ledger.Approve)
+	no := vote(index, digest, ledger.Reject)
+	back := vote(index, digest, ledger.Abstain)
 	expect(t, x.one(yes, "acme-cells/admin-1"), reason.NotAMember)
 	expect(t, x.one(yes, govA, "acme-cells/admin-1"), reason.NotAMember)
 	expect(t, x.one(vote(index+1, digest, ledger.Approve), govA), reason.UnknownProposal)
@@ -342,7 +378,8 @@ func TestVoteThresholds(t *testing.T) {
 		index, digest := x.propose(x.proposal(byte(i), c.body), govA)
 		for n := range c.needs {
 			x.wantState(index, ledger.ProposalOpen)
-			expect(t, x.one(vote(index, digest, ledger.Approve), "ca-"+string(rune('a'+n))+"/governance"), reason.Accepted)
+			expect(t, x.one(vote(index, digest, ledger.Approve), "ca-"+string(rune('a'+n))+"/governance"),
+				reason.Accepted)
 		}
 		x.wantState(index, ledger.ProposalInForce)
 	}
@@ -365,7 +402,8 @@ func TestProposalDelay(t *testing.T) {
 	line := ledger.EncodeBody(ledger.OpLineKey, lineOf(x, id, "new-cells/line", id))
 	x.reload()
 	x.now = decided.Time().Add(2*24*time.Hour - time.Second - time.Millisecond)
-	if e := x.block(x.tx([][]byte{line}, "new-cells/admin-1")); e.Refused == nil || e.Refused[0].Why.Code != reason.NotAuthenticated {
+	e := x.block(x.tx([][]byte{line}, "new-cells/admin-1"))
+	if e.Refused == nil || e.Refused[0].Why.Code != reason.NotAuthenticated {
 		t.Errorf("a millisecond before the delay ends: %v", e.Refused)
 	}
 	x.wantState(index, ledger.ProposalWaiting)
@@ -411,7 +449,8 @@ func TestProposalEndings(t *testing.T) {
 	stop := x.proposal(8, withdraw(index))
 	stop.Delay = day
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, stop), govC), reason.DelayNotAllowed)
-	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(8, withdraw(index+99))), govC), reason.UnknownProposal)
+	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(8, withdraw(index+99))), govC),
+		reason.UnknownProposal)
 	by := x.decide(x.proposal(8, withdraw(index)))
 	x.wantState(by, ledger.ProposalInForce)
 	if p := x.wantState(index, ledger.ProposalWithdrawn); p.LogIndex != by {
@@ -452,7 +491,13 @@ func TestFoldDelayedWithdrawal(t *testing.T) {
 		t.Fatal(refused, err)
 	}
 	refused.Tx.Codes[0] = reason.Accepted
-	forged := &ledger.OpEntry{Tx: index - 1, Body: body, Effects: ledger.Effects{Time: b.Header.Time, ProtocolVersion: ledger.NewestProtocolVersion, Members: []uint64{1}}}
+	forged := &ledger.OpEntry{
+		Tx:   index - 1,
+		Body: body,
+		Effects: ledger.Effects{
+			Time: b.Header.Time, ProtocolVersion: ledger.NewestProtocolVersion, Members: []uint64{1},
+		},
+	}
 	entries := [][]byte{refused.Tx.Encode(), forged.Encode(), e.Entries[1]}
 	if x.head, err = state.Fold(x.head, entries); err != nil {
 		t.Fatal(err)
@@ -523,7 +568,8 @@ func TestUnknownProtocolVersion(t *testing.T) {
 		t.Fatalf("protocol version %d is active", r)
 	}
 	b := x.next(x.tx([][]byte{ledgertest.Publish(x.c.DeviceKey("ACME-1", dns, "device/ACME-1", 0))}, "acme-cells/line"))
-	if _, err := state.Execute(x.head, b, state.Direct{}); !errors.Is(err, state.ErrNewerProtocol) || errors.Is(err, state.ErrInvalidBlock) {
+	if _, err := state.Execute(x.head, b, state.Direct{}); !errors.Is(err, state.ErrNewerProtocol) ||
+		errors.Is(err, state.ErrInvalidBlock) {
 		t.Errorf("executing: %v", err)
 	}
 	if _, err := state.Fold(x.head, [][]byte{x.all[len(x.all)-1]}); !errors.Is(err, state.ErrNewerProtocol) {

@@ -41,7 +41,8 @@ func TestHeaderChain(t *testing.T) {
 			t.Fatal(err)
 		}
 		if h.Version != ledger.HeaderVersion || h.Previous != previous {
-			t.Errorf("height %d has a header of version %d with the previous hash %x, want %x", h.Height, h.Version, h.Previous[:4], previous[:4])
+			t.Errorf("height %d has a header of version %d with the previous hash %x, want %x",
+				h.Height, h.Version, h.Previous[:4], previous[:4])
 		}
 		previous = ledger.Sum(slices.Concat(s.Header, s.Signature))
 	}
@@ -96,7 +97,8 @@ func TestGenesisHeaderVersion(t *testing.T) {
 	if !errors.Is(err, state.ErrInvalidBlock) {
 		t.Errorf("header version %d: %v", other.Version, err)
 	}
-	if _, err := state.Fold(state.Empty(&ledgertest.MemStore{}), withHeader(t, e.Entries, signed)); !errors.Is(err, state.ErrBadEntries) {
+	if _, err := state.Fold(state.Empty(&ledgertest.MemStore{}), withHeader(t, e.Entries, signed)); !errors.Is(err,
+		state.ErrBadEntries) {
 		t.Errorf("folding header version %d: %v", other.Version, err)
 	}
 }
@@ -116,7 +118,10 @@ func withHeader(t *testing.T, entries [][]byte, s ledger.SignedHeader) [][]byte 
 func TestSignedTwiceIsEvidence(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	key := x.c.Key("ca-d/block")
-	one := ledger.SignHeader(&ledger.Header{Version: ledger.HeaderVersion, Channel: x.head.Channel().Channel, Height: 7, View: 3, Time: 5, Proposer: ledger.Sum(x.c.SPKI("ca-d/block"))}, key)
+	one := ledger.SignHeader(&ledger.Header{
+		Version: ledger.HeaderVersion, Channel: x.head.Channel().Channel, Height: 7, View: 3, Time: 5,
+		Proposer: ledger.Sum(x.c.SPKI("ca-d/block")),
+	}, key)
 	two := ledgertest.SignAgain(one, key, 1)
 	if !bytes.Equal(one.Header, two.Header) || bytes.Equal(one.Signature, two.Signature) {
 		t.Fatal("want one header with two different signatures")

@@ -14,11 +14,26 @@ import (
 )
 
 // actors are the sets of keys that sign in random histories, with or without authority.
-var actors = [][]string{{"acme-cells/line"}, {"acme-cells/line"}, {"acme-cells/line"}, {"acme-cells/line-2"}, {"other-cells/line"},
-	{"acme-cells/line", "acme-cells/admin-1", "acme-cells/admin-2"}, {"acme-cells/line", "acme-cells/admin-1", "acme-cells/admin-2"},
-	{"acme-cells/line-2", "acme-cells/admin-3", "acme-cells/admin-2"}, {"other-cells/line", "other-cells/admin-1"},
-	{"acme-cells/admin-1", "acme-cells/admin-2"}, {"acme-cells/admin-2", "acme-cells/admin-3"}, {"acme-cells/admin-1"},
-	{"other-cells/admin-1"}, {"ca-a/governance", "ca-b/governance", "ca-d/governance"}, {"ca-c/governance"}, {"op-one/admin-1"}, {"self"}, {"nobody"}}
+var actors = [][]string{
+	{"acme-cells/line"},
+	{"acme-cells/line"},
+	{"acme-cells/line"},
+	{"acme-cells/line-2"},
+	{"other-cells/line"},
+	{"acme-cells/line", "acme-cells/admin-1", "acme-cells/admin-2"},
+	{"acme-cells/line", "acme-cells/admin-1", "acme-cells/admin-2"},
+	{"acme-cells/line-2", "acme-cells/admin-3", "acme-cells/admin-2"},
+	{"other-cells/line", "other-cells/admin-1"},
+	{"acme-cells/admin-1", "acme-cells/admin-2"},
+	{"acme-cells/admin-2", "acme-cells/admin-3"},
+	{"acme-cells/admin-1"},
+	{"other-cells/admin-1"},
+	{"ca-a/governance", "ca-b/governance", "ca-d/governance"},
+	{"ca-c/governance"},
+	{"op-one/admin-1"},
+	{"self"},
+	{"nobody"},
+}
 
 // A history generates random transactions. It uses few devices, so that the transactions conflict.
 type history struct {
@@ -61,7 +76,11 @@ func (h *history) body(who []string) []byte {
 			return ledgertest.Publish(h.ders[name])
 		}
 	}
-	c := ledger.StatusChange{Action: ledger.Action(1 + h.rng.IntN(3)), Scope: ledger.Scope(1 + h.rng.IntN(2)), Target: ledger.Sum(h.c.SPKI(key))}
+	c := ledger.StatusChange{
+		Action: ledger.Action(1 + h.rng.IntN(3)),
+		Scope:  ledger.Scope(1 + h.rng.IntN(2)),
+		Target: ledger.Sum(h.c.SPKI(key)),
+	}
 	switch c.Action {
 	case ledger.Revoke:
 		c.Reason = []uint64{0, 1, 3, 4, 5, 9, 2}[h.rng.IntN(7)]
@@ -107,8 +126,8 @@ func (h *history) function(signer string) []byte {
 	return publishAs("nf", h.ders[at])
 }
 
-// registryChange returns a change of an organisation or a namespace, a new namespace or a bulk revocation. Either the members
-// vote on it, or the owner's admins sign it.
+// registryChange returns a change of an organisation or a namespace, a new namespace or a bulk revocation. Either the
+// members vote on it, or the owner's admins sign it.
 func (h *history) registryChange() (body []byte, voted bool, signers []string) {
 	acme, other := []string{adminOne, adminTwo}, []string{"other-cells/admin-1"}
 	from := uint64(h.rng.IntN(len(h.all) + 5))
@@ -118,14 +137,17 @@ func (h *history) registryChange() (body []byte, voted bool, signers []string) {
 	}
 	switch n {
 	case 0:
-		return revokeLineKey(h.chain, fmt.Sprintf("acme-cells/line%s", []string{"", "-2"}[h.rng.IntN(2)]), from, []uint64{0, 3, 4, 5, 9, 1}[h.rng.IntN(6)]), true, acme
+		return revokeLineKey(h.chain, fmt.Sprintf("acme-cells/line%s", []string{"", "-2"}[h.rng.IntN(2)]), from,
+			[]uint64{0, 3, 4, 5, 9, 1}[h.rng.IntN(6)]), true, acme
 	case 1:
 		return revokeLineKey(h.chain, "other-cells/line", from, ledger.Superseded), true, other
 	case 2:
 		return revokeOrganisation(h.chain, "other-cells", from, ledger.Cessation), true, other
 	case 3:
 		name := []string{"acme-cells", "other-cells"}[h.rng.IntN(2)]
-		state := []ledger.OrgState{ledger.OrgActive, ledger.OrgActive, ledger.OrgActive, ledger.OrgSuspended}[h.rng.IntN(4)]
+		state := []ledger.OrgState{
+			ledger.OrgActive, ledger.OrgActive, ledger.OrgActive, ledger.OrgSuspended,
+		}[h.rng.IntN(4)]
 		return orgChange(h.chain, name, func(c *ledger.OrganisationChange) { c.State = &state }), true, acme
 	case 4:
 		quota := uint64(40 + h.rng.IntN(100))
@@ -141,7 +163,8 @@ func (h *history) registryChange() (body []byte, voted bool, signers []string) {
 	ids := append(h.namespaces("op-one"), ledger.OrgID{1})
 	id := ids[h.rng.IntN(len(ids))]
 	if h.rng.IntN(4) == 0 {
-		return transfer(id, organisation(h.t, h.chain, []string{"acme-cells", "other-cells"}[h.rng.IntN(2)])), true, acme
+		return transfer(id,
+			organisation(h.t, h.chain, []string{"acme-cells", "other-cells"}[h.rng.IntN(2)])), true, acme
 	}
 	return end(id), true, acme
 }
@@ -183,7 +206,9 @@ func (h *history) governance() ([]byte, []string) {
 		if h.rng.IntN(12) == 0 {
 			return ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: v.Proposal}), who
 		}
-		v.Choice = []ledger.Choice{ledger.Approve, ledger.Approve, ledger.Approve, ledger.Reject, ledger.Abstain}[h.rng.IntN(5)]
+		v.Choice = []ledger.Choice{
+			ledger.Approve, ledger.Approve, ledger.Approve, ledger.Reject, ledger.Abstain,
+		}[h.rng.IntN(5)]
 		if h.rng.IntN(3) == 0 {
 			who = governors[h.rng.IntN(2):][:2+h.rng.IntN(2)]
 		}
@@ -197,8 +222,12 @@ func (h *history) governance() ([]byte, []string) {
 }
 
 func ruleTexts() []string {
-	return []string{admit(`return "odd" if c.device_serial.endswith(("1", "3", "5", "7", "9")) else True`), admit(`return "two names" if len(c.dns_names) > 1 else True`),
-		admit(`return {"ACME-1": True}[c.device_serial] if c.device_serial == "ACME-2" else True`), admit(`return True`)}
+	return []string{
+		admit(`return "odd" if c.device_serial.endswith(("1", "3", "5", "7", "9")) else True`),
+		admit(`return "two names" if len(c.dns_names) > 1 else True`),
+		admit(`return {"ACME-1": True}[c.device_serial] if c.device_serial == "ACME-2" else True`),
+		admit(`return True`),
+	}
 }
 
 // rule proposes to add or replace an admission rule, out of a few texts and scopes.
@@ -245,14 +274,17 @@ func (h *history) byChain() []byte {
 		variant := int64(h.rng.IntN(3))
 		name := fmt.Sprint(serial, key, number, variant)
 		if h.ders[name] == nil {
-			h.ders[name] = h.issueBy(ca, key, serial, dns, func(c *x509.Certificate) { c.SerialNumber.SetInt64(c.SerialNumber.Int64()%5 + 5*variant + 1) })
+			h.ders[name] = h.issueBy(ca, key, serial, dns, func(c *x509.Certificate) {
+				c.SerialNumber.SetInt64(c.SerialNumber.Int64()%5 + 5*variant + 1)
+			})
 		}
 		body, who = byCA(h.ders[name], ca), []string{"device/" + serial}
 		if h.rng.IntN(6) == 0 {
 			who = append(who, admins...)
 		}
 	}
-	raw := h.c.Tx(h.now, ledgertest.TxOptions{Nonce: h.rng.Uint64(), Mode: ledger.Mode(h.rng.IntN(2))}, [][]byte{body}, who...)
+	raw := h.c.Tx(h.now, ledgertest.TxOptions{Nonce: h.rng.Uint64(), Mode: ledger.Mode(h.rng.IntN(2))},
+		[][]byte{body}, who...)
 	h.past = append(h.past, raw)
 	return raw
 }
@@ -271,7 +303,8 @@ func (h *history) unproven() []byte {
 	case n == 0:
 		who = "device/" + key
 	case n > 1:
-		body, who = ca.PublishBy(h.c.Issue(ca, int64(len(h.past)), fmt.Sprint(v.prefix, number), v.name+".example", "device/"+key)), v.name+"/line"
+		body, who = ca.PublishBy(h.c.Issue(ca, int64(len(h.past)), fmt.Sprint(v.prefix, number), v.name+".example",
+			"device/"+key)), v.name+"/line"
 	}
 	raw := h.c.Tx(h.now, ledgertest.TxOptions{Nonce: h.rng.Uint64()}, [][]byte{body}, strings.Fields(who)...)
 	h.past = append(h.past, raw)
@@ -291,7 +324,9 @@ func (h *history) note(entries [][]byte) {
 		}
 		if _, args, err := ledger.ParseBody(e.Op.Body); err == nil {
 			if _, ok := args.(*ledger.Propose); ok {
-				h.proposals = append(h.proposals, ledger.Vote{Proposal: uint64(len(h.all) + i), Digest: ledger.Sum(e.Op.Body)})
+				h.proposals = append(h.proposals, ledger.Vote{
+					Proposal: uint64(len(h.all) + i), Digest: ledger.Sum(e.Op.Body),
+				})
 			}
 		}
 	}
@@ -305,7 +340,8 @@ func (h *history) tx() []byte {
 	young := len(h.past) < 500
 	if !young && h.rng.IntN(3) == 0 {
 		body, who := h.governance()
-		raw := h.c.Tx(h.now, ledgertest.TxOptions{Nonce: h.rng.Uint64(), Mode: ledger.Mode(h.rng.IntN(2))}, [][]byte{body}, who...)
+		raw := h.c.Tx(h.now, ledgertest.TxOptions{Nonce: h.rng.Uint64(), Mode: ledger.Mode(h.rng.IntN(2))},
+			[][]byte{body}, who...)
 		h.past = append(h.past, raw)
 		return raw
 	}
@@ -347,10 +383,15 @@ func (h *history) tx() []byte {
 }
 
 // holders maps the organisations that may hold a device to their signers.
-var holders = map[string][]string{"acme-cells": strings.Fields(acme), "other-cells": {reseller}, "op-one": {one}, "op-two": {two}}
+var holders = map[string][]string{
+	"acme-cells":  strings.Fields(acme),
+	"other-cells": {reseller},
+	"op-one":      {one},
+	"op-two":      {two},
+}
 
-// lifecycleStep returns a lifecycle step that is usually valid: it names the device's current key and last event, and has the
-// required signers.
+// lifecycleStep returns a lifecycle step that is usually valid: it names the device's current key and last event, and
+// has the required signers.
 func (h *history) lifecycleStep() []byte {
 	serial := fmt.Sprintf("ACME-%d", len(h.past)/25+h.rng.IntN(4))
 	key, next := serial, serial+".1"
@@ -401,7 +442,9 @@ func (h *history) lifecycleStep() []byte {
 		}
 		who = append(who, strings.Fields(acme)...)
 	default:
-		r := &ledger.Rekey{Profile: 1, Target: target, Previous: previous, Certificate: h.c.DeviceKey(serial, dns, "device/"+next, 0)}
+		r := &ledger.Rekey{
+			Profile: 1, Target: target, Previous: previous, Certificate: h.c.DeviceKey(serial, dns, "device/"+next, 0),
+		}
 		if h.rng.IntN(2) == 0 {
 			r.SPKI, who = spki, []string{h.key, "acme-cells/line"}
 		} else {
@@ -423,7 +466,8 @@ func (h *history) lifecycleStep() []byte {
 		c.Reason = map[ledger.Action]uint64{ledger.Revoke: 5, ledger.Suspend: 6, ledger.Resume: 8}[c.Action]
 		body, who = ledgertest.Change(c), slices.Clone(holders[holder])
 	}
-	raw := h.c.Tx(h.now, ledgertest.TxOptions{Nonce: h.rng.Uint64(), Mode: ledger.Mode(h.rng.IntN(2))}, [][]byte{body}, slices.Compact(who)...)
+	raw := h.c.Tx(h.now, ledgertest.TxOptions{Nonce: h.rng.Uint64(), Mode: ledger.Mode(h.rng.IntN(2))}, [][]byte{body},
+		slices.Compact(who)...)
 	h.past = append(h.past, raw)
 	return raw
 }

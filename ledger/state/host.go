@@ -187,8 +187,14 @@ func contractDevice(r *registry, id ledger.Hash, k *record.Key, now ledger.Milli
 	if k == nil || k.Foreign != "" { // A contract would take the operator of a foreign device for its vendor.
 		return nil
 	}
-	d := &contract.Device{ID: k.Device, KeyID: id, Vendor: r.organisationName(k.Owner), Holder: r.organisationName(k.Holder()),
-		Good: checkIdentityValid(k) == nil && hasCurrentCertificate(k, now) && !k.Retired && !k.Blocklisted && k.Successor == nil}
+	d := &contract.Device{
+		ID:     k.Device,
+		KeyID:  id,
+		Vendor: r.organisationName(k.Owner),
+		Holder: r.organisationName(k.Holder()),
+		Good: checkIdentityValid(k) == nil && hasCurrentCertificate(k, now) && !k.Retired && !k.Blocklisted &&
+			k.Successor == nil,
+	}
 	if k.Activation != nil && k.Activation.Status == ledger.Good {
 		d.User = r.organisationName(k.Activation.By)
 	}

@@ -22,8 +22,8 @@ func identifiedBy(x *chain, ca string, id ledger.Identifier) ledger.Verdict {
 	return x.one(caBody(a), adminOne, adminTwo)
 }
 
-// publishPlug publishes a certificate for device/KEY. Every plug has the same serialNumber attribute. It returns the verdict and
-// the device serial in the effects.
+// publishPlug publishes a certificate for device/KEY. Every plug has the same serialNumber attribute. It returns the
+// verdict and the device serial in the effects.
 func publishPlug(x *chain, ca, key string, number int64, units ...string) (reason.Code, string) {
 	der := x.caOf(ca, 1, nil)
 	v := x.one(byCA(x.issueBy(der, ca, key, dns, func(c *x509.Certificate) {
@@ -33,20 +33,26 @@ func publishPlug(x *chain, ca, key string, number int64, units ...string) (reaso
 		return v.Code, ""
 	}
 	e, _ := ledger.ParseEntry(x.all[v.LogIndex])
-	if serial := e.Op.Effects.Serial; serial != "" && ledger.Device(x.org("acme-cells"), ledger.DeviceSerial, serial) != *e.Op.Effects.Device {
+	serial := e.Op.Effects.Serial
+	if serial != "" && ledger.Device(x.org("acme-cells"), ledger.DeviceSerial, serial) != *e.Op.Effects.Device {
 		x.t.Errorf("the device hash is not that of %s", serial)
 	}
 	return v.Code, e.Op.Effects.Serial
 }
 
 func TestIdentifierSeparatesDevices(t *testing.T) {
-	for _, id := range []ledger.Identifier{{Source: ledger.FromKey, Prefix: "ACME-"}, {Source: ledger.FromSerialNumber, Prefix: "ACME-"},
-		{Source: ledger.FromAttribute, Attribute: "OU", Prefix: "ACME-"}, {Source: ledger.FromAttribute, Attribute: "2.5.4.11", Prefix: "ACME-U"}} {
+	for _, id := range []ledger.Identifier{
+		{Source: ledger.FromKey, Prefix: "ACME-"},
+		{Source: ledger.FromSerialNumber, Prefix: "ACME-"},
+		{Source: ledger.FromAttribute, Attribute: "OU", Prefix: "ACME-"},
+		{Source: ledger.FromAttribute, Attribute: "2.5.4.11", Prefix: "ACME-U"},
+	} {
 		x := &operatorChain{chain: start(t, 4, plenty, nil)}
 		for _, ca := range []string{"first", "second"} { // Both CAs use the same serial numbers and attributes.
 			expect(t, identifiedBy(x.chain, ca, id), reason.Accepted)
 			for n := range int64(2) {
-				if code, serial := publishPlug(x.chain, ca, fmt.Sprint(ca, n), n+1, fmt.Sprint(n)); !code.OK() || !strings.HasPrefix(serial, id.Prefix) {
+				code, serial := publishPlug(x.chain, ca, fmt.Sprint(ca, n), n+1, fmt.Sprint(n))
+				if !code.OK() || !strings.HasPrefix(serial, id.Prefix) {
 					t.Errorf("%s, CA %s: %s, serial %q", id, ca, code, serial)
 				}
 			}

@@ -53,13 +53,15 @@ func validateCrossing(val *validator, op *operation, args any) (*outcome, error)
 	tx := op.tx
 	s, now := val.fold.st, val.header.Time
 	if a, ok := args.(*ledger.Import); ok {
-		if refusal := s.registry.actsFor(tx.Tx.Signers, a.Organisation, ledger.RightAccept, now, reason.NotAuthorised); refusal != nil {
+		refusal := s.registry.actsFor(tx.Tx.Signers, a.Organisation, ledger.RightAccept, now, reason.NotAuthorised)
+		if refusal != nil {
 			return refuse(refusal), nil
 		}
 		if a.Receipt != nil && !s.registry.active(a.Organisation) {
 			return refuse(reason.New(reason.OrganisationState, "")), nil
 		}
-		if refused, err := checkAppointmentWork(s.records, a.Organisation, now); a.Receipt != nil && refused != nil || err != nil {
+		refused, err := checkAppointmentWork(s.records, a.Organisation, now)
+		if a.Receipt != nil && refused != nil || err != nil {
 			return refused, err
 		}
 	}
@@ -111,7 +113,9 @@ func (x *crossing) relayMembers(link ledger.MemberSetLink) *reason.Error {
 		if before == nil {
 			return reason.New(reason.MainProof, "member set %d does not follow a current one", set.Number)
 		}
-		if _, refusal := ledger.Walk(set.Previous, []ledger.MemberSetLink{{Document: ledger.Encode(before)}, link}, profile.VerifySPKI); refusal != nil {
+		_, refusal := ledger.Walk(set.Previous, []ledger.MemberSetLink{{Document: ledger.Encode(before)}, link},
+			profile.VerifySPKI)
+		if refusal != nil {
 			return reason.New(reason.MainProof, "%v", refusal)
 		}
 	}
@@ -141,15 +145,16 @@ func (x *crossing) relayStatus(raw []byte) *reason.Error {
 	}
 	v := x.proved(entry.Epoch.MemberSet, proof, extra.Epoch)
 	if v == nil || proof.Index != v.Size-1 ||
-		tlog.VerifyInclusion(extra.Path, extra.Number, ledger.Chunks(proof.Index), tlog.LeafHash(extra.Chunk), entry.Epoch.StatusRoot) != nil {
+		tlog.VerifyInclusion(extra.Path, extra.Number, ledger.Chunks(proof.Index), tlog.LeafHash(extra.Chunk),
+			entry.Epoch.StatusRoot) != nil {
 		return invalid
 	}
 	header, err := entry.Epoch.Header.Decode()
 	if err != nil {
 		return invalid
 	}
-	// The last continuation and then the tree's size order the proofs. Cosignatures of an old tree can be recent, and the
-	// tree after a loss can be smaller than the one before it.
+	// The last continuation and then the tree's size order the proofs. Cosignatures of an old tree can be recent, and
+	// the tree after a loss can be smaller than the one before it.
 	var chunk record.MainChunk
 	if !x.get(record.KindMainChunk, Uint64Key(extra.Number), &chunk) && extra.Number != 0 {
 		return reason.New(reason.MainProofOld, "no imported device needs this chunk")
@@ -183,7 +188,8 @@ func (x *crossing) publication(a *ledger.Import, c *record.ImportedCertificate) 
 		return nil
 	}
 	_, args, _ := ledger.ParseBody(entry.Op.Body)
-	if p := ledger.PublicationOf(args); p == nil || p.Profile == ledger.OperatorProfile || !bytes.Equal(p.Certificate, a.Certificate) {
+	p := ledger.PublicationOf(args)
+	if p == nil || p.Profile == ledger.OperatorProfile || !bytes.Equal(p.Certificate, a.Certificate) {
 		return nil
 	}
 	v := x.proved(*x.st.channel.MainSet, proof, raw)
@@ -200,10 +206,18 @@ func (x *crossing) importDevice(a *ledger.Import) *reason.Error {
 	if err != nil {
 		return reason.New(reason.MainProof, "%v", err)
 	}
-	key, c := ledger.Sum(cert.SPKI), record.ImportedCertificate{By: a.Organisation, DER: ledger.Sum(a.Certificate), NotAfter: notAfter(cert), Since: x.now}
+	key := ledger.Sum(cert.SPKI)
+	c := record.ImportedCertificate{
+		By:       a.Organisation,
+		DER:      ledger.Sum(a.Certificate),
+		NotAfter: notAfter(cert),
+		Since:    x.now,
+	}
 	var d record.ImportedDevice
 	known := x.get(record.KindImported, key[:], &d)
-	own := slices.IndexFunc(d.Certificates, func(o record.ImportedCertificate) bool { return o.By == c.By && o.DER == c.DER })
+	own := slices.IndexFunc(d.Certificates, func(o record.ImportedCertificate) bool {
+		return o.By == c.By && o.DER == c.DER
+	})
 	switch {
 	case a.Receipt == nil && own < 0:
 		return reason.New(reason.NotAuthorised, "the organisation has not imported this certificate")
@@ -230,7 +244,9 @@ func (x *crossing) importDevice(a *ledger.Import) *reason.Error {
 	switch {
 	case !chunk.Lost(c):
 		chunk.Imported.Set(c.LogIndex, ledger.NoStatus)
-		if slices.ContainsFunc(d.Certificates, func(o record.ImportedCertificate) bool { return o.LogIndex == c.LogIndex }) {
+		if slices.ContainsFunc(d.Certificates, func(o record.ImportedCertificate) bool {
+			return o.LogIndex == c.LogIndex
+		}) {
 			chunk.Imported.Set(c.LogIndex, ledger.Good)
 		}
 		chunk.Expires = max(chunk.Expires, c.NotAfter)
@@ -262,7 +278,9 @@ func (h *host) imported(key ledger.Hash, der *ledger.Hash) *contract.Device {
 	h.Charge(contract.ReadWork * uint64(len(d.Certificates)))
 	good, err := d.Good(h.st.records.raw, h.now())
 	if der != nil && good {
-		d.Certificates = slices.DeleteFunc(d.Certificates, func(c record.ImportedCertificate) bool { return c.DER != *der })
+		d.Certificates = slices.DeleteFunc(d.Certificates, func(c record.ImportedCertificate) bool {
+			return c.DER != *der
+		})
 		good, err = d.Good(h.st.records.raw, h.now())
 	}
 	h.failed(err)

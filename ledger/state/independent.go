@@ -29,7 +29,8 @@ func affected(k *record.Key, c *ledger.StatusChange, by ledger.Authority, signer
 		return t.LogIndex != *c.LogIndex && (c.Action == ledger.Revoke && t.Status != ledger.Revoked ||
 			c.Action == ledger.Resume && t.Status == ledger.Suspended && !byVendor(t.Authority))
 	}
-	if byVendor(by) || c.Scope == ledger.ScopeCertificate && !blocklists(c) && slices.ContainsFunc(k.Certificates, outweighs) {
+	if byVendor(by) ||
+		c.Scope == ledger.ScopeCertificate && !blocklists(c) && slices.ContainsFunc(k.Certificates, outweighs) {
 		return all[:len(all)-1] // the activation is the last target
 	}
 	return all

@@ -39,8 +39,11 @@ func vendorDecisions() []decision {
 	}
 	suspend := func(x *operatorChain) ledger.StatusChange { return on(x.identity, ledger.Suspend, onHold) }
 	return []decision{
-		{"revoked", change(func(x *operatorChain) ledger.StatusChange { return on(x.identity, ledger.Revoke, 0) }, acme)},
-		{"blocklisted", change(func(*operatorChain) ledger.StatusChange { return onKey(ledger.Revoke, ledger.KeyCompromise) }, acme)},
+		{"revoked",
+			change(func(x *operatorChain) ledger.StatusChange { return on(x.identity, ledger.Revoke, 0) }, acme)},
+		{"blocklisted",
+			change(func(*operatorChain) ledger.StatusChange { return onKey(ledger.Revoke, ledger.KeyCompromise) },
+				acme)},
 		{"suspended", change(suspend, acme)},
 		{"suspended by the line key", change(suspend, "acme-cells/line")},
 		{"line key bulk-revoked", func(x *operatorChain) {
@@ -59,8 +62,12 @@ func TestIndependentActivationEnds(t *testing.T) {
 		for _, end := range []decision{
 			{"holder", func(x *operatorChain) { x.wantAccepted(x.onActivation("ACME-1", ledger.Revoke, 0), one) }},
 			{"return", func(x *operatorChain) { x.mustStep(&ledger.Return{}, "ACME-1", one) }},
-			{"quorum by certificate", func(x *operatorChain) { x.wantAccepted(x.change("ACME-1", on(x.identity, ledger.Revoke, 0)), quorum) }},
-			{"quorum by key", func(x *operatorChain) { x.wantAccepted(x.change("ACME-1", onKey(ledger.Revoke, 0)), quorum) }},
+			{"quorum by certificate", func(x *operatorChain) {
+				x.wantAccepted(x.change("ACME-1", on(x.identity, ledger.Revoke, 0)), quorum)
+			}},
+			{"quorum by key", func(x *operatorChain) {
+				x.wantAccepted(x.change("ACME-1", onKey(ledger.Revoke, 0)), quorum)
+			}},
 			{"own key", func(x *operatorChain) {
 				x.wantAccepted(x.compromise("ACME-1", onKey(ledger.Revoke, ledger.KeyCompromise)), "device/ACME-1")
 			}},
@@ -70,7 +77,8 @@ func TestIndependentActivationEnds(t *testing.T) {
 				vendor.do(x)
 				x.mustIssue("ACME-1", "new")
 				x.expect("good good")
-				x.wantResult(reason.ActivationIndependent, x.body(byOwnerAlone(x.rekey("ACME-1", "next")), "ACME-1"), acme)
+				x.wantResult(reason.ActivationIndependent, x.body(byOwnerAlone(x.rekey("ACME-1", "next")), "ACME-1"),
+					acme)
 				end.do(x)
 				x.expect("revoked revoked")
 				if v := x.one(x.request("op-one", "ACME-1", "newer", nil), serviceOne); v.Code.OK() {
@@ -124,7 +132,8 @@ func TestIndependentActivation(t *testing.T) {
 		{"a quorum repeats the vendor's bulk revocation", func(x *operatorChain) {
 			cut(x, 0, acme)
 			cut(x, 0, quorum)
-			x.wantResult(reason.AlreadyBulkRevoked, revokeLineKey(x.chain, "acme-cells/line", 0, ledger.Superseded), quorum)
+			x.wantResult(reason.AlreadyBulkRevoked, revokeLineKey(x.chain, "acme-cells/line", 0, ledger.Superseded),
+				quorum)
 		}, "good", reason.NoValidCertificate}, // The service revokes it, as after any bulk revocation.
 		{"a quorum bulk-revokes a certificate that the vendor added", func(x *operatorChain) {
 			cut(x, x.publish(x.c.Device("ACME-1", dns, 1)), quorum)
@@ -190,7 +199,11 @@ func TestVendorCannotTakeIndependentKey(t *testing.T) {
 // accepted decision of another party applies to all operator certificates.
 func TestIndependentHistories(t *testing.T) {
 	parties := []string{acme, acme, acme, "acme-cells/line", one, serviceOne, quorum, "device/ACME-1"}
-	reasons := map[ledger.Action][]uint64{ledger.Revoke: {0, ledger.KeyCompromise}, ledger.Suspend: {onHold, onHold}, ledger.Resume: {offHold, offHold}}
+	reasons := map[ledger.Action][]uint64{
+		ledger.Revoke:  {0, ledger.KeyCompromise},
+		ledger.Suspend: {onHold, onHold},
+		ledger.Resume:  {offHold, offHold},
+	}
 	outlived, ended := 0, map[string]int{}
 	for seed := range uint64(40) {
 		x, rng, want := startIndependent(t), rand.New(rand.NewPCG(seed, 3)), ledger.Good
@@ -198,9 +211,14 @@ func TestIndependentHistories(t *testing.T) {
 			who := parties[rng.IntN(len(parties))]
 			action := []ledger.Action{ledger.Revoke, ledger.Suspend, ledger.Resume, ledger.Resume}[rng.IntN(4)]
 			why := reasons[action][rng.IntN(2)]
-			body := [][]byte{x.compromise("ACME-1", on(x.identity, action, why)), x.compromise("ACME-1", onKey(action, why)),
-				x.onActivation("ACME-1", action, why), revokeLineKey(x.chain, "acme-cells/line", 0, 0), x.body(byOwnerAlone(x.rekey("ACME-1", "next")), "ACME-1"),
-				ledgertest.Publish(x.c.Device("ACME-2", dns, i))}
+			body := [][]byte{
+				x.compromise("ACME-1", on(x.identity, action, why)),
+				x.compromise("ACME-1", onKey(action, why)),
+				x.onActivation("ACME-1", action, why),
+				revokeLineKey(x.chain, "acme-cells/line", 0, 0),
+				x.body(byOwnerAlone(x.rekey("ACME-1", "next")), "ACME-1"),
+				ledgertest.Publish(x.c.Device("ACME-2", dns, i)),
+			}
 			vendor := strings.HasPrefix(who, "acme-cells")
 			if !vendor {
 				body = body[:3]
@@ -210,8 +228,10 @@ func TestIndependentHistories(t *testing.T) {
 					ended[who]++
 				}
 			}
-			if v := x.one(x.request("op-one", "ACME-1", fmt.Sprint("key-", i), nil), serviceOne); v.Code.OK() != (want == ledger.Good) {
-				t.Fatalf("seed %d, step %d: the activation should be %s, and a new certificate gets %s", seed, i, want, v.Code)
+			v := x.one(x.request("op-one", "ACME-1", fmt.Sprint("key-", i), nil), serviceOne)
+			if v.Code.OK() != (want == ledger.Good) {
+				t.Fatalf("seed %d, step %d: the activation should be %s, and a new certificate gets %s",
+					seed, i, want, v.Code)
 			} else if v.Code.OK() {
 				x.issued = append(x.issued[max(0, len(x.issued)-3):], v.LogIndex)
 			}

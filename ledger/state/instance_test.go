@@ -24,7 +24,9 @@ const (
 // function returns a network function's certificate with a home domain, an instance id and DNS names.
 func (x *chain) function(key crypto.Signer, home, id string, names ...string) []byte {
 	x.t.Helper()
-	return x.issued("nf", key, ca.SelfIssueConfig{Organisation: home, Country: "XX", Instance: id, NFTypes: []string{"AMF"}, DNSNames: names})
+	return x.issued("nf", key, ca.SelfIssueConfig{
+		Organisation: home, Country: "XX", Instance: id, NFTypes: []string{"AMF"}, DNSNames: names,
+	})
 }
 
 // TestInstanceIDBinding checks that an instance id is permanently bound to its first publisher and to one name.
@@ -69,15 +71,20 @@ func TestInstanceIDBinding(t *testing.T) {
 			{"the first alone", nf(mine, dns, amf1, "b."+dns), me, reason.Accepted}},
 		"a refused publication binds nothing": {
 			{"home domain of another", nf(theirs, dns, amf1, "a."+other), rival, reason.NameNotOwned},
-			{"broken", func(x *chain) []byte { return withBadSignature(x.function(theirs, other, amf1, "a."+other)) }, rival, reason.SelfSignature},
+			{"broken", func(x *chain) []byte { return withBadSignature(x.function(theirs, other, amf1, "a."+other)) },
+				rival, reason.SelfSignature},
 			first},
 		"PLMNs": {
-			{"its own", nf(mine, "5gc.mnc015.mcc234.3gppnetwork.org", amf1, "amf1.5gc.mnc015.mcc234.3gppnetwork.org"), me, reason.Accepted},
-			{"its own, of the rival", nf(theirs, other, smf1, "amf1.5gc.mnc015.mcc234.3gppnetwork.org"), rival, reason.NameNotOwned},
-			{"home domain of the rival's", nf(theirs, "5gc.mnc015.mcc234.3gppnetwork.org", smf1, "a."+other), rival, reason.NameNotOwned},
+			{"its own", nf(mine, "5gc.mnc015.mcc234.3gppnetwork.org", amf1, "amf1.5gc.mnc015.mcc234.3gppnetwork.org"),
+				me, reason.Accepted},
+			{"its own, of the rival", nf(theirs, other, smf1, "amf1.5gc.mnc015.mcc234.3gppnetwork.org"), rival,
+				reason.NameNotOwned},
+			{"home domain of the rival's", nf(theirs, "5gc.mnc015.mcc234.3gppnetwork.org", smf1, "a."+other), rival,
+				reason.NameNotOwned},
 			{"another MNC", nf(theirs, dns, smf1, "a.mnc016.mcc234.3gppnetwork.org"), me, reason.NameNotOwned},
 			{"MNC not padded", nf(theirs, dns, smf1, "a.mnc15.mcc234.3gppnetwork.org"), me, reason.NameNotOwned},
-			{"not at a label boundary", nf(theirs, dns, smf1, "xmnc015.mcc234.3gppnetwork.org"), me, reason.NameNotOwned},
+			{"not at a label boundary", nf(theirs, dns, smf1, "xmnc015.mcc234.3gppnetwork.org"), me,
+				reason.NameNotOwned},
 			{"the country's domain", nf(theirs, "mcc234.3gppnetwork.org", smf1, "a."+dns), me, reason.NameNotOwned},
 			{"the whole 3GPP domain", nf(theirs, "3gppnetwork.org", smf1, "a."+dns), me, reason.NameNotOwned}},
 	} {
@@ -99,8 +106,10 @@ func TestInstanceIsCheckedBeforeQuota(t *testing.T) {
 	x := start(t, 1, ledgertest.Quotas{Day: 1, Total: 9}, granted)
 	key := newKey(t)
 	expect(t, x.one(publishAs("nf", x.function(key, dns, amf1, "amf1."+dns)), "acme-cells/line"), reason.Accepted)
-	expect(t, x.one(publishAs("nf", x.function(key, dns, amf1, "a."+dns)), "acme-cells/line"), reason.InstanceHasAnotherName)
-	expect(t, x.one(publishAs("nf", x.function(key, dns, amf1, "a."+dns, "amf1."+dns)), "acme-cells/line"), reason.QuotaDay)
+	expect(t, x.one(publishAs("nf", x.function(key, dns, amf1, "a."+dns)), "acme-cells/line"),
+		reason.InstanceHasAnotherName)
+	expect(t, x.one(publishAs("nf", x.function(key, dns, amf1, "a."+dns, "amf1."+dns)), "acme-cells/line"),
+		reason.QuotaDay)
 }
 
 // TestInstanceOutlivesItsCertificates checks that neither revoking nor blocklisting frees an instance id.
@@ -116,16 +125,20 @@ func TestInstanceOutlivesItsCertificates(t *testing.T) {
 	change := onKey(ledger.Revoke, ledger.KeyCompromise)
 	change.Target = c.Key.ID()
 	expect(t, x.one(ledgertest.Change(change), "acme-cells/admin-1", "acme-cells/admin-2"), reason.Accepted)
-	expect(t, x.one(publishAs("nf", x.function(newKey(t), other, amf1, "a."+other)), "other-cells/line"), reason.InstanceOfAnother)
-	expect(t, x.one(publishAs("nf", x.function(key, dns, amf1, "a."+dns, "amf1."+dns)), "acme-cells/line"), reason.KeyBlocklisted)
-	expect(t, x.one(publishAs("nf", x.function(newKey(t), dns, amf1, "amf1."+dns)), "acme-cells/line"), reason.DeviceHasAnotherKey)
+	expect(t, x.one(publishAs("nf", x.function(newKey(t), other, amf1, "a."+other)), "other-cells/line"),
+		reason.InstanceOfAnother)
+	expect(t, x.one(publishAs("nf", x.function(key, dns, amf1, "a."+dns, "amf1."+dns)), "acme-cells/line"),
+		reason.KeyBlocklisted)
+	expect(t, x.one(publishAs("nf", x.function(newKey(t), dns, amf1, "amf1."+dns)), "acme-cells/line"),
+		reason.DeviceHasAnotherKey)
 	expect(t, x.one(publishAs("nf", der), "acme-cells/line"), reason.AlreadyPublished)
 }
 
 // TestInstanceInOneBlock checks that the order within a block decides, and that a rolled-back operation binds nothing.
 func TestInstanceInOneBlock(t *testing.T) {
 	x := start(t, 1, plenty, granted)
-	mine, theirs := publishAs("nf", x.function(newKey(t), dns, amf1, "a."+dns)), publishAs("nf", x.function(newKey(t), other, amf1, "a."+other))
+	mine := publishAs("nf", x.function(newKey(t), dns, amf1, "a."+dns))
+	theirs := publishAs("nf", x.function(newKey(t), other, amf1, "a."+other))
 	undone := func(signer string, bodies ...[]byte) []byte {
 		x.nonce++
 		return x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Mode: ledger.AllOrNothing}, bodies, signer)
@@ -155,7 +168,8 @@ func TestInstanceInOneBlock(t *testing.T) {
 	if err != nil || bound == nil || bound.Name != "b."+dns || bound.LogIndex != x.head.Size()-2 {
 		t.Errorf("%+v, %v", bound, err)
 	}
-	if free, err := x.head.Instance(parseInstance(t, "22222222-2222-4222-8222-222222222222")); free != nil || err != nil {
+	if free, err := x.head.Instance(parseInstance(t, "22222222-2222-4222-8222-222222222222")); free != nil ||
+		err != nil {
 		t.Errorf("an unbound id: %+v, %v", free, err)
 	}
 }
@@ -187,7 +201,8 @@ func TestFoldRejectsStolenInstanceIDs(t *testing.T) {
 		}
 		change(entry.Op)
 		e.Entries[1] = entry.Op.Encode()
-		if _, err := state.Fold(parent, e.Entries); (err == nil) != want || (err != nil && !errors.Is(err, state.ErrBadEntries)) {
+		if _, err := state.Fold(parent, e.Entries); (err == nil) != want ||
+			(err != nil && !errors.Is(err, state.ErrBadEntries)) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -210,7 +225,8 @@ func TestFoldRejectsStolenInstanceIDs(t *testing.T) {
 		free.Delete(record.KindInstance, id[:])
 		device := ledger.Device(organisation(t, x, "acme-cells"), ledger.DeviceInstance, amf1)
 		free.Delete(record.KindDevice, device[:])
-		e, err := state.Execute(load(t, free, x.all), x.next(x.tx([][]byte{publishAs("nf", der)}, signer)), state.Direct{})
+		e, err := state.Execute(load(t, free, x.all), x.next(x.tx([][]byte{publishAs("nf", der)}, signer)),
+			state.Direct{})
 		if err != nil || e.Results[0].Verdicts[0].Code != reason.Accepted {
 			t.Fatal(name, err)
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// validateIssue validates the publication of an operator certificate. The order of the checks is part of the protocol. The
-// check for a duplicate comes first, so that a service that resubmits after a crash learns that the certificate is
+// validateIssue validates the publication of an operator certificate. The order of the checks is part of the protocol.
+// The check for a duplicate comes first, so that a service that resubmits after a crash learns that the certificate is
 // published.
 func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, error) {
 	tx, x, e := op.tx, op.parsed, &op.Effects
@@ -28,7 +28,8 @@ func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, er
 		return refuse(refusal), nil
 	}
 	// The service key must belong to the CA's owner, so that nobody else can publish that CA's certificates.
-	service, refusal := s.registry.serviceKey(tx.Tx.Signers, v.ca.Owner, ledger.RightIssue, val.header.Time, reason.NotTheIssuer)
+	service, refusal := s.registry.serviceKey(tx.Tx.Signers, v.ca.Owner, ledger.RightIssue, val.header.Time,
+		reason.NotTheIssuer)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
@@ -73,7 +74,9 @@ func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, er
 
 // operatorNames returns the namespaces that entitle a CA to the names of an operator certificate. A device's serial
 // belongs to its vendor, so it needs no namespace here.
-func (r *registry) operatorNames(ca *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate) ([]ledger.OrgID, *reason.Error) {
+func (r *registry) operatorNames(
+	ca *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate,
+) ([]ledger.OrgID, *reason.Error) {
 	names := *cert
 	names.DeviceSerial = ""
 	return r.ownNames(ca, prof, &names)
@@ -81,7 +84,9 @@ func (r *registry) operatorNames(ca *ledger.LineKey, prof *profile.Profile, cert
 
 // enrolled returns the device that an operator certificate is for, or nil if it is for the operator's own names. The
 // operator must hold the device and have a valid activation. Unless that is independent, the identity must be valid.
-func enrolled(s *State, a *ledger.Issue, cert *profile.Certificate, operator ledger.OrgID) (*record.Key, *reason.Error, error) {
+func enrolled(
+	s *State, a *ledger.Issue, cert *profile.Certificate, operator ledger.OrgID,
+) (*record.Key, *reason.Error, error) {
 	if a.Device == nil {
 		if cert.DeviceSerial != "" {
 			return nil, reason.New(reason.NotTheDevice, ""), nil
@@ -175,8 +180,15 @@ func applyIssue(f *applier, op *operation, a *ledger.Issue) error {
 	if err := f.bind(&op.OpEntry, pub, cert, at); err != nil {
 		return err
 	}
-	rec := &record.OperatorCertificate{LogIndex: at, Key: x.SPKI, Owner: *e.Owner, CAKey: *e.Endorser, Issuer: *e.ServiceKey,
-		NotAfter: cert.NotAfter, EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}}
+	rec := &record.OperatorCertificate{
+		LogIndex:    at,
+		Key:         x.SPKI,
+		Owner:       *e.Owner,
+		CAKey:       *e.Endorser,
+		Issuer:      *e.ServiceKey,
+		NotAfter:    cert.NotAfter,
+		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time},
+	}
 	runs := []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
 	if a.Device != nil {
 		rec.Device = *e.Device
@@ -195,7 +207,9 @@ func applyIssue(f *applier, op *operation, a *ledger.Issue) error {
 
 // attach adds an operator certificate to its device's list. If the list is full, it drops those that are expired or
 // revoked. If there are none, it revokes the oldest and returns that run.
-func (f *applier) attach(a *ledger.Issue, cert *profile.Certificate, rec *record.OperatorCertificate) (runs []ledger.Run, err error) {
+func (f *applier) attach(
+	a *ledger.Issue, cert *profile.Certificate, rec *record.OperatorCertificate,
+) (runs []ledger.Run, err error) {
 	k, refusal, err := enrolled(f.st, a, cert, rec.Owner)
 	if refusal != nil || err != nil {
 		return nil, orBadEntries(refusal, err)
@@ -215,8 +229,15 @@ func (f *applier) attach(a *ledger.Issue, cert *profile.Certificate, rec *record
 			}
 		}
 		if len(live) >= ledger.MaxOperatorCertificates {
-			runs = []ledger.Run{f.st.records.setOperator(live[0], record.EntryStatus{Status: ledger.Revoked, Cause: rec.LogIndex, Since: rec.Since,
-				Reason: ledger.Superseded, Authority: ledger.ByLineKey})}
+			runs = []ledger.Run{
+				f.st.records.setOperator(live[0], record.EntryStatus{
+					Status:    ledger.Revoked,
+					Cause:     rec.LogIndex,
+					Since:     rec.Since,
+					Reason:    ledger.Superseded,
+					Authority: ledger.ByLineKey,
+				}),
+			}
 			live = live[1:]
 		}
 		k.Issued = nil
@@ -243,8 +264,17 @@ func indexOperator(l *layer, rec *record.OperatorCertificate, cert *profile.Cert
 	user := userOf(&key, rec.Owner)
 	rec.Previous, user.Newest = user.Newest, rec.LogIndex
 	der, entry := ledger.Sum(cert.Raw), record.PublicationKey(rec.LogIndex)
-	pub := record.Publication{LogIndex: rec.LogIndex, Key: rec.Key, Owner: rec.Owner, Device: rec.Device, TBS: cert.TBSHash, DER: der,
-		Endorser: rec.CAKey, Published: rec.Since, NotAfter: notAfter(cert)}
+	pub := record.Publication{
+		LogIndex:  rec.LogIndex,
+		Key:       rec.Key,
+		Owner:     rec.Owner,
+		Device:    rec.Device,
+		TBS:       cert.TBSHash,
+		DER:       der,
+		Endorser:  rec.CAKey,
+		Published: rec.Since,
+		NotAfter:  notAfter(cert),
+	}
 	l.write(record.KindPublication, entry, pub.Encode())
 	l.put(record.KindOperator, entry, rec)
 	l.write(record.KindOperatorDER, der[:], record.CertID{LogIndex: rec.LogIndex}.Encode())

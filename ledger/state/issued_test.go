@@ -26,8 +26,14 @@ func deviceCert(serial, suffix string) *x509.Certificate {
 	for _, c := range serial {
 		number = number*100 + int64(c)%100
 	}
-	return &x509.Certificate{SerialNumber: big.NewInt(1 + number&0xffff_ffff), Subject: pkix.Name{SerialNumber: serial}, DNSNames: []string{"x." + suffix},
-		KeyUsage: x509.KeyUsageDigitalSignature, NotBefore: ledgertest.Start, NotAfter: ledgertest.Start.AddDate(1, 0, 0)}
+	return &x509.Certificate{
+		SerialNumber: big.NewInt(1 + number&0xffff_ffff),
+		Subject:      pkix.Name{SerialNumber: serial},
+		DNSNames:     []string{"x." + suffix},
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		NotBefore:    ledgertest.Start,
+		NotAfter:     ledgertest.Start.AddDate(1, 0, 0),
+	}
 }
 
 // issueBy signs a certificate for device/<serial> with the key of a CA.
@@ -44,7 +50,9 @@ func (x *chain) issueBy(ca []byte, caKey, serial, suffix string, change func(*x5
 	return createCertificate(x.t, template, parent, x.c.Key("device/"+serial).Public(), x.c.Key(caKey))
 }
 
-func createCertificate(t testing.TB, template, parent *x509.Certificate, key crypto.PublicKey, by crypto.Signer) []byte {
+func createCertificate(
+	t testing.TB, template, parent *x509.Certificate, key crypto.PublicKey, by crypto.Signer,
+) []byte {
 	t.Helper()
 	der, err := x509.CreateCertificate(bytes.NewReader(make([]byte, 64)), template, parent, key, by)
 	if err != nil {
@@ -93,8 +101,10 @@ func TestPublishByChain(t *testing.T) {
 	}
 	orgs, namespaces := x.ids()
 	e := entry.Op.Effects
-	if *e.Owner != orgs["acme-cells"] || e.Evidence != ledger.EvidenceChain || e.Possession != ledger.PossessionRequest ||
-		*e.Endorser != ledger.Sum(x.c.SPKI("acme-ca")) || len(e.Namespaces) != 2 || e.Namespaces[0] != namespaces["ACME-"] {
+	if *e.Owner != orgs["acme-cells"] || e.Evidence != ledger.EvidenceChain ||
+		e.Possession != ledger.PossessionRequest ||
+		*e.Endorser != ledger.Sum(x.c.SPKI("acme-ca")) || len(e.Namespaces) != 2 ||
+		e.Namespaces[0] != namespaces["ACME-"] {
 		t.Errorf("effects %+v", e)
 	}
 	read, err := profile.ParseIssued(der)
@@ -103,7 +113,9 @@ func TestPublishByChain(t *testing.T) {
 	}
 	cert, parent := parsed(t, der), parsed(t, ca)
 	for alg, hash := range record.CertIDAlgorithms() {
-		index, found, err := record.FindCertID(func(kind record.Kind, key []byte) ([]byte, error) { return x.store.Get(state.Key(kind, key)) },
+		index, found, err := record.FindCertID(func(kind record.Kind, key []byte) ([]byte, error) {
+			return x.store.Get(state.Key(kind, key))
+		},
 			alg, sumBy(hash, cert.RawIssuer), sumBy(hash, keyBits(t, parent)), read.Serial)
 		if err != nil || !found || index != v.LogIndex {
 			t.Errorf("CertID of algorithm %d finds %d, %t (%v)", alg, index, found, err)
@@ -135,10 +147,15 @@ func TestChainRefusals(t *testing.T) {
 		signers []string
 		want    reason.Code
 	}{
-		"accepted":           {der: plain, want: reason.Accepted},
-		"an unregistered CA": {der: plain, names: func(x *chain, _ []byte) []byte { return x.caOf("acme-ca", 2, nil) }, want: reason.IssuerNotRegistered},
+		"accepted": {der: plain, want: reason.Accepted},
+		"an unregistered CA": {
+			der:   plain,
+			names: func(x *chain, _ []byte) []byte { return x.caOf("acme-ca", 2, nil) },
+			want:  reason.IssuerNotRegistered,
+		},
 		"another CA of the same name": {der: func(x *chain, ca []byte) []byte {
-			return x.issueBy(x.caOf("mallory", 1, func(c *x509.Certificate) { c.Subject.CommonName = "acme-ca" }), "mallory", "ACME-1", dns, nil)
+			return x.issueBy(x.caOf("mallory", 1, func(c *x509.Certificate) { c.Subject.CommonName = "acme-ca" }),
+				"mallory", "ACME-1", dns, nil)
 		}, want: reason.AuthorityKeyID},
 		"another CA of the same name and key id": {der: func(x *chain, ca []byte) []byte {
 			return x.issueBy(x.caOf("mallory", 1, func(c *x509.Certificate) {
@@ -146,7 +163,8 @@ func TestChainRefusals(t *testing.T) {
 			}), "mallory", "ACME-1", dns, nil)
 		}, want: reason.IssuerSignature},
 		"a CA of another name over the same key": {der: func(x *chain, ca []byte) []byte {
-			return x.issueBy(x.caOf("acme-ca", 1, func(c *x509.Certificate) { c.Subject.CommonName = "other" }), "acme-ca", "ACME-1", dns, nil)
+			return x.issueBy(x.caOf("acme-ca", 1, func(c *x509.Certificate) { c.Subject.CommonName = "other" }),
+				"acme-ca", "ACME-1", dns, nil)
 		}, want: reason.IssuerName},
 		"no authorityKeyIdentifier": {der: func(x *chain, ca []byte) []byte {
 			parent := parsed(x.t, ca)
@@ -158,31 +176,83 @@ func TestChainRefusals(t *testing.T) {
 			parent.PublicKey = x.c.Key(key).Public()
 			return createCertificate(x.t, deviceCert("ACME-1", dns), parent, x.c.Key(key).Public(), x.c.Key(key))
 		}, want: reason.IssuerSignature},
-		"self-issued":                       {der: func(x *chain, _ []byte) []byte { return x.c.Device("ACME-1", dns, 0) }, want: reason.IssuerIsSubject},
-		"one bit changed":                   {der: func(x *chain, ca []byte) []byte { return withBadSignature(plain(x, ca)) }, want: reason.IssuerSignature},
-		"the CA's own certificate":          {der: func(x *chain, ca []byte) []byte { return ca }, signers: []string{"acme-ca"}, want: reason.IssuerIsSubject},
-		"signed by a line key":              {der: plain, signers: []string{"acme-cells/line"}, want: reason.Accepted},
-		"signed by a line key and an admin": {der: plain, signers: []string{"acme-cells/line", adminOne}, want: reason.WrongSigners},
-		"signed by an admin alone":          {der: plain, signers: []string{adminOne}, want: reason.WrongSigners},
-		"signed by the CA":                  {der: plain, signers: []string{"acme-ca"}, want: reason.NotAuthenticated},
-		"signed by another device":          {der: plain, signers: []string{"device/ACME-2"}, want: reason.NotAuthenticated},
-		"signed by a line key too":          {der: plain, signers: []string{key, "acme-cells/line"}, want: reason.WrongSigners},
-		"signed by an admin too":            {der: plain, signers: []string{key, adminOne}, want: reason.WrongSigners},
-		"countersigned without need":        {der: plain, signers: []string{key, adminOne, adminTwo}, want: reason.WrongSigners},
+		"self-issued": {
+			der:  func(x *chain, _ []byte) []byte { return x.c.Device("ACME-1", dns, 0) },
+			want: reason.IssuerIsSubject,
+		},
+		"one bit changed": {
+			der:  func(x *chain, ca []byte) []byte { return withBadSignature(plain(x, ca)) },
+			want: reason.IssuerSignature,
+		},
+		"the CA's own certificate": {
+			der:     func(x *chain, ca []byte) []byte { return ca },
+			signers: []string{"acme-ca"},
+			want:    reason.IssuerIsSubject,
+		},
+		"signed by a line key": {der: plain, signers: []string{"acme-cells/line"}, want: reason.Accepted},
+		"signed by a line key and an admin": {
+			der: plain, signers: []string{"acme-cells/line", adminOne}, want: reason.WrongSigners,
+		},
+		"signed by an admin alone": {der: plain, signers: []string{adminOne}, want: reason.WrongSigners},
+		"signed by the CA":         {der: plain, signers: []string{"acme-ca"}, want: reason.NotAuthenticated},
+		"signed by another device": {
+			der: plain, signers: []string{"device/ACME-2"}, want: reason.NotAuthenticated,
+		},
+		"signed by a line key too": {
+			der: plain, signers: []string{key, "acme-cells/line"}, want: reason.WrongSigners,
+		},
+		"signed by an admin too": {der: plain, signers: []string{key, adminOne}, want: reason.WrongSigners},
+		"countersigned without need": {
+			der: plain, signers: []string{key, adminOne, adminTwo}, want: reason.WrongSigners,
+		},
 		"a foreign serial": {der: func(x *chain, ca []byte) []byte {
-			return createCertificate(x.t, deviceCert("OTHER-1", dns), parsed(x.t, ca), x.c.Key(key).Public(), x.c.Key("acme-ca"))
+			return createCertificate(x.t, deviceCert("OTHER-1", dns), parsed(x.t, ca), x.c.Key(key).Public(),
+				x.c.Key("acme-ca"))
 		}, want: reason.SerialNotOwned},
-		"a foreign name":                 {der: with(func(c *x509.Certificate) { c.DNSNames = []string{"x." + other} }), want: reason.NameNotOwned},
-		"one foreign name of two":        {der: with(func(c *x509.Certificate) { c.DNSNames = []string{"x." + dns, "x." + other} }), want: reason.NameNotOwned},
-		"a wildcard":                     {der: with(func(c *x509.Certificate) { c.DNSNames = []string{"*." + dns} }), want: reason.Accepted},
-		"a wildcard above its namespace": {der: with(func(c *x509.Certificate) { c.DNSNames = []string{"*.other.example"} }), want: reason.NameNotOwned},
-		"a foreign commonName":           {der: with(func(c *x509.Certificate) { c.Subject.CommonName = "bank.example" }), want: reason.NameNotOwned},
-		"its serial in a host name":      {der: with(func(c *x509.Certificate) { c.Subject = pkix.Name{CommonName: "acme-1." + dns} }), want: reason.Accepted},
-		"another CA":                     {der: with(func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }), want: reason.BasicConstraintsForm},
-		"it signs certificates":          {der: with(func(c *x509.Certificate) { c.KeyUsage |= x509.KeyUsageCertSign }), want: reason.KeyUsageForm},
-		"expired":                        {der: with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.Add(time.Second) }), want: reason.CertificateExpired},
-		"for longer than 25 years":       {der: with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.AddDate(26, 0, 0) }), want: reason.Accepted},
-		"longer than the CA's own":       {der: with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.AddDate(20, 0, 0) }), want: reason.Accepted},
+		"a foreign name": {
+			der:  with(func(c *x509.Certificate) { c.DNSNames = []string{"x." + other} }),
+			want: reason.NameNotOwned,
+		},
+		"one foreign name of two": {
+			der:  with(func(c *x509.Certificate) { c.DNSNames = []string{"x." + dns, "x." + other} }),
+			want: reason.NameNotOwned,
+		},
+		"a wildcard": {
+			der:  with(func(c *x509.Certificate) { c.DNSNames = []string{"*." + dns} }),
+			want: reason.Accepted,
+		},
+		"a wildcard above its namespace": {
+			der:  with(func(c *x509.Certificate) { c.DNSNames = []string{"*.other.example"} }),
+			want: reason.NameNotOwned,
+		},
+		"a foreign commonName": {
+			der:  with(func(c *x509.Certificate) { c.Subject.CommonName = "bank.example" }),
+			want: reason.NameNotOwned,
+		},
+		"its serial in a host name": {
+			der:  with(func(c *x509.Certificate) { c.Subject = pkix.Name{CommonName: "acme-1." + dns} }),
+			want: reason.Accepted,
+		},
+		"another CA": {
+			der:  with(func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }),
+			want: reason.BasicConstraintsForm,
+		},
+		"it signs certificates": {
+			der:  with(func(c *x509.Certificate) { c.KeyUsage |= x509.KeyUsageCertSign }),
+			want: reason.KeyUsageForm,
+		},
+		"expired": {
+			der:  with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.Add(time.Second) }),
+			want: reason.CertificateExpired,
+		},
+		"for longer than 25 years": {
+			der:  with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.AddDate(26, 0, 0) }),
+			want: reason.Accepted,
+		},
+		"longer than the CA's own": {
+			der:  with(func(c *x509.Certificate) { c.NotAfter = ledgertest.Start.AddDate(20, 0, 0) }),
+			want: reason.Accepted,
+		},
 		"an extension of no profile": {der: with(func(c *x509.Certificate) {
 			c.ExtraExtensions = []pkix.Extension{{Id: []int{1, 2, 3}, Value: []byte{5, 0}}}
 		}), want: reason.Accepted},
@@ -191,37 +261,84 @@ func TestChainRefusals(t *testing.T) {
 		}), want: reason.Accepted},
 		"the organisation lost the profile": {before: func(x *chain, _ []byte) {
 			none := []uint64{}
-			x.decide(x.proposal(1, orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) { c.Profiles = &none })))
+			x.decide(x.proposal(1, orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) {
+				c.Profiles = &none
+			})))
 		}, der: plain, want: reason.ProfileNotGranted},
 		"the organisation is suspended": {before: func(x *chain, _ []byte) {
 			suspended := ledger.OrgSuspended
-			x.decide(x.proposal(1, orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) { c.State = &suspended })))
+			x.decide(x.proposal(1, orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) {
+				c.State = &suspended
+			})))
 		}, der: plain, want: reason.OrganisationState},
-		"the organisation's quota": {q: ledgertest.Quotas{Day: 1, Total: 9}, before: func(x *chain, _ []byte) { x.publish(x.c.Device("ACME-9", dns, 0)) }, der: plain, want: reason.QuotaDay},
-		"after the CA's end": {before: func(x *chain, _ []byte) { x.now = ledgertest.Start.AddDate(10, 0, 0) }, der: with(func(c *x509.Certificate) {
-			c.NotAfter = ledgertest.Start.AddDate(20, 0, 0)
-		}), want: reason.CANotActive},
-		"the CA's last second": {before: func(x *chain, _ []byte) { x.now = ledgertest.Start.AddDate(10, 0, 0).Add(-time.Second) }, der: with(func(c *x509.Certificate) {
-			c.NotAfter = ledgertest.Start.AddDate(20, 0, 0)
-		}), want: reason.Accepted},
+		"the organisation's quota": {
+			q:      ledgertest.Quotas{Day: 1, Total: 9},
+			before: func(x *chain, _ []byte) { x.publish(x.c.Device("ACME-9", dns, 0)) },
+			der:    plain,
+			want:   reason.QuotaDay,
+		},
+		"after the CA's end": {
+			before: func(x *chain, _ []byte) { x.now = ledgertest.Start.AddDate(10, 0, 0) },
+			der: with(func(c *x509.Certificate) {
+				c.NotAfter = ledgertest.Start.AddDate(20, 0, 0)
+			}),
+			want: reason.CANotActive,
+		},
+		"the CA's last second": {
+			before: func(x *chain, _ []byte) { x.now = ledgertest.Start.AddDate(10, 0, 0).Add(-time.Second) },
+			der: with(func(c *x509.Certificate) {
+				c.NotAfter = ledgertest.Start.AddDate(20, 0, 0)
+			}),
+			want: reason.Accepted,
+		},
 		"the CA is retired": {before: func(x *chain, ca []byte) {
 			orgs, _ := x.ids()
-			expect(x.t, x.one(caBody(x.registration(orgs["acme-cells"], ca, "acme-ca")), adminOne, adminTwo), reason.Accepted)
+			expect(x.t, x.one(caBody(x.registration(orgs["acme-cells"], ca, "acme-ca")), adminOne, adminTwo),
+				reason.Accepted)
 		}, der: plain, want: reason.SerialNotOwned},
-		"the CA is bulk-revoked":                       {before: func(x *chain, _ []byte) { x.one(revokeCA(x, "acme-ca", 0), adminOne, adminTwo) }, der: plain, want: reason.Countersignature},
-		"the CA is bulk-revoked, and one admin of two": {before: func(x *chain, _ []byte) { x.one(revokeCA(x, "acme-ca", 0), adminOne, adminTwo) }, der: plain, signers: []string{key, adminOne}, want: reason.Countersignature},
-		"the CA is bulk-revoked, and admins":           {before: func(x *chain, _ []byte) { x.one(revokeCA(x, "acme-ca", 0), adminOne, adminTwo) }, der: plain, signers: []string{key, adminOne, adminTwo}, want: reason.Accepted},
-		"the CA is bulk-revoked, and admins of others": {before: func(x *chain, _ []byte) { x.one(revokeCA(x, "acme-ca", 0), adminOne, adminTwo) }, der: plain,
-			signers: []string{key, adminOne, adminTwo, "other-cells/admin-1"}, want: reason.WrongSigners},
+		"the CA is bulk-revoked": {
+			before: func(x *chain, _ []byte) { x.one(revokeCA(x, "acme-ca", 0), adminOne, adminTwo) },
+			der:    plain,
+			want:   reason.Countersignature,
+		},
+		"the CA is bulk-revoked, and one admin of two": {
+			before:  func(x *chain, _ []byte) { x.one(revokeCA(x, "acme-ca", 0), adminOne, adminTwo) },
+			der:     plain,
+			signers: []string{key, adminOne},
+			want:    reason.Countersignature,
+		},
+		"the CA is bulk-revoked, and admins": {
+			before:  func(x *chain, _ []byte) { x.one(revokeCA(x, "acme-ca", 0), adminOne, adminTwo) },
+			der:     plain,
+			signers: []string{key, adminOne, adminTwo},
+			want:    reason.Accepted,
+		},
+		"the CA is bulk-revoked, and admins of others": {
+			before:  func(x *chain, _ []byte) { x.one(revokeCA(x, "acme-ca", 0), adminOne, adminTwo) },
+			der:     plain,
+			signers: []string{key, adminOne, adminTwo, "other-cells/admin-1"},
+			want:    reason.WrongSigners,
+		},
 		"a serial number of the CA's again": {before: func(x *chain, ca []byte) {
-			der := x.issueBy(ca, "acme-ca", "ACME-2", dns, func(c *x509.Certificate) { c.SerialNumber = deviceCert("ACME-1", dns).SerialNumber })
+			der := x.issueBy(ca, "acme-ca", "ACME-2", dns, func(c *x509.Certificate) {
+				c.SerialNumber = deviceCert("ACME-1", dns).SerialNumber
+			})
 			expect(x.t, x.one(byCA(der, ca), "device/ACME-2"), reason.Accepted)
 		}, der: plain, want: reason.CertIDTaken},
 		"a key of the consortium": {der: func(x *chain, ca []byte) []byte {
-			return createCertificate(x.t, deviceCert("ACME-1", dns), parsed(x.t, ca), x.c.Key("acme-cells/line").Public(), x.c.Key("acme-ca"))
+			return createCertificate(x.t, deviceCert("ACME-1", dns), parsed(x.t, ca),
+				x.c.Key("acme-cells/line").Public(), x.c.Key("acme-ca"))
 		}, signers: []string{"acme-cells/line"}, want: reason.KeyOfTheConsortium},
-		"another key of the device": {before: func(x *chain, _ []byte) { x.publish(x.c.DeviceKey("ACME-1", dns, "device/ACME-7", 0)) }, der: plain, want: reason.DeviceHasAnotherKey},
-		"a key of another device":   {before: func(x *chain, _ []byte) { x.publish(x.c.DeviceKey("ACME-7", dns, key, 0)) }, der: plain, want: reason.KeyOfAnotherDevice},
+		"another key of the device": {
+			before: func(x *chain, _ []byte) { x.publish(x.c.DeviceKey("ACME-1", dns, "device/ACME-7", 0)) },
+			der:    plain,
+			want:   reason.DeviceHasAnotherKey,
+		},
+		"a key of another device": {
+			before: func(x *chain, _ []byte) { x.publish(x.c.DeviceKey("ACME-7", dns, key, 0)) },
+			der:    plain,
+			want:   reason.KeyOfAnotherDevice,
+		},
 		"a blocklisted key": {before: func(x *chain, _ []byte) {
 			x.publish(x.c.Device("ACME-1", dns, 0))
 			x.one(x.change("ACME-1", onKey(ledger.Revoke, 4)), adminOne, adminTwo)
@@ -251,7 +368,9 @@ func TestChainRefusals(t *testing.T) {
 
 func revokeCA(x *chain, key string, from uint64) []byte {
 	id := ledger.Sum(x.c.SPKI(key))
-	return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeCA, Target: id[:], From: from, Reason: withdrawn})
+	return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeCA, Target: id[:], From: from, Reason: withdrawn,
+	})
 }
 
 // TestUnendorsedKeyCannotFillLog checks that a transaction leaves no entry if its key is not certified by a registered
@@ -293,7 +412,8 @@ func TestBulkRevocationOfCA(t *testing.T) {
 	ca := x.acmeCA("acme-ca")
 	publish := func(serial string, signers ...string) ledger.Verdict {
 		t.Helper()
-		return x.try(byCA(x.issueBy(ca, "acme-ca", serial, dns, nil), ca), append([]string{"device/" + serial}, signers...)...)
+		return x.try(byCA(x.issueBy(ca, "acme-ca", serial, dns, nil), ca),
+			append([]string{"device/" + serial}, signers...)...)
 	}
 	expect(t, publish("ACME-1"), reason.Accepted)
 	second := publish("ACME-2")
@@ -305,7 +425,9 @@ func TestBulkRevocationOfCA(t *testing.T) {
 	for range 2 {
 		for serial, want := range map[string]ledger.Status{"ACME-1": 1, "ACME-2": 3, "ACME-3": 1, "ACME-4": 3} {
 			s := x.certificateStatus(serial)
-			if s.Status != want || want == 3 && (s.Cause != revocation.LogIndex || s.Reason != withdrawn || s.Authority != ledger.ByOwner) {
+			if s.Status != want ||
+				want == 3 &&
+					(s.Cause != revocation.LogIndex || s.Reason != withdrawn || s.Authority != ledger.ByOwner) {
 				t.Errorf("%s: %+v", serial, s)
 			}
 		}
@@ -315,7 +437,8 @@ func TestBulkRevocationOfCA(t *testing.T) {
 		x.reload()
 	}
 	entry, err := ledger.ParseEntry(x.all[revocation.LogIndex])
-	if err != nil || len(entry.Op.Effects.BulkRevocations) != 1 || entry.Op.Effects.BulkRevocations[0].Runs != 2 || entry.Op.Effects.BulkRevocations[0].Entries != 2 {
+	if err != nil || len(entry.Op.Effects.BulkRevocations) != 1 || entry.Op.Effects.BulkRevocations[0].Runs != 2 ||
+		entry.Op.Effects.BulkRevocations[0].Entries != 2 {
 		t.Errorf("%+v (%v)", entry.Op.Effects, err)
 	}
 	expect(t, x.one(revokeCA(x, "acme-ca", second.LogIndex), adminOne, adminTwo), reason.AlreadyBulkRevoked)
@@ -326,8 +449,10 @@ func TestBulkRevocationOfCA(t *testing.T) {
 	}
 	// The CA's key cannot be registered again, and its namespaces cannot be changed.
 	orgs, namespaces := x.ids()
-	expect(t, x.one(caBody(x.registration(orgs["acme-cells"], ca, "acme-ca", namespaces["ACME-"])), adminOne, adminTwo), reason.CARevoked)
-	expect(t, x.one(caBody(x.registration(orgs["acme-cells"], x.caOf("acme-ca", 2, nil), "acme-ca")), adminOne, adminTwo), reason.CARevoked)
+	expect(t, x.one(caBody(x.registration(orgs["acme-cells"], ca, "acme-ca", namespaces["ACME-"])), adminOne, adminTwo),
+		reason.CARevoked)
+	expect(t, x.one(caBody(x.registration(orgs["acme-cells"], x.caOf("acme-ca", 2, nil), "acme-ca")), adminOne,
+		adminTwo), reason.CARevoked)
 	expect(t, x.one(revokeCA(x, "acme-ca", 0), adminOne, adminTwo), reason.Accepted)
 	if s := x.certificateStatus("ACME-1"); s.Status != ledger.Revoked {
 		t.Errorf("after a bulk revocation from the first entry, the certificate is %s", s.Status)
@@ -446,11 +571,13 @@ func TestFoldRejectsTamperedCAEndorsement(t *testing.T) {
 		"another owner":         func(e *ledger.Effects) { e.Owner = &otherOwner },
 		"no endorser":           func(e *ledger.Effects) { e.Endorser = nil },
 	} {
-		if err := mutated(issued, func(l *ledger.OpEntry) { mutate(&l.Effects) }); !errors.Is(err, state.ErrBadEntries) {
+		err := mutated(issued, func(l *ledger.OpEntry) { mutate(&l.Effects) })
+		if !errors.Is(err, state.ErrBadEntries) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := mutated(plain, func(l *ledger.OpEntry) { l.Effects.Evidence = ledger.EvidenceChain }); !errors.Is(err, state.ErrBadEntries) {
+	if err := mutated(plain, func(l *ledger.OpEntry) { l.Effects.Evidence = ledger.EvidenceChain }); !errors.Is(err,
+		state.ErrBadEntries) {
 		t.Errorf("a self-issued certificate by chain: %v", err)
 	}
 	// Validation refuses a repeated serial number, but forged entries can have one. To get them, execute the block on a
@@ -461,7 +588,9 @@ func TestFoldRejectsTamperedCAEndorsement(t *testing.T) {
 	}
 	y.acmeCA("acme-ca-2")
 	expect(t, y.device("ACME-9", "acme-cells/line"), reason.Accepted)
-	twice := y.issueBy(ca, "acme-ca", "ACME-1", dns, func(c *x509.Certificate) { c.SerialNumber = deviceCert("ACME-2", dns).SerialNumber })
+	twice := y.issueBy(ca, "acme-ca", "ACME-1", dns, func(c *x509.Certificate) {
+		c.SerialNumber = deviceCert("ACME-2", dns).SerialNumber
+	})
 	raw := x.tx([][]byte{byCA(twice, ca)}, "device/ACME-1")
 	y.now = x.now
 	e, err := state.Execute(y.head, y.next(raw), facts)
@@ -472,7 +601,8 @@ func TestFoldRejectsTamperedCAEndorsement(t *testing.T) {
 	if err != nil || len(b.Entries) != 2 || b.Results[0].Verdicts[0].Code != reason.CertIDTaken {
 		t.Fatal(b, err)
 	}
-	if _, err := state.Fold(x.head, [][]byte{e.Entries[0], e.Entries[1], b.Entries[1]}); !errors.Is(err, state.ErrBadEntries) || !strings.Contains(err.Error(), "CertID") {
+	if _, err := state.Fold(x.head, [][]byte{e.Entries[0], e.Entries[1], b.Entries[1]}); !errors.Is(err,
+		state.ErrBadEntries) || !strings.Contains(err.Error(), "CertID") {
 		t.Errorf("a CA's serial number twice: %v", err)
 	}
 }

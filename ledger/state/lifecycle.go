@@ -36,7 +36,8 @@ func currentDevice(s *State, step ledger.LifecycleStep) (*record.Key, *reason.Er
 		return nil, reason.New(reason.BadBody, "the public key is not the target's"), nil
 	case k.Foreign != "": // Another key may have taken over the device's name.
 		var d record.Device
-		if _, err := s.records.get(record.KindDevice, k.Device[:], &d); err != nil || d.LogIndex != k.Certificates[len(k.Certificates)-1].LogIndex {
+		_, err := s.records.get(record.KindDevice, k.Device[:], &d)
+		if err != nil || d.LogIndex != k.Certificates[len(k.Certificates)-1].LogIndex {
 			return nil, reason.New(reason.KeySuperseded, ""), err
 		}
 	}
@@ -56,7 +57,9 @@ func keyIn(step ledger.LifecycleStep) []byte {
 
 // stepAuthority returns the authority with which the signers may take a lifecycle step, or the reason why they may not.
 // A suspended organisation may not transfer or retire devices, because its admin keys may have been stolen.
-func stepAuthority(r *registry, signers []ledger.Hash, step ledger.LifecycleStep, k *record.Key, now ledger.Millis) (ledger.Authority, *reason.Error) {
+func stepAuthority(
+	r *registry, signers []ledger.Hash, step ledger.LifecycleStep, k *record.Key, now ledger.Millis,
+) (ledger.Authority, *reason.Error) {
 	holder, by := r.enoughAdmins(k.Holder(), signers), ledger.ByHolder
 	if k.HolderID.IsZero() {
 		by = ledger.ByOwner
@@ -139,7 +142,9 @@ func (p *stepResult) holder() *ledger.OrgID {
 // applyStep computes the result of a lifecycle step at log index at, or returns why the step is refused. It modifies k,
 // which becomes part of the result. Both validation and Fold use it. It checks neither the signers nor the new
 // certificate of a rekey.
-func applyStep(r *registry, step ledger.LifecycleStep, k *record.Key, by ledger.Authority, at uint64, now ledger.Millis) (*stepResult, *reason.Error) {
+func applyStep(
+	r *registry, step ledger.LifecycleStep, k *record.Key, by ledger.Authority, at uint64, now ledger.Millis,
+) (*stepResult, *reason.Error) {
 	if blockedByQuorum(k, step, by) {
 		return nil, reason.New(reason.HigherAuthority, "a quorum suspended the device's activation")
 	}
@@ -240,8 +245,12 @@ func activate(r *registry, p *stepResult, a *ledger.Activate, at uint64, now led
 			return reason.New(reason.HigherAuthority, "revoked by log entry %d", use.Cause)
 		}
 	}
-	k.Activation = &record.Activation{LogIndex: at, By: holder, EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: now},
-		Independent: a.Independent && holder != k.Owner}
+	k.Activation = &record.Activation{
+		LogIndex:    at,
+		By:          holder,
+		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: now},
+		Independent: a.Independent && holder != k.Owner,
+	}
 	p.runs = append(p.runs, ledger.Run{First: at, Count: 1, Status: ledger.Good})
 	return nil
 }
@@ -276,7 +285,15 @@ func (p *stepResult) rekey(a *ledger.Rekey, ended record.EntryStatus) *reason.Er
 		p.endUse(k, ended)
 		use = nil
 	}
-	p.next = &record.Key{Owner: k.Owner, Device: k.Device, HolderID: k.HolderID, Lifecycle: ended.Cause, Activation: use, Denied: k.Denied, Issued: k.Issued}
+	p.next = &record.Key{
+		Owner:      k.Owner,
+		Device:     k.Device,
+		HolderID:   k.HolderID,
+		Lifecycle:  ended.Cause,
+		Activation: use,
+		Denied:     k.Denied,
+		Issued:     k.Issued,
+	}
 	k.Denied, k.Issued = nil, nil
 	p.runs = append(p.runs, ledger.Run{First: ended.Cause, Count: 1, Status: ledger.Good})
 	k.HolderID = ledger.OrgID{}
@@ -319,7 +336,8 @@ func checkIdentityValid(k *record.Key) *reason.Error {
 	return nil
 }
 
-// applyLifecycleStep applies a lifecycle step. It recomputes the step's effects and checks that they match the log entry.
+// applyLifecycleStep applies a lifecycle step. It recomputes the step's effects and checks that they match the log
+// entry.
 func applyLifecycleStep(f *applier, op *operation, step ledger.LifecycleStep) error {
 	at := op.at
 	e := &op.Effects
@@ -372,7 +390,8 @@ func (f *applier) rekey(l *ledger.OpEntry, a *ledger.Rekey, p *stepResult, x *Ex
 	if err := checkEvidence(f.st.registry, pub, &l.Effects, rekeyPossession(a)); err != nil {
 		return err
 	}
-	if e := &l.Effects; e.Unproven != startsUnproven(nil, e) || a.Rework != nil && (e.Batch == nil || *e.Batch != a.Rework.Batch) {
+	e := &l.Effects
+	if e.Unproven != startsUnproven(nil, e) || a.Rework != nil && (e.Batch == nil || *e.Batch != a.Rework.Batch) {
 		return fmt.Errorf("%w: the rekey names the wrong batch or kind of key record", ErrBadEntries)
 	}
 	if err := f.bind(l, pub, x.Certificate, at); err != nil {

@@ -24,8 +24,10 @@ const (
 // operators adds a second operator to the genesis.
 func operators(f *ledger.GenesisConfig) {
 	c := ledgertest.WithoutGenesis(7)
-	f.Organisations = append(f.Organisations, ledger.Organisation{Name: "op-two", LegalName: "op-two", Roles: ledger.RoleOperator,
-		AdminKeys: [][]byte{c.SPKI(two)}, AdminM: 1, Profiles: []uint64{}})
+	f.Organisations = append(f.Organisations, ledger.Organisation{
+		Name: "op-two", LegalName: "op-two", Roles: ledger.RoleOperator, AdminKeys: [][]byte{c.SPKI(two)}, AdminM: 1,
+		Profiles: []uint64{},
+	})
 }
 
 // org returns the id of an organisation.
@@ -72,7 +74,10 @@ func (x *chain) activation(key, org string) *ledger.Activate {
 // rekey returns a rekey of ACME-1 from one key to another, which the old key signs.
 func (x *chain) rekey(from, to string) *ledger.Rekey {
 	spki := x.c.SPKI("device/" + from)
-	r := &ledger.Rekey{Profile: 1, Certificate: x.c.DeviceKey("ACME-1", dns, "device/"+to, 0), Target: ledger.Sum(spki), Previous: x.last(from), SPKI: spki}
+	r := &ledger.Rekey{
+		Profile: 1, Certificate: x.c.DeviceKey("ACME-1", dns, "device/"+to, 0), Target: ledger.Sum(spki),
+		Previous: x.last(from), SPKI: spki,
+	}
 	r.Alg, r.Proof = x.c.Prove(r, to, x.org("acme-cells"))
 	return r
 }
@@ -161,7 +166,8 @@ func (x *chain) describeDevice(key string) string {
 		}
 	}
 	if k.Activation != nil && x.status(k.Activation.LogIndex) != k.Activation.Status {
-		x.t.Errorf("the activation in entry %d is %s, the record says %s", k.Activation.LogIndex, x.status(k.Activation.LogIndex), k.Activation.Status)
+		x.t.Errorf("the activation in entry %d is %s, the record says %s",
+			k.Activation.LogIndex, x.status(k.Activation.LogIndex), k.Activation.Status)
 	}
 	return name + ": " + strings.Join(all, " ")
 }
@@ -298,8 +304,11 @@ func TestLifecycleRefusals(t *testing.T) {
 		{"a third party", nothing, to("op-one"), reseller + " " + one, reason.NotTheHolder},
 		{"the wrong recipient signs", nothing, to("op-one"), acme + " " + two, reason.RecipientNotSigned},
 		{"the owner, when another holds it", atOne, to("op-two"), acme + " " + two, reason.NotTheHolder},
-		{"the former holder", both(atOne, func(c x) { c.mustStep(to("op-two")(c), "ACME-1", one, two) }), to("other-cells"), one + " " + reseller, reason.NotTheHolder},
-		{"to an unknown organisation", nothing, func(x) ledger.LifecycleStep { return &ledger.Transfer{To: ledger.OrgID{1}} }, acme, reason.UnknownOrganisation},
+		{"the former holder", both(atOne, func(c x) { c.mustStep(to("op-two")(c), "ACME-1", one, two) }),
+			to("other-cells"), one + " " + reseller, reason.NotTheHolder},
+		{"to an unknown organisation", nothing,
+			func(x) ledger.LifecycleStep { return &ledger.Transfer{To: ledger.OrgID{1}} }, acme,
+			reason.UnknownOrganisation},
 		{"to itself", nothing, to("acme-cells"), acme, reason.AlreadyHolder},
 		{"to the holder itself", atOne, to("op-one"), one, reason.AlreadyHolder},
 		{"to the owner", atOne, to("acme-cells"), acme + " " + one, reason.TransferToOwner},
@@ -314,17 +323,26 @@ func TestLifecycleRefusals(t *testing.T) {
 		{"a device that was not transferred", nothing, activation("op-one"), one, reason.NotTheHolder},
 		{"with the owner's signature", nothing, activation("op-one"), acme + " " + one, reason.NotAnOperator},
 		{"by the vendor itself", nothing, activation("acme-cells"), acme, reason.NotAnOperator},
-		{"by a reseller", func(c x) { c.mustStep(to("other-cells")(c), "ACME-1", acme, reseller) }, activation("other-cells"), reseller, reason.NotAnOperator},
+		{"by a reseller", func(c x) { c.mustStep(to("other-cells")(c), "ACME-1", acme, reseller) },
+			activation("other-cells"), reseller, reason.NotAnOperator},
 		{"twice", inUse, activation("op-one"), one, reason.AlreadyActivated},
-		{"while the activation is suspended", both(inUse, change(one, ledger.StatusChange{Action: ledger.Suspend, Scope: custody, Reason: 6})), activation("op-one"), one, reason.AlreadyActivated},
-		{"revoked by the quorum", both(inUse, revoke(quorum, custody, 9)), activation("op-one"), one, reason.HigherAuthority},
-		{"revoked by the quorum, transferred and back", all(inUse, revoke(quorum, custody, 9), round), activation("op-one"), one, reason.HigherAuthority},
-		{"revoked by the quorum, then activated by another operator", all(inUse, revoke(quorum, custody, 9), used), activation("op-one"), one, reason.HigherAuthority},
-		{"revoked by the quorum, transferred by the owner again", all(inUse, revoke(quorum, custody, 9), again), activation("op-one"), one, reason.HigherAuthority},
-		{"revoked by the operator, transferred and back", all(inUse, revoke(one, custody, 5), round), activation("op-one"), one, reason.Accepted},
+		{"while the activation is suspended",
+			both(inUse, change(one, ledger.StatusChange{Action: ledger.Suspend, Scope: custody, Reason: 6})),
+			activation("op-one"), one, reason.AlreadyActivated},
+		{"revoked by the quorum", both(inUse, revoke(quorum, custody, 9)), activation("op-one"), one,
+			reason.HigherAuthority},
+		{"revoked by the quorum, transferred and back", all(inUse, revoke(quorum, custody, 9), round),
+			activation("op-one"), one, reason.HigherAuthority},
+		{"revoked by the quorum, then activated by another operator", all(inUse, revoke(quorum, custody, 9), used),
+			activation("op-one"), one, reason.HigherAuthority},
+		{"revoked by the quorum, transferred by the owner again", all(inUse, revoke(quorum, custody, 9), again),
+			activation("op-one"), one, reason.HigherAuthority},
+		{"revoked by the operator, transferred and back", all(inUse, revoke(one, custody, 5), round),
+			activation("op-one"), one, reason.Accepted},
 		{"revoked by the operator", both(inUse, revoke(one, custody, 5)), activation("op-one"), one, reason.Accepted},
 		{"a suspended device", both(atOne, suspend(acme)), activation("op-one"), one, reason.KeySuspended},
-		{"a compromised device", both(atOne, revoke("device/ACME-1", cert, 1)), activation("op-one"), one, reason.NoValidCertificate},
+		{"a compromised device", both(atOne, revoke("device/ACME-1", cert, 1)), activation("op-one"), one,
+			reason.NoValidCertificate},
 		// Returns.
 		{"held by the owner", nothing, back, acme, reason.NotInCustody},
 		{"held by the owner, returned by the quorum", nothing, back, quorum, reason.NotInCustody},
@@ -344,8 +362,10 @@ func TestLifecycleRefusals(t *testing.T) {
 		{"when blocklisted", revoke(acme, key, 1), retire, acme, reason.Accepted},
 		// A retired device.
 		{"retired: transfer", retired, to("op-one"), acme + " " + one, reason.DeviceRetired},
-		{"retired: activate", both(atOne, func(c x) { c.mustStep(&ledger.Retire{}, "ACME-1", acme, one) }), activation("op-one"), one, reason.DeviceRetired},
-		{"retired: return", both(atOne, func(c x) { c.mustStep(&ledger.Retire{}, "ACME-1", acme, one) }), back, one, reason.DeviceRetired},
+		{"retired: activate", both(atOne, func(c x) { c.mustStep(&ledger.Retire{}, "ACME-1", acme, one) }),
+			activation("op-one"), one, reason.DeviceRetired},
+		{"retired: return", both(atOne, func(c x) { c.mustStep(&ledger.Retire{}, "ACME-1", acme, one) }), back, one,
+			reason.DeviceRetired},
 		{"retired: rekey", retired, byOwner, acme, reason.DeviceRetired},
 		{"retired: again", retired, retire, acme, reason.DeviceRetired},
 		// The signers of a rekey.
@@ -376,11 +396,14 @@ func TestLifecycleRefusals(t *testing.T) {
 		{"suspended by the quorum, by the old key", suspend(quorum), rekey, self, reason.KeySuspended},
 		{"compromised, by the old key", revoke("device/ACME-1", cert, 1), rekey, self, reason.OwnerAlone},
 		{"compromised, by the owner", revoke("device/ACME-1", cert, 1), byOwner, acme, reason.Accepted},
-		{"blocklisted, by the owner and the old key", revoke(acme, key, 4), rekey, acme + " device/ACME-1", reason.Accepted},
+		{"blocklisted, by the owner and the old key", revoke(acme, key, 4), rekey, acme + " device/ACME-1",
+			reason.Accepted},
 		{"revoked, by the old key", revoke(acme, cert, 4), rekey, self, reason.Accepted},
 		// The new key and certificate of a rekey.
-		{"to its own key", nothing, func(c x) ledger.LifecycleStep { return c.rekey("ACME-1", "ACME-1") }, self, reason.KeyPublishedBefore},
-		{"to another device's key", func(c x) { c.publish(c.c.Device("ACME-2", dns, 0)) }, func(c x) ledger.LifecycleStep { return c.rekey("ACME-1", "ACME-2") }, self, reason.KeyPublishedBefore},
+		{"to its own key", nothing, func(c x) ledger.LifecycleStep { return c.rekey("ACME-1", "ACME-1") }, self,
+			reason.KeyPublishedBefore},
+		{"to another device's key", func(c x) { c.publish(c.c.Device("ACME-2", dns, 0)) },
+			func(c x) ledger.LifecycleStep { return c.rekey("ACME-1", "ACME-2") }, self, reason.KeyPublishedBefore},
 		{"to another vendor's key", func(c x) {
 			expect(c.t, c.one(ledgertest.Publish(c.c.Device("OTHER-1", other, 0)), "other-cells/line"), reason.Accepted)
 		}, func(c x) ledger.LifecycleStep { return c.rekey("ACME-1", "OTHER-1") }, self, reason.KeyPublishedBefore},
@@ -388,8 +411,10 @@ func TestLifecycleRefusals(t *testing.T) {
 			c.publish(c.c.Device("ACME-2", dns, 0))
 			expect(c.t, c.one(c.change("ACME-2", onKey(ledger.Revoke, 1)), strings.Fields(acme)...), reason.Accepted)
 		}, func(c x) ledger.LifecycleStep { return c.rekey("ACME-1", "ACME-2") }, self, reason.KeyBlocklisted},
-		{"to a key of the consortium", nothing, func(c x) ledger.LifecycleStep { return toKey(c, "acme-cells/admin-3") }, self, reason.KeyOfTheConsortium},
-		{"to a member's TLS key", nothing, func(c x) ledger.LifecycleStep { return toKey(c, "ca-b/tls") }, self, reason.KeyOfTheConsortium},
+		{"to a key of the consortium", nothing,
+			func(c x) ledger.LifecycleStep { return toKey(c, "acme-cells/admin-3") }, self, reason.KeyOfTheConsortium},
+		{"to a member's TLS key", nothing, func(c x) ledger.LifecycleStep { return toKey(c, "ca-b/tls") }, self,
+			reason.KeyOfTheConsortium},
 		{"to another device's certificate", nothing, func(c x) ledger.LifecycleStep {
 			r := c.rekey("ACME-1", "ACME-1b")
 			r.Certificate = c.c.DeviceKey("ACME-2", dns, "device/ACME-1b", 0)
@@ -410,8 +435,12 @@ func TestLifecycleRefusals(t *testing.T) {
 			r.Certificate = []byte{0x30, 0}
 			return r
 		}, self, reason.DERTruncated},
-		{"by a profile not granted", nothing, func(c x) ledger.LifecycleStep { r := c.rekey("ACME-1", "ACME-1b"); r.Profile = 5; return r }, acme + " device/ACME-1", reason.ProfileNotGranted},
-		{"by a profile that is 1 in 16 bits", nothing, func(c x) ledger.LifecycleStep { r := c.rekey("ACME-1", "ACME-1b"); r.Profile = 0x10001; return r }, self, reason.ProfileNotGranted},
+		{"by a profile not granted", nothing,
+			func(c x) ledger.LifecycleStep { r := c.rekey("ACME-1", "ACME-1b"); r.Profile = 5; return r },
+			acme + " device/ACME-1", reason.ProfileNotGranted},
+		{"by a profile that is 1 in 16 bits", nothing,
+			func(c x) ledger.LifecycleStep { r := c.rekey("ACME-1", "ACME-1b"); r.Profile = 0x10001; return r }, self,
+			reason.ProfileNotGranted},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			c := chainWithDevice(t)
@@ -437,7 +466,8 @@ func TestFoldRejectsTamperedLifecycleSteps(t *testing.T) {
 	x.mustStep(&ledger.Transfer{To: x.org("op-one")}, "ACME-1", acme, one)
 	x.mustStep(x.activation("ACME-1", "op-one"), "ACME-1", one)
 	stranger := ledger.OrgID{1}
-	published, err := state.Execute(x.head, x.next(x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-1", dns, 1))}, "acme-cells/line")), state.Direct{})
+	published, err := state.Execute(x.head,
+		x.next(x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-1", dns, 1))}, "acme-cells/line")), state.Direct{})
 	if err != nil || published.Results[0].Verdicts[0].Code != 0 {
 		t.Fatal(err)
 	}
@@ -463,7 +493,8 @@ func TestFoldRejectsTamperedLifecycleSteps(t *testing.T) {
 		"rekey":    {x.rekey("ACME-1", "ACME-1b"), "acme-cells/line device/ACME-1"},
 		"alone":    {byOwnerAlone(x.rekey("ACME-1", "ACME-1b")), acme},
 	} {
-		e, err := state.Execute(x.head, x.next(x.tx([][]byte{x.body(step.step, "ACME-1")}, strings.Fields(step.signers)...)), state.Direct{})
+		e, err := state.Execute(x.head,
+			x.next(x.tx([][]byte{x.body(step.step, "ACME-1")}, strings.Fields(step.signers)...)), state.Direct{})
 		if err != nil || e.Results[0].Verdicts[0].Code != 0 {
 			t.Fatal(name, err, e.Results)
 		}
@@ -504,7 +535,9 @@ func TestLifecycleAfterBulkRevocation(t *testing.T) {
 	x := chainWithDevice(t)
 	revocation := func(scope ledger.Scope, target []byte, signers string) {
 		t.Helper()
-		body := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: scope, Target: target, Reason: ledger.Cessation})
+		body := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+			Scope: scope, Target: target, Reason: ledger.Cessation,
+		})
 		expect(t, x.one(body, strings.Fields(signers)...), reason.Accepted)
 	}
 	opOne, vendor, line := x.org("op-one"), x.org("acme-cells"), ledger.Sum(x.c.SPKI("acme-cells/line-2"))
@@ -516,7 +549,8 @@ func TestLifecycleAfterBulkRevocation(t *testing.T) {
 	x.mustStep(&ledger.Return{}, "ACME-1", one) // it can still return the device
 	expect(t, x.step(&ledger.Transfer{To: opOne}, "ACME-1", acme, one), reason.OrganisationState)
 	revocation(ledger.ScopeLineKey, line[:], acme)
-	expect(t, x.step(x.rekey("ACME-1", "ACME-1b"), "ACME-1", "acme-cells/line-2 device/ACME-1"), reason.Countersignature)
+	expect(t, x.step(x.rekey("ACME-1", "ACME-1b"), "ACME-1", "acme-cells/line-2 device/ACME-1"),
+		reason.Countersignature)
 	index := x.mustStep(byOwnerAlone(x.rekey("ACME-1", "ACME-1b")), "ACME-1", acme)
 	x.reload()
 	x.expectAt("ACME-1b", "owner: good")

@@ -9,9 +9,9 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// validateLifecycleStep validates a step in a device's lifecycle. The order of the checks is part of the protocol: the device,
-// the signers, the step itself, the new certificate of a rekey, and last the proof of possession, which is the most
-// expensive.
+// validateLifecycleStep validates a step in a device's lifecycle. The order of the checks is part of the protocol: the
+// device, the signers, the step itself, the new certificate of a rekey, and last the proof of possession, which is the
+// most expensive.
 func validateLifecycleStep(val *validator, op *operation, step ledger.LifecycleStep) (*outcome, error) {
 	s, tx, e := val.fold.st, op.tx, &op.Effects
 	k, refusal, err := currentDevice(s, step)
@@ -130,7 +130,9 @@ func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *
 
 // rekeyEndorser returns the endorser of a rekey. It is the owner's CA if the rekey names one, or else the owner's line
 // key if one signed. Otherwise it is the owner's admins, who may endorse names in all of the owner's namespaces.
-func (val *validator) rekeyEndorser(tx *ledger.Parsed, pub *ledger.Publish, x *Examined, owner ledger.OrgID) (*endorser, *outcome) {
+func (val *validator) rekeyEndorser(
+	tx *ledger.Parsed, pub *ledger.Publish, x *Examined, owner ledger.OrgID,
+) (*endorser, *outcome) {
 	r := val.fold.st.registry
 	if pub.CA != nil {
 		v, refused := val.chain(tx, pub, x)

@@ -52,8 +52,10 @@ func TestPossessionProofBinding(t *testing.T) {
 	signed("for another organisation", ledger.ProofMessage(x.c.Channel, x.org("op-two"), c))
 	signed("for the owner", ledger.ProofMessage(x.c.Channel, x.org("acme-cells"), c))
 	signed("for a rekey", ledger.ProofMessage(x.c.Channel, org, &ledger.Rekey{Target: c.Target, Previous: c.Previous}))
-	signed("for another previous event", ledger.ProofMessage(x.c.Channel, org, &ledger.Activate{Target: c.Target, Previous: c.Previous - 1}))
-	signed("for another key", ledger.ProofMessage(x.c.Channel, org, &ledger.Activate{Target: ledger.Hash{2}, Previous: c.Previous}))
+	signed("for another previous event",
+		ledger.ProofMessage(x.c.Channel, org, &ledger.Activate{Target: c.Target, Previous: c.Previous - 1}))
+	signed("for another key",
+		ledger.ProofMessage(x.c.Channel, org, &ledger.Activate{Target: ledger.Hash{2}, Previous: c.Previous}))
 	signed("one byte less", good[:len(good)-1])
 	signed("with the prefix of a transaction", append([]byte("quorate/tx/1"), good...))
 	c.Alg, c.Proof = x.c.Prove(c, "ACME-2", org)
@@ -62,7 +64,8 @@ func TestPossessionProofBinding(t *testing.T) {
 	c.Alg = ledger.AlgES256
 	expect(t, x.step(c, "ACME-1", one), reason.PossessionProof)
 
-	expect(t, x.one(ledger.EncodeBody(ledger.OpRetire, &ledger.Retire{Target: ledger.Hash{9}, Previous: 9}), strings.Fields(acme)...), reason.UnknownTarget)
+	expect(t, x.one(ledger.EncodeBody(ledger.OpRetire, &ledger.Retire{Target: ledger.Hash{9}, Previous: 9}),
+		strings.Fields(acme)...), reason.UnknownTarget)
 
 	// A valid proof cannot be replayed after a return and a new transfer.
 	c = x.activation("ACME-1", "op-one")
@@ -89,7 +92,8 @@ func TestConcurrentLifecycleSteps(t *testing.T) {
 	first := x.body(&ledger.Transfer{To: x.org("op-one"), Previous: at}, "ACME-1")
 	second := x.body(&ledger.Transfer{To: x.org("op-two"), Previous: at}, "ACME-1")
 	signers := strings.Fields(acme + " " + one + " " + two)
-	e := x.block(x.tx([][]byte{first}, signers...), x.tx([][]byte{second}, signers...), x.tx([][]byte{first}, signers...))
+	e := x.block(x.tx([][]byte{first}, signers...), x.tx([][]byte{second}, signers...),
+		x.tx([][]byte{first}, signers...))
 	for i, want := range []reason.Code{reason.Accepted, reason.LifecycleChanged, reason.LifecycleChanged} {
 		expect(t, e.Results[i].Verdicts[0], want)
 	}
@@ -98,16 +102,22 @@ func TestConcurrentLifecycleSteps(t *testing.T) {
 	x.expectAt("ACME-1", "op-one: good")
 	// Within a transaction, each step follows the previous one. An atomic transaction rolls all of them back.
 	index := x.last("ACME-1")
-	back := ledger.EncodeBody(ledger.OpReturn, &ledger.Return{Target: ledger.Sum(x.c.SPKI("device/ACME-1")), Previous: index})
-	again := ledger.EncodeBody(ledger.OpReturn, &ledger.Return{Target: ledger.Sum(x.c.SPKI("device/ACME-1")), Previous: index})
+	back := ledger.EncodeBody(ledger.OpReturn, &ledger.Return{
+		Target: ledger.Sum(x.c.SPKI("device/ACME-1")), Previous: index,
+	})
+	again := ledger.EncodeBody(ledger.OpReturn, &ledger.Return{
+		Target: ledger.Sum(x.c.SPKI("device/ACME-1")), Previous: index,
+	})
 	x.nonce++
-	e = x.block(x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Mode: ledger.AllOrNothing}, [][]byte{back, again}, one))
+	e = x.block(x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Mode: ledger.AllOrNothing},
+		[][]byte{back, again}, one))
 	for i, want := range []reason.Code{reason.NotApplied, reason.LifecycleChanged} {
 		expect(t, e.Results[0].Verdicts[i], want)
 	}
 	x.expectAt("ACME-1", "op-one: good")
 	// A status change is not a lifecycle event, so it does not conflict with a signed step.
-	expect(t, x.one(x.change("ACME-1", on(x.keyRecord("ACME-1").Certificates[0].LogIndex, ledger.Suspend, 6)), one), reason.Accepted)
+	expect(t, x.one(x.change("ACME-1", on(x.keyRecord("ACME-1").Certificates[0].LogIndex, ledger.Suspend, 6)), one),
+		reason.Accepted)
 	expect(t, x.one(back, one), reason.Accepted)
 	x.expectAt("ACME-1", "owner: suspended")
 }
@@ -123,7 +133,8 @@ func TestAfterRekey(t *testing.T) {
 	x.expectAt("ACME-1", "owner, superseded: revoked")
 	x.expectAt("ACME-1b", "op-one: good") // the holder stays, but the new key has no activation
 	if x.status(activation) != ledger.Revoked || x.status(index) != ledger.Good || x.status(old) != ledger.Revoked {
-		t.Errorf("activation %s, new certificate %s, old certificate %s", x.status(activation), x.status(index), x.status(old))
+		t.Errorf("activation %s, new certificate %s, old certificate %s",
+			x.status(activation), x.status(index), x.status(old))
 	}
 	publish := func(der []byte) ledger.Verdict { return x.one(ledgertest.Publish(der), "acme-cells/line") }
 	expect(t, publish(x.c.Device("ACME-1", dns, 0)), reason.AlreadyPublished)
@@ -132,7 +143,8 @@ func TestAfterRekey(t *testing.T) {
 	expect(t, publish(x.c.DeviceKey("ACME-1", dns, "device/ACME-1b", 1)), reason.Accepted)
 	expect(t, x.step(&ledger.Return{}, "ACME-1", one), reason.KeySuperseded)
 	expect(t, x.step(x.activation("ACME-1", "op-one"), "ACME-1", one), reason.KeySuperseded)
-	expect(t, x.step(x.rekey("ACME-1b", "ACME-1"), "ACME-1b", "acme-cells/line device/ACME-1b"), reason.KeyPublishedBefore)
+	expect(t, x.step(x.rekey("ACME-1b", "ACME-1"), "ACME-1b", "acme-cells/line device/ACME-1b"),
+		reason.KeyPublishedBefore)
 	// A superseded key can still be reported as compromised. That does not affect the new key.
 	expect(t, x.one(x.change("ACME-1", on(old, ledger.Revoke, 4)), strings.Fields(acme)...), reason.AlreadyRevoked)
 	expect(t, x.one(x.change("ACME-1", on(old, ledger.Suspend, 6)), one), reason.NotAuthorised)
@@ -160,7 +172,9 @@ func TestRekeyKeepsInstanceID(t *testing.T) {
 		t.Fatal(err)
 	}
 	rekey := func(der []byte) ledger.Verdict {
-		r := byOwnerAlone(&ledger.Rekey{Profile: uint64(profile.NF), Certificate: der, Target: ledger.Sum(cert.SPKI), Previous: leaf.LogIndex})
+		r := byOwnerAlone(&ledger.Rekey{
+			Profile: uint64(profile.NF), Certificate: der, Target: ledger.Sum(cert.SPKI), Previous: leaf.LogIndex,
+		})
 		spki, err := ca.SPKI(next.Public())
 		if err != nil {
 			t.Fatal(err)
@@ -201,21 +215,32 @@ func TestOrderOfLifecycleChecks(t *testing.T) {
 		signers string
 		want    reason.Code
 	}{
-		{"previous event before signers", &ledger.Transfer{To: ledger.OrgID{1}, Previous: 1}, "acme-cells/line", reason.LifecycleChanged},
+		{"previous event before signers", &ledger.Transfer{To: ledger.OrgID{1}, Previous: 1}, "acme-cells/line",
+			reason.LifecycleChanged},
 		{"signers before the step", &ledger.Transfer{To: x.org("acme-cells")}, reseller, reason.NotTheHolder},
 		{"holder before recipient", &ledger.Transfer{To: x.org("op-one")}, reseller, reason.NotTheHolder},
 		{"recipient's id before signers", &ledger.Transfer{To: ledger.OrgID{1}}, reseller, reason.UnknownOrganisation},
-		{"evidence before the certificate", bad(func(r *ledger.Rekey) { r.SPKI, r.Certificate = nil, []byte{0x30, 0} }), acme, reason.EvidenceMissing},
-		{"endorser before the certificate", bad(func(r *ledger.Rekey) { r.Certificate = []byte{0x30, 0} }), "device/ACME-1", reason.NotAPublisher},
-		{"known key before names", bad(func(r *ledger.Rekey) { r.Certificate = x.c.DeviceKey("ACME-9", other, "device/ACME-1", 0) }), self, reason.KeyPublishedBefore},
-		{"device before names", bad(func(r *ledger.Rekey) { r.Certificate = x.c.DeviceKey("ACME-9", other, "device/ACME-1b", 0) }), self, reason.RekeyOfAnotherDevice},
-		{"names before quota", bad(func(r *ledger.Rekey) { r.Certificate = x.c.DeviceKey("ACME-1", other, "device/ACME-1b", 0) }), self, reason.NameNotOwned},
-		{"quota before signature", bad(func(r *ledger.Rekey) { r.Certificate = withBadSignature(r.Certificate) }), self, reason.QuotaDay},
+		{"evidence before the certificate", bad(func(r *ledger.Rekey) { r.SPKI, r.Certificate = nil, []byte{0x30, 0} }),
+			acme, reason.EvidenceMissing},
+		{"endorser before the certificate", bad(func(r *ledger.Rekey) { r.Certificate = []byte{0x30, 0} }),
+			"device/ACME-1", reason.NotAPublisher},
+		{"known key before names",
+			bad(func(r *ledger.Rekey) { r.Certificate = x.c.DeviceKey("ACME-9", other, "device/ACME-1", 0) }), self,
+			reason.KeyPublishedBefore},
+		{"device before names",
+			bad(func(r *ledger.Rekey) { r.Certificate = x.c.DeviceKey("ACME-9", other, "device/ACME-1b", 0) }), self,
+			reason.RekeyOfAnotherDevice},
+		{"names before quota",
+			bad(func(r *ledger.Rekey) { r.Certificate = x.c.DeviceKey("ACME-1", other, "device/ACME-1b", 0) }), self,
+			reason.NameNotOwned},
+		{"quota before signature", bad(func(r *ledger.Rekey) { r.Certificate = withBadSignature(r.Certificate) }), self,
+			reason.QuotaDay},
 	} {
 		t.Run(tc.name, func(t *testing.T) { x.t = t; expect(t, x.step(tc.step, "ACME-1", tc.signers), tc.want) })
 	}
 	x.now = x.now.Add(48 * time.Hour)
-	expect(t, x.step(bad(func(r *ledger.Rekey) { r.Certificate = withBadSignature(r.Certificate) }), "ACME-1", self), reason.SelfSignature)
+	expect(t, x.step(bad(func(r *ledger.Rekey) { r.Certificate = withBadSignature(r.Certificate) }), "ACME-1", self),
+		reason.SelfSignature)
 	expect(t, x.step(bad(func(*ledger.Rekey) {}), "ACME-1", self), reason.PossessionProof)
 	// A rekey counts against the line key's quota and its owner's.
 	expect(t, x.step(x.rekey("ACME-1", "ACME-1b"), "ACME-1", self), reason.Accepted)
@@ -269,7 +294,8 @@ func TestActivationAfterOtherChanges(t *testing.T) {
 	})
 	t.Run("the certificate revoked", func(t *testing.T) {
 		x, _ := used(t)
-		expect(t, x.one(x.change("ACME-1", on(x.keyRecord("ACME-1").Certificates[0].LogIndex, ledger.Revoke, 9)), strings.Fields(acme)...), reason.Accepted)
+		expect(t, x.one(x.change("ACME-1", on(x.keyRecord("ACME-1").Certificates[0].LogIndex, ledger.Revoke, 9)),
+			strings.Fields(acme)...), reason.Accepted)
 		x.expectAt("ACME-1", "op-one, in use good: revoked")
 	})
 	for why, signers := range map[uint64]string{1: "device/ACME-1", 5: acme} {
@@ -293,24 +319,26 @@ func TestActivationAfterOtherChanges(t *testing.T) {
 		{false, quorum, reason.Accepted},
 		{true, quorum, reason.HigherAuthority},
 	} {
-		t.Run(fmt.Sprintf("a lost key blocklisted by %s and rekeyed, suspended %v", c.by, c.suspended), func(t *testing.T) {
-			x, _ := used(t)
-			if c.suspended {
-				expect(t, x.one(x.change("ACME-1", custody(ledger.Suspend, 6)), strings.Fields(quorum)...), reason.Accepted)
-			}
-			lost := onKey(ledger.Revoke, 1)
-			lost.SPKI = x.c.SPKI("device/ACME-1")
-			expect(t, x.one(x.change("ACME-1", lost), strings.Fields(c.by)...), reason.Accepted)
-			x.mustStep(byOwnerAlone(x.rekey("ACME-1", "ACME-1b")), "ACME-1", acme)
-			x.reload()
-			if got := x.step(x.activation("ACME-1b", "op-one"), "ACME-1b", one); got.Code != c.want {
-				t.Errorf("the operator activates it again: %s, want %s", got.Code, c.want)
-			}
-			// Returning the device and receiving it again does not help.
-			x.mustStep(&ledger.Return{}, "ACME-1b", one)
-			x.mustStep(&ledger.Transfer{To: x.org("op-one")}, "ACME-1b", acme, one)
-			expect(t, x.step(x.activation("ACME-1b", "op-one"), "ACME-1b", one), c.want)
-		})
+		t.Run(fmt.Sprintf("a lost key blocklisted by %s and rekeyed, suspended %v", c.by, c.suspended),
+			func(t *testing.T) {
+				x, _ := used(t)
+				if c.suspended {
+					expect(t, x.one(x.change("ACME-1", custody(ledger.Suspend, 6)), strings.Fields(quorum)...),
+						reason.Accepted)
+				}
+				lost := onKey(ledger.Revoke, 1)
+				lost.SPKI = x.c.SPKI("device/ACME-1")
+				expect(t, x.one(x.change("ACME-1", lost), strings.Fields(c.by)...), reason.Accepted)
+				x.mustStep(byOwnerAlone(x.rekey("ACME-1", "ACME-1b")), "ACME-1", acme)
+				x.reload()
+				if got := x.step(x.activation("ACME-1b", "op-one"), "ACME-1b", one); got.Code != c.want {
+					t.Errorf("the operator activates it again: %s, want %s", got.Code, c.want)
+				}
+				// Returning the device and receiving it again does not help.
+				x.mustStep(&ledger.Return{}, "ACME-1b", one)
+				x.mustStep(&ledger.Transfer{To: x.org("op-one")}, "ACME-1b", acme, one)
+				expect(t, x.step(x.activation("ACME-1b", "op-one"), "ACME-1b", one), c.want)
+			})
 	}
 	t.Run("rekeyed by the owner after the quorum revoked the activation", func(t *testing.T) {
 		x, _ := used(t)
@@ -330,7 +358,9 @@ func TestActivationAfterQuorumRevocation(t *testing.T) {
 	x.publish(x.c.Device("ACME-1", dns, 0))
 	x.mustStep(&ledger.Transfer{To: x.org("op-one")}, "ACME-1", acme, one)
 	x.mustStep(x.activation("ACME-1", "op-one"), "ACME-1", one)
-	revoke := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCustody, SPKI: x.c.SPKI("device/ACME-1"), Reason: 9}
+	revoke := ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCustody, SPKI: x.c.SPKI("device/ACME-1"), Reason: 9,
+	}
 	expect(t, x.one(x.change("ACME-1", revoke), strings.Fields(quorum)...), reason.Accepted)
 	expect(t, x.step(x.activation("ACME-1", "op-one"), "ACME-1", one), reason.HigherAuthority)
 }

@@ -50,7 +50,9 @@ func TestLineKeyValidityPeriod(t *testing.T) {
 }
 
 func TestLineKeyEndIsExclusive(t *testing.T) {
-	x := start(t, 1, plenty, line(0, func(l *ledger.LineKey) { l.Expires = ledger.MillisOf(ledgertest.Start.Add(2 * time.Second)) }))
+	x := start(t, 1, plenty, line(0, func(l *ledger.LineKey) {
+		l.Expires = ledger.MillisOf(ledgertest.Start.Add(2 * time.Second))
+	}))
 	x.publish(x.c.Device("ACME-1", dns, 0))
 	expect(t, x.device("ACME-2", "acme-cells/line"), reason.LineKeyNotActive)
 }

@@ -39,22 +39,33 @@ func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
 		return nil, fmt.Errorf("loading the state: no channel record (%v)", err)
 	}
 	if s.channel.Size != frontier.Size() {
-		return nil, fmt.Errorf("loading the state: the records cover %d log entries, but the tiles cover %d", s.channel.Size, frontier.Size())
+		return nil, fmt.Errorf("loading the state: the records cover %d log entries, but the tiles cover %d",
+			s.channel.Size, frontier.Size())
 	}
 	if err := s.loadMemberSets(store); err != nil {
 		return nil, fmt.Errorf("loading the state: the member sets: %w", err)
 	}
 	err := firstError(
-		load(store, record.KindOrg, len(ledger.OrgID{}), func(k []byte, v *record.Org) { s.registry.orgs[ledger.OrgID(k)] = v }),
-		load(store, record.KindNamespace, len(ledger.OrgID{}), func(k []byte, v *record.GrantedNamespace) { s.registry.add(ledger.OrgID(k), v) }),
-		load(store, record.KindRegistry, len(ledger.Hash{}), func(k []byte, v *record.RegisteredKey) { s.registry.keys[ledger.Hash(k)] = v }),
-		load(store, record.KindCA, len(ledger.Hash{}), func(k []byte, v *record.CA) { s.registry.putCA(ledger.Hash(k), v) }),
+		load(store, record.KindOrg, len(ledger.OrgID{}), func(k []byte, v *record.Org) {
+			s.registry.orgs[ledger.OrgID(k)] = v
+		}),
+		load(store, record.KindNamespace, len(ledger.OrgID{}), func(k []byte, v *record.GrantedNamespace) {
+			s.registry.add(ledger.OrgID(k), v)
+		}),
+		load(store, record.KindRegistry, len(ledger.Hash{}), func(k []byte, v *record.RegisteredKey) {
+			s.registry.keys[ledger.Hash(k)] = v
+		}),
+		load(store, record.KindCA, len(ledger.Hash{}), func(k []byte, v *record.CA) {
+			s.registry.putCA(ledger.Hash(k), v)
+		}),
 		load(store, record.KindProposal, 8, func(k []byte, v *record.Proposal) {
 			if v.State.Live() {
 				s.registry.proposals[binary.BigEndian.Uint64(k)] = v
 			}
 		}),
-		load(store, record.KindFurther, len(ledger.Hash{}), func(_ []byte, v *ledger.FurtherChannel) { s.registry.channels[v.Name] = v }),
+		load(store, record.KindFurther, len(ledger.Hash{}), func(_ []byte, v *ledger.FurtherChannel) {
+			s.registry.channels[v.Name] = v
+		}),
 		s.registry.loadRules(store), s.registry.loadCrashes(store), s.loadChunks(store))
 	if err != nil {
 		return nil, fmt.Errorf("loading the state: %w", err)
@@ -92,7 +103,9 @@ func load[T any](store Loader, kind record.Kind, size int, add func(key []byte, 
 // another goroutine uses those states and writes their records, if the store allows that.
 func (s *State) LoadFilter(ctx context.Context, store Loader) error {
 	stored := NewFilter()
-	for _, kind := range []record.Kind{record.KindKey, record.KindDevice, record.KindCertID, record.KindUnprovenKey, record.KindOperatorDER} {
+	for _, kind := range []record.Kind{
+		record.KindKey, record.KindDevice, record.KindCertID, record.KindUnprovenKey, record.KindOperatorDER,
+	} {
 		for rec, err := range store.Records(kind, nil) {
 			if err := firstError(err, ctx.Err()); err != nil {
 				return err

@@ -9,8 +9,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// TestMain checks, after a full run, that the tests produced every reason code about ownership, authority, lifecycle and
-// governance. Only clients produce rule-refuses-all.
+// TestMain checks, after a full run, that the tests produced every reason code about ownership, authority, lifecycle
+// and governance. Only clients produce rule-refuses-all.
 func TestMain(m *testing.M) {
 	code := m.Run()
 	if code == 0 && flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.fuzz").Value.String() == "" {

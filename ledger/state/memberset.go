@@ -20,7 +20,8 @@ import (
 func checkMemberSet(s *State, c *ledger.MemberSetChange) (*ledger.MemberSet, *reason.Error, error) {
 	r := s.registry
 	if r.next != nil {
-		return nil, reason.New(reason.MemberSetNotNext, "this block already introduces member set %d", r.next.Number), nil
+		return nil, reason.New(reason.MemberSetNotNext, "this block already introduces member set %d",
+			r.next.Number), nil
 	}
 	next, refusal := ledger.ParseMemberSetStrict(c.Document)
 	if refusal != nil {
@@ -30,7 +31,8 @@ func checkMemberSet(s *State, c *ledger.MemberSetChange) (*ledger.MemberSet, *re
 	if refusal := now.Step(ledger.Sum(now.Document), next, r.past); refusal != nil {
 		return nil, refusal, nil
 	}
-	signed, refusal := now.Signers(next, ledger.MemberSetLink{Document: c.Document, Signatures: c.Signatures}, profile.VerifySPKI)
+	signed, refusal := now.Signers(next, ledger.MemberSetLink{Document: c.Document, Signatures: c.Signatures},
+		profile.VerifySPKI)
 	if refusal == nil {
 		refusal = now.Consented(next, signed)
 	}
@@ -46,7 +48,8 @@ func checkMemberSet(s *State, c *ledger.MemberSetChange) (*ledger.MemberSet, *re
 			return nil, refusal, err
 		}
 		if old != nil && !distinctKeyIDs(next, old, &next.Members[i]) {
-			return nil, reason.New(reason.BadMemberSet, "the new cosigning key of %q has the same key id as the old one", old.Name), nil
+			return nil, reason.New(reason.BadMemberSet,
+				"the new cosigning key of %q has the same key id as the old one", old.Name), nil
 		}
 	}
 	return next, nil, nil
@@ -55,7 +58,8 @@ func checkMemberSet(s *State, c *ledger.MemberSetChange) (*ledger.MemberSet, *re
 // registered checks that a member is registered as an organisation with the same name and the member role. If active is
 // set, the organisation must also be active.
 func (r *registry) registered(m *ledger.Member, active bool) *reason.Error {
-	if o := r.orgs[m.Org]; o == nil || o.Roles&ledger.RoleMember == 0 || o.Name != m.Name || active && o.State != ledger.OrgActive {
+	o := r.orgs[m.Org]
+	if o == nil || o.Roles&ledger.RoleMember == 0 || o.Name != m.Name || active && o.State != ledger.OrgActive {
 		return reason.New(reason.MemberUnregistered, "%q", m.Name)
 	}
 	return nil
@@ -100,14 +104,19 @@ func distinctKeyIDs(m *ledger.MemberSet, old, now *ledger.Member) bool {
 	return (same || id(old) != id(now)) && (before.Equal(after) || before.ID() != after.ID())
 }
 
-// enactMemberSet schedules a member set for the next height. The signatures in the change and in the votes must together
-// be sufficient, except in the dry run of a new proposal. An error means that the store failed.
+// enactMemberSet schedules a member set for the next height. The signatures in the change and in the votes must
+// together be sufficient, except in the dry run of a new proposal. An error means that the store failed.
 func enactMemberSet(e *enactment, c *ledger.MemberSetChange) (*reason.Error, error) {
 	next, refusal, err := checkMemberSet(e.st, c)
 	if refusal != nil || err != nil {
 		return refusal, err
 	}
-	rec := record.StoredMemberSet{Document: c.Document, Signatures: ledger.JoinSignatures(c.Signatures, e.rec.Signatures), LogIndex: e.by.decision, From: e.head.Height + 1}
+	rec := record.StoredMemberSet{
+		Document:   c.Document,
+		Signatures: ledger.JoinSignatures(c.Signatures, e.rec.Signatures),
+		LogIndex:   e.by.decision,
+		From:       e.head.Height + 1,
+	}
 	if e.rec.State != 0 {
 		if refusal := e.st.registry.newestSet().SignedNext(next, rec.Link(), profile.VerifySPKI); refusal != nil {
 			return refusal, nil
@@ -185,7 +194,9 @@ func signedVote(p *record.Proposal, v *ledger.Vote, signers []ledger.Hash, m *le
 // signVotes replaces the voters' earlier signatures on a proposal's member set with those in the new vote.
 func signVotes(rec *record.Proposal, v *ledger.Vote, by []uint64, m *ledger.MemberSet) {
 	kept := slices.DeleteFunc(slices.Clone(rec.Signatures), func(s ledger.MemberSignature) bool {
-		return slices.ContainsFunc(by, func(n uint64) bool { return ledger.Sum(m.ByNumber(n).Keys[ledger.KeyGovernance]) == s.Key })
+		return slices.ContainsFunc(by, func(n uint64) bool {
+			return ledger.Sum(m.ByNumber(n).Keys[ledger.KeyGovernance]) == s.Key
+		})
 	})
 	if rec.Signatures = ledger.JoinSignatures(kept, v.Signatures); len(rec.Signatures) == 0 {
 		rec.Signatures = nil
@@ -200,7 +211,10 @@ func signedEnough(rec *record.Proposal, m *ledger.MemberSet) bool {
 		return true
 	}
 	next, err := ledger.ParseMemberSet(c.Document)
-	return err == nil && m.SignedNext(next, ledger.MemberSetLink{Document: c.Document, Signatures: ledger.JoinSignatures(c.Signatures, rec.Signatures)}, nil) == nil
+	return err == nil && m.SignedNext(next, ledger.MemberSetLink{
+		Document:   c.Document,
+		Signatures: ledger.JoinSignatures(c.Signatures, rec.Signatures),
+	}, nil) == nil
 }
 
 // announced returns the member set document that applies after the current block.
@@ -234,7 +248,13 @@ func (f *applier) beginMembers() {
 func (f *applier) addGovernance(m *memberSet) {
 	for _, x := range m.Members {
 		if spki := x.Keys[ledger.KeyGovernance]; f.st.registry.keys[ledger.Sum(spki)] == nil {
-			f.addKey(&record.RegisteredKey{Role: record.KeyRoleGovernance, Owner: x.Org, SPKI: spki, Member: x.Number, LogIndex: m.LogIndex})
+			f.addKey(&record.RegisteredKey{
+				Role:     record.KeyRoleGovernance,
+				Owner:    x.Org,
+				SPKI:     spki,
+				Member:   x.Number,
+				LogIndex: m.LogIndex,
+			})
 		}
 	}
 }
@@ -243,12 +263,18 @@ func (f *applier) addGovernance(m *memberSet) {
 // record.
 func (s *State) loadMemberSets(store Loader) error {
 	records := []record.StoredMemberSet{}
-	err := load(store, record.KindMemberSet, 8, func(_ []byte, v *record.StoredMemberSet) { records = append(records, *v) })
+	err := load(store, record.KindMemberSet, 8, func(_ []byte, v *record.StoredMemberSet) {
+		records = append(records, *v)
+	})
 	if err != nil {
 		return err
 	}
 	if len(records) == 0 {
-		records = append(records, record.StoredMemberSet{Document: s.channel.MemberSet, Signatures: []ledger.MemberSignature{}, LogIndex: 1})
+		records = append(records, record.StoredMemberSet{
+			Document:   s.channel.MemberSet,
+			Signatures: []ledger.MemberSignature{},
+			LogIndex:   1,
+		})
 	}
 	for _, r := range records {
 		m, err := newMemberSet(r)

@@ -17,8 +17,10 @@ func startGoverned(t *testing.T) *chain {
 	t.Helper()
 	return start(t, 4, plenty, func(f *ledger.GenesisConfig) {
 		for _, name := range []string{"ca-e", "ca-f"} {
-			f.Organisations = append(f.Organisations, ledger.Organisation{Name: name, LegalName: name, Roles: ledger.RoleMember, AdminM: 1,
-				AdminKeys: [][]byte{ledgertest.WithoutGenesis(7).SPKI(name + "/admin-1")}, Profiles: []uint64{}})
+			f.Organisations = append(f.Organisations, ledger.Organisation{
+				Name: name, LegalName: name, Roles: ledger.RoleMember, AdminM: 1,
+				AdminKeys: [][]byte{ledgertest.WithoutGenesis(7).SPKI(name + "/admin-1")}, Profiles: []uint64{},
+			})
 		}
 	})
 }
@@ -34,7 +36,10 @@ func (x *chain) setMembers(document []byte, with []string, by ...string) reason.
 		return v.Code
 	}
 	for _, key := range by {
-		vote := ledger.Vote{Proposal: v.LogIndex, Choice: ledger.Approve, Digest: ledger.Sum(body), Signatures: x.c.SignSet(document, key)}
+		vote := ledger.Vote{
+			Proposal: v.LogIndex, Choice: ledger.Approve, Digest: ledger.Sum(body),
+			Signatures: x.c.SignSet(document, key),
+		}
 		if code := x.one(ledger.EncodeBody(ledger.OpVote, vote), key).Code; code != reason.Accepted {
 			return code
 		}
@@ -100,7 +105,8 @@ func TestMemberSetChanges(t *testing.T) {
 	}{
 		{x.c.Joins("ca-e"), gov("ca-e"), gov("ca-a", "ca-b", "ca-c")},
 		{x.c.Rotates("ca-b", 2, ledger.KeyCosigning), gov("ca-b"), gov("ca-a", "ca-c", "ca-d", "ca-e")},
-		{x.c.Rotates("ca-c", 2, ledger.KeyGovernance), []string{"ca-c/governance-2"}, gov("ca-a", "ca-b", "ca-c", "ca-d")},
+		{x.c.Rotates("ca-c", 2, ledger.KeyGovernance), []string{"ca-c/governance-2"},
+			gov("ca-a", "ca-b", "ca-c", "ca-d")},
 		{ledgertest.Leaves("ca-a"), nil, append(gov("ca-b", "ca-d", "ca-e"), "ca-c/governance-2")},
 	}
 	for i, s := range steps {
@@ -110,7 +116,8 @@ func TestMemberSetChanges(t *testing.T) {
 			t.Fatalf("step %d: %s", i, code)
 		}
 		if x.members().Number != before+1 || electorsOf(x) != before || announcedSet(x) != ledger.Sum(document) {
-			t.Errorf("step %d: set %d announced, height %d is final by set %d", i, x.members().Number, x.head.Channel().Height, electorsOf(x))
+			t.Errorf("step %d: set %d announced, height %d is final by set %d",
+				i, x.members().Number, x.head.Channel().Height, electorsOf(x))
 		}
 		x.reload()
 		if x.members().Number != before+1 || electorsOf(x) != before {
@@ -123,7 +130,8 @@ func TestMemberSetChanges(t *testing.T) {
 	}
 	// The former member and the replaced key can no longer sign.
 	for _, key := range gov("ca-a", "ca-c") {
-		if e := x.block(x.tx([][]byte{[]byte{0x82, 1, 0xa0}}, key)); len(e.Refused) != 1 || e.Refused[0].Why.Code != reason.NotAuthenticated {
+		e := x.block(x.tx([][]byte{[]byte{0x82, 1, 0xa0}}, key))
+		if len(e.Refused) != 1 || e.Refused[0].Why.Code != reason.NotAuthenticated {
 			t.Errorf("%s still signs: %v", key, e.Refused)
 		}
 	}
@@ -172,14 +180,17 @@ func TestMemberSetRefusals(t *testing.T) {
 			x.c.Joins("ca-e")(m)
 			m.ByName("ca-e").Org[0] ^= 1
 		}), gov("ca-e"), nil, reason.MemberUnregistered},
-		{"an organisation without the member role", edit(x.c.Joins("acme-cells")), gov("acme-cells"), nil, reason.MemberUnregistered},
+		{"an organisation without the member role", edit(x.c.Joins("acme-cells")), gov("acme-cells"), nil,
+			reason.MemberUnregistered},
 		{"a line key", edit(with(ledger.KeyResponder, "acme-cells/line")), gov("ca-e"), nil, reason.MemberKeyReused},
 		{"a device's key", edit(with(ledger.KeyTLS, "device/ACME-1")), gov("ca-e"), nil, reason.MemberKeyReused},
-		{"the number after next", edit(func(m *ledger.MemberSet) { x.c.Joins("ca-e")(m); m.Number++ }), gov("ca-e"), nil, reason.MemberSetNotNext},
+		{"the number after next", edit(func(m *ledger.MemberSet) { x.c.Joins("ca-e")(m); m.Number++ }), gov("ca-e"),
+			nil, reason.MemberSetNotNext},
 		{"not two thirds", edit(func(m *ledger.MemberSet) { m.Quorum = 2 }), nil, nil, reason.MemberSetQuorum},
 		{"the joining member has not signed", edit(x.c.Joins("ca-e")), nil, nil, reason.MemberConsent},
 		{"too few votes", edit(x.c.Joins("ca-e")), gov("ca-e"), all[:2], reason.NotApplied},
-		{"a quorum of the old set that is not a quorum of the new set", edit(ledgertest.Leaves("ca-d")), nil, gov("ca-a", "ca-b", "ca-d"), reason.NotApplied},
+		{"a quorum of the old set that is not a quorum of the new set", edit(ledgertest.Leaves("ca-d")), nil,
+			gov("ca-a", "ca-b", "ca-d"), reason.NotApplied},
 	} {
 		if code := x.setMembers(r.document, r.with, r.by...); code != r.want {
 			t.Errorf("%s: %s, want %s", r.what, code, r.want)
@@ -199,15 +210,19 @@ func TestMemberSetVotesCarrySignatures(t *testing.T) {
 	p := x.one(body, "ca-a/governance").LogIndex
 	other := x.c.After(x.members(), x.c.Joins("ca-f"))
 	vote := func(choice ledger.Choice, signed []ledger.MemberSignature, by ...string) reason.Code {
-		return x.one(ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: p, Choice: choice, Digest: ledger.Sum(body), Signatures: signed}), by...).Code
+		return x.one(ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+			Proposal: p, Choice: choice, Digest: ledger.Sum(body), Signatures: signed,
+		}), by...).Code
 	}
 	for what, code := range map[string]reason.Code{
 		"no signature":        vote(ledger.Approve, nil, "ca-a/governance"),
 		"another's":           vote(ledger.Approve, x.c.SignSet(document, "ca-b/governance"), "ca-a/governance"),
 		"on another document": vote(ledger.Approve, x.c.SignSet(other, "ca-a/governance"), "ca-a/governance"),
-		"one of two":          vote(ledger.Approve, x.c.SignSet(document, "ca-a/governance"), "ca-a/governance", "ca-b/governance"),
-		"on a rejection":      vote(ledger.Reject, x.c.SignSet(document, "ca-a/governance"), "ca-a/governance"),
-		"by a non-member":     vote(ledger.Approve, x.c.SignSet(document, "ca-a/governance", "ca-e/governance"), "ca-a/governance"),
+		"one of two": vote(ledger.Approve, x.c.SignSet(document, "ca-a/governance"), "ca-a/governance",
+			"ca-b/governance"),
+		"on a rejection": vote(ledger.Reject, x.c.SignSet(document, "ca-a/governance"), "ca-a/governance"),
+		"by a non-member": vote(ledger.Approve, x.c.SignSet(document, "ca-a/governance", "ca-e/governance"),
+			"ca-a/governance"),
 	} {
 		if code != reason.MemberSetSignatures {
 			t.Errorf("%s: %s", what, code)
@@ -228,7 +243,8 @@ func TestMemberSetVotesCarrySignatures(t *testing.T) {
 	if x.members().Number != 1 {
 		t.Fatal("decided with two approvals of four")
 	}
-	if code := vote(ledger.Approve, x.c.SignSet(document, "ca-c/governance"), "ca-c/governance"); code != reason.Accepted || x.members().Number != 2 {
+	code := vote(ledger.Approve, x.c.SignSet(document, "ca-c/governance"), "ca-c/governance")
+	if code != reason.Accepted || x.members().Number != 2 {
 		t.Fatalf("%s, set %d", code, x.members().Number)
 	}
 	if l := x.head.MemberLinks(2); len(l) != 1 || len(l[0].Signatures) != 4 {
@@ -240,13 +256,15 @@ func TestMemberSetVotesCarrySignatures(t *testing.T) {
 // approval decides the proposal and a rejection does not.
 func TestApprovalsAfterQuorumShrinks(t *testing.T) {
 	x := startGoverned(t)
-	if code := x.setMembers(x.c.After(x.members(), x.c.Joins("ca-e")), gov("ca-e"), gov("ca-a", "ca-b", "ca-c")...); code != reason.Accepted || x.members().Quorum != 4 {
+	code := x.setMembers(x.c.After(x.members(), x.c.Joins("ca-e")), gov("ca-e"), gov("ca-a", "ca-b", "ca-c")...)
+	if code != reason.Accepted || x.members().Quorum != 4 {
 		t.Fatalf("%s, quorum %d", code, x.members().Quorum)
 	}
 	index, digest := x.propose(x.proposal(9, x.newOrg("new", ledger.RoleVendor, 1)), govA)
 	x.approve(index, govA, govB, govC)
 	expect(t, x.one(vote(index, digest, ledger.Approve), govA), reason.VoteUnchanged)
-	if code := x.setMembers(x.c.After(x.members(), ledgertest.Leaves("ca-e")), nil, gov("ca-a", "ca-b", "ca-c", "ca-d")...); code != reason.Accepted || x.members().Quorum != 3 {
+	if code := x.setMembers(x.c.After(x.members(), ledgertest.Leaves("ca-e")), nil,
+		gov("ca-a", "ca-b", "ca-c", "ca-d")...); code != reason.Accepted || x.members().Quorum != 3 {
 		t.Fatalf("%s, quorum %d", code, x.members().Quorum)
 	}
 	expect(t, x.one(vote(index, digest, ledger.Reject), govD), reason.Accepted)
@@ -266,7 +284,9 @@ func TestKeysOfNextMembersAreReserved(t *testing.T) {
 		c.Admins, c.AdminM = []ledger.Admin{x.admin(x.org("ca-e"), "ca-e/tls")}, 1
 	})
 	voters := []string{govA, govB, govC}
-	yes := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: p, Choice: ledger.Approve, Digest: ledger.Sum(body), Signatures: x.c.SignSet(document, voters...)})
+	yes := ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+		Proposal: p, Choice: ledger.Approve, Digest: ledger.Sum(body), Signatures: x.c.SignSet(document, voters...),
+	})
 	e := x.block(x.tx([][]byte{yes}, voters...), x.tx([][]byte{key}, "ca-e/admin-1"))
 	if x.members().Number != 2 {
 		t.Fatal("the set is not decided")
@@ -276,10 +296,13 @@ func TestKeysOfNextMembersAreReserved(t *testing.T) {
 
 func TestCAKeyCannotBecomeMemberKey(t *testing.T) {
 	x := start(t, 4, plenty, func(f *ledger.GenesisConfig) {
-		f.Organisations = append(f.Organisations, ledger.Organisation{Name: "ca-e", LegalName: "ca-e", Roles: ledger.RoleMember, AdminM: 1,
-			AdminKeys: [][]byte{ledgertest.WithoutGenesis(7).SPKI("ca-e/admin-1")}, Profiles: []uint64{}})
+		f.Organisations = append(f.Organisations, ledger.Organisation{
+			Name: "ca-e", LegalName: "ca-e", Roles: ledger.RoleMember, AdminM: 1,
+			AdminKeys: [][]byte{ledgertest.WithoutGenesis(7).SPKI("ca-e/admin-1")}, Profiles: []uint64{},
+		})
 	})
-	expect(t, x.one(caBody(x.registration(x.org("acme-cells"), x.caOf("acme-ca", 1, nil), "acme-ca")), adminOne, adminTwo), reason.Accepted)
+	expect(t, x.one(caBody(x.registration(x.org("acme-cells"), x.caOf("acme-ca", 1, nil), "acme-ca")), adminOne,
+		adminTwo), reason.Accepted)
 	document := x.c.After(x.members(), func(m *ledger.MemberSet) {
 		x.c.Joins("ca-e")(m)
 		m.ByName("ca-e").Keys[ledger.KeyTLS] = x.c.SPKI("acme-ca")
@@ -298,7 +321,9 @@ func TestCosigningKeysWithSameID(t *testing.T) {
 	}
 	x := start(t, 4, plenty, nil)
 	change := func(n uint64) reason.Code {
-		document := x.c.After(x.members(), func(m *ledger.MemberSet) { m.ByName("ca-d").Keys[ledger.KeyCosigning] = cosigning(n) })
+		document := x.c.After(x.members(), func(m *ledger.MemberSet) {
+			m.ByName("ca-d").Keys[ledger.KeyCosigning] = cosigning(n)
+		})
 		return x.setMembers(document, gov("ca-d"), gov("ca-a", "ca-b", "ca-c")...)
 	}
 	for _, step := range []struct {
@@ -317,7 +342,8 @@ func TestJoiningMemberMustBeActive(t *testing.T) {
 	for _, s := range []ledger.OrgState{ledger.OrgSuspended, ledger.OrgEnded} {
 		x := startGoverned(t)
 		x.wantState(x.decide(x.proposal(1, stateOf(x, "ca-e", s))), ledger.ProposalInForce)
-		if code := x.setMembers(x.c.After(x.members(), x.c.Joins("ca-e")), gov("ca-e")); code != reason.MemberUnregistered {
+		code := x.setMembers(x.c.After(x.members(), x.c.Joins("ca-e")), gov("ca-e"))
+		if code != reason.MemberUnregistered {
 			t.Errorf("%s: %s", s, code)
 		}
 	}
@@ -327,7 +353,9 @@ func TestJoiningMemberMustBeActive(t *testing.T) {
 	p := x.one(joins, govA).LogIndex
 	ends, digest := x.propose(x.proposal(2, stateOf(x, "ca-e", ledger.OrgEnded)), govA)
 	voters := []string{govA, govB, govC}
-	yes := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: p, Choice: ledger.Approve, Digest: ledger.Sum(joins), Signatures: x.c.SignSet(document, voters...)})
+	yes := ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+		Proposal: p, Choice: ledger.Approve, Digest: ledger.Sum(joins), Signatures: x.c.SignSet(document, voters...),
+	})
 	x.block(x.tx([][]byte{yes}, voters...), x.tx([][]byte{vote(ends, digest, ledger.Approve)}, voters...))
 	if x.members().Number != 2 {
 		t.Fatal("the set is not decided")

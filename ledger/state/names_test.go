@@ -14,7 +14,10 @@ func TestOwns(t *testing.T) {
 	r.orgs[one] = &record.Org{Organisation: ledger.Organisation{Name: "one"}}
 	r.orgs[two] = &record.Org{Organisation: ledger.Organisation{Name: "two"}}
 	add := func(id, owner ledger.OrgID, kind uint64, value string, ended uint64) {
-		r.add(id, &record.GrantedNamespace{Namespace: ledger.Namespace{Owner: owner, Type: kind, Value: value}, Ended: ended})
+		r.add(id, &record.GrantedNamespace{
+			Namespace: ledger.Namespace{Owner: owner, Type: kind, Value: value},
+			Ended:     ended,
+		})
 	}
 	group, plmn := ledger.OrgID{1}, ledger.OrgID{2}
 	add(group, one, ledger.NamespaceDNS, "group.example", 0)
@@ -25,7 +28,8 @@ func TestOwns(t *testing.T) {
 	add(ledger.OrgID{6}, one, ledger.NamespaceSerial, "AB", 0)
 	add(ledger.OrgID{7}, two, ledger.NamespaceSerial, "ABC", 0)
 	for i := range 255 {
-		add(ledger.OrgID{8, byte(i)}, one, ledger.NamespaceDNS, fmt.Sprintf("a-long-name-of-a-subsidiary-%d.example", i), 0)
+		add(ledger.OrgID{8, byte(i)}, one, ledger.NamespaceDNS,
+			fmt.Sprintf("a-long-name-of-a-subsidiary-%d.example", i), 0)
 	}
 	h := &host{st: &State{registry: r}, limit: 1 << 40}
 	for _, test := range []struct {
@@ -46,7 +50,8 @@ func TestOwns(t *testing.T) {
 		{"serial", "ABD-1", true, false},
 		{"serial", "A", false, false},
 	} {
-		if a, b := h.Owns("one", test.kind, test.name), h.Owns("two", test.kind, test.name); a != test.one || b != test.two {
+		a, b := h.Owns("one", test.kind, test.name), h.Owns("two", test.kind, test.name)
+		if a != test.one || b != test.two {
 			t.Errorf("%s %q: got %v and %v, want %v and %v", test.kind, test.name, a, b, test.one, test.two)
 		}
 	}

@@ -27,7 +27,8 @@ func (s *State) CheckOpening(o *ledger.SignedOpening, d *ledger.Opening) error {
 	case d.Log <= c.Log:
 		return reason.New(reason.BadOpening, "it opens log %d, but the channel is already in log %d", d.Log, c.Log)
 	case d.Start.Log < c.Log:
-		return reason.New(reason.BadOpening, "its start is in log %d, but the channel is already in log %d", d.Start.Log, c.Log)
+		return reason.New(reason.BadOpening, "its start is in log %d, but the channel is already in log %d",
+			d.Start.Log, c.Log)
 	}
 	return o.Check(d, c.Channel, c.Header, c.Height, tlog.Checkpoint{Size: s.Size(), Root: s.Root()}, electors, after)
 }
@@ -40,7 +41,8 @@ func (s *State) checkLog(h *ledger.Header, o *ledger.BlockOpening) error {
 	case o == nil:
 		return nil
 	case o.Decoded.Log != h.Log:
-		return fmt.Errorf("%w: %w", ErrInvalidBlock, reason.New(reason.BadOpening, "it opens log %d, but its block belongs to log %d", o.Decoded.Log, h.Log))
+		return fmt.Errorf("%w: %w", ErrInvalidBlock,
+			reason.New(reason.BadOpening, "it opens log %d, but its block belongs to log %d", o.Decoded.Log, h.Log))
 	}
 	if err := s.CheckOpening(o.Signed, o.Decoded); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalidBlock, err)
@@ -50,7 +52,11 @@ func (s *State) checkLog(h *ledger.Header, o *ledger.BlockOpening) error {
 
 // opening appends the log entry for an opening that CheckHeader has accepted.
 func (f *applier) opening(o *ledger.BlockOpening, raw []byte) {
-	f.st.records.put(record.KindOpening, Uint64Key(o.Decoded.Log), record.Opening{LogIndex: f.st.Size(), Height: f.head.Height, From: f.st.channel.Log})
+	f.st.records.put(record.KindOpening, Uint64Key(o.Decoded.Log), record.Opening{
+		LogIndex: f.st.Size(),
+		Height:   f.head.Height,
+		From:     f.st.channel.Log,
+	})
 	if c := &f.st.channel; o.Decoded.Log-c.Log >= ledger.ContinuationGap {
 		next := ledger.Continuation{Log: o.Decoded.Log, Size: f.st.Size()}
 		if set, _ := f.st.Members(); len(set.Members) == 1 { // CheckOpening has read the set.

@@ -42,7 +42,8 @@ func (e *endedLog) block(opening *ledger.SignedOpening, view uint64) *ledger.Blo
 	e.nonce++
 	at := e.head.Channel().Time.Time().Add(time.Second)
 	body := ledgertest.Publish(e.c.Device(fmt.Sprintf("ACME-%d", e.nonce), dns, 0))
-	b, _, err := e.c.BlockBy("ca-c", opening, e.head.Channel(), at, view, e.c.Tx(at, ledgertest.TxOptions{Nonce: e.nonce}, [][]byte{body}, "acme-cells/line"))
+	b, _, err := e.c.BlockBy("ca-c", opening, e.head.Channel(), at, view,
+		e.c.Tx(at, ledgertest.TxOptions{Nonce: e.nonce}, [][]byte{body}, "acme-cells/line"))
 	if err != nil {
 		e.t.Fatal(err)
 	}
@@ -60,7 +61,8 @@ func (e *endedLog) apply(b *ledger.Block) *state.Executed {
 	if err != nil {
 		e.t.Fatal(err)
 	}
-	if folded.Root() != x.State.Root() || folded.Channel().Log != x.State.Channel().Log || len(folded.Writes()) != len(x.State.Writes()) {
+	if folded.Root() != x.State.Root() || folded.Channel().Log != x.State.Channel().Log ||
+		len(folded.Writes()) != len(x.State.Writes()) {
 		e.t.Fatal("folding gives a different state")
 	}
 	for k, v := range x.State.Writes() {
@@ -144,7 +146,8 @@ func TestNewLogNeedsMatchingOpening(t *testing.T) {
 	later := before
 	later.Log = 1
 	at := before.Time.Time().Add(time.Second)
-	bare, _, err := e.c.BlockBy("ca-c", nil, later, at, 6, e.c.Tx(at, ledgertest.TxOptions{Nonce: 90}, [][]byte{[]byte("x")}, "acme-cells/line"))
+	bare, _, err := e.c.BlockBy("ca-c", nil, later, at, 6,
+		e.c.Tx(at, ledgertest.TxOptions{Nonce: 90}, [][]byte{[]byte("x")}, "acme-cells/line"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,12 +166,17 @@ func TestNewLogNeedsMatchingOpening(t *testing.T) {
 func TestHeaderCoversOpening(t *testing.T) {
 	e := newEndedLog(t)
 	b := e.block(e.c.Opening(e.head.Channel(), 1), 1)
-	for name, opening := range map[string][]byte{"none": nil, "another": e.c.Opening(e.head.Channel(), 2).Encode(), "of the same log, from elsewhere": e.c.Opening(record.Channel{Channel: e.c.Channel}, 1).Encode()} {
+	for name, opening := range map[string][]byte{
+		"none":                            nil,
+		"another":                         e.c.Opening(e.head.Channel(), 2).Encode(),
+		"of the same log, from elsewhere": e.c.Opening(record.Channel{Channel: e.c.Channel}, 1).Encode(),
+	} {
 		if _, err := ledger.ParseBlock(ledger.EncodeBlock(b.Signed, opening, b.Txs)); err == nil {
 			t.Errorf("the same header with an opening that is %s", name)
 		}
 	}
-	if h, hash, err := ledger.BlockHeader(ledger.EncodeBlock(b.Signed, b.Opening.Raw, b.Txs)); err != nil || hash != b.Hash || h.Log != 1 {
+	h, hash, err := ledger.BlockHeader(ledger.EncodeBlock(b.Signed, b.Opening.Raw, b.Txs))
+	if err != nil || hash != b.Hash || h.Log != 1 {
 		t.Errorf("%+v %v", h, err)
 	}
 }
@@ -181,11 +189,18 @@ func TestFoldRequiresOpeningFirst(t *testing.T) {
 	}
 	l := x.Entries
 	for name, entries := range map[string][][]byte{
-		"left out":  {l[1], l[2], l[3]},
-		"twice":     {l[0], l[0], l[1], l[2], l[3]},
-		"later":     {l[1], l[2], l[0], l[3]},
-		"alone":     {l[0], l[3]},
-		"another's": {(&ledger.OpeningEntry{BlockOpening: ledger.BlockOpening{Raw: e.c.Opening(record.Channel{Channel: e.c.Channel}, 1).Encode()}}).Encode(), l[1], l[2], l[3]},
+		"left out": {l[1], l[2], l[3]},
+		"twice":    {l[0], l[0], l[1], l[2], l[3]},
+		"later":    {l[1], l[2], l[0], l[3]},
+		"alone":    {l[0], l[3]},
+		"another's": {
+			(&ledger.OpeningEntry{
+				BlockOpening: ledger.BlockOpening{Raw: e.c.Opening(record.Channel{Channel: e.c.Channel}, 1).Encode()},
+			}).Encode(),
+			l[1],
+			l[2],
+			l[3],
+		},
 	} {
 		if _, err := state.Fold(e.head, entries); !errors.Is(err, state.ErrBadEntries) {
 			t.Errorf("%s: %v", name, err)

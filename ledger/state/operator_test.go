@@ -66,8 +66,14 @@ func (x *operatorChain) wantResult(want reason.Code, body []byte, signers string
 // ACME-1, or for the operator's own name if device is empty.
 func (x *operatorChain) request(operator, device, key string, edit func(*x509.Certificate)) []byte {
 	x.serial++
-	c := &x509.Certificate{SerialNumber: big.NewInt(x.serial), Subject: pkix.Name{Organization: []string{operator}}, NotBefore: x.now,
-		NotAfter: x.now.AddDate(0, 0, 7), DNSNames: []string{"a." + operator + ".example"}, KeyUsage: x509.KeyUsageDigitalSignature}
+	c := &x509.Certificate{
+		SerialNumber: big.NewInt(x.serial),
+		Subject:      pkix.Name{Organization: []string{operator}},
+		NotBefore:    x.now,
+		NotAfter:     x.now.AddDate(0, 0, 7),
+		DNSNames:     []string{"a." + operator + ".example"},
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+	}
 	a := ledger.Issue{CA: ledger.Sum(x.cas[operator].DER), Evidence: ledger.Hash{7}}
 	if device != "" {
 		c.Subject.SerialNumber, a.Device = "ACME-1", new(ledger.Sum(x.c.SPKI("device/"+device)))
@@ -178,20 +184,30 @@ func TestIssueChecksTheCertificate(t *testing.T) {
 		{"unique local address", "", "server", address("fd00::1"), reason.Accepted},
 		{"public address", "", "server", address("192.0.2.1"), reason.SANKind},
 		{"loopback address", "", "server", address("127.0.0.1"), reason.SANKind},
-		{"only an address", "", "server", func(c *x509.Certificate) { address("10.1.2.3")(c); c.DNSNames = nil }, reason.DNSNameMissing},
+		{"only an address", "", "server", func(c *x509.Certificate) { address("10.1.2.3")(c); c.DNSNames = nil },
+			reason.DNSNameMissing},
 		{"own URI", "ACME-1", "new", uri("spiffe://op-one.example/cell/1"), reason.Accepted},
 		{"another operator's URI", "", "server", uri("spiffe://op-two.example/cell/1"), reason.NameNotOwned},
 		{"URI with a user", "", "server", uri("https://op-two.example@op-one.example/"), reason.SANKind},
-		{"an instance id outside an NF", "", "server", uri("urn:uuid:4947a69a-f61b-4bc1-b9da-47c9c5d14b64"), reason.SANKind},
+		{"an instance id outside an NF", "", "server", uri("urn:uuid:4947a69a-f61b-4bc1-b9da-47c9c5d14b64"),
+			reason.SANKind},
 		{"a DID", "", "server", uri("did:quorate:main:op-two"), reason.SANKind},
 		{"no name", "", "server", names(), reason.SANMissing},
-		{"foreign commonName", "", "server", func(c *x509.Certificate) { c.Subject.CommonName = "bank.example" }, reason.CommonName},
-		{"another serial", "ACME-1", "new", func(c *x509.Certificate) { c.Subject.SerialNumber = "ACME-2" }, reason.NotTheDevice},
-		{"a serial without a device", "", "new", func(c *x509.Certificate) { c.Subject.SerialNumber = "ACME-1" }, reason.NotTheDevice},
-		{"CA", "", "server", func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }, reason.BasicConstraintsForm},
-		{"certificate signer", "", "server", func(c *x509.Certificate) { c.KeyUsage |= x509.KeyUsageCertSign }, reason.KeyUsageForm},
-		{"OCSP signer", "", "server", func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning} }, reason.ExtendedKeyUsageForm},
-		{"a serial number twice", "", "server", func(c *x509.Certificate) { c.SerialNumber.SetInt64(1) }, reason.CertIDTaken},
+		{"foreign commonName", "", "server", func(c *x509.Certificate) { c.Subject.CommonName = "bank.example" },
+			reason.CommonName},
+		{"another serial", "ACME-1", "new", func(c *x509.Certificate) { c.Subject.SerialNumber = "ACME-2" },
+			reason.NotTheDevice},
+		{"a serial without a device", "", "new", func(c *x509.Certificate) { c.Subject.SerialNumber = "ACME-1" },
+			reason.NotTheDevice},
+		{"CA", "", "server", func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true },
+			reason.BasicConstraintsForm},
+		{"certificate signer", "", "server", func(c *x509.Certificate) { c.KeyUsage |= x509.KeyUsageCertSign },
+			reason.KeyUsageForm},
+		{"OCSP signer", "", "server", func(c *x509.Certificate) {
+			c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning}
+		}, reason.ExtendedKeyUsageForm},
+		{"a serial number twice", "", "server", func(c *x509.Certificate) { c.SerialNumber.SetInt64(1) },
+			reason.CertIDTaken},
 		{"another device's key", "ACME-1", "ACME-2", nil, reason.KeyOfAnotherDevice},
 		{"a device's key for an own name", "", "ACME-1", nil, reason.KeyOfAnotherDevice},
 		{"a device that the vendor holds", "ACME-2", "new", nil, reason.NotTheHolder},
@@ -235,7 +251,9 @@ func TestOperatorCertificatesFollowDevice(t *testing.T) {
 		want string
 		next reason.Code // the result of requesting another certificate for the device
 	}{
-		{"identity revoked", func(x *operatorChain) { x.wantAccepted(x.change("ACME-1", on(x.identity, ledger.Revoke, 0)), acme) },
+		{"identity revoked", func(x *operatorChain) {
+			x.wantAccepted(x.change("ACME-1", on(x.identity, ledger.Revoke, 0)), acme)
+		},
 			"revoked revoked good", reason.NoValidCertificate},
 		{"one of two identity certificates revoked", func(x *operatorChain) {
 			x.publish(x.c.Device("ACME-1", dns, 1))
@@ -245,7 +263,9 @@ func TestOperatorCertificatesFollowDevice(t *testing.T) {
 			x.wantAccepted(x.change("ACME-1", on(x.identity, ledger.Suspend, onHold)), acme)
 		},
 			"suspended suspended good", reason.KeySuspended},
-		{"activation suspended", func(x *operatorChain) { x.wantAccepted(x.onActivation("ACME-1", ledger.Suspend, onHold), one) },
+		{"activation suspended", func(x *operatorChain) {
+			x.wantAccepted(x.onActivation("ACME-1", ledger.Suspend, onHold), one)
+		},
 			"suspended suspended good", reason.ActivationSuspended},
 		{"activation revoked by a quorum", func(x *operatorChain) {
 			x.wantAccepted(x.onActivation("ACME-1", ledger.Revoke, ledger.PrivilegeWithdrawn), quorum)
@@ -269,23 +289,29 @@ func TestOperatorCertificatesFollowDevice(t *testing.T) {
 			x.wantAccepted(revokeLineKey(x.chain, serviceOne, x.issued[1], ledger.PrivilegeWithdrawn), one)
 			x.wantAccepted(x.onActivation("ACME-1", ledger.Resume, offHold), one)
 		}, "good revoked revoked", reason.ServiceKeyRevoked},
-		{"transferred", func(x *operatorChain) { x.mustStep(&ledger.Transfer{To: x.org("op-two")}, "ACME-1", one, serviceTwo) },
+		{"transferred", func(x *operatorChain) {
+			x.mustStep(&ledger.Transfer{To: x.org("op-two")}, "ACME-1", one, serviceTwo)
+		},
 			"revoked revoked good", reason.NotTheHolder},
 		{"returned and transferred back", func(x *operatorChain) {
 			x.mustStep(&ledger.Return{}, "ACME-1", one)
 			x.mustStep(&ledger.Transfer{To: x.org("op-one")}, "ACME-1", acme, serviceOne)
 		}, "revoked revoked good", reason.NotActivated},
-		{"retired", func(x *operatorChain) { x.mustStep(&ledger.Retire{}, "ACME-1", acme, one) }, "revoked revoked good", reason.DeviceRetired},
+		{"retired", func(x *operatorChain) { x.mustStep(&ledger.Retire{}, "ACME-1", acme, one) },
+			"revoked revoked good", reason.DeviceRetired},
 		{"routine rekey", func(x *operatorChain) {
 			x.mustStep(x.rekey("ACME-1", "next"), "ACME-1", "device/ACME-1 acme-cells/line")
 			x.expect("revoked good good")
 			x.mustIssue("next", "next")
 			x.wantAccepted(x.change("next", onKey(ledger.Suspend, onHold)), acme)
 		}, "revoked suspended good suspended", reason.KeySuperseded},
-		{"rekey by the vendor alone", func(x *operatorChain) { x.mustStep(byOwnerAlone(x.rekey("ACME-1", "next")), "ACME-1", acme) },
+		{"rekey by the vendor alone", func(x *operatorChain) {
+			x.mustStep(byOwnerAlone(x.rekey("ACME-1", "next")), "ACME-1", acme)
+		},
 			"revoked revoked good", reason.KeySuperseded},
 		{"the identity key reports its compromise by an operator certificate", func(x *operatorChain) {
-			x.wantAccepted(x.compromise("ACME-1", on(x.issued[0], ledger.Revoke, ledger.KeyCompromise)), "device/ACME-1")
+			x.wantAccepted(x.compromise("ACME-1", on(x.issued[0], ledger.Revoke, ledger.KeyCompromise)),
+				"device/ACME-1")
 			x.expectAt("ACME-1", "op-one, in use revoked: revoked")
 		}, "revoked revoked good", reason.NoValidCertificate},
 		{"the operator cannot blocklist the identity", func(x *operatorChain) {
@@ -299,7 +325,8 @@ func TestOperatorCertificatesFollowDevice(t *testing.T) {
 		{"CA bulk-revoked", func(x *operatorChain) { x.wantAccepted(revokeCA(x.chain, "op-one/ca", x.issued[2]), one) },
 			"good good revoked", reason.Countersignature},
 		{"operator bulk-revoked", func(x *operatorChain) {
-			e, _ := ledger.ParseEntry(x.all[x.wantAccepted(revokeOrganisation(x.chain, "op-one", 0, ledger.Cessation), quorum)])
+			e, _ := ledger.ParseEntry(x.all[x.wantAccepted(revokeOrganisation(x.chain, "op-one", 0, ledger.Cessation),
+				quorum)])
 			if n := e.Op.Effects.BulkRevocations[0].Entries; n != 3 {
 				x.t.Errorf("the bulk revocation counts %d entries", n)
 			}
@@ -319,13 +346,23 @@ func TestOperatorCertificatesFollowDevice(t *testing.T) {
 
 func TestOperatorCertificateAuthority(t *testing.T) {
 	x := startOperators(t, nil)
-	second := &ledger.LineKey{Owner: x.org("op-one"), SPKI: x.c.SPKI("op-one/second"), Alg: ledger.AlgEdDSA, Rights: ledger.RightIssue}
+	second := &ledger.LineKey{
+		Owner: x.org("op-one"), SPKI: x.c.SPKI("op-one/second"), Alg: ledger.AlgEdDSA, Rights: ledger.RightIssue,
+	}
 	second.Possession, _ = x.c.Signer("op-one/second").SignCOSE(ledger.PossessionMessage(second.Owner, second.SPKI))
 	x.wantAccepted(ledger.EncodeBody(ledger.OpLineKey, second), one)
-	for signers, want := range map[string]reason.Code{serviceOne: reason.Accepted, one: reason.Accepted, quorum: reason.Accepted,
-		"device/new": reason.Accepted, acme: reason.NotAuthorised, two: reason.NotAuthorised, serviceTwo: reason.NotAuthorised,
-		"op-one/second": reason.NotAuthorised} {
-		x.wantResult(want, x.compromise("new", on(x.mustIssue("ACME-1", "new"), ledger.Revoke, ledger.Cessation)), signers)
+	for signers, want := range map[string]reason.Code{
+		serviceOne:      reason.Accepted,
+		one:             reason.Accepted,
+		quorum:          reason.Accepted,
+		"device/new":    reason.Accepted,
+		acme:            reason.NotAuthorised,
+		two:             reason.NotAuthorised,
+		serviceTwo:      reason.NotAuthorised,
+		"op-one/second": reason.NotAuthorised,
+	} {
+		x.wantResult(want, x.compromise("new", on(x.mustIssue("ACME-1", "new"), ledger.Revoke, ledger.Cessation)),
+			signers)
 	}
 	index := x.mustIssue("ACME-1", "new")
 	x.wantResult(reason.TargetMismatch, x.change("ACME-1", on(index, ledger.Revoke, 0)), one)
@@ -353,7 +390,8 @@ func TestAttestedKey(t *testing.T) {
 	x.wantAccepted(x.compromise("ACME-3", onKey(ledger.Revoke, ledger.KeyCompromise)), "device/ACME-3")
 	x.expect("good revoked revoked")
 	x.expectAt("ACME-1", "op-one, in use good: good")
-	x.wantResult(reason.AlreadyRevoked, x.compromise("ACME-3", onKey(ledger.Revoke, ledger.KeyCompromise)), "device/ACME-3")
+	x.wantResult(reason.AlreadyRevoked, x.compromise("ACME-3", onKey(ledger.Revoke, ledger.KeyCompromise)),
+		"device/ACME-3")
 	x.wantResult(reason.KeyBlocklisted, x.request("op-one", "", "ACME-3", nil), serviceOne)
 	x.wantResult(reason.KeyBlocklisted, ledgertest.Publish(x.c.Device("ACME-3", dns, 0)), "acme-cells/line")
 }
@@ -401,9 +439,12 @@ func TestOperatorHistories(t *testing.T) {
 				c, err := x.head.OperatorCertificate(index)
 				switch {
 				case err != nil || c.Status != x.status(index):
-					t.Fatalf("seed %d: entry %d is %s, and its record is %+v (%v)", seed, index, x.status(index), c, err)
-				case c.Status != ledger.Revoked && (c.Owner != k.Holder() || (c.Status == ledger.Good) != (good && c.SuspendedBy == 0)):
-					t.Fatalf("seed %d: entry %d is %s, and the device is %s", seed, index, c.Status, x.describeDevice(key))
+					t.Fatalf("seed %d: entry %d is %s, and its record is %+v (%v)",
+						seed, index, x.status(index), c, err)
+				case c.Status != ledger.Revoked &&
+					(c.Owner != k.Holder() || (c.Status == ledger.Good) != (good && c.SuspendedBy == 0)):
+					t.Fatalf("seed %d: entry %d is %s, and the device is %s",
+						seed, index, c.Status, x.describeDevice(key))
 				}
 			}
 		}
@@ -426,7 +467,8 @@ func (x *operatorChain) randomStep(rng *rand.Rand, key, fresh string) string {
 	switch n := rng.IntN(16); {
 	case n < 6:
 		x.step(x.attested(key), key, holder+"/service")
-		if v := x.one(x.request(holder, key, []string{key, fresh}[n%2], nil), holder+"/service"); v.Code == reason.Accepted {
+		v := x.one(x.request(holder, key, []string{key, fresh}[n%2], nil), holder+"/service")
+		if v.Code == reason.Accepted {
 			x.issued = append(x.issued, v.LogIndex)
 		}
 	case n < 9:

@@ -119,7 +119,8 @@ func (f *applier) followDevice(args any, e *ledger.Effects, at uint64) (runs []l
 // activation, so the holder needs no check of its own.
 func deviceStatus(k *record.Key) ledger.Status {
 	switch identity := checkIdentityFollowed(k); {
-	case k.Foreign == "" && (k.Activation == nil || k.Activation.Status == ledger.Revoked) || identity != nil && identity.Code == reason.NoValidCertificate:
+	case k.Foreign == "" && (k.Activation == nil || k.Activation.Status == ledger.Revoked) ||
+		identity != nil && identity.Code == reason.NoValidCertificate:
 		return ledger.Revoked
 	case identity != nil || k.Activation != nil && k.Activation.Status == ledger.Suspended:
 		return ledger.Suspended
@@ -146,7 +147,9 @@ func follow(c *record.OperatorCertificate, device ledger.Status, action ledger.A
 
 // operatorChange validates a status change that names an operator certificate, or the id of a key that has
 // only unproven uses. cert is nil in the second case.
-func (val *validator) operatorChange(signers []ledger.Hash, c *ledger.StatusChange, cert *record.OperatorCertificate, e *ledger.Effects) (*outcome, error) {
+func (val *validator) operatorChange(
+	signers []ledger.Hash, c *ledger.StatusChange, cert *record.OperatorCertificate, e *ledger.Effects,
+) (*outcome, error) {
 	r := val.fold.st.registry
 	e.Profile = ledger.OperatorProfile
 	if cert != nil && cert.Key != c.Target {
@@ -175,7 +178,9 @@ func (val *validator) operatorChange(signers []ledger.Hash, c *ledger.StatusChan
 // operatorAuthority returns the highest authority with which the signers may change an operator certificate. A quorum
 // and the operator's admins may do anything. The certificate's key and the service key that issued it may revoke it.
 // Once that service key has expired or is revoked, the operator's other service keys may too.
-func operatorAuthority(r *registry, signers []ledger.Hash, c *ledger.StatusChange, cert *record.OperatorCertificate, now ledger.Millis) (ledger.Authority, *reason.Error) {
+func operatorAuthority(
+	r *registry, signers []ledger.Hash, c *ledger.StatusChange, cert *record.OperatorCertificate, now ledger.Millis,
+) (ledger.Authority, *reason.Error) {
 	switch {
 	case r.quorum(signers):
 		return ledger.ByQuorum, nil
@@ -254,9 +259,13 @@ func (f *applier) operatorChange(c *ledger.StatusChange, e *ledger.Effects, at u
 
 // operatorTarget reports whether a status change is aimed at operator certificates, and returns the one that it names,
 // if any. k is the record that the change names, or nil if there is none.
-func operatorTarget(s *State, c *ledger.StatusChange, k *record.Key) (cert *record.OperatorCertificate, ok bool, err error) {
+func operatorTarget(
+	s *State, c *ledger.StatusChange, k *record.Key,
+) (cert *record.OperatorCertificate, ok bool, err error) {
 	if c.LogIndex != nil {
-		if k != nil && slices.ContainsFunc(k.Certificates, func(t record.CertificateInfo) bool { return t.LogIndex == *c.LogIndex }) {
+		if k != nil && slices.ContainsFunc(k.Certificates, func(t record.CertificateInfo) bool {
+			return t.LogIndex == *c.LogIndex
+		}) {
 			return nil, false, nil
 		}
 		cert, err = s.OperatorCertificate(*c.LogIndex)

@@ -65,7 +65,8 @@ func (r *registry) organisationChange(c *ledger.OrganisationChange, member func(
 	case o.State == ledger.OrgEnded:
 		return reason.New(reason.OrganisationEnded, "%s", o.Name)
 	case len(next.LegalName) > 128 || next.Roles == 0 || next.Roles > 31 || len(next.Profiles) > 32:
-		return reason.New(reason.RegistrationForm, "organisation %q has an invalid legal name, roles or profiles", o.Name)
+		return reason.New(reason.RegistrationForm, "organisation %q has an invalid legal name, roles or profiles",
+			o.Name)
 	case member(c.Organisation) && (next.Roles&ledger.RoleMember == 0 || next.State == ledger.OrgEnded):
 		return reason.New(reason.MemberRole, "%s", o.Name)
 	}
@@ -116,7 +117,8 @@ func set[T any](field, to *T) {
 // newAdmins checks an organisation's new list of admin keys. Each added key needs a proof of possession.
 func (r *registry) newAdmins(c *ledger.OrganisationChange, o *record.Org) *reason.Error {
 	if c.AdminM > uint64(len(c.Admins)) {
-		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d of %d admin keys", o.Name, c.AdminM, len(c.Admins))
+		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d of %d admin keys",
+			o.Name, c.AdminM, len(c.Admins))
 	}
 	for i, a := range c.Admins {
 		// Each key counts once, so a duplicate could make the threshold unreachable.
@@ -125,7 +127,8 @@ func (r *registry) newAdmins(c *ledger.OrganisationChange, o *record.Org) *reaso
 		}
 		if slices.ContainsFunc(o.AdminKeys, func(spki []byte) bool { return bytes.Equal(spki, a.SPKI) }) {
 			if a.Alg != 0 || len(a.Possession) > 0 {
-				return reason.New(reason.RegistrationForm, "organisation %q: an existing admin key must not have a proof of possession", o.Name)
+				return reason.New(reason.RegistrationForm,
+					"organisation %q: an existing admin key must not have a proof of possession", o.Name)
 			}
 			continue
 		}
@@ -263,13 +266,20 @@ func (f *applier) changeOrganisation(c *ledger.OrganisationChange, by provenance
 	if c.Admins != nil {
 		for _, spki := range old.AdminKeys {
 			k := *f.st.registry.keys[ledger.Sum(spki)] // another organisation may have taken an unproven key over
-			if k.Owner == c.Organisation && !slices.ContainsFunc(next.AdminKeys, func(k []byte) bool { return bytes.Equal(k, spki) }) {
+			if k.Owner == c.Organisation &&
+				!slices.ContainsFunc(next.AdminKeys, func(k []byte) bool { return bytes.Equal(k, spki) }) {
 				k.Role = record.KeyRoleRetired
 				f.addKey(&k)
 			}
 		}
 		for _, spki := range addedAdmins(old, c) {
-			f.addKey(&record.RegisteredKey{Role: record.KeyRoleAdmin, Owner: c.Organisation, SPKI: spki, LogIndex: by.logIndex, Decision: by.decision})
+			f.addKey(&record.RegisteredKey{
+				Role:     record.KeyRoleAdmin,
+				Owner:    c.Organisation,
+				SPKI:     spki,
+				LogIndex: by.logIndex,
+				Decision: by.decision,
+			})
 		}
 	}
 	f.putOrganisation(c.Organisation, next)

@@ -42,7 +42,8 @@ func TestOrganisationChangeDelays(t *testing.T) {
 			}
 		}
 	})
-	x.wantState(x.decide(x.proposal(200, orgChange(x, "op-one", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgSuspended) }))), ledger.ProposalInForce)
+	x.wantState(x.decide(x.proposal(200, orgChange(x, "op-one",
+		func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgSuspended) }))), ledger.ProposalInForce)
 	x.wantState(x.decide(x.proposal(201, rulesBody(ledger.NewestProtocolVersion, day))), ledger.ProposalInForce)
 	const wide, narrow, both, none = 1, 2, 3, 0
 	acme := organisation(t, x, "acme-cells")
@@ -54,19 +55,41 @@ func TestOrganisationChangeDelays(t *testing.T) {
 	}{
 		{"legal name", "acme-cells", func(c *ledger.OrganisationChange) { c.LegalName = ptr("Acme Cells Ltd") }, none},
 		{"becomes an operator", "acme-cells", func(c *ledger.OrganisationChange) { c.Roles = ptr(uint64(14)) }, wide},
-		{"loses the vendor role", "acme-cells", func(c *ledger.OrganisationChange) { c.Roles = ptr(uint64(8)) }, narrow},
-		{"operator instead of vendor", "acme-cells", func(c *ledger.OrganisationChange) { c.Roles = ptr(uint64(12)) }, both},
-		{"loses the regulator role", "acme-cells", func(c *ledger.OrganisationChange) { c.Roles = ptr(uint64(2)) }, none},
-		{"gains the relying-party role", "acme-cells", func(c *ledger.OrganisationChange) { c.Roles = ptr(uint64(26)) }, none},
-		{"one profile more", "acme-cells", func(c *ledger.OrganisationChange) { c.Profiles = ptr([]uint64{1, 2, 3}) }, wide},
-		{"one profile less", "acme-cells", func(c *ledger.OrganisationChange) { c.Profiles = ptr([]uint64{2}) }, narrow},
+		{"loses the vendor role", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.Roles = ptr(uint64(8))
+		}, narrow},
+		{"operator instead of vendor", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.Roles = ptr(uint64(12))
+		}, both},
+		{"loses the regulator role", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.Roles = ptr(uint64(2))
+		}, none},
+		{"gains the relying-party role", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.Roles = ptr(uint64(26))
+		}, none},
+		{"one profile more", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.Profiles = ptr([]uint64{1, 2, 3})
+		}, wide},
+		{"one profile less", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.Profiles = ptr([]uint64{2})
+		}, narrow},
 		{"no profiles", "acme-cells", func(c *ledger.OrganisationChange) { c.Profiles = ptr([]uint64{}) }, narrow},
-		{"another profile", "acme-cells", func(c *ledger.OrganisationChange) { c.Profiles = ptr([]uint64{1, 3}) }, both},
-		{"profiles in another order", "acme-cells", func(c *ledger.OrganisationChange) { c.Profiles = ptr([]uint64{2, 1}) }, none},
-		{"higher daily quota", "acme-cells", func(c *ledger.OrganisationChange) { c.QuotaDay = ptr(uint64(1_000_001)) }, wide},
+		{"another profile", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.Profiles = ptr([]uint64{1, 3})
+		}, both},
+		{"profiles in another order", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.Profiles = ptr([]uint64{2, 1})
+		}, none},
+		{"higher daily quota", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.QuotaDay = ptr(uint64(1_000_001))
+		}, wide},
 		{"lower daily quota", "acme-cells", func(c *ledger.OrganisationChange) { c.QuotaDay = ptr(uint64(0)) }, narrow},
-		{"higher total quota", "acme-cells", func(c *ledger.OrganisationChange) { c.QuotaTotal = ptr(uint64(1 << 40)) }, wide},
-		{"lower total quota", "acme-cells", func(c *ledger.OrganisationChange) { c.QuotaTotal = ptr(uint64(1)) }, narrow},
+		{"higher total quota", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.QuotaTotal = ptr(uint64(1 << 40))
+		}, wide},
+		{"lower total quota", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.QuotaTotal = ptr(uint64(1))
+		}, narrow},
 		{"higher allowance", "acme-cells", func(c *ledger.OrganisationChange) {
 			c.AllowanceMiB = new(uint64(2000))
 		}, wide},
@@ -78,12 +101,15 @@ func TestOrganisationChangeDelays(t *testing.T) {
 		{"suspended", "acme-cells", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgSuspended) }, narrow},
 		{"ended", "acme-cells", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgEnded) }, narrow},
 		{"active again", "op-one", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgActive) }, wide},
-		{"suspended, then ended", "op-one", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgEnded) }, narrow},
+		{"suspended, then ended", "op-one", func(c *ledger.OrganisationChange) {
+			c.State = ptr(ledger.OrgEnded)
+		}, narrow},
 		{"lost its admin keys", "acme-cells", func(c *ledger.OrganisationChange) {
 			c.Admins, c.AdminM = []ledger.Admin{x.admin(acme, "acme-cells/admin-9")}, 1
 		}, wide},
 		{"lost its admin keys, and suspended", "acme-cells", func(c *ledger.OrganisationChange) {
-			c.Admins, c.AdminM, c.State = []ledger.Admin{x.admin(acme, "acme-cells/admin-9")}, 1, ptr(ledger.OrgSuspended)
+			c.Admins, c.AdminM, c.State = []ledger.Admin{x.admin(acme, "acme-cells/admin-9")}, 1,
+				ptr(ledger.OrgSuspended)
 		}, both},
 	} {
 		atOnce, held := reason.Accepted, reason.Accepted
@@ -127,29 +153,42 @@ func TestOrganisationChangeRefusals(t *testing.T) {
 		want   reason.Code
 	}{
 		{"nothing", "acme-cells", func(c *ledger.OrganisationChange) {}, reason.BadBody},
-		{"no such state", "acme-cells", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgState(3)) }, reason.BadBody},
+		{"no such state", "acme-cells", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgState(3)) },
+			reason.BadBody},
 		{"keys without a threshold", "acme-cells", with(0, fresh), reason.BadBody},
 		{"a threshold without keys", "acme-cells", with(1), reason.BadBody},
-		{"nobody", "acme-cells", func(c *ledger.OrganisationChange) { c.Organisation, c.State = ledger.OrgID{1}, ptr(ledger.OrgEnded) }, reason.UnknownOrganisation},
-		{"no change", "acme-cells", func(c *ledger.OrganisationChange) { c.Roles = ptr(ledger.RoleVendor) }, reason.NothingChanges},
-		{"no roles", "acme-cells", func(c *ledger.OrganisationChange) { c.Roles = ptr(uint64(0)) }, reason.RegistrationForm},
-		{"an unknown role", "acme-cells", func(c *ledger.OrganisationChange) { c.Roles = ptr(uint64(32)) }, reason.RegistrationForm},
-		{"an unknown profile", "acme-cells", func(c *ledger.OrganisationChange) { c.Profiles = ptr([]uint64{77}) }, reason.UnknownProfile},
-		{"a member loses its role", "ca-a", func(c *ledger.OrganisationChange) { c.Roles = ptr(ledger.RoleVendor) }, reason.MemberRole},
-		{"a member ends", "ca-a", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgEnded) }, reason.MemberRole},
+		{"nobody", "acme-cells", func(c *ledger.OrganisationChange) {
+			c.Organisation, c.State = ledger.OrgID{1}, ptr(ledger.OrgEnded)
+		}, reason.UnknownOrganisation},
+		{"no change", "acme-cells", func(c *ledger.OrganisationChange) { c.Roles = ptr(ledger.RoleVendor) },
+			reason.NothingChanges},
+		{"no roles", "acme-cells", func(c *ledger.OrganisationChange) { c.Roles = ptr(uint64(0)) },
+			reason.RegistrationForm},
+		{"an unknown role", "acme-cells", func(c *ledger.OrganisationChange) { c.Roles = ptr(uint64(32)) },
+			reason.RegistrationForm},
+		{"an unknown profile", "acme-cells", func(c *ledger.OrganisationChange) { c.Profiles = ptr([]uint64{77}) },
+			reason.UnknownProfile},
+		{"a member loses its role", "ca-a", func(c *ledger.OrganisationChange) { c.Roles = ptr(ledger.RoleVendor) },
+			reason.MemberRole},
+		{"a member ends", "ca-a", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgEnded) },
+			reason.MemberRole},
 		{"a threshold of two with one key", "acme-cells", with(2, fresh), reason.RegistrationForm},
 		{"one key twice", "acme-cells", with(1, fresh, fresh), reason.KeyTaken},
 		{"another organisation's key", "acme-cells", with(1, x.admin(acme, "other-cells/admin-1")), reason.KeyTaken},
 		{"a line key", "acme-cells", with(1, x.admin(acme, "acme-cells/line")), reason.KeyTaken},
 		{"a device's key", "acme-cells", with(1, x.admin(acme, "device/ACME-1")), reason.KeyTaken},
-		{"a malformed key", "acme-cells", with(1, ledger.Admin{SPKI: []byte{1}, Possession: []byte{}}), reason.RegistrationForm},
-		{"a key without proof of possession", "acme-cells", with(1, x.existingAdmin("acme-cells/admin-9")), reason.AdminKeyPossession},
+		{"a malformed key", "acme-cells", with(1, ledger.Admin{SPKI: []byte{1}, Possession: []byte{}}),
+			reason.RegistrationForm},
+		{"a key without proof of possession", "acme-cells", with(1, x.existingAdmin("acme-cells/admin-9")),
+			reason.AdminKeyPossession},
 		{"a proof by another key", "acme-cells", with(1, unsigned), reason.AdminKeyPossession},
-		{"a proof for another organisation", "acme-cells", with(1, x.admin(organisation(t, x, "op-one"), "acme-cells/admin-9")), reason.AdminKeyPossession},
+		{"a proof for another organisation", "acme-cells",
+			with(1, x.admin(organisation(t, x, "op-one"), "acme-cells/admin-9")), reason.AdminKeyPossession},
 		{"a proof for an existing key", "acme-cells", with(1, x.admin(acme, adminOne)), reason.RegistrationForm},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(1, orgChange(x, c.org, c.change))), govA), c.want)
+			expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(1, orgChange(x, c.org, c.change))), govA),
+				c.want)
 		})
 	}
 }
@@ -169,22 +208,29 @@ func TestOrganisationStates(t *testing.T) {
 	state(1, ledger.OrgSuspended)
 	acme := organisation(t, x, "acme-cells")
 	line := ledger.EncodeBody(ledger.OpLineKey, lineOf(x, acme, "acme-cells/line-9", x.namespaces("acme-cells")...))
-	keys := orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) { c.Admins, c.AdminM = []ledger.Admin{x.existingAdmin(adminOne)}, 1 })
+	keys := orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) {
+		c.Admins, c.AdminM = []ledger.Admin{x.existingAdmin(adminOne)}, 1
+	})
 	expect(t, x.device("ACME-3", "acme-cells/line"), reason.OrganisationState)
 	expect(t, x.one(line, adminOne, adminTwo), reason.OrganisationState)
 	expect(t, x.one(keys, adminOne, adminTwo), reason.OrganisationState)
-	expect(t, x.one(x.change("ACME-1", on(index, ledger.Revoke, ledger.Cessation)), adminOne, adminTwo), reason.Accepted)
-	expect(t, x.one(x.change("ACME-2", on(x.certificateStatus("ACME-2").LogIndex, ledger.Suspend, 6)), "acme-cells/line"), reason.Accepted)
+	expect(t, x.one(x.change("ACME-1", on(index, ledger.Revoke, ledger.Cessation)), adminOne, adminTwo),
+		reason.Accepted)
+	expect(t, x.one(x.change("ACME-2", on(x.certificateStatus("ACME-2").LogIndex, ledger.Suspend, 6)),
+		"acme-cells/line"), reason.Accepted)
 	state(2, ledger.OrgActive)
 	expect(t, x.device("ACME-3", "acme-cells/line"), reason.Accepted)
 	state(3, ledger.OrgEnded)
 	expect(t, x.device("ACME-4", "acme-cells/line"), reason.OrganisationState)
 	expect(t, x.one(keys, adminOne, adminTwo), reason.OrganisationEnded)
-	again := x.proposal(4, orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) { c.State = ptr(ledger.OrgActive) }))
+	again := x.proposal(4, orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) {
+		c.State = ptr(ledger.OrgActive)
+	}))
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, again), govA), reason.OrganisationEnded)
 	names := x.proposal(5, newDNS(acme, "more.example"))
 	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, names), govA), reason.RegistrationForm)
-	expect(t, x.one(x.change("ACME-3", on(x.certificateStatus("ACME-3").LogIndex, ledger.Revoke, 0)), adminOne, adminTwo), reason.Accepted)
+	expect(t, x.one(x.change("ACME-3", on(x.certificateStatus("ACME-3").LogIndex, ledger.Revoke, 0)), adminOne,
+		adminTwo), reason.Accepted)
 }
 
 // TestReplaceAdminKeys checks that admins can change their organisation's admin keys, and that a removed key can never
@@ -202,8 +248,11 @@ func TestReplaceAdminKeys(t *testing.T) {
 	expect(t, x.one(next, govA, govB, govC), reason.NotAuthorised) // members need a proposal
 	more := orgChange(x, "acme-cells", func(c *ledger.OrganisationChange) { c.QuotaDay = ptr(uint64(1 << 40)) })
 	expect(t, x.one(more, adminOne, adminTwo), reason.ByVoteOnly)
-	nobody := ledger.OrganisationChange{Organisation: ledger.OrgID{1}, Admins: []ledger.Admin{x.existingAdmin(adminTwo)}, AdminM: 1}
-	expect(t, x.one(ledger.EncodeBody(ledger.OpOrganisationChange, nobody), adminOne, adminTwo), reason.UnknownOrganisation)
+	nobody := ledger.OrganisationChange{
+		Organisation: ledger.OrgID{1}, Admins: []ledger.Admin{x.existingAdmin(adminTwo)}, AdminM: 1,
+	}
+	expect(t, x.one(ledger.EncodeBody(ledger.OpOrganisationChange, nobody), adminOne, adminTwo),
+		reason.UnknownOrganisation)
 	expect(t, x.one(keys(1, x.existingAdmin("acme-cells/admin-9")), adminOne, adminTwo), reason.AdminKeyPossession)
 	expect(t, x.one(next, adminOne, adminTwo), reason.Accepted)
 	x.reload()
@@ -212,7 +261,8 @@ func TestReplaceAdminKeys(t *testing.T) {
 	if len(e.Results) != 0 || e.Refused[0].Why.Code != reason.NotAuthenticated {
 		t.Errorf("signed by the removed key: %+v", e.Refused)
 	}
-	expect(t, x.one(keys(1, x.existingAdmin(adminTwo), x.existingAdmin("acme-cells/admin-9")), "acme-cells/admin-9"), reason.NothingChanges)
+	expect(t, x.one(keys(1, x.existingAdmin(adminTwo), x.existingAdmin("acme-cells/admin-9")), "acme-cells/admin-9"),
+		reason.NothingChanges)
 	expect(t, x.one(keys(1, x.existingAdmin("acme-cells/admin-9"), x.admin(acme, adminOne)), adminTwo), reason.KeyTaken)
 	expect(t, x.one(x.change("ACME-1", on(index, ledger.Suspend, 6)), "acme-cells/admin-9"), reason.Accepted)
 	// If all keys are lost, the members replace them, and no earlier key can sign.
@@ -257,7 +307,9 @@ func TestSuspendedOrganisation(t *testing.T) {
 	index := x.device("ACME-1", "acme-cells/line").LogIndex
 	ca := caBody(x.registration(acme, x.caOf("acme-ca", 1, nil), "acme-ca"))
 	change := func(a ledger.Action, why uint64) []byte {
-		return x.change("ACME-1", ledger.StatusChange{Action: a, Scope: ledger.ScopeCertificate, LogIndex: &index, Reason: why})
+		return x.change("ACME-1", ledger.StatusChange{
+			Action: a, Scope: ledger.ScopeCertificate, LogIndex: &index, Reason: why,
+		})
 	}
 	expect(t, x.one(change(ledger.Suspend, ledger.CertificateHold), admins...), reason.Accepted)
 	x.wantState(x.decide(x.proposal(1, stateOf(x, "acme-cells", ledger.OrgSuspended))), ledger.ProposalInForce)
@@ -273,9 +325,12 @@ func TestCAOfEndedNamespace(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	orgs, namespaces := x.ids()
 	ns := namespaces["acme-cells.example"]
-	end := ledger.EncodeBody(ledger.OpNamespaceChange, ledger.NamespaceChange{Namespace: ns, Action: ledger.EndNamespace})
+	end := ledger.EncodeBody(ledger.OpNamespaceChange, ledger.NamespaceChange{
+		Namespace: ns, Action: ledger.EndNamespace,
+	})
 	x.wantState(x.decide(x.proposal(1, end)), ledger.ProposalInForce)
-	expect(t, x.one(caBody(x.registration(orgs["acme-cells"], x.caOf("acme-ca", 1, nil), "acme-ca", ns)), adminOne, adminTwo), reason.UnknownNamespace)
+	expect(t, x.one(caBody(x.registration(orgs["acme-cells"], x.caOf("acme-ca", 1, nil), "acme-ca", ns)), adminOne,
+		adminTwo), reason.UnknownNamespace)
 }
 
 // TestRegisteredKeyLimit checks that admins can register only a limited number of keys, because every member keeps them

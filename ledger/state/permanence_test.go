@@ -20,9 +20,16 @@ var owner = []string{"acme-cells/admin-1", "acme-cells/admin-2"}
 func withSerialNumber(t *testing.T, x *chain, device string, number int64, until time.Time) []byte {
 	t.Helper()
 	key := x.c.Key("device/" + device)
-	template := &x509.Certificate{SerialNumber: big.NewInt(number), KeyUsage: x509.KeyUsageDigitalSignature, NotBefore: ledgertest.Start, NotAfter: until,
-		Subject:  pkix.Name{ExtraNames: []pkix.AttributeTypeAndValue{{Type: asn1.ObjectIdentifier{2, 5, 4, 5}, Value: device}}},
-		DNSNames: []string{"x." + dns}}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(number),
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		NotBefore:    ledgertest.Start,
+		NotAfter:     until,
+		Subject: pkix.Name{
+			ExtraNames: []pkix.AttributeTypeAndValue{{Type: asn1.ObjectIdentifier{2, 5, 4, 5}, Value: device}},
+		},
+		DNSNames: []string{"x." + dns},
+	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		t.Fatal(err)
@@ -37,7 +44,8 @@ func TestRevokedIsNotRevived(t *testing.T) {
 	year := ledgertest.Start.AddDate(1, 0, 0)
 	index := x.publish(withSerialNumber(t, x, "ACME-1", 5, year))
 	expect(t, x.one(x.change("ACME-1", on(index, ledger.Revoke, ledger.PrivilegeWithdrawn)), owner...), reason.Accepted)
-	expect(t, x.one(ledgertest.Publish(withSerialNumber(t, x, "ACME-1", 5, year.AddDate(1, 0, 0))), "acme-cells/line"), reason.CertIDTaken)
+	expect(t, x.one(ledgertest.Publish(withSerialNumber(t, x, "ACME-1", 5, year.AddDate(1, 0, 0))), "acme-cells/line"),
+		reason.CertIDTaken)
 	expect(t, x.one(ledgertest.Publish(withSerialNumber(t, x, "ACME-1", 6, year)), "acme-cells/line"), reason.Accepted)
 	// Another device may use the same number.
 	expect(t, x.one(ledgertest.Publish(withSerialNumber(t, x, "ACME-2", 5, year)), "acme-cells/line"), reason.Accepted)
@@ -62,7 +70,8 @@ func TestCompromiseReachesEveryCertificate(t *testing.T) {
 				t.Errorf("entry %d is %s, blocklisted %v", info.LogIndex, info.Status, k.Blocklisted)
 			}
 		}
-		expect(t, x.one(x.change("ACME-1", on(two, ledger.Resume, ledger.RemoveFromCRL)), owner...), reason.NotSuspended)
+		expect(t, x.one(x.change("ACME-1", on(two, ledger.Resume, ledger.RemoveFromCRL)), owner...),
+			reason.NotSuspended)
 	}
 }
 
@@ -84,7 +93,8 @@ func TestFirstRevocationKeepsItsDate(t *testing.T) {
 		t.Fatal(err)
 	}
 	was, is := before.Certificates[0], after.Certificates[0]
-	if is.Since != was.Since || is.Authority != was.Authority || is.Reason != ledger.KeyCompromise || is.Cause == was.Cause {
+	if is.Since != was.Since || is.Authority != was.Authority || is.Reason != ledger.KeyCompromise ||
+		is.Cause == was.Cause {
 		t.Errorf("was %+v, is %+v", was, is)
 	}
 }
@@ -92,12 +102,16 @@ func TestFirstRevocationKeepsItsDate(t *testing.T) {
 // TestOneKeyOnePurpose checks that a member's key cannot also be a device, line or admin key.
 func TestOneKeyOnePurpose(t *testing.T) {
 	x := start(t, 1, plenty, nil)
-	for _, key := range []string{"ca-a/governance", "ca-a/cosigning", "ca-a/responder", "acme-cells/admin-1", "other-cells/line"} {
-		expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-1", dns, key, 0)), "acme-cells/line"), reason.KeyOfTheConsortium)
+	for _, key := range []string{
+		"ca-a/governance", "ca-a/cosigning", "ca-a/responder", "acme-cells/admin-1", "other-cells/line",
+	} {
+		expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-1", dns, key, 0)), "acme-cells/line"),
+			reason.KeyOfTheConsortium)
 	}
 	// This also applies after a restart, which reloads the member set.
 	x.head = load(t, x.store, x.all)
-	expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-1", dns, "ca-a/log", 0)), "acme-cells/line"), reason.KeyOfTheConsortium)
+	expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-1", dns, "ca-a/log", 0)), "acme-cells/line"),
+		reason.KeyOfTheConsortium)
 }
 
 // TestSelfSignedTransactionsAreSmall checks that a certificate's own key can sign at most 16 operations in a
@@ -111,7 +125,8 @@ func TestSelfSignedTransactionsAreSmall(t *testing.T) {
 	for range 17 {
 		bodies = append(bodies, x.change("ACME-1", c))
 	}
-	if e := x.block(x.tx(bodies, "device/ACME-1")); len(e.Refused) != 1 || e.Refused[0].Why.Code != reason.NotAuthenticated {
+	e := x.block(x.tx(bodies, "device/ACME-1"))
+	if len(e.Refused) != 1 || e.Refused[0].Why.Code != reason.NotAuthenticated {
 		t.Errorf("%+v", e.Refused)
 	}
 	if e := x.block(x.tx(bodies[:16], "device/ACME-1")); len(e.Refused) != 0 {

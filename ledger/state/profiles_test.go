@@ -59,7 +59,8 @@ func TestProfilesNeedAGrant(t *testing.T) {
 		der := x.issued(name, newKey(t), serial)
 		expect(t, x.one(publishAs(name, der), "acme-cells/line"), reason.ProfileNotGranted)
 	}
-	expect(t, x.one(publishAs("nf", x.function(newKey(t), dns, amf1, "amf1."+dns)), "acme-cells/line"), reason.ProfileNotGranted)
+	expect(t, x.one(publishAs("nf", x.function(newKey(t), dns, amf1, "amf1."+dns)), "acme-cells/line"),
+		reason.ProfileNotGranted)
 	expect(t, x.one(ledgertest.Publish(x.c.Device("ACME-1", dns, 0)), "acme-cells/line"), reason.Accepted)
 	x = start(t, 1, plenty, granted)
 	for i, name := range []string{"iot", "gateway", "server"} {
@@ -87,7 +88,8 @@ func TestProfilesShareDevices(t *testing.T) {
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			x.t = t
-			expect(t, x.one(publishAs(step.name, x.issued(step.name, step.key, step.cfg)), "acme-cells/line"), step.want)
+			expect(t, x.one(publishAs(step.name, x.issued(step.name, step.key, step.cfg)), "acme-cells/line"),
+				step.want)
 		})
 	}
 }
@@ -135,7 +137,10 @@ func TestSharedSerialPrefix(t *testing.T) {
 	plain := publishAs("iot", x.issued("iot", key, ca.SelfIssueConfig{Serial: "ACME-1"}))
 	expect(t, x.one(plain, "other-cells/line"), reason.SerialNotOwned)
 	expect(t, x.one(plain, "acme-cells/line"), reason.SerialNotOwned)
-	for i, cfg := range []ca.SelfIssueConfig{{Serial: "ACME-2", DNSNames: []string{"x." + dns}}, {Serial: "ACME-3", HardwareType: typed}} {
+	for i, cfg := range []ca.SelfIssueConfig{
+		{Serial: "ACME-2", DNSNames: []string{"x." + dns}},
+		{Serial: "ACME-3", HardwareType: typed},
+	} {
 		key := newKey(t)
 		body := publishAs("iot", x.issued("iot", key, cfg))
 		expect(t, x.one(body, "other-cells/line"), []reason.Code{reason.NameNotOwned, reason.HardwareTypeNotOwned}[i])
@@ -146,11 +151,13 @@ func TestSharedSerialPrefix(t *testing.T) {
 	}
 	// Each vendor has a device with this serial and its own key.
 	for _, org := range []string{"acme-cells", "other-cells"} {
-		expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-5", "x."+org+".example", "device/"+org, 0)), org+"/line"), reason.Accepted)
+		expect(t, x.one(ledgertest.Publish(x.c.DeviceKey("ACME-5", "x."+org+".example", "device/"+org, 0)),
+			org+"/line"), reason.Accepted)
 	}
 	theirs := x.namespaces("other-cells")
 	x.wantState(x.decide(x.proposal(1, end(theirs[0]), end(theirs[1]))), ledger.ProposalInForce)
-	expect(t, x.one(publishAs("iot", x.issued("iot", newKey(t), ca.SelfIssueConfig{Serial: "ACME-4"})), "acme-cells/line"), reason.Accepted)
+	expect(t, x.one(publishAs("iot", x.issued("iot", newKey(t), ca.SelfIssueConfig{Serial: "ACME-4"})),
+		"acme-cells/line"), reason.Accepted)
 }
 
 func newKey(t testing.TB) crypto.Signer {

@@ -28,7 +28,9 @@ func (r *registry) voters(signers []ledger.Hash) ([]uint64, *ledger.MemberSet, b
 	m := r.newestSet().MemberSet
 	var out []uint64
 	for _, id := range signers {
-		i := slices.IndexFunc(m.Members, func(x ledger.Member) bool { return ledger.Sum(x.Keys[ledger.KeyGovernance]) == id })
+		i := slices.IndexFunc(m.Members, func(x ledger.Member) bool {
+			return ledger.Sum(x.Keys[ledger.KeyGovernance]) == id
+		})
 		if i < 0 {
 			return nil, nil, false
 		}
@@ -272,7 +274,9 @@ type tally struct {
 // countVotes returns the tally of a proposal after the members in by have cast the vote v.
 func countVotes(f *applier, p *record.Proposal, v *ledger.Vote, by []uint64, at uint64) tally {
 	rec, m := *p, f.st.registry.newestSet().MemberSet
-	rec.Votes = slices.DeleteFunc(slices.Clone(rec.Votes), func(x ledger.MemberVote) bool { return slices.Contains(by, x.Member) })
+	rec.Votes = slices.DeleteFunc(slices.Clone(rec.Votes), func(x ledger.MemberVote) bool {
+		return slices.Contains(by, x.Member)
+	})
 	for _, n := range by {
 		rec.Votes = append(rec.Votes, ledger.MemberVote{Member: n, Choice: v.Choice, LogIndex: at})
 	}

@@ -55,7 +55,8 @@ func validatePublish(val *validator, op *operation, p *ledger.Publish) (*outcome
 		}
 	}
 	if (known == nil || known.Unproven()) && v.ca == nil && s.registry.ambiguousOwner(owner, cert) {
-		return refuse(reason.New(reason.SerialNotOwned, "%q also lies in another organisation's serial namespace", cert.DeviceSerial)), nil
+		return refuse(reason.New(reason.SerialNotOwned, "%q also lies in another organisation's serial namespace",
+			cert.DeviceSerial)), nil
 	}
 	if refused, err := val.instance(owner, prof, cert); refused != nil || err != nil {
 		return refused, err
@@ -101,7 +102,9 @@ func (val *validator) findEndorser(tx *ledger.Parsed, p *ledger.Publish, x *Exam
 
 // lineEndorser checks that a line key may endorse a publication. admins is the number of its owner's admins that also
 // signed.
-func (val *validator) lineEndorser(id ledger.Hash, admins uint64, p *ledger.Publish) (line *record.RegisteredKey, org *record.Org, refused *outcome) {
+func (val *validator) lineEndorser(
+	id ledger.Hash, admins uint64, p *ledger.Publish,
+) (line *record.RegisteredKey, org *record.Org, refused *outcome) {
 	r := val.fold.st.registry
 	line = r.keys[id]
 	if line == nil || line.Role != record.KeyRoleLine || line.Line.Rights&ledger.RightPublish == 0 {
@@ -122,7 +125,9 @@ func (val *validator) lineEndorser(id ledger.Hash, admins uint64, p *ledger.Publ
 }
 
 // profile checks a certificate against the profile under which it is submitted.
-func (val *validator) profile(p *ledger.Publish, cert *profile.Certificate, org *record.Org) (*profile.Profile, *outcome) {
+func (val *validator) profile(
+	p *ledger.Publish, cert *profile.Certificate, org *record.Org,
+) (*profile.Profile, *outcome) {
 	if val.prof == nil || uint64(val.prof.ID) != p.Profile {
 		prof, ok := knownProfile(p.Profile)
 		if !ok {
@@ -226,7 +231,9 @@ func (val *validator) otherKey(published uint64) (*outcome, error) {
 // certificates can collide only if they have the same key, so a new key needs no lookup.
 //
 // It also refuses a key that is registered in the consortium, and one that has reported its own compromise.
-func (val *validator) checkKeyAndCertID(owner ledger.OrgID, known *record.Key, p *ledger.Publish, x *Examined) (*outcome, error) {
+func (val *validator) checkKeyAndCertID(
+	owner ledger.OrgID, known *record.Key, p *ledger.Publish, x *Examined,
+) (*outcome, error) {
 	if val.fold.st.registry.reserves(x.SPKI, owner) {
 		return refuse(reason.New(reason.KeyOfTheConsortium, "")), nil
 	}
@@ -324,8 +331,14 @@ func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
 // quotas. issuer is the issuer's public key.
 func (l *layer) certify(k *record.Key, e *ledger.Effects, x *Examined, issuer []byte, at uint64) error {
 	cert := x.Certificate
-	info := record.CertificateInfo{LogIndex: at, TBS: cert.TBSHash, DER: ledger.Sum(cert.Raw), Published: e.Time, NotAfter: notAfter(cert),
-		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time}}
+	info := record.CertificateInfo{
+		LogIndex:    at,
+		TBS:         cert.TBSHash,
+		DER:         ledger.Sum(cert.Raw),
+		Published:   e.Time,
+		NotAfter:    notAfter(cert),
+		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time},
+	}
 	counted := [][]byte{e.Owner[:]}
 	if e.Endorser != nil {
 		info.Endorser, counted = *e.Endorser, [][]byte{e.Endorser[:], e.Owner[:]}

@@ -70,36 +70,58 @@ func TestPublishRefusals(t *testing.T) {
 		{"accepted", plenty, nil, nil, first, nil, reason.Accepted},
 		{"signed by an admin", plenty, nil, nil, first, []string{"acme-cells/admin-1"}, reason.NotAPublisher},
 		{"signed by a member", plenty, nil, nil, first, []string{"ca-a/governance"}, reason.NotAPublisher},
-		{"line key without the right", plenty, line(0, func(l *ledger.LineKey) { l.Rights = ledger.RightSuspend }), nil, first, nil, reason.NotAPublisher},
+		{"line key without the right", plenty, line(0, func(l *ledger.LineKey) { l.Rights = ledger.RightSuspend }), nil,
+			first, nil, reason.NotAPublisher},
 		{"two signers", plenty, nil, nil, first, []string{me, "acme-cells/line-2"}, reason.WrongSigners},
-		{"before its first moment", plenty, line(0, func(l *ledger.LineKey) { l.NotBefore = timeOfBlock(1) + 1 }), nil, first, nil, reason.LineKeyNotActive},
-		{"at its first moment", plenty, line(0, func(l *ledger.LineKey) { l.NotBefore = timeOfBlock(1) }), nil, first, nil, reason.Accepted},
-		{"before its end", plenty, line(0, func(l *ledger.LineKey) { l.Expires = timeOfBlock(2) }), nil, first, nil, reason.Accepted},
-		{"at its end", plenty, line(0, func(l *ledger.LineKey) { l.Expires = timeOfBlock(2) }), func(x *chain) { x.publish(acme(x, 9)) }, first, nil, reason.LineKeyNotActive},
+		{"before its first moment", plenty, line(0, func(l *ledger.LineKey) { l.NotBefore = timeOfBlock(1) + 1 }), nil,
+			first, nil, reason.LineKeyNotActive},
+		{"at its first moment", plenty, line(0, func(l *ledger.LineKey) { l.NotBefore = timeOfBlock(1) }), nil, first,
+			nil, reason.Accepted},
+		{"before its end", plenty, line(0, func(l *ledger.LineKey) { l.Expires = timeOfBlock(2) }), nil, first, nil,
+			reason.Accepted},
+		{"at its end", plenty, line(0, func(l *ledger.LineKey) { l.Expires = timeOfBlock(2) }),
+			func(x *chain) { x.publish(acme(x, 9)) }, first, nil, reason.LineKeyNotActive},
 		{"organisation gone", plenty, nil, func(x *chain) {
-			id := ledger.RecordID(ledger.GenesisSeed([16]byte{0, 0, 0, 0, 0, 0, 0, 7}), 2) // after the consortium and the one member
+			// after the consortium and the one member
+			id := ledger.RecordID(ledger.GenesisSeed([16]byte{0, 0, 0, 0, 0, 0, 0, 7}), 2)
 			x.store.Delete(record.KindOrg, id[:])
 			x.reload()
 		}, first, nil, reason.OrganisationState},
-		{"profile not the organisation's", plenty, vendor(func(o *ledger.Organisation) { o.Profiles = []uint64{} }), nil, first, nil, reason.ProfileNotGranted},
+		{"profile not the organisation's", plenty, vendor(func(o *ledger.Organisation) { o.Profiles = []uint64{} }),
+			nil, first, nil, reason.ProfileNotGranted},
 		{"foreign serial", plenty, nil, nil, names("OTHER-1", "x."+dns), nil, reason.SerialNotOwned},
 		{"serial prefix in lower case", plenty, nil, nil, names("acme-1", "x."+dns), nil, reason.SerialNotOwned},
-		{"below the range", plenty, line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", Low: 2, High: 3}} }), nil, first, nil, reason.SerialOutOfRange},
-		{"the range's low end", plenty, line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", Low: 1, High: 3}} }), nil, first, nil, reason.Accepted},
-		{"the range's high end", plenty, line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", High: 1}} }), nil, first, nil, reason.Accepted},
+		{"below the range", plenty,
+			line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", Low: 2, High: 3}} }), nil,
+			first, nil, reason.SerialOutOfRange},
+		{"the range's low end", plenty,
+			line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", Low: 1, High: 3}} }), nil,
+			first, nil, reason.Accepted},
+		{"the range's high end", plenty,
+			line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", High: 1}} }), nil, first, nil,
+			reason.Accepted},
 		{"above the range", plenty, line(0, func(l *ledger.LineKey) {
 			l.Ranges = []ledger.Range{{Prefix: "ACME-", High: 0}, {Prefix: "ACME-", Low: 2, High: 9}}
 		}), nil, first, nil, reason.SerialOutOfRange},
-		{"leading zeros", plenty, line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", Low: 7, High: 7}} }), nil, names("ACME-0007", "x."+dns), nil, reason.Accepted},
-		{"no number after the prefix", plenty, line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", High: 9}} }), nil, names("ACME-1a", "x."+dns), nil, reason.SerialOutOfRange},
-		{"number too long", plenty, line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", High: 1<<64 - 1}} }), nil, names("ACME-1234567890123456789", "x."+dns), nil, reason.SerialOutOfRange},
+		{"leading zeros", plenty,
+			line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", Low: 7, High: 7}} }), nil,
+			names("ACME-0007", "x."+dns), nil, reason.Accepted},
+		{"no number after the prefix", plenty,
+			line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", High: 9}} }), nil,
+			names("ACME-1a", "x."+dns), nil, reason.SerialOutOfRange},
+		{"number too long", plenty,
+			line(0, func(l *ledger.LineKey) { l.Ranges = []ledger.Range{{Prefix: "ACME-", High: 1<<64 - 1}} }), nil,
+			names("ACME-1234567890123456789", "x."+dns), nil, reason.SerialOutOfRange},
 		{"foreign name", plenty, nil, nil, names("ACME-1", "x.other-cells.example"), nil, reason.NameNotOwned},
-		{"one foreign name of two", plenty, nil, nil, names("ACME-1", "x."+dns, "x.other-cells.example"), nil, reason.NameNotOwned},
+		{"one foreign name of two", plenty, nil, nil, names("ACME-1", "x."+dns, "x.other-cells.example"), nil,
+			reason.NameNotOwned},
 		{"not at a label boundary", plenty, nil, nil, names("ACME-1", "not-"+dns), nil, reason.NameNotOwned},
 		{"parent of the suffix", plenty, nil, nil, names("ACME-1", "other.example"), nil, reason.NameNotOwned},
 		{"the suffix itself", plenty, nil, nil, names("ACME-1", dns), nil, reason.Accepted},
-		{"namespace not the line key's", plenty, nil, nil, names("ACME-1", "x."+dns), []string{"other-cells/line"}, reason.SerialNotOwned},
-		{"day quota used up", small, nil, func(x *chain) { x.publish(acme(x, 8)); x.publish(acme(x, 9)) }, first, nil, reason.QuotaDay},
+		{"namespace not the line key's", plenty, nil, nil, names("ACME-1", "x."+dns), []string{"other-cells/line"},
+			reason.SerialNotOwned},
+		{"day quota used up", small, nil, func(x *chain) { x.publish(acme(x, 8)); x.publish(acme(x, 9)) }, first, nil,
+			reason.QuotaDay},
 		{"day quota of the organisation", ledgertest.Quotas{Day: 2, Total: 9}, nil, func(x *chain) {
 			x.publish(acme(x, 8))
 			expect(t, x.one(ledgertest.Publish(acme(x, 9)), "acme-cells/line-2"), reason.Accepted)
@@ -120,32 +142,44 @@ func TestPublishRefusals(t *testing.T) {
 				x.now = x.now.Add(24 * time.Hour)
 			}
 		}, first, nil, reason.QuotaTotal},
-		{"total quota of the organisation", ledgertest.Quotas{Day: 9, Total: 9}, vendor(func(o *ledger.Organisation) { o.QuotaTotal = 1 }),
+		{"total quota of the organisation", ledgertest.Quotas{Day: 9, Total: 9},
+			vendor(func(o *ledger.Organisation) { o.QuotaTotal = 1 }),
 			func(x *chain) { x.publish(acme(x, 9)) }, first, nil, reason.QuotaTotal},
-		{"RSA 2048", plenty, nil, nil, func(x *chain) []byte { return issue(x.t, rsa2048, "ACME-1", []string{"x." + dns}, time.Time{}) }, nil, reason.LegacyKeyNotGranted},
+		{"RSA 2048", plenty, nil, nil, func(x *chain) []byte {
+			return issue(x.t, rsa2048, "ACME-1", []string{"x." + dns}, time.Time{})
+		}, nil, reason.LegacyKeyNotGranted},
 		{"RSA 2048 with the grant", plenty, vendor(func(o *ledger.Organisation) { o.LegacyRSA = true }), nil,
-			func(x *chain) []byte { return issue(x.t, rsa2048, "ACME-1", []string{"x." + dns}, time.Time{}) }, nil, reason.Accepted},
+			func(x *chain) []byte { return issue(x.t, rsa2048, "ACME-1", []string{"x." + dns}, time.Time{}) }, nil,
+			reason.Accepted},
 		{"key of another owner", plenty, nil, func(x *chain) { x.publish(first(x)) },
-			func(x *chain) []byte { return x.c.DeviceKey("OTHER-1", "other-cells.example", "device/ACME-1", 0) }, []string{"other-cells/line"}, reason.KeyOfAnotherOwner},
+			func(x *chain) []byte { return x.c.DeviceKey("OTHER-1", "other-cells.example", "device/ACME-1", 0) },
+			[]string{"other-cells/line"}, reason.KeyOfAnotherOwner},
 		{"key of another device", plenty, nil, func(x *chain) { x.publish(first(x)) },
-			func(x *chain) []byte { return x.c.DeviceKey("ACME-2", dns, "device/ACME-1", 0) }, nil, reason.KeyOfAnotherDevice},
+			func(x *chain) []byte { return x.c.DeviceKey("ACME-2", dns, "device/ACME-1", 0) }, nil,
+			reason.KeyOfAnotherDevice},
 		{"device with another key", plenty, nil, func(x *chain) { x.publish(first(x)) },
-			func(x *chain) []byte { return x.c.DeviceKey("ACME-1", dns, "device/ACME-2", 0) }, nil, reason.DeviceHasAnotherKey},
-		{"the same serial of another vendor", plenty, func(f *ledger.GenesisConfig) { f.Namespaces[2].Value = "ACME-" }, func(x *chain) { x.publish(first(x)) },
-			func(x *chain) []byte { return x.c.DeviceKey("ACME-1", "other-cells.example", "device/OTHER", 0) }, []string{"other-cells/line"}, reason.Accepted},
+			func(x *chain) []byte { return x.c.DeviceKey("ACME-1", dns, "device/ACME-2", 0) }, nil,
+			reason.DeviceHasAnotherKey},
+		{"the same serial of another vendor", plenty, func(f *ledger.GenesisConfig) { f.Namespaces[2].Value = "ACME-" },
+			func(x *chain) { x.publish(first(x)) },
+			func(x *chain) []byte { return x.c.DeviceKey("ACME-1", "other-cells.example", "device/OTHER", 0) },
+			[]string{"other-cells/line"}, reason.Accepted},
 		{"another certificate of the same key and device", plenty, nil, func(x *chain) { x.publish(first(x)) },
 			func(x *chain) []byte { return x.c.Device("ACME-1", dns, 1) }, nil, reason.Accepted},
 		{"after the key was revoked", plenty, nil, func(x *chain) {
 			x.publish(first(x))
-			expect(t, x.one(x.change("ACME-1", onKey(ledger.Revoke, 4)), "acme-cells/admin-1", "acme-cells/admin-2"), reason.Accepted)
+			expect(t, x.one(x.change("ACME-1", onKey(ledger.Revoke, 4)), "acme-cells/admin-1", "acme-cells/admin-2"),
+				reason.Accepted)
 		}, func(x *chain) []byte { return x.c.Device("ACME-1", dns, 1) }, nil, reason.KeyBlocklisted},
 		{"after a certificate was revoked for keyCompromise", plenty, nil, func(x *chain) {
 			index := x.publish(first(x))
-			expect(t, x.one(x.change("ACME-1", on(index, ledger.Revoke, 1)), "acme-cells/admin-1", "acme-cells/admin-2"), reason.Accepted)
+			expect(t, x.one(x.change("ACME-1", on(index, ledger.Revoke, 1)), "acme-cells/admin-1",
+				"acme-cells/admin-2"), reason.Accepted)
 		}, func(x *chain) []byte { return x.c.Device("ACME-1", dns, 1) }, nil, reason.KeyBlocklisted},
 		{"after a certificate was superseded", plenty, nil, func(x *chain) {
 			index := x.publish(first(x))
-			expect(t, x.one(x.change("ACME-1", on(index, ledger.Revoke, 4)), "acme-cells/admin-1", "acme-cells/admin-2"), reason.Accepted)
+			expect(t, x.one(x.change("ACME-1", on(index, ledger.Revoke, 4)), "acme-cells/admin-1",
+				"acme-cells/admin-2"), reason.Accepted)
 		}, func(x *chain) []byte { return x.c.Device("ACME-1", dns, 1) }, nil, reason.Accepted},
 		{"while a certificate is suspended", plenty, nil, func(x *chain) {
 			index := x.publish(first(x))
@@ -155,8 +189,10 @@ func TestPublishRefusals(t *testing.T) {
 			func(x *chain) []byte { return x.c.Device("ACME-1", dns, 1) }, nil, reason.Accepted},
 		{"the 65th certificate", plenty, nil, func(x *chain) { x.publish(first(x)); fill(x, 64) },
 			func(x *chain) []byte { return x.c.Device("ACME-1", dns, 1) }, nil, reason.TooManyCertificates},
-		{"not a certificate", plenty, nil, nil, func(*chain) []byte { return []byte{0x30, 0} }, nil, reason.DERTruncated},
-		{"bad self-signature", plenty, nil, nil, func(x *chain) []byte { return withBadSignature(first(x)) }, nil, reason.SelfSignature},
+		{"not a certificate", plenty, nil, nil, func(*chain) []byte { return []byte{0x30, 0} }, nil,
+			reason.DERTruncated},
+		{"bad self-signature", plenty, nil, nil, func(x *chain) []byte { return withBadSignature(first(x)) }, nil,
+			reason.SelfSignature},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			x := start(t, 1, tc.q, tc.mutate)
@@ -196,14 +232,20 @@ func TestMalformedPublishBodies(t *testing.T) {
 		body []byte
 		want reason.Code
 	}{
-		{"commitment", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Commitment: &h}), reason.Reserved},
-		{"certificate and commitment", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: der, Commitment: &h}), reason.BadBody},
+		{"commitment", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Commitment: &h}),
+			reason.Reserved},
+		{"certificate and commitment", ledger.EncodeBody(ledger.OpPublish,
+			ledger.Publish{Profile: 1, Certificate: der, Commitment: &h}), reason.BadBody},
 		{"neither", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1}), reason.BadBody},
-		{"unknown profile", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 2, Certificate: der}), reason.ProfileNotGranted},
-		{"profile that is 1 in 16 bits", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 0x10001, Certificate: der}), reason.ProfileNotGranted},
-		{"unknown operation", ledger.EncodeBody(99, ledger.Publish{Profile: 1, Certificate: der}), reason.UnknownOperation},
+		{"unknown profile", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 2, Certificate: der}),
+			reason.ProfileNotGranted},
+		{"profile that is 1 in 16 bits", ledger.EncodeBody(ledger.OpPublish,
+			ledger.Publish{Profile: 0x10001, Certificate: der}), reason.ProfileNotGranted},
+		{"unknown operation", ledger.EncodeBody(99, ledger.Publish{Profile: 1, Certificate: der}),
+			reason.UnknownOperation},
 		{"not CBOR", []byte{0xff}, reason.BadBody},
-		{"registration", ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Type: 1, Value: "X"}), reason.NotGenesis},
+		{"registration", ledger.EncodeBody(ledger.OpNamespace, ledger.Namespace{Type: 1, Value: "X"}),
+			reason.NotGenesis},
 	} {
 		t.Run(tc.name, func(t *testing.T) { x.t = t; expect(t, x.one(tc.body, "acme-cells/line"), tc.want) })
 	}
@@ -230,7 +272,8 @@ func TestAlreadyPublished(t *testing.T) {
 	again("by another owner", reason.KeyOfAnotherOwner, "other-cells/line")
 	expect(t, x.one(x.change("ACME-1", on(index, ledger.Suspend, 6)), "acme-cells/line"), reason.Accepted)
 	again("suspended", reason.AlreadyPublished, "acme-cells/line")
-	expect(t, x.one(x.change("ACME-1", onKey(ledger.Revoke, 1)), "acme-cells/admin-1", "acme-cells/admin-3"), reason.Accepted)
+	expect(t, x.one(x.change("ACME-1", onKey(ledger.Revoke, 1)), "acme-cells/admin-1", "acme-cells/admin-3"),
+		reason.Accepted)
 	again("revoked", reason.AlreadyPublished, "acme-cells/line")
 	x.now = x.now.Add(72 * time.Hour)
 	again("expired", reason.AlreadyPublished, "acme-cells/line")
@@ -321,17 +364,27 @@ func TestOrderOfPublishChecks(t *testing.T) {
 		signers []string
 		want    reason.Code
 	}{
-		{"reserved before signers", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 9, Commitment: &h}), []string{me, late}, reason.Reserved},
-		{"signers before publisher", ledgertest.Publish(garbage), []string{"acme-cells/admin-1", "acme-cells/admin-2"}, reason.WrongSigners},
-		{"validity before profile", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 9, Certificate: garbage}), []string{late}, reason.LineKeyNotActive},
-		{"profile before form", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 9, Certificate: garbage}), []string{me}, reason.ProfileNotGranted},
+		{"reserved before signers", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 9, Commitment: &h}),
+			[]string{me, late}, reason.Reserved},
+		{"signers before publisher", ledgertest.Publish(garbage), []string{"acme-cells/admin-1", "acme-cells/admin-2"},
+			reason.WrongSigners},
+		{"validity before profile", ledger.EncodeBody(ledger.OpPublish,
+			ledger.Publish{Profile: 9, Certificate: garbage}), []string{late}, reason.LineKeyNotActive},
+		{"profile before form", ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 9, Certificate: garbage}),
+			[]string{me}, reason.ProfileNotGranted},
 		{"form before quota", ledgertest.Publish(garbage), []string{me}, reason.DERTruncated},
-		{"published before quota", ledgertest.Publish(x.c.Device("ACME-1", dns, 0)), []string{me}, reason.AlreadyPublished},
-		{"owner before names", ledgertest.Publish(x.c.DeviceKey("ACME-2", dns, "device/ACME-1", 0)), []string{"other-cells/line"}, reason.KeyOfAnotherOwner},
-		{"serial before name", ledgertest.Publish(cert("OTHER-2", "x.other-cells.example")), []string{me}, reason.SerialNotOwned},
-		{"name before uniqueness", ledgertest.Publish(x.c.DeviceKey("ACME-2", "other-cells.example", "device/ACME-1", 0)), []string{me}, reason.NameNotOwned},
-		{"uniqueness before quota", ledgertest.Publish(x.c.DeviceKey("ACME-2", dns, "device/ACME-1", 0)), []string{me}, reason.KeyOfAnotherDevice},
-		{"day before total, quota before signature", ledgertest.Publish(withBadSignature(cert("ACME-2", "x."+dns))), []string{me}, reason.QuotaDay},
+		{"published before quota", ledgertest.Publish(x.c.Device("ACME-1", dns, 0)), []string{me},
+			reason.AlreadyPublished},
+		{"owner before names", ledgertest.Publish(x.c.DeviceKey("ACME-2", dns, "device/ACME-1", 0)),
+			[]string{"other-cells/line"}, reason.KeyOfAnotherOwner},
+		{"serial before name", ledgertest.Publish(cert("OTHER-2", "x.other-cells.example")), []string{me},
+			reason.SerialNotOwned},
+		{"name before uniqueness", ledgertest.Publish(x.c.DeviceKey("ACME-2", "other-cells.example", "device/ACME-1",
+			0)), []string{me}, reason.NameNotOwned},
+		{"uniqueness before quota", ledgertest.Publish(x.c.DeviceKey("ACME-2", dns, "device/ACME-1", 0)), []string{me},
+			reason.KeyOfAnotherDevice},
+		{"day before total, quota before signature", ledgertest.Publish(withBadSignature(cert("ACME-2", "x."+dns))),
+			[]string{me}, reason.QuotaDay},
 	} {
 		t.Run(tc.name, func(t *testing.T) { x.t = t; expect(t, x.one(tc.body, tc.signers...), tc.want) })
 	}
@@ -357,7 +410,8 @@ func TestStatusRefusals(t *testing.T) {
 	step("unknown key", x.change("ACME-9", onKey(ledger.Revoke, 0)), owner, reason.UnknownTarget)
 	step("entry of another key", x.change("ACME-1", on(two, ledger.Revoke, 0)), owner, reason.TargetMismatch)
 	step("entry is not a publication", x.change("ACME-1", on(0, ledger.Revoke, 0)), owner, reason.TargetMismatch)
-	step("reserved scope", x.change("ACME-1", ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeBatch}), owner, reason.ScopeUnavailable)
+	step("reserved scope", x.change("ACME-1", ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeBatch}),
+		owner, reason.ScopeUnavailable)
 	step("suspend without certificateHold", x.change("ACME-1", on(one, ledger.Suspend, 0)), owner, reason.BadReason)
 	step("nobody", x.change("ACME-1", on(one, ledger.Suspend, 6)), []string{"other-cells/line"}, reason.NotAuthorised)
 	step("not suspended", x.change("ACME-1", on(one, ledger.Resume, 8)), owner, reason.NotSuspended)
@@ -366,11 +420,13 @@ func TestStatusRefusals(t *testing.T) {
 	by := suspended
 	step("stale expected state", x.change("ACME-1", since(on(one, ledger.Revoke, 4), one)), owner, reason.StateChanged)
 	step("again", x.change("ACME-1", on(one, ledger.Suspend, 6)), line, reason.AlreadySuspended)
-	step("a higher authority takes it over", x.change("ACME-1", since(on(one, ledger.Suspend, 6), by)), owner, reason.Accepted)
+	step("a higher authority takes it over", x.change("ACME-1", since(on(one, ledger.Suspend, 6), by)), owner,
+		reason.Accepted)
 	step("the higher authority again", x.change("ACME-1", on(one, ledger.Suspend, 6)), owner, reason.AlreadySuspended)
 	editKeyRecord(x, x.c.SPKI("device/ACME-1"), func(k *record.Key) { k.Certificates[0].Authority = ledger.ByQuorum })
 	step("suspended by the quorum", x.change("ACME-1", on(one, ledger.Resume, 8)), owner, reason.HigherAuthority)
-	step("revoke what the quorum suspended", x.change("ACME-1", on(one, ledger.Revoke, 4)), owner, reason.HigherAuthority)
+	step("revoke what the quorum suspended", x.change("ACME-1", on(one, ledger.Revoke, 4)), owner,
+		reason.HigherAuthority)
 	step("revoked by the quorum", x.change("ACME-1", on(one, ledger.Revoke, 4)), []string{govA}, reason.Accepted)
 	step("revocation is permanent", x.change("ACME-1", on(one, ledger.Resume, 8)), owner, reason.NotSuspended)
 	step("suspend a revoked certificate", x.change("ACME-1", on(one, ledger.Suspend, 6)), owner, reason.AlreadyRevoked)
@@ -398,7 +454,8 @@ func TestStatusRefusals(t *testing.T) {
 	step("revoke the last", x.change("ACME-2", on(two, ledger.Revoke, 4)), owner, reason.Accepted)
 	step("blocklist the key", x.change("ACME-2", onKey(ledger.Revoke, 4)), owner, reason.Accepted)
 	step("blocklist it again", x.change("ACME-2", onKey(ledger.Revoke, 4)), owner, reason.AlreadyRevoked)
-	if k, err = x.head.Key(ledger.Sum(x.c.SPKI("device/ACME-2"))); err != nil || !k.Blocklisted || k.Certificates[0].Reason != 4 {
+	k, err = x.head.Key(ledger.Sum(x.c.SPKI("device/ACME-2")))
+	if err != nil || !k.Blocklisted || k.Certificates[0].Reason != 4 {
 		t.Errorf("%+v, %v", k, err)
 	}
 }
@@ -411,10 +468,14 @@ func TestInactiveLineKeyCannotSuspend(t *testing.T) {
 
 func TestDryRunMatchesExecution(t *testing.T) {
 	x := start(t, 1, plenty, nil)
-	bodies := [][]byte{ledgertest.Publish(x.c.Device("ACME-1", dns, 0)), ledgertest.Publish(x.c.Device("OTHER-1", dns, 0))}
+	bodies := [][]byte{
+		ledgertest.Publish(x.c.Device("ACME-1", dns, 0)),
+		ledgertest.Publish(x.c.Device("OTHER-1", dns, 0)),
+	}
 	for _, mode := range []ledger.Mode{ledger.EachAlone, ledger.AllOrNothing} {
 		x.nonce++
-		dry := x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Mode: mode, Purpose: ledger.ForDryRun}, bodies, "acme-cells/line")
+		dry := x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Mode: mode, Purpose: ledger.ForDryRun}, bodies,
+			"acme-cells/line")
 		p, err := ledger.ParseSubmission(dry, ledger.ForDryRun)
 		if err != nil {
 			t.Fatal(err)
@@ -424,7 +485,8 @@ func TestDryRunMatchesExecution(t *testing.T) {
 		if err != nil || x.store.Sum() != before {
 			t.Fatal(err)
 		}
-		e, err := state.Execute(x.head, x.next(x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Mode: mode}, bodies, "acme-cells/line")), state.Direct{})
+		e, err := state.Execute(x.head, x.next(x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Mode: mode}, bodies,
+			"acme-cells/line")), state.Direct{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -41,7 +41,9 @@ func (f Frozen) On(snapshot Store) *State {
 
 // Query runs a query of a contract on a snapshot of the final state s. It is safe to call from any goroutine. A
 // *reason.Error is the contract's outcome. Any other error means that the store failed.
-func Query(s *State, snapshot Scanner, q contract.Query, now ledger.Millis, facts Facts) (result []byte, next string, err error) {
+func Query(
+	s *State, snapshot Scanner, q contract.Query, now ledger.Millis, facts Facts,
+) (result []byte, next string, err error) {
 	h := &queryHost{snapshot: snapshot, host: host{st: s.On(snapshot), limit: contract.MaxQueryWork,
 		context: contract.Context{Contract: q.Contract, Time: now.Time()}}}
 	code, err := h.code(facts)
@@ -92,7 +94,8 @@ func (h *queryHost) Scan(prefix, after string) iter.Seq2[string, []byte] {
 		if !h.Charge(contract.ReadWork) || after > prefix && !strings.HasPrefix(after, prefix) {
 			return
 		}
-		for rec, err := range h.snapshot.Scan(record.KindValue, record.ContractKey(name, []byte(prefix)), record.ContractKey(name, []byte(after))) {
+		for rec, err := range h.snapshot.Scan(record.KindValue, record.ContractKey(name, []byte(prefix)),
+			record.ContractKey(name, []byte(after))) {
 			var v record.Value
 			if h.failed(err) || h.failed(ledger.Decode(rec.Value, &v)) || !h.Charge(contract.ReadWork) {
 				return

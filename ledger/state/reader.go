@@ -148,12 +148,14 @@ func (r *reader) expected(l *ledger.OpEntry) (*Examined, error) {
 // checkBulkRevocations checks that the bulk revocations in an entry's effects are those that applying it produced.
 func (r *reader) checkBulkRevocations(l *ledger.OpEntry, x *Examined) error {
 	same := func(a, b ledger.BulkRevocationEffect) bool {
-		return a.Scope == b.Scope && bytes.Equal(a.Target, b.Target) && a.From == b.From && a.Reason == b.Reason && a.Runs == b.Runs && a.Entries == b.Entries && a.Hash == b.Hash
+		return a.Scope == b.Scope && bytes.Equal(a.Target, b.Target) && a.From == b.From && a.Reason == b.Reason &&
+			a.Runs == b.Runs && a.Entries == b.Entries && a.Hash == b.Hash
 	}
 	if !slices.EqualFunc(l.Effects.BulkRevocations, r.bulkRevocations, same) {
 		return fmt.Errorf("the effects list the wrong bulk revocations")
 	}
-	if _, vote := x.Args.(*ledger.Vote); vote && (l.Effects.Authority == ledger.ByQuorum) != (len(r.bulkRevocations) > 0) {
+	_, vote := x.Args.(*ledger.Vote)
+	if vote && (l.Effects.Authority == ledger.ByQuorum) != (len(r.bulkRevocations) > 0) {
 		return fmt.Errorf("the vote's authority does not match its bulk revocations")
 	}
 	return nil

@@ -43,8 +43,8 @@ func enactOrganisation(e *enactment, o *ledger.Organisation) (*reason.Error, err
 	return nil, nil
 }
 
-// validateLineKey validates the registration of a line key by an organisation's admins. It needs no vote, because the key
-// cannot exceed the organisation's own privileges.
+// validateLineKey validates the registration of a line key by an organisation's admins. It needs no vote, because the
+// key cannot exceed the organisation's own privileges.
 func validateLineKey(val *validator, op *operation, l *ledger.LineKey) (*outcome, error) {
 	s, e := val.fold.st, &op.Effects
 	if !s.registry.enoughAdmins(l.Owner, op.tx.Tx.Signers) {
@@ -75,12 +75,17 @@ func applyLineKey(f *applier, op *operation, l *ledger.LineKey) error {
 
 func applyConsortium(f *applier, op *operation, c *ledger.Consortium) error {
 	at := op.at
-	m, err := newMemberSet(record.StoredMemberSet{Document: c.MemberSet, Signatures: []ledger.MemberSignature{}, LogIndex: at})
+	m, err := newMemberSet(record.StoredMemberSet{
+		Document:   c.MemberSet,
+		Signatures: []ledger.MemberSignature{},
+		LogIndex:   at,
+	})
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadEntries, err)
 	}
 	ch := &f.st.channel
-	ch.Consortium, ch.Name, ch.ProtocolVersion, ch.MemberSet, ch.Main = c.Name, c.Channel, c.RuleVersion, c.MemberSet, c.Main
+	ch.Consortium, ch.Name, ch.ProtocolVersion, ch.MemberSet, ch.Main = c.Name, c.Channel, c.RuleVersion,
+		c.MemberSet, c.Main
 	ch.MainSet = c.MainSet
 	f.cloneRegistry().addMemberSet(m)
 	f.addGovernance(m)
@@ -98,8 +103,14 @@ type provenance struct {
 func (f *applier) addOrganisation(id ledger.OrgID, o *ledger.Organisation, by provenance) {
 	f.putOrganisation(id, &record.Org{Organisation: *o, LogIndex: by.logIndex, Decision: by.decision})
 	for _, spki := range o.AdminKeys {
-		f.addKey(&record.RegisteredKey{Role: record.KeyRoleAdmin, Owner: id, SPKI: spki, LogIndex: by.logIndex, Decision: by.decision,
-			Unproven: f.head.Height > 0})
+		f.addKey(&record.RegisteredKey{
+			Role:     record.KeyRoleAdmin,
+			Owner:    id,
+			SPKI:     spki,
+			LogIndex: by.logIndex,
+			Decision: by.decision,
+			Unproven: f.head.Height > 0,
+		})
 	}
 }
 

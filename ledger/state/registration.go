@@ -22,9 +22,11 @@ func (r *registry) organisation(id ledger.OrgID, o *ledger.Organisation) *reason
 		len(o.LegalName) > 128 || o.Roles == 0 || o.Roles > 31:
 		return reason.New(reason.RegistrationForm, "organisation %q has an invalid name, legal name or roles", o.Name)
 	case len(o.AdminKeys) == 0 || len(o.AdminKeys) > 16 || o.AdminM == 0 || o.AdminM > uint64(len(o.AdminKeys)):
-		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d of %d admin keys", o.Name, o.AdminM, len(o.AdminKeys))
+		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d of %d admin keys",
+			o.Name, o.AdminM, len(o.AdminKeys))
 	case len(o.Profiles) > 32:
-		return reason.New(reason.RegistrationForm, "organisation %q has too many profiles (%d)", o.Name, len(o.Profiles))
+		return reason.New(reason.RegistrationForm, "organisation %q has too many profiles (%d)",
+			o.Name, len(o.Profiles))
 	}
 	for _, other := range r.orgs {
 		if other.Name == o.Name {
@@ -61,7 +63,8 @@ func adminsCanSign(name string, keys [][]byte, m uint64) *reason.Error {
 		total += size
 	}
 	if total > ledger.MaxEnvelope {
-		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d admins, because their signatures would not fit into a transaction", name, m)
+		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d admins, "+
+			"because their signatures would not fit into a transaction", name, m)
 	}
 	return nil
 }
@@ -102,7 +105,8 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 	case r.orgs[n.Owner] == nil:
 		return reason.New(reason.UnknownOrganisation, "the owner of namespace %q", n.Value)
 	case r.orgs[n.Owner].State == ledger.OrgEnded:
-		return reason.New(reason.RegistrationForm, "the owner of namespace %q, %s, has ended", n.Value, r.orgs[n.Owner].Name)
+		return reason.New(reason.RegistrationForm, "the owner of namespace %q, %s, has ended",
+			n.Value, r.orgs[n.Owner].Name)
 	}
 	switch n.Type {
 	case ledger.NamespaceSerial:
@@ -129,7 +133,8 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 		return r.checkNoOverlap(n)
 	case ledger.NamespaceE164:
 		digits, plus := strings.CutPrefix(n.Value, "+")
-		if !plus || digits == "" || digits[0] == '0' || len(digits) > ledger.MaxRangeDigits || strings.Trim(digits, "0123456789") != "" {
+		if !plus || digits == "" || digits[0] == '0' || len(digits) > ledger.MaxRangeDigits ||
+			strings.Trim(digits, "0123456789") != "" {
 			return form()
 		}
 		return r.checkNoOverlap(n)
@@ -152,7 +157,8 @@ const enterprises = "1.3.6.1.4.1"
 func (r *registry) checkNoOverlap(n *ledger.Namespace) *reason.Error {
 	for _, other := range r.namespaces {
 		if other.Type == n.Type && other.Ended == 0 && ledger.Overlap(n.Type, n.Value, other.Value) {
-			return reason.New(reason.NamespaceOverlap, "%q overlaps %q of %s", n.Value, other.Value, r.orgs[other.Owner].Name)
+			return reason.New(reason.NamespaceOverlap, "%q overlaps %q of %s",
+				n.Value, other.Value, r.orgs[other.Owner].Name)
 		}
 	}
 	return nil
@@ -177,8 +183,10 @@ func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
 		return reason.New(reason.UnknownOrganisation, "the owner of the line key")
 	case r.orgs[l.Owner].State != ledger.OrgActive:
 		return reason.New(reason.OrganisationState, "%s", r.orgs[l.Owner].Name)
-	case needsGrant && (len(l.Namespaces) == 0 || len(l.Profiles) == 0) || len(l.Namespaces) > 16 || len(l.Profiles) > 32 || len(l.Ranges) > 16:
-		return reason.New(reason.RegistrationForm, "a line key cannot have %d namespaces, %d profiles and %d ranges", len(l.Namespaces), len(l.Profiles), len(l.Ranges))
+	case needsGrant && (len(l.Namespaces) == 0 || len(l.Profiles) == 0) || len(l.Namespaces) > 16 ||
+		len(l.Profiles) > 32 || len(l.Ranges) > 16:
+		return reason.New(reason.RegistrationForm, "a line key cannot have %d namespaces, %d profiles and %d ranges",
+			len(l.Namespaces), len(l.Profiles), len(l.Ranges))
 	case l.Rights == 0 || l.Rights > ledger.AllRights || (l.Expires != 0 && l.Expires <= l.NotBefore):
 		return reason.New(reason.RegistrationForm, "the line key has invalid rights or dates")
 	}
@@ -192,7 +200,8 @@ func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
 	}
 	for _, g := range l.Ranges {
 		if len(g.Prefix) > 32 || g.Low > g.High {
-			return reason.New(reason.RegistrationForm, "the line key's range %q %d-%d is invalid", g.Prefix, g.Low, g.High)
+			return reason.New(reason.RegistrationForm, "the line key's range %q %d-%d is invalid",
+				g.Prefix, g.Low, g.High)
 		}
 	}
 	return knownProfiles(l.Profiles)

@@ -122,7 +122,9 @@ func (r *registry) countMembers(signers []ledger.Hash) (n uint64) {
 
 // ownNames returns the namespaces that entitle a line key to a certificate's device serial, DNS names, home domain and
 // hardware type.
-func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate) ([]ledger.OrgID, *reason.Error) {
+func (r *registry) ownNames(
+	line *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate,
+) ([]ledger.OrgID, *reason.Error) {
 	var used []ledger.OrgID
 	use := func(id ledger.OrgID) {
 		if !slices.Contains(used, id) {
@@ -144,7 +146,8 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 		if !covered(ledger.NamespaceSerial, func(n *ledger.Namespace) bool { return cert.SerialHasPrefix(n.Value) }) {
 			return nil, reason.New(reason.SerialNotOwned, "%q", serial)
 		}
-		if len(line.Ranges) > 0 && !slices.ContainsFunc(line.Ranges, func(g ledger.Range) bool { return inRange(serial, g) }) {
+		if len(line.Ranges) > 0 &&
+			!slices.ContainsFunc(line.Ranges, func(g ledger.Range) bool { return inRange(serial, g) }) {
 			return nil, reason.New(reason.SerialOutOfRange, "%q", serial)
 		}
 	}
@@ -170,12 +173,15 @@ func (r *registry) ownNames(line *ledger.LineKey, prof *profile.Profile, cert *p
 		return nil, reason.New(reason.NameNotOwned, "home domain %q", cert.HomeDomainName())
 	}
 	if hwType, ok := cert.HardwareType(); ok {
-		if !covered(ledger.NamespaceHardware, func(n *ledger.Namespace) bool { return ledger.WithinArc(hwType.String(), n.Value) }) {
+		if !covered(ledger.NamespaceHardware, func(n *ledger.Namespace) bool {
+			return ledger.WithinArc(hwType.String(), n.Value)
+		}) {
 			return nil, reason.New(reason.HardwareTypeNotOwned, "%s", hwType)
 		}
 	}
 	if len(used) > ledger.MaxNamespaces {
-		return nil, reason.New(reason.NameNotOwned, "the names lie in %d namespaces, but the limit is %d", len(used), ledger.MaxNamespaces)
+		return nil, reason.New(reason.NameNotOwned, "the names lie in %d namespaces, but the limit is %d",
+			len(used), ledger.MaxNamespaces)
 	}
 	return used, nil
 }

@@ -51,7 +51,8 @@ func TestRekeyByChain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if e := entry.Op.Effects; e.Evidence != ledger.EvidenceChain || e.Possession != ledger.PossessionProof || e.Authority != ledger.BySelf ||
+	e := entry.Op.Effects
+	if e.Evidence != ledger.EvidenceChain || e.Possession != ledger.PossessionProof || e.Authority != ledger.BySelf ||
 		*e.Endorser != ledger.Sum(x.c.SPKI("acme-ca")) || *e.Owner != x.org("acme-cells") || len(e.Namespaces) != 2 {
 		t.Errorf("effects %+v", e)
 	}
@@ -66,7 +67,9 @@ func TestRekeyByChain(t *testing.T) {
 		// Standard OCSP clients find both certificates by the CA's name and key.
 		cert, parent := parsed(t, der), parsed(t, ca)
 		for alg, hash := range record.CertIDAlgorithms() {
-			index, found, err := record.FindCertID(func(kind record.Kind, key []byte) ([]byte, error) { return x.store.Get(state.Key(kind, key)) },
+			index, found, err := record.FindCertID(func(kind record.Kind, key []byte) ([]byte, error) {
+				return x.store.Get(state.Key(kind, key))
+			},
 				alg, sumBy(hash, cert.RawIssuer), sumBy(hash, keyBits(t, parent)), read.Serial)
 			if err != nil || !found || index != v.LogIndex {
 				t.Errorf("CertID of algorithm %d finds %d, %t (%v)", alg, index, found, err)
@@ -97,14 +100,21 @@ func TestRekeyByChainRefusals(t *testing.T) {
 		signers string
 		want    reason.Code
 	}{
-		"accepted":                         {plain, self, reason.Accepted},
-		"by the owner's admins":            {func(x *chain, ca []byte) *ledger.Rekey { return byOwnerAlone(plain(x, ca)) }, acme, reason.Accepted},
-		"by another organisation's admins": {func(x *chain, ca []byte) *ledger.Rekey { return byOwnerAlone(plain(x, ca)) }, reseller, reason.NotAuthorised},
-		"by a line key alone":              {func(x *chain, ca []byte) *ledger.Rekey { return byOwnerAlone(plain(x, ca)) }, "acme-cells/line", reason.NotAuthorised},
+		"accepted": {plain, self, reason.Accepted},
+		"by the owner's admins": {func(x *chain, ca []byte) *ledger.Rekey {
+			return byOwnerAlone(plain(x, ca))
+		}, acme, reason.Accepted},
+		"by another organisation's admins": {func(x *chain, ca []byte) *ledger.Rekey {
+			return byOwnerAlone(plain(x, ca))
+		}, reseller, reason.NotAuthorised},
+		"by a line key alone": {func(x *chain, ca []byte) *ledger.Rekey {
+			return byOwnerAlone(plain(x, ca))
+		}, "acme-cells/line", reason.NotAuthorised},
 		"an unregistered CA": {func(x *chain, ca []byte) *ledger.Rekey {
 			return x.byChain(x.issueNextKey(ca, "acme-ca", nil), []byte("none"))
 		}, self, reason.IssuerNotRegistered},
-		"no CA named": {func(x *chain, ca []byte) *ledger.Rekey { r := plain(x, ca); r.CA = nil; return r }, self + " acme-cells/line", reason.IssuerNotSubject},
+		"no CA named": {func(x *chain, ca []byte) *ledger.Rekey { r := plain(x, ca); r.CA = nil; return r },
+			self + " acme-cells/line", reason.IssuerNotSubject},
 		"a CA named for a self-signed certificate": {func(x *chain, ca []byte) *ledger.Rekey {
 			r := x.rekey("ACME-1", "ACME-1b")
 			id := ledger.Sum(ca)
@@ -114,9 +124,13 @@ func TestRekeyByChainRefusals(t *testing.T) {
 		"one bit changed": {func(x *chain, ca []byte) *ledger.Rekey {
 			return x.byChain(withBadSignature(x.issueNextKey(ca, "acme-ca", nil)), ca)
 		}, self, reason.IssuerSignature},
-		"another device's serial": {with(func(c *x509.Certificate) { c.Subject.SerialNumber = "ACME-2" }), self, reason.RekeyOfAnotherDevice},
-		"a foreign name":          {with(func(c *x509.Certificate) { c.DNSNames = []string{"x." + other} }), self, reason.NameNotOwned},
-		"a serial number again":   {with(func(c *x509.Certificate) { c.SerialNumber = deviceCert("ACME-1", dns).SerialNumber }), self, reason.CertIDTaken},
+		"another device's serial": {with(func(c *x509.Certificate) { c.Subject.SerialNumber = "ACME-2" }), self,
+			reason.RekeyOfAnotherDevice},
+		"a foreign name": {with(func(c *x509.Certificate) { c.DNSNames = []string{"x." + other} }), self,
+			reason.NameNotOwned},
+		"a serial number again": {with(func(c *x509.Certificate) {
+			c.SerialNumber = deviceCert("ACME-1", dns).SerialNumber
+		}), self, reason.CertIDTaken},
 		"no proof of the new key": {func(x *chain, ca []byte) *ledger.Rekey {
 			r := plain(x, ca)
 			r.Proof = slices.Clone(r.Proof)
@@ -126,11 +140,14 @@ func TestRekeyByChainRefusals(t *testing.T) {
 		"another organisation's CA": {func(x *chain, ca []byte) *ledger.Rekey {
 			orgs, namespaces := x.ids()
 			foreign := x.caOf("other-ca", 7, nil)
-			expect(x.t, x.one(caBody(x.registration(orgs["other-cells"], foreign, "other-ca", namespaces[other])), reseller), reason.Accepted)
+			expect(x.t, x.one(caBody(x.registration(orgs["other-cells"], foreign, "other-ca", namespaces[other])),
+				reseller), reason.Accepted)
 			return x.byChain(x.issueNextKey(foreign, "other-ca", nil), foreign)
 		}, self, reason.CAOfAnotherOwner},
-		"the CA is bulk-revoked":             {func(x *chain, ca []byte) *ledger.Rekey { cut(x); return plain(x, ca) }, self, reason.Countersignature},
-		"the CA is bulk-revoked, and admins": {func(x *chain, ca []byte) *ledger.Rekey { cut(x); return plain(x, ca) }, self + " " + acme, reason.Accepted},
+		"the CA is bulk-revoked": {func(x *chain, ca []byte) *ledger.Rekey { cut(x); return plain(x, ca) },
+			self, reason.Countersignature},
+		"the CA is bulk-revoked, and admins": {func(x *chain, ca []byte) *ledger.Rekey { cut(x); return plain(x, ca) },
+			self + " " + acme, reason.Accepted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x, ca := startWithCA(t)
@@ -141,7 +158,9 @@ func TestRekeyByChainRefusals(t *testing.T) {
 
 func TestFoldRejectsTamperedRekeyEndorsement(t *testing.T) {
 	x, ca := startWithCA(t)
-	e, err := state.Execute(x.head, x.next(x.tx([][]byte{x.body(x.byChain(x.issueNextKey(ca, "acme-ca", nil), ca), "ACME-1")}, "device/ACME-1")), facts)
+	e, err := state.Execute(x.head,
+		x.next(x.tx([][]byte{x.body(x.byChain(x.issueNextKey(ca, "acme-ca", nil), ca), "ACME-1")}, "device/ACME-1")),
+		facts)
 	if err != nil || e.Results[0].Verdicts[0].Code != reason.Accepted {
 		t.Fatal(err, e.Results)
 	}

@@ -26,7 +26,8 @@ type Revalidation struct {
 
 // Add adds the counts and differences of another block to j.
 func (j *Revalidation) Add(o *Revalidation) {
-	j.Transactions, j.Operations, j.Refusals = j.Transactions+o.Transactions, j.Operations+o.Operations, j.Refusals+o.Refusals
+	j.Transactions, j.Operations, j.Refusals = j.Transactions+o.Transactions, j.Operations+o.Operations,
+		j.Refusals+o.Refusals
 	j.Signers, j.Unlogged = j.Signers+o.Signers, j.Unlogged+o.Unlogged
 	for c, n := range o.Taken {
 		if j.Taken == nil {
@@ -145,7 +146,11 @@ func (a *revalidator) end(r *reader, e *ledger.Epoch) error {
 		return err
 	}
 	if _, key := m.ByBlockKey(r.head.Proposer); key == nil || !e.Header.VerifiedBy(key) {
-		a.differs(Difference{Code: reason.HeaderUnsigned, LogIndex: r.st.Size(), Detail: fmt.Sprintf("height %d", r.head.Height)})
+		a.differs(Difference{
+			Code:     reason.HeaderUnsigned,
+			LogIndex: r.st.Size(),
+			Detail:   fmt.Sprintf("height %d", r.head.Height),
+		})
 	}
 	return nil
 }
@@ -161,7 +166,8 @@ func (a *revalidator) transaction(r *reader, l *ledger.TxEntry, rest [][]byte) e
 	}
 	tx := &ledger.Parsed{Envelope: env, Bodies: make([][]byte, len(l.Codes))}
 	for i, code := range l.Codes {
-		if code != reason.Accepted && code != reason.Crashed { // an operation that crashed the members must not run here
+		// an operation that crashed the members must not run here
+		if code != reason.Accepted && code != reason.Crashed {
 			tx.Bodies[i] = a.bodies(env.Tx.Bodies[i])
 		}
 	}
@@ -205,7 +211,14 @@ func (a *revalidator) impossible(tx *ledger.Parsed, codes []reason.Code) {
 			continue
 		}
 		position := uint64(i)
-		a.differs(Difference{Code: reason.RefusedAgainstRules, LogIndex: a.at, Operation: &position, Logged: c, Ruled: c, Detail: "no rule produces this result"})
+		a.differs(Difference{
+			Code:      reason.RefusedAgainstRules,
+			LogIndex:  a.at,
+			Operation: &position,
+			Logged:    c,
+			Ruled:     c,
+			Detail:    "no rule produces this result",
+		})
 	}
 }
 
@@ -254,11 +267,17 @@ func (a *revalidator) accepted(r *reader, l *ledger.OpEntry, rest [][]byte) erro
 	if err != nil {
 		return err
 	}
-	d := Difference{LogIndex: at, Operation: &position, Op: opOf(l.Body), Detail: "its effects differ from those that the rules produce"}
+	d := Difference{
+		LogIndex:  at,
+		Operation: &position,
+		Op:        opOf(l.Body),
+		Detail:    "its effects differ from those that the rules produce",
+	}
 	switch {
 	case refused != nil:
 		d.Code, d.Ruled, d.Detail = reason.AgainstRules, refused.code, ""
-	case !bytes.Equal(entry, rest[0]), !slices.EqualFunc(val.writes, rest[1:min(len(rest), 1+len(val.writes))], bytes.Equal):
+	case !bytes.Equal(entry, rest[0]),
+		!slices.EqualFunc(val.writes, rest[1:min(len(rest), 1+len(val.writes))], bytes.Equal):
 		d.Code = reason.OtherEffects
 	default:
 		return nil
@@ -313,7 +332,14 @@ func (a *revalidator) refusal(i int, ruled reason.Code) {
 		return
 	}
 	position := uint64(i)
-	a.differs(Difference{Code: reason.RefusedAgainstRules, LogIndex: a.at, Operation: &position, Op: opOf(a.tx.Bodies[i]), Logged: a.codes[i], Ruled: ruled})
+	a.differs(Difference{
+		Code:      reason.RefusedAgainstRules,
+		LogIndex:  a.at,
+		Operation: &position,
+		Op:        opOf(a.tx.Bodies[i]),
+		Logged:    a.codes[i],
+		Ruled:     ruled,
+	})
 }
 
 func opOf(body []byte) ledger.Op {
@@ -346,7 +372,12 @@ func (a *revalidator) genesis(empty *State, entries [][]byte) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadEntries, err)
 	}
-	x, err := Execute(empty, &ledger.Block{Signed: epoch.Header, Header: h, Hash: epoch.Header.Hash(), Txs: []*ledger.Parsed{tx}}, a.facts)
+	x, err := Execute(empty, &ledger.Block{
+		Signed: epoch.Header,
+		Header: h,
+		Hash:   epoch.Header.Hash(),
+		Txs:    []*ledger.Parsed{tx},
+	}, a.facts)
 	if err != nil {
 		return err
 	}

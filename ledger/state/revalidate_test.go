@@ -65,14 +65,18 @@ func TestRevalidationFindsCollusion(t *testing.T) {
 	t.Run("another owner's names", func(t *testing.T) {
 		falseFacts := blind(func(b *ledgertest.Blind) { b.See = ledgertest.AsIfNamed("acme-2." + dns) })
 		oneDifference(t, executeWithFalseFacts(x, x.next(publish("ACME-2", "other-cells.example")), falseFacts, nil),
-			state.Difference{Code: reason.AgainstRules, LogIndex: first + 1, Op: ledger.OpPublish, Ruled: reason.NameNotOwned})
+			state.Difference{
+				Code: reason.AgainstRules, LogIndex: first + 1, Op: ledger.OpPublish, Ruled: reason.NameNotOwned,
+			})
 	})
 	t.Run("a member's rule", func(t *testing.T) {
 		falseFacts := blind(func(b *ledgertest.Blind) {
 			b.Rules = func(*ledger.Candidate) ledger.RuleVerdict { return ledger.RuleVerdict{} }
 		})
 		oneDifference(t, executeWithFalseFacts(x, x.next(publish("ACME-1", dns)), falseFacts, nil),
-			state.Difference{Code: reason.AgainstRules, LogIndex: first + 1, Op: ledger.OpPublish, Ruled: reason.RuleRefused})
+			state.Difference{
+				Code: reason.AgainstRules, LogIndex: first + 1, Op: ledger.OpPublish, Ruled: reason.RuleRefused,
+			})
 	})
 	t.Run("a signature of the transaction", func(t *testing.T) {
 		raw := publish("ACME-2", dns)
@@ -82,7 +86,8 @@ func TestRevalidationFindsCollusion(t *testing.T) {
 		}
 		s.Raw[len(s.Raw)-1] ^= 1 // the end of its signature
 		falseFacts := blind(func(b *ledgertest.Blind) { b.Signed = true })
-		oneDifference(t, executeWithFalseFacts(x, x.next((&ledger.Submission{Envelope: s.Raw, Bodies: s.Bodies}).Encode()), falseFacts, nil),
+		oneDifference(t, executeWithFalseFacts(x,
+			x.next((&ledger.Submission{Envelope: s.Raw, Bodies: s.Bodies}).Encode()), falseFacts, nil),
 			state.Difference{Code: reason.AgainstRules, LogIndex: first, Ruled: reason.BadSignature})
 	})
 	t.Run("an unjustified refusal", func(t *testing.T) {
@@ -91,8 +96,11 @@ func TestRevalidationFindsCollusion(t *testing.T) {
 			b.Rules = func(*ledger.Candidate) ledger.RuleVerdict { return ledger.RuleVerdict{Code: reason.RuleRefused} }
 		})
 		oneDifference(t, executeWithFalseFacts(x, b, falseFacts, known(b, true)),
-			state.Difference{Code: reason.RefusedAgainstRules, LogIndex: first, Op: ledger.OpPublish, Logged: reason.RuleRefused})
-		if j := executeWithFalseFacts(x, b, falseFacts, nil); len(j.Differs) != 0 || j.Taken[reason.RuleRefused] != 1 || j.Refusals != 0 {
+			state.Difference{
+				Code: reason.RefusedAgainstRules, LogIndex: first, Op: ledger.OpPublish, Logged: reason.RuleRefused,
+			})
+		j := executeWithFalseFacts(x, b, falseFacts, nil)
+		if len(j.Differs) != 0 || j.Taken[reason.RuleRefused] != 1 || j.Refusals != 0 {
 			t.Errorf("without its body, which is not on the log: %+v", j)
 		}
 	})
@@ -108,7 +116,8 @@ func TestRevalidationFindsCollusion(t *testing.T) {
 		b := x.next(publish("ACME-2", dns))
 		b.Signed.Signature = append([]byte{}, b.Signed.Signature...)
 		b.Signed.Signature[0] ^= 1
-		oneDifference(t, executeWithFalseFacts(x, b, facts, nil), state.Difference{Code: reason.HeaderUnsigned, LogIndex: first + 2})
+		oneDifference(t, executeWithFalseFacts(x, b, facts, nil),
+			state.Difference{Code: reason.HeaderUnsigned, LogIndex: first + 2})
 	})
 	t.Run("over the quota, and later operations", func(t *testing.T) {
 		// The previous operation was accepted against the rules. Later ones are validated against what the log
@@ -118,7 +127,9 @@ func TestRevalidationFindsCollusion(t *testing.T) {
 		})
 		b := x.next(publish("ACME-1", dns), publish("ACME-2", dns), publish("ACME-4", dns), publish("ACME-6", dns))
 		j := executeWithFalseFacts(x, b, falseFacts, known(b, true))
-		oneDifference(t, j, state.Difference{Code: reason.AgainstRules, LogIndex: first + 1, Op: ledger.OpPublish, Ruled: reason.RuleRefused})
+		oneDifference(t, j, state.Difference{
+			Code: reason.AgainstRules, LogIndex: first + 1, Op: ledger.OpPublish, Ruled: reason.RuleRefused,
+		})
 		if j.Operations != 3 || j.Refusals != 1 {
 			t.Errorf("%+v", j)
 		}
@@ -155,13 +166,16 @@ func TestRevalidationChecksEverySigner(t *testing.T) {
 		forged := append([]byte{}, s.Raw...)
 		at := bytes.LastIndex(forged, s.Signatures[i].Bytes)
 		forged[at] ^= 1
-		j := executeWithFalseFacts(x, x.next((&ledger.Submission{Envelope: forged, Bodies: s.Bodies}).Encode()), ledgertest.Blind{Facts: facts, Signed: true}, nil)
+		j := executeWithFalseFacts(x, x.next((&ledger.Submission{Envelope: forged, Bodies: s.Bodies}).Encode()),
+			ledgertest.Blind{Facts: facts, Signed: true}, nil)
 		own := s.Signatures[i].KeyID == ledger.Sum(x.c.SPKI("device/"+serial))
 		switch {
 		case own && (len(j.Differs) > 0 || j.Signers != 1):
 			t.Errorf("signature %d: %+v", i, j)
 		case !own:
-			oneDifference(t, j, state.Difference{Code: reason.AgainstRules, LogIndex: x.head.Size(), Ruled: reason.BadSignature})
+			oneDifference(t, j, state.Difference{
+				Code: reason.AgainstRules, LogIndex: x.head.Size(), Ruled: reason.BadSignature,
+			})
 		}
 	}
 }
@@ -174,7 +188,8 @@ func TestRevalidationFindsImpossibleVerdicts(t *testing.T) {
 	refusedBy := func(mode ledger.Mode, change func(codes []reason.Code)) *state.Revalidation {
 		t.Helper()
 		x.nonce++
-		tx := x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Mode: mode}, [][]byte{foreign, foreign}, "acme-cells/line")
+		tx := x.c.Tx(x.now, ledgertest.TxOptions{Nonce: x.nonce, Mode: mode}, [][]byte{foreign, foreign},
+			"acme-cells/line")
 		e, err := state.Execute(x.head, x.next(tx), facts)
 		if err != nil {
 			t.Fatal(err)
@@ -198,9 +213,13 @@ func TestRevalidationFindsImpossibleVerdicts(t *testing.T) {
 	}{
 		{"unchanged", ledger.EachAlone, func([]reason.Code) {}, 0},
 		{"atomic, unchanged", ledger.AllOrNothing, func([]reason.Code) {}, 0},
-		{"rolled back in a non-atomic transaction", ledger.EachAlone, func(c []reason.Code) { c[1] = reason.NotApplied }, 1},
-		{"rolled back by the other operation", ledger.AllOrNothing, func(c []reason.Code) { c[1] = reason.NotApplied }, 0},
-		{"rolled back without a cause", ledger.AllOrNothing, func(c []reason.Code) { c[0], c[1] = reason.NotApplied, reason.NotApplied }, 2},
+		{"rolled back in a non-atomic transaction", ledger.EachAlone,
+			func(c []reason.Code) { c[1] = reason.NotApplied }, 1},
+		{"rolled back by the other operation", ledger.AllOrNothing, func(c []reason.Code) { c[1] = reason.NotApplied },
+			0},
+		{"rolled back without a cause", ledger.AllOrNothing, func(c []reason.Code) {
+			c[0], c[1] = reason.NotApplied, reason.NotApplied
+		}, 2},
 		{"a code that only verifiers use", ledger.EachAlone, func(c []reason.Code) { c[0] = reason.NotIncluded }, 1},
 		{"an unknown code", ledger.EachAlone, func(c []reason.Code) { c[0] = 9999 }, 1},
 	} {

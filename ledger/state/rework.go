@@ -57,7 +57,8 @@ func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *record.Key
 	switch {
 	case err != nil:
 		return nil, nil, err
-	case b == nil || b.Rework == nil || b.Owner != k.Owner || len(b.BulkRevocations) > 0 || val.header.Time >= b.Rework.Expires ||
+	case b == nil || b.Rework == nil || b.Owner != k.Owner || len(b.BulkRevocations) > 0 ||
+		val.header.Time >= b.Rework.Expires ||
 		*a.Evidence != b.Rework.Root || a.Rework.Root(pub) != b.Rework.Root:
 		return nil, refuse(reason.New(reason.ReworkNotApproved, "")), nil
 	case a.Previous >= b.Rework.Before:
@@ -67,7 +68,8 @@ func (val *validator) reworked(tx *ledger.Parsed, a *ledger.Rekey, k *record.Key
 		return nil, refuse(reason.New(reason.ReworkUnproven, "")), nil
 	}
 	if !slices.Contains(signers, b.LineKey) {
-		if _, refusal := s.registry.serviceKey(signers, b.Owner, ledger.RightUpload, val.header.Time, reason.NotAuthorised); refusal != nil {
+		_, refusal := s.registry.serviceKey(signers, b.Owner, ledger.RightUpload, val.header.Time, reason.NotAuthorised)
+		if refusal != nil {
 			return nil, refuse(refusal), nil
 		}
 	}

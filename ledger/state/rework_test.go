@@ -16,8 +16,10 @@ func (x *operatorChain) reworkOf(k *record.Key, publication []byte) (*ledger.Rew
 	root, paths := ledger.ReworkTree([]ledger.Hash{ledger.ReworkLeaf(ledger.Sum(publication)), {1}, {2}})
 	approval := &ledger.Rework{LineKey: x.c.Signer(batchLine).KeyID(), Root: root, Before: k.LastEvent() + 1}
 	p := state.Examine(publication).Args.(*ledger.Publish)
-	return approval, &ledger.Rekey{Profile: p.Profile, Certificate: p.Certificate, CA: p.CA, Target: k.ID, Previous: k.LastEvent(), Evidence: &root,
-		Rework: &ledger.ReworkProof{Batch: approval.Batch(), Path: paths[0]}}
+	return approval, &ledger.Rekey{
+		Profile: p.Profile, Certificate: p.Certificate, CA: p.CA, Target: k.ID, Previous: k.LastEvent(),
+		Evidence: &root, Rework: &ledger.ReworkProof{Batch: approval.Batch(), Path: paths[0]},
+	}
 }
 
 func (x *operatorChain) reflashed(key string) []byte {
@@ -27,7 +29,9 @@ func (x *operatorChain) reflashed(key string) []byte {
 func approve(a *ledger.Rework) []byte { return ledger.EncodeBody(ledger.OpRework, a) }
 
 func revokeBatch(id ledger.BatchID) []byte {
-	return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: id[:], Reason: withdrawn})
+	return ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeBatch, Target: id[:], Reason: withdrawn,
+	})
 }
 
 func TestReworkEndsTheActivation(t *testing.T) {
@@ -72,8 +76,11 @@ func TestReworkWithAStolenLineKey(t *testing.T) {
 		"a device that changed": {func(x *operatorChain, r *ledger.Rekey) {
 			r.Previous = x.mustStep(&ledger.Return{}, "ACME-1", one)
 		}, reason.LifecycleChanged},
-		"a month later":   {func(x *operatorChain, _ *ledger.Rekey) { x.now = x.now.Add(30 * 24 * time.Hour) }, reason.ReworkNotApproved},
-		"a revoked batch": {func(x *operatorChain, r *ledger.Rekey) { x.wantAccepted(revokeBatch(r.Rework.Batch), acme) }, reason.ReworkNotApproved},
+		"a month later": {func(x *operatorChain, _ *ledger.Rekey) { x.now = x.now.Add(30 * 24 * time.Hour) },
+			reason.ReworkNotApproved},
+		"a revoked batch": {func(x *operatorChain, r *ledger.Rekey) {
+			x.wantAccepted(revokeBatch(r.Rework.Batch), acme)
+		}, reason.ReworkNotApproved},
 		"a revoked line key": {func(x *operatorChain, _ *ledger.Rekey) {
 			x.wantAccepted(revokeLineKey(x.chain, batchLine, 1<<40, withdrawn), acme)
 		}, reason.Countersignature},
@@ -122,7 +129,8 @@ func TestReworkByACAIsUnproven(t *testing.T) {
 	}
 	x.unproven(rival(), "new") // The rework reserved nothing.
 	k := x.recordOf(victim(), "new")
-	x.wantAccepted(encodeStep(&ledger.Transfer{Target: k.ID, Previous: k.LastEvent(), To: x.org("op-one")}), acme+" "+serviceOne)
+	x.wantAccepted(encodeStep(&ledger.Transfer{Target: k.ID, Previous: k.LastEvent(), To: x.org("op-one")}),
+		acme+" "+serviceOne)
 }
 
 func TestUploaderHoldsAnItemBack(t *testing.T) {
@@ -139,7 +147,8 @@ func TestLineKeyCannotAttestItsWayPastARule(t *testing.T) {
 	x.decide(x.proposal(1, ruleBody(0, nil, admit(`return "unproven" if c.possession == "not-shown" else True`), "")))
 	attested := func(number int64, serial string) []byte {
 		issuer := x.cas["acme-cells"]
-		p := state.Examine(issuer.PublishBy(x.c.Issue(issuer, number, serial, dns, "device/new"))).Args.(*ledger.Publish)
+		p := state.Examine(issuer.PublishBy(x.c.Issue(issuer, number, serial, dns, "device/new"))).
+			Args.(*ledger.Publish)
 		p.Attested = true
 		return ledger.EncodeBody(ledger.OpPublish, p)
 	}

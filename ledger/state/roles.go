@@ -51,12 +51,18 @@ func (h *host) isBare(id ledger.Hash) bool {
 // signer describes the key of a detached signature on a call, or returns why it may not sign. Any bare key may sign,
 // because only the contract knows whose appointments count.
 func (h *host) signer(id ledger.Hash, c *ledger.Call) (contract.Signer, *reason.Error) {
-	d := h.imported(id, nil) // It comes first, so that a thief cannot revive a revoked key by registering or publishing it here.
+	// It comes first, so that a thief cannot revive a revoked key by registering or publishing it here.
+	d := h.imported(id, nil)
 	if k := h.st.registry.provenKey(id); k != nil && d == nil {
 		if h.st.registry.usableService(id, k.Owner, h.now()) != nil {
-			return contract.Signer{}, reason.New(reason.NotASigner, "key %x is not a valid service key with the right call", id)
+			return contract.Signer{}, reason.New(reason.NotASigner,
+				"key %x is not a valid service key with the right call", id)
 		}
-		return contract.Signer{Kind: contract.ServiceKey, KeyID: id, Organisation: h.st.registry.organisationName(k.Owner)}, h.checkCallRight(id, c)
+		return contract.Signer{
+			Kind:         contract.ServiceKey,
+			KeyID:        id,
+			Organisation: h.st.registry.organisationName(k.Owner),
+		}, h.checkCallRight(id, c)
 	}
 	if d == nil {
 		d = contractDevice(h.st.registry, id, h.identity(id), h.now())
@@ -78,7 +84,9 @@ func validateAppoint(val *validator, op *operation, a *ledger.Appoint) (*outcome
 	var service ledger.Hash
 	if !s.registry.enoughAdmins(a.Organisation, tx.Tx.Signers) {
 		var refusal *reason.Error
-		if service, refusal = s.registry.serviceKey(tx.Tx.Signers, a.Organisation, ledger.RightAppoint, now, reason.NotAuthorised); refusal != nil {
+		service, refusal = s.registry.serviceKey(tx.Tx.Signers, a.Organisation, ledger.RightAppoint, now,
+			reason.NotAuthorised)
+		if refusal != nil {
 			return refuse(refusal), nil
 		}
 		e.Authority = ledger.ByLineKey
@@ -141,7 +149,9 @@ func applyAppoint(f *applier, op *operation, a *ledger.Appoint) error {
 
 // appointed returns a key's roles from one organisation after an appointment or a withdrawal, or why it is refused.
 // Only admins, whose authority is ByOwner, can change the roles of devices and service keys.
-func appointed(s *State, a *ledger.Appoint, by ledger.Authority, now ledger.Millis) ([]record.Appointment, *reason.Error, error) {
+func appointed(
+	s *State, a *ledger.Appoint, by ledger.Authority, now ledger.Millis,
+) ([]record.Appointment, *reason.Error, error) {
 	rec, err := record.ReadContract(s.records.raw, a.Contract)
 	if err != nil {
 		return nil, nil, err
@@ -184,7 +194,9 @@ func appointed(s *State, a *ledger.Appoint, by ledger.Authority, now ledger.Mill
 }
 
 // withdrawn removes the roles that a withdrawal names.
-func withdrawn(list []record.Appointment, a *ledger.Appoint, by ledger.Authority) ([]record.Appointment, *reason.Error) {
+func withdrawn(
+	list []record.Appointment, a *ledger.Appoint, by ledger.Authority,
+) ([]record.Appointment, *reason.Error) {
 	var kept []record.Appointment
 	for _, r := range list {
 		switch {

@@ -172,7 +172,9 @@ func (r *registry) loadRules(store Loader) error {
 }
 
 // rules runs the admission rules whose scopes include a publication. All of them must accept it.
-func (val *validator) rules(kind string, line *record.RegisteredKey, org *record.Org, prof *profile.Profile, x *Examined, e *ledger.Effects) (*outcome, error) {
+func (val *validator) rules(
+	kind string, line *record.RegisteredKey, org *record.Org, prof *profile.Profile, x *Examined, e *ledger.Effects,
+) (*outcome, error) {
 	r := val.fold.st.registry
 	if len(r.book) == 0 {
 		return nil, nil // most channels have no admission rules
@@ -210,15 +212,34 @@ func evaluateRule(r ruleFrom, c *ledger.Candidate, facts Facts) (ledger.RuleVerd
 }
 
 // candidate returns the input to the admission rules for a publication with the effects e.
-func candidate(kind string, r *registry, org *record.Org, prof *profile.Profile, cert *profile.Certificate, e *ledger.Effects) *ledger.Candidate {
+func candidate(
+	kind string, r *registry, org *record.Org, prof *profile.Profile, cert *profile.Certificate, e *ledger.Effects,
+) *ledger.Candidate {
 	c := &ledger.Candidate{
-		Kind: kind, Time: e.Time, Size: len(cert.Raw), Profile: prof.Name, Organisation: org.Name, OrganisationID: e.Owner.String(), Roles: ledger.RoleNames(org.Roles),
-		NameEvidence: ledger.EvidenceName(e.Evidence), Possession: ledger.PossessionName(e.Possession),
-		Protection: ledger.ProtectionName(*e.Protection), Serial: hex.EncodeToString(cert.Serial), DeviceSerial: e.SerialOf(cert), DNSNames: cert.DNSNames,
-		NFTypes: cert.NFTypes(), KeyKind: cert.Key.Kind.String(), KeyBits: cert.Key.Bits, Signature: cert.SigAlg.String(),
-		NotBefore: 1000 * cert.NotBefore, NotAfter: 1000 * cert.NotAfter, NeverExpires: cert.NotAfter == profile.Latest, KeyUsage: cert.KeyUsage.Names(),
+		Kind:           kind,
+		Time:           e.Time,
+		Size:           len(cert.Raw),
+		Profile:        prof.Name,
+		Organisation:   org.Name,
+		OrganisationID: e.Owner.String(),
+		Roles:          ledger.RoleNames(org.Roles),
+		NameEvidence:   ledger.EvidenceName(e.Evidence),
+		Possession:     ledger.PossessionName(e.Possession),
+		Protection:     ledger.ProtectionName(*e.Protection),
+		Serial:         hex.EncodeToString(cert.Serial),
+		DeviceSerial:   e.SerialOf(cert),
+		DNSNames:       cert.DNSNames,
+		NFTypes:        cert.NFTypes(),
+		KeyKind:        cert.Key.Kind.String(),
+		KeyBits:        cert.Key.Bits,
+		Signature:      cert.SigAlg.String(),
+		NotBefore:      1000 * cert.NotBefore,
+		NotAfter:       1000 * cert.NotAfter,
+		NeverExpires:   cert.NotAfter == profile.Latest,
+		KeyUsage:       cert.KeyUsage.Names(),
 	}
-	if kind != "issue" && e.Possession == ledger.PossessionAttested { // A line key could otherwise pass a rule by its own word.
+	// A line key could otherwise pass a rule by its own word.
+	if kind != "issue" && e.Possession == ledger.PossessionAttested {
 		c.Possession = ledger.PossessionName(ledger.PossessionNone)
 	}
 	if e.Endorser != nil { // nil if the owner's admins endorse
@@ -276,7 +297,9 @@ func (v *Endorsement) recordEvidence(e *ledger.Effects, rekey bool, namespaces [
 // Candidate returns the input that admission rules receive for a certificate, when it is published or used in a rekey
 // under the profile id at block time now. It returns a refusal if the certificate fails the profile or name checks. It
 // runs no checks that depend on other publications, and none that come after the admission rules.
-func Candidate(v Endorsement, rekey bool, id uint64, cert *profile.Certificate, now ledger.Millis) (*ledger.Candidate, *reason.Error) {
+func Candidate(
+	v Endorsement, rekey bool, id uint64, cert *profile.Certificate, now ledger.Millis,
+) (*ledger.Candidate, *reason.Error) {
 	prof, ok := knownProfile(id)
 	if !ok {
 		return nil, reason.New(reason.ProfileNotGranted, "%d is not known", id)

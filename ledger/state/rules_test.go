@@ -56,7 +56,8 @@ func wantPublishResult(x *chain, serial string, want reason.Code) {
 // replaced or removed.
 func TestRuleScopeAndDuration(t *testing.T) {
 	x := start(t, 4, plenty, nil)
-	odd, even := admit(`return "odd" if c.device_serial.endswith("1") else True`), admit(`return "even" if c.device_serial.endswith("2") else True`)
+	odd := admit(`return "odd" if c.device_serial.endswith("1") else True`)
+	even := admit(`return "even" if c.device_serial.endswith("2") else True`)
 	acme := organisation(t, x, "acme-cells")
 
 	index, digest := x.propose(x.proposal(1, ruleBody(1, &acme, odd, "")), govA)
@@ -66,7 +67,8 @@ func TestRuleScopeAndDuration(t *testing.T) {
 	wantPublishResult(x, "ACME-01", reason.Accepted) // not decided yet
 
 	// The deciding block still uses the previous rules, whatever the order of its transactions.
-	e := x.block(x.tx([][]byte{vote(index, digest, ledger.Approve)}, govC), x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-11", dns, 0))}, "acme-cells/line"))
+	e := x.block(x.tx([][]byte{vote(index, digest, ledger.Approve)}, govC),
+		x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-11", dns, 0))}, "acme-cells/line"))
 	expect(t, e.Results[1].Verdicts[0], reason.Accepted)
 	x.wantState(index, ledger.ProposalInForce)
 	wantPublishResult(x, "ACME-21", reason.RuleRefused)
@@ -105,7 +107,8 @@ func TestRuleScopeAndDuration(t *testing.T) {
 
 	// The history of each scope's rules can be read back.
 	var texts []string
-	for rec, err := range x.store.Records(record.KindRule, record.RuleKey(ledger.RuleScope{Profile: 1, Organisation: acme}, 0)[:24]) {
+	for rec, err := range x.store.Records(record.KindRule,
+		record.RuleKey(ledger.RuleScope{Profile: 1, Organisation: acme}, 0)[:24]) {
 		var r record.Rule
 		if err == nil {
 			err = ledger.Decode(rec.Value, &r)
@@ -128,7 +131,8 @@ func TestLastRuleInBlockWins(t *testing.T) {
 	p := x.proposal(1, ruleBody(0, nil, none, ""), ruleBody(0, nil, all, none))
 	index, digest := x.propose(p, govA)
 	expect(t, x.one(vote(index, digest, ledger.Approve), govA, govB), reason.Accepted)
-	e := x.block(x.tx([][]byte{vote(index, digest, ledger.Approve)}, govC), x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-1", dns, 0))}, "acme-cells/line"))
+	e := x.block(x.tx([][]byte{vote(index, digest, ledger.Approve)}, govC),
+		x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-1", dns, 0))}, "acme-cells/line"))
 	expect(t, e.Results[1].Verdicts[0], reason.Accepted)
 	wantPublishResult(x, "ACME-2", reason.Accepted)
 	x.reload()
@@ -146,7 +150,10 @@ func TestRuleProposalRefusals(t *testing.T) {
 		want reason.Code
 	}{
 		{"not Starlark", ruleBody(0, nil, "admit", ""), reason.RuleNotCompiled},
-		{"constants that take too much work", ruleBody(0, nil, "X = \",,,,,,,,,,,,,,,,,,,,,,,,,,,,,,,,\".split(\",\")\nY = len([1 for a in X for b in X for c in X])\n"+yes, ""), reason.RuleWorkLimit},
+		{"constants that take too much work",
+			ruleBody(0, nil,
+				"X = \",,,,,,,,,,,,,,,,,,,,,,,,,,,,,,,,\".split(\",\")\n"+
+					"Y = len([1 for a in X for b in X for c in X])\n"+yes, ""), reason.RuleWorkLimit},
 		{"constants that grow", ruleBody(0, nil, "X0 = \"a\"\n"+doubled(20)+yes, ""), reason.RuleSizeLimit},
 		{"constants that fail", ruleBody(0, nil, "X = 1 // 0\n"+yes, ""), reason.RuleFailed},
 		{"no such profile", ruleBody(99, nil, yes, ""), reason.RuleScope},
@@ -178,7 +185,10 @@ func TestRuleProposalRefusals(t *testing.T) {
 	}
 	x.now = x.now.Add(24 * time.Hour)
 	x.decide(x.proposal(11, rulesBody(ledger.NewestProtocolVersion, day)))
-	for text, want := range map[string]reason.Code{"": reason.DelayTooShort, admit("return \"no\""): reason.DelayTooShort} {
+	for text, want := range map[string]reason.Code{
+		"":                     reason.DelayTooShort,
+		admit("return \"no\""): reason.DelayTooShort,
+	} {
 		if got := proposalResult(x, x.proposal(12, ruleBody(1, nil, text, yes))); got != want {
 			t.Errorf("replacing at once: %s, want %s", got, want)
 		}
@@ -233,14 +243,16 @@ func TestFailingRuleRefuses(t *testing.T) {
 	wantPublishResult(x, "ACME-2", reason.RuleResult)
 	wantPublishResult(x, "ACME-3", reason.RuleWorkLimit)
 	wantPublishResult(x, "ACME-4", reason.RuleWorkLimit)
-	wantPublishResult(x, "ACME-5", reason.RuleWorkLimit) // A small certificate runs out of work before it runs out of memory.
+	// A small certificate runs out of work before it runs out of memory.
+	wantPublishResult(x, "ACME-5", reason.RuleWorkLimit)
 	wantPublishResult(x, "ACME-6", reason.Accepted)
 }
 
 // TestRuleWorkFollowsCertificateSize checks that a block of small certificates cannot use the full limit for each.
 func TestRuleWorkFollowsCertificateSize(t *testing.T) {
 	x := start(t, 4, plenty, nil)
-	x.decide(x.proposal(1, ruleBody(0, nil, admit(`s = c.device_serial.split("-")`, `return len([1 for a in s for b in s]) > 0`), "")))
+	x.decide(x.proposal(1,
+		ruleBody(0, nil, admit(`s = c.device_serial.split("-")`, `return len([1 for a in s for b in s]) > 0`), "")))
 	wantPublishResult(x, "ACME-1-2", reason.Accepted)
 	wantPublishResult(x, "ACME"+strings.Repeat("-1", 25), reason.RuleWorkLimit)
 }
@@ -277,7 +289,8 @@ func TestRuleLimit(t *testing.T) {
 	if got := proposalResult(x, p); got != reason.TooManyRules {
 		t.Fatalf("one more, after a restart: %s", got)
 	}
-	x.wantState(x.decide(x.proposal(200, ruleBody(0, &orgs[0], "", yes), ruleBody(0, nil, yes, ""))), ledger.ProposalInForce)
+	x.wantState(x.decide(x.proposal(200, ruleBody(0, &orgs[0], "", yes), ruleBody(0, nil, yes, ""))),
+		ledger.ProposalInForce)
 }
 
 // TestNoRuleEngine checks that a node without a rule engine fails, instead of reaching different verdicts from the
@@ -364,24 +377,51 @@ func TestRuleInput(t *testing.T) {
 	if refusal != nil {
 		t.Fatal(refusal)
 	}
-	want := &ledger.Candidate{Kind: "publish", Time: now, Size: len(cert.Raw), Profile: "small-cell", Organisation: "acme-cells", OrganisationID: acme.String(),
-		Roles: ledger.RoleNames(v.Organisation.Roles), Endorser: fmt.Sprintf("%x", endorser), Namespaces: []string{"serial:ACME-", "dns:" + dns}, NameEvidence: "line-key",
-		Possession: "self-signature", Protection: "unknown", Subject: []ledger.Attribute{{Type: "serialNumber", Value: "ACME-1"}}, Serial: fmt.Sprintf("%x", cert.Serial),
-		DeviceSerial: "ACME-1", DNSNames: cert.DNSNames, KeyKind: "Ed25519", KeyBits: 256, Signature: "Ed25519", NotBefore: 1000 * cert.NotBefore,
-		NotAfter: 1000 * cert.NotAfter, NeverExpires: cert.NotAfter == profile.Latest, KeyUsage: []string{"digitalSignature"},
-		ExtendedKeyUsage: []string{"clientAuth", "serverAuth", "ipsecIKE"}}
+	want := &ledger.Candidate{
+		Kind: "publish", Time: now, Size: len(cert.Raw), Profile: "small-cell", Organisation: "acme-cells",
+		OrganisationID: acme.String(), Roles: ledger.RoleNames(v.Organisation.Roles),
+		Endorser: fmt.Sprintf("%x", endorser), Namespaces: []string{"serial:ACME-", "dns:" + dns},
+		NameEvidence: "line-key", Possession: "self-signature", Protection: "unknown",
+		Subject: []ledger.Attribute{{Type: "serialNumber", Value: "ACME-1"}}, Serial: fmt.Sprintf("%x", cert.Serial),
+		DeviceSerial: "ACME-1", DNSNames: cert.DNSNames, KeyKind: "Ed25519", KeyBits: 256, Signature: "Ed25519",
+		NotBefore: 1000 * cert.NotBefore, NotAfter: 1000 * cert.NotAfter, NeverExpires: cert.NotAfter == profile.Latest,
+		KeyUsage: []string{"digitalSignature"}, ExtendedKeyUsage: []string{"clientAuth", "serverAuth", "ipsecIKE"},
+	}
 	c.Extensions = nil
 	if got, want := fmt.Sprintf("%+v", c), fmt.Sprintf("%+v", want); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	// An active rule receives the same values.
 	var checks []string
-	for _, e := range []string{`c.kind == "publish"`, `c.profile == "small-cell"`, `c.organisation == "acme-cells"`, `c.organisation_id == "` + acme.String() + `"`,
-		`c.endorser == "` + fmt.Sprintf("%x", endorser) + `"`, `c.namespaces == ["serial:ACME-", "dns:` + dns + `"]`, `c.name_evidence == "line-key"`,
-		`c.possession == "self-signature"`, `c.protection == "unknown"`, `c.subject["serialNumber"] == c.device_serial`, `c.device_serial == "ACME-2"`,
-		`c.key_kind == "Ed25519"`, `c.key_bits == 256`, `c.key_usage == ["digitalSignature"]`, `c.not_before < c.not_after`, `"2.5.29.17" in c.extensions`,
-		`c.instance == ""`, `c.hardware_type == ""`, `c.nf_types == []`, `c.signature == "Ed25519"`, `len(c.dns_names) == 1`, `"vendor" in c.roles`,
-		fmt.Sprintf(`c.time > %d and c.time < %d`, now, now+ledger.Millis(60_000)), `len(c.serial) > 0`, `c.extended_key_usage == ["clientAuth", "serverAuth", "ipsecIKE"]`, fmt.Sprintf(`c.never_expires == %s`, map[bool]string{true: "True", false: "False"}[cert.NotAfter == profile.Latest])} {
+	for _, e := range []string{
+		`c.kind == "publish"`,
+		`c.profile == "small-cell"`,
+		`c.organisation == "acme-cells"`,
+		`c.organisation_id == "` + acme.String() + `"`,
+		`c.endorser == "` + fmt.Sprintf("%x", endorser) + `"`,
+		`c.namespaces == ["serial:ACME-", "dns:` + dns + `"]`,
+		`c.name_evidence == "line-key"`,
+		`c.possession == "self-signature"`,
+		`c.protection == "unknown"`,
+		`c.subject["serialNumber"] == c.device_serial`,
+		`c.device_serial == "ACME-2"`,
+		`c.key_kind == "Ed25519"`,
+		`c.key_bits == 256`,
+		`c.key_usage == ["digitalSignature"]`,
+		`c.not_before < c.not_after`,
+		`"2.5.29.17" in c.extensions`,
+		`c.instance == ""`,
+		`c.hardware_type == ""`,
+		`c.nf_types == []`,
+		`c.signature == "Ed25519"`,
+		`len(c.dns_names) == 1`,
+		`"vendor" in c.roles`,
+		fmt.Sprintf(`c.time > %d and c.time < %d`, now, now+ledger.Millis(60_000)),
+		`len(c.serial) > 0`,
+		`c.extended_key_usage == ["clientAuth", "serverAuth", "ipsecIKE"]`,
+		fmt.Sprintf(`c.never_expires == %s`,
+			map[bool]string{true: "True", false: "False"}[cert.NotAfter == profile.Latest]),
+	} {
 		checks = append(checks, "if not ("+e+"):", "    return \"no\"")
 	}
 	x.decide(x.proposal(1, ruleBody(0, nil, admit(append(checks, "return True")...), "")))
@@ -400,7 +440,9 @@ func wantDelayTooShort(x *chain, p *ledger.Propose) {
 // TestRuleCanBeRolledBack checks that a new rule takes effect immediately, even if it refuses everything. During the
 // minimum delay, only the previous rule can be restored equally fast.
 func TestRuleCanBeRolledBack(t *testing.T) {
-	none, odd, even := admit(`return "no"`), admit(`return "odd" if c.device_serial.endswith("1") else True`), admit(`return "even" if c.device_serial.endswith("2") else True`)
+	none := admit(`return "no"`)
+	odd := admit(`return "odd" if c.device_serial.endswith("1") else True`)
+	even := admit(`return "even" if c.device_serial.endswith("2") else True`)
 	x := start(t, 4, plenty, nil)
 	x.wantState(x.decide(x.proposal(1, rulesBody(ledger.NewestProtocolVersion, 2*day))), ledger.ProposalInForce)
 	x.decide(x.proposal(2, ruleBody(0, nil, none, "")))

@@ -68,7 +68,11 @@ func (s *State) Sender(tx *ledger.Parsed, now ledger.Millis, facts Facts) (Accou
 
 // registeredAccount returns the account of the key k, which is the first of the signers.
 func (s *State) registeredAccount(k *record.RegisteredKey, signers []ledger.Hash) Account {
-	keys := [...]KeyKind{record.KeyRoleLine: LineKeys, record.KeyRoleAdmin: AdminKeys, record.KeyRoleGovernance: GovernanceKeys}[k.Role]
+	keys := [...]KeyKind{
+		record.KeyRoleLine:       LineKeys,
+		record.KeyRoleAdmin:      AdminKeys,
+		record.KeyRoleGovernance: GovernanceKeys,
+	}[k.Role]
 	if keys == LineKeys && !s.Entitled(signers[0]) || keys == AdminKeys && !s.registry.enoughAdmins(k.Owner, signers) {
 		keys = WeakKeys
 	}

@@ -11,7 +11,9 @@ import (
 // serviceKey returns the first signer that is a usable service key of an organisation and has a right. If there is
 // none, it returns why the last of the organisation's keys does not count, or absent if no such key signed. It does not
 // check that the organisation is active.
-func (r *registry) serviceKey(signers []ledger.Hash, org ledger.OrgID, right uint64, now ledger.Millis, absent reason.Code) (ledger.Hash, *reason.Error) {
+func (r *registry) serviceKey(
+	signers []ledger.Hash, org ledger.OrgID, right uint64, now ledger.Millis, absent reason.Code,
+) (ledger.Hash, *reason.Error) {
 	why := absent
 	for _, id := range signers {
 		switch k := r.keys[id]; {
@@ -30,7 +32,9 @@ func (r *registry) serviceKey(signers []ledger.Hash, org ledger.OrgID, right uin
 }
 
 // actsFor checks that the signers include enough admins of an organisation, or its service key with a right.
-func (r *registry) actsFor(signers []ledger.Hash, org ledger.OrgID, right uint64, now ledger.Millis, absent reason.Code) *reason.Error {
+func (r *registry) actsFor(
+	signers []ledger.Hash, org ledger.OrgID, right uint64, now ledger.Millis, absent reason.Code,
+) *reason.Error {
 	if r.enoughAdmins(org, signers) {
 		return nil
 	}
@@ -53,5 +57,6 @@ func serviceActivates(r *registry, signers []ledger.Hash, k *record.Key, now led
 // activationRevoked reports whether the holder's admins or a quorum revoked the holder's activation of a device.
 func activationRevoked(k *record.Key) bool {
 	u := k.Activation
-	return slices.Contains(k.Denied, k.Holder()) || u != nil && u.Status == ledger.Revoked && u.Authority >= ledger.ByHolder
+	return slices.Contains(k.Denied, k.Holder()) ||
+		u != nil && u.Status == ledger.Revoked && u.Authority >= ledger.ByHolder
 }

@@ -13,7 +13,8 @@ const (
 	serviceTwo = "op-two/service"
 )
 
-// services gives op-one and op-two a DNS namespace, quotas and a service key each. change, if not nil, edits op-one's key.
+// services gives op-one and op-two a DNS namespace, quotas and a service key each. change, if not nil, edits op-one's
+// key.
 func services(change func(*ledger.LineKey)) func(*ledger.GenesisConfig) {
 	return func(f *ledger.GenesisConfig) {
 		operators(f)
@@ -24,19 +25,28 @@ func services(change func(*ledger.LineKey)) func(*ledger.GenesisConfig) {
 				continue
 			}
 			o.QuotaDay, o.QuotaTotal = 10_000, 100_000
-			key := ledger.LineKey{SPKI: c.SPKI(o.Name + "/service"), Rights: ledger.ServiceRights(o.Roles), QuotaDay: 10_000, QuotaTotal: 100_000}
+			key := ledger.LineKey{
+				SPKI: c.SPKI(o.Name + "/service"), Rights: ledger.ServiceRights(o.Roles), QuotaDay: 10_000,
+				QuotaTotal: 100_000,
+			}
 			if o.Name == "op-one" && change != nil {
 				change(&key)
 			}
-			f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespaceDNS, Value: o.Name + ".example"})
-			f.LineKeys = append(f.LineKeys, ledger.GenesisLineKey{Owner: o.Name, Signer: c.Signer(o.Name + "/service"), LineKey: key})
+			f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{
+				Owner: o.Name, Type: ledger.NamespaceDNS, Value: o.Name + ".example",
+			})
+			f.LineKeys = append(f.LineKeys, ledger.GenesisLineKey{
+				Owner: o.Name, Signer: c.Signer(o.Name + "/service"), LineKey: key,
+			})
 		}
 	}
 }
 
 // attested is an activation of the device that has a key, without a proof.
 func (x *chain) attested(key string) *ledger.Activate {
-	return &ledger.Activate{Target: ledger.Sum(x.c.SPKI("device/" + key)), Previous: x.last(key), Attested: &ledger.Hash{1}}
+	return &ledger.Activate{
+		Target: ledger.Sum(x.c.SPKI("device/" + key)), Previous: x.last(key), Attested: &ledger.Hash{1},
+	}
 }
 
 func TestServiceKeyAcceptsAndActivates(t *testing.T) {
@@ -48,9 +58,12 @@ func TestServiceKeyAcceptsAndActivates(t *testing.T) {
 		accept, activate reason.Code
 	}{
 		{"all rights", nil, false, serviceOne, reason.Accepted, reason.Accepted},
-		{"may only accept", func(l *ledger.LineKey) { l.Rights = ledger.RightAccept }, false, serviceOne, reason.Accepted, reason.RightMissing},
-		{"may only activate", func(l *ledger.LineKey) { l.Rights = ledger.RightActivate }, false, serviceOne, reason.RightMissing, reason.Accepted},
-		{"expired", func(l *ledger.LineKey) { l.Expires = timeOfBlock(1) }, false, serviceOne, reason.LineKeyNotActive, reason.LineKeyNotActive},
+		{"may only accept", func(l *ledger.LineKey) { l.Rights = ledger.RightAccept }, false, serviceOne,
+			reason.Accepted, reason.RightMissing},
+		{"may only activate", func(l *ledger.LineKey) { l.Rights = ledger.RightActivate }, false, serviceOne,
+			reason.RightMissing, reason.Accepted},
+		{"expired", func(l *ledger.LineKey) { l.Expires = timeOfBlock(1) }, false, serviceOne, reason.LineKeyNotActive,
+			reason.LineKeyNotActive},
 		{"revoked", nil, true, serviceOne, reason.ServiceKeyRevoked, reason.ServiceKeyRevoked},
 		{"of another operator", nil, false, serviceTwo, reason.RecipientNotSigned, reason.NotTheHolder},
 	} {
@@ -78,7 +91,9 @@ func TestServiceKeyIsNoAdmin(t *testing.T) {
 	x.publish(x.c.Device("ACME-1", dns, 0))
 	x.mustStep(&ledger.Transfer{To: x.org("op-one")}, "ACME-1", acme, serviceOne)
 	x.mustStep(x.attested("ACME-1"), "ACME-1", serviceOne)
-	endUse := x.change("ACME-1", ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCustody, Reason: ledger.Cessation})
+	endUse := x.change("ACME-1", ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeCustody, Reason: ledger.Cessation,
+	})
 	expect := func(what string, v ledger.Verdict, want reason.Code) {
 		t.Helper()
 		if v.Code != want {
@@ -87,7 +102,8 @@ func TestServiceKeyIsNoAdmin(t *testing.T) {
 	}
 	expect("publishing", x.one(ledgertest.Publish(x.c.Device("ACME-2", dns, 0)), serviceOne), reason.NotAPublisher)
 	expect("returning", x.step(&ledger.Return{}, "ACME-1", serviceOne), reason.NotTheHolder)
-	expect("transferring", x.step(&ledger.Transfer{To: x.org("op-two")}, "ACME-1", serviceOne, serviceTwo), reason.NotTheHolder)
+	expect("transferring", x.step(&ledger.Transfer{To: x.org("op-two")}, "ACME-1", serviceOne, serviceTwo),
+		reason.NotTheHolder)
 	expect("revoking the activation", x.one(endUse, serviceOne), reason.NotAuthorised)
 	expect("the admins revoke the activation", x.one(endUse, one), reason.Accepted)
 	expect("undoing that", x.step(x.attested("ACME-1"), "ACME-1", serviceOne), reason.ActivationRevoked)

@@ -31,14 +31,16 @@ func validateStatusChange(val *validator, op *operation, c *ledger.StatusChange)
 		return nil, err
 	}
 	// An identity key that reports its own compromise is blocklisted as an identity, whichever certificate it names.
-	compromised := k != nil && cert != nil && cert.Key == c.Target && blocklists(c) && slices.Contains(tx.Tx.Signers, c.Target)
+	compromised := k != nil && cert != nil && cert.Key == c.Target && blocklists(c) &&
+		slices.Contains(tx.Tx.Signers, c.Target)
 	if operator && !compromised {
 		return val.operatorChange(tx.Tx.Signers, c, cert, e)
 	}
 	if k == nil {
 		return refuse(reason.New(reason.UnknownTarget, "")), nil
 	}
-	if c.LogIndex != nil && !compromised && !slices.ContainsFunc(k.Certificates, func(t record.CertificateInfo) bool { return t.LogIndex == *c.LogIndex }) {
+	if c.LogIndex != nil && !compromised &&
+		!slices.ContainsFunc(k.Certificates, func(t record.CertificateInfo) bool { return t.LogIndex == *c.LogIndex }) {
 		return refuse(reason.New(reason.TargetMismatch, "")), nil
 	}
 	if c.Scope == ledger.ScopeCustody && k.Activation == nil {
@@ -118,7 +120,8 @@ func targets(k *record.Key, c *ledger.StatusChange) []target {
 	var out []target
 	for i := range k.Certificates {
 		t := &k.Certificates[i]
-		if c.Scope == ledger.ScopeKey || blocklists(c) || c.Scope == ledger.ScopeCertificate && t.LogIndex == *c.LogIndex {
+		if c.Scope == ledger.ScopeKey || blocklists(c) ||
+			c.Scope == ledger.ScopeCertificate && t.LogIndex == *c.LogIndex {
 			out = append(out, target{t.LogIndex, &t.EntryStatus})
 		}
 	}
@@ -130,16 +133,21 @@ func targets(k *record.Key, c *ledger.StatusChange) []target {
 
 // blocklists reports whether a status change permanently blocklists the key.
 func blocklists(c *ledger.StatusChange) bool {
-	return c.Action == ledger.Revoke && (c.Scope == ledger.ScopeKey || c.Scope != ledger.ScopeCustody && c.Reason == ledger.KeyCompromise)
+	return c.Action == ledger.Revoke &&
+		(c.Scope == ledger.ScopeKey || c.Scope != ledger.ScopeCustody && c.Reason == ledger.KeyCompromise)
 }
 
 // certificateAt returns the key's certificate at a log index. The certificate must exist.
 func certificateAt(k *record.Key, index uint64) *record.CertificateInfo {
-	return &k.Certificates[slices.IndexFunc(k.Certificates, func(t record.CertificateInfo) bool { return t.LogIndex == index })]
+	return &k.Certificates[slices.IndexFunc(k.Certificates, func(t record.CertificateInfo) bool {
+		return t.LogIndex == index
+	})]
 }
 
 // authorise returns the signers' highest authority that may make the change.
-func authorise(r *registry, signers []ledger.Hash, k *record.Key, c *ledger.StatusChange, now ledger.Millis) (ledger.Authority, *outcome) {
+func authorise(
+	r *registry, signers []ledger.Hash, k *record.Key, c *ledger.StatusChange, now ledger.Millis,
+) (ledger.Authority, *outcome) {
 	held := authorities(r, signers, k, c)
 	if adopts(r, signers, k, c, now) {
 		held = append(held, ledger.ByLineKey)
@@ -301,7 +309,13 @@ func (l *layer) applyChange(k *record.Key, c *ledger.StatusChange, e *ledger.Eff
 			case endsWithKey(k, t, c):
 				by = ledger.BySelf
 			}
-			*t.EntryStatus = record.EntryStatus{Status: r.Status, Cause: at, Since: e.Time, Reason: c.Reason, Authority: by}
+			*t.EntryStatus = record.EntryStatus{
+				Status:    r.Status,
+				Cause:     at,
+				Since:     e.Time,
+				Reason:    c.Reason,
+				Authority: by,
+			}
 			if r.Status == ledger.Good {
 				t.Reason, t.Authority = 0, 0
 			}
@@ -320,7 +334,8 @@ func keepsQuorum(k *record.Key, t target, to ledger.Status) bool {
 // endsWithKey reports whether an activation ends only because its key is blocklisted, or its identity revoked. That is
 // no decision against the operator, so the operator may activate the device again once it has a new key.
 func endsWithKey(k *record.Key, t target, c *ledger.StatusChange) bool {
-	return k.Activation != nil && t.EntryStatus == &k.Activation.EntryStatus && c.Action == ledger.Revoke && c.Scope != ledger.ScopeCustody
+	return k.Activation != nil && t.EntryStatus == &k.Activation.EntryStatus && c.Action == ledger.Revoke &&
+		c.Scope != ledger.ScopeCustody
 }
 
 // changed records that the entry at log index at changed the status of other entries.

@@ -29,7 +29,8 @@ func TestRevocationCannotEscapeSuspension(t *testing.T) {
 			} {
 				change.Action = ledger.Revoke
 				if got := x.verdict(*change, other); got != want {
-					t.Errorf("suspended by %s, revoked by %s in scope %d for %d: %s, want %s", by, other, change.Scope, change.Reason, got, want)
+					t.Errorf("suspended by %s, revoked by %s in scope %d for %d: %s, want %s",
+						by, other, change.Scope, change.Reason, got, want)
 				}
 			}
 		}
@@ -46,10 +47,15 @@ func TestLifecycleCannotEscapeSuspension(t *testing.T) {
 	}{
 		"return":               {func(*chain) ledger.LifecycleStep { return &ledger.Return{} }, one, true},
 		"return by the quorum": {func(*chain) ledger.LifecycleStep { return &ledger.Return{} }, quorum, false},
-		"transfer":             {func(x *chain) ledger.LifecycleStep { return &ledger.Transfer{To: x.org("op-two")} }, one + " " + two, true},
-		"rekey by the owner":   {func(x *chain) ledger.LifecycleStep { return byOwnerAlone(x.rekey("ACME-1", "ACME-1b")) }, acme, true},
-		"rekey by the old key": {func(x *chain) ledger.LifecycleStep { return x.rekey("ACME-1", "ACME-1b") }, "acme-cells/line device/ACME-1", false},
-		"retirement":           {func(*chain) ledger.LifecycleStep { return &ledger.Retire{} }, acme + " " + one, false},
+		"transfer": {func(x *chain) ledger.LifecycleStep { return &ledger.Transfer{To: x.org("op-two")} },
+			one + " " + two, true},
+		"rekey by the owner": {func(x *chain) ledger.LifecycleStep {
+			return byOwnerAlone(x.rekey("ACME-1", "ACME-1b"))
+		}, acme, true},
+		"rekey by the old key": {func(x *chain) ledger.LifecycleStep { return x.rekey("ACME-1", "ACME-1b") },
+			"acme-cells/line device/ACME-1", false},
+		"retirement": {func(*chain) ledger.LifecycleStep { return &ledger.Retire{} },
+			acme + " " + one, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := start(t, 4, plenty, operators)

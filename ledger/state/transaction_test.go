@@ -49,7 +49,8 @@ func TestTransactionRefusals(t *testing.T) {
 	}{
 		{"good", opt(ledgertest.TxOptions{}, "acme-cells/line"), reason.Accepted},
 		{"another channel", opt(ledgertest.TxOptions{Channel: &other}, "acme-cells/line"), reason.WrongChannel},
-		{"the channel of genesis", opt(ledgertest.TxOptions{Channel: new(ledger.Hash)}, "acme-cells/line"), reason.WrongChannel},
+		{"the channel of genesis", opt(ledgertest.TxOptions{Channel: new(ledger.Hash)}, "acme-cells/line"),
+			reason.WrongChannel},
 		{"expires a millisecond before the block", expiry(-time.Millisecond), reason.Expired},
 		{"expires with the block", expiry(0), reason.Expired},
 		{"expires a millisecond after the block", expiry(time.Millisecond), reason.Accepted},
@@ -65,17 +66,22 @@ func TestTransactionRefusals(t *testing.T) {
 			x.block(raw)
 			return raw
 		}, reason.Replayed},
-		{"changed signature", func(x *chain, _ time.Time) []byte { return flipSignature(x.t, x.tx(publish(x), "acme-cells/line")) }, reason.BadSignature},
+		{"changed signature", func(x *chain, _ time.Time) []byte {
+			return flipSignature(x.t, x.tx(publish(x), "acme-cells/line"))
+		}, reason.BadSignature},
 		{"one bad signature of two", func(x *chain, _ time.Time) []byte {
 			return flipSignature(x.t, x.tx(publish(x), "acme-cells/line", "acme-cells/admin-1"))
 		}, reason.BadSignature},
 		{"dry run", opt(ledgertest.TxOptions{Purpose: ledger.ForDryRun}, "acme-cells/line"), reason.BadSignature},
 		{"unknown key", opt(ledgertest.TxOptions{}, "nobody"), reason.NotAuthenticated},
-		{"unknown key beside a known one", opt(ledgertest.TxOptions{}, "acme-cells/line", "nobody"), reason.NotAuthenticated},
+		{"unknown key beside a known one", opt(ledgertest.TxOptions{}, "acme-cells/line", "nobody"),
+			reason.NotAuthenticated},
 		{"member's block key", opt(ledgertest.TxOptions{}, "ca-a/block"), reason.NotAuthenticated},
 		{"device key, published, its SPKI not carried", carrying("", "device/ACME-7"), reason.NotAuthenticated},
-		{"device key, published, another SPKI carried", carrying("device/ACME-8", "device/ACME-7"), reason.NotAuthenticated},
-		{"device key, SPKI carried, never published", carrying("device/ACME-8", "device/ACME-8"), reason.NotAuthenticated},
+		{"device key, published, another SPKI carried", carrying("device/ACME-8", "device/ACME-7"),
+			reason.NotAuthenticated},
+		{"device key, SPKI carried, never published", carrying("device/ACME-8", "device/ACME-8"),
+			reason.NotAuthenticated},
 		{"device key, published, SPKI carried", carrying("device/ACME-7", "device/ACME-7"), reason.Accepted},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -98,7 +104,9 @@ func TestTransactionRefusals(t *testing.T) {
 				t.Errorf("%d entries", len(e.Entries))
 			}
 			epoch, err := ledger.ParseEntry(e.Entries[0])
-			if err != nil || !slices.Equal(epoch.Epoch.Unlogged, []ledger.Unlogged{{Position: 0, EntryHash: tlog.LeafHash(b.Txs[0].Raw)}}) {
+			if err != nil || !slices.Equal(epoch.Epoch.Unlogged, []ledger.Unlogged{
+				{Position: 0, EntryHash: tlog.LeafHash(b.Txs[0].Raw)},
+			}) {
 				t.Errorf("%+v, %v", epoch, err)
 			}
 			if tc.want == reason.Replayed {
@@ -161,9 +169,12 @@ func TestMalformedTransactionInvalidatesBlock(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			bad := &ledger.Parsed{Envelope: p.Envelope, Bodies: tc.bodies}
 			c := x.head.Channel()
-			h := &ledger.Header{Version: ledger.HeaderVersion, Channel: c.Channel, Height: 1, View: 1, Previous: c.Header,
-				Payload: ledger.PayloadHash(nil, []*ledger.Parsed{bad}), Time: c.Time + 1}
-			_, err := ledger.ParseBlock(ledger.EncodeBlock(ledger.SignHeader(h, x.c.Key("ca-a/block")), nil, []*ledger.Parsed{bad}))
+			h := &ledger.Header{
+				Version: ledger.HeaderVersion, Channel: c.Channel, Height: 1, View: 1, Previous: c.Header,
+				Payload: ledger.PayloadHash(nil, []*ledger.Parsed{bad}), Time: c.Time + 1,
+			}
+			_, err := ledger.ParseBlock(ledger.EncodeBlock(ledger.SignHeader(h, x.c.Key("ca-a/block")), nil,
+				[]*ledger.Parsed{bad}))
 			if code, _ := reason.CodeOf(err); code != tc.want {
 				t.Errorf("%v, want %s", err, tc.want)
 			}
@@ -187,7 +198,11 @@ func TestTransactionModes(t *testing.T) {
 			return [][]byte{device(x, "ACME-1", 0), device(x, "OTHER-2", 0), device(x, "ACME-3", 0)}
 		}, []reason.Code{reason.Accepted, reason.SerialNotOwned, reason.Accepted}},
 		{"each sees the ones before", ledger.EachAlone, func(x *chain) [][]byte {
-			return [][]byte{device(x, "ACME-1", 0), device(x, "ACME-1", 0), ledgertest.Publish(x.c.DeviceKey("ACME-1", dns, "device/ACME-5", 0))}
+			return [][]byte{
+				device(x, "ACME-1", 0),
+				device(x, "ACME-1", 0),
+				ledgertest.Publish(x.c.DeviceKey("ACME-1", dns, "device/ACME-5", 0)),
+			}
 		}, []reason.Code{reason.Accepted, reason.AlreadyPublished, reason.DeviceHasAnotherKey}},
 		{"all or nothing, all good", ledger.AllOrNothing, func(x *chain) [][]byte {
 			return [][]byte{device(x, "ACME-1", 0), device(x, "ACME-1", 1), device(x, "ACME-0", 0)}
@@ -285,12 +300,17 @@ func TestCheckHeader(t *testing.T) {
 	} {
 		h := good
 		tc.change(&h)
-		if err := x.head.CheckHeader(&h, nil); (err == nil) != tc.ok || (err != nil && !errors.Is(err, state.ErrInvalidBlock)) {
+		err := x.head.CheckHeader(&h, nil)
+		if (err == nil) != tc.ok || (err != nil && !errors.Is(err, state.ErrInvalidBlock)) {
 			t.Errorf("%s: %v", tc.name, err)
 		}
 	}
 	for name, h := range map[string]ledger.Header{
-		"height": {Height: 1}, "view": {View: 1}, "log": {Log: 1}, "channel": {Channel: ledger.Hash{1}}, "previous": {Previous: ledger.Hash{1}},
+		"height":   {Height: 1},
+		"view":     {View: 1},
+		"log":      {Log: 1},
+		"channel":  {Channel: ledger.Hash{1}},
+		"previous": {Previous: ledger.Hash{1}},
 	} {
 		h.Version = ledger.HeaderVersion
 		err := state.Empty(x.store).CheckHeader(&h, nil)
@@ -319,7 +339,10 @@ func (f failingStore) Get(key []byte) ([]byte, error) {
 func TestStoreErrorsAreNotVerdicts(t *testing.T) {
 	x := start(t, 1, plenty, nil)
 	x.publish(x.c.Device("ACME-1", dns, 0))
-	b := x.next(x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-1", dns, 1)), x.change("ACME-1", onKey(ledger.Suspend, 6))}, "acme-cells/line"))
+	b := x.next(x.tx([][]byte{
+		ledgertest.Publish(x.c.Device("ACME-1", dns, 1)),
+		x.change("ACME-1", onKey(ledger.Suspend, 6)),
+	}, "acme-cells/line"))
 	good, err := state.Execute(x.head, b, state.Direct{})
 	if err != nil {
 		t.Fatal(err)
@@ -327,7 +350,8 @@ func TestStoreErrorsAreNotVerdicts(t *testing.T) {
 	for _, kind := range []record.Kind{record.KindKey, record.KindTx, record.KindUsage, record.KindChunk} {
 		t.Run(fmt.Sprintf("%c", kind), func(t *testing.T) {
 			s := load(t, failingStore{x.store, kind}, x.all)
-			if _, err := state.Execute(s, b, state.Direct{}); !errors.Is(err, errDisk) || errors.Is(err, state.ErrInvalidBlock) {
+			_, err := state.Execute(s, b, state.Direct{})
+			if !errors.Is(err, errDisk) || errors.Is(err, state.ErrInvalidBlock) {
 				t.Errorf("execute: %v", err)
 			}
 			if _, err := state.Fold(s, good.Entries); !errors.Is(err, errDisk) || errors.Is(err, state.ErrBadEntries) {

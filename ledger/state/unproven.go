@@ -100,7 +100,8 @@ func reportsCompromise(c *ledger.StatusChange, key ledger.Hash, signers []ledger
 
 // unfinished reports whether a key's report of its compromise would still change something in u.
 func unfinished(u record.UnprovenKey) bool {
-	return u.Visited < uint64(len(u.Users)) || slices.ContainsFunc(u.Users, func(user record.KeyUser) bool { return user.Newest != 0 })
+	return u.Visited < uint64(len(u.Users)) ||
+		slices.ContainsFunc(u.Users, func(user record.KeyUser) bool { return user.Newest != 0 })
 }
 
 // compromiseElsewhere validates a key's report of its compromise that changes no record that it names. It is accepted
@@ -156,12 +157,19 @@ func (f *applier) blocklistEverywhere(key ledger.Hash, e ledger.Effects, at uint
 }
 
 func compromiseOf(target ledger.Hash) *ledger.StatusChange {
-	return &ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: target, Reason: ledger.KeyCompromise}
+	return &ledger.StatusChange{
+		Action: ledger.Revoke,
+		Scope:  ledger.ScopeKey,
+		Target: target,
+		Reason: ledger.KeyCompromise,
+	}
 }
 
 // blocklistRecord revokes the certificates of one record.Key, if it exists, with its activation and its device's
 // operator certificates. It returns their status runs, and the number of entries that it visited.
-func (f *applier) blocklistRecord(id ledger.Hash, e ledger.Effects, at uint64) (runs []ledger.Run, size int, err error) {
+func (f *applier) blocklistRecord(
+	id ledger.Hash, e ledger.Effects, at uint64,
+) (runs []ledger.Run, size int, err error) {
 	k, err := f.st.Key(id)
 	if err != nil || k == nil {
 		return nil, 0, err
@@ -180,7 +188,9 @@ func (f *applier) blocklistRecord(id ledger.Hash, e ledger.Effects, at uint64) (
 
 // revokeInTurns revokes operator certificates, newest first, taking one from each user in turn. It visits at most limit
 // certificates, and advances each user's Newest.
-func (f *applier) revokeInTurns(users []record.KeyUser, limit int, revoked record.EntryStatus) (runs []ledger.Run, err error) {
+func (f *applier) revokeInTurns(
+	users []record.KeyUser, limit int, revoked record.EntryStatus,
+) (runs []ledger.Run, err error) {
 	for more := true; more; {
 		more = false
 		for i := range users {

@@ -32,12 +32,14 @@ func startRivals(t *testing.T) *operatorChain {
 	_, namespaces := x.ids()
 	for _, v := range []caVendor{victim(), rival()} {
 		x.cas[v.name] = x.c.Authority(v.name + "/ca")
-		x.wantAccepted(x.c.Register(x.cas[v.name], v.name+"/ca", x.org(v.name), namespaces[v.prefix], namespaces[v.name+".example"]), v.admins)
+		x.wantAccepted(x.c.Register(x.cas[v.name], v.name+"/ca", x.org(v.name), namespaces[v.prefix],
+			namespaces[v.name+".example"]), v.admins)
 	}
 	return x
 }
 
-// certified returns the publication of a certificate for device/KEY by a vendor's CA. The serial ends in the key's name.
+// certified returns the publication of a certificate for device/KEY by a vendor's CA. The serial ends in the key's
+// name.
 func (x *operatorChain) certified(v caVendor, key string) []byte {
 	x.serial++
 	return x.cas[v.name].PublishBy(x.c.Issue(x.cas[v.name], x.serial, v.prefix+key, v.name+".example", "device/"+key))
@@ -73,12 +75,16 @@ func encodeStep(step ledger.LifecycleStep) []byte { return ledger.EncodeBody(ste
 func (x *operatorChain) deploy(v caVendor, key, operator string) []uint64 {
 	x.t.Helper()
 	k := x.recordOf(v, key)
-	previous := x.wantAccepted(encodeStep(&ledger.Transfer{Target: k.ID, Previous: k.LastEvent(), To: x.org(operator)}), v.admins+" "+operator+"/service")
-	activation := x.wantAccepted(encodeStep(&ledger.Activate{Target: k.ID, Previous: previous, Attested: &ledger.Hash{1}}), operator+"/service")
+	previous := x.wantAccepted(encodeStep(&ledger.Transfer{Target: k.ID, Previous: k.LastEvent(), To: x.org(operator)}),
+		v.admins+" "+operator+"/service")
+	activation := x.wantAccepted(encodeStep(&ledger.Activate{
+		Target: k.ID, Previous: previous, Attested: &ledger.Hash{1},
+	}), operator+"/service")
 	return []uint64{activation, x.wantAccepted(x.forDevice(operator, v.prefix+key, k.ID, key), operator+"/service")}
 }
 
-// forDevice returns the publication of an operator certificate for device/KEY, for the device with a serial and a record.
+// forDevice returns the publication of an operator certificate for device/KEY, for the device with a serial and a
+// record.
 func (x *operatorChain) forDevice(operator, serial string, record ledger.Hash, key string) []byte {
 	_, args, _ := ledger.ParseBody(x.request(operator, "any", key, withSerial(serial)))
 	args.(*ledger.Issue).Device = &record
@@ -86,7 +92,9 @@ func (x *operatorChain) forDevice(operator, serial string, record ledger.Hash, k
 }
 
 func blocklist(target ledger.Hash, spki []byte) []byte {
-	return ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: target, Reason: ledger.KeyCompromise, SPKI: spki})
+	return ledgertest.Change(ledger.StatusChange{
+		Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: target, Reason: ledger.KeyCompromise, SPKI: spki,
+	})
 }
 
 func (x *chain) wantStatus(want ledger.Status, indexes ...uint64) {
@@ -101,12 +109,15 @@ func (x *chain) wantStatus(want ledger.Status, indexes ...uint64) {
 // admitWithKey admits an organisation whose only admin key is the named key.
 func admitWithKey(x *chain, name, key string) {
 	x.t.Helper()
-	o := ledger.Organisation{Name: name, LegalName: name, Roles: ledger.RoleVendor, AdminM: 1, AdminKeys: [][]byte{x.c.SPKI(key)}, Profiles: []uint64{}}
+	o := ledger.Organisation{
+		Name: name, LegalName: name, Roles: ledger.RoleVendor, AdminM: 1, AdminKeys: [][]byte{x.c.SPKI(key)},
+		Profiles: []uint64{},
+	}
 	x.wantState(x.decide(x.proposal(1, ledger.EncodeBody(ledger.OpOrganisation, o))), ledger.ProposalInForce)
 }
 
-// TestRivalCannotBlockKey lets a rival do all that it can with the public half of a key. The owner must still be able to
-// use the key in every way.
+// TestRivalCannotBlockKey lets a rival do all that it can with the public half of a key. The owner must still be able
+// to use the key in every way.
 func TestRivalCannotBlockKey(t *testing.T) {
 	const key, name = "7", "device/7"
 	attacks := map[string]func(x *operatorChain){
@@ -116,7 +127,10 @@ func TestRivalCannotBlockKey(t *testing.T) {
 			x.wantAccepted(blocklist(x.unprovenID(rival(), key), nil), reseller)
 		},
 		"retires it": func(x *operatorChain) {
-			x.wantAccepted(encodeStep(&ledger.Retire{Target: x.unprovenID(rival(), key), Previous: x.unproven(rival(), key)}), reseller)
+			x.wantAccepted(encodeStep(&ledger.Retire{
+				Target:   x.unprovenID(rival(), key),
+				Previous: x.unproven(rival(), key),
+			}), reseller)
 		},
 		"activates it": func(x *operatorChain) { x.unproven(rival(), key); x.deploy(rival(), key, "op-two") },
 		"attests and revokes it": func(x *operatorChain) {
@@ -169,7 +183,8 @@ func TestRivalCannotBlockKey(t *testing.T) {
 func TestLostAdminKeyStaysWithItsOwner(t *testing.T) {
 	x := startRivals(t)
 	admitWithKey(x.chain, "new-cells", "acme-cells/line-3")
-	x.wantAccepted(ledger.EncodeBody(ledger.OpLineKey, lineOf(x.chain, x.org("acme-cells"), "acme-cells/line-3", x.namespaces("acme-cells")...)), acme)
+	x.wantAccepted(ledger.EncodeBody(ledger.OpLineKey,
+		lineOf(x.chain, x.org("acme-cells"), "acme-cells/line-3", x.namespaces("acme-cells")...)), acme)
 	replace := orgChange(x.chain, "new-cells", func(c *ledger.OrganisationChange) {
 		c.Admins, c.AdminM = []ledger.Admin{x.admin(x.org("new-cells"), "new-cells/admin-1")}, 1
 	})
@@ -183,7 +198,9 @@ func TestMemberCannotBlockKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	document := x.c.After(now, func(next *ledger.MemberSet) { next.Members[1].Keys[ledger.KeyTLS] = x.c.SPKI("device/ACME-7") })
+	document := x.c.After(now, func(next *ledger.MemberSet) {
+		next.Members[1].Keys[ledger.KeyTLS] = x.c.SPKI("device/ACME-7")
+	})
 	if code := x.setMembers(document, []string{govB}, govA, govB, govC); code != reason.Accepted {
 		t.Fatalf("changing the member's key: %s", code)
 	}
@@ -194,10 +211,13 @@ func TestUnprovenRecordBindsItsOwner(t *testing.T) {
 	x := startRivals(t)
 	first, id := x.unproven(victim(), "7"), x.unprovenID(victim(), "7")
 	x.wantResult(reason.DeviceHasAnotherKey, ledgertest.Publish(x.c.Device("ACME-7", dns, 0)), "acme-cells/line")
-	x.wantResult(reason.KeyOfAnotherDevice, ledgertest.Publish(x.c.DeviceKey("ACME-8", dns, "device/7", 0)), "acme-cells/line")
-	x.wantResult(reason.KeyTaken, ledger.EncodeBody(ledger.OpLineKey, lineOf(x.chain, x.org("acme-cells"), "device/7", x.namespaces("acme-cells")...)), acme)
+	x.wantResult(reason.KeyOfAnotherDevice, ledgertest.Publish(x.c.DeviceKey("ACME-8", dns, "device/7", 0)),
+		"acme-cells/line")
+	x.wantResult(reason.KeyTaken, ledger.EncodeBody(ledger.OpLineKey,
+		lineOf(x.chain, x.org("acme-cells"), "device/7", x.namespaces("acme-cells")...)), acme)
 	x.wantResult(reason.KeyOfAnotherDevice, x.request("op-one", "ACME-1", "7", nil), serviceOne)
-	if v := x.step(x.rekey("ACME-1", "7"), "ACME-1", "device/ACME-1", "acme-cells/line"); v.Code != reason.KeyPublishedBefore {
+	v := x.step(x.rekey("ACME-1", "7"), "ACME-1", "device/ACME-1", "acme-cells/line")
+	if v.Code != reason.KeyPublishedBefore {
 		t.Errorf("a rekey to the owner's unproven key: %s", v.Code)
 	}
 
@@ -218,7 +238,8 @@ func TestUnprovenKeySignsForItsDevice(t *testing.T) {
 	x := startRivals(t)
 	copied := x.unproven(rival(), "7")
 	identity, id, spki := x.unproven(victim(), "7"), x.unprovenID(victim(), "7"), x.c.SPKI("device/7")
-	previous := x.wantAccepted(encodeStep(&ledger.Transfer{Target: id, Previous: identity, To: x.org("op-one")}), acme+" "+one)
+	previous := x.wantAccepted(encodeStep(&ledger.Transfer{Target: id, Previous: identity, To: x.org("op-one")}),
+		acme+" "+one)
 
 	activation := &ledger.Activate{Target: id, Previous: previous, SPKI: x.c.SPKI("device/8")}
 	activation.Alg, activation.Proof = x.c.Prove(activation, "8", x.org("op-one"))
@@ -228,7 +249,10 @@ func TestUnprovenKeySignsForItsDevice(t *testing.T) {
 	previous = x.wantAccepted(encodeStep(activation), one)
 	issued := x.wantAccepted(x.forDevice("op-one", "ACME-7", id, "7"), serviceOne)
 
-	rekey := &ledger.Rekey{Profile: 1, Target: id, Previous: previous, SPKI: x.c.SPKI("device/ACME-1"), Certificate: x.c.DeviceKey("ACME-7", dns, "device/next", 0)}
+	rekey := &ledger.Rekey{
+		Profile: 1, Target: id, Previous: previous, SPKI: x.c.SPKI("device/ACME-1"),
+		Certificate: x.c.DeviceKey("ACME-7", dns, "device/next", 0),
+	}
 	rekey.Alg, rekey.Proof = x.c.Prove(rekey, "next", x.org("acme-cells"))
 	x.wantResult(reason.BadBody, encodeStep(rekey), "device/ACME-1 acme-cells/line")
 	rekey.SPKI = spki
@@ -244,14 +268,17 @@ func TestUnprovenKeySignsForItsDevice(t *testing.T) {
 // revoke them all.
 func TestCompromiseReachesEveryRecord(t *testing.T) {
 	for _, proven := range []bool{false, true} {
-		for _, names := range []string{"the key", "the owner's record", "the rival's record", "a blocklisted record", "an operator certificate"} {
+		for _, names := range []string{
+			"the key", "the owner's record", "the rival's record", "a blocklisted record", "an operator certificate",
+		} {
 			t.Run(fmt.Sprintf("%s, proven %t", names, proven), func(t *testing.T) {
 				x := startRivals(t)
 				spki := x.c.SPKI("device/7")
 				copies := append([]uint64{x.unproven(rival(), "7")}, x.deploy(rival(), "7", "op-two")...)
 				attested := x.wantAccepted(x.request("op-two", "", "7", nil), serviceTwo)
 				signer := map[bool]string{false: "acme-cells/line", true: "device/7"}[proven]
-				own := append([]uint64{x.wantAccepted(x.certified(victim(), "7"), signer)}, x.deploy(victim(), "7", "op-one")...)
+				own := append([]uint64{x.wantAccepted(x.certified(victim(), "7"), signer)},
+					x.deploy(victim(), "7", "op-one")...)
 
 				report := blocklist(ledger.Sum(spki), spki)
 				switch names {
@@ -308,8 +335,10 @@ func TestRivalCannotTakeCertID(t *testing.T) {
 	x := startRivals(t)
 	genuine := x.caOf("genuine", 1, nil)
 	copied := x.caOf("copied", 1, withName("genuine"))
-	x.wantAccepted(caBody(x.registration(x.org("other-cells"), copied, "copied", x.namespaces("other-cells")...)), reseller)
-	x.wantAccepted(byCA(x.issueBy(copied, "copied", "OTHER-7", "other-cells.example", withNumber(5)), copied), "other-cells/line")
+	x.wantAccepted(caBody(x.registration(x.org("other-cells"), copied, "copied", x.namespaces("other-cells")...)),
+		reseller)
+	x.wantAccepted(byCA(x.issueBy(copied, "copied", "OTHER-7", "other-cells.example", withNumber(5)), copied),
+		"other-cells/line")
 	x.wantResult(reason.CAPossession, caBody(x.registration(x.org("other-cells"), genuine, "copied")), reseller)
 	x.wantAccepted(caBody(x.registration(x.org("acme-cells"), genuine, "genuine", x.namespaces("acme-cells")...)), acme)
 	x.wantAccepted(byCA(x.issueBy(genuine, "genuine", "ACME-7", dns, withNumber(5)), genuine), "acme-cells/line")
@@ -324,8 +353,10 @@ func TestFoldChecksUnprovenRecords(t *testing.T) {
 		tx     []byte
 		mutate func(*ledger.Effects)
 	}{
-		"an unproven key passes as proven": {x.tx([][]byte{x.certified(rival(), "8")}, "other-cells/line"), func(e *ledger.Effects) { e.Unproven = false }},
-		"a report omits another record":    {x.tx([][]byte{blocklist(x.unprovenID(victim(), "7"), spki)}, "device/7"), func(e *ledger.Effects) { e.Runs = e.Runs[:1] }},
+		"an unproven key passes as proven": {x.tx([][]byte{x.certified(rival(), "8")}, "other-cells/line"),
+			func(e *ledger.Effects) { e.Unproven = false }},
+		"a report omits another record": {x.tx([][]byte{blocklist(x.unprovenID(victim(), "7"), spki)}, "device/7"),
+			func(e *ledger.Effects) { e.Runs = e.Runs[:1] }},
 	} {
 		e, err := state.Execute(x.head, x.next(c.tx), facts)
 		if err != nil {
@@ -391,9 +422,11 @@ func (x *operatorChain) act(rng *rand.Rand, v caVendor, operator string, keys []
 	case k == nil || n < 4:
 		return try(x.certified(v, key), v.name+"/line")
 	case n < 7:
-		return try(encodeStep(&ledger.Transfer{Target: k.ID, Previous: k.LastEvent(), To: x.org(operator)}), v.admins+" "+operator+"/service")
+		return try(encodeStep(&ledger.Transfer{Target: k.ID, Previous: k.LastEvent(), To: x.org(operator)}),
+			v.admins+" "+operator+"/service")
 	case n < 10:
-		return try(encodeStep(&ledger.Activate{Target: k.ID, Previous: k.LastEvent(), Attested: &ledger.Hash{1}}), operator+"/service")
+		return try(encodeStep(&ledger.Activate{Target: k.ID, Previous: k.LastEvent(), Attested: &ledger.Hash{1}}),
+			operator+"/service")
 	case n < 13:
 		return try(x.forDevice(operator, v.prefix+key, k.ID, keys[rng.IntN(len(keys))]), operator+"/service")
 	case n == 13:

@@ -31,7 +31,8 @@ func (s *State) Upgrade() Upgrade {
 		for _, raw := range p.Bodies {
 			_, args, err := ledger.ParseBody(raw)
 			rules, ok := args.(*ledger.Parameters)
-			if err != nil || !ok || rules.Version < u.Version || rules.Version == u.Version && (u.Stage != StageOpen || p.State != ledger.ProposalWaiting) {
+			if err != nil || !ok || rules.Version < u.Version ||
+				rules.Version == u.Version && (u.Stage != StageOpen || p.State != ledger.ProposalWaiting) {
 				continue
 			}
 			u = Upgrade{Version: rules.Version, Stage: StageOpen, LogIndex: index, At: p.Expires}

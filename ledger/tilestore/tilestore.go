@@ -58,7 +58,14 @@ const (
 // Open opens or creates the store in dir, which must be below the existing directory root. size is the number of
 // entries that the caller's index has committed. Open ignores any later entries, which the caller will append again.
 func Open(fsys vfs.FS, root, dir string, size uint64) (*Store, error) {
-	t := &Store{fs: fsys, dir: dir, number: size / tlog.TileWidth, fresh: map[string][]byte{}, cache: map[string][]byte{}, entryReads: make(chan struct{}, maxSingle)}
+	t := &Store{
+		fs:         fsys,
+		dir:        dir,
+		number:     size / tlog.TileWidth,
+		fresh:      map[string][]byte{},
+		cache:      map[string][]byte{},
+		entryReads: make(chan struct{}, maxSingle),
+	}
 	if err := durablefs.MkdirAll(fsys, root, path.Join(dir, "tile")); err != nil {
 		return nil, fmt.Errorf("opening the tile store: %w", err)
 	}
@@ -92,7 +99,8 @@ func (t *Store) recoverEdge(size uint64) ([][]byte, error) {
 	}
 	var entries [][]byte
 	if at := binary.BigEndian.Uint64(data); at > number {
-		if data, err = t.readFile(tlog.Tile{Level: tlog.EntriesLevel, Index: number, Width: tlog.TileWidth}); err != nil {
+		data, err = t.readFile(tlog.Tile{Level: tlog.EntriesLevel, Index: number, Width: tlog.TileWidth})
+		if err != nil {
 			return nil, err
 		}
 		if entries, err = tlog.SplitBundle(data); err != nil {
@@ -139,7 +147,11 @@ func (r edgeReader) ReadTile(tile tlog.Tile) ([]byte, error) {
 	}
 	var out []byte
 	for i := range uint64(tile.Width) {
-		below, err := r.t.readFile(tlog.Tile{Level: tile.Level - 1, Index: tile.Index*tlog.TileWidth + i, Width: tlog.TileWidth})
+		below, err := r.t.readFile(tlog.Tile{
+			Level: tile.Level - 1,
+			Index: tile.Index*tlog.TileWidth + i,
+			Width: tlog.TileWidth,
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -282,7 +294,8 @@ func (t *Store) replaceEdge(number uint64) error {
 			return fmt.Errorf("closing the edge file: %w", err)
 		}
 	}
-	data, err := appendBundle(binary.BigEndian.AppendUint64(make([]byte, 0, layout.EdgeHeader+bundleSize(t.entries)), number), t.entries)
+	data, err := appendBundle(binary.BigEndian.AppendUint64(make([]byte, 0, layout.EdgeHeader+bundleSize(t.entries)),
+		number), t.entries)
 	if err != nil {
 		return err
 	}

@@ -86,7 +86,13 @@ func largeLog(t *testing.T, fs vfs.FS) (*tilestore.Store, [][]byte) {
 // file.
 func TestEntryBundlesOfAnyWidth(t *testing.T) {
 	s, newEntries := largeLog(t, vfs.NewMem())
-	for _, tile := range []tlog.Tile{{Index: 0, Width: 256}, {Index: 1, Width: 256}, {Index: 1, Width: 7}, {Index: 2, Width: 3}, {Index: 2, Width: 1}} {
+	for _, tile := range []tlog.Tile{
+		{Index: 0, Width: 256},
+		{Index: 1, Width: 256},
+		{Index: 1, Width: 7},
+		{Index: 2, Width: 3},
+		{Index: 2, Width: 1},
+	} {
 		tile.Level = tlog.EntriesLevel
 		data, err := s.ReadTile(tile)
 		if err != nil {

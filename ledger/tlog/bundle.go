@@ -11,7 +11,8 @@ import (
 // error.
 func AppendBundleEntry(dst, entry []byte) ([]byte, error) {
 	if len(entry) > math.MaxUint16 {
-		return dst, fmt.Errorf("appending to a bundle: an entry of %d bytes, at most %d fit", len(entry), math.MaxUint16)
+		return dst, fmt.Errorf("appending to a bundle: an entry of %d bytes, at most %d fit",
+			len(entry), math.MaxUint16)
 	}
 	dst = binary.BigEndian.AppendUint16(dst, uint16(len(entry)))
 	return append(dst, entry...), nil

@@ -92,7 +92,8 @@ func FuzzParseTilePath(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if tile.Path() != path || tile.Level < tlog.EntriesLevel || tile.Level > 63 || tile.Width < 1 || tile.Width > 256 {
+		if tile.Path() != path || tile.Level < tlog.EntriesLevel || tile.Level > 63 || tile.Width < 1 ||
+			tile.Width > 256 {
 			t.Errorf("%q parsed as %+v", path, tile)
 		}
 	})

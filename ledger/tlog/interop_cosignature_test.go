@@ -92,7 +92,8 @@ func TestInteropPolicy(t *testing.T) {
 			text := signed(c, members...)
 			_, err := p.Verify(text)
 			if trusted := group.Satisfied(text); trusted != (err == nil) {
-				t.Errorf("%d of %d with %d cosignatures: formats gives %v, and this package %v", q, n, have, trusted, err)
+				t.Errorf("%d of %d with %d cosignatures: formats gives %v, and this package %v",
+					q, n, have, trusted, err)
 			}
 		}
 	}

@@ -67,7 +67,8 @@ func TestInteropSignedElsewhere(t *testing.T) {
 // TestInteropCosignedElsewhere verifies a cosignature on the test checkpoint that NewSignerForCosignatureV1 of
 // transparency-dev/formats v0.1.1 produced.
 func TestInteropCosignedElsewhere(t *testing.T) {
-	const golden = "— consortium.example/member0 0hHIuwAAAABrBOYT/sM1YtVqa+3HTSuukoqUdmzwtJhAROZWGwtHFzGEnnV+DYvFvoBOAVcbYpOqvO2Exow0H502VY+DCO8yvqUODA==\n"
+	const golden = "— consortium.example/member0 " +
+		"0hHIuwAAAABrBOYT/sM1YtVqa+3HTSuukoqUdmzwtJhAROZWGwtHFzGEnnV+DYvFvoBOAVcbYpOqvO2Exow0H502VY+DCO8yvqUODA==\n"
 	const vkey = "consortium.example/member0+d211c8bb+BFrnRbCG3iz0CbpunDI6fED3P/QYM6bhnkaa4cjEtZE3"
 	c := testCheckpoint()
 	_, sigs, err := tlog.ParseNote([]byte(c.Body() + "\n" + golden))

@@ -32,7 +32,8 @@ func TestParseNoteExample(t *testing.T) {
 	if c.Origin != "example.com/behind-the-sofa" || c.Size != 20852163 || !strings.HasPrefix(exampleNote, c.Body()) {
 		t.Errorf("got %+v", c)
 	}
-	if len(sigs) != 2 || sigs[0].ID != 0x033de0ae || sigs[1].Name != "witness.example.com/w1" || len(sigs[1].Bytes) != 72 {
+	if len(sigs) != 2 || sigs[0].ID != 0x033de0ae || sigs[1].Name != "witness.example.com/w1" ||
+		len(sigs[1].Bytes) != 72 {
 		t.Errorf("got %+v", sigs)
 	}
 	if got := tlog.FormatNote(c, sigs); string(got) != exampleNote {
@@ -177,12 +178,13 @@ func TestLogSignature(t *testing.T) {
 	broken.Bytes = append(bytes.Clone(s.Bytes), 0)
 	for name, ok := range map[string]bool{
 		"another checkpoint": tlog.VerifyLogSignature(other, logVKey(0), s),
-		"another origin":     tlog.VerifyLogSignature(renamed, logVKey(0), tlog.SignCheckpoint(renamed, testOrigin, testKey("log0"))),
-		"another key":        tlog.VerifyLogSignature(c, logVKey(1), s),
-		"another type":       tlog.VerifyLogSignature(c, asCosigner, s),
-		"too long":           tlog.VerifyLogSignature(c, logVKey(0), broken),
-		"no bytes":           tlog.VerifyLogSignature(c, logVKey(0), tlog.Signature{Name: s.Name, ID: s.ID}),
-		"zero key":           tlog.VerifyLogSignature(c, tlog.VKey{}, s),
+		"another origin": tlog.VerifyLogSignature(renamed, logVKey(0),
+			tlog.SignCheckpoint(renamed, testOrigin, testKey("log0"))),
+		"another key":  tlog.VerifyLogSignature(c, logVKey(1), s),
+		"another type": tlog.VerifyLogSignature(c, asCosigner, s),
+		"too long":     tlog.VerifyLogSignature(c, logVKey(0), broken),
+		"no bytes":     tlog.VerifyLogSignature(c, logVKey(0), tlog.Signature{Name: s.Name, ID: s.ID}),
+		"zero key":     tlog.VerifyLogSignature(c, tlog.VKey{}, s),
 	} {
 		if ok {
 			t.Errorf("%s: verifies", name)
@@ -218,7 +220,8 @@ func TestCosignature(t *testing.T) {
 	if _, ok := tlog.VerifyCosignature(c, asLog, s); ok {
 		t.Error("verifies with a log key")
 	}
-	if _, ok := tlog.VerifyCosignature(c, memberVKey(0), tlog.Signature{Name: s.Name, ID: s.ID, Bytes: s.Bytes[:71]}); ok {
+	_, ok := tlog.VerifyCosignature(c, memberVKey(0), tlog.Signature{Name: s.Name, ID: s.ID, Bytes: s.Bytes[:71]})
+	if ok {
 		t.Error("verifies when truncated")
 	}
 	// A log signature and a cosignature by the same key are not interchangeable.

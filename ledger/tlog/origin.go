@@ -12,7 +12,8 @@ func LogNumber(origin string) (channel string, number uint64, ok bool) {
 	at := strings.LastIndexByte(origin, '/') + 1
 	channel = origin[:at]
 	consortium, rest, _ := strings.Cut(channel, "/")
-	if name, last := strings.CutSuffix(rest, "/"); consortium == "" || name == "" || !last || strings.Contains(name, "/") {
+	name, last := strings.CutSuffix(rest, "/")
+	if consortium == "" || name == "" || !last || strings.Contains(name, "/") {
 		return "", 0, false
 	}
 	number, err := parseDecimal(origin[at:])

@@ -63,7 +63,8 @@ func (p *Policy) F() int { return p.N() - p.Quorum }
 func (p *Policy) Same(o *Policy) bool {
 	logs := func(a, b PolicyLog) bool { return a.Key.String() == b.Key.String() }
 	witnesses := func(a, b PolicyWitness) bool { return a.Name == b.Name && a.Key.String() == b.Key.String() }
-	return p.Origin == o.Origin && p.Quorum == o.Quorum && slices.EqualFunc(p.Logs, o.Logs, logs) && slices.EqualFunc(p.Witnesses, o.Witnesses, witnesses)
+	return p.Origin == o.Origin && p.Quorum == o.Quorum && slices.EqualFunc(p.Logs, o.Logs, logs) &&
+		slices.EqualFunc(p.Witnesses, o.Witnesses, witnesses)
 }
 
 // Check checks that p is a policy that [ParsePolicy] could have returned. The error has the code

@@ -34,7 +34,8 @@ func parsePolicy(data []byte) (*Policy, error) {
 		return nil, fmt.Errorf("a policy of %d bytes, at most %d are allowed", len(data), MaxPolicy)
 	}
 	text := string(data)
-	if i := strings.IndexFunc(text, func(r rune) bool { return r < 0x20 && r != '\n' && r != '\t' || r == 0x7f }); i >= 0 {
+	i := strings.IndexFunc(text, func(r rune) bool { return r < 0x20 && r != '\n' && r != '\t' || r == 0x7f })
+	if i >= 0 {
 		return nil, fmt.Errorf("control character 0x%02x", text[i])
 	}
 	if !strings.HasSuffix(text, "\n") {

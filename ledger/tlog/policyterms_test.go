@@ -50,21 +50,30 @@ func TestPolicyTerms(t *testing.T) {
 			}
 		}
 	}
-	p, err := tlog.ParsePolicy([]byte("# quorate: member-set 3 " + hash + "\n# quorate: expires 2027-11-28T00:00:00Z\n" + base))
-	if err != nil || p.Set == nil || p.Set.Number != 3 || p.Expires != 1827360000 || p.ExpiredAt(p.Expires-1) || !p.ExpiredAt(p.Expires) {
+	p, err := tlog.ParsePolicy([]byte("# quorate: member-set 3 " + hash +
+		"\n# quorate: expires 2027-11-28T00:00:00Z\n" + base))
+	if err != nil || p.Set == nil || p.Set.Number != 3 || p.Expires != 1827360000 || p.ExpiredAt(p.Expires-1) ||
+		!p.ExpiredAt(p.Expires) {
 		t.Errorf("%+v %v", p, err)
 	}
 }
 
 func TestFingerprint(t *testing.T) {
 	key := func(name string, typ, seed byte) tlog.VKey {
-		return tlog.VKey{Name: name, Type: typ, Public: ed25519.NewKeyFromSeed(bytes.Repeat([]byte{seed}, 32)).Public().(ed25519.PublicKey)}
+		return tlog.VKey{
+			Name:   name,
+			Type:   typ,
+			Public: ed25519.NewKeyFromSeed(bytes.Repeat([]byte{seed}, 32)).Public().(ed25519.PublicKey),
+		}
 	}
 	policy := func() *tlog.Policy {
 		p := &tlog.Policy{Origin: "c.example/main/0", Quorum: 3, Set: &tlog.PolicySet{Number: 1}, Expires: 1 << 32}
 		for i, name := range []string{"a", "b", "c", "d"} {
 			p.Logs = append(p.Logs, tlog.PolicyLog{Key: key(p.Origin, tlog.TypeLog, byte(i))})
-			p.Witnesses = append(p.Witnesses, tlog.PolicyWitness{Name: name, Key: key("c.example/"+name, tlog.TypeCosignature, byte(10+i))})
+			p.Witnesses = append(p.Witnesses, tlog.PolicyWitness{
+				Name: name,
+				Key:  key("c.example/"+name, tlog.TypeCosignature, byte(10+i)),
+			})
 		}
 		return p
 	}

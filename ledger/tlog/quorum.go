@@ -41,7 +41,8 @@ func (p *Policy) Verify(note []byte) (*Verified, error) {
 		return nil, err
 	}
 	if !p.Covers(c.Origin) {
-		return nil, reason.New(reason.WrongOrigin, "checkpoint of %q, want %q or another log of that channel", c.Origin, p.Origin)
+		return nil, reason.New(reason.WrongOrigin, "checkpoint of %q, want %q or another log of that channel",
+			c.Origin, p.Origin)
 	}
 	if !p.PostQuantum() {
 		err = p.verifyLog(c, sigs)
@@ -77,7 +78,10 @@ func (p *Policy) Knows(origin string, s Signature) bool {
 		key := l.Key
 		key.Name = origin
 		return key.Name == s.Name && key.ID() == s.ID
-	}) || slices.ContainsFunc(p.Witnesses, func(w PolicyWitness) bool { return w.Key.Name == s.Name && w.Key.ID() == s.ID })
+	}) ||
+		slices.ContainsFunc(p.Witnesses, func(w PolicyWitness) bool {
+			return w.Key.Name == s.Name && w.Key.ID() == s.ID
+		})
 }
 
 // A NoteVerifier verifies signed checkpoints. [Policy] is the basic implementation.
@@ -85,8 +89,8 @@ type NoteVerifier interface {
 	Verify(note []byte) (*Verified, error)
 }
 
-// CachingVerifier returns a verifier that wraps v and caches the last note that v accepted. It speeds up the verification of
-// many proofs under one checkpoint. The result is not safe for concurrent use.
+// CachingVerifier returns a verifier that wraps v and caches the last note that v accepted. It speeds up the
+// verification of many proofs under one checkpoint. The result is not safe for concurrent use.
 func CachingVerifier(v NoteVerifier) NoteVerifier { return &cachingVerifier{policy: v} }
 
 type cachingVerifier struct {
@@ -123,7 +127,9 @@ func (p *Policy) verifyLog(c Checkpoint, sigs []Signature) error {
 			continue
 		case n > 1:
 			return reason.New(reason.BadCheckpoint, "%d signatures by the log key %08x", n, s.ID)
-		case !VerifyLogSignature(c, key, s) && !slices.ContainsFunc(p.Logs, func(o PolicyLog) bool { return VerifyLogSignature(c, o.keyFor(c.Origin), s) }):
+		case !VerifyLogSignature(c, key, s) && !slices.ContainsFunc(p.Logs, func(o PolicyLog) bool {
+			return VerifyLogSignature(c, o.keyFor(c.Origin), s)
+		}):
 			return reason.New(reason.BadCheckpoint, "the signature by the log key %08x is invalid", s.ID)
 		}
 		signed++

@@ -38,7 +38,8 @@ func TestTilePath(t *testing.T) {
 
 func TestParseTilePathRefuses(t *testing.T) {
 	for _, path := range []string{
-		"", "tile", "tile/", "tile/0", "tile/0/", "/tile/0/000", "tile/0/000/", "tile/0//000", "tile/00/000", "tile/64/000",
+		"", "tile", "tile/", "tile/0", "tile/0/", "/tile/0/000", "tile/0/000/", "tile/0//000", "tile/00/000",
+		"tile/64/000",
 		"tile/-1/000", "tile/+1/000", "tile/data/000", "tile/Entries/000", "tile/8/0/000", "tile/0/00", "tile/0/0000",
 		"tile/0/x000/000", "tile/0/x001", "tile/0/001/002", "tile/0/x001/x002", "tile/0/xx01/002", "tile/0/X001/002",
 		"tile/0/000.p", "tile/0/000.p/", "tile/0/000.p/0", "tile/0/000.p/256", "tile/0/000.p/08", "tile/0/000.p/-1",
@@ -223,7 +224,8 @@ func TestBundle(t *testing.T) {
 		}
 	}
 	for cut := range len(bundle) { // a cut within an entry is an error; the caller must detect one between entries
-		if entries, err := tlog.SplitBundle(bundle[:cut]); err == nil && !bytes.Equal(joinBundle(t, entries), bundle[:cut]) {
+		entries, err := tlog.SplitBundle(bundle[:cut])
+		if err == nil && !bytes.Equal(joinBundle(t, entries), bundle[:cut]) {
 			t.Errorf("cut at %d: misread", cut)
 		}
 	}

@@ -15,7 +15,9 @@ import (
 
 // TestRootVectors compares the roots with the test vectors that Certificate Transparency implementations share.
 func TestRootVectors(t *testing.T) {
-	entries := []string{"", "00", "10", "2021", "3031", "40414243", "5051525354555657", "606162636465666768696a6b6c6d6e6f"}
+	entries := []string{
+		"", "00", "10", "2021", "3031", "40414243", "5051525354555657", "606162636465666768696a6b6c6d6e6f",
+	}
 	roots := []string{
 		"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
 		"6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d",
@@ -258,7 +260,8 @@ func TestVerifyAgreesWithReference(t *testing.T) {
 		got = tlog.VerifyConsistency(path, old2, size2, oldRoot, root)
 		want = xtlog.CheckTree(toX(path), int64(size2), xtlog.Hash(root), int64(old2), xtlog.Hash(oldRoot))
 		if (got == nil) != (want == nil) {
-			t.Fatalf("consistency of %d and %d shown as %d and %d: %v, reference: %v", old, size, old2, size2, got, want)
+			t.Fatalf("consistency of %d and %d shown as %d and %d: %v, reference: %v",
+				old, size, old2, size2, got, want)
 		}
 	}
 	if accepted == 0 || accepted == rounds {

@@ -19,7 +19,8 @@ func VerifyInclusion(path []Hash, index, size uint64, leaf, root Hash) error {
 	h := leaf
 	for _, p := range path {
 		if last == 0 {
-			return reason.New(reason.NotIncluded, "a path of %d hashes is too long for leaf %d of %d", len(path), index, size)
+			return reason.New(reason.NotIncluded, "a path of %d hashes is too long for leaf %d of %d",
+				len(path), index, size)
 		}
 		if at&1 == 1 || at == last {
 			h = NodeHash(p, h)
@@ -33,7 +34,8 @@ func VerifyInclusion(path []Hash, index, size uint64, leaf, root Hash) error {
 		at, last = at>>1, last>>1
 	}
 	if last != 0 {
-		return reason.New(reason.NotIncluded, "a path of %d hashes is too short for leaf %d of %d", len(path), index, size)
+		return reason.New(reason.NotIncluded, "a path of %d hashes is too short for leaf %d of %d",
+			len(path), index, size)
 	}
 	if h != root {
 		return reason.New(reason.NotIncluded, "the path of leaf %d does not lead to the root of %d leaves", index, size)

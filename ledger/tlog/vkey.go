@@ -46,7 +46,8 @@ func (v VKey) ID() uint32 {
 
 // String returns the key's text form.
 func (v VKey) String() string {
-	return fmt.Sprintf("%s+%08x+%s", v.Name, v.ID(), base64.StdEncoding.EncodeToString(append([]byte{v.Type}, v.Public...)))
+	return fmt.Sprintf("%s+%08x+%s",
+		v.Name, v.ID(), base64.StdEncoding.EncodeToString(append([]byte{v.Type}, v.Public...)))
 }
 
 // ParseVKey is the inverse of [VKey.String]. It accepts only the three types of this package, and checks the key id.
@@ -69,7 +70,8 @@ func ParseVKey(s string) (VKey, error) {
 		return VKey{}, err
 	}
 	if v.String() != s {
-		return VKey{}, fmt.Errorf("verifier key of %.80q: the id is not %08x or the encoding is not canonical", v.Name, v.ID())
+		return VKey{}, fmt.Errorf("verifier key of %.80q: the id is not %08x or the encoding is not canonical",
+			v.Name, v.ID())
 	}
 	return v, nil
 }

@@ -28,10 +28,12 @@ type BulkRevocationEffect struct {
 // Covers reports whether the bulk revocation, recorded at the log index at, revoked the publication p at the log index
 // leaf.
 func (c *BulkRevocationEffect) Covers(at, index uint64, p *Publication) bool {
-	return c.From <= index && index < at && (c.Scope == ledger.ScopeLineKey.String() && (c.Target == p.Endorser && p.CA == "" || c.Target == p.ServiceKey) ||
-		c.Scope == ledger.ScopeBatch.String() && c.Target == p.Batch ||
-		c.Scope == ledger.ScopeCA.String() && c.Target == p.Endorser && p.CA != "" ||
-		c.Scope == ledger.ScopeOrganisation.String() && c.Target == p.Owner)
+	return c.From <= index && index < at &&
+		(c.Scope == ledger.ScopeLineKey.String() &&
+			(c.Target == p.Endorser && p.CA == "" || c.Target == p.ServiceKey) ||
+			c.Scope == ledger.ScopeBatch.String() && c.Target == p.Batch ||
+			c.Scope == ledger.ScopeCA.String() && c.Target == p.Endorser && p.CA != "" ||
+			c.Scope == ledger.ScopeOrganisation.String() && c.Target == p.Owner)
 }
 
 // describeBulkRevocationEffects describes the bulk revocations among an entry's effects.

@@ -12,8 +12,9 @@ type Command struct {
 	Business  string          `json:"business,omitempty"`
 	CallFile  string          `json:"call_file,omitempty"` // a call with detached signatures, in place of the two above
 	Key       string          `json:"key"`                 // the service key's id, in hexadecimal
-	Algorithm string          `json:"algorithm,omitempty"` // ES256 (the default), ES384, EdDSA, or a name such as ML-DSA-44
-	Work      uint64          `json:"work,omitempty"`      // the work limit; by default the highest
+	// ES256 (the default), ES384, EdDSA, or a name such as ML-DSA-44
+	Algorithm string `json:"algorithm,omitempty"`
+	Work      uint64 `json:"work,omitempty"` // the work limit; by default the highest
 
 	Nonce      []byte    `json:"nonce,omitempty"`
 	Expires    time.Time `json:"expires,omitzero"`

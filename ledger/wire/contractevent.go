@@ -70,7 +70,8 @@ func describeCall(c *ledger.Call, op *ledger.OpEntry) *Call {
 		}
 	}
 	if e := op.Effects.Call; e != nil {
-		out.Version, out.Submitter, out.Result, out.Writes, out.Work = e.Version, e.Submitter, ValueJSON(e.Result), e.Writes, e.Work
+		out.Version, out.Submitter, out.Result, out.Writes, out.Work = e.Version, e.Submitter, ValueJSON(e.Result),
+			e.Writes, e.Work
 		for _, event := range e.Events {
 			out.Events = append(out.Events, CallEvent{event.Name, ValueJSON(event.Value)})
 		}

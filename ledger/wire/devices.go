@@ -17,7 +17,8 @@ type Devices struct {
 
 // DeviceState has the proofs of one device's state. The node reports that they are complete, and that is not proved.
 type DeviceState struct {
-	Certificates []ProvedEntry `json:"certificates"`         // the identity certificates over the key, oldest first; empty if not published
+	// the identity certificates over the key, oldest first; empty if not published
+	Certificates []ProvedEntry `json:"certificates"`
 	Lifecycle    *ProvedEntry  `json:"lifecycle,omitempty"`  // the last lifecycle event, which names the holder
 	Activation   *ProvedEntry  `json:"activation,omitempty"` // the holder's activation
 }

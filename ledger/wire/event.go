@@ -30,7 +30,8 @@ type Event struct {
 	Write       *Write          `json:"write,omitempty"`
 	Batch       *BatchSlice     `json:"batch,omitempty"`
 
-	BulkRevocations []BulkRevocationEffect `json:"bulk_revocations,omitempty"` // bulk revocations that took effect, directly or by this vote
+	// bulk revocations that took effect, directly or by this vote
+	BulkRevocations []BulkRevocationEffect `json:"bulk_revocations,omitempty"`
 }
 
 // BatchSlice is the manifest that precedes some publications of a batch, or the approval of a rework batch.
@@ -48,21 +49,24 @@ type Transaction struct {
 
 // Publication describes the log entry of a published certificate, including its endorser, namespaces and evidence.
 type Publication struct {
-	Certificate     string    `json:"certificate"` // SHA-256 of the DER, hex
-	Profile         uint64    `json:"profile"`
-	Owner           string    `json:"owner"`                 // organisation id
-	Endorser        string    `json:"endorser"`              // key id of the endorsing line key or CA
-	CA              string    `json:"ca,omitempty"`          // SHA-256 of the endorsing CA certificate, hex
-	ServiceKey      string    `json:"service_key,omitempty"` // id of the service key that published an operator certificate
-	Attestation     string    `json:"attestation,omitempty"` // SHA-256 of an operator certificate's enrolment message, hex
-	Batch           string    `json:"batch,omitempty"`       // id of the batch that it was published in
-	Namespaces      []string  `json:"namespaces"`            // namespace ids
-	Evidence        string    `json:"evidence"`              // line-key, chain, token
-	Possession      string    `json:"possession"`            // self-signature, challenge, signed-request, attested, not-shown
-	Protection      string    `json:"protection"`            // unknown, secure-element, attested
-	Device          string    `json:"device"`                // device hash
-	ProtocolVersion uint64    `json:"protocol_version"`      // protocol version under which it was validated
-	Time            time.Time `json:"time"`                  // block time
+	Certificate string `json:"certificate"` // SHA-256 of the DER, hex
+	Profile     uint64 `json:"profile"`
+	Owner       string `json:"owner"`        // organisation id
+	Endorser    string `json:"endorser"`     // key id of the endorsing line key or CA
+	CA          string `json:"ca,omitempty"` // SHA-256 of the endorsing CA certificate, hex
+	// id of the service key that published an operator certificate
+	ServiceKey string `json:"service_key,omitempty"`
+	// SHA-256 of an operator certificate's enrolment message, hex
+	Attestation string   `json:"attestation,omitempty"`
+	Batch       string   `json:"batch,omitempty"` // id of the batch that it was published in
+	Namespaces  []string `json:"namespaces"`      // namespace ids
+	Evidence    string   `json:"evidence"`        // line-key, chain, token
+	// self-signature, challenge, signed-request, attested, not-shown
+	Possession      string    `json:"possession"`
+	Protection      string    `json:"protection"`       // unknown, secure-element, attested
+	Device          string    `json:"device"`           // device hash
+	ProtocolVersion uint64    `json:"protocol_version"` // protocol version under which it was validated
+	Time            time.Time `json:"time"`             // block time
 	Transaction     uint64    `json:"transaction"`
 	// Foreign is set for a foreign device and for its operator certificates: the device's vendor took no part.
 	Foreign bool `json:"foreign,omitempty"`
@@ -167,8 +171,14 @@ func Describe(index uint64, entry []byte) (Event, error) {
 }
 
 func describeOpening(o *ledger.Opening) (*Opening, error) {
-	out := &Opening{Log: o.Log, From: o.Start.Log, Height: o.Start.Height, Header: hex.EncodeToString(o.Start.Header[:]), Sealed: []string{},
-		Proposer: hex.EncodeToString(o.Key[:])}
+	out := &Opening{
+		Log:      o.Log,
+		From:     o.Start.Log,
+		Height:   o.Start.Height,
+		Header:   hex.EncodeToString(o.Start.Header[:]),
+		Sealed:   []string{},
+		Proposer: hex.EncodeToString(o.Key[:]),
+	}
 	for i := range o.Seals {
 		s, err := o.Seals[i].Decode()
 		if err != nil {
@@ -184,7 +194,11 @@ func describeTx(index uint64, tx *ledger.TxEntry) (*Transaction, error) {
 	if err != nil {
 		return nil, fmt.Errorf("describing a transaction: %w", err)
 	}
-	t := &Transaction{ID: hex.EncodeToString(env.ID[:]), Signers: []string{}, Verdicts: DescribeVerdicts(tx.Verdicts(index))}
+	t := &Transaction{
+		ID:       hex.EncodeToString(env.ID[:]),
+		Signers:  []string{},
+		Verdicts: DescribeVerdicts(tx.Verdicts(index)),
+	}
 	for _, s := range env.Tx.Signers {
 		t.Signers = append(t.Signers, hex.EncodeToString(s[:]))
 	}
@@ -210,7 +224,8 @@ func (out *Event) describeOp(op *ledger.OpEntry) error {
 	case *ledger.Foreign:
 		p := describePublication(&ledger.Publish{Profile: a.Profile}, op)
 		p.Certificate = ""
-		p.ForeignDevice = &ForeignDevice{a.Name(), fmt.Sprintf("%x", a.ID()), hex.EncodeToString(a.Certificate[:]), hex.EncodeToString(a.CA[:])}
+		p.ForeignDevice = &ForeignDevice{a.Name(), fmt.Sprintf("%x", a.ID()), hex.EncodeToString(a.Certificate[:]),
+			hex.EncodeToString(a.CA[:])}
 		out.Publication = p
 	case *ledger.Issue:
 		out.describeIssue(a, op)
@@ -229,8 +244,14 @@ func (out *Event) describeOp(op *ledger.OpEntry) error {
 func (out *Event) describeLifecycle(step ledger.LifecycleStep, op *ledger.OpEntry) error {
 	e := &op.Effects
 	target, previous := step.Follows()
-	event := &LifecycleEvent{Step: step.Op().String(), Key: hex.EncodeToString(target[:]), Previous: previous, By: e.Authority.String(),
-		Time: JSONTime(e.Time), Transaction: op.Tx}
+	event := &LifecycleEvent{
+		Step:        step.Op().String(),
+		Key:         hex.EncodeToString(target[:]),
+		Previous:    previous,
+		By:          e.Authority.String(),
+		Time:        JSONTime(e.Time),
+		Transaction: op.Tx,
+	}
 	out.Lifecycle = event
 	if e.Device != nil {
 		event.Device = hex.EncodeToString(e.Device[:])
@@ -283,7 +304,9 @@ func (out *Event) describeIssue(a *ledger.Issue, op *ledger.OpEntry) {
 // describeOthers sets Change if an operation changed the status of entries other than its own.
 func (out *Event) describeOthers(args any, op *ledger.OpEntry) {
 	others := *op
-	others.Effects.Runs = slices.DeleteFunc(slices.Clone(op.Effects.Runs), func(r ledger.Run) bool { return r.First == out.LogIndex })
+	others.Effects.Runs = slices.DeleteFunc(slices.Clone(op.Effects.Runs), func(r ledger.Run) bool {
+		return r.First == out.LogIndex
+	})
 	if c := ledger.ChangeOf(args); c != nil && len(others.Effects.Runs) > 0 {
 		out.Change = describeChange(c, &others)
 	}
@@ -292,9 +315,18 @@ func (out *Event) describeOthers(args any, op *ledger.OpEntry) {
 func describePublication(p *ledger.Publish, op *ledger.OpEntry) *Publication {
 	e := &op.Effects
 	sum := sha256.Sum256(p.Certificate)
-	out := &Publication{Certificate: hex.EncodeToString(sum[:]), Profile: p.Profile, Namespaces: []string{},
-		Evidence: ledger.EvidenceName(e.Evidence), Possession: ledger.PossessionName(e.Possession), Protection: ledger.ProtectionName(0),
-		ProtocolVersion: e.ProtocolVersion, Time: JSONTime(e.Time), Transaction: op.Tx, Foreign: e.Foreign}
+	out := &Publication{
+		Certificate:     hex.EncodeToString(sum[:]),
+		Profile:         p.Profile,
+		Namespaces:      []string{},
+		Evidence:        ledger.EvidenceName(e.Evidence),
+		Possession:      ledger.PossessionName(e.Possession),
+		Protection:      ledger.ProtectionName(0),
+		ProtocolVersion: e.ProtocolVersion,
+		Time:            JSONTime(e.Time),
+		Transaction:     op.Tx,
+		Foreign:         e.Foreign,
+	}
 	if e.Owner != nil {
 		out.Owner = e.Owner.String()
 	}
@@ -321,8 +353,16 @@ func describePublication(p *ledger.Publish, op *ledger.OpEntry) *Publication {
 
 func describeChange(c *ledger.StatusChange, op *ledger.OpEntry) *StatusChange {
 	e := &op.Effects
-	out := &StatusChange{Action: c.Action.String(), Scope: c.Scope.String(), Key: hex.EncodeToString(c.Target[:]), Reason: ledger.ReasonName(c.Reason),
-		By: e.Authority.String(), Ranges: []StatusRun{}, Time: JSONTime(e.Time), Transaction: op.Tx}
+	out := &StatusChange{
+		Action:      c.Action.String(),
+		Scope:       c.Scope.String(),
+		Key:         hex.EncodeToString(c.Target[:]),
+		Reason:      ledger.ReasonName(c.Reason),
+		By:          e.Authority.String(),
+		Ranges:      []StatusRun{},
+		Time:        JSONTime(e.Time),
+		Transaction: op.Tx,
+	}
 	for _, r := range e.Runs {
 		out.Ranges = append(out.Ranges, StatusRun{r.First, r.Count, r.Status.String()})
 	}

@@ -47,7 +47,8 @@ func Expect(info *record.CertificateInfo, cert *profile.Certificate, pending boo
 			code = reason.AfterValidity
 		}
 	}
-	out := Expectation{Verdict{Code: code, Reason: code.String()}, reason.Of(code).Sentence, ocsp, cert != nil && cert.Issued()}
+	out := Expectation{Verdict{Code: code, Reason: code.String()}, reason.Of(code).Sentence, ocsp,
+		cert != nil && cert.Issued()}
 	if code == reason.Accepted {
 		out.Sentence = "The certificate is published and valid."
 	}

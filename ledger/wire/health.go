@@ -17,18 +17,22 @@ type Health struct {
 	Cosigned map[string]time.Time `json:"cosigned"`
 	// Unreachable lists the members that have not cosigned since this node started. For them, Cosigned is the node's
 	// start time.
-	Unreachable           []string                 `json:"unreachable,omitempty"`
-	Recovery              RecoveryHealth           `json:"recovery"`
-	PendingRevocations    PendingRevocationsHealth `json:"pending_revocations"`
-	Diverged              string                   `json:"diverged,omitempty"`
-	Halted                *Halt                    `json:"halted,omitempty"`
-	Error                 string                   `json:"error,omitempty"`
-	Freshness             time.Time                `json:"freshness"`
-	ProtocolVersion       uint64                   `json:"protocol_version"`        // protocol version of the next block
-	NewestProtocolVersion uint64                   `json:"newest_protocol_version"` // newest protocol version that this build supports
-	Builds                map[string]uint64        `json:"builds"`                  // newest protocol version that each member reports
-	Upgrade               *Upgrade                 `json:"upgrade,omitempty"`       // a version that this build does not support
-	OK                    bool                     `json:"ok"`
+	Unreachable        []string                 `json:"unreachable,omitempty"`
+	Recovery           RecoveryHealth           `json:"recovery"`
+	PendingRevocations PendingRevocationsHealth `json:"pending_revocations"`
+	Diverged           string                   `json:"diverged,omitempty"`
+	Halted             *Halt                    `json:"halted,omitempty"`
+	Error              string                   `json:"error,omitempty"`
+	Freshness          time.Time                `json:"freshness"`
+	// protocol version of the next block
+	ProtocolVersion uint64 `json:"protocol_version"`
+	// newest protocol version that this build supports
+	NewestProtocolVersion uint64 `json:"newest_protocol_version"`
+	// newest protocol version that each member reports
+	Builds map[string]uint64 `json:"builds"`
+	// a version that this build does not support
+	Upgrade *Upgrade `json:"upgrade,omitempty"`
+	OK      bool     `json:"ok"`
 
 	PostQuantum PostQuantumHealth `json:"post_quantum"`
 	Replica     *ReplicaHealth    `json:"replica,omitempty"` // nil for a member
@@ -46,10 +50,11 @@ type ReplicaHealth struct {
 
 // RecoveryHealth reports the state of votes, seals and openings, which protect the members from a dishonest leader.
 type RecoveryHealth struct {
-	Log            uint64            `json:"log"`                 // number of the open log
-	Voted          int               `json:"voted"`               // non-final blocks that this member voted for
-	Certified      uint64            `json:"certified"`           // height up to which a quorum has voted
-	Sealed         bool              `json:"sealed"`              // this member has sealed the log, and the next is not yet open
+	Log       uint64 `json:"log"`       // number of the open log
+	Voted     int    `json:"voted"`     // non-final blocks that this member voted for
+	Certified uint64 `json:"certified"` // height up to which a quorum has voted
+	// this member has sealed the log, and the next is not yet open
+	Sealed         bool              `json:"sealed"`
 	Contested      bool              `json:"contested"`           // two blocks at the same non-final height have votes
 	Wants          map[string]uint64 `json:"wants,omitempty"`     // the log that each member wants sealed
 	ToleratesFault bool              `json:"-"`                   // a quorum remains if any one member fails

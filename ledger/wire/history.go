@@ -56,7 +56,8 @@ type CertificateHistory struct {
 	Refusals     []Refused `json:"refusals"` // rejected attempts to publish it, oldest first
 	MoreRefusals bool      `json:"more_refusals"`
 
-	PendingSince *time.Time  `json:"pending_since,omitempty"` // when this node accepted a revocation that is still pending
+	// when this node accepted a revocation that is still pending
+	PendingSince *time.Time  `json:"pending_since,omitempty"`
 	Expect       Expectation `json:"expect"`
 }
 

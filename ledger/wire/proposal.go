@@ -13,8 +13,9 @@ import (
 
 // Proposal describes the log entry of a proposal.
 type Proposal struct {
-	Title      string      `json:"title"`
-	Member     uint64      `json:"member"`                 // the proposer's number; 0 if a report or an organisation created it
+	Title string `json:"title"`
+	// the proposer's number; 0 if a report or an organisation created it
+	Member     uint64      `json:"member"`
 	By         string      `json:"organisation,omitempty"` // id of the organisation whose admins proposed a contract
 	Digest     string      `json:"digest"`                 // hash of the operation body, hex; votes refer to it
 	Operations []Operation `json:"operations"`             // they take effect together
@@ -77,7 +78,17 @@ type ProposalTitle struct {
 // Row returns the proposal's summary.
 func (p *ProposalPage) Row() ProposalTitle {
 	x := p.Proposal.Proposal
-	out := ProposalTitle{LogIndex: p.Proposal.LogIndex, Title: x.Title, Member: x.Member, By: x.By, Digest: x.Digest, Approve: []uint64{}, Reject: []uint64{}, Expires: x.Expires, Status: p.Status}
+	out := ProposalTitle{
+		LogIndex: p.Proposal.LogIndex,
+		Title:    x.Title,
+		Member:   x.Member,
+		By:       x.By,
+		Digest:   x.Digest,
+		Approve:  []uint64{},
+		Reject:   []uint64{},
+		Expires:  x.Expires,
+		Status:   p.Status,
+	}
 	last := map[uint64]string{} // a member that changed its vote can appear in two entries
 	for _, v := range p.Votes {
 		for _, m := range v.Vote.Members {
@@ -112,8 +123,15 @@ func proposingOrganisation(id *ledger.OrgID) string {
 
 func describeProposal(p *ledger.Propose, member uint64, op *ledger.OpEntry) *Proposal {
 	digest := ledger.Sum(op.Body)
-	out := &Proposal{Title: p.Title, Member: member, Digest: hex.EncodeToString(digest[:]), Operations: []Operation{}, Expires: JSONTime(p.Expires), Delay: uint64(p.Delay),
-		Time: JSONTime(op.Effects.Time)}
+	out := &Proposal{
+		Title:      p.Title,
+		Member:     member,
+		Digest:     hex.EncodeToString(digest[:]),
+		Operations: []Operation{},
+		Expires:    JSONTime(p.Expires),
+		Delay:      uint64(p.Delay),
+		Time:       JSONTime(op.Effects.Time),
+	}
 	if len(op.Effects.Members) == 0 {
 		out.By = proposingOrganisation(op.Effects.Owner)
 	}
@@ -125,8 +143,14 @@ func describeProposal(p *ledger.Propose, member uint64, op *ledger.OpEntry) *Pro
 }
 
 func describeVote(v *ledger.Vote, op *ledger.OpEntry) *Vote {
-	return &Vote{Proposal: v.Proposal, Choice: v.Choice.String(), Digest: hex.EncodeToString(v.Digest[:]), Members: append([]uint64{}, op.Effects.Members...),
-		Decision: op.Effects.Decision.String(), Time: JSONTime(op.Effects.Time)}
+	return &Vote{
+		Proposal: v.Proposal,
+		Choice:   v.Choice.String(),
+		Digest:   hex.EncodeToString(v.Digest[:]),
+		Members:  append([]uint64{}, op.Effects.Members...),
+		Decision: op.Effects.Decision.String(),
+		Time:     JSONTime(op.Effects.Time),
+	}
 }
 
 func DescribeProposalStatus(p *record.Proposal) ProposalStatus {
@@ -143,8 +167,17 @@ func DescribeProposalStatus(p *record.Proposal) ProposalStatus {
 
 // DescribeProposal returns the summary of the proposal at the given log index.
 func DescribeProposal(index uint64, p *record.Proposal) ProposalTitle {
-	t := ProposalTitle{LogIndex: index, Title: p.Title, Member: p.Member, By: proposingOrganisation(p.Organisation), Digest: hex.EncodeToString(p.Digest[:]), Approve: []uint64{}, Reject: []uint64{},
-		Expires: JSONTime(p.Expires), Status: DescribeProposalStatus(p)}
+	t := ProposalTitle{
+		LogIndex: index,
+		Title:    p.Title,
+		Member:   p.Member,
+		By:       proposingOrganisation(p.Organisation),
+		Digest:   hex.EncodeToString(p.Digest[:]),
+		Approve:  []uint64{},
+		Reject:   []uint64{},
+		Expires:  JSONTime(p.Expires),
+		Status:   DescribeProposalStatus(p),
+	}
 	for _, v := range p.Votes {
 		switch v.Choice {
 		case ledger.Approve:

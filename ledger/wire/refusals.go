@@ -35,7 +35,8 @@ type RefusedRekey struct {
 func RekeyOf(body, der []byte, cert *profile.Certificate) (*RefusedRekey, *ledger.Rekey) {
 	_, args, err := ledger.ParseBody(body)
 	step, ok := args.(*ledger.Rekey)
-	if err != nil || !ok || !bytes.Equal(step.Certificate, der) && (cert == nil || ledger.Sum(cert.SPKI) != step.Target && !bytes.Equal(cert.SPKI, step.SPKI)) {
+	if err != nil || !ok || !bytes.Equal(step.Certificate, der) &&
+		(cert == nil || ledger.Sum(cert.SPKI) != step.Target && !bytes.Equal(cert.SPKI, step.SPKI)) {
 		return nil, nil
 	}
 	next := ledger.Sum(step.Certificate)

@@ -66,7 +66,8 @@ func declareFunction(m *machine, a arguments) starlark.Value {
 	}
 	switch {
 	case !validName(name):
-		m.failf("%.40q is not a valid name: use at most %d lower-case letters, digits and underscores", name, contract.MaxName)
+		m.failf("%.40q is not a valid name: use at most %d lower-case letters, digits and underscores",
+			name, contract.MaxName)
 	case d.functions[name] != nil:
 		m.failf("%s is declared twice", name)
 	case len(d.functions) == maxFunctions:

@@ -155,8 +155,10 @@ func (d *dict) SetKey(key, value starlark.Value) error {
 	return nil
 }
 
-func (d *dict) Len() int              { return len(d.entries) }
-func (d *dict) String() string        { return "{...}" } // Only the machine formats values, because that must be metered.
+func (d *dict) Len() int { return len(d.entries) }
+
+// Only the machine formats values, because that must be metered.
+func (d *dict) String() string        { return "{...}" }
 func (d *dict) Type() string          { return "dict" }
 func (d *dict) Truth() starlark.Bool  { return len(d.entries) > 0 }
 func (d *dict) Hash() (uint32, error) { return 0, errUnhashable }

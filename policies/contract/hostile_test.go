@@ -131,7 +131,8 @@ func FuzzContract(f *testing.F) {
 		f.Add(commandWith(body), []byte{0xa0})
 	}
 	f.Add(Example, []byte("\xa1\x63bay\x0c"))
-	f.Add(commandWith("d = {(1, b'a'): [1, 2][::-1]}\nd['k'] = '%05d {}'.format(d) % 3\nreturn sorted(d['k'].split())"), []byte{0xa0})
+	f.Add(commandWith("d = {(1, b'a'): [1, 2][::-1]}\nd['k'] = '%05d {}'.format(d) % 3\nreturn sorted(d['k'].split())"),
+		[]byte{0xa0})
 	f.Fuzz(func(t *testing.T, source string, args []byte) {
 		code, err := testRuntime.Load([]byte(source))
 		if err == errInterpreter {

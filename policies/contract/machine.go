@@ -232,7 +232,9 @@ func (b *builtin) Freeze() {
 	}
 }
 
-func (b *builtin) CallInternal(t *starlark.Thread, args starlark.Tuple, named []starlark.Tuple) (starlark.Value, error) {
+func (b *builtin) CallInternal(
+	t *starlark.Thread, args starlark.Tuple, named []starlark.Tuple,
+) (starlark.Value, error) {
 	m := t.Local(machineKey).(*machine)
 	m.charge(builtinWork)
 	return b.f(m, arguments{m, b.name, b.receiver, args, named}), nil

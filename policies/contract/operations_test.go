@@ -127,7 +127,9 @@ func (b *bench) call(work int, f func(*machine)) (c Cost) {
 		f(m)
 		c.Size = maxCallMemory - m.memory
 	}
-	out, _ := b.ledger.Call(contracttest.Call{Contract: "c", Command: "f", Business: "order", Signers: []contracttest.Key{b.signer}})
+	out, _ := b.ledger.Call(contracttest.Call{
+		Contract: "c", Command: "f", Business: "order", Signers: []contracttest.Key{b.signer},
+	})
 	c.Work = int(out.Work) - spent
 	return c
 }
@@ -166,17 +168,20 @@ func TestVectors(t *testing.T) {
 func extremes() []string {
 	return []string{
 		`1 << 22`, `"a"`, `"a \n" * 2000`, `None`, `1 << 40`, `["ab"] * 1000`,
-		`0`, `-1`, `-(1 << 62)`, `(1 << 63) - 1`, `int("9" * 1200)`, `""`, `"é"[:1] * 1000000`, `"{0}%999s" * 500`, `"\x00" * 3000`,
+		`0`, `-1`, `-(1 << 62)`, `(1 << 63) - 1`, `int("9" * 1200)`, `""`, `"é"[:1] * 1000000`, `"{0}%999s" * 500`,
+		`"\x00" * 3000`,
 		`b"\xff" * 1000000`, `("b" * 100000,) * 20`, `[(0, 0)] * 2000`, `{str(i): i for i in range(500)}`,
 		`range(1 << 50)`, `range(1 << 40, (1 << 40) + 2000)`, `lambda x = 0, y = 0: x`,
-		`x = 0; for _ in range(30): x = (x, x); x`, `x = 0; for _ in range(50000): x = (x,); x`, `x = []; x.append(x); x`,
+		`x = 0; for _ in range(30): x = (x, x); x`, `x = 0; for _ in range(50000): x = (x,); x`,
+		`x = []; x.append(x); x`,
 	}
 }
 
 // syntaxForms returns code for each form of syntax that works on values, by its number of operands a, b and c.
 func syntaxForms() [][]string {
 	forms := [][]string{
-		1: {"+a", "-a", "~a", "not a", "x, y = a", "for x in a: pass", "[x for x in a]", "{x: x for x in a}", "a()", "a.x",
+		1: {"+a", "-a", "~a", "not a", "x, y = a", "for x in a: pass", "[x for x in a]",
+			"{x: x for x in a}", "a()", "a.x",
 			"(lambda *x: x)(*a)", "max(*a)", "zip(*a)", "dict(*a)", "fail(*a)", "dict(x = a)", "emit('e', x = a)",
 			"'{x}{x}'.format(x = a)", "'%s%r' % (a, a)", "'%x' % a", "'%999d' % a", "a[::-1]", "a[:]",
 			"parameters(x = a)", "command(lambda x: 0, x = a)"},
@@ -323,10 +328,15 @@ func hostileSources() map[string]string {
 		"reassignments":  fill("", "x=1\n", ""),
 		"branches":       fill("def f(x):\n if x:pass\n", " elif x:pass\n", ""),
 	}
-	for _, unit := range []string{"(", "[", "-", "not ", "lambda:", "x if x else ", "x.", "x+", "x or ", "x[0]", "x()"} {
+	for _, unit := range []string{
+		"(", "[", "-", "not ", "lambda:", "x if x else ", "x.", "x+", "x or ", "x[0]", "x()",
+	} {
 		sources["nested "+unit] = fill("x = ", unit, "x")
 	}
-	for _, unit := range []string{"x", "{}", "-x", "--------x", "x+x+x+x+x+x", "x[:][:][:]", "x.x.x.x", "x[x]", "lambda:x", "[x for x in x]", "x or x"} {
+	for _, unit := range []string{
+		"x", "{}", "-x", "--------x", "x+x+x+x+x+x", "x[:][:][:]", "x.x.x.x", "x[x]", "lambda:x", "[x for x in x]",
+		"x or x",
+	} {
 		sources["list of "+unit] = fill("def f(x):\n return [", unit+",", "]")
 	}
 	for _, unit := range []string{"x[x]+=x", "if x:pass", "while x:pass", "for x in x:break", "return", "def g():x"} {

@@ -27,7 +27,9 @@ func operators() map[string]builtinFunc {
 			return m.binary(op, a.positional[0], a.positional[1])
 		}
 	}
-	for _, op := range []syntax.Token{syntax.EQL, syntax.NEQ, syntax.LT, syntax.LE, syntax.GT, syntax.GE, syntax.IN, syntax.NOT_IN} {
+	for _, op := range []syntax.Token{
+		syntax.EQL, syntax.NEQ, syntax.LT, syntax.LE, syntax.GT, syntax.GE, syntax.IN, syntax.NOT_IN,
+	} {
 		functions["$"+op.String()] = func(m *machine, a arguments) starlark.Value {
 			return starlark.Bool(m.relation(op, a.positional[0], a.positional[1]))
 		}

@@ -303,7 +303,11 @@ func (r *rewriter) expr(e syntax.Expr) syntax.Expr {
 		return r.slice(e)
 	case *syntax.DotExpr:
 		r.identifier(e.Name)
-		return callOf("$attribute", e.Dot, r.expr(e.X), &syntax.Literal{Token: syntax.STRING, TokenPos: e.Dot, Value: e.Name.Name})
+		return callOf("$attribute", e.Dot, r.expr(e.X), &syntax.Literal{
+			Token:    syntax.STRING,
+			TokenPos: e.Dot,
+			Value:    e.Name.Name,
+		})
 	case *syntax.CallExpr:
 		r.call(e)
 	default:

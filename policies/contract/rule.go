@@ -108,7 +108,8 @@ func ruleError(err error, work int) *reason.Error {
 	case contract.ErrOutOfWork:
 		return reason.New(reason.RuleWorkLimit, "%smore than %d units of work", line, work)
 	case errOutOfMemory:
-		return reason.New(reason.RuleSizeLimit, "%smore than %d bytes of strings and lists", line, contract.MaxRuleMemory)
+		return reason.New(reason.RuleSizeLimit, "%smore than %d bytes of strings and lists",
+			line, contract.MaxRuleMemory)
 	}
 	return reason.New(reason.RuleFailed, "%s%s", line, f.text)
 }

@@ -51,7 +51,9 @@ func newRuntime() *runtime {
 		"None": starlark.None, "$none": starlark.None, "True": starlark.True, "False": starlark.False,
 		"state": stateModule(), "pki": pkiModule(),
 	}}
-	for _, functions := range []map[string]builtinFunc{operators(), languageFunctions(), declarationFunctions(), ledgerFunctions()} {
+	for _, functions := range []map[string]builtinFunc{
+		operators(), languageFunctions(), declarationFunctions(), ledgerFunctions(),
+	} {
 		for name, f := range functions {
 			r.predeclared[name] = &builtin{name: name, f: f}
 		}

@@ -59,7 +59,8 @@ func TestRunTestsReportsFailures(t *testing.T) {
 		"t.refused(8, 'f', n = 1)":    "x_test.star:2: f: refused with code 7: one; want code 8",
 		"t.refused(7, 'f', n = 2)":    "x_test.star:2: f succeeded, want a refusal with code 7",
 		"t.fails('zero', 'f', n = 2)": `x_test.star:2: f succeeded, want an error with "zero"`,
-		"f(0, 0)":                     "x.star:1: function f accepts 1 positional argument (2 given)\n  called from x_test.star:2",
+		"f(0, 0)": "x.star:1: function f accepts 1 positional argument (2 given)\n" +
+			"  called from x_test.star:2",
 	} {
 		results, err := RunTests("x.star", []byte(head), []byte("def test_it(t):\n  "+body))
 		if err != nil || results[0].Failure != want {
@@ -114,8 +115,10 @@ paged_query("all", lambda: [])
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = `{"doc":"A contract.","parameters":[{"name":"cap","type":{"kind":"int"}}],"commands":[{"name":"pass",` +
-		`"doc":"Does it.\n\nMore.","arguments":[{"name":"a","type":{"kind":"record","fields":[{"name":"x","type":{"kind":"any"},` +
+	const want = `{"doc":"A contract.","parameters":[{"name":"cap","type":{"kind":"int"}}],` +
+		`"commands":[{"name":"pass",` +
+		`"doc":"Does it.\n\nMore.","arguments":[{"name":"a","type":{"kind":"record","fields":[{"name":"x",` +
+		`"type":{"kind":"any"},` +
 		`"optional":true}]}},{"name":"b","type":{"kind":"list","elem":{"kind":"bytes"}},"optional":true}]}],` +
 		`"queries":[{"name":"all","paged":true}]}`
 	if got, _ := json.Marshal(code.Declaration()); string(got) != want {
@@ -197,11 +200,16 @@ paged_query("keys", lambda: state.page("k/", lambda key, n: n if n % 50 == 0 els
 paged_query("list", lambda: [n for _, n in state.scan("k/") if n % 50 == 0])
 paged_query("first", lambda: [n for _, n in state.scan("k/", after = "k/100", limit = 3)])`)
 	for i := range 201 {
-		if err := errors.Join(l.Set("c", fmt.Sprintf("k/%03d", i), i), l.Set("c", fmt.Sprintf("l/%03d", i), 0)); err != nil {
+		err := errors.Join(l.Set("c", fmt.Sprintf("k/%03d", i), i), l.Set("c", fmt.Sprintf("l/%03d", i), 0))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	for query, want := range map[string]string{"keys": "[0 50][100 150][200]", "list": "[0 50][100 150][200]", "first": "[101 102][103]"} {
+	for query, want := range map[string]string{
+		"keys":  "[0 50][100 150][200]",
+		"list":  "[0 50][100 150][200]",
+		"first": "[101 102][103]",
+	} {
 		got := ""
 		for page := (contract.Page{Limit: 2}); got == "" || page.After != ""; {
 			out, err := l.Query("c", query, nil, page)
@@ -213,14 +221,16 @@ paged_query("first", lambda: [n for _, n in state.scan("k/", after = "k/100", li
 		if got != want {
 			t.Errorf("%s: got %s, want %s", query, got, want)
 		}
-		if _, err := l.Query("c", query, nil, contract.Page{After: "x", Limit: 1}); !errors.Is(err, contract.ErrBadArguments) {
+		_, err := l.Query("c", query, nil, contract.Page{After: "x", Limit: 1})
+		if !errors.Is(err, contract.ErrBadArguments) {
 			t.Errorf("%s with a foreign cursor: got %v", query, err)
 		}
 	}
 }
 
 func BenchmarkCall(b *testing.B) {
-	l, call := deploy(b, "def f(key, n):\n  state.put(key, {'n': state.get(key, {'n': 0})['n'] + n})\ncommand(f, key = str, n = int)")
+	l, call := deploy(b, "def f(key, n):\n  state.put(key, {'n': state.get(key, {'n': 0})['n'] + n})\n"+
+		"command(f, key = str, n = int)")
 	call.Arguments = map[string]any{"key": "counter", "n": 1}
 	for b.Loop() {
 		if _, err := l.Call(call); err != nil {
@@ -232,7 +242,8 @@ func BenchmarkCall(b *testing.B) {
 // TestTutorial runs the contract that docs/guides/app/contracts.md builds.
 func TestTutorial(t *testing.T) {
 	var source, tests []byte
-	for _, block := range regexp.MustCompile("(?s)```python\n(.*?)```").FindAllSubmatch(readFile(t, "../../docs/guides/app/contracts.md"), -1) {
+	for _, block := range regexp.MustCompile("(?s)```python\n(.*?)```").FindAllSubmatch(readFile(t,
+		"../../docs/guides/app/contracts.md"), -1) {
 		if strings.Contains(string(block[1]), "def test_") {
 			tests = append(tests, block[1]...)
 		} else {

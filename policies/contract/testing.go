@@ -54,7 +54,9 @@ func RunTests(filename string, source, testSource []byte) ([]TestResult, error) 
 	if len(tests) == 0 {
 		return nil, fmt.Errorf("%s: %w", TestFile(filename), ErrNoTests)
 	}
-	slices.SortFunc(tests, func(a, b *starlark.Function) int { return cmp.Compare(a.Position().Line, b.Position().Line) })
+	slices.SortFunc(tests, func(a, b *starlark.Function) int {
+		return cmp.Compare(a.Position().Line, b.Position().Line)
+	})
 	var results []TestResult
 	room := maxTestOutput
 	for _, fn := range tests {
@@ -71,8 +73,8 @@ func position(filename string, line syntax.Position) string {
 	return fmt.Sprintf("%s:%d", filename, line.Line)
 }
 
-// describe formats an error as "file:line: message", followed by the lines of the calls that led there. An error without
-// a call stack belongs to the file current.
+// describe formats an error as "file:line: message", followed by the lines of the calls that led there. An error
+// without a call stack belongs to the file current.
 func describe(filename, current string, err error) string {
 	f, ok := errors.AsType[*failure](err)
 	if !ok || len(f.lines) == 0 {
@@ -111,7 +113,12 @@ type tester struct {
 }
 
 func runTest(filename string, p program, fn *starlark.Function, room *int) TestResult {
-	t := &tester{ledger: contracttest.New(), program: &p, business: "test", devices: map[contracttest.Key]*contract.Device{}}
+	t := &tester{
+		ledger:   contracttest.New(),
+		program:  &p,
+		business: "test",
+		devices:  map[contracttest.Key]*contract.Device{},
+	}
 	t.result.Name = fn.Name()
 	t.submitter = t.ledger.NewServiceKey("submitter")
 	p.print = func(line syntax.Position, text string) {
@@ -123,7 +130,8 @@ func runTest(filename string, p program, fn *starlark.Function, room *int) TestR
 	m := newMachine(contract.MaxQueryWork, maxQueryMemory)
 	m.print = p.print
 	if fn.NumParams() != 1 {
-		t.result.Failure = fmt.Sprintf("%s: a test takes one parameter: def %s(t)", position(filename, fn.Position()), fn.Name())
+		t.result.Failure = fmt.Sprintf("%s: a test takes one parameter: def %s(t)",
+			position(filename, fn.Position()), fn.Name())
 	} else if err := m.run(func() { m.call(fn, t.module()) }); err != nil {
 		t.result.Failure = describe(filename, TestFile(filename), err)
 	}
@@ -132,11 +140,29 @@ func runTest(filename string, p program, fn *starlark.Function, room *int) TestR
 
 func (t *tester) module() *object {
 	functions := map[string]builtinFunc{
-		"deploy": t.deploy, "call": t.call, "refused": t.refused, "fails": t.fails, "query": t.query,
-		"get": t.get, "put": t.put, "events": t.events, "business": t.setBusiness,
-		"now": t.now, "set_time": t.setTime, "advance": t.advance, "equal": assertEqual, "true": assertTrue,
-		"organisation": t.organisation, "own": t.own, "service_key": t.serviceKey, "bare_key": t.bareKey,
-		"device": t.device, "update_device": t.updateDevice, "appoint": t.appoint, "dismiss": t.dismiss, "revoke": t.revoke,
+		"deploy":        t.deploy,
+		"call":          t.call,
+		"refused":       t.refused,
+		"fails":         t.fails,
+		"query":         t.query,
+		"get":           t.get,
+		"put":           t.put,
+		"events":        t.events,
+		"business":      t.setBusiness,
+		"now":           t.now,
+		"set_time":      t.setTime,
+		"advance":       t.advance,
+		"equal":         assertEqual,
+		"true":          assertTrue,
+		"organisation":  t.organisation,
+		"own":           t.own,
+		"service_key":   t.serviceKey,
+		"bare_key":      t.bareKey,
+		"device":        t.device,
+		"update_device": t.updateDevice,
+		"appoint":       t.appoint,
+		"dismiss":       t.dismiss,
+		"revoke":        t.revoke,
 	}
 	for name, f := range functions {
 		functions[name] = func(m *machine, a arguments) starlark.Value {

@@ -12,7 +12,9 @@ const testKeyKind = "test key"
 
 func (m *machine) newTestKey(kind string, key contracttest.Key, organisation string, more ...attribute) starlark.Value {
 	return m.newObject(testKeyKind, append([]attribute{
-		{"kind", starlark.String(kind)}, {"key", starlark.Bytes(key[:])}, {"organisation", optionalString(organisation)},
+		{"kind", starlark.String(kind)},
+		{"key", starlark.Bytes(key[:])},
+		{"organisation", optionalString(organisation)},
 	}, more...)...)
 }
 

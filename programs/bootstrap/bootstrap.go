@@ -41,12 +41,13 @@ var DefaultGenesis []byte
 
 // genesisFile describes the initial state of a consortium. docs/guides/member/genesis.md documents the format.
 type genesisFile struct {
-	Consortium        string          `json:"consortium"` // a domain name that the consortium owns
-	Channel           string          `json:"channel"`    // [a-z0-9-]{1,32}
-	Organisations     []genesisOrg    `json:"organisations"`
-	StandardContracts bool            `json:"standard_contracts,omitempty"` // deploy the standard contracts
-	Private           bool            `json:"private,omitempty"`            // an additional channel with its own nodes and authenticated readers
-	Comment           json.RawMessage `json:"comment,omitempty"`            // free text, ignored
+	Consortium        string       `json:"consortium"` // a domain name that the consortium owns
+	Channel           string       `json:"channel"`    // [a-z0-9-]{1,32}
+	Organisations     []genesisOrg `json:"organisations"`
+	StandardContracts bool         `json:"standard_contracts,omitempty"` // deploy the standard contracts
+	// an additional channel with its own nodes and authenticated readers
+	Private bool            `json:"private,omitempty"`
+	Comment json.RawMessage `json:"comment,omitempty"` // free text, ignored
 
 	main    ledger.Hash // see Within
 	mainSet *ledger.Hash
@@ -101,8 +102,12 @@ func (g *genesisFile) withMembers(n int) {
 	first, rest := g.Organisations[:1:1], g.Organisations[1:]
 	for i := 1; i < n; i++ {
 		letter := string(rune('a' + i))
-		first = append(first, genesisOrg{Admins: 1, ServiceKey: true, OrgForm: OrgForm{Name: "ca-" + letter, LegalName: "Certification Authority " + strings.ToUpper(letter),
-			Roles: []string{"member"}, AdminsNeeded: 1}})
+		first = append(first, genesisOrg{
+			Admins:     1,
+			ServiceKey: true,
+			OrgForm: OrgForm{Name: "ca-" + letter, LegalName: "Certification Authority " + strings.ToUpper(letter),
+				Roles: []string{"member"}, AdminsNeeded: 1},
+		})
 	}
 	g.Organisations = append(first, rest...)
 }
@@ -117,7 +122,8 @@ func (g *genesisFile) members() (n int) {
 	return n
 }
 
-// FirstPolicy returns the trust policy file for a channel's initial member set, valid for [ledger.PolicyLifetime] from now.
+// FirstPolicy returns the trust policy file for a channel's initial member set, valid for [ledger.PolicyLifetime] from
+// now.
 func FirstPolicy(set *ledger.MemberSet, now time.Time) []byte {
 	return set.PolicyUntil(0, now.Add(ledger.PolicyLifetime).Unix()).Format()
 }
@@ -130,8 +136,15 @@ const (
 )
 
 // MemberKeys maps the purpose of each of a member's seven keys to its file name.
-var MemberKeys = map[uint64]string{ledger.KeyLog: "log.key", ledger.KeyCosigning: "cosigning.key", ledger.KeyBlock: "block.key",
-	ledger.KeyTLS: "tls.key", ledger.KeyResponder: "responder.key", ledger.KeyGovernance: "governance.key", ledger.KeyMLDSA: "mldsa.key"}
+var MemberKeys = map[uint64]string{
+	ledger.KeyLog:        "log.key",
+	ledger.KeyCosigning:  "cosigning.key",
+	ledger.KeyBlock:      "block.key",
+	ledger.KeyTLS:        "tls.key",
+	ledger.KeyResponder:  "responder.key",
+	ledger.KeyGovernance: "governance.key",
+	ledger.KeyMLDSA:      "mldsa.key",
+}
 
 // Create creates a consortium's directory with all keys, the genesis block, the trust policy and the nodes' data
 // directories. It builds the directory under a temporary name and then renames it, so a crash leaves no partial result.
@@ -164,7 +177,12 @@ func Create(dir string, g *genesisFile, now time.Time) error {
 		return err
 	}
 	for _, m := range members.Members {
-		err := node.Init(node.Config{FS: vfs.Default, Dir: filepath.Join(tmp, "nodes", m.Name), Genesis: raw, Log: QuietLog()})
+		err := node.Init(node.Config{
+			FS:      vfs.Default,
+			Dir:     filepath.Join(tmp, "nodes", m.Name),
+			Genesis: raw,
+			Log:     QuietLog(),
+		})
 		if err != nil {
 			return fmt.Errorf("creating the data directory of %s: %w", m.Name, err)
 		}
@@ -214,9 +232,17 @@ type KeySource struct {
 // Keys reads or generates the keys that the genesis file needs, and returns the contents of the genesis block. It also
 // returns the members' governance keys and one block key for signing it. These are empty if the members' private keys
 // are not available, because the source is public.
-func (g *genesisFile) Keys(from KeySource) (f *ledger.GenesisConfig, gov []ledger.Signer, block ed25519.PrivateKey, err error) {
-	f = &ledger.GenesisConfig{Consortium: g.Consortium, Channel: g.Channel, ProtocolVersion: ledger.NewestProtocolVersion,
-		Main: g.main, MainSet: g.mainSet, Private: g.Private}
+func (g *genesisFile) Keys(
+	from KeySource,
+) (f *ledger.GenesisConfig, gov []ledger.Signer, block ed25519.PrivateKey, err error) {
+	f = &ledger.GenesisConfig{
+		Consortium:      g.Consortium,
+		Channel:         g.Channel,
+		ProtocolVersion: ledger.NewestProtocolVersion,
+		Main:            g.main,
+		MainSet:         g.mainSet,
+		Private:         g.Private,
+	}
 	if g.Private && g.mainSet == nil {
 		return nil, nil, nil, errors.New("only an additional channel can be private; see quorate channel --help")
 	}
@@ -231,10 +257,12 @@ func (g *genesisFile) Keys(from KeySource) (f *ledger.GenesisConfig, gov []ledge
 		// The keyMaker keeps its first error, which the end of this iteration checks.
 		k := &keyMaker{dir: filepath.Join(from.Dir, o.Name), public: from.Public}
 		if from.Public && o.LineKeys > 0 {
-			return nil, nil, nil, fmt.Errorf("organisation %q: remove line_keys, and run quorate org key register once the channel runs", o.Name)
+			return nil, nil, nil, fmt.Errorf("organisation %q: remove line_keys, and run quorate org key register "+
+				"once the channel runs", o.Name)
 		}
 		if from.Public && o.ServiceKey {
-			return nil, nil, nil, fmt.Errorf("organisation %q: remove service_key, and run quorate org key register --kind service once the channel runs", o.Name)
+			return nil, nil, nil, fmt.Errorf("organisation %q: remove service_key, and run quorate org key register "+
+				"--kind service once the channel runs", o.Name)
 		}
 		if !from.Public {
 			if err := os.MkdirAll(k.dir, 0o700); err != nil {
@@ -296,7 +324,8 @@ func (k *keyMaker) member(name string) (m ledger.GenesisMember, governance ledge
 // Record returns the arguments of the operation that registers the organisation. The caller adds the admin keys.
 func (o *OrgForm) Record() (*ledger.Organisation, error) {
 	if !ledger.ValidName(o.Name) {
-		return nil, fmt.Errorf("invalid organisation name %q: use 1 to 32 lower-case letters, digits and hyphens", o.Name)
+		return nil, fmt.Errorf("invalid organisation name %q: use 1 to 32 lower-case letters, digits and hyphens",
+			o.Name)
 	}
 	org := &ledger.Organisation{Name: o.Name, LegalName: o.LegalName, AdminM: o.AdminsNeeded, QuotaDay: o.QuotaDay,
 		QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB,
@@ -320,19 +349,35 @@ func (o *OrgForm) Record() (*ledger.Organisation, error) {
 
 func (o *genesisOrg) namespaces(f *ledger.GenesisConfig) {
 	for _, v := range o.SerialPrefixes {
-		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespaceSerial, Value: v})
+		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{
+			Owner: o.Name,
+			Type:  ledger.NamespaceSerial,
+			Value: v,
+		})
 	}
 	for _, v := range o.DNSSuffixes {
 		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespaceDNS, Value: v})
 	}
 	for _, v := range o.PLMNs {
-		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespacePLMN, Value: PaddedPLMN(v)})
+		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{
+			Owner: o.Name,
+			Type:  ledger.NamespacePLMN,
+			Value: PaddedPLMN(v),
+		})
 	}
 	for _, v := range o.NumberRanges {
-		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespaceE164, Value: v})
+		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{
+			Owner: o.Name,
+			Type:  ledger.NamespaceE164,
+			Value: v,
+		})
 	}
 	for _, v := range o.HardwareTypes {
-		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{Owner: o.Name, Type: ledger.NamespaceHardware, Value: v})
+		f.Namespaces = append(f.Namespaces, ledger.GenesisNamespace{
+			Owner: o.Name,
+			Type:  ledger.NamespaceHardware,
+			Value: v,
+		})
 	}
 }
 
@@ -360,8 +405,17 @@ func (o *genesisOrg) lineKeys(f *ledger.GenesisConfig, k *keyMaker, profiles []u
 		if err != nil {
 			return err
 		}
-		f.LineKeys = append(f.LineKeys, ledger.GenesisLineKey{Owner: o.Name, Signer: s, LineKey: ledger.LineKey{SPKI: spki,
-			Profiles: profiles, Rights: ledger.RightPublish | ledger.RightSuspend, QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal}})
+		f.LineKeys = append(f.LineKeys, ledger.GenesisLineKey{
+			Owner:  o.Name,
+			Signer: s,
+			LineKey: ledger.LineKey{
+				SPKI:       spki,
+				Profiles:   profiles,
+				Rights:     ledger.RightPublish | ledger.RightSuspend,
+				QuotaDay:   o.QuotaDay,
+				QuotaTotal: o.QuotaTotal,
+			},
+		})
 	}
 	return nil
 }
@@ -431,7 +485,8 @@ func RenewResponders(dir string, members []string, keys []crypto.Signer, now tim
 	path := filepath.Join(dir, ResponderName)
 	// An unreadable file is replaced too, because it can be rebuilt from the keys.
 	ders, err := ReadResponders(path)
-	if err == nil && len(ders) == len(keys) && !slices.ContainsFunc(ders, func(der []byte) bool { return endsSoon(der, now) }) {
+	if err == nil && len(ders) == len(keys) &&
+		!slices.ContainsFunc(ders, func(der []byte) bool { return endsSoon(der, now) }) {
 		same := true
 		for i, der := range ders {
 			same = same && isOver(der, keys[i])
@@ -467,7 +522,8 @@ func isOver(der []byte, key crypto.Signer) bool {
 
 // ResponderCertificate returns a self-signed OCSP responder certificate in DER that is valid for 7 days.
 func ResponderCertificate(key crypto.Signer, member string, now time.Time) ([]byte, error) {
-	return ocsp.SelfSignedResponder(key, member+" OCSP responder", now.Add(-time.Hour), now.Add(responderLifetime), rand.Reader)
+	return ocsp.SelfSignedResponder(key, member+" OCSP responder", now.Add(-time.Hour),
+		now.Add(responderLifetime), rand.Reader)
 }
 
 // ReadResponders returns the DER certificates of a PEM file. It fails if the file contains anything else.

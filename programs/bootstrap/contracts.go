@@ -26,12 +26,17 @@ func genesisContracts(table []standard.Contract) (contracts []ledger.GenesisCont
 		if err != nil {
 			return nil, fmt.Errorf("parameters of contract %s: %w", c.Name, err)
 		}
-		contracts = append(contracts, ledger.GenesisContract{Name: c.Name, Source: []byte(c.Source), Parameters: parameters})
+		contracts = append(contracts, ledger.GenesisContract{
+			Name:       c.Name,
+			Source:     []byte(c.Source),
+			Parameters: parameters,
+		})
 	}
 	return contracts, nil
 }
 
-// IsStandard reports whether a deployment has the name, the source and the parameters of a standard contract of this build.
+// IsStandard reports whether a deployment has the name, the source and the parameters of a standard contract of this
+// build.
 func IsStandard(d *ledger.Deploy) bool {
 	return slices.ContainsFunc(standard.All(), func(c standard.Contract) bool {
 		_, parts := ledger.SplitSource([]byte(c.Source))

@@ -51,7 +51,8 @@ func TestGenesisDeploysContracts(t *testing.T) {
 	get := func(kind record.Kind, key []byte) ([]byte, error) {
 		return folded.Writes()[string(state.Key(kind, key))], nil
 	}
-	if c, err := record.ReadContract(get, "parking"); err != nil || c == nil || c.Code != ledger.Sum([]byte(starlark.Example)) {
+	if c, err := record.ReadContract(get, "parking"); err != nil || c == nil ||
+		c.Code != ledger.Sum([]byte(starlark.Example)) {
 		t.Errorf("got %+v, %v; want the example contract", c, err)
 	}
 }
@@ -64,7 +65,8 @@ func TestIsStandard(t *testing.T) {
 	c := contracts[0]
 	for source, want := range map[string]bool{string(c.Source): true, string(c.Source) + "\nBACKDOOR = 1\n": false} {
 		_, parts := ledger.SplitSource([]byte(source))
-		if got := IsStandard(&ledger.Deploy{Name: c.Name, Version: 1, Parts: parts, Parameters: c.Parameters}); got != want {
+		got := IsStandard(&ledger.Deploy{Name: c.Name, Version: 1, Parts: parts, Parameters: c.Parameters})
+		if got != want {
 			t.Errorf("a source of %d bytes: got %t, want %t", len(source), got, want)
 		}
 	}

@@ -29,7 +29,8 @@ func Draft(genesis, keys string, main ledger.Hash, set *ledger.MemberSet, now ti
 		g.Consortium = set.Consortium
 	}
 	if g.Consortium != set.Consortium || g.Channel == set.Channel {
-		return nil, fmt.Errorf("%s describes %s/%s; a further channel must belong to %s and must not be named %s", genesis, g.Consortium, g.Channel, set.Consortium, set.Channel)
+		return nil, fmt.Errorf("%s describes %s/%s; a further channel must belong to %s and must not be named %s",
+			genesis, g.Consortium, g.Channel, set.Consortium, set.Channel)
 	}
 	g.Within(main, set)
 	return g.draft(KeySource{Dir: keys, Public: true}, now)
@@ -57,8 +58,8 @@ func (g *genesisFile) draft(keys KeySource, now time.Time) (*ledger.ChannelDraft
 	return f.Draft()
 }
 
-// ValidateUnsigned validates a genesis before its members have signed it. It replaces their governance and block keys with
-// temporary ones, signs with those, and executes the resulting block.
+// ValidateUnsigned validates a genesis before its members have signed it. It replaces their governance and block keys
+// with temporary ones, signs with those, and executes the resulting block.
 func ValidateUnsigned(f ledger.GenesisConfig) error {
 	var gov []ledger.Signer
 	var block ed25519.PrivateKey
@@ -104,10 +105,12 @@ func ParseDraft(path string) (*ledger.ChannelDraft, error) {
 	return d, nil
 }
 
-// GenesisOf builds the genesis block from a draft and the members' signatures, in files and in more, and validates it as a node would.
-// block is the path of one member's block key. For an additional channel, GenesisOf also returns the operation that
-// creates it on the main channel.
-func GenesisOf(d *ledger.ChannelDraft, block string, files []string, more ...*ledger.DraftSignature) ([]byte, *ledger.Channel, error) {
+// GenesisOf builds the genesis block from a draft and the members' signatures, in files and in more, and validates it
+// as a node would. block is the path of one member's block key. For an additional channel, GenesisOf also returns the
+// operation that creates it on the main channel.
+func GenesisOf(
+	d *ledger.ChannelDraft, block string, files []string, more ...*ledger.DraftSignature,
+) ([]byte, *ledger.Channel, error) {
 	key, err := keystore.Open(block)
 	if err != nil {
 		return nil, nil, err

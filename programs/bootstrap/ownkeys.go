@@ -31,8 +31,8 @@ func (dirs OwnKeys) CheckMember(m *ledger.Member) error {
 	return nil
 }
 
-// CheckSigner returns an error unless key is the governance key of a member in the draft, and the directories have every
-// key that the draft gives to that member.
+// CheckSigner returns an error unless key is the governance key of a member in the draft, and the directories have
+// every key that the draft gives to that member.
 func (dirs OwnKeys) CheckSigner(d *ledger.ChannelDraft, key ledger.Signer) error {
 	m, err := MemberOf(d.Members(), key)
 	if err == nil {
@@ -44,8 +44,9 @@ func (dirs OwnKeys) CheckSigner(d *ledger.ChannelDraft, key ledger.Signer) error
 	return dirs.CheckDraft(d, m.Name)
 }
 
-// CheckDraft returns a usage error unless the directories have every admin key that the draft gives to the organisation.
-// It also refuses a draft with a line key or a service key, because only the key's owner may register one.
+// CheckDraft returns a usage error unless the directories have every admin key that the draft gives to the
+// organisation. It also refuses a draft with a line key or a service key, because only the key's owner may register
+// one.
 func (dirs OwnKeys) CheckDraft(d *ledger.ChannelDraft, organisation string) error {
 	for _, body := range d.Bodies {
 		_, args, err := ledger.ParseBody(body)
@@ -54,8 +55,9 @@ func (dirs OwnKeys) CheckDraft(d *ledger.ChannelDraft, organisation string) erro
 		}
 		switch a := args.(type) {
 		case *ledger.LineKey:
-			return input.Usage(fmt.Errorf("the draft registers the line key or service key %x, which only its owner may do; "+
-				"do not sign it, and ask for a corrected draft", ledger.Sum(a.SPKI)))
+			return input.Usage(
+				fmt.Errorf("the draft registers the line key or service key %x, which only its owner may do; "+
+					"do not sign it, and ask for a corrected draft", ledger.Sum(a.SPKI)))
 		case *ledger.Organisation:
 			if a.Name != organisation {
 				continue
@@ -92,12 +94,13 @@ func (dirs OwnKeys) check(owner, purpose string, spki []byte) error {
 		}
 	}
 	return input.Usage(fmt.Errorf("the %s key given for %s, key id %x, is not one of your %[1]s keys in %[4]s; "+
-		"if you keep it elsewhere, add --keys with the directory of its .pub file; otherwise do not sign, and ask for a correction",
+		"if you keep it elsewhere, add --keys with the directory of its .pub file; otherwise do not sign, "+
+		"and ask for a correction",
 		purpose, owner, ledger.Sum(spki), cmp.Or(strings.Join(dirs, " or "), "--keys")))
 }
 
-// publicKey returns the SubjectPublicKeyInfo in NAME.pub. Without that file, it takes the public half of NAME.key, which
-// is all that the directory of a trial consortium has.
+// publicKey returns the SubjectPublicKeyInfo in NAME.pub. Without that file, it takes the public half of NAME.key,
+// which is all that the directory of a trial consortium has.
 func publicKey(name string) ([]byte, error) {
 	if _, err := os.Stat(name + ".pub"); errors.Is(err, os.ErrNotExist) {
 		if _, err := os.Stat(name + ".key"); err == nil {
@@ -116,8 +119,8 @@ func OwnKeysOf(signer string, dirs ...string) OwnKeys {
 	return dirs
 }
 
-// MemberOf returns the member that has key as its governance key. The error has the code reason.NotAMember if there is no
-// such member.
+// MemberOf returns the member that has key as its governance key. The error has the code reason.NotAMember if there is
+// no such member.
 func MemberOf(set *ledger.MemberSet, key ledger.Signer) (*ledger.Member, error) {
 	for i, m := range set.Members {
 		if ledger.Sum(m.Keys[ledger.KeyGovernance]) == key.KeyID() {

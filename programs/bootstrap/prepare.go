@@ -40,7 +40,8 @@ func Prepare(dir, genesis string, members int) error {
 		return err
 	}
 	if members != 0 && len(set.Members) != members {
-		return input.Usage(fmt.Errorf("%s has %d members, which conflicts with --members %d", dir, len(set.Members), members))
+		return input.Usage(fmt.Errorf("%s has %d members, which conflicts with --members %d",
+			dir, len(set.Members), members))
 	}
 	return nil
 }

@@ -15,9 +15,11 @@ import (
 )
 
 // ErrSoleMember is returned on an attempt to recover the only member of a consortium.
-var ErrSoleMember = errors.New("the only member of a consortium cannot recover, because it has no peers to fetch its data from; use quorate node continue plan with a backup")
+var ErrSoleMember = errors.New("the only member of a consortium cannot recover, because it has no peers to fetch its " +
+	"data from; use quorate node continue plan with a backup")
 
-const RecoveringSuffix = ".joining" // Joining is the suffix of a recovering member's data directory while it is being created.
+// Joining is the suffix of a recovering member's data directory while it is being created.
+const RecoveringSuffix = ".joining"
 
 // Recover creates a member's data directory in a consortium's directory, and marks it for recovery from the peers.
 func Recover(dir, name string, genesis []byte) error {
@@ -44,7 +46,8 @@ func InitData(dir, tmp string, genesis []byte, rejoin bool) error {
 	if err := os.RemoveAll(tmp); err != nil {
 		return err
 	}
-	if err := node.Init(node.Config{FS: vfs.Default, Dir: tmp, Genesis: genesis, Log: QuietLog(), Rejoin: rejoin}); err != nil {
+	err := node.Init(node.Config{FS: vfs.Default, Dir: tmp, Genesis: genesis, Log: QuietLog(), Rejoin: rejoin})
+	if err != nil {
 		return err
 	}
 	if err := os.Rename(tmp, dir); err != nil {

@@ -23,7 +23,8 @@ import (
 	"github.com/quorate-pki/quorate/scenarios/spectrum"
 )
 
-// All returns the scenarios. A line here gives a scenario its commands, its demo, its benchmark and its end-to-end test.
+// All returns the scenarios. A line here gives a scenario its commands, its demo, its benchmark and its end-to-end
+// test.
 func All() []scenarios.Scenario {
 	return []scenarios.Scenario{
 		equipment.Scenario(),
@@ -81,7 +82,13 @@ func Play(ctx context.Context, out io.Writer, story func(*scenarios.Stage)) (err
 		}
 		keys, err := channel.Keys(started[0].Name, "service.key")
 		if err == nil {
-			channel.Client, err = client.New(client.Config{Nodes: channel.Nodes, Channel: name, Policy: private.Set.Policy(0), Reader: keys[0], Now: world.Now})
+			channel.Client, err = client.New(client.Config{
+				Nodes:   channel.Nodes,
+				Channel: name,
+				Policy:  private.Set.Policy(0),
+				Reader:  keys[0],
+				Now:     world.Now,
+			})
 		}
 		return channel, err
 	}

@@ -21,7 +21,9 @@ func TestRoamingCommands(t *testing.T) {
 		"usagePricing": {"unit": "MB", "ratingPlan": {"rate": {"linearPrice": "0.01"}}}}]}]}},
 		"usage": {"inbound": [{"homeTadig": "B", "visitorTadig": "A", "service": "GPRS", "usage": 2, "units": "GB"}]}}`
 	err := Play(t.Context(), t.Output(), func(s *scenarios.Stage) {
-		d, scenario, start := &desk{Stage: s, t: t, dir: t.TempDir()}, roaming.Scenario(), s.NextMonth().AddDate(0, 1, 0)
+		d := &desk{Stage: s, t: t, dir: t.TempDir()}
+		scenario := roaming.Scenario()
+		start := s.NextMonth().AddDate(0, 1, 0)
 		partner := map[string]string{"op-one": "op-two", "op-two": "op-one"}
 		run := func(want string, args ...string) string {
 			var out strings.Builder
@@ -33,12 +35,15 @@ func TestRoamingCommands(t *testing.T) {
 			return append(args, "--party", org, "--partner", partner[org], "--month", start.Format("2006-01"),
 				"--signer", filepath.Join(s.World.(*scenarios.Consortium).Dir, "orgs", org, "service.key"))
 		}
-		ours, theirs := d.write("ours.json", file), d.write("theirs.json", strings.Replace(file, "inbound", "outbound", 1))
+		ours := d.write("ours.json", file)
+		theirs := d.write("theirs.json", strings.Replace(file, "inbound", "outbound", 1))
 		run(`"shortfall against 50"`, "rate", ours)
 		run("than 100 bp: 0", "compare", ours, theirs)
 
 		s.Deploy("roaming", scenario.Contracts["roaming"], nil)
-		one, two, signatory := string(s.Sealer("op-one").Keys), string(s.Sealer("op-two").Keys), map[string]crypto.Signer{}
+		one := string(s.Sealer("op-one").Keys)
+		two := string(s.Sealer("op-two").Keys)
+		signatory := map[string]crypto.Signer{}
 		for org := range partner {
 			signatory[org] = s.NewKey()
 			s.Appoint(org, "roaming", "signatory", "", s.ServiceKey(org), signatory[org])
@@ -46,10 +51,13 @@ func TestRoamingCommands(t *testing.T) {
 		words := strings.Fields(run("version 1", as("op-one", "propose", "--arbiter", "regulator", ours)...))
 		tariff, err := sealedvalue.ParseRef(words[len(words)-1])
 		s.Check(err)
-		s.Equal("the sealed tariff has usage", strings.Contains(string(s.Open("op-two", "op-one", tariff.Commitment[:])), "inbound"), false)
+		s.Equal("the sealed tariff has usage",
+			strings.Contains(string(s.Open("op-two", "op-one", tariff.Commitment[:])), "inbound"), false)
 		for org := range partner {
-			s.Call(org, "roaming", "sign", scenarios.Args{"party": org, "partner": partner[org], "version": 1, "sealed": tariff.Commitment[:],
-				"arbiter": "regulator"}, signatory[org])
+			s.Call(org, "roaming", "sign", scenarios.Args{
+				"party": org, "partner": partner[org], "version": 1, "sealed": tariff.Commitment[:],
+				"arbiter": "regulator",
+			}, signatory[org])
 		}
 
 		s.SetTime(start.AddDate(0, 1, 0))

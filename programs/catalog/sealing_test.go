@@ -75,7 +75,11 @@ command(offer, value = bytes, context = str, to = str)
 		fails("the proof of a mismatch", err, reason.CommitmentMismatch)
 
 		offer := func(context, to string) scenarios.Call {
-			return scenarios.Call{Contract: "probe", Command: "offer", Arguments: scenarios.Args{"value": first, "context": context, "to": to}}
+			return scenarios.Call{
+				Contract:  "probe",
+				Command:   "offer",
+				Arguments: scenarios.Args{"value": first, "context": context, "to": to},
+			}
 		}
 		s.Submit("op-one", offer("deal/1", "op-two"))
 		s.Refused(scenarios.Refusal(249), "op-one", offer("deal/2", "op-two"))

@@ -49,7 +49,8 @@ func TestServers(t *testing.T) {
 		key, err := x509.MarshalPKCS8PrivateKey(d.device.Signer)
 		s.Check(err)
 		d.key = d.write("device.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))
-		d.certificate = d.write("device.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: d.device.Certificate})))
+		d.certificate = d.write("device.pem",
+			string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: d.device.Certificate})))
 		d.spectrum()
 		d.circulation()
 		d.cloud()
@@ -67,11 +68,13 @@ func (d *desk) write(name, content string) string {
 
 func (d *desk) run(ctx context.Context, scenario scenarios.Scenario, out io.Writer, args ...string) error {
 	root := &cobra.Command{SilenceUsage: true, SilenceErrors: true}
-	root.AddCommand(scenario.Commands(scenarios.CLI{Connect: func(*cobra.Command) func() (*client.Client, *trustpolicy.Keeper, error) {
-		return func() (*client.Client, *trustpolicy.Keeper, error) {
-			return d.World.(*scenarios.Consortium).Client, nil, nil
-		}
-	}})...)
+	root.AddCommand(scenario.Commands(scenarios.CLI{
+		Connect: func(*cobra.Command) func() (*client.Client, *trustpolicy.Keeper, error) {
+			return func() (*client.Client, *trustpolicy.Keeper, error) {
+				return d.World.(*scenarios.Consortium).Client, nil, nil
+			}
+		},
+	})...)
 	root.SetOut(out)
 	root.SetArgs(args)
 	return root.ExecuteContext(ctx)
@@ -82,7 +85,9 @@ func (d *desk) serve(scenario scenarios.Scenario, args ...string) (url string, s
 	ctx, cancel := context.WithCancel(d.Ctx)
 	r, w := io.Pipe()
 	go func() {
-		w.CloseWithError(d.run(ctx, scenario, w, slices.Concat([]string{"serve", "--listen", "127.0.0.1:0", "--tls-cert", d.certificate, "--tls-key", d.key}, args)...))
+		w.CloseWithError(d.run(ctx, scenario, w, slices.Concat([]string{
+			"serve", "--listen", "127.0.0.1:0", "--tls-cert", d.certificate, "--tls-key", d.key,
+		}, args)...))
 	}()
 	line, err := bufio.NewReader(r).ReadString('\n')
 	stop = func() { cancel(); io.Copy(io.Discard, r) }
@@ -92,8 +97,9 @@ func (d *desk) serve(scenario scenarios.Scenario, args ...string) (url string, s
 
 // curl sends a request as the device, and checks that the answer contains want.
 func (d *desk) curl(want string, args ...string) []byte {
-	out, err := exec.CommandContext(d.Ctx, "curl", append([]string{"-sSk", "--noproxy", "*", "--cert", d.certificate, "--key", d.key,
-		"-H", "Content-Type: application/json"}, args...)...).CombinedOutput()
+	out, err := exec.CommandContext(d.Ctx, "curl",
+		append([]string{"-sSk", "--noproxy", "*", "--cert", d.certificate, "--key", d.key,
+			"-H", "Content-Type: application/json"}, args...)...).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), want) {
 		d.Check(fmt.Errorf("curl %v: got %s (%v), want %s", args, out, err, want))
 	}
@@ -106,13 +112,16 @@ func (d *desk) spectrum() {
 	url, stop := d.serve(scenario)
 	defer stop()
 	var registered struct{ RegistrationResponse [1]struct{ CBSDID string } }
-	d.Check(json.Unmarshal(d.curl(`"responseCode":0`, url+"/v1.2/registration", "-d", `{"registrationRequest": [{"userId": "u", "fccId": "f",
+	d.Check(json.Unmarshal(d.curl(`"responseCode":0`, url+"/v1.2/registration",
+		"-d", `{"registrationRequest": [{"userId": "u", "fccId": "f",
 		"cbsdSerialNumber": "1", "cbsdCategory": "A", "installationParam": {"latitude": 39, "longitude": -98, "indoorDeployment": true}}]}`), &registered))
-	d.curl(`"responseCode":400`, url+"/v1.2/grant", "-d", `{"grantRequest": [{"cbsdId": "`+registered.RegistrationResponse[0].CBSDID+`",
+	d.curl(`"responseCode":400`, url+"/v1.2/grant",
+		"-d", `{"grantRequest": [{"cbsdId": "`+registered.RegistrationResponse[0].CBSDID+`",
 		"operationParam": {"maxEirp": 1, "operationFrequencyRange": {"lowFrequency": 3620e6, "highFrequency": 3630e6}}}]}`)
 	id := `"cbsdId": "` + registered.RegistrationResponse[0].CBSDID + `"`
 	d.curl(`"availableChannel":[]`, url+"/v1.2/spectrumInquiry", "-d",
-		`{"spectrumInquiryRequest": [{`+id+`, "inquiredSpectrum": [{"lowFrequency": 3550e6, "highFrequency": 3700e6}]}]}`)
+		`{"spectrumInquiryRequest": [{`+id+
+			`, "inquiredSpectrum": [{"lowFrequency": 3550e6, "highFrequency": 3700e6}]}]}`)
 	d.curl(`"responseCode":0`, url+"/v1.2/deregistration", "-d", `{"deregistrationRequest": [{`+id+`}]}`)
 }
 
@@ -122,8 +131,9 @@ func (d *desk) circulation() {
 	d.Appoint("op-one", circulation.Contract, "gateway", "", d.device)
 	d.Appoint("op-one", circulation.Contract, "buyer", "", d.ServiceKey("op-one"))
 	common := []string{"--store", filepath.Join(d.dir, "store"), "--signer", d.signer, "--cosigner", d.key}
-	d.Check(d.run(d.Ctx, scenario, d.t.Output(), append(common, "publish", "rain", d.write("rain.csv", "mm\n17\n"), "--title", "Rain",
-		"--grade", "open", "--payee", "op-two=100")...))
+	d.Check(d.run(d.Ctx, scenario, d.t.Output(),
+		append(common, "publish", "rain", d.write("rain.csv", "mm\n17\n"), "--title", "Rain",
+			"--grade", "open", "--payee", "op-two=100")...))
 	url, stop := d.serve(scenario, append(common, "--owner", "op-one")...)
 	defer stop()
 	d.curl(url+"/datasets/rain", url+"/catalog/request", "-d",
@@ -140,15 +150,21 @@ func (d *desk) cloud() {
 	d.Appoint("op-one", cloud.Contract, "meter", "", d.device)
 	d.Call("op-one", cloud.Contract, "product", scenarios.Args{"id": "line"})
 	prices := d.Seal("op-one", "cloud/prices/line", []byte(`{"fee": 7}`))
-	d.Call("op-one", cloud.Contract, "authorise", scenarios.Args{"product": "line", "portal": "op-one", "start": 0, "end": time.Now().Unix() + 86400,
-		"prices": prices, "arbiter": "regulator"})
-	d.Call("op-one", cloud.Contract, "agree", scenarios.Args{"product": "line", "prices": prices, "arbiter": "regulator"})
+	d.Call("op-one", cloud.Contract, "authorise", scenarios.Args{
+		"product": "line", "portal": "op-one", "start": 0, "end": time.Now().Unix() + 86400, "prices": prices,
+		"arbiter": "regulator",
+	})
+	d.Call("op-one", cloud.Contract, "agree", scenarios.Args{
+		"product": "line", "prices": prices, "arbiter": "regulator",
+	})
 	const token = "a-long-secret-token"
-	url, stop := d.serve(scenario, "--signer", d.signer, "--meter", fmt.Sprintf("%x", d.KeyID(d.device)), "--orders", filepath.Join(d.dir, "orders"),
+	url, stop := d.serve(scenario, "--signer", d.signer, "--meter", fmt.Sprintf("%x", d.KeyID(d.device)),
+		"--orders", filepath.Join(d.dir, "orders"),
 		"--token-file", d.write("token", token+"\n"))
 	defer stop()
 	var order struct{ ID string }
-	d.Check(json.Unmarshal(d.curl(`"state":"acknowledged"`, url+"/productOrder", "--oauth2-bearer", token, "-d", `{"@type": "ProductOrder",
+	d.Check(json.Unmarshal(d.curl(`"state":"acknowledged"`, url+"/productOrder", "--oauth2-bearer", token,
+		"-d", `{"@type": "ProductOrder",
 		"productOrderItem": [{"@type": "ProductOrderItem", "id": "1", "action": "add",
 		"product": {"@type": "Product", "productSpecification": {"@type": "ProductSpecificationRef", "id": "line"}}}]}`), &order))
 
@@ -157,7 +173,8 @@ func (d *desk) cloud() {
 	d.Equal(invoice.String(), strings.HasPrefix(invoice.String(), "Fees 0 and traffic 0"), true)
 
 	// The contract knows the meter by its signature, and refuses only the day.
-	err := d.run(d.Ctx, scenario, io.Discard, "meter", order.ID, d.write("traffic.csv", "timestamp,value\n2014-04-10 00:04:00,1\n"), "--shift", "1",
+	err := d.run(d.Ctx, scenario, io.Discard, "meter", order.ID,
+		d.write("traffic.csv", "timestamp,value\n2014-04-10 00:04:00,1\n"), "--shift", "1",
 		"--signer", d.signer, "--cosigner", d.key)
 	if got := fmt.Sprint(err); !strings.Contains(got, "2014-04-11") || !strings.Contains(got, "not in service") {
 		d.t.Errorf("reporting a day before the order: %v", err)

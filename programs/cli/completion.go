@@ -32,7 +32,8 @@ func listed(help string) (out []string) {
 		help = after
 	}
 	help, _, _ = strings.Cut(help, ";")
-	for _, item := range strings.FieldsFunc(strings.ReplaceAll(help, " or ", ", "), func(r rune) bool { return r == ',' }) {
+	for _, item := range strings.FieldsFunc(strings.ReplaceAll(help, " or ", ", "),
+		func(r rune) bool { return r == ',' }) {
 		if words := strings.Fields(item); len(words) > 0 {
 			out = append(out, words[0])
 		}

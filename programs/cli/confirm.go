@@ -21,8 +21,8 @@ func YesFlag(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// WillAsk reports whether [Confirm] would ask: the command has the flag --yes, that flag is not set, and standard input is
-// a terminal.
+// WillAsk reports whether [Confirm] would ask: the command has the flag --yes, that flag is not set, and standard input
+// is a terminal.
 func WillAsk(cmd *cobra.Command) bool {
 	yes, err := cmd.Flags().GetBool("yes")
 	return err == nil && !yes && terminal(cmd) != nil

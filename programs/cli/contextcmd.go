@@ -21,8 +21,8 @@ import (
 func NewContext() *cobra.Command {
 	cmd := Noun("context", "Save nodes, a trust policy and a service under a name",
 		newContextAdd(), newContextUse(), newContextList(), newContextRemove())
-	cmd.Long = `A context stores the defaults of --node, --policy and --service. Commands use the current context, or the one
-that --context names. A flag overrides its environment variable, and the variable overrides the context.
+	cmd.Long = `A context stores the defaults of --node, --policy and --service. Commands use the current context, or
+the one that --context names. A flag overrides its environment variable, and the variable overrides the context.
 
 Contexts are stored in quorate/config.json in your configuration directory (~/.config on Linux). Set QUORATE_CONFIG to
 use another file.`
@@ -35,8 +35,8 @@ func newContextAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NAME [--node URL]... [--policy FILE] [--service FILE]",
 		Short: "Save a context",
-		Long: `Save a context. It becomes the current context if there is none. The context stores the paths of the files, not
-their contents, so leave the files where they are.
+		Long: `Save a context. It becomes the current context if there is none. The context stores the paths of the
+files, not their contents, so leave the files where they are.
 
 Commands that use the context's nodes renew its trust policy once a day. They keep the renewed policy in the directory
 policies, next to the configuration file, and leave your file unchanged. If you replace your file with a newer policy,
@@ -52,7 +52,8 @@ they use that.`,
 	return Command(cmd, func(cmd *cobra.Command, args []string) (*Summary, error) {
 		name := args[0]
 		if !ledger.ValidName(name) {
-			return nil, input.Usage(fmt.Errorf("invalid context name %q: use 1 to 32 lower-case letters, digits and hyphens", name))
+			return nil, input.Usage(fmt.Errorf("invalid context name %q: use 1 to 32 lower-case letters, "+
+				"digits and hyphens", name))
 		}
 		if err := saved.resolve(cmd.Context()); err != nil {
 			return nil, input.Usage(err)

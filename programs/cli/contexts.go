@@ -81,7 +81,8 @@ func readUserConfig(ctx context.Context) (*userConfig, error) {
 	return c, nil
 }
 
-// write replaces the configuration file atomically. Only its owner can read it, because a node's URL may have a password.
+// write replaces the configuration file atomically. Only its owner can read it, because a node's URL may have a
+// password.
 func (c *userConfig) write() error {
 	if c.path == "" {
 		return input.Usage(errors.New("there is no user configuration directory; set HOME or QUORATE_CONFIG"))
@@ -109,7 +110,8 @@ func (c *userConfig) names() []string { return slices.Sorted(maps.Keys(c.Context
 // named returns the context with the given name, or a usage error.
 func (c *userConfig) named(name string) (savedContext, error) {
 	if len(c.Contexts) == 0 {
-		return savedContext{}, input.Usage(fmt.Errorf("there is no context %q; create it with quorate context add", name))
+		return savedContext{}, input.Usage(fmt.Errorf("there is no context %q; create it with quorate context add",
+			name))
 	}
 	return input.Named("context", name, c.Contexts)
 }

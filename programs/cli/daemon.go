@@ -21,10 +21,13 @@ type daemonConfig interface {
 
 // RunDaemon makes cmd run a daemon, and adds the flags --config, --check and --probe. It passes the configuration
 // that read returns to run.
-func RunDaemon[Config daemonConfig](cmd *cobra.Command, read func(path string) (Config, error), run func(*cobra.Command, Config) error) {
+func RunDaemon[Config daemonConfig](
+	cmd *cobra.Command, read func(path string) (Config, error), run func(*cobra.Command, Config) error,
+) {
 	file := cmd.Flags().String("config", "", "configuration file; see docs/reference/configuration.md")
 	checkOnly := cmd.Flags().Bool("check", false, "only check the configuration file, and exit with 2 if it is invalid")
-	probe := cmd.Flags().Bool("probe", false, "only ask the running daemon's monitor for /readyz, and exit with 0 if it is ready")
+	probe := cmd.Flags().Bool("probe", false,
+		"only ask the running daemon's monitor for /readyz, and exit with 0 if it is ready")
 	cmd.Args = Args(cobra.NoArgs)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := Needs(map[string]string{"config": *file}); err != nil {

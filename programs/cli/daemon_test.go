@@ -18,11 +18,14 @@ func TestRunDaemon(t *testing.T) {
 	set := ledgertest.Bootstrap(1, 4).Set
 	writeFile(t, "policy", set.PolicyUntil(0, 0).Format())
 	writeFile(t, "expired", set.PolicyUntil(0, 1).Format())
-	const good = `{"nodes": ["http://node"], "policy": "policy", "state": "state", "log_format": "json", "rules": [{"vendors": ["a"]}], "hook": ["true"]}`
+	const good = `{"nodes": ["http://node"], "policy": "policy", "state": "state", "log_format": "json", "rules": ` +
+		`[{"vendors": ["a"]}], "hook": ["true"]}`
 	run := func(config string, args ...string) (int, string) {
 		writeFile(t, "config.json", []byte(config))
 		cmd := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
-		RunDaemon(cmd, gateway.ReadConfig, func(*cobra.Command, *gateway.Config) error { return reason.New(reason.PolicyExpired, "long ago") })
+		RunDaemon(cmd, gateway.ReadConfig, func(*cobra.Command, *gateway.Config) error {
+			return reason.New(reason.PolicyExpired, "long ago")
+		})
 		return Execute(t.Context(), cmd, append(args, "--config", "config.json")...)
 	}
 
@@ -34,9 +37,11 @@ func TestRunDaemon(t *testing.T) {
 		{`: "policy"`, `: "missing"`, "missing", ExitUsage},
 		{`: "policy"`, `: "expired"`, "quorate policy fetch", ExitUsage},
 		{"http://node", "node", "not the URL of a node", ExitUsage},
-		{`"hook"`, `"tls": {"certificate": "missing", "key": "missing"}, "tls_proxies": [{"listen": ":8883", "backend": "127.0.0.1:1883"}], "hook"`, "tls: ", ExitUsage},
+		{`"hook"`, `"tls": {"certificate": "missing", "key": "missing"}, "tls_proxies": [{"listen": ":8883", ` +
+			`"backend": "127.0.0.1:1883"}], "hook"`, "tls: ", ExitUsage},
 	} {
-		if code, out := run(strings.Replace(good, c.old, c.new, 1), "--check"); code != c.code || !strings.Contains(out, c.want) {
+		code, out := run(strings.Replace(good, c.old, c.new, 1), "--check")
+		if code != c.code || !strings.Contains(out, c.want) {
 			t.Errorf("--check with %q: exit code %d, output %q", c.new, code, out)
 		}
 	}

@@ -49,9 +49,9 @@ func certificateOf(entry []byte) (*profile.Certificate, error) {
 	return cert.WithSerial(e.Op.Effects.SerialOf(cert)), nil
 }
 
-// DescribeNewKey reports whether the device of a revoked key now has another key, as a phrase that follows "the device". It
-// returns "" if the device has none. A thief may have rekeyed the device before the revocation was ordered. The answer
-// must come from a log that includes index at.
+// DescribeNewKey reports whether the device of a revoked key now has another key, as a phrase that follows "the
+// device". It returns "" if the device has none. A thief may have rekeyed the device before the revocation was ordered.
+// The answer must come from a log that includes index at.
 func DescribeNewKey(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) string {
 	history, err := HistoryOfKey(ctx, c, key, at)
 	if err != nil {
@@ -90,7 +90,8 @@ func currentActivation(l *client.VerifiedHistory) *verify.VerifiedStatus {
 	return nil
 }
 
-// DescribeCustody describes in one line which organisation holds a device, and whether the device is activated or retired.
+// DescribeCustody describes in one line which organisation holds a device, and whether the device is activated or
+// retired.
 func DescribeCustody(l *client.VerifiedHistory) string {
 	out := "held by " + l.Names[l.Holder]
 	if l.Foreign() {

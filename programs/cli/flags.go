@@ -18,8 +18,8 @@ import (
 // requiredFlags is the annotation that lists a command's required flags, separated by spaces.
 const requiredFlags = "required-flags"
 
-// Require makes cmd fail with a usage error if one of the named flags is empty, and returns cmd. Unlike cobra's required
-// flags, these may get their values from the environment or a context.
+// Require makes cmd fail with a usage error if one of the named flags is empty, and returns cmd. Unlike cobra's
+// required flags, these may get their values from the environment or a context.
 func Require(cmd *cobra.Command, names ...string) *cobra.Command {
 	if cmd.Annotations == nil {
 		cmd.Annotations = map[string]string{}
@@ -99,7 +99,8 @@ func OutboundFlags(cmd *cobra.Command) func() (outbound.Policy, error) {
 		for _, network := range *networks {
 			prefix, err := netip.ParsePrefix(network)
 			if err != nil {
-				return policy, input.Usage(fmt.Errorf("--allow-network %q is not a network such as 10.0.0.0/8", network))
+				return policy, input.Usage(fmt.Errorf("--allow-network %q is not a network such as 10.0.0.0/8",
+					network))
 			}
 			policy.Allow = append(policy.Allow, prefix)
 		}

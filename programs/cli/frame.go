@@ -30,7 +30,9 @@ func Noun(name, short string, verbs ...*cobra.Command) *cobra.Command {
 // Command completes a command that returns one value. It adds --json, and prints the value as one JSON document or with
 // show. If run fails, nothing is printed unless the error comes from [AfterResult]. The command takes no arguments
 // unless cmd.Args is set.
-func Command[T any](cmd *cobra.Command, run func(cmd *cobra.Command, args []string) (T, error), show func(io.Writer, T) error) *cobra.Command {
+func Command[T any](
+	cmd *cobra.Command, run func(cmd *cobra.Command, args []string) (T, error), show func(io.Writer, T) error,
+) *cobra.Command {
 	return frame(cmd, "print the result as JSON", func(cmd *cobra.Command, args []string) error {
 		result, err := run(cmd, args)
 		if after, ok := errors.AsType[afterResult](err); ok {
@@ -46,8 +48,12 @@ func Command[T any](cmd *cobra.Command, run func(cmd *cobra.Command, args []stri
 }
 
 // Query is like [Command] for a command that talks to nodes. It adds the flags of r, and passes r's client to run.
-func Query[T any](cmd *cobra.Command, r *Remote, run func(cmd *cobra.Command, c *client.Client, args []string) (T, error),
-	show func(io.Writer, T) error) *cobra.Command {
+func Query[T any](
+	cmd *cobra.Command,
+	r *Remote,
+	run func(cmd *cobra.Command, c *client.Client, args []string) (T, error),
+	show func(io.Writer, T) error,
+) *cobra.Command {
 	r.Flags(cmd)
 	return Command(cmd, func(cmd *cobra.Command, args []string) (result T, err error) {
 		c, err := r.Client()
@@ -58,8 +64,8 @@ func Query[T any](cmd *cobra.Command, r *Remote, run func(cmd *cobra.Command, c 
 	}, show)
 }
 
-// Stream is like [Command] for a command that has any number of results. It prints each value that run passes to emit at
-// once, as one line of JSON or with show.
+// Stream is like [Command] for a command that has any number of results. It prints each value that run passes to emit
+// at once, as one line of JSON or with show.
 func Stream[T any](cmd *cobra.Command, run func(cmd *cobra.Command, args []string, emit func(T) error) error,
 	show func(io.Writer, T) error) *cobra.Command {
 	return frame(cmd, "print JSON, one object on each line", func(cmd *cobra.Command, args []string) error {
@@ -90,7 +96,8 @@ func AfterResult(err error) error {
 	return afterResult{err}
 }
 
-// NoIf returns the error of a command whose result is negative if no is set: the result is printed, and the exit code is 1.
+// NoIf returns the error of a command whose result is negative if no is set: the result is printed, and the exit code
+// is 1.
 func NoIf(no bool) error {
 	if no {
 		return afterResult{Exit(ExitNo)}

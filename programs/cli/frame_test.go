@@ -11,16 +11,21 @@ import (
 )
 
 func TestFrame(t *testing.T) {
-	results := map[string]error{"good": nil, "negative": AfterResult(Exit(ExitUnknown)), "failure": errors.New("it failed")}
+	results := map[string]error{
+		"good":     nil,
+		"negative": AfterResult(Exit(ExitUnknown)),
+		"failure":  errors.New("it failed"),
+	}
 	newRoot := func() *cobra.Command {
 		one := &cobra.Command{Use: "show", Args: cobra.ExactArgs(1)}
 		one.Flags().String("out", "file", "")
 		Command(Irreversible(Require(one, "out"), "ARGS"), func(_ *cobra.Command, args []string) (*Summary, error) {
 			return Summarise(7, "seven\x1b"), results[args[0]]
 		}, ShowSummary)
-		many := Stream(&cobra.Command{Use: "list"}, func(_ *cobra.Command, _ []string, emit func([]string) error) error {
-			return errors.Join(emit([]string{"a"}), emit([]string{"b"}))
-		}, Line(func(v []string) string { return v[0] }))
+		many := Stream(&cobra.Command{Use: "list"},
+			func(_ *cobra.Command, _ []string, emit func([]string) error) error {
+				return errors.Join(emit([]string{"a"}), emit([]string{"b"}))
+			}, Line(func(v []string) string { return v[0] }))
 		return Root(Noun("quorate", "", Noun("thing", "", one, many)))
 	}
 	for _, test := range []struct {
@@ -43,7 +48,14 @@ func TestFrame(t *testing.T) {
 }
 
 func TestAsk(t *testing.T) {
-	for answer, agreed := range map[string]bool{"y\n": true, " YES\r\n": true, "\n": false, "": false, "no\n": false, "yesterday\n": false} {
+	for answer, agreed := range map[string]bool{
+		"y\n":         true,
+		" YES\r\n":    true,
+		"\n":          false,
+		"":            false,
+		"no\n":        false,
+		"yesterday\n": false,
+	} {
 		if err := ask(t.Context(), strings.NewReader(answer), io.Discard); (err == nil) != agreed {
 			t.Errorf("answer %q: %v", answer, err)
 		}

@@ -69,7 +69,8 @@ func GenerateKeys(token string, files ...NewKeyFile) (keys []GeneratedKey, _ err
 		if err := input.WriteNamed(f.Name+".pub", input.EncodePublic(spki)); err != nil {
 			return nil, err
 		}
-		keys = append(keys, GeneratedKey{f.Name + ".key", f.Name + ".pub", fmt.Sprintf("%x", ledger.Sum(spki)), keystore.Reference(f.Name+".key") != ""})
+		keys = append(keys, GeneratedKey{f.Name + ".key", f.Name + ".pub", fmt.Sprintf("%x", ledger.Sum(spki)),
+			keystore.Reference(f.Name+".key") != ""})
 	}
 	return keys, nil
 }
@@ -90,7 +91,8 @@ func (f NewKeyFile) create(token string) (crypto.Signer, error) {
 
 // TokenFlag adds --pkcs11 to a command that generates keys.
 func TokenFlag(cmd *cobra.Command, token *string) {
-	cmd.Flags().StringVar(token, "pkcs11", "", "generate the keys in the token with this PKCS#11 `URI`; the .key files then only refer to them")
+	cmd.Flags().StringVar(token, "pkcs11", "",
+		"generate the keys in the token with this PKCS#11 `URI`; the .key files then only refer to them")
 }
 
 // PrintKeys prints a table of generated keys.

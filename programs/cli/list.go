@@ -47,7 +47,8 @@ func fromFiles(files []string, skipped io.Writer) iter.Seq2[client.Item, error] 
 	}
 }
 
-// fromDirectory reads the certificates in and below dir, and reports each file that it skips. It fails if there is none.
+// fromDirectory reads the certificates in and below dir, and reports each file that it skips. It fails if there is
+// none.
 func fromDirectory(dir string, skipped io.Writer) iter.Seq2[client.Item, error] {
 	return func(yield func(client.Item, error) bool) {
 		files, err := certificateFiles(dir)
@@ -62,7 +63,8 @@ func fromDirectory(dir string, skipped io.Writer) iter.Seq2[client.Item, error] 
 			}
 		}
 		if empty {
-			yield(client.Item{}, input.Usage(fmt.Errorf("no certificate in %s (.pem, .crt, .cer, .der, .p7b, .p7c)", dir)))
+			yield(client.Item{},
+				input.Usage(fmt.Errorf("no certificate in %s (.pem, .crt, .cer, .der, .p7b, .p7c)", dir)))
 		}
 	}
 }
@@ -168,7 +170,8 @@ func Distinct(items []client.Item) (ders [][]byte, at []int) {
 func certificateFiles(dir string) (files []string, err error) {
 	root := dir + string(filepath.Separator) // The separator makes WalkDir follow a root that is a link.
 	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !slices.Contains([]string{".pem", ".crt", ".cer", ".der", ".p7b", ".p7c"}, strings.ToLower(filepath.Ext(path))) {
+		if err != nil || !slices.Contains([]string{".pem", ".crt", ".cer", ".der", ".p7b", ".p7c"},
+			strings.ToLower(filepath.Ext(path))) {
 			return err
 		}
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {

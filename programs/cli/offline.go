@@ -24,9 +24,12 @@ type Offline struct {
 func (o *Offline) Flags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.Policy, "policy", "", "trust policy file, against which the proofs are verified")
-	f.StringVar(&o.members, "member-sets", "", "file of the member sets that follow the policy's, from quorate policy update --member-sets")
-	f.StringVar(&o.channel, "channel-proof", "", "proof of the additional channel that the proofs belong to, from quorate channel proof")
-	f.StringVar(&o.channelMembers, "channel-member-sets", "", "with --channel-proof: file of the member sets that follow that channel's first one")
+	f.StringVar(&o.members, "member-sets", "",
+		"file of the member sets that follow the policy's, from quorate policy update --member-sets")
+	f.StringVar(&o.channel, "channel-proof", "",
+		"proof of the additional channel that the proofs belong to, from quorate channel proof")
+	f.StringVar(&o.channelMembers, "channel-member-sets", "",
+		"with --channel-proof: file of the member sets that follow that channel's first one")
 }
 
 // Trust returns the members against which proofs are verified. If they belong to an additional channel, it prints that

@@ -41,7 +41,8 @@ func Refused(cmd *cobra.Command, code reason.Code) error {
 // Refuse is like [Refused], with an explanation in place of the code's general sentence.
 func Refuse(cmd *cobra.Command, code reason.Code, detail string) error {
 	if WantsJSON(cmd) {
-		return cmp.Or[error](PrintJSON(cmd.OutOrStdout(), map[string]any{"code": code, "reason": code.String(), "detail": detail}), Exit(ExitNo))
+		return cmp.Or[error](PrintJSON(cmd.OutOrStdout(),
+			map[string]any{"code": code, "reason": code.String(), "detail": detail}), Exit(ExitNo))
 	}
 	PrintLine(cmd.OutOrStdout(), "refused  %s (%d): %s", code, code, detail)
 	return Exit(ExitNo)

@@ -38,10 +38,13 @@ func (r *Remote) Flags(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, nodeHelp)
 	cmd.Flags().StringVar(&r.Policy, "policy", "", policyHelp)
 	_ = cmd.Flags().SetAnnotation("policy", asksNodes, nil) // It fails only if the flag is missing.
-	cmd.Flags().StringVar(&r.Channel, "channel", "", "channel to use, verified through the main channel if the trust policy is for that (default: the policy's channel)")
-	cmd.Flags().StringVar(&r.Proof, "channel-proof", "", "proof of the channel, from quorate channel proof (default: fetch it from the nodes)")
+	cmd.Flags().StringVar(&r.Channel, "channel", "", "channel to use, verified through the main channel if the trust "+
+		"policy is for that (default: the policy's channel)")
+	cmd.Flags().StringVar(&r.Proof, "channel-proof", "",
+		"proof of the channel, from quorate channel proof (default: fetch it from the nodes)")
 	r.ReaderFlag(cmd)
-	cmd.Flags().DurationVar(&r.wait, "wait", 5*time.Minute, "how long to retry while the nodes are busy; the last attempt can take another 30s per node")
+	cmd.Flags().DurationVar(&r.wait, "wait", 5*time.Minute,
+		"how long to retry while the nodes are busy; the last attempt can take another 30s per node")
 }
 
 // ReaderFlag adds only the flag --reader.
@@ -97,8 +100,8 @@ func (r *Remote) clientConfig() (cfg client.Config, err error) {
 	return cfg, err
 }
 
-// selectedChannel returns the name of the channel that the flags select, which may be empty. With a proof, it also returns
-// the channel's id. Neither is verified.
+// selectedChannel returns the name of the channel that the flags select, which may be empty. With a proof, it also
+// returns the channel's id. Neither is verified.
 func (r *Remote) selectedChannel() (name string, id ledger.Hash, err error) {
 	if r.Proof == "" {
 		return r.Channel, id, nil
@@ -133,8 +136,9 @@ func (r *Remote) additionalChannel(c *client.Client) (*verify.Further, error) {
 		}
 		_, f, err := c.Channels().Proof(r.Cmd.Context(), name)
 		if err == nil && f.Private {
-			return nil, input.Usage(fmt.Errorf("channel %s is private, and its requests must not go to the main channel's nodes; "+
-				"name only its own nodes, and pass its own --policy or a --channel-proof", name))
+			return nil, input.Usage(
+				fmt.Errorf("channel %s is private, and its requests must not go to the main channel's nodes; "+
+					"name only its own nodes, and pass its own --policy or a --channel-proof", name))
 		}
 		return f, err
 	}
@@ -146,7 +150,8 @@ func (r *Remote) additionalChannel(c *client.Client) (*verify.Further, error) {
 	if _, f, fetchErr := c.Channels().Proof(r.Cmd.Context(), name); fetchErr == nil && f.ID == id {
 		return f, nil
 	}
-	return nil, fmt.Errorf("%s: %w; if the main channel's members have changed, replace the file with quorate channel proof", r.Proof, err)
+	return nil, fmt.Errorf("%s: %w; if the main channel's members have changed, "+
+		"replace the file with quorate channel proof", r.Proof, err)
 }
 
 // FetchHealth fetches a node's /readyz, which is unverified. below is "", or "/NAME" to require that channel.
@@ -164,7 +169,9 @@ func FetchHealth(ctx context.Context, h *http.Client, node, below string) (*wire
 }
 
 // FetchPage fetches at most most bytes of a node's page, and returns them with the HTTP status. The page is unverified.
-func FetchPage(ctx context.Context, h *http.Client, node, path string, most int64) (data []byte, status int, err error) {
+func FetchPage(
+	ctx context.Context, h *http.Client, node, path string, most int64,
+) (data []byte, status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(node, "/")+path, nil)

@@ -39,8 +39,12 @@ func (r *Remote) RenewingClient(copy string, log *slog.Logger) (*client.Client, 
 	if dir, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":"); copy == "" && dir != "" {
 		copy = policyCopyIn(dir, r.Policy)
 	}
-	k, err := trustpolicy.Open(trustpolicy.Config{File: r.Policy, Copy: cmp.Or(copy, defaultPolicyCopy(ctx, r.Policy)), Client: cfg,
-		Log: cmp.Or(log, warningLog(r.Cmd))})
+	k, err := trustpolicy.Open(trustpolicy.Config{
+		File:   r.Policy,
+		Copy:   cmp.Or(copy, defaultPolicyCopy(ctx, r.Policy)),
+		Client: cfg,
+		Log:    cmp.Or(log, warningLog(r.Cmd)),
+	})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -96,7 +100,8 @@ func useContextPolicy(cmd *cobra.Command, saved savedContext) error {
 	flag, copy := cmd.Flags().Lookup("policy"), defaultPolicyCopy(cmd.Context(), saved.Policy)
 	if _, online := flag.Annotations[asksNodes]; online {
 		nodes, _ := cmd.Flags().GetStringSlice("node")
-		reader, _ := (&Remote{reader: cmd.Flags().Lookup("reader").Value.String()}).ReaderKey() // The command reports the error.
+		// The command reports the error.
+		reader, _ := (&Remote{reader: cmd.Flags().Lookup("reader").Value.String()}).ReaderKey()
 		k, err := trustpolicy.Open(trustpolicy.Config{File: saved.Policy, Copy: copy, Log: warningLog(cmd),
 			Client: client.Config{Nodes: nodes, Reader: reader}})
 		if err == nil {

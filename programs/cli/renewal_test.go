@@ -32,8 +32,12 @@ func announce(main *ledgertest.Chronicle) *ledgertest.Chronicle {
 	}
 	genesis, channel, err := draft.Complete(signatures, c.Key("ca-b/block"))
 	body := ledger.EncodeBody(ledger.OpChannel, testkit.Must(channel, err))
-	propose := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{Title: "b2b", Bodies: [][]byte{body}, Expires: ledger.MillisOf(now.Add(time.Hour))})
-	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{Proposal: main.State.Size() + 1, Choice: ledger.Approve, Digest: ledger.Sum(propose)})
+	propose := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{
+		Title: "b2b", Bodies: [][]byte{body}, Expires: ledger.MillisOf(now.Add(time.Hour)),
+	})
+	vote := ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+		Proposal: main.State.Size() + 1, Choice: ledger.Approve, Digest: ledger.Sum(propose),
+	})
 	main.Block(now, state.Direct{}, c.Tx(now, ledgertest.TxOptions{Nonce: 1}, [][]byte{propose}, members[0]),
 		c.Tx(now, ledgertest.TxOptions{Nonce: 2}, [][]byte{vote}, members...))
 	main.Block(now, state.Direct{}, c.Tx(now, ledgertest.TxOptions{Nonce: 3}, [][]byte{body}, members[0]))
@@ -42,7 +46,8 @@ func announce(main *ledgertest.Chronicle) *ledgertest.Chronicle {
 	return ledgertest.NewChronicle(&further)
 }
 
-// A program on an additional channel starts again after its trust policy has moved on to members who did not sign the proof.
+// A program on an additional channel starts again after its trust policy has moved on to members who did not sign the
+// proof.
 func TestChannelProofOutlivesMembers(t *testing.T) {
 	t.Chdir(t.TempDir())
 	c := ledgertest.BootstrapGoverned(3, 4, 0)
@@ -55,7 +60,8 @@ func TestChannelProofOutlivesMembers(t *testing.T) {
 		if strings.Contains(r.URL.Path, "/b2b/") {
 			name, log = "b2b", b2b
 		}
-		api.New(api.Config{Channel: name, Reader: log, Epochs: log, Logger: slog.New(slog.DiscardHandler)}).ServeHTTP(w, r)
+		api.New(api.Config{Channel: name, Reader: log, Epochs: log, Logger: slog.New(slog.DiscardHandler)}).ServeHTTP(w,
+			r)
 	}))
 	defer node.Close()
 	remote := func(policy, channel, proof string) *Remote {
@@ -68,7 +74,8 @@ func TestChannelProofOutlivesMembers(t *testing.T) {
 	writeFile(t, "proof", testkit.Must(proof, err))
 
 	document := c.After(c.Set, c.Rotates("ca-b", 2, ledger.KeyCosigning))
-	main.Block(ledgertest.Start, state.Direct{}, c.ChangeMembers(c.Set, document, ledgertest.Start, 4, main.State.Size())...)
+	main.Block(ledgertest.Start, state.Direct{},
+		c.ChangeMembers(c.Set, document, ledgertest.Start, 4, main.State.Size())...)
 	main.Elect(testkit.Must(ledger.ParseMemberSet(document)))
 	main.Cosign(time.Now(), "ca-a", "ca-b", "ca-c")
 	if _, _, err := remote("policy", "", "proof").RenewingClient("copy", nil); err != nil {
@@ -84,7 +91,8 @@ func TestChannelProofOutlivesMembers(t *testing.T) {
 			t.Errorf("a restart without a node, with the proof %q: %v", r.Proof, err)
 		}
 	}
-	if _, err := remote("copy", "", "proof").Client(); err == nil || !strings.Contains(err.Error(), "quorate channel proof") {
+	if _, err := remote("copy", "", "proof").Client(); err == nil ||
+		!strings.Contains(err.Error(), "quorate channel proof") {
 		t.Errorf("a command with the renewed policy and without a node: %v", err)
 	}
 }

@@ -23,9 +23,9 @@ import (
 )
 
 // DeviceNameHelp is the paragraph of a help text that explains how to name a device.
-const DeviceNameHelp = `CERT is a certificate file, or a device as ORG/SERIAL or as a did:quorate DID. An existing file takes precedence over
-a device of the same name. A foreign device is OPERATOR/foreign-NAME/SERIAL.
-The command verifies that the device's certificates have that owner and serial.`
+const DeviceNameHelp = `CERT is a certificate file, or a device as ORG/SERIAL or as a did:quorate DID. An existing
+file takes precedence over a device of the same name. A foreign device is OPERATOR/foreign-NAME/SERIAL. The command
+verifies that the device's certificates have that owner and serial.`
 
 // IsDeviceName reports whether a command-line argument is a DID or has the form ORG/SERIAL. An existing file is never
 // a device name, and neither is a path with the extension of a certificate file.
@@ -38,7 +38,8 @@ func IsDeviceName(arg string) bool {
 		return true
 	}
 	org, serial, _ := strings.Cut(arg, "/")
-	isFile := slices.Contains([]string{".pem", ".crt", ".cer", ".der", ".p7b", ".p7c"}, strings.ToLower(filepath.Ext(serial)))
+	isFile := slices.Contains([]string{".pem", ".crt", ".cer", ".der", ".p7b", ".p7c"},
+		strings.ToLower(filepath.Ext(serial)))
 	return ledger.ValidName(org) && serial != "" && !isFile
 }
 
@@ -61,7 +62,8 @@ func (r *Resolver) Device(ctx context.Context, name string) (*client.VerifiedHis
 		org, serial, _ := strings.Cut(name, "/")
 		history, err := r.BySerial(ctx, org, serial)
 		if code, _ := reason.CodeOf(err); code == reason.UnknownOrganisation {
-			return nil, input.Usage(fmt.Errorf("%s: no such file, and the node knows no organisation %q; see quorate org list", name, org))
+			return nil, input.Usage(fmt.Errorf("%s: no such file, and the node knows no organisation %q; "+
+				"see quorate org list", name, org))
 		}
 		return history, err
 	}
@@ -69,14 +71,19 @@ func (r *Resolver) Device(ctx context.Context, name string) (*client.VerifiedHis
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	kind, ok := map[string]uint8{"device": ledger.DeviceSerial, "nf": ledger.DeviceInstance, "foreign": ledger.DeviceForeign}[d.Kind]
+	kind, ok := map[string]uint8{
+		"device":  ledger.DeviceSerial,
+		"nf":      ledger.DeviceInstance,
+		"foreign": ledger.DeviceForeign,
+	}[d.Kind]
 	if !ok {
 		return nil, input.Usage(fmt.Errorf("%s is not the DID of a device or network function", name))
 	}
 	// The origin of a log is CONSORTIUM/CHANNEL/NUMBER.
 	origin := strings.Split(r.Client.Trust().Policy().Origin, "/")
 	if own := strings.Join(origin[:max(len(origin)-2, 0)], "/"); d.Consortium != own {
-		return nil, input.Usage(fmt.Errorf("%s belongs to consortium %s, but the trust policy is for %s", name, d.Consortium, own))
+		return nil, input.Usage(fmt.Errorf("%s belongs to consortium %s, but the trust policy is for %s",
+			name, d.Consortium, own))
 	}
 	return r.find(ctx, d.Parts[0], strings.Join(d.Parts[1:], "/"), kind)
 }
@@ -108,7 +115,8 @@ func (r *Resolver) find(ctx context.Context, org, serial string, kinds ...uint8)
 		}
 		return history, nil
 	}
-	return nil, reason.New(reason.UnknownCertificate, "the node reports that %s has published no certificate for %s (unverified)", org, serial)
+	return nil, reason.New(reason.UnknownCertificate,
+		"the node reports that %s has published no certificate for %s (unverified)", org, serial)
 }
 
 // Organisation returns the verified id of the organisation with a short name.
@@ -142,7 +150,8 @@ func checkDevice(history *client.VerifiedHistory, owner ledger.OrgID, kind uint8
 			got = id.String()
 		}
 		if got != serial || history.Owner != owner.String() {
-			return reason.New(reason.AnswerNotTrusted, "the node returned device %q of organisation %s instead of %q of %s", got, history.Owner, serial, owner)
+			return reason.New(reason.AnswerNotTrusted,
+				"the node returned device %q of organisation %s instead of %q of %s", got, history.Owner, serial, owner)
 		}
 	}
 	return nil
@@ -185,10 +194,12 @@ func (r *Resolver) Certificate(ctx context.Context, arg string) ([]byte, error) 
 		return nil, err
 	}
 	if history.Foreign() {
-		return nil, reason.New(reason.ForeignDevice, "%s has no certificate on the ledger; give one of its operator certificates, or see quorate cert history", arg)
+		return nil, reason.New(reason.ForeignDevice, "%s has no certificate on the ledger; "+
+			"give one of its operator certificates, or see quorate cert history", arg)
 	}
 	i := CurrentCertificate(history, time.Now())
-	PrintLine(r.Notes, "%s: using the certificate at log index %d; the device has %s", arg, history.Certificates[i].LogIndex,
+	PrintLine(r.Notes, "%s: using the certificate at log index %d; the device has %s",
+		arg, history.Certificates[i].LogIndex,
 		Count(len(history.Certificates), "certificate"))
 	return CertificateAt(history, i), nil
 }

@@ -54,7 +54,8 @@ func TestResolver(t *testing.T) {
 			exit, _ = cli.ExitCode(err)
 		}
 		if exit != test.exit || !bytes.Equal(got, test.want) {
-			t.Errorf("%s: exit code %d, want %d; expected certificate: %t; error: %v", test.arg, exit, test.exit, bytes.Equal(got, test.want), err)
+			t.Errorf("%s: exit code %d, want %d; expected certificate: %t; error: %v",
+				test.arg, exit, test.exit, bytes.Equal(got, test.want), err)
 		}
 	}
 

@@ -29,8 +29,9 @@ type CertificateResult struct {
 	Published   *shownPublication `json:"published,omitempty"`
 	Status      *shownStatus      `json:"status,omitempty"`
 	Absence     *shownAbsence     `json:"absence,omitempty"`
-	Receipt     string            `json:"receipt,omitempty"` // the file that submit wrote, or that snapshot verify needs
-	DryRun      bool              `json:"dry_run,omitempty"` // the result is a node's unverified forecast
+	// the file that submit wrote, or that snapshot verify needs
+	Receipt string `json:"receipt,omitempty"`
+	DryRun  bool   `json:"dry_run,omitempty"` // the result is a node's unverified forecast
 }
 
 // shownPublication holds the facts that a receipt proves.
@@ -49,9 +50,10 @@ type shownPublication struct {
 
 // shownStatus holds the facts that a status proof or snapshot proves.
 type shownStatus struct {
-	Status         string               `json:"status"` // good, suspended, revoked
-	AsOf           time.Time            `json:"as_of"`
-	Changed        *shownChange         `json:"changed,omitempty"` // nil if the status never changed or comes from a snapshot
+	Status string    `json:"status"` // good, suspended, revoked
+	AsOf   time.Time `json:"as_of"`
+	// nil if the status never changed or comes from a snapshot
+	Changed        *shownChange         `json:"changed,omitempty"`
 	BulkRevocation *shownBulkRevocation `json:"bulk_revocation,omitempty"`
 }
 
@@ -79,7 +81,11 @@ type shownAbsence struct {
 // ResultOf returns an empty result for a certificate on the trusted channel.
 func ResultOf(it client.Item, on *verify.Trust) *CertificateResult {
 	sum := sha256.Sum256(it.DER)
-	return &CertificateResult{Name: it.Name, Certificate: hex.EncodeToString(sum[:]), Channel: ChannelOf(on.Policy().Origin)}
+	return &CertificateResult{
+		Name:        it.Name,
+		Certificate: hex.EncodeToString(sum[:]),
+		Channel:     ChannelOf(on.Policy().Origin),
+	}
 }
 
 // SetResult sets the reason code and the detail of the result.
@@ -192,10 +198,19 @@ func ShowStatus(p *verify.Published, s *verify.VerifiedStatus) *shownStatus {
 		return out
 	}
 	if why, changed := s.Reason(); changed {
-		out.Changed = &shownChange{Time: s.Since, By: s.By.String(), Reason: ledger.ReasonName(why), LogIndex: s.Cause.Index}
+		out.Changed = &shownChange{
+			Time:     s.Since,
+			By:       s.By.String(),
+			Reason:   ledger.ReasonName(why),
+			LogIndex: s.Cause.Index,
+		}
 	}
 	if s.BulkRevocation != nil {
-		out.BulkRevocation = &shownBulkRevocation{Scope: s.BulkRevocation.Scope.String(), Target: hex.EncodeToString(s.BulkRevocation.Target), From: s.BulkRevocation.From}
+		out.BulkRevocation = &shownBulkRevocation{
+			Scope:  s.BulkRevocation.Scope.String(),
+			Target: hex.EncodeToString(s.BulkRevocation.Target),
+			From:   s.BulkRevocation.From,
+		}
 	}
 	return out
 }
@@ -204,7 +219,8 @@ func ShowStatus(p *verify.Published, s *verify.VerifiedStatus) *shownStatus {
 func (s *shownStatus) Print(w io.Writer) {
 	fmt.Fprintf(w, "status     %s as of %s\n", Status(w, s.Status), s.AsOf.Format(time.RFC3339))
 	if c := s.Changed; c != nil {
-		fmt.Fprintf(w, "changed    %s by %s, reason %s, at log index %d\n", c.Time.Format(time.RFC3339), c.By, c.Reason, c.LogIndex)
+		fmt.Fprintf(w, "changed    %s by %s, reason %s, at log index %d\n",
+			c.Time.Format(time.RFC3339), c.By, c.Reason, c.LogIndex)
 	}
 	if c := s.BulkRevocation; c != nil {
 		fmt.Fprintf(w, "cause      bulk revocation of %s %s, from log index %d\n", c.Scope, c.Target, c.From)

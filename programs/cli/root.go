@@ -54,7 +54,8 @@ func Args(check cobra.PositionalArgs) cobra.PositionalArgs {
 		if cmd.HasSubCommands() && len(a) > 0 {
 			return noCommand(cmd, a)
 		}
-		return input.Usage(fmt.Errorf("%w: %s; see %s --help", err, strings.TrimSuffix(cmd.UseLine(), " [flags]"), cmd.CommandPath()))
+		return input.Usage(fmt.Errorf("%w: %s; see %s --help", err, strings.TrimSuffix(cmd.UseLine(), " [flags]"),
+			cmd.CommandPath()))
 	}
 }
 

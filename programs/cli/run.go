@@ -32,8 +32,8 @@ const (
 	ExitNoNode  = 4 // no node answered, or all were busy
 )
 
-// defaultGOGC is the default of GOGC. Under load, a node mostly allocates short-lived memory. Garbage collection takes 5%
-// of its CPU time at GOGC=100, and 2% at 300 for twice the memory. GOMEMLIMIT still applies.
+// defaultGOGC is the default of GOGC. Under load, a node mostly allocates short-lived memory. Garbage collection takes
+// 5% of its CPU time at GOGC=100, and 2% at 300 for twice the memory. GOMEMLIMIT still applies.
 const defaultGOGC = 200
 
 // Main runs root with the arguments of the process and returns the exit code. An interrupt cancels the command.
@@ -66,8 +66,8 @@ func execute(ctx context.Context, root *cobra.Command) error {
 	return err
 }
 
-// stickyWriter is a writer that remembers its first error, so that a command whose output was lost does not exit with 0. It
-// is safe for concurrent use.
+// stickyWriter is a writer that remembers its first error, so that a command whose output was lost does not exit with
+// 0. It is safe for concurrent use.
 type stickyWriter struct {
 	mu  sync.Mutex
 	w   io.Writer
@@ -85,8 +85,8 @@ func (o *stickyWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// interruptibleReader is a reader that fails when its context ends, so that a command that waits for standard input can be
-// interrupted. It reads nothing before the first call of Read.
+// interruptibleReader is a reader that fails when its context ends, so that a command that waits for standard input can
+// be interrupted. It reads nothing before the first call of Read.
 type interruptibleReader struct {
 	ctx  context.Context
 	in   io.Reader
@@ -107,15 +107,16 @@ func (i *interruptibleReader) Read(p []byte) (int, error) {
 	return i.come.Read(p)
 }
 
-// exitStatus returns the exit code for a command's result, and the message to print. The message is empty if the command
-// has already printed its result.
+// exitStatus returns the exit code for a command's result, and the message to print. The message is empty if the
+// command has already printed its result.
 func exitStatus(err error, interrupted bool) (code int, text string) {
 	if err == nil {
 		return ExitYes, ""
 	}
 	// This is not the nodes' fault, although the client reports it that way.
 	if interrupted && errors.Is(err, context.Canceled) {
-		return ExitUnknown, "Interrupted. The results above are final. Run the command again to finish; completed items are skipped or refused as duplicates."
+		return ExitUnknown, "Interrupted. The results above are final. Run the command again to finish; " +
+			"completed items are skipped or refused as duplicates."
 	}
 	code, quiet := ExitCode(err)
 	if quiet {
@@ -148,7 +149,8 @@ func ExitCode(err error) (code int, quiet bool) {
 		return ExitNo, false
 	}
 	switch c {
-	case reason.Stale, reason.FromTheFuture, reason.StatusNotChecked, reason.UnknownCertificate, reason.IndexNotCovered, reason.Timeout, reason.RevocationPending, reason.PolicyExpired, reason.NoEvidence:
+	case reason.Stale, reason.FromTheFuture, reason.StatusNotChecked, reason.UnknownCertificate, reason.IndexNotCovered,
+		reason.Timeout, reason.RevocationPending, reason.PolicyExpired, reason.NoEvidence:
 		return ExitUnknown, false
 	case reason.DIDNotFound:
 		return ExitUnknown, false

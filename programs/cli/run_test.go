@@ -31,9 +31,11 @@ func TestExitStatus(t *testing.T) {
 		{"refusal after Ctrl-C", reason.New(reason.NotFound, "entry 9"), true, ExitNo, "not-found"},
 		{"error that is already reported", Exit(ExitNo), false, ExitNo, ""},
 		{"usage", input.Usage(errors.New("--node is missing")), false, ExitUsage, "--node is missing"},
-		{"diverged node, which a restart cannot fix", member.ExplainOpen(fmt.Errorf("opening: %w", reason.New(reason.Diverged, "why"))), false, ExitUsage, "data: "},
+		{"diverged node, which a restart cannot fix", member.ExplainOpen(fmt.Errorf("opening: %w",
+			reason.New(reason.Diverged, "why"))), false, ExitUsage, "data: "},
 	} {
-		if code, text := exitStatus(c.err, c.interrupted); code != c.code || !strings.HasPrefix(text, c.text) || (c.text == "") != (text == "") {
+		code, text := exitStatus(c.err, c.interrupted)
+		if code != c.code || !strings.HasPrefix(text, c.text) || (c.text == "") != (text == "") {
 			t.Errorf("%s: %d %q, want %d %q", c.name, code, text, c.code, c.text)
 		}
 	}
@@ -101,7 +103,8 @@ func TestInterruptedInput(t *testing.T) {
 	if _, err := in.Read(b); !errors.Is(err, context.Canceled) {
 		t.Fatalf("read after the interrupt: got %v, want context.Canceled", err)
 	}
-	if got, err := io.ReadAll(&interruptibleReader{ctx: t.Context(), in: strings.NewReader("all of it")}); err != nil || string(got) != "all of it" {
+	got, err := io.ReadAll(&interruptibleReader{ctx: t.Context(), in: strings.NewReader("all of it")})
+	if err != nil || string(got) != "all of it" {
 		t.Fatalf("read %q, %v", got, err)
 	}
 }

@@ -25,7 +25,8 @@ func (s *Service) Client() (*admin.Client, error) {
 	return admin.Open(s.file)
 }
 
-// AdminCommand is like [Command] for a command that calls the admin API. It adds --service, and passes the client to run.
+// AdminCommand is like [Command] for a command that calls the admin API. It adds --service, and passes the client to
+// run.
 func AdminCommand[T any](cmd *cobra.Command, run func(ctx context.Context, api *admin.Client, args []string) (T, error),
 	show func(io.Writer, T) error) *cobra.Command {
 	var s Service

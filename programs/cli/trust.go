@@ -18,7 +18,8 @@ import (
 
 // DescribeChannel returns a line that describes a verified additional channel.
 func DescribeChannel(f *verify.Further) string {
-	return fmt.Sprintf("channel    %s, id %x, of %s: verified at log index %d of the main channel", f.Name, f.ID[:], strings.Join(f.Set.Names(), ", "), f.LogIndex)
+	return fmt.Sprintf("channel    %s, id %x, of %s: verified at log index %d of the main channel",
+		f.Name, f.ID[:], strings.Join(f.Set.Names(), ", "), f.LogIndex)
 }
 
 // ReadChannelProof reads a file from "quorate channel proof" and verifies it against the main channel's members.
@@ -60,7 +61,8 @@ func (x *Across) Each(ctx context.Context, main string, ask func(*client.Client)
 			continue
 		}
 		_, proved, err := x.Main.Channels().Proof(ctx, f.Name)
-		if code, _ := reason.CodeOf(err); code == reason.UnknownChannel || code == reason.ReaderCredential || code == reason.NotAReader {
+		code, _ := reason.CodeOf(err)
+		if code == reason.UnknownChannel || code == reason.ReaderCredential || code == reason.NotAReader {
 			fmt.Fprintf(x.Out, "channel    %s was skipped: %s\n", f.Name, code)
 			continue
 		}

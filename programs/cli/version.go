@@ -9,8 +9,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// Version is the version of Quorate. The Makefile reads it from this file, and a test in e2e/packaging checks that the Helm
-// charts and the changelog agree.
+// Version is the version of Quorate. The Makefile reads it from this file, and a test in e2e/packaging checks that the
+// Helm charts and the changelog agree.
 const Version = "0.1.0"
 
 // versionText returns the output of --version: the build, and the newest protocol version that it supports.

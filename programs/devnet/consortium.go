@@ -56,7 +56,13 @@ type Consortium struct {
 // Open reads a consortium's directory and reserves a free loopback port for each member's peer connections. It renews
 // the responder certificates if necessary, and restores a missing trust policy.
 func Open(dir string, log *slog.Logger) (*Consortium, error) {
-	c := &Consortium{Dir: dir, Now: member.Clock, listen: map[string]net.Listener{}, addresses: map[string]string{}, log: log}
+	c := &Consortium{
+		Dir:       dir,
+		Now:       member.Clock,
+		listen:    map[string]net.Listener{},
+		addresses: map[string]string{},
+		log:       log,
+	}
 	var err error
 	if c.GenesisBlock, err = os.ReadFile(filepath.Join(dir, bootstrap.GenesisName)); err != nil {
 		return nil, err
@@ -125,7 +131,8 @@ func PortsFrom(listen string) (host string, first int, err error) {
 		return "", 0, input.Usage(fmt.Errorf("--listen: %w", err))
 	}
 	if first > 65536-ledger.MaxMembers {
-		return "", 0, input.Usage(fmt.Errorf("--listen %s: the port is too high, because the members use up to %d consecutive ports", listen, ledger.MaxMembers))
+		return "", 0, input.Usage(fmt.Errorf("--listen %s: the port is too high, because the members use up to %d "+
+			"consecutive ports", listen, ledger.MaxMembers))
 	}
 	return host, first, nil
 }
@@ -170,7 +177,8 @@ func (c *Consortium) Start(ctx context.Context, listen string) ([]*member.Member
 				return
 			}
 			if errors.Is(errs[i], node.ErrNotInitialised) {
-				errs[i] = fmt.Errorf("%w; recreate it with quorate node recover --dir %s --member %s", errs[i], c.Dir, m.Name)
+				errs[i] = fmt.Errorf("%w; recreate it with quorate node recover --dir %s --member %s",
+					errs[i], c.Dir, m.Name)
 			}
 			if errs[i] != nil {
 				cancel() // The others may be waiting for this member.
@@ -202,7 +210,9 @@ func (c *Consortium) Rejoin(ctx context.Context, name, listen string) (*member.M
 	return c.startMember(ctx, *c.Set.ByName(name), listen, l)
 }
 
-func (c *Consortium) startMember(ctx context.Context, m ledger.Member, listen string, peers net.Listener) (*member.Member, error) {
+func (c *Consortium) startMember(
+	ctx context.Context, m ledger.Member, listen string, peers net.Listener,
+) (*member.Member, error) {
 	keys, err := member.ReadKeys(filepath.Join(c.Dir, "orgs", m.Name))
 	if err != nil {
 		return nil, err
@@ -212,10 +222,21 @@ func (c *Consortium) startMember(ctx context.Context, m ledger.Member, listen st
 	if c.Monitor {
 		settings.Monitor = "127.0.0.1:0"
 	}
-	return member.Start(ctx, member.MemberConfig{Name: m.Name, Data: filepath.Join(c.Dir, "nodes", m.Name), GenesisBlock: c.GenesisBlock, Keys: keys,
-		Certificate: func(now time.Time, key crypto.Signer) ([]byte, error) { return c.certificate(m.Name, now, key) },
-		Listen:      listen, Peers: peers, Addresses: c.addresses, Now: c.Now, Log: c.log,
-		Settings: settings, NoConsole: c.NoConsole, MainNodes: c.mainNodes})
+	return member.Start(ctx, member.MemberConfig{
+		Name:         m.Name,
+		Data:         filepath.Join(c.Dir, "nodes", m.Name),
+		GenesisBlock: c.GenesisBlock,
+		Keys:         keys,
+		Certificate:  func(now time.Time, key crypto.Signer) ([]byte, error) { return c.certificate(m.Name, now, key) },
+		Listen:       listen,
+		Peers:        peers,
+		Addresses:    c.addresses,
+		Now:          c.Now,
+		Log:          c.log,
+		Settings:     settings,
+		NoConsole:    c.NoConsole,
+		MainNodes:    c.mainNodes,
+	})
 }
 
 // certificate returns a member's responder certificate for key. If one certificate needs renewal, all are renewed.

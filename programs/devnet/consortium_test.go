@@ -51,7 +51,8 @@ func TestResponderKeysInMemberSet(t *testing.T) {
 		if _, err := keys.ResponderIn(&other); err == nil {
 			t.Errorf("%s: accepted a responder key that is not in the member set", m.Name)
 		}
-		if spki, err := ca.SPKI(keys.Responder.Public()); err != nil || !bytes.Equal(spki, m.Keys[ledger.KeyResponder]) {
+		if spki, err := ca.SPKI(keys.Responder.Public()); err != nil ||
+			!bytes.Equal(spki, m.Keys[ledger.KeyResponder]) {
 			t.Errorf("%s signs with another key: %v", m.Name, err)
 		}
 	}

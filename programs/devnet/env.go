@@ -28,8 +28,8 @@ func URLs(members []*member.Member) (urls []string) {
 	return urls
 }
 
-// WriteEnv writes DIR/env atomically, with the members' variables and the given ones. Scripts wait for the file to appear,
-// so call it only when everything is ready.
+// WriteEnv writes DIR/env atomically, with the members' variables and the given ones. Scripts wait for the file to
+// appear, so call it only when everything is ready.
 func WriteEnv(dir string, members []*member.Member, variables map[string]string) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {

@@ -36,8 +36,8 @@ func newestSet(dir string, firstMembers *ledger.MemberSet, log *slog.Logger) (*l
 	return newest, nil
 }
 
-// LocalMembers returns the members of set whose nodes run in dir: the initial members, and later members whose keys are in
-// dir. It logs a warning for each member that has left or that runs elsewhere.
+// LocalMembers returns the members of set whose nodes run in dir: the initial members, and later members whose keys are
+// in dir. It logs a warning for each member that has left or that runs elsewhere.
 func LocalMembers(dir string, firstMembers, set *ledger.MemberSet, log *slog.Logger) (here []ledger.Member, err error) {
 	for _, m := range firstMembers.Members {
 		if set.ByName(m.Name) == nil {
@@ -85,8 +85,8 @@ func CheckLocalMember(dir, name string, firstMembers *ledger.MemberSet) error {
 	return nil
 }
 
-// initLateMember creates the data directory of a member that joined later and has never run here. The member may have signed on
-// another machine, so it starts in recovery and first learns its signatures from a quorum.
+// initLateMember creates the data directory of a member that joined later and has never run here. The member may have
+// signed on another machine, so it starts in recovery and first learns its signatures from a quorum.
 func (c *Consortium) initLateMember(m ledger.Member) error {
 	if c.firstMembers.ByName(m.Name) != nil {
 		return nil // If its directory is gone, the operator must run recover.

@@ -27,7 +27,8 @@ func TestLocalMembers(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(dir, "orgs", "ca-e"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "orgs", "ca-e", bootstrap.MemberKeys[ledger.KeyCosigning]), nil, 0o600); err != nil {
+	err := os.WriteFile(filepath.Join(dir, "orgs", "ca-e", bootstrap.MemberKeys[ledger.KeyCosigning]), nil, 0o600)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for name, c := range map[string]struct {
@@ -35,11 +36,15 @@ func TestLocalMembers(t *testing.T) {
 		here    []string
 		wantLog string // If it is empty, nothing may be logged.
 	}{
-		"initial members":      {initial, []string{"ca-a", "ca-b", "ca-c", "ca-d"}, ""},
-		"one joined":           {set(2, "ca-a", "ca-b", "ca-c", "ca-d", "ca-e"), []string{"ca-a", "ca-b", "ca-c", "ca-d", "ca-e"}, ""},
-		"one joined elsewhere": {set(2, "ca-a", "ca-b", "ca-c", "ca-d", "ca-f"), []string{"ca-a", "ca-b", "ca-c", "ca-d"}, `whose keys are not in orgs" member=ca-f`},
-		"one left":             {set(2, "ca-b", "ca-c", "ca-d"), []string{"ca-b", "ca-c", "ca-d"}, `a member that was removed" member=ca-a`},
-		"one replaced":         {set(2, "ca-b", "ca-c", "ca-d", "ca-e"), []string{"ca-b", "ca-c", "ca-d", "ca-e"}, `a member that was removed" member=ca-a`},
+		"initial members": {initial, []string{"ca-a", "ca-b", "ca-c", "ca-d"}, ""},
+		"one joined": {set(2, "ca-a", "ca-b", "ca-c", "ca-d", "ca-e"),
+			[]string{"ca-a", "ca-b", "ca-c", "ca-d", "ca-e"}, ""},
+		"one joined elsewhere": {set(2, "ca-a", "ca-b", "ca-c", "ca-d", "ca-f"),
+			[]string{"ca-a", "ca-b", "ca-c", "ca-d"}, `whose keys are not in orgs" member=ca-f`},
+		"one left": {set(2, "ca-b", "ca-c", "ca-d"), []string{"ca-b", "ca-c", "ca-d"},
+			`a member that was removed" member=ca-a`},
+		"one replaced": {set(2, "ca-b", "ca-c", "ca-d", "ca-e"), []string{"ca-b", "ca-c", "ca-d", "ca-e"},
+			`a member that was removed" member=ca-a`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var logged bytes.Buffer

@@ -14,9 +14,11 @@ import (
 	"github.com/quorate-pki/quorate/programs/member"
 )
 
-// CreateChannel creates the private channel that a genesis file describes, with new keys, in a directory with the layout of
-// "quorate up". It has the main channel in mainDir approve and announce it, and returns it ready to start.
-func CreateChannel(ctx context.Context, main *client.Client, mainDir, dir string, genesis []byte, now func() time.Time) (*Consortium, error) {
+// CreateChannel creates the private channel that a genesis file describes, with new keys, in a directory with the
+// layout of "quorate up". It has the main channel in mainDir approve and announce it, and returns it ready to start.
+func CreateChannel(
+	ctx context.Context, main *client.Client, mainDir, dir string, genesis []byte, now func() time.Time,
+) (*Consortium, error) {
 	g, err := bootstrap.ParseGenesisFile(genesis)
 	if err != nil {
 		return nil, err
@@ -39,7 +41,12 @@ func CreateChannel(ctx context.Context, main *client.Client, mainDir, dir string
 	if err != nil {
 		return nil, err
 	}
-	channel := &ledger.Channel{Name: first.Name, ID: first.ID, Genesis: ledger.Sum(c.GenesisBlock), Members: c.Set.Names()}
+	channel := &ledger.Channel{
+		Name:    first.Name,
+		ID:      first.ID,
+		Genesis: ledger.Sum(c.GenesisBlock),
+		Members: c.Set.Names(),
+	}
 	for _, member := range channel.Members {
 		admins, err := input.ReadTrialKeys(mainDir, member, "admin-*.key")
 		if err := cmp.Or(err, channel.Consent(rec.Channel, admins...)); err != nil {
@@ -66,7 +73,11 @@ func announce(ctx context.Context, main *client.Client, dir string, c *ledger.Ch
 		return result.Verdicts[0].LogIndex
 	}
 	body := ledger.EncodeBody(ledger.OpChannel, c)
-	proposal := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{Title: c.Name, Bodies: [][]byte{body}, Expires: ledger.MillisOf(now.Add(time.Hour))})
+	proposal := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{
+		Title:   c.Name,
+		Bodies:  [][]byte{body},
+		Expires: ledger.MillisOf(now.Add(time.Hour)),
+	})
 	vote := ledger.Vote{Proposal: operate(proposal, 1), Digest: ledger.Sum(proposal), Choice: ledger.Approve}
 	operate(ledger.EncodeBody(ledger.OpVote, vote), len(governors))
 	operate(body, 1)

@@ -27,7 +27,9 @@ type MemberChange struct {
 
 // Write applies the change to the member set now, checks that the result may follow it, and writes the result to a file
 // for quorate sign.
-func (e MemberChange) Write(ctx context.Context, c *client.Client, now *ledger.MemberSet, path string) (*ledger.MemberSet, error) {
+func (e MemberChange) Write(
+	ctx context.Context, c *client.Client, now *ledger.MemberSet, path string,
+) (*ledger.MemberSet, error) {
 	next := now.Successor()
 	if err := e.edit(ctx, c, next); err != nil {
 		return nil, err
@@ -100,7 +102,8 @@ func (e MemberChange) rotate(m *ledger.Member) error {
 		found++
 	}
 	if found == 0 {
-		return input.Usage(fmt.Errorf("%s contains no public keys; expected at least one of log.pub, cosigning.pub, block.pub, tls.pub, responder.pub, governance.pub, mldsa.pub", e.Keys))
+		return input.Usage(fmt.Errorf("%s contains no public keys; expected at least one of log.pub, cosigning.pub, "+
+			"block.pub, tls.pub, responder.pub, governance.pub, mldsa.pub", e.Keys))
 	}
 	return nil
 }
@@ -123,10 +126,12 @@ func ParseMemberFile(data []byte) (*ledger.MemberSetLink, *ledger.MemberSet, err
 	return &chain.Links[0], m, nil
 }
 
-// SignMembers signs the member set in a proposal, if there is one. Clients use these signatures to follow member changes
-// without the log. A set that does not directly follow the current one is therefore never signed: with a quorum of
-// signatures, it would lead those clients to a member set that never took effect.
-func SignMembers(p *wire.ProposalPage, key ledger.Signer, current func() (*ledger.MemberSet, error)) (out []ledger.MemberSignature, err error) {
+// SignMembers signs the member set in a proposal, if there is one. Clients use these signatures to follow member
+// changes without the log. A set that does not directly follow the current one is therefore never signed: with a quorum
+// of signatures, it would lead those clients to a member set that never took effect.
+func SignMembers(
+	p *wire.ProposalPage, key ledger.Signer, current func() (*ledger.MemberSet, error),
+) (out []ledger.MemberSignature, err error) {
 	for _, o := range p.Proposal.Proposal.Operations {
 		_, args, err := ledger.ParseBody(o.Body)
 		if err != nil {
@@ -142,7 +147,9 @@ func SignMembers(p *wire.ProposalPage, key ledger.Signer, current func() (*ledge
 				return nil, refusal
 			}
 			if next.Number != now.Number+1 || next.Previous != ledger.Sum(ledger.Encode(now)) {
-				return nil, reason.New(reason.MemberSetNotNext, "member set %d follows set %x, but the current set is number %d; propose the change again", next.Number, next.Previous[:8], now.Number)
+				return nil, reason.New(reason.MemberSetNotNext, "member set %d follows set %x, "+
+					"but the current set is number %d; propose the change again",
+					next.Number, next.Previous[:8], now.Number)
 			}
 			s, err := ledger.SignMemberSet(c.Document, key)
 			if err != nil {

@@ -1,5 +1,5 @@
-// Package governance prepares and reviews the members' decisions on a client. It encodes proposal files, builds the next
-// member set, and finds the keys that a voter must see.
+// Package governance prepares and reviews the members' decisions on a client. It encodes proposal files, builds the
+// next member set, and finds the keys that a voter must see.
 package governance
 
 import (
@@ -74,7 +74,8 @@ func Encode(ctx context.Context, c *client.Client, path string, seed ledger.Hash
 		return nil, input.Usage(fmt.Errorf("invalid proposal file: %w", err))
 	}
 	if n := len(file.Operations); n == 0 || n > ledger.MaxProposalBodies {
-		return nil, input.Usage(fmt.Errorf("the proposal has %d operations, but it must have 1 to %d", n, ledger.MaxProposalBodies))
+		return nil, input.Usage(fmt.Errorf("the proposal has %d operations, but it must have 1 to %d",
+			n, ledger.MaxProposalBodies))
 	}
 	for i, op := range file.Operations {
 		if len(op) != 1 {
@@ -129,8 +130,13 @@ func (f *Encoder) path(path string) string {
 	return filepath.Join(f.dir, path)
 }
 
-var namespaceTypes = map[string]uint64{"serial": ledger.NamespaceSerial, "dns": ledger.NamespaceDNS, "plmn": ledger.NamespacePLMN,
-	"hardware": ledger.NamespaceHardware, "e164": ledger.NamespaceE164}
+var namespaceTypes = map[string]uint64{
+	"serial":   ledger.NamespaceSerial,
+	"dns":      ledger.NamespaceDNS,
+	"plmn":     ledger.NamespacePLMN,
+	"hardware": ledger.NamespaceHardware,
+	"e164":     ledger.NamespaceE164,
+}
 
 type namespaceForm struct {
 	Owner string `json:"owner"` // short name or id; may be registered by this proposal
@@ -147,7 +153,8 @@ func (form *namespaceForm) encode(f *Encoder) ([]byte, error) {
 	}
 	kind, ok := namespaceTypes[form.Type]
 	if !ok {
-		return nil, input.Usage(fmt.Errorf("unknown namespace type %q; use serial, dns, plmn, hardware or e164", form.Type))
+		return nil, input.Usage(fmt.Errorf("unknown namespace type %q; use serial, dns, plmn, hardware or e164",
+			form.Type))
 	}
 	if kind == ledger.NamespacePLMN {
 		form.Value = bootstrap.PaddedPLMN(form.Value)
@@ -212,7 +219,10 @@ func (form *memberSetForm) encode(f *Encoder) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", form.File, err)
 	}
-	return ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: l.Document, Signatures: l.Signatures}), nil
+	return ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{
+		Document:   l.Document,
+		Signatures: l.Signatures,
+	}), nil
 }
 
 // A withdrawalForm describes the withdrawal of another proposal.

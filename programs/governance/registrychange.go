@@ -44,12 +44,17 @@ func ReadAdmin(org ledger.OrgID, path string) (ledger.Admin, error) {
 		return ledger.Admin{}, input.Usage(fmt.Errorf("%s: %w", path, err))
 	}
 	if f.Organisation != org.String() {
-		return ledger.Admin{}, input.Usage(fmt.Errorf("%s is an agreement for organisation %s, not for %s", path, f.Organisation, org))
+		return ledger.Admin{}, input.Usage(fmt.Errorf("%s is an agreement for organisation %s, not for %s",
+			path, f.Organisation, org))
 	}
 	return ledger.Admin{SPKI: f.SPKI, Alg: f.Alg, Possession: f.Possession}, nil
 }
 
-var orgStates = map[string]ledger.OrgState{"active": ledger.OrgActive, "suspended": ledger.OrgSuspended, "ended": ledger.OrgEnded}
+var orgStates = map[string]ledger.OrgState{
+	"active":    ledger.OrgActive,
+	"suspended": ledger.OrgSuspended,
+	"ended":     ledger.OrgEnded,
+}
 
 type organisationChangeForm struct {
 	Organisation string    `json:"organisation"` // short name, or id
@@ -68,14 +73,23 @@ type organisationChangeForm struct {
 
 func (form *organisationChangeForm) encode(f *Encoder) ([]byte, error) {
 	if (form.AdminsNeeded == 0) != (len(form.Admins) == 0) {
-		return nil, input.Usage(errors.New("give both admins and admins_needed: the complete new list of admin keys, and how many of them must sign"))
+		return nil, input.Usage(errors.New("give both admins and admins_needed: the complete new list of admin keys, " +
+			"and how many of them must sign"))
 	}
 	org, err := f.owner(form.Organisation)
 	if err != nil {
 		return nil, err
 	}
-	c := ledger.OrganisationChange{Organisation: org, LegalName: form.LegalName, QuotaDay: form.QuotaDay, QuotaTotal: form.QuotaTotal,
-		LegacyRSA: form.LegacyRSA, SM2: form.SM2, AllowanceMiB: form.AllowanceMiB, AdminM: form.AdminsNeeded}
+	c := ledger.OrganisationChange{
+		Organisation: org,
+		LegalName:    form.LegalName,
+		QuotaDay:     form.QuotaDay,
+		QuotaTotal:   form.QuotaTotal,
+		LegacyRSA:    form.LegacyRSA,
+		SM2:          form.SM2,
+		AllowanceMiB: form.AllowanceMiB,
+		AdminM:       form.AdminsNeeded,
+	}
 	if form.Roles != nil {
 		c.Roles = new(uint64)
 		for _, r := range *form.Roles {
@@ -117,7 +131,11 @@ type evidenceForm struct {
 	Checked  string `json:"checked"`  // a date or a time
 }
 
-var methods = map[string]uint64{"dns": ledger.MethodDNS, "registry": ledger.MethodRegistry, "contract": ledger.MethodContract}
+var methods = map[string]uint64{
+	"dns":      ledger.MethodDNS,
+	"registry": ledger.MethodRegistry,
+	"contract": ledger.MethodContract,
+}
 
 // evidence validates form and hashes its document. It returns nil if form is nil.
 func (f *Encoder) evidence(form *evidenceForm) (*ledger.Evidence, error) {
@@ -136,7 +154,10 @@ func (f *Encoder) evidence(form *evidenceForm) (*ledger.Evidence, error) {
 	return &ledger.Evidence{Method: method, Document: ledger.Sum(data), Checked: checked}, err
 }
 
-var namespaceActions = map[string]ledger.NamespaceAction{"end": ledger.EndNamespace, "transfer": ledger.TransferNamespace}
+var namespaceActions = map[string]ledger.NamespaceAction{
+	"end":      ledger.EndNamespace,
+	"transfer": ledger.TransferNamespace,
+}
 
 type namespaceChangeForm struct {
 	Namespace string        `json:"namespace"` // type:value, or id
@@ -178,9 +199,11 @@ type bulkRevocationForm struct {
 }
 
 func (form *bulkRevocationForm) encode(f *Encoder) ([]byte, error) {
-	targets := slices.DeleteFunc([]string{form.LineKey, form.CA, form.Organisation}, func(s string) bool { return s == "" })
+	targets := slices.DeleteFunc([]string{form.LineKey, form.CA, form.Organisation},
+		func(s string) bool { return s == "" })
 	if len(targets) != 1 || form.From == nil {
-		return nil, input.Usage(fmt.Errorf("a bulk revocation needs exactly one of line_key, ca and organisation, and the first log index to revoke in from"))
+		return nil, input.Usage(fmt.Errorf("a bulk revocation needs exactly one of line_key, ca and organisation, " +
+			"and the first log index to revoke in from"))
 	}
 	why, err := input.Named("reason", form.Reason, input.BulkRevocationReasons)
 	if err != nil {

@@ -67,5 +67,6 @@ func DescribeMemberSet(set *ledger.MemberSet) *MemberSet {
 
 // Summary returns a line with the set's number, quorum and fingerprint.
 func (s *MemberSet) Summary() string {
-	return fmt.Sprintf("member set %d  quorum %d of %d  fingerprint %s", s.Number, s.Quorum, len(s.Members), s.Fingerprint)
+	return fmt.Sprintf("member set %d  quorum %d of %d  fingerprint %s",
+		s.Number, s.Quorum, len(s.Members), s.Fingerprint)
 }

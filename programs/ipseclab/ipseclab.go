@@ -1,7 +1,8 @@
 // Package ipseclab runs two strongSwan hosts in network namespaces of their own, for tests and benchmarks.
 //
 // It needs root, /dev/net/tun, and the Debian packages charon-systemd, strongswan-swanctl, libcharon-extra-plugins,
-// libstrongswan-standard-plugins and iproute2. It needs no IPsec in the kernel, and it does not touch the machine's network.
+// libstrongswan-standard-plugins and iproute2. It needs no IPsec in the kernel, and it does not touch the machine's
+// network.
 package ipseclab
 
 import (
@@ -69,8 +70,9 @@ func (l *Lab) connect() error {
 		return err
 	}
 	const up = "ip link set lo up; ip link set link0 up; ip addr add %s/24 dev link0; "
-	_, err := l.Gateway.Run("sh", "-ec", fmt.Sprintf("ip link add link0 type veth peer name link0 netns %d; "+up+"ip addr add %s/32 dev lo",
-		l.Cell.holder.Process.Pid, GatewayAddress, CoreAddress))
+	_, err := l.Gateway.Run("sh",
+		"-ec", fmt.Sprintf("ip link add link0 type veth peer name link0 netns %d; "+up+"ip addr add %s/32 dev lo",
+			l.Cell.holder.Process.Pid, GatewayAddress, CoreAddress))
 	if err == nil {
 		_, err = l.Cell.Run("sh", "-ec", fmt.Sprintf(up, cellAddress))
 	}
@@ -128,7 +130,8 @@ func (h *Host) Run(args ...string) (string, error) {
 
 // settings is strongswan.conf, with the directory and the socket as arguments. kernel-libipsec does ESP in user space.
 const settings = `charon-systemd {
-	load = random nonce openssl kdf hmac pem pkcs1 pkcs8 x509 revocation constraints pubkey curl kernel-libipsec kernel-netlink socket-default vici
+	load = random nonce openssl kdf hmac pem pkcs1 pkcs8 x509 revocation constraints pubkey curl ` +
+	`kernel-libipsec kernel-netlink socket-default vici
 	plugins {
 		vici {
 			socket = unix://%[2]s
@@ -157,7 +160,8 @@ func (h *Host) startCharon() error {
 			return err
 		}
 	}
-	if err := os.WriteFile(filepath.Join(h.Dir, "strongswan.conf"), fmt.Appendf(nil, settings, h.Dir, h.Socket), 0o600); err != nil {
+	err := os.WriteFile(filepath.Join(h.Dir, "strongswan.conf"), fmt.Appendf(nil, settings, h.Dir, h.Socket), 0o600)
+	if err != nil {
 		return err
 	}
 	h.charon = h.command("charon-systemd")

@@ -25,8 +25,8 @@ import (
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 )
 
-// Config is the configuration file of one member's node, which docs/reference/configuration.md documents. Paths are relative
-// to the file's directory. Unknown fields are rejected. A field without a default is required.
+// Config is the configuration file of one member's node, which docs/reference/configuration.md documents. Paths are
+// relative to the file's directory. Unknown fields are rejected. A field without a default is required.
 type Config struct {
 	// Settings are those of every daemon. The default log level of a node is warn.
 	daemon.Settings
@@ -43,12 +43,14 @@ type Config struct {
 	// Channel is the channel id that the genesis block must have, as 64 hex digits. By default any block is accepted.
 	Channel string `json:"channel,omitempty"`
 
-	// Data is the node's data directory, which "quorate node init" or "quorate node recover" creates. Its parent must exist on
-	// the same file system. Never copy an old one back, because the member could then contradict what it has signed.
+	// Data is the node's data directory, which "quorate node init" or "quorate node recover" creates. Its parent must
+	// exist on the same file system. Never copy an old one back, because the member could then contradict what it has
+	// signed.
 	Data string `json:"data"`
 
-	// Keys is the directory of log.key, cosigning.key, block.key, tls.key, responder.key and mldsa.key, each with mode 0600.
-	// During a rotation it also holds log.next.key and so on. Anyone who can read these files can act as the member.
+	// Keys is the directory of log.key, cosigning.key, block.key, tls.key, responder.key and mldsa.key, each with mode
+	// 0600. During a rotation it also holds log.next.key and so on. Anyone who can read these files can act as the
+	// member.
 	Keys string `json:"keys"`
 
 	// Responder is the PEM file of this member's OCSP responder certificate. The node creates it if it is missing, and
@@ -70,8 +72,8 @@ type Config struct {
 	// can share one table. A sole member may omit it.
 	Peers map[string]string `json:"peers,omitempty"`
 
-	// MainNodes are the URLs of the main channel's nodes, from which a further channel's node relays proofs. MainChannel is
-	// that channel's name, by default "main".
+	// MainNodes are the URLs of the main channel's nodes, from which a further channel's node relays proofs.
+	// MainChannel is that channel's name, by default "main".
 	MainNodes   []string `json:"main_nodes,omitempty"`
 	MainChannel string   `json:"main_channel,omitempty"`
 
@@ -100,7 +102,8 @@ type Config struct {
 func ReadMemberConfig(path string) (*Config, error) {
 	c, err := ReadConfig(path)
 	if err == nil && c.Replica != nil {
-		return nil, input.Usage(fmt.Errorf("%s configures a replica, but this command is for a member; see docs/guides/replica.md", path))
+		return nil, input.Usage(fmt.Errorf("%s configures a replica, but this command is for a member; "+
+			"see docs/guides/replica.md", path))
 	}
 	return c, err
 }
@@ -130,13 +133,25 @@ func (c *Config) Check() error {
 		name  string
 		check func() error
 	}
-	role := []setting{{"member", c.checkMember}, {"keys", c.checkKeys}, {"listen_peers", c.checkListenPeers}, {"peers", c.checkPeers}}
+	role := []setting{
+		{"member", c.checkMember},
+		{"keys", c.checkKeys},
+		{"listen_peers", c.checkListenPeers},
+		{"peers", c.checkPeers},
+	}
 	if c.Replica != nil {
 		role = []setting{{"replica", c.checkReplica}}
 	}
-	for _, f := range slices.Concat([]setting{{"genesis", c.checkGenesis}, {"channel", c.checkChannel}, {"data", c.checkData}}, role,
-		[]setting{{"listen", func() error { return daemon.CheckAddress(c.Listen) }}, {"followers_per_address", c.checkFollowers},
-			{"ocsp", func() error { return c.OCSP.check(c.Dir) }}}) {
+	for _, f := range slices.Concat([]setting{
+		{"genesis", c.checkGenesis},
+		{"channel", c.checkChannel},
+		{"data", c.checkData},
+	}, role,
+		[]setting{
+			{"listen", func() error { return daemon.CheckAddress(c.Listen) }},
+			{"followers_per_address", c.checkFollowers},
+			{"ocsp", func() error { return c.OCSP.check(c.Dir) }},
+		}) {
 		if err := f.check(); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
@@ -215,14 +230,19 @@ func (c *Config) CheckGenesisKeys() error {
 	if row == nil {
 		return nil
 	}
-	keys := map[uint64]crypto.Signer{ledger.KeyLog: c.keys.Log, ledger.KeyCosigning: c.keys.Cosigning, ledger.KeyBlock: c.keys.Block,
-		ledger.KeyMLDSA: c.keys.mldsa}
+	keys := map[uint64]crypto.Signer{
+		ledger.KeyLog:       c.keys.Log,
+		ledger.KeyCosigning: c.keys.Cosigning,
+		ledger.KeyBlock:     c.keys.Block,
+		ledger.KeyMLDSA:     c.keys.mldsa,
+	}
 	for _, purpose := range nodePurposes {
 		if keys[purpose] == nil {
 			continue
 		}
 		if spki, err := ca.SPKI(keys[purpose].Public()); err != nil || !bytes.Equal(spki, row.Keys[purpose]) {
-			return fmt.Errorf("keys: %s in %s is not the key that the genesis block gives %s", bootstrap.MemberKeys[purpose], c.Keys, c.Member)
+			return fmt.Errorf("keys: %s in %s is not the key that the genesis block gives %s",
+				bootstrap.MemberKeys[purpose], c.Keys, c.Member)
 		}
 	}
 	return nil
@@ -292,7 +312,8 @@ func (c *Config) certificate(now time.Time, key crypto.Signer) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("responder: %w", err)
 	}
-	if cert != nil && bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) && cert.NotAfter.After(now.Add(bootstrap.ResponderRenew)) && !cert.NotBefore.After(now) {
+	if cert != nil && bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) &&
+		cert.NotAfter.After(now.Add(bootstrap.ResponderRenew)) && !cert.NotBefore.After(now) {
 		return cert.Raw, nil
 	}
 	der, err := bootstrap.ResponderCertificate(key, c.Name(), now)
@@ -315,7 +336,8 @@ func (c *Config) readResponder() (*x509.Certificate, error) {
 	case err != nil:
 		return nil, fmt.Errorf("responder: %s: %w", c.Responder, err)
 	case len(ders) != 1:
-		return nil, fmt.Errorf("responder: %s holds %d certificates; it must hold only this member's", c.Responder, len(ders))
+		return nil, fmt.Errorf("responder: %s holds %d certificates; it must hold only this member's",
+			c.Responder, len(ders))
 	}
 	cert, err := x509.ParseCertificate(ders[0])
 	if err != nil {
@@ -329,7 +351,8 @@ func (c *Config) readResponder() (*x509.Certificate, error) {
 			return cert, nil
 		}
 	}
-	return nil, fmt.Errorf("responder: the certificate in %s does not match responder.key; if the key is correct, move the file away and the node will create a new one", c.Responder)
+	return nil, fmt.Errorf("responder: the certificate in %s does not match responder.key; if the key is correct, "+
+		"move the file away and the node will create a new one", c.Responder)
 }
 
 // MemberConfig returns the settings for [Start]. It opens the peer listener, and creates the responder certificate if
@@ -345,9 +368,24 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 	if err != nil {
 		return cfg, input.Usage(err)
 	}
-	cfg = MemberConfig{Name: c.Name(), Data: c.Data, GenesisBlock: c.GenesisBlock, Keys: c.keys, Certificate: c.certificate, ocsp: c.OCSP,
-		Listen: c.Listen, followers: c.FollowersPerAddress, NoConsole: c.NoConsole, logWaiting: true,
-		MainNodes: c.mainNodes, hosts: c.hosts, Addresses: c.Peers, Now: Clock, Settings: c.Settings, Log: c.Logger(os.Stderr)}
+	cfg = MemberConfig{
+		Name:         c.Name(),
+		Data:         c.Data,
+		GenesisBlock: c.GenesisBlock,
+		Keys:         c.keys,
+		Certificate:  c.certificate,
+		ocsp:         c.OCSP,
+		Listen:       c.Listen,
+		followers:    c.FollowersPerAddress,
+		NoConsole:    c.NoConsole,
+		logWaiting:   true,
+		MainNodes:    c.mainNodes,
+		hosts:        c.hosts,
+		Addresses:    c.Peers,
+		Now:          Clock,
+		Settings:     c.Settings,
+		Log:          c.Logger(os.Stderr),
+	}
 	if c.Replica != nil {
 		cfg.replica, err = c.openReplica(cfg.Log)
 		return cfg, err

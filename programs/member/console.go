@@ -42,10 +42,12 @@ func (s *nodeStatus) consoleHealth(ctx context.Context) (console.Health, error) 
 	return console.Health{OK: h.OK, Error: h.Error, Leader: h.Orderer.Leader, Lag: h.Lag, Cosigned: cosigned}, err
 }
 
-// withHomePage serves a console's overview at the root, and passes all other requests on. OCSP clients POST to the root.
+// withHomePage serves a console's overview at the root, and passes all other requests on. OCSP clients POST to the
+// root.
 func withHomePage(overview, others http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if (r.URL.Path == "/" || r.URL.Path == console.Prefix) && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+		if (r.URL.Path == "/" || r.URL.Path == console.Prefix) &&
+			(r.Method == http.MethodGet || r.Method == http.MethodHead) {
 			overview.ServeHTTP(w, r)
 			return
 		}

@@ -87,19 +87,23 @@ func (r *responder) store(issuer, cert *x509.Certificate) error {
 		case existing.Equal(cert):
 			return nil
 		case existing.NotAfter.After(cert.NotAfter):
-			return reason.New(reason.DelegationEndsSooner, "the current certificate expires at %s", existing.NotAfter.Format(time.RFC3339))
+			return reason.New(reason.DelegationEndsSooner, "the current certificate expires at %s",
+				existing.NotAfter.Format(time.RFC3339))
 		}
 	}
 	if err := durablefs.MkdirAll(vfs.Default, dir, filepath.Join(dir, layout.Delegations)); err != nil {
 		return err
 	}
-	if err := durablefs.Replace(vfs.Default, filepath.Join(dir, name), layout.Delegation{CA: issuer.Raw, Responder: cert.Raw}.Encode()); err != nil {
+	err := durablefs.Replace(vfs.Default, filepath.Join(dir, name),
+		layout.Delegation{CA: issuer.Raw, Responder: cert.Raw}.Encode())
+	if err != nil {
 		return err
 	}
 	if err := current.Delegate(ocsp.Issuer{Certificate: issuer.Raw, Responder: cert.Raw}); err != nil {
 		return err
 	}
-	r.cfg.Log.Info("received a responder certificate from a CA", "ca", issuer.Subject.String(), "notAfter", cert.NotAfter)
+	r.cfg.Log.Info("received a responder certificate from a CA", "ca", issuer.Subject.String(), "notAfter",
+		cert.NotAfter)
 	next := *current
 	next.issuers = r.delegated(current.issuers, now)
 	r.current.Store(&next)
@@ -144,7 +148,8 @@ func (r *responder) delegated(issuers []ocsp.Issuer, now time.Time) []ocsp.Issue
 		i := issuerNamed(issuers, name)
 		if i < 0 {
 			issuers = append(issuers, ocsp.Issuer{Certificate: d.CA, Responder: d.Responder})
-		} else if existing, err := x509.ParseCertificate(issuers[i].Responder); err != nil || existing.NotAfter.Before(cert.NotAfter) {
+		} else if existing, err := x509.ParseCertificate(issuers[i].Responder); err != nil ||
+			existing.NotAfter.Before(cert.NotAfter) {
 			issuers[i].Responder = d.Responder
 		}
 	}

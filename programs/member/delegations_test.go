@@ -70,7 +70,8 @@ func TestDelegationExpiryMetrics(t *testing.T) {
 			}
 		}
 		if got != want || own < 3*24*3600 {
-			t.Errorf("at %v, the delegation expires in %s s, want %s; the member's own certificate in %v", c.time, got, want, own)
+			t.Errorf("at %v, the delegation expires in %s s, want %s; the member's own certificate in %v",
+				c.time, got, want, own)
 		}
 	}
 	reported(0, "nothing")

@@ -27,7 +27,9 @@ type nodeKeys struct {
 }
 
 // nodePurposes lists the purposes of the keys in nodeKeys.
-var nodePurposes = []uint64{ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyTLS, ledger.KeyResponder, ledger.KeyMLDSA}
+var nodePurposes = []uint64{
+	ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock, ledger.KeyTLS, ledger.KeyResponder, ledger.KeyMLDSA,
+}
 
 // ReadKeys reads a node's keys from dir, with any next keys for a rotation. The log determines which of them are
 // active.
@@ -95,8 +97,13 @@ func (k *nodeKeys) check(row *ledger.Member) (file string, err error) {
 		return bootstrap.MemberKeys[ledger.KeyResponder], keystore.Check(k.Responder)
 	}
 	for _, keys := range []*nodeKeys{k, k.more} {
-		for purpose, key := range []crypto.Signer{ledger.KeyLog: keys.Log, ledger.KeyCosigning: keys.Cosigning, ledger.KeyBlock: keys.Block,
-			ledger.KeyTLS: keys.tls, ledger.KeyResponder: keys.Responder} {
+		for purpose, key := range []crypto.Signer{
+			ledger.KeyLog:       keys.Log,
+			ledger.KeyCosigning: keys.Cosigning,
+			ledger.KeyBlock:     keys.Block,
+			ledger.KeyTLS:       keys.tls,
+			ledger.KeyResponder: keys.Responder,
+		} {
 			if key == nil {
 				continue
 			}
@@ -125,7 +132,8 @@ func (cfg MemberConfig) withResponderKey(row *ledger.Member) (MemberConfig, erro
 	return cfg, nil
 }
 
-// absenceSigner returns the signer of statements that a certificate is not published. It uses the member's responder key.
+// absenceSigner returns the signer of statements that a certificate is not published. It uses the member's responder
+// key.
 func absenceSigner(cfg MemberConfig, row *ledger.Member) (api.AbsenceSigner, error) {
 	cfg, err := cfg.withResponderKey(row)
 	if err != nil {

@@ -286,16 +286,21 @@ func StopAll(members []*Member) error {
 func ExplainOpen(err error) error {
 	switch {
 	case errors.Is(err, node.ErrNotInitialised):
-		return input.Usage(fmt.Errorf("data: %w; run quorate node init if this member has never run, or quorate node recover if it lost its data", err))
-	case errors.Is(err, node.ErrKeys), errors.Is(err, node.ErrRemoved), errors.Is(err, node.ErrPlatform), errors.Is(err, node.ErrMemberData):
+		return input.Usage(fmt.Errorf("data: %w; run quorate node init if this member has never run, "+
+			"or quorate node recover if it lost its data", err))
+	case errors.Is(err, node.ErrKeys), errors.Is(err, node.ErrRemoved), errors.Is(err, node.ErrPlatform),
+		errors.Is(err, node.ErrMemberData):
 		return input.Usage(err)
 	case errors.Is(err, layout.ErrDamaged):
-		return input.Usage(fmt.Errorf("data: %w; run quorate node check for details, and see docs/guides/member/operations.md to recover", err))
+		return input.Usage(fmt.Errorf("data: %w; run quorate node check for details, "+
+			"and see docs/guides/member/operations.md to recover", err))
 	case errors.Is(err, node.ErrRolledBack):
-		return input.Usage(fmt.Errorf("data: %w; make sure that no copy of this member is running, move the directory away and run quorate node recover", err))
+		return input.Usage(fmt.Errorf("data: %w; make sure that no copy of this member is running, "+
+			"move the directory away and run quorate node recover", err))
 	}
 	if code, _ := reason.CodeOf(err); code == reason.Diverged {
-		return input.Usage(fmt.Errorf("data: %w; see docs/guides/member/operations.md to recover a member that diverged", err))
+		return input.Usage(fmt.Errorf("data: %w; see docs/guides/member/operations.md to recover a "+
+			"member that diverged", err))
 	}
 	return err
 }

@@ -13,7 +13,11 @@ func TestNewConfig(t *testing.T) {
 		"b": {Peer: "[::1]:3", Client: "localhost:4"},
 		"c": {Peer: "c.example:5"},
 	}
-	for member, want := range map[string][2]string{"a": {":1", ":2"}, "b": {"[::1]:3", "localhost:4"}, "c": {":5", "127.0.0.1:8440"}} {
+	for member, want := range map[string][2]string{
+		"a": {":1", ":2"},
+		"b": {"[::1]:3", "localhost:4"},
+		"c": {":5", "127.0.0.1:8440"},
+	} {
 		c := NewConfig(member, ledger.Hash{}, addresses)
 		if (c.Monitor != "") != (member == "a") {
 			t.Errorf("%s has the monitor %q", member, c.Monitor)
@@ -22,7 +26,8 @@ func TestNewConfig(t *testing.T) {
 			t.Errorf("%s listens on %v, want %v; peers %v", member, got, want, c.Peers)
 		}
 	}
-	if c := NewConfig("a", ledger.Hash{}, bootstrap.LoopbackAddresses([]string{"a"})); c.ListenPeers != "" || c.Peers != nil {
+	c := NewConfig("a", ledger.Hash{}, bootstrap.LoopbackAddresses([]string{"a"}))
+	if c.ListenPeers != "" || c.Peers != nil {
 		t.Errorf("a sole member has peers: %+v", c)
 	}
 }

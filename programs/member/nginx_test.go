@@ -30,7 +30,8 @@ func startCache(t *testing.T, node string) (string, *atomic.Int64) {
 		passed.Add(1)
 		pass.ServeHTTP(w, r)
 	})
-	recipe := strings.NewReplacer("127.0.0.1:8440", strings.TrimPrefix(counter, "http://"), "listen 80;", "listen "+address+";",
+	recipe := strings.NewReplacer("127.0.0.1:8440", strings.TrimPrefix(counter, "http://"), "listen 80;",
+		"listen "+address+";",
 		"/var/cache/quorate-nginx", "cache").Replace(string(need(os.ReadFile("../../deploy/nginx/quorate-cache.conf"))))
 	config := "daemon off; master_process off; pid pid; events {} http { access_log off;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
@@ -91,10 +92,12 @@ func TestNginxCache(t *testing.T) {
 		for range 2 {
 			resp, err := http.DefaultClient.Do(need(http.NewRequest(method, cache+c.path, bytes.NewReader(c.body))))
 			body, control := bodyOf(resp, err), resp.Header.Get("Cache-Control")
-			if c.cached && strings.HasPrefix(c.name, "OCSP") && (control != "public, no-transform, must-revalidate" || resp.Header.Get("Expires") == "") {
+			if c.cached && strings.HasPrefix(c.name, "OCSP") &&
+				(control != "public, no-transform, must-revalidate" || resp.Header.Get("Expires") == "") {
 				t.Errorf("%s: other caches get the headers %v", c.name, resp.Header)
 			}
-			if c.name == "nonce" && (len(body) < 100 || control != "no-store") { // Its base64 has several slashes in a row.
+			// Its base64 has several slashes in a row.
+			if c.name == "nonce" && (len(body) < 100 || control != "no-store") {
 				t.Errorf("the answer with a nonce is %x, with Cache-Control %q", body, control)
 			}
 		}
@@ -107,9 +110,16 @@ func TestNginxCache(t *testing.T) {
 func TestNginxKeepsAPrivateChannelPrivate(t *testing.T) {
 	private := devnettest.Start(t, 1).StartPrivate(t, time.Now)
 	cache, _ := startCache(t, private.Nodes[0])
-	throughCache := &http.Transport{Proxy: http.ProxyURL(need(need(http.NewRequest(http.MethodGet, cache, nil)).URL, nil))} // The token names the node.
-	reader := need(client.New(client.Config{Nodes: private.Nodes, Channel: "b2b", HTTP: &http.Client{Transport: throughCache},
-		Reader: private.Signer(t, "op-one", "service.key")}))
+	// The token names the node.
+	throughCache := &http.Transport{
+		Proxy: http.ProxyURL(need(need(http.NewRequest(http.MethodGet, cache, nil)).URL, nil)),
+	}
+	reader := need(client.New(client.Config{
+		Nodes:   private.Nodes,
+		Channel: "b2b",
+		HTTP:    &http.Client{Transport: throughCache},
+		Reader:  private.Signer(t, "op-one", "service.key"),
+	}))
 	tile := tlog.Tile{Level: tlog.EntriesLevel, Width: 2}
 	need(reader.Tile(t.Context(), tile))
 	resp, err := http.Get(cache + "/log/b2b/0/" + tile.Path())

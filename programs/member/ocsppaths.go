@@ -14,8 +14,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// ocspAnywhere serves the paths that no other route has. Installed certificates name their responder's URL, which cannot
-// be changed, so it passes on every request that carries OCSP. Other requests get 404.
+// ocspAnywhere serves the paths that no other route has. Installed certificates name their responder's URL, which
+// cannot be changed, so it passes on every request that carries OCSP. Other requests get 404.
 func ocspAnywhere(answers http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch req.Method {

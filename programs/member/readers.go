@@ -32,7 +32,8 @@ const SignInPath = "/sign-in"
 const (
 	sessionLifetime = time.Hour
 	codeLifetime    = 5 * time.Minute
-	// recheckInterval is how soon a request that is still running ends, once its reader or its token is no longer valid.
+	// recheckInterval is how soon a request that is still running ends, once its reader or its token is no longer
+	// valid.
 	recheckInterval = time.Second
 )
 
@@ -124,13 +125,15 @@ func (g *gate) authenticate(r *http.Request) (ledger.ReaderToken, *reason.Error)
 	case token.Channel != g.channel.Name:
 		return token, reason.New(reason.UnknownChannel, "%.32q", token.Channel)
 	case !g.reachedAt(r, token.Host):
-		return token, reason.New(reason.ReaderCredential, "the token is for %.300q, which is not in this node's setting urls", token.Host)
+		return token, reason.New(reason.ReaderCredential,
+			"the token is for %.300q, which is not in this node's setting urls", token.Host)
 	case token.Expires > ledger.MillisOf(g.now().Add(2*ledger.ReaderTokenLifetime)):
 		return token, reason.New(reason.ReaderCredential, "the token is valid for too long; check the clock")
 	}
 	spki, refusal := g.reader(r.Context(), token)
 	if refusal == nil && !profile.VerifySPKI(spki, token.Message(), token.Signature) {
-		refusal = reason.New(reason.NotAReader, "") // the same as for an unknown key, so that a stranger cannot test key ids
+		// the same as for an unknown key, so that a stranger cannot test key ids
+		refusal = reason.New(reason.NotAReader, "")
 	}
 	return token, refusal
 }
@@ -208,8 +211,8 @@ func (g *gate) reader(ctx context.Context, token ledger.ReaderToken) ([]byte, *r
 	}
 }
 
-// ReadReader is like record.ReadReader, but an organisation with the role member reads only while it is in the member set.
-// The vote that removes a member therefore also removes its readers.
+// ReadReader is like record.ReadReader, but an organisation with the role member reads only while it is in the member
+// set. The vote that removes a member therefore also removes its readers.
 func ReadReader(get record.Getter, id ledger.Hash, now ledger.Millis) (*record.ReaderKey, error) {
 	key, err := record.ReadReader(get, id, now)
 	if key == nil {
@@ -237,8 +240,15 @@ func ReadReader(get record.Getter, id ledger.Hash, now ledger.Millis) (*record.R
 func (g *gate) signIn(w http.ResponseWriter, r *http.Request, token ledger.ReaderToken) {
 	token.Expires = ledger.MillisOf(g.now().Add(sessionLifetime))
 	token.Signature = g.mac(token)
-	http.SetCookie(w, &http.Cookie{Name: g.cookieName(), Value: base64.RawURLEncoding.EncodeToString(ledger.Encode(token)), Path: "/",
-		MaxAge: int(sessionLifetime.Seconds()), HttpOnly: true, Secure: r.TLS != nil || !isLoopback(token.Host), SameSite: http.SameSiteLaxMode})
+	http.SetCookie(w, &http.Cookie{
+		Name:     g.cookieName(),
+		Value:    base64.RawURLEncoding.EncodeToString(ledger.Encode(token)),
+		Path:     "/",
+		MaxAge:   int(sessionLifetime.Seconds()),
+		HttpOnly: true,
+		Secure:   r.TLS != nil || !isLoopback(token.Host),
+		SameSite: http.SameSiteLaxMode,
+	})
 	http.Redirect(w, r, console.Prefix+"/"+g.channel.Name+"/", http.StatusSeeOther)
 }
 

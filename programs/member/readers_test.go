@@ -41,7 +41,8 @@ func startPrivate(t *testing.T) *privateNode {
 func (p *privateNode) now() time.Time { return time.Now().Add(time.Duration(p.ahead.Load())) }
 
 func (p *privateNode) token(org, key string) string {
-	return testkit.Must(ledger.NewReaderToken(p.Signer(p.t, org, key), "b2b", testkit.Must(url.Parse(p.Nodes[0])), p.now()))
+	return testkit.Must(ledger.NewReaderToken(p.Signer(p.t, org, key), "b2b", testkit.Must(url.Parse(p.Nodes[0])),
+		p.now()))
 }
 
 // link returns the path of a new link that signs a browser in.
@@ -82,18 +83,24 @@ const checkpoint = "/v1/b2b/checkpoint"
 func TestEveryRouteNeedsAReader(t *testing.T) {
 	p := startPrivate(t)
 	bearer := "Bearer " + p.token("op-two", "service.key")
-	readable := []string{"/", checkpoint, "/log/b2b/0/checkpoint", "/console/b2b/", "/console/b2b/policy", "/console/b2b/assets/receipt.js", "/ocsp/responder.pem"}
+	readable := []string{
+		"/", checkpoint, "/log/b2b/0/checkpoint", "/console/b2b/", "/console/b2b/policy",
+		"/console/b2b/assets/receipt.js", "/ocsp/responder.pem",
+	}
 	for _, path := range readable {
-		if resp := p.send("GET", path, "Authorization", bearer); resp.StatusCode != http.StatusOK || resp.Header.Get("Cache-Control") != "no-store" {
+		resp := p.send("GET", path, "Authorization", bearer)
+		if resp.StatusCode != http.StatusOK || resp.Header.Get("Cache-Control") != "no-store" {
 			t.Errorf("%s gives a reader %s with Cache-Control %q", path, resp.Status, resp.Header.Get("Cache-Control"))
 		}
 	}
 
 	var api struct{ Paths map[string]any }
 	testkit.Must(0, json.Unmarshal(testkit.Must(os.ReadFile("../../ledger/api/openapi.json")), &api))
-	paths := append(readable, "/metrics", "/log/b2b/0/tile/entries/000.p/1", "/readyz/../v1/b2b/", "/healthz/x", "//v1/b2b/", member.SignInPath)
+	paths := append(readable, "/metrics", "/log/b2b/0/tile/entries/000.p/1", "/readyz/../v1/b2b/", "/healthz/x",
+		"//v1/b2b/", member.SignInPath)
 	for path := range api.Paths {
-		paths = append(paths, regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.ReplaceAll(path, "{channel}", "b2b"), "1"))
+		paths = append(paths,
+			regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.ReplaceAll(path, "{channel}", "b2b"), "1"))
 	}
 	prefixes := p.Members[0].RoutePrefixes()
 	for _, prefix := range prefixes {
@@ -107,12 +114,14 @@ func TestEveryRouteNeedsAReader(t *testing.T) {
 			resp := p.send(method, path)
 			body := string(testkit.Must(io.ReadAll(resp.Body)))
 			probe := strings.HasPrefix(path, "/readyz") || strings.HasPrefix(path, "/healthz")
-			if !probe && resp.StatusCode != http.StatusUnauthorized || strings.Contains(body, "b2b") || strings.Contains(body, "op-one") {
+			if !probe && resp.StatusCode != http.StatusUnauthorized || strings.Contains(body, "b2b") ||
+				strings.Contains(body, "op-one") {
 				t.Errorf("%s %s gives a stranger %s: %s", method, path, resp.Status, body)
 			}
 		}
 	}
-	if report := testkit.Must(io.ReadAll(p.send("GET", "/readyz", "Authorization", bearer).Body)); !strings.Contains(string(report), "op-one") {
+	report := testkit.Must(io.ReadAll(p.send("GET", "/readyz", "Authorization", bearer).Body))
+	if !strings.Contains(string(report), "op-one") {
 		t.Errorf("a reader gets the report %q", report)
 	}
 }
@@ -127,16 +136,21 @@ func TestReaderTokens(t *testing.T) {
 		token string
 		want  reason.Code
 	}{
-		"a service key":            {p.token("op-two", "service.key"), reason.Accepted},
-		"an admin key":             {p.token("op-two", "admin-1.key"), reason.Accepted},
-		"a governance key":         {p.token("op-one", "governance.key"), reason.Accepted},
-		"a key without the right":  {p.token("op-two", "line.key"), reason.NotAReader},
-		"the main channel's CA":    {testkit.Must(ledger.NewReaderToken(p.main.Signer(t, "ca-a", "governance.key"), "b2b", node, p.now())), reason.NotAReader},
-		"another key's signature":  {base64.RawURLEncoding.EncodeToString(ledger.Encode(forged)), reason.NotAReader},
-		"for another channel":      {testkit.Must(ledger.NewReaderToken(key, "b2c", node, p.now())), reason.UnknownChannel},
-		"replayed by another node": {testkit.Must(ledger.NewReaderToken(key, "b2b", elsewhere, p.now())), reason.ReaderCredential},
-		"expired":                  {testkit.Must(ledger.NewReaderToken(key, "b2b", node, p.now().Add(-6*time.Minute))), reason.ReaderCredential},
-		"valid for an hour":        {testkit.Must(ledger.NewReaderToken(key, "b2b", node, p.now().Add(time.Hour))), reason.ReaderCredential},
+		"a service key":           {p.token("op-two", "service.key"), reason.Accepted},
+		"an admin key":            {p.token("op-two", "admin-1.key"), reason.Accepted},
+		"a governance key":        {p.token("op-one", "governance.key"), reason.Accepted},
+		"a key without the right": {p.token("op-two", "line.key"), reason.NotAReader},
+		"the main channel's CA": {testkit.Must(ledger.NewReaderToken(p.main.Signer(t, "ca-a", "governance.key"),
+			"b2b", node, p.now())), reason.NotAReader},
+		"another key's signature": {base64.RawURLEncoding.EncodeToString(ledger.Encode(forged)), reason.NotAReader},
+		"for another channel": {testkit.Must(ledger.NewReaderToken(key, "b2c", node, p.now())),
+			reason.UnknownChannel},
+		"replayed by another node": {testkit.Must(ledger.NewReaderToken(key, "b2b", elsewhere, p.now())),
+			reason.ReaderCredential},
+		"expired": {testkit.Must(ledger.NewReaderToken(key, "b2b", node, p.now().Add(-6*time.Minute))),
+			reason.ReaderCredential},
+		"valid for an hour": {testkit.Must(ledger.NewReaderToken(key, "b2b", node, p.now().Add(time.Hour))),
+			reason.ReaderCredential},
 	} {
 		p.expect(name, c.want, checkpoint, "Authorization", "Bearer "+c.token, "Host", elsewhere.Host)
 	}
@@ -177,8 +191,12 @@ func TestRemovedReaderLosesItsStream(t *testing.T) {
 		t.Fatal(stream.Status)
 	}
 	id := p.Signer(t, "op-two", "service.key").KeyID()
-	revoke := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeLineKey, Target: id[:], Reason: ledger.Superseded})
-	if v := testkit.Must(p.Client.Operate(t.Context(), [][]byte{revoke}, ledger.EachAlone, p.now(), p.Signer(t, "op-two", "admin-1.key"))).Verdicts[0]; !v.Code.OK() {
+	revoke := ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+		Scope: ledger.ScopeLineKey, Target: id[:], Reason: ledger.Superseded,
+	})
+	v := testkit.Must(p.Client.Operate(t.Context(), [][]byte{revoke}, ledger.EachAlone, p.now(),
+		p.Signer(t, "op-two", "admin-1.key"))).Verdicts[0]
+	if !v.Code.OK() {
 		t.Fatal(v.Code)
 	}
 	p.expect("the token", reason.NotAReader, checkpoint, "Authorization", "Bearer "+token)

@@ -99,7 +99,12 @@ func (r *registry) read(ctx context.Context, reader Node, channel string, now ti
 		return err
 	}
 	for _, chunk := range chunks {
-		r.expiries = append(r.expiries, daemon.Expiry{Kind: "imported_devices", Name: channel, At: (chunk.AsOf + ledger.ImportLifetime).Time(), Automatic: true})
+		r.expiries = append(r.expiries, daemon.Expiry{
+			Kind:      "imported_devices",
+			Name:      channel,
+			At:        (chunk.AsOf + ledger.ImportLifetime).Time(),
+			Automatic: true,
+		})
 	}
 	cas, keys := map[ledger.OrgID][]*record.CA{}, map[ledger.OrgID]map[ledger.Hash]*record.RegisteredKey{}
 	lastCA := map[*record.Org]int64{} // A CA that has a successor needs no attention.
@@ -125,7 +130,11 @@ func (r *registry) read(ctx context.Context, reader Node, channel string, now ti
 			return nil
 		}
 		if key.Line != nil && key.Line.Expires != 0 {
-			r.expiries = append(r.expiries, daemon.Expiry{Kind: "registered_key", Name: name(org), At: key.Line.Expires.Time()})
+			r.expiries = append(r.expiries, daemon.Expiry{
+				Kind: "registered_key",
+				Name: name(org),
+				At:   key.Line.Expires.Time(),
+			})
 		}
 		return add(quota.OfKey(get, ledger.Hash(id), key, name(org), now))
 	})
@@ -139,7 +148,9 @@ func (r *registry) read(ctx context.Context, reader Node, channel string, now ti
 }
 
 // eachRecord decodes all records of a kind.
-func eachRecord[T any](ctx context.Context, reader record.Reader, kind record.Kind, f func(key []byte, value *T) error) error {
+func eachRecord[T any](
+	ctx context.Context, reader record.Reader, kind record.Kind, f func(key []byte, value *T) error,
+) error {
 	for rec, err := range reader.Records(ctx, kind, nil, nil) {
 		value := new(T)
 		if err == nil {

@@ -19,15 +19,16 @@ const (
 // node of the main channel, so a node that withholds a revocation delays it by one round.
 func (m *Member) relayProofs(ctx context.Context) {
 	round, sources := 0, m.cfg.MainNodes
-	daemon.Every(ctx, m.cfg.Log, "relay the main channel's proofs", relayInterval, func(ctx context.Context) (err error) {
-		round++
-		for i := range sources {
-			if err = m.relayFrom(ctx, sources[(round+i)%len(sources)]); err == nil {
-				break
+	daemon.Every(ctx, m.cfg.Log, "relay the main channel's proofs",
+		relayInterval, func(ctx context.Context) (err error) {
+			round++
+			for i := range sources {
+				if err = m.relayFrom(ctx, sources[(round+i)%len(sources)]); err == nil {
+					break
+				}
 			}
-		}
-		return err
-	})
+			return err
+		})
 }
 
 // relayFrom runs one round, and signs with the member's block key.

@@ -58,13 +58,24 @@ func (c *Config) openReplica(log *slog.Logger) (*replica, error) {
 
 // openPolicy opens the trust policy, whose renewed copy lies next to the data directory.
 func (c *ReplicaConfig) openPolicy(data string, log *slog.Logger) (*trustpolicy.Keeper, error) {
-	return trustpolicy.Open(trustpolicy.Config{File: c.Policy, Copy: filepath.Join(filepath.Dir(data), trustpolicy.CopyName),
-		Client: client.Config{Nodes: c.Nodes, Now: Clock}, Log: log, Classical: true})
+	return trustpolicy.Open(trustpolicy.Config{
+		File:      c.Policy,
+		Copy:      filepath.Join(filepath.Dir(data), trustpolicy.CopyName),
+		Client:    client.Config{Nodes: c.Nodes, Now: Clock},
+		Log:       log,
+		Classical: true,
+	})
 }
 
 // follow implements node.ReplicaConfig.Follow.
 func (r *replica) follow(ctx context.Context, to *node.Copy) {
-	f := follow.New(follow.Config{Client: r.policy.Client(), Sink: copySink{to}, EntriesOnly: true, Log: r.log, Reset: "delete " + r.data})
+	f := follow.New(follow.Config{
+		Client:      r.policy.Client(),
+		Sink:        copySink{to},
+		EntriesOnly: true,
+		Log:         r.log,
+		Reset:       "delete " + r.data,
+	})
 	r.follower.Store(f)
 	f.Run(ctx)
 }
@@ -108,20 +119,24 @@ func (r *replica) Submit(ctx context.Context, submission []byte) (res ledger.Res
 		return res, err
 	}
 	err = r.forward(ctx, submission, func() error {
-		res, err = r.policy.Client().Forward(ctx, submission, func(reported *ledger.Result) error { return r.confirm(ctx, tx.ID, reported) })
+		res, err = r.policy.Client().Forward(ctx, submission, func(reported *ledger.Result) error {
+			return r.confirm(ctx, tx.ID, reported)
+		})
 		return err
 	})
 	return res, err
 }
 
-// confirm replaces a reported result with the one on the log. It keeps the details of refused calls, which the log lacks.
+// confirm replaces a reported result with the one on the log. It keeps the details of refused calls, which the log
+// lacks.
 func (r *replica) confirm(ctx context.Context, id ledger.Hash, reported *ledger.Result) error {
 	soon, cancel := context.WithTimeout(ctx, resultWait)
 	defer cancel()
 	_ = r.Reached(soon, reported.LogIndex+1) // Result fails if this has.
 	logged, err := r.Result(ctx, id)
 	if err != nil {
-		return reason.New(reason.Busy, "a node reported the transaction as final, but this replica's log does not have it yet")
+		return reason.New(reason.Busy,
+			"a node reported the transaction as final, but this replica's log does not have it yet")
 	}
 	for i, v := range reported.Verdicts[:min(len(reported.Verdicts), len(logged.Verdicts))] {
 		if own := &logged.Verdicts[i]; !own.Code.OK() && own.Code == v.Code {
@@ -152,5 +167,6 @@ func (r *replica) forward(ctx context.Context, request []byte, send func() error
 	return err
 }
 
-// Settled returns at once, because a replica cosigns nothing. Its answers have no signature, so they count for no quorum.
+// Settled returns at once, because a replica cosigns nothing. Its answers have no signature, so they count for no
+// quorum.
 func (r *replica) Settled(context.Context) error { return nil }

@@ -79,7 +79,9 @@ func via(n *devnettest.Net, nodes ...string) *devnettest.Net {
 }
 
 // intercept returns the URL of a server that calls handle with a handler that passes requests on to target.
-func intercept(t *testing.T, target string, handle func(w http.ResponseWriter, r *http.Request, pass http.Handler)) string {
+func intercept(
+	t *testing.T, target string, handle func(w http.ResponseWriter, r *http.Request, pass http.Handler),
+) string {
 	pass := httputil.NewSingleHostReverseProxy(need(url.Parse(target)))
 	pass.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handle(w, r, pass) }))
@@ -156,7 +158,8 @@ func TestReplica(t *testing.T) {
 func testReplicaAbsence(t *testing.T, n *devnettest.Net) {
 	r := startReplica(t, n, n.Nodes...)
 	absent, fresh := need(harness.SelfIssued("ACME-ABSENT")), func(*verify.Epoch) error { return nil }
-	if got := need(via(n, r.URL).Client.Lookup(t.Context(), [][]byte{absent}, fresh))[0]; got.Unknown() || !strings.Contains(fmt.Sprint(got.Doubt), "replica") {
+	got := need(via(n, r.URL).Client.Lookup(t.Context(), [][]byte{absent}, fresh))[0]
+	if got.Unknown() || !strings.Contains(fmt.Sprint(got.Doubt), "replica") {
 		t.Errorf("the lookup at a replica gave %+v", got)
 	}
 	if got := need(via(n, r.URL, n.Nodes[0]).Client.Lookup(t.Context(), [][]byte{absent}, fresh))[0]; !got.Unknown() {
@@ -165,11 +168,14 @@ func testReplicaAbsence(t *testing.T, n *devnettest.Net) {
 	if _, err := via(n, r.URL).Client.Newest(t.Context()); codeOf(err) != reason.NoEvidence {
 		t.Errorf("the newest state from a replica: %v", err)
 	}
-	if _, err := xocsp.ParseResponse(bodyOf(http.Get(r.URL+ocspPath(absent, nil))), nil); !errors.Is(err, xocsp.ResponseError{Status: xocsp.Unauthorized}) {
+	_, err := xocsp.ParseResponse(bodyOf(http.Get(r.URL+ocspPath(absent, nil))), nil)
+	if !errors.Is(err, xocsp.ResponseError{Status: xocsp.Unauthorized}) {
 		t.Errorf("OCSP for an absent certificate: %v", err)
 	}
 	check := func(der []byte, nodes ...string) error {
-		_, _, err := need(online.New(online.Config{Nodes: nodes, Policy: n.Client.Trust().File(), MaxAge: time.Hour, Now: time.Now})).Check(t.Context(), der)
+		_, _, err := need(online.New(online.Config{
+			Nodes: nodes, Policy: n.Client.Trust().File(), MaxAge: time.Hour, Now: time.Now,
+		})).Check(t.Context(), der)
 		return err
 	}
 	if err := check(absent, r.URL); err == nil || codeOf(err) == reason.UnknownCertificate {
@@ -210,9 +216,13 @@ func testReplicaForgeries(t *testing.T, n *devnettest.Net) {
 		forged.Store(regexp.MustCompile(pattern))
 		device := via(n, other.URL).Publish(t, fmt.Sprint("ACME-FORGED-", i))
 		seen := lies.Load()
-		await(t, "the replica has refused a forgery", func() bool { return lies.Load() > seen+1 && !misled.health().Replica.Following })
-		if h := need(misled.Node.Head(t.Context())); h.Size != before.Size || need(other.Node.Head(t.Context())).Size <= device.LogIndex {
-			t.Fatalf("with %s forged, the replica went from %d to %d entries, or the other lacks the device", pattern, before.Size, h.Size)
+		await(t, "the replica has refused a forgery", func() bool {
+			return lies.Load() > seen+1 && !misled.health().Replica.Following
+		})
+		h := need(misled.Node.Head(t.Context()))
+		if h.Size != before.Size || need(other.Node.Head(t.Context())).Size <= device.LogIndex {
+			t.Fatalf("with %s forged, the replica went from %d to %d entries, or the other lacks the device",
+				pattern, before.Size, h.Size)
 		}
 	}
 	forged.Store(nil)
@@ -225,16 +235,22 @@ func testReplicaOldState(t *testing.T, n *devnettest.Net) {
 	device := n.Publish(t, "ACME-OLD")
 	first := startReplica(t, n, n.Nodes...)
 	r := startReplica(t, n, first.URL)
-	dryRun := ledgertest.Bootstrap(1, 1).Tx(time.Now(), ledgertest.TxOptions{Purpose: ledger.ForDryRun}, [][]byte{ledgertest.Publish(device.DER)}, "acme-cells/line")
-	if _, err := r.Node.(*node.Replica).DryRun(t.Context(), dryRun); codeOf(err) != reason.WrongChannel || !r.health().OK {
+	dryRun := ledgertest.Bootstrap(1, 1).Tx(time.Now(), ledgertest.TxOptions{Purpose: ledger.ForDryRun},
+		[][]byte{ledgertest.Publish(device.DER)}, "acme-cells/line")
+	_, err := r.Node.(*node.Replica).DryRun(t.Context(), dryRun)
+	if codeOf(err) != reason.WrongChannel || !r.health().OK {
 		t.Fatalf("a current replica: %v, %+v", err, r.health())
 	}
 
 	r.ahead.Store(int64(5 * time.Minute))
-	await(t, "the replica is unhealthy", func() bool { return strings.Contains(r.health().Error, "newest checkpoint is from") })
+	await(t, "the replica is unhealthy", func() bool {
+		return strings.Contains(r.health().Error, "newest checkpoint is from")
+	})
 	answer := need(xocsp.ParseResponse(bodyOf(http.Get(r.URL+ocspPath(device.DER, nil))), nil))
-	if cosigned := need(n.Client.Head(t.Context())).Time; answer.ThisUpdate.After(cosigned) || answer.NextUpdate.Sub(answer.ThisUpdate) != 15*time.Minute {
-		t.Errorf("the OCSP answer is for %v to %v, but the log was cosigned at %v", answer.ThisUpdate, answer.NextUpdate, cosigned)
+	cosigned := need(n.Client.Head(t.Context())).Time
+	if answer.ThisUpdate.After(cosigned) || answer.NextUpdate.Sub(answer.ThisUpdate) != 15*time.Minute {
+		t.Errorf("the OCSP answer is for %v to %v, but the log was cosigned at %v",
+			answer.ThisUpdate, answer.NextUpdate, cosigned)
 	}
 	if _, err := r.Node.(*node.Replica).DryRun(t.Context(), dryRun); codeOf(err) != reason.Busy {
 		t.Errorf("a dry run on an old state: %v", err)
@@ -250,7 +266,8 @@ func testReplicaOldState(t *testing.T, n *devnettest.Net) {
 	}
 
 	r.ahead.Store(int64(time.Hour))
-	if _, err := xocsp.ParseResponse(bodyOf(http.Get(r.URL+ocspPath(device.DER, nil))), nil); !errors.Is(err, xocsp.ResponseError{Status: xocsp.TryLater}) {
+	if _, err := xocsp.ParseResponse(bodyOf(http.Get(r.URL+ocspPath(device.DER, nil))), nil); !errors.Is(err,
+		xocsp.ResponseError{Status: xocsp.TryLater}) {
 		t.Errorf("OCSP after an hour: %v", err)
 	}
 }
@@ -260,15 +277,17 @@ func testReplicaCircle(t *testing.T, n *devnettest.Net) {
 	var urls [2]atomic.Value
 	var forwarded atomic.Int64
 	for i := range urls {
-		urls[i].Store(startReplica(t, n, intercept(t, n.Nodes[0], func(w http.ResponseWriter, r *http.Request, pass http.Handler) {
-			if r.Method == http.MethodPost {
-				forwarded.Add(1)
-				pass = httputil.NewSingleHostReverseProxy(need(url.Parse(urls[1-i].Load().(string))))
-			}
-			pass.ServeHTTP(w, r)
-		})).URL)
+		urls[i].Store(startReplica(t, n,
+			intercept(t, n.Nodes[0], func(w http.ResponseWriter, r *http.Request, pass http.Handler) {
+				if r.Method == http.MethodPost {
+					forwarded.Add(1)
+					pass = httputil.NewSingleHostReverseProxy(need(url.Parse(urls[1-i].Load().(string))))
+				}
+				pass.ServeHTTP(w, r)
+			})).URL)
 	}
-	if code := submit(t.Context(), "127.0.0.1", urls[0].Load().(string), foreignTransactions(1)[0]); code != reason.Busy || forwarded.Load() != 2 {
+	code := submit(t.Context(), "127.0.0.1", urls[0].Load().(string), foreignTransactions(1)[0])
+	if code != reason.Busy || forwarded.Load() != 2 {
 		t.Errorf("got %v after %d forwards, want busy after 2", code, forwarded.Load())
 	}
 }
@@ -297,7 +316,8 @@ func testReplicaShares(t *testing.T, n *devnettest.Net) {
 	go submit(t.Context(), "127.0.0.2", r.URL, txs[0])
 	await(t, "another client's submission arrives too", func() bool { return len(arrived) == share+1 })
 
-	behind := need(member.ReadConfig(need(member.InitReplica(t.Context(), t.TempDir(), []string{r.URL}, n.Policy, "127.0.0.1:0"))))
+	behind := need(member.ReadConfig(need(member.InitReplica(t.Context(), t.TempDir(), []string{r.URL}, n.Policy,
+		"127.0.0.1:0"))))
 	if behind.Replica.Forwards != share {
 		t.Errorf("a replica behind this one forwards %d submissions, want %d", behind.Replica.Forwards, share)
 	}
@@ -306,10 +326,13 @@ func testReplicaShares(t *testing.T, n *devnettest.Net) {
 func testReplicaMemberKey(t *testing.T, n *devnettest.Net) {
 	config := replicaConfig(t, n)
 	name := bootstrap.MemberKeys[ledger.KeyResponder]
-	if err := os.WriteFile(filepath.Join(filepath.Dir(config), "keys", name), need(os.ReadFile(filepath.Join(n.Dir, "orgs", "ca-a", name))), 0o600); err != nil {
+	err := os.WriteFile(filepath.Join(filepath.Dir(config), "keys", name),
+		need(os.ReadFile(filepath.Join(n.Dir, "orgs", "ca-a", name))), 0o600)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := member.Start(t.Context(), need(need(member.ReadConfig(config)).MemberConfig())); !strings.Contains(fmt.Sprint(err), "belongs to a member") {
+	if _, err := member.Start(t.Context(), need(need(member.ReadConfig(config)).MemberConfig())); !strings.Contains(
+		fmt.Sprint(err), "belongs to a member") {
 		t.Errorf("a replica with a member's responder key: %v", err)
 	}
 }

@@ -41,7 +41,8 @@ type ReplicaConfig struct {
 	Policy string `json:"policy"`
 
 	// Forwards limits the transactions that the replica forwards at a time. One client may have a quarter. It must not
-	// exceed what the nodes allow one client: 64 at a member, which is the default, and a quarter of its own at a replica.
+	// exceed what the nodes allow one client: 64 at a member, which is the default, and a quarter of its own at a
+	// replica.
 	Forwards int `json:"forwards,omitempty"`
 }
 
@@ -60,7 +61,8 @@ func (c *Config) checkReplica() (err error) {
 	case c.Member != "" || c.ListenPeers != "" || c.Peers != nil:
 		return errors.New("a replica has no settings member, listen_peers and peers")
 	case c.OCSP.NonIssued != "":
-		return errors.New("a replica has no setting ocsp.non_issued, because it never reports that a certificate is absent")
+		return errors.New("a replica has no setting ocsp.non_issued, because it never reports that a " +
+			"certificate is absent")
 	case r.Forwards < minForwards || r.Forwards > api.ClientSubmissions:
 		return fmt.Errorf("forwards: %d is out of range: use %d to %d", r.Forwards, minForwards, api.ClientSubmissions)
 	}
@@ -69,7 +71,8 @@ func (c *Config) checkReplica() (err error) {
 		return err
 	}
 	if _, ok := c.Set.LogOf(policy.Policy().Origin); !ok {
-		return fmt.Errorf("policy: it is for %s, but the genesis block is for %s", policy.Policy().Origin, c.Set.Origin(0))
+		return fmt.Errorf("policy: it is for %s, but the genesis block is for %s",
+			policy.Policy().Origin, c.Set.Origin(0))
 	}
 	file, _ := bootstrap.KeyFiles(c.Keys, ledger.KeyResponder)
 	if err := checkKeyMode(file); err != nil {
@@ -79,8 +82,8 @@ func (c *Config) checkReplica() (err error) {
 	return c.keys.read(file, ledger.KeyResponder)
 }
 
-// checkNotMembers returns an error if the responder key is a member's. Clients would take the replica's answers for that
-// member's word that no revocation is pending.
+// checkNotMembers returns an error if the responder key is a member's. Clients would take the replica's answers for
+// that member's word that no revocation is pending.
 func (k *nodeKeys) checkNotMembers(ctx context.Context, reader record.Reader) error {
 	spki, err := ca.SPKI(k.Responder.Public())
 	if err != nil {
@@ -88,16 +91,19 @@ func (k *nodeKeys) checkNotMembers(ctx context.Context, reader record.Reader) er
 	}
 	return eachRecord(ctx, reader, record.KindChannel, func(_ []byte, ch *record.Channel) error {
 		set, err := ledger.ParseMemberSet(ch.MemberSet)
-		if err == nil && slices.ContainsFunc(set.Members, func(m ledger.Member) bool { return bytes.Equal(m.Keys[ledger.KeyResponder], spki) }) {
+		if err == nil && slices.ContainsFunc(set.Members, func(m ledger.Member) bool {
+			return bytes.Equal(m.Keys[ledger.KeyResponder], spki)
+		}) {
 			err = input.Usage(errors.New("keys: responder.key belongs to a member; generate a key for this replica"))
 		}
 		return err
 	})
 }
 
-// InitReplica creates the directory of a replica that follows nodes under the trust policy in the file policy, and serves
-// clients at the address listen. It fetches and verifies the genesis block, generates a responder key, and returns the
-// path of the configuration file. That file has absolute paths, so it can be moved. The directory must be empty or absent.
+// InitReplica creates the directory of a replica that follows nodes under the trust policy in the file policy, and
+// serves clients at the address listen. It fetches and verifies the genesis block, generates a responder key, and
+// returns the path of the configuration file. That file has absolute paths, so it can be moved. The directory must be
+// empty or absent.
 func InitReplica(ctx context.Context, dir string, nodes []string, policy, listen string) (config string, err error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return "", err
@@ -106,8 +112,14 @@ func InitReplica(ctx context.Context, dir string, nodes []string, policy, listen
 		return "", input.Usage(fmt.Errorf("%s is not empty", dir))
 	}
 	in := func(name string) string { return filepath.Join(dir, name) }
-	c := &Config{Genesis: in(bootstrap.GenesisName), Data: in("data"), Keys: in("keys"), Responder: in(bootstrap.ResponderName), Listen: listen,
-		Replica: &ReplicaConfig{Nodes: nodes, Policy: policy}}
+	c := &Config{
+		Genesis:   in(bootstrap.GenesisName),
+		Data:      in("data"),
+		Keys:      in("keys"),
+		Responder: in(bootstrap.ResponderName),
+		Listen:    listen,
+		Replica:   &ReplicaConfig{Nodes: nodes, Policy: policy},
+	}
 	keeper, err := c.Replica.openPolicy(c.Data, nil)
 	if err = cmp.Or(err, daemon.CheckAddress(listen)); err != nil {
 		return "", input.Usage(err)
@@ -116,7 +128,8 @@ func InitReplica(ctx context.Context, dir string, nodes []string, policy, listen
 	if err != nil {
 		return "", err
 	}
-	c.Channel, c.Replica.Policy, c.Replica.Forwards = hex.EncodeToString(first.ID[:]), in(bootstrap.PolicyName), allowedForwards(ctx, nodes)
+	c.Channel, c.Replica.Policy, c.Replica.Forwards = hex.EncodeToString(first.ID[:]), in(bootstrap.PolicyName),
+		allowedForwards(ctx, nodes)
 	if !isLoopback(listen) {
 		c.Monitor = "127.0.0.1:8449"
 	}
@@ -127,7 +140,8 @@ func InitReplica(ctx context.Context, dir string, nodes []string, policy, listen
 	key, _ := bootstrap.KeyFiles(c.Keys, ledger.KeyResponder)
 	_, err = keystore.Create(key, bootstrap.MemberKeyKind(ledger.KeyResponder))
 	return in("node.json"), errors.Join(err, durable.WriteFile(c.Genesis, first.GenesisBlock, 0o644),
-		durable.WriteFile(c.Replica.Policy, keeper.Policy().Format(), 0o644), durable.WriteFile(in("node.json"), append(text, '\n'), 0o644))
+		durable.WriteFile(c.Replica.Policy, keeper.Policy().Format(), 0o644),
+		durable.WriteFile(in("node.json"), append(text, '\n'), 0o644))
 }
 
 // fetchGenesis rebuilds a channel's genesis block from the verified entries of block 0, and returns the channel.
@@ -164,7 +178,8 @@ func allowedForwards(ctx context.Context, nodes []string) int {
 	allowed, quick := api.ClientSubmissions, outbound.Named()
 	quick.Timeout = 5 * time.Second
 	for _, url := range nodes {
-		req, _ := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+HealthPrefix, nil) // The client has parsed it.
+		// The client has parsed it.
+		req, _ := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+HealthPrefix, nil)
 		resp, err := quick.Do(req)
 		if err != nil {
 			continue

@@ -148,7 +148,9 @@ type loadedResponder struct {
 	until   time.Time
 }
 
-func newResponder(cfg MemberConfig, from ocspChannel, now func() time.Time, answered *ocsp.Answered) (*responder, error) {
+func newResponder(
+	cfg MemberConfig, from ocspChannel, now func() time.Time, answered *ocsp.Answered,
+) (*responder, error) {
 	r := &responder{cfg: cfg, from: from, now: now, answered: answered}
 	var err error
 	if r.genesisTime, err = ocsp.FirstBlockTime(context.Background(), from.reader); err != nil {
@@ -207,7 +209,12 @@ func (r *responder) expiries() (out []daemon.Expiry) {
 		if err != nil {
 			continue // The CA has not issued one.
 		}
-		out = append(out, daemon.Expiry{Kind: "ocsp_responder", Name: c.Issuer.String(), At: c.NotAfter, Automatic: true})
+		out = append(out, daemon.Expiry{
+			Kind:      "ocsp_responder",
+			Name:      c.Issuer.String(),
+			At:        c.NotAfter,
+			Automatic: true,
+		})
 	}
 	return out
 }
@@ -221,7 +228,8 @@ func (r *responder) warn(issuers []ocsp.Issuer, now time.Time) {
 			continue // The CA has not issued one.
 		}
 		if now.Before(c.NotBefore) || c.NotAfter.Sub(now) < c.NotAfter.Sub(c.NotBefore)/4 {
-			r.cfg.Log.Warn("a CA's responder certificate expires soon or is not valid", "ca", c.Issuer.String(), "notBefore", c.NotBefore, "notAfter", c.NotAfter)
+			r.cfg.Log.Warn("a CA's responder certificate expires soon or is not valid", "ca", c.Issuer.String(),
+				"notBefore", c.NotBefore, "notAfter", c.NotAfter)
 		}
 	}
 }
@@ -253,10 +261,22 @@ func (r *responder) rebuild(x *loadedResponder, own []byte, issuers []ocsp.Issue
 	if x.Responder != nil && same && bytes.Equal(own, x.own) {
 		return nil
 	}
-	made, err := ocsp.New(ocsp.Config{Source: ocsp.NewLedgerSource(r.from.reader),
-		Key: r.cfg.Keys.Responder, Certificate: own, Issuers: issuers,
-		ExtendedRevoke: r.cfg.ocsp.NonIssued == "revoked", ArchiveCutoff: r.genesisTime, UnknownRate: r.cfg.ocsp.UnknownRate, Answers: r.cfg.ocsp.Answers,
-		NoUnknown: r.cfg.replica != nil, Staleness: r.cfg.ocsp.staleness, Prefix: OCSPPrefix, Now: r.now, Answered: r.answered, Log: r.cfg.Log})
+	made, err := ocsp.New(ocsp.Config{
+		Source:         ocsp.NewLedgerSource(r.from.reader),
+		Key:            r.cfg.Keys.Responder,
+		Certificate:    own,
+		Issuers:        issuers,
+		ExtendedRevoke: r.cfg.ocsp.NonIssued == "revoked",
+		ArchiveCutoff:  r.genesisTime,
+		UnknownRate:    r.cfg.ocsp.UnknownRate,
+		Answers:        r.cfg.ocsp.Answers,
+		NoUnknown:      r.cfg.replica != nil,
+		Staleness:      r.cfg.ocsp.staleness,
+		Prefix:         OCSPPrefix,
+		Now:            r.now,
+		Answered:       r.answered,
+		Log:            r.cfg.Log,
+	})
 	if err != nil {
 		return err
 	}

@@ -65,9 +65,17 @@ func newRenewal(t *testing.T, ocsp OCSPConfig) *renewal {
 	if err := ocsp.check(x.dir); err != nil {
 		t.Fatal(err)
 	}
-	c := &Config{Member: "ca-a", Responder: filepath.Join(x.dir, "responder.pem"), keys: &nodeKeys{Responder: key, more: &nodeKeys{}}}
+	c := &Config{
+		Member:    "ca-a",
+		Responder: filepath.Join(x.dir, "responder.pem"),
+		keys:      &nodeKeys{Responder: key, more: &nodeKeys{}},
+	}
 	now := func() time.Time { return x.time }
-	x.responder = &responder{cfg: MemberConfig{Keys: c.keys, Certificate: c.certificate, ocsp: ocsp, Log: bootstrap.QuietLog()}, from: ocspChannel{"main", emptyLedger{now: now}, x.dir}, now: now}
+	x.responder = &responder{
+		cfg:  MemberConfig{Keys: c.keys, Certificate: c.certificate, ocsp: ocsp, Log: bootstrap.QuietLog()},
+		from: ocspChannel{"main", emptyLedger{now: now}, x.dir},
+		now:  now,
+	}
 	return x
 }
 
@@ -160,7 +168,10 @@ func newOperatorCA(t *testing.T) *operatorCA {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &operatorCA{renewal: newRenewal(t, OCSPConfig{Issuers: []ocspIssuer{{Certificate: "ca.pem", Responder: "given.pem"}}}), key: key}
+	c := &operatorCA{
+		renewal: newRenewal(t, OCSPConfig{Issuers: []ocspIssuer{{Certificate: "ca.pem", Responder: "given.pem"}}}),
+		key:     key,
+	}
 	c.own = c.parse(c.issue(1, key.Public(), 1000*time.Hour, "Operator CA"))
 	c.write("ca.pem", ca.EncodeCertificate(c.own.Raw))
 	return c
@@ -169,8 +180,15 @@ func newOperatorCA(t *testing.T) *operatorCA {
 // issue returns a certificate that is valid from an hour ago. The first one is the CA's own.
 func (c *operatorCA) issue(serial int64, public crypto.PublicKey, lifetime time.Duration, name string) []byte {
 	c.t.Helper()
-	template := &x509.Certificate{SerialNumber: big.NewInt(serial), Subject: pkix.Name{CommonName: name}, NotBefore: c.time.Add(-time.Hour), NotAfter: c.time.Add(lifetime),
-		IsCA: c.own == nil, BasicConstraintsValid: true, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning}}
+	template := &x509.Certificate{
+		SerialNumber:          big.NewInt(serial),
+		Subject:               pkix.Name{CommonName: name},
+		NotBefore:             c.time.Add(-time.Hour),
+		NotAfter:              c.time.Add(lifetime),
+		IsCA:                  c.own == nil,
+		BasicConstraintsValid: true,
+		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning},
+	}
 	parent := c.own
 	if parent == nil {
 		parent = template
@@ -320,7 +338,9 @@ func TestDelegationExpiryWarning(t *testing.T) {
 		t.Helper()
 		var got []string
 		for line := range strings.Lines(logged.String()) {
-			if strings.Contains(line, "level=WARN") && strings.Contains(line, `"a CA's responder certificate expires soon or is not valid" ca="CN=Operator CA"`) {
+			if strings.Contains(line, "level=WARN") &&
+				strings.Contains(line,
+					`"a CA's responder certificate expires soon or is not valid" ca="CN=Operator CA"`) {
 				got = append(got, line[strings.Index(line, "notAfter="):])
 			}
 		}

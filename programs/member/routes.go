@@ -20,8 +20,8 @@ import (
 // relays the OCSP requests of all its devices.
 const clientRate = 5000
 
-// MaxConnections is the default limit of connections at the client address. One client may have an eighth. An idle connection
-// costs about 10 KiB and a file descriptor, which the node also needs for its own files.
+// MaxConnections is the default limit of connections at the client address. One client may have an eighth. An idle
+// connection costs about 10 KiB and a file descriptor, which the node also needs for its own files.
 const MaxConnections = 4096
 
 // maxResolutions limits the DID resolutions in progress. One client may have a quarter of them.

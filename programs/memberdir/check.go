@@ -77,8 +77,8 @@ func (f *DirectoryCheck) checkSharedFiles() {
 	f.unexpectedFiles()
 }
 
-// compareNodes checks that the nodes of a channel have the same genesis block, and the same root if their logs have equal
-// size.
+// compareNodes checks that the nodes of a channel have the same genesis block, and the same root if their logs have
+// equal size.
 func (f *DirectoryCheck) compareNodes() {
 	const prefix = "nodes/"
 	var genesis []byte

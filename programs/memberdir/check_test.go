@@ -71,9 +71,11 @@ func openMember(t *testing.T, dir string) *node.Member {
 	network := testkit.Must(peer.New(peer.Config{Members: testkit.Must(bootstrap.GenesisMembers(genesis)), Self: "ca-a",
 		Key: testkit.Must(ca.ReadSigner(filepath.Join(dir, "orgs", "ca-a", bootstrap.MemberKeys[ledger.KeyTLS]))),
 		Now: time.Now, Log: bootstrap.QuietLog()}))
-	n, err := node.Open(context.Background(), node.Config{FS: vfs.Default, Dir: filepath.Join(dir, "nodes", "ca-a"), Engines: policies.NewEngines(),
-		Genesis: genesis, Member: "ca-a", Network: network,
-		Now: time.Now, Log: bootstrap.QuietLog(), LogKey: key(ledger.KeyLog), CosigningKey: key(ledger.KeyCosigning), BlockKey: key(ledger.KeyBlock)})
+	n, err := node.Open(context.Background(), node.Config{
+		FS: vfs.Default, Dir: filepath.Join(dir, "nodes", "ca-a"), Engines: policies.NewEngines(), Genesis: genesis,
+		Member: "ca-a", Network: network, Now: time.Now, Log: bootstrap.QuietLog(), LogKey: key(ledger.KeyLog),
+		CosigningKey: key(ledger.KeyCosigning), BlockKey: key(ledger.KeyBlock),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,8 +101,10 @@ func publication(t *testing.T, dir string) []byte {
 		t.Fatal(err)
 	}
 	p, _ := profile.ByID(1)
-	der, err := ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: device, Serial: "ACME-1", DNSNames: []string{"acme-1.acme-cells.example"},
-		NotBefore: time.Now().Add(-time.Hour), Rand: rand.Reader})
+	der, err := ca.SelfIssue(ca.SelfIssueConfig{
+		Profile: p, Key: device, Serial: "ACME-1", DNSNames: []string{"acme-1.acme-cells.example"},
+		NotBefore: time.Now().Add(-time.Hour), Rand: rand.Reader,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +117,8 @@ func publication(t *testing.T, dir string) []byte {
 		t.Fatal(err)
 	}
 	tx, err := ledger.SignTx(ledger.Tx{Channel: b.Txs[0].ID, Expires: ledger.MillisOf(time.Now().Add(time.Hour))},
-		[][]byte{ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: der})}, ledger.ForLedger, signer)
+		[][]byte{ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: der})},
+		ledger.ForLedger, signer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +155,8 @@ func TestFsckClean(t *testing.T) {
 	dir := newConsortiumDir(t)
 	before := allFiles(t, dir)
 	out, code := runFsck(dir)
-	if code != cli.ExitYes || strings.Contains(out, "DIFFERS") || strings.Contains(out, "note") || !strings.Contains(out, "nothing differs") ||
+	if code != cli.ExitYes || strings.Contains(out, "DIFFERS") || strings.Contains(out, "note") ||
+		!strings.Contains(out, "nothing differs") ||
 		!strings.Contains(out, "ca-a: height 1, ") || !strings.Contains(out, " log entries, 1 certificates") {
 		t.Errorf("exit %d: %s", code, out)
 	}
@@ -195,7 +201,8 @@ func TestFsckExit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, bootstrap.PolicyName), firstMembers.PolicyUntil(1, old.Expires).Format(), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, bootstrap.PolicyName), firstMembers.PolicyUntil(1, old.Expires).Format(),
+		0o644); err != nil {
 		t.Fatal(err)
 	}
 	if out, code := runFsck(dir); code != cli.ExitYes {
@@ -204,7 +211,9 @@ func TestFsckExit(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, bootstrap.PolicyName)); err != nil {
 		t.Fatal(err)
 	}
-	if out, code := runFsck(dir); code != cli.ExitNo || !strings.Contains(out, "DIFFERS policy: is missing\n") || !strings.Contains(out, "\n1 differ") {
+	out, code := runFsck(dir)
+	if code != cli.ExitNo || !strings.Contains(out, "DIFFERS policy: is missing\n") ||
+		!strings.Contains(out, "\n1 differ") {
 		t.Errorf("exit %d: %s", code, out)
 	}
 }
@@ -241,7 +250,8 @@ func TestFsckFlippedBit(t *testing.T) {
 			f := &memberdir.DirectoryCheck{Dir: dir, Nodes: []string{"ca-a"}, Sums: sums}
 			f.CheckSharedFiles()
 			// A user may have changed the policy's expiry, so that is only a note.
-			renewed := rel == bootstrap.PolicyName && len(f.Findings) == 1 && strings.Contains(f.Findings[0].What, "expires at another time")
+			renewed := rel == bootstrap.PolicyName && len(f.Findings) == 1 &&
+				strings.Contains(f.Findings[0].What, "expires at another time")
 			if len(f.Findings) != 1 || f.Findings[0].Path != rel || f.Findings[0].Note && !renewed {
 				t.Fatalf("bit %d of %s: %v", bit, rel, f.Findings)
 			}
@@ -261,7 +271,8 @@ func TestFsckFlippedBit(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, code := runFsck(dir)
-	if code != cli.ExitNo || strings.Count(out, "DIFFERS") != 1 || !strings.Contains(out, "DIFFERS nodes/ca-a/genesis.block: ") {
+	if code != cli.ExitNo || strings.Count(out, "DIFFERS") != 1 ||
+		!strings.Contains(out, "DIFFERS nodes/ca-a/genesis.block: ") {
 		t.Errorf("exit %d: %s", code, out)
 	}
 }
@@ -278,7 +289,9 @@ func TestFsckFiles(t *testing.T) {
 		if err := f.Check(); err != nil {
 			t.Fatal(name, err)
 		}
-		if !slices.ContainsFunc(f.Findings, func(x fsck.Finding) bool { return x.Path == rel && strings.Contains(x.What, want) }) {
+		if !slices.ContainsFunc(f.Findings, func(x fsck.Finding) bool {
+			return x.Path == rel && strings.Contains(x.What, want)
+		}) {
 			t.Errorf("%s: %v", name, f.Findings)
 		}
 		if err := undo(); err != nil {
@@ -287,7 +300,8 @@ func TestFsckFiles(t *testing.T) {
 	}
 	swap := func(a, b string) func() error {
 		return func() error {
-			return errors.Join(os.Rename(path(a), path("swap")), os.Rename(path(b), path(a)), os.Rename(path("swap"), path(b)))
+			return errors.Join(os.Rename(path(a), path("swap")), os.Rename(path(b), path(a)),
+				os.Rename(path("swap"), path(b)))
 		}
 	}
 	for rel := range allFiles(t, dir) {
@@ -298,19 +312,33 @@ func TestFsckFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		try(rel+" is missing", rel, "", func() error { return os.Remove(path(rel)) }, func() error { return os.WriteFile(path(rel), data, 0o600) })
+		try(rel+" is missing", rel, "", func() error { return os.Remove(path(rel)) }, func() error {
+			return os.WriteFile(path(rel), data, 0o600)
+		})
 		if strings.HasSuffix(rel, ".key") {
-			try(rel+" readable by others", rel, "mode 0644", func() error { return os.Chmod(path(rel), 0o644) }, func() error { return os.Chmod(path(rel), 0o600) })
-			try(rel+" with an extra line", rel, "form", func() error { return os.WriteFile(path(rel), append(slices.Clone(data), '\n'), 0o600) },
+			try(rel+" readable by others", rel, "mode 0644", func() error { return os.Chmod(path(rel), 0o644) },
+				func() error { return os.Chmod(path(rel), 0o600) })
+			try(rel+" with an extra line", rel, "form",
+				func() error { return os.WriteFile(path(rel), append(slices.Clone(data), '\n'), 0o600) },
 				func() error { return os.WriteFile(path(rel), data, 0o600) })
 		}
 	}
-	for a, b := range map[string]string{"orgs/ca-a/log.key": "orgs/ca-a/block.key", "orgs/acme-cells/admin-1.key": "orgs/acme-cells/line.key",
-		"orgs/ca-a/tls.key": "orgs/ca-a/responder.key", "orgs/op-one/admin-1.key": "orgs/acme-cells/admin-1.key"} {
+	for a, b := range map[string]string{
+		"orgs/ca-a/log.key":           "orgs/ca-a/block.key",
+		"orgs/acme-cells/admin-1.key": "orgs/acme-cells/line.key",
+		"orgs/ca-a/tls.key":           "orgs/ca-a/responder.key",
+		"orgs/op-one/admin-1.key":     "orgs/acme-cells/admin-1.key",
+	} {
 		try("swapped", a, "; it belongs in "+b, swap(a, b), swap(a, b))
 	}
-	for rel, want := range map[string]string{"x": "unexpected file", "orgs/acme-cells/line-2.key": "not a key", "orgs/nobody/admin-1.key": "not a key", "nodes/x": "not a node",
-		"responder.pem.tmp": "left over", "policy.tmp": "unexpected file"} {
+	for rel, want := range map[string]string{
+		"x":                          "unexpected file",
+		"orgs/acme-cells/line-2.key": "not a key",
+		"orgs/nobody/admin-1.key":    "not a key",
+		"nodes/x":                    "not a node",
+		"responder.pem.tmp":          "left over",
+		"policy.tmp":                 "unexpected file",
+	} {
 		try(rel, rel, want, func() error {
 			return errors.Join(os.MkdirAll(filepath.Dir(path(rel)), 0o700), os.WriteFile(path(rel), []byte("x"), 0o600))
 		}, func() error { return os.Remove(path(rel)) })
@@ -318,9 +346,11 @@ func TestFsckFiles(t *testing.T) {
 	try("no node", "nodes/ca-a", "missing", func() error { return os.Rename(path("nodes/ca-a"), path("away")) },
 		func() error { return os.Rename(path("away"), path("nodes/ca-a")) })
 	try("no genesis anywhere", "genesis.block", "were not checked", func() error {
-		return errors.Join(os.Rename(path("genesis.block"), path("away")), os.Rename(path("nodes/ca-a/genesis.block"), path("away2")))
+		return errors.Join(os.Rename(path("genesis.block"), path("away")),
+			os.Rename(path("nodes/ca-a/genesis.block"), path("away2")))
 	}, func() error {
-		return errors.Join(os.Rename(path("away"), path("genesis.block")), os.Rename(path("away2"), path("nodes/ca-a/genesis.block")))
+		return errors.Join(os.Rename(path("away"), path("genesis.block")),
+			os.Rename(path("away2"), path("nodes/ca-a/genesis.block")))
 	})
 	pem, err := os.ReadFile(path(bootstrap.ResponderName))
 	if err != nil {
@@ -330,13 +360,17 @@ func TestFsckFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	der, err := ocsp.SelfSignedResponder(other, "ca-a OCSP responder", time.Now(), time.Now().Add(time.Hour), rand.Reader)
+	der, err := ocsp.SelfSignedResponder(other, "ca-a OCSP responder", time.Now(),
+		time.Now().Add(time.Hour), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	restore := func() error { return os.WriteFile(path(bootstrap.ResponderName), pem, 0o644) }
-	try("responder certificate for another key", bootstrap.ResponderName, "does not certify", func() error { return os.WriteFile(path(bootstrap.ResponderName), ca.EncodeCertificate(der), 0o644) }, restore)
-	try("text before the responder", bootstrap.ResponderName, "only PEM", func() error { return os.WriteFile(path(bootstrap.ResponderName), append([]byte("x\n"), pem...), 0o644) }, restore)
+	try("responder certificate for another key", bootstrap.ResponderName, "does not certify",
+		func() error { return os.WriteFile(path(bootstrap.ResponderName), ca.EncodeCertificate(der), 0o644) }, restore)
+	try("text before the responder", bootstrap.ResponderName, "only PEM", func() error {
+		return os.WriteFile(path(bootstrap.ResponderName), append([]byte("x\n"), pem...), 0o644)
+	}, restore)
 	if out, code := runFsck(dir); code != cli.ExitYes {
 		t.Errorf("after undoing every change: %s", out)
 	}

@@ -209,7 +209,8 @@ func (f *DirectoryCheck) keys(want map[string][]byte, sets []*ledger.MemberSet) 
 	f.unknownKeys(want, may)
 }
 
-// ofFormerMember reports whether a key file belongs to a member that has left, and may therefore have destroyed its keys.
+// ofFormerMember reports whether a key file belongs to a member that has left, and may therefore have destroyed its
+// keys.
 func ofFormerMember(sets []*ledger.MemberSet, file string) bool {
 	org, _, _ := strings.Cut(strings.TrimPrefix(file, "orgs/"), "/")
 	return len(rows(sets, org)) > 0 && sets[len(sets)-1].ByName(org) == nil
@@ -282,7 +283,8 @@ func (f *DirectoryCheck) responder(initial *ledger.MemberSet, sets []*ledger.Mem
 		switch {
 		case err != nil:
 			f.differs(bootstrap.ResponderName, "does not parse: %v", err)
-		case !bytes.Equal(c.RawIssuer, c.RawSubject) || c.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) != nil:
+		case !bytes.Equal(c.RawIssuer, c.RawSubject) ||
+			c.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) != nil:
 			f.differs(bootstrap.ResponderName, "is not signed by its own key")
 		case !isResponderKey(sets, whose, c.RawSubjectPublicKeyInfo):
 			f.differs(bootstrap.ResponderName, "does not certify the responder key of %s", cmp.Or(whose, "a member"))
@@ -290,7 +292,8 @@ func (f *DirectoryCheck) responder(initial *ledger.MemberSet, sets []*ledger.Mem
 	}
 }
 
-// isResponderKey reports whether spki is the named member's responder key in some set. An empty name matches any member.
+// isResponderKey reports whether spki is the named member's responder key in some set. An empty name matches any
+// member.
 func isResponderKey(sets []*ledger.MemberSet, name string, spki []byte) bool {
 	return slices.ContainsFunc(sets, func(set *ledger.MemberSet) bool {
 		return slices.ContainsFunc(set.Members, func(m ledger.Member) bool {
@@ -308,7 +311,8 @@ func (f *DirectoryCheck) unexpectedFiles() {
 	}
 	for _, e := range entries {
 		switch name := e.Name(); name {
-		case bootstrap.GenesisName, bootstrap.PolicyName, bootstrap.ResponderName, "orgs", "nodes", "members", "services":
+		case bootstrap.GenesisName, bootstrap.PolicyName, bootstrap.ResponderName, "orgs", "nodes",
+			"members", "services":
 		default:
 			if strings.HasSuffix(name, bootstrap.RecoveringSuffix) {
 				f.note(name, "is left over from a crash; repeating the interrupted command replaces it")

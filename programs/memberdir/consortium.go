@@ -71,7 +71,9 @@ func Create(dir string, block []byte, genesis string) (*Consortium, error) {
 
 // writeMemberDirs writes DIR/members/NAME for each member that has addresses. Each directory gets a node configuration
 // and copies of the genesis block and of DIR's trust policy. If adjust is not nil, it can change each configuration.
-func writeMemberDirs(dir string, channel *member.Channel, addresses map[string]bootstrap.Addresses, adjust func(*member.Config)) (*Consortium, error) {
+func writeMemberDirs(
+	dir string, channel *member.Channel, addresses map[string]bootstrap.Addresses, adjust func(*member.Config),
+) (*Consortium, error) {
 	result := &Consortium{
 		Channel:     fmt.Sprintf("%x", channel.ID),
 		Fingerprint: fmt.Sprintf("%x", channel.Set.Fingerprint()),
@@ -112,7 +114,8 @@ func readAddresses(genesis string, set *ledger.MemberSet) (map[string]bootstrap.
 	addresses, members := g.Addresses(), set.Names()
 	slices.Sort(members)
 	if names := slices.Sorted(maps.Keys(addresses)); !slices.Equal(names, members) {
-		return nil, fmt.Errorf("%s has addresses for %v, but the draft's members are %v; give each a peer_address", genesis, names, members)
+		return nil, fmt.Errorf("%s has addresses for %v, but the draft's members are %v; give each a peer_address",
+			genesis, names, members)
 	}
 	return addresses, nil
 }
@@ -126,7 +129,8 @@ func writeGenesis(dir string, genesis, policy []byte) error {
 	block, file := filepath.Join(dir, bootstrap.GenesisName), filepath.Join(dir, bootstrap.PolicyName)
 	existing, err := os.ReadFile(block)
 	if err == nil && !bytes.Equal(existing, genesis) || err != nil && !errors.Is(err, os.ErrNotExist) {
-		return input.Usage(fmt.Errorf("%s already holds a different genesis block; a consortium is bootstrapped only once", block))
+		return input.Usage(fmt.Errorf("%s already holds a different genesis block; "+
+			"a consortium is bootstrapped only once", block))
 	}
 	if _, err := os.Lstat(file); err == nil {
 		old, err1 := input.ReadPolicy(file)
@@ -152,7 +156,8 @@ func writeMemberDir(dir string, c *member.Config, genesis, policy []byte) (strin
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", input.Usage(err)
 	}
-	if err := errors.Join(input.WriteNamed(filepath.Join(dir, bootstrap.GenesisName), genesis), input.WriteNamed(filepath.Join(dir, bootstrap.PolicyName), policy)); err != nil {
+	if err := errors.Join(input.WriteNamed(filepath.Join(dir, bootstrap.GenesisName), genesis),
+		input.WriteNamed(filepath.Join(dir, bootstrap.PolicyName), policy)); err != nil {
 		return "", err
 	}
 	path := filepath.Join(dir, configName)

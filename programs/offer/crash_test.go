@@ -16,10 +16,11 @@ func TestCommonHalt(t *testing.T) {
 		reports []wire.Health
 		want    string // part of the error
 	}{
-		"all agree":             {[]wire.Health{halted("1"), halted("1")}, ""},
-		"one is behind":         {[]wire.Health{{Height: 6}, halted("1")}, ""},
-		"none has halted":       {[]wire.Health{{Height: 6}}, "none of the nodes"},
-		"one survived":          {[]wire.Health{halted("1"), {Member: "ca-b", Height: 7}}, `"ca-b" has executed height 7`},
+		"all agree":       {[]wire.Health{halted("1"), halted("1")}, ""},
+		"one is behind":   {[]wire.Health{{Height: 6}, halted("1")}, ""},
+		"none has halted": {[]wire.Health{{Height: 6}}, "none of the nodes"},
+		"one survived": {[]wire.Health{halted("1"), {Member: "ca-b", Height: 7}},
+			`"ca-b" has executed height 7`},
 		"one blames another":    {[]wire.Health{halted("1"), halted("2")}, "agree on the transactions"},
 		"outside a transaction": {[]wire.Health{halted("")}, "a statement cannot help"},
 	} {

@@ -54,7 +54,8 @@ func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) 
 		return nil, err
 	}
 	if channel != f.Channel {
-		return nil, reason.New(reason.WrongChannel, "the offer is for channel %x, but the trust policy is for %x", f.Channel, channel)
+		return nil, reason.New(reason.WrongChannel, "the offer is for channel %x, but the trust policy is for %x",
+			f.Channel, channel)
 	}
 	keys, devices := f.references()
 	d, err := LookUpKeys(ctx, c, keys)
@@ -139,8 +140,8 @@ func (d *Directory) verify(f *File) error {
 	return nil
 }
 
-// CheckCurrent returns an error if op is a lifecycle step that the ledger would refuse, because another step of the same
-// device came first.
+// CheckCurrent returns an error if op is a lifecycle step that the ledger would refuse, because another step of the
+// same device came first.
 func (d *Directory) CheckCurrent(op any) error {
 	step, ok := op.(ledger.LifecycleStep)
 	if !ok {
@@ -148,7 +149,8 @@ func (d *Directory) CheckCurrent(op any) error {
 	}
 	target, previous := step.Follows()
 	if device := d.devices[target]; device != nil && device.LastEvent != previous {
-		return reason.New(reason.LifecycleChanged, "%s changed at log index %d, after the offer was written; write a new offer",
+		return reason.New(reason.LifecycleChanged,
+			"%s changed at log index %d, after the offer was written; write a new offer",
 			d.DeviceName(target), device.LastEvent)
 	}
 	return nil

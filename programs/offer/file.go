@@ -1,8 +1,8 @@
 // Package offer lets several people sign one transaction on separate machines.
 //
-// An offer is a transaction that still lacks signatures. It travels as a [File]. Its operations, its expiry and the keys
-// that must sign are part of the signed bytes, so they are fixed when the offer is written. The file contains nothing
-// else: [File.Describe] decodes the operations, and takes names only from the ledger.
+// An offer is a transaction that still lacks signatures. It travels as a [File]. Its operations, its expiry and the
+// keys that must sign are part of the signed bytes, so they are fixed when the offer is written. The file contains
+// nothing else: [File.Describe] decodes the operations, and takes names only from the ledger.
 package offer
 
 import (
@@ -24,8 +24,8 @@ const (
 	// MaxSize is the size limit of a file in bytes. It allows for the transfer of more than a million devices.
 	MaxSize = 256 << 20
 
-	// Window is how long before its expiry an offer can be submitted. It is the ledger's limit of 24 hours, less a minute
-	// because clocks differ. An offer can be signed at any earlier time.
+	// Window is how long before its expiry an offer can be submitted. It is the ledger's limit of 24 hours, less a
+	// minute because clocks differ. An offer can be signed at any earlier time.
 	Window = time.Duration(ledger.MaxExpiryAhead)*time.Millisecond - time.Minute
 )
 
@@ -37,7 +37,8 @@ type Terms struct {
 	Signers []ledger.Hash // the ids of all keys that must sign
 }
 
-// A File is a sequence of PEM blocks with one transaction each. It has several only if the operations do not fit in one.
+// A File is a sequence of PEM blocks with one transaction each. It has several only if the operations do not fit in
+// one.
 type File struct {
 	Terms
 	// Operations are the decoded operations of all transactions, in order. Each is a pointer such as *ledger.Transfer.
@@ -46,19 +47,25 @@ type File struct {
 	parts []*ledger.Offer
 }
 
-// New returns an unsigned offer with one transaction for each list of encoded operations. It returns the errors of Parse.
+// New returns an unsigned offer with one transaction for each list of encoded operations. It returns the errors of
+// Parse.
 func New(t Terms, transactions ...[][]byte) (*File, error) {
 	var data []byte
 	for _, bodies := range transactions {
-		tx := ledger.Tx{Channel: t.Channel, Mode: t.Mode, Expires: ledger.MillisOf(t.Expires), Work: ledger.ProposalWork(bodies)}
+		tx := ledger.Tx{
+			Channel: t.Channel,
+			Mode:    t.Mode,
+			Expires: ledger.MillisOf(t.Expires),
+			Work:    ledger.ProposalWork(bodies),
+		}
 		rand.Read(tx.Nonce[:])
 		data = append(data, ledger.NewOffer(tx, bodies, t.Signers).Format()...)
 	}
 	return Parse(data)
 }
 
-// Split divides encoded operations into as many transactions as the ledger's limits require. Operations that must succeed
-// or fail together are never divided.
+// Split divides encoded operations into as many transactions as the ledger's limits require. Operations that must
+// succeed or fail together are never divided.
 func Split(bodies [][]byte, mode ledger.Mode, signers int) (transactions [][][]byte) {
 	for len(bodies) > 0 {
 		n := len(bodies)
@@ -83,8 +90,8 @@ func fitting(bodies [][]byte) int {
 	return len(bodies)
 }
 
-// Parse decodes an offer file. It does not verify the signatures. It refuses a file with an operation that Describe cannot
-// show, or whose transactions differ in their terms or in who has signed. Errors have reason codes.
+// Parse decodes an offer file. It does not verify the signatures. It refuses a file with an operation that Describe
+// cannot show, or whose transactions differ in their terms or in who has signed. Errors have reason codes.
 func Parse(data []byte) (*File, error) {
 	if len(data) > MaxSize {
 		return nil, reason.New(reason.TooLarge, "the offer has %d bytes; the limit is %d", len(data), MaxSize)
@@ -196,7 +203,8 @@ func (f *File) CheckExpiry(now time.Time) error {
 // CheckWindow returns an error unless an offer with the given expiry can be submitted now.
 func CheckWindow(expiry, now time.Time) error {
 	if from := expiry.Add(-Window); now.Before(from) {
-		return reason.New(reason.OfferTooEarly, "submit the offer between %s and %s", timestamp(from), timestamp(expiry))
+		return reason.New(reason.OfferTooEarly, "submit the offer between %s and %s",
+			timestamp(from), timestamp(expiry))
 	}
 	return nil
 }
@@ -205,10 +213,12 @@ func CheckWindow(expiry, now time.Time) error {
 // after an error, because the ledger executes each transaction only once.
 func (f *File) Submit(ctx context.Context, c *client.Client, now time.Time) ([]ledger.Verdict, error) {
 	if f.Plan() != nil {
-		return nil, reason.New(reason.OfferUnsupported, "a recovery plan is not submitted; each member runs quorate node continue execute")
+		return nil, reason.New(reason.OfferUnsupported,
+			"a recovery plan is not submitted; each member runs quorate node continue execute")
 	}
 	if missing := len(f.Missing()); missing > 0 {
-		return nil, reason.New(reason.OfferIncomplete, "%d of %d keys have signed", len(f.Signers)-missing, len(f.Signers))
+		return nil, reason.New(reason.OfferIncomplete, "%d of %d keys have signed",
+			len(f.Signers)-missing, len(f.Signers))
 	}
 	if err := CheckWindow(f.Expires, now); err != nil {
 		return nil, err
@@ -221,7 +231,8 @@ func (f *File) Submit(ctx context.Context, c *client.Client, now time.Time) ([]l
 		}
 		result, err := c.Transact(ctx, s)
 		if err != nil && i > 0 {
-			err = fmt.Errorf("%d of %d transactions are done; submit the offer again to continue: %w", i, len(f.parts), err)
+			err = fmt.Errorf("%d of %d transactions are done; submit the offer again to continue: %w",
+				i, len(f.parts), err)
 		}
 		if err != nil {
 			return nil, err

@@ -9,7 +9,8 @@ import (
 )
 
 // Losses describes what an operation takes away, and from which organisation: transferred or ended namespaces, and
-// bulk-revoked certificates. A failed lookup is one of the lines and is not an error, because the operation itself is verified.
+// bulk-revoked certificates. A failed lookup is one of the lines and is not an error, because the operation itself is
+// verified.
 func (h *Registry) Losses(args any) (lines []string) {
 	var err error
 	switch op := args.(type) {
@@ -67,7 +68,9 @@ func (h *Registry) lostCertificates(c *ledger.BulkRevocation) (lines []string, _
 		lines = append(lines, fmt.Sprintf("! cannot count the certificates that it revokes: %s", err))
 		many = "all"
 	}
-	lines = append(lines, fmt.Sprintf("- %s certificates that %s endorsed from log index %d on (unverified count): revoked immediately and permanently", many, whose, c.From))
+	lines = append(lines,
+		fmt.Sprintf("- %s certificates that %s endorsed from log index %d on (unverified count): "+
+			"revoked immediately and permanently", many, whose, c.From))
 	return lines, nil
 }
 

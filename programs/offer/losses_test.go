@@ -22,7 +22,8 @@ func TestCountEndorsed(t *testing.T) {
 	}{{0, 10, 3, true}, {0, 1, 2, false}, {second, 1, 2, true}, {second + 1, 10, 1, true}, {1 << 40, 10, 0, true}} {
 		n, all, err := h.countEndorsed(id[:], x.from, x.most)
 		if err != nil || n != x.count || all != x.all {
-			t.Errorf("from log index %d, at most %d ranges: got %d certificates, complete %v, error %v; want %d, %v", x.from, x.most, n, all, err, x.count, x.all)
+			t.Errorf("from log index %d, at most %d ranges: got %d certificates, complete %v, error %v; want %d, %v",
+				x.from, x.most, n, all, err, x.count, x.all)
 		}
 	}
 }

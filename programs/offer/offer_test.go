@@ -99,7 +99,8 @@ func TestParseRefuses(t *testing.T) {
 		"other signers":    {slices.Concat(good, file(ledger.Tx{}, retirement(1), 2)), reason.Malformed},
 		"two atomic parts": {slices.Concat(atomic, atomic), reason.Malformed},
 		"an unsigned body": {swapped.Format(), reason.BodyMismatch},
-		"a vote":           {file(ledger.Tx{}, ledger.EncodeBody(ledger.OpVote, ledger.Vote{Choice: ledger.Approve}), 1), reason.OfferUnsupported},
+		"a vote": {file(ledger.Tx{}, ledger.EncodeBody(ledger.OpVote, ledger.Vote{Choice: ledger.Approve}),
+			1), reason.OfferUnsupported},
 	} {
 		_, err := Parse(test.data)
 		wantCode(t, name, err, test.want)
@@ -140,12 +141,13 @@ func TestSigners(t *testing.T) {
 		want               []ledger.Hash
 		shortfall          string
 	}{
-		"one admin":        {ids(3), nil, one, ids(3, 1), oneOfTwo},
-		"no known party":   {ids(3), nil, nil, ids(3, 1), oneOfTwo},
-		"a chosen admin":   {ids(3), ids(2), one, ids(3, 2), oneOfTwo},
-		"enough admins":    {ids(2, 3), nil, one, ids(2, 3), ""},
-		"two parties":      {ids(1, 2), nil, both, ids(1, 2, 4), "op-one requires 1 admin signature; 0 were given."},
-		"a service key":    {ids(1), ids(service), both, ids(1, service, 2), oneOfTwo + " op-one requires 1 admin signature; 0 were given."},
+		"one admin":      {ids(3), nil, one, ids(3, 1), oneOfTwo},
+		"no known party": {ids(3), nil, nil, ids(3, 1), oneOfTwo},
+		"a chosen admin": {ids(3), ids(2), one, ids(3, 2), oneOfTwo},
+		"enough admins":  {ids(2, 3), nil, one, ids(2, 3), ""},
+		"two parties":    {ids(1, 2), nil, both, ids(1, 2, 4), "op-one requires 1 admin signature; 0 were given."},
+		"a service key": {ids(1), ids(service), both, ids(1, service, 2),
+			oneOfTwo + " op-one requires 1 admin signature; 0 were given."},
 		"governance keys":  {ids(governance), nil, one, ids(governance), ""},
 		"the device's key": {ids(service), ids(device), one, ids(service, device), ""},
 	} {
@@ -162,7 +164,9 @@ func FuzzParse(f *testing.F) {
 	bodies := [][]byte{
 		retirement(1),
 		ledger.EncodeBody(ledger.OpStatus, ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey}),
-		ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{Scope: ledger.ScopeOrganisation, Target: make([]byte, 16)}),
+		ledger.EncodeBody(ledger.OpBulkRevocation, ledger.BulkRevocation{
+			Scope: ledger.ScopeOrganisation, Target: make([]byte, 16),
+		}),
 		ledger.EncodeBody(ledger.OpAppoint, ledger.Appoint{Contract: "parking", Role: "sensor"}),
 	}
 	terms := Terms{Expires: expiry, Signers: ids(1, 2)}

@@ -67,11 +67,13 @@ func (h *Registry) Namespace(name string) (*client.Namespace, error) {
 	})
 	switch len(all) {
 	case 0:
-		return nil, input.Usage(fmt.Errorf("there is no active namespace %q; give TYPE:VALUE, such as dns:example.org, or an id", name))
+		return nil, input.Usage(fmt.Errorf("there is no active namespace %q; give TYPE:VALUE, "+
+			"such as dns:example.org, or an id", name))
 	case 1:
 		return &all[0], nil
 	}
-	return nil, input.Usage(fmt.Errorf("%q matches %d namespaces of different organisations; give the id instead", name, len(all)))
+	return nil, input.Usage(fmt.Errorf("%q matches %d namespaces of different organisations; give the id instead",
+		name, len(all)))
 }
 
 // IsNamespace reports whether name is the namespace's id or its TYPE:VALUE.
@@ -95,7 +97,8 @@ func (h *Registry) Overlaps(body []byte) (lines []string, _ error) {
 	for _, w := range wanted {
 		for _, n := range all {
 			if n.Ended == 0 && n.Type == w.Type && ledger.Overlap(n.Type, w.Value, n.Value) {
-				lines = append(lines, fmt.Sprintf("! namespace %s %s overlaps %s of %s%s", ledger.NamespaceTypeName(n.Type), w.Value, n.Value, h.Name(n.Owner), UnverifiedNote(n.Changed)))
+				lines = append(lines, fmt.Sprintf("! namespace %s %s overlaps %s of %s%s",
+					ledger.NamespaceTypeName(n.Type), w.Value, n.Value, h.Name(n.Owner), UnverifiedNote(n.Changed)))
 			}
 		}
 	}
@@ -123,8 +126,8 @@ func wantedBy(body []byte) (out []*ledger.Namespace, err error) {
 	return out, nil
 }
 
-// UnverifiedNote returns a note for a record that has changed since its registration, and "" otherwise. The node reports such a
-// change without proof.
+// UnverifiedNote returns a note for a record that has changed since its registration, and "" otherwise. The node
+// reports such a change without proof.
 func UnverifiedNote(changed bool) string {
 	if changed {
 		return "  unverified: changed since registration"

@@ -46,8 +46,9 @@ func (d *Directory) ChooseSigners(signing, cosigners []ledger.Hash, parties []le
 	return ids
 }
 
-// Shortfall says which parties have too few admin keys among the signers, as in "acme-cells requires 2 admin signatures;
-// 1 was given." It returns "" if none has, or if keys other than admin keys were meant to authorise the operation.
+// Shortfall says which parties have too few admin keys among the signers, as in "acme-cells requires 2 admin
+// signatures; 1 was given." It returns "" if none has, or if keys other than admin keys were meant to authorise the
+// operation.
 func (d *Directory) Shortfall(signers []ledger.Hash, parties []ledger.OrgID) string {
 	var admins uint64
 	for i := range d.orgs {

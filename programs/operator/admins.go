@@ -43,7 +43,13 @@ type AdminConfig struct {
 // openAdminAPI sets Env.Admin and opens its listener.
 func (s *Service) openAdminAPI(cfg *Config) error {
 	env := &s.Env
-	admins := accounts.New(accounts.Config{DB: env.DB, Secrets: env.Secrets, File: cfg.Path(adminsVersionFile), Logger: env.Logger, Now: env.Now})
+	admins := accounts.New(accounts.Config{
+		DB:      env.DB,
+		Secrets: env.Secrets,
+		File:    cfg.Path(adminsVersionFile),
+		Logger:  env.Logger,
+		Now:     env.Now,
+	})
 	s.Go(admins.Run)
 	env.Metrics.MustRegister(admins.Metric())
 	env.Expires(admins.Expiries)
@@ -62,7 +68,13 @@ func (s *Service) openAdminAPI(cfg *Config) error {
 }
 
 func (s *Service) recordAdminEvent(ctx context.Context, e admin.Event) error {
-	event := audittrail.Event{Actor: "admin:" + e.Admin, Action: e.Action, Target: e.Target, Detail: e.Detail, Result: audittrail.ResultOf(e.Err)}
+	event := audittrail.Event{
+		Actor:  "admin:" + e.Admin,
+		Action: e.Action,
+		Target: e.Target,
+		Detail: e.Detail,
+		Result: audittrail.ResultOf(e.Err),
+	}
 	if e.Started {
 		event.Result = audittrail.Started
 	}
@@ -114,21 +126,26 @@ func RecoverAdmin(ctx context.Context, cfg *Config, name string, now func() time
 	return resetAdmin(ctx, cfg, "admin.recover", name, now)
 }
 
-func resetAdmin(ctx context.Context, cfg *Config, action, name string, now func() time.Time) (file admin.File, err error) {
+func resetAdmin(
+	ctx context.Context, cfg *Config, action, name string, now func() time.Time,
+) (file admin.File, err error) {
 	_, ca, err := adminCertificate(cfg)
 	if err != nil {
 		return file, err
 	}
-	err = locally(ctx, cfg, now, audittrail.Event{Action: action, Target: "admin:" + name}, func(c accounts.Config) error {
-		credential, err := accounts.New(c).Reset(ctx, name)
-		file = admin.File{URL: cfg.Admin.URL, CA: string(EncodeChain(ca)), Token: credential.Token}
-		return err
-	})
+	err = locally(ctx, cfg, now, audittrail.Event{Action: action, Target: "admin:" + name},
+		func(c accounts.Config) error {
+			credential, err := accounts.New(c).Reset(ctx, name)
+			file = admin.File{URL: cfg.Admin.URL, CA: string(EncodeChain(ca)), Token: credential.Token}
+			return err
+		})
 	return file, err
 }
 
 // locally makes a change with the service's files, and records it in the audit trail under the user's account name.
-func locally(ctx context.Context, cfg *Config, now func() time.Time, event audittrail.Event, change func(accounts.Config) error) error {
+func locally(
+	ctx context.Context, cfg *Config, now func() time.Time, event audittrail.Event, change func(accounts.Config) error,
+) error {
 	db, err := servicedb.Open(ctx, cfg.databaseSource())
 	if err != nil {
 		return err
@@ -149,7 +166,13 @@ func locally(ctx context.Context, cfg *Config, now func() time.Time, event audit
 	if err := trail.Write(ctx, event); err != nil {
 		return err
 	}
-	err = change(accounts.Config{DB: db, Secrets: keys, File: cfg.Path(adminsVersionFile), Logger: slog.New(slog.DiscardHandler), Now: now})
+	err = change(accounts.Config{
+		DB:      db,
+		Secrets: keys,
+		File:    cfg.Path(adminsVersionFile),
+		Logger:  slog.New(slog.DiscardHandler),
+		Now:     now,
+	})
 	event.Result = audittrail.ResultOf(err)
 	return errors.Join(err, trail.Write(ctx, event))
 }

@@ -41,10 +41,11 @@ type AuditSearch struct {
 // AuditConfig configures the audit trail and the retention of the enrolment journal. Every field is optional.
 type AuditConfig struct {
 	// Trail tells an operator's services apart on the ledger. Init chooses it at random. The default is "main".
-	Trail                string   `json:"trail,omitempty"`
-	AnchorInterval       Duration `json:"anchor_interval,omitempty"`        // the default is 5 minutes
-	RetentionDays        uint16   `json:"retention_days,omitempty"`         // the default is 730
-	JournalRetentionDays uint16   `json:"journal_retention_days,omitempty"` // after a certificate's expiry; the default is 730
+	Trail          string   `json:"trail,omitempty"`
+	AnchorInterval Duration `json:"anchor_interval,omitempty"` // the default is 5 minutes
+	RetentionDays  uint16   `json:"retention_days,omitempty"`  // the default is 730
+	// after a certificate's expiry; the default is 730
+	JournalRetentionDays uint16 `json:"journal_retention_days,omitempty"`
 }
 
 func (c AuditConfig) name() string { return cmp.Or(c.Trail, "main") }
@@ -67,15 +68,24 @@ func (c AuditConfig) check() error {
 func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 	env := &s.Env
 	name := cfg.Audit.name()
-	s.Keeper, err = audittrail.NewKeeper(ctx, env.Trail, audittrail.KeeperConfig{Name: name,
-		Ledger:   audittrail.Connection{Client: env.Ledger, Signer: env.ServiceKey, Organisation: env.Organisation.Name, Trail: name},
-		Interval: cmp.Or(time.Duration(cfg.Audit.AnchorInterval), 5*time.Minute), Retention: retention(cfg.Audit.RetentionDays),
-		Shared: servicedb.IsPostgres(cfg.Database), OnRestore: func(ctx context.Context, tx *store.Tx) error {
+	s.Keeper, err = audittrail.NewKeeper(ctx, env.Trail, audittrail.KeeperConfig{
+		Name: name,
+		Ledger: audittrail.Connection{
+			Client:       env.Ledger,
+			Signer:       env.ServiceKey,
+			Organisation: env.Organisation.Name,
+			Trail:        name,
+		},
+		Interval:  cmp.Or(time.Duration(cfg.Audit.AnchorInterval), 5*time.Minute),
+		Retention: retention(cfg.Audit.RetentionDays),
+		Shared:    servicedb.IsPostgres(cfg.Database),
+		OnRestore: func(ctx context.Context, tx *store.Tx) error {
 			accounts.RemoveAll(tx)
 			oidc.EndSessions(tx)
 			person.PostponeErasures(tx, env.Now())
 			return credential.AfterRestore(ctx, tx, env.Secrets, env.Now())
-		}})
+		},
+	})
 	if err != nil {
 		return err
 	}
@@ -94,10 +104,12 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 	refuses := func(want reason.Code) func() bool {
 		return func() bool { code, _ := reason.CodeOf(keeper.Err()); return code == want }
 	}
-	flag("quorate_service_audit_anchor_failing", "Whether the last attempt to anchor the audit trail failed.", keeper.Failing)
+	flag("quorate_service_audit_anchor_failing", "Whether the last attempt to anchor the audit trail failed.",
+		keeper.Failing)
 	flag("quorate_service_database_restored", "Whether the service refuses to serve until an admin accepts a restore.",
 		refuses(reason.DatabaseRestored))
-	flag("quorate_service_database_unchecked", "Whether the service refuses to serve until it has compared its database with the ledger.",
+	flag("quorate_service_database_unchecked",
+		"Whether the service refuses to serve until it has compared its database with the ledger.",
 		refuses(reason.LedgerUnavailable))
 	return nil
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 )
 
-// Backup writes a consistent copy of a service's SQLite database to a new file. The service may be running. The copy has
-// none of the keys in the service's directory, so its secrets stay encrypted.
+// Backup writes a consistent copy of a service's SQLite database to a new file. The service may be running. The copy
+// has none of the keys in the service's directory, so its secrets stay encrypted.
 func Backup(ctx context.Context, cfg *Config, to string) error {
 	return servicedb.Backup(ctx, cfg.databaseSource(), to)
 }

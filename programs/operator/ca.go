@@ -89,9 +89,17 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 	}
 	c := &issuingCAs{cfg: cfg, env: &s.Env, listener: listener}
 	host, _ := os.Hostname() // The directory alone tells apart the instances of one host.
-	set := issuers.Config{DB: s.Env.DB, Instance: host + ":" + cfg.Dir, Chain: chain, Key: cfg.CA.Key, Prepare: c.prepare, Logger: s.Log, Now: s.Now,
+	set := issuers.Config{
+		DB:       s.Env.DB,
+		Instance: host + ":" + cfg.Dir,
+		Chain:    chain,
+		Key:      cfg.CA.Key,
+		Prepare:  c.prepare,
+		Logger:   s.Log,
+		Now:      s.Now,
 		OpenKey: func(name string) (crypto.Signer, error) {
-			if name != cfg.CA.Key && !keystore.Permitted(name, append([]string{cfg.Path(cfg.CA.Key)}, cfg.CA.Tokens...)...) {
+			if name != cfg.CA.Key &&
+				!keystore.Permitted(name, append([]string{cfg.Path(cfg.CA.Key)}, cfg.CA.Tokens...)...) {
 				return nil, errors.New("the key's PKCS#11 module, token and PIN are not those of ca.key or ca.tokens")
 			}
 			key, err := keystore.Open(cfg.Path(name))
@@ -99,7 +107,8 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 		},
 		NewAuthority: func(chain []*x509.Certificate, key crypto.Signer) (*authority.Authority, error) {
 			return newAuthority(cfg, chain, key, s.Now)
-		}}
+		},
+	}
 	if list, err := ReadCRL(cfg.Path(RootCRLName)); err == nil { // Only a root from Init has this file.
 		set.RootCRL = list.Raw
 	}
@@ -151,7 +160,9 @@ func checkCA(cfg *Config) error {
 	return err
 }
 
-func newAuthority(cfg *Config, chain []*x509.Certificate, key crypto.Signer, now func() time.Time) (*authority.Authority, error) {
+func newAuthority(
+	cfg *Config, chain []*x509.Certificate, key crypto.Signer, now func() time.Time,
+) (*authority.Authority, error) {
 	ocspURLs := cfg.CA.OCSPURLs
 	if len(ocspURLs) == 0 {
 		ocspURLs = []string{cfg.HTTP.URL + ocspPath}
@@ -182,7 +193,8 @@ func (c *issuingCAs) prepare(ctx context.Context, i *issuers.Issuer, force bool)
 	defer cancel()
 	report, err := c.renewResponders(ctx, i)
 	if err != nil && !force && (report == nil || 3*len(report.Failures) >= len(c.cfg.Ledger.Nodes)) {
-		return reason.New(reason.IssuerNotReady, "too few nodes can answer OCSP for it; try again, or use --force: %v", err)
+		return reason.New(reason.IssuerNotReady, "too few nodes can answer OCSP for it; try again, or use --force: %v",
+			err)
 	}
 	return nil
 }
@@ -208,7 +220,8 @@ func (c *issuingCAs) checkRegistered(ctx context.Context, cert *x509.Certificate
 	case !answered:
 		return err
 	case !registered:
-		return reason.New(reason.IssuerNotReady, "it is not registered on the ledger; run quorate authority issuer add with the admins' keys")
+		return reason.New(reason.IssuerNotReady,
+			"it is not registered on the ledger; run quorate authority issuer add with the admins' keys")
 	}
 	return nil
 }
@@ -247,7 +260,9 @@ func (c *issuingCAs) mountCRLs(_ context.Context, env *component.Env) error {
 	if lifetime < time.Second || lifetime > crl.MaxLifetime {
 		return fmt.Errorf("the CRL lifetime is %v; it must be from 1s to %v", lifetime, crl.MaxLifetime)
 	}
-	env.HTTP.HandleFunc("/crl/{issuer}/{shard}", func(w http.ResponseWriter, r *http.Request) { c.serveShard(w, r, lifetime) })
+	env.HTTP.HandleFunc("/crl/{issuer}/{shard}", func(w http.ResponseWriter, r *http.Request) {
+		c.serveShard(w, r, lifetime)
+	})
 	env.HTTP.HandleFunc("GET /crl/{file}", func(w http.ResponseWriter, r *http.Request) {
 		root := c.State().Root(strings.TrimSuffix(r.PathValue("file"), ".crl"))
 		if root == nil || root.CRL == nil {
@@ -281,7 +296,12 @@ func (c *issuingCAs) serveShard(w http.ResponseWriter, r *http.Request, lifetime
 	}
 	own := c.services(i)
 	if own.crls.Load() == nil && i.Key != nil {
-		signer, err := crl.NewSigner(crl.SignerConfig{CA: i.Chain[0], Key: i.Key, Layout: crlLayout(c.cfg, i.Chain[0]), Lifetime: lifetime})
+		signer, err := crl.NewSigner(crl.SignerConfig{
+			CA:       i.Chain[0],
+			Key:      i.Key,
+			Layout:   crlLayout(c.cfg, i.Chain[0]),
+			Lifetime: lifetime,
+		})
 		if err == nil { // newAuthority and mountCRLs have checked the configuration.
 			own.crls.CompareAndSwap(nil, new(crl.NewHandler(signer, own.revoked, c.env.Logger)))
 		}
@@ -291,7 +311,8 @@ func (c *issuingCAs) serveShard(w http.ResponseWriter, r *http.Request, lifetime
 		return
 	}
 	w.Header().Set("Retry-After", "5")
-	http.Error(w, reason.New(reason.CANotUsable, "this instance lacks the issuer's key").Error(), http.StatusServiceUnavailable)
+	http.Error(w, reason.New(reason.CANotUsable, "this instance lacks the issuer's key").Error(),
+		http.StatusServiceUnavailable)
 }
 
 // timestamp registers a gauge that shows a time in Unix seconds, or 0 for the zero time.

@@ -12,8 +12,8 @@ import (
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
 )
 
-// A cmpHandler serves CMP with the key of the issuer that signs now. A CMP handler keeps no state of a transaction, so a
-// new one can take over between any two messages.
+// A cmpHandler serves CMP with the key of the issuer that signs now. A CMP handler keeps no state of a transaction, so
+// a new one can take over between any two messages.
 type cmpHandler struct {
 	issuers *issuers.Set
 

@@ -28,7 +28,8 @@ type namedComponent struct {
 // ca can use the CAs' keys.
 func components(ca *issuingCAs) []namedComponent {
 	subscribers, login := new(persons.Component), new(signin.Component)
-	issuing, identity := []string{"ledger", "database", "issuers", "ca_signer", "service_key", "service_signer"}, []string{"ledger", "database", "persons"}
+	issuing := []string{"ledger", "database", "issuers", "ca_signer", "service_key", "service_signer"}
+	identity := []string{"ledger", "database", "persons"}
 	return []namedComponent{
 		{"certificates", ca.mountCertificates, nil},
 		{"crl", ca.mountCRLs, nil},
@@ -53,8 +54,17 @@ func componentNames() (names []string) {
 }
 
 func mountACME(ctx context.Context, env *component.Env) error {
-	server, err := acme.New(ctx, acme.Config{Issuer: env.Issuer, Credentials: env.Credentials, DB: env.DB, Secrets: env.Secrets, BaseURL: env.URL,
-		Trail: env.Trail, Network: acme.Network{Dial: env.Outbound.Dial}, Logger: env.Logger, Now: env.Now})
+	server, err := acme.New(ctx, acme.Config{
+		Issuer:      env.Issuer,
+		Credentials: env.Credentials,
+		DB:          env.DB,
+		Secrets:     env.Secrets,
+		BaseURL:     env.URL,
+		Trail:       env.Trail,
+		Network:     acme.Network{Dial: env.Outbound.Dial},
+		Logger:      env.Logger,
+		Now:         env.Now,
+	})
 	if err != nil {
 		return err
 	}

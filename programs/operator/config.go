@@ -21,18 +21,19 @@ import (
 	"github.com/quorate-pki/quorate/programs/operator/component"
 )
 
-// Config is the configuration file of a service. docs/reference/configuration.md describes each field. A relative path is relative
-// to Dir. A key is a path or a KMS URI.
+// Config is the configuration file of a service. docs/reference/configuration.md describes each field. A relative path
+// is relative to Dir. A key is a path or a KMS URI.
 type Config struct {
 	daemon.Settings
 
 	Organisation OrganisationConfig `json:"organisation"`
 	Ledger       LedgerConfig       `json:"ledger"`
-	Database     string             `json:"database"`   // an SQLite file or a postgres:// URL
-	SecretKey    string             `json:"secret_key"` // the file with the keys that encrypt the secrets in the database
-	HTTPS        component.Endpoint `json:"https"`
-	HTTP         component.Endpoint `json:"http"`
-	Admin        AdminConfig        `json:"admin"`
+	Database     string             `json:"database"` // an SQLite file or a postgres:// URL
+	// the file with the keys that encrypt the secrets in the database
+	SecretKey string             `json:"secret_key"`
+	HTTPS     component.Endpoint `json:"https"`
+	HTTP      component.Endpoint `json:"http"`
+	Admin     AdminConfig        `json:"admin"`
 	// ExtraHosts are more names or IP addresses for the TLS certificate, besides the hosts of the https URLs.
 	ExtraHosts []string    `json:"extra_hosts,omitempty"`
 	CA         CAConfig    `json:"ca"`
@@ -109,9 +110,17 @@ func (c *Config) Save() error { return writeJSON(c.Path(ConfigName), c) }
 
 // Check implements daemon.File.
 func (c *Config) Check() error {
-	for _, field := range [][2]string{{"organisation.name", c.Organisation.Name}, {"ledger.nodes", strings.Join(c.Ledger.Nodes, "")},
-		{"ledger.policy", c.Ledger.Policy}, {"ledger.service_key", c.Ledger.ServiceKey}, {"database", c.Database},
-		{"secret_key", c.SecretKey}, {"admin.key", c.Admin.Key}, {"ca.chain", c.CA.Chain}, {"ca.key", c.CA.Key}} {
+	for _, field := range [][2]string{
+		{"organisation.name", c.Organisation.Name},
+		{"ledger.nodes", strings.Join(c.Ledger.Nodes, "")},
+		{"ledger.policy", c.Ledger.Policy},
+		{"ledger.service_key", c.Ledger.ServiceKey},
+		{"database", c.Database},
+		{"secret_key", c.SecretKey},
+		{"admin.key", c.Admin.Key},
+		{"ca.chain", c.CA.Chain},
+		{"ca.key", c.CA.Key},
+	} {
 		if field[1] == "" {
 			return fmt.Errorf("%s is missing", field[0])
 		}
@@ -125,7 +134,8 @@ func (c *Config) Check() error {
 	}
 	for _, name := range names {
 		if !slices.Contains(componentNames(), name) {
-			return fmt.Errorf("there is no component %q; the components are %s", name, strings.Join(componentNames(), ", "))
+			return fmt.Errorf("there is no component %q; the components are %s",
+				name, strings.Join(componentNames(), ", "))
 		}
 	}
 	return cmp.Or(c.Outbound.Validate(), checkEndpoint(c.HTTPS, "https"), checkEndpoint(c.HTTP, "http"),
@@ -146,7 +156,8 @@ func (c *Config) CheckFiles() error {
 	if err := c.checkSecretKey(); err != nil {
 		return err
 	}
-	return errors.Join(c.Settings.CheckFiles(), trustpolicy.Check(c.Path(c.Ledger.Policy), c.Path(trustpolicy.CopyName), c.Ledger.Nodes, true))
+	return errors.Join(c.Settings.CheckFiles(),
+		trustpolicy.Check(c.Path(c.Ledger.Policy), c.Path(trustpolicy.CopyName), c.Ledger.Nodes, true))
 }
 
 func checkAdminEndpoint(e component.Endpoint) error {
@@ -169,7 +180,8 @@ func checkEndpoint(e component.Endpoint, scheme string) error {
 func (c *Config) organisation() (component.Organisation, error) {
 	id, err := hex.DecodeString(c.Organisation.ID)
 	if err != nil || len(id) != len(ledger.OrgID{}) {
-		return component.Organisation{}, errors.New("organisation.id must be 32 hex digits; see quorate org list --json")
+		return component.Organisation{}, errors.New("organisation.id must be 32 hex digits; " +
+			"see quorate org list --json")
 	}
 	return component.Organisation{ID: ledger.OrgID(id), Name: c.Organisation.Name}, nil
 }

@@ -46,8 +46,10 @@ func TestDishonestNode(t *testing.T) {
 	device, issuer := n.Deliver(t, "ACME-1", op), op.Env.Issuer.Chain()[0]
 	enroller := &cmp.Client{URL: op.Env.HTTPURL + cmp.Path, Roots: op.Roots}
 	cert := testkit.Must(enroller.Enroll(ctx, testkit.Must(x509.ParseCertificate(device.DER)), device.Key, device.Key))
-	second := testkit.Must(enroller.Enroll(ctx, testkit.Must(x509.ParseCertificate(device.DER)), device.Key, devnettest.NewKey(t)))
-	third := testkit.Must(enroller.Enroll(ctx, testkit.Must(x509.ParseCertificate(device.DER)), device.Key, devnettest.NewKey(t)))
+	second := testkit.Must(enroller.Enroll(ctx, testkit.Must(x509.ParseCertificate(device.DER)), device.Key,
+		devnettest.NewKey(t)))
+	third := testkit.Must(enroller.Enroll(ctx, testkit.Must(x509.ParseCertificate(device.DER)), device.Key,
+		devnettest.NewKey(t)))
 	request := testkit.Must(ocsp.CreateRequest(cert, issuer, nil))
 	post := func(base string) []byte {
 		resp := testkit.Must(op.HTTP.Post(base+"/ocsp", "application/ocsp-request", bytes.NewReader(request)))
@@ -77,11 +79,14 @@ func TestDishonestNode(t *testing.T) {
 	good := await(n.Nodes[0], ocsp.Good)
 	// A member can sign any status with its responder key.
 	responderKey := testkit.Must(keystore.Open(filepath.Join(n.Dir, "orgs", "ca-a", "responder.key")))
-	responder := testkit.Must(x509.ParseCertificate(testkit.Must(quorateocsp.DelegatedResponder(issuer, testkit.Must(keystore.Open(op.Env.Path(op.Config.CA.Key))),
+	responder := testkit.Must(x509.ParseCertificate(testkit.Must(quorateocsp.DelegatedResponder(issuer,
+		testkit.Must(keystore.Open(op.Env.Path(op.Config.CA.Key))),
 		responderKey.Public(), "member", time.Now().Add(-time.Minute), time.Now().Add(time.Hour), rand.Reader))))
 	claim := func(status int, lasts time.Duration) []byte {
-		return testkit.Must(ocsp.CreateResponse(issuer, responder, ocsp.Response{Status: status, SerialNumber: cert.SerialNumber, Certificate: responder,
-			RevokedAt: time.Now(), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(lasts)}, responderKey))
+		return testkit.Must(ocsp.CreateResponse(issuer, responder, ocsp.Response{
+			Status: status, SerialNumber: cert.SerialNumber, Certificate: responder, RevokedAt: time.Now(),
+			ThisUpdate: time.Now(), NextUpdate: time.Now().Add(lasts),
+		}, responderKey))
 	}
 	testkit.Check(t, op.Env.Issuer.Revoke(ctx, nil, cert.SerialNumber, ocsp.Superseded))
 	for _, node := range n.Nodes {
@@ -118,7 +123,9 @@ func TestDishonestNode(t *testing.T) {
 			w.Write(body)
 		}
 	}
-	internal := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the relay followed a redirect") }))
+	internal := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		t.Error("the relay followed a redirect")
+	}))
 	defer internal.Close()
 	for _, test := range []struct {
 		name string
@@ -154,7 +161,8 @@ func TestDishonestNode(t *testing.T) {
 	}
 	t.Run("good for a week", func(t *testing.T) {
 		lasting := claim(ocsp.Good, 7*24*time.Hour)
-		if got := post(withFirstNode(t, "/ocsp", answer(lasting)).Env.HTTPURL); bytes.Equal(got, lasting) || statusIn(got) != ocsp.Good {
+		got := post(withFirstNode(t, "/ocsp", answer(lasting)).Env.HTTPURL)
+		if bytes.Equal(got, lasting) || statusIn(got) != ocsp.Good {
 			t.Error("the relay did not ask another node")
 		}
 	})
@@ -229,9 +237,13 @@ func TestDishonestNode(t *testing.T) {
 		first := httptest.NewServer(http.HandlerFunc(empty))
 		defer first.Close()
 		own := n.PublishUnproven(t, "acme-cells", "small-cell", "ACME-2", devnettest.NewKey(t).Public(), "op-one")
-		c := testkit.Must(client.New(client.Config{Nodes: []string{first.URL, n.Nodes[0]}, Policy: n.Client.Trust().File()}))
+		c := testkit.Must(client.New(client.Config{
+			Nodes:  []string{first.URL, n.Nodes[0]},
+			Policy: n.Client.Trust().File(),
+		}))
 		// The honest node may be a block behind the one that published the device.
-		for deadline := time.Now().Add(time.Minute); testkit.Must(c.HeldDevice(ctx, own.KeyID, op.Env.Organisation.ID)) == nil; {
+		for deadline := time.Now().Add(time.Minute); testkit.Must(c.HeldDevice(ctx, own.KeyID,
+			op.Env.Organisation.ID)) == nil; {
 			if time.Now().After(deadline) {
 				t.Fatal("one node has hidden an unproven device")
 			}
@@ -241,7 +253,8 @@ func TestDishonestNode(t *testing.T) {
 	t.Run("denied CA", func(t *testing.T) {
 		first := httptest.NewServer(http.HandlerFunc(empty))
 		defer first.Close()
-		_, err := testkit.Must(client.New(client.Config{Nodes: []string{first.URL, n.Nodes[1]}})).Registry().EndorsingCA(ctx, ledger.Sum(issuer.Raw))
+		_, err := testkit.Must(client.New(client.Config{Nodes: []string{first.URL, n.Nodes[1]}})).Registry().
+			EndorsingCA(ctx, ledger.Sum(issuer.Raw))
 		testkit.Check(t, err)
 	})
 
@@ -250,7 +263,10 @@ func TestDishonestNode(t *testing.T) {
 			json.NewEncoder(w).Encode(wire.Devices{Devices: make([]wire.DeviceState, 1)})
 		}))
 		defer first.Close()
-		c := testkit.Must(client.New(client.Config{Nodes: []string{first.URL, n.Nodes[1]}, Policy: n.Client.Trust().File()}))
+		c := testkit.Must(client.New(client.Config{
+			Nodes:  []string{first.URL, n.Nodes[1]},
+			Policy: n.Client.Trust().File(),
+		}))
 		key := ledger.Sum(testkit.Must(x509.ParseCertificate(device.DER)).RawSubjectPublicKeyInfo)
 		if testkit.Must(c.Devices(ctx, []ledger.Hash{key}))[0] == nil {
 			t.Error("one node has hidden a device")

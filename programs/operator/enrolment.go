@@ -71,14 +71,22 @@ type (
 )
 
 // addCARoute adds a route for the role ca. The route answers 503 while the ledger or the database is unavailable.
-func addCARoute[In, Out any](env *component.Env, path, action, summary string, revokes bool, do func(context.Context, In) (Out, error)) {
-	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/" + path, Role: admin.RoleCA, Action: action, Summary: summary,
-		Revokes: revokes}, retryable(do))
+func addCARoute[In, Out any](
+	env *component.Env, path, action, summary string, revokes bool, do func(context.Context, In) (Out, error),
+) {
+	admin.Add(env.Admin, admin.Route{
+		Pattern: "POST /admin/" + path,
+		Role:    admin.RoleCA,
+		Action:  action,
+		Summary: summary,
+		Revokes: revokes,
+	}, retryable(do))
 }
 
 func mountCredentials(env *component.Env) {
 	c := env.Credentials
-	addCARoute(env, "enrolment/credentials/add", "enrolment-credential.add", "Create a credential and return its secret.", false,
+	addCARoute(env, "enrolment/credentials/add", "enrolment-credential.add",
+		"Create a credential and return its secret.", false,
 		func(ctx context.Context, in enroll.CredentialSettings) (*enroll.Credential, error) {
 			credential, err := c.Add(ctx, in)
 			if err == nil {
@@ -91,27 +99,37 @@ func mountCredentials(env *component.Env) {
 			found, err := c.List(ctx, in.CredentialFilter, in.After, in.Size())
 			return admin.NewPage(in.PageRequest, found, func(c *enroll.Credential) string { return c.ID }), err
 		})
-	addCARoute(env, "enrolment/credentials/show", "enrolment-credential.show", "Return a credential without its secret.", false,
+	addCARoute(env, "enrolment/credentials/show", "enrolment-credential.show",
+		"Return a credential without its secret.", false,
 		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {
 			return c.Get(ctx, targetCredential(ctx, c, in.ID))
 		})
-	addCARoute(env, "enrolment/credentials/update", "enrolment-credential.update", "Replace all settings of a credential.", true,
+	addCARoute(env, "enrolment/credentials/update", "enrolment-credential.update",
+		"Replace all settings of a credential.", true,
 		func(ctx context.Context, in CredentialUpdate) (*enroll.Credential, error) {
-			return c.Update(ctx, targetCredential(ctx, c, in.ID, describeSettings(in.CredentialSettings)), in.CredentialSettings)
+			return c.Update(ctx, targetCredential(ctx, c, in.ID, describeSettings(in.CredentialSettings)),
+				in.CredentialSettings)
 		})
-	addCARoute(env, "enrolment/credentials/rotate", "enrolment-credential.rotate", "Replace the secret of a credential.", true,
+	addCARoute(env, "enrolment/credentials/rotate", "enrolment-credential.rotate",
+		"Replace the secret of a credential.", true,
 		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {
 			return c.Rotate(ctx, targetCredential(ctx, c, in.ID))
 		})
-	addCARoute(env, "enrolment/credentials/revoke", "enrolment-credential.revoke", "Revoke a credential and deactivate its accounts.", true,
+	addCARoute(env, "enrolment/credentials/revoke", "enrolment-credential.revoke",
+		"Revoke a credential and deactivate its accounts.", true,
 		func(ctx context.Context, in CredentialRevocation) (RevokedCredential, error) {
-			scheduled, err := c.Revoke(ctx, targetCredential(ctx, c, in.ID, fmt.Sprint("certificates=", in.Certificates)), in.Certificates)
+			scheduled, err := c.Revoke(ctx,
+				targetCredential(ctx, c, in.ID, fmt.Sprint("certificates=", in.Certificates)), in.Certificates)
 			return RevokedCredential{in.ID, scheduled}, err
 		})
 	env.Expires(func(ctx context.Context) (list []daemon.Expiry) {
 		expiring, _ := c.Expiring(ctx, expiringWithin, maxExpiring) // The check "database" reports a failure.
 		for _, credential := range expiring {
-			list = append(list, daemon.Expiry{Kind: "enrolment_credential", Name: credential.ID, At: credential.Expires})
+			list = append(list, daemon.Expiry{
+				Kind: "enrolment_credential",
+				Name: credential.ID,
+				At:   credential.Expires,
+			})
 		}
 		return list
 	})
@@ -132,7 +150,8 @@ func describeSettings(s enroll.CredentialSettings) string {
 	for _, r := range s.Policy {
 		rules = append(rules, string(r.Action)+":"+r.Name)
 	}
-	return fmt.Sprintf("uses=%d expires=%s wildcards=%t template=%.64q nf=%.36q policy=%.500q", s.Uses, s.Expires.UTC().Format(time.RFC3339),
+	return fmt.Sprintf("uses=%d expires=%s wildcards=%t template=%.64q nf=%.36q policy=%.500q",
+		s.Uses, s.Expires.UTC().Format(time.RFC3339),
 		s.Wildcards, s.Template, s.NFInstanceID, strings.Join(rules, ","))
 }
 
@@ -152,12 +171,14 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 		}
 		return found[0], nil
 	}
-	addCARoute(env, "certificates/list", "certificate.list", "Search the issued certificates, in the order of their expiry.", false,
+	addCARoute(env, "certificates/list", "certificate.list",
+		"Search the issued certificates, in the order of their expiry.", false,
 		func(ctx context.Context, in CertificateQuery) (admin.Page[enroll.Record], error) {
 			if strings.Contains(in.Device, "/") {
 				if id, err := deviceID(ctx, env, in.Device); err == nil {
 					in.Device = hex.EncodeToString(id[:])
-				} else if code, _ := reason.CodeOf(err); code != reason.ClientNotPublished { // A serial number may have a slash.
+				} else if code, _ := reason.CodeOf(err); code != reason.ClientNotPublished {
+					// A serial number may have a slash.
 					return admin.Page[enroll.Record]{}, err
 				}
 			}
@@ -165,7 +186,8 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 			return admin.NewPage(in.PageRequest, found, enroll.Record.Cursor), err
 		})
 	addCARoute(env, "certificates/show", "certificate.show", "Return an issued certificate.", false, show)
-	addCARoute(env, "certificates/revoke", "certificate.revoke", "Revoke a certificate, and wait until that is final.", true,
+	addCARoute(env, "certificates/revoke", "certificate.revoke", "Revoke a certificate, and wait until that is final.",
+		true,
 		func(ctx context.Context, in CertificateRevocation) (enroll.Record, error) {
 			record, err := show(ctx, SerialRequest{in.Serial})
 			if err != nil {
@@ -190,8 +212,8 @@ func mountAccounts(env *component.Env, server *acme.Server) {
 		})
 }
 
-// ownHosts returns a function that lists the host names and addresses at which clients reach the service. Components add
-// theirs while they are mounted.
+// ownHosts returns a function that lists the host names and addresses at which clients reach the service. Components
+// add theirs while they are mounted.
 func (h *host) ownHosts(cfg *Config) func() []string {
 	h.hosts = slices.Clone(cfg.ExtraHosts)
 	for _, raw := range cfg.CA.OCSPURLs {

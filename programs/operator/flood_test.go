@@ -56,10 +56,15 @@ func newFlooder(t *testing.T, roots *x509.CertPool) *flooder {
 	f := &flooder{key: testkit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))}
 	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour)}
 	template.Subject.CommonName = "op-two"
-	f.cert = testkit.Must(x509.ParseCertificate(testkit.Must(x509.CreateCertificate(rand.Reader, template, template, f.key.Public(), f.key))))
+	f.cert = testkit.Must(x509.ParseCertificate(testkit.Must(x509.CreateCertificate(rand.Reader, template, template,
+		f.key.Public(), f.key))))
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
-	f.web.Transport = &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 16, TLSClientConfig: &tls.Config{
-		RootCAs: roots, Certificates: []tls.Certificate{{Certificate: [][]byte{f.cert.Raw}, PrivateKey: f.key}}}}
+	f.web.Transport = &http.Transport{
+		DialContext:         dialer.DialContext,
+		MaxIdleConnsPerHost: 16,
+		TLSClientConfig: &tls.Config{
+			RootCAs: roots, Certificates: []tls.Certificate{{Certificate: [][]byte{f.cert.Raw}, PrivateKey: f.key}}},
+	}
 	t.Cleanup(f.web.CloseIdleConnections)
 	return f
 }
@@ -104,9 +109,11 @@ func (f *flooder) acme(base, resource string, payload any) attempt {
 			return failure
 		}
 		address := base + "/acme/" + resource
-		options := (&jose.SignerOptions{EmbedJWK: true}).WithHeader("url", address).WithHeader("nonce", resp.Header.Get("Replay-Nonce"))
+		options := (&jose.SignerOptions{EmbedJWK: true}).WithHeader("url", address).WithHeader("nonce",
+			resp.Header.Get("Replay-Nonce"))
 		signer := testkit.Must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: f.key}, options))
-		return f.post(address, "application/jose+json", testkit.Must(signer.Sign(testkit.Must(json.Marshal(payload)))).FullSerialize())()
+		return f.post(address, "application/jose+json",
+			testkit.Must(signer.Sign(testkit.Must(json.Marshal(payload)))).FullSerialize())()
 	}
 }
 
@@ -123,8 +130,9 @@ type costs struct{ rows, bytes, signatures int }
 
 func costsOf(t *testing.T, op operatorstest.Operator) (c costs) {
 	// An SQLite database has one connection, so total_changes counts every row that the service has written.
-	testkit.Check(t, op.Env.DB.QueryRow(`SELECT total_changes(), page_count * page_size FROM pragma_page_count, pragma_page_size`).
-		Scan(&c.rows, &c.bytes))
+	testkit.Check(t,
+		op.Env.DB.QueryRow(`SELECT total_changes(), page_count * page_size FROM pragma_page_count, pragma_page_size`).
+			Scan(&c.rows, &c.bytes))
 	for _, family := range testkit.Must(op.Env.Metrics.(prometheus.Gatherer).Gather()) {
 		if family.GetName() == "quorate_service_ca_signatures_total" {
 			c.signatures = int(family.Metric[0].Counter.GetValue())
@@ -162,9 +170,13 @@ func TestFlood(t *testing.T) {
 	https, plain, issuer, f := op.Env.URL, op.Env.HTTPURL, op.Issuer(), newFlooder(t, op.Roots)
 
 	var app oidc.Client
-	testkit.Check(t, op.Admin.Call(ctx, "POST", signin.AppsPath, oidc.Registration{Name: "Shop", RedirectURIs: []string{callback}, CIBA: true}, &app))
-	authorize := issuer + "/authorize?" + url.Values{"client_id": {app.ID}, "redirect_uri": {callback}, "response_type": {"code"},
-		"scope": {"openid"}, "state": {strings.Repeat("<", 4096)}, "nonce": {strings.Repeat("<", 512)}}.Encode()
+	testkit.Check(t, op.Admin.Call(ctx, "POST", signin.AppsPath, oidc.Registration{
+		Name: "Shop", RedirectURIs: []string{callback}, CIBA: true,
+	}, &app))
+	authorize := issuer + "/authorize?" + url.Values{
+		"client_id": {app.ID}, "redirect_uri": {callback}, "response_type": {"code"}, "scope": {"openid"},
+		"state": {strings.Repeat("<", 4096)}, "nonce": {strings.Repeat("<", 512)},
+	}.Encode()
 	person := testkit.Must(subscriber.Enrol(ctx, op.Admin, issuer, victim, nil))
 	device, tap := n.Deliver(t, "ACME-1", op), new(wiretap)
 	enrol := func(via *http.Client) (*x509.Certificate, error) {
@@ -188,30 +200,39 @@ func TestFlood(t *testing.T) {
 		{"authorize", f.browse(authorize, "", ""), "200 OK", 0},
 		{"account page", f.browse(issuer+"/account", "", ""), "200 OK", 0},
 		{"cancel", f.browse(authorize, "cancel", ""), "200 OK", 0},
-		{"sign-in by number", f.browse(authorize, "start", "method=phone&phone="+url.QueryEscape(victim)), "This number", 5},
+		{"sign-in by number", f.browse(authorize, "start", "method=phone&phone="+url.QueryEscape(victim)),
+			"This number", 5},
 		{"sign-in by QR code", f.browse(authorize, "start", "method=qr"), "your network", loginLimit},
 		{"sign-in by passkey", f.browse(authorize, "start", "method=passkey"), "your network", 0},
 		{"passkey link", f.post(issuer+"/new-passkey/options", jsonType, `{"link": "x"}`), "urn:quorate:reason", 0},
 		{"token", f.post(issuer+"/token", formType, asApp+"grant_type=authorization_code&code=x"), "invalid_client", 0},
-		{"CIBA", f.post(issuer+"/bc-authorize", formType, asApp+"scope=openid&login_hint=tel:"+url.QueryEscape(victim)), "invalid_client", 0},
+		{"CIBA", f.post(issuer+"/bc-authorize", formType, asApp+"scope=openid&login_hint=tel:"+url.QueryEscape(victim)),
+			"invalid_client", 0},
 		{"revoke", f.post(issuer+"/revoke", formType, asApp+"token=x"), "invalid_client", 0},
 		{"userinfo", f.get(issuer + "/userinfo"), "invalid_token", 0},
 		{"CAMARA", f.post(issuer+"/sim-swap/v2/check", jsonType, `{}`), "401", 0},
 		{"phone", f.post(issuer+"/phone/requests", jsonType, phoneQuery), "urn:quorate:reason", 0},
-		{"federation", f.post(issuer+"/federation/release", jsonType, `{"jwt": "x"}`), reason.UntrustedOperator.String(), 0},
-		{"disclosure", f.post(issuer+"/disclosure", jsonType, `{"id": "`+strings.Repeat("0", 32)+`"}`), "urn:quorate:reason", 0},
+		{"federation", f.post(issuer+"/federation/release", jsonType, `{"jwt": "x"}`),
+			reason.UntrustedOperator.String(), 0},
+		{"disclosure", f.post(issuer+"/disclosure", jsonType, `{"id": "`+strings.Repeat("0", 32)+`"}`),
+			"urn:quorate:reason", 0},
 		{"ACME account", f.acme(https, "new-account", struct{}{}), "externalAccountRequired", 0},
-		{"ACME revocation", f.acme(https, "revoke-cert", map[string]string{"certificate": base64.RawURLEncoding.EncodeToString(issued.Raw)}),
+		{"ACME revocation", f.acme(https, "revoke-cert", map[string]string{
+			"certificate": base64.RawURLEncoding.EncodeToString(issued.Raw),
+		}),
 			"not signed by the certificate", 0},
 		{"CMP garbage", f.post(plain+cmp.Path, "application/pkixcmp", "x"), "400", 0},
 		{"CMP stranger", stranger, reason.ClientNotPublished.String(), 0},
-		{"CMP replay", f.post(plain+cmp.Path, "application/pkixcmp", string(bytes.Clone(tap.body))), "has answered this message", 0},
-		{"EST", f.post(https+"/.well-known/est/simpleenroll", "application/pkcs10", "x"), reason.ClientNotPublished.String(), 0},
+		{"CMP replay", f.post(plain+cmp.Path, "application/pkixcmp", string(bytes.Clone(tap.body))),
+			"has answered this message", 0},
+		{"EST", f.post(https+"/.well-known/est/simpleenroll", "application/pkcs10", "x"),
+			reason.ClientNotPublished.String(), 0},
 		{"OCSP", f.post(plain+"/ocsp", "application/ocsp-request", "x"), "200 OK", 0},
 		{"CRL", f.get(issued.CRLDistributionPoints[0]), "200 OK", 0},
 		{"status list", f.get(plain + credential.StatusPath), "no credentials", 0},
 		{"match", f.get(https + "/match/list"), reason.NotMatching.String(), 0},
-		{"TLS handshake", func() string { f.web.CloseIdleConnections(); return f.get(https + "/ca/root.pem")() }, "CERTIFICATE", 0},
+		{"TLS handshake", func() string { f.web.CloseIdleConnections(); return f.get(https + "/ca/root.pem")() },
+			"CERTIFICATE", 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			before := costsOf(t, op)
@@ -231,7 +252,8 @@ func TestFlood(t *testing.T) {
 			after := costsOf(t, op)
 			got := costs{after.rows - before.rows, after.bytes - before.bytes, after.signatures - before.signatures}
 			t.Logf("%+v", got)
-			if got.rows > test.rows+30 || got.bytes > test.rows*5000+128<<10 || got.signatures < 2 || got.signatures > 12 {
+			if got.rows > test.rows+30 || got.bytes > test.rows*5000+128<<10 || got.signatures < 2 ||
+				got.signatures > 12 {
 				t.Errorf("the flood and the honest client cost %+v", got)
 			}
 		})

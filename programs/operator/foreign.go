@@ -49,7 +49,8 @@ func mountForeign(env *component.Env, r *foreign.Registry) {
 	}
 	addCARoute(env, "foreign-cas/add", "foreign-ca.add", "Register the CA of a vendor outside the consortium.", false,
 		func(ctx context.Context, in foreign.CA) (foreign.Status, error) { return then(ctx, in, r.Add(ctx, in)) })
-	addCARoute(env, "foreign-cas/update", "foreign-ca.update", "Replace the registration of a foreign CA, and fetch its CRLs.", true,
+	addCARoute(env, "foreign-cas/update", "foreign-ca.update",
+		"Replace the registration of a foreign CA, and fetch its CRLs.", true,
 		func(ctx context.Context, in ForeignUpdate) (foreign.Status, error) {
 			return then(ctx, in.CA, r.Update(ctx, in.CA, in.Revoke))
 		})
@@ -92,7 +93,12 @@ func foreignExpiries(ctx context.Context, r *foreign.Registry, now time.Time) (l
 		}
 		for _, crl := range ca.Followed {
 			if !crl.NextUpdate.IsZero() {
-				list = append(list, daemon.Expiry{Kind: "foreign_crl", Name: ca.Name, At: crl.NextUpdate, Automatic: true})
+				list = append(list, daemon.Expiry{
+					Kind:      "foreign_crl",
+					Name:      ca.Name,
+					At:        crl.NextUpdate,
+					Automatic: true,
+				})
 			}
 		}
 	}

@@ -35,7 +35,9 @@ func mountVendorRevocations(env *component.Env, issuer *enroll.Service) {
 		}
 		found, err := issuer.VendorRevocations(ctx, only, in.After, in.Size())
 		out = admin.NewPage(in.PageRequest, found, func(r enroll.VendorRevocation) string { return r.ID })
-		out.Items = slices.DeleteFunc(out.Items, func(r enroll.VendorRevocation) bool { return in.Vendor != "" && r.Vendor != in.Vendor })
+		out.Items = slices.DeleteFunc(out.Items, func(r enroll.VendorRevocation) bool {
+			return in.Vendor != "" && r.Vendor != in.Vendor
+		})
 		return out, err
 	}
 	addCARoute(env, "vendor-revocations/list", "vendor-revocation.list",
@@ -50,11 +52,15 @@ func mountVendorRevocations(env *component.Env, issuer *enroll.Service) {
 			if err != nil {
 				return out, err
 			}
-			admin.Target(ctx, "vendor-revocations", fmt.Sprintf("vendor=%.64q device=%.200q devices=%d", in.Vendor, in.Device, len(out.Items)))
+			admin.Target(ctx, "vendor-revocations", fmt.Sprintf("vendor=%.64q device=%.200q devices=%d",
+				in.Vendor, in.Device, len(out.Items)))
 			return out, issuer.Adopt(ctx, out.Items)
 		})
-	env.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_service_vendor_revoked_devices",
-		Help: "Devices that keep valid certificates by an independent activation, although their vendors revoked or suspended them."},
+	env.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "quorate_service_vendor_revoked_devices",
+		Help: "Devices that keep valid certificates by an independent activation, although their vendors revoked or " +
+			"suspended them.",
+	},
 		func() float64 {
 			ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 			defer cancel()

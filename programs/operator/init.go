@@ -40,8 +40,8 @@ type InitConfig struct {
 	// Organisation is the operator's short name, and Admins are as many of its admin keys as it requires.
 	Organisation string
 	Admins       []ledger.Signer
-	// Offer, if not nil, receives the registrations that the ledger lacks, instead of Admins signing and submitting them.
-	// Init stops if it returns an error. Once they are on the ledger, Init can be repeated without Admins.
+	// Offer, if not nil, receives the registrations that the ledger lacks, instead of Admins signing and submitting
+	// them. Init stops if it returns an error. Once they are on the ledger, Init can be repeated without Admins.
 	Offer func(c *client.Client, operator ledger.OrgID, bodies [][]byte) error
 	// Nodes are the URLs of the nodes, and Policy is the path of the trust policy, which is copied to Dir.
 	Nodes  []string
@@ -58,8 +58,8 @@ type InitConfig struct {
 	// RootKey, CAKey and ServiceKey are paths or KMS URIs. A key that does not exist is generated. The defaults are
 	// root.key, ca.key and service.key in Dir.
 	RootKey, CAKey, ServiceKey string
-	// Chain is a PEM file with the issuing CA's certificate from an existing CA, followed by its issuers up to the root.
-	// See WriteCSR. If it is empty, Init creates a root.
+	// Chain is a PEM file with the issuing CA's certificate from an existing CA, followed by its issuers up to the
+	// root. See WriteCSR. If it is empty, Init creates a root.
 	Chain string
 	// Database is a postgres:// URL or an SQLite file in Dir. The default is service.db.
 	Database string
@@ -110,8 +110,8 @@ func Init(ctx context.Context, ic InitConfig) (*Config, error) {
 	return in.cfg, in.finish(ctx)
 }
 
-// WriteCSR is the first half of Init for an operator that has a CA already. It generates the issuing CA's key and writes
-// a certificate request to CSRName in Dir. It needs neither Admins nor the endpoints.
+// WriteCSR is the first half of Init for an operator that has a CA already. It generates the issuing CA's key and
+// writes a certificate request to CSRName in Dir. It needs neither Admins nor the endpoints.
 func WriteCSR(ctx context.Context, ic InitConfig) error {
 	in, err := beginInit(ctx, ic)
 	if err != nil {
@@ -125,7 +125,8 @@ func WriteCSR(ctx context.Context, ic InitConfig) error {
 	if err != nil {
 		return input.Usage(err)
 	}
-	return durable.WriteFile(in.cfg.Path(CSRName), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), 0o644)
+	return durable.WriteFile(in.cfg.Path(CSRName),
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), 0o644)
 }
 
 // An initializer is an Init in progress.
@@ -149,14 +150,26 @@ func beginInit(ctx context.Context, ic InitConfig) (*initializer, error) {
 			return nil, err
 		}
 	}
-	cfg := &Config{Settings: daemon.Settings{Dir: ic.Dir}, HTTPS: ic.HTTPS, HTTP: ic.HTTP,
-		Admin:    AdminConfig{cmp.Or(ic.Admin, component.Endpoint{Listen: DefaultAdminAddress, URL: "https://" + DefaultAdminAddress}), "admin-tls.key"},
-		Database: cmp.Or(ic.Database, "service.db"), SecretKey: SecretKeyName,
-		Ledger: LedgerConfig{Nodes: ic.Nodes, Policy: ic.Policy, ServiceKey: cmp.Or(ic.ServiceKey, "service.key")},
-		CA:     CAConfig{Chain: ChainName, Key: cmp.Or(ic.CAKey, "ca.key"), Country: ic.Country, CRLShards: defaultShards}}
+	cfg := &Config{
+		Settings: daemon.Settings{Dir: ic.Dir},
+		HTTPS:    ic.HTTPS,
+		HTTP:     ic.HTTP,
+		Admin: AdminConfig{cmp.Or(ic.Admin,
+			component.Endpoint{Listen: DefaultAdminAddress, URL: "https://" + DefaultAdminAddress}), "admin-tls.key"},
+		Database:  cmp.Or(ic.Database, "service.db"),
+		SecretKey: SecretKeyName,
+		Ledger:    LedgerConfig{Nodes: ic.Nodes, Policy: ic.Policy, ServiceKey: cmp.Or(ic.ServiceKey, "service.key")},
+		CA: CAConfig{
+			Chain:     ChainName,
+			Key:       cmp.Or(ic.CAKey, "ca.key"),
+			Country:   ic.Country,
+			CRLShards: defaultShards,
+		},
+	}
 	cfg.Audit.Trail = rand.Text()[:12]
 	if _, err := os.Stat(cfg.Path(ConfigName)); err == nil {
-		return nil, input.Usage(fmt.Errorf("%s exists already; run quorate serve with it, or choose another directory", cfg.Path(ConfigName)))
+		return nil, input.Usage(fmt.Errorf("%s exists already; run quorate serve with it, or choose another directory",
+			cfg.Path(ConfigName)))
 	}
 	c, err := LedgerClient(ic.Nodes, ic.Policy, nil, ic.Now)
 	if err != nil {
@@ -207,7 +220,8 @@ func (in *initializer) chain(caKey crypto.Signer) ([]*x509.Certificate, error) {
 		return input.ReadChain(in.cfg.Path(ChainName))
 	}
 	if _, err := os.Stat(in.cfg.Path(CSRName)); err == nil {
-		return nil, input.Usage(fmt.Errorf("%s is waiting for its certificate; pass that with --chain, or delete the request",
+		return nil, input.Usage(fmt.Errorf("%s is waiting for its certificate; pass that with --chain, "+
+			"or delete the request",
 			in.cfg.Path(CSRName)))
 	}
 	rootKey, err := in.key(cmp.Or(in.RootKey, "root.key"))
@@ -222,7 +236,8 @@ func (in *initializer) chain(caKey crypto.Signer) ([]*x509.Certificate, error) {
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	list, err := authority.Root{Certificate: root, Key: rootKey}.SignCRL(nil, nil, 0, in.Now(), authority.RootCRLValidity)
+	list, err := authority.Root{Certificate: root, Key: rootKey}.SignCRL(nil, nil, 0, in.Now(),
+		authority.RootCRLValidity)
 	if err != nil {
 		return nil, err
 	}
@@ -244,8 +259,15 @@ func CheckIssuer(cfg *Config, chain []*x509.Certificate, key crypto.Signer, now 
 }
 
 func (in *initializer) caConfig(key crypto.Signer, kind string, validity time.Duration) authority.CAConfig {
-	return authority.CAConfig{Key: key, CommonName: in.cfg.CA.Organisation + " " + kind, Organization: in.cfg.CA.Organisation,
-		Country: in.Country, Now: in.Now(), Validity: validity, BaseURL: in.HTTP.URL}
+	return authority.CAConfig{
+		Key:          key,
+		CommonName:   in.cfg.CA.Organisation + " " + kind,
+		Organization: in.cfg.CA.Organisation,
+		Country:      in.Country,
+		Now:          in.Now(),
+		Validity:     validity,
+		BaseURL:      in.HTTP.URL,
+	}
 }
 
 // finish writes the trust policy, creates the database with its first admin, and writes the configuration.

@@ -34,9 +34,12 @@ import (
 // newIssuer generates a key in a service's directory, and returns a chain for it that lasts an hour.
 func newIssuer(cfg *operator.Config, key string, now time.Time) []*x509.Certificate {
 	root := testkit.Must(input.ReadChain(cfg.Path(operator.RootName)))[0]
-	return []*x509.Certificate{testkit.Must(authority.NewIssuingCA(authority.CAConfig{Key: testkit.Must(operator.EnsureKey(cfg.Path(key))),
-		CommonName: key, Organization: "Operator One", Now: now, Validity: time.Hour},
-		root, testkit.Must(keystore.Open(cfg.Path("root.key"))))), root}
+	return []*x509.Certificate{
+		testkit.Must(authority.NewIssuingCA(authority.CAConfig{Key: testkit.Must(operator.EnsureKey(cfg.Path(key))),
+			CommonName: key, Organization: "Operator One", Now: now, Validity: time.Hour},
+			root, testkit.Must(keystore.Open(cfg.Path("root.key"))))),
+		root,
+	}
 }
 
 func until(t *testing.T, what string, done func() bool) {
@@ -58,13 +61,15 @@ func TestRotationWithTwoInstances(t *testing.T) {
 	// With the old trail's name, the empty database would count as a restored one.
 	first.Database, first.Audit.Trail = storetest.Postgres(t), "postgres"
 	second := first
-	second.Ledger.ServiceKey, second.Ledger.Policy = first.Path(first.Ledger.ServiceKey), first.Path(first.Ledger.Policy)
+	second.Ledger.ServiceKey, second.Ledger.Policy = first.Path(first.Ledger.ServiceKey),
+		first.Path(first.Ledger.Policy)
 	second.Dir, second.HTTP.Listen, second.HTTPS.Listen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
 	second.Admin.Listen, second.Disabled, second.Components = "127.0.0.1:0", []string{"login"}, nil
 	share := func() {
 		for _, file := range testkit.Must(os.ReadDir(first.Dir)) {
 			if file.Type().IsRegular() {
-				testkit.Check(t, os.WriteFile(second.Path(file.Name()), testkit.Must(os.ReadFile(first.Path(file.Name()))), 0o600))
+				testkit.Check(t,
+					os.WriteFile(second.Path(file.Name()), testkit.Must(os.ReadFile(first.Path(file.Name()))), 0o600))
 			}
 		}
 	}
@@ -86,8 +91,12 @@ func TestRotationWithTwoInstances(t *testing.T) {
 	for _, s := range instances {
 		wg.Go(func() {
 			for tick := time.Tick(200 * time.Millisecond); load.Err() == nil; <-tick {
-				issued, err := s.Env.Issuer.Issue(ctx, enroll.Request{ID: "test/" + rand.Text(), Evidence: []byte("proof"),
-					Names: enroll.Names{DNS: []string{strings.ToLower(rand.Text()) + ".op-one.example"}}, PublicKey: devnettest.NewKey(t).Public()})
+				issued, err := s.Env.Issuer.Issue(ctx, enroll.Request{
+					ID:        "test/" + rand.Text(),
+					Evidence:  []byte("proof"),
+					Names:     enroll.Names{DNS: []string{strings.ToLower(rand.Text()) + ".op-one.example"}},
+					PublicKey: devnettest.NewKey(t).Public(),
+				})
 				if err == nil {
 					err = issued.Certificate.CheckSignatureFrom(issued.Chain[0])
 				}
@@ -116,7 +125,8 @@ func TestRotationWithTwoInstances(t *testing.T) {
 	if code := call("add", add); code != reason.Accepted {
 		t.Fatal(code)
 	}
-	testkit.Check(t, operator.RegisterIssuer(ctx, &first, chain[0], testkit.Must(keystore.Open(first.Path(add.Key))), n.Admins(t, op.Name), nil))
+	testkit.Check(t, operator.RegisterIssuer(ctx, &first, chain[0], testkit.Must(keystore.Open(first.Path(add.Key))),
+		n.Admins(t, op.Name), nil))
 	change := issuers.IssuerChange{ID: ca.ID(chain[0])}
 	if code := call("default", change); code != reason.IssuerNotReady {
 		t.Fatalf("while an instance lacks the key, the change got %v", code)
@@ -136,13 +146,15 @@ func TestExpiredIssuer(t *testing.T) {
 	testkit.Check(t, op.Stop())
 	cfg := *op.Config
 	cfg.CA.Chain, cfg.CA.Key = "old.pem", "old.key"
-	testkit.Check(t, os.WriteFile(cfg.Path(cfg.CA.Chain), operator.EncodeChain(newIssuer(&cfg, "old.key", time.Now().Add(-61*time.Minute))...), 0o600))
+	testkit.Check(t, os.WriteFile(cfg.Path(cfg.CA.Chain),
+		operator.EncodeChain(newIssuer(&cfg, "old.key", time.Now().Add(-61*time.Minute))...), 0o600))
 	db := testkit.Must(servicedb.Open(ctx, cfg.Path(cfg.Database)))
 	testkit.Must(db.ExecContext(ctx, `DELETE FROM issuers`))
 	testkit.Check(t, db.Close())
 	s := testkit.Must(operator.Start(ctx, &cfg, daemon.Options{}))
 	defer func() { op.HTTP.CloseIdleConnections(); testkit.Check(t, s.Stop()) }()
-	if status, body := fetch(t, op.HTTP, "GET", cfg.HTTP.URL+"/readyz"); status != 503 || !strings.Contains(body, "the default issuer") {
+	status, body := fetch(t, op.HTTP, "GET", cfg.HTTP.URL+"/readyz")
+	if status != 503 || !strings.Contains(body, "the default issuer") {
 		t.Errorf("/readyz: %d %s", status, body)
 	}
 	w := httptest.NewRecorder()
@@ -154,19 +166,25 @@ func TestExpiredIssuer(t *testing.T) {
 	}
 
 	chain := newIssuer(&cfg, "ca-2.key", time.Now())
-	testkit.Check(t, op.Admin.Call(ctx, "POST", "/admin/issuers/add", issuers.NewIssuer{Chain: [][]byte{chain[0].Raw, chain[1].Raw}, Key: "ca-2.key"}, nil))
-	testkit.Check(t, operator.RegisterIssuer(ctx, &cfg, chain[0], testkit.Must(keystore.Open(cfg.Path("ca-2.key"))), n.Admins(t, op.Name), nil))
-	testkit.Check(t, op.Admin.Call(ctx, "POST", "/admin/issuers/default", issuers.IssuerChange{ID: ca.ID(chain[0])}, nil))
+	testkit.Check(t, op.Admin.Call(ctx, "POST", "/admin/issuers/add", issuers.NewIssuer{
+		Chain: [][]byte{chain[0].Raw, chain[1].Raw}, Key: "ca-2.key",
+	}, nil))
+	testkit.Check(t, operator.RegisterIssuer(ctx, &cfg, chain[0], testkit.Must(keystore.Open(cfg.Path("ca-2.key"))),
+		n.Admins(t, op.Name), nil))
+	testkit.Check(t,
+		op.Admin.Call(ctx, "POST", "/admin/issuers/default", issuers.IssuerChange{ID: ca.ID(chain[0])}, nil))
 	if status, _ := fetch(t, op.HTTP, "GET", cfg.HTTPS.URL+"/healthz"); status != 200 {
 		t.Errorf("/healthz: %d", status)
 	}
 
 	// An admin adds an issuer for the root's key, under a root of their own.
 	ownKey, rootKey := devnettest.NewKey(t), testkit.Must(keystore.Open(cfg.Path("root.key")))
-	own := testkit.Must(authority.NewRoot(authority.CAConfig{Key: ownKey, CommonName: "own", Organization: "Operator One", Now: time.Now(),
-		Validity: 2 * time.Hour}))
-	twin := testkit.Must(authority.NewIssuingCA(authority.CAConfig{Key: rootKey, CommonName: "twin", Organization: "Operator One", Now: time.Now(),
-		Validity: time.Hour}, own, ownKey))
+	own := testkit.Must(authority.NewRoot(authority.CAConfig{
+		Key: ownKey, CommonName: "own", Organization: "Operator One", Now: time.Now(), Validity: 2 * time.Hour,
+	}))
+	twin := testkit.Must(authority.NewIssuingCA(authority.CAConfig{
+		Key: rootKey, CommonName: "twin", Organization: "Operator One", Now: time.Now(), Validity: time.Hour,
+	}, own, ownKey))
 	for want, staged := range map[int]issuers.NewIssuer{404: {Chain: [][]byte{twin.Raw, own.Raw}, Key: "root.key"},
 		200: {Chain: [][]byte{newIssuer(&cfg, "ca-3.key", time.Now())[0].Raw, chain[1].Raw}, Key: "ca-3.key"}} {
 		var info issuers.IssuerInfo

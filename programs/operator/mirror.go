@@ -26,8 +26,16 @@ func mirrorConfig(cfg *Config, owner ledger.OrgID, nodes *client.Client, log *sl
 	if !slices.Contains(cfg.Disabled, "persons") {
 		hooks = append(hooks, persons.Hook())
 	}
-	return mirror.Config{Client: nodes, Dir: cfg.Path("mirror"), MaxAge: maxLedgerAge, Owner: owner, Hooks: hooks, Rebuild: true,
-		Pause: mirrorPause, Log: log}
+	return mirror.Config{
+		Client:  nodes,
+		Dir:     cfg.Path("mirror"),
+		MaxAge:  maxLedgerAge,
+		Owner:   owner,
+		Hooks:   hooks,
+		Rebuild: true,
+		Pause:   mirrorPause,
+		Log:     log,
+	}
 }
 
 // openMirror opens the one copy of the log that the issuer and all components read.
@@ -41,8 +49,12 @@ func (s *Service) openMirror(cfg *Config) error {
 	s.OnClose(m.Close)
 	s.Go(m.Run)
 	s.Follows(m)
-	admin.Add(env.Admin, admin.Route{Pattern: "POST " + MirrorExportPath, Role: admin.RoleAdmins, Action: "mirror.export",
-		Summary: "Copy this instance's mirror of the ledger, for a new instance."},
+	admin.Add(env.Admin, admin.Route{
+		Pattern: "POST " + MirrorExportPath,
+		Role:    admin.RoleAdmins,
+		Action:  "mirror.export",
+		Summary: "Copy this instance's mirror of the ledger, for a new instance.",
+	},
 		func(context.Context, struct{}) (admin.Stream, error) { return m.Export, nil })
 	return nil
 }

@@ -65,9 +65,15 @@ func (c *issuingCAs) mountOCSP(_ context.Context, env *component.Env) error {
 	if err != nil {
 		return err
 	}
-	relay := &ocspRelay{nodes: c.cfg.Ledger.Nodes, state: failover.New(len(c.cfg.Ledger.Nodes), 0), env: env, ledgers: ledgers,
-		client: newNodeClient(relayTimeout), checker: &ocspChecker{cas: c, journal: env.Issuer, mirror: env.Mirror, now: env.Now},
-		slots: share.NewSlots(relaySlots, relayPerClient).WithEviction(0, relayTimeout).WithPace(relayPace)}
+	relay := &ocspRelay{
+		nodes:   c.cfg.Ledger.Nodes,
+		state:   failover.New(len(c.cfg.Ledger.Nodes), 0),
+		env:     env,
+		ledgers: ledgers,
+		client:  newNodeClient(relayTimeout),
+		checker: &ocspChecker{cas: c, journal: env.Issuer, mirror: env.Mirror, now: env.Now},
+		slots:   share.NewSlots(relaySlots, relayPerClient).WithEviction(0, relayTimeout).WithPace(relayPace),
+	}
 	env.OnClose(func() error { relay.client.CloseIdleConnections(); return nil })
 	env.HTTP.Handle(ocspPath, relay)
 	env.HTTP.Handle(ocspPath+"/", relay)
@@ -119,7 +125,8 @@ func (o *ocspRelay) relay(r *http.Request, body []byte) relayed {
 		switch got := a.Value.body; {
 		case a.Err != nil || bytes.Equal(got, xocsp.TryLaterErrorResponse):
 			continue
-		case bytes.Equal(got, xocsp.UnauthorizedErrorResponse), q != nil && bytes.Equal(got, xocsp.MalformedRequestErrorResponse):
+		case bytes.Equal(got, xocsp.UnauthorizedErrorResponse), q != nil &&
+			bytes.Equal(got, xocsp.MalformedRequestErrorResponse):
 			fallback.body = got // Another node may have a responder certificate, or be more honest.
 			continue
 		}
@@ -160,7 +167,8 @@ func (o *ocspRelay) verdict(ctx context.Context, node int, response []byte, q *q
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	if _, checkpoint, err := o.ledgers[node].Checkpoint(ctx); err != nil || o.env.Mirror.Await(ctx, checkpoint.Size) != nil {
+	_, checkpoint, err := o.ledgers[node].Checkpoint(ctx)
+	if err != nil || o.env.Mirror.Await(ctx, checkpoint.Size) != nil {
 		return v, claim
 	}
 	return o.checker.check(ctx, response, q)
@@ -177,7 +185,8 @@ func (o *ocspRelay) ask(r *http.Request, node string, body []byte) (relayed, err
 	if r.Method == http.MethodGet {
 		path = r.URL.EscapedPath()
 	}
-	req, err := http.NewRequestWithContext(r.Context(), r.Method, strings.TrimSuffix(node, "/")+path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(r.Context(), r.Method, strings.TrimSuffix(node, "/")+path,
+		bytes.NewReader(body))
 	if err != nil {
 		return relayed{}, err
 	}
@@ -197,12 +206,19 @@ func (o *ocspRelay) ask(r *http.Request, node string, body []byte) (relayed, err
 // mountResponders keeps the nodes supplied with delegated OCSP responder certificates for each issuer in use.
 func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) error {
 	inUse := func() []*issuers.Issuer {
-		return slices.DeleteFunc(slices.Clone(c.State().Issuers), func(i *issuers.Issuer) bool { return !i.Used() || i.Key == nil || !i.Serves(env.Now()) })
+		return slices.DeleteFunc(slices.Clone(c.State().Issuers), func(i *issuers.Issuer) bool {
+			return !i.Used() || i.Key == nil || !i.Serves(env.Now())
+		})
 	}
 	expiries := func(context.Context) (out []daemon.Expiry) {
 		for _, i := range inUse() {
 			if until := c.services(i).respondersUntil.Load(); until > 0 {
-				out = append(out, daemon.Expiry{Kind: "ocsp_responder", Name: i.ID, At: time.Unix(until, 0), Automatic: true})
+				out = append(out, daemon.Expiry{
+					Kind:      "ocsp_responder",
+					Name:      i.ID,
+					At:        time.Unix(until, 0),
+					Automatic: true,
+				})
 			}
 		}
 		return out
@@ -216,15 +232,16 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 		return nil
 	})
 	env.Go(func(ctx context.Context) {
-		daemon.Every(ctx, env.Logger, "renew all OCSP responder certificates", renewalPause, func(ctx context.Context) (failed error) {
-			for _, i := range inUse() {
-				if env.Now().Sub(time.Unix(c.services(i).renewed.Load(), 0)).Abs() >= renewalInterval {
-					_, err := c.renewResponders(ctx, i)
-					failed = errors.Join(failed, err)
+		daemon.Every(ctx, env.Logger, "renew all OCSP responder certificates",
+			renewalPause, func(ctx context.Context) (failed error) {
+				for _, i := range inUse() {
+					if env.Now().Sub(time.Unix(c.services(i).renewed.Load(), 0)).Abs() >= renewalInterval {
+						_, err := c.renewResponders(ctx, i)
+						failed = errors.Join(failed, err)
+					}
 				}
-			}
-			return failed
-		})
+				return failed
+			})
 	})
 	return nil
 }
@@ -232,8 +249,14 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 // renewResponders installs new responder certificates of one issuer. The report is nil if it offered none to a node.
 func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*responders.Report, error) {
 	own, nodes := c.services(i), c.cfg.Ledger.Nodes
-	report, err := responders.Renew(ctx, responders.Config{Client: c.env.Ledger, Nodes: nodes, CA: i.Chain[0], Parents: i.Chain[1:],
-		Key: i.Key, Now: c.env.Now})
+	report, err := responders.Renew(ctx, responders.Config{
+		Client:  c.env.Ledger,
+		Nodes:   nodes,
+		CA:      i.Chain[0],
+		Parents: i.Chain[1:],
+		Key:     i.Key,
+		Now:     c.env.Now,
+	})
 	if err == nil {
 		if err = report.Err(); err == nil || own.failures.Load() >= quickRetries && len(report.Failures) < len(nodes) {
 			own.respondersUntil.Store(report.NotAfter.Unix())

@@ -59,7 +59,12 @@ func (a certID) equal(b certID) bool {
 
 // names reports whether a CA is the issuer in the id.
 func (a certID) names(ca *x509.Certificate) bool {
-	hash, ok := map[int]crypto.Hash{20: crypto.SHA1, 32: crypto.SHA256, 48: crypto.SHA384, 64: crypto.SHA512}[len(a.KeyHash)]
+	hash, ok := map[int]crypto.Hash{
+		20: crypto.SHA1,
+		32: crypto.SHA256,
+		48: crypto.SHA384,
+		64: crypto.SHA512,
+	}[len(a.KeyHash)]
 	var spki struct {
 		Algorithm asn1.RawValue
 		Key       asn1.BitString
@@ -83,11 +88,13 @@ type question struct {
 func (j *ocspChecker) question(r *http.Request, der []byte) *question {
 	if r.Method == http.MethodGet {
 		encoded := strings.TrimLeft(strings.TrimPrefix(r.URL.Path, ocspPath), "/")
-		der, _ = base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "=")) // A part of the request does not parse.
+		// A part of the request does not parse.
+		der, _ = base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
 	}
 	ids := requestedIDs(der)
 	for _, i := range j.cas.State().Issuers {
-		if own := slices.DeleteFunc(slices.Clone(ids), func(id certID) bool { return !id.names(i.Chain[0]) }); len(own) > 0 {
+		own := slices.DeleteFunc(slices.Clone(ids), func(id certID) bool { return !id.names(i.Chain[0]) })
+		if len(own) > 0 {
 			return &question{i, own}
 		}
 	}
@@ -146,7 +153,8 @@ func (j *ocspChecker) check(ctx context.Context, response []byte, q *question) (
 		if !j.now().Before(first.NextUpdate) || first.ThisUpdate.After(j.now().Add(maxClockSkew)) ||
 			first.Status.Tag == xocsp.Good && first.NextUpdate.After(j.now().Add(maxGoodFor+maxClockSkew)) ||
 			slices.ContainsFunc(data.Responses, func(s singleResponse) bool {
-				return s.ID.Serial.Cmp(id.Serial) == 0 && s.ID.names(q.issuer.Chain[0]) && s.Status.Tag != first.Status.Tag
+				return s.ID.Serial.Cmp(id.Serial) == 0 && s.ID.names(q.issuer.Chain[0]) &&
+					s.Status.Tag != first.Status.Tag
 			}) {
 			return invalid, ""
 		}
@@ -158,7 +166,9 @@ func (j *ocspChecker) check(ctx context.Context, response []byte, q *question) (
 }
 
 // status compares a status with the mirror, which lists the certificate as revoked or not, and with the journal.
-func (j *ocspChecker) status(ctx context.Context, status int, ca *x509.Certificate, serial *big.Int, listed bool) verdict {
+func (j *ocspChecker) status(
+	ctx context.Context, status int, ca *x509.Certificate, serial *big.Int, listed bool,
+) verdict {
 	switch {
 	case listed && status != xocsp.Revoked:
 		return contradicted
@@ -202,13 +212,15 @@ func recordSerial(tx *mirror.Tx, e *mirror.Entry) error {
 	if e.Certificate == nil || e.Op.Effects.Endorser == nil {
 		return nil
 	}
-	return tx.SetUntil(serialKey(*e.Op.Effects.Endorser, new(big.Int).SetBytes(e.Certificate.Serial)), []byte{1}, e.Certificate.NotAfter)
+	return tx.SetUntil(serialKey(*e.Op.Effects.Endorser, new(big.Int).SetBytes(e.Certificate.Serial)), []byte{1},
+		e.Certificate.NotAfter)
 }
 
-// authorised reports whether a certificate is that of a delegated responder of a CA (RFC 6960 section 4.2.2.2). known is
-// the last one whose signature was verified.
+// authorised reports whether a certificate is that of a delegated responder of a CA (RFC 6960 section 4.2.2.2). known
+// is the last one whose signature was verified.
 func authorised(responder, ca *x509.Certificate, known *atomic.Pointer[x509.Certificate], now time.Time) bool {
-	if responder == nil || now.After(responder.NotAfter) || !slices.Contains(responder.ExtKeyUsage, x509.ExtKeyUsageOCSPSigning) {
+	if responder == nil || now.After(responder.NotAfter) ||
+		!slices.Contains(responder.ExtKeyUsage, x509.ExtKeyUsageOCSPSigning) {
 		return false
 	}
 	if !responder.Equal(known.Load()) && responder.CheckSignatureFrom(ca) != nil {

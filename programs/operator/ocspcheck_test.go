@@ -18,7 +18,8 @@ func FuzzRequestedIDs(f *testing.F) {
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, der []byte) {
 		ids := requestedIDs(der)
-		if want, err := xocsp.ParseRequest(der); err == nil && (len(ids) == 0 || ids[0].Serial.Cmp(want.SerialNumber) != 0) {
+		want, err := xocsp.ParseRequest(der)
+		if err == nil && (len(ids) == 0 || ids[0].Serial.Cmp(want.SerialNumber) != 0) {
 			t.Errorf("got %v, want the serial number %v", ids, want.SerialNumber)
 		}
 	})

@@ -72,7 +72,9 @@ func (r *registrar) deviceDomain(chosen string) (string, error) {
 		if chosen == "" && n.Type == ledger.NamespaceDNS {
 			return "devices." + n.Value, nil
 		}
-		if slices.ContainsFunc(enroll.Domains(n), func(domain string) bool { return strings.HasSuffix(chosen, "."+domain) }) {
+		if slices.ContainsFunc(enroll.Domains(n), func(domain string) bool {
+			return strings.HasSuffix(chosen, "."+domain)
+		}) {
 			return chosen, nil
 		}
 	}
@@ -90,7 +92,8 @@ func (r *registrar) checkAdmins() error {
 		}
 	}
 	if given < r.org.AdminM {
-		return reason.New(reason.NotAuthorised, "%s %s", offer.TooFewAdmins(r.org.Name, r.org.AdminM, given), offer.Hint)
+		return reason.New(reason.NotAuthorised, "%s %s",
+			offer.TooFewAdmins(r.org.Name, r.org.AdminM, given), offer.Hint)
 	}
 	return nil
 }
@@ -107,7 +110,12 @@ func RegisterIssuer(ctx context.Context, cfg *Config, ca *x509.Certificate, key 
 	if err != nil {
 		return err
 	}
-	r, err := newRegistrar(ctx, c, InitConfig{Organisation: cfg.Organisation.Name, Admins: admins, Offer: offer, Now: time.Now})
+	r, err := newRegistrar(ctx, c, InitConfig{
+		Organisation: cfg.Organisation.Name,
+		Admins:       admins,
+		Offer:        offer,
+		Now:          time.Now,
+	})
 	if err != nil {
 		return err
 	}
@@ -203,8 +211,8 @@ func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([][
 	return [][]byte{ledger.EncodeBody(ledger.OpLineKey, op)}, nil
 }
 
-// missingAccess returns the operations that give a registered key the standard rights and roles that it never had in the
-// deployed contracts. It does not restore what the admins have narrowed or taken away.
+// missingAccess returns the operations that give a registered key the standard rights and roles that it never had in
+// the deployed contracts. It does not restore what the admins have narrowed or taken away.
 func (r *registrar) missingAccess(ctx context.Context, key ledger.Hash) (bodies [][]byte, _ error) {
 	get := record.GetterOf(ctx, r.client)
 	addIfAbsent := func(name string, kind record.Kind, recordKey, body []byte) error {
@@ -221,13 +229,20 @@ func (r *registrar) missingAccess(ctx context.Context, key ledger.Hash) (bodies 
 	calls, roles := access.Standard(r.org.Roles)
 	for _, c := range calls {
 		body := ledger.EncodeBody(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: c})
-		if err := addIfAbsent(c.Contract, record.KindCallRight, record.CallRightKey(key, c.Contract), body); err != nil {
+		err := addIfAbsent(c.Contract, record.KindCallRight, record.CallRightKey(key, c.Contract), body)
+		if err != nil {
 			return nil, err
 		}
 	}
 	for _, x := range roles {
-		body := ledger.EncodeBody(ledger.OpAppoint, ledger.Appoint{Contract: x.Contract, Organisation: r.org.ID, Key: key, Role: x.Role})
-		if err := addIfAbsent(x.Contract, record.KindRoles, record.RolesKey(x.Contract, key, r.org.ID), body); err != nil {
+		body := ledger.EncodeBody(ledger.OpAppoint, ledger.Appoint{
+			Contract:     x.Contract,
+			Organisation: r.org.ID,
+			Key:          key,
+			Role:         x.Role,
+		})
+		err := addIfAbsent(x.Contract, record.KindRoles, record.RolesKey(x.Contract, key, r.org.ID), body)
+		if err != nil {
 			return nil, err
 		}
 	}

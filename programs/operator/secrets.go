@@ -39,17 +39,30 @@ func (s *Service) mountSecrets() {
 		out.Keys, err = env.Secrets.Keys(ctx)
 		return out, err
 	}
-	admin.Add(env.Admin, admin.Route{Pattern: "POST " + SecretsPath + "list", Role: admin.RoleAdmins, Action: "secret.list",
-		Summary: "List the keys that encrypt the secrets in the database."}, list)
-	admin.Add(env.Admin, admin.Route{Pattern: "POST " + SecretsPath + "rotate", Role: admin.RoleAdmins, Action: "secret.rotate",
-		Summary: "Encrypt all secrets under the last key of the key file."}, func(ctx context.Context, in struct{}) (SecretKeys, error) {
+	admin.Add(env.Admin, admin.Route{
+		Pattern: "POST " + SecretsPath + "list",
+		Role:    admin.RoleAdmins,
+		Action:  "secret.list",
+		Summary: "List the keys that encrypt the secrets in the database.",
+	}, list)
+	admin.Add(env.Admin, admin.Route{
+		Pattern: "POST " + SecretsPath + "rotate",
+		Role:    admin.RoleAdmins,
+		Action:  "secret.rotate",
+		Summary: "Encrypt all secrets under the last key of the key file.",
+	}, func(ctx context.Context, in struct{}) (SecretKeys, error) {
 		if err := env.Secrets.Rotate(ctx); err != nil {
 			return SecretKeys{}, err
 		}
 		return list(ctx, in)
 	})
-	admin.Add(env.Admin, admin.Route{Pattern: "POST " + SecretsPath + "rotate-signing-keys", Role: admin.RoleAdmins, Revokes: true,
-		Action: "secret.rotate-signing-keys", Summary: "Replace all signing keys in the database, and withdraw the old ones."}, s.replaceKeys)
+	admin.Add(env.Admin, admin.Route{
+		Pattern: "POST " + SecretsPath + "rotate-signing-keys",
+		Role:    admin.RoleAdmins,
+		Revokes: true,
+		Action:  "secret.rotate-signing-keys",
+		Summary: "Replace all signing keys in the database, and withdraw the old ones.",
+	}, s.replaceKeys)
 }
 
 // replaceKeys goes on after a failure, so that an unreachable ledger keeps no leaked key in use.
@@ -63,7 +76,8 @@ func (s *Service) replaceKeys(ctx context.Context, _ struct{}) (ReplacedKeys, er
 		}
 	}
 	if failed != nil {
-		return ReplacedKeys{}, reason.New(reason.ServiceFailed, "the old keys of %s may still be valid; see the service's log and try again",
+		return ReplacedKeys{}, reason.New(reason.ServiceFailed,
+			"the old keys of %s may still be valid; see the service's log and try again",
 			strings.Join(failed, ", "))
 	}
 	return ReplacedKeys{names}, nil

@@ -39,8 +39,8 @@ type Service struct {
 	Keeper *audittrail.Keeper
 }
 
-// Start starts a service. It does not need the ledger to be reachable; see [daemon.Daemon.WaitReady]. The context covers
-// only the start.
+// Start starts a service. It does not need the ledger to be reachable; see [daemon.Daemon.WaitReady]. The context
+// covers only the start.
 func Start(ctx context.Context, cfg *Config, opts daemon.Options) (*Service, error) {
 	d, err := daemon.New(cfg.Settings, opts)
 	if err != nil {
@@ -55,7 +55,10 @@ func Start(ctx context.Context, cfg *Config, opts daemon.Options) (*Service, err
 }
 
 func (s *Service) assemble(ctx context.Context, cfg *Config) error {
-	h := &host{Daemon: s.Daemon, certificate: &listenerCertificate{now: s.Now, log: s.Log, hosts: slices.Clone(cfg.ExtraHosts)}}
+	h := &host{
+		Daemon:      s.Daemon,
+		certificate: &listenerCertificate{now: s.Now, log: s.Log, hosts: slices.Clone(cfg.ExtraHosts)},
+	}
 	s.Env = component.Env{Host: h, Dir: cfg.Dir, Outbound: cfg.Outbound, Logger: s.Log, Now: s.Now, Metrics: s.Metrics,
 		URL: cfg.HTTPS.URL, HTTPURL: cfg.HTTP.URL, HTTPS: http.NewServeMux(), HTTP: http.NewServeMux()}
 	// Each step fills in the parts of s.Env that the later ones use, so their order matters.
@@ -143,7 +146,13 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	if env.Secrets, err = secrets.Open(ctx, secrets.Config{DB: env.DB, File: cfg.Path(cfg.SecretKey)}); err != nil {
 		return err
 	}
-	if env.Trail, err = audittrail.New(ctx, audittrail.Config{DB: env.DB, Secrets: env.Secrets, Logger: env.Logger, Now: env.Now}); err != nil {
+	env.Trail, err = audittrail.New(ctx, audittrail.Config{
+		DB:      env.DB,
+		Secrets: env.Secrets,
+		Logger:  env.Logger,
+		Now:     env.Now,
+	})
+	if err != nil {
 		return err
 	}
 	s.Check("database", func(ctx context.Context) error {
@@ -166,11 +175,30 @@ func openPolicy(cfg *Config, via *http.Client, now func() time.Time, log *slog.L
 
 func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	env := &s.Env
-	publisher := &client.Operator{Client: env.Ledger, Signer: env.ServiceKey, Now: env.Now, Independent: ca.cfg.CA.IndependentActivations}
+	publisher := &client.Operator{
+		Client:      env.Ledger,
+		Signer:      env.ServiceKey,
+		Now:         env.Now,
+		Independent: ca.cfg.CA.IndependentActivations,
+	}
 	cas := func() *enroll.CAs { return &ca.State().CAs }
-	issuer, err := enroll.New(enroll.Config{Operator: env.Organisation.ID, CAs: cas, Ledger: env.Ledger,
-		Publisher: publisher, Mirror: env.Mirror, DB: env.DB, Limits: ca.cfg.CA.Limits, MaxAge: maxLedgerAge, Secrets: env.Secrets, Hosts: hosts,
-		Retention: retention(ca.cfg.Audit.JournalRetentionDays), Trail: env.Trail, Outbound: env.Outbound, Logger: env.Logger, Now: env.Now})
+	issuer, err := enroll.New(enroll.Config{
+		Operator:  env.Organisation.ID,
+		CAs:       cas,
+		Ledger:    env.Ledger,
+		Publisher: publisher,
+		Mirror:    env.Mirror,
+		DB:        env.DB,
+		Limits:    ca.cfg.CA.Limits,
+		MaxAge:    maxLedgerAge,
+		Secrets:   env.Secrets,
+		Hosts:     hosts,
+		Retention: retention(ca.cfg.Audit.JournalRetentionDays),
+		Trail:     env.Trail,
+		Outbound:  env.Outbound,
+		Logger:    env.Logger,
+		Now:       env.Now,
+	})
 	if err != nil {
 		return err
 	}
@@ -195,7 +223,8 @@ func newNodeClient(timeout time.Duration) *http.Client {
 	return outbound.WithoutRedirects(&http.Client{Transport: transport, Timeout: timeout})
 }
 
-// LedgerClient returns a client, as a service uses it, for the channel of a trust policy file. The HTTP client may be nil.
+// LedgerClient returns a client, as a service uses it, for the channel of a trust policy file. The HTTP client may be
+// nil.
 func LedgerClient(nodes []string, policyFile string, via *http.Client, now func() time.Time) (*client.Client, error) {
 	policy, err := input.ReadPolicy(policyFile)
 	if err != nil {

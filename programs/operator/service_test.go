@@ -39,7 +39,8 @@ func TestService(t *testing.T) {
 	device := n.Deliver(t, "ACME-1", op)
 	identity, err := x509.ParseCertificate(device.DER)
 	testkit.Check(t, err)
-	cert, err := (&cmp.Client{URL: op.Env.HTTPURL + cmp.Path, Roots: op.Roots}).Enroll(t.Context(), identity, device.Key, device.Key)
+	cert, err := (&cmp.Client{URL: op.Env.HTTPURL + cmp.Path, Roots: op.Roots}).Enroll(t.Context(), identity,
+		device.Key, device.Key)
 	testkit.Check(t, err)
 
 	t.Run("routes", func(t *testing.T) {
@@ -49,7 +50,9 @@ func TestService(t *testing.T) {
 			body        string
 		}{
 			{"GET", op.Env.HTTPURL + "/readyz", 200, `"ready":true`},
-			{"GET", op.Env.URL + "/readyz/acme", 200, `{"ca_signer":"ok","database":"ok","issuers":"ok","ledger":"ok","restore":"ok","service_key":"ok","service_signer":"ok"}`},
+			{"GET", op.Env.URL + "/readyz/acme",
+				200, `{"ca_signer":"ok","database":"ok","issuers":"ok","ledger":"ok","restore":"ok",` +
+					`"service_key":"ok","service_signer":"ok"}`},
 			{"GET", op.Env.URL + "/metrics", 404, ""},
 			{"GET", op.Env.HTTPURL + "/metrics", 404, ""},
 			{"GET", op.Env.HTTPURL + "/ca/root.pem", 200, "BEGIN CERTIFICATE"},
@@ -57,7 +60,8 @@ func TestService(t *testing.T) {
 			{"POST", op.Env.HTTPURL + "/admin/enrolment/credentials/add", 404, ""},
 			{"GET", op.Env.HTTPURL + "/ocsp/a//../../metrics", 200, string(ocsp.MalformedRequestErrorResponse)},
 		} {
-			if status, body := fetch(t, op.HTTP, test.method, test.url); status != test.status || !strings.Contains(body, test.body) {
+			status, body := fetch(t, op.HTTP, test.method, test.url)
+			if status != test.status || !strings.Contains(body, test.body) {
 				t.Errorf("%s %s: %d %.200q", test.method, test.url, status, body)
 			}
 		}
@@ -88,12 +92,15 @@ func TestService(t *testing.T) {
 
 	t.Run("expiring credentials", func(t *testing.T) {
 		for range 22 {
-			_, err := op.Env.Credentials.Add(t.Context(), enroll.CredentialSettings{Policy: enroll.Rules(enroll.Allow, "www.op-one.example"),
-				Expires: time.Now().Add(time.Hour)})
+			_, err := op.Env.Credentials.Add(t.Context(), enroll.CredentialSettings{
+				Policy:  enroll.Rules(enroll.Allow, "www.op-one.example"),
+				Expires: time.Now().Add(time.Hour),
+			})
 			testkit.Check(t, err)
 		}
 		w := httptest.NewRecorder()
-		promhttp.HandlerFor(op.Metrics, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+		promhttp.HandlerFor(op.Metrics, promhttp.HandlerOpts{}).ServeHTTP(w,
+			httptest.NewRequest("GET", "/metrics", nil))
 		if n := strings.Count(w.Body.String(), `{kind="enrolment_credential"`); n != 20 {
 			t.Errorf("the metric shows %d credentials, want the first 20", n)
 		}
@@ -101,8 +108,10 @@ func TestService(t *testing.T) {
 
 	t.Run("metrics", func(t *testing.T) {
 		w := httptest.NewRecorder()
-		promhttp.HandlerFor(op.Metrics, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
-		if want := `quorate_service_issue_duration_seconds_count{result="issued"} 1`; !strings.Contains(w.Body.String(), want) {
+		promhttp.HandlerFor(op.Metrics, promhttp.HandlerOpts{}).ServeHTTP(w,
+			httptest.NewRequest("GET", "/metrics", nil))
+		want := `quorate_service_issue_duration_seconds_count{result="issued"} 1`
+		if !strings.Contains(w.Body.String(), want) {
 			t.Errorf("%s is missing in:\n%s", want, w.Body)
 		}
 	})
@@ -114,7 +123,8 @@ func TestService(t *testing.T) {
 		encoded := base64.StdEncoding.EncodeToString(request)
 		for _, path := range []string{encoded, url.QueryEscape(encoded)} {
 			_, body := fetch(t, op.HTTP, "GET", cert.OCSPServer[0]+"/"+path)
-			if answer, err := ocsp.ParseResponseForCert([]byte(body), cert, issuer); err != nil || answer.Status != ocsp.Good {
+			answer, err := ocsp.ParseResponseForCert([]byte(body), cert, issuer)
+			if err != nil || answer.Status != ocsp.Good {
 				t.Errorf("%s: %v, %v", path, answer, err)
 			}
 		}
@@ -147,12 +157,23 @@ func TestService(t *testing.T) {
 		s, err := operator.Start(t.Context(), &cfg, daemon.Options{Now: now})
 		testkit.Check(t, err)
 		defer func() { testkit.Check(t, s.Stop()) }()
-		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: op.Roots, Time: now}}}
+		client := &http.Client{
+			Transport: &http.Transport{
+				DisableKeepAlives: true,
+				TLSClientConfig:   &tls.Config{RootCAs: op.Roots, Time: now},
+			},
+		}
 		for _, test := range []struct {
 			url    string
 			status int
-		}{{cert.CRLDistributionPoints[0], 200}, {cfg.HTTPS.URL + "/healthz", 200}, {cfg.HTTPS.URL + "/readyz", 503},
-			{cfg.HTTP.URL + "/readyz/crl", 200}, {cfg.HTTP.URL + "/readyz/acme", 503}, {cfg.HTTPS.URL + "/.well-known/est/cacerts", 404}} {
+		}{
+			{cert.CRLDistributionPoints[0], 200},
+			{cfg.HTTPS.URL + "/healthz", 200},
+			{cfg.HTTPS.URL + "/readyz", 503},
+			{cfg.HTTP.URL + "/readyz/crl", 200},
+			{cfg.HTTP.URL + "/readyz/acme", 503},
+			{cfg.HTTPS.URL + "/.well-known/est/cacerts", 404},
+		} {
 			if status, body := fetch(t, client, "GET", test.url); status != test.status {
 				t.Errorf("%s: %d %s", test.url, status, body)
 			}
@@ -169,10 +190,13 @@ func TestService(t *testing.T) {
 		testkit.Check(t, os.WriteFile(cfg.Path("short"), policy.Format(), 0o644))
 		testkit.Check(t, trustpolicy.RemoveCopy(cfg.Path(trustpolicy.CopyName)))
 		var ahead atomic.Int64
-		s, err := operator.Start(t.Context(), &cfg, daemon.Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
+		s, err := operator.Start(t.Context(), &cfg, daemon.Options{
+			Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) },
+		})
 		testkit.Check(t, err)
 		defer func() { testkit.Check(t, s.Stop()) }()
-		for deadline := time.Now().Add(time.Minute); s.Env.Ledger.Trust().File().Expires == policy.Expires; time.Sleep(10 * time.Millisecond) {
+		for deadline := time.Now().Add(time.Minute); s.Env.Ledger.Trust().File().Expires == policy.Expires; time.Sleep(
+			10 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatal("the service did not renew its policy")
 			}

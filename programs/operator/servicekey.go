@@ -146,7 +146,9 @@ func checkKey(key *record.RegisteredKey, org *record.Org, now time.Time) error {
 }
 
 // missingRights describes the call rights and the roles that a key lacks in those of the contracts that are deployed.
-func missingRights(get record.Getter, id ledger.Hash, key *record.RegisteredKey, contracts []string) (missing []string, _ error) {
+func missingRights(
+	get record.Getter, id ledger.Hash, key *record.RegisteredKey, contracts []string,
+) (missing []string, _ error) {
 	for _, name := range contracts {
 		var right record.CallRight
 		var roles []record.Appointment

@@ -72,7 +72,8 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 		func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
 			return then(ctx, in.Name, c.Add(ctx, in.Definition, in.File))
 		})
-	addCARoute(env, "templates/update", "template.update", "Replace the text, the validity or the key types of a template.", false,
+	addCARoute(env, "templates/update", "template.update",
+		"Replace the text, the validity or the key types of a template.", false,
 		func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
 			return then(ctx, in.Name, c.Update(ctx, in.Definition, in.File))
 		})
@@ -92,7 +93,8 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 			admin.Target(ctx, fmt.Sprintf("template:%.63s", in.Name))
 			return in, c.Remove(ctx, in.Name)
 		})
-	addCARoute(env, "templates/render", "template.render", "Describe the certificate that a template gives, without signing it.", false,
+	addCARoute(env, "templates/render", "template.render",
+		"Describe the certificate that a template gives, without signing it.", false,
 		func(ctx context.Context, in RenderRequest) (Rendering, error) { return render(ctx, env, issuer, in) })
 }
 
@@ -106,7 +108,8 @@ func mountInventory(env *component.Env, c *catalog.Catalog, cas *foreign.Registr
 			known := map[string]bool{}
 			for _, row := range in.Rows {
 				if !known[row.Vendor] {
-					if err := checkVendor(ctx, env, cas, row.Vendor, fmt.Sprintf("%s:%d", in.File, row.Line)); err != nil {
+					err := checkVendor(ctx, env, cas, row.Vendor, fmt.Sprintf("%s:%d", in.File, row.Line))
+					if err != nil {
 						return catalog.Progress{}, err
 					}
 					known[row.Vendor] = true
@@ -151,7 +154,9 @@ func checkVendor(ctx context.Context, env *component.Env, cas *foreign.Registry,
 	return err
 }
 
-func render(ctx context.Context, env *component.Env, issuer *enroll.Service, in RenderRequest) (out Rendering, err error) {
+func render(
+	ctx context.Context, env *component.Env, issuer *enroll.Service, in RenderRequest,
+) (out Rendering, err error) {
 	var program *authority.Program
 	switch {
 	case in.Text != "":
@@ -176,9 +181,16 @@ func render(ctx context.Context, env *component.Env, issuer *enroll.Service, in 
 	if err != nil {
 		return out, err
 	}
-	return Rendering{Subject: cert.Subject.String(), DNSNames: cert.DNSNames, IPAddresses: texts(cert.IPAddresses), URIs: texts(cert.URIs),
-		Zone:     authority.ZoneOf(cert),
-		Policies: texts(cert.Policies), Purposes: append(texts(cert.ExtKeyUsage), texts(cert.UnknownExtKeyUsage)...), NotAfter: cert.NotAfter}, nil
+	return Rendering{
+		Subject:     cert.Subject.String(),
+		DNSNames:    cert.DNSNames,
+		IPAddresses: texts(cert.IPAddresses),
+		URIs:        texts(cert.URIs),
+		Zone:        authority.ZoneOf(cert),
+		Policies:    texts(cert.Policies),
+		Purposes:    append(texts(cert.ExtKeyUsage), texts(cert.UnknownExtKeyUsage)...),
+		NotAfter:    cert.NotAfter,
+	}, nil
 }
 
 // deviceID returns the ledger's id of a device that is named as VENDOR/SERIAL.
@@ -189,7 +201,8 @@ func deviceID(ctx context.Context, env *component.Env, device string) (ledger.Ha
 	}
 	org, err := env.Ledger.Registry().Organisation(ctx, vendor)
 	if errors.Is(err, ledger.ErrNotFound) {
-		err = reason.New(reason.ClientNotPublished, "there is no organisation %q; name a device as VENDOR/SERIAL", vendor)
+		err = reason.New(reason.ClientNotPublished, "there is no organisation %q; name a device as VENDOR/SERIAL",
+			vendor)
 	}
 	if err != nil {
 		return ledger.Hash{}, err

@@ -65,7 +65,8 @@ func writeBackup(ctx context.Context, s *source, write writeFile) error {
 	if err := copyEntries(ctx, s, cp, write); err != nil {
 		return err
 	}
-	return errors.Join(write(path.Join(layout.Log(0), layout.Checkpoint), s.note), write(certifiedFile, ledger.Encode(s.certified)),
+	return errors.Join(write(path.Join(layout.Log(0), layout.Checkpoint), s.note),
+		write(certifiedFile, ledger.Encode(s.certified)),
 		copyFiles(s.files, keptFiles, write))
 }
 
@@ -91,7 +92,8 @@ func copyEntries(ctx context.Context, s *source, cp tlog.Checkpoint, write write
 		}
 	}
 	if tree.Root() != cp.Root {
-		return reason.New(reason.BadCopy, "the entries in %s do not match its checkpoint; stop the node and run quorate node check", s.name)
+		return reason.New(reason.BadCopy,
+			"the entries in %s do not match its checkpoint; stop the node and run quorate node check", s.name)
 	}
 	return nil
 }

@@ -104,7 +104,10 @@ func TestRestoreFromAnOldBackup(t *testing.T) {
 	testkit.Check(t, err)
 	c.oracle.Trust = set.Policy(0)
 	c.publish("ca-a")
-	c.await("ca-d can prove the change with ML-DSA", func() bool { _, err := c.Node("ca-d").Handover(c.ctx, 2); return err == nil })
+	c.await("ca-d can prove the change with ML-DSA", func() bool {
+		_, err := c.Node("ca-d").Handover(c.ctx, 2)
+		return err == nil
+	})
 	backup := backupOf(t, c.C, c.Dir("ca-d"), nil)
 	c.publish("ca-d")
 	c.publish("ca-d")
@@ -116,7 +119,10 @@ func TestRestoreFromAnOldBackup(t *testing.T) {
 	testkit.Check(t, err)
 	c.Start("ca-d")
 	c.publish("ca-d")
-	c.await("ca-d has recovered", func() bool { _, err := os.Stat(c.Dir("ca-d") + "/orderer/rejoin"); return err != nil })
+	c.await("ca-d has recovered", func() bool {
+		_, err := os.Stat(c.Dir("ca-d") + "/orderer/rejoin")
+		return err != nil
+	})
 	c.stop("ca-a") // The next block needs the restored member's signatures.
 	c.publish("ca-d")
 
@@ -240,8 +246,8 @@ func TestAbandonedEntriesAndReplay(t *testing.T) {
 	c.finish()
 }
 
-// TestWipedMemberIgnoresAbandonedEntries wipes a member after the others have continued without a survivor's longer log.
-// The member has lost the plan too, and the survivor is the first peer that it asks.
+// TestWipedMemberIgnoresAbandonedEntries wipes a member after the others have continued without a survivor's longer
+// log. The member has lost the plan too, and the survivor is the first peer that it asks.
 func TestWipedMemberIgnoresAbandonedEntries(t *testing.T) {
 	testtier.Soak(t)
 	c, others := newCluster(t), everyone[1:]

@@ -36,10 +36,12 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 		if m == nil {
 			return nil, fmt.Errorf("%q is not among the members %v", name, set.Names())
 		}
-		signers, blockKeys = append(signers, ledger.Sum(m.Keys[ledger.KeyGovernance])), append(blockKeys, ledger.Sum(m.Keys[ledger.KeyBlock]))
+		signers, blockKeys = append(signers, ledger.Sum(m.Keys[ledger.KeyGovernance])),
+			append(blockKeys, ledger.Sum(m.Keys[ledger.KeyBlock]))
 	}
 	if uint64(len(signers)) < set.Quorum {
-		return nil, reason.New(reason.BadApproval, "a plan needs the governance keys of %d members, but names %d; add --member", set.Quorum, len(signers))
+		return nil, reason.New(reason.BadApproval,
+			"a plan needs the governance keys of %d members, but names %d; add --member", set.Quorum, len(signers))
 	}
 	plan := s.best.Plan(t.Log)
 	if t.Log == 0 {
@@ -51,30 +53,35 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 	if err := s.checkLog(&plan); err != nil {
 		return nil, err
 	}
-	return offer.New(offer.Terms{Channel: s.channel.ID, Expires: t.Expires, Signers: signers}, [][]byte{ledger.EncodeBody(layout.OpPlan, plan)})
+	return offer.New(offer.Terms{Channel: s.channel.ID, Expires: t.Expires, Signers: signers},
+		[][]byte{ledger.EncodeBody(layout.OpPlan, plan)})
 }
 
 // checkLog checks that the plan's log can be opened, and that this member has promised nothing about it.
 func (s *Survey) checkLog(p *layout.Plan) error {
 	if first, last := p.Start.Log+ledger.ContinuationGap, s.best.FinalLog()+maxLogGap; p.Log < first || p.Log > last {
-		return reason.New(reason.BadApproval, "the plan opens log %d, but must open one from %d to %d", p.Log, first, last)
+		return reason.New(reason.BadApproval, "the plan opens log %d, but must open one from %d to %d",
+			p.Log, first, last)
 	}
 	if sealed := s.own.promises().Sealed; sealed >= p.Log {
-		return reason.New(reason.BadApproval, "the plan opens log %d, but this member has already sealed the logs below %d; "+
-			"if it has applied this plan, start its node, and otherwise write a plan with --log %d", p.Log, sealed, sealed+1)
+		return reason.New(reason.BadApproval,
+			"the plan opens log %d, but this member has already sealed the logs below %d; "+
+				"if it has applied this plan, start its node, and otherwise write a plan with --log %d",
+			p.Log, sealed, sealed+1)
 	}
 	return nil
 }
 
-// Check returns an error unless a plan is for this channel, has not expired, and starts at the surveyed position. It does
-// not look at the signatures. The error has the code reason.StaleCopy if a source proves a later position.
+// Check returns an error unless a plan is for this channel, has not expired, and starts at the surveyed position. It
+// does not look at the signatures. The error has the code reason.StaleCopy if a source proves a later position.
 func (s *Survey) Check(f *offer.File, now time.Time) error {
 	p := f.Plan()
 	switch {
 	case p == nil:
 		return reason.New(reason.BadApproval, "the file is not a recovery plan")
 	case f.Channel != s.channel.ID:
-		return reason.New(reason.BadApproval, "the plan is for channel %x, but %s has the id %x", f.Channel, s.channel.Name, s.channel.ID)
+		return reason.New(reason.BadApproval, "the plan is for channel %x, but %s has the id %x",
+			f.Channel, s.channel.Name, s.channel.ID)
 	}
 	if err := f.CheckExpiry(now); err != nil {
 		return err
@@ -82,10 +89,13 @@ func (s *Survey) Check(f *offer.File, now time.Time) error {
 	switch have := s.best.Plan(p.Log); {
 	case have.Start.Compare(p.Start) > 0:
 		return reason.New(reason.StaleCopy, "%s has %d entries in log %d, but the plan keeps %d entries of log %d; "+
-			"if the channel is running again, use quorate node restore or quorate node recover", s.from, have.Size, have.Start.Log, p.Size, p.Start.Log)
+			"if the channel is running again, use quorate node restore or quorate node recover",
+			s.from, have.Size, have.Start.Log, p.Size, p.Start.Log)
 	case have != *p:
-		return reason.New(reason.BadCopy, "the sources lead to height %d of log %d with root %x, but the plan starts at height %d of log %d with root %x; "+
-			"pass the sources that the plan was written from", have.Start.Height, have.Start.Log, have.Root, p.Start.Height, p.Start.Log, p.Root)
+		return reason.New(reason.BadCopy, "the sources lead to height %d of log %d with root %x, "+
+			"but the plan starts at height %d of log %d with root %x; "+
+			"pass the sources that the plan was written from",
+			have.Start.Height, have.Start.Log, have.Root, p.Start.Height, p.Start.Log, p.Root)
 	}
 	return s.checkLog(p)
 }
@@ -97,7 +107,8 @@ func (s *Survey) Apply(f *offer.File, now time.Time) (previous string, err error
 		return "", err
 	}
 	if missing := len(f.Missing()); missing > 0 {
-		return "", reason.New(reason.BadApproval, "%d of %d governance keys have signed the plan", len(f.Signers)-missing, len(f.Signers))
+		return "", reason.New(reason.BadApproval, "%d of %d governance keys have signed the plan",
+			len(f.Signers)-missing, len(f.Signers))
 	}
 	tx, err := f.Transaction()
 	if err == nil {
@@ -109,7 +120,8 @@ func (s *Survey) Apply(f *offer.File, now time.Time) (previous string, err error
 	// The node submits its pending revocations and crash statements again once the new log is open.
 	kept := slices.Concat(keptFiles, []string{layout.Pending + "/*", layout.Statements + "/*"})
 	c, log := s.channel, f.Plan().Log
-	if err := errors.Join(s.best.Seal(log), s.best.Close(), copyFiles(s.own.files, kept, writeInto(c.scratch()))); err != nil {
+	if err := errors.Join(s.best.Seal(log), s.best.Close(),
+		copyFiles(s.own.files, kept, writeInto(c.scratch()))); err != nil {
 		return "", err
 	}
 	if bootstrap.RemoveIfEmpty(c.Data) != nil {

@@ -84,7 +84,12 @@ func openNode(ctx context.Context, url, channel string) (*source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", client.RedactURL(url), err)
 	}
-	return &source{name: client.RedactURL(url), note: head.Note, bundles: nodeTiles{ctx, c}, close: func() error { return nil }}, nil
+	return &source{
+		name:    client.RedactURL(url),
+		note:    head.Note,
+		bundles: nodeTiles{ctx, c},
+		close:   func() error { return nil },
+	}, nil
 }
 
 type nodeTiles struct {
@@ -128,7 +133,8 @@ func openFiles(name string, files fs.FS) *source {
 	s := &source{name: name, files: files, bundles: bundleFiles{files}, close: func() error { return nil }}
 	names, _ := fs.Glob(files, path.Join("log", "*", layout.Checkpoint)) // The pattern is valid.
 	for _, name := range names {
-		if note, err := readFile(files, name, tlog.MaxNote); err == nil && (s.note == nil || compareNotes(note, s.note) > 0) {
+		note, err := readFile(files, name, tlog.MaxNote)
+		if err == nil && (s.note == nil || compareNotes(note, s.note) > 0) {
 			s.note = note
 		}
 	}

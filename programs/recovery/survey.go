@@ -84,7 +84,8 @@ func (s *Survey) open(ctx context.Context, names []string) error {
 			return err
 		}
 		if s.add(x); x.note == nil {
-			return reason.New(reason.BadCopy, "%s has no checkpoint; name a backup, an auditor's directory or a node's data directory", name)
+			return reason.New(reason.BadCopy,
+				"%s has no checkpoint; name a backup, an auditor's directory or a node's data directory", name)
 		}
 	}
 	if _, err := fs.Stat(s.own.files, layout.Genesis); err != nil {
@@ -100,7 +101,8 @@ func (s *Survey) open(ctx context.Context, names []string) error {
 
 func (s *Survey) add(x *source) {
 	cp := checkpointOf(x.note)
-	s.sources, s.Sources = append(s.sources, x), append(s.Sources, SourceReport{Source: x.name, Log: cp.Log(), Entries: cp.Size})
+	s.sources, s.Sources = append(s.sources, x),
+		append(s.Sources, SourceReport{Source: x.name, Log: cp.Log(), Entries: cp.Size})
 }
 
 // Close removes the scratch directory and releases the sources.
@@ -159,7 +161,8 @@ func (s *Survey) compareCheckpoints() error {
 				return err
 			}
 			if !contained {
-				return s.unreachable(x, fmt.Sprintf("cosigned %d entries in log %d", cp.Size, cp.Log()), s.Sources[i].Ignored)
+				return s.unreachable(x, fmt.Sprintf("cosigned %d entries in log %d", cp.Size, cp.Log()),
+					s.Sources[i].Ignored)
 			}
 		}
 	}
@@ -179,7 +182,8 @@ func (s *Survey) followCertificates() error {
 	var highest *source
 	for _, x := range s.sources {
 		c := x.certified.Certificate
-		if c != nil && s.best.Later(c) && (highest == nil || c.Position().Compare(highest.certified.Certificate.Position()) > 0) {
+		if c != nil && s.best.Later(c) &&
+			(highest == nil || c.Position().Compare(highest.certified.Certificate.Position()) > 0) {
 			highest = x
 		}
 	}
@@ -203,6 +207,7 @@ func (s *Survey) unreachable(x *source, proof, why string) error {
 	if x == s.own {
 		advice = "move that directory away"
 	}
-	return reason.New(reason.StaleCopy, "%s proves that a quorum %s, which the valid copy in %s does not reach%s; find a better copy, or %s to accept the loss",
+	return reason.New(reason.StaleCopy, "%s proves that a quorum %s, which the valid copy in %s does not reach%s; "+
+		"find a better copy, or %s to accept the loss",
 		x.name, proof, s.from, why, advice)
 }

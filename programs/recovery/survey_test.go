@@ -135,8 +135,10 @@ func apply(t *testing.T, at Channel, f *offer.File, sources ...string) error {
 func votes(t *testing.T, c *ledgertest.Consortium, b *ledger.Block, members ...string) *ledger.QuorumCertificate {
 	var all []ledger.SignedLogVote
 	for _, name := range members {
-		all = append(all, ledger.SignVote(&ledger.LogVote{Version: 1, Channel: c.Channel, Height: b.Header.Height, Header: b.Hash,
-			Key: ledger.Sum(c.SPKI(name + "/block"))}, c.Key(name+"/block")))
+		all = append(all, ledger.SignVote(&ledger.LogVote{
+			Version: 1, Channel: c.Channel, Height: b.Header.Height, Header: b.Hash,
+			Key: ledger.Sum(c.SPKI(name + "/block")),
+		}, c.Key(name+"/block")))
 	}
 	certificate, err := ledger.Certify(all)
 	testkit.Check(t, err)
@@ -177,15 +179,33 @@ func TestSurvey(t *testing.T) {
 		code    reason.Code
 	}{
 		{name: "the longest copy wins", sources: []string{copyOf(t, old), good}, height: 2},
-		{name: "a lone cosignature", sources: []string{copyOf(t, grown(best, 3, "ca-d")), good}, height: 2, ignored: true},
-		{name: "two cosignatures", sources: []string{copyOf(t, grown(best, 3, "ca-c", "ca-d")), good}, height: 2, ignored: true},
+		{
+			name: "a lone cosignature", sources: []string{copyOf(t, grown(best, 3, "ca-d")), good}, height: 2,
+			ignored: true,
+		},
+		{
+			name: "two cosignatures", sources: []string{copyOf(t, grown(best, 3, "ca-c", "ca-d")), good}, height: 2,
+			ignored: true,
+		},
 		{name: "a forged later log", sources: []string{copyOf(t, laterLog), good}, height: 2, ignored: true},
-		{name: "another consortium", sources: []string{copyOf(t, grown(ledgertest.NewChronicle(ledgertest.Bootstrap(2, 4)), 1, quorum...)), good}, height: 2, ignored: true},
+		{
+			name: "another consortium",
+			sources: []string{
+				copyOf(t, grown(ledgertest.NewChronicle(ledgertest.Bootstrap(2, 4)), 1, quorum...)),
+				good,
+			},
+			height:  2,
+			ignored: true,
+		},
 		{name: "a damaged copy of the same log", sources: []string{damaged(t, best), good}, height: 2, ignored: true},
 		{name: "a quorum's votes", sources: []string{voted([][]byte{raw}, quorum...), good}, height: 3},
 		{name: "too few votes", sources: []string{voted([][]byte{raw}, "ca-c", "ca-d"), good}, height: 2},
 		{name: "a quorum's votes without the block", sources: []string{voted(nil, quorum...)}, code: reason.StaleCopy},
-		{name: "a damaged copy that proves more", sources: []string{damaged(t, best), copyOf(t, old)}, code: reason.StaleCopy},
+		{
+			name:    "a damaged copy that proves more",
+			sources: []string{damaged(t, best), copyOf(t, old)},
+			code:    reason.StaleCopy,
+		},
 		{name: "a cosigned invalid block", sources: []string{copyOf(t, invalid), good}, code: reason.StaleCopy},
 		{name: "two histories", sources: []string{copyOf(t, grown(old, 7, quorum...)), good}, code: reason.StaleCopy},
 		{name: "nothing valid", sources: []string{damaged(t, best)}, code: reason.BadCopy},
@@ -199,7 +219,8 @@ func TestSurvey(t *testing.T) {
 				wantCode(t, err, test.code)
 			} else {
 				testkit.Check(t, err)
-				if p := s.best.Plan(0); p.Start.Height != test.height || p.Start.Log != 0 || (s.Sources[0].Ignored != "") != test.ignored {
+				p := s.best.Plan(0)
+				if p.Start.Height != test.height || p.Start.Log != 0 || (s.Sources[0].Ignored != "") != test.ignored {
 					t.Errorf("start %+v from %+v, want height %d", p.Start, s.Sources, test.height)
 				}
 				testkit.Check(t, s.Close())
@@ -233,7 +254,9 @@ func TestApproval(t *testing.T) {
 		testkit.Check(t, f.Sign(c.Signers(keys...)...))
 		return f
 	}
-	a, b, three := "ca-a/governance", "ca-b/governance", []string{"ca-a/governance", "ca-b/governance", "ca-c/governance"}
+	a := "ca-a/governance"
+	b := "ca-b/governance"
+	three := []string{"ca-a/governance", "ca-b/governance", "ca-c/governance"}
 	impostor := signed(func(terms *offer.Terms, _ *layout.Plan) { terms.Signers = approved.Signers }, a, b)
 	testkit.Check(t, impostor.Sign(withID{c.Signer(a), c.Signer(three[2]).KeyID()}))
 
@@ -244,18 +267,26 @@ func TestApproval(t *testing.T) {
 		code    reason.Code
 	}{
 		{"two governance keys", signed(nil, a, b), []string{good}, reason.BadApproval},
-		{"a missing signature", signed(func(terms *offer.Terms, _ *layout.Plan) { terms.Signers = approved.Signers }, a, b), []string{good}, reason.BadApproval},
+		{"a missing signature", signed(func(terms *offer.Terms, _ *layout.Plan) { terms.Signers = approved.Signers }, a,
+			b), []string{good}, reason.BadApproval},
 		{"a forged signature", impostor, []string{good}, reason.BadApproval},
 		{"an admin key", signed(nil, a, b, "acme-cells/admin-1"), []string{good}, reason.BadApproval},
 		{"block keys", signed(nil, "ca-a/block", "ca-b/block", "ca-c/block"), []string{good}, reason.BadApproval},
-		{"another channel", signed(func(terms *offer.Terms, _ *layout.Plan) { terms.Channel[0]++ }, three...), []string{good}, reason.BadApproval},
-		{"expired", signed(func(terms *offer.Terms, _ *layout.Plan) { terms.Expires = now }, three...), []string{good}, reason.Expired},
-		{"the same log", signed(func(_ *offer.Terms, p *layout.Plan) { p.Log = 0 }, three...), []string{good}, reason.BadApproval},
-		{"a log that verifiers would not recognise", signed(func(_ *offer.Terms, p *layout.Plan) { p.Log = 3 }, three...), []string{good}, reason.BadApproval},
-		{"a log that cannot open", signed(func(_ *offer.Terms, p *layout.Plan) { p.Log = 17 }, three...), []string{good}, reason.BadApproval},
-		{"another root", signed(func(_ *offer.Terms, p *layout.Plan) { p.Root[0]++ }, three...), []string{good}, reason.BadCopy},
+		{"another channel", signed(func(terms *offer.Terms, _ *layout.Plan) { terms.Channel[0]++ }, three...),
+			[]string{good}, reason.BadApproval},
+		{"expired", signed(func(terms *offer.Terms, _ *layout.Plan) { terms.Expires = now }, three...), []string{good},
+			reason.Expired},
+		{"the same log", signed(func(_ *offer.Terms, p *layout.Plan) { p.Log = 0 }, three...), []string{good},
+			reason.BadApproval},
+		{"a log that verifiers would not recognise",
+			signed(func(_ *offer.Terms, p *layout.Plan) { p.Log = 3 }, three...), []string{good}, reason.BadApproval},
+		{"a log that cannot open", signed(func(_ *offer.Terms, p *layout.Plan) { p.Log = 17 }, three...),
+			[]string{good}, reason.BadApproval},
+		{"another root", signed(func(_ *offer.Terms, p *layout.Plan) { p.Root[0]++ }, three...), []string{good},
+			reason.BadCopy},
 		{"sources that end too early", approved, []string{stale}, reason.BadCopy},
-		{"a plan from a stale backup", approve(t, c, wiped(t, c), quorum, stale), []string{stale, good}, reason.StaleCopy},
+		{"a plan from a stale backup", approve(t, c, wiped(t, c), quorum, stale), []string{stale, good},
+			reason.StaleCopy},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			at := wiped(t, c)
@@ -293,7 +324,9 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	log.Cosign(now, quorum...)
 	dir := copyOf(t, log)
-	for _, name := range []string{"keys/block.key", "block.key", layout.Signer, "evidence/ca-d-7", "evidence/ca-d-8.tmp"} {
+	for _, name := range []string{
+		"keys/block.key", "block.key", layout.Signer, "evidence/ca-d-7", "evidence/ca-d-8.tmp",
+	} {
 		testkit.Check(t, writeInto(dir)(name, []byte(name)))
 	}
 	backup := backupOf(t, c, dir, nil)
@@ -304,7 +337,8 @@ func TestBackupAndRestore(t *testing.T) {
 	for _, f := range archive.File {
 		names = append(names, strings.TrimPrefix(f.Name, "main/"))
 	}
-	if want := []string{"log/0/tile/entries/000", edgeFile, "log/0/checkpoint", certifiedFile, "evidence/ca-d-7"}; !slices.Equal(names, want) {
+	want := []string{"log/0/tile/entries/000", edgeFile, "log/0/checkpoint", certifiedFile, "evidence/ca-d-7"}
+	if !slices.Equal(names, want) {
 		t.Errorf("the backup has %q, want %q", names, want)
 	}
 

@@ -33,8 +33,13 @@ func checkCatalogRequest(body []byte) error {
 
 // catalog returns the DCAT catalogue of a gateway at the URL base.
 func catalog(owner, base string, datasets []Dataset) object {
-	c := object{"@context": []string{dspContext}, "@id": "urn:quorate:catalog:" + owner, "@type": "Catalog", "participantId": owner,
-		"service": []object{{"@id": base + "#service", "@type": "DataService", "endpointURL": base}}}
+	c := object{
+		"@context":      []string{dspContext},
+		"@id":           "urn:quorate:catalog:" + owner,
+		"@type":         "Catalog",
+		"participantId": owner,
+		"service":       []object{{"@id": base + "#service", "@type": "DataService", "endpointURL": base}},
+	}
 	var list []object
 	for _, d := range datasets {
 		id, url := "urn:quorate:dataset:"+d.ID, base+"/datasets/"+d.ID
@@ -43,8 +48,10 @@ func catalog(owner, base string, datasets []Dataset) object {
 			offers = []object{offer(id, "consent", 0)}
 		}
 		list = append(list, object{"@id": id, "@type": "Dataset", "dct:title": d.Title, "hasPolicy": offers,
-			"distribution": []object{{"@type": "Distribution", "format": "HttpData-PULL", "dcat:downloadURL": object{"@id": url},
-				"accessService": object{"@id": url + "#service", "@type": "DataService", "endpointURL": url}}}})
+			"distribution": []object{
+				{"@type": "Distribution", "format": "HttpData-PULL", "dcat:downloadURL": object{"@id": url},
+					"accessService": object{"@id": url + "#service", "@type": "DataService", "endpointURL": url}},
+			}})
 	}
 	if list != nil { // the schema forbids an empty list
 		c["dataset"] = list

@@ -1,5 +1,6 @@
 // Package circulation is the scenario in which a data holder releases data only against payment, consent or internal
-// approval. Its adapter is a gateway with a Dataspace Protocol 2025-1 catalogue. See docs/guides/app/scenarios/circulation.md.
+// approval. Its adapter is a gateway with a Dataspace Protocol 2025-1 catalogue. See
+// docs/guides/app/scenarios/circulation.md.
 package circulation
 
 import (
@@ -48,9 +49,11 @@ func newPublish(cli scenarios.CLI) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "publish ID FILE --title TEXT --grade GRADE --store DIR --signer KEY --cosigner GATEWAY_KEY",
 		Short: "Publish a CSV file as a dataset",
-		Long: `Count and hash the rows of a CSV file with a header, and publish it. The file stays where it is. The directory
+		Long: `Count and hash the rows of a CSV file with a header, and publish it. The file stays where it is. The
+directory
 --store records its path for the gateway, and for personal data also the salt and the subject.`,
-		Example: `  quorate-scenarios circulation publish air air.csv --title "Air quality" --grade open --payee bolt-sensors=2000 \
+		Example: `  quorate-scenarios circulation publish air air.csv --title "Air quality" --grade open \
+    --payee bolt-sensors=2000 \
     --store store --signer service.key --cosigner gateway.key`,
 		Args: cobra.ExactArgs(2),
 	}
@@ -93,9 +96,11 @@ func newServe(cli scenarios.CLI) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --owner ORG --store DIR --signer KEY --cosigner GATEWAY_KEY --tls-cert FILE --tls-key FILE",
 		Short: "Serve the catalogue and the downloads",
-		Long: `Serve POST /catalog/request of the Dataspace Protocol, and a download URL for each dataset. A download needs the
-certificate of a recipient's device. The gateway hashes the file again, and sends it once the release is on the ledger.`,
-		Example: `  quorate-scenarios circulation serve --owner op-one --store store --signer service.key --cosigner gateway.key \
+		Long: `Serve POST /catalog/request of the Dataspace Protocol, and a download URL for each dataset. A download
+needs the certificate of a recipient's device. The gateway hashes the file again, and sends it once the release is on
+the ledger.`,
+		Example: `  quorate-scenarios circulation serve --owner op-one --store store --signer service.key \
+    --cosigner gateway.key \
     --tls-cert gateway.pem --tls-key gateway.key`,
 	}
 	endpoint.Flags(cmd, "127.0.0.1:9444")
@@ -109,6 +114,11 @@ certificate of a recipient's device. The gateway hashes the file again, and send
 			return input.Usage(errors.New("--owner is missing"))
 		}
 		endpoint.StateDir = *store
-		return s.Serve(endpoint, NewGateway(Config{Ledger: s.Ledger, Owner: *owner, Store: *store, Log: s.Log(endpoint)}))
+		return s.Serve(endpoint, NewGateway(Config{
+			Ledger: s.Ledger,
+			Owner:  *owner,
+			Store:  *store,
+			Log:    s.Log(endpoint),
+		}))
 	})
 }

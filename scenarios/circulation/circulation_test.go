@@ -27,7 +27,8 @@ const schemaBase = "https://w3id.org/dspace/2025/1/"
 type schemaLoader struct{ t *testing.T }
 
 func (l schemaLoader) Load(url string) (any, error) {
-	return jsonschema.UnmarshalJSON(bytes.NewReader(scenariotest.Sample(l.t, "circulation", strings.TrimPrefix(url, schemaBase))))
+	return jsonschema.UnmarshalJSON(bytes.NewReader(scenariotest.Sample(l.t, "circulation",
+		strings.TrimPrefix(url, schemaBase))))
 }
 
 func TestPublishedSample(t *testing.T) {
@@ -45,7 +46,8 @@ func TestPublishedSample(t *testing.T) {
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		m := openMarket(s)
 		defer m.close()
-		_, empty := m.server.Do(nil, "POST", "/catalog/request", scenariotest.Sample(t, "circulation", "catalog/example/catalog-request-message.json"))
+		_, empty := m.server.Do(nil, "POST", "/catalog/request",
+			scenariotest.Sample(t, "circulation", "catalog/example/catalog-request-message.json"))
 		validate(s, "catalog", empty)
 		_, refusal := m.server.Do(nil, "POST", "/catalog/request", []byte("{}"))
 		validate(s, "catalog-error", refusal)
@@ -60,7 +62,9 @@ func TestGateway(t *testing.T) {
 		alice, hers := m.consentTo()
 		_, his := m.consentTo()
 		data := []byte("cell\n4711\n")
-		d := m.publish(Publication{ID: "trips", Title: "Trips", Grade: "personal", Scope: "location", Subject: s.KeyID(alice)}, data)
+		d := m.publish(Publication{
+			ID: "trips", Title: "Trips", Grade: "personal", Scope: "location", Subject: s.KeyID(alice),
+		}, data)
 		sum := sha256.Sum256(data)
 		s.Equal("the ledger shows the hash of personal data", bytes.Equal(d.Digest, sum[:]), false)
 
@@ -77,11 +81,13 @@ func TestGateway(t *testing.T) {
 			{"revoked device", revoked, "GET", prefix + hers, http.StatusForbidden},
 			{"another organisation's device", m.gateway, "GET", prefix + hers, http.StatusForbidden},
 			{"another person's consent", m.reader, "GET", prefix + his, http.StatusForbidden},
-			{"wrong purpose", m.reader, "GET", "/datasets/trips?purpose=ads&basis=consent&reference=" + hers, http.StatusForbidden},
+			{"wrong purpose", m.reader, "GET", "/datasets/trips?purpose=ads&basis=consent&reference=" + hers,
+				http.StatusForbidden},
 			{"no reference", m.reader, "GET", prefix, http.StatusBadRequest},
 			{"a second purpose", m.reader, "GET", prefix + hers + "&purpose=ads", http.StatusBadRequest},
 			{"unknown parameter", m.reader, "GET", prefix + hers + "&recipient=op-one", http.StatusBadRequest},
-			{"unknown dataset", m.reader, "GET", "/datasets/calls?purpose=credit&basis=consent&reference=" + hers, http.StatusNotFound},
+			{"unknown dataset", m.reader, "GET", "/datasets/calls?purpose=credit&basis=consent&reference=" + hers,
+				http.StatusNotFound},
 			{"HEAD", m.reader, "HEAD", prefix + hers, http.StatusMethodNotAllowed},
 		} {
 			got, _ := m.server.Do(test.from, test.method, test.path, nil)
@@ -111,7 +117,8 @@ func TestRefusedPublicationChangesNothing(t *testing.T) {
 			{"air", "open", "a\n2\n", "in use"},
 		} {
 			p := Publication{ID: test.id, Title: "New", Grade: test.grade, File: m.write("new", []byte(test.data))}
-			if _, err := Publish(s.Ctx, s.Ledger(owner), m.dir, p, m.gateway); err == nil || !strings.Contains(err.Error(), test.want) {
+			_, err := Publish(s.Ctx, s.Ledger(owner), m.dir, p, m.gateway)
+			if err == nil || !strings.Contains(err.Error(), test.want) {
 				t.Errorf("%q: got %v, want an error with %q", test.data, err, test.want)
 			}
 		}

@@ -59,7 +59,12 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 }
 
 func writeError(w http.ResponseWriter, status int, code, message string) {
-	writeJSON(w, status, object{"@context": []string{dspContext}, "@type": "CatalogError", "code": code, "reason": []string{message}})
+	writeJSON(w, status, object{
+		"@context": []string{dspContext},
+		"@type":    "CatalogError",
+		"code":     code,
+		"reason":   []string{message},
+	})
 }
 
 // fail answers with the status for an error of the ledger or the store.
@@ -108,13 +113,15 @@ func (g gateway) catalog(w http.ResponseWriter, r *http.Request) {
 func (g gateway) download(w http.ResponseWriter, r *http.Request) {
 	certificate, query := scenarios.DeviceCertificate(r), r.URL.Query()
 	if certificate == nil {
-		writeError(w, http.StatusForbidden, "no-certificate", "a download needs the certificate of a recipient's device")
+		writeError(w, http.StatusForbidden, "no-certificate",
+			"a download needs the certificate of a recipient's device")
 		return
 	}
 	terms := scenarios.Args{"dataset": r.PathValue("id"), "certificate": certificate}
 	for _, name := range []string{"purpose", "basis", "reference"} {
 		if terms[name] = query.Get(name); query.Get(name) == "" || len(query[name]) > 1 || len(query) > 3 {
-			writeError(w, http.StatusBadRequest, "invalid-request", "a download takes exactly one purpose, basis and reference, and no other parameter")
+			writeError(w, http.StatusBadRequest, "invalid-request",
+				"a download takes exactly one purpose, basis and reference, and no other parameter")
 			return
 		}
 	}
@@ -187,7 +194,12 @@ func (g gateway) provide(ctx context.Context, terms scenarios.Args, e entry, sna
 		}
 	}
 	terms["digest"] = digest
-	if _, err := scenarios.Do(ctx, g.Ledger, scenarios.Call{Contract: Contract, Command: "provide", Arguments: terms, Cosigners: g.Cosigners}); err != nil {
+	if _, err := scenarios.Do(ctx, g.Ledger, scenarios.Call{
+		Contract:  Contract,
+		Command:   "provide",
+		Arguments: terms,
+		Cosigners: g.Cosigners,
+	}); err != nil {
 		return 0, fmt.Errorf("releasing %s: %w", terms["dataset"], err)
 	}
 	return size, nil

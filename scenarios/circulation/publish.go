@@ -89,7 +89,9 @@ func measure(r io.Reader) (rows int64, sum []byte, _ error) {
 
 // Publish records a file in the gateway's store and publishes it. A data administrator and the gateway device must be
 // among the signers.
-func Publish(ctx context.Context, l scenarios.Ledger, store string, p Publication, cosigners ...crypto.Signer) (*Dataset, error) {
+func Publish(
+	ctx context.Context, l scenarios.Ledger, store string, p Publication, cosigners ...crypto.Signer,
+) (*Dataset, error) {
 	path, err := filepath.Abs(p.File)
 	if err != nil {
 		return nil, err
@@ -151,7 +153,8 @@ func personal(ctx context.Context, l scenarios.Ledger, p Publication) (bool, err
 	case i < 0:
 		return false, input.Usage(fmt.Errorf("there is no grade %q", p.Grade))
 	case grades[i].Personal && (len(p.Subject) != sha256.Size || p.Scope == ""):
-		return false, input.Usage(fmt.Errorf("the grade %q is personal, so the dataset needs a scope and a subject of 32 bytes", p.Grade))
+		return false, input.Usage(fmt.Errorf("the grade %q is personal, so the dataset needs a scope and a "+
+			"subject of 32 bytes", p.Grade))
 	case !grades[i].Personal && len(p.Subject) > 0:
 		return false, input.Usage(fmt.Errorf("the dataset has a subject, but the grade %q is not personal", p.Grade))
 	}
@@ -163,7 +166,21 @@ func (p Publication) call(d *Dataset, cosigners []crypto.Signer) scenarios.Call 
 	for _, payee := range p.Payees {
 		payees = append(payees, scenarios.Args{"organisation": payee.Organisation, "share": payee.Share})
 	}
-	return scenarios.Call{Contract: Contract, Command: "publish", Business: p.ID, Cosigners: cosigners, Arguments: scenarios.Args{
-		"id": p.ID, "title": p.Title, "grade": p.Grade, "rows": d.Rows, "digest": []byte(d.Digest), "scope": p.Scope,
-		"payees": payees, "parent": p.Parent, "source": p.Source}}
+	return scenarios.Call{
+		Contract:  Contract,
+		Command:   "publish",
+		Business:  p.ID,
+		Cosigners: cosigners,
+		Arguments: scenarios.Args{
+			"id":     p.ID,
+			"title":  p.Title,
+			"grade":  p.Grade,
+			"rows":   d.Rows,
+			"digest": []byte(d.Digest),
+			"scope":  p.Scope,
+			"payees": payees,
+			"parent": p.Parent,
+			"source": p.Source,
+		},
+	}
 }

@@ -48,8 +48,13 @@ func openMarket(s *scenarios.Stage) *market {
 	var err error
 	m.dir, err = os.MkdirTemp("", "quorate-gateway-")
 	s.Check(err)
-	m.server = s.Serve(m.gateway, NewGateway(Config{Ledger: s.Ledger(owner), Cosigners: []crypto.Signer{m.gateway}, Owner: owner,
-		Store: m.dir, Log: slog.New(slog.DiscardHandler)}))
+	m.server = s.Serve(m.gateway, NewGateway(Config{
+		Ledger:    s.Ledger(owner),
+		Cosigners: []crypto.Signer{m.gateway},
+		Owner:     owner,
+		Store:     m.dir,
+		Log:       slog.New(slog.DiscardHandler),
+	}))
 	return m
 }
 
@@ -91,8 +96,16 @@ func (m *market) consentTo() (person crypto.Signer, id string) {
 	m.Appoint(owner, consent.Contract, "person", "", person)
 	m.Appoint(owner, consent.Contract, access.Role, "", m.ServiceKey(owner))
 	operationCode, _ := client.Commit([]byte("314159"))
-	m.Call(owner, consent.Contract, "grant", scenarios.Args{"id": id, "operator": owner, "recipients": []string{recipient}, "scope": "location",
-		"purpose": "credit", "start": now.Unix(), "end": now.AddDate(0, 0, 30).Unix(), "sealed": operationCode}, person)
+	m.Call(owner, consent.Contract, "grant", scenarios.Args{
+		"id":         id,
+		"operator":   owner,
+		"recipients": []string{recipient},
+		"scope":      "location",
+		"purpose":    "credit",
+		"start":      now.Unix(),
+		"end":        now.AddDate(0, 0, 30).Unix(),
+		"sealed":     operationCode,
+	}, person)
 	return person, id
 }
 
@@ -108,15 +121,22 @@ func story(s *scenarios.Stage) {
 func example(s *scenarios.Stage, readings []byte) []byte {
 	m := openMarket(s)
 	defer m.close()
-	air := m.publish(Publication{ID: "air", Title: "Air quality", Grade: "open", Payees: []Payee{{"bolt-sensors", 2000}, {"acme-cells", 1000}}}, readings)
+	air := m.publish(Publication{
+		ID:     "air",
+		Title:  "Air quality",
+		Grade:  "open",
+		Payees: []Payee{{"bolt-sensors", 2000}, {"acme-cells", 1000}},
+	}, readings)
 	s.Equal("rows and price", []int64{air.Rows, air.Price}, []int64{1344, 538})
 	s.Narrate("op-one publishes the digest of 1,344 air quality readings. At 400 points per 1,000 rows they cost 538.")
 	const purchase = "/datasets/air?purpose=research&basis=purchase&reference=P1"
 	m.refused(purchase, http.StatusNotFound, unknown)
 	s.Call(recipient, Contract, "buy", scenarios.Args{"id": "P1", "dataset": "air"})
 	s.Equal("download", m.get(purchase, http.StatusOK), readings)
-	s.Equal("shares", fmt.Sprint(s.Call(recipient, Contract, "confirm", scenarios.Args{"purchase": "P1"})), "[378 107 53]")
-	s.Narrate("op-two pays into escrow, downloads the file with its device certificate, and confirms. The shares are 378, 107 and 53.")
+	s.Equal("shares", fmt.Sprint(s.Call(recipient, Contract, "confirm", scenarios.Args{"purchase": "P1"})),
+		"[378 107 53]")
+	s.Narrate("op-two pays into escrow, downloads the file with its device certificate, and confirms. " +
+		"The shares are 378, 107 and 53.")
 	m.write("air", append(bytes.Clone(readings), "1,1,1\n"...))
 	m.refused(purchase, http.StatusConflict, altered)
 	m.write("air", readings)
@@ -142,8 +162,15 @@ func underConsent(m *market) {
 	m.SetTime(start)
 	person, id := m.consentTo()
 	trips := []byte("day,cell\n1,4711\n2,4712\n")
-	m.publish(Publication{ID: "trips", Title: "Locations", Grade: "personal", Scope: "location", Subject: m.KeyID(person)}, trips)
-	m.Narrate("Day 1: under a pseudonym, a subscriber lets op-two have their locations for a credit check, for 30 days.")
+	m.publish(Publication{
+		ID:      "trips",
+		Title:   "Locations",
+		Grade:   "personal",
+		Scope:   "location",
+		Subject: m.KeyID(person),
+	}, trips)
+	m.Narrate("Day 1: under a pseudonym, a subscriber lets op-two have their locations for a credit check, " +
+		"for 30 days.")
 	download := "/datasets/trips?purpose=credit&basis=consent&reference=" + id
 	m.SetTime(start.AddDate(0, 0, 9))
 	m.Equal("download", m.get(download, http.StatusOK), trips)
@@ -155,12 +182,24 @@ func underConsent(m *market) {
 	var provisions []struct{ Recipient, Purpose string }
 	m.Query(Contract, "provisions", scenarios.Args{"consent": id}, &provisions)
 	m.Equal("provisions", fmt.Sprint(provisions), "[{op-two credit}]")
-	m.Narrate("Day 12: the subscriber withdraws. Day 13: the download is refused. The audit lists one release under the consent.")
+	m.Narrate("Day 12: the subscriber withdraws. Day 13: the download is refused. The audit lists one release " +
+		"under the consent.")
 }
 
 func (m *market) provideCall(d *Dataset, purchase string) scenarios.Call {
-	return scenarios.Call{Contract: Contract, Command: "provide", Cosigners: []crypto.Signer{m.gateway}, Arguments: scenarios.Args{
-		"dataset": d.ID, "digest": []byte(d.Digest), "recipient": recipient, "purpose": "research", "basis": "purchase", "reference": purchase}}
+	return scenarios.Call{
+		Contract:  Contract,
+		Command:   "provide",
+		Cosigners: []crypto.Signer{m.gateway},
+		Arguments: scenarios.Args{
+			"dataset":   d.ID,
+			"digest":    []byte(d.Digest),
+			"recipient": recipient,
+			"purpose":   "research",
+			"basis":     "purchase",
+			"reference": purchase,
+		},
+	}
 }
 
 // load prepares releases of one dataset under a purchase.

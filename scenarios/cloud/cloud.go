@@ -48,9 +48,9 @@ func newServe(cli scenarios.CLI) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --signer KEY --meter KEY_ID --orders DIR",
 		Short: "Take TMF622 product orders",
-		Long: `Serve POST /productOrder and GET /productOrder/{id} for a portal. The ledger gets the product and the quantity, and
-delivers the sealed configuration to the seller. The customer's details stay in the directory --orders. Any address
-but the loopback needs --token-file and TLS.`,
+		Long: `Serve POST /productOrder and GET /productOrder/{id} for a portal. The ledger gets the product and the
+quantity, and delivers the sealed configuration to the seller. The customer's details stay in the directory --orders.
+Any address but the loopback needs --token-file and TLS.`,
 		Example: "  quorate-scenarios cloud serve --signer portal.key --meter $METER --orders orders",
 	}
 	endpoint.Flags(cmd, "127.0.0.1:8622")
@@ -73,7 +73,8 @@ but the loopback needs --token-file and TLS.`,
 		}
 		host, _, _ := net.SplitHostPort(endpoint.Listen)
 		if host != "localhost" && !net.ParseIP(host).IsLoopback() && (cfg.Token == "" || endpoint.TLS == nil) {
-			return input.Usage(fmt.Errorf("--listen %s is not a loopback address, so it needs --token-file and --tls-cert", endpoint.Listen))
+			return input.Usage(fmt.Errorf("--listen %s is not a loopback address, so it needs "+
+				"--token-file and --tls-cert", endpoint.Listen))
 		}
 		portal, err := NewPortal(cfg)
 		if err != nil {
@@ -88,10 +89,12 @@ func newMeter(cli scenarios.CLI) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "meter ORDER FILE --signer KEY --cosigner METER_KEY",
 		Short: "Report a meter's samples, day by day",
-		Long: `Add up a CSV file with the columns timestamp and value (bytes), and report each day's peak and off-peak bytes.
-A day can be reported only once, so the file must have all of its samples. Days that are already reported are skipped.`,
-		Example: "  quorate-scenarios cloud meter $ORDER traffic.csv --last-day 2030-01-31 --signer service.key --cosigner meter.key",
-		Args:    cobra.ExactArgs(2),
+		Long: `Add up a CSV file with the columns timestamp and value (bytes), and report each day's peak and
+off-peak bytes. A day can be reported only once, so the file must have all of its samples. Days that are already
+reported are skipped.`,
+		Example: "  quorate-scenarios cloud meter $ORDER traffic.csv --last-day 2030-01-31 --signer service.key " +
+			"--cosigner meter.key",
+		Args: cobra.ExactArgs(2),
 	}
 	first := cmd.Flags().String("first-day", "", "leave out the file's days before this one, such as 2030-01-01")
 	last := cmd.Flags().String("last-day", "", "leave out the file's days after this one")
@@ -110,7 +113,8 @@ A day can be reported only once, so the file must have all of its samples. Days 
 			return input.Usage(fmt.Errorf("%s: %w", args[1], err))
 		}
 		outcome, err := Report(s.Cmd.Context(), s.Ledger, args[0], days)
-		return errors.Join(err, s.Print(outcome, "Reported %d days, and skipped %d that were already reported.", outcome.Reported, outcome.Skipped))
+		return errors.Join(err, s.Print(outcome, "Reported %d days, and skipped %d that were already reported.",
+			outcome.Reported, outcome.Skipped))
 	})
 }
 
@@ -130,7 +134,8 @@ func newInvoice(cli scenarios.CLI) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.Print(v, "Fees %d and traffic %d make %d cents: %d for the seller and %d for the portal.\nDisputed days: %q\nUnreported days: %q",
+		return s.Print(v, "Fees %d and traffic %d make %d cents: %d for the seller and %d for the portal.\n"+
+			"Disputed days: %q\nUnreported days: %q",
 			v.Fees, v.Traffic, v.Total, v.Seller, v.Portal, v.Disputed, v.Unreported)
 	}))
 }

@@ -24,14 +24,17 @@ func TestWorkedExample(t *testing.T) {
 		days, err := ReadTraffic(bytes.NewReader(scenariotest.Example(t, "traffic.csv")))
 		s.Check(err)
 		// Each of the 13 undisputed days has 50 million bytes at 3 cents and 20 million at 1 cent.
-		example(s, scenariotest.Example(t, "order.json"), days, Invoice{PeakBytes: 650_000_000, OffPeakBytes: 260_000_000,
-			Traffic: 2210, Fees: 10_500, Total: 12_710, Portal: 635, Seller: 12_075})
+		example(s, scenariotest.Example(t, "order.json"), days, Invoice{
+			PeakBytes: 650_000_000, OffPeakBytes: 260_000_000, Traffic: 2210, Fees: 10_500, Total: 12_710, Portal: 635,
+			Seller: 12_075,
+		})
 	})
 }
 
 func TestPublishedSample(t *testing.T) {
 	// The standard's own example is valid only if oneOf is read as anyOf.
-	schemas := bytes.ReplaceAll(scenariotest.Sample(t, "cloud", "tmf622-schemas.json"), []byte(`"oneOf"`), []byte(`"anyOf"`))
+	schemas := bytes.ReplaceAll(scenariotest.Sample(t, "cloud", "tmf622-schemas.json"), []byte(`"oneOf"`),
+		[]byte(`"anyOf"`))
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		document, err := jsonschema.UnmarshalJSON(bytes.NewReader(schemas))
 		s.Check(err)
@@ -47,7 +50,10 @@ func TestPublishedSample(t *testing.T) {
 		s.Check(err)
 		days, err = Select(days, "2014-04-10", "2014-04-23", 0)
 		s.Check(err)
-		want := Invoice{PeakBytes: 813_385_796, OffPeakBytes: 827_396_512, Traffic: 3268, Fees: 10_500, Total: 13_768, Portal: 688, Seller: 13_080}
+		want := Invoice{
+			PeakBytes: 813_385_796, OffPeakBytes: 827_396_512, Traffic: 3268, Fees: 10_500, Total: 13_768, Portal: 688,
+			Seller: 13_080,
+		}
 		for _, answer := range example(s, scenariotest.Sample(t, "cloud", "order.json"), days, want) {
 			validate("ProductOrder", answer)
 		}
@@ -75,10 +81,12 @@ func TestPortal(t *testing.T) {
 			{`"id": "1",`, `"id": "1", "itemPrice": [],`, "itemPrice is not supported"},
 			{`"@type": "Product",`, `"@type": "Product", "productTerm": [],`, "product.productTerm"},
 			{`"relatedParty"`, `"billingAccount": {}, "relatedParty"`, "billingAccount"},
-			{`"relatedParty"`, `"requestedStartDate": "2999-01-01T00:00:00Z", "relatedParty"`, "cannot start in the future"},
+			{`"relatedParty"`, `"requestedStartDate": "2999-01-01T00:00:00Z", "relatedParty"`,
+				"cannot start in the future"},
 			{`"role":`, `"role"`, "line 4"},
 		} {
-			answer := h.request("POST", "/productOrder", []byte(strings.Replace(generatedOrder, test.old, test.new, 1)), http.StatusBadRequest)
+			answer := h.request("POST", "/productOrder", []byte(strings.Replace(generatedOrder, test.old, test.new, 1)),
+				http.StatusBadRequest)
 			s.Equal(text(answer, "reason"), strings.Contains(text(answer, "reason"), test.reason), true)
 		}
 		files, err := os.ReadDir(h.dir)
@@ -98,7 +106,8 @@ func TestPortal(t *testing.T) {
 		var order struct{ Sealed scenarios.Hex }
 		s.Query(Contract, "status", scenarios.Args{"order": id}, &order)
 		s.Equal("what the seller gets", string(s.Open(seller, portalOwner, order.Sealed)),
-			`{"productCharacteristic":null,"productSpecification":{"@type":"ProductSpecificationRef","id":"cloud-line"}}`)
+			`{"productCharacteristic":null,"productSpecification":{"@type":"ProductSpecificationRef",`+
+				`"id":"cloud-line"}}`)
 
 		guarded := *h
 		defer guarded.startPortal("a-long-secret-token")()
@@ -114,12 +123,14 @@ func TestReportCanBeRepeated(t *testing.T) {
 		days := []Day{{Start: start}, {Start: start.AddDate(0, 0, 30)}, {Start: start.AddDate(0, 0, 1)}}
 		outcome, err := Report(s.Ctx, s.Ledger(portalOwner), "0", days, first.Cosigners...)
 		s.Equal("outcome", outcome, Outcome{Reported: 1, Skipped: 1})
-		s.Equal("the error names today", err != nil && strings.Contains(err.Error(), days[1].Start.Format(time.DateOnly)), true)
+		s.Equal("the error names today",
+			err != nil && strings.Contains(err.Error(), days[1].Start.Format(time.DateOnly)), true)
 	})
 }
 
 func TestReadTraffic(t *testing.T) {
-	got, err := ReadTraffic(strings.NewReader("\ufeff\"value\",timestamp\n1.9,2030-01-02 07:59:59\n2e1,2030-01-02 08:00:00\n" +
+	got, err := ReadTraffic(strings.NewReader("\ufeff\"value\",timestamp\n1.9,2030-01-02 07:59:59\n" +
+		"2e1,2030-01-02 08:00:00\n" +
 		"300,2030-01-02 21:00:00+01:00\n4000,2030-01-02T03:00:00+08:00\n"))
 	day := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	if want := []Day{{day, 4000, 0}, {day.AddDate(0, 0, 1), 20, 301}}; err != nil || !reflect.DeepEqual(got, want) {
@@ -187,15 +198,18 @@ func TestWaysOut(t *testing.T) {
 
 		s.SetTime(day(2))
 		s.Submit(portalOwner, call("end", scenarios.Args{"order": ignored}))
-		s.Equal("an ignored order", h.request("GET", "/productOrder/"+ignored, nil, http.StatusOK)["state"], "cancelled")
-		s.Submit(seller, meterCall(id, Day{day(0), 1e8, 0}, h.sellerMeter), meterCall(id, Day{day(1), 1e7, 0}, h.sellerMeter))
+		s.Equal("an ignored order", h.request("GET", "/productOrder/"+ignored, nil, http.StatusOK)["state"],
+			"cancelled")
+		s.Submit(seller, meterCall(id, Day{day(0), 1e8, 0}, h.sellerMeter),
+			meterCall(id, Day{day(1), 1e7, 0}, h.sellerMeter))
 		spare := s.Devices(portalOwner, 1)[0]
 		s.Appoint(portalOwner, Contract, "meter", "", spare)
 		s.Submit(portalOwner, call("replace_meter", scenarios.Args{"meter": s.KeyID(spare)}))
 		s.Refused(scenarios.Refusal(wrongMeter), portalOwner, meterCall(id, Day{day(1), 0, 0}, h.portalMeter))
 		s.Submit(portalOwner, meterCall(id, Day{day(1), 0, 0}, spare))
 		s.Appoint("regulator", Contract, "arbiter", "", s.ServiceKey("regulator"))
-		s.Refused(scenarios.Refusal(missingRole), "regulator", call("resolve", scenarios.Args{"day": day(0).Unix(), "peak": 0, "off_peak": 0}))
+		s.Refused(scenarios.Refusal(missingRole), "regulator",
+			call("resolve", scenarios.Args{"day": day(0).Unix(), "peak": 0, "off_peak": 0}))
 
 		s.SetTime(day(9).Add(-time.Second))
 		s.Equal("traffic while the portal may answer", traffic(), int64(0))

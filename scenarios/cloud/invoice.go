@@ -35,7 +35,9 @@ type Invoice struct {
 }
 
 // Bill prices an order's usage from start until end, which are midnights in UTC. keys must open the order's prices.
-func Bill(ctx context.Context, l scenarios.Ledger, keys *sealedvalue.Client, order string, start, end time.Time) (v Invoice, _ error) {
+func Bill(
+	ctx context.Context, l scenarios.Ledger, keys *sealedvalue.Client, order string, start, end time.Time,
+) (v Invoice, _ error) {
 	var r record
 	if err := l.Get(ctx, Contract, "order/"+order, &r); err != nil {
 		return v, fmt.Errorf("reading the order %q: %w", order, err)
@@ -48,12 +50,14 @@ func Bill(ctx context.Context, l scenarios.Ledger, keys *sealedvalue.Client, ord
 	if err := input.StrictJSON(sealed.Content, &p); err != nil {
 		return v, reason.New(reason.BadArguments, "the prices in %s: %v", sealed.Ref, err)
 	}
-	if err := l.Query(ctx, Contract, "usage", scenarios.Args{"order": order, "start": start.Unix(), "end": end.Unix()}, &v); err != nil {
+	if err := l.Query(ctx, Contract, "usage", scenarios.Args{"order": order, "start": start.Unix(), "end": end.Unix()},
+		&v); err != nil {
 		return v, err
 	}
 	times := func(n int64, price uint32) *big.Int { return new(big.Int).Mul(big.NewInt(n), big.NewInt(int64(price))) }
 	fees, traffic := times(v.UnitDays, p.Fee), times(v.PeakBytes, p.Peak)
-	traffic.Add(traffic, times(v.OffPeakBytes, p.OffPeak)).Add(traffic, big.NewInt(500_000)).Div(traffic, big.NewInt(1_000_000))
+	traffic.Add(traffic, times(v.OffPeakBytes, p.OffPeak)).Add(traffic, big.NewInt(500_000)).Div(traffic,
+		big.NewInt(1_000_000))
 	if fees.BitLen() > 48 || traffic.BitLen() > 48 || p.Commission > 10_000 {
 		return v, reason.New(reason.BadArguments, "the amount or the commission is too large")
 	}

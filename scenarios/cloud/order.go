@@ -50,7 +50,10 @@ func parseOrder(body []byte) (*order, error) {
 	if start, err := time.Parse(time.RFC3339, text(o.document, "requestedStartDate")); err == nil {
 		o.start = start.Unix()
 	}
-	o.configuration = object{"productSpecification": specification, "productCharacteristic": product["productCharacteristic"]}
+	o.configuration = object{
+		"productSpecification":  specification,
+		"productCharacteristic": product["productCharacteristic"],
+	}
 	nested, _ := o.item["productOrderItem"].([]any)
 	initial := text(o.document, "requestedInitialState")
 	for _, rule := range []struct {
@@ -65,7 +68,8 @@ func parseOrder(body []byte) (*order, error) {
 		{o.quantity > 0 && o.quantity < 1<<32, "productOrderItem[0].quantity is out of range"},
 		{len(nested) == 0, "productOrderItem[0].productOrderItem: an item cannot contain others"},
 		{product["isBundle"] != true, "productOrderItem[0].product.isBundle: a product cannot contain others"},
-		{o.product != "" && len(o.product) <= 64, "productOrderItem[0].product.productSpecification.id needs 1 to 64 bytes"},
+		{o.product != "" && len(o.product) <= 64,
+			"productOrderItem[0].product.productSpecification.id needs 1 to 64 bytes"},
 		{text(product, "@type") != "", "productOrderItem[0].product.@type is missing"},
 		{text(specification, "@type") != "", "productOrderItem[0].product.productSpecification.@type is missing"},
 	} {
@@ -74,10 +78,12 @@ func parseOrder(body []byte) (*order, error) {
 		}
 	}
 	return o, cmp.Or(
-		onlyFields("", o.document, "category channel description externalId note notificationContact priority productOrderItem "+
-			"relatedParty requestedCompletionDate requestedInitialState requestedStartDate"),
+		onlyFields("", o.document,
+			"category channel description externalId note notificationContact priority productOrderItem "+
+				"relatedParty requestedCompletionDate requestedInitialState requestedStartDate"),
 		onlyFields("productOrderItem[0].", o.item, "action id note product productOrderItem quantity"),
-		onlyFields("productOrderItem[0].product.", product, "description isBundle name productCharacteristic productSpecification"))
+		onlyFields("productOrderItem[0].product.", product,
+			"description isBundle name productCharacteristic productSpecification"))
 }
 
 // onlyFields refuses any field but the listed ones and TMF's type annotations. Others, such as itemPrice or itemTerm,

@@ -66,7 +66,8 @@ func (p portal) route(success int, handle func(context.Context, *http.Request) (
 		ctx, cancel := context.WithTimeout(r.Context(), ledgerTimeout)
 		defer cancel()
 		status, answer, err := success, object(nil), error(nil)
-		if p.Token != "" && subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+p.Token)) != 1 {
+		if p.Token != "" &&
+			subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+p.Token)) != 1 {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			err = &apiError{http.StatusUnauthorized, "unauthenticated", "the bearer token is missing or wrong"}
 		} else {
@@ -78,7 +79,12 @@ func (p portal) route(success int, handle func(context.Context, *http.Request) (
 				p.Log.Error("handling an order", "error", err)
 				e = &apiError{http.StatusInternalServerError, "internal", "the portal failed; its log has the cause"}
 			}
-			status, answer = e.status, object{"@type": "Error", "code": e.code, "reason": e.reason, "status": strconv.Itoa(e.status)}
+			status, answer = e.status, object{
+				"@type":  "Error",
+				"code":   e.code,
+				"reason": e.reason,
+				"status": strconv.Itoa(e.status),
+			}
 		} else if success == http.StatusCreated {
 			w.Header().Set("Location", text(answer, "href"))
 		}
@@ -118,7 +124,8 @@ func (p portal) seal(ctx context.Context, id string, o *order) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	ref, err := (&sealedvalue.Client{Ledger: p.Ledger.SealedValues()}).Seal(ctx, "cloud/order/"+id, content, product.Seller)
+	ref, err := (&sealedvalue.Client{Ledger: p.Ledger.SealedValues()}).Seal(ctx, "cloud/order/"+id, content,
+		product.Seller)
 	return ref.Commitment[:], err
 }
 
@@ -136,11 +143,23 @@ func (p portal) create(ctx context.Context, r *http.Request) (object, error) {
 	if err := durable.Create(p.file(id), body, 0o600); err != nil {
 		return nil, err
 	}
-	results, err := p.Ledger.Submit(ctx, scenarios.Call{Contract: Contract, Command: "order", Business: id,
-		Arguments: scenarios.Args{"id": id, "product": o.product, "quantity": o.quantity, "meter": p.Meter, "sealed": commitment, "start": o.start}})
+	results, err := p.Ledger.Submit(ctx, scenarios.Call{
+		Contract: Contract,
+		Command:  "order",
+		Business: id,
+		Arguments: scenarios.Args{
+			"id":       id,
+			"product":  o.product,
+			"quantity": o.quantity,
+			"meter":    p.Meter,
+			"sealed":   commitment,
+			"start":    o.start,
+		},
+	})
 	if err != nil {
 		p.Log.Error("submitting an order", "order", id, "error", err)
-		return nil, &apiError{http.StatusServiceUnavailable, "outcome-unknown", "the ledger did not answer; get /productOrder/" + id + " before you order again"}
+		return nil, &apiError{http.StatusServiceUnavailable, "outcome-unknown",
+			"the ledger did not answer; get /productOrder/" + id + " before you order again"}
 	}
 	if refusal := results[0].Err(); refusal != nil {
 		os.Remove(p.file(id))

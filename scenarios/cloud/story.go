@@ -41,8 +41,12 @@ func openShop(s *scenarios.Stage, product string) *shop {
 	s.Appoint(portalOwner, Contract, "portal", "", s.ServiceKey(portalOwner))
 	s.Appoint(portalOwner, Contract, "meter", "", h.portalMeter)
 	s.Call(seller, Contract, "product", scenarios.Args{"id": product})
-	terms := scenarios.Args{"product": product, "arbiter": "regulator",
-		"prices": s.Seal(seller, "cloud/prices/"+product, []byte(`{"fee": 500, "peak": 3, "off_peak": 1, "commission": 500}`), portalOwner)}
+	terms := scenarios.Args{
+		"product": product,
+		"arbiter": "regulator",
+		"prices": s.Seal(seller, "cloud/prices/"+product,
+			[]byte(`{"fee": 500, "peak": 3, "off_peak": 1, "commission": 500}`), portalOwner),
+	}
 	offer := scenarios.Args{"portal": portalOwner, "start": 0, "end": s.NextDay().AddDate(1, 0, 0).Unix()}
 	maps.Copy(offer, terms)
 	s.Call(seller, Contract, "authorise", offer)
@@ -55,8 +59,13 @@ func (h *shop) startPortal(token string) (stop func()) {
 	var err error
 	h.dir, err = os.MkdirTemp("", "quorate-orders-")
 	h.Check(err)
-	handler, err := NewPortal(Config{Ledger: h.Ledger(portalOwner), Meter: h.KeyID(h.portalMeter), Dir: h.dir, Token: token,
-		Log: slog.New(slog.DiscardHandler)})
+	handler, err := NewPortal(Config{
+		Ledger: h.Ledger(portalOwner),
+		Meter:  h.KeyID(h.portalMeter),
+		Dir:    h.dir,
+		Token:  token,
+		Log:    slog.New(slog.DiscardHandler),
+	})
 	h.Check(err)
 	h.server = h.Serve(h.portalMeter, handler)
 	return func() { h.server.Close(); os.RemoveAll(h.dir) }
@@ -73,7 +82,8 @@ func (h *shop) request(method, path string, body []byte, want int) (answer objec
 func story(s *scenarios.Stage) {
 	samples := bytes.NewBufferString("timestamp,value\n")
 	for hour := range 14 * 24 {
-		fmt.Fprintf(samples, "%s,%d.5\n", time.Date(2030, 4, 1, hour, 0, 0, 0, time.UTC).Format(time.DateTime), 4_000_000+hour%24*100_000)
+		fmt.Fprintf(samples, "%s,%d.5\n", time.Date(2030, 4, 1, hour, 0, 0, 0, time.UTC).Format(time.DateTime),
+			4_000_000+hour%24*100_000)
 	}
 	days, err := ReadTraffic(samples)
 	s.Check(err)
@@ -87,7 +97,8 @@ func example(s *scenarios.Stage, body []byte, days []Day, want Invoice) (answers
 	s.Check(err)
 	h := openShop(s, o.product)
 	defer h.startPortal("")()
-	s.Narrate("%s sells %q for 500 cents a day, plus 3 (peak) or 1 per million bytes. The portal of %s earns 5%%. These prices are sealed.", seller, o.product, portalOwner)
+	s.Narrate("%s sells %q for 500 cents a day, plus 3 (peak) or 1 per million bytes. The portal of %s earns 5%%. "+
+		"These prices are sealed.", seller, o.product, portalOwner)
 
 	start := s.NextDay()
 	s.SetTime(start.Add(time.Minute))
@@ -96,7 +107,8 @@ func example(s *scenarios.Stage, body []byte, days []Day, want Invoice) (answers
 	s.Call(seller, Contract, "confirm", scenarios.Args{"order": id, "meter": s.KeyID(h.sellerMeter)})
 	confirmed := h.request("GET", text(placed, "href"), nil, http.StatusOK)
 	s.Equal("states", []any{placed["state"], confirmed["state"]}, []any{"acknowledged", "completed"})
-	s.Narrate("Day 1: a customer posts a TMF622 order. The seller gets the sealed configuration, but not the customer's name, and confirms.")
+	s.Narrate("Day 1: a customer posts a TMF622 order. The seller gets the sealed configuration, " +
+		"but not the customer's name, and confirms.")
 
 	s.SetTime(start.AddDate(0, 0, 6))
 	s.Call(portalOwner, Contract, "change", scenarios.Args{"order": id, "quantity": 2}, s.ServiceKey(seller))
@@ -111,13 +123,15 @@ func example(s *scenarios.Stage, body []byte, days []Day, want Invoice) (answers
 	s.Check(err)
 	_, err = Report(s.Ctx, s.Ledger(portalOwner), id, faulty, h.portalMeter)
 	s.Check(err)
-	s.Narrate("Both meters report 14 days. The portal's meter counts only half on day 6, so that day is disputed and left out.")
+	s.Narrate("Both meters report 14 days. The portal's meter counts only half on day 6, " +
+		"so that day is disputed and left out.")
 
 	got, err := Bill(s.Ctx, s.Ledger(portalOwner), s.Sealer(portalOwner), id, start, start.AddDate(0, 0, 14))
 	s.Check(err)
 	want.UnitDays, want.Disputed, want.Unreported = 21, []string{days[5].Start.Format(time.DateOnly)}, []string{}
 	s.Equal("invoice", got, want)
-	s.Narrate("Invoice: %d peak and %d off-peak bytes cost %d cents, and the fees are %d.", got.PeakBytes, got.OffPeakBytes, got.Traffic, got.Fees)
+	s.Narrate("Invoice: %d peak and %d off-peak bytes cost %d cents, and the fees are %d.",
+		got.PeakBytes, got.OffPeakBytes, got.Traffic, got.Fees)
 	s.Narrate("Of the total of %d, the portal gets %d and the seller %d.", got.Total, got.Portal, got.Seller)
 
 	s.Revoke(h.portalMeter)

@@ -33,7 +33,8 @@ func ReadTraffic(r io.Reader) ([]Day, error) {
 		return nil, fmt.Errorf("reading the header: %w", err)
 	}
 	timeColumn, valueColumn := slices.Index(header, "timestamp"), slices.Index(header, "value")
-	if timeColumn < 0 || valueColumn < 0 || len(header) != 2 { // Another column, such as a unit, could change the count.
+	// Another column, such as a unit, could change the count.
+	if timeColumn < 0 || valueColumn < 0 || len(header) != 2 {
 		return nil, errors.New("line 1: the file must have the columns timestamp and value, and no others")
 	}
 	days := map[time.Time]Day{}
@@ -55,7 +56,8 @@ func ReadTraffic(r io.Reader) ([]Day, error) {
 func addSample(days map[time.Time]Day, timestamp, value string) error {
 	t, err := time.Parse(time.DateTime, timestamp)
 	if err != nil {
-		if t, err = time.Parse(time.RFC3339, strings.Replace(timestamp, " ", "T", 1)); err != nil { // Python writes a space.
+		// Python writes a space.
+		if t, err = time.Parse(time.RFC3339, strings.Replace(timestamp, " ", "T", 1)); err != nil {
 			return fmt.Errorf("timestamp %q is not a date and time", timestamp)
 		}
 	}
@@ -110,7 +112,9 @@ func meterCall(order string, day Day, meter ...crypto.Signer) scenarios.Call {
 }
 
 // Report submits a meter's days for an order. A refused day does not stop the others, and the error names each one.
-func Report(ctx context.Context, l scenarios.Ledger, order string, days []Day, meter ...crypto.Signer) (o Outcome, _ error) {
+func Report(
+	ctx context.Context, l scenarios.Ledger, order string, days []Day, meter ...crypto.Signer,
+) (o Outcome, _ error) {
 	calls := make([]scenarios.Call, len(days))
 	for i, day := range days {
 		calls[i] = meterCall(order, day, meter...)

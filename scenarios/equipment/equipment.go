@@ -36,8 +36,8 @@ func commands(cli scenarios.CLI) []*cobra.Command {
 	return []*cobra.Command{cli.Submitting(&cobra.Command{
 		Use:   "import --signer KEY FILE",
 		Short: "Import a CSV export of NetBox's device table",
-		Long: `Import sites and assets from NetBox. The signer or a cosigner must be a manager of each region in the file. A
-malformed file submits nothing, and a second import of the same file changes nothing.`,
+		Long: `Import sites and assets from NetBox. The signer or a cosigner must be a manager of each region in the
+file. A malformed file submits nothing, and a second import of the same file changes nothing.`,
 		Example: "  quorate-scenarios equipment import --signer service.key netbox_devices.csv",
 		Args:    cobra.ExactArgs(1),
 	}, runImport)}

@@ -19,7 +19,8 @@ func TestPublishedSample(t *testing.T) {
 	checkExport(t, scenariotest.Sample(t, name, "netbox-devices.csv"), 52, 13, 28)
 }
 
-// checkExport plays the worked example. It wants the numbers of all assets, of unnamed ones and of those in the province.
+// checkExport plays the worked example. It wants the numbers of all assets, of unnamed ones and of those in the
+// province.
 func checkExport(t *testing.T, export []byte, want ...int) {
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		play(s, export)
@@ -79,7 +80,8 @@ func TestImportUpdates(t *testing.T) {
 		prepare(s, []byte(header+"1,Planned,New York,A,PDU,Acme,P1\n"))
 		devices, err := ParseNetBox([]byte(header + "1,Failed,New York,B,PDU,Acme,P2\n2,Active,Ohio,C,PDU,Acme,P1\n"))
 		s.Check(err)
-		if _, err := Import(s.Ctx, s.Ledger("op-one"), devices); err == nil || !strings.HasPrefix(err.Error(), "line 3: site") {
+		if _, err := Import(s.Ctx, s.Ledger("op-one"), devices); err == nil ||
+			!strings.HasPrefix(err.Error(), "line 3: site") {
 			t.Errorf("importing another manager's province: %v", err)
 		}
 		var assets []Asset

@@ -139,7 +139,14 @@ func plan(devices []Device, sites, assets []Asset) (calls []scenarios.Call, line
 
 // arguments returns the arguments of the command "asset".
 func (a Asset) arguments() scenarios.Args {
-	return scenarios.Args{"id": a.ID, "name": a.Name, "site": a.Site, "type": a.Type, "vendor": a.Vendor, "model": a.Model}
+	return scenarios.Args{
+		"id":     a.ID,
+		"name":   a.Name,
+		"site":   a.Site,
+		"type":   a.Type,
+		"vendor": a.Vendor,
+		"model":  a.Model,
+	}
 }
 
 // moves returns the states through which an import takes an asset.

@@ -13,10 +13,13 @@ import (
 // In the story, the two operators play the provincial companies, and the regulator plays their headquarters.
 const headquarters = "regulator"
 
-// provinceGenesis is the genesis file of a province's channel. Its arguments are the channel, the company and headquarters.
+// provinceGenesis is the genesis file of a province's channel. Its arguments are the channel, the company and
+// headquarters.
 const provinceGenesis = `{"channel": %q, "private": true, "organisations": [
-	{"name": %q, "legal_name": "Province", "roles": ["member", "operator"], "admins": 1, "admins_needed": 1, "service_key": true},
-	{"name": %q, "legal_name": "Headquarters", "roles": ["relying-party"], "admins": 1, "admins_needed": 1, "service_key": true}]}`
+	{"name": %q, "legal_name": "Province", "roles": ["member", "operator"],
+		"admins": 1, "admins_needed": 1, "service_key": true},
+	{"name": %q, "legal_name": "Headquarters", "roles": ["relying-party"],
+		"admins": 1, "admins_needed": 1, "service_key": true}]}`
 
 // A branch is one province with its private channel.
 type branch struct {
@@ -31,21 +34,29 @@ type branch struct {
 // open starts the province's channel, and imports its inventory.
 func (b *branch) open(s *scenarios.Stage, main *scenarios.Consortium) {
 	var err error
-	b.channel, err = main.NewChannel(s.Ctx, b.channelName, fmt.Appendf(nil, provinceGenesis, b.channelName, b.company, headquarters))
+	b.channel, err = main.NewChannel(s.Ctx, b.channelName,
+		fmt.Appendf(nil, provinceGenesis, b.channelName, b.company, headquarters))
 	s.Check(err)
 	b.stage = *s
 	b.stage.World = b.channel
-	_, b.due = prepareProvince(&b.stage, b.company, b.province, bytes.ReplaceAll(generate(b.sites), []byte(province), []byte(b.province)))
+	_, b.due = prepareProvince(&b.stage, b.company, b.province,
+		bytes.ReplaceAll(generate(b.sites), []byte(province), []byte(b.province)))
 }
 
 // assets counts the province's assets, with the service key that an organisation has in the channel of.
 func (b *branch) assets(s *scenarios.Stage, of *branch, org string) (int, error) {
 	keys, err := of.channel.Keys(org, "service.key")
 	s.Check(err)
-	c, err := client.New(client.Config{Nodes: b.channel.Nodes, Channel: b.channelName, Reader: keys[0], Now: s.World.Now})
+	c, err := client.New(client.Config{
+		Nodes:   b.channel.Nodes,
+		Channel: b.channelName,
+		Reader:  keys[0],
+		Now:     s.World.Now,
+	})
 	s.Check(err)
 	var assets []Asset
-	err = (&scenarios.Remote{Caller: client.Caller{Client: c}}).Query(s.Ctx, name, "records", scenarios.Args{"kind": "asset"}, &assets)
+	err = (&scenarios.Remote{Caller: client.Caller{Client: c}}).Query(s.Ctx, name, "records",
+		scenarios.Args{"kind": "asset"}, &assets)
 	return len(assets), err
 }
 
@@ -70,7 +81,8 @@ func provinces(s *scenarios.Stage, main *scenarios.Consortium) {
 	terminal, inspector := s.Devices(york.company, 1)[0], s.NewKey()
 	keys, err := york.channel.Keys(york.company, "service.key")
 	s.Check(err)
-	_, err = relay.Import(s.Ctx, main.Client, york.channel.Client, [][]byte{terminal.Certificate}, s.World.Now(), keys...)
+	_, err = relay.Import(s.Ctx, main.Client, york.channel.Client, [][]byte{terminal.Certificate},
+		s.World.Now(), keys...)
 	s.Check(err)
 	york.stage.Appoint(york.company, name, "inspector", province, inspector)
 	york.stage.Appoint(york.company, name, "terminal", "", terminal)
@@ -78,7 +90,9 @@ func provinces(s *scenarios.Stage, main *scenarios.Consortium) {
 	s.Narrate("New York imports a terminal with a proof from the main channel, and the terminal signs an inspection.")
 
 	s.Revoke(terminal)
-	s.Check(relay.Round(s.Ctx, main.Client, york.channel.Client, keys[0], s.World.Now())) // The node would do so within seconds.
+	// The node would do so within seconds.
+	s.Check(relay.Round(s.Ctx, main.Client, york.channel.Client, keys[0], s.World.Now()))
 	err = york.stage.Refused(reason.NotASigner, york.company, inspection(york.due[1], 40, inspector, terminal))
-	s.Narrate("Its vendor revokes it on the main channel. New York relays that, and the next inspection is refused: %v", err)
+	s.Narrate("Its vendor revokes it on the main channel. New York relays that, and the next inspection is refused: %v",
+		err)
 }

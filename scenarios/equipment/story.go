@@ -77,7 +77,8 @@ func story(s *scenarios.Stage) {
 // play plays the worked example on an export that has 14 routers and switches in the province.
 func play(s *scenarios.Stage, export []byte) {
 	all, due := prepare(s, export)
-	s.Narrate("The manager imports %d assets from NetBox. A template covers the %d routers and switches in %s.", len(all), len(due), province)
+	s.Narrate("The manager imports %d assets from NetBox. A template covers the %d routers and switches in %s.",
+		len(all), len(due), province)
 	s.Call("op-one", name, "move", scenarios.Args{"asset": due[13].ID, "to": "removed"})
 	again, err := Import(s.Ctx, s.Ledger("op-one"), all)
 	s.Check(err)
@@ -103,7 +104,8 @@ func play(s *scenarios.Stage, export []byte) {
 	start := s.NextMonth()
 	s.SetTime(start)
 	s.Submit("op-one", calls...)
-	s.Narrate("Next month an inspector and a terminal sign 12 inspections of 10 assets. The asset itself cosigns 9 of them.")
+	s.Narrate("Next month an inspector and a terminal sign 12 inspections of 10 assets. " +
+		"The asset itself cosigns 9 of them.")
 	for i, hours := range []time.Duration{2, 5} {
 		s.SetTime(start.Add(hours * time.Hour))
 		s.Call("op-one", name, "close", scenarios.Args{"asset": due[i].ID, "number": 1})
@@ -113,7 +115,8 @@ func play(s *scenarios.Stage, export []byte) {
 	var got indicators
 	s.Query(name, "indicators", scenarios.Args{"province": province, "month": start.Format("2006-01")}, &got)
 	s.Equal("the indicators", got, indicators{13, 7692, 9231, 7500, 2308, 6667, 12_600})
-	s.Narrate("Headquarters reads: %d assets due, coverage %d bp, frequency %d bp, quality %d bp,", got.Due, got.Coverage, got.Frequency, got.Quality)
+	s.Narrate("Headquarters reads: %d assets due, coverage %d bp, frequency %d bp, quality %d bp,",
+		got.Due, got.Coverage, got.Frequency, got.Quality)
 	s.Narrate("fault rate %d bp, closed %d bp, mean repair time %d s.", got.FaultRate, got.ClosedRate, got.MeanRepair)
 
 	s.Revoke(terminal)

@@ -35,7 +35,11 @@ func (m member) userName(authorities *x509.CertPool, now time.Time) (string, err
 	if err != nil {
 		return "", err
 	}
-	options := x509.VerifyOptions{Roots: authorities, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	options := x509.VerifyOptions{
+		Roots:       authorities,
+		CurrentTime: now,
+		KeyUsages:   []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}
 	if _, err := cert.Verify(options); err != nil {
 		return "", err
 	}
@@ -74,7 +78,8 @@ func newACL(members []member, bridge string, authorities *x509.CertPool, now tim
 		fmt.Fprintf(&b, "\nuser %s\ntopic read home/%s/#\ntopic write home/%[2]s/%[1]s/#\n", user, m.Home)
 	}
 	list.probe = fmt.Sprintf("%s%x", probeTopic, sha256.Sum256(b.Bytes()))
-	fmt.Fprintf(&b, "\nuser %s\ntopic read %s+\ntopic write %s+\ntopic readwrite %s\n", bridge, callsTopic, resultsTopic, list.probe)
+	fmt.Fprintf(&b, "\nuser %s\ntopic read %s+\ntopic write %s+\ntopic readwrite %s\n",
+		bridge, callsTopic, resultsTopic, list.probe)
 	list.text = b.Bytes()
 	return list
 }

@@ -72,7 +72,9 @@ func Connect(ctx context.Context, cfg Config) (*Bridge, error) {
 	}
 	subscribed := make(chan error, 1)
 	options := clientOptions(cfg.Broker, cfg.BrokerCAs, cfg.Certificate).SetMaxReconnectInterval(5 * time.Second)
-	options.SetConnectionLostHandler(func(_ mqtt.Client, err error) { cfg.Log.Warn("lost the broker; reconnecting", "err", err) })
+	options.SetConnectionLostHandler(func(_ mqtt.Client, err error) {
+		cfg.Log.Warn("lost the broker; reconnecting", "err", err)
+	})
 	options.SetOnConnectHandler(func(c mqtt.Client) {
 		err := await(ctx, c.SubscribeMultiple(map[string]byte{callsTopic + "+": 1, probeTopic + "+": 0}, b.handle))
 		if err != nil {
@@ -204,7 +206,8 @@ func (b *Bridge) confirm(ctx context.Context, probe string) error {
 				return nil
 			}
 		case <-deadline:
-			return fmt.Errorf("the broker has not loaded %s; check its acl_file and use_identity_as_username", b.cfg.ACLFile)
+			return fmt.Errorf("the broker has not loaded %s; check its acl_file and use_identity_as_username",
+				b.cfg.ACLFile)
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -46,7 +46,8 @@ func withHome(t *testing.T, submitter Submitter, f func(*household, *demoBroker,
 		for _, name := range []string{"camera", "screen", "gateway"} {
 			cert := issue(s, &authority, name)
 			host.Publish(host.AddDevice(ledger.Hash(s.KeyID(keyOf(cert))), "acme-cells", "op-one"), cert.Leaf.Raw)
-			certs, devices = append(certs, cert), append(devices, &scenarios.Device{Signer: keyOf(cert), Certificate: cert.Leaf.Raw})
+			certs, devices = append(certs, cert),
+				append(devices, &scenarios.Device{Signer: keyOf(cert), Certificate: cert.Leaf.Raw})
 		}
 		h := newHousehold(s, devices)
 		cfg := Config{Submitter: submitter, Ledger: s.Ledger("op-one"), Interval: 10 * time.Millisecond}
@@ -58,7 +59,9 @@ func TestBrokerFollowsTheLedger(t *testing.T) {
 	withHome(t, nil, func(h *household, b *demoBroker, certs []tls.Certificate) {
 		const home = "home/" + demoHome
 		b.admits(2)
-		camera, screen, stranger := b.connect(certs[0], home+"/screen"), b.connect(certs[1], "#"), b.connect(certs[2], "#")
+		camera := b.connect(certs[0], home+"/screen")
+		screen := b.connect(certs[1], "#")
+		stranger := b.connect(certs[2], "#")
 		stranger.publish(home+"/gateway", "from a device that has not joined")
 		camera.publish(home+"/screen", "under another name")
 		camera.publish("home/other/camera", "in another home")
@@ -103,7 +106,8 @@ func TestBridgeAnswersEveryPayload(t *testing.T) {
 			{"too large", strings.Repeat("x", ledger.MaxCallFile+1), reason.TooLarge},
 			{"another channel", signedPayload(h.s, ledger.Hash{1}, h.quarantine()), reason.WrongChannel},
 			{"another contract", changed(func(c *scenarios.Call) { c.Contract = "persons" }), reason.NotAuthorised},
-			{"not a device's command", changed(func(c *scenarios.Call) { c.Contract, c.Command = "rooms", "permit" }), reason.NotAuthorised},
+			{"not a device's command", changed(func(c *scenarios.Call) { c.Contract, c.Command = "rooms", "permit" }),
+				reason.NotAuthorised},
 			{"unsigned", changed(func(c *scenarios.Call) { c.Cosigners = nil }), reason.NotAuthenticated},
 			{"no ledger", changed(func(c *scenarios.Call) { c.Business = "outage" }), reason.LedgerUnavailable},
 		} {

@@ -22,7 +22,8 @@ var deviceCommands = []string{"home.join", "home.quarantine", "environment.readi
 // readable but not acceptable, parseCall returns it together with the error, which is always a *reason.Error.
 func parseCall(payload []byte, channel ledger.Hash) (*ledger.Call, error) {
 	if len(payload) > ledger.MaxCallFile {
-		return nil, reason.New(reason.TooLarge, "the payload has %d bytes, at most %d", len(payload), ledger.MaxCallFile)
+		return nil, reason.New(reason.TooLarge, "the payload has %d bytes, at most %d",
+			len(payload), ledger.MaxCallFile)
 	}
 	file, err := ledger.ParseCallFile(payload)
 	if err != nil {
@@ -101,7 +102,10 @@ func (b *Bridge) submitCalls(ctx context.Context) {
 			b.cfg.Log.Error("submitting calls failed", "calls", len(calls)-len(results), "err", err)
 		}
 		for i, r := range requests {
-			result := client.CallResult{Code: reason.LedgerUnavailable, Message: "the outcome is unknown; send the call again"}
+			result := client.CallResult{
+				Code:    reason.LedgerUnavailable,
+				Message: "the outcome is unknown; send the call again",
+			}
 			if i < len(results) {
 				result = results[i]
 			}

@@ -31,10 +31,12 @@ func commands(c scenarios.CLI) []*cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bridge --signer KEY --ca FILE --cert FILE --key FILE --acl FILE --pid-file FILE",
 		Short: "Connect a mosquitto broker to the ledger",
-		Long: `Submit the signed calls that devices publish to quorate/calls/NAME, and answer on quorate/results/NAME. Also
-keep the broker's access control list equal to the devices that the contract home allows. The bridge runs on the
-broker's machine until it is interrupted. See docs/guides/app/scenarios/iot.md for the broker's configuration.`,
-		Example: "  quorate-scenarios iot bridge --signer service.key --ca ca.pem --cert bridge.pem --key bridge.key \\\n" +
+		Long: `Submit the signed calls that devices publish to quorate/calls/NAME, and answer on
+quorate/results/NAME. Also keep the broker's access control list equal to the devices that the contract home allows.
+The bridge runs on the broker's machine until it is interrupted. See docs/guides/app/scenarios/iot.md for the
+broker's configuration.`,
+		Example: "  quorate-scenarios iot bridge --signer service.key --ca ca.pem --cert bridge.pem " +
+			"--key bridge.key \\\n" +
 			"    --acl /var/lib/mosquitto/quorate.acl --pid-file /run/mosquitto/mosquitto.pid",
 	}
 	scenarios.DaemonFlags(cmd)

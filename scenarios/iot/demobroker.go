@@ -27,8 +27,14 @@ import (
 // issue returns a certificate with a new key. Without an issuer, it is the certificate of a new CA.
 func issue(s *scenarios.Stage, issuer *tls.Certificate, name string, addresses ...net.IP) tls.Certificate {
 	key, now := s.NewKey(), time.Now()
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, IPAddresses: addresses, BasicConstraintsValid: true,
-		NotBefore: now.Add(-time.Minute), NotAfter: now.AddDate(1, 0, 0), KeyUsage: x509.KeyUsageDigitalSignature}
+	template := &x509.Certificate{
+		Subject:               pkix.Name{CommonName: name},
+		IPAddresses:           addresses,
+		BasicConstraintsValid: true,
+		NotBefore:             now.Add(-time.Minute),
+		NotAfter:              now.AddDate(1, 0, 0),
+		KeyUsage:              x509.KeyUsageDigitalSignature,
+	}
 	if issuer == nil {
 		template.IsCA, template.KeyUsage = true, x509.KeyUsageCertSign
 		issuer = &tls.Certificate{Leaf: template, PrivateKey: key}
@@ -90,7 +96,8 @@ func withBroker(s *scenarios.Stage, program string, authority tls.Certificate, c
 	b.configure(authority)
 	b.start(program)
 
-	cfg.Broker, cfg.BrokerCAs, cfg.DeviceCAs, cfg.Certificate = b.address, b.pool, b.pool, issue(s, &authority, "bridge")
+	cfg.Broker, cfg.BrokerCAs, cfg.DeviceCAs, cfg.Certificate = b.address, b.pool, b.pool,
+		issue(s, &authority, "bridge")
 	cfg.ACLFile, cfg.Reload = filepath.Join(b.dir, "acl"), func() error { return hangUp(filepath.Join(b.dir, "pid")) }
 	cfg.Log, cfg.Now, cfg.Loaded = slog.New(slog.DiscardHandler), time.Now, func(n int) { offer(b.loaded, n) }
 	bridge, err := Connect(s.Ctx, cfg)
@@ -178,7 +185,9 @@ func (b *demoBroker) connect(cert tls.Certificate, filter string) *demoClient {
 		mqtt: mqtt.NewClient(clientOptions(b.address, b.pool, cert).SetAutoReconnect(false))}
 	b.s.Check(await(b.s.Ctx, c.mqtt.Connect()))
 	b.cleanup = append(b.cleanup, func() { c.mqtt.Disconnect(0) })
-	b.s.Check(await(b.s.Ctx, c.mqtt.Subscribe(filter, 1, func(_ mqtt.Client, m mqtt.Message) { offer(c.inbox, string(m.Payload())) })))
+	b.s.Check(await(b.s.Ctx, c.mqtt.Subscribe(filter, 1, func(_ mqtt.Client, m mqtt.Message) {
+		offer(c.inbox, string(m.Payload()))
+	})))
 	return c
 }
 

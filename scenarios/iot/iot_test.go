@@ -25,7 +25,10 @@ func TestWorkedExample(t *testing.T) {
 
 func TestPublishedSample(t *testing.T) {
 	checkReadings(t, scenariotest.Sample(t, "iot", "beijing-pm25.csv"), 1343, 11,
-		flag{Station: "Wanshouxigong", Hour: time.Date(2016, 12, 20, 15, 0, 0, 0, time.UTC).Unix(), Value: 3, Median: 403})
+		flag{
+			Station: "Wanshouxigong", Hour: time.Date(2016, 12, 20, 15, 0, 0, 0, time.UTC).Unix(), Value: 3,
+			Median: 403,
+		})
 }
 
 // checkReadings submits a file of readings. It checks the numbers of readings and of flags, and one of the flags.

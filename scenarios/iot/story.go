@@ -68,12 +68,20 @@ func playEnvironment(s *scenarios.Stage, stations []*scenarios.Device, plant *sc
 	s.Narrate("Five stations report the PM2.5 values %v. A second reading for the hour is refused.", values)
 
 	batch := func(id string, emission int) scenarios.Call {
-		return call("environment", "batch", scenarios.Args{"group": "city", "id": id, "input": 5000, "emission": emission}, plant)
+		return call("environment", "batch", scenarios.Args{
+			"group":    "city",
+			"id":       id,
+			"input":    5000,
+			"emission": emission,
+		}, plant)
 	}
 	s.Submit("regulator", closeHour(hour), batch("B-1", 60), batch("B-2", 100))
 	var flags []flag
 	s.Query("environment", "flags", scenarios.Args{"group": "city"}, &flags)
-	s.Equal("flags", flags, []flag{{Station: "south", Hour: hour.Unix(), Value: 3, Median: 403}, {Plant: "mill", BP: 120}})
+	s.Equal("flags", flags, []flag{
+		{Station: "south", Hour: hour.Unix(), Value: 3, Median: 403},
+		{Plant: "mill", BP: 120},
+	})
 	s.Narrate("The regulator closes the hour. The station south is flagged: 3 against the others' median of 403.")
 	s.Narrate("A plant may emit 180 to 220 bp of its input. Of 5,000 kg, 60 kg is flagged and 100 kg is not.")
 }
@@ -123,8 +131,15 @@ func playRooms(s *scenarios.Stage, lock *scenarios.Device) {
 	}
 	document := []byte(`{"address": "4 Mast Lane", "rent": 9500}`)
 	terms := s.Seal(tower, "rooms/L-1", document, "op-one")
-	s.Submit(tower, call("rooms", "lease", scenarios.Args{"id": "L-1", "room": room, "lock": s.KeyID(lock), "operator": "op-one",
-		"start": day.Unix(), "end": at(24, 0).Unix(), "terms": terms}))
+	s.Submit(tower, call("rooms", "lease", scenarios.Args{
+		"id":       "L-1",
+		"room":     room,
+		"lock":     s.KeyID(lock),
+		"operator": "op-one",
+		"start":    day.Unix(),
+		"end":      at(24, 0).Unix(),
+		"terms":    terms,
+	}))
 	var leases []struct{ Terms scenarios.Hex }
 	s.Query("rooms", "leases", nil, &leases)
 	s.Equal("the terms", s.Open("op-one", tower, leases[0].Terms), document)
@@ -135,7 +150,11 @@ func playRooms(s *scenarios.Stage, lock *scenarios.Device) {
 	s.Narrate("A and B get permits from 09:00 to 12:00. One beyond the lease is refused.")
 
 	pass := func(person crypto.Signer, direction string) scenarios.Call {
-		return call("rooms", "pass", scenarios.Args{"room": room, "person": s.KeyID(person), "direction": direction}, lock)
+		return call("rooms", "pass", scenarios.Args{
+			"room":      room,
+			"person":    s.KeyID(person),
+			"direction": direction,
+		}, lock)
 	}
 	for _, p := range []struct {
 		time      time.Time

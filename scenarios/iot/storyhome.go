@@ -36,7 +36,8 @@ func playHome(s *scenarios.Stage) {
 	program := findMosquitto()
 	if consortium == nil || program == "" {
 		if program == "" {
-			s.Narrate("mosquitto is not installed, so the demo leaves out the MQTT broker, the bridge and the camera's messages.")
+			s.Narrate("mosquitto is not installed, so the demo leaves out the MQTT broker, " +
+				"the bridge and the camera's messages.")
 		}
 		h := newHousehold(s, s.Devices("op-one", 3))
 		s.Submit("op-one", h.quarantine())
@@ -87,7 +88,8 @@ func (h *household) playOverMQTT(b *demoBroker, certs []tls.Certificate, channel
 	payload, start := signedPayload(s, channel, h.quarantine()), time.Now()
 	s.Equal("the quarantine", gateway.call(payload).Reason, reason.Accepted.String())
 	b.admits(1)
-	s.Narrate("The gateway publishes a signed quarantine of the camera. The broker enforces it %.1f s later.", time.Since(start).Seconds())
+	s.Narrate("The gateway publishes a signed quarantine of the camera. The broker enforces it %.1f s later.",
+		time.Since(start).Seconds())
 	film("second")
 	h.restore()
 	b.admits(2)
@@ -97,12 +99,17 @@ func (h *household) playOverMQTT(b *demoBroker, certs []tls.Certificate, channel
 
 	h.revoke()
 	b.admits(1)
-	s.Equal("a revoked device's call", camera.call(signedPayload(s, channel, h.join(h.camera))).Reason, reason.NotASigner.String())
+	s.Equal("a revoked device's call", camera.call(signedPayload(s, channel, h.join(h.camera))).Reason,
+		reason.NotASigner.String())
 	s.Narrate("The bridge has taken it off the broker's list.")
 }
 
 func (h *household) join(d *scenarios.Device) scenarios.Call {
-	return call("home", "join", scenarios.Args{"home": demoHome, "certificate": d.Certificate, "operator": "op-one"}, h.owner, d)
+	return call("home", "join", scenarios.Args{
+		"home":        demoHome,
+		"certificate": d.Certificate,
+		"operator":    "op-one",
+	}, h.owner, d)
 }
 
 func (h *household) quarantine() scenarios.Call {
@@ -151,24 +158,33 @@ func (c *demoClient) call(payload string) (a Answer) {
 }
 
 // publishIssued registers a CA of acme-cells, and publishes certificates that it issued.
-func publishIssued(s *scenarios.Stage, c *scenarios.Consortium, authority tls.Certificate, certs []tls.Certificate) (devices []*scenarios.Device) {
+func publishIssued(
+	s *scenarios.Stage, c *scenarios.Consortium, authority tls.Certificate, certs []tls.Certificate,
+) (devices []*scenarios.Device) {
 	const vendor = "acme-cells"
 	registerCA(s, c, vendor, authority)
 	channel, err := c.Client.Channel(s.Ctx)
 	s.Check(err)
 	for _, cert := range certs {
-		// Each device signs its own publication. That proves possession, so it signs calls as a device whoever submits them.
+		// Each device signs its own publication. That proves possession, so it signs calls as a device whoever submits
+		// them.
 		signer, _, err := input.SignerOf(keyOf(cert), nil)
 		s.Check(err)
 		publisher := &client.Publisher{Client: c.Client, Signer: signer, Profile: uint64(profile.IoT),
 			CA: new(ledger.Sum(authority.Leaf.Raw)), Now: c.Now}
-		outcomes, err := publisher.Publish(s.Ctx, channel, []client.Item{{Name: cert.Leaf.Subject.CommonName, DER: cert.Leaf.Raw}})
+		outcomes, err := publisher.Publish(s.Ctx, channel, []client.Item{
+			{Name: cert.Leaf.Subject.CommonName, DER: cert.Leaf.Raw},
+		})
 		s.Check(err)
 		o := outcomes[0]
 		if o.Found == nil {
 			s.Check(fmt.Errorf("publishing %s: %w", o.Name, errors.Join(&reason.Error{Code: o.Code}, o.Err)))
 		}
-		devices = append(devices, &scenarios.Device{Signer: keyOf(cert), Certificate: o.DER, LogIndex: o.Found.LogIndex})
+		devices = append(devices, &scenarios.Device{
+			Signer:      keyOf(cert),
+			Certificate: o.DER,
+			LogIndex:    o.Found.LogIndex,
+		})
 	}
 	return devices
 }
@@ -191,7 +207,8 @@ func registerCA(s *scenarios.Stage, c *scenarios.Consortium, org string, authori
 			op.Namespaces = append(op.Namespaces, n.ID)
 		}
 	}
-	result, err := c.Client.Operate(s.Ctx, [][]byte{ledger.EncodeBody(ledger.OpCA, op)}, ledger.EachAlone, c.Now(), admins...)
+	result, err := c.Client.Operate(s.Ctx, [][]byte{ledger.EncodeBody(ledger.OpCA, op)}, ledger.EachAlone,
+		c.Now(), admins...)
 	s.Check(err)
 	s.Equal("registering the CA", result.Verdicts[0].Code, reason.Accepted)
 }

@@ -53,7 +53,8 @@ func ParseSensors(data []byte) (readings []Reading, _ error) {
 	for _, row := range rows {
 		for title := range row.Fields {
 			if strings.Contains(title, "time") || strings.Contains(title, "date") {
-				return nil, scenarios.Row{Line: 1}.Errorf("readings count from now, so the column %.70q cannot be used; remove it", title)
+				return nil, scenarios.Row{Line: 1}.Errorf("readings count from now, so the column %.70q cannot be "+
+					"used; remove it", title)
 			}
 		}
 		r := Reading{row.Line, row.Fields["bay_id"], row.Fields["status"]}
@@ -74,7 +75,9 @@ func sense(r Reading, sensor crypto.Signer) scenarios.Call {
 
 // Replay submits a call for each reading, signed by the key that sensor returns for its bay. If a key is missing, it
 // submits nothing. It returns how many calls were accepted, and an error that names the lines of the others.
-func Replay(ctx context.Context, l scenarios.Ledger, readings []Reading, sensor func(bay string) (crypto.Signer, error)) (int, error) {
+func Replay(
+	ctx context.Context, l scenarios.Ledger, readings []Reading, sensor func(bay string) (crypto.Signer, error),
+) (int, error) {
 	var calls []scenarios.Call
 	var lines []int
 	for _, r := range readings {
@@ -91,8 +94,8 @@ func commands(cli scenarios.CLI) []*cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replay --signer KEY --keys DIR FILE",
 		Short: "Submit a bay-sensor CSV file as signed readings",
-		Long: `Submit each row of a City of Melbourne bay-sensor file as a call of "sense", signed by that bay's sensor. The
-readings count from now. If the file is malformed or a key is missing, nothing is submitted.`,
+		Long: `Submit each row of a City of Melbourne bay-sensor file as a call of "sense", signed by that bay's
+sensor. The readings count from now. If the file is malformed or a key is missing, nothing is submitted.`,
 		Example: "  quorate-scenarios mec replay --signer service.key --keys sensors sensors.csv",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -18,7 +18,8 @@ func TestWorkedExample(t *testing.T) {
 }
 
 func TestPublishedSample(t *testing.T) {
-	morning, afternoon := scenariotest.Sample(t, name, "sensors_T11-18.csv"), scenariotest.Sample(t, name, "sensors_T16-38.csv")
+	morning := scenariotest.Sample(t, name, "sensors_T11-18.csv")
+	afternoon := scenariotest.Sample(t, name, "sensors_T16-38.csv")
 	scenariotest.Play(t, func(s *scenarios.Stage) { play(s, morning, afternoon) })
 }
 

@@ -43,7 +43,12 @@ func newTown(s *scenarios.Stage, file []byte) *town {
 	var calls []scenarios.Call
 	for i, sensor := range s.Devices("op-one", len(t.bays)) {
 		t.sensors[t.bays[i].Bay] = sensor
-		calls = append(calls, call("admit", scenarios.Args{"kind": "bay", "id": t.bays[i].Bay, "owner": t.account(t.owner), "sensor": s.KeyID(sensor)}))
+		calls = append(calls, call("admit", scenarios.Args{
+			"kind":   "bay",
+			"id":     t.bays[i].Bay,
+			"owner":  t.account(t.owner),
+			"sensor": s.KeyID(sensor),
+		}))
 	}
 	s.Submit("op-one", calls...)
 	return t
@@ -56,7 +61,11 @@ func (t *town) persons(n int) (keys []crypto.Signer) {
 	var calls []scenarios.Call
 	for i := range n {
 		keys = append(keys, t.NewKey())
-		calls = append(calls, call("admit", scenarios.Args{"kind": "person", "id": t.account(keys[i]), "operator": "op-two"}))
+		calls = append(calls, call("admit", scenarios.Args{
+			"kind":     "person",
+			"id":       t.account(keys[i]),
+			"operator": "op-two",
+		}))
 	}
 	t.Appoint("op-two", name, "person", "", keys...)
 	t.Submit("op-one", calls...)
@@ -70,7 +79,9 @@ func (t *town) parse(file []byte) []Reading {
 }
 
 func (t *town) replay(file []byte) {
-	_, err := Replay(t.Ctx, t.Ledger("op-one"), t.parse(file), func(bay string) (crypto.Signer, error) { return t.sensors[bay], nil })
+	_, err := Replay(t.Ctx, t.Ledger("op-one"), t.parse(file), func(bay string) (crypto.Signer, error) {
+		return t.sensors[bay], nil
+	})
 	t.Check(err)
 }
 
@@ -114,7 +125,12 @@ func (t *town) book(start, end time.Time) (accounts []string) {
 	t.Appoint("op-one", name, "issuer", "", t.ServiceKey("op-one"))
 	drivers := t.persons(20)
 	booking := func(driver int, bay string) scenarios.Call {
-		return call("book", scenarios.Args{"person": accounts[driver], "bay": bay, "start": start.Unix(), "end": end.Unix()}, drivers[driver])
+		return call("book", scenarios.Args{
+			"person": accounts[driver],
+			"bay":    bay,
+			"start":  start.Unix(),
+			"end":    end.Unix(),
+		}, drivers[driver])
 	}
 	var calls, bids []scenarios.Call
 	for i, driver := range drivers {
@@ -123,7 +139,13 @@ func (t *town) book(start, end time.Time) (accounts []string) {
 		bids = append(bids, booking(i, t.bays[0].Bay))
 	}
 	for i, b := range t.bays {
-		calls = append(calls, call("offer", scenarios.Args{"bay": b.Bay, "start": start.Unix(), "end": end.Unix(), "price": 300, "deposit": 500}, t.owner))
+		calls = append(calls, call("offer", scenarios.Args{
+			"bay":     b.Bay,
+			"start":   start.Unix(),
+			"end":     end.Unix(),
+			"price":   300,
+			"deposit": 500,
+		}, t.owner))
 		if i > 0 {
 			calls = append(calls, booking(i%len(drivers), b.Bay))
 		}
@@ -142,13 +164,19 @@ func play(s *scenarios.Stage, morning, afternoon []byte) {
 	phone := s.Devices("op-two", 1)[0]
 	device := s.Call("op-one", name, "enrol", scenarios.Args{"person": t.account(t.owner), "cores": 4}, t.owner, phone)
 	s.SetTime(at(9, 0))
-	s.Call("op-one", name, "use", scenarios.Args{"device": device, "cores": 4, "start": at(8, 0).Unix(), "end": at(8, 30).Unix()}, phone)
+	s.Call("op-one", name, "use", scenarios.Args{
+		"device": device,
+		"cores":  4,
+		"start":  at(8, 0).Unix(),
+		"end":    at(8, 30).Unix(),
+	}, phone)
 	s.Equal("the points for computing", t.total(t.account(t.owner))["use"], 120)
 	s.Narrate("A person lends a device's four cores for 30 minutes, and earns 120 points.")
 
 	drivers := t.book(at(11, 30), at(16, 30))
 	s.Equal("the escrow", t.total(drivers...)["booked"], -200_000)
-	s.Narrate("All 100 bays are booked from 11:30 to 16:30 at 300 an hour, with a deposit of 500. The escrow holds 200000 points.")
+	s.Narrate("All 100 bays are booked from 11:30 to 16:30 at 300 an hour, with a deposit of 500. " +
+		"The escrow holds 200000 points.")
 	s.Narrate("Twenty drivers bid for the first bay at the same moment, and one of them gets it.")
 	s.SetTime(at(11, 18))
 	t.replay(morning)
@@ -170,14 +198,20 @@ func play(s *scenarios.Stage, morning, afternoon []byte) {
 	}
 	s.Equal("the outcomes", outcomes, map[string]int{"refund": 39, "stay": 38, "overstay": 23})
 	owner, manager := t.total(t.account(t.owner)), t.total("manager")
-	paid := []int{owner["stay"] + owner["overstay"], manager["stay"] + manager["overstay"], t.total(drivers...)["returned"]}
+	paid := []int{
+		owner["stay"] + owner["overstay"],
+		manager["stay"] + manager["overstay"],
+		t.total(drivers...)["returned"],
+	}
 	s.Equal("the payouts", paid, []int{92_700, 10_300, 97_000})
-	s.Narrate("Closing gives %d refunds, %d plain stays and %d overstays.", outcomes["refund"], outcomes["stay"], outcomes["overstay"])
+	s.Narrate("Closing gives %d refunds, %d plain stays and %d overstays.",
+		outcomes["refund"], outcomes["stay"], outcomes["overstay"])
 	s.Narrate("The owner gets %d points and the manager %d, and %d return to the drivers.", paid[0], paid[1], paid[2])
 
 	sensor := t.sensors[t.bays[0].Bay]
 	s.Revoke(sensor)
-	s.Narrate("One sensor's certificate is revoked. Its next reading is refused: %v", s.Refused(reason.NotASigner, "op-one", sense(t.bays[0], sensor)))
+	s.Narrate("One sensor's certificate is revoked. Its next reading is refused: %v",
+		s.Refused(reason.NotASigner, "op-one", sense(t.bays[0], sensor)))
 }
 
 // load returns readings of the sensors of 50 bays.

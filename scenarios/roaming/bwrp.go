@@ -18,10 +18,11 @@ import (
 // A File is a calculation file of the GSMA's BWRP. Its discounts are a tariff, and its usage is a report. The currency
 // of a file or a discount, and the exchange rates, are extensions.
 type File struct {
-	Currency      string              `json:"currency,omitempty"`      // in which the parties settle
-	ExchangeRates map[string]*number  `json:"exchangeRates,omitempty"` // the value in it of one unit of another currency
-	Discounts     map[string]discount `json:"discounts,omitempty"`     // by the operator that is paid
-	Usage         map[string][]record `json:"usage,omitempty"`         // by direction
+	Currency string `json:"currency,omitempty"` // in which the parties settle
+	// the value in it of one unit of another currency
+	ExchangeRates map[string]*number  `json:"exchangeRates,omitempty"`
+	Discounts     map[string]discount `json:"discounts,omitempty"` // by the operator that is paid
+	Usage         map[string][]record `json:"usage,omitempty"`     // by direction
 }
 
 // The directions of usage. Inbound usage is by the partner's subscribers in the reporting operator's networks.
@@ -160,8 +161,10 @@ func Parse(data []byte) (*File, error) {
 			if opposite[direction] == "" || !strings.EqualFold(cmp.Or(r.Direction, direction), direction) {
 				return nil, invalid("usage.%s[%d] has the wrong direction", direction, i)
 			}
-			if r.Usage == nil || r.Service == "" || r.Home == "" || r.Visitor == "" || !monthForm.MatchString(string(r.Month)) {
-				return nil, invalid("usage.%s[%d] needs usage, service, homeTadig and visitorTadig, and any yearMonth must be like 203001", direction, i)
+			if r.Usage == nil || r.Service == "" || r.Home == "" || r.Visitor == "" ||
+				!monthForm.MatchString(string(r.Month)) {
+				return nil, invalid("usage.%s[%d] needs usage, service, homeTadig and visitorTadig, "+
+					"and any yearMonth must be like 203001", direction, i)
 			}
 			key := group{r.Traffic, r.Units, r.Currency, r.Charges != nil}
 			j, ok := index[key]

@@ -43,8 +43,10 @@ func (r *rate) price(volume *number, kind string) (total *number, _ error) {
 		tiers = slices.SortedFunc(slices.Values(r.Thresholds), func(a, b tier) int { return a.Start.cmp(b.Start) })
 	}
 	for i, t := range tiers {
-		if cmp.Or(t.FixedPrice, t.LinearPrice) == nil || i > 0 && t.Start.cmp(tiers[i-1].Start) == 0 || len(r.Thresholds) > 0 && r.tier != (tier{}) {
-			return nil, invalid("a rate has either prices or thresholds, and each threshold has its own start and a price")
+		if cmp.Or(t.FixedPrice, t.LinearPrice) == nil || i > 0 && t.Start.cmp(tiers[i-1].Start) == 0 ||
+			len(r.Thresholds) > 0 && r.tier != (tier{}) {
+			return nil, invalid("a rate has either prices or thresholds, and each threshold has its own " +
+				"start and a price")
 		}
 		end := volume
 		if i+1 < len(tiers) {
@@ -62,7 +64,9 @@ func (r *rate) price(volume *number, kind string) (total *number, _ error) {
 // price returns the price of a volume. reverse is the volume in the other direction.
 func (p *pricing) price(volume, reverse *number) (*number, error) {
 	plan := p.RatingPlan
-	known := []string{"", "Flat rate", "Linear rate", "Tiered with Thresholds", "Balanced/Unbalanced (Linear rate)", backToFirst}
+	known := []string{
+		"", "Flat rate", "Linear rate", "Tiered with Thresholds", "Balanced/Unbalanced (Linear rate)", backToFirst,
+	}
 	switch {
 	case !slices.Contains(known, plan.Kind):
 		return nil, invalid("the kind of rating plan %q is unknown", plan.Kind)
@@ -152,16 +156,23 @@ func (g *rating) services(b *bill, d *discount) {
 			}
 			for _, direction := range []string{inbound, outbound} {
 				unit, reverse := p.Unit, new(number)
-				volume, records := g.volume(where, p, &unit, direction, s.Service, group.HomeTadigs, group.VisitorTadigs)
+				volume, records := g.volume(where, p, &unit, direction, s.Service, group.HomeTadigs,
+					group.VisitorTadigs)
 				if p.RatingPlan.BalancedRate != nil && len(records) > 0 {
-					reverse, _ = g.volume(where, p, &unit, opposite[direction], s.Service, group.VisitorTadigs, group.HomeTadigs)
+					reverse, _ = g.volume(where, p, &unit, opposite[direction], s.Service, group.VisitorTadigs,
+						group.HomeTadigs)
 				}
 				amount, err := p.price(volume, reverse)
 				if g.check(where, err); len(records) == 0 {
 					continue
 				}
 				b.records, b.amounts = append(b.records, records...), append(b.amounts, amount)
-				b.lines = append(b.lines, Line{Direction: direction, Service: s.Service, Volume: volume.String(), Unit: unit})
+				b.lines = append(b.lines, Line{
+					Direction: direction,
+					Service:   s.Service,
+					Volume:    volume.String(),
+					Unit:      unit,
+				})
 				if s.IncludedInCommitment {
 					b.included = b.included.add(amount)
 				}
@@ -171,9 +182,12 @@ func (g *rating) services(b *bill, d *discount) {
 }
 
 // volume adds up the matching records in the pricing's unit. If it has none, they must agree on one, which is set.
-func (g *rating) volume(where string, p *pricing, unit *string, direction, service string, home, visitor []string) (sum *number, records []*record) {
+func (g *rating) volume(
+	where string, p *pricing, unit *string, direction, service string, home, visitor []string,
+) (sum *number, records []*record) {
 	for i := range g.usage[direction] {
-		if r := &g.usage[direction][i]; r.Service == service && slices.Contains(home, r.Home) && slices.Contains(visitor, r.Visitor) {
+		r := &g.usage[direction][i]
+		if r.Service == service && slices.Contains(home, r.Home) && slices.Contains(visitor, r.Visitor) {
 			if p.Unit == "" {
 				g.same(where+", whose pricing has no unit", "units", unit, r.Units)
 			}
@@ -191,7 +205,8 @@ func (g *rating) commitment(b *bill, d *discount) {
 	if kind == "Unconditional" && c.Value.cmp(nil) == 0 {
 		return
 	} else if kind != contractRevenue && kind != dealRevenue || c.Value == nil {
-		g.check(b.name, invalid("the condition must be Unconditional, or a %s or %s with a value", contractRevenue, dealRevenue))
+		g.check(b.name, invalid("the condition must be Unconditional, or a %s or %s with a value",
+			contractRevenue, dealRevenue))
 	}
 	if kind == contractRevenue && slices.ContainsFunc(b.records, func(r *record) bool { return r.Charges != nil }) {
 		revenue = nil
@@ -277,10 +292,12 @@ func Compare(ours, theirs *File) ([]Difference, error) {
 			visited, home, bp := volumes[t][0], volumes[t][1], int64(10_000)
 			gap := (*number)(new(big.Rat).Abs(visited.sub(home).rat()))
 			if gap.cmp(visited) < 0 {
-				bp, _ = strconv.ParseInt(new(big.Rat).Quo(gap.mul(ratio(bp, 1)).rat(), visited.rat()).FloatString(0), 10, 64)
+				bp, _ = strconv.ParseInt(new(big.Rat).Quo(gap.mul(ratio(bp, 1)).rat(), visited.rat()).FloatString(0),
+					10, 64)
 			}
 			if gap.mul(ratio(100, 1)).cmp(visited) > 0 {
-				differences = append(differences, Difference{direction, t, units[t], visited.String(), home.String(), bp})
+				differences = append(differences,
+					Difference{direction, t, units[t], visited.String(), home.String(), bp})
 			}
 		}
 		ours, theirs = theirs, ours

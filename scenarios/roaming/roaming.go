@@ -64,23 +64,31 @@ func commands(cli scenarios.CLI) []*cobra.Command {
 		example = "--signer service.key --party op-one --partner op-two --month 2030-01 "
 	)
 	o := &options{}
-	propose := o.command("propose"+who+"FILE", "Seal and propose a tariff, AA.14 or IR.21 document", example+"--arbiter regulator deal.json", 1)
+	propose := o.command("propose"+who+"FILE", "Seal and propose a tariff, AA.14 or IR.21 document",
+		example+"--arbiter regulator deal.json", 1)
 	propose.Flags().StringVar(&o.kind, "kind", "tariff", "tariff, aa14 or ir21")
 	propose.Flags().StringVar(&o.arbiter, "arbiter", "", "for a tariff, the organisation that decides disputes")
 	propose.Flags().IntVar(&o.replaces, "replaces-version", 0, "the agreed version that the document replaces")
-	settle := o.command("settle"+who+"--keys DIR", "Rate a month and offer the result", example+"--keys encryption-keys", 0)
+	settle := o.command("settle"+who+"--keys DIR", "Rate a month and offer the result",
+		example+"--keys encryption-keys", 0)
 	settle.Flags().BoolVar(&o.alone, "alone", false, "use your outbound usage in place of the partner's report")
-	accept := o.command("accept"+who+"--keys DIR", "Recompute the partner's result and accept it if it is right", example+"--keys encryption-keys", 0)
-	accept.Flags().BoolVar(&o.tolerant, "despite-differences", false, "accept even if the partner charges over 1% more than your report shows")
+	accept := o.command("accept"+who+"--keys DIR", "Recompute the partner's result and accept it if it is right",
+		example+"--keys encryption-keys", 0)
+	accept.Flags().BoolVar(&o.tolerant, "despite-differences", false,
+		"accept even if the partner charges over 1% more than your report shows")
 	return []*cobra.Command{
-		cli.Offline(o.command("rate FILE", "Price the usage in a BWRP file by its discounts", "request.json", 1), runRate),
-		cli.Offline(o.command("compare OURS THEIRS", "List the months, networks and services on which two BWRP files disagree",
+		cli.Offline(o.command("rate FILE", "Price the usage in a BWRP file by its discounts", "request.json", 1),
+			runRate),
+		cli.Offline(o.command("compare OURS THEIRS",
+			"List the months, networks and services on which two BWRP files disagree",
 			"ours.json theirs.json", 2), runCompare),
 		cli.Submitting(propose, o.runSend),
-		cli.Submitting(o.command("report"+who+"FILE", "Add up, seal and report the usage in a BWRP file", example+"usage.json", 1), o.runSend),
+		cli.Submitting(o.command("report"+who+"FILE", "Add up, seal and report the usage in a BWRP file",
+			example+"usage.json", 1), o.runSend),
 		cli.Submitting(settle, o.runSettle),
 		cli.Submitting(accept, o.runAccept),
-		cli.Submitting(o.command("dispute"+who+"FILE", "Seal evidence, and reject a settlement or a remittance", example+"evidence.txt", 1), o.runSend),
+		cli.Submitting(o.command("dispute"+who+"FILE", "Seal evidence, and reject a settlement or a remittance",
+			example+"evidence.txt", 1), o.runSend),
 	}
 }
 
@@ -142,7 +150,8 @@ func runCompare(s *scenarios.Session, args []string) error {
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "DIRECTION\tMONTH\tHOME\tVISITED\tSERVICE\tUNIT\tVISITED SIDE\tHOME SIDE\tDIFFERENCE")
 	for _, d := range differences {
-		fmt.Fprintf(table, "%s\t%s\t%q\t%q\t%q\t%q\t%s\t%s\t%d bp\n", d.Direction, d.Month, d.Home, d.Visitor, d.Service, d.Unit,
+		fmt.Fprintf(table, "%s\t%s\t%q\t%q\t%q\t%q\t%s\t%s\t%d bp\n",
+			d.Direction, d.Month, d.Home, d.Visitor, d.Service, d.Unit,
 			d.Visited, d.AtHome, d.BasisPoints)
 	}
 	table.Flush()
@@ -164,7 +173,8 @@ func (o *options) runSend(s *scenarios.Session, args []string) error {
 		return err
 	}
 	if version != nil {
-		return s.Print(map[string]any{"version": version, "value": ref}, "Proposed version %v as the sealed value %s", version, ref)
+		return s.Print(map[string]any{"version": version, "value": ref}, "Proposed version %v as the sealed value %s",
+			version, ref)
 	}
 	return s.Print(map[string]any{"value": ref}, "Sent the sealed value %s", ref)
 }

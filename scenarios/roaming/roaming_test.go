@@ -23,8 +23,16 @@ func rateFile(data []byte) (Result, error) {
 func TestWorkedExample(t *testing.T) {
 	got, err := rateFile(scenariotest.Example(t, "calculation.json"))
 	// The inbound calls cost 20 cents for each of the first 1,000 minutes, and 10 cents for each of the other 500.
-	want := Result{Inbound: 25_600, Outbound: 12_000, Net: 13_600, Lines: []Line{
-		{inbound, "MOCEU", "1500", "", 25_000}, {inbound, "SMSMO", "300", "", 600}, {outbound, "MOCEU", "800", "", 12_000}}}
+	want := Result{
+		Inbound:  25_600,
+		Outbound: 12_000,
+		Net:      13_600,
+		Lines: []Line{
+			{inbound, "MOCEU", "1500", "", 25_000},
+			{inbound, "SMSMO", "300", "", 600},
+			{outbound, "MOCEU", "800", "", 12_000},
+		},
+	}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
@@ -42,7 +50,9 @@ func TestPublishedSamples(t *testing.T) {
 			t.Fatalf("%s: got %+v, %v", file, got, err)
 		}
 		for _, r := range response.IntermediateResults {
-			if !slices.ContainsFunc(got.Lines, func(l Line) bool { return l.Cents == int64(math.Round(100*r.DealValue)) }) {
+			if !slices.ContainsFunc(got.Lines, func(l Line) bool {
+				return l.Cents == int64(math.Round(100*r.DealValue))
+			}) {
 				t.Errorf("%s: no line has the price %v", file, r.DealValue)
 			}
 		}
@@ -66,7 +76,10 @@ func TestRate(t *testing.T) {
 	}
 	tiers := `"rate": {"thresholds": [{"start": 100, "linearPrice": 0.5, "fixedPrice": 7}, {"linearPrice": 2}]}`
 	flat := `"rate": {"linearPrice": "0.01"}`
-	dollars := []string{`{"discounts": {"A": {`, `{"currency": "EUR", "exchangeRates": {"USD": 0.9}, "discounts": {"A": {"currency": "USD", `}
+	dollars := []string{
+		`{"discounts": {"A": {`,
+		`{"currency": "EUR", "exchangeRates": {"USD": 0.9}, "discounts": {"A": {"currency": "USD", `,
+	}
 	for _, test := range []struct {
 		records string
 		edits   []string
@@ -78,7 +91,8 @@ func TestRate(t *testing.T) {
 		{records(`1`), []string{"0.01", "1.005"}, "=1.01"},
 		{records(`1, "units": "min"`), nil, `from "min" to "MB"`},
 		{records(`1, "units": "Mb"`), nil, `from "Mb" to "MB"`},
-		{records(`1, "units": "MB"`, `1, "units": "GB"`), []string{`"unit": "MB", `, ""}, `units "MB" and "GB" are mixed`},
+		{records(`1, "units": "MB"`, `1, "units": "GB"`), []string{`"unit": "MB", `, ""},
+			`units "MB" and "GB" are mixed`},
 
 		{records(`500, "currency": "EUR"`, `500, "currency": "EUR"`), nil, "=10.00 EUR"},
 		{records(`500, "currency": "EUR"`, `500, "currency": "USD"`), nil, `"EUR" and "USD" are mixed`},
@@ -87,9 +101,12 @@ func TestRate(t *testing.T) {
 		{records(`1000`), []string{dollars[0], strings.Replace(dollars[1], "USD", "GBP", 1)}, "no exchange rate"},
 		{records(`1, "currency": "USD"`), commit(dealRevenue, `"value": 1, "currency": "EUR"`), "are mixed"},
 
-		{records(`1000000, "currency": "EUR"`), commit(contractRevenue, `"value": "5000", "currency": "EUR", "includingTaxes": false`), "=10000.00 EUR"},
-		{records(`100, "charges": 30, "taxes": 5`, `100, "charges": 10`), commit(contractRevenue, `"value": 50`), "=12.00"},
-		{records(`100, "charges": 30, "taxes": 5`, `100, "charges": 10`), commit(contractRevenue, `"value": 50, "includingTaxes": true`), "=7.00"},
+		{records(`1000000, "currency": "EUR"`),
+			commit(contractRevenue, `"value": "5000", "currency": "EUR", "includingTaxes": false`), "=10000.00 EUR"},
+		{records(`100, "charges": 30, "taxes": 5`, `100, "charges": 10`), commit(contractRevenue, `"value": 50`),
+			"=12.00"},
+		{records(`100, "charges": 30, "taxes": 5`, `100, "charges": 10`),
+			commit(contractRevenue, `"value": 50, "includingTaxes": true`), "=7.00"},
 		{records(`100, "charges": 30`, `100`), commit(contractRevenue, `"value": 50`), "only some"},
 		{records(`100, "charges": 99`), commit(dealRevenue, `"value": 50`), "=50.00"},
 		{records(`100`), append(commit(dealRevenue, `"value": 50`), "true", "false"), "=51.00"},
@@ -130,10 +147,14 @@ func TestCompare(t *testing.T) {
 	}
 	// Both sides have the same total, but not in each month and network.
 	ours := records(`200, "yearMonth": 203001`, `100, "yearMonth": "203002"`, `1, "units": "GB", "yearMonth": 203003`)
-	theirs := records(`100, "yearMonth": 203001`, `101, "yearMonth": 203002`, `1000, "units": "MB", "yearMonth": 203003`) + "," +
+	theirs := records(`100, "yearMonth": 203001`, `101, "yearMonth": 203002`,
+		`1000, "units": "MB", "yearMonth": 203003`) + "," +
 		strings.Replace(records(`99, "yearMonth": 203001`), `"B"`, `"C"`, 1)
 	got, err := Compare(parse(outbound, theirs), parse(inbound, ours))
-	want := []Difference{{outbound, Traffic{"203001", "B", "A", "GPRS"}, "", "200", "100", 5000}, {outbound, Traffic{"203001", "C", "A", "GPRS"}, "", "0", "99", 10_000}}
+	want := []Difference{
+		{outbound, Traffic{"203001", "B", "A", "GPRS"}, "", "200", "100", 5000},
+		{outbound, Traffic{"203001", "C", "A", "GPRS"}, "", "0", "99", 10_000},
+	}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
@@ -143,7 +164,8 @@ func TestCompare(t *testing.T) {
 func BenchmarkRate(b *testing.B) {
 	fields := make([]string, 100_000)
 	for i := range fields {
-		fields[i] = fmt.Sprintf(`1234.567, "units": "KB", "currency": "EUR", "charges": 1.23, "taxes": 0.1, "yearMonth": "%04d%02d"`, 1000+i/12, 1+i%12)
+		fields[i] = fmt.Sprintf(`1234.567, "units": "KB", "currency": "EUR", "charges": 1.23, "taxes": 0.1, `+
+			`"yearMonth": "%04d%02d"`, 1000+i/12, 1+i%12)
 	}
 	file := []byte(strings.Replace(deal, "RECORDS", records(fields...), 1))
 	for b.Loop() {

@@ -47,7 +47,9 @@ func (s Side) context(kind string) string {
 
 // Send seals a document of a kind to the partner, and calls a command with its commitment as the argument sealed. Of a
 // BWRP file, it sends only the tariff or only the added-up usage. It returns the value and the command's result.
-func (s Side) Send(ctx context.Context, command, kind string, document []byte, arguments scenarios.Args) (ref sealedvalue.Ref, result any, err error) {
+func (s Side) Send(
+	ctx context.Context, command, kind string, document []byte, arguments scenarios.Args,
+) (ref sealedvalue.Ref, result any, err error) {
 	if kind == "tariff" || kind == "report" {
 		f, err := s.extract(kind, document)
 		if err != nil {
@@ -143,7 +145,8 @@ func (s Side) compute(ctx context.Context, proposer string, o *offer) (r Result,
 		}
 		return f
 	}
-	tariff, ours, theirs := open("tariff", proposer, &o.Tariff), open("report", s.Party, &o.Ours), open("report", s.Partner, o.Theirs)
+	tariff, ours, theirs := open("tariff", proposer, &o.Tariff), open("report", s.Party, &o.Ours),
+		open("report", s.Partner, o.Theirs)
 	if err != nil {
 		return r, nil, nil, err
 	}
@@ -207,13 +210,15 @@ func (s Side) Accept(ctx context.Context, tolerant bool) (Result, error) {
 		return Result{}, err
 	}
 	if !bytes.Equal(offered.Content, r.encode()) || o.Creditor != m.Offer.Creditor {
-		return Result{}, fmt.Errorf("the recomputed result, whose net is %s, is not the partner's: %w", money(r.Net), ErrDisagree)
+		return Result{}, fmt.Errorf("the recomputed result, whose net is %s, is not the partner's: %w",
+			money(r.Net), ErrDisagree)
 	}
 	if !tolerant && ours == nil {
 		return Result{}, fmt.Errorf("it has no report of yours (see --despite-differences): %w", ErrDisagree)
 	} else if !tolerant {
 		if own, err := Rate(tariff, ours, nil, s.Party, s.Partner); err != nil || 100*r.Inbound > 101*own.Outbound {
-			return Result{}, fmt.Errorf("the partner charges %s, and your report shows %s (see --despite-differences): %w",
+			return Result{}, fmt.Errorf("the partner charges %s, and your report shows %s (see "+
+				"--despite-differences): %w",
 				money(r.Inbound), money(own.Outbound), errors.Join(err, ErrDisagree))
 		}
 	}

@@ -72,7 +72,8 @@ func TestSigning(t *testing.T) {
 			return scenarios.Args{"kind": "tariff", "replaces": replaces, "arbiter": arbiter}
 		}
 		p.fails("its own arbiter", invalidCall, p.send(p.one, "propose", "tariff", storyTariff, tariff(1, "op-one")))
-		p.fails("a second first version", notLatest, p.send(p.one, "propose", "tariff", storyTariff, tariff(0, "regulator")))
+		p.fails("a second first version", notLatest,
+			p.send(p.one, "propose", "tariff", storyTariff, tariff(0, "regulator")))
 		p.fails("another context", notSealed, p.send(p.one, "propose", "aa14", "text", tariff(1, "regulator")))
 		ref, version, err := p.one.Send(p.Ctx, "propose", "ir21", []byte("text"), scenarios.Args{"kind": "ir21"})
 		p.Check(err)
@@ -81,7 +82,8 @@ func TestSigning(t *testing.T) {
 		p.refused(alreadySigned, p.one, "sign", terms)
 		p.refused(missingRole, Side{Party: "op-two", Partner: "op-one", Signatories: p.one.Signatories}, "sign", terms)
 		p.Appoint("op-two", name, "signatory", "", p.one.Signatories...)
-		p.refused(alreadySigned, Side{Party: "op-two", Partner: "op-one", Signatories: p.one.Signatories}, "sign", terms)
+		p.refused(alreadySigned, Side{Party: "op-two", Partner: "op-one", Signatories: p.one.Signatories},
+			"sign", terms)
 		p.refused(wrongValue, p.two, "sign", scenarios.Args{"version": version, "sealed": make([]byte, 32)})
 		p.refused(wrongState, p.two, "acknowledge", scenarios.Args{"version": version})
 		p.Submit("op-one", p.one.call("withdraw", scenarios.Args{"version": version}))
@@ -103,12 +105,14 @@ func TestNotice(t *testing.T) {
 			return d != nil
 		}
 		p.refused(tooEarly, p.two, "terminate", scenarios.Args{"month": p.month(2)})
-		p.refused(missingRole, Side{Party: "op-two", Partner: "op-one", Signatories: p.two.Signatories[:1]}, "terminate", scenarios.Args{"month": p.month(4)})
+		p.refused(missingRole, Side{Party: "op-two", Partner: "op-one", Signatories: p.two.Signatories[:1]},
+			"terminate", scenarios.Args{"month": p.month(4)})
 		for month := 200; month >= 4; month-- { // These must not make a settlement run out of work.
 			p.Submit("op-two", p.two.call("terminate", scenarios.Args{"month": p.month(month)}))
 		}
 		p.refused(wrongState, p.one, "terminate", scenarios.Args{"month": p.month(5)})
-		p.Equal("in force", []bool{current(-1), current(3), current(4), current(300)}, []bool{false, true, false, false})
+		p.Equal("in force", []bool{current(-1), current(3), current(4), current(300)},
+			[]bool{false, true, false, false})
 		p.SetTime(p.start.AddDate(0, 5, 0))
 		report(p.Stage, p.one, usage("AAAT1", "AAAT2", 1, 9))
 		report(p.Stage, p.two, usage("AAAT2", "AAAT1", 9, 1))
@@ -120,7 +124,8 @@ func TestSilentPartner(t *testing.T) {
 	committed := strings.Replace(storyTariff, `"Unconditional"`, `"`+dealRevenue+`", "commitment": {"value": 100}`, 1)
 	play(t, committed, func(p pair) {
 		p.SetTime(p.start.AddDate(0, 1, 0))
-		stale := strings.Replace(string(usage("AAAT1", "AAAT2", 1, 1)), `"service"`, `"yearMonth": 199901, "service"`, 1)
+		stale := strings.Replace(string(usage("AAAT1", "AAAT2", 1, 1)), `"service"`, `"yearMonth": 199901, "service"`,
+			1)
 		p.Equal("a record of another month is refused", p.send(p.one, "report", "report", stale, nil) != nil, true)
 		p.Check(p.send(p.one, "report", "report", `{"usage": {"inbound": []}}`, nil))
 		_, err := p.one.Settle(p.Ctx, true)
@@ -182,8 +187,15 @@ func TestLyingPartner(t *testing.T) {
 		p.Submit("op-two", forged.call(p.two, "settle"))
 		rejected("another creditor", true)
 
-		decision := scenarios.Call{Contract: name, Command: "decide", Arguments: p.one.arguments(scenarios.Args{"month": p.one.Month,
-			"creditor": "op-two", "sealed": p.Seal("regulator", p.one.context("decision"), []byte("0.87"), "op-one", "op-two")})}
+		decision := scenarios.Call{
+			Contract: name,
+			Command:  "decide",
+			Arguments: p.one.arguments(scenarios.Args{
+				"month":    p.one.Month,
+				"creditor": "op-two",
+				"sealed":   p.Seal("regulator", p.one.context("decision"), []byte("0.87"), "op-one", "op-two"),
+			}),
+		}
 		p.Appoint("op-two", name, "arbiter", "", p.ServiceKey("op-two"))
 		p.Refused(scenarios.Refusal(missingRole), "op-two", decision)
 		p.Appoint("regulator", name, "arbiter", "", p.ServiceKey("regulator"))

@@ -157,7 +157,12 @@ func (a access) Submit(_ context.Context, calls ...scenarios.Call) ([]client.Cal
 		if _, err := client.NewCall(c.Contract, c.Command, c.Business, c.Arguments); err != nil {
 			return nil, err
 		}
-		prepared[i] = contracttest.Call{Contract: c.Contract, Command: c.Command, Business: c.Business, Arguments: c.Arguments}
+		prepared[i] = contracttest.Call{
+			Contract:  c.Contract,
+			Command:   c.Command,
+			Business:  c.Business,
+			Arguments: c.Arguments,
+		}
 		for _, key := range append([]crypto.Signer{a.service}, c.Cosigners...) {
 			id, err := scenarios.KeyID(key)
 			if err != nil {

@@ -23,7 +23,12 @@ func (v sealedValues) Get(_ context.Context, key string) (any, error) {
 
 func (v sealedValues) Call(ctx context.Context, command string, arguments ...map[string]any) error {
 	for _, a := range arguments {
-		if _, err := scenarios.Do(ctx, v.access, scenarios.Call{Contract: sealedvalue.Contract, Command: command, Arguments: a}); err != nil {
+		_, err := scenarios.Do(ctx, v.access, scenarios.Call{
+			Contract:  sealedvalue.Contract,
+			Command:   command,
+			Arguments: a,
+		})
+		if err != nil {
 			return err
 		}
 	}

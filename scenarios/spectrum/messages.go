@@ -104,7 +104,11 @@ func parseRequest(kind string, data []byte) (r request, _ status) {
 	present := map[string]bool{"cbsdId": r.CBSDID != ""}
 	switch kind {
 	case "registration":
-		present = map[string]bool{"userId": r.UserID != "", "fccId": r.FCCID != "", "cbsdSerialNumber": r.SerialNumber != ""}
+		present = map[string]bool{
+			"userId":           r.UserID != "",
+			"fccId":            r.FCCID != "",
+			"cbsdSerialNumber": r.SerialNumber != "",
+		}
 	case "spectrumInquiry":
 		present["inquiredSpectrum"] = len(r.Inquired) > 0
 	case "grant":
@@ -142,8 +146,14 @@ func checkInstallation(r request) status {
 	}
 	place := r.Installation
 	outdoorA := r.Category == "A" && place.Indoor != nil && !*place.Indoor
-	if names := absent(map[string]bool{"cbsdCategory": r.Category != "", "latitude": place.Latitude != nil, "longitude": place.Longitude != nil,
-		"indoorDeployment": place.Indoor != nil, "height": place.Height != nil || !outdoorA}); names != nil {
+	names := absent(map[string]bool{
+		"cbsdCategory":     r.Category != "",
+		"latitude":         place.Latitude != nil,
+		"longitude":        place.Longitude != nil,
+		"indoorDeployment": place.Indoor != nil,
+		"height":           place.Height != nil || !outdoorA,
+	})
+	if names != nil {
 		return status{codeRegPending, "a parameter of the installation is missing", names}
 	}
 	switch limit, known := categoryEIRP[r.Category]; {
@@ -158,7 +168,8 @@ func checkInstallation(r request) status {
 	case r.Category == "B" && *place.Indoor:
 		return invalid("indoorDeployment", "a radio of category B must be outdoors")
 	case outdoorA && *place.Height > maxOutdoorHeight:
-		return invalid("height", "an outdoor antenna of category A may be at most 6 m high; give its height above ground")
+		return invalid("height",
+			"an outdoor antenna of category A may be at most 6 m high; give its height above ground")
 	}
 	return status{}
 }
@@ -166,7 +177,8 @@ func checkInstallation(r request) status {
 // checkRanges checks the frequency ranges in the parameter with this name. There must be at least one.
 func checkRanges(name string, ranges ...frequencyRange) status {
 	for _, r := range ranges {
-		if names := absent(map[string]bool{"lowFrequency": r.Low != nil, "highFrequency": r.High != nil}); names != nil {
+		names := absent(map[string]bool{"lowFrequency": r.Low != nil, "highFrequency": r.High != nil})
+		if names != nil {
 			return status{codeMissingParam, "a required parameter is missing", names}
 		}
 		if *r.Low < 0 || *r.Low >= *r.High || *r.High > 3e12 {
@@ -174,7 +186,10 @@ func checkRanges(name string, ranges ...frequencyRange) status {
 		}
 	}
 	if low, high := hull(ranges...); high-low > maxSpan || len(ranges) > maxGrants {
-		return status{Code: codeUnsupported, Message: fmt.Sprintf("a request covers at most %d ranges within %d MHz", maxGrants, maxSpan)}
+		return status{
+			Code:    codeUnsupported,
+			Message: fmt.Sprintf("a request covers at most %d ranges within %d MHz", maxGrants, maxSpan),
+		}
 	}
 	return status{}
 }

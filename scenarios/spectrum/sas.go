@@ -35,7 +35,8 @@ type Config struct {
 	Log    *slog.Logger
 }
 
-// sas keeps registrations and grants in memory. After a restart, a radio is told that its id is unknown, and registers again.
+// sas keeps registrations and grants in memory. After a restart, a radio is told that its id is unknown, and registers
+// again.
 type sas struct {
 	Config
 	mu     sync.Mutex
@@ -69,7 +70,9 @@ type permission struct {
 func NewSAS(cfg Config) http.Handler {
 	s := &sas{Config: cfg, radios: map[string]*radio{}}
 	mux := http.NewServeMux()
-	for _, kind := range []string{"registration", "spectrumInquiry", "grant", "heartbeat", "relinquishment", "deregistration"} {
+	for _, kind := range []string{
+		"registration", "spectrumInquiry", "grant", "heartbeat", "relinquishment", "deregistration",
+	} {
 		mux.HandleFunc("POST /v1.2/"+kind, func(w http.ResponseWriter, r *http.Request) { s.serve(kind, w, r) })
 	}
 	return mux
@@ -143,18 +146,26 @@ func cbsdID(certificate []byte) string {
 func (s *sas) mayTransmit(ctx context.Context, r *radio, g *grant) (p permission, err error) {
 	low, high := hull(frequencyRange{&g.low, &g.high})
 	err = s.Ledger.Query(ctx, Contract, "may_transmit", scenarios.Args{
-		"certificate": r.certificate, "latitude": r.latitude, "longitude": r.longitude, "eirp": int64(math.Ceil(g.eirp)),
-		"mhz": []any{low, high},
+		"certificate": r.certificate,
+		"latitude":    r.latitude,
+		"longitude":   r.longitude,
+		"eirp":        int64(math.Ceil(g.eirp)),
+		"mhz":         []any{low, high},
 	}, &p)
 	return p, err
 }
 
 // register registers a radio whose certificate is good.
 func (s *sas) register(ctx context.Context, certificate []byte, req request, out *response) (status, error) {
-	r := &radio{certificate: certificate, grants: map[string]*grant{},
-		latitude: int64(math.Round(*req.Installation.Latitude * 1e6)), longitude: int64(math.Round(*req.Installation.Longitude * 1e6))}
+	r := &radio{
+		certificate: certificate,
+		grants:      map[string]*grant{},
+		latitude:    int64(math.Round(*req.Installation.Latitude * 1e6)),
+		longitude:   int64(math.Round(*req.Installation.Longitude * 1e6)),
+	}
 	r.maxEIRP = *cmp.Or(req.Installation.Capability, new(categoryEIRP[req.Category])) - 10 // from 10 MHz to 1 MHz
-	p, err := s.mayTransmit(ctx, r, &grant{})                                              // only the device's status matters here
+	// only the device's status matters here
+	p, err := s.mayTransmit(ctx, r, &grant{})
 	if err != nil || p.Verdict == "bad-device" {
 		return badDevice(), err
 	}
@@ -226,7 +237,8 @@ func (s *sas) inquire(ctx context.Context, r *radio, req request, out *response)
 	for _, inquired := range req.Inquired {
 		for _, c := range found.Channels {
 			if low, high := max(*inquired.Low, c.MHz[0]*1e6), min(*inquired.High, c.MHz[1]*1e6); low < high {
-				out.Channels = append(out.Channels, channel{frequencyRange{&low, &high}, "PAL", "FCC_PART_96", min(c.MaxEIRP, r.maxEIRP)})
+				out.Channels = append(out.Channels,
+					channel{frequencyRange{&low, &high}, "PAL", "FCC_PART_96", min(c.MaxEIRP, r.maxEIRP)})
 			}
 		}
 	}
@@ -240,11 +252,15 @@ func (s *sas) grant(ctx context.Context, r *radio, req request, out *response) (
 	case err != nil || p.Verdict == "bad-device":
 		return badDevice(), err
 	case g.eirp > r.maxEIRP:
-		return invalid("maxEirp", fmt.Sprintf("the radio's category and capability allow at most %g dBm/MHz", r.maxEIRP)), nil
+		return invalid("maxEirp", fmt.Sprintf("the radio's category and capability allow at most %g dBm/MHz",
+			r.maxEIRP)), nil
 	case p.Verdict == "eirp-too-high":
 		return invalid("maxEirp", "the power is above the licence's cap"), nil
 	case p.Verdict != "allowed":
-		return status{Code: codeInterference, Message: "no running lease of the radio's user covers this position and range"}, nil
+		return status{
+			Code:    codeInterference,
+			Message: "no running lease of the radio's user covers this position and range",
+		}, nil
 	}
 	now := s.Now().Unix()
 	maps.DeleteFunc(r.grants, func(_ string, old *grant) bool { return old.expires <= now })
@@ -262,7 +278,8 @@ func (s *sas) grant(ctx context.Context, r *radio, req request, out *response) (
 		return status{Code: codeInterference, Message: "the radio has too many grants"}, nil
 	}
 	g.expires = p.Expires
-	out.GrantID, out.GrantExpireTime, out.HeartbeatInterval, out.ChannelType = rand.Text(), timestamp(g.expires), heartbeatInterval, "PAL"
+	out.GrantID, out.GrantExpireTime, out.HeartbeatInterval, out.ChannelType = rand.Text(), timestamp(g.expires),
+		heartbeatInterval, "PAL"
 	r.grants[out.GrantID] = g
 	return status{}, nil
 }

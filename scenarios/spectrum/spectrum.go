@@ -34,8 +34,9 @@ func commands(cli scenarios.CLI) []*cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --tls-cert FILE --tls-key FILE",
 		Short: "Answer radios in the SAS-CBSD protocol",
-		Long: `Serve registration, spectrumInquiry, grant, heartbeat, relinquishment and deregistration under /v1.2/. A radio
-authenticates with its published certificate. The answers follow the leases on the ledger, and nothing is written to it.`,
+		Long: `Serve registration, spectrumInquiry, grant, heartbeat, relinquishment and deregistration under /v1.2/.
+A radio authenticates with its published certificate. The answers follow the leases on the ledger, and nothing is
+written to it.`,
 		Example: "  quorate-scenarios spectrum serve --tls-cert sas.pem --tls-key sas.key",
 	}
 	endpoint.Flags(cmd, "127.0.0.1:9443")

@@ -43,7 +43,8 @@ func validator(t *testing.T) func(string, []byte) {
 	compiler := jsonschema.NewCompiler()
 	compiler.UseLoader(schemaLoader{t})
 	return func(kind string, answer []byte) {
-		schema, err := compiler.Compile("https://example.org/" + strings.ToUpper(kind[:1]) + kind[1:] + "Response.schema.json")
+		schema, err := compiler.Compile("https://example.org/" + strings.ToUpper(kind[:1]) + kind[1:] +
+			"Response.schema.json")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -82,10 +83,12 @@ func protocol(s *scenarios.Stage, observe func(string, []byte)) {
 	radio, other := radios[0], radios[1]
 	s.SetTime(day)
 
-	s.Equal("missing", radio.send("registration", object{"fccId": "x"}, codeMissingParam).Status.Data, []string{"cbsdSerialNumber", "userId"})
+	s.Equal("missing", radio.send("registration", object{"fccId": "x"}, codeMissingParam).Status.Data,
+		[]string{"cbsdSerialNumber", "userId"})
 	radio.send("registration", object{"fccId": "x", "userId": "x", "cbsdSerialNumber": "x"}, codeRegPending)
 	radio.send("registration", registration(91, 0), codeInvalidValue)
-	s.Equal("wrong type", radio.send("registration", object{"fccId": 1}, codeInvalidValue).Status.Data, []string{"fccId"})
+	s.Equal("wrong type", radio.send("registration", object{"fccId": 1}, codeInvalidValue).Status.Data,
+		[]string{"fccId"})
 	radio.send("registration", registration(39, -98), codeSuccess)
 
 	radio.send("grant", object{}, codeMissingParam)
@@ -95,7 +98,8 @@ func protocol(s *scenarios.Stage, observe func(string, []byte)) {
 	radio.send("grant", grantRequest(3625, 3630.1, 20), codeInterference)
 	first := radio.send("grant", grantRequest(3620, 3625.5, 20), codeSuccess)
 	s.Equal("expires", first.GrantExpireTime, timestamp(end.Unix()))
-	s.Equal("conflict", radio.send("grant", grantRequest(3625, 3630, 20), codeConflict).Status.Data, []string{first.GrantID})
+	s.Equal("conflict", radio.send("grant", grantRequest(3625, 3630, 20), codeConflict).Status.Data,
+		[]string{first.GrantID})
 	second := radio.send("grant", grantRequest(3625.5, 3630, 20), codeSuccess).GrantID
 
 	other.id = radio.id
@@ -176,8 +180,11 @@ func TestRadioInquiresAndDeregisters(t *testing.T) {
 		radio.send("registration", registration(39, -98), codeSuccess)
 		granted = radio.send("grant", grantRequest(3590, 3600, 20), codeSuccess).GrantID
 		s.Submit("op-one", call("end", scenarios.Args{"lease": "1"}))
-		renewed := radio.send("heartbeat", object{"grantId": granted, "operationState": "GRANTED", "grantRenew": true}, codeSuccess)
-		s.Equal("the grant's end after the owner's notice", renewed.GrantExpireTime, timestamp(s.World.Now().Unix()+3600))
+		renewed := radio.send("heartbeat", object{
+			"grantId": granted, "operationState": "GRANTED", "grantRenew": true,
+		}, codeSuccess)
+		s.Equal("the grant's end after the owner's notice", renewed.GrantExpireTime,
+			timestamp(s.World.Now().Unix()+3600))
 		s.Submit("regulator", call("revoke", scenarios.Args{"licence": "A"}))
 		radio.heartbeat(granted, codeTerminated)
 		s.Equal("channels of a revoked licence", available(3550, 3700), []float64(nil))
@@ -216,9 +223,11 @@ func TestPowerLimits(t *testing.T) {
 			{installed("A", object{"indoorDeployment": false}), codeRegPending, "height"},
 			{installed("A", object{"indoorDeployment": false, "height": 6.1}), codeInvalidValue, "height"},
 			{installed("B", nil), codeInvalidValue, "indoorDeployment"},
-			{object{"userId": "u", "fccId": "f", "cbsdSerialNumber": "1", "cpiSignatureData": object{}}, codeInvalidValue, "cpiSignatureData"},
+			{object{"userId": "u", "fccId": "f", "cbsdSerialNumber": "1", "cpiSignatureData": object{}},
+				codeInvalidValue, "cpiSignatureData"},
 		} {
-			s.Equal("parameter", radio.send("registration", test.registration, test.code).Status.Data, []string{test.parameter})
+			s.Equal("parameter", radio.send("registration", test.registration, test.code).Status.Data,
+				[]string{test.parameter})
 		}
 	})
 }
@@ -227,7 +236,9 @@ func TestHTTPErrors(t *testing.T) {
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		// The contract is not deployed, so every query fails.
 		device := s.Devices("op-two", 1)[0]
-		server := s.Serve(device, NewSAS(Config{Ledger: s.Ledger("op-two"), Now: s.World.Now, Log: slog.New(slog.DiscardHandler)}))
+		server := s.Serve(device, NewSAS(Config{
+			Ledger: s.Ledger("op-two"), Now: s.World.Now, Log: slog.New(slog.DiscardHandler),
+		}))
 		defer server.Close()
 		valid, err := json.Marshal(object{"registrationRequest": []any{registration(39, -98)}})
 		s.Check(err)
@@ -248,11 +259,13 @@ func TestHTTPErrors(t *testing.T) {
 }
 
 func FuzzParseRequest(f *testing.F) {
-	f.Add([]byte(`{"cbsdId":"x","operationParam":{"maxEirp":1,"operationFrequencyRange":{"lowFrequency":1,"highFrequency":2}}}`))
+	f.Add([]byte(`{"cbsdId":"x","operationParam":{"maxEirp":1,"operationFrequencyRange":{"lowFrequency":1,` +
+		`"highFrequency":2}}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		parseRequest("registration", data)
 		parseRequest("spectrumInquiry", data)
-		if r, s := parseRequest("grant", data); s.Code == codeSuccess && *r.Operation.Range.Low >= *r.Operation.Range.High {
+		r, s := parseRequest("grant", data)
+		if s.Code == codeSuccess && *r.Operation.Range.Low >= *r.Operation.Range.High {
 			t.Error("an empty range was accepted")
 		}
 	})

@@ -101,7 +101,8 @@ func (x *exchange) pass(c *connection, transport http.RoundTripper, to *url.URL)
 		limit := g.partner(created.Partner).maxRecords()
 		if done := g.records.reserve(created, limit); done != nil {
 			defer done()
-		} else if created, err = nil, x.refuse("request", reason.New(reason.TooManyResources, "the limit is %d", limit)); err != nil {
+		} else if created, err = nil, x.refuse("request", reason.New(reason.TooManyResources, "the limit is %d",
+			limit)); err != nil {
 			return err
 		}
 	}
@@ -113,7 +114,9 @@ func (x *exchange) pass(c *connection, transport http.RoundTripper, to *url.URL)
 		return err
 	}
 	if r.Outbound && x.leadsElsewhere() {
-		if err := x.refuse("response", reason.New(reason.AnswerWithheld, "it names a location outside the partner's domain")); err != nil {
+		err := x.refuse("response",
+			reason.New(reason.AnswerWithheld, "it names a location outside the partner's domain"))
+		if err != nil {
 			return err
 		}
 	}
@@ -127,7 +130,8 @@ func (x *exchange) pass(c *connection, transport http.RoundTripper, to *url.URL)
 // refuse logs a refusal, and returns it unless the partner is only observed.
 func (x *exchange) refuse(subject string, err error) error {
 	api, _, _ := strings.Cut(x.request.Path[1:], "/") // the rest of the path may name a subscriber
-	x.gate.report(subject, x.connection, err, !x.observed, "api", api[:min(len(api), 32)], "outbound", x.request.Outbound)
+	x.gate.report(subject, x.connection, err, !x.observed, "api", api[:min(len(api), 32)], "outbound",
+		x.request.Outbound)
 	if x.observed {
 		return nil
 	}
@@ -140,19 +144,23 @@ func (x *exchange) decide() (err error) {
 	v, now, tried := g.cfg.Follower.View(), g.daemon.Now(), 0
 	if address := r.CallbackAddress(); address != "" {
 		err = g.records.each(callbackKey(r.Outbound, address), func(found *record) bool {
-			// An SMF that has restarted gives the callbacks of its lost sessions to new ones, perhaps with another partner.
+			// An SMF that has restarted gives the callbacks of its lost sessions to new ones, perhaps with another
+			// partner.
 			if x.record == nil || !x.record.Session || found.Session && found.Created > x.record.Created {
 				x.record = found
 				r.AttachCallback(&found.Resource)
 			}
-			if found.Session || slices.Contains(peer.Networks, found.Partner) { // one partner's subscriptions must not hide another's
+			// one partner's subscriptions must not hide another's
+			if found.Session || slices.Contains(peer.Networks, found.Partner) {
 				tried++
 			}
-			return tried < maxCandidates && (x.record.Session || slicing.Decide(v, peer, r, now).Verdict != slicing.Allow)
+			return tried < maxCandidates &&
+				(x.record.Session || slicing.Decide(v, peer, r, now).Verdict != slicing.Allow)
 		})
 	}
 	if err == nil && !r.Callback && (r.Kind == slicing.Use || r.Kind == slicing.Release) {
-		if x.record, err = g.records.get(resourceKey(r.Outbound, r.ResourceAddress())); x.record != nil && !x.record.Replaced {
+		x.record, err = g.records.get(resourceKey(r.Outbound, r.ResourceAddress()))
+		if x.record != nil && !x.record.Replaced {
 			r.Resource = &x.record.Resource
 		}
 	}
@@ -161,16 +169,28 @@ func (x *exchange) decide() (err error) {
 	}
 	d := slicing.Decide(v, peer, r, now)
 	if d.Verdict == slicing.Allow && !g.matchesN32c(peer, r) {
-		d = slicing.Decision{Verdict: slicing.Refuse, Code: reason.WrongPLMN, Detail: "the certificate names a PLMN that the one of N32-c did not"}
+		d = slicing.Decision{
+			Verdict: slicing.Refuse,
+			Code:    reason.WrongPLMN,
+			Detail:  "the certificate names a PLMN that the one of N32-c did not",
+		}
 	}
 	if d.Verdict == slicing.Allow && !r.Outbound && r.Sender != "" && !g.admitsSender(r.Sender) {
-		d = slicing.Decision{Verdict: slicing.Refuse, Code: reason.TooManyResources, Detail: "the partner has used too many names for its SEPPs"}
+		d = slicing.Decision{
+			Verdict: slicing.Refuse,
+			Code:    reason.TooManyResources,
+			Detail:  "the partner has used too many names for its SEPPs",
+		}
 	}
 	if d.Verdict == slicing.Allow {
 		if lost, err := x.lost(); err != nil && !x.observed {
 			return err
 		} else if lost {
-			d = slicing.Decision{Verdict: slicing.Refuse, Code: reason.ResourceUnknown, Detail: "the session's SMF has stopped or restarted"}
+			d = slicing.Decision{
+				Verdict: slicing.Refuse,
+				Code:    reason.ResourceUnknown,
+				Detail:  "the session's SMF has stopped or restarted",
+			}
 			if r.Kind == slicing.Release { // Otherwise the record would count against the partner's limit for 90 days.
 				_ = x.broken(g.records.replace(x.record.key, x.record, nil))
 			}
@@ -203,7 +223,8 @@ func (x *exchange) filter(subject string, code reason.Code, h http.Header, body 
 	}
 	linked := x.gate.cfg.Follower.View().Linked(x.decision.Link, x.gate.daemon.Now())
 	var home []slicing.Network
-	if r := x.request; r.Outbound && !r.Callback && subject == "response" || !r.Outbound && r.Callback && subject == "request" {
+	r := x.request
+	if r.Outbound && !r.Callback && subject == "response" || !r.Outbound && r.Callback && subject == "request" {
 		home = x.connection.peer.Networks // The partner has written this body as the home network.
 	}
 	filtered, err := slicing.Filter(h, body, home, func(s slicing.Slice) bool {
@@ -213,7 +234,8 @@ func (x *exchange) filter(subject string, code reason.Code, h http.Header, body 
 		return body, x.refuse(subject, reason.New(code, "%v", err))
 	}
 	if x.observed && !bytes.Equal(filtered, body) {
-		return body, x.refuse(subject, reason.New(code, "it names a slice without a link or another network, which the gate would remove"))
+		return body, x.refuse(subject,
+			reason.New(code, "it names a slice without a link or another network, which the gate would remove"))
 	}
 	return filtered, nil
 }
@@ -231,13 +253,25 @@ func (x *exchange) send(transport http.RoundTripper, to *url.URL) (err error) {
 	if h.Header["User-Agent"] == nil {
 		h.Header["User-Agent"] = nil // net/http would add its own
 	}
-	if !r.Outbound && x.decision.Partner != "" && h.Header[slicing.HeaderOrigin] == nil { // the SEPP sees no certificate
+	// the SEPP sees no certificate
+	if !r.Outbound && x.decision.Partner != "" && h.Header[slicing.HeaderOrigin] == nil {
 		h.Header[slicing.HeaderOrigin] = []string{string(x.decision.Partner)}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), answerTimeout)
 	defer cancel()
-	out := (&http.Request{Method: h.Method, Host: h.Host, Header: h.Header, ContentLength: int64(len(x.body)),
-		URL: &url.URL{Scheme: to.Scheme, Host: to.Host, Path: h.URL.Path, RawPath: h.URL.RawPath, RawQuery: h.URL.RawQuery}}).WithContext(ctx)
+	out := (&http.Request{
+		Method:        h.Method,
+		Host:          h.Host,
+		Header:        h.Header,
+		ContentLength: int64(len(x.body)),
+		URL: &url.URL{
+			Scheme:   to.Scheme,
+			Host:     to.Host,
+			Path:     h.URL.Path,
+			RawPath:  h.URL.RawPath,
+			RawQuery: h.URL.RawQuery,
+		},
+	}).WithContext(ctx)
 	if body := x.body; len(body) > 0 {
 		out.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
 		out.Body, _ = out.GetBody()
@@ -247,19 +281,23 @@ func (x *exchange) send(transport http.RoundTripper, to *url.URL) (err error) {
 		return err
 	}
 	defer x.answer.Body.Close()
-	if x.answerBody, err = x.answerMemory.read(x.answer.Body, x.answer.ContentLength, maxAnswer); len(x.answerBody) > maxAnswer {
+	x.answerBody, err = x.answerMemory.read(x.answer.Body, x.answer.ContentLength, maxAnswer)
+	if len(x.answerBody) > maxAnswer {
 		x.observed = false // the rest is unread
 		return x.refuse("response", reason.New(reason.AnswerWithheld, "it has more than %d bytes", maxAnswer))
 	}
 	return err
 }
 
-// leadsElsewhere reports whether a partner's answer would have the sender repeat or continue its request in another network.
+// leadsElsewhere reports whether a partner's answer would have the sender repeat or continue its request in another
+// network.
 func (x *exchange) leadsElsewhere() bool {
-	return slices.ContainsFunc(slices.Concat(x.answer.Header["Location"], x.answer.Header[slicing.HeaderTarget]), func(text string) bool {
-		u, err := x.request.URL.Parse(text)
-		return err != nil || u.User != nil || !slices.Contains(x.connection.peer.Networks, slicing.NetworkOf(u.Hostname()))
-	})
+	return slices.ContainsFunc(slices.Concat(x.answer.Header["Location"], x.answer.Header[slicing.HeaderTarget]),
+		func(text string) bool {
+			u, err := x.request.URL.Parse(text)
+			return err != nil || u.User != nil ||
+				!slices.Contains(x.connection.peer.Networks, slicing.NetworkOf(u.Hostname()))
+		})
 }
 
 func (x *exchange) newRecord() *record {
@@ -267,15 +305,21 @@ func (x *exchange) newRecord() *record {
 	if x.decision.Partner != "" {
 		owner = x.decision.Partner.Network()
 	}
-	r := &record{Resource: x.request.Creates(owner), Callbacks: x.callbacks(), SMF: x.smf, Created: now.UnixNano(), Used: now.Unix()}
+	r := &record{
+		Resource:  x.request.Creates(owner),
+		Callbacks: x.callbacks(),
+		SMF:       x.smf,
+		Created:   now.UnixNano(),
+		Used:      now.Unix(),
+	}
 	if name := x.request.SessionName(); name != "" && !x.request.Outbound {
 		r.Name = []byte(keyOf("n", false, name))
 	}
 	return r
 }
 
-// closeReplaced closes the way to the sessions that had a new session's name. The SMF may have dropped them silently, even
-// if it then failed, and may give their addresses to anybody. Only a success closes another partner's session.
+// closeReplaced closes the way to the sessions that had a new session's name. The SMF may have dropped them silently,
+// even if it then failed, and may give their addresses to anybody. Only a success closes another partner's session.
 func (x *exchange) closeReplaced(created *record, succeeded bool) (err error) {
 	s := x.gate.records
 	errEach := s.each(key(created.Name), func(old *record) bool {
@@ -310,7 +354,8 @@ func (x *exchange) settle(created *record) (err error) {
 			return x.refuse("response", reason.New(reason.AnswerWithheld, "its Location is missing or malformed"))
 		}
 		if created.Session && !r.Outbound {
-			if created.SMF, err = x.noteSMF(x.answer.Header, x.answerBody, slicing.Address(location), created.Created); err != nil {
+			created.SMF, err = x.noteSMF(x.answer.Header, x.answerBody, slicing.Address(location), created.Created)
+			if err != nil {
 				return err
 			}
 		}
@@ -338,9 +383,10 @@ func (x *exchange) settle(created *record) (err error) {
 func (x *exchange) forgetReleased() error {
 	r, s := x.request, x.gate.records
 	if r.Released() {
-		return x.broken(s.removeIf(context.Background(), callbackKey(r.Outbound, r.CallbackAddress()), func(found *record) bool {
-			return found.Session && (r.Outbound || found.Partner == x.record.Partner)
-		}))
+		return x.broken(s.removeIf(context.Background(), callbackKey(r.Outbound, r.CallbackAddress()),
+			func(found *record) bool {
+				return found.Session && (r.Outbound || found.Partner == x.record.Partner)
+			}))
 	}
 	if r.Kind != slicing.Release {
 		return nil

@@ -18,8 +18,8 @@ import (
 	"github.com/quorate-pki/quorate/slicing"
 )
 
-// File is the configuration file of a gate. docs/reference/configuration.md describes each field. Settings.TLS names the
-// operator's SEPP certificate.
+// File is the configuration file of a gate. docs/reference/configuration.md describes each field. Settings.TLS names
+// the operator's SEPP certificate.
 type File struct {
 	daemon.Settings
 
@@ -67,10 +67,12 @@ func (f *File) Check() (err error) {
 	}
 	for proxy, method := range f.TrustedProxies {
 		if method != daemon.ProxyProtocol {
-			return fmt.Errorf("trusted_proxies: %s: the gate ends TLS itself, so a proxy must use %s", proxy, daemon.ProxyProtocol)
+			return fmt.Errorf("trusted_proxies: %s: the gate ends TLS itself, so a proxy must use %s",
+				proxy, daemon.ProxyProtocol)
 		}
 	}
-	if f.MaxViewAge, err = time.ParseDuration(cmp.Or(f.MaxAge, slicing.DefaultMaxAge.String())); err != nil || f.MaxViewAge <= 0 {
+	f.MaxViewAge, err = time.ParseDuration(cmp.Or(f.MaxAge, slicing.DefaultMaxAge.String()))
+	if err != nil || f.MaxViewAge <= 0 {
 		return fmt.Errorf(`max_age is %q; it must be a positive duration such as "1h"`, f.MaxAge)
 	}
 	if err := f.checkSides(); err != nil {
@@ -89,7 +91,8 @@ func (f *File) checkPartners() (err error) {
 	f.Config.Partners = map[slicing.PLMN]Partner{}
 	for plmn, p := range f.Partners {
 		for _, address := range []string{p.Address, p.AddressN32F} {
-			if _, _, err := net.SplitHostPort(address); err != nil && (address != "" || p.Address == "" && p.AddressN32F != "") {
+			_, _, err := net.SplitHostPort(address)
+			if err != nil && (address != "" || p.Address == "" && p.AddressN32F != "") {
 				return fmt.Errorf("partners: %s: the address %q is not of the form HOST:PORT", plmn, address)
 			}
 		}

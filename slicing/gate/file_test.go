@@ -16,7 +16,8 @@ func TestFile(t *testing.T) {
 	if err := daemon.ParseConfig([]byte(good), t.TempDir(), &file); err != nil {
 		t.Fatal(err)
 	}
-	if err := file.CheckFiles(); err == nil || !strings.Contains(err.Error(), "sepp.pem") || !strings.Contains(err.Error(), file.Path("policy")) {
+	err := file.CheckFiles()
+	if err == nil || !strings.Contains(err.Error(), "sepp.pem") || !strings.Contains(err.Error(), file.Path("policy")) {
 		t.Errorf("without the certificate and the policy: got %v", err)
 	}
 	for _, c := range []struct{ old, new, want string }{

@@ -1,8 +1,8 @@
 // Package gate is an HTTP/2 proxy that enforces slice links in front of an operator's SEPP, for N32 in TLS mode.
 //
-// The gate ends the TLS connections with other operators in both directions. It asks [slicing.Decide] at each handshake,
-// for each request, and for each open connection whenever the view changes. It never calls a node to decide. It records
-// the sessions and subscriptions that pass, and removes slices without a link from answers and callbacks.
+// The gate ends the TLS connections with other operators in both directions. It asks [slicing.Decide] at each
+// handshake, for each request, and for each open connection whenever the view changes. It never calls a node to decide.
+// It records the sessions and subscriptions that pass, and removes slices without a link from answers and callbacks.
 package gate
 
 import (
@@ -44,7 +44,8 @@ const (
 type Config struct {
 	// Follower supplies the views. The gate runs it, and the caller closes it after the daemon has stopped.
 	Follower *slicing.Follower
-	// Listen is the address for other operators' SEPPs, and Outbound is the one for the operator's own. Either may be "".
+	// Listen is the address for other operators' SEPPs, and Outbound is the one for the operator's own. Either may be
+	// "".
 	Listen, Outbound string
 	// Certificate returns the operator's SEPP certificate, which the gate shows in both directions. It returns
 	// the same pointer until the certificate is renewed.
@@ -55,7 +56,8 @@ type Config struct {
 	UpstreamN32F *url.URL
 	// NRF, if not nil, is the operator's own NRF. The gate asks it whether a session's SMF is still running.
 	NRF *url.URL
-	// Inside, if not nil, holds the CAs that verify the NRF and the operator's own SEPP, which is also the client of Outbound.
+	// Inside, if not nil, holds the CAs that verify the NRF and the operator's own SEPP, which is also the client of
+	// Outbound.
 	Inside *x509.CertPool
 	// Partners are the first settings for each partner. [Gate.SetPartners] replaces them.
 	Partners map[slicing.PLMN]Partner
@@ -78,8 +80,9 @@ type Gate struct {
 	mu          sync.Mutex
 	connections map[*connection]struct{}
 	senders     map[slicing.Network][]string // the names that each partner has given its SEPPs in N32-c
-	n32c        sync.Map                     // slicing.Network to the []slicing.Network in the certificate of its last N32-c handshake
-	memory      sync.Map                     // slicing.Network to the *atomic.Int64 with the bytes that it uses
+	// slicing.Network to the []slicing.Network in the certificate of its last N32-c handshake
+	n32c   sync.Map
+	memory sync.Map // slicing.Network to the *atomic.Int64 with the bytes that it uses
 }
 
 // A connection is a TLS connection with another operator, in either direction.
@@ -95,7 +98,8 @@ type connection struct {
 	// block.
 	goAway func(grace time.Duration)
 	abort  func()
-	// These say that goAway was called because the last link has ended, or because own was renewed. Gate.mu guards them.
+	// These say that goAway was called because the last link has ended, or because own was renewed. Gate.mu guards
+	// them.
 	leaving, retired bool
 }
 
@@ -105,14 +109,22 @@ func New(d *daemon.Daemon, cfg Config) (*Gate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the records of sessions: %w", err)
 	}
-	g := &Gate{daemon: d, cfg: cfg, records: records, connections: map[*connection]struct{}{}, senders: map[slicing.Network][]string{}}
+	g := &Gate{
+		daemon:      d,
+		cfg:         cfg,
+		records:     records,
+		connections: map[*connection]struct{}{},
+		senders:     map[slicing.Network][]string{},
+	}
 	g.upstream = &http.Transport{Protocols: http2Only(), DisableCompression: true,
 		TLSHandshakeTimeout: handshakeTimeout, DialContext: dialer().DialContext, HTTP2: pings(),
 		TLSClientConfig: &tls.Config{RootCAs: cfg.Inside, GetClientCertificate: g.clientCertificate}}
 	g.partners.Store(new(map[slicing.Network]partner))
 	g.SetPartners(cfg.Partners)
-	g.decisions = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_slice_decisions_total",
-		Help: "Requests and refused connections, by reason. Most refusals of an observed partner are not enforced."}, []string{"subject", "reason"})
+	g.decisions = prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "quorate_slice_decisions_total",
+		Help: "Requests and refused connections, by reason. Most refusals of an observed partner are not enforced.",
+	}, []string{"subject", "reason"})
 	d.Metrics.MustRegister(g.decisions)
 	cfg.Follower.Monitor(d)
 	d.Go(func(ctx context.Context) { cfg.Follower.Run(ctx, g.Enforce) })
@@ -128,7 +140,9 @@ func New(d *daemon.Daemon, cfg Config) (*Gate, error) {
 	d.Quotas(g.quotas)
 	d.Expires(g.expiries)
 	d.Go(func(ctx context.Context) {
-		daemon.Every(ctx, d.Log, "remove idle records", sweepPeriod, func(ctx context.Context) error { return records.sweep(ctx, d.Now()) })
+		daemon.Every(ctx, d.Log, "remove idle records", sweepPeriod, func(ctx context.Context) error {
+			return records.sweep(ctx, d.Now())
+		})
 	})
 	return g, errors.Join(g.listenInbound(), g.listenOutbound())
 }
@@ -142,7 +156,11 @@ func http2Only() *http.Protocols {
 
 // pings returns settings that detect a dead connection.
 func pings() *http.HTTP2Config {
-	return &http.HTTP2Config{SendPingTimeout: 30 * time.Second, WriteByteTimeout: readTimeout, MaxConcurrentStreams: maxStreams}
+	return &http.HTTP2Config{
+		SendPingTimeout:      30 * time.Second,
+		WriteByteTimeout:     readTimeout,
+		MaxConcurrentStreams: maxStreams,
+	}
 }
 
 func (g *Gate) clientCertificate(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
@@ -159,7 +177,11 @@ func (g *Gate) admit(c *connection, chain []*x509.Certificate, usage x509.ExtKey
 	c.peer, c.chain, c.usage = slicing.NewPeer(chain), chain, usage
 	d := slicing.Decide(g.cfg.Follower.View(), c.peer, nil, g.daemon.Now())
 	if dialled != "" && !slices.Contains(c.peer.Networks, dialled) {
-		d = slicing.Decision{Verdict: slicing.Abort, Code: reason.WrongPLMN, Detail: "the peer's certificate has no name in " + dialled.Domain()}
+		d = slicing.Decision{
+			Verdict: slicing.Abort,
+			Code:    reason.WrongPLMN,
+			Detail:  "the peer's certificate has no name in " + dialled.Domain(),
+		}
 	}
 	if d.Verdict == slicing.Allow {
 		return nil
@@ -177,7 +199,9 @@ func (g *Gate) matchesN32c(peer *slicing.Peer, r *slicing.Request) bool {
 		if r.Kind.N32c() {
 			g.n32c.Store(n, peer.Networks)
 		} else if named, ok := g.n32c.Load(n); ok {
-			if slices.ContainsFunc(peer.Networks, func(n slicing.Network) bool { return !slices.Contains(named.([]slicing.Network), n) }) {
+			if slices.ContainsFunc(peer.Networks, func(n slicing.Network) bool {
+				return !slices.Contains(named.([]slicing.Network), n)
+			}) {
 				return false
 			}
 		}
@@ -185,8 +209,8 @@ func (g *Gate) matchesN32c(peer *slicing.Peer, r *slicing.Request) bool {
 	return true
 }
 
-// admitsSender reports whether a partner may use a name for its SEPP. The operator's SEPP keeps a context for each name,
-// and Open5GS aborts when it has 64.
+// admitsSender reports whether a partner may use a name for its SEPP. The operator's SEPP keeps a context for each
+// name, and Open5GS aborts when it has 64.
 func (g *Gate) admitsSender(name string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -31,7 +31,11 @@ func TestTwoGates(t *testing.T) {
 	upstream := &url.URL{Scheme: "http", Host: core.Addr}
 	far := testkit.Must(home.StartGate(ctx, gate.Config{Upstream: upstream}))
 	defer far.Stop()
-	near := testkit.Must(visited.StartGate(ctx, gate.Config{Upstream: upstream, Inside: visited.Roots(), Partners: map[slicing.PLMN]gate.Partner{home.PLMN: {Address: far.Inbound}}}))
+	near := testkit.Must(visited.StartGate(ctx, gate.Config{
+		Upstream: upstream,
+		Inside:   visited.Roots(),
+		Partners: map[slicing.PLMN]gate.Partner{home.PLMN: {Address: far.Inbound}},
+	}))
 	defer near.Stop()
 	as := func(o *roaming.Operator) *http.Transport {
 		transport := &http.Transport{Protocols: roaming.HTTP2(), TLSClientConfig: &tls.Config{
@@ -47,11 +51,13 @@ func TestTwoGates(t *testing.T) {
 	}
 	plain := &http.Transport{Protocols: roaming.HTTP2()}
 	defer plain.CloseIdleConnections()
-	if _, cause, err := session.Post(ctx, plain, "http://"+far.Outbound+roaming.SessionsPath); cause != "NO_ROUTE_TO_PLMN" {
+	if _, cause, err := session.Post(ctx, plain,
+		"http://"+far.Outbound+roaming.SessionsPath); cause != "NO_ROUTE_TO_PLMN" {
 		t.Errorf("a gate without routes gave the cause %q and the error %v", cause, err)
 	}
 	core.Stop()
-	if cause := testkit.Must(session.Await(ctx, as(visited), target, http.StatusGatewayTimeout)); cause != "SEPP_NOT_REACHABLE" {
+	cause := testkit.Must(session.Await(ctx, as(visited), target, http.StatusGatewayTimeout))
+	if cause != "SEPP_NOT_REACHABLE" {
 		t.Errorf("after the home SEPP has stopped, the cause is %s", cause)
 	}
 
@@ -62,16 +68,28 @@ func TestTwoGates(t *testing.T) {
 		}
 		return v.LogIndex
 	}
-	transfer := ledger.NamespaceChange{Action: ledger.TransferNamespace, Owner: &visited.ID,
-		Evidence: &ledger.Evidence{Method: ledger.MethodContract, Document: ledger.Hash{1}, Checked: ledger.MillisOf(time.Now())}}
+	transfer := ledger.NamespaceChange{
+		Action: ledger.TransferNamespace,
+		Owner:  &visited.ID,
+		Evidence: &ledger.Evidence{
+			Method: ledger.MethodContract, Document: ledger.Hash{1}, Checked: ledger.MillisOf(time.Now()),
+		},
+	}
 	for _, n := range testkit.Must(net.Client.Registry().Namespaces(ctx)) {
 		if n.Owner == home.ID && n.Type == ledger.NamespacePLMN {
 			transfer.Namespace = n.ID
 		}
 	}
-	proposal := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{Title: "transfer", Expires: ledger.MillisOf(time.Now().Add(time.Hour)),
-		Bodies: [][]byte{ledger.EncodeBody(ledger.OpNamespaceChange, transfer)}})
-	vote := ledger.Vote{Proposal: operate(proposal, net.Governors(t)...), Digest: ledger.Sum(proposal), Choice: ledger.Approve}
+	proposal := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{
+		Title:   "transfer",
+		Expires: ledger.MillisOf(time.Now().Add(time.Hour)),
+		Bodies:  [][]byte{ledger.EncodeBody(ledger.OpNamespaceChange, transfer)},
+	})
+	vote := ledger.Vote{
+		Proposal: operate(proposal, net.Governors(t)...),
+		Digest:   ledger.Sum(proposal),
+		Choice:   ledger.Approve,
+	}
 	operate(ledger.EncodeBody(ledger.OpVote, vote), net.Governors(t)...)
 	if cause := testkit.Must(session.Await(ctx, as(visited), target, http.StatusForbidden)); cause != "NO_ANCHOR" {
 		t.Errorf("after the PLMN has changed hands, the cause is %s", cause)
@@ -81,10 +99,14 @@ func TestTwoGates(t *testing.T) {
 func TestNotReadyWithAnOldView(t *testing.T) {
 	net := devnettest.Start(t, 1)
 	var ahead atomic.Int64
-	d := testkit.Must(daemon.New(daemon.Settings{}, daemon.Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }}))
+	d := testkit.Must(daemon.New(daemon.Settings{}, daemon.Options{
+		Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) },
+	}))
 	defer d.Stop()
-	follower := testkit.Must(slicing.OpenFollower(slicing.FollowerConfig{Client: net.Client, Store: slicing.Store(t.TempDir()), Name: "gate",
-		MaxAge: slicing.DefaultMaxAge, Log: d.Log, Now: d.Now}))
+	follower := testkit.Must(slicing.OpenFollower(slicing.FollowerConfig{
+		Client: net.Client, Store: slicing.Store(t.TempDir()), Name: "gate", MaxAge: slicing.DefaultMaxAge, Log: d.Log,
+		Now: d.Now,
+	}))
 	d.OnClose(follower.Close)
 	testkit.Must(gate.New(d, gate.Config{Follower: follower, Records: t.TempDir()}))
 	d.Start()

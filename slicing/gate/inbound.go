@@ -23,13 +23,22 @@ func (g *Gate) listenInbound() (err error) {
 	// Each connection has a configuration of its own, and all of them use the session ticket keys of this one.
 	config := &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		c := hello.Context().Value(connectionKey{}).(*connection)
-		return &tls.Config{GetCertificate: g.serverCertificate, NextProtos: []string{"h2"}, ClientAuth: tls.RequireAnyClientCert,
+		return &tls.Config{
+			GetCertificate: g.serverCertificate,
+			NextProtos:     []string{"h2"},
+			ClientAuth:     tls.RequireAnyClientCert,
 			VerifyConnection: func(s tls.ConnectionState) error {
 				return g.admit(c, s.PeerCertificates, x509.ExtKeyUsageClientAuth, "")
-			}}, nil
+			},
+		}, nil
 	}}
-	l := daemon.Listener{Name: "listen", Address: g.cfg.Listen, Tune: tune, Limits: daemon.Limits{ClientConnections: 256, ClientRate: partnerRate},
-		Refuse: func(w http.ResponseWriter, _ *http.Request, refusal *reason.Error) { writeProblem(w, refusal) }}
+	l := daemon.Listener{
+		Name:    "listen",
+		Address: g.cfg.Listen,
+		Tune:    tune,
+		Limits:  daemon.Limits{ClientConnections: 256, ClientRate: partnerRate},
+		Refuse:  func(w http.ResponseWriter, _ *http.Request, refusal *reason.Error) { writeProblem(w, refusal) },
+	}
 	g.InboundAddr, err = g.daemon.Accept(l, func(port *daemon.Port, conn net.Conn) {
 		g.serveConnection(g.daemon.Stopping(), port, tls.Server(conn, config))
 	})
@@ -78,7 +87,8 @@ func (g *Gate) serveConnection(ctx context.Context, port *daemon.Port, conn *tls
 		shutDown(server, grace)
 		c.abort()
 	}
-	_ = server.Serve(&oneConnection{conn: conn, address: conn.LocalAddr()}) // it returns once the connection is being served
+	// it returns once the connection is being served
+	_ = server.Serve(&oneConnection{conn: conn, address: conn.LocalAddr()})
 	g.track(c)
 	defer g.forget(c)
 	defer context.AfterFunc(ctx, func() { c.goAway(stopGrace) })()

@@ -28,7 +28,8 @@ type replay struct {
 	profiles  sync.Map    // from an NF instance id to the NRF's status and body
 }
 
-// TestOpen5GS replays testdata/open5gs.txt, which explains its format. It provokes TOO_MANY_RESOURCES and ANSWER_WITHHELD.
+// TestOpen5GS replays testdata/open5gs.txt, which explains its format. It provokes TOO_MANY_RESOURCES and
+// ANSWER_WITHHELD.
 func TestOpen5GS(t *testing.T) { runScript(t, "testdata/open5gs.txt") }
 
 func TestSMFRestarts(t *testing.T) { runScript(t, "testdata/restarts.txt") }
@@ -75,8 +76,12 @@ func (p *replay) start() {
 	for i, o := range p.operators {
 		p.gates[i] = testkit.Must(o.StartGate(p.t.Context(), p.config))
 	}
-	p.gates[0].SetPartners(map[slicing.PLMN]gate.Partner{p.operators[1].PLMN: {Address: p.gates[1].Inbound, AddressN32F: p.gates[1].Inbound}})
-	p.gates[1].SetPartners(map[slicing.PLMN]gate.Partner{p.operators[0].PLMN: {Address: p.gates[0].Inbound, MaxRecords: 6}})
+	p.gates[0].SetPartners(map[slicing.PLMN]gate.Partner{
+		p.operators[1].PLMN: {Address: p.gates[1].Inbound, AddressN32F: p.gates[1].Inbound},
+	})
+	p.gates[1].SetPartners(map[slicing.PLMN]gate.Partner{
+		p.operators[0].PLMN: {Address: p.gates[0].Inbound, MaxRecords: 6},
+	})
 }
 
 func (p *replay) stop() {
@@ -97,13 +102,15 @@ func encode(h http.Header, body string) string {
 	}
 	h.Set("Content-Type", `multipart/related; boundary="=-a+b/c=="`)
 	return "--=-a+b/c==\r\nContent-Type: application/json\r\n\r\n" + root +
-		"\r\n--=-a+b/c==\r\nContent-Id: n1SmInfoFromUe\r\nContent-Type: application/vnd.3gpp.5gnas\r\n\r\n\x2e\x01\xc1\r\n--=-a+b/c==--\r\n"
+		"\r\n--=-a+b/c==\r\nContent-Id: n1SmInfoFromUe\r\nContent-Type: application/vnd.3gpp.5gnas\r\n\r\n" +
+		"\x2e\x01\xc1\r\n--=-a+b/c==--\r\n"
 }
 
 func (p *replay) upstream(n32c bool) *url.URL {
 	return p.serve(func(w http.ResponseWriter, h *http.Request) {
 		body, _ := io.ReadAll(h.Body)
-		if strings.HasPrefix(h.URL.Path, "/n32c") != n32c || strings.Contains(string(body), "secret") || len(p.answers) == 0 ||
+		if strings.HasPrefix(h.URL.Path, "/n32c") != n32c || strings.Contains(string(body), "secret") ||
+			len(p.answers) == 0 ||
 			h.Header.Get("3gpp-Sbi-Routing-Binding") != "" {
 			p.t.Errorf("%s arrived unexpectedly, with the header %v and the body %s", h.URL, h.Header, body)
 			return
@@ -143,18 +150,21 @@ func (p *replay) serve(handler http.HandlerFunc) *url.URL {
 // send sends a request as a SEPP would, and compares the answer with the status and the texts in want.
 func (p *replay) send(request string, want []string) {
 	fields, from := append(strings.Fields(request), ""), strings.Index("><", request[:1])
-	domain, header := p.operators[1-from].PLMN.Network().Domain(), http.Header{"3gpp-Sbi-Routing-Binding": {"bl=nf-set; nfset=other"}}
+	domain := p.operators[1-from].PLMN.Network().Domain()
+	header := http.Header{"3gpp-Sbi-Routing-Binding": {"bl=nf-set; nfset=other"}}
 	if fields[1] != "sepp" {
 		header.Set(slicing.HeaderTarget, "http://"+fields[1]+"."+domain)
 	}
-	h := testkit.Must(http.NewRequestWithContext(p.t.Context(), fields[2], "http://"+p.gates[from].Outbound+fields[3], strings.NewReader(encode(header, fields[4]))))
+	h := testkit.Must(http.NewRequestWithContext(p.t.Context(), fields[2], "http://"+p.gates[from].Outbound+fields[3],
+		strings.NewReader(encode(header, fields[4]))))
 	h.Host, h.Header, h.URL.RawQuery = "sepp."+domain+":7778", header, h.URL.Query().Encode()
 	transport := &http.Transport{Protocols: roaming.HTTP2()}
 	defer transport.CloseIdleConnections()
 	answer := testkit.Must(transport.RoundTrip(h))
 	defer answer.Body.Close()
 	body := string(testkit.Must(io.ReadAll(answer.Body)))
-	if strconv.Itoa(answer.StatusCode) != want[0] || !strings.Contains(body, strings.Join(want[1:], " ")) || strings.Contains(body, "secret") || len(p.answers) > 0 {
+	if strconv.Itoa(answer.StatusCode) != want[0] || !strings.Contains(body, strings.Join(want[1:], " ")) ||
+		strings.Contains(body, "secret") || len(p.answers) > 0 {
 		p.t.Fatalf("%s\ngot %d %s, want %v", request, answer.StatusCode, body, want)
 	}
 }

@@ -18,14 +18,21 @@ import (
 	"github.com/quorate-pki/quorate/slicing"
 )
 
-// listenOutbound passes requests from the operator's own SEPP to the partner that 3gpp-Sbi-Target-apiRoot or the authority
-// names. Whoever reaches this listener acts as the operator. With Config.Inside, clients therefore need a certificate
-// from those CAs. Without it they speak HTTP/2 without TLS, and the listener must be on the loopback interface.
+// listenOutbound passes requests from the operator's own SEPP to the partner that 3gpp-Sbi-Target-apiRoot or the
+// authority names. Whoever reaches this listener acts as the operator. With Config.Inside, clients therefore need a
+// certificate from those CAs. Without it they speak HTTP/2 without TLS, and the listener must be on the loopback
+// interface.
 func (g *Gate) listenOutbound() (err error) {
 	if g.cfg.Outbound == "" {
 		return nil
 	}
-	l := daemon.Listener{Name: "outbound", Address: g.cfg.Outbound, Private: true, Limits: daemon.ForOneClient(), Tune: tune}
+	l := daemon.Listener{
+		Name:    "outbound",
+		Address: g.cfg.Outbound,
+		Private: true,
+		Limits:  daemon.ForOneClient(),
+		Tune:    tune,
+	}
 	if g.cfg.Inside != nil {
 		l.TLS = &tls.Config{GetCertificate: g.serverCertificate, NextProtos: []string{"h2"},
 			ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: g.cfg.Inside}
@@ -57,7 +64,8 @@ func (g *Gate) serveOutbound(w http.ResponseWriter, h *http.Request) {
 	}
 	var err error
 	if to == nil {
-		err = reason.New(reason.NoRouteToPLMN, "neither the authority nor 3gpp-Sbi-Target-apiRoot names a partner with an address")
+		err = reason.New(reason.NoRouteToPLMN,
+			"neither the authority nor 3gpp-Sbi-Target-apiRoot names a partner with an address")
 		g.report("request", nil, err, true, "outbound", true, "to", r.To.Networks)
 	} else {
 		x.answerMemory = g.memoryOf(to.plmn.Network())
@@ -161,8 +169,13 @@ func (r *route) reserveOpen() *outbound {
 
 func (r *route) dial(ctx context.Context) (c *outbound, err error) {
 	c = &outbound{connection: connection{address: r.address, own: r.gate.cfg.Certificate()}}
-	transport := &http.Transport{Protocols: new(http.Protocols), HTTP2: pings(), DisableCompression: true, DialContext: dialer().DialContext,
-		TLSHandshakeTimeout: handshakeTimeout, MaxResponseHeaderBytes: maxHeader,
+	transport := &http.Transport{
+		Protocols:              new(http.Protocols),
+		HTTP2:                  pings(),
+		DisableCompression:     true,
+		DialContext:            dialer().DialContext,
+		TLSHandshakeTimeout:    handshakeTimeout,
+		MaxResponseHeaderBytes: maxHeader,
 		TLSClientConfig: &tls.Config{
 			GetClientCertificate: r.gate.clientCertificate,
 			InsecureSkipVerify:   true, // VerifyConnection checks the certificate against the partner's anchors instead
@@ -172,7 +185,8 @@ func (r *route) dial(ctx context.Context) (c *outbound, err error) {
 				}
 				return r.gate.admit(&c.connection, s.PeerCertificates, x509.ExtKeyUsageServerAuth, r.plmn.Network())
 			},
-		}}
+		},
+	}
 	transport.Protocols.SetHTTP2(true)
 	if c.ClientConn, err = transport.NewClientConn(ctx, "https", r.address); err != nil {
 		return nil, err

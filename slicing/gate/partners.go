@@ -71,11 +71,12 @@ func (g *Gate) SetPartners(settings map[slicing.PLMN]Partner) {
 	}
 }
 
-// tolerates reports whether a refusal is only logged. That needs every network in the peer's certificate to be observed.
-// If the ledger does not authenticate the peer, the CAs of each of these networks must.
+// tolerates reports whether a refusal is only logged. That needs every network in the peer's certificate to be
+// observed. If the ledger does not authenticate the peer, the CAs of each of these networks must.
 func (g *Gate) tolerates(c *connection, d slicing.Decision) bool {
 	partners := g.partners.Load()
-	if len(c.peer.Networks) == 0 || slices.ContainsFunc(c.peer.Networks, func(n slicing.Network) bool { return !(*partners)[n].Observe }) {
+	if len(c.peer.Networks) == 0 ||
+		slices.ContainsFunc(c.peer.Networks, func(n slicing.Network) bool { return !(*partners)[n].Observe }) {
 		return false
 	}
 	if d.Verdict != slicing.Abort || c.legacy.Load() == partners {
@@ -97,7 +98,12 @@ func (g *Gate) tolerates(c *connection, d slicing.Decision) bool {
 
 func (g *Gate) quotas(context.Context) (quotas []daemon.Quota) {
 	for n, used := range g.records.usage() {
-		quotas = append(quotas, daemon.Quota{Kind: "slice_records", Name: string(n), Used: used, Limit: g.partner(n).maxRecords()})
+		quotas = append(quotas, daemon.Quota{
+			Kind:  "slice_records",
+			Name:  string(n),
+			Used:  used,
+			Limit: g.partner(n).maxRecords(),
+		})
 	}
 	return quotas
 }

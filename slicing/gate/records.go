@@ -128,7 +128,8 @@ func (s *records) get(k key) (*record, error) {
 	return r, json.Unmarshal(value, r)
 }
 
-// each calls visit until it returns false: for all records if the prefix is "r", or else for those of a callback or a name.
+// each calls visit until it returns false: for all records if the prefix is "r", or else for those of a callback or a
+// name.
 func (s *records) each(prefix key, visit func(*record) bool) error {
 	s.mu.Lock()
 	pending := s.pending[prefix]

@@ -26,7 +26,9 @@ func TestRecords(t *testing.T) {
 			t.Fatalf("%s: the partners have %v, and %d records have the callback", when, used, found)
 		}
 	}
-	first := &record{Resource: slicing.Resource{Partner: "a"}, Callbacks: [][]byte{[]byte(callback)}, Created: 1, Used: now.Unix()}
+	first := &record{
+		Resource: slicing.Resource{Partner: "a"}, Callbacks: [][]byte{[]byte(callback)}, Created: 1, Used: now.Unix(),
+	}
 	done := s.reserve(first, 1)
 	want("before the answer", 1, 0, 1)
 	if s.reserve(first, 1) != nil {
@@ -37,7 +39,9 @@ func TestRecords(t *testing.T) {
 	check(s.replace(resourceKey(false, "2"), nil, first))
 	want("with a shared callback", 2, 0, 2)
 
-	check(s.replace(resourceKey(false, "1"), nil, &record{Resource: slicing.Resource{Partner: "b"}, Created: 2, Used: now.Add(time.Hour).Unix()}))
+	check(s.replace(resourceKey(false, "1"), nil, &record{
+		Resource: slicing.Resource{Partner: "b"}, Created: 2, Used: now.Add(time.Hour).Unix(),
+	}))
 	check(s.replace(resourceKey(false, "1"), first, nil))
 	want("after an address is used again, and a late release", 1, 1, 1)
 

@@ -69,8 +69,8 @@ func (x *exchange) noteSMF(h http.Header, body []byte, address string, sent int6
 	return m, x.broken(err)
 }
 
-// lost reports whether the SMF that a partner's request goes to has restarted since it created the session. Instances may
-// share a host, so one that another has displaced counts again once it has created a further session.
+// lost reports whether the SMF that a partner's request goes to has restarted since it created the session. Instances
+// may share a host, so one that another has displaced counts again once it has created a further session.
 func (x *exchange) lost() (bool, error) {
 	if x.request.Outbound || x.record == nil || x.record.SMF == nil {
 		return false, nil

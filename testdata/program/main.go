@@ -51,7 +51,10 @@ func run(ctx context.Context, node, policyFile, dir, certificateFile string) err
 	if err != nil {
 		return err
 	}
-	if err := follow.Read(ctx, c, 0, func(b *follow.Batch) error { printRejections(b.Events); return nil }); err != nil {
+	if err := follow.Read(ctx, c, 0, func(b *follow.Batch) error {
+		printRejections(b.Events)
+		return nil
+	}); err != nil {
 		return err
 	}
 	m, err := mirror.Open(mirror.Config{Client: c, Dir: dir, MaxAge: time.Hour})

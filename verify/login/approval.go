@@ -85,7 +85,8 @@ func ValidID(id string) bool {
 
 // Commitment returns the 32 bytes that stand for the consent on the ledger and in [Approval.Consent].
 func (c *Consent) Commitment() []byte {
-	return Challenge(message("quorate/person/consent/1\n", c.ID, c.Salt, c.ClientID, c.Purpose, sorted(c.Scopes), sorted(c.Claims), c.IssuedAt, c.Expires))
+	return Challenge(message("quorate/person/consent/1\n", c.ID, c.Salt, c.ClientID, c.Purpose, sorted(c.Scopes),
+		sorted(c.Claims), c.IssuedAt, c.Expires))
 }
 
 // A Receipt is a consent with the signed approval that gave it. It contains the person's key, so an app may see it only

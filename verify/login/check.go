@@ -105,8 +105,11 @@ func CheckConsent(policy tlog.NoteVerifier, c *Consent, e *Evidence, now time.Ti
 	return c.CheckEntry(value, now)
 }
 
-func (e *Evidence) value(policy tlog.NoteVerifier, contract, key string, now time.Time, maxAge time.Duration) ([]byte, error) {
-	w, _, err := verify.Value(policy, []byte(e.Receipt), []byte(e.Status), contract, key, now, cmp.Or(maxAge, DefaultMaxAge))
+func (e *Evidence) value(
+	policy tlog.NoteVerifier, contract, key string, now time.Time, maxAge time.Duration,
+) ([]byte, error) {
+	w, _, err := verify.Value(policy, []byte(e.Receipt), []byte(e.Status), contract, key, now,
+		cmp.Or(maxAge, DefaultMaxAge))
 	if err != nil {
 		return nil, err
 	}

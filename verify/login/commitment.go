@@ -58,7 +58,8 @@ func (e *PersonEntry) CheckActive() error {
 func PersonID(did string) (string, error) {
 	parts := strings.Split(did, ":")
 	if len(parts) != 5 || parts[0] != "did" || parts[1] != "quorate" || parts[3] != "person" || !ValidID(parts[4]) {
-		return "", reason.New(reason.BadPersonData, "a person's DID has the form did:quorate:<consortium>:person:<32 hexadecimal digits>")
+		return "", reason.New(reason.BadPersonData,
+			"a person's DID has the form did:quorate:<consortium>:person:<32 hexadecimal digits>")
 	}
 	return parts[4], nil
 }

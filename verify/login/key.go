@@ -82,7 +82,8 @@ func (k Key) parse() (crypto.PublicKey, error) {
 		supported = passkey && p.N.BitLen() >= 2048 && p.N.BitLen() <= 4096
 	}
 	if !supported {
-		return nil, reason.New(reason.BadPersonData, "a card key is P-256; a passkey may also be Ed25519, or RSA of 2048 to 4096 bits")
+		return nil, reason.New(reason.BadPersonData,
+			"a card key is P-256; a passkey may also be Ed25519, or RSA of 2048 to 4096 bits")
 	}
 	// The parser ignores trailing fields, which would give one key several ids.
 	if der, err := x509.MarshalPKIXPublicKey(public); err != nil || !bytes.Equal(der, k.SPKI) {
@@ -153,7 +154,8 @@ func (s Signature) checkAssertion(rpID string, challenge []byte) error {
 		problem = "is malformed"
 	case client.Challenge != base64.RawURLEncoding.EncodeToString(challenge):
 		problem = "answers another challenge"
-	case client.CrossOrigin || !originWithin(client.Origin, rpID) || !bytes.Equal(data[:flagsAt], Challenge([]byte(rpID))):
+	case client.CrossOrigin || !originWithin(client.Origin, rpID) ||
+		!bytes.Equal(data[:flagsAt], Challenge([]byte(rpID))):
 		problem = "was made for another site"
 	case data[flagsAt]&userPresent == 0:
 		problem = "was made without the person's presence"

@@ -34,7 +34,10 @@ func newCard() (crypto.Signer, Key) {
 
 // TestApprovalMessage pins the message that apps in other languages build from docs/guides/operator/persons.md.
 func TestApprovalMessage(t *testing.T) {
-	a := Approval{Issuer: "i", ClientID: "c", AppOrigin: "o", AppName: "a", RequestID: "r", Nonce: "n", Scopes: []string{"b", "a"}, Expires: 256}
+	a := Approval{
+		Issuer: "i", ClientID: "c", AppOrigin: "o", AppName: "a", RequestID: "r", Nonce: "n",
+		Scopes: []string{"b", "a"}, Expires: 256,
+	}
 	a.BindingMessage = "m"
 	fields := "8b" + "6169" + "6163" + "616f" + "6161" + "6172" + "616e" +
 		"8261616162" + "80" + "190100" + "40" + "616d"
@@ -51,13 +54,17 @@ type assertion struct {
 }
 
 func (a assertion) sign(signer crypto.Signer) Signature {
-	s := Signature{AuthenticatorData: append(Challenge([]byte(a.rpID)), a.flags, 0, 0, 0, 1),
-		ClientDataJSON: fmt.Appendf(nil, `{"type":%q,"challenge":%q,"origin":%q}`, a.kind, base64.RawURLEncoding.EncodeToString(Challenge(a.message)), a.origin)}
+	s := Signature{
+		AuthenticatorData: append(Challenge([]byte(a.rpID)), a.flags, 0, 0, 0, 1),
+		ClientDataJSON: fmt.Appendf(nil, `{"type":%q,"challenge":%q,"origin":%q}`,
+			a.kind, base64.RawURLEncoding.EncodeToString(Challenge(a.message)), a.origin),
+	}
 	hash := crypto.SHA256
 	if _, ok := signer.(ed25519.PrivateKey); ok {
 		hash = 0
 	}
-	s.Value = testkit.Must(crypto.SignMessage(signer, rand.Reader, slices.Concat(s.AuthenticatorData, Challenge(s.ClientDataJSON)), hash))
+	s.Value = testkit.Must(crypto.SignMessage(signer, rand.Reader,
+		slices.Concat(s.AuthenticatorData, Challenge(s.ClientDataJSON)), hash))
 	return s
 }
 
@@ -65,7 +72,9 @@ func TestPasskeys(t *testing.T) {
 	p256, _ := newCard()
 	stranger, _ := newCard()
 	good := assertion{"webauthn.get", "https://login.op.example:8443", "op.example", []byte("approval"), 0x05}
-	for _, signer := range []crypto.Signer{p256, ed25519.NewKeyFromSeed(NewSalt()), testkit.Must(rsa.GenerateKey(rand.Reader, 2048))} {
+	for _, signer := range []crypto.Signer{
+		p256, ed25519.NewKeyFromSeed(NewSalt()), testkit.Must(rsa.GenerateKey(rand.Reader, 2048)),
+	} {
 		key := Key{Kind: Passkey, SPKI: testkit.Must(x509.MarshalPKIXPublicKey(signer.Public())), RPID: "op.example"}
 		if err := key.Verify(good.message, good.sign(signer)); err != nil {
 			t.Errorf("%T: %v", signer, err)
@@ -111,11 +120,15 @@ func TestPin(t *testing.T) {
 		"the operator's endorsement": {did, keyB, []Endorsement{endorse(operator, keyB)}, reason.KeyChangeUnsigned},
 		"a forged endorsement":       {did, keyB, []Endorsement{forged}, reason.KeyChangeUnsigned},
 		"of another key":             {did, keyC, []Endorsement{endorse(a, keyB)}, reason.KeyChangeUnsigned},
-		"a gap":                      {did, keyC, []Endorsement{endorse(a, keyB), endorse(operator, keyC)}, reason.KeyChangeUnsigned},
-		"for another person":         {did, keyB, []Endorsement{*testkit.Must(Endorse(a, did+"0", 1, keyB))}, reason.KeyChangeUnsigned},
-		"as another person":          {did + "0", keyA, nil, reason.NotThePinnedPerson},
+		"a gap": {did, keyC, []Endorsement{endorse(a, keyB), endorse(operator, keyC)},
+			reason.KeyChangeUnsigned},
+		"for another person": {did, keyB, []Endorsement{*testkit.Must(Endorse(a, did+"0", 1, keyB))},
+			reason.KeyChangeUnsigned},
+		"as another person": {did + "0", keyA, nil, reason.NotThePinnedPerson},
 	} {
-		pin, err := Pin{did, []string{keyA.ID()}, 1}.advance(&Proof{DID: c.did, SignedApproval: SignedApproval{Key: c.key}, Endorsements: c.chain}, 3)
+		pin, err := Pin{did, []string{keyA.ID()}, 1}.advance(&Proof{
+			DID: c.did, SignedApproval: SignedApproval{Key: c.key}, Endorsements: c.chain,
+		}, 3)
 		if codeOf(err) != c.want || err == nil && !slices.Contains(pin.Keys, c.key.ID()) {
 			t.Errorf("%s: got %v, %v", name, pin, err)
 		}
@@ -125,7 +138,9 @@ func TestPin(t *testing.T) {
 func FuzzProof(f *testing.F) {
 	_, key := newCard()
 	spki := base64.StdEncoding.EncodeToString(key.SPKI)
-	f.Add(fmt.Appendf(nil, `{"did":%q,"key":{"kind":"passkey","rp_id":"a","spki":%q},"endorsements":[{}],"opening":{"others":[""]}}`, did, spki))
+	f.Add(fmt.Appendf(nil,
+		`{"did":%q,"key":{"kind":"passkey","rp_id":"a","spki":%q},"endorsements":[{}],"opening":{"others":[""]}}`,
+		did, spki))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		p, err := ParseProof(data)
 		if err != nil {

@@ -73,7 +73,8 @@ func (s *Store) Rotate(ctx context.Context) error {
 	}
 	keys := *s.keys.Load()
 	last := keys[len(keys)-1]
-	_, err := s.cfg.DB.ExecContext(ctx, `UPDATE secrets SET secret = $1 WHERE name = $2`, last.encrypt("secrets.secret", marker, nil), marker)
+	_, err := s.cfg.DB.ExecContext(ctx, `UPDATE secrets SET secret = $1 WHERE name = $2`,
+		last.encrypt("secrets.secret", marker, nil), marker)
 	if err != nil {
 		return err
 	}
@@ -92,7 +93,8 @@ func (s *Store) rotateColumn(ctx context.Context, column, id string, to key) (da
 	table, name, _ := strings.Cut(column, ".")
 	for after, args := "", []any{to.id}; ; {
 		rows, err := store.Collect(ctx, s.cfg.DB, func(r *row) []any { return []any{&r.id, &r.old} }, fmt.Sprintf(
-			`SELECT %[1]s, %[2]s FROM %[3]s WHERE substr(%[2]s, 1, %[4]d) <> $1 %[5]s ORDER BY %[1]s LIMIT 1000`, id, name, table, idSize, after), args...)
+			`SELECT %[1]s, %[2]s FROM %[3]s WHERE substr(%[2]s, 1, %[4]d) <> $1 %[5]s ORDER BY %[1]s LIMIT 1000`,
+			id, name, table, idSize, after), args...)
 		if err != nil || len(rows) == 0 {
 			return cmp.Or(err, damaged)
 		}
@@ -106,7 +108,8 @@ func (s *Store) rotateColumn(ctx context.Context, column, id string, to key) (da
 			}
 		}
 		// The condition keeps a value that has changed in the meantime.
-		_, err = store.ExecEach(ctx, s.cfg.DB, fmt.Sprintf(`UPDATE %s SET %s = $1 WHERE %s = $2 AND %[2]s = $3`, table, name, id), readable,
+		_, err = store.ExecEach(ctx, s.cfg.DB, fmt.Sprintf(`UPDATE %s SET %s = $1 WHERE %s = $2 AND %[2]s = $3`,
+			table, name, id), readable,
 			func(r row) []any { return []any{r.new, r.id, r.old} })
 		if err != nil {
 			return err
@@ -114,8 +117,8 @@ func (s *Store) rotateColumn(ctx context.Context, column, id string, to key) (da
 	}
 }
 
-// RemoveOldKeys moves the keys before the current one to the file with RetiredSuffix, and returns their ids. It fails if
-// the database still needs one of them.
+// RemoveOldKeys moves the keys before the current one to the file with RetiredSuffix, and returns their ids. It fails
+// if the database still needs one of them.
 func (s *Store) RemoveOldKeys(ctx context.Context) (ids []string, err error) {
 	keys, uses, err := s.survey(ctx)
 	if err != nil {
@@ -127,7 +130,8 @@ func (s *Store) RemoveOldKeys(ctx context.Context) (ids []string, err error) {
 	}
 	for _, use := range uses[:n] {
 		if ids = append(ids, use.ID); use.Values > 0 {
-			return nil, reason.New(reason.BadRequest, "%d values still need the key %s; rotate the secrets first", use.Values, use.ID)
+			return nil, reason.New(reason.BadRequest, "%d values still need the key %s; rotate the secrets first",
+				use.Values, use.ID)
 		}
 	}
 	retired, err := os.ReadFile(s.cfg.File + RetiredSuffix)

@@ -16,8 +16,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// columns maps each encrypted column, as TABLE.COLUMN, to the column that identifies its row. An encrypted column has the
-// type BYTEA and may be NULL. Encrypt refuses a column that is not listed here, because rotation would miss it.
+// columns maps each encrypted column, as TABLE.COLUMN, to the column that identifies its row. An encrypted column has
+// the type BYTEA and may be NULL. Encrypt refuses a column that is not listed here, because rotation would miss it.
 func columns() map[string]string {
 	return map[string]string{
 		"secrets.secret": "name",
@@ -117,13 +117,14 @@ func (s *Store) keyOf(value []byte) (key, error) {
 	keys, err := s.reload()
 	k, ok := find(keys, value)
 	if err == nil && !ok {
-		err = reason.New(reason.SecretKeyMissing, "the database has secrets under the key %x, which is not in %s", value[:idSize], s.cfg.File)
+		err = reason.New(reason.SecretKeyMissing, "the database has secrets under the key %x, which is not in %s",
+			value[:idSize], s.cfg.File)
 	}
 	return k, err
 }
 
-// Encrypt returns the value to store in a column, named as TABLE.COLUMN. row is the row's id, as a string or an integer.
-// q is the database, or the caller's transaction if it has one.
+// Encrypt returns the value to store in a column, named as TABLE.COLUMN. row is the row's id, as a string or an
+// integer. q is the database, or the caller's transaction if it has one.
 func (s *Store) Encrypt(ctx context.Context, q store.Querier, column string, row any, secret []byte) ([]byte, error) {
 	if columns()[column] == "" {
 		return nil, fmt.Errorf("package secrets does not list the column %s", column)
@@ -151,7 +152,8 @@ func (s *Store) Decrypt(column string, row any, value []byte) (secret []byte, er
 func (s *Store) Key(ctx context.Context, name string) ([]byte, error) {
 	for {
 		var value []byte
-		found, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT secret FROM secrets WHERE name = $1`, name), &value)
+		found, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT secret FROM secrets WHERE name = $1`, name),
+			&value)
 		if found {
 			return s.Decrypt("secrets.secret", name, value)
 		}
@@ -159,7 +161,8 @@ func (s *Store) Key(ctx context.Context, name string) ([]byte, error) {
 			value, err = s.Encrypt(ctx, s.cfg.DB, "secrets.secret", name, randomKey())
 		}
 		if err == nil {
-			_, err = s.cfg.DB.ExecContext(ctx, `INSERT INTO secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, value)
+			_, err = s.cfg.DB.ExecContext(ctx,
+				`INSERT INTO secrets (name, secret) VALUES ($1, $2) ON CONFLICT DO NOTHING`, name, value)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("loading the secret %s: %w", name, err)

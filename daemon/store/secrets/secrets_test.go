@@ -32,7 +32,8 @@ func TestValueIsBoundToItsPlace(t *testing.T) {
 	ctx, db := t.Context(), storetest.SQLite(t)
 	s := testkit.Must(Open(ctx, Config{db, newFile(t)}))
 	value := testkit.Must(s.Encrypt(ctx, db, "match_keys.seed", 7, []byte("the seed")))
-	if got := testkit.Must(s.Decrypt("match_keys.seed", int64(7), value)); string(got) != "the seed" || bytes.Contains(value, got) {
+	got := testkit.Must(s.Decrypt("match_keys.seed", int64(7), value))
+	if string(got) != "the seed" || bytes.Contains(value, got) {
 		t.Errorf("%q decrypts to %q", value, got)
 	}
 	for _, test := range []struct {
@@ -82,7 +83,8 @@ func TestRotation(t *testing.T) {
 func testRotation(t *testing.T, db *sql.DB) {
 	const column, rows = "oidc_keys.jwks", 1100 // more than one page
 	ctx, file := t.Context(), newFile(t)
-	one, two := testkit.Must(Open(ctx, Config{db, file})), testkit.Must(Open(ctx, Config{db, copyFile(t, file, file+"2")}))
+	one := testkit.Must(Open(ctx, Config{db, file}))
+	two := testkit.Must(Open(ctx, Config{db, copyFile(t, file, file+"2")}))
 	shared, old := testkit.Must(one.Key(ctx, "shared")), (*one.keys.Load())[0]
 	testkit.Check(t, store.Transact(ctx, db, func(tx *store.Tx) error {
 		for i := range rows {
@@ -114,13 +116,15 @@ func testRotation(t *testing.T, db *sql.DB) {
 		t.Error("the shared key has changed")
 	}
 	testkit.Check(t, two.Rotate(ctx))
-	if removed := testkit.Must(one.RemoveOldKeys(ctx)); len(removed) != 1 || string(testkit.Must(os.ReadFile(file+RetiredSuffix))) != old.line {
+	removed := testkit.Must(one.RemoveOldKeys(ctx))
+	if len(removed) != 1 || string(testkit.Must(os.ReadFile(file+RetiredSuffix))) != old.line {
 		t.Errorf("removed %v", removed)
 	}
 	if got := testkit.Must(one.Keys(ctx)); len(got) != 1 || got[0] != (KeyUse{id, true, rows + 2}) {
 		t.Errorf("the keys are %+v", got)
 	}
-	for i, value := range testkit.Must(store.Collect(ctx, db, store.Single[[]byte], `SELECT jwks FROM oidc_keys ORDER BY generation`)) {
+	for i, value := range testkit.Must(store.Collect(ctx, db, store.Single[[]byte],
+		`SELECT jwks FROM oidc_keys ORDER BY generation`)) {
 		if got := testkit.Must(one.Decrypt(column, i, value)); string(got) != fmt.Sprint(i) {
 			t.Fatalf("row %d has %q", i, got)
 		}
@@ -144,7 +148,8 @@ func TestSchema(t *testing.T) {
 	db := storetest.SQLite(t)
 	for _, column := range testkit.Must(store.Collect(t.Context(), db, store.Single[string],
 		`SELECT t.name || '.' || c.name FROM sqlite_master t, pragma_table_info(t.name) c WHERE t.type = 'table'`)) {
-		if regexp.MustCompile(`\.\w*(secret|private_key|seed|password|token)$`).MatchString(column) && columns()[column] == "" {
+		if regexp.MustCompile(`\.\w*(secret|private_key|seed|password|token)$`).MatchString(column) &&
+			columns()[column] == "" {
 			t.Errorf("%s is not encrypted", column)
 		}
 	}

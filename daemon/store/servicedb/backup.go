@@ -22,7 +22,8 @@ import (
 // database. A failure is reason.BackupUnusable.
 func Backup(ctx context.Context, source, to string) error {
 	if IsPostgres(source) {
-		return reason.New(reason.BackupUnusable, "the database is in PostgreSQL; use pg_dump, as docs/guides/operator/backups.md shows")
+		return reason.New(reason.BackupUnusable,
+			"the database is in PostgreSQL; use pg_dump, as docs/guides/operator/backups.md shows")
 	}
 	if _, err := os.Lstat(to); err == nil {
 		return reason.New(reason.BackupUnusable, "%s exists already", to)
@@ -35,12 +36,13 @@ func Backup(ctx context.Context, source, to string) error {
 	return rename(tmp, to)
 }
 
-// Restore replaces an SQLite database with a backup, which must be that of the service with this audit trail. It returns
-// the name under which it has kept the old database, or "" if there was none. It fails with reason.BackupUnusable or
-// reason.DatabaseInUse before it changes anything.
+// Restore replaces an SQLite database with a backup, which must be that of the service with this audit trail. It
+// returns the name under which it has kept the old database, or "" if there was none. It fails with
+// reason.BackupUnusable or reason.DatabaseInUse before it changes anything.
 func Restore(ctx context.Context, path, from, trail string) (kept string, _ error) {
 	if IsPostgres(path) {
-		return "", reason.New(reason.BackupUnusable, "the database is in PostgreSQL; use pg_restore, as docs/guides/operator/backups.md shows")
+		return "", reason.New(reason.BackupUnusable,
+			"the database is in PostgreSQL; use pg_restore, as docs/guides/operator/backups.md shows")
 	}
 	tmp, found, err := checkedCopy(ctx, from, path)
 	if err != nil {
@@ -48,7 +50,8 @@ func Restore(ctx context.Context, path, from, trail string) (kept string, _ erro
 	}
 	defer os.Remove(tmp)
 	if found != trail && found != "" {
-		return "", reason.New(reason.BackupUnusable, "%s is from another service: its audit trail is %q, not %q", from, found, trail)
+		return "", reason.New(reason.BackupUnusable, "%s is from another service: its audit trail is %q, not %q",
+			from, found, trail)
 	}
 	if inUse(ctx, path) {
 		return "", reason.New(reason.DatabaseInUse, "%s", path)
@@ -83,7 +86,8 @@ func checkedCopy(ctx context.Context, source, nextTo string) (tmp, trail string,
 	if err == nil {
 		err = withSQLite(f.Name(), "mode=ro", func(db *sql.DB) error {
 			var result string
-			err := db.QueryRowContext(ctx, `SELECT trail, integrity_check FROM audit_state, pragma_integrity_check`).Scan(&trail, &result)
+			err := db.QueryRowContext(ctx,
+				`SELECT trail, integrity_check FROM audit_state, pragma_integrity_check`).Scan(&trail, &result)
 			if err == nil && result != "ok" {
 				err = errors.New(result)
 			}
@@ -91,7 +95,8 @@ func checkedCopy(ctx context.Context, source, nextTo string) (tmp, trail string,
 		})
 	}
 	if err = errors.Join(err, f.Sync()); err != nil {
-		return "", "", errors.Join(reason.New(reason.BackupUnusable, "copying %s: %v", source, err), os.Remove(f.Name()))
+		return "", "", errors.Join(reason.New(reason.BackupUnusable, "copying %s: %v", source, err),
+			os.Remove(f.Name()))
 	}
 	return f.Name(), trail, nil
 }

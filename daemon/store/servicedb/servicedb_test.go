@@ -29,7 +29,8 @@ func TestNoticesArePurgedByIndex(t *testing.T) {
 	defer db.Close()
 	for _, where := range []string{"expires <= 1", "recipient = 'a' AND listed < 1"} {
 		var plan string
-		err := db.QueryRow("EXPLAIN QUERY PLAN DELETE FROM number_notices WHERE "+where).Scan(new(int), new(int), new(int), &plan)
+		err := db.QueryRow("EXPLAIN QUERY PLAN DELETE FROM number_notices WHERE "+where).Scan(new(int), new(int),
+			new(int), &plan)
 		if err != nil || !strings.HasPrefix(plan, "SEARCH") {
 			t.Errorf("%s: the plan is %q, %v", where, plan, err)
 		}

@@ -36,8 +36,8 @@ type Config struct {
 	DB     *sql.DB // from servicedb.Open
 	Ledger registry.Ledger
 	Web    *http.Client // from outbound.New
-	// Exempt reports whether one of the operator's own apps counts as proved while its files cannot be read. A served file
-	// still decides, so that an exempt app cannot take the origin or the sector of a site that lists its apps.
+	// Exempt reports whether one of the operator's own apps counts as proved while its files cannot be read. A served
+	// file still decides, so that an exempt app cannot take the origin or the sector of a site that lists its apps.
 	Exempt func(ctx context.Context, id string) (bool, error)
 	// Development exempts the apps of all operators.
 	Development bool
@@ -77,7 +77,8 @@ func NewChecker(cfg Config) *Checker {
 // Require returns reason.AppUnproved unless an app is proved. It reads the app's files if there is no recent
 // result. Concurrent calls share that work, which is why it has a timeout of its own and takes no context.
 func (c *Checker) Require(app *apps.App) error {
-	if a, ok := c.accepted.Load(app.ID); ok && a.(acceptance).name == app.Name && c.cfg.Now().Before(a.(acceptance).until) {
+	a, ok := c.accepted.Load(app.ID)
+	if ok && a.(acceptance).name == app.Name && c.cfg.Now().Before(a.(acceptance).until) {
 		return nil
 	}
 	_, err, _ := c.inFlight.Do(app.ID+"/"+app.Name, func() (any, error) {
@@ -95,9 +96,11 @@ func (c *Checker) Require(app *apps.App) error {
 func (c *Checker) decide(ctx context.Context, app *apps.App) error {
 	s, err := c.Status(ctx, app)
 	// An operator must not delay a withdrawal by registering more apps than Maintain can check.
-	if age := c.cfg.Now().Sub(s.CheckedAt); err == nil && (age > checkInterval+retryInterval || !s.Proved && age > memoryTime) {
+	age := c.cfg.Now().Sub(s.CheckedAt)
+	if err == nil && (age > checkInterval+retryInterval || !s.Proved && age > memoryTime) {
 		if !c.spend(app.Operator) {
-			return reason.New(reason.AppUnproved, "too many apps of %s are waiting for a check; try again in a minute", app.Operator)
+			return reason.New(reason.AppUnproved, "too many apps of %s are waiting for a check; try again in a minute",
+				app.Operator)
 		}
 		s, err = c.Check(ctx, app)
 	}
@@ -129,7 +132,8 @@ func (c *Checker) spend(operator string) bool {
 // Status returns the stored result for an app. It sends no request.
 func (c *Checker) Status(ctx context.Context, app *apps.App) (s Status, err error) {
 	var until int64
-	_, err = store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT coalesce(valid_until, 0), checked_at, problem FROM app_proofs
+	_, err = store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT coalesce(valid_until, 0), checked_at, problem
+		FROM app_proofs
 		WHERE id = $1 AND name = $2`, app.ID, app.Name), &until, store.Millis(&s.CheckedAt), &s.Problem)
 	if until > 0 {
 		s.Expires = time.UnixMilli(until).UTC()
@@ -145,7 +149,8 @@ func (c *Checker) Check(ctx context.Context, app *apps.App) (Status, error) {
 		return Status{}, err
 	}
 	if exempt { // An outage of the site must not undo its refusal.
-		refused, err := store.Found(c.cfg.DB.QueryRowContext(ctx, `SELECT id FROM app_proofs WHERE id = $1 AND valid_until = 0`, app.ID), new(string))
+		refused, err := store.Found(c.cfg.DB.QueryRowContext(ctx,
+			`SELECT id FROM app_proofs WHERE id = $1 AND valid_until = 0`, app.ID), new(string))
 		if err != nil {
 			return Status{}, fmt.Errorf("recording an app's proof: %w", err)
 		}
@@ -153,11 +158,13 @@ func (c *Checker) Check(ctx context.Context, app *apps.App) (Status, error) {
 	}
 	now := c.cfg.Now()
 	problem, withdrawn := inspect(ctx, c.cfg.Web, app)
-	until, due := sql.NullInt64{Valid: withdrawn}, now.Add(retryInterval) // NULL keeps the earlier proof, and 0 ends it.
+	// NULL keeps the earlier proof, and 0 ends it.
+	until, due := sql.NullInt64{Valid: withdrawn}, now.Add(retryInterval)
 	if problem == "" || exempt && !withdrawn {
 		until, due = sql.NullInt64{Int64: now.Add(proofLifetime).UnixMilli(), Valid: true}, now.Add(checkInterval)
 	}
-	_, err = c.cfg.DB.ExecContext(ctx, `INSERT INTO app_proofs (id, name, operator, valid_until, checked_at, due_at, problem)
+	_, err = c.cfg.DB.ExecContext(ctx,
+		`INSERT INTO app_proofs (id, name, operator, valid_until, checked_at, due_at, problem)
 		VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT (id, name) DO UPDATE
 		SET valid_until = coalesce(excluded.valid_until, app_proofs.valid_until), checked_at = excluded.checked_at,
 		due_at = excluded.due_at, problem = excluded.problem WHERE app_proofs.checked_at <= excluded.checked_at`,
@@ -212,6 +219,7 @@ func (c *Checker) Expiries(ctx context.Context) []daemon.Expiry {
 	list, _ := store.Collect(ctx, c.cfg.DB, func(e *daemon.Expiry) []any {
 		e.Kind, e.Automatic = "app_proof", true
 		return []any{&e.Name, store.Millis(&e.At)}
-	}, `SELECT id, valid_until FROM app_proofs WHERE operator = $1 AND valid_until > 0 ORDER BY valid_until LIMIT 10`, c.cfg.Ledger.Operator())
+	}, `SELECT id, valid_until FROM app_proofs WHERE operator = $1 AND valid_until > 0 ORDER BY valid_until LIMIT 10`,
+		c.cfg.Ledger.Operator())
 	return list
 }

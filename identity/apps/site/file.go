@@ -1,5 +1,6 @@
 // Package site checks that an app belongs to the site that it names. The ledger cannot fetch a URL, so any operator can
-// register any origin there. Each operator therefore reads the site's own list of apps before it shows an app to a person.
+// register any origin there. Each operator therefore reads the site's own list of apps before it shows an app to a
+// person.
 package site
 
 import (
@@ -60,7 +61,8 @@ func Publications(app *apps.App) []Publication {
 // parse decodes a file. It requires the member "apps", so that a server's default response withdraws nothing.
 func parse(data []byte) (*File, error) {
 	var f File
-	if json.Unmarshal(bytes.TrimPrefix(data, []byte("\ufeff")), &f) != nil || f.Apps == nil { // Editors add byte order marks.
+	// Editors add byte order marks.
+	if json.Unmarshal(bytes.TrimPrefix(data, []byte("\ufeff")), &f) != nil || f.Apps == nil {
 		return nil, errors.New(`the response is not a JSON object with a list "apps"`)
 	}
 	return &f, nil
@@ -72,7 +74,8 @@ func (f *File) lacks(want File) string {
 	if !slices.Contains(f.Apps, entry) {
 		if i := slices.IndexFunc(f.Apps, func(e Entry) bool { return e.ID == entry.ID }); i >= 0 {
 			e := f.Apps[i]
-			return fmt.Sprintf("lists the app with the operator %.64q, the name %.100q and the kind %.20q, but needs %q, %q and %q",
+			return fmt.Sprintf("lists the app with the operator %.64q, the name %.100q and the kind %.20q, "+
+				"but needs %q, %q and %q",
 				e.Operator, e.Name, e.Kind, entry.Operator, entry.Name, entry.Kind)
 		}
 		return "does not list the client id " + entry.ID
@@ -114,7 +117,8 @@ func fetch(ctx context.Context, web *http.Client, address string) (*File, error)
 	return parse(data)
 }
 
-// inspect reads the files of an app. The problem is "" if they prove it. The app is withdrawn if a served file omits it.
+// inspect reads the files of an app. The problem is "" if they prove it. The app is withdrawn if a served file omits
+// it.
 func inspect(ctx context.Context, web *http.Client, app *apps.App) (problem string, withdrawn bool) {
 	var problems []string
 	for _, p := range Publications(app) {

@@ -23,7 +23,8 @@ import (
 //go:embed assets templates texts
 var files embed.FS
 
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; " +
+	"connect-src 'self'; " +
 	"frame-ancestors 'none'; base-uri 'none'"
 
 const languageCookie = "quorate-language"
@@ -167,7 +168,8 @@ type Key struct {
 	CoolingOffUntil time.Time
 }
 
-// PasskeyRegistration is the page on which a subscriber registers a passkey. The operator sends them a one-time link to it.
+// PasskeyRegistration is the page on which a subscriber registers a passkey. The operator sends them a one-time link to
+// it.
 type PasskeyRegistration struct {
 	Path    string // URL prefix of the WebAuthn requests
 	Porting bool   // the person is moving here from another operator
@@ -212,7 +214,9 @@ func Languages() []string { return []string{"en", "zh"} }
 
 // Match returns the first supported language in a ui_locales parameter or an Accept-Language header, or "".
 func Match(list string) string {
-	for tag := range strings.FieldsFuncSeq(strings.ToLower(list), func(r rune) bool { return r == ',' || r == ' ' || r == ';' }) {
+	for tag := range strings.FieldsFuncSeq(strings.ToLower(list), func(r rune) bool {
+		return r == ',' || r == ' ' || r == ';'
+	}) {
 		if language, _, _ := strings.Cut(tag, "-"); slices.Contains(Languages(), language) {
 			return language
 		}
@@ -291,7 +295,9 @@ func newEdition(brand Brand) (*edition, error) {
 			"date":     func(t time.Time) string { return t.UTC().Format(texts["date"]) },
 			"clock":    func(t time.Time) string { return t.UTC().Format("15:04 UTC") },
 			"host":     func(origin string) string { return origin[strings.LastIndex(origin, "/")+1:] },
-			"initial":  func(name string) string { return strings.ToUpper(fmt.Sprintf("%.1s", strings.TrimSpace(name))) },
+			"initial": func(name string) string {
+				return strings.ToUpper(fmt.Sprintf("%.1s", strings.TrimSpace(name)))
+			},
 		}).Parse(source)
 		if err != nil {
 			return nil, fmt.Errorf("parsing the pages: %w", err)
@@ -365,7 +371,9 @@ func (*Renderer) Language(r *http.Request) string {
 	if c, err := r.Cookie(languageCookie); err == nil {
 		chosen = c.Value
 	}
-	return Match(strings.Join([]string{r.URL.Query().Get("lang"), chosen, r.Header.Get("Accept-Language"), Languages()[0]}, ","))
+	return Match(strings.Join([]string{
+		r.URL.Query().Get("lang"), chosen, r.Header.Get("Accept-Language"), Languages()[0],
+	}, ","))
 }
 
 // Render writes a page as the whole response.
@@ -377,7 +385,13 @@ func (p *Renderer) Render(w http.ResponseWriter, r *http.Request, status int, pa
 		return
 	}
 	if r.URL.Query().Has("lang") {
-		http.SetCookie(w, &http.Cookie{Name: languageCookie, Value: language, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode})
+		http.SetCookie(w, &http.Cookie{
+			Name:     languageCookie,
+			Value:    language,
+			Path:     "/",
+			HttpOnly: true,
+			SameSite: http.SameSiteLaxMode,
+		})
 	}
 	h := w.Header()
 	h.Set("Content-Type", "text/html; charset=utf-8")

@@ -61,7 +61,9 @@ func (r *Request) Consent(declined []string) *login.Consent {
 	if r.Kind != SignIn {
 		return nil
 	}
-	claims := slices.DeleteFunc(slices.Clone(r.Approval.Claims), func(c string) bool { return slices.Contains(declined, c) })
+	claims := slices.DeleteFunc(slices.Clone(r.Approval.Claims), func(c string) bool {
+		return slices.Contains(declined, c)
+	})
 	return &login.Consent{ID: login.NewID(), Salt: login.NewSalt(), ClientID: r.Approval.ClientID, Purpose: r.Purpose,
 		Scopes: r.Approval.Scopes, Claims: claims, IssuedAt: r.CreatedAt, Expires: r.CreatedAt + ConsentLifetime}
 }
@@ -97,8 +99,9 @@ func (r *Request) DenialMessage() []byte {
 
 // A Query asks for the requests that wait for the owner of a key.
 type Query struct {
-	KeyID     string          `json:"key_id"`
-	Time      int64           `json:"time"`              // Unix seconds; it must be within a minute of the operator's clock
+	KeyID string `json:"key_id"`
+	// Unix seconds; it must be within a minute of the operator's clock
+	Time      int64           `json:"time"`
 	Scanned   string          `json:"scanned,omitempty"` // selects the request with this id, from a QR code
 	Signature login.Signature `json:"signature"`
 }

@@ -78,8 +78,12 @@ func (c *Consortium) Operator(name string) registry.Ledger {
 	ranges := map[string]string{"op-one": "+86138", "op-two": "+86139", "op-three": "+86133", "op-four": "+86134"}
 	if prefix := ranges[name]; prefix != "" {
 		c.ledger.Own(name, "e164", prefix)
-		_, _ = c.ledger.Call(contracttest.Call{Contract: numbers.Contract, Command: "record", Signers: []contracttest.Key{key},
-			Arguments: map[string]any{"prefix": prefix, "holder": name}}) // The tests of package numbers notice a failure.
+		_, _ = c.ledger.Call(contracttest.Call{
+			Contract:  numbers.Contract,
+			Command:   "record",
+			Signers:   []contracttest.Key{key},
+			Arguments: map[string]any{"prefix": prefix, "holder": name},
+		}) // The tests of package numbers notice a failure.
 	}
 	return &view{c, name, key}
 }
@@ -143,8 +147,12 @@ func (v *view) Prove(context.Context, string, string) (*login.Evidence, error) {
 func (v *view) Call(_ context.Context, calls ...registry.Call) (results []error, err error) {
 	err = v.request(func() {
 		for _, c := range calls {
-			out, err := v.ledger.Call(contracttest.Call{Contract: c.Contract, Command: c.Command, Arguments: c.Arguments,
-				Signers: []contracttest.Key{v.key}})
+			out, err := v.ledger.Call(contracttest.Call{
+				Contract:  c.Contract,
+				Command:   c.Command,
+				Arguments: c.Arguments,
+				Signers:   []contracttest.Key{v.key},
+			})
 			if refusal, ok := errors.AsType[*contract.Refusal](err); ok {
 				err = reason.New(reason.ContractRefused+reason.Code(refusal.Code), "%s", refusal.Message)
 			}

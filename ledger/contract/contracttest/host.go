@@ -33,7 +33,8 @@ func (l *Ledger) newHost(name string, arguments map[string]any, limit uint64) (*
 		return nil, nil, fmt.Errorf("%w: %w", contract.ErrBadArguments, err)
 	}
 	if len(args) > contract.MaxArguments {
-		return nil, nil, fmt.Errorf("%w: they are larger than %d bytes", contract.ErrBadArguments, contract.MaxArguments)
+		return nil, nil, fmt.Errorf("%w: they are larger than %d bytes",
+			contract.ErrBadArguments, contract.MaxArguments)
 	}
 	return &host{ledger: l, deployment: d, name: name, limit: limit, writes: map[string][]byte{}}, args, nil
 }
@@ -61,7 +62,12 @@ func (h *host) commit() {
 }
 
 func (h *host) Context() contract.Context {
-	return contract.Context{Contract: h.name, Parameters: h.deployment.parameters, Business: h.business, Time: h.ledger.Time}
+	return contract.Context{
+		Contract:   h.name,
+		Parameters: h.deployment.parameters,
+		Business:   h.business,
+		Time:       h.ledger.Time,
+	}
 }
 
 func (h *host) Charge(units uint64) bool {

@@ -33,7 +33,12 @@ type Leader struct {
 // NewLeader returns a leader that signs with the given block key. It calls victims at each height to learn which
 // members get the forged block. If there are none, it is honest at that height.
 func NewLeader(key crypto.Signer, victims func() []string) *Leader {
-	return &Leader{key: key, own: ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey))), victims: victims, forged: map[ledger.Hash][]byte{}}
+	return &Leader{
+		key:     key,
+		own:     ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey))),
+		victims: victims,
+		forged:  map[ledger.Hash][]byte{},
+	}
 }
 
 // Lied returns the height at which the leader equivocated, or 0 if it has not yet.

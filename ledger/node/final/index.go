@@ -49,8 +49,16 @@ const indexCache = 192 << 20
 func openIndex(fsys vfs.FS, dir string, log *slog.Logger) (*index, error) {
 	cache := pebble.NewCache(indexCache)
 	defer cache.Unref() // the database holds its own reference
-	o := &pebble.Options{Cache: cache, FS: fsys, Logger: pebbleLog{log}, MemTableSize: memTable, FormatMajorVersion: pebble.FormatNewest,
-		L0CompactionThreshold: youngTables, L0StopWritesThreshold: 2 * youngTables, LBaseMaxBytes: baseLevel}
+	o := &pebble.Options{
+		Cache:                 cache,
+		FS:                    fsys,
+		Logger:                pebbleLog{log},
+		MemTableSize:          memTable,
+		FormatMajorVersion:    pebble.FormatNewest,
+		L0CompactionThreshold: youngTables,
+		L0StopWritesThreshold: 2 * youngTables,
+		LBaseMaxBytes:         baseLevel,
+	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy, o.Levels[i].IndexBlockSize = bloom.FilterPolicy(10), tableIndex
 		if i > 0 {
@@ -167,9 +175,24 @@ func isFullKey(kind record.Kind, n int) bool {
 }
 
 // keySizes gives the key length in bytes for each kind of record with fixed-length keys.
-var keySizes = map[record.Kind]int{record.KindKey: 32, record.KindPublication: 8, record.KindDevice: 32, record.KindCertID: 33, record.KindTx: 32,
-	record.KindBatch: 20, record.KindOperator: 8, record.KindOperatorDER: 32, record.KindUnprovenKey: 32, record.KindUnprovenDER: 32,
-	record.KindOrg: 16, record.KindNamespace: 16, record.KindRegistry: 32, record.KindChunk: 8, record.KindCA: 32, record.KindHeight: 8}
+var keySizes = map[record.Kind]int{
+	record.KindKey:         32,
+	record.KindPublication: 8,
+	record.KindDevice:      32,
+	record.KindCertID:      33,
+	record.KindTx:          32,
+	record.KindBatch:       20,
+	record.KindOperator:    8,
+	record.KindOperatorDER: 32,
+	record.KindUnprovenKey: 32,
+	record.KindUnprovenDER: 32,
+	record.KindOrg:         16,
+	record.KindNamespace:   16,
+	record.KindRegistry:    32,
+	record.KindChunk:       8,
+	record.KindCA:          32,
+	record.KindHeight:      8,
+}
 
 // after returns the smallest key greater than all keys that begin with prefix, or nil if there is none.
 func after(prefix []byte) []byte {

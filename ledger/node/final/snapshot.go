@@ -130,7 +130,8 @@ func (r *Reader) SnapshotUpdate(ctx context.Context, size uint64) ([]byte, error
 	}
 	out := bytes.NewBuffer(ledger.SnapshotHead(proof))
 	// The other levels allocate a megabyte for each writer, and every light gateway asks after every block.
-	zip, _ := gzip.NewWriterLevel(out, gzip.StatelessCompression) // The level is valid, and writes to memory cannot fail.
+	// The level is valid, and writes to memory cannot fail.
+	zip, _ := gzip.NewWriterLevel(out, gzip.StatelessCompression)
 	zip.Write(body)
 	zip.Close()
 	return out.Bytes(), nil
@@ -157,16 +158,20 @@ func changedKey(size uint64) []byte {
 	return append([]byte(layout.ChangedPrefix), state.Uint64Key(size)...)
 }
 
-// changedChunks returns the numbers of the chunks that were added or written after the tree had size entries, in order. If size
-// lies within a part that the node fetched as a whole, that includes all chunks of that part.
+// changedChunks returns the numbers of the chunks that were added or written after the tree had size entries, in order.
+// If size lies within a part that the node fetched as a whole, that includes all chunks of that part.
 func (v *View) changedChunks(size uint64) ([]uint64, error) {
-	it, err := v.snap.NewIter(&pebble.IterOptions{LowerBound: changedKey(size + 1), UpperBound: after([]byte(layout.ChangedPrefix))})
+	it, err := v.snap.NewIter(&pebble.IterOptions{
+		LowerBound: changedKey(size + 1),
+		UpperBound: after([]byte(layout.ChangedPrefix)),
+	})
 	if err != nil {
 		return nil, fmt.Errorf("reading the changed status chunks: %w", err)
 	}
 	defer it.Close()
 	changed, read := map[uint64]bool{}, 0
-	for number := ledger.Chunks(max(size, 1) - 1); number < v.State.Chunks().Len(); number++ { // No status may be set in a new chunk.
+	// No status may be set in a new chunk.
+	for number := ledger.Chunks(max(size, 1) - 1); number < v.State.Chunks().Len(); number++ {
 		if changed[number] = true; len(changed) > maxUpdateChunks {
 			return nil, ledger.ErrNotFound
 		}

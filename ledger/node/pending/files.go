@@ -23,7 +23,12 @@ import (
 //   - After it is final, the next start removes any leftover file.
 func (r *Revocations) Write(x *Revocation) error {
 	name := path.Join(r.cfg.Dir, layout.PendingFile(x.ID))
-	err := durablefs.Replace(r.cfg.FS, name, layout.PendingRevocation{Since: ledger.MillisOf(x.Since), Tx: x.raw, LogIndexes: layout.EncodeIndexes(x.Indexes), BulkRevocations: x.bulk}.Encode())
+	err := durablefs.Replace(r.cfg.FS, name, layout.PendingRevocation{
+		Since:           ledger.MillisOf(x.Since),
+		Tx:              x.raw,
+		LogIndexes:      layout.EncodeIndexes(x.Indexes),
+		BulkRevocations: x.bulk,
+	}.Encode())
 	if err != nil {
 		r.set.remove(x.ID)
 		return fmt.Errorf("storing a pending revocation: %w", err)
@@ -45,7 +50,8 @@ func (r *Revocations) Remove(id ledger.Hash) {
 // removeFile removes the file of a revocation that is no longer pending. The removal need not be durable.
 func (r *Revocations) removeFile(name string) {
 	if err := r.cfg.FS.Remove(name); err != nil {
-		r.cfg.Log.Info("cannot remove the file of a finished revocation; the next start will retry", "file", name, "err", err)
+		r.cfg.Log.Info("cannot remove the file of a finished revocation; the next start will retry", "file",
+			name, "err", err)
 	}
 }
 

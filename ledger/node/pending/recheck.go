@@ -162,7 +162,8 @@ func (r *Revocations) checkAuthorityLost(x *Revocation, head, final *state.State
 	var why *reason.Error
 	for _, s := range []*state.State{head, final} {
 		why, err = state.CheckTransaction(s, tx, r.now(s), r.cfg.Facts)
-		if err != nil || why == nil || why.Code == reason.Replayed || why.Code == reason.Expired || why.Code == reason.ExpiryTooFar {
+		if err != nil || why == nil || why.Code == reason.Replayed || why.Code == reason.Expired ||
+			why.Code == reason.ExpiryTooFar {
 			return nil
 		}
 	}

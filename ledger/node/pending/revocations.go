@@ -117,7 +117,8 @@ func (r *Revocations) Covers(ctx context.Context, index uint64) (since time.Time
 			return since, false, fmt.Errorf("reading the endorser of log entry %d: %w", index, err)
 		}
 		var operator record.OperatorCertificate
-		if _, err := record.GetterOf(ctx, r.cfg.Store).Into(record.KindOperator, record.PublicationKey(index), &operator); err != nil {
+		if _, err := record.GetterOf(ctx, r.cfg.Store).Into(record.KindOperator, record.PublicationKey(index),
+			&operator); err != nil {
 			return since, false, fmt.Errorf("reading the service key of log entry %d: %w", index, err)
 		}
 		since = r.set.bulkRevokedSince(p, operator.Issuer, since)

@@ -69,7 +69,8 @@ func (l load) with(x *Revocation, times int) load {
 
 // fair reports whether l is within the share of one key or organisation.
 func (l load) fair() bool {
-	return l.count <= maxPending/pendingShares && l.bytes <= maxPendingBytes/pendingShares && l.indexes <= maxPendingIndexes/pendingShares
+	return l.count <= maxPending/pendingShares && l.bytes <= maxPendingBytes/pendingShares &&
+		l.indexes <= maxPendingIndexes/pendingShares
 }
 
 // These constants limit the number of pending revocations, their total size in bytes (the same as one lane of the
@@ -153,7 +154,9 @@ func (h *set) first(id ledger.Hash, indexes []uint64, bulk []ledger.BulkRevocati
 	}
 	return !slices.ContainsFunc(indexes, func(index uint64) bool { return len(h.byIndex[index]) > 0 }) &&
 		!slices.ContainsFunc(bulk, func(c ledger.BulkRevocation) bool {
-			return slices.ContainsFunc(h.bulk[string(c.Target)], func(pending bulkRevocation) bool { return pending.from <= c.From })
+			return slices.ContainsFunc(h.bulk[string(c.Target)], func(pending bulkRevocation) bool {
+				return pending.from <= c.From
+			})
 		})
 }
 
@@ -195,7 +198,8 @@ func (h *set) restore(x *Revocation) {
 // add indexes x. The caller must hold h.mu.
 func (h *set) add(x *Revocation) {
 	if h.of == nil {
-		h.of, h.byIndex, h.bulk, h.by = map[ledger.Hash]*Revocation{}, map[uint64][]*Revocation{}, map[string][]bulkRevocation{}, map[ledger.Hash]load{}
+		h.of, h.byIndex, h.bulk, h.by = map[ledger.Hash]*Revocation{}, map[uint64][]*Revocation{},
+			map[string][]bulkRevocation{}, map[ledger.Hash]load{}
 	}
 	h.of[x.ID] = x
 	h.bytes += x.size()

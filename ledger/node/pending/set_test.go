@@ -18,7 +18,8 @@ func TestFirstRevocation(t *testing.T) {
 	bulkRevoke := func(target byte, from uint64) []ledger.BulkRevocation {
 		return []ledger.BulkRevocation{{Target: []byte{target}, From: from}}
 	}
-	named, off := &Revocation{ID: ledger.Hash{1}, Indexes: []uint64{7, 8}}, &Revocation{ID: ledger.Hash{2}, bulk: bulkRevoke(5, 100)}
+	named := &Revocation{ID: ledger.Hash{1}, Indexes: []uint64{7, 8}}
+	off := &Revocation{ID: ledger.Hash{2}, bulk: bulkRevoke(5, 100)}
 	first := func(name string, id ledger.Hash, indexes []uint64, bulk []ledger.BulkRevocation, want bool) {
 		t.Helper()
 		if got := h.first(id, indexes, bulk); got != want {

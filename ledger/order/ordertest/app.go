@@ -42,8 +42,15 @@ func NewApp(c *ledgertest.Consortium) *App {
 	if err != nil {
 		panic(err)
 	}
-	return &App{C: c, running: map[string]int{}, changed: make(chan struct{}), last: order.Ordered{Ref: order.Ref{Hash: g.Hash}},
-		delivered: map[uint64]order.Ordered{}, txs: map[ledger.Hash]bool{}, signed: map[[2]uint64]ledger.Hash{}}
+	return &App{
+		C:         c,
+		running:   map[string]int{},
+		changed:   make(chan struct{}),
+		last:      order.Ordered{Ref: order.Ref{Hash: g.Hash}},
+		delivered: map[uint64]order.Ordered{},
+		txs:       map[ledger.Hash]bool{},
+		signed:    map[[2]uint64]ledger.Hash{},
+	}
 }
 
 // Clone returns the app as it would be after a crash at this moment. The clone keeps the final height. It also keeps
@@ -51,8 +58,17 @@ func NewApp(c *ledgertest.Consortium) *App {
 func (a *App) Clone() *App {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return &App{C: a.C, Lag: a.Lag, running: map[string]int{}, changed: make(chan struct{}), last: a.last, delivered: maps.Clone(a.delivered),
-		txs: maps.Clone(a.txs), signed: maps.Clone(a.signed), violation: a.violation}
+	return &App{
+		C:         a.C,
+		Lag:       a.Lag,
+		running:   map[string]int{},
+		changed:   make(chan struct{}),
+		last:      a.last,
+		delivered: maps.Clone(a.delivered),
+		txs:       maps.Clone(a.txs),
+		signed:    maps.Clone(a.signed),
+		violation: a.violation,
+	}
 }
 
 func (a *App) enter(ctx context.Context, call string) (leave func(), err error) {
@@ -129,8 +145,15 @@ func (a *App) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][
 	if len(in) == 0 {
 		return nil, order.Ref{}, order.ErrNothing
 	}
-	h := &ledger.Header{Version: ledger.HeaderVersion, Channel: a.C.Channel, Height: prev.Height + 1, View: view, Previous: prev.Hash,
-		Payload: ledger.PayloadHash(nil, in), Time: ledger.MillisOf(ledgertest.Start) + ledger.Millis(prev.Height) + 1}
+	h := &ledger.Header{
+		Version:  ledger.HeaderVersion,
+		Channel:  a.C.Channel,
+		Height:   prev.Height + 1,
+		View:     view,
+		Previous: prev.Hash,
+		Payload:  ledger.PayloadHash(nil, in),
+		Time:     ledger.MillisOf(ledgertest.Start) + ledger.Millis(prev.Height) + 1,
+	}
 	s := ledger.SignHeader(h, a.C.Key("ca-a/block"))
 	// Signing two headers for the same height and view is equivocation.
 	if old, ok := a.signed[[2]uint64{h.Height, view}]; ok && old != s.Hash() {
@@ -301,7 +324,9 @@ func tx(c *ledgertest.Consortium, nonce uint64, urgent bool) (raw []byte, id led
 	if urgent {
 		o.Mode = ledger.AllOrNothing
 	}
-	raw = c.Tx(ledgertest.Start, o, [][]byte{ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey})}, "acme-cells/admin-1")
+	raw = c.Tx(ledgertest.Start, o, [][]byte{
+		ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey}),
+	}, "acme-cells/admin-1")
 	p, err := ledger.ParseSubmission(raw, ledger.ForLedger)
 	if err != nil {
 		panic(err)

@@ -34,7 +34,9 @@ func Call[Out any](cmd *cobra.Command, path string, in any, prepare func(args []
 
 // List is a cli.AdminCommand that reads all pages of a route that returns an admin.Page. It prints a JSON array, or a
 // table with the cells that row returns.
-func List[T any](cmd *cobra.Command, path string, in admin.PagedRequest, headers []string, row func(T) []any) *cobra.Command {
+func List[T any](
+	cmd *cobra.Command, path string, in admin.PagedRequest, headers []string, row func(T) []any,
+) *cobra.Command {
 	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) ([]T, error) {
 		all := []T{}
 		for item, err := range admin.Items[T](ctx, api, path, in) {
@@ -56,7 +58,9 @@ func FirstArgument(into *string) func([]string) error {
 }
 
 // Local completes a command that uses the service's files instead of the admin API. It adds --config.
-func Local(cmd *cobra.Command, run func(context.Context, *operator.Config, []string) (*cli.Summary, error)) *cobra.Command {
+func Local(
+	cmd *cobra.Command, run func(context.Context, *operator.Config, []string) (*cli.Summary, error),
+) *cobra.Command {
 	file := cmd.Flags().String("config", "", "the service's configuration file")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (*cli.Summary, error) {
 		cfg, err := operator.ReadConfig(*file)
@@ -73,8 +77,11 @@ func PrintFields(w io.Writer, pairs ...string) error {
 	return nil
 }
 
-// SignersOrOffer returns the admins' keys, or with --offer a function that writes the service's registrations to that file.
-func SignersOrOffer(cmd *cobra.Command, admins *signing.Flags) ([]ledger.Signer, func(*client.Client, ledger.OrgID, [][]byte) error, error) {
+// SignersOrOffer returns the admins' keys, or with --offer a function that writes the service's registrations to that
+// file.
+func SignersOrOffer(
+	cmd *cobra.Command, admins *signing.Flags,
+) ([]ledger.Signer, func(*client.Client, ledger.OrgID, [][]byte) error, error) {
 	if admins.Offer == "" {
 		keys, err := input.ReadSigners(admins.Signers)
 		return keys, nil, err
@@ -85,7 +92,8 @@ func SignersOrOffer(cmd *cobra.Command, admins *signing.Flags) ([]ledger.Signer,
 			return err
 		}
 		if err = s.WriteOffer(bodies, ledger.EachAlone, operator); errors.Is(err, signing.Offered) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "After the offer is submitted, run this command again without --offer and --signer.")
+			fmt.Fprintln(cmd.ErrOrStderr(),
+				"After the offer is submitted, run this command again without --offer and --signer.")
 		}
 		return err
 	}, admins.Check()

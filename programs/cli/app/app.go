@@ -30,16 +30,20 @@ func New() *cobra.Command {
 func changeableAppFlags(cmd *cobra.Command, r *oidc.Registration) {
 	cmd.Flags().StringVar(&r.Name, "name", "", "the name that people see below the app's host")
 	cmd.Flags().StringArrayVar(&r.RedirectURIs, "redirect", nil, "a redirect URI; may be repeated")
-	cmd.Flags().StringArrayVar(&r.PostLogoutRedirectURIs, "post-logout-redirect", nil, "where a logout may end; may be repeated")
+	cmd.Flags().StringArrayVar(&r.PostLogoutRedirectURIs, "post-logout-redirect", nil,
+		"where a logout may end; may be repeated")
 	cmd.Flags().StringVar(&r.BackchannelLogoutURI, "backchannel-logout", "",
 		"the URI at which the app gets notice of a logout")
 	cmd.Flags().BoolVar(&r.CIBA, "ciba", false, "let the app start logins over the back channel")
-	cmd.Flags().BoolVar(&r.SIMSwap, "sim-swap", false, "let the app check any of your numbers for a SIM swap, without the person's consent")
-	cmd.Flags().BoolVar(&r.Exempt, "exempt", false, "let your own subscribers sign in although the app's site serves no list of apps")
+	cmd.Flags().BoolVar(&r.SIMSwap, "sim-swap", false,
+		"let the app check any of your numbers for a SIM swap, without the person's consent")
+	cmd.Flags().BoolVar(&r.Exempt, "exempt", false,
+		"let your own subscribers sign in although the app's site serves no list of apps")
 	cmd.Flags().StringArrayVar(&r.Operators, "operator", nil, "admit only your own subscribers and this operator's; "+
 		"may be repeated (default: "+oidc.RangeHolders+", which is every operator with a number range)")
 	cmd.Flags().StringVar(&r.Group, "group", "", "admit only your own subscribers who are in this group")
-	cmd.Flags().StringVar(&r.IDTokenAlg, "id-token-alg", "", "the signature algorithm of ID tokens: RS256, the default, or ES256")
+	cmd.Flags().StringVar(&r.IDTokenAlg, "id-token-alg", "",
+		"the signature algorithm of ID tokens: RS256, the default, or ES256")
 }
 
 func newAppRegister() *cobra.Command {
@@ -48,9 +52,9 @@ func newAppRegister() *cobra.Command {
 	cmd := admincmd.Call(&cobra.Command{
 		Use:   "register --name NAME [--kind KIND] [--redirect URI]... [--origin ORIGIN] [--sector HOST]",
 		Short: "Register an app, and print its credentials and the file that its site must publish",
-		Long: `Register an app with the operator, and publish its name, kind, origin and sector on the ledger. People can sign in
-once the app's site serves the file that this command prints. The client secret is shown only once. An app with --jwks
-authenticates with private_key_jwt and gets no secret.
+		Long: `Register an app with the operator, and publish its name, kind, origin and sector on the ledger. People
+can sign in once the app's site serves the file that this command prints. The client secret is shown only once. An
+app with --jwks authenticates with private_key_jwt and gets no secret.
 
 All redirect URIs must have the app's origin. A server or native app may also use a loopback address, and a
 native app a private-use scheme.`,
@@ -58,7 +62,8 @@ native app a private-use scheme.`,
 	}, signin.AppsPath, &r, func([]string) error { return readKeySet(jwks, &r.JWKS) }, showApp)
 	changeableAppFlags(cmd, &r)
 	cmd.Flags().StringVar(&r.Kind, "kind", "server", "server, browser or native; only a server app has credentials")
-	cmd.Flags().StringVar(&r.Origin, "origin", "", "the app's origin, such as https://shop.example; default: that of --redirect")
+	cmd.Flags().StringVar(&r.Origin, "origin", "",
+		"the app's origin, such as https://shop.example; default: that of --redirect")
 	cmd.Flags().StringVar(&r.Sector, "sector", "", "the host from which sub derives; default: that of the origin")
 	cmd.Flags().StringVar(&jwks, "jwks", "", "a JWK set with the app's public keys")
 	cli.Require(cmd, "name")
@@ -67,7 +72,9 @@ native app a private-use scheme.`,
 
 func newAppList() *cobra.Command {
 	return admincmd.List(&cobra.Command{Use: "list", Short: "List the operator's apps", Example: "  quorate app list"},
-		signin.AppsPath+"/list", new(admin.PageRequest), []string{"CLIENT ID", "NAME", "KIND", "ORIGIN", "CIBA", "SIM SWAP", "PROOF"},
+		signin.AppsPath+"/list", new(admin.PageRequest), []string{
+			"CLIENT ID", "NAME", "KIND", "ORIGIN", "CIBA", "SIM SWAP", "PROOF",
+		},
 		func(app oidc.Client) []any {
 			return []any{app.ID, app.Name, app.Kind, app.Origin, app.CIBA, app.SIMSwap, proofOf(app)}
 		})
@@ -116,10 +123,12 @@ func newAppRotate() *cobra.Command {
 	var r oidc.Rotation
 	var jwks string
 	var overlap time.Duration
-	cmd := admincmd.Call(&cobra.Command{Use: "rotate CLIENT-ID [--overlap DURATION] [--jwks FILE]", Args: cobra.ExactArgs(1),
+	cmd := admincmd.Call(&cobra.Command{
+		Use:   "rotate CLIENT-ID [--overlap DURATION] [--jwks FILE]",
+		Args:  cobra.ExactArgs(1),
 		Short: "Replace an app's secret or keys",
-		Long: `Give an app a new secret, or with --jwks new keys. Its client id, its tokens and its users stay. All earlier secrets
-and keys end after the overlap at the latest. After a leak, pass --overlap 0.`,
+		Long: `Give an app a new secret, or with --jwks new keys. Its client id, its tokens and its users stay. All
+earlier secrets and keys end after the overlap at the latest. After a leak, pass --overlap 0.`,
 		Example: "  quorate app rotate $CLIENT_ID --overlap 0",
 	}, signin.AppsPath+"/rotate", &r, func(args []string) error {
 		if overlap < 0 || overlap > oidc.MaxOverlap {
@@ -137,10 +146,11 @@ func newAppRemove() *cobra.Command {
 	var r signin.AppRequest
 	return admincmd.Call(cli.Irreversible(&cobra.Command{Use: "remove CLIENT-ID", Args: cobra.ExactArgs(1),
 		Short: "Remove an app for good",
-		Long: `Remove an app. Its credentials and tokens stop working, and every operator withdraws the consents to it. The client
-id is never used again. A new app with the same sector finds the same users, who must consent again.`,
+		Long: `Remove an app. Its credentials and tokens stop working, and every operator withdraws the consents to
+it. The client id is never used again. A new app with the same sector finds the same users, who must consent again.`,
 		Example: "  quorate app remove $CLIENT_ID",
-	}, "This removes the app ARGS for good, and withdraws all consents to it."), signin.AppsPath+"/remove", &r, admincmd.FirstArgument(&r.ID),
+	}, "This removes the app ARGS for good, and withdraws all consents to it."), signin.AppsPath+"/remove", &r,
+		admincmd.FirstArgument(&r.ID),
 		cli.Line(func(removed signin.AppRequest) string { return "removed " + removed.ID }))
 }
 
@@ -160,7 +170,8 @@ func showApp(w io.Writer, app oidc.Client) error {
 		"origin", app.Origin, "sector", app.Sector, "redirect", strings.Join(app.RedirectURIs, " "),
 		"after logout", strings.Join(app.PostLogoutRedirectURIs, " "), "logout notice", app.BackchannelLogoutURI)
 	line("operators", strings.Join(app.Admits, " "), "group", app.Group)
-	line("options", fmt.Sprintf("ciba=%t sim-swap=%t jwks=%t id-token-alg=%s", app.CIBA, app.SIMSwap, app.JWKS != nil, app.IDTokenAlg))
+	line("options", fmt.Sprintf("ciba=%t sim-swap=%t jwks=%t id-token-alg=%s",
+		app.CIBA, app.SIMSwap, app.JWKS != nil, app.IDTokenAlg))
 	if !app.OverlapUntil.IsZero() {
 		line("overlap until", app.OverlapUntil.Format(time.RFC3339))
 	}

@@ -51,30 +51,33 @@ func newFetch() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "fetch --issuers FILE [--operator NAME]...",
 		Short: "Download the issuers' keys and status lists for offline use",
-		Long: `Write the key and the status list of every active operator that issues credentials to a file, with the ledger's proofs.
-Run it regularly: the verifier learns of revocations only from this file. If an operator does not answer, the command
-keeps that operator's earlier proof and exits with 3.`,
+		Long: `Write the key and the status list of every active operator that issues credentials to a file, with the
+ledger's proofs. Run it regularly: the verifier learns of revocations only from this file. If an operator does not
+answer, the command keeps that operator's earlier proof and exits with 3.`,
 		Example: "  quorate app credential fetch --issuers issuers.json",
 	}
 	outboundPolicy := cli.OutboundFlags(cmd)
 	file := cmd.Flags().String("issuers", "", "the file to create or update")
 	only := cmd.Flags().StringSlice("operator", nil, "fetch only this operator; may be repeated")
 	cli.Require(cmd, "issuers")
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, nodes *client.Client, _ []string) ([]fetched, error) {
-		policy, err := outboundPolicy()
-		if err != nil {
-			return nil, err
-		}
-		names, err := operators(cmd.Context(), nodes, *only)
-		if err != nil {
-			return nil, err
-		}
-		results, err := updateIssuers(cmd.Context(), nodes, policy, names, *file)
-		if err == nil && slices.ContainsFunc(results, func(r fetched) bool { return r.Status == "failed" }) {
-			err = cli.AfterResult(cli.Exit(cli.ExitUnknown))
-		}
-		return results, err
-	}, cli.Rows([]string{"OPERATOR", "STATUS", "DETAIL"}, func(r fetched) []any { return []any{r.Operator, r.Status, r.Detail} }))
+	return cli.Query(cmd,
+		new(cli.Remote), func(cmd *cobra.Command, nodes *client.Client, _ []string) ([]fetched, error) {
+			policy, err := outboundPolicy()
+			if err != nil {
+				return nil, err
+			}
+			names, err := operators(cmd.Context(), nodes, *only)
+			if err != nil {
+				return nil, err
+			}
+			results, err := updateIssuers(cmd.Context(), nodes, policy, names, *file)
+			if err == nil && slices.ContainsFunc(results, func(r fetched) bool { return r.Status == "failed" }) {
+				err = cli.AfterResult(cli.Exit(cli.ExitUnknown))
+			}
+			return results, err
+		}, cli.Rows([]string{"OPERATOR", "STATUS", "DETAIL"}, func(r fetched) []any {
+			return []any{r.Operator, r.Status, r.Detail}
+		}))
 }
 
 // operators returns the names of the active operators, or checks that the given ones are among them.
@@ -85,7 +88,8 @@ func operators(ctx context.Context, nodes *client.Client, only []string) ([]stri
 	}
 	for _, name := range only {
 		if !slices.Contains(active, name) {
-			return nil, input.Usage(fmt.Errorf("%s is not an active operator; those are %s", name, strings.Join(active, ", ")))
+			return nil, input.Usage(fmt.Errorf("%s is not an active operator; those are %s",
+				name, strings.Join(active, ", ")))
 		}
 	}
 	return only, nil
@@ -99,7 +103,9 @@ type fetched struct {
 }
 
 // updateIssuers replaces a file with the named operators' proofs. It keeps an old proof if it cannot fetch a new one.
-func updateIssuers(ctx context.Context, nodes *client.Client, policy outbound.Policy, names []string, file string) (results []fetched, err error) {
+func updateIssuers(
+	ctx context.Context, nodes *client.Client, policy outbound.Policy, names []string, file string,
+) (results []fetched, err error) {
 	var old issuers
 	if _, err := os.Stat(file); err == nil {
 		if old, err = readIssuers(file); err != nil {
@@ -153,18 +159,22 @@ func newVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify FILE --issuers FILE --nonces DIR --audience NAME [--require NAME=VALUE]... [--max-age 24h]",
 		Short: "Check a presentation offline",
-		Long: `Check a presentation against the trust policy, without a network, and print its claims. FILE has the text of the QR code.
-With - as FILE, the command reads one line from standard input, as a scanner types it.
+		Long: `Check a presentation against the trust policy, without a network, and print its claims. FILE has the
+text of the QR code. With - as FILE, the command reads one line from standard input, as a scanner types it.
 
-The exit code is 0 if the presentation is valid, 1 if it is refused, and 3 if the issuer's proof is older than --max-age.
-A valid presentation can disclose age_over_18=false or nothing at all, so name the claims that you need with --require.`,
-		Example: "  quorate app credential verify shown.txt --issuers issuers.json --nonces gate-7.nonces --audience gate-7 --require age_over_18=true",
-		Args:    cobra.ExactArgs(1),
+The exit code is 0 if the presentation is valid, 1 if it is refused, and 3 if the issuer's proof is older than
+--max-age. A valid presentation can disclose age_over_18=false or nothing at all, so name the claims that you need
+with --require.`,
+		Example: "  quorate app credential verify shown.txt --issuers issuers.json --nonces gate-7.nonces " +
+			"--audience gate-7 --require age_over_18=true",
+		Args: cobra.ExactArgs(1),
 	}
 	offline.Flags(cmd)
 	file := cmd.Flags().String("issuers", "", "the issuers' keys and status lists, from quorate app credential fetch")
-	nonces := cmd.Flags().String("nonces", "", "directory with the open challenges, from quorate app credential challenge")
-	required := cmd.Flags().StringArray("require", nil, "a claim that must be disclosed with this value; may be repeated")
+	nonces := cmd.Flags().String("nonces", "",
+		"directory with the open challenges, from quorate app credential challenge")
+	required := cmd.Flags().StringArray("require", nil,
+		"a claim that must be disclosed with this value; may be repeated")
 	cmd.Flags().StringVar(&v.Audience, "audience", "", "this verifier's name")
 	cmd.Flags().DurationVar(&v.MaxAge, "max-age", credential.DefaultMaxAge, "how old the issuer's proof may be")
 	cli.Require(cmd, "issuers", "nonces", "audience")
@@ -186,7 +196,11 @@ A valid presentation can disclose age_over_18=false or nothing at all, so name t
 		result, err := v.Verify(strings.TrimSpace(presentation), time.Now())
 		if refusal, ok := errors.AsType[*reason.Error](err); ok && cli.WantsJSON(cmd) {
 			code, _ := cli.ExitCode(err)
-			return &verdict{Code: refusal.Code, Reason: refusal.Code.String(), Detail: refusal.Detail}, cli.AfterResult(cli.Exit(code))
+			return &verdict{
+				Code:   refusal.Code,
+				Reason: refusal.Code.String(),
+				Detail: refusal.Detail,
+			}, cli.AfterResult(cli.Exit(code))
 		}
 		return &verdict{Valid: true, Result: result}, err
 	}, printClaims)

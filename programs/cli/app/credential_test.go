@@ -36,8 +36,10 @@ type gate struct {
 
 func newGate(t *testing.T, net *operatorstest.Net, phone string) *gate {
 	g := &gate{Net: net, t: t, dir: t.TempDir(), phone: phone}
-	testkit.Must(subscriber.Enrol(t.Context(), net.OpOne.Admin, net.OpOne.Issuer(), phone, map[string]any{"name": "Alice Wang", "birthdate": "1990-05-01"}))
-	g.run(0, "Claims: age_over_18, birthdate, name", "person", "credential", "issue", phone, "--wallet", g.file("wallet"))
+	testkit.Must(subscriber.Enrol(t.Context(), net.OpOne.Admin, net.OpOne.Issuer(), phone,
+		map[string]any{"name": "Alice Wang", "birthdate": "1990-05-01"}))
+	g.run(0, "Claims: age_over_18, birthdate, name", "person", "credential", "issue", phone,
+		"--wallet", g.file("wallet"))
 	g.run(0, "op-one    ok", "app", "credential", "fetch", "--issuers", g.file("issuers"))
 	return g
 }
@@ -66,19 +68,23 @@ func (g *gate) challenge() string {
 
 func (g *gate) present(nonce string, flags ...string) string {
 	g.t.Helper()
-	return g.run(0, "~", append([]string{"phone", "present", "--wallet", g.file("wallet"), "--audience", "gate-7", "--nonce", nonce,
-		"--claim", "age_over_18"}, flags...)...)
+	return g.run(0, "~",
+		append([]string{"phone", "present", "--wallet", g.file("wallet"), "--audience", "gate-7", "--nonce", nonce,
+			"--claim", "age_over_18"}, flags...)...)
 }
 
 func (g *gate) verify(presentation string, code int, want string, flags ...string) string {
 	g.t.Helper()
 	g.write("shown", presentation)
-	return g.run(code, want, append([]string{"app", "credential", "verify", g.file("shown"), "--issuers", g.file("issuers"), "--nonces", g.file("nonces"),
-		"--audience", "gate-7"}, flags...)...)
+	return g.run(code, want, append([]string{
+		"app", "credential", "verify", g.file("shown"), "--issuers", g.file("issuers"), "--nonces", g.file("nonces"),
+		"--audience", "gate-7",
+	}, flags...)...)
 }
 
 func (g *gate) person(route string) {
-	if err := g.OpOne.Admin.Call(g.t.Context(), http.MethodPost, persons.Path+route, persons.Request{Person: g.phone}, nil); err != nil {
+	err := g.OpOne.Admin.Call(g.t.Context(), http.MethodPost, persons.Path+route, persons.Request{Person: g.phone}, nil)
+	if err != nil {
 		g.t.Fatal(err)
 	}
 }
@@ -99,10 +105,12 @@ func TestCredentials(t *testing.T) {
 func testNumber(g *gate) {
 	const rivals = "+8613900000050"
 	testkit.Must(subscriber.Enrol(g.t.Context(), g.OpOne.Admin, g.OpOne.Issuer(), rivals, nil))
-	g.run(1, "number-not-held", "person", "credential", "issue", rivals, "--wallet", g.file("rival"), "--claim", "phone_number")
+	g.run(1, "number-not-held", "person", "credential", "issue", rivals, "--wallet", g.file("rival"),
+		"--claim", "phone_number")
 
 	os.Remove(g.file("wallet"))
-	g.run(0, "phone_number", "person", "credential", "issue", g.phone, "--wallet", g.file("wallet"), "--claim", "phone_number", "--claim", "age_over_18")
+	g.run(0, "phone_number", "person", "credential", "issue", g.phone, "--wallet", g.file("wallet"),
+		"--claim", "phone_number", "--claim", "age_over_18")
 	show := func() string { return g.present(g.challenge(), "--claim", "phone_number") }
 	g.verify(show(), 0, `"phone_number_verified": true`, "--require", "phone_number="+g.phone, "--json")
 
@@ -112,7 +120,9 @@ func testNumber(g *gate) {
 	g.verify(show(), 1, "number-not-held", "--require", "phone_number="+g.phone)
 
 	change := person.Change{Person: g.phone, Event: person.Update, Date: time.Now(), NewPhone: "+8613800000051"}
-	if err := g.OpOne.Admin.Call(g.t.Context(), http.MethodPost, persons.Path+"update", persons.UpdateRequest{Changes: []person.Change{change}}, nil); err != nil {
+	err := g.OpOne.Admin.Call(g.t.Context(), http.MethodPost, persons.Path+"update",
+		persons.UpdateRequest{Changes: []person.Change{change}}, nil)
+	if err != nil {
 		g.t.Fatal(err)
 	}
 	g.run(0, "op-one    ok", "app", "credential", "fetch", "--issuers", g.file("issuers"))
@@ -124,7 +134,8 @@ func testPresentation(g *gate) {
 	g.verify(shown, 1, "claim-not-shown", "--require", "age_over_18=false")
 	g.verify(shown, 1, "claim-not-shown", "--require", "name=Alice Wang")
 	g.verify(shown, 1, "bad-key-binding", "--audience", "gate-8")
-	if out := g.verify(shown, 0, `"age_over_18": true`, "--require", "age_over_18=true", "--json"); strings.Contains(out, "Alice") {
+	out := g.verify(shown, 0, `"age_over_18": true`, "--require", "age_over_18=true", "--json")
+	if strings.Contains(out, "Alice") {
 		g.t.Errorf("the verifier sees a claim that was not disclosed: %s", out)
 	}
 	g.verify(shown, 1, `"reason": "nonce-not-pending"`, "--json")
@@ -163,13 +174,17 @@ func testRevocation(g *gate) {
 	g.write("issuers", "{}")
 	g.verify(shown, 1, "unknown-issuer")
 	testkit.Must(subscriber.Enrol(g.t.Context(), g.OpTwo.Admin, g.OpTwo.Issuer(), "+8613900000001", nil))
-	g.run(0, "", "person", "credential", "issue", "+8613900000001", "--wallet", g.file("other"), "--service", g.OpTwo.AdminFile())
+	g.run(0, "", "person", "credential", "issue", "+8613900000001", "--wallet", g.file("other"),
+		"--service", g.OpTwo.AdminFile())
 	g.run(0, "op-two    ok", "app", "credential", "fetch", "--issuers", g.file("issuers"))
 	forged["op-one"] = g.issuers()["op-two"]
 	g.write("issuers", string(testkit.Must(json.Marshal(forged))))
 	g.verify(shown, 1, "not-a-value")
 
-	for _, revoke := range []func(){func() { g.run(0, "Revoked 1 credential.", "person", "credential", "revoke", g.phone) }, func() { g.person("erase") }} {
+	for _, revoke := range []func(){
+		func() { g.run(0, "Revoked 1 credential.", "person", "credential", "revoke", g.phone) },
+		func() { g.person("erase") },
+	} {
 		g.run(0, `"issued": 1`, "person", "credential", "issue", g.phone,
 			"--wallet", g.file("wallet"), "--count", "1", "--json")
 		shown = g.present(g.challenge())
@@ -187,7 +202,9 @@ func testOutage(g *gate) {
 	shown := g.present(g.challenge())
 	g.verify(shown, 0, "The presentation is valid.")
 
-	v := credential.Verifier{Trust: g.Client.Trust(), Issuers: g.issuers(), Audience: "gate-7", Nonces: credential.NonceDir(g.dir)}
+	v := credential.Verifier{
+		Trust: g.Client.Trust(), Issuers: g.issuers(), Audience: "gate-7", Nonces: credential.NonceDir(g.dir),
+	}
 	if _, err := v.Verify(shown, time.Now().Add(25*time.Hour)); err == nil || !strings.Contains(err.Error(), "stale") {
 		g.t.Errorf("with a proof that is too old: %v", err)
 	}
@@ -203,7 +220,8 @@ func testPeer(g *gate) {
 	type object = map[string]any
 	peer := func(ok bool, want, command string, arguments object) string {
 		g.t.Helper()
-		out, err := exec.Command(node, "testdata/peer/peer.js", command, string(testkit.Must(json.Marshal(arguments)))).CombinedOutput()
+		out, err := exec.Command(node, "testdata/peer/peer.js", command,
+			string(testkit.Must(json.Marshal(arguments)))).CombinedOutput()
 		if (err == nil) != ok || !strings.Contains(string(out), want) {
 			g.t.Fatalf("%s: %v, want %q in:\n%s", command, err, want, out)
 		}
@@ -218,18 +236,22 @@ func testPeer(g *gate) {
 
 	g.present("n-1", "--qr", g.file("qr.png"))
 	scan := object{"image": g.file("qr.png"), "nonce": "n-1"}
-	if out := peer(true, `"age_over_18":true`, "scan", scan); strings.Contains(out, "Alice") || !strings.Contains(out, `"audience":"gate-7"`) {
+	if out := peer(true, `"age_over_18":true`, "scan", scan); strings.Contains(out, "Alice") ||
+		!strings.Contains(out, `"audience":"gate-7"`) {
 		g.t.Errorf("the library sees %s", out)
 	}
 
 	present := func(held []byte, frame object) string {
-		return peer(true, "~", "present", object{"held": json.RawMessage(held), "frame": frame, "aud": "gate-7", "nonce": g.challenge()})
+		return peer(true, "~", "present", object{
+			"held": json.RawMessage(held), "frame": frame, "aud": "gate-7", "nonce": g.challenge(),
+		})
 	}
 	ours := testkit.Must(os.ReadFile(testkit.Must(filepath.Glob(g.file("wallet/*")))[0]))
 	g.verify(present(ours, object{"name": true}), 0, "Alice Wang")
 	theirs := peer(true, "", "issue", object{"issuerKey": key, "vct": credential.Type,
 		"iss": g.OpOne.Issuer()})
-	g.verify(present([]byte(theirs), object{"name": true, "address": object{"city": true}, "zones": object{"1": true}}), 0, "",
+	g.verify(present([]byte(theirs), object{"name": true, "address": object{"city": true}, "zones": object{"1": true}}),
+		0, "",
 		"--require", "name=Zoë", "--require", `address={"city":"Wuhan"}`, "--require", `zones=["B"]`)
 
 	// A wallet accepts an offer, and renews its credentials with the refresh token.

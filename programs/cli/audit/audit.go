@@ -33,8 +33,8 @@ func New() *cobra.Command {
 	cmd := cli.Noun("audit", "Audit the log independently, and report on it",
 		newAuditFollow(), newAuditShow(), newAuditClear(), newEvidence(),
 		newLog(), disclosure.New())
-	cmd.Long = `An auditor trusts no member. It keeps its own copy of the log, and validates every entry again by the rules that applied
-at the time. It compares what the nodes show, and checks the answers of their OCSP responders. See
+	cmd.Long = `An auditor trusts no member. It keeps its own copy of the log, and validates every entry again by the
+rules that applied at the time. It compares what the nodes show, and checks the answers of their OCSP responders. See
 docs/guides/auditor/README.md for what an audit finds and how to respond.`
 	return cmd
 }
@@ -55,8 +55,8 @@ func newAuditFollow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "follow --dir COPY --policy FILE --node URL... [--interval 30s | --once [--json]] [--report FILE]",
 		Short: "Keep a copy of the log, and check everything that the members do",
-		Long: `Keep a copy of the log in a directory, and check it in rounds. Pass the URL of every member's node. In each round the
-auditor:
+		Long: `Keep a copy of the log in a directory, and check it in rounds. Pass the URL of every member's node. In
+each round the auditor:
 
   - verifies each node's newest checkpoint, and checks that it is consistent with the others and with the copy;
   - validates every new entry by the rules that applied at its height;
@@ -67,7 +67,8 @@ standard error and in COPY/alarms.jsonl. Its evidence goes to COPY/evidence. An 
 unreachable node, ends with the condition. An alarm about misbehaviour stays open until you run quorate audit clear.
 
 With --once the command runs one round and prints the report. The exit code is 0 if no alarm is open, and 1 otherwise.`,
-		Example: `  quorate audit follow --dir copy --policy q/policy --node http://127.0.0.1:8440 --node http://127.0.0.1:8450 --report report.txt
+		Example: `  quorate audit follow --dir copy --policy q/policy --node http://127.0.0.1:8440 \
+    --node http://127.0.0.1:8450 --report report.txt
   quorate audit follow --dir copy --policy q/policy --node http://127.0.0.1:8440 --once`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -88,9 +89,11 @@ With --once the command runs one round and prints the report. The exit code is 0
 	f.DurationVar(&a.interval, "interval", 30*time.Second, "pause between rounds")
 	f.BoolVar(&a.once, "once", false, "run one round, print the report and exit")
 	f.BoolVar(&a.json, "json", false, "with --once: print the report as JSON")
-	f.StringVar(&a.report, "report", "", "write the report to this file after each round, as JSON if the name ends in .json")
+	f.StringVar(&a.report, "report", "",
+		"write the report to this file after each round, as JSON if the name ends in .json")
 	f.StringVar(&a.monitor, "monitor", "", daemon.MonitorUsage)
-	f.IntVar(&a.cfg.Samples, "samples", 16, "number of certificates to check with each OCSP responder per round; 0 turns this off")
+	f.IntVar(&a.cfg.Samples, "samples", 16,
+		"number of certificates to check with each OCSP responder per round; 0 turns this off")
 	f.DurationVar(&a.cfg.MaxAge, "max-age", 10*time.Minute, "maximum age of cosignatures and OCSP responses")
 	f.DurationVar(&a.cfg.MaxLag, "max-lag", time.Minute, "how long a node may take to serve a new block")
 	return cli.Require(cmd, "dir", "node", "policy")
@@ -109,9 +112,13 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 		return err
 	}
 	a.cfg.Reader = reader
-	keeper, err := trustpolicy.Open(trustpolicy.Config{File: a.Policy, Copy: filepath.Join(a.cfg.Dir, trustpolicy.CopyName),
-		Client: client.Config{Nodes: a.Nodes, Reader: reader}, Classical: true,
-		Log: slog.New(slog.NewTextHandler(warn, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+	keeper, err := trustpolicy.Open(trustpolicy.Config{
+		File:      a.Policy,
+		Copy:      filepath.Join(a.cfg.Dir, trustpolicy.CopyName),
+		Client:    client.Config{Nodes: a.Nodes, Reader: reader},
+		Classical: true,
+		Log:       slog.New(slog.NewTextHandler(warn, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	})
 	if err != nil {
 		return err
 	}
@@ -144,7 +151,10 @@ func (a *auditRun) keepAuditing(ctx context.Context, keeper *trustpolicy.Keeper,
 	keeper.Monitor(d)
 	d.WatchDisk(a.cfg.Dir)
 	report, with := d.Reported("round"), promauto.With(d.Metrics)
-	alarms := with.NewGauge(prometheus.GaugeOpts{Name: "quorate_audit_open_alarms", Help: "Alarms of the auditor that are open."})
+	alarms := with.NewGauge(prometheus.GaugeOpts{
+		Name: "quorate_audit_open_alarms",
+		Help: "Alarms of the auditor that are open.",
+	})
 	finished := with.NewGauge(prometheus.GaugeOpts{Name: "quorate_audit_round_timestamp_seconds",
 		Help: "When the auditor finished its last round, or 0."})
 	d.Start()
@@ -229,9 +239,9 @@ func newAuditShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show --dir COPY [--since TIME] [--until TIME] [--json]",
 		Short: "Report what an audit checked and found",
-		Long: `Print a report from the copy that quorate audit follow keeps. Stop that command first. The report shows what was checked,
-how many certificates each organisation published and revoked, what the members decided, the alarms with their evidence,
-and what could not be checked.
+		Long: `Print a report from the copy that quorate audit follow keeps. Stop that command first. The report
+shows what was checked, how many certificates each organisation published and revoked, what the members decided, the
+alarms with their evidence, and what could not be checked.
 
 A date in --since or --until means 00:00 UTC. The counts of checks always cover the whole audit. Alarms
 do not affect the exit code.`,
@@ -257,24 +267,28 @@ func newAuditClear() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "clear --dir COPY --why TEXT [--json] NUMBER",
 		Short: "Clear an alarm that you have investigated",
-		Long: `Clear an alarm by its number. An alarm about misbehaviour, such as conflicting histories or an invalid entry, stays open
-until a person has investigated it. The report keeps the alarm, its evidence and your explanation.`,
-		Example: `  quorate audit clear --dir copy --why "member ca-b was restored from a backup, see its letter of 3 May" 4`,
-		Args:    cobra.ExactArgs(1),
+		Long: `Clear an alarm by its number. An alarm about misbehaviour, such as conflicting histories or an invalid
+entry, stays open until a person has investigated it. The report keeps the alarm, its evidence and your explanation.`,
+		Example: `  quorate audit clear --dir copy --why "member ca-b was restored from a backup, ` +
+			`see its letter of 3 May" 4`,
+		Args: cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the copy")
 	cmd.Flags().StringVar(&why, "why", "", "why the alarm is settled, for readers of the report")
-	return cli.Command(cli.Require(cli.YesFlag(cmd), "dir", "why"), func(cmd *cobra.Command, words []string) (*cli.Summary, error) {
-		number, err := strconv.ParseUint(words[0], 10, 64)
-		if err != nil {
-			return nil, input.Usage(fmt.Errorf("%q is not the number of an alarm", words[0]))
-		}
-		if err := cli.Confirm(cmd, "Alarm %d of %s will be cleared for good, with the explanation %q.", number, dir, why); err != nil {
-			return nil, err
-		}
-		if err := audit.Clear(vfs.Default, dir, number, why, time.Now, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))); err != nil {
-			return nil, usageUnlessCoded(err)
-		}
-		return cli.Summarise(map[string]uint64{"cleared": number}, "Cleared alarm %d.", number), nil
-	}, cli.ShowSummary)
+	return cli.Command(cli.Require(cli.YesFlag(cmd), "dir", "why"),
+		func(cmd *cobra.Command, words []string) (*cli.Summary, error) {
+			number, err := strconv.ParseUint(words[0], 10, 64)
+			if err != nil {
+				return nil, input.Usage(fmt.Errorf("%q is not the number of an alarm", words[0]))
+			}
+			if err := cli.Confirm(cmd, "Alarm %d of %s will be cleared for good, with the explanation %q.",
+				number, dir, why); err != nil {
+				return nil, err
+			}
+			if err := audit.Clear(vfs.Default, dir, number, why, time.Now,
+				slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))); err != nil {
+				return nil, usageUnlessCoded(err)
+			}
+			return cli.Summarise(map[string]uint64{"cleared": number}, "Cleared alarm %d.", number), nil
+		}, cli.ShowSummary)
 }

@@ -43,8 +43,9 @@ func newLog() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log --node URL --policy FILE [--from-index INDEX | --state FILE] [--once] [--json] [--max-age 10m]",
 		Short: "Print verified log entries as they are added",
-		Long: `Print one line for each log entry, starting at --from-index, as soon as a quorum of members has cosigned it. The command
-hashes the entries into a tree and compares it with the cosigned checkpoint, so a node cannot alter, omit or reorder them.
+		Long: `Print one line for each log entry, starting at --from-index, as soon as a quorum of members has
+cosigned it. The command hashes the entries into a tree and compares it with the cosigned checkpoint, so a node
+cannot alter, omit or reorder them.
 
 With --state, the command stores its position in a file, and the next run continues from there. It refuses a node whose
 log does not extend the stored one, even if the log number has changed. After an interruption an entry may be printed
@@ -124,7 +125,8 @@ func (s *followRun) run(ctx context.Context, from uint64) error {
 		err = f.Sync(ctx)
 	} else {
 		err = f.RunUntil(ctx, func(err error) bool {
-			temporary := behind(err) || errors.Is(err, client.ErrNoNode) || errors.Is(err, ledger.ErrBusy) || errors.Is(err, ledger.ErrStopping)
+			temporary := behind(err) || errors.Is(err, client.ErrNoNode) || errors.Is(err, ledger.ErrBusy) ||
+				errors.Is(err, ledger.ErrStopping)
 			if !temporary || time.Since(s.fresh) > s.maxAge {
 				return true
 			}
@@ -158,7 +160,8 @@ func (s *followRun) apply(b *follow.Batch) error {
 		return reason.New(reason.Stale, "the newest checkpoint is from %s", b.AsOf.Format(time.RFC3339))
 	}
 	if s.once && b.Latest && !cli.WantsJSON(s.cmd) {
-		fmt.Fprintf(s.cmd.OutOrStdout(), "verified up to log index %d as of %s\n", b.End.Size-1, b.AsOf.Format(time.RFC3339))
+		fmt.Fprintf(s.cmd.OutOrStdout(), "verified up to log index %d as of %s\n",
+			b.End.Size-1, b.AsOf.Format(time.RFC3339))
 	}
 	return nil
 }
@@ -200,11 +203,13 @@ func eventLine(e wire.Event, name func(id string) string) string {
 				ranges = append(ranges, fmt.Sprint(r.First+i))
 			}
 		}
-		return fmt.Sprintf("%s %s log index %s  by %s, reason %s", head, c.Action, strings.Join(ranges, ","), c.By, c.Reason)
+		return fmt.Sprintf("%s %s log index %s  by %s, reason %s",
+			head, c.Action, strings.Join(ranges, ","), c.By, c.Reason)
 	case len(e.BulkRevocations) > 0:
 		var revoked []string
 		for _, c := range e.BulkRevocations {
-			revoked = append(revoked, fmt.Sprintf("%s %s from log index %d, %d entries, by %s, reason %s", c.Scope, c.Target, c.From, c.Entries, c.By, c.Reason))
+			revoked = append(revoked, fmt.Sprintf("%s %s from log index %d, %d entries, by %s, reason %s",
+				c.Scope, c.Target, c.From, c.Entries, c.By, c.Reason))
 		}
 		return fmt.Sprintf("%s bulk-revoked %s", head, strings.Join(revoked, "; "))
 	case e.Call != nil:
@@ -212,7 +217,8 @@ func eventLine(e wire.Event, name func(id string) string) string {
 	case e.Write != nil:
 		return fmt.Sprintf("%s %s %s", head, e.Write.Contract, cli.Printable(e.Write.Key))
 	case e.Opening != nil:
-		return fmt.Sprintf("%s log %d  continues from height %d of log %d, sealed by %d keys", head, e.Opening.Log, e.Opening.Height, e.Opening.From, len(e.Opening.Sealed))
+		return fmt.Sprintf("%s log %d  continues from height %d of log %d, sealed by %d keys",
+			head, e.Opening.Log, e.Opening.Height, e.Opening.From, len(e.Opening.Sealed))
 	case e.Epoch != nil:
 		return fmt.Sprintf("%s height %d  %s", head, e.Epoch.Height, e.Epoch.Time.Format(time.RFC3339Nano))
 	}

@@ -25,7 +25,8 @@ func reportText(r *audit.Report) []byte {
 	title := fmt.Sprintf("Audit report: channel %s of consortium %s", r.Channel, r.Consortium)
 	fmt.Fprintf(&b, "%s\n%s\n", title, strings.Repeat("=", len(title)))
 	fmt.Fprintf(&b, "Period            %s to %s\n", date(r.Period.From), date(r.Period.To))
-	fmt.Fprintf(&b, "Blocks            height %d to %d, log index %d to %d\n", r.Period.FirstHeight, r.Period.LastHeight, r.Period.FirstIndex, r.Period.LastIndex)
+	fmt.Fprintf(&b, "Blocks            height %d to %d, log index %d to %d\n",
+		r.Period.FirstHeight, r.Period.LastHeight, r.Period.FirstIndex, r.Period.LastIndex)
 	fmt.Fprintf(&b, "Channel id        %s\n", r.ChannelID)
 	fmt.Fprintf(&b, "Audited log       %d entries, root %s\n", r.Log.Entries, r.Log.Root)
 	if r.Log.CheckpointHash != "" {
@@ -33,7 +34,8 @@ func reportText(r *audit.Report) []byte {
 	} else {
 		fmt.Fprintln(&b, "Last checkpoint   none of this size yet; the copy is still catching up")
 	}
-	fmt.Fprintf(&b, "This audit        started %s, last round %s, report generated %s\n", date(r.Period.Begun), date(r.Period.Last), date(r.Made))
+	fmt.Fprintf(&b, "This audit        started %s, last round %s, report generated %s\n",
+		date(r.Period.Begun), date(r.Period.Last), date(r.Made))
 
 	section("Result")
 	switch n := len(r.OpenAlarms); n {
@@ -54,9 +56,11 @@ func reportText(r *audit.Report) []byte {
 		n    uint64
 		what string
 	}{
-		{c.Blocks, "blocks applied to the auditor's copy of the state, with status root, payload hash and proposer's signature verified"},
+		{c.Blocks, "blocks applied to the auditor's copy of the state, with status root, payload hash and proposer's " +
+			"signature verified"},
 		{c.Transactions, "transactions revalidated: format, expiry, replay, signers and signatures"},
-		{c.Operations, "accepted operations revalidated by the rules at their height, with their effects compared byte by byte"},
+		{c.Operations,
+			"accepted operations revalidated by the rules at their height, with their effects compared byte by byte"},
 		{c.Refusals, "refusals revalidated"},
 		{c.Checkpoints, "checkpoints of nodes verified and compared with one another"},
 		{c.Answers, "OCSP answers compared with the log"},
@@ -71,7 +75,8 @@ func reportText(r *audit.Report) []byte {
 	}
 
 	section("Members")
-	fmt.Fprintf(&b, "%d of %d must cosign. Protocol version %d is active.\n", r.Quorum, len(r.Members), r.ProtocolVersion)
+	fmt.Fprintf(&b, "%d of %d must cosign. Protocol version %d is active.\n",
+		r.Quorum, len(r.Members), r.ProtocolVersion)
 	for _, m := range r.Members {
 		seen := "no cosignature was seen"
 		if m.Seen != nil {
@@ -133,7 +138,8 @@ func reportText(r *audit.Report) []byte {
 }
 
 func printAlarm(w io.Writer, a audit.Alarm) {
-	fmt.Fprintf(w, "%d. %s (%d) %s, %s\n", a.Number, a.Code, uint16(a.Code), cli.Printable(a.Subject), time.Unix(a.Raised, 0).UTC().Format(time.RFC3339))
+	fmt.Fprintf(w, "%d. %s (%d) %s, %s\n", a.Number, a.Code, uint16(a.Code), cli.Printable(a.Subject),
+		time.Unix(a.Raised, 0).UTC().Format(time.RFC3339))
 	fmt.Fprintf(w, "   %s\n   %s\n", reason.Of(a.Code).Sentence, cli.Printable(a.Text))
 	for _, name := range a.Evidence {
 		fmt.Fprintf(w, "   evidence: %s\n", name)
@@ -144,9 +150,11 @@ func printAlarm(w io.Writer, a audit.Alarm) {
 }
 
 func printOrganisation(w io.Writer, o audit.OrganisationRow) {
-	fmt.Fprintf(w, "- %s (%s; %s; %s)\n", cli.Printable(o.Name), cli.Printable(o.LegalName), strings.Join(o.Roles, ", "), o.State)
+	fmt.Fprintf(w, "- %s (%s; %s; %s)\n", cli.Printable(o.Name), cli.Printable(o.LegalName),
+		strings.Join(o.Roles, ", "), o.State)
 	if o.Published+o.Revoked+o.BulkRevoked+o.Suspended+o.Resumed+o.Lifecycle > 0 {
-		fmt.Fprintf(w, "  published %d, revoked %d, bulk-revoked %d, suspended %d, resumed %d, lifecycle events %d\n", o.Published, o.Revoked, o.BulkRevoked, o.Suspended, o.Resumed, o.Lifecycle)
+		fmt.Fprintf(w, "  published %d, revoked %d, bulk-revoked %d, suspended %d, resumed %d, lifecycle events %d\n",
+			o.Published, o.Revoked, o.BulkRevoked, o.Suspended, o.Resumed, o.Lifecycle)
 	}
 	for _, n := range o.Namespaces {
 		ended := ""
@@ -168,7 +176,8 @@ func decision(e wire.Event, names map[uint64]string, name func(id string) string
 	}
 	switch {
 	case e.Opening != nil:
-		return fmt.Sprintf("log %d was sealed by %d members, and log %d continues from height %d", e.Opening.Log-1, len(e.Opening.Sealed), e.Opening.Log, e.Opening.Height)
+		return fmt.Sprintf("log %d was sealed by %d members, and log %d continues from height %d",
+			e.Opening.Log-1, len(e.Opening.Sealed), e.Opening.Log, e.Opening.Height)
 	case e.Proposal != nil:
 		return fmt.Sprintf("%s  %s proposed %q: %s", e.Proposal.Time.Format(time.RFC3339), member(e.Proposal.Member),
 			e.Proposal.Title, describeOperations(e, name))
@@ -189,8 +198,9 @@ func decision(e wire.Event, names map[uint64]string, name func(id string) string
 	case len(e.BulkRevocations) > 0:
 		var what []string
 		for _, c := range e.BulkRevocations {
-			what = append(what, fmt.Sprintf("%s %s bulk-revoked by %s from log index %d, reason %s: certificates revoked %d",
-				c.Scope, name(c.Target), c.By, c.From, c.Reason, c.Entries))
+			what = append(what,
+				fmt.Sprintf("%s %s bulk-revoked by %s from log index %d, reason %s: certificates revoked %d",
+					c.Scope, name(c.Target), c.By, c.From, c.Reason, c.Entries))
 		}
 		return strings.Join(what, "; ")
 	}

@@ -23,8 +23,8 @@ func newCertificateList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [--name NAME] [--device DEVICE] [--status STATUS] [--expires-before TIME]",
 		Short: "List and search issued certificates",
-		Long: `List the certificates that match all given flags, in the order of their expiry. The status is what the service has
-recorded, and does not show whether a device is suspended. See docs/guides/operator/credentials.md.`,
+		Long: `List the certificates that match all given flags, in the order of their expiry. The status is what the
+service has recorded, and does not show whether a device is suspended. See docs/guides/operator/credentials.md.`,
 		Example: "  quorate authority certificate list --status valid --expires-before 30d",
 	}
 	var in operator.CertificateQuery
@@ -37,11 +37,17 @@ recorded, and does not show whether a device is suspended. See docs/guides/opera
 	f.StringVar(&in.Account, "account", "", "id of the ACME account that ordered the certificate")
 	f.StringVar(&in.Template, "template", "", "template of the certificate")
 	f.StringVar(&in.Status, "status", "", "valid, expired or revoked")
-	cli.TimeFlag(cmd, &in.ExpiresBefore, "expires-before", "latest expiry, as a date, an RFC 3339 time, or a time from now such as 30d")
-	cli.TimeFlag(cmd, &in.ExpiresAfter, "expires-after", "earliest expiry, as a date, an RFC 3339 time, or a time from now such as 30d")
-	return admincmd.List(cmd, "/admin/certificates/list", &in, []string{"SERIAL", "STATUS", "EXPIRES", "TEMPLATE", "NAMES", "DEVICE", "CREDENTIAL"},
+	cli.TimeFlag(cmd, &in.ExpiresBefore, "expires-before",
+		"latest expiry, as a date, an RFC 3339 time, or a time from now such as 30d")
+	cli.TimeFlag(cmd, &in.ExpiresAfter, "expires-after",
+		"earliest expiry, as a date, an RFC 3339 time, or a time from now such as 30d")
+	return admincmd.List(cmd, "/admin/certificates/list", &in, []string{
+		"SERIAL", "STATUS", "EXPIRES", "TEMPLATE", "NAMES", "DEVICE", "CREDENTIAL",
+	},
 		func(r enroll.Record) []any {
-			return []any{r.Serial, r.Status, timeText(r.NotAfter), r.Template, abridge(r.Names), r.DeviceSerial, r.Credential}
+			return []any{
+				r.Serial, r.Status, timeText(r.NotAfter), r.Template, abridge(r.Names), r.DeviceSerial, r.Credential,
+			}
 		})
 }
 
@@ -49,26 +55,30 @@ func newCertificateShow() *cobra.Command {
 	cmd := &cobra.Command{Use: "show SERIAL", Short: "Show an issued certificate, also in PEM",
 		Example: `  quorate authority certificate show "$SERIAL"`, Args: cobra.ExactArgs(1)}
 	var in operator.SerialRequest
-	return admincmd.Call(cmd, "/admin/certificates/show", &in, admincmd.FirstArgument(&in.Serial), func(w io.Writer, r enroll.Record) error {
-		admincmd.PrintFields(w, "serial", r.Serial, "status", r.Status, "names", strings.Join(r.Names, " "), "template", r.Template,
-			"valid from", timeText(r.NotBefore), "expires", timeText(r.NotAfter), "device", r.DeviceSerial, "device id", r.Device,
-			"credential", r.Credential, "account", r.Account, "log index", fmt.Sprint(r.LogIndex))
-		_, err := io.WriteString(w, r.PEM)
-		return err
-	})
+	return admincmd.Call(cmd, "/admin/certificates/show", &in, admincmd.FirstArgument(&in.Serial),
+		func(w io.Writer, r enroll.Record) error {
+			admincmd.PrintFields(w, "serial", r.Serial, "status", r.Status, "names", strings.Join(r.Names, " "),
+				"template", r.Template,
+				"valid from", timeText(r.NotBefore), "expires", timeText(r.NotAfter), "device", r.DeviceSerial,
+				"device id", r.Device,
+				"credential", r.Credential, "account", r.Account, "log index", fmt.Sprint(r.LogIndex))
+			_, err := io.WriteString(w, r.PEM)
+			return err
+		})
 }
 
 func newCertificateRevoke() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke SERIAL [--reason REASON]",
 		Short: "Revoke an issued certificate",
-		Long: `Revoke a certificate, and wait until the ledger has made that final. Its device or ACME account can still get a new
-one.`,
+		Long: `Revoke a certificate, and wait until the ledger has made that final. Its device or ACME account can
+still get a new one.`,
 		Example: `  quorate authority certificate revoke "$SERIAL" --reason keyCompromise`,
 		Args:    cobra.ExactArgs(1),
 	}
 	why := cmd.Flags().String("reason", "unspecified",
-		"RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
+		"RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, "+
+			"privilegeWithdrawn")
 	var in operator.CertificateRevocation
 	cli.Irreversible(cmd, "This revokes the certificate ARGS permanently.")
 	return admincmd.Call(cmd, "/admin/certificates/revoke", &in, func(args []string) error {

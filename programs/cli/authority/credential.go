@@ -27,8 +27,10 @@ func newEnrolmentCredential() *cobra.Command {
 		newCredentialAdd(), newCredentialList(),
 		credentialByID("show", "Show a credential, without its secret", ""),
 		newCredentialUpdate(),
-		credentialByID("rotate", "Replace a credential's secret", `Replace a credential's secret and print the new one. The old one stops working at once. The credential's ACME
-accounts, certificates, expiry and count of uses do not change.`),
+		credentialByID("rotate",
+			"Replace a credential's secret",
+			`Replace a credential's secret and print the new one. The old one stops working at once.
+The credential's ACME accounts, certificates, expiry and count of uses do not change.`),
 		newCredentialRevoke())
 }
 
@@ -39,16 +41,20 @@ func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
 	f := cmd.Flags()
 	var given enroll.CredentialSettings
-	f.StringSlice("allow", nil, "DNS name, pattern such as *.example.com, private IP address or network to grant; may be repeated")
+	f.StringSlice("allow", nil,
+		"DNS name, pattern such as *.example.com, private IP address or network to grant; may be repeated")
 	f.StringSlice("challenge-name", nil, "DNS name or pattern to grant after an ACME challenge; may be repeated")
 	f.StringSlice("deny", nil, "name, pattern, address or network to refuse in any case; may be repeated")
-	file := f.String("name-policy", "", "file with one rule on each line, in place of --allow, --challenge-name and --deny")
+	file := f.String("name-policy", "",
+		"file with one rule on each line, in place of --allow, --challenge-name and --deny")
 	f.BoolVar(&given.Wildcards, "wildcards", false, "let a pattern also grant the wildcard certificate")
-	f.StringVar(&given.Template, "template", "", "template of the certificates; default: server, or nf for a network function")
+	f.StringVar(&given.Template, "template", "",
+		"template of the certificates; default: server, or nf for a network function")
 	f.StringVar(&given.NFInstanceID, "nf-instance-id", "", "UUID of the network function")
 	f.StringSliceVar(&given.NFTypes, "nf-type", nil, "type of the network function, such as AMF; may be repeated")
 	f.IntVar(&given.Uses, "uses", 1, "how often the secret can be used in all")
-	cli.TimeFlag(cmd, &given.Expires, "expires", "when the secret stops working, as a date, an RFC 3339 time, or a time from now such as 30d")
+	cli.TimeFlag(cmd, &given.Expires, "expires",
+		"when the secret stops working, as a date, an RFC 3339 time, or a time from now such as 30d")
 	f.StringVar(&given.Label, "label", "", "note for admins")
 	return func(s *enroll.CredentialSettings) (err error) {
 		if given.Uses < 1 {
@@ -86,7 +92,8 @@ func changePolicy(f *pflag.FlagSet, file string, p enroll.Policy) (enroll.Policy
 			return nil, input.Usage(fmt.Errorf("--name-policy and --%s exclude each other", flag))
 		}
 		names, _ := f.GetStringSlice(flag)
-		p = append(slices.DeleteFunc(p, func(r enroll.Rule) bool { return r.Action == action }), enroll.Rules(action, names...)...)
+		p = append(slices.DeleteFunc(p, func(r enroll.Rule) bool { return r.Action == action }),
+			enroll.Rules(action, names...)...)
 	}
 	if file == "" {
 		return p, nil
@@ -102,42 +109,51 @@ func newCredentialAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add [--allow NAME]... [--template TEMPLATE] [--uses N] [--expires TIME]",
 		Short: "Create a credential and print its secret",
-		Long: `Create a credential, and print its id and secret. They work as an external account binding in ACME, a shared
-secret in CMP, a password in EST and a challenge in SCEP. The secret is not shown again. By default it works once, within
-30 days. What has enrolled with it can renew until you revoke the credential. See docs/guides/operator/credentials.md.`,
+		Long: `Create a credential, and print its id and secret. They work as an external account binding in ACME, a
+shared secret in CMP, a password in EST and a challenge in SCEP. The secret is not shown again. By default it works
+once, within 30 days. What has enrolled with it can renew until you revoke the credential. See
+docs/guides/operator/credentials.md.`,
 		Example: "  quorate authority credential add --allow www.op-one.example --json",
 	}
 	apply, settings := settingsFlags(cmd), new(enroll.CredentialSettings)
-	return admincmd.Call(cmd, credentialRoutes+"add", settings, func([]string) error { return apply(settings) }, printCredential)
+	return admincmd.Call(cmd, credentialRoutes+"add", settings, func([]string) error { return apply(settings) },
+		printCredential)
 }
 
 func newCredentialUpdate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update ID [--allow NAME]... [--uses N] [--expires TIME]",
 		Short: "Change a credential's settings",
-		Long: `Change the settings whose flags are given. --allow, --challenge-name and --deny each replace all rules of their kind, and
-an empty value removes them. The change also applies to the credential's ACME accounts and to renewals. Certificates that
-are issued already stay valid.`,
+		Long: `Change the settings whose flags are given. --allow, --challenge-name and --deny each replace all rules
+of their kind, and an empty value removes them. The change also applies to the credential's ACME accounts and to
+renewals. Certificates that are issued already stay valid.`,
 		Example: `  quorate authority credential update "$ID" --uses 2 --expires 7d`,
 		Args:    cobra.ExactArgs(1),
 	}
 	apply := settingsFlags(cmd)
-	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (out enroll.Credential, err error) {
-		var old enroll.Credential
-		if err := api.Call(ctx, http.MethodPost, credentialRoutes+"show", operator.IDRequest{ID: args[0]}, &old); err != nil {
-			return out, err
-		}
-		in := operator.CredentialUpdate{ID: old.ID, CredentialSettings: old.CredentialSettings}
-		if err := apply(&in.CredentialSettings); err != nil {
-			return out, err
-		}
-		return admin.Post[enroll.Credential](ctx, api, credentialRoutes+"update", in)
-	}, printCredential)
+	return cli.AdminCommand(cmd,
+		func(ctx context.Context, api *admin.Client, args []string) (out enroll.Credential, err error) {
+			var old enroll.Credential
+			if err := api.Call(ctx, http.MethodPost, credentialRoutes+"show", operator.IDRequest{ID: args[0]},
+				&old); err != nil {
+				return out, err
+			}
+			in := operator.CredentialUpdate{ID: old.ID, CredentialSettings: old.CredentialSettings}
+			if err := apply(&in.CredentialSettings); err != nil {
+				return out, err
+			}
+			return admin.Post[enroll.Credential](ctx, api, credentialRoutes+"update", in)
+		}, printCredential)
 }
 
 func credentialByID(verb, short, long string) *cobra.Command {
-	cmd := &cobra.Command{Use: verb + " ID", Short: short, Long: long, Example: "  quorate authority credential " + verb + ` "$ID"`,
-		Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{
+		Use:     verb + " ID",
+		Short:   short,
+		Long:    long,
+		Example: "  quorate authority credential " + verb + ` "$ID"`,
+		Args:    cobra.ExactArgs(1),
+	}
 	var in operator.IDRequest
 	return admincmd.Call(cmd, credentialRoutes+verb, &in, admincmd.FirstArgument(&in.ID), printCredential)
 }
@@ -146,34 +162,43 @@ func newCredentialRevoke() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke ID [--certificates]",
 		Short: "Revoke a credential and deactivate its ACME accounts",
-		Long: `Revoke a credential permanently. Its ACME accounts are deactivated, and its certificates can no longer be renewed.
-They stay valid unless you give --certificates, which you can also do later. The service then revokes them in the
-background. "quorate authority certificate list --credential ID" shows the progress.`,
+		Long: `Revoke a credential permanently. Its ACME accounts are deactivated, and its certificates can no longer
+be renewed. They stay valid unless you give --certificates, which you can also do later. The service then revokes
+them in the background. "quorate authority certificate list --credential ID" shows the progress.`,
 		Example: `  quorate authority credential revoke "$ID" --certificates`,
 		Args:    cobra.ExactArgs(1),
 	}
 	var in operator.CredentialRevocation
-	cmd.Flags().BoolVar(&in.Certificates, "certificates", false, "also revoke all certificates that go back to the credential")
-	cli.Irreversible(cmd, "This revokes the credential ARGS permanently, and with --certificates also its certificates.")
-	return admincmd.Call(cmd, credentialRoutes+"revoke", &in, admincmd.FirstArgument(&in.ID), func(w io.Writer, r operator.RevokedCredential) error {
-		if cli.PrintLine(w, "revoked  %s", r.ID); in.Certificates {
-			cli.PrintLine(w, "revoking %s", cli.Count(int(r.Scheduled), "certificate"))
-		}
-		return nil
-	})
+	cmd.Flags().BoolVar(&in.Certificates, "certificates", false,
+		"also revoke all certificates that go back to the credential")
+	cli.Irreversible(cmd,
+		"This revokes the credential ARGS permanently, and with --certificates also its certificates.")
+	return admincmd.Call(cmd, credentialRoutes+"revoke", &in, admincmd.FirstArgument(&in.ID),
+		func(w io.Writer, r operator.RevokedCredential) error {
+			if cli.PrintLine(w, "revoked  %s", r.ID); in.Certificates {
+				cli.PrintLine(w, "revoking %s", cli.Count(int(r.Scheduled), "certificate"))
+			}
+			return nil
+		})
 }
 
 func newCredentialList() *cobra.Command {
-	cmd := &cobra.Command{Use: "list [--status STATUS] [--name NAME] [--expires-before TIME]", Short: "List and search credentials",
-		Example: "  quorate authority credential list --status active --expires-before 7d"}
+	cmd := &cobra.Command{
+		Use:     "list [--status STATUS] [--name NAME] [--expires-before TIME]",
+		Short:   "List and search credentials",
+		Example: "  quorate authority credential list --status active --expires-before 7d",
+	}
 	var in operator.CredentialQuery
 	f := cmd.Flags()
 	f.StringVar(&in.Status, "status", "", "active, used, expired or revoked")
 	f.StringVar(&in.Name, "name", "", "DNS name, IP address or NF instance id that the credential lists exactly")
 	f.StringVar(&in.Label, "label", "", "part of the label")
 	f.StringVar(&in.Template, "template", "", "template that the credential names")
-	cli.TimeFlag(cmd, &in.ExpiresBefore, "expires-before", "latest expiry, as a date, an RFC 3339 time, or a time from now such as 30d")
-	return admincmd.List(cmd, credentialRoutes+"list", &in, []string{"ID", "STATUS", "USED", "EXPIRES", "TEMPLATE", "NAMES", "LABEL"},
+	cli.TimeFlag(cmd, &in.ExpiresBefore, "expires-before",
+		"latest expiry, as a date, an RFC 3339 time, or a time from now such as 30d")
+	return admincmd.List(cmd, credentialRoutes+"list", &in, []string{
+		"ID", "STATUS", "USED", "EXPIRES", "TEMPLATE", "NAMES", "LABEL",
+	},
 		func(c enroll.Credential) []any {
 			var names []string
 			for _, r := range c.Policy {
@@ -181,7 +206,10 @@ func newCredentialList() *cobra.Command {
 					names = append(names, r.Name)
 				}
 			}
-			return []any{c.ID, c.Status, fmt.Sprintf("%d/%d", c.Used, c.Uses), timeText(c.Expires), c.Template, abridge(names), c.Label}
+			return []any{
+				c.ID, c.Status, fmt.Sprintf("%d/%d", c.Used, c.Uses), timeText(c.Expires), c.Template, abridge(names),
+				c.Label,
+			}
 		})
 }
 
@@ -194,8 +222,10 @@ func abridge(names []string) string {
 }
 
 func printCredential(w io.Writer, c enroll.Credential) error {
-	admincmd.PrintFields(w, "id", c.ID, "secret", c.Secret, "label", c.Label, "status", c.Status, "used", fmt.Sprintf("%d of %d", c.Used, c.Uses),
-		"created", timeText(c.Created), "expires", timeText(c.Expires), "template", c.Template, "nf instance", c.NFInstanceID,
+	admincmd.PrintFields(w, "id", c.ID, "secret", c.Secret, "label", c.Label, "status", c.Status, "used",
+		fmt.Sprintf("%d of %d", c.Used, c.Uses),
+		"created", timeText(c.Created), "expires", timeText(c.Expires), "template", c.Template, "nf instance",
+		c.NFInstanceID,
 		"nf types", strings.Join(c.NFTypes, " "))
 	for _, r := range c.Policy {
 		admincmd.PrintFields(w, string(r.Action), r.Name)

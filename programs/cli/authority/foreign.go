@@ -31,17 +31,31 @@ func foreignName(arg string) string {
 
 func newForeignCA() *cobra.Command {
 	var name operator.ForeignName
-	return cli.Noun("foreign-ca", "Enrol devices of vendors outside the consortium", newForeignCAChange(true), newForeignCAChange(false),
-		admincmd.List(&cobra.Command{Use: "list", Short: "List the foreign CAs", Example: "  quorate authority foreign-ca list --service svc/admin.json"},
+	return cli.Noun("foreign-ca", "Enrol devices of vendors outside the consortium", newForeignCAChange(true),
+		newForeignCAChange(false),
+		admincmd.List(&cobra.Command{
+			Use:     "list",
+			Short:   "List the foreign CAs",
+			Example: "  quorate authority foreign-ca list --service svc/admin.json",
+		},
 			"/admin/foreign-cas/list", new(admin.PageRequest), []string{"NAME", "ADMITS", "EXPIRES", "SUBJECT"},
 			func(s foreign.Status) []any {
 				return []any{s.Name, admits(s.CA), s.Expires.Format(time.DateOnly), s.Subjects[0]}
 			}),
-		admincmd.Call(&cobra.Command{Use: "show NAME", Short: "Show a foreign CA and the state of its CRLs", Args: cobra.ExactArgs(1),
-			Example: "  quorate authority foreign-ca show --service svc/admin.json outside"},
-			"/admin/foreign-cas/show", &name, func(args []string) error { name.CA = foreignName(args[0]); return nil }, showForeignCA),
-		newForeignRemove(&cobra.Command{Use: "remove NAME", Short: "Remove a foreign CA with its delivery notes", Args: cobra.ExactArgs(1),
-			Example: "  quorate authority foreign-ca remove --service svc/admin.json outside"}, "/admin/foreign-cas/remove"))
+		admincmd.Call(&cobra.Command{
+			Use:     "show NAME",
+			Short:   "Show a foreign CA and the state of its CRLs",
+			Args:    cobra.ExactArgs(1),
+			Example: "  quorate authority foreign-ca show --service svc/admin.json outside",
+		},
+			"/admin/foreign-cas/show", &name, func(args []string) error { name.CA = foreignName(args[0]); return nil },
+			showForeignCA),
+		newForeignRemove(&cobra.Command{
+			Use:     "remove NAME",
+			Short:   "Remove a foreign CA with its delivery notes",
+			Args:    cobra.ExactArgs(1),
+			Example: "  quorate authority foreign-ca remove --service svc/admin.json outside",
+		}, "/admin/foreign-cas/remove"))
 }
 
 func admits(ca foreign.CA) string {
@@ -66,50 +80,61 @@ func showForeignCA(w io.Writer, s foreign.Status) error {
 // newForeignCAChange returns the command add, or else update.
 func newForeignCAChange(add bool) *cobra.Command {
 	var in operator.ForeignUpdate
-	cmd := &cobra.Command{Use: "update NAME [FILE...]", Short: "Change a foreign CA, and fetch its CRLs now", Args: cobra.MinimumNArgs(1),
-		Long:    "Change a foreign CA, and fetch its CRLs now. The certificates in the files replace the registered ones.",
-		Example: "  quorate authority foreign-ca update --service svc/admin.json outside root.pem new-root.pem"}
+	cmd := &cobra.Command{
+		Use:   "update NAME [FILE...]",
+		Short: "Change a foreign CA, and fetch its CRLs now",
+		Args:  cobra.MinimumNArgs(1),
+		Long: "Change a foreign CA, and fetch its CRLs now. The certificates in the files replace the " +
+			"registered ones.",
+		Example: "  quorate authority foreign-ca update --service svc/admin.json outside root.pem new-root.pem",
+	}
 	f := cmd.Flags()
 	f.BoolVar(&in.AdmitAll, "admit-all", false, "admit every device of the CA, also those on no delivery note")
-	f.StringSliceVar(&in.CRLs, "crl", nil, `URLs of the vendor's CRLs, or "none" (default: those in the devices' chains)`)
+	f.StringSliceVar(&in.CRLs, "crl", nil,
+		`URLs of the vendor's CRLs, or "none" (default: those in the devices' chains)`)
 	if add {
 		cmd.Use, cmd.Short, cmd.Args = "add NAME FILE...", "Register a vendor's CA certificates", cobra.MinimumNArgs(2)
-		cmd.Long = `Register a vendor's CA certificates. The vendor signs nothing. The files have its root, and the intermediates that its
-devices do not send. NAME gets the prefix "foreign-", and stands for the vendor in the inventory and in DNS names.
+		cmd.Long = `Register a vendor's CA certificates. The vendor signs nothing. The files have its root, and the
+intermediates that its devices do not send. NAME gets the prefix "foreign-", and stands for the vendor in the
+inventory and in DNS names.
 
 A device enrols once a delivery note lists it; see quorate authority delivery-note.`
 		cmd.Example = "  quorate authority foreign-ca add --service svc/admin.json outside root.pem"
-		f.StringVar(&in.Identifier, "device-id", "names", "what identifies a device: names, subject:ATTRIBUTE, serial-number or key")
-		f.StringVar(&in.Profile, "profile", "iot", "the devices' profile, which selects their default template: iot or small-cell")
+		f.StringVar(&in.Identifier, "device-id", "names",
+			"what identifies a device: names, subject:ATTRIBUTE, serial-number or key")
+		f.StringVar(&in.Profile, "profile", "iot",
+			"the devices' profile, which selects their default template: iot or small-cell")
 	} else {
 		f.BoolVar(&in.Revoke, "revoke", false, revokeHelp)
 	}
-	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (out foreign.Status, err error) {
-		in.Name = foreignName(args[0])
-		for it, err := range cli.Certificates(args[1:], cmd.InOrStdin(), cmd.ErrOrStderr()) {
-			if err != nil {
+	return cli.AdminCommand(cmd,
+		func(ctx context.Context, api *admin.Client, args []string) (out foreign.Status, err error) {
+			in.Name = foreignName(args[0])
+			for it, err := range cli.Certificates(args[1:], cmd.InOrStdin(), cmd.ErrOrStderr()) {
+				if err != nil {
+					return out, err
+				}
+				in.Certificates = append(in.Certificates, it.DER)
+			}
+			if add {
+				return admin.Post[foreign.Status](ctx, api, "/admin/foreign-cas/add", in.CA)
+			}
+			var old foreign.Status
+			if err := api.Call(ctx, http.MethodPost, "/admin/foreign-cas/show", operator.ForeignName{CA: in.Name},
+				&old); err != nil {
 				return out, err
 			}
-			in.Certificates = append(in.Certificates, it.DER)
-		}
-		if add {
-			return admin.Post[foreign.Status](ctx, api, "/admin/foreign-cas/add", in.CA)
-		}
-		var old foreign.Status
-		if err := api.Call(ctx, http.MethodPost, "/admin/foreign-cas/show", operator.ForeignName{CA: in.Name}, &old); err != nil {
-			return out, err
-		}
-		if in.Identifier, in.Profile = old.Identifier, old.Profile; len(args) == 1 {
-			in.Certificates = old.Certificates
-		}
-		if !f.Changed("admit-all") {
-			in.AdmitAll = old.AdmitAll
-		}
-		if !f.Changed("crl") {
-			in.CRLs = old.CRLs
-		}
-		return admin.Post[foreign.Status](ctx, api, "/admin/foreign-cas/update", in)
-	}, showForeignCA)
+			if in.Identifier, in.Profile = old.Identifier, old.Profile; len(args) == 1 {
+				in.Certificates = old.Certificates
+			}
+			if !f.Changed("admit-all") {
+				in.AdmitAll = old.AdmitAll
+			}
+			if !f.Changed("crl") {
+				in.CRLs = old.CRLs
+			}
+			return admin.Post[foreign.Status](ctx, api, "/admin/foreign-cas/update", in)
+		}, showForeignCA)
 }
 
 // newForeignRemove completes the command that removes a CA, or the delivery note in its second argument.
@@ -125,19 +150,32 @@ func newForeignRemove(cmd *cobra.Command, path string) *cobra.Command {
 
 func newDeliveryNote() *cobra.Command {
 	return cli.Noun("delivery-note", "List the devices that a foreign CA admits", newDeliveryNoteImport(),
-		admincmd.List(&cobra.Command{Use: "list", Short: "List the delivery notes", Example: "  quorate authority delivery-note list --service svc/admin.json"},
+		admincmd.List(&cobra.Command{
+			Use:     "list",
+			Short:   "List the delivery notes",
+			Example: "  quorate authority delivery-note list --service svc/admin.json",
+		},
 			"/admin/delivery-notes/list", new(admin.PageRequest), []string{"CA", "NOTE", "DEVICES", "IMPORTED"},
 			func(n foreign.Note) []any { return []any{n.CA, n.Name, n.Entries, n.Imported.Format(time.RFC3339)} }),
-		newForeignRemove(&cobra.Command{Use: "remove CA NOTE", Short: "Remove a delivery note", Args: cobra.ExactArgs(2),
-			Example: "  quorate authority delivery-note remove --service svc/admin.json outside lot-17.csv"}, "/admin/delivery-notes/remove"))
+		newForeignRemove(&cobra.Command{
+			Use:     "remove CA NOTE",
+			Short:   "Remove a delivery note",
+			Args:    cobra.ExactArgs(2),
+			Example: "  quorate authority delivery-note remove --service svc/admin.json outside lot-17.csv",
+		}, "/admin/delivery-notes/remove"))
 }
 
 func newDeliveryNoteImport() *cobra.Command {
 	var part foreign.Part
-	cmd := &cobra.Command{Use: "import CA FILE", Short: "Import a delivery note, all or nothing", Args: cobra.ExactArgs(2),
-		Long: `Import a delivery note. The first field of each line is a device's serial, or the SHA-256 of its public key
-(SubjectPublicKeyInfo) in hex. The note has the name of its file, and replaces an earlier note of that name.`,
-		Example: "  quorate authority delivery-note import --service svc/admin.json outside lot-17.csv"}
+	cmd := &cobra.Command{
+		Use:   "import CA FILE",
+		Short: "Import a delivery note, all or nothing",
+		Args:  cobra.ExactArgs(2),
+		Long: `Import a delivery note. The first field of each line is a device's serial, or the SHA-256 of its
+public key (SubjectPublicKeyInfo) in hex. The note has the name of its file, and replaces an earlier note of that
+name.`,
+		Example: "  quorate authority delivery-note import --service svc/admin.json outside lot-17.csv",
+	}
 	cmd.Flags().BoolVar(&part.Revoke, "revoke", false, revokeHelp)
 	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (foreign.Note, error) {
 		file, err := os.Open(args[1])

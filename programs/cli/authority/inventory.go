@@ -24,7 +24,11 @@ func newInventory() *cobra.Command {
 	named := admincmd.FirstArgument(&device.Device)
 	return cli.Noun("inventory", "Manage the names and attributes of devices",
 		newInventoryImport(),
-		admincmd.List(&cobra.Command{Use: "list", Short: "List the inventory", Example: "  quorate authority inventory list --service svc/admin.json"},
+		admincmd.List(&cobra.Command{
+			Use:     "list",
+			Short:   "List the inventory",
+			Example: "  quorate authority inventory list --service svc/admin.json",
+		},
 			"/admin/inventory/list", new(admin.PageRequest), []string{"DEVICE", "TEMPLATE", "ATTRIBUTES"},
 			func(r catalog.Row) []any {
 				var pairs []string
@@ -33,12 +37,20 @@ func newInventory() *cobra.Command {
 				}
 				return []any{r.Device(), r.Template, strings.Join(pairs, ", ")}
 			}),
-		admincmd.Call(&cobra.Command{Use: "show VENDOR/SERIAL", Short: "Show the row of a device", Args: cobra.ExactArgs(1),
-			Example: "  quorate authority inventory show --service svc/admin.json acme-cells/ACME-000001"},
+		admincmd.Call(&cobra.Command{
+			Use:     "show VENDOR/SERIAL",
+			Short:   "Show the row of a device",
+			Args:    cobra.ExactArgs(1),
+			Example: "  quorate authority inventory show --service svc/admin.json acme-cells/ACME-000001",
+		},
 			"/admin/inventory/show", &device, named, showRow),
 		newInventoryUpdate(),
-		admincmd.Call(cli.Irreversible(&cobra.Command{Use: "remove VENDOR/SERIAL", Short: "Remove the row of a device", Args: cobra.ExactArgs(1),
-			Example: "  quorate authority inventory remove --service svc/admin.json acme-cells/ACME-000001"}, "This removes the row of ARGS."),
+		admincmd.Call(cli.Irreversible(&cobra.Command{
+			Use:     "remove VENDOR/SERIAL",
+			Short:   "Remove the row of a device",
+			Args:    cobra.ExactArgs(1),
+			Example: "  quorate authority inventory remove --service svc/admin.json acme-cells/ACME-000001",
+		}, "This removes the row of ARGS."),
 			"/admin/inventory/remove", &device, named, cli.Line(func(d operator.DeviceName) string {
 				return fmt.Sprintf("removed %s; its certificates stay valid", d.Device)
 			})))
@@ -53,7 +65,8 @@ func attributes(r catalog.Row) (fields [][]string) {
 }
 
 func showRow(w io.Writer, r catalog.Row) error {
-	return admincmd.PrintFields(w, append([]string{"device", r.Device(), "template", r.Template}, slices.Concat(attributes(r)...)...)...)
+	return admincmd.PrintFields(w,
+		append([]string{"device", r.Device(), "template", r.Template}, slices.Concat(attributes(r)...)...)...)
 }
 
 // A remoteImporter sends the steps of an import to the admin API.
@@ -66,8 +79,8 @@ func (r remoteImporter) Advance(ctx context.Context, part catalog.Part) (progres
 func newInventoryImport() *cobra.Command {
 	var opts catalog.ImportOptions
 	cmd := &cobra.Command{Use: "import FILE", Short: "Import rows from a CSV file, all or none",
-		Long: `Import rows from a CSV file. Its first line names the columns: vendor, serial, optionally template, and any attributes.
-The attributes dns and ip are the device's names. A row replaces the earlier row of its device.
+		Long: `Import rows from a CSV file. Its first line names the columns: vendor, serial, optionally template,
+and any attributes. The attributes dns and ip are the device's names. A row replaces the earlier row of its device.
 
 The service applies each row's template, and checks that no two devices get the same name. Either all rows take effect
 at once, or none does.`,
@@ -98,10 +111,15 @@ at once, or none does.`,
 
 func newInventoryUpdate() *cobra.Command {
 	change := catalog.RowChange{Set: map[string]string{}}
-	cmd := &cobra.Command{Use: "update VENDOR/SERIAL [ATTRIBUTE=VALUE...]", Short: "Change or add the row of a device",
-		Args:    cobra.MinimumNArgs(1),
-		Example: "  quorate authority inventory update --service svc/admin.json acme-cells/ACME-000001 dns=cell-1.op-one.example ip=10.0.0.1"}
-	template := cmd.Flags().String("template", "", "the device's template, or an empty string for the default of its profile")
+	cmd := &cobra.Command{
+		Use:   "update VENDOR/SERIAL [ATTRIBUTE=VALUE...]",
+		Short: "Change or add the row of a device",
+		Args:  cobra.MinimumNArgs(1),
+		Example: "  quorate authority inventory update --service svc/admin.json acme-cells/ACME-000001 " +
+			"dns=cell-1.op-one.example ip=10.0.0.1",
+	}
+	template := cmd.Flags().String("template", "",
+		"the device's template, or an empty string for the default of its profile")
 	cmd.Flags().StringSliceVar(&change.Unset, "unset", nil, "attributes to remove")
 	return admincmd.Call(cmd, "/admin/inventory/update", &change, func(args []string) error {
 		if change.Device = args[0]; cmd.Flags().Changed("template") {

@@ -27,29 +27,37 @@ func newIssuer() *cobra.Command {
 	list := admincmd.List(&cobra.Command{
 		Use:   "list",
 		Short: "List the issuing CAs",
-		Long: `List the issuing CAs, the default first. VALID counts the certificates that are neither expired nor revoked.
-KEY MISSING ON names the running instances that have not opened the key.`,
+		Long: `List the issuing CAs, the default first. VALID counts the certificates that are neither expired nor
+revoked. KEY MISSING ON names the running instances that have not opened the key.`,
 		Example: "  quorate authority issuer list",
-	}, "/admin/issuers/list", new(admin.PageRequest), []string{"ID", "STATE", "EXPIRES", "VALID", "ROOT", "SUBJECT", "KEY MISSING ON"},
+	}, "/admin/issuers/list", new(admin.PageRequest), []string{
+		"ID", "STATE", "EXPIRES", "VALID", "ROOT", "SUBJECT", "KEY MISSING ON",
+	},
 		func(i issuers.IssuerInfo) []any {
-			return []any{i.ID, i.State, i.NotAfter.Format(time.DateOnly), i.Valid, i.Root, i.Subject, strings.Join(i.MissingOn, " ")}
+			return []any{
+				i.ID, i.State, i.NotAfter.Format(time.DateOnly), i.Valid, i.Root, i.Subject,
+				strings.Join(i.MissingOn, " "),
+			}
 		})
 	makeDefault := changeCommand(&cobra.Command{
 		Use:   "default ID",
 		Short: "Make an issuing CA sign all new certificates",
-		Long: `Make an issuing CA sign all new certificates, the service's TLS certificate and its CMP responses. The earlier default
-keeps its CRLs and OCSP, and its certificates renew under the new one. The command refuses until the issuer is registered,
-every running instance has its key, the nodes answer OCSP for it, and clients of the current roots can verify it.`,
+		Long: `Make an issuing CA sign all new certificates, the service's TLS certificate and its CMP responses. The
+earlier default keeps its CRLs and OCSP, and its certificates renew under the new one. The command refuses until the
+issuer is registered, every running instance has its key, the nodes answer OCSP for it, and clients of the current
+roots can verify it.`,
 		Example: "  quorate authority issuer default 5f0c3a9d1b7e4c22",
 	}, "/admin/issuers/default", "switch although instances, nodes or clients are not ready", showIssuer)
 	retire := changeCommand(cli.Irreversible(&cobra.Command{
 		Use:   "retire ID",
 		Short: "Take an issuing CA out of the trusted set",
-		Long: `Retire an issuing CA for good. Gateways drop it, and CMP and EST no longer list it. While its key exists, the service signs
-its CRLs and responder certificates until its last certificate expires.`,
+		Long: `Retire an issuing CA for good. Gateways drop it, and CMP and EST no longer list it. While its key
+exists, the service signs its CRLs and responder certificates until its last certificate expires.`,
 		Example: "  quorate authority issuer retire 5f0c3a9d1b7e4c22",
-	}, "This retires the issuing CA ARGS for good."), "/admin/issuers/retire", "retire it although certificates are valid or an instance still uses it", showIssuer)
-	return cli.Noun("issuer", "Rotate the service's issuing CAs", list, newIssuerRequest(), newIssuerAdd(), makeDefault, retire)
+	}, "This retires the issuing CA ARGS for good."), "/admin/issuers/retire",
+		"retire it although certificates are valid or an instance still uses it", showIssuer)
+	return cli.Noun("issuer", "Rotate the service's issuing CAs", list, newIssuerRequest(), newIssuerAdd(),
+		makeDefault, retire)
 }
 
 // changeCommand completes a command that takes the id of an issuer or a root, and --force.
@@ -73,9 +81,10 @@ func newIssuerRequest() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "request --config FILE --key KEY --name NAME --out FILE",
 		Short: "Generate the key of a new issuing CA and its certificate request",
-		Long: `Generate the key of a new issuing CA, unless it exists, and write a certificate request. Have the root sign that with
-"quorate authority root sign" or with your own CA software. Then run "quorate authority issuer add".`,
-		Example: `  quorate authority issuer request --config svc/service.json --key svc/ca-2.key --name "Issuing CA 2" --out ca-2.csr`,
+		Long: `Generate the key of a new issuing CA, unless it exists, and write a certificate request. Have the root
+sign that with "quorate authority root sign" or with your own CA software. Then run "quorate authority issuer add".`,
+		Example: `  quorate authority issuer request --config svc/service.json --key svc/ca-2.key ` +
+			`--name "Issuing CA 2" --out ca-2.csr`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&key, "key", "", "key of the new issuing CA, as a file or a KMS URI")
@@ -87,7 +96,12 @@ func newIssuerRequest() *cobra.Command {
 		if err != nil {
 			return nil, input.Usage(err)
 		}
-		der, err := authority.NewCSR(authority.CAConfig{Key: signer, CommonName: name, Organization: cfg.CA.Organisation, Country: cfg.CA.Country})
+		der, err := authority.NewCSR(authority.CAConfig{
+			Key:          signer,
+			CommonName:   name,
+			Organization: cfg.CA.Organisation,
+			Country:      cfg.CA.Country,
+		})
 		if err != nil {
 			return nil, input.Usage(err)
 		}
@@ -101,13 +115,15 @@ func newIssuerAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add --config FILE --key KEY --chain FILE (--signer ADMIN... | --offer FILE)",
 		Short: "Add an issuing CA and register it on the ledger",
-		Long: `Add an issuing CA to the running service, and register it on the ledger for all the operator's namespaces. It signs no
-certificates until "quorate authority issuer default". The command can be repeated, also to change where the key is.
+		Long: `Add an issuing CA to the running service, and register it on the ledger for all the operator's
+namespaces. It signs no certificates until "quorate authority issuer default". The command can be repeated, also to
+change where the key is.
 
 The database stores only the key's name, so every instance needs the key under that name. A file in the service's
 directory is named relative to that directory.
 
-If the admin keys are on other machines, use --offer, and have the admins sign and submit that file with "quorate sign".`,
+If the admin keys are on other machines, use --offer, and have the admins sign and submit that file with "quorate
+sign".`,
 		Example: `  quorate authority issuer add --config svc/service.json --key svc/ca-2.key --chain ca-2.pem \
     --signer admin-1.key --signer admin-2.key`,
 	}
@@ -117,38 +133,39 @@ If the admin keys are on other machines, use --offer, and have the admins sign a
 	f.StringVar(&chainFile, "chain", "", "PEM file with the issuing CA, followed by its issuers up to the root")
 	admins.AddSigning(cmd)
 	cli.Require(cmd, "config", "key", "chain")
-	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) (info issuers.IssuerInfo, err error) {
-		signers, offer, err := admincmd.SignersOrOffer(cmd, &admins)
-		if err != nil {
-			return info, err
-		}
-		cfg, err := operator.ReadConfig(config)
-		if err != nil {
-			return info, input.Usage(err)
-		}
-		chain, err := input.ReadChain(chainFile)
-		if err != nil {
-			return info, err
-		}
-		signer, err := keystore.Open(key)
-		if err == nil {
-			err = operator.CheckIssuer(cfg, chain, signer, time.Now)
-		}
-		if err != nil {
-			return info, input.Usage(err)
-		}
-		in := issuers.NewIssuer{Key: keyName(cfg.Dir, key)}
-		for _, cert := range chain {
-			in.Chain = append(in.Chain, cert.Raw)
-		}
-		if err := api.Call(ctx, http.MethodPost, "/admin/issuers/add", in, &info); err != nil {
-			return info, err
-		}
-		if err := operator.RegisterIssuer(ctx, cfg, chain[0], signer, signers, offer); err != nil {
-			return info, fmt.Errorf("the service has issuer %s, but the ledger does not yet: %w", info.ID, err)
-		}
-		return info, nil
-	}, showIssuer)
+	return cli.AdminCommand(cmd,
+		func(ctx context.Context, api *admin.Client, _ []string) (info issuers.IssuerInfo, err error) {
+			signers, offer, err := admincmd.SignersOrOffer(cmd, &admins)
+			if err != nil {
+				return info, err
+			}
+			cfg, err := operator.ReadConfig(config)
+			if err != nil {
+				return info, input.Usage(err)
+			}
+			chain, err := input.ReadChain(chainFile)
+			if err != nil {
+				return info, err
+			}
+			signer, err := keystore.Open(key)
+			if err == nil {
+				err = operator.CheckIssuer(cfg, chain, signer, time.Now)
+			}
+			if err != nil {
+				return info, input.Usage(err)
+			}
+			in := issuers.NewIssuer{Key: keyName(cfg.Dir, key)}
+			for _, cert := range chain {
+				in.Chain = append(in.Chain, cert.Raw)
+			}
+			if err := api.Call(ctx, http.MethodPost, "/admin/issuers/add", in, &info); err != nil {
+				return info, err
+			}
+			if err := operator.RegisterIssuer(ctx, cfg, chain[0], signer, signers, offer); err != nil {
+				return info, fmt.Errorf("the service has issuer %s, but the ledger does not yet: %w", info.ID, err)
+			}
+			return info, nil
+		}, showIssuer)
 }
 
 // keyName returns the name under which the instances of a service open a key.

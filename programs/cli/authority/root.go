@@ -25,16 +25,22 @@ import (
 )
 
 func newRoot() *cobra.Command {
-	list := admincmd.List(&cobra.Command{Use: "list", Short: "List the roots and when their CRLs expire", Example: "  quorate authority root list"},
+	list := admincmd.List(&cobra.Command{
+		Use:     "list",
+		Short:   "List the roots and when their CRLs expire",
+		Example: "  quorate authority root list",
+	},
 		"/admin/roots/list", new(admin.PageRequest), rootHeaders(), rootRow)
 	retire := changeCommand(cli.Irreversible(&cobra.Command{
 		Use:   "retire ID",
 		Short: "Stop serving clients that trust only an old root",
-		Long: `Retire a root for good, after all its issuers. Devices that trust only this root can then no longer verify the service's
-TLS certificate and CMP responses.`,
+		Long: `Retire a root for good, after all its issuers. Devices that trust only this root can then no longer
+verify the service's TLS certificate and CMP responses.`,
 		Example: "  quorate authority root retire 9a41c07be2d35f18",
-	}, "This retires the root ARGS for good."), "/admin/roots/retire", "retire it although an older root is reached through it", showRoots)
-	return cli.Noun("root", "Renew the offline root's CRL, and replace the root", list, newRootSign(), newRootCRL(), newRootRotate(),
+	}, "This retires the root ARGS for good."), "/admin/roots/retire",
+		"retire it although an older root is reached through it", showRoots)
+	return cli.Noun("root", "Renew the offline root's CRL, and replace the root", list, newRootSign(), newRootCRL(),
+		newRootRotate(),
 		newRootInstall(), retire)
 }
 
@@ -76,13 +82,16 @@ func writeFiles(files ...outFile) (*cli.Summary, error) {
 
 // offlineCommand completes a command that runs where the root's key is, and needs no network. With withURL, it signs
 // certificates, which name the root's CRL.
-func offlineCommand(cmd *cobra.Command, withURL bool, run func(root authority.Root, args []string) ([]outFile, error)) *cobra.Command {
+func offlineCommand(
+	cmd *cobra.Command, withURL bool, run func(root authority.Root, args []string) ([]outFile, error),
+) *cobra.Command {
 	var root authority.Root
 	var certFile, key string
 	cmd.Flags().StringVar(&certFile, "root", "", "the root's certificate")
 	cmd.Flags().StringVar(&key, "root-key", "", "the root's key, as a file or a KMS URI")
 	if withURL {
-		cmd.Flags().StringVar(&root.BaseURL, "http-url", "", "the service's plain HTTP URL, at which clients get the root's CRL")
+		cmd.Flags().StringVar(&root.BaseURL, "http-url", "",
+			"the service's plain HTTP URL, at which clients get the root's CRL")
 		cli.Require(cmd, "http-url")
 	}
 	cli.Require(cmd, "root", "root-key")
@@ -111,13 +120,16 @@ func newRootSign() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sign --root FILE --root-key KEY --http-url URL --out FILE REQUEST",
 		Short: "Sign a new issuing CA, on the offline machine",
-		Long:  `Sign the request from "quorate authority issuer request", and write the chain for "quorate authority issuer add".`,
-		Example: `  quorate authority root sign --root root.pem --root-key root.key --http-url http://ca.op-one.example:8080 \
+		Long: `Sign the request from "quorate authority issuer request", ` +
+			`and write the chain for "quorate authority issuer add".`,
+		Example: `  quorate authority root sign --root root.pem --root-key root.key \
+    --http-url http://ca.op-one.example:8080 \
     --out ca-2.pem ca-2.csr`,
 		Args: cobra.ExactArgs(1),
 	}
 	out := cmd.Flags().String("out", "", "file for the chain")
-	valid := cmd.Flags().Duration("valid", authority.IssuerValidity, "how long the issuing CA is valid; it does not outlive the root")
+	valid := cmd.Flags().Duration("valid", authority.IssuerValidity,
+		"how long the issuing CA is valid; it does not outlive the root")
 	cli.Require(cmd, "out")
 	return offlineCommand(cmd, true, func(root authority.Root, args []string) ([]outFile, error) {
 		data, err := input.ReadSmall(args[0], 1<<20)
@@ -143,16 +155,23 @@ func newRootCRL() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "crl --root FILE --root-key KEY [--revoke-ca CHAIN]... CRL",
 		Short: "Renew the root's CRL, on the offline machine",
-		Long: `Replace the file CRL by the root's next CRL, which keeps all its entries. Then run "quorate authority root install" with it.
-Software that checks whole chains refuses every certificate once the installed CRL has expired.`,
+		Long: `Replace the file CRL by the root's next CRL, which keeps all its entries. Then run "quorate authority
+root install" with it. Software that checks whole chains refuses every certificate once the installed CRL has
+expired.`,
 		Example: "  quorate authority root crl --root root.pem --root-key root.key root.crl",
 		Args:    cobra.ExactArgs(1),
 	}
-	revoke := cmd.Flags().StringArray("revoke-ca", nil, "PEM file whose first certificate is an issuing CA to revoke for good")
-	why := cmd.Flags().String("reason", "ca-compromise", "with --revoke-ca: ca-compromise, superseded or cessation-of-operation")
+	revoke := cmd.Flags().StringArray("revoke-ca", nil,
+		"PEM file whose first certificate is an issuing CA to revoke for good")
+	why := cmd.Flags().String("reason", "ca-compromise",
+		"with --revoke-ca: ca-compromise, superseded or cessation-of-operation")
 	valid := cmd.Flags().Duration("valid", authority.RootCRLValidity, "how long the CRL is valid")
 	return offlineCommand(cli.YesFlag(cmd), false, func(root authority.Root, args []string) ([]outFile, error) {
-		crlReason, err := input.Named("reason", *why, map[string]int{"ca-compromise": 2, "superseded": 4, "cessation-of-operation": 5})
+		crlReason, err := input.Named("reason", *why, map[string]int{
+			"ca-compromise":          2,
+			"superseded":             4,
+			"cessation-of-operation": 5,
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -169,7 +188,8 @@ Software that checks whole chains refuses every certificate once the installed C
 			certs = append(certs, chain[0])
 		}
 		if len(certs) > 0 {
-			if err := cli.Confirm(cmd, "This revokes the issuing CAs in %s permanently.", strings.Join(*revoke, ", ")); err != nil {
+			err := cli.Confirm(cmd, "This revokes the issuing CAs in %s permanently.", strings.Join(*revoke, ", "))
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -185,9 +205,11 @@ func newRootRotate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rotate --root FILE --root-key KEY --http-url URL --name NAME [--new-key KEY] PREFIX",
 		Short: "Create the root's successor, on the offline machine",
-		Long: `Create a new root in PREFIX.pem, its first CRL in PREFIX.crl, and in PREFIX-cross.pem the certificates by which the two
-roots certify each other. Give all three to "quorate authority root install". The new key is generated unless it exists.`,
-		Example: `  quorate authority root rotate --root root.pem --root-key root.key --http-url http://ca.op-one.example:8080 \
+		Long: `Create a new root in PREFIX.pem, its first CRL in PREFIX.crl, and in PREFIX-cross.pem the certificates
+by which the two roots certify each other. Give all three to "quorate authority root install". The new key is
+generated unless it exists.`,
+		Example: `  quorate authority root rotate --root root.pem --root-key root.key \
+    --http-url http://ca.op-one.example:8080 \
     --name "Root CA 2" root-2`,
 		Args: cobra.ExactArgs(1),
 	}
@@ -209,8 +231,11 @@ roots certify each other. Give all three to "quorate authority root install". Th
 			return nil, err
 		}
 		// The root comes last, so that the command can be repeated after a failure.
-		return []outFile{{prefix + ".crl", operator.EncodeCRL(next.CRL)}, {prefix + "-cross.pem", operator.EncodeChain(next.NewWithOld, next.OldWithNew)},
-			{prefix + ".pem", operator.EncodeChain(next.Root)}}, nil
+		return []outFile{
+			{prefix + ".crl", operator.EncodeCRL(next.CRL)},
+			{prefix + "-cross.pem", operator.EncodeChain(next.NewWithOld, next.OldWithNew)},
+			{prefix + ".pem", operator.EncodeChain(next.Root)},
+		}, nil
 	})
 }
 
@@ -218,10 +243,12 @@ func newRootInstall() *cobra.Command {
 	return cli.AdminCommand(&cobra.Command{
 		Use:   "install FILE...",
 		Short: "Give the service a root's CRL, or a new root",
-		Long: `Give the running service a new CRL of a root, or a new root with its cross-certificates. A file has one CRL, or certificates
-in PEM. CMP and EST offer a new root at once, so that devices can fetch it before any issuer under it signs.`,
-		Example: "  quorate authority root install root.crl\n  quorate authority root install root-2.pem root-2-cross.pem root-2.crl",
-		Args:    cobra.MinimumNArgs(1),
+		Long: `Give the running service a new CRL of a root, or a new root with its cross-certificates. A file has
+one CRL, or certificates in PEM. CMP and EST offer a new root at once, so that devices can fetch it before any issuer
+under it signs.`,
+		Example: "  quorate authority root install root.crl\n" +
+			"  quorate authority root install root-2.pem root-2-cross.pem root-2.crl",
+		Args: cobra.MinimumNArgs(1),
 	}, func(ctx context.Context, api *admin.Client, files []string) (roots admin.Page[issuers.RootInfo], _ error) {
 		var in issuers.RootMaterial
 		for _, file := range files {

@@ -24,10 +24,17 @@ func newTemplate() *cobra.Command {
 	var choice operator.TemplateDefault
 	named := admincmd.FirstArgument(&name.Name)
 	return cli.Noun("template", "Manage the templates of certificates",
-		admincmd.List(&cobra.Command{Use: "list", Short: "List the templates", Example: "  quorate authority template list --service svc/admin.json"},
-			"/admin/templates/list", new(admin.PageRequest), []string{"NAME", "KIND", "VALIDITY", "KEYS", "DEFAULT FOR"},
+		admincmd.List(&cobra.Command{
+			Use:     "list",
+			Short:   "List the templates",
+			Example: "  quorate authority template list --service svc/admin.json",
+		},
+			"/admin/templates/list", new(admin.PageRequest),
+			[]string{"NAME", "KIND", "VALIDITY", "KEYS", "DEFAULT FOR"},
 			func(t catalog.Template) []any {
-				return []any{t.Name, string(t.Kind), validity(t), strings.Join(t.Keys, " "), strings.Join(t.DefaultFor, " ")}
+				return []any{
+					t.Name, string(t.Kind), validity(t), strings.Join(t.Keys, " "), strings.Join(t.DefaultFor, " "),
+				}
 			}),
 		admincmd.Call(&cobra.Command{Use: "show NAME", Short: "Print the text of a template", Args: cobra.ExactArgs(1),
 			Example: "  quorate authority template show --service svc/admin.json small-cell > ran.tpl"},
@@ -35,19 +42,37 @@ func newTemplate() *cobra.Command {
 				_, err := io.WriteString(w, t.Text)
 				return err
 			}),
-		newTemplateChange("add", &cobra.Command{Use: "add NAME FILE --kind KIND", Short: "Check and add a template",
-			Long: `Check and add a template in the format of step-ca. docs/guides/operator/templates.md describes what it can read and set.
-Devices get it through "quorate authority template default" or the inventory, and other systems through their credential.`,
-			Args: cobra.ExactArgs(2), Example: "  quorate authority template add --service svc/admin.json ran ran.tpl --kind small-cell"}),
-		newTemplateChange("update", &cobra.Command{Use: "update NAME [FILE]", Short: "Replace the text, validity or key types of a template",
-			Args: cobra.RangeArgs(1, 2), Example: "  quorate authority template update --service svc/admin.json ran --valid 720h"}),
-		admincmd.Call(&cobra.Command{Use: "default PROFILE NAME", Short: "Choose the template for the devices of a profile",
-			Args: cobra.ExactArgs(2), Example: "  quorate authority template default --service svc/admin.json small-cell ran"},
-			"/admin/templates/default", &choice, func(args []string) error { choice.Profile, choice.Name = args[0], args[1]; return nil },
+		newTemplateChange("add", &cobra.Command{
+			Use:   "add NAME FILE --kind KIND",
+			Short: "Check and add a template",
+			Long: `Check and add a template in the format of step-ca. docs/guides/operator/templates.md describes
+what it can read and set. Devices get it through "quorate authority template default" or the inventory, and other
+systems through their credential.`,
+			Args:    cobra.ExactArgs(2),
+			Example: "  quorate authority template add --service svc/admin.json ran ran.tpl --kind small-cell",
+		}),
+		newTemplateChange("update", &cobra.Command{
+			Use:     "update NAME [FILE]",
+			Short:   "Replace the text, validity or key types of a template",
+			Args:    cobra.RangeArgs(1, 2),
+			Example: "  quorate authority template update --service svc/admin.json ran --valid 720h",
+		}),
+		admincmd.Call(&cobra.Command{
+			Use:     "default PROFILE NAME",
+			Short:   "Choose the template for the devices of a profile",
+			Args:    cobra.ExactArgs(2),
+			Example: "  quorate authority template default --service svc/admin.json small-cell ran",
+		},
+			"/admin/templates/default", &choice,
+			func(args []string) error { choice.Profile, choice.Name = args[0], args[1]; return nil },
 			showTemplate),
 		newTemplateRender(),
-		admincmd.Call(cli.Irreversible(&cobra.Command{Use: "remove NAME", Short: "Remove a template that nothing uses", Args: cobra.ExactArgs(1),
-			Example: "  quorate authority template remove --service svc/admin.json ran"}, "This removes the template ARGS."),
+		admincmd.Call(cli.Irreversible(&cobra.Command{
+			Use:     "remove NAME",
+			Short:   "Remove a template that nothing uses",
+			Args:    cobra.ExactArgs(1),
+			Example: "  quorate authority template remove --service svc/admin.json ran",
+		}, "This removes the template ARGS."),
 			"/admin/templates/remove", &name, named, cli.Line(func(t operator.TemplateName) string {
 				return fmt.Sprintf("removed the template %s", t.Name)
 			})))
@@ -69,8 +94,10 @@ func showTemplate(w io.Writer, t catalog.Template) error {
 // is one, and completes the source.
 func sourceFlags(cmd *cobra.Command, source *operator.TemplateSource, kind authority.Template) func() error {
 	f := cmd.Flags()
-	f.StringVar((*string)(&source.Kind), "kind", string(kind), "small-cell or iot for devices; server, gateway, nf or sepp for other systems")
-	f.StringSliceVar(&source.Keys, "key-type", nil, "accepted key types: p256, p384, ed25519, rsa2048, rsa3072, rsa4096; default: those of the kind")
+	f.StringVar((*string)(&source.Kind), "kind", string(kind),
+		"small-cell or iot for devices; server, gateway, nf or sepp for other systems")
+	f.StringSliceVar(&source.Keys, "key-type", nil,
+		"accepted key types: p256, p384, ed25519, rsa2048, rsa3072, rsa4096; default: those of the kind")
 	lifetime := f.Duration("valid", 0, "lifetime of the certificates, such as 720h; default: that of the kind")
 	return func() error {
 		if source.Validity = int64(*lifetime / time.Second); f.Changed("valid") && source.Validity <= 0 {
@@ -100,16 +127,21 @@ func newTemplateChange(verb string, cmd *cobra.Command) *cobra.Command {
 
 func newTemplateRender() *cobra.Command {
 	var in operator.RenderRequest
-	cmd := &cobra.Command{Use: "render [NAME] --device VENDOR/SERIAL", Short: "Show the certificate that a template gives, without signing it",
-		Long: `Show the certificate that a device would get now, without signing it. NAME or --file selects another template than the
-device's own. For a template that is not for devices, give the requested names instead of --device.
+	cmd := &cobra.Command{
+		Use:   "render [NAME] --device VENDOR/SERIAL",
+		Short: "Show the certificate that a template gives, without signing it",
+		Long: `Show the certificate that a device would get now, without signing it. NAME or --file selects another
+template than the device's own. For a template that is not for devices, give the requested names instead of --device.
 
 The service checks the device's status, the names and the ledger's profile of operator certificates. It does not run the
 consortium's admission rules or check quotas.`,
-		Args: cobra.MaximumNArgs(1), Example: "  quorate authority template render --service svc/admin.json --device acme-cells/ACME-000001"}
+		Args:    cobra.MaximumNArgs(1),
+		Example: "  quorate authority template render --service svc/admin.json --device acme-cells/ACME-000001",
+	}
 	f := cmd.Flags()
 	f.StringVar(&in.Device, "device", "", "a published device that the operator holds, as VENDOR/SERIAL")
-	f.StringVar(&in.File, "file", "", "file with a template that is not added yet; --kind, --key-type and --valid apply to it")
+	f.StringVar(&in.File, "file", "",
+		"file with a template that is not added yet; --kind, --key-type and --valid apply to it")
 	f.StringSliceVar(&in.Names.DNS, "dns", nil, "DNS names that a system requests")
 	addresses := f.IPSlice("ip", nil, "private IP addresses that a system requests")
 	f.StringVar(&in.Names.NFInstanceID, "nf-instance-id", "", "instance id of a network function")
@@ -124,7 +156,8 @@ consortium's admission rules or check quotas.`,
 		return complete()
 	}, func(w io.Writer, r operator.Rendering) error {
 		list := func(values []string) string { return strings.Join(values, " ") }
-		return admincmd.PrintFields(w, "subject", r.Subject, "DNS names", list(r.DNSNames), "IP addresses", list(r.IPAddresses),
+		return admincmd.PrintFields(w, "subject", r.Subject, "DNS names", list(r.DNSNames), "IP addresses",
+			list(r.IPAddresses),
 			"URIs", list(r.URIs), "zone", r.Zone, "policies", list(r.Policies), "purposes", list(r.Purposes),
 			"not after", r.NotAfter.Format(time.RFC3339))
 	})

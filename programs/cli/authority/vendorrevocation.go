@@ -14,15 +14,16 @@ func newVendorRevocation() *cobra.Command {
 		vendorRevocationCommand("list", &cobra.Command{
 			Use:   "list [--vendor NAME] [--device VENDOR/SERIAL]",
 			Short: "List the devices that are in use although their vendors revoked or suspended them",
-			Long: `List the devices whose identity is revoked or suspended, and which still have a valid certificate from this service
-because their activation is independent. See docs/guides/operator/independent.md.`,
+			Long: `List the devices whose identity is revoked or suspended, and which still have a valid certificate
+from this service because their activation is independent. See docs/guides/operator/independent.md.`,
 			Example: "  quorate authority vendor-revocation list",
 		}),
 		vendorRevocationCommand("adopt", cli.Irreversible(&cobra.Command{
 			Use:   "adopt (--vendor NAME | --device VENDOR/SERIAL)",
 			Short: "End the activations of devices that their vendor revoked",
-			Long: `End the activations of devices that their vendor has revoked. This revokes all their operator certificates, and cannot be
-undone. A device that is only suspended is listed and left alone; use "quorate cert suspend --scope custody" for it.`,
+			Long: `End the activations of devices that their vendor has revoked. This revokes all their operator
+certificates, and cannot be undone. A device that is only suspended is listed and left alone; use "quorate cert
+suspend --scope custody" for it.`,
 			Example: "  quorate authority vendor-revocation adopt --vendor acme-cells",
 		}, "This ends the activations of the selected devices, and revokes their operator certificates.")))
 }

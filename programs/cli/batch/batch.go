@@ -15,10 +15,11 @@ import (
 // New returns the command "batch".
 func New() *cobra.Command {
 	cmd := cli.Noun("batch", "Make, submit, revoke and transfer a production lot",
-		newNew(), newImport(), newCheck(), newSubmit(), newReceipt(), newRemove(), newRework(), newRevoke(), newTransfer(), newAccept(),
+		newNew(), newImport(), newCheck(), newSubmit(), newReceipt(), newRemove(), newRework(), newRevoke(),
+		newTransfer(), newAccept(),
 		newStation())
-	cmd.Long = `A batch is one file with the certificates of a production lot. The line key signs it offline, and it can be
-submitted at any later time. See docs/guides/factory/README.md.`
+	cmd.Long = `A batch is one file with the certificates of a production lot. The line key signs it offline, and it
+can be submitted at any later time. See docs/guides/factory/README.md.`
 	return cmd
 }
 

@@ -22,8 +22,9 @@ func newImport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import --org ORG --signer KEY --out FILE [--ca CERT]... [--ca-key KEY] SOURCE...",
 		Short: "Sign the certificates or CSRs that devices made as a batch",
-		Long: `Sign existing certificates as a batch, so that the keys never leave the devices. This needs no network. A source is a
-certificate file, a PEM stream, a tar archive (also with gzip), a directory of those, or - for standard input.
+		Long: `Sign existing certificates as a batch, so that the keys never leave the devices. This needs no
+network. A source is a certificate file, a PEM stream, a tar archive (also with gzip), a directory of those, or - for
+standard input.
 
 With --ca-key, the sources may also have certificate requests (CSRs). The first --ca issues a certificate for each, and
 the line key attests that the device has the key. "quorate batch receipt --out" extracts the published certificates.
@@ -36,9 +37,12 @@ A damaged file is left out, and the exit code is then 1. Run "quorate batch chec
 		Args: cobra.MinimumNArgs(1),
 	}
 	o.flags(cmd)
-	cmd.Flags().StringVar(&caKey, "ca-key", "", "the key of the first --ca, which then signs certificate requests (CSRs): a file or a KMS URI")
-	cmd.Flags().StringVar(&suffix, "dns-suffix", "", "the domain in which CSRs may ask for names (default <org>.example)")
-	cmd.Flags().StringArrayVar(&cas, "ca", nil, "certificate of a registered CA that issued some of the certificates; may be repeated")
+	cmd.Flags().StringVar(&caKey, "ca-key", "",
+		"the key of the first --ca, which then signs certificate requests (CSRs): a file or a KMS URI")
+	cmd.Flags().StringVar(&suffix, "dns-suffix", "",
+		"the domain in which CSRs may ask for names (default <org>.example)")
+	cmd.Flags().StringArrayVar(&cas, "ca", nil,
+		"certificate of a registered CA that issued some of the certificates; may be repeated")
 	return reportCommand(cmd, func(r *report, sources []string) error {
 		if err := distinct(o.out, r.path); err != nil {
 			return err
@@ -100,7 +104,8 @@ func (o *writing) add(r *report, cfg batch.ImporterConfig, sources []string) err
 			r.note("skipped %s that the batch already had", cli.Count(im.Repeated, "certificate"))
 		}
 		if im.Unsigned > 0 {
-			r.note("skipped %s with certificate requests; pass --ca and --ca-key to sign them", cli.Count(im.Unsigned, "file"))
+			r.note("skipped %s with certificate requests; pass --ca and --ca-key to sign them",
+				cli.Count(im.Unsigned, "file"))
 		}
 		if im.Ignored > 0 {
 			r.note("skipped %s of other kinds, such as keys and notes", cli.Count(im.Ignored, "file"))
@@ -114,8 +119,9 @@ func newCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [--report FILE] BATCH",
 		Short: "Validate a batch without a network",
-		Long: `Verify the batch's signature, and validate each certificate against its profile. Find duplicate serials, duplicate keys
-and weak keys. Namespaces and quotas are on the ledger: "quorate batch submit --dry-run" checks those.`,
+		Long: `Verify the batch's signature, and validate each certificate against its profile. Find duplicate
+serials, duplicate keys and weak keys. Namespaces and quotas are on the ledger: "quorate batch submit --dry-run"
+checks those.`,
 		Example: "  quorate batch check lot.batch",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -125,7 +131,8 @@ and weak keys. Namespaces and quotas are on the ledger: "quorate batch submit --
 			return err
 		}
 		return withBatch(args[0], func(f *batch.File) error {
-			cli.PrintLine(r.out, "batch %s  of %s (unverified)  signed by line key %x", f.ID(), f.Organisation(), f.LineKey())
+			cli.PrintLine(r.out, "batch %s  of %s (unverified)  signed by line key %x",
+				f.ID(), f.Organisation(), f.LineKey())
 			contents, _, err := f.Contents()
 			if err != nil {
 				return err
@@ -134,8 +141,12 @@ and weak keys. Namespaces and quotas are on the ledger: "quorate batch submit --
 			if err := r.start("valid", f.Len()); err != nil {
 				return err
 			}
-			r.summary = summary{Batch: f.ID().String(), Organisation: f.Organisation(), LineKey: fmt.Sprintf("%x", f.LineKey()),
-				Contents: fmt.Sprintf("%x", contents)}
+			r.summary = summary{
+				Batch:        f.ID().String(),
+				Organisation: f.Organisation(),
+				LineKey:      fmt.Sprintf("%x", f.LineKey()),
+				Contents:     fmt.Sprintf("%x", contents),
+			}
 			f.AllowUnreadable = allowUnreadable
 			return f.Check(cmd.Context(), time.Now(), r.add)
 		})

@@ -20,7 +20,8 @@ import (
 type listing struct{ csv, serials string }
 
 func (l *listing) listFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&l.csv, "csv", "", `CSV file with the serials in the column "serial", or - for standard input`)
+	cmd.Flags().StringVar(&l.csv, "csv", "",
+		`CSV file with the serials in the column "serial", or - for standard input`)
 	cmd.Flags().StringVar(&l.serials, "range", "", "range of serials, such as ACME-000001..ACME-100000")
 }
 
@@ -47,7 +48,8 @@ func (l *listing) withRows(cmd *cobra.Command, use func(*batch.Rows) error) (err
 	return use(rows)
 }
 
-// selection returns the serials, or nil without --csv and --range. An empty flag is an error, and never the whole batch.
+// selection returns the serials, or nil without --csv and --range. An empty flag is an error, and never the whole
+// batch.
 func (l *listing) selection(cmd *cobra.Command) (only batch.Selection, err error) {
 	if !cmd.Flags().Changed("csv") && !cmd.Flags().Changed("range") {
 		return nil, nil
@@ -72,9 +74,11 @@ func (a *approving) approvalFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "only report on each device; sign and change nothing")
 }
 
-// with opens the batch at path, a session and a report while use runs. success is the result of an item in a real run. A
-// dry run needs no keys.
-func (a *approving) with(r *report, path, success string, total int, use func(*batch.File, *signing.Session, *report) error) error {
+// with opens the batch at path, a session and a report while use runs. success is the result of an item in a real run.
+// A dry run needs no keys.
+func (a *approving) with(
+	r *report, path, success string, total int, use func(*batch.File, *signing.Session, *report) error,
+) error {
 	if a.dryRun {
 		success = "applicable"
 	} else if err := a.Check(); err != nil {
@@ -110,8 +114,9 @@ func newRework() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rework (--signer KEY... | --offer FILE | --dry-run) [--report FILE] BATCH",
 		Short: "Approve a batch that replaces the keys of existing devices",
-		Long: `Approve a batch of reworked devices, which have new keys under their old serials. The organisation's admins sign once.
-"quorate batch submit" then replaces the old keys, revokes their certificates and ends their activations.
+		Long: `Approve a batch of reworked devices, which have new keys under their old serials. The organisation's
+admins sign once. "quorate batch submit" then replaces the old keys, revokes their certificates and ends their
+activations.
 
 The approval covers exactly the certificates in the file, for 30 days. It does not cover a device that is transferred,
 activated or rekeyed after this command has looked at it. If an item is refused, nothing is approved: remove the item
@@ -121,7 +126,9 @@ with "quorate batch remove". "quorate batch revoke" ends an approval and revokes
 		Args: cobra.ExactArgs(1),
 	}
 	a.approvalFlags(cmd)
-	return reportCommand(cli.YesFlag(cmd), func(r *report, args []string) error { return a.with(r, args[0], "applicable", 0, a.rework) })
+	return reportCommand(cli.YesFlag(cmd), func(r *report, args []string) error {
+		return a.with(r, args[0], "applicable", 0, a.rework)
+	})
 }
 
 func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
@@ -131,7 +138,8 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 	}
 	r.progress.stop()
 	r.summary.Rework, r.summary.Contents = v, fmt.Sprintf("%x", v.Approval.Root)
-	fmt.Fprintf(r.out, "batch %s  contents %s\nreplaces the keys of %s; other organisations hold %d, and %d lose their activation\n",
+	fmt.Fprintf(r.out,
+		"batch %s  contents %s\nreplaces the keys of %s; other organisations hold %d, and %d lose their activation\n",
 		f.ID(), r.summary.Contents, cli.Count(v.Replaced, "device"), v.Sold, v.Activated)
 	switch {
 	case a.dryRun:
@@ -154,7 +162,9 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 // recall revokes the selected certificates of the batch at path, or all of them one by one if only is nil.
 func (a *approving) recall(r *report, path string, only batch.Selection, why uint64) error {
 	if !a.dryRun && a.Offer == "" {
-		if err := cli.Confirm(r.cmd, "This revokes the certificates of %s in %s permanently.", cli.Count(len(only), "serial"), path); err != nil {
+		err := cli.Confirm(r.cmd, "This revokes the certificates of %s in %s permanently.",
+			cli.Count(len(only), "serial"), path)
+		if err != nil {
 			return err
 		}
 	}
@@ -171,7 +181,8 @@ func (a *approving) recall(r *report, path string, only batch.Selection, why uin
 		if s.Offering() && !a.dryRun {
 			r.success = "offered"
 		}
-		if err := batch.Recall(s.Ctx, f, batch.RecallConfig{Client: s.Client, Only: only, Reason: why, Send: send}, r.add); err != nil {
+		if err := batch.Recall(s.Ctx, f, batch.RecallConfig{Client: s.Client, Only: only, Reason: why, Send: send},
+			r.add); err != nil {
 			return err
 		}
 		if r.success != "offered" {
@@ -191,8 +202,9 @@ func newRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove --signer KEY [--csv FILE | --range FIRST..LAST] [--report FILE] BATCH",
 		Short: "Remove bad devices from a batch file",
-		Long: `Remove the given serials from a batch file, and every device whose key another device of the batch has. The batch keeps
-its id, and its line key signs it again. This needs no network, and does not revoke what is already published.`,
+		Long: `Remove the given serials from a batch file, and every device whose key another device of the batch
+has. The batch keeps its id, and its line key signs it again. This needs no network, and does not revoke what is
+already published.`,
 		Example: "  quorate batch remove --signer line.key --csv scrapped.csv lot.batch",
 		Args:    cobra.ExactArgs(1),
 	}

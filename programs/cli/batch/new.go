@@ -29,7 +29,9 @@ func (o *writing) flags(cmd *cobra.Command) {
 }
 
 // write creates the batch file. fill adds the items, and returns any file that must be complete before the batch is.
-func (o *writing) write(r *report, extend *batch.File, success string, total int, fill func(*batch.Writer) ([]*output, error)) error {
+func (o *writing) write(
+	r *report, extend *batch.File, success string, total int, fill func(*batch.Writer) ([]*output, error),
+) error {
 	signer, spki, err := input.ReadSigner(o.signer)
 	if err != nil {
 		return err
@@ -39,7 +41,12 @@ func (o *writing) write(r *report, extend *batch.File, success string, total int
 		return err
 	}
 	defer file.discard()
-	w, err := batch.NewWriter(file, batch.WriterConfig{Organisation: o.org, LineKey: signer, SPKI: spki, Extend: extend})
+	w, err := batch.NewWriter(file, batch.WriterConfig{
+		Organisation: o.org,
+		LineKey:      signer,
+		SPKI:         spki,
+		Extend:       extend,
+	})
 	if err != nil {
 		return input.Usage(fmt.Errorf("%s: %w", o.out, err))
 	}
@@ -80,14 +87,15 @@ func newNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new --org ORG (--csv FILE | --range FIRST..LAST) --signer KEY --out FILE --key-archive FILE",
 		Short: "Generate keys and certificates, and sign them as a batch",
-		Long: `Generate a key and a self-issued certificate for each serial, and sign the certificates as a batch. This needs no
-network. The CSV file has a header row with the column "serial" and optionally "dns". With --profile nf, the
-serial is the instance id.
+		Long: `Generate a key and a self-issued certificate for each serial, and sign the certificates as a batch.
+This needs no network. The CSV file has a header row with the column "serial" and optionally "dns". With --profile
+nf, the serial is the instance id.
 
 The keys go to a tar archive with SERIAL/key.pem and SERIAL/cert.pem, which only you can read. --encrypt-to and
 --passphrase-file encrypt it in the age format. A row that is invalid or repeats a serial is left out, and the
 exit code is then 1. No existing batch or archive is overwritten.`,
-		Example: `  quorate batch new --org acme-cells --csv serials.csv --signer line.key --out lot.batch --key-archive keys.tar
+		Example: `  quorate batch new --org acme-cells --csv serials.csv --signer line.key --out lot.batch \
+    --key-archive keys.tar
   quorate batch new --org acme-cells --range ACME-000001..ACME-100000 --profile iot --not-after 2046-01-01 \
     --signer line.key --out lot.batch --key-archive keys.tar.age --passphrase-file secret.txt`,
 	}
@@ -95,17 +103,21 @@ exit code is then 1. No existing batch or archive is overwritten.`,
 	m.listFlags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&m.keys, "key-archive", "", "the tar archive for the private keys")
-	f.StringArrayVar(&m.recipients, "encrypt-to", nil, "encrypt the archive to this age public key (age1...); may be repeated")
+	f.StringArrayVar(&m.recipients, "encrypt-to", nil,
+		"encrypt the archive to this age public key (age1...); may be repeated")
 	f.StringVar(&m.passphraseFile, "passphrase-file", "", "encrypt the archive with the first line of this file")
 	f.StringVar(&m.kind, "key-type", "p256", input.KeyKindHelp())
-	f.StringVar(&m.suffix, "dns-suffix", "", "a device without a DNS name gets <serial>.<suffix> if its profile needs one (default <org>.example)")
+	f.StringVar(&m.suffix, "dns-suffix", "",
+		"a device without a DNS name gets <serial>.<suffix> if its profile needs one (default <org>.example)")
 	cli.TimeFlag(cmd, &m.notBefore, "not-before", "when the certificates become valid (default: now)")
-	cli.TimeFlag(cmd, &m.notAfter, "not-after", "end of the validity: a date or an RFC 3339 time (default the latest that the profile allows)")
+	cli.TimeFlag(cmd, &m.notAfter, "not-after",
+		"end of the validity: a date or an RFC 3339 time (default the latest that the profile allows)")
 	f.StringVar(&m.subject, "subject-org", "", "the subject's organisation name (default --org)")
 	f.StringVar(&m.country, "country", "", "the subject's country, two capital letters")
 	f.StringVar(&m.hardware, "hardware-type", "", "with profile iot: the hardware type (RFC 4108), a dotted OID")
 	f.StringVar(&m.home, "home-domain", "", "with profile nf: the home domain name")
-	f.StringSliceVar(&m.nfTypes, "nf-type", nil, "with profile nf: a type of network function, such as AMF; may be repeated")
+	f.StringSliceVar(&m.nfTypes, "nf-type", nil,
+		"with profile nf: a type of network function, such as AMF; may be repeated")
 	return reportCommand(cli.Require(cmd, "key-archive"), m.run)
 }
 
@@ -144,8 +156,14 @@ func (m *making) generate(r *report, rows *batch.Rows, cfg batch.MakeConfig, rec
 }
 
 func (m *making) config(cmd *cobra.Command) (cfg batch.MakeConfig, err error) {
-	t := ca.SelfIssueConfig{Organisation: cmp.Or(m.subject, m.org), Country: m.country, HardwareType: m.hardware, NFTypes: m.nfTypes,
-		NotBefore: cmp.Or(m.notBefore, time.Now()).Truncate(time.Second), NotAfter: m.notAfter.Truncate(time.Second)}
+	t := ca.SelfIssueConfig{
+		Organisation: cmp.Or(m.subject, m.org),
+		Country:      m.country,
+		HardwareType: m.hardware,
+		NFTypes:      m.nfTypes,
+		NotBefore:    cmp.Or(m.notBefore, time.Now()).Truncate(time.Second),
+		NotAfter:     m.notAfter.Truncate(time.Second),
+	}
 	if t.Profile, err = input.ProfileNamed(m.profile); err != nil {
 		return cfg, err
 	}

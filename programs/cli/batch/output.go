@@ -12,8 +12,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 )
 
-// An output is a file that gets its name only when it is complete. Until then it is NAME.part, which the next run replaces
-// if this one is killed. A device, a pipe or a link is written directly.
+// An output is a file that gets its name only when it is complete. Until then it is NAME.part, which the next run
+// replaces if this one is killed. A device, a pipe or a link is written directly.
 type output struct {
 	*bufio.Writer
 	f      *os.File

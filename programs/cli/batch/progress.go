@@ -17,7 +17,8 @@ const (
 	lineInterval = 2 * time.Second
 )
 
-// progress draws a bar on a terminal, and prints plain lines elsewhere. It runs on a timer, because results arrive in bursts.
+// progress draws a bar on a terminal, and prints plain lines elsewhere. It runs on a timer, because results arrive in
+// bursts.
 type progress struct {
 	w     io.Writer
 	bar   *progressbar.ProgressBar // nil if w is not a terminal
@@ -36,8 +37,10 @@ func newProgress(w io.Writer, total int) *progress {
 		if interval = barInterval; total == 0 {
 			total = -1 // a spinner
 		}
-		p.bar = progressbar.NewOptions(total, progressbar.OptionSetWriter(w), progressbar.OptionShowCount(), progressbar.OptionShowIts(),
-			progressbar.OptionSetItsString("items"), progressbar.OptionSetPredictTime(true), progressbar.OptionSetWidth(20),
+		p.bar = progressbar.NewOptions(total, progressbar.OptionSetWriter(w), progressbar.OptionShowCount(),
+			progressbar.OptionShowIts(),
+			progressbar.OptionSetItsString("items"), progressbar.OptionSetPredictTime(true),
+			progressbar.OptionSetWidth(20),
 			progressbar.OptionSetSpinnerChangeInterval(0), progressbar.OptionSetRenderBlankState(true))
 	}
 	p.mu.Lock()
@@ -71,7 +74,8 @@ func (p *progress) show() {
 		fmt.Fprintf(p.w, "%d items, %.0f/s\n", p.done, p.rate())
 	default:
 		left := time.Duration(float64(p.total-p.done) / p.rate() * float64(time.Second))
-		fmt.Fprintf(p.w, "%d of %d items (%d%%), %.0f/s, %s left\n", p.done, p.total, 100*p.done/p.total, p.rate(), left.Round(time.Second))
+		fmt.Fprintf(p.w, "%d of %d items (%d%%), %.0f/s, %s left\n",
+			p.done, p.total, 100*p.done/p.total, p.rate(), left.Round(time.Second))
 	}
 }
 

@@ -67,8 +67,8 @@ type itemRefusal struct {
 	Detail  string       `json:"detail,omitempty"`
 }
 
-// reportCommand completes a command that has a report, and adds --report. Once run has started the report, the totals are
-// the command's result. They are also printed if run writes an offer, or returns an emptyError.
+// reportCommand completes a command that has a report, and adds --report. Once run has started the report, the totals
+// are the command's result. They are also printed if run writes an offer, or returns an emptyError.
 func reportCommand(cmd *cobra.Command, run func(r *report, args []string) error) *cobra.Command {
 	r := &report{cmd: cmd, counts: map[reason.Code]int{}}
 	cmd.Flags().StringVar(&r.path, "report", "", "write the result of each item to this CSV file")
@@ -103,7 +103,8 @@ func (r *report) start(success string, total int) (err error) {
 			return err
 		}
 		r.rows = csv.NewWriter(r.file.Writer)
-		_ = r.rows.Write([]string{"serial", "result", "code", "reason", "message", "log_index"}) // buffered; finish reports errors
+		// buffered; finish reports errors
+		_ = r.rows.Write([]string{"serial", "result", "code", "reason", "message", "log_index"})
 	}
 	r.progress = newProgress(r.cmd.ErrOrStderr(), total)
 	return nil
@@ -131,9 +132,12 @@ func (r *report) add(res batch.Result) error {
 	if !res.Code.OK() {
 		result = "refused"
 		if r.refused++; r.rows == nil || r.refused <= maxShown {
-			r.progress.interrupt(func() { cli.PrintLine(r.out, "refused  %s  %s (%d): %s", res.Serial, slug, res.Code, message) })
+			r.progress.interrupt(func() {
+				cli.PrintLine(r.out, "refused  %s  %s (%d): %s", res.Serial, slug, res.Code, message)
+			})
 			if cli.WantsJSON(r.cmd) {
-				r.summary.Refusals = append(r.summary.Refusals, itemRefusal{res.Serial, wire.Verdict{Code: res.Code, Reason: slug}, res.Detail})
+				r.summary.Refusals = append(r.summary.Refusals,
+					itemRefusal{res.Serial, wire.Verdict{Code: res.Code, Reason: slug}, res.Detail})
 			}
 		}
 	}
@@ -165,7 +169,8 @@ func (r *report) finish(err error) (*cli.Summary, error) {
 	if s.AlreadyPublished > 0 {
 		line += fmt.Sprintf(", %d already published outside this batch", s.AlreadyPublished)
 	}
-	totals := cli.Summarise(s, "%s, %d refused, in %s (%.0f/s)", line, r.refused, time.Since(r.progress.begun).Round(time.Millisecond), r.progress.rate())
+	totals := cli.Summarise(s, "%s, %d refused, in %s (%.0f/s)",
+		line, r.refused, time.Since(r.progress.begun).Round(time.Millisecond), r.progress.rate())
 	for _, code := range slices.Sorted(maps.Keys(r.counts)) {
 		if !code.OK() {
 			totals.Add("%8d  %s (%d)", r.counts[code], code, code)

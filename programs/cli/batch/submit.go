@@ -35,12 +35,12 @@ func newSubmit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "submit --signer KEY [--report FILE] [--receipts FILE] [--dry-run] BATCH",
 		Short: "Publish a batch and keep the receipts",
-		Long: `Publish the certificates of a batch, verify every receipt, and pack the receipts into one file. The signer is the
-batch's line key, or a service key of the same organisation with the upload right.
+		Long: `Publish the certificates of a batch, verify every receipt, and pack the receipts into one file. The
+signer is the batch's line key, or a service key of the same organisation with the upload right.
 
 A refused item does not stop the others, and the exit code is then 1. You can interrupt the command in any way and
-run it again: it continues from the receipts file, and tries the refused items again. Devices that share a key are all held
-back. After "quorate batch rework", the batch replaces the keys of serials that exist.
+run it again: it continues from the receipts file, and tries the refused items again. Devices that share a key are
+all held back. After "quorate batch rework", the batch replaces the keys of serials that exist.
 
 --dry-run publishes nothing. It counts the whole batch against the quotas, and says which of them is too small.
 
@@ -53,7 +53,8 @@ After the offer is submitted, run this command without --offer to get the receip
 	s.Remote.Flags(cmd)
 	s.AddOffer(cmd)
 	f := cmd.Flags()
-	f.StringArrayVar(&s.Signers, "signer", nil, "the upload key or the line key; repeat it with admin keys if the line key is revoked")
+	f.StringArrayVar(&s.Signers, "signer", nil,
+		"the upload key or the line key; repeat it with admin keys if the line key is revoked")
 	f.StringVar(&s.receipts, "receipts", "", "the receipts file (default the batch's name with .receipts)")
 	f.BoolVar(&s.dryRun, "dry-run", false, "only show what would be published or refused")
 	cli.AllowUnreadableFlag(cmd, &s.allowUnreadable)
@@ -121,7 +122,8 @@ func (s *submitting) run(r *report, f *batch.File) error {
 	}
 	if err != nil {
 		if r.progress.stop(); !s.dryRun && r.progress.done > 0 {
-			fmt.Fprintf(r.out, "stopped after %d of %d items; run the same command again to continue\n", r.progress.done, f.Len())
+			fmt.Fprintf(r.out, "stopped after %d of %d items; run the same command again to continue\n",
+				r.progress.done, f.Len())
 		}
 		return err
 	}
@@ -141,23 +143,25 @@ func newReceipt() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "receipt --receipts FILE [--out DIR] SERIAL...",
 		Short: "Extract the receipts of devices",
-		Long: `Extract a device's receipt from a receipts file, and print it. With --out, write SERIAL.pem and SERIAL.pem.tlog-proof for
-each serial, as "quorate cert verify" expects them. This needs no network.`,
+		Long: `Extract a device's receipt from a receipts file, and print it. With --out, write SERIAL.pem and
+SERIAL.pem.tlog-proof for each serial, as "quorate cert verify" expects them. This needs no network.`,
 		Example: `  quorate batch receipt --receipts lot.receipts ACME-000001 > cert.pem.tlog-proof
   quorate batch receipt --receipts lot.receipts --out shipped ACME-000001 ACME-000002`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	cmd.Flags().StringVar(&path, "receipts", "", `the file that "quorate batch submit" wrote`)
 	cmd.Flags().StringVar(&dir, "out", "", "directory for the certificates and their receipts")
-	return cli.Stream(cli.Require(cmd, "receipts"), func(cmd *cobra.Command, serials []string, emit func(*cli.Summary) error) error {
-		if dir == "" && len(serials) > 1 {
-			return input.Usage(errors.New("several serials need --out"))
-		}
-		if dir == "" && cli.WantsJSON(cmd) {
-			return input.Usage(errors.New("--json needs --out, because without it the command prints the receipt itself"))
-		}
-		return extract(cmd, path, dir, serials, emit)
-	}, cli.ShowSummary)
+	return cli.Stream(cli.Require(cmd, "receipts"),
+		func(cmd *cobra.Command, serials []string, emit func(*cli.Summary) error) error {
+			if dir == "" && len(serials) > 1 {
+				return input.Usage(errors.New("several serials need --out"))
+			}
+			if dir == "" && cli.WantsJSON(cmd) {
+				return input.Usage(errors.New("--json needs --out, because without it the command prints the " +
+					"receipt itself"))
+			}
+			return extract(cmd, path, dir, serials, emit)
+		}, cli.ShowSummary)
 }
 
 func extract(cmd *cobra.Command, path, dir string, serials []string, emit func(*cli.Summary) error) error {
@@ -176,10 +180,16 @@ func extract(cmd *cobra.Command, path, dir string, serials []string, emit func(*
 			return input.Usage(err)
 		}
 		name := filepath.Join(dir, url.PathEscape(serial)+".pem")
-		if err := cmp.Or(input.WriteNamed(name, ca.EncodeCertificate(r.Certificate)), input.WriteNamed(name+".tlog-proof", r.Proof)); err != nil {
+		err := cmp.Or(input.WriteNamed(name, ca.EncodeCertificate(r.Certificate)),
+			input.WriteNamed(name+".tlog-proof", r.Proof))
+		if err != nil {
 			return err
 		}
-		return emit(cli.Summarise(map[string]string{"serial": serial, "certificate_file": name, "receipt": name + ".tlog-proof"}, "%s  %[1]s.tlog-proof", name))
+		return emit(cli.Summarise(map[string]string{
+			"serial":           serial,
+			"certificate_file": name,
+			"receipt":          name + ".tlog-proof",
+		}, "%s  %[1]s.tlog-proof", name))
 	})
 	if err != nil {
 		return err
@@ -200,8 +210,8 @@ func newRevoke() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke --signer KEY... [--csv FILE | --range FIRST..LAST] [--dry-run] (BATCH | ID)",
 		Short: "Revoke the certificates of a batch, or some of them",
-		Long: `Revoke every certificate that was published in a batch, by one operation. The rest of the batch can no longer be
-submitted. This cannot be undone. The organisation's admins sign, or a quorum of the members.
+		Long: `Revoke every certificate that was published in a batch, by one operation. The rest of the batch can no
+longer be submitted. This cannot be undone. The organisation's admins sign, or a quorum of the members.
 
 Name the batch by its file or its id. "quorate cert history" shows the batch id of any of its certificates.
 
@@ -212,7 +222,8 @@ batch or not published is reported, and the exit code is then 1. You can interru
 	}
 	a.approvalFlags(cmd)
 	l.listFlags(cmd)
-	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn", "RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
+	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn",
+		"RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	return reportCommand(cli.YesFlag(cmd), func(r *report, args []string) error {
 		code, err := input.Named("reason", why, input.BulkRevocationReasons)
 		if err != nil {

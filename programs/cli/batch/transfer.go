@@ -31,16 +31,19 @@ type transferring struct {
 func newTransfer() *cobra.Command {
 	var t transferring
 	cmd := &cobra.Command{
-		Use:   "transfer --to ORG --signer KEY... --offer FILE [--to-service-key] [--csv FILE | --range FIRST..LAST] [--dry-run] BATCH",
+		Use: "transfer --to ORG --signer KEY... --offer FILE [--to-service-key] [--csv FILE | --range FIRST..LAST] " +
+			"[--dry-run] BATCH",
 		Short: "Offer the devices of a batch to another organisation",
-		Long: `Write one offer file for all devices of a batch, signed by the admins of the organisation that holds them. The recipient
-completes the transfer with "quorate batch accept". A device that is not published, not good or held by somebody
-else is left out, and the exit code is then 1. With --csv or --range, only those serials are offered.
+		Long: `Write one offer file for all devices of a batch, signed by the admins of the organisation that holds
+them. The recipient completes the transfer with "quorate batch accept". A device that is not published, not good or
+held by somebody else is left out, and the exit code is then 1. With --csv or --range, only those serials are
+offered.
 
 An offer fixes its signers. By default the first admin keys of both sides must sign. Each admin can sign separately with
 "quorate sign".`,
-		Example: "  quorate batch transfer --to op-one --to-service-key --signer admin-1.key --signer admin-2.key --offer lot.offer lot.batch",
-		Args:    cobra.ExactArgs(1),
+		Example: "  quorate batch transfer --to op-one --to-service-key --signer admin-1.key --signer admin-2.key " +
+			"--offer lot.offer lot.batch",
+		Args: cobra.ExactArgs(1),
 	}
 	t.approvalFlags(cmd)
 	t.listFlags(cmd)
@@ -57,11 +60,15 @@ An offer fixes its signers. By default the first admin keys of both sides must s
 			return err
 		}
 		if !t.dryRun && len(t.Signers) > 0 {
-			if err := cli.Confirm(cmd, "This signs an offer of devices in %s to %s. A signature cannot be withdrawn.", args[0], t.to); err != nil {
+			err := cli.Confirm(cmd, "This signs an offer of devices in %s to %s. A signature cannot be withdrawn.",
+				args[0], t.to)
+			if err != nil {
 				return err
 			}
 		}
-		return t.with(r, args[0], "offered", len(only), func(f *batch.File, s *signing.Session, r *report) error { return t.run(f, only, s, r) })
+		return t.with(r, args[0], "offered", len(only), func(f *batch.File, s *signing.Session, r *report) error {
+			return t.run(f, only, s, r)
+		})
 	})
 }
 
@@ -146,9 +153,9 @@ func newAccept() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "accept (--signer KEY... | --show) [--report FILE] OFFER",
 		Short: "Sign the offer of a batch, and submit it when all have signed",
-		Long: `Sign an offer that "quorate batch transfer" wrote. If no signature is missing then, the devices are transferred, each on
-its own. Otherwise the signatures are added to the file, for you to pass on. You can interrupt the command and
-run it again until the offer expires.
+		Long: `Sign an offer that "quorate batch transfer" wrote. If no signature is missing then, the devices are
+transferred, each on its own. Otherwise the signatures are added to the file, for you to pass on. You can interrupt
+the command and run it again until the offer expires.
 
 --show changes nothing. With --report it lists the serials that are on offer.`,
 		Example: `  quorate batch accept --show --report delivery.csv lot.offer
@@ -193,20 +200,23 @@ func (a *accepting) run(r *report, f *os.File) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(r.out, "offer    %s to %s, until %s\n", cli.Count(offers.Devices, "device"), to.Name, offers.Expires.Format(time.RFC3339))
+	fmt.Fprintf(r.out, "offer    %s to %s, until %s\n",
+		cli.Count(offers.Devices, "device"), to.Name, offers.Expires.Format(time.RFC3339))
 	listKeys(r, names, "signed", offers.Signed)
 	missing := without(offers.Missing, keys)
 	listKeys(r, names, "missing", missing)
 	for _, k := range keys {
 		if !slices.Contains(offers.Missing, k.KeyID()) && !slices.Contains(offers.Signed, k.KeyID()) {
-			return input.Usage(fmt.Errorf("the offer does not name key %x; ask for one made with --to-service-key or --cosigner", k.KeyID()))
+			return input.Usage(fmt.Errorf("the offer does not name key %x; ask for one made with "+
+				"--to-service-key or --cosigner", k.KeyID()))
 		}
 	}
 	about := summary{To: to.Name, Expires: offers.Expires, Missing: hexIDs(missing)}
 	success, work := "transferred", func(sink batch.Sink) error { return offers.Accept(ctx, keys, sink) }
 	if a.show {
 		success, work = "offered", func(sink batch.Sink) error { return offers.List(ctx, sink) }
-	} else if err := cli.Confirm(r.cmd, "This signs the transfer of %s to %s.", cli.Count(offers.Devices, "device"), to.Name); err != nil {
+	} else if err := cli.Confirm(r.cmd, "This signs the transfer of %s to %s.",
+		cli.Count(offers.Devices, "device"), to.Name); err != nil {
 		return err
 	} else if len(missing) > 0 {
 		about.File, about.Result, about.Items, about.Succeeded = f.Name(), "signed", offers.Devices, offers.Devices

@@ -12,8 +12,14 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 )
 
-var scopeNames = map[string]ledger.Scope{"certificate": ledger.ScopeCertificate, "key": ledger.ScopeKey, "custody": ledger.ScopeCustody,
-	"batch": ledger.ScopeBatch, "line-key": ledger.ScopeLineKey, "ca": ledger.ScopeCA}
+var scopeNames = map[string]ledger.Scope{
+	"certificate": ledger.ScopeCertificate,
+	"key":         ledger.ScopeKey,
+	"custody":     ledger.ScopeCustody,
+	"batch":       ledger.ScopeBatch,
+	"line-key":    ledger.ScopeLineKey,
+	"ca":          ledger.ScopeCA,
+}
 
 const changeHelp = `.
 
@@ -25,8 +31,8 @@ The command verifies the new status before it reports success. A certificate tha
 done, so you can run an interrupted command again.
 
 With several certificates, a directory, or "-" for a PEM stream, the command prints one line per certificate and then
-the totals. With --json it prints one object per line (see docs/guides/gateway/status.md). The exit code is 1 if a change
-is refused, and otherwise 3 if a certificate is not published.
+the totals. With --json it prints one object per line (see docs/guides/gateway/status.md). The exit code is 1 if a
+change is refused, and otherwise 3 if a certificate is not published.
 
 ` + cli.DeviceNameHelp
 
@@ -48,12 +54,14 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 		RunE:  x.run,
 	}
 	more := suspendDeviceHelp
-	cmd.Flags().StringVar(&x.scope, "scope", "certificate", "what to change: certificate, key (all its certificates), or custody (the device's activation)")
+	cmd.Flags().StringVar(&x.scope, "scope", "certificate",
+		"what to change: certificate, key (all its certificates), or custody (the device's activation)")
 	if action == ledger.Revoke {
 		more = revokeDeviceHelp
 		scope := cmd.Flags().Lookup("scope")
 		scope.Usage, scope.DefValue = scope.Usage+" (default: key for a device, and otherwise certificate)", ""
-		cmd.Flags().StringVar(&x.reason, "reason", "unspecified", "RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
+		cmd.Flags().StringVar(&x.reason, "reason", "unspecified", "RFC 5280 reason: unspecified, keyCompromise, "+
+			"affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	}
 	cmd.Long = cmd.Short + changeHelp + more
 	cmd.Example = "  quorate cert " + verb + " --signer admin-1.key --signer admin-2.key acme-cells/ACME-000001"
@@ -85,7 +93,8 @@ func (x *changing) run(cmd *cobra.Command, names []string) (err error) {
 	if err := x.resolveDevices(cmd.Context(), names, cmd.ErrOrStderr()); err != nil {
 		return err
 	}
-	if err := x.s.Confirm("This revokes %s permanently, with the reason %s.", strings.Join(names, ", "), x.reason); err != nil {
+	if err := x.s.Confirm("This revokes %s permanently, with the reason %s.",
+		strings.Join(names, ", "), x.reason); err != nil {
 		return err
 	}
 	switch {
@@ -93,7 +102,8 @@ func (x *changing) run(cmd *cobra.Command, names []string) (err error) {
 		return x.changeForeign(cmd.Context(), names)
 	case x.s.Offering():
 		return x.offer(cmd, names)
-	case isSingleCertificate(names) && len(x.devices[names[0]]) <= 1 && (!x.json || x.change.Scope == ledger.ScopeCustody):
+	case isSingleCertificate(names) && len(x.devices[names[0]]) <= 1 &&
+		(!x.json || x.change.Scope == ledger.ScopeCustody):
 		return x.one(cmd.Context(), names[0])
 	}
 	return x.list(cmd.Context(), names, cmd.InOrStdin(), cmd.ErrOrStderr())
@@ -105,10 +115,14 @@ func (x *changing) revokeOwnKey(cmd *cobra.Command) error {
 	if err := r.Check(); err != nil {
 		return err
 	}
-	if len(r.Signers) != 1 || r.Offer != "" || f.Changed("reason") && x.reason != "keyCompromise" || f.Changed("scope") && x.scope != "key" {
-		return input.Usage(errors.New("a certificate is missing; to revoke a compromised key without one, give one --signer, and no --offer, --reason or --scope"))
+	if len(r.Signers) != 1 || r.Offer != "" || f.Changed("reason") && x.reason != "keyCompromise" ||
+		f.Changed("scope") && x.scope != "key" {
+		return input.Usage(errors.New("a certificate is missing; to revoke a compromised key without one, give one " +
+			"--signer, and no --offer, --reason or --scope"))
 	}
-	if err := cli.Confirm(cmd, "This revokes the key %s as compromised, with all its certificates.", keystore.Redact(r.Signers[0])); err != nil {
+	err := cli.Confirm(cmd, "This revokes the key %s as compromised, with all its certificates.",
+		keystore.Redact(r.Signers[0]))
+	if err != nil {
 		return err
 	}
 	if f.Changed("node") && !f.Changed("policy") {

@@ -97,7 +97,8 @@ func (x *changing) one(ctx context.Context, name string) error {
 	}
 	already := x.already(done[0])
 	if done[0].Code != reason.Accepted && !already {
-		cli.PrintLine(x.out, "refused  %s  %s (%d): %s", name, done[0].Code, done[0].Code, x.s.Explain(done[0].Code, parties...))
+		cli.PrintLine(x.out, "refused  %s  %s (%d): %s",
+			name, done[0].Code, done[0].Code, x.s.Explain(done[0].Code, parties...))
 		return cli.Exit(cli.ExitNo)
 	}
 	status := cli.ShowStatus(nil, done[0].Status.VerifiedStatus)
@@ -123,8 +124,8 @@ func (x *changing) onlyCertificate(name string) ([]byte, error) {
 	return input.ReadCertificate(name)
 }
 
-// incomplete returns an error if name is a device and that device may have been rekeyed while its key was being revoked.
-// more is the result of cli.DescribeNewKey.
+// incomplete returns an error if name is a device and that device may have been rekeyed while its key was being
+// revoked. more is the result of cli.DescribeNewKey.
 func (x *changing) incomplete(name, more string) error {
 	if more == "" || x.devices[name] == nil {
 		return nil
@@ -187,7 +188,8 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 		}
 	}
 	if len(changes) > 1 && slices.ContainsFunc(changes, func(c client.StatusChange) bool { return c.SPKI != nil }) {
-		return input.Usage(errors.New("a --signer is the key of one of the certificates, and can sign only for that one; change it in a separate command"))
+		return input.Usage(errors.New("a --signer is the key of one of the certificates, and can sign only for that " +
+			"one; change it in a separate command"))
 	}
 	if len(changes) > 0 {
 		all, err := x.c.Change(ctx, changes, time.Now(), x.keys...)
@@ -222,14 +224,17 @@ func (x *changing) already(done client.Changed) bool {
 
 // report prints the result for one certificate of a list. key is the id of its key, or zero if the device's history
 // need not be checked.
-func (x *changing) report(ctx context.Context, t *cli.Tally, j *cli.CertificateResult, key ledger.Hash, done client.Changed) error {
+func (x *changing) report(
+	ctx context.Context, t *cli.Tally, j *cli.CertificateResult, key ledger.Hash, done client.Changed,
+) error {
 	if done.Err != nil {
 		return t.Verdict(j, done.Err)
 	}
 	j.SetResult(done.Code, "")
 	if done.Status != nil {
 		j.Status = cli.ShowStatus(nil, done.Status.VerifiedStatus)
-		if change := x.changeFor(j.Name); describe.Blocklists(&change) && key != (ledger.Hash{}) && done.Status.Status == ledger.Revoked {
+		change := x.changeFor(j.Name)
+		if describe.Blocklists(&change) && key != (ledger.Hash{}) && done.Status.Status == ledger.Revoked {
 			if more := cli.DescribeNewKey(ctx, x.c, key, done.Status.Size-1); more != "" {
 				j.Detail = "its device " + more
 				x.unfinished = errors.Join(x.unfinished, x.incomplete(j.Name, more))

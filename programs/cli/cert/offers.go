@@ -38,7 +38,9 @@ func (x *changing) offer(cmd *cobra.Command, names []string) error {
 }
 
 // offered returns the status change of one certificate, and the organisation whose admins must sign it.
-func (x *changing) offered(ctx context.Context, it client.Item) (change ledger.StatusChange, party ledger.OrgID, err error) {
+func (x *changing) offered(
+	ctx context.Context, it client.Item,
+) (change ledger.StatusChange, party ledger.OrgID, err error) {
 	found, err := findPublished(ctx, x.c, it.Name, it.DER)
 	if err != nil {
 		return change, party, err
@@ -91,7 +93,8 @@ func offerPublications(cmd *cobra.Command, f *signing.Flags, p *client.Publisher
 		if err != nil {
 			return err
 		}
-		bodies = append(bodies, ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: p.Profile, Certificate: it.DER, CA: p.CA}))
+		bodies = append(bodies,
+			ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: p.Profile, Certificate: it.DER, CA: p.CA}))
 	}
 	if p.Whole {
 		return s.WriteOffer(bodies, ledger.AllOrNothing, parties...)

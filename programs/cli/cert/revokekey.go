@@ -51,8 +51,14 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 	out, reported, worst := cli.TextOut(cmd.OutOrStdout(), asJSON), false, cli.ExitNoNode
 	for w := range cli.RevokeOnAllNodes(cmd.Context(), revokers) {
 		if asJSON && w.Err == nil {
-			result := keyResult{Name: path, Key: fmt.Sprintf("%x", key.KeyID()), Node: w.Node,
-				Verdict: wire.Verdict{Code: w.Code, Reason: w.Code.String()}, Verified: w.Took() && r.Policy != "", Detail: w.Device}
+			result := keyResult{
+				Name:     path,
+				Key:      fmt.Sprintf("%x", key.KeyID()),
+				Node:     w.Node,
+				Verdict:  wire.Verdict{Code: w.Code, Reason: w.Code.String()},
+				Verified: w.Took() && r.Policy != "",
+				Detail:   w.Device,
+			}
 			if err := json.NewEncoder(cmd.OutOrStdout()).Encode(result); err != nil {
 				return err
 			}
@@ -69,16 +75,19 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 			_, err := fmt.Fprintf(out, "revoked  %s  key %x and all its certificates, %s\n", path, key.KeyID(), proved)
 			return err // The revocation is on the log, so the other nodes do not matter.
 		case w.Took() && already:
-			cli.PrintLine(out, "revoked  %s  key %x, already revoked, reported by %s (unverified)", path, key.KeyID(), w.Node)
+			cli.PrintLine(out, "revoked  %s  key %x, already revoked, reported by %s (unverified)",
+				path, key.KeyID(), w.Node)
 			reported = true
 		case w.Took():
-			cli.PrintLine(out, "revoked  %s  key %x and all its certificates, reported by %s (unverified)", path, key.KeyID(), w.Node)
+			cli.PrintLine(out, "revoked  %s  key %x and all its certificates, reported by %s (unverified)",
+				path, key.KeyID(), w.Node)
 			reported = true
 		case w.Err == nil:
 			fmt.Fprintf(out, "refused  %s  %s (%d): %s\n", path, w.Code, w.Code, reason.Of(w.Code).Sentence)
 			worst = cli.ExitNo
 		case reported && errors.Is(w.Err, context.Canceled):
-			cli.PrintLine(cmd.ErrOrStderr(), "%s: no answer within %s after another node accepted", w.Node, cli.OthersWait)
+			cli.PrintLine(cmd.ErrOrStderr(), "%s: no answer within %s after another node accepted",
+				w.Node, cli.OthersWait)
 		default:
 			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", cli.Printable(w.Node), cli.Message(w.Err))
 			code, _ := cli.ExitCode(w.Err)
@@ -86,7 +95,8 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 		}
 	}
 	if reported {
-		fmt.Fprintln(cmd.ErrOrStderr(), "quorate: a node reports that the key is revoked. Exit code 3 means that this is unverified; run the command again with --policy FILE to verify it")
+		fmt.Fprintln(cmd.ErrOrStderr(), "quorate: a node reports that the key is revoked. "+
+			"Exit code 3 means that this is unverified; run the command again with --policy FILE to verify it")
 		return cli.Exit(cli.ExitUnknown)
 	}
 	if err := cmd.Context().Err(); err != nil {

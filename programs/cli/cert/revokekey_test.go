@@ -39,7 +39,9 @@ func takesKeys(t *testing.T, answer func(id string)) string {
 		}
 		id := fmt.Sprintf("%x", tx.ID)
 		answer(id)
-		_ = json.NewEncoder(w).Encode(wire.Result{ID: id, LogIndex: 1, Verdicts: []wire.Verdict{{Code: reason.Accepted}}})
+		_ = json.NewEncoder(w).Encode(wire.Result{
+			ID: id, LogIndex: 1, Verdicts: []wire.Verdict{{Code: reason.Accepted}},
+		})
 	}))
 	t.Cleanup(s.Close)
 	return s.URL
@@ -67,7 +69,8 @@ func TestKeyIsSentToAllAtOnce(t *testing.T) {
 		t.Fatal(out)
 	}
 	nodes := []string{takesKeys(t, answer), takesKeys(t, answer), takesKeys(t, answer)}
-	code, out := runCommand("cert", "revoke", "--node", strings.Join(nodes, ","), "--signer", filepath.Join(dir, "found.key"))
+	code, out := runCommand("cert", "revoke", "--node", strings.Join(nodes, ","),
+		"--signer", filepath.Join(dir, "found.key"))
 	if code != cli.ExitUnknown {
 		t.Errorf("exit %d", code)
 	}
@@ -98,8 +101,10 @@ func TestHangingNodeIsGivenUp(t *testing.T) {
 		began := time.Now()
 		var heard []string
 		for w := range cli.RevokeOnAllNodes(t.Context(), []cli.KeyRevoker{
-			says("hangs", time.Hour, reason.Accepted), says("slow", time.Minute+cli.OthersWait/2, reason.AlreadyRevoked),
-			says("takes", time.Minute, reason.Accepted), says("refuses", time.Second, reason.NotAuthenticated),
+			says("hangs", time.Hour, reason.Accepted),
+			says("slow", time.Minute+cli.OthersWait/2, reason.AlreadyRevoked),
+			says("takes", time.Minute, reason.Accepted),
+			says("refuses", time.Second, reason.NotAuthenticated),
 		}) {
 			word := w.Node
 			if w.Err != nil {

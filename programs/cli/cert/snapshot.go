@@ -21,10 +21,11 @@ import (
 )
 
 func newSnapshot() *cobra.Command {
-	cmd := cli.Noun("snapshot", "Check certificates offline with a file of all statuses", newSnapshotFetch(), newSnapshotVerify())
-	cmd.Long = `A snapshot is one file with the status of every certificate, cosigned by a quorum of members. It takes about 20 kB for
-a million certificates. Fetch it where there is a network, and carry it to the offline site. There, check certificates
-against it with their receipts.`
+	cmd := cli.Noun("snapshot", "Check certificates offline with a file of all statuses", newSnapshotFetch(),
+		newSnapshotVerify())
+	cmd.Long = `A snapshot is one file with the status of every certificate, cosigned by a quorum of members. It
+takes about 20 kB for a million certificates. Fetch it where there is a network, and carry it to the offline site.
+There, check certificates against it with their receipts.`
 	return cmd
 }
 
@@ -34,31 +35,34 @@ func newSnapshotFetch() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "fetch --node URL --policy FILE --out FILE [--max-age 10m] [--json]",
 		Short: "Download and verify a snapshot",
-		Long: `Download a status snapshot and verify it. If the file already holds a snapshot, the command downloads only what has
-changed. It replaces the file only with a snapshot that is valid, fresh, and consistent with that one. Otherwise it keeps
-the file and tries the next node.`,
+		Long: `Download a status snapshot and verify it. If the file already holds a snapshot, the command downloads
+only what has changed. It replaces the file only with a snapshot that is valid, fresh, and consistent with that one.
+Otherwise it keeps the file and tries the next node.`,
 		Example: "  quorate cert snapshot fetch --node http://127.0.0.1:8440 --policy q/policy --out all.status",
 	}
 	cmd.Flags().StringVar(&out, "out", "", "the snapshot file to write or replace")
 	cmd.Flags().DurationVar(&maxAge, "max-age", defaultMaxAge, maxAgeHelp)
-	return cli.Query(cli.Require(cmd, "out"), new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) (*cli.Summary, error) {
-		before, err := existingSnapshot(c.Trust(), out)
-		if err != nil {
-			return nil, err
-		}
-		s, err := c.Snapshot(cmd.Context(), before, func(s *verify.Snapshot) error { return s.Fresh(time.Now(), maxAge) })
-		if err != nil {
-			return nil, err
-		}
-		err = input.WriteThrough(out, func(w io.Writer) error {
-			_, err := w.Write(s.Encode())
-			return err
-		})
-		if err != nil {
-			return nil, input.Usage(err)
-		}
-		return describeSnapshot(c.Trust(), s).Add("%s", out), nil
-	}, cli.ShowSummary)
+	return cli.Query(cli.Require(cmd, "out"),
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) (*cli.Summary, error) {
+			before, err := existingSnapshot(c.Trust(), out)
+			if err != nil {
+				return nil, err
+			}
+			s, err := c.Snapshot(cmd.Context(), before, func(s *verify.Snapshot) error {
+				return s.Fresh(time.Now(), maxAge)
+			})
+			if err != nil {
+				return nil, err
+			}
+			err = input.WriteThrough(out, func(w io.Writer) error {
+				_, err := w.Write(s.Encode())
+				return err
+			})
+			if err != nil {
+				return nil, input.Usage(err)
+			}
+			return describeSnapshot(c.Trust(), s).Add("%s", out), nil
+		}, cli.ShowSummary)
 }
 
 // existingSnapshot reads the snapshot that a new one must be consistent with. It returns nil if there is none, or if it
@@ -96,8 +100,16 @@ func existingSnapshot(p *verify.Trust, path string) (*verify.Snapshot, error) {
 // describeSnapshot describes a snapshot's totals. Its size is the number of log entries.
 func describeSnapshot(p *verify.Trust, s *verify.Snapshot) *cli.Summary {
 	good, suspended, revoked := s.Counts[ledger.Good], s.Counts[ledger.Suspended], s.Counts[ledger.Revoked]
-	return cli.Summarise(map[string]any{"channel": cli.ChannelOf(p.Policy().Origin), "size": s.Size, "as_of": s.AsOf, "good": good, "suspended": suspended, "revoked": revoked},
-		"snapshot   %d log entries as of %s: %d good, %d suspended, %d revoked", s.Size, s.AsOf.Format(time.RFC3339), good, suspended, revoked)
+	return cli.Summarise(map[string]any{
+		"channel":   cli.ChannelOf(p.Policy().Origin),
+		"size":      s.Size,
+		"as_of":     s.AsOf,
+		"good":      good,
+		"suspended": suspended,
+		"revoked":   revoked,
+	},
+		"snapshot   %d log entries as of %s: %d good, %d suspended, %d revoked",
+		s.Size, s.AsOf.Format(time.RFC3339), good, suspended, revoked)
 }
 
 func newSnapshotVerify() *cobra.Command {
@@ -106,11 +118,13 @@ func newSnapshotVerify() *cobra.Command {
 	var asJSON bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
-		Use:   "verify --policy FILE [--member-sets FILE] [--channel-proof FILE [--channel-member-sets FILE]] SNAPSHOT [CERT... | DIR... | -] [--receipts DIR] [--max-age 24h] [--json]",
+		Use: "verify --policy FILE [--member-sets FILE] [--channel-proof FILE [--channel-member-sets FILE]] " +
+			"SNAPSHOT [CERT... | DIR... | -] [--receipts DIR] [--max-age 24h] [--json]",
 		Short: "Verify a snapshot offline, and check certificates against it",
-		Long: `Verify a snapshot offline, and print the status of each certificate and then the totals. Each certificate needs its
-receipt, which is read from CERT.tlog-proof. With --receipts it is read from DIR/<SHA-256 of the certificate>.tlog-proof,
-where quorate cert submit --out writes it. A snapshot has no revocation reasons; quorate cert status shows them.
+		Long: `Verify a snapshot offline, and print the status of each certificate and then the totals. Each
+certificate needs its receipt, which is read from CERT.tlog-proof. With --receipts it is read from DIR/<SHA-256 of
+the certificate>.tlog-proof, where quorate cert submit --out writes it. A snapshot has no revocation reasons; quorate
+cert status shows them.
 
 With --json the command prints one object per certificate and no totals (see docs/guides/gateway/status.md). Without
 certificates, it prints one object that describes the snapshot.`,

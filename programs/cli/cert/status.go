@@ -56,10 +56,11 @@ func newStatus() *cobra.Command {
 	var all, newest, asJSON bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
-		Use:   "status --node URL --policy FILE [--channel NAME | --all-channels] [--save FILE] [--save-receipt FILE] [--good FILE] [--max-age 10m] [--newest] [--json] CERT | CERT... | DIR... | -",
+		Use: "status --node URL --policy FILE [--channel NAME | --all-channels] [--save FILE] [--save-receipt " +
+			"FILE] [--good FILE] [--max-age 10m] [--newest] [--json] CERT | CERT... | DIR... | -",
 		Short: "Check whether certificates are good, suspended or revoked",
-		Long: `Ask the nodes for the status of a certificate, and verify the proof. The result is good, suspended or revoked, with
-the time and reason of the last change.
+		Long: `Ask the nodes for the status of a certificate, and verify the proof. The result is good, suspended or
+revoked, with the time and reason of the last change.
 
 ` + cli.DeviceNameHelp + `
 For a device, it checks the newest certificate that is valid now, or else the newest that is left, and says which.
@@ -83,7 +84,8 @@ or its status is indeterminate.`,
 		Example: `  quorate cert status --node http://127.0.0.1:8440 --policy q/policy --save dev1.status dev1/cert.pem
   quorate cert status --node http://127.0.0.1:8440 --policy q/policy acme-cells/ACME-000001
   cat batch.pem | quorate cert status --node http://127.0.0.1:8440 --node http://127.0.0.1:8441 --policy q/policy -
-  quorate cert status --newest --node http://127.0.0.1:8440,http://127.0.0.1:8441,http://127.0.0.1:8442 --policy q/policy dev1/cert.pem`,
+  quorate cert status --newest --node http://127.0.0.1:8440,http://127.0.0.1:8441,http://127.0.0.1:8442 \
+    --policy q/policy dev1/cert.pem`,
 		Args: cli.Args(cobra.MinimumNArgs(1)),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			c, err := r.Client()
@@ -94,13 +96,15 @@ or its status is indeterminate.`,
 			q.names = &cli.Resolver{Client: c, Notes: cmd.ErrOrStderr()}
 			if good != "" {
 				if all || save.any() {
-					return input.Usage(errors.New("--good cannot be combined with --all-channels, --save or --save-receipt"))
+					return input.Usage(errors.New("--good cannot be combined with --all-channels, " +
+						"--save or --save-receipt"))
 				}
 				return q.listAndSaveGood(cmd.Context(), names, cmd.InOrStdin(), good)
 			}
 			if all {
 				if !isSingleCertificate(names) || save.any() {
-					return input.Usage(errors.New("--all-channels takes one certificate, and cannot be combined with --save or --save-receipt"))
+					return input.Usage(errors.New("--all-channels takes one certificate, and cannot be combined with " +
+						"--save or --save-receipt"))
 				}
 				return onAllChannels(&r, c, func(c *client.Client) error {
 					of := *q
@@ -120,10 +124,13 @@ or its status is indeterminate.`,
 	r.Flags(cmd)
 	cmd.Flags().BoolVar(&all, "all-channels", false, "check on every channel that the nodes serve")
 	cmd.Flags().StringVar(&save.status, "save", "", "write the status proof to this file")
-	cmd.Flags().StringVar(&save.receipt, "save-receipt", "", "write a new receipt to this file, cosigned by the current members")
-	cmd.Flags().StringVar(&good, "good", "", "write the good certificates to this file, as a PEM stream that quorate cert submit accepts")
+	cmd.Flags().StringVar(&save.receipt, "save-receipt", "",
+		"write a new receipt to this file, cosigned by the current members")
+	cmd.Flags().StringVar(&good, "good", "",
+		"write the good certificates to this file, as a PEM stream that quorate cert submit accepts")
 	cmd.Flags().DurationVar(&maxAge, "max-age", defaultMaxAge, maxAgeHelp)
-	cmd.Flags().BoolVar(&newest, "newest", false, "include every change that is final; needs a --node for each member of a quorum")
+	cmd.Flags().BoolVar(&newest, "newest", false,
+		"include every change that is final; needs a --node for each member of a quorum")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each certificate")
 	return cmd
 }
@@ -136,7 +143,8 @@ func onAllChannels(r *cli.Remote, main *client.Client, ask func(*client.Client) 
 	return (&cli.Across{Out: cli.Notes(r.Cmd), Main: main}).Each(r.Cmd.Context(), main.Name(), ask)
 }
 
-// isSingleCertificate reports whether the arguments name a single certificate, as opposed to a list, a directory or a stream.
+// isSingleCertificate reports whether the arguments name a single certificate, as opposed to a list, a directory or a
+// stream.
 func isSingleCertificate(names []string) bool {
 	if len(names) != 1 || names[0] == "-" {
 		return false
@@ -218,13 +226,17 @@ func (q *statusQuery) one(ctx context.Context, name string, save saved) error {
 	j.Published, j.Status = cli.ShowPublished(p.Found.Published), cli.ShowStatus(p.Found.Published, st.VerifiedStatus)
 	out := cli.TextOut(q.out, q.json)
 	if owner := p.Found.Effects.Owner; owner != nil && !q.json {
-		if org, err := q.c.Registry().OrganisationOf(ctx, *owner); err == nil { // If the lookup fails, the id is printed.
+		// If the lookup fails, the id is printed.
+		if org, err := q.c.Registry().OrganisationOf(ctx, *owner); err == nil {
 			j.Published.OwnerName = org.Name
 		}
 	}
 	j.Published.Print(out)
 	j.Status.Print(out)
-	if err := input.WriteEach(map[string][]byte{save.status: st.Proof, save.receipt: q.c.Trust().Portable(p.Found.Receipt, st.Proof)}); err != nil {
+	if err := input.WriteEach(map[string][]byte{
+		save.status:  st.Proof,
+		save.receipt: q.c.Trust().Portable(p.Found.Receipt, st.Proof),
+	}); err != nil {
 		return err
 	}
 	return j.Conclude(q.out, q.json, no, false)
@@ -247,7 +259,11 @@ func (q *statusQuery) foreign(ctx context.Context, name string) error {
 	j.Published.Print(cli.TextOut(q.out, q.json))
 	j.Status.Print(cli.TextOut(q.out, q.json))
 	no := last.Fresh(q.now(), q.maxAge)
-	if code, bad := map[ledger.Status]reason.Code{ledger.Revoked: reason.RevokedCertificate, ledger.Suspended: reason.SuspendedCert}[last.Status]; bad {
+	code, bad := map[ledger.Status]reason.Code{
+		ledger.Revoked:   reason.RevokedCertificate,
+		ledger.Suspended: reason.SuspendedCert,
+	}[last.Status]
+	if bad {
 		no = reason.New(code, "since %s", last.Since.Format(time.RFC3339))
 	}
 	return j.Conclude(q.out, q.json, no, false)
@@ -256,8 +272,8 @@ func (q *statusQuery) foreign(ctx context.Context, name string) error {
 // checkFresh returns an error if an epoch is older than defaultMaxAge.
 func checkFresh(e *verify.Epoch) error { return e.Fresh(time.Now(), defaultMaxAge) }
 
-// findPublished returns the verified log entry of a certificate. The error has the code reason.UnknownCertificate if f+1 members
-// have recently reported that it is not published, and reason.NoEvidence if fewer have.
+// findPublished returns the verified log entry of a certificate. The error has the code reason.UnknownCertificate if
+// f+1 members have recently reported that it is not published, and reason.NoEvidence if fewer have.
 func findPublished(ctx context.Context, c *client.Client, name string, der []byte) (*client.Found, error) {
 	f, err := c.Find(ctx, der)
 	if !errors.Is(err, ledger.ErrNotFound) {
@@ -305,7 +321,10 @@ func (q *statusQuery) list(ctx context.Context, names []string, in io.Reader) er
 		return err
 	}
 	t := cli.NewTally(q.out, q.json)
-	if err := cli.Batched(q.names.Certificates(ctx, names, in), func(items []client.Item) error { return q.batch(ctx, t, items) }); err != nil {
+	err := cli.Batched(q.names.Certificates(ctx, names, in), func(items []client.Item) error {
+		return q.batch(ctx, t, items)
+	})
+	if err != nil {
 		return err
 	}
 	return t.End()
@@ -346,7 +365,9 @@ func (q *statusQuery) batch(ctx context.Context, t *cli.Tally, items []client.It
 }
 
 // report prints the result for one certificate. unanswered is the error of the status request, or nil if it succeeded.
-func (q *statusQuery) report(t *cli.Tally, it client.Item, p client.LookupResult, statuses map[uint64]*client.VerifiedStatus, unanswered error) error {
+func (q *statusQuery) report(
+	t *cli.Tally, it client.Item, p client.LookupResult, statuses map[uint64]*client.VerifiedStatus, unanswered error,
+) error {
 	j := cli.ResultOf(it, q.c.Trust())
 	if p.Found != nil {
 		j.Published = cli.ShowPublished(p.Found.Published)

@@ -48,28 +48,32 @@ func newSubmit() *cobra.Command {
 	var countersigners []string
 	var dryRun, whole, allowUnreadable bool
 	cmd := &cobra.Command{
-		Use:   "submit --node URL --policy FILE --signer KEY [--ca CACERT] [--profile small-cell] [--dry-run] [--all-or-nothing] CERT... | - --out DIR",
+		Use: "submit --node URL --policy FILE --signer KEY [--ca CACERT] [--profile small-cell] [--dry-run] " +
+			"[--all-or-nothing] CERT... | - --out DIR",
 		Short: "Publish certificates and check the receipts",
-		Long: `Publish certificates. The command groups them into transactions of at most 480 KiB, signs those with the line
-key, and returns when all are published. Up to four transactions are in progress at a time, so of two certificates
-for one device either may win. Each receipt is checked against the policy and written to CERT.tlog-proof. A
-certificate that is already published gets its receipt too, so you can run an interrupted command again.
+		Long: `Publish certificates. The command groups them into transactions of at most 480 KiB, signs those with
+the line key, and returns when all are published. Up to four transactions are in progress at a time, so of two
+certificates for one device either may win. Each receipt is checked against the policy and written to
+CERT.tlog-proof. A certificate that is already published gets its receipt too, so you can run an interrupted command
+again.
 
 Only certificates are sent. A directory stands for the .pem, .crt, .cer, .der, .p7b and .p7c files below it. Those that
 hold something else, such as a private key, are skipped and listed on standard error. If a certificate is damaged, or
 a file that you name is not a certificate, nothing is sent. With "-" the certificates come as a PEM stream, and the
 receipts go to DIR/<SHA-256 of the certificate>.tlog-proof.
 
-With --ca, the registered CA that issued the certificates endorses them (quorate org ca register --namespace). --signer is
-then a line key of the CA's owner, and the log records that possession of the devices' keys was not shown. To show
-possession, submit one certificate with its own key as --signer. See docs/guides/factory/existing-devices.md.
+With --ca, the registered CA that issued the certificates endorses them (quorate org ca register --namespace).
+--signer is then a line key of the CA's owner, and the log records that possession of the devices' keys was not
+shown. To show possession, submit one certificate with its own key as --signer. See
+docs/guides/factory/existing-devices.md.
 
-If the line key or the CA was revoked, the admins must sign too. Pass their keys with --countersigner, or use --offer and
-"quorate sign". After the offer is submitted, run this command without --offer to get the receipts.
+If the line key or the CA was revoked, the admins must sign too. Pass their keys with --countersigner, or use --offer
+and "quorate sign". After the offer is submitted, run this command without --offer to get the receipts.
 
 One line per certificate: published, already published, or refused with the reason code, its sentence and the
 offending value. With --json the line is an object of docs/guides/gateway/status.md.`,
-		Example: `  quorate cert submit --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/line.key dev1/cert.pem
+		Example: `  quorate cert submit --node http://127.0.0.1:8440 --policy q/policy \
+    --signer q/orgs/acme-cells/line.key dev1/cert.pem
   quorate cert submit --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/line.key devices/
   cat batch.pem | quorate cert submit --node http://127.0.0.1:8440 --policy q/policy --signer line.key --out receipts -
   quorate cert submit --node http://127.0.0.1:8440 --policy q/policy --ca ca.pem --signer dev1.key dev1.pem`,
@@ -79,11 +83,13 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 	f := cmd.Flags()
 	f.StringVar(&signer, "signer", "", "line key, a file or a KMS URI; with --ca it may be the certificate's own key")
 	f.StringVar(&issuer, "ca", "", "certificate file of the registered CA that issued the certificates")
-	f.StringArrayVar(&countersigners, "countersigner", nil, "admin key, needed only if the line key or CA was revoked; may be repeated")
+	f.StringArrayVar(&countersigners, "countersigner", nil,
+		"admin key, needed only if the line key or CA was revoked; may be repeated")
 	f.StringVar(&prof, "profile", "small-cell", input.ProfileHelp())
 	f.StringVar(&outDir, "out", "", "directory for the receipts; required with -")
 	f.BoolVar(&dryRun, "dry-run", false, "only show what would be published or refused")
-	f.BoolVar(&whole, "all-or-nothing", false, "if one certificate is refused, publish no other certificate of its transaction")
+	f.BoolVar(&whole, "all-or-nothing", false,
+		"if one certificate is refused, publish no other certificate of its transaction")
 	cli.AllowUnreadableFlag(cmd, &allowUnreadable)
 	later.AddOffer(cmd)
 	cli.Require(cmd, "signer")
@@ -109,8 +115,22 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 		if err != nil {
 			return err
 		}
-		s := &submission{emit: emit, warn: cmd.ErrOrStderr(), dryRun: dryRun, signer: signer, receipts: cli.ReceiptBeside, written: map[string]bool{},
-			p: &client.Publisher{Client: c, Signer: key, Countersigners: admins, Profile: uint64(p.ID), Whole: whole, Now: time.Now}}
+		s := &submission{
+			emit:     emit,
+			warn:     cmd.ErrOrStderr(),
+			dryRun:   dryRun,
+			signer:   signer,
+			receipts: cli.ReceiptBeside,
+			written:  map[string]bool{},
+			p: &client.Publisher{
+				Client:         c,
+				Signer:         key,
+				Countersigners: admins,
+				Profile:        uint64(p.ID),
+				Whole:          whole,
+				Now:            time.Now,
+			},
+		}
 		s.allowUnreadable = allowUnreadable
 		if issuer != "" {
 			if s.p.CA, err = issuedBy(cmd.Context(), c, issuer, signer, key, files); err != nil {
@@ -124,14 +144,20 @@ offending value. With --json the line is an object of docs/guides/gateway/status
 	}, cli.ShowSummary)
 }
 
-// run publishes the certificates in files. outDir is the directory for the receipts, or "" to put each next to its file.
+// run publishes the certificates in files. outDir is the directory for the receipts, or "" to put each next to its
+// file.
 func (s *submission) run(cmd *cobra.Command, files []string, outDir string) error {
 	ctx := cmd.Context()
 	s.why = refusal.NewExplainer(s.p)
-	cfg := client.StreamConfig{DryRun: s.dryRun, Check: s.check, Report: func(out []client.Outcome) error { return s.outcomes(ctx, out) }}
+	cfg := client.StreamConfig{
+		DryRun: s.dryRun,
+		Check:  s.check,
+		Report: func(out []client.Outcome) error { return s.outcomes(ctx, out) },
+	}
 	if slices.Contains(files, "-") {
 		if len(files) != 1 {
-			return input.Usage(errors.New("- cannot be combined with files, because a stream is sent without checking all of it first"))
+			return input.Usage(errors.New("- cannot be combined with files, because a stream is sent without " +
+				"checking all of it first"))
 		}
 		if err := cli.Given(cmd, "out"); err != nil && !s.dryRun {
 			return err
@@ -155,7 +181,8 @@ func (s *submission) run(cmd *cobra.Command, files []string, outDir string) erro
 		return s.explainUnregistered(err)
 	}
 	if s.dryRun && sent > 1 {
-		fmt.Fprintf(s.warn, "quorate: the dry run validated %d transactions separately, so it does not count the quotas and names that they would take from each other\n", sent)
+		fmt.Fprintf(s.warn, "quorate: the dry run validated %d transactions separately, "+
+			"so it does not count the quotas and names that they would take from each other\n", sent)
 	}
 	if s.refused {
 		return cli.Exit(cli.ExitNo)
@@ -167,15 +194,19 @@ func (s *submission) run(cmd *cobra.Command, files []string, outDir string) erro
 // returns other errors unchanged.
 func (s *submission) explainUnregistered(err error) error {
 	refusal, ok := errors.AsType[*reason.Error](err)
-	if !ok || refusal.Code != reason.NotAuthenticated || s.p.CA != nil || !strings.Contains(refusal.Detail, fmt.Sprintf("%x", s.p.Signer.KeyID())) {
+	if !ok || refusal.Code != reason.NotAuthenticated || s.p.CA != nil ||
+		!strings.Contains(refusal.Detail, fmt.Sprintf("%x", s.p.Signer.KeyID())) {
 		return err
 	}
-	return reason.New(refusal.Code, "%s is not registered. Run `quorate org key register` first.", keystore.Redact(s.signer))
+	return reason.New(refusal.Code, "%s is not registered. Run `quorate org key register` first.",
+		keystore.Redact(s.signer))
 }
 
 // issuedBy returns the id of the CA certificate in the file issuer. If the signer is not a line key, it must be the key
 // of the one certificate, and issuedBy validates that certificate first: a node would refuse it without a log entry.
-func issuedBy(ctx context.Context, c *client.Client, issuer, signer string, key ledger.Signer, files []string) (*ledger.Hash, error) {
+func issuedBy(
+	ctx context.Context, c *client.Client, issuer, signer string, key ledger.Signer, files []string,
+) (*ledger.Hash, error) {
 	if info, err := os.Stat(files[0]); len(files) == 1 && err == nil && info.Mode().IsRegular() {
 		if cert, id, err := ReadIssued(issuer, files[0]); err == nil && ledger.Sum(cert.SPKI) == key.KeyID() {
 			return id, nil // The certificate's own key signs, so no node needs to be asked about it.
@@ -189,14 +220,16 @@ func issuedBy(ctx context.Context, c *client.Client, issuer, signer string, key 
 		return nil, err
 	}
 	if info, err := os.Stat(files[0]); len(files) != 1 || files[0] == "-" || err == nil && info.IsDir() {
-		return nil, input.Usage(fmt.Errorf("%s is not a registered line key, so --ca takes only one certificate file", keystore.Redact(signer)))
+		return nil, input.Usage(fmt.Errorf("%s is not a registered line key, so --ca takes only one certificate file",
+			keystore.Redact(signer)))
 	}
 	cert, id, err := ReadIssued(issuer, files[0])
 	if err != nil {
 		return nil, err
 	}
 	if ledger.Sum(cert.SPKI) != key.KeyID() {
-		return nil, input.Usage(fmt.Errorf("%s is not the key of %s, nor a registered line key", keystore.Redact(signer), files[0]))
+		return nil, input.Usage(fmt.Errorf("%s is not the key of %s, nor a registered line key",
+			keystore.Redact(signer), files[0]))
 	}
 	return id, nil
 }
@@ -307,12 +340,15 @@ func (s *submission) check(it client.Item) error {
 
 // outcome prints one result and writes its receipt. lost is the error of the status request for certificates that were
 // already published.
-func (s *submission) outcome(ctx context.Context, o client.Outcome, statuses map[uint64]*client.VerifiedStatus, lost error) error {
+func (s *submission) outcome(
+	ctx context.Context, o client.Outcome, statuses map[uint64]*client.VerifiedStatus, lost error,
+) error {
 	j := cli.ResultOf(o.Item, s.p.Client.Trust())
 	j.SetResult(o.Code, s.why.Detail(ctx, o.DER, o.Code))
 	if j.DryRun = s.dryRun; !o.Code.OK() {
 		s.refused = true
-		return s.emit(cli.Summarise(j, "refused  %s  %s (%d): %s", j.Name, o.Code, o.Code, s.why.Message(ctx, o.DER, o.Code)))
+		return s.emit(cli.Summarise(j, "refused  %s  %s (%d): %s",
+			j.Name, o.Code, o.Code, s.why.Message(ctx, o.DER, o.Code)))
 	}
 	if s.dryRun && o.Code == reason.Accepted {
 		return s.emit(cli.Summarise(j, "%s", j.Line("would be published")))
@@ -324,8 +360,10 @@ func (s *submission) outcome(ctx context.Context, o client.Outcome, statuses map
 	var unwritten error // The certificate is reported as published even if this is set.
 	if !s.dryRun {
 		j.Receipt = s.receipts(o.Item)
-		if err := durable.WriteFileUnsynced(j.Receipt, s.p.Client.Trust().Portable(o.Found.Receipt), 0o644); err != nil {
-			j.Receipt, unwritten = "", input.Usage(fmt.Errorf("%s is published, but its receipt cannot be written: %w", o.Name, err))
+		err := durable.WriteFileUnsynced(j.Receipt, s.p.Client.Trust().Portable(o.Found.Receipt), 0o644)
+		if err != nil {
+			j.Receipt, unwritten = "", input.Usage(fmt.Errorf("%s is published, but its receipt cannot be written: %w",
+				o.Name, err))
 		}
 	}
 	if o.Code != reason.AlreadyPublished {

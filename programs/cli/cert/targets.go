@@ -39,9 +39,11 @@ func (x *changing) resolveDevices(ctx context.Context, args []string, notes io.W
 			}
 		}
 		if x.deviceScope == ledger.ScopeKey {
-			cli.PrintLine(notes, "%s: using the device's key %s, with all its certificates", arg, history.Keys[len(history.Keys)-1])
+			cli.PrintLine(notes, "%s: using the device's key %s, with all its certificates",
+				arg, history.Keys[len(history.Keys)-1])
 			if x.change.Action == ledger.Revoke {
-				cli.PrintLine(notes, "%s: the revocation also covers its activation and operator certificates, and blocklists the key permanently", arg)
+				cli.PrintLine(notes, "%s: the revocation also covers its activation and operator certificates, "+
+					"and blocklists the key permanently", arg)
 			}
 		}
 	}
@@ -103,7 +105,8 @@ func (x *changing) changeFor(name string) ledger.StatusChange {
 // changeForeign changes foreign devices, or writes the changes to the offer file.
 func (x *changing) changeForeign(ctx context.Context, names []string) error {
 	if len(x.foreign) != len(names) || len(names) > ledger.MaxOperations {
-		return input.Usage(fmt.Errorf("change foreign devices in a command of their own, at most %d at a time", ledger.MaxOperations))
+		return input.Usage(fmt.Errorf("change foreign devices in a command of their own, at most %d at a time",
+			ledger.MaxOperations))
 	}
 	var changes []client.StatusChange
 	var bodies [][]byte

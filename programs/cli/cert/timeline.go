@@ -217,7 +217,8 @@ func grants(e *client.VerifiedCertificateHistory) (out []grant) {
 		default:
 			for _, o := range g.Proposal.Operations {
 				if o.ID == p.Owner || slices.Contains(p.Namespaces, o.ID) {
-					out = append(out, grant{o, fmt.Sprintf("log index %d, decided at log index %d", g.LogIndex, decided[g.LogIndex])})
+					out = append(out,
+						grant{o, fmt.Sprintf("log index %d, decided at log index %d", g.LogIndex, decided[g.LogIndex])})
 				}
 			}
 		}
@@ -253,11 +254,14 @@ func printGrant(w io.Writer, g grant, p *wire.Publication) {
 func changeLines(e wire.Event, wanted func(wire.BulkRevocationEffect) bool) (out []string) {
 	for _, x := range e.BulkRevocations {
 		if wanted(x) {
-			out = append(out, fmt.Sprintf("changed      log index %d, %s: %s bulk-revoked by %s, from log index %d, reason %s", e.LogIndex, x.Time.Format(time.RFC3339), x.Scope, x.By, x.From, x.Reason))
+			out = append(out,
+				fmt.Sprintf("changed      log index %d, %s: %s bulk-revoked by %s, from log index %d, reason %s",
+					e.LogIndex, x.Time.Format(time.RFC3339), x.Scope, x.By, x.From, x.Reason))
 		}
 	}
 	if c := e.Change; c != nil {
-		out = append(out, fmt.Sprintf("changed      log index %d, %s: %s by %s, scope %s, reason %s", e.LogIndex, c.Time.Format(time.RFC3339), c.Action, c.By, c.Scope, c.Reason))
+		out = append(out, fmt.Sprintf("changed      log index %d, %s: %s by %s, scope %s, reason %s",
+			e.LogIndex, c.Time.Format(time.RFC3339), c.Action, c.By, c.Scope, c.Reason))
 	}
 	return out
 }

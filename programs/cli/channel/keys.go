@@ -112,7 +112,11 @@ func memberKeyFiles(dir string, names []string) (files []cli.NewKeyFile, _ error
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, cli.NewKeyFile{Name: filepath.Join(dir, name), Kind: bootstrap.MemberKeyKind(purpose), OrFile: true})
+		files = append(files, cli.NewKeyFile{
+			Name:   filepath.Join(dir, name),
+			Kind:   bootstrap.MemberKeyKind(purpose),
+			OrFile: true,
+		})
 	}
 	return files, nil
 }

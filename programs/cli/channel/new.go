@@ -17,9 +17,9 @@ func newNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new --dir DIR [--members 4] [--genesis FILE]",
 		Short: "Create a trial consortium, with all keys in one directory",
-		Long: `Create a consortium for a trial, with everyone's keys in one directory. The command starts nothing. Start each
-member with quorate node --config DIR/members/NAME/node.json. The nodes listen on 127.0.0.1, from port 8440, unless the
-genesis file has addresses.
+		Long: `Create a consortium for a trial, with everyone's keys in one directory. The command starts nothing.
+Start each member with quorate node --config DIR/members/NAME/node.json. The nodes listen on 127.0.0.1, from port
+8440, unless the genesis file has addresses.
 
 The command prints the channel id and the fingerprint of the trust policy, which clients need for quorate policy verify.
 
@@ -29,7 +29,8 @@ In production, the members bootstrap together, so that no private key leaves its
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "directory to create the consortium in; must be new or empty")
 	cmd.Flags().IntVar(&members, "members", 0, "number of members (default: as in the genesis file, or 4)")
-	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file, see docs/guides/member/genesis.md (default: built in)")
+	cmd.Flags().StringVar(&genesis, "genesis", "",
+		"genesis file, see docs/guides/member/genesis.md (default: built in)")
 	return cli.Command(cli.Require(cmd, "dir"), func(cmd *cobra.Command, _ []string) (*cli.Summary, error) {
 		if err := CheckMembers(cmd, members); err != nil {
 			return nil, err

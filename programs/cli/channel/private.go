@@ -29,31 +29,35 @@ func newConfigure() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "configure --node URL... --policy FILE --genesis FILE --member NAME [--dir DIR] [--json] GENESIS.BLOCK",
 		Short: "Write the configuration of a member's node for an additional channel",
-		Long: `Verify that the main channel has announced a channel, which shows that the admins of every member consented.
-Then write node.json, the genesis block and the channel's trust policy to DIR, which has the keys from quorate channel
-keys. Start the node with quorate node --init.
+		Long: `Verify that the main channel has announced a channel, which shows that the admins of every member
+consented. Then write node.json, the genesis block and the channel's trust policy to DIR, which has the keys from
+quorate channel keys. Start the node with quorate node --init.
 
---node and --policy are those of the main channel. Name several nodes, because the new node relays revocations from them.`,
-		Example: "  quorate channel configure --node http://127.0.0.1:8440 --policy q/policy --genesis b2b.json --member op-one b2b/genesis.block",
-		Args:    cobra.ExactArgs(1),
+--node and --policy are those of the main channel. Name several nodes, because the new node relays revocations from
+them.`,
+		Example: "  quorate channel configure --node http://127.0.0.1:8440 --policy q/policy --genesis b2b.json " +
+			"--member op-one b2b/genesis.block",
+		Args: cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file with the members' addresses")
 	cmd.Flags().StringVar(&member, "member", "", "name of the member")
 	cmd.Flags().StringVar(&dir, "dir", ".", "the node's directory")
-	return cli.Query(cli.Require(cmd, "genesis", "member"), &r, func(cmd *cobra.Command, main *client.Client, a []string) (*cli.Summary, error) {
-		c, err := announcedChannel(cmd.Context(), main, a[0])
-		if err != nil {
-			return nil, err
-		}
-		path, needsTLS, err := memberdir.ConfigureChannel(dir, c, member, genesis, main.Name(), r.Nodes)
-		if err != nil {
-			return nil, err
-		}
-		if needsTLS {
-			cli.PrintLine(cmd.ErrOrStderr(), "Add the setting tls before you start the node.")
-		}
-		return cli.Summarise(object{"config": path, "name": c.Name, "channel": fmt.Sprintf("%x", c.ID)}, "wrote %s for channel %s, id %x", path, c.Name, c.ID), nil
-	}, cli.ShowSummary)
+	return cli.Query(cli.Require(cmd, "genesis", "member"),
+		&r, func(cmd *cobra.Command, main *client.Client, a []string) (*cli.Summary, error) {
+			c, err := announcedChannel(cmd.Context(), main, a[0])
+			if err != nil {
+				return nil, err
+			}
+			path, needsTLS, err := memberdir.ConfigureChannel(dir, c, member, genesis, main.Name(), r.Nodes)
+			if err != nil {
+				return nil, err
+			}
+			if needsTLS {
+				cli.PrintLine(cmd.ErrOrStderr(), "Add the setting tls before you start the node.")
+			}
+			return cli.Summarise(object{"config": path, "name": c.Name, "channel": fmt.Sprintf("%x", c.ID)},
+				"wrote %s for channel %s, id %x", path, c.Name, c.ID), nil
+		}, cli.ShowSummary)
 }
 
 // announcedChannel reads a channel's genesis block, and verifies its announcement on the main channel.
@@ -64,7 +68,8 @@ func announcedChannel(ctx context.Context, main *client.Client, block string) (*
 	}
 	all, err := main.Channels().List(ctx)
 	if err == nil && !slices.ContainsFunc(all, func(f client.ChannelInfo) bool {
-		return f.Proved && f.ID == c.ID && f.Name == c.Name && f.Genesis == ledger.Sum(c.GenesisBlock) && slices.Equal(f.Members, c.Set.Names())
+		return f.Proved && f.ID == c.ID && f.Name == c.Name && f.Genesis == ledger.Sum(c.GenesisBlock) &&
+			slices.Equal(f.Members, c.Set.Names())
 	}) {
 		err = reason.New(reason.ChannelNotCreated, "no member has announced %q with this genesis block", c.Name)
 	}
@@ -75,11 +80,11 @@ func newReaders() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "readers --node URL --policy FILE --reader KEY [--json]",
 		Short: "List the keys that can read a private channel",
-		Long: `List the keys that can read a private channel, as the node reports them. They are the admin keys of its active
-organisations, its members' governance keys, and the service keys with the right read.
+		Long: `List the keys that can read a private channel, as the node reports them. They are the admin keys of
+its active organisations, its members' governance keys, and the service keys with the right read.
 
-An organisation's admins add a reader with quorate org key register --kind service --right read, and remove it with quorate
-org key revoke. To rotate a key, add the new one first.`,
+An organisation's admins add a reader with quorate org key register --kind service --right read, and remove it with
+quorate org key revoke. To rotate a key, add the new one first.`,
 		Example: "  quorate channel readers --node https://b2b.op-one.example --policy b2b/policy --reader reader.key",
 	}
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]object, error) {
@@ -94,12 +99,22 @@ org key revoke. To rotate a key, add the new one first.`,
 				return nil, err
 			}
 			if key != nil {
-				kind := map[uint64]string{record.KeyRoleLine: "service", record.KeyRoleAdmin: "admin", record.KeyRoleGovernance: "governance"}[key.Role]
-				rows = append(rows, object{"key": fmt.Sprintf("%x", id), "organisation": key.Organisation, "kind": kind})
+				kind := map[uint64]string{
+					record.KeyRoleLine:       "service",
+					record.KeyRoleAdmin:      "admin",
+					record.KeyRoleGovernance: "governance",
+				}[key.Role]
+				rows = append(rows, object{
+					"key":          fmt.Sprintf("%x", id),
+					"organisation": key.Organisation,
+					"kind":         kind,
+				})
 			}
 		}
 		return rows, nil
-	}, cli.Rows([]string{"KEY", "ORGANISATION", "KIND"}, func(o object) []any { return []any{o["key"], o["organisation"], o["kind"]} }))
+	}, cli.Rows([]string{"KEY", "ORGANISATION", "KIND"}, func(o object) []any {
+		return []any{o["key"], o["organisation"], o["kind"]}
+	}))
 }
 
 func newConsole() *cobra.Command {
@@ -107,27 +122,28 @@ func newConsole() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "console --node URL --policy FILE --reader KEY [--json]",
 		Short: "Print a link that opens a private channel's console in a browser",
-		Long: `Print a link that signs a browser in to a node's console for an hour. Open it within five minutes, and show it to
-nobody. It works once, and not after the node restarts. --json also prints a token, which works for five minutes in the
-header "Authorization: Bearer" on every route of that node.`,
+		Long: `Print a link that signs a browser in to a node's console for an hour. Open it within five minutes, and
+show it to nobody. It works once, and not after the node restarts. --json also prints a token, which works for five
+minutes in the header "Authorization: Bearer" on every route of that node.`,
 		Example: "  quorate channel console --node https://b2b.op-one.example --policy b2b/policy --reader reader.key",
 	}
-	return cli.Query(cli.Require(cmd, "reader"), &r, func(cmd *cobra.Command, c *client.Client, _ []string) (*cli.Summary, error) {
-		key, err := r.ReaderKey()
-		if err != nil {
-			return nil, err
-		}
-		node, _ := url.Parse(r.Nodes[0]) // The client has parsed it.
-		token, err := ledger.NewReaderToken(key, c.Name(), node, time.Now())
-		if err != nil {
-			return nil, err
-		}
-		link, err := member.SignInLink(cmd.Context(), c.HTTP(), r.Nodes[0])
-		if err != nil {
-			return nil, err
-		}
-		return cli.Summarise(object{"url": link, "token": token}, "%s", link), nil
-	}, cli.ShowSummary)
+	return cli.Query(cli.Require(cmd, "reader"),
+		&r, func(cmd *cobra.Command, c *client.Client, _ []string) (*cli.Summary, error) {
+			key, err := r.ReaderKey()
+			if err != nil {
+				return nil, err
+			}
+			node, _ := url.Parse(r.Nodes[0]) // The client has parsed it.
+			token, err := ledger.NewReaderToken(key, c.Name(), node, time.Now())
+			if err != nil {
+				return nil, err
+			}
+			link, err := member.SignInLink(cmd.Context(), c.HTTP(), r.Nodes[0])
+			if err != nil {
+				return nil, err
+			}
+			return cli.Summarise(object{"url": link, "token": token}, "%s", link), nil
+		}, cli.ShowSummary)
 }
 
 func newImport() *cobra.Command {
@@ -137,60 +153,64 @@ func newImport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import --node URL --policy FILE (--main-node URL... | --withdraw) --signer KEY... [--json] CERT...",
 		Short: "Let devices of the main channel sign calls in an additional channel",
-		Long: `Import devices from the main channel, with proofs that the additional channel verifies. The signers are enough admins of
-an organisation of that channel, or its service key with the right accept. An imported device can be appointed to roles.
+		Long: `Import devices from the main channel, with proofs that the additional channel verifies. The signers
+are enough admins of an organisation of that channel, or its service key with the right accept. An imported device
+can be appointed to roles.
 
 The channel's members relay the device's suspension or revocation within seconds. If none of them reaches the main
 channel for 12 hours, the device lapses until one does. --withdraw takes back the organisation's own imports.`,
-		Example: "  quorate channel import --policy b2b/policy --reader service.key --main-node http://127.0.0.1:8440 --signer service.key cert.pem",
-		Args:    cobra.MinimumNArgs(1),
+		Example: "  quorate channel import --policy b2b/policy --reader service.key " +
+			"--main-node http://127.0.0.1:8440 --signer service.key cert.pem",
+		Args: cobra.MinimumNArgs(1),
 	}
 	cmd.Flags().StringSliceVar(&main.Nodes, "main-node", nil, "URL of a node of the main channel; may be repeated")
 	cmd.Flags().StringVar(&main.Channel, "main-channel", "main", "name of the main channel")
 	cmd.Flags().StringArrayVar(&signers, "signer", nil, "an admin key or a service key; may be repeated")
 	cmd.Flags().BoolVar(&remove, "withdraw", false, "withdraw the organisation's imports of these certificates")
-	return cli.Query(cli.Require(cli.YesFlag(cmd), "signer"), new(cli.Remote), func(cmd *cobra.Command, c *client.Client, files []string) (object, error) {
-		keys, err := input.ReadSigners(signers)
-		if err != nil {
-			return nil, err
-		}
-		ders := make([][]byte, len(files))
-		for i, file := range files {
-			if ders[i], err = input.ReadCertificate(file); err != nil {
+	return cli.Query(cli.Require(cli.YesFlag(cmd), "signer"),
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, files []string) (object, error) {
+			keys, err := input.ReadSigners(signers)
+			if err != nil {
 				return nil, err
 			}
-		}
-		var from *client.Client
-		verb := "imported"
-		if remove {
-			verb, err = "removed", cli.Confirm(cmd, "These devices will lose your organisation's import: %s", strings.Join(files, ", "))
-		} else if from, err = client.New(main); err != nil {
-			err = input.Usage(fmt.Errorf("--main-node: %w", err))
-		}
-		if err != nil {
-			return nil, err
-		}
-		done, err := relay.Import(cmd.Context(), from, c, ders, time.Now(), keys...)
-		if err != nil {
-			err = fmt.Errorf("%s: %w", files[done], err)
-		}
-		return object{verb: files[:done]}, cli.AfterResult(err)
-	}, func(w io.Writer, result object) error {
-		for verb, files := range result {
-			for _, file := range files.([]string) {
-				cli.PrintLine(w, "%s  %s", verb, file)
+			ders := make([][]byte, len(files))
+			for i, file := range files {
+				if ders[i], err = input.ReadCertificate(file); err != nil {
+					return nil, err
+				}
 			}
-		}
-		return nil
-	})
+			var from *client.Client
+			verb := "imported"
+			if remove {
+				verb, err = "removed", cli.Confirm(cmd, "These devices will lose your organisation's import: %s",
+					strings.Join(files, ", "))
+			} else if from, err = client.New(main); err != nil {
+				err = input.Usage(fmt.Errorf("--main-node: %w", err))
+			}
+			if err != nil {
+				return nil, err
+			}
+			done, err := relay.Import(cmd.Context(), from, c, ders, time.Now(), keys...)
+			if err != nil {
+				err = fmt.Errorf("%s: %w", files[done], err)
+			}
+			return object{verb: files[:done]}, cli.AfterResult(err)
+		}, func(w io.Writer, result object) error {
+			for verb, files := range result {
+				for _, file := range files.([]string) {
+					cli.PrintLine(w, "%s  %s", verb, file)
+				}
+			}
+			return nil
+		})
 }
 
 func newDevices() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "devices --node URL --policy FILE [--json]",
 		Short: "List the devices that a channel has imported",
-		Long: `List the imported certificates, as the node reports them. A certificate is "lapsed" if it has expired, or if the
-channel has no recent status for it.`,
+		Long: `List the imported certificates, as the node reports them. A certificate is "lapsed" if it has expired,
+or if the channel has no recent status for it.`,
 		Example: "  quorate channel devices --node https://b2b.op-one.example --policy b2b/policy --reader reader.key",
 	}
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]object, error) {
@@ -211,7 +231,12 @@ channel has no recent status for it.`,
 				if status == ledger.NoStatus {
 					text = "lapsed"
 				}
-				rows = append(rows, object{"key": key, "status": text, "organisation": org.Name, "log_index": cert.LogIndex})
+				rows = append(rows, object{
+					"key":          key,
+					"status":       text,
+					"organisation": org.Name,
+					"log_index":    cert.LogIndex,
+				})
 			}
 		}
 		return rows, nil

@@ -35,8 +35,8 @@ func newCall() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "call --signer KEY [--business ID] CONTRACT COMMAND [ARGUMENT=VALUE...]",
 		Short: "Call a command of a contract",
-		Long: `Call a command under an organisation's service key, wait until the call is final, and print its result. The exit
-code is 1 if a call is refused.
+		Long: `Call a command under an organisation's service key, wait until the call is final, and print its
+result. The exit code is 1 if a call is refused.
 
 If other parties must sign, write the call to a file with --out, have each of them run "quorate sign", and
 submit the file with --signed.
@@ -58,7 +58,8 @@ With --file, each line of a JSON Lines file is a call, and one result is printed
 	flags.StringVar(&f.signer, "signer", "", "the service key that submits and pays")
 	flags.StringVar(&f.business, "business", "", "the id of the order or case that the call belongs to")
 	flags.StringArrayVar(&f.cosigners, "cosigner", nil, "a key that adds a detached signature (repeatable)")
-	flags.Uint64Var(&f.work, "work", 0, "the work limit of each call (default: the maximum, or with --file what dry runs show)")
+	flags.Uint64Var(&f.work, "work", 0,
+		"the work limit of each call (default: the maximum, or with --file what dry runs show)")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "run the call at one node and record nothing")
 	flags.StringVar(&f.out, "out", "", "write the call to this file for others to sign, and do not submit it")
 	flags.StringVar(&f.submitter, "submitter", "", "with --out, the organisation that will submit the call")
@@ -177,7 +178,8 @@ func (s *session) printResult(line int, r *client.CallResult) error {
 	case r.LogIndex == 0:
 		return s.emit(cli.Summarise(shown, "would be accepted, using %d units of work: %s", r.Work, shown.Result))
 	}
-	return s.emit(cli.Summarise(shown, "%saccepted in entry %d, using %d units of work: %s", prefix, r.LogIndex, r.Work, shown.Result))
+	return s.emit(cli.Summarise(shown, "%saccepted in entry %d, using %d units of work: %s",
+		prefix, r.LogIndex, r.Work, shown.Result))
 }
 
 // maxLine is the size limit of a line in a file of calls, in bytes.
@@ -212,7 +214,8 @@ func (s *session) callMany(caller *client.Caller, path string) error {
 			done++
 		}
 		if err != nil {
-			return fmt.Errorf("no result from line %d on; check the contract's history before you repeat those calls: %w", lines[done], err)
+			return fmt.Errorf("no result from line %d on; check the contract's history before you repeat "+
+				"those calls: %w", lines[done], err)
 		}
 	}
 	fmt.Fprintf(s.cmd.ErrOrStderr(), "%d accepted, %d refused\n", len(calls)-refused, refused)

@@ -10,7 +10,8 @@ import (
 // New returns the command "contract".
 func New() *cobra.Command {
 	cmd := cli.Noun("contract", "Write, test and use contracts",
-		newNew(), newTest(), newDeploy(), newPause(), newAppoint(), newWithdraw(), newRoles(), newList(), newShow(), newCall(),
+		newNew(), newTest(), newDeploy(), newPause(), newAppoint(), newWithdraw(), newRoles(), newList(),
+		newShow(), newCall(),
 		newQuery(), newGet(), newHistory(), newEvents(), newSealedValue())
 	return cmd
 }

@@ -29,9 +29,9 @@ func newDeploy() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "deploy --signer KEY... FILE [PARAMETER=VALUE...]",
 		Short: "Propose to install or upgrade a contract",
-		Long: `Run the tests of NAME.star, which are in NAME_test.star. Then store the contract's source on the ledger, without the
-tests, and propose its deployment. The members read the source with "quorate gov show" and vote. If a contract with
-this name exists, it is upgraded and keeps its values and roles.
+		Long: `Run the tests of NAME.star, which are in NAME_test.star. Then store the contract's source on the
+ledger, without the tests, and propose its deployment. The members read the source with "quorate gov show" and vote.
+If a contract with this name exists, it is upgraded and keeps its values and roles.
 
 The signers are either members' governance keys, which also approve the proposal, or the admins of any organisation.
 Only admins can use --offer.`,
@@ -40,29 +40,30 @@ Only admins can use --offer.`,
 	}
 	cmd.Flags().StringVar(&name, "name", "", "the contract's name (default: the file's name without its extension)")
 	cmd.Flags().BoolVar(&ignoreTests, "ignore-tests", false, "propose the contract although a test fails")
-	return signing.Command(cmd, new(signing.Flags), func(signers *signing.Session, args []string) (*cli.Summary, error) {
-		source, err := input.ReadSmall(args[0], contract.MaxSource)
-		if err != nil {
-			return nil, input.Usage(err)
-		}
-		code, err := starlark.New().Load(source)
-		if err != nil {
-			return nil, reason.New(reason.BadContract, "%s: %v", args[0], err)
-		}
-		parameters, err := parseWords(args[1:], code.Declaration().Parameters)
-		if err != nil {
-			return nil, err
-		}
-		if err := checkTests(cmd.ErrOrStderr(), args[0], source); err != nil && !ignoreTests {
-			return nil, err
-		}
-		name = cmp.Or(name, strings.TrimSuffix(filepath.Base(args[0]), filepath.Ext(args[0])))
-		proposal, err := propose(signers, name, source, parameters)
-		if err != nil {
-			return nil, err
-		}
-		return describeProposal(signers.Ctx, signers.Client, proposal)
-	})
+	return signing.Command(cmd,
+		new(signing.Flags), func(signers *signing.Session, args []string) (*cli.Summary, error) {
+			source, err := input.ReadSmall(args[0], contract.MaxSource)
+			if err != nil {
+				return nil, input.Usage(err)
+			}
+			code, err := starlark.New().Load(source)
+			if err != nil {
+				return nil, reason.New(reason.BadContract, "%s: %v", args[0], err)
+			}
+			parameters, err := parseWords(args[1:], code.Declaration().Parameters)
+			if err != nil {
+				return nil, err
+			}
+			if err := checkTests(cmd.ErrOrStderr(), args[0], source); err != nil && !ignoreTests {
+				return nil, err
+			}
+			name = cmp.Or(name, strings.TrimSuffix(filepath.Base(args[0]), filepath.Ext(args[0])))
+			proposal, err := propose(signers, name, source, parameters)
+			if err != nil {
+				return nil, err
+			}
+			return describeProposal(signers.Ctx, signers.Client, proposal)
+		})
 }
 
 // checkTests runs a contract's tests, and prints the results if one fails. A contract without tests gets a warning.
@@ -123,17 +124,18 @@ func newPause() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&resume, "resume", false, "propose to end the pause")
 	cmd.Flags().StringArrayVar(&signers, "signer", nil, governanceKeysHelp)
-	return cli.Query(cli.Require(cmd, "signer"), new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*cli.Summary, error) {
-		keys, err := input.ReadSigners(signers)
-		if err != nil {
-			return nil, err
-		}
-		proposal, err := c.Contracts().Pause(cmd.Context(), args[0], !resume, keys...)
-		if err != nil {
-			return nil, err
-		}
-		return describeProposal(cmd.Context(), c, proposal)
-	}, cli.ShowSummary)
+	return cli.Query(cli.Require(cmd, "signer"),
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*cli.Summary, error) {
+			keys, err := input.ReadSigners(signers)
+			if err != nil {
+				return nil, err
+			}
+			proposal, err := c.Contracts().Pause(cmd.Context(), args[0], !resume, keys...)
+			if err != nil {
+				return nil, err
+			}
+			return describeProposal(cmd.Context(), c, proposal)
+		}, cli.ShowSummary)
 }
 
 // describeProposal says how far a proposal has come, and what the members do next.
@@ -143,7 +145,8 @@ func describeProposal(ctx context.Context, c *client.Client, index uint64) (*cli
 		return nil, err
 	}
 	p := page.Row()
-	shown := cli.Summarise(p, "Proposal %d (%s) is %s, with %d of %d approvals.", index, p.Title, p.Status.State, len(p.Approve), p.Status.Needed)
+	shown := cli.Summarise(p, "Proposal %d (%s) is %s, with %d of %d approvals.",
+		index, p.Title, p.Status.State, len(p.Approve), p.Status.Needed)
 	if p.Status.State == ledger.ProposalOpen.String() {
 		shown.Add("Members read it with: quorate gov show %d", index)
 		shown.Add("They approve it with: quorate gov approve --signer KEY --digest %s %d", p.Digest, index)

@@ -21,9 +21,12 @@ import (
 
 func newList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the deployed contracts", Example: "  quorate contract list"}
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]wire.Contract, error) {
-		return c.Contracts().List(cmd.Context())
-	}, cli.Rows([]string{"NAME", "VERSION", "STATUS", "LOG INDEX"}, func(c wire.Contract) []any { return []any{c.Name, c.Version, status(&c), c.LogIndex} }))
+	return cli.Query(cmd,
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]wire.Contract, error) {
+			return c.Contracts().List(cmd.Context())
+		}, cli.Rows([]string{"NAME", "VERSION", "STATUS", "LOG INDEX"}, func(c wire.Contract) []any {
+			return []any{c.Name, c.Version, status(&c), c.LogIndex}
+		}))
 }
 
 func status(c *wire.Contract) string {
@@ -42,22 +45,23 @@ func newShow() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().BoolVar(&source, "text", false, "print only the source text")
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*wire.Contract, error) {
-		return c.Contracts().Contract(cmd.Context(), args[0])
-	}, func(w io.Writer, c *wire.Contract) error {
-		if source {
-			cli.PrintSource(w, "", c.Source)
+	return cli.Query(cmd,
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*wire.Contract, error) {
+			return c.Contracts().Contract(cmd.Context(), args[0])
+		}, func(w io.Writer, c *wire.Contract) error {
+			if source {
+				cli.PrintSource(w, "", c.Source)
+				return nil
+			}
+			cli.PrintLine(w, "%s: version %d, %s, deployed at log index %d", c.Name, c.Version, status(c), c.LogIndex)
+			cli.PrintSource(w, "", c.Declaration.Doc)
+			if len(c.Declaration.Parameters) > 0 {
+				cli.PrintLine(w, "parameters %s", c.Parameters)
+			}
+			printFunctions(w, "command", c.Declaration.Commands)
+			printFunctions(w, "query", c.Declaration.Queries)
 			return nil
-		}
-		cli.PrintLine(w, "%s: version %d, %s, deployed at log index %d", c.Name, c.Version, status(c), c.LogIndex)
-		cli.PrintSource(w, "", c.Declaration.Doc)
-		if len(c.Declaration.Parameters) > 0 {
-			cli.PrintLine(w, "parameters %s", c.Parameters)
-		}
-		printFunctions(w, "command", c.Declaration.Commands)
-		printFunctions(w, "query", c.Declaration.Queries)
-		return nil
-	})
+		})
 }
 
 func printFunctions(w io.Writer, kind string, functions []contract.Function) {
@@ -81,8 +85,9 @@ func newQuery() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "query [--limit N] [--after CURSOR] CONTRACT QUERY [ARGUMENT=VALUE...]",
 		Short: "Run a query of a contract",
-		Long: `Run a query at one node and print its result. The result carries no proof. Of a paged query, all items are printed,
-one on each line. With --limit or --after, only one page is printed, together with the cursor of the next.`,
+		Long: `Run a query at one node and print its result. The result carries no proof. Of a paged query, all items
+are printed, one on each line. With --limit or --after, only one page is printed, together with the cursor of the
+next.`,
 		Example: "  quorate contract query parking free bay=12\n  quorate contract query parking bookings --limit 10",
 		Args:    cobra.MinimumNArgs(2),
 	}
@@ -128,48 +133,62 @@ func newGet() *cobra.Command {
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.Flags().Duration("max-age", 5*time.Minute, "how old the proof that the value is current may be")
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*cli.Summary, error) {
-		v, err := c.Contracts().Get(cmd.Context(), args[0], args[1])
-		if err != nil {
-			return nil, err
-		}
-		shown := map[string]any{"value": toJSON(v.Value), "log_index": v.LogIndex, "written": v.Written, "as_of": v.AsOf,
-			"receipt": string(v.Receipt), "status_proof": string(v.StatusProof)}
-		if !cli.WantsJSON(cmd) {
-			cli.PrintLine(cmd.ErrOrStderr(), "written in entry %d, verified as current at %s", v.LogIndex, v.AsOf.Format(time.RFC3339))
-		}
-		return cli.Summarise(shown, "%s", toJSON(v.Value)), nil
-	}, cli.ShowSummary)
+	return cli.Query(cmd,
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*cli.Summary, error) {
+			v, err := c.Contracts().Get(cmd.Context(), args[0], args[1])
+			if err != nil {
+				return nil, err
+			}
+			shown := map[string]any{
+				"value":        toJSON(v.Value),
+				"log_index":    v.LogIndex,
+				"written":      v.Written,
+				"as_of":        v.AsOf,
+				"receipt":      string(v.Receipt),
+				"status_proof": string(v.StatusProof),
+			}
+			if !cli.WantsJSON(cmd) {
+				cli.PrintLine(cmd.ErrOrStderr(), "written in entry %d, verified as current at %s",
+					v.LogIndex, v.AsOf.Format(time.RFC3339))
+			}
+			return cli.Summarise(shown, "%s", toJSON(v.Value)), nil
+		}, cli.ShowSummary)
 }
 
 func newHistory() *cobra.Command {
 	var business string
 	cmd := &cobra.Command{
-		Use:     "history CONTRACT (KEY | --business ID)",
-		Short:   "List the values of a key, or the calls with a business id",
-		Long:    "List the values of a key, newest first, or the accepted calls with a business id, oldest first. Each is verified.",
+		Use:   "history CONTRACT (KEY | --business ID)",
+		Short: "List the values of a key, or the calls with a business id",
+		Long: "List the values of a key, newest first, or the accepted calls with a business id, oldest first. " +
+			"Each is verified.",
 		Example: "  quorate contract history parking bay/12\n  quorate contract history parking --business B-17",
 		Args:    cobra.RangeArgs(1, 2),
 	}
 	cmd.Flags().StringVar(&business, "business", "", "list the calls with this business id")
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) ([]wire.Event, error) {
-		if (len(args) == 2) == (business != "") {
-			return nil, input.Usage(errors.New("give either a key or --business"))
-		}
-		if business != "" {
-			return collect(c.Contracts().BusinessHistory(cmd.Context(), args[0], business))
-		}
-		return collect(c.Contracts().KeyHistory(cmd.Context(), args[0], args[1]))
-	}, func(w io.Writer, events []wire.Event) error {
-		if business == "" {
-			return cli.Rows([]string{"LOG INDEX", "TIME", "VALUE"}, func(e wire.Event) []any {
-				return []any{e.LogIndex, e.Write.Time.Format(time.RFC3339), string(e.Write.Value)}
-			})(w, events)
-		}
-		return cli.Rows([]string{"LOG INDEX", "TIME", "SUBMITTER", "COMMAND", "ARGUMENTS"}, func(e wire.Event) []any {
-			return []any{e.LogIndex, e.Call.Time.Format(time.RFC3339), e.Call.Submitter, e.Call.Command, string(e.Call.Arguments)}
-		})(w, events)
-	})
+	return cli.Query(cmd,
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) ([]wire.Event, error) {
+			if (len(args) == 2) == (business != "") {
+				return nil, input.Usage(errors.New("give either a key or --business"))
+			}
+			if business != "" {
+				return collect(c.Contracts().BusinessHistory(cmd.Context(), args[0], business))
+			}
+			return collect(c.Contracts().KeyHistory(cmd.Context(), args[0], args[1]))
+		}, func(w io.Writer, events []wire.Event) error {
+			if business == "" {
+				return cli.Rows([]string{"LOG INDEX", "TIME", "VALUE"}, func(e wire.Event) []any {
+					return []any{e.LogIndex, e.Write.Time.Format(time.RFC3339), string(e.Write.Value)}
+				})(w, events)
+			}
+			return cli.Rows([]string{"LOG INDEX", "TIME", "SUBMITTER", "COMMAND", "ARGUMENTS"},
+				func(e wire.Event) []any {
+					return []any{
+						e.LogIndex, e.Call.Time.Format(time.RFC3339), e.Call.Submitter, e.Call.Command,
+						string(e.Call.Arguments),
+					}
+				})(w, events)
+		})
 }
 
 func newEvents() *cobra.Command {
@@ -178,8 +197,8 @@ func newEvents() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "events [--from-index ENTRY] [--follow] CONTRACT",
 		Short: "Print a contract's events",
-		Long: `Print a contract's events in order. The whole log from the first entry on is verified, so no event can be left out.
-To resume, give --from-index the index after that of the last entry that you have processed.`,
+		Long: `Print a contract's events in order. The whole log from the first entry on is verified, so no event can
+be left out. To resume, give --from-index the index after that of the last entry that you have processed.`,
 		Example: "  quorate contract events parking --follow",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -193,8 +212,16 @@ To resume, give --from-index the index after that of the last entry that you hav
 		show := func(b *follow.Batch) error {
 			events, err := client.ContractEvents(args[0], b.Events)
 			for _, e := range events {
-				shown := map[string]any{"log_index": e.LogIndex, "time": e.Time, "command": e.Command, "business": e.Business, "name": e.Name, "value": toJSON(e.Value)}
-				err = errors.Join(err, s.emit(cli.Summarise(shown, "entry %-8d %s  %s %s", e.LogIndex, e.Time.Format(time.RFC3339), e.Name, toJSON(e.Value))))
+				shown := map[string]any{
+					"log_index": e.LogIndex,
+					"time":      e.Time,
+					"command":   e.Command,
+					"business":  e.Business,
+					"name":      e.Name,
+					"value":     toJSON(e.Value),
+				}
+				err = errors.Join(err, s.emit(cli.Summarise(shown, "entry %-8d %s  %s %s",
+					e.LogIndex, e.Time.Format(time.RFC3339), e.Name, toJSON(e.Value))))
 			}
 			failed = err
 			return err
@@ -204,7 +231,8 @@ To resume, give --from-index the index after that of the last entry that you hav
 		}
 		f := follow.New(follow.Config{Client: s.client, Sink: follow.Func(tlog.Checkpoint{Size: from}, show),
 			Log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))})
-		_ = f.RunUntil(cmd.Context(), func(error) bool { return failed != nil }) // An interrupt is the normal way to stop.
+		// An interrupt is the normal way to stop.
+		_ = f.RunUntil(cmd.Context(), func(error) bool { return failed != nil })
 		return failed
 	})
 }

@@ -34,8 +34,8 @@ func newRoles() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "roles CONTRACT [KEY]",
 		Short: "List the roles that organisations have given in a contract",
-		Long: `List the appointments in a contract, or those of one key. KEY has the forms of "quorate contract appoint". The list is
-reported by the node and is not verified.`,
+		Long: `List the appointments in a contract, or those of one key. KEY has the forms of "quorate contract
+appoint". The list is reported by the node and is not verified.`,
 		Example: "  quorate contract roles persons service.pub",
 		Args:    cobra.RangeArgs(1, 2),
 	}
@@ -64,17 +64,21 @@ reported by the node and is not verified.`,
 				Key: fmt.Sprintf("%x", a.Key), Role: a.Role, Scope: a.Scope, givenBy: orgs.Name(a.Organisation)})
 		}
 		return roles, err
-	}, cli.Rows([]string{"KEY", "ROLE", "SCOPE", "GIVEN BY"}, func(r role) []any { return []any{r.Key, r.Role, r.Scope, r.givenBy} }))
+	}, cli.Rows([]string{"KEY", "ROLE", "SCOPE", "GIVEN BY"}, func(r role) []any {
+		return []any{r.Key, r.Role, r.Scope, r.givenBy}
+	}))
 }
 
 func newAppoint() *cobra.Command {
 	return roleCommand(false, &cobra.Command{
 		Use:   "appoint --signer KEY... --role ROLE [--role-scope SCOPE] CONTRACT KEY...",
 		Short: "Give keys a role in a contract",
-		Long: `Give service keys, devices or bare public keys a role in a contract, in the name of the signers' organisation. Each
-KEY is a key id, a public key file, a device's certificate, or a device as ORG/SERIAL or as a DID. The organisation's
-admins sign. For bare keys, a service key that may call the contract and has the right appoint may sign instead.`,
-		Example: "  quorate contract appoint parking sensor.pem --role sensor --role-scope bay-12 --signer admin-1.key --signer admin-2.key",
+		Long: `Give service keys, devices or bare public keys a role in a contract, in the name of the signers'
+organisation. Each KEY is a key id, a public key file, a device's certificate, or a device as ORG/SERIAL or as a DID.
+The organisation's admins sign. For bare keys, a service key that may call the contract and has the right appoint may
+sign instead.`,
+		Example: "  quorate contract appoint parking sensor.pem --role sensor --role-scope bay-12 " +
+			"--signer admin-1.key --signer admin-2.key",
 	})
 }
 
@@ -82,10 +86,11 @@ func newWithdraw() *cobra.Command {
 	return roleCommand(true, cli.YesFlag(&cobra.Command{
 		Use:   "withdraw --signer KEY... [--role ROLE] [--role-scope SCOPE] CONTRACT KEY...",
 		Short: "Take roles in a contract away from keys",
-		Long: `Withdraw roles that the signers' organisation has given. Without --role, all of them end. Without --role-scope, the role
-ends in every scope. Keys and signers are those of "quorate contract appoint".
-The organisation's own service keys need --role.`,
-		Example: "  quorate contract withdraw parking sensor.pem --role sensor --signer admin-1.key --signer admin-2.key",
+		Long: `Withdraw roles that the signers' organisation has given. Without --role, all of them end. Without
+--role-scope, the role ends in every scope. Keys and signers are those of "quorate contract appoint". The
+organisation's own service keys need --role.`,
+		Example: "  quorate contract withdraw parking sensor.pem --role sensor --signer admin-1.key " +
+			"--signer admin-2.key",
 	}))
 }
 
@@ -100,7 +105,9 @@ func roleCommand(withdraw bool, cmd *cobra.Command) *cobra.Command {
 			return nil, input.Usage(err)
 		}
 		if withdraw {
-			if err := admins.Confirm("%s in contract %s will be withdrawn from: %s", cmp.Or(a.Role, "Every role"), a.Contract, strings.Join(args[1:], ", ")); err != nil {
+			err := admins.Confirm("%s in contract %s will be withdrawn from: %s",
+				cmp.Or(a.Role, "Every role"), a.Contract, strings.Join(args[1:], ", "))
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -152,7 +159,8 @@ func checkNotOwnService(s *signing.Session, a ledger.Appoint) error {
 	var k record.RegisteredKey
 	found, err := record.GetterOf(s.Ctx, s.Client).Into(record.KindRegistry, a.Key[:], &k)
 	if found && k.Owner == a.Organisation && k.Line != nil {
-		return input.Usage(fmt.Errorf("key %x is your own service key, which may need its roles; name one with --role (see quorate contract roles)", a.Key))
+		return input.Usage(fmt.Errorf("key %x is your own service key, which may need its roles; name one with "+
+			"--role (see quorate contract roles)", a.Key))
 	}
 	return err
 }

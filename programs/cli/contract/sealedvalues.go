@@ -19,27 +19,38 @@ import (
 
 // sealing is like [cli.Query] for a command that uses sealed values. The command gets the required flags --signer and
 // --keys if its usage line has them.
-func sealing[T any](cmd *cobra.Command, run func(ctx context.Context, c *sealedvalue.Client, args []string) (T, error), show func(io.Writer, T) error) *cobra.Command {
+func sealing[T any](
+	cmd *cobra.Command,
+	run func(ctx context.Context, c *sealedvalue.Client, args []string) (T, error),
+	show func(io.Writer, T) error,
+) *cobra.Command {
 	var signer, keys string
 	if strings.Contains(cmd.Use, "--signer") {
 		cli.Require(cmd, "signer").Flags().StringVar(&signer, "signer", "", "your organisation's service key")
 	}
 	if strings.Contains(cmd.Use, "--keys") {
-		cli.Require(cmd, "keys").Flags().StringVar(&keys, "keys", "", "the directory with your organisation's encryption keys")
+		cli.Require(cmd, "keys").Flags().StringVar(&keys, "keys", "",
+			"the directory with your organisation's encryption keys")
 	}
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (none T, err error) {
-		caller := &client.Caller{Client: c}
-		if signer != "" {
-			if caller.Signer, _, err = input.ReadSigner(signer); err != nil {
-				return none, err
+	return cli.Query(cmd,
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (none T, err error) {
+			caller := &client.Caller{Client: c}
+			if signer != "" {
+				if caller.Signer, _, err = input.ReadSigner(signer); err != nil {
+					return none, err
+				}
 			}
-		}
-		return run(cmd.Context(), &sealedvalue.Client{Ledger: sealedvalue.Remote(caller), Keys: sealedvalue.Keyring(keys)}, args)
-	}, show)
+			return run(cmd.Context(), &sealedvalue.Client{
+				Ledger: sealedvalue.Remote(caller),
+				Keys:   sealedvalue.Keyring(keys),
+			}, args)
+		}, show)
 }
 
 // listSealed returns the items of a query of the contract for sealed values.
-func listSealed[T any](ctx context.Context, c *client.Client, query string, arguments map[string]any) (items []T, err error) {
+func listSealed[T any](
+	ctx context.Context, c *client.Client, query string, arguments map[string]any,
+) (items []T, err error) {
 	values, err := collect(c.Contracts().QueryAll(ctx, sealedvalue.Contract, query, arguments))
 	if err == nil {
 		err = json.Unmarshal(toJSON(values), &items)
@@ -58,14 +69,15 @@ func newEncryptionKey() *cobra.Command {
 	rotate := sealing(&cobra.Command{
 		Use:   "rotate --signer KEY --keys DIR",
 		Short: "Generate and publish your organisation's first or next encryption key",
-		Long: `Generate an encryption key, store it in the directory, and publish it. Keep the older keys in the directory, because
-they open the older values. Back the directory up after each rotation.
+		Long: `Generate an encryption key, store it in the directory, and publish it. Keep the older keys in the
+directory, because they open the older values. Back the directory up after each rotation.
 
 The signer needs the role custodian in the contract sealed-values. See quorate contract appoint.`,
 		Example: "  quorate contract sealed key rotate --signer service.key --keys encryption-keys",
 	}, func(ctx context.Context, c *sealedvalue.Client, _ []string) (*cli.Summary, error) {
 		id, err := c.RotateKey(ctx)
-		return cli.Summarise(map[string]any{"id": id}, "Published the encryption key %x. Back up %s now.", id[:], c.Keys), err
+		return cli.Summarise(map[string]any{"id": id}, "Published the encryption key %x. Back up %s now.",
+			id[:], c.Keys), err
 	}, cli.ShowSummary)
 
 	type key struct {
@@ -89,33 +101,41 @@ func newSealedValue() *cobra.Command {
 	seal := &cobra.Command{
 		Use:   "seal --signer KEY --purpose TEXT --to ORG FILE",
 		Short: "Encrypt a file to organisations, and deliver it through the ledger",
-		Long: `Encrypt a file of at most 4 MiB to your own organisation and to at most seven others, and store it on the ledger. The
-command prints the value's name, SENDER/COMMITMENT. The ciphertext cannot be erased, so the file must hold no personal data.`,
+		Long: `Encrypt a file of at most 4 MiB to your own organisation and to at most seven others, and store it on
+the ledger. The command prints the value's name, SENDER/COMMITMENT. The ciphertext cannot be erased, so the file must
+hold no personal data.`,
 		Example: "  quorate contract sealed seal --signer service.key --purpose offer/17 --to op-two offer.json",
 		Args:    cobra.ExactArgs(1),
 	}
-	purpose := seal.Flags().String("purpose", "", "what the value is for; it is public, and a contract may prescribe it")
+	purpose := seal.Flags().String("purpose", "",
+		"what the value is for; it is public, and a contract may prescribe it")
 	to := seal.Flags().StringSlice("to", nil, "an organisation that can open the value (repeatable)")
-	sealing(cli.Require(cli.YesFlag(seal), "purpose", "to"), func(ctx context.Context, c *sealedvalue.Client, args []string) (*cli.Summary, error) {
-		content, err := input.ReadSmall(args[0], sealedvalue.MaxContent)
-		if err != nil {
-			return nil, input.Usage(err)
-		}
-		if err := cli.Confirm(seal, "%s will be encrypted to %s and stored on the ledger, where it cannot be erased.", args[0], strings.Join(*to, ", ")); err != nil {
-			return nil, err
-		}
-		ref, err := c.Seal(ctx, *purpose, content, *to...)
-		return cli.Summarise(ref, "%s", ref), err
-	}, cli.ShowSummary)
+	sealing(cli.Require(cli.YesFlag(seal), "purpose", "to"),
+		func(ctx context.Context, c *sealedvalue.Client, args []string) (*cli.Summary, error) {
+			content, err := input.ReadSmall(args[0], sealedvalue.MaxContent)
+			if err != nil {
+				return nil, input.Usage(err)
+			}
+			if err := cli.Confirm(seal,
+				"%s will be encrypted to %s and stored on the ledger, where it cannot be erased.",
+				args[0], strings.Join(*to, ", ")); err != nil {
+				return nil, err
+			}
+			ref, err := c.Seal(ctx, *purpose, content, *to...)
+			return cli.Summarise(ref, "%s", ref), err
+		}, cli.ShowSummary)
 
 	list := &cobra.Command{Use: "list [--from ORG] [--to ORG]", Short: "List the delivered values",
 		Example: "  quorate contract sealed list --from op-one --to op-two"}
-	sender, recipient := list.Flags().String("from", "", "list only this sender's values"), list.Flags().String("to", "", "list only this recipient's values")
-	cli.Query(list, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]sealedvalue.Header, error) {
-		return listSealed[sealedvalue.Header](cmd.Context(), c, "values", map[string]any{"sender": *sender, "recipient": *recipient})
-	}, cli.Rows([]string{"VALUE", "CONTEXT", "RECIPIENTS", "DELIVERED"}, func(h sealedvalue.Header) []any {
-		return []any{h.Ref.String(), h.Context, recipientNames(h), formatSeconds(h.Delivered)}
-	}))
+	sender := list.Flags().String("from", "", "list only this sender's values")
+	recipient := list.Flags().String("to", "", "list only this recipient's values")
+	cli.Query(list,
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) ([]sealedvalue.Header, error) {
+			return listSealed[sealedvalue.Header](cmd.Context(), c, "values",
+				map[string]any{"sender": *sender, "recipient": *recipient})
+		}, cli.Rows([]string{"VALUE", "CONTEXT", "RECIPIENTS", "DELIVERED"}, func(h sealedvalue.Header) []any {
+			return []any{h.Ref.String(), h.Context, recipientNames(h), formatSeconds(h.Delivered)}
+		}))
 	return cli.Noun("sealed", "Send confidential content through the ledger",
 		seal, list, newOpen(), newProve(), newVerify(), newEncryptionKey())
 }
@@ -131,7 +151,8 @@ func recipientNames(h sealedvalue.Header) string {
 // showValue returns a function that writes a value's content, and describes the value on the standard error of cmd.
 func showValue(cmd *cobra.Command) func(io.Writer, *sealedvalue.Value) error {
 	return func(w io.Writer, v *sealedvalue.Value) error {
-		cli.PrintLine(cmd.ErrOrStderr(), "%s sealed this for %q to %s at %s.", v.Sender, v.Context, recipientNames(v.Header), formatSeconds(v.Delivered))
+		cli.PrintLine(cmd.ErrOrStderr(), "%s sealed this for %q to %s at %s.",
+			v.Sender, v.Context, recipientNames(v.Header), formatSeconds(v.Delivered))
 		_, err := w.Write(v.Content)
 		return err
 	}
@@ -157,8 +178,8 @@ func newProve() *cobra.Command {
 	return sealing(&cobra.Command{
 		Use:   "prove --keys DIR SENDER/COMMITMENT FILE",
 		Short: "Write a proof of a value's content, or that it does not match its commitment",
-		Long: `Write a proof to a new file. Anybody who has the file can read this one value. The file reveals nothing about your
-keys or about other values.`,
+		Long: `Write a proof to a new file. Anybody who has the file can read this one value. The file reveals
+nothing about your keys or about other values.`,
 		Example: "  quorate contract sealed prove --keys encryption-keys $VALUE offer.proof",
 		Args:    cobra.ExactArgs(2),
 	}, func(ctx context.Context, c *sealedvalue.Client, args []string) (*cli.Summary, error) {
@@ -178,8 +199,9 @@ func newVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify FILE",
 		Short: "Check a proof, and print the content that it proves",
-		Long: `Check a proof against the ledger. No key is needed. The exit code is 1 with the reason commitment-mismatch if the proof
-shows that the sender cheated, and with the reason bad-sealed-proof if it shows nothing.`,
+		Long: `Check a proof against the ledger. No key is needed. The exit code is 1 with the reason
+commitment-mismatch if the proof shows that the sender cheated, and with the reason bad-sealed-proof if it shows
+nothing.`,
 		Example: "  quorate contract sealed verify offer.proof",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -38,7 +38,9 @@ func streaming(cmd *cobra.Command, run func(s *session, args []string) error) *c
 }
 
 // function returns a command or query of a contract. find is Declaration.Command or Declaration.Query.
-func (s *session) function(name, function string, find func(*contract.Declaration, string) *contract.Function) (*contract.Function, error) {
+func (s *session) function(
+	name, function string, find func(*contract.Declaration, string) *contract.Function,
+) (*contract.Function, error) {
 	c, err := s.client.Contracts().Contract(s.cmd.Context(), name)
 	if err != nil {
 		return nil, err

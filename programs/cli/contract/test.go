@@ -23,9 +23,9 @@ func newTest() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "test FILE",
 		Short: "Run a contract's tests in memory",
-		Long: `Run the tests of the contract NAME.star, which are the functions in NAME_test.star whose names start with test_. Each
-gets an empty ledger in memory, with a clock that it can set. No node is needed. The exit code is 1 if a file does not
-load or a test fails.`,
+		Long: `Run the tests of the contract NAME.star, which are the functions in NAME_test.star whose names start
+with test_. Each gets an empty ledger in memory, with a clock that it can set. No node is needed. The exit code is 1
+if a file does not load or a test fails.`,
 		Example: "  quorate contract test parking.star",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -84,7 +84,8 @@ func newNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new FILE",
 		Short: "Write a commented example contract to start from",
-		Long: "Write a contract that books parking bays, with comments. Its tests go to a second file, such as parking_test.star\n" +
+		Long: "Write a contract that books parking bays, with comments. Its tests go to a second file, " +
+			"such as parking_test.star\n" +
 			"for parking.star. An existing file is never replaced.",
 		Example: "  quorate contract new parking.star",
 		Args:    cobra.ExactArgs(1),
@@ -97,6 +98,7 @@ func newNew() *cobra.Command {
 		if err := durable.Create(tests, []byte(starlark.ExampleTests), 0o644); err != nil {
 			return nil, input.Usage(errors.Join(err, os.Remove(args[0])))
 		}
-		return cli.Summarise(map[string]string{"file": args[0]}, "Wrote %s. Run its tests with: quorate contract test %[1]s", args[0]), nil
+		return cli.Summarise(map[string]string{"file": args[0]},
+			"Wrote %s. Run its tests with: quorate contract test %[1]s", args[0]), nil
 	}, cli.ShowSummary)
 }

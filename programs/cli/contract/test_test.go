@@ -25,7 +25,8 @@ func TestNewAndTest(t *testing.T) {
 
 	tests := strings.TrimSuffix(file, ".star") + "_test.star"
 	for source, want := range map[string]string{
-		"def test_it(t):\n  print('x', [BAYS])\n  t.equal(1, 2)": "FAIL test_it\n     " + tests + ":2: x [100]\n     " + tests + ":3: got 1, want 2",
+		"def test_it(t):\n  print('x', [BAYS])\n  t.equal(1, 2)": "FAIL test_it\n     " + tests + ":2: x [100]\n     " +
+			tests + ":3: got 1, want 2",
 		"\nx = y": tests + ":2: undefined: y",
 		"x = 1":   tests + ": no function's name starts with test_",
 	} {

@@ -47,10 +47,10 @@ func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo [--devices 100] [--members 4] [--dir DIR]",
 		Short: "Run through the main features on a temporary consortium",
-		Long: `Bootstrap a consortium on this machine, publish a factory's devices, and check their receipts offline and by OCSP.
-Enrol one device at an operator's CA, and one whose vendor is not in the consortium. Sign a subscriber in to an app, and revoke
-the first device. Then continue without one member, wipe and recover that member, and check every directory.
-The demo needs nothing but this binary.`,
+		Long: `Bootstrap a consortium on this machine, publish a factory's devices, and check their receipts offline
+and by OCSP. Enrol one device at an operator's CA, and one whose vendor is not in the consortium. Sign a subscriber
+in to an app, and revoke the first device. Then continue without one member, wipe and recover that member, and check
+every directory. The demo needs nothing but this binary.`,
 		Example: "  quorate demo\n  quorate demo --devices 5000 --dir /tmp/q-demo\n  quorate demo --members 1",
 	}
 	cmd.Flags().IntVar(&devices, "devices", 100, "number of devices to publish")
@@ -81,7 +81,12 @@ func runDemo(cmd *cobra.Command, members int, run func(*demo) error) error {
 		return err
 	}
 	defer os.RemoveAll(tmp)
-	d := &demo{ctx: cmd.Context(), out: cli.TextOut(cmd.OutOrStdout(), cli.WantsJSON(cmd)), dir: filepath.Join(tmp, "consortium"), size: members}
+	d := &demo{
+		ctx:  cmd.Context(),
+		out:  cli.TextOut(cmd.OutOrStdout(), cli.WantsJSON(cmd)),
+		dir:  filepath.Join(tmp, "consortium"),
+		size: members,
+	}
 	return errors.Join(run(d), d.stop())
 }
 
@@ -143,7 +148,9 @@ func (d *demo) run(emit func(stepResult) error) error {
 		{fmt.Sprintf("bootstrap a consortium of %s", cli.Count(d.size, "member")), d.bootstrap},
 		{"start it", d.start},
 		{fmt.Sprintf("factory: generate keys and certificates for %d small cells", d.count), d.manufacture},
-		{"sign half as a batch with the line key; upload it", func() (string, error) { return d.publish(0, d.count/2) }},
+		{"sign half as a batch with the line key; upload it", func() (string, error) {
+			return d.publish(0, d.count/2)
+		}},
 		{"check every receipt offline, using only the trust policy", d.check},
 		{"OCSP: ask every member about one device", d.askGood},
 		{"transfer it to op-one", d.transfer},
@@ -163,7 +170,8 @@ func (d *demo) run(emit func(stepResult) error) error {
 			step{"wipe that member; recover it from its keys alone", d.rejoin},
 			step{"OCSP: ask every member again", d.askRevoked})
 	} else {
-		steps = append(steps, step{"publish the other half", func() (string, error) { return d.publish(d.count/2, d.count) }})
+		steps = append(steps,
+			step{"publish the other half", func() (string, error) { return d.publish(d.count/2, d.count) }})
 	}
 	steps = append(steps,
 		step{"stop all members, start them again", d.restart},
@@ -352,7 +360,8 @@ func (d *demo) await(what string, done func() (bool, error)) error {
 func (d *demo) listRevoked() (string, error) {
 	var page console.Inventory
 	if err := d.await("the console to list the revoked device", func() (bool, error) {
-		data, _, err := cli.FetchPage(d.ctx, d.client.HTTP(), d.members[0].URL, console.InventoryPath(d.client.Name())+"?status=revoked", 1<<20)
+		data, _, err := cli.FetchPage(d.ctx, d.client.HTTP(), d.members[0].URL,
+			console.InventoryPath(d.client.Name())+"?status=revoked", 1<<20)
 		return json.Unmarshal(data, &page) == nil && len(page.Devices) > 0, err
 	}); err != nil {
 		return "", err
@@ -405,8 +414,15 @@ func (d *demo) revoke() (string, error) {
 		return "", err
 	}
 	index := d.found[d.victim].LogIndex
-	change := ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(cert.SPKI), LogIndex: &index, Reason: ledger.KeyCompromise}
-	done, err := d.client.Change(d.ctx, []client.StatusChange{{StatusChange: change, Of: index}}, time.Now(), signers...)
+	change := ledger.StatusChange{
+		Action:   ledger.Revoke,
+		Scope:    ledger.ScopeCertificate,
+		Target:   ledger.Sum(cert.SPKI),
+		LogIndex: &index,
+		Reason:   ledger.KeyCompromise,
+	}
+	done, err := d.client.Change(d.ctx, []client.StatusChange{{StatusChange: change, Of: index}},
+		time.Now(), signers...)
 	if err != nil {
 		return "", err
 	}

@@ -43,7 +43,11 @@ func (d *demo) transfer() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	body := ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: device.Key, Previous: device.LastEvent, To: to.Owner})
+	body := ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{
+		Target:   device.Key,
+		Previous: device.LastEvent,
+		To:       to.Owner,
+	})
 	result, err := d.client.Operate(d.ctx, [][]byte{body}, ledger.EachAlone, time.Now(), append(vendor, operator...)...)
 	if err != nil {
 		return "", err

@@ -23,9 +23,10 @@ func newLogin() *cobra.Command {
 	return &cobra.Command{
 		Use:   "login",
 		Short: "Serve a sample app and a simulated phone until Ctrl-C",
-		Long: `Start a temporary consortium with two operators, enrol a subscriber with each, and register a sample app with the
-first. Open the printed address in a browser to sign in. Everything listens on free ports of this machine only, and is
-deleted when the command stops. docs/guides/app/README.md shows how to add the same login to your own app.`,
+		Long: `Start a temporary consortium with two operators, enrol a subscriber with each, and register a sample
+app with the first. Open the printed address in a browser to sign in. Everything listens on free ports of this
+machine only, and is deleted when the command stops. docs/guides/app/README.md shows how to add the same login to
+your own app.`,
 		Example: "  quorate demo login",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runDemo(cmd, 1, (*demo).serveShop) },
@@ -66,7 +67,11 @@ func (d *demo) signIn() (string, error) {
 	}
 	defer s.Stop()
 	c := s.customers[1]
-	page, err := c.SignIn(d.ctx, subscriber.NewBrowser(nil), subscriber.Visit{URL: s.url + shop.LoginPath, Via: c.Operator, Claims: []string{"name"}})
+	page, err := c.SignIn(d.ctx, subscriber.NewBrowser(nil), subscriber.Visit{
+		URL:    s.url + shop.LoginPath,
+		Via:    c.Operator,
+		Claims: []string{"name"},
+	})
 	if err != nil {
 		return "", err
 	}
@@ -83,7 +88,8 @@ type runningShop struct {
 	customers []shop.Customer
 }
 
-// openShop enrols a customer with each of the first two operators, registers the sample app with the first and starts it.
+// openShop enrols a customer with each of the first two operators, registers the sample app with the first and starts
+// it.
 func openShop(ctx context.Context, services []*operators.Operator) (*runningShop, error) {
 	s := new(runningShop)
 	var apis []*admin.Client
@@ -96,7 +102,9 @@ func openShop(ctx context.Context, services []*operators.Operator) (*runningShop
 			return nil, err
 		}
 		c := shop.Customer{Name: p.name, Operator: services[i].Name, Issuer: services[i].Issuer()}
-		if c.Subscriber, err = subscriber.Enrol(ctx, api, c.Issuer, p.number, map[string]any{"name": p.name, "email": p.email}); err != nil {
+		c.Subscriber, err = subscriber.Enrol(ctx, api, c.Issuer, p.number,
+			map[string]any{"name": p.name, "email": p.email})
+		if err != nil {
 			return nil, fmt.Errorf("enrolling %s: %w", p.name, err)
 		}
 		apis, s.customers = append(apis, api), append(s.customers, c)
@@ -106,13 +114,17 @@ func openShop(ctx context.Context, services []*operators.Operator) (*runningShop
 	if err != nil {
 		return nil, err
 	}
-	addr, err := d.Listen(daemon.Listener{Name: "shop", Address: "127.0.0.1:0"}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { app.ServeHTTP(w, r) }))
+	addr, err := d.Listen(daemon.Listener{Name: "shop", Address: "127.0.0.1:0"},
+		http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { app.ServeHTTP(w, r) }))
 	if err != nil {
 		return nil, errors.Join(err, d.Stop())
 	}
 	s.Daemon, s.url = d, "http://"+addr.String()
 	cfg := shop.Config{Customers: s.customers}
-	err = apis[0].Call(ctx, http.MethodPost, signin.AppsPath, oidc.Registration{Name: "Demo shop", RedirectURIs: []string{s.url + shop.CallbackPath}}, &cfg.App)
+	err = apis[0].Call(ctx, http.MethodPost, signin.AppsPath, oidc.Registration{
+		Name:         "Demo shop",
+		RedirectURIs: []string{s.url + shop.CallbackPath},
+	}, &cfg.App)
 	if err == nil {
 		app, err = shop.New(ctx, cfg)
 	}

@@ -21,8 +21,9 @@ func newSlicing() *cobra.Command {
 	return &cobra.Command{
 		Use:   "slicing",
 		Short: "Show two operators linking 5G slices and tearing them down",
-		Long: `Start a consortium and a gate for each of two operators. Send requests for PDU sessions through both gates while
-the operators link two slices, suspend one, and end both. A small server stands in for the home network's core.`,
+		Long: `Start a consortium and a gate for each of two operators. Send requests for PDU sessions through both
+gates while the operators link two slices, suspend one, and end both. A small server stands in for the home network's
+core.`,
 		Example: "  quorate demo slicing",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -79,7 +80,8 @@ func (d *slicingDemo) run() (err error) {
 		{"both sign a link for the factory slice; ask again", then(d.link, factory, 201)},
 		{"op-two suspends the factory slice; ask again", then(d.change(&d.home, slicing.Suspend), factory, 403)},
 		{"op-two resumes it; ask again", then(d.change(&d.home, slicing.Resume), factory, 201)},
-		{"op-one ends the video slice; ask again with the same token", then(d.change(&d.visited, slicing.End), video, 403)},
+		{"op-one ends the video slice; ask again with the same token",
+			then(d.change(&d.visited, slicing.End), video, 403)},
 		{"ask for a session in the factory slice", ask(factory, "", 201)},
 		{"op-two ends the factory slice; ask again", then(d.change(&d.home, slicing.End), factory, 403)},
 		{"release a remaining session within the drain time", ask(factory, "/2/release", 200)},
@@ -102,7 +104,10 @@ func (d *slicingDemo) startGates() (_ string, err error) {
 	if err != nil {
 		return "", err
 	}
-	visited, err := d.visited.StartGate(d.ctx, gate.Config{Upstream: upstream, Partners: map[slicing.PLMN]gate.Partner{d.home.PLMN: {Address: home.Inbound}}})
+	visited, err := d.visited.StartGate(d.ctx, gate.Config{
+		Upstream: upstream,
+		Partners: map[slicing.PLMN]gate.Partner{d.home.PLMN: {Address: home.Inbound}},
+	})
 	if err != nil {
 		return "", errors.Join(err, home.Stop())
 	}

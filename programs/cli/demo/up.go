@@ -32,15 +32,16 @@ orgs/, the genesis block, the trust policy, and the members' data under nodes/. 
 They start the current members whose keys are under orgs/ (docs/guides/member/members.md).
 
 Besides the members, the built-in genesis file has the vendors acme-cells and bolt-sensors, the operators op-one and
-op-two, and a regulator (docs/guides/member/genesis.md). Each operator gets a service with its own CA, whose files are under
-services/ (docs/guides/operator/README.md). A service takes free ports on the first run and keeps them.
+op-two, and a regulator (docs/guides/member/genesis.md). Each operator gets a service with its own CA, whose files
+are under services/ (docs/guides/operator/README.md). A service takes free ports on the first run and keeps them.
 
 When everything is ready, the command writes DIR/env and prints a line "ready URL ..." for each member. Source DIR/env
 in a shell to set QUORATE_NODE, QUORATE_POLICY and QUORATE_SERVICE, the defaults of --node, --policy and --service. It
 also sets OP_ONE_URL, OP_ONE_HTTP, OP_ONE_CA and OP_ONE_SERVICE, and the same for each other operator. The file is
 removed when the command stops. The last line, "console URL", is the address of the web console.
 
-QUORATE_PLATFORM is the URL of a test double for the operators' webhooks and call-outs (docs/guides/operator/phones.md).`,
+QUORATE_PLATFORM is the URL of a test double for the operators' webhooks and call-outs
+(docs/guides/operator/phones.md).`,
 		Example: "  quorate up --dir /tmp/q\n  quorate up --dir /tmp/q1 --members 1",
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -88,11 +89,15 @@ QUORATE_PLATFORM is the URL of a test double for the operators' webhooks and cal
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the consortium; bootstrapped if it does not exist")
-	cmd.Flags().IntVar(&members, "members", 0, "number of members (default: as in the directory or the genesis file, or 4)")
-	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8440", "address of the first member; the others use the following ports")
-	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file, see docs/guides/member/genesis.md (default: built in)")
+	cmd.Flags().IntVar(&members, "members", 0,
+		"number of members (default: as in the directory or the genesis file, or 4)")
+	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8440",
+		"address of the first member; the others use the following ports")
+	cmd.Flags().StringVar(&genesis, "genesis", "",
+		"genesis file, see docs/guides/member/genesis.md (default: built in)")
 	cmd.Flags().BoolVar(&noServices, "no-services", false, "run only the members, without the operators' services")
-	cmd.Flags().BoolVar(&monitor, "metrics", false, "serve each member's /metrics on a free port, which its ready line names")
+	cmd.Flags().BoolVar(&monitor, "metrics", false,
+		"serve each member's /metrics on a free port, which its ready line names")
 	return cli.Require(cmd, "dir")
 }
 

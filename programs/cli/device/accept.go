@@ -17,13 +17,14 @@ func newAccept() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "accept --node URL --policy FILE (--signer KEY... | --show) OFFER",
 		Short: "Sign a lifecycle offer, and submit it once all have signed",
-		Long: `Review an offer to transfer, return, retire, activate or rekey devices, and sign it with --signer. If no signature is
-missing then, the offer is submitted. Otherwise the signatures are added to the file, for you to pass on. The offer is
-refused if one of its devices has had another lifecycle step since it was written.
+		Long: `Review an offer to transfer, return, retire, activate or rekey devices, and sign it with --signer. If
+no signature is missing then, the offer is submitted. Otherwise the signatures are added to the file, for you to pass
+on. The offer is refused if one of its devices has had another lifecycle step since it was written.
 
 This is a shortcut for "quorate sign", which also works offline.`,
-		Example: `  quorate device accept --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key delivery.offer`,
-		Args:    cli.Args(cobra.ExactArgs(1)),
+		Example: `  quorate device accept --node http://127.0.0.1:8440 --policy q/policy ` +
+			`--signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key delivery.offer`,
+		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
 			if err := cli.ExactlyOne(cmd, "signer", "show"); err != nil {
 				return err
@@ -56,7 +57,8 @@ func accept(cmd *cobra.Command, c *client.Client, path string, keys []ledger.Sig
 	for _, op := range r.File.Operations {
 		step, ok := op.(ledger.LifecycleStep)
 		if !ok {
-			return reason.New(reason.OfferUnsupported, "%s is not about the lifecycle of devices; use quorate sign", path)
+			return reason.New(reason.OfferUnsupported, "%s is not about the lifecycle of devices; use quorate sign",
+				path)
 		}
 		key, _ := step.Follows()
 		devices = append(devices, &device{name: r.Names.DeviceName(key), key: key})
@@ -68,7 +70,8 @@ func accept(cmd *cobra.Command, c *client.Client, path string, keys []ledger.Sig
 	if len(keys) == 0 {
 		return r.Finish()
 	}
-	if err := cli.Confirm(cmd, "This signs %s, with %s. A signature cannot be withdrawn.", path, cli.Count(len(devices), "device")); err != nil {
+	if err := cli.Confirm(cmd, "This signs %s, with %s. A signature cannot be withdrawn.",
+		path, cli.Count(len(devices), "device")); err != nil {
 		return err
 	}
 	if err := r.Sign(keys); err != nil {

@@ -40,8 +40,9 @@ func newDeviceNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new --org ORG --serial SERIAL --out DIR [--profile small-cell] [--dns NAME]... [--key-type p256]",
 		Short: "Generate a key and a self-issued certificate",
-		Long: `Generate a key and a self-issued certificate, and write them to DIR/key.pem (mode 0600) and DIR/cert.pem. This needs no
-network. A network function (--profile nf) has an instance id, a home domain and types instead of a serial.`,
+		Long: `Generate a key and a self-issued certificate, and write them to DIR/key.pem (mode 0600) and
+DIR/cert.pem. This needs no network. A network function (--profile nf) has an instance id, a home domain and types
+instead of a serial.`,
 		Example: "  quorate device new --profile small-cell --org acme-cells --serial ACME-000001 --out dev1\n" +
 			"  quorate device new --profile nf --org op-one --country XX --home-domain 5gc.op-one.example \\\n" +
 			"    --nf-type AMF --dns amf1.op-one.example --out amf1",
@@ -50,14 +51,19 @@ network. A network function (--profile nf) has an instance id, a home domain and
 	f.StringVar(&n.profile, "profile", "small-cell", input.ProfileHelp())
 	f.StringVar(&n.org, "org", "", "short name of the organisation that is responsible for the device")
 	f.StringVar(&n.serial, "serial", "", "the device's serial; not used with profile nf")
-	f.StringSliceVar(&n.dns, "dns", nil, "DNS name; may be repeated (default <serial or instance id>.<org>.example in lower case, or none with profile iot)")
+	f.StringSliceVar(&n.dns, "dns", nil, "DNS name; may be repeated (default <serial or instance id>.<org>.example "+
+		"in lower case, or none with profile iot)")
 	f.StringVar(&n.out, "out", "", "directory for key.pem and cert.pem; existing files are never overwritten")
 	f.StringVar(&n.kind, "key-type", "p256", input.KeyKindHelp())
-	f.StringVar(&n.hardware, "hardware-type", "", "with profile iot: the hardware type (hwType of RFC 4108), a dotted OID")
-	f.StringVar(&n.instance, "instance", "", "with profile nf: the instance id, a version 4 UUID (default: a random one)")
-	f.StringSliceVar(&n.nfTypes, "nf-type", nil, "with profile nf: a type of network function, such as AMF; may be repeated")
+	f.StringVar(&n.hardware, "hardware-type", "",
+		"with profile iot: the hardware type (hwType of RFC 4108), a dotted OID")
+	f.StringVar(&n.instance, "instance", "",
+		"with profile nf: the instance id, a version 4 UUID (default: a random one)")
+	f.StringSliceVar(&n.nfTypes, "nf-type", nil,
+		"with profile nf: a type of network function, such as AMF; may be repeated")
 	f.StringVar(&n.country, "country", "", "with profile nf: the two-letter country code")
-	f.StringVar(&n.home, "home-domain", "", "with profile nf: the home domain name, such as 5gc.mnc015.mcc234.3gppnetwork.org")
+	f.StringVar(&n.home, "home-domain", "",
+		"with profile nf: the home domain name, such as 5gc.mnc015.mcc234.3gppnetwork.org")
 	cli.Require(cmd, "org", "out")
 	return cli.Command(cmd, n.run, cli.ShowSummary)
 }
@@ -92,14 +98,25 @@ func (n *deviceNew) run(cmd *cobra.Command, _ []string) (*cli.Summary, error) {
 	if err := ca.WriteCertificate(certFile, der); err != nil {
 		return nil, input.Usage(errors.Join(err, os.Remove(keyFile))) // The new key is useless without its certificate.
 	}
-	return cli.Summarise(map[string]string{"key_file": keyFile, "certificate_file": certFile}, "%s", keyFile).Add("%s", certFile), nil
+	return cli.Summarise(map[string]string{"key_file": keyFile, "certificate_file": certFile}, "%s", keyFile).Add("%s",
+		certFile), nil
 }
 
 // config returns the certificate's configuration, except for its key.
 func (n *deviceNew) config(cmd *cobra.Command, p *profile.Profile) (*ca.SelfIssueConfig, error) {
 	need := []string{"serial"}
-	cfg := &ca.SelfIssueConfig{Profile: p, Serial: n.serial, Organisation: n.org, DNSNames: n.dns, HardwareType: n.hardware,
-		Instance: n.instance, Country: n.country, NFTypes: n.nfTypes, NotBefore: time.Now().Truncate(time.Second), Rand: rand.Reader}
+	cfg := &ca.SelfIssueConfig{
+		Profile:      p,
+		Serial:       n.serial,
+		Organisation: n.org,
+		DNSNames:     n.dns,
+		HardwareType: n.hardware,
+		Instance:     n.instance,
+		Country:      n.country,
+		NFTypes:      n.nfTypes,
+		NotBefore:    time.Now().Truncate(time.Second),
+		Rand:         rand.Reader,
+	}
 	label := n.serial // the first label of the default DNS name
 	if p.Instance {
 		need = []string{"country", "home-domain", "nf-type"}

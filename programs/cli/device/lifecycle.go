@@ -71,9 +71,11 @@ type device struct {
 	next    *client.Item // the certificate that a rekey publishes
 }
 
-// lookUpDevice returns the history of the device that a certificate file or a device name refers to. It also returns that
-// certificate, or for a name the newest one. A foreign device has none.
-func lookUpDevice(ctx context.Context, names *cli.Resolver, arg string) (history *client.VerifiedHistory, der []byte, err error) {
+// lookUpDevice returns the history of the device that a certificate file or a device name refers to. It also returns
+// that certificate, or for a name the newest one. A foreign device has none.
+func lookUpDevice(
+	ctx context.Context, names *cli.Resolver, arg string,
+) (history *client.VerifiedHistory, der []byte, err error) {
 	if cli.IsDeviceName(arg) {
 		if history, err = names.Device(ctx, arg); err != nil || history.Foreign() {
 			return history, nil, err
@@ -115,7 +117,9 @@ func (v *lifecycle) device(ctx context.Context, arg string) (*device, error) {
 
 // submit submits the steps, which succeed or fail together, and emits a result for each. With --offer it writes them to
 // that file. parties are the ids of the organisations whose admins must sign.
-func (v *lifecycle) submit(ctx context.Context, steps []ledger.LifecycleStep, devices []*device, parties ...string) error {
+func (v *lifecycle) submit(
+	ctx context.Context, steps []ledger.LifecycleStep, devices []*device, parties ...string,
+) error {
 	var bodies [][]byte
 	var names []string
 	for i, s := range steps {
@@ -138,7 +142,11 @@ func (v *lifecycle) submit(ctx context.Context, steps []ledger.LifecycleStep, de
 	}
 	explained := map[reason.Code]string{}
 	for i, x := range verdicts {
-		r := &stepResult{Name: devices[i].name, Step: steps[i].Op().String(), Verdict: wire.Verdict{Code: x.Code, Reason: x.Code.String()}}
+		r := &stepResult{
+			Name:    devices[i].name,
+			Step:    steps[i].Op().String(),
+			Verdict: wire.Verdict{Code: x.Code, Reason: x.Code.String()},
+		}
 		if x.Code == reason.Accepted {
 			err = errors.Join(err, v.accepted(ctx, r, devices[i], x.LogIndex))
 			continue
@@ -147,7 +155,8 @@ func (v *lifecycle) submit(ctx context.Context, steps []ledger.LifecycleStep, de
 			explained[x.Code] = v.s.Explain(x.Code, orgs...)
 		}
 		r.Detail = explained[x.Code]
-		err = cmp.Or[error](v.emit(cli.Summarise(r, "refused  %s  %s (%d): %s", r.Name, x.Code, x.Code, r.Detail)), cli.Exit(cli.ExitNo))
+		err = cmp.Or[error](v.emit(cli.Summarise(r, "refused  %s  %s (%d): %s", r.Name, x.Code, x.Code, r.Detail)),
+			cli.Exit(cli.ExitNo))
 	}
 	return err
 }
@@ -185,7 +194,8 @@ type stepResult struct {
 func (d *device) historyAfter(ctx context.Context, c *client.Client, index uint64) (*client.VerifiedHistory, error) {
 	history, err := cli.HistoryOfKey(ctx, c, d.key, index)
 	if err != nil {
-		return nil, fmt.Errorf("%s: accepted at log index %d, but its new state could not be verified: %w", d.name, index, err)
+		return nil, fmt.Errorf("%s: accepted at log index %d, but its new state could not be verified: %w",
+			d.name, index, err)
 	}
 	return history, nil
 }
@@ -197,8 +207,8 @@ func newTransfer() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer --node URL --policy FILE --to ORG --signer KEY... [--offer FILE] CERT...",
 		Short: "Transfer devices to another organisation",
-		Long: `Transfer up to 1,024 devices from the organisation that holds them to another. The admins of both must sign. Either all
-devices are transferred or none, and their activations end. See docs/guides/factory/lifecycle.md.
+		Long: `Transfer up to 1,024 devices from the organisation that holds them to another. The admins of both must
+sign. Either all devices are transferred or none, and their activations end. See docs/guides/factory/lifecycle.md.
 
 If you have the keys of both sides, the command submits the transfer. Otherwise --offer writes it to a file, which the
 other side signs with quorate device accept or quorate sign.
@@ -207,13 +217,15 @@ The recipient may sign with a service key that has the right to accept. An offer
 --to-service-key, or name that key with --cosigner.
 
 ` + cli.DeviceNameHelp,
-		Example: `  quorate device transfer --node http://127.0.0.1:8440 --policy q/policy --to op-one --offer delivery.offer \
+		Example: `  quorate device transfer --node http://127.0.0.1:8440 --policy q/policy --to op-one \
+    --offer delivery.offer \
     --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dev1/cert.pem`,
 		Args: cobra.RangeArgs(1, ledger.MaxOperations),
 	}
 	v.evidenceFlag(cmd, "a contract or delivery note")
 	cmd.Flags().StringVar(&to, "to", "", "short name of the organisation that receives the devices")
-	cmd.Flags().BoolVar(&service, "to-service-key", false, "with --offer: the newest service key of --to accepts, instead of its admins")
+	cmd.Flags().BoolVar(&service, "to-service-key", false,
+		"with --offer: the newest service key of --to accepts, instead of its admins")
 	cli.Require(cmd, "to")
 	return v.command(cmd, func(ctx context.Context, files []string) error {
 		recipient, err := v.s.Recipient(to, service)
@@ -224,14 +236,18 @@ The recipient may sign with a service key that has the right to accept. An offer
 			return input.Usage(errors.New("--to-service-key requires --offer"))
 		}
 		return v.each(ctx, files, func(d *device, doc *ledger.Hash) (ledger.LifecycleStep, []string) {
-			return &ledger.Transfer{Target: d.key, Previous: d.history.Next, To: recipient, Evidence: doc}, []string{d.history.Holder, recipient.String()}
+			return &ledger.Transfer{Target: d.key, Previous: d.history.Next, To: recipient, Evidence: doc}, []string{
+				d.history.Holder, recipient.String(),
+			}
 		})
 	})
 }
 
 // each builds one step for every argument, and submits them in one transaction. step also returns the ids of the
 // organisations that must sign.
-func (v *lifecycle) each(ctx context.Context, files []string, step func(*device, *ledger.Hash) (ledger.LifecycleStep, []string)) error {
+func (v *lifecycle) each(
+	ctx context.Context, files []string, step func(*device, *ledger.Hash) (ledger.LifecycleStep, []string),
+) error {
 	doc, err := input.HashOf(v.evidence)
 	if err != nil {
 		return err
@@ -263,12 +279,13 @@ func newReturn() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "return --node URL --policy FILE --signer KEY... [--offer FILE] CERT...",
 		Short: "Return devices to their owner",
-		Long: `Return devices to the organisation that is responsible for them, and end their activations. The holder's admins must
-sign, or a quorum of members' governance keys.
+		Long: `Return devices to the organisation that is responsible for them, and end their activations. The
+holder's admins must sign, or a quorum of members' governance keys.
 
 ` + cli.DeviceNameHelp,
-		Example: "  quorate device return --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key dev1/cert.pem",
-		Args:    cobra.RangeArgs(1, ledger.MaxOperations),
+		Example: "  quorate device return --node http://127.0.0.1:8440 --policy q/policy " +
+			"--signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key dev1/cert.pem",
+		Args: cobra.RangeArgs(1, ledger.MaxOperations),
 	}
 	v.evidenceFlag(cmd, "a delivery note")
 	return v.command(cmd, func(ctx context.Context, files []string) error {
@@ -283,18 +300,21 @@ func newRetire() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retire --node URL --policy FILE --signer KEY... [--offer FILE] CERT...",
 		Short: "Retire devices permanently",
-		Long: `Retire devices permanently. Their certificates are revoked with the reason cessationOfOperation, their activations end,
-and no further lifecycle step is possible. The admins of both the owner and the holder must sign, or a quorum of members'
-governance keys.
+		Long: `Retire devices permanently. Their certificates are revoked with the reason cessationOfOperation, their
+activations end, and no further lifecycle step is possible. The admins of both the owner and the holder must sign, or
+a quorum of members' governance keys.
 
 ` + cli.DeviceNameHelp,
-		Example: "  quorate device retire --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dev1/cert.pem",
-		Args:    cobra.RangeArgs(1, ledger.MaxOperations),
+		Example: "  quorate device retire --node http://127.0.0.1:8440 --policy q/policy " +
+			"--signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dev1/cert.pem",
+		Args: cobra.RangeArgs(1, ledger.MaxOperations),
 	}
 	v.evidenceFlag(cmd, "a record of the destruction")
 	return v.command(cmd, func(ctx context.Context, files []string) error {
 		return v.each(ctx, files, func(d *device, doc *ledger.Hash) (ledger.LifecycleStep, []string) {
-			return &ledger.Retire{Target: d.key, Previous: d.history.Next, Evidence: doc}, []string{d.history.Owner, d.history.Holder}
+			return &ledger.Retire{Target: d.key, Previous: d.history.Next, Evidence: doc}, []string{
+				d.history.Owner, d.history.Holder,
+			}
 		})
 	})
 }

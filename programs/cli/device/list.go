@@ -49,13 +49,16 @@ The command prints one page. If there are more, it prints the value of --before-
 	flags.String("batch", "", "id of the batch that the devices were published in")
 	flags.String("status", "", "good, suspended, revoked, retired or expired")
 	flags.String("algorithm", "", "algorithm of the devices' current keys, such as P-256 or ML-DSA-44")
-	cli.TimeFlag(cmd, new(time.Time), "expires-after", "earliest expiry, as a UTC date such as 2030-01-31 or an RFC 3339 time")
+	cli.TimeFlag(cmd, new(time.Time), "expires-after",
+		"earliest expiry, as a UTC date such as 2030-01-31 or an RFC 3339 time")
 	cli.TimeFlag(cmd, new(time.Time), "expires-before", "list only devices that expire before this date or time")
 	flags.Int("limit", 50, fmt.Sprintf("devices on a page, at most %d", console.MaxInventoryPage))
 	flags.Uint64("before-index", 0, "list only devices that were first published before this log index")
 	return cli.Query(cmd, &remote, func(cmd *cobra.Command, c *client.Client, _ []string) (*console.Inventory, error) {
 		query := url.Values{"before": {flags.Lookup("before-index").Value.String()}}
-		for _, name := range []string{"vendor", "holder", "batch", "status", "algorithm", "expires-after", "expires-before", "limit"} {
+		for _, name := range []string{
+			"vendor", "holder", "batch", "status", "algorithm", "expires-after", "expires-before", "limit",
+		} {
 			query.Set(name, flags.Lookup(name).Value.String())
 		}
 		return fetchInventory(cmd.Context(), c.HTTP(), remote.Nodes, console.InventoryPath(c.Name())+"?"+query.Encode())
@@ -65,9 +68,10 @@ The command prints one page. If there are more, it prints the value of --before-
 // fetchInventory returns the answer of the first node that has one.
 func fetchInventory(ctx context.Context, h *http.Client, nodes []string, path string) (*console.Inventory, error) {
 	var errs []error
-	for a := range failover.Ask(ctx, failover.New(len(nodes), 0), 0, func(ctx context.Context, node int) (*console.Inventory, error) {
-		return inventoryAt(ctx, h, strings.TrimRight(nodes[node], "/")+path)
-	}) {
+	for a := range failover.Ask(ctx, failover.New(len(nodes), 0),
+		0, func(ctx context.Context, node int) (*console.Inventory, error) {
+			return inventoryAt(ctx, h, strings.TrimRight(nodes[node], "/")+path)
+		}) {
 		if a.Err == nil {
 			return a.Value, nil
 		}
@@ -105,12 +109,14 @@ func inventoryAt(ctx context.Context, h *http.Client, address string) (*console.
 func printInventory(out, notes io.Writer, page *console.Inventory) error {
 	table := cli.NewTable("VENDOR", "SERIAL", "STATUS", "HOLDER", "ALGORITHM", "EXPIRES", "LOG INDEX", "BATCH")
 	for _, d := range page.Devices {
-		table.Add(d.Vendor, d.Serial, d.Status, d.Holder, d.Algorithm, d.Expires.Format(time.DateOnly), d.LogIndex, d.Batch)
+		table.Add(d.Vendor, d.Serial, d.Status, d.Holder, d.Algorithm, d.Expires.Format(time.DateOnly),
+			d.LogIndex, d.Batch)
 	}
 	if err := table.Print(out); err != nil {
 		return err
 	}
-	fmt.Fprintf(notes, "Showing %d of %d matching devices, as reported by the node and not verified.\n", len(page.Devices), page.Total)
+	fmt.Fprintf(notes, "Showing %d of %d matching devices, as reported by the node and not verified.\n",
+		len(page.Devices), page.Total)
 	for _, name := range slices.Sorted(maps.Keys(page.Algorithms)) {
 		fmt.Fprintf(notes, "Matching devices with %s keys: %d.\n", name, page.Algorithms[name])
 	}
@@ -118,7 +124,8 @@ func printInventory(out, notes io.Writer, page *console.Inventory) error {
 		fmt.Fprintln(notes, "For the next page, add --before-index", page.Next)
 	}
 	if page.Behind > 0 {
-		fmt.Fprintf(notes, "The node's index is %d log entries behind, so recent changes may be missing.\n", page.Behind)
+		fmt.Fprintf(notes, "The node's index is %d log entries behind, so recent changes may be missing.\n",
+			page.Behind)
 	}
 	return nil
 }

@@ -28,7 +28,9 @@ func (p *possession) flags(cmd *cobra.Command, flag, whose string) {
 	f := cmd.Flags()
 	f.StringVar(&p.key, flag, "", "file with "+whose+" private key")
 	f.StringVar(&p.challenge, "challenge", "", "write a challenge for "+whose+" key to this file, and submit nothing")
-	f.StringVar(&p.proof, "proof", "", "file with "+whose+" key's signature of the challenge, from quorate device prove or another tool (ECDSA and SM2 as DER or r||s)")
+	f.StringVar(&p.proof, "proof",
+		"", "file with "+whose+" key's signature of the challenge, from quorate device prove or another tool (ECDSA "+
+			"and SM2 as DER or r||s)")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return cli.ExactlyOne(cmd, flag, "challenge", "proof") }
 }
 
@@ -68,8 +70,8 @@ func newActivate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "activate --node URL --policy FILE --signer KEY... (--key KEY | --challenge FILE | --proof FILE) CERT",
 		Short: "Activate a device",
-		Long: `Activate a device. The operator that holds the device signs, and the device proves possession of its key. The proof is
-valid only once, and only for that operator.
+		Long: `Activate a device. The operator that holds the device signs, and the device proves possession of its
+key. The proof is valid only once, and only for that operator.
 
 If you cannot read the device's key, write a challenge with --challenge. Sign it on the device with quorate device prove
 or another tool, and pass the signature with --proof. To end an activation, run quorate cert revoke --scope custody.
@@ -83,8 +85,11 @@ expires. See docs/guides/operator/independent.md.
 		Args: cobra.ExactArgs(1),
 	}
 	p.flags(cmd, "key", "the device's")
-	cmd.Flags().BoolVar(&independent, "independent", false, "keep the device's operator certificates independent of its vendor")
-	return v.command(cmd, func(ctx context.Context, files []string) error { return v.activate(ctx, files[0], &p, independent) })
+	cmd.Flags().BoolVar(&independent, "independent", false,
+		"keep the device's operator certificates independent of its vendor")
+	return v.command(cmd, func(ctx context.Context, files []string) error {
+		return v.activate(ctx, files[0], &p, independent)
+	})
 }
 
 func (v *lifecycle) activate(ctx context.Context, file string, p *possession, independent bool) error {
@@ -104,7 +109,14 @@ func (v *lifecycle) activate(ctx context.Context, file string, p *possession, in
 
 // submitProved submits a step once prove has added the proof of possession, which is addressed to the organisation with
 // the id org. With --challenge, it writes the message for that proof to a file instead.
-func (v *lifecycle) submitProved(ctx context.Context, step ledger.LifecycleStep, d *device, org string, p *possession, prove func(message []byte) error) error {
+func (v *lifecycle) submitProved(
+	ctx context.Context,
+	step ledger.LifecycleStep,
+	d *device,
+	org string,
+	p *possession,
+	prove func(message []byte) error,
+) error {
 	id, err := input.OrgID(org)
 	if err != nil {
 		return err
@@ -127,8 +139,8 @@ func newProve() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prove --key KEY --out FILE CHALLENGE",
 		Short: "Sign a challenge to prove possession of a device's key",
-		Long: `Sign a challenge from quorate device activate or quorate device rekey. Run it where the device's key is; it needs no network.
-The command signs nothing but such a challenge, and prints what the signature authorises.`,
+		Long: `Sign a challenge from quorate device activate or quorate device rekey. Run it where the device's key
+is; it needs no network. The command signs nothing but such a challenge, and prints what the signature authorises.`,
 		Example: "  quorate device prove --key dev1/key.pem --out dev1.proof dev1.challenge",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -166,10 +178,15 @@ func readChallenge(message []byte) (string, error) {
 	if !ok || len(rest) != 32+1+16+32+8 {
 		return "", errors.New("not a challenge")
 	}
-	channel, op, org, target, previous := rest[:32], ledger.Op(rest[32]), rest[33:49], rest[49:81], binary.BigEndian.Uint64(rest[81:])
+	channel := rest[:32]
+	op := ledger.Op(rest[32])
+	org := rest[33:49]
+	target := rest[49:81]
+	previous := binary.BigEndian.Uint64(rest[81:])
 	if op != ledger.OpActivate && op != ledger.OpRekey {
 		return "", errors.New("not a challenge")
 	}
-	return fmt.Sprintf("for the step %s by organisation %s, of key %s, after log index %d, in channel %s", op, hex.EncodeToString(org),
+	return fmt.Sprintf("for the step %s by organisation %s, of key %s, after log index %d, in channel %s",
+		op, hex.EncodeToString(org),
 		hex.EncodeToString(target), previous, hex.EncodeToString(channel)), nil
 }

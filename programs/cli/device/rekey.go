@@ -23,10 +23,11 @@ func newRekey() *cobra.Command {
 	var next, prof, issuer string
 	var allowUnreadable bool
 	cmd := &cobra.Command{
-		Use:   "rekey --node URL --policy FILE --new-cert CERT --signer KEY... (--new-key KEY | --challenge FILE | --proof FILE) [--evidence FILE] [--ca CACERT] CERT",
+		Use: "rekey --node URL --policy FILE --new-cert CERT --signer KEY... (--new-key KEY | --challenge FILE | " +
+			"--proof FILE) [--evidence FILE] [--ca CACERT] CERT",
 		Short: "Replace a device's key",
-		Long: `Replace a device's key. The command publishes the certificate in --new-cert, revokes the certificates of the old key as
-superseded, and writes the receipt to NEW.tlog-proof.
+		Long: `Replace a device's key. The command publishes the certificate in --new-cert, revokes the certificates
+of the old key as superseded, and writes the receipt to NEW.tlog-proof.
 
 The old key signs together with a line key of the owner, or the owner's admins sign. If the admins sign without the old
 key, they must give --evidence, and the operator must activate the device again. Only the admins can replace a
@@ -35,9 +36,11 @@ compromised key.
 With --ca, a registered CA of the owner issued the new certificate and endorses its names. The old key then signs alone.
 
 ` + cli.DeviceNameHelp,
-		Example: `  quorate device rekey --node http://127.0.0.1:8440 --policy q/policy --new-cert dev1b/cert.pem --new-key dev1b/key.pem \
+		Example: `  quorate device rekey --node http://127.0.0.1:8440 --policy q/policy \
+    --new-cert dev1b/cert.pem --new-key dev1b/key.pem \
     --signer dev1/key.pem --signer q/orgs/acme-cells/line.key dev1/cert.pem
-  quorate device rekey --node http://127.0.0.1:8440 --policy q/policy --new-cert new.pem --new-key new.key --ca ca.pem --signer old.key old.pem`,
+  quorate device rekey --node http://127.0.0.1:8440 --policy q/policy --new-cert new.pem \
+    --new-key new.key --ca ca.pem --signer old.key old.pem`,
 		Args: cobra.ExactArgs(1),
 	}
 	v.evidenceFlag(cmd, "a repair report; required if the old key does not sign")

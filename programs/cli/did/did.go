@@ -57,7 +57,8 @@ knows the DID, or the answer is too old.`,
 		return result, err
 	}, func(w io.Writer, result *did.Result) error {
 		m := result.Metadata
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s: version %s, verified as of %s\n", m.Status, m.VersionID, m.AsOf.Format(time.RFC3339))
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s: version %s, verified as of %s\n",
+			m.Status, m.VersionID, m.AsOf.Format(time.RFC3339))
 		if content == nil {
 			return nil
 		}

@@ -16,10 +16,11 @@ func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "gateway --config FILE",
 		Short: "Make nginx, strongSwan and others refuse revoked devices",
-		Long: `Run next to a proxy, a VPN gateway or a broker until Ctrl-C. The command follows the log and keeps a verified view
-of it on disk. Depending on the configuration, it terminates mutual TLS in front of a TCP service, answers forward-auth
-requests, writes a CA bundle and CRLs, terminates strongSwan's IKE SAs and runs a hook. docs/guides/gateway has the
-configuration and the recipes. A change to the rules in the file takes effect without a restart.
+		Long: `Run next to a proxy, a VPN gateway or a broker until Ctrl-C. The command follows the log and keeps a
+verified view of it on disk. Depending on the configuration, it terminates mutual TLS in front of a TCP service,
+answers forward-auth requests, writes a CA bundle and CRLs, terminates strongSwan's IKE SAs and runs a hook.
+docs/guides/gateway has the configuration and the recipes. A change to the rules in the file takes effect without a
+restart.
 
 The command prints "ready" once the view is fresh and the files are written. It starts even if no node is reachable,
 and uses the stored view until that is older than max_age. It logs each refusal to standard error.`,

@@ -32,9 +32,9 @@ func newGovRefuse() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "refuse --node URL... --policy FILE --offer FILE --member NAME...",
 		Short: "Refuse a transaction that crashes the members' nodes",
-		Long: `Write a statement that refuses the transaction at which the nodes have halted. A quorum of members signs it with
-quorate sign, and anyone submits it to a halted node. The nodes then execute the block without that transaction, and
-quarantine its signers until the members vote on a "release" operation.
+		Long: `Write a statement that refuses the transaction at which the nodes have halted. A quorum of members
+signs it with quorate sign, and anyone submits it to a halted node. The nodes then execute the block without that
+transaction, and quarantine its signers until the members vote on a "release" operation.
 
 Pass every member's node. The command stops if one of them has executed the block, or if they name different
 transactions. Their reports are unverified, so each member must compare the statement with its own node's /readyz.
@@ -44,7 +44,8 @@ Read "A block crashes the nodes" in docs/guides/member/operations.md first.`,
 		Example: "  quorate gov refuse --offer crash.offer --member ca-a --member ca-b --member ca-c",
 	}
 	x := cmd.Flags()
-	x.StringArrayVar(&f.members, "member", nil, "with --offer: a member whose governance key signs later; repeat it for a quorum")
+	x.StringArrayVar(&f.members, "member", nil,
+		"with --offer: a member whose governance key signs later; repeat it for a quorum")
 	x.Uint64Var(&f.named.Height, "height", 0, "height of the block")
 	x.StringVar(&f.named.Block, "block", "", "hash of the block, as /readyz shows it")
 	x.StringArrayVar(&f.named.Refused, "transaction", nil, "id of a transaction to refuse; may be repeated")
@@ -70,7 +71,8 @@ func (f *refuseFlags) run(s *signing.Session, _ []string) (*cli.Summary, error) 
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	if err := s.Confirm("You are about to sign that the transactions %s in block %s at height %d are refused for good, and their signers quarantined.",
+	if err := s.Confirm("You are about to sign that the transactions %s in block %s at height %d are refused for "+
+		"good, and their signers quarantined.",
 		strings.Join(halt.Refused, ", "), halt.Block, halt.Height); err != nil {
 		return nil, err
 	}
@@ -78,7 +80,8 @@ func (f *refuseFlags) run(s *signing.Session, _ []string) (*cli.Summary, error) 
 	if err != nil {
 		return nil, err
 	}
-	return cli.Summarise(object{"height": statement.Height, "log_index": at}, "resumed  the statement about height %d is at log index %d", statement.Height, at), nil
+	return cli.Summarise(object{"height": statement.Height, "log_index": at},
+		"resumed  the statement about height %d is at log index %d", statement.Height, at), nil
 }
 
 // chooseSigners adds the governance keys of the named members, and checks that a quorum will sign.
@@ -97,7 +100,8 @@ func (f *refuseFlags) chooseSigners(s *signing.Session, set *ledger.MemberSet) e
 		}
 	}
 	if signers < set.Quorum {
-		return fmt.Errorf("a statement needs the governance keys of %d members, but has %d; add --member", set.Quorum, signers)
+		return fmt.Errorf("a statement needs the governance keys of %d members, but has %d; add --member",
+			set.Quorum, signers)
 	}
 	return nil
 }
@@ -126,9 +130,9 @@ func newGovQuarantined() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "quarantined --node URL --policy FILE [--json]",
 		Short: "List the signers of transactions that crashed the nodes",
-		Long: `List the organisations and keys that are quarantined, with the log index of the refused transaction. A quarantined
-organisation can neither call contracts nor make proposals. A quarantined key can only revoke. The members end both with
-a "release" operation. The list is reported by the node, and is unverified.`,
+		Long: `List the organisations and keys that are quarantined, with the log index of the refused transaction. A
+quarantined organisation can neither call contracts nor make proposals. A quarantined key can only revoke. The
+members end both with a "release" operation. The list is reported by the node, and is unverified.`,
 		Example: "  quorate gov quarantined --node http://127.0.0.1:8440 --policy q/policy",
 	}
 	return withSession(cmd, (*session).quarantined, cli.Rows([]string{"ORGANISATION", "KEY", "TRANSACTION"},

@@ -74,7 +74,8 @@ func printMemberSetChange(w io.Writer, now *ledger.MemberSet, change *ledger.Mem
 func (s *session) printReplacedSettings(w io.Writer, next *ledger.OrganisationChange, names describe.Names) error {
 	id := next.Organisation
 	var now record.Org
-	if found, err := record.GetterOf(s.cmd.Context(), s.client).Into(record.KindOrg, id[:], &now); !found || err != nil {
+	found, err := record.GetterOf(s.cmd.Context(), s.client).Into(record.KindOrg, id[:], &now)
+	if !found || err != nil {
 		return err
 	}
 	old := *next
@@ -128,7 +129,8 @@ func (s *session) warnOfShorterDelay(w io.Writer, operations []wire.Operation) {
 		case p.Delay == 0:
 			fmt.Fprintf(w, "! removes the minimum activation delay of %s\n", now)
 		default:
-			fmt.Fprintf(w, "! shortens the minimum activation delay from %s to %s\n", now, cli.Milliseconds(uint64(p.Delay)))
+			fmt.Fprintf(w, "! shortens the minimum activation delay from %s to %s\n",
+				now, cli.Milliseconds(uint64(p.Delay)))
 		}
 	}
 }
@@ -145,7 +147,8 @@ func (s *session) checkConsequences(w io.Writer, operations []wire.Operation) er
 
 // refuseAllFlag adds --refuse-all to a command that calls checkConsequences.
 func refuseAllFlag(cmd *cobra.Command) {
-	cmd.Flags().Bool("refuse-all", false, "continue even if a proposed rule would have refused all recently published certificates")
+	cmd.Flags().Bool("refuse-all", false,
+		"continue even if a proposed rule would have refused all recently published certificates")
 }
 
 // warnOfSharedSerials prints a warning for each serial prefix in a proposal that overlaps another organisation's. The
@@ -188,8 +191,10 @@ func (s *session) warnOfSharedSerials(w io.Writer, operations []wire.Operation) 
 			default:
 				continue
 			}
-			cli.PrintLine(w, "! serials %s of %s %s of %s, %s%s: neither can then publish a certificate whose only name is a serial that begins with %s, "+
-				"unless a CA endorses it (serial-not-owned)", a.Prefix, names[a.Owner], how, names[b.Owner], b.Prefix, offer.UnverifiedNote(b.Changed), common)
+			cli.PrintLine(w, "! serials %s of %s %s of %s, %s%s: neither can then publish a certificate whose only "+
+				"name is a serial that begins with %s, "+
+				"unless a CA endorses it (serial-not-owned)", a.Prefix, names[a.Owner], how, names[b.Owner], b.Prefix,
+				offer.UnverifiedNote(b.Changed), common)
 		}
 	}
 	return nil

@@ -21,11 +21,12 @@ import (
 func New() *cobra.Command {
 	cmd := cli.Noun("gov", "Propose and vote on changes, members and admission rules",
 		newGovPropose(), newGovVote("approve", ledger.Approve, "Vote for a proposal"),
-		newGovVote("reject", ledger.Reject, "Vote against a proposal"), newGovVote("abstain", ledger.Abstain, "Retract your vote on a proposal"),
+		newGovVote("reject", ledger.Reject, "Vote against a proposal"),
+		newGovVote("abstain", ledger.Abstain, "Retract your vote on a proposal"),
 		newGovWithdraw(), newGovList(), newGovShow(), newGovRefuse(), newGovQuarantined(),
 		newMember(), newRule())
-	cmd.Long = `Members vote on which organisations are registered, which names they own and which rules apply. A proposal contains
-operations that take effect together. Each member votes with its governance key.
+	cmd.Long = `Members vote on which organisations are registered, which names they own and which rules apply. A
+proposal contains operations that take effect together. Each member votes with its governance key.
 
 Proposals that grant privileges may have an activation delay. Proposals that remove privileges take effect immediately.
 docs/guides/member/governance.md describes proposal files.`
@@ -45,23 +46,26 @@ func newGovWithdraw() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "withdraw --node URL --policy FILE --signer KEY... [--json] INDEX",
 		Short: "Withdraw your own proposal",
-		Long: `Withdraw your own proposal while it is open or waiting for its activation delay. INDEX is the proposal's log index.
-The signer is the member's governance key. For a contract that an organisation proposed, its admins sign.
-To stop another's proposal, propose a "withdrawal" operation.`,
-		Example: "  quorate gov withdraw --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-a/governance.key 10",
-		Args:    cobra.ExactArgs(1),
+		Long: `Withdraw your own proposal while it is open or waiting for its activation delay. INDEX is the
+proposal's log index. The signer is the member's governance key. For a contract that an organisation proposed, its
+admins sign. To stop another's proposal, propose a "withdrawal" operation.`,
+		Example: "  quorate gov withdraw --node http://127.0.0.1:8440 --policy q/policy " +
+			"--signer q/orgs/ca-a/governance.key 10",
+		Args: cobra.ExactArgs(1),
 	}
-	return signing.Command(cli.YesFlag(cmd), new(signing.Flags), func(admins *signing.Session, a []string) (*cli.Summary, error) {
-		index, err := parseIndex(a[0])
-		if err != nil {
-			return nil, err
-		}
-		if err := admins.Confirm("Proposal %d will be withdrawn, and its votes will be lost.", index); err != nil {
-			return nil, err
-		}
-		at, err := admins.Operate(ledger.OpWithdraw, ledger.Withdraw{Proposal: index})
-		return cli.Summarise(object{"proposal": index, "log_index": at}, "withdrawn  proposal %d at log index %d", index, at), err
-	})
+	return signing.Command(cli.YesFlag(cmd),
+		new(signing.Flags), func(admins *signing.Session, a []string) (*cli.Summary, error) {
+			index, err := parseIndex(a[0])
+			if err != nil {
+				return nil, err
+			}
+			if err := admins.Confirm("Proposal %d will be withdrawn, and its votes will be lost.", index); err != nil {
+				return nil, err
+			}
+			at, err := admins.Operate(ledger.OpWithdraw, ledger.Withdraw{Proposal: index})
+			return cli.Summarise(object{"proposal": index, "log_index": at}, "withdrawn  proposal %d at log index %d",
+				index, at), err
+		})
 }
 
 // A shownProposal is the result of "quorate gov show".
@@ -76,12 +80,13 @@ func newGovShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show --node URL --policy FILE [--json] INDEX",
 		Short: "Show a proposal with its keys, votes and state",
-		Long: `Show the proposal at a log index, every key that it would register, each member's latest vote and the proposal's state.
-Before you approve, compare each key id with the one that the key's owner gave you. quorate org apply, key new, key public
-and member keys print key ids in the same form.
+		Long: `Show the proposal at a log index, every key that it would register, each member's latest vote and the
+proposal's state. Before you approve, compare each key id with the one that the key's owner gave you. quorate org
+apply, key new, key public and member keys print key ids in the same form.
 
 The proposal, the votes and the decision are verified against the log. The node reports, unverified, that there are no
-later votes, and whether an approved proposal is waiting, in effect or has failed. The JSON output includes the proofs.`,
+later votes, and whether an approved proposal is waiting, in effect or has failed. The JSON output includes the
+proofs.`,
 		Example: "  quorate gov show --node http://127.0.0.1:8440 --policy q/policy 10",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -118,11 +123,12 @@ func newGovList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list --node URL --policy FILE [--all] [--json]",
 		Short: "List proposals, newest first",
-		Long: `List the proposals that are open or waiting for their activation delay. Each one is verified as by quorate gov show.
-The node reports, unverified, that the list is complete.`,
+		Long: `List the proposals that are open or waiting for their activation delay. Each one is verified as by
+quorate gov show. The node reports, unverified, that the list is complete.`,
 		Example: "  quorate gov list --node http://127.0.0.1:8440 --policy q/policy",
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "include proposals that are in effect, rejected, failed, expired or withdrawn")
+	cmd.Flags().BoolVar(&all, "all", false,
+		"include proposals that are in effect, rejected, failed, expired or withdrawn")
 	return withSession(cmd, func(s *session, _ []string) ([]listedProposal, error) {
 		if err := s.loadMembers(); err != nil {
 			return nil, err
@@ -133,7 +139,12 @@ The node reports, unverified, that the list is complete.`,
 			rows = append(rows, listedProposal{p, s.proposer(p.Member, p.By)})
 		})
 		return rows, err
-	}, cli.Rows([]string{"INDEX", "STATUS", "APPROVALS", "REJECTIONS", "PROPOSER", "TITLE", "DIGEST"}, func(p listedProposal) []any {
-		return []any{p.LogIndex, stateName(p.Status), fmt.Sprintf("%d of %d", len(p.Approve), p.Status.Needed), len(p.Reject), p.proposer, p.Title, p.Digest}
-	}))
+	}, cli.Rows([]string{"INDEX", "STATUS", "APPROVALS", "REJECTIONS", "PROPOSER", "TITLE", "DIGEST"},
+		func(p listedProposal) []any {
+			return []any{
+				p.LogIndex, stateName(p.Status), fmt.Sprintf("%d of %d", len(p.Approve), p.Status.Needed),
+				len(p.Reject),
+				p.proposer, p.Title, p.Digest,
+			}
+		}))
 }

@@ -53,24 +53,34 @@ func TestCommands(t *testing.T) {
 	}
 
 	// A voter sees the key ids that the applicant saw when it generated the keys.
-	keys, err := cli.GenerateKeys("", cli.NewKeyFile{Name: filepath.Join(dir, "a"), Kind: profile.P256}, cli.NewKeyFile{Name: filepath.Join(dir, "b"), Kind: profile.Ed25519})
+	keys, err := cli.GenerateKeys("", cli.NewKeyFile{Name: filepath.Join(dir, "a"), Kind: profile.P256}, cli.NewKeyFile{
+		Name: filepath.Join(dir, "b"), Kind: profile.Ed25519,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	file := filepath.Join(dir, "proposal.json")
-	if err := os.WriteFile(file, []byte(`{"operations": [{"organisation": {"name": "new-cells", "legal_name": "New Cells", "roles": ["vendor"],
+	if err := os.WriteFile(file,
+		[]byte(`{"operations": [{"organisation": {"name": "new-cells", "legal_name": "New Cells", "roles": ["vendor"],
 		"profiles": ["small-cell"], "admins": ["a.pub", "b.pub"], "admins_needed": 1, "quota_day": 1, "quota_total": 1}}]}`), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	var proposed struct{ Proposal uint64 }
-	decode(run(cli.ExitYes, "gov", "propose", signer("ca-a"), "--title", "New Cells", "--approve", "--json", file), &proposed)
+	decode(run(cli.ExitYes, "gov", "propose", signer("ca-a"), "--title", "New Cells", "--approve", "--json", file),
+		&proposed)
 	index := fmt.Sprint(proposed.Proposal)
 	wantKeys := []describe.Key{{Owner: "new-cells", Role: "admin 1", Algorithm: "P-256", ID: keys[0].ID},
 		{Owner: "new-cells", Role: "admin 2", Algorithm: "Ed25519", ID: keys[1].ID}}
-	lines := []string{"admin 1 of new-cells: P-256, key id " + keys[0].ID, "admin 2 of new-cells: Ed25519, key id " + keys[1].ID}
+	lines := []string{
+		"admin 1 of new-cells: P-256, key id " + keys[0].ID,
+		"admin 2 of new-cells: Ed25519, key id " + keys[1].ID,
+	}
 	contains(run(cli.ExitYes, "gov", "show", index), lines...)
 	contains(run(cli.ExitYes, "gov", "approve", signer("ca-b"), index), lines...)
-	for _, args := range [][]string{{"gov", "show", "--json", index}, {"gov", "approve", "--json", signer("ca-c"), index}} {
+	for _, args := range [][]string{
+		{"gov", "show", "--json", index},
+		{"gov", "approve", "--json", signer("ca-c"), index},
+	} {
 		var got struct{ Keys []describe.Key }
 		if decode(run(cli.ExitYes, args...), &got); !slices.Equal(got.Keys, wantKeys) {
 			t.Errorf("%v: keys %v, want %v", args, got.Keys, wantKeys)
@@ -81,7 +91,8 @@ func TestCommands(t *testing.T) {
 	message := "Proposal " + index + " is already approved and in effect. No vote is needed."
 	contains(run(cli.ExitNo, "gov", "approve", signer("ca-d"), index), message)
 	var refused struct{ Reason, Detail string }
-	if decode(run(cli.ExitNo, "gov", "approve", "--json", signer("ca-d"), index), &refused); refused.Reason != "proposal-decided" || refused.Detail != message {
+	if decode(run(cli.ExitNo, "gov", "approve", "--json", signer("ca-d"), index),
+		&refused); refused.Reason != "proposal-decided" || refused.Detail != message {
 		t.Errorf("refusal: %+v", refused)
 	}
 	contains(run(cli.ExitNo, "gov", "reject", signer("ca-d"), index), "To undo it, make a new proposal.")
@@ -91,7 +102,8 @@ func TestCommands(t *testing.T) {
 	rotated, next := filepath.Join(dir, "rotated"), filepath.Join(dir, "next")
 	decode(local(cli.ExitYes, "channel", "keys", "--only", "cosigning", "--json", rotated), &generated)
 	run(cli.ExitYes, "gov", "member", "change", "--rotate", "ca-b", "--keys", rotated, "--out", next)
-	contains(local(cli.ExitYes, "sign", "--yes", signer("ca-b"), "--keys", rotated, next), "cosigning of ca-b: Ed25519, key id "+generated.Keys[0].ID)
+	contains(local(cli.ExitYes, "sign", "--yes", signer("ca-b"), "--keys", rotated, next),
+		"cosigning of ca-b: Ed25519, key id "+generated.Keys[0].ID)
 
 	// member list shows the members' real keys.
 	key, _, err := input.ReadSigner(strings.TrimPrefix(signer("ca-d"), "--signer="))
@@ -104,7 +116,8 @@ func TestCommands(t *testing.T) {
 		t.Errorf("gov member list:\n%s", out)
 	}
 	var set governance.MemberSet
-	if decode(run(cli.ExitYes, "gov", "member", "list", "--json"), &set); set.Quorum != 3 || set.Members[3].Keys[5].ID != id {
+	if decode(run(cli.ExitYes, "gov", "member", "list", "--json"), &set); set.Quorum != 3 ||
+		set.Members[3].Keys[5].ID != id {
 		t.Errorf("gov member list --json: %+v", set)
 	}
 

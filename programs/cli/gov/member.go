@@ -18,7 +18,8 @@ import (
 func newMember() *cobra.Command {
 	cmd := cli.Noun("member", "List the members, and add, remove or rekey one",
 		newMemberList(), newMemberChange())
-	cmd.Long = `List the members, or change the member set by one step: add, remove or replace a member, or rotate its keys.
+	cmd.Long = `List the members, or change the member set by one step: add, remove or replace a member, or rotate
+its keys.
 
   1. quorate channel keys generates the new keys.
   2. quorate gov member change writes the next member set to a file, here called "next".
@@ -33,21 +34,25 @@ func newMemberChange() *cobra.Command {
 	var change governance.MemberChange
 	var out string
 	cmd := &cobra.Command{
-		Use:   "change --node URL --policy FILE (--add NAME --keys DIR [--remove NAME] | --remove NAME | --rotate NAME --keys DIR) [--quorum N] --out FILE [--json]",
+		Use: "change --node URL --policy FILE (--add NAME --keys DIR [--remove NAME] | --remove NAME | " +
+			"--rotate NAME --keys DIR) [--quorum N] --out FILE [--json]",
 		Short: "Write the next member set, for a proposal",
 		Long: `Verify the current member set, apply one change to it and write the result to a file.
 
---add reads all seven public keys from --keys. The organisation must already be registered with the member role. Together
-with --remove, it replaces a member. --rotate replaces only the keys that it finds in --keys. The member that is new or
-has new keys must then sign the file with quorate sign.`,
-		Example: `  quorate gov member change --node http://127.0.0.1:8440 --policy q/policy --add ca-e --keys ca-e-keys --out next
+--add reads all seven public keys from --keys. The organisation must already be registered with the member role.
+Together with --remove, it replaces a member. --rotate replaces only the keys that it finds in --keys. The member
+that is new or has new keys must then sign the file with quorate sign.`,
+		Example: `  quorate gov member change --node http://127.0.0.1:8440 --policy q/policy --add ca-e \
+    --keys ca-e-keys --out next
   quorate gov member change --node http://127.0.0.1:8440 --policy q/policy --rotate ca-b --keys new-keys --out next`,
 	}
 	cmd.Flags().StringVar(&change.Add, "add", "", "name of the member to add")
 	cmd.Flags().StringVar(&change.Remove, "remove", "", "name of the member to remove")
 	cmd.Flags().StringVar(&change.Rotate, "rotate", "", "name of the member that gets new keys")
-	cmd.Flags().StringVar(&change.Keys, "keys", "", "directory of public keys: log.pub, cosigning.pub, block.pub, tls.pub, responder.pub, governance.pub, mldsa.pub")
-	cmd.Flags().Uint64Var(&change.Quorum, "quorum", 0, "number of members that must cosign (default: the smallest number above two thirds)")
+	cmd.Flags().StringVar(&change.Keys, "keys", "", "directory of public keys: log.pub, cosigning.pub, block.pub, "+
+		"tls.pub, responder.pub, governance.pub, mldsa.pub")
+	cmd.Flags().Uint64Var(&change.Quorum, "quorum", 0,
+		"number of members that must cosign (default: the smallest number above two thirds)")
 	cmd.Flags().StringVar(&out, "out", "", "file to write the member set to")
 	return withSession(cli.Require(cmd, "out"), func(s *session, _ []string) (*governance.MemberSet, error) {
 		now, err := s.currentMembers()
@@ -83,7 +88,8 @@ func printMemberChanges(out io.Writer, now, next *ledger.MemberSet) {
 		}
 		for p := ledger.KeyLog; p <= ledger.LastKey; p++ {
 			if string(old.Keys[p]) != string(m.Keys[p]) {
-				fmt.Fprintf(out, "~ member %d %s: new %s key %x\n", m.Number, m.Name, describe.PurposeName(p), ledger.Sum(m.Keys[p]))
+				fmt.Fprintf(out, "~ member %d %s: new %s key %x\n",
+					m.Number, m.Name, describe.PurposeName(p), ledger.Sum(m.Keys[p]))
 			}
 		}
 	}
@@ -102,16 +108,17 @@ The list is verified as of the time shown, starting from the trust policy. It do
 The fingerprint is that of a trust policy that is issued now.`,
 		Example: "  quorate gov member list --node http://127.0.0.1:8440 --policy q/policy",
 	}
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) (*governance.MemberSet, error) {
-		set, epoch, err := c.Members().Current(cmd.Context())
-		if err != nil {
-			return nil, err
-		}
-		shown := governance.DescribeMemberSet(set)
-		shown.AsOf = epoch.AsOf.UTC()
-		shown.Fingerprint = fmt.Sprintf("%x", set.Fingerprint())
-		return shown, nil
-	}, printMembers)
+	return cli.Query(cmd,
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) (*governance.MemberSet, error) {
+			set, epoch, err := c.Members().Current(cmd.Context())
+			if err != nil {
+				return nil, err
+			}
+			shown := governance.DescribeMemberSet(set)
+			shown.AsOf = epoch.AsOf.UTC()
+			shown.Fingerprint = fmt.Sprintf("%x", set.Fingerprint())
+			return shown, nil
+		}, printMembers)
 }
 
 func printMembers(w io.Writer, s *governance.MemberSet) error {

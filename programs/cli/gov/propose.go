@@ -22,16 +22,19 @@ import (
 func newGovPropose() *cobra.Command {
 	var p proposalFlags
 	cmd := &cobra.Command{
-		Use:   "propose --node URL --policy FILE --signer KEY --title TEXT [--approve] [--valid 168h] [--delay 48h] [--dry-run] [--json] FILE",
+		Use: "propose --node URL --policy FILE --signer KEY --title TEXT [--approve] [--valid 168h] [--delay 48h] " +
+			"[--dry-run] [--json] FILE",
 		Short: "Submit a proposal for the members to vote on",
-		Long: `Submit the operations in a proposal file for the members to vote on. Proposing does not count as a vote, unless you add
+		Long: `Submit the operations in a proposal file for the members to vote on. Proposing does not count as a
+vote, unless you add
 --approve. With --dry-run, the command writes nothing. It prints what would change and whether the ledger would accept
 the proposal now.
 
 An admission rule is first tested on recently published certificates. If it would refuse all of them, you must confirm
 that with --refuse-all. docs/guides/member/governance.md describes proposal files.`,
-		Example: `  quorate gov propose --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-a/governance.key --title "New Cells joins" new-cells.json`,
-		Args:    cobra.ExactArgs(1),
+		Example: `  quorate gov propose --node http://127.0.0.1:8440 --policy q/policy ` +
+			`--signer q/orgs/ca-a/governance.key --title "New Cells joins" new-cells.json`,
+		Args: cobra.ExactArgs(1),
 	}
 	p.add(cmd, "title of the proposal, at most 200 bytes")
 	refuseAllFlag(cmd)
@@ -55,7 +58,8 @@ func (p *proposalFlags) add(cmd *cobra.Command, titleHelp string) {
 	signerFlag(cmd)
 	cmd.Flags().StringVar(&p.title, "title", "", titleHelp)
 	cmd.Flags().DurationVar(&p.valid, "valid", 7*24*time.Hour, "how long members can vote, at most 2160h")
-	cmd.Flags().DurationVar(&p.delay, "delay", 0, "activation delay between approval and effect; not allowed for proposals that remove privileges")
+	cmd.Flags().DurationVar(&p.delay, "delay", 0,
+		"activation delay between approval and effect; not allowed for proposals that remove privileges")
 	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "write nothing, and print what would change")
 }
 
@@ -75,17 +79,25 @@ func (p *proposalFlags) run(s *session, bodies func(seed ledger.Hash) ([][]byte,
 	if err != nil {
 		return nil, err
 	}
-	op := ledger.Propose{Title: p.title, Expires: ledger.MillisOf(time.Now().Add(p.valid)), Delay: ledger.Millis(p.delay.Milliseconds())}
+	op := ledger.Propose{
+		Title:   p.title,
+		Expires: ledger.MillisOf(time.Now().Add(p.valid)),
+		Delay:   ledger.Millis(p.delay.Milliseconds()),
+	}
 	rand.Read(op.Nonce[:])
 	if op.Bodies, err = bodies(ledger.ProposalSeed(op.Nonce, member.Number)); err != nil {
 		return nil, err
 	}
 	body := ledger.EncodeBody(ledger.OpPropose, op)
 	if len(body) > ledger.MaxBody {
-		return nil, input.Usage(fmt.Errorf("the proposal has %d bytes, but the limit is %d; split it into several proposals", len(body), ledger.MaxBody))
+		return nil, input.Usage(fmt.Errorf("the proposal has %d bytes, but the limit is %d; "+
+			"split it into several proposals", len(body), ledger.MaxBody))
 	}
 	// Decode the proposal in the same way as when it is read from the log.
-	e, err := wire.Describe(0, (&ledger.OpEntry{Body: body, Effects: ledger.Effects{Members: []uint64{member.Number}}}).Encode())
+	e, err := wire.Describe(0, (&ledger.OpEntry{
+		Body:    body,
+		Effects: ledger.Effects{Members: []uint64{member.Number}},
+	}).Encode())
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +119,8 @@ func (s *session) propose(body []byte, operations []wire.Operation, approve bool
 		return nil, err
 	}
 	digest := fmt.Sprintf("%x", ledger.Sum(body))
-	proposed := cli.Summarise(object{"proposal": index, "digest": digest}, "proposed  log index %d  digest %s", index, digest)
+	proposed := cli.Summarise(object{"proposal": index, "digest": digest}, "proposed  log index %d  digest %s",
+		index, digest)
 	if !approve { // Otherwise the vote prints the warnings.
 		s.printReadiness(&warnings, operations)
 		for line := range strings.Lines(warnings.String()) {
@@ -121,7 +134,8 @@ func (s *session) propose(body []byte, operations []wire.Operation, approve bool
 	_ = cli.ShowSummary(s.out, proposed) // The frame notices an output that fails.
 	voted, err := s.vote(index, ledger.Approve, digest)
 	if err != nil {
-		fmt.Fprintf(s.cmd.ErrOrStderr(), "Proposal %d was submitted, but the vote failed. Retry with quorate gov approve %d.\n", index, index)
+		fmt.Fprintf(s.cmd.ErrOrStderr(),
+			"Proposal %d was submitted, but the vote failed. Retry with quorate gov approve %d.\n", index, index)
 	}
 	return voted, err
 }

@@ -29,14 +29,16 @@ type readiness struct {
 // ready asks the nodes in turn for the versions that the members support, until one answers. It needs loadMembers.
 func (s *session) ready(version uint64) *readiness {
 	r := &readiness{version: version, set: s.set, err: errors.New("no node was asked")}
-	for a := range failover.Ask(s.cmd.Context(), failover.New(len(s.nodes), 0), 0, func(ctx context.Context, node int) (map[string]uint64, error) {
-		// An unhealthy node answers too, and its build may be the cause.
-		h, err := cli.FetchHealth(ctx, s.client.HTTP(), s.nodes[node], "/"+url.PathEscape(s.channel.Name))
-		if err != nil || h.Builds == nil {
-			return nil, cmp.Or(err, fmt.Errorf("%s does not report which protocol versions the members support", s.nodes[node]))
-		}
-		return h.Builds, nil
-	}) {
+	for a := range failover.Ask(s.cmd.Context(), failover.New(len(s.nodes), 0),
+		0, func(ctx context.Context, node int) (map[string]uint64, error) {
+			// An unhealthy node answers too, and its build may be the cause.
+			h, err := cli.FetchHealth(ctx, s.client.HTTP(), s.nodes[node], "/"+url.PathEscape(s.channel.Name))
+			if err != nil || h.Builds == nil {
+				return nil, cmp.Or(err, fmt.Errorf("%s does not report which protocol versions the members support",
+					s.nodes[node]))
+			}
+			return h.Builds, nil
+		}) {
 		if r.builds, r.err = a.Value, a.Err; r.err == nil {
 			break
 		}
@@ -61,7 +63,8 @@ func (r *readiness) print(w io.Writer) {
 			knows = append(knows, m.Name)
 		}
 	}
-	fmt.Fprintf(w, "builds    version %d is supported by %d of %d members' nodes", r.version, len(knows), len(r.set.Members))
+	fmt.Fprintf(w, "builds    version %d is supported by %d of %d members' nodes",
+		r.version, len(knows), len(r.set.Members))
 	if len(knows) > 0 {
 		fmt.Fprintf(w, ": %s", strings.Join(knows, ", "))
 	}
@@ -73,7 +76,8 @@ func (r *readiness) print(w io.Writer) {
 	}
 	fmt.Fprintln(w)
 	if n := uint64(len(knows)); n < r.set.Quorum {
-		fmt.Fprintf(w, "! version %d would halt the ledger if it took effect now: %d nodes support it, but the quorum is %d; upgrade the nodes first\n", r.version, n, r.set.Quorum)
+		fmt.Fprintf(w, "! version %d would halt the ledger if it took effect now: %d nodes support it, "+
+			"but the quorum is %d; upgrade the nodes first\n", r.version, n, r.set.Quorum)
 	}
 }
 
@@ -109,7 +113,8 @@ func (s *session) checkVersionSupported(p *wire.ProposalPage) error {
 		return err
 	}
 	if n, heard := s.ready(version).builds[member.Name]; heard && n < version {
-		return input.Usage(fmt.Errorf("the node of %s supports protocol versions up to %d and would stop cosigning under version %d; upgrade it first",
+		return input.Usage(fmt.Errorf("the node of %s supports protocol versions up to %d and would stop cosigning "+
+			"under version %d; upgrade it first",
 			member.Name, n, version))
 	}
 	return nil

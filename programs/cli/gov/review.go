@@ -27,7 +27,8 @@ func (s *session) show(w io.Writer, p *wire.ProposalPage) ([]*describe.Descripti
 	if err != nil {
 		return nil, err
 	}
-	cli.PrintLine(w, "proposal  log index %d, %s, by %s: %s", p.Proposal.LogIndex, x.Time.Format(time.RFC3339), s.proposer(x.Member, x.By), x.Title)
+	cli.PrintLine(w, "proposal  log index %d, %s, by %s: %s",
+		p.Proposal.LogIndex, x.Time.Format(time.RFC3339), s.proposer(x.Member, x.By), x.Title)
 	fmt.Fprintf(w, "digest    %s\n", x.Digest)
 	fmt.Fprintf(w, "expires   %s\n", x.Expires.Format(time.RFC3339))
 	if x.Delay > 0 {
@@ -96,11 +97,13 @@ func stateDetail(p *wire.ProposalPage) string {
 	case s.State == ledger.ProposalOpen.String():
 		return fmt.Sprintf("; %s needed in total", cli.Count(int(s.Needed), "approval"))
 	case s.State == ledger.ProposalWaiting.String() && s.Due != nil:
-		return fmt.Sprintf("; approved at log index %d, takes effect with the first block at or after %s", s.Ended, s.Due.Format(time.RFC3339))
+		return fmt.Sprintf("; approved at log index %d, takes effect with the first block at or after %s",
+			s.Ended, s.Due.Format(time.RFC3339))
 	case s.State == ledger.ProposalInForce.String():
 		return fmt.Sprintf("; approved at log index %d, took effect at height %d", s.Ended, s.Height)
 	case s.State == ledger.ProposalFailed.String():
-		return fmt.Sprintf("; approved at log index %d, could not take effect at height %d: %s", s.Ended, s.Height, cli.Printable(s.Reason))
+		return fmt.Sprintf("; approved at log index %d, could not take effect at height %d: %s",
+			s.Ended, s.Height, cli.Printable(s.Reason))
 	case p.Withdrawal != nil && p.Withdrawal.Proposal != nil:
 		return fmt.Sprintf(" at log index %d, by the members' vote", s.Ended)
 	case s.State == ledger.ProposalRejected.String(), s.State == ledger.ProposalWithdrawn.String():
@@ -171,7 +174,8 @@ func (s *session) difference(d *ledger.Deploy, source []byte) (notes, diff strin
 	var out strings.Builder
 	fmt.Fprintf(&out, "replaces  version %d, SHA-256 %x\n", now.Version, ledger.Sum([]byte(now.Source)))
 	if now.Version+1 != d.Version {
-		fmt.Fprintln(&out, "! the contract has changed since this proposal was made, so the proposal cannot take effect")
+		fmt.Fprintln(&out,
+			"! the contract has changed since this proposal was made, so the proposal cannot take effect")
 	}
 	before, after := compact(now.Parameters), compact(wire.DescribeDeployment(d).Parameters)
 	if before != after {

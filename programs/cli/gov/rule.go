@@ -23,16 +23,17 @@ import (
 func newRule() *cobra.Command {
 	cmd := cli.Noun("rule", "Check, test and inspect admission rules",
 		newRuleCheck(), newRuleTry(), newRuleShow(), newRuleDiff(), newRuleExplain())
-	cmd.Long = `An admission rule is a short Starlark program that accepts a certificate or gives a reason to refuse it. Members add
-rules by vote, with quorate gov. docs/guides/member/rules.md describes the language.`
+	cmd.Long = `An admission rule is a short Starlark program that accepts a certificate or gives a reason to refuse
+it. Members add rules by vote, with quorate gov. docs/guides/member/rules.md describes the language.`
 	return cmd
 }
 
 func newRuleCheck() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "check [--json] FILE",
-		Short:   "Check that a rule compiles",
-		Long:    "Compile a rule in the same way as the nodes do. A rule that passes can be proposed. The command works offline.",
+		Use:   "check [--json] FILE",
+		Short: "Check that a rule compiles",
+		Long: "Compile a rule in the same way as the nodes do. A rule that passes can be proposed. " +
+			"The command works offline.",
 		Example: "  quorate gov rule check small-cells.star",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -42,7 +43,11 @@ func newRuleCheck() *cobra.Command {
 			return nil, err
 		}
 		digest := ledger.TextHash(f.Text)
-		return cli.Summarise(object{"title": f.Program.Title(), "sha256": hex.EncodeToString(digest[:]), "size": len(f.Text)}, "rule      %s", cmp.Or(f.Program.Title(), "untitled")).
+		return cli.Summarise(object{
+			"title":  f.Program.Title(),
+			"sha256": hex.EncodeToString(digest[:]),
+			"size":   len(f.Text),
+		}, "rule      %s", cmp.Or(f.Program.Title(), "untitled")).
 			Add("SHA-256   %x", digest).Add("size      %d bytes of at most %d", len(f.Text), policies.MaxText), nil
 	}, cli.ShowSummary)
 }
@@ -61,9 +66,9 @@ func newRuleShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show --node URL --policy FILE [--profile P] [--org O] [--text] [--all] [--json]",
 		Short: "Show the current admission rules",
-		Long: `Show the current admission rules, or the rule for one profile and organisation. Each text is verified against its
-proposal and the vote that approved it. The node reports, unverified, the height from which a rule applies and that no
-later rule has replaced it.`,
+		Long: `Show the current admission rules, or the rule for one profile and organisation. Each text is verified
+against its proposal and the vote that approved it. The node reports, unverified, the height from which a rule
+applies and that no later rule has replaced it.`,
 		Example: "  quorate gov rule show --node http://127.0.0.1:8440 --policy q/policy --profile small-cell --text",
 	}
 	s.flags(cmd)
@@ -114,7 +119,8 @@ func printRule(w io.Writer, s shownRule, text bool) {
 		title = "removed"
 	}
 	fmt.Fprintf(w, "rule      %s: %s\n", s.scope, cli.Printable(title))
-	fmt.Fprintf(w, "from      height %d on; proposed at log index %d, approved at log index %d\n", s.From, s.Proposal, s.Decision)
+	fmt.Fprintf(w, "from      height %d on; proposed at log index %d, approved at log index %d\n",
+		s.From, s.Proposal, s.Decision)
 	if s.Digest == "" {
 		return
 	}
@@ -129,10 +135,11 @@ func newRuleDiff() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff --node URL --policy FILE [--profile P] [--org O] [--json] RULE",
 		Short: "Compare a rule file with the current rule",
-		Long: `Compare a rule file with the current rule for the same profile and organisation, which is verified as by quorate gov rule
-show. The exit code is 0 if they are identical and 1 if they differ.`,
-		Example: "  quorate gov rule diff --node http://127.0.0.1:8440 --policy q/policy --profile small-cell --org acme-cells small-cells.star",
-		Args:    cobra.ExactArgs(1),
+		Long: `Compare a rule file with the current rule for the same profile and organisation, which is verified as
+by quorate gov rule show. The exit code is 0 if they are identical and 1 if they differ.`,
+		Example: "  quorate gov rule diff --node http://127.0.0.1:8440 --policy q/policy --profile small-cell " +
+			"--org acme-cells small-cells.star",
+		Args: cobra.ExactArgs(1),
 	}
 	s.flags(cmd)
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, a []string) (object, error) {

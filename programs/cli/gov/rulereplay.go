@@ -29,10 +29,12 @@ func newRuleTry() *cobra.Command {
 	var last int
 	var certificates []string
 	cmd := &cobra.Command{
-		Use:   "try --node URL --policy FILE [--profile P] [--org O] [--last 1000] [--certificate CERT]... [--json] RULE",
+		Use: "try --node URL --policy FILE [--profile P] [--org O] [--last 1000] [--certificate CERT]... " +
+			"[--json] RULE",
 		Short: "Test a rule on recent submissions and list what would change",
-		Long: `Run a rule on the most recent submissions, in place of the current rule for a profile and organisation. The command
-lists published certificates that the rule would refuse, and certificates refused by a rule that it would accept.
+		Long: `Run a rule on the most recent submissions, in place of the current rule for a profile and
+organisation. The command lists published certificates that the rule would refuse, and certificates refused by a rule
+that it would accept.
 
 Submissions are certificates from line keys, registered CAs and rekeys. They are verified against the log. The
 registrations of organisations and line keys are today's, as the node reports them. The log has only a digest of a
@@ -41,13 +43,15 @@ refused certificate, so such certificates are only counted unless you give them 
 ` + cli.DeviceNameHelp + `
 
 The exit code is 0 if nothing would change and 1 otherwise.`,
-		Example: "  quorate gov rule try --node http://127.0.0.1:8440 --policy q/policy --profile small-cell --org acme-cells --last 1000 small-cells.star",
-		Args:    cobra.ExactArgs(1),
+		Example: "  quorate gov rule try --node http://127.0.0.1:8440 --policy q/policy --profile small-cell " +
+			"--org acme-cells --last 1000 small-cells.star",
+		Args: cobra.ExactArgs(1),
 	}
 	s.flags(cmd)
 	f := cmd.Flags()
 	f.IntVar(&last, "last", 1000, fmt.Sprintf("number of recent submissions to test, at most %d", maxTried))
-	f.StringArrayVar(&certificates, "certificate", nil, "a certificate that was refused, as a file, ORG/SERIAL or DID; may be repeated")
+	f.StringArrayVar(&certificates, "certificate", nil,
+		"a certificate that was refused, as a file, ORG/SERIAL or DID; may be repeated")
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, a []string) (*trial, error) {
 		if last < 1 || last > maxTried {
 			return nil, input.Usage(fmt.Errorf("--last %d is out of range: use 1 to %d", last, maxTried))
@@ -72,7 +76,8 @@ The exit code is 0 if nothing would change and 1 otherwise.`,
 			return nil, err
 		}
 		names := newNamer(cmd.Context(), c)
-		shown := &trial{result, cmp.Or(cli.Printable(t.Rule.Title()), "untitled") + ", for " + describe.RuleScope(t.Scope, names.lookups())}
+		shown := &trial{result,
+			cmp.Or(cli.Printable(t.Rule.Title()), "untitled") + ", for " + describe.RuleScope(t.Scope, names.lookups())}
 		return shown, cmp.Or(names.err, cli.NoIf(len(result.Changes) > 0))
 	}, printTrial)
 }
@@ -94,7 +99,8 @@ func printTrial(w io.Writer, o *trial) error {
 			if x.Would == "refuse" {
 				why = x.Reason + ": " + x.Sentence
 			}
-			table.Add(x.Would, x.LogIndex, x.Time.Format(time.RFC3339), input.ProfileName(x.Profile), x.Owner+"/"+x.Device, why)
+			table.Add(x.Would, x.LogIndex, x.Time.Format(time.RFC3339), input.ProfileName(x.Profile),
+				x.Owner+"/"+x.Device, why)
 		}
 		if err := table.Print(w); err != nil {
 			return err
@@ -102,16 +108,19 @@ func printTrial(w io.Writer, o *trial) error {
 		fmt.Fprintln(w)
 	}
 	fmt.Fprintf(w, "rule      %s\n", o.rule)
-	fmt.Fprintf(w, "tested    %d of the last %d submissions: %d would be refused, %d would be accepted, %d unchanged\n", o.Validated, o.Submissions, o.Count("refuse"),
+	fmt.Fprintf(w, "tested    %d of the last %d submissions: %d would be refused, %d would be accepted, %d unchanged\n",
+		o.Validated, o.Submissions, o.Count("refuse"),
 		o.Count("accept"), o.Validated-len(o.Changes))
 	if len(o.Passed) > 0 {
 		fmt.Fprintf(w, "skipped   %s: refused by checks that run before the rules\n", counts(o.Passed))
 	}
 	if len(o.NotValidated) > 0 {
-		fmt.Fprintf(w, "unknown   %s: refused certificates are not on the log; give them with --certificate\n", counts(o.NotValidated))
+		fmt.Fprintf(w, "unknown   %s: refused certificates are not on the log; give them with --certificate\n",
+			counts(o.NotValidated))
 	}
 	if o.Validated > 0 {
-		fmt.Fprintf(w, "cost      %.1f us each; at most %d of %d units of work, %d of %d bytes\n", o.Micros, o.MostWork, policies.MaxWork, o.MostSize, policies.MaxSize)
+		fmt.Fprintf(w, "cost      %.1f us each; at most %d of %d units of work, %d of %d bytes\n",
+			o.Micros, o.MostWork, policies.MaxWork, o.MostSize, policies.MaxSize)
 	}
 	warnOfCost(w, o.Result)
 	fmt.Fprintf(w, "as of     %s, %d log entries\n", o.AsOf.Format(time.RFC3339), o.Size)
@@ -121,7 +130,8 @@ func printTrial(w io.Writer, o *trial) error {
 // warnOfCost prints a warning if the rule is expensive, because every member runs it for each publication.
 func warnOfCost(w io.Writer, o *replay.Result) {
 	if o.MostWork > policies.UsualWork {
-		fmt.Fprintf(w, "! the rule is costly: up to %d units of work per certificate, where at most %d are usual; every member runs it for each publication\n",
+		fmt.Fprintf(w, "! the rule is costly: up to %d units of work per certificate, where at most %d are usual; "+
+			"every member runs it for each publication\n",
 			o.MostWork, policies.UsualWork)
 	}
 }
@@ -139,8 +149,9 @@ func newRuleExplain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain --node URL --policy FILE [--json] CERT",
 		Short: "Show which rule refused a certificate, and why",
-		Long: `Show which admission rule refused a certificate, and the rule's message. The log stores only a reason code, so the
-command runs the rules of that time again. It verifies the refusal and the rules against the trust policy.
+		Long: `Show which admission rule refused a certificate, and the rule's message. The log stores only a reason
+code, so the command runs the rules of that time again. It verifies the refusal and the rules against the trust
+policy.
 
 The rules also see the registrations of the organisation and its line key. The command uses the current ones, which the
 node reports without proof. If they have changed since the refusal, the result can differ from the original one.
@@ -152,24 +163,27 @@ The exit code is 0 if no rule refused the certificate and 1 if one did.`,
 		Example: "  quorate gov rule explain --node http://127.0.0.1:8440 --policy q/policy dev1/cert.pem",
 		Args:    cobra.ExactArgs(1),
 	}
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, a []string) ([]replay.Refusal, error) {
-		der, err := (&cli.Resolver{Client: c, Notes: cmd.ErrOrStderr()}).Certificate(cmd.Context(), a[0])
-		if err != nil {
-			return nil, err
-		}
-		found, err := replay.Why(cmd.Context(), c, der)
-		return found, cmp.Or(err, cli.NoIf(len(found) > 0))
-	}, printRefusals)
+	return cli.Query(cmd,
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, a []string) ([]replay.Refusal, error) {
+			der, err := (&cli.Resolver{Client: c, Notes: cmd.ErrOrStderr()}).Certificate(cmd.Context(), a[0])
+			if err != nil {
+				return nil, err
+			}
+			found, err := replay.Why(cmd.Context(), c, der)
+			return found, cmp.Or(err, cli.NoIf(len(found) > 0))
+		}, printRefusals)
 }
 
 func printRefusals(w io.Writer, found []replay.Refusal) error {
 	for _, x := range found {
-		fmt.Fprintf(w, "refused   log index %d, %s, height %d: %s (%d)\n", x.LogIndex, x.Time.Format(time.RFC3339), x.Height, reason.Code(x.Code), x.Code)
+		fmt.Fprintf(w, "refused   log index %d, %s, height %d: %s (%d)\n",
+			x.LogIndex, x.Time.Format(time.RFC3339), x.Height, reason.Code(x.Code), x.Code)
 		if x.Sentence == "" {
 			fmt.Fprintf(w, "message   unknown: %s\n", x.Unknown)
 			continue
 		}
-		fmt.Fprintf(w, "rule      SHA-256 %s, proposed at log index %d: %s\n", x.Rule.Digest, x.Rule.Proposal, cli.Printable(x.Rule.Title))
+		fmt.Fprintf(w, "rule      SHA-256 %s, proposed at log index %d: %s\n",
+			x.Rule.Digest, x.Rule.Proposal, cli.Printable(x.Rule.Title))
 		fmt.Fprintf(w, "message   %s\n", cli.Printable(x.Sentence))
 	}
 	if len(found) == 0 {
@@ -222,11 +236,13 @@ func (s *session) tryRules(w io.Writer, operations []wire.Operation) (blocked st
 		}
 		scope := describe.RuleScope(rule.Scope(), names.lookups())
 		if t.Validated == 0 {
-			fmt.Fprintf(w, "! the rule is untested: the last %d log entries contain no certificate for %s\n", t.Searched, scope)
+			fmt.Fprintf(w, "! the rule is untested: the last %d log entries contain no certificate for %s\n",
+				t.Searched, scope)
 			continue
 		}
 		refused := t.Count("refuse")
-		fmt.Fprintf(w, "tested    on recent certificates for %s, in the last %d log entries: %d of %d would have been refused\n", scope, t.Searched, refused, t.Validated)
+		fmt.Fprintf(w, "tested    on recent certificates for %s, in the last %d log entries: "+
+			"%d of %d would have been refused\n", scope, t.Searched, refused, t.Validated)
 		warnOfCost(w, t)
 		if refused == t.Validated {
 			fmt.Fprintln(w, "! this rule would have refused every one of them")
@@ -241,5 +257,11 @@ func (s *session) tryRule(r *ledger.RuleChange) (*replay.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	return replay.Try(s.cmd.Context(), s.client, replay.Config{Rule: program, Scope: r.Scope(), Last: lastTried, PublishedOnly: true, Reach: reachTried})
+	return replay.Try(s.cmd.Context(), s.client, replay.Config{
+		Rule:          program,
+		Scope:         r.Scope(),
+		Last:          lastTried,
+		PublishedOnly: true,
+		Reach:         reachTried,
+	})
 }

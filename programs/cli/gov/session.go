@@ -44,7 +44,9 @@ type object = map[string]any
 
 // withSession is like [cli.Query] for a command that needs a session. The session has a key if the command has the flag
 // of signerFlag.
-func withSession[T any](cmd *cobra.Command, run func(*session, []string) (T, error), show func(io.Writer, T) error) *cobra.Command {
+func withSession[T any](
+	cmd *cobra.Command, run func(*session, []string) (T, error), show func(io.Writer, T) error,
+) *cobra.Command {
 	var r cli.Remote
 	return cli.Query(cmd, &r, func(cmd *cobra.Command, c *client.Client, args []string) (none T, err error) {
 		s := &session{cmd: cmd, out: cmd.OutOrStdout(), client: c, nodes: r.Nodes}
@@ -87,7 +89,8 @@ func (s *session) loadMembers() (err error) {
 func (s *session) loadProposal(index uint64) (*wire.ProposalPage, error) {
 	p, err := s.client.Governance().Proposal(s.cmd.Context(), index)
 	if errors.Is(err, ledger.ErrNotFound) {
-		return nil, reason.New(reason.UnknownProposal, "the node has no proposal at log index %d; if the proposal is new, retry or use another node", index)
+		return nil, reason.New(reason.UnknownProposal,
+			"the node has no proposal at log index %d; if the proposal is new, retry or use another node", index)
 	}
 	if err != nil {
 		return nil, err
@@ -162,7 +165,8 @@ func newNamer(ctx context.Context, c *client.Client, operations ...wire.Operatio
 	return n
 }
 
-// Names returns a function that gives the verified name for the hex id of an organisation, or the id if the lookup fails.
+// Names returns a function that gives the verified name for the hex id of an organisation, or the id if the lookup
+// fails.
 func Names(ctx context.Context, c *client.Client) func(id string) string {
 	return newNamer(ctx, c).name
 }

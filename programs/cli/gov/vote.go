@@ -21,11 +21,13 @@ func newGovVote(verb string, choice ledger.Choice, short string) *cobra.Command 
 The command verifies the proposal, prints it with every key that it would register, and then votes. To review the
 proposal first, run "quorate gov show" and pass its digest with --digest. A vote contains the digest, so it cannot count
 for any other proposal. You can change your vote until the proposal is decided.`,
-		Example: "  quorate gov " + verb + " --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-b/governance.key 10",
-		Args:    cobra.ExactArgs(1),
+		Example: "  quorate gov " + verb +
+			" --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-b/governance.key 10",
+		Args: cobra.ExactArgs(1),
 	}
 	signerFlag(cmd)
-	cmd.Flags().StringVar(&digest, "digest", "", "vote only if the proposal has this SHA-256 digest, as quorate gov show prints it")
+	cmd.Flags().StringVar(&digest, "digest", "",
+		"vote only if the proposal has this SHA-256 digest, as quorate gov show prints it")
 	if choice == ledger.Approve {
 		refuseAllFlag(cli.YesFlag(cmd))
 	}
@@ -46,7 +48,8 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	}
 	proposal, out, approves := p.Proposal.Proposal, s.out, choice == ledger.Approve
 	if digest != "" && digest != proposal.Digest {
-		return nil, reason.New(reason.ProposalDiffers, "proposal %d has the digest %s, not %s", index, proposal.Digest, digest)
+		return nil, reason.New(reason.ProposalDiffers, "proposal %d has the digest %s, not %s",
+			index, proposal.Digest, digest)
 	}
 	if approves {
 		if err := s.checkVersionSupported(p); err != nil {
@@ -61,12 +64,14 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	if vote.Digest, err = ledger.ParseHash(proposal.Digest); err != nil {
 		return nil, err
 	}
-	// A vote on a proposal that is no longer open is submitted too, so that the ledger's verified refusal is the answer.
+	// A vote on a proposal that is no longer open is submitted too, so that the ledger's verified refusal is the
+	// answer.
 	if approves && p.Status.State == ledger.ProposalOpen.String() {
 		if err := s.checkConsequences(out, proposal.Operations); err != nil {
 			return nil, err
 		}
-		if err := cli.Confirm(s.cmd, "This approves proposal %d. Once a quorum has approved it, no vote can be changed.", index); err != nil {
+		if err := cli.Confirm(s.cmd,
+			"This approves proposal %d. Once a quorum has approved it, no vote can be changed.", index); err != nil {
 			return nil, err
 		}
 		if vote.Signatures, err = governance.SignMembers(p, s.key, s.currentMembers); err != nil {
@@ -82,7 +87,8 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	}
 	result := object{"proposal": index, "digest": proposal.Digest, "keys": keysOf(described),
 		"choice": choice.String(), "log_index": at, "status": p.Status}
-	return cli.Summarise(result, "voted     %s at log index %d", choice, at).Add("state     %s%s", stateName(p.Status), stateDetail(p)), nil
+	return cli.Summarise(result, "voted     %s at log index %d", choice, at).Add("state     %s%s",
+		stateName(p.Status), stateDetail(p)), nil
 }
 
 // currentMembers returns the member set that the latest verified block names.
@@ -113,7 +119,8 @@ func lateVoteMessage(index uint64, state string, choice ledger.Choice) string {
 	case ledger.ProposalInForce.String():
 		outcome, next = "is already approved and in effect", "To undo it, make a new proposal."
 	case ledger.ProposalWaiting.String():
-		outcome, next = "is already approved and takes effect after its activation delay", "To stop it, propose its withdrawal."
+		outcome, next = "is already approved and takes effect after its activation delay",
+			"To stop it, propose its withdrawal."
 	case ledger.ProposalRejected.String():
 		return fmt.Sprintf("Proposal %d was rejected. To vote again, make a new proposal.", index)
 	case ledger.ProposalWithdrawn.String():

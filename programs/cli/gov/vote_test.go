@@ -16,7 +16,9 @@ func TestSignsNoForkOfMembers(t *testing.T) {
 	c := ledgertest.Bootstrap(3, 4)
 	key := c.Signer("ca-b/governance")
 	page := func(document []byte) *wire.ProposalPage {
-		body := ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: document, Signatures: []ledger.MemberSignature{}})
+		body := ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{
+			Document: document, Signatures: []ledger.MemberSignature{},
+		})
 		p := &wire.ProposalPage{}
 		p.Proposal.Proposal = &wire.Proposal{Operations: []wire.Operation{{Body: body}}}
 		return p
@@ -37,7 +39,10 @@ func TestSignsNoForkOfMembers(t *testing.T) {
 	if code, _ := reason.CodeOf(err); code != reason.MemberSetNotNext || len(s) > 0 {
 		t.Errorf("%d signatures, %v", len(s), err)
 	}
-	if s, err = governance.SignMembers(&wire.ProposalPage{Proposal: wire.Proved{Event: wire.Event{Proposal: &wire.Proposal{}}}}, key, nil); err != nil || len(s) > 0 {
+	s, err = governance.SignMembers(&wire.ProposalPage{
+		Proposal: wire.Proved{Event: wire.Event{Proposal: &wire.Proposal{}}},
+	}, key, nil)
+	if err != nil || len(s) > 0 {
 		t.Errorf("a proposal without a member set: %d signatures, %v", len(s), err)
 	}
 }

@@ -59,31 +59,34 @@ func newRestore() *cobra.Command {
 may be another member's. Then start the node while a quorum of the others is running. It signs nothing until they have
 reported what its keys signed after the backup, and it fetches the newer entries from them.
 
-First make sure that no other copy of the member is running. If a quorum has lost its data, use quorate node continue plan.
-The only member of a channel is a quorum.
+First make sure that no other copy of the member is running. If a quorum has lost its data, use quorate node continue
+plan. The only member of a channel is a quorum.
 
 With a replica's configuration, the command creates the replica's data from a member's or a replica's backup.`,
 		Example: "  quorate node restore --config /etc/quorate/node.json /backups/ca-a.zip",
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
-	return cli.Command(cli.Require(cli.YesFlag(cmd), "config"), func(cmd *cobra.Command, args []string) (*recovery.Copied, error) {
-		c, err := member.ReadConfig(config)
-		if err != nil {
-			return nil, err
-		}
-		if err := cli.Confirm(cmd, "The lost data of %s will be restored from %s. No other copy of this node may be running.", c.Name(), args[0]); err != nil {
-			return nil, err
-		}
-		done, err := recovery.Restore(cmd.Context(), recovery.ChannelOf(c), args[0])
-		if err != nil {
-			return nil, err
-		}
-		if c.SoleMember() && c.Replica == nil {
-			cli.PrintLine(cmd.ErrOrStderr(), "No other member knows whether this backup is the newest. Run quorate node continue plan before you start the node.")
-		}
-		return &done, nil
-	}, showCopied("restored"))
+	return cli.Command(cli.Require(cli.YesFlag(cmd), "config"),
+		func(cmd *cobra.Command, args []string) (*recovery.Copied, error) {
+			c, err := member.ReadConfig(config)
+			if err != nil {
+				return nil, err
+			}
+			if err := cli.Confirm(cmd, "The lost data of %s will be restored from %s. No other copy of this node "+
+				"may be running.", c.Name(), args[0]); err != nil {
+				return nil, err
+			}
+			done, err := recovery.Restore(cmd.Context(), recovery.ChannelOf(c), args[0])
+			if err != nil {
+				return nil, err
+			}
+			if c.SoleMember() && c.Replica == nil {
+				cli.PrintLine(cmd.ErrOrStderr(), "No other member knows whether this backup is the newest. "+
+					"Run quorate node continue plan before you start the node.")
+			}
+			return &done, nil
+		}, showCopied("restored"))
 }
 
 func showCopied(verb string) func(io.Writer, *recovery.Copied) error {

@@ -19,10 +19,10 @@ func newCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check DIR | --config FILE",
 		Short: "Check the stored data of a stopped consortium or member",
-		Long: `Check the directory of quorate up, or with --config the data of one member. Stop the nodes first. The command
-validates every block again, rebuilds the state and the hash tiles from the log, and compares them with what each
-node stores. For a directory, it also compares the keys, the trust policy and the responder certificates with the genesis
-block. It repairs nothing.
+		Long: `Check the directory of quorate up, or with --config the data of one member. Stop the nodes first. The
+command validates every block again, rebuilds the state and the hash tiles from the log, and compares them with what
+each node stores. For a directory, it also compares the keys, the trust policy and the responder certificates with
+the genesis block. It repairs nothing.
 
 Each difference is a line "DIFFERS PATH: PROBLEM". A line that starts with "note" is harmless, such as a leftover from a
 crash or an extra key. The exit code is 0 if nothing differs, 1 if something does, and 2 if the directory is in use.`,
@@ -44,7 +44,8 @@ crash or an extra key. The exit code is 0 if nothing differs, 1 if something doe
 		}
 		shown, differs := describeCheck(f, time.Since(start)), fsck.Differs(f.Findings)
 		if differs && config != "" {
-			shown.Add(`The other members have all final data. To recover, see docs/guides/member/operations.md, "The data is damaged"`)
+			shown.Add(`The other members have all final data. To recover, see docs/guides/member/operations.md, ` +
+				`"The data is damaged"`)
 		}
 		return shown, cli.NoIf(differs)
 	}, cli.ShowSummary)
@@ -55,7 +56,8 @@ func describeCheck(f *memberdir.DirectoryCheck, took time.Duration) *cli.Summary
 	var lines []string
 	findings, nodes, differences := []map[string]any{}, []map[string]any{}, 0
 	for _, x := range f.Findings {
-		findings, lines = append(findings, map[string]any{"path": x.Path, "problem": x.What, "harmless": x.Note}), append(lines, x.String())
+		findings, lines = append(findings, map[string]any{"path": x.Path, "problem": x.What, "harmless": x.Note}),
+			append(lines, x.String())
 		if !x.Note {
 			differences++
 		}
@@ -64,7 +66,8 @@ func describeCheck(f *memberdir.DirectoryCheck, took time.Duration) *cli.Summary
 		name := f.Nodes[i]
 		node := map[string]any{"member": name, "height": s.Height, "size": s.Size,
 			"certificates": s.Certificates, "records": s.Records}
-		line := fmt.Sprintf("%s: height %d, %d log entries, %d certificates, %d records compared", name, s.Height, s.Size, s.Certificates, s.Records)
+		line := fmt.Sprintf("%s: height %d, %d log entries, %d certificates, %d records compared",
+			name, s.Height, s.Size, s.Certificates, s.Records)
 		nodes, lines = append(nodes, node), append(lines, line)
 	}
 	total := "nothing differs"

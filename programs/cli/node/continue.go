@@ -28,7 +28,8 @@ func planCommand(cmd *cobra.Command, step planStep) *cobra.Command {
 	var sources []string
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
-	cmd.Flags().StringArrayVar(&sources, "source", nil, "a backup, an auditor's directory, a node's data directory or a node's URL; may be repeated")
+	cmd.Flags().StringArrayVar(&sources, "source", nil,
+		"a backup, an auditor's directory, a node's data directory or a node's URL; may be repeated")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (_ *cli.Summary, err error) {
 		c, err := member.ReadMemberConfig(config)
 		if err != nil {
@@ -49,8 +50,16 @@ func planCommand(cmd *cobra.Command, step planStep) *cobra.Command {
 
 func describePlan(sources []recovery.SourceReport, f *offer.File, next string) *cli.Summary {
 	p := f.Plan()
-	shown := cli.Summarise(map[string]any{"sources": sources, "entries": p.Size, "root": fmt.Sprintf("%x", p.Root),
-		"height": p.Start.Height, "time": p.Time.Time().UTC(), "new_log": p.Log, "expires": f.Expires.UTC(), "next": next}, "plan     %s", planEffect(f))
+	shown := cli.Summarise(map[string]any{
+		"sources": sources,
+		"entries": p.Size,
+		"root":    fmt.Sprintf("%x", p.Root),
+		"height":  p.Start.Height,
+		"time":    p.Time.Time().UTC(),
+		"new_log": p.Log,
+		"expires": f.Expires.UTC(),
+		"next":    next,
+	}, "plan     %s", planEffect(f))
 	for _, s := range sources {
 		if s.Ignored != "" {
 			shown.Add("ignored  %s: %s", s.Source, s.Ignored)
@@ -63,7 +72,8 @@ func describePlan(sources []recovery.SourceReport, f *offer.File, next string) *
 
 func planEffect(f *offer.File) string {
 	p := f.Plan()
-	return fmt.Sprintf("keep %d entries, up to height %d of %s, and continue in log %d", p.Size, p.Start.Height, p.Time.Time().UTC().Format(time.RFC3339), p.Log)
+	return fmt.Sprintf("keep %d entries, up to height %d of %s, and continue in log %d",
+		p.Size, p.Start.Height, p.Time.Time().UTC().Format(time.RFC3339), p.Log)
 }
 
 func readPlan(path string) (*offer.File, error) {
@@ -80,24 +90,29 @@ func newContinuePlan() *cobra.Command {
 	cmd := planCommand(&cobra.Command{
 		Use:   "plan --config FILE --source SOURCE... --member NAME... PLAN",
 		Short: "Write a plan to continue after a quorum has lost its data",
-		Long: `Find the latest position of the log that a quorum has signed, in this member's own data and in every source. Validate
-the log up to there, and write a plan to continue from it in a new log. This member's node must be stopped.
+		Long: `Find the latest position of the log that a quorum has signed, in this member's own data and in every
+source. Validate the log up to there, and write a plan to continue from it in a new log. This member's node must be
+stopped.
 
 Entries that no source has are lost for good, including revocations, so pass every copy that exists. The named members
 then run quorate node continue check and quorate sign, and every member runs quorate node continue execute. Read
 docs/guides/member/backups.md first.`,
-		Example: "  quorate node continue plan --config node.json --source ca-b.zip --source audit --member ca-a --member ca-b --member ca-c main.plan",
+		Example: "  quorate node continue plan --config node.json --source ca-b.zip --source audit --member ca-a " +
+			"--member ca-b --member ca-c main.plan",
 	}, func(s *recovery.Survey, path string) (*offer.File, string, error) {
 		terms.Expires = time.Now().Add(valid)
 		f, err := s.Plan(terms)
 		if err != nil {
 			return nil, "", err
 		}
-		return f, "Each named member now runs quorate node continue check, and then: quorate sign --offline --signer KEY " + path, input.WriteNamed(path, f.Format())
+		return f, "Each named member now runs quorate node continue check, and then: " +
+			"quorate sign --offline --signer KEY " + path, input.WriteNamed(path, f.Format())
 	})
-	cmd.Flags().StringArrayVar(&terms.Members, "member", nil, "a member whose governance key will sign; repeat it for a quorum")
+	cmd.Flags().StringArrayVar(&terms.Members, "member", nil,
+		"a member whose governance key will sign; repeat it for a quorum")
 	cmd.Flags().DurationVar(&valid, "valid", 72*time.Hour, "how long the plan can be signed and applied")
-	cmd.Flags().Uint64Var(&terms.Log, "log", 0, "number of the new log, above every log that ever existed (default: at least 4 above the newest known one)")
+	cmd.Flags().Uint64Var(&terms.Log, "log", 0,
+		"number of the new log, above every log that ever existed (default: at least 4 above the newest known one)")
 	return cmd
 }
 
@@ -105,9 +120,9 @@ func newContinueCheck() *cobra.Command {
 	return planCommand(&cobra.Command{
 		Use:   "check --config FILE --source SOURCE... PLAN",
 		Short: "Check a recovery plan before signing it",
-		Long: `Validate the surviving copies of the log, and check that the plan starts at the latest position that they prove. The
-command fails if this member's own data or any source knows more than the plan. It changes nothing, and does not look at
-the plan's signatures. This member's node must be stopped.`,
+		Long: `Validate the surviving copies of the log, and check that the plan starts at the latest position that
+they prove. The command fails if this member's own data or any source knows more than the plan. It changes nothing,
+and does not look at the plan's signatures. This member's node must be stopped.`,
 		Example: "  quorate node continue check --config node.json --source ca-a.zip --source audit main.plan",
 	}, func(s *recovery.Survey, path string) (*offer.File, string, error) {
 		f, err := readPlan(path)
@@ -122,9 +137,9 @@ func newContinueExecute() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "execute --config FILE --source SOURCE... PLAN",
 		Short: "Execute a recovery plan that a quorum has signed",
-		Long: `Do what quorate node continue check does, and verify that a quorum of governance keys has signed the plan. Then replace this
-member's data directory with one that continues from the plan. The previous directory is kept next to it. The new log
-opens once a quorum of members has applied the plan and started its nodes.
+		Long: `Do what quorate node continue check does, and verify that a quorum of governance keys has signed the
+plan. Then replace this member's data directory with one that continues from the plan. The previous directory is kept
+next to it. The new log opens once a quorum of members has applied the plan and started its nodes.
 
 Every member runs this command once, including those that lost nothing. Never apply a plan again after the new log has
 opened. Use quorate node restore or quorate node recover then.`,
@@ -133,7 +148,8 @@ opened. Use quorate node restore or quorate node recover then.`,
 	return planCommand(cli.YesFlag(cmd), func(s *recovery.Survey, path string) (*offer.File, string, error) {
 		f, err := readPlan(path)
 		if err == nil && f.Plan() != nil { // Apply refuses any other offer.
-			err = cli.Confirm(cmd, "This member's data directory will be replaced. The plan is to %s. Later entries are lost for good.", planEffect(f))
+			err = cli.Confirm(cmd, "This member's data directory will be replaced. The plan is to %s. "+
+				"Later entries are lost for good.", planEffect(f))
 		}
 		if err != nil {
 			return nil, "", err

@@ -29,10 +29,11 @@ func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node --config FILE [--init]",
 		Short: "Run a member's node or a replica, and look after its data",
-		Long: `Run one member's node until SIGINT or SIGTERM. The node prints "ready URL member NAME" when it serves clients. On its
-first start it waits for a quorum of members, and logs which ones it cannot reach.
+		Long: `Run one member's node until SIGINT or SIGTERM. The node prints "ready URL member NAME" when it serves
+clients. On its first start it waits for a quorum of members, and logs which ones it cannot reach.
 
-The data directory must exist. Create it once with --init or quorate node init, or with quorate node recover if it was lost.
+The data directory must exist. Create it once with --init or quorate node init, or with quorate node recover if it
+was lost.
 
 Never run two nodes for one member. Exit code 2 means that the configuration or the data directory is unusable, so a
 restart will not help.
@@ -68,14 +69,16 @@ func newInit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init --config FILE | --replica DIR --node URL --policy FILE",
 		Short: "Create the data directory of a member that has never run, or a replica",
-		Long: `Create the data directory of a member that has never run. The directory must be empty or absent. The command prints
-the channel id and the SHA-256 of the genesis block. Compare both with the other members over a trusted channel.
+		Long: `Create the data directory of a member that has never run. The directory must be empty or absent. The
+command prints the channel id and the SHA-256 of the genesis block. Compare both with the other members over a
+trusted channel.
 
 A member that has run before must remember what it signed. If its data is lost, use quorate node recover instead.
 
-With --replica, the command creates a directory with the configuration and the OCSP responder key of a replica. A replica
-follows the log and serves it without being a member. See docs/guides/replica.md.`,
-		Example:     "  quorate node init --config /etc/quorate/node.json\n  quorate node init --replica replica --node https://node.example --policy policy",
+With --replica, the command creates a directory with the configuration and the OCSP responder key of a replica. A
+replica follows the log and serves it without being a member. See docs/guides/replica.md.`,
+		Example: "  quorate node init --config /etc/quorate/node.json\n" +
+			"  quorate node init --replica replica --node https://node.example --policy policy",
 		Annotations: map[string]string{cli.IgnoresContext: "true"}, // A service's user may have no readable home.
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
@@ -90,7 +93,8 @@ follows the log and serves it without being a member. See docs/guides/replica.md
 				return nil, err
 			}
 			config, err := member.InitReplica(cmd.Context(), replica, nodes, policy, listen)
-			return cli.Summarise(map[string]any{"config": config}, "created a replica; start it with: quorate node --config %s", config), err
+			return cli.Summarise(map[string]any{"config": config},
+				"created a replica; start it with: quorate node --config %s", config), err
 		}
 		if err := cli.Needs(map[string]string{"config": config}); err != nil {
 			return nil, err
@@ -113,10 +117,12 @@ func initData(c *member.Config) (*cli.Summary, error) {
 	}
 	block, initial := ledger.Sum(c.GenesisBlock), c.Set.ByName(c.Member) != nil
 	shown := cli.Summarise(map[string]any{"member": c.Member, "data": c.Data, "initial_member": initial,
-		"channel": fmt.Sprintf("%x", c.ChannelID), "block": fmt.Sprintf("%x", block)}, "%s is at genesis of channel %x", c.Member, c.ChannelID)
+		"channel": fmt.Sprintf("%x", c.ChannelID), "block": fmt.Sprintf("%x", block)}, "%s is at genesis of channel %x",
+		c.Member, c.ChannelID)
 	shown.Add("genesis block with SHA-256 %x: all members must have the same", block)
 	if !initial {
-		shown.Add("%s is not one of the initial members (%s). Its node waits until the members admit it by vote (docs/guides/member/members.md).",
+		shown.Add("%s is not one of the initial members (%s). Its node waits until the members admit it by vote "+
+			"(docs/guides/member/members.md).",
 			c.Member, strings.Join(c.Set.Names(), ", "))
 	}
 	return shown, nil
@@ -148,8 +154,9 @@ func newRetry() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retry --config FILE",
 		Short: "Make a halted node try its block again",
-		Long: `A node halts after it has crashed or been killed twice in the same block. Run this command on the node's machine to give
-it two more attempts, for example after you have given it more memory. The node may be running.
+		Long: `A node halts after it has crashed or been killed twice in the same block. Run this command on the
+node's machine to give it two more attempts, for example after you have given it more memory. The node may be
+running.
 
 A node whose peers make the block final catches up by itself, and does not need this command.`,
 		Example: "  quorate node retry --config /etc/quorate/node.json",
@@ -167,6 +174,7 @@ A node whose peers make the block final catches up by itself, and does not need 
 		if err != nil {
 			return nil, fmt.Errorf("resetting the attempts in %s: %w", c.Data, err)
 		}
-		return cli.Summarise(map[string]any{"member": c.Member, "height": height}, "%s will try height %d again", c.Member, height), nil
+		return cli.Summarise(map[string]any{"member": c.Member, "height": height}, "%s will try height %d again",
+			c.Member, height), nil
 	}, cli.ShowSummary)
 }

@@ -41,11 +41,13 @@ func TestUnitPassesSystemdAnalyze(t *testing.T) {
 	}
 	installed, _, _ := strings.Cut(settings["ExecStart"], " ")
 	copied := filepath.Join(t.TempDir(), path.Base(unitFile))
-	if err := os.WriteFile(copied, []byte(strings.Replace(text, "ExecStart="+installed, "ExecStart="+program, 1)), 0o644); err != nil {
+	if err := os.WriteFile(copied, []byte(strings.Replace(text, "ExecStart="+installed, "ExecStart="+program, 1)),
+		0o644); err != nil {
 		t.Fatal(err)
 	}
 	// systemd only warns of an unknown setting, so any output is a failure.
-	out, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify", "--man=no", "--recursive-errors=no", copied).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify",
+		"--man=no", "--recursive-errors=no", copied).CombinedOutput()
 	if err != nil || len(out) > 0 {
 		t.Errorf("%v\n%s", err, out)
 	}
@@ -55,7 +57,8 @@ func TestUnitPassesSystemdAnalyze(t *testing.T) {
 func TestUnitSettings(t *testing.T) {
 	_, settings := unit(t)
 	if got := settings["StartLimitIntervalSec"]; got != "0" {
-		t.Errorf("StartLimitIntervalSec=%s, want 0: systemd would stop restarting a node whose disk is full for a few minutes", got)
+		t.Errorf("StartLimitIntervalSec=%s, want 0: systemd would stop restarting a node whose disk is full "+
+			"for a few minutes", got)
 	}
 	if got, ok := settings["ProcSubset"]; ok {
 		t.Errorf("ProcSubset=%s, want it unset: Go could not read the listen backlog limit, and would use 128", got)

@@ -32,21 +32,25 @@ func newOrgApply() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply --org NAME --legal-name TEXT [--admin FILE.pub]... [--namespace TYPE:VALUE]... [--dir DIR]",
 		Short: "Write a new organisation's application to the members",
-		Long: `Write an application to DIR/application. It holds a proposal file and the public admin keys. Send it to a member,
-which submits it with quorate gov propose. The command needs no network, and never overwrites a key.
+		Long: `Write an application to DIR/application. It holds a proposal file and the public admin keys. Send it
+to a member, which submits it with quorate gov propose. The command needs no network, and never overwrites a key.
 
 Each admin generates their own key, and --admin names its public half. Without --admin, you are the only admin, and the
 command generates your admin key and a first line key (a factory's signing key) in DIR/keys.`,
-		Example: `  quorate org apply --org new-cells --legal-name "New Cells Ltd" --namespace serial:NEW- --namespace dns:new-cells.example
+		Example: `  quorate org apply --org new-cells --legal-name "New Cells Ltd" --namespace serial:NEW- \
+    --namespace dns:new-cells.example
   quorate org apply --org new-cells --legal-name "New Cells Ltd" --admin ann.pub --admin bo.pub --admins-needed 2`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&a.form.Name, "org", "", "short name of the organisation: lower-case letters, digits and hyphens")
 	f.StringVar(&a.form.LegalName, "legal-name", "", "legal name of the organisation")
-	f.StringSliceVar(&a.form.Roles, "role", []string{"vendor"}, "role to apply for: vendor, operator, regulator, relying-party or member")
+	f.StringSliceVar(&a.form.Roles, "role", []string{"vendor"},
+		"role to apply for: vendor, operator, regulator, relying-party or member")
 	f.StringSliceVar(&a.form.Profiles, "profile", []string{"small-cell"}, input.ProfileHelp())
-	f.StringArrayVar(&a.namespaces, "namespace", nil, "names to apply for, as serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC or hardware:OID; may be repeated")
-	f.StringArrayVar(&a.admins, "admin", nil, "public key of an admin, from quorate key new or quorate key public; may be repeated")
+	f.StringArrayVar(&a.namespaces, "namespace", nil,
+		"names to apply for, as serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC or hardware:OID; may be repeated")
+	f.StringArrayVar(&a.admins, "admin", nil,
+		"public key of an admin, from quorate key new or quorate key public; may be repeated")
 	f.Uint64Var(&a.form.AdminsNeeded, "admins-needed", 1, "number of admins that must sign for the organisation")
 	f.Uint64Var(&a.form.QuotaDay, "quota-day", 100_000, "certificates per UTC day")
 	f.Uint64Var(&a.form.QuotaTotal, "quota-total", 10_000_000, "certificates in total")
@@ -86,7 +90,10 @@ func (a *application) write(dir string) (keys []cli.GeneratedKey, ids []string, 
 	}
 	files, keys := a.admins, []cli.GeneratedKey{}
 	if len(files) == 0 {
-		keys, err = cli.GenerateKeys("", cli.NewKeyFile{Name: filepath.Join(dir, "keys", "admin-1"), Kind: profile.P256},
+		keys, err = cli.GenerateKeys("", cli.NewKeyFile{
+			Name: filepath.Join(dir, "keys", "admin-1"),
+			Kind: profile.P256,
+		},
 			cli.NewKeyFile{Name: filepath.Join(dir, "keys", "line"), Kind: profile.P256})
 		if err != nil {
 			return nil, nil, "", err
@@ -119,7 +126,8 @@ func readAdmins(files []string) (admins [][]byte, _ error) {
 			return nil, err
 		}
 		if i := slices.IndexFunc(admins, func(other []byte) bool { return bytes.Equal(other, spki) }); i >= 0 {
-			return nil, input.Usage(fmt.Errorf("%s and %s are the same key; each admin needs their own", files[i], file))
+			return nil, input.Usage(fmt.Errorf("%s and %s are the same key; each admin needs their own",
+				files[i], file))
 		}
 		admins = append(admins, spki)
 	}
@@ -148,12 +156,16 @@ func (a *application) proposal(admins int) ([]byte, error) {
 	for _, namespace := range a.namespaces {
 		kind, value, _ := strings.Cut(namespace, ":")
 		if value == "" || !slices.Contains([]string{"serial", "dns", "plmn", "hardware", "e164"}, kind) {
-			return nil, fmt.Errorf("invalid --namespace %q: use serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC, hardware:OID or e164:+PREFIX", namespace)
+			return nil, fmt.Errorf("invalid --namespace %q: use serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC, "+
+				"hardware:OID or e164:+PREFIX", namespace)
 		}
-		operations = append(operations, map[string]any{"namespace": map[string]string{"owner": a.form.Name, "type": kind, "value": value}})
+		operations = append(operations, map[string]any{
+			"namespace": map[string]string{"owner": a.form.Name, "type": kind, "value": value},
+		})
 	}
 	if len(operations) > ledger.MaxProposalBodies {
-		return nil, fmt.Errorf("%d namespaces are too many for one proposal: apply for at most %d", len(a.namespaces), ledger.MaxProposalBodies-1)
+		return nil, fmt.Errorf("%d namespaces are too many for one proposal: apply for at most %d",
+			len(a.namespaces), ledger.MaxProposalBodies-1)
 	}
 	data, err := json.MarshalIndent(map[string]any{"operations": operations}, "", "  ")
 	return append(data, '\n'), err

@@ -21,7 +21,9 @@ func TestApplyPrintsAdminKeyIDs(t *testing.T) {
 	var out strings.Builder
 	cmd := newOrgApply()
 	cmd.SetOut(&out)
-	cmd.SetArgs([]string{"--org", "new-cells", "--legal-name", "New", "--dir", dir, "--admin", keys[0].Public, "--admin", keys[1].Public})
+	cmd.SetArgs([]string{
+		"--org", "new-cells", "--legal-name", "New", "--dir", dir, "--admin", keys[0].Public, "--admin", keys[1].Public,
+	})
 	if err := cmd.Execute(); err != nil {
 		t.Fatal(err)
 	}

@@ -47,13 +47,15 @@ func (f *caForm) command(cmd *cobra.Command) *cobra.Command {
 func newCARegister() *cobra.Command {
 	var f caForm
 	cmd := f.command(&cobra.Command{
-		Use:   "register (--key CAKEY | --challenge FILE | --proof FILE) [--namespace NAMESPACE]... (--signer ADMIN... | --offer FILE) CACERT",
+		Use: "register (--key CAKEY | --challenge FILE | --proof FILE) [--namespace NAMESPACE]... " +
+			"(--signer ADMIN... | --offer FILE) CACERT",
 		Short: "Register an organisation's own CA",
-		Long: `Register a CA certificate for the organisation whose admins sign. No vote is needed. The CA's key signs too, so that
-nobody can register somebody else's CA. docs/reference/profiles.md lists the requirements for the certificate.
+		Long: `Register a CA certificate for the organisation whose admins sign. No vote is needed. The CA's key
+signs too, so that nobody can register somebody else's CA. docs/reference/profiles.md lists the requirements for the
+certificate.
 
-With --namespace, the CA endorses the certificates that it issues in those namespaces, and "quorate cert submit --ca" can
-publish them. Registering the same certificate again replaces its namespaces.
+With --namespace, the CA endorses the certificates that it issues in those namespaces, and "quorate cert submit --ca"
+can publish them. Registering the same certificate again replaces its namespaces.
 
 A device's serial comes from the names in its certificate. If the CA's certificates share one subject or have none, as
 Matter, Android and TPM certificates do, say with --device-id what tells them apart. A change applies to later
@@ -64,14 +66,17 @@ After the registration, nodes answer OCSP requests about the CA's certificates w
 
 If the command cannot open the CA's key, run it with --challenge, sign that file where the key is, and run it again with
 --proof. See docs/guides/factory/existing-devices.md.`,
-		Example: "  quorate org ca register --key ca.key --namespace dns:op-one.example --signer admin-1.key --signer admin-2.key ca.pem",
+		Example: "  quorate org ca register --key ca.key --namespace dns:op-one.example --signer admin-1.key " +
+			"--signer admin-2.key ca.pem",
 	})
 	cmd.Flags().StringArrayVar(&f.namespaces, "namespace", nil,
 		"a namespace in which the CA endorses certificates, as VALUE, TYPE:VALUE or an id; may be repeated")
 	cmd.Flags().StringVar(&f.deviceID, "device-id", "",
-		"what identifies a device: key, serial-number, subject:ATTRIBUTE or names (default: as registered before, or names)")
+		"what identifies a device: key, serial-number, subject:ATTRIBUTE or names (default: "+
+			"as registered before, or names)")
 	cmd.Flags().StringVar(&f.prefix, "serial-prefix", "",
-		"with --device-id, the text that begins each serial (default for key and serial-number: the CA's only serial namespace)")
+		"with --device-id, the text that begins each serial (default for key and serial-number: "+
+			"the CA's only serial namespace)")
 	return cmd
 }
 
@@ -79,8 +84,9 @@ func newCARetire() *cobra.Command {
 	return cli.Irreversible(new(caForm).command(&cobra.Command{
 		Use:   "retire (--key CAKEY | --challenge FILE | --proof FILE) (--signer ADMIN... | --offer FILE) CACERT",
 		Short: "Stop a CA from endorsing new certificates, and keep its existing ones valid",
-		Long: `Remove all namespaces from a CA's registration, so that it endorses no new certificates. Its published certificates stay
-valid, and nodes still answer OCSP requests about them. To undo this, register the CA again with namespaces.
+		Long: `Remove all namespaces from a CA's registration, so that it endorses no new certificates. Its published
+certificates stay valid, and nodes still answer OCSP requests about them. To undo this, register the CA again with
+namespaces.
 
 If the CA's key is lost or stolen, use "quorate org ca revoke" instead. That command does not need the key.`,
 		Example: "  quorate org ca retire --key ca.key --signer admin-1.key --signer admin-2.key ca.pem",
@@ -91,15 +97,16 @@ func newCARevoke() *cobra.Command {
 	return revokeCommand(&cobra.Command{
 		Use:   "revoke [--from-index INDEX] [--reason REASON] (--signer ADMIN... | --offer FILE) CA",
 		Short: "Disable a CA and revoke the certificates that it endorsed",
-		Long: `Disable a CA's key, and revoke every certificate that it endorsed at log index --from-index or later. CA is a certificate file
-or the id of the key. All registered certificates of that key are affected. This cannot be undone, and the key can never
-be registered again. The organisation's admins sign, or the governance keys of a quorum of members.
+		Long: `Disable a CA's key, and revoke every certificate that it endorsed at log index --from-index or later.
+CA is a certificate file or the id of the key. All registered certificates of that key are affected. This cannot be
+undone, and the key can never be registered again. The organisation's admins sign, or the governance keys of a quorum
+of members.
 
 Certificates that the CA issued but nobody published now need the admins' signatures; see
 "quorate cert submit --countersigner".
 
-Keep running "quorate org ca responders" with the CA's key until its last certificate has expired. Otherwise nodes answer
-OCSP requests with "unauthorized", and some clients then accept a revoked certificate.`,
+Keep running "quorate org ca responders" with the CA's key until its last certificate has expired. Otherwise nodes
+answer OCSP requests with "unauthorized", and some clients then accept a revoked certificate.`,
 		Example: "  quorate org ca revoke --from-index 120 --signer admin-1.key --signer admin-2.key ca.pem",
 	}, ledger.ScopeCA, registeredTarget(input.CANamed))
 }
@@ -158,7 +165,9 @@ func (f *caForm) registration(s *signing.Session, der []byte) (op ledger.CA, err
 }
 
 // identifier returns what identifies the CA's devices. serials are the CA's serial namespaces.
-func (f *caForm) identifier(s *signing.Session, certificate ledger.Hash, serials []client.Namespace) (ledger.Identifier, error) {
+func (f *caForm) identifier(
+	s *signing.Session, certificate ledger.Hash, serials []client.Namespace,
+) (ledger.Identifier, error) {
 	if f.deviceID == "" && f.prefix == "" {
 		registered, err := s.Client.Registry().Authorities(s.Ctx)
 		if i := slices.IndexFunc(registered, func(a client.Authority) bool { return a.ID == certificate }); i >= 0 {
@@ -172,7 +181,8 @@ func (f *caForm) identifier(s *signing.Session, certificate ledger.Hash, serials
 		return id, input.Usage(fmt.Errorf("--device-id: %w", err))
 	case id.Source <= ledger.FromAttribute || id.Prefix != "":
 	case len(serials) != 1:
-		return id, input.Usage(fmt.Errorf("the CA has %d serial namespaces; give one with --namespace, or choose with --serial-prefix", len(serials)))
+		return id, input.Usage(fmt.Errorf("the CA has %d serial namespaces; give one with --namespace, "+
+			"or choose with --serial-prefix", len(serials)))
 	default:
 		id.Prefix = serials[0].Value
 	}
@@ -210,8 +220,8 @@ func caRefusal(cert *profile.Authority, code reason.Code) string {
 	return ""
 }
 
-// namespacesOf finds active namespaces of an organisation, each by its value, TYPE:VALUE or id. It sorts the ids, so that
-// the order of the names does not change a registration.
+// namespacesOf finds active namespaces of an organisation, each by its value, TYPE:VALUE or id. It sorts the ids, so
+// that the order of the names does not change a registration.
 func namespacesOf(all []client.Namespace, owner ledger.OrgID, names []string) (out []ledger.OrgID, err error) {
 	for _, name := range names {
 		var found []ledger.OrgID
@@ -226,7 +236,8 @@ func namespacesOf(all []client.Namespace, owner ledger.OrgID, names []string) (o
 		case 1:
 			out = append(out, found[0])
 		default:
-			return nil, input.Usage(fmt.Errorf("%q matches %d namespaces; add the type, as in dns:example.org, or give the id", name, len(found)))
+			return nil, input.Usage(fmt.Errorf("%q matches %d namespaces; add the type, as in dns:example.org, "+
+				"or give the id", name, len(found)))
 		}
 	}
 	slices.SortFunc(out, func(a, b ledger.OrgID) int { return bytes.Compare(a[:], b[:]) })

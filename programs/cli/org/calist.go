@@ -15,8 +15,8 @@ func newCAList() *cobra.Command {
 	return listCommand(&cobra.Command{
 		Use:   "list [--org NAME]",
 		Short: "List registered CAs and the namespaces in which they endorse certificates",
-		Long: `List the registered CA certificates. KEY is the id that "quorate org ca revoke" takes. A CA without namespaces, an expired CA
-and a revoked CA endorse no new certificates on their own.
+		Long: `List the registered CA certificates. KEY is the id that "quorate org ca revoke" takes. A CA without
+namespaces, an expired CA and a revoked CA endorse no new certificates on their own.
 
 Registrations and revocations are verified against the log. The completeness of the list is reported by the node and is
 not verified.`,
@@ -52,9 +52,19 @@ func listCAs(l *selection) (rows []row, _ error) {
 		if !l.includes(ca.Owner) {
 			continue
 		}
-		x := listedCA{Certificate: fmt.Sprintf("%x", ca.ID), Key: fmt.Sprintf("%x", ca.Key), Owner: ca.Owner.String(), OwnerName: l.Name(ca.Owner),
-			Status: "active", NamespaceNames: namespaceNames(ca.Namespaces, namespaces), Expires: time.Unix(ca.NotAfter, 0).UTC(), LogIndex: ca.LogIndex,
-			Revocation: l.keyRevocation(&ca.Registered), DeviceID: ca.Identifier.String(), SerialPrefix: ca.Identifier.Prefix}
+		x := listedCA{
+			Certificate:    fmt.Sprintf("%x", ca.ID),
+			Key:            fmt.Sprintf("%x", ca.Key),
+			Owner:          ca.Owner.String(),
+			OwnerName:      l.Name(ca.Owner),
+			Status:         "active",
+			NamespaceNames: namespaceNames(ca.Namespaces, namespaces),
+			Expires:        time.Unix(ca.NotAfter, 0).UTC(),
+			LogIndex:       ca.LogIndex,
+			Revocation:     l.keyRevocation(&ca.Registered),
+			DeviceID:       ca.Identifier.String(),
+			SerialPrefix:   ca.Identifier.Prefix,
+		}
 		slices.Sort(x.NamespaceNames)
 		var notes []string
 		if x.Revocation != nil {
@@ -65,7 +75,8 @@ func listCAs(l *selection) (rows []row, _ error) {
 		if ca.Identifier.Source != ledger.FromNames {
 			notes = append(notes, "devices identified by "+x.DeviceID)
 		}
-		rows = append(rows, rowOf(x, x.Key, x.OwnerName, x.Status, strings.Join(x.NamespaceNames, ","), x.Expires.Format(time.RFC3339), x.LogIndex, strings.Join(notes, "; ")))
+		rows = append(rows, rowOf(x, x.Key, x.OwnerName, x.Status, strings.Join(x.NamespaceNames, ","),
+			x.Expires.Format(time.RFC3339), x.LogIndex, strings.Join(notes, "; ")))
 	}
 	return rows, nil
 }

@@ -21,7 +21,8 @@ func (p *caPossession) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&p.key, "key", "", "the CA's key, as a file or a KMS URI; it is only used to sign the registration")
 	f.StringVar(&p.challenge, "challenge", "", "write the bytes that the CA's key must sign to this file, and stop")
-	f.StringVar(&p.proof, "proof", "", "file with the CA's signature over the challenge, as openssl dgst -sign writes it")
+	f.StringVar(&p.proof, "proof", "",
+		"file with the CA's signature over the challenge, as openssl dgst -sign writes it")
 }
 
 // sign returns the CA's signature over message and its algorithm. file names the CA's certificate in errors.
@@ -35,7 +36,8 @@ func (p *caPossession) sign(cert *profile.Authority, file string, message []byte
 				return alg, sig, nil
 			}
 		}
-		return 0, nil, reason.New(reason.CAPossession, "%s is not a signature by the key of %s over the challenge", p.proof, file)
+		return 0, nil, reason.New(reason.CAPossession, "%s is not a signature by the key of %s over the challenge",
+			p.proof, file)
 	}
 	key, err := keystore.Open(p.key)
 	if err != nil {

@@ -47,8 +47,9 @@ func newCAResponders() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "responders (--key CAKEY | --export DIR | --install DIR) [--valid 168h] [--interval 24h] CACERT",
 		Short: "Let the members' nodes answer OCSP for a registered CA",
-		Long: `Issue an OCSP responder certificate to every member, and install it on the member's node. The nodes then answer for the
-CA, so ordinary OCSP clients only need to trust the CA. Register the CA first, and name the nodes of all members with
+		Long: `Issue an OCSP responder certificate to every member, and install it on the member's node. The nodes
+then answer for the CA, so ordinary OCSP clients only need to trust the CA. Register the CA first, and name the nodes
+of all members with
 --node. The responder keys come from the verified member set. The CA's key never leaves this machine.
 
 Responder certificates cannot be revoked, so they are short-lived. Renew them with --interval, or run the command from a
@@ -65,9 +66,12 @@ certificate for each key, and send these to the nodes with --install. See docs/g
 	d.Flags(cmd)
 	cmd.Flags().StringVar(&d.key, "key", "", "the CA's key, as a file or a KMS URI")
 	cmd.Flags().StringVar(&d.export, "export", "", "write the members' responder keys to this directory, and stop")
-	cmd.Flags().StringVar(&d.install, "install", "", "directory of responder certificates that the CA issued for the exported keys")
-	cmd.Flags().DurationVar(&d.valid, "valid", responders.DefaultValidity, "how long a responder certificate is valid; at most 336h (14 days)")
-	cmd.Flags().DurationVar(&d.interval, "interval", 0, "keep running and renew at this interval, at most half of --valid (default: run once)")
+	cmd.Flags().StringVar(&d.install, "install", "",
+		"directory of responder certificates that the CA issued for the exported keys")
+	cmd.Flags().DurationVar(&d.valid, "valid", responders.DefaultValidity,
+		"how long a responder certificate is valid; at most 336h (14 days)")
+	cmd.Flags().DurationVar(&d.interval, "interval", 0,
+		"keep running and renew at this interval, at most half of --valid (default: run once)")
 	cmd.Flags().DurationVar(&d.maxAge, "max-age", time.Hour, "maximum age of the proof that the member set is current")
 	return cli.Stream(cmd, func(cmd *cobra.Command, args []string, emit func(*responderResult) error) error {
 		if err := cli.ExactlyOne(cmd, "key", "export", "install"); err != nil {
@@ -80,7 +84,8 @@ certificate for each key, and send these to the nodes with --install. See docs/g
 
 func (d *responderIssuer) run(ctx context.Context, file string) error {
 	if d.valid <= 2*responders.Backdate || d.valid > ocsp.MaxDelegation || d.interval < 0 || d.interval > d.valid/2 {
-		return input.Usage(fmt.Errorf("--valid %v --interval %v is invalid; --valid must be more than %v and at most %v, and --interval at most half of it",
+		return input.Usage(fmt.Errorf("--valid %v --interval %v is invalid; "+
+			"--valid must be more than %v and at most %v, and --interval at most half of it",
 			d.valid, d.interval, 2*responders.Backdate, ocsp.MaxDelegation))
 	}
 	var err error
@@ -154,7 +159,14 @@ func (d *responderIssuer) exportKeys(ctx context.Context, c *client.Client) erro
 
 // round renews the responder certificates and prints what each node did.
 func (d *responderIssuer) round(ctx context.Context, c *client.Client) error {
-	cfg := responders.Config{Client: c, Nodes: d.Nodes, CA: d.issuer, Key: d.signer, Validity: d.valid, MaxAge: d.maxAge}
+	cfg := responders.Config{
+		Client:   c,
+		Nodes:    d.Nodes,
+		CA:       d.issuer,
+		Key:      d.signer,
+		Validity: d.valid,
+		MaxAge:   d.maxAge,
+	}
 	if d.install != "" {
 		for it, err := range cli.Certificates([]string{d.install}, strings.NewReader(""), d.err) {
 			if err != nil {
@@ -167,7 +179,11 @@ func (d *responderIssuer) round(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	r := &responderResult{Expires: report.NotAfter.UTC().Truncate(time.Second), Installed: map[string]bool{}, Failures: map[string]string{}}
+	r := &responderResult{
+		Expires:   report.NotAfter.UTC().Truncate(time.Second),
+		Installed: map[string]bool{},
+		Failures:  map[string]string{},
+	}
 	for _, x := range report.Certificates {
 		r.Installed[x.Member] = x.Installed
 	}

@@ -39,9 +39,9 @@ func newCRL() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "crl --key CAKEY --out FILE CACERT",
 		Short: "Write the certificate revocation list of a registered CA",
-		Long: `Read the log, verify the status of the certificates that the CA has published, and sign a CRL of those that
-are revoked or suspended. Run the command from a timer, well within --valid. With --state it reads only
-the log entries that are new since the last run.
+		Long: `Read the log, verify the status of the certificates that the CA has published, and sign a CRL of those
+that are revoked or suspended. Run the command from a timer, well within --valid. With --state it reads only the log
+entries that are new since the last run.
 
 The CRL covers all of the CA's published certificates. With --base-url, --out is a directory, and the command
 writes one DER file for each shard, 0.crl and so on, each limited to the certificates that name its URL.`,
@@ -101,7 +101,9 @@ func (c *crlCommand) run(ctx context.Context, file string, emit func(*cli.Summar
 }
 
 // readState reads the log to its end. Without --state it uses a temporary directory.
-func (c *crlCommand) readState(ctx context.Context, nodes *client.Client, issuer *x509.Certificate) (*crl.State, error) {
+func (c *crlCommand) readState(
+	ctx context.Context, nodes *client.Client, issuer *x509.Certificate,
+) (*crl.State, error) {
 	path := c.state
 	if path == "" {
 		dir, err := os.MkdirTemp("", "quorate-crl-")
@@ -111,7 +113,12 @@ func (c *crlCommand) readState(ctx context.Context, nodes *client.Client, issuer
 		defer os.RemoveAll(dir)
 		path = dir
 	}
-	m, err := mirror.Open(mirror.Config{Client: nodes, Dir: path, MaxAge: crl.MaxLifetime, CAs: []*x509.Certificate{issuer}})
+	m, err := mirror.Open(mirror.Config{
+		Client: nodes,
+		Dir:    path,
+		MaxAge: crl.MaxLifetime,
+		CAs:    []*x509.Certificate{issuer},
+	})
 	if err != nil {
 		return nil, input.Usage(err)
 	}
@@ -148,8 +155,14 @@ func (c *crlCommand) write(signer *crl.Signer, state *crl.State, emit func(*cli.
 			return err
 		}
 		listed := len(list.RevokedCertificateEntries)
-		written := cli.Summarise(map[string]any{"file": path, "listed": listed, "as_of": list.ThisUpdate, "next_update": list.NextUpdate},
-			"written  %s  %d listed  as of %s  next update %s", path, listed, list.ThisUpdate.Format(time.RFC3339), list.NextUpdate.Format(time.RFC3339))
+		written := cli.Summarise(map[string]any{
+			"file":        path,
+			"listed":      listed,
+			"as_of":       list.ThisUpdate,
+			"next_update": list.NextUpdate,
+		},
+			"written  %s  %d listed  as of %s  next update %s", path, listed, list.ThisUpdate.Format(time.RFC3339),
+			list.NextUpdate.Format(time.RFC3339))
 		if err := emit(written); err != nil {
 			return err
 		}

@@ -166,7 +166,8 @@ func registerKey(s *signing.Session, kind string, l *ledger.LineKey, path string
 		return nil, err
 	}
 	x := newKeyJSON(l)
-	return cli.Summarise(map[string]any{"log_index": index, "line_key": x}, "registered  %s %s at log index %d", kind, x.ID, index), nil
+	return cli.Summarise(map[string]any{"log_index": index, "line_key": x}, "registered  %s %s at log index %d",
+		kind, x.ID, index), nil
 }
 
 func newKeyRevoke() *cobra.Command {

@@ -48,7 +48,8 @@ func parseRange(text string) (ledger.Range, error) {
 	from, err1 := strconv.ParseUint(low, 10, 64)
 	to, err2 := strconv.ParseUint(high, 10, 64)
 	if at < 0 || !ok || err1 != nil || err2 != nil {
-		return ledger.Range{}, input.Usage(fmt.Errorf("--range %q is invalid; use PREFIX:LOW-HIGH, such as ACME-:1-5000", text))
+		return ledger.Range{}, input.Usage(fmt.Errorf("--range %q is invalid; use PREFIX:LOW-HIGH, "+
+			"such as ACME-:1-5000", text))
 	}
 	return ledger.Range{Prefix: text[:at], Low: from, High: to}, nil
 }

@@ -36,17 +36,18 @@ func (r row) MarshalJSON() ([]byte, error) { return json.Marshal(r.item) }
 // listCommand completes a command that prints the items that list returns, under the given headers.
 func listCommand(cmd *cobra.Command, headers []string, list func(*selection) ([]row, error)) *cobra.Command {
 	org := cmd.Flags().String("org", "", "list only the entries of this organisation, given by its short name or id")
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) (items []row, err error) {
-		l := &selection{Registry: offer.Registry{Ctx: cmd.Context(), Client: c}, now: time.Now()}
-		if _, err = l.Organisations(); err == nil && *org != "" {
-			l.only, err = l.Organisation(*org)
-		}
-		if err != nil {
-			return nil, err
-		}
-		items, err = list(l)
-		return append([]row{}, items...), err
-	}, cli.Rows(headers, func(r row) []any { return r.cells }))
+	return cli.Query(cmd,
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, _ []string) (items []row, err error) {
+			l := &selection{Registry: offer.Registry{Ctx: cmd.Context(), Client: c}, now: time.Now()}
+			if _, err = l.Organisations(); err == nil && *org != "" {
+				l.only, err = l.Organisation(*org)
+			}
+			if err != nil {
+				return nil, err
+			}
+			items, err = list(l)
+			return append([]row{}, items...), err
+		}, cli.Rows(headers, func(r row) []any { return r.cells }))
 }
 
 // includes reports whether the entries of an organisation are to be listed.
@@ -66,7 +67,12 @@ func revocationOf(records []record.BulkRevocation) *revocation {
 		return nil
 	}
 	last := records[len(records)-1]
-	r := &revocation{From: last.From, LogIndex: last.LogIndex, By: last.Authority.String(), Reason: ledger.ReasonName(last.Reason)}
+	r := &revocation{
+		From:     last.From,
+		LogIndex: last.LogIndex,
+		By:       last.Authority.String(),
+		Reason:   ledger.ReasonName(last.Reason),
+	}
 	for _, c := range records {
 		r.From = min(r.From, c.From)
 	}
@@ -87,7 +93,9 @@ func (l *selection) keyRevocation(k *record.RegisteredKey) *revocation {
 	if len(k.BulkRevocations) > 0 || owner == nil || !k.Countersigned(&owner.Org) {
 		return revocationOf(k.BulkRevocations)
 	}
-	return revocationOf(slices.DeleteFunc(slices.Clone(owner.BulkRevocations), func(c record.BulkRevocation) bool { return c.LogIndex <= k.LogIndex }))
+	return revocationOf(slices.DeleteFunc(slices.Clone(owner.BulkRevocations), func(c record.BulkRevocation) bool {
+		return c.LogIndex <= k.LogIndex
+	}))
 }
 
 const countersignNote = "admins must countersign"

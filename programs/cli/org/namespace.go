@@ -14,8 +14,9 @@ func newNamespaces() *cobra.Command {
 	return listCommand(&cobra.Command{
 		Use:   "namespaces [--org NAME]",
 		Short: "List the active namespaces and their owners",
-		Long: `List the active namespaces. Registrations are verified against the log. A later change of owner, whether a namespace is
-still active, and the completeness of the list are reported by the node and are not verified. --json includes the ids.`,
+		Long: `List the active namespaces. Registrations are verified against the log. A later change of owner,
+whether a namespace is still active, and the completeness of the list are reported by the node and are not verified.
+--json includes the ids.`,
 		Example: "  quorate org namespaces",
 	}, []string{"NAMESPACE", "OWNER", "NOTES"}, listNamespaces)
 }
@@ -44,7 +45,8 @@ func listNamespaces(l *selection) (rows []row, _ error) {
 		}
 		x := listedNamespace{OwnerName: l.Name(n.Owner), Changed: n.Changed, ID: n.ID.String(),
 			Owner: n.Owner.String(), Type: ledger.NamespaceTypeName(n.Type), Value: n.Value}
-		rows = append(rows, rowOf(x, namespaceName(&n.Namespace), x.OwnerName, strings.Join(changedNotes(n.Changed), "")))
+		rows = append(rows,
+			rowOf(x, namespaceName(&n.Namespace), x.OwnerName, strings.Join(changedNotes(n.Changed), "")))
 	}
 	return rows, nil
 }

@@ -24,8 +24,8 @@ import (
 func New() *cobra.Command {
 	cmd := cli.Noun("org", "List organisations, and manage your own keys and CAs",
 		newOrgApply(), newOrgList(), newOrgAgree(), newOrgUpdate(), newOrgRevoke(), newNamespaces(), newKey(), newCA())
-	cmd.Long = `The members admit and change organisations by vote; see "quorate gov propose". An organisation's admins change its admin
-keys without a vote. If the keys are lost, the members can replace them.`
+	cmd.Long = `The members admit and change organisations by vote; see "quorate gov propose". An organisation's
+admins change its admin keys without a vote. If the keys are lost, the members can replace them.`
 	return cmd
 }
 
@@ -33,8 +33,8 @@ func newOrgList() *cobra.Command {
 	return listCommand(&cobra.Command{
 		Use:   "list",
 		Short: "List organisations with their roles, quotas and allowances",
-		Long: `List organisations. ADMINS shows how many admins must sign, and how many there are. --json includes the ids of the
-organisations and of their admin keys.
+		Long: `List organisations. ADMINS shows how many admins must sign, and how many there are. --json includes
+the ids of the organisations and of their admin keys.
 
 ALLOWANCE shows how much the organisation's fullest key or account has used, and how much it may add to the log in a
 day besides certificates and revocations. The keys of devices are left out. The members grant the allowance by vote.
@@ -75,10 +75,22 @@ func listOrganisations(l *selection) (rows []row, _ error) {
 		if !l.includes(o.ID) {
 			continue
 		}
-		x := listedOrganisation{Status: o.State.String(), Changed: o.Changed, Revocation: revocationOf(o.BulkRevocations),
-			ID: o.ID.String(), Name: o.Name, LegalName: o.LegalName, Roles: ledger.RoleNames(o.Roles), AdminsNeeded: o.AdminM,
-			Profiles: append([]uint64{}, o.Profiles...), QuotaDay: o.QuotaDay, QuotaTotal: o.QuotaTotal,
-			LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB}
+		x := listedOrganisation{
+			Status:       o.State.String(),
+			Changed:      o.Changed,
+			Revocation:   revocationOf(o.BulkRevocations),
+			ID:           o.ID.String(),
+			Name:         o.Name,
+			LegalName:    o.LegalName,
+			Roles:        ledger.RoleNames(o.Roles),
+			AdminsNeeded: o.AdminM,
+			Profiles:     append([]uint64{}, o.Profiles...),
+			QuotaDay:     o.QuotaDay,
+			QuotaTotal:   o.QuotaTotal,
+			LegacyRSA:    o.LegacyRSA,
+			SM2:          o.SM2,
+			AllowanceMiB: o.AllowanceMiB,
+		}
 		used, err := quota.UsedAllowance(l.Ctx, l.Client, o.ID, &o.Org, l.now)
 		if err != nil {
 			return nil, err
@@ -88,7 +100,8 @@ func listOrganisations(l *selection) (rows []row, _ error) {
 		for _, spki := range o.AdminKeys {
 			x.Admins = append(x.Admins, fmt.Sprintf("%x", ledger.Sum(spki)))
 		}
-		rows = append(rows, rowOf(x, o.Name, o.LegalName, x.Status, strings.Join(x.Roles, ","), fmt.Sprintf("%d of %d", o.AdminM, len(o.AdminKeys)),
+		rows = append(rows, rowOf(x, o.Name, o.LegalName, x.Status, strings.Join(x.Roles, ","),
+			fmt.Sprintf("%d of %d", o.AdminM, len(o.AdminKeys)),
 			input.ProfileNames(o.Profiles), o.QuotaDay, o.QuotaTotal, allowance,
 			strings.Join(append(changedNotes(o.Changed), x.Revocation.notes()...), "; ")))
 	}
@@ -100,35 +113,41 @@ func newOrgAgree() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "agree --org NAME --out FILE KEY",
 		Short: "Consent to becoming an admin of an organisation",
-		Long: `Sign your consent to becoming an admin, with your new private key KEY. The file that the command writes contains the
-public key and that signature. Send it to the current admins, who add it with "quorate org update". If they have lost
-their keys, send it to a member, who adds it with "quorate gov propose".`,
+		Long: `Sign your consent to becoming an admin, with your new private key KEY. The file that the command
+writes contains the public key and that signature. Send it to the current admins, who add it with "quorate org
+update". If they have lost their keys, send it to a member, who adds it with "quorate gov propose".`,
 		Example: "  quorate org agree --org acme-cells --out ann.admin ann.key",
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&org, "org", "", "the organisation, by its short name or id")
 	cmd.Flags().StringVar(&out, "out", "", "the file to write")
 	cli.Require(cmd, "org", "out")
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, paths []string) (*cli.Summary, error) {
-		o, err := (&offer.Registry{Ctx: cmd.Context(), Client: c}).Organisation(org)
-		if err != nil {
-			return nil, err
-		}
-		key, spki, err := input.ReadSigner(paths[0])
-		if err != nil {
-			return nil, err
-		}
-		sig, err := key.SignCOSE(ledger.AdminMessage(o.ID, spki))
-		if err != nil {
-			return nil, input.Usage(err)
-		}
-		if err := input.WriteNamed(out, governance.AdminFile{Organisation: o.ID.String(), SPKI: spki, Alg: key.Alg(), Possession: sig}.Encode()); err != nil {
-			return nil, err
-		}
-		id := fmt.Sprintf("%x", key.KeyID())
-		return cli.Summarise(map[string]string{"file": out, "key_id": id, "organisation": o.ID.String()},
-			"Wrote %s. Key %s agrees to be an admin of %s (%s).", out, id, o.Name, o.ID), nil
-	}, cli.ShowSummary)
+	return cli.Query(cmd,
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, paths []string) (*cli.Summary, error) {
+			o, err := (&offer.Registry{Ctx: cmd.Context(), Client: c}).Organisation(org)
+			if err != nil {
+				return nil, err
+			}
+			key, spki, err := input.ReadSigner(paths[0])
+			if err != nil {
+				return nil, err
+			}
+			sig, err := key.SignCOSE(ledger.AdminMessage(o.ID, spki))
+			if err != nil {
+				return nil, input.Usage(err)
+			}
+			if err := input.WriteNamed(out, governance.AdminFile{
+				Organisation: o.ID.String(),
+				SPKI:         spki,
+				Alg:          key.Alg(),
+				Possession:   sig,
+			}.Encode()); err != nil {
+				return nil, err
+			}
+			id := fmt.Sprintf("%x", key.KeyID())
+			return cli.Summarise(map[string]string{"file": out, "key_id": id, "organisation": o.ID.String()},
+				"Wrote %s. Key %s agrees to be an admin of %s (%s).", out, id, o.Name, o.ID), nil
+		}, cli.ShowSummary)
 }
 
 func newOrgUpdate() *cobra.Command {
@@ -136,10 +155,11 @@ func newOrgUpdate() *cobra.Command {
 	var needed, of uint64
 	var add, remove []string
 	cmd := &cobra.Command{
-		Use:   "update --org NAME --needed M --of N [--add FILE]... [--remove KEY]... (--signer ADMIN... | --offer FILE)",
+		Use: "update --org NAME --needed M --of N [--add FILE]... [--remove KEY]... (--signer ADMIN... " +
+			"| --offer FILE)",
 		Short: "Change an organisation's admin keys",
-		Long: `Add or remove admin keys, and set how many of them must sign. The current admins sign the change. Each new admin first
-runs "quorate org agree". A removed key can never be added again.
+		Long: `Add or remove admin keys, and set how many of them must sign. The current admins sign the change. Each
+new admin first runs "quorate org agree". A removed key can never be added again.
 
 --needed and --of state the result that you expect. The node reports the current keys without proof, and a key that it
 left out would be removed. The command therefore stops if the new number of admins differs from --of.`,
@@ -152,33 +172,44 @@ left out would be removed. The command therefore stops if the new number of admi
 	f.Uint64Var(&needed, "needed", 0, "how many admins must sign after the change")
 	f.Uint64Var(&of, "of", 0, "how many admins there are after the change")
 	f.StringArrayVar(&add, "add", nil, `an admin to add, as a file from "quorate org agree"; may be repeated`)
-	f.StringArrayVar(&remove, "remove", nil, "an admin key to remove, as a key id or a public key file; may be repeated")
+	f.StringArrayVar(&remove, "remove", nil,
+		"an admin key to remove, as a key id or a public key file; may be repeated")
 	cli.Require(cmd, "org")
-	return signing.Command(cli.YesFlag(cmd), new(signing.Flags), func(h *signing.Session, _ []string) (*cli.Summary, error) {
-		if needed == 0 || needed > of {
-			return nil, input.Usage(fmt.Errorf("--needed %d --of %d is invalid; --needed must be at least 1 and at most --of", needed, of))
-		}
-		o, err := h.Organisation(org)
-		if err != nil {
-			return nil, err
-		}
-		c := ledger.OrganisationChange{Organisation: o.ID, AdminM: needed}
-		if c.Admins, err = nextAdmins(o.ID, &o.Org, add, remove); err != nil {
-			return nil, err
-		}
-		if n := len(c.Admins); uint64(n) != of {
-			return nil, input.Usage(fmt.Errorf("%s would have %d admins, but --of is %d; check the current keys with quorate org list --json", o.Name, n, of))
-		}
-		if err := h.Confirm("%s will require %d of %d admins. A removed key can never be added again.", o.Name, needed, of); err != nil {
-			return nil, err
-		}
-		index, err := h.Operate(ledger.OpOrganisationChange, c, o.ID)
-		if err != nil {
-			return nil, err
-		}
-		return cli.Summarise(map[string]any{"log_index": index, "organisation": o.ID.String(), "admins": of, "admins_needed": needed},
-			"changed  %s requires %d of %d admins from log index %d", o.Name, needed, of, index), nil
-	})
+	return signing.Command(cli.YesFlag(cmd),
+		new(signing.Flags), func(h *signing.Session, _ []string) (*cli.Summary, error) {
+			if needed == 0 || needed > of {
+				return nil, input.Usage(fmt.Errorf("--needed %d --of %d is invalid; "+
+					"--needed must be at least 1 and at most --of", needed, of))
+			}
+			o, err := h.Organisation(org)
+			if err != nil {
+				return nil, err
+			}
+			c := ledger.OrganisationChange{Organisation: o.ID, AdminM: needed}
+			if c.Admins, err = nextAdmins(o.ID, &o.Org, add, remove); err != nil {
+				return nil, err
+			}
+			if n := len(c.Admins); uint64(n) != of {
+				return nil,
+					input.Usage(fmt.Errorf("%s would have %d admins, but --of is %d; check the current keys with "+
+						"quorate org list --json", o.Name, n, of))
+			}
+			if err := h.Confirm("%s will require %d of %d admins. A removed key can never be added again.",
+				o.Name, needed, of); err != nil {
+				return nil, err
+			}
+			index, err := h.Operate(ledger.OpOrganisationChange, c, o.ID)
+			if err != nil {
+				return nil, err
+			}
+			return cli.Summarise(map[string]any{
+				"log_index":     index,
+				"organisation":  o.ID.String(),
+				"admins":        of,
+				"admins_needed": needed,
+			},
+				"changed  %s requires %d of %d admins from log index %d", o.Name, needed, of, index), nil
+		})
 }
 
 // nextAdmins returns an organisation's admin keys after a change.
@@ -215,9 +246,9 @@ func newOrgRevoke() *cobra.Command {
 	return revokeCommand(&cobra.Command{
 		Use:   "revoke [--from-index INDEX] [--reason REASON] (--signer ADMIN... | --offer FILE) NAME",
 		Short: "Suspend an organisation and revoke the certificates that it published",
-		Long: `Revoke every certificate that an organisation published at log index --from-index or later, and suspend the organisation until
-the members reactivate it. The revocations cannot be undone. The organisation's admins sign, or the governance keys of a
-quorum of members.`,
+		Long: `Revoke every certificate that an organisation published at log index --from-index or later, and
+suspend the organisation until the members reactivate it. The revocations cannot be undone. The organisation's admins
+sign, or the governance keys of a quorum of members.`,
 		Example: "  quorate org revoke --from-index 120 --signer admin-1.key --signer admin-2.key acme-cells",
 	}, ledger.ScopeOrganisation, func(h *signing.Session, name string) ([]byte, []ledger.OrgID, error) {
 		o, err := h.Organisation(name)

@@ -12,7 +12,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A revocationTarget returns the id that a command's argument names, and the organisation that owns it if that is known.
+// A revocationTarget returns the id that a command's argument names, and the organisation that owns it if that is
+// known.
 type revocationTarget func(s *signing.Session, name string) (id []byte, owners []ledger.OrgID, err error)
 
 // registeredTarget returns the revocationTarget for a registered key whose id is found by parse.
@@ -39,16 +40,18 @@ func revokeCommand(cmd *cobra.Command, scope ledger.Scope, target revocationTarg
 	var why string
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.Flags().Uint64Var(&from, "from-index", 0, "revoke the certificates at this log index or later (default: all)")
-	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn", "RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
-	return signing.Command(cli.YesFlag(cmd), new(signing.Flags), func(h *signing.Session, names []string) (*cli.Summary, error) {
-		code, err := input.Named("reason", why, input.BulkRevocationReasons)
-		if err != nil {
-			return nil, err
-		}
-		id, owners, err := target(h, names[0])
-		if err != nil {
-			return nil, err
-		}
-		return h.BulkRevoke(ledger.BulkRevocation{Scope: scope, Target: id, From: from, Reason: code}, owners...)
-	})
+	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn",
+		"RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
+	return signing.Command(cli.YesFlag(cmd),
+		new(signing.Flags), func(h *signing.Session, names []string) (*cli.Summary, error) {
+			code, err := input.Named("reason", why, input.BulkRevocationReasons)
+			if err != nil {
+				return nil, err
+			}
+			id, owners, err := target(h, names[0])
+			if err != nil {
+				return nil, err
+			}
+			return h.BulkRevoke(ledger.BulkRevocation{Scope: scope, Target: id, From: from, Reason: code}, owners...)
+		})
 }

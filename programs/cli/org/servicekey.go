@@ -57,9 +57,11 @@ func setServiceRights(key *ledger.LineKey, rights, calls []string, roles uint64)
 	return key.CheckCalls()
 }
 
-// warnOfUnknownCalls warns of each value of --call that names no deployed contract or command. The ledger accepts such a
-// right, because admins may give it ahead of a deployment, but it is more often a typing error.
-func warnOfUnknownCalls(ctx context.Context, out io.Writer, lookUp func(context.Context, string) (*wire.Contract, error), calls []string) error {
+// warnOfUnknownCalls warns of each value of --call that names no deployed contract or command. The ledger accepts such
+// a right, because admins may give it ahead of a deployment, but it is more often a typing error.
+func warnOfUnknownCalls(
+	ctx context.Context, out io.Writer, lookUp func(context.Context, string) (*wire.Contract, error), calls []string,
+) error {
 	for _, text := range calls {
 		right, err := ledger.ParseCallRight(text)
 		if err != nil {
@@ -75,7 +77,8 @@ func warnOfUnknownCalls(ctx context.Context, out io.Writer, lookUp func(context.
 		}
 		for _, command := range right.Commands {
 			if deployed.Declaration.Command(command) == nil {
-				cli.PrintLine(out, "warning: contract %s has no command %s; see quorate contract show", right.Contract, command)
+				cli.PrintLine(out, "warning: contract %s has no command %s; see quorate contract show",
+					right.Contract, command)
 			}
 		}
 	}
@@ -85,18 +88,22 @@ func warnOfUnknownCalls(ctx context.Context, out io.Writer, lookUp func(context.
 func newServiceKeyUpdate() *cobra.Command {
 	var calls, removed []string
 	cmd := &cobra.Command{
-		Use:   "update [--call CONTRACT[:COMMAND,...]]... [--remove-call CONTRACT]... (--signer ADMIN... | --offer FILE) KEY",
+		Use: "update [--call CONTRACT[:COMMAND,...]]... [--remove-call CONTRACT]... (--signer ADMIN... " +
+			"| --offer FILE) KEY",
 		Short: "Change which contracts and commands a service key may call",
-		Long: `Change what a service key with the right call may submit and cosign. KEY is its id or its public key file. --call replaces
-the key's right to that contract, and its rights to other contracts stay. The organisation's admins sign.
+		Long: `Change what a service key with the right call may submit and cosign. KEY is its id or its public key
+file. --call replaces the key's right to that contract, and its rights to other contracts stay. The organisation's
+admins sign.
 
 A contract may also require a role, which "quorate contract appoint" gives. The identity contracts require the role
 "identity".`,
-		Example: "  quorate org key update --call parking:book,leave --signer admin-1.key --signer admin-2.key service.pub",
-		Args:    cobra.ExactArgs(1),
+		Example: "  quorate org key update --call parking:book,leave --signer admin-1.key " +
+			"--signer admin-2.key service.pub",
+		Args: cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringArrayVar(&calls, "call", nil, callHelp)
-	cmd.Flags().StringArrayVar(&removed, "remove-call", nil, "a contract that the key may no longer call; may be repeated")
+	cmd.Flags().StringArrayVar(&removed, "remove-call", nil,
+		"a contract that the key may no longer call; may be repeated")
 	return signing.Command(cmd, new(signing.Flags), func(s *signing.Session, args []string) (*cli.Summary, error) {
 		key, err := input.KeyNamed(args[0])
 		if err != nil {

@@ -56,9 +56,14 @@ func (a *adminTest) run(code int, want, line string) string {
 
 // signIn signs the subscriber in, and returns their pairwise identifier.
 func (a *adminTest) signIn() string {
-	started := a.post("/bc-authorize", url.Values{"scope": {"openid login_proof"}, "login_hint": {"tel:" + phone}, "nonce": {"n"}})
+	started := a.post("/bc-authorize", url.Values{
+		"scope": {"openid login_proof"}, "login_hint": {"tel:" + phone}, "nonce": {"n"},
+	})
 	a.run(0, "Shop", "phone approve --yes --card "+a.file("a.card"))
-	return a.redeem(url.Values{"grant_type": {"urn:openid:params:grant-type:ciba"}, "auth_req_id": {started["auth_req_id"].(string)}}, "op-one").Subject
+	return a.redeem(url.Values{
+		"grant_type":  {"urn:openid:params:grant-type:ciba"},
+		"auth_req_id": {started["auth_req_id"].(string)},
+	}, "op-one").Subject
 }
 
 func TestAdminsAndSecrets(t *testing.T) {
@@ -69,10 +74,17 @@ func TestAdminsAndSecrets(t *testing.T) {
 	t.Chdir(a.files)
 	a.config = a.OpOne.Config.Path(operator.ConfigName)
 	a.did = a.run(0, "did:", "person enrol --card a.card --phone "+phone)
-	a.expect("decoding", json.Unmarshal([]byte(a.run(0, "", "app register --name Shop --origin https://shop.example --ciba --json")), &a.app), reason.Accepted)
+	a.expect("decoding",
+		json.Unmarshal([]byte(a.run(0, "", "app register --name Shop --origin https://shop.example --ciba --json")),
+			&a.app), reason.Accepted)
 	var eab struct{ Secret string }
-	a.expect("decoding", json.Unmarshal([]byte(a.run(0, "", "authority credential add --allow www.op-one.example --json")), &eab), reason.Accepted)
-	a.shown = []string{a.app.Secret, eab.Secret, string(testkit.Must(base64.RawURLEncoding.DecodeString(eab.Secret))), a.OpOne.Admin.File().Token}
+	a.expect("decoding",
+		json.Unmarshal([]byte(a.run(0, "", "authority credential add --allow www.op-one.example --json")), &eab),
+		reason.Accepted)
+	a.shown = []string{
+		a.app.Secret, eab.Secret, string(testkit.Must(base64.RawURLEncoding.DecodeString(eab.Secret))),
+		a.OpOne.Admin.File().Token,
+	}
 	a.run(0, "", "person credential issue --wallet wallet --claim phone_number "+phone)
 	a.run(0, "", "person match join")
 	a.signIn()
@@ -81,7 +93,10 @@ func TestAdminsAndSecrets(t *testing.T) {
 		name string
 		test func(*adminTest)
 	}{
-		{"a copy of the database", testDatabaseCopy}, {"OpenAPI", testOpenAPI}, {"a leak", testLeak}, {"an insider", testInsider},
+		{"a copy of the database", testDatabaseCopy},
+		{"OpenAPI", testOpenAPI},
+		{"a leak", testLeak},
+		{"an insider", testInsider},
 		{"recovery", testAdminRecovery},
 	} {
 		t.Run(step.name, func(t *testing.T) { a.t = t; step.test(a) })
@@ -91,11 +106,18 @@ func TestAdminsAndSecrets(t *testing.T) {
 // testDatabaseCopy searches the database's files for each secret, in the usual encodings.
 func testDatabaseCopy(a *adminTest) {
 	env, needles := a.OpOne.Env, a.shown
-	for column, id := range map[string]string{"oidc_keys.jwks": "generation", "oidc_subjects.secret": "did", "secrets.secret": "name",
-		"credential_keys.private_key": "generation", "match_keys.seed": "epoch", "match_membership.client_key": "id",
-		"enroll_credentials.secret": "id"} {
+	for column, id := range map[string]string{
+		"oidc_keys.jwks":              "generation",
+		"oidc_subjects.secret":        "did",
+		"secrets.secret":              "name",
+		"credential_keys.private_key": "generation",
+		"match_keys.seed":             "epoch",
+		"match_membership.client_key": "id",
+		"enroll_credentials.secret":   "id",
+	} {
 		table, name, _ := strings.Cut(column, ".")
-		rows := testkit.Must(store.Collect(a.t.Context(), env.DB, func(r *[2]string) []any { return []any{&r[0], &r[1]} },
+		rows := testkit.Must(store.Collect(a.t.Context(), env.DB,
+			func(r *[2]string) []any { return []any{&r[0], &r[1]} },
 			fmt.Sprintf(`SELECT %s, %s FROM %s`, id, name, table)))
 		if len(rows) == 0 {
 			a.t.Errorf("the test has not filled %s", column)
@@ -111,13 +133,17 @@ func testDatabaseCopy(a *adminTest) {
 		}
 	}
 	needles = append(needles, strings.TrimSpace(string(testkit.Must(os.ReadFile(env.Path(operator.SecretKeyName))))))
-	dump := slices.Concat(testkit.Must(os.ReadFile(env.Path("service.db"))), testkit.Must(os.ReadFile(env.Path("service.db-wal"))))
+	dump := slices.Concat(testkit.Must(os.ReadFile(env.Path("service.db"))),
+		testkit.Must(os.ReadFile(env.Path("service.db-wal"))))
 	if !bytes.Contains(dump, []byte(phone)) {
 		a.t.Fatal("the search does not find what is there")
 	}
 	for _, needle := range needles {
 		raw := []byte(needle)
-		for _, form := range []string{needle, hex.EncodeToString(raw), base64.RawStdEncoding.EncodeToString(raw), base64.RawURLEncoding.EncodeToString(raw)} {
+		for _, form := range []string{
+			needle, hex.EncodeToString(raw), base64.RawStdEncoding.EncodeToString(raw),
+			base64.RawURLEncoding.EncodeToString(raw),
+		} {
 			if bytes.Contains(dump, []byte(form)) {
 				a.t.Errorf("the database has the secret %q", form)
 			}
@@ -140,10 +166,12 @@ func testOpenAPI(a *adminTest) {
 	for _, route := range a.OpOne.Env.Admin.Routes() {
 		method, path, _ := strings.Cut(route.Pattern, " ")
 		op := doc.Paths.Value(path).GetOperation(method)
-		if op.Summary == "" || !strings.Contains(op.OperationID, ".") || !(admin.Admin{Roles: admin.Roles()}).Has(route.Role) {
+		if op.Summary == "" || !strings.Contains(op.OperationID, ".") ||
+			!(admin.Admin{Roles: admin.Roles()}).Has(route.Role) {
 			t.Errorf("%+v lacks a summary, an action or a role", route)
 		}
-		if _, verb, _ := strings.Cut(route.Action, "."); verb != "list" && verb != "status" && route.Action != "person.show" {
+		_, verb, _ := strings.Cut(route.Action, ".")
+		if verb != "list" && verb != "status" && route.Action != "person.show" {
 			continue
 		}
 		var in, out any
@@ -162,20 +190,27 @@ func testOpenAPI(a *adminTest) {
 	}
 }
 
-// secondInstance starts another instance of op-one on the same host. It returns its configuration and the URL of its login.
+// secondInstance starts another instance of op-one on the same host. It returns its configuration and the URL of its
+// login.
 func (a *adminTest) secondInstance() (*operator.Config, string) {
 	cfg, free := *a.OpOne.Config, testkit.Must(freeport.Find(4))
 	cfg.Database, cfg.Dir = cfg.Path(cfg.Database), cfg.Dir+"-2"
 	a.expect("creating", os.Mkdir(cfg.Dir, 0o700), reason.Accepted)
-	for _, file := range slices.Concat(testkit.Must(filepath.Glob(a.OpOne.Config.Path("*.key"))), testkit.Must(filepath.Glob(a.OpOne.Config.Path("*.pem")))) {
-		a.expect("copying", os.WriteFile(cfg.Path(filepath.Base(file)), testkit.Must(os.ReadFile(file)), 0o600), reason.Accepted)
+	for _, file := range slices.Concat(testkit.Must(filepath.Glob(a.OpOne.Config.Path("*.key"))),
+		testkit.Must(filepath.Glob(a.OpOne.Config.Path("*.pem")))) {
+		a.expect("copying", os.WriteFile(cfg.Path(filepath.Base(file)), testkit.Must(os.ReadFile(file)), 0o600),
+			reason.Accepted)
 	}
 	cfg.HTTPS.Listen, cfg.HTTP.Listen, cfg.Admin.Listen = free[0], free[1], free[2]
-	login := signin.Settings{Endpoint: component.Endpoint{Listen: free[3], URL: "http://" + free[3]}, Issuer: a.OpOne.Issuer(),
-		PhoneApp: true}
+	login := signin.Settings{
+		Endpoint: component.Endpoint{Listen: free[3], URL: "http://" + free[3]},
+		Issuer:   a.OpOne.Issuer(),
+		PhoneApp: true,
+	}
 	cfg.Components = map[string]json.RawMessage{signin.Name: testkit.Must(json.Marshal(login))}
 	a.expect("saving", cfg.Save(), reason.Accepted)
-	a.run(0, "copied a mirror of", "serve clone --config "+cfg.Path(operator.ConfigName)+" --service "+a.OpOne.AdminFile())
+	a.run(0, "copied a mirror of",
+		"serve clone --config "+cfg.Path(operator.ConfigName)+" --service "+a.OpOne.AdminFile())
 	s := testkit.Must(operator.Start(a.t.Context(), &cfg, daemon.Options{}))
 	a.t.Cleanup(func() { s.Stop() })
 	a.expect("starting", s.WaitReady(a.t.Context()), reason.Accepted)
@@ -195,12 +230,15 @@ func testLeak(a *adminTest) {
 		for i, base := range []string{a.OpOne.Issuer(), secondLogin} {
 			a.expect("decoding", json.Unmarshal([]byte(bodyOf(http.Get(base+"/jwks"))), &served[i]), reason.Accepted)
 		}
-		for _, key := range slices.Concat(served[0].Keys, served[1].Keys, testkit.Must(endpoints.Get(ctx, a.Client, "op-one")).KeySet().Keys) {
+		for _, key := range slices.Concat(served[0].Keys, served[1].Keys,
+			testkit.Must(endpoints.Get(ctx, a.Client, "op-one")).KeySet().Keys) {
 			keys = append(keys, key.KeyID)
 		}
 		for contract, name := range map[string]string{credential.Contract: "op-one", match.Contract: "member/op-one"} {
 			var record struct{ Key, Keys any }
-			a.expect("decoding", json.Unmarshal(testkit.Must(json.Marshal(testkit.Must(a.Client.Contracts().Get(ctx, contract, name)).Value)), &record), reason.Accepted)
+			a.expect("decoding",
+				json.Unmarshal(testkit.Must(json.Marshal(testkit.Must(a.Client.Contracts().Get(ctx, contract,
+					name)).Value)), &record), reason.Accepted)
 			keys = append(keys, fmt.Sprint(record.Key, record.Keys))
 		}
 		return keys
@@ -215,7 +253,8 @@ func testLeak(a *adminTest) {
 	a.run(0, "acme, credentials, login, match, numbers", "serve secret rotate-signing-keys")
 
 	current := published()
-	if len(current) != 8 || slices.ContainsFunc(current, func(key string) bool { return slices.Contains(leaked, key) }) {
+	if len(current) != 8 ||
+		slices.ContainsFunc(current, func(key string) bool { return slices.Contains(leaked, key) }) {
 		t.Errorf("the keys were %q, and are %q", leaked, current)
 	}
 	if a.signIn() != subject {
@@ -244,15 +283,24 @@ func testInsider(a *adminTest) {
 
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(stolen.CA))
-	anonymous := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	anonymous := &http.Client{
+		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}},
+	}
 	if body := bodyOf(anonymous.Get(stolen.URL + admin.OpenAPIPath)); !strings.Contains(body, "admin-token-refused") {
 		t.Errorf("a request without a token gets %.200s", body)
 	}
-	trail := testkit.Must(store.Collect(t.Context(), env.DB, store.Single[string], `SELECT action || ' ' || target || ' ' || result
+	trail := testkit.Must(store.Collect(t.Context(), env.DB, store.Single[string],
+		`SELECT action || ' ' || target || ' ' || result
 		FROM audit_records WHERE actor = 'admin:mallory' ORDER BY sequence`))
 	person := " person:" + a.did
-	for _, want := range []string{"admin.rotate admin:mallory ok", "person.show" + person + " ok", "person.add-key" + person + " started",
-		"person.add-key" + person + " ok", "person.passkey-link" + person + " ok", "app.list  admin-role-missing"} {
+	for _, want := range []string{
+		"admin.rotate admin:mallory ok",
+		"person.show" + person + " ok",
+		"person.add-key" + person + " started",
+		"person.add-key" + person + " ok",
+		"person.passkey-link" + person + " ok",
+		"app.list  admin-role-missing",
+	} {
 		if !slices.Contains(trail, want) {
 			t.Errorf("%q is missing in %q", want, trail)
 		}
@@ -267,7 +315,8 @@ func testAdminRecovery(a *adminTest) {
 	a.run(0, "admin has all roles", "serve admin recover admin --out new.json --config "+a.config)
 	a.run(1, "admin-token-refused", "serve admin show")
 	a.run(0, "admin has the roles admins,apps,audit,ca,subscribers", "serve admin show --service new.json")
-	recorded := testkit.Must(store.Collect(a.t.Context(), a.OpOne.Env.DB, store.Single[string], `SELECT target FROM audit_records
+	recorded := testkit.Must(store.Collect(a.t.Context(), a.OpOne.Env.DB, store.Single[string],
+		`SELECT target FROM audit_records
 		WHERE actor LIKE 'local:%' AND action = 'admin.recover' AND result = 'ok'`))
 	if mode := testkit.Must(os.Stat("new.json")).Mode(); len(recorded) != 1 || mode != 0o600 {
 		a.t.Errorf("the trail has %q, and the admin file has the mode %s", recorded, mode)

@@ -29,8 +29,8 @@ func newCredentialIssue() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "issue PERSON --wallet DIR [--count 10] [--claim NAME]...",
 		Short: "Issue a batch of single-use credentials to a subscriber",
-		Long: `Generate a key for each credential, have the operator sign the credentials, and store both in the wallet. The operator's
-service sees only the public keys. PERSON is a phone number or a DID.
+		Long: `Generate a key for each credential, have the operator sign the credentials, and store both in the
+wallet. The operator's service sees only the public keys. PERSON is a phone number or a DID.
 
 By default, the credentials carry all of the person's claims. With --claim you can also name phone_number, or a claim
 such as age_over_21, which the operator computes from the claim birthdate.`,
@@ -46,18 +46,21 @@ such as age_over_21, which the operator computes from the claim birthdate.`,
 			return nil, input.Usage(fmt.Errorf("--count is %d; want 1 to %d", *count, credential.MaxBatch))
 		}
 		batch, err := credential.Wallet(*wallet).Fill(*count, func(keys []jose.JSONWebKey) (*credential.Batch, error) {
-			return admin.Post[*credential.Batch](ctx, api, service.IssuePath, service.IssueRequest{Person: args[0], Keys: keys, Claims: *claims})
+			return admin.Post[*credential.Batch](ctx, api, service.IssuePath,
+				service.IssueRequest{Person: args[0], Keys: keys, Claims: *claims})
 		})
 		if err != nil {
 			return nil, err
 		}
 		return cli.Summarise(map[string]any{"issued": *count, "claims": batch.Claims, "expires": batch.Expires},
-			"Stored %s in %s, valid until %s.", cli.Count(*count, "credential"), *wallet, batch.Expires.Format(time.RFC3339)).
+			"Stored %s in %s, valid until %s.",
+			cli.Count(*count, "credential"), *wallet, batch.Expires.Format(time.RFC3339)).
 			Add("Claims: %s", strings.Join(batch.Claims, ", ")), nil
 	}, cli.ShowSummary)
 }
 
-// credentialCommand completes a command that posts its one argument to a route, and prints the answer as JSON or as a line.
+// credentialCommand completes a command that posts its one argument to a route, and prints the answer as JSON or as a
+// line.
 func credentialCommand[Out any](cmd *cobra.Command, path string, line func(Out) string) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
 	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (result Out, err error) {
@@ -69,17 +72,20 @@ func newCredentialOffer() *cobra.Command {
 	return credentialCommand(&cobra.Command{
 		Use:   "offer PERSON",
 		Short: "Create an offer for a subscriber's OpenID4VCI wallet",
-		Long: `Print a credential offer, which the person opens or scans with a wallet. It works once, for ten minutes. Whoever uses it
-gets the person's credentials, and renews them until you run "quorate person credential revoke".`,
+		Long: `Print a credential offer, which the person opens or scans with a wallet. It works once, for ten
+minutes. Whoever uses it gets the person's credentials, and renews them until you run "quorate person credential
+revoke".`,
 		Example: "  quorate person credential offer +8613800000001",
 	}, service.OfferPath, func(offer credential.Offer) string { return offer.URL })
 }
 
 func newCredentialRevoke() *cobra.Command {
 	return credentialCommand(cli.Irreversible(&cobra.Command{
-		Use:     "revoke PERSON",
-		Short:   "Revoke all of a subscriber's credentials",
-		Long:    "Revoke all of a subscriber's credentials and disconnect their wallets. Suspending or erasing a person does this too.",
+		Use:   "revoke PERSON",
+		Short: "Revoke all of a subscriber's credentials",
+		Long: "Revoke all of a subscriber's credentials and disconnect their wallets. " +
+			"Suspending or erasing a person does this too.",
 		Example: "  quorate person credential revoke +8613800000001",
-	}, "This revokes all credentials of ARGS, and disconnects their wallets."), service.RevokePath, func(r service.Revocation) string { return "Revoked " + cli.Count(int(r.Revoked), "credential") + "." })
+	}, "This revokes all credentials of ARGS, and disconnects their wallets."), service.RevokePath,
+		func(r service.Revocation) string { return "Revoked " + cli.Count(int(r.Revoked), "credential") + "." })
 }

@@ -25,8 +25,8 @@ func newPersonEnrol() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "enrol (--phone NUMBER (--card CARD | --no-card) | --id ID) [--name NAME] [--claim NAME=VALUE]...",
 		Short: "Enrol a subscriber",
-		Long: `Enrol a subscriber and print their DID. A card generates its key if it has none, and proves that it holds it. The ledger
-receives only a salted commitment. Running the command again is safe.
+		Long: `Enrol a subscriber and print their DID. A card generates its key if it has none, and proves that it
+holds it. The ledger receives only a salted commitment. Running the command again is safe.
 
 A subscriber without the SIM applet is enrolled with --no-card, and then needs "quorate person passkey-link". So does a
 person without a phone number, who is enrolled with --id. Other commands then take id:ID as the person.
@@ -41,7 +41,8 @@ To enrol many subscribers, use "quorate person import".`,
 	cmd.Flags().StringVar(&name, "name", "", "the person's name; short for --claim name=NAME")
 	cmd.Flags().StringArrayVar(&claims, "claim", nil, "a claim that the person can release to apps; may be repeated")
 	cmd.Flags().StringArrayVar(&e.Groups, "group", nil, "a group that the person is in; may be repeated")
-	cli.TimeFlag(cmd, &e.SIMChangedAt, "sim-changed", "when the number last got a SIM, as YYYY-MM-DD or RFC 3339 (default: unknown)")
+	cli.TimeFlag(cmd, &e.SIMChangedAt, "sim-changed",
+		"when the number last got a SIM, as YYYY-MM-DD or RFC 3339 (default: unknown)")
 	enrol := func(ctx context.Context, api *admin.Client, _ []string) (r persons.EnrolResult, err error) {
 		e.Claims, err = parseClaims(claims, name)
 		flags := cmp.Or(cli.ExactlyOne(cmd, "phone", "id"), cli.ExactlyOne(cmd, "card", "no-card", "id"))
@@ -77,9 +78,9 @@ func newPersonImport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE",
 		Short: "Apply the enrolments and events in a CSV file",
-		Long: `Apply a CSV file of any size, and print a result for each line. A bad line is refused, and the rest is applied. The
-column event says what a line is: enrol (the default), update, or an event of "quorate person report". Running the command
-again is safe. docs/guides/operator/persons.md lists the columns.`,
+		Long: `Apply a CSV file of any size, and print a result for each line. A bad line is refused, and the rest is
+applied. The column event says what a line is: enrol (the default), update, or an event of "quorate person report".
+Running the command again is safe. docs/guides/operator/persons.md lists the columns.`,
 		Example: "  quorate person import changes.csv",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -119,11 +120,12 @@ func importFile(cmd *cobra.Command, api *admin.Client, path string, emit func(im
 		return input.Usage(err)
 	}
 	counts := map[string]int{}
-	err = persons.Import(cmd.Context(), api, func() (person.Row, error) { return readRow(reader) }, func(row person.Row, r persons.EnrolResult) {
-		line := importedLine{row.Line, r, outcome(r, row.Change != nil)}
-		counts[line.outcome]++
-		_ = emit(line) // The root command reports a failed write.
-	})
+	err = persons.Import(cmd.Context(), api, func() (person.Row, error) { return readRow(reader) },
+		func(row person.Row, r persons.EnrolResult) {
+			line := importedLine{row.Line, r, outcome(r, row.Change != nil)}
+			counts[line.outcome]++
+			_ = emit(line) // The root command reports a failed write.
+		})
 	if err != nil {
 		return err
 	}

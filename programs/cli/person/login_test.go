@@ -68,8 +68,11 @@ func (l *loginTest) redeem(form url.Values, home string) (token idToken) {
 	if !ok {
 		l.t.Fatalf("the token endpoint answers %v", answer)
 	}
-	l.expect("decoding", json.Unmarshal(testkit.Must(base64.RawURLEncoding.DecodeString(strings.Split(raw, ".")[1])), &token), reason.Accepted)
-	proved := testkit.Must(login.Check(l.Client.Trust(), token.Proof, login.Expected{Issuer: l.app.Issuer, ClientID: l.app.ID, Origin: l.app.Origin, Nonce: "n"}, time.Now()))
+	l.expect("decoding", json.Unmarshal(testkit.Must(base64.RawURLEncoding.DecodeString(strings.Split(raw, ".")[1])),
+		&token), reason.Accepted)
+	proved := testkit.Must(login.Check(l.Client.Trust(), token.Proof, login.Expected{
+		Issuer: l.app.Issuer, ClientID: l.app.ID, Origin: l.app.Origin, Nonce: "n",
+	}, time.Now()))
 	if proved.Operator != home {
 		l.t.Errorf("the proof names %s", proved.Operator)
 	}
@@ -83,12 +86,16 @@ func (l *loginTest) redeem(form url.Values, home string) (token idToken) {
 
 // testAppCommands follows an app from its registration to its removal.
 func (l *loginTest) testAppCommands() {
-	out := l.quorate("", 0, `"operator": "op-one"`, "app", "register", "--name", "Mall", "--redirect", "https://mall.example/cb",
+	out := l.quorate("", 0, `"operator": "op-one"`, "app", "register", "--name", "Mall",
+		"--redirect", "https://mall.example/cb",
 		"--sector", "shop.example", "--post-logout-redirect", "https://mall.example/bye", "--ciba")
 	id := strings.Fields(out)[3]
-	l.quorate("", 0, "https://shop.example/.well-known/quorate-app cannot be read: the host is not a public name", "app", "show", id)
-	out = l.quorate("", 0, "ciba=true sim-swap=true", "app", "update", id, "--name", "Outlet", "--sim-swap", "--post-logout-redirect", "")
-	if !strings.Contains(out, "Outlet") || !strings.Contains(out, "/cb") || strings.Contains(out, "/bye") || strings.Contains(out, "client_secret") {
+	l.quorate("", 0, "https://shop.example/.well-known/quorate-app cannot be read: the host is not a public name",
+		"app", "show", id)
+	out = l.quorate("", 0, "ciba=true sim-swap=true", "app", "update", id, "--name", "Outlet",
+		"--sim-swap", "--post-logout-redirect", "")
+	if !strings.Contains(out, "Outlet") || !strings.Contains(out, "/cb") || strings.Contains(out, "/bye") ||
+		strings.Contains(out, "client_secret") {
 		l.t.Errorf("the update prints:\n%s", out)
 	}
 	l.quorate("", 0, "overlap until", "app", "rotate", id)
@@ -121,13 +128,16 @@ func testLogin(p *personTest) {
 	for name, value := range operators.Variables([]*operators.Operator{p.OpOne.Operator, p.OpTwo.Operator}) {
 		t.Setenv(name, value)
 	}
-	if r := testkit.Must(endpoints.Get(t.Context(), p.Client, "op-two")); r.Service("login") != p.OpTwo.Issuer() || len(r.KeySet().Keys) != 2 {
+	r := testkit.Must(endpoints.Get(t.Context(), p.Client, "op-two"))
+	if r.Service("login") != p.OpTwo.Issuer() || len(r.KeySet().Keys) != 2 {
 		t.Errorf("op-two has published %+v", r)
 	}
 	l.quorate("", 0, "did:", "person", "enrol", "--phone", carol, "--card", p.file("c.card"), "--name", "Carol Lewis")
-	l.quorate("", 0, "did:", "person", "enrol", "--phone", dave, "--card", p.file("d.card"), "--name", "Dave Bowman", "--service", p.OpTwo.AdminFile())
+	l.quorate("", 0, "did:", "person", "enrol", "--phone", dave, "--card", p.file("d.card"), "--name", "Dave Bowman",
+		"--service", p.OpTwo.AdminFile())
 	l.quorate("", 1, "bad-app", "app", "register", "--name", "Shop", "--redirect", "http://shop.example/cb")
-	registered := l.quorate("", 0, "client_secret", "app", "register", "--name", "Demo shop", "--redirect", "http://localhost:3000/cb", "--ciba", "--json")
+	registered := l.quorate("", 0, "client_secret", "app", "register", "--name", "Demo shop",
+		"--redirect", "http://localhost:3000/cb", "--ciba", "--json")
 	p.expect("decoding", json.Unmarshal([]byte(registered), &l.app), reason.Accepted)
 	l.quorate("", 0, l.app.ID+"  Demo shop", "app", "list")
 	l.testAppCommands()
@@ -136,9 +146,14 @@ func testLogin(p *personTest) {
 	l.quorate("", 0, "did:", "person", "enrol", "--phone", "+8613700000003", "--no-card")
 	l.quorate("", 0, l.app.Issuer+"/new-passkey#", "person", "passkey-link", "+8613700000003")
 
-	started := l.post("/bc-authorize", url.Values{"scope": {"openid phone profile login_proof"}, "login_hint": {"tel:" + carol}, "nonce": {"n"}})
+	started := l.post("/bc-authorize", url.Values{
+		"scope": {"openid phone profile login_proof"}, "login_hint": {"tel:" + carol}, "nonce": {"n"},
+	})
 	l.quorate("", 0, "Demo shop", "phone", "approve", "--card", p.file("c.card"), "--yes")
-	poll := url.Values{"grant_type": {"urn:openid:params:grant-type:ciba"}, "auth_req_id": {started["auth_req_id"].(string)}}
+	poll := url.Values{
+		"grant_type":  {"urn:openid:params:grant-type:ciba"},
+		"auth_req_id": {started["auth_req_id"].(string)},
+	}
 	if token := l.redeem(poll, "op-one"); token.Name != "Carol Lewis" || token.Phone != carol {
 		t.Errorf("got %+v", token)
 	}
@@ -147,14 +162,17 @@ func testLogin(p *personTest) {
 	}
 
 	for _, want := range []string{"flow=ciba method=phone", "flow=code home=op-two"} {
-		l.quorate("", 0, want, "serve", "audit", "list", "--actor", "person:did:", "--action", "person.login", "--target", "app:"+l.app.ID)
+		l.quorate("", 0, want, "serve", "audit", "list", "--actor", "person:did:", "--action", "person.login",
+			"--target", "app:"+l.app.ID)
 	}
-	l.quorate("", 0, "flow=operator", "serve", "audit", "list", "--action", "person.login", "--service", p.OpTwo.AdminFile())
+	l.quorate("", 0, "flow=operator", "serve", "audit", "list", "--action", "person.login",
+		"--service", p.OpTwo.AdminFile())
 	for _, action := range []string{"key.enrol", "key.invite", "key.add", "key.remove"} {
 		l.quorate("", 0, "person:did:", "serve", "audit", "list", "--actor", "admin:", "--action", action)
 	}
 
-	l.post("/bc-authorize", url.Values{"scope": {"openid"}, "login_hint": {"tel:" + carol}}) // This one stays unanswered.
+	// This one stays unanswered.
+	l.post("/bc-authorize", url.Values{"scope": {"openid"}, "login_hint": {"tel:" + carol}})
 	l.quorate("", 0, "erased", "person", "erase", carol)
 	l.quorate("", 0, "erased", "person", "erase", dave, "--service", p.OpTwo.AdminFile())
 	p.finishErasures(p.OpOne)
@@ -174,28 +192,38 @@ func testLogin(p *personTest) {
 // visit signs a subscriber of op-two in by redirect, and returns the app's token request.
 func (l *loginTest) visit(number, card string) url.Values {
 	const redirect = "http://localhost:3000/cb"
-	browser := &http.Client{Jar: testkit.Must(cookiejar.New(nil)), CheckRedirect: func(r *http.Request, _ []*http.Request) error {
-		if strings.HasPrefix(r.URL.String(), redirect) {
-			return http.ErrUseLastResponse
-		}
-		return nil
-	}}
+	browser := &http.Client{
+		Jar: testkit.Must(cookiejar.New(nil)),
+		CheckRedirect: func(r *http.Request, _ []*http.Request) error {
+			if strings.HasPrefix(r.URL.String(), redirect) {
+				return http.ErrUseLastResponse
+			}
+			return nil
+		},
+	}
 	open := func(address string) *http.Response {
 		resp := testkit.Must(browser.Get(address))
 		resp.Body.Close()
 		return resp
 	}
-	page := open(l.app.Issuer + "/authorize?" + url.Values{"client_id": {l.app.ID}, "redirect_uri": {redirect}, "response_type": {"code"},
-		"scope": {"openid phone profile login_proof"}, "nonce": {"n"}}.Encode()).Request.URL
+	page := open(l.app.Issuer + "/authorize?" + url.Values{
+		"client_id": {l.app.ID}, "redirect_uri": {redirect}, "response_type": {"code"},
+		"scope": {"openid phone profile login_proof"}, "nonce": {"n"},
+	}.Encode()).Request.URL
 	page = open(page.String() + "/via/op-two").Request.URL
 	page.RawQuery = ""
-	waiting := bodyOf(browser.PostForm(page.String()+"/start", url.Values{"method": {"phone"}, "phone": {number}, "consent": {"yes"},
-		"claim": {"phone_number", "name", "login_proof"}}))
+	waiting := bodyOf(browser.PostForm(page.String()+"/start", url.Values{
+		"method": {"phone"}, "phone": {number}, "consent": {"yes"}, "claim": {"phone_number", "name", "login_proof"},
+	}))
 	code := regexp.MustCompile(`id="code">(\d+)`).FindStringSubmatch(waiting)
 	if code == nil {
 		l.t.Fatalf("there is no matching code in:\n%s", waiting)
 	}
 	l.quorate("y\nn\ny\ny\n"+code[1]+"\n", 0, "can link you", "phone", "approve", "--card", card)
 	back := testkit.Must(open(page.String()).Location())
-	return url.Values{"grant_type": {"authorization_code"}, "code": {back.Query().Get("code")}, "redirect_uri": {redirect}}
+	return url.Values{
+		"grant_type":   {"authorization_code"},
+		"code":         {back.Query().Get("code")},
+		"redirect_uri": {redirect},
+	}
 }

@@ -42,13 +42,16 @@ func TestMatch(t *testing.T) {
 
 	one(0, crook+" - blocklisted (fraud) op-two 2", "person", "match", "query", crook)
 	one(0, bob+" op-two none", "person", "match", "query", bob, "--name", "Bob Li", "--id-number", idNumber)
-	p.expect("writing", os.WriteFile(p.file("numbers"), []byte(stranger+"\n"+bob+",Mallory,1\n"), 0o600), reason.Accepted)
+	p.expect("writing", os.WriteFile(p.file("numbers"), []byte(stranger+"\n"+bob+",Mallory,1\n"), 0o600),
+		reason.Accepted)
 	one(0, `"kind": "identity-conflict"`, "person", "match", "query", "--file", p.file("numbers"), "--json")
 	two(0, "op-one may send 7 elements", "person", "match", "quota", "7", "--operator", "op-one")
-	one(3, "unknown - - The results are incomplete, because op-two did not answer: match-quota", "person", "match", "query", crook, stranger)
+	one(3, "unknown - - The results are incomplete, because op-two did not answer: match-quota", "person", "match",
+		"query", crook, stranger)
 
 	var tags []byte
-	p.expect("reading the list", p.OpTwo.Env.DB.QueryRow(`SELECT entries FROM match_lists`).Scan(&tags), reason.Accepted)
+	p.expect("reading the list", p.OpTwo.Env.DB.QueryRow(`SELECT entries FROM match_lists`).Scan(&tags),
+		reason.Accepted)
 	two(0, "op-one 0 6 7", "person", "match", "rotate")
 	two(0, "Removed 1 number", "person", "match", "remove", crook)
 	one(0, crook+" - none", "person", "match", "query", crook)
@@ -59,7 +62,8 @@ func TestMatch(t *testing.T) {
 		p.expect("reading the counts", err, reason.Accepted)
 		counts = append(counts, fmt.Sprint(c))
 	}
-	if all := strings.Join(counts, " "); !strings.Contains(all, "peer:op-two sent:7") || !strings.Contains(all, "answered:7") {
+	all := strings.Join(counts, " ")
+	if !strings.Contains(all, "peer:op-two sent:7") || !strings.Contains(all, "answered:7") {
 		t.Errorf("the ledger has the counts %s", all)
 	}
 
@@ -74,17 +78,24 @@ func TestMatch(t *testing.T) {
 	expectNotOnNodes(p, secrets)
 }
 
-// expectNotOnNodes checks that only the operators' own files contain any of the secrets, in binary, hexadecimal or base64.
+// expectNotOnNodes checks that only the operators' own files contain any of the secrets, in binary, hexadecimal or
+// base64.
 func expectNotOnNodes(p *personTest, secrets [][]byte) {
 	onNodes := func(needle []byte) []string {
-		return slices.DeleteFunc(p.search(needle), func(path string) bool { return strings.HasPrefix(path, filepath.Join(p.Dir, "services")) })
+		return slices.DeleteFunc(p.search(needle), func(path string) bool {
+			return strings.HasPrefix(path, filepath.Join(p.Dir, "services"))
+		})
 	}
 	if len(onNodes([]byte("member/op-two"))) == 0 {
 		p.t.Fatal("the search does not find what the contract has stored")
 	}
 	for _, secret := range secrets {
-		for _, form := range []string{string(secret), hex.EncodeToString(secret), base64.RawStdEncoding.EncodeToString(secret),
-			base64.RawURLEncoding.EncodeToString(secret)} {
+		for _, form := range []string{
+			string(secret),
+			hex.EncodeToString(secret),
+			base64.RawStdEncoding.EncodeToString(secret),
+			base64.RawURLEncoding.EncodeToString(secret),
+		} {
 			if found := onNodes([]byte(form)); len(found) > 0 {
 				p.t.Errorf("%q is in %s", form, found)
 			}

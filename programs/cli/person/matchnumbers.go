@@ -20,8 +20,8 @@ import (
 	"github.com/quorate-pki/quorate/programs/operator/matching"
 )
 
-// readNumbers returns the numbers in the arguments and in a CSV file, if one is named. A line of the file has a number, and
-// optionally a name and an ID number. It checks them all, so that a bad line cannot stop a command halfway.
+// readNumbers returns the numbers in the arguments and in a CSV file, if one is named. A line of the file has a number,
+// and optionally a name and an ID number. It checks them all, so that a bad line cannot stop a command halfway.
 func readNumbers(args []string, file string) (queries []match.Query, err error) {
 	for _, phone := range args {
 		if err := match.CheckNumber(phone); err != nil {
@@ -64,8 +64,9 @@ func newMatchQuery() *cobra.Command {
 		Use:   "query [NUMBER]... [--name NAME --id-number ID] [--file CSV] [--operator OPERATOR]...",
 		Args:  cobra.ArbitraryArgs,
 		Short: "Check numbers against the other operators' lists",
-		Long: `Ask the other operators whether a number is on their blocklist or is their subscriber. With a name and an ID number, also
-ask whether they have registered the number to someone else. They do not learn the number, the name or the ID number.
+		Long: `Ask the other operators whether a number is on their blocklist or is their subscriber. With a name and
+an ID number, also ask whether they have registered the number to someone else. They do not learn the number, the
+name or the ID number.
 
 A warning is a reason to review a case, never to block a number automatically. The exit code is therefore 0 with or
 without warnings. It is 3 if an operator did not answer.`,
@@ -83,7 +84,8 @@ without warnings. It is 3 if an operator did not answer.`,
 		}
 		if *name+*idNumber != "" {
 			if len(args) != 1 || *file != "" {
-				return nil, input.Usage(errors.New("--name and --id-number describe one number; use --file for several"))
+				return nil, input.Usage(errors.New("--name and --id-number describe one number; " +
+					"use --file for several"))
 			}
 			queries[0].Name, queries[0].IDNumber = *name, *idNumber
 		}
@@ -135,31 +137,34 @@ func printChanged(format string) func(io.Writer, matching.Changed) error {
 
 func newMatchAdd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "add [NUMBER]... [--file FILE] --reason REASON [--days 90]",
-		Args:    cobra.ArbitraryArgs,
-		Short:   "Put numbers on the operator's blocklist",
-		Long:    "Put numbers on the blocklist, or replace their entries. Other operators that check such a number get its reason and expiry.",
+		Use:   "add [NUMBER]... [--file FILE] --reason REASON [--days 90]",
+		Args:  cobra.ArbitraryArgs,
+		Short: "Put numbers on the operator's blocklist",
+		Long: "Put numbers on the blocklist, or replace their entries. Other operators that check such a number " +
+			"get its reason and expiry.",
 		Example: "  quorate person match add +8613900000666 --reason fraud --days 30",
 	}
 	file := cmd.Flags().String("file", "", "file with one number on each line")
 	why := cmd.Flags().String("reason", "", "one of "+strings.Join(match.Reasons(), ", "))
 	days := cmd.Flags().Int("days", 90, "days until the entries expire")
-	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (none matching.Changed, _ error) {
-		if !slices.Contains(match.Reasons(), *why) {
-			return none, input.Usage(fmt.Errorf("--reason is %q; want one of %s", *why, strings.Join(match.Reasons(), ", ")))
-		}
-		if *days < 1 || *days > match.MaxBlockDays {
-			return none, input.Usage(fmt.Errorf("--days is %d; want 1 to %d", *days, match.MaxBlockDays))
-		}
-		numbers, err := readNumbers(args, *file)
-		if err != nil {
-			return none, err
-		}
-		expiry := time.Now().UTC().Truncate(time.Second).AddDate(0, 0, *days)
-		return matching.ChangeBlocklist(ctx, api, "add", numbers, func(c *matching.Change, phone string) {
-			c.Entries = append(c.Entries, match.Block{Phone: phone, Reason: *why, Expires: expiry})
-		})
-	}, printChanged("Added %s to the blocklist."))
+	return cli.AdminCommand(cmd,
+		func(ctx context.Context, api *admin.Client, args []string) (none matching.Changed, _ error) {
+			if !slices.Contains(match.Reasons(), *why) {
+				return none, input.Usage(fmt.Errorf("--reason is %q; want one of %s",
+					*why, strings.Join(match.Reasons(), ", ")))
+			}
+			if *days < 1 || *days > match.MaxBlockDays {
+				return none, input.Usage(fmt.Errorf("--days is %d; want 1 to %d", *days, match.MaxBlockDays))
+			}
+			numbers, err := readNumbers(args, *file)
+			if err != nil {
+				return none, err
+			}
+			expiry := time.Now().UTC().Truncate(time.Second).AddDate(0, 0, *days)
+			return matching.ChangeBlocklist(ctx, api, "add", numbers, func(c *matching.Change, phone string) {
+				c.Entries = append(c.Entries, match.Block{Phone: phone, Reason: *why, Expires: expiry})
+			})
+		}, printChanged("Added %s to the blocklist."))
 }
 
 func newMatchRemove() *cobra.Command {
@@ -176,7 +181,9 @@ func newMatchRemove() *cobra.Command {
 		if err != nil {
 			return matching.Changed{}, err
 		}
-		return matching.ChangeBlocklist(ctx, api, "remove", numbers, func(c *matching.Change, phone string) { c.Phones = append(c.Phones, phone) })
+		return matching.ChangeBlocklist(ctx, api, "remove", numbers, func(c *matching.Change, phone string) {
+			c.Phones = append(c.Phones, phone)
+		})
 	}, printChanged("Removed %s from the blocklist."))
 }
 
@@ -190,5 +197,7 @@ func newMatchList() *cobra.Command {
 				return all, err
 			}
 		}
-	}, cli.Rows([]string{"NUMBER", "REASON", "EXPIRES"}, func(b match.Block) []any { return []any{b.Phone, b.Reason, b.Expires.Format(time.RFC3339)} }))
+	}, cli.Rows([]string{"NUMBER", "REASON", "EXPIRES"}, func(b match.Block) []any {
+		return []any{b.Phone, b.Reason, b.Expires.Format(time.RFC3339)}
+	}))
 }

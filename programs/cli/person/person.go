@@ -36,7 +36,8 @@ func New() *cobra.Command {
 		newPersonRoute("show", "Show a person's status, claims, groups, keys and pseudonyms"),
 		newPersonRoute("suspend", "Stop a person's logins and pseudonyms"),
 		newPersonRoute("resume", "End a suspension"),
-		cli.Irreversible(newPersonRoute("erase", "Suspend a person, and after a day delete their data and deactivate their DID"),
+		cli.Irreversible(newPersonRoute("erase",
+			"Suspend a person, and after a day delete their data and deactivate their DID"),
 			"This suspends ARGS now. After a day, it deletes their data and deactivates their DID for good."),
 		newPersonRoute("cancel-erasure", "Cancel an erasure or a termination within a day"),
 		newAddKey(), newPasskeyLink(), newRemoveKey(), newPseudonym(),
@@ -114,7 +115,11 @@ func printPerson(w io.Writer, v *persons.View) error {
 
 // newPersonRoute returns a command that calls the route with its name.
 func newPersonRoute(name, short string) *cobra.Command {
-	return personCommand(&cobra.Command{Use: name + " PERSON", Short: short, Example: "  quorate person " + name + " +8613800000001"},
+	return personCommand(&cobra.Command{
+		Use:     name + " PERSON",
+		Short:   short,
+		Example: "  quorate person " + name + " +8613800000001",
+	},
 		func(a personAPI) (*persons.View, error) { return a.call(name, persons.Request{}) })
 }
 
@@ -137,8 +142,9 @@ func newAddKey() *cobra.Command {
 	cmd := personCommand(&cobra.Command{
 		Use:   "add-key PERSON --card CARD [--endorse-with CARD] [--name NAME]",
 		Short: "Add the key of another card",
-		Long: `Add the key of another card, which generates one if it has none. If a card that the person already has endorses the
-new key, it is trusted at once. Otherwise it starts a cooling-off period, and apps that pin keys report the change.`,
+		Long: `Add the key of another card, which generates one if it has none. If a card that the person already has
+endorses the new key, it is trusted at once. Otherwise it starts a cooling-off period, and apps that pin keys report
+the change.`,
 		Example: "  quorate person add-key +8613800000001 --card new.card --endorse-with alice.card",
 	}, func(a personAPI) (*persons.View, error) {
 		before, err := a.call("show", persons.Request{})
@@ -175,7 +181,8 @@ The link works once, for 24 hours, and replaces any earlier one. The passkey sta
 		Args:    cobra.ExactArgs(1),
 	}
 	var in persons.Request
-	return admincmd.Call(cmd, signin.LinksPath, &in, admincmd.FirstArgument(&in.Person), cli.Line(func(link oidc.PasskeyLink) string { return link.URL }))
+	return admincmd.Call(cmd, signin.LinksPath, &in, admincmd.FirstArgument(&in.Person),
+		cli.Line(func(link oidc.PasskeyLink) string { return link.URL }))
 }
 
 func newRemoveKey() *cobra.Command {
@@ -199,8 +206,8 @@ func newPseudonym() *cobra.Command {
 	cmd := personCommand(&cobra.Command{
 		Use:   "pseudonym PERSON --contract NAME (--key KEY | --withdraw)",
 		Short: "Register the key under which a person acts in a contract",
-		Long: `Appoint a key to the role "person" in one contract. The ledger learns that the key belongs to a subscriber of this
-operator, but not to which one. A person has one pseudonym in each contract.`,
+		Long: `Appoint a key to the role "person" in one contract. The ledger learns that the key belongs to a
+subscriber of this operator, but not to which one. A person has one pseudonym in each contract.`,
 		Example: "  quorate person pseudonym +8613800000001 --contract consent --key alice-consent.key",
 	}, func(a personAPI) (*persons.View, error) {
 		if withdraw {

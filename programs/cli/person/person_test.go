@@ -72,8 +72,10 @@ func (p *personTest) connect() {
 	contracts := []string{login.PersonsContract, login.ConsentContract}
 	p.mirror = testkit.Must(mirror.Open(mirror.Config{Client: client, Dir: p.file("mirror"), MaxAge: time.Hour,
 		Hooks: []mirror.Hook{registry.Hook(contracts)}}))
-	p.ledger = registry.New(registry.Config{Client: client, Signer: env.ServiceKey, Operator: "op-one", OperatorID: env.Organisation.ID,
-		Contracts: contracts, Mirror: p.mirror, Now: func() time.Time { return time.Now().Add(p.ahead) }})
+	p.ledger = registry.New(registry.Config{
+		Client: client, Signer: env.ServiceKey, Operator: "op-one", OperatorID: env.Organisation.ID,
+		Contracts: contracts, Mirror: p.mirror, Now: func() time.Time { return time.Now().Add(p.ahead) },
+	})
 	consortium, _, _ := strings.Cut(client.Trust().Policy().Origin, "/")
 	p.service = testkit.Must(person.New(person.Config{DB: env.DB, Ledger: p.ledger, Consortium: consortium}))
 }
@@ -81,9 +83,13 @@ func (p *personTest) connect() {
 // finishErasures does what an operator's service does a day later.
 func (p *personTest) finishErasures(o operatorstest.Operator) {
 	env := o.Env
-	l := registry.New(registry.Config{Client: env.Ledger, Signer: env.ServiceKey, Operator: env.Organisation.Name, OperatorID: env.Organisation.ID,
-		Contracts: []string{login.PersonsContract}, Mirror: env.Mirror})
-	later := testkit.Must(person.New(person.Config{DB: env.DB, Ledger: l, Consortium: "any", Now: func() time.Time { return time.Now().Add(person.ErasureDelay) }}))
+	l := registry.New(registry.Config{
+		Client: env.Ledger, Signer: env.ServiceKey, Operator: env.Organisation.Name, OperatorID: env.Organisation.ID,
+		Contracts: []string{login.PersonsContract}, Mirror: env.Mirror,
+	})
+	later := testkit.Must(person.New(person.Config{
+		DB: env.DB, Ledger: l, Consortium: "any", Now: func() time.Time { return time.Now().Add(person.ErasureDelay) },
+	}))
 	p.expect("erasing", cmp.Or(later.Maintain(p.t.Context()), p.ledger.Refresh(p.t.Context())), reason.Accepted)
 }
 
@@ -113,9 +119,16 @@ func (p *personTest) card(name string) crypto.Signer {
 }
 
 func (p *personTest) login(id, card string, consent []byte) (*person.Authentication, error) {
-	a := login.Approval{Issuer: "issuer", ClientID: "shop", AppOrigin: "https://shop.example", RequestID: "1", Nonce: "nonce", Expires: time.Now().Add(time.Hour).Unix(), Consent: consent}
+	a := login.Approval{
+		Issuer: "issuer", ClientID: "shop", AppOrigin: "https://shop.example", RequestID: "1", Nonce: "nonce",
+		Expires: time.Now().Add(time.Hour).Unix(), Consent: consent,
+	}
 	key := p.card(card)
-	return p.service.Authenticate(p.t.Context(), id, login.SignedApproval{Approval: a, Key: testkit.Must(login.CardKey(key)), Signature: testkit.Must(login.Sign(key, a.Message()))})
+	return p.service.Authenticate(p.t.Context(), id, login.SignedApproval{
+		Approval:  a,
+		Key:       testkit.Must(login.CardKey(key)),
+		Signature: testkit.Must(login.Sign(key, a.Message())),
+	})
 }
 
 // prove returns a login proof as an app receives it.
@@ -125,21 +138,28 @@ func (p *personTest) prove(id, card string) *login.Proof {
 }
 
 func (p *personTest) check(proof *login.Proof, pin *login.Pin) (*login.Login, error) {
-	return login.Check(p.Client.Trust(), proof, login.Expected{Issuer: "issuer", ClientID: "shop", Origin: "https://shop.example", Nonce: "nonce", Pin: pin}, time.Now())
+	return login.Check(p.Client.Trust(), proof, login.Expected{
+		Issuer: "issuer", ClientID: "shop", Origin: "https://shop.example", Nonce: "nonce", Pin: pin,
+	}, time.Now())
 }
 
 func (p *personTest) giveConsent(id, card string) *login.Consent {
-	c := login.Consent{ID: login.NewID(), Salt: login.NewSalt(), ClientID: "shop", Expires: time.Now().Add(time.Hour).Unix()}
-	p.expect("giving consent", p.service.GiveConsent(p.t.Context(), testkit.Must(p.login(id, card, c.Commitment())), c), reason.Accepted)
+	c := login.Consent{
+		ID: login.NewID(), Salt: login.NewSalt(), ClientID: "shop", Expires: time.Now().Add(time.Hour).Unix(),
+	}
+	p.expect("giving consent", p.service.GiveConsent(p.t.Context(), testkit.Must(p.login(id, card, c.Commitment())), c),
+		reason.Accepted)
 	return &c
 }
 
 func (p *personTest) checkConsent(c *login.Consent) error {
-	return login.CheckConsent(p.Client.Trust(), c, testkit.Must(consent.Prove(p.t.Context(), p.ledger, c.ID)), time.Now(), 0)
+	return login.CheckConsent(p.Client.Trust(), c, testkit.Must(consent.Prove(p.t.Context(), p.ledger, c.ID)),
+		time.Now(), 0)
 }
 
 func (p *personTest) resolve(id string) *did.Result {
-	return testkit.Must((&did.Client{Nodes: p.Nodes, Trust: p.Client.Trust(), Now: time.Now}).Resolve(p.t.Context(), testkit.Must(did.ParseURL(id))))
+	return testkit.Must((&did.Client{Nodes: p.Nodes, Trust: p.Client.Trust(), Now: time.Now}).Resolve(p.t.Context(),
+		testkit.Must(did.ParseURL(id))))
 }
 
 func TestPersons(t *testing.T) {
@@ -175,7 +195,8 @@ func (p *personTest) search(needle []byte) (found []string) {
 
 func testErasure(p *personTest) {
 	t, name := p.t, "Alice Wonderland"
-	id := p.run(0, ":person:", "enrol", "--phone", phone, "--card", p.file("a.card"), "--name", name, "--claim", "age_over_18=true")
+	id := p.run(0, ":person:", "enrol", "--phone", phone, "--card", p.file("a.card"), "--name", name,
+		"--claim", "age_over_18=true")
 	p.run(0, id, "enrol", "--phone", phone, "--card", p.file("a.card"), "--name", name, "--claim", "age_over_18=true")
 	p.run(1, "phone-taken", "enrol", "--phone", phone, "--card", p.file("b.card"))
 	p.run(0, "name="+name, "add-key", phone, "--card", p.file("b.card"), "--endorse-with", p.file("a.card"))
@@ -189,14 +210,22 @@ func testErasure(p *personTest) {
 	p.run(1, "unknown-contract", "pseudonym", id, "--contract", "nothing", "--key", p.file("p.key"))
 	p.run(0, " in consent", "pseudonym", id, "--contract", "consent", "--key", p.file("p.key"))
 	grant := func(grantID string) error {
-		call := testkit.Must(client.NewCall(consent.Contract, "grant", "", map[string]any{"id": grantID, "operator": "op-one",
-			"recipients": []string{"acme-cells"}, "scope": "location", "purpose": "credit", "start": 0, "end": time.Now().Add(time.Hour).Unix()}))
+		call := testkit.Must(client.NewCall(consent.Contract, "grant", "", map[string]any{
+			"id":         grantID,
+			"operator":   "op-one",
+			"recipients": []string{"acme-cells"},
+			"scope":      "location",
+			"purpose":    "credit",
+			"start":      0,
+			"end":        time.Now().Add(time.Hour).Unix(),
+		}))
 		return errOf(p.Caller(t, "op-two").Call(t.Context(), call, testkit.Must(keystore.Open(p.file("p.key")))))
 	}
 	grantID := login.NewID()
 	allowed := func() bool {
 		var stored struct{ Withdrawn bool }
-		return cbor.Unmarshal(testkit.Must(p.ledger.Get(consent.Contract, "grant/"+grantID)), &stored) == nil && !stored.Withdrawn
+		return cbor.Unmarshal(testkit.Must(p.ledger.Get(consent.Contract, "grant/"+grantID)), &stored) == nil &&
+			!stored.Withdrawn
 	}
 	p.run(0, "suspended", "suspend", phone)
 	p.expect("a grant while suspended", grant(grantID), reason.ContractRefused+250)
@@ -254,10 +283,16 @@ func testLoginProof(p *personTest) {
 	if first.Operator != "op-one" || first.Pin.DID != id || first.KeyChanged || first.CoolingOff {
 		t.Errorf("got %+v", first)
 	}
-	p.expect("a replay", errOf(login.Check(p.Client.Trust(), proof, login.Expected{Issuer: "issuer", ClientID: "shop", Origin: "https://shop.example", Nonce: "new"}, time.Now())), reason.ApprovalMismatch)
+	p.expect("a replay",
+		errOf(login.Check(p.Client.Trust(), proof, login.Expected{
+			Issuer: "issuer", ClientID: "shop", Origin: "https://shop.example", Nonce: "new",
+		}, time.Now())), reason.ApprovalMismatch)
 	p.expect("an approval that the person gave to another site", errOf(login.Check(p.Client.Trust(), proof,
-		login.Expected{Issuer: "issuer", ClientID: "shop", Origin: "https://bank.example", Nonce: "nonce"}, time.Now())), reason.ApprovalMismatch)
-	p.expect("old evidence", errOf(login.Check(p.Client.Trust(), proof, login.Expected{Issuer: "issuer", ClientID: "shop", Origin: "https://shop.example", Nonce: "nonce"},
+		login.Expected{Issuer: "issuer", ClientID: "shop", Origin: "https://bank.example", Nonce: "nonce"},
+		time.Now())), reason.ApprovalMismatch)
+	p.expect("old evidence", errOf(login.Check(p.Client.Trust(), proof, login.Expected{
+		Issuer: "issuer", ClientID: "shop", Origin: "https://shop.example", Nonce: "nonce",
+	},
 		time.Now().Add(10*time.Minute))), reason.Stale)
 
 	other := p.run(0, "did:", "enrol", "--phone", "+8613800000003", "--card", p.file("other.card"))
@@ -288,7 +323,8 @@ func testLoginProof(p *personTest) {
 		t.Error("the key is not cooling off")
 	}
 	p.run(0, "suspended", "suspend", phone)
-	proof.Evidence = *testkit.Must(p.ledger.Prove(t.Context(), login.PersonsContract, login.PersonPrefix+testkit.Must(login.PersonID(id))))
+	proof.Evidence = *testkit.Must(p.ledger.Prove(t.Context(), login.PersonsContract,
+		login.PersonPrefix+testkit.Must(login.PersonID(id))))
 	p.expect("a suspended person", errOf(p.check(proof, nil)), reason.PersonSuspended)
 }
 
@@ -307,8 +343,10 @@ func testCSV(p *personTest) {
 	text := "phone,name,card,public_key,proof\n+8613900000000,Carol," + p.file("carol.card") + ",,\nnonsense\n"
 	for i := 1; i < valid; i++ {
 		number := fmt.Sprintf("+86139%08d", i)
-		proof := testkit.Must(person.ProvePossession(testkit.Must(testkit.Must(esim.Connect(esim.NewSoftCard(), esim.Options{})).GenerateKey()), number))
-		text += fmt.Sprintf("%s,,,%s,%s\n", number, base64.StdEncoding.EncodeToString(proof.SPKI), base64.StdEncoding.EncodeToString(proof.Proof))
+		proof := testkit.Must(person.ProvePossession(
+			testkit.Must(testkit.Must(esim.Connect(esim.NewSoftCard(), esim.Options{})).GenerateKey()), number))
+		text += fmt.Sprintf("%s,,,%s,%s\n", number, base64.StdEncoding.EncodeToString(proof.SPKI),
+			base64.StdEncoding.EncodeToString(proof.Proof))
 	}
 	p.expect("writing", os.WriteFile(p.file("all.csv"), []byte(text), 0o600), reason.Accepted)
 	p.run(1, "450 enrolled, 0 existing, 1 refused", "import", p.file("all.csv"))

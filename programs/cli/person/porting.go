@@ -19,9 +19,9 @@ func newPortIn() *cobra.Command {
 	return personCommand(&cobra.Command{
 		Use:   "port-in FILE",
 		Short: "Take over a subscriber of another operator",
-		Long: `Take over a subscriber of another operator. FILE is the request that the person signed with "quorate phone port". The
-service fetches their record from the old operator. The person keeps their number, claims, DID and their sub at every
-app. After an interruption, run the command again.`,
+		Long: `Take over a subscriber of another operator. FILE is the request that the person signed with "quorate
+phone port". The service fetches their record from the old operator. The person keeps their number, claims, DID and
+their sub at every app. After an interruption, run the command again.`,
 		Example: `  quorate person port-in alice.port --service "$OP_TWO_SERVICE"`,
 	}, func(a personAPI) (*persons.View, error) {
 		var r person.Porting
@@ -37,9 +37,10 @@ func newPortingLink() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "porting-link NUMBER (--from OPERATOR | --withdraw)",
 		Short: "Create a link with which a person ports with a passkey",
-		Long: `Print a link for a subscriber of another operator who has a passkey there. They open it, create a passkey here, and
-confirm the move at their operator. The link lasts 24 hours. Check who the person is first, and give the link only to
-them. Never send it through the old operator, for example by SMS to the number. A newer link cancels it.`,
+		Long: `Print a link for a subscriber of another operator who has a passkey there. They open it, create a
+passkey here, and confirm the move at their operator. The link lasts 24 hours. Check who the person is first, and
+give the link only to them. Never send it through the old operator, for example by SMS to the number. A newer link
+cancels it.`,
 		Example: `  quorate person porting-link +8613800000001 --from op-one --service "$OP_TWO_SERVICE"`,
 		Args:    cobra.ExactArgs(1),
 	}

@@ -42,7 +42,8 @@ func testServices(p *personTest) {
 	t.Setenv("QUORATE_POLICY", filepath.Join(p.Dir, "policy"))
 	s.did = strings.TrimSpace(s.quorate("", 0, "did:", "person", "enrol", "--phone", erin, "--card", p.file("e.card"),
 		"--name", "Erin Okafor", "--service", p.OpTwo.AdminFile()))
-	s.decode(s.quorate("", 0, "client_id", "app", "register", "--name", "Bank", "--redirect", "http://localhost:3000/cb", "--ciba", "--json"), &s.app)
+	s.decode(s.quorate("", 0, "client_id", "app", "register", "--name", "Bank",
+		"--redirect", "http://localhost:3000/cb", "--ciba", "--json"), &s.app)
 	tokens := s.post("/token", s.visit(erin, p.file("e.card")))
 	first := s.claims(tokens)
 	s.sub = first.Subject
@@ -53,16 +54,22 @@ func testServices(p *personTest) {
 
 	s.quorate("", 0, "/port-in#", "person", "porting-link", erin, "--from", "op-two")
 	s.quorate("", 0, "Revoked", "person", "porting-link", erin, "--withdraw")
-	s.quorate("n\n", 1, "nothing was signed", "phone", "port", "--card", p.file("e.card"), "--to", "op-one", "--out", p.file("e.port"))
-	s.quorate("y\n", 0, "Move "+erin+" from op-two to op-one?", "phone", "port", "--card", p.file("e.card"), "--to", "op-one",
+	s.quorate("n\n", 1, "nothing was signed", "phone", "port", "--card", p.file("e.card"), "--to", "op-one",
+		"--out", p.file("e.port"))
+	s.quorate("y\n", 0, "Move "+erin+" from op-two to op-one?", "phone", "port", "--card", p.file("e.card"),
+		"--to", "op-one",
 		"--new-card", p.file("e2.card"), "--out", p.file("e.port"))
 	s.quorate("", 1, "porting-elsewhere", "person", "port-in", p.file("e.port"), "--service", p.OpTwo.AdminFile())
 	s.quorate("", 0, "name=Erin Okafor", "person", "port-in", p.file("e.port"))
-	refreshed := s.post("/token", url.Values{"grant_type": {"refresh_token"}, "refresh_token": {tokens["refresh_token"].(string)}})
+	refreshed := s.post("/token", url.Values{
+		"grant_type":    {"refresh_token"},
+		"refresh_token": {tokens["refresh_token"].(string)},
+	})
 	if refreshed["error"] != "invalid_grant" {
 		t.Errorf("after porting, a refresh through op-two gives %v", refreshed)
 	}
-	s.quorate("", 0, "home operator   op-one", "audit", "disclosure", "fetch", request, "--allow-network", "127.0.0.0/8", "--key", p.file("regulator.age"))
+	s.quorate("", 0, "home operator   op-one", "audit", "disclosure", "fetch", request,
+		"--allow-network", "127.0.0.0/8", "--key", p.file("regulator.age"))
 	s.signInAfterPorting(&pin)
 	s.searchNodes()
 }
@@ -73,12 +80,15 @@ func (s *servicesTest) decode(text string, v any) {
 }
 
 func (s *servicesTest) claims(tokens map[string]any) (token idToken) {
-	s.decode(string(testkit.Must(base64.RawURLEncoding.DecodeString(strings.Split(tokens["id_token"].(string), ".")[1]))), &token)
+	s.decode(string(testkit.Must(base64.RawURLEncoding.DecodeString(strings.Split(tokens["id_token"].(string),
+		".")[1]))), &token)
 	return token
 }
 
 func (s *servicesTest) checkProof(token idToken, pin *login.Pin) *login.Login {
-	return testkit.Must(login.Check(s.Client.Trust(), token.Proof, login.Expected{Issuer: s.app.Issuer, ClientID: s.app.ID, Origin: s.app.Origin, Nonce: "n", Pin: pin}, time.Now()))
+	return testkit.Must(login.Check(s.Client.Trust(), token.Proof, login.Expected{
+		Issuer: s.app.Issuer, ClientID: s.app.ID, Origin: s.app.Origin, Nonce: "n", Pin: pin,
+	}, time.Now()))
 }
 
 func (s *servicesTest) key(org, name string) string { return filepath.Join(s.Dir, "orgs", org, name) }
@@ -86,7 +96,8 @@ func (s *servicesTest) key(org, name string) string { return filepath.Join(s.Dir
 // request files a disclosure request with an organisation's service key, and returns the request file.
 func (s *servicesTest) request(code int, want, org, sub, name string) string {
 	s.t.Helper()
-	s.quorate("", code, want, "audit", "disclosure", "request", "--app", s.app.ID, "--sub", sub, "--reference", "Order "+name,
+	s.quorate("", code, want, "audit", "disclosure", "request", "--app", s.app.ID, "--sub", sub,
+		"--reference", "Order "+name,
 		"--signer", s.key(org, "service.key"), "--key", s.file("regulator.age"), "--out", s.file(name))
 	return s.file(name)
 }
@@ -102,7 +113,8 @@ func (s *servicesTest) approve(code int, want, request, org string, keys ...stri
 
 func (s *servicesTest) fetch(code int, want, request string) string {
 	s.t.Helper()
-	return s.quorate("", code, want, "audit", "disclosure", "fetch", request, "--allow-network", "127.0.0.0/8", "--key", s.file("regulator.age"))
+	return s.quorate("", code, want, "audit", "disclosure", "fetch", request, "--allow-network", "127.0.0.0/8",
+		"--key", s.file("regulator.age"))
 }
 
 // refuseUnknownSub checks that only an approved request shows whether a sub exists.
@@ -117,7 +129,8 @@ func (s *servicesTest) refuseUnknownSub() {
 	var opening disclosure.Opening
 	s.expect("reading", input.ReadJSON(request, &opening), reason.Accepted)
 	opening.Subject = s.sub
-	answer := bodyOf(http.Post(s.app.Issuer+disclosure.Path, "application/json", bytes.NewReader(testkit.Must(json.Marshal(opening)))))
+	answer := bodyOf(http.Post(s.app.Issuer+disclosure.Path, "application/json",
+		bytes.NewReader(testkit.Must(json.Marshal(opening)))))
 	if !strings.Contains(answer, "disclosure-mismatch") {
 		s.t.Errorf("another sub gives %s", answer)
 	}
@@ -128,7 +141,8 @@ func (s *servicesTest) discloseAcrossOperators() (request string) {
 	var shown disclosure.Request
 	s.decode(s.quorate("", 0, s.sub, "audit", "disclosure", "show", request, "--json"), &shown)
 
-	if out := s.quorate("", 0, "op-two", "audit", "disclosure", "show", request, "--service", s.OpOne.AdminFile()); strings.Contains(out, s.did) {
+	out := s.quorate("", 0, "op-two", "audit", "disclosure", "show", request, "--service", s.OpOne.AdminFile())
+	if strings.Contains(out, s.did) {
 		s.t.Errorf("the admins of the app's operator see a visitor:\n%s", out)
 	}
 	s.quorate("", 0, "disclosure-mismatch", "audit", "disclosure", "show", request, "--service", s.OpTwo.AdminFile())
@@ -136,15 +150,21 @@ func (s *servicesTest) discloseAcrossOperators() (request string) {
 	// Neither a service key, nor one admin, nor the admins of the home operator can approve for op-one.
 	s.approve(1, "not-authorised", request, "op-one", "service.key")
 	s.approve(1, "requires 2 admin signatures", request, "op-one", "admin-1.key")
-	s.Operate(s.t, ledger.OpAppoint, ledger.Appoint{Contract: disclosure.Contract, Organisation: s.OpTwo.Env.Organisation.ID,
-		Key: ledger.Hash(shown.Key), Role: "disclose", Scope: shown.ID}, s.Admins(s.t, "op-two")...)
+	s.Operate(s.t, ledger.OpAppoint, ledger.Appoint{
+		Contract: disclosure.Contract, Organisation: s.OpTwo.Env.Organisation.ID, Key: ledger.Hash(shown.Key),
+		Role: "disclose", Scope: shown.ID,
+	}, s.Admins(s.t, "op-two")...)
 	s.fetch(1, "the admins of op-one must run", request)
-	s.Operate(s.t, ledger.OpAppoint, ledger.Appoint{Contract: disclosure.Contract, Organisation: s.OpTwo.Env.Organisation.ID,
-		Key: ledger.Hash(shown.Key), Withdraw: true}, s.Admins(s.t, "op-two")...)
+	s.Operate(s.t, ledger.OpAppoint, ledger.Appoint{
+		Contract: disclosure.Contract, Organisation: s.OpTwo.Env.Organisation.ID, Key: ledger.Hash(shown.Key),
+		Withdraw: true,
+	}, s.Admins(s.t, "op-two")...)
 
 	s.approve(0, "op-one approved", request, "op-one", "admin-1.key", "admin-2.key")
-	if roles, _, err := s.Client.Contracts().Query(s.t.Context(), disclosure.Contract, "spent", map[string]any{"key": shown.Key, "operator": "op-one"},
-		contract.Page{}); err != nil || len(roles.([]any)) > 0 {
+	roles, _, err := s.Client.Contracts().Query(s.t.Context(), disclosure.Contract, "spent",
+		map[string]any{"key": shown.Key, "operator": "op-one"},
+		contract.Page{})
+	if err != nil || len(roles.([]any)) > 0 {
 		s.t.Errorf("the appointment for the first request is left: %v, %v", roles, err)
 	}
 	s.fetch(1, "the admins of op-two must run", request)
@@ -152,7 +172,9 @@ func (s *servicesTest) discloseAcrossOperators() (request string) {
 	s.quorate("", 0, "name=Erin Okafor", "audit", "disclosure", "show", shown.ID, "--service", s.OpTwo.AdminFile())
 
 	offer := s.file("approval.offer")
-	approve := []string{"audit", "disclosure", "approve", shown.ID, "--signer", s.key("op-two", "admin-1.key"), "--offer", offer}
+	approve := []string{
+		"audit", "disclosure", "approve", shown.ID, "--signer", s.key("op-two", "admin-1.key"), "--offer", offer,
+	}
 	s.quorate("", 2, "name=Erin Okafor", append(approve, "--service", s.OpTwo.AdminFile())...)
 	s.quorate("", 0, offer, append(approve, "--yes")...)
 	s.fetch(1, "the admins of op-two must run", request)
@@ -167,8 +189,10 @@ func (s *servicesTest) discloseAcrossOperators() (request string) {
 
 	// A copy of the request file yields only ciphertext.
 	var answer disclosure.Answer
-	s.decode(bodyOf(http.Post(s.app.Issuer+disclosure.Path, "application/json", bytes.NewReader(testkit.Must(os.ReadFile(request))))), &answer)
-	if !bytes.HasPrefix(answer.Encrypted, []byte("age-encryption.org/v1")) || bytes.Contains(answer.Encrypted, []byte(erin)) {
+	s.decode(bodyOf(http.Post(s.app.Issuer+disclosure.Path, "application/json",
+		bytes.NewReader(testkit.Must(os.ReadFile(request))))), &answer)
+	if !bytes.HasPrefix(answer.Encrypted, []byte("age-encryption.org/v1")) ||
+		bytes.Contains(answer.Encrypted, []byte(erin)) {
 		s.t.Errorf("the answer is %q", answer.Encrypted)
 	}
 	for event, err := range s.Client.Contracts().KeyHistory(s.t.Context(), disclosure.Contract, "request/"+shown.ID) {
@@ -184,7 +208,10 @@ func (s *servicesTest) signInAfterPorting(pin *login.Pin) {
 	started := s.post("/bc-authorize", url.Values{"scope": {"openid login_proof number-verification:verify"},
 		"login_hint": {"tel:" + erin}, "nonce": {"n"}})
 	s.quorate("", 0, "number_check", "phone", "approve", "--card", s.file("e2.card"), "--yes")
-	tokens := s.post("/token", url.Values{"grant_type": {"urn:openid:params:grant-type:ciba"}, "auth_req_id": {started["auth_req_id"].(string)}})
+	tokens := s.post("/token", url.Values{
+		"grant_type":  {"urn:openid:params:grant-type:ciba"},
+		"auth_req_id": {started["auth_req_id"].(string)},
+	})
 	token := s.claims(tokens)
 	if proved := s.checkProof(token, pin); token.Subject != s.sub || proved.Operator != "op-one" || !proved.KeyChanged {
 		s.t.Errorf("after porting, the sub is %s instead of %s, and the proof says %+v", token.Subject, s.sub, proved)
@@ -201,21 +228,30 @@ func (s *servicesTest) signInAfterPorting(pin *login.Pin) {
 // searchNodes checks that no file of a node holds anything that identifies Erin.
 func (s *servicesTest) searchNodes() {
 	inNodes := func(needle []byte) []string {
-		return slices.DeleteFunc(s.search(needle), func(path string) bool { return !strings.HasPrefix(path, filepath.Join(s.Dir, "nodes")) })
+		return slices.DeleteFunc(s.search(needle), func(path string) bool {
+			return !strings.HasPrefix(path, filepath.Join(s.Dir, "nodes"))
+		})
 	}
 	if len(inNodes([]byte("Order case-2"))) == 0 {
 		s.t.Fatal("the search does not find the public reference")
 	}
 	var porting person.Porting
 	s.expect("reading", input.ReadJSON(s.file("e.port"), &porting), reason.Accepted)
-	secrets := [][]byte{porting.Signature.Value, porting.Endorsement.Value, porting.Key.SPKI, testkit.Must(base64.RawURLEncoding.DecodeString(s.sub))}
+	secrets := [][]byte{
+		porting.Signature.Value, porting.Endorsement.Value, porting.Key.SPKI,
+		testkit.Must(base64.RawURLEncoding.DecodeString(s.sub)),
+	}
 	for _, text := range []string{erin, erin[1:], erin[3:], "tel:" + erin, s.sub, "Erin Okafor"} {
 		hash := sha256.Sum256([]byte(text))
 		secrets = append(secrets, []byte(text), hash[:])
 	}
 	for _, secret := range secrets {
-		for _, needle := range []string{string(secret), hex.EncodeToString(secret), base64.RawStdEncoding.EncodeToString(secret),
-			base64.RawURLEncoding.EncodeToString(secret)} {
+		for _, needle := range []string{
+			string(secret),
+			hex.EncodeToString(secret),
+			base64.RawStdEncoding.EncodeToString(secret),
+			base64.RawURLEncoding.EncodeToString(secret),
+		} {
 			if found := inNodes([]byte(needle)); len(found) > 0 {
 				s.t.Errorf("%q is in %q", needle, found)
 			}

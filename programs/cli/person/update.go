@@ -70,7 +70,8 @@ func newPersonReport() *cobra.Command {
   sim-change   The number has got another SIM. The keys of cards that were added before the date are removed.
   termination  The contract has ended. The person is suspended at once and erased after a day.
   recycled     The same, and the number is free for its next owner at once. This also takes a ported number back.
-  ported       The same, and the operator --to may assert the number. A porting by "quorate person port-in" needs no report.`,
+  ported       The same, and the operator --to may assert the number.
+               A porting by "quorate person port-in" needs no report.`,
 		Example: "  quorate person report +8613800000001 sim-change --date 2026-03-01T09:30:00+08:00",
 		Args:    cobra.ExactArgs(2),
 	}
@@ -81,17 +82,19 @@ func newPersonReport() *cobra.Command {
 // personChangeCommand completes a command that sends one change for the person in its first argument.
 func personChangeCommand(cmd *cobra.Command, c *person.Change, prepare func(args []string) error) *cobra.Command {
 	cli.TimeFlag(cmd, &c.Date, "date", "when it happened, as YYYY-MM-DD or RFC 3339 (default: now)")
-	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (r persons.EnrolResult, err error) {
-		c.Person, c.Date = args[0], cmp.Or(c.Date, time.Now())
-		if err := prepare(args); err != nil {
-			return r, input.Usage(err)
-		}
-		results, err := persons.SendBatch(ctx, api, "update", persons.UpdateRequest{Changes: []person.Change{*c}}, 1)
-		if err != nil {
-			return r, err
-		}
-		return results[0], results[0].Err()
-	}, cli.Line(func(r persons.EnrolResult) string { return strings.TrimSpace(outcome(r, true) + " " + r.DID) }))
+	return cli.AdminCommand(cmd,
+		func(ctx context.Context, api *admin.Client, args []string) (r persons.EnrolResult, err error) {
+			c.Person, c.Date = args[0], cmp.Or(c.Date, time.Now())
+			if err := prepare(args); err != nil {
+				return r, input.Usage(err)
+			}
+			results, err := persons.SendBatch(ctx, api, "update", persons.UpdateRequest{Changes: []person.Change{*c}},
+				1)
+			if err != nil {
+				return r, err
+			}
+			return results[0], results[0].Err()
+		}, cli.Line(func(r persons.EnrolResult) string { return strings.TrimSpace(outcome(r, true) + " " + r.DID) }))
 }
 
 // outcome returns the word for the result of an enrolment or a change.
@@ -137,9 +140,13 @@ func newNumber() *cobra.Command {
 		[]string{"NUMBER", "RANGE HOLDER", "RECIPIENT", "STATEMENT EXPIRES"}, func(s numbers.Statement) []any {
 			return []any{s.Number, s.Holder, s.Recipient, timeCell(time.Unix(s.Expires, 0))}
 		})
-	renew := admincmd.Call(&cobra.Command{Use: "renew", Short: "Ask for the statements that are missing or due",
-		Long:    "Ask the holders of ranges for the statements that are missing or due. The service also does this every 15 minutes.",
-		Example: "  quorate person number renew"}, signin.RenewStatementsPath, struct{}{}, nil, cli.Line(func(r numbers.Renewal) string {
+	renew := admincmd.Call(&cobra.Command{
+		Use:   "renew",
+		Short: "Ask for the statements that are missing or due",
+		Long: "Ask the holders of ranges for the statements that are missing or due. The service also does this " +
+			"every 15 minutes.",
+		Example: "  quorate person number renew",
+	}, signin.RenewStatementsPath, struct{}{}, nil, cli.Line(func(r numbers.Renewal) string {
 		return fmt.Sprintf("%d renewed, %d refused", r.Renewed, r.Refused)
 	}))
 	return cli.Noun("number", "List ported numbers and renew their statements", list, renew)

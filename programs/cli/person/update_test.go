@@ -34,7 +34,9 @@ func testChanges(p *personTest) {
 `+rivals+`,,,,true,Ported In
 `), 0o600), reason.Accepted)
 	out := p.run(1, "2 changed, 0 unchanged, 2 enrolled, 0 existing, 2 refused", "import", p.file("changes.csv"))
-	for _, want := range []string{"line 2: changed " + id, "line 4: refused bad-person-data", "line 5: refused outdated-event"} {
+	for _, want := range []string{
+		"line 2: changed " + id, "line 4: refused bad-person-data", "line 5: refused outdated-event",
+	} {
 		if !strings.Contains(out, want) {
 			p.t.Errorf("%q is not in:\n%s", want, out)
 		}
@@ -45,7 +47,8 @@ func testChanges(p *personTest) {
 
 	l := &loginTest{personTest: p}
 	p.run(0, "range of op-two", "show", rivals)
-	l.quorate("", 0, "changed", "person", "report", rivals, "ported", "--to", "op-one", "--service", p.OpTwo.AdminFile())
+	l.quorate("", 0, "changed", "person", "report", rivals, "ported", "--to", "op-one",
+		"--service", p.OpTwo.AdminFile())
 	l.quorate("", 0, "1 renewed", "person", "number", "renew", "--service", p.OpOne.AdminFile())
 	l.quorate("", 0, rivals+"  op-two", "person", "number", "list", "--service", p.OpOne.AdminFile())
 	if out := p.run(0, "", "show", rivals); strings.Contains(out, "unverified") {
@@ -56,15 +59,27 @@ func testChanges(p *personTest) {
 func testRanges(p *personTest) {
 	const number = "+447700900123"
 	ctx, env := p.t.Context(), p.OpOne.Env
-	service := numbers.New(numbers.Config{DB: env.DB, Secrets: env.Secrets, Now: time.Now, Ledger: registry.New(registry.Config{
-		Client: env.Ledger, Signer: env.ServiceKey, Operator: "op-one", Contracts: []string{numbers.Contract}, Mirror: env.Mirror})})
+	service := numbers.New(numbers.Config{
+		DB:      env.DB,
+		Secrets: env.Secrets,
+		Now:     time.Now,
+		Ledger: registry.New(registry.Config{
+			Client: env.Ledger, Signer: env.ServiceKey, Operator: "op-one", Contracts: []string{numbers.Contract},
+			Mirror: env.Mirror,
+		}),
+	})
 	record := func(namespaces []client.Namespace) {
-		p.expect("recording", service.RecordRanges(ctx, namespaces, testkit.Must(p.Client.Registry().Organisations(ctx))), reason.Accepted)
+		p.expect("recording", service.RecordRanges(ctx, namespaces,
+			testkit.Must(p.Client.Registry().Organisations(ctx))), reason.Accepted)
 	}
 	vote := func(operation string) []client.Namespace {
-		p.expect("writing", os.WriteFile(p.file("proposal.json"), []byte(`{"operations": [`+operation+`]}`), 0o600), reason.Accepted)
-		if code, out := cli.Execute(ctx, tree.New(), "gov", "propose", p.file("proposal.json"), "--approve", "--title", "Numbers",
-			"--node", p.Nodes[0], "--policy", p.Policy, "--signer", filepath.Join(p.Dir, "orgs", "ca-a", "governance.key")); code != 0 {
+		p.expect("writing", os.WriteFile(p.file("proposal.json"), []byte(`{"operations": [`+operation+`]}`), 0o600),
+			reason.Accepted)
+		code, out := cli.Execute(ctx, tree.New(), "gov", "propose", p.file("proposal.json"),
+			"--approve", "--title", "Numbers",
+			"--node", p.Nodes[0], "--policy", p.Policy,
+			"--signer", filepath.Join(p.Dir, "orgs", "ca-a", "governance.key"))
+		if code != 0 {
 			p.t.Fatal(out)
 		}
 		namespaces := testkit.Must(p.Client.Registry().Namespaces(ctx))

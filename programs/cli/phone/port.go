@@ -26,14 +26,15 @@ func newPort() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "port --card CARD --to OPERATOR --out FILE [--new-card CARD] [--yes]",
 		Short: "Sign a request to move to another operator",
-		Long: `Sign a request to move the card owner's number and identity to another operator. Give the file to that operator,
-which runs "quorate person port-in". The request works once, for 24 hours.
+		Long: `Sign a request to move the card owner's number and identity to another operator. Give the file to that
+operator, which runs "quorate person port-in". The request works once, for 24 hours.
 
 Afterwards the person has one key: that of --new-card, or else that of --card.`,
 		Example: "  quorate phone port --card alice.card --to op-two --new-card alice-two.card --out alice.port",
 	}
 	cmd.Flags().StringVar(&f.card, "card", "", "the current card: "+esim.NameHelp)
-	cmd.Flags().StringVar(&f.newCard, "new-card", "", "the card from the new operator; it generates a key if it has none")
+	cmd.Flags().StringVar(&f.newCard, "new-card", "",
+		"the card from the new operator; it generates a key if it has none")
 	cmd.Flags().StringVar(&f.issuer, "issuer", "", issuerHelp)
 	cmd.Flags().StringVar(&f.to, "to", "", "the short name of the new operator")
 	cmd.Flags().StringVar(&f.out, "out", "", "the file to write")
@@ -80,17 +81,25 @@ func (f *portFlags) draft(cmd *cobra.Command, key crypto.Signer) (r *person.Port
 		return nil, "", err
 	}
 	if f.to == me.Operator || !ledger.ValidName(f.to) {
-		return nil, "", input.Usage(fmt.Errorf("--to is %q; it must be the short name of an operator other than %s", f.to, me.Operator))
+		return nil, "", input.Usage(fmt.Errorf("--to is %q; it must be the short name of an operator other than %s",
+			f.to, me.Operator))
 	}
 	if !f.yes {
 		question := cli.Printable(fmt.Sprintf("Move %s from %s to %s?", me.Phone, me.Operator, f.to))
-		if agreed, err := (&prompter{bufio.NewScanner(cmd.InOrStdin()), cmd.ErrOrStderr()}).confirm(question); err != nil {
+		agreed, err := (&prompter{bufio.NewScanner(cmd.InOrStdin()), cmd.ErrOrStderr()}).confirm(question)
+		if err != nil {
 			return nil, "", err
 		} else if !agreed {
 			return nil, "", errors.New("nothing was signed")
 		}
 	}
-	r = &person.Porting{DID: me.DID, Version: me.Version, Phone: me.Phone, To: f.to, Expires: time.Now().Add(person.PortingLifetime).Unix()}
+	r = &person.Porting{
+		DID:     me.DID,
+		Version: me.Version,
+		Phone:   me.Phone,
+		To:      f.to,
+		Expires: time.Now().Add(person.PortingLifetime).Unix(),
+	}
 	if f.newCard != "" {
 		r.NewCard = new(person.Possession)
 		*r.NewCard, err = Possession(f.newCard, me.Phone)

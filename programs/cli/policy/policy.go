@@ -25,12 +25,12 @@ import (
 func New() *cobra.Command {
 	cmd := cli.Noun("policy", "Create, verify, update and show the trust policy",
 		newPolicyFetch(), newPolicyVerify(), newPolicyUpdate(), newPolicyShow(), newPolicyResponders())
-	cmd.Long = `The trust policy is the only file that a client trusts. It lists the members' cosigning keys, the quorum, the member set
-that they belong to, and an expiry time.
+	cmd.Long = `The trust policy is the only file that a client trusts. It lists the members' cosigning keys, the
+quorum, the member set that they belong to, and an expiry time.
 
-Run quorate policy verify on a policy that somebody gave you. To create a first policy yourself, or to replace an expired
-one, run quorate policy fetch. Both need a fingerprint that you got directly from members. Run quorate policy update to
-follow changes of membership.`
+Run quorate policy verify on a policy that somebody gave you. To create a first policy yourself, or to replace an
+expired one, run quorate policy fetch. Both need a fingerprint that you got directly from members. Run quorate policy
+update to follow changes of membership.`
 	return cmd
 }
 
@@ -44,8 +44,8 @@ func newPolicyUpdate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update --policy FILE --node URL [--valid 8784h] [--member-sets FILE] [--post-quantum] [--json]",
 		Short: "Update a trust policy to the current member set, and extend its expiry",
-		Long: `Update a trust policy to the current member set. The command verifies that a quorum of each member set signed the next
-one, and that the last set cosigned the log within --max-age. It replaces the file atomically.
+		Long: `Update a trust policy to the current member set. The command verifies that a quorum of each member set
+signed the next one, and that the last set cosigned the log within --max-age. It replaces the file atomically.
 
 The policy also moves to the channel's newest log. After a leader misbehaves, the members seal the log and continue the
 same tree under the next log number. Quorate accepts a policy with any log number, but other C2SP tools need the updated
@@ -61,7 +61,8 @@ quorate policy fetch.`,
 	cmd.Flags().DurationVar(&valid, "valid", ledger.PolicyLifetime, "how long the new file is valid")
 	cmd.Flags().DurationVar(&maxAge, "max-age", time.Hour, "maximum age of the proof that the member set is current")
 	cmd.Flags().BoolVar(&postQuantum, "post-quantum", false, postQuantumHelp)
-	cmd.Flags().StringVar(&members, "member-sets", "", "also write the member sets since the old policy to this file, for offline verifiers")
+	cmd.Flags().StringVar(&members, "member-sets", "",
+		"also write the member sets since the old policy to this file, for offline verifiers")
 	return cli.Query(cmd, &r, func(cmd *cobra.Command, c *client.Client, _ []string) (*shownPolicy, error) {
 		old, err := input.ReadPolicy(r.Policy) // the file itself, even if the client is for another channel
 		if err != nil {
@@ -81,17 +82,22 @@ quorate policy fetch.`,
 }
 
 // writePolicy replaces a policy file with one for the current members and log, and describes what changed.
-func writePolicy(now *client.Membership, path, members string, old *tlog.Policy, valid time.Duration) (*shownPolicy, error) {
+func writePolicy(
+	now *client.Membership, path, members string, old *tlog.Policy, valid time.Duration,
+) (*shownPolicy, error) {
 	set, log := now.Set, now.Epoch.Tree().Log()
 	if valid < time.Second {
-		return nil, input.Usage(fmt.Errorf("--valid %s: the policy would expire at once, and an expired policy cannot be updated", valid))
+		return nil, input.Usage(fmt.Errorf("--valid %s: the policy would expire at once, "+
+			"and an expired policy cannot be updated", valid))
 	}
 	before, ok := set.LogOf(old.Origin)
 	switch {
 	case !ok:
-		return nil, input.Usage(fmt.Errorf("the policy is for %s, but the member set is for %s/%s", old.Origin, set.Consortium, set.Channel))
+		return nil, input.Usage(fmt.Errorf("the policy is for %s, but the member set is for %s/%s",
+			old.Origin, set.Consortium, set.Channel))
 	case before > log:
-		return nil, reason.New(reason.Stale, "the policy is for log %d, but the node shows the older, sealed log %d", before, log)
+		return nil, reason.New(reason.Stale, "the policy is for log %d, but the node shows the older, sealed log %d",
+			before, log)
 	}
 	next := now.Policy(time.Now().Add(valid).Unix())
 	if err := next.Check(); err != nil {
@@ -106,7 +112,8 @@ func writePolicy(now *client.Membership, path, members string, old *tlog.Policy,
 		return nil, err
 	}
 	shown := showPolicy(next)
-	shown.Removed, shown.Added, shown.logs = witnessesOnlyIn(old, next), witnessesOnlyIn(next, old), [2]uint64{before, log}
+	shown.Removed, shown.Added, shown.logs = witnessesOnlyIn(old, next), witnessesOnlyIn(next, old),
+		[2]uint64{before, log}
 	return shown, nil
 }
 
@@ -132,7 +139,12 @@ type shownMember struct {
 }
 
 func showPolicy(p *tlog.Policy) *shownPolicy {
-	shown := &shownPolicy{Origin: p.Origin, Fingerprint: fmt.Sprintf("%x", p.Fingerprint()), Quorum: p.Quorum, PostQuantum: p.PostQuantum()}
+	shown := &shownPolicy{
+		Origin:      p.Origin,
+		Fingerprint: fmt.Sprintf("%x", p.Fingerprint()),
+		Quorum:      p.Quorum,
+		PostQuantum: p.PostQuantum(),
+	}
 	for _, w := range p.Witnesses {
 		shown.Members = append(shown.Members, shownMember{w.Name, w.Key.String()})
 	}
@@ -186,8 +198,9 @@ func newPolicyShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show --policy FILE [--json]",
 		Short: "Show a trust policy's members, fingerprint and expiry",
-		Long: `Show a trust policy's member set, its fingerprint and its expiry time. A member gives this fingerprint to anyone who
-creates a first policy. It uses a channel that does not depend on a node, such as a letter, a call or its web site.
+		Long: `Show a trust policy's member set, its fingerprint and its expiry time. A member gives this fingerprint
+to anyone who creates a first policy. It uses a channel that does not depend on a node, such as a letter, a call or
+its web site.
 
 The fingerprint is computed from the channel, the member set, the keys and the quorum. It does
 not cover the expiry or the log number, which differ between copies. quorate policy verify also checks the expiry.`,
@@ -213,10 +226,11 @@ func newPolicyVerify() *cobra.Command {
 	var path, own string
 	var confirmed []string
 	cmd := &cobra.Command{
-		Use:   "verify --policy FILE (--confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT | --fingerprint FINGERPRINT)",
+		Use: "verify --policy FILE (--confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT | " +
+			"--fingerprint FINGERPRINT)",
 		Short: "Check a trust policy that somebody gave you",
-		Long: `Check that a trust policy file has the expected fingerprint, and that it expires within 366 days. The command does not
-use the network.
+		Long: `Check that a trust policy file has the expected fingerprint, and that it expires within 366 days. The
+command does not use the network.
 
 Ask at least two members for the fingerprint, in person, by telephone or on their web sites, and pass each answer with
 --confirmed. If you signed the draft of the consortium or channel, pass the fingerprint that your own sign command
@@ -264,18 +278,20 @@ func newPolicyFetch() *cobra.Command {
 	var valid time.Duration
 	var postQuantum bool
 	cmd := &cobra.Command{
-		Use:   "fetch --node URL --confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out FILE [--post-quantum]",
+		Use: "fetch --node URL --confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT " +
+			"--out FILE [--post-quantum]",
 		Short: "Create a first trust policy from a fingerprint that two members confirmed",
-		Long: `Create a first trust policy without trusting any node. Ask at least two members for the policy's fingerprint,
-in person, by telephone or on their web sites, and pass each answer with --confirmed. Members find the current
-fingerprint with quorate gov member list.
+		Long: `Create a first trust policy without trusting any node. Ask at least two members for the policy's
+fingerprint, in person, by telephone or on their web sites, and pass each answer with --confirmed. Members find the
+current fingerprint with quorate gov member list.
 
 The command checks that the fingerprints are equal, that the members belong to the set with that fingerprint, and that a
 quorum of the set has cosigned the log. It overwrites an existing file only if that is an expired policy.
 
 With --post-quantum, the same fingerprint gives a policy that accepts only proofs with ML-DSA cosignatures. The
 replacement of an expired post-quantum policy is always post-quantum.`,
-		Example: "  quorate policy fetch --node http://127.0.0.1:8440 --confirmed ca-a=8d3c...e2 --confirmed ca-c=8d3c...e2 --out policy",
+		Example: "  quorate policy fetch --node http://127.0.0.1:8440 --confirmed ca-a=8d3c...e2 " +
+			"--confirmed ca-c=8d3c...e2 --out policy",
 	}
 	r.ReaderFlag(cmd)
 	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, "URL of a node, which is not trusted; may be repeated")

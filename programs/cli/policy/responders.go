@@ -29,37 +29,42 @@ func newPolicyResponders() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "responders --policy FILE --node URL [--node URL] --out FILE",
 		Short: "Write the nodes' OCSP responder certificates to a file",
-		Long: `Write the OCSP responder certificate of each --node to a file, for "openssl ocsp -VAfile" or "ocsptool --load-signer".
-The command verifies that each certificate is for the responder key of a current member. It writes the file only if all
-nodes answer.
+		Long: `Write the OCSP responder certificate of each --node to a file, for "openssl ocsp -VAfile" or "ocsptool
+--load-signer". The command verifies that each certificate is for the responder key of a current member. It writes
+the file only if all nodes answer.
 
-A responder certificate is valid for a week, and is renewed with the same key. OpenSSL accepts an old file for as long as
-the member keeps that key. GnuTLS needs the current certificate.`,
+A responder certificate is valid for a week, and is renewed with the same key. OpenSSL accepts an old file for as
+long as the member keeps that key. GnuTLS needs the current certificate.`,
 		Example: "  quorate policy responders --policy q/policy --node http://127.0.0.1:8440 --out responder.pem",
 	}
 	cmd.Flags().StringVar(&out, "out", "", "PEM file to write")
 	cmd.Flags().DurationVar(&maxAge, "max-age", time.Hour, "maximum age of the proof that the member set is current")
-	return cli.Query(cli.Require(cmd, "out"), &r, func(cmd *cobra.Command, c *client.Client, _ []string) ([]shownResponder, error) {
-		now, err := c.Members().Membership(cmd.Context(), maxAge, trustpolicy.CommandWait)
-		if err != nil {
-			return nil, err
-		}
-		var file bytes.Buffer
-		var responders []shownResponder
-		for _, node := range r.Nodes {
-			cert, err := responderOf(cmd.Context(), c.HTTP(), node)
+	return cli.Query(cli.Require(cmd, "out"),
+		&r, func(cmd *cobra.Command, c *client.Client, _ []string) ([]shownResponder, error) {
+			now, err := c.Members().Membership(cmd.Context(), maxAge, trustpolicy.CommandWait)
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w", client.RedactURL(node), err)
+				return nil, err
 			}
-			member := respondsFor(now.Set, cert)
-			if member == "" {
-				return nil, fmt.Errorf("%s returned a certificate that is not signed by any member's responder key", client.RedactURL(node))
+			var file bytes.Buffer
+			var responders []shownResponder
+			for _, node := range r.Nodes {
+				cert, err := responderOf(cmd.Context(), c.HTTP(), node)
+				if err != nil {
+					return nil, fmt.Errorf("%s: %w", client.RedactURL(node), err)
+				}
+				member := respondsFor(now.Set, cert)
+				if member == "" {
+					return nil, fmt.Errorf("%s returned a certificate that is not signed by any member's responder key",
+						client.RedactURL(node))
+				}
+				file.Write(ca.EncodeCertificate(cert.Raw))
+				responders = append(responders,
+					shownResponder{member, fmt.Sprintf("%x", sha256.Sum256(cert.Raw)), cert.NotAfter.UTC()})
 			}
-			file.Write(ca.EncodeCertificate(cert.Raw))
-			responders = append(responders, shownResponder{member, fmt.Sprintf("%x", sha256.Sum256(cert.Raw)), cert.NotAfter.UTC()})
-		}
-		return responders, input.WriteNamed(out, file.Bytes())
-	}, cli.Rows([]string{"MEMBER", "SHA-256", "EXPIRES"}, func(r shownResponder) []any { return []any{r.Member, r.Certificate, r.Expires.Format(time.RFC3339)} }))
+			return responders, input.WriteNamed(out, file.Bytes())
+		}, cli.Rows([]string{"MEMBER", "SHA-256", "EXPIRES"}, func(r shownResponder) []any {
+			return []any{r.Member, r.Certificate, r.Expires.Format(time.RFC3339)}
+		}))
 }
 
 // shownResponder is the JSON form of a member's responder certificate.
@@ -71,7 +76,8 @@ type shownResponder struct {
 
 // responderOf downloads a node's responder certificate. The caller must verify it.
 func responderOf(ctx context.Context, h *http.Client, node string) (*x509.Certificate, error) {
-	data, status, err := cli.FetchPage(ctx, h, node, member.OCSPPrefix+"/"+bootstrap.ResponderName, 2*ledger.MaxCertificate)
+	data, status, err := cli.FetchPage(ctx, h, node, member.OCSPPrefix+"/"+bootstrap.ResponderName,
+		2*ledger.MaxCertificate)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +91,8 @@ func responderOf(ctx context.Context, h *http.Client, node string) (*x509.Certif
 // respondsFor returns the member whose responder key self-signed cert, or "" if there is none.
 func respondsFor(set *ledger.MemberSet, cert *x509.Certificate) string {
 	for _, m := range set.Members {
-		if bytes.Equal(m.Keys[ledger.KeyResponder], cert.RawSubjectPublicKeyInfo) && cert.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil {
+		if bytes.Equal(m.Keys[ledger.KeyResponder], cert.RawSubjectPublicKeyInfo) &&
+			cert.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil {
 			return m.Name
 		}
 	}

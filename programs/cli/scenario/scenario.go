@@ -36,9 +36,10 @@ func Program() *cobra.Command {
 func newContract(s scenarios.Scenario) *cobra.Command {
 	names := slices.Sorted(maps.Keys(s.Contracts))
 	cmd := &cobra.Command{
-		Use:       "contract",
-		Short:     "Print the contract's source",
-		Long:      `Print the source of a contract, for "quorate contract deploy". Deploy it as ` + strings.Join(names, " or ") + ".",
+		Use:   "contract",
+		Short: "Print the contract's source",
+		Long: `Print the source of a contract, for "quorate contract deploy". Deploy it as ` +
+			strings.Join(names, " or ") + ".",
 		Args:      cli.Args(cobra.MaximumNArgs(1)),
 		ValidArgs: names,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -23,7 +23,11 @@ func newAdmin() *cobra.Command {
 	list := admincmd.List(&cobra.Command{Use: "list", Short: "List the admins", Example: "  quorate serve admin list"},
 		accounts.Path+"list", new(admin.PageRequest), []string{"NAME", "ROLES", "EXPIRES"},
 		func(a admin.Admin) []any { return []any{a.Name, joinRoles(a.Roles), a.Expires.Format(time.RFC3339)} })
-	show := admincmd.Call(&cobra.Command{Use: "show", Short: "Show your own name, roles and expiry", Example: "  quorate serve admin show"},
+	show := admincmd.Call(&cobra.Command{
+		Use:     "show",
+		Short:   "Show your own name, roles and expiry",
+		Example: "  quorate serve admin show",
+	},
 		accounts.Path+"show", nil, nil, printAdmin)
 	return cli.Noun("admin", "The service's admins, their roles and their tokens",
 		newAdminAdd(), list, show, newAdminUpdate(), newAdminRotate(), newAdminRemove(), newAdminRecover())
@@ -41,7 +45,8 @@ func printAdmin(w io.Writer, a admin.Admin) error {
 // changeFlags adds --role and --days. The result returns their values for an admin.
 func changeFlags(cmd *cobra.Command, days int) func(name string) accounts.Change {
 	roles := cmd.Flags().StringSlice("role", nil, "one of "+joinRoles(admin.Roles())+"; may be repeated")
-	cmd.Flags().IntVar(&days, "days", days, fmt.Sprint("days from now until the token expires; at most ", accounts.MaxDays))
+	cmd.Flags().IntVar(&days, "days", days,
+		fmt.Sprint("days from now until the token expires; at most ", accounts.MaxDays))
 	return func(name string) accounts.Change {
 		c := accounts.Change{Name: name, Days: days}
 		for _, role := range *roles {
@@ -68,7 +73,8 @@ func createAdminFile(path string, obtain func() (admin.File, error)) error {
 	return file.Write(path)
 }
 
-// fetchToken calls a route that returns a token. The new admin file reaches the service in the same way as the caller's.
+// fetchToken calls a route that returns a token. The new admin file reaches the service in the same way as the
+// caller's.
 func fetchToken(ctx context.Context, api *admin.Client, route string, in any, a *admin.Admin) (admin.File, error) {
 	var credential accounts.Credential
 	err := api.Call(ctx, http.MethodPost, accounts.Path+route, in, &credential)
@@ -81,16 +87,19 @@ func newAdminAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NAME --role ROLE... --out FILE",
 		Short: "Add an admin and write their admin file",
-		Long: `Add an admin, and write their secret admin file for --service. You can grant only roles that you have yourself.
-See docs/guides/operator/admins.md.`,
+		Long: `Add an admin, and write their secret admin file for --service. You can grant only roles that you have
+yourself. See docs/guides/operator/admins.md.`,
 		Example: "  quorate serve admin add alice --role ca,audit --out alice.json",
 		Args:    cobra.ExactArgs(1),
 	}
 	change, out := changeFlags(cmd, accounts.DefaultDays), cmd.Flags().String("out", "", "admin file to create")
-	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (a admin.Admin, err error) {
-		err = createAdminFile(*out, func() (admin.File, error) { return fetchToken(ctx, api, "add", change(args[0]), &a) })
-		return a, err
-	}, printAdmin)
+	return cli.AdminCommand(cmd,
+		func(ctx context.Context, api *admin.Client, args []string) (a admin.Admin, err error) {
+			err = createAdminFile(*out, func() (admin.File, error) {
+				return fetchToken(ctx, api, "add", change(args[0]), &a)
+			})
+			return a, err
+		}, printAdmin)
 }
 
 func newAdminUpdate() *cobra.Command {
@@ -102,36 +111,42 @@ func newAdminUpdate() *cobra.Command {
 	}
 	var in accounts.Change
 	change := changeFlags(cmd, 0)
-	return admincmd.Call(cmd, accounts.Path+"update", &in, func(args []string) error { in = change(args[0]); return nil }, printAdmin)
+	return admincmd.Call(cmd, accounts.Path+"update", &in,
+		func(args []string) error { in = change(args[0]); return nil }, printAdmin)
 }
 
 func newAdminRotate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rotate [NAME --out FILE]",
 		Short: "Replace an admin's token",
-		Long: `Replace an admin's token. The old one stops working at once, and the new one expires when the old one would have.
-Without arguments, the command replaces your own token in your admin file.`,
+		Long: `Replace an admin's token. The old one stops working at once, and the new one expires when the old one
+would have. Without arguments, the command replaces your own token in your admin file.`,
 		Example: "  quorate serve admin rotate\n  quorate serve admin rotate alice --out alice.json",
 		Args:    cobra.MaximumNArgs(1),
 	}
 	out := cmd.Flags().String("out", "", "admin file to create")
-	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (a admin.Admin, err error) {
-		obtain := func() (admin.File, error) {
-			return fetchToken(ctx, api, "rotate", accounts.Ref{Name: strings.Join(args, "")}, &a)
-		}
-		if len(args) > 0 || *out != "" {
-			err = createAdminFile(*out, obtain)
-		} else if err = createAdminFile(api.Path()+".new", obtain); err == nil {
-			err = os.Rename(api.Path()+".new", api.Path())
-		}
-		return a, err
-	}, printAdmin)
+	return cli.AdminCommand(cmd,
+		func(ctx context.Context, api *admin.Client, args []string) (a admin.Admin, err error) {
+			obtain := func() (admin.File, error) {
+				return fetchToken(ctx, api, "rotate", accounts.Ref{Name: strings.Join(args, "")}, &a)
+			}
+			if len(args) > 0 || *out != "" {
+				err = createAdminFile(*out, obtain)
+			} else if err = createAdminFile(api.Path()+".new", obtain); err == nil {
+				err = os.Rename(api.Path()+".new", api.Path())
+			}
+			return a, err
+		}, printAdmin)
 }
 
 func newAdminRemove() *cobra.Command {
 	var in accounts.Ref
-	return admincmd.Call(cli.Irreversible(&cobra.Command{Use: "remove NAME", Short: "Remove an admin", Example: "  quorate serve admin remove alice",
-		Args: cobra.ExactArgs(1)}, "This removes the admin ARGS."), accounts.Path+"remove", &in, admincmd.FirstArgument(&in.Name),
+	return admincmd.Call(cli.Irreversible(&cobra.Command{
+		Use:     "remove NAME",
+		Short:   "Remove an admin",
+		Example: "  quorate serve admin remove alice",
+		Args:    cobra.ExactArgs(1),
+	}, "This removes the admin ARGS."), accounts.Path+"remove", &in, admincmd.FirstArgument(&in.Name),
 		cli.Line(func(a admin.Admin) string { return fmt.Sprintf("Removed %s.", a.Name) }))
 }
 
@@ -139,14 +154,17 @@ func newAdminRecover() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover NAME --config FILE --out FILE",
 		Short: "Regain access with the service's files",
-		Long: `Give NAME all roles and a new token, and add that admin if necessary. Run this on the service's host when no admin
-has a valid token. The service may be running. The audit trail records it.`,
+		Long: `Give NAME all roles and a new token, and add that admin if necessary. Run this on the service's host
+when no admin has a valid token. The service may be running. The audit trail records it.`,
 		Example: "  quorate serve admin recover alice --config svc/service.json --out alice.json",
 		Args:    cobra.ExactArgs(1),
 	}
 	out := cmd.Flags().String("out", "", "admin file to create")
 	return admincmd.Local(cmd, func(ctx context.Context, cfg *operator.Config, args []string) (*cli.Summary, error) {
-		err := createAdminFile(*out, func() (admin.File, error) { return operator.RecoverAdmin(ctx, cfg, args[0], time.Now) })
-		return cli.Summarise(map[string]string{"name": args[0], "admin_file": *out}, "%s has all roles. Their admin file is %s.", args[0], *out), err
+		err := createAdminFile(*out, func() (admin.File, error) {
+			return operator.RecoverAdmin(ctx, cfg, args[0], time.Now)
+		})
+		return cli.Summarise(map[string]string{"name": args[0], "admin_file": *out},
+			"%s has all roles. Their admin file is %s.", args[0], *out), err
 	})
 }

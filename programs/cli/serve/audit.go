@@ -23,7 +23,8 @@ import (
 )
 
 func newAudit() *cobra.Command {
-	return cli.Noun("audit", "Search, export and verify a service's audit trail", newAuditList(), newAuditExport(), newAuditVerify())
+	return cli.Noun("audit", "Search, export and verify a service's audit trail", newAuditList(), newAuditExport(),
+		newAuditVerify())
 }
 
 func newAuditList() *cobra.Command {
@@ -31,8 +32,9 @@ func newAuditList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "Search the audit trail",
-		Long: `List the records of the audit trail, oldest first. --actor, --action and --target match the beginning of their field.
-A time is a date, a time in RFC 3339, or a time from now such as -24h. The command needs the role audit.`,
+		Long: `List the records of the audit trail, oldest first. --actor, --action and --target match the beginning
+of their field. A time is a date, a time in RFC 3339, or a time from now such as -24h. The command needs the role
+audit.`,
 		Example: "  quorate serve audit list --actor admin: --since -24h",
 	}
 	flags := cmd.Flags()
@@ -42,14 +44,18 @@ A time is a date, a time in RFC 3339, or a time from now such as -24h. The comma
 	flags.BoolVar(&in.Failed, "failed", false, "list only refusals and failures")
 	cli.TimeFlag(cmd, &in.Since, "since", "list records from this time on")
 	cli.TimeFlag(cmd, &in.Until, "until", "list records before this time")
-	return admincmd.List(cmd, operator.AuditListPath, &in, []string{"TIME", "ACTOR", "ACTION", "TARGET", "RESULT", "DETAIL"},
+	return admincmd.List(cmd, operator.AuditListPath, &in, []string{
+		"TIME", "ACTOR", "ACTION", "TARGET", "RESULT", "DETAIL",
+	},
 		func(r audittrail.Record) []any {
 			return []any{r.Time.Format(time.RFC3339), r.Actor, r.Action, r.Target, r.Result, r.Detail}
 		})
 }
 
 // fetchTrail returns the header and the records of a running service's trail. It holds one page at a time.
-func fetchTrail(ctx context.Context, api *admin.Client) (audittrail.Header, iter.Seq2[audittrail.Record, error], error) {
+func fetchTrail(
+	ctx context.Context, api *admin.Client,
+) (audittrail.Header, iter.Seq2[audittrail.Record, error], error) {
 	h, err := admin.Post[audittrail.Header](ctx, api, operator.AuditStatusPath, nil)
 	return h, admin.Items[audittrail.Record](ctx, api, operator.AuditExportPath, new(admin.PageRequest)), err
 }
@@ -62,8 +68,8 @@ func newAuditExport() *cobra.Command {
 	return cli.AdminCommand(&cobra.Command{
 		Use:   "export FILE",
 		Short: "Write the whole audit trail to a file",
-		Long: `Write the whole audit trail to a file, as JSON Lines. An auditor can check the file with "quorate serve audit verify",
-and needs no access to the service. The command needs the role audit.`,
+		Long: `Write the whole audit trail to a file, as JSON Lines. An auditor can check the file with "quorate
+serve audit verify", and needs no access to the service. The command needs the role audit.`,
 		Example: "  quorate serve audit export trail.jsonl",
 		Args:    cobra.ExactArgs(1),
 	}, func(ctx context.Context, api *admin.Client, args []string) (exported, error) {
@@ -95,25 +101,26 @@ func newAuditVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify [FILE]",
 		Short: "Verify the audit trail against the ledger",
-		Long: `Check an export, or else the trail of a running service, against its anchors on the ledger. The command trusts only the
-trust policy. It exits with 1 if a record was edited, or removed before the end of its retention. It lists the gaps
-that the operator has accepted after a restore, but they do not change the exit code.`,
+		Long: `Check an export, or else the trail of a running service, against its anchors on the ledger. The
+command trusts only the trust policy. It exits with 1 if a record was edited, or removed before the end of its
+retention. It lists the gaps that the operator has accepted after a restore, but they do not change the exit code.`,
 		Example: "  quorate serve audit verify trail.jsonl --node https://node.example --policy policy",
 		Args:    cobra.MaximumNArgs(1),
 	}
 	var svc cli.Service
 	svc.Flags(cmd)
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (report *audittrail.Report, err error) {
-		if len(args) == 1 {
-			report, err = verifyExport(cmd.Context(), c, args[0])
-		} else {
-			report, err = verifyService(cmd.Context(), c, &svc)
-		}
-		if err != nil {
-			return nil, err
-		}
-		return report, cli.AfterResult(report.Err())
-	}, printReport)
+	return cli.Query(cmd, new(cli.Remote),
+		func(cmd *cobra.Command, c *client.Client, args []string) (report *audittrail.Report, err error) {
+			if len(args) == 1 {
+				report, err = verifyExport(cmd.Context(), c, args[0])
+			} else {
+				report, err = verifyService(cmd.Context(), c, &svc)
+			}
+			if err != nil {
+				return nil, err
+			}
+			return report, cli.AfterResult(report.Err())
+		}, printReport)
 }
 
 func anchorsOf(c *client.Client, h audittrail.Header) audittrail.Ledger {
@@ -152,16 +159,19 @@ func verifyService(ctx context.Context, c *client.Client, svc *cli.Service) (*au
 }
 
 func printReport(w io.Writer, r *audittrail.Report) error {
-	cli.PrintLine(w, "trail %s/%s has %s, of which %d are not anchored yet", r.Organisation, r.Trail, cli.Count(int(r.Records), "record"),
+	cli.PrintLine(w, "trail %s/%s has %s, of which %d are not anchored yet",
+		r.Organisation, r.Trail, cli.Count(int(r.Records), "record"),
 		r.Unanchored)
 	if !r.ExpiredAt.IsZero() {
-		cli.PrintLine(w, "records up to %s are past their retention, and may be absent", r.ExpiredAt.Format(time.RFC3339))
+		cli.PrintLine(w, "records up to %s are past their retention, and may be absent",
+			r.ExpiredAt.Format(time.RFC3339))
 	}
 	if r.Later > 0 {
 		cli.PrintLine(w, "the export does not cover the ledger's last %s", cli.Count(r.Later, "anchor"))
 	}
 	for _, gap := range r.Gaps {
-		cli.PrintLine(w, "accepted gap: a restore lost %s in the period %s", cli.Count(int(gap.Lost), "anchored record"), gap.Period)
+		cli.PrintLine(w, "accepted gap: a restore lost %s in the period %s",
+			cli.Count(int(gap.Lost), "anchored record"), gap.Period)
 	}
 	for _, problem := range r.Problems {
 		cli.PrintLine(w, "BROKEN: %s", problem)

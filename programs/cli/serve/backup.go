@@ -17,15 +17,16 @@ func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup FILE --config FILE",
 		Short: "Back up a service's SQLite database",
-		Long: `Write a consistent copy of the service's SQLite database to a new file. The service may be running. The copy has
-subscribers' data but no key, so back up the service's keys and configuration separately, and keep them elsewhere.
-For PostgreSQL, use pg_dump as docs/guides/operator/backups.md shows.`,
+		Long: `Write a consistent copy of the service's SQLite database to a new file. The service may be running.
+The copy has subscribers' data but no key, so back up the service's keys and configuration separately, and keep them
+elsewhere. For PostgreSQL, use pg_dump as docs/guides/operator/backups.md shows.`,
 		Example: "  quorate serve backup monday.db --config svc/service.json",
 		Args:    cobra.ExactArgs(1),
 	}
 	return admincmd.Local(cmd, func(ctx context.Context, cfg *operator.Config, args []string) (*cli.Summary, error) {
 		keys := cfg.Path(cfg.SecretKey)
-		return cli.Summarise(map[string]string{"file": args[0], "key_file": keys}, "wrote %s; restoring it also needs the keys in %s", args[0], keys),
+		return cli.Summarise(map[string]string{"file": args[0], "key_file": keys},
+				"wrote %s; restoring it also needs the keys in %s", args[0], keys),
 			operator.Backup(ctx, cfg, args[0])
 	})
 }
@@ -34,7 +35,8 @@ func newRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE --config FILE",
 		Short: "Restore a service's SQLite database from a backup",
-		Long: `Replace the SQLite database of a stopped service with a backup. The old database is kept under another name.
+		Long: `Replace the SQLite database of a stopped service with a backup. The old database is kept under another
+name.
 
 A backup brings back the credentials that were revoked after it. A service whose database is older than its anchors on
 the ledger therefore serves only CRLs, OCSP and CA certificates, and ends every admin's credential. To continue, get a
@@ -58,20 +60,22 @@ func newAcceptRestore() *cobra.Command {
 	return admincmd.Call(cli.Irreversible(&cobra.Command{
 		Use:   "accept-restore",
 		Short: "Accept a restore, so that the service serves again",
-		Long: `Declare on the ledger that the changes since the backup are lost, and let all instances serve again. Every later
-verification of the audit trail reports the gap. The command needs the role admins.`,
+		Long: `Declare on the ledger that the changes since the backup are lost, and let all instances serve again.
+Every later verification of the audit trail reports the gap. The command needs the role admins.`,
 		Example: "  quorate serve accept-restore --service admin.json",
-	}, "This declares on the ledger that the changes since the backup are lost."), operator.RestoreAcceptPath, nil, nil, cli.Line(func(lost audittrail.Period) string {
-		return fmt.Sprintf("accepted: the changes %s are lost", lost)
-	}))
+	}, "This declares on the ledger that the changes since the backup are lost."), operator.RestoreAcceptPath, nil, nil,
+		cli.Line(func(lost audittrail.Period) string {
+			return fmt.Sprintf("accepted: the changes %s are lost", lost)
+		}))
 }
 
 func newClone() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "clone --config FILE --service ADMIN-FILE",
 		Short: "Give a new instance the mirror of a running one",
-		Long: `Copy a running instance's mirror of the ledger into the directory of a new instance, so that the new one need not read
-the whole log before it is ready. Run it before the new instance first starts. It needs the role admins.
+		Long: `Copy a running instance's mirror of the ledger into the directory of a new instance, so that the new
+one need not read the whole log before it is ready. Run it before the new instance first starts. It needs the role
+admins.
 
 The mirror has no key and no secret. The command checks its position in the log against the new instance's trust policy,
 and trusts the running instance for its records.`,

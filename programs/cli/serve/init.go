@@ -25,9 +25,9 @@ func newInit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init --dir DIR --org NAME --signer ADMIN... --url URL --http-url URL [--csr | --chain FILE]",
 		Short: "Create and register an operator's CA and service",
-		Long: `Create a root CA, an issuing CA and a service key in DIR, register the last two on the ledger, and write the
-configuration DIR/service.json and the admin file DIR/admin.json. As many admins must sign as the operator requires.
-The service needs neither their keys nor the root's key afterwards. If the command fails, run it again.
+		Long: `Create a root CA, an issuing CA and a service key in DIR, register the last two on the ledger, and
+write the configuration DIR/service.json and the admin file DIR/admin.json. As many admins must sign as the operator
+requires. The service needs neither their keys nor the root's key afterwards. If the command fails, run it again.
 
 If the admin keys are on other machines, run the command with --offer, have the admins sign and submit that file with
 "quorate sign", and run the command again without --offer and --signer.
@@ -35,7 +35,8 @@ If the admin keys are on other machines, run the command with --offer, have the 
 Every certificate names --http-url for OCSP and CRLs, so choose a URL that will last.
 
 To put the issuing CA under a CA that you have, run the command with --csr, have your CA sign DIR/ca.csr, and run it
-again with --chain. A key is a file or a KMS URI, and is generated if it does not exist. See docs/guides/operator/README.md.`,
+again with --chain. A key is a file or a KMS URI, and is generated if it does not exist. See
+docs/guides/operator/README.md.`,
 		Example: `  quorate serve init --dir svc --org op-one --signer admin-1.key --signer admin-2.key \
     --url https://ca.op-one.example:8443 --http-url http://ca.op-one.example:8080`,
 	}
@@ -48,14 +49,16 @@ again with --chain. A key is a file or a KMS URI, and is generated if it does no
 	f.StringVar(&ic.HTTPS.URL, "url", "", "HTTPS URL at which clients reach ACME and EST")
 	f.StringVar(&ic.HTTP.URL, "http-url", "", "plain HTTP URL at which clients reach CMP, OCSP and CRLs")
 	f.StringVar(&ic.HTTPS.Listen, "listen", "", "address of the HTTPS listener; default: the port of --url")
-	f.StringVar(&ic.HTTP.Listen, "http-listen", "", "address of the plain HTTP listener; default: the port of --http-url")
+	f.StringVar(&ic.HTTP.Listen, "http-listen", "",
+		"address of the plain HTTP listener; default: the port of --http-url")
 	f.StringVar(&ic.Admin.Listen, "admin-listen", operator.DefaultAdminAddress, "address of the admin API's listener")
 	f.StringVar(&ic.Admin.URL, "admin-url", "", "HTTPS URL at which admins reach that listener; default: its address")
 	f.StringVar(&ic.FirstAdmin, "admin-name", "admin", "name of the service's first admin, who has all roles")
 	f.StringVar(&ic.Database, "database", "", "postgres:// URL, or SQLite file in DIR; default: service.db")
 	f.StringVar(&ic.RootKey, "root-key", "", "key of the root CA; default: DIR/root.key")
 	f.StringVar(&ic.CAKey, "ca-key", "", "key of the issuing CA; default: DIR/ca.key")
-	f.StringVar(&ic.ServiceKey, "service-key", "", "service key, which may be registered already; default: DIR/service.key")
+	f.StringVar(&ic.ServiceKey, "service-key", "",
+		"service key, which may be registered already; default: DIR/service.key")
 	f.StringVar(&ic.DeviceDomain, "device-domain", "", "subdomain reserved for devices; default: devices.NAMESPACE")
 	f.StringVar(&ic.Country, "country", "", "two-letter country code for the subjects of certificates")
 	f.BoolVar(&csr, "csr", false, "only write DIR/ca.csr, for an existing CA to sign")
@@ -74,7 +77,8 @@ again with --chain. A key is a file or a KMS URI, and is generated if it does no
 
 func writeCSR(cmd *cobra.Command, ic operator.InitConfig) (*cli.Summary, error) {
 	path := filepath.Join(ic.Dir, operator.CSRName)
-	return cli.Summarise(map[string]string{"csr": path}, "Wrote %s. Have your CA sign it with the requested extensions.", path).
+	return cli.Summarise(map[string]string{"csr": path},
+		"Wrote %s. Have your CA sign it with the requested extensions.", path).
 		Add("Then run this command again with --chain FILE instead of --csr."), operator.WriteCSR(cmd.Context(), ic)
 }
 
@@ -92,8 +96,13 @@ func initService(cmd *cobra.Command, ic operator.InitConfig, admins *signing.Fla
 		return nil, err
 	}
 	file := func(name string) string { return filepath.Join(ic.Dir, name) }
-	s := cli.Summarise(map[string]string{"organisation": cfg.Organisation.Name, "config": file(operator.ConfigName),
-		"device_domain": cfg.CA.DeviceDomain, "admin_file": file(operator.AdminName), "root_certificate": file(operator.RootName)},
+	s := cli.Summarise(map[string]string{
+		"organisation":     cfg.Organisation.Name,
+		"config":           file(operator.ConfigName),
+		"device_domain":    cfg.CA.DeviceDomain,
+		"admin_file":       file(operator.AdminName),
+		"root_certificate": file(operator.RootName),
+	},
 		"Registered the issuing CA and the service key of %s.", cfg.Organisation.Name).Add("")
 	s.Add("  configuration     %s", file(operator.ConfigName))
 	s.Add("  admin file        %s (secret)", file(operator.AdminName))
@@ -107,7 +116,8 @@ func initService(cmd *cobra.Command, ic operator.InitConfig, admins *signing.Fla
 	return s.Add("Login for subscribers is off. To switch it on, %s.", signin.HowToEnable), nil
 }
 
-// withDefaults completes an endpoint. It listens on the URL's port, and only on the loopback interface if the URL is local.
+// withDefaults completes an endpoint. It listens on the URL's port, and only on the loopback interface if the URL is
+// local.
 func withDefaults(e component.Endpoint, defaultPort string) component.Endpoint {
 	e.URL = strings.TrimSuffix(e.URL, "/")
 	u, err := url.Parse(e.URL)

@@ -20,23 +20,26 @@ func newSecret() *cobra.Command {
 	rotate := admincmd.Call(&cobra.Command{
 		Use:   "rotate",
 		Short: "Encrypt the database's secrets under the newest key",
-		Long: `Encrypt all secrets under the last key of the key file. First run "quorate serve secret add", and copy the key file
-to every instance. If the command is interrupted, run it again. See docs/guides/operator/admins.md.`,
+		Long: `Encrypt all secrets under the last key of the key file. First run "quorate serve secret add", and copy
+the key file to every instance. If the command is interrupted, run it again. See docs/guides/operator/admins.md.`,
 		Example: "  quorate serve secret rotate",
 	}, operator.SecretsPath+"rotate", nil, nil, printSecretKeys)
 	signing := admincmd.Call(cli.Irreversible(&cobra.Command{
 		Use:   "rotate-signing-keys",
 		Short: "Replace all signing keys in the database after a leak",
-		Long: `Replace the keys that sign login tokens, offline credentials and ACME tokens, the keys for fraud warnings, and the
-SCEP RA. The old keys leave the JWKS and the ledger at once, so everything that they signed becomes invalid. Pairwise
-subject identifiers stay the same. The CA's key and the service key are not in the database, and do not change.`,
+		Long: `Replace the keys that sign login tokens, offline credentials and ACME tokens, the keys for fraud
+warnings, and the SCEP RA. The old keys leave the JWKS and the ledger at once, so everything that they signed becomes
+invalid. Pairwise subject identifiers stay the same. The CA's key and the service key are not in the database, and do
+not change.`,
 		Example: "  quorate serve secret rotate-signing-keys",
-	}, "This invalidates everything that the signing keys in the database have signed."), operator.SecretsPath+"rotate-signing-keys", nil, nil, func(w io.Writer, r operator.ReplacedKeys) error {
-		cli.PrintLine(w, "Replaced the keys of these components: %s.", strings.Join(r.Components, ", "))
-		cli.PrintLine(w, "If you use the webhook or a call-out, also run: quorate serve webhook rotate --overlap 0")
-		return nil
-	})
-	return cli.Noun("secret", "The keys that protect the secrets in the database", list, newSecretAdd(), rotate, newSecretRemove(), signing)
+	}, "This invalidates everything that the signing keys in the database have signed."),
+		operator.SecretsPath+"rotate-signing-keys", nil, nil, func(w io.Writer, r operator.ReplacedKeys) error {
+			cli.PrintLine(w, "Replaced the keys of these components: %s.", strings.Join(r.Components, ", "))
+			cli.PrintLine(w, "If you use the webhook or a call-out, also run: quorate serve webhook rotate --overlap 0")
+			return nil
+		})
+	return cli.Noun("secret", "The keys that protect the secrets in the database", list, newSecretAdd(), rotate,
+		newSecretRemove(), signing)
 }
 
 func printSecretKeys(w io.Writer, list operator.SecretKeys) error {
@@ -65,7 +68,8 @@ func newSecretRemove() *cobra.Command {
 		ids, err := operator.RemoveSecretKeys(ctx, cfg)
 		text := "The key file has no old key."
 		if len(ids) > 0 {
-			text = fmt.Sprintf("Moved %s to %s, which only older backups need.", cli.Count(len(ids), "key"), cfg.Path(cfg.SecretKey)+secrets.RetiredSuffix)
+			text = fmt.Sprintf("Moved %s to %s, which only older backups need.",
+				cli.Count(len(ids), "key"), cfg.Path(cfg.SecretKey)+secrets.RetiredSuffix)
 		}
 		return cli.Summarise(map[string][]string{"removed": ids}, "%s", text), err
 	})

@@ -16,9 +16,9 @@ func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --config FILE",
 		Short: "Run an operator's service: its CA and its login",
-		Long: `Run an operator's service until Ctrl-C. It issues certificates by ACME, CMP, EST and SCEP, publishes each on the
-ledger before it returns it, and serves CRLs and OCSP. Create the configuration with "quorate serve init".
-docs/guides/operator/README.md describes it, and "quorate authority" manages its CA.
+		Long: `Run an operator's service until Ctrl-C. It issues certificates by ACME, CMP, EST and SCEP, publishes
+each on the ledger before it returns it, and serves CRLs and OCSP. Create the configuration with "quorate serve
+init". docs/guides/operator/README.md describes it, and "quorate authority" manages its CA.
 
 The command prints "listening" once it accepts connections, and "ready" once all checks of /readyz pass. It starts
 even if no node is reachable.`,

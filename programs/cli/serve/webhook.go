@@ -18,13 +18,18 @@ func newWebhook() *cobra.Command {
 	list := admincmd.List(&cobra.Command{Use: "list", Short: "List the events that the webhook has yet to accept",
 		Example: "  quorate serve webhook list"}, persons.WebhookPath+"list", new(admin.PageRequest),
 		[]string{"ID", "TYPE", "CREATED", "ATTEMPTS", "NEXT ATTEMPT", "LAST ERROR"}, func(d callout.Delivery) []any {
-			return []any{d.ID, d.Type, d.CreatedAt.UTC().Format(time.RFC3339), d.Attempts, d.NextAttempt.UTC().Format(time.RFC3339), d.LastError}
+			return []any{
+				d.ID, d.Type, d.CreatedAt.UTC().Format(time.RFC3339), d.Attempts,
+				d.NextAttempt.UTC().Format(time.RFC3339), d.LastError,
+			}
 		})
 	var r persons.WebhookRotation
 	var overlap time.Duration
-	rotate := admincmd.Call(&cobra.Command{Use: "rotate [--overlap DURATION]", Short: "Print a new secret for the webhook and the call-outs",
-		Long: `Create the secret with which your systems verify the service's requests, and print it. It is shown only once. The
-earlier secrets also sign until the overlap ends. After a leak, pass --overlap 0.`,
+	rotate := admincmd.Call(&cobra.Command{
+		Use:   "rotate [--overlap DURATION]",
+		Short: "Print a new secret for the webhook and the call-outs",
+		Long: `Create the secret with which your systems verify the service's requests, and print it. It is shown
+only once. The earlier secrets also sign until the overlap ends. After a leak, pass --overlap 0.`,
 		Example: "  quorate serve webhook rotate",
 	}, persons.WebhookPath+"rotate", &r, func([]string) error {
 		if overlap < 0 || overlap > callout.MaxOverlap {

@@ -63,8 +63,16 @@ func describeCall(file *ledger.CallFile) (*cli.Summary, error) {
 		signers = append(signers, fmt.Sprintf("%x", ledger.Sum(s.SPKI)))
 	}
 	channel, expires := hex.EncodeToString(file.Channel[:]), c.Signed.Expires.Time().Format(time.RFC3339)
-	shown := cli.Summarise(map[string]any{"channel": channel, "contract": c.Contract, "command": c.Command, "business": c.Business,
-		"arguments": arguments, "submitter": c.Signed.Submitter, "expires": expires, "signers": signers}, "channel    %s", channel)
+	shown := cli.Summarise(map[string]any{
+		"channel":   channel,
+		"contract":  c.Contract,
+		"command":   c.Command,
+		"business":  c.Business,
+		"arguments": arguments,
+		"submitter": c.Signed.Submitter,
+		"expires":   expires,
+		"signers":   signers,
+	}, "channel    %s", channel)
 	shown.Add("call       %s %s %s", c.Contract, c.Command, arguments)
 	shown.Add("business   %q", c.Business)
 	shown.Add("submitter  %s, before %s", c.Signed.Submitter, expires)

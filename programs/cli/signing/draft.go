@@ -60,7 +60,8 @@ func (m *MainChannel) Read() (*member.Channel, error) {
 		return nil, err
 	}
 	if id != first.ID || now.Set.Consortium != first.Set.Consortium || now.Set.Channel != first.Set.Channel {
-		return nil, input.Usage(fmt.Errorf("%s is the genesis block of %s/%s, id %x; the nodes and the policy are for %s/%s, id %x",
+		return nil, input.Usage(fmt.Errorf("%s is the genesis block of %s/%s, id %x; the nodes and the policy are "+
+			"for %s/%s, id %x",
 			m.genesis, first.Set.Consortium, first.Set.Channel, first.ID, now.Set.Consortium, now.Set.Channel, id))
 	}
 	first.Set = now.Set
@@ -93,7 +94,11 @@ func DescribeDraft(d *ledger.ChannelDraft, file string) (*Draft, error) {
 	cli.PrintLine(w, "id           %x", d.ID())
 	if d.Main != (ledger.Hash{}) {
 		cli.PrintLine(w, "created by   channel %x", d.Main)
-		cli.PrintLine(w, "readers      %s", map[bool]string{true: "only its organisations (private)", false: "anybody who reaches a node"}[d.Consortium().Private])
+		cli.PrintLine(w, "readers      %s",
+			map[bool]string{
+				true:  "only its organisations (private)",
+				false: "anybody who reaches a node",
+			}[d.Consortium().Private])
 	}
 	cli.PrintLine(w, "fingerprint  %x", set.Fingerprint())
 	for _, m := range set.Members {
@@ -122,7 +127,8 @@ func DescribeDraft(d *ledger.ChannelDraft, file string) (*Draft, error) {
 		PrintKeys(w, width, x.Keys)
 		all = append(all, x.Keys...)
 	}
-	return &Draft{file, set.Channel, fmt.Sprintf("%x", d.ID()), set.Names(), fmt.Sprintf("%x", set.Fingerprint()), set.Quorum, all, w.String()}, nil
+	return &Draft{file, set.Channel, fmt.Sprintf("%x", d.ID()), set.Names(), fmt.Sprintf("%x", set.Fingerprint()),
+		set.Quorum, all, w.String()}, nil
 }
 
 // PrintKeys prints one line for each key. width is the width of the column of labels.

@@ -19,8 +19,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A Review is an offer file that a command has opened. The file is read only once, so the bytes that are signed are those
-// that were shown.
+// A Review is an offer file that a command has opened. The file is read only once, so the bytes that are signed are
+// those that were shown.
 type Review struct {
 	File *offer.File
 	// Names has the names of the ids in File. It is empty if the review is offline.
@@ -76,7 +76,8 @@ func (r *Review) Check(keys []ledger.Signer) error {
 	}
 	for _, k := range keys {
 		if !slices.Contains(r.File.Signers, k.KeyID()) {
-			return input.Usage(fmt.Errorf("the offer does not name key %x as a signer; write a new offer with --cosigner %[1]x", k.KeyID()))
+			return input.Usage(fmt.Errorf("the offer does not name key %x as a signer; write a new offer with "+
+				"--cosigner %[1]x", k.KeyID()))
 		}
 	}
 	return nil
@@ -152,7 +153,8 @@ type report struct {
 	Operations   []describe.Description `json:"operations,omitempty"`
 	Signers      []signer               `json:"signers"`
 	Verified     bool                   `json:"signatures_verified,omitempty"`
-	Results      []result               `json:"results,omitempty"` // one for each operation, once the offer is submitted
+	// one for each operation, once the offer is submitted
+	Results []result `json:"results,omitempty"`
 
 	plan bool // the offer is a recovery plan, which is applied and not submitted
 }
@@ -173,10 +175,19 @@ type result struct {
 
 func newReport(path string, t offer.Terms, missing []ledger.Hash, d *offer.Directory) *report {
 	expires := t.Expires.UTC().Truncate(time.Second)
-	r := &report{Offer: path, Channel: fmt.Sprintf("%x", t.Channel), NotBefore: expires.Add(-offer.Window), Expires: expires,
-		AllOrNothing: t.Mode == ledger.AllOrNothing}
+	r := &report{
+		Offer:        path,
+		Channel:      fmt.Sprintf("%x", t.Channel),
+		NotBefore:    expires.Add(-offer.Window),
+		Expires:      expires,
+		AllOrNothing: t.Mode == ledger.AllOrNothing,
+	}
 	for _, id := range t.Signers {
-		r.Signers = append(r.Signers, signer{Key: fmt.Sprintf("%x", id), Name: d.KeyName(id), Signed: !slices.Contains(missing, id)})
+		r.Signers = append(r.Signers, signer{
+			Key:    fmt.Sprintf("%x", id),
+			Name:   d.KeyName(id),
+			Signed: !slices.Contains(missing, id),
+		})
 	}
 	slices.SortStableFunc(r.Signers, compareNames)
 	return r

@@ -1,7 +1,7 @@
 // Package signing is the shared part of all commands that an organisation's admins sign, and holds "quorate sign".
 //
-// A command adds [Flags], opens a [Session] and passes its operations to it. The session submits them, or writes them to
-// an offer file if --offer is set.
+// A command adds [Flags], opens a [Session] and passes its operations to it. The session submits them, or writes them
+// to an offer file if --offer is set.
 package signing
 
 import (
@@ -51,7 +51,8 @@ func (f *Flags) Add(cmd *cobra.Command) {
 
 // AddSigning adds only --signer, --offer, --cosigner and --valid. It is for commands that create their own client.
 func (f *Flags) AddSigning(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVar(&f.Signers, "signer", nil, "a key that signs now, as a file or a KMS URI; may be repeated")
+	cmd.Flags().StringArrayVar(&f.Signers, "signer", nil,
+		"a key that signs now, as a file or a KMS URI; may be repeated")
 	f.AddOffer(cmd)
 }
 
@@ -59,8 +60,9 @@ func (f *Flags) AddSigning(cmd *cobra.Command) {
 func (f *Flags) AddOffer(cmd *cobra.Command) {
 	x := cmd.Flags()
 	x.StringVar(&f.Offer, "offer", "", `do not submit, but write the transaction to this file for "quorate sign"`)
-	x.StringArrayVar(&f.cosigners, "cosigner", nil, "with --offer: a key that signs later, as ORG:N for the Nth admin key, a key id "+
-		"or a public key file; may be repeated (default: the first admin keys)")
+	x.StringArrayVar(&f.cosigners, "cosigner", nil,
+		"with --offer: a key that signs later, as ORG:N for the Nth admin key, a key id "+
+			"or a public key file; may be repeated (default: the first admin keys)")
 	x.DurationVar(&f.valid, "valid", offer.Window, "with --offer: time until the offer expires, at most 720h; "+
 		"it can be submitted only in its last 24 hours")
 }
@@ -71,7 +73,8 @@ func (f *Flags) Check() error {
 	case f.Offer == "" && len(f.cosigners) > 0:
 		return input.Usage(errors.New("--cosigner requires --offer"))
 	case f.Offer == "" && len(f.Signers) == 0:
-		return input.Usage(errors.New("--signer is missing; pass the keys, or use --offer FILE to collect the signatures separately"))
+		return input.Usage(errors.New("--signer is missing; pass the keys, or use --offer FILE to collect the " +
+			"signatures separately"))
 	case f.Offer == "":
 		return nil
 	case f.valid <= 0 || f.valid > maxValidity:
@@ -148,13 +151,14 @@ func (s *Session) cosigner(name string) (ledger.Hash, error) {
 		return ledger.Hash{}, err
 	}
 	if n < 1 || n > len(o.AdminKeys) {
-		return ledger.Hash{}, input.Usage(fmt.Errorf("--cosigner %s: %s has %s", name, org, cli.Count(len(o.AdminKeys), "admin key")))
+		return ledger.Hash{}, input.Usage(fmt.Errorf("--cosigner %s: %s has %s",
+			name, org, cli.Count(len(o.AdminKeys), "admin key")))
 	}
 	return ledger.Sum(o.AdminKeys[n-1]), nil
 }
 
-// Recipient returns the id of the organisation that is to receive devices. With serviceKey, it also adds a cosigner: that
-// organisation's newest usable service key that has the right to accept transfers.
+// Recipient returns the id of the organisation that is to receive devices. With serviceKey, it also adds a cosigner:
+// that organisation's newest usable service key that has the right to accept transfers.
 func (s *Session) Recipient(name string, serviceKey bool) (ledger.OrgID, error) {
 	id, err := (&cli.Resolver{Client: s.Client}).Organisation(s.Ctx, name)
 	if err != nil || !serviceKey {
@@ -170,7 +174,8 @@ func (s *Session) addServiceKey(org ledger.OrgID, name string) error {
 	}
 	now := ledger.MillisOf(time.Now())
 	keys = slices.DeleteFunc(keys, func(k client.LineKey) bool {
-		return k.Owner != org || k.Line.Rights&ledger.RightAccept == 0 || len(k.BulkRevocations) > 0 || !k.Line.InForce(now)
+		return k.Owner != org || k.Line.Rights&ledger.RightAccept == 0 || len(k.BulkRevocations) > 0 ||
+			!k.Line.InForce(now)
 	})
 	if len(keys) == 0 {
 		return reason.New(reason.RightMissing, "%s has no service key with the right to accept", name)
@@ -204,7 +209,8 @@ func keyIDs(keys []ledger.Signer) (ids []ledger.Hash) {
 }
 
 func errNoSigner() error {
-	return input.Usage(errors.New("the command cannot determine who must sign; add --signer KEY, or name an admin with --cosigner ORG:1"))
+	return input.Usage(errors.New("the command cannot determine who must sign; add --signer KEY, " +
+		"or name an admin with --cosigner ORG:1"))
 }
 
 // FirstKey returns the id of the first --signer, or else of the first --cosigner.
@@ -276,7 +282,9 @@ func (s *Session) Explain(code reason.Code, parties ...ledger.OrgID) string {
 // The signatures are counted only after the ledger has refused, so that a node cannot block an operation by reporting
 // the wrong admin keys.
 func (s *Session) Shortfall(code reason.Code, parties ...ledger.OrgID) string {
-	if !slices.Contains([]reason.Code{reason.NotAuthorised, reason.NotTheHolder, reason.RecipientNotSigned, reason.OwnerNotSigned}, code) {
+	if !slices.Contains([]reason.Code{
+		reason.NotAuthorised, reason.NotTheHolder, reason.RecipientNotSigned, reason.OwnerNotSigned,
+	}, code) {
 		return ""
 	}
 	d, err := offer.LookUpKeys(s.Ctx, s.Client, nil)
@@ -295,7 +303,11 @@ func (s *Session) Terms(mode ledger.Mode, parties ...ledger.OrgID) (t offer.Term
 	if err != nil {
 		return t, err
 	}
-	t = offer.Terms{Mode: mode, Expires: time.Now().Add(s.flags.valid), Signers: d.ChooseSigners(keyIDs(s.Keys), s.Cosigners, parties)}
+	t = offer.Terms{
+		Mode:    mode,
+		Expires: time.Now().Add(s.flags.valid),
+		Signers: d.ChooseSigners(keyIDs(s.Keys), s.Cosigners, parties),
+	}
 	if len(t.Signers) == 0 {
 		return t, errNoSigner()
 	}
@@ -343,7 +355,9 @@ func (s *Session) PrintOffer(t offer.Terms) error {
 		return err
 	}
 	signed := keyIDs(s.Keys)
-	missing := slices.DeleteFunc(slices.Clone(t.Signers), func(id ledger.Hash) bool { return slices.Contains(signed, id) })
+	missing := slices.DeleteFunc(slices.Clone(t.Signers), func(id ledger.Hash) bool {
+		return slices.Contains(signed, id)
+	})
 	r := newReport(s.flags.Offer, t, missing, d)
 	if cli.WantsJSON(s.cmd) {
 		return cli.PrintJSON(s.cmd.OutOrStdout(), r)
@@ -352,13 +366,14 @@ func (s *Session) PrintOffer(t offer.Terms) error {
 	return nil
 }
 
-// BulkRevoke revokes certificates in bulk, and reports how many the log says were revoked. At a terminal, it first shows
-// what it would revoke.
+// BulkRevoke revokes certificates in bulk, and reports how many the log says were revoked. At a terminal, it first
+// shows what it would revoke.
 func (s *Session) BulkRevoke(c ledger.BulkRevocation, parties ...ledger.OrgID) (*cli.Summary, error) {
 	if !s.Offering() && cli.WillAsk(s.cmd) {
 		cli.PrintLines(s.cmd.ErrOrStderr(), s.Losses(&c))
 	}
-	if err := s.Confirm("This disables the %s %s. The revocations cannot be undone.", c.Scope, cmp.Or(s.orgName(c), hex.EncodeToString(c.Target))); err != nil {
+	if err := s.Confirm("This disables the %s %s. The revocations cannot be undone.",
+		c.Scope, cmp.Or(s.orgName(c), hex.EncodeToString(c.Target))); err != nil {
 		return nil, err
 	}
 	index, err := s.Operate(ledger.OpBulkRevocation, c, parties...)
@@ -373,7 +388,8 @@ func (s *Session) BulkRevoke(c ledger.BulkRevocation, parties ...ledger.OrgID) (
 		return nil, reason.New(reason.BadCause, "log entry %d is not a bulk revocation", index)
 	}
 	x := e.BulkRevocations[0]
-	return cli.Summarise(map[string]any{"log_index": index, "bulk_revocation": x}, "revoked  %s of %s %s from log index %d on (recorded at log index %d)",
+	return cli.Summarise(map[string]any{"log_index": index, "bulk_revocation": x},
+		"revoked  %s of %s %s from log index %d on (recorded at log index %d)",
 		cli.Count(int(x.Entries), "certificate"), x.Scope, cmp.Or(s.orgName(c), x.Target), x.From, index), nil
 }
 

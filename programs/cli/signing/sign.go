@@ -33,20 +33,21 @@ func NewSign() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sign [--signer KEY]... [--submit] FILE",
 		Short: "Review and sign an offer, a call, a member set or a draft",
-		Long: `Show everything in a file that several parties must sign. The review is decoded from the bytes that you sign. With
+		Long: `Show everything in a file that several parties must sign. The review is decoded from the bytes that
+you sign. With
 --signer, ask for confirmation and sign. Without a terminal, or with --json, confirm with --yes. A signature cannot be
 withdrawn. The command recognises five kinds of file.
 
-An offer comes from --offer or quorate node continue plan. The signature is added to the file. Once every key has signed,
-anyone can submit it with --submit. If nodes are configured, the command looks up names and verifies the earlier
-signatures. Without nodes, or with --offline, it shows ids. The exit code is 1 if the ledger refuses an operation, or
-if a device has replaced the key that the offer revokes.
+An offer comes from --offer or quorate node continue plan. The signature is added to the file. Once every key has
+signed, anyone can submit it with --submit. If nodes are configured, the command looks up names and verifies the
+earlier signatures. Without nodes, or with --offline, it shows ids. The exit code is 1 if the ledger refuses an
+operation, or if a device has replaced the key that the offer revokes.
 
 A call comes from quorate contract call --out. The signer is a service key, a device's key or a bare key with a role.
 Name the contract with --contract, so that nobody can pass you an offer, or a call of another contract, in its place.
 
-A member set comes from quorate gov member change. Only a member that is new or has new keys signs it, with the governance
-key that it has in the new set, and with --keys. The other members sign by voting.
+A member set comes from quorate gov member change. Only a member that is new or has new keys signs it, with the
+governance key that it has in the new set, and with --keys. The other members sign by voting.
 
 A consortium's draft comes from quorate channel draft. Each member signs with its governance key, compares the id with
 the other members over a separate channel, such as the telephone, and returns the --out file to the author.
@@ -70,8 +71,10 @@ substituted key could act in your name. It looks next to the governance key and 
 	f.Flags(cmd)
 	cli.JSONFlag(cmd)
 	x := cmd.Flags()
-	x.StringArrayVar(&f.signers, "signer", nil, "the key to sign with, as a file or a KMS URI; may be repeated for an offer or a call")
-	x.StringArrayVar(&f.keys, "keys", nil, "directory of the member's own keys, of which the public halves suffice; may be repeated")
+	x.StringArrayVar(&f.signers, "signer", nil,
+		"the key to sign with, as a file or a KMS URI; may be repeated for an offer or a call")
+	x.StringArrayVar(&f.keys, "keys", nil,
+		"directory of the member's own keys, of which the public halves suffice; may be repeated")
 	x.StringArrayVar(&f.admins, "admin", nil, "an admin key of the organisation on the main channel; may be repeated")
 	x.StringVar(&f.out, "out", "", "file to write the signature of a draft to")
 	x.StringVar(&f.contract, "contract", "", "the contract that a call must be for")
@@ -80,7 +83,8 @@ substituted key could act in your name. It looks next to the governance key and 
 	return cli.YesFlag(cmd)
 }
 
-// run finds the kind of a file from its form. Drafts are CBOR maps, member sets are CBOR arrays, and the others are PEM.
+// run finds the kind of a file from its form. Drafts are CBOR maps, member sets are CBOR arrays, and the others are
+// PEM.
 func (f *signFlags) run(path string) error {
 	const cborArray, cborMap = 4, 5 // major types (RFC 8949 section 3.1)
 	data, err := input.ReadSmall(path, offer.MaxSize)
@@ -107,8 +111,9 @@ func (f *signFlags) run(path string) error {
 	return cli.PrintJSON(f.Cmd.OutOrStdout(), result)
 }
 
-// expect checks that the flags fit the kind of file. To sign, the user must give the flags in required, and may give those
-// in optional. These flags show which kind the user expects, so that a file of another kind is refused even with --yes.
+// expect checks that the flags fit the kind of file. To sign, the user must give the flags in required, and may give
+// those in optional. These flags show which kind the user expects, so that a file of another kind is refused even with
+// --yes.
 func (f *signFlags) expect(kind string, required, optional []string) error {
 	for _, name := range []string{"submit", "main", "admin", "keys", "out", "contract"} {
 		switch given := f.Cmd.Flags().Changed(name); {

@@ -17,8 +17,9 @@ func newGate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "gate --config FILE",
 		Short: "Run a proxy that enforces the links in front of the SEPP",
-		Long: `Run an HTTP/2 proxy for N32 in TLS mode. It accepts a peer only under the trust anchor of the PLMN in the peer's
-certificate, checks the path and the slices of every request, and closes connections when their last link has ended.
+		Long: `Run an HTTP/2 proxy for N32 in TLS mode. It accepts a peer only under the trust anchor of the PLMN in
+the peer's certificate, checks the path and the slices of every request, and closes connections when their last link
+has ended.
 
 Partners connect to the address "listen", and their requests go to "upstream". This operator's SEPP sends its own
 requests to "outbound", and they go to the address of the partner that they are for. The gate prints "ready" and its
@@ -35,8 +36,19 @@ func runGate(cmd *cobra.Command, file *gate.File) error {
 	if err != nil {
 		return err
 	}
-	f := following{store: slicing.Store(file.Path(file.State)), plmns: file.PLMNs, maxAge: file.MaxViewAge, log: d.Log,
-		Remote: cli.Remote{Cmd: cmd, Nodes: file.Nodes, Policy: file.Path(file.Policy), Channel: file.Channel, Proof: file.Path(file.ChannelProof)}}
+	f := following{
+		store:  slicing.Store(file.Path(file.State)),
+		plmns:  file.PLMNs,
+		maxAge: file.MaxViewAge,
+		log:    d.Log,
+		Remote: cli.Remote{
+			Cmd:     cmd,
+			Nodes:   file.Nodes,
+			Policy:  file.Path(file.Policy),
+			Channel: file.Channel,
+			Proof:   file.Path(file.ChannelProof),
+		},
+	}
 	follower, err := f.open("gate", true)
 	if err != nil {
 		return errors.Join(err, d.Stop())

@@ -22,8 +22,9 @@ func newAnchor() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "anchor --signer KEY --plmn PLMN [--withdraw] CACERT [ROOT]",
 		Short: "Make a CA a trust anchor of a PLMN, or withdraw it",
-		Long: `Make the CA that issues this operator's SEPP certificates a trust anchor of its PLMN. The admins must have
-registered that CA for the PLMN with "quorate org ca register". A PLMN can have several anchors during a rollover.
+		Long: `Make the CA that issues this operator's SEPP certificates a trust anchor of its PLMN. The admins must
+have registered that CA for the PLMN with "quorate org ca register". A PLMN can have several anchors during a
+rollover.
 
 Add the certificates above the CA if partners use "quorate slice sync", because nginx and HAProxy need the root.`,
 		Example: "  quorate slice anchor --signer service.key --plmn 001-01 issuing.pem root.pem",
@@ -31,7 +32,8 @@ Add the certificates above the CA if partners use "quorate slice sync", because 
 	}
 	s.flags(cmd, slicing.RoleAnchor)
 	cmd.Flags().StringVar(&plmnText, "plmn", "", "this operator's PLMN, such as 001-01")
-	cmd.Flags().BoolVar(&withdraw, "withdraw", false, "withdraw the anchor; partners close the connections that rest on it")
+	cmd.Flags().BoolVar(&withdraw, "withdraw", false,
+		"withdraw the anchor; partners close the connections that rest on it")
 	return cli.Command(cmd, func(cmd *cobra.Command, files []string) (*cli.Summary, error) {
 		plmn, err := slicing.ParsePLMN(plmnText)
 		if err != nil {
@@ -55,7 +57,8 @@ Add the certificates above the CA if partners use "quorate slice sync", because 
 			return nil, err
 		}
 		hash := fmt.Sprintf("%x", sha256.Sum256(chain[0].Raw))
-		return cli.Summarise(map[string]any{"result": result, "plmn": plmn, "sha256": hash}, "%s  %s  %s", result, plmn, chain[0].Subject), nil
+		return cli.Summarise(map[string]any{"result": result, "plmn": plmn, "sha256": hash}, "%s  %s  %s",
+			result, plmn, chain[0].Subject), nil
 	}, cli.ShowSummary)
 }
 
@@ -81,11 +84,12 @@ func newOffer() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "offer --signer KEY --visited PLMN --home PLMN --slice S-NSSAI... FILE",
 		Short: "Sign the terms of a link for the other operator to accept",
-		Long: `Sign the terms of a link and write them to FILE. Either the visited or the home operator can make the offer.
-Nothing reaches the ledger until the other operator runs "quorate slice accept" on the file. The file has the terms
-in clear, so send it over a confidential channel.`,
-		Example: "  quorate slice offer --signer service.key --visited 001-01 --home 001-02 --slice 1-000001 offer.json",
-		Args:    cobra.ExactArgs(1),
+		Long: `Sign the terms of a link and write them to FILE. Either the visited or the home operator can make the
+offer. Nothing reaches the ledger until the other operator runs "quorate slice accept" on the file. The file has the
+terms in clear, so send it over a confidential channel.`,
+		Example: "  quorate slice offer --signer service.key --visited 001-01 --home 001-02 " +
+			"--slice 1-000001 offer.json",
+		Args: cobra.ExactArgs(1),
 	}
 	f.flags(cmd, slicing.RoleLink)
 	x, defaults := cmd.Flags(), slicing.DefaultTerms("", "")
@@ -96,7 +100,8 @@ in clear, so send it over a confidential channel.`,
 	x.StringSliceVar(&f.toVisited, "to-visited", defaults.ToVisited, "API paths that the home network may call")
 	cli.TimeFlag(cmd, &f.notBefore, "not-before", "when the link becomes valid (default: at once)")
 	cli.TimeFlag(cmd, &f.expires, "expires", "when the link stops being valid (default: never)")
-	x.DurationVar(&f.drain, "drain", time.Duration(defaults.DrainSeconds)*time.Second, "how long releases still pass after the link has stopped")
+	x.DurationVar(&f.drain, "drain", time.Duration(defaults.DrainSeconds)*time.Second,
+		"how long releases still pass after the link has stopped")
 	x.StringVar(&f.evidence, "evidence", "", "file of the commercial contract, whose hash becomes part of the terms")
 	x.StringVar(&f.replaces, "replaces", "", "link that ends at the moment when this one is accepted")
 	x.DurationVar(&f.valid, "valid", 7*24*time.Hour, "how long the offer can be accepted")
@@ -107,8 +112,14 @@ in clear, so send it over a confidential channel.`,
 }
 
 func (f *offerForm) terms() (t slicing.Terms, err error) {
-	t = slicing.Terms{Slices: make([]slicing.Slice, len(f.slices)), ToHome: f.toHome, ToVisited: f.toVisited, DrainSeconds: int(f.drain.Seconds()),
-		Start: f.notBefore, End: f.expires}
+	t = slicing.Terms{
+		Slices:       make([]slicing.Slice, len(f.slices)),
+		ToHome:       f.toHome,
+		ToVisited:    f.toVisited,
+		DrainSeconds: int(f.drain.Seconds()),
+		Start:        f.notBefore,
+		End:          f.expires,
+	}
 	err = errors.Join(t.Visited.UnmarshalText([]byte(f.visited)), t.Home.UnmarshalText([]byte(f.home)))
 	for i, text := range f.slices {
 		err = errors.Join(err, t.Slices[i].UnmarshalText([]byte(text)))
@@ -154,7 +165,8 @@ func (f *offerForm) run(file string) (*cli.Summary, error) {
 	if err := offer.WriteFile(file); err != nil {
 		return nil, err
 	}
-	return cli.Summarise(linkResult{"offered", offer.ID, partner, &offer.Terms}, "offered  %s  send %s to %s", offer.ID.Short(), file, partner), nil
+	return cli.Summarise(linkResult{"offered", offer.ID, partner, &offer.Terms}, "offered  %s  send %s to %s",
+		offer.ID.Short(), file, partner), nil
 }
 
 func newAccept() *cobra.Command {
@@ -162,8 +174,8 @@ func newAccept() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "accept --signer KEY FILE",
 		Short: "Sign the other operator's offer and create the link",
-		Long: `Sign the offer in FILE and submit it. Read its terms first: the file is JSON. The command returns when the link
-is final. The ledger gets the two PLMNs and a salted commitment to the terms.`,
+		Long: `Sign the offer in FILE and submit it. Read its terms first: the file is JSON. The command returns when
+the link is final. The ledger gets the two PLMNs and a salted commitment to the terms.`,
 		Example: "  quorate slice accept --signer service.key offer.json",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -202,7 +214,8 @@ func newChange(action slicing.Action, result, short string) *cobra.Command {
 	}
 	s.flags(cmd, slicing.RoleLink)
 	if action != slicing.End {
-		cmd.Flags().BoolVar(&local, "local", false, "act only on the gate and sync that use --dir; needs neither the ledger nor a key")
+		cmd.Flags().BoolVar(&local, "local", false,
+			"act only on the gate and sync that use --dir; needs neither the ledger nor a key")
 	} else {
 		cli.Irreversible(cmd, "This ends the link ARGS for good.")
 	}

@@ -21,8 +21,9 @@ func newList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [--plmn PLMN]",
 		Short: "List the trust anchors and the links",
-		Long: `List the valid trust anchors, and the links of a PLMN or of all. The list is verified and complete, because the
-command keeps a copy of the ledger in --dir. It shows the slices only of those links whose terms are in --dir.`,
+		Long: `List the valid trust anchors, and the links of a PLMN or of all. The list is verified and complete,
+because the command keeps a copy of the ledger in --dir. It shows the slices only of those links whose terms are in
+--dir.`,
 		Example: "  quorate slice list --plmn 001-01",
 	}
 	f.flags(cmd)
@@ -82,9 +83,9 @@ func newExplain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain --plmn PLMN [--path PATH] [--body FILE] [--header HEADER]... CERT",
 		Short: "Say what the gate would do with a peer or a request, and why",
-		Long: `Run the gate's decision for the SEPP certificate in CERT. Without --path, the question is whether the handshake
-would succeed. With --body, the request is a POST of JSON. The exit code is 0 if the answer is "allow", and otherwise 1.
-Only the running gate knows the sessions and subscriptions, so this command refuses requests for them.`,
+		Long: `Run the gate's decision for the SEPP certificate in CERT. Without --path, the question is whether the
+handshake would succeed. With --body, the request is a POST of JSON. The exit code is 0 if the answer is "allow", and
+otherwise 1. Only the running gate knows the sessions and subscriptions, so this command refuses requests for them.`,
 		Example: `  quorate slice explain --plmn 001-02 partner.pem
   quorate slice explain --plmn 001-02 --path /nsmf-pdusession/v1/pdu-sessions --body create.json partner.pem`,
 		Args: cobra.ExactArgs(1),
@@ -151,9 +152,16 @@ func (f *explainForm) run(file string) (*cli.Summary, error) {
 		v.AsOf = now
 	}
 	d := slicing.Decide(&v, slicing.NewPeer(chain), r, now)
-	result := map[string]any{"verdict": d.Verdict, "code": d.Code, "reason": reason.Of(d.Code).Slug, "detail": d.Detail, "link": d.Link}
+	result := map[string]any{
+		"verdict": d.Verdict,
+		"code":    d.Code,
+		"reason":  reason.Of(d.Code).Slug,
+		"detail":  d.Detail,
+		"link":    d.Link,
+	}
 	if d.Verdict != slicing.Allow {
 		return cli.Summarise(result, "%s: %v", d.Verdict, d.Err()), cli.AfterResult(cli.Exit(cli.ExitNo))
 	}
-	return cli.Summarise(result, "allow: link %s with %s (%s) has the slices %s", d.Link.ID.Short(), d.Partner, d.Link.State(now), sliceList(d.Link.Terms)), nil
+	return cli.Summarise(result, "allow: link %s with %s (%s) has the slices %s",
+		d.Link.ID.Short(), d.Partner, d.Link.State(now), sliceList(d.Link.Terms)), nil
 }

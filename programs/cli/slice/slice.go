@@ -28,8 +28,8 @@ func New() *cobra.Command {
 		newChange(slicing.Resume, "resumed", "Lift this side's suspension of a link"),
 		newChange(slicing.End, "ended", "End a link for good"),
 		newList(), newExplain(), newSync(), newGate())
-	cmd.Long = `Two operators sign a link, and traffic for its slices can flow between their SEPPs. Either operator stops it.
-The ledger records the trust anchors and the links. The terms of a link stay with its two parties, in the
+	cmd.Long = `Two operators sign a link, and traffic for its slices can flow between their SEPPs. Either operator
+stops it. The ledger records the trust anchors and the links. The terms of a link stay with its two parties, in the
 directory that --dir names. See docs/guides/operator/slicing.md.`
 	return cmd
 }
@@ -41,7 +41,8 @@ func GateOnly() *cobra.Command {
 }
 
 func dirFlag(cmd *cobra.Command, store *slicing.Store) {
-	cmd.Flags().StringVar((*string)(store), "dir", "slices", "directory of this operator's terms, local blocks and copy of the ledger")
+	cmd.Flags().StringVar((*string)(store), "dir", "slices",
+		"directory of this operator's terms, local blocks and copy of the ledger")
 }
 
 // signing holds the flags of a command that signs with a service key.
@@ -92,7 +93,8 @@ func (f *following) flags(cmd *cobra.Command) {
 	f.Flags(cmd)
 	dirFlag(cmd, &f.store)
 	cmd.Flags().StringSliceVar(&f.plmns, "plmn", nil, "this operator's PLMN, such as 001-01; may be repeated")
-	cmd.Flags().DurationVar(&f.maxAge, "max-age", slicing.DefaultMaxAge, "how long the last verified view is used while the ledger is unreachable")
+	cmd.Flags().DurationVar(&f.maxAge, "max-age", slicing.DefaultMaxAge,
+		"how long the last verified view is used while the ledger is unreachable")
 }
 
 // open returns a follower that is up to date if a node is reachable. It fails if it has never reached one.
@@ -118,7 +120,8 @@ func (f *following) open(name string, needsPLMN bool) (*slicing.Follower, error)
 	remote.Cmd, remote.MaxAge = new(cobra.Command), min(lag, f.maxAge/2)
 	remote.Cmd.SetContext(ctx)
 	var err error
-	if cfg.Client, f.policy, err = remote.RenewingClient(filepath.Join(string(f.store), trustpolicy.CopyName), f.log); err != nil {
+	cfg.Client, f.policy, err = remote.RenewingClient(filepath.Join(string(f.store), trustpolicy.CopyName), f.log)
+	if err != nil {
 		return nil, err
 	}
 	follower, err := slicing.OpenFollower(cfg)

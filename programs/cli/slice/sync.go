@@ -24,8 +24,8 @@ func newSync() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sync --plmn PLMN --out DIR [--hook COMMAND] [--monitor ADDRESS | --once]",
 		Short: "Keep one CA file for each linked partner, for an existing SEPP or proxy",
-		Long: `Keep the file DIR/PLMN.pem for each partner that has an active link, and remove it when the last link stops.
-DIR/slices.json lists the anchors and this operator's links. Each file is replaced atomically.
+		Long: `Keep the file DIR/PLMN.pem for each partner that has an active link, and remove it when the last link
+stops. DIR/slices.json lists the anchors and this operator's links. Each file is replaced atomically.
 
 The hook is a shell command. It runs at the start and after each change, with DIR in $QUORATE_SLICE_OUT, and again
 after five seconds if it fails. Use it to reload the SEPP and to release the sessions of ended slices.
@@ -53,7 +53,8 @@ not say that a certificate is revoked. "quorate slice gate" does both.`,
 			wrote, err := s.Apply(cmd.Context(), v, time.Now())
 			if wrote {
 				partners := len(v.Bundles(time.Now()))
-				return cmp.Or(err, emit(cli.Summarise(map[string]any{"dir": s.Dir, "partners": partners}, "synced  %s  partners: %d", s.Dir, partners)))
+				return cmp.Or(err, emit(cli.Summarise(map[string]any{"dir": s.Dir, "partners": partners},
+					"synced  %s  partners: %d", s.Dir, partners)))
 			}
 			return err
 		}
@@ -68,7 +69,9 @@ not say that a certificate is revoked. "quorate slice gate" does both.`,
 }
 
 // keepApplying applies every view until the command is interrupted. The check "files" fails while that fails.
-func (f *following) keepApplying(follower *slicing.Follower, monitor string, s *slicing.Sync, apply func(*slicing.View) error) error {
+func (f *following) keepApplying(
+	follower *slicing.Follower, monitor string, s *slicing.Sync, apply func(*slicing.View) error,
+) error {
 	d, err := daemon.Monitored(monitor, f.log)
 	if err != nil {
 		return err

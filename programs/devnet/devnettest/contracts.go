@@ -73,7 +73,8 @@ func (n *Net) Deploy(t testing.TB, name, source string, parameters map[string]an
 	for _, file := range files {
 		org := filepath.Base(filepath.Dir(file))
 		key := n.Signer(t, org, "service.key").KeyID()
-		testkit.Check(t, n.Client.Contracts().AllowCalls(t.Context(), key, ledger.CallRight{Contract: name}, n.AdminKeys(t, org)...))
+		testkit.Check(t, n.Client.Contracts().AllowCalls(t.Context(), key, ledger.CallRight{Contract: name},
+			n.AdminKeys(t, org)...))
 	}
 }
 
@@ -92,7 +93,9 @@ func (n *Net) Caller(t testing.TB, org string) *client.Caller {
 
 // Call has an organisation call a command, with a detached signature of each cosigner. It returns the result, or the
 // refusal as a *reason.Error. Any other error fails the test.
-func (n *Net) Call(t testing.TB, org, contract, command string, arguments map[string]any, cosigners ...crypto.Signer) (any, error) {
+func (n *Net) Call(
+	t testing.TB, org, contract, command string, arguments map[string]any, cosigners ...crypto.Signer,
+) (any, error) {
 	t.Helper()
 	call, err := client.NewCall(contract, command, "", arguments)
 	testkit.Check(t, err)

@@ -74,13 +74,24 @@ func (n *Net) Publish(t testing.TB, serial string) Device {
 	p, _ := profile.ByName("small-cell")
 	key, err := ca.GenerateKey(profile.P256, rand.Reader)
 	testkit.Check(t, err)
-	der, err := ca.SelfIssue(ca.SelfIssueConfig{Profile: p, Key: key, Serial: serial, Organisation: "acme-cells",
-		DNSNames: []string{strings.ToLower(serial) + ".acme-cells.example"}, NotBefore: time.Now().Truncate(time.Second),
-		Rand: rand.Reader})
+	der, err := ca.SelfIssue(ca.SelfIssueConfig{
+		Profile:      p,
+		Key:          key,
+		Serial:       serial,
+		Organisation: "acme-cells",
+		DNSNames:     []string{strings.ToLower(serial) + ".acme-cells.example"},
+		NotBefore:    time.Now().Truncate(time.Second),
+		Rand:         rand.Reader,
+	})
 	testkit.Check(t, err)
 	channel, err := n.Client.Channel(t.Context())
 	testkit.Check(t, err)
-	publisher := &client.Publisher{Client: n.Client, Signer: n.Signer(t, "acme-cells", "line.key"), Profile: 1, Now: time.Now}
+	publisher := &client.Publisher{
+		Client:  n.Client,
+		Signer:  n.Signer(t, "acme-cells", "line.key"),
+		Profile: 1,
+		Now:     time.Now,
+	}
 	outcomes, err := publisher.Publish(t.Context(), channel, []client.Item{{Name: serial, DER: der}})
 	testkit.Check(t, err)
 	if o := outcomes[0]; o.Found == nil {
@@ -102,7 +113,8 @@ func (n *Net) StartPrivate(t testing.TB, now func() time.Time) *Net {
 	t.Helper()
 	p := &Net{Dir: filepath.Join(t.TempDir(), "b2b")}
 	p.Policy = filepath.Join(p.Dir, bootstrap.PolicyName)
-	channel, err := devnet.CreateChannel(t.Context(), n.Client, n.Dir, p.Dir, []byte(`{"channel": "b2b", "private": true, "organisations": [
+	channel, err := devnet.CreateChannel(t.Context(), n.Client, n.Dir, p.Dir,
+		[]byte(`{"channel": "b2b", "private": true, "organisations": [
 		{"name": "op-one", "legal_name": "One", "roles": ["member"], "admins": 1, "admins_needed": 1, "service_key": true},
 		{"name": "op-two", "legal_name": "Two", "roles": ["vendor"], "admins": 1, "admins_needed": 1, "service_key": true, "line_keys": 1,
 		 "profiles": ["iot"], "serial_prefixes": ["TWO-"]}]}`), now)
@@ -111,8 +123,13 @@ func (n *Net) StartPrivate(t testing.TB, now func() time.Time) *Net {
 	testkit.Check(t, err)
 	t.Cleanup(func() { testkit.Check(t, member.StopAll(p.Members)) })
 	p.Nodes = devnet.URLs(p.Members)
-	p.Client, err = client.New(client.Config{Nodes: p.Nodes, Channel: "b2b", Policy: channel.Set.PolicyUntil(0, 0), Now: now,
-		Reader: p.Signer(t, "op-one", "service.key")})
+	p.Client, err = client.New(client.Config{
+		Nodes:   p.Nodes,
+		Channel: "b2b",
+		Policy:  channel.Set.PolicyUntil(0, 0),
+		Now:     now,
+		Reader:  p.Signer(t, "op-one", "service.key"),
+	})
 	testkit.Check(t, err)
 	return p
 }

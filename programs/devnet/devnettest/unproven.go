@@ -18,9 +18,11 @@ import (
 )
 
 // PublishUnproven has a new CA of a vendor certify a public key, and publishes the certificate without proof of
-// possession. The serial must be in the vendor's namespace. If holder is not empty, the vendor then transfers the device
-// to that organisation.
-func (n *Net) PublishUnproven(t testing.TB, vendor, profileName, serial string, key crypto.PublicKey, holder string) *client.Device {
+// possession. The serial must be in the vendor's namespace. If holder is not empty, the vendor then transfers the
+// device to that organisation.
+func (n *Net) PublishUnproven(
+	t testing.TB, vendor, profileName, serial string, key crypto.PublicKey, holder string,
+) *client.Device {
 	t.Helper()
 	ctx, admins := t.Context(), n.AdminKeys(t, vendor)
 	operate := func(body []byte, signers ...ledger.Signer) {
@@ -38,25 +40,43 @@ func (n *Net) PublishUnproven(t testing.TB, vendor, profileName, serial string, 
 	testkit.Check(t, err)
 
 	now, caKey := time.Now().Add(-time.Minute), ledgertest.WithoutGenesis(0).Key(serial)
-	parent := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "CA of " + serial}, NotBefore: now,
-		NotAfter: now.AddDate(2, 0, 0), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
+	parent := &x509.Certificate{
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: "CA of " + serial},
+		NotBefore:             now,
+		NotAfter:              now.AddDate(2, 0, 0),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+	}
 	authority, err := x509.CreateCertificate(rand.Reader, parent, parent, caKey.Public(), caKey)
 	testkit.Check(t, err)
-	operate(ledgertest.WithoutGenesis(0).Register(&ledgertest.Authority{DER: authority}, serial, owner, registered.Line.Namespaces...), admins...)
+	operate(ledgertest.WithoutGenesis(0).Register(&ledgertest.Authority{DER: authority}, serial, owner,
+		registered.Line.Namespaces...), admins...)
 
-	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{SerialNumber: serial},
-		DNSNames: []string{strings.ToLower(serial) + "." + vendor + ".example"}, KeyUsage: x509.KeyUsageDigitalSignature,
-		NotBefore: now, NotAfter: now.AddDate(1, 0, 0)}, parent, key, caKey)
+	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
+		SerialNumber: big.NewInt(2),
+		Subject:      pkix.Name{SerialNumber: serial},
+		DNSNames:     []string{strings.ToLower(serial) + "." + vendor + ".example"},
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		NotBefore:    now,
+		NotAfter:     now.AddDate(1, 0, 0),
+	}, parent, key, caKey)
 	testkit.Check(t, err)
 	p, _ := profile.ByName(profileName)
-	operate(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Profile: uint64(p.ID), Certificate: der, CA: new(ledger.Sum(authority))}), line)
+	operate(ledger.EncodeBody(ledger.OpPublish, ledger.Publish{
+		Profile:     uint64(p.ID),
+		Certificate: der,
+		CA:          new(ledger.Sum(authority)),
+	}), line)
 	device, err := n.Client.DeviceOf(ctx, der)
 	testkit.Check(t, err)
 	if holder != "" {
 		takers := n.AdminKeys(t, holder)
 		to, _, err := n.Client.Registry().KeyOwner(ctx, takers[0].KeyID())
 		testkit.Check(t, err)
-		operate(ledger.EncodeBody(ledger.OpTransfer, ledger.Transfer{Target: device.Key, Previous: device.LastEvent, To: to}), append(admins, takers...)...)
+		operate(ledger.EncodeBody(ledger.OpTransfer,
+			ledger.Transfer{Target: device.Key, Previous: device.LastEvent, To: to}), append(admins, takers...)...)
 	}
 	return device
 }

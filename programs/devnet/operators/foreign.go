@@ -36,8 +36,13 @@ func BuyForeign(ctx context.Context, adminFile string, n int) ([]Identity, error
 		if err != nil {
 			return nil, err
 		}
-		cert := &x509.Certificate{Subject: pkix.Name{CommonName: "Outside Device CA"}, NotBefore: time.Now().Add(-time.Hour),
-			NotAfter: time.Now().AddDate(20, 0, 0), IsCA: i == 0, BasicConstraintsValid: true}
+		cert := &x509.Certificate{
+			Subject:               pkix.Name{CommonName: "Outside Device CA"},
+			NotBefore:             time.Now().Add(-time.Hour),
+			NotAfter:              time.Now().AddDate(20, 0, 0),
+			IsCA:                  i == 0,
+			BasicConstraintsValid: true,
+		}
 		issuer := Identity{cert, key}
 		if i > 0 {
 			issuer, cert.Subject = all[0], pkix.Name{SerialNumber: fmt.Sprintf("OUT-%06d", i)}

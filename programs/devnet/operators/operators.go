@@ -80,7 +80,9 @@ func Variables(operators []*Operator) map[string]string {
 // Start runs a service for each operator that has a service key in DIR/orgs and a DNS namespace, and waits until
 // all are ready. The first run creates the services. The result is in order of name. The functions in adjust may change
 // each configuration before its service starts.
-func Start(ctx context.Context, dir string, nodes []string, log *slog.Logger, adjust ...func(*operator.Config)) ([]*Operator, error) {
+func Start(
+	ctx context.Context, dir string, nodes []string, log *slog.Logger, adjust ...func(*operator.Config),
+) ([]*Operator, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
@@ -159,7 +161,11 @@ func (l *launcher) start(ctx context.Context, org client.Organisation) (*Operato
 	for _, adjust := range l.adjust {
 		adjust(cfg)
 	}
-	s, err := operator.Start(ctx, cfg, daemon.Options{Log: l.log.With("operator", org.Name), Now: member.Clock, Listen: reserved.listen})
+	s, err := operator.Start(ctx, cfg, daemon.Options{
+		Log:    l.log.With("operator", org.Name),
+		Now:    member.Clock,
+		Listen: reserved.listen,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -205,8 +211,12 @@ func enableLogin(cfg *operator.Config, reserved ports) error {
 	if cfg.Components == nil {
 		cfg.Components = map[string]json.RawMessage{}
 	}
-	cfg.Components[signin.Name], err = json.Marshal(signin.Settings{Endpoint: endpoint, AcceptUncheckedApps: true, PhoneApp: true,
-		Dialling: oidc.Dialling{CountryCode: "86"}})
+	cfg.Components[signin.Name], err = json.Marshal(signin.Settings{
+		Endpoint:            endpoint,
+		AcceptUncheckedApps: true,
+		PhoneApp:            true,
+		Dialling:            oidc.Dialling{CountryCode: "86"},
+	})
 	return err
 }
 
@@ -245,7 +255,10 @@ func (p ports) endpoint(base string) (component.Endpoint, error) {
 		}
 		if l, err := net.Listen("tcp", addresses[0]); err == nil {
 			p[addresses[0]] = l
-			return component.Endpoint{Listen: addresses[0], URL: fmt.Sprintf("%s:%d", base, l.Addr().(*net.TCPAddr).Port)}, nil
+			return component.Endpoint{
+				Listen: addresses[0],
+				URL:    fmt.Sprintf("%s:%d", base, l.Addr().(*net.TCPAddr).Port),
+			}, nil
 		}
 	}
 }

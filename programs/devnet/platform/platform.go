@@ -60,7 +60,11 @@ func Start(dir string) (*Platform, error) {
 		defer p.mu.Unlock()
 		return append([]callout.Event{}, p.events[operator]...)
 	}))
-	address, err := d.Listen(daemon.Listener{Name: "platform", Address: "127.0.0.1:0", Limits: daemon.ForOneClient()}, mux)
+	address, err := d.Listen(daemon.Listener{
+		Name:    "platform",
+		Address: "127.0.0.1:0",
+		Limits:  daemon.ForOneClient(),
+	}, mux)
 	if err != nil {
 		return nil, errors.Join(err, d.Stop())
 	}
@@ -102,7 +106,8 @@ func (p *Platform) sign(operator string, r callout.SignRequest) any {
 func (p *Platform) Connect(cfg *operator.Config) {
 	set := func(component, name, path string) {
 		settings := map[string]any{}
-		if raw := cfg.Components[component]; raw != nil && json.Unmarshal(raw, &settings) != nil || settings[name] != nil {
+		raw := cfg.Components[component]
+		if raw != nil && json.Unmarshal(raw, &settings) != nil || settings[name] != nil {
 			return // The service reports malformed settings.
 		}
 		settings[name] = p.URL + "/" + filepath.Base(cfg.Dir) + path

@@ -1,4 +1,5 @@
-// Package roaming sets the operators of a development consortium up for slice links, for the demo, the benchmark and tests.
+// Package roaming sets the operators of a development consortium up for slice links, for the demo, the benchmark and
+// tests.
 package roaming
 
 import (
@@ -90,7 +91,13 @@ func (o *Operator) newCA() (crypto.Signer, error) {
 	if err := errors.Join(errRoot, err); err != nil {
 		return nil, err
 	}
-	cfg := authority.CAConfig{Key: rootKey, CommonName: "Roaming Root", Organization: o.Name, Now: time.Now(), Validity: 48 * time.Hour}
+	cfg := authority.CAConfig{
+		Key:          rootKey,
+		CommonName:   "Roaming Root",
+		Organization: o.Name,
+		Now:          time.Now(),
+		Validity:     48 * time.Hour,
+	}
 	root, err := authority.NewRoot(cfg)
 	if err != nil {
 		return nil, err
@@ -119,7 +126,8 @@ func (o *Operator) register(ctx context.Context, key crypto.Signer) error {
 			registration.Namespaces = append(registration.Namespaces, n.ID)
 		}
 	}
-	result, err := o.Client.Operate(ctx, [][]byte{ledger.EncodeBody(ledger.OpCA, registration)}, ledger.EachAlone, time.Now(), o.Admins...)
+	result, err := o.Client.Operate(ctx, [][]byte{ledger.EncodeBody(ledger.OpCA, registration)}, ledger.EachAlone,
+		time.Now(), o.Admins...)
 	if err == nil && !result.Verdicts[0].Code.OK() {
 		err = fmt.Errorf("registering the CA: %s", result.Verdicts[0].Code)
 	}
@@ -131,9 +139,16 @@ func (o *Operator) Host() string { return "sepp." + o.PLMN.Network().Domain() }
 
 func (o *Operator) issue(ctx context.Context, caKey crypto.Signer) error {
 	base := "http://pki." + o.Name + ".example"
-	issuer, err := authority.New(authority.Config{Chain: o.Chain, Key: caKey, Organization: o.Name, HomeDomain: o.PLMN.Network().Domain(),
-		DeviceDomain: "devices." + o.Name + ".example", OCSPURLs: []string{base + "/ocsp"}, IssuerURL: base + "/ca.der",
-		CRL: crl.Layout{BaseURL: base + "/crl", Shards: 1}})
+	issuer, err := authority.New(authority.Config{
+		Chain:        o.Chain,
+		Key:          caKey,
+		Organization: o.Name,
+		HomeDomain:   o.PLMN.Network().Domain(),
+		DeviceDomain: "devices." + o.Name + ".example",
+		OCSPURLs:     []string{base + "/ocsp"},
+		IssuerURL:    base + "/ca.der",
+		CRL:          crl.Layout{BaseURL: base + "/crl", Shards: 1},
+	})
 	if err != nil {
 		return err
 	}
@@ -141,14 +156,20 @@ func (o *Operator) issue(ctx context.Context, caKey crypto.Signer) error {
 	if err != nil {
 		return err
 	}
-	leaf, err := issuer.Sign(authority.Request{Template: authority.SEPP, PublicKey: key.Public(), DNSNames: []string{o.Host()},
-		NFInstanceID: "4947a69a-f61b-4bc1-b9da-47c9c5d14b" + string(o.PLMN[4:6])})
+	leaf, err := issuer.Sign(authority.Request{
+		Template:     authority.SEPP,
+		PublicKey:    key.Public(),
+		DNSNames:     []string{o.Host()},
+		NFInstanceID: "4947a69a-f61b-4bc1-b9da-47c9c5d14b" + string(o.PLMN[4:6]),
+	})
 	if err != nil {
 		return err
 	}
 	o.Certificate = &tls.Certificate{Certificate: [][]byte{leaf.Raw, o.Chain[0].Raw}, PrivateKey: key, Leaf: leaf}
 	publisher := &client.Operator{Client: o.Client, Signer: o.service, CA: ledger.Sum(o.Chain[0].Raw), Now: time.Now}
-	outcomes, err := publisher.Issue(ctx, []client.Issuance{{Certificate: leaf.Raw, Evidence: ledger.Sum(leaf.RawTBSCertificate)}})
+	outcomes, err := publisher.Issue(ctx, []client.Issuance{
+		{Certificate: leaf.Raw, Evidence: ledger.Sum(leaf.RawTBSCertificate)},
+	})
 	if err == nil && !outcomes[0].Code.OK() {
 		err = fmt.Errorf("publishing the SEPP's certificate: %s", outcomes[0].Code)
 	}

@@ -40,7 +40,9 @@ func (o *Operator) StartGate(ctx context.Context, cfg gate.Config) (*Gate, error
 		return nil, errors.Join(err, d.Stop())
 	}
 	d.OnClose(cfg.Follower.Close)
-	cfg.Listen, cfg.Outbound, cfg.Certificate = "127.0.0.1:0", "127.0.0.1:0", func() *tls.Certificate { return o.Certificate }
+	cfg.Listen, cfg.Outbound, cfg.Certificate = "127.0.0.1:0", "127.0.0.1:0", func() *tls.Certificate {
+		return o.Certificate
+	}
 	cfg.Records = filepath.Join(string(o.Store), "records")
 	g, err := gate.New(d, cfg)
 	if err = errors.Join(err, cfg.Follower.Update(ctx)); err != nil {
@@ -72,7 +74,12 @@ func StartCore() (*Core, error) {
 		return nil, err
 	}
 	var sessions atomic.Int64
-	l := daemon.Listener{Name: "core", Address: "127.0.0.1:0", Limits: daemon.ForOneClient(), Tune: func(s *http.Server) { s.Protocols = HTTP2() }}
+	l := daemon.Listener{
+		Name:    "core",
+		Address: "127.0.0.1:0",
+		Limits:  daemon.ForOneClient(),
+		Tune:    func(s *http.Server) { s.Protocols = HTTP2() },
+	}
 	addr, err := d.Listen(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("Content-Type", "application/json")
@@ -105,13 +112,18 @@ type Session struct {
 func NewSession(slice slicing.Slice) Session {
 	sst, sd, _ := strings.Cut(string(slice), "-")
 	snssai, plmn := fmt.Sprintf(`{"sst":%s,"sd":%q}`, sst, sd), `{"mcc":"001","mnc":"01"}`
-	claims := `{"iss":"8d1e6f42-5a0b-4c3d-9e7f-102132435465","sub":"0b7c5d0e-61a4-4c0f-9d52-3f1f4a8e7c21","aud":"SMF",` +
-		`"scope":"nsmf-pdusession","exp":4102444800,"consumerPlmnId":` + plmn + `,"producerSnssaiList":[` + snssai + `]}`
+	claims := `{"iss":"8d1e6f42-5a0b-4c3d-9e7f-102132435465","sub":"0b7c5d0e-61a4-4c0f-9d52-3f1f4a8e7c21",` +
+		`"aud":"SMF",` +
+		`"scope":"nsmf-pdusession","exp":4102444800,"consumerPlmnId":` + plmn + `,"producerSnssaiList":[` + snssai +
+		`]}`
 	encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
 	return Session{
-		Body: `{"supi":"imsi-001020000000001","pduSessionId":5,"dnn":"internet","sNssai":` + snssai + `,"servingNetwork":` + plmn +
-			`,"vsmfId":"0b7c5d0e-61a4-4c0f-9d52-3f1f4a8e7c21","requestType":"INITIAL_REQUEST","anType":"3GPP_ACCESS","ratType":"NR",` +
-			`"vsmfPduSessionUri":"https://smf.5gc.mnc001.mcc001.3gppnetwork.org/nsmf-pdusession/v1/vsmf-pdu-sessions/5",` +
+		Body: `{"supi":"imsi-001020000000001","pduSessionId":5,"dnn":"internet","sNssai":` + snssai +
+			`,"servingNetwork":` + plmn +
+			`,"vsmfId":"0b7c5d0e-61a4-4c0f-9d52-3f1f4a8e7c21","requestType":"INITIAL_REQUEST","anType":"3GPP_ACCESS",` +
+			`"ratType":"NR",` +
+			`"vsmfPduSessionUri":"https://smf.5gc.mnc001.mcc001.3gppnetwork.org/nsmf-pdusession/v1/` +
+			`vsmf-pdu-sessions/5",` +
 			`"vcnTunnelInfo":{"ipv4Addr":"192.0.2.10","gtpTeid":"00000a01"}}`,
 		Token: encode(`{"alg":"ES256"}`) + "." + encode(claims) + "." + strings.Repeat("A", 86),
 	}
@@ -122,8 +134,11 @@ func (s Session) RandomBody() string {
 	return strings.Replace(s.Body, "imsi-001020000000001", fmt.Sprintf("imsi-00102%010d", rand.Int64N(1e10)), 1)
 }
 
-// Post sends the request to a URL, for a random subscriber. It returns the status, and the cause if the answer is a refusal.
-func (s Session) Post(ctx context.Context, transport http.RoundTripper, url string) (status int, cause string, err error) {
+// Post sends the request to a URL, for a random subscriber. It returns the status, and the cause if the answer is a
+// refusal.
+func (s Session) Post(
+	ctx context.Context, transport http.RoundTripper, url string,
+) (status int, cause string, err error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(s.RandomBody()))
 	if err != nil {
 		return 0, "", err
@@ -145,7 +160,9 @@ func (s Session) Post(ctx context.Context, transport http.RoundTripper, url stri
 }
 
 // Await sends the request until the answer has a status, for at most a minute. It returns the cause of that answer.
-func (s Session) Await(ctx context.Context, transport http.RoundTripper, url string, want int) (cause string, err error) {
+func (s Session) Await(
+	ctx context.Context, transport http.RoundTripper, url string, want int,
+) (cause string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {

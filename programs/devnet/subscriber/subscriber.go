@@ -29,8 +29,8 @@ type Subscriber struct {
 	Card   crypto.Signer // the login key that Phone uses
 }
 
-// Enrol generates a key on a software eSIM in memory, and enrols its owner with the operator that has this admin API and
-// this issuer.
+// Enrol generates a key on a software eSIM in memory, and enrols its owner with the operator that has this admin API
+// and this issuer.
 func Enrol(ctx context.Context, api *admin.Client, issuer, number string, claims map[string]any) (*Subscriber, error) {
 	card, err := esim.Connect(esim.NewSoftCard(), esim.Options{})
 	if err != nil {
@@ -54,7 +54,8 @@ func Enrol(ctx context.Context, api *admin.Client, issuer, number string, claims
 // EnrolAll sends enrolments in one request, and fails if the operator refuses any of them.
 func EnrolAll(ctx context.Context, api *admin.Client, enrolments ...person.Enrolment) error {
 	var response persons.EnrolResponse
-	if err := api.Call(ctx, http.MethodPost, persons.Path+"enrol", persons.EnrolRequest{Persons: enrolments}, &response); err != nil {
+	err := api.Call(ctx, http.MethodPost, persons.Path+"enrol", persons.EnrolRequest{Persons: enrolments}, &response)
+	if err != nil {
 		return err
 	}
 	for _, r := range response.Results {
@@ -86,8 +87,8 @@ type Visit struct {
 
 var matchingCode = regexp.MustCompile(`id="code">(\d+)`)
 
-// SignIn enters the subscriber's number on the sign-in page, types the matching code into the phone, and returns the page
-// on which the browser ends up.
+// SignIn enters the subscriber's number on the sign-in page, types the matching code into the phone, and returns the
+// page on which the browser ends up.
 func (s *Subscriber) SignIn(ctx context.Context, b *Browser, v Visit) (*Page, error) {
 	page, err := b.Open(ctx, v.URL, nil)
 	if err == nil && v.Via != "" {
@@ -113,8 +114,8 @@ func (s *Subscriber) SignIn(ctx context.Context, b *Browser, v Visit) (*Page, er
 // A Browser keeps cookies and follows redirects. It runs no scripts.
 type Browser struct{ client http.Client }
 
-// NewBrowser returns a browser without cookies. The transport may be nil. The browser does not follow a redirect to a URL
-// that starts with one of stopAt, so a caller can play the app without a server.
+// NewBrowser returns a browser without cookies. The transport may be nil. The browser does not follow a redirect to a
+// URL that starts with one of stopAt, so a caller can play the app without a server.
 func NewBrowser(transport http.RoundTripper, stopAt ...string) *Browser {
 	jar, _ := cookiejar.New(nil) // It never fails.
 	check := func(r *http.Request, via []*http.Request) error {

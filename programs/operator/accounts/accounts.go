@@ -53,8 +53,11 @@ type Store struct {
 
 // New returns a store.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, refused: prometheus.NewCounter(prometheus.CounterOpts{Name: "quorate_service_admin_bad_tokens_total",
-		Help: "Requests to the admin API whose token was missing, unknown or expired."})}
+	s := &Store{
+		cfg: cfg,
+		refused: prometheus.NewCounter(prometheus.CounterOpts{Name: "quorate_service_admin_bad_tokens_total",
+			Help: "Requests to the admin API whose token was missing, unknown or expired."}),
+	}
 	saved, _ := os.ReadFile(cfg.File) // A new instance has no file.
 	version, _ := strconv.ParseInt(string(saved), 10, 64)
 	s.newest.Store(version)
@@ -69,7 +72,8 @@ func (s *Store) Run(ctx context.Context) {
 	})
 }
 
-var errOlderList = errors.New("an older list of admins has replaced the current one in the database; see quorate serve admin recover")
+var errOlderList = errors.New("an older list of admins has replaced the current one in the database; " +
+	"see quorate serve admin recover")
 
 // A list is the content of the table admins.
 type list struct {
@@ -98,7 +102,8 @@ func (a *account) newToken() Credential {
 func (s *Store) read(ctx context.Context) (l list, version int64, err error) {
 	seen := s.newest.Load()
 	var data []byte
-	if found, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT version, list FROM admins WHERE id = 1`), &version, &data); !found {
+	if found, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT version, list FROM admins WHERE id = 1`),
+		&version, &data); !found {
 		return l, 0, err
 	}
 	if data, err = s.cfg.Secrets.Decrypt("admins.list", 1, data); err != nil {
@@ -141,8 +146,10 @@ func (s *Store) change(ctx context.Context, edit func(*list) error) error {
 		if data, err = s.cfg.Secrets.Encrypt(ctx, s.cfg.DB, "admins.list", 1, data); err != nil {
 			return err
 		}
-		stored, err := store.Changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO admins (id, version, list) VALUES (1, $1, $2)
-			ON CONFLICT (id) DO UPDATE SET version = $1, list = $2 WHERE admins.version = $3`, l.Version, data, version))
+		stored, err := store.Changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO admins (id, version, list)
+			VALUES (1, $1, $2)
+			ON CONFLICT (id) DO UPDATE SET version = $1, list = $2 WHERE admins.version = $3`,
+			l.Version, data, version))
 		if stored {
 			_, _, _ = s.read(ctx) // This only remembers the new version.
 		}
@@ -152,7 +159,8 @@ func (s *Store) change(ctx context.Context, edit func(*list) error) error {
 	}
 }
 
-// RemoveAll removes every admin. After a restore, the list may have admins and tokens that were removed since the backup.
+// RemoveAll removes every admin. After a restore, the list may have admins and tokens that were removed since the
+// backup.
 func RemoveAll(tx *store.Tx) { tx.Change(`DELETE FROM admins`) }
 
 // Authenticate implements admin.Config.Authenticate. It counts bad tokens, and logs at most one a second.
@@ -174,7 +182,8 @@ func (s *Store) Authenticate(r *http.Request) (context.Context, admin.Admin, err
 	}
 	refusal := reason.New(reason.AdminTokenRefused, "the bearer token is missing or unknown")
 	if found.Name != "" {
-		refusal = reason.New(reason.AdminTokenRefused, "the token of %s expired at %s", found.Name, found.Expires.Format(time.RFC3339))
+		refusal = reason.New(reason.AdminTokenRefused, "the token of %s expired at %s",
+			found.Name, found.Expires.Format(time.RFC3339))
 	}
 	s.refused.Inc()
 	if s.logged.Swap(now.Unix()) != now.Unix() {

@@ -33,13 +33,20 @@ type instance struct {
 func newInstance(t *testing.T, db *sql.DB) *instance {
 	i := &instance{now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
 	log := slog.New(slog.NewTextHandler(&i.log, nil))
-	i.start(Config{DB: db, File: filepath.Join(t.TempDir(), "version"), Secrets: secretstest.Open(t, db), Logger: log, Now: func() time.Time { return i.now }})
+	i.start(Config{
+		DB: db, File: filepath.Join(t.TempDir(), "version"), Secrets: secretstest.Open(t, db), Logger: log,
+		Now: func() time.Time { return i.now },
+	})
 	return i
 }
 
 func (i *instance) start(cfg Config) {
 	i.Store = New(cfg)
-	i.api = admin.New(admin.Config{Authenticate: i.Authenticate, Record: func(context.Context, admin.Event) error { return nil }, Log: cfg.Logger})
+	i.api = admin.New(admin.Config{
+		Authenticate: i.Authenticate,
+		Record:       func(context.Context, admin.Event) error { return nil },
+		Log:          cfg.Logger,
+	})
 	i.Mount(i.api)
 }
 
@@ -108,7 +115,8 @@ func TestRules(t *testing.T) {
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(late.Metric())
-	if n := testkit.Must(registry.Gather())[0].Metric[0].Counter.GetValue(); n != 3 || strings.Count(late.log.String(), "\n") != 1 {
+	n := testkit.Must(registry.Gather())[0].Metric[0].Counter.GetValue()
+	if n != 3 || strings.Count(late.log.String(), "\n") != 1 {
 		t.Errorf("counted %v bad tokens, and logged:\n%s", n, &late.log)
 	}
 	if first := late.Expiries(t.Context())[0]; first.Name != "alice" || !first.At.Equal(late.now) {
@@ -124,8 +132,14 @@ func TestWriterWithoutTheKey(t *testing.T) {
 	testkit.Must(0, db.QueryRow(`SELECT list FROM admins`).Scan(&before))
 	i.post(testkit.Must(i.Reset(t.Context(), "root")).Token, "remove", `{"name":"mallory"}`)
 
-	forged := testkit.Must(json.Marshal(list{1 << 60, []account{{admin.Admin{Name: "mallory", Expires: i.now.Add(time.Hour)}, hashOf(mallory)}}}))
-	for name, value := range map[string][]byte{"forged": forged, "with the key's id": append(before[:8:8], forged...), "older": before} {
+	forged := testkit.Must(json.Marshal(list{1 << 60, []account{
+		{admin.Admin{Name: "mallory", Expires: i.now.Add(time.Hour)}, hashOf(mallory)},
+	}}))
+	for name, value := range map[string][]byte{
+		"forged":            forged,
+		"with the key's id": append(before[:8:8], forged...),
+		"older":             before,
+	} {
 		testkit.Must(db.Exec(`UPDATE admins SET list = $1`, value))
 		if answer := i.post(mallory, "show", ""); !strings.Contains(answer, "service-failed") {
 			t.Errorf("the list that is %s gives %s", name, answer)
@@ -137,7 +151,8 @@ func TestWriterWithoutTheKey(t *testing.T) {
 	if answer := i.post(mallory, "show", ""); !strings.Contains(answer, "service-failed") {
 		t.Errorf("after a restart, the older list gives %s", answer)
 	}
-	if answer := i.post(testkit.Must(i.Reset(t.Context(), "root")).Token, "list", ""); strings.Contains(answer, "mallory") || !strings.Contains(answer, "root") {
+	answer := i.post(testkit.Must(i.Reset(t.Context(), "root")).Token, "list", "")
+	if strings.Contains(answer, "mallory") || !strings.Contains(answer, "root") {
 		t.Errorf("after a recovery, the admins are %s", answer)
 	}
 }

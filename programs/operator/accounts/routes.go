@@ -46,13 +46,21 @@ type Credential struct {
 // Mount adds the routes to an API.
 func (s *Store) Mount(api *admin.API) {
 	route := func(verb string, role admin.Role, revokes bool, summary string) admin.Route {
-		return admin.Route{Pattern: "POST " + Path + verb, Role: role, Action: "admin." + verb, Summary: summary, Revokes: revokes}
+		return admin.Route{
+			Pattern: "POST " + Path + verb,
+			Role:    role,
+			Action:  "admin." + verb,
+			Summary: summary,
+			Revokes: revokes,
+		}
 	}
 	admin.Add(api, route("add", admin.RoleAdmins, false, "Add an admin and return their token."), s.add)
 	admin.Add(api, route("list", admin.RoleAdmins, false, "List the admins."), s.list)
-	admin.Add(api, route("update", admin.RoleAdmins, true, "Change an admin's roles or the expiry of their token."), s.update)
+	admin.Add(api, route("update", admin.RoleAdmins, true, "Change an admin's roles or the expiry of their token."),
+		s.update)
 	admin.Add(api, route("remove", admin.RoleAdmins, true, "Remove an admin."), s.remove)
-	admin.Add(api, route("rotate", admin.AnyRole, true, "Replace a token. That of another admin needs the role admins."), s.rotate)
+	admin.Add(api,
+		route("rotate", admin.AnyRole, true, "Replace a token. That of another admin needs the role admins."), s.rotate)
 	admin.Add(api, route("show", admin.AnyRole, false, "Show the caller's name, roles and expiry."),
 		func(ctx context.Context, _ struct{}) (admin.Admin, error) { return admin.Caller(ctx), nil })
 }
@@ -67,21 +75,24 @@ func (c Change) apply(a admin.Admin, now time.Time) (admin.Admin, error) {
 	}
 	switch {
 	case !namePattern.MatchString(a.Name):
-		return a, reason.New(reason.BadRequest, "the name %.70q must be 1 to 64 lower-case letters, digits or the characters ._@-", a.Name)
+		return a, reason.New(reason.BadRequest,
+			"the name %.70q must be 1 to 64 lower-case letters, digits or the characters ._@-", a.Name)
 	case c.Days < 0 || c.Days > MaxDays:
 		return a, reason.New(reason.BadRequest, "a token is valid for 1 to %d days, not %d", MaxDays, c.Days)
-	case len(a.Roles) == 0 || slices.ContainsFunc(a.Roles, func(r admin.Role) bool { return !slices.Contains(admin.Roles(), r) }):
+	case len(a.Roles) == 0 ||
+		slices.ContainsFunc(a.Roles, func(r admin.Role) bool { return !slices.Contains(admin.Roles(), r) }):
 		return a, reason.New(reason.BadRequest, "an admin needs one or more of the roles %s", admin.Roles())
 	}
 	return a, nil
 }
 
-// mayManage fails unless the caller has the role admins and every role of another admin. Otherwise the role admins would
-// lead to all other roles.
+// mayManage fails unless the caller has the role admins and every role of another admin. Otherwise the role admins
+// would lead to all other roles.
 func mayManage(caller, other admin.Admin) error {
 	for _, role := range append([]admin.Role{admin.RoleAdmins}, other.Roles...) {
 		if !caller.Has(role) {
-			return reason.New(reason.AdminRoleMissing, "%s needs the role %s to manage %s", caller.Name, role, other.Name)
+			return reason.New(reason.AdminRoleMissing, "%s needs the role %s to manage %s",
+				caller.Name, role, other.Name)
 		}
 	}
 	return nil
@@ -106,7 +117,9 @@ func (s *Store) manage(ctx context.Context, edit func(l *list, caller admin.Admi
 			return err
 		}
 		managed := func() bool {
-			return slices.ContainsFunc(l.Accounts, func(a account) bool { return a.Has(admin.RoleAdmins) && s.cfg.Now().Before(a.Expires) })
+			return slices.ContainsFunc(l.Accounts, func(a account) bool {
+				return a.Has(admin.RoleAdmins) && s.cfg.Now().Before(a.Expires)
+			})
 		}
 		before := managed()
 		if err := edit(l, caller.Admin); err != nil {
@@ -211,8 +224,8 @@ func (s *Store) list(ctx context.Context, r admin.PageRequest) (admin.Page[admin
 	return admin.NewPage(r, admins, func(a admin.Admin) string { return a.Name }), err
 }
 
-// Reset gives an admin all roles and a new token, and adds the admin if necessary. It checks no credential, so only code
-// that runs with the service's files may call it.
+// Reset gives an admin all roles and a new token, and adds the admin if necessary. It checks no credential, so only
+// code that runs with the service's files may call it.
 func (s *Store) Reset(ctx context.Context, name string) (out Credential, err error) {
 	var a account
 	if a.Admin, err = (Change{name, admin.Roles(), DefaultDays}).apply(a.Admin, s.cfg.Now()); err != nil {

@@ -39,8 +39,8 @@ type Env struct {
 	// Secrets encrypts the secrets in DB.
 	Secrets *secrets.Store
 	Ledger  *client.Client
-	// Mirror is the service's only copy of the log. It has the operator's CAs' certificates and the records of the hooks in
-	// programs/operator/mirror.go.
+	// Mirror is the service's only copy of the log. It has the operator's CAs' certificates and the records of the
+	// hooks in programs/operator/mirror.go.
 	Mirror     *mirror.Mirror
 	ServiceKey ledger.Signer
 	Issuer     enroll.Issuer
@@ -63,8 +63,8 @@ type Env struct {
 	URL, HTTPURL string
 	// Admin has the routes that only admins may use. Patterns start with /admin/. See admin.Add.
 	Admin *admin.API
-	// ReplaceKeys has a function for each component that keeps signing keys in DB. After a leak, it replaces the keys and
-	// withdraws the old ones, for all instances.
+	// ReplaceKeys has a function for each component that keeps signing keys in DB. After a leak, it replaces the keys
+	// and withdraws the old ones, for all instances.
 	ReplaceKeys map[string]func(context.Context) error
 }
 

@@ -52,9 +52,19 @@ func Mount(subscribers *persons.Component, login *signin.Component) component.Mo
 		if err := env.Decode(&s); err != nil || subscribers.Service == nil {
 			return err
 		}
-		cfg := credential.Config{DB: env.DB, Secrets: env.Secrets, Ledger: subscribers.Ledger, Persons: subscribers.Service,
-			URL: env.URL, StatusOrigin: env.HTTPURL,
-			ValidityDays: s.ValidityDays, ListSize: s.ListSize, Trail: env.Trail, Logger: env.Logger, Now: env.Now}
+		cfg := credential.Config{
+			DB:           env.DB,
+			Secrets:      env.Secrets,
+			Ledger:       subscribers.Ledger,
+			Persons:      subscribers.Service,
+			URL:          env.URL,
+			StatusOrigin: env.HTTPURL,
+			ValidityDays: s.ValidityDays,
+			ListSize:     s.ListSize,
+			Trail:        env.Trail,
+			Logger:       env.Logger,
+			Now:          env.Now,
+		}
 		if login.Provider != nil { // Unlike the service's other listeners, it has a certificate that phones trust.
 			cfg.URL, cfg.StatusOrigin, cfg.Name = login.IssuerURL(), "", login.Provider.Name
 		}
@@ -72,8 +82,10 @@ func Mount(subscribers *persons.Component, login *signin.Component) component.Mo
 		}
 		env.HTTP.Handle("GET "+credential.StatusPath, issuer)
 		env.ReplaceKeys["credentials"] = issuer.ReplaceKey
-		issue := persons.Route(IssuePath, "offline-credential.issue", "Issue offline credentials to a subscriber.", false)
-		revoke := persons.Route(RevokePath, "offline-credential.revoke", "Revoke a subscriber's offline credentials.", true)
+		issue := persons.Route(IssuePath, "offline-credential.issue", "Issue offline credentials to a subscriber.",
+			false)
+		revoke := persons.Route(RevokePath, "offline-credential.revoke", "Revoke a subscriber's offline credentials.",
+			true)
 		admin.Add(env.Admin, issue, func(ctx context.Context, r IssueRequest) (*credential.Batch, error) {
 			did, err := persons.Resolve(ctx, subscribers.Service, r.Person)
 			if err != nil {
@@ -81,7 +93,8 @@ func Mount(subscribers *persons.Component, login *signin.Component) component.Mo
 			}
 			return issuer.Issue(ctx, did, r.Keys, r.Claims)
 		})
-		offer := persons.Route(OfferPath, "offline-credential.offer", "Create an offer with which a subscriber connects a wallet.", false)
+		offer := persons.Route(OfferPath, "offline-credential.offer",
+			"Create an offer with which a subscriber connects a wallet.", false)
 		admin.Add(env.Admin, offer, func(ctx context.Context, r PersonRequest) (*credential.Offer, error) {
 			did, err := persons.Resolve(ctx, subscribers.Service, r.Person)
 			if err != nil {

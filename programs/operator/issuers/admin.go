@@ -26,19 +26,22 @@ func (s *Set) Mount(api *admin.API) {
 	}
 	admin.Add(api, route("issuers/list", "issuer.list", "List the issuing CAs."), s.list)
 	admin.Add(api, route("issuers/add", "issuer.add", "Add an issuing CA, or change where its key is."), s.add)
-	admin.Add(api, route("issuers/default", "issuer.default", "Make an issuing CA sign all new certificates."), s.makeDefault)
+	admin.Add(api, route("issuers/default", "issuer.default", "Make an issuing CA sign all new certificates."),
+		s.makeDefault)
 	admin.Add(api, route("issuers/retire", "issuer.retire", "Take an issuing CA out of the trusted set."), s.retire)
 	admin.Add(api, route("roots/list", "root.list", "List the roots."), s.listRoots)
-	admin.Add(api, route("roots/install", "root.install", "Install a root's CRL, or a new root with its cross-certificates."), s.install)
-	admin.Add(api, route("roots/retire", "root.retire", "Stop serving clients that trust only this root."), s.retireRoot)
+	admin.Add(api, route("roots/install", "root.install",
+		"Install a root's CRL, or a new root with its cross-certificates."), s.install)
+	admin.Add(api, route("roots/retire", "root.retire", "Stop serving clients that trust only this root."),
+		s.retireRoot)
 }
 
 // An IssuerInfo describes an issuing CA.
 type IssuerInfo struct {
 	ID      string `json:"id"`
 	Subject string `json:"subject"`
-	// State is "default", "staged" (never the default yet), "serving" (an earlier default), "revoked" (by its root's CRL),
-	// "expired" or "retired".
+	// State is "default", "staged" (never the default yet), "serving" (an earlier default), "revoked" (by its root's
+	// CRL), "expired" or "retired".
 	State    string    `json:"state"`
 	Root     string    `json:"root"` // the id of its root
 	NotAfter time.Time `json:"not_after"`
@@ -63,7 +66,14 @@ type IssuerChange struct {
 }
 
 func (s *Set) describe(ctx context.Context, state *State, i *Issuer) (IssuerInfo, error) {
-	info := IssuerInfo{ID: i.ID, Subject: i.Chain[0].Subject.String(), State: "staged", Root: i.rootID(), NotAfter: i.notAfter, Key: i.keyName}
+	info := IssuerInfo{
+		ID:       i.ID,
+		Subject:  i.Chain[0].Subject.String(),
+		State:    "staged",
+		Root:     i.rootID(),
+		NotAfter: i.notAfter,
+		Key:      i.keyName,
+	}
 	switch {
 	case i.retired:
 		info.State = "retired"
@@ -78,7 +88,8 @@ func (s *Set) describe(ctx context.Context, state *State, i *Issuer) (IssuerInfo
 	}
 	err := s.cfg.DB.QueryRowContext(ctx, `SELECT COUNT(CASE WHEN revoked = 0 THEN 1 END), COALESCE(MAX(not_after), 0)
 		FROM enroll_requests WHERE issuer = $1 AND refusal = 0 AND not_after > $2`,
-		fmt.Sprintf("%x", [32]byte(ledger.Sum(i.Chain[0].Raw))), s.cfg.Now().UnixMilli()).Scan(&info.Valid, &info.lastExpiry)
+		fmt.Sprintf("%x", [32]byte(ledger.Sum(i.Chain[0].Raw))), s.cfg.Now().UnixMilli()).Scan(&info.Valid,
+		&info.lastExpiry)
 	if err == nil && i.current(state.at) {
 		info.MissingOn, err = s.withoutKey(ctx, i.ID)
 	}
@@ -93,7 +104,8 @@ func (s *Set) issuer(ctx context.Context, id string) (*State, *Issuer, IssuerInf
 	}
 	i := state.Issuer(id)
 	if i == nil {
-		return nil, nil, IssuerInfo{}, reason.New(reason.NotFound, "there is no issuer %.64q; see quorate authority issuer list", id)
+		return nil, nil, IssuerInfo{}, reason.New(reason.NotFound,
+			"there is no issuer %.64q; see quorate authority issuer list", id)
 	}
 	info, err := s.describe(ctx, state, i)
 	return state, i, info, err
@@ -102,7 +114,8 @@ func (s *Set) issuer(ctx context.Context, id string) (*State, *Issuer, IssuerInf
 // changed takes the results of a statement that changes an issuer, and describes that issuer.
 func (s *Set) changed(ctx context.Context, id string, changed bool, err error) (IssuerInfo, error) {
 	if err == nil && !changed {
-		err = reason.New(reason.IssuerInUse, "another admin has just changed the issuers; see quorate authority issuer list")
+		err = reason.New(reason.IssuerInUse,
+			"another admin has just changed the issuers; see quorate authority issuer list")
 	}
 	if err != nil {
 		return IssuerInfo{}, err
@@ -133,7 +146,8 @@ func (s *Set) add(ctx context.Context, in NewIssuer) (IssuerInfo, error) {
 		return IssuerInfo{}, reason.New(reason.BadRequest, "the chain must be a list of certificates in DER")
 	}
 	if in.Key == "" || keystore.Redact(in.Key) != in.Key {
-		return IssuerInfo{}, reason.New(reason.BadRequest, "the key must be a path or a URI without a PIN; use pin-source instead of pin-value")
+		return IssuerInfo{}, reason.New(reason.BadRequest,
+			"the key must be a path or a URI without a PIN; use pin-source instead of pin-value")
 	}
 	if err := authority.CheckChain(chain, chain[0].PublicKey, s.cfg.Now()); err != nil {
 		return IssuerInfo{}, err
@@ -147,15 +161,18 @@ func (s *Set) add(ctx context.Context, in NewIssuer) (IssuerInfo, error) {
 		return IssuerInfo{}, reason.New(reason.CANotUsable, "the root %s is retired", r.ID)
 	}
 	for _, i := range state.Issuers {
-		if i.ID != id && bytes.Equal(i.Chain[0].RawSubjectPublicKeyInfo, chain[0].RawSubjectPublicKeyInfo) && (i.Used() || !i.retired) {
-			return IssuerInfo{}, reason.New(reason.CANotUsable, "issuer %s has the same key; request a certificate for a new key", i.ID)
+		if i.ID != id && bytes.Equal(i.Chain[0].RawSubjectPublicKeyInfo, chain[0].RawSubjectPublicKeyInfo) &&
+			(i.Used() || !i.retired) {
+			return IssuerInfo{}, reason.New(reason.CANotUsable,
+				"issuer %s has the same key; request a certificate for a new key", i.ID)
 		}
 	}
 	admin.Target(ctx, "issuer:"+id, "root="+ca.ID(root))
 	return s.changed(ctx, id, true, store.Transact(ctx, s.cfg.DB, func(t *store.Tx) error {
 		insertRoot(t, root)
 		t.Change(`INSERT INTO issuers (id, chain, key_name, added, precedence) VALUES ($1, $2, $3, $4, 0)
-			ON CONFLICT (id) DO UPDATE SET key_name = $3, added = $4`, id, concat(chain), in.Key, s.cfg.Now().UnixMilli())
+			ON CONFLICT (id) DO UPDATE SET key_name = $3, added = $4`,
+			id, concat(chain), in.Key, s.cfg.Now().UnixMilli())
 		return nil
 	}))
 }
@@ -168,17 +185,20 @@ func (s *Set) makeDefault(ctx context.Context, in IssuerChange) (IssuerInfo, err
 	case !i.current(state.at):
 		return info, reason.New(reason.CANotUsable, "issuer %s is %s", i.ID, info.State)
 	case i.Err != nil:
-		return info, reason.New(reason.IssuerNotReady, "%s cannot open the key %s; its log has the cause", s.cfg.Instance, i.keyName)
+		return info, reason.New(reason.IssuerNotReady, "%s cannot open the key %s; its log has the cause",
+			s.cfg.Instance, i.keyName)
 	case len(info.MissingOn) > 0 && !in.Force:
-		return info, reason.New(reason.IssuerNotReady, "%s has not opened the key %s yet; copy it there, or stop that instance",
+		return info, reason.New(reason.IssuerNotReady,
+			"%s has not opened the key %s yet; copy it there, or stop that instance",
 			strings.Join(info.MissingOn, ", "), i.keyName)
 	}
 	_, before := state.reach(state.Issuers[0])
 	_, after := state.reach(i)
 	for _, id := range before {
 		if !slices.Contains(after, id) && !in.Force {
-			return info, reason.New(reason.IssuerNotReady, "clients that trust only the root %s could not verify the service "+
-				"any more; install a cross-certificate with quorate authority root install, or use --force", id)
+			return info, reason.New(reason.IssuerNotReady,
+				"clients that trust only the root %s could not verify the service "+
+					"any more; install a cross-certificate with quorate authority root install, or use --force", id)
 		}
 	}
 	admin.Target(ctx, "issuer:"+i.ID, fmt.Sprint("force=", in.Force))
@@ -186,7 +206,8 @@ func (s *Set) makeDefault(ctx context.Context, in IssuerChange) (IssuerInfo, err
 		return info, err
 	}
 	changed, err := store.Changed(s.cfg.DB.ExecContext(ctx,
-		`UPDATE issuers SET precedence = (SELECT MAX(precedence) + 1 FROM issuers) WHERE id = $1 AND retired = 0`, i.ID))
+		`UPDATE issuers SET precedence = (SELECT MAX(precedence) + 1 FROM issuers) WHERE id = $1 AND retired = 0`,
+		i.ID))
 	return s.changed(ctx, i.ID, changed, err)
 }
 
@@ -204,15 +225,18 @@ func (s *Set) retire(ctx context.Context, in IssuerChange) (IssuerInfo, error) {
 	case err != nil || i.retired:
 		return info, err
 	case i == state.Issuers[0]:
-		return info, reason.New(reason.IssuerInUse, "issuer %s is the default; make another one the default first", i.ID)
+		return info, reason.New(reason.IssuerInUse, "issuer %s is the default; make another one the default first",
+			i.ID)
 	case len(signing) > 0 && !in.Force:
 		return info, reason.New(reason.IssuerInUse, "%s still signs with issuer %s", strings.Join(signing, ", "), i.ID)
 	case info.Valid > 0 && !in.Force:
-		return info, reason.New(reason.IssuerInUse, "%d of its certificates are valid, the last at most until %s; wait, revoke them, or use --force",
+		return info, reason.New(reason.IssuerInUse,
+			"%d of its certificates are valid, the last at most until %s; wait, revoke them, or use --force",
 			info.Valid, time.UnixMilli(info.lastExpiry).UTC().Format(time.RFC3339))
 	}
 	admin.Target(ctx, "issuer:"+i.ID, fmt.Sprint("force=", in.Force))
 	changed, err := store.Changed(s.cfg.DB.ExecContext(ctx,
-		`UPDATE issuers SET retired = 1, serves_until = $2 WHERE id = $1 AND precedence = $3`, i.ID, info.lastExpiry, i.precedence))
+		`UPDATE issuers SET retired = 1, serves_until = $2 WHERE id = $1 AND precedence = $3`,
+		i.ID, info.lastExpiry, i.precedence))
 	return s.changed(ctx, i.ID, changed, err)
 }

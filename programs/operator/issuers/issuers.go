@@ -41,8 +41,8 @@ type Config struct {
 	DB *sql.DB
 	// Instance names this instance. It should stay the same across restarts.
 	Instance string
-	// Chain and Key are the issuer in the configuration file. It becomes the default if the database has no issuer, and is
-	// only added otherwise. RootCRL is the DER of its root's first CRL.
+	// Chain and Key are the issuer in the configuration file. It becomes the default if the database has no issuer, and
+	// is only added otherwise. RootCRL is the DER of its root's first CRL.
 	Chain   []*x509.Certificate
 	Key     string
 	RootCRL []byte
@@ -50,8 +50,8 @@ type Config struct {
 	OpenKey func(name string) (crypto.Signer, error)
 	// NewAuthority returns the CA that signs with a key. It must accept a chain that has expired.
 	NewAuthority func(chain []*x509.Certificate, key crypto.Signer) (*authority.Authority, error)
-	// Prepare makes the rest of the service and the ledger ready for a new default, or says what is missing. With force,
-	// it checks only what no certificate could be issued without.
+	// Prepare makes the rest of the service and the ledger ready for a new default, or says what is missing. With
+	// force, it checks only what no certificate could be issued without.
 	Prepare func(ctx context.Context, i *Issuer, force bool) error
 	Logger  *slog.Logger
 	Now     func() time.Time
@@ -105,7 +105,8 @@ func Open(ctx context.Context, cfg Config) (*Set, error) {
 // seed records the configured issuer if it is new.
 func (s *Set) seed(ctx context.Context) error {
 	chain, root := s.cfg.Chain, s.cfg.Chain[len(s.cfg.Chain)-1]
-	known, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM issuers WHERE id = $1`, ca.ID(chain[0])), new(int))
+	known, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT 1 FROM issuers WHERE id = $1`, ca.ID(chain[0])),
+		new(int))
 	if known || err != nil {
 		return err
 	}
@@ -119,7 +120,8 @@ func (s *Set) seed(ctx context.Context) error {
 	return store.Transact(ctx, s.cfg.DB, func(t *store.Tx) error {
 		insertRoot(t, root)
 		t.Change(`INSERT INTO issuers (id, chain, key_name, added, precedence)
-			VALUES ($1, $2, $3, $4, CASE WHEN EXISTS (SELECT 1 FROM issuers) THEN 0 ELSE 1 END) ON CONFLICT (id) DO NOTHING`,
+			VALUES ($1, $2, $3, $4, CASE WHEN EXISTS (SELECT 1 FROM issuers) THEN 0 ELSE 1 END)
+			ON CONFLICT (id) DO NOTHING`,
 			ca.ID(chain[0]), concat(chain), name, s.cfg.Now().UnixMilli())
 		if list, err := x509.ParseRevocationList(s.cfg.RootCRL); err == nil && list.CheckSignatureFrom(root) == nil {
 			t.Change(`UPDATE roots SET crl = $2 WHERE id = $1 AND crl IS NULL`, ca.ID(root), list.Raw)
@@ -150,13 +152,15 @@ func (s *Set) Run(ctx context.Context) {
 	})
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	_, _ = s.cfg.DB.ExecContext(last, `DELETE FROM issuer_instances WHERE name = $1`, s.cfg.Instance) // The row also times out.
+	// The row also times out.
+	_, _ = s.cfg.DB.ExecContext(last, `DELETE FROM issuer_instances WHERE name = $1`, s.cfg.Instance)
 }
 
 // CheckKeys reports an issuer that has valid certificates, and whose key this instance lacks.
 func (s *Set) CheckKeys() error {
 	state := s.State()
-	if i := find(state.Issuers, func(i *Issuer) bool { return i.Used() && i.current(state.at) && i.Err != nil }); i != nil {
+	i := find(state.Issuers, func(i *Issuer) bool { return i.Used() && i.current(state.at) && i.Err != nil })
+	if i != nil {
 		return fmt.Errorf("this instance cannot open the key of issuer %s; its log has the cause", i.ID)
 	}
 	return nil
@@ -165,7 +169,8 @@ func (s *Set) CheckKeys() error {
 // Check reports whether this instance signs with the default issuer.
 func (s *Set) Check(context.Context) error {
 	if state := s.State(); state.Signer != state.Issuers[0] {
-		return fmt.Errorf("the default issuer %s has expired, or this instance cannot open its key", state.Issuers[0].ID)
+		return fmt.Errorf("the default issuer %s has expired, or this instance cannot open its key",
+			state.Issuers[0].ID)
 	}
 	return nil
 }
@@ -189,7 +194,8 @@ func (s *Set) refresh(ctx context.Context) (*State, error) {
 		return nil, err
 	}
 	state, now := s.State(), s.cfg.Now()
-	if state == nil || now.Sub(state.at).Abs() > time.Minute || !reflect.DeepEqual(issuers, s.issuers) || !reflect.DeepEqual(roots, s.roots) ||
+	if state == nil || now.Sub(state.at).Abs() > time.Minute || !reflect.DeepEqual(issuers, s.issuers) ||
+		!reflect.DeepEqual(roots, s.roots) ||
 		slices.ContainsFunc(state.Issuers, func(i *Issuer) bool { return i.Err != nil && !i.retired }) {
 		if state, err = s.build(issuers, roots, now); err != nil {
 			return nil, fmt.Errorf("reading the issuers: %w", err)
@@ -216,7 +222,8 @@ func (s *Set) report(ctx context.Context, state *State, now time.Time) error {
 	return store.Transact(ctx, s.cfg.DB, func(t *store.Tx) error {
 		t.Change(`DELETE FROM issuer_instances WHERE seen < $1`, now.Add(-24*time.Hour).UnixMilli())
 		if t.Change(`INSERT INTO issuer_instances (name, seen, signs, open_keys) VALUES ($1, $2, $3, $4)
-			ON CONFLICT (name) DO UPDATE SET seen = $2, signs = $3, open_keys = $4`, own.name, now.UnixMilli(), own.signs, own.openKeys) {
+			ON CONFLICT (name) DO UPDATE SET seen = $2, signs = $3, open_keys = $4`,
+			own.name, now.UnixMilli(), own.signs, own.openKeys) {
 			s.reported, s.reportedAt = own, now
 		}
 		return nil
@@ -226,7 +233,8 @@ func (s *Set) report(ctx context.Context, state *State, now time.Time) error {
 // instances returns the names of the running instances that meet a condition.
 func (s *Set) instances(ctx context.Context, match func(instance) bool) (names []string, _ error) {
 	all, err := store.Collect(ctx, s.cfg.DB, func(i *instance) []any { return []any{&i.name, &i.signs, &i.openKeys} },
-		`SELECT name, signs, open_keys FROM issuer_instances WHERE seen > $1 ORDER BY name`, s.cfg.Now().Add(-instanceTimeout).UnixMilli())
+		`SELECT name, signs, open_keys FROM issuer_instances WHERE seen > $1 ORDER BY name`,
+		s.cfg.Now().Add(-instanceTimeout).UnixMilli())
 	for _, i := range all {
 		if match(i) {
 			names = append(names, i.name)
@@ -254,7 +262,9 @@ func (s *Set) build(issuers []issuerRow, roots []rootRow, now time.Time) (state 
 		r.oldWithNew, _ = x509.ParseCertificate(row.oldWithNew)
 		state.Roots = append(state.Roots, r)
 	}
-	slices.SortStableFunc(state.Roots, func(a, b *Root) int { return a.Certificate.NotBefore.Compare(b.Certificate.NotBefore) })
+	slices.SortStableFunc(state.Roots, func(a, b *Root) int {
+		return a.Certificate.NotBefore.Compare(b.Certificate.NotBefore)
+	})
 	for _, row := range issuers {
 		i := &Issuer{issuerRow: row}
 		if i.Chain, _ = x509.ParseCertificates(row.chain); len(i.Chain) == 0 || state.Root(i.rootID()) == nil {
@@ -310,5 +320,6 @@ type noKey struct{ public crypto.PublicKey }
 func (k noKey) Public() crypto.PublicKey { return k.public }
 
 func (noKey) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) {
-	return nil, reason.New(reason.CANotUsable, "this instance has no issuer that can sign; see quorate authority issuer list")
+	return nil, reason.New(reason.CANotUsable,
+		"this instance has no issuer that can sign; see quorate authority issuer list")
 }

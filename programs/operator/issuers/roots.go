@@ -41,7 +41,13 @@ func (s *Set) listRoots(ctx context.Context, in admin.PageRequest) (page admin.P
 	}
 	var items []RootInfo
 	for _, r := range state.Roots[slices.Index(state.Roots, state.Root(in.After))+1:] {
-		info := RootInfo{ID: r.ID, Subject: r.Certificate.Subject.String(), Retired: r.retired, NotAfter: r.Certificate.NotAfter, Replaces: r.replaces}
+		info := RootInfo{
+			ID:       r.ID,
+			Subject:  r.Certificate.Subject.String(),
+			Retired:  r.retired,
+			NotAfter: r.Certificate.NotAfter,
+			Replaces: r.replaces,
+		}
 		if r.CRL != nil {
 			info.CRLExpires = r.CRL.NextUpdate
 		}
@@ -76,11 +82,13 @@ func (s *Set) install(ctx context.Context, in RootMaterial) (page admin.Page[Roo
 		}
 		changed = append(changed, r)
 	}
-	admin.Target(ctx, "root:"+append(changed, next)[0].ID, fmt.Sprint("crls=", len(in.CRLs)), fmt.Sprint("certificates=", len(certs)))
+	admin.Target(ctx, "root:"+append(changed, next)[0].ID, fmt.Sprint("crls=", len(in.CRLs)),
+		fmt.Sprint("certificates=", len(certs)))
 	err = store.Transact(ctx, s.cfg.DB, func(t *store.Tx) error {
 		if next != nil {
 			insertRoot(t, next.Certificate)
-			t.Change(`UPDATE roots SET replaces = $2, new_with_old = $3 WHERE id = $1`, next.ID, next.replaces, next.newWithOld.Raw)
+			t.Change(`UPDATE roots SET replaces = $2, new_with_old = $3 WHERE id = $1`,
+				next.ID, next.replaces, next.newWithOld.Raw)
 		}
 		if next != nil && next.oldWithNew != nil {
 			t.Change(`UPDATE roots SET old_with_new = $2 WHERE id = $1`, next.ID, next.oldWithNew.Raw)
@@ -91,7 +99,8 @@ func (s *Set) install(ctx context.Context, in RootMaterial) (page admin.Page[Roo
 				where, args = `crl = $3`, append(args, r.CRL.Raw)
 			}
 			if rows, err := t.Exec(`UPDATE roots SET crl = $2 WHERE id = $1 AND `+where, args...); rows == 0 {
-				return cmp.Or[error](err, reason.New(reason.RootCRLInvalid, "another CRL of root %s was installed at the same time", r.ID))
+				return cmp.Or[error](err,
+					reason.New(reason.RootCRLInvalid, "another CRL of root %s was installed at the same time", r.ID))
 			}
 		}
 		return nil
@@ -107,8 +116,10 @@ func (s *State) successor(certs []*x509.Certificate) (*Root, error) {
 	link := func(subject, signer *x509.Certificate) *x509.Certificate {
 		return find(certs, func(c *x509.Certificate) bool {
 			// An issuing CA must not pass as a successor of its root.
-			return c.IsCA && !c.MaxPathLenZero && s.at.Before(c.NotAfter) && bytes.Equal(c.RawSubject, subject.RawSubject) &&
-				bytes.Equal(c.RawSubjectPublicKeyInfo, subject.RawSubjectPublicKeyInfo) && c.CheckSignatureFrom(signer) == nil
+			return c.IsCA && !c.MaxPathLenZero && s.at.Before(c.NotAfter) &&
+				bytes.Equal(c.RawSubject, subject.RawSubject) &&
+				bytes.Equal(c.RawSubjectPublicKeyInfo, subject.RawSubjectPublicKeyInfo) &&
+				c.CheckSignatureFrom(signer) == nil
 		})
 	}
 	for _, cert := range certs {
@@ -118,16 +129,24 @@ func (s *State) successor(certs []*x509.Certificate) (*Root, error) {
 		known := s.Root(ca.ID(cert))
 		for _, old := range s.Roots {
 			// A root that is in use already can get a new cross-certificate, but no other predecessor.
-			if old.retired || !old.endorsed || old == known || known != nil && known.endorsed && known.replaces != old.ID &&
-				(known.replaces != "" || old.replaces == known.ID) {
+			if old.retired || !old.endorsed || old == known ||
+				known != nil && known.endorsed && known.replaces != old.ID &&
+					(known.replaces != "" || old.replaces == known.ID) {
 				continue
 			}
 			if newWithOld := link(cert, old.Certificate); newWithOld != nil {
-				return &Root{ID: ca.ID(cert), Certificate: cert, replaces: old.ID, newWithOld: newWithOld, oldWithNew: link(old.Certificate, cert)}, nil
+				return &Root{
+					ID:          ca.ID(cert),
+					Certificate: cert,
+					replaces:    old.ID,
+					newWithOld:  newWithOld,
+					oldWithNew:  link(old.Certificate, cert),
+				}, nil
 			}
 		}
 	}
-	return nil, reason.New(reason.ChainInvalid, "the certificates must include a new root and its cross-certificate from a current root")
+	return nil, reason.New(reason.ChainInvalid,
+		"the certificates must include a new root and its cross-certificate from a current root")
 }
 
 // checkCRL returns the root whose CRL a new one may replace.
@@ -144,16 +163,19 @@ func checkCRL(der []byte, roots []*Root, defaultIssuer *Issuer, now time.Time) (
 		return nil, reason.New(reason.RootCRLInvalid, "it is valid from %s to %s; check the offline machine's clock",
 			list.ThisUpdate.Format(time.RFC3339), list.NextUpdate.Format(time.RFC3339))
 	case r.ID == defaultIssuer.rootID() && len(chain) > 1 && authority.Lists(list, chain[len(chain)-2].SerialNumber):
-		return nil, reason.New(reason.IssuerInUse, "the CRL revokes the default issuer %s; make another one the default first", defaultIssuer.ID)
+		return nil, reason.New(reason.IssuerInUse,
+			"the CRL revokes the default issuer %s; make another one the default first", defaultIssuer.ID)
 	case r.CRL == nil || bytes.Equal(r.CRL.Raw, der):
 		return r, nil
 	case r.CRL.Number != nil && list.Number.Cmp(r.CRL.Number) <= 0:
-		return nil, reason.New(reason.RootCRLInvalid, "its number is %d, and the installed CRL has %d", list.Number, r.CRL.Number)
+		return nil, reason.New(reason.RootCRLInvalid, "its number is %d, and the installed CRL has %d",
+			list.Number, r.CRL.Number)
 	}
 	for _, e := range r.CRL.RevokedCertificateEntries {
 		// An outside CA may drop certificates that have expired. Those of this service last 10 years by default.
 		if !authority.Lists(list, e.SerialNumber) && now.Sub(e.RevocationTime) < authority.IssuerValidity {
-			return nil, reason.New(reason.RootCRLInvalid, "it omits the serial number %x; renew the CRL that the service serves", e.SerialNumber)
+			return nil, reason.New(reason.RootCRLInvalid,
+				"it omits the serial number %x; renew the CRL that the service serves", e.SerialNumber)
 		}
 	}
 	return r, nil
@@ -175,7 +197,8 @@ func (s *Set) retireRoot(ctx context.Context, in IssuerChange) (page admin.Page[
 	signer := state.Issuers[0]
 	if old := state.Root(r.replaces); old != nil && !old.retired && !in.Force {
 		if _, reached := state.reach(signer); old.ID != signer.rootID() && slices.Contains(reached, old.ID) {
-			return page, reason.New(reason.IssuerInUse, "clients of the older root %s may depend on this one; retire that first", old.ID)
+			return page, reason.New(reason.IssuerInUse,
+				"clients of the older root %s may depend on this one; retire that first", old.ID)
 		}
 	}
 	if _, err := s.cfg.DB.ExecContext(ctx, `UPDATE roots SET retired = 1 WHERE id = $1`, r.ID); err != nil {

@@ -17,8 +17,8 @@ import (
 type Issuer struct {
 	ID    string
 	Chain []*x509.Certificate // with the issuing CA first and the root last
-	// Key and Authority are nil, and Err says why, if this instance could not open the key. Authority stays the same from
-	// one State to the next.
+	// Key and Authority are nil, and Err says why, if this instance could not open the key. Authority stays the same
+	// from one State to the next.
 	Key       crypto.Signer
 	Authority *authority.Authority
 	Err       error
@@ -53,8 +53,8 @@ type Root struct {
 	replaces               string
 	newWithOld, oldWithNew *x509.Certificate
 	retired                bool
-	// endorsed is set if the root has a used issuer, which the ledger's admins registered, or if such a root has certified
-	// it. Only these roots are given to clients, so one admin of the service cannot make them trust another.
+	// endorsed is set if the root has a used issuer, which the ledger's admins registered, or if such a root has
+	// certified it. Only these roots are given to clients, so one admin of the service cannot make them trust another.
 	endorsed bool
 }
 
@@ -62,7 +62,8 @@ type Root struct {
 type State struct {
 	Issuers []*Issuer // the default first, then in the order in which they last were the default
 	Roots   []*Root
-	// Signer signs new certificates, including the service's own, and protects CMP responses. It is nil if no issuer can.
+	// Signer signs new certificates, including the service's own, and protects CMP responses. It is nil if no issuer
+	// can.
 	Signer *Issuer
 	// Cross has the cross-certificates that lead from Signer's root to the other current roots.
 	Cross []*x509.Certificate
@@ -121,7 +122,8 @@ func (s *State) derive() {
 	}
 }
 
-// reach returns the ids of the current roots under which an issuer verifies, and the cross-certificates that this takes.
+// reach returns the ids of the current roots under which an issuer verifies, and the cross-certificates that this
+// takes.
 func (s *State) reach(i *Issuer) (cross []*x509.Certificate, roots []string) {
 	roots, paths := []string{i.rootID()}, [][]*x509.Certificate{i.Chain}
 	for n := 0; n < len(roots); n++ {
@@ -130,7 +132,8 @@ func (s *State) reach(i *Issuer) (cross []*x509.Certificate, roots []string) {
 				return
 			}
 			path := slices.Concat(paths[n][:len(paths[n])-1], []*x509.Certificate{link, to.Certificate})
-			if !authority.Lists(to.CRL, link.SerialNumber) && authority.CheckChain(path, i.Chain[0].PublicKey, s.at) == nil {
+			if !authority.Lists(to.CRL, link.SerialNumber) &&
+				authority.CheckChain(path, i.Chain[0].PublicKey, s.at) == nil {
 				cross, roots, paths = append(cross, link), append(roots, to.ID), append(paths, path)
 			}
 		}
@@ -171,8 +174,12 @@ func (s *State) trust() (t enroll.Trust) {
 		}
 		add(r.Certificate)
 		if old := s.Root(r.replaces); old != nil && !old.retired && s.at.Before(r.newWithOld.NotAfter) {
-			t.RootUpdates = append(t.RootUpdates, enroll.RootUpdate{OldWithOld: old.Certificate, NewWithNew: r.Certificate,
-				NewWithOld: r.newWithOld, OldWithNew: r.oldWithNew})
+			t.RootUpdates = append(t.RootUpdates, enroll.RootUpdate{
+				OldWithOld: old.Certificate,
+				NewWithNew: r.Certificate,
+				NewWithOld: r.newWithOld,
+				OldWithNew: r.oldWithNew,
+			})
 		}
 	}
 	return t

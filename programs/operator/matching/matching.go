@@ -45,10 +45,21 @@ func Mount(subscribers *persons.Component) component.Mount {
 			chain := env.Issuer.Chain()
 			return chain[len(chain)-1]
 		}
-		s := match.New(match.Config{DB: env.DB, Secrets: env.Secrets, Ledger: subscribers.Ledger, Persons: subscribers.Service,
-			Operators: func(ctx context.Context) ([]string, error) { return registry.ActiveOperators(ctx, env.Ledger) },
-			URL:       env.URL, Root: root, Outbound: env.Outbound, MaxEntries: int64(settings.MaxEntries),
-			Logger: env.Logger, Now: env.Now})
+		s := match.New(match.Config{
+			DB:      env.DB,
+			Secrets: env.Secrets,
+			Ledger:  subscribers.Ledger,
+			Persons: subscribers.Service,
+			Operators: func(ctx context.Context) ([]string, error) {
+				return registry.ActiveOperators(ctx, env.Ledger)
+			},
+			URL:        env.URL,
+			Root:       root,
+			Outbound:   env.Outbound,
+			MaxEntries: int64(settings.MaxEntries),
+			Logger:     env.Logger,
+			Now:        env.Now,
+		})
 		env.Go(s.Run)
 		env.Quotas(s.Quotas)
 		env.HTTPS.Handle(match.Path, s.Handler())
@@ -60,7 +71,11 @@ func Mount(subscribers *persons.Component) component.Mount {
 
 func mountAdmin(env *component.Env, s *match.Service) {
 	for route, change := range map[string]func(context.Context) error{
-		"join": s.Join, "leave": s.Leave, "publish": s.Publish, "rotate": s.Rotate, "status": func(context.Context) error { return nil },
+		"join":    s.Join,
+		"leave":   s.Leave,
+		"publish": s.Publish,
+		"rotate":  s.Rotate,
+		"status":  func(context.Context) error { return nil },
 	} {
 		handle(env, route, func(ctx context.Context, _ struct{}) (match.Status, error) {
 			if err := change(ctx); err != nil {
@@ -88,10 +103,16 @@ func mountAdmin(env *component.Env, s *match.Service) {
 
 func handle[In, Out any](env *component.Env, route string, do func(context.Context, In) (Out, error)) {
 	summary := map[string]string{
-		"join": "Start to exchange fraud warnings.", "leave": "Stop exchanging fraud warnings.", "publish": "Rebuild the tag list.",
-		"rotate": "Replace the key of the tag list.", "status": "Show the tag list and today's query counts.",
-		"check": "Check numbers with other operators.", "quota": "Set how much another operator may ask.",
-		"list": "List the blocklist.", "add": "Add numbers to the blocklist.", "remove": "Remove numbers from the blocklist.",
+		"join":    "Start to exchange fraud warnings.",
+		"leave":   "Stop exchanging fraud warnings.",
+		"publish": "Rebuild the tag list.",
+		"rotate":  "Replace the key of the tag list.",
+		"status":  "Show the tag list and today's query counts.",
+		"check":   "Check numbers with other operators.",
+		"quota":   "Set how much another operator may ask.",
+		"list":    "List the blocklist.",
+		"add":     "Add numbers to the blocklist.",
+		"remove":  "Remove numbers from the blocklist.",
 	}[route]
 	admin.Add(env.Admin, persons.Route(Path+route, "match."+route, summary, route == "leave"), do)
 }
@@ -116,8 +137,11 @@ func Build(ctx context.Context, api *admin.Client, route string) (match.Status, 
 	return status, err
 }
 
-// CheckAll sends queries in batches and merges the reports. A source counts as answered only if it answered every batch.
-func CheckAll(ctx context.Context, api *admin.Client, queries []match.Query, sources []string) (all match.Report, err error) {
+// CheckAll sends queries in batches and merges the reports. A source counts as answered only if it answered every
+// batch.
+func CheckAll(
+	ctx context.Context, api *admin.Client, queries []match.Query, sources []string,
+) (all match.Report, err error) {
 	failed := func(source string) bool {
 		return slices.ContainsFunc(all.Failures, func(f match.Failure) bool { return f.Source == source })
 	}
@@ -127,13 +151,16 @@ func CheckAll(ctx context.Context, api *admin.Client, queries []match.Query, sou
 			return all, err
 		}
 		all.Results = append(all.Results, report.Results...)
-		all.Failures = append(all.Failures, slices.DeleteFunc(report.Failures, func(f match.Failure) bool { return failed(f.Source) })...)
+		all.Failures = append(all.Failures, slices.DeleteFunc(report.Failures, func(f match.Failure) bool {
+			return failed(f.Source)
+		})...)
 		all.Answered = slices.DeleteFunc(report.Answered, failed)
 	}
 	return all, nil
 }
 
-// ChangeBlocklist sends numbers to the route add or remove in batches, and then publishes the list if the operator has joined.
+// ChangeBlocklist sends numbers to the route add or remove in batches, and then publishes the list if the operator has
+// joined.
 func ChangeBlocklist(ctx context.Context, api *admin.Client, route string, numbers []match.Query,
 	put func(*Change, string)) (total Changed, err error) {
 	for batch := range slices.Chunk(numbers, match.MaxChanges) {

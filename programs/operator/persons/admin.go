@@ -92,20 +92,31 @@ type api struct {
 
 // Route describes a route that manages subscribers.
 func Route(path, action, summary string, revokes bool) admin.Route {
-	return admin.Route{Pattern: "POST " + path, Role: admin.RoleSubscribers, Action: action, Summary: summary, Revokes: revokes}
+	return admin.Route{
+		Pattern: "POST " + path,
+		Role:    admin.RoleSubscribers,
+		Action:  action,
+		Summary: summary,
+		Revokes: revokes,
+	}
 }
 
 func (a api) mount(env *component.Env) {
 	admin.Add(env.Admin, Route(Path+"enrol", "person.enrol", "Enrol subscribers.", false), a.enrol)
-	admin.Add(env.Admin, Route(Path+"erase", "person.erase", "Suspend a subscriber, and erase them after a day.", true), a.erase)
+	admin.Add(env.Admin, Route(Path+"erase", "person.erase", "Suspend a subscriber, and erase them after a day.", true),
+		a.erase)
 	admin.Add(env.Admin, Route(Path+"update", "person.update",
 		"Change claims, groups and numbers, and report events.", true), a.update)
 	admin.Add(env.Admin, Route(Path+"list", "person.list", "List the subscribers.", false), a.list)
 	for verb, summary := range map[string]string{
-		"show": "Show a subscriber.", "suspend": "Stop a subscriber's logins.", "resume": "End a subscriber's suspension.",
-		"cancel-erasure": "Cancel an erasure or a termination.",
-		"add-key":        "Add a login key.", "remove-key": "Remove a login key.",
-		"add-pseudonym": "Add a pseudonym for a contract.", "remove-pseudonym": "Remove a pseudonym.",
+		"show":             "Show a subscriber.",
+		"suspend":          "Stop a subscriber's logins.",
+		"resume":           "End a subscriber's suspension.",
+		"cancel-erasure":   "Cancel an erasure or a termination.",
+		"add-key":          "Add a login key.",
+		"remove-key":       "Remove a login key.",
+		"add-pseudonym":    "Add a pseudonym for a contract.",
+		"remove-pseudonym": "Remove a pseudonym.",
 	} {
 		route := Route(Path+verb, "person."+verb, summary, verb == "suspend" || strings.HasPrefix(verb, "remove"))
 		admin.Add(env.Admin, route, func(ctx context.Context, r Request) (*View, error) {

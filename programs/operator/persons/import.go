@@ -13,7 +13,9 @@ import (
 
 // Import sends the rows that next returns to a service in batches, until next returns io.EOF. It passes the result of
 // each row to report, in order. After an error, the import can be repeated.
-func Import(ctx context.Context, api *admin.Client, next func() (person.Row, error), report func(person.Row, EnrolResult)) error {
+func Import(
+	ctx context.Context, api *admin.Client, next func() (person.Row, error), report func(person.Row, EnrolResult),
+) error {
 	for b, done := new(importBatch), false; !done; {
 		row, err := next()
 		if done = err == io.EOF; err != nil && !done {
@@ -21,7 +23,8 @@ func Import(ctx context.Context, api *admin.Client, next func() (person.Row, err
 		}
 		if done || !b.add(row) {
 			if err := b.send(ctx, api, report); err != nil {
-				return fmt.Errorf("importing from line %d on (run the command again to finish): %w", b.rows[0].Line, err)
+				return fmt.Errorf("importing from line %d on (run the command again to finish): %w",
+					b.rows[0].Line, err)
 			}
 			b = new(importBatch)
 			b.add(row)

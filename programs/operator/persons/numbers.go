@@ -39,7 +39,8 @@ func (c *Component) mountNumbers(env *component.Env) {
 	})
 	env.Expires(c.Numbers.Expiries)
 	env.ReplaceKeys["numbers"] = c.Numbers.ReplaceKey
-	admin.Add(env.Admin, Route(NumbersPath+"list", "number.list", "List the ported numbers that the operator knows.", false),
+	admin.Add(env.Admin,
+		Route(NumbersPath+"list", "number.list", "List the ported numbers that the operator knows.", false),
 		func(ctx context.Context, r admin.PageRequest) (admin.Page[numbers.Statement], error) {
 			list, err := c.Numbers.Ported(ctx, r.After, r.Size())
 			return admin.NewPage(r, list, func(s numbers.Statement) string { return s.Number }), err

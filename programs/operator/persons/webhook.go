@@ -26,7 +26,13 @@ type WebhookSecret struct {
 
 // mountWebhook sets c.Callouts and c.Webhook, and adds their admin routes.
 func (c *Component) mountWebhook(ctx context.Context, env *component.Env, url string) (err error) {
-	if c.Callouts, err = callout.New(ctx, callout.Config{DB: env.DB, Secrets: env.Secrets, Metrics: env.Metrics, Now: env.Now}); err != nil {
+	c.Callouts, err = callout.New(ctx, callout.Config{
+		DB:      env.DB,
+		Secrets: env.Secrets,
+		Metrics: env.Metrics,
+		Now:     env.Now,
+	})
+	if err != nil {
 		return err
 	}
 	if c.Webhook, err = c.Callouts.Webhook(url); err != nil {
@@ -41,8 +47,13 @@ func (c *Component) mountWebhook(ctx context.Context, env *component.Env, url st
 			list, err := c.Callouts.Deliveries(ctx, r.After, r.Size())
 			return admin.NewPage(r, list, func(d callout.Delivery) string { return d.ID }), err
 		})
-	admin.Add(env.Admin, admin.Route{Pattern: "POST " + WebhookPath + "rotate", Role: admin.RoleAdmins, Action: "webhook.rotate",
-		Summary: "Replace the secret that signs the webhook's events and the call-outs.", Revokes: true},
+	admin.Add(env.Admin, admin.Route{
+		Pattern: "POST " + WebhookPath + "rotate",
+		Role:    admin.RoleAdmins,
+		Action:  "webhook.rotate",
+		Summary: "Replace the secret that signs the webhook's events and the call-outs.",
+		Revokes: true,
+	},
 		func(ctx context.Context, r WebhookRotation) (s WebhookSecret, err error) {
 			admin.Target(ctx, "secret:webhook", fmt.Sprintf("overlap=%ds", r.Overlap))
 			s.Secret, err = c.Callouts.Rotate(ctx, time.Duration(r.Overlap)*time.Second)

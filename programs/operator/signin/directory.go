@@ -85,7 +85,8 @@ type decoded struct {
 	operator oidc.Operator
 }
 
-// operator returns what an operator has published. Every sign-in page lists the operators, so it decodes a value only once.
+// operator returns what an operator has published. Every sign-in page lists the operators, so it decodes a value only
+// once.
 func (d *directory) operator(name string) (oidc.Operator, error) {
 	value, err := d.ledger.Get(endpoints.Name, name)
 	if err != nil || value == nil {

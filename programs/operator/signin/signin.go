@@ -48,12 +48,13 @@ type Arrival struct {
 	Revoke bool   `json:"revoke,omitempty"` // end the number's link instead
 }
 
-// PreviewPath is the admin route that says whom a disclosure request concerns. POST takes a disclosure.Opening and returns
-// a disclosure.Result.
+// PreviewPath is the admin route that says whom a disclosure request concerns. POST takes a disclosure.Opening and
+// returns a disclosure.Result.
 const PreviewPath = "/admin/disclosures/preview"
 
 // HowToEnable tells an operator how to switch login on.
-const HowToEnable = `add "login" under "components" in service.json, as "Switch on login" in docs/guides/operator/README.md shows`
+const HowToEnable = `add "login" under "components" in service.json, ` +
+	`as "Switch on login" in docs/guides/operator/README.md shows`
 
 // Settings is the component's section in the configuration. Without it, the component does not run.
 type Settings struct {
@@ -113,12 +114,34 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 		if err := errors.Join(simErr, tokenErr); err != nil {
 			return input.Usage(err)
 		}
-		dir := &directory{ledger: subscribers.Ledger, log: env.Logger, caller: &client.Caller{Client: env.Ledger, Signer: env.ServiceKey}}
-		provider, err := oidc.New(ctx, oidc.Config{Issuer: s.IssuerURL(), DB: env.DB, Secrets: env.Secrets, Persons: subscribers.Service,
-			Ledger: subscribers.Ledger, Directory: dir, Outbound: env.Outbound, MaxUnapproved: int(s.MaxUnapproved),
-			Phones: oidc.Phones{App: s.PhoneApp, SIM: sim, Tokens: tokens, Webhook: subscribers.Webhook, Dialling: s.Dialling},
-			Brand:  s.Brand, AcceptUncheckedApps: s.AcceptUncheckedApps, TrustEmailFrom: s.TrustEmailFrom,
-			Trail: env.Trail, Logger: env.Logger, Now: env.Now})
+		dir := &directory{
+			ledger: subscribers.Ledger,
+			log:    env.Logger,
+			caller: &client.Caller{Client: env.Ledger, Signer: env.ServiceKey},
+		}
+		provider, err := oidc.New(ctx, oidc.Config{
+			Issuer:        s.IssuerURL(),
+			DB:            env.DB,
+			Secrets:       env.Secrets,
+			Persons:       subscribers.Service,
+			Ledger:        subscribers.Ledger,
+			Directory:     dir,
+			Outbound:      env.Outbound,
+			MaxUnapproved: int(s.MaxUnapproved),
+			Phones: oidc.Phones{
+				App:      s.PhoneApp,
+				SIM:      sim,
+				Tokens:   tokens,
+				Webhook:  subscribers.Webhook,
+				Dialling: s.Dialling,
+			},
+			Brand:               s.Brand,
+			AcceptUncheckedApps: s.AcceptUncheckedApps,
+			TrustEmailFrom:      s.TrustEmailFrom,
+			Trail:               env.Trail,
+			Logger:              env.Logger,
+			Now:                 env.Now,
+		})
 		if err != nil {
 			return err
 		}
@@ -137,7 +160,8 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Service) {
 	on := provider != nil
 	mountApps(api, provider)
-	add(api, on, persons.Route(LinksPath, "person.passkey-link", "Create a link with which a subscriber adds a passkey.", false),
+	add(api, on,
+		persons.Route(LinksPath, "person.passkey-link", "Create a link with which a subscriber adds a passkey.", false),
 		func(ctx context.Context, r persons.Request) (*oidc.PasskeyLink, error) {
 			did, err := persons.Resolve(ctx, subscribers, r.Person)
 			if err != nil {
@@ -145,7 +169,8 @@ func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Ser
 			}
 			return provider.NewPasskeyLink(ctx, did)
 		})
-	add(api, on, persons.Route(RenewStatementsPath, "number.renew", "Obtain the statements about ported numbers that are due.", false),
+	add(api, on, persons.Route(RenewStatementsPath, "number.renew",
+		"Obtain the statements about ported numbers that are due.", false),
 		func(ctx context.Context, _ struct{}) (numbers.Renewal, error) { return provider.RenewStatements(ctx) })
 	add(api, on, persons.Route(PreviewPath, "disclosure.preview", "Show whom a regulator's request concerns.", false),
 		func(ctx context.Context, o disclosure.Opening) (*disclosure.Result, error) {
@@ -154,7 +179,8 @@ func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Ser
 			}
 			return provider.PreviewDisclosure(ctx, o)
 		})
-	add(api, on, persons.Route(PortingLinkPath, "person.porting-link", "Create or revoke a link with which a person ports with a passkey.", false),
+	add(api, on, persons.Route(PortingLinkPath, "person.porting-link",
+		"Create or revoke a link with which a person ports with a passkey.", false),
 		func(ctx context.Context, a Arrival) (*oidc.PasskeyLink, error) {
 			if a.Revoke {
 				return new(oidc.PasskeyLink), provider.RevokePortingLink(ctx, a.Phone)

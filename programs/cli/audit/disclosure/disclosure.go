@@ -28,9 +28,9 @@ import (
 func New() *cobra.Command {
 	cmd := cli.Noun("disclosure", "Reveal the person behind one account to a regulator",
 		newRequest(), newList(), newShow(), newApprove(), newFetch())
-	cmd.Long = `Reveal the person behind one account to a regulator. The regulator files a request, the admins of the app's operator
-and of the person's home operator approve it, and the regulator fetches the result.
-See docs/guides/operator/identity-services.md.`
+	cmd.Long = `Reveal the person behind one account to a regulator. The regulator files a request, the admins of the
+app's operator and of the person's home operator approve it, and the regulator fetches the result. See
+docs/guides/operator/identity-services.md.`
 	return cmd
 }
 
@@ -39,7 +39,8 @@ type view struct {
 	*disclosure.Request
 	Status  string `json:"status"`
 	Subject string `json:"sub,omitempty"` // known only from a request file
-	// Preview is what the regulator would learn, as the admin's own service reports it. NoPreview says why it is missing.
+	// Preview is what the regulator would learn, as the admin's own service reports it. NoPreview says why it is
+	// missing.
 	Preview   *disclosure.Result `json:"preview,omitempty"`
 	NoPreview string             `json:"no_preview,omitempty"`
 
@@ -72,7 +73,8 @@ func expiryOf(r *disclosure.Request) string {
 }
 
 func printView(w io.Writer, v *view) error {
-	printFields(w, "request", v.ID, "regulator", v.Regulator, "reference", v.Reference, "encrypted to", v.Recipient, "app", v.App,
+	printFields(w, "request", v.ID, "regulator", v.Regulator, "reference", v.Reference, "encrypted to",
+		v.Recipient, "app", v.App,
 		"sub", v.Subject, "app's operator", v.Operator, "home operator", cmp.Or(v.Home, "not known yet"),
 		"approved by", strings.Join(v.Approvals, ", "), "expires", expiryOf(v.Request), "status", v.Status)
 	if v.Preview == nil {
@@ -99,8 +101,8 @@ func newShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show ID|FILE [--service FILE]",
 		Short: "Show a request before you approve it",
-		Long: `Show a request, and verify it against the log. With a request file, also verify and show the sub. The approvals are
-reported by the node and are not verified.
+		Long: `Show a request, and verify it against the log. With a request file, also verify and show the sub. The
+approvals are reported by the node and are not verified.
 
 With --service, also show whom you would disclose. The app's operator needs the request file for that.`,
 		Example: "  quorate audit disclosure show case-17.request",
@@ -153,32 +155,36 @@ func newApprove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "approve ID|FILE --signer ADMIN... [--service FILE] [--yes] [--offer FILE]",
 		Short: "Approve a request, as an operator's admins",
-		Long: `Approve a request for the app's operator or for the home operator. As many admins must sign as the operator requires,
-and a service key cannot approve. The command first shows the request and, with --service, whom you would disclose.
+		Long: `Approve a request for the app's operator or for the home operator. As many admins must sign as the
+operator requires, and a service key cannot approve. The command first shows the request and, with --service, whom
+you would disclose.
 
 With --offer, the other admins sign on their own machines with "quorate sign". They see the approval as the role
 "disclose", with the request's id as its scope.`,
-		Example: `  quorate audit disclosure approve case-17.request --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key
+		Example: `  quorate audit disclosure approve case-17.request --signer q/orgs/op-one/admin-1.key \
+    --signer q/orgs/op-one/admin-2.key
   quorate audit disclosure approve "$ID" --signer q/orgs/op-two/admin-1.key --offer approval.offer`,
 		Args: cobra.ExactArgs(1),
 	}
 	svc.Flags(cmd)
-	return signing.Command(cli.YesFlag(cmd), new(signing.Flags), func(s *signing.Session, args []string) (*cli.Summary, error) {
-		v, err := load(cmd.Context(), s.Client, args[0])
-		if err != nil {
-			return nil, err
-		}
-		v.preview(cmd.Context(), &svc)
-		if err := cmp.Or(printView(cmd.ErrOrStderr(), v), cli.DemandConfirmation(cmd, "An approval cannot be withdrawn.")); err != nil {
-			return nil, err
-		}
-		operator, index, err := approve(s, v.Request)
-		if err != nil {
-			return nil, err
-		}
-		return cli.Summarise(map[string]any{"id": v.ID, "operator": operator, "log_index": index},
-			"%s approved request %s in log entry %d.", operator, v.ID, index), nil
-	})
+	return signing.Command(cli.YesFlag(cmd),
+		new(signing.Flags), func(s *signing.Session, args []string) (*cli.Summary, error) {
+			v, err := load(cmd.Context(), s.Client, args[0])
+			if err != nil {
+				return nil, err
+			}
+			v.preview(cmd.Context(), &svc)
+			if err := cmp.Or(printView(cmd.ErrOrStderr(), v),
+				cli.DemandConfirmation(cmd, "An approval cannot be withdrawn.")); err != nil {
+				return nil, err
+			}
+			operator, index, err := approve(s, v.Request)
+			if err != nil {
+				return nil, err
+			}
+			return cli.Summarise(map[string]any{"id": v.ID, "operator": operator, "log_index": index},
+				"%s approved request %s in log entry %d.", operator, v.ID, index), nil
+		})
 }
 
 // approve submits the approval of the signers' organisation, and returns that organisation's name and the log index.

@@ -31,9 +31,9 @@ func newRequest() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "request --app ID --sub SUB --reference TEXT --signer KEY --key FILE --out FILE",
 		Short: "File a request, as the regulator",
-		Long: `File a request to identify the person who has a sub at an app. The app and the reference are public, so put no
-personal data into the reference. The sub goes only into the request file. Keep that file, and give a copy to the admins
-of the app's operator.`,
+		Long: `File a request to identify the person who has a sub at an app. The app and the reference are public,
+so put no personal data into the reference. The sub goes only into the request file. Keep that file, and give a copy
+to the admins of the app's operator.`,
 		Example: `  quorate audit disclosure request --app "$CLIENT_ID" --sub "$SUB" --reference "Order 2030/17" \
     --signer q/orgs/regulator/service.key --key regulator.age --out case-17.request`,
 	}
@@ -41,7 +41,8 @@ of the app's operator.`,
 	cmd.Flags().StringVar(&f.subject, "sub", "", "the account's sub at that app")
 	cmd.Flags().StringVar(&f.reference, "reference", "", "the legal basis, such as the number of a court order")
 	cmd.Flags().StringVar(&f.signer, "signer", "", "the regulator's service key, as a file or a KMS URI")
-	cmd.Flags().StringVar(&f.key, "key", "", "the age key that decrypts the result; it is generated if the file is missing")
+	cmd.Flags().StringVar(&f.key, "key", "",
+		"the age key that decrypts the result; it is generated if the file is missing")
 	cmd.Flags().StringVar(&f.out, "out", "", "the request file to write")
 	cmd.Flags().DurationVar(&f.valid, "valid", 14*24*time.Hour, "time until the request expires, less than 2160h")
 	cli.Require(cmd, "app", "sub", "reference", "signer", "key", "out")
@@ -61,9 +62,15 @@ func (f *requestFlags) run(cmd *cobra.Command, c *client.Client, _ []string) (_ 
 	if err := input.WritePrivateJSON(f.out, opening); err != nil { // A request whose opening is lost would be useless.
 		return nil, err
 	}
-	terms := disclosure.Terms{App: f.app, Reference: f.reference, Recipient: key.Recipient(), Expires: time.Now().Add(f.valid)}
+	terms := disclosure.Terms{
+		App:       f.app,
+		Reference: f.reference,
+		Recipient: key.Recipient(),
+		Expires:   time.Now().Add(f.valid),
+	}
 	err = disclosure.File(cmd.Context(), caller, opening, terms)
-	if code, ok := reason.CodeOf(err); ok && code.Verdict() { // After any other error, the request may be on the ledger.
+	// After any other error, the request may be on the ledger.
+	if code, ok := reason.CodeOf(err); ok && code.Verdict() {
 		return nil, errors.Join(err, os.Remove(f.out))
 	} else if err != nil {
 		return nil, err
@@ -103,30 +110,31 @@ func newFetch() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "fetch FILE --key FILE",
 		Short: "Fetch and decrypt the result, as the regulator",
-		Long: `Send a request file to the app's operator, and print the person if both operators have approved. The first fetch
-after the approval of the app's operator puts the name of the home operator on the ledger. If that is another operator,
-fetch again after its admins have approved. The ledger records every fetch that succeeds.`,
+		Long: `Send a request file to the app's operator, and print the person if both operators have approved. The
+first fetch after the approval of the app's operator puts the name of the home operator on the ledger. If that is
+another operator, fetch again after its admins have approved. The ledger records every fetch that succeeds.`,
 		Example: "  quorate audit disclosure fetch case-17.request --key regulator.age",
 		Args:    cobra.ExactArgs(1),
 	}
 	outboundPolicy := cli.OutboundFlags(cmd)
 	cmd.Flags().StringVar(&keyFile, "key", "", "the age key that the request names")
 	cli.Require(cmd, "key")
-	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*disclosure.Result, error) {
-		var opening disclosure.Opening
-		if err := input.ReadJSON(args[0], &opening); err != nil {
-			return nil, err
-		}
-		key, err := readKey(keyFile)
-		if err != nil {
-			return nil, err
-		}
-		policy, err := outboundPolicy()
-		if err != nil {
-			return nil, err
-		}
-		return disclosure.Fetch(cmd.Context(), c, policy, opening, key)
-	}, printResult)
+	return cli.Query(cmd,
+		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*disclosure.Result, error) {
+			var opening disclosure.Opening
+			if err := input.ReadJSON(args[0], &opening); err != nil {
+				return nil, err
+			}
+			key, err := readKey(keyFile)
+			if err != nil {
+				return nil, err
+			}
+			policy, err := outboundPolicy()
+			if err != nil {
+				return nil, err
+			}
+			return disclosure.Fetch(cmd.Context(), c, policy, opening, key)
+		}, printResult)
 }
 
 func printResult(w io.Writer, r *disclosure.Result) error {
@@ -139,7 +147,8 @@ func printResult(w io.Writer, r *disclosure.Result) error {
 	case r.Consented:
 		printFields(w, "app", r.Operator+" holds this person's consent to the app")
 	default:
-		printFields(w, "app", r.Operator+" holds no consent of this person to the app; only the app's operator links them")
+		printFields(w, "app",
+			r.Operator+" holds no consent of this person to the app; only the app's operator links them")
 	}
 	return nil
 }

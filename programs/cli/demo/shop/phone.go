@@ -83,6 +83,9 @@ func (s *shop) decide(r *http.Request) (string, error) {
 	if r.PostFormValue("deny") != "" {
 		return "Denied.", p.Customer.Phone.Deny(r.Context(), &p.Request)
 	}
-	declined := slices.DeleteFunc(slices.Clone(p.Approval.Claims), func(c string) bool { return slices.Contains(r.PostForm["claim"], c) })
-	return "Approved.", p.Customer.Phone.Approve(r.Context(), &p.Request, phone.Choice{Code: r.PostFormValue("code"), Declined: declined})
+	declined := slices.DeleteFunc(slices.Clone(p.Approval.Claims), func(c string) bool {
+		return slices.Contains(r.PostForm["claim"], c)
+	})
+	return "Approved.", p.Customer.Phone.Approve(r.Context(), &p.Request,
+		phone.Choice{Code: r.PostFormValue("code"), Declined: declined})
 }

@@ -1,5 +1,5 @@
-// Package shop is the sample app of "quorate demo login". This file signs people in with coreos/go-oidc, as any app would.
-// The file phone.go simulates their phones.
+// Package shop is the sample app of "quorate demo login". This file signs people in with coreos/go-oidc, as any app
+// would. The file phone.go simulates their phones.
 package shop
 
 import (
@@ -65,7 +65,9 @@ func New(ctx context.Context, cfg Config) (http.Handler, error) {
 		return nil, err
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { s.render(w, http.StatusOK, "home", s.customers) })
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+		s.render(w, http.StatusOK, "home", s.customers)
+	})
 	mux.HandleFunc("GET "+LoginPath, s.start)
 	mux.HandleFunc("GET "+CallbackPath, s.finish)
 	mux.HandleFunc("GET "+PhonePath, func(w http.ResponseWriter, r *http.Request) { s.showPhone(w, r, "") })
@@ -86,7 +88,8 @@ func (s *shop) start(w http.ResponseWriter, r *http.Request) {
 	http.SetCookie(w, &http.Cookie{Name: attemptCookie, Value: state + ":" + nonce + ":" + verifier, Path: CallbackPath,
 		HttpOnly: true, SameSite: http.SameSiteLaxMode})
 	fresh := oauth2.SetAuthURLParam("prompt", "login") // One browser plays several customers.
-	http.Redirect(w, r, s.oauth.AuthCodeURL(state, coreos.Nonce(nonce), oauth2.S256ChallengeOption(verifier), fresh), http.StatusSeeOther)
+	http.Redirect(w, r, s.oauth.AuthCodeURL(state, coreos.Nonce(nonce), oauth2.S256ChallengeOption(verifier), fresh),
+		http.StatusSeeOther)
 }
 
 // finish shows what the app has learned. A real app would start its own session instead.

@@ -1,6 +1,7 @@
 // Package operatorstest runs the development consortium with the operators' services inside a test's process.
 //
-// It imports every component of a service. A component's tests that use it must therefore be in an external test package.
+// It imports every component of a service. A component's tests that use it must therefore be in an external test
+// package.
 package operatorstest
 
 import (
@@ -56,7 +57,10 @@ func withClients(t testing.TB, running *operators.Operator) Operator {
 	o := Operator{Operator: running, Roots: x509.NewCertPool()}
 	chain := running.Env.Issuer.Chain()
 	o.Roots.AddCert(chain[len(chain)-1])
-	o.HTTP = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: o.Roots}}, Timeout: time.Minute}
+	o.HTTP = &http.Client{
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: o.Roots}},
+		Timeout:   time.Minute,
+	}
 	t.Cleanup(o.HTTP.CloseIdleConnections)
 	var err error
 	o.Admin, err = admin.Open(running.AdminFile())
@@ -84,7 +88,8 @@ func (n *Net) Deliver(t testing.TB, serial string, to Operator) devnettest.Devic
 // Operate submits one operation, and fails the test unless the ledger accepts it.
 func (n *Net) Operate(t testing.TB, op ledger.Op, args any, signers ...ledger.Signer) {
 	t.Helper()
-	result, err := n.Client.Operate(t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone, time.Now(), signers...)
+	result, err := n.Client.Operate(t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone,
+		time.Now(), signers...)
 	testkit.Check(t, err)
 	if code := result.Verdicts[0].Code; !code.OK() {
 		t.Fatalf("the ledger refused the operation: %s", code)
