@@ -83,7 +83,7 @@ var orderBugs = []bug{
 		[]edit{{"	if handOn && engine != nil {", "	if handOn && engine != nil && len(r.cfg.Members) > 99 {"}},
 		"ledger/order", "TestRaftTransfersLeadershipOnClose"},
 	{"wait-for-silent-member", "a silent member does not stop the next log from starting",
-		"ledger/order/rafttransport.go",
+		"ledger/order/raftstream.go",
 		[]edit{{"closed: context.AfterFunc(s.ended, func() { _ = c.Close() }),", "closed: nil,"}}, "ledger/order",
 		"TestRaftRetiresDespiteSilentPeer"},
 	{"resigned-for-a-moment", "a leader whose disk hangs stops leading", "ledger/order/raftlead.go",
