@@ -67,6 +67,8 @@ func (s *session) printContext(w io.Writer, o wire.Operation, pending bool) erro
 		cli.PrintCode(w, "", ruleChange(s.cmd.Context(), s.client, op))
 	case *ledger.Deploy:
 		return s.showSource(w, op, pending)
+	default:
+		cli.PrintCode(w, "  | ", describe.Operation(o, describe.Names{}).Text)
 	}
 	return nil
 }
