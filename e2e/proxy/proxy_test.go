@@ -350,6 +350,9 @@ func TestProxyUnaltered(t *testing.T) {
 			// The owner's name is looked up only for display, and the result does not depend on it.
 			delete(w.traffic.seen, "records")
 			delete(w.traffic.seen, "receipts")
+			if v.command == "audit log" { // It also shows the names of namespaces.
+				delete(w.traffic.seen, "many receipts")
+			}
 		}
 		if len(w.traffic.seen) != len(v.classes) {
 			t.Errorf("%s sent requests of a class that its case does not list: %v", v.name, w.traffic.seen)

@@ -165,8 +165,8 @@ func newNamer(ctx context.Context, c *client.Client, operations ...wire.Operatio
 	return n
 }
 
-// Names returns a function that gives the verified name for the hex id of an organisation, or the id if the lookup
-// fails.
+// Names returns a function that gives the verified name for the hex id of an organisation or a namespace, or the id
+// if the lookup fails.
 func Names(ctx context.Context, c *client.Client) func(id string) string {
 	return newNamer(ctx, c).name
 }
