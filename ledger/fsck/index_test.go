@@ -27,7 +27,12 @@ import (
 // another of Pebble's files must be blamed on the index, unless a node still reads the same state.
 func TestFlippedIndexBit(t *testing.T) {
 	d := build(t)
-	want := d.records(t)
+	readState := func() map[string][]byte {
+		all := d.records(t)
+		delete(all, layout.FinalKey) // It may lose a renewal of its cosignatures, as it can in a crash.
+		return all
+	}
+	want := readState()
 	for name, data := range contents(t, d.fs, "node/index") {
 		rel := strings.TrimPrefix(name, "node/")
 		if len(data) == 0 {
@@ -40,7 +45,7 @@ func TestFlippedIndexBit(t *testing.T) {
 					t.Errorf("bit %d of %s: the table is not named: %v", bit, rel, findings)
 				}
 			case reports(findings, "index"):
-			case fsck.Differs(findings) || !maps.EqualFunc(d.records(t), want, bytes.Equal):
+			case fsck.Differs(findings) || !maps.EqualFunc(readState(), want, bytes.Equal):
 				t.Errorf("bit %d of %s: the index is not named: %v", bit, rel, findings)
 			}
 		})
