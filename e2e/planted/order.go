@@ -64,7 +64,7 @@ var orderBugs = []bug{
 		[]edit{{"if b.left <= 0 {", "if b.limit <= 0 {"}, {"p[:min(len(p), b.left)]", "p"}}, "ledger/order",
 		"TestRaftLongMessage"},
 	{"decode-any-form", "a peer cannot exhaust a member's memory with many one-byte entries",
-		"ledger/order/rafttransport.go",
+		"ledger/order/raftstream.go",
 		[]edit{{"		return checkedConn{b, newMessageReader(b, false)}, nil\n", "		return b, nil\n"}},
 		"ledger/order", "TestRaftManyEntries"},
 	{"stop-on-block-without-effect", "a single-member consortium continues after a block without effect",
