@@ -30,7 +30,7 @@ these rights:
   activate  activate a device that the organisation holds
   issue     publish operator certificates, and revoke those that it published
   call      submit and cosign calls of the contracts that the admins name for it
-  appoint   appoint bare keys to roles in those contracts, and withdraw bare keys in any contract
+  appoint   appoint bare keys to roles in those contracts, and withdraw them even after it loses a contract
   read      read a private channel`
 	return cmd
 }
