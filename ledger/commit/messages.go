@@ -74,6 +74,8 @@ type (
 		Heard   int  // number of current members heard from in the last few seconds, including this one
 		Waiting bool // valid transactions submitted here have waited a long time for a block
 		Halted  bool // the driver defers a block, so a stall is no reason for this member to ask for a new log
+		// Stranded means that the orderer of the open log can never deliver another block.
+		Stranded bool
 	}
 
 	// Vote carries a peer's vote, parsed by ledger.ParseVoteMessage but not yet verified.

@@ -38,6 +38,10 @@ func (m *Machine) onTick(in Tick, now ledger.Millis) {
 	if m.memory.promises.Sealed > m.chain.log {
 		m.stuck.opening += passed
 	}
+	if in.Stranded {
+		m.stuck.contested += passed // Waiting longer would not help, so the short limit applies.
+		return
+	}
 	if !m.votes.hasUnfinalised() && !in.Waiting {
 		m.stuck.stalled, m.stuck.contested = 0, 0
 		return

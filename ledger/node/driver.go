@@ -224,7 +224,7 @@ func (d *driver) execute(parent *state.State, b *ledger.Block) (*state.Executed,
 // tick returns the periodic input for the commit machine.
 func (d *driver) tick() commit.Tick {
 	return commit.Tick{Heard: 1 + d.exchange.countReachable(d.roster.members(), d.cfg.Now()),
-		Halted: d.guard.halted(d.progress()), Waiting: d.waiters.longerThan(waitsFor)}
+		Halted: d.guard.halted(d.progress()), Waiting: d.waiters.longerThan(waitsFor), Stranded: d.ordering.stranded()}
 }
 
 // pollIfStuck asks the peers for their cosignatures when a block is still not final one tick later.

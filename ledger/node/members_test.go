@@ -229,3 +229,41 @@ func TestOneMemberGrows(t *testing.T) {
 	publish("ca-b")
 	check(one)
 }
+
+// TestFounderRolledBack starts a member from a directory of the time when it was alone, and was its own quorum.
+func TestFounderRolledBack(t *testing.T) {
+	t.Parallel()
+	c := &cluster{Cluster: nodetest.NewGovernedCluster(t, 12, 1, "ca-b"), t: t, ctx: testContext(t)}
+	c.Start("ca-a")
+	c.Stop("ca-a")
+	restore := c.Save("ca-a")
+	c.Start("ca-a")
+	c.changeMembers("ca-a", c.C.Joins("ca-b"))
+	c.Start("ca-b")
+	c.publishOne("ca-b", 1)
+	c.Stop("ca-a")
+	restore()
+	if err := c.Refused(c.ctx, "ca-a"); !errors.Is(err, node.ErrRolledBack) {
+		t.Errorf("got %v, want ErrRolledBack", err)
+	}
+}
+
+// TestLastMemberStranded stops one of two members as soon as its removal is final, while Raft still needs its vote.
+func TestLastMemberStranded(t *testing.T) {
+	t.Parallel()
+	c := &cluster{Cluster: nodetest.NewGovernedCluster(t, 12, 2), t: t, ctx: testContext(t)}
+	c.Configure = func(_ string, cfg *node.Config) { cfg.ContestedAfter = time.Second }
+	c.Start("ca-a", "ca-b")
+	c.changeMembers("ca-b", ledgertest.Leaves("ca-a"))
+	c.Stop("ca-b")
+	c.Stop("ca-a")
+	c.Start("ca-b")
+	c.publishOne("ca-b", 1)
+}
+
+// publishOne publishes a certificate in a cluster that has no oracle.
+func (c *cluster) publishOne(name string, nonce uint64) {
+	c.t.Helper()
+	body := ledgertest.Publish(c.C.Device(fmt.Sprint("ACME-", nonce), "acme-cells.example", 0))
+	c.submitOne(name, c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{body}, "acme-cells/line"))
+}

@@ -63,6 +63,12 @@ func (o *ordering) status() order.Status {
 	return order.Status{Engine: "none", Tolerates: "nothing", Error: "the orderer is being started"}
 }
 
+// stranded reports whether the engine of the open log can never elect a leader again.
+func (o *ordering) stranded() bool {
+	engine := o.raft()
+	return engine != nil && engine.Stranded()
+}
+
 // runs reports whether the engine of a log is running.
 func (o *ordering) runs(log uint64) bool {
 	engine := o.current.Load()

@@ -106,6 +106,11 @@ var ErrRolledBack = errors.New("the directory is older than what this member has
 //
 // It queries the peers that have not answered yet, and reports whether enough have now answered.
 func (r *recall) ask(ctx context.Context) (enough bool, err error) {
+	// A sole member is its own quorum, so a directory from before others joined would fork the log. The member cannot
+	// wait for its configured peers, because it also has their addresses before they join.
+	if len(r.roster.others()) == 0 && r.exchange.discoverMemberSets(ctx) {
+		return false, nil
+	}
 	for _, peer := range r.roster.others() {
 		if r.heard[peer] {
 			continue

@@ -173,6 +173,16 @@ func (r *Raft) removesItself() bool {
 	return !slices.Contains(known[len(known)-1], r.cfg.Self) && len(r.voters()) <= 2
 }
 
+// Stranded reports whether this engine can never elect a leader again. That happens to the last member if the other one
+// stops before the configuration has dropped it, because nobody can dial a removed member for its vote.
+func (r *Raft) Stranded() bool {
+	names, _ := r.now()
+	if _, err := r.running(); err != nil || !slices.Equal(names, []string{r.cfg.Self}) {
+		return false
+	}
+	return r.leader() == "" && slices.ContainsFunc(r.voters(), func(name string) bool { return name != r.cfg.Self })
+}
+
 // step makes the next configuration change, if one is needed.
 func (r *Raft) step(engine *raft.Raft) error {
 	r.changing.Lock()
