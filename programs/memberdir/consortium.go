@@ -63,7 +63,7 @@ func Create(dir string, block []byte, genesis string) (*Consortium, error) {
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	if err := writeGenesis(dir, block, bootstrap.FirstPolicy(channel.Set, time.Now())); err != nil {
+	if err := WriteGenesis(dir, block, bootstrap.FirstPolicy(channel.Set, time.Now())); err != nil {
 		return nil, err
 	}
 	return writeMemberDirs(dir, channel, addresses, nil)
@@ -120,9 +120,9 @@ func readAddresses(genesis string, set *ledger.MemberSet) (map[string]bootstrap.
 	return addresses, nil
 }
 
-// writeGenesis writes the trust policy and the genesis block to dir. It completes the work of an interrupted run, but
+// WriteGenesis writes the trust policy and the genesis block to dir. It completes the work of an interrupted run, but
 // never overwrites the files of another consortium.
-func writeGenesis(dir string, genesis, policy []byte) error {
+func WriteGenesis(dir string, genesis, policy []byte) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return input.Usage(err)
 	}
@@ -130,13 +130,13 @@ func writeGenesis(dir string, genesis, policy []byte) error {
 	existing, err := os.ReadFile(block)
 	if err == nil && !bytes.Equal(existing, genesis) || err != nil && !errors.Is(err, os.ErrNotExist) {
 		return input.Usage(fmt.Errorf("%s already holds a different genesis block; "+
-			"a consortium is bootstrapped only once", block))
+			"a channel is bootstrapped only once, in a directory of its own", block))
 	}
 	if _, err := os.Lstat(file); err == nil {
 		old, err1 := input.ReadPolicy(file)
 		own, err2 := tlog.ParsePolicy(policy)
 		if err1 != nil || err2 != nil || old.Fingerprint() != own.Fingerprint() {
-			return input.Usage(fmt.Errorf("%s exists and belongs to another consortium", file))
+			return input.Usage(fmt.Errorf("%s exists and belongs to another consortium or channel", file))
 		}
 	} else if err := input.WriteNamed(file, policy); err != nil {
 		return err
@@ -153,11 +153,7 @@ func writeMemberDir(dir string, c *member.Config, genesis, policy []byte) (strin
 	if err != nil {
 		return "", err
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", input.Usage(err)
-	}
-	if err := errors.Join(input.WriteNamed(filepath.Join(dir, bootstrap.GenesisName), genesis),
-		input.WriteNamed(filepath.Join(dir, bootstrap.PolicyName), policy)); err != nil {
+	if err := WriteGenesis(dir, genesis, policy); err != nil {
 		return "", err
 	}
 	path := filepath.Join(dir, configName)

@@ -181,11 +181,10 @@ func (f *createFlags) createAdditional(d *ledger.ChannelDraft, signatures []stri
 	if err := os.MkdirAll(f.out, 0o700); err != nil {
 		return nil, input.Usage(err)
 	}
-	err = input.WriteEach(map[string][]byte{
-		filepath.Join(f.out, bootstrap.GenesisName): block,
-		filepath.Join(f.out, ProposalName):          ledger.EncodeBody(ledger.OpChannel, c),
-		filepath.Join(f.out, bootstrap.PolicyName):  bootstrap.FirstPolicy(d.Members(), time.Now()),
-	})
+	if err := memberdir.WriteGenesis(f.out, block, bootstrap.FirstPolicy(d.Members(), time.Now())); err != nil {
+		return nil, err
+	}
+	err = input.WriteNamed(filepath.Join(f.out, ProposalName), ledger.EncodeBody(ledger.OpChannel, c))
 	if err != nil {
 		return nil, err
 	}
