@@ -53,12 +53,23 @@ func LoadRule(text string, fields []string) (*Rule, error) {
 }
 
 // checkRule rejects load statements and misspelt fields. A misspelt field would otherwise be found only after the vote,
-// when it rejects a certificate.
+// when it rejects a certificate. It also rejects redefined built-in names, which would mislead the voters.
 func checkRule(file *syntax.File, fields []string) {
 	syntax.Walk(file, func(n syntax.Node) bool {
 		switch n := n.(type) {
 		case *syntax.LoadStmt:
 			rejectf(n.Load, "a rule cannot load a library")
+		case *syntax.AssignStmt:
+			keepBuiltins(n.LHS)
+		case *syntax.ForStmt:
+			keepBuiltins(n.Vars)
+		case *syntax.ForClause:
+			keepBuiltins(n.Vars)
+		case *syntax.DefStmt:
+			keepBuiltins(n.Name)
+			keepBuiltins(n.Params...)
+		case *syntax.LambdaExpr:
+			keepBuiltins(n.Params...)
 		case *syntax.DotExpr:
 			if name := n.Name.Name; !slices.Contains(fields, name) && !isMethod(name) {
 				rejectf(n.Name.NamePos, "a certificate has no field %s, and no value has such a method", name)
@@ -66,6 +77,28 @@ func checkRule(file *syntax.File, fields []string) {
 		}
 		return true
 	})
+}
+
+// keepBuiltins rejects a parameter or the target of an assignment if it has a built-in name.
+func keepBuiltins(targets ...syntax.Expr) {
+	for _, target := range targets {
+		switch e := target.(type) {
+		case *syntax.Ident:
+			if ruleNames().Has(e.Name) {
+				rejectf(e.NamePos, "%s is a built-in name; choose another", e.Name)
+			}
+		case *syntax.TupleExpr:
+			keepBuiltins(e.List...)
+		case *syntax.ListExpr:
+			keepBuiltins(e.List...)
+		case *syntax.ParenExpr:
+			keepBuiltins(e.X)
+		case *syntax.BinaryExpr: // name=default
+			keepBuiltins(e.X)
+		case *syntax.UnaryExpr: // *name
+			keepBuiltins(e.X)
+		}
+	}
 }
 
 // isMethod reports whether any type has a method with this name.
