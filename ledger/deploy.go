@@ -62,8 +62,8 @@ func SplitSource(source []byte) (bodies [][]byte, parts []Hash) {
 }
 
 // Appoint gives a key a role in a contract, or withdraws it. The organisation's admins sign it. For a bare key, the
-// organisation's service key with RightAppoint may sign instead. That key needs a CallRight for the contract, unless it
-// withdraws.
+// organisation's service key with RightAppoint may sign instead. That key needs a CallRight for the contract. To
+// withdraw a role, a right that has ended is enough.
 type Appoint struct {
 	Contract     string `cbor:"1,keyasint"`
 	Organisation OrgID  `cbor:"2,keyasint"`

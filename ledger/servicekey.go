@@ -10,8 +10,9 @@ const (
 	RightActivate uint64 = 1 << 4 // activate a device that the organisation holds
 	RightIssue    uint64 = 1 << 5 // publish operator certificates, and revoke those that it published
 	RightCall     uint64 = 1 << 6 // call the contracts that its CallRights name
-	RightAppoint  uint64 = 1 << 7 // appoint bare keys to roles in those contracts, and withdraw them in any
-	RightRead     uint64 = 1 << 8 // read a private channel
+	// appoint bare keys to roles in those contracts, and withdraw them even after a right ends
+	RightAppoint uint64 = 1 << 7
+	RightRead    uint64 = 1 << 8 // read a private channel
 
 	// AllRights has every right of a line key or service key.
 	AllRights = RightRead<<1 - 1
