@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
@@ -49,6 +50,7 @@ func (w *world) expect(want map[string]string) {
 }
 
 func TestListsFollowTheLedger(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	w := newWorld(t, 1)
 	noon := time.Now().UTC().AddDate(3, 0, 0).Truncate(24 * time.Hour).Add(12 * time.Hour)

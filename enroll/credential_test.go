@@ -17,12 +17,14 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestCredentials runs on SQLite, and then on PostgreSQL with the same ledger.
 func TestCredentials(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	f := newFixture(t)
 	run := func(t *testing.T) {

@@ -90,6 +90,7 @@ func (f *fixture) importNote(ca, name string, revoke bool, entries ...string) er
 }
 
 func TestForeignDevices(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	testForeignDevices(newFixture(t))
 }

@@ -43,6 +43,7 @@ func (f *fixture) awaitVendorRevocations(want ...string) (list []enroll.VendorRe
 }
 
 func TestIndependentActivations(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	testIndependentActivations(t, storetest.SQLite(t))
 }
@@ -159,6 +160,7 @@ func (l hidingLedger) Devices(ctx context.Context, ids []ledger.Hash) ([]*client
 }
 
 func TestNodeCannotHideIndependence(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	f := newFixture(t)
 	f.stop()

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/gateway"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
@@ -17,6 +18,7 @@ import (
 // TestLightDecidesLikeFull gives light and full gateways the same histories. A light gateway that has watched them and
 // one that meets their result must both agree with the full one.
 func TestLightDecidesLikeFull(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	h := newHistory(t)
 	// want has a certificate's admission by a rule on profiles and vendors, and then by a rule on holders.

@@ -25,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/gateway"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
@@ -175,6 +176,7 @@ func writePEM(t *testing.T, certs ...*x509.Certificate) string {
 }
 
 func TestFiles(t *testing.T) {
+	testtier.Slow(t)
 	n := operatorstest.Start(t, 1)
 	device, issuer := n.Deliver(t, "ACME-A", n.OpOne), n.OpOne.Env.Issuer
 	identity := testkit.Must(x509.ParseCertificate(device.DER))

@@ -113,6 +113,7 @@ func (r *running) awaitFailure(t *testing.T) {
 }
 
 func TestLightRefusesForgedRecords(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	h := newHistory(t)
 	good, goodOp := h.enrol("ACME-GOOD", false)
@@ -248,6 +249,7 @@ func TestLightLeavesASlowNode(t *testing.T) {
 }
 
 func TestLightKeepsItsSnapshot(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	h := newHistory(t)
 	a, b := h.Publish(t, "ACME-A"), h.Publish(t, "ACME-B")
@@ -306,6 +308,7 @@ func TestLightAdmitsACertificateThatIsNewerThanItsSnapshot(t *testing.T) {
 }
 
 func TestLightBoundsLookups(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	h := newHistory(t)
 	known, newcomer := h.Publish(t, "ACME-KNOWN"), h.Publish(t, "ACME-NEW")

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/gateway"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
@@ -237,6 +238,7 @@ func TestLightCountsOnlyComparableAnswers(t *testing.T) {
 
 // TestLightNoticesChangesOfRememberedDevices changes devices in entries that the gateway has never fetched.
 func TestLightNoticesChangesOfRememberedDevices(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	h := newHistory(t)
 	line := h.otherLine()
@@ -276,6 +278,7 @@ func TestLightNoticesChangesOfRememberedDevices(t *testing.T) {
 // TestLightCountsMembers looks devices up while one node drops every request. Only f+1 members can show the
 // profile of an orphan, however many URLs they have.
 func TestLightCountsMembers(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	h := newHistoryOf(t, 4)
 	_, plain := h.enrol("ACME-PLAIN", false)

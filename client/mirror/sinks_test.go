@@ -26,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -221,6 +222,7 @@ func (h *history) clientWith(t *testing.T, f fault) (*client.Client, *atomic.Int
 // TestSinks runs every fault against every kind of sink. Each sink has read the first part of the history, and must
 // reach its end, which has a revocation, a contract's write and a bulk revocation.
 func TestSinks(t *testing.T) {
+	testtier.Slow(t)
 	h, proceed := newHistory(t)
 	sinks := map[string]*checkedSink{}
 	for kind, open := range subjects {

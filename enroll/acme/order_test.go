@@ -12,18 +12,21 @@ import (
 	"time"
 
 	"github.com/mholt/acmez/v3"
+
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestDatabases runs the tests that cover every query: on SQLite, and on two instances that share a PostgreSQL
 // database.
 func TestDatabases(t *testing.T) {
+	testtier.Slow(t)
 	run := func(t *testing.T, dbs ...*sql.DB) {
 		t.Run("acmez", func(t *testing.T) {
 			testLifecycle(t, newService(t, dbs...))

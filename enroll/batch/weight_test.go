@@ -16,12 +16,14 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestCostlySignaturesGoThrough submits more certificates of a CA than the weight of a block allows.
 func TestCostlySignaturesGoThrough(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	x := newFactory(t)
 	line := x.registration(t)

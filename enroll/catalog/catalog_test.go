@@ -114,6 +114,7 @@ func postgres(t *testing.T) *sql.DB {
 func TestSQLite(t *testing.T) { testCatalog(newFixture(t, storetest.SQLite(t))) }
 
 func TestPostgres(t *testing.T) {
+	testtier.Slow(t)
 	testCatalog(newFixture(t, postgres(t)))
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -88,6 +89,7 @@ func TestWebhook(t *testing.T) {
 }
 
 func TestWebhookOnPostgreSQL(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	testWebhook(t, storetest.Postgres(t))
 }

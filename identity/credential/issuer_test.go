@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -114,6 +115,7 @@ func TestBatchIsUnlinkable(t *testing.T) {
 }
 
 func TestRevocation(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	t.Run("SQLite", func(t *testing.T) { testRevocation(t, storetest.SQLite(t)) })
 	t.Run("PostgreSQL", func(t *testing.T) {

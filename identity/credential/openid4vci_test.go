@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -85,6 +86,7 @@ func (w *world) answers(what string, answer object, wantError any) {
 }
 
 func TestWallets(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	t.Run("SQLite", func(t *testing.T) { testWallets(t, storetest.SQLite(t)) })
 	t.Run("PostgreSQL", func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -97,6 +98,7 @@ func (v visitor) openAccount(home *operator) *tab {
 }
 
 func TestEveryWayOutEndsEverything(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	forBoth(t, func(t *testing.T, o, home *operator, v visitor) {
 		home.complete()
@@ -206,6 +208,7 @@ func TestLostAndRemovedKeysNotifyApps(t *testing.T) {
 }
 
 func TestSuspensionNotifiesApps(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	one := newWorld(t).operator("op-one")
 	two := one.operatorOn("op-two", storetest.Postgres(t))

@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -187,6 +188,7 @@ func TestWithdrawnApp(t *testing.T) {
 }
 
 func TestProofOverTime(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	for name, database := range map[string]func(*testing.T) string{
 		"SQLite":     func(t *testing.T) string { return storetest.SQLiteFile(t) },

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry/registrytest"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -269,6 +270,7 @@ func TestWithdrawalsDuringAnOutage(t *testing.T) {
 }
 
 func TestPostgreSQL(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	db := testkit.Must(servicedb.Open(t.Context(), storetest.Postgres(t)))
 	defer db.Close()

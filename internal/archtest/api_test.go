@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 var update = flag.Bool("update", false, "rewrite the lists of linked modules")
@@ -149,6 +151,7 @@ func exposedBy(typ types.Type) (parts []types.Type) {
 
 // TestOtherModule builds testdata/program in a module of its own, which cannot import internal packages.
 func TestOtherModule(t *testing.T) {
+	testtier.Slow(t)
 	root, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)

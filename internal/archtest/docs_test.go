@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // TestLinks checks that every relative link in a Markdown file leads to a file, and to one of its headings.
@@ -57,6 +59,7 @@ func hasAnchor(page, anchor string) bool {
 
 // TestProgram checks that the example program in docs/guides/gateway/relying-party.md compiles.
 func TestProgram(t *testing.T) {
+	testtier.Slow(t)
 	text, err := os.ReadFile("docs/guides/gateway/relying-party.md")
 	if err != nil {
 		t.Fatal(err)

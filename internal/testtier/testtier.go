@@ -9,6 +9,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -24,6 +27,18 @@ func Soak(t testing.TB) {
 	t.Helper()
 	if !Soaking() {
 		t.Skip("soak test: set QUORATE_LONG=1 to run it")
+	}
+}
+
+// Slow skips the test unless it was built with the tag e2e, or the soak is running. It is for a test that takes several
+// seconds, in a file whose other tests are quick. It must be the test's first statement, where .ci/e2e looks for it.
+func Slow(t testing.TB) {
+	t.Helper()
+	tagged := func(s debug.BuildSetting) bool {
+		return s.Key == "-tags" && slices.Contains(strings.Split(s.Value, ","), "e2e")
+	}
+	if info, ok := debug.ReadBuildInfo(); ok && !Soaking() && !slices.ContainsFunc(info.Settings, tagged) {
+		t.Skip("slow test: pass -tags e2e to run it")
 	}
 }
 

@@ -387,6 +387,7 @@ func alteredBlock(w *world, change func(*ledger.Header)) *ledger.Block {
 // TestRandomSchedules feeds the machine inputs in random order, with crashes and dishonest cosigners. Only the agreed
 // history may become final, signatures must never go back, and every block must be final at the end.
 func TestRandomSchedules(t *testing.T) {
+	testtier.Slow(t)
 	rounds := 12
 	if testtier.Long() {
 		rounds = 400

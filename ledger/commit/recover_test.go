@@ -89,6 +89,7 @@ func TestRecoverFindsForgottenPromises(t *testing.T) {
 
 // TestRecoverRegressions runs schedules that once found a bug.
 func TestRecoverRegressions(t *testing.T) {
+	testtier.Slow(t)
 	for seed, found := range map[uint64]string{
 		1795860229614108850: "a member forgot its votes when its orderer delivered a different chain after a crash",
 		1795860183317471337: "after a crash, the orderer redelivered an abandoned branch, " +

@@ -22,6 +22,7 @@ import (
 // To repeat a failed schedule and log every step, set QUORATE_SEED to its seed and QUORATE_SCHEDULES to 1, and run go
 // test -v -run 'TestSimulate$'. A long run, such as QUORATE_SCHEDULES=120000, also needs -timeout 0.
 func TestSimulate(t *testing.T) {
+	testtier.Slow(t)
 	runSchedules(t, counts{short: 300, long: 12_200}, simulationEvents,
 		1000, func(seed uint64, s stats, report func(string, ...any)) error {
 			return runSchedule(seed, noBug, s, report)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/reason"
@@ -15,6 +16,7 @@ import (
 // TestRevocationsAmongCalls checks that both revocations and calls become final when four members receive them
 // together.
 func TestRevocationsAmongCalls(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	n := devnettest.Start(t, 4)
 	n.Deploy(t, "store", storeSource, nil)

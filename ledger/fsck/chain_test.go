@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -251,6 +252,7 @@ func TestRevalidation(t *testing.T) {
 
 // TestTileDamage uses more than 65,536 entries, so that there is a full tile of level 1.
 func TestTileDamage(t *testing.T) {
+	testtier.Slow(t)
 	const size = 65536 + 256 + 3
 	fs := vfs.NewMem()
 	var tree tlog.TileTree

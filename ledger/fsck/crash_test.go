@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
 	"github.com/quorate-pki/quorate/ledger/fsck"
@@ -24,6 +25,7 @@ import (
 
 // TestCrashLeavesNoDifference checks that fsck reports only notes after a crash at any step.
 func TestCrashLeavesNoDifference(t *testing.T) {
+	testtier.Slow(t)
 	every := ledgertest.Every(17)
 	seed := ledgertest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))

@@ -258,6 +258,7 @@ func (d dir) flips(
 
 // TestFlippedBit checks that one flipped bit in any file outside the index is detected, and that the file is named.
 func TestFlippedBit(t *testing.T) {
+	testtier.Slow(t)
 	d := build(t)
 	kinds := map[string]bool{}
 	for name, data := range contents(t, d.fs, "node") {

@@ -26,6 +26,7 @@ import (
 // TestFlippedIndexBit checks that a flipped bit in a table is always detected, and that the table is named. A bit in
 // another of Pebble's files must be blamed on the index, unless a node still reads the same state.
 func TestFlippedIndexBit(t *testing.T) {
+	testtier.Slow(t)
 	d := build(t)
 	readState := func() map[string][]byte {
 		all := d.records(t)
@@ -169,6 +170,7 @@ var kindNames = map[record.Kind]string{
 
 // TestRecords checks that a changed bit, a deletion and an addition are reported for every kind of record.
 func TestRecords(t *testing.T) {
+	testtier.Slow(t)
 	d := build(t)
 	seen := map[byte]bool{}
 	all := d.records(t)
@@ -223,6 +225,7 @@ func TestRecords(t *testing.T) {
 
 // TestFinalRecord checks that a change of any bit of the final record is detected.
 func TestFinalRecord(t *testing.T) {
+	testtier.Slow(t)
 	d := build(t)
 	value := d.records(t)[layout.FinalKey]
 	sound, err := layout.ParseFinal(value)

@@ -36,6 +36,7 @@ func (c *cluster) awaitHeight(name, what string, condition func(height uint64) b
 // TestCatchUpKeepsPendingBlocks checks that a member with three executed blocks can catch up with a peer that has
 // finalised only the first. The orderer does not redeliver the other two, so the member must keep them.
 func TestCatchUpKeepsPendingBlocks(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	height, leader := c.WaitForSameHeight(c.ctx), c.leader()

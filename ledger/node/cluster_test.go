@@ -107,6 +107,7 @@ func (c *cluster) recordAck(name string, s nodetest.Submission, res ledger.Resul
 // TestCluster checks that every member accepts transactions, that the cluster survives the loss of any one member, and
 // that all members end with the same state.
 func TestCluster(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t, 4, 0)
 	for _, name := range c.Names() {
 		c.publish(name, 3)
@@ -131,6 +132,7 @@ func TestCluster(t *testing.T) {
 // TestCatchUp checks that a member fetches entries from its peers if the orderer's log no longer reaches back far
 // enough, and then answers submissions.
 func TestCatchUp(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t, 4, 8)
 	c.publish("ca-a", 2)
 	c.Stop("ca-d")
@@ -233,6 +235,7 @@ func TestRejoin(t *testing.T) {
 // TestNoResultWithoutCosignatures checks that an executed block has no visible effect until a quorum has cosigned it.
 // No member returns a result or changes a status before then.
 func TestNoResultWithoutCosignatures(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	before := c.WaitForSameHeight(c.ctx)
@@ -341,6 +344,7 @@ func (c *cluster) awaitCosignature(at, name string) {
 // TestRolledBackDirectory checks that a member refuses to start from a directory that is older than its last
 // cosignature, and can recover once that directory is wiped.
 func TestRolledBackDirectory(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.Stop("ca-d")

@@ -228,6 +228,7 @@ var errInjected = errors.New("injected fault")
 // TestWriteFaults fails each write to the node's own files once, before or after it takes effect. The node must
 // acknowledge nothing after the fault, and must have every acknowledged result after a restart.
 func TestWriteFaults(t *testing.T) {
+	testtier.Slow(t)
 	steps := 400
 	for _, persisted := range []bool{false, true} {
 		stride := ledgertest.Every(17)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
@@ -77,6 +78,7 @@ func isDiverged(err error) bool {
 // TestDivergedFromQuorum checks that a member stops signing when a quorum cosigns a different root. The state survives
 // a restart, and ends when the directory is wiped.
 func TestDivergedFromQuorum(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.WaitForSameHeight(c.ctx)
@@ -106,6 +108,7 @@ func TestDivergedFromQuorum(t *testing.T) {
 // log, as after a faulty build. Wiping the directory does not help: its peers report the false cosignature, and it
 // refuses to start.
 func TestDivergedFromSignerMemory(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.WaitForSameHeight(c.ctx)

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -37,6 +38,7 @@ func startGovernedCluster(t *testing.T, seed uint64) *cluster {
 // TestConflictingCosignatureBecomesContradiction checks that a node stores a proof against a member that has cosigned
 // both the log and a different tree of the same size.
 func TestConflictingCosignatureBecomesContradiction(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := startGovernedCluster(t, 32)
 	c.publish("ca-a", 2)

@@ -167,6 +167,7 @@ func (c *fragileCluster) expect(what string, got, want reason.Code) {
 
 // TestStatementResumesHaltedMembers follows a block that stops every member, from the halt to the signer's quarantine.
 func TestStatementResumesHaltedMembers(t *testing.T) {
+	testtier.Slow(t)
 	c := newFragileCluster(t)
 	c.publish("ca-a", 1)
 	fatal := c.fatal("ca-d")
@@ -222,6 +223,7 @@ func TestStatementResumesHaltedMembers(t *testing.T) {
 // TestHaltedMemberCatchesUp checks that a member that halts alone needs no help, and that a statement cannot remove a
 // transaction from a block that the others have executed.
 func TestHaltedMemberCatchesUp(t *testing.T) {
+	testtier.Slow(t)
 	c := newFragileCluster(t, "ca-a", "ca-b", "ca-c")
 	c.Stop("ca-c") // without it, the block cannot become final before ca-d has halted
 	fatal := c.fatal("ca-b")

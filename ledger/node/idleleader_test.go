@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
@@ -15,6 +16,7 @@ import (
 // TestIdleLeaderIsReplaced has the leader accept transactions but order none, while a client waits at only one member.
 // The members must elect another leader without sealing the log.
 func TestIdleLeaderIsReplaced(t *testing.T) {
+	testtier.Slow(t)
 	c, idle := newIdleCluster(t, func(cfg *node.Config) { cfg.Withheld, cfg.StuckAfter = time.Second, time.Hour })
 	c.publish("ca-a", 1)
 	c.WaitForSameHeight(c.ctx)
@@ -29,6 +31,7 @@ func TestIdleLeaderIsReplaced(t *testing.T) {
 
 // TestHonestLeaderCannotBeFramed tries to make a leader look idle, with transactions that it would not order.
 func TestHonestLeaderCannotBeFramed(t *testing.T) {
+	testtier.Slow(t)
 	c := newByzantineCluster(t)
 	published := c.tx(1)
 	index := c.submitOne("ca-a", published.Raw)

@@ -126,6 +126,7 @@ func TestLeadershipMoves(t *testing.T) {
 // TestLeaderDiverges checks that a leader stops signing, accepting transactions and leading when it sees its own key on
 // a different tree. The others continue, and its orderer stores no further blocks.
 func TestLeaderDiverges(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.WaitForSameHeight(c.ctx)
@@ -212,6 +213,7 @@ func (alwaysFit) Fit(context.Context) error { return nil }
 // TestBackdatedBlock documents that a leader can backdate a block as far as the previous block. Members accept blocks
 // of any age, because a member that was down receives old ones.
 func TestBackdatedBlock(t *testing.T) {
+	testtier.Slow(t)
 	const back = 30 * time.Minute
 	c := newClusterWith(t, 4, func(c *nodetest.Cluster) {
 		pin := c.Configure

@@ -197,6 +197,7 @@ func memberNames(m *ledger.MemberSet) (out []string) {
 // TestOneMemberGrows adds a second member to a ledger of one, and then removes the first. Everything that was published
 // stays in the log.
 func TestOneMemberGrows(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := &cluster{Cluster: nodetest.NewGovernedCluster(t, 12, 1, "ca-b"), t: t, ctx: testContext(t)}
 	c.Start("ca-a")

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
@@ -37,6 +38,7 @@ func (c *cluster) awaitPending(n *node.Member, index uint64, pending bool) {
 // for every certificate that it covers, also after a restart. Earlier certificates, and those that the signers may not
 // revoke, stay valid.
 func TestPendingBulkRevocation(t *testing.T) {
+	testtier.Slow(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	c := &cluster{Cluster: nodetest.NewCluster(t, 18, 4), t: t, ctx: ctx}

@@ -91,6 +91,7 @@ func (c *cluster) awaitMissing(name string, lags bool, members ...string) {
 // TestPostQuantumDishonestMember checks that a member can neither get a false checkpoint cosigned, nor spoil a proof
 // with junk.
 func TestPostQuantumDishonestMember(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := newGovernedCluster(t, 31)
 	c.Impersonate("ca-d", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

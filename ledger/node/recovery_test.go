@@ -136,6 +136,7 @@ func (c *byzantineCluster) awaitLogContext(ctx context.Context, log uint64, name
 // gets a quorum. The members must open the next log, keep every acknowledged result, store the evidence and ban that
 // leader.
 func TestLeaderEquivocates(t *testing.T) {
+	testtier.Slow(t)
 	c := newByzantineCluster(t)
 	for _, name := range c.Names() {
 		c.publish(name, 3)

@@ -24,6 +24,7 @@ import (
 // TestRemovedMemberCannotRead removes a member while it is down. Its key must no longer fetch entries or checkpoints.
 // Its node must learn of the removal and refuse to start, even with an empty directory.
 func TestRemovedMemberCannotRead(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := newGovernedCluster(t, 15)
 	ctx := c.ctx
@@ -85,6 +86,7 @@ func TestWithdrawnRemovalIsIgnored(t *testing.T) {
 // TestWithdrawnAdditionIsIgnored checks that a wiped member does not wait for four of five members after one peer shows
 // it an addition that was later withdrawn.
 func TestWithdrawnAdditionIsIgnored(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	startWithWithdrawnChange(t, ledgertest.BootstrapGoverned(15, 4, 1).Joins("ca-e"),
 		func(c *cluster) { c.Wipe("ca-d") })
@@ -140,6 +142,7 @@ func startWithWithdrawnChange(t *testing.T, edit func(*ledger.MemberSet), away f
 // TestRejoinWithRotatedKeys checks that a wiped member that has only the keys of a later member set waits until more
 // than one peer confirms that set.
 func TestRejoinWithRotatedKeys(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	c := newGovernedCluster(t, 16)
 	ctx := c.ctx

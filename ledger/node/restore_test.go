@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -90,6 +91,7 @@ func checkRestored(t *testing.T, fs vfs.FS, head ledger.Head) {
 // TestRestoreCrashEverywhere simulates crashes while a log is restored. The directory must pass fsck, and the restore
 // must be able to continue.
 func TestRestoreCrashEverywhere(t *testing.T) {
+	testtier.Slow(t)
 	every := ledgertest.Every(29)
 	rng := rand.New(rand.NewPCG(ledgertest.Seed(t), 0))
 	c := ledgertest.Bootstrap(9, 1)

@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -59,6 +60,7 @@ func publishToRevoke(
 // and finalised. Once a reader has seen it as pending, the restarted node must show it as final, or as pending since
 // the same time.
 func TestPendingRevocationSurvivesCrash(t *testing.T) {
+	testtier.Slow(t)
 	c := ledgertest.Bootstrap(15, 1)
 	mem := vfs.NewCrashableMem()
 	mustInit(t, c, mem)

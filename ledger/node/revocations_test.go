@@ -69,6 +69,7 @@ func TestWithheldRevocation(t *testing.T) {
 // TestPendingRevocationWithoutQuorum checks that a revocation without a quorum is always reported as accepted, and
 // becomes final once the quorum returns.
 func TestPendingRevocationWithoutQuorum(t *testing.T) {
+	testtier.Slow(t)
 	c := newCluster(t, 4, 0)
 	c.publish("ca-a", 1)
 	c.WaitForSameHeight(c.ctx)

@@ -70,6 +70,7 @@ func (c *cluster) storeSeal(name string) {
 // TestSealedMemberBecomesNeeded removes a member so that the quorum needs one that has sealed the log alone. The others
 // must seal the log too, and continue in the next.
 func TestSealedMemberBecomesNeeded(t *testing.T) {
+	testtier.Slow(t)
 	c := newSealedAlone(t, 53)
 	c.changeMembers("ca-a", ledgertest.Leaves("ca-d"))
 	c.publish("ca-a", 1)

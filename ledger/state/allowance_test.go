@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -241,6 +242,7 @@ func TestProposerPaysForTransactionsWithoutAnEntry(t *testing.T) {
 }
 
 func TestMembersGrantTheAllowance(t *testing.T) {
+	testtier.Slow(t)
 	x := start(t, 4, plenty, nil)
 	grant := func(org string, mebibytes uint64) {
 		t.Helper()

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -130,6 +131,7 @@ func (x *chain) verdict(c ledger.StatusChange, signers string) reason.Code {
 
 // TestStatusChangeAuthority checks which signers may revoke, suspend and resume, in each scope and for each reason.
 func TestStatusChangeAuthority(t *testing.T) {
+	testtier.Slow(t)
 	c := startWithThirdLineKey(t)
 	index := c.activateDevice()
 	good := c.head

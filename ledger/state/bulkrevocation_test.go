@@ -360,6 +360,7 @@ func TestBulkRevocationByVote(t *testing.T) {
 // TestBulkRevocationOfTenThousand checks that the entry's size does not depend on the number of revoked certificates,
 // and that executing, folding and loading give the same state.
 func TestBulkRevocationOfTenThousand(t *testing.T) {
+	testtier.Slow(t)
 	n, each := 10_000, 250
 	if !testtier.Long() {
 		n = 2_500

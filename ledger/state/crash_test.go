@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
@@ -136,6 +137,7 @@ func TestWorkLimitDoesNotEvadeQuarantine(t *testing.T) {
 }
 
 func TestAuditReportsRefusalWithoutStatement(t *testing.T) {
+	testtier.Slow(t)
 	l := newCrashLog(t)
 	refused := l.block(true, l.publication("ACME-1"), "acme-cells/line")
 	for range ledger.MaxStatementDelay {

@@ -46,6 +46,7 @@ func (r *replica) finalise(n int) {
 // TestStateEquality checks that executing, folding, loading and running with a useless filter all give the same records
 // and the same verdicts.
 func TestStateEquality(t *testing.T) {
+	testtier.Slow(t)
 	blocks, runs := 1000, 1
 	switch {
 	case !testtier.Soaking():
@@ -65,6 +66,7 @@ const variedSeed = 2
 // TestRandomHistoryCoverage checks that the generator of random histories reaches all the cases that matter, for one
 // seed.
 func TestRandomHistoryCoverage(t *testing.T) {
+	testtier.Slow(t)
 	equality(t, variedSeed, 1000, checkCoverage)
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/reason"
@@ -58,6 +59,7 @@ func vendorDecisions() []decision {
 // TestIndependentActivationEnds checks that each party that can end an independent activation can still do so after
 // each decision of the vendor.
 func TestIndependentActivationEnds(t *testing.T) {
+	testtier.Slow(t)
 	for _, vendor := range vendorDecisions() {
 		for _, end := range []decision{
 			{"holder", func(x *operatorChain) { x.wantAccepted(x.onActivation("ACME-1", ledger.Revoke, 0), one) }},
@@ -198,6 +200,7 @@ func TestVendorCannotTakeIndependentKey(t *testing.T) {
 // TestIndependentHistories compares random histories with a model. In the model, the vendor changes nothing, and every
 // accepted decision of another party applies to all operator certificates.
 func TestIndependentHistories(t *testing.T) {
+	testtier.Slow(t)
 	parties := []string{acme, acme, acme, "acme-cells/line", one, serviceOne, quorum, "device/ACME-1"}
 	reasons := map[ledger.Action][]uint64{
 		ledger.Revoke:  {0, ledger.KeyCompromise},

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -429,6 +430,7 @@ func TestFoldChecksOperatorRuns(t *testing.T) {
 // TestOperatorHistories runs random histories. No operator certificate may ever be better than its device, and folding
 // the log must give the same state.
 func TestOperatorHistories(t *testing.T) {
+	testtier.Slow(t)
 	for seed := range uint64(6) {
 		x, rng, key := startOperators(t, nil), rand.New(rand.NewPCG(seed, 2)), "ACME-1"
 		for i := range 120 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/reason"
@@ -378,6 +379,7 @@ func TestRegisteredKeyLimit(t *testing.T) {
 // TestCALimitAfterTheft checks that a thief's CAs do not count towards the limit once the members have replaced the
 // admin keys.
 func TestCALimitAfterTheft(t *testing.T) {
+	testtier.Slow(t)
 	x := start(t, 4, plenty, nil)
 	acme := x.org("acme-cells")
 	register := func(n int, signers ...string) ledger.Verdict {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -119,6 +120,7 @@ func admitWithKey(x *chain, name, key string) {
 // TestRivalCannotBlockKey lets a rival do all that it can with the public half of a key. The owner must still be able
 // to use the key in every way.
 func TestRivalCannotBlockKey(t *testing.T) {
+	testtier.Slow(t)
 	const key, name = "7", "device/7"
 	attacks := map[string]func(x *operatorChain){
 		"publishes it": func(x *operatorChain) { x.unproven(rival(), key) },
@@ -374,6 +376,7 @@ func TestFoldChecksUnprovenRecords(t *testing.T) {
 // TestRivalHistories runs each random history twice: once alone, and once with a rival that acts on the same keys
 // between the steps. The owner must get the same results and statuses in both.
 func TestRivalHistories(t *testing.T) {
+	testtier.Slow(t)
 	results := map[reason.Code]int{}
 	for seed := range uint64(5) {
 		single, contested := startRivals(t), startRivals(t)

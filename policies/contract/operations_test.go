@@ -13,6 +13,7 @@ import (
 
 	"go.starlark.net/starlark"
 
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/contract/contracttest"
 )
@@ -206,6 +207,7 @@ type allocationTest struct {
 
 // TestAllocationIsCharged finds every operation by itself, and checks that none allocates much more than it is charged.
 func TestAllocationIsCharged(t *testing.T) {
+	testtier.Slow(t)
 	s, at := newSpy(), allocationTest{T: t, bench: newBench(t)}
 	for _, code := range extremes() {
 		at.values = append(at.values, newMachine(1<<30, 1<<30).call(s.function(t, "", returningLast(code))))
@@ -347,6 +349,7 @@ func hostileSources() map[string]string {
 
 // TestLoadingIsCharged checks that no source allocates much more than the work that a proposal pays for it.
 func TestLoadingIsCharged(t *testing.T) {
+	testtier.Slow(t)
 	for name, source := range hostileSources() {
 		before := exactAllocation()
 		_, err := testRuntime.Load([]byte(source))

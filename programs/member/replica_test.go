@@ -28,6 +28,7 @@ import (
 	"github.com/quorate-pki/quorate/client/online"
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
@@ -140,6 +141,7 @@ func submit(ctx context.Context, from, node string, tx []byte) reason.Code {
 }
 
 func TestReplica(t *testing.T) {
+	testtier.Slow(t)
 	n := devnettest.Start(t, 1)
 	for name, test := range map[string]func(*testing.T, *devnettest.Net){
 		"absence":    testReplicaAbsence,

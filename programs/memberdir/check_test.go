@@ -220,6 +220,7 @@ func TestFsckExit(t *testing.T) {
 
 // TestFsckFlippedBit checks that fsck finds one flipped bit in any file outside the nodes, and names only that file.
 func TestFsckFlippedBit(t *testing.T) {
+	testtier.Slow(t)
 	dir := newConsortiumDir(t)
 	f := &memberdir.DirectoryCheck{Dir: dir}
 	if err := f.Check(); err != nil || len(f.Findings) > 0 {
@@ -278,6 +279,7 @@ func TestFsckFlippedBit(t *testing.T) {
 }
 
 func TestFsckFiles(t *testing.T) {
+	testtier.Slow(t)
 	dir := newConsortiumDir(t)
 	path := func(rel string) string { return filepath.Join(dir, filepath.FromSlash(rel)) }
 	try := func(name, rel, want string, do, undo func() error) {

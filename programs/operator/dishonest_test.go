@@ -29,6 +29,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -41,6 +42,7 @@ import (
 
 // TestDishonestNode runs a service whose first node misbehaves at one path.
 func TestDishonestNode(t *testing.T) {
+	testtier.Slow(t)
 	n := operatorstest.Start(t, 4)
 	op, ctx := n.OpOne, t.Context()
 	device, issuer := n.Deliver(t, "ACME-1", op), op.Env.Issuer.Chain()[0]

@@ -28,6 +28,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
 	"github.com/quorate-pki/quorate/programs/devnet/subscriber"
@@ -165,6 +166,7 @@ func flood(try attempt, honest func()) string {
 
 // TestFlood floods each public endpoint from one address, while a device enrols and a person signs in from another.
 func TestFlood(t *testing.T) {
+	testtier.Slow(t)
 	n := operatorstest.StartOn(t, devnettest.Start(t, 1), func(c *operator.Config) { c.CA.Limits.Device = 100 })
 	op, ctx := n.OpOne, t.Context()
 	https, plain, issuer, f := op.Env.URL, op.Env.HTTPURL, op.Issuer(), newFlooder(t, op.Roots)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -233,6 +234,7 @@ func TestSurvey(t *testing.T) {
 }
 
 func TestApproval(t *testing.T) {
+	testtier.Slow(t)
 	c := ledgertest.Bootstrap(1, 4)
 	first := grown(ledgertest.NewChronicle(c), 1, quorum...)
 	second := grown(first, 2, quorum...)

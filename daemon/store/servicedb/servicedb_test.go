@@ -7,10 +7,12 @@ import (
 
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // The migrations must run on PostgreSQL, and a second instance must find them applied.
 func TestOpenPostgres(t *testing.T) {
+	testtier.Slow(t)
 	source := storetest.Postgres(t)
 	for range 2 {
 		db, err := servicedb.Open(t.Context(), source)

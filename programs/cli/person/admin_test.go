@@ -27,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/match"
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
@@ -67,6 +68,7 @@ func (a *adminTest) signIn() string {
 }
 
 func TestAdminsAndSecrets(t *testing.T) {
+	testtier.Slow(t)
 	a := &adminTest{loginTest: &loginTest{personTest: newPersonTest(t, operatorstest.Start(t, 1))}}
 	for name, value := range operators.Variables([]*operators.Operator{a.OpOne.Operator}) {
 		t.Setenv(name, value)

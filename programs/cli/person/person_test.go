@@ -28,6 +28,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
@@ -163,6 +164,7 @@ func (p *personTest) resolve(id string) *did.Result {
 }
 
 func TestPersons(t *testing.T) {
+	testtier.Slow(t)
 	net := operatorstest.Start(t, 1)
 	t.Run("erasure", func(t *testing.T) { testErasure(newPersonTest(t, net)) })
 	t.Run("login proof", func(t *testing.T) { testLoginProof(newPersonTest(t, net)) })

@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 // An instance is one of several that may share a database.
@@ -158,6 +159,7 @@ func TestWriterWithoutTheKey(t *testing.T) {
 }
 
 func TestConcurrentChanges(t *testing.T) {
+	testtier.Slow(t)
 	db := testkit.Must(servicedb.Open(t.Context(), storetest.Postgres(t)))
 	defer db.Close()
 	root := testkit.Must(newInstance(t, db).Reset(t.Context(), "root")).Token
