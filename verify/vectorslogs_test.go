@@ -347,7 +347,7 @@ func TestEveryCallerJoinsAlike(t *testing.T) {
 			}
 		}
 	}
-	if found != 12 {
+	if found != 13 {
 		t.Errorf("found %d vectors", found)
 	}
 }
