@@ -250,8 +250,9 @@ var edits = [][2]string{
 	{"(name, sig[:4]) == key[:2]", "name == key[0]"},
 	{" if other[1] == key[1]]", "]"},
 	{"other[2] for other in logs if other[1] == key[1]", "key[2]"},
-	{"(log, cosigned) < (later, at)", "log < later"},
-	{"(log, cosigned) < (later, at)", "(log, cosigned) <= (later, at)"},
+	{"log < later or cosigned < at", "log < later"},
+	{"log < later or cosigned < at", "(log, cosigned) < (later, at)"},
+	{"cosigned < at", "cosigned <= at"},
 }
 
 // rules are edits that each loosen one rule of the CDDL.
@@ -303,9 +304,7 @@ var rules = [][2]string{
 	{"1: row(bstr(), bstr())", "1: many(bstr())"},
 	{"3: HASH, 4: uint(), 5", "3: bstr(), 4: uint(), 5"},
 	{"0, 256)}", "0)}"},
-	{"{7: HASH, 8", "{7: bstr(), 8"},
-	{"many(uint(), 1, 16)", "many(uint(), 0, 16)"},
-	{"many(uint(), 1, 16)", "many(uint(), 1)"},
+	{"{7: HASH, 9", "{7: bstr(), 9"},
 	{"and (2 in v) != (3 in v)", ""},
 	{"1: uint(1, 3), 2: uint(1, 6)", "1: uint(0, 3), 2: uint(1, 6)"},
 	{"1: uint(1, 3), 2: uint(1, 6)", "1: uint(1), 2: uint(1, 6)"},
