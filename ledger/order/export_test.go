@@ -53,3 +53,8 @@ func Send(r *Raft, to string) error {
 		RPCHeader: header, Term: r.raft.CurrentTerm(), PrevLogEntry: 1, PrevLogTerm: 1,
 	}, &resp)
 }
+
+// FirstElectionDue reports whether an engine is about to start the first election of its log, which raises its term.
+func FirstElectionDue(r *Raft) bool {
+	return r.cfg.Members[0] == r.cfg.Self && r.term() == 1 && !r.transport.mute.Load() && r.fit() == nil
+}

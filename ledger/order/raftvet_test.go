@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/order/ordertest"
 )
 
@@ -29,6 +30,10 @@ func (s stream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) { retu
 
 // impersonate returns a transport and a header with which a test sends arbitrary messages as a member.
 func (c *raftCluster) impersonate(name, to string) (*raft.NetworkTransport, raft.RPCHeader) {
+	// A first election that began after the first message would make the term of the later messages stale.
+	if err := poll(c.ctx, func() bool { return !order.FirstElectionDue(c.engine(to)) }); err != nil {
+		c.t.Fatalf("%s did not start the first election: %v", to, err)
+	}
 	tr := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		MaxPool: 1,
 		Timeout: 10 * time.Second,
