@@ -38,6 +38,7 @@ func goLines(t *testing.T, env []string, args ...string) []string {
 
 // TestLinkedModules compares the modules that each small program links with the list next to its source.
 func TestLinkedModules(t *testing.T) {
+	enterRoot(t)
 	for _, program := range []string{"quorate-node", "quorate-gateway"} {
 		got := goLines(t, []string{"CGO_ENABLED=0", "GOOS=linux", "GOARCH=amd64"},
 			"list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}{{end}}{{end}}", "./cmd/"+program)
@@ -70,6 +71,7 @@ func TestLinkedModules(t *testing.T) {
 
 // TestSupportedAPI checks that another module can name every type that the supported packages expose.
 func TestSupportedAPI(t *testing.T) {
+	enterRoot(t)
 	exports := map[string]string{}
 	for _, line := range goLines(t, nil,
 		append([]string{"list", "-deps", "-export", "-f", "{{.ImportPath}}={{.Export}}"}, supported...)...) {
@@ -152,6 +154,7 @@ func exposedBy(typ types.Type) (parts []types.Type) {
 // TestOtherModule builds testdata/program in a module of its own, which cannot import internal packages.
 func TestOtherModule(t *testing.T) {
 	testtier.Slow(t)
+	enterRoot(t)
 	root, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)

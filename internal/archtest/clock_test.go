@@ -11,6 +11,7 @@ import (
 
 // TestNoClock checks that the packages that take the time as an argument do not read the system clock.
 func TestNoClock(t *testing.T) {
+	enterRoot(t)
 	for _, dir := range append([]string{
 		"ca", "client/audit", "ledger/cosign", "ledger/tlog", "verify", "client/online", "verify/login",
 	}, deterministic...) {

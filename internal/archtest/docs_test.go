@@ -15,6 +15,7 @@ import (
 
 // TestLinks checks that every relative link in a Markdown file leads to a file, and to one of its headings.
 func TestLinks(t *testing.T) {
+	enterRoot(t)
 	code := regexp.MustCompile("(?s)```.*?```|`[^`\n]*`")
 	link := regexp.MustCompile(`\]\(([^)#\s:]*)(?:#([^)]*))?\)`)
 	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
@@ -60,6 +61,7 @@ func hasAnchor(page, anchor string) bool {
 // TestProgram checks that the example program in docs/guides/gateway/relying-party.md compiles.
 func TestProgram(t *testing.T) {
 	testtier.Slow(t)
+	enterRoot(t)
 	text, err := os.ReadFile("docs/guides/gateway/relying-party.md")
 	if err != nil {
 		t.Fatal(err)

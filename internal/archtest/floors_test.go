@@ -45,6 +45,7 @@ func checkImport(floors map[string]int, file, imported string) error {
 // TestFloors checks that a folder imports only folders on lower floors, whatever the build tags. Tests and packages
 // whose name ends in "test" are exempt.
 func TestFloors(t *testing.T) {
+	enterRoot(t)
 	floors := readFloors(t)
 	for _, s := range sources(t) {
 		if s.isTest() || path.Dir(s.name) == "testdata/program" {
@@ -64,6 +65,7 @@ func TestFloors(t *testing.T) {
 }
 
 func TestRootHasOneGoFile(t *testing.T) {
+	enterRoot(t)
 	if files, _ := filepath.Glob("*.go"); len(files) != 1 {
 		t.Errorf("the root has the Go files %v, want only doc.go", files)
 	}

@@ -11,6 +11,7 @@ import (
 // TestOneFollower checks that no package follows the log by itself. A loop of its own would lack the defences of
 // client/follow against slow and stale nodes.
 func TestOneFollower(t *testing.T) {
+	enterRoot(t)
 	allowed := []string{"client/follow", "client", "ledger/api"} // the loop, its requests, and their server
 	found := 0
 	for _, s := range sources(t) {

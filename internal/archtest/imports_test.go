@@ -86,6 +86,7 @@ func matches(patterns []string, pkg string) bool {
 }
 
 func TestImports(t *testing.T) {
+	enterRoot(t)
 	list := exec.Command("go", "list", "-json=ImportPath,Imports,Deps", "./...")
 	list.Stderr = t.Output()
 	out, err := list.Output()

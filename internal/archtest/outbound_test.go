@@ -31,6 +31,7 @@ var ownClients = map[string][]string{
 
 // TestOutboundClients checks that no other code creates an HTTP client or uses the default one.
 func TestOutboundClients(t *testing.T) {
+	enterRoot(t)
 	err := filepath.WalkDir(".", func(name string, _ fs.DirEntry, err error) error {
 		name = filepath.ToSlash(name)
 		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") ||

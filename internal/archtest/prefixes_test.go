@@ -20,6 +20,7 @@ var domainPrefix = regexp.MustCompile(`^quorate([/-][a-z/-]+/[0-9]+| [a-z]+ [0-9
 // TestDomainPrefixesAreDistinct checks that each domain separation string is written only once in the source, and that
 // none is the start of another. A signature or hash for one purpose is then never valid for another.
 func TestDomainPrefixesAreDistinct(t *testing.T) {
+	enterRoot(t)
 	type use struct{ text, where string }
 	var uses []use
 	err := filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {

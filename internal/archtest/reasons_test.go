@@ -12,6 +12,7 @@ import (
 // TestEveryReasonIsTested fails if no test names a reason code, by its Go name or by its slug. The slug may be in
 // capitals with underscores, as the slice gate sends it.
 func TestEveryReasonIsTested(t *testing.T) {
+	enterRoot(t)
 	files, err := exec.Command("git", "ls-files", "--cached", "--others", "--exclude-standard",
 		"*_test.go", "*.txtar", "*test/*.go", "testdata", ":!reason").Output()
 	if err != nil {

@@ -17,6 +17,7 @@ var ownServers = map[string]string{
 
 // TestNoOwnServers fails if a package creates an http.Server, or calls a function that creates one.
 func TestNoOwnServers(t *testing.T) {
+	enterRoot(t)
 	found := map[string]bool{}
 	for _, s := range sources(t) {
 		if s.isTest() || strings.Contains(s.name, "testdata/") || !startsServer(s.syntax) {

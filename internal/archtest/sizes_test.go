@@ -17,6 +17,7 @@ const (
 // TestLineLength checks the width of every line of Go, apart from a URL that is alone in a comment and test data. Test
 // data is a string of several lines in a test, such as a script or a peer's configuration.
 func TestLineLength(t *testing.T) {
+	enterRoot(t)
 	url := regexp.MustCompile(`^\s*// https?://\S+$`)
 	for _, s := range sources(t) {
 		for i, line := range strings.Split(s.text, "\n") {
@@ -43,6 +44,7 @@ func inLongString(s source, line int) bool {
 
 // TestMethodCount limits the methods of each type, including those that it gains by embedding this module's types.
 func TestMethodCount(t *testing.T) {
+	enterRoot(t)
 	all := methodSets{declared: map[string][]string{}, embedded: map[string][]string{}}
 	for _, s := range sources(t) {
 		all.read(s)

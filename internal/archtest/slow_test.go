@@ -7,6 +7,7 @@ import (
 
 // TestSlowTestsAreFound checks that .ci/e2e finds every test that calls testtier.Slow. The gate would skip any other.
 func TestSlowTestsAreFound(t *testing.T) {
+	enterRoot(t)
 	call := regexp.MustCompile(`(func Test.*\n\t)?testtier\.Slow\((t\))?`)
 	for _, s := range sources(t) {
 		for _, m := range call.FindAllStringSubmatch(s.text, -1) {

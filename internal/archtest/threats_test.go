@@ -10,6 +10,7 @@ import (
 // TestEveryWeaknessHasAReason checks that the threat model says why each weakness in bold is acceptable. The reason
 // must be in the same paragraph or table row, before the next weakness.
 func TestEveryWeaknessHasAReason(t *testing.T) {
+	enterRoot(t)
 	text, err := os.ReadFile("docs/concepts/threats.md")
 	if err != nil {
 		t.Fatal(err)

@@ -5,7 +5,6 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
-	"log"
 	"os"
 	"path"
 	"path/filepath"
@@ -14,12 +13,9 @@ import (
 	"testing"
 )
 
-func TestMain(m *testing.M) {
-	if err := os.Chdir("../.."); err != nil {
-		log.Fatal(err)
-	}
-	m.Run()
-}
+// enterRoot runs the rest of a test in the root of the repository. A TestMain must not do this, because the test cache
+// would not notice, and would keep a result after the files have changed.
+func enterRoot(t *testing.T) { t.Chdir("../..") }
 
 // A source is one Go file of the repository.
 type source struct {
