@@ -35,8 +35,8 @@ type Config struct {
 	Log    *slog.Logger
 }
 
-// sas keeps registrations and grants in memory. After a restart, a radio is told that its id is unknown, and registers
-// again.
+// sas keeps registrations and grants in memory. After a restart, it answers that a radio's id is unknown.
+// The radio then registers again.
 type sas struct {
 	Config
 	mu     sync.Mutex
