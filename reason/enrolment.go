@@ -167,6 +167,8 @@ var (
 		"The backup cannot be made or restored.")
 	DatabaseInUse = code(1624, "database-in-use",
 		"A running service uses the database. Stop it first.")
+	DatabaseNotMoved = code(1625, "database-not-moved",
+		"The database cannot be moved to this PostgreSQL server. The service keeps its old database.")
 )
 
 // Templates and the inventory (1660-1679).

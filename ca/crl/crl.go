@@ -88,15 +88,18 @@ type Entry struct {
 
 // A State is what the ledger proved about a CA's certificates at one time. It must not be modified.
 type State struct {
-	Size    uint64    // number of log entries that were read
-	AsOf    time.Time // when a quorum attested that the log had this size
-	Entries []Entry   // in order of Index
+	Size      uint64    // number of log entries that were read
+	BlockTime uint64    // of the last block that was read, in Unix milliseconds
+	AsOf      time.Time // when a quorum attested that the log had this size
+	Entries   []Entry   // in order of Index
 }
 
 // number returns the CRL number. It grows with the log and with time, so it needs no counter: a restarted process,
-// a second instance and the offline command all continue the same sequence.
+// a second instance and the offline command all continue the same sequence. The block's time comes first, because a
+// restore makes the log shorter. The number has at most 20 octets (RFC 5280, section 5.2.3).
 func (s *State) number() *big.Int {
-	n := new(big.Int).SetUint64(s.Size)
+	n := new(big.Int).SetUint64(s.BlockTime)
+	n.Lsh(n, 48).Add(n, new(big.Int).SetUint64(s.Size))
 	return n.Lsh(n, 40).Add(n, big.NewInt(s.AsOf.Unix()))
 }
 

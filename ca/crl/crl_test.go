@@ -111,6 +111,12 @@ func TestHandler(t *testing.T) {
 		t.Errorf("CRL numbers %v, %v, %v; the last is of %v",
 			first.Number, second.Number, third.Number, third.ThisUpdate)
 	}
+
+	// A restore has shortened the log, and its new blocks are later than the lost ones.
+	source.state = &crl.State{Size: 5, BlockTime: 1, AsOf: now.Add(4 * time.Minute), Entries: entries[:3]}
+	if restored := fetch("1.crl"); restored.Number.Cmp(third.Number) <= 0 {
+		t.Errorf("after a restore, the CRL number %v follows %v", restored.Number, third.Number)
+	}
 }
 
 // A flakyKey counts its calls, and fails while it is broken.

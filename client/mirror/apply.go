@@ -91,6 +91,13 @@ func (tx *Tx) apply(index uint64, raw []byte) (err error) {
 	if e.Entry, err = ledger.ParseEntry(raw); err != nil {
 		return err
 	}
+	if e.Epoch != nil {
+		header, err := e.Epoch.Header.Decode()
+		if err != nil {
+			return err
+		}
+		tx.at.BlockTime = header.Time
+	}
 	if e.Op != nil {
 		if _, e.Args, err = ledger.ParseBody(e.Op.Body); err != nil {
 			return err

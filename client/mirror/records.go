@@ -36,12 +36,13 @@ const (
 
 // progress is the mirror's position in the log, with the few records that every lookup needs.
 type progress struct {
-	Contents        string      // the hooks and CAs that the mirror was built for
-	Origin          string      // of the checkpoint that proved the last entry
-	Size            uint64      // number of applied log entries
-	Root            ledger.Hash // tree hash of those entries
-	AsOf            int64       // Unix seconds; 0 until the end of the log is first reached
-	LastChange      uint64      // State.LastChange
+	Contents        string        // the hooks and CAs that the mirror was built for
+	Origin          string        // of the checkpoint that proved the last entry
+	Size            uint64        // number of applied log entries
+	Root            ledger.Hash   // tree hash of those entries
+	AsOf            int64         // Unix seconds; 0 until the end of the log is first reached
+	LastChange      uint64        // State.LastChange
+	BlockTime       ledger.Millis // of the last applied block
 	Consortium      string
 	Organisations   map[ledger.OrgID]string // short names; replaced, never modified, because states share the map
 	PostQuantum     bool                    // only a post-quantum trust policy has verified the contents

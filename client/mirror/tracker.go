@@ -94,6 +94,6 @@ func (t *Tracker) update(s *State, asOf time.Time) error {
 			}
 		}
 	}
-	t.state.Size, t.state.AsOf = s.Size, asOf
+	t.state.Size, t.state.BlockTime, t.state.AsOf = s.Size, uint64(s.blockTime), asOf
 	return nil
 }

@@ -60,6 +60,12 @@ CREATE TABLE enroll_compromised_keys (
 );
 CREATE INDEX enroll_sweep ON enroll_compromised_keys (sweep_at) WHERE sweep_at > 0;
 
+-- The newest member set that the service has seen, so that a restore does not go back behind it. The table has one row.
+CREATE TABLE member_set (
+    number BIGINT NOT NULL
+);
+INSERT INTO member_set (number) VALUES (0);
+
 -- How far the journal reflects the log. The table has at most one row.
 CREATE TABLE enroll_position (
     id   BIGINT PRIMARY KEY,
