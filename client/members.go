@@ -72,6 +72,27 @@ func (ms Members) Latest(ctx context.Context) (*ledger.MemberSet, *record.Channe
 	return trust.Members(), ch, nil
 }
 
+// Admission returns the channel's newest admission of a candidate, or nil if there has been none. The admission may
+// have ended; see [record.Admission.StateAt]. On an idle channel, a proposal whose activation delay has passed shows
+// here only after the next block. The result is unverified.
+//
+// The channel's record from [Members.Latest] has the last decision that a newcomer must accept.
+func (c *Client) Admission(ctx context.Context) (*record.Admission, error) {
+	return withFailover(c, func() (*record.Admission, error) {
+		for rec, err := range c.Records(ctx, record.KindAdmission, nil, nil) {
+			if err != nil {
+				return nil, err
+			}
+			var a record.Admission
+			if err := ledger.Decode(rec.Value, &a); err != nil {
+				return nil, untrusted("the admission: %v", err)
+			}
+			return &a, nil
+		}
+		return nil, nil
+	})
+}
+
 // ByHash fetches the member-set document with the given hash and passes it to proved for verification. Use the
 // Members method of the [verify.Epoch] or [verify.VerifiedStatus] that names the hash.
 func (ms Members) ByHash(

@@ -135,8 +135,8 @@ func (a *Vote) check() error {
 
 func (a *Vote) weight() uint64 { return membersWeight(a.Signatures) }
 
-// Withdraw cancels a proposal that is open or waiting to take effect. Either the member that made the proposal signs
-// it, or the members vote on it.
+// Withdraw cancels a proposal that is open or waiting to take effect, or ends the admission that a proposal has made.
+// Either the member that made the proposal signs it, or the members vote on it.
 type Withdraw struct {
 	Proposal uint64 `cbor:"1,keyasint"` // log index of the proposal
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -29,15 +30,27 @@ type MemberSignature struct {
 	Signature []byte   // 64 to 1,024 bytes, in the same form as a transaction's
 }
 
-// MemberSetChange activates a new member set. Each approving vote carries the voter's signature on the document.
+// MemberSetChange activates a new member set. Each approving vote carries the voter's signature on the document. A set
+// that adds a member only admits it as a candidate, and becomes active with [Ready].
 type MemberSetChange struct {
 	Document []byte `cbor:"1,keyasint"`
 	// Signatures are by governance keys in the document, sorted by key id and distinct. They must include the signature
 	// of a member that is new or has new keys.
 	Signatures []MemberSignature `cbor:"2,keyasint"`
+	// Delay is the channel's minimum activation delay from its second member on. Only the change that adds that member
+	// may have it. If it is nil, the channel keeps its delay, or gets DefaultDelay if it has none.
+	Delay *Millis `cbor:"3,keyasint,omitempty"`
+	// Terms is the newcomer's signature on the whole proposal; see [MemberSetChange.SignTerms]. Without it, the
+	// newcomer has agreed only to the document, and must accept the proposal's approval in [Ready] like any other.
+	Terms []byte `cbor:"4,keyasint,omitempty"`
 }
 
-func (a *MemberSetChange) weight() uint64 { return membersWeight(a.Signatures) }
+func (a *MemberSetChange) weight() uint64 {
+	if len(a.Terms) > 0 {
+		return membersWeight(a.Signatures) + profile.SPKIWeight(a.Terms)
+	}
+	return membersWeight(a.Signatures)
+}
 
 // A MemberSetLink is a member-set document with the signatures that authorise it as the successor of the previous one.
 // The first link of a chain needs no signatures, because the verifier already trusts it.

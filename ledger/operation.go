@@ -320,6 +320,7 @@ var operations = map[Op]struct {
 	OpNamespaceChange:    {newArgs[NamespaceChange], "namespace-change"},
 	OpBulkRevocation:     {newArgs[BulkRevocation], "bulk-revocation"},
 	OpMemberSet:          {newArgs[MemberSetChange], "member-set"},
+	OpReady:              {newArgs[Ready], "ready"},
 	OpChannel:            {newArgs[Channel], "channel"},
 	OpCA:                 {newArgs[CA], "ca"},
 	OpCall:               {newArgs[Call], "call"},

@@ -40,6 +40,8 @@ func TestWeightCountsEverySignature(t *testing.T) {
 		{ledger.OpCA, ledger.CA{Certificate: []byte{1}, Possession: p384}, 224},
 		{ledger.OpOrganisationChange, admins, 2 * 8},
 		{ledger.OpVote, ledger.Vote{Choice: ledger.Approve, Signatures: members}, 9},
+		{ledger.OpMemberSet, ledger.MemberSetChange{Document: []byte{1}, Signatures: members, Terms: p384}, 9 + 8},
+		{ledger.OpReady, ledger.Ready{Confirmations: []ledger.Confirmation{{Signature: make([]byte, 64)}}}, 2},
 		{ledger.OpPropose, ledger.Propose{Title: "a", Bodies: inner}, 9 + 9},
 		{ledger.OpImport, ledger.Import{Certificate: []byte{1}, Receipt: note}, 2*2 + 16},
 		{ledger.OpRelay, ledger.Relay{Status: note}, 2*2 + 16},

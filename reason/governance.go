@@ -34,6 +34,12 @@ var (
 		"The target has reached its limit of bulk revocations. Suspend the organisation instead.")
 	ByVoteOnly = code(315, "by-vote-only",
 		"This change requires the members' vote. An organisation's admins can change only its admin keys.")
+	LaterDecision = code(316, "later-decision",
+		"The members have approved a proposal that the candidate has not accepted. Run quorate join again to see it.")
+	Unconfirmed = code(317, "unconfirmed",
+		"Too few members have just confirmed that they can dial the candidate and that it has caught up.")
+	MemberJoining = code(318, "member-joining",
+		"A new member joined in the same block, and takes part in every later decision. Vote again.")
 	RegistrationForm = code(320, "registration-form",
 		"A field of the registration is missing, too long, or contradicts another.")
 	NameTaken = code(321, "name-taken",
@@ -89,6 +95,8 @@ var (
 		"The member set is not signed by a quorum of the old and of the new set, or a signature does not verify.")
 	MemberConsent = code(347, "member-consent",
 		"The new or rekeyed member has not signed the member set.")
+	NoAdmission = code(348, "no-admission",
+		"The candidate is not admitted yet, or its admission has ended.")
 	MemberSetUnknown = code(349, "member-set-unknown",
 		"No signed chain leads from the trusted member set to this one.")
 )

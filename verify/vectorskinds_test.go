@@ -58,6 +58,7 @@ func operationSamples(der []byte) map[ledger.Op][]any {
 		ledger.OpOrganisationChange: {&ledger.OrganisationChange{}},
 		ledger.OpNamespaceChange:    {&ledger.NamespaceChange{}},
 		ledger.OpMemberSet:          {&ledger.MemberSetChange{}},
+		ledger.OpReady:              {&ledger.Ready{}},
 		ledger.OpChannel:            {&ledger.Channel{}},
 		ledger.OpCA:                 {&ledger.CA{}},
 		ledger.OpCall:               {&ledger.Call{}},

@@ -17,20 +17,20 @@ func TestWithdrawnMemberSetIsNotFollowed(t *testing.T) {
 	const suspendedStatus = 24 * time.Hour
 	for name, withdrawn := range map[string]bool{"withdrawn": true, "left alone": false} {
 		t.Run(name, func(t *testing.T) {
-			c := ledgertest.BootstrapGoverned(21, 4, 1)
+			c := ledgertest.Bootstrap(21, 4)
 			w := worldOf(t, c, 4)
 			trust, err := verify.NewTrust(c.Set.PolicyUntil(0, 0), ledgertest.Start)
 			testkit.Check(t, err)
 
-			document := c.After(c.Set, c.Joins("ca-e"))
-			joins := c.SignSet(document, "ca-e/governance")
+			document := c.After(c.Set, c.Rotates("ca-d", 2, ledger.KeyCosigning))
+			consent := c.SignSet(document, "ca-d/governance")
 			proposal := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{
-				Title:   "ca-e joins",
+				Title:   "ca-d has a new key",
 				Expires: ledger.MillisOf(w.now.Add(time.Hour)),
 				Delay:   ledger.Millis(suspendedStatus.Milliseconds()),
 				Bodies: [][]byte{
 					ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{
-						Document: document, Signatures: joins,
+						Document: document, Signatures: consent,
 					}),
 				},
 			})
@@ -54,7 +54,7 @@ func TestWithdrawnMemberSetIsNotFollowed(t *testing.T) {
 			}))
 
 			links := []ledger.MemberSetLink{{Document: ledger.Encode(c.Set), Signatures: []ledger.MemberSignature{}},
-				{Document: document, Signatures: ledger.JoinSignatures(joins, votes)}}
+				{Document: document, Signatures: votes}}
 			if _, err := trust.FollowValidated(links); err != nil {
 				t.Fatalf("want the signatures of both quorums: %v", err)
 			}

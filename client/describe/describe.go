@@ -118,6 +118,8 @@ func (n Names) describe(args any, id string) *Description {
 		return n.rule(op)
 	case *ledger.MemberSetChange:
 		return memberSet(op)
+	case *ledger.Ready:
+		return ready(op)
 	case *ledger.Channel:
 		return channel(op)
 	case *ledger.Relay:

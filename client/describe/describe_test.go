@@ -67,7 +67,7 @@ func TestEveryOperationIsDescribed(t *testing.T) {
 func TestEveryFieldIsShown(t *testing.T) {
 	// These fields grant nothing. They are proofs that the ledger checks, nonces, or further reasons to refuse.
 	hidden := []string{
-		"Alg", "Possession", "Proof", "Signature", "Signatures", "Consents", "Nonce", "Previous",
+		"Alg", "Possession", "Proof", "Signature", "Signatures", "Consents", "Terms", "Nonce", "Previous",
 		"status.SPKI", "rekey.SPKI", "activate.SPKI", "rekey.Rework", "import.Receipt", "batch.Held",
 	}
 	shown := func(args reflect.Value) string {

@@ -98,7 +98,23 @@ func memberSet(op *ledger.MemberSetChange) *Description {
 		x.set("quorum", "%d", set.Quorum)
 		x.set("members", "%s", strings.Join(set.Names(), ", "))
 	}
+	if op.Delay != nil {
+		x.add("minimum activation delay", "%s once the second member has joined", duration(*op.Delay))
+	}
+	if len(op.Terms) > 0 {
+		x.add("terms", "signed by the newcomer")
+	}
 	return x.set("SHA-256", "%x", ledger.Sum(op.Document))
+}
+
+func ready(op *ledger.Ready) *Description {
+	x := summary("complete the admission of proposal %d", op.Admission.Proposal)
+	x.add("channel", "%x", op.Admission.Channel).add("member set", "SHA-256 %x", op.Admission.Set)
+	x.add("accepted decisions", "up to log index %d", op.Accepted)
+	for _, c := range op.Confirmations {
+		x.add("confirmed", "by member %d at %s", c.Member, timestamp(c.Time.Time()))
+	}
+	return x
 }
 
 func channel(op *ledger.Channel) *Description {

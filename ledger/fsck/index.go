@@ -182,6 +182,7 @@ var kinds = map[record.Kind]string{
 	record.KindQuarantine:  "quarantine",
 	record.KindHeight:      "block",
 	record.KindChannel:     "channel",
+	record.KindAdmission:   "admission",
 	record.KindRekey:       "refused rekey",
 }
 

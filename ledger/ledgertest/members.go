@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -117,12 +118,8 @@ func (c *Consortium) SignSet(document []byte, keys ...string) []ledger.MemberSig
 
 // SignedByAll returns a link to the document, signed by all old and new members.
 func (c *Consortium) SignedByAll(before *ledger.MemberSet, document []byte) ledger.MemberSetLink {
-	m, err := ledger.ParseMemberSet(document)
-	if err != nil {
-		panic(err)
-	}
 	keys := map[string]bool{}
-	for _, set := range []*ledger.MemberSet{before, m} {
+	for _, set := range []*ledger.MemberSet{before, mustParseSet(document)} {
 		for _, x := range set.Members {
 			keys[c.governanceOf(x)] = true
 		}
@@ -169,20 +166,65 @@ func (c *Consortium) nameOf(m *ledger.Member, purpose uint64) string {
 	panic(fmt.Sprintf("nobody has key %d of %s", purpose, m.Name))
 }
 
-// ChangeMembers returns the two transactions that change the member set: a proposal and a unanimous vote. They must be
-// the first in a block that extends a log of the given size.
+// ChangeMembers returns the transactions that change the member set: a proposal, a unanimous vote and, if the set adds
+// a member, its ready operation. They must be the first in a block that extends a log of the given size.
 func (c *Consortium) ChangeMembers(
 	before *ledger.MemberSet, document []byte, at time.Time, nonce, size uint64,
 ) [][]byte {
 	propose, body := c.ProposeChange(before, document, at, nonce)
-	return [][]byte{propose, c.VoteChange(before, document, at, nonce+1, size+1, body)}
+	txs := [][]byte{propose, c.VoteChange(before, document, at, nonce+1, size+1, body)}
+	if before.Newcomer(mustParseSet(document)) != nil {
+		txs = append(txs, c.ReadyTx(before, document, at, size+1))
+	}
+	return txs
 }
 
-// ProposeChange returns the transaction that proposes a member set, and its operation body.
+func mustParseSet(document []byte) *ledger.MemberSet {
+	m, err := ledger.ParseMemberSet(document)
+	if err != nil {
+		panic(err)
+	}
+	return m
+}
+
+// Ready returns the operation that completes the admission by the proposal at a log index. It accepts every decision,
+// and the named members of before confirm it.
+func (c *Consortium) Ready(
+	before *ledger.MemberSet, document []byte, at time.Time, proposal uint64, confirming ...string,
+) *ledger.Ready {
+	r := &ledger.Ready{
+		Admission:     ledger.AdmissionID{Channel: c.Channel, Proposal: proposal, Set: ledger.Sum(document)},
+		Accepted:      math.MaxInt64,
+		Confirmations: []ledger.Confirmation{},
+	}
+	for _, name := range confirming {
+		m := before.ByName(name)
+		confirmation, err := r.Admission.Confirm(m.Number, ledger.MillisOf(at), c.Key(c.nameOf(m, ledger.KeyBlock)))
+		if err != nil {
+			panic(err)
+		}
+		r.Confirmations = append(r.Confirmations, confirmation)
+	}
+	return r
+}
+
+// ReadyTx returns the candidate's transaction for [Consortium.Ready], which all members confirm. It adds the member
+// whether or not its node runs.
+func (c *Consortium) ReadyTx(before *ledger.MemberSet, document []byte, at time.Time, proposal uint64) []byte {
+	body := c.Ready(before, document, at, proposal, before.Names()...).Body()
+	return c.Tx(at, TxOptions{}, [][]byte{body}, c.nameOf(before.Newcomer(mustParseSet(document)), ledger.KeyBlock))
+}
+
+// ProposeChange returns the transaction that proposes a member set, and its operation body. A second member brings no
+// activation delay.
 func (c *Consortium) ProposeChange(
 	before *ledger.MemberSet, document []byte, at time.Time, nonce uint64,
 ) (tx, body []byte) {
-	body = c.ProposeMembers(document, c.SignedByAll(before, document).Signatures, at, nonce)
+	change := ledger.MemberSetChange{Document: document, Signatures: c.SignedByAll(before, document).Signatures}
+	if len(before.Members) == 1 && len(mustParseSet(document).Members) == 2 {
+		change.Delay = new(ledger.Millis(0))
+	}
+	body = proposalOf(change, at, nonce)
 	return c.Tx(at, TxOptions{Nonce: nonce}, [][]byte{body}, c.governanceOf(before.Members[0])), body
 }
 
@@ -207,12 +249,14 @@ func (c *Consortium) VoteChange(
 func (c *Consortium) ProposeMembers(
 	document []byte, signatures []ledger.MemberSignature, at time.Time, nonce uint64,
 ) []byte {
+	return proposalOf(ledger.MemberSetChange{Document: document, Signatures: signatures}, at, nonce)
+}
+
+func proposalOf(change ledger.MemberSetChange, at time.Time, nonce uint64) []byte {
 	p := ledger.Propose{
 		Title:   "members",
 		Expires: ledger.MillisOf(at.Add(time.Hour)),
-		Bodies: [][]byte{
-			ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: document, Signatures: signatures}),
-		},
+		Bodies:  [][]byte{ledger.EncodeBody(ledger.OpMemberSet, change)},
 	}
 	binary.BigEndian.PutUint64(p.Nonce[:], nonce)
 	return ledger.EncodeBody(ledger.OpPropose, p)

@@ -41,7 +41,8 @@ func (c *cluster) memberSet(name string) *ledger.MemberSet {
 	return nil
 }
 
-// changeMembers proposes a new member set through the named member, and has all members approve it.
+// changeMembers proposes a new member set through the named member, and has all members approve it. A newcomer
+// becomes a member although its node does not run.
 func (c *cluster) changeMembers(name string, edit func(*ledger.MemberSet)) *ledger.MemberSet {
 	c.t.Helper()
 	before := c.memberSet(name)
@@ -53,6 +54,9 @@ func (c *cluster) changeMembers(name string, edit func(*ledger.MemberSet)) *ledg
 	next, err := ledger.ParseMemberSet(document)
 	if err != nil {
 		c.t.Fatal(err)
+	}
+	if before.Newcomer(next) != nil {
+		c.submitOne(name, c.C.ReadyTx(before, document, c.Now(), index))
 	}
 	return next
 }

@@ -72,13 +72,14 @@ func TestIncomingMemberHelpsOpenLog(t *testing.T) {
 	document := c.C.After(before, c.C.Joins("ca-e"))
 	propose, body := c.C.ProposeChange(before, document, c.Now(), 100_000)
 	index := c.submitOne("ca-a", propose)
+	c.submitOne("ca-a", c.C.VoteChange(before, document, c.Now(), 100_001, index, body))
 	height := c.WaitForSameHeight(ctx)
 
 	hold.Store(true)
-	voted := make(chan error, 1)
+	added := make(chan error, 1)
 	go func() {
-		_, err := c.Submit(ctx, "ca-a", c.C.VoteChange(before, document, c.Now(), 100_001, index, body))
-		voted <- err
+		_, err := c.Submit(ctx, "ca-a", c.C.ReadyTx(before, document, c.Now(), index))
+		added <- err
 	}()
 	pause := time.NewTicker(10 * time.Millisecond)
 	defer pause.Stop()
@@ -97,7 +98,7 @@ func TestIncomingMemberHelpsOpenLog(t *testing.T) {
 	c.Stop("ca-d")
 	c.Begin(ctx, "ca-e")
 	c.awaitLog(1, genesisMembers[:3]...)
-	if err := <-voted; err != nil {
+	if err := <-added; err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Node("ca-e").Ready(ctx); err != nil {

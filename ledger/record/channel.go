@@ -52,6 +52,10 @@ type Channel struct {
 	// entry.
 	Wasted        map[ledger.Hash]ByteCount `cbor:"17,keyasint,omitempty"`
 	Continuations ledger.Continuations      `cbor:"18,keyasint,omitempty"` // as in the last [ledger.Epoch]
+	// LastDecision is the log index of the last vote that approved a proposal, or 0. PreviousDecision is that of the
+	// one before.
+	LastDecision     uint64 `cbor:"19,keyasint,omitempty"`
+	PreviousDecision uint64 `cbor:"20,keyasint,omitempty"`
 }
 
 // QuorumRevocationsHash returns the SHA-256 of QuorumRevocations, or nil if that is empty.

@@ -31,6 +31,7 @@ const (
 	KindOpening     Kind = 'q' // u64 number of the log -> Opening
 	KindHeight      Kind = 'h' // u64 height -> Block
 	KindChannel     Kind = 'm' // one record: Channel
+	KindAdmission   Kind = 'A' // at most one record: Admission
 )
 
 // Records of contracts. The keys of the first four start with the contract's name; see ContractKey.
@@ -90,7 +91,7 @@ func (k Kind) Known() bool {
 	case KindKey, KindPublication, KindDevice, KindInstance, KindCertID, KindTx, KindOrg, KindNamespace, KindRegistry,
 		KindUsage, KindChunk, KindChange, KindLifecycle,
 		KindRefusal, KindProposal, KindRule, KindRun, KindMemberSet, KindFurther, KindCA, KindOpening,
-		KindHeight, KindChannel:
+		KindHeight, KindChannel, KindAdmission:
 		return true
 	}
 	return false

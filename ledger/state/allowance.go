@@ -221,7 +221,7 @@ func essential(r *registry, tx *ledger.Parsed, body []byte) bool {
 		return m != nil
 	case ledger.OpPublish, ledger.OpRekey: // Two stolen devices must not keep the others from replacing their keys.
 		return len(tx.Bodies) <= maxSelfSigned
-	case ledger.OpCrashStatement:
+	case ledger.OpCrashStatement, ledger.OpReady:
 		return true
 	}
 	return ledger.IsRevocation(body)

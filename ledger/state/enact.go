@@ -95,13 +95,19 @@ type enactment struct {
 	id  ledger.OrgID // for an organisation or namespace that the current operation creates
 	by  provenance
 	rec *record.Proposal // its State is zero in the dry run of a new proposal
+
+	changedMembers bool // an earlier operation of the proposal had a member set
 }
 
 func withdrawKind(*State, *ledger.Withdraw) kind { return kind{quorum, removesPrivileges} }
 
 // enactWithdraw withdraws another proposal by vote. Without it, only the proposer could stop an approved proposal
-// during its activation delay.
+// during its activation delay, or end an admission.
 func enactWithdraw(e *enactment, a *ledger.Withdraw) (*reason.Error, error) {
+	if e.admittedBy(a.Proposal) != nil {
+		e.endAdmission(record.AdmissionWithdrawn)
+		return nil, nil
+	}
 	p := e.st.registry.proposals[a.Proposal]
 	if p == nil {
 		return notOpen(e.st.records, a.Proposal)

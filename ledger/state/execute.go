@@ -282,6 +282,12 @@ func refuseError(err error) *outcome {
 // CheckTransaction returns the reason why a transaction would produce no log entry in a block with the given time, or
 // nil. An error means that the store failed.
 func CheckTransaction(s *State, tx *ledger.Parsed, now ledger.Millis, facts Facts) (*reason.Error, error) {
+	if onlyReady(tx) { // On an idle channel, the block of this transaction is the one that enacts its admission.
+		var err error
+		if s, err = s.afterDue(now); err != nil {
+			return nil, err
+		}
+	}
 	if refusal, _, err := s.checkTransaction(tx, now, facts); refusal != nil || err != nil {
 		return refusal, err
 	}
@@ -324,6 +330,9 @@ func (s *State) checkTransaction(
 			return reason.New(reason.BadSignature, "by key %x", sig.KeyID), nil, nil
 		}
 	}
+	if refusal, err := s.checkCandidate(tx, now); refusal != nil || err != nil {
+		return refusal, nil, err
+	}
 	if refusal, err := s.checkPayer(&tx.Tx, now); refusal != nil || err != nil {
 		return refusal, nil, err
 	}
@@ -355,6 +364,7 @@ const maxSelfSigned = 16
 //
 //   - a registered key;
 //   - a member's block key, if the transaction only relays proofs;
+//   - the candidate's block key, if the transaction has only a ready operation;
 //   - the key of a published certificate, if an operation carries its SPKI;
 //   - the key of a certificate that an operation publishes, if a registered CA issued it. If that check fails,
 //     signerKey returns the reason.
@@ -368,6 +378,9 @@ func (s *State) signerKey(
 		return k.SPKI, nil, nil
 	}
 	if spki := relayer(s.registry, tx, id); spki != nil {
+		return spki, nil, nil
+	}
+	if spki := s.registry.candidateKey(tx); spki != nil {
 		return spki, nil, nil
 	}
 	// An unknown key must not be able to make the node parse or log a large number of bodies.

@@ -117,6 +117,9 @@ var handlers = map[ledger.Op]*handler{
 	ledger.OpMemberSet: handle(row[*ledger.MemberSetChange]{
 		kind: memberSetKind, enact: enactMemberSet,
 	}),
+	ledger.OpReady: handle(row[*ledger.Ready]{
+		validate: validateReady, apply: applyReady,
+	}),
 	ledger.OpChannel: handle(row[*ledger.Channel]{
 		validate: validateChannel, apply: applyChannel,
 		kind: channelKind, enact: enactChannel,

@@ -66,7 +66,7 @@ func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
 		load(store, record.KindFurther, len(ledger.Hash{}), func(_ []byte, v *ledger.FurtherChannel) {
 			s.registry.channels[v.Name] = v
 		}),
-		s.registry.loadRules(store), s.registry.loadCrashes(store), s.loadChunks(store))
+		s.registry.loadRules(store), s.registry.loadCrashes(store), s.loadAdmission(), s.loadChunks(store))
 	if err != nil {
 		return nil, fmt.Errorf("loading the state: %w", err)
 	}

@@ -39,20 +39,27 @@ func checkMemberSet(s *State, c *ledger.MemberSetChange) (*ledger.MemberSet, *re
 	if refusal != nil {
 		return nil, refusal, nil
 	}
+	refusal, err := checkMembers(s, next)
+	return next, refusal, err
+}
+
+// checkMembers checks the organisations and the new keys of the next member set. An error means that the store failed.
+func checkMembers(s *State, next *ledger.MemberSet) (*reason.Error, error) {
+	r, now := s.registry, s.registry.newestSet()
 	for i := range next.Members {
 		old := now.ByNumber(next.Members[i].Number)
 		if refusal := r.registered(&next.Members[i], old == nil); refusal != nil {
-			return nil, refusal, nil
+			return refusal, nil
 		}
 		if refusal, err := newMemberKeys(s, &next.Members[i], old); refusal != nil || err != nil {
-			return nil, refusal, err
+			return refusal, err
 		}
 		if old != nil && !distinctKeyIDs(next, old, &next.Members[i]) {
-			return nil, reason.New(reason.BadMemberSet,
+			return reason.New(reason.BadMemberSet,
 				"the new cosigning key of %q has the same key id as the old one", old.Name), nil
 		}
 	}
-	return next, nil, nil
+	return nil, nil
 }
 
 // registered checks that a member is registered as an organisation with the same name and the member role. If active is
@@ -104,29 +111,52 @@ func distinctKeyIDs(m *ledger.MemberSet, old, now *ledger.Member) bool {
 	return (same || id(old) != id(now)) && (before.Equal(after) || before.ID() != after.ID())
 }
 
-// enactMemberSet schedules a member set for the next height. The signatures in the change and in the votes must
-// together be sufficient, except in the dry run of a new proposal. An error means that the store failed.
+// enactMemberSet schedules a member set for the next height, or admits the member that the set adds. The signatures in
+// the change and in the votes must together be sufficient, except in the dry run of a new proposal. An error means that
+// the store failed.
 func enactMemberSet(e *enactment, c *ledger.MemberSetChange) (*reason.Error, error) {
+	if e.changedMembers {
+		return reason.New(reason.MemberSetNotNext, "a proposal can have only one member set"), nil
+	}
+	e.changedMembers = true
 	next, refusal, err := checkMemberSet(e.st, c)
 	if refusal != nil || err != nil {
 		return refusal, err
 	}
-	rec := record.StoredMemberSet{
+	current := e.st.registry.newestSet().MemberSet
+	if refusal := checkTerms(c, current, next, e.rec.Bodies); refusal != nil {
+		return refusal, nil
+	}
+	link := ledger.MemberSetLink{
 		Document:   c.Document,
 		Signatures: ledger.JoinSignatures(c.Signatures, e.rec.Signatures),
-		LogIndex:   e.by.decision,
-		From:       e.head.Height + 1,
 	}
 	if e.rec.State != 0 {
-		if refusal := e.st.registry.newestSet().SignedNext(next, rec.Link(), profile.VerifySPKI); refusal != nil {
+		if refusal := current.SignedNext(next, link, profile.VerifySPKI); refusal != nil {
 			return refusal, nil
 		}
 	}
-	r := e.st.registry
-	if r.next, err = newMemberSet(rec); err == nil {
-		r.announced = ledger.NewMemberHistory(r.next.MemberSet)
+	if current.Newcomer(next) != nil {
+		e.admit(c, next, link.Signatures)
+		return nil, nil
 	}
-	return nil, err
+	e.endAdmission(record.AdmissionSuperseded)
+	return nil, e.scheduleMembers(c.Document, link.Signatures, e.by.decision)
+}
+
+// scheduleMembers makes a member set the one for the next height. The caller must have called cloneRegistry.
+func (f *applier) scheduleMembers(document []byte, signatures []ledger.MemberSignature, decision uint64) error {
+	next, err := newMemberSet(record.StoredMemberSet{
+		Document:   document,
+		Signatures: signatures,
+		LogIndex:   decision,
+		From:       f.head.Height + 1,
+	})
+	if err != nil {
+		return err
+	}
+	f.st.registry.next, f.st.registry.announced = next, ledger.NewMemberHistory(next.MemberSet)
+	return nil
 }
 
 // changeIn returns the change of the member set in a proposal, or nil. A valid proposal has at most one.

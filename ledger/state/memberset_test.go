@@ -26,10 +26,11 @@ func startGoverned(t *testing.T) *chain {
 }
 
 // setMembers proposes a member set with the signatures of with, and has by vote for it. It returns the reason why the
-// proposal was refused, or its outcome. The outcome is NotApplied while it is undecided.
+// proposal was refused, or its outcome. The outcome is NotApplied while it is undecided. A candidate is ready at once.
 func (x *chain) setMembers(document []byte, with []string, by ...string) reason.Code {
 	x.t.Helper()
 	x.nonce++
+	before := x.members()
 	body := x.c.ProposeMembers(document, x.c.SignSet(document, with...), x.now, x.nonce)
 	v := x.one(body, "ca-b/governance")
 	if v.Code != reason.Accepted {
@@ -51,6 +52,9 @@ func (x *chain) setMembers(document []byte, with []string, by ...string) reason.
 	}
 	switch p.State {
 	case ledger.ProposalInForce:
+		if x.members() == before {
+			x.block(x.c.ReadyTx(before, document, x.now, v.LogIndex))
+		}
 		return reason.Accepted
 	case ledger.ProposalOpen:
 		return reason.NotApplied
@@ -240,10 +244,9 @@ func TestMemberSetVotesCarrySignatures(t *testing.T) {
 			t.Fatalf("vote %d: %s", i, code)
 		}
 	}
-	if x.members().Number != 1 {
-		t.Fatal("decided with two approvals of four")
-	}
+	x.wantState(p, ledger.ProposalOpen)
 	code := vote(ledger.Approve, x.c.SignSet(document, "ca-c/governance"), "ca-c/governance")
+	x.block(x.c.ReadyTx(x.members(), document, x.now, p))
 	if code != reason.Accepted || x.members().Number != 2 {
 		t.Fatalf("%s, set %d", code, x.members().Number)
 	}
@@ -273,7 +276,7 @@ func TestApprovalsAfterQuorumShrinks(t *testing.T) {
 	x.wantState(index, ledger.ProposalInForce)
 }
 
-// TestKeysOfNextMembersAreReserved checks that a new member's keys are reserved from the deciding transaction on, not
+// TestKeysOfNextMembersAreReserved checks that a new member's keys are reserved from its ready operation on, not
 // only from the next block.
 func TestKeysOfNextMembersAreReserved(t *testing.T) {
 	x := startGoverned(t)
@@ -287,7 +290,8 @@ func TestKeysOfNextMembersAreReserved(t *testing.T) {
 	yes := ledger.EncodeBody(ledger.OpVote, ledger.Vote{
 		Proposal: p, Choice: ledger.Approve, Digest: ledger.Sum(body), Signatures: x.c.SignSet(document, voters...),
 	})
-	e := x.block(x.tx([][]byte{yes}, voters...), x.tx([][]byte{key}, "ca-e/admin-1"))
+	x.one(yes, voters...)
+	e := x.block(x.c.ReadyTx(x.members(), document, x.now, p), x.tx([][]byte{key}, "ca-e/admin-1"))
 	if x.members().Number != 2 {
 		t.Fatal("the set is not decided")
 	}
@@ -336,8 +340,7 @@ func TestCosigningKeysWithSameID(t *testing.T) {
 	}
 }
 
-// TestJoiningMemberMustBeActive checks that a suspended or ended organisation cannot join, and that an organisation
-// cannot be ended between the vote and the height at which it joins.
+// TestJoiningMemberMustBeActive checks that a suspended or ended organisation cannot join.
 func TestJoiningMemberMustBeActive(t *testing.T) {
 	for _, s := range []ledger.OrgState{ledger.OrgSuspended, ledger.OrgEnded} {
 		x := startGoverned(t)
@@ -346,21 +349,5 @@ func TestJoiningMemberMustBeActive(t *testing.T) {
 		if code != reason.MemberUnregistered {
 			t.Errorf("%s: %s", s, code)
 		}
-	}
-	x := startGoverned(t)
-	document := x.c.After(x.members(), x.c.Joins("ca-e"))
-	joins := x.c.ProposeMembers(document, x.c.SignSet(document, "ca-e/governance"), x.now, 1)
-	p := x.one(joins, govA).LogIndex
-	ends, digest := x.propose(x.proposal(2, stateOf(x, "ca-e", ledger.OrgEnded)), govA)
-	voters := []string{govA, govB, govC}
-	yes := ledger.EncodeBody(ledger.OpVote, ledger.Vote{
-		Proposal: p, Choice: ledger.Approve, Digest: ledger.Sum(joins), Signatures: x.c.SignSet(document, voters...),
-	})
-	x.block(x.tx([][]byte{yes}, voters...), x.tx([][]byte{vote(ends, digest, ledger.Approve)}, voters...))
-	if x.members().Number != 2 {
-		t.Fatal("the set is not decided")
-	}
-	if p := x.wantState(ends, ledger.ProposalFailed); p.Code != reason.MemberRole {
-		t.Errorf("it failed with %s", p.Code)
 	}
 }

@@ -125,6 +125,10 @@ func validateVote(val *validator, op *operation, v *ledger.Vote) (*outcome, erro
 	if !ok {
 		return refuse(reason.New(reason.NotAMember, "")), nil
 	}
+	// The old set counts the votes until the block ends, and must not decide anything behind the newcomer's back.
+	if s.registry.addsMember() {
+		return refuse(reason.New(reason.MemberJoining, "")), nil
+	}
 	p, refused, err := openProposal(s, v.Proposal)
 	if refused != nil || err != nil {
 		return refused, err
@@ -181,7 +185,7 @@ func notOpen(l *layer, index uint64) (*reason.Error, error) {
 	return reason.New(reason.ProposalDecided, "%s", p.State), nil
 }
 
-// validateWithdraw validates the withdrawal of an open or waiting proposal by its proposer.
+// validateWithdraw validates the withdrawal of an open or waiting proposal, or of an admission, by its proposer.
 func validateWithdraw(val *validator, op *operation, w *ledger.Withdraw) (*outcome, error) {
 	s := val.fold.st
 	by, refusal := s.registry.authorOf(op.tx.Tx.Signers)
@@ -189,6 +193,9 @@ func validateWithdraw(val *validator, op *operation, w *ledger.Withdraw) (*outco
 		return refuse(refusal), nil
 	}
 	p := s.registry.proposals[w.Proposal]
+	if a := val.fold.admittedBy(w.Proposal); a != nil {
+		p = &record.Proposal{Member: a.Proposer}
+	}
 	if p == nil {
 		_, refused, err := openProposal(s, w.Proposal)
 		return refused, err
@@ -233,6 +240,11 @@ func applyWithdraw(f *applier, op *operation, w *ledger.Withdraw) error {
 	if _, err := recordedAuthor(f, op); err != nil {
 		return err
 	}
+	if f.admittedBy(w.Proposal) != nil { // The proposal's other operations stay in effect.
+		f.cloneRegistry()
+		f.endAdmission(record.AdmissionWithdrawn)
+		return nil
+	}
 	p := f.st.registry.proposals[w.Proposal]
 	if p == nil {
 		return fmt.Errorf("%w: the withdrawn proposal is not pending", ErrBadEntries)
@@ -251,6 +263,9 @@ func applyVote(f *applier, op *operation, v *ledger.Vote) error {
 	}
 	if by.members == nil {
 		return fmt.Errorf("%w: the voters are not members", ErrBadEntries)
+	}
+	if f.st.registry.addsMember() {
+		return fmt.Errorf("%w: a vote follows a ready operation in its block", ErrBadEntries)
 	}
 	p := f.st.registry.proposals[v.Proposal]
 	if p == nil || p.State != ledger.ProposalOpen || p.Digest != v.Digest {
@@ -312,6 +327,9 @@ func (f *applier) voted(index uint64, c tally, at uint64) error {
 	rec := c.rec
 	if c.decision != 0 {
 		rec.Decided, rec.LogIndex = f.head.Time, at
+	}
+	if ch := &f.st.channel; c.decision == ledger.Approved {
+		ch.PreviousDecision, ch.LastDecision = ch.LastDecision, at
 	}
 	switch {
 	case c.decision == 0:

@@ -27,6 +27,7 @@ type registry struct {
 	next       *memberSet                        // the set that the current block introduces, or nil
 	past       *ledger.MemberHistory             // history of sets
 	announced  *ledger.MemberHistory             // history of next; nil if next is nil
+	admission  *Admission                        // the newest, or nil
 	book       ruleBook                          // admission rules
 	channels   map[string]*ledger.FurtherChannel // by name
 	crashes    crashBook
@@ -70,7 +71,7 @@ func newRegistry() *registry {
 func (r *registry) clone() *registry {
 	return &registry{maps.Clone(r.orgs), maps.Clone(r.namespaces), maps.Clone(r.keys), maps.Clone(r.proposals),
 		maps.Clone(r.cas), maps.Clone(r.caKeys), maps.Clone(r.named), r.sets, r.next, r.past, r.announced,
-		r.book.clone(), maps.Clone(r.channels), r.crashes.clone()}
+		r.admission, r.book.clone(), maps.Clone(r.channels), r.crashes.clone()}
 }
 
 // addMemberSet makes m the current member set.
