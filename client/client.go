@@ -69,6 +69,9 @@ type Config struct {
 	// Reader is a key that may read a private channel. Nodes must then list only that channel's nodes, because the
 	// client may send a transaction to any of them.
 	Reader ledger.Signer
+	// Waiting, if it is set, is called every few seconds while a transaction waits for its result and a node reports
+	// unreachable members. Concurrent submissions call it concurrently.
+	Waiting func(wire.Reachability)
 }
 
 // A Client accesses one channel through one or more nodes. It is safe for concurrent use.

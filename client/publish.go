@@ -133,6 +133,7 @@ const retryPause = 500 * time.Millisecond
 
 // submit sends a transaction, and resends the same bytes while the nodes are busy. The result is unverified.
 func (c *Client) submit(ctx context.Context, raw []byte, id ledger.Hash) (res ledger.Result, err error) {
+	defer c.reportWaiting(ctx)()
 	err = c.transport.retryBusy(ctx, c.cfg.Wait, func() error {
 		res, err = c.Submit(ctx, raw)
 		if err == nil && res.ID != id {

@@ -133,7 +133,7 @@ func (w *walkThrough) runBlock(block string) {
 		w.start(machine, command)
 		if started = append(started, machine); len(started) == 1 {
 			w.await(machine,
-				"starting: waiting for a quorum (1 of 3 required members online; unreachable: ca-b, ca-c, ca-d)")
+				"starting: waiting for a quorum (unreachable: ca-b, ca-c, ca-d; at least 2 of them must return)")
 		}
 	}
 	for _, machine := range started {

@@ -23,7 +23,7 @@ var ownClients = map[string][]string{
 		"daemon/admin"},
 	"the configuration names the CRL servers and the routes": {"gateway/gateway.go",
 		"slicing/gate"},
-	"a quorum approves the members' addresses, and the port admits only their keys": {"ledger/peer"},
+	"it checks announced addresses as it connects, and talks only to the members' keys": {"ledger/peer"},
 	"it calls only servers that it has started": {"cmd/quorate-bench", "e2e/...", "programs/cli/demo",
 		"programs/devnet/...",
 		"scenarios/serve.go"},

@@ -53,6 +53,9 @@ type Config struct {
 	// the description considers only this channel.
 	OCSP func(ctx context.Context, certificate []byte) (string, error)
 
+	// Peers reports on the connections to the other members. It is nil for a replica.
+	Peers func() wire.Peers
+
 	// Changed returns a channel that is closed when the head next changes. The change feed waits on it. If Changed is
 	// nil, followers see new entries only in their next request.
 	Changed func() <-chan struct{}

@@ -40,6 +40,7 @@ func (a *api) v1(r routes) {
 	r.post("/certificates", a.certificates, reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)
 	r.attested().post("/devices", a.devices, reason.BadRequest, reason.TooLarge, reason.Busy, reason.RateLimited)
 	r.get("/epoch", a.epoch, reason.NotFound)
+	r.get("/peers", a.peers, reason.NotFound)
 	r.get("/handovers/{index}", a.handover, reason.BadRequest, reason.NotFound, reason.HandoverUnproved)
 	r.get("/snapshot", a.snapshot, reason.NotFound, reason.Busy, reason.RateLimited)
 	r.get("/snapshot/{index}", a.snapshotUpdate, reason.BadRequest, reason.NotFound, reason.Busy, reason.RateLimited)

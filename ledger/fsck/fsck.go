@@ -276,6 +276,8 @@ func (c *checker) checkOtherFiles() {
 			if _, err := layout.ParseContinued(raw); err != nil {
 				c.differs(name, "is invalid: %v", err)
 			}
+		case name == layout.Addresses:
+			c.checkAddresses()
 		case name == layout.Rejoin:
 			c.note(name, "the member has not signed anything since it joined or recovered from data loss")
 		case name == layout.Diverged:
@@ -298,6 +300,18 @@ func (c *checker) checkPendingRevocation(name string) {
 	if _, _, err := layout.ParsePendingRevocation(name, raw); err != nil {
 		c.differs(name, "is invalid: %v; submit the revocation whose ID is the file name again, then remove the file",
 			err)
+	}
+}
+
+// checkAddresses checks the form of the announced addresses. A wrong address does no harm, because members authenticate
+// each other.
+func (c *checker) checkAddresses() {
+	raw, ok := c.read(layout.Addresses, ledger.MaxAnnouncementBytes)
+	if !ok {
+		return
+	}
+	if _, err := ledger.ParseAnnouncements(raw); err != nil {
+		c.differs(layout.Addresses, "is invalid: %v; the node replaces it when it starts", err)
 	}
 }
 
@@ -327,7 +341,7 @@ func (c *checker) checkDelegation(name string) {
 // isReplaceable reports whether a node writes the named file with durablefs.Replace, which can leave a temporary file.
 func (c *checker) isReplaceable(name string) bool {
 	if name == layout.Genesis || name == layout.Signer || name == layout.Opened || name == layout.Diverged ||
-		name == layout.Rejoin || name == layout.Executing {
+		name == layout.Rejoin || name == layout.Executing || name == layout.Addresses {
 		return true
 	}
 	if _, ok := logOf(name); ok {

@@ -19,6 +19,7 @@
 //	pending/<id>                a revocation that is accepted but not yet final (PendingRevocation)
 //	delegations/<ca>            an OCSP responder certificate from a registered CA (Delegation)
 //	handovers/<n>               a checkpoint with the ML-DSA cosignatures of member set n-1 on the change to set n
+//	addresses                   the peer addresses that the members announced (ledger.ParseAnnouncements)
 //	orderer/                    the ordering engine's state for log 0
 //	orderer/<n>/                the ordering engine's state for log n, removed when the next log opens
 //	orderer/rejoin              marks a wiped member for the purpose of leader elections
@@ -50,6 +51,7 @@ const (
 	Opened   = "opened"
 	Pending  = "pending" // see PendingFile
 
+	Addresses   = "addresses"
 	Delegations = "delegations" // see DelegationOf
 	Executing   = "executing"   // see Attempt
 	Statements  = "statements"  // see StatementOf

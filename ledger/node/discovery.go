@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
@@ -79,7 +78,7 @@ func parseSets(raw []byte, known *ledger.MemberSet) ([]*ledger.MemberSet, error)
 	return sets, nil
 }
 
-// discoverMemberSets asks every configured address for newer member sets, and connects to the members of the newest
+// discoverMemberSets asks every known address for newer member sets, and connects to the members of the newest
 // one. A node that was offline, was wiped or is new may know few of the current members, and none of their current
 // keys. The requests need no authentication, because the sets are signed.
 //
@@ -92,12 +91,17 @@ func (x *exchange) discoverMemberSets(ctx context.Context) (doubted bool) {
 			continue
 		}
 		sets, err := parseSets(raw, s.set)
-		if err != nil || sets[len(sets)-1].Number <= s.newest.Number {
+		if err != nil {
+			continue
+		}
+		if sets[len(sets)-1].Number <= s.newest.Number {
+			_ = x.peers.fetchAddresses(ctx, peer) // The next call asks again.
 			continue
 		}
 		next := *s
 		next.newest = sets[len(sets)-1]
 		followed, err := x.cfg.Network.FollowIf(next.newest, sets[len(sets)-2], func() bool {
+			_ = x.peers.fetchAddresses(ctx, peer) // Without them, too few members may confirm the set.
 			return x.peers.confirmMemberSet(ctx, sets)
 		})
 		if err != nil {
@@ -200,21 +204,9 @@ func (p *peers) fetchHead(ctx context.Context, peer string) error {
 // waitingForQuorum describes why a node that has just started does not sign yet. It first needs a quorum of members to
 // confirm that it has not signed more than it remembers.
 func (p *peers) waitingForQuorum() string {
-	var unreached []string
-	if p.cfg.Network != nil {
-		unreached = p.cfg.Network.Unreached()
-	}
-	set := p.roster.sets.Load().newest
-	var missing []string
-	for _, m := range set.Members {
-		if slices.Contains(unreached, m.Name) {
-			missing = append(missing, m.Name)
-		}
-	}
-	online := len(set.Members) - len(missing)
-	if uint64(online) >= set.Quorum {
+	r := p.cfg.Network.Reachability()
+	if r.MayFail >= 0 {
 		return "waiting for a quorum to confirm this member's last signature"
 	}
-	return fmt.Sprintf("waiting for a quorum (%d of %d required members online; unreachable: %s)",
-		online, set.Quorum, strings.Join(missing, ", "))
+	return fmt.Sprintf("waiting for a quorum (%s)", r)
 }

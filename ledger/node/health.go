@@ -44,7 +44,7 @@ func (m *Member) Health(ctx context.Context) (wire.Health, error) {
 		h.Orderer.Tolerates += "; cannot recover from a dishonest leader"
 	}
 	h.NewestProtocolVersion, h.Builds = ledger.NewestProtocolVersion, m.peers.versions.reported(m.cfg.Member)
-	h.Cosigned, h.Unreachable = m.cosigned()
+	h.Cosigned, h.Reachability = m.cosigned(), new(m.cfg.Network.Reachability())
 	h.PostQuantum = m.postQuantum.health()
 	pending, waits := m.revocations.Waiting()
 	h.PendingRevocations = wire.PendingRevocationsHealth{Revocations: pending, Oldest: waits.Seconds()}
@@ -100,7 +100,7 @@ func (d *driver) loopHealth() (h wire.Health) {
 			"opened the next log", h.Recovery.Log)
 	}
 	if d.cfg.Listen == nil && len(d.roster.others()) > 0 {
-		h.Error = "the channel has other members, but this node does not listen for them; set listen_peers and peers"
+		h.Error = "the channel has other members, but this node does not listen for them; set listen_peers"
 	}
 	if h.Halted = d.guard.haltReport(d.progress()); h.Halted != nil {
 		h.Error = h.Halted.String()
@@ -145,17 +145,16 @@ func (d *driver) storeCosignTimes() {
 // time into its cosignature.
 const lastSecond = 253_402_300_799
 
-// cosigned returns when each member last cosigned. A member with no known cosignature is listed in unheard and gets
-// this node's start time, as if it had stopped then.
-func (m *Member) cosigned() (at map[string]time.Time, unheard []string) {
-	at = map[string]time.Time{}
+// cosigned returns when each member last cosigned. A member with no known cosignature gets this node's start time, as if
+// it had stopped then.
+func (m *Member) cosigned() map[string]time.Time {
+	at := map[string]time.Time{}
 	heard, set := *m.driver.cosignTimes.Load(), m.roster.members()
 	for _, row := range set.Members {
+		at[row.Name] = m.started.UTC()
 		if t, ok := heard[set.CosignerName(row.Name)]; ok {
 			at[row.Name] = time.Unix(int64(min(t, lastSecond)), 0).UTC()
-			continue
 		}
-		at[row.Name], unheard = m.started.UTC(), append(unheard, row.Name)
 	}
-	return at, unheard
+	return at
 }

@@ -2,7 +2,6 @@ package node_test
 
 import (
 	"encoding/json"
-	"slices"
 	"strings"
 	"testing"
 
@@ -12,7 +11,7 @@ import (
 )
 
 // TestHealthOfSilentMember checks that health reports the time of a stopped member's last cosignature. A node that
-// started later lists the member as unheard, with its own start time.
+// started later reports its own start time.
 func TestHealthOfSilentMember(t *testing.T) {
 	testtier.Soak(t)
 	c := newCluster(t, 4, 0)
@@ -26,8 +25,8 @@ func TestHealthOfSilentMember(t *testing.T) {
 	for range 3 {
 		c.publish("ca-a", 1)
 	}
-	if h := c.health("ca-a"); !h.Cosigned["ca-d"].Equal(last) || len(h.Cosigned) != 4 || len(h.Unreachable) > 0 {
-		t.Errorf("want a cosignature at %s, got %v, unheard %v", last, h.Cosigned, h.Unreachable)
+	if h := c.health("ca-a"); !h.Cosigned["ca-d"].Equal(last) || len(h.Cosigned) != 4 {
+		t.Errorf("want a cosignature at %s, got %v", last, h.Cosigned)
 	}
 	c.Stop("ca-a")
 	stopped := c.Now()
@@ -35,15 +34,8 @@ func TestHealthOfSilentMember(t *testing.T) {
 	c.publish("ca-a", 1)
 	h := c.health("ca-a")
 	at := h.Cosigned["ca-d"]
-	if !slices.Equal(h.Unreachable, []string{"ca-d"}) || at.Before(stopped) || at.After(c.Now()) ||
-		len(h.Cosigned) != 4 {
-		t.Errorf("after a restart at %s: got %v, unheard %v", stopped, h.Cosigned, h.Unreachable)
-	}
-	c.Start("ca-d")
-	c.publish("ca-d", 1)
-	c.awaitCosignature("ca-a", "ca-d")
-	if h := c.health("ca-a"); len(h.Unreachable) > 0 {
-		t.Errorf("unheard %v", h.Unreachable)
+	if at.Before(stopped) || at.After(c.Now()) || len(h.Cosigned) != 4 {
+		t.Errorf("after a restart at %s: got %v", stopped, h.Cosigned)
 	}
 }
 

@@ -43,6 +43,7 @@ type Member struct {
 	roster      *roster
 	keyring     *keyring
 	peers       *peers
+	announcer   *announcer
 	exchange    *exchange
 	evidence    *evidence
 	ordering    *ordering

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 	"runtime"
+	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
@@ -76,6 +77,7 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 	peers := &peers{cfg: cfg, store: store, continued: continued, tasks: tasks, failure: failure, roster: roster,
 		http:            cfg.wrapClient(cfg.Network.Client()),
 		unauthenticated: cfg.wrapClient(cfg.Network.UnauthenticatedClient())}
+	announcer := &announcer{cfg: cfg, tasks: tasks, roster: roster, peers: peers, sending: map[string]*sync.Mutex{}}
 	exchange := &exchange{cfg: cfg, tasks: tasks, roster: roster, peers: peers, boxes: map[string]*outbox{},
 		lastSeen: map[string]time.Time{}}
 	evidence := &evidence{cfg: cfg, store: store, loop: loop, tasks: tasks, roster: roster, peers: peers,
@@ -104,10 +106,11 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 		warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
 	peerAPI := &peerAPI{cfg: cfg, store: store, loop: loop, idle: idle, roster: roster, peers: peers,
 		exchange: exchange, evidence: evidence, ordering: ordering, postQuantum: postQuantum, driver: driver,
-		intake: intake, inbound: share.NewSlots(inboundPerPeer*ledger.MaxMembers, inboundPerPeer)}
+		intake: intake, inbound: share.NewSlots(inboundPerPeer*ledger.MaxMembers, inboundPerPeer),
+		announcing: share.NewSlots(ledger.MaxAnnouncements, 1)}
 	return &Member{cfg: cfg, store: store, continued: continued, loop: loop, tasks: tasks, tips: tips,
 		parsed: parsed, revocations: revocations, waiters: waiters, failure: failure, roster: roster, keyring: keyring,
-		peers: peers, exchange: exchange, evidence: evidence, ordering: ordering, guard: guard,
+		peers: peers, announcer: announcer, exchange: exchange, evidence: evidence, ordering: ordering, guard: guard,
 		postQuantum: postQuantum, driver: driver, catchUp: catchUp, intake: intake, watchdog: watchdog,
 		Reader: store.Reader, contracts: contracts, app: app, server: cfg.Network.ServeHTTP(peerAPI.handler()),
 		following: newTasks(), started: cfg.Now()}
@@ -117,6 +120,9 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 // returns the blocks that the open log starts with.
 func (m *Member) load(ctx context.Context, st *state.State, f *layout.Final) (begun []*ledger.Block, err error) {
 	if err := m.loadMembers(st); err != nil {
+		return nil, err
+	}
+	if err := m.announcer.start(); err != nil {
 		return nil, err
 	}
 	if m.driver.opened, begun, err = m.driver.readOpened(); err != nil {

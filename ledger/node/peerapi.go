@@ -34,7 +34,8 @@ type peerAPI struct {
 	driver      *driver
 	intake      *intake
 
-	inbound *share.Slots // concurrency slots for bundles
+	inbound    *share.Slots // concurrency slots for bundles
+	announcing *share.Slots // concurrency slots for announcements
 }
 
 // handler returns the HTTP API that members offer each other. The client is an authenticated member but is not
@@ -46,6 +47,8 @@ func (api *peerAPI) handler() http.Handler {
 	mux.HandleFunc("POST "+pathRevocation, api.serveRevocation)
 	mux.HandleFunc("POST "+pathOverdue, api.serveOverdue)
 	mux.HandleFunc("POST "+pathEvidence, api.serveEvidence)
+	mux.HandleFunc("GET "+pathAddresses, api.forMembers(api.serveAddresses))
+	mux.HandleFunc("POST "+pathAddresses, api.forMembers(api.exchangeAddresses))
 	mux.HandleFunc("GET "+pathTrace, api.serveLastCosignature)
 	mux.HandleFunc("GET "+pathVoted, api.serveVoted)
 	mux.HandleFunc("GET "+pathHead, api.forMembers(api.serveCheckpoint))

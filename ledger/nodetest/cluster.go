@@ -39,16 +39,18 @@ type Cluster struct {
 	Withheld  time.Duration // node.Config.Withheld
 	// Configure changes a member's configuration before its node is opened. Optional.
 	Configure func(name string, cfg *node.Config)
-	t         testing.TB
-	spare     []string
-	dir       string
-	begin     time.Time
-	mu        sync.Mutex // guards nodes
-	nodes     map[string]*node.Member
-	relays    map[string]*Relay
-	signed    map[string]*signings // what each member has signed, even before a wipe
-	skew      map[string]*atomic.Int64
-	dropping  atomic.Bool // see DropCosignatures
+	// ConfigureNetwork does the same for its network, which otherwise has every member's address.
+	ConfigureNetwork func(name string, cfg *peer.Config)
+	t                testing.TB
+	spare            []string
+	dir              string
+	begin            time.Time
+	mu               sync.Mutex // guards nodes
+	nodes            map[string]*node.Member
+	relays           map[string]*Relay
+	signed           map[string]*signings // what each member has signed, even before a wipe
+	skew             map[string]*atomic.Int64
+	dropping         atomic.Bool // see DropCosignatures
 }
 
 // NewCluster creates a cluster of n members. It does not start them.
@@ -226,16 +228,20 @@ func (c *Cluster) open(ctx context.Context, name string) (*node.Member, error) {
 		addresses[other] = p.Address()
 	}
 	cfg.Listen = l
-	cfg.Network, err = peer.New(peer.Config{
+	network := peer.Config{
 		Members:   c.C.Set,
+		Channel:   c.C.Channel,
 		Self:      name,
 		Key:       c.C.Key(name + "/tls"),
 		More:      []crypto.Signer{c.C.Key(ledgertest.KeyName(name, ledger.KeyTLS, 2))},
 		Addresses: addresses,
 		Now:       cfg.Now,
 		Log:       cfg.Log,
-	})
-	if err != nil {
+	}
+	if c.ConfigureNetwork != nil {
+		c.ConfigureNetwork(name, &network)
+	}
+	if cfg.Network, err = peer.New(network); err != nil {
 		return nil, err
 	}
 	if c.Configure != nil {
@@ -265,6 +271,18 @@ func (c *Cluster) Wipe(name string) {
 	if err := node.Init(cfg); err != nil {
 		c.t.Fatal(err)
 	}
+}
+
+// Move gives a stopped member a new peer address, and returns it. Nothing listens at the old one afterwards.
+func (c *Cluster) Move(name string) string {
+	c.t.Helper()
+	relay, err := NewRelay()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.relays[name].Close()
+	c.relays[name] = relay
+	return relay.Address()
 }
 
 // Save backs up a stopped member's directory, and returns a function that restores it.

@@ -21,3 +21,10 @@ func (n *Network) Open() int {
 
 // SetRetiredKeyGrace sets how long connections with a replaced key stay open.
 func (n *Network) SetRetiredKeyGrace(d time.Duration) { n.retiredKeyGrace = d }
+
+// SetSilentAfter sets how long a member may be silent before it counts as unreachable.
+func (n *Network) SetSilentAfter(d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.silentAfter = d
+}

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
 	"net/http"
-	"slices"
 	"time"
 )
 
@@ -26,14 +24,14 @@ func Of(ctx context.Context) string {
 //
 // Each call returns a new client with a Timeout of 10 s, which the caller may change. All clients share their
 // connections. The caller must limit how much of a response it reads.
-func (n *Network) Client() *http.Client { return client(n.client) }
+func (n *Network) Client() *http.Client { return client(answerRecorder{n}) }
 
 // UnauthenticatedClient is like Client but does not authenticate the server, whose key may have changed. Use it only
-// for data that the caller verifies itself. It accepts any name with a configured address, even one that is in no known
+// for data that the caller verifies itself. It accepts any name with a known address, even one that is in no known
 // member set. The server still authenticates this member.
 func (n *Network) UnauthenticatedClient() *http.Client { return client(n.unauthenticated) }
 
-func client(t *http.Transport) *http.Client {
+func client(t http.RoundTripper) *http.Client {
 	return &http.Client{
 		Transport:     t,
 		Timeout:       10 * time.Second,
@@ -54,6 +52,9 @@ func (n *Network) transport(proved bool) *http.Transport {
 			defer cancel()
 			c, err := n.reach(ctx, Exchange, member, proved)
 			if err != nil {
+				if proved {
+					n.noteRefusal(member)
+				}
 				return nil, err // returning c would produce a non-nil net.Conn
 			}
 			return c, nil
@@ -69,12 +70,6 @@ func (n *Network) transport(proved bool) *http.Transport {
 	}
 }
 
-// Addressed returns the sorted names of all other nodes with a configured address. They may include former and future
-// members.
-func (n *Network) Addressed() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(n.addresses)), func(name string) bool { return name == n.self })
-}
-
 // ServeHTTP returns an HTTP server for h, which can get the peer's name from Of. The caller must start it on
 // Streams(Exchange), because it drops requests from any other listener. The handler must limit the size of request
 // bodies.
@@ -85,6 +80,7 @@ func (n *Network) ServeHTTP(h http.Handler) *http.Server {
 			if Of(r.Context()) == "" {
 				panic(http.ErrAbortHandler) // close the connection without a response
 			}
+			n.noteRequest(Of(r.Context()))
 			h.ServeHTTP(w, r)
 		}),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {

@@ -1,6 +1,6 @@
 // Package peer connects the members of a consortium with mutual TLS 1.3, without a CA. It identifies a peer by
 // comparing its TLS public key, byte for byte, with the keys in the member set. One TCP port carries several protocols,
-// selected by ALPN.
+// selected by ALPN. Members learn each other's addresses from signed announcements.
 //
 // Both ends of every connection have proved possession of their member's key, for the requested protocol.
 // Network.Close closes all connections. The package never trusts an address or a name in a certificate, and never
@@ -18,7 +18,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -52,26 +51,33 @@ const (
 
 // Config configures a Network.
 type Config struct {
-	Members   *ledger.MemberSet // required; pass later sets to Follow
-	Earlier   bool              // Members may be outdated, so New does not check Key against it
-	Self      string            // this member's name; it need not be a member yet
-	Key       crypto.Signer     // this member's TLS key: ECDSA P-256 or P-384, or Ed25519; safe for concurrent use
-	More      []crypto.Signer   // further TLS keys, for the previous or a future member set
-	Addresses map[string]string // member name -> host:port where it listens for peers; Self may be missing
-	Now       func() time.Time  // required
-	Log       *slog.Logger      // required
+	Members *ledger.MemberSet // required; pass later sets to Follow
+	Earlier bool              // Members may be outdated, so New does not check Key against it
+	Self    string            // this member's name; it need not be a member yet
+	Key     crypto.Signer     // this member's TLS key: ECDSA P-256 or P-384, or Ed25519; safe for concurrent use
+	More    []crypto.Signer   // further TLS keys, for the previous or a future member set
+	Now     func() time.Time  // required
+	Log     *slog.Logger      // required
+
+	Channel ledger.Hash // the channel id, to which announcements are bound
+	// Addresses maps member names to first guesses of the host:port where they listen for peers. Any may be missing.
+	// The entry of Self is the address that this member announces.
+	Addresses map[string]string
+	Fixed     []string // the members whose entry in Addresses overrides their announcements
 }
 
 // Network manages this member's connections to the other members of one channel. It is safe for concurrent use.
 type Network struct {
 	self             string
-	addresses        map[string]string
-	excused          map[string]bool            // members whose missing address needs no (further) warning
+	channel          ledger.Hash
+	addresses        map[string]string          // Config.Addresses
+	fixed            map[string]bool            // Config.Fixed
 	certs            map[string]tls.Certificate // certificates for this member's own keys, by SPKI
 	now              func() time.Time
 	log              *slog.Logger
 	handshakeTimeout time.Duration
 	retiredKeyGrace  time.Duration
+	silentAfter      time.Duration
 	client           *http.Transport
 	unauthenticated  *http.Transport
 	refusals         logThrottle
@@ -87,6 +93,12 @@ type Network struct {
 	cert     tls.Certificate
 	open     map[io.Closer]connInfo // everything that Close must close
 	streams  map[string]*streams    // by ALPN name
+
+	// These maps are by member name, and mu guards them too.
+	announced map[string]announced
+	failed    map[string]string    // the address at which a connection last failed
+	answered  map[string]time.Time // when the member last answered a request
+	asked     map[string]time.Time // when the member last sent a request
 }
 
 // connInfo describes the other end of a connection. It is zero for a listener and during a handshake.
@@ -94,6 +106,8 @@ type connInfo struct {
 	key      string // SPKI of the peer's authenticated key
 	protocol string // ALPN name
 	from     string // the member's name, for an incoming connection
+	to       string // the member's name, for an outgoing connection
+	address  string // the dialled host:port, for an outgoing connection
 }
 
 // New returns a Network. Unless cfg.Earlier is set, it returns ErrNoKey if cfg lacks the TLS key that the member set
@@ -106,7 +120,13 @@ func New(cfg Config) (*Network, error) {
 		self:             cfg.Self,
 		certs:            map[string]tls.Certificate{},
 		addresses:        maps.Clone(cfg.Addresses),
-		excused:          map[string]bool{cfg.Self: true},
+		fixed:            map[string]bool{},
+		channel:          cfg.Channel,
+		silentAfter:      silentAfter,
+		announced:        map[string]announced{},
+		failed:           map[string]string{},
+		answered:         map[string]time.Time{},
+		asked:            map[string]time.Time{},
 		now:              cfg.Now,
 		log:              cfg.Log,
 		handshakeTimeout: handshakeTimeout,
@@ -114,15 +134,8 @@ func New(cfg Config) (*Network, error) {
 		open:             map[io.Closer]connInfo{},
 		streams:          map[string]*streams{},
 	}
-	for name, addr := range n.addresses {
-		if addr == "" {
-			delete(n.addresses, name)
-			n.excused[name] = true
-			continue
-		}
-		if _, _, err := net.SplitHostPort(addr); err != nil {
-			return nil, fmt.Errorf("peer: address of %q: %w", name, err)
-		}
+	if err := n.configureAddresses(cfg.Fixed); err != nil {
+		return nil, err
 	}
 	for _, key := range append([]crypto.Signer{cfg.Key}, cfg.More...) {
 		cert, spki, err := selfSigned(key, cfg.Now())
@@ -133,7 +146,7 @@ func New(cfg Config) (*Network, error) {
 			n.cert = cert
 		}
 	}
-	if err := n.follow(cfg.Members, nil, cfg.Earlier); err != nil {
+	if err := n.follow(cfg.Members, nil); err != nil {
 		return nil, err
 	}
 	if err := n.CheckOwnKey(cfg.Members); err != nil && !cfg.Earlier {
@@ -146,17 +159,45 @@ func New(cfg Config) (*Network, error) {
 	return n, nil
 }
 
+// configureAddresses checks n.addresses, and marks the fixed ones.
+func (n *Network) configureAddresses(fixed []string) error {
+	for name, address := range n.addresses {
+		_, _, err := net.SplitHostPort(address)
+		if name == n.self {
+			err = ledger.CheckPeerAddress(address)
+		}
+		if err != nil {
+			return fmt.Errorf("peer: address of %q: %w", name, err)
+		}
+	}
+	for _, name := range fixed {
+		if n.addresses[name] == "" {
+			return fmt.Errorf("peer: the address of %q is fixed, but missing", name)
+		}
+		n.fixed[name] = true
+	}
+	return nil
+}
+
 // Follow switches to a new active member set. The argument before is the previous set, or nil.
 //
 // Outgoing connections require a member's current key. A key that is only in the previous set is still accepted on
 // Exchange, so that its owner can learn of the change. After a minute, Follow closes the connections that would no
 // longer be allowed. If it returns ErrNoKey, it has switched anyway, and this member keeps presenting its previous key.
 func (n *Network) Follow(set, before *ledger.MemberSet) error {
-	if err := n.follow(set, before, false); err != nil {
+	if err := n.follow(set, before); err != nil {
 		return err
 	}
-	time.AfterFunc(n.retiredKeyGrace, n.closeRetired)
+	n.retire()
 	return n.CheckOwnKey(set)
+}
+
+// retire forgets the addresses of former members, and closes the connections with retired keys after a delay.
+func (n *Network) retire() {
+	time.AfterFunc(n.retiredKeyGrace, n.closeRetired)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.forgetFormer()
 }
 
 // ErrNoKey means that this member lacks the TLS key that a member set assigns to it.
@@ -183,11 +224,11 @@ func (n *Network) FollowIf(set, before *ledger.MemberSet, current func() bool) (
 	if err := n.CheckOwnKey(set); err != nil {
 		return false, err
 	}
-	if err := n.follow(set, before, false); err != nil {
+	if err := n.follow(set, before); err != nil {
 		return false, err
 	}
 	if current() {
-		time.AfterFunc(n.retiredKeyGrace, n.closeRetired)
+		n.retire()
 		return true, nil
 	}
 	n.mu.Lock()
@@ -228,7 +269,7 @@ func (n *Network) AllowPending(set *ledger.MemberSet) {
 	n.incoming = incoming
 }
 
-func (n *Network) follow(set, before *ledger.MemberSet, earlier bool) error {
+func (n *Network) follow(set, before *ledger.MemberSet) error {
 	keys, names := map[string]string{}, map[string]string{}
 	for _, m := range set.Members {
 		key := string(m.Keys[ledger.KeyTLS])
@@ -250,98 +291,7 @@ func (n *Network) follow(set, before *ledger.MemberSet, earlier bool) error {
 		n.cert = cert
 	}
 	n.keys, n.names, n.followed = keys, names, set
-	for _, m := range set.Members {
-		if _, ok := n.addresses[m.Name]; !ok && !n.excused[m.Name] && !earlier { // an outdated set needs no warning
-			n.excused[m.Name] = true
-			n.log.Warn("no address is configured for a member; this node can only accept its connections",
-				"peer", m.Name)
-		}
-	}
 	return nil
-}
-
-// Unreached returns the sorted names of the members of the newest set that have no connection with this member in
-// either direction.
-func (n *Network) Unreached() (names []string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	reached := map[string]bool{n.self: true}
-	for _, m := range n.open {
-		reached[n.names[m.key]] = true
-	}
-	for name := range n.keys {
-		if !reached[name] {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// Dial connects to a member and verifies its key. It takes at most 10 s. In TLS 1.3 the client finishes its handshake
-// first, so a rejection by the member appears only at the first Read.
-func (n *Network) Dial(ctx context.Context, protocol, member string) (*Conn, error) {
-	return n.reach(ctx, protocol, member, true)
-}
-
-// reach implements Dial. If proved is false, it accepts any server key, and the Conn has no peer name.
-func (n *Network) reach(ctx context.Context, protocol, member string, proved bool) (*Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)()
-	c, err := n.dial(ctx, protocol, member, proved)
-	if err != nil && n.ctx.Err() != nil {
-		err = net.ErrClosed
-	}
-	if err != nil {
-		return nil, fmt.Errorf("dialling member %q: %w", member, err)
-	}
-	return c, nil
-}
-
-func (n *Network) dial(ctx context.Context, protocol, member string, proved bool) (*Conn, error) {
-	n.mu.Lock()
-	key, addr := n.keys[member], n.addresses[member]
-	if key == "" && protocol == Exchange {
-		key = n.incoming[member]
-	}
-	n.mu.Unlock()
-	switch {
-	case key == "" && proved:
-		return nil, errors.New("no such member")
-	case member == n.self:
-		return nil, errors.New("a member cannot dial itself")
-	case addr == "":
-		return nil, errors.New("no address is configured")
-	}
-	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return nil, err
-	}
-	if !n.track(raw) {
-		_ = raw.Close()
-		return nil, net.ErrClosed
-	}
-	cfg := n.clientTLS(protocol, key)
-	if !proved {
-		cfg.VerifyConnection, key, member = nil, "", ""
-	}
-	c := &Conn{Conn: tls.Client(raw, cfg), peer: member, protocol: protocol, n: n, raw: raw}
-	err = c.HandshakeContext(ctx)
-	if got := c.ConnectionState().NegotiatedProtocol; err == nil && got != protocol {
-		err = fmt.Errorf("it answers with protocol %q, not %q", got, protocol)
-	}
-	if err != nil {
-		_ = raw.Close()
-		n.forget(raw)
-		return nil, err
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.ctx.Err() == nil { // otherwise Close has already closed it
-		n.open[raw] = connInfo{key: key, protocol: protocol}
-	}
-	return c, nil
 }
 
 // Close closes the listener that was passed to Serve, and all incoming and outgoing connections. No new connection can

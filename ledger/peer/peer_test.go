@@ -2,7 +2,6 @@ package peer_test
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto"
 	"crypto/rand"
@@ -265,31 +264,4 @@ func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-// TestMissingAddressIsLoggedOnce checks that an active member without an address is logged once. A member with an empty
-// address, or in an earlier set, is not logged.
-func TestMissingAddressIsLoggedOnce(t *testing.T) {
-	c := ledgertest.Bootstrap(1, 4)
-	for _, earlier := range []bool{false, true} {
-		var log bytes.Buffer
-		cfg := config(c, "ca-a", map[string]string{"ca-b": "127.0.0.1:1", "ca-c": ""}, &log)
-		cfg.Earlier = earlier
-		n, err := peer.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer n.Close()
-		if reported := log.Len() > 0; reported == earlier {
-			t.Errorf("earlier set: %v, logged: %v", earlier, reported)
-		}
-		for range 2 {
-			if err := n.Follow(c.Set, nil); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if logged := log.String(); strings.Count(logged, "no address") != 1 || !strings.Contains(logged, "peer=ca-d") {
-			t.Error(logged)
-		}
-	}
 }

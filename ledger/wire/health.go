@@ -13,11 +13,10 @@ type Health struct {
 	Final     uint64        `json:"final_height"`
 	Lag       uint64        `json:"lag"` // ordered blocks that are not final here
 	Size      uint64        `json:"size"`
-	// Cosigned is the time of each current member's last cosignature, by that member's clock.
-	Cosigned map[string]time.Time `json:"cosigned"`
-	// Unreachable lists the members that have not cosigned since this node started. For them, Cosigned is the node's
-	// start time.
-	Unreachable        []string                 `json:"unreachable,omitempty"`
+	// Cosigned is the time of each current member's last cosignature, by that member's clock. It is the node's start
+	// time for a member that has not cosigned since.
+	Cosigned           map[string]time.Time     `json:"cosigned"`
+	Reachability       *Reachability            `json:"reachability,omitempty"` // nil for a replica
 	Recovery           RecoveryHealth           `json:"recovery"`
 	PendingRevocations PendingRevocationsHealth `json:"pending_revocations"`
 	Diverged           string                   `json:"diverged,omitempty"`
@@ -37,9 +36,9 @@ type Health struct {
 	PostQuantum PostQuantumHealth `json:"post_quantum"`
 	Replica     *ReplicaHealth    `json:"replica,omitempty"` // nil for a member
 
-	// The code that starts the node sets these fields while the node is not yet ready.
-	Starting  bool     `json:"starting,omitempty"`
-	Unreached []string `json:"unreached,omitempty"` // members that the node is not connected to
+	// The code that starts the node sets these fields.
+	Starting bool `json:"starting,omitempty"` // the node does not serve clients yet
+	Readable bool `json:"readable"`           // the node's answers to readers are valid, even if it cannot write
 }
 
 // ReplicaHealth is the part of [Health] that only a replica has.

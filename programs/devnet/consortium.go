@@ -89,9 +89,6 @@ func Open(dir string, log *slog.Logger) (*Consortium, error) {
 			return nil, err
 		}
 	}
-	for _, m := range c.firstMembers.Members {
-		c.addresses[m.Name] = "" // stays empty for a member that has left
-	}
 	for _, m := range c.local {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -231,6 +228,7 @@ func (c *Consortium) startMember(
 		Listen:       listen,
 		Peers:        peers,
 		Addresses:    c.addresses,
+		Fixed:        bootstrap.NamesOf(c.local), // Their ports change at each start.
 		Now:          c.Now,
 		Log:          c.log,
 		Settings:     settings,

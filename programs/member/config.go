@@ -68,9 +68,12 @@ type Config struct {
 	// member set. A sole member may omit it.
 	ListenPeers string `json:"listen_peers,omitempty"`
 
-	// Peers maps the name of each other member to its peer address. The member's own entry is ignored, so all members
-	// can share one table. A sole member may omit it.
+	// Peers maps member names to peer addresses. The member's own entry is the address that its node announces. The
+	// others are first guesses, which may lack members and may name former ones, so all members can share one table.
 	Peers map[string]string `json:"peers,omitempty"`
+
+	// FixedPeers lists the members whose entry in Peers overrides their announcements.
+	FixedPeers []string `json:"fixed_peers,omitempty"`
 
 	// MainNodes are the URLs of the main channel's nodes, from which a further channel's node relays proofs.
 	// MainChannel is that channel's name, by default "main".
@@ -138,6 +141,7 @@ func (c *Config) Check() error {
 		{"keys", c.checkKeys},
 		{"listen_peers", c.checkListenPeers},
 		{"peers", c.checkPeers},
+		{"fixed_peers", c.checkFixedPeers},
 	}
 	if c.Replica != nil {
 		role = []setting{{"replica", c.checkReplica}}
@@ -251,43 +255,32 @@ func (c *Config) CheckGenesisKeys() error {
 // Name returns the member's name, or "replica".
 func (c *Config) Name() string { return cmp.Or(c.Member, replicaName) }
 
-// SoleMember reports whether the configuration has the address of no other member. The genesis block cannot tell,
-// because members join and leave.
-func (c *Config) SoleMember() bool {
-	for name, address := range c.Peers {
-		if name != c.Member && address != "" {
-			return false
-		}
-	}
-	return true
-}
-
 func (c *Config) checkListenPeers() error {
-	if c.ListenPeers == "" && c.SoleMember() {
-		return nil
+	switch {
+	case c.ListenPeers != "":
+		return checkPeerAddress(c.ListenPeers)
+	case len(c.Peers) > 0:
+		return errors.New("it is missing, but peers is set; add the address on which to listen, such as :8441")
 	}
-	return checkPeerAddress(c.ListenPeers)
+	return nil
 }
 
 func (c *Config) checkPeers() error {
-	names := c.Set.Names()
 	for name, addr := range c.Peers {
 		if !ledger.ValidName(name) {
 			return fmt.Errorf("%q is not a valid member name", name)
 		}
-		if addr == "" && slices.Contains(names, name) {
-			continue // an initial member that has left
-		}
-		if err := checkPeerAddress(addr); err != nil {
+		if err := ledger.CheckPeerAddress(addr); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		if host, _, _ := net.SplitHostPort(addr); host == "" {
-			return fmt.Errorf("%s: %q has no host", name, addr)
-		}
 	}
-	for _, name := range names {
-		if _, ok := c.Peers[name]; !ok && name != c.Member {
-			return fmt.Errorf("the address of %s is missing; use \"\" for a member that has left", name)
+	return nil
+}
+
+func (c *Config) checkFixedPeers() error {
+	for _, name := range c.FixedPeers {
+		if c.Peers[name] == "" {
+			return fmt.Errorf("%q has no entry in peers; add its address there", name)
 		}
 	}
 	return nil
@@ -382,6 +375,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		MainNodes:    c.mainNodes,
 		hosts:        c.hosts,
 		Addresses:    c.Peers,
+		Fixed:        c.FixedPeers,
 		Now:          Clock,
 		Settings:     c.Settings,
 		Log:          c.Logger(os.Stderr),

@@ -2,7 +2,6 @@ package member
 
 import (
 	"context"
-	"maps"
 	"net/http"
 	"path/filepath"
 
@@ -35,11 +34,7 @@ func (m *Member) startConsole() http.Handler {
 
 func (s *nodeStatus) consoleHealth(ctx context.Context) (console.Health, error) {
 	h, err := s.health(ctx)
-	cosigned := maps.Clone(h.Cosigned)
-	for _, name := range h.Unreachable {
-		delete(cosigned, name)
-	}
-	return console.Health{OK: h.OK, Error: h.Error, Leader: h.Orderer.Leader, Lag: h.Lag, Cosigned: cosigned}, err
+	return console.Health{OK: h.OK, Error: h.Error, Leader: h.Orderer.Leader, Lag: h.Lag, Cosigned: h.Cosigned}, err
 }
 
 // withHomePage serves a console's overview at the root, and passes all other requests on. OCSP clients POST to the

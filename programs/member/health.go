@@ -100,11 +100,8 @@ func (s *nodeStatus) starting(h wire.Health, network *peer.Network) wire.Health 
 	h.Starting, h.OK = true, false
 	why := "opening the data directory"
 	if network != nil {
-		h.Unreached = network.Unreached()
-		why = "waiting for a quorum"
-	}
-	if len(h.Unreached) > 0 {
-		why += " (unreachable: " + strings.Join(h.Unreached, ", ") + ")"
+		h.Reachability = new(network.Reachability())
+		why = fmt.Sprintf("waiting for a quorum (%s)", h.Reachability)
 	}
 	h.Error = "starting: " + cmp.Or(h.Error, why)
 	return h

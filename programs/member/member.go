@@ -42,7 +42,8 @@ type MemberConfig struct {
 	ocsp        OCSPConfig
 	Listen      string            // host:port for clients; port 0 picks a free one
 	Peers       net.Listener      // accepts peer connections; a sole member needs none
-	Addresses   map[string]string // peer addresses, by member name
+	Addresses   map[string]string // see Config.Peers
+	Fixed       []string          // see Config.FixedPeers
 	followers   int               // change feed followers per address; 0 means the default
 	Settings    daemon.Settings   // the monitor, TLS, proxies and limits
 	MainNodes   []record.Reader   // for a further channel: the nodes of the main channel
@@ -125,7 +126,7 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 }
 
 // nodeConfig returns the settings of the member's node.
-func (cfg MemberConfig) nodeConfig(initial *ledger.MemberSet) (nc node.Config, err error) {
+func (cfg MemberConfig) nodeConfig(channel *Channel) (nc node.Config, err error) {
 	nc = node.Config{FS: vfs.Default, Dir: cfg.Data, Engines: policies.NewEngines(), Genesis: cfg.GenesisBlock,
 		Now: cfg.Now, Log: cfg.Log}
 	if cfg.replica != nil {
@@ -135,8 +136,8 @@ func (cfg MemberConfig) nodeConfig(initial *ledger.MemberSet) (nc node.Config, e
 	nc.Member, nc.LogKey, nc.CosigningKey, nc.BlockKey = cfg.Name, keys.Log, keys.Cosigning, keys.Block
 	nc.MLDSAKeys = []crypto.Signer{keys.mldsa, next.mldsa}
 	nc.More = []node.MemberKeys{{Log: next.Log, Cosigning: next.Cosigning, Block: next.Block}}
-	network := peer.Config{Members: initial, Earlier: true, Self: cfg.Name, Key: keys.tls, Addresses: cfg.Addresses,
-		Now: cfg.Now, Log: cfg.Log}
+	network := peer.Config{Members: channel.Set, Earlier: true, Self: cfg.Name, Key: keys.tls, Channel: channel.ID,
+		Addresses: cfg.Addresses, Fixed: cfg.Fixed, Now: cfg.Now, Log: cfg.Log}
 	if next.tls != nil {
 		network.More = []crypto.Signer{next.tls}
 	}
@@ -147,7 +148,7 @@ func (cfg MemberConfig) nodeConfig(initial *ledger.MemberSet) (nc node.Config, e
 
 // openNode opens m.Node and connects it to its peers. It returns once the node is ready.
 func (m *Member) openNode(ctx context.Context) error {
-	nc, err := m.cfg.nodeConfig(m.channel.Set)
+	nc, err := m.cfg.nodeConfig(m.channel)
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ func NewConfig(member string, channel ledger.Hash, addresses map[string]bootstra
 			c.Monitor = "127.0.0.1:8449"
 		}
 	}
-	if len(addresses) > 1 {
+	if addresses[member].Peer != "" {
 		c.ListenPeers, c.Peers = listenAddress(addresses[member].Peer), map[string]string{}
 		for name, a := range addresses {
 			c.Peers[name] = a.Peer

@@ -27,7 +27,11 @@ func TestNewConfig(t *testing.T) {
 		}
 	}
 	c := NewConfig("a", ledger.Hash{}, bootstrap.LoopbackAddresses([]string{"a"}))
+	if c.ListenPeers != "127.0.0.1:8540" || c.Peers["a"] != c.ListenPeers {
+		t.Errorf("a sole member is not ready for peers: %+v", c)
+	}
+	c = NewConfig("a", ledger.Hash{}, map[string]bootstrap.Addresses{"a": {Client: "a.example:1"}})
 	if c.ListenPeers != "" || c.Peers != nil {
-		t.Errorf("a sole member has peers: %+v", c)
+		t.Errorf("a member without a peer address has peers: %+v", c)
 	}
 }

@@ -58,8 +58,8 @@ func (c *Config) checkReplica() (err error) {
 	switch {
 	case c.genesis.Private:
 		return errPrivateReplica
-	case c.Member != "" || c.ListenPeers != "" || c.Peers != nil:
-		return errors.New("a replica has no settings member, listen_peers and peers")
+	case c.Member != "" || c.ListenPeers != "" || c.Peers != nil || c.FixedPeers != nil:
+		return errors.New("a replica has no settings member, listen_peers, peers and fixed_peers")
 	case c.OCSP.NonIssued != "":
 		return errors.New("a replica has no setting ocsp.non_issued, because it never reports that a " +
 			"certificate is absent")

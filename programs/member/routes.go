@@ -129,7 +129,7 @@ func (m *Member) api(row *ledger.Member) (_ http.Handler, err error) {
 		cfg.Submit, cfg.Settler = r, r
 		return api.New(cfg), nil
 	}
-	cfg.Submit, cfg.Settler, cfg.PostQuantum = m.signing, m.signing, m.signing
+	cfg.Submit, cfg.Settler, cfg.PostQuantum, cfg.Peers = m.signing, m.signing, m.signing, m.signing.Peers
 	if cfg.AbsenceSigner, err = absenceSigner(m.cfg, row); err != nil {
 		return nil, err
 	}

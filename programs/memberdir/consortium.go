@@ -166,8 +166,9 @@ func Recover(config string) (name string, _ error) {
 	if err != nil {
 		return "", err
 	}
-	if c.SoleMember() {
-		return "", input.Usage(bootstrap.ErrSoleMember)
+	// The stored addresses are lost with the data, so the node needs a first guess.
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(c.Peers)), func(name string) bool { return name != c.Member }) {
+		return "", input.Usage(fmt.Errorf("peers: add the address of one other member; %w", bootstrap.ErrSoleMember))
 	}
 	if err := bootstrap.InitData(c.Data, c.Data+bootstrap.RecoveringSuffix, c.GenesisBlock, true); err != nil {
 		return "", input.Usage(fmt.Errorf("data: %w", err))

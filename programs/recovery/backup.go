@@ -26,7 +26,7 @@ import (
 // so no private key can get into a backup.
 
 // keptFiles are the patterns of a data directory's files that cannot be derived from the log.
-var keptFiles = []string{layout.Delegations + "/*", layout.Evidence + "/*", layout.Handovers + "/*"}
+var keptFiles = []string{layout.Addresses, layout.Delegations + "/*", layout.Evidence + "/*", layout.Handovers + "/*"}
 
 // maxSmallFile limits the files that match those patterns, in bytes.
 const maxSmallFile = max(ledger.MaxBlock, ledger.MaxMemberChain, layout.MaxPendingRevocation)

@@ -4,10 +4,12 @@ import (
 	"io"
 	"path/filepath"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/recovery"
@@ -81,7 +83,7 @@ With a replica's configuration, the command creates the replica's data from a me
 			if err != nil {
 				return nil, err
 			}
-			if c.SoleMember() && c.Replica == nil {
+			if set, err := fsck.MemberSet(vfs.Default, c.Data); err == nil && len(set.Members) == 1 && c.Replica == nil {
 				cli.PrintLine(cmd.ErrOrStderr(), "No other member knows whether this backup is the newest. "+
 					"Run quorate node continue plan before you start the node.")
 			}
