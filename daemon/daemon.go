@@ -37,6 +37,9 @@ type Options struct {
 	Listen func(address string) (net.Listener, error)
 	// Ready, if not nil, answers /readyz and the paths below it on the monitor, in place of the daemon's checks.
 	Ready http.Handler
+	// Within, if not nil, is another daemon of the same process, whose monitor serves the metrics of both. The new
+	// daemon opens no monitor. It has its own listeners, checks and work, and its caller starts and stops it.
+	Within *Daemon
 }
 
 // A Daemon is a program's listeners, checks and background work. It is safe for concurrent use.
@@ -77,8 +80,8 @@ func New(settings Settings, opts Options) (*Daemon, error) {
 	if err := settings.Validate(); err != nil {
 		return nil, err
 	}
-	d := &Daemon{Log: cmp.Or(opts.Log, slog.New(slog.DiscardHandler)), Now: opts.Now, Metrics: prometheus.NewRegistry(),
-		settings: settings, listen: opts.Listen, failed: make(chan error, 1), started: make(chan struct{})}
+	d := &Daemon{Log: cmp.Or(opts.Log, slog.New(slog.DiscardHandler)), Now: opts.Now, settings: settings,
+		listen: opts.Listen, failed: make(chan error, 1), started: make(chan struct{})}
 	if d.Now == nil {
 		d.Now = time.Now
 	}
@@ -88,20 +91,30 @@ func New(settings Settings, opts Options) (*Daemon, error) {
 	d.proxies, _ = parseProxies(settings.TrustedProxies) // Validate has parsed them
 	d.stopping, d.refuse = context.WithCancel(context.Background())
 	d.work, d.endWork = context.WithCancel(context.WithValue(context.Background(), daemonKey{}, d))
-	d.expiries, d.quotas, d.disks, d.failing = newExpiries(), newQuotas(), newDisks(), newFailingTasks()
-	d.Metrics.MustRegister(d.expiries, d.quotas, d.disks, d.failing)
 	d.readiness.stopping = d.stopping
-	d.traffic = newTrafficMetrics(d.Metrics)
-	d.Metrics.MustRegister(&d.readiness, collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	d.setMetrics(opts.Within)
 	err := d.watchCertificate()
-	if err == nil {
+	if err == nil && opts.Within == nil {
 		err = d.openMonitor(opts.Ready)
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.Stop())
 	}
 	return d, nil
+}
+
+// setMetrics creates the metrics that every daemon has, or shares those of within if that is not nil.
+func (d *Daemon) setMetrics(within *Daemon) {
+	if within != nil {
+		d.Metrics, d.traffic = within.Metrics, within.traffic
+		d.expiries, d.quotas, d.disks, d.failing = within.expiries, within.quotas, within.disks, within.failing
+		return
+	}
+	d.Metrics = prometheus.NewRegistry()
+	d.traffic = newTrafficMetrics(d.Metrics)
+	d.expiries, d.quotas, d.disks, d.failing = newExpiries(), newQuotas(), newDisks(), newFailingTasks()
+	d.Metrics.MustRegister(d.expiries, d.quotas, d.disks, d.failing, &d.readiness, collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 }
 
 // openMonitor opens the private listener.

@@ -24,6 +24,8 @@ type Listener struct {
 	Name string
 	// Address is host:port, or "unix:PATH" for a socket that only the process's user and group can use.
 	Address string
+	// Open, if not nil, is a listener that is open already. It takes the place of Address.
+	Open net.Listener
 	// TLS, if not nil, makes the listener serve HTTPS. See [Daemon.TLSConfig].
 	TLS *tls.Config
 	// Limits are the defaults that suit this listener. Settings.Limits override them. Exempt is ignored.
@@ -109,9 +111,12 @@ func (d *Daemon) open(l Listener) (p *Port, err error) {
 		limiter: newLimiter(configured, l.Limits),
 		metrics: d.traffic.of(l.Name),
 	}
-	if socket, ok := strings.CutPrefix(l.Address, unixPrefix); ok {
+	switch socket, unix := strings.CutPrefix(l.Address, unixPrefix); {
+	case l.Open != nil:
+		p.Listener = l.Open
+	case unix:
 		p.Listener, err = listenUnix(d.settings.Path(socket))
-	} else {
+	default:
 		p.Listener, err = d.listen(l.Address)
 	}
 	if err != nil {

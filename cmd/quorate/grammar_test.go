@@ -25,7 +25,7 @@ type grammar struct {
 
 // A flagRule describes a flag that several commands have.
 type flagRule struct {
-	kind  string   // as kindOf returns it
+	kind  string   // as kindOf returns it, or several such kinds with " or " between them
 	words []string // the bold words of its meaning; every command's help for the flag contains one of them
 }
 
@@ -126,7 +126,7 @@ func (g grammar) violations(root *cobra.Command) (problems, unused []string) {
 			case !shared && uses[name] == 2:
 				fail(cmd, "another command has %s too, but the table of flags does not", name)
 			case !shared:
-			case kindOf(f) != rule.kind:
+			case !slices.Contains(strings.Split(rule.kind, " or "), kindOf(f)):
 				fail(cmd, "%s is a %s, not a %s", name, kindOf(f), rule.kind)
 			case !slices.ContainsFunc(rule.words, func(word string) bool {
 				return strings.Contains(strings.ToLower(f.Usage), strings.ToLower(word))

@@ -112,6 +112,14 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	return s, nil
 }
 
+// At returns a handler for clients that reach the same server under another base URL. It needs no call of Run.
+func (s *Server) At(baseURL string) http.Handler {
+	other := *s
+	other.base, other.mux = strings.TrimSuffix(baseURL, "/"), http.NewServeMux()
+	other.route()
+	return &other
+}
+
 func (s *Server) route() {
 	s.handle("directory", http.MethodGet, s.directory)
 	s.handle("new-nonce", http.MethodGet, s.serveNonce)

@@ -151,13 +151,7 @@ func Create(dir string, g *genesisFile, now time.Time) error {
 	if err := os.MkdirAll(tmp, 0o700); err != nil {
 		return err
 	}
-	f, gov, block, err := g.Keys(KeySource{Dir: filepath.Join(tmp, "orgs")})
-	if err != nil {
-		return fmt.Errorf("bootstrapping: %w", err)
-	}
-	f.Time = ledger.MillisOf(now)
-	rand.Read(f.Nonce[:])
-	raw, err := ledger.BuildGenesis(*f, gov, block)
+	raw, err := g.build(KeySource{Dir: filepath.Join(tmp, "orgs")}, now)
 	if err != nil {
 		return err
 	}
@@ -201,6 +195,17 @@ func Create(dir string, g *genesisFile, now time.Time) error {
 	return durable.SyncDir(filepath.Dir(dir))
 }
 
+// build generates all keys, and returns the signed genesis block.
+func (g *genesisFile) build(keys KeySource, now time.Time) ([]byte, error) {
+	f, gov, block, err := g.Keys(keys)
+	if err != nil {
+		return nil, fmt.Errorf("bootstrapping: %w", err)
+	}
+	f.Time = ledger.MillisOf(now)
+	rand.Read(f.Nonce[:])
+	return ledger.BuildGenesis(*f, gov, block)
+}
+
 // GenesisMembers validates a genesis block and returns its member set.
 func GenesisMembers(raw []byte) (*ledger.MemberSet, error) {
 	b, err := ledger.ParseBlock(raw)
@@ -222,6 +227,15 @@ func (noRecords) Get([]byte) ([]byte, error) { return nil, nil }
 type KeySource struct {
 	Dir    string // has one subdirectory for each organisation
 	Public bool   // read public keys (NAME.pub) and generate nothing
+	flat   bool   // there is only one organisation, whose keys are in Dir itself
+}
+
+// of returns the directory of an organisation's keys.
+func (s KeySource) of(organisation string) string {
+	if s.flat {
+		return s.Dir
+	}
+	return filepath.Join(s.Dir, organisation)
 }
 
 // Keys reads or generates the keys that the genesis file needs, and returns the contents of the genesis block. It also
@@ -250,7 +264,7 @@ func (g *genesisFile) Keys(
 			return nil, nil, nil, fmt.Errorf("organisation %q: admins must be 1 to 16", o.Name)
 		}
 		// The keyMaker keeps its first error, which the end of this iteration checks.
-		k := &keyMaker{dir: filepath.Join(from.Dir, o.Name), public: from.Public}
+		k := &keyMaker{dir: from.of(o.Name), public: from.Public}
 		if from.Public && o.LineKeys > 0 {
 			return nil, nil, nil, fmt.Errorf("organisation %q: remove line_keys, and run quorate org key register "+
 				"once the channel runs", o.Name)

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,21 +67,49 @@ func terminal(cmd *cobra.Command) io.Reader {
 	return nil
 }
 
-// ask prompts on out and reads one line. It does not read ahead, because a passphrase may be typed next.
+var errCancelled = errors.New("cancelled; nothing was changed")
+
+// Prompt asks for a missing value. It does nothing if *value is set, or if standard input is not a terminal, so the
+// caller still checks the value. An empty answer takes the suggestion. Without one, Prompt asks again.
+func Prompt(cmd *cobra.Command, value *string, question, suggestion string) error {
+	if suggestion != "" {
+		question += " [" + suggestion + "]"
+	}
+	for in := terminal(cmd); in != nil && *value == ""; {
+		answer, err := readAnswer(cmd.Context(), in, cmd.ErrOrStderr(), Printable(question)+": ")
+		if err != nil {
+			return err
+		}
+		*value = cmp.Or(answer, suggestion)
+	}
+	return nil
+}
+
+// ask returns an error unless the user agrees to continue.
 func ask(ctx context.Context, in io.Reader, out io.Writer) error {
-	fmt.Fprint(out, "Continue? [y/N] ")
+	answer, _ := readAnswer(ctx, in, out, "Continue? [y/N] ") // An error counts as no.
+	if answer = strings.ToLower(answer); answer != "y" && answer != "yes" {
+		return errCancelled
+	}
+	return nil
+}
+
+// readAnswer prompts on out and reads one line. A terminal returns one line at a time, so a passphrase that is typed
+// next stays unread.
+func readAnswer(ctx context.Context, in io.Reader, out io.Writer, prompt string) (string, error) {
+	fmt.Fprint(out, prompt)
 	answer := make(chan string, 1)
 	go func() {
-		line, _ := bufio.NewReader(in).ReadString('\n') // A read error counts as no.
-		answer <- strings.ToLower(strings.TrimSpace(line))
+		line, _ := bufio.NewReader(in).ReadString('\n') // The line is empty at the end of the input.
+		answer <- line
 	}()
 	select {
-	case a := <-answer:
-		if a == "y" || a == "yes" {
-			return nil
+	case line := <-answer:
+		if line != "" {
+			return strings.TrimSpace(line), nil
 		}
 	case <-ctx.Done():
-		fmt.Fprintln(out)
 	}
-	return errors.New("cancelled; nothing was changed")
+	fmt.Fprintln(out)
+	return "", errCancelled
 }

@@ -62,14 +62,9 @@ they use that.`,
 			if _, exists := c.Contexts[name]; exists && !replace {
 				return "", input.Usage(fmt.Errorf("context %q already exists; pass --replace to overwrite it", name))
 			}
-			if c.Contexts == nil {
-				c.Contexts = map[string]savedContext{}
-			}
-			c.Contexts[name] = saved
-			if c.Current != "" && c.Current != name {
+			if c.add(name, saved); c.Current != name {
 				return fmt.Sprintf("Saved context %s. To switch to it, run quorate context use %s", name, name), nil
 			}
-			c.Current = name
 			return fmt.Sprintf("Saved context %s. It is the current context.", name), nil
 		})
 	}, ShowSummary)
@@ -121,8 +116,10 @@ func newContextUse() *cobra.Command {
 
 func newContextRemove() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:               "remove NAME",
-		Short:             "Delete a context, but not the files that it names",
+		Use:   "remove NAME",
+		Short: "Delete a context",
+		Long: `Delete a context. If "quorate init" or "quorate join" saved it, this also deletes its copies of the
+trust policy and the admin file. Other files stay.`,
 		Example:           "  quorate context remove test",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeContexts,
@@ -133,7 +130,7 @@ func newContextRemove() *cobra.Command {
 			removed, err := c.named(args[0])
 			delete(c.Contexts, args[0])
 			if err == nil {
-				err = c.removePolicyCopy(removed.Policy)
+				err = errors.Join(c.removePolicyCopy(removed.Policy), c.removeOwnFiles(args[0]))
 			}
 			if c.Current != args[0] {
 				return fmt.Sprintf("Removed context %s.", args[0]), err

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,8 @@ import (
 
 // maxUserConfig is the size limit of the user's configuration file, in bytes.
 const maxUserConfig = 1 << 20
+
+var errNoConfigDir = input.Usage(errors.New("there is no user configuration directory; set HOME or QUORATE_CONFIG"))
 
 // A savedContext is a named set of defaults for --node, --policy and --service. Its paths are absolute.
 type savedContext struct {
@@ -85,7 +88,7 @@ func readUserConfig(ctx context.Context) (*userConfig, error) {
 // password.
 func (c *userConfig) write() error {
 	if c.path == "" {
-		return input.Usage(errors.New("there is no user configuration directory; set HOME or QUORATE_CONFIG"))
+		return errNoConfigDir
 	}
 	data, err := json.MarshalIndent(c, "", "  ")
 	if err != nil {
@@ -102,6 +105,14 @@ func (c *userConfig) write() error {
 		return input.Usage(err)
 	}
 	return nil
+}
+
+// add adds or replaces a context. It becomes the current context if there is none.
+func (c *userConfig) add(name string, saved savedContext) {
+	if c.Contexts == nil {
+		c.Contexts = map[string]savedContext{}
+	}
+	c.Contexts[name], c.Current = saved, cmp.Or(c.Current, name)
 }
 
 // names returns the names of the contexts in alphabetical order.

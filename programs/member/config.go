@@ -111,13 +111,14 @@ func ReadMemberConfig(path string) (*Config, error) {
 	return c, err
 }
 
-// ReadConfig reads and validates a configuration file and the files that it names. It writes nothing.
+// ReadConfig reads and validates a configuration file and the files that it names. It writes nothing. The file may
+// also be an installation's, with the node's settings in its section "node".
 func ReadConfig(path string) (*Config, error) {
-	c := new(Config)
-	if err := daemon.ReadConfig(path, c); err != nil {
+	f := new(configFile)
+	if err := daemon.ReadConfig(path, f); err != nil {
 		return nil, err
 	}
-	return c, nil
+	return &f.Config, nil
 }
 
 // Check implements daemon.File. It also resolves the paths, and reads the genesis block and the keys.

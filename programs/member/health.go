@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -92,6 +93,15 @@ func (s *nodeStatus) health(ctx context.Context) (wire.Health, error) {
 		s.cached, s.cachedAt = h, time.Now()
 	}
 	return h, err
+}
+
+// check is the node's readiness check at the monitor of a service in the same process.
+func (s *nodeStatus) check(ctx context.Context) error {
+	h, err := s.health(ctx)
+	if err == nil && !h.OK {
+		return errors.New(cmp.Or(h.Error, "the node is not healthy"))
+	}
+	return err
 }
 
 // starting marks a health report as that of a starting node, and adds the members that the node cannot reach.

@@ -53,6 +53,12 @@ type MemberConfig struct {
 	NoConsole   bool              // turns the web console and its index off
 	Now         func() time.Time  // the member's clock, for everything except timeouts
 	Log         *slog.Logger
+
+	// Within, if not nil, is the daemon of a service in the same process. Its monitor then serves the node's metrics,
+	// and has the check "node".
+	Within *daemon.Daemon
+	// Local, if not nil, accepts that service's connections. They have no TLS and none of the client address's limits.
+	Local net.Listener
 }
 
 // A Node is a [node.Member] or a [node.Replica].
@@ -100,10 +106,14 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	m := &Member{Name: cfg.Name, cfg: cfg, channel: channel, status: newNodeStatus(cfg, channel),
 		capacity: api.NewCapacity(cfg.followers)}
 	options := daemon.Options{Log: cfg.Log, Now: cfg.Now, Ready: readiness(channel.Name, m.status.health)}
+	options.Within = cfg.Within
 	if m.Daemon, err = daemon.New(cfg.Settings, options); err != nil {
 		return nil, err
 	}
 	m.monitor()
+	if cfg.Within != nil {
+		cfg.Within.Check("node", m.status.check)
+	}
 	if r := cfg.replica; r != nil {
 		m.capacity.LimitForwarding(r.forwards)
 		r.policy.Monitor(m.Daemon)

@@ -83,7 +83,11 @@ func (m *Member) listen() error {
 	if m.URL = "http://" + at.String(); l.TLS != nil {
 		m.URL = "https://" + at.String()
 	}
-	return nil
+	if m.cfg.Local != nil {
+		local := daemon.Listener{Name: "service", Open: m.cfg.Local, Private: true, Limits: daemon.ForOneClient()}
+		_, err = m.Daemon.Listen(local, handler)
+	}
+	return err
 }
 
 // setRoutes serves clients with the responder key in row, which is the member's entry in the current member set. A

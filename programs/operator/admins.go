@@ -46,7 +46,7 @@ func (s *Service) openAdminAPI(cfg *Config) error {
 	admins := accounts.New(accounts.Config{
 		DB:      env.DB,
 		Secrets: env.Secrets,
-		File:    cfg.Path(adminsVersionFile),
+		File:    cfg.StatePath(adminsVersionFile),
 		Logger:  env.Logger,
 		Now:     env.Now,
 	})
@@ -169,7 +169,7 @@ func locally(
 	err = change(accounts.Config{
 		DB:      db,
 		Secrets: keys,
-		File:    cfg.Path(adminsVersionFile),
+		File:    cfg.StatePath(adminsVersionFile),
 		Logger:  slog.New(slog.DiscardHandler),
 		Now:     now,
 	})

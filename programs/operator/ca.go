@@ -42,6 +42,7 @@ type issuingCAs struct {
 	cfg        *Config
 	env        *component.Env
 	listener   *listenerCertificate
+	dial       Dialer
 	signatures atomic.Int64
 	byID       sync.Map // *issuerServices
 }
@@ -87,7 +88,7 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 	if err != nil {
 		return nil, err
 	}
-	c := &issuingCAs{cfg: cfg, env: &s.Env, listener: listener}
+	c := &issuingCAs{cfg: cfg, env: &s.Env, listener: listener, dial: s.dial}
 	host, _ := os.Hostname() // The directory alone tells apart the instances of one host.
 	set := issuers.Config{
 		DB:       s.Env.DB,
@@ -109,7 +110,7 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 			return newAuthority(cfg, chain, key, s.Now)
 		},
 	}
-	if list, err := ReadCRL(cfg.Path(RootCRLName)); err == nil { // Only a root from Init has this file.
+	if list, err := ReadCRL(cfg.StatePath(RootCRLName)); err == nil { // Only a root from Init has this file.
 		set.RootCRL = list.Raw
 	}
 	if c.Set, err = issuers.Open(ctx, set); err != nil {

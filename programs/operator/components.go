@@ -3,7 +3,9 @@ package operator
 import (
 	"context"
 	"errors"
+	"net"
 	"net/url"
+	"slices"
 
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/enroll"
@@ -35,7 +37,7 @@ func components(ca *issuingCAs) []namedComponent {
 		{"crl", ca.mountCRLs, nil},
 		{"ocsp", ca.mountOCSP, []string{"ledger"}},
 		{"responders", ca.mountResponders, nil},
-		{"acme", mountACME, issuing},
+		{"acme", ca.mountACME, issuing},
 		{"cmp", ca.mountCMP, issuing},
 		{"est", mountEST, issuing},
 		{"scep", ca.mountSCEP, issuing},
@@ -53,7 +55,7 @@ func componentNames() (names []string) {
 	return names
 }
 
-func mountACME(ctx context.Context, env *component.Env) error {
+func (c *issuingCAs) mountACME(ctx context.Context, env *component.Env) error {
 	server, err := acme.New(ctx, acme.Config{
 		Issuer:      env.Issuer,
 		Credentials: env.Credentials,
@@ -69,6 +71,11 @@ func mountACME(ctx context.Context, env *component.Env) error {
 		return err
 	}
 	env.HTTPS.Handle("/acme/", server)
+	// An ACME client follows the URLs in the directory. One on this machine must not depend on the public name.
+	if slices.Contains(c.cfg.ExtraHosts, "localhost") {
+		_, port, _ := net.SplitHostPort(c.cfg.HTTPS.Listen)
+		env.HTTPS.Handle("localhost/acme/", server.At("https://localhost:"+port))
+	}
 	mountAccounts(env, server)
 	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/acme/tokens", Role: admin.RoleCA, Action: "acme-token.issue",
 		Summary: "Issue a token with which a network function proves its instance id."},

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -26,17 +27,19 @@ import (
 type Config struct {
 	daemon.Settings
 
-	Organisation OrganisationConfig `json:"organisation"`
-	Ledger       LedgerConfig       `json:"ledger"`
-	Database     string             `json:"database"` // an SQLite file or a postgres:// URL
+	Organisation OrganisationConfig `json:"organisation,omitzero"`
+	Ledger       LedgerConfig       `json:"ledger,omitzero"`
+	Database     string             `json:"database,omitempty"` // an SQLite file or a postgres:// URL
+	// State is the directory for the mirror and the other files that the service writes. The default is Dir.
+	State string `json:"state,omitempty"`
 	// the file with the keys that encrypt the secrets in the database
-	SecretKey string             `json:"secret_key"`
-	HTTPS     component.Endpoint `json:"https"`
-	HTTP      component.Endpoint `json:"http"`
-	Admin     AdminConfig        `json:"admin"`
+	SecretKey string             `json:"secret_key,omitempty"`
+	HTTPS     component.Endpoint `json:"https,omitzero"`
+	HTTP      component.Endpoint `json:"http,omitzero"`
+	Admin     AdminConfig        `json:"admin,omitzero"`
 	// ExtraHosts are more names or IP addresses for the TLS certificate, besides the hosts of the https URLs.
 	ExtraHosts []string    `json:"extra_hosts,omitempty"`
-	CA         CAConfig    `json:"ca"`
+	CA         CAConfig    `json:"ca,omitzero"`
 	Audit      AuditConfig `json:"audit,omitzero"`
 	// Outbound says where URLs from other parties may lead: ACME challenges and other operators' services.
 	Outbound outbound.Policy `json:"outbound,omitzero"`
@@ -54,7 +57,7 @@ type OrganisationConfig struct {
 
 // LedgerConfig says how the service reaches the ledger.
 type LedgerConfig struct {
-	Nodes      []string `json:"nodes"`
+	Nodes      []string `json:"nodes,omitempty"`
 	Policy     string   `json:"policy"`
 	ServiceKey string   `json:"service_key"`
 }
@@ -108,6 +111,9 @@ func ReadConfig(path string) (*Config, error) {
 // Save writes the configuration to ConfigName in Dir. The mode is 0600, because a URI in it may have a password.
 func (c *Config) Save() error { return writeJSON(c.Path(ConfigName), c) }
 
+// StatePath returns the path of a file in the directory State.
+func (c *Config) StatePath(name string) string { return c.Path(filepath.Join(c.State, name)) }
+
 // Check implements daemon.File.
 func (c *Config) Check() error {
 	for _, field := range [][2]string{
@@ -157,7 +163,7 @@ func (c *Config) CheckFiles() error {
 		return err
 	}
 	return errors.Join(c.Settings.CheckFiles(),
-		trustpolicy.Check(c.Path(c.Ledger.Policy), c.Path(trustpolicy.CopyName), c.Ledger.Nodes, true))
+		trustpolicy.Check(c.Path(c.Ledger.Policy), c.StatePath(trustpolicy.CopyName), c.Ledger.Nodes, true))
 }
 
 func checkAdminEndpoint(e component.Endpoint) error {

@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"net/url"
 	"os"
+	"path"
 	"path/filepath"
 	"time"
 
@@ -21,9 +22,13 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/operator/accounts"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
 )
@@ -51,6 +56,8 @@ type InitConfig struct {
 
 	// The fields below are optional.
 
+	// State is a directory within Dir, which must exist. It receives all files but RootName and the root's key.
+	State string
 	// Admin is the listener of the admin API. The default is DefaultAdminAddress.
 	Admin component.Endpoint
 	// FirstAdmin names the admin who gets all roles and the file AdminName. The default is "admin".
@@ -72,42 +79,60 @@ type InitConfig struct {
 // Init creates a service: its keys, its CA certificates, their registration on the ledger, the admin file and the
 // configuration. It writes the configuration last and reuses whatever exists, so it can be repeated after a failure.
 func Init(ctx context.Context, ic InitConfig) (*Config, error) {
-	in, err := beginInit(ctx, ic)
+	cfg, file, err := SetUp(ctx, ic)
 	if err != nil {
 		return nil, err
 	}
-	if err := in.cfg.Check(); err != nil {
-		return nil, input.Usage(err)
+	if err := file.Write(cfg.Path(AdminName)); err != nil {
+		return nil, err
 	}
-	if len(ic.Admins) > 0 && ic.Offer == nil { // Fail before any key is generated.
+	return cfg, cfg.Save()
+}
+
+// SetUp is like [Init], but returns the configuration and the admin file instead of writing them.
+func SetUp(ctx context.Context, ic InitConfig) (*Config, admin.File, error) {
+	in, err := beginInit(ctx, ic)
+	if err == nil {
+		err = in.createCA(ctx)
+	}
+	if err != nil {
+		return nil, admin.File{}, err
+	}
+	file, err := in.finish(ctx)
+	return in.cfg, file, err
+}
+
+// createCA creates the CA certificates and the service key, and registers them.
+func (in *initializer) createCA(ctx context.Context) error {
+	if err := in.cfg.Check(); err != nil {
+		return input.Usage(err)
+	}
+	if len(in.Admins) > 0 && in.Offer == nil { // Fail before any key is generated.
 		if err := in.registrar.checkAdmins(); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	caKey, err := in.key(in.cfg.CA.Key)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	chain, err := in.chain(caKey)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := CheckIssuer(in.cfg, chain, caKey, in.Now); err != nil {
-		return nil, input.Usage(err)
+		return input.Usage(err)
 	}
 	serviceKey, err := in.key(in.cfg.Ledger.ServiceKey)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	root := EncodeChain(chain[len(chain)-1])
 	if err := errors.Join(durable.WriteFile(in.cfg.Path(RootName), root, 0o644),
-		durable.WriteFile(in.cfg.Path(ChainName), EncodeChain(chain...), 0o644)); err != nil {
-		return nil, err
+		durable.WriteFile(in.cfg.StatePath(ChainName), EncodeChain(chain...), 0o644)); err != nil {
+		return err
 	}
-	if err := in.registrar.register(ctx, chain[0], caKey, serviceKey); err != nil {
-		return nil, err
-	}
-	return in.cfg, in.finish(ctx)
+	return in.registrar.register(ctx, chain[0], caKey, serviceKey)
 }
 
 // WriteCSR is the first half of Init for an operator that has a CA already. It generates the issuing CA's key and
@@ -150,18 +175,27 @@ func beginInit(ctx context.Context, ic InitConfig) (*initializer, error) {
 			return nil, err
 		}
 	}
+	state := func(name string) string { return path.Join(ic.State, name) }
 	cfg := &Config{
 		Settings: daemon.Settings{Dir: ic.Dir},
+		State:    ic.State,
 		HTTPS:    ic.HTTPS,
 		HTTP:     ic.HTTP,
-		Admin: AdminConfig{cmp.Or(ic.Admin,
-			component.Endpoint{Listen: DefaultAdminAddress, URL: "https://" + DefaultAdminAddress}), "admin-tls.key"},
-		Database:  cmp.Or(ic.Database, "service.db"),
-		SecretKey: SecretKeyName,
-		Ledger:    LedgerConfig{Nodes: ic.Nodes, Policy: ic.Policy, ServiceKey: cmp.Or(ic.ServiceKey, "service.key")},
+		Admin: AdminConfig{
+			Endpoint: cmp.Or(ic.Admin,
+				component.Endpoint{Listen: DefaultAdminAddress, URL: "https://" + DefaultAdminAddress}),
+			Key: state("admin-tls.key"),
+		},
+		Database:  cmp.Or(ic.Database, state("service.db")),
+		SecretKey: state(SecretKeyName),
+		Ledger: LedgerConfig{
+			Nodes:      ic.Nodes,
+			Policy:     state("policy"),
+			ServiceKey: cmp.Or(ic.ServiceKey, state("service.key")),
+		},
 		CA: CAConfig{
-			Chain:     ChainName,
-			Key:       cmp.Or(ic.CAKey, "ca.key"),
+			Chain:     state(ChainName),
+			Key:       cmp.Or(ic.CAKey, state("ca.key")),
 			Country:   ic.Country,
 			CRLShards: defaultShards,
 		},
@@ -216,8 +250,8 @@ func (in *initializer) chain(caKey crypto.Signer) ([]*x509.Certificate, error) {
 	if in.Chain != "" {
 		return input.ReadChain(in.Chain)
 	}
-	if _, err := os.Stat(in.cfg.Path(ChainName)); err == nil {
-		return input.ReadChain(in.cfg.Path(ChainName))
+	if _, err := os.Stat(in.cfg.StatePath(ChainName)); err == nil {
+		return input.ReadChain(in.cfg.StatePath(ChainName))
 	}
 	if _, err := os.Stat(in.cfg.Path(CSRName)); err == nil {
 		return nil, input.Usage(fmt.Errorf("%s is waiting for its certificate; pass that with --chain, "+
@@ -241,7 +275,7 @@ func (in *initializer) chain(caKey crypto.Signer) ([]*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	return []*x509.Certificate{issuer, root}, durable.WriteFile(in.cfg.Path(RootCRLName), EncodeCRL(list), 0o644)
+	return []*x509.Certificate{issuer, root}, durable.WriteFile(in.cfg.StatePath(RootCRLName), EncodeCRL(list), 0o644)
 }
 
 // CheckIssuer checks that a chain belongs to a key and is valid now,
@@ -270,28 +304,42 @@ func (in *initializer) caConfig(key crypto.Signer, kind string, validity time.Du
 	}
 }
 
-// finish writes the trust policy, creates the database with its first admin, and writes the configuration.
-func (in *initializer) finish(ctx context.Context) error {
+// finish writes the trust policy, and creates the database with its first admin.
+func (in *initializer) finish(ctx context.Context) (file admin.File, _ error) {
 	policy, err := input.ReadPolicy(in.Policy) // Formatting it again drops comments, which nothing checks.
 	if err != nil {
-		return err
+		return file, err
 	}
-	in.cfg.Ledger.Policy = "policy"
 	if err := durable.WriteFile(in.cfg.Path(in.cfg.Ledger.Policy), policy.Format(), 0o644); err != nil {
-		return err
+		return file, err
 	}
 	if err := secrets.CreateFile(in.cfg.Path(in.cfg.SecretKey)); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
+		return file, err
 	}
 	if _, err := in.key(in.cfg.Admin.Key); err != nil {
-		return err
+		return file, err
 	}
-	file, err := resetAdmin(ctx, in.cfg, "admin.add", cmp.Or(in.FirstAdmin, "admin"), in.Now)
+	file, err = resetAdmin(ctx, in.cfg, "admin.add", cmp.Or(in.FirstAdmin, "admin"), in.Now)
 	if err != nil {
-		return fmt.Errorf("creating the first admin: %w", err)
+		return file, fmt.Errorf("creating the first admin: %w", err)
 	}
-	if err := file.Write(in.cfg.Path(AdminName)); err != nil {
+	return file, nil
+}
+
+// AddFirstCredential adds an enrolment credential to the database of a service that has not run yet, and returns it
+// with its secret. The caller must choose names in the operator's namespaces, because no CA checks them here.
+func AddFirstCredential(
+	ctx context.Context, cfg *Config, settings enroll.CredentialSettings, now func() time.Time,
+) (credential *enroll.Credential, _ error) {
+	event := audittrail.Event{Action: "enrolment-credential.add", Detail: describeSettings(settings)}
+	err := locally(ctx, cfg, now, event, func(c accounts.Config) (err error) {
+		credential, err = enroll.NewCredentials(enroll.CredentialsConfig{
+			DB:         c.DB,
+			Secrets:    c.Secrets,
+			CheckNames: func(context.Context, string, enroll.Names) error { return nil },
+			Now:        now,
+		}).Add(ctx, settings)
 		return err
-	}
-	return in.cfg.Save()
+	})
+	return credential, err
 }

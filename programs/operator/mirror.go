@@ -28,7 +28,7 @@ func mirrorConfig(cfg *Config, owner ledger.OrgID, nodes *client.Client, log *sl
 	}
 	return mirror.Config{
 		Client:  nodes,
-		Dir:     cfg.Path("mirror"),
+		Dir:     cfg.StatePath("mirror"),
 		MaxAge:  maxLedgerAge,
 		Owner:   owner,
 		Hooks:   hooks,
@@ -67,7 +67,7 @@ func Clone(ctx context.Context, cfg *Config, from *admin.Client) (size uint64, _
 	if err != nil {
 		return 0, err
 	}
-	nodes, log := newNodeClient(time.Minute), slog.New(slog.DiscardHandler)
+	nodes, log := newNodeClient(time.Minute, nil), slog.New(slog.DiscardHandler)
 	defer nodes.CloseIdleConnections()
 	policy, err := openPolicy(cfg, nodes, time.Now, log)
 	if err != nil {

@@ -70,7 +70,7 @@ func (c *issuingCAs) mountOCSP(_ context.Context, env *component.Env) error {
 		state:   failover.New(len(c.cfg.Ledger.Nodes), 0),
 		env:     env,
 		ledgers: ledgers,
-		client:  newNodeClient(relayTimeout),
+		client:  newNodeClient(relayTimeout, c.dial),
 		checker: &ocspChecker{cas: c, journal: env.Issuer, mirror: env.Mirror, now: env.Now},
 		slots:   share.NewSlots(relaySlots, relayPerClient).WithEviction(0, relayTimeout).WithPace(relayPace),
 	}

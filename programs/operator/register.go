@@ -102,7 +102,7 @@ func (r *registrar) checkAdmins() error {
 // that is done. admins and offer are as in [InitConfig].
 func RegisterIssuer(ctx context.Context, cfg *Config, ca *x509.Certificate, key crypto.Signer, admins []ledger.Signer,
 	offer func(*client.Client, ledger.OrgID, [][]byte) error) error {
-	policy := cfg.Path(trustpolicy.CopyName) // The service renews this copy, once it has run.
+	policy := cfg.StatePath(trustpolicy.CopyName) // The service renews this copy, once it has run.
 	if _, err := os.Stat(policy); err != nil {
 		policy = cfg.Path(cfg.Ledger.Policy)
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"path"
 	"path/filepath"
@@ -37,7 +38,12 @@ type Service struct {
 	Env component.Env
 	// Keeper anchors the audit trail, and knows whether the database may be used.
 	Keeper *audittrail.Keeper
+
+	dial Dialer
 }
+
+// A Dialer opens a connection to a node, like net.Dialer.DialContext.
+type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
 // Start starts a service. It does not need the ledger to be reachable; see [daemon.Daemon.WaitReady]. The context
 // covers only the start.
@@ -46,7 +52,13 @@ func Start(ctx context.Context, cfg *Config, opts daemon.Options) (*Service, err
 	if err != nil {
 		return nil, err
 	}
-	s := &Service{Daemon: d}
+	return StartIn(ctx, d, cfg, nil)
+}
+
+// StartIn is like [Start], in a daemon that has not started. It stops the daemon if it fails. The service connects to
+// the nodes with dial, unless that is nil.
+func StartIn(ctx context.Context, d *daemon.Daemon, cfg *Config, dial Dialer) (*Service, error) {
+	s := &Service{Daemon: d, dial: dial}
 	if err := s.assemble(ctx, cfg); err != nil {
 		return nil, errors.Join(err, d.Stop())
 	}
@@ -72,7 +84,7 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 		return err
 	}
 	s.watchServiceKey(cfg)
-	s.WatchDisk(cfg.Dir)
+	s.WatchDisk(cfg.StatePath("."))
 	if source := cfg.databaseSource(); !strings.Contains(source, "://") {
 		s.WatchDisk(filepath.Dir(source))
 	}
@@ -123,7 +135,7 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 		return fmt.Errorf("opening the service key: %w", err)
 	}
 	s.checkKey("service_signer", func() crypto.Signer { return key })
-	nodes := newNodeClient(time.Minute)
+	nodes := newNodeClient(time.Minute, s.dial)
 	s.OnClose(func() error { nodes.CloseIdleConnections(); return nil })
 	policy, err := openPolicy(cfg, nodes, env.Now, env.Logger)
 	if err != nil {
@@ -168,9 +180,13 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 }
 
 func openPolicy(cfg *Config, via *http.Client, now func() time.Time, log *slog.Logger) (*trustpolicy.Keeper, error) {
-	return trustpolicy.Open(trustpolicy.Config{File: cfg.Path(cfg.Ledger.Policy), Copy: cfg.Path(trustpolicy.CopyName),
-		Client: ledgerConfig(cfg.Ledger.Nodes, via, now), Log: log,
-		Classical: true}) // Devices and apps get the proofs that the service fetches.
+	return trustpolicy.Open(trustpolicy.Config{
+		File:      cfg.Path(cfg.Ledger.Policy),
+		Copy:      cfg.StatePath(trustpolicy.CopyName),
+		Client:    ledgerConfig(cfg.Ledger.Nodes, via, now),
+		Log:       log,
+		Classical: true, // Devices and apps get the proofs that the service fetches.
+	})
 }
 
 func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
@@ -217,8 +233,11 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	return nil
 }
 
-func newNodeClient(timeout time.Duration) *http.Client {
+func newNodeClient(timeout time.Duration, dial Dialer) *http.Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
+	if dial != nil {
+		transport.DialContext = dial
+	}
 	transport.MaxIdleConnsPerHost = 32
 	return outbound.WithoutRedirects(&http.Client{Transport: transport, Timeout: timeout})
 }

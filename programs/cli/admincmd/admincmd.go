@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
@@ -63,7 +64,7 @@ func Local(
 ) *cobra.Command {
 	file := cmd.Flags().String("config", "", "the service's configuration file")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (*cli.Summary, error) {
-		cfg, err := operator.ReadConfig(*file)
+		cfg, err := installation.ReadService(*file)
 		if err != nil {
 			return nil, input.Usage(err)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
 )
@@ -139,7 +140,7 @@ sign".`,
 			if err != nil {
 				return info, err
 			}
-			cfg, err := operator.ReadConfig(config)
+			cfg, err := installation.ReadService(config)
 			if err != nil {
 				return info, input.Usage(err)
 			}

@@ -128,10 +128,15 @@ func initData(c *member.Config) (*cli.Summary, error) {
 	return shown, nil
 }
 
-// runMember runs a member until the context ends.
-func runMember(ctx context.Context, cfg member.MemberConfig, out io.Writer) error {
+// PrepareProcess sets the Go runtime up for a process that runs one node.
+func PrepareProcess() {
 	devnet.ShareProcessors(1)
 	abortOnPanic()
+}
+
+// runMember runs a member until the context ends.
+func runMember(ctx context.Context, cfg member.MemberConfig, out io.Writer) error {
+	PrepareProcess()
 	m, err := member.Start(ctx, cfg)
 	switch {
 	case err == nil:

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
@@ -87,7 +88,7 @@ and trusts the running instance for its records.`,
 	}
 	cli.Require(cmd, "config")
 	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) (out cloned, _ error) {
-		cfg, err := operator.ReadConfig(*config)
+		cfg, err := installation.ReadService(*config)
 		if err == nil {
 			out.Entries, err = operator.Clone(ctx, cfg, api)
 		}

@@ -2,43 +2,62 @@
 package serve
 
 import (
+	"context"
 	"fmt"
+	"sync"
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/programs/cli/node"
+	"github.com/quorate-pki/quorate/programs/installation"
 )
 
 // New returns the command "serve".
 func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --config FILE",
-		Short: "Run an operator's service: its CA and its login",
-		Long: `Run an operator's service until Ctrl-C. It issues certificates by ACME, CMP, EST and SCEP, publishes
-each on the ledger before it returns it, and serves CRLs and OCSP. Create the configuration with "quorate serve
-init". docs/guides/operator/README.md describes it, and "quorate authority" manages its CA.
+		Short: "Run an organisation's CA, login and node",
+		Long: `Run what a configuration file has until Ctrl-C: an operator's service, a node, or both. The service
+issues certificates by ACME, CMP, EST and SCEP, publishes each on the ledger before it returns it, and serves CRLs
+and OCSP. "quorate authority" manages its CA.
 
-The command prints "listening" once it accepts connections, and "ready" once all checks of /readyz pass. It starts
-even if no node is reachable.`,
-		Example: "  quorate serve --config svc/service.json",
+"quorate init" creates a configuration for an organisation that starts alone (docs/guides/start.md). "quorate serve
+init" creates one for a service that uses other nodes (docs/guides/operator/README.md).
+
+The command prints "listening" once the service accepts connections, and "ready" once all checks of /readyz pass.
+The service starts even if no node is reachable.`,
+		Example: "  quorate serve --config corp/quorate.json",
 	}
-	cli.RunDaemon(cmd, operator.ReadConfig, serve)
+	cli.RunDaemon(cmd, installation.ReadConfig, serve)
 	cmd.AddCommand(newInit(), newClone(), newBackup(), newRestore(), newAcceptRestore(),
 		newAdmin(), newAudit(), newSecret(), newWebhook())
 	return cmd
 }
 
-func serve(cmd *cobra.Command, cfg *operator.Config) error {
-	ctx := cmd.Context()
-	s, err := operator.Start(ctx, cfg, daemon.Options{Log: cfg.Logger(cmd.ErrOrStderr())})
+func serve(cmd *cobra.Command, cfg *installation.Config) error {
+	if cfg.Node != nil {
+		node.PrepareProcess()
+	}
+	running, err := installation.Start(cmd.Context(), cfg, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "listening %s %s\n", cfg.HTTPS.URL, cfg.HTTP.URL)
-	if s.WaitReady(ctx) == nil {
-		fmt.Fprintf(cmd.OutOrStdout(), "ready %s operator %s\n", cfg.HTTPS.URL, cfg.Organisation.Name)
+	if s := cfg.Service; s != nil {
+		fmt.Fprintf(cmd.OutOrStdout(), "listening %s %s\n", s.HTTPS.URL, s.HTTP.URL)
 	}
-	return s.Wait(ctx)
+	ctx, cancel := context.WithCancel(cmd.Context())
+	var announcing sync.WaitGroup
+	announcing.Go(func() {
+		switch s := cfg.Service; {
+		case running.WaitReady(ctx) != nil: // Wait reports the cause.
+		case s != nil:
+			fmt.Fprintf(cmd.OutOrStdout(), "ready %s operator %s\n", s.HTTPS.URL, s.Organisation.Name)
+		default:
+			fmt.Fprintf(cmd.OutOrStdout(), "ready %s member %s\n", cfg.NodeURL, cfg.Node.Name())
+		}
+	})
+	defer announcing.Wait()
+	defer cancel()
+	return running.Wait(ctx)
 }

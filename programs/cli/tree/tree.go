@@ -29,6 +29,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli/serve"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/cli/slice"
+	"github.com/quorate-pki/quorate/programs/cli/start"
 )
 
 // New returns the quorate command.
@@ -36,7 +37,8 @@ func New() *cobra.Command {
 	root := cli.Noun("quorate", "Certificates published by a consortium instead of issued by an authority")
 	root.Long = "Quorate publishes certificates through a consortium instead of an authority."
 	root.Example = "  quorate demo"
-	addGroup(root, "Anybody", demo.New(), demo.NewUp(), signing.NewSign(), cli.NewContext(), key.New())
+	addGroup(root, "Anybody", start.NewInit(), demo.New(), demo.NewUp(), signing.NewSign(), cli.NewContext(),
+		key.New())
 	addGroup(root, "Vendors", batch.New(), device.New(), org.New())
 	addGroup(root, "Relying parties", cert.New(), policy.New(), gateway.New(), did.New())
 	addGroup(root, "Apps", app.New(), phone.New(), contract.New())
@@ -64,7 +66,7 @@ func addGroup(root *cobra.Command, audience string, commands ...*cobra.Command) 
 }
 
 const overviewEnd = `
-Start with "quorate demo". "quorate COMMAND --help" describes a command.
+Start with "quorate init" or "quorate demo". "quorate COMMAND --help" describes a command.
 See also "quorate --version" and "quorate completion --help".
 Exit codes: 0 yes; 1 no (refused, invalid, revoked, suspended); 2 usage;
 3 indeterminate (unchecked, unknown, stale, interrupted); 4 no node answered.

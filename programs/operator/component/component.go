@@ -50,7 +50,7 @@ type Env struct {
 	Trail *audittrail.Trail
 	// Outbound is the policy for URLs that another party chose.
 	Outbound outbound.Policy
-	// Dir is the directory of the configuration file. It belongs to this instance, and a component may write to it.
+	// Dir is the directory of the configuration file. A component must not write to it.
 	Dir string
 	// Settings is the JSON of the component's section under "components" in the configuration, or nil.
 	Settings []byte

@@ -1,0 +1,50 @@
+package bootstrap
+
+import (
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+)
+
+// The quotas of a sole member. They only stop a runaway client, because the member shares its log with nobody.
+const (
+	soleQuotaDay   = 1_000_000
+	soleQuotaTotal = 1_000_000_000
+)
+
+// Sole describes the only organisation of a new consortium. It is a member with one admin.
+type Sole struct {
+	Name         string
+	DNS          string // its DNS namespace, and the name of the consortium
+	Operator     bool
+	SerialPrefix string // if not empty, it is a vendor with this namespace and one line key
+	Keys         string // the directory for the member's seven keys, admin-1.key and line.key
+}
+
+// SoleGenesis generates an organisation's keys, and returns the genesis block of a consortium of which it is the only
+// member. The block has the standard contracts, and grants the organisation every profile.
+func SoleGenesis(s Sole, now time.Time) ([]byte, error) {
+	org := genesisOrg{
+		OrgForm: OrgForm{
+			Name:         s.Name,
+			LegalName:    s.DNS,
+			Roles:        []string{"member"},
+			AdminsNeeded: 1,
+			QuotaDay:     soleQuotaDay,
+			QuotaTotal:   soleQuotaTotal,
+		},
+		Admins:      1,
+		DNSSuffixes: []string{s.DNS},
+	}
+	for _, p := range profile.All() {
+		org.Profiles = append(org.Profiles, p.Name)
+	}
+	if s.Operator {
+		org.Roles = append(org.Roles, "operator")
+	}
+	if s.SerialPrefix != "" {
+		org.Roles, org.SerialPrefixes, org.LineKeys = append(org.Roles, "vendor"), []string{s.SerialPrefix}, 1
+	}
+	g := genesisFile{Consortium: s.DNS, Channel: "main", StandardContracts: true, Organisations: []genesisOrg{org}}
+	return g.build(KeySource{Dir: s.Keys, flat: true}, now)
+}

@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/quorate-pki/quorate/internal/durable"
+)
+
+// maxContextName is the length of the longest name of a context.
+const maxContextName = 32
+
+// A FolderContext is the context of a folder that a command has just created.
+type FolderContext struct {
+	Name    string // the preferred name
+	Nodes   []string
+	Policy  string // the path of the trust policy
+	Service string // the path of the admin file; it may be empty
+}
+
+// SaveContext saves a context with its own copies of the files, so that it keeps working when the folder moves or gets
+// another owner. It never changes an earlier context: if the name is taken it appends a number, and the new context
+// becomes the current one only if there is none. It returns the name, and that of the current context. If it fails, it
+// leaves nothing behind.
+func SaveContext(ctx context.Context, f FolderContext) (name, current string, err error) {
+	c, err := readUserConfig(ctx)
+	if err != nil {
+		return "", "", err
+	}
+	name, dir, err := c.reserve(f.Name)
+	if err != nil {
+		return "", "", err
+	}
+	saved := savedContext{Nodes: f.Nodes}
+	if saved.Policy, err = copyInto(dir, f.Policy); err == nil && f.Service != "" {
+		saved.Service, err = copyInto(dir, f.Service)
+	}
+	if err == nil {
+		c.add(name, saved)
+		err = c.write()
+	}
+	if err != nil {
+		return "", "", errors.Join(err, os.RemoveAll(dir))
+	}
+	return name, c.Current, nil
+}
+
+// reserve returns a name that no context has, and creates the directory for that context's files.
+func (c *userConfig) reserve(preferred string) (name, dir string, _ error) {
+	if c.path == "" {
+		return "", "", errNoConfigDir
+	}
+	parent, err := filepath.Abs(filepath.Join(filepath.Dir(c.path), "contexts"))
+	if err == nil {
+		err = os.MkdirAll(parent, 0o700)
+	}
+	if err != nil {
+		return "", "", err
+	}
+	name = preferred
+	for n := 2; ; n++ {
+		if _, taken := c.Contexts[name]; !taken {
+			dir = filepath.Join(parent, name)
+			if err := os.Mkdir(dir, 0o700); !errors.Is(err, fs.ErrExist) {
+				return name, dir, err
+			}
+		}
+		suffix := fmt.Sprint("-", n)
+		name = preferred[:min(len(preferred), maxContextName-len(suffix))] + suffix
+	}
+}
+
+// copyInto copies a small file into a directory, and returns the path of the copy. Only its owner can read the copy.
+func copyInto(dir, file string) (string, error) {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(dir, filepath.Base(file))
+	return path, durable.WriteFile(path, data, 0o600)
+}
+
+// removeOwnFiles deletes the copies that SaveContext made for a context that is gone, unless another one uses them.
+func (c *userConfig) removeOwnFiles(name string) error {
+	dir, err := filepath.Abs(filepath.Join(filepath.Dir(c.path), "contexts", name))
+	if err != nil || !filepath.IsLocal(name) {
+		return err
+	}
+	for _, other := range c.Contexts {
+		if filepath.Dir(other.Policy) == dir || filepath.Dir(other.Service) == dir {
+			return nil
+		}
+	}
+	return os.RemoveAll(dir)
+}

@@ -1,0 +1,113 @@
+// Package start holds the command "init", with which one organisation starts alone.
+package start
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/installation"
+)
+
+// NewInit returns the command "init".
+func NewInit() *cobra.Command {
+	var cfg installation.CreateConfig
+	cmd := &cobra.Command{
+		Use:   "init DIR --dns SUFFIX --host NAME [--vendor [--operator]]",
+		Short: "Set up Quorate for one organisation",
+		Long: `Create everything that one organisation needs in DIR, which must be empty or absent, and print the
+next commands. An operator gets a CA with ACME, CMP, EST, SCEP, OCSP and login. A vendor gets a line key with which
+it publishes its devices. At a terminal, the command asks for what is missing.
+
+Every certificate names --host for OCSP and CRLs, so choose a name that will last.
+
+The command saves a context with the trust policy and the admin file, so that other commands need no flags. It changes
+no earlier context. DIR/offline has the keys that the daemon does not need. See docs/guides/start.md.`,
+		Example: `  quorate init corp --dns corp.example --host ca.corp.example
+  quorate init acme --dns acme.example --vendor`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	f := cmd.Flags()
+	f.StringVar(&cfg.DNS, "dns", "", "the organisation's domain; its certificates have DNS names in it")
+	f.StringVar(&cfg.Host, "host", "", "DNS name or IP address at which others reach this machine")
+	f.StringVar(&cfg.Organisation, "org", "", "short name of the organisation; default: the first label of --dns")
+	f.BoolVar(&cfg.Vendor, "vendor", false, "the organisation is a vendor, which makes devices")
+	f.BoolVar(&cfg.Operator, "operator", false, "the organisation is an operator; the default without --vendor")
+	f.StringVar(&cfg.SerialPrefix, "serial-prefix", "", "prefix of a vendor's serials; default: ORG- in capitals")
+	f.IntVar(&cfg.Port, "port", 0, "first of ten ports; default: 8440, or the next ten that are free")
+	f.StringVar(&cfg.RootKey, "root-key", "", "key of the root CA, as a file or a KMS URI; default: in DIR/offline")
+	f.StringVar(&cfg.CAKey, "ca-key", "", "key of the issuing CA, as a file or a KMS URI; default: in DIR/state")
+	return cli.Command(cmd, func(cmd *cobra.Command, args []string) (*result, error) {
+		if len(args) > 0 {
+			cfg.Dir = args[0]
+		}
+		if err := askMissing(cmd, &cfg); err != nil {
+			return nil, err
+		}
+		return initialise(cmd.Context(), cfg)
+	}, show)
+}
+
+// askMissing asks for the required values at a terminal, and returns a usage error if one is still missing.
+func askMissing(cmd *cobra.Command, cfg *installation.CreateConfig) error {
+	if err := cli.Prompt(cmd, &cfg.Dir, "Directory to create", "quorate"); err != nil {
+		return err
+	}
+	if cfg.Dir == "" {
+		return input.Usage(errors.New("the directory is missing; see quorate init --help"))
+	}
+	if err := cli.Prompt(cmd, &cfg.DNS, "Your organisation's domain, such as corp.example", ""); err != nil {
+		return err
+	}
+	required := map[string]string{"dns": cfg.DNS}
+	if cfg.Operator || !cfg.Vendor {
+		if err := cli.Prompt(cmd, &cfg.Host, "Name at which clients reach this machine", "ca."+cfg.DNS); err != nil {
+			return err
+		}
+		required["host"] = cfg.Host
+	}
+	return cli.Needs(required)
+}
+
+// initialise creates the folder and saves its context.
+func initialise(ctx context.Context, cfg installation.CreateConfig) (*result, error) {
+	here := make(chan bool, 1)
+	go func() { here <- cfg.Host == "" || isThisMachine(ctx, cfg.Host) }()
+	created, err := installation.Create(ctx, cfg)
+	if ctx.Err() != nil && err != nil {
+		return nil, errors.New("interrupted; nothing was created")
+	}
+	if err != nil {
+		return nil, err
+	}
+	r := newResult(created, <-here)
+	r.movedPorts = cmp.Or(cfg.Port, installation.DefaultPort) != created.Port
+	r.saveContext(ctx)
+	r.addCommands()
+	return r, nil
+}
+
+// saveContext saves the folder's context, and moves the admin file into it. The folder is usable without a context, so
+// a failure is only reported. The admin file then stays in the folder.
+func (r *result) saveContext(ctx context.Context) {
+	r.Context, r.current, r.contextErr = cli.SaveContext(ctx, cli.FolderContext{
+		Name:    r.Organisation,
+		Nodes:   []string{r.Node},
+		Policy:  r.path(installation.PolicyFile),
+		Service: r.AdminFile,
+	})
+	if r.contextErr == nil && r.AdminFile != "" && os.Remove(r.AdminFile) == nil {
+		r.AdminFile = ""
+	}
+}
+
+// path returns a path of the folder's layout.
+func (r *result) path(name string) string {
+	return filepath.Join(r.created.Dir, filepath.FromSlash(name))
+}

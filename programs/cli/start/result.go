@@ -1,0 +1,196 @@
+package start
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/operator/signin"
+)
+
+// lookupTimeout limits the lookup of the host's name, which runs while the folder is created.
+const lookupTimeout = time.Second
+
+// A result is what "init" prints.
+type result struct {
+	Organisation string `json:"organisation"`
+	Config       string `json:"config"`
+	Node         string `json:"node"`                 // the URL of the node's API and of the console
+	Context      string `json:"context,omitempty"`    // empty if it could not be saved
+	AdminFile    string `json:"admin_file,omitempty"` // only if the context does not have it
+
+	Root       string      `json:"root_certificate,omitempty"`
+	ACME       string      `json:"acme_directory,omitempty"` // a URL that works on this machine
+	Login      string      `json:"login,omitempty"`
+	Credential *credential `json:"credential,omitempty"`
+
+	// Commands has the next commands by name, each as one line for a POSIX shell.
+	Commands map[string]string `json:"commands"`
+
+	created    *installation.Created
+	elsewhere  bool // the host's name does not lead to this machine
+	movedPorts bool // the default ports were taken
+	current    string
+	contextErr error
+}
+
+// A credential is the first enrolment credential.
+type credential struct {
+	ID     string `json:"id"`
+	Secret string `json:"secret"`
+	Name   string `json:"name"` // the DNS name that it grants
+}
+
+// newResult describes a new folder. here says whether its host's name leads to this machine.
+func newResult(c *installation.Created, here bool) *result {
+	r := &result{Organisation: c.Organisation, Node: c.File.NodeURL(), created: c, elsewhere: !here}
+	r.Config = r.path(installation.ConfigName)
+	if !c.Operator {
+		return r
+	}
+	r.Root, r.AdminFile = r.path(installation.RootName), r.path(installation.AdminFile)
+	r.Credential = &credential{ID: c.Credential.ID, Secret: c.Credential.Secret, Name: c.FirstName}
+	base, _ := url.Parse(c.File.HTTPS.URL) // Create has checked it.
+	if r.elsewhere {
+		base.Host = net.JoinHostPort("localhost", base.Port())
+	}
+	r.ACME = base.String() + "/acme/directory"
+	var login signin.Settings
+	_ = json.Unmarshal(c.File.Components[signin.Name], &login) // Create has encoded it.
+	r.Login = login.IssuerURL()
+	return r
+}
+
+// isThisMachine reports whether a DNS name or an IP address leads to an interface of this machine.
+func isThisMachine(ctx context.Context, host string) bool {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // A name that does not resolve has none.
+	for _, ip := range addresses {
+		if l, err := net.Listen("tcp", netip.AddrPortFrom(ip.Unmap(), 0).String()); err == nil {
+			return l.Close() == nil
+		}
+	}
+	return false
+}
+
+// addCommands fills in r.Commands. Neither ACME client opens a port, because the credential needs no challenge.
+func (r *result) addCommands() {
+	c := r.created
+	r.Commands = map[string]string{"serve": "quorate serve --config " + quote(r.Config)}
+	if k := r.Credential; k != nil {
+		root := r.Root
+		if abs, err := filepath.Abs(root); err == nil { // The client may run in another directory.
+			root = abs
+		}
+		r.Commands["lego"] = fmt.Sprintf("LEGO_CA_CERTIFICATES=%s lego --server %s --accept-tos --email admin@%s "+
+			"--eab --kid %s --hmac %s --http --domains %s run", quote(root), quote(r.ACME), c.DNS, k.ID, k.Secret, k.Name)
+		r.Commands["certbot"] = fmt.Sprintf("REQUESTS_CA_BUNDLE=%s certbot certonly --server %s -n --agree-tos "+
+			"--register-unsafely-without-email --eab-kid %s --eab-hmac-key %s --webroot -w . "+
+			"--config-dir certbot --work-dir certbot --logs-dir certbot -d %s",
+			quote(root), quote(r.ACME), k.ID, k.Secret, k.Name)
+		r.Commands["credential"] = "quorate authority credential add --allow NAME." + c.DNS + r.flags(true)
+	}
+	if c.Vendor {
+		key := quote(r.path(installation.LineKey))
+		r.Commands["batch_new"] = fmt.Sprintf("quorate batch new --org %s --range %s --dns-suffix %s --signer %s "+
+			"--out lot-1.batch --key-archive lot-1-keys.tar", c.Organisation,
+			quote(c.SerialPrefix+"000001.."+c.SerialPrefix+"000100"), "units."+c.DNS, key)
+		r.Commands["batch_submit"] = "quorate batch submit --signer " + key + r.flags(false) + " lot-1.batch"
+	}
+}
+
+// flags returns the flags with which a command reaches this folder's service, or else its node.
+func (r *result) flags(service bool) string {
+	switch {
+	case r.Context == "" && service:
+		return " --service " + quote(r.AdminFile)
+	case r.Context == "":
+		return " --node " + r.Node + " --policy " + quote(r.path(installation.PolicyFile))
+	case r.Context != r.current:
+		return " --context " + r.Context
+	}
+	return ""
+}
+
+// quote returns text as one word of a POSIX shell.
+func quote(text string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.,/:@+"
+	if text != "" && strings.Trim(text, plain) == "" {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+func show(w io.Writer, r *result) error {
+	say := func(format string, args ...any) { cli.PrintLine(w, format, args...) }
+	commands := func(names ...string) {
+		for _, name := range names {
+			say("")
+			say("  %s", r.Commands[name])
+		}
+		say("")
+	}
+	say("Created %s for the organisation %s.", r.created.Dir, r.Organisation)
+	say("")
+	cli.PrintFields(w, 20, "  root certificate", r.Root, "  login", r.Login, "  console", r.Node+" (this machine only)")
+	say("")
+	cli.PrintLines(w, r.notes())
+	say("")
+	say("Start the daemon, and wait for its line \"ready\":")
+	commands("serve")
+	if r.Credential != nil {
+		say("Then get a certificate for %s with either client. Keep these lines secret.", r.Credential.Name)
+		commands("lego", "certbot")
+		say("For any other name, create a credential:")
+		commands("credential")
+	}
+	if r.created.Vendor {
+		say("Generate a first lot of 100 devices, and publish it:")
+		commands("batch_new", "batch_submit")
+	}
+	say("Move %s to a safe place when you are done. The daemon does not need it.", r.path(installation.OfflineDir))
+	return nil
+}
+
+// notes returns the sentences about the context, and about what differs from the usual.
+func (r *result) notes() (lines []string) {
+	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	c := r.created
+	switch {
+	case r.contextErr != nil:
+		add("No context was saved: %v.", r.contextErr)
+		add("Other commands need these flags:%s", r.flags(false))
+	case r.Context != r.current:
+		add("Saved the context %s. The current context is still %s.", r.Context, r.current)
+		add("To switch, run: quorate context use %s", r.Context)
+	default:
+		add("Saved the context %s, which other commands now use.", r.Context)
+	}
+	if r.movedPorts {
+		add("Another program uses the ports from %d, so this installation has those from %d.",
+			installation.DefaultPort, c.Port)
+	}
+	if !c.Operator {
+		return lines
+	}
+	if r.elsewhere {
+		add("%s does not lead to this machine yet, so the lines below use localhost.", c.Host)
+		add("Other machines need %s to enrol, and to check certificates by OCSP and CRLs.", c.Host)
+	}
+	if _, err := netip.ParseAddr(c.Host); err == nil {
+		add("Login needs a DNS name, because browsers allow no passkeys at an IP address.")
+	} else {
+		add("To sign in, a browser must trust the root certificate.")
+	}
+	return lines
+}

@@ -1,0 +1,176 @@
+// Package installation creates and runs one organisation's folder: its node and its service, in one process.
+//
+// [Create] makes the folder of an organisation that starts alone, [Stage] lets other commands make one atomically, and
+// [Start] runs it. Paths in the configuration are relative to the folder, so the folder can be moved.
+//
+//	quorate.json   the fields of operator.Config, and "node" with the fields of member.Config
+//	root.pem       the service's root certificate
+//	offline/       the keys that people hold; no daemon reads them
+//	state/         the service's keys, and everything that the daemon writes
+//	state/node/    the node's genesis block, keys, data and responder certificate
+package installation
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"reflect"
+	"slices"
+
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/member"
+	"github.com/quorate-pki/quorate/programs/operator"
+)
+
+// The paths in a folder.
+const (
+	ConfigName = "quorate.json"
+	RootName   = operator.RootName
+
+	OfflineDir    = "offline"
+	GovernanceKey = OfflineDir + "/governance.key"
+	AdminKey      = OfflineDir + "/admin.key"
+	RootKey       = OfflineDir + "/root.key" // only with a service
+	LineKey       = OfflineDir + "/line.key" // only for a vendor
+	// AdminFile is where Create leaves the service's admin file. "quorate init" moves it into the user's context.
+	AdminFile = OfflineDir + "/" + operator.AdminName
+
+	StateDir   = "state"
+	PolicyFile = StateDir + "/" + bootstrap.PolicyName
+
+	NodeDir       = StateDir + "/node"
+	GenesisFile   = NodeDir + "/" + bootstrap.GenesisName
+	NodeKeysDir   = NodeDir + "/keys"
+	NodeDataDir   = NodeDir + "/data"
+	ResponderFile = NodeDir + "/" + bootstrap.ResponderName
+)
+
+// A File is a configuration file as it is written, without defaults and with unresolved paths. It has a service, a node
+// or both. Use it to write or change a file, and [Config] to run one.
+type File struct {
+	operator.Config
+	Node *member.Config `json:"node,omitempty"`
+}
+
+// ReadFile reads a configuration file. It checks only the syntax and the settings of every daemon.
+func ReadFile(path string) (*File, error) {
+	f := new(File)
+	if err := daemon.ReadConfig(path, f); err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// Check implements daemon.File. It leaves the checks of the service and the node to [ReadConfig].
+func (f *File) Check() error { return nil }
+
+// Write replaces a configuration file atomically. The mode is 0600, because a URI in it may have a password.
+func (f *File) Write(path string) error {
+	data, err := json.MarshalIndent(f, "", "  ")
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(path, append(data, '\n'), 0o600)
+}
+
+// HasService reports whether the file has any setting of a service.
+func (f *File) HasService() bool {
+	return !reflect.DeepEqual(f.Config, operator.Config{Settings: f.Settings})
+}
+
+// NodeURL returns the URL at which another process on this machine reaches the file's node, or "" without a node. With
+// TLS, the host is the one that the node announces to its peers, because a certificate rarely names a loopback address.
+func (f *File) NodeURL() string {
+	if f.Node == nil {
+		return ""
+	}
+	host, port, _ := net.SplitHostPort(f.Node.Listen)
+	if ip, _ := netip.ParseAddr(host); host == "" || ip.IsUnspecified() {
+		host = loopback
+	}
+	if f.Node.TLS == nil && (f.HasService() || f.TLS == nil) {
+		return "http://" + net.JoinHostPort(host, port)
+	}
+	announced, _, _ := net.SplitHostPort(f.Node.Peers[f.Node.Member])
+	return "https://" + net.JoinHostPort(cmp.Or(announced, host), port)
+}
+
+// service returns the checked settings of the service. Its first node is the file's own.
+func (f *File) service() (*operator.Config, error) {
+	s := f.Config
+	if own := f.NodeURL(); own != "" {
+		others := slices.DeleteFunc(slices.Clone(s.Ledger.Nodes), func(node string) bool { return node == own })
+		s.Ledger.Nodes = append([]string{own}, others...)
+	}
+	return &s, s.Check()
+}
+
+// Config is a checked configuration file. At least one of Service and Node is set.
+type Config struct {
+	// Settings are those at the top of the file. Settings.Dir is the folder.
+	daemon.Settings
+	// Service is nil without a service. If there is a node, Service.Ledger.Nodes begins with NodeURL.
+	Service *operator.Config
+	// Node is nil without a node. Its paths are absolute.
+	Node *member.Config
+	// NodeURL is the result of [File.NodeURL].
+	NodeURL string
+}
+
+// ReadConfig reads and checks a configuration file, and the node's genesis block and keys. It writes nothing. Every
+// error is a usage error that names the file.
+func ReadConfig(path string) (*Config, error) {
+	f, err := ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	c := &Config{Settings: f.Settings, NodeURL: f.NodeURL()}
+	if f.HasService() || f.Node == nil {
+		if c.Service, err = f.service(); err != nil {
+			return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
+		}
+	}
+	if f.Node != nil {
+		if c.Node, err = member.ReadConfig(path); err != nil {
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+// ReadService is like [ReadConfig] for a command that needs only the service. It reads none of the node's files.
+func ReadService(path string) (*operator.Config, error) {
+	f, err := ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if f.Node != nil && !f.HasService() {
+		return nil, input.Usage(fmt.Errorf("%s has only a node, but this command is for a service", path))
+	}
+	s, err := f.service()
+	if err != nil {
+		return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
+	}
+	return s, nil
+}
+
+// CheckFiles checks the files that a start would read. It changes nothing, so it can run beside the daemon.
+func (c *Config) CheckFiles() (err error) {
+	if c.Service != nil {
+		err = c.Service.CheckFiles()
+	}
+	if c.Node != nil {
+		err = errors.Join(err, c.Node.CheckFiles())
+	}
+	return err
+}
+
+// in returns a path of the layout within a folder.
+func in(dir, path string) string { return filepath.Join(dir, filepath.FromSlash(path)) }

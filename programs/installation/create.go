@@ -1,0 +1,249 @@
+package installation
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/member"
+	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/programs/operator/component"
+	"github.com/quorate-pki/quorate/programs/operator/signin"
+)
+
+// CreateConfig describes the folder of an organisation that starts alone.
+type CreateConfig struct {
+	// Dir is the folder. It must be empty or absent.
+	Dir string
+	// DNS is the organisation's domain. It becomes its DNS namespace, and the name of the consortium.
+	DNS string
+	// Addresses.Host is required for an operator, and for a vendor the default is the machine's name. Addresses.Port
+	// is passed to [ChoosePort].
+	Addresses
+
+	// The fields below are optional.
+
+	// Organisation is the short name. The default is the first label of DNS.
+	Organisation string
+	// Operator and Vendor are the organisation's roles. With neither, it is an operator. Only an operator has a
+	// service, and only a vendor has a line key.
+	Operator, Vendor bool
+	// SerialPrefix is a vendor's namespace of serials. The default is Organisation in capitals, and a hyphen.
+	SerialPrefix string
+	// RootKey and CAKey are the keys of an operator's root and issuing CA, as in [operator.InitConfig].
+	RootKey, CAKey string
+}
+
+// Created describes a new folder.
+type Created struct {
+	// CreateConfig has the defaults filled in.
+	CreateConfig
+	File *File
+	// Credential is an operator's first enrolment credential, with its secret. It grants FirstName to two clients.
+	Credential *enroll.Credential
+	FirstName  string
+}
+
+// Create creates a folder with a ledger of one member, and an operator's service. It never overwrites a file. If it
+// fails or ctx ends, it leaves the folder as it was.
+func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
+	if err := cfg.complete(); err != nil {
+		return nil, input.Usage(err)
+	}
+	stage, err := Stage(cfg.Dir)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, stage.Discard()) }()
+	if cfg.Port, err = ChoosePort(cfg.Port); err != nil {
+		return nil, err
+	}
+	c := &Created{CreateConfig: cfg}
+	if err := c.createNode(stage.Dir); err != nil {
+		return nil, err
+	}
+	if cfg.Operator {
+		if err := c.createService(ctx, stage.Dir); err != nil {
+			return nil, err
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if err := stage.Commit(c.File); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// complete fills in the defaults, and checks the names.
+func (c *CreateConfig) complete() error {
+	c.Operator = c.Operator || !c.Vendor
+	if c.Host == "" && !c.Operator {
+		if name, _ := os.Hostname(); validDomain(strings.ToLower(name)) {
+			c.Host = name
+		}
+		c.Host = cmp.Or(c.Host, "localhost")
+	}
+	c.DNS, c.Host = canonical(c.DNS), canonical(c.Host)
+	label, _, _ := strings.Cut(c.DNS, ".")
+	c.Organisation = cmp.Or(c.Organisation, label)
+	if c.Vendor {
+		c.SerialPrefix = cmp.Or(c.SerialPrefix, strings.ToUpper(c.Organisation)+"-")
+	}
+	return c.check()
+}
+
+func (c *CreateConfig) check() error {
+	ip, _ := netip.ParseAddr(c.Host)
+	switch {
+	case !validDomain(c.DNS):
+		return fmt.Errorf("--dns %q is not a domain such as corp.example", c.DNS)
+	case !validDomain(c.Host) && (!ip.IsValid() || ip.IsUnspecified() || ip.Zone() != ""):
+		return fmt.Errorf("--host %q is neither a DNS name nor an IP address; give it without a scheme or a port",
+			c.Host)
+	case !ledger.ValidName(c.Organisation):
+		return fmt.Errorf("%q cannot be the organisation's short name; give --org 1 to 32 lower-case letters, "+
+			"digits and hyphens", c.Organisation)
+	case c.SerialPrefix != "" && !c.Vendor:
+		return errors.New("--serial-prefix is for a vendor; add --vendor")
+	case c.RootKey+c.CAKey != "" && !c.Operator:
+		return errors.New("--root-key and --ca-key are for an operator; add --operator")
+	}
+	return nil
+}
+
+func canonical(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
+
+// validDomain reports whether name is a host name in lower case (RFC 1123, section 2.1).
+func validDomain(name string) bool {
+	labels := strings.Split(name, ".")
+	for _, label := range labels {
+		if label == "" || len(label) > 63 || strings.Trim(label, "-") != label ||
+			strings.Trim(label, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
+			return false
+		}
+	}
+	return len(name) <= 253 && strings.Trim(labels[len(labels)-1], "0123456789") != ""
+}
+
+// createNode writes the organisation's keys, the genesis block, the trust policy and the node's data. It sets c.File.
+func (c *Created) createNode(dir string) error {
+	keys, now := in(dir, NodeKeysDir), member.Clock()
+	block, err := bootstrap.SoleGenesis(bootstrap.Sole{
+		Name:         c.Organisation,
+		DNS:          c.DNS,
+		Operator:     c.Operator,
+		SerialPrefix: c.SerialPrefix,
+		Keys:         keys,
+	}, now)
+	if err != nil {
+		return input.Usage(err)
+	}
+	channel, err := member.NewChannelOf(block)
+	if err != nil {
+		return input.Usage(err)
+	}
+	c.File = NewFile(c.Organisation, channel.ID, c.Addresses)
+	offline := map[string]string{"governance.key": GovernanceKey, "admin-1.key": AdminKey}
+	if c.Vendor {
+		offline["line.key"] = LineKey
+	}
+	for name, path := range offline {
+		if err := os.Rename(filepath.Join(keys, name), in(dir, path)); err != nil {
+			return err
+		}
+	}
+	return errors.Join(
+		bootstrap.ReplaceFile(in(dir, GenesisFile), block),
+		bootstrap.ReplaceFile(in(dir, PolicyFile), bootstrap.FirstPolicy(channel.Set, now)),
+		bootstrap.InitData(in(dir, NodeDataDir), in(dir, NodeDataDir)+".new", block, false))
+}
+
+// createService sets the service up against a temporary node, and adds it to c.File.
+func (c *Created) createService(ctx context.Context, dir string) (err error) {
+	node, err := startTemporaryNode(ctx, dir, *c.File.Node)
+	if err != nil {
+		return fmt.Errorf("starting the node: %w", err)
+	}
+	defer func() { err = errors.Join(err, node.Stop()) }()
+	admin, _, err := input.ReadSigner(in(dir, AdminKey))
+	if err != nil {
+		return err
+	}
+	adminAddress := c.at(loopback, adminPort)
+	service, adminFile, err := operator.SetUp(ctx, operator.InitConfig{
+		Dir:          dir,
+		State:        StateDir,
+		Organisation: c.Organisation,
+		Admins:       []ledger.Signer{admin},
+		Nodes:        []string{node.URL},
+		Policy:       in(dir, PolicyFile),
+		HTTPS:        c.endpoint("https", httpsPort),
+		HTTP:         c.endpoint("http", httpPort),
+		Admin:        component.Endpoint{Listen: adminAddress, URL: "https://" + adminAddress},
+		RootKey:      cmp.Or(c.RootKey, in(dir, RootKey)),
+		CAKey:        c.CAKey,
+		Now:          member.Clock,
+	})
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(adminFile.Write(in(dir, AdminFile)), c.addCredential(ctx, service)); err != nil {
+		return err
+	}
+	return c.addService(*service)
+}
+
+// startTemporaryNode starts a staged node on a free port, without its peer port and its console.
+func startTemporaryNode(ctx context.Context, dir string, node member.Config) (*member.Member, error) {
+	node.Dir, node.Listen, node.ListenPeers, node.Peers, node.NoConsole = dir, loopback+":0", "", nil, true
+	if err := node.Check(); err != nil {
+		return nil, err
+	}
+	cfg, err := node.MemberConfig()
+	if err != nil {
+		return nil, err
+	}
+	cfg.Log = slog.New(slog.DiscardHandler)
+	return member.Start(ctx, cfg)
+}
+
+// addCredential adds the first credential. It grants only one name, because its secret is printed.
+func (c *Created) addCredential(ctx context.Context, service *operator.Config) (err error) {
+	if c.FirstName = "www." + c.DNS; c.FirstName == c.Host {
+		c.FirstName = "app." + c.DNS
+	}
+	c.Credential, err = operator.AddFirstCredential(ctx, service, enroll.CredentialSettings{
+		Label:  "the first credential, from quorate init",
+		Policy: enroll.Rules(enroll.Allow, c.FirstName),
+		Uses:   2,
+	}, member.Clock)
+	return err
+}
+
+// addService puts a new service into c.File, with login switched on.
+func (c *Created) addService(service operator.Config) error {
+	login, err := json.Marshal(signin.Settings{Endpoint: c.endpoint("https", loginPort)})
+	if err != nil {
+		return err
+	}
+	service.Components = map[string]json.RawMessage{signin.Name: login}
+	service.Settings, service.Ledger.Nodes = c.File.Settings, nil
+	if c.Host != "localhost" {
+		service.ExtraHosts = []string{"localhost"} // A client on this machine works before the host's name resolves.
+	}
+	c.File.Config = service
+	return nil
+}
