@@ -185,7 +185,7 @@ func (reg Registry) Authorities(ctx context.Context) ([]Authority, error) {
 					cert.NotAfter == a.NotAfter
 			})
 			if was == nil || was.Owner != a.Owner || !slices.Equal(was.Namespaces, a.Namespaces) ||
-				was.Identifier != a.Identifier {
+				was.Coverage != a.Coverage || was.Identifier != a.Identifier {
 				return nil, untrusted("entry %d does not register CA certificate %s as reported", a.LogIndex, id)
 			}
 			if err := p.bulkRevocations(ledger.ScopeCA, a.Key[:], a.Registered.BulkRevocations); err != nil {

@@ -96,30 +96,14 @@ func (reg Registry) endorsingCA(ctx context.Context, id ledger.Hash) (*EndorserR
 	if err := reg.record(ctx, record.KindCA, id[:], &ca); err != nil {
 		return nil, err
 	}
-	return reg.addRegistrations(ctx, &EndorserRegistration{
-		Key:  ca.Key,
-		CA:   true,
-		Line: &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces},
-	})
+	return reg.addRegistrations(ctx, &EndorserRegistration{Key: ca.Key, CA: true, Line: ca.Line()})
 }
 
 // EndorsingAdmins returns the registrations that apply to a rekey endorsed by an organisation's admins. They include
 // all the organisation's namespaces.
 func (reg Registry) EndorsingAdmins(ctx context.Context, owner ledger.OrgID) (*EndorserRegistration, error) {
-	v := &EndorserRegistration{Line: &ledger.LineKey{Owner: owner}}
-	for rec, err := range reg.c.Records(ctx, record.KindNamespace, nil, nil) {
-		if err != nil {
-			return nil, err
-		}
-		var ns record.GrantedNamespace
-		if err := ledger.Decode(rec.Value, &ns); err != nil || len(rec.Key) != len(ledger.OrgID{}) {
-			return nil, untrusted("a namespace: %v", err)
-		}
-		if ns.Owner == owner {
-			v.Line.Namespaces = append(v.Line.Namespaces, ledger.OrgID(rec.Key))
-		}
-	}
-	return reg.addRegistrations(ctx, v)
+	all := &ledger.LineKey{Owner: owner, Coverage: ledger.AllNamespaces}
+	return reg.addRegistrations(ctx, &EndorserRegistration{Line: all})
 }
 
 // addRegistrations adds the records of the endorser's organisation and namespaces to v.
@@ -127,6 +111,13 @@ func (reg Registry) addRegistrations(ctx context.Context, v *EndorserRegistratio
 	v.Organisation, v.Namespaces = new(record.Org), map[ledger.OrgID]*record.GrantedNamespace{}
 	if err := reg.record(ctx, record.KindOrg, v.Line.Owner[:], v.Organisation); err != nil {
 		return nil, err
+	}
+	if v.Line.Coverage != ledger.ListedNamespaces {
+		return v, walk(ctx, reg.c, record.KindNamespace, func(id ledger.OrgID, ns record.GrantedNamespace) {
+			if ns.Owner == v.Line.Owner && v.Line.Covers(ns.Type, id) {
+				v.Namespaces[id] = &ns
+			}
+		})
 	}
 	for _, id := range v.Line.Namespaces {
 		ns := new(record.GrantedNamespace)

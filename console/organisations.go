@@ -175,6 +175,12 @@ func (r *request) authorityTable(title string, owner ledger.OrgID) {
 		for _, id := range ca.Namespaces {
 			namespaces = append(namespaces, r.read.nameOf(id.String()))
 		}
+		switch ca.Coverage {
+		case ledger.AllDomains:
+			namespaces = []string{"dns:*", "plmn:*"}
+		case ledger.AllNamespaces:
+			namespaces = []string{"*"}
+		}
 		revocations, err := r.read.get.BulkRevocations(ca.Key[:])
 		r.ok(err)
 		status := "active"

@@ -341,7 +341,7 @@ func testVendorJoinsLater(f *fixture) {
 	testkit.Check(f.t, err)
 	f.net.Operate(f.t, ledger.OpCA, ledger.CA{
 		Owner: registered.Owner, Certificate: root.Raw, Alg: signer.Alg(), Possession: proof,
-		Namespaces: registered.Line.Namespaces,
+		Coverage: registered.Line.Coverage,
 	}, admins...)
 	var published []*client.Device
 	for _, d := range []*outsider{kept, sold, late} {

@@ -19,7 +19,7 @@ func TestZones(t *testing.T) {
 		namespace(3, us, "ended.example", 9),
 		namespace(4, us, "unregistered.example", 0),
 		namespace(5, them, "sold.example", 0),
-	}, us, []ledger.OrgID{{1}, {3}, {5}})
+	}, us, &ledger.LineKey{Namespaces: []ledger.OrgID{{1}, {3}, {5}}})
 	for name, want := range map[string]bool{"op.example": true, "a.op.example": true, "shop.example": false,
 		"a.ended.example": false, "unregistered.example": false, "sold.example": false,
 		"*.a.op.example": true, "*.op.example": true, "*.example": false} {

@@ -1,14 +1,15 @@
 package ledger
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 )
 
 // OpCA registers an organisation's own CA, which then endorses the certificates that it issues. Registering the same
-// certificate again replaces the CA's namespaces and its Identifier. A CA without namespaces is retired: it no longer
-// endorses certificates.
+// certificate again replaces the CA's namespaces and its Identifier. A CA that covers no namespace is retired: it no
+// longer endorses certificates.
 const OpCA Op = 78
 
 // Limits of registered CAs.
@@ -24,12 +25,16 @@ type CA struct {
 	Owner       OrgID  `cbor:"1,keyasint"`
 	Certificate []byte `cbor:"2,keyasint"` // DER, 1 to MaxCertificate bytes (profile.ParseAuthority)
 	// COSE algorithm of the possession signature, or profile.NativeSignature
-	Alg        int64   `cbor:"3,keyasint"`
-	Possession []byte  `cbor:"4,keyasint"`           // signature by the CA's key over CAMessage
-	Namespaces []OrgID `cbor:"5,keyasint,omitempty"` // the owner's namespaces in which the CA may endorse names
+	Alg        int64    `cbor:"3,keyasint"`
+	Possession []byte   `cbor:"4,keyasint"`           // signature by the CA's key over CAMessage
+	Namespaces []OrgID  `cbor:"5,keyasint,omitempty"` // the owner's namespaces in which the CA may endorse names
+	Coverage   Coverage `cbor:"6,keyasint,omitempty"` // if it is not ListedNamespaces, Namespaces is empty
 
 	Identifier Identifier `cbor:"10,keyasint,omitzero"` // what identifies the CA's devices
 }
+
+// Retired reports whether the registration lets the CA endorse no names.
+func (a *CA) Retired() bool { return a.Coverage == ListedNamespaces && len(a.Namespaces) == 0 }
 
 func (a *CA) weight() uint64 { return profile.PossessionWeight(a.Alg, a.Possession) }
 
@@ -53,5 +58,5 @@ func (a *CA) check() error {
 	case len(a.Namespaces) > MaxCANamespaces:
 		return fmt.Errorf("too many namespaces: %d", len(a.Namespaces))
 	}
-	return a.Identifier.Check()
+	return cmp.Or(a.Coverage.Check(a.Namespaces), a.Identifier.Check())
 }

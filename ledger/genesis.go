@@ -41,7 +41,8 @@ type GenesisNamespace struct {
 	Value string
 }
 
-// GenesisLineKey is a line key or a service key. With RightPublish, it gets all namespaces of its owner.
+// GenesisLineKey is a line key or a service key. With RightPublish and ListedNamespaces, its list becomes the
+// namespaces that its owner has in genesis.
 type GenesisLineKey struct {
 	Owner  string
 	Signer Signer // signs the key's proof of possession
@@ -107,7 +108,7 @@ func (f *GenesisConfig) bodies() ([][]byte, error) {
 	for _, l := range f.LineKeys {
 		k := l.LineKey
 		k.Owner, k.Alg = orgs[l.Owner], l.Signer.Alg()
-		if k.Rights&RightPublish != 0 {
+		if k.Rights&RightPublish != 0 && k.Coverage == ListedNamespaces {
 			k.Namespaces = owned[l.Owner]
 		}
 		sig, err := l.Signer.SignCOSE(PossessionMessage(k.Owner, k.SPKI))

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/fxamacker/cbor/v2"
@@ -249,18 +250,41 @@ type LineKey struct {
 	SPKI       []byte   `cbor:"2,keyasint"`           // P-256, P-384, Ed25519 or ML-DSA
 	Alg        int64    `cbor:"3,keyasint"`           // COSE algorithm of Possession
 	Possession []byte   `cbor:"4,keyasint"`           // signature over PossessionMessage
-	Namespaces []OrgID  `cbor:"5,keyasint"`           // at most 16; at least 1 with RightPublish
-	Profiles   []uint64 `cbor:"6,keyasint"`           // at most 32; at least 1 with RightPublish
+	Namespaces []OrgID  `cbor:"5,keyasint"`           // at most 16; see Coverage
+	Profiles   []uint64 `cbor:"6,keyasint"`           // at most 32; if empty, all that the owner has
 	Ranges     []Range  `cbor:"7,keyasint,omitempty"` // if empty, all serial numbers in its namespaces
 	Rights     uint64   `cbor:"8,keyasint"`
-	QuotaDay   uint64   `cbor:"9,keyasint"`
-	QuotaTotal uint64   `cbor:"10,keyasint"`
+	QuotaDay   uint64   `cbor:"9,keyasint"`            // publications per UTC day, or OwnerQuota
+	QuotaTotal uint64   `cbor:"10,keyasint"`           // publications in total, or OwnerQuota
 	NotBefore  Millis   `cbor:"11,keyasint,omitempty"` // block time from which the key is active
 	Expires    Millis   `cbor:"12,keyasint,omitempty"` // block time from which the key is inactive; 0 means never
 
 	// These are what a service key starts with. [CallRightChange] and [Appoint] change them later.
 	Calls []CallRight   `cbor:"13,keyasint,omitempty"`
 	Roles []InitialRole `cbor:"14,keyasint,omitempty"` // at most one for each contract
+
+	Coverage Coverage `cbor:"15,keyasint,omitempty"` // with RightPublish, it must include a namespace or follow all
+}
+
+// OwnerQuota is the quota of a key that has no limit of its own. Such a key follows its owner's quota.
+const OwnerQuota = math.MaxInt64
+
+// Quotas returns how many certificates the key may publish per UTC day and in total, given its owner's current record.
+// The owner's quotas apply as well.
+func (l *LineKey) Quotas(owner *Organisation) (day, total uint64) {
+	day, total = l.QuotaDay, l.QuotaTotal
+	if day == OwnerQuota {
+		day = owner.QuotaDay
+	}
+	if total == OwnerQuota {
+		total = owner.QuotaTotal
+	}
+	return day, total
+}
+
+// Covers reports whether the key may endorse names in a namespace of its owner that has this type and id.
+func (l *LineKey) Covers(kind uint64, id OrgID) bool {
+	return l.Coverage.Includes(l.Namespaces, kind, id)
 }
 
 func (l *LineKey) weight() uint64 { return profile.COSEWeight(l.Alg, l.Possession) }

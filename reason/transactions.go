@@ -63,9 +63,11 @@ var (
 		"The line key's namespaces do not cover the DNS names, or more than eight are needed. See quorate org key "+
 			"list.")
 	QuotaDay = code(207, "quota-day",
-		"The daily quota has been reached. Retry after 00:00 UTC.")
+		"The daily quota is used up, or is 0. See quorate org list and org key list. Raise it with quorate org "+
+			"update, or wait until 00:00 UTC if it is not 0.")
 	QuotaTotal = code(208, "quota-total",
-		"The total quota has been reached. Ask the members to raise it.")
+		"The total quota is used up, or is 0. See quorate org list and org key list. Raise it with quorate org "+
+			"update.")
 	LegacyKeyNotGranted = code(209, "legacy-key-not-granted",
 		"RSA 2048 keys require the organisation's legacy_rsa grant.")
 	KeyOfAnotherOwner = code(210, "key-of-another-owner",

@@ -112,7 +112,7 @@ func (o *Orchestrator) checkRegistered(ctx context.Context, plmn PLMN, ca *x509.
 	for _, a := range authorities {
 		endorses := func(n client.Namespace) bool {
 			return n.Type == ledger.NamespacePLMN && n.Value == plmn.Network().namespace() &&
-				slices.Contains(a.Namespaces, n.ID)
+				(slices.Contains(a.Namespaces, n.ID) || n.Owner == a.Owner && !n.Changed && a.Line().Covers(n.Type, n.ID))
 		}
 		if a.ID == ledger.Sum(ca.Raw) && len(a.Registered.BulkRevocations) == 0 &&
 			slices.ContainsFunc(namespaces, endorses) {

@@ -1,6 +1,7 @@
 package slicing
 
 import (
+	"bytes"
 	"crypto/x509"
 	"encoding/binary"
 	"errors"
@@ -26,12 +27,13 @@ const (
 
 type caRecord struct {
 	Owner      ledger.OrgID
-	Namespaces []ledger.OrgID // none if the CA is retired
+	Namespaces []ledger.OrgID // those that its registration lists
+	Follows    bool           // it covers every PLMN of its owner
 }
 
 // A namespaceRecord names a PLMN's owner. The log records when a change of owner is approved, but not whether it then
-// takes effect. The PLMN therefore has no owner from the approval until a CA is registered for it after the activation
-// delay.
+// takes effect. The PLMN therefore has no owner from the approval until a CA's registration lists it after the
+// activation delay.
 type namespaceRecord struct {
 	Value string
 	Owner ledger.OrgID
@@ -142,7 +144,7 @@ func (r recorder) registerCA(ca *ledger.CA) error {
 		}
 	}
 	hash := ledger.Sum(ca.Certificate)
-	return r.put(key(keyCA, hash[:]), caRecord{ca.Owner, ca.Namespaces})
+	return r.put(key(keyCA, hash[:]), caRecord{ca.Owner, ca.Namespaces, ca.Coverage != ledger.ListedNamespaces})
 }
 
 // disown records that a namespace ends or gets a new owner.
@@ -254,12 +256,18 @@ func supported(s *mirror.State, a *Anchor) (bool, error) {
 	if revoked, err := s.Get(Name, key(keyRevoked, keyID[:])); revoked != nil || err != nil {
 		return false, err
 	}
-	for _, id := range ca.Namespaces {
+	for record, err := range s.Scan(Name, []byte(keyNamespace)) {
 		var n namespaceRecord
-		if _, err := load(recordsOf(s), key(keyNamespace, id[:]), &n); err != nil {
+		if err == nil {
+			err = cbor.Unmarshal(record.Value, &n)
+		}
+		if err != nil {
 			return false, err
 		}
-		if n.Value == a.PLMN.Network().namespace() && n.Owner == ca.Owner {
+		listed := slices.ContainsFunc(ca.Namespaces, func(id ledger.OrgID) bool {
+			return bytes.HasSuffix(record.Key, id[:])
+		})
+		if n.Value == a.PLMN.Network().namespace() && n.Owner == ca.Owner && (listed || ca.Follows) {
 			return true, nil
 		}
 	}

@@ -141,13 +141,17 @@ func (n Names) lineKey(op *ledger.LineKey) *Description {
 	for _, id := range op.Namespaces {
 		x.add("namespace", "%s", n.recordName(id))
 	}
+	x.coverage(op.Coverage)
 	for _, id := range op.Profiles {
 		x.add("profile", "%s", input.ProfileName(id))
+	}
+	if len(op.Profiles) == 0 && op.Rights&ledger.RightPublish != 0 {
+		x.add("profile", "all that the organisation has, now and later")
 	}
 	for _, r := range op.Ranges {
 		x.add("serials", "%s:%d-%d", r.Prefix, r.Low, r.High)
 	}
-	x.add("quota", "%d per day, %d in total", op.QuotaDay, op.QuotaTotal)
+	x.add("quota", "%s per day, %s in total", keyQuota(op.QuotaDay), keyQuota(op.QuotaTotal))
 	if op.NotBefore != 0 {
 		x.add("valid from", "%s", timestamp(op.NotBefore.Time()))
 	}
@@ -155,6 +159,20 @@ func (n Names) lineKey(op *ledger.LineKey) *Description {
 		x.add("valid until", "%s", timestamp(op.Expires.Time()))
 	}
 	return x
+}
+
+func keyQuota(n uint64) string {
+	if n == ledger.OwnerQuota {
+		return "the organisation's"
+	}
+	return fmt.Sprint(n)
+}
+
+// coverage adds a line for a key or a CA that follows its owner's namespaces.
+func (x *Description) coverage(c ledger.Coverage) {
+	if c != ledger.ListedNamespaces {
+		x.add("namespace", "%s that the organisation has, now and later", c)
+	}
 }
 
 func (n Names) authority(op *ledger.CA) *Description {
@@ -169,7 +187,8 @@ func (n Names) authority(op *ledger.CA) *Description {
 	for _, id := range op.Namespaces {
 		x.add("namespace", "%s", n.recordName(id))
 	}
-	if len(op.Namespaces) == 0 {
+	x.coverage(op.Coverage)
+	if op.Retired() {
 		x.add("namespace", "none; the CA endorses no new certificates")
 	}
 	if id := op.Identifier; id.Source != ledger.FromNames {

@@ -73,14 +73,17 @@ func (x *Explainer) quotaMessage(ctx context.Context, daily bool) string {
 			x.orgUsage.Published
 		period, flag, retry = "per day", "--quota-day", ", or retry after 00:00 UTC"
 	}
+	if min(lineLimit, orgLimit) == 0 { // Another day changes nothing.
+		retry = ""
+	}
 	// The quota with less room is the cause. Neither may be used up, because a dry run consumes nothing.
 	if lineLimit-min(lineLimit, lineUsed) < orgLimit-min(orgLimit, orgUsed) {
 		return fmt.Sprintf("Line key %x has reached its limit of %s %s (organisation limit: %s). "+
 			"Register a key with a higher %s%s.",
 			x.line.Key[:4], certificates(lineLimit), period, thousands(orgLimit), flag, retry)
 	}
-	return fmt.Sprintf("Organisation %s has reached its limit of %s %s. Ask the members to raise the limit%s.",
-		org.Name, certificates(orgLimit), period, retry)
+	return fmt.Sprintf("Organisation %s has reached its limit of %s %s. Raise it with quorate org update %s%s.",
+		org.Name, certificates(orgLimit), period, flag, retry)
 }
 
 // usage returns today's usage of a line key or organisation as a node reports it, or nil if no node answers.

@@ -6,8 +6,10 @@
 package refusal
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -123,11 +125,15 @@ func scope(v *client.EndorserRegistration, code reason.Code) string {
 	return "; " + who + " is limited to " + names
 }
 
-// namespaces lists the namespaces of a CA or line key as type:value.
+// namespaces lists the active namespaces of a CA or line key as type:value.
 func namespaces(v *client.EndorserRegistration) string {
 	var names []string
-	for _, id := range v.Line.Namespaces {
-		names = append(names, ledger.NamespaceTypeName(v.Namespaces[id].Type)+":"+v.Namespaces[id].Value)
+	for _, n := range slices.SortedFunc(maps.Values(v.Namespaces), func(a, b *record.GrantedNamespace) int {
+		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Value, b.Value))
+	}) {
+		if n.Ended == 0 && n.Owner == v.Line.Owner {
+			names = append(names, ledger.NamespaceTypeName(n.Type)+":"+n.Value)
+		}
 	}
 	return strings.Join(names, ", ")
 }
@@ -186,7 +192,7 @@ func (x *Explainer) quotas(daily bool) string {
 		return org(x.ca)
 	case x.line != nil:
 		return fmt.Sprintf("line key %x may publish %s, and %s",
-			x.line.Key[:4], limit(x.line.Line.QuotaDay, x.line.Line.QuotaTotal), org(x.line))
+			x.line.Key[:4], limit(x.line.Line.Quotas(&x.line.Organisation.Organisation)), org(x.line))
 	}
 	return ""
 }

@@ -82,7 +82,7 @@ func (b *bench) create() error {
 	for i := range g.Organisations {
 		o := &g.Organisations[i]
 		if o.AllowanceMiB = 1 << 20; o.LineKeys > 0 {
-			o.QuotaDay, o.QuotaTotal = 1e9, 1e9
+			o.QuotaDay, o.QuotaTotal = new(uint64(1e9)), new(uint64(1e9))
 		}
 	}
 	return bootstrap.Create(b.path("consortium"), g, time.Now())

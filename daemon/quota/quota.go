@@ -2,6 +2,8 @@
 package quota
 
 import (
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon"
@@ -23,7 +25,7 @@ func OfOrganisation(
 }
 
 // OfKey returns the quotas of a line key, a service key or a governance key, under the given name. Other keys have
-// none.
+// none. A quota that only follows the owner's is left out.
 func OfKey(
 	get record.Getter, id ledger.Hash, key *record.RegisteredKey, name string, now time.Time,
 ) ([]daemon.Quota, error) {
@@ -37,11 +39,16 @@ func OfKey(
 			{Kind: "governance_work", Name: name, Used: u.Work, Limit: ledger.DailyWork},
 		}, err
 	}
-	return []daemon.Quota{
+	var owner record.Org
+	_, ownerErr := get.Into(record.KindOrg, key.Owner[:], &owner)
+	day, _ := key.Line.Quotas(&owner.Organisation)
+	quotas := []daemon.Quota{
 		{Kind: "key_daily", Name: name, Used: u.Published, Limit: key.Line.QuotaDay},
 		{Kind: "key_total", Name: name, Used: u.Total, Limit: key.Line.QuotaTotal},
-		{Kind: "key_suspensions", Name: name, Used: u.Suspended, Limit: key.Line.QuotaDay},
-	}, err
+		{Kind: "key_suspensions", Name: name, Used: u.Suspended, Limit: day},
+	}
+	return slices.DeleteFunc(quotas, func(q daemon.Quota) bool { return q.Limit == ledger.OwnerQuota }),
+		errors.Join(err, ownerErr)
 }
 
 // OfCAs returns an organisation's quotas of CAs, under the given name. cas and keys are all of its own. The function
@@ -56,7 +63,7 @@ func OfCAs(cas []*record.CA, keys map[ledger.Hash]*record.RegisteredKey, name st
 	}
 	for _, ca := range cas {
 		if key := keys[ca.Key]; ca.LogIndex >= reset {
-			if all++; len(ca.Namespaces) > 0 && ca.NotAfter >= now.Unix() &&
+			if all++; !ca.Retired() && ca.NotAfter >= now.Unix() &&
 				(key == nil || len(key.BulkRevocations) == 0) {
 				inUse++
 			}

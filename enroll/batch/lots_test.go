@@ -120,7 +120,7 @@ func (x *factory) identifiedBatch(t *testing.T, id ledger.Identifier) func(seria
 		key.Public(), key))))
 	line, signer := x.registration(t), signedBy(key).LineKey
 	x.administer(t, ledger.OpCA, ledger.CA{
-		Owner: line.Owner, Certificate: root.Raw, Namespaces: line.Namespaces, Identifier: id, Alg: signer.Alg(),
+		Owner: line.Owner, Certificate: root.Raw, Coverage: line.Coverage, Identifier: id, Alg: signer.Alg(),
 		Possession: testkit.Must(signer.SignCOSE(ledger.CAMessage(line.Owner, root.Raw))),
 	})
 	return func(serials ...string) *File {
@@ -252,7 +252,7 @@ func TestSubjectsThatHideTheDevice(t *testing.T) {
 	x.administer(t, ledger.OpCA, ledger.CA{
 		Owner:       line.Owner,
 		Certificate: root.Raw,
-		Namespaces:  line.Namespaces,
+		Coverage:    line.Coverage,
 		Alg:         signer.Alg(),
 		Possession:  testkit.Must(signer.SignCOSE(ledger.CAMessage(line.Owner, root.Raw))),
 		Identifier:  ledger.Identifier{Source: ledger.FromAttribute, Attribute: "OU"},

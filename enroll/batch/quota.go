@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/client"
@@ -84,7 +85,7 @@ func readQuotas(ctx context.Context, c *client.Client, line ledger.Hash, now tim
 		out = append(out, Quota{h.name, ofLine, true, h.day, u.Published},
 			Quota{h.name, ofLine, false, h.total, u.Total})
 	}
-	return out, nil
+	return slices.DeleteFunc(out, func(q Quota) bool { return q.Limit == ledger.OwnerQuota }), nil
 }
 
 // take counts one certificate as the ledger would, or returns the refusal of the first quota that is used up.

@@ -188,7 +188,7 @@ func TestCertificatesOfACA(t *testing.T) {
 	x.administer(t, ledger.OpCA, ledger.CA{
 		Owner:       line.Owner,
 		Certificate: root.Raw,
-		Namespaces:  line.Namespaces,
+		Coverage:    line.Coverage,
 		Alg:         signer.Alg(),
 		Possession:  testkit.Must(signer.SignCOSE(ledger.CAMessage(line.Owner, root.Raw))),
 	})

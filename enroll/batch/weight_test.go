@@ -36,7 +36,7 @@ func TestCostlySignaturesGoThrough(t *testing.T) {
 			IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
 		issuer := testkit.Must(x509.CreateCertificate(rand.Reader, root, root, key.Public(), key))
 		signer := testkit.Must(ledger.NewSigner(key, testkit.Must(x509.MarshalPKIXPublicKey(key.Public()))))
-		x.administer(t, ledger.OpCA, ledger.CA{Owner: line.Owner, Certificate: issuer, Namespaces: line.Namespaces,
+		x.administer(t, ledger.OpCA, ledger.CA{Owner: line.Owner, Certificate: issuer, Coverage: line.Coverage,
 			Alg: signer.Alg(), Possession: testkit.Must(signer.SignCOSE(ledger.CAMessage(line.Owner, issuer)))})
 
 		var file bytes.Buffer

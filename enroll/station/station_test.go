@@ -110,7 +110,7 @@ func (f *factory) newCAWithSubject(name string, subject []byte) ledger.CA {
 	testkit.Must(0, ca.WriteCertificate(f.cfg.CA, der))
 	signer, _, _ := input.SignerOf(key, nil)
 	line := f.registration()
-	return ledger.CA{Owner: line.Owner, Certificate: der, Alg: signer.Alg(), Namespaces: line.Namespaces,
+	return ledger.CA{Owner: line.Owner, Certificate: der, Alg: signer.Alg(), Coverage: line.Coverage,
 		Possession: testkit.Must(signer.SignCOSE(ledger.CAMessage(line.Owner, der)))}
 }
 

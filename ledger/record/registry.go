@@ -102,7 +102,18 @@ type CA struct {
 	KeyID      []byte         `cbor:"9,keyasint,omitempty"`  // content of its subjectKeyIdentifier
 	NotBefore  int64          `cbor:"10,keyasint,omitempty"` // seconds since 1970
 
+	Coverage   ledger.Coverage   `cbor:"11,keyasint,omitempty"`
 	Identifier ledger.Identifier `cbor:"15,keyasint,omitzero"`
+}
+
+// Retired reports whether the CA endorses no names.
+func (ca *CA) Retired() bool {
+	return ca.Coverage == ledger.ListedNamespaces && len(ca.Namespaces) == 0
+}
+
+// Line returns a line key that has only the CA's owner and namespaces.
+func (ca *CA) Line() *ledger.LineKey {
+	return &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces, Coverage: ca.Coverage}
 }
 
 // Countersigned reports whether certificates endorsed by this line key or CA also need the signatures of the owner's

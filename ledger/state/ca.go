@@ -51,8 +51,8 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, now ledger.Millis)
 	id, old := ca.Key.ID(), r.cas[ledger.Sum(a.Certificate)]
 	owner, known := r.caKeys[id]
 	switch {
-	case old != nil && slices.Equal(old.Namespaces, a.Namespaces) && old.Identifier == a.Identifier &&
-		old.Owner == a.Owner:
+	case old != nil && slices.Equal(old.Namespaces, a.Namespaces) && old.Coverage == a.Coverage &&
+		old.Identifier == a.Identifier && old.Owner == a.Owner:
 		return reason.New(reason.CARegistered, "")
 	case known && owner != a.Owner:
 		return reason.New(reason.CAOfAnotherOwner, "key %x", id)
@@ -93,7 +93,7 @@ func (r *registry) newCA(a *ledger.CA, ca *profile.Authority, now ledger.Millis)
 // before the members last replaced the owner's admin keys do not count.
 func (r *registry) roomForCA(a *ledger.CA, old *record.CA, now ledger.Millis) *reason.Error {
 	inUse := func(ca *record.CA) bool {
-		return ca != nil && len(ca.Namespaces) > 0 && ca.NotAfter >= int64(now/1000) &&
+		return ca != nil && !ca.Retired() && ca.NotAfter >= int64(now/1000) &&
 			len(r.bulkRevocations(ca.Key[:])) == 0
 	}
 	all, active, since := 0, 0, r.lastAdminReset(a.Owner)
@@ -105,7 +105,7 @@ func (r *registry) roomForCA(a *ledger.CA, old *record.CA, now ledger.Millis) *r
 		}
 	}
 	switch {
-	case active >= ledger.MaxCAs && len(a.Namespaces) > 0 && !inUse(old):
+	case active >= ledger.MaxCAs && !a.Retired() && !inUse(old):
 		return reason.New(reason.TooManyCAs, "%d are in use", active)
 	case all >= ledger.MaxCARecords && old == nil:
 		return reason.New(reason.TooManyCAs, "%d, including retired ones", all)
@@ -128,6 +128,7 @@ func applyCA(f *applier, op *operation, a *ledger.CA) error {
 		Name:       ca.Subject,
 		KeyBits:    ca.KeyBits,
 		Namespaces: a.Namespaces,
+		Coverage:   a.Coverage,
 		NotAfter:   ca.NotAfter,
 		LogIndex:   at,
 	}

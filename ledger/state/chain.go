@@ -45,11 +45,7 @@ func (r *registry) issuer(p *ledger.Publish, signers []ledger.Hash, now ledger.M
 	case r.needsCountersignature(r.keys[ca.Key]) && r.admins(ca.Owner, signers) < org.AdminM:
 		return nil, reason.New(reason.Countersignature, "")
 	}
-	line := &record.RegisteredKey{
-		Role:  record.KeyRoleCA,
-		Owner: ca.Owner,
-		Line:  &ledger.LineKey{Owner: ca.Owner, Namespaces: ca.Namespaces},
-	}
+	line := &record.RegisteredKey{Role: record.KeyRoleCA, Owner: ca.Owner, Line: ca.Line()}
 	return &endorser{id: ca.Key, line: line, org: org, ca: ca}, nil
 }
 

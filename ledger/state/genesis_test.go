@@ -301,7 +301,7 @@ func TestGenesisValidation(t *testing.T) {
 		}, false},
 		{"line key with an unknown namespace", line(func(l *ledger.LineKey) { l.Namespaces[0] = ledger.OrgID{1} }),
 			false},
-		{"line key without profiles", line(func(l *ledger.LineKey) { l.Profiles = nil }), false},
+		{"line key without profiles", line(func(l *ledger.LineKey) { l.Profiles = nil }), true},
 		{"line key with an unknown profile", line(func(l *ledger.LineKey) { l.Profiles = []uint64{7} }), false},
 		{"line key with 33 profiles", line(func(l *ledger.LineKey) { l.Profiles = slices.Repeat([]uint64{1}, 33) }),
 			false},

@@ -244,9 +244,9 @@ func (h *host) Owns(organisation, kind, name string) bool {
 		_, n := r.dnsNamespace(name)
 		return n != nil && n.Owner == owner
 	case "plmn":
-		return r.anyOwner(nameKey{ledger.NamespacePLMN, plmnDigits(name)}, isOwner)
+		return r.anyOwner(nameKey{kind: ledger.NamespacePLMN, value: plmnDigits(name)}, isOwner)
 	case "e164":
-		return r.anyOwner(nameKey{ledger.NamespaceE164, name}, isOwner)
+		return r.anyOwner(nameKey{kind: ledger.NamespaceE164, value: name}, isOwner)
 	}
 	return false
 }

@@ -157,12 +157,6 @@ func (val *validator) rekeyEndorser(
 	if !slices.Contains(org.Profiles, pub.Profile) {
 		return nil, refuse(reason.New(reason.ProfileNotGranted, "%d", pub.Profile))
 	}
-	all := &ledger.LineKey{Owner: owner}
-	for id, n := range r.namespaces {
-		if n.Owner == owner {
-			all.Namespaces = append(all.Namespaces, id)
-		}
-	}
-	slices.SortFunc(all.Namespaces, compareIDs)
+	all := &ledger.LineKey{Owner: owner, Coverage: ledger.AllNamespaces}
 	return &endorser{line: &record.RegisteredKey{Owner: owner, Line: all}, org: org}, nil
 }

@@ -11,18 +11,22 @@ import (
 // This file finds the active namespaces that cover a name. A contract pays a fixed price for a search, so its cost
 // must depend only on the name.
 
-// A nameKey is a key of the index of active namespaces. Its kind is a type of namespace.
+// A nameKey is a key of the index of active namespaces. Its kind is a type of namespace. It has a value or an owner.
 type nameKey struct {
 	kind  uint64
 	value string
+	owner ledger.OrgID
 }
 
 // nameKeys returns the keys under which the index lists a namespace.
 func nameKeys(n *ledger.Namespace) []nameKey {
-	keys := []nameKey{{n.Type, n.Value}}
-	if n.Type == ledger.NamespacePLMN {
+	keys := []nameKey{{kind: n.Type, value: n.Value}}
+	switch n.Type {
+	case ledger.NamespaceSerial, ledger.NamespaceHardware:
+		keys = append(keys, nameKey{kind: n.Type, owner: n.Owner})
+	case ledger.NamespacePLMN:
 		for _, domain := range plmnDomains(n.Value) {
-			keys = append(keys, nameKey{ledger.NamespaceDNS, domain})
+			keys = append(keys, nameKey{kind: ledger.NamespaceDNS, value: domain})
 		}
 	}
 	return keys
@@ -43,10 +47,19 @@ func setListed(lists map[nameKey][]ledger.OrgID, key nameKey, id ledger.OrgID, l
 
 func compareIDs(a, b ledger.OrgID) int { return slices.Compare(a[:], b[:]) }
 
+// namespacesOf returns the namespaces to search for a line key's serial or hardware type. A list in the key's
+// registration may also have namespaces of other types, and some that its owner has lost.
+func (r *registry) namespacesOf(line *ledger.LineKey, kind uint64) []ledger.OrgID {
+	if line.Coverage == ledger.AllNamespaces {
+		return r.named[nameKey{kind: kind, owner: line.Owner}]
+	}
+	return line.Namespaces
+}
+
 // dnsNamespace returns the active namespace that covers a DNS name. The record is nil if there is none.
 func (r *registry) dnsNamespace(name string) (ledger.OrgID, *record.GrantedNamespace) {
 	for more := true; more; _, name, more = strings.Cut(name, ".") {
-		if ids := r.named[nameKey{ledger.NamespaceDNS, name}]; len(ids) > 0 {
+		if ids := r.named[nameKey{kind: ledger.NamespaceDNS, value: name}]; len(ids) > 0 {
 			return ids[0], r.namespaces[ids[0]] // a domain has one active namespace at most
 		}
 	}
@@ -60,13 +73,10 @@ func (r *registry) anyOwner(key nameKey, match func(owner ledger.OrgID) bool) bo
 
 // anySerialOwner reports whether match is true for the owner of an active prefix of a serial.
 func (r *registry) anySerialOwner(serial string, match func(owner ledger.OrgID) bool) bool {
-	for n := range min(len(serial), maxSerialPrefix) {
-		if r.anyOwner(nameKey{ledger.NamespaceSerial, serial[:n+1]}, match) {
+	for n := range min(len(serial), ledger.MaxSerialPrefix) {
+		if r.anyOwner(nameKey{kind: ledger.NamespaceSerial, value: serial[:n+1]}, match) {
 			return true
 		}
 	}
 	return false
 }
-
-// maxSerialPrefix is the maximum length of a serial namespace, in bytes.
-const maxSerialPrefix = 32

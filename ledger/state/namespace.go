@@ -87,6 +87,11 @@ func (f *applier) putNamespace(id ledger.OrgID, rec *record.GrantedNamespace) {
 
 // add adds a namespace to the registry, and updates the index of names.
 func (r *registry) add(id ledger.OrgID, rec *record.GrantedNamespace) {
+	if old := r.namespaces[id]; old != nil {
+		for _, key := range nameKeys(&old.Namespace) {
+			setListed(r.named, key, id, false)
+		}
+	}
 	r.namespaces[id] = rec
 	for _, key := range nameKeys(&rec.Namespace) {
 		setListed(r.named, key, id, rec.Ended == 0)

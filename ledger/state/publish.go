@@ -118,7 +118,8 @@ func (val *validator) lineEndorser(
 		refused = refuse(reason.New(reason.OrganisationState, ""))
 	case val.fold.st.registry.needsCountersignature(line) && admins < org.AdminM:
 		refused = refuse(reason.New(reason.Countersignature, ""))
-	case !slices.Contains(line.Line.Profiles, p.Profile) || !slices.Contains(org.Profiles, p.Profile):
+	case len(line.Line.Profiles) > 0 && !slices.Contains(line.Line.Profiles, p.Profile),
+		!slices.Contains(org.Profiles, p.Profile):
 		refused = refuse(reason.New(reason.ProfileNotGranted, "%d", p.Profile))
 	}
 	return line, org, refused

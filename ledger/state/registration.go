@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 
@@ -96,9 +97,6 @@ var reservedSuffixes = []string{"3gppnetwork.org"}
 
 // namespace checks a new namespace that would have the given id.
 func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error {
-	form := func() *reason.Error {
-		return reason.New(reason.RegistrationForm, "%s namespace %q", ledger.NamespaceTypeName(n.Type), n.Value)
-	}
 	switch {
 	case r.namespaces[id] != nil:
 		return reason.New(reason.RecordTaken, "namespace %x", id)
@@ -107,47 +105,26 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 	case r.orgs[n.Owner].State == ledger.OrgEnded:
 		return reason.New(reason.RegistrationForm, "the owner of namespace %q, %s, has ended",
 			n.Value, r.orgs[n.Owner].Name)
+	case !ledger.ValidNamespace(n.Type, n.Value):
+		return reason.New(reason.RegistrationForm, "%s namespace %q", ledger.NamespaceTypeName(n.Type), n.Value)
 	}
 	switch n.Type {
 	case ledger.NamespaceSerial:
-		if n.Value == "" || len(n.Value) > maxSerialPrefix || !profile.ValidSerial(n.Value) {
-			return form()
-		}
 		// Serials are unique per organisation, so two vendors may use the same prefix. Their certificates must then
 		// have other names too; see ambiguousOwner.
 		return nil
 	case ledger.NamespaceDNS:
-		if !profile.ValidDNSName(n.Value) {
-			return form()
-		}
 		for _, s := range reservedSuffixes {
 			if ledger.Overlap(n.Type, n.Value, s) {
 				return reason.New(reason.NamespaceReserved, "%q", n.Value)
 			}
 		}
-		return r.checkNoOverlap(n)
-	case ledger.NamespacePLMN:
-		if len(n.Value) != 6 || strings.Trim(n.Value, "0123456789") != "" {
-			return form()
-		}
-		return r.checkNoOverlap(n)
-	case ledger.NamespaceE164:
-		digits, plus := strings.CutPrefix(n.Value, "+")
-		if !plus || digits == "" || digits[0] == '0' || len(digits) > ledger.MaxRangeDigits ||
-			strings.Trim(digits, "0123456789") != "" {
-			return form()
-		}
-		return r.checkNoOverlap(n)
 	case ledger.NamespaceHardware:
-		if _, ok := profile.ParseOID(n.Value); !ok {
-			return form()
-		}
 		if ledger.WithinArc(enterprises, n.Value) {
 			return reason.New(reason.NamespaceReserved, "%q includes the arcs of all enterprises", n.Value)
 		}
-		return r.checkNoOverlap(n)
 	}
-	return form()
+	return r.checkNoOverlap(n)
 }
 
 // enterprises is the OID arc under which IANA assigns private enterprise numbers.
@@ -173,7 +150,7 @@ func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
 	if err != nil {
 		return reason.New(reason.RegistrationForm, "invalid line key: %v", err)
 	}
-	needsGrant := l.Rights&ledger.RightPublish != 0
+	needsNamespace := l.Rights&ledger.RightPublish != 0 && l.Coverage == ledger.ListedNamespaces
 	switch {
 	case key.Kind == profile.RSA:
 		return reason.New(reason.RegistrationForm, "a line key must be P-256, P-384, Ed25519 or ML-DSA")
@@ -183,14 +160,14 @@ func (r *registry) lineKey(l *ledger.LineKey) *reason.Error {
 		return reason.New(reason.UnknownOrganisation, "the owner of the line key")
 	case r.orgs[l.Owner].State != ledger.OrgActive:
 		return reason.New(reason.OrganisationState, "%s", r.orgs[l.Owner].Name)
-	case needsGrant && (len(l.Namespaces) == 0 || len(l.Profiles) == 0) || len(l.Namespaces) > 16 ||
-		len(l.Profiles) > 32 || len(l.Ranges) > 16:
+	case needsNamespace && len(l.Namespaces) == 0 || len(l.Namespaces) > 16 || len(l.Profiles) > 32 ||
+		len(l.Ranges) > 16:
 		return reason.New(reason.RegistrationForm, "a line key cannot have %d namespaces, %d profiles and %d ranges",
 			len(l.Namespaces), len(l.Profiles), len(l.Ranges))
 	case l.Rights == 0 || l.Rights > ledger.AllRights || (l.Expires != 0 && l.Expires <= l.NotBefore):
 		return reason.New(reason.RegistrationForm, "the line key has invalid rights or dates")
 	}
-	if err := l.CheckCalls(); err != nil {
+	if err := cmp.Or(l.Coverage.Check(l.Namespaces), l.CheckCalls()); err != nil {
 		return reason.New(reason.RegistrationForm, "%v", err)
 	}
 	for _, id := range l.Namespaces {

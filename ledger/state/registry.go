@@ -22,7 +22,7 @@ type registry struct {
 	proposals  map[uint64]*record.Proposal       // open and waiting proposals, by log index
 	cas        map[ledger.Hash]*record.CA        // by SHA-256 of the certificate
 	caKeys     map[ledger.Hash]ledger.OrgID      // the owner of each CA key, by key id
-	named      map[nameKey][]ledger.OrgID        // the active namespaces by name
+	named      map[nameKey][]ledger.OrgID        // the active namespaces by name and by owner
 	sets       []*memberSet                      // past and current sets, oldest first; copied on write
 	next       *memberSet                        // the set that the current block introduces, or nil
 	past       *ledger.MemberHistory             // history of sets
@@ -133,7 +133,7 @@ func (r *registry) ownNames(
 		}
 	}
 	covered := func(kind uint64, covers func(*ledger.Namespace) bool) bool {
-		for _, id := range line.Namespaces {
+		for _, id := range r.namespacesOf(line, kind) {
 			ns := r.activeNamespace(id)
 			if ns == nil || ns.Owner != line.Owner || ns.Type != kind || !covers(&ns.Namespace) {
 				continue
@@ -154,7 +154,7 @@ func (r *registry) ownNames(
 	}
 	ownDNS := func(name string) bool {
 		id, ns := r.dnsNamespace(name)
-		if ns == nil || ns.Owner != line.Owner || !slices.Contains(line.Namespaces, id) {
+		if ns == nil || ns.Owner != line.Owner || !line.Covers(ns.Type, id) {
 			return false
 		}
 		use(id)

@@ -182,7 +182,7 @@ func (val *validator) lineMaySuspend(t *record.CertificateInfo) (*outcome, error
 	if err != nil {
 		return nil, err
 	}
-	if u.Suspended >= line.QuotaDay {
+	if day, _ := line.Quotas(&val.fold.st.registry.orgs[line.Owner].Organisation); u.Suspended >= day {
 		return refuse(reason.New(reason.SuspendQuota, "")), nil
 	}
 	return nil, nil

@@ -3,6 +3,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -60,8 +61,8 @@ type OrgForm struct {
 	Roles        []string `json:"roles"`         // member, vendor, operator, regulator, relying-party
 	AdminsNeeded uint64   `json:"admins_needed"` // how many admin keys must sign
 	Profiles     []string `json:"profiles,omitempty"`
-	QuotaDay     uint64   `json:"quota_day,omitempty"`     // publications per UTC day
-	QuotaTotal   uint64   `json:"quota_total,omitempty"`   // publications in total
+	QuotaDay     *uint64  `json:"quota_day,omitempty"`     // publications per UTC day; see DefaultQuotas
+	QuotaTotal   *uint64  `json:"quota_total,omitempty"`   // publications in total
 	LegacyRSA    bool     `json:"legacy_rsa,omitempty"`    // allow RSA 2048
 	SM2          bool     `json:"sm2,omitempty"`           // allow SM2 keys and signatures
 	AllowanceMiB uint64   `json:"allowance_mib,omitempty"` // see ledger.Organisation.Allowance
@@ -291,7 +292,7 @@ func (g *genesisFile) Keys(
 		}
 		f.Organisations = append(f.Organisations, *org)
 		o.namespaces(f)
-		if err := o.lineKeys(f, k, org.Profiles); err != nil {
+		if err := o.lineKeys(f, k); err != nil {
 			return nil, nil, nil, err
 		}
 		if err := o.serviceKey(f, k, org.Roles); err != nil {
@@ -336,9 +337,8 @@ func (o *OrgForm) Record() (*ledger.Organisation, error) {
 		return nil, fmt.Errorf("invalid organisation name %q: use 1 to 32 lower-case letters, digits and hyphens",
 			o.Name)
 	}
-	org := &ledger.Organisation{Name: o.Name, LegalName: o.LegalName, AdminM: o.AdminsNeeded, QuotaDay: o.QuotaDay,
-		QuotaTotal: o.QuotaTotal, LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB,
-		Profiles: []uint64{}}
+	org := &ledger.Organisation{Name: o.Name, LegalName: o.LegalName, AdminM: o.AdminsNeeded,
+		LegacyRSA: o.LegacyRSA, SM2: o.SM2, AllowanceMiB: o.AllowanceMiB, Profiles: []uint64{}}
 	for _, r := range o.Roles {
 		bit, ok := ledger.RoleByName(r)
 		if !ok {
@@ -353,7 +353,18 @@ func (o *OrgForm) Record() (*ledger.Organisation, error) {
 		}
 		org.Profiles = append(org.Profiles, uint64(p.ID))
 	}
+	day, total := DefaultQuotas(org)
+	org.QuotaDay, org.QuotaTotal = *cmp.Or(o.QuotaDay, &day), *cmp.Or(o.QuotaTotal, &total)
 	return org, nil
+}
+
+// DefaultQuotas returns the quotas of an organisation for which none are given. They are 0 unless it is a vendor or an
+// operator, or has a profile.
+func DefaultQuotas(org *ledger.Organisation) (day, total uint64) {
+	if org.Roles&(ledger.RoleVendor|ledger.RoleOperator) == 0 && len(org.Profiles) == 0 {
+		return 0, 0
+	}
+	return 100_000, 10_000_000
 }
 
 func (o *genesisOrg) namespaces(f *ledger.GenesisConfig) {
@@ -400,7 +411,7 @@ func PaddedPLMN(v string) string {
 	return mcc + ("0" + mnc)[len(mnc)-2:]
 }
 
-func (o *genesisOrg) lineKeys(f *ledger.GenesisConfig, k *keyMaker, profiles []uint64) error {
+func (o *genesisOrg) lineKeys(f *ledger.GenesisConfig, k *keyMaker) error {
 	for i := range o.LineKeys {
 		name := "line.key"
 		if i > 0 {
@@ -419,10 +430,10 @@ func (o *genesisOrg) lineKeys(f *ledger.GenesisConfig, k *keyMaker, profiles []u
 			Signer: s,
 			LineKey: ledger.LineKey{
 				SPKI:       spki,
-				Profiles:   profiles,
+				Coverage:   ledger.AllNamespaces,
 				Rights:     ledger.RightPublish | ledger.RightSuspend,
-				QuotaDay:   o.QuotaDay,
-				QuotaTotal: o.QuotaTotal,
+				QuotaDay:   ledger.OwnerQuota,
+				QuotaTotal: ledger.OwnerQuota,
 			},
 		})
 	}

@@ -1,15 +1,12 @@
 package bootstrap
 
 import (
-	"cmp"
-
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
-// serviceKey generates service.key if the genesis file asks for it, and adds its registration to f. The key gets the
-// organisation's quotas, or those that "quorate org key register --kind service" gives if the organisation has none.
+// serviceKey generates service.key if the genesis file asks for it, and adds its registration to f.
 func (o *genesisOrg) serviceKey(f *ledger.GenesisConfig, k *keyMaker, roles uint64) error {
 	if !o.ServiceKey {
 		return nil
@@ -29,6 +26,6 @@ func (o *genesisOrg) serviceKey(f *ledger.GenesisConfig, k *keyMaker, roles uint
 	calls, initialRoles := access.Standard(roles)
 	f.LineKeys = append(f.LineKeys, ledger.GenesisLineKey{Owner: o.Name, Signer: s, LineKey: ledger.LineKey{SPKI: spki,
 		Calls: calls, Roles: initialRoles,
-		Rights: rights, QuotaDay: cmp.Or(o.QuotaDay, 1_000_000), QuotaTotal: cmp.Or(o.QuotaTotal, 100_000_000)}})
+		Rights: rights, QuotaDay: ledger.OwnerQuota, QuotaTotal: ledger.OwnerQuota}})
 	return nil
 }

@@ -1,8 +1,10 @@
 package governance
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/client"
@@ -69,4 +71,49 @@ func DescribeMemberSet(set *ledger.MemberSet) *MemberSet {
 func (s *MemberSet) Summary() string {
 	return fmt.Sprintf("member set %d  quorum %d of %d  fingerprint %s",
 		s.Number, s.Quorum, len(s.Members), s.Fingerprint)
+}
+
+// FindPending returns a recent proposal of a member that can still take effect and has the given operations, or nil.
+// bodies encodes the operations for a proposal's seed. A delay of 0 matches any delay.
+func FindPending(ctx context.Context, c *client.Client, member uint64, delay ledger.Millis,
+	bodies func(seed ledger.Hash) ([][]byte, error)) (*wire.ProposalPage, error) {
+	recent, err := c.Governance().Proposals(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	for _, listed := range recent.Proposals {
+		if listed.Member != member || !Pending(listed.Status) {
+			continue
+		}
+		page, err := c.Governance().Proposal(ctx, listed.LogIndex)
+		if err != nil {
+			return nil, err
+		}
+		p, err := proposalOf(page)
+		if err != nil {
+			return nil, err
+		}
+		wanted, err := bodies(ledger.ProposalSeed(p.Nonce, member))
+		if err != nil {
+			return nil, err
+		}
+		if page.Proposal.Proposal.Member == member && Pending(page.Status) && (delay == 0 || delay == p.Delay) &&
+			slices.EqualFunc(wanted, p.Bodies, bytes.Equal) {
+			return page, nil
+		}
+	}
+	return nil, nil
+}
+
+// proposalOf decodes the operation in the verified log entry of a proposal.
+func proposalOf(page *wire.ProposalPage) (*ledger.Propose, error) {
+	entry, err := ledger.ParseEntry(page.Proposal.Entry)
+	if err != nil {
+		return nil, err
+	}
+	_, args, err := ledger.ParseBody(entry.Op.Body)
+	if err != nil {
+		return nil, err
+	}
+	return args.(*ledger.Propose), nil // The client has checked that the entry is a proposal.
 }

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"bytes"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -98,7 +97,7 @@ func (r *registrar) checkAdmins() error {
 	return nil
 }
 
-// RegisterIssuer registers a further issuing CA of a service on the ledger, for all the operator's namespaces, unless
+// RegisterIssuer registers a further issuing CA of a service on the ledger, for all the operator's domains, unless
 // that is done. admins and offer are as in [InitConfig].
 func RegisterIssuer(ctx context.Context, cfg *Config, ca *x509.Certificate, key crypto.Signer, admins []ledger.Signer,
 	offer func(*client.Client, ledger.OrgID, [][]byte) error) error {
@@ -162,20 +161,17 @@ func (r *registrar) register(ctx context.Context, ca *x509.Certificate, caKey, s
 	return nil
 }
 
-// caRegistration returns the operation that registers the CA for all the namespaces, or nil if that is done.
+// caRegistration returns the operation that registers the CA for all domains that the operator has or gains. It returns
+// nil if the CA is registered, so a limit that the admins have set stays.
 func (r *registrar) caRegistration(ctx context.Context, ca *x509.Certificate, key crypto.Signer) ([]byte, error) {
 	signer, _, err := input.SignerOf(key, nil)
 	if err != nil {
 		return nil, err
 	}
-	op := ledger.CA{Owner: r.org.ID, Certificate: ca.Raw, Alg: signer.Alg()}
-	for _, n := range r.namespaces {
-		op.Namespaces = append(op.Namespaces, n.ID)
-	}
-	slices.SortFunc(op.Namespaces, func(a, b ledger.OrgID) int { return bytes.Compare(a[:], b[:]) })
+	op := ledger.CA{Owner: r.org.ID, Certificate: ca.Raw, Alg: signer.Alg(), Coverage: ledger.AllDomains}
 	registered, err := r.client.Registry().Authorities(ctx)
 	if err != nil || slices.ContainsFunc(registered, func(a client.Authority) bool {
-		return a.ID == ledger.Sum(ca.Raw) && a.Owner == op.Owner && slices.Equal(a.Namespaces, op.Namespaces)
+		return a.ID == ledger.Sum(ca.Raw) && a.Owner == op.Owner && !a.Retired()
 	}) {
 		return nil, err
 	}
@@ -203,7 +199,7 @@ func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([][
 		return nil, err
 	}
 	op := ledger.LineKey{Owner: r.org.ID, SPKI: spki, Alg: signer.Alg(), Rights: ledger.ServiceRights(r.org.Roles),
-		QuotaDay: r.org.QuotaDay, QuotaTotal: r.org.QuotaTotal}
+		QuotaDay: ledger.OwnerQuota, QuotaTotal: ledger.OwnerQuota}
 	op.Calls, op.Roles = access.Standard(r.org.Roles)
 	if op.Possession, err = signer.SignCOSE(ledger.PossessionMessage(op.Owner, spki)); err != nil {
 		return nil, err

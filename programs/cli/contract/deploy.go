@@ -2,7 +2,6 @@ package contract
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"io"
 	"path/filepath"
@@ -16,7 +15,9 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	starlark "github.com/quorate-pki/quorate/policies/contract"
+	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/gov"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -27,14 +28,15 @@ func newDeploy() *cobra.Command {
 	var name string
 	var ignoreTests bool
 	cmd := &cobra.Command{
-		Use:   "deploy --signer KEY... FILE [PARAMETER=VALUE...]",
-		Short: "Propose to install or upgrade a contract",
+		Use:   "deploy --signer KEY... (FILE | NAME) [PARAMETER=VALUE...]",
+		Short: "Install or upgrade a contract, or propose that",
 		Long: `Run the tests of NAME.star, which are in NAME_test.star. Then store the contract's source on the
 ledger, without the tests, and propose its deployment. The members read the source with "quorate gov show" and vote.
-If a contract with this name exists, it is upgraded and keeps its values and roles.
+If a contract with this name exists, it is upgraded and keeps its values and roles. In place of a file, give the name of
+a standard contract, such as "audit", to deploy the version that this program contains.
 
 The signers are either members' governance keys, which also approve the proposal, or the admins of any organisation.
-Only admins can use --offer.`,
+Only admins can use --offer. While the ledger has one member, its governance key installs the contract in one step.`,
 		Example: "  quorate contract deploy parking.star --signer orgs/ca-a/governance.key",
 		Args:    cobra.MinimumNArgs(1),
 	}
@@ -42,9 +44,9 @@ Only admins can use --offer.`,
 	cmd.Flags().BoolVar(&ignoreTests, "ignore-tests", false, "propose the contract although a test fails")
 	return signing.Command(cmd,
 		new(signing.Flags), func(signers *signing.Session, args []string) (*cli.Summary, error) {
-			source, err := input.ReadSmall(args[0], contract.MaxSource)
+			source, isStandard, err := readSource(args[0])
 			if err != nil {
-				return nil, input.Usage(err)
+				return nil, err
 			}
 			code, err := starlark.New().Load(source)
 			if err != nil {
@@ -54,16 +56,27 @@ Only admins can use --offer.`,
 			if err != nil {
 				return nil, err
 			}
-			if err := checkTests(cmd.ErrOrStderr(), args[0], source); err != nil && !ignoreTests {
-				return nil, err
+			if !isStandard {
+				if err := checkTests(cmd.ErrOrStderr(), args[0], source); err != nil && !ignoreTests {
+					return nil, err
+				}
 			}
 			name = cmp.Or(name, strings.TrimSuffix(filepath.Base(args[0]), filepath.Ext(args[0])))
-			proposal, err := propose(signers, name, source, parameters)
-			if err != nil {
-				return nil, err
-			}
-			return describeProposal(signers.Ctx, signers.Client, proposal)
+			return deploy(cmd, signers, name, source, parameters)
 		})
+}
+
+// readSource returns the source of the standard contract with this name, or else reads a file.
+func readSource(name string) (source []byte, isStandard bool, err error) {
+	for _, c := range standard.All() {
+		if c.Name == name {
+			return []byte(c.Source), true, nil
+		}
+	}
+	if source, err = input.ReadSmall(name, contract.MaxSource); err != nil {
+		return nil, false, input.Usage(err)
+	}
+	return source, false, nil
 }
 
 // checkTests runs a contract's tests, and prints the results if one fails. A contract without tests gets a warning.
@@ -83,46 +96,70 @@ func checkTests(notes io.Writer, file string, source []byte) error {
 	return nil
 }
 
-// propose proposes a contract as a member, or as the organisation whose admins sign.
-func propose(s *signing.Session, name string, source []byte, parameters map[string]any) (uint64, error) {
-	org, err := s.Owner()
-	if code, _ := reason.CodeOf(err); code == reason.NotAuthorised && !s.Offering() {
-		return s.Client.Contracts().Deploy(s.Ctx, name, source, parameters, s.Keys...)
-	}
-	if err != nil {
-		return 0, err
-	}
+// deploy proposes a contract as a member, or as the organisation whose admins sign.
+func deploy(
+	cmd *cobra.Command, s *signing.Session, name string, source []byte, parameters map[string]any,
+) (*cli.Summary, error) {
 	parts, proposal, err := s.Client.Contracts().Deployment(s.Ctx, name, source, parameters)
 	if err != nil {
-		return 0, err
+		return nil, err
+	}
+	org, err := s.Owner()
+	code, _ := reason.CodeOf(err)
+	// The admins of the only member would propose to themselves, so they are told to use the governance key.
+	if !s.Offering() && (code == reason.NotAuthorised || err == nil && isOnlyMember(s, org)) {
+		return deployAsMember(cmd, s, parts, proposal)
+	}
+	if err != nil {
+		return nil, err
 	}
 	transactions := [][][]byte{parts, {proposal}}
 	if s.Offering() {
-		return 0, s.WriteTransactions(transactions, ledger.EachAlone, org)
+		return nil, s.WriteTransactions(transactions, ledger.EachAlone, org)
 	}
 	var verdicts []ledger.Verdict
 	for _, bodies := range transactions {
 		if verdicts, err = s.Transact(bodies, ledger.EachAlone, org); err != nil {
-			return 0, err
+			return nil, err
 		}
 		if code := verdicts[len(verdicts)-1].Code; !code.OK() {
-			return 0, &reason.Error{Code: code, Detail: s.Shortfall(code, org)}
+			return nil, &reason.Error{Code: code, Detail: s.Shortfall(code, org)}
 		}
 	}
-	return verdicts[0].LogIndex, nil
+	return gov.DescribeProposal(cmd, s.Client, verdicts[0].LogIndex)
+}
+
+func isOnlyMember(s *signing.Session, org ledger.OrgID) bool {
+	set, _, err := s.Client.Members().Latest(s.Ctx)
+	return err == nil && len(set.Members) == 1 && set.Members[0].Org == org
+}
+
+// deployAsMember proposes and approves the results of [client.Contracts.Deployment].
+func deployAsMember(cmd *cobra.Command, s *signing.Session, parts [][]byte, proposal []byte) (*cli.Summary, error) {
+	decision, err := gov.NewDecision(cmd, s.Client, s.Keys, s.Files())
+	if err != nil {
+		return nil, err
+	}
+	_, args, err := ledger.ParseBody(proposal)
+	if err != nil {
+		return nil, err
+	}
+	p := args.(*ledger.Propose)
+	return decision.Submit(p.Title, p.Bodies, parts)
 }
 
 func newPause() *cobra.Command {
 	var resume bool
 	var signers []string
 	cmd := &cobra.Command{
-		Use:     "pause --signer KEY... [--resume] CONTRACT",
-		Short:   "Propose to pause or resume a contract",
-		Long:    "Propose to pause a contract. A paused contract refuses all calls, and still answers queries.",
+		Use:   "pause --signer KEY... [--resume] CONTRACT",
+		Short: "Pause or resume a contract, or propose that",
+		Long: `Pause a contract. It then refuses all calls, and still answers queries. If the ledger has several members,
+the command proposes the pause.`,
 		Example: "  quorate contract pause parking --signer orgs/ca-a/governance.key",
 		Args:    cobra.ExactArgs(1),
 	}
-	cmd.Flags().BoolVar(&resume, "resume", false, "propose to end the pause")
+	cmd.Flags().BoolVar(&resume, "resume", false, "end the pause")
 	cmd.Flags().StringArrayVar(&signers, "signer", nil, governanceKeysHelp)
 	return cli.Query(cli.Require(cmd, "signer"),
 		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*cli.Summary, error) {
@@ -130,26 +167,15 @@ func newPause() *cobra.Command {
 			if err != nil {
 				return nil, err
 			}
-			proposal, err := c.Contracts().Pause(cmd.Context(), args[0], !resume, keys...)
+			decision, err := gov.NewDecision(cmd, c, keys, signers)
 			if err != nil {
 				return nil, err
 			}
-			return describeProposal(cmd.Context(), c, proposal)
+			title := "Pause contract " + args[0]
+			if resume {
+				title = "Resume contract " + args[0]
+			}
+			body := ledger.EncodeBody(ledger.OpDeploy, &ledger.Deploy{Name: args[0], Paused: !resume})
+			return decision.Submit(title, [][]byte{body}, nil)
 		}, cli.ShowSummary)
-}
-
-// describeProposal says how far a proposal has come, and what the members do next.
-func describeProposal(ctx context.Context, c *client.Client, index uint64) (*cli.Summary, error) {
-	page, err := c.Governance().Proposal(ctx, index)
-	if err != nil {
-		return nil, err
-	}
-	p := page.Row()
-	shown := cli.Summarise(p, "Proposal %d (%s) is %s, with %d of %d approvals.",
-		index, p.Title, p.Status.State, len(p.Approve), p.Status.Needed)
-	if p.Status.State == ledger.ProposalOpen.String() {
-		shown.Add("Members read it with: quorate gov show %d", index)
-		shown.Add("They approve it with: quorate gov approve --signer KEY --digest %s %d", p.Digest, index)
-	}
-	return shown, nil
 }

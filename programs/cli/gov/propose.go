@@ -2,9 +2,11 @@ package gov
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"io"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -13,7 +15,6 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/governance"
@@ -22,13 +23,14 @@ import (
 func newGovPropose() *cobra.Command {
 	var p proposalFlags
 	cmd := &cobra.Command{
-		Use: "propose --node URL --policy FILE --signer KEY --title TEXT [--approve] [--valid 168h] [--delay 48h] " +
+		Use: "propose --node URL --policy FILE --signer KEY [--title TEXT] [--approve] [--valid 168h] [--delay 48h] " +
 			"[--dry-run] [--json] FILE",
 		Short: "Submit a proposal for the members to vote on",
 		Long: `Submit the operations in a proposal file for the members to vote on. Proposing does not count as a
-vote, unless you add
---approve. With --dry-run, the command writes nothing. It prints what would change and whether the ledger would accept
-the proposal now.
+vote, unless you add --approve. With --dry-run, the command writes nothing. It prints what would change and whether the
+ledger would accept the proposal now.
+
+While the ledger has one member, the command also approves, and so makes the change. If it is interrupted, run it again.
 
 An admission rule is first tested on recently published certificates. If it would refuse all of them, you must confirm
 that with --refuse-all. docs/guides/member/governance.md describes proposal files.`,
@@ -36,15 +38,19 @@ that with --refuse-all. docs/guides/member/governance.md describes proposal file
 			`--signer q/orgs/ca-a/governance.key --title "New Cells joins" new-cells.json`,
 		Args: cobra.ExactArgs(1),
 	}
-	p.add(cmd, "title of the proposal, at most 200 bytes")
+	p.add(cmd, "title of the proposal, at most 200 bytes (default: the file's name)")
 	refuseAllFlag(cmd)
 	cmd.Flags().BoolVar(&p.approve, "approve", false, "also vote for the proposal, as quorate gov approve would")
-	return withSession(cli.Require(cmd, "title"), func(s *session, a []string) (*cli.Summary, error) {
+	return withSession(cmd, func(s *session, a []string) (*cli.Summary, error) {
+		p.title = cmp.Or(p.title, filepath.Base(a[0]))
 		return p.run(s, func(seed ledger.Hash) ([][]byte, error) {
 			return governance.Encode(cmd.Context(), s.client, a[0], seed)
 		})
 	}, cli.ShowSummary)
 }
+
+// defaultValidity is how long members can vote on a proposal, unless --valid says otherwise.
+const defaultValidity = 7 * 24 * time.Hour
 
 // proposalFlags holds the flags of a command that makes a proposal.
 type proposalFlags struct {
@@ -55,9 +61,9 @@ type proposalFlags struct {
 }
 
 func (p *proposalFlags) add(cmd *cobra.Command, titleHelp string) {
-	signerFlag(cmd)
+	signerFlag(cli.YesFlag(cmd))
 	cmd.Flags().StringVar(&p.title, "title", "", titleHelp)
-	cmd.Flags().DurationVar(&p.valid, "valid", 7*24*time.Hour, "how long members can vote, at most 2160h")
+	cmd.Flags().DurationVar(&p.valid, "valid", defaultValidity, "how long members can vote, at most 2160h")
 	cmd.Flags().DurationVar(&p.delay, "delay", 0,
 		"activation delay between approval and effect; not allowed for proposals that remove privileges")
 	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "write nothing, and print what would change")
@@ -72,13 +78,36 @@ func (p *proposalFlags) run(s *session, bodies func(seed ledger.Hash) ([][]byte,
 	if most := cli.Milliseconds(uint64(ledger.MaxProposalAhead)); p.delay > most {
 		return nil, input.Usage(fmt.Errorf("--delay %s is out of range: use 0s to %s", p.delay, most))
 	}
-	if err := s.loadMembers(); err != nil {
-		return nil, err
-	}
-	member, err := bootstrap.MemberOf(s.set, s.key)
+	member, err := s.loadProposer()
 	if err != nil {
 		return nil, err
 	}
+	x, err := p.draft(member, bodies)
+	switch {
+	case err != nil:
+		return nil, err
+	case p.dryRun:
+		return s.dryRun(x.body(), x.operations)
+	case s.alone():
+		return s.decide(x, nil)
+	}
+	return s.propose(x.body(), x.operations, p.approve)
+}
+
+// A draft is a proposal that has not been submitted.
+type draft struct {
+	op         ledger.Propose
+	member     uint64                                   // the proposer's number
+	bodies     func(seed ledger.Hash) ([][]byte, error) // encodes the operations, also for another proposal's seed
+	operations []wire.Operation                         // those of op
+}
+
+func (x *draft) body() []byte { return ledger.EncodeBody(ledger.OpPropose, x.op) }
+
+// draft returns a member's proposal of the operations that bodies returns.
+func (p *proposalFlags) draft(
+	member *ledger.Member, bodies func(seed ledger.Hash) ([][]byte, error),
+) (_ *draft, err error) {
 	op := ledger.Propose{
 		Title:   p.title,
 		Expires: ledger.MillisOf(time.Now().Add(p.valid)),
@@ -101,10 +130,7 @@ func (p *proposalFlags) run(s *session, bodies func(seed ledger.Hash) ([][]byte,
 	if err != nil {
 		return nil, err
 	}
-	if p.dryRun {
-		return s.dryRun(body, e.Proposal.Operations)
-	}
-	return s.propose(body, e.Proposal.Operations, p.approve)
+	return &draft{op: op, member: member.Number, bodies: bodies, operations: e.Proposal.Operations}, nil
 }
 
 // propose submits a proposal, and votes for it if approve is set.
@@ -163,6 +189,10 @@ func (s *session) dryRun(body []byte, operations []wire.Operation) (*cli.Summary
 	}
 	keys := keysOf(described)
 	signing.PrintKeys(s.out, labelWidth, keys)
+	what := "proposal"
+	if s.alone() {
+		what = "change"
+	}
 	return cli.Summarise(object{"dry_run": true, "changes": changes.String(), "keys": keys},
-		"dry run: the ledger would accept this proposal; nothing was written"), nil
+		"dry run: the ledger would accept this %s; nothing was written", what), nil
 }

@@ -98,10 +98,10 @@ func warnUnknownVersion(w io.Writer, current uint64, r *ledger.Parameters) {
 	}
 }
 
-// checkVersionSupported fails if a proposal sets a protocol version that this build, or the voting member's own node,
+// checkVersionSupported fails if operations set a protocol version that this build, or the voting member's own node,
 // does not support.
-func (s *session) checkVersionSupported(p *wire.ProposalPage) error {
-	version := proposedVersion(p.Proposal.Proposal.Operations)
+func (s *session) checkVersionSupported(operations []wire.Operation) error {
+	version := proposedVersion(operations)
 	if version == 0 {
 		return nil
 	}

@@ -31,6 +31,9 @@ type session struct {
 	nodes  []string      // URLs, for asking which protocol versions the members' nodes support
 	key    ledger.Signer // the member's governance key; nil in commands that only read
 
+	keyFile     string          // where key was read from
+	coApprovers []ledger.Signer // further governance keys that approve in decide
+
 	// loadMembers sets these two fields.
 	set     *ledger.MemberSet
 	channel *record.Channel
@@ -49,17 +52,24 @@ func withSession[T any](
 ) *cobra.Command {
 	var r cli.Remote
 	return cli.Query(cmd, &r, func(cmd *cobra.Command, c *client.Client, args []string) (none T, err error) {
-		s := &session{cmd: cmd, out: cmd.OutOrStdout(), client: c, nodes: r.Nodes}
-		if cli.WantsJSON(cmd) {
-			s.out = onlyWarnings{cmd.ErrOrStderr()}
-		}
+		s := newSession(cmd, c)
+		s.nodes = r.Nodes
 		if signer := cmd.Flags().Lookup("signer"); signer != nil {
-			if s.key, _, err = input.ReadSigner(signer.Value.String()); err != nil {
+			s.keyFile = signer.Value.String()
+			if s.key, _, err = input.ReadSigner(s.keyFile); err != nil {
 				return none, err
 			}
 		}
 		return run(s, args)
 	}, show)
+}
+
+func newSession(cmd *cobra.Command, c *client.Client) *session {
+	s := &session{cmd: cmd, out: cmd.OutOrStdout(), client: c}
+	if cli.WantsJSON(cmd) {
+		s.out = onlyWarnings{cmd.ErrOrStderr()}
+	}
+	return s
 }
 
 // signerFlag adds the required flag --signer to a command.
@@ -124,22 +134,31 @@ func (s *session) memberList(numbers []uint64) string {
 
 // submit signs and submits one operation, and returns its log index. If the ledger refuses the operation, submit prints
 // the reason and returns a [cli.Exit].
-func (s *session) submit(body []byte) (uint64, error) {
-	res, err := s.client.Operate(s.cmd.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), s.key)
+func (s *session) submit(body []byte) (uint64, error) { return s.submitAll([][]byte{body}, s.key) }
+
+// submitAll is like submit for several operations and keys. It returns the log index of the first operation.
+func (s *session) submitAll(bodies [][]byte, keys ...ledger.Signer) (uint64, error) {
+	res, err := s.client.Operate(s.cmd.Context(), bodies, ledger.EachAlone, time.Now(), keys...)
 	if err != nil {
 		return 0, err
 	}
-	v := res.Verdicts[0]
-	if !v.Code.OK() {
-		return 0, s.refused(body, v.Code)
+	for i, v := range res.Verdicts {
+		if !v.Code.OK() {
+			return 0, s.refused(bodies[i], v.Code)
+		}
 	}
-	return v.LogIndex, nil
+	return res.Verdicts[0].LogIndex, nil
 }
 
 // refused prints why the ledger refused an operation, and returns a [cli.Exit].
 func (s *session) refused(body []byte, code reason.Code) error {
 	if detail := s.explainLateVote(body, code); detail != "" {
 		return cli.Refuse(s.cmd, code, detail)
+	}
+	if code == reason.NotAMember {
+		if detail := s.wrongKey(); detail != "" {
+			return cli.Refuse(s.cmd, code, detail)
+		}
 	}
 	return cli.RefusedOperation(s.cmd, s.client, body, code)
 }

@@ -52,7 +52,7 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 			index, proposal.Digest, digest)
 	}
 	if approves {
-		if err := s.checkVersionSupported(p); err != nil {
+		if err := s.checkVersionSupported(proposal.Operations); err != nil {
 			return nil, err
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/governance"
 )
 
 // An application is an organisation's request to be registered.
@@ -52,8 +53,9 @@ command generates your admin key and a first line key (a factory's signing key) 
 	f.StringArrayVar(&a.admins, "admin", nil,
 		"public key of an admin, from quorate key new or quorate key public; may be repeated")
 	f.Uint64Var(&a.form.AdminsNeeded, "admins-needed", 1, "number of admins that must sign for the organisation")
-	f.Uint64Var(&a.form.QuotaDay, "quota-day", 100_000, "certificates per UTC day")
-	f.Uint64Var(&a.form.QuotaTotal, "quota-total", 10_000_000, "certificates in total")
+	day, total := bootstrap.DefaultQuotas(&ledger.Organisation{Roles: ledger.RoleVendor})
+	a.form.QuotaDay = f.Uint64("quota-day", day, "certificates per UTC day")
+	a.form.QuotaTotal = f.Uint64("quota-total", total, "certificates in total")
 	f.StringVar(&dir, "dir", ".", "directory to write to")
 	cli.Require(cmd, "org", "legal-name")
 	return cli.Command(cmd, func(*cobra.Command, []string) (r written, err error) {
@@ -155,9 +157,8 @@ func (a *application) proposal(admins int) ([]byte, error) {
 	operations := []map[string]any{{"organisation": org}}
 	for _, namespace := range a.namespaces {
 		kind, value, _ := strings.Cut(namespace, ":")
-		if value == "" || !slices.Contains([]string{"serial", "dns", "plmn", "hardware", "e164"}, kind) {
-			return nil, fmt.Errorf("invalid --namespace %q: use serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC, "+
-				"hardware:OID or e164:+PREFIX", namespace)
+		if _, err := governance.ParseNamespace(namespace); err != nil {
+			return nil, fmt.Errorf("invalid --namespace: %w", err)
 		}
 		operations = append(operations, map[string]any{
 			"namespace": map[string]string{"owner": a.form.Name, "type": kind, "value": value},

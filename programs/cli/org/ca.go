@@ -27,6 +27,7 @@ func newCA() *cobra.Command {
 
 // caForm holds the flags of "ca register" and "ca retire".
 type caForm struct {
+	retire           bool
 	key              caPossession
 	namespaces       []string
 	deviceID, prefix string
@@ -54,8 +55,9 @@ func newCARegister() *cobra.Command {
 signs too, so that nobody can register somebody else's CA. docs/reference/profiles.md lists the requirements for the
 certificate.
 
-With --namespace, the CA endorses the certificates that it issues in those namespaces, and "quorate cert submit --ca"
-can publish them. Registering the same certificate again replaces its namespaces.
+The CA endorses the certificates that it issues, and "quorate cert submit --ca" can publish them. It covers all
+namespaces that the organisation has now or gains later, unless --namespace limits it. Registering the same certificate
+again replaces that limit.
 
 A device's serial comes from the names in its certificate. If the CA's certificates share one subject or have none, as
 Matter, Android and TPM certificates do, say with --device-id what tells them apart. A change applies to later
@@ -70,7 +72,7 @@ If the command cannot open the CA's key, run it with --challenge, sign that file
 			"--signer admin-2.key ca.pem",
 	})
 	cmd.Flags().StringArrayVar(&f.namespaces, "namespace", nil,
-		"a namespace in which the CA endorses certificates, as VALUE, TYPE:VALUE or an id; may be repeated")
+		"limit the CA to a namespace, as VALUE, TYPE:VALUE or an id; may be repeated (default: all, now and later)")
 	cmd.Flags().StringVar(&f.deviceID, "device-id", "",
 		"what identifies a device: key, serial-number, subject:ATTRIBUTE or names (default: "+
 			"as registered before, or names)")
@@ -81,12 +83,11 @@ If the command cannot open the CA's key, run it with --challenge, sign that file
 }
 
 func newCARetire() *cobra.Command {
-	return cli.Irreversible(new(caForm).command(&cobra.Command{
+	return cli.Irreversible((&caForm{retire: true}).command(&cobra.Command{
 		Use:   "retire (--key CAKEY | --challenge FILE | --proof FILE) (--signer ADMIN... | --offer FILE) CACERT",
 		Short: "Stop a CA from endorsing new certificates, and keep its existing ones valid",
 		Long: `Remove all namespaces from a CA's registration, so that it endorses no new certificates. Its published
-certificates stay valid, and nodes still answer OCSP requests about them. To undo this, register the CA again with
-namespaces.
+certificates stay valid, and nodes still answer OCSP requests about them. To undo this, register the CA again.
 
 If the CA's key is lost or stolen, use "quorate org ca revoke" instead. That command does not need the key.`,
 		Example: "  quorate org ca retire --key ca.key --signer admin-1.key --signer admin-2.key ca.pem",
@@ -157,8 +158,12 @@ func (f *caForm) registration(s *signing.Session, der []byte) (op ledger.CA, err
 	if op.Namespaces, err = namespacesOf(all, op.Owner, f.namespaces); err != nil {
 		return op, err
 	}
+	if len(f.namespaces) == 0 && !f.retire {
+		op.Coverage = ledger.AllNamespaces
+	}
 	serials := slices.DeleteFunc(all, func(n client.Namespace) bool {
-		return n.Type != ledger.NamespaceSerial || !slices.Contains(op.Namespaces, n.ID)
+		return n.Type != ledger.NamespaceSerial || n.Owner != op.Owner || n.Ended != 0 ||
+			!op.Coverage.Includes(op.Namespaces, n.Type, n.ID)
 	})
 	op.Identifier, err = f.identifier(s, ledger.Sum(der), serials)
 	return op, err
@@ -203,6 +208,8 @@ func (f *caForm) summary(file string, cert *profile.Authority, owner ledger.OrgI
 	}
 	if len(f.namespaces) > 0 {
 		s.Add("namespaces   %s", strings.Join(f.namespaces, ", "))
+	} else if !f.retire {
+		s.Add("namespaces   all that the organisation has, now and later")
 	}
 	return s
 }

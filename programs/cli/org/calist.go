@@ -15,8 +15,9 @@ func newCAList() *cobra.Command {
 	return listCommand(&cobra.Command{
 		Use:   "list [--org NAME]",
 		Short: "List registered CAs and the namespaces in which they endorse certificates",
-		Long: `List the registered CA certificates. KEY is the id that "quorate org ca revoke" takes. A CA without
-namespaces, an expired CA and a revoked CA endorse no new certificates on their own.
+		Long: `List the registered CA certificates. KEY is the id that "quorate org ca revoke" takes. A CA with the
+namespaces "all" or "all domains" follows its organisation. A CA without namespaces, an expired CA and a revoked CA
+endorse no new certificates on their own.
 
 Registrations and revocations are verified against the log. The completeness of the list is reported by the node and is
 not verified.`,
@@ -58,7 +59,7 @@ func listCAs(l *selection) (rows []row, _ error) {
 			Owner:          ca.Owner.String(),
 			OwnerName:      l.Name(ca.Owner),
 			Status:         "active",
-			NamespaceNames: namespaceNames(ca.Namespaces, namespaces),
+			NamespaceNames: namespaceNames(ca.Line(), namespaces),
 			Expires:        time.Unix(ca.NotAfter, 0).UTC(),
 			LogIndex:       ca.LogIndex,
 			Revocation:     l.keyRevocation(&ca.Registered),

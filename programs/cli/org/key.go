@@ -48,8 +48,7 @@ type keyForm struct {
 
 // A keyKind describes a value of --kind.
 type keyKind struct {
-	day, total uint64   // the default quotas
-	refused    []string // the flags of the other kind
+	refused []string // the flags of the other kind
 	// grant adds the rights to a registration.
 	grant func(s *signing.Session, key *ledger.LineKey, warnings io.Writer) error
 }
@@ -58,8 +57,9 @@ const keyRegisterHelp = `Register a line key or a service key. KEY is its privat
 signs its own registration and never leaves this machine. As many admins must sign as the organisation requires. The
 organisation's own quotas apply as well as the key's.
 
-Give a line key a namespace for every kind of name in its certificates. For example, a small-cell certificate has a
-serial and a DNS name. The command warns if a profile needs a kind of namespace that is missing.
+A key follows its organisation's namespaces, profiles and quotas as they change, unless flags limit it. A limit stays
+for the key's life, and bounds what a thief can do. With --namespace, name one for every kind of name in the key's
+certificates. For example, a small-cell certificate has a serial and a DNS name. The command warns if one is missing.
 
 A service key gets only what --right and --call name, and --call implies the right call. Without both flags, it becomes
 a main service key, such as the next key of "quorate serve". It then gets all rights that suit the organisation's roles,
@@ -70,7 +70,7 @@ A date in --not-before or --expires means 00:00 UTC on that day.`
 func newKeyRegister() *cobra.Command {
 	var f keyForm
 	cmd := &cobra.Command{
-		Use: "register --org NAME (--namespace TYPE:VALUE... | --kind service [--right RIGHT]... " +
+		Use: "register --org NAME ([--namespace TYPE:VALUE]... | --kind service [--right RIGHT]... " +
 			"[--call CONTRACT]...) (--signer ADMIN... | --offer FILE) KEY",
 		Short: "Register a line key or a service key",
 		Long:  keyRegisterHelp,
@@ -84,16 +84,16 @@ func newKeyRegister() *cobra.Command {
 	x.StringVar(&f.kind, "kind", "line", "the kind of key: line or service")
 	x.StringVar(&f.owner, "org", "", "the key's organisation, by its short name or id")
 	x.Uint64Var(&f.day, "quota-day", 0,
-		"maximum number of certificates per UTC day (default: 10,000, or 1,000,000 for a service key)")
+		"maximum number of certificates per UTC day (default: the organisation's quota)")
 	x.Uint64Var(&f.total, "quota-total", 0,
-		"maximum number of certificates in total (default: 1,000,000, or 100,000,000 for a service key)")
+		"maximum number of certificates in total (default: the organisation's quota)")
 	cli.TimeFlag(cmd, &f.notBefore, "not-before", "when the key becomes valid (default: now)")
 	cli.TimeFlag(cmd, &f.expires, "expires", "when the key stops being valid (default: never)")
 
 	x.StringArrayVar(&f.namespaces, "namespace", nil,
-		"a namespace that a line key publishes in, as TYPE:VALUE or an id; give 1 to 16")
-	x.StringSliceVar(&f.profiles, "profile", []string{"small-cell"},
-		"a certificate profile that a line key publishes; may be repeated")
+		"limit a line key to a namespace, as TYPE:VALUE or an id; at most 16 (default: all, now and later)")
+	x.StringSliceVar(&f.profiles, "profile", nil,
+		"limit a line key to a certificate profile; may be repeated (default: all, now and later)")
 	x.StringArrayVar(&f.ranges, "range", nil,
 		"a line key's range of serials, as PREFIX:LOW-HIGH; may be repeated (default: all in the namespaces)")
 	x.BoolVar(&f.publishOnly, "publish-only", false,
@@ -109,8 +109,8 @@ func newKeyRegister() *cobra.Command {
 
 func (f *keyForm) run(cmd *cobra.Command, s *signing.Session, path string) (*cli.Summary, error) {
 	kind, err := input.Named("kind", f.kind, map[string]keyKind{
-		"line":    {10_000, 1_000_000, []string{"right", "call"}, f.grantLine},
-		"service": {1_000_000, 100_000_000, []string{"namespace", "profile", "range", "publish-only"}, f.grantService},
+		"line":    {[]string{"right", "call"}, f.grantLine},
+		"service": {[]string{"namespace", "profile", "range", "publish-only"}, f.grantService},
 	})
 	if err != nil {
 		return nil, err
@@ -120,10 +120,10 @@ func (f *keyForm) run(cmd *cobra.Command, s *signing.Session, path string) (*cli
 		return nil, input.Usage(fmt.Errorf("--%s does not apply to a %s key; see --kind", kind.refused[i], f.kind))
 	}
 	if !given("quota-day") {
-		f.day = kind.day
+		f.day = ledger.OwnerQuota
 	}
 	if !given("quota-total") {
-		f.total = kind.total
+		f.total = ledger.OwnerQuota
 	}
 	key, err := f.begin(s)
 	if err != nil {

@@ -12,12 +12,12 @@ import (
 type keyJSON struct {
 	ID         string        `json:"id"` // key id
 	Owner      string        `json:"owner"`
-	Namespaces []string      `json:"namespaces"` // ids
-	Profiles   []uint64      `json:"profiles"`
+	Namespaces []string      `json:"namespaces"`       // ids; empty for a line key that has all of its owner's
+	Profiles   []uint64      `json:"profiles"`         // empty for a line key that has all of its owner's
 	Ranges     []serialRange `json:"ranges,omitempty"` // absent: all serials of its namespaces
 	Rights     []string      `json:"rights"`           // such as publish, or suspend (its own recent publications)
-	QuotaDay   uint64        `json:"quota_day"`        // publications per UTC day
-	QuotaTotal uint64        `json:"quota_total"`      // publications in total
+	QuotaDay   *uint64       `json:"quota_day"`        // publications per UTC day; null for the owner's
+	QuotaTotal *uint64       `json:"quota_total"`      // publications in total; null for the owner's
 
 	NotBefore *time.Time `json:"not_before,omitempty"` // start of validity, in block time
 	Expires   *time.Time `json:"expires,omitempty"`    // end of validity, exclusive; nil if there is none
@@ -45,11 +45,19 @@ type initialRole struct {
 	Role     string `json:"role"`
 }
 
+// ownQuota returns nil for a quota that follows the owner's.
+func ownQuota(n uint64) *uint64 {
+	if n == ledger.OwnerQuota {
+		return nil
+	}
+	return &n
+}
+
 // newKeyJSON converts a line key's registration to its JSON form.
 func newKeyJSON(l *ledger.LineKey) *keyJSON {
 	out := &keyJSON{ID: fmt.Sprintf("%x", ledger.Sum(l.SPKI)), Owner: l.Owner.String(), Namespaces: []string{},
 		Profiles: append([]uint64{}, l.Profiles...), Rights: ledger.RightNames(l.Rights),
-		QuotaDay: l.QuotaDay, QuotaTotal: l.QuotaTotal}
+		QuotaDay: ownQuota(l.QuotaDay), QuotaTotal: ownQuota(l.QuotaTotal)}
 	for _, n := range l.Namespaces {
 		out.Namespaces = append(out.Namespaces, n.String())
 	}

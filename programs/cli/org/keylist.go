@@ -23,6 +23,7 @@ func newKeyList() *cobra.Command {
 that a key has published and its quota, as USED/QUOTA. The daily count restarts at 00:00 UTC. NOTES shows further
 limits, and what a service key may call. "quorate contract roles" lists its roles.
 
+A key with the namespaces or profiles "all" follows its organisation, and so does one without a quota of its own.
 A key is "revoked" if it or its organisation was bulk-revoked.
 
 Registrations and revocations are verified against the log. The used quota, what a key may call and the completeness of
@@ -40,10 +41,12 @@ type listedKey struct {
 	UsedDay        uint64      `json:"used_day"`
 	UsedTotal      uint64      `json:"used_total"`
 	Revocation     *revocation `json:"bulk_revocation,omitempty"`
+
+	limitDay, limitTotal uint64 // the key's own quotas, or else its organisation's
 }
 
-func (k *listedKey) today() string { return fmt.Sprintf("%d/%d", k.UsedDay, k.QuotaDay) }
-func (k *listedKey) total() string { return fmt.Sprintf("%d/%d", k.UsedTotal, k.QuotaTotal) }
+func (k *listedKey) today() string { return fmt.Sprintf("%d/%d", k.UsedDay, k.limitDay) }
+func (k *listedKey) total() string { return fmt.Sprintf("%d/%d", k.UsedTotal, k.limitTotal) }
 
 func (l *selection) describeKey(k *client.LineKey) (*listedKey, error) {
 	var used record.Usage
@@ -52,6 +55,9 @@ func (l *selection) describeKey(k *client.LineKey) (*listedKey, error) {
 	}
 	x := &listedKey{keyJSON: newKeyJSON(k.Line), OwnerName: l.Name(k.Owner), Status: "active", UsedTotal: used.Total,
 		Revocation: l.keyRevocation(&k.RegisteredKey)}
+	if owner := l.Orgs[k.Owner]; owner != nil {
+		x.limitDay, x.limitTotal = k.Line.Quotas(&owner.Organisation)
+	}
 	now := ledger.MillisOf(l.now)
 	if used.Day == now.Day() {
 		x.UsedDay = used.Published
@@ -84,7 +90,7 @@ func listKeys(l *selection) (rows []row, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		x.NamespaceNames = namespaceNames(k.Line.Namespaces, namespaces)
+		x.NamespaceNames = namespaceNames(k.Line, namespaces)
 		notes := l.keyNotes(&k, x)
 		if k.Line.IsService() {
 			calls, err := l.readCalls(&k, x)
@@ -95,8 +101,12 @@ func listKeys(l *selection) (rows []row, _ error) {
 				notes = append(notes, "may call "+strings.Join(calls, " "))
 			}
 		}
+		profiles := input.ProfileNames(x.Profiles)
+		if len(x.Profiles) == 0 && k.Line.Rights&ledger.RightPublish != 0 {
+			profiles = "all"
+		}
 		rows = append(rows, rowOf(x, x.ID, x.OwnerName, x.Status, strings.Join(x.Rights, ","),
-			strings.Join(x.NamespaceNames, ","), input.ProfileNames(x.Profiles), x.today(), x.total(),
+			strings.Join(x.NamespaceNames, ","), profiles, x.today(), x.total(),
 			strings.Join(notes, "; ")))
 	}
 	return rows, nil
@@ -110,7 +120,7 @@ func (l *selection) keyNotes(k *client.LineKey, x *listedKey) (notes []string) {
 	if limits := lineLimits(x.keyJSON); limits != "" {
 		notes = append(notes, "only "+limits)
 	}
-	if o := l.Orgs[k.Owner]; o != nil && (o.QuotaDay < x.QuotaDay || o.QuotaTotal < x.QuotaTotal) {
+	if o := l.Orgs[k.Owner]; o != nil && (o.QuotaDay < x.limitDay || o.QuotaTotal < x.limitTotal) {
 		notes = append(notes, fmt.Sprintf("organisation limit: %d per day, %d in total", o.QuotaDay, o.QuotaTotal))
 	}
 	if x.Revocation != nil {

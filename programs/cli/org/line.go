@@ -36,7 +36,15 @@ func (f *keyForm) grantLine(s *signing.Session, l *ledger.LineKey, warnings io.W
 		}
 		l.Ranges = append(l.Ranges, r)
 	}
-	for _, warning := range coverageWarnings(l.Profiles, types) {
+	if len(l.Namespaces) == 0 {
+		l.Coverage = ledger.AllNamespaces
+		return nil
+	}
+	profiles := l.Profiles
+	if len(profiles) == 0 {
+		profiles = s.Orgs[l.Owner].Profiles
+	}
+	for _, warning := range coverageWarnings(profiles, types) {
 		fmt.Fprintln(warnings, "warning:", warning)
 	}
 	return nil

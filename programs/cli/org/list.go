@@ -108,10 +108,14 @@ func changedNotes(changed bool) []string {
 	return nil
 }
 
-// namespaceNames returns each namespace as TYPE:VALUE, or as its id if it is not in all.
-func namespaceNames(ids []ledger.OrgID, all []client.Namespace) []string {
+// namespaceNames returns each namespace of a key or a CA as TYPE:VALUE, or as its id if it is not in all. For one that
+// follows its owner's namespaces, it returns the name of the coverage.
+func namespaceNames(line *ledger.LineKey, all []client.Namespace) []string {
+	if line.Coverage != ledger.ListedNamespaces {
+		return []string{line.Coverage.String()}
+	}
 	names := []string{}
-	for _, id := range ids {
+	for _, id := range line.Namespaces {
 		name := id.String()
 		if i := slices.IndexFunc(all, func(n client.Namespace) bool { return n.ID == id }); i >= 0 {
 			name = namespaceName(&all[i].Namespace)

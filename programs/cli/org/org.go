@@ -13,7 +13,6 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/quota"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/governance"
@@ -24,8 +23,9 @@ import (
 func New() *cobra.Command {
 	cmd := cli.Noun("org", "List organisations, and manage your own keys and CAs",
 		newOrgApply(), newOrgList(), newOrgAgree(), newOrgUpdate(), newOrgRevoke(), newNamespaces(), newKey(), newCA())
-	cmd.Long = `The members admit and change organisations by vote; see "quorate gov propose". An organisation's
-admins change its admin keys without a vote. If the keys are lost, the members can replace them.`
+	cmd.Long = `"quorate org update" changes an organisation's namespaces, profiles, roles and limits with a governance
+key. Its admins register its keys and CAs, and change its admin keys. "quorate gov propose" admits an organisation, and
+replaces admin keys that are lost.`
 	return cmd
 }
 
@@ -37,7 +37,7 @@ func newOrgList() *cobra.Command {
 the ids of the organisations and of their admin keys.
 
 ALLOWANCE shows how much the organisation's fullest key or account has used, and how much it may add to the log in a
-day besides certificates and revocations. The keys of devices are left out. The members grant the allowance by vote.
+day besides certificates and revocations. The keys of devices are left out. "quorate org update" changes the limits.
 
 Registrations and bulk revocations are verified against the log. Later changes, the current status, the use and the
 completeness of the list are reported by the node and are not verified.`,
@@ -148,98 +148,6 @@ update". If they have lost their keys, send it to a member, who adds it with "qu
 			return cli.Summarise(map[string]string{"file": out, "key_id": id, "organisation": o.ID.String()},
 				"Wrote %s. Key %s agrees to be an admin of %s (%s).", out, id, o.Name, o.ID), nil
 		}, cli.ShowSummary)
-}
-
-func newOrgUpdate() *cobra.Command {
-	var org string
-	var needed, of uint64
-	var add, remove []string
-	cmd := &cobra.Command{
-		Use: "update --org NAME --needed M --of N [--add FILE]... [--remove KEY]... (--signer ADMIN... " +
-			"| --offer FILE)",
-		Short: "Change an organisation's admin keys",
-		Long: `Add or remove admin keys, and set how many of them must sign. The current admins sign the change. Each
-new admin first runs "quorate org agree". A removed key can never be added again.
-
---needed and --of state the result that you expect. The node reports the current keys without proof, and a key that it
-left out would be removed. The command therefore stops if the new number of admins differs from --of.`,
-		Example: `  quorate key public admin-3.key > admin-3.pub
-  quorate org update --org acme-cells --needed 2 --of 3 --add ann.admin --remove admin-3.pub \
-    --signer admin-1.key --signer admin-2.key`,
-	}
-	f := cmd.Flags()
-	f.StringVar(&org, "org", "", "the organisation, by its short name or id")
-	f.Uint64Var(&needed, "needed", 0, "how many admins must sign after the change")
-	f.Uint64Var(&of, "of", 0, "how many admins there are after the change")
-	f.StringArrayVar(&add, "add", nil, `an admin to add, as a file from "quorate org agree"; may be repeated`)
-	f.StringArrayVar(&remove, "remove", nil,
-		"an admin key to remove, as a key id or a public key file; may be repeated")
-	cli.Require(cmd, "org")
-	return signing.Command(cli.YesFlag(cmd),
-		new(signing.Flags), func(h *signing.Session, _ []string) (*cli.Summary, error) {
-			if needed == 0 || needed > of {
-				return nil, input.Usage(fmt.Errorf("--needed %d --of %d is invalid; "+
-					"--needed must be at least 1 and at most --of", needed, of))
-			}
-			o, err := h.Organisation(org)
-			if err != nil {
-				return nil, err
-			}
-			c := ledger.OrganisationChange{Organisation: o.ID, AdminM: needed}
-			if c.Admins, err = nextAdmins(o.ID, &o.Org, add, remove); err != nil {
-				return nil, err
-			}
-			if n := len(c.Admins); uint64(n) != of {
-				return nil,
-					input.Usage(fmt.Errorf("%s would have %d admins, but --of is %d; check the current keys with "+
-						"quorate org list --json", o.Name, n, of))
-			}
-			if err := h.Confirm("%s will require %d of %d admins. A removed key can never be added again.",
-				o.Name, needed, of); err != nil {
-				return nil, err
-			}
-			index, err := h.Operate(ledger.OpOrganisationChange, c, o.ID)
-			if err != nil {
-				return nil, err
-			}
-			return cli.Summarise(map[string]any{
-				"log_index":     index,
-				"organisation":  o.ID.String(),
-				"admins":        of,
-				"admins_needed": needed,
-			},
-				"changed  %s requires %d of %d admins from log index %d", o.Name, needed, of, index), nil
-		})
-}
-
-// nextAdmins returns an organisation's admin keys after a change.
-func nextAdmins(id ledger.OrgID, rec *record.Org, add, remove []string) (out []ledger.Admin, err error) {
-	gone := map[ledger.Hash]string{}
-	for _, r := range remove {
-		key, err := input.KeyNamed(r)
-		if err != nil {
-			return nil, err
-		}
-		gone[key] = r
-	}
-	for _, spki := range rec.AdminKeys {
-		if _, removed := gone[ledger.Sum(spki)]; removed {
-			delete(gone, ledger.Sum(spki))
-			continue
-		}
-		out = append(out, ledger.Admin{SPKI: spki, Possession: []byte{}})
-	}
-	for _, r := range gone {
-		return nil, input.Usage(fmt.Errorf("%s is not an admin key of %s", r, rec.Name))
-	}
-	for _, path := range add {
-		a, err := governance.ReadAdmin(id, path)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, a)
-	}
-	return slices.Clip(out), nil
 }
 
 func newOrgRevoke() *cobra.Command {

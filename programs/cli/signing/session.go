@@ -229,6 +229,8 @@ func (s *Session) Owner() (ledger.OrgID, error) {
 	}
 	key, err := s.Client.Registry().Key(s.Ctx, id)
 	switch {
+	case err == nil && key.Role == record.KeyRoleGovernance && len(s.Keys) > 0:
+		return ledger.OrgID{}, reason.New(reason.NotAuthorised, "%s", NeedsAdminKey(s.flags.Signers[0]))
 	case errors.Is(err, ledger.ErrNotFound), err == nil && key.Role != record.KeyRoleAdmin:
 		return ledger.OrgID{}, reason.New(reason.NotAuthorised, "key %x is not an admin key of any organisation", id)
 	case err != nil:
@@ -277,7 +279,8 @@ func (s *Session) Explain(code reason.Code, parties ...ledger.OrgID) string {
 }
 
 // Shortfall explains a refusal that was caused by too few admin signatures: "acme-cells requires 2 admin signatures; 1
-// was given.", followed by offer.Hint. For any other refusal it returns "".
+// was given.", followed by offer.Hint. It also explains one that was caused by governance keys in place
+// of admin keys. For any other refusal it returns "".
 //
 // The signatures are counted only after the ledger has refused, so that a node cannot block an operation by reporting
 // the wrong admin keys.
@@ -293,6 +296,9 @@ func (s *Session) Shortfall(code reason.Code, parties ...ledger.OrgID) string {
 	}
 	if text := d.Shortfall(keyIDs(s.Keys), parties); text != "" {
 		return text + " " + offer.Hint
+	}
+	if set, _, err := s.Client.Members().Latest(s.Ctx); err == nil && uint64(len(s.Keys)) >= set.Quorum {
+		return s.WrongKey() // Fewer governance keys may have been meant for a revocation by the members.
 	}
 	return ""
 }

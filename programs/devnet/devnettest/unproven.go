@@ -5,7 +5,9 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"maps"
 	"math/big"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -36,7 +38,7 @@ func (n *Net) PublishUnproven(
 	owner, _, err := n.Client.Registry().KeyOwner(ctx, admins[0].KeyID())
 	testkit.Check(t, err)
 	line := n.Signer(t, vendor, "line.key")
-	registered, err := n.Client.Registry().Key(ctx, line.KeyID())
+	registered, err := n.Client.Registry().EndorsingKey(ctx, line.KeyID())
 	testkit.Check(t, err)
 
 	now, caKey := time.Now().Add(-time.Minute), ledgertest.WithoutGenesis(0).Key(serial)
@@ -52,7 +54,7 @@ func (n *Net) PublishUnproven(
 	authority, err := x509.CreateCertificate(rand.Reader, parent, parent, caKey.Public(), caKey)
 	testkit.Check(t, err)
 	operate(ledgertest.WithoutGenesis(0).Register(&ledgertest.Authority{DER: authority}, serial, owner,
-		registered.Line.Namespaces...), admins...)
+		slices.Collect(maps.Keys(registered.Namespaces))...), admins...)
 
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		SerialNumber: big.NewInt(2),
