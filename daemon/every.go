@@ -38,6 +38,12 @@ func newFailingTasks() *prometheus.GaugeVec {
 func Every(
 	ctx context.Context, log *slog.Logger, what string, interval time.Duration, step func(context.Context) error,
 ) {
+	Watch(ctx, log, what, interval, func() uint64 { return 0 }, step)
+}
+
+// Watch is like [Every], and also ends a pause when the result of version differs from that before the last step.
+func Watch(ctx context.Context, log *slog.Logger, what string, interval time.Duration, version func() uint64,
+	step func(context.Context) error) {
 	now, failing := time.Now, func(float64) {}
 	if d, ok := ctx.Value(daemonKey{}).(*Daemon); ok {
 		now, failing = d.Now, d.failing.WithLabelValues(what).Set
@@ -45,7 +51,7 @@ func Every(
 	var retry time.Duration // 0 while step works
 	var warned time.Time
 	for {
-		began, wall := time.Now(), now().Round(0)
+		began, wall, seen := time.Now(), now().Round(0), version()
 		err := step(ctx)
 		if ctx.Err() != nil {
 			return
@@ -70,6 +76,9 @@ func Every(
 			}
 			if !Sleep(ctx, min(left, clockInterval)) {
 				return
+			}
+			if version() != seen {
+				break
 			}
 		}
 	}

@@ -32,6 +32,8 @@ const (
 type Report struct {
 	Ready  bool              `json:"ready"`
 	Checks map[string]string `json:"checks"` // "ok", or what is wrong
+	// Warnings has the checks of [Daemon.Warning] that fail without making the daemon unready.
+	Warnings map[string]string `json:"warnings,omitempty"`
 }
 
 // readiness holds the checks of a daemon. It serves /readyz, and is the collector of the metric quorate_ready.
@@ -44,8 +46,9 @@ type readiness struct {
 }
 
 type check struct {
-	name string
-	run  func(context.Context) error
+	name    string
+	run     func(context.Context) error
+	warning bool
 
 	mu  sync.Mutex
 	err error
@@ -55,9 +58,19 @@ type check struct {
 // Check adds a check to /readyz. /readyz/NAME runs only this check, and those that [Daemon.Needs] adds. A check runs at
 // most once a second for probes, and must return when ctx ends. Anyone can read the text of its error.
 func (d *Daemon) Check(name string, run func(ctx context.Context) error) {
-	d.readiness.mu.Lock()
-	defer d.readiness.mu.Unlock()
-	d.readiness.checks = append(d.readiness.checks, &check{name: name, run: run})
+	d.readiness.add(&check{name: name, run: run})
+}
+
+// Warning is like [Daemon.Check] for a fault with which the daemon should still get traffic. /readyz shows it and
+// stays 200. It fails /readyz/NAME, the components that need it and the metric quorate_ready.
+func (d *Daemon) Warning(name string, run func(ctx context.Context) error) {
+	d.readiness.add(&check{name: name, run: run, warning: true})
+}
+
+func (r *readiness) add(c *check) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.checks = append(r.checks, c)
 }
 
 // Reported adds a check whose result the daemon's own work reports by calling the returned function. The check fails
@@ -79,7 +92,8 @@ func (d *Daemon) Needs(component string, checks ...string) {
 	d.readiness.needs[component] = append(d.readiness.needs[component], checks...)
 }
 
-// WaitReady returns once all checks pass, except those that it names. If ctx ends first, the error shows the checks.
+// WaitReady returns once all checks pass, except warnings and those that it names. If ctx ends first, the error shows
+// the checks.
 func (d *Daemon) WaitReady(ctx context.Context, except ...string) error {
 	for pause := 10 * time.Millisecond; ; pause = min(pause*3/2, time.Second) {
 		report, _ := d.readiness.report("", 0)
@@ -127,9 +141,14 @@ func (r *readiness) report(component string, maxAge time.Duration) (_ Report, kn
 		wg.Go(func() { errs[i] = c.result(r.stopping, maxAge) })
 	}
 	wg.Wait()
-	report := Report{Ready: true, Checks: map[string]string{}}
+	report := Report{Ready: true, Checks: map[string]string{}, Warnings: map[string]string{}}
 	for i, c := range checks {
-		if report.Checks[c.name] = "ok"; errs[i] != nil {
+		switch {
+		case errs[i] == nil:
+			report.Checks[c.name] = "ok"
+		case c.warning && component == "":
+			report.Warnings[c.name] = errs[i].Error()
+		default:
 			report.Ready, report.Checks[c.name] = false, errs[i].Error()
 		}
 	}
@@ -160,6 +179,7 @@ func (r *readiness) Describe(ch chan<- *prometheus.Desc) { ch <- readyDesc() }
 // Collect implements prometheus.Collector.
 func (r *readiness) Collect(ch chan<- prometheus.Metric) {
 	report, _ := r.report("", resultLifetime)
+	maps.Copy(report.Checks, report.Warnings)
 	for name, result := range report.Checks {
 		ch <- prometheus.MustNewConstMetric(readyDesc(), prometheus.GaugeValue, oneIf(result == "ok"), name)
 	}

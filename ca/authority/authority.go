@@ -47,8 +47,10 @@ type Config struct {
 	// "XX".
 	Country string
 	// HomeDomain is the organizationName of network functions and SEPPs, such as "5gc.mnc001.mcc001.3gppnetwork.org"
-	// (3GPP TS 23.003 clause 28.2). If it is empty, the templates NF and SEPP are refused.
+	// (3GPP TS 23.003 clause 28.2). Without a home domain, the templates NF and SEPP are refused.
 	HomeDomain string
+	// DefaultHomeDomain is optional. If HomeDomain is empty, it returns the current home domain, or "".
+	DefaultHomeDomain func() string
 	// DeviceDomain is the subdomain reserved for devices, such as "devices.op-one.example". Required.
 	DeviceDomain string
 	// OCSPURLs are the OCSP responders that certificates name. At least one is required.

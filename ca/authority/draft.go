@@ -173,7 +173,7 @@ func (a *Authority) data(req Request, own string, key keyData) map[string]any {
 			"DNSName": own,
 		}
 	case req.Template.isNF():
-		subject.Organization, country = []string{a.cfg.HomeDomain}, cmp.Or(country, "XX")
+		subject.Organization, country = []string{a.homeDomain()}, cmp.Or(country, "XX")
 	}
 	subject.Country = strings.Fields(country)
 	if i := slices.IndexFunc(dns, func(name string) bool { return len(name) <= maxAttribute }); i >= 0 {
@@ -322,8 +322,8 @@ func (a *Authority) checkDraftSubject(d *Draft, kind Template) error {
 	}
 	switch {
 	case err != nil:
-	case kind.isNF() && (len(s.Country) != 1 || !slices.Equal(s.Organization, []string{a.cfg.HomeDomain})):
-		err = fmt.Errorf("a network function needs a country and the organization %s", a.cfg.HomeDomain)
+	case kind.isNF() && (len(s.Country) != 1 || !slices.Equal(s.Organization, []string{a.homeDomain()})):
+		err = fmt.Errorf("a network function needs a country and the organization %s", a.homeDomain())
 	case (strings.Contains(name, ".") || name == "localhost") && !slices.Contains(d.DNSNames, name):
 		err = fmt.Errorf("the common name %q looks like a host name, so it must be among the DNS names", name)
 	case name != "" && slices.ContainsFunc(a.cfg.Chain, func(c *x509.Certificate) bool {

@@ -67,7 +67,7 @@ func (a *Authority) CheckNames(req Request) error {
 	switch {
 	case t.Profile() == 0:
 		return reason.New(reason.TemplateNotAllowed, "there is no template %q", t)
-	case t.isNF() && a.cfg.HomeDomain == "":
+	case t.isNF() && a.homeDomain() == "":
 		return reason.New(reason.TemplateNotAllowed, "template %q needs a home domain, and this CA has none", t)
 	case !t.isNF() && (req.NFInstanceID != "" || len(req.NFTypes) > 0):
 		return reason.New(reason.NameNotAllowed, "template %q has no NF instance id or NF types", t)
@@ -156,4 +156,12 @@ func checkAttribute(what, value string) error {
 		return fmt.Errorf("the %s %q is not 1 to %d printable characters", what, value, maxAttribute)
 	}
 	return nil
+}
+
+// homeDomain returns the organizationName of network functions, or "" if there is none.
+func (a *Authority) homeDomain() string {
+	if a.cfg.HomeDomain == "" && a.cfg.DefaultHomeDomain != nil {
+		return a.cfg.DefaultHomeDomain()
+	}
+	return a.cfg.HomeDomain
 }

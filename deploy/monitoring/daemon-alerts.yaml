@@ -10,7 +10,7 @@ groups:
           summary: The monitor of {{ $labels.job }} at {{ $labels.instance }} does not answer
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratedown
       - alert: QuorateNotReady
-        expr: quorate_ready{check!~"database|service_key|contract_rights|restore|round"} == 0
+        expr: quorate_ready{check!~"database|service_key|contract_rights|issuance|contracts|root_crl|restore|round"} == 0
         for: 2m
         annotations:
           summary: "The check {{ $labels.check }} fails at {{ $labels.instance }}"
@@ -72,7 +72,8 @@ groups:
           summary: "{{ $labels.name }} has used {{ $value | humanizePercentage }} of the quota {{ $labels.kind }}"
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratequotanearlimit
       - alert: QuorateQuotaExhausted
-        expr: quorate_quota_used_ratio{kind!="match_daily"} >= 1 unless on (job, instance) quorate_ok
+        # A node reports other organisations' quotas as CHANNEL/ORGANISATION, also in the process of a service.
+        expr: quorate_quota_used_ratio{kind!~"match_daily|leader_bytes",name!~".+/.+"} >= 1
         annotations:
           summary: "{{ $labels.instance }} has used up the quota {{ $labels.kind }}, so requests are refused"
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratequotaexhausted
@@ -151,6 +152,24 @@ groups:
         annotations:
           summary: "The service key of {{ $labels.instance }} is revoked, has ended or lacks a right or a role"
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateservicekeyunusable
+      - alert: QuorateCannotIssue
+        expr: quorate_ready{check="issuance"} == 0
+        for: 1m
+        annotations:
+          summary: "The ledger refuses new certificates of {{ $labels.instance }}; /readyz/issuance has the next step"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratecannotissue
+      - alert: QuorateContractUnavailable
+        expr: quorate_ready{check="contracts"} == 0
+        for: 5m
+        annotations:
+          summary: "A contract that {{ $labels.instance }} calls is missing or paused; /readyz/contracts names it"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratecontractunavailable
+      - alert: QuorateRootCRLUnusable
+        expr: quorate_ready{check="root_crl"} == 0
+        for: 5m
+        annotations:
+          summary: "The root's CRL at {{ $labels.instance }} is missing or has expired"
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoraterootcrlunusable
       - alert: QuorateIssuanceFails
         expr: >-
           sum without (result) (rate(quorate_service_issue_duration_seconds_count{result=~"failed|unavailable"}[5m]))

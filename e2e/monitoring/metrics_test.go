@@ -154,8 +154,9 @@ func TestServiceKey(t *testing.T) {
 		w.Operate(t, op, args, w.Admins(t, "op-one")...)
 		w.ahead.Add(int64(31 * time.Second))
 		w.eventually("the service says "+want, func() error {
-			if err := ready(w.service.Daemon); !strings.Contains(fmt.Sprint(err), want) {
-				return errors.Join(errors.New("it does not"), err)
+			report, err := body(http.Get(w.OpOne.Config.HTTP.URL + "/readyz"))
+			if !strings.Contains(string(report), want) {
+				return errors.Join(fmt.Errorf("it says %s", report), err)
 			}
 			return nil
 		})
@@ -164,7 +165,7 @@ func TestServiceKey(t *testing.T) {
 	after(ledger.OpAppoint, ledger.Appoint{
 		Contract: "persons", Organisation: org, Key: key, Role: "identity", Withdraw: true,
 	},
-		"contract_rights:the service key lacks the role identity in persons")
+		`"contract_rights":"the service key lacks the role identity in persons`)
 	used := 1 / float64(testkit.Must(w.Client.Registry().OrganisationOf(t.Context(), org)).QuotaTotal)
 	w.wantGauge(w.service.Daemon, quota, "organisation_total op-one", used)
 	w.wantGauge(node, quota, "organisation_total main/op-one", used)
@@ -181,7 +182,7 @@ func TestServiceKey(t *testing.T) {
 	after(ledger.OpBulkRevocation, ledger.BulkRevocation{
 		Scope: ledger.ScopeLineKey, Target: key[:], From: testkit.Must(w.Client.Head(t.Context())).Size,
 	},
-		"service_key:the service key is revoked")
+		`"service_key":"the service key is revoked`)
 	w.wantGauge(w.service.Daemon, "quorate_ready", "service_key", 0)
 	testkit.Must(body(http.Get(w.OpOne.Config.HTTP.URL + "/readyz/crl")))
 }

@@ -44,7 +44,8 @@ type issuingCAs struct {
 	listener   *listenerCertificate
 	dial       Dialer
 	signatures atomic.Int64
-	byID       sync.Map // *issuerServices
+	byID       sync.Map     // *issuerServices
+	homeDomain atomic.Value // a string; see followHomeDomain
 }
 
 // issuerServices is what this instance keeps for one issuer.
@@ -89,6 +90,9 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 		return nil, err
 	}
 	c := &issuingCAs{cfg: cfg, env: &s.Env, listener: listener, dial: s.dial}
+	if c.homeDomain.Store(""); cfg.CA.HomeDomain == "" {
+		s.followHomeDomain(c)
+	}
 	host, _ := os.Hostname() // The directory alone tells apart the instances of one host.
 	set := issuers.Config{
 		DB:       s.Env.DB,
@@ -107,7 +111,7 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 			return &countingSigner{key, &c.signatures}, err
 		},
 		NewAuthority: func(chain []*x509.Certificate, key crypto.Signer) (*authority.Authority, error) {
-			return newAuthority(cfg, chain, key, s.Now)
+			return newAuthority(cfg, chain, key, func() string { return c.homeDomain.Load().(string) }, s.Now)
 		},
 	}
 	if list, err := ReadCRL(cfg.StatePath(RootCRLName)); err == nil { // Only a root from Init has this file.
@@ -119,7 +123,8 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 	listener.issuers = c.Set
 	c.Mount(s.Env.Admin)
 	s.Go(c.Run)
-	s.Check("issuers", c.Check)
+	s.Warning("issuers", c.Check)
+	s.Warning("root_crl", func(context.Context) error { return c.State().CheckRootCRLs(cfg.HTTP.URL, s.Now()) })
 	s.checkKey("ca_signer", func() crypto.Signer {
 		if key, ok := c.State().Issuers[0].Key.(*countingSigner); ok {
 			return key.Signer
@@ -156,13 +161,14 @@ func checkCA(cfg *Config) error {
 	}
 	key, err := keystore.Open(cfg.Path(cfg.CA.Key))
 	if err == nil {
-		_, err = newAuthority(cfg, chain, key, time.Now)
+		_, err = newAuthority(cfg, chain, key, nil, time.Now)
 	}
 	return err
 }
 
+// newAuthority returns an issuer's authority. homeDomain is as authority.Config.DefaultHomeDomain.
 func newAuthority(
-	cfg *Config, chain []*x509.Certificate, key crypto.Signer, now func() time.Time,
+	cfg *Config, chain []*x509.Certificate, key crypto.Signer, homeDomain func() string, now func() time.Time,
 ) (*authority.Authority, error) {
 	ocspURLs := cfg.CA.OCSPURLs
 	if len(ocspURLs) == 0 {
@@ -175,7 +181,7 @@ func newAuthority(
 	return authority.New(authority.Config{Chain: chain, Key: key, Organization: cfg.CA.Organisation,
 		Country: cfg.CA.Country, HomeDomain: cfg.CA.HomeDomain, DeviceDomain: cfg.CA.DeviceDomain, OCSPURLs: ocspURLs,
 		IssuerURL: cfg.HTTP.URL + "/ca/" + ca.ID(chain[0]) + ".der", CRL: crlLayout(cfg, chain[0]), Validity: validity,
-		AllowRSA2048: cfg.CA.AllowRSA2048, Now: now})
+		AllowRSA2048: cfg.CA.AllowRSA2048, DefaultHomeDomain: homeDomain, Now: now})
 }
 
 func crlLayout(cfg *Config, issuer *x509.Certificate) crl.Layout {

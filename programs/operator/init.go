@@ -108,7 +108,7 @@ func (in *initializer) createCA(ctx context.Context) error {
 		return input.Usage(err)
 	}
 	if len(in.Admins) > 0 && in.Offer == nil { // Fail before any key is generated.
-		if err := in.registrar.checkAdmins(); err != nil {
+		if err := in.registrar.checkAdmins(ctx); err != nil {
 			return err
 		}
 	}
@@ -213,12 +213,17 @@ func beginInit(ctx context.Context, ic InitConfig) (*initializer, error) {
 	if err != nil {
 		return nil, err
 	}
+	if r.org.QuotaDay == 0 || r.org.QuotaTotal == 0 {
+		return nil, input.Usage(fmt.Errorf("%s has a quota of %d certificates per day and %d in total, so its service "+
+			"could issue none; raise it with quorate org update --quota-day N --quota-total N",
+			r.org.Name, r.org.QuotaDay, r.org.QuotaTotal))
+	}
 	cfg.Organisation = OrganisationConfig{Name: r.org.Name, ID: r.org.ID.String()}
 	cfg.CA.Organisation = r.org.LegalName
 	if n := len([]rune(r.org.LegalName)); n == 0 || n > maxOrganisation {
 		cfg.CA.Organisation = r.org.Name
 	}
-	cfg.CA.HomeDomain = r.homeDomain()
+	cfg.CA.HomeDomain = homeDomain(r.namespaces, r.org.ID)
 	if cfg.CA.DeviceDomain, err = r.deviceDomain(ic.DeviceDomain); err != nil {
 		return nil, input.Usage(err)
 	}
@@ -284,7 +289,7 @@ func CheckIssuer(cfg *Config, chain []*x509.Certificate, key crypto.Signer, now 
 	if err := authority.CheckChain(chain, key.Public(), now()); err != nil {
 		return err
 	}
-	a, err := newAuthority(cfg, chain, key, now)
+	a, err := newAuthority(cfg, chain, key, nil, now)
 	if err == nil {
 		u, _ := url.Parse(cfg.HTTPS.URL) // Config.Check has parsed it.
 		_, err = new(listenerCertificate).sign(&issuers.Issuer{Authority: a}, []string{u.Hostname()})

@@ -153,7 +153,7 @@ func TestExpiredIssuer(t *testing.T) {
 	testkit.Check(t, db.Close())
 	s := testkit.Must(operator.Start(ctx, &cfg, daemon.Options{}))
 	defer func() { op.HTTP.CloseIdleConnections(); testkit.Check(t, s.Stop()) }()
-	status, body := fetch(t, op.HTTP, "GET", cfg.HTTP.URL+"/readyz")
+	status, body := fetch(t, op.HTTP, "GET", cfg.HTTP.URL+"/readyz/issuers")
 	if status != 503 || !strings.Contains(body, "the default issuer") {
 		t.Errorf("/readyz: %d %s", status, body)
 	}

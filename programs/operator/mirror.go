@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/client"
@@ -20,9 +21,11 @@ const mirrorPause = 100 * time.Millisecond
 // MirrorExportPath is the admin route that returns a copy of the mirror, as an admin.Stream.
 const MirrorExportPath = "/admin/mirror/export"
 
-// mirrorConfig describes the mirror of an organisation's service.
-func mirrorConfig(cfg *Config, owner ledger.OrgID, nodes *client.Client, log *slog.Logger) mirror.Config {
-	hooks := []mirror.Hook{{Name: serialsHook, Apply: recordSerial}}
+// mirrorConfig describes the mirror of an organisation's service. The mirror counts in changes, as changesHook says.
+func mirrorConfig(
+	cfg *Config, owner ledger.OrgID, nodes *client.Client, changes *atomic.Uint64, log *slog.Logger,
+) mirror.Config {
+	hooks := []mirror.Hook{{Name: serialsHook, Apply: recordSerial}, changesHook(owner, changes)}
 	if !slices.Contains(cfg.Disabled, "persons") {
 		hooks = append(hooks, persons.Hook())
 	}
@@ -40,12 +43,12 @@ func mirrorConfig(cfg *Config, owner ledger.OrgID, nodes *client.Client, log *sl
 
 // openMirror opens the one copy of the log that the issuer and all components read.
 func (s *Service) openMirror(cfg *Config) error {
-	env := &s.Env
-	m, err := mirror.Open(mirrorConfig(cfg, env.Organisation.ID, env.Ledger, env.Logger))
+	env, changes := &s.Env, new(atomic.Uint64)
+	m, err := mirror.Open(mirrorConfig(cfg, env.Organisation.ID, env.Ledger, changes, env.Logger))
 	if err != nil {
 		return err
 	}
-	env.Mirror = m
+	env.Mirror, env.Changes = m, changes.Load
 	s.OnClose(m.Close)
 	s.Go(m.Run)
 	s.Follows(m)
@@ -74,7 +77,7 @@ func Clone(ctx context.Context, cfg *Config, from *admin.Client) (size uint64, _
 		return 0, err
 	}
 	err = from.Download(ctx, MirrorExportPath, func(archive io.Reader) error {
-		size, err = mirror.Import(ctx, mirrorConfig(cfg, org.ID, policy.Client(), log), archive)
+		size, err = mirror.Import(ctx, mirrorConfig(cfg, org.ID, policy.Client(), new(atomic.Uint64), log), archive)
 		return err
 	})
 	return size, err

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -55,14 +56,18 @@ func newRegistrar(ctx context.Context, c *client.Client, ic InitConfig) (*regist
 	return r, nil
 }
 
-// homeDomain returns the 5G home network domain of the operator's first PLMN, or "" if it has none.
-func (r *registrar) homeDomain() string {
-	for _, n := range r.namespaces {
-		if n.Type == ledger.NamespacePLMN {
-			return "5gc." + enroll.Domains(n)[0]
-		}
+// homeDomain returns the 5G home network domain of the PLMN that an operator has had longest, or "" if it has none.
+func homeDomain(all []client.Namespace, operator ledger.OrgID) string {
+	plmns := slices.DeleteFunc(slices.Clone(all), func(n client.Namespace) bool {
+		return n.Owner != operator || n.Type != ledger.NamespacePLMN || enroll.Domains(n) == nil
+	})
+	if len(plmns) == 0 {
+		return ""
 	}
-	return ""
+	oldest := slices.MinFunc(plmns, func(a, b client.Namespace) int {
+		return cmp.Or(cmp.Compare(a.LogIndex, b.LogIndex), cmp.Compare(a.Value, b.Value))
+	})
+	return "5gc." + enroll.Domains(oldest)[0]
 }
 
 // deviceDomain checks the chosen subdomain for devices, or returns the default if none is chosen.
@@ -83,18 +88,24 @@ func (r *registrar) deviceDomain(chosen string) (string, error) {
 	return "", fmt.Errorf("the device domain %s is not below a namespace of %s", chosen, r.org.Name)
 }
 
-func (r *registrar) checkAdmins() error {
+func (r *registrar) checkAdmins(ctx context.Context) error {
 	var given uint64
 	for _, spki := range r.org.AdminKeys {
 		if slices.ContainsFunc(r.admins, func(s ledger.Signer) bool { return s.KeyID() == ledger.Sum(spki) }) {
 			given++
 		}
 	}
-	if given < r.org.AdminM {
-		return reason.New(reason.NotAuthorised, "%s %s",
-			offer.TooFewAdmins(r.org.Name, r.org.AdminM, given), offer.Hint)
+	if given >= r.org.AdminM {
+		return nil
 	}
-	return nil
+	hint := offer.Hint
+	for _, signer := range r.admins {
+		key, err := r.client.Registry().Key(ctx, signer.KeyID())
+		if err == nil && key.Role == record.KeyRoleGovernance {
+			hint = "A governance key does not count. Sign with an admin key, such as admin.key."
+		}
+	}
+	return reason.New(reason.NotAuthorised, "%s %s", offer.TooFewAdmins(r.org.Name, r.org.AdminM, given), hint)
 }
 
 // RegisterIssuer registers a further issuing CA of a service on the ledger, for all the operator's domains, unless
@@ -142,7 +153,7 @@ func (r *registrar) register(ctx context.Context, ca *x509.Certificate, caKey, s
 	if r.offer != nil {
 		return r.offer(r.client, r.org.ID, bodies)
 	}
-	if err := r.checkAdmins(); err != nil {
+	if err := r.checkAdmins(ctx); err != nil {
 		return err
 	}
 	result, err := r.client.Operate(ctx, bodies, ledger.EachAlone, r.now(), r.admins...)

@@ -83,7 +83,6 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if err := s.openAdminAPI(cfg); err != nil {
 		return err
 	}
-	s.watchServiceKey(cfg)
 	s.WatchDisk(cfg.StatePath("."))
 	if source := cfg.databaseSource(); !strings.Contains(source, "://") {
 		s.WatchDisk(filepath.Dir(source))
@@ -95,6 +94,7 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if err != nil {
 		return fmt.Errorf("opening the CA: %w", err)
 	}
+	s.watchLedger(cfg, ca)
 	if err := s.startIssuer(ca, h.ownHosts(cfg)); err != nil {
 		return err
 	}

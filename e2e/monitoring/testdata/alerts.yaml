@@ -111,9 +111,9 @@ tests:
       - {series: 'quorate_task_failing{job="quorate-TaskFailing",instance="good",task="publish the status list"}', values: '0x20 1x19'}
       - {series: 'quorate_quota_used_ratio{job="quorate-QuotaNearLimit",instance="bad"}', values: '0.81x40'}
       - {series: 'quorate_quota_used_ratio{job="quorate-QuotaNearLimit",instance="good"}', values: '0.79x40'}
-      - {series: 'quorate_quota_used_ratio{job="quorate-QuotaExhausted",instance="bad",kind="organisation_daily"}', values: '1x40'}
-      - {series: 'quorate_quota_used_ratio{job="quorate-QuotaExhausted",instance="good",kind="organisation_daily"}', values: '1x40'}
-      - {series: 'quorate_ok{job="quorate-QuotaExhausted",instance="good"}', values: '1x40'}
+      - {series: 'quorate_quota_used_ratio{job="quorate-QuotaExhausted",instance="bad",kind="organisation_daily",name="corp"}', values: '1x40'}
+      - {series: 'quorate_quota_used_ratio{job="quorate-QuotaExhausted",instance="good",kind="organisation_daily",name="main/corp"}', values: '1x40'}
+      - {series: 'quorate_ok{job="quorate-QuotaExhausted",instance="bad"}', values: '1x40'}
       - {series: 'quorate_disk_bytes{job="quorate-DiskLow",instance="bad",space="available"}', values: '14000000000x40'}
       - {series: 'quorate_disk_bytes{job="quorate-DiskLow",instance="good",space="available"}', values: '16000000000x40'}
       - {series: 'quorate_disk_bytes{job="quorate-DiskLow",instance="bad",space="total"}', values: '100000000000x40'}
@@ -138,6 +138,15 @@ tests:
       - {series: 'quorate_service_audit_anchor_failing{job="quorate-AuditAnchorFails",instance="good"}', values: '0x30 1x9'}
       - {series: 'quorate_service_admin_bad_tokens_total{job="quorate-BadAdminTokens",instance="bad"}', values: '0+1x40'}
       - {series: 'quorate_service_admin_bad_tokens_total{job="quorate-BadAdminTokens",instance="good"}', values: '0x35 3x4'}
+      - {series: 'quorate_ready{job="quorate-CannotIssue",instance="bad",check="issuance"}', values: '0x40'}
+      - {series: 'quorate_ready{job="quorate-CannotIssue",instance="good",check="issuance"}', values: '1x40'}
+      - {series: 'quorate_ready{job="quorate-NotReady",instance="good",check="issuance"}', values: '0x40'}
+      - {series: 'quorate_ready{job="quorate-ContractUnavailable",instance="bad",check="contracts"}', values: '0x40'}
+      - {series: 'quorate_ready{job="quorate-ContractUnavailable",instance="good",check="contracts"}', values: '1x40'}
+      - {series: 'quorate_ready{job="quorate-NotReady",instance="good",check="contracts"}', values: '0x40'}
+      - {series: 'quorate_ready{job="quorate-RootCRLUnusable",instance="bad",check="root_crl"}', values: '0x40'}
+      - {series: 'quorate_ready{job="quorate-RootCRLUnusable",instance="good",check="root_crl"}', values: '1x40'}
+      - {series: 'quorate_ready{job="quorate-NotReady",instance="good",check="root_crl"}', values: '0x40'}
       - {series: 'quorate_ready{job="quorate-ServiceKeyUnusable",instance="bad",check="service_key"}', values: '0x40'}
       - {series: 'quorate_ready{job="quorate-ServiceKeyUnusable",instance="good",check="service_key"}', values: '1x40'}
       - {series: 'quorate_ready{job="quorate-ServiceKeyUnusable",instance="bad",check="contract_rights"}', values: '0x40'}
@@ -263,6 +272,12 @@ tests:
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateServiceKeyUnusable",alertstate="firing",job="quorate-ServiceKeyUnusable"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 2}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateCannotIssue",alertstate="firing",job="quorate-CannotIssue"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateContractUnavailable",alertstate="firing",job="quorate-ContractUnavailable"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateRootCRLUnusable",alertstate="firing",job="quorate-RootCRLUnusable"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateIssuanceFails",alertstate="firing",job="quorate-IssuanceFails"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateCalloutFails",alertstate="firing",job="quorate-CalloutFails"})',

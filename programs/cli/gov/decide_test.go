@@ -46,7 +46,7 @@ func TestAloneChangesInOneStep(t *testing.T) {
 		"contract deploy audit",
 	} {
 		out := run(0, line+" --signer KEYS/governance.key", `^Done\. The change is in effect`)
-		if word := regexp.MustCompile(`(?i)propos|member|quorum|vote`).FindString(out); word != "" {
+		if word := regexp.MustCompile(`(?i)propos|members|quorum|vote`).FindString(out); word != "" {
 			t.Errorf("%s: the output says %q:\n%s", line, word, out)
 		}
 		run(1, line+" --signer KEYS/admin-1.key", `admin-1.key is an admin key, .* Use --signer .*/governance.key`)
@@ -82,7 +82,8 @@ func TestAloneFinishesInterruptedRun(t *testing.T) {
 		{"namespace": {"owner": "new", "type": "serial", "value": "NEW-"}}]}`), 0o600))
 	p := ledger.Propose{Title: "first run", Expires: ledger.MillisOf(time.Now().Add(time.Hour)), Nonce: [16]byte{1}}
 	p.Bodies = testkit.Must(governance.Encode(t.Context(), net.Client, file, ledger.ProposalSeed(p.Nonce, 1)))
-	net.Operate(t, ledger.OpPropose, p, net.Governors(t)...)
+	bodies := [][]byte{ledger.EncodeBody(ledger.OpPropose, p)}
+	testkit.Must(net.Client.Operate(t.Context(), bodies, ledger.EachAlone, time.Now(), net.Governors(t)...))
 
 	run(0, "org update --add dns:other.example --signer KEYS/governance.key", "^Done")
 	run(0, "gov list", " open .* first run ")

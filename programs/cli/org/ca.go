@@ -77,7 +77,7 @@ If the command cannot open the CA's key, run it with --challenge, sign that file
 		"what identifies a device: key, serial-number, subject:ATTRIBUTE or names (default: "+
 			"as registered before, or names)")
 	cmd.Flags().StringVar(&f.prefix, "serial-prefix", "",
-		"with --device-id, the text that begins each serial (default for key and serial-number: "+
+		"with --device-id, the prefix of each serial (default for key and serial-number: "+
 			"the CA's only serial namespace)")
 	return cmd
 }

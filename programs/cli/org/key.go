@@ -70,7 +70,7 @@ A date in --not-before or --expires means 00:00 UTC on that day.`
 func newKeyRegister() *cobra.Command {
 	var f keyForm
 	cmd := &cobra.Command{
-		Use: "register --org NAME ([--namespace TYPE:VALUE]... | --kind service [--right RIGHT]... " +
+		Use: "register [--org NAME] ([--namespace TYPE:VALUE]... | --kind service [--right RIGHT]... " +
 			"[--call CONTRACT]...) (--signer ADMIN... | --offer FILE) KEY",
 		Short: "Register a line key or a service key",
 		Long:  keyRegisterHelp,
@@ -80,9 +80,9 @@ func newKeyRegister() *cobra.Command {
   quorate org key register --kind service --org op-one --call home:join,quarantine --signer admin-1.key bridge.key`,
 		Args: cobra.ExactArgs(1),
 	}
-	x := cli.Require(cmd, "org").Flags()
+	x := cmd.Flags()
 	x.StringVar(&f.kind, "kind", "line", "the kind of key: line or service")
-	x.StringVar(&f.owner, "org", "", "the key's organisation, by its short name or id")
+	x.StringVar(&f.owner, "org", "", "the key's organisation, by its short name or id (default: that of the first admin)")
 	x.Uint64Var(&f.day, "quota-day", 0,
 		"maximum number of certificates per UTC day (default: the organisation's quota)")
 	x.Uint64Var(&f.total, "quota-total", 0,
@@ -137,7 +137,7 @@ func (f *keyForm) run(cmd *cobra.Command, s *signing.Session, path string) (*cli
 
 // begin returns a registration with the owner, the quotas and the dates filled in.
 func (f *keyForm) begin(s *signing.Session) (*ledger.LineKey, error) {
-	owner, err := s.Organisation(f.owner)
+	owner, err := s.OrganisationOrOwner(f.owner)
 	if err != nil {
 		return nil, err
 	}

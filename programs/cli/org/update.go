@@ -139,14 +139,7 @@ func (f *updateForm) changeAdmins(s *signing.Session) (*cli.Summary, error) {
 		return nil, input.Usage(fmt.Errorf("--needed %d --of %d is invalid; "+
 			"--needed must be at least 1 and at most --of", f.needed, f.of))
 	}
-	if f.org == "" {
-		owner, err := s.Owner()
-		if err != nil {
-			return nil, err
-		}
-		f.org = owner.String()
-	}
-	o, err := s.Organisation(f.org)
+	o, err := s.OrganisationOrOwner(f.org)
 	if err != nil {
 		return nil, err
 	}

@@ -239,6 +239,18 @@ func (s *Session) Owner() (ledger.OrgID, error) {
 	return key.Owner, nil
 }
 
+// OrganisationOrOwner returns the organisation with a short name or id. If name is empty, it returns that of Owner.
+func (s *Session) OrganisationOrOwner(name string) (*client.Organisation, error) {
+	if name == "" {
+		owner, err := s.Owner()
+		if err != nil {
+			return nil, err
+		}
+		name = owner.String()
+	}
+	return s.Organisation(name)
+}
+
 // Transact submits the operations in one transaction and returns their verified results. With --offer, it calls
 // WriteOffer instead.
 func (s *Session) Transact(bodies [][]byte, mode ledger.Mode, parties ...ledger.OrgID) ([]ledger.Verdict, error) {

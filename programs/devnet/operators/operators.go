@@ -170,7 +170,7 @@ func (l *launcher) start(ctx context.Context, org client.Organisation) (*Operato
 		return nil, err
 	}
 	// The consortium must start even if an operator has revoked its service key or narrowed its rights.
-	return &Operator{Service: s, Name: org.Name, Config: cfg}, s.WaitReady(ctx, "service_key", "contract_rights")
+	return &Operator{Service: s, Name: org.Name, Config: cfg}, s.WaitReady(ctx)
 }
 
 // configure creates an operator's service, or updates the configuration of an earlier run. A service keeps its ports,

@@ -41,7 +41,10 @@ type Env struct {
 	Ledger  *client.Client
 	// Mirror is the service's only copy of the log. It has the operator's CAs' certificates and the records of the
 	// hooks in programs/operator/mirror.go.
-	Mirror     *mirror.Mirror
+	Mirror *mirror.Mirror
+	// Changes returns a number that grows when the members approve a proposal, or the operator's admins change a CA or
+	// a key. Pass it to daemon.Watch.
+	Changes    func() uint64
 	ServiceKey ledger.Signer
 	Issuer     enroll.Issuer
 	// Credentials are those with which the operator's own systems enrol.

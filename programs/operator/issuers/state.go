@@ -3,7 +3,9 @@ package issuers
 import (
 	"crypto"
 	"crypto/x509"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
@@ -203,6 +205,26 @@ func (s *State) Directory() (d ca.Directory) {
 		}
 	}
 	return d
+}
+
+// CheckRootCRLs returns an error if the CRL of a root has expired, or if a root has none although the certificate of a
+// current issuer points to one below the service's URL.
+func (s *State) CheckRootCRLs(serviceURL string, now time.Time) error {
+	const next = "sign one with quorate authority root crl, and run quorate authority root install"
+	served := func(url string) bool { return strings.HasPrefix(url, serviceURL+"/") }
+	for _, i := range s.Issuers {
+		if !i.Used() || !i.current(now) || len(i.Chain) < 2 {
+			continue
+		}
+		switch root := s.Root(i.rootID()); {
+		case root.CRL == nil && slices.ContainsFunc(i.Chain[len(i.Chain)-2].CRLDistributionPoints, served):
+			return fmt.Errorf("root %s has no CRL; %s", root.ID, next)
+		case root.CRL != nil && now.After(root.CRL.NextUpdate):
+			return fmt.Errorf("the CRL of root %s expired at %s; %s",
+				root.ID, root.CRL.NextUpdate.Format(time.RFC3339), next)
+		}
+	}
+	return nil
 }
 
 // Expiries lists the issuers, roots, root CRLs and cross-certificates that are not retired.

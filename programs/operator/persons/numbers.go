@@ -21,7 +21,8 @@ func (c *Component) mountNumbers(env *component.Env) {
 	c.Numbers = numbers.New(numbers.Config{DB: env.DB, Secrets: env.Secrets, Ledger: c.Ledger, Now: env.Now})
 	var tried atomic.Bool // A failure to record the ranges leaves numbers unverified, but must not stop logins.
 	env.Go(func(ctx context.Context) {
-		daemon.Every(ctx, env.Logger, "record the number ranges", time.Minute, func(ctx context.Context) error {
+		const what = "record the number ranges"
+		daemon.Watch(ctx, env.Logger, what, time.Minute, env.Changes, func(ctx context.Context) error {
 			defer tried.Store(true)
 			namespaces, err1 := env.Ledger.Registry().Namespaces(ctx)
 			organisations, err2 := env.Ledger.Registry().Organisations(ctx)

@@ -1,0 +1,199 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/mirror"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/quota"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/programs/operator/signin"
+)
+
+// statusInterval is the longest time between two reads of the service's status on the ledger.
+const statusInterval = 30 * time.Second
+
+// The names of the checks that a ledgerStatus answers.
+const (
+	keyCheck       = "service_key"     // the key can sign nothing, not even a revocation
+	issuanceCheck  = "issuance"        // the organisation, its CA or a quota stops new certificates
+	contractsCheck = "contracts"       // a contract that the service calls is missing or paused
+	rightsCheck    = "contract_rights" // the key lacks a right or a role in one
+)
+
+// A ledgerStatus is what one node reports about the service's key, organisation, CA and contracts.
+type ledgerStatus struct {
+	faults  map[string]error // by the name of the check that fails
+	keyEnds time.Time
+	quotas  []daemon.Quota
+}
+
+// changesHook returns a hook that counts the log entries that may change what an organisation may do. It keeps no
+// records, because the count only tells the service when to read the nodes again.
+func changesHook(owner ledger.OrgID, changes *atomic.Uint64) mirror.Hook {
+	return mirror.Hook{Name: "changes", Apply: func(_ *mirror.Tx, e *mirror.Entry) error {
+		switch e.Args.(type) {
+		case *ledger.Vote:
+			if e.Op.Effects.Decision == ledger.Approved {
+				changes.Add(1)
+			}
+		case *ledger.BulkRevocation:
+			changes.Add(1)
+		case *ledger.CA, *ledger.CallRightChange:
+			if of := e.Op.Effects.Owner; of != nil && *of == owner {
+				changes.Add(1)
+			}
+		}
+		return nil
+	}}
+}
+
+// watchLedger adds the checks of a ledgerStatus, and the expiry and the quotas of the service key. The checks are
+// warnings, because CRLs and OCSP work without what they check. They pass until a node has answered, because the check
+// "ledger" covers that.
+func (s *Service) watchLedger(cfg *Config, ca *issuingCAs) {
+	var status atomic.Pointer[ledgerStatus]
+	status.Store(new(ledgerStatus))
+	for _, name := range []string{keyCheck, issuanceCheck, contractsCheck, rightsCheck} {
+		s.Warning(name, func(context.Context) error { return status.Load().faults[name] })
+	}
+	s.Quotas(func(context.Context) []daemon.Quota { return status.Load().quotas })
+	s.Expires(func(context.Context) []daemon.Expiry {
+		return []daemon.Expiry{{Kind: "service_key", At: status.Load().keyEnds}}
+	})
+	read := func(ctx context.Context, node *client.Client) (*ledgerStatus, error) {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		issuer := ledger.Sum(ca.State().Issuers[0].Chain[0].Raw)
+		return readStatus(ctx, node, s.Env.ServiceKey.KeyID(), issuer, cfg.calledContracts(), s.Now())
+	}
+	s.Go(func(ctx context.Context) {
+		const what = "read the service's status on the ledger"
+		daemon.Watch(ctx, s.Log, what, statusInterval, s.Env.Changes, func(ctx context.Context) error {
+			next, err := askStatus(ctx, s.Env.Ledger, read)
+			if err != nil {
+				return err
+			}
+			before := status.Swap(next)
+			for name, fault := range next.faults {
+				if before.faults[name] == nil {
+					s.Log.Error("the ledger will refuse the service", "check", name, "error", fault)
+				}
+			}
+			return nil
+		})
+	})
+}
+
+// calledContracts returns the standard contracts that the service and its enabled components call.
+func (c *Config) calledContracts() (names []string) {
+	enabled := func(name string) bool { return !slices.Contains(c.Disabled, name) }
+	if !enabled("persons") { // The other identity components need this one.
+		return []string{"audit"}
+	}
+	names = []string{"audit", "persons", "consent", "numbers"}
+	if enabled(signin.Name) && c.Components[signin.Name] != nil {
+		names = append(names, "apps", "endpoints")
+	}
+	for _, name := range []string{"credentials", "match"} {
+		if enabled(name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// askStatus reads the service's status. Records have no proofs, so a fault counts only if no more nodes deny it than
+// report it. Otherwise one member could take the service out of its load balancer.
+func askStatus(
+	ctx context.Context, c *client.Client, read func(context.Context, *client.Client) (*ledgerStatus, error),
+) (*ledgerStatus, error) {
+	first, err := read(ctx, c)
+	if err != nil || len(first.faults) == 0 {
+		return first, err
+	}
+	nodes, err := c.PerNode()
+	if err != nil || len(nodes) == 1 {
+		return first, err
+	}
+	var others []*ledgerStatus
+	for _, node := range nodes {
+		if status, err := read(ctx, node); err == nil {
+			others = append(others, status)
+		}
+	}
+	for name := range maps.Clone(first.faults) {
+		deniers := slices.DeleteFunc(slices.Clone(others), func(s *ledgerStatus) bool { return s.faults[name] != nil })
+		if 2*len(deniers) > len(others) {
+			delete(first.faults, name)
+			first.keyEnds, first.quotas = deniers[0].keyEnds, deniers[0].quotas
+		}
+	}
+	return first, nil
+}
+
+// readStatus reads the status of a service key, and of the CA whose certificate has the hash issuer.
+func readStatus(
+	ctx context.Context, node *client.Client, id, issuer ledger.Hash, contracts []string, now time.Time,
+) (*ledgerStatus, error) {
+	get, key, org := record.GetterOf(ctx, node), new(record.RegisteredKey), new(record.Org)
+	if _, err := get.Into(record.KindRegistry, id[:], key); err != nil || key.Line == nil {
+		return &ledgerStatus{faults: map[string]error{keyCheck: errors.New("the service key is not registered")}}, err
+	}
+	if _, err := get.Into(record.KindOrg, key.Owner[:], org); err != nil {
+		return nil, err
+	}
+	ca, caKey, caErr := readCA(get, issuer)
+	ofKey, keyErr := quota.OfKey(get, id, key, org.Name, now)
+	ofOrg, orgErr := quota.OfOrganisation(get, key.Owner, org, org.Name, now)
+	used, usedErr := quota.UsedAllowance(ctx, node, key.Owner, org, now)
+	called, calledErr := readContracts(get, id, key, contracts)
+	if err := errors.Join(caErr, keyErr, orgErr, usedErr, calledErr); err != nil {
+		return nil, err
+	}
+	allowance := daemon.Quota{Kind: "organisation_bytes", Name: org.Name, Used: used, Limit: org.Allowance()}
+	status := &ledgerStatus{quotas: append(slices.Concat(ofOrg, ofKey), allowance)}
+	if key.Line.Expires != 0 {
+		status.keyEnds = key.Line.Expires.Time()
+	}
+	status.faults = map[string]error{
+		keyCheck:       checkKey(key, org, now),
+		issuanceCheck:  cmp.Or(checkOrganisation(org), checkIssuingCA(ca, caKey, org), checkQuotas(status.quotas)),
+		contractsCheck: called.checkAvailable(),
+		rightsCheck:    called.checkRights(),
+	}
+	maps.DeleteFunc(status.faults, func(_ string, fault error) bool { return fault == nil })
+	return status, nil
+}
+
+// readCA returns the records of a CA certificate and of its key. They are nil if the CA is not registered.
+func readCA(get record.Getter, id ledger.Hash) (*record.CA, *record.RegisteredKey, error) {
+	ca, key := new(record.CA), new(record.RegisteredKey)
+	if found, err := get.Into(record.KindCA, id[:], ca); !found || err != nil {
+		return nil, nil, err
+	}
+	_, err := get.Into(record.KindRegistry, ca.Key[:], key)
+	return ca, key, err
+}
+
+// followHomeDomain gives the CAs the home domain of the operator's first PLMN, as soon as it has one.
+func (s *Service) followHomeDomain(ca *issuingCAs) {
+	s.Go(func(ctx context.Context) {
+		const what = "read the operator's PLMNs"
+		daemon.Watch(ctx, s.Log, what, time.Minute, s.Env.Changes, func(ctx context.Context) error {
+			all, err := s.Env.Ledger.Registry().Namespaces(ctx)
+			if err == nil {
+				ca.homeDomain.Store(homeDomain(all, s.Env.Organisation.ID))
+			}
+			return err
+		})
+	})
+}
