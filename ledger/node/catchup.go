@@ -220,7 +220,7 @@ func (t peerTiles) ReadTile(tile tlog.Tile) ([]byte, error) {
 }
 
 // awaitAdmission keeps trying to catch up until this node's member is in the active member set. The other members
-// accept its connections once that set is active.
+// give it the log once they have admitted it.
 func (c *catchUp) awaitAdmission(ctx context.Context) {
 	for c.roster.members().ByName(c.cfg.Member) == nil && c.failure.cause() == nil {
 		c.exchange.discoverMemberSets(ctx)

@@ -72,6 +72,10 @@ type Config struct {
 	// Recovery is unsafe if another copy of the member is still running. In that case, rotate the member's keys.
 	Rejoin bool
 
+	// AcceptedDecision returns the log index up to which a candidate's owner has accepted the members' decisions. The
+	// node asks before each attempt to join, and waits while there is a later one. If it is nil, the node accepts all.
+	AcceptedDecision func() uint64
+
 	// Withheld is how long a revocation may be pending before this member stops following the leader. After six times
 	// as long, the member also stops renewing its cosignature. The default is 10 s. The time after which a leader
 	// that orders nothing at all is replaced is 1.6 times as long.

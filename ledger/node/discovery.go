@@ -82,8 +82,8 @@ func parseSets(raw []byte, known *ledger.MemberSet) ([]*ledger.MemberSet, error)
 // one. A node that was offline, was wiped or is new may know few of the current members, and none of their current
 // keys. The requests need no authentication, because the sets are signed.
 //
-// It returns true if a peer offered a set that too few members confirm so far.
-func (x *exchange) discoverMemberSets(ctx context.Context) (doubted bool) {
+// If a peer offered a set that too few members confirm so far, it returns how many changes away that set is.
+func (x *exchange) discoverMemberSets(ctx context.Context) (doubted int) {
 	s := x.roster.sets.Load()
 	for _, peer := range x.cfg.Network.Addressed() {
 		raw, err := x.peers.getUnauthenticated(ctx, peer, setsFrom(s.set), ledger.MaxMemberChain)
@@ -110,7 +110,7 @@ func (x *exchange) discoverMemberSets(ctx context.Context) (doubted bool) {
 		}
 		if !followed {
 			x.cfg.Log.Info("too few members confirm a newer member set", "set", next.newest.Number, "peer", peer)
-			doubted = true
+			doubted = max(doubted, len(sets)-1)
 			continue
 		}
 		// the log advanced in the meantime; the next call starts from there
@@ -126,11 +126,19 @@ func (x *exchange) discoverMemberSets(ctx context.Context) (doubted bool) {
 // confirmMemberSet reports whether the last of sets became active. Its signatures do not prove that, because a change
 // can be approved and then withdrawn during its delay. More members must confirm the set than can be dishonest in it or
 // in the previous set. The node asks the new set's members, because few of the previous ones may remain.
+//
+// The word of the set's newcomer does not count, because every candidate has the signed set. It must show a proof.
 func (p *peers) confirmMemberSet(ctx context.Context, sets []*ledger.MemberSet) bool {
 	known, before, last := sets[0], sets[len(sets)-2], sets[len(sets)-1]
 	id, shown := ledger.Sum(ledger.Encode(last)), uint64(0)
 	for _, m := range last.Members {
 		if m.Name == p.cfg.Member {
+			continue
+		}
+		if before.ByNumber(m.Number) == nil {
+			if p.checkActive(ctx, m.Name, last, before) == nil {
+				shown++
+			}
 			continue
 		}
 		theirs, err := p.setsAfter(ctx, m.Name, known)
@@ -140,6 +148,52 @@ func (p *peers) confirmMemberSet(ctx context.Context, sets []*ledger.MemberSet) 
 		}
 	}
 	return shown > max(uint64(len(before.Members))-before.Quorum, uint64(len(last.Members))-last.Quorum)
+}
+
+// checkActive checks that the last epoch of a peer's log names set, and that a quorum of set or of the one before has
+// cosigned that log.
+func (p *peers) checkActive(ctx context.Context, peer string, set, before *ledger.MemberSet) error {
+	ctx, cancel := context.WithTimeout(ctx, peerPostTimeout)
+	defer cancel()
+	note, err := p.do(ctx, "GET", peer, pathHead, nil, tlog.MaxNote)
+	if err != nil {
+		return err
+	}
+	head, err := final.VerifyBy(set, note)
+	if err != nil {
+		head, err = final.VerifyBy(before, note)
+	}
+	if err != nil {
+		return err
+	}
+	raw, err := provenEntry(peerTiles{ctx, p, peer}, head.Size-1, head.Checkpoint)
+	if err != nil {
+		return err
+	}
+	entry, err := ledger.ParseEntry(raw)
+	if err != nil || entry.Epoch == nil || entry.Epoch.MemberSet != ledger.Sum(ledger.Encode(set)) {
+		return errors.Join(fmt.Errorf("the log of %s does not end with member set %d", peer, set.Number), err)
+	}
+	return nil
+}
+
+// provenEntry reads a log entry from untrusted tiles, and verifies that it is in the tree of cp.
+func provenEntry(tiles tlog.TileReader, index uint64, cp tlog.Checkpoint) ([]byte, error) {
+	tile, _ := tlog.TileAt(tlog.EntriesLevel, index/tlog.TileWidth, cp.Size)
+	data, err := tiles.ReadTile(tile)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := tlog.SplitBundle(data)
+	if err != nil || uint64(len(entries)) <= index%tlog.TileWidth {
+		return nil, errors.Join(fmt.Errorf("bundle %d lacks entry %d", tile.Index, index), err)
+	}
+	path, err := tlog.InclusionProof(tiles, index, cp.Size)
+	if err != nil {
+		return nil, err
+	}
+	entry := entries[index%tlog.TileWidth]
+	return entry, tlog.VerifyInclusion(path, index, cp.Size, tlog.LeafHash(entry), cp.Root)
 }
 
 // confirmRemoval handles a peer's claim that this member was removed. It stops the node if the signed member sets show

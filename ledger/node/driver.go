@@ -39,6 +39,7 @@ type driver struct {
 	evidence    *evidence
 	ordering    *ordering
 	guard       *guard
+	candidacy   *candidacy
 
 	// Any goroutine may use these fields.
 	last        atomic.Pointer[order.Ordered]     // the last durable block

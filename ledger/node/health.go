@@ -68,7 +68,7 @@ func (d *driver) loopHealth() (h wire.Health) {
 	ch := d.machine.Head().Channel()
 	h.MemberSet = d.roster.members().Number
 	if row := d.roster.members().ByName(d.cfg.Member); row == nil && d.removedAt.IsZero() {
-		h.Error = "this node is not a member yet; waiting for the consortium to admit it"
+		h.Error = d.candidacy.status()
 	} else if row == nil {
 		h.Error = fmt.Sprintf("this member was removed by member set %d", d.roster.members().Number)
 	} else if err := d.keyring.haveKeys(); err != nil {

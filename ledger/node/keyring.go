@@ -72,8 +72,10 @@ func (ring *keyring) keyIn(m *ledger.MemberSet, purpose uint64) crypto.Signer {
 
 // haveKeys returns ErrKeys if the node lacks a key that the newest verified member set assigns to this member. A node
 // that is not yet a member needs no keys.
-func (ring *keyring) haveKeys() error {
-	m := ring.roster.sets.Load().newest
+func (ring *keyring) haveKeys() error { return ring.haveKeysIn(ring.roster.sets.Load().newest) }
+
+// haveKeysIn is like haveKeys for the set m.
+func (ring *keyring) haveKeysIn(m *ledger.MemberSet) error {
 	if m.ByName(ring.cfg.Member) == nil {
 		return nil
 	}

@@ -53,6 +53,8 @@ type Member struct {
 	catchUp     *catchUp
 	intake      *intake
 	watchdog    *watchdog
+	door        *doorkeeper
+	candidacy   *candidacy
 
 	app    app          // the template for the application of each log's orderer
 	server *http.Server // serves the peers

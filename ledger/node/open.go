@@ -89,9 +89,11 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 	postQuantum := &postQuantum{cfg: cfg, store: store, roster: roster, peers: peers,
 		signing: share.NewSlots(inboundPerPeer*2*ledger.MaxMembers, inboundPerPeer)}
 
+	candidacy := &candidacy{cfg: cfg, store: store, failure: failure, roster: roster, keyring: keyring, peers: peers}
+
 	driver := &driver{cfg: cfg, store: store, continued: continued, loop: loop, tips: tips, facts: facts,
 		pause: pause, revocations: revocations, waiters: waiters, failure: failure, roster: roster, keyring: keyring,
-		peers: peers, exchange: exchange, evidence: evidence, ordering: ordering, guard: guard,
+		peers: peers, exchange: exchange, evidence: evidence, ordering: ordering, guard: guard, candidacy: candidacy,
 		ticked: make(chan struct{}, 1), missing: make(chan commit.FetchBlock), upgrade: upgradeWatch{log: cfg.Log}}
 
 	catchUp := &catchUp{cfg: cfg, loop: loop, tasks: tasks, failure: failure, roster: roster, peers: peers,
@@ -104,16 +106,18 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 	app := app{cfg: cfg, loop: loop, facts: facts, parsed: parsed, pause: pause, waiters: waiters, roster: roster,
 		peers: peers, keyring: keyring, evidence: evidence, ordering: ordering, driver: driver, catchUp: catchUp,
 		warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	door := &doorkeeper{cfg: cfg, store: store, failure: failure, keyring: keyring, peers: peers, driver: driver,
+		intake: intake, requests: share.NewSlots(requestsPerCandidate*maxCandidates, requestsPerCandidate)}
 	peerAPI := &peerAPI{cfg: cfg, store: store, loop: loop, idle: idle, roster: roster, peers: peers,
 		exchange: exchange, evidence: evidence, ordering: ordering, postQuantum: postQuantum, driver: driver,
-		intake: intake, inbound: share.NewSlots(inboundPerPeer*ledger.MaxMembers, inboundPerPeer),
+		intake: intake, door: door, inbound: share.NewSlots(inboundPerPeer*ledger.MaxMembers, inboundPerPeer),
 		announcing: share.NewSlots(ledger.MaxAnnouncements, 1)}
 	return &Member{cfg: cfg, store: store, continued: continued, loop: loop, tasks: tasks, tips: tips,
 		parsed: parsed, revocations: revocations, waiters: waiters, failure: failure, roster: roster, keyring: keyring,
 		peers: peers, announcer: announcer, exchange: exchange, evidence: evidence, ordering: ordering, guard: guard,
 		postQuantum: postQuantum, driver: driver, catchUp: catchUp, intake: intake, watchdog: watchdog,
 		Reader: store.Reader, contracts: contracts, app: app, server: cfg.Network.ServeHTTP(peerAPI.handler()),
-		following: newTasks(), started: cfg.Now()}
+		door: door, candidacy: candidacy, following: newTasks(), started: cfg.Now()}
 }
 
 // load reads everything that restricts what the member may sign or serve, and then creates the commit machine. It
@@ -209,6 +213,7 @@ func (m *Member) start(ctx context.Context, begun []*ledger.Block) (err error) {
 func (m *Member) startPeers() {
 	m.exchange.start(m.driver.receive)
 	m.tasks.start(func() { m.catchUp.fetchMissingBlocks(m.tasks.ctx) })
+	m.tasks.start(func() { m.door.watch(m.tasks.ctx) })
 	requests := m.cfg.Network.Streams(peer.Exchange)
 	m.tasks.start(func() { _ = m.server.Serve(requests) })
 	if m.cfg.Listen == nil {
@@ -231,5 +236,9 @@ func (m *Member) startSigning(ctx context.Context, begun []*ledger.Block) error 
 		return err
 	}
 	m.tasks.start(func() { m.catchUp.awaitAdmission(m.tasks.ctx) })
-	return m.order(ctx)
+	if err := m.order(ctx); err != nil {
+		return err
+	}
+	m.tasks.start(func() { m.candidacy.run(m.tasks.ctx) }) // A candidate that cannot order blocks must not join.
+	return nil
 }

@@ -33,6 +33,7 @@ type peerAPI struct {
 	postQuantum *postQuantum
 	driver      *driver
 	intake      *intake
+	door        *doorkeeper
 
 	inbound    *share.Slots // concurrency slots for bundles
 	announcing *share.Slots // concurrency slots for announcements
@@ -58,11 +59,17 @@ func (api *peerAPI) handler() http.Handler {
 	mux.HandleFunc("GET "+pathMembers, api.serveMembers)
 	mux.HandleFunc("GET "+pathPosition+"{log}/{index}", api.servePosition)
 	mux.HandleFunc("GET "+pathBlock+"{hash}", api.forMembers(api.serveBlock))
+	candidates := api.candidateRoutes()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.WithContext(share.WithClient(r.Context(), peer.Of(r.Context())))
 		w.Header().Set("Date", api.cfg.Now().UTC().Format(http.TimeFormat)) // the peer compares its clock with this
-		api.peers.versions.note(peer.Of(r.Context()), r.Header.Get(headerProtocolVersion))
 		w.Header().Set(headerProtocolVersion, strconv.FormatUint(ledger.NewestProtocolVersion, 10))
-		mux.ServeHTTP(w, r.WithContext(share.WithClient(r.Context(), peer.Of(r.Context()))))
+		if _, candidate := peer.CandidateOf(r.Context()); candidate {
+			candidates.ServeHTTP(w, r)
+			return
+		}
+		api.peers.versions.note(peer.Of(r.Context()), r.Header.Get(headerProtocolVersion))
+		mux.ServeHTTP(w, r)
 	})
 }
 

@@ -58,8 +58,10 @@ func (p *peers) do(ctx context.Context, method, peer, path string, body []byte, 
 		return nil, err
 	}
 	defer resp.Body.Close()
-	p.clocks.note(peer, resp.Header.Get("Date"))
-	p.versions.note(peer, resp.Header.Get(headerProtocolVersion))
+	if p.roster.sets.Load().newest.ByName(peer) != nil { // A candidate has no say in whether this clock is wrong.
+		p.clocks.note(peer, resp.Header.Get("Date"))
+		p.versions.note(peer, resp.Header.Get(headerProtocolVersion))
+	}
 	return readAnswer(resp, peer, limit)
 }
 

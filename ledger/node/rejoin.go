@@ -107,8 +107,9 @@ var ErrRolledBack = errors.New("the directory is older than what this member has
 // It queries the peers that have not answered yet, and reports whether enough have now answered.
 func (r *recall) ask(ctx context.Context) (enough bool, err error) {
 	// A sole member is its own quorum, so a directory from before others joined would fork the log. The member cannot
-	// wait for its configured peers, because it also has their addresses before they join.
-	if len(r.roster.others()) == 0 && r.exchange.discoverMemberSets(ctx) {
+	// wait for its configured peers, because it also has their addresses before they join. Any candidate
+	// can show the next set, but the one after it has been signed only if the next one became active.
+	if len(r.roster.others()) == 0 && r.exchange.discoverMemberSets(ctx) > 1 {
 		return false, nil
 	}
 	for _, peer := range r.roster.others() {

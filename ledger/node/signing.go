@@ -100,7 +100,7 @@ func (d *driver) newRecall() *recall {
 // peers what it has signed. The argument diverged is the result of divergence.
 func (d *driver) openFirstMachine(ctx context.Context, st *state.State, f *layout.Final, diverged error) error {
 	// A recovering member may have only the keys of a later member set, and may start before that set can be confirmed.
-	for d.rejoins && d.exchange.discoverMemberSets(ctx) && d.keyring.haveKeys() != nil {
+	for d.rejoins && d.exchange.discoverMemberSets(ctx) > 0 && d.keyring.haveKeys() != nil {
 		if !sleep(ctx, catchUpPause, nil) {
 			return ctx.Err()
 		}

@@ -197,8 +197,7 @@ func (r *Raft) step(engine *raft.Raft) error {
 		return err
 	}
 	change := next(f.Configuration().Servers, names, func(name string) bool {
-		stored := r.transport.progress.get(name)
-		return stored > 0 && stored+2*maxEntries >= engine.AppliedIndex()
+		return hasCaughtUp(r.transport.progress.get(name), engine.AppliedIndex())
 	})
 	if change == nil {
 		return nil
@@ -210,6 +209,10 @@ func (r *Raft) step(engine *raft.Raft) error {
 	}
 	return r.await(r.ctx, change(engine, r.cfg.Stuck))
 }
+
+// hasCaughtUp reports whether a member that has acknowledged the Raft index stored may vote. A member that has never
+// answered has not caught up, however short the log is.
+func hasCaughtUp(stored, applied uint64) bool { return stored > 0 && stored+2*maxEntries >= applied }
 
 // next returns the next configuration change, or nil. It adds new members as non-voters, promotes them when they have
 // caught up, and then removes members that have left.

@@ -92,6 +92,17 @@ func TestNextChange(t *testing.T) {
 	}
 }
 
+func TestSilentMemberHasNotCaughtUp(t *testing.T) {
+	for _, x := range []struct {
+		stored, applied uint64
+		want            bool
+	}{{0, 3, false}, {1, 3, true}, {84, 100, true}, {83, 100, false}} {
+		if got := hasCaughtUp(x.stored, x.applied); got != x.want {
+			t.Errorf("with %d of %d entries: got %t", x.stored, x.applied, got)
+		}
+	}
+}
+
 // TestIsolateConfiguration checks that a configuration entry is never sent together with other entries.
 func TestIsolateConfiguration(t *testing.T) {
 	log := func(types ...raft.LogType) (out []*raft.Log) {

@@ -29,13 +29,10 @@ func (held announced) replacedBy(a ledger.Announcement, key string, now ledger.M
 // announcingKey returns the SPKI of the key that must sign a member's announcements, or "" if there is none. The caller
 // must hold n.mu.
 func (n *Network) announcingKey(member string) string {
-	switch {
-	case member == n.self:
+	if member == n.self {
 		return string(n.cert.Leaf.RawSubjectPublicKeyInfo)
-	case n.keys[member] != "":
-		return n.keys[member]
 	}
-	return n.incoming[member]
+	return n.exchangeKey(member)
 }
 
 // Announcements returns the announcements that this node keeps, including its own, sorted by member.
@@ -65,8 +62,8 @@ func (n *Network) Restore(stored []ledger.Announcement) {
 }
 
 // Learn keeps each announcement that is newer than the one it has, is not dated in the future, and is signed with the
-// member's TLS key in the newest or the pending member set. It ignores the others, because an honest peer may know
-// other member sets or have another time. The list may come from anybody.
+// member's TLS key in the newest or the pending member set, or with the admitted candidate's. It ignores the others,
+// because an honest peer may know other member sets or have another time. The list may come from anybody.
 func (n *Network) Learn(list []ledger.Announcement) {
 	now := ledger.MillisOf(n.now())
 	for _, a := range list {

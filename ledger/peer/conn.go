@@ -9,10 +9,11 @@ import (
 // Conn is a TLS connection to an authenticated member.
 type Conn struct {
 	*tls.Conn
-	peer     string
-	protocol string
-	n        *Network
-	raw      net.Conn
+	peer      string
+	candidate string // the peer's SPKI, if it connected to this node as a candidate
+	protocol  string
+	n         *Network
+	raw       net.Conn
 }
 
 // Peer returns the name of the member at the other end.

@@ -36,8 +36,8 @@ func (n *Network) reach(ctx context.Context, protocol, member string, proved boo
 func (n *Network) dial(ctx context.Context, protocol, member string, proved bool) (*Conn, error) {
 	n.mu.Lock()
 	key, addresses := n.keys[member], n.addressesOf(member)
-	if key == "" && protocol == Exchange {
-		key = n.incoming[member]
+	if protocol == Exchange {
+		key = n.exchangeKey(member)
 	}
 	n.mu.Unlock()
 	switch {

@@ -10,13 +10,16 @@ import (
 	"time"
 )
 
-// peerKey is the context key for the peer's name.
+// peerKey is the context key for the peer's connection.
 type peerKey struct{}
 
-// Of returns the name of the member that sent a request, or "" if the request did not come through ServeHTTP.
+// Of returns the name of the member or candidate that sent a request, or "" if the request did not come through
+// ServeHTTP.
 func Of(ctx context.Context) string {
-	name, _ := ctx.Value(peerKey{}).(string)
-	return name
+	if c, ok := ctx.Value(peerKey{}).(*Conn); ok {
+		return c.peer
+	}
+	return ""
 }
 
 // Client returns an HTTP client for URLs of the form http://MEMBER/path, which it sends over the Exchange protocol. The
@@ -80,12 +83,18 @@ func (n *Network) ServeHTTP(h http.Handler) *http.Server {
 			if Of(r.Context()) == "" {
 				panic(http.ErrAbortHandler) // close the connection without a response
 			}
+			if key := r.Context().Value(peerKey{}).(*Conn).candidate; key != "" {
+				if candidate, still := n.candidateWith(key); still {
+					h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), candidateKey{}, candidate)))
+					return
+				}
+			}
 			n.noteRequest(Of(r.Context()))
 			h.ServeHTTP(w, r)
 		}),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			if c, ok := c.(*Conn); ok && c.n == n && c.protocol == Exchange {
-				return context.WithValue(ctx, peerKey{}, c.peer)
+				return context.WithValue(ctx, peerKey{}, c)
 			}
 			return ctx
 		},

@@ -94,6 +94,9 @@ type Network struct {
 	open     map[io.Closer]connInfo // everything that Close must close
 	streams  map[string]*streams    // by ALPN name
 
+	candidates map[string]Candidate // by SPKI; guarded by mu
+	admitted   Candidate            // zero if there is none; guarded by mu
+
 	// These maps are by member name, and mu guards them too.
 	announced map[string]announced
 	failed    map[string]string    // the address at which a connection last failed
@@ -247,7 +250,7 @@ func (n *Network) closeRetired() {
 	defer n.mu.Unlock()
 	for c, m := range n.open {
 		name := n.names[m.key]
-		if m.key == "" || name != "" && (n.keys[name] == m.key || m.protocol == Exchange) {
+		if m.key == "" || name != "" && (n.keys[name] == m.key || m.protocol == Exchange) || n.allowsCandidate(m) {
 			continue
 		}
 		n.log.Info("closing a connection that uses a retired key", "peer", name, "protocol", m.protocol)

@@ -42,3 +42,47 @@ func TestAllowPending(t *testing.T) {
 	a.AllowPending(nil)
 	strangers(peer.Exchange, "does not belong to a member")
 }
+
+// TestAllowCandidates checks that a candidate never gets Raft, and is dialled only while it is admitted.
+func TestAllowCandidates(t *testing.T) {
+	c := ledgertest.Bootstrap(3, 4)
+	s := newMembers(t, c, nil, "ca-a", "ca-d")
+	a, d := s[0], s[1]
+	three := *c.Set
+	three.Members = three.Members[:3]
+	if err := a.Follow(&three, nil); err != nil {
+		t.Fatal(err)
+	}
+	atA, atD := a.Streams(peer.Exchange), d.Streams(peer.Exchange)
+	a.Streams(peer.Raft)
+	d.Streams(peer.Raft)
+	a.serve()
+	d.serve()
+	candidate := peer.Candidate{Name: "ca-d", Key: string(c.SPKI("ca-d/tls"))}
+	a.AllowCandidates([]peer.Candidate{candidate})
+	hello(t, d, a, peer.Exchange, atA)
+	if _, err := a.Dial(testContext(t), peer.Exchange, "ca-d"); err == nil {
+		t.Error("ca-a dials a candidate that is not admitted")
+	}
+
+	candidate.Admitted = true
+	a.AllowCandidates([]peer.Candidate{candidate})
+	hello(t, a, d, peer.Exchange, atD)
+	if _, err := a.Dial(testContext(t), peer.Raft, "ca-d"); err == nil {
+		t.Error("ca-a dials a candidate for Raft")
+	}
+	if conn, err := d.Dial(testContext(t), peer.Raft, "ca-a"); err == nil {
+		awaitClosed(t, conn)
+	}
+	a.awaitWarning(t, "is not in the active member set")
+
+	conn, err := d.Dial(testContext(t), peer.Exchange, "ca-a")
+	if err == nil {
+		_, err = atA.Accept()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.AllowCandidates(nil)
+	awaitClosed(t, conn)
+}

@@ -111,17 +111,22 @@ func (n *Network) accepted(raw net.Conn, tc *tls.Conn) (*Conn, *streams, error) 
 	if n.ctx.Err() != nil {
 		return nil, nil, net.ErrClosed
 	}
+	c, limit := &Conn{Conn: tc, peer: peer, protocol: s.protocol, n: n, raw: raw}, maxAccepted
+	member, _ := n.memberWith(key)
+	if member == "" {
+		c.candidate, limit = key, maxAcceptedOfCandidate
+	}
 	have := 0
 	for _, m := range n.open {
-		if m.from == peer {
+		if m.from == peer && (member != "" || m.key == key) { // Candidates may share a name.
 			have++
 		}
 	}
-	if have >= maxAccepted {
+	if have >= limit {
 		return nil, nil, fmt.Errorf("%s has %d connections open already", peer, have)
 	}
 	n.open[raw] = connInfo{key: key, protocol: cs.NegotiatedProtocol, from: peer}
-	return &Conn{Conn: tc, peer: peer, protocol: s.protocol, n: n, raw: raw}, s, nil
+	return c, s, nil
 }
 
 // refused logs a rejected connection, at most once a minute per client and reason, and at most maxRefusals times a

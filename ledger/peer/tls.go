@@ -95,6 +95,11 @@ func (n *Network) own() []tls.Certificate {
 func (n *Network) named(key string) (name string, current bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	return n.memberWith(key)
+}
+
+// memberWith is like named. The caller must hold n.mu.
+func (n *Network) memberWith(key string) (name string, current bool) {
 	if name = n.names[key]; name == "" {
 		for member, incoming := range n.incoming {
 			if incoming == key {
@@ -114,13 +119,17 @@ func keyOf(cs tls.ConnectionState) (string, error) {
 	return string(cs.PeerCertificates[0].RawSubjectPublicKeyInfo), nil
 }
 
-// nameOf returns the member that the peer authenticated as, or an error if its key is not allowed on this protocol.
+// nameOf returns the member or candidate that the peer authenticated as, or an error if its key is not allowed on this
+// protocol.
 func (n *Network) nameOf(cs tls.ConnectionState) (string, error) {
 	key, err := keyOf(cs)
 	if err != nil {
 		return "", err
 	}
 	name, current := n.named(key)
+	if candidate, ok := n.candidateWith(key); ok {
+		name = candidate.Name
+	}
 	switch {
 	case name != "" && !current && cs.NegotiatedProtocol != Exchange:
 		return "", fmt.Errorf("key %s is not in the active member set", n.describe(key))

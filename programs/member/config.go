@@ -75,6 +75,11 @@ type Config struct {
 	// FixedPeers lists the members whose entry in Peers overrides their announcements.
 	FixedPeers []string `json:"fixed_peers,omitempty"`
 
+	// AcceptedDecision is the log index up to which a candidate's owner has accepted the members' decisions. The node
+	// does not become a member after a later one, and reads this setting again while it waits. By default it accepts
+	// all.
+	AcceptedDecision *uint64 `json:"accepted_decision,omitempty"`
+
 	// MainNodes are the URLs of the main channel's nodes, from which a further channel's node relays proofs.
 	// MainChannel is that channel's name, by default "main".
 	MainNodes   []string `json:"main_nodes,omitempty"`
@@ -95,6 +100,7 @@ type Config struct {
 	GenesisBlock []byte            `json:"-"`
 	Set          *ledger.MemberSet `json:"-"`
 	ChannelID    ledger.Hash       `json:"-"`
+	path         string            // of the file itself
 	keys         *nodeKeys
 	genesis      ledger.Consortium
 	mainNodes    []record.Reader
@@ -118,6 +124,7 @@ func ReadConfig(path string) (*Config, error) {
 	if err := daemon.ReadConfig(path, f); err != nil {
 		return nil, err
 	}
+	f.path = filepath.Join(f.Dir, filepath.Base(path))
 	return &f.Config, nil
 }
 
@@ -385,6 +392,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		cfg.replica, err = c.openReplica(cfg.Log)
 		return cfg, err
 	}
+	cfg.accepted = c.followAcceptedDecision(cfg.Log)
 	if c.ListenPeers != "" {
 		if cfg.Peers, err = net.Listen("tcp", c.ListenPeers); err != nil {
 			return cfg, fmt.Errorf("listen_peers: %w", err)

@@ -44,6 +44,7 @@ type MemberConfig struct {
 	Peers       net.Listener      // accepts peer connections; a sole member needs none
 	Addresses   map[string]string // see Config.Peers
 	Fixed       []string          // see Config.FixedPeers
+	accepted    func() uint64     // see Config.AcceptedDecision
 	followers   int               // change feed followers per address; 0 means the default
 	Settings    daemon.Settings   // the monitor, TLS, proxies and limits
 	MainNodes   []record.Reader   // for a further channel: the nodes of the main channel
@@ -151,7 +152,7 @@ func (cfg MemberConfig) nodeConfig(channel *Channel) (nc node.Config, err error)
 	if next.tls != nil {
 		network.More = []crypto.Signer{next.tls}
 	}
-	nc.Listen = cfg.Peers
+	nc.Listen, nc.AcceptedDecision = cfg.Peers, cfg.accepted
 	nc.Network, err = peer.New(network)
 	return nc, err
 }

@@ -1,0 +1,32 @@
+package member
+
+import (
+	"encoding/json"
+	"log/slog"
+	"os"
+)
+
+// followAcceptedDecision returns the function for node.Config.AcceptedDecision, or nil if the setting is absent. The
+// function reads the file again at each call, and is not safe for concurrent use. It keeps the last value while the
+// file is invalid or lacks the setting, so that a slip in an editor cannot accept a decision.
+func (c *Config) followAcceptedDecision(log *slog.Logger) func() uint64 {
+	if c.AcceptedDecision == nil {
+		return nil
+	}
+	accepted, warned := *c.AcceptedDecision, false
+	return func() uint64 {
+		var file configFile
+		data, err := os.ReadFile(c.path)
+		if err == nil {
+			err = json.Unmarshal(data, &file)
+		}
+		missing := err != nil || file.AcceptedDecision == nil
+		if !missing {
+			accepted = *file.AcceptedDecision
+		} else if !warned {
+			log.Warn("cannot read accepted_decision again, and keeping its value", "file", c.path, "err", err)
+		}
+		warned = missing
+		return accepted
+	}
+}
