@@ -9,4 +9,4 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli/node"
 )
 
-func main() { os.Exit(cli.Main(cli.NewProgram("quorate-node", node.New()))) }
+func main() { os.Exit(cli.Main(cli.NewProgram("quorate-node", node.New(nil)))) }

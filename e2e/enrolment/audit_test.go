@@ -68,10 +68,10 @@ func TestAuditTrailAndRestore(t *testing.T) {
 	s.fails(`quorate serve audit verify edited.jsonl`, `(?s)was edited.*audit-trail-broken`)
 	s.fails(`quorate serve audit verify cut.jsonl`, `were removed`)
 
-	s.run(`quorate serve backup monday.db --config svc/service.json; cp -r svc/mirror monday-mirror; `+
-		`stat -c %a monday.db`, `600$`)
-	s.fails(`quorate serve backup monday.db --config svc/service.json`, `backup-unusable`)
-	s.fails(`quorate serve restore monday.db --config svc/service.json`, `database-in-use`)
+	s.run(`quorate serve backup monday.zip --config svc/service.json; cp -r svc/mirror monday-mirror; `+
+		`stat -c %a monday.zip`, `600$`)
+	s.fails(`quorate serve backup monday.zip --config svc/service.json`, `backup-unusable`)
+	s.fails(`quorate serve restore monday.zip --config svc/service.json`, `database-in-use`)
 
 	// A crash is not a restore, and a removal is anchored before it is acknowledged.
 	running.kill()
@@ -79,11 +79,13 @@ func TestAuditTrailAndRestore(t *testing.T) {
 	s.loseChanges()
 	running.kill()
 
-	s.run(`head -c 50000 monday.db > torn.db; sed 's/"trail": "/&x/' svc/service.json > svc/other.json`)
-	s.fails(`quorate serve restore torn.db --config svc/service.json`, `backup-unusable`)
-	s.fails(`quorate serve restore monday.db --config svc/other.json`, `from another service`)
-	s.run(`quorate serve restore monday.db --config svc/service.json; rm -r svc/mirror; mv monday-mirror svc/mirror`,
-		`kept the old database`)
+	s.run(`head -c 50000 monday.zip > torn.zip; sed 's/"trail": "/&x/' svc/service.json > svc/other.json`)
+	s.fails(`quorate serve restore torn.zip --config svc/service.json`, `backup-unusable`)
+	s.fails(`quorate serve restore monday.zip --config svc/other.json`, `from another service`)
+	s.run(`quorate serve restore monday.zip --config svc/service.json`, `Kept the folder's database`)
+	s.run(`quorate serve restore monday.zip --config svc/service.json --replace
+		rm -r svc/mirror; mv monday-mirror svc/mirror`, `admin.remove admin:mallory`, `svc/service.db.before-restore`)
+	s.fails(`grep -qaF "$(sed -n 3p svc/root.key)" monday.zip`, ``)
 	running = s.serveLogged("svc")
 	s.acceptRestore()
 	running.stop()
@@ -122,7 +124,7 @@ func TestPostgresRestore(t *testing.T) {
 	s.eventually(`curl -fsS $HTTP/readyz $SECOND/readyz`, ``)
 	s.run(`HTTP=$SECOND cmp_ir A; quorate serve admin add mallory --role admins --out mallory.json`)
 
-	s.fails(`quorate serve backup monday.db --config svc/service.json`, `use pg_dump`)
+	s.run(`quorate serve backup monday.zip --config svc/service.json`, `use pg_dump`)
 	s.run(`(umask 077; pg_dump --format=custom --file=monday.dump "$DATABASE")`)
 	s.loseChanges()
 	s.run(`pg_restore --clean --if-exists --single-transaction --no-owner --dbname="$DATABASE" monday.dump`)

@@ -76,6 +76,10 @@ type Config struct {
 	// node asks before each attempt to join, and waits while there is a later one. If it is nil, the node accepts all.
 	AcceptedDecision func() uint64
 
+	// Seen is the newest member set that something outside Dir shows. A sole member that is behind it signs nothing,
+	// because its directory is an old copy that would fork the log.
+	Seen Sighting
+
 	// Withheld is how long a revocation may be pending before this member stops following the leader. After six times
 	// as long, the member also stops renewing its cosignature. The default is 10 s. The time after which a leader
 	// that orders nothing at all is replaced is 1.6 times as long.

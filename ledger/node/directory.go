@@ -28,14 +28,7 @@ func Init(cfg Config) error {
 	}
 	if cfg.Rejoin {
 		// Write the marker first, so that no crash can leave a directory that looks like a new member's.
-		if err := durablefs.Replace(cfg.FS, path.Join(cfg.Dir, layout.Rejoin), nil); err != nil {
-			return err
-		}
-		orderer := path.Join(cfg.Dir, layout.Orderer)
-		if err := durablefs.MkdirAll(cfg.FS, cfg.Dir, orderer); err != nil {
-			return err
-		}
-		if err := durablefs.Replace(cfg.FS, path.Join(orderer, layout.Rejoin), nil); err != nil {
+		if err := markRejoin(&cfg); err != nil {
 			return err
 		}
 	}
@@ -43,6 +36,18 @@ func Init(cfg Config) error {
 		return err
 	}
 	return final.Create(final.Config{FS: cfg.FS, Dir: cfg.Dir, Log: cfg.Log}, x)
+}
+
+// markRejoin makes the node and its orderer recover from their peers at the next start.
+func markRejoin(cfg *Config) error {
+	if err := durablefs.Replace(cfg.FS, path.Join(cfg.Dir, layout.Rejoin), nil); err != nil {
+		return err
+	}
+	orderer := path.Join(cfg.Dir, layout.Orderer)
+	if err := durablefs.MkdirAll(cfg.FS, cfg.Dir, orderer); err != nil {
+		return err
+	}
+	return durablefs.Replace(cfg.FS, path.Join(orderer, layout.Rejoin), nil)
 }
 
 // openDirectory opens the final state in a node's directory, and checks that it belongs to the genesis block.

@@ -95,6 +95,9 @@ func (d *driver) loopHealth() (h wire.Health) {
 	if !d.maySign {
 		h.Error = d.peers.waitingForQuorum()
 	}
+	if !d.maySign && d.roster.checkNotOutgrown() != nil { // The log names the evidence, which may be a path.
+		h.Error = "the data directory is older than the last change of members; see the node's log"
+	}
 	if h.Recovery.Sealed {
 		h.Error = fmt.Sprintf("this member has sealed log %d; publishing resumes when a quorum has sealed it and "+
 			"opened the next log", h.Recovery.Log)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -251,6 +252,24 @@ func TestFounderRolledBack(t *testing.T) {
 	if err := c.Refused(c.ctx, "ca-a"); !errors.Is(err, node.ErrRolledBack) {
 		t.Errorf("got %v, want ErrRolledBack", err)
 	}
+}
+
+// TestFounderOutgrown starts the only member from a directory that is older than what it has seen elsewhere. No peer
+// answers, so nothing else could stop it.
+func TestFounderOutgrown(t *testing.T) {
+	t.Parallel()
+	c := &cluster{Cluster: nodetest.NewCluster(t, 12, 1), t: t, ctx: testContext(t)}
+	c.Start("ca-a")
+	c.Stop("ca-a")
+	c.Configure = func(_ string, cfg *node.Config) { cfg.Seen = node.Sighting{Set: c.C.Set.Number + 1, Source: "x"} }
+	testkit.Check(t, c.TryStart(c.ctx, "ca-a"))
+	if h, _ := c.Node("ca-a").Health(c.ctx); h.OK || !strings.Contains(h.Error, "older than the last change") {
+		t.Errorf("the node reports %q, want a refusal to sign", h.Error)
+	}
+	c.Stop("ca-a")
+	c.Configure = func(_ string, cfg *node.Config) { cfg.Seen = node.Sighting{Set: c.C.Set.Number, Source: "x"} }
+	c.Start("ca-a")
+	c.publishOne("ca-a", 1)
 }
 
 // TestLastMemberStranded stops one of two members as soon as its removal is final, while Raft still needs its vote.

@@ -223,6 +223,9 @@ func (r *Rebuilt) CheckApproval(tx *ledger.Parsed) error {
 	return refusalOr(r.head.CheckStatementSignatures(tx, r.facts))
 }
 
+// Rejoin has the effect that Config.Rejoin would have had. It is the alternative to [Rebuilt.Seal].
+func (r *Rebuilt) Rejoin() error { return markRejoin(&r.cfg) }
+
 // Seal creates a signer memory in which the member has sealed all logs below the given one, at the newest position. The
 // node then never signs in those logs again, so it need not know what it signed there. The caller must have checked
 // that a quorum approved r.Plan(log), and that the member has signed nothing in that log.

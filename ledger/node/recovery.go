@@ -1,9 +1,11 @@
 package node
 
 import (
+	"context"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"log/slog"
 	"path"
 	"time"
 
@@ -68,9 +70,10 @@ func (s stalled) after(o commit.Want, open uint64, leader string) stalled {
 func (d *driver) announceWant(o commit.Want) {
 	d.stalled = d.stalled.after(o, d.machine.Log(), d.ordering.status().Leader)
 	if o.None {
-		d.cfg.Log.Warn("this member has withdrawn its request to seal the log")
+		d.logSealing(slog.LevelWarn, d.machine.Log(), "this member has withdrawn its request to seal the log")
 	} else {
-		d.cfg.Log.Error("STUCK: this member requests sealing the log; a new log opens if a quorum agrees", "log", o.Log)
+		d.logSealing(slog.LevelError, o.Log+1,
+			"STUCK: this member requests sealing the log; a new log opens if a quorum agrees", "log", o.Log)
 	}
 	if o.None {
 		d.exchange.setWant(nil)
@@ -78,6 +81,15 @@ func (d *driver) announceWant(o commit.Want) {
 		d.exchange.setWant(&o.Log)
 	}
 	d.exchange.poll()
+}
+
+// logSealing logs a step towards the log with the number next. The step is routine if the only member's own plan opens
+// that log, as after every restore.
+func (d *driver) logSealing(level slog.Level, next uint64, message string, args ...any) {
+	if next > 0 && next == d.continued.Log && len(d.roster.others()) == 0 {
+		level = slog.LevelDebug
+	}
+	d.cfg.Log.Log(context.Background(), level, message, args...)
 }
 
 // persistOpening durably records that the next log has opened, so that a restart begins in that log. It runs on the
@@ -93,8 +105,9 @@ func (d *driver) persistOpening(o commit.Opened) error {
 		return fmt.Errorf("recording the opening of log %d: %w", opening.Log, err)
 	}
 	d.opened = o.Message
-	d.cfg.Log.Error("LOG OPENED: the previous log is sealed, and the channel continues in a new log", "log",
-		opening.Log, "start", opening.Start.Height, "undecided", d.machine.Pending())
+	d.logSealing(slog.LevelError, opening.Log,
+		"LOG OPENED: the previous log is sealed, and the channel continues in a new log",
+		"log", opening.Log, "start", opening.Start.Height, "undecided", d.machine.Pending())
 	d.ordering.signalLogChange()
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"sync"
 
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -33,6 +34,8 @@ type recall struct {
 
 	heard   map[string]bool // the peers that have answered ask
 	votedTo uint64          // the highest vote of this member that a peer has reported
+
+	warnOutgrown sync.Once
 }
 
 // recoverMemory asks the peers for this member's newest cosignature, and retries until a quorum has answered. It
@@ -110,6 +113,10 @@ func (r *recall) ask(ctx context.Context) (enough bool, err error) {
 	// wait for its configured peers, because it also has their addresses before they join. Any candidate
 	// can show the next set, but the one after it has been signed only if the next one became active.
 	if len(r.roster.others()) == 0 && r.exchange.discoverMemberSets(ctx) > 1 {
+		return false, nil
+	}
+	if err := r.roster.checkNotOutgrown(); err != nil {
+		r.warnOutgrown.Do(func() { r.cfg.Log.Error("refusing to sign", "err", err) })
 		return false, nil
 	}
 	for _, peer := range r.roster.others() {

@@ -259,6 +259,10 @@ func (r *Raft) start() error {
 	return nil
 }
 
+// twoCannotElect explains why one of two members cannot recover its log from the other.
+const twoCannotElect = "this member has lost its Raft log and may not vote, so two members cannot elect a leader; " +
+	"stop both nodes and run quorate node continue plan"
+
 // mute keeps a member that lost its log out of elections. Its vote could elect a leader that lacks entries which this
 // member had helped to commit. The marker file is removed only after those entries are back on disk.
 func (r *Raft) mute() error {
@@ -338,6 +342,8 @@ func (r *Raft) Status() Status {
 	s.Leader, s.View = string(leader), engine.CurrentTerm()
 	switch {
 	case !s.Healthy:
+	case r.transport.mute.Load() && leader == "" && len(names) == 2:
+		s.Healthy, s.Error = false, twoCannotElect
 	case r.transport.mute.Load():
 		s.Healthy, s.Error = false,
 			"this member is recovering its Raft log and stays out of elections until it has caught up"

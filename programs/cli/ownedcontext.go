@@ -97,3 +97,19 @@ func (c *userConfig) removeOwnFiles(name string) error {
 	}
 	return os.RemoveAll(dir)
 }
+
+// SavedContexts returns all saved contexts, with the current one first.
+func SavedContexts(ctx context.Context) (all []FolderContext, _ error) {
+	c, err := readUserConfig(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range c.names() {
+		saved := c.Contexts[name]
+		all = append(all, FolderContext{Name: name, Nodes: saved.Nodes, Policy: saved.Policy, Service: saved.Service})
+		if last := len(all) - 1; name == c.Current {
+			all[0], all[last] = all[last], all[0]
+		}
+	}
+	return all, nil
+}

@@ -126,6 +126,20 @@ func defaultPolicyCopy(ctx context.Context, file string) string {
 	return policyCopyIn(filepath.Dir(config), file)
 }
 
+// SavedPolicies returns the trust policy files of all saved contexts, and their renewed copies, which need not exist.
+func SavedPolicies(ctx context.Context) (files []string, _ error) {
+	c, err := readUserConfig(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range c.names() {
+		if file := c.Contexts[name].Policy; file != "" {
+			files = append(files, file, defaultPolicyCopy(ctx, file))
+		}
+	}
+	return files, nil
+}
+
 // policyCopyIn returns the path below dir for the renewed copy of a trust policy file.
 func policyCopyIn(dir, file string) string {
 	if abs, err := filepath.Abs(file); err == nil {

@@ -380,6 +380,8 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		followers:    c.FollowersPerAddress,
 		NoConsole:    c.NoConsole,
 		logWaiting:   true,
+		seen:         c.SeenInFiles(),
+		setFile:      c.Data + SetSuffix,
 		MainNodes:    c.mainNodes,
 		hosts:        c.hosts,
 		Addresses:    c.Peers,

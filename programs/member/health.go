@@ -146,9 +146,10 @@ func (s *nodeStatus) logWaiting(ctx context.Context) {
 		if err != nil || h.OK {
 			return
 		}
-		if h.Error != last && strings.Contains(h.Error, "unreachable: ") {
-			s.cfg.Log.Warn(h.Error)
-			last = h.Error
+		why := cmp.Or(h.Error, h.Orderer.Error)
+		if why != last && (strings.Contains(why, "unreachable: ") || strings.Contains(why, "quorate node continue")) {
+			s.cfg.Log.Warn(why)
+			last = why
 		}
 	}
 }

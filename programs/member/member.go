@@ -51,6 +51,8 @@ type MemberConfig struct {
 	hosts       []string          // for a private channel: see Config.URLs
 	replica     *replica          // nil for a member
 	logWaiting  bool              // log the members that the node is waiting for
+	seen        node.Sighting     // see node.Config.Seen
+	setFile     string            // records the newest member set; may be empty
 	NoConsole   bool              // turns the web console and its index off
 	Now         func() time.Time  // the member's clock, for everything except timeouts
 	Log         *slog.Logger
@@ -152,7 +154,7 @@ func (cfg MemberConfig) nodeConfig(channel *Channel) (nc node.Config, err error)
 	if next.tls != nil {
 		network.More = []crypto.Signer{next.tls}
 	}
-	nc.Listen, nc.AcceptedDecision = cfg.Peers, cfg.accepted
+	nc.Listen, nc.AcceptedDecision, nc.Seen = cfg.Peers, cfg.accepted, cfg.seen
 	nc.Network, err = peer.New(network)
 	return nc, err
 }
@@ -197,6 +199,9 @@ func (m *Member) serve(ctx context.Context) (err error) {
 	}
 	if row != nil {
 		go m.followResponderKey(m.Daemon.Stopping(), row.Keys[ledger.KeyResponder])
+		if m.cfg.setFile != "" {
+			m.Daemon.Go(m.recordMemberSets)
+		}
 		if m.channel.genesis.MainSet != nil {
 			m.Daemon.Go(m.relayProofs)
 		}
@@ -249,6 +254,15 @@ func awaitRow(ctx context.Context, n Node, name string) (*ledger.Member, error) 
 
 // rowNow returns a member's entry in the current member set, or nil if it has none.
 func rowNow(ctx context.Context, n Node, name string) (*ledger.Member, error) {
+	set, err := setNow(ctx, n)
+	if set == nil {
+		return nil, err
+	}
+	return set.ByName(name), nil
+}
+
+// setNow returns the current member set, or nil if the node has no state yet.
+func setNow(ctx context.Context, n Node) (*ledger.MemberSet, error) {
 	for rec, err := range n.Records(ctx, record.KindChannel, nil, nil) {
 		var ch record.Channel
 		if err == nil {
@@ -261,7 +275,7 @@ func rowNow(ctx context.Context, n Node, name string) (*ledger.Member, error) {
 		if err != nil {
 			return nil, fmt.Errorf("parsing the current member set: %w", err)
 		}
-		return set.ByName(name), nil
+		return set, nil
 	}
 	return nil, nil
 }

@@ -42,7 +42,7 @@ func (f *DirectoryCheck) Check() error {
 		return fmt.Errorf("%s is not a directory that `quorate up` created: %w", f.Dir, err)
 	}
 	for _, n := range nodes {
-		if strings.HasSuffix(n.Name(), member.BackupSuffix) {
+		if strings.HasSuffix(n.Name(), member.BackupSuffix) || strings.HasSuffix(n.Name(), member.SetSuffix) {
 			continue
 		}
 		if !n.IsDir() {

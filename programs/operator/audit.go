@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"regexp"
 	"time"
 
@@ -15,11 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
-	"github.com/quorate-pki/quorate/identity/credential"
-	"github.com/quorate-pki/quorate/identity/oidc"
-	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/programs/operator/accounts"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -67,7 +64,7 @@ func (c AuditConfig) check() error {
 // keepTrail starts anchoring the audit trail, and adds its check, its metrics and its admin routes.
 func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 	env := &s.Env
-	name := cfg.Audit.name()
+	name, accepted := cfg.TrailName(), cfg.StatePath(AcceptedName)
 	s.Keeper, err = audittrail.NewKeeper(ctx, env.Trail, audittrail.KeeperConfig{
 		Name: name,
 		Ledger: audittrail.Connection{
@@ -80,10 +77,10 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 		Retention: retention(cfg.Audit.RetentionDays),
 		Shared:    servicedb.IsPostgres(cfg.Database),
 		OnRestore: func(ctx context.Context, tx *store.Tx) error {
-			accounts.RemoveAll(tx)
-			oidc.EndSessions(tx)
-			person.PostponeErasures(tx, env.Now())
-			return credential.AfterRestore(ctx, tx, env.Secrets, env.Now())
+			if _, err := os.Stat(accepted); err == nil {
+				return nil // The restore has done this, and has added an admin since.
+			}
+			return endAccess(ctx, tx, env.Secrets, env.Now())
 		},
 	})
 	if err != nil {
@@ -91,6 +88,10 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 	}
 	keeper := s.Keeper
 	s.Go(keeper.Run)
+	s.Go(s.recordMemberSets)
+	if _, err := os.Stat(accepted); err == nil {
+		s.Go(func(ctx context.Context) { s.acceptInAdvance(ctx, accepted) })
+	}
 	s.OnClose(keeper.Close)
 	s.Check("restore", func(context.Context) error { return keeper.Ready() })
 	flag := func(name, help string, set func() bool) {

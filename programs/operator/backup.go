@@ -2,18 +2,127 @@ package operator
 
 import (
 	"context"
+	"database/sql"
+	"errors"
+	"os"
+	"time"
 
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/daemon/store/secrets"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/identity/credential"
+	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/programs/operator/accounts"
+	"github.com/quorate-pki/quorate/reason"
 )
 
-// Backup writes a consistent copy of a service's SQLite database to a new file. The service may be running. The copy
-// has none of the keys in the service's directory, so its secrets stay encrypted.
-func Backup(ctx context.Context, cfg *Config, to string) error {
-	return servicedb.Backup(ctx, cfg.databaseSource(), to)
+// Names in a service's state directory.
+const (
+	// MirrorName is the directory of the mirror. A service that finds it missing builds it again, and then repeats the
+	// publications and revocations that the log lacks.
+	MirrorName = "mirror"
+	// AcceptedName is an empty file with which the owner of the machine accepts a restore before the next start. It
+	// may be created only after [EndRestoredAccess]. The service removes it.
+	AcceptedName = "restore-accepted"
+)
+
+// TrailName returns the name of the service's audit trail, which identifies its database.
+func (c *Config) TrailName() string { return c.Audit.name() }
+
+// SQLite returns the path of the service's database, or "" if that is in PostgreSQL.
+func (c *Config) SQLite() string {
+	if servicedb.IsPostgres(c.Database) {
+		return ""
+	}
+	return c.databaseSource()
 }
 
-// Restore replaces the SQLite database of a stopped service with a backup. It returns the name under which it has kept
-// the old database, or "" if there was none.
-func Restore(ctx context.Context, cfg *Config, from string) (kept string, _ error) {
-	return servicedb.Restore(ctx, cfg.databaseSource(), from, cfg.Audit.name())
+// NotBackedUp returns the paths that a backup must not copy as files, because they would not fit its database.
+func (c *Config) NotBackedUp() []string {
+	paths := []string{c.StatePath(MirrorName), c.StatePath(adminsVersionFile), c.StatePath(AcceptedName)}
+	if db := c.SQLite(); db != "" {
+		paths = append(paths, servicedb.Files(db)...)
+	}
+	return paths
+}
+
+// UnnamedFiles returns the files that a service needs although its configuration does not name them. Some may not
+// exist, and an issuer's key may be a KMS URI.
+func (c *Config) UnnamedFiles(ctx context.Context) (files []string, _ error) {
+	err := servicedb.Read(c.databaseSource(), func(db *sql.DB) (err error) {
+		files, err = store.Collect(ctx, db, store.Single[string], `SELECT key_name FROM issuers`)
+		return err
+	})
+	return append(files, c.StatePath(RootCRLName), c.StatePath(trustpolicy.CopyName),
+		c.SecretKey+secrets.RetiredSuffix), store.Wrap("reading the issuers", err)
+}
+
+// MemberSetSeen returns the number of the newest member set that the service has recorded in its database, or 0.
+func (c *Config) MemberSetSeen(ctx context.Context) (number uint64, _ error) {
+	err := servicedb.Read(c.databaseSource(), func(db *sql.DB) error {
+		return db.QueryRowContext(ctx, `SELECT number FROM member_set`).Scan(&number)
+	})
+	return number, store.Wrap("reading the service's database", err)
+}
+
+// recordMemberSets keeps the result of Config.MemberSetSeen current until ctx ends.
+func (s *Service) recordMemberSets(ctx context.Context) {
+	var recorded uint64
+	daemon.Every(ctx, s.Log, "record the member set", time.Second, func(ctx context.Context) error {
+		set := s.Env.Ledger.Trust().Policy().Set
+		if set == nil || set.Number == recorded {
+			return nil
+		}
+		_, err := s.Env.DB.ExecContext(ctx, `UPDATE member_set SET number = $1 WHERE number < $1`, int64(set.Number))
+		if err == nil {
+			recorded = set.Number
+		}
+		return err
+	})
+}
+
+// EndRestoredAccess does to a restored database what a service does when it notices the restore itself. It also records
+// the restore in the audit trail, with the time of the backup.
+func EndRestoredAccess(ctx context.Context, cfg *Config, backup time.Time, now func() time.Time) error {
+	event := audittrail.Event{Action: "restore.apply", Detail: "backup=" + backup.UTC().Format(time.RFC3339)}
+	return locally(ctx, cfg, now, event, func(c accounts.Config) error {
+		return store.Transact(ctx, c.DB, func(tx *store.Tx) error { return endAccess(ctx, tx, c.Secrets, now()) })
+	})
+}
+
+// endAccess removes all admins, ends all logins and offline credentials, and postpones the erasures. A restore may have
+// undone the removal, the logout, the revocation or the cancellation of any of them.
+func endAccess(ctx context.Context, tx *store.Tx, keys *secrets.Store, now time.Time) error {
+	accounts.RemoveAll(tx)
+	oidc.EndSessions(tx)
+	person.PostponeErasures(tx, now)
+	return credential.AfterRestore(ctx, tx, keys, now)
+}
+
+// acceptInAdvance accepts a restore if the first comparison with the ledger finds one, and then removes the file with
+// the name AcceptedName. A later restore needs an admin again.
+func (s *Service) acceptInAdvance(ctx context.Context, file string) {
+	ctx, done := context.WithCancel(ctx)
+	defer done()
+	daemon.Every(ctx, s.Log, "accept the restore", 100*time.Millisecond, func(ctx context.Context) error {
+		switch code, _ := reason.CodeOf(s.Keeper.Err()); code {
+		case reason.LedgerUnavailable:
+			return nil // The keeper reports why it has not compared the database yet.
+		case reason.DatabaseRestored:
+			lost, err := s.Keeper.Accept(ctx)
+			if err != nil {
+				return err
+			}
+			s.Log.Warn("accepted the restore, as quorate serve restore has asked", "lost", lost.String())
+		}
+		if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+		done()
+		return nil
+	})
 }

@@ -31,7 +31,7 @@ func mirrorConfig(
 	}
 	return mirror.Config{
 		Client:  nodes,
-		Dir:     cfg.StatePath("mirror"),
+		Dir:     cfg.StatePath(MirrorName),
 		MaxAge:  maxLedgerAge,
 		Owner:   owner,
 		Hooks:   hooks,

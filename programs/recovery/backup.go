@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -46,11 +47,23 @@ func copied(channel string, s *source) Copied {
 // Backup writes a backup of a channel to w. It only reads the data directory, and the node may be running. It fails
 // with reason.BadCopy if the entries do not match their checkpoint.
 func Backup(ctx context.Context, w io.Writer, c Channel) (Copied, error) {
-	archive, s := zip.NewWriter(w), openDirectory(c.Data)
-	if err := writeBackup(ctx, s, writeArchive(archive, c.Name)); err != nil {
+	archive := zip.NewWriter(w)
+	done, err := Copy(ctx, c, writeArchive(archive, c.Name))
+	if err != nil {
 		return Copied{}, err
 	}
-	return copied(c.Name, s), archive.Close()
+	return done, archive.Close()
+}
+
+// Copy is like [Backup], but passes each file to write, under its name within the channel's directory.
+func Copy(ctx context.Context, c Channel, write func(name string, data []byte) error) (Copied, error) {
+	s := openDirectory(c.Data)
+	return copied(c.Name, s), writeBackup(ctx, s, write)
+}
+
+// NoteBackup records the time of a complete backup, for the node's metrics.
+func (c Channel) NoteBackup() error {
+	return durable.WriteFile(filepath.Clean(c.Data)+member.BackupSuffix, nil, 0o600)
 }
 
 // A writeFile stores a file under a slash-separated relative name.

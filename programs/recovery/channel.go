@@ -28,13 +28,34 @@ type Channel struct {
 	Genesis []byte // the genesis block, which is trusted
 	Data    string // the node's data directory; it need not exist
 
+	// OwnBackup, if it is a source of a survey, also supplies the files that cannot be derived from the log.
+	OwnBackup string
+	// IgnoreOwn makes a survey give up the entries and files in Data.
+	IgnoreOwn bool
+	// Seen are sightings of member sets, besides those that the node's own files and its peers give.
+	Seen []node.Sighting
+
 	replica bool
+	config  *member.Config // nil unless ChannelOf has made the Channel
 }
 
 // ChannelOf returns the channel of the node that a configuration describes.
 func ChannelOf(c *member.Config) Channel {
 	return Channel{Name: c.Set.Channel, ID: c.ChannelID, Genesis: c.GenesisBlock, Data: c.Data,
-		replica: c.Replica != nil}
+		replica: c.Replica != nil, config: c}
+}
+
+// Advice returns what a restored member of a set must do besides starting its node, or "".
+func Advice(set *ledger.MemberSet) string {
+	switch len(set.Members) {
+	case 1:
+		return "This backup has a single member. If no other has joined since, " +
+			"run quorate node continue plan before you start the node."
+	case 2:
+		return "One of two members cannot recover from the other, because they cannot elect a leader. " +
+			"Stop the other node too, and run quorate node continue plan."
+	}
+	return ""
 }
 
 // scratch returns the directory in which new data is built, before it replaces c.Data.

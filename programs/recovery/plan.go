@@ -117,18 +117,55 @@ func (s *Survey) Apply(f *offer.File, now time.Time) (previous string, err error
 	if err != nil {
 		return "", reason.New(reason.BadApproval, "%v", err)
 	}
-	// The node submits its pending revocations and crash statements again once the new log is open.
-	kept := slices.Concat(keptFiles, []string{layout.Pending + "/*", layout.Statements + "/*"})
-	c, log := s.channel, f.Plan().Log
-	if err := errors.Join(s.best.Seal(log), s.best.Close(),
-		copyFiles(s.own.files, kept, writeInto(c.scratch()))); err != nil {
+	log := f.Plan().Log
+	if err := s.best.Seal(log); err != nil {
+		return "", err
+	}
+	return s.install(fmt.Sprintf("log-%d", log))
+}
+
+// Rejoin replaces the member's data directory with the surveyed copy, as [Restore] creates one: the node signs nothing
+// until a quorum has reported what it signed before. The results are those of Apply. Only Close may follow.
+func (s *Survey) Rejoin() (previous string, err error) {
+	if err := s.best.Rejoin(); err != nil {
+		return "", err
+	}
+	return s.install("restore")
+}
+
+// install makes the scratch directory the data directory. It keeps the previous one under a name that has the event.
+func (s *Survey) install(event string) (previous string, err error) {
+	c := s.channel
+	err = s.best.Close()
+	if i := slices.IndexFunc(s.sources, func(x *source) bool { return x.name == c.OwnBackup }); i >= 0 {
+		err = errors.Join(err, copyFiles(s.sources[i].files, keptFiles, writeInto(c.scratch())))
+	}
+	if !c.IgnoreOwn { // The node submits its pending revocations and crash statements again once it runs.
+		kept := slices.Concat(keptFiles, []string{layout.Pending + "/*", layout.Statements + "/*"})
+		err = errors.Join(err, copyFiles(s.own.files, kept, writeInto(c.scratch())))
+	}
+	if err != nil {
 		return "", err
 	}
 	if bootstrap.RemoveIfEmpty(c.Data) != nil {
-		previous = fmt.Sprintf("%s.before-log-%d", c.Data, log)
+		previous = AsideName(c.Data, event)
 		if err := os.Rename(c.Data, previous); err != nil {
 			return "", err
 		}
 	}
 	return previous, rename(c.scratch(), c.Data)
+}
+
+// AsideMark is part of every name that AsideName returns.
+const AsideMark = ".before-"
+
+// AsideName returns an unused name under which to keep what a path held before an event, such as "restore".
+func AsideName(path, event string) string {
+	name := path + AsideMark + event
+	for n := 2; ; n++ {
+		if _, err := os.Lstat(name); err != nil {
+			return name
+		}
+		name = fmt.Sprintf("%s%s%s.%d", path, AsideMark, event, n)
+	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/cosign"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/tilestore"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -36,8 +37,10 @@ type source struct {
 	target    []byte // a later checkpoint, if the source is a node that was stopped while it was catching up
 	bundles   tlog.TileReader
 	certified certified
-	files     fs.FS // laid out like a data directory; nil for a URL
-	running   bool  // a node has locked the directory
+	files     fs.FS         // laid out like a data directory; nil for a URL
+	running   bool          // a node has locked the directory
+	complete  bool          // the directory has a readable index and a signer memory
+	seen      node.Sighting // the member set in the directory's index
 	close     func() error
 }
 
@@ -148,6 +151,11 @@ func openDirectory(dir string) *source {
 	final, err := fsck.Final(vfs.Default, dir)
 	if s.running = errors.Is(err, fsck.ErrInUse); err != nil || len(final.Checkpoint) == 0 {
 		return s
+	}
+	_, err = fs.Stat(s.files, layout.Signer)
+	s.complete = err == nil
+	if set, err := fsck.MemberSet(vfs.Default, dir); err == nil {
+		s.seen = node.Sighting{Set: set.Number, Source: dir}
 	}
 	if checkpointOf(final.Checkpoint).Size > final.Size {
 		s.target = final.Checkpoint

@@ -47,7 +47,8 @@ type SourceReport struct {
 // directory, a node's data directory or a node's URL. The member's node must be stopped.
 //
 // NewSurvey ignores what no quorum has signed. It fails with reason.BadCopy if nothing remains. It fails with
-// reason.StaleCopy if a source proves a position that cannot be reached from the best valid copy.
+// reason.StaleCopy if a source proves a position that cannot be reached from the best valid copy, or if
+// that copy has a single member and the channel is known to have a later member set.
 func NewSurvey(ctx context.Context, c Channel, sources []string) (_ *Survey, err error) {
 	s := &Survey{channel: c}
 	defer func() {
@@ -67,7 +68,58 @@ func NewSurvey(ctx context.Context, c Channel, sources []string) (_ *Survey, err
 	if err := s.followCertificates(); err != nil {
 		return nil, err
 	}
+	if err := s.checkNotOutgrown(ctx); err != nil {
+		return nil, err
+	}
 	return s, nil
+}
+
+// Members returns the member set at the surveyed position.
+func (s *Survey) Members() (*ledger.MemberSet, error) { return s.best.Members() }
+
+// From returns the name of the source that has the surveyed position. The member's own directory wins a tie.
+func (s *Survey) From() string { return s.from }
+
+// OwnIsComplete reports whether the member's own directory has the surveyed position, an index and a signer memory.
+func (s *Survey) OwnIsComplete() bool { return s.from == s.own.name && s.own.complete }
+
+// checkNotOutgrown refuses a copy from when the channel had one member, if anything shows a later member set. That
+// member is a quorum of the copy, so it could fork the log without anybody's help.
+func (s *Survey) checkNotOutgrown(ctx context.Context) error {
+	set, err := s.best.Members()
+	if err != nil || len(set.Members) > 1 {
+		return err
+	}
+	seen := s.channel.Seen
+	if c := s.channel.config; c != nil {
+		if set.ByName(c.Member) == nil {
+			return nil // A node that has yet to join signs nothing.
+		}
+		atPeers, err := c.SeenByPeers(ctx, set, s.announcements())
+		if err != nil {
+			return err
+		}
+		seen = append(slices.Clip(seen), c.SeenInFiles(), atPeers, s.own.seen)
+	}
+	if newest := node.Newest(seen...); newest.Set > set.Number {
+		return reason.New(reason.StaleCopy, "the members have changed since this copy: %s has member set %d, "+
+			"but %s shows set %d, so continuing would fork the ledger; use a newer backup, "+
+			"or see \"A backup from before others joined\" in docs/guides/member/backups.md",
+			s.from, set.Number, newest.Source, newest.Set)
+	}
+	return nil
+}
+
+// announcements returns the peer addresses that the sources have stored, with the member's own last.
+func (s *Survey) announcements() (all []ledger.Announcement) {
+	for _, x := range append(slices.Clip(s.sources), s.own) {
+		if x.files != nil {
+			raw, _ := readFile(x.files, layout.Addresses, ledger.MaxAnnouncementBytes)
+			stored, _ := ledger.ParseAnnouncements(raw) // A missing or damaged file has none.
+			all = append(all, stored...)
+		}
+	}
+	return all
 }
 
 // open locks the member's own directory and opens all sources.
@@ -75,7 +127,7 @@ func (s *Survey) open(ctx context.Context, names []string) error {
 	if s.own = openDirectory(s.channel.Data); s.own.running {
 		return fmt.Errorf("%s is in use; stop this member's node first", s.channel.Data)
 	}
-	if s.own.note != nil {
+	if s.own.note != nil && !s.channel.IgnoreOwn {
 		s.add(s.own)
 	}
 	for _, name := range names {

@@ -2,113 +2,104 @@ package servicedb
 
 import (
 	"context"
-	"crypto/rand"
 	"database/sql"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/url"
 	"os"
-	"path/filepath"
 
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
-	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// Backup writes a consistent copy of an SQLite database to a new file with mode 0600. Other processes may be using the
-// database. A failure is reason.BackupUnusable.
-func Backup(ctx context.Context, source, to string) error {
-	if IsPostgres(source) {
-		return reason.New(reason.BackupUnusable,
-			"the database is in PostgreSQL; use pg_dump, as docs/guides/operator/backups.md shows")
-	}
-	if _, err := os.Lstat(to); err == nil {
-		return reason.New(reason.BackupUnusable, "%s exists already", to)
-	}
-	tmp, _, err := checkedCopy(ctx, source, to)
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp)
-	return rename(tmp, to)
-}
+// ErrDamaged means that a file is not the intact SQLite database of a service.
+var ErrDamaged = errors.New("the database is damaged")
 
-// Restore replaces an SQLite database with a backup, which must be that of the service with this audit trail. It
-// returns the name under which it has kept the old database, or "" if there was none. It fails with
-// reason.BackupUnusable or reason.DatabaseInUse before it changes anything.
-func Restore(ctx context.Context, path, from, trail string) (kept string, _ error) {
-	if IsPostgres(path) {
-		return "", reason.New(reason.BackupUnusable,
-			"the database is in PostgreSQL; use pg_restore, as docs/guides/operator/backups.md shows")
-	}
-	tmp, found, err := checkedCopy(ctx, from, path)
-	if err != nil {
-		return "", err
-	}
-	defer os.Remove(tmp)
-	if found != trail && found != "" {
-		return "", reason.New(reason.BackupUnusable, "%s is from another service: its audit trail is %q, not %q",
-			from, found, trail)
-	}
-	if inUse(ctx, path) {
-		return "", reason.New(reason.DatabaseInUse, "%s", path)
-	}
-	// SQLite would apply an old write-ahead log to the new file.
-	aside := path + ".replaced-" + rand.Text()[:8]
-	for _, suffix := range []string{"", "-wal", "-shm"} {
-		if err := os.Rename(path+suffix, aside+suffix); err == nil {
-			kept = aside
-		} else if !errors.Is(err, fs.ErrNotExist) {
-			return kept, err
-		}
-	}
-	return kept, rename(tmp, path)
-}
+// Files returns the files that make up the SQLite database at path. They must be moved together, because SQLite would
+// apply an old write-ahead log to a new file.
+func Files(path string) []string { return []string{path, path + "-wal", path + "-shm"} }
 
-// checkedCopy copies a database to a temporary file next to another, and checks the copy. It returns that file and the
-// name of the database's audit trail.
-func checkedCopy(ctx context.Context, source, nextTo string) (tmp, trail string, err error) {
-	if _, err := os.Stat(source); err != nil {
-		return "", "", reason.New(reason.BackupUnusable, "%v", err)
-	}
-	f, err := os.CreateTemp(filepath.Dir(nextTo), filepath.Base(nextTo)+".*.tmp")
-	if err != nil {
-		return "", "", err
-	}
-	defer f.Close()
-	err = withSQLite(source, "mode=ro&_pragma=busy_timeout(10000)", func(db *sql.DB) error {
-		_, err := db.ExecContext(ctx, `VACUUM INTO $1`, f.Name())
+// Snapshot writes a consistent copy of an SQLite database into an empty file, and checks the copy. Other processes may
+// be using the database.
+func Snapshot(ctx context.Context, path, to string) error {
+	err := Read(path, func(db *sql.DB) error {
+		_, err := db.ExecContext(ctx, `VACUUM INTO $1`, to)
 		return err
 	})
 	if err == nil {
-		err = withSQLite(f.Name(), "mode=ro", func(db *sql.DB) error {
-			var result string
-			err := db.QueryRowContext(ctx,
-				`SELECT trail, integrity_check FROM audit_state, pragma_integrity_check`).Scan(&trail, &result)
-			if err == nil && result != "ok" {
-				err = errors.New(result)
-			}
-			return err
-		})
+		err = Check(ctx, to)
 	}
-	if err = errors.Join(err, f.Sync()); err != nil {
-		return "", "", errors.Join(reason.New(reason.BackupUnusable, "copying %s: %v", source, err),
-			os.Remove(f.Name()))
+	if err != nil {
+		return fmt.Errorf("copying %s: %w", path, err)
 	}
-	return f.Name(), trail, nil
+	return nil
 }
 
-// inUse reports whether another connection has a database open. In WAL mode, even an idle one holds a shared lock.
-func inUse(ctx context.Context, path string) bool {
-	err := withSQLite(path, "mode=rw&_pragma=locking_mode(EXCLUSIVE)", func(db *sql.DB) error {
-		_, err := db.ExecContext(context.WithoutCancel(ctx), `BEGIN EXCLUSIVE; COMMIT`)
-		return err
+// Check reads a whole SQLite database. Its error wraps ErrDamaged only if the content is at fault, and not, for
+// example, the file's permissions.
+func Check(ctx context.Context, path string) error {
+	var result string
+	err := Read(path, func(db *sql.DB) error {
+		return db.QueryRowContext(ctx, `SELECT integrity_check FROM audit_state, pragma_integrity_check`).Scan(&result)
 	})
-	failure, ok := errors.AsType[*sqlite.Error](err)
-	return ok && failure.Code()&0xff == sqlite3.SQLITE_BUSY
+	switch code := sqliteCode(err); {
+	case code == sqlite3.SQLITE_CORRUPT, code == sqlite3.SQLITE_NOTADB, code == sqlite3.SQLITE_ERROR,
+		errors.Is(err, sql.ErrNoRows):
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	case err == nil && result != "ok":
+		return fmt.Errorf("%w: %s", ErrDamaged, result)
+	}
+	return err
+}
+
+// Read calls use with an existing database, which use must not change. Unlike [Connect], it creates no database.
+func Read(source string, use func(*sql.DB) error) error {
+	if IsPostgres(source) {
+		db, err := openPostgres(source)
+		if err != nil {
+			return err
+		}
+		return errors.Join(use(db), db.Close())
+	}
+	if _, err := os.Stat(source); err != nil {
+		return err
+	}
+	// A read-only connection would leave a write-ahead log behind.
+	return withSQLite(source, "mode=rw&_pragma=busy_timeout(10000)", use)
+}
+
+// CheckUnused fails with reason.DatabaseInUse if another connection has an SQLite database open.
+func CheckUnused(ctx context.Context, path string) error {
+	err := exclusively(ctx, path, func(*sql.DB) error { return nil })
+	if code, _ := reason.CodeOf(err); code == reason.DatabaseInUse {
+		return err
+	}
+	return nil // A missing or damaged database is not in use.
+}
+
+// exclusively calls use while it keeps all other connections away from an SQLite database. It fails with
+// reason.DatabaseInUse if there is one. In WAL mode, even an idle connection holds a shared lock.
+func exclusively(ctx context.Context, path string, use func(*sql.DB) error) error {
+	return withSQLite(path, "mode=rw&_pragma=locking_mode(EXCLUSIVE)", func(db *sql.DB) error {
+		_, err := db.ExecContext(context.WithoutCancel(ctx), `BEGIN EXCLUSIVE; COMMIT`)
+		if sqliteCode(err) == sqlite3.SQLITE_BUSY {
+			return reason.New(reason.DatabaseInUse, "%s", path)
+		}
+		if err != nil {
+			return err
+		}
+		return use(db)
+	})
+}
+
+// sqliteCode returns the primary result code of an error from SQLite, or 0.
+func sqliteCode(err error) int {
+	if failure, ok := errors.AsType[*sqlite.Error](err); ok {
+		return failure.Code() & 0xff
+	}
+	return 0
 }
 
 func withSQLite(path, options string, use func(*sql.DB) error) error {
@@ -116,12 +107,6 @@ func withSQLite(path, options string, use func(*sql.DB) error) error {
 	if err != nil {
 		return err
 	}
+	db.SetMaxOpenConns(1)
 	return errors.Join(use(db), db.Close())
-}
-
-func rename(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
-		return fmt.Errorf("writing %s: %w", to, err)
-	}
-	return durable.SyncDir(filepath.Dir(to))
 }

@@ -2,7 +2,6 @@ package node
 
 import (
 	"io"
-	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
@@ -45,7 +44,7 @@ The backup has no private keys and no configuration file. See docs/guides/member
 		if err != nil {
 			return nil, err
 		}
-		if err := durable.WriteFile(filepath.Clean(c.Data)+member.BackupSuffix, nil, 0o600); err != nil {
+		if err := recovery.ChannelOf(c).NoteBackup(); err != nil {
 			cli.PrintLine(cmd.ErrOrStderr(), "The backup is complete, but the node's metrics will not show it: %v", err)
 		}
 		return &done, nil
@@ -61,8 +60,8 @@ func newRestore() *cobra.Command {
 may be another member's. Then start the node while a quorum of the others is running. It signs nothing until they have
 reported what its keys signed after the backup, and it fetches the newer entries from them.
 
-First make sure that no other copy of the member is running. If a quorum has lost its data, use quorate node continue
-plan. The only member of a channel is a quorum.
+First make sure that no other copy of the member is running. If a quorum has lost its data, or the channel has only one
+or two members, use quorate node continue plan.
 
 With a replica's configuration, the command creates the replica's data from a member's or a replica's backup.`,
 		Example: "  quorate node restore --config /etc/quorate/node.json /backups/ca-a.zip",
@@ -83,9 +82,10 @@ With a replica's configuration, the command creates the replica's data from a me
 			if err != nil {
 				return nil, err
 			}
-			if set, err := fsck.MemberSet(vfs.Default, c.Data); err == nil && len(set.Members) == 1 && c.Replica == nil {
-				cli.PrintLine(cmd.ErrOrStderr(), "No other member knows whether this backup is the newest. "+
-					"Run quorate node continue plan before you start the node.")
+			if set, err := fsck.MemberSet(vfs.Default, c.Data); err == nil && c.Replica == nil {
+				if advice := recovery.Advice(set); advice != "" {
+					cli.PrintLine(cmd.ErrOrStderr(), "%s", advice)
+				}
 			}
 			return &done, nil
 		}, showCopied("restored"))

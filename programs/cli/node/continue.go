@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -8,22 +9,26 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/programs/recovery"
 )
 
-func newContinue() *cobra.Command {
+// A ServiceCheck returns the newest member set that the service of a configuration file has seen.
+type ServiceCheck func(ctx context.Context, config string) (node.Sighting, error)
+
+func newContinue(service ServiceCheck) *cobra.Command {
 	return cli.Noun("continue", "Continue a channel after a quorum has lost its data",
-		newContinuePlan(), newContinueCheck(), newContinueExecute())
+		newContinuePlan(service), newContinueCheck(service), newContinueExecute(service))
 }
 
 // A planStep acts on a survey with the named plan file. It returns the plan, and a sentence that says what comes next.
 type planStep func(s *recovery.Survey, path string) (plan *offer.File, next string, err error)
 
 // planCommand completes a command that surveys the copies of a channel's log, and then performs a step.
-func planCommand(cmd *cobra.Command, step planStep) *cobra.Command {
+func planCommand(service ServiceCheck, cmd *cobra.Command, step planStep) *cobra.Command {
 	var config string
 	var sources []string
 	cmd.Args = cobra.ExactArgs(1)
@@ -31,11 +36,11 @@ func planCommand(cmd *cobra.Command, step planStep) *cobra.Command {
 	cmd.Flags().StringArrayVar(&sources, "source", nil,
 		"a backup, an auditor's directory, a node's data directory or a node's URL; may be repeated")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (_ *cli.Summary, err error) {
-		c, err := member.ReadMemberConfig(config)
+		c, err := channelOf(cmd.Context(), config, service)
 		if err != nil {
 			return nil, err
 		}
-		s, err := recovery.NewSurvey(cmd.Context(), recovery.ChannelOf(c), sources)
+		s, err := recovery.NewSurvey(cmd.Context(), c, sources)
 		if err != nil {
 			return nil, err
 		}
@@ -46,6 +51,28 @@ func planCommand(cmd *cobra.Command, step planStep) *cobra.Command {
 		}
 		return describePlan(s.Sources, plan, next), nil
 	}, cli.ShowSummary)
+}
+
+// channelOf returns a member's channel, with the member sets that the saved contexts and its service have seen.
+func channelOf(ctx context.Context, config string, service ServiceCheck) (c recovery.Channel, _ error) {
+	cfg, err := member.ReadMemberConfig(config)
+	if err != nil {
+		return c, err
+	}
+	policies, err := cli.SavedPolicies(ctx)
+	if err != nil {
+		return c, err
+	}
+	c = recovery.ChannelOf(cfg)
+	c.Seen = []node.Sighting{cfg.SeenInPolicies(policies...)}
+	if service != nil {
+		seen, err := service(ctx, config)
+		if err != nil {
+			return c, err
+		}
+		c.Seen = append(c.Seen, seen)
+	}
+	return c, nil
 }
 
 func describePlan(sources []recovery.SourceReport, f *offer.File, next string) *cli.Summary {
@@ -84,15 +111,15 @@ func readPlan(path string) (*offer.File, error) {
 	return offer.Parse(data)
 }
 
-func newContinuePlan() *cobra.Command {
+func newContinuePlan(service ServiceCheck) *cobra.Command {
 	var terms recovery.Terms
 	var valid time.Duration
-	cmd := planCommand(&cobra.Command{
+	cmd := planCommand(service, &cobra.Command{
 		Use:   "plan --config FILE --source SOURCE... --member NAME... PLAN",
 		Short: "Write a plan to continue after a quorum has lost its data",
 		Long: `Find the latest position of the log that a quorum has signed, in this member's own data and in every
 source. Validate the log up to there, and write a plan to continue from it in a new log. This member's node must be
-stopped.
+stopped. The command refuses a copy with a single member if a peer, a trust policy or the service shows a later set.
 
 Entries that no source has are lost for good, including revocations, so pass every copy that exists. The named members
 then run quorate node continue check and quorate sign, and every member runs quorate node continue execute. Read
@@ -116,8 +143,8 @@ docs/guides/member/backups.md first.`,
 	return cmd
 }
 
-func newContinueCheck() *cobra.Command {
-	return planCommand(&cobra.Command{
+func newContinueCheck(service ServiceCheck) *cobra.Command {
+	return planCommand(service, &cobra.Command{
 		Use:   "check --config FILE --source SOURCE... PLAN",
 		Short: "Check a recovery plan before signing it",
 		Long: `Validate the surviving copies of the log, and check that the plan starts at the latest position that
@@ -133,7 +160,7 @@ and does not look at the plan's signatures. This member's node must be stopped.`
 	})
 }
 
-func newContinueExecute() *cobra.Command {
+func newContinueExecute(service ServiceCheck) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "execute --config FILE --source SOURCE... PLAN",
 		Short: "Execute a recovery plan that a quorum has signed",
@@ -145,7 +172,8 @@ Every member runs this command once, including those that lost nothing. Never ap
 opened. Use quorate node restore or quorate node recover then.`,
 		Example: "  quorate node continue execute --config node.json --source ca-a.zip --source audit main.plan",
 	}
-	return planCommand(cli.YesFlag(cmd), func(s *recovery.Survey, path string) (*offer.File, string, error) {
+	cli.YesFlag(cmd)
+	return planCommand(service, cmd, func(s *recovery.Survey, path string) (*offer.File, string, error) {
 		f, err := readPlan(path)
 		if err == nil && f.Plan() != nil { // Apply refuses any other offer.
 			err = cli.Confirm(cmd, "This member's data directory will be replaced. The plan is to %s. "+

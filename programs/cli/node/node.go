@@ -23,8 +23,8 @@ import (
 
 const configHelp = "the node's configuration file, see docs/guides/member/node.md"
 
-// New returns the command "node".
-func New() *cobra.Command {
+// New returns the command "node". service is nil in a program that links no service.
+func New(service ServiceCheck) *cobra.Command {
 	var initialise bool
 	cmd := &cobra.Command{
 		Use:   "node --config FILE [--init]",
@@ -59,7 +59,7 @@ The same command runs a replica, which quorate node init --replica creates.`,
 		return runMember(cmd.Context(), cfg, cmd.OutOrStdout())
 	})
 	cmd.Flags().BoolVar(&initialise, "init", false, "run quorate node init first; only for a member's very first start")
-	cmd.AddCommand(newInit(), newCheck(), newBackup(), newRestore(), newRecover(), newRetry(), newContinue())
+	cmd.AddCommand(newInit(), newCheck(), newBackup(), newRestore(), newRecover(), newRetry(), newContinue(service))
 	return cmd
 }
 

@@ -3,58 +3,80 @@ package serve
 import (
 	"context"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/programs/backup"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
 	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup FILE --config FILE",
-		Short: "Back up a service's SQLite database",
-		Long: `Write a consistent copy of the service's SQLite database to a new file. The service may be running.
-The copy has subscribers' data but no key, so back up the service's keys and configuration separately, and keep them
-elsewhere. For PostgreSQL, use pg_dump as docs/guides/operator/backups.md shows.`,
-		Example: "  quorate serve backup monday.db --config svc/service.json",
+		Short: "Back up an installation into one file",
+		Long: `Write the configuration, the daemon's keys, the node's log and the service's SQLite database to a new
+file. The daemon may be running. The file has private keys and subscribers' data, so protect it like the machine.
+
+The backup never has the keys in offline/. The command says what else needs a backup of its own: a database in
+PostgreSQL, keys in a hardware module, and files outside the directory of --config. See docs/guides/start.md.`,
+		Example: "  quorate serve backup monday.zip --config corp/quorate.json",
 		Args:    cobra.ExactArgs(1),
 	}
-	return admincmd.Local(cmd, func(ctx context.Context, cfg *operator.Config, args []string) (*cli.Summary, error) {
-		keys := cfg.Path(cfg.SecretKey)
-		return cli.Summarise(map[string]string{"file": args[0], "key_file": keys},
-				"wrote %s; restoring it also needs the keys in %s", args[0], keys),
-			operator.Backup(ctx, cfg, args[0])
-	})
+	config := cmd.Flags().String("config", "", "the configuration file")
+	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (*backup.Written, error) {
+		return backup.Write(cmd.Context(), *config, args[0], member.Clock())
+	}, showBackup)
 }
 
-func newRestore() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "restore FILE --config FILE",
-		Short: "Restore a service's SQLite database from a backup",
-		Long: `Replace the SQLite database of a stopped service with a backup. The old database is kept under another
-name.
-
-A backup brings back the credentials that were revoked after it. A service whose database is older than its anchors on
-the ledger therefore serves only CRLs, OCSP and CA certificates, and ends every admin's credential. To continue, get a
-new admin credential on the service's machine, repeat the revocations of the missing period, and run
-"quorate serve accept-restore". docs/guides/operator/backups.md has the steps, also for PostgreSQL.`,
-		Example: "  quorate serve restore monday.db --config svc/service.json",
-		Args:    cobra.ExactArgs(1),
+func showBackup(w io.Writer, b *backup.Written) error {
+	cli.PrintLine(w, "Wrote %s. It has the daemon's private keys, so keep it secret, and off this machine.", b.File)
+	if b.Postgres {
+		cli.PrintLine(w, "Not included: the database in PostgreSQL. Now use pg_dump, as %s shows.",
+			"docs/guides/operator/backups.md")
 	}
-	cli.Irreversible(cmd, "This replaces the service's database with ARGS.")
-	return admincmd.Local(cmd, func(ctx context.Context, cfg *operator.Config, args []string) (*cli.Summary, error) {
-		kept, err := operator.Restore(ctx, cfg, args[0])
-		if kept != "" {
-			cli.PrintLine(cli.Notes(cmd), "kept the old database as %s", kept)
+	if b.InModule {
+		cli.PrintLine(w, "Not included: the keys in a hardware module or an agent. Back them up with its own tools.")
+	}
+	for _, path := range b.Outside {
+		cli.PrintLine(w, "Not included: %s. Copy it yourself.", path)
+	}
+	return nil
+}
+
+func newMoveDatabase() *cobra.Command {
+	var config, to string
+	cmd := &cobra.Command{
+		Use:   "move-database --config FILE --database URL",
+		Short: "Move a service's database from SQLite to PostgreSQL",
+		Long: `Copy the SQLite database of a stopped service to an empty PostgreSQL database, and compare every row.
+Only then does the command change the setting database in the configuration file. If it fails, it changes nothing.
+Run it as the daemon's user.
+
+Other users of the machine can see a command line, so prefer a password file: add ?passfile=FILE to the URL.`,
+		Example: "  quorate serve move-database --config corp/quorate.json --database postgres://quorate@db/quorate",
+	}
+	cmd.Flags().StringVar(&config, "config", "", "the service's configuration file")
+	cmd.Flags().StringVar(&to, "database", "", "postgres:// URL of an empty database")
+	cli.Require(cmd, "config", "database")
+	return cli.Command(cmd, func(cmd *cobra.Command, _ []string) (*cli.Summary, error) {
+		cfg, err := installation.ReadService(config)
+		if err != nil {
+			return nil, err
 		}
-		return cli.Summarise(map[string]string{"file": args[0], "old_database": kept},
-			"restored %s; start the service, which says whether changes are missing", args[0]), err
-	})
+		moved, err := operator.MoveDatabase(cmd.Context(), cfg, config, to, member.Clock)
+		old := cfg.SQLite() + operator.MovedSuffix
+		return cli.Summarise(map[string]any{"tables": moved.Tables, "rows": moved.Rows, "old_database": old},
+			"Moved %d rows in %d tables to PostgreSQL, and changed %s.", moved.Rows, moved.Tables, config).
+			Add("Start the daemon. Then delete %s, because erasures do not reach it.", old).
+			Add("From now on, a backup also needs pg_dump."), err
+	}, cli.ShowSummary)
 }
 
 func newAcceptRestore() *cobra.Command {

@@ -30,7 +30,7 @@ The service starts even if no node is reachable.`,
 		Example: "  quorate serve --config corp/quorate.json",
 	}
 	cli.RunDaemon(cmd, installation.ReadConfig, serve)
-	cmd.AddCommand(newInit(), newClone(), newBackup(), newRestore(), newAcceptRestore(),
+	cmd.AddCommand(newInit(), newClone(), newBackup(), newRestore(), newAcceptRestore(), newMoveDatabase(),
 		newAdmin(), newAudit(), newSecret(), newWebhook())
 	return cmd
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/programs/backup"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/app"
 	"github.com/quorate-pki/quorate/programs/cli/audit"
@@ -43,7 +44,7 @@ func New() *cobra.Command {
 	addGroup(root, "Relying parties", cert.New(), policy.New(), gateway.New(), did.New())
 	addGroup(root, "Apps", app.New(), phone.New(), contract.New())
 	addGroup(root, "Operators", serve.New(), authority.New(), person.New(), slice.New())
-	addGroup(root, "Members", node.New(), gov.New(), channel.New())
+	addGroup(root, "Members", node.New(backup.SeenByService), gov.New(), channel.New())
 	addGroup(root, "Auditors", audit.New())
 
 	usage := root.UsageFunc()

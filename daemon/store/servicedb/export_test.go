@@ -1,0 +1,4 @@
+package servicedb
+
+// MoveWith is Move with other migrations.
+var MoveWith = move

@@ -1,0 +1,271 @@
+//go:build e2e
+
+package enrolment
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/daemon/store/storetest"
+	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/installation"
+)
+
+// alone has shell functions for the installation in corp.
+const alone = `
+CONFIG="--config corp/quorate.json"
+URL=$(jq -r .https.url initial.json) CA=corp/root.pem
+
+# credential NAME adds a credential for NAME.corp.example.
+credential() { quorate authority credential add --allow $1.corp.example --uses 9 --json > $1.json; }
+
+# acme NAME COMMAND runs lego with that credential, and copies the certificate to NAME.pem.
+acme() {
+	LEGO_CA_CERTIFICATES=$CA lego --server $URL/acme/directory --accept-tos --email $1@corp.example --path lego \
+		--eab --kid $(jq -r .id $1.json) --hmac $(jq -r .secret $1.json) --http --domains $1.corp.example "${@:2}"
+	openssl x509 -in lego/certificates/$1.corp.example.crt -out $1.pem
+}
+
+# issue NAME gets NAME.pem and its receipt.
+issue() { credential $1; acme $1 run; quorate cert status --save-receipt $1.receipt $1.pem; }
+
+# lot COUNT publishes that many devices.
+lot() {
+	quorate batch new --org corp --range CORP-$1-000001..CORP-$1-$(printf %06d $1) --dns-suffix units.corp.example \
+		--signer safe/line.key --out $1.batch --key-archive $1.tar
+	quorate batch submit --signer safe/line.key $1.batch
+}
+
+# crl_number CERT prints the number of a certificate's CRL, with a fixed width.
+crl_number() {
+	fetch $1 '\.crl' | openssl crl -inform DER -noout -crlnumber | cut -dx -f2 | xargs printf '%48s' | tr ' ' 0
+}
+
+listing() { find corp -type f -exec sha256sum {} + | sort; }
+`
+
+// newInstallation runs "quorate init corp" with further flags, and moves the offline keys to the directory safe.
+func newInstallation(t *testing.T, flags string) *shell {
+	t.Parallel()
+	harness.Uses(t)
+	for _, peer := range []string{"bash", "openssl", "curl", "jq", "lego"} {
+		testtier.Peer(t, peer)
+	}
+	s := &shell{t: t, dir: t.TempDir(), env: os.Environ()}
+	s.setenv("HOME", s.dir)
+	s.setenv("QUORATE_CONFIG", s.path(".config/quorate/config.json"))
+	testkit.Check(t, os.Mkdir(s.path("q"), 0o700))
+	testkit.Check(t, os.WriteFile(s.path("q/env"), nil, 0o600))
+	s.run(fmt.Sprintf(`quorate init corp --dns corp.example --host localhost --port %d %s
+		cp corp/quorate.json initial.json; cp -r corp/offline safe`, freeRange(t), flags))
+	testkit.Check(t, os.WriteFile(s.path("q/env"), []byte(alone), 0o600))
+	return s
+}
+
+// freeRange returns the first of an installation's ports.
+func freeRange(t *testing.T) int {
+	for {
+		first := int(netip.MustParseAddrPort(freeAddress(t)).Port())
+		if _, err := installation.ChoosePort(first); err == nil {
+			return first
+		}
+	}
+}
+
+func (s *shell) serveInstallation() *process {
+	return s.start("quorate", "serve", "--config", "corp/quorate.json")
+}
+
+// guide returns the shell blocks under a heading of the guide for one organisation.
+func guide(t *testing.T, heading string) (blocks []string) {
+	page, err := os.ReadFile("../../docs/guides/start.md")
+	testkit.Check(t, err)
+	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, block[1])
+	}
+	return blocks
+}
+
+// plainly is like run, but the output must not have the words that a person alone never needs.
+func (s *shell) plainly(script string, patterns ...string) {
+	s.t.Helper()
+	if out := s.run(script, patterns...); regexp.MustCompile(`genesis|channel|quorum`).MatchString(out) {
+		s.t.Errorf("%s\nthe output is not for a person alone:\n%s", script, out)
+	}
+}
+
+// refuses runs a command that must fail and leave the folder as it was.
+func (s *shell) refuses(command, pattern string) {
+	s.t.Helper()
+	s.plainly(fmt.Sprintf(`listing > before; if %s; then exit 1; fi; listing | diff before -`, command), pattern)
+}
+
+// TestRestoreTwice restores one backup onto an empty machine twice, so that two histories have the same log number.
+func TestRestoreTwice(t *testing.T) {
+	s, commands := newInstallation(t, "--operator --vendor"), guide(t, "Back up and restore")
+	running := s.serveInstallation()
+	s.run(`issue early; quorate serve admin add mallory --role admins --out mallory.json`)
+	s.plainly(commands[0]+`stat -c %a monday.zip`, `\n600$`)
+	s.run(`for key in safe/*.key; do if grep -qaF "$(sed -n 2p $key)" monday.zip; then exit 1; fi; done
+		grep -qaF "$(sed -n 2p corp/state/ca.key)" monday.zip`)
+	s.fails(strings.TrimSpace(commands[1]), `database-in-use`)
+
+	s.run(`lot 30`)
+	var lost []string
+	for round, name := range []string{"first", "second"} {
+		s.run(`issue ` + name)
+		lost = append(lost, name)
+		before := s.run(`crl_number early.pem`)
+		running.kill()
+		s.run(`rm -r corp`)
+		if name == "second" {
+			s.run(`rm -r .config`) // The first restore keeps the context, and the second saves one.
+		}
+		s.fails(`quorate serve restore monday.zip $CONFIG`, `needs the governance key`)
+		s.fails(`quorate serve restore monday.zip $CONFIG --signer safe/admin.key`, `not the governance key`)
+		s.plainly(`test ! -e corp; `+commands[1], `LOST: all log entries`, `LOST: all changes to the database`)
+		running = s.serveInstallation()
+
+		if after := s.run(`crl_number early.pem`); after <= before {
+			t.Errorf("the CRL number %s follows %s", after, before)
+		}
+		s.fails(`quorate serve admin show --service mallory.json`, `admin-token-refused`)
+		s.run(`quorate serve audit verify; quorate serve audit list --action restore.`,
+			`verified up to`, `restore.apply`)
+		// A larger lot gives the lost log indexes to good certificates. One status proof covers all of them.
+		s.run(`lot ` + []string{"90", "150"}[round] + `
+			quorate cert status --save new.status early.pem
+			quorate cert verify --status-proof new.status --receipt early.receipt early.pem`)
+		for _, name := range lost {
+			s.fails(`quorate cert verify --status-proof new.status --receipt `+name+`.receipt `+name+`.pem`,
+				`receipt-mismatch.*was lost`)
+		}
+	}
+}
+
+// TestRestoreOverFolder restores over a folder that is newer than the backup, and in part damaged.
+func TestRestoreOverFolder(t *testing.T) {
+	const restore = `quorate serve restore monday.zip $CONFIG`
+	s := newInstallation(t, "")
+	running := s.serveInstallation()
+	s.run(`issue www; quorate serve backup monday.zip $CONFIG
+		acme www revoke --keep; quorate authority credential revoke $(jq -r .id www.json)`)
+	s.eventually(`quorate serve audit list --action certificate.revoke`, `certificate:[0-9a-f]+ +ok`)
+	running.stop()
+
+	s.run(`cp monday.zip bad.zip; printf damage | dd of=bad.zip bs=1 seek=40000 conv=notrunc`)
+	s.refuses(`quorate serve restore bad.zip $CONFIG --replace`, `backup-unusable`)
+
+	// The log is gone, but the database still has the revocation.
+	s.plainly(`rm -r corp/state/node/data; `+restore, `LOST: all log entries`, `Kept the folder's database`)
+	running = s.serveInstallation()
+	s.eventually(`statuses www.pem`, revoked)
+	s.run(`quorate authority credential list`)
+	running.stop()
+
+	// The database goes back, but the log does not. The service accepts that by itself, and only once.
+	s.plainly(restore+` --replace`,
+		`Kept the folder's log`, `credential.revoke`, `service.db.before-restore`)
+	running = s.serveInstallation()
+	s.eventually(`statuses www.pem`, revoked)
+	s.run(`issue new; quorate serve audit verify`, `accepted gap`, `verified up to`)
+	running.stop()
+	s.run(`test ! -e corp/state/restore-accepted; echo damage > corp/state/service.db`)
+	s.plainly(restore, `LOST: all changes to the database`)
+
+	// Entries that are known but damaged are given up only on request.
+	s.run(`echo damage > corp/state/node/data/log/0/edge`)
+	s.refuses(restore, `stale-copy.*--replace`)
+	s.plainly(restore+` --replace`, `LOST: all log entries`, `data.before-log`)
+	s.serveInstallation()
+	s.run(`issue last`)
+}
+
+// TestRestoreAfterGrowth shows each kind of evidence of a later member set to both commands that could fork a ledger.
+func TestRestoreAfterGrowth(t *testing.T) {
+	s := newInstallation(t, "")
+	s.run(`quorate serve backup monday.zip $CONFIG; cp -a corp whole; cp -a .config whole-config`)
+	refused := func(source string) {
+		t.Helper()
+		s.refuses(`quorate serve restore monday.zip $CONFIG --replace`, `stale-copy.*`+source+`.* shows set 2`)
+		s.fails(`quorate node continue plan $CONFIG --source monday.zip --member corp plan`, source+`.* shows set 2`)
+		s.run(`rm -r corp .config; cp -a whole corp; cp -a whole-config .config`)
+	}
+	const later = `sed 's/member-set 1/member-set 2/' whole/state/policy > `
+	s.run(later + `corp/state/renewed-policy`)
+	refused(`state/renewed-policy`)
+	s.run(later + `.config/quorate/contexts/corp/policy`)
+	refused(`contexts/corp/policy`)
+
+	db, err := servicedb.Open(t.Context(), s.path("corp/state/service.db"))
+	testkit.Check(t, err)
+	testkit.Must(db.Exec(`UPDATE member_set SET number = 2`))
+	testkit.Check(t, db.Close())
+	refused(`the service's database`)
+}
+
+func TestRestoreVendor(t *testing.T) {
+	s := newInstallation(t, "--vendor")
+	running := s.serveInstallation()
+	const publish = `publish() { quorate device new --org corp --serial CORP-$1 --out $1
+		quorate cert submit --signer safe/line.key $1/cert.pem; }; `
+	s.run(publish + `publish A; quorate serve backup monday.zip $CONFIG`)
+	running.kill()
+	s.plainly(`rm -r corp .config; `+guide(t, "Back up and restore")[1], `LOST: all log entries`, `The context corp`)
+	s.serveInstallation()
+	s.run(publish+`publish B; quorate cert status A/cert.pem`, `verdict: good`)
+}
+
+// TestServiceGrows follows the guide to PostgreSQL, and then to a node that runs apart.
+func TestServiceGrows(t *testing.T) {
+	s := newInstallation(t, "")
+	s.setenv("DATABASE", storetest.Postgres(t)+"&password=hunter2")
+	move := strings.TrimSpace(guide(t, "Move to PostgreSQL")[0])
+	running := s.serveInstallation()
+	s.run(`issue www; credential unused; quorate person enrol --id alice --name "Alice Wang"
+		quorate serve admin add bob --role audit --out bob.json`)
+	s.fails(move, `database-in-use`)
+	running.stop()
+	s.refuses(`DATABASE=postgres://u:hunter2@127.0.0.1:1/d; `+move, `database-not-moved`)
+	if out := s.run(move); strings.Contains(out, "hunter2") {
+		t.Errorf("the output has the password: %s", out)
+	}
+	s.run(`diff initial.json corp/quorate.json | grep -c '^>' || true; stat -c %a corp/quorate.json
+		rm corp/state/service.db.before-postgres`, `^1\n600$`)
+	s.fails(move, `in PostgreSQL already`)
+
+	running = s.serveInstallation()
+	s.run(`acme unused run; cp www.pem old.pem; acme www renew --days 9999 --no-random-sleep; acme www revoke --keep
+		quorate cert status old.pem; quorate person show id:alice; quorate serve audit verify --service bob.json
+		quorate serve audit list`, `Alice Wang`, `verified up to`, `database.move`)
+	s.fails(`quorate serve audit list | grep restore.`, ``)
+	s.run(`quorate serve backup monday.zip $CONFIG`, `use pg_dump`)
+	running.stop()
+	s.plainly(`quorate serve restore monday.zip $CONFIG`, `The database is in PostgreSQL`)
+
+	var first struct {
+		Node struct {
+			Listen string
+			Peers  string `json:"listen_peers"`
+		}
+	}
+	testkit.Check(t, json.Unmarshal(testkit.Must(os.ReadFile(s.path("initial.json"))), &first))
+	split := guide(t, "Run the node on its own machine")
+	s.run(strings.NewReplacer("node.corp.example:8440", first.Node.Listen, ":8440", first.Node.Listen,
+		"node.corp.example:8441", first.Node.Peers, "127.0.0.1:8449", freeAddress(t)).Replace(split[0]))
+	for line := range strings.Lines(split[1]) {
+		s.start("quorate", strings.Fields(line)[1:]...)
+	}
+	s.run(`issue apart`, `verdict: good`)
+	s.eventually(`statuses www.pem`, revoked)
+}

@@ -1,0 +1,158 @@
+// Package backup backs up a whole installation into one file, and restores it.
+//
+// A backup has the configuration, the keys that the daemon uses, the node's log and the service's SQLite database. It
+// never has the folder's offline keys. The parts are copied while the daemon runs, each before those that may be ahead
+// of it: the log, the database, and then the keys. A service publishes again what only its database has, and a key file
+// may have keys that the database does not use yet.
+//
+// A restore keeps what the folder has if that is at least as new as the backup, so it loses only what is gone or
+// damaged. Package recovery validates the log.
+package backup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"time"
+
+	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/recovery"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// Written describes a new backup.
+type Written struct {
+	File     string `json:"file"`
+	Entries  uint64 `json:"entries"`  // of the log; 0 without a node
+	Database bool   `json:"database"` // whether the backup has an SQLite database
+	// Postgres says that the service's database is in PostgreSQL, and needs a backup of its own.
+	Postgres bool `json:"postgres"`
+	// Outside has the files that the daemon needs, but that are outside the folder and so not in the backup.
+	Outside []string `json:"outside"`
+	// InModule says that a key is behind a KMS URI, as in a hardware module. The backup has only that URI.
+	InModule bool `json:"keys_in_module"`
+}
+
+// Write backs up the installation with the given configuration file into a new file with the mode 0600. The daemon may
+// be running. If Write fails, it leaves no file.
+func Write(ctx context.Context, config, to string, now time.Time) (*Written, error) {
+	cfg, err := installation.ReadConfig(config)
+	if err != nil {
+		return nil, err
+	}
+	folder, err := newFolder(config, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := os.Lstat(to); err == nil {
+		return nil, reason.New(reason.BackupUnusable, "%s exists already; choose a new name", to)
+	}
+	if folder.copiesAllOf(to) {
+		return nil, reason.New(reason.BackupUnusable,
+			"%s would become part of the next backup; choose another directory", to)
+	}
+	b := &backup{cfg: cfg, folder: folder, Written: Written{File: to, Outside: []string{}}}
+	if err := durable.Write(to, 0o600, func(w io.Writer) error { return b.write(ctx, w, now) }); err != nil {
+		return nil, reason.New(reason.BackupUnusable, "%v", err)
+	}
+	if cfg.Node != nil {
+		_ = recovery.ChannelOf(cfg.Node).NoteBackup() // The alert for a missing backup reports a failure.
+	}
+	return &b.Written, nil
+}
+
+// A backup is a call of Write in progress.
+type backup struct {
+	Written
+	cfg    *installation.Config
+	folder *folder
+	out    *writer
+}
+
+func (b *backup) write(ctx context.Context, w io.Writer, now time.Time) error {
+	b.out = newWriter(w)
+	for _, step := range []func(context.Context) error{b.addLog, b.addDatabase, b.addFiles} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	m := identify(b.cfg)
+	m.Time = now.UTC()
+	return b.out.finish(m)
+}
+
+// identify returns a manifest with the fields that tell one installation from another.
+func identify(cfg *installation.Config) (m manifest) {
+	if cfg.Node != nil {
+		m.Channel = fmt.Sprintf("%x", cfg.Node.ChannelID)
+	}
+	if cfg.Service != nil {
+		m.Trail = cfg.Service.TrailName()
+	}
+	return m
+}
+
+func (b *backup) addLog(ctx context.Context) error {
+	if b.cfg.Node == nil {
+		return nil
+	}
+	c := recovery.ChannelOf(b.cfg.Node)
+	copied, err := recovery.Copy(ctx, c, func(name string, data []byte) error {
+		return b.out.add(path.Join(c.Name, name), 0o600, bytes.NewReader(data))
+	})
+	b.Entries = copied.Entries
+	return err
+}
+
+func (b *backup) addDatabase(ctx context.Context) error {
+	if b.cfg.Service == nil {
+		return nil
+	}
+	db := b.cfg.Service.SQLite()
+	if b.Database, b.Postgres = db != "", db == ""; b.Postgres {
+		return nil
+	}
+	tmp, err := os.CreateTemp(filepath.Dir(b.File), filepath.Base(b.File)+".*"+temporarySuffix)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(tmp.Name())
+	defer tmp.Close()
+	if err := servicedb.Snapshot(ctx, db, tmp.Name()); err != nil {
+		return err
+	}
+	return b.out.add(databaseEntry, 0o600, tmp)
+}
+
+func (b *backup) addFiles(ctx context.Context) error {
+	found, err := b.folder.list(ctx)
+	if err != nil {
+		return err
+	}
+	b.Outside, b.InModule = append(b.Outside, found.outside...), found.inModule
+	for _, name := range found.inside {
+		if err := b.addFile(filesPrefix+name, filepath.Join(b.cfg.Dir, name)); err != nil {
+			return err
+		}
+	}
+	return b.addFile(configEntry, b.folder.config)
+}
+
+func (b *backup) addFile(entry, file string) error {
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	return b.out.add(entry, info.Mode().Perm(), f)
+}

@@ -1,0 +1,114 @@
+package backup
+
+import (
+	"archive/zip"
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/programs/recovery"
+)
+
+// changes makes changes to a folder that can be undone. It deletes nothing that was there before.
+type changes struct {
+	undos []func() error
+	aside []string // the new names of what was replaced
+}
+
+// undo undoes all changes, newest first.
+func (c *changes) undo() (err error) {
+	for _, undo := range slices.Backward(c.undos) {
+		err = errors.Join(err, undo())
+	}
+	c.undos = nil
+	return err
+}
+
+// keep makes the changes so far final.
+func (c *changes) keep() { c.undos = nil }
+
+// mkdir creates a directory and its missing parents.
+func (c *changes) mkdir(dir string, mode fs.FileMode) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := c.mkdir(filepath.Dir(dir), mode); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, mode); err != nil {
+		return err
+	}
+	c.undos = append(c.undos, func() error { return os.Remove(dir) })
+	return durable.SyncDir(filepath.Dir(dir))
+}
+
+// rename gives a file or directory a name that is not in use.
+func (c *changes) rename(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	c.undos = append(c.undos, func() error { return os.Rename(to, from) })
+	return durable.SyncDir(filepath.Dir(to))
+}
+
+// setAside renames a path if it exists, and lists the new name.
+func (c *changes) setAside(path string) error {
+	if !exists(path) {
+		return nil
+	}
+	c.aside = append(c.aside, recovery.AsideName(path, "restore"))
+	return c.rename(path, c.aside[len(c.aside)-1])
+}
+
+// create writes a file that does not exist.
+func (c *changes) create(path string, mode fs.FileMode, content io.Reader) error {
+	if err := c.mkdir(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	c.undos = append(c.undos, func() error { return os.RemoveAll(path) })
+	return durable.Write(path, mode, func(w io.Writer) error {
+		_, err := io.Copy(w, content)
+		return err
+	})
+}
+
+// extract writes an entry to a path, unless a file is there. With replace, it sets aside a file that differs. It
+// reports whether it wrote the file. Other users can at most read it.
+func (c *changes) extract(f *zip.File, path string, replace bool) (written bool, _ error) {
+	if exists(path) && (!replace || sameContent(f, path)) {
+		return false, nil
+	}
+	if err := c.setAside(path); err != nil {
+		return false, err
+	}
+	return true, read(f, func(r io.Reader) error { return c.create(path, f.Mode()&0o644|0o600, r) })
+}
+
+// sameContent returns false if either side cannot be read.
+func sameContent(f *zip.File, path string) bool {
+	file, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	ours, theirs := sha256.New(), sha256.New()
+	if _, err = io.Copy(ours, file); err == nil {
+		err = read(f, func(r io.Reader) error {
+			_, err := io.Copy(theirs, r)
+			return err
+		})
+	}
+	return err == nil && bytes.Equal(ours.Sum(nil), theirs.Sum(nil))
+}
+
+// exists also returns true for a path that cannot be examined, so that nobody takes it for lost.
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}

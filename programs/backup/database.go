@@ -1,0 +1,157 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"errors"
+	"os"
+	"strings"
+
+	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store/secrets"
+	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// stageDatabase extracts the backup's database, and decides whether it replaces the folder's.
+func (r *restore) stageDatabase(ctx context.Context) error {
+	s := r.cfg.Service
+	switch {
+	case s == nil:
+		return nil
+	case s.SQLite() == "":
+		r.result.Database = InPostgres
+		return nil
+	case r.archive.database == nil:
+		return reason.New(reason.BackupUnusable, "%s has no database, because that was in PostgreSQL, but %s names %s",
+			r.Backup, r.Config, s.Database)
+	}
+	r.staged = s.SQLite() + "." + rand.Text() + temporarySuffix
+	if _, err := r.extract(r.archive.database, r.staged, false); err != nil {
+		return err
+	}
+	theirs, err := extentOf(ctx, r.staged)
+	if err != nil {
+		return reason.New(reason.BackupUnusable, "the database in %s: %v", r.Backup, err)
+	}
+	r.result.Database = FromBackup
+	ours, err := extentOf(ctx, s.SQLite())
+	switch {
+	case errors.Is(err, os.ErrNotExist), errors.Is(err, servicedb.ErrDamaged):
+		return nil
+	case err != nil:
+		return reason.New(reason.BackupUnusable, "%s may be newer than the backup, but cannot be read: %v",
+			s.SQLite(), err)
+	case ours.Contains(theirs) && !r.Replace:
+		r.result.Database = FromFolder
+		return nil
+	}
+	return servicedb.Read(s.SQLite(), func(db *sql.DB) (err error) {
+		r.result.Undone, err = theirs.RevocationsBeyond(ctx, db)
+		return err
+	})
+}
+
+// extentOf checks an SQLite database, and returns the extent of its audit trail.
+func extentOf(ctx context.Context, path string) (e audittrail.Extent, err error) {
+	if err := servicedb.Check(ctx, path); err != nil {
+		return e, err
+	}
+	err = servicedb.Read(path, func(db *sql.DB) error {
+		e, err = audittrail.ExtentOf(ctx, db)
+		return err
+	})
+	return e, err
+}
+
+// restoreDatabase puts the staged database in place. For the only member of a ledger, it also does what the service
+// would do after a restore. That service cannot always notice one, because its ledger may have gone back too.
+func (r *restore) restoreDatabase(ctx context.Context) error {
+	s := r.cfg.Service
+	if r.result.Database != FromBackup {
+		return nil
+	}
+	for _, f := range r.archive.files { // The folder's key file may have lost the keys of that time.
+		if path := pathOf(r.dir, f); strings.TrimSuffix(path, secrets.RetiredSuffix) == s.Path(s.SecretKey) {
+			if _, err := r.extract(f, path, true); err != nil {
+				return err
+			}
+		}
+	}
+	if err := r.endAccess(ctx, r.stagedService()); err != nil {
+		return err
+	}
+	if err := r.setDatabaseAside(s.SQLite()); err != nil {
+		return err
+	}
+	return r.rename(r.staged, s.SQLite())
+}
+
+// stagedService returns the service's settings with the backup's database.
+func (r *restore) stagedService() *operator.Config {
+	staged := *r.cfg.Service
+	staged.Database = r.staged
+	return &staged
+}
+
+// endAccess ends what a restored database may have revived, and accepts the restore, if the node is the only member.
+func (r *restore) endAccess(ctx context.Context, s *operator.Config) error {
+	if !r.result.Alone {
+		return nil
+	}
+	if err := operator.EndRestoredAccess(ctx, s, r.archive.Time, r.Now); err != nil {
+		return err
+	}
+	r.result.AccessEnded = true
+	if accepted := s.StatePath(operator.AcceptedName); !exists(accepted) {
+		return r.create(accepted, 0o600, strings.NewReader(""))
+	}
+	return nil
+}
+
+// setDatabaseAside renames the files of an SQLite database, so that it can still be opened under its new name.
+func (r *restore) setDatabaseAside(path string) error {
+	if !exists(path) {
+		return errors.Join(r.setAside(servicedb.Files(path)[1]), r.setAside(servicedb.Files(path)[2]))
+	}
+	if err := r.setAside(path); err != nil {
+		return err
+	}
+	kept := servicedb.Files(r.aside[len(r.aside)-1])
+	for i, file := range servicedb.Files(path) {
+		if !exists(file) {
+			continue
+		}
+		if err := r.rename(file, kept[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// SeenByService returns the newest member set that the database of a configuration file's service has recorded. The
+// result is zero if the file has no service.
+func SeenByService(ctx context.Context, config string) (node.Sighting, error) {
+	f, err := installation.ReadFile(config)
+	if err != nil || !f.HasService() {
+		return node.Sighting{}, nil // It is a node's own file, which the caller has read.
+	}
+	return seenBy(ctx, &f.Config)
+}
+
+// seenBy returns zero for an SQLite database that is missing or damaged. Any other database must answer.
+func seenBy(ctx context.Context, s *operator.Config) (node.Sighting, error) {
+	set, err := s.MemberSetSeen(ctx)
+	if err == nil {
+		return node.Sighting{Set: set, Source: "the service's database"}, nil
+	}
+	if db := s.SQLite(); db != "" && (!exists(db) || errors.Is(servicedb.Check(ctx, db), servicedb.ErrDamaged)) {
+		return node.Sighting{}, nil
+	}
+	return node.Sighting{}, reason.New(reason.BackupUnusable,
+		"%v; it may know of further members, so start or restore it first", err)
+}
