@@ -225,17 +225,9 @@ func (ms Members) genesis(ctx context.Context) (document []byte, err error) {
 	return document, err
 }
 
-// LastNumber returns the highest number that any member has had, from the verified member sets.
-func (ms Members) LastNumber(ctx context.Context) (uint64, error) {
-	return withFailover(ms.c, func() (last uint64, err error) {
-		sets, err := ms.all(ctx)
-		for _, m := range sets {
-			for _, x := range m.Members {
-				last = max(last, x.Number)
-			}
-		}
-		return last, err
-	})
+// All returns every member set that the channel has had, newest first. They are verified.
+func (ms Members) All(ctx context.Context) ([]*ledger.MemberSet, error) {
+	return withFailover(ms.c, func() ([]*ledger.MemberSet, error) { return ms.all(ctx) })
 }
 
 // all returns all member sets, newest first. The client trusts the newest, and verifies each earlier one by the

@@ -31,7 +31,7 @@ func ExpectedFingerprint(own string, confirmed []string) (fingerprint ledger.Has
 	return fingerprint, nil, nil
 }
 
-// confirmations parses the --confirmed flags. At least two members must confirm the same fingerprint.
+// confirmations parses the --confirmed flags, which must all have the same fingerprint.
 func confirmations(given []string) (fingerprint ledger.Hash, by []string, err error) {
 	for _, text := range given {
 		member, digits, _ := strings.Cut(text, "=")
@@ -48,12 +48,14 @@ func confirmations(given []string) (fingerprint ledger.Hash, by []string, err er
 		}
 		fingerprint, by = stated, append(by, member)
 	}
-	if len(by) < 2 {
-		return fingerprint, nil, errors.New("at least two members must confirm the fingerprint; " +
-			"pass --confirmed MEMBER=FINGERPRINT for each")
+	if len(by) == 0 {
+		return fingerprint, nil, errTooFewConfirm
 	}
 	return fingerprint, by, nil
 }
+
+var errTooFewConfirm = errors.New("at least two members must confirm the fingerprint, unless there is only one; " +
+	"pass --confirmed MEMBER=FINGERPRINT for each")
 
 // parseFingerprint reads 64 hex digits, which spaces or colons may separate.
 func parseFingerprint(text string) (ledger.Hash, bool) {
@@ -64,8 +66,12 @@ func parseFingerprint(text string) (ledger.Hash, bool) {
 	return ledger.Hash(raw), true
 }
 
-// Confirm checks that p has the fingerprint want, and that those who stated it are members that p trusts.
+// Confirm checks that p has the fingerprint want, and that those who stated it are members that p trusts. One
+// member's statement suffices only if it is the only member. by is empty if the fingerprint is the caller's own.
 func Confirm(p *tlog.Policy, want ledger.Hash, by []string) error {
+	if len(by) == 1 && len(p.Witnesses) > 1 {
+		return input.Usage(errTooFewConfirm)
+	}
 	if got := p.Fingerprint(); got != want {
 		return reason.New(reason.PolicyNotConfirmed, "its fingerprint is %x, not %x; do not use it", got, want)
 	}
@@ -116,6 +122,10 @@ func Fetch(
 	now, err := c.Members().Membership(ctx, time.Hour, CommandWait)
 	if err != nil {
 		return nil, nil, fmt.Errorf("the confirmed member set has not cosigned this log: %w", err)
+	}
+	if len(by) == 1 && len(now.Set.Members) > 1 {
+		return nil, nil, input.Usage(fmt.Errorf("the fingerprint is from when %s was the only member; "+
+			"ask for the current one: %w", by[0], errTooFewConfirm))
 	}
 	return now, c.Trust().File(), nil
 }

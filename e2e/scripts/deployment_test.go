@@ -89,13 +89,12 @@ func (d *deployment) send(from, pattern, to string) {
 
 // admitOperator follows the steps of the member guide for a vendor, with the operator's role.
 func (d *deployment) admitOperator() {
-	d.must("op-one", `quorate org apply --org op-one --legal-name "Operator One" --role operator --profile server \
-		--namespace dns:op-one.example`)
-	d.must("ca-a", "rm -r application")
-	d.send("op-one", "application", "ca-a")
+	d.must("op-one", `quorate join op --node http://ca-a.example:8440 --org op-one --operator --profile server \
+		--namespace dns:op-one.example --confirmed ca-b=`+d.fingerprint+" --confirmed ca-c="+d.fingerprint)
+	d.send("op-one", "op/application", "ca-a")
 	d.send("ca-a", "policy", "op-one")
-	out := d.must("ca-a", onLedger+`quorate gov propose --signer keys/governance.key --title "Operator One joins" `+
-		`--approve application/proposal.json`)
+	d.send("ca-a", "policy", "new-cells")
+	out := d.must("ca-a", onLedger+"quorate gov propose --signer keys/governance.key --approve application")
 	index := regexp.MustCompile(`(?mi)^proposed\D+(\d+)`).FindStringSubmatch(out)[1]
 	for _, member := range []string{"ca-b", "ca-c"} {
 		d.must(member, onLedger+"quorate gov approve --signer keys/governance.key "+index)
@@ -116,7 +115,7 @@ func (d *deployment) startOperator() {
 		echo "host all all 10.77.0.0/24 trust" >>data/pg_hba.conf`)
 	d.start("database", runDatabase)
 	d.await("database", "ready to accept connections")
-	d.must("op-one", onLedger+`quorate serve init --dir svc --org op-one --signer keys/admin-1.key \
+	d.must("op-one", onLedger+`quorate serve init --dir svc --org op-one --signer op/offline/admin.key \
 			--url https://ca.op-one.example:8443 --http-url http://ca.op-one.example:8080 --database postgres://quorate@database.example/postgres
 		mv svc/root.key svc/admin.json .
 		jq '.trusted_proxies = {"`+addressOf("balancer")+
@@ -198,20 +197,20 @@ func (d *deployment) startClients() (stop func()) {
 func (d *deployment) liveOneDevice(n int) {
 	name := fmt.Sprint("NEW-1", n)
 	if !d.attempt("publish", name, "new-cells", `quorate device new --org new-cells --serial $NAME --out $NAME
-		quorate cert submit --signer keys/line.key $NAME/cert.pem`) {
+		quorate cert submit --signer cells/offline/line.key $NAME/cert.pem`) {
 		return
 	}
 	_ = d.attempt("offer", name, "new-cells",
-		`quorate device transfer --to op-one --offer $NAME/offer --signer keys/admin-1.key $NAME/cert.pem`) &&
+		`quorate device transfer --to op-one --offer $NAME/offer --signer cells/offline/admin.key $NAME/cert.pem`) &&
 		d.attempt("deliver", name, "switch", `cp ../new-cells/$NAME/offer ../op-one`) &&
-		d.attempt("accept", name, "op-one", `quorate device accept --signer keys/admin-1.key offer`) &&
+		d.attempt("accept", name, "op-one", `quorate device accept --signer op/offline/admin.key offer`) &&
 		d.attempt("enrol", name, "new-cells",
 			`cd $NAME; openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out op.key
 			openssl cmp -cmd ir -server http://ca.op-one.example:8080/.well-known/cmp -trusted ../root.pem -msg_timeout 10 \
 				-cert cert.pem -key key.pem -extracerts cert.pem -newkey op.key -subject /CN=x -certout op.pem`)
 	if n%2 == 0 {
 		d.attempt("revoke", name, "new-cells",
-			`touch $NAME/doomed; quorate cert revoke --signer keys/admin-1.key $NAME/cert.pem`)
+			`touch $NAME/doomed; quorate cert revoke --signer cells/offline/admin.key $NAME/cert.pem`)
 	}
 }
 

@@ -67,6 +67,7 @@ func scriptParams(t *testing.T) testscript.Params {
 			"repeat":  scriptRepeat,
 
 			"ports":     scriptPorts,
+			"applies":   scriptApplies,
 			"member":    scriptMember,
 			"build":     scriptBuild,
 			"ready":     scriptReady,

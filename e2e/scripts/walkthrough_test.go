@@ -58,7 +58,7 @@ func (w *walkThrough) follow(page string) {
 			w.commands, written)
 	}
 	w.run("new-cells",
-		"quorate cert verify --policy policy --receipt dev1/cert.pem.tlog-proof --published-only dev1/cert.pem")
+		"quorate cert verify --receipt dev1/cert.pem.tlog-proof --published-only dev1/cert.pem")
 }
 
 // pageWithFreePorts returns a page with each address of a member replaced by a free one on this machine.
@@ -151,6 +151,7 @@ func (w *walkThrough) shell(ctx context.Context, machine, script string) *exec.C
 		"bash", "-euo", "pipefail", "-c", "cd \"$0\"; " + script, w.dir(machine),
 	})
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
+	cmd.Env = append(cmd.Environ(), "QUORATE_CONFIG="+filepath.Join(w.root, machine+".contexts", "config.json"))
 	cmd.WaitDelay = time.Second
 	return cmd
 }

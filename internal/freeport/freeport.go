@@ -29,3 +29,21 @@ func Find(n int) (addresses []string, err error) {
 	}
 	return addresses, nil
 }
+
+// Range returns the first of n consecutive ports that are currently free on the loopback interface.
+func Range(n int) (first int, err error) {
+	for range 100 {
+		first = lowest + rand.IntN(end-lowest-n)
+		for port := first; port < first+n; port++ {
+			var l net.Listener
+			if l, err = net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err != nil {
+				break
+			}
+			l.Close()
+		}
+		if err == nil {
+			return first, nil
+		}
+	}
+	return 0, fmt.Errorf("no %d free ports: %w", n, err)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"path"
 	"slices"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/cosign"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/node/final"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
@@ -148,6 +150,11 @@ func (r *Rebuilt) Close() error { return r.close() }
 
 // Members returns the member set that is active after the newest block.
 func (r *Rebuilt) Members() (*ledger.MemberSet, error) { return r.head.Members() }
+
+// Records iterates over the records of the final state, as [record.Reader] does.
+func (r *Rebuilt) Records(ctx context.Context, kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error] {
+	return r.store.Records(ctx, kind, prefix, after)
+}
 
 // Plan returns the plan to continue from the newest block in the given log.
 func (r *Rebuilt) Plan(log uint64) layout.Plan {

@@ -73,9 +73,7 @@ func Open(dir string, log *slog.Logger) (*Consortium, error) {
 	if c.Set, err = newestSet(dir, c.firstMembers, log); err != nil {
 		return nil, err
 	}
-	if c.local, err = LocalMembers(dir, c.firstMembers, c.Set, log); err != nil {
-		return nil, err
-	}
+	c.local = LocalMembers(c.firstMembers, c.Set, log)
 	if c.responders, err = bootstrap.ResponderKeys(dir, c.local); err != nil {
 		return nil, err
 	}
@@ -156,11 +154,7 @@ func (c *Consortium) Start(ctx context.Context, listen string) ([]*member.Member
 	var wg sync.WaitGroup
 	for i, m := range c.local {
 		at := portOf(base, m.Number)
-		err := c.initLateMember(m)
-		var l net.Listener
-		if err == nil {
-			l, err = c.peerListener(m.Name)
-		}
+		l, err := c.peerListener(m.Name)
 		if err != nil {
 			errs[i] = err
 			cancel()

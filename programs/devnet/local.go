@@ -1,7 +1,6 @@
 package devnet
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -9,10 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
 )
 
 // newestSet returns the newest member set that is active on any of the stopped nodes in dir, or else the initial set.
@@ -36,64 +33,15 @@ func newestSet(dir string, firstMembers *ledger.MemberSet, log *slog.Logger) (*l
 	return newest, nil
 }
 
-// LocalMembers returns the members of set whose nodes run in dir: the initial members, and later members whose keys are
-// in dir. It logs a warning for each member that has left or that runs elsewhere.
-func LocalMembers(dir string, firstMembers, set *ledger.MemberSet, log *slog.Logger) (here []ledger.Member, err error) {
-	for _, m := range firstMembers.Members {
-		if set.ByName(m.Name) == nil {
-			log.Warn("not starting a member that was removed", "member", m.Name, "member set", set.Number)
+// LocalMembers returns the members of set whose nodes run in a consortium's directory. Those are the initial members
+// that have not left. A member that joined later runs from its own folder.
+func LocalMembers(firstMembers, set *ledger.MemberSet, log *slog.Logger) (here []ledger.Member) {
+	for _, first := range firstMembers.Members {
+		if m := set.ByName(first.Name); m != nil {
+			here = append(here, *m)
+		} else {
+			log.Warn("not starting a member that was removed", "member", first.Name, "member set", set.Number)
 		}
 	}
-	for _, m := range set.Members {
-		if firstMembers.ByName(m.Name) == nil {
-			ok, err := hasKeys(dir, m.Name)
-			if err != nil {
-				return nil, err
-			}
-			if !ok {
-				log.Warn("not starting a member whose keys are not in orgs", "member", m.Name, "member set", set.Number)
-				continue
-			}
-		}
-		here = append(here, m)
-	}
-	return here, nil
-}
-
-// hasKeys reports whether dir has a member's keys. It looks for the cosigning key, which every node needs.
-func hasKeys(dir, name string) (bool, error) {
-	_, err := os.Stat(filepath.Join(dir, "orgs", name, bootstrap.MemberKeys[ledger.KeyCosigning]))
-	if errors.Is(err, os.ErrNotExist) {
-		return false, nil
-	}
-	return err == nil, err
-}
-
-// CheckLocalMember returns an error unless name is an initial member or has its keys in dir. The member's node later
-// checks that the consortium has admitted it.
-func CheckLocalMember(dir, name string, firstMembers *ledger.MemberSet) error {
-	if firstMembers.ByName(name) != nil {
-		return nil
-	}
-	joined, err := hasKeys(dir, name)
-	if err == nil && !joined {
-		err = fmt.Errorf("%q is not a member; the members are %v", name, firstMembers.Names())
-	}
-	if err != nil {
-		return input.Usage(err)
-	}
-	return nil
-}
-
-// initLateMember creates the data directory of a member that joined later and has never run here. The member may have
-// signed on another machine, so it starts in recovery and first learns its signatures from a quorum.
-func (c *Consortium) initLateMember(m ledger.Member) error {
-	if c.firstMembers.ByName(m.Name) != nil {
-		return nil // If its directory is gone, the operator must run recover.
-	}
-	_, err := os.Stat(filepath.Join(c.Dir, "nodes", m.Name))
-	if !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return bootstrap.Recover(c.Dir, m.Name, c.GenesisBlock)
+	return here
 }

@@ -3,8 +3,6 @@ package devnet
 import (
 	"bytes"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 )
 
-// TestLocalMembers checks which members run in a consortium's directory, and that the others are logged.
+// TestLocalMembers checks which members run in a consortium's directory, and that removed ones are logged.
 func TestLocalMembers(t *testing.T) {
 	set := func(number uint64, names ...string) *ledger.MemberSet {
 		s := &ledger.MemberSet{Number: number}
@@ -23,34 +21,23 @@ func TestLocalMembers(t *testing.T) {
 		return s
 	}
 	initial := set(1, "ca-a", "ca-b", "ca-c", "ca-d")
-	dir := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(dir, "orgs", "ca-e"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	err := os.WriteFile(filepath.Join(dir, "orgs", "ca-e", bootstrap.MemberKeys[ledger.KeyCosigning]), nil, 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
 	for name, c := range map[string]struct {
 		set     *ledger.MemberSet
 		here    []string
 		wantLog string // If it is empty, nothing may be logged.
 	}{
 		"initial members": {initial, []string{"ca-a", "ca-b", "ca-c", "ca-d"}, ""},
-		"one joined": {set(2, "ca-a", "ca-b", "ca-c", "ca-d", "ca-e"),
-			[]string{"ca-a", "ca-b", "ca-c", "ca-d", "ca-e"}, ""},
-		"one joined elsewhere": {set(2, "ca-a", "ca-b", "ca-c", "ca-d", "ca-f"),
-			[]string{"ca-a", "ca-b", "ca-c", "ca-d"}, `whose keys are not in orgs" member=ca-f`},
+		"one joined":      {set(2, "ca-a", "ca-b", "ca-c", "ca-d", "ca-e"), initial.Names(), ""},
 		"one left": {set(2, "ca-b", "ca-c", "ca-d"), []string{"ca-b", "ca-c", "ca-d"},
 			`a member that was removed" member=ca-a`},
-		"one replaced": {set(2, "ca-b", "ca-c", "ca-d", "ca-e"), []string{"ca-b", "ca-c", "ca-d", "ca-e"},
+		"one replaced": {set(2, "ca-b", "ca-c", "ca-d", "ca-e"), []string{"ca-b", "ca-c", "ca-d"},
 			`a member that was removed" member=ca-a`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var logged bytes.Buffer
-			here, err := LocalMembers(dir, initial, c.set, slog.New(slog.NewTextHandler(&logged, nil)))
-			if err != nil || !slices.Equal(bootstrap.NamesOf(here), c.here) {
-				t.Fatalf("%v, want %v (%v)", bootstrap.NamesOf(here), c.here, err)
+			here := LocalMembers(initial, c.set, slog.New(slog.NewTextHandler(&logged, nil)))
+			if !slices.Equal(bootstrap.NamesOf(here), c.here) {
+				t.Fatalf("%v, want %v", bootstrap.NamesOf(here), c.here)
 			}
 			if !strings.Contains(logged.String(), c.wantLog) || (c.wantLog == "") != (logged.Len() == 0) {
 				t.Errorf("unexpected log output %q", logged.String())

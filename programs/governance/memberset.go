@@ -2,7 +2,6 @@ package governance
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -10,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -18,72 +16,94 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A MemberChange is one step from a member set to the next. Add and Remove together replace a member.
+// A MemberChange gives a member new keys, or changes the quorum.
 type MemberChange struct {
-	Add, Remove, Rotate string // names of members
-	Keys                string // directory of public keys, for Add or Rotate
-	Quorum              uint64 // 0 means the smallest number above two thirds
+	Rotate string // name of the member, or empty
+	Keys   string // directory of its new public keys
+	Quorum uint64 // 0 means the smallest number above two thirds
 }
 
 // Write applies the change to the member set now, checks that the result may follow it, and writes the result to a file
 // for quorate sign.
-func (e MemberChange) Write(
-	ctx context.Context, c *client.Client, now *ledger.MemberSet, path string,
-) (*ledger.MemberSet, error) {
+func (e MemberChange) Write(now *ledger.MemberSet, path string) (*ledger.MemberSet, error) {
 	next := now.Successor()
-	if err := e.edit(ctx, c, next); err != nil {
+	switch {
+	case (e.Rotate != "") != (e.Keys != ""):
+		return nil, input.Usage(errors.New("give both --rotate and --keys, or neither"))
+	case e.Rotate != "" && next.ByName(e.Rotate) == nil:
+		return nil, notAMember(now, e.Rotate)
+	case e.Rotate != "":
+		if err := e.rotate(next.ByName(e.Rotate)); err != nil {
+			return nil, err
+		}
+	}
+	change, err := changeTo(now, next, e.Quorum)
+	if err != nil {
 		return nil, err
 	}
+	return next, WriteMemberFile(path, ledger.MemberSetLink{Document: change.Document, Signatures: change.Signatures})
+}
+
+// Removal returns the operation that removes a member from the set now. A quorum of 0 means the smallest number above
+// two thirds.
+func Removal(now *ledger.MemberSet, name string, quorum uint64) ([]byte, error) {
+	next := now.Successor()
+	if err := removeMember(next, name); err != nil {
+		return nil, err
+	}
+	if len(next.Members) == 0 {
+		return nil, input.Usage(fmt.Errorf("%s is the only member; another must join before it can leave", name))
+	}
+	change, err := changeTo(now, next, quorum)
+	if err != nil {
+		return nil, err
+	}
+	return ledger.EncodeBody(ledger.OpMemberSet, change), nil
+}
+
+func removeMember(set *ledger.MemberSet, name string) error {
+	if set.ByName(name) == nil {
+		return notAMember(set, name)
+	}
+	set.Members = slices.DeleteFunc(set.Members, func(m ledger.Member) bool { return m.Name == name })
+	return nil
+}
+
+func notAMember(set *ledger.MemberSet, name string) error {
+	return input.Usage(fmt.Errorf("%q is not a member; the members are %s", name, strings.Join(set.Names(), ", ")))
+}
+
+// SmallestQuorum returns the smallest number that is more than two thirds of the members.
+func SmallestQuorum(members uint64) uint64 { return 2*members/3 + 1 }
+
+// Resilience returns the lines that tell a person how many failures a member set survives. A warning starts with "! ".
+func Resilience(members, quorum uint64) []string {
+	lines := []string{fmt.Sprintf("afterwards  members: %d; quorum: %d; may be down or dishonest without a halt: %d; "+
+		"must collude to forge a receipt: %d", members, quorum, members-quorum, quorum)}
+	if members > 1 && quorum == members {
+		lines = append(lines,
+			fmt.Sprintf("! any one of the %d members can then stop all writes, including its own removal", members),
+			"! if one is gone for good with its keys, no vote or recovery plan helps, and revocations stop")
+	}
+	return lines
+}
+
+// HandOutPolicy is the advice after every change of the member set. A verifier with an older trust policy can still be
+// deceived by a quorum of the older set.
+const HandOutPolicy = "Run quorate policy update, and hand out the new trust policy to everybody who verifies."
+
+// changeTo sets the quorum of next, checks that next may follow now, and returns the unsigned change.
+func changeTo(now, next *ledger.MemberSet, quorum uint64) (*ledger.MemberSetChange, error) {
+	next.Quorum = cmp.Or(quorum, SmallestQuorum(uint64(len(next.Members))))
 	document := ledger.Encode(next)
-	next, refusal := ledger.ParseMemberSetStrict(document)
+	_, refusal := ledger.ParseMemberSetStrict(document)
 	if refusal == nil {
 		refusal = now.Step(ledger.Sum(ledger.Encode(now)), next, ledger.NewMemberHistory(now))
 	}
 	if refusal != nil {
 		return nil, refusal
 	}
-	return next, WriteMemberFile(path, ledger.MemberSetLink{Document: document, Signatures: []ledger.MemberSignature{}})
-}
-
-func (e MemberChange) edit(ctx context.Context, c *client.Client, next *ledger.MemberSet) (err error) {
-	switch old := cmp.Or(e.Remove, e.Rotate); {
-	case (e.Add != "" || e.Rotate != "") != (e.Keys != ""):
-		err = input.Usage(errors.New("--keys is required with --add or --rotate, and not allowed otherwise"))
-	case e.Rotate != "" && (e.Add != "" || e.Remove != ""):
-		err = input.Usage(errors.New("--rotate cannot be combined with --add or --remove; make one change at a time"))
-	case old != "" && next.ByName(old) == nil:
-		err = input.Usage(fmt.Errorf("%q is not a member; the members are %s", old, strings.Join(next.Names(), ", ")))
-	case e.Add != "":
-		err = e.add(ctx, c, next)
-	case e.Rotate != "":
-		err = e.rotate(next.ByName(e.Rotate))
-	}
-	next.Members = slices.DeleteFunc(next.Members, func(m ledger.Member) bool { return m.Name == e.Remove })
-	next.Quorum = cmp.Or(e.Quorum, uint64(2*len(next.Members)/3+1))
-	return err
-}
-
-// add appends a registered organisation to the members, with a number that has never been used.
-func (e MemberChange) add(ctx context.Context, c *client.Client, next *ledger.MemberSet) error {
-	id, err := organisationID(ctx, c, e.Add)
-	if errors.Is(err, ledger.ErrNotFound) {
-		return reason.New(reason.MemberUnregistered, "organisation %q", e.Add)
-	}
-	if err != nil {
-		return fmt.Errorf("organisation %q: %w", e.Add, err)
-	}
-	last, err := c.Members().LastNumber(ctx)
-	if err != nil {
-		return err
-	}
-	m := ledger.Member{Number: last + 1, Name: e.Add, Org: id, Keys: map[uint64][]byte{}}
-	for file, purpose := range bootstrap.PurposeNames() {
-		if m.Keys[purpose], err = input.ReadPublic(filepath.Join(e.Keys, file+".pub")); err != nil {
-			return err
-		}
-	}
-	next.Members = append(next.Members, m)
-	return nil
+	return &ledger.MemberSetChange{Document: document, Signatures: []ledger.MemberSignature{}}, nil
 }
 
 // rotate replaces those of a member's keys that are in the directory.
@@ -111,6 +131,12 @@ func (e MemberChange) rotate(m *ledger.Member) error {
 // WriteMemberFile writes a member set that is not yet proposed, as a chain with one link.
 func WriteMemberFile(path string, l ledger.MemberSetLink) error {
 	return input.WriteNamed(path, (&ledger.MemberChain{Version: 1, Links: []ledger.MemberSetLink{l}}).Encode())
+}
+
+// IsMemberFile reports whether a file begins like one that [MemberChange.Write] wrote.
+func IsMemberFile(data []byte) bool {
+	const cborArray = 4 // a major type (RFC 8949 section 3.1)
+	return len(data) > 0 && data[0]>>5 == cborArray
 }
 
 // ParseMemberFile parses a file that [MemberChange.Write] wrote.

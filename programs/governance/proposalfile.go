@@ -51,7 +51,6 @@ func newForms() map[string]form {
 		"namespace":      new(namespaceForm),
 		"parameters":     new(rulesForm),
 		"admission-rule": new(ruleForm),
-		"member-set":     new(memberSetForm),
 
 		"organisation-change": new(organisationChangeForm),
 		"namespace-change":    new(namespaceChangeForm),
@@ -61,12 +60,20 @@ func newForms() map[string]form {
 	}
 }
 
-// Encode reads a proposal file and returns its encoded operations. seed determines the ids of the records that they
-// register.
+// Encode reads a proposal file, or a member set from [MemberChange.Write], and returns its encoded operations. seed
+// determines the ids of the records that they register.
 func Encode(ctx context.Context, c *client.Client, path string, seed ledger.Hash) (out [][]byte, err error) {
 	data, err := input.ReadSmall(path, ledger.MaxSubmission)
 	if err != nil {
 		return nil, err
+	}
+	if IsMemberFile(data) {
+		link, _, err := ParseMemberFile(data)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		change := ledger.MemberSetChange{Document: link.Document, Signatures: link.Signatures}
+		return [][]byte{ledger.EncodeBody(ledger.OpMemberSet, change)}, nil
 	}
 	f := &Encoder{ctx: ctx, client: c, dir: filepath.Dir(path), seed: seed, made: map[string]ledger.OrgID{}}
 	var file proposalFile
@@ -203,26 +210,6 @@ func (f *Encoder) delay(given *string) (ledger.Millis, error) {
 		return 0, err
 	}
 	return now.Delay, nil
-}
-
-// A memberSetForm describes a member set that `quorate gov member change` wrote and `quorate sign` signed.
-type memberSetForm struct {
-	File string `json:"file"`
-}
-
-func (form *memberSetForm) encode(f *Encoder) ([]byte, error) {
-	data, err := input.ReadSmall(f.path(form.File), ledger.MaxMemberChain)
-	if err != nil {
-		return nil, err
-	}
-	l, _, err := ParseMemberFile(data)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", form.File, err)
-	}
-	return ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{
-		Document:   l.Document,
-		Signatures: l.Signatures,
-	}), nil
 }
 
 // A withdrawalForm describes the withdrawal of another proposal.

@@ -49,6 +49,8 @@ type MemberSet struct {
 	Quorum      uint64    `json:"quorum"`
 	Members     []Member  `json:"members"`
 	AsOf        time.Time `json:"as_of,omitzero"` // zero for a set that is not yet in effect
+
+	Candidate *Candidate `json:"candidate,omitempty"` // only for the current set
 }
 
 // A Member is a member of a [MemberSet].

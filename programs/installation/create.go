@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -106,13 +105,12 @@ func (c *CreateConfig) complete() error {
 }
 
 func (c *CreateConfig) check() error {
-	ip, _ := netip.ParseAddr(c.Host)
+	hostErr := c.Addresses.Check()
 	switch {
 	case !validDomain(c.DNS):
 		return fmt.Errorf("--dns %q is not a domain such as corp.example", c.DNS)
-	case !validDomain(c.Host) && (!ip.IsValid() || ip.IsUnspecified() || ip.Zone() != ""):
-		return fmt.Errorf("--host %q is neither a DNS name nor an IP address; give it without a scheme or a port",
-			c.Host)
+	case hostErr != nil:
+		return hostErr
 	case !ledger.ValidName(c.Organisation):
 		return fmt.Errorf("%q cannot be the organisation's short name; give --org 1 to 32 lower-case letters, "+
 			"digits and hyphens", c.Organisation)

@@ -75,25 +75,28 @@ func checkEmpty(dir string) error {
 }
 
 // Commit writes the configuration, and moves everything into the folder. The configuration moves last, so a folder that
-// has one is complete. No process may have a file below Dir open.
+// has one is complete. No process may have a file below Dir open. f is nil for a folder without a daemon.
 func (s *Staging) Commit(f *File) error {
 	entries, err := os.ReadDir(s.Dir)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(f.Write(in(s.Dir, ConfigName)), syncDirs(s.Dir)); err != nil {
+	var names []string
+	for _, e := range entries {
+		if e.Name() != ConfigName {
+			names = append(names, e.Name())
+		}
+	}
+	if f != nil {
+		names, err = append(names, ConfigName), f.Write(in(s.Dir, ConfigName))
+	}
+	if err := errors.Join(err, syncDirs(s.Dir)); err != nil {
 		return err
 	}
-	for _, e := range entries {
-		if e.Name() == ConfigName {
-			continue
-		}
-		if err := s.move(e.Name()); err != nil {
+	for _, name := range names {
+		if err := s.move(name); err != nil {
 			return err
 		}
-	}
-	if err := s.move(ConfigName); err != nil {
-		return err
 	}
 	if s.created {
 		if err := durable.SyncDir(filepath.Dir(s.target)); err != nil {

@@ -49,6 +49,9 @@ func ReadGenesis(path string) (*Channel, error) {
 	return c, nil
 }
 
+// Further reports whether the channel is not the main one.
+func (c *Channel) Further() bool { return c.genesis.Main != nil }
+
 // Private reports whether the channel authenticates its readers.
 func (c *Channel) Private() bool { return c.genesis.Private }
 

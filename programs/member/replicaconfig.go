@@ -124,7 +124,7 @@ func InitReplica(ctx context.Context, dir string, nodes []string, policy, listen
 	if err = cmp.Or(err, daemon.CheckAddress(listen)); err != nil {
 		return "", input.Usage(err)
 	}
-	first, err := fetchGenesis(ctx, keeper.Client())
+	first, err := FetchGenesis(ctx, keeper.Client())
 	if err != nil {
 		return "", err
 	}
@@ -144,8 +144,8 @@ func InitReplica(ctx context.Context, dir string, nodes []string, policy, listen
 		durable.WriteFile(in("node.json"), append(text, '\n'), 0o644))
 }
 
-// fetchGenesis rebuilds a channel's genesis block from the verified entries of block 0, and returns the channel.
-func fetchGenesis(ctx context.Context, c *client.Client) (*Channel, error) {
+// FetchGenesis rebuilds a channel's genesis block from the verified entries of block 0, and returns the channel.
+func FetchGenesis(ctx context.Context, c *client.Client) (*Channel, error) {
 	tx := &ledger.Parsed{Envelope: &ledger.Envelope{}}
 	var genesis []byte
 	err := follow.Read(ctx, c, 0, func(b *follow.Batch) error {

@@ -263,11 +263,8 @@ func (f *DirectoryCheck) responder(initial *ledger.MemberSet, sets []*ledger.Mem
 		f.differs(bootstrap.ResponderName, "cannot be read: %v", err)
 		return
 	}
-	here, err := devnet.LocalMembers(f.Dir, initial, sets[len(sets)-1], bootstrap.QuietLog())
+	here := devnet.LocalMembers(initial, sets[len(sets)-1], bootstrap.QuietLog())
 	switch changed := len(sets) > 1; {
-	case err != nil:
-		f.differs("orgs", "%v", err)
-		return
 	case len(ders) != len(here) && !changed:
 		f.differs(bootstrap.ResponderName, "has %d certificates, there are %d members", len(ders), len(here))
 		return

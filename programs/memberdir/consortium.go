@@ -15,7 +15,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
-	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/member"
 )
 
@@ -182,8 +181,8 @@ func RecoverLocal(dir, name string) error {
 	if err != nil {
 		return fmt.Errorf("%s is not a directory that `quorate up` created: %w", dir, err)
 	}
-	if err := devnet.CheckLocalMember(dir, name, c.Set); err != nil {
-		return err
+	if c.Set.ByName(name) == nil {
+		return input.Usage(fmt.Errorf("%q is not a member that runs in %s; those are %v", name, dir, c.Set.Names()))
 	}
 	nodes, _ := os.ReadDir(filepath.Join(dir, "nodes")) // Without that directory, no other member has data.
 	hasPeer := slices.ContainsFunc(nodes, func(e os.DirEntry) bool {

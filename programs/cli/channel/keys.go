@@ -40,7 +40,7 @@ written as NAME.key (private, mode 0600) and NAME.pub (public). The command neve
 For a new channel, give --member. The command generates these keys and the admin keys in DIR/keys, and copies the public
 keys to DIR/public/NAME. Send that directory to the member that runs "quorate channel draft".
 
-To join a running channel or to rotate keys, give KEYDIR, and pass its public keys to "quorate gov member change".
+To rotate keys, give KEYDIR, and pass its public keys to "quorate gov member change".
 
 The node does not need governance.key or the admin keys. Keep them on another machine.`,
 		Example: "  quorate channel keys --member ca-a\n  quorate channel keys --only cosigning,tls new-keys",

@@ -106,7 +106,7 @@ func (s *session) decide(x *draft, sources [][]byte) (*cli.Summary, error) {
 	if page.Status.State == ledger.ProposalFailed.String() {
 		return nil, cli.Refused(s.cmd, page.Status.Code)
 	}
-	return summarise(page, s.alone()), nil
+	return s.addNextSteps(summarise(page, s.alone()), page), nil
 }
 
 // review prints what operations change, the keys that they register and the warnings about them.

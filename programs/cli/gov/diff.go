@@ -115,6 +115,9 @@ func (s *session) printConsequences(w io.Writer, operations []wire.Operation) (b
 	if err := s.warnOfSharedSerials(w, operations); err != nil {
 		cli.PrintLine(w, "! cannot check for overlapping serial prefixes: %s", err)
 	}
+	if err := s.printMembership(w, operations); err != nil {
+		cli.PrintLine(w, "! cannot compare the proposal with the current members: %s", err)
+	}
 	s.warnOfShorterDelay(w, operations)
 	return s.tryRules(w, operations)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -46,9 +47,9 @@ func newGovWithdraw() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "withdraw --node URL --policy FILE --signer KEY... [--json] INDEX",
 		Short: "Withdraw your own proposal",
-		Long: `Withdraw your own proposal while it is open or waiting for its activation delay. INDEX is the
-proposal's log index. The signer is the member's governance key. For a contract that an organisation proposed, its
-admins sign. To stop another's proposal, propose a "withdrawal" operation.`,
+		Long: `Withdraw your own proposal while it is open or waiting for its activation delay, or end the
+admission of its candidate. INDEX is the proposal's log index. The signer is the member's governance key. For a contract
+that an organisation proposed, its admins sign. To stop another's proposal, propose a "withdrawal" operation.`,
 		Example: "  quorate gov withdraw --node http://127.0.0.1:8440 --policy q/policy " +
 			"--signer q/orgs/ca-a/governance.key 10",
 		Args: cobra.ExactArgs(1),
@@ -74,6 +75,7 @@ type shownProposal struct {
 	Operations []*describe.Description `json:"operations"`
 	Keys       []describe.Key          `json:"keys"`
 	Contracts  []contractReview        `json:"contracts,omitempty"`
+	Candidate  *governance.Candidate   `json:"candidate,omitempty"` // if the proposal made the newest admission
 }
 
 func newGovShow() *cobra.Command {
@@ -81,8 +83,8 @@ func newGovShow() *cobra.Command {
 		Use:   "show --node URL --policy FILE [--json] INDEX",
 		Short: "Show a proposal with its keys, votes and state",
 		Long: `Show the proposal at a log index, every key that it would register, each member's latest vote and the
-proposal's state. Before you approve, compare each key id with the one that the key's owner gave you. quorate org
-apply, key new, key public and member keys print key ids in the same form.
+proposal's state. Before you approve an application, compare the line "applicant" with the fingerprint that the
+applicant gave you. It covers all its keys. For any other key, compare the key id with the one from its owner.
 
 The proposal, the votes and the decision are verified against the log. The node reports, unverified, that there are no
 later votes, and whether an approved proposal is waiting, in effect or has failed. The JSON output includes the
@@ -105,11 +107,30 @@ proofs.`,
 			s.printConsequences(s.out, operations)
 			s.printReadiness(s.out, operations)
 		}
-		return &shownProposal{p, described, keysOf(described), s.contracts}, err
+		shown := &shownProposal{ProposalPage: p, Operations: described, Keys: keysOf(described), Contracts: s.contracts}
+		if err == nil {
+			shown.Candidate, err = s.candidateOf(p)
+		}
+		return shown, err
 	}, func(w io.Writer, p *shownProposal) error {
 		_, err := fmt.Fprintf(w, "state     %s%s\n", cli.Status(w, stateName(p.Status)), stateDetail(p.ProposalPage))
+		if p.Candidate != nil {
+			cli.PrintLines(w, p.Candidate.Lines())
+		}
 		return err
 	})
+}
+
+// candidateOf returns the candidate that a proposal has admitted, or nil if it has not made the newest admission.
+func (s *session) candidateOf(p *wire.ProposalPage) (*governance.Candidate, error) {
+	if change, _ := nextMembers(p.Proposal.Proposal.Operations); change == nil {
+		return nil, nil
+	}
+	candidate, err := governance.NewestCandidate(s.cmd.Context(), s.client, time.Now())
+	if candidate == nil || candidate.Proposal != p.Proposal.LogIndex {
+		return nil, err
+	}
+	return candidate, nil
 }
 
 // A listedProposal is a row of "quorate gov list".

@@ -1,6 +1,7 @@
 package gov
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -16,57 +17,83 @@ import (
 )
 
 func newMember() *cobra.Command {
-	cmd := cli.Noun("member", "List the members, and add, remove or rekey one",
-		newMemberList(), newMemberChange())
-	cmd.Long = `List the members, or change the member set by one step: add, remove or replace a member, or rotate
-its keys.
+	cmd := cli.Noun("member", "List the members, and remove or rekey one",
+		newMemberList(), newMemberRemove(), newMemberChange())
+	cmd.Long = `List the members, or change the member set by one step. The members vote on each step.
 
-  1. quorate channel keys generates the new keys.
-  2. quorate gov member change writes the next member set to a file, here called "next".
-  3. quorate sign signs that file. The member that is new or has new keys runs it.
-  4. The members vote on the proposal {"operations": [{"member-set": {"file": "next"}}]}.
-
-See docs/guides/member/members.md.`
+A new member runs quorate join, and a member passes its application to quorate gov propose. See
+docs/guides/member/members.md.`
 	return cmd
+}
+
+func newMemberRemove() *cobra.Command {
+	var p proposalFlags
+	var quorum uint64
+	cmd := &cobra.Command{
+		Use:   "remove --node URL --policy FILE --signer KEY [--approve] [--quorum N] [--dry-run] [--json] NAME",
+		Short: "Propose to remove a member",
+		Long: `Propose the member set without a member. The others vote with quorate gov approve. The change needs a
+quorum of both the current and the next set, and takes effect at once. The member's organisation stays registered.`,
+		Example: "  quorate gov member remove --node http://127.0.0.1:8440 --policy q/policy " +
+			"--signer q/orgs/ca-a/governance.key ca-d",
+		Args: cobra.ExactArgs(1),
+	}
+	p.add(cmd, `title of the proposal (default: "NAME is removed")`)
+	p.addApprove(cmd)
+	quorumFlag(cmd, &quorum)
+	return withSession(cmd, func(s *session, a []string) (*cli.Summary, error) {
+		now, err := s.currentMembers()
+		if err != nil {
+			return nil, err
+		}
+		body, err := governance.Removal(now, a[0], quorum)
+		if err != nil {
+			return nil, err
+		}
+		if !p.dryRun && !p.approve { // A vote asks by itself.
+			if err := cli.Confirm(cmd, "This proposes to remove the member %s.", a[0]); err != nil {
+				return nil, err
+			}
+		}
+		p.title = cmp.Or(p.title, a[0]+" is removed")
+		return p.run(s, func(ledger.Hash) ([][]byte, error) { return [][]byte{body}, nil })
+	}, cli.ShowSummary)
+}
+
+func quorumFlag(cmd *cobra.Command, quorum *uint64) {
+	cmd.Flags().Uint64Var(quorum, "quorum", 0,
+		"number of members that must cosign (default: the smallest number above two thirds)")
 }
 
 func newMemberChange() *cobra.Command {
 	var change governance.MemberChange
 	var out string
 	cmd := &cobra.Command{
-		Use: "change --node URL --policy FILE (--add NAME --keys DIR [--remove NAME] | --remove NAME | " +
-			"--rotate NAME --keys DIR) [--quorum N] --out FILE [--json]",
-		Short: "Write the next member set, for a proposal",
-		Long: `Verify the current member set, apply one change to it and write the result to a file.
+		Use:   "change --node URL --policy FILE [--rotate NAME --keys DIR] [--quorum N] --out FILE [--json]",
+		Short: "Write a member set with new keys or another quorum",
+		Long: `Verify the current member set, apply one change to it and write the result to a file. Pass that file
+to quorate gov propose.
 
---add reads all seven public keys from --keys. The organisation must already be registered with the member role.
-Together with --remove, it replaces a member. --rotate replaces only the keys that it finds in --keys. The member
-that is new or has new keys must then sign the file with quorate sign.`,
-		Example: `  quorate gov member change --node http://127.0.0.1:8440 --policy q/policy --add ca-e \
-    --keys ca-e-keys --out next
-  quorate gov member change --node http://127.0.0.1:8440 --policy q/policy --rotate ca-b --keys new-keys --out next`,
+--rotate replaces only the keys that it finds in --keys, which quorate channel keys generates. That member must sign
+the file with quorate sign before it is proposed.`,
+		Example: "  quorate gov member change --node http://127.0.0.1:8440 --policy q/policy --rotate ca-b " +
+			"--keys new-keys --out next",
 	}
-	cmd.Flags().StringVar(&change.Add, "add", "", "name of the member to add")
-	cmd.Flags().StringVar(&change.Remove, "remove", "", "name of the member to remove")
 	cmd.Flags().StringVar(&change.Rotate, "rotate", "", "name of the member that gets new keys")
 	cmd.Flags().StringVar(&change.Keys, "keys", "", "directory of public keys: log.pub, cosigning.pub, block.pub, "+
 		"tls.pub, responder.pub, governance.pub, mldsa.pub")
-	cmd.Flags().Uint64Var(&change.Quorum, "quorum", 0,
-		"number of members that must cosign (default: the smallest number above two thirds)")
+	quorumFlag(cmd, &change.Quorum)
 	cmd.Flags().StringVar(&out, "out", "", "file to write the member set to")
 	return withSession(cli.Require(cmd, "out"), func(s *session, _ []string) (*governance.MemberSet, error) {
 		now, err := s.currentMembers()
 		if err != nil {
 			return nil, err
 		}
-		next, err := change.Write(cmd.Context(), s.client, now, out)
+		next, err := change.Write(now, out)
 		if err != nil {
 			return nil, err
 		}
 		printMemberChanges(s.out, now, next)
-		if next.Quorum == uint64(len(next.Members)) {
-			fmt.Fprintln(s.out, "! the quorum includes every member: the ledger halts if one is offline")
-		}
 		return governance.DescribeMemberSet(next), nil
 	}, cli.Line((*governance.MemberSet).Summary))
 }
@@ -105,7 +132,10 @@ func newMemberList() *cobra.Command {
 		Long: `List the current members with the first eight digits of each key id. --json prints the full key ids.
 
 The list is verified as of the time shown, starting from the trust policy. It does not say whether a node is online.
-The fingerprint is that of a trust policy that is issued now.`,
+The fingerprint is that of a trust policy that is issued now.
+
+A candidate is an organisation that the members have admitted, and whose node is not ready yet. It does not count. The
+node reports it, unverified.`,
 		Example: "  quorate gov member list --node http://127.0.0.1:8440 --policy q/policy",
 	}
 	return cli.Query(cmd,
@@ -116,8 +146,11 @@ The fingerprint is that of a trust policy that is issued now.`,
 			}
 			shown := governance.DescribeMemberSet(set)
 			shown.AsOf = epoch.AsOf.UTC()
-			shown.Fingerprint = fmt.Sprintf("%x", set.Fingerprint())
-			return shown, nil
+			candidate, err := governance.NewestCandidate(cmd.Context(), c, time.Now())
+			if candidate != nil && candidate.Pending() {
+				shown.Candidate = candidate
+			}
+			return shown, err
 		}, printMembers)
 }
 
@@ -140,5 +173,9 @@ func printMembers(w io.Writer, s *governance.MemberSet) error {
 	fmt.Fprintln(w)
 	fmt.Fprintln(w, s.Summary())
 	_, err := fmt.Fprintf(w, "Verified as of %s.\n", s.AsOf.Format(time.RFC3339))
+	if s.Candidate != nil {
+		fmt.Fprintln(w)
+		cli.PrintLines(w, s.Candidate.Lines())
+	}
 	return err
 }

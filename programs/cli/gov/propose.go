@@ -2,11 +2,9 @@ package gov
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/rand"
 	"fmt"
 	"io"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -17,11 +15,11 @@ import (
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
-	"github.com/quorate-pki/quorate/programs/governance"
 )
 
 func newGovPropose() *cobra.Command {
 	var p proposalFlags
+	var application applicationFlags
 	cmd := &cobra.Command{
 		Use: "propose --node URL --policy FILE --signer KEY [--title TEXT] [--approve] [--valid 168h] [--delay 48h] " +
 			"[--dry-run] [--json] FILE",
@@ -32,20 +30,22 @@ ledger would accept the proposal now.
 
 While the ledger has one member, the command also approves, and so makes the change. If it is interrupted, run it again.
 
+FILE may also be an application from quorate join, or a member set from quorate gov member change. An application can
+only register its own organisation and make it a member. It gets the minimum activation delay by default. A file of any
+other kind needs --title, unless its name ends in .json.
+
 An admission rule is first tested on recently published certificates. If it would refuse all of them, you must confirm
 that with --refuse-all. docs/guides/member/governance.md describes proposal files.`,
 		Example: `  quorate gov propose --node http://127.0.0.1:8440 --policy q/policy ` +
 			`--signer q/orgs/ca-a/governance.key --title "New Cells joins" new-cells.json`,
 		Args: cobra.ExactArgs(1),
 	}
-	p.add(cmd, "title of the proposal, at most 200 bytes (default: the file's name)")
+	p.add(cmd, "title of the proposal, at most 200 bytes (default: from the application, or the file's name)")
 	refuseAllFlag(cmd)
-	cmd.Flags().BoolVar(&p.approve, "approve", false, "also vote for the proposal, as quorate gov approve would")
+	p.addApprove(cmd)
+	application.add(cmd)
 	return withSession(cmd, func(s *session, a []string) (*cli.Summary, error) {
-		p.title = cmp.Or(p.title, filepath.Base(a[0]))
-		return p.run(s, func(seed ledger.Hash) ([][]byte, error) {
-			return governance.Encode(cmd.Context(), s.client, a[0], seed)
-		})
+		return application.proposeFile(s, &p, a[0])
 	}, cli.ShowSummary)
 }
 
@@ -58,6 +58,11 @@ type proposalFlags struct {
 	valid, delay time.Duration
 	dryRun       bool
 	approve      bool
+	nonce        *[16]byte // nil for a random one
+}
+
+func (p *proposalFlags) addApprove(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&p.approve, "approve", false, "also vote for the proposal, as quorate gov approve would")
 }
 
 func (p *proposalFlags) add(cmd *cobra.Command, titleHelp string) {
@@ -113,7 +118,11 @@ func (p *proposalFlags) draft(
 		Expires: ledger.MillisOf(time.Now().Add(p.valid)),
 		Delay:   ledger.Millis(p.delay.Milliseconds()),
 	}
-	rand.Read(op.Nonce[:])
+	if p.nonce != nil {
+		op.Nonce = *p.nonce
+	} else {
+		rand.Read(op.Nonce[:])
+	}
 	if op.Bodies, err = bodies(ledger.ProposalSeed(op.Nonce, member.Number)); err != nil {
 		return nil, err
 	}

@@ -87,8 +87,8 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	}
 	result := object{"proposal": index, "digest": proposal.Digest, "keys": keysOf(described),
 		"choice": choice.String(), "log_index": at, "status": p.Status}
-	return cli.Summarise(result, "voted     %s at log index %d", choice, at).Add("state     %s%s",
-		stateName(p.Status), stateDetail(p)), nil
+	voted := cli.Summarise(result, "voted     %s at log index %d", choice, at)
+	return s.addNextSteps(voted.Add("state     %s%s", stateName(p.Status), stateDetail(p)), p), nil
 }
 
 // currentMembers returns the member set that the latest verified block names.

@@ -22,7 +22,7 @@ import (
 // New returns the command "org".
 func New() *cobra.Command {
 	cmd := cli.Noun("org", "List organisations, and manage your own keys and CAs",
-		newOrgApply(), newOrgList(), newOrgAgree(), newOrgUpdate(), newOrgRevoke(), newNamespaces(), newKey(), newCA())
+		newOrgList(), newOrgAgree(), newOrgUpdate(), newOrgRevoke(), newNamespaces(), newKey(), newCA())
 	cmd.Long = `"quorate org update" changes an organisation's namespaces, profiles, roles and limits with a governance
 key. Its admins register its keys and CAs, and change its admin keys. "quorate gov propose" admits an organisation, and
 replaces admin keys that are lost.`

@@ -220,7 +220,7 @@ not cover the expiry or the log number, which differ between copies. quorate pol
 	}, printPolicy)
 }
 
-const confirmedHelp = "MEMBER=FINGERPRINT, as you got it from that member; give it for at least two members"
+const confirmedHelp = "MEMBER=FINGERPRINT, as you got it from that member; give it for two members, or for the only one"
 
 func newPolicyVerify() *cobra.Command {
 	var path, own string

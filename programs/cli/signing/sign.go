@@ -46,8 +46,8 @@ operation, or if a device has replaced the key that the offer revokes.
 A call comes from quorate contract call --out. The signer is a service key, a device's key or a bare key with a role.
 Name the contract with --contract, so that nobody can pass you an offer, or a call of another contract, in its place.
 
-A member set comes from quorate gov member change. Only a member that is new or has new keys signs it, with the
-governance key that it has in the new set, and with --keys. The other members sign by voting.
+A member set comes from quorate gov member change. Only the member that has new keys signs it, with the governance key
+that it has in the new set, and with --keys. The other members sign by voting.
 
 A consortium's draft comes from quorate channel draft. Each member signs with its governance key, compares the id with
 the other members over a separate channel, such as the telephone, and returns the --out file to the author.
@@ -62,7 +62,7 @@ substituted key could act in your name. It looks next to the governance key and 
   quorate sign --signer admin-1.key --offline stolen.offer
   quorate sign --submit stolen.offer
   quorate sign --signer device.key --contract parking booking.call
-  quorate sign --signer ca-e-keys/governance.key --keys ca-e-keys next
+  quorate sign --signer governance.key --keys new-keys next
   quorate sign --signer keys/governance.key --out ca-b.sig q.draft
   quorate sign --signer keys/governance.key --main q/genesis.block --out ca-a.sig b2b.draft`,
 		Args: cli.Args(cobra.ExactArgs(1)),
@@ -86,7 +86,7 @@ substituted key could act in your name. It looks next to the governance key and 
 // run finds the kind of a file from its form. Drafts are CBOR maps, member sets are CBOR arrays, and the others are
 // PEM.
 func (f *signFlags) run(path string) error {
-	const cborArray, cborMap = 4, 5 // major types (RFC 8949 section 3.1)
+	const cborMap = 5 // a major type (RFC 8949 section 3.1)
 	data, err := input.ReadSmall(path, offer.MaxSize)
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func (f *signFlags) run(path string) error {
 	switch block, _ := pem.Decode(data[:min(len(data), ledger.MaxCallFile)]); {
 	case len(data) > 0 && data[0]>>5 == cborMap:
 		result, err = f.signDraft(path)
-	case len(data) > 0 && data[0]>>5 == cborArray:
+	case governance.IsMemberFile(data):
 		result, err = f.signMemberSet(path, data)
 	case block != nil && block.Type == "QUORATE CALL":
 		result, err = f.signCall(path)

@@ -1,4 +1,4 @@
-// Package start holds the command "init", with which one organisation starts alone.
+// Package start holds the commands "init" and "join", with which an organisation starts alone or joins others.
 package start
 
 import (

@@ -1,0 +1,187 @@
+package gov
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/governance"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// applicationFlags holds the flags of "gov propose" that apply only to an application.
+type applicationFlags struct{ confirmed, remove, evidence string }
+
+func (f *applicationFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.confirmed, "confirmed", "",
+		"NAME=FINGERPRINT, as you got it from the applicant; the file must then be that application")
+	cmd.Flags().StringVar(&f.remove, "remove", "", "the member that an application may remove, to take its place")
+	cmd.Flags().StringVar(&f.evidence, "evidence", "", "how you checked an application's namespaces, as dns:FILE, "+
+		"registry:FILE or contract:FILE; the file's SHA-256 goes on the log")
+}
+
+// proposeFile proposes an application, a member set or a proposal file. A proposal file can hold any operation and name
+// any path, so the command line must show that the member expects one.
+func (f *applicationFlags) proposeFile(s *session, p *proposalFlags, path string) (*cli.Summary, error) {
+	data, err := input.ReadSmall(path, ledger.MaxSubmission)
+	if err != nil {
+		return nil, err
+	}
+	if governance.IsApplication(data) || *f != (applicationFlags{}) {
+		a, err := governance.ParseApplication(data)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		return f.proposeApplication(s, p, a)
+	}
+	if p.title == "" && filepath.Ext(path) != ".json" {
+		return nil, input.Usage(fmt.Errorf("%s is not an application from quorate join; "+
+			"if it is a file of your own, add --title", path))
+	}
+	p.title = cmp.Or(p.title, filepath.Base(path))
+	return p.run(s, func(seed ledger.Hash) ([][]byte, error) {
+		return governance.Encode(s.cmd.Context(), s.client, path, seed)
+	})
+}
+
+// proposeApplication proposes an application, by default with the minimum activation delay.
+func (f *applicationFlags) proposeApplication(
+	s *session, p *proposalFlags, a *governance.Application,
+) (_ *cli.Summary, err error) {
+	if err := f.check(a); err != nil {
+		return nil, err
+	}
+	var evidence *ledger.Evidence
+	if f.evidence != "" {
+		if evidence, err = governance.ParseEvidence(f.evidence, ledger.MillisOf(time.Now())); err != nil {
+			return nil, err
+		}
+	}
+	member, err := s.loadProposer()
+	if err != nil {
+		return nil, err
+	}
+	basis, err := governance.ReadBasis(s.cmd.Context(), s.client, a.Name)
+	if err != nil {
+		return nil, err
+	}
+	bodies, err := a.Proposal(basis, member.Number, evidence)
+	if err != nil {
+		return nil, err
+	}
+	p.title, p.nonce = cmp.Or(p.title, a.Title()), new(a.Nonce())
+	if !s.cmd.Flags().Changed("delay") {
+		p.delay = cli.Milliseconds(uint64(s.channel.Delay))
+	}
+	return p.run(s, func(ledger.Hash) ([][]byte, error) { return bodies, nil })
+}
+
+// check compares an application with what the command line expects of it.
+func (f *applicationFlags) check(a *governance.Application) error {
+	if own := fmt.Sprintf("%s=%x", a.Name, a.Fingerprint()); f.confirmed != "" && f.confirmed != own {
+		return reason.New(reason.ProposalDiffers, "the application is %s, not %s; do not propose it", own, f.confirmed)
+	}
+	var replaces string
+	if a.Seat != nil {
+		replaces = a.Seat.Replaces
+	}
+	switch {
+	case replaces == f.remove:
+		return nil
+	case replaces == "":
+		return input.Usage(errors.New("the application removes no member; leave out --remove"))
+	}
+	return input.Usage(fmt.Errorf("the application would also remove the member %s; "+
+		"if you want that, add --remove %[1]s", replaces))
+}
+
+// nextMembers returns the change of the member set among operations, and that set. Both are nil if there is none.
+func nextMembers(operations []wire.Operation) (*ledger.MemberSetChange, *ledger.MemberSet) {
+	for _, o := range operations {
+		if change := wire.ArgsOf[ledger.MemberSetChange](o); change != nil {
+			if next, err := ledger.ParseMemberSet(change.Document); err == nil {
+				return change, next
+			}
+		}
+	}
+	return nil, nil
+}
+
+// printMembership prints the fingerprint of each applicant in a proposal, and what its member set would survive.
+func (s *session) printMembership(w io.Writer, operations []wire.Operation) error {
+	change, next := nextMembers(operations)
+	var now *ledger.MemberSet
+	var newcomer *ledger.Member
+	if next != nil {
+		var err error
+		if now, err = s.currentMembers(); err != nil {
+			return err
+		}
+		newcomer = now.Newcomer(next)
+	}
+	printApplicants(w, operations, newcomer)
+	if next == nil || len(next.Members) == len(now.Members) && next.Quorum == now.Quorum {
+		return nil
+	}
+	cli.PrintLines(w, governance.Resilience(uint64(len(next.Members)), next.Quorum))
+	if len(now.Members) == 1 && len(next.Members) == 2 {
+		usual := cmp.Or(s.channel.Delay, ledger.DefaultDelay)
+		delay := *cmp.Or(change.Delay, &usual)
+		fmt.Fprintf(w, "afterwards  a proposal that grants privileges waits for %s\n", cli.Milliseconds(uint64(delay)))
+		if delay != usual {
+			fmt.Fprintf(w, "! the applicant has chosen that delay, in place of %s\n", cli.Milliseconds(uint64(usual)))
+		}
+	}
+	return nil
+}
+
+// printApplicants prints the fingerprints that the applicants must confirm. newcomer may be nil.
+func printApplicants(w io.Writer, operations []wire.Operation, newcomer *ledger.Member) {
+	show := func(name string, admins [][]byte, keys map[uint64][]byte) {
+		cli.PrintLine(w, "applicant %s=%x", name, governance.KeyFingerprint(name, admins, keys))
+	}
+	for _, o := range operations {
+		switch org := wire.ArgsOf[ledger.Organisation](o); {
+		case org == nil:
+		case newcomer != nil && newcomer.Name == org.Name:
+			show(org.Name, org.AdminKeys, newcomer.Keys)
+			newcomer = nil
+		default:
+			show(org.Name, org.AdminKeys, nil)
+		}
+	}
+	if newcomer != nil {
+		show(newcomer.Name, nil, newcomer.Keys)
+		cli.PrintLine(w, "! anybody can apply in the name of the registered organisation %s; "+
+			"get the fingerprint from its admins", newcomer.Name)
+	}
+}
+
+// addNextSteps says what follows an approved change of the member set. s.set must be the set before the approval.
+func (s *session) addNextSteps(result *cli.Summary, p *wire.ProposalPage) *cli.Summary {
+	change, next := nextMembers(p.Proposal.Proposal.Operations)
+	waits := p.Status.State == ledger.ProposalWaiting.String()
+	if next == nil || !waits && p.Status.State != ledger.ProposalInForce.String() {
+		return result
+	}
+	newcomer := s.set.Newcomer(next)
+	if newcomer != nil {
+		result.Add("%s does not count until its node has caught up and the members have reached it.", newcomer.Name)
+	}
+	if newcomer != nil && len(change.Terms) == 0 {
+		result.Add("It has not signed this exact proposal, so it must accept it by running quorate join again.")
+	}
+	if newcomer != nil || waits {
+		result.Add("Wait until quorate gov member list shows member set %d.", next.Number)
+	}
+	return result.Add("%s", governance.HandOutPolicy)
+}

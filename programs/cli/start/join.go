@@ -1,0 +1,289 @@
+package start
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/governance"
+	"github.com/quorate-pki/quorate/programs/joining"
+)
+
+// joinFlags holds the flags of "quorate join".
+type joinFlags struct {
+	cli.Remote
+	dir, signer, token            string
+	confirmed, admins, namespaces []string
+	form                          bootstrap.OrgForm
+	vendor, operator              bool
+	quotaDay, quotaTotal          uint64
+	seat                          joining.Seat
+	delay                         time.Duration
+}
+
+// NewJoin returns the command "join".
+func NewJoin() *cobra.Command {
+	var j joinFlags
+	cmd := &cobra.Command{
+		Use: "join DIR [--node URL --confirmed MEMBER=FINGERPRINT... --org NAME " +
+			"[--host NAME] [--vendor] [--operator] [--namespace TYPE:VALUE]...]",
+		Short: "Apply to join a running ledger, as a member, a vendor or an operator",
+		Long: `Create an organisation's keys and its application in DIR, which must be empty or absent, and print
+the next steps. Ask two members for the trust policy's fingerprint, or the only one. At a terminal, the command asks
+for what is missing.
+
+With --host, the organisation applies to become a member, which runs a node and votes. The command then copies the log
+and validates it. Without --host, the organisation runs no node, and needs --vendor, --operator or --role.
+
+Run the command again with DIR alone to see how far the application has come. It shows what the members have decided
+since, which a new member must accept. It writes a new application if the old one no longer fits. It never touches the
+node's data. See docs/guides/member/members.md.`,
+		Example: `  quorate join partner --node http://ca.corp.example:8440 --confirmed corp=8d3c...e2 \
+    --org partner --host ledger.partner.example
+  quorate join acme --node http://ca.corp.example:8440 --confirmed corp=8d3c...e2 \
+    --org acme --vendor --namespace serial:ACME- --namespace dns:acme.example
+  quorate join partner`,
+		Args:        cobra.MaximumNArgs(1),
+		Annotations: map[string]string{cli.IgnoresContext: "true"},
+	}
+	j.addLedgerFlags(cmd)
+	j.addOrganisationFlags(cmd.Flags())
+	j.addSeatFlags(cmd.Flags())
+	return cli.Command(cli.YesFlag(cmd), j.run, cli.ShowSummary)
+}
+
+func (j *joinFlags) addLedgerFlags(cmd *cobra.Command) {
+	j.Cmd = cmd
+	f := cmd.Flags()
+	f.StringSliceVar(&j.Nodes, "node", nil, "URL of a member's node, which is not trusted; may be repeated")
+	f.StringArrayVar(&j.confirmed, "confirmed", nil,
+		"MEMBER=FINGERPRINT, as you got it from that member; give it for two members, or for the only one")
+	f.StringVar(&j.Channel, "channel", "main", "name of the channel")
+	j.ReaderFlag(cmd)
+	cli.TokenFlag(cmd, &j.token)
+	f.StringVar(&j.signer, "signer", "", "governance key that signs a new application; default: in DIR/offline")
+}
+
+func (j *joinFlags) addOrganisationFlags(f *pflag.FlagSet) {
+	f.StringVar(&j.form.Name, "org", "", "short name of your organisation: lower-case letters, digits and hyphens")
+	f.StringVar(&j.form.LegalName, "legal-name", "", "legal name of your organisation; default: --org")
+	f.BoolVar(&j.vendor, "vendor", false, "the organisation is a vendor, which makes devices")
+	f.BoolVar(&j.operator, "operator", false, "the organisation is an operator, which runs its own service")
+	f.StringSliceVar(&j.form.Roles, "role", nil, "a further role: regulator or relying-party")
+	f.StringArrayVar(&j.namespaces, "namespace", nil,
+		"names to apply for, as serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC, hardware:OID or e164:+PREFIX; may be repeated")
+	f.StringSliceVar(&j.form.Profiles, "profile", nil, input.ProfileHelp()+"; default for a vendor: small-cell")
+	f.Uint64Var(&j.quotaDay, "quota-day", 0, "certificates per UTC day; default: 100,000")
+	f.Uint64Var(&j.quotaTotal, "quota-total", 0, "certificates in total; default: 10,000,000")
+	f.StringArrayVar(&j.admins, "admin", nil,
+		"public key of an admin, from quorate key new; may be repeated; default: a new key in DIR/offline")
+	f.Uint64Var(&j.form.AdminsNeeded, "admins-needed", 1, "number of admins that must sign for the organisation")
+}
+
+func (j *joinFlags) addSeatFlags(f *pflag.FlagSet) {
+	f.StringVar(&j.seat.Host, "host", "", "DNS name or IP address at which the members reach this machine")
+	f.IntVar(&j.seat.Port, "port", 0, "first of ten ports; default: 8440, or the next ten that are free")
+	f.StringVar(&j.seat.Replaces, "remove", "", "member to remove in the same step, whose place you take")
+	f.DurationVar(&j.delay, "delay", 0, "for a ledger's second member: the minimum activation delay of later "+
+		"proposals; default: the founder's, or else 48h")
+	f.StringSliceVar(&j.seat.MainNodes, "main-node", nil,
+		"for a further channel: URL of a node of the main channel; may be repeated")
+}
+
+func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error) {
+	if len(args) > 0 {
+		j.dir = args[0]
+	}
+	if err := cli.Prompt(cmd, &j.dir, "Directory to create", "quorate"); err != nil {
+		return nil, err
+	}
+	if j.dir == "" {
+		return nil, input.Usage(errors.New("the directory is missing; see quorate join --help"))
+	}
+	if joining.Exists(j.dir) {
+		return j.resume()
+	}
+	if err := j.askMissing(); err != nil {
+		return nil, err
+	}
+	cfg, err := j.config()
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	created, err := joining.Create(cmd.Context(), cfg)
+	if cmd.Context().Err() != nil && err != nil {
+		return nil, errors.New("interrupted; nothing was created")
+	}
+	if err != nil {
+		return nil, err
+	}
+	return j.describeCreated(created), nil
+}
+
+// runsNode reports whether the organisation applies to become a member.
+func (j *joinFlags) runsNode() bool {
+	return j.seat.Host != "" || !j.vendor && !j.operator && len(j.form.Roles) == 0
+}
+
+// askMissing asks for the required values at a terminal, and returns a usage error if one is still missing.
+func (j *joinFlags) askMissing() (err error) {
+	ask := func(value *string, question, suggestion string) {
+		if err == nil {
+			err = cli.Prompt(j.Cmd, value, question, suggestion)
+		}
+	}
+	askList := func(list *[]string, question, suggestion string) {
+		if len(*list) == 0 {
+			var answer string
+			ask(&answer, question, suggestion)
+			*list = strings.Fields(strings.ReplaceAll(answer, ",", " "))
+		}
+	}
+	askList(&j.Nodes, "URL of a member's node, such as http://ca.corp.example:8440", "")
+	askList(&j.confirmed, "The fingerprint from two members, or from the only one, each as MEMBER=FINGERPRINT", "")
+	ask(&j.form.Name, "Short name of your organisation", "")
+	required := map[string]string{
+		"node": strings.Join(j.Nodes, ""), "confirmed": strings.Join(j.confirmed, ""), "org": j.form.Name,
+	}
+	if j.runsNode() {
+		ask(&j.seat.Host, "Name at which the members reach this machine", "")
+		required["host"] = j.seat.Host
+	}
+	if j.vendor {
+		askList(&j.namespaces, "Names of your devices, such as serial:ACME- dns:acme.example", "")
+		required["namespace"] = strings.Join(j.namespaces, "")
+	}
+	return cmp.Or(err, cli.Needs(required))
+}
+
+// config converts the flags.
+func (j *joinFlags) config() (cfg joining.Config, err error) {
+	cfg = joining.Config{
+		Dir:          j.dir,
+		Ledger:       client.Config{Nodes: j.Nodes, Channel: j.Channel},
+		Organisation: j.organisation(),
+		NewKey: func(name string, kind profile.KeyKind) error {
+			_, err := cli.GenerateKeys(j.token, cli.NewKeyFile{Name: name, Kind: kind, OrFile: true})
+			return err
+		},
+		Accept: j.acceptTerms,
+	}
+	if cfg.Fingerprint, cfg.ConfirmedBy, err = trustpolicy.ExpectedFingerprint("", j.confirmed); err != nil {
+		return cfg, err
+	}
+	if cfg.Ledger.Reader, err = j.ReaderKey(); err != nil {
+		return cfg, err
+	}
+	if cfg.Admins, err = readAdmins(j.admins); err != nil {
+		return cfg, err
+	}
+	for _, text := range j.namespaces {
+		claim, err := governance.ParseClaim(text)
+		if err != nil {
+			return cfg, err
+		}
+		cfg.Namespaces = append(cfg.Namespaces, claim)
+	}
+	cfg.Seat, err = j.seatOrNil()
+	return cfg, err
+}
+
+// organisation returns the registration that the flags ask for, without the role member.
+func (j *joinFlags) organisation() bootstrap.OrgForm {
+	form, given := j.form, j.Cmd.Flags().Changed
+	form.LegalName = cmp.Or(form.LegalName, form.Name)
+	if j.operator {
+		form.Roles = append(form.Roles, "operator")
+	}
+	if j.vendor {
+		form.Roles = append(form.Roles, "vendor")
+	}
+	if j.vendor && !given("profile") {
+		form.Profiles = []string{"small-cell"}
+	}
+	if given("quota-day") {
+		form.QuotaDay = &j.quotaDay
+	}
+	if given("quota-total") {
+		form.QuotaTotal = &j.quotaTotal
+	}
+	return form
+}
+
+// seatOrNil returns the node that the flags describe, or nil if the organisation runs none.
+func (j *joinFlags) seatOrNil() (*joining.Seat, error) {
+	given := j.Cmd.Flags().Changed
+	if !j.runsNode() {
+		if slices.Contains(j.form.Roles, "member") {
+			return nil, errors.New("a member runs a node; give --host in place of --role member")
+		}
+		for _, name := range []string{"port", "remove", "delay", "main-node"} {
+			if given(name) {
+				return nil, fmt.Errorf("--%s is for a member, which runs a node; add --host", name)
+			}
+		}
+		return nil, nil
+	}
+	if most := cli.Milliseconds(uint64(ledger.MaxProposalAhead)); j.delay < 0 || j.delay > most {
+		return nil, fmt.Errorf("--delay %s is out of range: use 0s to %s", j.delay, most)
+	}
+	if given("delay") {
+		j.seat.Delay = new(ledger.Millis(j.delay.Milliseconds()))
+	}
+	return &j.seat, nil
+}
+
+// readAdmins reads the public keys of an organisation's admins, which must all differ.
+func readAdmins(files []string) (admins [][]byte, _ error) {
+	for _, file := range files {
+		spki, err := input.ReadPublic(file)
+		if err != nil {
+			return nil, err
+		}
+		if i := slices.IndexFunc(admins, func(other []byte) bool { return bytes.Equal(other, spki) }); i >= 0 {
+			return nil, fmt.Errorf("%s and %s are the same key; each admin needs their own", files[i], file)
+		}
+		admins = append(admins, spki)
+	}
+	return admins, nil
+}
+
+// resume brings an existing folder up to date. It refuses the flags that describe an application, because it would
+// ignore them.
+func (j *joinFlags) resume() (_ *cli.Summary, err error) {
+	j.Cmd.Flags().Visit(func(f *pflag.Flag) {
+		if !slices.Contains([]string{"node", "reader", "signer", "yes", "json"}, f.Name) {
+			err = input.Usage(fmt.Errorf("%s has an application already, which --%s cannot change; "+
+				"run quorate join %s to continue, or choose another directory", j.dir, f.Name, quote(j.dir)))
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	cfg := joining.ResumeConfig{Dir: j.dir, Signer: j.signer, Accept: j.acceptDecisions}
+	if j.Cmd.Flags().Changed("node") { // The environment may name the nodes of another ledger.
+		cfg.Nodes = j.Nodes
+	}
+	if cfg.Reader, err = j.ReaderKey(); err != nil {
+		return nil, err
+	}
+	status, err := joining.Resume(j.Cmd.Context(), cfg)
+	if err != nil {
+		return nil, err
+	}
+	return j.describeStatus(status), nil
+}

@@ -1,0 +1,275 @@
+package joining
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/governance"
+	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/member"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// A Stage says how far an application has come.
+type Stage string
+
+// The stages of an application.
+const (
+	Unproposed Stage = "unproposed" // no member has proposed it, or its proposal or admission has ended
+	Renewed    Stage = "renewed"    // it no longer fitted, so Resume has written a new one
+	Proposed   Stage = "proposed"   // the members are voting, or the activation delay runs
+	Candidate  Stage = "candidate"  // the applicant becomes a member once its node is ready
+	Registered Stage = "registered" // the end for an applicant that runs no node
+	Member     Stage = "member"
+)
+
+// ResumeConfig describes a folder that [Create] has made.
+type ResumeConfig struct {
+	Dir string
+	// Accept shows the decisions that the applicant has not seen, and returns an error unless it accepts them.
+	Accept func(decisions []Term) error
+
+	// The fields below are optional.
+
+	Nodes  []string      // URLs to ask in place of those that Create was given
+	Reader ledger.Signer // for a private channel
+	Signer string        // the governance key, if it has left the folder; only a new application needs it
+}
+
+// A Status describes an application as the ledger has it now.
+type Status struct {
+	Stage       Stage
+	Application *governance.Application
+	Members     *ledger.MemberSet
+	Proposal    uint64 // log index, at the stages Proposed and Candidate
+}
+
+// Exists reports whether dir is a folder that [Create] has made.
+func Exists(dir string) bool {
+	_, err := os.Stat(in(dir, recordFile))
+	return err == nil
+}
+
+// A resumption is one run of Resume.
+type resumption struct {
+	ResumeConfig
+	Status
+	ctx    context.Context
+	ledger client.Config
+	client *client.Client
+	basis  *governance.Basis
+}
+
+// Resume reports how far a folder's application has come. For a future member, it lets the applicant accept the
+// decisions since the last run, and writes a new application if the old one no longer fits. It never opens the node's
+// data, so the node may be running. It changes nothing once the applicant is a member.
+func Resume(ctx context.Context, cfg ResumeConfig) (*Status, error) {
+	r := &resumption{ResumeConfig: cfg, ctx: ctx}
+	if err := r.open(); err != nil {
+		return nil, err
+	}
+	if err := r.findStage(); err != nil {
+		return nil, err
+	}
+	if r.Stage == Member || r.Stage == Registered {
+		return &r.Status, nil
+	}
+	if r.Application.Seat != nil {
+		if err := r.acceptDecisions(); err != nil {
+			return nil, err
+		}
+	}
+	if r.Stage != Unproposed {
+		return &r.Status, nil
+	}
+	if _, err := r.Application.Proposal(r.basis, r.Members.Members[0].Number, nil); err != nil {
+		if err := r.renew(); err != nil {
+			return nil, err
+		}
+	}
+	return &r.Status, writeApplication(r.Dir, r.ledger, r.Application)
+}
+
+// open reads the folder's record, and the state on which its application depends.
+func (r *resumption) open() error {
+	path := in(r.Dir, recordFile)
+	data, err := input.ReadSmall(path, 2*governance.MaxApplication)
+	if err != nil {
+		return err
+	}
+	var saved folderRecord
+	if err = input.StrictJSON(data, &saved); err == nil {
+		r.Application, err = governance.ParseApplication([]byte(saved.Application))
+	}
+	if err != nil {
+		return input.Usage(fmt.Errorf("%s: %w", path, err))
+	}
+	if len(r.Nodes) == 0 {
+		r.Nodes = saved.Nodes
+	}
+	policy, err := input.ReadPolicy(in(r.Dir, installation.PolicyFile))
+	if err != nil {
+		return err
+	}
+	r.ledger = client.Config{Nodes: r.Nodes, Policy: policy, Channel: saved.Channel, Reader: r.Reader}
+	if r.client, err = client.New(r.ledger); err != nil {
+		return input.Usage(err)
+	}
+	if r.basis, err = governance.ReadBasis(r.ctx, r.client, r.Application.Name); err != nil {
+		return err
+	}
+	r.Members = r.basis.Members
+	return nil
+}
+
+// findStage sets r.Stage and r.Proposal. It fails if the application can no longer succeed.
+func (r *resumption) findStage() error {
+	a := r.Application
+	if r.isApplicant(r.Members.ByName(a.Name)) {
+		r.Stage = Member
+		return nil
+	}
+	if err := r.checkName(); err != nil {
+		return err
+	}
+	if a.Seat == nil && r.basis.Registered != nil {
+		r.Stage = Registered
+		return nil
+	}
+	admission, err := r.client.Admission(r.ctx)
+	if err != nil {
+		return err
+	}
+	if admission != nil && admission.StateAt(ledger.MillisOf(member.Clock())) == record.AdmissionPending &&
+		r.isIn(admission.Document) {
+		r.Stage, r.Proposal = Candidate, admission.ID.Proposal
+		return nil
+	}
+	r.Stage = Unproposed
+	return governance.EachProposal(r.ctx, r.client, false, func(p *wire.ProposalPage) {
+		if slices.ContainsFunc(p.Proposal.Proposal.Operations, r.isProposedBy) {
+			r.Stage, r.Proposal = Proposed, p.Proposal.LogIndex
+		}
+	})
+}
+
+// checkName fails if the applicant's name belongs to another organisation, or has been that of a member.
+func (r *resumption) checkName() error {
+	a := r.Application
+	if r.basis.Registered == nil {
+		return nil
+	}
+	if a.Organisation != nil {
+		// The admins may have changed since, so this compares the keys of the registration.
+		first, err := r.client.Registry().Organisation(r.ctx, a.Name)
+		if err != nil {
+			return err
+		}
+		if !slices.EqualFunc(first.AdminKeys, a.Organisation.AdminKeys, bytes.Equal) {
+			return reason.New(reason.NameTaken, "the members have registered %s with other admin keys than yours; "+
+				"tell them, or apply with another --org in a new directory", a.Name)
+		}
+	}
+	if a.Seat != nil && r.basis.WasMember {
+		return reason.New(reason.MemberReused, "%s has been a member, and a member's name is never used again; "+
+			"apply with another --org in a new directory", a.Name)
+	}
+	return nil
+}
+
+// isApplicant reports whether a member, which may be nil, has a key of the application. It may have replaced others.
+func (r *resumption) isApplicant(m *ledger.Member) bool {
+	if m == nil || r.Application.Seat == nil {
+		return false
+	}
+	for purpose, spki := range r.Application.Seat.Keys {
+		if bytes.Equal(m.Keys[purpose], spki) {
+			return true
+		}
+	}
+	return false
+}
+
+// isIn reports whether an encoded member set follows the current one, and has the applicant.
+func (r *resumption) isIn(document []byte) bool {
+	set, err := ledger.ParseMemberSet(document)
+	return err == nil && set.Number == r.Members.Number+1 && r.isApplicant(set.ByName(r.Application.Name))
+}
+
+// isProposedBy reports whether an operation would complete the application.
+func (r *resumption) isProposedBy(o wire.Operation) bool {
+	switch op := o.Args().(type) {
+	case *ledger.MemberSetChange:
+		return r.isIn(op.Document)
+	case *ledger.Organisation:
+		return r.Application.Seat == nil && op.Name == r.Application.Name &&
+			shareAKey(op.AdminKeys, r.Application.Organisation.AdminKeys)
+	}
+	return false
+}
+
+// acceptDecisions lets the applicant accept the decisions after the node's accepted_decision, and raises that setting.
+// It edits only the number, so that the rest of the file stays as its owner wrote it.
+func (r *resumption) acceptDecisions() error {
+	path := in(r.Dir, installation.ConfigName)
+	file, err := installation.ReadFile(path)
+	if err != nil || file.Node == nil || file.Node.AcceptedDecision == nil { // Such a node accepts every decision.
+		return err
+	}
+	decisions, last, err := decisionsAfter(r.ctx, r.client, *file.Node.AcceptedDecision)
+	if err != nil || len(decisions) == 0 {
+		return err
+	}
+	if err := r.Accept(decisions); err != nil {
+		return err
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	setting := regexp.MustCompile(`("accepted_decision"\s*:\s*)\d+`)
+	return input.WriteThrough(path, func(w io.Writer) error {
+		_, err := w.Write(setting.ReplaceAll(text, fmt.Appendf(nil, "${1}%d", last)))
+		return err
+	})
+}
+
+// renew signs the application again for the current members, without the parts that have become void.
+func (r *resumption) renew() error {
+	a := r.Application
+	if a.Seat == nil {
+		return errors.New("the application does not fit the ledger; apply again in a new directory")
+	}
+	if r.basis.Registered != nil {
+		a.Organisation, a.Namespaces = nil, nil
+	}
+	if r.Members.ByName(a.Seat.Replaces) == nil {
+		a.Seat.Replaces = ""
+	}
+	if !addsSecondMember(a.Seat, r.Members) {
+		a.Seat.Delay = nil
+	}
+	path := cmp.Or(r.Signer, in(r.Dir, installation.GovernanceKey))
+	key, spki, err := input.ReadSigner(path)
+	if err == nil && !bytes.Equal(spki, a.Seat.Keys[ledger.KeyGovernance]) {
+		err = errors.New("this is another key")
+	}
+	if err != nil {
+		return input.Usage(fmt.Errorf("a new application needs the governance key of %s; give it with --signer: %w",
+			a.Name, err))
+	}
+	r.Stage = Renewed
+	return a.Sign(r.basis, key)
+}

@@ -1,0 +1,217 @@
+package joining
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
+	"github.com/quorate-pki/quorate/client/follow"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+)
+
+// A Term is one thing that a newcomer accepts by joining, such as an organisation or a rule. The members wrote its
+// texts, so a caller must escape them.
+type Term struct {
+	Kind    string   `json:"kind"` // members, delay, organisation, namespace, rule, contract, proposal or decision
+	Text    string   `json:"text"`
+	Details []string `json:"details,omitempty"` // a rule's source, or a proposal's operations
+}
+
+// records reads the state of a ledger, from a validated copy or from a node.
+type records interface {
+	Records(ctx context.Context, kind record.Kind, prefix, after []byte) iter.Seq2[record.Record, error]
+}
+
+// A survey lists the terms of a ledger.
+type survey struct {
+	ctx   context.Context
+	state records
+	names map[string]string // of organisations and namespaces, by hex id
+	terms []Term
+}
+
+// termsOf returns what a newcomer inherits from a ledger's state.
+func termsOf(ctx context.Context, state records) ([]Term, error) {
+	s := &survey{ctx: ctx, state: state, names: map[string]string{}}
+	for _, list := range []func() error{s.channel, s.organisations, s.namespaces, s.rules, s.contracts, s.proposals} {
+		if err := list(); err != nil {
+			return nil, fmt.Errorf("reading the ledger's state: %w", err)
+		}
+	}
+	return s.terms, nil
+}
+
+func (s *survey) add(kind string, details []string, format string, args ...any) {
+	s.terms = append(s.terms, Term{Kind: kind, Text: fmt.Sprintf(format, args...), Details: details})
+}
+
+func (s *survey) lookups() describe.Names {
+	return describe.Names{Record: func(id string) string { return s.names[id] }}
+}
+
+// each decodes every record of a kind and passes it to visit.
+func each[T any](s *survey, kind record.Kind, visit func(key []byte, value *T) error) error {
+	for rec, err := range s.state.Records(s.ctx, kind, nil, nil) {
+		value := new(T)
+		if err == nil {
+			err = ledger.Decode(rec.Value, value)
+		}
+		if err == nil {
+			err = visit(rec.Key, value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *survey) channel() error {
+	return each(s, record.KindChannel, func(_ []byte, c *record.Channel) error {
+		set, err := ledger.ParseMemberSet(c.MemberSet)
+		if err != nil {
+			return err
+		}
+		s.add("members", nil, "%s; quorum %d of %d", strings.Join(set.Names(), ", "), set.Quorum, len(set.Members))
+		s.add("delay", nil, "%s before a decision that grants privileges takes effect",
+			time.Duration(c.Delay)*time.Millisecond)
+		return nil
+	})
+}
+
+func (s *survey) organisations() error {
+	defer s.sortFrom(len(s.terms))
+	return each(s, record.KindOrg, func(id []byte, o *record.Org) error {
+		s.names[fmt.Sprintf("%x", id)] = o.Name
+		s.add("organisation", nil, "%s, %q: %s; %s; %d certificates a day",
+			o.Name, o.LegalName, strings.Join(ledger.RoleNames(o.Roles), ", "), o.State, o.QuotaDay)
+		return nil
+	})
+}
+
+func (s *survey) namespaces() error {
+	defer s.sortFrom(len(s.terms))
+	return each(s, record.KindNamespace, func(id []byte, n *record.GrantedNamespace) error {
+		name := ledger.NamespaceTypeName(n.Type) + ":" + n.Value
+		s.names[fmt.Sprintf("%x", id)] = name
+		if n.Ended == 0 {
+			s.add("namespace", nil, "%s of %s", name, s.names[n.Owner.String()])
+		}
+		return nil
+	})
+}
+
+// sortFrom sorts the terms from an index on by their text. Records are stored in the order of their random ids.
+func (s *survey) sortFrom(first int) {
+	slices.SortFunc(s.terms[first:], func(a, b Term) int { return cmp.Compare(a.Text, b.Text) })
+}
+
+func (s *survey) rules() error {
+	seen := map[ledger.RuleScope]bool{} // The newest rule of a scope comes first.
+	return each(s, record.KindRule, func(key []byte, r *record.Rule) error {
+		scope, _, err := record.ParseRuleKey(key)
+		if err == nil && !seen[scope] && r.Text != "" {
+			s.add("rule", sourceLines(r.Text), "for %s", describe.RuleScope(scope, s.lookups()))
+		}
+		seen[scope] = true
+		return err
+	})
+}
+
+func sourceLines(text string) []string { return strings.Split(strings.TrimRight(text, "\n"), "\n") }
+
+// contracts lists the standard contracts in one term, and each other contract in its own.
+func (s *survey) contracts() error {
+	var standard []string
+	err := each(s, record.KindContract, func(_ []byte, c *record.Contract) error {
+		if bootstrap.IsStandard(&c.Deploy) {
+			standard = append(standard, c.Name)
+			return nil
+		}
+		s.add("contract", nil, "%s, version %d, SHA-256 %x: not a standard contract; see quorate contract show",
+			c.Name, c.Version, c.Code)
+		return nil
+	})
+	if len(standard) > 0 {
+		slices.Sort(standard)
+		s.add("contract", nil, "standard: %s", strings.Join(standard, ", "))
+	}
+	return err
+}
+
+func (s *survey) proposals() error {
+	return each(s, record.KindProposal, func(key []byte, p *record.Proposal) error {
+		if len(key) != 8 {
+			return fmt.Errorf("%w: a proposal has the key %x", record.ErrBadRecord, key)
+		}
+		if !p.State.Live() {
+			return nil
+		}
+		var operations []wire.Operation
+		for i, body := range p.Bodies {
+			id := ledger.RecordID(ledger.ProposalSeed(p.Nonce, p.Member), uint16(i))
+			operations = append(operations, wire.NewOperation(body, id))
+		}
+		s.add("proposal", s.describe(operations), "%d, %s: %s", binary.BigEndian.Uint64(key), p.State, p.Title)
+		return nil
+	})
+}
+
+// describe returns a line for each operation, followed by the source code that it contains.
+func (s *survey) describe(operations []wire.Operation) (lines []string) {
+	for _, o := range operations {
+		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
+			s.names[o.ID] = org.Name
+		}
+		x := describe.Operation(o, s.lookups())
+		if lines = append(lines, x.Line()); x.Text != "" {
+			lines = append(lines, sourceLines(x.Text)...)
+		}
+	}
+	return lines
+}
+
+// decisionsAfter returns the proposals that a vote after a log index approved, and the index of the last such vote. It
+// reads the log itself, so that a node cannot hide one decision behind a later one.
+func decisionsAfter(ctx context.Context, c *client.Client, seen uint64) (terms []Term, last uint64, _ error) {
+	var votes []wire.Event
+	err := follow.Read(ctx, c, seen, func(b *follow.Batch) error {
+		for _, e := range b.Events {
+			if e.LogIndex > seen && e.Vote != nil && e.Vote.Decision == ledger.Approved.String() {
+				votes = append(votes, e)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, 0, fmt.Errorf("reading the log from index %d: %w", seen, err)
+	}
+	s := &survey{ctx: ctx, state: c, names: map[string]string{}}
+	if err := cmp.Or(s.organisations(), s.namespaces()); err != nil {
+		return nil, 0, err
+	}
+	last = seen
+	for _, vote := range votes {
+		e, err := c.Event(ctx, vote.Vote.Proposal)
+		if err != nil {
+			return nil, 0, err
+		}
+		if e.Proposal == nil {
+			return nil, 0, fmt.Errorf("the vote at log index %d names no proposal", vote.LogIndex)
+		}
+		text := fmt.Sprintf("proposal %d, approved at log index %d: %s", e.LogIndex, vote.LogIndex, e.Proposal.Title)
+		terms = append(terms, Term{Kind: "decision", Text: text, Details: s.describe(e.Proposal.Operations)})
+		last = vote.LogIndex
+	}
+	return terms, last, nil
+}
