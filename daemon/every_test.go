@@ -39,6 +39,27 @@ func TestEvery(t *testing.T) {
 	})
 }
 
+func TestWatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var version uint64
+		var pauses []time.Duration
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		last, log := time.Now(), slog.New(slog.DiscardHandler)
+		Watch(ctx, log, "read", time.Hour, func() uint64 { return version }, func(context.Context) error {
+			pauses, last = append(pauses, time.Since(last)), time.Now()
+			switch len(pauses) {
+			case 1: // The step may have missed a change that came while it ran.
+				version++
+			case 3:
+				cancel()
+			}
+			return nil
+		})
+		wantIn(t, fmt.Sprint(pauses), "[0s 250ms 1h0m0s]")
+	})
+}
+
 func TestEveryFollowsTheDaemon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ahead, runs atomic.Int64

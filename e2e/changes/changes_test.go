@@ -47,10 +47,12 @@ func TestServiceFollowsChanges(t *testing.T) {
 	s.refused("quorate cert submit --signer line.key two/cert.pem", "profile-not-granted")
 
 	// The service records a range of numbers for login, and takes its home domain from a PLMN.
+	const addFunction = "quorate authority credential add --nf-type AMF " +
+		"--nf-instance-id 6ba7b810-9dad-41d1-80b4-00c04fd430c8"
+	s.refused(addFunction, "needs a home domain")
 	s.run("quorate org update --add e164:+447700900 --add plmn:234-15 $GOVERNANCE", "Done")
 	s.await("quorate contract get numbers range/+447700900", "corp")
-	s.await("quorate authority credential add --nf-type AMF --nf-instance-id 6ba7b810-9dad-41d1-80b4-00c04fd430c8 "+
-		"--allow amf.5gc.mnc015.mcc234.3gppnetwork.org", "")
+	s.await(addFunction, "")
 
 	// A namespace ends, and a CA that the admin has limited stays so.
 	s.run("quorate org update --remove dns:lab.example $GOVERNANCE", "Done")

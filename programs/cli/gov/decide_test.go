@@ -22,7 +22,8 @@ func runner(t *testing.T, net *devnettest.Net) func(code int, line string, patte
 	return func(want int, line string, patterns ...string) string {
 		t.Helper()
 		args := strings.Fields(strings.ReplaceAll(line, "KEYS", filepath.Join(net.Dir, "orgs", "ca-a")))
-		code, out := cli.Execute(t.Context(), tree.New(), append(args, "--node", net.Nodes[0], "--policy", net.Policy)...)
+		args = append(args, "--node", net.Nodes[0], "--policy", net.Policy)
+		code, out := cli.Execute(t.Context(), tree.New(), args...)
 		if code != want {
 			t.Fatalf("%s: exit code %d, want %d\n%s", line, code, want, out)
 		}
@@ -92,6 +93,18 @@ func TestAloneFinishesInterruptedRun(t *testing.T) {
 		t.Errorf("the second run made another proposal:\n%s", out)
 	}
 	run(0, "org list --org new", " 100000 +10000000 ")
+}
+
+func TestUpdateTakesMinimumDelay(t *testing.T) {
+	t.Parallel()
+	run, file := runner(t, devnettest.Start(t, 1)), filepath.Join(t.TempDir(), "delay.json")
+	delay := `{"operations": [{"parameters": {"version": 1, "delay": "48h"}}]}`
+	testkit.Check(t, os.WriteFile(file, []byte(delay), 0o600))
+	run(0, "gov propose --signer KEYS/governance.key "+file, "^Done")
+	const update = "org update --org op-one --signer KEYS/governance.key "
+	run(0, update+"--add dns:lab.example", "^The change waits until ")
+	run(0, update+"--quota-day 1", "^Done")
+	run(1, update+"--add dns:shop.example --quota-day 0", "delay-not-allowed")
 }
 
 func TestUpdateInConsortiumProposes(t *testing.T) {

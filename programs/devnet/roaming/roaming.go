@@ -113,18 +113,9 @@ func (o *Operator) register(ctx context.Context, key crypto.Signer) error {
 	if err != nil {
 		return err
 	}
-	registration := ledger.CA{Owner: o.ID, Certificate: o.Chain[0].Raw, Alg: signer.Alg()}
+	registration := ledger.CA{Owner: o.ID, Certificate: o.Chain[0].Raw, Alg: signer.Alg(), Coverage: ledger.AllDomains}
 	if registration.Possession, err = signer.SignCOSE(ledger.CAMessage(o.ID, o.Chain[0].Raw)); err != nil {
 		return err
-	}
-	namespaces, err := o.Client.Registry().Namespaces(ctx)
-	if err != nil {
-		return err
-	}
-	for _, n := range namespaces {
-		if n.Owner == o.ID && n.Type == ledger.NamespacePLMN {
-			registration.Namespaces = append(registration.Namespaces, n.ID)
-		}
 	}
 	result, err := o.Client.Operate(ctx, [][]byte{ledger.EncodeBody(ledger.OpCA, registration)}, ledger.EachAlone,
 		time.Now(), o.Admins...)
