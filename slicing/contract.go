@@ -111,8 +111,10 @@ func (o *Orchestrator) checkRegistered(ctx context.Context, plmn PLMN, ca *x509.
 	}
 	for _, a := range authorities {
 		endorses := func(n client.Namespace) bool {
+			// A PLMN that has changed hands counts only if a CA lists it; see namespaceRecord.
+			follows := n.Owner == a.Owner && !n.Changed && a.Line().Covers(n.Type, n.ID)
 			return n.Type == ledger.NamespacePLMN && n.Value == plmn.Network().namespace() &&
-				(slices.Contains(a.Namespaces, n.ID) || n.Owner == a.Owner && !n.Changed && a.Line().Covers(n.Type, n.ID))
+				(follows || slices.Contains(a.Namespaces, n.ID))
 		}
 		if a.ID == ledger.Sum(ca.Raw) && len(a.Registered.BulkRevocations) == 0 &&
 			slices.ContainsFunc(namespaces, endorses) {

@@ -154,8 +154,8 @@ func newPause() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pause --signer KEY... [--resume] CONTRACT",
 		Short: "Pause or resume a contract, or propose that",
-		Long: `Pause a contract. It then refuses all calls, and still answers queries. If the ledger has several members,
-the command proposes the pause.`,
+		Long: `Pause a contract. It then refuses all calls, and still answers queries. If the ledger has several
+members, the command proposes the pause.`,
 		Example: "  quorate contract pause parking --signer orgs/ca-a/governance.key",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -82,7 +82,7 @@ func newKeyRegister() *cobra.Command {
 	}
 	x := cmd.Flags()
 	x.StringVar(&f.kind, "kind", "line", "the kind of key: line or service")
-	x.StringVar(&f.owner, "org", "", "the key's organisation, by its short name or id (default: that of the first admin)")
+	x.StringVar(&f.owner, "org", "", "the key's organisation, by its short name or id (default: the first admin's)")
 	x.Uint64Var(&f.day, "quota-day", 0,
 		"maximum number of certificates per UTC day (default: the organisation's quota)")
 	x.Uint64Var(&f.total, "quota-total", 0,
