@@ -81,8 +81,11 @@ func (a *application) want(r *ledger.Ready, want reason.Code) {
 	switch joined := a.x.members().ByName(a.name) != nil; {
 	case want == reason.Accepted && (len(e.Results) != 1 || !joined):
 		t.Fatalf("%s has not joined: %v, %v", a.name, e.Results, e.Refused)
-	case want != reason.Accepted && (len(e.Refused) != 1 || e.Refused[0].Why.Code != want || joined):
-		t.Fatalf("got %v, %v; want %s without a log entry", e.Results, e.Refused, want)
+	case want == reason.Accepted:
+	case len(e.Refused) != 1 || joined:
+		t.Fatalf("got %v, want %s without a log entry", e.Results, want)
+	default:
+		expect(t, ledger.Verdict{Code: e.Refused[0].Why.Code}, want)
 	}
 }
 
