@@ -110,11 +110,11 @@ func (b *serviceBench) enrolments() (_ figures, err error) {
 	}
 	var step *stepCA
 	if program, err := exec.LookPath("step-ca"); err == nil {
-		if step, err = b.startStepCA(program); err != nil {
+		if step, err = b.startStepCA(program, b.path("step-ca"), b.concurrency); err != nil {
 			return nil, fmt.Errorf("starting step-ca: %w", err)
 		}
 		defer step.stop()
-		r.StepCA = &stepCAFigures{Version: step.version}
+		r.StepCA = &stepCAFigures{Version: versionOf(program)}
 		orders, err := step.orders(b.ctx, b.concurrency)
 		if err != nil {
 			return nil, fmt.Errorf("creating accounts at step-ca: %w", err)

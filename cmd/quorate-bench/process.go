@@ -59,7 +59,7 @@ func startProcess(ctx context.Context, cmd *exec.Cmd, web *http.Client, healthUR
 func (p *process) await(ctx context.Context, what string, done func() bool) error {
 	for begin := time.Now(); !done(); {
 		select {
-		case <-time.After(20*time.Millisecond + time.Since(begin)/100): // Polling must not burden a long wait.
+		case <-time.After(2*time.Millisecond + time.Since(begin)/100): // Polling must not burden a long wait.
 		case <-p.exited:
 			return fmt.Errorf("%s: %s", p.cmd.ProcessState, p.output.Bytes())
 		case <-ctx.Done():

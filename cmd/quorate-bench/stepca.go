@@ -5,7 +5,6 @@ import (
 	"crypto"
 	"crypto/rand"
 	"crypto/x509"
-	"debug/buildinfo"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
@@ -32,7 +31,6 @@ const (
 // A stepCA is a running step-ca with a JWK provisioner and an ACME provisioner.
 type stepCA struct {
 	*process
-	version    string
 	url        string
 	web        *http.Client
 	tokens     jose.Signer // signs the one-time tokens of /1.0/sign
@@ -40,22 +38,19 @@ type stepCA struct {
 	challenges *http.Server
 }
 
-func (b *serviceBench) startStepCA(program string) (*stepCA, error) {
+// startStepCA sets step-ca up in a new directory, and runs it for a number of concurrent clients.
+func (b *bench) startStepCA(program, dir string, clients int) (*stepCA, error) {
 	b.logf("starting %s", program)
 	addresses, err := freeport.Find(1)
 	if err != nil {
 		return nil, err
 	}
-	s := &stepCA{version: "unknown version", url: "https://" + addresses[0]}
-	if info, err := buildinfo.ReadFile(program); err == nil {
-		s.version = info.Main.Version
-	}
-	dir := b.path("step-ca")
+	s := &stepCA{url: "https://" + addresses[0]}
 	roots, err := s.configure(dir, addresses[0])
 	if err != nil {
 		return nil, err
 	}
-	s.web = newWebClient(roots, b.concurrency)
+	s.web = newWebClient(roots, clients)
 
 	s.challenges = &http.Server{Handler: &s.solver, ReadHeaderTimeout: time.Minute}
 	address, err := serve(s.challenges)

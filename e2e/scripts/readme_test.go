@@ -17,13 +17,13 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// TestReadme runs the README's quick start in one shell, as a new user would. Every command must succeed, and a comment
+// TestReadme runs the README's consortium in one shell, as a new user would. Every command must succeed, and a comment
 // after a command must appear in its output. The Chinese README must have the same commands.
 func TestReadme(t *testing.T) {
 	testtier.Peer(t, "curl")
 	testtier.Peer(t, "jq")
-	followPages(t, quickStart(t, "../../README.md", "## Quick start"),
-		quickStart(t, "../../README.zh-CN.md", "## 快速入门"))
+	followPages(t, quickStart(t, "../../README.md", "## Try a consortium"),
+		quickStart(t, "../../README.zh-CN.md", "## 试用联盟"))
 }
 
 // TestGettingStarted does the same for the tutorial.
@@ -67,9 +67,15 @@ func followPages(t *testing.T, script, chinese string) {
 	}
 }
 
-// quickStart turns the shell blocks under a heading into a script. It leaves out "go install", because TestMain has put
-// quorate in $PATH, and makes "quorate up" listen on free ports.
+// quickStart is like scriptOf, and makes "quorate up" listen on free ports.
 func quickStart(t *testing.T, file, heading string) string {
+	t.Helper()
+	return strings.ReplaceAll(scriptOf(t, file, heading), "quorate up ", "quorate up --listen 127.0.0.1:0 ")
+}
+
+// scriptOf turns the shell blocks under a heading into a script. A comment after a command must appear in its output.
+// It leaves out "go install", because TestMain has put quorate in $PATH.
+func scriptOf(t *testing.T, file, heading string) string {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -88,12 +94,12 @@ func quickStart(t *testing.T, file, heading string) string {
 			case want != "":
 				fmt.Fprintf(&script, "out=$(%s)\ngrep -qF '%s' <<<\"$out\"\n", command, want)
 			default:
-				fmt.Fprintln(&script, strings.Replace(command, "quorate up ", "quorate up --listen 127.0.0.1:0 ", 1))
+				fmt.Fprintln(&script, command)
 			}
 		}
 	}
-	if !strings.Contains(script.String(), "quorate up ") {
-		t.Fatalf("%s has no quick start under %q", file, heading)
+	if script.Len() == 0 {
+		t.Fatalf("%s has no commands under %q", file, heading)
 	}
 	return script.String()
 }

@@ -17,7 +17,7 @@ import (
 
 // Start opens a tab in a new Chromium that prefers English, and closes it when the test ends. The browser resolves
 // insecure.test to this machine, for pages that must not be a secure context.
-func Start(t testing.TB) (tab context.Context) {
+func Start(t testing.TB, more ...chromedp.ExecAllocatorOption) (tab context.Context) {
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(testtier.Peer(t, "chromium")),
 		chromedp.DisableGPU,
 		chromedp.WSURLReadTimeout(2*time.Minute), chromedp.Flag("disable-quic", true),
@@ -29,7 +29,7 @@ func Start(t testing.TB) (tab context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
 	t.Cleanup(cancel)
-	ctx, cancel = chromedp.NewExecAllocator(ctx, options...)
+	ctx, cancel = chromedp.NewExecAllocator(ctx, append(options, more...)...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)

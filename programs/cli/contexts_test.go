@@ -106,3 +106,41 @@ func TestOnlyMainReadsUserConfig(t *testing.T) {
 	}
 	runWithProbe(t, ExitUsage, "probe --context mine")
 }
+
+// TestSaveContext checks that the context of a folder has its own files, and never changes an earlier context.
+func TestSaveContext(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("QUORATE_CONFIG", filepath.Join("home", "config.json"))
+	for _, flag := range []string{"node", "policy", "service"} {
+		t.Setenv(variableFor(flag), "")
+	}
+	if err := bootstrap.Prepare("q", "", 1); err != nil {
+		t.Fatal(err)
+	}
+	long := strings.Repeat("a", maxContextName)
+	for _, step := range []struct{ name, policy, want string }{
+		{"corp", "missing", ""},
+		{"corp", "q/policy", "corp"},
+		{"corp", "q/policy", "corp-2"},
+		{long, "q/policy", long},
+		{long, "q/policy", long[2:] + "-2"},
+	} {
+		f := FolderContext{Name: step.name, Nodes: []string{"http://" + step.want}, Policy: step.policy}
+		name, current, err := SaveContext(t.Context(), f)
+		if name != step.want || (err != nil) != (step.want == "") || err == nil && current != "corp" {
+			t.Fatalf("%v: got %q, the current context %q and %v", step, name, current, err)
+		}
+	}
+
+	if err := os.RemoveAll("q"); err != nil {
+		t.Fatal(err)
+	}
+	nodes, policy, _ := strings.Cut(runWithProbe(t, ExitYes, "probe"), " ")
+	if _, err := os.Stat(policy); nodes != "[http://corp]" || err != nil {
+		t.Fatalf("the context has the nodes %s and the policy %s: %v", nodes, policy, err)
+	}
+	runWithProbe(t, ExitYes, "context remove corp")
+	if _, err := os.Stat(policy); err == nil {
+		t.Errorf("%s has outlived its context", policy)
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/ledger"
@@ -19,6 +20,13 @@ import (
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/programs/operator/signin"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// The ledger's limits for the name of a consortium and for a serial namespace, in bytes.
+const (
+	maxDomain       = 100
+	maxSerialPrefix = 32
 )
 
 // CreateConfig describes the folder of an organisation that starts alone.
@@ -90,7 +98,7 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 func (c *CreateConfig) complete() error {
 	c.Operator = c.Operator || !c.Vendor
 	if c.Host == "" && !c.Operator {
-		if name, _ := os.Hostname(); validDomain(strings.ToLower(name)) {
+		if name, _ := os.Hostname(); validName(canonical(name)) {
 			c.Host = name
 		}
 		c.Host = cmp.Or(c.Host, "localhost")
@@ -99,7 +107,8 @@ func (c *CreateConfig) complete() error {
 	label, _, _ := strings.Cut(c.DNS, ".")
 	c.Organisation = cmp.Or(c.Organisation, label)
 	if c.Vendor {
-		c.SerialPrefix = cmp.Or(c.SerialPrefix, strings.ToUpper(c.Organisation)+"-")
+		c.SerialPrefix = cmp.Or(c.SerialPrefix,
+			fmt.Sprintf("%.*s-", maxSerialPrefix-1, strings.ToUpper(c.Organisation)))
 	}
 	return c.check()
 }
@@ -107,8 +116,8 @@ func (c *CreateConfig) complete() error {
 func (c *CreateConfig) check() error {
 	hostErr := c.Addresses.Check()
 	switch {
-	case !validDomain(c.DNS):
-		return fmt.Errorf("--dns %q is not a domain such as corp.example", c.DNS)
+	case !profile.ValidDNSName(c.DNS) || !validName(c.DNS) || len(c.DNS) > maxDomain:
+		return fmt.Errorf("--dns %q is not a domain of at most %d characters, such as corp.example", c.DNS, maxDomain)
 	case hostErr != nil:
 		return hostErr
 	case !ledger.ValidName(c.Organisation):
@@ -116,6 +125,10 @@ func (c *CreateConfig) check() error {
 			"digits and hyphens", c.Organisation)
 	case c.SerialPrefix != "" && !c.Vendor:
 		return errors.New("--serial-prefix is for a vendor; add --vendor")
+	case c.Vendor && (len(c.SerialPrefix) > maxSerialPrefix || strings.Contains(c.SerialPrefix, ".") ||
+		!validName(strings.ToLower(c.SerialPrefix)+"x")): // A serial becomes a label of its device's DNS name.
+		return fmt.Errorf("--serial-prefix %q must have at most %d letters, digits and hyphens, such as ACME-",
+			c.SerialPrefix, maxSerialPrefix)
 	case c.RootKey+c.CAKey != "" && !c.Operator:
 		return errors.New("--root-key and --ca-key are for an operator; add --operator")
 	}
@@ -124,16 +137,11 @@ func (c *CreateConfig) check() error {
 
 func canonical(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 
-// validDomain reports whether name is a host name in lower case (RFC 1123, section 2.1).
-func validDomain(name string) bool {
-	labels := strings.Split(name, ".")
-	for _, label := range labels {
-		if label == "" || len(label) > 63 || strings.Trim(label, "-") != label ||
-			strings.Trim(label, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
-			return false
-		}
-	}
-	return len(name) <= 253 && strings.Trim(labels[len(labels)-1], "0123456789") != ""
+// validName reports whether name is a host name in lower case, which may have only one label. A last label of digits
+// would look like an IP address (RFC 1123, section 2.1).
+func validName(name string) bool {
+	last := name[strings.LastIndex(name, ".")+1:]
+	return profile.ValidDNSName(name+".x") && strings.Trim(last, "0123456789") != ""
 }
 
 // createNode writes the organisation's keys, the genesis block, the trust policy and the node's data. It sets c.File.
@@ -147,11 +155,11 @@ func (c *Created) createNode(dir string) error {
 		Keys:         keys,
 	}, now)
 	if err != nil {
-		return input.Usage(err)
+		return c.explain(err)
 	}
 	channel, err := member.NewChannelOf(block)
 	if err != nil {
-		return input.Usage(err)
+		return c.explain(err)
 	}
 	c.File = NewFile(c.Organisation, channel.ID, c.Addresses)
 	offline := map[string]string{"governance.key": GovernanceKey, "admin-1.key": AdminKey}
@@ -167,6 +175,17 @@ func (c *Created) createNode(dir string) error {
 		bootstrap.ReplaceFile(in(dir, GenesisFile), block),
 		bootstrap.ReplaceFile(in(dir, PolicyFile), bootstrap.FirstPolicy(channel.Set, now)),
 		bootstrap.InitData(in(dir, NodeDataDir), in(dir, NodeDataDir)+".new", block, false))
+}
+
+// explain turns the ledger's refusal of a name into a usage error that names the flag.
+func (c *CreateConfig) explain(err error) error {
+	switch text := err.Error(); { // The ledger reports these causes only as the detail of its refusal.
+	case strings.Contains(text, reason.NamespaceReserved.String()):
+		return input.Usage(fmt.Errorf("--dns %s is reserved for mobile networks; give a domain of your own", c.DNS))
+	case strings.Contains(text, reason.BadPolicy.String()):
+		return input.Usage(fmt.Errorf("the short name %q is reserved; choose another with --org", c.Organisation))
+	}
+	return err
 }
 
 // createService sets the service up against a temporary node, and adds it to c.File.

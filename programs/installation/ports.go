@@ -84,7 +84,7 @@ func checkPorts(first int) error {
 // Check checks that the host is a DNS name in lower case, or an IP address that others can dial.
 func (a Addresses) Check() error {
 	ip, _ := netip.ParseAddr(a.Host)
-	if !validDomain(a.Host) && (!ip.IsValid() || ip.IsUnspecified() || ip.Zone() != "") {
+	if !validName(a.Host) && (!ip.IsValid() || ip.IsUnspecified() || ip.Zone() != "") {
 		return fmt.Errorf("--host %q is neither a DNS name nor an IP address; give it without a scheme or a port",
 			a.Host)
 	}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -159,6 +160,7 @@ func show(w io.Writer, r *result) error {
 		commands("batch_new", "batch_submit")
 	}
 	say("Move %s to a safe place when you are done. The daemon does not need it.", r.path(installation.OfflineDir))
+	say("docs/guides/start.md has the next steps.")
 	return nil
 }
 
@@ -170,11 +172,19 @@ func (r *result) notes() (lines []string) {
 	case r.contextErr != nil:
 		add("No context was saved: %v.", r.contextErr)
 		add("Other commands need these flags:%s", r.flags(false))
+		if r.AdminFile != "" {
+			add("Those that manage the service need:%s", r.flags(true))
+		}
 	case r.Context != r.current:
 		add("Saved the context %s. The current context is still %s.", r.Context, r.current)
 		add("To switch, run: quorate context use %s", r.Context)
 	default:
 		add("Saved the context %s, which other commands now use.", r.Context)
+	}
+	for _, variable := range []string{"QUORATE_NODE", "QUORATE_POLICY", "QUORATE_SERVICE"} {
+		if r.contextErr == nil && os.Getenv(variable) != "" {
+			add("%s is set and overrides the context. Run: unset %[1]s", variable)
+		}
 	}
 	if r.movedPorts {
 		add("Another program uses the ports from %d, so this installation has those from %d.",

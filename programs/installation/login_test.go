@@ -1,0 +1,119 @@
+//go:build e2e
+
+package installation_test
+
+import (
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/webauthn"
+	"github.com/chromedp/chromedp"
+	"github.com/coreos/go-oidc/v3/oidc"
+	"golang.org/x/oauth2"
+
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/browsertest"
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/tree"
+	"github.com/quorate-pki/quorate/programs/installation"
+)
+
+// TestSignIn signs a person in with a passkey, at a folder that nobody has edited. The browser trusts its CA.
+func TestSignIn(t *testing.T) {
+	created := testkit.Must(installation.Create(t.Context(), corp(t)))
+	cfg, _ := start(t, created.Dir)
+	quorate := func(line string) string {
+		args := append(strings.Fields(line), "--service", filepath.Join(created.Dir, installation.AdminFile))
+		code, out := cli.Execute(t.Context(), tree.New(), args...)
+		if code != cli.ExitYes {
+			t.Fatalf("%s: %s", line, out)
+		}
+		return out
+	}
+	chain := testkit.Must(input.ReadChain(cfg.Path(cfg.Service.CA.Chain)))
+	open, click := startBrowser(t, chain[0])
+
+	quorate("person enrol --id E-1001 --name Erin")
+	open(regexp.MustCompile(`https://\S+`).FindString(quorate("person passkey-link id:E-1001")))
+	click("#create-passkey")
+	click("#ready")
+
+	codes := make(chan string, 1)
+	app := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/callback" {
+			codes <- r.FormValue("code")
+		}
+	}))
+	defer app.Close()
+	var registered struct {
+		Issuer string `json:"issuer"`
+		ID     string `json:"client_id"`
+		Secret string `json:"client_secret"`
+	}
+	out := quorate("app register --name Wiki --exempt --json --redirect " + app.URL + "/callback")
+	testkit.Check(t, json.Unmarshal([]byte(out), &registered))
+
+	roots := x509.NewCertPool()
+	roots.AddCert(chain[1])
+	ctx := oidc.ClientContext(t.Context(),
+		&http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}})
+	provider, verifier := testkit.Must(oidc.NewProvider(ctx, registered.Issuer)), oauth2.GenerateVerifier()
+	flow := oauth2.Config{
+		ClientID:     registered.ID,
+		ClientSecret: registered.Secret,
+		Endpoint:     provider.Endpoint(),
+		RedirectURL:  app.URL + "/callback",
+		Scopes:       []string{"openid", "profile"},
+	}
+	open(flow.AuthCodeURL("state", oauth2.S256ChallengeOption(verifier)))
+	click("#by-passkey")
+	click("#consent")
+	testkit.Eventually(t, "the browser has returned to the app", func() bool { return len(codes) > 0 })
+	token := testkit.Must(flow.Exchange(ctx, <-codes, oauth2.VerifierOption(verifier)))
+	var claims struct{ Name string }
+	testkit.Check(t, testkit.Must(provider.UserInfo(ctx, oauth2.StaticTokenSource(token))).Claims(&claims))
+	if claims.Name != "Erin" {
+		t.Errorf("the app got the name %q", claims.Name)
+	}
+}
+
+// startBrowser starts Chromium with a virtual authenticator. It trusts the certificates below issuer. click waits until
+// a loaded page has the element.
+func startBrowser(t *testing.T, issuer *x509.Certificate) (open, click func(string)) {
+	pin := sha256.Sum256(issuer.RawSubjectPublicKeyInfo)
+	tab := browsertest.Start(t,
+		chromedp.Flag("ignore-certificate-errors-spki-list", base64.StdEncoding.EncodeToString(pin[:])))
+	browsertest.Run(t, tab, chromedp.Navigate("about:blank"))
+	testkit.Must(chromedp.Call(tab, webauthn.Enable, webauthn.EnableParams{}))
+	testkit.Must(chromedp.Call(tab, webauthn.AddVirtualAuthenticator, webauthn.AddVirtualAuthenticatorParams{
+		Options: &webauthn.VirtualAuthenticatorOptions{
+			Protocol:                    webauthn.AuthenticatorProtocolCtap2,
+			Transport:                   webauthn.AuthenticatorTransportInternal,
+			HasResidentKey:              true,
+			HasUserVerification:         true,
+			IsUserVerified:              true,
+			AutomaticPresenceSimulation: true,
+		},
+	}))
+	open = func(url string) { browsertest.Run(t, tab, chromedp.Navigate(url)) }
+	click = func(selector string) {
+		script := fmt.Sprintf(`document.readyState == "complete" &&
+			[...document.querySelectorAll(%q)].some(e => setTimeout(() => e.click()))`, selector)
+		testkit.Eventually(t, "the page has "+selector, func() bool {
+			clicked, _ := chromedp.Run(tab, chromedp.Evaluate[bool](script)) // It fails during a navigation.
+			return clicked
+		})
+	}
+	return open, click
+}

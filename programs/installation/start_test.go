@@ -1,0 +1,168 @@
+package installation_test
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"math/big"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/crypto/ocsp"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/member"
+)
+
+// start runs a folder until the test ends, and waits until it is ready.
+func start(t *testing.T, dir string) (*installation.Config, *installation.Installation) {
+	t.Helper()
+	cfg := testkit.Must(installation.ReadConfig(filepath.Join(dir, installation.ConfigName)))
+	testkit.Check(t, cfg.CheckFiles())
+	running := testkit.Must(installation.Start(t.Context(), cfg, t.Output()))
+	t.Cleanup(func() { testkit.Check(t, running.Stop()) })
+	testkit.Check(t, running.WaitReady(t.Context()))
+	return cfg, running
+}
+
+// expectPage checks that a URL answers with status 200 and all the texts.
+func expectPage(t *testing.T, url string, texts ...string) {
+	t.Helper()
+	resp := testkit.Must(http.Get(url))
+	defer resp.Body.Close()
+	body := string(testkit.Must(io.ReadAll(resp.Body)))
+	for _, text := range texts {
+		if resp.StatusCode != http.StatusOK || !strings.Contains(body, text) {
+			t.Errorf("%s: got %s, want %q in:\n%.2000s", url, resp.Status, text, body)
+		}
+	}
+}
+
+// TestStart runs a folder that has been moved and has lost offline/, twice.
+func TestStart(t *testing.T) {
+	created := testkit.Must(installation.Create(t.Context(), corp(t)))
+	dir := filepath.Join(t.TempDir(), "moved")
+	testkit.Check(t, os.Rename(created.Dir, dir))
+	if got := namesIn(filepath.Join(dir, installation.OfflineDir)); got != "admin.json admin.key governance.key root.key" {
+		t.Errorf("offline/ has %s", got)
+	}
+	testkit.Check(t, os.RemoveAll(filepath.Join(dir, installation.OfflineDir)))
+	before := outsideState(dir)
+	for range 2 {
+		cfg, running := start(t, dir)
+		expectPage(t, "http://"+cfg.Monitor+"/readyz", `"node":"ok"`, `"database":"ok"`, `"login":"ok"`)
+		expectPage(t, "http://"+cfg.Monitor+"/metrics", "quorate_final_height", "quorate_service_ca_signatures_total")
+		expectPage(t, cfg.NodeURL+"/", "corp.example")
+		testkit.Check(t, running.Stop())
+	}
+	if after := outsideState(dir); !slices.Equal(before, after) {
+		t.Errorf("the daemon wrote outside state/: %q became %q", before, after)
+	}
+}
+
+// TestOpenedNode checks that the service works with a node that demands TLS and a PROXY header, and that allows one
+// client one request a second.
+func TestOpenedNode(t *testing.T) {
+	created := testkit.Must(installation.Create(t.Context(), corp(t)))
+	key := testkit.Must(ca.GenerateKey(profile.P256, rand.Reader))
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour)}
+	der := testkit.Must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))
+	testkit.Check(t, ca.WriteKey(filepath.Join(created.Dir, "node.key"), key))
+	testkit.Check(t, ca.WriteCertificate(filepath.Join(created.Dir, "node.pem"), der))
+	node := created.File.Node
+	node.Listen = fmt.Sprint(":", created.Port)
+	node.TLS = &daemon.TLSFiles{Certificate: "node.pem", Key: "node.key"}
+	node.TrustedProxies = map[string]string{"127.0.0.1": daemon.ProxyProtocol}
+	node.Limits = daemon.Limits{ClientRate: 1, ClientConnections: 1}
+	testkit.Check(t, created.File.Write(filepath.Join(created.Dir, installation.ConfigName)))
+
+	cfg, _ := start(t, created.Dir)
+	if want := fmt.Sprint("https://localhost:", created.Port); cfg.NodeURL != want {
+		t.Errorf("the node's URL is %s, want %s", cfg.NodeURL, want)
+	}
+	issuer := testkit.Must(input.ReadChain(cfg.Path(cfg.Service.CA.Chain)))[0]
+	request := testkit.Must(ocsp.CreateRequest(&x509.Certificate{SerialNumber: big.NewInt(7)}, issuer, nil))
+	for i := range 50 {
+		resp := testkit.Must(http.Post(cfg.Service.HTTP.URL+"/ocsp", "application/ocsp-request",
+			bytes.NewReader(request)))
+		answer, err := ocsp.ParseResponse(testkit.Must(io.ReadAll(resp.Body)), issuer)
+		if resp.Body.Close(); err != nil || answer.Status != ocsp.Unknown {
+			t.Fatalf("OCSP request %d: got %v and %v, want the status unknown", i, answer, err)
+		}
+	}
+}
+
+func TestVendorHasOnlyANode(t *testing.T) {
+	vendor := corp(t)
+	vendor.Vendor = true
+	testkit.Must(installation.Create(t.Context(), vendor))
+	cfg, running := start(t, vendor.Dir)
+	if running.Service != nil || namesIn(vendor.Dir) != "offline quorate.json state" {
+		t.Errorf("got a service, or the files %s", namesIn(vendor.Dir))
+	}
+	expectPage(t, "http://"+cfg.Monitor+"/readyz", `"member": "corp"`)
+	_, err := installation.ReadService(filepath.Join(vendor.Dir, installation.ConfigName))
+	if err == nil || !strings.Contains(err.Error(), "has only a node") {
+		t.Errorf("ReadService: got %v", err)
+	}
+}
+
+// TestFailedStart checks that a start that fails at one port releases the others, and the node's data.
+func TestFailedStart(t *testing.T) {
+	created := testkit.Must(installation.Create(t.Context(), corp(t)))
+	for _, address := range []string{created.File.Node.Listen, created.File.Node.ListenPeers, created.File.HTTP.Listen} {
+		l := testkit.Must(net.Listen("tcp", address))
+		cfg := testkit.Must(installation.ReadConfig(filepath.Join(created.Dir, installation.ConfigName)))
+		running, err := installation.Start(t.Context(), cfg, t.Output())
+		if err == nil { // The node was slow, so the service has started without it.
+			err = running.Wait(t.Context())
+		}
+		if l.Close(); err == nil || !strings.Contains(err.Error(), address) {
+			t.Fatalf("with %s taken: got %v", address, err)
+		}
+	}
+	start(t, created.Dir)
+}
+
+// TestNodeSettings checks which settings of a file apply to its node.
+func TestNodeSettings(t *testing.T) {
+	vendor := corp(t)
+	vendor.Vendor = true
+	testkit.Must(installation.Create(t.Context(), vendor))
+	path := filepath.Join(vendor.Dir, installation.ConfigName)
+	original := string(testkit.Must(os.ReadFile(path)))
+	const service, limit = `"organisation": {"name": "corp"},`, `"limits": {"client_rate": 7},`
+	for _, test := range []struct{ top, node, want string }{
+		{"", "", "warn 0"},
+		{`"log": "debug",` + limit, "", "debug 7"},
+		{limit, `"limits": {"client_rate": 9},`, "warn 9"},
+		{service + `"log": "debug",` + limit, "", "debug 0"},
+		{"", `"monitor": "127.0.0.1:1",`, "move them to the top"},
+		{`"colour": 1,`, "", `unknown field "colour"`},
+		{service, `"colour": 1,`, `node: json: unknown field "colour"`},
+	} {
+		text := strings.Replace("{"+test.top+original[1:], `"node": {`, `"node": {`+test.node, 1)
+		testkit.Check(t, os.WriteFile(path, []byte(text), 0o600))
+		node, err := member.ReadConfig(path)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprint(node.Log, " ", node.Limits.ClientRate)
+		}
+		if !strings.Contains(got, test.want) {
+			t.Errorf("%v: got %s", test, got)
+		}
+	}
+}
