@@ -47,7 +47,7 @@ func TestSignIn(t *testing.T) {
 	quorate("person enrol --id E-1001 --name Erin")
 	open(regexp.MustCompile(`https://\S+`).FindString(quorate("person passkey-link id:E-1001")))
 	click("#create-passkey")
-	click("#ready")
+	click("main:not(:has(#create-passkey))") // The page says that the passkey is created.
 
 	codes := make(chan string, 1)
 	app := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -76,7 +76,7 @@ func TestSignIn(t *testing.T) {
 		RedirectURL:  app.URL + "/callback",
 		Scopes:       []string{"openid", "profile"},
 	}
-	open(flow.AuthCodeURL("state", oauth2.S256ChallengeOption(verifier)))
+	open(flow.AuthCodeURL("state", oauth2.S256ChallengeOption(verifier), oauth2.SetAuthURLParam("prompt", "login")))
 	click("#by-passkey")
 	click("#consent")
 	testkit.Eventually(t, "the browser has returned to the app", func() bool { return len(codes) > 0 })

@@ -2,6 +2,7 @@ package installation_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"crypto/x509"
 	"fmt"
@@ -34,7 +35,9 @@ func start(t *testing.T, dir string) (*installation.Config, *installation.Instal
 	testkit.Check(t, cfg.CheckFiles())
 	running := testkit.Must(installation.Start(t.Context(), cfg, t.Output()))
 	t.Cleanup(func() { testkit.Check(t, running.Stop()) })
-	testkit.Check(t, running.WaitReady(t.Context()))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	testkit.Check(t, running.WaitReady(ctx))
 	return cfg, running
 }
 

@@ -249,8 +249,11 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 // renewResponders installs new responder certificates of one issuer. The report is nil if it offered none to a node.
 func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*responders.Report, error) {
 	own, nodes := c.services(i), c.cfg.Ledger.Nodes
+	web := newNodeClient(prepareTimeout, c.dial)
+	defer web.CloseIdleConnections()
 	report, err := responders.Renew(ctx, responders.Config{
 		Client:  c.env.Ledger,
+		HTTP:    web,
 		Nodes:   nodes,
 		CA:      i.Chain[0],
 		Parents: i.Chain[1:],
