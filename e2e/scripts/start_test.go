@@ -117,7 +117,8 @@ mv "it's here/offline" safe; cp "it's here/root.pem" .
 
 tar xf lot-1-keys.tar CORP-000001
 openssl cmp -cmd ir -server http://127.0.0.1:8442/.well-known/cmp -trusted root.pem -subject /CN=device \
-	-cert CORP-000001/cert.pem -key CORP-000001/key.pem -newkey CORP-000001/key.pem -certout device.pem
+	-cert CORP-000001/cert.pem -key CORP-000001/key.pem -extracerts CORP-000001/cert.pem \
+	-newkey CORP-000001/key.pem -certout device.pem
 
 issuer=certbot/live/www.corp.example/chain.pem
 for cert in device.pem certbot/live/www.corp.example/cert.pem .lego/certificates/www.corp.example.crt; do
