@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
@@ -36,7 +35,7 @@ func newBenchStart() *cobra.Command {
 		Use:   "start [--turns 5] [--idle 10s] [--json]",
 		Short: "Time from init to the first certificate, and idle memory, beside step-ca",
 		Long: `Run "quorate init" and "quorate serve" from the PATH, and order one certificate by ACME as soon as the
-service is ready for it. Then leave the daemon idle, and read its resident memory. If step-ca is on the PATH, measure
+service answers. Then leave the daemon idle, and read its resident memory. If step-ca is on the PATH, measure
 it in the same way, in turns. Each figure is the median of its turns. docs/concepts/performance.md has the details.`,
 		Example: "  quorate-bench start\n  quorate-bench start --turns 1 --json",
 	})
@@ -175,8 +174,8 @@ func (b *startBench) firstFromQuorate(program, dir string) (*process, func(), er
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(root)
-	web, ready := newWebClient(roots, 1), strings.TrimSuffix(out.Directory, "/acme/directory")+"/readyz/acme"
-	p, err := startProcess(b.ctx, exec.Command(program, "serve", "--config", out.Config), web, ready)
+	web := newWebClient(roots, 1)
+	p, err := startProcess(b.ctx, exec.Command(program, "serve", "--config", out.Config), web, out.Directory)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -32,6 +32,7 @@ set -o pipefail
 
 # serve FILE starts the daemon, and waits until it is ready.
 serve() {
+	: >serve.out
 	quorate serve --config "$1" >serve.out 2>&1 &
 	daemon=$!
 	until grep -q '^ready ' serve.out; do kill -0 $daemon || { cat serve.out; exit 1; }; sleep 0.05; done
@@ -75,6 +76,7 @@ func TestReadmeStart(t *testing.T) {
 
 // TestStartGuide runs the first tasks of the guide for one organisation. The later ones have their own tests.
 func TestStartGuide(t *testing.T) {
+	testtier.Peer(t, "jq")
 	testtier.Peer(t, "lego")
 	var operator string
 	for _, heading := range []string{
@@ -86,7 +88,12 @@ func TestStartGuide(t *testing.T) {
 	} {
 		operator += scriptOf(t, startGuide, "## "+heading)
 	}
-	followAlone(t, operator)
+	followAlone(t, operator+`
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout own-root.key -out own-root.pem \
+	-subj /CN=Root -days 3650 -addext keyUsage=critical,keyCertSign,cRLSign
+`+scriptOf(t, startGuide, "## Use a root that you already have")+`
+eval "$(printed lego | sed 's|corp/root.pem|own-root.pem|')"
+openssl verify -CAfile own-root.pem -untrusted ca-2.pem $CERT`)
 	followAlone(t, scriptOf(t, startGuide, "## Publish devices"))
 }
 
@@ -143,7 +150,7 @@ test -z "$(find moved safe -name admin.json)"
 
 # The commands of the node and of the service accept the one file.
 quorate node --config moved/quorate.json --check
-quorate serve --config moved/quorate.json --probe
+quorate serve --probe --config moved/quorate.json
 quorate serve admin recover alice --config moved/quorate.json --out alice.json
 quorate authority credential list --service alice.json`)
 }

@@ -20,10 +20,11 @@ import (
 
 // corp describes an operator in a new directory, on free ports.
 func corp(t *testing.T) installation.CreateConfig {
+	port := testkit.Must(freeport.Range(installation.PortCount))
 	return installation.CreateConfig{
 		Dir:       filepath.Join(t.TempDir(), "corp"),
 		DNS:       "corp.example",
-		Addresses: installation.Addresses{Host: "localhost", Port: testkit.Must(freeport.Range(installation.PortCount))},
+		Addresses: installation.Addresses{Host: "localhost", Port: port},
 	}
 }
 

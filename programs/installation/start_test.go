@@ -59,10 +59,11 @@ func TestStart(t *testing.T) {
 	created := testkit.Must(installation.Create(t.Context(), corp(t)))
 	dir := filepath.Join(t.TempDir(), "moved")
 	testkit.Check(t, os.Rename(created.Dir, dir))
-	if got := namesIn(filepath.Join(dir, installation.OfflineDir)); got != "admin.json admin.key governance.key root.key" {
+	offline := filepath.Join(dir, installation.OfflineDir)
+	if got := namesIn(offline); got != "admin.json admin.key governance.key root.key" {
 		t.Errorf("offline/ has %s", got)
 	}
-	testkit.Check(t, os.RemoveAll(filepath.Join(dir, installation.OfflineDir)))
+	testkit.Check(t, os.RemoveAll(offline))
 	before := outsideState(dir)
 	for range 2 {
 		cfg, running := start(t, dir)
@@ -126,7 +127,8 @@ func TestVendorHasOnlyANode(t *testing.T) {
 // TestFailedStart checks that a start that fails at one port releases the others, and the node's data.
 func TestFailedStart(t *testing.T) {
 	created := testkit.Must(installation.Create(t.Context(), corp(t)))
-	for _, address := range []string{created.File.Node.Listen, created.File.Node.ListenPeers, created.File.HTTP.Listen} {
+	f := created.File
+	for _, address := range []string{f.Node.Listen, f.Node.ListenPeers, f.HTTP.Listen} {
 		l := testkit.Must(net.Listen("tcp", address))
 		cfg := testkit.Must(installation.ReadConfig(filepath.Join(created.Dir, installation.ConfigName)))
 		running, err := installation.Start(t.Context(), cfg, t.Output())

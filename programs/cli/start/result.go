@@ -94,7 +94,8 @@ func (r *result) addCommands() {
 			root = abs
 		}
 		r.Commands["lego"] = fmt.Sprintf("LEGO_CA_CERTIFICATES=%s lego --server %s --accept-tos --email admin@%s "+
-			"--eab --kid %s --hmac %s --http --domains %s run", quote(root), quote(r.ACME), c.DNS, k.ID, k.Secret, k.Name)
+			"--eab --kid %s --hmac %s --http --domains %s run",
+			quote(root), quote(r.ACME), c.DNS, k.ID, k.Secret, k.Name)
 		r.Commands["certbot"] = fmt.Sprintf("REQUESTS_CA_BUNDLE=%s certbot certonly --server %s -n --agree-tos "+
 			"--register-unsafely-without-email --eab-kid %s --eab-hmac-key %s --webroot -w . "+
 			"--config-dir certbot --work-dir certbot --logs-dir certbot -d %s",
