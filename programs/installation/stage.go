@@ -42,6 +42,9 @@ func Stage(dir string) (_ *Staging, err error) {
 		}
 	}
 	if err := os.MkdirAll(filepath.Dir(s.Dir), 0o700); err != nil {
+		if s.created {
+			err = errors.Join(err, os.Remove(dir))
+		}
 		return nil, input.Usage(err)
 	}
 	if s.lock, err = vfs.Default.Lock(filepath.Join(dir, stagingName, "lock")); err != nil {
