@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -32,8 +33,9 @@ type Health struct {
 	Error  string // why it is not OK
 	Leader string // a member's name; empty if there is none
 	Lag    uint64 // ordered blocks that are not final on this node
-	// when each member last cosigned; a member that has not since the node started is absent
-	Cosigned map[string]time.Time
+	// when each member last cosigned; a member that has not since the node started is absent or has the zero time
+	Cosigned     map[string]time.Time
+	Reachability *wire.Reachability // nil at a replica
 }
 
 // Config configures the console of a channel. All fields are required.

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -54,6 +55,11 @@ func (r *request) count(f index.Filter) cell {
 func (r *request) memberTable(health Health) {
 	s := r.table("Members", "half", "Member", "Status", "Last cosignature")
 	s.Note = r.T("A block is final once %d of %d members have cosigned it.", r.members.Quorum, len(r.members.Members))
+	var unreachable []string
+	if health.Reachability != nil {
+		unreachable = health.Reachability.Unreachable
+		s.Note += " " + r.margin(health.Reachability.MayFail)
+	}
 	for _, m := range r.members.Members {
 		var roles []string
 		if m.Name == health.Leader {
@@ -63,14 +69,28 @@ func (r *request) memberTable(health Health) {
 			roles = append(roles, "this node")
 		}
 		status, age := "silent", text("")
-		if last, heard := health.Cosigned[m.Name]; heard {
+		if last := health.Cosigned[m.Name]; !last.IsZero() {
 			status, age = "online", cell{Text: r.age(r.now.Sub(last)), Hint: timestamp(last).Text}
 			if r.head.Time.Sub(last) > lateCosignature || !health.OK && r.now.Sub(last) > lateCosignature {
 				status = "late"
 			}
 		}
+		if slices.Contains(unreachable, m.Name) {
+			status = "unreachable"
+		}
 		s.row(text(m.Name).to(r.orgLink(m.Org).Link).noting(r.list(roles)), r.badge(status), age)
 	}
+}
+
+// margin says how many more members may fail, or how many must return.
+func (r *request) margin(mayFail int) string {
+	switch {
+	case mayFail < 0:
+		return r.T("Writes have stopped. At least %d of the unreachable members must return.", -mayFail)
+	case mayFail == 0:
+		return r.T("Writes stop if one more member fails.")
+	}
+	return r.T("%d more may fail.", mayFail)
 }
 
 // A span is a range of time that the charts can show.

@@ -192,7 +192,7 @@ func toneOf(status string) string {
 		return "good"
 	case "suspended", "expired", "paused", "open", "waiting", "late":
 		return "warn"
-	case "revoked", "retired", "rejected", "failed", "unhealthy", "reject", "silent":
+	case "revoked", "retired", "rejected", "failed", "unhealthy", "reject", "silent", "unreachable":
 		return "bad"
 	}
 	return "plain"

@@ -11,8 +11,11 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -48,6 +51,21 @@ func (s *caSource) readPinned(g *Gateway) (changed bool, _ error) {
 		s.pinned, s.chains = chain, nil
 	}
 	return changed, nil
+}
+
+// checkSavedFiles fails if the gateway may not read the CRLs and chains that an earlier run wrote. It would otherwise
+// start without them, and accept older ones.
+func (g *Gateway) checkSavedFiles() error {
+	saved, _ := filepath.Glob(filepath.Join(g.cfg.Path(g.cfg.State), "issuers-*.json")) // The pattern is valid.
+	if g.cfg.Files != nil && g.cfg.Files.CRLs != "" {
+		saved = append(saved, g.cfg.Path(g.cfg.Files.CRLs))
+	}
+	for _, file := range saved {
+		if err := durablefs.CheckReadable(vfs.Default, file); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // crlSet returns the CRLs of a CA. A new set starts with those in the CRL file.

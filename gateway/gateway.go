@@ -126,6 +126,9 @@ func (g *Gateway) openView() error {
 		return err
 	}
 	state := g.cfg.Path(g.cfg.State)
+	if err := g.checkSavedFiles(); err != nil {
+		return err
+	}
 	used, unused := filepath.Join(state, "view"), filepath.Join(state, "light")
 	if g.cfg.Light {
 		used, unused = unused, used

@@ -246,6 +246,13 @@ func (r *Responder) responderCertificate(id *CertID, m snapshot) (*x509.Certific
 	return r.own, nil
 }
 
+// Ready returns nil while the responder answers from the ledger's state. Otherwise it returns the reason, such as that
+// the state is older than Config.Staleness.
+func (r *Responder) Ready(ctx context.Context) error {
+	_, err := r.snapshot(ctx)
+	return err
+}
+
 // snapshot returns the current snapshot, or errStale. It logs each change between fresh and stale.
 func (r *Responder) snapshot(ctx context.Context) (snapshot, error) {
 	freshness, err := r.cfg.Source.Freshness(ctx)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -130,7 +131,7 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 		return bad(errors.Join(err, c.close()))
 	}
 	if c.tiles, err = tilestore.Open(fsys, dir, path.Join(dir, layout.Log(0)), c.Size); err != nil {
-		return bad(errors.Join(reason.New(reason.CopyDamaged, "%v", err), c.close()))
+		return bad(errors.Join(damaged(err), c.close()))
 	}
 	if c.Size > 0 && c.tiles.Root() != c.Root {
 		return bad(errors.Join(reason.New(reason.CopyDamaged, "the tiles do not match the root recorded at size %d",
@@ -139,9 +140,17 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 	if c.Size == 0 {
 		c.state = state.Empty(c.index)
 	} else if c.state, err = state.Load(c.index, c.tiles.Frontier()); err != nil {
-		return bad(errors.Join(reason.New(reason.CopyDamaged, "%v", err), c.close()))
+		return bad(errors.Join(damaged(err), c.close()))
 	}
 	return c, nil
+}
+
+// damaged gives an error from loading the copy the code reason.CopyDamaged, unless a file could not be read at all.
+func damaged(err error) error {
+	if durable.Unreadable(err) {
+		return err
+	}
+	return reason.New(reason.CopyDamaged, "%v", err)
 }
 
 // mayBeCopy returns an error if dir is neither empty nor a copy. It runs before anything is opened, because opening a

@@ -108,7 +108,10 @@ func OpenLight(cfg LightConfig) (*Light, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return l, os.MkdirAll(cfg.Dir, 0o700)
 	}
-	if err := cmp.Or(err, json.Unmarshal(data, &stored)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(data, &stored); err != nil {
 		return nil, fmt.Errorf("reading the position in %s: %w; delete that directory if it is damaged", cfg.Dir, err)
 	}
 	if stored.PostQuantum || !k.position.PostQuantum {

@@ -26,6 +26,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/follow"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -99,7 +100,10 @@ func Open(cfg Config) (*Mirror, error) {
 	if m.issuers, err = newIssuers(cfg.CAs); err != nil {
 		return nil, err
 	}
-	if m.db, err = openDatabase(cfg.Dir, cfg.Log); err != nil {
+	switch m.db, err = openDatabase(cfg.Dir, cfg.Log); {
+	case durable.Unreadable(err):
+		return nil, fmt.Errorf("opening the mirror in %s: %w", cfg.Dir, err)
+	case err != nil:
 		return nil, fmt.Errorf("opening the mirror in %s: %w; stop any other process that uses that directory, "+
 			"or delete it if it is damaged, so that the log is read again", cfg.Dir, err)
 	}

@@ -75,6 +75,9 @@ func readCopy(file string) (sourced, error) {
 		return sourced{}, nil
 	}
 	p, err := input.ParsePolicyFile(file)
+	if durable.Unreadable(err) {
+		return sourced{}, err
+	}
 	if err != nil {
 		return sourced{}, fmt.Errorf("%w; delete that file to start again from the configured policy", err)
 	}

@@ -338,14 +338,18 @@ func logOf(p *tlog.Policy) uint64 {
 }
 
 // CheckLedger is a readiness check. It fails unless a node has a checkpoint that the client's trust policy accepts and
-// that is at most maxAge old.
+// that is at most maxAge old. The error names the members that a node reports as unreachable.
 func CheckLedger(ctx context.Context, c *client.Client, now time.Time, maxAge time.Duration) error {
 	_, checkpoint, err := c.Checkpoint(ctx)
 	if err != nil {
 		return errors.New("no node has a checkpoint that the trust policy accepts")
 	}
-	if age := now.Sub(time.Unix(int64(checkpoint.Time), 0)); age > maxAge {
-		return fmt.Errorf("the newest checkpoint is %s old", age.Round(time.Second))
+	age := now.Sub(time.Unix(int64(checkpoint.Time), 0))
+	if age <= maxAge {
+		return nil
 	}
-	return nil
+	if r, err := c.Reachability(ctx); err == nil && len(r.Unreachable) > 0 {
+		return fmt.Errorf("the newest checkpoint is %s old (%s)", age.Round(time.Second), r)
+	}
+	return fmt.Errorf("the newest checkpoint is %s old", age.Round(time.Second))
 }

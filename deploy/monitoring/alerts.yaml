@@ -32,8 +32,14 @@ groups:
         annotations:
           summary: This node crashed twice in one block of {{ $labels.channel }} and does not execute it again
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratehalted
+      - alert: QuorateMemberUnreachable
+        expr: quorate_member_unreachable == 1
+        for: 2m
+        annotations:
+          summary: This node cannot reach {{ $labels.member }} on {{ $labels.channel }}
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratememberunreachable
       - alert: QuorateMemberAway
-        expr: quorate_cosignature_age_seconds > 120 or quorate_cosignature_age_seconds < -10
+        expr: (quorate_cosignature_age_seconds > 120 or quorate_cosignature_age_seconds < -10) unless quorate_member_unreachable
         annotations:
           summary: The newest cosignature of {{ $labels.member }} on {{ $labels.channel }} is {{ $value }} s old
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratememberaway

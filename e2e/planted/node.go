@@ -185,7 +185,7 @@ var nodeBugs = []bug{
 		}, "ledger/node", "TestDivergedFromQuorum"},
 	{"forget-the-silent", "a silent member is reported, even while blocks become final without it",
 		"ledger/node/health.go",
-		[]edit{{"		at[row.Name], unheard = m.started.UTC(), append(unheard, row.Name)\n", ""}}, "ledger/node",
+		[]edit{{"		at[row.Name] = time.Time{}\n", ""}}, "ledger/node",
 		"TestHealthOfSilentMember"},
 	{"sign-before-rollback-check", "a member signs only after a quorum has reported what it signed before",
 		"ledger/node/open.go",

@@ -160,7 +160,7 @@ func (a *api) submit(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		why := a.refusal(r, err)
 		a.cfg.Submissions.undecided(why)
-		return why
+		return a.withUnreachable(why)
 	}
 	a.cfg.Submissions.decided(res)
 	return writeResult(w, res)

@@ -14,3 +14,19 @@ func (a *api) peers(w http.ResponseWriter, _ *http.Request) error {
 	w.Header().Set("Cache-Control", "no-store")
 	return writeJSON(w, a.cfg.Peers())
 }
+
+// withUnreachable adds the unreachable members to a refusal which says that a transaction has to wait.
+func (a *api) withUnreachable(why *reason.Error) *reason.Error {
+	waits := why.Code == reason.Busy || why.Code == reason.Timeout || why.Code == reason.RevocationPending
+	if !waits || a.cfg.Peers == nil {
+		return why
+	}
+	switch r := a.cfg.Peers().Reachability; {
+	case len(r.Unreachable) == 0:
+		return why
+	case why.Detail == "":
+		return reason.New(why.Code, "%s", r)
+	default:
+		return reason.New(why.Code, "%s (%s)", why.Detail, r)
+	}
+}

@@ -7,6 +7,7 @@
 package fsck
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
@@ -123,10 +125,10 @@ func check(cfg Config, facts state.Facts) ([]Finding, Summary, error) {
 	}
 	unlock, err := c.lock()
 	if err != nil {
-		return nil, c.sum, fmt.Errorf("checking %s: %w: %w", cfg.Dir, ErrInUse, err)
+		return nil, c.sum, fmt.Errorf("checking %s: %w", cfg.Dir, err)
 	}
 	defer unlock()
-	if err := c.list(""); err != nil {
+	if err := cmp.Or(durablefs.CheckReadable(c.fs, cfg.Dir), c.list("")); err != nil {
 		return nil, c.sum, fmt.Errorf("checking %s: %w", cfg.Dir, err)
 	}
 	c.checkGenesis()
@@ -148,8 +150,13 @@ func check(cfg Config, facts state.Facts) ([]Finding, Summary, error) {
 	return c.findings, c.sum, nil
 }
 
-// lock prevents a node from starting while the check runs.
+// lock prevents a node from starting while the check runs. The error wraps ErrInUse if one is running.
 func (c *checker) lock() (unlock func(), err error) {
+	defer func() {
+		if err != nil && !durable.Unreadable(err) {
+			err = fmt.Errorf("%w: %w", ErrInUse, err)
+		}
+	}()
 	own, err := c.fs.Lock(c.path(layout.Lock))
 	if err != nil {
 		return nil, err

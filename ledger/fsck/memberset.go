@@ -37,7 +37,7 @@ func readRecord(fsys vfs.FS, dir string, key []byte, v any) error {
 	}
 	unlock, err := c.lock()
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrInUse, err)
+		return err
 	}
 	defer unlock()
 	defer c.index.close()

@@ -19,8 +19,11 @@ func Init(cfg Config) error {
 		return err
 	}
 	names, err := cfg.FS.List(cfg.Dir)
-	if err != nil || len(names) > 0 {
-		return fmt.Errorf("initialising %s: the directory is not empty (%v)", cfg.Dir, err)
+	if err != nil {
+		return fmt.Errorf("initialising %s: %w", cfg.Dir, err)
+	}
+	if len(names) > 0 {
+		return fmt.Errorf("initialising %s: the directory is not empty", cfg.Dir)
 	}
 	x, err := executeGenesis(cfg.Genesis)
 	if err != nil {

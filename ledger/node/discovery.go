@@ -258,9 +258,8 @@ func (p *peers) fetchHead(ctx context.Context, peer string) error {
 // waitingForQuorum describes why a node that has just started does not sign yet. It first needs a quorum of members to
 // confirm that it has not signed more than it remembers.
 func (p *peers) waitingForQuorum() string {
-	r := p.cfg.Network.Reachability()
-	if r.MayFail >= 0 {
-		return "waiting for a quorum to confirm this member's last signature"
+	if p.cfg.Network.Reachability().MayFail < 0 {
+		return "waiting for a quorum"
 	}
-	return fmt.Sprintf("waiting for a quorum (%s)", r)
+	return "waiting for a quorum to confirm this member's last signature"
 }

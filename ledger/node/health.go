@@ -50,6 +50,7 @@ func (m *Member) Health(ctx context.Context) (wire.Health, error) {
 	h.PendingRevocations = wire.PendingRevocationsHealth{Revocations: pending, Oldest: waits.Seconds()}
 	head, err := m.Head(ctx)
 	if err != nil {
+		h.Error = withReachability(h.Error, *h.Reachability)
 		return h, err
 	}
 	h.Origin, h.Final, h.Size, h.Freshness = head.Origin, head.Height, head.Size, head.Time
@@ -59,8 +60,21 @@ func (m *Member) Health(ctx context.Context) (wire.Health, error) {
 	if h.Upgrade != nil && h.Upgrade.Stage == state.StageInForce.String() {
 		h.Error = h.Upgrade.Message
 	}
+	h.Error = withReachability(h.Error, *h.Reachability)
 	h.OK = h.Diverged == "" && h.Error == "" && h.Orderer.Healthy
 	return h, nil
+}
+
+// withReachability returns a node's error, or "" for none, with the unreachable members. Too many of them are an error
+// by themselves, even if no transaction is waiting yet.
+func withReachability(problem string, r wire.Reachability) string {
+	if problem == "" && r.MayFail < 0 {
+		problem = "no quorum"
+	}
+	if problem == "" || len(r.Unreachable) == 0 {
+		return problem
+	}
+	return fmt.Sprintf("%s (%s)", problem, r)
 }
 
 // loopHealth returns the fields of Health that only the loop may read.
@@ -148,13 +162,12 @@ func (d *driver) storeCosignTimes() {
 // time into its cosignature.
 const lastSecond = 253_402_300_799
 
-// cosigned returns when each member last cosigned. A member with no known cosignature gets this node's start time, as if
-// it had stopped then.
+// cosigned returns when each member last cosigned. The time is zero if this node knows no cosignature of it.
 func (m *Member) cosigned() map[string]time.Time {
 	at := map[string]time.Time{}
 	heard, set := *m.driver.cosignTimes.Load(), m.roster.members()
 	for _, row := range set.Members {
-		at[row.Name] = m.started.UTC()
+		at[row.Name] = time.Time{}
 		if t, ok := heard[set.CosignerName(row.Name)]; ok {
 			at[row.Name] = time.Unix(int64(min(t, lastSecond)), 0).UTC()
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // TestHealthOfSilentMember checks that health reports the time of a stopped member's last cosignature. A node that
-// started later reports its own start time.
+// started later reports no time.
 func TestHealthOfSilentMember(t *testing.T) {
 	testtier.Soak(t)
 	c := newCluster(t, 4, 0)
@@ -29,13 +29,11 @@ func TestHealthOfSilentMember(t *testing.T) {
 		t.Errorf("want a cosignature at %s, got %v", last, h.Cosigned)
 	}
 	c.Stop("ca-a")
-	stopped := c.Now()
 	c.Start("ca-a")
 	c.publish("ca-a", 1)
 	h := c.health("ca-a")
-	at := h.Cosigned["ca-d"]
-	if at.Before(stopped) || at.After(c.Now()) || len(h.Cosigned) != 4 {
-		t.Errorf("after a restart at %s: got %v", stopped, h.Cosigned)
+	if !h.Cosigned["ca-d"].IsZero() || len(h.Cosigned) != 4 {
+		t.Errorf("after a restart: got %v", h.Cosigned)
 	}
 }
 

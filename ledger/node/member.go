@@ -60,7 +60,6 @@ type Member struct {
 	server *http.Server // serves the peers
 	// following has the goroutines that must end before the orderer, because they may start one or wait for a key.
 	following *tasks
-	started   time.Time
 	healthy   atomic.Pointer[wire.Health] // last result of loopHealth
 	closed    atomic.Bool
 }

@@ -117,7 +117,7 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 		peers: peers, announcer: announcer, exchange: exchange, evidence: evidence, ordering: ordering, guard: guard,
 		postQuantum: postQuantum, driver: driver, catchUp: catchUp, intake: intake, watchdog: watchdog,
 		Reader: store.Reader, contracts: contracts, app: app, server: cfg.Network.ServeHTTP(peerAPI.handler()),
-		door: door, candidacy: candidacy, following: newTasks(), started: cfg.Now()}
+		door: door, candidacy: candidacy, following: newTasks()}
 }
 
 // load reads everything that restricts what the member may sign or serve, and then creates the commit machine. It

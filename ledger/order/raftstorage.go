@@ -43,7 +43,10 @@ func openStorage(dir string, log hclog.Logger) (Storage, error) {
 // openBolt opens and syncs the store for entries, terms and votes. The previous process may have left writes that are
 // not yet durable, and the library acknowledges stored entries without writing them again.
 func openBolt(dir string) (*raftboltdb.BoltStore, error) {
-	store, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, "raft.db"),
+	if err := CheckStore(dir); err != nil {
+		return nil, err
+	}
+	store, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, StoreFile),
 		BoltOptions: &bbolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}})
 	if err != nil {
 		return nil, err

@@ -14,13 +14,11 @@ import (
 // StoredBlocks returns the newest blocks in the directory of a stopped Raft engine, at most limit of them. It writes
 // nothing. The blocks are unverified, and need not have been committed.
 func StoredBlocks(dir string, limit int) (blocks [][]byte, err error) {
-	defer func() { // Bolt panics on a damaged file.
-		if why := recover(); why != nil {
-			err = fmt.Errorf("the Raft log in %s is damaged: %v", dir, why)
-		}
-	}()
+	if err := CheckStore(dir); err != nil {
+		return nil, err
+	}
 	db, err := raftboltdb.New(raftboltdb.Options{
-		Path:        filepath.Join(dir, "raft.db"),
+		Path:        filepath.Join(dir, StoreFile),
 		BoltOptions: &bbolt.Options{Timeout: time.Second, ReadOnly: true},
 	})
 	if err != nil {

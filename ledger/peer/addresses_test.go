@@ -255,11 +255,13 @@ func TestReachability(t *testing.T) {
 		}
 	}
 	ask(a, b)
-	expect(a, -2, "ca-b", "ca-c", "ca-d")
+	expect(a, -1, "ca-c", "ca-d")
 	expect(b, -2, "ca-a", "ca-c", "ca-d")
+	a.AgeRequests(2 * time.Hour)
+	ask(a, b)
+	expect(a, -2, "ca-b", "ca-c", "ca-d")
 	ask(b, a)
 	ask(a, c)
-	ask(c, a)
 	expect(a, 0, "ca-d")
 
 	_ = c.Close()

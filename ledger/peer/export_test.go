@@ -28,3 +28,12 @@ func (n *Network) SetSilentAfter(d time.Duration) {
 	defer n.mu.Unlock()
 	n.silentAfter = d
 }
+
+// AgeRequests makes the members' last requests older by d.
+func (n *Network) AgeRequests(d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for member, at := range n.asked {
+		n.asked[member] = at.Add(-d)
+	}
+}

@@ -13,8 +13,8 @@ type Health struct {
 	Final     uint64        `json:"final_height"`
 	Lag       uint64        `json:"lag"` // ordered blocks that are not final here
 	Size      uint64        `json:"size"`
-	// Cosigned is the time of each current member's last cosignature, by that member's clock. It is the node's start
-	// time for a member that has not cosigned since.
+	// Cosigned is the time of each current member's last cosignature, by that member's clock. It is zero for a
+	// member that has not cosigned since this node started.
 	Cosigned           map[string]time.Time     `json:"cosigned"`
 	Reachability       *Reachability            `json:"reachability,omitempty"` // nil for a replica
 	Recovery           RecoveryHealth           `json:"recovery"`

@@ -41,6 +41,9 @@ func InitData(dir, tmp string, genesis []byte, rejoin bool) error {
 		if _, inUse := fsck.MemberSet(vfs.Default, dir); errors.Is(inUse, fsck.ErrInUse) {
 			return fmt.Errorf("%s: %w; this member is running, and must not get a second node", dir, inUse)
 		}
+		if errors.Is(err, os.ErrPermission) {
+			return &os.PathError{Op: "write", Path: filepath.Dir(dir), Err: err}
+		}
 		return fmt.Errorf("%s already exists (%w); move it away first", dir, err)
 	}
 	if err := os.RemoveAll(tmp); err != nil {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -94,10 +95,28 @@ func (r *Remote) clientConfig() (cfg client.Config, err error) {
 	if cfg.Reader, err = r.ReaderKey(); err != nil {
 		return cfg, err
 	}
+	if r.Cmd != nil {
+		cfg.Waiting = printWaiting(r.Cmd.ErrOrStderr())
+	}
 	if r.Cmd != nil && r.Cmd.Flags().Lookup("max-age") != nil {
 		cfg.MaxAge, err = r.Cmd.Flags().GetDuration("max-age")
 	}
 	return cfg, err
+}
+
+// printWaiting returns a function that prints who a waiting command is missing, whenever that changes. The function is
+// safe for concurrent use.
+func printWaiting(out io.Writer) func(wire.Reachability) {
+	var mu sync.Mutex
+	var last string
+	return func(r wire.Reachability) {
+		mu.Lock()
+		defer mu.Unlock()
+		if text := r.String(); text != last {
+			PrintLine(out, "waiting for the result (%s)", text)
+			last = text
+		}
+	}
 }
 
 // selectedChannel returns the name of the channel that the flags select, which may be empty. With a proof, it also

@@ -163,11 +163,14 @@ func ExitCode(err error) (code int, quiet bool) {
 }
 
 // Message returns an error's text for the terminal, followed by the explanation of its reason code if it has one.
-// An unknown command is followed by suggestions.
+// An unknown command is followed by suggestions, and a denied file by its owner.
 func Message(err error) string {
 	text := Printable(err.Error())
 	if unknown, ok := errors.AsType[*noCommandError](err); ok {
 		return text + unknown.hint()
+	}
+	if owners := explainPermission(err); owners != "" {
+		return text + "\n  " + Printable(owners)
 	}
 	if c, ok := reason.CodeOf(err); ok {
 		return text + "\n  " + reason.Of(c).Sentence

@@ -211,7 +211,17 @@ func (c *Config) checkData() error {
 	if err == nil && !info.IsDir() {
 		err = fmt.Errorf("%s is not a directory", parent)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	// No command may take a directory that it cannot read for an empty one, or miss the record of a later member set.
+	if _, err := os.ReadDir(c.Data); errors.Is(err, os.ErrPermission) {
+		return err
+	}
+	if _, err := input.ReadSmall(c.Data+SetSuffix, 1<<10); errors.Is(err, os.ErrPermission) {
+		return err
+	}
+	return nil
 }
 
 func (c *Config) checkKeys() (err error) {

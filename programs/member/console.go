@@ -34,7 +34,8 @@ func (m *Member) startConsole() http.Handler {
 
 func (s *nodeStatus) consoleHealth(ctx context.Context) (console.Health, error) {
 	h, err := s.health(ctx)
-	return console.Health{OK: h.OK, Error: h.Error, Leader: h.Orderer.Leader, Lag: h.Lag, Cosigned: h.Cosigned}, err
+	return console.Health{OK: h.OK, Error: h.Error, Leader: h.Orderer.Leader, Lag: h.Lag, Cosigned: h.Cosigned,
+		Reachability: h.Reachability}, err
 }
 
 // withHomePage serves a console's overview at the root, and passes all other requests on. OCSP clients POST to the

@@ -31,10 +31,11 @@ const healthCacheTime = 100 * time.Millisecond
 
 // progress is how far a node has got in starting.
 type progress struct {
-	network *peer.Network  // nil at first, and for a replica
-	node    Node           // nil until the node is open; it then waits for its first quorum
-	serving bool           // the node serves clients
-	row     *ledger.Member // this member's entry in the current member set; nil until it serves, and at a replica
+	network   *peer.Network  // nil at first, and for a replica
+	node      Node           // nil until the node is open; it then waits for its first quorum
+	serving   bool           // the node serves clients
+	responder *responder     // nil until the node serves clients
+	row       *ledger.Member // this member's entry in the current member set; nil until it serves, and at a replica
 }
 
 // nodeStatus reports the health of the process's node. It does so before the node is open, so that an operator can see
@@ -90,6 +91,7 @@ func (s *nodeStatus) health(ctx context.Context) (wire.Health, error) {
 	}
 	if err == nil {
 		s.checkKeys(&h, p.row)
+		h.Readable = s.readable(ctx) == nil
 		s.cached, s.cachedAt = h, time.Now()
 	}
 	return h, err
@@ -110,7 +112,7 @@ func (s *nodeStatus) starting(h wire.Health, network *peer.Network) wire.Health 
 	h.Starting, h.OK = true, false
 	why := "opening the data directory"
 	if network != nil {
-		h.Reachability = new(network.Reachability())
+		h.Reachability = cmp.Or(h.Reachability, new(network.Reachability()))
 		why = fmt.Sprintf("waiting for a quorum (%s)", h.Reachability)
 	}
 	h.Error = "starting: " + cmp.Or(h.Error, why)

@@ -8,6 +8,7 @@ import (
 	"crypto"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
@@ -108,7 +109,7 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 	}
 	m := &Member{Name: cfg.Name, cfg: cfg, channel: channel, status: newNodeStatus(cfg, channel),
 		capacity: api.NewCapacity(cfg.followers)}
-	options := daemon.Options{Log: cfg.Log, Now: cfg.Now, Ready: readiness(channel.Name, m.status.health)}
+	options := daemon.Options{Log: cfg.Log, Now: cfg.Now, Ready: m.status.probes()}
 	options.Within = cfg.Within
 	if m.Daemon, err = daemon.New(cfg.Settings, options); err != nil {
 		return nil, err
@@ -311,6 +312,8 @@ func StopAll(members []*Member) error {
 // unchanged.
 func ExplainOpen(err error) error {
 	switch {
+	case errors.Is(err, fs.ErrPermission):
+		return input.Usage(err)
 	case errors.Is(err, node.ErrNotInitialised):
 		return input.Usage(fmt.Errorf("data: %w; run quorate node init if this member has never run, "+
 			"or quorate node recover if it lost its data", err))

@@ -18,7 +18,10 @@ type healthMetrics struct {
 	status      *nodeStatus
 	submissions *api.Submissions
 	now         func() time.Time
+	started     time.Time
 	ok          *prometheus.Desc
+	unreachable *prometheus.Desc
+	mayFail     *prometheus.Desc
 	starting    *prometheus.Desc
 	info        *prometheus.Desc
 	halt        *prometheus.Desc
@@ -37,11 +40,15 @@ func newHealthMetrics(status *nodeStatus, submissions *api.Submissions, now func
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("quorate_"+name, help, append([]string{"channel"}, labels...), nil)
 	}
-	m := &healthMetrics{status: status, submissions: submissions, now: now,
+	m := &healthMetrics{status: status, submissions: submissions, now: now, started: now(),
 		ok:       desc("ok", "1 while the node is healthy."),
 		starting: desc("starting", "1 while the node is starting and does not serve clients yet."),
 		info: desc("info", "Always 1. The labels identify the member and its ordering engine.", "member", "origin",
 			"engine", "tolerates"),
+		unreachable: desc("member_unreachable", "Always 1, and present only while this node cannot reach the member.",
+			"member"),
+		mayFail: desc("members_may_fail",
+			"How many more members may fail before writes stop. If it is negative, that many must return."),
 		halt: desc("halted_transaction", "Always 1, and present only while the node is halted. "+
 			"The labels say where it crashed.", "height", "transaction"),
 		age: desc("cosignature_age_seconds",
@@ -126,6 +133,8 @@ func boolGauge(b bool) float64 {
 func (m *healthMetrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- m.ok
 	ch <- m.starting
+	ch <- m.unreachable
+	ch <- m.mayFail
 	ch <- m.info
 	ch <- m.halt
 	ch <- m.age
@@ -147,6 +156,12 @@ func (m *healthMetrics) Collect(ch chan<- prometheus.Metric) {
 	h, err := m.status.health(ctx)
 	gauge(m.ok, boolGauge(err == nil && h.OK))
 	gauge(m.starting, boolGauge(h.Starting))
+	if r := h.Reachability; r != nil {
+		gauge(m.mayFail, float64(r.MayFail))
+		for _, member := range r.Unreachable {
+			gauge(m.unreachable, 1, member)
+		}
+	}
 	if err != nil || h.Starting {
 		return
 	}
@@ -162,6 +177,9 @@ func (m *healthMetrics) Collect(ch chan<- prometheus.Metric) {
 		h.Cosigned = nil // A replica cannot tell a member's lag from its own.
 	}
 	for member, at := range h.Cosigned {
+		if at.IsZero() {
+			at = m.started
+		}
 		gauge(m.age, m.now().Sub(at).Seconds(), member)
 	}
 	s := m.submissions

@@ -82,7 +82,7 @@ func (g *gate) probe(report http.Handler) http.Handler {
 	return limitConcurrency(maxProbes, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, refusal := g.authenticate(r); refusal == nil {
 			report.ServeHTTP(uncached{w}, r)
-		} else if h, err := g.status.health(r.Context()); err != nil || !h.OK {
+		} else if !g.status.passes(r) {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	}))

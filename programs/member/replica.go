@@ -108,6 +108,12 @@ func (r *replica) addHealth(h *wire.Health) {
 	}
 }
 
+// abandoned reports whether the replica serves a log that the members have given up.
+func (r *replica) abandoned() bool {
+	f := r.follower.Load()
+	return f != nil && errors.Is(f.State().Err, follow.ErrAbandoned)
+}
+
 // Submit forwards a transaction, and returns once the replica's own log has it. The client can then fetch its receipts
 // here, and a node cannot claim a commit that did not happen.
 func (r *replica) Submit(ctx context.Context, submission []byte) (res ledger.Result, err error) {

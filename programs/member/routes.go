@@ -58,14 +58,18 @@ func (m *Member) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		rs.ServeHTTP(w, r)
 		return
 	}
-	problem.Write(w, reason.New(reason.Starting, ""))
+	detail := ""
+	if network := m.status.progress.Load().network; network != nil {
+		detail = network.Reachability().String()
+	}
+	problem.Write(w, reason.New(reason.Starting, "%s", detail))
 }
 
 // listen opens the client address, and sets m.URL.
 func (m *Member) listen() error {
 	l := daemon.Listener{
 		Name: "listen", Address: m.cfg.Listen, TLS: m.Daemon.TLSConfig(),
-		Probes: true, Ready: readiness(m.channel.Name, m.status.health),
+		Probes: true, Ready: m.status.probes(),
 		Limits: daemon.Limits{
 			Connections: MaxConnections, ClientConnections: MaxConnections / 8, ClientRate: clientRate,
 		},
@@ -117,7 +121,7 @@ func (m *Member) setRoutes(row *ledger.Member) error {
 	}
 	rs = append(rs, route{"", withHomePage(m.console, ocspAnywhere(answers))})
 	m.routes.Store(&rs)
-	m.status.progress.Store(&progress{node: m.Node, serving: true, row: row})
+	m.status.progress.Store(&progress{node: m.Node, serving: true, responder: answers, row: row})
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
@@ -184,7 +185,10 @@ func RecoverLocal(dir, name string) error {
 	if c.Set.ByName(name) == nil {
 		return input.Usage(fmt.Errorf("%q is not a member that runs in %s; those are %v", name, dir, c.Set.Names()))
 	}
-	nodes, _ := os.ReadDir(filepath.Join(dir, "nodes")) // Without that directory, no other member has data.
+	nodes, err := os.ReadDir(filepath.Join(dir, "nodes"))
+	if durable.Unreadable(err) { // Without that directory, no other member has data.
+		return err
+	}
 	hasPeer := slices.ContainsFunc(nodes, func(e os.DirEntry) bool {
 		return e.Name() != name && ledger.ValidName(e.Name())
 	})

@@ -3,10 +3,12 @@ package operator
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -46,4 +48,20 @@ func (m meteredIssuer) Issue(ctx context.Context, req enroll.Request) (*enroll.I
 	}
 	m.seconds.WithLabelValues(result).Observe(time.Since(start).Seconds())
 	return issued, err
+}
+
+// checkQuorum names the unreachable members if every node that answers lacks a quorum. It passes if no node answers,
+// because the check "ledger" covers that.
+func checkQuorum(ctx context.Context, nodes *client.Client) (fault error) {
+	for _, source := range nodes.Sources() {
+		r, err := source.Reachability(ctx)
+		if err != nil {
+			break // Each source has tried every node.
+		}
+		if r.MayFail >= 0 {
+			return nil
+		}
+		fault = fmt.Errorf("the ledger has no quorum (%s)", r)
+	}
+	return fault
 }

@@ -150,6 +150,7 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 		}
 		return trustpolicy.CheckLedger(ctx, env.Ledger, env.Now(), maxLedgerAge)
 	})
+	s.Warning("quorum", func(ctx context.Context) error { return checkQuorum(ctx, env.Ledger) })
 
 	if env.DB, err = servicedb.Open(ctx, cfg.databaseSource()); err != nil {
 		return err

@@ -57,7 +57,10 @@ func Backup(ctx context.Context, w io.Writer, c Channel) (Copied, error) {
 
 // Copy is like [Backup], but passes each file to write, under its name within the channel's directory.
 func Copy(ctx context.Context, c Channel, write func(name string, data []byte) error) (Copied, error) {
-	s := openDirectory(c.Data)
+	s, err := openDirectory(c.Data)
+	if err != nil {
+		return Copied{}, err
+	}
 	return copied(c.Name, s), writeBackup(ctx, s, write)
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/cosign"
@@ -27,6 +28,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/tilestore"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -64,7 +66,7 @@ func openSource(ctx context.Context, name, channel string) (*source, error) {
 		return nil, err
 	}
 	if info.IsDir() {
-		return openDirectory(name), nil
+		return openDirectory(name)
 	}
 	archive, err := openBackup(name)
 	if err != nil {
@@ -105,6 +107,9 @@ func (n nodeTiles) ReadTile(t tlog.Tile) ([]byte, error) { return n.client.Tile(
 
 func openBackup(name string) (*zip.ReadCloser, error) {
 	archive, err := zip.OpenReader(name)
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, err
+	}
 	if err != nil {
 		return nil, reason.New(reason.BadCopy, "%s is not a backup of a node: %v", name, err)
 	}
@@ -146,11 +151,20 @@ func openFiles(name string, files fs.FS) *source {
 
 // openDirectory opens an auditor's copy or a node's data directory, and writes nothing. A running node updates its
 // checkpoint file within a second. A stopped node's index and Raft log may know more than that file.
-func openDirectory(dir string) *source {
+//
+// It tolerates missing and damaged files. It fails if it may not read one, because a plan would then discard entries
+// that still exist.
+func openDirectory(dir string) (*source, error) {
+	if err := durablefs.CheckReadable(vfs.Default, dir, member.ConsoleDir); err != nil {
+		return nil, err
+	}
 	s := openFiles(dir, os.DirFS(dir))
 	final, err := fsck.Final(vfs.Default, dir)
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, err
+	}
 	if s.running = errors.Is(err, fsck.ErrInUse); err != nil || len(final.Checkpoint) == 0 {
-		return s
+		return s, nil
 	}
 	_, err = fs.Stat(s.files, layout.Signer)
 	s.complete = err == nil
@@ -168,7 +182,7 @@ func openDirectory(dir string) *source {
 			s.certified.Blocks = s.blocksAbove(final.Height, c)
 		}
 	}
-	return s
+	return s, nil
 }
 
 // promises returns the promises in a directory's signer memory. They are empty if the memory is lost.

@@ -124,7 +124,11 @@ func (s *Survey) announcements() (all []ledger.Announcement) {
 
 // open locks the member's own directory and opens all sources.
 func (s *Survey) open(ctx context.Context, names []string) error {
-	if s.own = openDirectory(s.channel.Data); s.own.running {
+	own, err := openDirectory(s.channel.Data)
+	if err != nil {
+		return err
+	}
+	if s.own = own; s.own.running {
 		return fmt.Errorf("%s is in use; stop this member's node first", s.channel.Data)
 	}
 	if s.own.note != nil && !s.channel.IgnoreOwn {

@@ -97,7 +97,7 @@ func wiped(t testing.TB, c *ledgertest.Consortium) Channel {
 // backupOf writes a backup of a directory, and returns its name. If edit is not nil, it may change the source first.
 func backupOf(t testing.TB, c *ledgertest.Consortium, dir string, edit func(*source)) string {
 	var file bytes.Buffer
-	archive, s := zip.NewWriter(&file), openDirectory(dir)
+	archive, s := zip.NewWriter(&file), testkit.Must(openDirectory(dir))
 	if edit != nil {
 		edit(s)
 	}

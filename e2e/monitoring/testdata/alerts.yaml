@@ -25,6 +25,10 @@ tests:
       - {series: 'quorate_post_quantum_unproved_changes{job="quorate-PostQuantumChangeUnproved",instance="good"}', values: '0x40'}
       - {series: 'quorate_cosignature_age_seconds{job="quorate-MemberAway",instance="bad",member="ca-b"}', values: '121x40'}
       - {series: 'quorate_cosignature_age_seconds{job="quorate-MemberAway",instance="good",member="ca-b"}', values: '35x40'}
+      - {series: 'quorate_cosignature_age_seconds{job="quorate-MemberAway",instance="good",member="ca-c"}', values: '121x40'}
+      - {series: 'quorate_member_unreachable{job="quorate-MemberAway",instance="good",member="ca-c"}', values: '1x40'}
+      - {series: 'quorate_member_unreachable{job="quorate-MemberUnreachable",instance="bad",member="ca-b"}', values: '1x40'}
+      - {series: 'quorate_member_unreachable{job="quorate-MemberUnreachable",instance="good",member="ca-b"}', values: '_x39 1 1'}
       - {series: 'quorate_cosignature_age_seconds{job="quorate-AnswersGrowStale",instance="bad",member="ca-a"}', values: '5x40'}
       - {series: 'quorate_cosignature_age_seconds{job="quorate-AnswersGrowStale",instance="good",member="ca-a"}', values: '5x40'}
       - {series: 'quorate_cosignature_age_seconds{job="quorate-AnswersGrowStale",instance="bad",member="ca-b"}', values: '5x40'}
@@ -183,6 +187,8 @@ tests:
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateDiverged",alertstate="firing",job="quorate-Diverged"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateHalted",alertstate="firing",job="quorate-Halted"})',
+          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateMemberUnreachable",alertstate="firing",job="quorate-MemberUnreachable"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateMemberAway",alertstate="firing",job="quorate-MemberAway"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}

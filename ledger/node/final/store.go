@@ -15,6 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
@@ -73,9 +74,12 @@ func Create(cfg Config, genesis *state.Executed) error {
 // nothing until the caller publishes a checkpoint.
 func Open(cfg Config) (*Store, *state.State, *layout.Final, error) {
 	if ok, err := durablefs.Exists(cfg.FS, path.Join(cfg.Dir, layout.Genesis)); err != nil || !ok {
-		return nil, nil, nil, errors.Join(ErrNotInitialised, err)
+		return nil, nil, nil, cmp.Or(err, ErrNotInitialised)
 	}
 	lock, err := cfg.FS.Lock(path.Join(cfg.Dir, layout.Lock))
+	if durable.Unreadable(err) {
+		return nil, nil, nil, err
+	}
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("another process is using the directory: %w", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
@@ -79,7 +80,10 @@ func (r *Revocations) Load(ctx context.Context, st *state.State) error {
 			r.removeFile(path.Join(r.cfg.Dir, name)) // an incomplete write that no reader has seen
 			continue
 		}
-		if err := r.loadFile(name, st); err != nil {
+		switch err := r.loadFile(name, st); {
+		case durable.Unreadable(err):
+			return err
+		case err != nil:
 			return fmt.Errorf("%w: %s: %w", layout.ErrDamaged, name, err)
 		}
 	}

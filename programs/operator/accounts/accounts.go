@@ -10,6 +10,7 @@ import (
 	"database/sql"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"os"
@@ -49,6 +50,8 @@ type Store struct {
 	refused prometheus.Counter
 	logged  atomic.Int64 // the Unix second of the last log line about a bad token
 	newest  atomic.Int64 // the highest version of the list that this instance has read
+	// unreadable is why New could not read that version. The store then refuses every list, which may be an old one.
+	unreadable error
 }
 
 // New returns a store.
@@ -58,7 +61,10 @@ func New(cfg Config) *Store {
 		refused: prometheus.NewCounter(prometheus.CounterOpts{Name: "quorate_service_admin_bad_tokens_total",
 			Help: "Requests to the admin API whose token was missing, unknown or expired."}),
 	}
-	saved, _ := os.ReadFile(cfg.File) // A new instance has no file.
+	saved, err := os.ReadFile(cfg.File)
+	if durable.Unreadable(err) { // A new instance has no file.
+		s.unreadable = fmt.Errorf("reading the version of the list of admins: %w", err)
+	}
 	version, _ := strconv.ParseInt(string(saved), 10, 64)
 	s.newest.Store(version)
 	return s
@@ -100,6 +106,9 @@ func (a *account) newToken() Credential {
 
 // read returns the list, which is empty if the table is, and the value of the column version.
 func (s *Store) read(ctx context.Context) (l list, version int64, err error) {
+	if s.unreadable != nil {
+		return l, 0, s.unreadable
+	}
 	seen := s.newest.Load()
 	var data []byte
 	if found, err := store.Found(s.cfg.DB.QueryRowContext(ctx, `SELECT version, list FROM admins WHERE id = 1`),

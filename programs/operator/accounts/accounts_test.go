@@ -152,6 +152,11 @@ func TestWriterWithoutTheKey(t *testing.T) {
 	if answer := i.post(mallory, "show", ""); !strings.Contains(answer, "service-failed") {
 		t.Errorf("after a restart, the older list gives %s", answer)
 	}
+	unreadable := i.cfg
+	unreadable.File = t.TempDir()
+	if _, _, err := New(unreadable).read(t.Context()); err == nil {
+		t.Error("an instance that cannot read its version accepts the older list")
+	}
 	answer := i.post(testkit.Must(i.Reset(t.Context(), "root")).Token, "list", "")
 	if strings.Contains(answer, "mallory") || !strings.Contains(answer, "root") {
 		t.Errorf("after a recovery, the admins are %s", answer)
