@@ -43,6 +43,7 @@ type progress struct {
 	AsOf            int64         // Unix seconds; 0 until the end of the log is first reached
 	LastChange      uint64        // State.LastChange
 	BlockTime       ledger.Millis // of the last applied block
+	MemberSet       ledger.Hash   // State.MemberSet
 	Consortium      string
 	Organisations   map[ledger.OrgID]string // short names; replaced, never modified, because states share the map
 	PostQuantum     bool                    // only a post-quantum trust policy has verified the contents

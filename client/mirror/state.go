@@ -69,6 +69,9 @@ type State struct {
 	Consortium string // the consortium's name; empty while Size is 0
 	LastChange uint64 // log index of the newest entry that changed a published certificate or its device, or 0
 
+	// MemberSet is the hash of the member set that the last block names. It is zero while Size is 0.
+	MemberSet ledger.Hash
+
 	blockTime     ledger.Millis // of the last block
 	snapshot      *pebble.Snapshot
 	statuses      *verify.Snapshot // takes the place of snapshot in a Light
@@ -87,7 +90,7 @@ type cache struct {
 // newState returns the state after previous, which may be nil.
 func newState(snapshot *pebble.Snapshot, at *progress, previous *State) *State {
 	s := &State{Size: at.Size, Consortium: at.Consortium, LastChange: at.LastChange, snapshot: snapshot,
-		organisations: at.Organisations, bulk: at.BulkRevocations, blockTime: at.BlockTime}
+		organisations: at.Organisations, bulk: at.BulkRevocations, blockTime: at.BlockTime, MemberSet: at.MemberSet}
 	if s.cache = new(cache); previous != nil && previous.Size < s.Size && previous.LastChange == s.LastChange {
 		s.cache = previous.cache
 	}

@@ -5,15 +5,16 @@ package enrolment
 import (
 	"encoding/json"
 	"fmt"
-	"net/netip"
 	"os"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/programs/installation"
@@ -65,20 +66,13 @@ func newInstallation(t *testing.T, flags string) *shell {
 	testkit.Check(t, os.Mkdir(s.path("q"), 0o700))
 	testkit.Check(t, os.WriteFile(s.path("q/env"), nil, 0o600))
 	s.run(fmt.Sprintf(`quorate init corp --dns corp.example --host localhost --port %d %s
-		cp corp/quorate.json initial.json; cp -r corp/offline safe`, freeRange(t), flags))
+		cp corp/quorate.json initial.json; cp -r corp/offline safe`, freeRange(), flags))
 	testkit.Check(t, os.WriteFile(s.path("q/env"), []byte(alone), 0o600))
 	return s
 }
 
 // freeRange returns the first of an installation's ports.
-func freeRange(t *testing.T) int {
-	for {
-		first := int(netip.MustParseAddrPort(freeAddress(t)).Port())
-		if _, err := installation.ChoosePort(first); err == nil {
-			return first
-		}
-	}
-}
+func freeRange() int { return testkit.Must(freeport.Range(installation.PortCount)) }
 
 func (s *shell) serveInstallation() *process {
 	return s.start("quorate", "serve", "--config", "corp/quorate.json")
@@ -212,6 +206,73 @@ func TestRestoreAfterGrowth(t *testing.T) {
 	testkit.Must(db.Exec(`UPDATE member_set SET number = 2`))
 	testkit.Check(t, db.Close())
 	refused(`the service's database`)
+}
+
+// TestRestoreGrownLedger restores the founder after a second member has joined.
+func TestRestoreGrownLedger(t *testing.T) {
+	testtier.Soak(t)
+	testtier.Peer(t, "unzip")
+	s := newInstallation(t, "")
+	logged := func(dir string) *process {
+		return s.start("bash", "-c", `echo ready now; exec quorate serve --config $0/quorate.json >$0.log 2>&1`, dir)
+	}
+	s.run(`cp -a corp/state/node/data old-data; quorate serve backup monday.zip $CONFIG`)
+	corp := s.serveInstallation()
+	fingerprint := regexp.MustCompile(`[0-9a-f]{64}`)
+	s.setenv("POLICY", fingerprint.FindString(s.run(`quorate policy show | grep -i fingerprint | tr -d ' '`)))
+	s.setenv("KEYS", fingerprint.FindString(s.run(fmt.Sprintf(`quorate join partner --org partner --host localhost \
+		--port %d --node http://$(jq -r .node.listen initial.json) --confirmed corp=$POLICY --json |
+		jq -r .application_fingerprint`, freeRange()))))
+	partner := logged("partner")
+	s.run(`quorate gov propose --signer safe/governance.key --confirmed partner=$KEYS partner/application`)
+	s.eventually(`quorate gov member list`, `member set 2`)
+	s.run(`issue www`)
+	s.eventually(`grep -qa partner corp/state/node/data/addresses`, ``)
+	cfg := testkit.Must(installation.ReadService(s.path("corp/quorate.json")))
+	deadline := time.Now().Add(harness.Patience)
+	for tick := time.Tick(200 * time.Millisecond); testkit.Must(cfg.MemberSetSeen(t.Context())) != 2; <-tick {
+		if time.Now().After(deadline) {
+			t.Fatal("the service has not recorded the new member set")
+		}
+	}
+	s.run(`quorate serve backup tuesday.zip $CONFIG`)
+	corp.stop()
+	s.run(`quorate serve restore monday.zip $CONFIG; ls corp/state/node`, `none is lost`, `\ndata\ndata.backed-up\n`)
+
+	// Each piece of evidence is enough. The last one is a peer that only an announcement names.
+	const restore = `quorate serve restore monday.zip $CONFIG`
+	s.run(`mv corp/state/node/data grown; mv corp/state/node/data.member-set .
+		rm -rf .config corp/state/renewed-policy*`)
+	s.refuses(restore, `the service's database shows set 2`)
+	s.run(`rm corp/state/service.db; mkdir corp/state/node/data; cp grown/addresses corp/state/node/data`)
+	s.refuses(restore, `the peer partner shows set 2`)
+	partner.stop()
+	s.run(`rm -r corp/state/node/data; mv old-data corp/state/node/data; mv data.member-set corp/state/node`)
+	s.refuses(restore, `data.member-set shows set 2`)
+	corp = logged("corp")
+	s.eventually(`cat corp.log`, `refusing to sign.*data.member-set shows set 2`)
+	corp.kill()
+
+	// The guide's commands for such a backup leave a node that recovers from its peers.
+	page := string(testkit.Must(os.ReadFile("../../docs/guides/member/backups.md")))
+	s.run(`rm -r corp; ` + regexp.MustCompile(`umask 077 && unzip.*\n.*\n`).FindString(page) +
+		`test -e corp/state/node/data/rejoin; rm -r corp`)
+
+	// A backup with two members needs no governance key, but the two cannot elect a leader without a plan.
+	s.run(`quorate serve restore tuesday.zip $CONFIG`, `run quorate node continue plan`)
+	partner, corp = logged("partner"), logged("corp")
+	s.eventually(`cat corp.log`, `run quorate node continue plan`)
+	corp.stop()
+	partner.stop()
+	s.run(`quorate node backup --config partner/quorate.json partner.zip
+		quorate node continue plan $CONFIG --source partner.zip --member corp --member partner plan
+		quorate sign --offline --yes --signer safe/governance.key --signer partner/offline/governance.key plan
+		quorate node continue execute $CONFIG --source partner.zip plan
+		quorate node continue execute --config partner/quorate.json plan`)
+	logged("partner")
+	logged("corp")
+	s.eventually(`quorate cert status www.pem`, `verdict: good`)
+	s.eventually(`quorate gov member list; curl -fsS $(jq -r .node.listen initial.json)/readyz`, `member set 2`)
 }
 
 func TestRestoreVendor(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
@@ -16,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/operator/accounts"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -73,6 +75,9 @@ func (c *Config) MemberSetSeen(ctx context.Context) (number uint64, _ error) {
 func (s *Service) recordMemberSets(ctx context.Context) {
 	var recorded uint64
 	daemon.Every(ctx, s.Log, "record the member set", time.Second, func(ctx context.Context) error {
+		if err := s.followMembers(ctx); err != nil {
+			return err
+		}
 		set := s.Env.Ledger.Trust().Policy().Set
 		if set == nil || set.Number == recorded {
 			return nil
@@ -83,6 +88,27 @@ func (s *Service) recordMemberSets(ctx context.Context) {
 		}
 		return err
 	})
+}
+
+// followMembers makes the client learn the member set that the mirror has reached. The client would not notice it for
+// minutes, because the founder's cosignature alone still satisfies the first trust policy.
+func (s *Service) followMembers(ctx context.Context) error {
+	known := s.Env.Ledger.Trust().Policy().Set
+	if known == nil || s.Env.Mirror.AsOf().IsZero() {
+		return nil
+	}
+	var reached ledger.Hash
+	err := s.Env.Mirror.Read(func(state *mirror.State) error {
+		reached = state.MemberSet
+		return nil
+	})
+	if err != nil || reached == known.Hash {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	_, err = s.Env.Ledger.Members().Membership(ctx, time.Hour, trustpolicy.CommandWait)
+	return err
 }
 
 // EndRestoredAccess does to a restored database what a service does when it notices the restore itself. It also records
