@@ -106,7 +106,7 @@ func initService(cmd *cobra.Command, ic operator.InitConfig, admins *signing.Fla
 		"Registered the issuing CA and the service key of %s.", cfg.Organisation.Name).Add("")
 	s.Add("  configuration     %s", file(operator.ConfigName))
 	s.Add("  admin file        %s (secret)", file(operator.AdminName))
-	s.Add("  database key      %s (secret; back it up apart from the database)", file(operator.SecretKeyName))
+	s.Add("  database key      %s (secret; quorate serve backup includes it)", file(operator.SecretKeyName))
 	s.Add("  root certificate  %s", file(operator.RootName))
 	s.Add("  device domain     %s", cfg.CA.DeviceDomain).Add("")
 	if ic.Chain == "" && ic.RootKey == "" {
