@@ -3,12 +3,8 @@
 package packaging
 
 import (
-	"fmt"
-	"net"
 	"net/url"
-	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -17,222 +13,210 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// TestHelmCharts installs, upgrades and uninstalls the charts on a real API server. It runs the containers of the
-// stored objects, until a gateway admits a device that four members have published.
-func TestHelmCharts(t *testing.T) {
+// clusterTest prepares a test of the charts on an API server. It returns nil in the process that only waits for it.
+func clusterTest(t *testing.T) *cluster {
 	testtier.Soak(t)
-	harness.Uses(t)
-	c := &charts{cluster: newCluster(t)}
-	run(t, "cp", "-r", "deploy/helm", c.dir)
-	run(t, "quorate", "channel", "new", "--dir", c.path("q"), "--members", "4")
+	for _, program := range strings.Fields("bwrap ip sysctl openssl curl jq psql lego " + helm(t)) {
+		testtier.Peer(t, program)
+	}
+	kubernetesPeer(t, "kube-apiserver")
+	if harness.Uses(t); !isolate(t) {
+		return nil
+	}
+	return newCluster(t)
+}
 
+// chartCommands returns the commands under a heading of the charts' README, with some words replaced by others.
+func chartCommands(t *testing.T, heading string, replacements ...string) []string {
+	lines := commands(t, chartsGuide, heading)
+	for i := range lines {
+		lines[i] = strings.NewReplacer(replacements...).Replace(lines[i])
+	}
+	return lines
+}
+
+// TestHelmConsortium takes the files of the founding ceremony and of "serve init" through the commands of the charts'
+// README, until a gateway admits a device that four members have published.
+func TestHelmConsortium(t *testing.T) {
+	c := clusterTest(t)
+	if c == nil {
+		return
+	}
 	c.installMembers()
+	c.must(ceremony(t, 6, 7))
+	c.restoreMember()
 	c.installService()
 	c.installGateway()
-	c.checkRefusals()
+	c.loseQuorum()
+	c.checkNoOfflineKeys("*/keys/governance.key */keys/admin-1.key op-one/svc/root.key op-one/svc/admin.json")
 
-	run(t, kubernetesPeer(t, "helm"), "uninstall", "ca-a", "ca-b", "ca-c", "ca-d", "operator", "gateway")
+	install := command(t, chartsGuide, "## A member", "helm install ")
+	_, err := c.try(on("ca-a", strings.Replace(install, "install ca-a", "install again", 1)))
+	if err == nil || !strings.Contains(err.Error(), `"meta.helm.sh/release-name" must equal "again"`) {
+		t.Errorf("a second release for one member: got %v, want Helm's refusal", err)
+	}
+	c.must("helm uninstall ca-a ca-b op-one gateway")
 	left := c.kubectl("get", "statefulsets,jobs,services,configmaps,persistentvolumeclaims", "--output", "name",
 		"--selector", "app.kubernetes.io/instance")
-	if strings.Count(left, "\n") != 4 || strings.Count(left, "persistentvolumeclaim/") != 4 {
+	if strings.Count(left, "\n") != 8 || strings.Count(left, "persistentvolumeclaim/") != 8 {
 		t.Errorf("uninstalling left:\n%swant only the members' volumes", left)
 	}
 }
 
-// charts is a cluster with a copy of the charts in "helm", and a consortium's files in "q".
-type charts struct {
-	*cluster
-	nodes []string // the URLs of the members' nodes
-}
-
-func (c *charts) path(elements ...string) string {
-	return filepath.Join(c.dir, filepath.Join(elements...))
-}
-
-// apply installs or upgrades a release. The values are in Helm's --set syntax, or are further flags.
-func (c *charts) apply(release, chart string, values ...string) error {
-	args := []string{"upgrade", "--install", "--dependency-update", "--reuse-values", release, c.path("helm", chart)}
-	for _, value := range values {
-		if !strings.HasPrefix(value, "--") {
-			value = "--set=" + value
-		}
-		args = append(args, value)
+// installMembers installs a release for each member of the ceremony. The last one has first run by hand.
+func (c *cluster) installMembers() {
+	install := func(member string) {
+		c.follow(member, chartCommands(c.t, "## A member", "ca-a", member)...)
+		c.nameService(member+".example", "quorate-"+member)
 	}
-	return succeeds(kubernetesPeer(c.t, "helm"), args...)
+	c.must(ceremony(c.t, 1, 4))
+	for i, member := range []string{"ca-a", "ca-b", "ca-c"} {
+		c.must(on(member, "quorate node init --config node.json"))
+		if install(member); i > 0 {
+			continue
+		}
+		// The first node waits for a quorum. The kubelet must leave it alone, and clients can ask it why it waits.
+		if c.awaitAlive("quorate-ca-a-0").ready() == nil {
+			c.t.Error("a node without a quorum is ready")
+		}
+		c.must("eventually curl -fsS http://ca-a.example:8440/healthz")
+	}
+	c.must(`add_machine ca-d 4; name_host ca-d.example 10.1.0.4
+		start ca-d 'quorate node --config node.json --init'; await ca-d; stop ca-d; ip netns delete ca-d`)
+	install("ca-d")
+	c.awaitReady("quorate-ca-a-0", "quorate-ca-b-0", "quorate-ca-c-0", "quorate-ca-d-0")
+	c.must("eventually curl -fsS http://ca-d.example:8440/readyz")
 }
 
-func (c *charts) mustApply(release, chart string, values ...string) {
-	c.t.Helper()
-	if err := c.apply(release, chart, values...); err != nil {
+// restoreMember lets one member lose its volume twice. It comes back from a backup, and then without one.
+func (c *cluster) restoreMember() {
+	const published = `eventually quorate cert status --node http://ca-a.example:8440 dev1/cert.pem`
+	c.follow("ca-a", `eventually kubectl exec quorate-ca-a-0 -c backup -- test -e /backups/latest`)
+	c.follow("ca-a", "helm upgrade ca-a deploy/helm/member --reuse-values --set backup.keep=1")
+	c.awaitReady("quorate-ca-a-0")
+	c.follow("ca-a", chartCommands(c.t, "## Back up")...)
+	c.follow("ca-a", "test -s backup.zip", `[ "$(kubectl exec quorate-ca-a-0 -c backup -- ls /backups | wc -l)" = 2 ]`)
+
+	for _, task := range []string{"task=restore", "task=recover"} {
+		lost := c.pods["quorate-ca-a-0"].volumes["state"]
+		c.follow("ca-a", chartCommands(c.t, "## Restore a member", "task=restore", task,
+			"ca-a-restore", "ca-a-"+strings.TrimPrefix(task, "task="))...)
+		if c.awaitReady("quorate-ca-a-0"); c.pods["quorate-ca-a-0"].volumes["state"] == lost {
+			c.t.Errorf("%s has kept the old volume", task)
+		}
+		c.must(on("new-cells", published))
+	}
+}
+
+// installService installs op-one's service, gets a certificate from it, and replaces its pod once.
+func (c *cluster) installService() {
+	source, err := url.Parse(storetest.Postgres(c.t))
+	if err != nil {
 		c.t.Fatal(err)
 	}
-}
+	c.must("mkdir " + databaseSockets + "; mount --bind " + source.Query().Get("host") + " " + databaseSockets +
+		"; chmod 711 " + databaseSockets + "; create_service --database 'postgres://quorate@/postgres?host=" +
+		databaseSockets + "'")
+	c.follow("op-one", chartCommands(c.t, "## An operator's service")...)
+	c.nameService("ca.op-one.example", "op-one")
+	c.awaitReady("op-one-0")
+	c.must("eventually curl -fsS http://ca.op-one.example/readyz")
+	c.must(on("op-one", `quorate authority credential add --service svc/admin.json --allow www.op-one.example \
+		--json >credential.json; enrol https://ca.op-one.example svc/root.pem www.op-one.example`))
 
-// createSecret creates a Secret with the named files of a directory, and with further files.
-func (c *charts) createSecret(name, dir, files string, paths ...string) {
-	args := []string{"create", "secret", "generic", name}
-	for file := range strings.FieldsSeq(files) {
-		paths = append(paths, filepath.Join(dir, file))
+	before := c.pods["op-one-0"]
+	c.follow("op-one", "helm upgrade op-one deploy/helm/service --reuse-values --set config.log=debug")
+	if c.awaitReady("op-one-0"); c.pods["op-one-0"] == before {
+		c.t.Error("a new configuration does not replace the pods")
 	}
-	for _, path := range paths {
-		args = append(args, "--from-file", path)
-	}
-	c.kubectl(args...)
-}
-
-// checkService checks that a Service selects the pods of a StatefulSet, and that they listen at its ports.
-func (c *charts) checkService(service, set string) {
-	c.t.Helper()
-	var selector, labels map[string]string
-	c.get("service/"+service, ".spec.selector", &selector)
-	c.get("statefulset/"+set, ".spec.template.metadata.labels", &labels)
-	if fmt.Sprint(selector) != fmt.Sprint(labels) {
-		c.t.Errorf("%s selects %v, but the pods have %v", service, selector, labels)
-	}
-	var ports []struct{ TargetPort int }
-	c.get("service/"+service, ".spec.ports", &ports)
-	for _, port := range ports {
-		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port.TargetPort))
-		if err != nil {
-			c.t.Fatalf("%s: %v", service, err)
-		}
-		conn.Close()
-	}
-}
-
-// installMembers installs a release for each member. The last one then loses its volume, and recovers.
-func (c *charts) installMembers() {
-	t, members := c.t, []string{"ca-a", "ca-b", "ca-c", "ca-d"}
-	addresses := freeAddresses(t, 12)
-	clients, peers, monitors := addresses[:4], addresses[4:8], addresses[8:]
-	// create runs a member's Job on a new volume, and then starts its node.
-	create := func(member, task string) (*pod, func()) {
-		volume := t.TempDir()
-		if sets := c.kubectl("get", "statefulsets", "--output", "name"); strings.Contains(sets, member) {
-			t.Errorf("the node of %s may run during the task %s", member, task)
-		}
-		if out, err := c.preparePod("job/quorate-"+member+"-"+task, volume).cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s of %s: %v\n%s", task, member, err, out)
-		}
-		c.mustApply(member, "member", "task=")
-		node := c.preparePod("statefulset/quorate-"+member, volume)
-		return node, start(t, node.cmd)
-	}
-	var nodes [4]*pod
-	var stop func()
-	for i, member := range members {
-		c.createSecret(member, c.path("q/orgs", member),
-			"log.key cosigning.key block.key tls.key responder.key mldsa.key",
-			c.path("q/genesis.block"))
-		c.mustApply(member, "member", "secret="+member, "task=init",
-			"--set-json=config="+string(read(t, c.path("q/members", member, "node.json"))),
-			"config.peers.ca-a="+peers[0], "config.peers.ca-b="+peers[1], "config.peers.ca-c="+peers[2],
-			"config.peers.ca-d="+peers[3],
-			"config.listen=:"+port(clients[i]), "config.listen_peers=:"+port(peers[i]), "config.monitor="+monitors[i])
-		nodes[i], stop = create(member, "init")
-		c.nodes = append(c.nodes, "http://"+clients[i])
-	}
-	for _, node := range nodes {
-		node.awaitProbes(t)
-	}
-	c.checkService("quorate-ca-a", "quorate-ca-a")
-	c.checkService("quorate-ca-a-peers", "quorate-ca-a")
-
-	stop()
-	c.mustApply("ca-d", "member", "task=recover")
-	recovered, _ := create("ca-d", "recover")
-	recovered.awaitProbes(t)
-	t.Setenv("QUORATE_NODE", strings.Join(c.nodes, ","))
-	t.Setenv("QUORATE_POLICY", c.path("q/policy"))
-}
-
-// installService installs op-one's service from the files of "serve init", and replaces its pod once.
-func (c *charts) installService() {
-	t, dir := c.t, c.path("service")
-	addresses, database := freeAddresses(t, 4), storetest.Postgres(t)
-	run(t, "quorate", "serve", "init", "--dir", dir, "--org", "op-one", "--database", database,
-		"--admin-listen", addresses[0],
-		"--signer", c.path("q/orgs/op-one/admin-1.key"), "--signer", c.path("q/orgs/op-one/admin-2.key"),
-		"--listen", ":"+port(addresses[1]), "--http-listen", ":"+port(addresses[2]),
-		"--url", "https://localhost:"+port(addresses[1]), "--http-url", "http://localhost:"+port(addresses[2]))
-	c.createSecret("operator", dir, "policy chain.pem ca.key service.key secret.key admin-tls.key")
-	c.mustApply("operator", "service", "secret=operator", "config.monitor="+addresses[3],
-		"--set-json=config="+string(read(t, filepath.Join(dir, "service.json"))))
-
-	source, err := url.Parse(database)
-	if err != nil {
-		t.Fatal(err)
-	}
-	volume, socket := t.TempDir(), source.Query().Get("host")
-	if err := os.Chmod(socket, 0o711); err != nil { // The directory belongs to the database's user.
-		t.Fatal(err)
-	}
-	service := c.preparePod("statefulset/operator", volume, socket)
-	stop := start(t, service.cmd)
-	service.awaitProbes(t)
-	stop()
-
-	template := []string{"get", "statefulset/operator", "--output", "jsonpath={.spec.template}"}
-	before := c.kubectl(template...)
-	if c.mustApply("operator", "service", "config.log=debug"); c.kubectl(template...) == before {
-		t.Error("a new configuration does not replace the pods")
-	}
-	service = c.preparePod("statefulset/operator", volume, socket)
-	start(t, service.cmd)
-	service.awaitProbes(t)
-	c.checkService("operator", "operator")
-	run(t, "quorate", "serve", "admin", "list", "--service", filepath.Join(dir, "admin.json"))
+	c.must("eventually " + on("op-one", "check_urls cert.pem svc/root.pem"))
 }
 
 // installGateway installs a TLS proxy in front of a node, and connects through it as a published device.
-func (c *charts) installGateway() {
-	t := c.t
-	addresses := freeAddresses(t, 2)
-	run(t, "openssl", "req", "-config", os.DevNull, "-x509", "-newkey", "rsa:2048", "-noenc", "-subj", "/CN=localhost",
-		"-keyout", c.path("tls.key"), "-out", c.path("tls.crt"))
-	c.createSecret("gateway", c.dir, "tls.crt tls.key q/policy")
-	c.mustApply("gateway", "gateway", "secret=gateway", "--values="+write(t, c.dir, "gateway.yaml", fmt.Sprintf(`
-config:
-  nodes: [%s]
-  monitor: %s
-  tls: {certificate: tls.crt, key: tls.key}
-  rules: [{vendors: [acme-cells]}]
-  tls_proxies: [{listen: ":%s", backend: "%s"}]`,
-		c.nodes[0], addresses[0], port(addresses[1]), strings.TrimPrefix(c.nodes[0], "http://"))))
-	c.mustApply("gateway", "gateway", "replicas=2")
-	gateway := c.preparePod("statefulset/gateway", t.TempDir())
-	start(t, gateway.cmd)
-	gateway.awaitProbes(t)
-	c.checkService("gateway", "gateway")
-
-	run(t, "quorate", "device", "new", "--org", "acme-cells", "--serial", "ACME-000001", "--out", c.path("cell"))
-	run(t, "quorate", "cert", "submit", "--signer", c.path("q/orgs/acme-cells/line.key"), c.path("cell/cert.pem"))
-	eventually(t, func() error {
-		return succeeds("curl", "-fsS", "--cacert", c.path("tls.crt"), "--cert", c.path("cell/cert.pem"),
-			"--key", c.path("cell/key.pem"),
-			"https://localhost:"+port(addresses[1])+"/readyz")
-	})
+func (c *cluster) installGateway() {
+	c.must(`send ca-a policy gateway .; on gateway 'openssl req -config /dev/null -x509 -newkey rsa:2048 -noenc \
+		-subj /CN=gateway.example -keyout tls.key -out tls.crt'`)
+	values := strings.Replace(gatewayValues(c.t), "broker:1883", "ca-b.example:8440", 1)
+	write(c.t, filepath.Join(c.dir, "gateway"), "gateway.yaml", values)
+	c.follow("gateway", chartCommands(c.t, "## A gateway")...)
+	c.nameService("gateway.example", "gateway")
+	c.awaitReady("gateway-0")
+	c.must(on("new-cells", `eventually curl -fsS --cacert ../gateway/tls.crt --cert dev1/cert.pem --key dev1/key.pem \
+		https://gateway.example:8883/healthz`))
 }
 
-// checkRefusals checks that a member gets only one pod, and that the charts explain wrong values.
-func (c *charts) checkRefusals() {
-	var modes []string
-	if c.get("persistentvolumeclaim/quorate-ca-a", ".spec.accessModes", &modes); !slices.Equal(modes,
-		[]string{"ReadWriteOncePod"}) {
-		c.t.Errorf("a member's volume has the access modes %q", modes)
+// loseQuorum stops two members. The other pods then cannot write, but they stay ready and relying parties get answers.
+func (c *cluster) loseQuorum() {
+	c.follow("ca-a", "helm uninstall ca-c ca-d")
+	c.must("eventually fails curl -fsS http://" + c.pods["quorate-ca-a-0"].ip + ":8449/readyz")
+	c.awaitReady("quorate-ca-a-0", "op-one-0")
+	c.must("eventually " + on("op-one", "check_urls cert.pem svc/root.pem"))
+}
+
+// TestHelmInstallation takes the folder of "quorate init" to the member chart, and restores it there from a backup. The
+// folder of "quorate join" then becomes the second member, without a change of the founder's release.
+func TestHelmInstallation(t *testing.T) {
+	c := clusterTest(t)
+	if c == nil {
+		return
 	}
-	for _, tt := range []struct{ release, chart, values, want string }{
-		{"second", "member", "secret=ca-a config.member=ca-a", `"meta.helm.sh/release-name" must equal "second"`},
-		{"ca-a", "member", "task=fsck", "must be init, recover or empty"},
-		{"ca-a", "member", "config.listen=127.0.0.1:8440", "other pods cannot reach"},
-		{"operator", "service", "config.database=service.db", "must be a postgres:// URL"},
-		{"operator", "service", "config.database=postgres://quorate:secret@db/quorate", "has a password"},
-		{"operator", "service", "config.https.listen=", "set config.https.listen"},
-		{"gateway", "gateway", "secret=", "set secret"},
-	} {
-		err := c.apply(tt.release, tt.chart, strings.Fields(tt.values)...)
-		if err == nil || !strings.Contains(err.Error(), tt.want) {
-			c.t.Errorf("the chart %s with %s: got %v, want an error with %q", tt.chart, tt.values, err, tt.want)
-		}
+	c.must("name_host ca.corp.example 10.1.0.1; " + on("corp", initCommand(t)))
+	c.must("start corp 'quorate serve --config corp/quorate.json'; await corp; on corp run_lego; stop corp")
+	c.installFolder("corp", "ca.corp.example")
+	c.awaitReady("quorate-corp-0")
+	c.checkService("before.corp.example")
+	c.must("fails curl -sS http://ca.corp.example:8440/healthz; fails curl -sSk https://ca.corp.example:8445/")
+
+	c.follow("corp", "rm -r corp/moved corp/state")
+	c.follow("corp", chartCommands(t, "## Back up", "ca-a", "corp")...)
+	c.follow("corp", chartCommands(t, "## Restore an installation")...)
+	c.awaitReady("quorate-corp-0")
+	c.checkService("after.corp.example")
+
+	c.follow("corp", "helm upgrade corp deploy/helm/member --reuse-values --set config.node.listen=:8440")
+	c.awaitReady("quorate-corp-0")
+	c.follow("corp", chartCommands(t, "### Manage it")...)
+	founder := c.pods["quorate-corp-0"]
+	c.must("add_machine partner 2; apply_as_partner")
+	c.must("ip netns delete partner") // Its commands reach the API server from now on.
+	c.installFolder("partner", "ledger.partner.example")
+	if c.awaitAlive("quorate-partner-0").ready() == nil {
+		t.Error("a candidate is ready before its vote")
 	}
+	c.must(on("partner", "quorate join partner") + "; admit_partner")
+	c.awaitReady("quorate-partner-0", "quorate-corp-0")
+	c.must(`eventually on corp 'quorate gov member list | grep -i "member set 2"'`)
+	if c.sync(); c.pods["quorate-corp-0"] != founder {
+		t.Error("the founder's pod was replaced")
+	}
+	c.follow("partner", "eventually kubectl exec quorate-partner-0 -c backup -- test -e /backups/latest")
+	c.checkNoOfflineKeys("corp/corp/offline/* partner/partner/offline/*")
+}
+
+// installFolder moves the folder of the machine with the same name to the cluster.
+func (c *cluster) installFolder(name, host string) {
+	lines := harness.Lines(harness.Blocks(harness.Section(c.t, chartsGuide, "## An installation"), "sh")[0])
+	for _, line := range lines {
+		c.follow(name, strings.ReplaceAll(line, "corp", name))
+	}
+	c.nameService(host, "quorate-"+name)
+}
+
+// checkService has the admin of corp create a credential. It then enrols a name, and checks the URLs in that
+// certificate and in the first one.
+func (c *cluster) checkService(name string) {
+	c.must("eventually curl -fsS http://ca.corp.example:8442/readyz")
+	c.follow("corp", chartCommands(c.t, "### Manage it")...)
+	c.follow("corp", "quorate authority credential add --json --allow "+name+" >credential.json",
+		"enrol https://ca.corp.example:8443 corp/root.pem "+name,
+		"curl -fsS --cacert corp/root.pem https://ca.corp.example:8444/.well-known/openid-configuration")
+	c.must("eventually on corp 'check_urls cert.pem corp/root.pem; check_urls lego.pem corp/root.pem'")
+}
+
+// checkNoOfflineKeys checks that no volume has ever had the content of some files. That includes the Secrets' volumes.
+func (c *cluster) checkNoOfflineKeys(patterns string) {
+	c.t.Helper()
+	c.must(`cd $MACHINES; sha256sum ` + patterns + ` | cut -c 1-64 >offline-hashes
+		find volumes -type f -size -20 -exec sha256sum {} + >volume-hashes || test -s volume-hashes
+		fails grep -F -f offline-hashes volume-hashes`)
 }

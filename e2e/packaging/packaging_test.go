@@ -16,7 +16,13 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 )
 
+// isolatedVariable is set in a test process that has its own network. Its parent has built the programs.
+const isolatedVariable = "QUORATE_TEST_ISOLATED"
+
 func TestMain(m *testing.M) {
+	if os.Getenv(isolatedVariable) != "" {
+		os.Exit(m.Run())
+	}
 	os.Exit(harness.Main(m, "quorate", "quorate-node", "quorate-gateway", "quorate-scenarios"))
 }
 
@@ -41,7 +47,7 @@ func read(t *testing.T, path string) []byte {
 	return data
 }
 
-// buildPackage builds the Debian package and returns its path. The variables are passed to make.
+// buildPackage builds the Debian package and returns its path.
 func buildPackage(t *testing.T) string {
 	dist := t.TempDir()
 	run(t, testtier.Peer(t, "make"), "package", "DIST="+dist)
@@ -81,14 +87,13 @@ func TestDebianPackage(t *testing.T) {
 			t.Errorf("%s cannot use PKCS#11", program)
 		}
 	}
-	for _, program := range []string{"node", "serve", "gateway", "slice-gate"} {
-		t.Run(program, func(t *testing.T) { checkUnit(t, root, program) })
+	for _, unit := range []string{"quorate", "quorate-node", "quorate-serve", "quorate-gateway", "quorate-slice-gate"} {
+		t.Run(unit, func(t *testing.T) { checkUnit(t, root, unit+".service") })
 	}
 }
 
-// checkUnit checks that systemd accepts a program's unit, and that the package creates the unit's user.
-func checkUnit(t *testing.T, root, program string) {
-	name := "quorate-" + program + ".service"
+// checkUnit checks that the package has a unit's program, and creates its user.
+func checkUnit(t *testing.T, root, name string) {
 	unit := string(read(t, filepath.Join(root, "lib/systemd/system", name)))
 	// The unit's command must get as far as reading its configuration, which does not exist here.
 	_, start, _ := strings.Cut(unit, "\nExecStart=")
@@ -103,16 +108,6 @@ func checkUnit(t *testing.T, root, program string) {
 	users := read(t, filepath.Join(root, "usr/lib/sysusers.d/quorate.conf"))
 	if !strings.Contains(string(users), "u "+user+" ") {
 		t.Errorf("the package does not create the user %q", user)
-	}
-	moved := filepath.Join(t.TempDir(), name)
-	err := os.WriteFile(moved, []byte(strings.Replace(unit, "ExecStart=", "ExecStart="+root, 1)), 0o644)
-	if err != nil {
-		t.Fatal(err)
-	}
-	// systemd-analyze warns about an unknown setting, but still succeeds.
-	if out := run(t, testtier.Peer(t, "systemd-analyze"), "verify",
-		"--man=no", "--recursive-errors=no", moved); out != "" {
-		t.Error(out)
 	}
 }
 

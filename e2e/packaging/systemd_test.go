@@ -18,21 +18,50 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// TestSystemd boots systemd in a container, installs the Debian package there and runs its four units. The steps are in
-// testdata/units.sh.
+// TestSystemd boots systemd in a container, installs the Debian package there, and follows the guides to its units. The
+// steps are in testdata. They find the guides' commands in files such as /mnt/guides/node.
 func TestSystemd(t *testing.T) {
 	testtier.Soak(t)
 	harness.Uses(t)
 	if os.Getuid() != 0 {
 		t.Skip("only root can boot a container")
 	}
-	for _, program := range []string{"systemd-nspawn", "softhsm2-util", "openssl", "curl", "jq"} {
+	for _, program := range strings.Fields("systemd-nspawn softhsm2-util openssl curl jq ip sudo psql lego") {
 		testtier.Peer(t, program)
 	}
-	cgroup, dir := newCgroup(t), t.TempDir()
-	run(t, "cp", buildPackage(t), filepath.Join(dir, "quorate.deb"))
-	run(t, "cp", "e2e/packaging/testdata/units.sh", dir)
+	section := func(page, heading string) string { return strings.Join(commands(t, page, heading), "\n") }
+	installation := harness.Blocks(harness.Section(t, startGuide, "## Run it as a service"), "sh")
+	guides := map[string]string{
+		"ceremony":         ceremony(t, 1, 5),
+		"vendor":           ceremony(t, 6, 7),
+		"node":             section(nodeGuide, "## Starting"),
+		"replica":          section(replicaGuide, "## Run it as a service"),
+		"service":          section(packageGuide, "### An operator's service"),
+		"init":             initCommand(t),
+		"installation":     installation[0] + installation[1],
+		"move-back":        installation[2],
+		"gateway-override": gatewayOverride(t),
+	}
+	deb := buildPackage(t)
+	for _, script := range []string{"consortium", "installation", "newcomer"} {
+		t.Run(script, func(t *testing.T) {
+			dir := t.TempDir()
+			run(t, "install", "-d", "-m", "0755", dir, filepath.Join(dir, "guides"))
+			for name, text := range guides {
+				write(t, dir, "guides/"+name, text+"\n")
+			}
+			run(t, "cp", deb, filepath.Join(dir, "quorate.deb"))
+			run(t, "cp", "e2e/packaging/testdata/common.sh", "e2e/packaging/testdata/container.sh", dir)
+			run(t, "cp", "e2e/packaging/testdata/"+script+".sh", filepath.Join(dir, "test.sh"))
+			run(t, "chmod", "-R", "a+rX", dir)
+			boot(t, dir)
+		})
+	}
+}
 
+// boot runs the script test.sh of a directory under systemd.
+func boot(t *testing.T, dir string) {
+	cgroup := newCgroup(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--mount", "--cgroup", "--pid", "--fork", "--mount-proc", "bash",
@@ -41,8 +70,9 @@ func TestSystemd(t *testing.T) {
 	cmd.Cancel = func() error { return os.WriteFile(filepath.Join(cgroup.Name(), "cgroup.kill"), []byte("1"), 0) }
 	console, err := cmd.CombinedOutput()
 	output, _ := os.ReadFile(filepath.Join(dir, "output"))
-	if err != nil || !strings.Contains(string(output), "\nall units passed\n") {
-		t.Fatalf("%v\nThe console:\n%s\nThe script:\n%s", err, console, output)
+	t.Logf("The script:\n%s", output)
+	if err != nil || !strings.Contains(string(output), "\npassed\n") {
+		t.Fatalf("%v\nThe console:\n%s", err, console)
 	}
 }
 

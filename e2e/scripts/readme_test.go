@@ -5,9 +5,7 @@ package scripts
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -77,25 +75,15 @@ func quickStart(t *testing.T, file, heading string) string {
 // It leaves out "go install", because TestMain has put quorate in $PATH.
 func scriptOf(t *testing.T, file, heading string) string {
 	t.Helper()
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut("\n"+string(text), "\n"+heading+"\n")
-	level, _, _ := strings.Cut(heading, " ")
-	section, _, _ = strings.Cut(section, "\n"+level+" ")
-
 	var script strings.Builder
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
-		for line := range strings.Lines(strings.ReplaceAll(block[1], "\\\n", "")) {
-			command, want, _ := strings.Cut(strings.TrimSpace(line), " # ")
-			switch {
-			case strings.HasPrefix(command, "go install "):
-			case want != "":
-				fmt.Fprintf(&script, "out=$(%s)\ngrep -qF '%s' <<<\"$out\"\n", command, want)
-			default:
-				fmt.Fprintln(&script, command)
-			}
+	for _, line := range harness.Lines(harness.Blocks(harness.Section(t, file, heading), "sh")...) {
+		command, want, _ := strings.Cut(line, " # ")
+		switch {
+		case strings.HasPrefix(command, "go install "):
+		case want != "":
+			fmt.Fprintf(&script, "out=$(%s)\ngrep -qF '%s' <<<\"$out\"\n", command, want)
+		default:
+			fmt.Fprintln(&script, command)
 		}
 	}
 	if script.Len() == 0 {

@@ -34,22 +34,17 @@ const memberGuide = "../../docs/guides/member/README.md"
 // follow does what the page says.
 func (w *walkThrough) follow(page string) {
 	t := w.t
-	steps := regexp.MustCompile("(?ms)^```sh\n(.*?)^```" +
-		"|On ([a-z-]+), write `([^`]+)`.*?```json\n(.*?)```" +
-		"|^- Copy `([^`]+)` from ([a-z-]+) to `([^`]+)` on ([^.]+)")
 	written := 0
-	for _, m := range steps.FindAllStringSubmatch(page, -1) {
+	for _, step := range harness.Steps(page) {
 		switch {
-		case m[1] != "":
-			w.runBlock(m[1])
-		case m[2] != "":
+		case step.Block != "":
+			w.runBlock(step.Block)
+		case step.Text != "":
 			written++
-			if err := os.WriteFile(filepath.Join(w.dir(m[2]), m[3]), []byte(m[4]), 0o644); err != nil {
-				t.Fatal(err)
-			}
+			w.check(os.WriteFile(filepath.Join(w.dir(step.Machine), step.Path), []byte(step.Text), 0o644))
 		default:
-			for _, to := range regexp.MustCompile(", | and ").Split(m[8], -1) {
-				w.copy(filepath.Join(w.dir(m[6]), m[5]), filepath.Join(w.dir(to), m[7]))
+			for _, to := range step.Recipients {
+				w.copy(filepath.Join(w.dir(step.Machine), step.Path), filepath.Join(w.dir(to), step.Into))
 			}
 		}
 	}

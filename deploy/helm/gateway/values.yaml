@@ -1,10 +1,9 @@
 # The name of a Secret with the trust policy, and with the other files that the configuration names.
 secret: ""
 
-# The fields of gateway.json. A relative path names a file of the Secret. The chart sets state.
+# The fields of gateway.json. A relative path names a file of the Secret. The chart sets state and monitor.
 config:
   policy: policy
-  monitor: ":8449"
 
 replicas: 1
 

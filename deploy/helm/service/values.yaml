@@ -1,10 +1,9 @@
-# The name of a Secret with policy, chain.pem, ca.key, service.key, secret.key and admin-tls.key.
+# The name of a Secret with policy, chain.pem, root.crl, ca.key, service.key, secret.key and admin-tls.key.
 secret: ""
 
-# The fields of service.json. A relative path names a file of the Secret.
+# The fields of service.json. A relative path names a file of the Secret. The chart sets monitor.
 config:
   database: ""
-  monitor: ":8449"
 
 replicas: 1
 

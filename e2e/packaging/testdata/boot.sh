@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# boot.sh DIR boots systemd in a container and runs DIR/units.sh there, with DIR at /mnt. It returns that script's exit
+# boot.sh DIR boots systemd in a container and runs DIR/test.sh there, with DIR at /mnt. It returns that script's exit
 # status. Run it in new mount, cgroup and PID namespaces.
 #
 # The container sees this machine's /usr and package database through overlays. Its /etc is almost empty, so none of this
@@ -28,7 +28,7 @@ SuccessAction=exit
 FailureAction=exit
 [Service]
 Type=oneshot
-ExecStart=/bin/bash /mnt/units.sh
+ExecStart=/bin/bash /mnt/test.sh
 StandardOutput=file:/mnt/output
 END
 

@@ -24,7 +24,7 @@ command on the node's machine, as a user who can read its files. The node may be
 only when the new backup is complete.
 
 The backup has no private keys and no configuration file. See docs/guides/member/backups.md.`,
-		Example: "  quorate node backup --config /etc/quorate/node.json /backups/ca-a.zip",
+		Example: "  quorate node backup --config /var/lib/quorate/node.json /backups/ca-a.zip",
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
@@ -64,7 +64,7 @@ First make sure that no other copy of the member is running. If a quorum has los
 or two members, use quorate node continue plan.
 
 With a replica's configuration, the command creates the replica's data from a member's or a replica's backup.`,
-		Example: "  quorate node restore --config /etc/quorate/node.json /backups/ca-a.zip",
+		Example: "  quorate node restore --config /var/lib/quorate/node.json /backups/ca-a.zip",
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)

@@ -26,7 +26,7 @@ the genesis block. It repairs nothing.
 
 Each difference is a line "DIFFERS PATH: PROBLEM". A line that starts with "note" is harmless, such as a leftover from a
 crash or an extra key. The exit code is 0 if nothing differs, 1 if something does, and 2 if the directory is in use.`,
-		Example: "  quorate node check /tmp/q\n  quorate node check --config /etc/quorate/node.json",
+		Example: "  quorate node check /tmp/q\n  quorate node check --config /var/lib/quorate/node.json",
 		Args:    cobra.MaximumNArgs(1),
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)

@@ -39,7 +39,7 @@ Never run two nodes for one member. Exit code 2 means that the configuration or 
 restart will not help.
 
 The same command runs a replica, which quorate node init --replica creates.`,
-		Example: "  quorate node --config /etc/quorate/node.json",
+		Example: "  quorate node --config /var/lib/quorate/node.json",
 	}
 	cli.RunDaemon(cmd, member.ReadConfig, func(cmd *cobra.Command, c *member.Config) error {
 		if initialise && c.Replica == nil { // A replica creates its own data directory.
@@ -77,7 +77,7 @@ A member that has run before must remember what it signed. If its data is lost, 
 
 With --replica, the command creates a directory with the configuration and the OCSP responder key of a replica. A
 replica follows the log and serves it without being a member. See docs/guides/replica.md.`,
-		Example: "  quorate node init --config /etc/quorate/node.json\n" +
+		Example: "  quorate node init --config /var/lib/quorate/node.json\n" +
 			"  quorate node init --replica replica --node https://node.example --policy policy",
 		Annotations: map[string]string{cli.IgnoresContext: "true"}, // A service's user may have no readable home.
 	}
@@ -164,7 +164,7 @@ node's machine to give it two more attempts, for example after you have given it
 running.
 
 A node whose peers make the block final catches up by itself, and does not need this command.`,
-		Example: "  quorate node retry --config /etc/quorate/node.json",
+		Example: "  quorate node retry --config /var/lib/quorate/node.json",
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, _ []string) (*cli.Summary, error) {

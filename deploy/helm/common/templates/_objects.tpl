@@ -3,10 +3,15 @@ Each template takes a dictionary that describes a daemon:
 
   root     the chart's root context
   name     the name of its objects
-  command  the quorate command that runs in the pod
-  config   the daemon's configuration file
+  command  the program and the arguments of the pod's first container
+  config   the daemon's configuration
+  file     the name of its file
+  scripts  further files of the ConfigMap, by name
   claim    the claim of its volume, if the StatefulSet does not create one for each pod
-  job      true if the command runs only once
+  backups  the claim of a second volume, which the pod has at /backups
+  sidecar  the command of a second container, which takes the backups
+  ready    the path of the readiness probe, by default /readyz
+  task     true if the pod runs once, and has no daemon to probe
 
 The configuration's directory is the volume, /var/lib/quorate. It has a link to each file of the Secret.
 */}}
@@ -16,9 +21,6 @@ app.kubernetes.io/name: {{ .root.Chart.Name }}
 app.kubernetes.io/instance: {{ .root.Release.Name }}
 {{- end }}
 
-{{- /* quorate.port takes an address, and returns its port. */}}
-{{- define "quorate.port" }}{{ splitList ":" . | last }}{{ end }}
-
 {{- define "quorate.configMap" -}}
 apiVersion: v1
 kind: ConfigMap
@@ -26,10 +28,11 @@ metadata:
   name: {{ .name }}
   labels: {{- include "quorate.labels" . | nindent 4 }}
 data:
-  config.json: {{ toJson .config | quote }}
+  {{ .file }}: {{ toJson .config | quote }}
+  {{- with .scripts }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
 
-{{- /* quorate.service also takes "listeners", which maps port names to addresses, and "spec", which has further fields. */}}
+{{- /* quorate.service also takes "ports", which come from quorate.port, and "spec", which has further fields. */}}
 {{- define "quorate.service" -}}
 apiVersion: v1
 kind: Service
@@ -39,13 +42,7 @@ metadata:
 spec:
   {{- toYaml .spec | nindent 2 }}
   selector: {{- include "quorate.labels" . | nindent 4 }}
-  ports:
-    {{- range $name, $address := .listeners }}
-    {{- if regexMatch `^(127\.|localhost:|\[::1\]|unix:)` $address }}
-    {{- fail (printf "the listener %s has the address %s, which other pods cannot reach; use :PORT" $name $address) }}
-    {{- end }}
-    - {name: {{ $name }}, port: {{ include "quorate.port" $address }}}
-    {{- end }}
+  ports: {{- .ports | trim | nindent 4 }}
 {{- end }}
 
 {{- define "quorate.statefulSet" -}}
@@ -65,7 +62,7 @@ spec:
       labels: {{- include "quorate.labels" . | nindent 8 }}
       annotations:
         # The pods restart when the configuration changes.
-        checksum/config: {{ toJson .config | sha256sum | quote }}
+        checksum/config: {{ list .config .scripts | toJson | sha256sum | quote }}
     spec: {{- include "quorate.pod" . | nindent 6 }}
   {{- if not .claim }}
   volumeClaimTemplates:

@@ -1,42 +1,51 @@
-{{- /* The objects are named after the member, so Helm refuses a second release for it in the same namespace. */}}
-{{- $name := printf "quorate-%s" (required "set config.member to the member's name" .Values.config.member) | trimSuffix "-" }}
-{{- $paths := dict "genesis" "genesis.block" "keys" "/run/quorate" "data" "data" "responder" "responder.pem" }}
-{{- $config := merge $paths .Values.config }}
-{{- $node := dict "root" . "name" $name "claim" $name "config" $config }}
-{{- include "quorate.configMap" $node }}
----
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: {{ $name }}
-  labels: {{- include "quorate.labels" $node | nindent 4 }}
-  annotations:
-    # The volume records what the member has signed, so it outlives the release.
-    helm.sh/resource-policy: keep
-# Only one pod can mount this volume, even if somebody scales the StatefulSet.
-spec: {{- toYaml (merge (dict "accessModes" (list "ReadWriteOncePod")) .Values.volume) | nindent 2 }}
----
-{{ include "quorate.service" (merge (dict "listeners" (dict "clients" $config.listen) "spec" .Values.service) $node) }}
-{{- with $config.listen_peers }}
----
-{{- /* A node is ready only once it has reached a quorum, so its peers must reach it before that. */}}
-{{- $spec := merge (dict "publishNotReadyAddresses" true) $.Values.peerService }}
-{{ include "quorate.service" (merge (dict "name" (print $name "-peers") "listeners" (dict "peers" .) "spec" $spec) $node) }}
-{{- end }}
----
-{{- if not .Values.task }}
-{{ include "quorate.statefulSet" (merge (dict "command" "node" "replicas" 1) $node) }}
-{{- else if has .Values.task (list "init" "recover") }}
-{{- /* The node's own pod never creates a data directory. After the loss of its volume, it would forget what it signed. */}}
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: {{ $name }}-{{ .Values.task }}
-  labels: {{- include "quorate.labels" $node | nindent 4 }}
-spec:
-  backoffLimit: 0
-  template:
-    spec: {{- include "quorate.pod" (merge (dict "command" (printf "node, %s" .Values.task) "job" true) $node) | nindent 6 }}
+{{- $config := deepCopy .Values.config }}
+{{- $node := $config.node | default $config }}
+{{- $layout := dict "noun" "serve" "file" "quorate.json" "state" "state" }}
+{{- if $config.node }}
+{{- include "quorate.checkDatabase" ($config.database | default "") }}
 {{- else }}
-{{- fail (printf "task is %q; it must be init, recover or empty" .Values.task) }}
+{{- $_ := required "set secret to the name of a Secret" .Values.secret }}
+{{- $layout = dict "noun" "node" "file" "node.json" "state" "data" }}
+{{- $paths := dict "genesis" "genesis.block" "keys" "/run/quorate" "data" "data" "responder" "responder.pem" }}
+{{- $config = merge $paths $config }}
+{{- end }}
+{{- $paths := print "node.genesis node.keys node.data node.responder " (include "quorate.servicePaths" .) }}
+{{- include "quorate.fit" (dict "config" $config "paths" (splitList " " $paths)) }}
+
+{{- if or (lt (int .Values.backup.hours) 1) (lt (int .Values.backup.keep) 1) }}
+{{- fail "backup.hours and backup.keep must be at least 1" }}
+{{- end }}
+{{- $scripts := dict }}
+{{- range $path, $_ := .Files.Glob "scripts/*" }}
+{{- $_ := set $scripts (base $path) (tpl ($.Files.Get $path) (merge (dict) $layout $.Values.backup)) }}
+{{- end }}
+
+{{- /* The objects are named after the member, so Helm refuses a second release for it in the same namespace. */}}
+{{- $name := print "quorate-" (required "set config to the content of node.json or quorate.json" $node.member) }}
+{{- $name = trimSuffix "-" $name }}
+{{- $daemon := dict "root" . "name" $name "config" $config "file" $layout.file "scripts" $scripts
+  "claim" $name "backups" (print $name "-backups") }}
+{{- include "quorate.configMap" $daemon }}
+---
+{{ include "member.claim" (merge (dict "spec" .Values.volume) $daemon) }}
+---
+{{ include "member.claim" (merge (dict "name" $daemon.backups "spec" .Values.backup.volume) $daemon) }}
+---
+{{- /*
+A node becomes ready only after its peers have reached it. While it is not ready, its console says what is wrong, and a
+service still serves CRLs. The Service has no other pod to choose, so it always leads to this one.
+*/}}
+{{- $spec := merge (dict "publishNotReadyAddresses" true) .Values.service }}
+{{ include "quorate.service" (merge (dict "ports" (include "member.ports" $config) "spec" $spec) $daemon) }}
+---
+{{- if .Values.task }}
+{{ include "member.task" $daemon }}
+{{- else }}
+{{- /*
+The daemon's pod never creates a data directory, because after the loss of its volume it would forget what it signed.
+No other pod can mount that volume, so the backups run in a second container and not in a CronJob.
+*/}}
+{{ include "quorate.statefulSet" (merge (dict "replicas" 1 "ready" "/readyz/ocsp"
+  "command" (list "/usr/bin/quorate" $layout.noun "--config" $layout.file)
+  "sidecar" (list "/bin/sh" "/etc/quorate/config/schedule.sh")) $daemon) }}
 {{- end }}
