@@ -127,7 +127,7 @@ func publication(t *testing.T, dir string) []byte {
 
 // runFsck runs "quorate node check" and returns its output and exit code.
 func runFsck(dir string, flags ...string) (out string, code int) {
-	code, out = cli.Execute(context.Background(), cli.Root(nodecmd.New()), append([]string{"check", dir}, flags...)...)
+	code, out = cli.Execute(context.Background(), cli.Root(nodecmd.New(nil)), append([]string{"check", dir}, flags...)...)
 	return out, code
 }
 
