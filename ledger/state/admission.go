@@ -73,13 +73,8 @@ type Applicant struct {
 func (s *State) Applicants() (out []Applicant) {
 	current := s.registry.newestSet()
 	for _, index := range s.registry.live() {
-		p := s.registry.proposals[index]
-		c := changeIn(&p.Propose)
-		if c == nil {
-			continue
-		}
-		next, err := ledger.ParseMemberSet(c.Document)
-		if err != nil || next.Number != current.Number+1 || current.Newcomer(next) == nil {
+		p, next := s.registry.proposals[index], s.registry.proposedSet(index)
+		if next == nil || current.Newcomer(next) == nil {
 			continue
 		}
 		a := Applicant{Member: current.Newcomer(next), Proposal: index}
@@ -240,7 +235,35 @@ func (s *State) checkReady(r *ledger.Ready, signers []ledger.Hash, now ledger.Mi
 		return reason.New(reason.Unconfirmed, "%d confirmations do not make a quorum of %d with the candidate",
 			len(r.Confirmations), a.Set.Quorum), nil
 	}
+	if index, ok := s.registry.pendingChangeOfMembers(); ok {
+		return reason.New(reason.MemberSetNotNext, "the members must first decide proposal %d, "+
+			"which removes a member or changes keys or the quorum", index), nil
+	}
 	return checkMembers(s, a.Set) // The candidate's organisation may have been suspended since the vote.
+}
+
+// pendingChangeOfMembers returns the log index of a live proposal for the next member set that adds nobody. A candidate
+// waits for it. Otherwise it could choose the moment at which its own set makes a removal void.
+func (r *registry) pendingChangeOfMembers() (index uint64, ok bool) {
+	for _, index := range r.live() {
+		if next := r.proposedSet(index); next != nil && r.newestSet().Newcomer(next) == nil {
+			return index, true
+		}
+	}
+	return 0, false
+}
+
+// proposedSet returns the member set in a live proposal if it follows the current one, and otherwise nil.
+func (r *registry) proposedSet(index uint64) *ledger.MemberSet {
+	c := changeIn(&r.proposals[index].Propose)
+	if c == nil {
+		return nil
+	}
+	next, err := ledger.ParseMemberSet(c.Document)
+	if err != nil || next.Number != r.newestSet().Number+1 {
+		return nil
+	}
+	return next
 }
 
 func validateReady(val *validator, op *operation, r *ledger.Ready) (*outcome, error) {

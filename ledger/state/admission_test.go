@@ -256,6 +256,20 @@ func TestAdmissionEnds(t *testing.T) {
 	}
 }
 
+func TestCandidateWaitsForAnOpenRemoval(t *testing.T) {
+	x := start(t, 4, plenty, nil)
+	a := newApplication(x, "ca-e").approve()
+	document := x.c.After(x.members(), ledgertest.Leaves("ca-d"))
+	removal := x.one(x.c.ProposeMembers(document, x.c.SignSet(document), x.now, 200), govB)
+	expect(t, removal, reason.Accepted)
+	a.want(a.ready(), reason.MemberSetNotNext)
+
+	expect(t, x.one(ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: removal.LogIndex}), govB),
+		reason.Accepted)
+	a.want(a.ready(), reason.Accepted)
+	x.checkReplay()
+}
+
 func TestSuspendedCandidateCannotJoin(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	a := newApplication(x, "ca-e").approve()
