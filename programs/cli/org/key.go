@@ -95,7 +95,7 @@ func newKeyRegister() *cobra.Command {
 	x.StringSliceVar(&f.profiles, "profile", nil,
 		"limit a line key to a certificate profile; may be repeated (default: all, now and later)")
 	x.StringArrayVar(&f.ranges, "range", nil,
-		"a line key's range of serials, as PREFIX:LOW-HIGH; may be repeated (default: all in the namespaces)")
+		"a line key's range of serials, as PREFIX:LOW-HIGH, with --namespace; may be repeated (default: all)")
 	x.BoolVar(&f.publishOnly, "publish-only", false,
 		"do not let a line key suspend the certificates that it published recently")
 

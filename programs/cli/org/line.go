@@ -1,6 +1,7 @@
 package org
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -35,6 +36,10 @@ func (f *keyForm) grantLine(s *signing.Session, l *ledger.LineKey, warnings io.W
 			return err
 		}
 		l.Ranges = append(l.Ranges, r)
+	}
+	if len(l.Ranges) > 0 && len(l.Namespaces) == 0 {
+		return input.Usage(errors.New("--range limits only serials, so the key could use every DNS name of the " +
+			"organisation; add --namespace for each namespace that it needs"))
 	}
 	if len(l.Namespaces) == 0 {
 		l.Coverage = ledger.AllNamespaces
