@@ -123,7 +123,7 @@ func startNode(c *member.Config, w io.Writer, within *daemon.Daemon, local net.L
 	if err != nil {
 		return nil, err
 	}
-	cfg.Log, cfg.Within, cfg.Local = c.Logger(w), within, local
+	cfg.Log, cfg.Within, cfg.Local, cfg.Personal = c.Logger(w), within, local, true
 	ctx, cancel := context.WithCancel(context.Background())
 	n := &startingNode{started: make(chan struct{}), failed: make(chan error, 1)}
 	stopped := make(chan error, 1)

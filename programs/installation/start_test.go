@@ -70,6 +70,12 @@ func TestStart(t *testing.T) {
 		expectPage(t, "http://"+cfg.Monitor+"/readyz", `"node":"ok"`, `"database":"ok"`, `"login":"ok"`)
 		expectPage(t, "http://"+cfg.Monitor+"/metrics", "quorate_final_height", "quorate_service_ca_signatures_total")
 		expectPage(t, cfg.NodeURL+"/", "corp.example")
+		rebound := testkit.Must(http.NewRequest(http.MethodGet, cfg.NodeURL+"/", nil))
+		rebound.Host = "evil.example:8440"
+		resp := testkit.Must(http.DefaultClient.Do(rebound))
+		if resp.Body.Close(); resp.StatusCode != http.StatusNotFound {
+			t.Errorf("a request for another host got %s", resp.Status)
+		}
 		testkit.Check(t, running.Stop())
 	}
 	if after := outsideState(dir); !slices.Equal(before, after) {

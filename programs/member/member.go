@@ -63,6 +63,9 @@ type MemberConfig struct {
 	Within *daemon.Daemon
 	// Local, if not nil, accepts that service's connections. They have no TLS and none of the client address's limits.
 	Local net.Listener
+	// Personal says that a loopback Listen is meant for the people at this machine, unless Settings names a proxy. The
+	// node then refuses other host names, so that a web page cannot read it by DNS rebinding.
+	Personal bool
 }
 
 // A Node is a [node.Member] or a [node.Replica].

@@ -3,6 +3,8 @@ package member
 import (
 	"errors"
 	"net/http"
+	"net/netip"
+	"net/url"
 	"strings"
 	"time"
 
@@ -80,7 +82,11 @@ func (m *Member) listen() error {
 		g := newGate(m.status, m.cfg)
 		handler, l.Ready = g.guard(m), g.probe(l.Ready)
 	}
-	at, err := m.Daemon.Listen(l, handler)
+	outer := handler
+	if m.cfg.Personal && isLoopback(l.Address) && l.TLS == nil && len(m.cfg.Settings.TrustedProxies) == 0 {
+		outer = onlyLocalHosts(handler)
+	}
+	at, err := m.Daemon.Listen(l, outer)
 	if err != nil {
 		return err
 	}
@@ -92,6 +98,19 @@ func (m *Member) listen() error {
 		_, err = m.Daemon.Listen(local, handler)
 	}
 	return err
+}
+
+// onlyLocalHosts refuses a request whose host is a name that DNS could have given to somebody else.
+func onlyLocalHosts(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		host := (&url.URL{Host: r.Host}).Hostname()
+		if _, err := netip.ParseAddr(host); err != nil && host != "localhost" {
+			problem.Write(w, reason.New(reason.NotFound, "this node serves only localhost, not %.100q; to open it, "+
+				`set "listen": ":8440" in its section node, or list your proxy in trusted_proxies`, host))
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // setRoutes serves clients with the responder key in row, which is the member's entry in the current member set. A
