@@ -7,7 +7,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -129,26 +129,38 @@ func (a *Application) Check() error {
 	return nil
 }
 
-// Fingerprint returns the [KeyFingerprint] of the keys in the application.
+// Fingerprint returns the value that an applicant confirms to the members by another route. It covers the name, the
+// whole registration, the namespaces and the member's keys. Each voter computes it from the proposal with [Applicants],
+// so neither a courier nor the proposer can change any of those.
 func (a *Application) Fingerprint() ledger.Hash {
-	var admins [][]byte
-	var member map[uint64][]byte
-	if a.Organisation != nil {
-		admins = a.Organisation.AdminKeys
-	}
+	covered := Application{Name: a.Name, Organisation: a.Organisation, Namespaces: a.Namespaces}
 	if a.Seat != nil {
-		member = a.Seat.Keys
+		covered.Seat = &Seat{Keys: a.Seat.Keys}
 	}
-	return KeyFingerprint(a.Name, admins, member)
+	return ledger.Sum(append([]byte("quorate/applicant/1\n"), ledger.Encode(covered)...))
 }
 
-// KeyFingerprint returns the value that an applicant confirms to the members by another route. It covers the name and
-// every key that the proposal registers. Each voter computes it from the proposal, so the proposer cannot swap a key.
-func KeyFingerprint(name string, admins [][]byte, member map[uint64][]byte) ledger.Hash {
-	admins = append([][]byte{}, admins...) // An absent list and an empty one must encode alike.
-	keys := map[uint64][]byte{}
-	maps.Copy(keys, member)
-	return ledger.Sum(append([]byte("quorate/applicant/1\n"), ledger.Encode([]any{name, admins, keys})...))
+// Applicants returns the applications in a proposal's operations, with only the fields that their fingerprints cover.
+// A namespace counts for the registration before it. newcomer is the member that the proposal adds, or nil.
+func Applicants(operations []wire.Operation, newcomer *ledger.Member) (out []*Application) {
+	for _, o := range operations {
+		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
+			out = append(out, &Application{Name: org.Name, Organisation: org})
+		}
+		if n := wire.ArgsOf[ledger.Namespace](o); n != nil && len(out) > 0 {
+			last := out[len(out)-1]
+			last.Namespaces = append(last.Namespaces, Claim{Type: n.Type, Value: n.Value})
+		}
+	}
+	if newcomer == nil {
+		return out
+	}
+	i := slices.IndexFunc(out, func(a *Application) bool { return a.Name == newcomer.Name })
+	if i < 0 {
+		i, out = len(out), append(out, &Application{Name: newcomer.Name})
+	}
+	out[i].Seat = &Seat{Keys: newcomer.Keys}
+	return out
 }
 
 // A Basis is the part of a ledger's state on which the proposal of an application depends.

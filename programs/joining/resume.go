@@ -177,8 +177,9 @@ func (r *resumption) checkName() error {
 		if err != nil {
 			return err
 		}
-		if !slices.EqualFunc(first.AdminKeys, a.Organisation.AdminKeys, bytes.Equal) {
-			return reason.New(reason.NameTaken, "the members have registered %s with other admin keys than yours; "+
+		if !slices.EqualFunc(first.AdminKeys, a.Organisation.AdminKeys, bytes.Equal) ||
+			first.AdminM != a.Organisation.AdminM {
+			return reason.New(reason.NameTaken, "the members have registered %s with other admins than yours; "+
 				"tell them, or apply with another --org in a new directory", a.Name)
 		}
 	}

@@ -146,23 +146,12 @@ func (s *session) printMembership(w io.Writer, operations []wire.Operation) erro
 
 // printApplicants prints the fingerprints that the applicants must confirm. newcomer may be nil.
 func printApplicants(w io.Writer, operations []wire.Operation, newcomer *ledger.Member) {
-	show := func(name string, admins [][]byte, keys map[uint64][]byte) {
-		cli.PrintLine(w, "applicant %s=%x", name, governance.KeyFingerprint(name, admins, keys))
-	}
-	for _, o := range operations {
-		switch org := wire.ArgsOf[ledger.Organisation](o); {
-		case org == nil:
-		case newcomer != nil && newcomer.Name == org.Name:
-			show(org.Name, org.AdminKeys, newcomer.Keys)
-			newcomer = nil
-		default:
-			show(org.Name, org.AdminKeys, nil)
+	for _, a := range governance.Applicants(operations, newcomer) {
+		cli.PrintLine(w, "applicant %s=%x", a.Name, a.Fingerprint())
+		if a.Organisation == nil {
+			cli.PrintLine(w, "! anybody can apply in the name of the registered organisation %s; "+
+				"get the fingerprint from its admins", a.Name)
 		}
-	}
-	if newcomer != nil {
-		show(newcomer.Name, nil, newcomer.Keys)
-		cli.PrintLine(w, "! anybody can apply in the name of the registered organisation %s; "+
-			"get the fingerprint from its admins", newcomer.Name)
 	}
 }
 

@@ -16,9 +16,11 @@ import (
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
+	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/installation"
 )
 
@@ -131,7 +133,7 @@ func TestProposeExpectsAnApplication(t *testing.T) {
 	l.gov(cli.ExitNo, "not one complete application",
 		"propose", l.founder, "--confirmed", "new=00", l.write("application.json", takeOver))
 
-	file := l.apply("new", "--remove", "ca-a")
+	file := l.apply("new", "--remove", "ca-a", "--operator", "--namespace", "dns:new.example")
 	l.gov(cli.ExitUsage, "would also remove the member ca-a", "propose", l.founder, file)
 	l.gov(cli.ExitNo, "proposal-differs", "propose", l.founder, "--remove", "ca-a", "--confirmed", "new=00", file)
 	l.gov(cli.ExitYes, `\AINDEX[^\n]*\n\z`, "list", "--all")
@@ -140,6 +142,17 @@ func TestProposeExpectsAnApplication(t *testing.T) {
 	confirmed := regexp.MustCompile(`new=\w{64}`).FindString(l.run(cli.ExitYes, "No proposal", "join", l.path("new")))
 	l.gov(cli.ExitYes, "- member 1 ca-a.*applicant "+confirmed,
 		"propose", l.founder, "--remove", "ca-a", "--confirmed", confirmed, "--dry-run", file)
+
+	for name, change := range map[string]func(*governance.Application){
+		"threshold": func(a *governance.Application) { a.Organisation.AdminM++ },
+		"roles":     func(a *governance.Application) { a.Organisation.Roles |= ledger.RoleVendor },
+		"namespace": func(a *governance.Application) { a.Namespaces[0].Value = "bank.example" },
+	} {
+		a := testkit.Must(governance.ParseApplication(l.read("new/application")))
+		change(a)
+		l.gov(cli.ExitNo, "proposal-differs",
+			"propose", l.founder, "--remove", "ca-a", "--confirmed", confirmed, l.write(name, string(a.Encode())))
+	}
 }
 
 // TestJoinAgain follows applicants through a withdrawn admission, a later decision and another member's arrival.
@@ -158,7 +171,8 @@ func TestJoinAgain(t *testing.T) {
 	testkit.Check(t, json.Unmarshal([]byte(out[strings.Index(out, "{"):]), &admitted))
 	index := strconv.FormatUint(admitted.Proposal, 10)
 	l.gov(cli.ExitYes, "control: dns.*candidate first, .*must also accept the decision", "show", index)
-	l.run(cli.ExitYes, "decision +proposal "+index+".*admitted first as a candidate", "join", l.path("first"))
+	l.run(cli.ExitUsage, "decision +proposal "+index+".*add --yes", "join", l.path("first"))
+	l.run(cli.ExitYes, "decision +proposal "+index+".*admitted first as a candidate", "join", "--yes", l.path("first"))
 	l.gov(cli.ExitYes, "", "withdraw", l.founder, index)
 	l.gov(cli.ExitNo, "first is registered already", "propose", l.founder, first)
 	l.run(cli.ExitYes, `\AThe application of first no longer fitted`, "join", l.path("first"))
@@ -173,7 +187,7 @@ func TestJoinAgain(t *testing.T) {
 	testkit.Check(t, err)
 	defer running.Stop()
 	l.gov(cli.ExitYes, "member set 1 .*candidate first, .*must also accept the decision", "member", "list")
-	l.run(cli.ExitYes, "grant namespace dns:late.example", "join", l.path("first"))
+	l.run(cli.ExitYes, "grant namespace dns:late.example", "join", "--yes", l.path("first"))
 	testkit.Check(t, running.WaitReady(t.Context()))
 
 	config := l.read("first/quorate.json")
@@ -186,7 +200,7 @@ func TestJoinAgain(t *testing.T) {
 		"join", l.path("late"), "--node", l.node, l.confirmed, "--org", "late", "--operator")
 
 	l.gov(cli.ExitNo, "the members have changed since acme-cells applied", "propose", l.founder, second)
-	l.run(cli.ExitYes, "no longer fitted", "join", l.path("acme-cells"))
+	l.run(cli.ExitYes, "no longer fitted", "join", "--yes", l.path("acme-cells"))
 	l.gov(cli.ExitYes, "any one of the 3 members", "propose", l.founder, second)
 	l.run(cli.ExitYes, "waits for votes", "join", l.path("acme-cells"))
 }

@@ -1,10 +1,12 @@
 package start
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
 
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/governance"
@@ -52,6 +54,10 @@ func (j *joinFlags) acceptTerms(terms []joining.Term, validated bool) error {
 // acceptDecisions shows the decisions that the applicant has not seen, and asks whether it accepts them.
 func (j *joinFlags) acceptDecisions(decisions []joining.Term) error {
 	j.printTerms("The members have decided this since you last looked:", decisions)
+	// People also run this command from scripts, to see how far the application has come.
+	if yes, _ := j.Cmd.Flags().GetBool("yes"); !yes && !cli.WillAsk(j.Cmd) {
+		return input.Usage(errors.New("your node waits until you accept these decisions; review them, then add --yes"))
+	}
 	return cli.Confirm(j.Cmd, "This accepts these decisions. Your node then joins as soon as it is admitted.")
 }
 
