@@ -113,6 +113,8 @@ func TestRestoreTwice(t *testing.T) {
 	s.run(`for key in safe/*.key; do if grep -qaF "$(sed -n 2p $key)" monday.zip; then exit 1; fi; done
 		grep -qaF "$(sed -n 2p corp/state/ca.key)" monday.zip`)
 	s.fails(strings.TrimSpace(commands[1]), `database-in-use`)
+	s.fails(`quorate serve restore monday.zip --config trial/quorate.json --signer safe/governance.key`,
+		`database-in-use.*is running as corp`)
 
 	s.run(`lot 30`)
 	var lost []string
@@ -161,7 +163,9 @@ func TestRestoreOverFolder(t *testing.T) {
 	s.refuses(`quorate serve restore bad.zip $CONFIG --replace`, `backup-unusable`)
 
 	// The log is gone, but the database still has the revocation.
-	s.plainly(`rm -r corp/state/node/data; `+restore, `LOST: all log entries`, `Kept the folder's database`)
+	s.run(`rm -r corp/state/node/data`)
+	s.refuses(`quorate node init $CONFIG`, `run quorate serve restore`)
+	s.plainly(restore, `LOST: all log entries`, `Kept the folder's database`)
 	running = s.serveInstallation()
 	s.eventually(`statuses www.pem`, revoked)
 	s.run(`quorate authority credential list`)
@@ -169,7 +173,7 @@ func TestRestoreOverFolder(t *testing.T) {
 
 	// The database goes back, but the log does not. The service accepts that by itself, and only once.
 	s.plainly(restore+` --replace`,
-		`Kept the folder's log`, `credential.revoke`, `service.db.before-restore`)
+		`Kept the folder's log`, `credential.revoke`, `service.db.before-restore`, `admin.json.before-restore`)
 	running = s.serveInstallation()
 	s.eventually(`statuses www.pem`, revoked)
 	s.run(`issue new; quorate serve audit verify`, `accepted gap`, `verified up to`)
@@ -241,6 +245,8 @@ func TestRestoreGrownLedger(t *testing.T) {
 
 	// Each piece of evidence is enough. The last one is a peer that only an announcement names.
 	const restore = `quorate serve restore monday.zip $CONFIG`
+	s.run(`rm -r .config; quorate context add partner --node http://$(jq -r .node.listen partner/quorate.json)`)
+	s.fails(`quorate serve restore monday.zip --config trial/quorate.json --force`, `the node at .* shows set 2`)
 	s.run(`mv corp/state/node/data grown; mv corp/state/node/data.member-set .
 		rm -rf .config corp/state/renewed-policy*`)
 	s.refuses(restore, `the service's database shows set 2`)

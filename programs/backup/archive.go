@@ -29,6 +29,7 @@ const (
 const (
 	maxFiles    = 10_000
 	maxManifest = 1 << 20 // bytes
+	maxConfig   = 1 << 20 // bytes
 )
 
 // A manifest describes a backup.
@@ -93,11 +94,12 @@ func pathOf(dir string, f *zip.File) string {
 	return filepath.Join(dir, filepath.FromSlash(strings.TrimPrefix(f.Name, filesPrefix)))
 }
 
-// restorable reports whether a restore may write to a slash-separated path within the folder.
+// restorable reports whether a restore may write to a slash-separated path within the folder. Hidden names are not
+// allowed, because the folder may be a home directory.
 func restorable(name string) bool {
 	first, _, _ := strings.Cut(name, "/")
 	_, err := filepath.Localize(name)
-	return err == nil && name != "." && !strings.EqualFold(first, installation.OfflineDir)
+	return err == nil && !strings.Contains("/"+name, "/.") && !strings.EqualFold(first, installation.OfflineDir)
 }
 
 // readArchive reads a whole backup of the given size in bytes, and checks it. It trusts nothing in it.
@@ -111,6 +113,9 @@ func readArchive(r io.ReaderAt, size int64) (*archive, error) {
 		return nil, errors.New("it has no manifest; for a file from quorate node backup, use quorate node restore")
 	}
 	if err := checkEntries(z.File, uint64(size)); err != nil {
+		return nil, err
+	}
+	if err := checkNoPrograms(r, size, z.File); err != nil {
 		return nil, err
 	}
 	a, sum := new(archive), digest{sha256.New()}

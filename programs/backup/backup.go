@@ -33,7 +33,7 @@ type Written struct {
 	Database bool   `json:"database"` // whether the backup has an SQLite database
 	// Postgres says that the service's database is in PostgreSQL, and needs a backup of its own.
 	Postgres bool `json:"postgres"`
-	// Outside has the files that the daemon needs, but that are outside the folder and so not in the backup.
+	// Outside has the files that the daemon needs, but that are outside the folder, hidden or libraries.
 	Outside []string `json:"outside"`
 	// InModule says that a key is behind a KMS URI, as in a hardware module. The backup has only that URI.
 	InModule bool `json:"keys_in_module"`
@@ -46,7 +46,7 @@ func Write(ctx context.Context, config, to string, now time.Time) (*Written, err
 	if err != nil {
 		return nil, err
 	}
-	folder, err := newFolder(config, cfg)
+	folder, err := readFolder(config)
 	if err != nil {
 		return nil, err
 	}

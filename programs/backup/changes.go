@@ -17,8 +17,9 @@ import (
 
 // changes makes changes to a folder that can be undone. It deletes nothing that was there before.
 type changes struct {
-	undos []func() error
-	aside []string // the new names of what was replaced
+	undos    []func() error
+	aside    []string     // the new names of what was replaced
+	announce func() error // called when aside has a new name, before the renaming
 }
 
 // undo undoes all changes, newest first.
@@ -63,6 +64,9 @@ func (c *changes) setAside(path string) error {
 		return nil
 	}
 	c.aside = append(c.aside, recovery.AsideName(path, "restore"))
+	if err := c.announce(); err != nil {
+		return err
+	}
 	return c.rename(path, c.aside[len(c.aside)-1])
 }
 

@@ -46,12 +46,13 @@ func (r *restore) stageDatabase(ctx context.Context) error {
 	case err != nil:
 		return reason.New(reason.BackupUnusable, "%s may be newer than the backup, but cannot be read: %v",
 			s.SQLite(), err)
-	case ours.Contains(theirs) && !r.Replace:
+	case ours.Contains(theirs) && !r.Replace && r.earlier.Database != FromBackup:
 		r.result.Database = FromFolder
 		return nil
 	}
-	return servicedb.Read(s.SQLite(), func(db *sql.DB) (err error) {
-		r.result.Undone, err = theirs.RevocationsBeyond(ctx, db)
+	return servicedb.Read(s.SQLite(), func(db *sql.DB) error {
+		undone, err := theirs.RevocationsBeyond(ctx, db)
+		r.noteUndone(undone)
 		return err
 	})
 }
@@ -83,6 +84,9 @@ func (r *restore) restoreDatabase(ctx context.Context) error {
 		}
 	}
 	if err := r.endAccess(ctx, r.stagedService()); err != nil {
+		return err
+	}
+	if err := r.record(); err != nil {
 		return err
 	}
 	if err := r.setDatabaseAside(s.SQLite()); err != nil {

@@ -10,35 +10,93 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/member"
+	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/recovery"
 )
 
 const temporarySuffix = ".tmp"
 
 // A folder knows which files of an installation belong in a backup. Those are the files that the configuration or the
-// database names, and all others in the directories of the state and of the node's keys. The rest of the folder belongs
-// to its owner, and may have the root's key.
+// database names, the node's keys, and all others in the directory of the state. The rest of the folder belongs to its
+// owner, and may have the root's key.
 type folder struct {
-	cfg      *installation.Config
-	config   string   // the absolute path of the configuration file
-	whole    []string // the directories that are copied whole
-	excluded []string // the paths in them that are not
+	cfg      *installation.File
+	settings any      // the same file, as plain JSON
+	config   string   // its absolute path
+	state    string   // the directory that is copied whole
+	data     []string // the paths of the daemon's data, which are not copied as files
 }
 
-func newFolder(config string, cfg *installation.Config) (*folder, error) {
+// readFolder returns the folder of a configuration file.
+func readFolder(config string) (*folder, error) {
+	data, err := os.ReadFile(config)
+	if err != nil {
+		return nil, err
+	}
+	return newFolder(config, data)
+}
+
+// newFolder returns the folder that a configuration file would have with the given content. It opens no file.
+func newFolder(config string, data []byte) (*folder, error) {
 	config, err := filepath.Abs(config)
-	f := &folder{cfg: cfg, config: config, whole: []string{cfg.Path(installation.StateDir)}, excluded: []string{config}}
-	if s := cfg.Service; s != nil {
-		f.excluded = append(f.excluded, s.NotBackedUp()...)
+	if err != nil {
+		return nil, err
+	}
+	cfg := new(installation.File)
+	if err := daemon.ParseConfig(data, filepath.Dir(config), cfg); err != nil {
+		return nil, err
+	}
+	f := &folder{cfg: cfg, config: config, state: cfg.Path(installation.StateDir)}
+	if cfg.HasService() {
+		f.data = cfg.NotBackedUp()
 	}
 	if n := cfg.Node; n != nil {
-		f.whole = append(f.whole, n.Keys)
-		f.excluded = append(f.excluded, n.Data, n.Data+member.BackupSuffix, n.Data+bootstrap.RecoveringSuffix)
+		data := f.path(n.Data)
+		f.data = append(f.data, data, data+member.BackupSuffix, data+bootstrap.RecoveringSuffix)
 	}
-	return f, err
+	return f, json.Unmarshal(data, &f.settings)
+}
+
+// path resolves a name in the configuration.
+func (f *folder) path(name string) string {
+	if keystore.IsURI(name) {
+		return name
+	}
+	return filepath.Clean(f.cfg.Path(name))
+}
+
+// excludes reports whether a path is, or is below, one that no backup has.
+func (f *folder) excludes(path string) bool {
+	own := []string{f.config, f.config + member.RestoringSuffix}
+	return slices.ContainsFunc(append(own, f.data...), func(dir string) bool {
+		_, below := within(dir, path)
+		return below || strings.EqualFold(dir, path)
+	})
+}
+
+// holds reports whether the configuration alone shows that a backup of the folder would have a file.
+func (f *folder) holds(path string) bool {
+	name, _ := within(f.state, path)
+	return f.copiesAllOf(path) && !leftOver(name) || f.among(f.configured(), path)
+}
+
+// among reports whether a path in the folder is one of the named ones. Those may be absolute paths in the folder from
+// which a backup was taken.
+func (f *folder) among(named []string, path string) bool {
+	name, _ := within(f.cfg.Dir, path)
+	return slices.ContainsFunc(named, func(other string) bool {
+		_, inside := within(f.cfg.Dir, other)
+		return other == path || !inside && strings.HasSuffix(filepath.ToSlash(other), "/"+name)
+	})
+}
+
+// leftOver reports whether a name is that of a temporary file, or of what an earlier restore has kept aside.
+func leftOver(name string) bool {
+	return strings.Contains(name, recovery.AsideMark) || strings.Contains(name, temporarySuffix)
 }
 
 // within returns the slash-separated name of an absolute path in a directory, and whether the path is below it.
@@ -47,13 +105,11 @@ func within(dir, path string) (name string, ok bool) {
 	return filepath.ToSlash(name), err == nil && name != "." && filepath.IsLocal(name)
 }
 
-// copiesAllOf reports whether a path is in a directory that is copied whole.
+// copiesAllOf reports whether a path is in the directory that is copied whole.
 func (f *folder) copiesAllOf(path string) bool {
 	path, _ = filepath.Abs(path) // Writing the file reports the failure.
-	return slices.ContainsFunc(f.whole, func(dir string) bool {
-		_, ok := within(dir, path)
-		return ok
-	})
+	_, ok := within(f.state, path)
+	return ok
 }
 
 // A listing is the result of folder.list.
@@ -65,11 +121,14 @@ type listing struct {
 
 // list finds the files for a backup.
 func (f *folder) list(ctx context.Context) (l listing, _ error) {
-	paths, err := f.named(ctx)
-	for _, dir := range f.whole {
-		if err == nil {
-			paths, err = f.walk(paths, dir)
-		}
+	var paths []string
+	var err error
+	if f.cfg.HasService() {
+		paths, err = f.unnamed(ctx, &f.cfg.Config)
+	}
+	paths = append(paths, f.configured()...)
+	if err == nil {
+		paths, err = f.walk(paths, f.state)
 	}
 	if err != nil {
 		return l, err
@@ -84,47 +143,45 @@ func (f *folder) list(ctx context.Context) (l listing, _ error) {
 		if os.IsPermission(err) {
 			return l, err
 		}
-		if err != nil || !info.Mode().IsRegular() || slices.Contains(f.excluded, path) {
+		if err != nil || !info.Mode().IsRegular() || f.excludes(path) {
 			continue // Most strings of a configuration name no file.
 		}
 		l.inModule = l.inModule || keystore.Reference(path) != ""
-		if name, ok := within(f.cfg.Dir, path); ok && restorable(name) {
+		if name, ok := within(f.cfg.Dir, path); ok && restorable(name) && !hasProgram(path) {
 			l.inside = append(l.inside, name)
 		} else {
 			l.outside = append(l.outside, path)
 		}
 	}
 	if len(l.inside) > maxFiles {
-		return l, fmt.Errorf("%s has more than %d files; move those away that are not Quorate's", f.whole[0], maxFiles)
+		return l, fmt.Errorf("%s has more than %d files; move those away that are not Quorate's", f.state, maxFiles)
 	}
 	return l, nil
 }
 
-// named returns every string of the configuration as a path or a KMS URI, so that no new setting can be forgotten. It
-// adds the files that have fixed names, or whose names are in the database.
-func (f *folder) named(ctx context.Context) ([]string, error) {
-	var settings any
-	data, err := os.ReadFile(f.config)
-	if err == nil {
-		err = json.Unmarshal(data, &settings)
-	}
-	if err != nil {
-		return nil, err
-	}
-	names := appendStrings([]string{installation.RootName}, settings)
-	if s := f.cfg.Service; s != nil {
-		more, err := s.UnnamedFiles(ctx)
-		if err != nil {
-			return nil, err
-		}
-		names = append(names, more...)
+// strings returns every string of the configuration. Each counts as a file's name, so no new setting can be forgotten.
+func (f *folder) strings() []string { return appendStrings(nil, f.settings) }
+
+// configured returns the configuration's strings as paths or KMS URIs, and the files that have fixed names.
+func (f *folder) configured() []string {
+	names := append(f.strings(), installation.RootName)
+	if n := f.cfg.Node; n != nil {
+		names = append(names, n.KeyFiles()...)
+		names = append(names, filepath.Clean(n.Data)+member.SetSuffix)
 	}
 	for i, name := range names {
-		if !keystore.IsURI(name) {
-			names[i] = filepath.Clean(f.cfg.Path(name))
-		}
+		names[i] = f.path(name)
 	}
-	return names, nil
+	return names
+}
+
+// unnamed returns the paths or KMS URIs that a service needs although its configuration does not name them.
+func (f *folder) unnamed(ctx context.Context, s *operator.Config) ([]string, error) {
+	names, err := s.UnnamedFiles(ctx)
+	for i, name := range names {
+		names[i] = f.path(name)
+	}
+	return names, err
 }
 
 // appendStrings appends all strings in a decoded JSON value.
@@ -154,8 +211,7 @@ func (f *folder) walk(paths []string, dir string) ([]string, error) {
 		path := filepath.Join(dir, e.Name())
 		switch {
 		case err != nil:
-		case slices.Contains(f.excluded, path), e.Name() == "lost+found",
-			strings.Contains(e.Name(), recovery.AsideMark), strings.Contains(e.Name(), temporarySuffix):
+		case f.excludes(path), e.Name() == "lost+found", leftOver(e.Name()):
 		case e.IsDir():
 			paths, err = f.walk(paths, path)
 		default:

@@ -33,24 +33,38 @@ func (r *restore) surveyLog(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if !r.Force {
+		if err := r.survey.CheckNobodyJoining(ctx); err != nil {
+			return err
+		}
+	}
 	set, err := r.survey.Members()
 	if err != nil {
 		return err
 	}
 	r.result.Alone = len(set.Members) == 1 && set.ByName(n.Member) != nil
-	if r.result.Log = FromBackup; r.survey.From() == n.Data {
+	repeated := r.earlier.Log == FromBackup && r.earlier.BackupTime.Equal(r.archive.Time)
+	if r.result.Log = FromBackup; r.survey.From() == n.Data && !repeated {
 		r.result.Log = FromFolder
 	}
 	if !r.result.Alone && !r.keepsData() && set.ByName(n.Member) != nil {
 		r.result.Advice = recovery.Advice(set)
 	}
-	return nil
+	return r.record()
 }
 
 // channel returns the node's channel, with all evidence of later member sets that the node itself lacks.
 func (r *restore) channel(ctx context.Context) (recovery.Channel, error) {
 	c := recovery.ChannelOf(r.cfg.Node)
-	c.OwnBackup, c.Seen = r.Backup, append(c.Seen, r.cfg.Node.SeenInPolicies(r.Policies...))
+	inPolicies, err := r.cfg.Node.SeenInPolicies(r.Policies...)
+	if err != nil {
+		return c, err
+	}
+	atNodes, err := c.AskNodes(ctx, r.Nodes)
+	if err != nil {
+		return c, err
+	}
+	c.OwnBackup, c.Seen = r.Backup, append(c.Seen, inPolicies, atNodes)
 	var services []*operator.Config
 	if r.cfg.Service != nil {
 		services = append(services, r.cfg.Service)

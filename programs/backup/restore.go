@@ -1,11 +1,15 @@
 package backup
 
 import (
+	"archive/zip"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -30,7 +34,13 @@ type RestoreConfig struct {
 	Governance func() (ledger.Signer, error)
 	// Policies are trust policy files outside the folder that may show a later member set. They need not exist.
 	Policies []string
-	Now      func() time.Time
+	// Nodes are the URLs of nodes that may show a later member set, or that the installation is still running.
+	Nodes []string
+	// Force declares that nobody has joined since the backup. It never overrides evidence of a later member set.
+	Force bool
+	// Finish, if it is set, is called with the result while the folder still counts as half restored.
+	Finish func(*Restored)
+	Now    func() time.Time
 }
 
 // An Origin says where a part of a restored installation has come from. It is empty if there is no such part.
@@ -61,6 +71,8 @@ type Restored struct {
 	Undone []audittrail.Record `json:"undone,omitempty"`
 	// Aside has the new names of what the restore has replaced.
 	Aside []string `json:"kept_aside,omitempty"`
+	// Modules has the key URIs that the restored folder names, without PINs. If there is one, no key has been checked.
+	Modules []string `json:"modules,omitempty"`
 
 	Config *installation.Config `json:"-"`
 }
@@ -70,7 +82,10 @@ type restore struct {
 	RestoreConfig
 	changes
 	result  Restored
+	earlier Restored // what an interrupted restore has done
 	archive *archive
+	theirs  *folder     // as the backup's configuration describes it
+	unnamed []*zip.File // the files that this configuration does not account for
 	dir     string
 	cfg     *installation.Config
 	staged  string           // the backup's database, next to the service's
@@ -79,6 +94,7 @@ type restore struct {
 
 // Restore restores a stopped installation. It takes from the backup what the folder lacks, and a log or a database that
 // is damaged or older there. It keeps what it replaces under another name. If it fails, the folder is as it was.
+// If it is killed, nothing starts from the folder until it has been repeated.
 //
 // The only member of a ledger continues it by a recovery plan, and its service needs no acceptance of the restore. Any
 // other member recovers from its peers, and its service waits for an admin as after every restore.
@@ -105,15 +121,19 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ *Restored, err error) {
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
 	for _, step := range []func(context.Context) error{
-		r.restoreFiles, r.stageDatabase, r.surveyLog, r.restoreDatabase, r.checkFiles, r.restoreLog,
+		r.begin, r.restoreFiles, r.stageDatabase, r.restoreUnnamed, r.surveyLog,
+		r.restoreDatabase, r.checkFiles, r.restoreLog,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
 	}
 	r.keep()
-	r.result.BackupTime, r.result.Aside, r.result.Config = r.archive.Time, r.aside, r.cfg
-	return &r.result, nil
+	r.result.Aside, r.result.Config = r.aside, r.cfg
+	if r.Finish != nil {
+		r.Finish(&r.result)
+	}
+	return &r.result, r.end()
 }
 
 // close releases the survey, and undoes the changes that are not final.
@@ -128,47 +148,91 @@ func (r *restore) close() (err error) {
 	return err
 }
 
-// restoreFiles puts the configuration and the keys in place, and reads them.
+// restoreFiles puts the configuration and the files that it names in place, and reads them.
 func (r *restore) restoreFiles(ctx context.Context) error {
-	if old, err := installation.ReadConfig(r.Config); err == nil {
-		if err := checkStopped(ctx, old); err != nil {
-			return err
-		}
-	}
-	if err := r.mkdir(r.dir, 0o755); err != nil {
+	if err := r.extractConfig(); err != nil {
 		return err
 	}
-	// The configuration comes first, so that no entry can pass for one that the folder's owner has put there.
-	written, err := r.extract(r.archive.config, r.Config, r.Replace)
+	ours, err := readFolder(r.Config)
 	if err != nil {
-		return err
-	}
-	if r.result.Settings = FromFolder; written {
-		r.result.Settings = FromBackup
+		return r.explainFiles(err)
 	}
 	for _, f := range r.archive.files {
-		path := pathOf(r.dir, f)
-		if path == filepath.Join(r.dir, filepath.Base(r.Config)) {
-			return reason.New(reason.BackupUnusable,
-				"the backup has another file for %s; pass another name to --config", r.Config)
-		}
-		if _, err := r.extract(f, path, r.Replace); err != nil {
-			return err
+		switch path := pathOf(r.dir, f); {
+		case r.theirs.excludes(path) || ours.excludes(path):
+			return r.refuseFile(f)
+		case !r.theirs.holds(path):
+			r.unnamed = append(r.unnamed, f)
+		default:
+			if _, err := r.extract(f, path, r.Replace); err != nil {
+				return err
+			}
 		}
 	}
-	if r.cfg, err = installation.ReadConfig(r.Config); err != nil {
+	if r.cfg, err = installation.ReadForRestore(r.Config); err != nil {
 		return r.explainFiles(err)
 	}
 	if want := identify(r.cfg); want.Channel != r.archive.Channel || want.Trail != r.archive.Trail {
 		return reason.New(reason.BackupUnusable, "%s is from another service or node than %s; "+
 			"restore it into another directory, or pass --replace", r.Backup, r.Config)
 	}
-	if written {
-		if err := r.checkPaths(); err != nil {
+	return checkStopped(ctx, r.cfg)
+}
+
+// extractConfig checks the backup's configuration, and then writes it unless the folder keeps its own.
+func (r *restore) extractConfig() error {
+	err := read(r.archive.config, func(content io.Reader) error {
+		data, err := io.ReadAll(io.LimitReader(content, maxConfig))
+		if err == nil {
+			r.theirs, err = newFolder(r.Config, data)
+		}
+		return err
+	})
+	if err != nil {
+		return reason.New(reason.BackupUnusable, "%s: %v", r.Backup, err)
+	}
+	if exists(r.Config) && (!r.Replace || sameContent(r.archive.config, r.Config)) {
+		r.result.Settings = cmp.Or(r.earlier.Settings, FromFolder)
+		return nil
+	}
+	if err := r.checkPaths(); err != nil {
+		return err
+	}
+	r.result.Settings = FromBackup
+	if err := r.record(); err != nil {
+		return err
+	}
+	_, err = r.extract(r.archive.config, r.Config, true)
+	return err
+}
+
+// restoreUnnamed puts in place the files that the backup's service needs although its configuration does not name
+// them. It refuses any other.
+func (r *restore) restoreUnnamed(ctx context.Context) (err error) {
+	var needed []string
+	if s := r.cfg.Service; s != nil && len(r.unnamed) > 0 {
+		if r.staged != "" {
+			s = r.stagedService()
+		}
+		if needed, err = r.theirs.unnamed(ctx, s); err != nil {
+			return r.explainFiles(err)
+		}
+	}
+	for _, f := range r.unnamed {
+		path := pathOf(r.dir, f)
+		if !r.theirs.among(needed, path) {
+			return r.refuseFile(f)
+		}
+		if _, err := r.extract(f, path, r.Replace); err != nil {
 			return err
 		}
 	}
-	return checkStopped(ctx, r.cfg)
+	return nil
+}
+
+func (r *restore) refuseFile(f *zip.File) error {
+	return reason.New(reason.BackupUnusable, "%s has the file %q, which does not belong in a backup of %s; "+
+		"use another backup", r.Backup, strings.TrimPrefix(f.Name, filesPrefix), r.Config)
 }
 
 // explainFiles adds the next step to an error about the configuration or a key.
@@ -177,21 +241,22 @@ func (r *restore) explainFiles(err error) error {
 		"move a damaged file away, or provide a file, module or database that is not in the backup, and try again", err)
 }
 
-// checkPaths keeps a configuration from the backup from directing the restore to paths outside the folder.
+// checkPaths keeps a configuration from the backup from directing the restore to data outside the folder. The URL of a
+// database also has options that read local files, so only one that the folder's owner has configured is used.
 func (r *restore) checkPaths() error {
-	var paths []string
-	if s := r.cfg.Service; s != nil {
-		paths = s.NotBackedUp()
+	refuse := func(where string) error {
+		return reason.New(reason.BackupUnusable, "the backup's configuration keeps data in %s, outside the folder; "+
+			"read it, and if it is right, put it in place first: unzip -p %s %s > %s",
+			where, r.Backup, configEntry, r.Config)
 	}
-	if n := r.cfg.Node; n != nil {
-		paths = append(paths, n.Data)
+	if cfg := r.theirs.cfg; cfg.HasService() && !filepath.IsAbs(cfg.SQLite()) {
+		if ours, err := installation.ReadFile(r.Config); err != nil || ours.Database != cfg.Database {
+			return refuse("a database server")
+		}
 	}
-	for _, path := range paths {
+	for _, path := range r.theirs.data {
 		if name, ok := within(r.dir, path); !ok || !restorable(name) {
-			return reason.New(reason.BackupUnusable,
-				"the backup's configuration keeps data in %s, outside the folder; "+
-					"if that is right, put the configuration in place first: unzip -p %s %s > %s",
-				path, r.Backup, configEntry, r.Config)
+			return refuse(path)
 		}
 	}
 	return nil
@@ -212,14 +277,6 @@ func checkStopped(ctx context.Context, cfg *installation.Config) error {
 	}
 	if _, err := fsck.Final(vfs.Default, cfg.Node.Data); errors.Is(err, fsck.ErrInUse) {
 		return reason.New(reason.DatabaseInUse, "%s", cfg.Node.Data)
-	}
-	return nil
-}
-
-// checkFiles checks that the daemon can start with the restored files.
-func (r *restore) checkFiles(context.Context) error {
-	if err := r.cfg.CheckFiles(); err != nil {
-		return r.explainFiles(err)
 	}
 	return nil
 }

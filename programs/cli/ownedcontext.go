@@ -113,3 +113,12 @@ func SavedContexts(ctx context.Context) (all []FolderContext, _ error) {
 	}
 	return all, nil
 }
+
+// SavedNodes returns the URLs of the nodes of all saved contexts.
+func SavedNodes(ctx context.Context) (urls []string, _ error) {
+	contexts, err := SavedContexts(ctx)
+	for _, c := range contexts {
+		urls = append(urls, c.Nodes...)
+	}
+	return urls, err
+}

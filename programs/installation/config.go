@@ -48,7 +48,7 @@ const (
 	NodeDir       = StateDir + "/node"
 	GenesisFile   = NodeDir + "/" + bootstrap.GenesisName
 	NodeKeysDir   = NodeDir + "/keys"
-	NodeDataDir   = NodeDir + "/data"
+	NodeDataDir   = member.FolderData
 	ResponderFile = NodeDir + "/" + bootstrap.ResponderName
 )
 
@@ -127,6 +127,16 @@ type Config struct {
 // ReadConfig reads and checks a configuration file, and the node's genesis block and keys. It writes nothing. Every
 // error is a usage error that names the file.
 func ReadConfig(path string) (*Config, error) {
+	if err := member.CheckRestored(path); err != nil {
+		return nil, err
+	}
+	return readConfig(path, member.ReadConfig)
+}
+
+// ReadForRestore is like [ReadConfig], but reads the node's settings with [member.ReadForRestore].
+func ReadForRestore(path string) (*Config, error) { return readConfig(path, member.ReadForRestore) }
+
+func readConfig(path string, readNode func(string) (*member.Config, error)) (*Config, error) {
 	f, err := ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -138,7 +148,7 @@ func ReadConfig(path string) (*Config, error) {
 		}
 	}
 	if f.Node != nil {
-		if c.Node, err = member.ReadConfig(path); err != nil {
+		if c.Node, err = readNode(path); err != nil {
 			return nil, err
 		}
 	}
@@ -147,6 +157,9 @@ func ReadConfig(path string) (*Config, error) {
 
 // ReadService is like [ReadConfig] for a command that needs only the service. It reads none of the node's files.
 func ReadService(path string) (*operator.Config, error) {
+	if err := member.CheckRestored(path); err != nil {
+		return nil, err
+	}
 	f, err := ReadFile(path)
 	if err != nil {
 		return nil, err

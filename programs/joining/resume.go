@@ -10,6 +10,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"syscall"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
@@ -56,10 +57,13 @@ type Status struct {
 	Proposal    uint64 // log index, at the stages Proposed and Candidate
 }
 
-// Exists reports whether dir is a folder that [Create] has made.
-func Exists(dir string) bool {
+// Exists reports whether dir is a folder that [Create] has made. It fails if it cannot tell.
+func Exists(dir string) (bool, error) {
 	_, err := os.Stat(in(dir, recordFile))
-	return err == nil
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // A resumption is one run of Resume.

@@ -101,6 +101,7 @@ type Config struct {
 	Set          *ledger.MemberSet `json:"-"`
 	ChannelID    ledger.Hash       `json:"-"`
 	path         string            // of the file itself
+	restoring    bool              // see ReadForRestore
 	keys         *nodeKeys
 	genesis      ledger.Consortium
 	mainNodes    []record.Reader
@@ -120,7 +121,13 @@ func ReadMemberConfig(path string) (*Config, error) {
 // ReadConfig reads and validates a configuration file and the files that it names. It writes nothing. The file may
 // also be an installation's, with the node's settings in its section "node".
 func ReadConfig(path string) (*Config, error) {
-	f := new(configFile)
+	if err := CheckRestored(path); err != nil {
+		return nil, err
+	}
+	return new(configFile).read(path)
+}
+
+func (f *configFile) read(path string) (*Config, error) {
 	if err := daemon.ReadConfig(path, f); err != nil {
 		return nil, err
 	}
@@ -232,6 +239,9 @@ func (c *Config) checkKeys() (err error) {
 				return err
 			}
 		}
+	}
+	if c.mustNotOpenKeys() {
+		return nil
 	}
 	c.keys, err = ReadKeys(c.Keys)
 	return err
@@ -369,6 +379,15 @@ func (c *Config) readResponder() (*x509.Certificate, error) {
 // MemberConfig returns the settings for [Start]. It opens the peer listener, and creates the responder certificate if
 // it is missing.
 func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
+	if entries, _ := os.ReadDir(c.Data); len(entries) == 0 { // Check has found it readable.
+		if err := c.CheckNeedsInit(); err != nil {
+			return cfg, err
+		}
+	}
+	seen, err := c.SeenInFiles()
+	if err != nil {
+		return cfg, input.Usage(err)
+	}
 	cert, err := c.readResponder()
 	if err == nil && cert == nil {
 		_, err = c.certificate(Clock(), c.keys.Responder)
@@ -390,7 +409,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		followers:    c.FollowersPerAddress,
 		NoConsole:    c.NoConsole,
 		logWaiting:   true,
-		seen:         c.SeenInFiles(),
+		seen:         seen,
 		setFile:      c.Data + SetSuffix,
 		MainNodes:    c.mainNodes,
 		hosts:        c.hosts,

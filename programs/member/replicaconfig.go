@@ -75,7 +75,7 @@ func (c *Config) checkReplica() (err error) {
 			policy.Policy().Origin, c.Set.Origin(0))
 	}
 	file, _ := bootstrap.KeyFiles(c.Keys, ledger.KeyResponder)
-	if err := checkKeyMode(file); err != nil {
+	if err := checkKeyMode(file); err != nil || c.mustNotOpenKeys() {
 		return err
 	}
 	c.keys = &nodeKeys{more: &nodeKeys{}}

@@ -2,17 +2,18 @@ package member
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 
-	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
 // SetSuffix turns the path of a data directory into that of a file with the channel id and the number of the newest
@@ -22,7 +23,8 @@ const SetSuffix = ".member-set"
 // recordMemberSets keeps the file with the suffix SetSuffix current until ctx ends.
 func (m *Member) recordMemberSets(ctx context.Context) {
 	file := m.cfg.setFile
-	recorded := max(readSetFile(file, m.channel.ID).Set, m.channel.Set.Number)
+	seen, _ := readSetFile(file, m.channel.ID) // The node has read the file before its start.
+	recorded := max(seen.Set, m.channel.Set.Number)
 	for {
 		changed := m.Node.Changed()
 		if set, _ := setNow(ctx, m.Node); set != nil && set.Number > recorded { // A failed read is repeated.
@@ -39,49 +41,86 @@ func (m *Member) recordMemberSets(ctx context.Context) {
 	}
 }
 
+// readEvidence reads a file that may show a member set. It returns nil if there is none, or if its kind or size rules
+// that out.
+func readEvidence(file string) (data []byte, _ error) {
+	info, err := os.Stat(file)
+	if err == nil && info.Mode().IsRegular() && info.Size() <= tlog.MaxPolicy {
+		data, err = os.ReadFile(file)
+	}
+	return data, unlessAbsent(err)
+}
+
+// unlessAbsent returns nil for an error about missing evidence, and explains any other.
+func unlessAbsent(err error) error {
+	if err == nil || errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	return fmt.Errorf("%w; it may show that further members have joined, so make it readable", err)
+}
+
 // readSetFile returns the zero value if the file is missing, damaged or of another channel.
-func readSetFile(file string, channel ledger.Hash) (seen node.Sighting) {
-	data, _ := input.ReadSmall(file, 1<<10)
+func readSetFile(file string, channel ledger.Hash) (seen node.Sighting, _ error) {
+	data, err := readEvidence(file)
 	if _, err := fmt.Sscanf(string(data), fmt.Sprintf("%x %%d", channel), &seen.Set); err == nil {
 		seen.Source = file
 	}
-	return seen
+	return seen, err
 }
 
 // SeenInFiles returns the newest member set that the files around the data directory show: the node's own record, and
 // the trust policies of the service in the same folder. It includes copies that a restore has kept under longer names.
-func (c *Config) SeenInFiles() (newest node.Sighting) {
-	data := filepath.Dir(c.Data)
-	for _, dir := range []string{c.Dir, filepath.Dir(data), data} {
-		entries, _ := os.ReadDir(dir) // A directory that cannot be read has no evidence.
+// It fails if it cannot read one of them, or their directory.
+func (c *Config) SeenInFiles() (newest node.Sighting, _ error) {
+	dirs := []string{c.Dir, filepath.Dir(c.Data)}
+	if state := filepath.Dir(dirs[1]); strings.HasPrefix(state, c.Dir) {
+		dirs = append(dirs, state)
+	}
+	for _, dir := range dirs {
+		entries, err := os.ReadDir(dir)
+		if err := unlessAbsent(err); err != nil {
+			return newest, err
+		}
 		for _, e := range entries {
+			var seen node.Sighting
 			switch file := filepath.Join(dir, e.Name()); {
 			case strings.HasPrefix(file, c.Data+SetSuffix):
-				newest = node.Newest(newest, readSetFile(file, c.ChannelID))
+				seen, err = readSetFile(file, c.ChannelID)
 			case strings.HasPrefix(e.Name(), "policy"), strings.HasPrefix(e.Name(), trustpolicy.CopyName):
-				newest = node.Newest(newest, c.SeenInPolicies(file))
+				seen, err = c.SeenInPolicies(file)
 			}
+			if err != nil {
+				return newest, err
+			}
+			newest = node.Newest(newest, seen)
 		}
 	}
-	return newest
+	return newest, nil
 }
 
-// SeenInPolicies returns the newest member set that one of the files names. It ignores a file that is not a trust
-// policy of this channel.
-func (c *Config) SeenInPolicies(files ...string) (newest node.Sighting) {
+// SeenInPolicies returns the newest member set that one of the files names. It ignores a file that is missing or not a
+// trust policy of this channel, and fails for one that it cannot read.
+func (c *Config) SeenInPolicies(files ...string) (newest node.Sighting, _ error) {
 	for _, file := range files {
-		if p, err := input.ParsePolicyFile(file); err == nil && p.Set != nil && p.Covers(c.Set.Origin(0)) {
+		data, err := readEvidence(file)
+		if err != nil {
+			return newest, err
+		}
+		if p, err := tlog.ParsePolicy(data); err == nil && p.Set != nil && p.Covers(c.Set.Origin(0)) {
 			newest = node.Newest(newest, node.Sighting{Set: p.Set.Number, Source: "the trust policy " + file})
 		}
 	}
-	return newest
+	return newest, nil
 }
 
 // SeenByPeers asks the configured peers, and those with an announcement, for the member sets after known. It returns
-// the newest. Of one member's announcements, the last counts.
+// the newest. Of one member's announcements, the last counts. It asks nobody unless [Config.KeysOpened].
 func (c *Config) SeenByPeers(
 	ctx context.Context, known *ledger.MemberSet, announced []ledger.Announcement,
 ) (node.Sighting, error) {
+	if !c.KeysOpened() {
+		return node.Sighting{}, nil
+	}
 	cfg := MemberConfig{Name: c.Member, Keys: c.keys, Addresses: c.Peers, Fixed: c.FixedPeers, Now: Clock,
 		Log: slog.New(slog.DiscardHandler)}
 	nc, err := cfg.nodeConfig(&Channel{ID: c.ChannelID, Set: known})

@@ -127,7 +127,8 @@ func publication(t *testing.T, dir string) []byte {
 
 // runFsck runs "quorate node check" and returns its output and exit code.
 func runFsck(dir string, flags ...string) (out string, code int) {
-	code, out = cli.Execute(context.Background(), cli.Root(nodecmd.New(nil)), append([]string{"check", dir}, flags...)...)
+	args := append([]string{"check", dir}, flags...)
+	code, out = cli.Execute(context.Background(), cli.Root(nodecmd.New(nil)), args...)
 	return out, code
 }
 

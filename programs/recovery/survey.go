@@ -99,7 +99,11 @@ func (s *Survey) checkNotOutgrown(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		seen = append(slices.Clip(seen), c.SeenInFiles(), atPeers, s.own.seen)
+		inFiles, err := c.SeenInFiles()
+		if err != nil {
+			return err
+		}
+		seen = append(slices.Clip(seen), inFiles, atPeers, s.own.seen)
 	}
 	if newest := node.Newest(seen...); newest.Set > set.Number {
 		return reason.New(reason.StaleCopy, "the members have changed since this copy: %s has member set %d, "+

@@ -31,10 +31,12 @@ type planStep func(s *recovery.Survey, path string) (plan *offer.File, next stri
 func planCommand(service ServiceCheck, cmd *cobra.Command, step planStep) *cobra.Command {
 	var config string
 	var sources []string
+	var force bool
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
 	cmd.Flags().StringArrayVar(&sources, "source", nil,
 		"a backup, an auditor's directory, a node's data directory or a node's URL; may be repeated")
+	cmd.Flags().BoolVar(&force, "force", false, "declare that nobody has joined since a copy with a single member")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (_ *cli.Summary, err error) {
 		c, err := channelOf(cmd.Context(), config, service)
 		if err != nil {
@@ -45,6 +47,11 @@ func planCommand(service ServiceCheck, cmd *cobra.Command, step planStep) *cobra
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, s.Close()) }()
+		if !force {
+			if err := s.CheckNobodyJoining(cmd.Context()); err != nil {
+				return nil, err
+			}
+		}
 		plan, next, err := step(s, args[0])
 		if err != nil {
 			return nil, err
@@ -64,7 +71,19 @@ func channelOf(ctx context.Context, config string, service ServiceCheck) (c reco
 		return c, err
 	}
 	c = recovery.ChannelOf(cfg)
-	c.Seen = []node.Sighting{cfg.SeenInPolicies(policies...)}
+	inPolicies, err := cfg.SeenInPolicies(policies...)
+	if err != nil {
+		return c, err
+	}
+	contexts, err := cli.SavedNodes(ctx)
+	if err != nil {
+		return c, err
+	}
+	atNodes, err := c.AskNodes(ctx, contexts)
+	if err != nil {
+		return c, err
+	}
+	c.Seen = []node.Sighting{inPolicies, atNodes}
 	if service != nil {
 		seen, err := service(ctx, config)
 		if err != nil {

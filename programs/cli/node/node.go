@@ -74,6 +74,7 @@ command prints the channel id and the SHA-256 of the genesis block. Compare both
 trusted channel.
 
 A member that has run before must remember what it signed. If its data is lost, use quorate node recover instead.
+A folder from quorate init or quorate join already has its data, so the command refuses it.
 
 With --replica, the command creates a directory with the configuration and the OCSP responder key of a replica. A
 replica follows the log and serves it without being a member. See docs/guides/replica.md.`,
@@ -109,6 +110,9 @@ replica follows the log and serves it without being a member. See docs/guides/re
 
 // initData creates the data directory of a member that has never run, and returns what the members should compare.
 func initData(c *member.Config) (*cli.Summary, error) {
+	if err := c.CheckNeedsInit(); err != nil {
+		return nil, err
+	}
 	if err := c.CheckGenesisKeys(); err != nil {
 		return nil, input.Usage(err)
 	}

@@ -19,12 +19,14 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/backup"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/programs/recovery"
 )
 
 // restoredAdmin is the admin who gets all roles after a restore has removed the others.
@@ -52,7 +54,7 @@ func newRestore() *cobra.Command {
 		Long: `Restore what "quorate serve backup" wrote, into a new directory or over the stopped installation, and
 say what is lost. The directory is that of --config. The command keeps the files that it finds there, and a log or a
 database that is intact and newer than the backup. It keeps what it replaces under another name. If it fails, it
-changes nothing. No other copy of the installation may ever run again.
+changes nothing. If it is killed, run it again. No other copy of the installation may ever run again.
 
 An organisation that is alone needs its governance key, and can then start the daemon. If the database goes back, the
 command removes all admins, ends all logins, and gives your context a new admin file. See docs/guides/start.md.
@@ -68,6 +70,7 @@ without a node, serves only CRLs, OCSP and CA certificates until an admin has re
 	f.StringVar(&signer, "signer", "", "the governance key; default: offline/governance.key next to --config")
 	f.BoolVar(&cfg.Replace, "replace", false,
 		"overwrite newer settings, keys and database with the backup's, and give up damaged log entries")
+	f.BoolVar(&cfg.Force, "force", false, "declare that nobody has joined since a backup with a single member")
 	cli.Irreversible(cmd, "This restores ARGS. No other copy of the installation may ever run again.")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (_ *restored, err error) {
 		cfg.Backup = args[0]
@@ -79,11 +82,17 @@ without a node, serves only CRLs, OCSP and CA certificates until an admin has re
 		if cfg.Policies, err = cli.SavedPolicies(cmd.Context()); err != nil {
 			return nil, err
 		}
-		r := &restored{config: cfg.Config}
-		if r.Restored, err = backup.Restore(cmd.Context(), cfg); err != nil {
+		if cfg.Nodes, err = cli.SavedNodes(cmd.Context()); err != nil {
 			return nil, err
 		}
-		r.contextErr = r.restoreContext(context.WithoutCancel(cmd.Context()))
+		r := &restored{config: cfg.Config}
+		cfg.Finish = func(result *backup.Restored) {
+			r.Restored = result
+			r.contextErr = r.restoreContext(context.WithoutCancel(cmd.Context()))
+		}
+		if _, err := backup.Restore(cmd.Context(), cfg); err != nil {
+			return nil, err
+		}
 		return r, nil
 	}, showRestored)
 }
@@ -97,12 +106,15 @@ func (r *restored) restoreContext(ctx context.Context) error {
 	}
 	var file admin.File
 	if r.AccessEnded {
+		if backup.URIOf(cfg.Path(cfg.Service.Admin.Key)) != "" {
+			return errors.New("no admin has a token, because admin.key was not used; run quorate serve admin recover")
+		}
 		var err error
 		if file, err = operator.RecoverAdmin(ctx, cfg.Service, restoredAdmin, member.Clock); err != nil {
 			return fmt.Errorf("%w; run quorate serve admin recover", err)
 		}
 		r.AdminFile = cfg.Path(operator.AdminName)
-		if err := file.Write(r.AdminFile); err != nil {
+		if err := r.writeAdminFile(file, r.AdminFile); err != nil {
 			r.AdminFile = ""
 			return fmt.Errorf("%w; run quorate serve admin recover", err)
 		}
@@ -126,15 +138,31 @@ func (r *restored) updateContext(ctx context.Context, fresh admin.File) (name st
 	contexts, err := cli.SavedContexts(ctx)
 	for _, c := range contexts {
 		var old admin.File
+		seen, _ := r.Config.Node.SeenInPolicies(c.Policy) // The restore has read it.
 		switch {
-		case fresh.Token == "" && r.Config.Node.SeenInPolicies(c.Policy).Source != "":
+		case fresh.Token == "" && seen.Source != "":
 			return c.Name, nil
 		case fresh.Token != "" && input.ReadJSON(c.Service, &old) == nil && sameKey(old.CA, fresh.CA):
 			old.Token = fresh.Token
-			return c.Name, old.Write(c.Service)
+			return c.Name, r.writeAdminFile(old, c.Service)
 		}
 	}
 	return "", err
+}
+
+// writeAdminFile writes an admin file, and keeps a copy of the one that it replaces.
+func (r *restored) writeAdminFile(file admin.File, path string) error {
+	old, err := os.ReadFile(path)
+	if err == nil {
+		aside := recovery.AsideName(path, "restore")
+		if err = durable.Create(aside, old, 0o600); err == nil {
+			r.Aside = append(r.Aside, aside)
+		}
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return file.Write(path)
 }
 
 // sameKey reports whether two certificates in PEM have one public key.
@@ -173,7 +201,7 @@ func (r *restored) saveContext(ctx context.Context) (name string, err error) {
 func showRestored(w io.Writer, r *restored) error {
 	say := func(format string, args ...any) { cli.PrintLine(w, format, args...) }
 	say("Restored %s from the backup of %s.", filepath.Dir(r.config), timestamp(r.BackupTime))
-	for _, paragraph := range [][]string{r.aboutLog(), r.aboutDatabase(), r.aboutFiles()} {
+	for _, paragraph := range [][]string{r.aboutLog(), r.aboutDatabase(), r.aboutFiles(), r.aboutModules()} {
 		if len(paragraph) > 0 {
 			say("")
 			cli.PrintLines(w, paragraph)
@@ -255,6 +283,17 @@ func (r *restored) aboutFiles() (lines []string) {
 			lines = append(lines, "Kept the old data. Never start it again, and delete it once all works:")
 		}
 		lines = append(lines, "  "+path)
+	}
+	return lines
+}
+
+func (r *restored) aboutModules() (lines []string) {
+	for i, uri := range r.Modules {
+		if i == 0 {
+			lines = append(lines, "The daemon will use these modules or agents. The restore has not, so it has "+
+				"checked no key. Start only if they are yours:")
+		}
+		lines = append(lines, fmt.Sprintf("  %q", uri))
 	}
 	return lines
 }

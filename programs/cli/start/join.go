@@ -114,7 +114,11 @@ func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error)
 	if j.dir == "" {
 		return nil, input.Usage(errors.New("the directory is missing; see quorate join --help"))
 	}
-	if joining.Exists(j.dir) {
+	exists, err := joining.Exists(j.dir)
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	if exists {
 		return j.resume()
 	}
 	if err := j.askMissing(); err != nil {

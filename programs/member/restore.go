@@ -1,0 +1,60 @@
+package member
+
+import (
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/programs/bootstrap"
+)
+
+// FolderData is the data directory within a folder that "quorate init" or "quorate join" has made.
+const FolderData = "state/node/data"
+
+// RestoringSuffix turns the path of a configuration file into that of a file that exists until a restore has finished.
+const RestoringSuffix = ".restoring"
+
+// CheckRestored returns a usage error if a restore of the configuration file's folder has begun and not finished.
+func CheckRestored(config string) error {
+	if _, err := os.Lstat(config + RestoringSuffix); err != nil {
+		return nil // If the directory is unusable, reading the configuration fails too.
+	}
+	return input.Usage(fmt.Errorf("%s shows that a restore has not finished; run quorate serve restore again",
+		config+RestoringSuffix))
+}
+
+// CheckNeedsInit returns a usage error if the node's data directory came with its folder. A new one would start the
+// log again from its beginning.
+func (c *Config) CheckNeedsInit() error {
+	if c.Replica != nil || c.Data != c.Path(FolderData) {
+		return nil
+	}
+	return input.Usage(fmt.Errorf("data: %s was created with its folder, and never starts empty again; if it is lost, "+
+		"run quorate serve restore, or quorate node recover if other members have the log", c.Data))
+}
+
+// ReadForRestore is like [ReadConfig] for a folder whose files may be from a backup. It uses no module and no agent. If
+// a key file names one, it opens no key at all, and the result cannot run a node.
+func ReadForRestore(path string) (*Config, error) {
+	return (&configFile{Config{restoring: true}}).read(path)
+}
+
+// KeysOpened is false if [ReadForRestore] has left the node's keys alone.
+func (c *Config) KeysOpened() bool { return c.keys != nil }
+
+// KeyFiles returns the paths of all key files that the node would read. Some may not exist.
+func (c *Config) KeyFiles() (files []string) {
+	for _, purpose := range nodePurposes {
+		now, next := bootstrap.KeyFiles(c.Keys, purpose)
+		files = append(files, now, next)
+	}
+	return files
+}
+
+func (c *Config) mustNotOpenKeys() bool {
+	return c.restoring && slices.ContainsFunc(c.KeyFiles(), func(file string) bool {
+		return keystore.IsURI(file) || keystore.Reference(file) != ""
+	})
+}

@@ -1,0 +1,163 @@
+package recovery
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/node"
+	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/programs/member"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// The limits of a question to a node, which may well be gone.
+const (
+	askTimeout = 5 * time.Second
+	maxHealth  = 1 << 20 // bytes
+)
+
+// CheckNobodyJoining fails with reason.StaleCopy if the surveyed copy has a single member, and others may have joined
+// since without leaving evidence. Only the member's owner can know that they have not.
+func (s *Survey) CheckNobodyJoining(ctx context.Context) error {
+	set, err := s.best.Members()
+	c := s.channel.config
+	if err != nil || len(set.Members) > 1 || c != nil && set.ByName(c.Member) == nil {
+		return err
+	}
+	name, err := s.newcomer(ctx, set)
+	doubt := name + " was about to join at the time of " + s.from
+	switch {
+	case err != nil:
+		return err
+	case name != "":
+	case c != nil && !c.KeysOpened():
+		doubt = "no peer was asked for new members, because the node's keys are in a module or an agent"
+	default:
+		return nil
+	}
+	return reason.New(reason.StaleCopy, "%s, so continuing may fork the ledger; pass --force if nobody has joined "+
+		"since, and otherwise see \"A backup from before others joined\" in docs/guides/member/backups.md", doubt)
+}
+
+// newcomer returns the name of a member that a pending admission or a live proposal adds to a set, or "". It goes by
+// the time of the copy, because what has lapsed by now may have succeeded before.
+func (s *Survey) newcomer(ctx context.Context, set *ledger.MemberSet) (string, error) {
+	then := s.best.Plan(0).Time
+	for rec, err := range s.best.Records(ctx, record.KindAdmission, nil, nil) {
+		var a record.Admission
+		if err == nil {
+			err = ledger.Decode(rec.Value, &a)
+		}
+		if err != nil || a.StateAt(then) == record.AdmissionPending {
+			return a.Name, err
+		}
+	}
+	for rec, err := range s.best.Records(ctx, record.KindProposal, nil, nil) {
+		var p record.Proposal
+		if err == nil {
+			err = ledger.Decode(rec.Value, &p)
+		}
+		if err != nil {
+			return "", err
+		}
+		if !p.State.Live() || p.State == ledger.ProposalOpen && p.Expires <= then {
+			continue
+		}
+		if m := addedBy(p.Bodies, set); m != nil {
+			return m.Name, nil
+		}
+	}
+	return "", nil
+}
+
+// addedBy returns the member that a proposal's operations add to a set, or nil.
+func addedBy(bodies [][]byte, set *ledger.MemberSet) *ledger.Member {
+	for _, body := range bodies {
+		_, args, _ := ledger.ParseBody(body) // The log is valid.
+		if change, ok := args.(*ledger.MemberSetChange); ok {
+			if next, err := ledger.ParseMemberSet(change.Document); err == nil {
+				return set.Newcomer(next)
+			}
+		}
+	}
+	return nil
+}
+
+// AskNodes asks the nodes at some URLs for the member sets of a channel from [ChannelOf], and returns the newest whose
+// signatures are valid. It ignores a node that does not answer or has another ledger. It fails with
+// reason.DatabaseInUse if one of them is the channel's own member.
+func (c Channel) AskNodes(ctx context.Context, urls []string) (node.Sighting, error) {
+	asking, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	seen, own := make([]node.Sighting, len(urls)), make([]bool, len(urls))
+	var wg sync.WaitGroup
+	for i, address := range urls {
+		wg.Go(func() {
+			h := healthAt(asking, address)
+			if _, ok := c.config.Set.LogOf(h.Origin); !ok && h.Origin != "" {
+				return
+			}
+			number, foreign := c.setAt(asking, address)
+			seen[i] = node.Sighting{Set: number, Source: "the node at " + redacted(address)}
+			own[i] = !foreign && h.Member == c.config.Member
+		})
+	}
+	wg.Wait()
+	for i := range urls {
+		if own[i] {
+			return node.Sighting{}, reason.New(reason.DatabaseInUse, "%s is running as %s, "+
+				"and a second copy would fork the ledger; stop it first", seen[i].Source, c.config.Member)
+		}
+	}
+	return node.Newest(seen...), ctx.Err()
+}
+
+// setAt returns the number of a node's newest member set, or 0. foreign says that its sets are not this channel's.
+func (c Channel) setAt(ctx context.Context, address string) (number uint64, foreign bool) {
+	remote, err := client.New(client.Config{Nodes: []string{address}, Channel: c.Name, Wait: time.Second})
+	if err != nil {
+		return 0, false
+	}
+	links, err := remote.Members().Links(ctx)
+	if err != nil {
+		return 0, false
+	}
+	sets, refusal := ledger.Walk(ledger.Sum(ledger.Encode(c.config.Set)), links, profile.VerifySPKI)
+	if refusal != nil {
+		return 0, true
+	}
+	return sets[len(sets)-1].Number, false
+}
+
+// healthAt returns a node's health report, whether it is ready or not. The report is empty if there is no answer.
+func healthAt(ctx context.Context, address string) (h wire.Health) {
+	address = strings.TrimRight(address, "/") + member.HealthPrefix
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return h
+	}
+	if resp, err := outbound.Named().Do(req); err == nil {
+		defer resp.Body.Close()
+		_ = json.NewDecoder(io.LimitReader(resp.Body, maxHealth)).Decode(&h) // Another program may have the port.
+	}
+	return h
+}
+
+// redacted returns a URL without its password.
+func redacted(address string) string {
+	if u, err := url.Parse(address); err == nil {
+		return u.Redacted()
+	}
+	return "an invalid URL"
+}
