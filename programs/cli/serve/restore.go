@@ -231,6 +231,8 @@ func (r *restored) aboutLog() []string {
 			"status, and revocations from that time are undone. Repeat those revocations first.",
 		"A gateway or other program that has read lost entries goes stale. Stop it, delete the directory with its " +
 			"copy of the log, and start it again.",
+		"If another member has joined since, do not start the daemon, because it would fork the log. See " +
+			`"A backup from before others joined" in docs/guides/member/backups.md.`,
 	}
 	if r.Database == backup.FromFolder || r.Database == backup.InPostgres {
 		lines = append(lines, "The service repeats the publications and revocations that its database has.")
