@@ -268,6 +268,7 @@ func TestRestoreGrownLedger(t *testing.T) {
 	s.run(`quorate serve restore tuesday.zip $CONFIG`, `run quorate node continue plan`)
 	partner, corp = logged("partner"), logged("corp")
 	s.eventually(`cat corp.log`, `run quorate node continue plan`)
+	s.eventually(`curl -s $(jq -r .monitor initial.json)/readyz`, `run quorate node continue plan`)
 	corp.stop()
 	partner.stop()
 	s.run(`quorate node backup --config partner/quorate.json partner.zip

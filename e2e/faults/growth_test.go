@@ -226,7 +226,7 @@ func (g *growth) found() {
 	}
 	g.join("acme-cells", "--vendor", "--namespace", "serial:ACME-", "--namespace", "dns:acme-cells.example",
 		"--admin", keys+"admin-1.pub", "--admin", keys+"admin-2.pub", "--admins-needed", "2")
-	g.quorate("gov", "propose", g.signer(0), "acme-cells/application")
+	g.quorate("gov", "propose", g.signer(0), "--yes", "acme-cells/application")
 	g.quorate("org", "key", "register", "--org", "acme-cells",
 		"--signer", keys+"admin-1.key", "--signer", keys+"admin-2.key", keys+"line.key")
 	g.quorate("device", "new", "--org", "acme-cells", "--serial", "ACME-000001", "--out", "first")
@@ -245,7 +245,7 @@ func (g *growth) add(i, victim int) {
 	}
 	g.join(name, flags...)
 	g.serve(i)
-	g.change(victim, append(slices.Clone(g.current), i), "gov", "propose", name+"/application")
+	g.change(victim, append(slices.Clone(g.current), i), "gov", "propose", "--yes", name+"/application")
 }
 
 // remove votes a member out, and waits until its node has exited.

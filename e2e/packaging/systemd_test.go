@@ -39,7 +39,10 @@ func TestSystemd(t *testing.T) {
 		"service":          section(packageGuide, "### An operator's service"),
 		"init":             initCommand(t),
 		"installation":     installation[0] + installation[1],
-		"move-back":        installation[2],
+		"move-back":        installation[4],
+		"backup":           installation[2],
+		"issuer":           installation[3],
+		"root-crl":         section(startGuide, "## Keep the keys safe"),
 		"gateway-override": gatewayOverride(t),
 	}
 	deb := buildPackage(t)

@@ -94,7 +94,7 @@ func (d *deployment) admitOperator() {
 	d.send("op-one", "op/application", "ca-a")
 	d.send("ca-a", "policy", "op-one")
 	d.send("ca-a", "policy", "new-cells")
-	out := d.must("ca-a", onLedger+"quorate gov propose --signer keys/governance.key --approve application")
+	out := d.must("ca-a", onLedger+"quorate gov propose --signer keys/governance.key --approve --yes application")
 	index := regexp.MustCompile(`(?mi)^proposed\D+(\d+)`).FindStringSubmatch(out)[1]
 	for _, member := range []string{"ca-b", "ca-c"} {
 		d.must(member, onLedger+"quorate gov approve --signer keys/governance.key "+index)

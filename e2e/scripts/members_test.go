@@ -60,7 +60,9 @@ func TestMembersGuide(t *testing.T) {
 	g.run("corp", "cmp corp/quorate.json first.json")
 	g.run("corp", "quorate gov member list --policy first-policy | grep '^member set 4  quorum 1 of 1 '")
 	g.run("corp", "quorate cert status --policy first-policy acme/ACME-000100")
+	g.run("corp", "grep 'member-set 2' policy")
 	for _, want := range []string{
+		`Take a new backup once partner has joined`,
 		`(?s)every block is valid.*namespace +dns:corp.example of corp`,
 		`may be down or dishonest without a halt: 0; must collude to forge a receipt: 2\n` +
 			`! any one of the 2 members can then stop all writes, including its own removal`,

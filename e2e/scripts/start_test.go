@@ -94,7 +94,26 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout own
 `+scriptOf(t, startGuide, "## Use a root that you already have")+`
 eval "$(printed lego | sed 's|corp/root.pem|own-root.pem|')"
 openssl verify -CAfile own-root.pem -untrusted ca-2.pem $CERT`)
-	followAlone(t, scriptOf(t, startGuide, "## Publish devices"))
+	// The reader has an operator's context by now, whose daemon is stopped.
+	followAlone(t, "quorate init corp --dns corp.example --host localhost\n"+
+		scriptOf(t, startGuide, "## Publish devices"))
+}
+
+// TestStartOver deletes a folder and runs the same init again.
+func TestStartOver(t *testing.T) {
+	followAlone(t, `
+for round in 1 2 3; do
+rm -rf corp
+quorate init corp --dns corp.example --host localhost
+done
+serve corp/quorate.json
+quorate authority credential add --allow mail.corp.example
+quorate org list
+
+quorate context use corp
+fails 'unknown authority.*the context corp, and quorate context list' quorate authority credential list
+fails 'the context corp, and quorate context list' quorate org list
+fails 'the context corp-2, and quorate context list' quorate gov member list --context corp-2`)
 }
 
 // TestStartGuideWords checks the guide's vocabulary, and that its translation has the same commands.

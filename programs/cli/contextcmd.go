@@ -38,9 +38,9 @@ func newContextAdd() *cobra.Command {
 		Long: `Save a context. It becomes the current context if there is none. The context stores the paths of the
 files, not their contents, so leave the files where they are.
 
-Commands that use the context's nodes renew its trust policy once a day. They keep the renewed policy in the directory
-policies, next to the configuration file, and leave your file unchanged. If you replace your file with a newer policy,
-they use that.`,
+Commands that use the context's nodes renew its trust policy once a day, and when they see a new member set. They keep
+the renewed policy in the directory policies, next to the configuration file, and leave your file unchanged. If you
+replace your file with a newer policy, they use that.`,
 		Example:     "  quorate context add prod --node https://ca-a.example,https://ca-b.example --policy policy",
 		Args:        cobra.ExactArgs(1),
 		Annotations: map[string]string{IgnoresContext: "true"},

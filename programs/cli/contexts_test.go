@@ -132,6 +132,14 @@ func TestSaveContext(t *testing.T) {
 		}
 	}
 
+	// Whoever starts over gets the new context, as often as they do so.
+	for _, step := range []struct{ name, current string }{{"acme", "corp"}, {"corp", "corp-3"}, {"corp", "corp-4"}} {
+		f := FolderContext{Name: step.name, Nodes: []string{"http://corp"}, Policy: "q/policy"}
+		if _, current, err := SaveContext(t.Context(), f); err != nil || current != step.current {
+			t.Fatalf("%v: got the current context %q and %v", step, current, err)
+		}
+	}
+	runWithProbe(t, ExitYes, "context use corp")
 	if err := os.RemoveAll("q"); err != nil {
 		t.Fatal(err)
 	}

@@ -50,14 +50,14 @@ func applyDefaults(cmd *cobra.Command) error {
 			needsContext = needsContext || os.Getenv(variable) == "" && f.Name != "reader" // A context has no reader.
 		}
 	})
-	var saved savedContext
+	use := contextUseOf(cmd.Context())
 	if needsContext {
 		var err error
-		if saved, err = selectedContext(cmd); err != nil {
+		if use.name, use.saved, err = selectedContext(cmd); err != nil {
 			return err
 		}
 	}
-	policyFromContext := false
+	saved := use.saved
 	for _, f := range unset {
 		variable := variableFor(f.Name)
 		value := cmp.Or(os.Getenv(variable), saved.valueFor(f.Name))
@@ -70,9 +70,12 @@ func applyDefaults(cmd *cobra.Command) error {
 		if err := setDefault(f, value); err != nil {
 			return input.Usage(fmt.Errorf("default of --%s: %w", f.Name, err))
 		}
-		policyFromContext = policyFromContext || f.Name == "policy" && os.Getenv(variable) == ""
+		if os.Getenv(variable) == "" {
+			use.policy = use.policy || f.Name == "policy"
+			use.service = use.service || f.Name == "service"
+		}
 	}
-	if policyFromContext {
+	if use.policy {
 		return useContextPolicy(cmd, saved)
 	}
 	return nil
@@ -88,20 +91,19 @@ func setDefault(f *pflag.Flag, value string) error {
 
 // selectedContext returns the context that --context names, or else the current one. It returns an empty context if
 // there is neither, if --context is empty, or if the command does not use contexts.
-func selectedContext(cmd *cobra.Command) (savedContext, error) {
+func selectedContext(cmd *cobra.Command) (name string, saved savedContext, _ error) {
 	f := cmd.Flags().Lookup("context")
 	if f == nil || f.Changed && f.Value.String() == "" {
-		return savedContext{}, nil
+		return "", saved, nil
 	}
 	c, err := readUserConfig(cmd.Context())
 	if err != nil {
-		return savedContext{}, err
+		return "", saved, err
 	}
-	name := cmp.Or(f.Value.String(), c.Current)
-	if name == "" {
-		return savedContext{}, nil
+	if name = cmp.Or(f.Value.String(), c.Current); name != "" {
+		saved, err = c.named(name)
 	}
-	return c.named(name)
+	return name, saved, err
 }
 
 // describeDefaults adds the environment variables to the flags' help, and adds --context to each command that has such

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/quorate-pki/quorate/internal/durable"
 )
@@ -24,8 +26,8 @@ type FolderContext struct {
 
 // SaveContext saves a context with its own copies of the files, so that it keeps working when the folder moves or gets
 // another owner. It never changes an earlier context: if the name is taken it appends a number, and the new context
-// becomes the current one only if there is none. It returns the name, and that of the current context. If it fails, it
-// leaves nothing behind.
+// becomes the current one only if there is none, or if its owner is starting over. It returns the name, and that of the
+// current context. If it fails, it leaves nothing behind.
 func SaveContext(ctx context.Context, f FolderContext) (name, current string, err error) {
 	c, err := readUserConfig(ctx)
 	if err != nil {
@@ -40,6 +42,9 @@ func SaveContext(ctx context.Context, f FolderContext) (name, current string, er
 		saved.Service, err = copyInto(dir, f.Service)
 	}
 	if err == nil {
+		if c.startsOver(f) {
+			c.Current = name
+		}
 		c.add(name, saved)
 		err = c.write()
 	}
@@ -47,6 +52,14 @@ func SaveContext(ctx context.Context, f FolderContext) (name, current string, er
 		return "", "", errors.Join(err, os.RemoveAll(dir))
 	}
 	return name, c.Current, nil
+}
+
+// startsOver reports whether a new folder takes the place of the current context's: it has the same name, apart from an
+// appended number, and the same nodes. The old context stays, because it may have the only admin file of a folder that
+// is merely stopped.
+func (c *userConfig) startsOver(f FolderContext) bool {
+	sameName := c.Current == f.Name || strings.TrimRight(c.Current, "0123456789") == f.Name+"-"
+	return sameName && slices.Equal(c.Contexts[c.Current].Nodes, f.Nodes)
 }
 
 // reserve returns a name that no context has, and creates the directory for that context's files.

@@ -76,6 +76,7 @@ func (r *Remote) Client() (*client.Client, error) {
 	if err != nil {
 		return nil, input.Usage(err)
 	}
+	r.noteClient(c)
 	f, err := r.additionalChannel(c)
 	if err != nil {
 		return nil, err

@@ -13,8 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
 // asksNodes is the annotation of the --policy flag of a command that contacts nodes.
@@ -22,6 +25,9 @@ const asksNodes = "asks-nodes"
 
 // renewalTimeout limits a command's daily renewal of its trust policy.
 const renewalTimeout = 3 * time.Second
+
+// seenSuffix follows the name of a context's renewed policy in that of the file with the newest verified member set.
+const seenSuffix = ".seen"
 
 // backgroundDelay is how long a command runs before it starts to renew its trust policy in the background.
 const backgroundDelay = time.Minute
@@ -48,6 +54,7 @@ func (r *Remote) RenewingClient(copy string, log *slog.Logger) (*client.Client, 
 	if err != nil {
 		return nil, nil, err
 	}
+	r.noteClient(k.Client())
 	c, err := r.keptChannel(k)
 	if err != nil {
 		return nil, nil, err
@@ -99,12 +106,7 @@ func warningLog(cmd *cobra.Command) *slog.Logger {
 func useContextPolicy(cmd *cobra.Command, saved savedContext) error {
 	flag, copy := cmd.Flags().Lookup("policy"), defaultPolicyCopy(cmd.Context(), saved.Policy)
 	if _, online := flag.Annotations[asksNodes]; online {
-		nodes, _ := cmd.Flags().GetStringSlice("node")
-		// The command reports the error.
-		reader, _ := (&Remote{reader: cmd.Flags().Lookup("reader").Value.String()}).ReaderKey()
-		k, err := trustpolicy.Open(trustpolicy.Config{File: saved.Policy, Copy: copy, Log: warningLog(cmd),
-			Client: client.Config{Nodes: nodes, Reader: reader}})
-		if err == nil {
+		if k, err := openContextPolicy(cmd, saved); err == nil {
 			renewDaily(cmd.Context(), k)
 		}
 	}
@@ -114,6 +116,56 @@ func useContextPolicy(cmd *cobra.Command, saved savedContext) error {
 		return nil
 	}
 	return setDefault(flag, path)
+}
+
+// openContextPolicy returns the keeper of a context's trust policy, which asks the command's nodes.
+func openContextPolicy(cmd *cobra.Command, saved savedContext) (*trustpolicy.Keeper, error) {
+	nodes, _ := cmd.Flags().GetStringSlice("node")
+	var r Remote
+	r.reader, _ = cmd.Flags().GetString("reader")
+	reader, _ := r.ReaderKey() // The command reports the error.
+	return trustpolicy.Open(trustpolicy.Config{
+		File:   saved.Policy,
+		Copy:   defaultPolicyCopy(cmd.Context(), saved.Policy),
+		Log:    warningLog(cmd),
+		Client: client.Config{Nodes: nodes, Reader: reader},
+	})
+}
+
+// keepNewerMembers renews the context's trust policy if the command, which has ended, verified a later member set.
+//
+// A renewal fails until a quorum of the new set has cosigned, and until then only the old policy can read the log. So
+// the function first records the set in a file of its own, where a restore finds it in any case.
+func (u *contextUse) keepNewerMembers(cmd *cobra.Command) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, c := range u.clients {
+		first, newest := c.Trust().File(), c.Trust().Policy()
+		if first.Set == nil || newest.Set.Number <= first.Set.Number {
+			continue
+		}
+		if err := recordSeen(defaultPolicyCopy(cmd.Context(), u.saved.Policy)+seenSuffix, newest); err != nil {
+			PrintLine(cmd.ErrOrStderr(), "quorate: warning: cannot record member set %d in the context %s: %v",
+				newest.Set.Number, u.name, err)
+		}
+		if k, err := openContextPolicy(cmd, u.saved); err == nil {
+			ctx, cancel := context.WithTimeout(cmd.Context(), renewalTimeout)
+			_ = k.Renew(ctx) // The next command that sees the set tries again.
+			cancel()
+		}
+	}
+}
+
+// recordSeen writes a trust policy to a file, unless that names a later member set of the same ledger.
+func recordSeen(file string, p *tlog.Policy) error {
+	old, err := input.ParsePolicyFile(file)
+	if err == nil && old.Set != nil && old.Covers(p.Origin) && old.Set.Number > p.Set.Number {
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		return err
+	}
+	return durable.WriteFile(file, p.Format(), 0o644)
 }
 
 // defaultPolicyCopy returns where the user's configuration directory keeps the renewed copy of a trust policy file. It
@@ -126,7 +178,8 @@ func defaultPolicyCopy(ctx context.Context, file string) string {
 	return policyCopyIn(filepath.Dir(config), file)
 }
 
-// SavedPolicies returns the trust policy files of all saved contexts, and their renewed copies, which need not exist.
+// SavedPolicies returns the files in which the saved contexts name a member set: each trust policy, its renewed copy,
+// and the newest set that a command has verified. The files need not exist.
 func SavedPolicies(ctx context.Context) (files []string, _ error) {
 	c, err := readUserConfig(ctx)
 	if err != nil {
@@ -134,7 +187,8 @@ func SavedPolicies(ctx context.Context) (files []string, _ error) {
 	}
 	for _, name := range c.names() {
 		if file := c.Contexts[name].Policy; file != "" {
-			files = append(files, file, defaultPolicyCopy(ctx, file))
+			copy := defaultPolicyCopy(ctx, file)
+			files = append(files, file, copy, copy+seenSuffix)
 		}
 	}
 	return files, nil

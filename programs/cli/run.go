@@ -59,11 +59,13 @@ func Main(root *cobra.Command) int {
 
 // execute runs root. A request for the help of an unknown command is an error, which cobra's help cannot return.
 func execute(ctx context.Context, root *cobra.Command) error {
-	cmd, err := root.ExecuteContextC(ctx)
+	use := new(contextUse)
+	cmd, err := root.ExecuteContextC(context.WithValue(ctx, contextUseKey{}, use))
+	use.keepNewerMembers(cmd)
 	if err == nil && cmd.Flags().Changed("help") {
 		return unknownCommand(cmd)
 	}
-	return err
+	return use.explain(err)
 }
 
 // stickyWriter is a writer that remembers its first error, so that a command whose output was lost does not exit with

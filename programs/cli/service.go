@@ -26,7 +26,7 @@ func (s *Service) Client() (*admin.Client, error) {
 }
 
 // AdminCommand is like [Command] for a command that calls the admin API. It adds --service, and passes the client to
-// run.
+// run. If run has to wait for a ledger without a quorum, the command names the unreachable members.
 func AdminCommand[T any](cmd *cobra.Command, run func(ctx context.Context, api *admin.Client, args []string) (T, error),
 	show func(io.Writer, T) error) *cobra.Command {
 	var s Service
@@ -36,6 +36,7 @@ func AdminCommand[T any](cmd *cobra.Command, run func(ctx context.Context, api *
 		if err != nil {
 			return result, err
 		}
+		defer ReportUnreachable(cmd)()
 		return run(cmd.Context(), api, args)
 	}, show)
 }

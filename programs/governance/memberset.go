@@ -90,7 +90,7 @@ func Resilience(members, quorum uint64) []string {
 
 // HandOutPolicy is the advice after every change of the member set. A verifier with an older trust policy can still be
 // deceived by a quorum of the older set.
-const HandOutPolicy = "Run quorate policy update, and hand out the new trust policy to everybody who verifies."
+const HandOutPolicy = "Run quorate policy update --out FILE, and hand out the new trust policy to all verifiers."
 
 // changeTo sets the quorum of next, checks that next may follow now, and returns the unsigned change.
 func changeTo(now, next *ledger.MemberSet, quorum uint64) (*ledger.MemberSetChange, error) {

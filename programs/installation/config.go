@@ -39,6 +39,8 @@ const (
 	AdminKey      = OfflineDir + "/admin.key"
 	RootKey       = OfflineDir + "/root.key" // only with a service
 	LineKey       = OfflineDir + "/line.key" // only for a vendor
+	// RootCRL is the root's CRL, which its owner renews with RootKey. The service starts from a copy in StateDir.
+	RootCRL = OfflineDir + "/" + operator.RootCRLName
 	// AdminFile is where Create leaves the service's admin file. "quorate init" moves it into the user's context.
 	AdminFile = OfflineDir + "/" + operator.AdminName
 

@@ -217,7 +217,15 @@ func (c *Created) createService(ctx context.Context, dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(adminFile.Write(in(dir, AdminFile)), c.addCredential(ctx, service)); err != nil {
+	rootCRL, err := os.ReadFile(service.StatePath(operator.RootCRLName))
+	if err != nil {
+		return err
+	}
+	err = errors.Join(
+		bootstrap.ReplaceFile(in(dir, RootCRL), rootCRL),
+		adminFile.Write(in(dir, AdminFile)),
+		c.addCredential(ctx, service))
+	if err != nil {
 		return err
 	}
 	return c.addService(*service)

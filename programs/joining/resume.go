@@ -66,6 +66,17 @@ func Exists(dir string) (bool, error) {
 	return err == nil, err
 }
 
+// Moved reports whether dir is what remains of a member's folder from [Create] after its configuration and its state
+// have moved elsewhere. A folder with a service has a root certificate, and does not come from Create.
+func Moved(dir string) bool {
+	has := func(name string) bool {
+		_, err := os.Stat(in(dir, name))
+		return err == nil
+	}
+	return (has(ApplicationFile) || has(installation.GovernanceKey)) &&
+		!has(installation.StateDir) && !has(installation.ConfigName) && !has(installation.RootName)
+}
+
 // A resumption is one run of Resume.
 type resumption struct {
 	ResumeConfig

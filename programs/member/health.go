@@ -101,10 +101,14 @@ func (s *nodeStatus) health(ctx context.Context) (wire.Health, error) {
 func (s *nodeStatus) check(ctx context.Context) error {
 	h, err := s.health(ctx)
 	if err == nil && !h.OK {
-		return errors.New(cmp.Or(h.Error, "the node is not healthy"))
+		return errors.New(cmp.Or(faultOf(h), "the node is not healthy"))
 	}
 	return err
 }
+
+// faultOf returns the sentence that says why a node is not healthy. Anybody may read it, like the report itself. For a
+// node that has diverged, it is the orderer's sentence, which has no details.
+func faultOf(h wire.Health) string { return cmp.Or(h.Error, h.Orderer.Error) }
 
 // starting marks a health report as that of a starting node, and adds the members that the node cannot reach.
 func (s *nodeStatus) starting(h wire.Health, network *peer.Network) wire.Health {
@@ -148,7 +152,7 @@ func (s *nodeStatus) logWaiting(ctx context.Context) {
 		if err != nil || h.OK {
 			return
 		}
-		why := cmp.Or(h.Error, h.Orderer.Error)
+		why := faultOf(h)
 		if why != last && (strings.Contains(why, "unreachable: ") || strings.Contains(why, "quorate node continue")) {
 			s.cfg.Log.Warn(why)
 			last = why

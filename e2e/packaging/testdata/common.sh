@@ -77,7 +77,7 @@ create_service() {
 		--confirmed ca-b=$(printed_fingerprint) --confirmed ca-c=$(printed_fingerprint)'
 	send op-one op/application ca-a op-one
 	send ca-a policy op-one .
-	on ca-a 'quorate gov propose --signer keys/governance.key --approve op-one/application'
+	on ca-a 'quorate gov propose --signer keys/governance.key --approve --yes op-one/application'
 	on ca-b 'quorate gov approve --signer keys/governance.key $(printed_index)'
 	on ca-c 'quorate gov approve --signer keys/governance.key $(printed_index)'
 	on op-one "quorate serve init --dir svc --org op-one --signer op/offline/admin.key \

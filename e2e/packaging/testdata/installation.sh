@@ -23,12 +23,18 @@ for port in 8440 8445 8449; do fails on client "exec 3<>/dev/tcp/ca.corp.example
 send client cert.pem corp .
 as_admin corp 'quorate cert revoke --signer corp/offline/admin.key cert.pem'
 { as_admin corp 'quorate cert status cert.pem' || true; } | grep revoked
-check_unreadable quorate corp/corp/offline/* corp/contexts/contexts/corp/admin.json
+check_unreadable quorate corp/corp/offline/*.key corp/contexts/contexts/corp/admin.json
 check_sandbox quorate
 
+# The admin renews the root's CRL, and adds an issuer under another root.
+as_admin corp '. /mnt/guides/root-crl
+	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout own-root.key -out own-root.pem \
+		-subj /CN=Root -days 3650 -addext keyUsage=critical,keyCertSign,cRLSign
+	. /mnt/guides/issuer
+	quorate authority issuer list | grep "CA 2"'
+
 # The unit's user takes a backup. The admin restores it after the database is lost, and still manages the service.
-as_admin corp 'sudo -u quorate quorate serve backup /var/lib/quorate/monday.zip --config /var/lib/quorate/quorate.json'
-mv /var/lib/quorate/monday.zip corp
+as_admin corp '. /mnt/guides/backup'
 as_admin corp '. /mnt/guides/move-back
 	rm corp/state/service.db*
 	quorate serve restore monday.zip --config corp/quorate.json

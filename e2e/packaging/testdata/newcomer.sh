@@ -13,6 +13,7 @@ apply_as_partner
 as_admin partner "$(sed s/corp/partner/g /mnt/guides/installation)"
 eventually curl -fsS http://127.0.0.1:8449/healthz
 fails curl -fsS http://127.0.0.1:8449/readyz
+{ as_admin partner 'quorate join partner' 2>&1 || true; } | grep 'run: sudo -u quorate quorate join /var/lib/quorate'
 as_admin partner 'sudo -u quorate quorate join /var/lib/quorate'
 
 admit_partner

@@ -78,11 +78,22 @@ func (f *applicationFlags) proposeApplication(
 	if err != nil {
 		return nil, err
 	}
+	if !p.dryRun && (p.approve || s.alone()) && !f.vouchedFor(s.cmd) {
+		return nil, input.Usage(fmt.Errorf("nothing was signed, because this would also approve the application; "+
+			"get its fingerprint from the applicant and add --confirmed %s=FINGERPRINT, or add --yes", a.Name))
+	}
 	p.title, p.nonce = cmp.Or(p.title, a.Title()), new(a.Nonce())
 	if !s.cmd.Flags().Changed("delay") {
 		p.delay = cli.Milliseconds(uint64(s.channel.Delay))
 	}
 	return p.run(s, func(ledger.Hash) ([][]byte, error) { return bodies, nil })
+}
+
+// vouchedFor reports whether the member has confirmed the application on the command line, or will be asked to after
+// seeing its fingerprint.
+func (f *applicationFlags) vouchedFor(cmd *cobra.Command) bool {
+	yes, _ := cmd.Flags().GetBool("yes")
+	return yes || f.confirmed != "" || cli.WillAsk(cmd) && !cli.WantsJSON(cmd)
 }
 
 // check compares an application with what the command line expects of it.
@@ -171,6 +182,9 @@ func (s *session) addNextSteps(result *cli.Summary, p *wire.ProposalPage) *cli.S
 	}
 	if newcomer != nil || waits {
 		result.Add("Wait until quorate gov member list shows member set %d.", next.Number)
+	}
+	if newcomer != nil {
+		result.Add("Take a new backup once %s has joined.", newcomer.Name)
 	}
 	return result.Add("%s", governance.HandOutPolicy)
 }

@@ -31,8 +31,9 @@ ledger would accept the proposal now.
 While the ledger has one member, the command also approves, and so makes the change. If it is interrupted, run it again.
 
 FILE may also be an application from quorate join, or a member set from quorate gov member change. An application can
-only register its own organisation and make it a member. It gets the minimum activation delay by default. A file of any
-other kind needs --title, unless its name ends in .json.
+only register its own organisation and make it a member. It gets the minimum activation delay by default. To approve it
+without a terminal, you need --confirmed or --yes. A file of any other kind needs --title, unless its name ends in
+.json.
 
 An admission rule is first tested on recently published certificates. If it would refuse all of them, you must confirm
 that with --refuse-all. docs/guides/member/governance.md describes proposal files.`,

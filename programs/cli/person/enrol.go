@@ -91,6 +91,7 @@ Running the command again is safe. docs/guides/operator/persons.md lists the col
 		if err != nil {
 			return err
 		}
+		defer cli.ReportUnreachable(cmd)()
 		return importFile(cmd, api, args[0], emit)
 	}, cli.Line(importedLine.String))
 }

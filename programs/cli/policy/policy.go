@@ -2,6 +2,7 @@
 package policy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -42,7 +43,8 @@ func newPolicyUpdate() *cobra.Command {
 	var valid, maxAge time.Duration
 	var postQuantum bool
 	cmd := &cobra.Command{
-		Use:   "update --policy FILE --node URL [--valid 8784h] [--member-sets FILE] [--post-quantum] [--json]",
+		Use: "update --policy FILE --node URL [--out FILE] [--valid 8784h] [--member-sets FILE] " +
+			"[--post-quantum] [--json]",
 		Short: "Update a trust policy to the current member set, and extend its expiry",
 		Long: `Update a trust policy to the current member set. The command verifies that a quorum of each member set
 signed the next one, and that the last set cosigned the log within --max-age. It replaces the file atomically.
@@ -61,6 +63,7 @@ quorate policy fetch.`,
 	cmd.Flags().DurationVar(&valid, "valid", ledger.PolicyLifetime, "how long the new file is valid")
 	cmd.Flags().DurationVar(&maxAge, "max-age", time.Hour, "maximum age of the proof that the member set is current")
 	cmd.Flags().BoolVar(&postQuantum, "post-quantum", false, postQuantumHelp)
+	out := cmd.Flags().String("out", "", "file for the updated policy (default: replace --policy)")
 	cmd.Flags().StringVar(&members, "member-sets", "",
 		"also write the member sets since the old policy to this file, for offline verifiers")
 	return cli.Query(cmd, &r, func(cmd *cobra.Command, c *client.Client, _ []string) (*shownPolicy, error) {
@@ -77,7 +80,7 @@ quorate policy fetch.`,
 		if err != nil {
 			return nil, err
 		}
-		return writePolicy(now, r.Policy, members, old, valid)
+		return writePolicy(now, cmp.Or(*out, r.Policy), members, old, valid)
 	}, printPolicy)
 }
 

@@ -121,6 +121,10 @@ func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error)
 	if exists {
 		return j.resume()
 	}
+	if joining.Moved(j.dir) {
+		return nil, input.Usage(fmt.Errorf("%s has an applicant's keys, but its quorate.json and state have moved; "+
+			"if it runs as a service, run: sudo -u quorate quorate join /var/lib/quorate", j.dir))
+	}
 	if err := j.askMissing(); err != nil {
 		return nil, err
 	}

@@ -136,6 +136,8 @@ func TestProposeExpectsAnApplication(t *testing.T) {
 	file := l.apply("new", "--remove", "ca-a", "--operator", "--namespace", "dns:new.example")
 	l.gov(cli.ExitUsage, "would also remove the member ca-a", "propose", l.founder, file)
 	l.gov(cli.ExitNo, "proposal-differs", "propose", l.founder, "--remove", "ca-a", "--confirmed", "new=00", file)
+	l.gov(cli.ExitUsage, "add --confirmed new=FINGERPRINT, or add --yes",
+		"propose", l.founder, "--remove", "ca-a", file)
 	l.gov(cli.ExitYes, `\AINDEX[^\n]*\n\z`, "list", "--all")
 
 	// A voter computes the same fingerprint from the proposal as the applicant from its keys.
@@ -155,6 +157,19 @@ func TestProposeExpectsAnApplication(t *testing.T) {
 	}
 }
 
+// TestJoinAfterInstallation runs join on what is left of a folder whose daemon has become a service.
+func TestJoinAfterInstallation(t *testing.T) {
+	t.Parallel()
+	l := newSoleLedger(t)
+	l.apply("new")
+	testkit.Check(t, os.Mkdir(l.path("unit"), 0o700))
+	for _, name := range []string{installation.ConfigName, installation.StateDir} {
+		testkit.Check(t, os.Rename(l.path("new/"+name), l.path("unit/"+name)))
+	}
+	l.run(cli.ExitUsage, "sudo -u quorate quorate join /var/lib/quorate", "join", l.path("new"))
+	l.run(cli.ExitYes, "No proposal", "join", l.path("unit"))
+}
+
 // TestJoinAgain follows applicants through a withdrawn admission, a later decision and another member's arrival.
 func TestJoinAgain(t *testing.T) {
 	testtier.Slow(t)
@@ -167,7 +182,7 @@ func TestJoinAgain(t *testing.T) {
 	second := l.apply("acme-cells", "--admin", l.write("admin.pub", admin))
 
 	var admitted struct{ Proposal uint64 }
-	out := l.gov(cli.ExitYes, "", "propose", l.founder, "--evidence", "dns:"+first, "--json", first)
+	out := l.gov(cli.ExitYes, "", "propose", l.founder, "--evidence", "dns:"+first, "--yes", "--json", first)
 	testkit.Check(t, json.Unmarshal([]byte(out[strings.Index(out, "{"):]), &admitted))
 	index := strconv.FormatUint(admitted.Proposal, 10)
 	l.gov(cli.ExitYes, "control: dns.*candidate first, .*must also accept the decision", "show", index)
@@ -176,7 +191,8 @@ func TestJoinAgain(t *testing.T) {
 	l.gov(cli.ExitYes, "", "withdraw", l.founder, index)
 	l.gov(cli.ExitNo, "first is registered already", "propose", l.founder, first)
 	l.run(cli.ExitYes, `\AThe application of first no longer fitted`, "join", l.path("first"))
-	l.gov(cli.ExitYes, "get the fingerprint from its admins.*hand out", "propose", l.founder, first)
+	l.gov(cli.ExitYes, "get the fingerprint from its admins.*new backup once first has joined.*hand out",
+		"propose", l.founder, "--yes", first)
 
 	// The founder changes the terms, so the candidate's node waits until its owner has seen that.
 	l.gov(cli.ExitYes, "", "propose", l.founder, l.write("names.json",
@@ -201,6 +217,7 @@ func TestJoinAgain(t *testing.T) {
 
 	l.gov(cli.ExitNo, "the members have changed since acme-cells applied", "propose", l.founder, second)
 	l.run(cli.ExitYes, "no longer fitted", "join", "--yes", l.path("acme-cells"))
+	l.gov(cli.ExitUsage, "nothing was signed", "propose", l.founder, "--approve", second)
 	l.gov(cli.ExitYes, "any one of the 3 members", "propose", l.founder, second)
 	l.run(cli.ExitYes, "waits for votes", "join", l.path("acme-cells"))
 }
