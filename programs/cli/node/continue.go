@@ -36,7 +36,7 @@ func planCommand(service ServiceCheck, cmd *cobra.Command, step planStep) *cobra
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
 	cmd.Flags().StringArrayVar(&sources, "source", nil,
 		"a backup, an auditor's directory, a node's data directory or a node's URL; may be repeated")
-	cmd.Flags().BoolVar(&force, "force", false, "declare that nobody has joined since a copy with a single member")
+	cmd.Flags().BoolVar(&force, "force", false, "continue although a member was about to join; only if none did")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (_ *cli.Summary, err error) {
 		c, err := channelOf(cmd.Context(), config, service)
 		if err != nil {

@@ -70,7 +70,7 @@ without a node, serves only CRLs, OCSP and CA certificates until an admin has re
 	f.StringVar(&signer, "signer", "", "the governance key; default: offline/governance.key next to --config")
 	f.BoolVar(&cfg.Replace, "replace", false,
 		"overwrite newer settings, keys and database with the backup's, and give up damaged log entries")
-	f.BoolVar(&cfg.Force, "force", false, "declare that nobody has joined since a backup with a single member")
+	f.BoolVar(&cfg.Force, "force", false, "restore although a member was about to join; only if none did")
 	cli.Irreversible(cmd, "This restores ARGS. No other copy of the installation may ever run again.")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (_ *restored, err error) {
 		cfg.Backup = args[0]
