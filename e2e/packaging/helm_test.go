@@ -190,7 +190,7 @@ func TestHelmInstallation(t *testing.T) {
 		t.Error("the founder's pod was replaced")
 	}
 	c.follow("partner", "eventually kubectl exec quorate-partner-0 -c backup -- test -e /backups/latest")
-	c.checkNoOfflineKeys("corp/corp/offline/* partner/partner/offline/*")
+	c.checkNoOfflineKeys("corp/corp/offline/*.key partner/partner/offline/*.key")
 }
 
 // installFolder moves the folder of the machine with the same name to the cluster.

@@ -29,7 +29,8 @@ check_sandbox quorate
 # The admin renews the root's CRL, and adds an issuer under another root.
 as_admin corp '. /mnt/guides/root-crl
 	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout own-root.key -out own-root.pem \
-		-subj /CN=Root -days 3650 -addext keyUsage=critical,keyCertSign,cRLSign
+		-config /dev/null -subj /CN=Root -days 3650 \
+		-addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,keyCertSign,cRLSign
 	. /mnt/guides/issuer
 	quorate authority issuer list | grep "CA 2"'
 
