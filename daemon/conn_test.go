@@ -51,9 +51,10 @@ func TestConnections(t *testing.T) {
 				return c
 			}
 			small, first := open("127.0.0.3", 1), open("127.0.0.2", 2)
+			second := open("127.0.0.2", 3)
 			open("127.0.0.2", 3)
-			open("127.0.0.2", 3)
-			if served(first, request) {
+			// The server marks a connection as idle only after its answer, so either may have been idle for longer.
+			if served(first, request) && served(second, request) {
 				t.Error("a client has more connections than its limit")
 			}
 			open("127.0.0.4", 4)

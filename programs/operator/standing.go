@@ -82,7 +82,7 @@ func checkQuota(q daemon.Quota) error {
 }
 
 // checkQuotas returns the first result of checkQuota that is not nil. A limit that waiting cannot lift comes first, so
-// that nobody is told to wait in vain.
+// that the advice is never to wait in vain.
 func checkQuotas(quotas []daemon.Quota) (daily error) {
 	for _, q := range quotas {
 		switch err := checkQuota(q); {

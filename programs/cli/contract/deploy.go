@@ -106,7 +106,7 @@ func deploy(
 	}
 	org, err := s.Owner()
 	code, _ := reason.CodeOf(err)
-	// The admins of the only member would propose to themselves, so they are told to use the governance key.
+	// The admins of the only member would propose to themselves, so the error names the governance key.
 	if !s.Offering() && (code == reason.NotAuthorised || err == nil && isOnlyMember(s, org)) {
 		return deployAsMember(cmd, s, parts, proposal)
 	}
