@@ -97,6 +97,9 @@ type Request struct {
 	Names    Names
 	// PublicKey is the key to certify.
 	PublicKey crypto.PublicKey
+	// NotAfter, if not zero, shortens the certificate's life. It never extends what the template allows. A time in the
+	// past is refused with reason.RequestMalformed.
+	NotAfter time.Time
 	// Evidence is the protocol message that proved possession. The journal keeps it, and the log entry has its hash.
 	Evidence []byte
 	// ConfirmWithin, if not zero, is how long the service waits for Confirm after publication. Then it revokes the

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/big"
 	"slices"
+	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/client"
@@ -74,6 +75,9 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 		return nil, err
 	}
 	o.template, o.request.PublicKey = o.request.Program.Name, req.PublicKey
+	if err := o.shorten(req.NotAfter, s.cfg.Now()); err != nil {
+		return nil, err
+	}
 	if err := s.defaultCA().CheckKey(o.request); err != nil {
 		return nil, err
 	}
@@ -82,6 +86,19 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 	}
 	o.attribute(req)
 	return o, s.checkKeyOwner(ctx, o)
+}
+
+// shorten makes the certificate end no later than notAfter, unless that is zero.
+func (o *order) shorten(notAfter, now time.Time) error {
+	switch limit := &o.request.NotAfter; {
+	case notAfter.IsZero():
+	case !notAfter.After(now):
+		return reason.New(reason.RequestMalformed, "the requested notAfter %s is in the past",
+			notAfter.UTC().Format(time.RFC3339))
+	case limit.IsZero() || notAfter.Before(*limit):
+		*limit = notAfter
+	}
+	return nil
 }
 
 // devicePrefix starts the party of a device's requests.

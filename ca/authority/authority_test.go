@@ -249,19 +249,20 @@ func TestDeviceNamesAreDistinct(t *testing.T) {
 func TestCheckChain(t *testing.T) {
 	cfg, other := newConfig(profile.P256), newConfig(profile.P256)
 	below := testkit.Must(authority.NewIssuingCA(caConfig("Below", other.Key, day), cfg.Chain[0], cfg.Key))
-	root := testkit.Must(authority.NewRoot(caConfig("Root", cfg.Key, day)))
+	noCRLs := *cfg.Chain[0]
+	noCRLs.KeyUsage = x509.KeyUsageCertSign
 	for name, c := range map[string]struct {
 		chain []*x509.Certificate
 		key   crypto.Signer
 		at    time.Time
 	}{
-		"empty":               {nil, cfg.Key, now},
-		"another key":         {cfg.Chain, other.Key, now},
-		"no root":             {cfg.Chain[:1], cfg.Key, now},
-		"another root":        {[]*x509.Certificate{cfg.Chain[0], other.Chain[1]}, cfg.Key, now},
-		"expired":             {cfg.Chain, cfg.Key, now.Add(1001 * day)},
-		"path too long":       {append([]*x509.Certificate{below}, cfg.Chain...), other.Key, now},
-		"no digitalSignature": {[]*x509.Certificate{root}, cfg.Key, now},
+		"empty":         {nil, cfg.Key, now},
+		"another key":   {cfg.Chain, other.Key, now},
+		"no root":       {cfg.Chain[:1], cfg.Key, now},
+		"another root":  {[]*x509.Certificate{cfg.Chain[0], other.Chain[1]}, cfg.Key, now},
+		"expired":       {cfg.Chain, cfg.Key, now.Add(1001 * day)},
+		"path too long": {append([]*x509.Certificate{below}, cfg.Chain...), other.Key, now},
+		"no cRLSign":    {[]*x509.Certificate{&noCRLs, cfg.Chain[1]}, cfg.Key, now},
 	} {
 		wantCode(t, name, authority.CheckChain(c.chain, c.key.Public(), c.at), reason.CANotUsable)
 	}

@@ -102,8 +102,8 @@ func CheckChain(chain []*x509.Certificate, key crypto.PublicKey, now time.Time) 
 	if _, err := profile.ParseAuthority(issuing.Raw); err != nil {
 		return reason.New(reason.CANotUsable, "the ledger would refuse %q: %v", issuing.Subject, err)
 	}
-	if issuing.KeyUsage&issuingUsage != issuingUsage {
-		return reason.New(reason.CANotUsable, "%q needs the key usages digitalSignature, keyCertSign and cRLSign",
+	if issuing.KeyUsage != 0 && issuing.KeyUsage&x509.KeyUsageCRLSign == 0 { // Without keyUsage, all are allowed.
+		return reason.New(reason.CANotUsable, "%q lacks the key usage cRLSign, so it cannot revoke certificates",
 			issuing.Subject)
 	}
 	if len(issuing.SubjectKeyId) == 0 {

@@ -133,9 +133,21 @@ func filePath(name string) (string, error) {
 		return name[len("softkms:"):], nil
 	case agentScheme:
 		return "", errors.New("an SSH agent cannot generate a key; give it one with ssh-add")
+	case "awskms":
+		return "", cloudError(s, "the PKCS#11 library of AWS CloudHSM, or aws-kms-pkcs11 for a key in AWS KMS")
+	case "azurekms":
+		return "", cloudError(s, "the PKCS#11 library of Azure Cloud HSM, or the TLS Offload Library of Managed HSM")
+	case "cloudkms":
+		return "", cloudError(s, "Google's PKCS#11 library for Cloud KMS, libkmsp11.so")
 	default:
 		return "", fmt.Errorf("the KMS %q is not supported; use a key file, or a pkcs11: or ssh-agent: URI", s)
 	}
+}
+
+// cloudError refuses the URI of a cloud's KMS, because its SDK is not linked.
+func cloudError(scheme, library string) error {
+	return fmt.Errorf("%s: URIs are not supported; use %s, and name the key by a pkcs11: URI; "+
+		"see \"Use a cloud KMS\" in docs/guides/member/modules.md", scheme, library)
 }
 
 // tokenError names the key in an error. The KMS quotes whole URIs in its messages, so the PIN is removed from them.

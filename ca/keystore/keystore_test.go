@@ -56,6 +56,22 @@ func TestErrorsHideThePIN(t *testing.T) {
 	}
 }
 
+func TestCloudKMSPointsToPKCS11(t *testing.T) {
+	for name, library := range map[string]string{
+		"awskms:key-id=1234abcd":                                     "CloudHSM",
+		"azurekms:name=ca;vault=corp":                                "Azure Cloud HSM",
+		"cloudkms:projects/p/locations/l/keyRings/r/cryptoKeys/ca/1": "libkmsp11.so",
+	} {
+		_, opened := keystore.Open(name)
+		_, created := keystore.Create(name, profile.P256)
+		for _, err := range []error{opened, created} {
+			if err == nil || !strings.Contains(err.Error(), library) || !strings.Contains(err.Error(), "pkcs11:") {
+				t.Errorf("%s: got %v, want an error that names %s", name, err, library)
+			}
+		}
+	}
+}
+
 func TestPermitted(t *testing.T) {
 	const trusted = "pkcs11:module-path=/lib/hsm.so;token=q;id=01;object=ca?pin-source=/run/pin"
 	file := filepath.Join(t.TempDir(), "ca.key")

@@ -84,7 +84,13 @@ func (s *server) issue(ctx context.Context, m *message, asked *keyRequest, t *tr
 			return nil, err
 		}
 	}
-	req := enroll.Request{ID: requestID(m), Client: client, PublicKey: asked.key, Evidence: m.der}
+	req := enroll.Request{
+		ID:        requestID(m),
+		Client:    client,
+		PublicKey: asked.key,
+		NotAfter:  asked.validity.NotAfter,
+		Evidence:  m.der,
+	}
 	if err := req.ReadNames(parseName(asked.subject), asked.extensions); err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ type Sole struct {
 	DNS          string // its DNS namespace, and the name of the consortium
 	Operator     bool
 	SerialPrefix string // if not empty, it is a vendor with this namespace and one line key
+	LegacyRSA    bool   // it may use RSA keys of 2048 bits
 	Keys         string // the directory for the member's seven keys, admin-1.key and line.key
 }
 
@@ -30,6 +31,7 @@ func SoleGenesis(s Sole, now time.Time) ([]byte, error) {
 			LegalName:    s.DNS,
 			Roles:        []string{"member"},
 			AdminsNeeded: 1,
+			LegacyRSA:    s.LegacyRSA,
 			QuotaDay:     new(uint64(soleQuotaDay)),
 			QuotaTotal:   new(uint64(soleQuotaTotal)),
 		},

@@ -37,7 +37,7 @@ const (
 	OfflineDir    = "offline"
 	GovernanceKey = OfflineDir + "/governance.key"
 	AdminKey      = OfflineDir + "/admin.key"
-	RootKey       = OfflineDir + "/root.key" // only with a service
+	RootKey       = OfflineDir + "/root.key" // only with a root that Create has generated
 	LineKey       = OfflineDir + "/line.key" // only for a vendor
 	// RootCRL is the root's CRL, which its owner renews with RootKey. The service starts from a copy in StateDir.
 	RootCRL = OfflineDir + "/" + operator.RootCRLName
@@ -46,6 +46,8 @@ const (
 
 	StateDir   = "state"
 	PolicyFile = StateDir + "/" + bootstrap.PolicyName
+	ChainFile  = StateDir + "/" + operator.ChainName
+	CAKeyFile  = StateDir + "/" + operator.CAKeyName // unless the key is elsewhere
 
 	NodeDir       = StateDir + "/node"
 	GenesisFile   = NodeDir + "/" + bootstrap.GenesisName

@@ -3,6 +3,8 @@ package installation
 import (
 	"cmp"
 	"context"
+	"crypto"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -50,6 +52,13 @@ type CreateConfig struct {
 	SerialPrefix string
 	// RootKey and CAKey are the keys of an operator's root and issuing CA, as in [operator.InitConfig].
 	RootKey, CAKey string
+	// Chain is an existing issuing CA, followed by its issuers up to the root. Create then generates no CA, and neither
+	// needs nor writes a root key. CAKey must name the issuing CA's key. A key file, which may be encrypted, is copied
+	// to CAKeyFile without a passphrase. A key in a PKCS#11 module or an SSH agent stays there.
+	Chain []*x509.Certificate
+	// CASigner is the key of Chain, if the caller has opened it. CAKey is then needed only for a key outside the
+	// process.
+	CASigner crypto.Signer
 }
 
 // Created describes a new folder.
@@ -60,12 +69,17 @@ type Created struct {
 	// Credential is an operator's first enrolment credential, with its secret. It grants FirstName to two clients.
 	Credential *enroll.Credential
 	FirstName  string
+	// CopiedKey is set if the key of an existing CA was copied to CAKeyFile.
+	CopiedKey bool
 }
 
 // Create creates a folder with a ledger of one member, and an operator's service. It never overwrites a file. If it
 // fails or ctx ends, it leaves the folder as it was.
 func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 	if err := cfg.complete(); err != nil {
+		return nil, input.Usage(err)
+	}
+	if err := cfg.openExistingCA(); err != nil {
 		return nil, input.Usage(err)
 	}
 	stage, err := Stage(cfg.Dir)
@@ -129,8 +143,12 @@ func (c *CreateConfig) check() error {
 		!validName(strings.ToLower(c.SerialPrefix)+"x")): // A serial becomes a label of its device's DNS name.
 		return fmt.Errorf("--serial-prefix %q must have at most %d letters, digits and hyphens, such as ACME-",
 			c.SerialPrefix, maxSerialPrefix)
-	case c.RootKey+c.CAKey != "" && !c.Operator:
-		return errors.New("--root-key and --ca-key are for an operator; add --operator")
+	case (c.RootKey+c.CAKey != "" || c.Chain != nil) && !c.Operator:
+		return errors.New("--root-key, --ca-key and --chain are for an operator; add --operator")
+	case c.Chain != nil && c.RootKey != "":
+		return errors.New("an existing CA needs no root key; leave out --root-key")
+	case c.Chain != nil && c.CAKey == "" && c.CASigner == nil:
+		return errors.New("--chain needs the issuing CA's key; add --ca-key")
 	}
 	return nil
 }
@@ -152,6 +170,7 @@ func (c *Created) createNode(dir string) error {
 		DNS:          c.DNS,
 		Operator:     c.Operator,
 		SerialPrefix: c.SerialPrefix,
+		LegacyRSA:    c.NeedsLegacyRSA(),
 		Keys:         keys,
 	}, now)
 	if err != nil {
@@ -200,7 +219,7 @@ func (c *Created) createService(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	adminAddress := c.at(loopback, adminPort)
-	service, adminFile, err := operator.SetUp(ctx, operator.InitConfig{
+	ic := operator.InitConfig{
 		Dir:          dir,
 		State:        StateDir,
 		Organisation: c.Organisation,
@@ -213,22 +232,34 @@ func (c *Created) createService(ctx context.Context, dir string) (err error) {
 		RootKey:      cmp.Or(c.RootKey, in(dir, RootKey)),
 		CAKey:        c.CAKey,
 		Now:          member.Clock,
-	})
-	if err != nil {
+	}
+	if err := c.copyExistingCA(dir, &ic); err != nil {
 		return err
 	}
-	rootCRL, err := os.ReadFile(service.StatePath(operator.RootCRLName))
+	service, adminFile, err := operator.SetUp(ctx, ic)
 	if err != nil {
 		return err
 	}
 	err = errors.Join(
-		bootstrap.ReplaceFile(in(dir, RootCRL), rootCRL),
+		c.copyRootCRL(dir, service),
 		adminFile.Write(in(dir, AdminFile)),
 		c.addCredential(ctx, service))
 	if err != nil {
 		return err
 	}
 	return c.addService(*service)
+}
+
+// copyRootCRL puts the first CRL of a new root beside the root's key.
+func (c *Created) copyRootCRL(dir string, service *operator.Config) error {
+	if c.Chain != nil {
+		return nil
+	}
+	list, err := os.ReadFile(service.StatePath(operator.RootCRLName))
+	if err != nil {
+		return err
+	}
+	return bootstrap.ReplaceFile(in(dir, RootCRL), list)
 }
 
 // startTemporaryNode starts a staged node on a free port, without its peer port and its console.

@@ -2,6 +2,7 @@ package installation_test
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -53,6 +54,9 @@ func TestCreateRefuses(t *testing.T) {
 		"add --vendor":             func(c *config) { c.SerialPrefix = "A-" },
 		`--serial-prefix "A B"`:    func(c *config) { c.Vendor, c.SerialPrefix = true, "A B" },
 		"add --operator":           func(c *config) { c.Vendor, c.CAKey = true, "ca.key" },
+		"add --ca-key":             func(c *config) { c.Chain = []*x509.Certificate{{}} },
+		"leave out --root-key":     func(c *config) { c.Chain, c.RootKey = []*x509.Certificate{{}}, "root.key" },
+		"libkmsp11.so":             func(c *config) { c.Chain, c.CAKey = []*x509.Certificate{{}}, "cloudkms:projects/p" },
 		"out of range":             func(c *config) { c.Port = 65530 },
 		"is not free": func(c *config) {
 			l := testkit.Must(net.Listen("tcp", fmt.Sprint("127.0.0.1:", c.Port+3)))

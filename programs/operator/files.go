@@ -18,6 +18,7 @@ const (
 	RootName      = "root.pem"
 	RootCRLName   = "root.crl"
 	ChainName     = "chain.pem"
+	CAKeyName     = "ca.key"
 	CSRName       = "ca.csr"
 )
 

@@ -112,9 +112,9 @@ func (in *initializer) createCA(ctx context.Context) error {
 			return err
 		}
 	}
-	caKey, err := in.key(in.cfg.CA.Key)
+	caKey, err := in.issuingKey()
 	if err != nil {
-		return err
+		return input.Usage(err)
 	}
 	chain, err := in.chain(caKey)
 	if err != nil {
@@ -195,7 +195,7 @@ func beginInit(ctx context.Context, ic InitConfig) (*initializer, error) {
 		},
 		CA: CAConfig{
 			Chain:     state(ChainName),
-			Key:       cmp.Or(ic.CAKey, state("ca.key")),
+			Key:       cmp.Or(ic.CAKey, state(CAKeyName)),
 			Country:   ic.Country,
 			CRLShards: defaultShards,
 		},
@@ -236,6 +236,17 @@ func (in *initializer) key(name string) (crypto.Signer, error) {
 		return nil, err
 	}
 	return EnsureKey(in.cfg.Path(name))
+}
+
+// issuingKey opens the issuing CA's key. It generates none for a given chain, which a new key could not match.
+func (in *initializer) issuingKey() (crypto.Signer, error) {
+	if in.Chain == "" {
+		return in.key(in.cfg.CA.Key)
+	}
+	if err := os.MkdirAll(in.Dir, 0o700); err != nil {
+		return nil, err
+	}
+	return keystore.Open(in.cfg.Path(in.cfg.CA.Key))
 }
 
 // EnsureKey opens a key by its path or KMS URI, and generates a P-256 key if it does not exist.

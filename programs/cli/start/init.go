@@ -18,6 +18,7 @@ import (
 // NewInit returns the command "init".
 func NewInit() *cobra.Command {
 	var cfg installation.CreateConfig
+	var chain string
 	cmd := &cobra.Command{
 		Use:   "init DIR --dns SUFFIX --host NAME [--vendor [--operator]]",
 		Short: "Set up Quorate for one organisation",
@@ -26,6 +27,9 @@ next commands. An operator gets a CA with ACME, CMP, EST, SCEP, OCSP and login. 
 it publishes its devices. At a terminal, the command asks for what is missing.
 
 Every certificate names --host for OCSP and CRLs, so choose a name that will last.
+
+To keep a CA that you have, give its certificates as --chain and its key as --ca-key. The command needs no root key,
+and asks for the passphrase of an encrypted key. See docs/guides/operator/moving.md.
 
 The command saves a context with the trust policy and the admin file, so that other commands need no flags. It changes
 no earlier context. DIR/offline has the keys that the daemon does not need. See docs/guides/start.md.`,
@@ -43,7 +47,13 @@ no earlier context. DIR/offline has the keys that the daemon does not need. See 
 	f.IntVar(&cfg.Port, "port", 0, "first of ten ports; default: 8440, or the next ten that are free")
 	f.StringVar(&cfg.RootKey, "root-key", "", "key of the root CA, as a file or a KMS URI; default: in DIR/offline")
 	f.StringVar(&cfg.CAKey, "ca-key", "", "key of the issuing CA, as a file or a KMS URI; default: in DIR/state")
-	return cli.Command(cmd, func(cmd *cobra.Command, args []string) (*result, error) {
+	f.StringVar(&chain, "chain", "", "PEM file with an existing issuing CA, followed by its issuers up to the root")
+	return cli.Command(cmd, func(cmd *cobra.Command, args []string) (_ *result, err error) {
+		if chain != "" {
+			if cfg.Chain, err = input.ReadChain(chain); err != nil {
+				return nil, input.Usage(err)
+			}
+		}
 		if len(args) > 0 {
 			cfg.Dir = args[0]
 		}

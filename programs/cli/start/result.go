@@ -194,6 +194,12 @@ func (r *result) notes() (lines []string) {
 	if !c.Operator {
 		return lines
 	}
+	if c.CopiedKey {
+		add("The issuing CA's key is now also in %s, without a passphrase.", r.path(installation.CAKeyFile))
+	}
+	if c.NeedsLegacyRSA() {
+		add("The issuing CA's RSA key has fewer than 3072 bits, so %s has the grant legacy_rsa.", r.Organisation)
+	}
 	if r.elsewhere {
 		add("%s does not lead to this machine yet, so the lines below use localhost.", c.Host)
 		add("Other machines need %s to enrol, and to check certificates by OCSP and CRLs.", c.Host)

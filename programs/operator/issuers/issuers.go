@@ -270,6 +270,9 @@ func (s *Set) build(issuers []issuerRow, roots []rootRow, now time.Time) (state 
 		if i.Chain, _ = x509.ParseCertificates(row.chain); len(i.Chain) == 0 || state.Root(i.rootID()) == nil {
 			return nil, errors.New("a chain in the database is damaged")
 		}
+		if i.Chain[0], err = ca.ParseIssuer(i.Chain[0].Raw); err != nil { // crypto/x509 signs no CRL without keyUsage.
+			return nil, err
+		}
 		i.ID, i.notAfter = ca.ID(i.Chain[0]), authority.LastValid(i.Chain, i.Chain[0].NotAfter)
 		if i.Serves(now) {
 			s.open(i)
