@@ -37,6 +37,7 @@ func TestCredentials(t *testing.T) {
 			{"lifecycle", testCredentialLifecycle},
 			{"names", testGrantedNames},
 			{"settings", testCredentialSettings},
+			{"private names", testPrivateNames},
 		} {
 			t.Run(test.name, func(t *testing.T) { f.t = t; test.run(f) })
 		}
@@ -252,7 +253,6 @@ func testCredentialSettings(f *fixture) {
 	}{
 		"names.txt:2": {enroll.CredentialSettings{Policy: foreign}, reason.NameNotAllowed},
 		"devices":     {allow("*.acme-cells.devices.op-one.example"), reason.NameNotAllowed},
-		"DNS name":    {allow("10.0.0.1"), reason.NameNotAllowed},
 		"grants no name": {enroll.CredentialSettings{Policy: enroll.Rules(enroll.Deny, "a.op-one.example")},
 			reason.CredentialSettingsInvalid},
 		"uses": {enroll.CredentialSettings{Policy: settings.Policy, Uses: -1},

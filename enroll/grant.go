@@ -185,7 +185,7 @@ func (n Names) checkForm() error {
 		return reason.New(reason.NameNotAllowed, "a certificate holds at most %d names", authority.MaxDNSNames)
 	}
 	for _, name := range n.DNS {
-		if !isHostName(strings.TrimPrefix(strings.ToLower(name), "*.")) {
+		if !isNameOrPattern(strings.ToLower(name)) {
 			return reason.New(reason.NameNotAllowed, "%.255q is not a host name", name)
 		}
 	}
@@ -216,10 +216,12 @@ func (n *Names) add(name string) {
 }
 
 // implied returns the names of a request that has no DNS name. It adds the common name if that is a host name or an IP
-// address. Unless it is a host name, it also adds every name that the policy allows exactly.
+// address. Unless it is a host name, it also adds every name that the policy allows exactly. A common name of one label
+// counts as a host name only if the policy lists it.
 func (c *Credential) implied(asked Names, commonName string) Names {
 	commonName, asked.IP = canonicalName(commonName), slices.Clone(asked.IP)
-	if _, err := netip.ParseAddr(commonName); err == nil || isHostName(strings.TrimPrefix(commonName, "*.")) {
+	isHost := isNameOrPattern(commonName) && (strings.Contains(commonName, ".") || c.Policy.lists(commonName))
+	if _, err := netip.ParseAddr(commonName); err == nil || isHost {
 		asked.add(commonName)
 	}
 	if len(asked.DNS) > 0 {

@@ -74,6 +74,9 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c := req.Client; c != nil && c.Certificate != nil && authority.IsChallengeOnly(c.Certificate) {
+		o.request.ChallengeOnly = true // A renewal proves no more than the certificate that it renews.
+	}
 	o.template, o.request.PublicKey = o.request.Program.Name, req.PublicKey
 	if err := o.shorten(req.NotAfter, s.cfg.Now()); err != nil {
 		return nil, err

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/ledger"
@@ -27,33 +29,53 @@ type namespaceCache struct {
 
 // zoneLists is the result of one read of the namespaces.
 type zoneLists struct {
-	lists  [][]string // as several nodes report them, because a node can leave a namespace out
-	loaded time.Time  // by the service's clock
-	began  time.Time  // by the monotonic clock
+	lists  []zones   // as several nodes report them, because a node can leave a namespace out
+	loaded time.Time // by the service's clock
+	began  time.Time // by the monotonic clock
 }
 
-// checkOwned checks that the CA covers the names. Before it refuses one, it reads the namespaces again, so that a new
-// namespace can be used at once.
-func (s *Service) checkOwned(ctx context.Context, names ...string) error {
-	asked := time.Now()
+// zones are the DNS domains of all active namespaces, as one node reports them.
+type zones struct {
+	ours   []string // those that the CA covers
+	others []string
+}
+
+// checkHost checks that the CA covers a name. If listed is set, it also accepts a private name that has no owner.
+// Before it refuses a name, it reads the namespaces again, so that a new namespace can be used at once.
+func (s *Service) checkHost(ctx context.Context, name string, listed bool) error {
+	asked, allows := time.Now(), func(z zones) bool { return z.check(name, listed) == nil }
 	lists, err := s.zones(ctx, time.Time{})
-	if err == nil && firstOutside(lists, names) >= 0 {
+	if err == nil && !slices.ContainsFunc(lists, allows) {
 		lists, err = s.zones(ctx, asked)
 	}
 	if err != nil {
 		return unavailable(err)
 	}
-	if i := firstOutside(lists, names); i >= 0 {
-		return reason.New(reason.NameNotAllowed, "%s is outside the namespaces of this operator's CA", names[i])
+	if slices.ContainsFunc(lists, allows) {
+		return nil
 	}
-	return nil
+	return lists[0].check(name, listed)
 }
 
-// firstOutside returns the position of the first name that lies in no list of zones, or -1.
-func firstOutside(lists [][]string, names []string) int {
-	return slices.IndexFunc(names, func(name string) bool {
-		return !slices.ContainsFunc(lists, func(zones []string) bool { return owns(zones, name) })
-	})
+// check is checkHost for one node's report. The ledger applies the same rules.
+func (z zones) check(name string, listed bool) error {
+	switch {
+	case owns(z.ours, name):
+		return nil
+	case !profile.PrivateName(name):
+		return reason.New(reason.NameNotAllowed, "%s is outside the namespaces of this operator's CA", name)
+	case !listed:
+		return reason.New(reason.NameNotAllowed,
+			"%s is outside the namespaces of this operator's CA; only a credential can grant a private name", name)
+	}
+	parent, isWildcard := strings.CutPrefix(name, "*.")
+	for _, zone := range z.others {
+		if ledger.WithinDNS(name, zone) || isWildcard && ledger.WithinDNS(zone, parent) {
+			return reason.New(reason.NameNotAllowed,
+				"%s overlaps the namespace %s, which this operator's CA does not have", name, zone)
+		}
+	}
+	return nil
 }
 
 // owns reports whether a name lies in one of the zones.
@@ -63,7 +85,7 @@ func owns(zones []string, name string) bool {
 
 // zones returns the list of zones from each source that has one, as read after a moment. It fails if none has. Callers
 // that wait together share one read, and reads are namespacePause apart, so refused names cannot flood the nodes.
-func (s *Service) zones(ctx context.Context, moment time.Time) ([][]string, error) {
+func (s *Service) zones(ctx context.Context, moment time.Time) ([]zones, error) {
 	c := &s.names
 	usable := func(z *zoneLists) bool {
 		return z != nil && s.cfg.Now().Sub(z.loaded) < namespaceLifetime && !z.began.Before(moment)
@@ -86,45 +108,52 @@ func (s *Service) zones(ctx context.Context, moment time.Time) ([][]string, erro
 	}
 	began := time.Now()
 	sources := s.cfg.Ledger.Sources()
-	lists, errs := make([][]string, len(sources)), make([]error, len(sources))
+	lists, errs := make([]zones, len(sources)), make([]error, len(sources))
 	var wg sync.WaitGroup
 	for i, source := range sources {
 		wg.Go(func() { lists[i], errs[i] = s.readZones(ctx, source) })
 	}
 	wg.Wait()
-	if !slices.Contains(errs, nil) {
+	var answers []zones
+	for i, z := range lists {
+		if errs[i] == nil {
+			answers = append(answers, z)
+		}
+	}
+	if len(answers) == 0 {
 		return nil, errs[0]
 	}
-	c.last.Store(&zoneLists{lists, s.cfg.Now(), began})
-	return lists, nil
+	c.last.Store(&zoneLists{answers, s.cfg.Now(), began})
+	return answers, nil
 }
 
-func (s *Service) readZones(ctx context.Context, source *client.Client) ([]string, error) {
+func (s *Service) readZones(ctx context.Context, source *client.Client) (zones, error) {
 	authorities, err := source.Registry().Authorities(ctx)
 	if err != nil {
-		return nil, err
+		return zones{}, err
 	}
 	id := ledger.Sum(s.Chain()[0].Raw)
 	i := slices.IndexFunc(authorities, func(a client.Authority) bool { return a.ID == id })
 	if i < 0 {
-		return nil, errors.New("the issuing CA is not registered; run quorate org ca register")
+		return zones{}, errors.New("the issuing CA is not registered; run quorate org ca register")
 	}
 	all, err := source.Registry().Namespaces(ctx)
 	if err != nil {
-		return nil, err
+		return zones{}, err
 	}
 	return zonesOf(all, s.cfg.Operator, authorities[i].Line()), nil
 }
 
-// zonesOf returns the DNS domains of the operator's namespaces that its CA covers.
-func zonesOf(all []client.Namespace, operator ledger.OrgID, ca *ledger.LineKey) []string {
-	var ours []string
+// zonesOf sorts the DNS domains of all namespaces by whether the operator's CA covers them.
+func zonesOf(all []client.Namespace, operator ledger.OrgID, ca *ledger.LineKey) (z zones) {
 	for _, n := range all {
 		if n.Owner == operator && ca.Covers(n.Type, n.ID) {
-			ours = append(ours, Domains(n)...)
+			z.ours = append(z.ours, Domains(n)...)
+		} else {
+			z.others = append(z.others, Domains(n)...)
 		}
 	}
-	return ours
+	return z
 }
 
 // Domains returns the DNS domains that a namespace covers. Those of a PLMN are defined by 3GPP TS 23.003 clause 28, and

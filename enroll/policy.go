@@ -90,8 +90,10 @@ func (r *Rule) normalize() error {
 	}
 	r.Name = canonicalName(r.Name)
 	switch network, isIP := r.network(); {
-	case !isIP && !isHostName(strings.TrimPrefix(r.Name, "*.")):
+	case !isIP && !isNameOrPattern(r.Name):
 		return fmt.Errorf("%q is not a DNS name, a pattern such as *.example.com, an IP address or a network", r.Name)
+	case r.Action == Challenge && !r.isExact() && anybodyAnswers(r.Name):
+		return fmt.Errorf("any host on the link can pass a challenge for %s; list each name exactly", r.Name)
 	case isIP && r.Action == Challenge:
 		return errors.New("there is no challenge for IP addresses")
 	case isIP && network != network.Masked():
@@ -179,8 +181,15 @@ func canonicalName(name string) string {
 	return strings.ToLower(name)
 }
 
-// isHostName reports whether a name is a DNS name with several labels that cannot be mistaken for an IP address.
-func isHostName(name string) bool {
-	dot := strings.LastIndexByte(name, '.')
-	return profile.ValidDNSName(name) && strings.Trim(name[dot+1:], "0123456789") != ""
+// isNameOrPattern reports whether a text is a host name, or "*." followed by a domain. That domain may have one label
+// only if it is a private suffix, as in "*.internal".
+func isNameOrPattern(text string) bool {
+	host, isPattern := strings.CutPrefix(text, "*.")
+	return profile.ValidHostName(host) && (!isPattern || strings.Contains(host, ".") || profile.PrivateName(text))
+}
+
+// anybodyAnswers reports whether a DNS name is resolved by multicast, so that any host on the link can answer for it.
+// That holds for the domain "local" (RFC 6762) and for names of one label (RFC 4795).
+func anybodyAnswers(name string) bool {
+	return strings.HasSuffix(name, ".local") || !strings.ContainsAny(name, ".:")
 }

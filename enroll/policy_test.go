@@ -15,6 +15,10 @@ func TestPolicy(t *testing.T) {
 		allow www.c.example
 		allow 10.0.0.0/24
 		deny 10.0.0.128/25
+		allow NAS
+		allow *.internal
+		challenge printer.local
+		allow 127.0.0.1
 		allow FD00:0::1`))
 	if err != nil {
 		t.Fatal(err)
@@ -36,6 +40,13 @@ func TestPolicy(t *testing.T) {
 		"10.0.1.1":           Deny,
 		"fd00::1":            Allow,
 		"fd00::2":            Deny,
+		"127.0.0.1":          Allow,
+		"nas":                Allow,
+		"a.nas":              Deny,
+		"db.internal":        Allow,
+		"internal":           Deny,
+		"a.db.internal":      Deny,
+		"printer.local":      Challenge,
 	} {
 		if got := p.decide(name); got != want {
 			t.Errorf("%s: got %s, want %s", name, got, want)
@@ -52,6 +63,7 @@ func TestBadPolicyNamesItsLine(t *testing.T) {
 		"allow", "allow a.example b.example", "permit a.example", "allow *", "allow *.example", "allow a.*.example",
 		"allow a..example", "allow https://a.example", "allow 10.0.0.256", "allow 10.0.0.1/8", "allow 192.0.2.1",
 		"allow 0.0.0.0/0", "challenge 10.0.0.1", "deny bücher.example",
+		"allow *.nas", "allow 1234", "challenge *.local", "challenge *.lab.local",
 	} {
 		_, err := ParsePolicy("names.txt", []byte("allow a.example\n\n"+line))
 		code, _ := reason.CodeOf(err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/ca/authority"
@@ -106,10 +107,12 @@ func (s *Service) checkRequest(ctx context.Context, req authority.Request) (*aut
 	return d, claim, refusedOrUnavailable(s.catalog.CheckFree(ctx, claim))
 }
 
-// checkDraft refuses names outside the operator's namespaces, and the service's own names for a device.
+// checkDraft refuses names outside the operator's namespaces, and the service's own names for a device. A private DNS
+// name needs no namespace if it is in the request, which a credential's policy has allowed. A template cannot add one.
 func (s *Service) checkDraft(ctx context.Context, req authority.Request, d *authority.Draft) error {
-	for _, host := range d.Hosts() {
-		if err := s.checkOwned(ctx, host); err != nil {
+	for i, host := range d.Hosts() {
+		listed := i < len(d.DNSNames) && slices.Contains(req.DNSNames, host)
+		if err := s.checkHost(ctx, host, listed); err != nil {
 			return d.Locate(host, err)
 		}
 	}

@@ -140,6 +140,20 @@ func (e *Effects) append(b []byte) []byte {
 		pairs++
 		b = append(fastcbor.AppendUint(b, 29), fastcbor.True)
 	}
+	if len(e.PrivateNames) > 0 {
+		pairs++
+		b = fastcbor.AppendHead(fastcbor.AppendUint(b, 30), fastcbor.Array, uint64(len(e.PrivateNames)))
+		for _, name := range e.PrivateNames {
+			b = append(fastcbor.AppendHead(b, fastcbor.Text, uint64(len(name))), name...)
+		}
+	}
+	if e.ChallengeOnly {
+		pairs++
+		b = append(fastcbor.AppendUint(b, 31), fastcbor.True)
+	}
+	if pairs >= 24 { // The header would need a second byte. No operation has that many effects.
+		return append(b[:start], Encode(e)...)
+	}
 	b[start] |= pairs
 	return b
 }

@@ -126,6 +126,11 @@ type Effects struct {
 	Serial string `cbor:"28,keyasint,omitempty"`
 	// Foreign is set for a foreign device and for its operator certificates: the device's vendor took no part.
 	Foreign bool `cbor:"29,keyasint,omitempty"`
+	// PrivateNames lists the DNS names of an operator certificate that lie in no namespace, in the certificate's order.
+	// The ledger does not endorse them, even if their namespace is registered later.
+	PrivateNames []string `cbor:"30,keyasint,omitempty"`
+	// ChallengeOnly is set for an operator certificate that has the extension profile.ExtChallengeOnly.
+	ChallengeOnly bool `cbor:"31,keyasint,omitempty"`
 }
 
 // A Run sets the status of Count consecutive log entries, starting at index First.

@@ -48,3 +48,6 @@ const OperatorProfile = 64
 // MaxOperatorCertificates bounds the operator certificates of one device that are neither expired nor revoked. One more
 // revokes the oldest as superseded.
 const MaxOperatorCertificates = 16
+
+// MaxPrivateNames bounds the DNS names of one operator certificate that lie in no namespace.
+const MaxPrivateNames = 100

@@ -231,7 +231,7 @@ func certIDFieldsOf(der, issuer []byte) (*certIDFields, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the CA certificate: %w", err)
 	}
-	cert, err := profile.ParseIssued(der)
+	cert, err := profile.ParseOperator(der) // It accepts all that ParseIssued accepts.
 	if err != nil {
 		return nil, err
 	}

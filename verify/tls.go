@@ -2,6 +2,7 @@ package verify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -66,15 +68,19 @@ type Peers struct {
 	// [Evidence.Verify].
 	Status func(index uint64) (*VerifiedStatus, error)
 
-	// Name is the DNS name that a server's certificate must match. It defaults to tls.Config.ServerName. Set it when
-	// the client connects to an IP address. An address never matches, because the ledger does not endorse addresses.
+	// Name is the DNS name or the IP address that a server's certificate must match. It defaults to
+	// tls.Config.ServerName. Set it when the client connects to an IP address.
 	Name string
+	// Operator optionally is the id of the organisation that must have published a server's certificate. Without it,
+	// an IP address or a private name such as "db.internal" never matches, because any operator can certify those.
+	Operator ledger.OrgID
 }
 
-// A Peer is a TLS peer whose certificate has passed verification. The ledger endorses its DNS names, the hosts of its
-// URIs and its device serial. The issuer alone chose its IP addresses and the rest of its subject.
+// A Peer is a TLS peer whose certificate has passed verification. The ledger endorses Names.Endorsed, the hosts of its
+// URIs and its device serial. The issuer alone chose Names.Private and the rest of its subject.
 type Peer struct {
 	Certificate *x509.Certificate
+	Names       Names // Decide by these, because Certificate.DNSNames mixes endorsed and private names.
 	Published   *Published
 	Status      *VerifiedStatus
 }
@@ -157,17 +163,9 @@ func (p *Peers) verifyPeer(cs *tls.ConnectionState, usage x509.ExtKeyUsage) erro
 		}
 		issuer = cs.PeerCertificates[1].Raw
 	}
-	if usage == x509.ExtKeyUsageServerAuth {
-		name := p.Name
-		if name == "" {
-			name = cs.ServerName
-		}
-		// Any operator can put any private address into a certificate, so only the DNS names identify a server.
-		endorsed := *cert
-		endorsed.IPAddresses = nil
-		if name == "" || endorsed.VerifyHostname(name) != nil {
-			return reason.New(reason.PeerName, "%q", name)
-		}
+	name, isServer := cmp.Or(p.Name, cs.ServerName), usage == x509.ExtKeyUsageServerAuth
+	if isServer && cert.VerifyHostname(name) != nil { // This saves fetching the proofs. Names.Match decides.
+		return reason.New(reason.PeerName, "%q", name)
 	}
 	if err := checkKeyUsage(cert, usage); err != nil {
 		return err
@@ -176,6 +174,14 @@ func (p *Peers) verifyPeer(cs *tls.ConnectionState, usage x509.ExtKeyUsage) erro
 	var err error
 	if peer.Published, peer.Status, err = p.verifyStatus(cert.Raw, issuer, cs.OCSPResponse); err != nil {
 		return err
+	}
+	if peer.Names, err = peer.Published.Names(cert.Raw); err != nil {
+		return err
+	}
+	if isServer {
+		if err := peer.Names.Match(name, p.Operator); err != nil {
+			return err
+		}
 	}
 	if p.Admit != nil {
 		return p.Admit(peer)

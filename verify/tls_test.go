@@ -399,20 +399,6 @@ func TestPeersCheckNameAndUsage(t *testing.T) {
 	}
 }
 
-// TestPeersIgnoreAddresses checks that an IP address does not identify a server, because any operator can certify any
-// private address.
-func TestPeersIgnoreAddresses(t *testing.T) {
-	p := newTLSWorld(t).peers()
-	p.Name = "10.0.0.1"
-	client, err := p.Client(&tls.Config{})
-	testkit.Check(t, err)
-	cert := &x509.Certificate{IPAddresses: []net.IP{net.ParseIP(p.Name)}}
-	if err := client.VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}}); slug(
-		err) != "peer-name" {
-		t.Errorf("got %v, want peer-name", err)
-	}
-}
-
 // TestMutualTLSWithStaples checks that two devices accept each other by their staples alone, and that sessions are not
 // resumed. A client without a certificate is refused by crypto/tls.
 func TestMutualTLSWithStaples(t *testing.T) {

@@ -102,6 +102,7 @@ func effectsSample(der []byte, revoked uint64, owner ledger.OrgID) ledger.Effect
 			Version: 1, Submitter: "op-one", Work: 1, Writes: 1, Result: der, Events: []ledger.CallEvent{{Name: "e"}},
 		},
 		ServiceKey: &h, Unproven: true, Foreign: true, Serial: "ACME-1",
+		PrivateNames: []string{"nas"}, ChallengeOnly: true,
 	}
 }
 

@@ -83,13 +83,17 @@ type Request struct {
 	Inventory map[string]string
 	// IPs are private addresses, for templates other than those of devices.
 	IPs []netip.Addr
-	// DNSNames are lower-case host names outside the device domain, for templates other than those of devices. At least
-	// one is required, except for NF. Only Server allows wildcards, such as "*.example.com".
+	// DNSNames are lower-case host names outside the device domain, for templates other than those of devices. A name
+	// may have one label. Server and Gateway need a name or an address, and SEPP needs a name. Only Server allows
+	// wildcards, such as "*.example.com".
 	DNSNames []string
 	// NFInstanceID is a version 4 UUID in lower case. It is required for NF and SEPP, and is refused for the others.
 	NFInstanceID string
 	// NFTypes are types of network function, such as "AMF". NF needs at least one. SEPP always has just "SEPP".
 	NFTypes []string
+	// ChallengeOnly marks the certificate as one whose holder has only passed ACME challenges. No template can add or
+	// remove the mark. It is refused for devices and network functions.
+	ChallengeOnly bool
 	// NotAfter, if not zero, shortens the certificate's validity.
 	NotAfter time.Time
 }
@@ -212,8 +216,8 @@ func (a *Authority) withURLs(cert *x509.Certificate) *x509.Certificate {
 }
 
 // SignListener signs a TLS server certificate for the service's own listener. The hosts come from its configuration and
-// may be IP addresses or "localhost", which nobody owns on the ledger. The certificate therefore is not meant to be
-// published and names no OCSP responder or CRL, so keep its validity short.
+// may be names and addresses that the ledger would refuse. The certificate therefore is not meant to be published and
+// names no OCSP responder or CRL, so keep its validity short.
 func (a *Authority) SignListener(
 	key crypto.PublicKey, hosts []string, validity time.Duration,
 ) (*x509.Certificate, error) {

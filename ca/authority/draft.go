@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"path"
 	"slices"
@@ -48,13 +49,19 @@ type Draft struct {
 	request  Request
 }
 
-// Hosts returns the DNS names and the hosts of the URIs. The operator must own them all.
+// Hosts returns the DNS names and the hosts of the URIs. The operator must own them all, except private DNS names.
 func (d *Draft) Hosts() []string {
 	hosts := slices.Clone(d.DNSNames)
 	for _, uri := range d.URIs {
 		hosts = append(hosts, uri.Hostname())
 	}
 	return hosts
+}
+
+// hasName reports whether a text is one of the DNS names, or one of the IP addresses in its standard form.
+func (d *Draft) hasName(text string) bool {
+	return slices.Contains(d.DNSNames, text) ||
+		slices.ContainsFunc(d.IPAddresses, func(ip net.IP) bool { return ip.String() == text })
 }
 
 // Locate adds to a refusal the file and line of the template that wrote the given text. It leaves other errors alone.
@@ -100,6 +107,10 @@ func (a *Authority) draft(req Request, key keyData) (*Draft, error) {
 	}
 	if err := cmp.Or(a.checkAlternativeNames(d, req.Template, own), a.checkDraftSubject(d, req.Template)); err != nil {
 		return nil, err
+	}
+	if req.ChallengeOnly {
+		d.ExtraExtensions = append(d.ExtraExtensions, challengeOnlyExtension())
+		return d, nil
 	}
 	if req.Template.isNF() {
 		return d, d.addNFExtensions(req)
@@ -178,6 +189,8 @@ func (a *Authority) data(req Request, own string, key keyData) map[string]any {
 	subject.Country = strings.Fields(country)
 	if i := slices.IndexFunc(dns, func(name string) bool { return len(name) <= maxAttribute }); i >= 0 {
 		subject.CommonName = dns[i]
+	} else if len(dns) == 0 && len(ips) > 0 && !req.Template.isNF() {
+		subject.CommonName = ips[0]
 	}
 	sans := []x509util.SubjectAlternativeName{}
 	for _, name := range dns {
@@ -304,7 +317,7 @@ func (a *Authority) checkAlternativeNames(d *Draft, kind Template, own string) e
 			return d.Locate(name, err)
 		}
 	}
-	if len(d.DNSNames) == 0 && kind != NF {
+	if len(d.DNSNames) == 0 && kind.needsDNSName(len(d.IPAddresses)) {
 		return refuse("the certificate", "needs a DNS name")
 	}
 	return d.Locate(`"dnsNames"`, a.checkDNSNames(kind, d.DNSNames, own))
@@ -324,7 +337,7 @@ func (a *Authority) checkDraftSubject(d *Draft, kind Template) error {
 	case err != nil:
 	case kind.isNF() && (len(s.Country) != 1 || !slices.Equal(s.Organization, []string{a.homeDomain()})):
 		err = fmt.Errorf("a network function needs a country and the organization %s", a.homeDomain())
-	case (strings.Contains(name, ".") || name == "localhost") && !slices.Contains(d.DNSNames, name):
+	case (strings.Contains(name, ".") || name == "localhost") && !d.hasName(name):
 		err = fmt.Errorf("the common name %q looks like a host name, so it must be among the DNS names", name)
 	case name != "" && slices.ContainsFunc(a.cfg.Chain, func(c *x509.Certificate) bool {
 		return strings.EqualFold(c.Subject.CommonName, name)

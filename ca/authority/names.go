@@ -71,6 +71,8 @@ func (a *Authority) CheckNames(req Request) error {
 		return reason.New(reason.TemplateNotAllowed, "template %q needs a home domain, and this CA has none", t)
 	case !t.isNF() && (req.NFInstanceID != "" || len(req.NFTypes) > 0):
 		return reason.New(reason.NameNotAllowed, "template %q has no NF instance id or NF types", t)
+	case req.ChallengeOnly && (t.IsDevice() || t.isNF()):
+		return reason.New(reason.TemplateNotAllowed, "challenges alone cannot give a certificate of the kind %q", t)
 	case t.IsDevice() && len(req.DNSNames)+len(req.IPs) > 0:
 		return reason.New(reason.NameNotAllowed, "a device cannot choose its names")
 	case t.IsDevice():
@@ -78,7 +80,7 @@ func (a *Authority) CheckNames(req Request) error {
 		return err
 	case req.Vendor != "" || req.Serial != "":
 		return reason.New(reason.TemplateNotAllowed, "template %q is not for devices", t)
-	case len(req.DNSNames) == 0 && t != NF:
+	case len(req.DNSNames) == 0 && t.needsDNSName(len(req.IPs)):
 		return reason.New(reason.NameNotAllowed, "template %q needs a DNS name", t)
 	}
 	if i := slices.IndexFunc(req.IPs, func(ip netip.Addr) bool { return !profile.PrivateAddress(ip) }); i >= 0 {
@@ -106,8 +108,10 @@ func (a *Authority) checkDNSNames(t Template, names []string, own string) error 
 	}
 	for i, name := range names {
 		switch host, wildcard := strings.CutPrefix(name, "*."); {
-		case !profile.ValidDNSName(host) || len(name) > 253:
+		case !profile.ValidHostName(host) || len(name) > 253:
 			return reason.New(reason.NameNotAllowed, "%q is not a lower-case host name", name)
+		case wildcard && !strings.Contains(host, "."):
+			return reason.New(reason.NameNotAllowed, "the wildcard %s would cover a whole top-level domain", name)
 		case wildcard && t != Server:
 			return reason.New(reason.NameNotAllowed, "%s is a wildcard, which only the template %q allows",
 				name, Server)

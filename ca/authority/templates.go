@@ -37,6 +37,11 @@ func (t Template) IsDevice() bool { return t == SmallCell || t == IoT }
 
 func (t Template) isNF() bool { return t == NF || t == SEPP }
 
+// needsDNSName reports whether a certificate of this kind must have a DNS name, if it has a number of addresses.
+func (t Template) needsDNSName(addresses int) bool {
+	return t != NF && (addresses == 0 || t != Server && t != Gateway)
+}
+
 // Profile returns the id of the ledger profile that corresponds to the template, or 0 for an unknown template.
 func (t Template) Profile() uint16 {
 	k, ok := t.kind()

@@ -25,6 +25,8 @@ func describe(oid OID) string {
 		"1.3.6.1.5.5.7.1.1":     "authorityInfoAccess",
 		"1.3.6.1.5.5.7.1.34":    "nfTypes",
 		"2.16.840.1.113730.1.1": "nsCertType",
+		"1.3.6.1.4.1.32473.1.2": "zone",
+		"1.3.6.1.4.1.32473.1.3": "challengeOnly",
 
 		"2.5.29.37.0":        "anyExtendedKeyUsage",
 		"1.3.6.1.5.5.7.3.1":  "serverAuth",

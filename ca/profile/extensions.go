@@ -151,11 +151,7 @@ func (c *Certificate) alternativeNames(value *der) {
 		case kind != SANDNS:
 			c.otherNames = append(c.otherNames, otherName{kind, tag, content})
 		case s.lax:
-			if host, ok := canonicalHost(name); !ok {
-				s.fail(reason.DNSName, "%q", name)
-			} else if !slices.Contains(c.DNSNames, host) {
-				c.DNSNames = append(c.DNSNames, host)
-			}
+			c.issuedDNSName(s, name)
 		case !ValidDNSName(name):
 			s.fail(reason.DNSName, "%q", name)
 		default:
@@ -164,4 +160,20 @@ func (c *Certificate) alternativeNames(value *der) {
 		seen[string(whole)] = true
 	}
 	s.close(value)
+}
+
+// issuedDNSName records a dNSName of a certificate that a CA issued, or makes the list fail.
+func (c *Certificate) issuedDNSName(list *der, name string) {
+	host, ok := canonicalHost(name)
+	switch {
+	case ok:
+	case ValidHostName(host): // It has one label.
+		c.onlyForOperators(reason.New(reason.DNSName, "%s: %q", describe(extSAN), name))
+	default:
+		list.fail(reason.DNSName, "%q", name)
+		return
+	}
+	if !slices.Contains(c.DNSNames, host) {
+		c.DNSNames = append(c.DNSNames, host)
+	}
 }

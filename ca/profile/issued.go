@@ -23,10 +23,16 @@ import (
 //
 // ParseIssued does not verify the signature; IssuedBy does. Every error is a *reason.Error. The result aliases raw,
 // which must not change.
-func ParseIssued(raw []byte) (*Certificate, error) { return parse(raw, true) }
+func ParseIssued(raw []byte) (*Certificate, error) {
+	c, err := parse(raw, true)
+	if err == nil && c.notAnIdentity != nil {
+		return nil, c.notAnIdentity
+	}
+	return c, err
+}
 
-// Read reads a certificate that may have been published. It calls ParseIssued if the issuer differs from the subject,
-// and Parse otherwise.
+// Read reads a certificate that may have been published. It is like Parse if the issuer equals the subject. Otherwise
+// it is like ParseIssued, and also accepts the names that only ParseOperator accepts.
 func Read(raw []byte) (*Certificate, error) {
 	tbs := (&der{rest: raw, lax: true}).inside(tagSequence).inside(tagSequence)
 	tbs.optional(tagConstructed) // version
@@ -87,6 +93,8 @@ func (c *Certificate) issuedExtension(oid OID, critical bool, value *der) {
 		c.netscapeCA = value.flags()&caBits != 0
 	case ExtZone:
 		c.zone = value.rest
+	case ExtChallengeOnly:
+		c.challengeOnly = value.rest
 	case extKeyUsage, extEKU, extSAN, extNFTypes:
 		c.extension(oid, critical, value)
 		return
@@ -109,8 +117,8 @@ func skipRest(oid OID, critical bool, value *der) {
 // validates only what it depends on: strong keys, the names, and that the certificate cannot act for its CA.
 func (p *Profile) checkIssued(c *Certificate, now int64, g Grant) error {
 	for _, err := range []*reason.Error{
-		c.strongKeys(g), p.subject(c), p.dates(c, now, false), c.endEntity(), p.issuedPurpose(c), p.issuedNames(c),
-		p.networkFunction(c),
+		c.notAnIdentity, c.strongKeys(g), p.subject(c), p.dates(c, now, false), c.endEntity(), p.issuedPurpose(c),
+		p.issuedNames(c), p.networkFunction(c),
 	} {
 		if err != nil {
 			return err

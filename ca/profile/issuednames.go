@@ -182,9 +182,14 @@ func (c *Certificate) moduleSerial() []byte {
 
 func (c *Certificate) commonNameHosts(names []string) *reason.Error {
 	for _, name := range names {
-		if looksLikeHost(name) && !c.addHost(strings.Trim(name, " ")) {
-			return reason.New(reason.CommonName, "%q names a host that no organisation can own", name)
+		if !looksLikeHost(name) || c.addHost(strings.Trim(name, " ")) {
+			continue
 		}
+		refusal := reason.New(reason.CommonName, "%q names a host that no organisation can own", name)
+		if !c.hasAlternativeName(name) {
+			return refusal
+		}
+		c.onlyForOperators(refusal)
 	}
 	return nil
 }

@@ -16,9 +16,10 @@ const Operator uint16 = 64
 const OperatorName = "operator"
 
 // ParseOperator reads an operator certificate. It is like ParseIssued, but DeviceSerial is only ever the subject's
-// serialNumber attribute.
+// serialNumber attribute. It also accepts a dNSName of one label, and a commonName that repeats such a name or an
+// iPAddress.
 func ParseOperator(raw []byte) (*Certificate, error) {
-	c, err := ParseIssued(raw)
+	c, err := parse(raw, true)
 	if err == nil {
 		c.DeviceSerial, c.serialFromHost = string(c.serial), false
 	}
@@ -35,7 +36,7 @@ func CheckOperator(c *Certificate, blockTime uint64) (*Profile, error) {
 		SigAlgs:      allSigAlgs(),
 		MaxYears:     25,
 		Ahead:        hour,
-		Extensions:   append(usualExtensions(), extAIA, extCRLDP, extPolicies, ExtZone),
+		Extensions:   append(usualExtensions(), extAIA, extCRLDP, extPolicies, ExtZone, ExtChallengeOnly),
 		KeyUsageMust: DigitalSignature,
 		KeyUsageMay:  KeyEncipherment | KeyAgreement,
 		EKUs:         []OID{EKUClientAuth, EKUServerAuth, EKUIPsecIKE, EKUIKEIntermediate},
@@ -54,8 +55,11 @@ func CheckOperator(c *Certificate, blockTime uint64) (*Profile, error) {
 	if slices.Contains(c.Extensions, ExtZone) && c.Zone() == "" {
 		return nil, reason.New(reason.ExtensionForm, "the zone must be a UTF8String with %s", ZoneSyntax)
 	}
+	if err := c.checkChallengeOnly(); err != nil {
+		return nil, err
+	}
 	// Some clients take a commonName for a host name, so it must not be a name whose ownership nobody checks.
-	if name := string(c.common); mayBeHost(name) && !slices.Contains(c.DNSNames, name) {
+	if name := string(c.common); mayBeHost(name) && !c.hasAlternativeName(name) {
 		return nil, reason.New(reason.CommonName, "%q", name)
 	}
 	if err := c.operatorNames(); err != nil {
@@ -65,8 +69,8 @@ func CheckOperator(c *Certificate, blockTime uint64) (*Profile, error) {
 }
 
 // operatorNames checks the alternative names that are not DNS names. No organisation owns an address, so an address
-// must be private, and the certificate must also have a name that its operator owns. A URI must have a host, whose
-// owner the ledger checks. Otherwise a URN or a DID could name another organisation's network function or device.
+// must be private. A URI must have a host, whose owner the ledger checks. Otherwise a URN or a DID could name another
+// organisation's network function or device.
 func (c *Certificate) operatorNames() *reason.Error {
 	var hosts []string
 	for _, n := range c.otherNames {
@@ -88,10 +92,15 @@ func (c *Certificate) operatorNames() *reason.Error {
 			return reason.New(reason.CommonName, "%q", host)
 		}
 	}
-	if len(c.DNSNames) == 0 && !c.isNF() {
+	if len(c.DNSNames) == 0 && !c.isNF() && (c.serial != nil || len(c.Addresses()) == 0) {
 		return reason.New(reason.DNSNameMissing, "")
 	}
 	return nil
+}
+
+// hasAlternativeName reports whether a text is one of the dNSNames, or one of the iPAddresses in its standard form.
+func (c *Certificate) hasAlternativeName(text string) bool {
+	return slices.Contains(c.DNSNames, text) || slices.Contains(c.Addresses(), text)
 }
 
 // Addresses returns the IP addresses among the alternative names, as text. The ledger does not endorse them.
@@ -112,14 +121,6 @@ func (c *Certificate) URIs() (out []string) {
 		}
 	}
 	return out
-}
-
-// PrivateAddress reports whether an operator certificate may have an IP address. It may have those of RFC 1918, the
-// shared address space of RFC 6598, and the unique local addresses of RFC 4193.
-func PrivateAddress(addr netip.Addr) bool {
-	return addr.Zone() == "" &&
-		slices.ContainsFunc([]string{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"},
-			func(prefix string) bool { return netip.MustParsePrefix(prefix).Contains(addr) })
 }
 
 // URIHost returns the host of a URI that an operator certificate may have, or false for any other URI. The form is

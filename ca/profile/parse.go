@@ -55,6 +55,8 @@ type Certificate struct {
 	otherNames       []otherName // SAN entries that are not dNSNames
 	subjectKeyID     []byte
 	authorityKeyID   []byte
+	challengeOnly    []byte        // unparsed value of the extension; nil if absent
+	notAnIdentity    *reason.Error // set if it has a name that only an operator certificate may have
 }
 
 // otherName is an unparsed alternative name other than a dNSName. Profiles that allow its kind parse it.

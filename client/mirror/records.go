@@ -90,12 +90,16 @@ type certificateRecord struct {
 	NotAfter    int64
 	Number      []byte       // the content octets of the serial number
 	CAKey       *ledger.Hash // only in a limited mirror
+
+	PrivateNames  []string
+	ChallengeOnly bool
 }
 
 func newPublication(index uint64, effects *ledger.Effects) publication {
 	origin := *effects
 	origin.Runs, origin.Namespaces, origin.Device, origin.HolderID, origin.Time, origin.Serial = nil, nil,
 		nil, nil, 0, ""
+	origin.PrivateNames = nil
 	return publication{index, ledger.Encode(origin)}
 }
 
@@ -113,6 +117,9 @@ func newCertificateRecord(
 		NotBefore:   cert.NotBefore,
 		NotAfter:    cert.NotAfter,
 		Number:      slices.Clone(cert.Serial),
+
+		PrivateNames:  effects.PrivateNames,
+		ChallengeOnly: effects.ChallengeOnly,
 	}
 	if instance, ok := cert.Instance(); ok {
 		// The ledger ignores the instance id of a device, and the serial of a network function.

@@ -45,6 +45,10 @@ type Certificate struct {
 	Operator string
 	// Zone is the zone to which that operator has assigned the device, such as "cn/beijing". It may be empty.
 	Zone string
+	// PrivateNames has the DNS names that the ledger does not endorse. They identify a host only together with Operator.
+	PrivateNames []string
+	// ChallengeOnly is set if the holder has only passed that operator's ACME challenges, and has shown no credential.
+	ChallengeOnly bool
 	// Profiles has the name of an identity certificate's profile, such as "small-cell", or OperatorProfile for an
 	// operator's own names. A device's operator certificate has the profiles of the device's good identity
 	// certificates. Under an independent activation, it keeps the newest profile from before the activation and gains
@@ -177,6 +181,7 @@ func (s *State) describe(hash ledger.Hash, r *certificateRecord, d *deviceRecord
 	}
 	if r.Profile == ledger.OperatorProfile {
 		c.Operator, c.Profiles, c.Zone = owner, []string{OperatorProfile}, r.Zone
+		c.PrivateNames, c.ChallengeOnly = r.PrivateNames, r.ChallengeOnly
 	} else {
 		c.Vendor, c.Profiles = owner, []string{profileName(r.Profile)}
 	}

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,11 +15,18 @@ import (
 // A name identifies a certificate's holder to a relying party. The migration describes the fields.
 type name struct{ scope, label string }
 
+// The scopes that are not the parent of a DNS name.
+const (
+	scopeAddress    = "IP address"
+	scopeURI        = "URI"
+	scopeCommonName = "common name"
+)
+
 func (n name) String() string {
-	if strings.Contains(n.scope, ".") {
-		return n.label + "." + n.scope
+	if n.scope == scopeAddress || n.scope == scopeURI || n.scope == scopeCommonName {
+		return "the " + n.scope + " " + n.label
 	}
-	return "the " + n.scope + " " + n.label
+	return n.label + "." + n.scope
 }
 
 // A Claim has the names that one certificate would give to its holder. Two devices never share a name, and neither do a
@@ -41,18 +49,19 @@ func (c *Catalog) ClaimOf(req authority.Request, d *authority.Draft) Claim {
 	claim := Claim{holder: holder(req)}
 	own, _ := c.cfg.CA().DeviceName(req.Vendor, req.Serial) // A system has none.
 	for _, host := range d.DNSNames {
+		// A name of one label can become the common name, where it would pass for a device that has the same.
 		if label, parent, _ := strings.Cut(host, "."); host != own {
-			claim.names = append(claim.names, name{parent, label})
+			claim.names = append(claim.names, name{cmp.Or(parent, scopeCommonName), label})
 		}
 	}
 	for _, ip := range d.IPAddresses {
-		claim.names = append(claim.names, name{"IP address", ip.String()})
+		claim.names = append(claim.names, name{scopeAddress, ip.String()})
 	}
 	for _, uri := range d.URIs {
-		claim.names = append(claim.names, name{"URI", uri.String()})
+		claim.names = append(claim.names, name{scopeURI, uri.String()})
 	}
 	if common := d.Subject.CommonName; common != "" && !slices.Contains(d.DNSNames, common) {
-		claim.names = append(claim.names, name{"common name", strings.ToLower(common)})
+		claim.names = append(claim.names, name{scopeCommonName, strings.ToLower(common)})
 	}
 	return claim
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
@@ -40,7 +41,7 @@ func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, er
 	if err != nil {
 		return refuseError(err), nil
 	}
-	namespaces, refusal := s.registry.operatorNames(v.line.Line, prof, cert)
+	namespaces, private, refusal := s.registry.operatorNames(v.line.Line, prof, cert)
 	if refusal != nil {
 		return refuse(refusal), nil
 	}
@@ -63,6 +64,7 @@ func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, er
 	// Admission rules read the effects, so these come first. The signature costs most, so it comes last.
 	v.recordEvidence(e, namespaces)
 	e.Possession, e.Profile, e.ServiceKey = ledger.PossessionAttested, ledger.OperatorProfile, &service
+	e.PrivateNames, e.ChallengeOnly = private, cert.ChallengeOnly()
 	if device != nil {
 		e.Device, e.Foreign = &device.Device, device.Foreign != ""
 	}
@@ -72,14 +74,58 @@ func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, er
 	return v.signed(x, val.facts), nil
 }
 
-// operatorNames returns the namespaces that entitle a CA to the names of an operator certificate. A device's serial
-// belongs to its vendor, so it needs no namespace here.
+// operatorNames returns the namespaces that entitle a CA to the names of an operator certificate, and the private DNS
+// names, which need none. A device's serial belongs to its vendor, so it needs no namespace here.
 func (r *registry) operatorNames(
 	ca *ledger.LineKey, prof *profile.Profile, cert *profile.Certificate,
-) ([]ledger.OrgID, *reason.Error) {
-	names := *cert
-	names.DeviceSerial = ""
-	return r.ownNames(ca, prof, &names)
+) (namespaces []ledger.OrgID, private []string, refusal *reason.Error) {
+	owned := *cert
+	owned.DeviceSerial, owned.DNSNames = "", nil
+	for _, name := range cert.DNSNames {
+		if !r.ownerless(name) {
+			owned.DNSNames = append(owned.DNSNames, name)
+			continue
+		}
+		if private = append(private, name); len(private) > ledger.MaxPrivateNames {
+			return nil, nil, reason.New(reason.NameNotOwned, "more than %d private names", ledger.MaxPrivateNames)
+		}
+		if refusal := r.checkPrivateWildcard(ca, name); refusal != nil {
+			return nil, nil, refusal
+		}
+	}
+	if len(private) > 0 { // The host of a URI needs an owner, and OtherHosts leaves out those that are also dNSNames.
+		for _, uri := range cert.URIs() {
+			if host, ok := profile.URIHost(uri); ok {
+				owned.DNSNames = append(owned.DNSNames, host)
+			}
+		}
+	}
+	namespaces, refusal = r.ownNames(ca, prof, &owned)
+	return namespaces, private, refusal
+}
+
+// ownerless reports whether a DNS name is private and lies in no active namespace.
+func (r *registry) ownerless(name string) bool {
+	if !profile.PrivateName(name) {
+		return false
+	}
+	_, ns := r.dnsNamespace(name)
+	return ns == nil
+}
+
+// checkPrivateWildcard refuses a wildcard above a namespace that the CA does not cover. It does so at any depth,
+// because some software lets a wildcard match several labels.
+func (r *registry) checkPrivateWildcard(ca *ledger.LineKey, name string) *reason.Error {
+	parent, isWildcard := strings.CutPrefix(name, "*.")
+	if !isWildcard {
+		return nil
+	}
+	for _, id := range r.named[nameKey{kind: namespacesBelow, value: parent}] {
+		if ns := r.namespaces[id]; ns.Owner != ca.Owner || !ca.Covers(ns.Type, id) {
+			return reason.New(reason.NameNotOwned, "%q would cover the namespace %q", name, ns.Value)
+		}
+	}
+	return nil
 }
 
 // enrolled returns the device that an operator certificate is for, or nil if it is for the operator's own names. The
@@ -108,7 +154,7 @@ func enrolled(
 		code = reason.DeviceRetired
 	case k.Holder() != operator:
 		code = reason.NotTheHolder
-	case k.DeviceWith(cert.DeviceSerial) != k.Device:
+	case k.DeviceWith(cert.DeviceSerial) != k.Device || cert.ChallengeOnly():
 		code = reason.NotTheDevice
 	case identity != nil:
 		code = identity.Code

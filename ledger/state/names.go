@@ -1,9 +1,11 @@
 package state
 
 import (
+	"math"
 	"slices"
 	"strings"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 )
@@ -18,12 +20,21 @@ type nameKey struct {
 	owner ledger.OrgID
 }
 
+// namespacesBelow is the kind of a nameKey that lists the DNS namespaces below a private domain.
+const namespacesBelow = math.MaxUint64
+
 // nameKeys returns the keys under which the index lists a namespace.
 func nameKeys(n *ledger.Namespace) []nameKey {
 	keys := []nameKey{{kind: n.Type, value: n.Value}}
 	switch n.Type {
 	case ledger.NamespaceSerial, ledger.NamespaceHardware:
 		keys = append(keys, nameKey{kind: n.Type, owner: n.Owner})
+	case ledger.NamespaceDNS:
+		_, parent, _ := strings.Cut(n.Value, ".")
+		for strings.Contains(parent, ".") && profile.PrivateName(parent) {
+			keys = append(keys, nameKey{kind: namespacesBelow, value: parent})
+			_, parent, _ = strings.Cut(parent, ".")
+		}
 	case ledger.NamespacePLMN:
 		for _, domain := range plmnDomains(n.Value) {
 			keys = append(keys, nameKey{kind: ledger.NamespaceDNS, value: domain})

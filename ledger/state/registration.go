@@ -114,6 +114,9 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 		// have other names too; see ambiguousOwner.
 		return nil
 	case ledger.NamespaceDNS:
+		if slices.Contains(profile.PrivateSuffixes(), n.Value) {
+			return reason.New(reason.NamespaceReserved, "every operator may use %q; register a domain below it", n.Value)
+		}
 		for _, s := range reservedSuffixes {
 			if ledger.Overlap(n.Type, n.Value, s) {
 				return reason.New(reason.NamespaceReserved, "%q", n.Value)

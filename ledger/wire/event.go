@@ -70,6 +70,10 @@ type Publication struct {
 	Transaction     uint64    `json:"transaction"`
 	// Foreign is set for a foreign device and for its operator certificates: the device's vendor took no part.
 	Foreign bool `json:"foreign,omitempty"`
+	// PrivateNames lists the DNS names of an operator certificate that have no owner. The ledger does not endorse them.
+	PrivateNames []string `json:"private_names,omitempty"`
+	// ChallengeOnly is set for an operator certificate whose holder has only passed ACME challenges.
+	ChallengeOnly bool `json:"challenge_only,omitempty"`
 	// ForeignDevice is set if the entry publishes a foreign device. Certificate is then empty.
 	ForeignDevice *ForeignDevice `json:"foreign_device,omitempty"`
 }
@@ -326,6 +330,8 @@ func describePublication(p *ledger.Publish, op *ledger.OpEntry) *Publication {
 		Time:            JSONTime(e.Time),
 		Transaction:     op.Tx,
 		Foreign:         e.Foreign,
+		PrivateNames:    e.PrivateNames,
+		ChallengeOnly:   e.ChallengeOnly,
 	}
 	if e.Owner != nil {
 		out.Owner = e.Owner.String()
