@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/node/final"
 )
 
 // A failure holds the first error that stopped a node. It is safe for concurrent use.
@@ -42,10 +41,10 @@ func (f *failure) wait(ctx context.Context) error {
 	}
 }
 
-// awaitReady waits for the first checkpoint of a store, unless the node fails or its tasks are stopped.
-func awaitReady(ctx context.Context, store *final.Store, f *failure, t *tasks) error {
+// awaitSignal waits until a channel is closed, unless the node fails or its tasks are stopped.
+func awaitSignal(ctx context.Context, signal <-chan struct{}, f *failure, t *tasks) error {
 	select {
-	case <-store.Ready():
+	case <-signal:
 		return nil
 	case <-f.broken.Done():
 		return f.cause()

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/node/pending"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
@@ -101,9 +102,25 @@ func (m *Member) onTick() {
 	}
 }
 
-// Ready waits until the node can answer readers, which requires a checkpoint that a quorum has cosigned.
+// Ready waits until the node can answer readers, which requires a checkpoint that a quorum has cosigned. A sole member
+// that was restored also waits for the first block of its new log. Until then its newest block is older than those
+// that were lost, so whatever readers date by it, such as the number of a CRL, would go back.
 func (m *Member) Ready(ctx context.Context) error {
-	return awaitReady(ctx, m.store, m.failure, m.tasks)
+	for next := m.store.Ready(); ; {
+		if err := awaitSignal(ctx, next, m.failure, m.tasks); err != nil {
+			return err
+		}
+		next = m.store.Changed()
+		v, err := m.store.Acquire()
+		if err != nil {
+			return err
+		}
+		log := tlog.Checkpoint{Origin: v.Head.Origin}.Log()
+		v.Release()
+		if log >= m.continued.Log || len(m.roster.others()) > 0 {
+			return nil
+		}
+	}
 }
 
 // Failure waits until the node has failed and returns the cause, or returns nil if ctx ends first. A failed node serves

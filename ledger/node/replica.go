@@ -97,7 +97,7 @@ func (r *Replica) Close() error {
 
 // Ready waits until the replica has a checkpoint to serve.
 func (r *Replica) Ready(ctx context.Context) error {
-	return awaitReady(ctx, r.store, r.failure, r.tasks)
+	return awaitSignal(ctx, r.store.Ready(), r.failure, r.tasks)
 }
 
 // Failure waits until a write has failed and returns its error, or returns nil if ctx ends first.
