@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
@@ -60,7 +61,7 @@ const (
 		"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 )
 
-//go:embed assets templates zh.json
+//go:embed assets page.html
 var files embed.FS
 
 type console struct {
@@ -68,7 +69,7 @@ type console struct {
 	base      string // the path of the overview, without the final slash
 	mux       *http.ServeMux
 	templates *template.Template
-	chinese   map[string]string
+	catalogue view.Catalogue
 }
 
 // New returns the handler for all paths below the channel's console. It also serves the overview at "/" and at Prefix.
@@ -77,8 +78,8 @@ func New(cfg Config) http.Handler {
 		Config:    cfg,
 		base:      Prefix + "/" + cfg.Channel,
 		mux:       http.NewServeMux(),
-		chinese:   readCatalogue("zh.json"),
-		templates: template.Must(template.ParseFS(files, "templates/*.html")),
+		catalogue: view.NewCatalogue(),
+		templates: view.Templates(files, "page.html"),
 	}
 	for path, build := range map[string]func(*request) error{
 		"/{$}":                                  overviewPage,
@@ -126,6 +127,9 @@ func (c *console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func serveAsset(w http.ResponseWriter, r *http.Request) {
 	data, err := files.ReadFile("assets/" + r.PathValue("name"))
+	if err != nil {
+		data, err = view.Asset(r.PathValue("name"))
+	}
 	if err != nil {
 		problem.Write(w, reason.New(reason.NotFound, ""))
 		return
@@ -232,9 +236,9 @@ func (r *request) showRefusal(e *reason.Error) int {
 	case status < http.StatusInternalServerError:
 		title, lead = "The request is not valid", "Correct it and try again."
 	}
-	r.content = content{Title: r.T(title), Lead: r.T(lead), Problem: e.Code.String()}
+	r.Content = view.Content{Title: r.T(title), Lead: r.T(lead), Problem: e.Code.String()}
 	if e.Detail != "" {
-		r.Problem += ": " + clean(e.Detail)
+		r.Problem += ": " + view.Clean(e.Detail)
 	}
 	return status
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/contract"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -19,31 +20,32 @@ const (
 	argumentPrefix = "arg."
 )
 
-func (r *request) contractBadge(c *record.Contract) cell {
+func (r *request) contractBadge(c *record.Contract) view.Cell {
 	if c.Paused {
-		return r.badge("paused")
+		return r.Status("paused")
 	}
-	return r.badge("active")
+	return r.Status("active")
 }
 
 func contractsPage(r *request) error {
 	r.Title, r.Lead = r.T("Contracts"),
 		r.T("Contracts are programs that the members have approved, and that every member runs.")
-	s := r.table("", "", "Name", "Status", "Version", "Description")
-	listRecords(r, s, record.KindContract, "after", func(_ []byte, c *record.Contract) []cell {
+	s := r.Table("", "", "Name", "Status", "Version", "Description")
+	listRecords(r, s, record.KindContract, "after", func(_ []byte, c *record.Contract) []view.Cell {
 		var summary string
 		if d, err := r.c.Contracts.Declaration(r.ctx, c.Name); err == nil { // The contract's own page shows an error.
 			summary, _, _ = strings.Cut(d.Doc, "\n\n")
 		}
-		return []cell{
-			mono(c.Name).to(r.path.contract(c.Name)), r.contractBadge(c), number(c.Version), text(paragraph(summary)),
+		return []view.Cell{
+			view.Mono(c.Name).To(r.path.contract(c.Name)), r.contractBadge(c), view.Number(c.Version),
+			view.Text(paragraph(summary)),
 		}
 	})
 	return nil
 }
 
 // paragraph removes the line breaks from a docstring.
-func paragraph(doc string) string { return clean(strings.Join(strings.Fields(doc), " ")) }
+func paragraph(doc string) string { return view.Clean(strings.Join(strings.Fields(doc), " ")) }
 
 // readContract returns the contract in the URL's path.
 func (r *request) readContract() (*record.Contract, *contract.Declaration, error) {
@@ -64,13 +66,13 @@ func contractPage(r *request) error {
 		return err
 	}
 	r.Kind, r.Title, r.Badge, r.Lead = r.T("Contract"), c.Name, r.contractBadge(c), paragraph(d.Doc)
-	s := r.add("Deployment", "")
-	r.fact(s, "Version", number(c.Version))
-	r.fact(s, "Log index", r.entryLink(c.LogIndex))
+	s := r.Add("Deployment", "")
+	r.Fact(s, "Version", view.Number(c.Version))
+	r.Fact(s, "Log index", r.entryLink(c.LogIndex))
 	if parameters, err := contract.EncodedToJSON(c.Parameters); err == nil && string(parameters) != "{}" {
-		r.fact(s, "Parameters", mono(string(parameters)))
+		r.Fact(s, "Parameters", view.Mono(string(parameters)))
 	}
-	r.fact(s, "SHA-256", mono(hexOf(c.Code)))
+	r.Fact(s, "SHA-256", view.Mono(hexOf(c.Code)))
 	for i, q := range d.Queries {
 		class := "half"
 		if i%2 == 0 && i == len(d.Queries)-1 {
@@ -78,24 +80,24 @@ func contractPage(r *request) error {
 		}
 		r.queryForm(c.Name, &q, class)
 	}
-	commands := r.table("Commands", "", "Command", "Arguments", "Description")
+	commands := r.Table("Commands", "", "Command", "Arguments", "Description")
 	for _, f := range d.Commands {
 		var arguments []string
 		for _, a := range f.Arguments {
 			arguments = append(arguments, a.Name+": "+a.Type.String())
 		}
-		commands.row(mono(f.Name), mono(strings.Join(arguments, "\n")), text(paragraph(f.Doc)))
+		commands.Row(view.Mono(f.Name), view.Mono(strings.Join(arguments, "\n")), view.Text(paragraph(f.Doc)))
 	}
 	r.callTable(c.Name)
 	source, err := record.ReadSource(r.read.get, c.Parts)
-	r.add("Source", "numbered").Code = lines(string(source))
+	r.Add("Source", "numbered").Code = view.Lines(string(source))
 	return err
 }
 
 func (r *request) callTable(name string) {
 	entries, err := r.c.Index.Entries(r.ctx, index.CallsOf(name), r.before(), callRows+1)
 	r.ok(err)
-	s := r.table("Recent calls", "", "Command", "Arguments", "Submitted by", "Business id", "Block time", "Log index")
+	s := r.Table("Recent calls", "", "Command", "Arguments", "Submitted by", "Business id", "Block time", "Log index")
 	if len(entries) > callRows {
 		entries = entries[:callRows]
 		r.more(s, "before", strconv.FormatUint(entries[callRows-1], 10))
@@ -103,25 +105,26 @@ func (r *request) callTable(name string) {
 	for _, at := range entries {
 		if call := r.read.entry(at).Call; call != nil {
 			link := r.entryLink(at)
-			s.row(mono(call.Command).to(link.Link), mono(r.arguments(call)), text(call.Submitter), mono(call.Business),
-				timestamp(call.Time), link)
+			s.Row(view.Mono(call.Command).To(link.Link), view.Mono(r.arguments(call)),
+				view.Text(call.Submitter), view.Mono(call.Business),
+				view.Timestamp(call.Time), link)
 		}
 	}
 }
 
 // queryForm adds the form of a query, with one field for each declared argument.
 func (r *request) queryForm(name string, q *contract.Function, class string) {
-	s := r.add("", class)
+	s := r.Add("", class)
 	s.Title, s.Note = r.T("Query %s", q.Name), paragraph(q.Doc)
-	s.Form = &form{Action: r.path.contract(name) + "/queries/" + url.PathEscape(q.Name), Submit: r.T("Run")}
+	s.Form = &view.Form{Action: r.path.contract(name) + "/queries/" + url.PathEscape(q.Name), Submit: r.T("Run")}
 	for _, a := range q.Arguments {
-		f := field{Name: argumentPrefix + a.Name, Label: a.Name, Type: "text", Placeholder: a.Type.String(),
+		f := view.Field{Name: argumentPrefix + a.Name, Label: a.Name, Type: "text", Placeholder: a.Type.String(),
 			Value: r.http.Form.Get(argumentPrefix + a.Name), Required: !a.Optional && !acceptsEmpty(a.Type)}
 		if a.Optional {
 			f.Label = r.T("%s (optional)", a.Name)
 		}
 		if a.Type.Kind == "bool" {
-			f.Options = []option{{"", ""}, {"true", "true"}, {"false", "false"}}
+			f.Options = []view.Option{{"", ""}, {"true", "true"}, {"false", "false"}}
 		}
 		s.Form.Fields = append(s.Form.Fields, f)
 	}
@@ -144,10 +147,10 @@ func queryPage(r *request) error {
 	}
 	r.Kind, r.Title = r.T("Contract"), c.Name
 	r.queryForm(c.Name, q, "")
-	r.Sections[0].Links = []cell{text(r.T("Back to the contract")).to(r.path.contract(c.Name))}
+	r.Sections[0].Links = []view.Cell{view.Text(r.T("Back to the contract")).To(r.path.contract(c.Name))}
 	result, next, err := r.runQuery(c.Name, q)
 	if _, refused := reason.CodeOf(err); refused && r.ctx.Err() == nil {
-		r.Problem = clean(err.Error())
+		r.Problem = view.Clean(err.Error())
 		return nil
 	}
 	if err != nil {
@@ -157,9 +160,9 @@ func queryPage(r *request) error {
 	if err != nil {
 		return err
 	}
-	s := r.add("Result", "")
+	s := r.Add("Result", "")
 	s.Note, s.Code = r.T("This node ran the query. The result has no proof."),
-		lines(r.formatJSON(r.decodeJSON(encoded), "  "))
+		view.Lines(r.formatJSON(r.decodeJSON(encoded), "  "))
 	if next != "" {
 		r.more(s, "after", next)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -170,29 +171,29 @@ func (r *request) deviceSummary(d *device) {
 	newest := d.current[0]
 	serial, instance := index.Serial(newest.Certificate, &newest.entry.effects)
 	status = status.At(r.now.Unix(), expires)
-	r.Kind, r.Title, r.Badge = r.T("Device"), clean(serial), r.badge(string(status))
+	r.Kind, r.Title, r.Badge = r.T("Device"), view.Clean(serial), r.Status(string(status))
 	r.alert("This device is %s", status, d.current...)
 
-	s := r.add("Summary", "wide")
-	r.fact(s, "Owner", r.orgLink(d.Owner))
-	r.fact(s, "Holder", r.orgLink(d.Holder()))
+	s := r.Add("Summary", "wide")
+	r.Fact(s, "Owner", r.orgLink(d.Owner))
+	r.Fact(s, "Holder", r.orgLink(d.Holder()))
 	if f := newest.entry.Publication.ForeignDevice; f != nil {
-		r.fact(s, "Vendor", text(r.T(vendorAbsent)))
-		r.fact(s, "Vendor's certificate (SHA-256)", mono(f.Certificate))
-		r.fact(s, "Vendor's CA (SHA-256)", mono(f.CA))
+		r.Fact(s, "Vendor", view.Text(r.T(vendorAbsent)))
+		r.Fact(s, "Vendor's certificate (SHA-256)", view.Mono(f.Certificate))
+		r.Fact(s, "Vendor's CA (SHA-256)", view.Mono(f.CA))
 	} else if d.Independent() {
-		r.fact(s, "Activation", r.badge(d.Activation.Status.String()).noting(r.T("%s, independent of the vendor",
+		r.Fact(s, "Activation", r.Status(d.Activation.Status.String()).Noting(r.T("%s, independent of the vendor",
 			r.read.orgName(d.Activation.By))))
 	} else if d.Activation != nil {
-		r.fact(s, "Activation", r.badge(d.Activation.Status.String()).noting(r.read.orgName(d.Activation.By)))
+		r.Fact(s, "Activation", r.Status(d.Activation.Status.String()).Noting(r.read.orgName(d.Activation.By)))
 	} else {
-		r.fact(s, "Activation", text(r.T("not activated")))
+		r.Fact(s, "Activation", view.Text(r.T("not activated")))
 	}
-	r.fact(s, "Profile", text(profileName(newest.entry.effects.Profile)))
-	r.fact(s, "Published", date(newest.entry.Publication.Time))
-	r.fact(s, "Expires", date(time.Unix(expires, 0)))
-	r.fact(s, "Key", mono(hexOf(ledger.Sum(newest.SPKI))))
-	r.fact(s, "Algorithm", text(newest.Key.Kind.String()))
+	r.Fact(s, "Profile", view.Text(profileName(newest.entry.effects.Profile)))
+	r.Fact(s, "Published", view.Date(newest.entry.Publication.Time))
+	r.Fact(s, "Expires", view.Date(time.Unix(expires, 0)))
+	r.Fact(s, "Key", view.Mono(hexOf(ledger.Sum(newest.SPKI))))
+	r.Fact(s, "Algorithm", view.Text(newest.Key.Kind.String()))
 	if r.read.channel.Main == nil { // Only the main channel has DIDs.
 		id := did.Device(r.read.channel.Consortium, r.read.orgName(d.Owner), serial)
 		if instance {
@@ -200,7 +201,7 @@ func (r *request) deviceSummary(d *device) {
 		} else if d.Foreign != "" {
 			id = did.Foreign(r.read.channel.Consortium, r.read.orgName(d.Owner), serial)
 		}
-		r.fact(s, "DID", mono(id.String()))
+		r.Fact(s, "DID", view.Mono(id.String()))
 	}
 }
 
@@ -209,7 +210,7 @@ func (r *request) alert(format string, status index.Status, certificates ...*cer
 	if status == index.Good {
 		return
 	}
-	r.Alert = &alert{Tone: toneOf(string(status)), Title: r.T(format, r.T(string(status)))}
+	r.Alert = &view.Alert{Tone: view.ToneOf(string(status)), Title: r.T(format, r.T(string(status)))}
 	var cause uint64
 	for _, c := range certificates {
 		if c.state.Status != ledger.Good {
@@ -226,64 +227,66 @@ func (r *request) statusOf(c *certificate) index.Status {
 }
 
 // status shows a certificate's status, with the reason if it is not good.
-func (r *request) status(c *certificate) cell {
-	badge := r.badge(string(r.statusOf(c)))
+func (r *request) status(c *certificate) view.Cell {
+	badge := r.Status(string(r.statusOf(c)))
 	if c.state.Status == ledger.Revoked {
-		return badge.noting(ledger.ReasonName(c.state.Reason))
+		return badge.Noting(ledger.ReasonName(c.state.Reason))
 	}
 	return badge
 }
 
-func (r *request) certificateSection(title, class string, c *certificate) *section {
-	s, p := r.add(title, class), c.entry.Publication
-	r.fact(s, "Status", r.status(c))
-	r.fact(s, "Subject", text(formatName(c.Subject)))
+func (r *request) certificateSection(title, class string, c *certificate) *view.Section {
+	s, p := r.Add(title, class), c.entry.Publication
+	r.Fact(s, "Status", r.status(c))
+	r.Fact(s, "Subject", view.Text(formatName(c.Subject)))
 	if p.Foreign {
-		r.fact(s, "Vendor", text(r.T(vendorAbsent)))
+		r.Fact(s, "Vendor", view.Text(r.T(vendorAbsent)))
 	}
 	if p.CA != "" {
-		r.fact(s, "Issuer", text(formatName(c.Issuer)))
+		r.Fact(s, "Issuer", view.Text(formatName(c.Issuer)))
 	}
-	r.fact(s, "DNS names", mono(strings.Join(c.DNSNames, "\n")))
+	r.Fact(s, "DNS names", view.Mono(strings.Join(c.DNSNames, "\n")))
 	if uris := c.URIs(); len(uris) > 0 {
-		r.fact(s, "URIs", mono(strings.Join(uris, "\n")))
+		r.Fact(s, "URIs", view.Mono(strings.Join(uris, "\n")))
 	}
 	if zone := c.Zone(); zone != "" {
-		r.fact(s, "Zone (not endorsed)", mono(zone))
+		r.Fact(s, "Zone (not endorsed)", view.Mono(zone))
 	}
 	if addresses := c.Addresses(); len(addresses) > 0 {
-		r.fact(s, "Private IP addresses (not endorsed)", mono(strings.Join(addresses, "\n")))
+		r.Fact(s, "Private IP addresses (not endorsed)", view.Mono(strings.Join(addresses, "\n")))
 	}
-	r.fact(s, "Valid from", timestamp(time.Unix(c.NotBefore, 0)))
-	r.fact(s, "Valid until", timestamp(time.Unix(c.NotAfter, 0)))
-	r.fact(s, "Log index", text("#"+strconv.FormatUint(c.entry.LogIndex, 10)))
-	r.fact(s, "Batch", r.batchLink(p.Batch))
-	r.fact(s, "Endorsing key", shortID(p.Endorser))
-	r.fact(s, "Serial number", mono(hex.EncodeToString(c.Serial)))
-	r.fact(s, "SHA-256", mono(p.Certificate))
-	s.Links = []cell{text(r.T("Get the receipt")).to(r.path.receipt(c.entry.LogIndex))}
+	r.Fact(s, "Valid from", view.Timestamp(time.Unix(c.NotBefore, 0)))
+	r.Fact(s, "Valid until", view.Timestamp(time.Unix(c.NotAfter, 0)))
+	r.Fact(s, "Log index", view.Text("#"+strconv.FormatUint(c.entry.LogIndex, 10)))
+	r.Fact(s, "Batch", r.batchLink(p.Batch))
+	r.Fact(s, "Endorsing key", view.ShortID(p.Endorser))
+	r.Fact(s, "Serial number", view.Mono(hex.EncodeToString(c.Serial)))
+	r.Fact(s, "SHA-256", view.Mono(p.Certificate))
+	s.Links = []view.Cell{view.Text(r.T("Get the receipt")).To(r.path.receipt(c.entry.LogIndex))}
 	return s
 }
 
-func (r *request) certificateTable(title string, certificates []*certificate) *section {
-	s := r.table(title, "", "Subject", "Status", "Owner", "Published", "Expires", "Log index")
+func (r *request) certificateTable(title string, certificates []*certificate) *view.Section {
+	s := r.Table(title, "", "Subject", "Status", "Owner", "Published", "Expires", "Log index")
 	for _, c := range certificates {
 		link := r.entryLink(c.entry.LogIndex)
-		s.row(text(formatName(c.Subject)).to(link.Link), r.status(c), r.orgLink(*c.entry.effects.Owner),
-			date(c.entry.Publication.Time), date(time.Unix(c.NotAfter, 0)), link)
+		s.Row(view.Text(formatName(c.Subject)).To(link.Link), r.status(c), r.orgLink(*c.entry.effects.Owner),
+			view.Date(c.entry.Publication.Time), view.Date(time.Unix(c.NotAfter, 0)), link)
 	}
 	return s
 }
 
 // A receipt is what assets/receipt.js needs to verify a publication.
 type receipt struct {
+	view.Translator
 	URL, PolicyURL string
 	Index          uint64
 	Certificate    string // DER in base64
 }
 
 func (r *request) receiptSection(c *certificate) {
-	r.add("Verification in this browser", "narrow").Receipt = &receipt{
+	r.Add("Verification in this browser", "narrow").Part = &receipt{
+		Translator:  r.Translator,
 		URL:         r.path.receipt(c.entry.LogIndex),
 		PolicyURL:   r.Base + "/policy",
 		Index:       c.entry.LogIndex,
@@ -311,7 +314,7 @@ func (r *request) timeline(d *device, certificates []*certificate) {
 	}
 	slices.Sort(entries)
 	entries = slices.Compact(entries)
-	s := r.add("Timeline", "narrow")
+	s := r.Add("Timeline", "narrow")
 	if len(entries) > maxTimeline {
 		entries, s.Note = entries[len(entries)-maxTimeline:], r.T("Only the newest %d events are shown.", maxTimeline)
 	}

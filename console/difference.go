@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -135,10 +136,10 @@ func (r *reader) previousMembers(change *ledger.MemberSetChange) *describe.Descr
 
 // difference adds the section of one operation.
 func (r *request) difference(x *describe.Description, before *recordState) {
-	s := r.table("", "difference", "Field", "Before", "After")
-	s.Title, s.Empty = r.summary(x).Text, r.T("This operation changes no field.")
+	s := r.Table("", "difference", "Field", "Before", "After")
+	s.Title, s.Empty = r.Summary(x).Text, r.T("This operation changes no field.")
 	for _, d := range x.Details {
-		s.compare(r.T(d.Label), before.settings[d.Label], d.Value)
+		compare(s, r.T(d.Label), before.settings[d.Label], d.Value)
 	}
 	if len(x.Keys) > 0 {
 		old, updated := keyIDs(before.keys), keyIDs(x.Keys)
@@ -146,7 +147,7 @@ func (r *request) difference(x *describe.Description, before *recordState) {
 			updated[name] += "" // A removed key gets a row too.
 		}
 		for _, name := range slices.Sorted(maps.Keys(updated)) {
-			s.compare(r.T("%s key", name), old[name], updated[name])
+			compare(s, r.T("%s key", name), old[name], updated[name])
 		}
 	}
 	s.Code = diffLines([]byte(before.text), []byte(x.Text))
@@ -156,11 +157,11 @@ func (r *request) difference(x *describe.Description, before *recordState) {
 }
 
 // compare adds a row with the old and the new value of a field, if they differ.
-func (s *section) compare(label, before, after string) {
+func compare(s *view.Section, label, before, after string) {
 	if before != after {
-		old, updated := mono(before), mono(after)
+		old, updated := view.Mono(before), view.Mono(after)
 		old.Class, updated.Class = old.Class+" removed", updated.Class+" added"
-		s.row(text(label), old, updated)
+		s.Row(view.Text(label), old, updated)
 	}
 }
 
@@ -181,9 +182,9 @@ func (r *reader) source(parts []ledger.Hash) []byte {
 }
 
 // diffLines returns a unified diff without its file headers.
-func diffLines(before, after []byte) []cell {
+func diffLines(before, after []byte) []view.Cell {
 	unified := diff.Diff("before", before, "after", after)
-	out := lines(string(unified[max(0, bytes.Index(unified, []byte("@@"))):]))
+	out := view.Lines(string(unified[max(0, bytes.Index(unified, []byte("@@"))):]))
 	for i := range out {
 		out[i].Class = map[byte]string{'+': "added", '-': "removed", '@': "hunk"}[(out[i].Text + " ")[0]]
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -22,10 +23,10 @@ const maxScanned = 2000
 func entriesPage(r *request) error {
 	all := r.http.Form.Has("all")
 	r.Title = r.T("Log")
-	s := r.table("Recent entries", "", "Event", "Block time", "Log index")
-	s.Tabs = []cell{
-		text(r.T("Operations")).to(r.Base + "/entries").currentIf(!all),
-		text(r.T("All entries")).to("?all").currentIf(all),
+	s := r.Table("Recent entries", "", "Event", "Block time", "Log index")
+	s.Tabs = []view.Cell{
+		view.Text(r.T("Operations")).To(r.Base + "/entries").CurrentIf(!all),
+		view.Text(r.T("All entries")).To("?all").CurrentIf(all),
 	}
 	s.Empty = r.T("This part of the log has no operations.")
 	next := min(cmp.Or(r.before(), r.head.Size), r.head.Size)
@@ -33,7 +34,7 @@ func entriesPage(r *request) error {
 		next--
 		if e := r.read.entry(next); all || e.args != nil {
 			m := r.moment(e, true)
-			s.row(m.What.to(cmp.Or(m.What.Link, m.Entry.Link)), m.When, m.Entry)
+			s.Row(m.What.To(cmp.Or(m.What.Link, m.Entry.Link)), m.When, m.Entry)
 		}
 	}
 	if next > 0 {
@@ -67,22 +68,22 @@ func entryPage(r *request) error {
 		return nil
 	}
 	r.Kind, r.Title = r.T("Log entry"), "#"+strconv.FormatUint(at, 10)
-	s, m := r.add("Summary", ""), r.moment(e, true)
-	r.fact(s, "Event", m.What)
+	s, m := r.Add("Summary", ""), r.moment(e, true)
+	r.Fact(s, "Event", m.What)
 	if e.args != nil {
-		r.fact(s, "Block time", timestamp(e.effects.Time.Time()))
+		r.Fact(s, "Block time", view.Timestamp(e.effects.Time.Time()))
 	}
 	for _, op := range e.Operations() {
 		x := r.read.describeOperation(op)
 		for _, d := range x.Details {
-			r.fact(s, d.Label, mono(d.Value))
+			r.Fact(s, d.Label, view.Mono(d.Value))
 		}
 		for _, k := range x.Keys {
-			r.fact(s, "registers", mono(k.String()))
+			r.Fact(s, "registers", view.Mono(k.String()))
 		}
 	}
 	s.Links = r.entryLinks(at)
-	r.add("Content", "").Code = lines(r.formatJSON(struct {
+	r.Add("Content", "").Code = view.Lines(r.formatJSON(struct {
 		wire.Event
 		Entry []byte `json:"entry,omitempty"` // hides the raw bytes
 	}{Event: e.Event}, "  "))
@@ -90,14 +91,14 @@ func entryPage(r *request) error {
 }
 
 // entryLinks links to the neighbours and the receipt of a log entry.
-func (r *request) entryLinks(at uint64) (links []cell) {
+func (r *request) entryLinks(at uint64) (links []view.Cell) {
 	if at > 0 {
-		links = append(links, text(r.T("Previous entry")).to(r.entryLink(at-1).Link))
+		links = append(links, view.Text(r.T("Previous entry")).To(r.entryLink(at-1).Link))
 	}
 	if at+1 < r.head.Size {
-		links = append(links, text(r.T("Next entry")).to(r.entryLink(at+1).Link))
+		links = append(links, view.Text(r.T("Next entry")).To(r.entryLink(at+1).Link))
 	}
-	return append(links, text(r.T("Get the receipt")).to(r.path.receipt(at)))
+	return append(links, view.Text(r.T("Get the receipt")).To(r.path.receipt(at)))
 }
 
 // formatJSON formats a value as JSON, on one line if indent is empty.
@@ -123,12 +124,12 @@ func (r *request) operatorCertificate(at uint64) {
 	if c == nil {
 		return
 	}
-	r.Kind, r.Title, r.Badge = r.T("Operator certificate"), clean(nameIn(c.Certificate)), r.status(c).noting("")
+	r.Kind, r.Title, r.Badge = r.T("Operator certificate"), view.Clean(nameIn(c.Certificate)), r.status(c).Noting("")
 	r.alert("This certificate is %s", r.statusOf(c), c)
 	s := r.certificateSection("Certificate", "wide", c)
-	r.fact(s, "Operator", r.orgLink(*c.entry.effects.Owner))
+	r.Fact(s, "Operator", r.orgLink(*c.entry.effects.Owner))
 	if device := c.entry.effects.Device; device != nil {
-		r.fact(s, "Device", r.deviceLink(*device))
+		r.Fact(s, "Device", r.deviceLink(*device))
 	}
 	r.receiptSection(c)
 }
@@ -142,30 +143,33 @@ func nameIn(c *profile.Certificate) string {
 }
 
 // deviceLink links to a device by its serial.
-func (r *request) deviceLink(hash ledger.Hash) cell {
+func (r *request) deviceLink(hash ledger.Hash) view.Cell {
 	var rec record.Device
 	if !r.read.record(record.KindDevice, hash[:], &rec) {
-		return cell{}
+		return view.Cell{}
 	}
 	c := r.read.certificate(rec.LogIndex, record.EntryStatus{})
 	if c == nil {
-		return cell{}
+		return view.Cell{}
 	}
 	serial, _ := index.Serial(c.Certificate, &c.entry.effects)
-	return mono(serial).to(r.path.device(hash))
+	return view.Mono(serial).To(r.path.device(hash))
 }
 
 // moment describes a log entry for a timeline. With nameDevice, it names and links the device that the entry concerns.
-func (r *request) moment(e logEntry, nameDevice bool) moment {
+func (r *request) moment(e logEntry, nameDevice bool) view.Moment {
 	when := e.effects.Time.Time()
-	m := moment{When: cell{Text: r.age(r.now.Sub(when)), Hint: timestamp(when).Text}, Entry: r.entryLink(e.LogIndex)}
+	m := view.Moment{
+		When:  view.Cell{Text: r.Age(r.now.Sub(when)), Hint: view.Timestamp(when).Text},
+		Entry: r.entryLink(e.LogIndex),
+	}
 	m.What, m.Tone = r.describe(e)
 	if e.args == nil { // Only an operation has a time.
-		m.When = cell{}
+		m.When = view.Cell{}
 		return m
 	}
 	if !nameDevice {
-		m.When = timestamp(when)
+		m.When = view.Timestamp(when)
 		return m
 	}
 	device := e.effects.Device
@@ -182,52 +186,52 @@ func (r *request) moment(e logEntry, nameDevice bool) moment {
 }
 
 // describe says in a few words what a log entry did. It words the events of a device's timeline from their effects.
-func (r *request) describe(e logEntry) (what cell, tone string) {
+func (r *request) describe(e logEntry) (what view.Cell, tone string) {
 	if len(e.BulkRevocations) > 0 {
 		var causes []string
 		for _, c := range e.BulkRevocations {
 			causes = append(causes, r.T(c.Scope), c.Reason)
 		}
-		return text(r.T("Bulk revocation")).noting(strings.Join(causes, ", ")), "bad"
+		return view.Text(r.T("Bulk revocation")).Noting(strings.Join(causes, ", ")), "bad"
 	}
 	switch a := e.args.(type) {
 	case *ledger.Publish:
-		return text(r.T("Published by %s", r.read.nameOf(e.Publication.Owner))), "good"
+		return view.Text(r.T("Published by %s", r.read.nameOf(e.Publication.Owner))), "good"
 	case *ledger.Foreign:
-		return text(r.T("Published by %s without its vendor", r.read.nameOf(e.Publication.Owner))), "good"
+		return view.Text(r.T("Published by %s without its vendor", r.read.nameOf(e.Publication.Owner))), "good"
 	case *ledger.Issue:
-		return text(r.T("Operator certificate issued by %s", r.read.nameOf(e.Publication.Owner))), "good"
+		return view.Text(r.T("Operator certificate issued by %s", r.read.nameOf(e.Publication.Owner))), "good"
 	case *ledger.Rekey:
-		return text(r.T("Key replaced")), "accent"
+		return view.Text(r.T("Key replaced")), "accent"
 	case *ledger.Transfer:
-		return text(r.T("Transferred to %s", r.read.nameOf(e.Lifecycle.Holder))), "accent"
+		return view.Text(r.T("Transferred to %s", r.read.nameOf(e.Lifecycle.Holder))), "accent"
 	case *ledger.Return:
-		return text(r.T("Returned to %s", r.read.nameOf(e.Lifecycle.Holder))), "accent"
+		return view.Text(r.T("Returned to %s", r.read.nameOf(e.Lifecycle.Holder))), "accent"
 	case *ledger.Activate:
-		return text(r.T("Activated by %s", r.read.nameOf(e.Lifecycle.Holder))), "accent"
+		return view.Text(r.T("Activated by %s", r.read.nameOf(e.Lifecycle.Holder))), "accent"
 	case *ledger.Retire:
-		return text(r.T("Retired")), "bad"
+		return view.Text(r.T("Retired")), "bad"
 	case *ledger.StatusChange:
 		return r.describeChange(a, &e.effects)
 	case *ledger.Call:
-		return text(r.T("%s called %s.%s",
-			e.Call.Submitter, a.Contract, a.Command)).noting(r.arguments(e.Call)), "plain"
+		return view.Text(r.T("%s called %s.%s",
+			e.Call.Submitter, a.Contract, a.Command)).Noting(r.arguments(e.Call)), "plain"
 	case *ledger.Propose:
-		return text(r.T("Proposal: %s", a.Title)).to(r.path.proposal(e.LogIndex)), "accent"
+		return view.Text(r.T("Proposal: %s", a.Title)).To(r.path.proposal(e.LogIndex)), "accent"
 	case *ledger.Vote:
-		return text(r.T("Vote on proposal %d: %s",
-			a.Proposal, r.T(e.Vote.Choice))).to(r.path.proposal(a.Proposal)), "accent"
+		return view.Text(r.T("Vote on proposal %d: %s",
+			a.Proposal, r.T(e.Vote.Choice))).To(r.path.proposal(a.Proposal)), "accent"
 	}
 	if operations := e.Operations(); len(operations) > 0 {
-		return r.summary(r.read.describeOperation(operations[0])), "plain"
+		return r.Summary(r.read.describeOperation(operations[0])), "plain"
 	}
-	return text(r.T(map[string]string{
+	return view.Text(r.T(map[string]string{
 		"transaction": "Transaction", "epoch": "End of a block", "write": "Contract write",
 		"opening": "Start of a new log",
 	}[e.Kind])), "plain"
 }
 
-func (r *request) describeChange(c *ledger.StatusChange, effects *ledger.Effects) (what cell, tone string) {
+func (r *request) describeChange(c *ledger.StatusChange, effects *ledger.Effects) (what view.Cell, tone string) {
 	subject := r.T("Certificate")
 	switch {
 	case c.Scope == ledger.ScopeCustody:
@@ -242,9 +246,9 @@ func (r *request) describeChange(c *ledger.StatusChange, effects *ledger.Effects
 	}[min(effects.Authority, ledger.ByQuorum)])
 	switch c.Action {
 	case ledger.Suspend:
-		return text(r.T("%s suspended", subject)).noting(by), "warn"
+		return view.Text(r.T("%s suspended", subject)).Noting(by), "warn"
 	case ledger.Resume:
-		return text(r.T("%s resumed", subject)).noting(by), "good"
+		return view.Text(r.T("%s resumed", subject)).Noting(by), "good"
 	}
-	return text(r.T("%s revoked", subject)).noting(by + ", " + ledger.ReasonName(c.Reason)), "bad"
+	return view.Text(r.T("%s revoked", subject)).Noting(by + ", " + ledger.ReasonName(c.Reason)), "bad"
 }

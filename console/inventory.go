@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -148,18 +149,20 @@ func batchText(id ledger.BatchID) string {
 	return id.String()
 }
 
-func (r *request) batchLink(id string) cell { return shortID(id).to(r.path.devices("batch", id)) }
+func (r *request) batchLink(id string) view.Cell {
+	return view.ShortID(id).To(r.path.devices("batch", id))
+}
 
 func devicesPage(r *request) error {
 	page, err := r.inventory(pageRows)
 	if err != nil {
 		return err
 	}
-	r.Title, r.Lead = r.T("Devices"), r.T("Matching devices: %s. The newest come first.", number(page.Total).Text)
+	r.Title, r.Lead = r.T("Devices"), r.T("Matching devices: %s. The newest come first.", view.Number(page.Total).Text)
 	for _, k := range page.Keys {
-		r.figure(r.T("%s keys", k.Kind.String()), number(k.Devices))
+		r.Figure(r.T("%s keys", k.Kind.String()), view.Number(k.Devices))
 	}
-	r.add("", "").Form = r.filterForm()
+	r.Add("", "").Form = r.filterForm()
 	s := r.deviceTable("", page.Devices)
 	s.Empty = r.T("No device matches.")
 	if page.Next != 0 {
@@ -168,29 +171,29 @@ func devicesPage(r *request) error {
 	return nil
 }
 
-func (r *request) deviceTable(title string, devices []index.Device) *section {
-	s := r.table(title, "", "Serial", "Status", "Vendor", "Holder", "Algorithm", "Batch", "Published", "Expires")
+func (r *request) deviceTable(title string, devices []index.Device) *view.Section {
+	s := r.Table(title, "", "Serial", "Status", "Vendor", "Holder", "Algorithm", "Batch", "Published", "Expires")
 	for _, d := range devices {
-		s.row(mono(d.Serial).to(r.path.device(d.Hash)), r.badge(string(d.Status)), r.orgLink(d.Vendor),
+		s.Row(view.Mono(d.Serial).To(r.path.device(d.Hash)), r.Status(string(d.Status)), r.orgLink(d.Vendor),
 			r.orgLink(d.Holder),
-			text(d.Key.String()), r.batchLink(batchText(d.Batch)), date(d.Published), date(d.Expires))
+			view.Text(d.Key.String()), r.batchLink(batchText(d.Batch)), view.Date(d.Published), view.Date(d.Expires))
 	}
 	return s
 }
 
-func (r *request) filterForm() *form {
-	all := option{"", r.T("All")}
-	orgs, statuses, algorithms := []option{all}, []option{all}, []option{all}
+func (r *request) filterForm() *view.Form {
+	all := view.Option{"", r.T("All")}
+	orgs, statuses, algorithms := []view.Option{all}, []view.Option{all}, []view.Option{all}
 	for _, a := range profile.Algorithms() {
-		algorithms = append(algorithms, option{a.Name, a.Name})
+		algorithms = append(algorithms, view.Option{a.Name, a.Name})
 	}
 	for _, org := range r.read.organisations() {
-		orgs = append(orgs, option{org.Name, org.Name})
+		orgs = append(orgs, view.Option{org.Name, org.Name})
 	}
 	for _, s := range index.Statuses() {
-		statuses = append(statuses, option{string(s), r.T(string(s))})
+		statuses = append(statuses, view.Option{string(s), r.T(string(s))})
 	}
-	f := &form{Action: r.Base + "/devices", Submit: r.T("Filter"), Fields: []field{
+	f := &view.Form{Action: r.Base + "/devices", Submit: r.T("Filter"), Fields: []view.Field{
 		{Name: "vendor", Label: r.T("Vendor"), Options: orgs},
 		{Name: "holder", Label: r.T("Holder"), Options: orgs},
 		{Name: "status", Label: r.T("Status"), Options: statuses},
@@ -208,14 +211,14 @@ func (r *request) filterForm() *form {
 func batchesPage(r *request) error {
 	batches, err := r.c.Index.Batches(r.ctx, r.before(), pageRows+1)
 	r.Title, r.Lead = r.T("Batches"), r.T("A batch is a set of certificates that a factory signed together.")
-	s := r.table("", "", "Batch", "Vendor", "Certificates", "Revoked", "Published", "Log index")
+	s := r.Table("", "", "Batch", "Vendor", "Certificates", "Revoked", "Published", "Log index")
 	if len(batches) > pageRows {
 		batches = batches[:pageRows]
 		r.more(s, "before", strconv.FormatUint(batches[pageRows-1].Entry, 10))
 	}
 	for _, b := range batches {
-		s.row(r.batchLink(b.ID.String()), r.orgLink(b.Vendor), number(b.Published), number(b.Revoked),
-			timestamp(b.Time), r.entryLink(b.Entry))
+		s.Row(r.batchLink(b.ID.String()), r.orgLink(b.Vendor), view.Number(b.Published), view.Number(b.Revoked),
+			view.Timestamp(b.Time), r.entryLink(b.Entry))
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -30,7 +31,7 @@ func (r *reader) organisations() (all []organisation) {
 func organisationsPage(r *request) error {
 	r.Title, r.Lead = r.T("Organisations"),
 		r.T("The members, vendors, operators and others that the consortium has registered.")
-	s := r.table("", "", "Name", "Legal name", "Roles", "Status", "Admin signatures")
+	s := r.Table("", "", "Name", "Legal name", "Roles", "Status", "Admin signatures")
 	for _, org := range r.read.organisations() {
 		if org.Name <= r.http.Form.Get("after") {
 			continue
@@ -39,9 +40,9 @@ func organisationsPage(r *request) error {
 			r.more(s, "after", s.Rows[pageRows-1][0].Text)
 			break
 		}
-		s.row(r.orgLink(org.id), text(org.LegalName), text(r.list(ledger.RoleNames(org.Roles))),
-			r.badge(org.State.String()),
-			text(r.T("%d of %d", org.AdminM, len(org.AdminKeys))))
+		s.Row(r.orgLink(org.id), view.Text(org.LegalName), view.Text(r.List(ledger.RoleNames(org.Roles))),
+			r.Status(org.State.String()),
+			view.Text(r.T("%d of %d", org.AdminM, len(org.AdminKeys))))
 	}
 	return nil
 }
@@ -51,13 +52,14 @@ func organisationPage(r *request) error {
 	if org == nil {
 		return ledger.ErrNotFound
 	}
-	r.Kind, r.Title, r.Badge, r.Lead = r.T("Organisation"), org.Name, r.badge(org.State.String()), clean(org.LegalName)
-	r.figure("Devices made", r.count(index.Filter{Vendor: id}).to(r.path.devices("vendor", org.Name)))
-	r.figure("Devices held", r.count(index.Filter{Holder: id}).to(r.path.devices("holder", org.Name)))
-	r.figure("Held and suspended",
-		r.count(index.Filter{Holder: id, Status: index.Suspended}).to(r.path.devices("holder", org.Name, "status",
+	r.Kind, r.Title = r.T("Organisation"), org.Name
+	r.Badge, r.Lead = r.Status(org.State.String()), view.Clean(org.LegalName)
+	r.Figure("Devices made", r.count(index.Filter{Vendor: id}).To(r.path.devices("vendor", org.Name)))
+	r.Figure("Devices held", r.count(index.Filter{Holder: id}).To(r.path.devices("holder", org.Name)))
+	r.Figure("Held and suspended",
+		r.count(index.Filter{Holder: id, Status: index.Suspended}).To(r.path.devices("holder", org.Name, "status",
 			"suspended")))
-	r.figure("Held and revoked", r.count(index.Filter{Holder: id, Status: index.Revoked}).to(r.path.devices("holder",
+	r.Figure("Held and revoked", r.count(index.Filter{Holder: id, Status: index.Revoked}).To(r.path.devices("holder",
 		org.Name, "status", "revoked")))
 
 	var profiles, admins []string
@@ -67,16 +69,17 @@ func organisationPage(r *request) error {
 	for _, spki := range org.AdminKeys {
 		admins = append(admins, hexOf(ledger.Sum(spki)))
 	}
-	s := r.add("Registration", "")
-	r.fact(s, "Roles", text(r.list(ledger.RoleNames(org.Roles))))
-	r.fact(s, "Profiles", text(strings.Join(profiles, ", ")))
-	r.fact(s, "Quota", text(r.T("%s a day, %s in total", number(org.QuotaDay).Text, number(org.QuotaTotal).Text)))
-	r.fact(s, "Admin signatures", text(r.T("%d of %d", org.AdminM, len(org.AdminKeys))))
-	r.fact(s, "Admin keys", mono(strings.Join(admins, "\n")))
+	s := r.Add("Registration", "")
+	r.Fact(s, "Roles", view.Text(r.List(ledger.RoleNames(org.Roles))))
+	r.Fact(s, "Profiles", view.Text(strings.Join(profiles, ", ")))
+	r.Fact(s, "Quota",
+		view.Text(r.T("%s a day, %s in total", view.Number(org.QuotaDay).Text, view.Number(org.QuotaTotal).Text)))
+	r.Fact(s, "Admin signatures", view.Text(r.T("%d of %d", org.AdminM, len(org.AdminKeys))))
+	r.Fact(s, "Admin keys", view.Mono(strings.Join(admins, "\n")))
 	if r.read.channel.Main == nil {
-		r.fact(s, "DID", mono(did.Organisation(r.read.channel.Consortium, org.Name).String()))
+		r.Fact(s, "DID", view.Mono(did.Organisation(r.read.channel.Consortium, org.Name).String()))
 	}
-	r.fact(s, "Log index", r.entryLink(org.LogIndex))
+	r.Fact(s, "Log index", r.entryLink(org.LogIndex))
 	r.namespaceTable("Namespaces", id)
 	r.keyTable(id)
 	r.authorityTable("CAs", id)
@@ -85,7 +88,9 @@ func organisationPage(r *request) error {
 
 // listRecords fills a table with one page of the records of a kind, in order of key. row returns nil to skip a record.
 // cursor is the name of the URL's parameter that holds the last key of the previous page.
-func listRecords[T any](r *request, s *section, kind record.Kind, cursor string, row func(key []byte, rec *T) []cell) {
+func listRecords[T any](
+	r *request, s *view.Section, kind record.Kind, cursor string, row func(key []byte, rec *T) []view.Cell,
+) {
 	after, _ := hex.DecodeString(r.http.Form.Get(cursor))
 	if len(after) == 0 {
 		after = nil
@@ -100,7 +105,7 @@ func listRecords[T any](r *request, s *section, kind record.Kind, cursor string,
 			r.more(s, cursor, last)
 			break
 		}
-		s.row(cells...)
+		s.Row(cells...)
 		last = hex.EncodeToString(key)
 	}
 }
@@ -113,8 +118,8 @@ func namespacesPage(r *request) error {
 
 // namespaceTable lists the namespaces of an owner, or all if the owner is zero.
 func (r *request) namespaceTable(title string, owner ledger.OrgID) {
-	s := r.table(title, "", "Namespace", "Type", "Owner", "Status", "Log index")
-	listRecords(r, s, record.KindNamespace, "namespace", func(_ []byte, n *record.GrantedNamespace) []cell {
+	s := r.Table(title, "", "Namespace", "Type", "Owner", "Status", "Log index")
+	listRecords(r, s, record.KindNamespace, "namespace", func(_ []byte, n *record.GrantedNamespace) []view.Cell {
 		if !owner.IsZero() && n.Owner != owner {
 			return nil
 		}
@@ -122,20 +127,20 @@ func (r *request) namespaceTable(title string, owner ledger.OrgID) {
 		if n.Ended != 0 {
 			status = "ended"
 		}
-		return []cell{
-			mono(n.Value), text(ledger.NamespaceTypeName(n.Type)), r.orgLink(n.Owner), r.badge(status),
+		return []view.Cell{
+			view.Mono(n.Value), view.Text(ledger.NamespaceTypeName(n.Type)), r.orgLink(n.Owner), r.Status(status),
 			r.entryLink(n.LogIndex),
 		}
 	})
-	slices.SortFunc(s.Rows, func(a, b []cell) int {
+	slices.SortFunc(s.Rows, func(a, b []view.Cell) int {
 		return cmp.Or(cmp.Compare(a[2].Text, b[2].Text), cmp.Compare(a[1].Text, b[1].Text),
 			cmp.Compare(a[0].Text, b[0].Text))
 	})
 }
 
 func (r *request) keyTable(owner ledger.OrgID) {
-	s := r.table("Line and service keys", "", "Key", "Status", "Rights", "Certificates", "Log index")
-	listRecords(r, s, record.KindRegistry, "key", func(id []byte, k *record.RegisteredKey) []cell {
+	s := r.Table("Line and service keys", "", "Key", "Status", "Rights", "Certificates", "Log index")
+	listRecords(r, s, record.KindRegistry, "key", func(id []byte, k *record.RegisteredKey) []view.Cell {
 		if k.Owner != owner || k.Line == nil {
 			return nil
 		}
@@ -150,9 +155,10 @@ func (r *request) keyTable(owner ledger.OrgID) {
 		}
 		var usage record.Usage
 		r.read.record(record.KindUsage, id, &usage)
-		return []cell{
-			shortID(hex.EncodeToString(id)), r.badge(status),
-			text(strings.Join(ledger.RightNames(k.Line.Rights), ", ")), number(usage.Total), r.entryLink(k.LogIndex),
+		return []view.Cell{
+			view.ShortID(hex.EncodeToString(id)), r.Status(status),
+			view.Text(strings.Join(ledger.RightNames(k.Line.Rights), ", ")), view.Number(usage.Total),
+			r.entryLink(k.LogIndex),
 		}
 	})
 }
@@ -166,8 +172,8 @@ func authoritiesPage(r *request) error {
 
 // authorityTable lists the CAs of an owner, or all if the owner is zero.
 func (r *request) authorityTable(title string, owner ledger.OrgID) {
-	s := r.table(title, "", "Subject", "Owner", "Status", "Namespaces", "Certificates", "Expires", "Log index")
-	listRecords(r, s, record.KindCA, "ca", func(_ []byte, ca *record.CA) []cell {
+	s := r.Table(title, "", "Subject", "Owner", "Status", "Namespaces", "Certificates", "Expires", "Log index")
+	listRecords(r, s, record.KindCA, "ca", func(_ []byte, ca *record.CA) []view.Cell {
 		if !owner.IsZero() && ca.Owner != owner {
 			return nil
 		}
@@ -191,9 +197,10 @@ func (r *request) authorityTable(title string, owner ledger.OrgID) {
 		}
 		counts, err := r.c.Index.EndorsedBy(r.ctx, ca.Key)
 		r.ok(err)
-		return []cell{
-			text(formatName(ca.Name)), r.orgLink(ca.Owner), r.badge(status), mono(strings.Join(namespaces, "\n")),
-			number(counts.Published), date(time.Unix(ca.NotAfter, 0)), r.entryLink(ca.LogIndex),
+		return []view.Cell{
+			view.Text(formatName(ca.Name)), r.orgLink(ca.Owner), r.Status(status),
+			view.Mono(strings.Join(namespaces, "\n")),
+			view.Number(counts.Published), view.Date(time.Unix(ca.NotAfter, 0)), r.entryLink(ca.LogIndex),
 		}
 	})
 }

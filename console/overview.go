@@ -2,10 +2,10 @@ package console
 
 import (
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -17,28 +17,29 @@ func overviewPage(r *request) error {
 	if err != nil {
 		return err
 	}
-	r.Kind, r.Title, r.Badge = r.T("Channel %s", r.c.Channel), r.Consortium, r.badge("healthy")
+	r.Kind, r.Title, r.Badge = r.T("Channel %s", r.c.Channel), r.Consortium, r.Status("healthy")
 	if !health.OK {
-		r.Badge, r.Problem = r.badge("unhealthy"), clean(health.Error)
+		r.Badge, r.Problem = r.Status("unhealthy"), view.Clean(health.Error)
 	}
 	totals, since, err := r.c.Index.Totals(r.ctx)
 	code, _ := reason.CodeOf(err)
 	indexed := code != reason.IndexUnavailable // The members' health is shown even without the index.
 	if indexed && r.ok(err) {
-		r.figure("Devices", r.count(index.Filter{}).to(r.Base+"/devices").noting(r.T("good: %s",
+		r.Figure("Devices", r.count(index.Filter{}).To(r.Base+"/devices").Noting(r.T("good: %s",
 			r.count(index.Filter{Status: index.Good}).Text)))
-		r.figure("Certificates", number(totals.Published).noting(r.T("revoked: %s", number(totals.Revoked).Text)))
+		r.Figure("Certificates",
+			view.Number(totals.Published).Noting(r.T("revoked: %s", view.Number(totals.Revoked).Text)))
 		r.charts(since, totals.Published == 0)
 	}
-	r.figure("Log entries", number(r.head.Size).to(r.Base+"/entries").noting(r.T("cosigned %s",
-		r.age(r.now.Sub(r.head.Time)))))
-	r.figure("Block height", number(r.head.Height).noting(r.T("lag in blocks: %d", health.Lag)))
+	r.Figure("Log entries", view.Number(r.head.Size).To(r.Base+"/entries").Noting(r.T("cosigned %s",
+		r.Age(r.now.Sub(r.head.Time)))))
+	r.Figure("Block height", view.Number(r.head.Height).Noting(r.T("lag in blocks: %d", health.Lag)))
 	r.memberTable(health)
 	if indexed {
 		entries, err := r.c.Index.Entries(r.ctx, index.Latest, 0, 5)
 		r.ok(err)
-		s := r.add("Latest operations", "half")
-		s.Links = []cell{text(r.T("Show the log")).to(r.Base + "/entries")}
+		s := r.Add("Latest operations", "half")
+		s.Links = []view.Cell{view.Text(r.T("Show the log")).To(r.Base + "/entries")}
 		for _, entry := range entries {
 			s.Timeline = append(s.Timeline, r.moment(r.read.entry(entry), true))
 		}
@@ -46,14 +47,14 @@ func overviewPage(r *request) error {
 	return nil
 }
 
-func (r *request) count(f index.Filter) cell {
+func (r *request) count(f index.Filter) view.Cell {
 	n, err := r.c.Index.Count(r.ctx, f, r.now)
 	r.ok(err)
-	return number(n)
+	return view.Number(n)
 }
 
 func (r *request) memberTable(health Health) {
-	s := r.table("Members", "half", "Member", "Status", "Last cosignature")
+	s := r.Table("Members", "half", "Member", "Status", "Last cosignature")
 	s.Note = r.T("A block is final once %d of %d members have cosigned it.", r.members.Quorum, len(r.members.Members))
 	var unreachable []string
 	if health.Reachability != nil {
@@ -68,9 +69,9 @@ func (r *request) memberTable(health Health) {
 		if m.Name == r.c.Member {
 			roles = append(roles, "this node")
 		}
-		status, age := "silent", text("")
+		status, age := "silent", view.Text("")
 		if last := health.Cosigned[m.Name]; !last.IsZero() {
-			status, age = "online", cell{Text: r.age(r.now.Sub(last)), Hint: timestamp(last).Text}
+			status, age = "online", view.Cell{Text: r.Age(r.now.Sub(last)), Hint: view.Timestamp(last).Text}
 			if r.head.Time.Sub(last) > lateCosignature || !health.OK && r.now.Sub(last) > lateCosignature {
 				status = "late"
 			}
@@ -78,7 +79,7 @@ func (r *request) memberTable(health Health) {
 		if slices.Contains(unreachable, m.Name) {
 			status = "unreachable"
 		}
-		s.row(text(m.Name).to(r.orgLink(m.Org).Link).noting(r.list(roles)), r.badge(status), age)
+		s.Row(view.Text(m.Name).To(r.orgLink(m.Org).Link).Noting(r.List(roles)), r.Status(status), age)
 	}
 }
 
@@ -120,70 +121,25 @@ func (r *request) charts(since time.Time, empty bool) {
 	if !r.ok(err) {
 		return
 	}
-	published, revoked := r.add("Publications", "half"), r.add("Revocations", "half")
+	published, revoked := r.Add("Publications", "half"), r.Add("Revocations", "half")
 	published.Chart = r.chart(buckets, shown, "accent", func(b index.Bucket) int64 { return b.Published })
 	revoked.Chart = r.chart(buckets, shown, "bad", func(b index.Bucket) int64 { return b.Revoked })
 	for _, s := range spans {
-		published.Tabs = append(published.Tabs, text(r.T(s.label)).to(r.with("span", s.name)).currentIf(s == shown))
+		published.Tabs = append(published.Tabs,
+			view.Text(r.T(s.label)).To(r.with("span", s.name)).CurrentIf(s == shown))
 	}
 	revoked.Tabs = published.Tabs
 }
 
-// A chart is a bar chart. Its coordinates are percentages, so that it fits any width without scaling its labels.
-type chart struct {
-	Tone, Summary string
-	Bars          []bar
-	Grid          []mark // horizontal lines
-	Ticks         []mark // labels of the time axis
-}
-
-type bar struct{ X, Y, Width, Height, Hint string }
-
-type mark struct{ At, Label string }
-
-func percent(f float64) string { return strconv.FormatFloat(100*f, 'f', 2, 64) + "%" }
-
-func (r *request) chart(buckets []index.Bucket, shown span, tone string, value func(index.Bucket) int64) *chart {
-	var most, total int64
-	for _, b := range buckets {
-		most, total = max(most, value(b)), total+value(b)
-	}
-	top := axisTop(most)
-	c := &chart{Tone: tone, Summary: r.T("%s in this period. Times are UTC.", number(total).Text),
-		Grid: []mark{{percent(0), abbreviate(top)}, {percent(0.5), abbreviate(top / 2)}, {percent(1), "0"}}}
-	slot, every := 1/float64(len(buckets)), int64(len(buckets)+3)/4
+func (r *request) chart(buckets []index.Bucket, shown span, tone string, value func(index.Bucket) int64) *view.Chart {
+	var total int64
+	columns, every := make([]view.Column, len(buckets)), int64(len(buckets)+3)/4
 	for i, b := range buckets {
-		if n := value(b); n > 0 {
-			height := max(float64(n)/float64(top), 0.01)
-			c.Bars = append(c.Bars, bar{percent((float64(i) + 0.14) * slot), percent(1 - height), percent(0.72 * slot),
-				percent(height),
-				timestamp(b.Start).Text + ": " + number(n).Text})
-		}
+		total += value(b)
+		columns[i] = view.Column{Value: value(b), Name: view.Timestamp(b.Start).Text}
 		if b.Start.Unix()/int64(shown.width.Seconds())%every == 0 && i > 1 && i < len(buckets)-2 {
-			c.Ticks = append(c.Ticks, mark{percent((float64(i) + 0.5) * slot), b.Start.Format(shown.layout)})
+			columns[i].Label = b.Start.Format(shown.layout)
 		}
 	}
-	return c
-}
-
-// axisTop returns a round, even number that is at least n.
-func axisTop(n int64) int64 {
-	for unit := int64(1); ; unit *= 10 {
-		for _, factor := range []int64{2, 4, 6, 8, 10} {
-			if factor*unit >= n {
-				return factor * unit
-			}
-		}
-	}
-}
-
-// abbreviate shortens a round number.
-func abbreviate(n int64) string {
-	switch {
-	case n >= 1e6:
-		return strconv.FormatInt(n/1e6, 10) + "M"
-	case n >= 1e3:
-		return strconv.FormatInt(n/1e3, 10) + "k"
-	}
-	return strconv.FormatInt(n, 10)
+	return view.NewChart(tone, r.T("%s in this period. Times are UTC.", view.Number(total).Text), columns)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 )
@@ -22,39 +23,39 @@ func (r *reader) proposals() (all []proposal) {
 	return all
 }
 
-func (r *request) proposalBadge(p proposal) cell {
+func (r *request) proposalBadge(p proposal) view.Cell {
 	if p.State.String() == "in-force" {
-		return r.badge("in effect")
+		return r.Status("in effect")
 	}
-	return r.badge(p.State.String())
+	return r.Status(p.State.String())
 }
 
-func (r *request) approvals(p proposal) cell {
+func (r *request) approvals(p proposal) view.Cell {
 	n := 0
 	for _, v := range p.Votes {
 		if v.Choice == ledger.Approve {
 			n++
 		}
 	}
-	return text(r.T("%d (%d needed)", n, p.Needed))
+	return view.Text(r.T("%d (%d needed)", n, p.Needed))
 }
 
 // memberName returns the name of a current or former member.
-func (r *request) memberName(number uint64) cell {
+func (r *request) memberName(number uint64) view.Cell {
 	if m := r.members.ByNumber(number); m != nil {
-		return text(m.Name)
+		return view.Text(m.Name)
 	}
 	for _, rec := range records[record.StoredMemberSet](r.read, record.KindMemberSet, nil, nil) {
 		if set, err := ledger.ParseMemberSet(rec.Document); r.ok(err) && set.ByNumber(number) != nil {
-			return text(set.ByNumber(number).Name)
+			return view.Text(set.ByNumber(number).Name)
 		}
 	}
-	return text(strconv.FormatUint(number, 10))
+	return view.Text(strconv.FormatUint(number, 10))
 }
 
 func proposalsPage(r *request) error {
 	r.Title, r.Lead = r.T("Proposals"), r.T("The members vote on every change to the consortium.")
-	s := r.table("", "", "Title", "Status", "Approvals", "Proposed by", "Proposed", "Log index")
+	s := r.Table("", "", "Title", "Status", "Approvals", "Proposed by", "Proposed", "Log index")
 	before := r.before()
 	for _, p := range slices.Backward(r.read.proposals()) {
 		if before != 0 && p.entry >= before {
@@ -64,13 +65,13 @@ func proposalsPage(r *request) error {
 			r.more(s, "before", strconv.FormatUint(p.entry+1, 10))
 			break
 		}
-		s.row(text(p.Title).to(r.path.proposal(p.entry)), r.proposalBadge(p), r.approvals(p), r.proposer(p),
-			timestamp(p.Proposed.Time()), r.entryLink(p.entry))
+		s.Row(view.Text(p.Title).To(r.path.proposal(p.entry)), r.proposalBadge(p), r.approvals(p), r.proposer(p),
+			view.Timestamp(p.Proposed.Time()), r.entryLink(p.entry))
 	}
 	return nil
 }
 
-func (r *request) proposer(p proposal) cell {
+func (r *request) proposer(p proposal) view.Cell {
 	if p.Organisation != nil {
 		return r.orgLink(*p.Organisation)
 	}
@@ -83,32 +84,32 @@ func proposalPage(r *request) error {
 	if err != nil || !r.read.record(record.KindProposal, uint64Key(at), p.Proposal) {
 		return ledger.ErrNotFound
 	}
-	r.Kind, r.Title, r.Badge = r.T("Proposal %d", at), clean(p.Title), r.proposalBadge(p)
-	s := r.add("Summary", "half")
-	r.fact(s, "Proposed by", r.proposer(p))
-	r.fact(s, "Proposed", timestamp(p.Proposed.Time()))
-	r.fact(s, "Approvals", r.approvals(p))
+	r.Kind, r.Title, r.Badge = r.T("Proposal %d", at), view.Clean(p.Title), r.proposalBadge(p)
+	s := r.Add("Summary", "half")
+	r.Fact(s, "Proposed by", r.proposer(p))
+	r.Fact(s, "Proposed", view.Timestamp(p.Proposed.Time()))
+	r.Fact(s, "Approvals", r.approvals(p))
 	if p.State == ledger.ProposalOpen {
-		r.fact(s, "Voting ends", timestamp(p.Expires.Time()))
+		r.Fact(s, "Voting ends", view.Timestamp(p.Expires.Time()))
 	} else {
-		r.fact(s, "Decided", timestamp(p.Decided.Time()))
+		r.Fact(s, "Decided", view.Timestamp(p.Decided.Time()))
 	}
 	if p.State == ledger.ProposalWaiting {
-		r.fact(s, "Takes effect", timestamp(p.Due().Time()))
+		r.Fact(s, "Takes effect", view.Timestamp(p.Due().Time()))
 	}
 	if p.Code != 0 {
-		r.fact(s, "Cause of failure", mono(p.Code.String()))
+		r.Fact(s, "Cause of failure", view.Mono(p.Code.String()))
 	}
-	r.fact(s, "Digest", mono(hexOf(p.Digest)))
+	r.Fact(s, "Digest", view.Mono(hexOf(p.Digest)))
 
-	votes := r.table("Votes", "half", "Member", "Vote", "Log index")
+	votes := r.Table("Votes", "half", "Member", "Vote", "Log index")
 	for _, v := range p.Votes {
-		votes.row(r.memberName(v.Member), r.badge(v.Choice.String()), r.entryLink(v.LogIndex))
+		votes.Row(r.memberName(v.Member), r.Status(v.Choice.String()), r.entryLink(v.LogIndex))
 	}
 	for _, m := range r.members.Members {
 		if p.State == ledger.ProposalOpen &&
 			!slices.ContainsFunc(p.Votes, func(v ledger.MemberVote) bool { return v.Member == m.Number }) {
-			votes.row(text(m.Name), r.badge("not voted"), cell{})
+			votes.Row(view.Text(m.Name), r.Status("not voted"), view.Cell{})
 		}
 	}
 	r.differences(p)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/reason"
@@ -37,12 +38,9 @@ const noticeableLag = 100
 
 func newRequest(c *console, req *http.Request) *request {
 	r := &request{c: c, http: req, now: c.Now(), path: paths{c.base, c.Channel}}
-	r.Base, r.Language = c.base, languageOf(req)
-	if r.Language == chinese {
-		r.catalogue = c.chinese
-	}
+	r.Base, r.Translator = c.base, c.catalogue.Translator(languageWishes(req)...)
 	area, _, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(req.URL.Path, Prefix), "/"+c.Channel+"/"), "/")
-	for _, item := range []option{
+	for _, item := range []struct{ path, label string }{
 		{"", "Overview"},
 		{"entries", "Log"},
 		{"devices", "Devices"},
@@ -54,12 +52,9 @@ func newRequest(c *console, req *http.Request) *request {
 		{"contracts", "Contracts"},
 	} {
 		r.Navigation = append(r.Navigation,
-			text(r.T(item.Label)).to(c.base+"/"+item.Value).currentIf(item.Value == area))
+			view.Text(r.T(item.label)).To(c.base+"/"+item.path).CurrentIf(item.path == area))
 	}
-	for _, item := range []option{{english, "EN"}, {chinese, "中文"}} {
-		r.Languages = append(r.Languages,
-			text(item.Label).to(r.with("lang", item.Value)).currentIf(item.Value == r.Language))
-	}
+	r.Languages = r.Switches(func(language string) string { return r.with("lang", language) })
 	return r
 }
 
@@ -72,12 +67,12 @@ func (r *request) readChannel() (err error) {
 	if _, err = r.read.get.Into(record.KindChannel, nil, &r.read.channel); err != nil {
 		return err
 	}
-	r.Consortium = clean(r.read.channel.Consortium)
+	r.Consortium = view.Clean(r.read.channel.Consortium)
 	r.Footer = r.T("Reported by %s. The index has %s of %s log entries.",
-		r.c.Member, number(indexed).Text, number(r.head.Size).Text)
+		r.c.Member, view.Number(indexed).Text, view.Number(r.head.Size).Text)
 	if behind := r.head.Size - indexed; behind >= noticeableLag {
 		r.Behind = r.T("The index is %s log entries behind (%d%% done). Search, lists and charts may be out of date.",
-			number(behind).Text, 100*indexed/r.head.Size)
+			view.Number(behind).Text, 100*indexed/r.head.Size)
 	}
 	r.members, err = ledger.ParseMemberSet(r.read.channel.MemberSet)
 	return err
@@ -94,8 +89,8 @@ func (r *request) with(name, value string) string {
 }
 
 // more adds the link to the next page of a list.
-func (r *request) more(s *section, parameter, cursor string) {
-	s.Links = append(s.Links, text(r.T("Next page")).to(r.with(parameter, cursor)))
+func (r *request) more(s *view.Section, parameter, cursor string) {
+	s.Links = append(s.Links, view.Text(r.T("Next page")).To(r.with(parameter, cursor)))
 }
 
 // before returns the cursor of a list that runs from the newest entry to the oldest, or 0 on its first page.
@@ -117,9 +112,9 @@ func (r *request) pathIndex() (uint64, error) {
 	return n, nil
 }
 
-func (r *request) orgLink(id ledger.OrgID) cell {
+func (r *request) orgLink(id ledger.OrgID) view.Cell {
 	name := r.read.orgName(id)
-	return text(name).to(r.Base + "/organisations/" + url.PathEscape(name))
+	return view.Text(name).To(r.Base + "/organisations/" + url.PathEscape(name))
 }
 
 func profileName(id uint64) string {

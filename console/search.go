@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -50,7 +51,7 @@ func parseSearch(input string) (s search, err error) {
 	case strings.Contains(input, "-----BEGIN") || len(input) > maxSearchText:
 		s.certificate, err = pastedCertificate(input)
 		return s, err
-	case !utf8.ValidString(input) || clean(input) != input:
+	case !utf8.ValidString(input) || view.Clean(input) != input:
 		return s, reason.New(reason.BadSearch, "it contains unprintable characters")
 	}
 	s.text = input
@@ -164,10 +165,10 @@ func (r *request) findDevice(vendor, serial string) string {
 }
 
 // findExact returns links to everything that a text names exactly, apart from serials and DNS names.
-func (r *request) findExact(s search) (matches []fact) {
+func (r *request) findExact(s search) (matches []view.Fact) {
 	match := func(label, link string) {
 		if link != "" {
-			matches = append(matches, fact{r.T(label), mono(s.text).to(link)})
+			matches = append(matches, view.Fact{r.T(label), view.Mono(s.text).To(link)})
 		}
 	}
 	if s.index != nil && *s.index < r.head.Size {
@@ -219,15 +220,15 @@ func (r *request) findText(s search) {
 		r.Lead = r.T("Only the first %d matches of each kind are shown. Type more to narrow the search.", searchRows)
 	}
 	if len(exact) > 0 {
-		r.add("Exact matches", "").Facts = exact
+		r.Add("Exact matches", "").Facts = exact
 	}
 	if len(devices) > 0 {
 		r.deviceTable("Devices", devices)
 	}
 	if len(names) > 0 {
-		table := r.table("DNS names", "", "DNS name", "Status", "Owner", "Log index")
+		table := r.Table("DNS names", "", "DNS name", "Status", "Owner", "Log index")
 		for _, n := range names {
-			table.row(mono(n.Name).to(r.entryLink(n.Entry).Link), r.badge(string(n.Status)), r.orgLink(n.Owner),
+			table.Row(view.Mono(n.Name).To(r.entryLink(n.Entry).Link), r.Status(string(n.Status)), r.orgLink(n.Owner),
 				r.entryLink(n.Entry))
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -24,7 +25,7 @@ func FuzzParseSearch(f *testing.F) {
 			}
 			return
 		}
-		if strings.Contains(input, "PRIVATE KEY") || len(s.text) > maxSearchText || clean(s.text) != s.text ||
+		if strings.Contains(input, "PRIVATE KEY") || len(s.text) > maxSearchText || view.Clean(s.text) != s.text ||
 			len(s.certificate) > ledger.MaxCertificate {
 			t.Fatalf("accepted as %+v", s)
 		}
