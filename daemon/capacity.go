@@ -24,7 +24,7 @@ func (d *Daemon) Quotas(list func(ctx context.Context) []Quota) {
 	d.quotas.add(func(ctx context.Context) (samples []sample) {
 		for _, q := range list(ctx) {
 			if q.Limit > 0 {
-				samples = append(samples, sample{[3]string{q.Kind, q.Name}, min(float64(q.Used)/float64(q.Limit), 1)})
+				samples = append(samples, sample{[3]string{q.Kind, q.Name}, q.Use().Ratio})
 			}
 		}
 		return samples

@@ -12,11 +12,12 @@ import (
 
 // An Expiry is the time at which something that a daemon depends on stops working.
 type Expiry struct {
-	Kind string // in snake case, such as "issuing_ca"; docs/guides/runbook.md says how to renew each kind
-	Name string // tells the things of one kind apart; it may be empty
-	At   time.Time
+	// Kind is in snake case, such as "issuing_ca". docs/guides/runbook.md says how to renew each kind.
+	Kind string    `json:"kind"`
+	Name string    `json:"name,omitempty"` // tells the things of one kind apart; it may be empty
+	At   time.Time `json:"at"`
 	// Automatic is set if the daemon renews the thing by itself, so that only a failed renewal needs a person.
-	Automatic bool
+	Automatic bool `json:"automatic,omitempty"`
 }
 
 func newExpiries() *listedGauge {

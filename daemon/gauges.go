@@ -79,6 +79,13 @@ func (g *listedGauge) Describe(out chan<- *prometheus.Desc) { out <- g.desc }
 
 // Collect implements prometheus.Collector. It repeats the previous result of a function that is too slow.
 func (g *listedGauge) Collect(out chan<- prometheus.Metric) {
+	for labels, value := range g.current() {
+		out <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, value, labels[:g.labels]...)
+	}
+}
+
+// current reads the lists again, and returns the series by their labels.
+func (g *listedGauge) current() map[[3]string]float64 {
 	ctx, cancel := context.WithTimeout(context.Background(), listTimeout)
 	defer cancel()
 	for _, done := range g.refresh() {
@@ -87,9 +94,7 @@ func (g *listedGauge) Collect(out chan<- prometheus.Metric) {
 		case <-ctx.Done():
 		}
 	}
-	for labels, value := range g.series() {
-		out <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, value, labels[:g.labels]...)
-	}
+	return g.series()
 }
 
 func (g *listedGauge) series() map[[3]string]float64 {

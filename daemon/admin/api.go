@@ -51,6 +51,9 @@ type Route struct {
 	Summary string // one sentence for the OpenAPI description
 	// Revokes says that the operation takes access away, so that the audit trail goes to the ledger at once.
 	Revokes bool
+	// Polled keeps successful requests out of the audit trail. It is for a query that pages repeat by themselves, and
+	// whose answer has no secret and no personal data.
+	Polled bool
 }
 
 func (r Route) reads() bool {

@@ -59,15 +59,8 @@ func (api *API) serve(
 	if err == nil {
 		out, err = do(ctx)
 	}
-	result := c.event
-	result.Started, result.Err, result.Revokes = false, err, route.Revokes && c.event.Started
-	if lost := api.cfg.Record(context.WithoutCancel(ctx), result); lost != nil {
-		// The intent of a change is on record, and its answer may have a secret that the caller cannot get again.
-		api.cfg.Log.Error("cannot record the result of an admin request", "admin", result.Admin, "action",
-			result.Action, "error", lost)
-		if err == nil && route.reads() {
-			err = lost
-		}
+	if err != nil || !route.Polled {
+		err = api.recordResult(ctx, route, c.event, err)
 	}
 	if err != nil {
 		problem.Write(w, refusal(api.cfg.Log, r, err))
@@ -80,6 +73,20 @@ func (api *API) serve(
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(out) // The client may be gone.
+}
+
+// recordResult records how a request ended, and returns the error for its caller.
+func (api *API) recordResult(ctx context.Context, route Route, e Event, err error) error {
+	e.Started, e.Err, e.Revokes = false, err, route.Revokes && e.Started
+	if lost := api.cfg.Record(context.WithoutCancel(ctx), e); lost != nil {
+		// The intent of a change is on record, and its answer may have a secret that the caller cannot get again.
+		api.cfg.Log.Error("cannot record the result of an admin request", "admin", e.Admin, "action", e.Action,
+			"error", lost)
+		if err == nil && route.reads() {
+			return lost
+		}
+	}
+	return err
 }
 
 func decode(w http.ResponseWriter, r *http.Request, v any) error {

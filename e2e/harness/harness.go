@@ -35,7 +35,9 @@ func Main(m *testing.M, programs ...string) int {
 	}
 	os.Setenv("PATH", dir+string(os.PathListSeparator)+os.Getenv("PATH"))
 	// A developer may have sourced the env file of a running consortium. The tests must not talk to it.
-	for _, name := range []string{"QUORATE_NODE", "QUORATE_POLICY", "QUORATE_SERVICE", "QUORATE_ALLOW_NETWORK"} {
+	for _, name := range []string{
+		"QUORATE_NODE", "QUORATE_POLICY", "QUORATE_SERVICE", "QUORATE_KEY_DIR", "QUORATE_ALLOW_NETWORK",
+	} {
 		os.Unsetenv(name)
 	}
 	// They must not use the developer's saved contexts either.

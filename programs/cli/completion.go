@@ -8,10 +8,13 @@ import (
 )
 
 // completeFlags registers shell completion for the flags that take one of a few values, in cmd and all commands below
-// it. It takes the values from the flag's help text.
+// it. It takes the values from the flag's help text. Cobra keeps these for ever, so only [Main] calls it.
 func completeFlags(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		completeFlags(sub)
+	}
+	if cmd.Flags().Lookup("context") != nil {
+		_ = cmd.RegisterFlagCompletionFunc("context", completeContexts) // It fails only if the flag is missing.
 	}
 	for _, name := range []string{"scope", "reason", "profile", "key-type"} {
 		f := cmd.Flags().Lookup(name)

@@ -23,10 +23,10 @@ func YesFlag(cmd *cobra.Command) *cobra.Command {
 }
 
 // WillAsk reports whether [Confirm] would ask: the command has the flag --yes, that flag is not set, and standard input
-// is a terminal.
+// is a terminal or the command has a [Host].
 func WillAsk(cmd *cobra.Command) bool {
 	yes, err := cmd.Flags().GetBool("yes")
-	return err == nil && !yes && terminal(cmd) != nil
+	return err == nil && !yes && (Hosted(cmd) || terminal(cmd) != nil)
 }
 
 // Confirm shows what a command is about to do, and returns an error unless the user agrees. With --yes, or if standard
@@ -35,15 +35,25 @@ func Confirm(cmd *cobra.Command, format string, args ...any) error {
 	if !WillAsk(cmd) {
 		return nil
 	}
+	if Hosted(cmd) {
+		if !hostOf(cmd).Ask(format, args...) {
+			return errCancelled
+		}
+		return nil
+	}
 	PrintLine(cmd.ErrOrStderr(), format, args...)
 	return ask(cmd.Context(), terminal(cmd), cmd.ErrOrStderr())
 }
 
 // Irreversible adds --yes to cmd, and makes it call [Confirm] before it runs. In effect, the word ARGS stands for the
-// command's arguments.
+// command's arguments. It has no percent sign.
 func Irreversible(cmd *cobra.Command, effect string) *cobra.Command {
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		return Confirm(cmd, "%s", strings.Replace(effect, "ARGS", strings.Join(args, " "), 1))
+		var values []any
+		if strings.Contains(effect, "ARGS") {
+			values = append(values, strings.Join(args, " "))
+		}
+		return Confirm(cmd, strings.Replace(effect, "ARGS", "%s", 1), values...)
 	}
 	return YesFlag(cmd)
 }

@@ -33,7 +33,7 @@ func newContextAdd() *cobra.Command {
 	var saved savedContext
 	var replace bool
 	cmd := &cobra.Command{
-		Use:   "add NAME [--node URL]... [--policy FILE] [--service FILE]",
+		Use:   "add NAME [--node URL]... [--policy FILE] [--service FILE] [--key-dir DIR]",
 		Short: "Save a context",
 		Long: `Save a context. It becomes the current context if there is none. The context stores the paths of the
 files, not their contents, so leave the files where they are.
@@ -48,6 +48,7 @@ replace your file with a newer policy, they use that.`,
 	cmd.Flags().StringSliceVar(&saved.Nodes, "node", nil, nodeHelp)
 	cmd.Flags().StringVar(&saved.Policy, "policy", "", policyHelp)
 	cmd.Flags().StringVar(&saved.Service, "service", "", serviceHelp)
+	cmd.Flags().StringVar(&saved.KeyDir, "key-dir", "", KeyDirHelp)
 	cmd.Flags().BoolVar(&replace, "replace", false, "overwrite a context that has the same name")
 	return Command(cmd, func(cmd *cobra.Command, args []string) (*Summary, error) {
 		name := args[0]
@@ -85,6 +86,11 @@ func (c *savedContext) resolve(ctx context.Context) (err error) {
 			return err
 		}
 		if _, err := trustpolicy.InEffect(c.Policy, defaultPolicyCopy(ctx, c.Policy), time.Now()); err != nil {
+			return err
+		}
+	}
+	if c.KeyDir != "" {
+		if c.KeyDir, err = filepath.Abs(c.KeyDir); err != nil {
 			return err
 		}
 	}

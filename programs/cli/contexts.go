@@ -21,16 +21,19 @@ const maxUserConfig = 1 << 20
 
 var errNoConfigDir = input.Usage(errors.New("there is no user configuration directory; set HOME or QUORATE_CONFIG"))
 
-// A savedContext is a named set of defaults for --node, --policy and --service. Its paths are absolute.
+// A savedContext is a named set of defaults for --node, --policy, --service and --key-dir. Its paths are absolute.
 type savedContext struct {
 	Nodes   []string `json:"nodes,omitempty"`
 	Policy  string   `json:"policy,omitempty"`
 	Service string   `json:"service,omitempty"`
+	KeyDir  string   `json:"key_dir,omitempty"`
 }
 
 // valueFor returns the context's value for a flag in the syntax of the flag's environment variable, or "".
 func (c savedContext) valueFor(flag string) string {
-	return map[string]string{"node": strings.Join(c.Nodes, ","), "policy": c.Policy, "service": c.Service}[flag]
+	return map[string]string{
+		"node": strings.Join(c.Nodes, ","), "policy": c.Policy, "service": c.Service, "key-dir": c.KeyDir,
+	}[flag]
 }
 
 // userConfig is the user's configuration file.

@@ -17,6 +17,8 @@ const (
 	nodeHelp    = "URL of a node; may be repeated"
 	policyHelp  = "trust policy file, against which the nodes' answers are verified"
 	serviceHelp = "admin file of the operator's service, from quorate serve init or serve admin add"
+	// KeyDirHelp is that of --key-dir.
+	KeyDirHelp = "directory in which quorate ui looks for the keys that can sign"
 )
 
 // IgnoresContext is the annotation of a command that takes no defaults from a saved context.
@@ -33,6 +35,8 @@ func variableFor(flag string) string {
 		return "QUORATE_READER"
 	case "service":
 		return "QUORATE_SERVICE"
+	case "key-dir":
+		return "QUORATE_KEY_DIR"
 	case "allow-network":
 		return "QUORATE_ALLOW_NETWORK"
 	}
@@ -96,6 +100,9 @@ func selectedContext(cmd *cobra.Command) (name string, saved savedContext, _ err
 	if f == nil || f.Changed && f.Value.String() == "" {
 		return "", saved, nil
 	}
+	if outer := hostOf(cmd).outer; outer != nil {
+		return outer.name, outer.saved, nil
+	}
 	c, err := readUserConfig(cmd.Context())
 	if err != nil {
 		return "", saved, err
@@ -121,6 +128,5 @@ func describeDefaults(cmd *cobra.Command) {
 	})
 	if hasDefaults && cmd.Annotations[IgnoresContext] == "" {
 		cmd.Flags().String("context", "", "saved context to use instead of the current one (see quorate context)")
-		_ = cmd.RegisterFlagCompletionFunc("context", completeContexts) // It fails only if the flag is missing.
 	}
 }

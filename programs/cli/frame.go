@@ -40,6 +40,9 @@ func Command[T any](
 		} else if err != nil {
 			return err
 		}
+		if receive := hostOf(cmd).Result; receive != nil {
+			receive(result)
+		}
 		if WantsJSON(cmd) {
 			return cmp.Or(PrintJSON(cmd.OutOrStdout(), result), err)
 		}

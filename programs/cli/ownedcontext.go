@@ -22,6 +22,7 @@ type FolderContext struct {
 	Nodes   []string
 	Policy  string // the path of the trust policy
 	Service string // the path of the admin file; it may be empty
+	KeyDir  string // the directory of the keys that people hold, which the context does not copy; it may be empty
 }
 
 // SaveContext saves a context with its own copies of the files, so that it keeps working when the folder moves or gets
@@ -33,11 +34,16 @@ func SaveContext(ctx context.Context, f FolderContext) (name, current string, er
 	if err != nil {
 		return "", "", err
 	}
+	saved := savedContext{Nodes: f.Nodes}
+	if f.KeyDir != "" {
+		if saved.KeyDir, err = filepath.Abs(f.KeyDir); err != nil {
+			return "", "", err
+		}
+	}
 	name, dir, err := c.reserve(f.Name)
 	if err != nil {
 		return "", "", err
 	}
-	saved := savedContext{Nodes: f.Nodes}
 	if saved.Policy, err = copyInto(dir, f.Policy); err == nil && f.Service != "" {
 		saved.Service, err = copyInto(dir, f.Service)
 	}

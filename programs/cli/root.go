@@ -17,7 +17,6 @@ import (
 // --version, and the defaults from the environment and from saved contexts.
 func Root(root *cobra.Command) *cobra.Command {
 	setUpRoot(root)
-	completeFlags(root)
 	describeDefaults(root)
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {

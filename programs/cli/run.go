@@ -44,6 +44,7 @@ func Main(root *cobra.Command) int {
 		debug.SetGCPercent(defaultGOGC)
 	}
 	out := &stickyWriter{w: os.Stdout}
+	completeFlags(root)
 	root.SetOut(out)
 	root.SetIn(&interruptibleReader{ctx: ctx, in: os.Stdin})
 	err := execute(ctx, root)

@@ -36,7 +36,8 @@ func WriteEnv(dir string, members []*member.Member, variables map[string]string)
 		return err
 	}
 	text := export("QUORATE_NODE", strings.Join(URLs(members), ",")) +
-		export("QUORATE_POLICY", filepath.Join(dir, bootstrap.PolicyName))
+		export("QUORATE_POLICY", filepath.Join(dir, bootstrap.PolicyName)) +
+		export("QUORATE_KEY_DIR", filepath.Join(dir, "orgs"))
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
 		text += export(name, variables[name])
 	}

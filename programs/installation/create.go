@@ -186,7 +186,7 @@ func (c *Created) createNode(dir string) error {
 		offline["line.key"] = LineKey
 	}
 	for name, path := range offline {
-		if err := os.Rename(filepath.Join(keys, name), in(dir, path)); err != nil {
+		if err := moveKey(filepath.Join(keys, name), in(dir, path)); err != nil {
 			return err
 		}
 	}
@@ -194,6 +194,18 @@ func (c *Created) createNode(dir string) error {
 		bootstrap.ReplaceFile(in(dir, GenesisFile), block),
 		bootstrap.ReplaceFile(in(dir, PolicyFile), bootstrap.FirstPolicy(channel.Set, now)),
 		bootstrap.InitData(in(dir, NodeDataDir), in(dir, NodeDataDir)+".new", block, false))
+}
+
+// moveKey moves a key file, and writes its public key beside it, so that a program can tell which key it is.
+func moveKey(from, to string) error {
+	_, spki, err := input.ReadSigner(from)
+	if err != nil {
+		return err
+	}
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return bootstrap.ReplaceFile(strings.TrimSuffix(to, ".key")+".pub", input.EncodePublic(spki))
 }
 
 // explain turns the ledger's refusal of a name into a usage error that names the flag.

@@ -29,6 +29,9 @@ import (
 // DefaultAdminAddress is where the admin API listens unless the operator chooses otherwise.
 const DefaultAdminAddress = "127.0.0.1:9443"
 
+// StatusPath is the admin route that returns a daemon.Status.
+const StatusPath = "/admin/status"
+
 // adminsVersionFile is accounts.Config.File, in the service's directory.
 const adminsVersionFile = "admins.version"
 
@@ -55,6 +58,13 @@ func (s *Service) openAdminAPI(cfg *Config) error {
 	env.Expires(admins.Expiries)
 	env.Admin = admin.New(admin.Config{Authenticate: admins.Authenticate, Record: s.recordAdminEvent, Log: env.Logger})
 	admins.Mount(env.Admin)
+	admin.Add(env.Admin, admin.Route{
+		Pattern: "POST " + StatusPath,
+		Role:    admin.AnyRole,
+		Action:  "service.status",
+		Summary: "Show this instance's readiness, what expires, and the use of its quotas.",
+		Polled:  true,
+	}, func(context.Context, struct{}) (daemon.Status, error) { return s.Status(), nil })
 	s.mountSecrets()
 	s.addAuditRoutes()
 

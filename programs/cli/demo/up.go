@@ -37,8 +37,9 @@ are under services/ (docs/guides/operator/README.md). A service takes free ports
 
 When everything is ready, the command writes DIR/env and prints a line "ready URL ..." for each member. Source DIR/env
 in a shell to set QUORATE_NODE, QUORATE_POLICY and QUORATE_SERVICE, the defaults of --node, --policy and --service. It
-also sets OP_ONE_URL, OP_ONE_HTTP, OP_ONE_CA and OP_ONE_SERVICE, and the same for each other operator. The file is
-removed when the command stops. The last line, "console URL", is the address of the web console.
+also sets QUORATE_KEY_DIR for "quorate ui", and OP_ONE_URL, OP_ONE_HTTP, OP_ONE_CA and OP_ONE_SERVICE, and the same for
+each other operator. The file is removed when the command stops. The last line, "console URL", is the address
+of the web console.
 
 QUORATE_PLATFORM is the URL of a test double for the operators' webhooks and call-outs
 (docs/guides/operator/phones.md).`,

@@ -190,6 +190,7 @@ func (r *restored) saveContext(ctx context.Context) (name string, err error) {
 			Nodes:   []string{cfg.NodeURL},
 			Policy:  policy,
 			Service: r.AdminFile,
+			KeyDir:  cfg.Path(installation.OfflineDir),
 		})
 	}
 	if err != nil {

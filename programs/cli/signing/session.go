@@ -188,9 +188,9 @@ func (s *Session) addServiceKey(org ledger.OrgID, name string) error {
 // Offering reports whether the session writes an offer file instead of submitting.
 func (s *Session) Offering() bool { return s.flags.Offer != "" }
 
-// Confirm calls cli.Confirm, unless the session only writes an offer.
+// Confirm calls cli.Confirm, unless the session only writes an offer. A page asks before every signature.
 func (s *Session) Confirm(format string, args ...any) error {
-	if s.Offering() {
+	if s.Offering() && !cli.Hosted(s.cmd) {
 		return nil
 	}
 	return cli.Confirm(s.cmd, format, args...)

@@ -111,6 +111,7 @@ func (r *result) saveContext(ctx context.Context) {
 		Nodes:   []string{r.Node},
 		Policy:  r.path(installation.PolicyFile),
 		Service: r.AdminFile,
+		KeyDir:  r.path(installation.OfflineDir),
 	})
 	if r.contextErr == nil && r.AdminFile != "" && os.Remove(r.AdminFile) == nil {
 		r.AdminFile = ""

@@ -24,6 +24,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli/key"
 	"github.com/quorate-pki/quorate/programs/cli/node"
 	"github.com/quorate-pki/quorate/programs/cli/org"
+	"github.com/quorate-pki/quorate/programs/cli/pages"
 	"github.com/quorate-pki/quorate/programs/cli/person"
 	"github.com/quorate-pki/quorate/programs/cli/phone"
 	"github.com/quorate-pki/quorate/programs/cli/policy"
@@ -38,8 +39,8 @@ func New() *cobra.Command {
 	root := cli.Noun("quorate", "Certificates published by a consortium instead of issued by an authority")
 	root.Long = "Quorate publishes certificates through a consortium instead of an authority."
 	root.Example = "  quorate demo"
-	addGroup(root, "Anybody", start.NewInit(), start.NewJoin(), demo.New(), demo.NewUp(), signing.NewSign(),
-		cli.NewContext(), key.New())
+	addGroup(root, "Anybody", start.NewInit(), start.NewJoin(), pages.NewCommand(New), demo.New(), demo.NewUp(),
+		signing.NewSign(), cli.NewContext(), key.New())
 	addGroup(root, "Vendors", batch.New(), device.New(), org.New())
 	addGroup(root, "Relying parties", cert.New(), policy.New(), gateway.New(), did.New())
 	addGroup(root, "Apps", app.New(), phone.New(), contract.New())

@@ -61,8 +61,9 @@ func (s *Store) Mount(api *admin.API) {
 	admin.Add(api, route("remove", admin.RoleAdmins, true, "Remove an admin."), s.remove)
 	admin.Add(api,
 		route("rotate", admin.AnyRole, true, "Replace a token. That of another admin needs the role admins."), s.rotate)
-	admin.Add(api, route("show", admin.AnyRole, false, "Show the caller's name, roles and expiry."),
-		func(ctx context.Context, _ struct{}) (admin.Admin, error) { return admin.Caller(ctx), nil })
+	show := route("show", admin.AnyRole, false, "Show the caller's name, roles and expiry.")
+	show.Polled = true
+	admin.Add(api, show, func(ctx context.Context, _ struct{}) (admin.Admin, error) { return admin.Caller(ctx), nil })
 }
 
 // apply returns an admin after a change.

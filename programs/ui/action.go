@@ -1,0 +1,266 @@
+package ui
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/console/view"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// An Action is a command with a form for its flags. [Request.Form] adds it to a page.
+type Action struct {
+	// Command has the command's words after the program's name, and the flags that the admin cannot change. A flag and
+	// its value are two items.
+	Command []string
+	// Arguments are the positional arguments that the admin cannot change. They precede those of the fields.
+	Arguments []string
+	Fields    []Field
+	Submit    string // the label of the button, in English
+	// Effect, if not empty, is a question that the admin confirms before the command starts. It is already translated.
+	// A command that has --yes asks by itself, after it has printed its review, and needs none. An action with a key
+	// always asks in one of these ways.
+	Effect string
+	Danger bool // the action cannot be undone
+	// Secret says that the result has a secret. The server then forgets the result and each file once it has sent them.
+	Secret bool
+	// Stdout, if not empty, is the name of a file to download, which gets the command's standard output.
+	Stdout string
+	// Done, if not nil, adds sections that show the result. It is called if the command has succeeded, or has printed
+	// a negative result. Without it, the page shows what the command has printed.
+	Done func(*Request, *Result) error
+	// Then has the links that follow the result. They are already translated.
+	Then []view.Cell
+}
+
+// A Kind says how a [Field] is filled in, and how it gets onto the command line.
+type Kind string
+
+// The kinds of field.
+const (
+	Text    Kind = ""        // one line
+	Lines   Kind = "lines"   // the flag is repeated for each line
+	Switch  Kind = "switch"  // a flag without a value; Value is "on" to tick it
+	Choice  Kind = "choice"  // one of Options; an option with an empty value omits the flag
+	Choices Kind = "choices" // the flag is repeated for each ticked option; Value has those to tick, one on each line
+	Upload  Kind = "upload"  // a file from the browser; the command gets a copy, which is offered back if it changes
+	Content Kind = "content" // lines of text, which the command gets as the file File
+	// Output is the file or directory File, which the command creates and the admin downloads. With a label, the admin
+	// chooses whether the command gets the flag, as for a Switch.
+	Output Kind = "output"
+)
+
+// A Field is one flag or positional argument of an action. An empty value omits it.
+type Field struct {
+	Name       string // of the flag, without dashes
+	Positional bool   // it is an argument, and Name only identifies the field
+	Kind       Kind
+	Label      string // in English
+	Help       string // in English; it may be empty
+	Value      string // the initial value
+	Example    string // the placeholder
+	File       string
+	Options    []view.Option // their labels are already translated
+	Required   bool
+	Advanced   bool // it is folded away at first
+	// Reasons are the refusals that appear beside this field. So do errors that name its flag or its value.
+	Reasons []reason.Code
+
+	signs bool
+}
+
+// KeyField returns a required field with which the admin chooses one key. For a repeatable flag, set its Kind to
+// [Choices].
+func KeyField(flag, label string, keys []Key) Field {
+	f := Field{Name: flag, Kind: Choice, Label: label, Required: true, signs: true}
+	for _, k := range keys {
+		f.Options = append(f.Options, view.Option{Value: k.Path, Label: k.Organisation.Name + " · " + filepath.Base(k.Path)})
+	}
+	if len(keys) == 1 {
+		f.Value = keys[0].Path
+	} else {
+		f.Options = slices.Insert(f.Options, 0, view.Option{})
+	}
+	return f
+}
+
+// A Result is what an action's command has produced.
+type Result struct {
+	Code   int    // the exit code
+	Output string // the start of standard output and standard error
+	// Dir has the uploads and the files that the command has written. Done may read it. The admin can download each new
+	// or changed file in it, and each directory as a ZIP archive.
+	Dir    string
+	Values map[string][]string // what the admin has entered, by the names of the fields
+
+	value any
+}
+
+// Decode decodes the value that the command would print with --json. It works for a command of cli.Command.
+func (r *Result) Decode(into any) error {
+	if r.value == nil {
+		return errors.New("the command has no structured result")
+	}
+	data, err := json.Marshal(r.value)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(data, into)
+}
+
+// A fieldError is a fault in what the admin has entered. Its text is English, and has a translation.
+type fieldError struct{ field, text string }
+
+func (e *fieldError) Error() string { return e.text }
+
+// check returns an error unless the field accepts the values.
+func (f *Field) check(values []string) error {
+	offered := func(value string) bool {
+		return slices.ContainsFunc(f.Options, func(o view.Option) bool { return o.Value == value })
+	}
+	if f.Required && len(values) == 0 {
+		return &fieldError{f.Name, "This is required."}
+	}
+	for _, value := range values {
+		switch {
+		case len(values) > 1 && f.Kind != Lines && f.Kind != Choices,
+			(f.Kind == Choice || f.Kind == Choices) && !offered(value):
+			return &fieldError{f.Name, "This is not one of the choices."}
+		case f.Kind != Content && strings.ContainsFunc(value, unicode.IsControl):
+			return &fieldError{f.Name, "This has a control character."}
+		}
+	}
+	return nil
+}
+
+// entered returns the values of a field that are not empty.
+func (f *Field) entered(form map[string][]string) (values []string) {
+	if f.Kind == Output && f.Label == "" {
+		return []string{"on"}
+	}
+	for _, value := range form[f.Name] {
+		items := []string{value}
+		if f.Kind == Lines {
+			items = strings.Split(value, "\n")
+		}
+		for _, item := range items {
+			if item = strings.TrimSpace(item); item != "" {
+				values = append(values, item)
+			}
+		}
+	}
+	return values
+}
+
+// arguments returns the command line for what the admin has entered. Its files are in dir, which is empty for the line
+// that the page shows. There, a missing value appears as the field's name in capitals.
+func (a *Action) arguments(form map[string][]string, dir string) []string {
+	flags, positional := slices.Clone(a.Command), slices.Clone(a.Arguments)
+	for _, f := range a.Fields {
+		values := f.entered(form)
+		if len(values) == 0 && f.Required {
+			values = []string{strings.ToUpper(f.Name)}
+		}
+		for _, value := range values {
+			switch f.Kind {
+			case Upload:
+				value = filepath.Join(dir, fileName(value))
+			case Content, Output:
+				value = filepath.Join(dir, f.File)
+			}
+			switch {
+			case f.Positional:
+				positional = append(positional, value)
+			case f.Kind == Switch:
+				flags = append(flags, "--"+f.Name)
+			default:
+				flags = append(flags, "--"+f.Name, value)
+			}
+		}
+	}
+	return join(flags, positional)
+}
+
+// blame returns the name of the field that an error is about, or "".
+func (a *Action) blame(err error, form map[string][]string) string {
+	if fault, ok := errors.AsType[*fieldError](err); ok {
+		return fault.field
+	}
+	code, coded := reason.CodeOf(err)
+	words := strings.FieldsFunc(strings.ToLower(err.Error()), func(r rune) bool {
+		return unicode.IsSpace(r) || strings.ContainsRune(`"',;()`, r)
+	})
+	names := func(text string) bool {
+		text = strings.ToLower(text)
+		return strings.Contains(strings.ToLower(err.Error()), fmt.Sprintf("%q", text)) ||
+			slices.ContainsFunc(words, func(word string) bool {
+				word = strings.TrimRight(word, ".:")
+				return word == text || filepath.Base(word) == text
+			})
+	}
+	for _, about := range []func(Field) bool{
+		func(f Field) bool { return coded && slices.Contains(f.Reasons, code) },
+		func(f Field) bool {
+			return f.Kind != Switch && f.Kind != Output && slices.ContainsFunc(f.entered(form), names)
+		},
+		func(f Field) bool { return !f.Positional && names("--"+f.Name) },
+	} {
+		if i := slices.IndexFunc(a.Fields, about); i >= 0 {
+			return a.Fields[i].Name
+		}
+	}
+	return ""
+}
+
+// join returns a command line in which no argument can pass for a flag.
+func join(command, arguments []string) []string {
+	if slices.ContainsFunc(arguments, func(a string) bool { return strings.HasPrefix(a, "-") }) {
+		return slices.Concat(command, []string{"--"}, arguments)
+	}
+	return slices.Concat(command, arguments)
+}
+
+// inherit returns a command with those flags of the outer command that it has too.
+func (s *Server) inherit(root *cobra.Command, command []string) []string {
+	cmd, _, err := root.Find(command)
+	for _, flag := range s.cfg.Inherited {
+		if name := "--" + flag[0]; err == nil && cmd.Flags().Lookup(flag[0]) != nil {
+			command = append(slices.Clip(command), name, flag[1])
+		}
+	}
+	return command
+}
+
+var (
+	plainWord  = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+	notInNames = regexp.MustCompile(`^[.-]|[^\w.-]`)
+)
+
+// commandLine returns a command for a POSIX shell. It leaves out the password in a node's URL.
+func commandLine(program string, args []string) string {
+	words := []string{program}
+	for i, arg := range args {
+		if i > 0 && args[i-1] == "--node" {
+			arg = client.RedactURL(arg)
+		}
+		if !plainWord.MatchString(arg) {
+			arg = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
+		}
+		words = append(words, arg)
+	}
+	return view.Clean(strings.Join(words, " "))
+}
+
+// fileName returns a name that is safe in a directory, on a command line and in a header.
+func fileName(name string) string {
+	return notInNames.ReplaceAllString(name[max(0, len(name)-100):], "_")
+}

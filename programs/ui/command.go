@@ -1,0 +1,128 @@
+package ui
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"runtime"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/programs/cli"
+)
+
+// Command completes a command that serves pages until it is interrupted or idle. root returns a new tree of the
+// program's commands.
+func Command(cmd *cobra.Command, root func() *cobra.Command, areas func() []Area) *cobra.Command {
+	var remote cli.Remote
+	var service cli.Service
+	remote.Flags(cmd)
+	service.Flags(cmd)
+	keyDir := cmd.Flags().String("key-dir", "", cli.KeyDirHelp)
+	port := cmd.Flags().Uint16("port", 0, "port on 127.0.0.1, for example one that SSH forwards (default: a free one)")
+	cmd.Args = cli.Args(cobra.NoArgs)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		cfg := Config{Areas: areas(), Root: root, Inherited: inherited(cmd), KeyDir: *keyDir, Now: time.Now,
+			Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
+		if cmd.Flag("service").Value.String() != "" {
+			if cfg.Service, err = service.Client(); err != nil {
+				return err
+			}
+		}
+		if len(remote.Nodes) > 0 {
+			if cfg.Ledger, _, err = remote.RenewingClient("", cfg.Logger); err != nil {
+				return err
+			}
+		} else if cfg.Service == nil {
+			return input.Usage(errors.New("there is no context; run quorate init or quorate context add, " +
+				"or pass --service, or --node and --policy"))
+		}
+		cfg.Name = cli.ContextName(cmd)
+		return serve(cmd, cfg, *port)
+	}
+	return cmd
+}
+
+// inherited returns the flags on a command's line that say where the ledger and the service are.
+func inherited(cmd *cobra.Command) (flags [][2]string) {
+	for _, name := range []string{"context", "node", "policy", "service", "channel", "channel-proof", "reader"} {
+		if f := cmd.Flag(name); f != nil && f.Changed {
+			values := []string{f.Value.String()}
+			if list, ok := f.Value.(pflag.SliceValue); ok {
+				values = list.GetSlice()
+			}
+			for _, value := range values {
+				flags = append(flags, [2]string{name, value})
+			}
+		}
+	}
+	return flags
+}
+
+func serve(cmd *cobra.Command, cfg Config, port uint16) (err error) {
+	listener, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(int(port)))
+	if err != nil {
+		return input.Usage(fmt.Errorf("%w; choose another --port", err))
+	}
+	defer listener.Close()
+	cfg.Address = listener.Addr().String()
+	s, err := New(cmd.Context(), cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	link, file, err := s.Invite()
+	if err != nil {
+		return err
+	}
+	server := &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
+		MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelWarn)}
+	defer server.Close()
+	ctx, cancel := context.WithCancelCause(cmd.Context())
+	defer cancel(nil)
+	go func() { cancel(server.Serve(listener)) }()
+
+	fmt.Fprintf(cmd.OutOrStdout(), "If no browser opens, use this link. It works once. Press Ctrl-C to end.\n%s\n", link)
+	if err := openBrowser(file); err != nil {
+		cfg.Logger.Warn("cannot start a browser", "error", err)
+	}
+	for daemon.Sleep(ctx, 10*time.Second) {
+		if s.Idle() {
+			fmt.Fprintf(cmd.OutOrStdout(), "The pages were not used for %.0f minutes, and have ended.\n", IdleLimit.Minutes())
+			return nil
+		}
+	}
+	if cmd.Context().Err() != nil {
+		return nil
+	}
+	return context.Cause(ctx)
+}
+
+// openBrowser opens a file with $BROWSER, or else with the desktop's browser. It does nothing if there is neither.
+func openBrowser(file string) error {
+	desktop := map[string]string{"darwin": "open", "windows": "explorer"}[runtime.GOOS]
+	if desktop == "" && os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != "" {
+		desktop = "xdg-open"
+	}
+	program := cmp.Or(os.Getenv("BROWSER"), desktop)
+	if program == "" {
+		return nil
+	}
+	browser := exec.Command(program, file)
+	if err := browser.Start(); err != nil {
+		return err
+	}
+	go browser.Wait() // The browser outlives the pages, and its exit code says nothing about them.
+	return nil
+}

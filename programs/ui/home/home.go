@@ -1,0 +1,234 @@
+// Package home has the first page, which says whether all is well.
+package home
+
+import (
+	"cmp"
+	"context"
+	_ "embed"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/console/view"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/ui"
+)
+
+const (
+	readTimeout = 8 * time.Second // for each of the service and the nodes
+
+	soon       = 60 * 24 * time.Hour // from here on, an expiry is listed
+	urgent     = 14 * 24 * time.Hour // and from here on, it needs attention
+	overdue    = 6 * time.Hour       // What renews itself is listed only from here on.
+	nearlyFull = 0.8                 // of a quota
+
+	maxRows = 6 // of a table, unless more need attention
+)
+
+//go:embed zh.json
+var chinese []byte
+
+// Areas returns the package's pages.
+func Areas() []ui.Area {
+	return []ui.Area{{
+		Title:   "Overview",
+		Path:    "/",
+		Pages:   map[string]func(*ui.Request) error{"/{$}": overview},
+		Chinese: chinese,
+	}}
+}
+
+// A page is the overview while it is built.
+type page struct {
+	*ui.Request
+	tone string // the worst so far: "good", "warn" or "bad"
+}
+
+func overview(r *ui.Request) error {
+	ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
+	defer cancel()
+	var service serviceState
+	var nodes ledgerState
+	var reading sync.WaitGroup
+	reading.Go(func() { service = readService(ctx, r.Access) })
+	reading.Go(func() { nodes = readLedger(ctx, r.Access, r.Now) })
+	reading.Wait()
+
+	p := &page{r, "good"}
+	p.tasks(cmp.Or(service.err, nodes.err) == nil)
+	p.health(service, nodes)
+	p.identity()
+	p.expiries(slices.Concat(service.Expiries, nodes.expiries))
+	p.quotas(slices.Concat(service.Quotas, nodes.quotas))
+	r.Kind, r.Refresh = r.T("Overview"), true
+	r.Title = r.T(map[string]string{
+		"good": "All is well", "warn": "Something needs attention", "bad": "Something is wrong",
+	}[p.tone])
+	r.Badge = r.Status(map[string]string{"good": "healthy", "warn": "warning", "bad": "unhealthy"}[p.tone])
+	return nil
+}
+
+// status shows a status, and lets it colour the whole page.
+func (p *page) status(status string) view.Cell {
+	if tone := view.ToneOf(status); tone == "bad" || tone == "warn" && p.tone == "good" {
+		p.tone = tone
+	}
+	return p.Status(status)
+}
+
+// tasks adds the first steps of a new installation, and what waits for the admin. It reports an error only if all
+// else answers, because the section on health has the cause otherwise.
+func (p *page) tasks(answering bool) {
+	tasks, err := p.Tasks()
+	first := slices.DeleteFunc(slices.Clone(tasks), func(t ui.Task) bool { return !t.First })
+	if len(first) > 0 {
+		s := p.Add("Get started", "")
+		for _, t := range first {
+			s.Links = append(s.Links, view.Cell{Text: t.Link.Text, Link: t.Link.Link, Class: ui.Primary})
+		}
+	}
+	s := p.Table("Waiting for you", "", "Task")
+	s.Empty = p.T("Nothing waits for you.")
+	for _, t := range tasks {
+		if !t.First {
+			s.Row(t.Link)
+		}
+	}
+	if err != nil && answering {
+		s.Note, s.Empty = view.Clean(cli.Message(err)), ""
+		p.status("warning")
+	}
+}
+
+func (p *page) health(service serviceState, nodes ledgerState) {
+	s := p.Add("Health", "half")
+	if p.Service != nil {
+		p.serviceHealth(s, service)
+	}
+	switch r := nodes.reachability; {
+	case p.Ledger == nil:
+	case nodes.err != nil:
+		p.Fact(s, "Ledger", p.status("unreachable").Noting(cli.Message(nodes.err)))
+	case r.MayFail < 0:
+		p.Fact(s, "Ledger", p.status("unhealthy").Noting(
+			p.T("Writes have stopped. At least %d of the unreachable members must return.", -r.MayFail)))
+	case r.Members <= 1:
+		p.Fact(s, "Ledger", p.status("healthy"))
+	case r.MayFail == 0:
+		p.Fact(s, "Ledger", p.status("healthy").Noting(p.T("Writes stop if one more member fails.")))
+	default:
+		p.Fact(s, "Ledger", p.status("healthy").Noting(p.T("%d more may fail.", r.MayFail)))
+	}
+	for _, name := range nodes.reachability.Unreachable {
+		p.status("warning")
+		s.Facts = append(s.Facts, view.Fact{Label: view.Clean(name), Value: p.Status("unreachable")})
+	}
+	if nodes.size > 0 {
+		p.Fact(s, "Log entries", view.Number(nodes.size).Noting(p.T("cosigned %s", p.Age(p.Now.Sub(nodes.cosigned)))))
+	}
+}
+
+func (p *page) serviceHealth(s *view.Section, service serviceState) {
+	switch report := service.Report; {
+	case service.err != nil:
+		p.Fact(s, "Service", p.status("unreachable").Noting(cli.Message(service.err)))
+	case !report.Ready:
+		p.Fact(s, "Service", p.status("unhealthy"))
+	default:
+		p.Fact(s, "Service", p.status("healthy"))
+	}
+	add := func(checks map[string]string, status string) {
+		for _, name := range slices.Sorted(maps.Keys(checks)) {
+			if checks[name] != "ok" {
+				s.Facts = append(s.Facts, view.Fact{Label: view.Clean(name), Value: p.status(status).Noting(checks[name])})
+			}
+		}
+	}
+	add(service.Report.Checks, "failed")
+	add(service.Report.Warnings, "warning")
+}
+
+// identity says which roles and keys the pages have found, and so why they show what they do.
+func (p *page) identity() {
+	s := p.Add("You", "half")
+	p.Fact(s, "Admin", view.Text(p.Admin.Name))
+	var roles string
+	for _, role := range p.Admin.Roles {
+		roles += string(role) + " "
+	}
+	p.Fact(s, "Roles", view.Mono(roles))
+	if p.Ledger == nil {
+		return
+	}
+	p.Fact(s, "Keys", view.Number(len(p.Keys)).Noting(p.KeyDir))
+	if len(p.Keys) == 0 {
+		s.Note = p.T("No signing key was found. To publish lots, sign or vote, bring the keys back or name their folder.")
+		p.Copy(s, "With keys in another folder", "quorate ui --key-dir DIR")
+	}
+}
+
+func (p *page) expiries(all []daemon.Expiry) {
+	s := p.Table("Expires soon", "half", "What", "Expires")
+	s.Empty = p.T("Nothing expires in the next %d days.", int(soon.Hours()/24))
+	slices.SortStableFunc(all, func(a, b daemon.Expiry) int { return a.At.Compare(b.At) })
+	for _, e := range all {
+		left, when := e.At.Sub(p.Now), view.Date(e.At)
+		switch {
+		case left > soon, e.Automatic && left > overdue, left > urgent && len(s.Rows) >= maxRows:
+			continue
+		case left <= 0:
+			when = p.status("expired").Noting(when.Text)
+		case left <= urgent:
+			when = p.status("warning").Noting(when.Text)
+		}
+		s.Row(p.kind(e.Kind).Noting(e.Name), when)
+	}
+}
+
+func (p *page) quotas(all []daemon.QuotaUse) {
+	s := p.Table("Quotas", "half", "What", "Used")
+	slices.SortStableFunc(all, func(a, b daemon.QuotaUse) int { return cmp.Compare(b.Ratio, a.Ratio) })
+	seen := map[[2]string]bool{}
+	for _, q := range all {
+		id, used := [2]string{q.Kind, q.Name}, view.Number(int(100*q.Ratio))
+		used.Text += " %"
+		switch always := q.Kind == "organisation_daily" || q.Kind == "organisation_total"; {
+		case seen[id]:
+			continue
+		case q.Ratio >= nearlyFull:
+			used = p.status("warning").Noting(used.Text)
+		case len(s.Rows) >= maxRows, q.Ratio < 0.01 && !always:
+			continue
+		}
+		seen[id] = true
+		s.Row(p.kind(q.Kind).Noting(q.Name), used)
+	}
+}
+
+// kind names a kind of expiry or quota. Its hint is the name under which the runbook has the remedy.
+func (p *page) kind(kind string) view.Cell {
+	name, known := map[string]string{
+		"admin_credential":     "Admin's token",
+		"cross_certificate":    "Cross-certificate",
+		"enrolment_credential": "Enrolment credential",
+		"issuing_ca":           "Issuing CA",
+		"key_daily":            "Certificates of a key today",
+		"key_total":            "Certificates of a key in all",
+		"line_key":             "Line key",
+		"organisation_bytes":   "Space in the log",
+		"organisation_daily":   "Certificates today",
+		"organisation_total":   "Certificates in all",
+		"organisation_work":    "Work of contracts today",
+		"root_ca":              "Root CA",
+		"root_crl":             "The root's CRL",
+		"service_key":          "Service key",
+		"tls_certificate":      "TLS certificate",
+		"trust_policy":         "Trust policy",
+	}[kind]
+	if !known {
+		return view.Mono(kind)
+	}
+	return view.Cell{Text: p.T(name), Hint: kind}
+}

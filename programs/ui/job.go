@@ -1,0 +1,235 @@
+package ui
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/programs/cli"
+)
+
+const (
+	maxJobs   = 32      // that the server remembers, besides those that run
+	maxOutput = 1 << 20 // bytes that are kept of what a command prints
+	// questionTimeout is how long a command waits for an answer. It may hold a key meanwhile.
+	questionTimeout = 10 * time.Minute
+)
+
+// The states of a job.
+const (
+	running   = "running"
+	asking    = "asking"
+	done      = "done"      // the exit code is 0
+	negative  = "negative"  // the command has printed its result, and the exit code is not 0
+	failed    = "failed"    // the command has ended with an error
+	cancelled = "cancelled" // the admin has said no
+)
+
+// A job is one run of an action's command. It is the command's terminal.
+type job struct {
+	id, command, dir string
+	form             *form
+	values           map[string][]string
+	inputs           map[string]fs.FileInfo // the files in dir at the start
+	stop             context.CancelFunc
+
+	mu          sync.Mutex
+	state       string
+	version     int           // grows with each change
+	changed     chan struct{} // closed at the next change
+	output      strings.Builder
+	truncated   bool
+	done, total int // the progress
+	question    *question
+	value       any   // the command's result
+	err         error // with which it has ended
+	shown       bool  // a secret result was sent, and is forgotten
+}
+
+// A question waits for the admin's answer.
+type question struct {
+	id     string // an answer names it, so that it cannot confirm a later question
+	format string // in English; empty for the action's Effect
+	args   []any
+	answer chan bool
+}
+
+// start runs a form's command in the background.
+func (s *Server) start(f *form, values map[string][]string, dir string) *job {
+	ctx, stop := context.WithCancel(s.ctx)
+	j := &job{id: rand.Text(), command: f.line(values), dir: dir, form: f, values: values, inputs: filesIn(dir),
+		stop: stop, state: running, changed: make(chan struct{})}
+	s.jobs.add(j.id, j, maxJobs, func(old *job) bool { return !old.busy() && os.RemoveAll(old.dir) == nil })
+	s.running.Go(func() {
+		defer stop()
+		err := s.run(ctx, j)
+		s.access.forget()
+		j.finish(err)
+	})
+	return j
+}
+
+var errDeclined = errors.New("the admin has declined")
+
+// run runs the command of a job.
+func (s *Server) run(ctx context.Context, j *job) (err error) {
+	if j.form.Effect != "" && !j.ask(ctx, "", nil) {
+		return errDeclined
+	}
+	declined, out := false, io.Writer(j)
+	if name := j.form.Stdout; name != "" {
+		file, err := os.OpenFile(filepath.Join(j.dir, fileName(name)), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+		defer file.Close() // The command has checked each write.
+		out = file
+	}
+	host := cli.Host{
+		Out: out,
+		Err: j,
+		Ask: func(format string, args ...any) bool {
+			declined = !j.ask(ctx, format, args)
+			return !declined
+		},
+		Result: func(value any) { j.update(func() { j.value = value }) },
+	}
+	if err = host.Run(ctx, s.cfg.Root(), j.form.arguments(j.values, j.dir)); declined {
+		return errDeclined
+	}
+	return err
+}
+
+// update changes the job, and wakes those who wait for a change.
+func (j *job) update(change func()) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	change()
+	j.version++
+	close(j.changed)
+	j.changed = make(chan struct{})
+}
+
+// Write receives what the command prints.
+func (j *job) Write(p []byte) (int, error) {
+	j.update(func() {
+		room := maxOutput - j.output.Len()
+		j.output.Write(p[:min(len(p), room)])
+		j.truncated = j.truncated || len(p) > room
+	})
+	return len(p), nil
+}
+
+// Progress implements cli.ProgressWriter.
+func (j *job) Progress(done, total int) { j.update(func() { j.done, j.total = done, total }) }
+
+// ask waits for the admin's answer. It refuses for them if the page cannot show all that the command has printed.
+func (j *job) ask(ctx context.Context, format string, args []any) (yes bool) {
+	q, tooLong := &question{rand.Text(), format, args, make(chan bool, 1)}, false
+	j.update(func() {
+		if tooLong = j.truncated; !tooLong {
+			j.state, j.question = asking, q
+		}
+	})
+	if tooLong {
+		return false
+	}
+	select {
+	case yes = <-q.answer:
+	case <-time.After(questionTimeout):
+	case <-ctx.Done():
+	}
+	j.update(func() { j.state, j.question = running, nil })
+	return yes
+}
+
+// answer answers the open question, if it has the id.
+func (j *job) answer(id string, yes bool) {
+	j.update(func() {
+		if q := j.question; q != nil && q.id == id {
+			j.state, j.question = running, nil
+			q.answer <- yes
+		}
+	})
+}
+
+func (j *job) finish(err error) {
+	j.update(func() {
+		_, printed := errors.AsType[cli.Exit](err)
+		switch j.err = err; {
+		case err == nil, errors.Is(err, cli.Exit(cli.ExitYes)):
+			j.state, j.err = done, nil
+		case printed:
+			j.state = negative
+		case errors.Is(err, errDeclined) && j.truncated:
+			j.state, j.err = failed, &fieldError{text: "The review is too long for a page. Run the command instead."}
+		case errors.Is(err, errDeclined):
+			j.state = cancelled
+		case errors.Is(err, context.Canceled):
+			j.state, j.err = failed, &fieldError{text: "The command was stopped. What it has finished stays done."}
+		default:
+			j.state = failed
+		}
+	})
+}
+
+// busy reports whether the command has not ended.
+func (j *job) busy() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.state == running || j.state == asking
+}
+
+// await returns once the job has stopped running, or has a version other than seen and a moment has passed.
+func (j *job) await(ctx context.Context, seen int) {
+	const moment = 400 * time.Millisecond // A short command needs no second request, and a long one not many.
+	for patience, patient := time.After(moment), true; ; {
+		j.mu.Lock()
+		state, version, changed := j.state, j.version, j.changed
+		j.mu.Unlock()
+		if state != running && (state != asking || version != seen) || version != seen && !patient {
+			return
+		}
+		select {
+		case <-changed:
+		case <-patience:
+			patient = false
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (j *job) path() string { return "/jobs/" + j.id }
+
+// filesIn returns the files and directories in a directory, by their names.
+func filesIn(dir string) map[string]fs.FileInfo {
+	infos := map[string]fs.FileInfo{}
+	entries, _ := os.ReadDir(dir) // Without the directory, there are none.
+	for _, entry := range entries {
+		if info, err := entry.Info(); err == nil {
+			infos[entry.Name()] = info
+		}
+	}
+	return infos
+}
+
+// outputs returns the files and directories that the command has created or changed.
+func (j *job) outputs() map[string]fs.FileInfo {
+	infos := filesIn(j.dir)
+	for name, now := range infos {
+		before := j.inputs[name]
+		unchanged := before != nil && os.SameFile(before, now) && before.Size() == now.Size()
+		if unchanged || strings.HasPrefix(name, ".") || !now.IsDir() && now.Size() == 0 {
+			delete(infos, name)
+		}
+	}
+	return infos
+}

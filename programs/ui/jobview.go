@@ -1,0 +1,177 @@
+package ui
+
+import (
+	"archive/zip"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/console/view"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// pollTimeout is how long a request for a job's state waits for a change.
+const pollTimeout = 20 * time.Second
+
+// A jobView is the state of a job as the browser shows it. The request's sections are those of the action's Done.
+type jobView struct {
+	*Request
+	Path, State, Command string
+	Version              int
+	Output               string
+	Truncated            bool
+	Done, Total          int
+	Question, QuestionID string
+	Error, Field         string
+	Action               Action
+	Signs                bool
+	Forgotten            bool
+	Downloads            []view.Cell
+}
+
+// A jobPart is a section's part that the script fills with the state of a job.
+type jobPart struct{ Job string }
+
+// jobPage lets the admin return to a command that they have left.
+func (s *Server) jobPage(r *Request) error {
+	j, ok := s.jobs.get(r.PathValue("id"))
+	if !ok {
+		return reason.New(reason.NotFound, "")
+	}
+	r.Title = j.form.Title
+	r.Add("", "").Part = jobPart{j.path()}
+	return nil
+}
+
+func (s *Server) withJob(serve func(http.ResponseWriter, *http.Request, *job)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if j, ok := s.jobs.get(r.PathValue("id")); ok {
+			serve(w, r, j)
+			return
+		}
+		s.refuseForm(w, r, &fieldError{text: "This form is too old. Load the page again."})
+	}
+}
+
+func (s *Server) serveAnswer(w http.ResponseWriter, r *http.Request, j *job) {
+	j.answer(r.URL.Query().Get("question"), r.URL.Query().Get("answer") == "yes")
+	s.serveState(w, r, j)
+}
+
+func (s *Server) serveStop(w http.ResponseWriter, r *http.Request, j *job) {
+	j.stop()
+	s.serveState(w, r, j)
+}
+
+// serveState answers with the state of a job, once its version differs from the parameter "seen".
+func (s *Server) serveState(w http.ResponseWriter, req *http.Request, j *job) {
+	seen, err := strconv.Atoi(req.URL.Query().Get("seen"))
+	if err != nil {
+		seen = -1
+	}
+	waiting, stopWaiting := context.WithTimeout(req.Context(), pollTimeout)
+	defer stopWaiting()
+	if j.await(waiting, seen); req.Context().Err() != nil {
+		return // A secret must stay until a browser can show it.
+	}
+	ctx, cancel := context.WithTimeout(req.Context(), pageTimeout)
+	defer cancel()
+	v := &jobView{Request: s.newRequest(req.WithContext(ctx))}
+	if result := j.describe(v); result != nil && j.form.Done != nil {
+		if err := errors.Join(j.form.Done(v.Request, result), v.err); err != nil {
+			v.Sections, v.Error = nil, view.Clean(cli.Message(err))
+		}
+	}
+	s.render(w, http.StatusOK, "job", v)
+}
+
+// describe fills in a view. It returns the result if the command has one to show.
+func (j *job) describe(v *jobView) (result *Result) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	clean := func(text string) string {
+		return view.Clean(strings.ReplaceAll(text, j.dir+string(os.PathSeparator), ""))
+	}
+	v.Path, v.State, v.Command, v.Version, v.Action = j.path(), j.state, j.command, j.version, j.form.Action
+	v.Output, v.Truncated, v.Done, v.Total, v.Forgotten = clean(j.output.String()), j.truncated, j.done, j.total, j.shown
+	v.Signs = slices.ContainsFunc(j.form.Fields, func(f Field) bool { return f.signs })
+	switch j.state {
+	case running:
+		if j.form.Secret {
+			v.Output = ""
+		}
+		return nil
+	case asking:
+		if v.QuestionID, v.Question = j.question.id, j.form.Effect; j.question.format != "" {
+			v.Question = clean(v.T(j.question.format, j.question.args...))
+		}
+		return nil
+	case failed:
+		v.Field, v.Error = j.form.blame(j.err, j.values), clean(cli.Message(j.err))
+		if _, own := errors.AsType[*fieldError](j.err); own {
+			v.Error = v.T(v.Error)
+		}
+	case done, negative:
+		if !j.shown {
+			result = &Result{Output: v.Output, Dir: j.dir, Values: j.values, value: j.value}
+		}
+		if result != nil && j.err != nil {
+			result.Code, _ = cli.ExitCode(j.err)
+		}
+	}
+	outputs := j.outputs()
+	for _, name := range slices.Sorted(maps.Keys(outputs)) {
+		link := view.Cell{Text: v.T("Download %s", view.Clean(name)), Class: Download + " " + Primary}
+		v.Downloads = append(v.Downloads, link.To(j.path()+"/files/"+url.PathEscape(name)))
+	}
+	if j.form.Secret && result != nil {
+		j.output, j.value, j.shown = strings.Builder{}, nil, true
+	}
+	return result
+}
+
+// serveFile sends a file that the command has written, or a directory as a ZIP archive.
+func (s *Server) serveFile(w http.ResponseWriter, r *http.Request, j *job) {
+	name := r.PathValue("name")
+	info, path := j.outputs()[name], filepath.Join(j.dir, name)
+	if info == nil || j.busy() {
+		http.NotFound(w, r)
+		return
+	}
+	var err error
+	if info.IsDir() {
+		attach(w, name+".zip")
+		archive := zip.NewWriter(w)
+		err = errors.Join(archive.AddFS(os.DirFS(path)), archive.Close())
+	} else {
+		attach(w, name)
+		err = copyFile(w, path)
+	}
+	if err == nil && j.form.Secret {
+		err = os.RemoveAll(path)
+	}
+	if err != nil {
+		s.cfg.Logger.Warn("cannot send a file", "name", name, "error", err)
+		panic(http.ErrAbortHandler) // The browser must not save a part of it.
+	}
+}
+
+func copyFile(w io.Writer, path string) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	_, err = io.Copy(w, file)
+	return err
+}
