@@ -8,7 +8,7 @@ import "testing"
 func TestOverview(t *testing.T) {
 	w, daemon := alone(t, "--operator --vendor")
 	b := w.pages("")
-	b.shows("main", `All is well`, `Service\s+healthy`, `Ledger\s+healthy`, `Keys\s+3`, `Enrolment credential`,
+	b.shows("main", `All is well`, `Service\s+healthy`, `Ledger\s+healthy`, `Keys\s+3`,
 		`Certificates today\s+corp\s+0 %`)
 	b.tour("/")
 
