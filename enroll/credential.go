@@ -8,6 +8,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -22,17 +24,23 @@ import (
 const (
 	// DefaultCredentialLifetime is how long a credential can be used if its settings have no expiry.
 	DefaultCredentialLifetime = 30 * 24 * time.Hour
+	// Unlimited is the value of CredentialSettings.Uses for no limit.
+	Unlimited = -1
 
 	maxLabel     = 200 // bytes
 	secretColumn = "enroll_credentials.secret"
 )
 
+// Never returns the value of CredentialSettings.Expires for no expiry, which is that of RFC 5280 section 4.1.2.5.
+func Never() time.Time { return time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC) }
+
 // The states of a credential. Only an active one can be used. What came from an expired or used one keeps working.
 const (
-	CredentialActive  = "active"
-	CredentialUsed    = "used"
-	CredentialExpired = "expired"
-	CredentialRevoked = "revoked"
+	CredentialDisabled = "disabled"
+	CredentialActive   = "active"
+	CredentialUsed     = "used"
+	CredentialExpired  = "expired"
+	CredentialRevoked  = "revoked"
 )
 
 // CredentialSettings say what the holder of a credential can get. A change also applies to the credential's ACME
@@ -42,29 +50,51 @@ type CredentialSettings struct {
 	Policy Policy `json:"policy,omitempty"`
 	// Wildcards lets a pattern in the policy also grant the wildcard certificate of the same name.
 	Wildcards bool `json:"wildcards,omitempty"`
-	// Template is the template of the certificates, as in [Request].
+	// Template is the template of the certificates, as in [Request]. An open credential without one gets the template
+	// "server" with only the usage serverAuth.
 	Template string `json:"template,omitempty"`
 	// NFInstanceID and NFTypes, if set, are put into every certificate (3GPP TS 33.310 clause 6.1.3c).
 	NFInstanceID string   `json:"nfInstanceId,omitempty"`
 	NFTypes      []string `json:"nfTypes,omitempty"`
 	// Uses is how often the secret can be used in all. Zero means once. A use is a new ACME account, or a certificate
 	// by another protocol. An account's orders and renewals by certificate are not uses.
+	// See also [Unlimited].
 	Uses int `json:"uses,omitempty"`
-	// Expires is when the secret can no longer be used. Zero means DefaultCredentialLifetime from now.
+	// Expires is when the secret can no longer be used. Zero means DefaultCredentialLifetime from now. See also
+	// [Never].
 	Expires time.Time `json:"expires,omitzero"`
+	// Disabled switches the credential off. Nothing can enrol or renew with it, but its ACME accounts can still revoke.
+	Disabled bool `json:"disabled,omitempty"`
+
+	// Directory, if set, gives the credential its own ACME directory at /acme/DIRECTORY/directory. Its accounts work
+	// only there. It cannot change; see [ValidDirectory] for its form.
+	Directory string `json:"directory,omitempty"`
+	// Open lets anybody create an account in the directory, and get names by challenges alone. An open credential has
+	// no secret, no allow rules and no NF instance id. Its defaults are DefaultOpenDirectory, Unlimited and Never. Open
+	// cannot change, because the accounts would then get what was meant for others.
+	Open bool `json:"open,omitempty"`
+	// Challenges limits the types of challenge to some of [ChallengeTypes]. Empty means all.
+	Challenges []string `json:"challenges,omitempty"`
+	// Networks are those in which the hosts of DNS names may be validated, although they are not public. The networks
+	// of the policy's challenge rules count too.
+	Networks []netip.Prefix `json:"networks,omitempty"`
 }
 
 // A Credential lets one of the operator's own systems enrol. Its ID and Secret are an external account binding in ACME
 // (RFC 8555 section 7.3.4), a shared secret in CMP, a user name and password in EST, and a challenge in SCEP.
 type Credential struct {
 	ID string `json:"id"` // lower-case letters and digits
-	// Secret is set only by Add and Rotate. It has 43 letters and digits. ACME reads them as base64url.
+	// Secret is set only by Add and Rotate, and not for an open credential. It has 43 letters and digits. ACME reads
+	// them as base64url.
 	Secret string `json:"secret,omitempty"`
 	CredentialSettings
 	Status  string    `json:"status"`
 	Used    int       `json:"used"`
 	Created time.Time `json:"created"`
 	Revoked time.Time `json:"revoked,omitzero"`
+	// DirectoryURL and Warning are set only by the admin API. See [Service.Warning].
+	DirectoryURL string `json:"directoryUrl,omitempty"`
+	Warning      string `json:"warning,omitempty"`
 
 	encrypted []byte
 }
@@ -104,6 +134,11 @@ func (c *Credentials) Add(ctx context.Context, settings CredentialSettings) (*Cr
 	if err := c.check(ctx, &settings); err != nil {
 		return nil, err
 	}
+	// A unique index decides between parallel calls.
+	if other, err := c.ByDirectory(ctx, settings.Directory); err == nil {
+		return nil, invalidSettings("credential %s has the directory %q; update it, or choose another name",
+			other.ID, settings.Directory)
+	}
 	id := fmt.Sprintf("%011x%s", now.UnixMilli(), strings.ToLower(rand.Text()[:9]))
 	return c.withNewSecret(ctx, id, func(t *store.Tx, encrypted []byte) {
 		t.Change(`INSERT INTO enroll_credentials (id, secret, settings, label, template, uses, expires, created)
@@ -112,15 +147,23 @@ func (c *Credentials) Add(ctx context.Context, settings CredentialSettings) (*Cr
 	})
 }
 
-// Rotate replaces a credential's secret, and returns the credential with the new one. It changes nothing else.
+// Rotate replaces a credential's secret, and returns the credential with the new one. It also ends the binding keys
+// that were imported for the credential, and changes nothing else.
 func (c *Credentials) Rotate(ctx context.Context, id string) (*Credential, error) {
-	if _, err := c.unrevoked(ctx, id); err != nil {
+	old, err := c.unrevoked(ctx, id)
+	if err != nil {
 		return nil, err
+	}
+	if old.Open {
+		return nil, invalidSettings("credential %s is open and has no secret", id)
 	}
 	return c.withNewSecret(ctx, id, func(t *store.Tx, encrypted []byte) {
 		t.Change(`UPDATE enroll_credentials SET secret = $2 WHERE id = $1 AND revoked = 0`, id, encrypted)
+		t.Change(endBindings, id)
 	})
 }
+
+const endBindings = `UPDATE acme_bindings SET secret = NULL WHERE credential = $1`
 
 // withNewSecret generates a secret, lets save store it, and returns the credential with it.
 func (c *Credentials) withNewSecret(
@@ -136,7 +179,7 @@ func (c *Credentials) withNewSecret(
 		return nil, err
 	}
 	credential, err := c.unrevoked(ctx, id)
-	if err == nil {
+	if err == nil && !credential.Open {
 		credential.Secret = secret
 	}
 	return credential, err
@@ -144,8 +187,12 @@ func (c *Credentials) withNewSecret(
 
 // Update replaces all settings of a credential that is not revoked.
 func (c *Credentials) Update(ctx context.Context, id string, settings CredentialSettings) (*Credential, error) {
-	if _, err := c.unrevoked(ctx, id); err != nil {
+	old, err := c.unrevoked(ctx, id)
+	if err != nil {
 		return nil, err
+	}
+	if settings.Directory != old.Directory || settings.Open != old.Open {
+		return nil, invalidSettings("a credential keeps its directory, and stays open or closed; add another one")
 	}
 	if err := c.check(ctx, &settings); err != nil {
 		return nil, err
@@ -159,8 +206,10 @@ func (c *Credentials) Update(ctx context.Context, id string, settings Credential
 func (s *CredentialSettings) save(t *store.Tx, id string) {
 	t.Fail(catalog.Use(t, s.Template))
 	data, _ := json.Marshal(s) // check has limited the year, so this cannot fail
-	if !t.Change(`UPDATE enroll_credentials SET settings = $2, label = $3, template = $4, uses = $5, expires = $6
-		WHERE id = $1 AND revoked = 0`, id, string(data), s.Label, s.Template, s.Uses, s.Expires.UnixMilli()) {
+	flag := map[bool]int{true: 1}
+	if !t.Change(`UPDATE enroll_credentials SET settings = $2, label = $3, template = $4, uses = $5, expires = $6,
+		directory = $7, is_open = $8, disabled = $9 WHERE id = $1 AND revoked = 0`, id, string(data), s.Label,
+		s.Template, s.maxUses(), s.Expires.UnixMilli(), s.Directory, flag[s.Open], flag[s.Disabled]) {
 		return
 	}
 	const insert = `INSERT INTO enroll_credential_names (credential, name) VALUES ($1, $2) ON CONFLICT DO NOTHING`
@@ -175,6 +224,13 @@ func (s *CredentialSettings) save(t *store.Tx, id string) {
 	}
 }
 
+func (s *CredentialSettings) maxUses() int64 {
+	if s.Uses == Unlimited {
+		return math.MaxInt64
+	}
+	return int64(s.Uses)
+}
+
 // Revoke revokes a credential for ever. That deactivates its ACME accounts and ends the renewal of its certificates. If
 // certificates is set, Revoke also schedules the revocation of those that have not expired, and returns their number. A
 // running [Service] then revokes them with the reason privilegeWithdrawn. Revoke can be repeated.
@@ -187,6 +243,7 @@ func (c *Credentials) Revoke(ctx context.Context, id string, certificates bool) 
 		// This waits for the transactions that have locked the credential, so the next statements see their rows.
 		t.Change(`UPDATE enroll_credentials SET revoked = $2, secret = NULL WHERE id = $1 AND revoked = 0`, id, now)
 		t.Change(`UPDATE acme_accounts SET status = 'deactivated', contact = 'null' WHERE credential_id = $1`, id)
+		t.Change(endBindings, id)
 		if certificates {
 			scheduled, _ = t.Exec(`UPDATE enroll_requests SET revoke_for = $2
 				WHERE credential <> '' AND credential = $1 AND refusal = 0
@@ -199,15 +256,20 @@ func (c *Credentials) Revoke(ctx context.Context, id string, certificates bool) 
 
 // check refuses settings under which the CA would issue nothing, and puts them into canonical form.
 func (c *Credentials) check(ctx context.Context, s *CredentialSettings) (err error) {
-	if s.Expires.IsZero() {
+	if s.Open {
+		s.Directory, s.Uses = cmp.Or(s.Directory, DefaultOpenDirectory), cmp.Or(s.Uses, Unlimited)
+	}
+	if s.Expires.IsZero() && s.Open {
+		s.Expires = Never()
+	} else if s.Expires.IsZero() {
 		s.Expires = c.cfg.Now().Add(DefaultCredentialLifetime)
 	}
 	s.Uses, s.Expires, s.NFInstanceID = cmp.Or(s.Uses, 1), s.Expires.UTC().Truncate(time.Second),
 		strings.ToLower(s.NFInstanceID)
 	s.NFTypes = slices.Compact(slices.Sorted(slices.Values(s.NFTypes)))
 	switch {
-	case s.Uses < 0:
-		return invalidSettings("the number of uses is %d; want at least 1", s.Uses)
+	case s.Uses < Unlimited:
+		return invalidSettings("the number of uses is %d; want at least 1, or -1 for no limit", s.Uses)
 	case s.Expires.Year() < 1970 || s.Expires.Year() > 9999:
 		return invalidSettings("the expiry is in the year %d", s.Expires.Year())
 	case len(s.Label) > maxLabel || strings.ContainsFunc(s.Label, unicode.IsControl):
@@ -218,6 +280,9 @@ func (c *Credentials) check(ctx context.Context, s *CredentialSettings) (err err
 		return invalidSettings("the credential grants no name; add an allow rule or a challenge rule")
 	}
 	if s.Policy, err = s.Policy.normalize(); err != nil {
+		return err
+	}
+	if err := s.checkACME(); err != nil {
 		return err
 	}
 	if err := c.checkWithCA(ctx, s); err != nil {
@@ -246,7 +311,8 @@ func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) er
 			NFTypes:      s.NFTypes,
 		}
 		err := c.cfg.CheckNames(ctx, s.Template, names)
-		if code, _ := reason.CodeOf(err); code == reason.NameNotAllowed && s.Template != "" && s.NFInstanceID == "" {
+		if code, _ := reason.CodeOf(err); code == reason.NameNotAllowed && s.Template != "" && s.NFInstanceID == "" &&
+			!s.Open {
 			// The template may be for network functions that bring their instance id in an ACME authority token.
 			names.NFInstanceID, names.NFTypes = "00000000-0000-4000-8000-000000000000", []string{"SEPP"}
 			if c.cfg.CheckNames(ctx, s.Template, names) == nil {
@@ -321,15 +387,18 @@ func (f CredentialFilter) where(now time.Time) (*store.Where, error) {
 	switch f.Status {
 	case "":
 	case CredentialActive:
-		w.And(`revoked = 0 AND used < uses AND expires > ?`, now.UnixMilli())
+		w.And(`revoked = 0 AND disabled = 0 AND used < uses AND expires > ?`, now.UnixMilli())
 	case CredentialExpired:
-		w.And(`revoked = 0 AND used < uses AND expires <= ?`, now.UnixMilli())
+		w.And(`revoked = 0 AND disabled = 0 AND used < uses AND expires <= ?`, now.UnixMilli())
 	case CredentialUsed:
-		w.And(`revoked = 0 AND used >= uses`)
+		w.And(`revoked = 0 AND disabled = 0 AND used >= uses`)
+	case CredentialDisabled:
+		w.And(`revoked = 0 AND disabled = 1`)
 	case CredentialRevoked:
 		w.And(`revoked > 0`)
 	default:
-		return nil, reason.New(reason.BadRequest, "the status %q is not active, used, expired or revoked", f.Status)
+		return nil, reason.New(reason.BadRequest, "the status %q is not active, used, expired, disabled or revoked",
+			f.Status)
 	}
 	w.AndIf(`id IN (SELECT credential FROM enroll_credential_names WHERE name = ?)`, canonicalName(f.Name))
 	w.AndIf(`REPLACE(LOWER(label), LOWER(?), '') <> LOWER(label)`, f.Label) // Unlike LIKE, this needs no escapes.
@@ -368,7 +437,9 @@ func (c *Credential) status(now time.Time) string {
 	switch {
 	case !c.Revoked.IsZero():
 		return CredentialRevoked
-	case c.Used >= c.Uses:
+	case c.Disabled:
+		return CredentialDisabled
+	case int64(c.Used) >= c.maxUses():
 		return CredentialUsed
 	case !now.Before(c.Expires):
 		return CredentialExpired

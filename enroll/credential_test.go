@@ -37,6 +37,8 @@ func TestCredentials(t *testing.T) {
 			{"lifecycle", testCredentialLifecycle},
 			{"names", testGrantedNames},
 			{"settings", testCredentialSettings},
+			{"open", testOpenCredential},
+			{"open settings", testOpenSettings},
 			{"private names", testPrivateNames},
 		} {
 			t.Run(test.name, func(t *testing.T) { f.t = t; test.run(f) })
@@ -255,7 +257,7 @@ func testCredentialSettings(f *fixture) {
 		"devices":     {allow("*.acme-cells.devices.op-one.example"), reason.NameNotAllowed},
 		"grants no name": {enroll.CredentialSettings{Policy: enroll.Rules(enroll.Deny, "a.op-one.example")},
 			reason.CredentialSettingsInvalid},
-		"uses": {enroll.CredentialSettings{Policy: settings.Policy, Uses: -1},
+		"uses": {enroll.CredentialSettings{Policy: settings.Policy, Uses: -2},
 			reason.CredentialSettingsInvalid},
 		"iot": {enroll.CredentialSettings{Policy: settings.Policy, Template: "iot"},
 			reason.TemplateNotAllowed},

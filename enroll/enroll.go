@@ -85,7 +85,9 @@ type Request struct {
 	Client *Client
 	// Account is the id of the ACME account that asks, or empty. Its request is not a use of the credential.
 	Account string
-	// Proven lists the DNS names and the NF instance id for which Account has passed a challenge.
+	// AccountImported says that Account is from before a move from another CA. Limits.Open does not apply to it.
+	AccountImported bool
+	// Proven lists the DNS names, the IP addresses and the NF instance id for which Account has passed a challenge.
 	Proven []string
 	// CommonName is the common name in the request's subject. It counts only for a client with a credential and without
 	// DNS names. That client gets the common name if it is a host name, and otherwise all names that the credential

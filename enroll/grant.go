@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -37,10 +38,20 @@ func (c *Credentials) Authenticate(ctx context.Context, id string, proves func(s
 	if err != nil {
 		return nil, err
 	}
-	if !proves(string(secret)) {
+	if credential.Open || !proves(string(secret)) {
 		return nil, refusal
 	}
+	if err := credential.checkEnabled(); err != nil {
+		return nil, err
+	}
 	return credential.client(), nil
+}
+
+func (c *Credential) checkEnabled() error {
+	if c.Disabled {
+		return reason.New(reason.CredentialRefused, "credential %s is disabled; ask an admin to enable it", c.ID)
+	}
+	return nil
 }
 
 func (c *Credential) client() *Client {
@@ -111,12 +122,16 @@ type Grant struct {
 	Client   *Client
 	Template string
 	Names    Names // those that the client asked for, with the credential's NF instance id and NF types
-	// Unproven lists the DNS names and the NF instance id that the client gets only by passing an ACME challenge.
+	// Unproven lists the names, addresses and NF instance id that the client gets only by passing an ACME challenge.
 	Unproven []string
+	// Challenges has the types of challenge that can prove a name or an address. Empty means all.
+	Challenges []string
+	// Networks are those that the challenges may reach although they are not public.
+	Networks []netip.Prefix
 }
 
-// Grant applies a credential's settings to the names of a request. It refuses a revoked credential, but not one that
-// is expired or used. It does not ask the CA about the names.
+// Grant applies a credential's settings to the names of a request. It refuses a revoked or disabled credential, but not
+// one that is expired or used. It does not ask the CA about the names.
 func (c *Credentials) Grant(ctx context.Context, id string, asked Names) (*Grant, error) {
 	credential, err := c.unrevoked(ctx, id)
 	if err != nil {
@@ -126,8 +141,8 @@ func (c *Credentials) Grant(ctx context.Context, id string, asked Names) (*Grant
 }
 
 func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*Grant, error) {
-	g := &Grant{Client: cr.client(), Template: cr.Template}
-	if err := asked.checkForm(); err != nil {
+	g := &Grant{Client: cr.client(), Template: cr.Template, Challenges: cr.Challenges, Networks: cr.challengeNetworks()}
+	if err := cmp.Or(cr.checkEnabled(), asked.checkForm()); err != nil {
 		return nil, err
 	}
 	for _, name := range asked.all() {
@@ -135,7 +150,7 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*
 		if action == Deny || strings.HasPrefix(name, "*.") && !cr.Wildcards {
 			return nil, reason.New(reason.NameNotAllowed, "the policy of credential %s does not allow %s", cr.ID, name)
 		}
-		if !cr.Policy.lists(name) {
+		if cr.Open || !cr.Policy.lists(name) {
 			if err := c.checkUnclaimed(ctx, name, cr.ID); err != nil {
 				return nil, err
 			}
@@ -147,6 +162,8 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*
 	switch instance := strings.ToLower(asked.NFInstanceID); {
 	case instance == "" || instance == cr.NFInstanceID:
 		g.Names.NFInstanceID, g.Names.NFTypes = cr.NFInstanceID, cr.NFTypes
+	case cr.Open:
+		return nil, reason.New(reason.NameNotAllowed, "credential %s is open, and grants no NF instance id", cr.ID)
 	case cr.NFInstanceID != "":
 		return nil, reason.New(reason.NameNotAllowed, "credential %s is for the NF instance %s", cr.ID, cr.NFInstanceID)
 	default:
@@ -158,13 +175,13 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*
 
 // checkUnclaimed refuses a name that belongs to the service or that a credential other than own lists exactly.
 // Patterns, wildcards, networks and tokens do not reach such a name, so that a broad credential cannot impersonate the
-// holder of a narrow one.
+// holder of a narrow one. An open credential never reaches such a name, and reserves none.
 func (c *Credentials) checkUnclaimed(ctx context.Context, name, own string) error {
 	if slices.ContainsFunc(c.cfg.Hosts(), func(host string) bool { return covers(name, canonicalName(host)) }) {
 		return reason.New(reason.NameNotAllowed, "a certificate for %s would be valid for the service itself", name)
 	}
 	var where store.Where
-	where.And(`id <> ? AND revoked = 0`, own)
+	where.And(`id <> ? AND revoked = 0 AND is_open = 0`, own)
 	// A host name has no character that LIKE interprets.
 	if parent, isWildcard := strings.CutPrefix(name, "*"); isWildcard {
 		where.And(`name LIKE ? AND name NOT LIKE ?`, "%"+parent, "%.%"+parent)
@@ -241,7 +258,7 @@ func (s *Service) authorizeCredential(ctx context.Context, o *order, req Request
 	if err != nil {
 		return err
 	}
-	if req.Account == "" {
+	if o.openLimit = credential.Open && !req.AccountImported; req.Account == "" {
 		if o.credentialUses = 1; len(req.Names.DNS) == 0 {
 			req.Names = credential.implied(req.Names, req.CommonName)
 		}
@@ -280,5 +297,9 @@ func (s *Service) authorizeGrant(
 		}
 	}
 	o.credential, o.template, o.names = credential.ID, g.Template, g.Names
-	return s.authorizeSystem(ctx, o)
+	if err := s.authorizeSystem(ctx, o); err != nil {
+		return err
+	}
+	o.request.ChallengeOnly, o.request.ServerOnly = credential.Open, credential.Open && g.Template == ""
+	return nil
 }

@@ -51,6 +51,7 @@ type entry struct {
 	foreign           *foreign.Device // for journal.accept
 	publication       []byte
 	party             string
+	openLimit         bool // for journal.accept: the request counts towards Limits.Open
 	parent, family    string
 	account           string
 	credential        string
@@ -117,6 +118,7 @@ func (j journal) accept(ctx context.Context, entries []*entry, limits Limits, no
 			}
 			if refusals[i] == nil {
 				e.claim.Record(t, e.id)
+				e.recordOpenLimit(t)
 			}
 			if refusals[i] == nil && e.foreign != nil {
 				e.foreign.Watch(t, now)
@@ -128,7 +130,7 @@ func (j journal) accept(ctx context.Context, entries []*entry, limits Limits, no
 // admit makes the checks that depend on earlier requests. A replay is refused as such, whatever else is wrong with it,
 // because the protocols then return the first request's result.
 func (e *entry) admit(t *store.Tx, limits Limits, now time.Time) error {
-	refusal := cmp.Or(e.checkKeys(t), e.checkLimits(t, limits, now))
+	refusal := cmp.Or(e.checkKeys(t), e.checkLimits(t, limits, now), e.checkOpenLimit(t, limits.Open, now))
 	if refusal == nil && e.parent == "" {
 		return nil
 	}

@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"time"
 
@@ -22,10 +23,13 @@ type Limits struct {
 	Account int `json:"account,omitempty"`
 	// Renewals is the limit of the renewals that go back to one enrolment. The default is 10.
 	Renewals int `json:"renewals,omitempty"`
+	// Open is the limit of all accounts of an open credential together, because anybody can create more accounts. It
+	// does not apply if an account orders the same names as at least 8 hours before. The default is 1000.
+	Open int `json:"open,omitempty"`
 }
 
 func (l Limits) withDefaults() Limits {
-	return Limits{cmp.Or(l.Device, 20), cmp.Or(l.Account, 100), cmp.Or(l.Renewals, 10)}
+	return Limits{cmp.Or(l.Device, 20), cmp.Or(l.Account, 100), cmp.Or(l.Renewals, 10), cmp.Or(l.Open, 1000)}
 }
 
 const (
@@ -33,6 +37,9 @@ const (
 	// refusalWindow is how long a request counts after the ledger has refused it. The cause may be the operator's, and
 	// the whole fleet should not wait a day once that is fixed.
 	refusalWindow = time.Hour
+	// openRenewalPause is the time after which an order of the same names is a renewal. It suits certificates of one
+	// day.
+	openRenewalPause = 8 * time.Hour
 
 	// A device's family is one enrolment and the renewals that go back to it. The ledger revokes a device's oldest
 	// certificate beyond ledger.MaxOperatorCertificates, so a family gets only a part of those.
@@ -77,6 +84,30 @@ func (e *entry) checkLimits(t *store.Tx, limits Limits, now time.Time) error {
 	}
 	return cmp.Or(checkRate(t, ofFamily, e.family, limits.Renewals, format, now),
 		checkRate(t, `party = $3 AND family <> ''`, e.party, limit, who+" has had %d renewals", now))
+}
+
+// checkOpenLimit returns the refusal of a new request that exceeds Limits.Open, or nil. A renewal neither counts nor is
+// refused, so newcomers cannot keep the existing accounts from renewing.
+func (e *entry) checkOpenLimit(t *store.Tx, limit int, now time.Time) error {
+	if !e.openLimit {
+		return nil
+	}
+	names, _ := json.Marshal(e.names) // strings cannot fail
+	var last int64
+	_, err := t.Row(`SELECT COALESCE(MAX(created), 0) FROM enroll_requests WHERE party = $1 AND names = $2
+		AND refusal = 0`, []any{e.party, string(names)}, &last)
+	if e.openLimit = last == 0 || now.Sub(time.UnixMilli(last)) < openRenewalPause; err != nil || !e.openLimit {
+		return unavailable(err)
+	}
+	return checkRate(t, `credential = $3 AND open_limit > 0`, e.credential, limit,
+		"this open directory has had %d new certificates", now)
+}
+
+// recordOpenLimit makes a request that t has inserted count towards Limits.Open, if it does.
+func (e *entry) recordOpenLimit(t *store.Tx) {
+	if e.openLimit {
+		t.Change(`UPDATE enroll_requests SET open_limit = 1 WHERE id = $1`, e.id)
+	}
 }
 
 // checkRate counts the recent requests that meet a condition, in which $3 stands for value.

@@ -1,7 +1,6 @@
 package enroll
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -23,7 +22,7 @@ type Action string
 // The actions. Deny overrides Allow, and Allow overrides Challenge.
 const (
 	Allow     Action = "allow"     // grants the name
-	Challenge Action = "challenge" // grants a DNS name to an ACME account that passes a challenge for it
+	Challenge Action = "challenge" // grants the name to an ACME account that passes a challenge for it
 	Deny      Action = "deny"      // refuses the name
 )
 
@@ -94,8 +93,6 @@ func (r *Rule) normalize() error {
 		return fmt.Errorf("%q is not a DNS name, a pattern such as *.example.com, an IP address or a network", r.Name)
 	case r.Action == Challenge && !r.isExact() && anybodyAnswers(r.Name):
 		return fmt.Errorf("any host on the link can pass a challenge for %s; list each name exactly", r.Name)
-	case isIP && r.Action == Challenge:
-		return errors.New("there is no challenge for IP addresses")
 	case isIP && network != network.Masked():
 		return fmt.Errorf("%s has host bits; write %s or %s", r.Name, network.Masked(), network.Addr())
 	case isIP && !profile.PrivateAddress(network.Addr()):

@@ -94,6 +94,8 @@ type Request struct {
 	// ChallengeOnly marks the certificate as one whose holder has only passed ACME challenges. No template can add or
 	// remove the mark. It is refused for devices and network functions.
 	ChallengeOnly bool
+	// ServerOnly removes the usage clientAuth from what the template gives. The template must give serverAuth.
+	ServerOnly bool
 	// NotAfter, if not zero, shortens the certificate's validity.
 	NotAfter time.Time
 }

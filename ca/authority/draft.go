@@ -108,6 +108,10 @@ func (a *Authority) draft(req Request, key keyData) (*Draft, error) {
 	if err := cmp.Or(a.checkAlternativeNames(d, req.Template, own), a.checkDraftSubject(d, req.Template)); err != nil {
 		return nil, err
 	}
+	if req.ServerOnly {
+		d.ExtKeyUsage = slices.DeleteFunc(d.ExtKeyUsage,
+			func(u x509.ExtKeyUsage) bool { return u == x509.ExtKeyUsageClientAuth })
+	}
 	if req.ChallengeOnly {
 		d.ExtraExtensions = append(d.ExtraExtensions, challengeOnlyExtension())
 		return d, nil

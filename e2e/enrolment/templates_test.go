@@ -132,7 +132,11 @@ func (s *shell) addCredential(flags string) (c enroll.Credential) {
 func (s *shell) order(accountKey string, binding *acme.EAB, names ...string) error {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(s.run(`cat $CA`)))
-	client := acmez.Client{Client: &acme.Client{Directory: s.run(`echo $URL/acme/directory`),
+	directory := s.run(`echo $URL/acme/directory`)
+	if binding == nil {
+		directory = s.run(`echo $URL/acme/device-identity/directory`)
+	}
+	client := acmez.Client{Client: &acme.Client{Directory: directory,
 		HTTPClient: &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}}}
 	key, err := keystore.Open(s.path(accountKey))
 	testkit.Check(s.t, err)

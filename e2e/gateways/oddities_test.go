@@ -227,7 +227,7 @@ func (s *oddSite) enrolByEST(d *oddDevice) error {
 
 func (s *oddSite) enrolByACME(d *oddDevice) error {
 	ctx := s.t.Context()
-	c := &acme.Client{Key: d.key, DirectoryURL: s.service + "/acme/directory",
+	c := &acme.Client{Key: d.key, DirectoryURL: s.service + "/acme/device-identity/directory",
 		HTTPClient: httpClient(&tls.Certificate{})}
 	defer c.HTTPClient.CloseIdleConnections()
 	if _, err := c.Register(ctx, &acme.Account{}, acme.AcceptTOS); err != nil {

@@ -24,7 +24,14 @@ type account struct {
 	contact    []string
 	credential string // empty for a device
 	deviceName string // the DNS name of a device
+	directory  string // the name of the directory in which it works
+	open       bool   // its credential is open
+	imported   bool
+	stranger   string // the origin of a stranger's account, and otherwise empty
+	binding    string // for insertAccount: the id of the imported binding key that a new account uses up
 }
+
+func (a *account) isStranger() bool { return a.stranger != "" }
 
 func (a *account) isDevice() bool { return a.deviceName != "" }
 
@@ -32,14 +39,14 @@ func deactivated() *problem {
 	return refuse(reason.ACMEAccountDeactivated, "the account is deactivated")
 }
 
-func (s *Server) writeAccount(w http.ResponseWriter, status int, a *account) error {
-	w.Header().Set("Location", s.url("account", a.id))
+func (r *request) writeAccount(w http.ResponseWriter, status int, a *account) error {
+	w.Header().Set("Location", r.at.url("account", a.id))
 	return writeJSON(w, status, struct {
 		Status     string   `json:"status"`
 		Contact    []string `json:"contact,omitempty"`
 		Orders     string   `json:"orders"`
 		DeviceName string   `json:"deviceName,omitempty"` // an extension: the one name that a device can order
-	}{a.status, a.contact, s.url("account", a.id, "orders"), a.deviceName})
+	}{a.status, a.contact, r.at.url("account", a.id, "orders"), a.deviceName})
 }
 
 // newAccount creates an account, or finds the account of the request's key (RFC 8555 section 7.3).
@@ -56,10 +63,13 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 	case err != nil:
 		return err
 	case existing != nil:
-		if err := s.useNonce(ctx, r); err != nil {
+		if err := r.at.checkDirectory(existing); err != nil {
 			return err
 		}
-		return s.writeAccount(w, http.StatusOK, existing)
+		if err := s.useNonceOf(ctx, r, existing); err != nil {
+			return err
+		}
+		return r.writeAccount(w, http.StatusOK, existing)
 	}
 	if in.OnlyReturnExisting {
 		return refuse(reason.ACMEAccountUnknown, "this key has no account")
@@ -69,13 +79,8 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 		return err
 	}
 	a := &account{id: newID(s.now()), key: r.key, status: statusValid, contact: in.Contact}
-	if in.Binding != nil {
-		a.credential, err = s.verifyBinding(ctx, r, *in.Binding)
-	} else {
-		a.deviceName, err = s.deviceName(ctx, r.key)
-	}
-	if err == nil {
-		err = s.useNonce(ctx, r)
+	if err = s.admit(ctx, r, a, in.Binding); err == nil {
+		err = s.useNonceOf(ctx, r, a)
 	}
 	if err != nil {
 		return err
@@ -85,25 +90,61 @@ func (s *Server) newAccount(ctx context.Context, w http.ResponseWriter, r *reque
 		return err
 	}
 	if created {
-		return s.writeAccount(w, http.StatusCreated, a)
+		return r.writeAccount(w, http.StatusCreated, a)
 	}
 	if a, err = s.accountOf(ctx, r.key); a == nil { // A parallel request was first.
 		return cmp.Or[error](err, refuse(reason.ACMEAccountUnknown, "the account has changed its key"))
 	}
-	return s.writeAccount(w, http.StatusOK, a)
+	if err := r.at.checkDirectory(a); err != nil {
+		return err
+	}
+	return r.writeAccount(w, http.StatusOK, a)
 }
 
-// verifyBinding checks the external account binding of a new-account request (RFC 8555 section 7.3.4), and returns the
-// id of its credential.
-func (s *Server) verifyBinding(ctx context.Context, r *request, binding []byte) (string, error) {
+// bind checks the external account binding of a new-account request (RFC 8555 section 7.3.4), and records its
+// credential in the account.
+func (s *Server) bind(ctx context.Context, r *request, a *account, binding []byte) error {
 	m, err := parseMessage(binding, []jose.SignatureAlgorithm{jose.HS256})
 	if err != nil {
-		return "", err
+		return err
 	}
 	if m.header.Nonce != "" {
-		return "", malformed("an external account binding must not have a nonce")
+		return malformed("an external account binding must not have a nonce")
 	}
-	var payload []byte
+	payload, err := s.verifyBinding(ctx, r, a, m)
+	if err != nil {
+		return err
+	}
+	var bound jose.JSONWebKey
+	if json.Unmarshal(payload, &bound) != nil || !sameKey(r.key, bound.Key) {
+		return refuse(reason.ACMECredentialRefused, "the binding is for another account key")
+	}
+	credential, err := s.credentials.Get(ctx, a.credential)
+	switch {
+	case err != nil:
+		return err
+	case credential.Directory != r.at.name:
+		return refuse(reason.ACMECredentialRefused, "credential %s works only at %s", credential.ID,
+			r.at.sibling(credential.Directory))
+	case credential.Disabled:
+		return refuse(reason.CredentialRefused, "credential %s is disabled", credential.ID)
+	}
+	return nil
+}
+
+// verifyBinding checks a binding's MAC with an imported key or a credential's secret, and records which in the account.
+// It returns the binding's payload.
+func (s *Server) verifyBinding(ctx context.Context, r *request, a *account, m *message) (payload []byte, err error) {
+	key, credential, err := s.importedBinding(ctx, m.header.KeyID)
+	if err != nil {
+		return nil, err
+	}
+	if key != nil {
+		if payload, err = m.verify(key, r.url); err == nil {
+			a.credential, a.binding = credential, m.header.KeyID
+			return payload, nil
+		}
+	}
 	client, err := s.credentials.Authenticate(ctx, m.header.KeyID, func(secret string) bool {
 		key, err := decode(secret)
 		if err == nil {
@@ -112,13 +153,10 @@ func (s *Server) verifyBinding(ctx context.Context, r *request, binding []byte) 
 		return err == nil
 	})
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	var bound jose.JSONWebKey
-	if json.Unmarshal(payload, &bound) != nil || !sameKey(r.key, bound.Key) {
-		return "", refuse(reason.ACMECredentialRefused, "the binding is for another account key")
-	}
-	return client.Credential, nil
+	a.credential = client.Credential
+	return payload, nil
 }
 
 // accountOf returns the account of a key, or nil if it has none. A deactivated account is an error.
@@ -133,12 +171,12 @@ func (s *Server) accountOf(ctx context.Context, key crypto.PublicKey) (*account,
 	return a, nil
 }
 
-// deviceName returns the DNS name of a new account without a credential, whose key must be a device's identity key.
-func (s *Server) deviceName(ctx context.Context, key crypto.PublicKey) (string, error) {
-	client, err := s.authenticateDevice(ctx, key)
+// deviceName returns the DNS name of a device's new account, whose key must be the device's identity key.
+func (s *Server) deviceName(ctx context.Context, r *request) (string, error) {
+	client, err := s.authenticateDevice(ctx, r.key)
 	if code, _ := reason.CodeOf(err); code == reason.ClientNotPublished {
-		return "", newProblem(http.StatusForbidden, "externalAccountRequired", code,
-			"the account key is not a published device key, so the request needs an external account binding")
+		return "", refuse(code, "the account key is not a published device key; with a credential, register at %s",
+			r.at.sibling(""))
 	}
 	if err != nil {
 		return "", err
@@ -181,7 +219,7 @@ func (s *Server) updateAccount(ctx context.Context, w http.ResponseWriter, r *re
 		return refuse(reason.ClientUnauthenticated, "the request is signed by another account")
 	}
 	if len(r.payload) == 0 {
-		return s.writeAccount(w, http.StatusOK, a)
+		return r.writeAccount(w, http.StatusOK, a)
 	}
 	var in struct {
 		Contact []string `json:"contact"`
@@ -206,7 +244,7 @@ func (s *Server) updateAccount(ctx context.Context, w http.ResponseWriter, r *re
 	if !updated {
 		return deactivated()
 	}
-	return s.writeAccount(w, http.StatusOK, a)
+	return r.writeAccount(w, http.StatusOK, a)
 }
 
 // listOrders returns a page of the account's current orders (RFC 8555 section 7.1.2.1).
@@ -220,10 +258,11 @@ func (s *Server) listOrders(ctx context.Context, w http.ResponseWriter, r *reque
 	}
 	urls := make([]string, len(orders))
 	for i, o := range orders {
-		urls[i] = s.url("order", o.id)
+		urls[i] = r.at.url("order", o.id)
 	}
 	if len(orders) == ordersPerPage {
-		w.Header().Add("Link", link(s.url("account", r.account.id, "orders?after="+orders[len(orders)-1].id), "next"))
+		next := r.at.url("account", r.account.id, "orders") + "?after=" + orders[len(orders)-1].id
+		w.Header().Add("Link", link(next, "next"))
 	}
 	return writeJSON(w, http.StatusOK, map[string]any{"orders": urls})
 }
@@ -234,7 +273,7 @@ func (s *Server) changeKey(ctx context.Context, w http.ResponseWriter, r *reques
 		return refuse(reason.RequestUnsupported,
 			"a device's account key is its identity key; after a rekey, create an account with the new key")
 	}
-	key, err := parseKeyChange(r, s.url("account", r.account.id))
+	key, err := parseKeyChange(r)
 	if err != nil {
 		return err
 	}
@@ -243,7 +282,7 @@ func (s *Server) changeKey(ctx context.Context, w http.ResponseWriter, r *reques
 		return err
 	}
 	if changed {
-		return s.writeAccount(w, http.StatusOK, r.account)
+		return r.writeAccount(w, http.StatusOK, r.account)
 	}
 	other, err := s.db.accountByKey(ctx, key)
 	if err != nil {
@@ -252,12 +291,12 @@ func (s *Server) changeKey(ctx context.Context, w http.ResponseWriter, r *reques
 	if other == nil {
 		return refuse(reason.ClientUnauthenticated, "another request has changed the account")
 	}
-	w.Header().Set("Location", s.url("account", other.id))
+	w.Header().Set("Location", directory{r.at.base, other.directory}.url("account", other.id))
 	return refuse(reason.ACMEAccountKeyInUse, "the new key has an account already")
 }
 
 // parseKeyChange verifies the inner JWS of a key change and returns the new key.
-func parseKeyChange(r *request, accountURL string) (crypto.PublicKey, error) {
+func parseKeyChange(r *request) (crypto.PublicKey, error) {
 	inner, err := parseMessage(r.payload, accountAlgorithms())
 	if err != nil {
 		return nil, err
@@ -277,7 +316,7 @@ func parseKeyChange(r *request, accountURL string) (crypto.PublicKey, error) {
 	if json.Unmarshal(payload, &in) != nil || inner.header.Nonce != "" {
 		return nil, malformed("the inner JWS must have a keyChange object and no nonce")
 	}
-	if in.Account != accountURL || !sameKey(r.key, in.OldKey.Key) {
+	if in.Account != r.kid || !sameKey(r.key, in.OldKey.Key) {
 		return nil, refuse(reason.ClientUnauthenticated, "the inner JWS names another account or another old key")
 	}
 	return key, nil

@@ -1,7 +1,11 @@
 // Package acme is an ACME server (RFC 8555) in front of the issuing path of package enroll.
 //
-// An account is created with an external account binding ([enroll.Credential]), or with the published identity key
-// of a device that the operator holds. The server supports the challenges http-01, dns-01 and tls-alpn-01 (RFC 8737),
+// The server has several directories, and an account works in the one that created it. /acme/directory needs an
+// external account binding ([enroll.Credential]). [enroll.DeviceDirectory] needs the published identity key of a device
+// that the operator holds. A credential can have a directory of its own, with the URLs of a step-ca provisioner. If
+// that credential is open, anybody can create an account there.
+//
+// The server supports the challenges http-01, dns-01 and tls-alpn-01 (RFC 8737), private IP addresses (RFC 8738),
 // renewal information (RFC 9773), and tkauth-01 for 5G network functions (RFC 9447; 3GPP TS 33.310 Annex J).
 //
 // All state is in SQL, so several instances can share one PostgreSQL database. docs/guides/operator/acme.md is the
@@ -27,7 +31,6 @@ import (
 	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -52,9 +55,11 @@ type Config struct {
 	Secrets *secrets.Store
 	// Trail records when an account is deactivated or changes its key. It may be nil.
 	Trail *audittrail.Trail
-	// BaseURL is the URL under which clients reach the service, such as "https://ca.op-one.example". The directory is
-	// at BaseURL + "/acme/directory". Instances that share a database have the same BaseURL.
+	// BaseURL is the URL under which clients reach the service, such as "https://ca.op-one.example". Instances that
+	// share a database have the same BaseURL.
 	BaseURL string
+	// OtherHosts are further DNS names and IP addresses of the service. A client that uses one gets URLs with it.
+	OtherHosts []string
 	// Network says how challenges are validated. The zero value reaches public addresses only.
 	Network Network
 	// Logger receives internal failures and failed challenges. Nil discards them.
@@ -63,18 +68,22 @@ type Config struct {
 	Now func() time.Time
 }
 
-// A Server is an http.Handler for the paths below /acme/. Its methods are safe for concurrent use.
+// A Server is an http.Handler for the paths below /acme/ and [LegacyPrefix].
+// Its methods are safe for concurrent use.
 type Server struct {
 	issuer      Issuer
 	credentials *enroll.Credentials
 	db          *database
 	base        string
+	otherHosts  []string
 	network     Network
+	pools       pools
 	log         *slog.Logger
 	now         func() time.Time
 	nonceKey    []byte
 	secrets     *secrets.Store
-	mux         *http.ServeMux
+	// The patterns of the directory without a name would conflict with those of the others.
+	unnamed, named *http.ServeMux
 }
 
 // New returns a server. The context covers only the loading of its keys from the database. The caller should also run
@@ -83,7 +92,8 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if cfg.Issuer == nil || cfg.Credentials == nil || cfg.DB == nil {
 		return nil, errors.New("acme: the configuration needs an issuer, credentials and a database")
 	}
-	if u, err := url.Parse(cfg.BaseURL); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
+	u, err := url.Parse(cfg.BaseURL)
+	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
 		return nil, fmt.Errorf("acme: the base URL %q is not an absolute HTTP URL", cfg.BaseURL)
 	}
 	s := &Server{
@@ -95,16 +105,19 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 		network:     cfg.Network,
 		log:         cfg.Logger,
 		now:         cfg.Now,
-		mux:         http.NewServeMux(),
+		pools:       newPools(),
+		unnamed:     http.NewServeMux(),
+		named:       http.NewServeMux(),
 	}
-	if s.network.Dial == nil {
-		s.network.Dial = outbound.Policy{}.Dial
+	for _, host := range cfg.OtherHosts {
+		if !strings.EqualFold(host, u.Hostname()) {
+			s.otherHosts = append(s.otherHosts, strings.ToLower(host))
+		}
 	}
 	s.log = cmp.Or(s.log, slog.New(slog.DiscardHandler))
 	if s.now == nil {
 		s.now = time.Now
 	}
-	var err error
 	if s.nonceKey, err = cfg.Secrets.Key(ctx, "acme-nonce"); err != nil {
 		return nil, err
 	}
@@ -112,20 +125,12 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// At returns a handler for clients that reach the same server under another base URL. It needs no call of Run.
-func (s *Server) At(baseURL string) http.Handler {
-	other := *s
-	other.base, other.mux = strings.TrimSuffix(baseURL, "/"), http.NewServeMux()
-	other.route()
-	return &other
-}
-
 func (s *Server) route() {
-	s.handle("directory", http.MethodGet, s.directory)
+	s.handle("directory", http.MethodGet, s.serveDirectory)
 	s.handle("new-nonce", http.MethodGet, s.serveNonce)
 	s.handle("renewal-info/{id}", http.MethodGet, s.renewalInfo)
 	s.post("directory", byAccount, func(_ context.Context, w http.ResponseWriter, r *request) error {
-		return s.directory(w, r.http)
+		return s.serveDirectory(w, r.http)
 	})
 	s.post("new-nonce", byAccount, func(_ context.Context, w http.ResponseWriter, r *request) error {
 		return s.serveNonce(w, r.http)
@@ -141,16 +146,24 @@ func (s *Server) route() {
 	s.post("challenge/{id}/{index}/{type}", byAccount, s.serveChallenge)
 	s.post("certificate/{id}", byAccount, s.getCertificate)
 	s.post("revoke-cert", byAccount|byKey, s.revoke)
-	s.mux.HandleFunc("/", s.noRoute)
+	s.named.HandleFunc("GET "+LegacyPrefix+"{directory}/directory", s.reporting(s.serveDirectory))
+	s.named.HandleFunc("/", s.noRoute)
+	s.unnamed.HandleFunc("/", s.noRoute)
 }
 
-// handle registers a handler whose error becomes a problem document.
+// handle registers a handler in every directory.
 func (s *Server) handle(path, method string, h func(http.ResponseWriter, *http.Request) error) {
-	s.mux.HandleFunc(method+" /acme/"+path, func(w http.ResponseWriter, r *http.Request) {
+	s.unnamed.HandleFunc(method+" /acme/"+path, s.reporting(h))
+	s.named.HandleFunc(method+" /acme/{directory}/"+path, s.reporting(h))
+}
+
+// reporting turns the error of a handler into a problem document.
+func (s *Server) reporting(h func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		if err := h(w, r); err != nil {
 			s.writeError(w, r, err)
 		}
-	})
+	}
 }
 
 // post registers a handler of signed requests.
@@ -167,7 +180,8 @@ func (s *Server) post(path string, signers signerKind, h func(context.Context, h
 // noRoute answers a request for an unknown path or with the wrong method (RFC 8555 section 6.3).
 func (s *Server) noRoute(w http.ResponseWriter, r *http.Request) {
 	for _, method := range []string{http.MethodPost, http.MethodGet} {
-		if _, pattern := s.mux.Handler(&http.Request{Method: method, URL: r.URL}); strings.HasPrefix(pattern, method) {
+		_, pattern := s.muxOf(s.directoryOf(r)).Handler(&http.Request{Method: method, URL: r.URL})
+		if strings.HasPrefix(pattern, method) {
 			w.Header().Set("Allow", method)
 			s.writeError(w, r, newProblem(http.StatusMethodNotAllowed, "malformed", reason.RequestMalformed,
 				"this resource needs a %s request", method))
@@ -180,26 +194,21 @@ func (s *Server) noRoute(w http.ResponseWriter, r *http.Request) {
 // ServeHTTP serves the ACME API. It expects the whole path, with the prefix /acme/.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
-	if r.URL.Path != "/acme/directory" {
-		w.Header().Add("Link", link(s.url("directory"), "index"))
+	d := s.directoryOf(r)
+	if r.URL.Path != d.path("directory") {
+		w.Header().Add("Link", link(d.url("directory"), "index"))
 	}
 	if r.Method == http.MethodPost {
 		w.Header().Set("Replay-Nonce", s.newNonce())
 	}
-	s.mux.ServeHTTP(w, r)
+	s.muxOf(d).ServeHTTP(w, r)
 }
 
-func (s *Server) directory(w http.ResponseWriter, _ *http.Request) error {
-	return writeJSON(w, http.StatusOK, map[string]any{
-		"newNonce":    s.url("new-nonce"),
-		"newAccount":  s.url("new-account"),
-		"newOrder":    s.url("new-order"),
-		"revokeCert":  s.url("revoke-cert"),
-		"keyChange":   s.url("key-change"),
-		"renewalInfo": s.url("renewal-info"),
-		// A device has no credential, and clients that read "true" here refuse to register without one.
-		"meta": map[string]any{"externalAccountRequired": false},
-	})
+func (s *Server) muxOf(d directory) *http.ServeMux {
+	if d.name == "" {
+		return s.unnamed
+	}
+	return s.named
 }
 
 // Run calls [Server.Purge] once a minute until the context ends.
@@ -213,8 +222,6 @@ func (s *Server) Purge(ctx context.Context) error {
 	now := s.now()
 	return s.db.purge(ctx, nonceTime(now.Add(-nonceLifetime-maxClockSkew)), now)
 }
-
-func (s *Server) url(parts ...string) string { return s.base + "/acme/" + strings.Join(parts, "/") }
 
 func link(target, relation string) string { return "<" + target + `>;rel="` + relation + `"` }
 

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/ledger"
@@ -127,15 +128,21 @@ func (s *Server) authorizeRevocation(
 		return nil, err
 	}
 	ids := certificateIdentifiers(cert)
-	if len(ids) == 0 || slices.ContainsFunc(ids, func(id identifier) bool { return !held[id] }) {
-		return nil, refuse(reason.NotOwnCertificate,
-			"the account did not order the certificate and has not passed a challenge for each of its names")
+	proven := len(ids) > 0 && !slices.ContainsFunc(ids, func(id identifier) bool { return !held[id] })
+	if r.account.open && !authority.IsChallengeOnly(cert) { // A challenge must not end what a credential has granted.
+		proven = false
 	}
-	if crlReason == ledger.KeyCompromise { // That would also end the key's certificates for other names.
+	switch {
+	case proven && crlReason != ledger.KeyCompromise: // That would also end the key's certificates for other names.
+		return nil, nil
+	case owner == "": // The issuer knows the account of an imported certificate.
+		return &enroll.Client{Account: r.account.id}, nil
+	case proven:
 		return nil, refuse(reason.RevocationReasonRefused,
 			"only the certificate's key or its own account can report keyCompromise")
 	}
-	return nil, nil
+	return nil, refuse(reason.NotOwnCertificate,
+		"the account did not order the certificate and has not passed a challenge for each of its names")
 }
 
 // authorizedIdentifiers returns the identifiers whose challenge an account has passed. A name that its credential
@@ -162,6 +169,9 @@ func certificateIdentifiers(cert *x509.Certificate) []identifier {
 	var ids []identifier
 	for _, name := range cert.DNSNames {
 		ids = append(ids, identifier{identifierDNS, name})
+	}
+	for _, ip := range cert.IPAddresses {
+		ids = append(ids, identifier{identifierIP, ip.String()})
 	}
 	for _, uri := range cert.URIs {
 		if instance, ok := strings.CutPrefix(uri.String(), "urn:uuid:"); ok {
@@ -206,15 +216,19 @@ func (s *Server) renewalInfo(w http.ResponseWriter, r *http.Request) error {
 }
 
 // checkReplaces checks the certificate that a new order replaces (RFC 9773 section 5), and returns its serial number in
-// hex.
+// hex. The result is empty for a certificate that no order has produced, such as one from before a move. A client would
+// name that certificate again and again, so a refusal would end its renewals.
 func (s *Server) checkReplaces(ctx context.Context, o *order) (string, error) {
 	issued, err := s.certificateByID(ctx, o.Replaces)
+	if p, ok := errors.AsType[*problem](err); ok && p.Code == reason.ACMEResourceNotFound {
+		return "", nil
+	}
 	if err != nil {
 		return "", err
 	}
 	serial := issued.Certificate.SerialNumber.Text(16)
 	owner, err := s.db.owner(ctx, serial)
-	if err != nil {
+	if err != nil || owner == "" {
 		return "", err
 	}
 	if owner != o.accountID {

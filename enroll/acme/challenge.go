@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/quorate-pki/quorate/enroll"
 )
 
 const (
@@ -17,7 +19,9 @@ const (
 )
 
 // challengeTypes returns the challenges that an authorisation offers. Once one has been attempted, only that remains.
-func (a *authorization) challengeTypes() []string {
+// The argument is as in enroll.Grant.Challenges.
+func (a *authorization) challengeTypes(allowed []string) []string {
+	kinds := enroll.ChallengeTypes()
 	switch {
 	case a.Token == "":
 		return nil
@@ -26,9 +30,13 @@ func (a *authorization) challengeTypes() []string {
 	case a.Identifier.Type == identifierNF:
 		return []string{challengeToken}
 	case strings.HasPrefix(a.Identifier.Value, "*."):
-		return []string{challengeDNS}
+		kinds = []string{challengeDNS}
+	case a.Identifier.Type == identifierIP: // RFC 8738 section 7
+		kinds = []string{challengeHTTP, challengeALPN}
 	}
-	return []string{challengeHTTP, challengeDNS, challengeALPN}
+	return slices.DeleteFunc(kinds, func(kind string) bool {
+		return len(allowed) > 0 && !slices.Contains(allowed, kind)
+	})
 }
 
 // authorizationStatus returns the state of one of the order's authorisations at a given time.
@@ -50,11 +58,11 @@ type challengeObject struct {
 	Error      *problem  `json:"error,omitempty"`
 }
 
-func (s *Server) challengeObject(o *order, index int, kind string) challengeObject {
+func (r *request) challengeObject(o *order, index int, kind string) challengeObject {
 	a := o.Authorizations[index]
 	c := challengeObject{
 		Type:   kind,
-		URL:    s.url("challenge", o.id, strconv.Itoa(index), kind),
+		URL:    r.at.url("challenge", o.id, strconv.Itoa(index), kind),
 		Status: statusPending,
 		Token:  a.Token,
 	}
@@ -108,8 +116,8 @@ func (s *Server) serveAuthorization(ctx context.Context, w http.ResponseWriter, 
 		Challenges: []challengeObject{},
 	}
 	out.Identifier.Value, out.Wildcard = strings.CutPrefix(a.Identifier.Value, "*.")
-	for _, kind := range a.challengeTypes() {
-		out.Challenges = append(out.Challenges, s.challengeObject(o, index, kind))
+	for _, kind := range a.challengeTypes(o.Challenges) {
+		out.Challenges = append(out.Challenges, r.challengeObject(o, index, kind))
 	}
 	return writeJSON(w, http.StatusOK, out)
 }
@@ -141,7 +149,7 @@ func (s *Server) serveChallenge(ctx context.Context, w http.ResponseWriter, r *r
 		return err
 	}
 	kind := r.http.PathValue("type")
-	if !slices.Contains(o.Authorizations[index].challengeTypes(), kind) {
+	if !slices.Contains(o.Authorizations[index].challengeTypes(o.Challenges), kind) {
 		return notFound("challenge")
 	}
 	if len(r.payload) > 0 && o.authorizationStatus(index, s.now()) == statusPending {
@@ -149,8 +157,8 @@ func (s *Server) serveChallenge(ctx context.Context, w http.ResponseWriter, r *r
 			return err
 		}
 	}
-	w.Header().Add("Link", link(s.url("authz", o.id, strconv.Itoa(index)), "up"))
-	return writeJSON(w, http.StatusOK, s.challengeObject(o, index, kind))
+	w.Header().Add("Link", link(r.at.url("authz", o.id, strconv.Itoa(index)), "up"))
+	return writeJSON(w, http.StatusOK, r.challengeObject(o, index, kind))
 }
 
 // attempt validates a challenge and stores the outcome. The first attempt decides the authorisation. It runs within the
@@ -171,7 +179,10 @@ func (s *Server) attempt(ctx context.Context, r *request, o *order, index int, k
 		}
 		nfTypes, failure = s.verifyToken(key, in.Token, a.Identifier.Value, r.key)
 	} else {
-		failure = s.validate(ctx, kind, a, r.key)
+		var err error
+		if failure, err = s.validate(ctx, r, kind, a); err != nil {
+			return err
+		}
 	}
 	return s.changeOrder(ctx, o, func() error {
 		a := &o.Authorizations[index]

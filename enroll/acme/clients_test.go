@@ -18,7 +18,6 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
-	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/testkit"
 )
 
@@ -29,8 +28,10 @@ func (s solver) Present(_ context.Context, ch zacme.Challenge) error {
 	switch ch.Type {
 	case "http-01":
 		mux := http.NewServeMux()
-		mux.HandleFunc(ch.Identifier.Value+ch.HTTP01ResourcePath(), func(w http.ResponseWriter, _ *http.Request) {
-			w.Write([]byte(ch.KeyAuthorization))
+		mux.HandleFunc(ch.HTTP01ResourcePath(), func(w http.ResponseWriter, r *http.Request) {
+			if strings.Trim(r.Host, "[]") == ch.Identifier.Value {
+				w.Write([]byte(ch.KeyAuthorization))
+			}
 		})
 		s.serveHTTP01(mux)
 	case "dns-01":
@@ -85,8 +86,8 @@ func TestChallenges(t *testing.T) {
 func TestChallengeRedirects(t *testing.T) {
 	s := newService(t)
 	for target, want := range map[string]string{
-		"http://169.254.169.254/":   outbound.Setting,
-		"https://[::ffff:10.0.0.1]": outbound.Setting,
+		"http://169.254.169.254/":   "--challenge-network",
+		"https://[::ffff:10.0.0.1]": "--challenge-network",
 		"http://" + other + ":22/":  "could not fetch",
 		"/again":                    "could not fetch",
 	} {

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // database holds the server's queries. A lookup returns nil without an error if there is no such row. A write reports
@@ -40,6 +41,9 @@ func (d *database) exec(ctx context.Context, query string, args ...any) (bool, e
 func (d *database) execRecorded(
 	ctx context.Context, action string, a *account, query string, args ...any,
 ) (bool, error) {
+	if a.isStranger() { // Anybody could fill the audit trail, and the account has nothing to lose.
+		return d.exec(ctx, query, args...)
+	}
 	event := audittrail.Event{Actor: "acme-account:" + a.id, Action: action, Target: "acme-account:" + a.id}
 	changed, err := d.writer.ExecThen(ctx, func(tx *store.Tx) { d.trail.Record(tx, event) }, query, args...)
 	return changed, unavailable(err)
@@ -58,10 +62,11 @@ func newID(now time.Time) string {
 	return fmt.Sprintf("%012x%s", now.UnixMilli(), strings.ToLower(rand.Text()))
 }
 
-// plausibleID reports whether newID could have returned a string. PostgreSQL fails on some other strings.
+// plausibleID reports whether newID or an import could have given an id. PostgreSQL fails on some other strings.
 func plausibleID(id string) bool {
-	return len(id) <= 64 &&
-		!strings.ContainsFunc(id, func(c rune) bool { return (c < '0' || c > '9') && (c < 'a' || c > 'z') })
+	return len(id) <= 64 && !strings.ContainsFunc(id, func(c rune) bool {
+		return (c < '0' || c > '9') && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z')
+	})
 }
 
 // toJSON encodes one of this package's own types, which cannot fail.
@@ -105,27 +110,51 @@ func (d *database) insertAccount(
 		if a.isDevice() {
 			return
 		}
-		if refusal = credentials.Use(t, a.credential); refusal != nil {
+		if refusal = a.useCredential(t, credentials); refusal != nil {
 			t.Change(`DELETE FROM acme_accounts WHERE id = $1`, a.id)
+		} else if a.isStranger() {
+			evictStranger(t, "acme_accounts", maxStrangerAccounts)
 		}
 	}
 	created, err := d.writer.ExecThen(ctx, use,
 		`INSERT INTO acme_accounts (id, thumbprint, public_key, credential_id, status,
-		contact, device_name, created_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING`,
-		a.id, thumbprint(a.key), der, a.credential, a.status, toJSON(a.contact), a.deviceName, now.UnixMilli())
+		contact, device_name, created_at, stranger) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9) ON CONFLICT DO NOTHING`,
+		a.id, thumbprint(a.key), der, a.credential, a.status, toJSON(a.contact), a.deviceName, now.UnixMilli(),
+		a.stranger)
 	if !created || err != nil {
 		return false, unavailable(err)
 	}
 	return refusal == nil, refusal
 }
 
-const selectAccount = `SELECT id, public_key, status, contact, credential_id, device_name FROM acme_accounts `
+// useCredential counts a new account as a use of its credential, and ends the imported binding key that it has used.
+func (a *account) useCredential(t *store.Tx, credentials *enroll.Credentials) error {
+	if a.binding == "" {
+		return credentials.Use(t, a.credential)
+	}
+	if _, err := lockImportTarget(t, a.credential); err != nil {
+		return err
+	}
+	unused, _ := t.Row(`SELECT 1 FROM acme_bindings WHERE id = $1 AND secret IS NOT NULL`, []any{a.binding}, new(int))
+	if !unused {
+		return refuse(reason.CredentialSpent, "the binding key %s has been used", a.binding)
+	}
+	err := credentials.Use(t, a.credential)
+	if err == nil {
+		endBinding(t, a.binding)
+	}
+	return err
+}
+
+const selectAccount = `SELECT a.id, public_key, status, contact, credential_id, device_name, imported, stranger,
+	COALESCE(directory, ''), COALESCE(is_open, 0)
+	FROM acme_accounts a LEFT JOIN enroll_credentials c ON c.id = credential_id `
 
 func (d *database) account(ctx context.Context, id string) (*account, error) {
 	if !plausibleID(id) {
 		return nil, nil
 	}
-	return scanAccount(d.reads.QueryRowContext(ctx, selectAccount+`WHERE id = $1`, id))
+	return scanAccount(d.reads.QueryRowContext(ctx, selectAccount+`WHERE a.id = $1`, id))
 }
 
 func (d *database) accountByKey(ctx context.Context, key crypto.PublicKey) (*account, error) {
@@ -135,9 +164,13 @@ func (d *database) accountByKey(ctx context.Context, key crypto.PublicKey) (*acc
 func scanAccount(row *sql.Row) (*account, error) {
 	var a account
 	var der []byte
-	ok, err := scanOne(row, &a.id, &der, &a.status, store.JSON(&a.contact), &a.credential, &a.deviceName)
+	ok, err := scanOne(row, &a.id, &der, &a.status, store.JSON(&a.contact), &a.credential, &a.deviceName,
+		&a.imported, &a.stranger, &a.directory, &a.open)
 	if !ok {
 		return nil, err
+	}
+	if a.isDevice() {
+		a.directory = enroll.DeviceDirectory
 	}
 	a.key, err = x509.ParsePKIXPublicKey(der)
 	return &a, err
@@ -166,7 +199,9 @@ func (d *database) changeKey(ctx context.Context, a *account, key crypto.PublicK
 
 // insertOrder stores a new order, unless another live order replaces the same certificate. The argument replaces is
 // that certificate's serial number in hex, or empty.
-func (d *database) insertOrder(ctx context.Context, o *order, replaces string, now time.Time) (bool, error) {
+func (d *database) insertOrder(
+	ctx context.Context, a *account, o *order, replaces string, now time.Time,
+) (bool, error) {
 	if replaces != "" {
 		_, err := d.exec(ctx, `UPDATE acme_orders SET replaces = NULL WHERE replaces = $1
 			AND (status = 'invalid' OR status <> 'valid' AND expires_at <= $2)`, replaces, now.UnixMilli())
@@ -174,10 +209,16 @@ func (d *database) insertOrder(ctx context.Context, o *order, replaces string, n
 			return false, err
 		}
 	}
-	return d.exec(ctx, `INSERT INTO acme_orders (id, account_id, version, status, data, replaces, expires_at, purge_at)
-		VALUES ($1, $2, 0, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING`,
+	var evict func(*store.Tx)
+	if a.isStranger() {
+		evict = func(t *store.Tx) { evictStranger(t, "acme_orders", maxStrangerOrders) }
+	}
+	created, err := d.writer.ExecThen(ctx, evict,
+		`INSERT INTO acme_orders (id, account_id, version, status, data, replaces, expires_at, purge_at, stranger)
+		VALUES ($1, $2, 0, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING`,
 		o.id, o.accountID, o.Status, toJSON(o), store.Nullable(replaces), o.Expires.UnixMilli(),
-		o.purgeTime().UnixMilli())
+		o.purgeTime().UnixMilli(), a.stranger)
+	return created, unavailable(err)
 }
 
 // openOrders counts an account's recent orders that have no certificate.
@@ -190,14 +231,18 @@ func (d *database) openOrders(ctx context.Context, accountID string, now time.Ti
 
 // updateOrder stores an order, unless it has changed since it was read.
 func (d *database) updateOrder(ctx context.Context, o *order) (bool, error) {
-	ok, err := d.exec(ctx,
+	var then func(*store.Tx)
+	if o.Status == statusValid && o.ByStranger {
+		then = func(t *store.Tx) { establish(t, o.accountID) }
+	}
+	ok, err := d.writer.ExecThen(ctx, then,
 		`UPDATE acme_orders SET version = version + 1, status = $1, data = $2, serial = $3, purge_at = $4
 		WHERE id = $5 AND version = $6`, o.Status, toJSON(o), store.Nullable(o.Serial), o.purgeTime().UnixMilli(),
 		o.id, o.version)
 	if ok {
 		o.version++
 	}
-	return ok, err
+	return ok, unavailable(err)
 }
 
 // order returns an order if it belongs to the account.

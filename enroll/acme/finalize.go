@@ -44,14 +44,16 @@ func (s *Server) finalize(ctx context.Context, w http.ResponseWriter, r *request
 		return err
 	}
 	req := enroll.Request{
-		ID:        o.requestID(),
-		Client:    grant.Client,
-		Account:   r.account.id,
-		Template:  grant.Template,
-		Names:     grant.Names,
-		Proven:    o.proven(),
-		PublicKey: csr.PublicKey,
-		Evidence:  csr.Raw,
+		ID:              o.requestID(),
+		Client:          grant.Client,
+		Account:         r.account.id,
+		AccountImported: r.account.imported,
+		Template:        grant.Template,
+		Names:           grant.Names,
+		Proven:          o.proven(),
+		NotAfter:        o.WantedNotAfter,
+		PublicKey:       csr.PublicKey,
+		Evidence:        csr.Raw,
 	}
 	keyHash := sha256.Sum256(csr.RawSubjectPublicKeyInfo)
 	err = s.changeOrder(ctx, o, func() error {
@@ -70,7 +72,7 @@ func (s *Server) finalize(ctx context.Context, w http.ResponseWriter, r *request
 	if o.Error != nil {
 		return o.Error
 	}
-	return s.writeOrder(w, http.StatusOK, o)
+	return s.writeOrder(w, r, http.StatusOK, o)
 }
 
 func (o *order) checkReady(now time.Time) error {

@@ -15,6 +15,9 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
+	"path"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -52,6 +55,7 @@ type service struct {
 	ahead        atomic.Int64 // how far the service's clock is ahead, as a time.Duration
 	ports        sync.Map     // from "80" or "443" to the address that answers challenges
 	txt          sync.Map     // from a DNS name to its TXT record
+	hang         func()       // if set, runs before each connection of a challenge
 }
 
 // hookedIssuer lets a test replace Issue.
@@ -106,10 +110,15 @@ func newService(t testing.TB, dbs ...*sql.DB) *service {
 	return s
 }
 
-func (s *service) dial(ctx context.Context, network, address string) (net.Conn, error) {
+// dial connects to the server for a port. That server also has every IP address which the policy lists.
+func (s *service) dial(ctx context.Context, policy outbound.Policy, network, address string) (net.Conn, error) {
+	if s.hang != nil {
+		s.hang()
+	}
 	host, port, _ := net.SplitHostPort(address)
-	if net.ParseIP(host) != nil { // the target of a redirect
-		return outbound.Policy{}.Dial(ctx, network, address)
+	addr, err := netip.ParseAddr(host)
+	if err == nil && !slices.ContainsFunc(policy.Allow, func(p netip.Prefix) bool { return p.Contains(addr) }) {
+		return policy.Dial(ctx, network, address)
 	}
 	target, ok := s.ports.Load(port)
 	if !ok {
@@ -239,7 +248,11 @@ type client struct {
 	*service
 	key crypto.Signer
 	kid string
+	// directory is the name of the client's directory, or empty.
+	directory string
 }
+
+func (c *client) url(resource string) string { return c.service.url(path.Join(c.directory, resource)) }
 
 func (s *service) stranger() *client { return &client{service: s, key: enrolltest.NewKey(s.t)} }
 
@@ -248,14 +261,15 @@ func (s *service) account(names ...string) *client { return s.accountOf(s.creden
 
 func (s *service) accountOf(cred *enroll.Credential) *client {
 	c := s.stranger()
+	c.directory = cred.Directory
 	c.kid = c.register(cred, c.key).want(s.t, "valid").location
 	return c
 }
 
 func (s *service) deviceAccount() (*client, *enrolltest.Device) {
 	device := s.ca.AddDevice(enrolltest.Good)
-	c := &client{service: s, key: device.Key}
-	c.kid = c.post(s.url("new-account"), object{}).want(s.t, "valid").location
+	c := &client{service: s, key: device.Key, directory: enroll.DeviceDirectory}
+	c.kid = c.post(c.url("new-account"), object{}).want(s.t, "valid").location
 	return c, device
 }
 

@@ -14,7 +14,7 @@ import (
 
 const (
 	identifierDNS = "dns"
-	identifierIP  = "ip"           // RFC 8738; only a credential's policy grants one, never a challenge
+	identifierIP  = "ip"           // RFC 8738
 	identifierNF  = "NfInstanceId" // 3GPP TS 33.310 Annex J
 
 	maxIdentifiers = 100

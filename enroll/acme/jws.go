@@ -34,7 +34,9 @@ const (
 // the nonce of a request without an account is not recorded yet. Its handler calls useNonce once it accepts the key.
 type request struct {
 	http    *http.Request
+	at      directory
 	url     string
+	kid     string // the account's URL as the client has it
 	payload []byte // empty for POST-as-GET
 	nonce   []byte
 	key     crypto.PublicKey
@@ -57,7 +59,10 @@ type message struct {
 }
 
 func accountAlgorithms() []jose.SignatureAlgorithm {
-	return []jose.SignatureAlgorithm{jose.ES256, jose.ES384, jose.ES512, jose.EdDSA, jose.RS256, jose.PS256}
+	return []jose.SignatureAlgorithm{
+		jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
+		jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512,
+	}
 }
 
 // parseMessage parses a JWS in the only form that ACME allows: flattened JSON without an unprotected header.
@@ -136,20 +141,26 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request, signers si
 	if err != nil {
 		return nil, err
 	}
-	req := &request{http: r, url: s.base + r.URL.RequestURI()}
+	at := s.directoryOf(r)
+	req := &request{http: r, at: at, url: at.base + r.URL.RequestURI(), kid: m.header.KeyID}
 	if req.key, req.account, err = s.signer(r.Context(), m, signers); err != nil {
 		return nil, err
 	}
 	if req.payload, err = m.verify(req.key, req.url); err != nil {
 		return nil, err
 	}
-	if req.account != nil && req.account.status != statusValid {
-		return nil, deactivated()
+	if req.account != nil {
+		if req.account.status != statusValid {
+			return nil, deactivated()
+		}
+		if err := at.checkDirectory(req.account); err != nil {
+			return nil, err
+		}
 	}
 	if req.nonce, err = s.checkNonce(m.header.Nonce); err != nil || req.account == nil {
 		return req, err
 	}
-	return req, s.useNonce(r.Context(), req)
+	return req, s.useNonceOf(r.Context(), req, req.account)
 }
 
 func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
@@ -176,7 +187,8 @@ func (s *Server) signer(ctx context.Context, m *message, signers signerKind) (cr
 	if m.header.KeyID == "" {
 		return nil, nil, malformed(`this request must name its account in "kid"`)
 	}
-	if id, ok := strings.CutPrefix(m.header.KeyID, s.url("account", "")); ok {
+	// The client may have stored the URL under another of the service's names, so only the id counts.
+	if _, id, ok := strings.Cut(m.header.KeyID, "/account/"); ok {
 		a, err := s.db.account(ctx, id)
 		if err != nil {
 			return nil, nil, err

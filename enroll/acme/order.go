@@ -28,6 +28,9 @@ const (
 
 const (
 	orderLifetime = 24 * time.Hour
+	// notBeforeTolerance is how far a client's clock may be ahead when it asks for a certificate that is valid from
+	// now.
+	notBeforeTolerance = 5 * time.Minute
 	// An account can have maxOpenOrders orders without a certificate that are younger than openOrderWindow.
 	maxOpenOrders   = 300
 	openOrderWindow = 3 * time.Hour
@@ -51,6 +54,10 @@ type order struct {
 	Replaces       string          `json:"replaces,omitempty"` // as the client sent it
 	NFTypes        []string        `json:"nfTypes,omitempty"`  // from the authority token
 	Error          *problem        `json:"error,omitempty"`
+	// Challenges has the types of challenge that the credential allows. Empty means all.
+	Challenges     []string  `json:"challenges,omitempty"`
+	ByStranger     bool      `json:"byStranger,omitempty"`    // its account had no certificate when it was created
+	WantedNotAfter time.Time `json:"wantedNotAfter,omitzero"` // as the client sent it
 
 	Finalized time.Time `json:"finalized,omitzero"` // when processing began
 	KeyHash   []byte    `json:"keyHash,omitempty"`  // SHA-256 of the CSR's SubjectPublicKeyInfo
@@ -131,10 +138,11 @@ func (o *order) proven() (values []string) {
 // makeOrder returns a new order, in which no identifier needs a challenge yet.
 func makeOrder(a *account, ids []identifier, now time.Time) *order {
 	o := &order{
-		id:        newID(now),
-		accountID: a.id,
-		Status:    statusReady,
-		Expires:   now.Add(orderLifetime).UTC().Truncate(time.Second),
+		id:         newID(now),
+		accountID:  a.id,
+		Status:     statusReady,
+		ByStranger: a.isStranger(),
+		Expires:    now.Add(orderLifetime).UTC().Truncate(time.Second),
 	}
 	for _, id := range ids {
 		o.Authorizations = append(o.Authorizations, authorization{Identifier: id, Status: statusValid})
@@ -142,38 +150,60 @@ func makeOrder(a *account, ids []identifier, now time.Time) *order {
 	return o
 }
 
-// challenge makes a new order wait for a challenge of each identifier with one of the given values.
-func (o *order) challenge(values []string) {
+// limitValidity applies the dates that a new order asks for, either of which may be zero. They can only shorten what
+// the template gives. A certificate is valid from its issuance, so notBefore cannot be in the future.
+func (o *order) limitValidity(notBefore, notAfter, now time.Time) error {
+	switch {
+	case notBefore.After(now.Add(notBeforeTolerance)):
+		return refuse(reason.RequestUnsupported, "notBefore is %s, but a certificate is valid from its issuance; "+
+			"leave it out", notBefore.UTC().Format(time.RFC3339))
+	case notAfter.IsZero():
+		return nil
+	case !notAfter.After(now):
+		return malformed("notAfter is %s, which is in the past", notAfter.UTC().Format(time.RFC3339))
+	}
+	o.WantedNotAfter = notAfter
+	return nil
+}
+
+// challenge makes a new order wait for a challenge of each identifier that a grant lists as unproven. It refuses an
+// identifier that none of the grant's challenges can prove.
+func (o *order) challenge(grant *enroll.Grant) error {
+	o.Challenges = grant.Challenges
 	for i := range o.Authorizations {
-		if a := &o.Authorizations[i]; slices.Contains(values, a.Identifier.Value) {
+		if a := &o.Authorizations[i]; slices.Contains(grant.Unproven, a.Identifier.Value) {
 			token := make([]byte, 32)
 			rand.Read(token)
 			a.Status, a.Token = statusPending, encode(token)
+			if len(a.challengeTypes(o.Challenges)) == 0 {
+				return refuse(reason.NameNotAllowed, "the credential allows only %s, which cannot prove %s",
+					strings.Join(o.Challenges, " and "), a.Identifier.Value)
+			}
 		}
 	}
 	o.followAuthorizations()
+	return nil
 }
 
 // newOrder creates an order (RFC 8555 section 7.4).
 func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request) error {
 	var in struct {
 		Identifiers []identifier `json:"identifiers"`
-		NotBefore   string       `json:"notBefore"`
-		NotAfter    string       `json:"notAfter"`
+		NotBefore   time.Time    `json:"notBefore"`
+		NotAfter    time.Time    `json:"notAfter"`
 		Replaces    string       `json:"replaces"`
 	}
 	if err := r.parse(&in); err != nil {
 		return err
-	}
-	if in.NotBefore != "" || in.NotAfter != "" {
-		return refuse(reason.RequestUnsupported,
-			"the CA's template sets the validity; leave out notBefore and notAfter")
 	}
 	ids, err := normalizeIdentifiers(in.Identifiers)
 	if err != nil {
 		return err
 	}
 	o := makeOrder(r.account, ids, s.now())
+	if err := o.limitValidity(in.NotBefore, in.NotAfter, s.now()); err != nil {
+		return err
+	}
 	grant, err := s.authorize(ctx, r.account, o.names())
 	if err == nil && !r.account.isDevice() {
 		err = s.checkNames(ctx, grant)
@@ -185,21 +215,23 @@ func (s *Server) newOrder(ctx context.Context, w http.ResponseWriter, r *request
 		return cmp.Or[error](err,
 			refuse(reason.IssuanceLimitReached, "the account has %d recent orders without a certificate", n))
 	}
-	o.challenge(grant.Unproven)
+	if err := o.challenge(grant); err != nil {
+		return err
+	}
 	var replaced string
 	if o.Replaces = in.Replaces; o.Replaces != "" {
 		if replaced, err = s.checkReplaces(ctx, o); err != nil {
 			return err
 		}
 	}
-	created, err := s.db.insertOrder(ctx, o, replaced, s.now())
+	created, err := s.db.insertOrder(ctx, r.account, o, replaced, s.now())
 	if err != nil {
 		return err
 	}
 	if !created {
 		return refuse(reason.ACMEAlreadyReplaced, "another order replaces this certificate")
 	}
-	return s.writeOrder(w, http.StatusCreated, o)
+	return s.writeOrder(w, r, http.StatusCreated, o)
 }
 
 // checkNames refuses a new order early if the issuer would refuse its names. The issuer checks them again when it
@@ -272,10 +304,10 @@ func (s *Server) getOrder(ctx context.Context, w http.ResponseWriter, r *request
 	if err := s.resume(ctx, o); err != nil {
 		return err
 	}
-	return s.writeOrder(w, http.StatusOK, o)
+	return s.writeOrder(w, r, http.StatusOK, o)
 }
 
-func (s *Server) writeOrder(w http.ResponseWriter, status int, o *order) error {
+func (s *Server) writeOrder(w http.ResponseWriter, r *request, status int, o *order) error {
 	out := struct {
 		Status         string       `json:"status"`
 		Expires        time.Time    `json:"expires"`
@@ -288,20 +320,20 @@ func (s *Server) writeOrder(w http.ResponseWriter, status int, o *order) error {
 	}{
 		Status:   o.status(s.now()),
 		Expires:  o.Expires,
-		Finalize: s.url("order", o.id, "finalize"),
+		Finalize: r.at.url("order", o.id, "finalize"),
 		Replaces: o.Replaces,
 		Error:    o.Error,
 	}
 	for i, a := range o.Authorizations {
 		out.Identifiers = append(out.Identifiers, a.Identifier)
-		out.Authorizations = append(out.Authorizations, s.url("authz", o.id, strconv.Itoa(i)))
+		out.Authorizations = append(out.Authorizations, r.at.url("authz", o.id, strconv.Itoa(i)))
 	}
 	switch o.Status {
 	case statusValid:
-		out.Certificate = s.url("certificate", o.id)
+		out.Certificate = r.at.url("certificate", o.id)
 	case statusProcessing:
 		w.Header().Set("Retry-After", "1")
 	}
-	w.Header().Set("Location", s.url("order", o.id)) // Some clients need it in the answer to finalize too.
+	w.Header().Set("Location", r.at.url("order", o.id)) // Some clients need it in the answer to finalize too.
 	return writeJSON(w, status, out)
 }

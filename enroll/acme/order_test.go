@@ -39,6 +39,9 @@ func TestDatabases(t *testing.T) {
 		t.Run("parallel", func(t *testing.T) { testParallel(t, newService(t, dbs...)) })
 		t.Run("purge", func(t *testing.T) { testPurge(t, newService(t, dbs...)) })
 		t.Run("accounts", func(t *testing.T) { testAccounts(t, newService(t, dbs...)) })
+		t.Run("imported accounts", func(t *testing.T) { testImportedAccounts(t, newService(t, dbs...)) })
+		t.Run("imported bindings", func(t *testing.T) { testImportedBindings(t, newService(t, dbs...)) })
+		t.Run("strangers", func(t *testing.T) { testStrangersRows(t, newService(t, dbs...)) })
 		t.Run("revoked credential", func(t *testing.T) { testRevokedCredential(t, newService(t, dbs...)) })
 	}
 	t.Run("SQLite", func(t *testing.T) { run(t, storetest.SQLite(t)) })
@@ -281,4 +284,23 @@ func testAccounts(t *testing.T, s *service) {
 	if code, _ := reason.CodeOf(s.DeactivateAccount(ctx, "unknown")); code != reason.ACMEAccountUnknown {
 		t.Errorf("deactivating an unknown account: got %s", code)
 	}
+}
+
+func TestRequestedValidity(t *testing.T) {
+	s := newService(t)
+	c, now := s.account(www), time.Now().Truncate(time.Second)
+	order := func(notBefore, notAfter time.Time) *reply {
+		payload := identifiers("dns", www)
+		payload["notBefore"], payload["notAfter"] = notBefore, notAfter
+		return c.post(c.url("new-order"), payload)
+	}
+	// The step CLI sends both dates, also when they are zero.
+	for _, dates := range [][2]time.Time{{}, {now, now.Add(time.Hour)}} {
+		cert := c.download(c.finalize(order(dates[0], dates[1]), www))
+		if got := s.ca.Record(cert).Request.NotAfter; !got.Equal(dates[1]) {
+			t.Errorf("the issuer was asked for %v, want %v", got, dates[1])
+		}
+	}
+	order(now.Add(time.Hour), time.Time{}).wantProblem(t, 400, "malformed", reason.RequestUnsupported)
+	order(time.Time{}, now.Add(-time.Hour)).wantProblem(t, 400, "malformed", reason.RequestMalformed)
 }

@@ -109,7 +109,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if p.Status >= 500 && r.Context().Err() == nil {
 		s.log.Warn("an ACME request failed", "route", r.Pattern, "error", err)
 	}
-	if p.Status == http.StatusServiceUnavailable {
+	if p.Status == http.StatusServiceUnavailable || p.Code == reason.RateLimited {
 		w.Header().Set("Retry-After", "5")
 	}
 	if p.Code == reason.IssuanceLimitReached {

@@ -23,7 +23,8 @@ func TestRefusals(t *testing.T) {
 	newKey := func() *client { return s.stranger() }
 	device := func(status enrolltest.Status) func(*client) *reply {
 		return func(*client) *reply {
-			return (&client{service: s, key: s.ca.AddDevice(status).Key}).post(newAccount, object{})
+			c := &client{service: s, key: s.ca.AddDevice(status).Key, directory: enroll.DeviceDirectory}
+			return c.post(c.url("new-account"), object{})
 		}
 	}
 	tkauth := func(c *client, token object) *reply {
@@ -108,8 +109,10 @@ func TestRefusals(t *testing.T) {
 			return c.changeKey(newKey().key, owner.kid)
 		}},
 
-		{"unpublished device", 403, "externalAccountRequired", reason.ClientNotPublished,
-			device(enrolltest.Unpublished)},
+		{"no binding", 403, "externalAccountRequired", reason.ACMECredentialRefused, func(*client) *reply {
+			return (&client{service: s, key: s.ca.AddDevice(enrolltest.Good).Key}).post(newAccount, object{})
+		}},
+		{"unpublished device", 403, "unauthorized", reason.ClientNotPublished, device(enrolltest.Unpublished)},
 		{"revoked device", 403, "unauthorized", reason.ClientRevoked, device(enrolltest.Revoked)},
 		{"suspended device", 403, "unauthorized", reason.ClientSuspended, device(enrolltest.Suspended)},
 		{"another operator's device", 403, "unauthorized", reason.DeviceNotHeld, device(enrolltest.HeldByAnother)},

@@ -2,12 +2,12 @@ package acme
 
 import (
 	"context"
-	"crypto"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,15 +25,34 @@ const validationTimeout = 10 * time.Second
 type Network struct {
 	// LookupTXT finds the records of dns-01, as [net.Resolver.LookupTXT] does. Nil means the system's resolver.
 	LookupTXT func(ctx context.Context, name string) ([]string, error)
-	// Dial connects to "name:80" for http-01, to the targets of its redirects, and to "name:443" for tls-alpn-01. It is
-	// usually [outbound.Policy.Dial]. Nil allows public addresses only.
-	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Policy says which addresses http-01 and tls-alpn-01 may reach. Each credential adds its own networks.
+	Policy outbound.Policy
+	// Dial connects to "name:80" for http-01, to the targets of its redirects, and to "name:443" for tls-alpn-01. It
+	// must enforce the policy that it is given. Nil means [outbound.Policy.Dial].
+	Dial func(ctx context.Context, policy outbound.Policy, network, address string) (net.Conn, error)
 }
 
-// validate runs an http-01, dns-01 or tls-alpn-01 challenge. It returns nil if the challenge passes.
-func (s *Server) validate(ctx context.Context, kind string, a authorization, accountKey crypto.PublicKey) *problem {
+// validate runs an http-01, dns-01 or tls-alpn-01 challenge. The failure is nil if the challenge passes. After an
+// error, the challenge has not been attempted.
+func (s *Server) validate(ctx context.Context, r *request, kind string, a authorization) (failure *problem, _ error) {
+	// The credential may have changed since the order was created.
+	grant, err := s.authorize(ctx, r.account, (&order{Authorizations: []authorization{a}}).names())
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(a.challengeTypes(grant.Challenges), kind) {
+		return nil, notFound("challenge")
+	}
+	leave, err := s.pools.validationSlot(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), validationTimeout)
 	defer cancel()
+	client := &validationClient{ctx: ctx, network: s.network, open: r.account.open}
+	client.network.Policy.Allow = slices.Concat(s.network.Policy.Allow, grant.Networks)
+	client.network.Policy.Flag = "the credential's " + networkFlag
 	name := a.Identifier.Value
 	ch := &stepacme.Challenge{
 		Type:   stepacme.ChallengeType(kind),
@@ -41,29 +60,39 @@ func (s *Server) validate(ctx context.Context, kind string, a authorization, acc
 		Value:  name,
 		Token:  a.Token,
 	}
-	cause := ch.Validate(stepacme.NewClientContext(ctx, &validationClient{ctx, s.network}), discardUpdates{},
-		&jose.JSONWebKey{Key: accountKey}, nil)
+	cause := ch.Validate(stepacme.NewClientContext(ctx, client), discardUpdates{}, &jose.JSONWebKey{Key: r.key}, nil)
 	if cause == nil && ch.Status == stepacme.StatusValid {
-		return nil
+		return nil, nil
 	}
-	// The client learns only the kind of failure. The cause can quote what an internal host has answered.
-	errorType, detail := "connection", "the server could not fetch a response"
+	errorType := "connection"
 	if cause == nil && ch.Error != nil {
-		cause = ch.Error.Err
-		switch strings.TrimPrefix(ch.Error.Type, errorNamespace) {
-		case "connection":
-		case "dns":
-			errorType, detail = "dns", "the lookup of the TXT record failed"
-		default:
-			errorType, detail = "incorrectResponse", "the response is not the expected key authorisation"
-		}
-	}
-	if code, _ := reason.CodeOf(cause); code == reason.AddressRefused {
-		errorType, detail = "connection", "the name or a redirect leads to an address that is not public; "+
-			"the operator can add its network to "+outbound.Setting
+		cause, errorType = ch.Error.Err, strings.TrimPrefix(ch.Error.Type, errorNamespace)
 	}
 	s.log.Info("an ACME challenge failed", "type", kind, "name", name, "error", cause)
-	return newProblem(http.StatusForbidden, errorType, reason.ACMEChallengeFailed, "%s for %s: %s", kind, name, detail)
+	errorType, detail := explainFailure(errorType, cause, r.account.open)
+	return newProblem(http.StatusForbidden, errorType, reason.ACMEChallengeFailed, "%s for %s: %s", kind, name,
+		detail), nil
+}
+
+// networkFlag is the flag with which an admin sets enroll.CredentialSettings.Networks.
+const networkFlag = "--challenge-network"
+
+// explainFailure returns the error type and the detail that a client gets for a failed challenge. The client learns
+// only the kind of failure, because the cause can quote what an internal host has answered. An open account does not
+// even learn whether a host has answered.
+func explainFailure(errorType string, cause error, open bool) (string, string) {
+	switch code, _ := reason.CodeOf(cause); {
+	case code == reason.AddressRefused:
+		return "connection", "the name or a redirect leads to an address that is not public; " +
+			"an admin can add its network to the credential with " + networkFlag
+	case errorType == "dns":
+		return "dns", "the lookup of the TXT record failed"
+	case open:
+		return "unauthorized", "the server did not get the expected key authorisation; its log has the cause"
+	case errorType == "connection":
+		return "connection", "the server could not fetch a response"
+	}
+	return "incorrectResponse", "the response is not the expected key authorisation"
 }
 
 // discardUpdates is the database that Challenge.Validate needs. The caller reads the outcome from the challenge.
@@ -76,6 +105,14 @@ func (discardUpdates) UpdateChallenge(context.Context, *stepacme.Challenge) erro
 type validationClient struct {
 	ctx     context.Context
 	network Network
+	open    bool // the account is of an open credential
+}
+
+func (c *validationClient) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if c.network.Dial == nil {
+		return c.network.Policy.Dial(ctx, network, address)
+	}
+	return c.network.Dial(ctx, c.network.Policy, network, address)
 }
 
 func (c *validationClient) LookupTxt(name string) ([]string, error) {
@@ -93,12 +130,17 @@ func (c *validationClient) Get(url string) (*http.Response, error) {
 	}
 	req.Close = true
 	// The target of a redirect may have no valid certificate yet, and the key authorisation is the proof.
-	return outbound.New(outbound.Config{Dial: c.network.Dial, Timeout: validationTimeout, MaxBody: 64 << 10,
-		Redirect: checkRedirect, TLS: &tls.Config{InsecureSkipVerify: true}}).Do(req)
+	return outbound.New(outbound.Config{Dial: c.dial, Timeout: validationTimeout, MaxBody: 64 << 10,
+		Redirect: c.checkRedirect, TLS: &tls.Config{InsecureSkipVerify: true}}).Do(req)
 }
 
-// checkRedirect allows ten redirects to the ports of HTTP and HTTPS (RFC 8555 sections 8.3 and 10.4).
-func checkRedirect(next *http.Request, via []*http.Request) error {
+// checkRedirect allows ten redirects to the ports of HTTP and HTTPS (RFC 8555 sections 8.3 and 10.4). For an open
+// account they must keep the challenge's path, so that a stranger cannot send a request of its choice to an inside
+// host.
+func (c *validationClient) checkRedirect(next *http.Request, via []*http.Request) error {
+	if c.open && (next.URL.RequestURI() != via[0].URL.RequestURI() || next.URL.User != nil) {
+		return errors.New("a redirect changes the path of the challenge, which an open credential does not allow")
+	}
 	if port := next.URL.Port(); port != "" && port != "80" && port != "443" {
 		return fmt.Errorf("a redirect leads to port %s", port)
 	}
@@ -109,7 +151,7 @@ func checkRedirect(next *http.Request, via []*http.Request) error {
 }
 
 func (c *validationClient) TLSDial(network, address string, config *tls.Config) (*tls.Conn, error) {
-	raw, err := c.network.Dial(c.ctx, network, address)
+	raw, err := c.dial(c.ctx, network, address)
 	if err != nil {
 		return nil, err
 	}

@@ -55,6 +55,8 @@ type Template struct {
 	authority.Definition
 	BuiltIn    bool     `json:"built_in,omitempty"`
 	DefaultFor []string `json:"default_for,omitempty"` // the profiles whose devices get it
+	// Warning is set only by the admin API, if the template gives clientAuth to an open credential.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Program returns a built-in or stored template. The refusal has the code reason.TemplateNotFound.

@@ -183,7 +183,7 @@ func checkNames(template string, names enroll.Names) error {
 	if !slices.Contains([]string{"", "server", "gateway", "nf", "sepp"}, template) {
 		return reason.New(reason.TemplateNotAllowed, "there is no template %q", template)
 	}
-	if len(names.DNS) == 0 && names.NFInstanceID == "" {
+	if len(names.DNS)+len(names.IP) == 0 && names.NFInstanceID == "" {
 		return reason.New(reason.NameNotAllowed, "the request has no name")
 	}
 	for _, name := range names.DNS {

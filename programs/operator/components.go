@@ -3,9 +3,7 @@ package operator
 import (
 	"context"
 	"errors"
-	"net"
 	"net/url"
-	"slices"
 
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/enroll"
@@ -62,8 +60,9 @@ func (c *issuingCAs) mountACME(ctx context.Context, env *component.Env) error {
 		DB:          env.DB,
 		Secrets:     env.Secrets,
 		BaseURL:     env.URL,
+		OtherHosts:  c.cfg.ExtraHosts,
 		Trail:       env.Trail,
-		Network:     acme.Network{Dial: env.Outbound.Dial},
+		Network:     acme.Network{Policy: env.Outbound},
 		Logger:      env.Logger,
 		Now:         env.Now,
 	})
@@ -71,11 +70,7 @@ func (c *issuingCAs) mountACME(ctx context.Context, env *component.Env) error {
 		return err
 	}
 	env.HTTPS.Handle("/acme/", server)
-	// An ACME client follows the URLs in the directory. One on this machine must not depend on the public name.
-	if slices.Contains(c.cfg.ExtraHosts, "localhost") {
-		_, port, _ := net.SplitHostPort(c.cfg.HTTPS.Listen)
-		env.HTTPS.Handle("localhost/acme/", server.At("https://localhost:"+port))
-	}
+	env.HTTPS.Handle(acme.LegacyPrefix, server)
 	mountAccounts(env, server)
 	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/acme/tokens", Role: admin.RoleCA, Action: "acme-token.issue",
 		Summary: "Issue a token with which a network function proves its instance id."},

@@ -83,7 +83,19 @@ func addCARoute[In, Out any](
 	}, retryable(do))
 }
 
-func mountCredentials(env *component.Env) {
+// describing returns a function that adds to a credential what only the running service knows.
+func describing(
+	ctx context.Context, env *component.Env, issuer *enroll.Service,
+) func(*enroll.Credential, error) (*enroll.Credential, error) {
+	return func(c *enroll.Credential, err error) (*enroll.Credential, error) {
+		if err == nil && c.Directory != "" && c.Status != enroll.CredentialRevoked {
+			c.DirectoryURL, c.Warning = acme.DirectoryURL(env.URL, c.Directory), issuer.Warning(ctx, c)
+		}
+		return c, err
+	}
+}
+
+func mountCredentials(env *component.Env, issuer *enroll.Service) {
 	c := env.Credentials
 	addCARoute(env, "enrolment/credentials/add", "enrolment-credential.add",
 		"Create a credential and return its secret.", false,
@@ -92,7 +104,7 @@ func mountCredentials(env *component.Env) {
 			if err == nil {
 				admin.Target(ctx, "credential:"+credential.ID, describeSettings(credential.CredentialSettings))
 			}
-			return credential, err
+			return describing(ctx, env, issuer)(credential, err)
 		})
 	addCARoute(env, "enrolment/credentials/list", "enrolment-credential.list", "List credentials, oldest first.", false,
 		func(ctx context.Context, in CredentialQuery) (admin.Page[*enroll.Credential], error) {
@@ -102,18 +114,18 @@ func mountCredentials(env *component.Env) {
 	addCARoute(env, "enrolment/credentials/show", "enrolment-credential.show",
 		"Return a credential without its secret.", false,
 		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {
-			return c.Get(ctx, targetCredential(ctx, c, in.ID))
+			return describing(ctx, env, issuer)(c.Get(ctx, targetCredential(ctx, c, in.ID)))
 		})
 	addCARoute(env, "enrolment/credentials/update", "enrolment-credential.update",
 		"Replace all settings of a credential.", true,
 		func(ctx context.Context, in CredentialUpdate) (*enroll.Credential, error) {
-			return c.Update(ctx, targetCredential(ctx, c, in.ID, describeSettings(in.CredentialSettings)),
-				in.CredentialSettings)
+			id := targetCredential(ctx, c, in.ID, describeSettings(in.CredentialSettings))
+			return describing(ctx, env, issuer)(c.Update(ctx, id, in.CredentialSettings))
 		})
 	addCARoute(env, "enrolment/credentials/rotate", "enrolment-credential.rotate",
 		"Replace the secret of a credential.", true,
 		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {
-			return c.Rotate(ctx, targetCredential(ctx, c, in.ID))
+			return describing(ctx, env, issuer)(c.Rotate(ctx, targetCredential(ctx, c, in.ID)))
 		})
 	addCARoute(env, "enrolment/credentials/revoke", "enrolment-credential.revoke",
 		"Revoke a credential and deactivate its accounts.", true,
@@ -150,9 +162,14 @@ func describeSettings(s enroll.CredentialSettings) string {
 	for _, r := range s.Policy {
 		rules = append(rules, string(r.Action)+":"+r.Name)
 	}
-	return fmt.Sprintf("uses=%d expires=%s wildcards=%t template=%.64q nf=%.36q policy=%.500q",
-		s.Uses, s.Expires.UTC().Format(time.RFC3339),
+	text := fmt.Sprintf("uses=%d expires=%s disabled=%t wildcards=%t template=%.64q nf=%.36q policy=%.500q",
+		s.Uses, s.Expires.UTC().Format(time.RFC3339), s.Disabled,
 		s.Wildcards, s.Template, s.NFInstanceID, strings.Join(rules, ","))
+	if s.Open || s.Directory != "" || len(s.Challenges)+len(s.Networks) > 0 {
+		text += fmt.Sprintf(" open=%t directory=%.40q challenges=%.30q networks=%.120q",
+			s.Open, s.Directory, strings.Join(s.Challenges, ","), fmt.Sprint(s.Networks))
+	}
+	return text
 }
 
 func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {

@@ -24,6 +24,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/oidc"
@@ -218,7 +219,7 @@ func TestFlood(t *testing.T) {
 			reason.UntrustedOperator.String(), 0},
 		{"disclosure", f.post(issuer+"/disclosure", jsonType, `{"id": "`+strings.Repeat("0", 32)+`"}`),
 			"urn:quorate:reason", 0},
-		{"ACME account", f.acme(https, "new-account", struct{}{}), "externalAccountRequired", 0},
+		{"ACME account", f.acme(https, enroll.DeviceDirectory+"/new-account", struct{}{}), "client-not-published", 0},
 		{"ACME revocation", f.acme(https, "revoke-cert", map[string]string{
 			"certificate": base64.RawURLEncoding.EncodeToString(issued.Raw),
 		}),

@@ -221,7 +221,7 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	}
 	env.Issuer = meter(issuer, env.Metrics)
 	env.Credentials = issuer.Credentials()
-	mountCredentials(env)
+	mountCredentials(env, issuer)
 	mountCertificateSearch(env, issuer)
 	mountVendorRevocations(env, issuer)
 	mountTemplates(env, issuer)

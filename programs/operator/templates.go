@@ -75,7 +75,11 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 	addCARoute(env, "templates/update", "template.update",
 		"Replace the text, the validity or the key types of a template.", false,
 		func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
-			return then(ctx, in.Name, c.Update(ctx, in.Definition, in.File))
+			t, err := then(ctx, in.Name, c.Update(ctx, in.Definition, in.File))
+			if err == nil {
+				t.Warning = issuer.TemplateWarning(ctx, in.Name)
+			}
+			return t, err
 		})
 	addCARoute(env, "templates/default", "template.default", "Choose the template for the devices of a profile.", false,
 		func(ctx context.Context, in TemplateDefault) (catalog.Template, error) {

@@ -22,6 +22,7 @@ func columns() map[string]string {
 	return map[string]string{
 		"secrets.secret": "name",
 
+		"acme_bindings.secret":      "id",
 		"enroll_credentials.secret": "id",
 
 		"admins.list":                 "id",

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -36,6 +38,30 @@ The credential's ACME accounts, certificates, expiry and count of uses do not ch
 
 func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
+func expiryText(c enroll.Credential) string {
+	if c.Expires.Equal(enroll.Never()) {
+		return "never"
+	}
+	return timeText(c.Expires)
+}
+
+func usesText(c enroll.Credential, separator string) string {
+	if c.Uses == enroll.Unlimited {
+		return strconv.Itoa(c.Used)
+	}
+	return fmt.Sprint(c.Used, separator, c.Uses)
+}
+
+// An expiryValue is the value of a time flag that also takes the word "never".
+type expiryValue struct{ pflag.Value }
+
+func (v expiryValue) Set(text string) error {
+	if text == "never" {
+		text = timeText(enroll.Never())
+	}
+	return v.Value.Set(text)
+}
+
 // settingsFlags adds the flags for a credential's settings. The function that it returns changes the settings whose
 // flags were given.
 func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
@@ -43,7 +69,13 @@ func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
 	var given enroll.CredentialSettings
 	f.StringSlice("allow", nil,
 		"DNS name, pattern such as *.example.com, private IP address or network to grant; may be repeated")
-	f.StringSlice("challenge-name", nil, "DNS name or pattern to grant after an ACME challenge; may be repeated")
+	f.StringSlice("challenge-name", nil,
+		"DNS name, pattern, private IP address or network to grant after an ACME challenge; may be repeated")
+	networks := f.StringSlice("challenge-network", nil,
+		"private network, such as 10.20.0.0/16, in which challenges may reach the named hosts; may be repeated")
+	f.StringSliceVar(&given.Challenges, "challenge-type", nil,
+		"type of challenge to accept: http-01, dns-01 or tls-alpn-01; may be repeated; default: all")
+	f.BoolVar(&given.Disabled, "disabled", false, "switch the credential off; --disabled=false switches it on again")
 	f.StringSlice("deny", nil, "name, pattern, address or network to refuse in any case; may be repeated")
 	file := f.String("name-policy", "",
 		"file with one rule on each line, in place of --allow, --challenge-name and --deny")
@@ -52,14 +84,22 @@ func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
 		"template of the certificates; default: server, or nf for a network function")
 	f.StringVar(&given.NFInstanceID, "nf-instance-id", "", "UUID of the network function")
 	f.StringSliceVar(&given.NFTypes, "nf-type", nil, "type of the network function, such as AMF; may be repeated")
-	f.IntVar(&given.Uses, "uses", 1, "how often the secret can be used in all")
+	f.IntVar(&given.Uses, "uses", 0,
+		"how often the credential can be used in all, or -1 for no limit; default: once, or no limit if it is open")
 	cli.TimeFlag(cmd, &given.Expires, "expires",
-		"when the secret stops working, as a date, an RFC 3339 time, or a time from now such as 30d")
+		"when the secret stops working, as a date, an RFC 3339 time, a time from now such as 30d, or never")
+	f.Lookup("expires").Value = expiryValue{f.Lookup("expires").Value}
 	f.StringVar(&given.Label, "label", "", "note for admins")
 	return func(s *enroll.CredentialSettings) (err error) {
-		if given.Uses < 1 {
-			return input.Usage(fmt.Errorf("--uses is %d; want at least 1", given.Uses))
+		if f.Changed("uses") && given.Uses < 1 && given.Uses != enroll.Unlimited {
+			return input.Usage(fmt.Errorf("--uses is %d; want at least 1, or -1 for no limit", given.Uses))
 		}
+		if given.Networks, err = parseNetworks(*networks); err != nil {
+			return err
+		}
+		copyFlag(f, "challenge-network", &s.Networks, given.Networks)
+		copyFlag(f, "challenge-type", &s.Challenges, given.Challenges)
+		copyFlag(f, "disabled", &s.Disabled, given.Disabled)
 		copyFlag(f, "wildcards", &s.Wildcards, given.Wildcards)
 		copyFlag(f, "template", &s.Template, given.Template)
 		copyFlag(f, "nf-instance-id", &s.NFInstanceID, given.NFInstanceID)
@@ -70,6 +110,17 @@ func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
 		s.Policy, err = changePolicy(f, *file, s.Policy)
 		return err
 	}
+}
+
+func parseNetworks(texts []string) (networks []netip.Prefix, _ error) {
+	for _, text := range texts {
+		network, err := netip.ParsePrefix(text)
+		if err != nil {
+			return nil, input.Usage(fmt.Errorf("--challenge-network is %q; want a network such as 10.20.0.0/16", text))
+		}
+		networks = append(networks, network)
+	}
+	return networks, nil
 }
 
 func copyFlag[T any](f *pflag.FlagSet, name string, to *T, value T) {
@@ -112,10 +163,17 @@ func newCredentialAdd() *cobra.Command {
 		Long: `Create a credential, and print its id and secret. They work as an external account binding in ACME, a
 shared secret in CMP, a password in EST and a challenge in SCEP. The secret is not shown again. By default it works
 once, within 30 days. What has enrolled with it can renew until you revoke the credential. See
-docs/guides/operator/credentials.md.`,
-		Example: "  quorate authority credential add --allow www.op-one.example --json",
+docs/guides/operator/credentials.md.
+
+With --open, the credential has no secret and does not expire. Any ACME client can then use its directory, and gets
+the names of --challenge-name by passing challenges. See docs/guides/operator/acme.md.`,
+		Example: `  quorate authority credential add --allow www.op-one.example --json
+  quorate authority credential add --open --challenge-name '*.op-one.example' --challenge-network 10.0.0.0/8`,
 	}
 	apply, settings := settingsFlags(cmd), new(enroll.CredentialSettings)
+	cmd.Flags().BoolVar(&settings.Open, "open", false, "let any ACME client get the names by challenges alone")
+	cmd.Flags().StringVar(&settings.Directory, "directory", "",
+		"name of the credential's own ACME directory, /acme/NAME/directory; default with --open: open")
 	return admincmd.Call(cmd, credentialRoutes+"add", settings, func([]string) error { return apply(settings) },
 		printCredential)
 }
@@ -190,14 +248,14 @@ func newCredentialList() *cobra.Command {
 	}
 	var in operator.CredentialQuery
 	f := cmd.Flags()
-	f.StringVar(&in.Status, "status", "", "active, used, expired or revoked")
+	f.StringVar(&in.Status, "status", "", "active, used, expired, disabled or revoked")
 	f.StringVar(&in.Name, "name", "", "DNS name, IP address or NF instance id that the credential lists exactly")
 	f.StringVar(&in.Label, "label", "", "part of the label")
 	f.StringVar(&in.Template, "template", "", "template that the credential names")
 	cli.TimeFlag(cmd, &in.ExpiresBefore, "expires-before",
 		"latest expiry, as a date, an RFC 3339 time, or a time from now such as 30d")
 	return admincmd.List(cmd, credentialRoutes+"list", &in, []string{
-		"ID", "STATUS", "USED", "EXPIRES", "TEMPLATE", "NAMES", "LABEL",
+		"ID", "STATUS", "USED", "EXPIRES", "TEMPLATE", "NAMES", "DIRECTORY", "LABEL",
 	},
 		func(c enroll.Credential) []any {
 			var names []string
@@ -206,9 +264,12 @@ func newCredentialList() *cobra.Command {
 					names = append(names, r.Name)
 				}
 			}
+			directory := c.Directory
+			if c.Open && directory != enroll.DefaultOpenDirectory {
+				directory += " (open)"
+			}
 			return []any{
-				c.ID, c.Status, fmt.Sprintf("%d/%d", c.Used, c.Uses), timeText(c.Expires), c.Template, abridge(names),
-				c.Label,
+				c.ID, c.Status, usesText(c, "/"), expiryText(c), c.Template, abridge(names), directory, c.Label,
 			}
 		})
 }
@@ -223,15 +284,42 @@ func abridge(names []string) string {
 
 func printCredential(w io.Writer, c enroll.Credential) error {
 	admincmd.PrintFields(w, "id", c.ID, "secret", c.Secret, "label", c.Label, "status", c.Status, "used",
-		fmt.Sprintf("%d of %d", c.Used, c.Uses),
-		"created", timeText(c.Created), "expires", timeText(c.Expires), "template", c.Template, "nf instance",
-		c.NFInstanceID,
-		"nf types", strings.Join(c.NFTypes, " "))
+		usesText(c, " of "), "created", timeText(c.Created), "expires", expiryText(c), "template", c.Template,
+		"nf instance", c.NFInstanceID, "nf types", strings.Join(c.NFTypes, " "), "directory", c.DirectoryURL,
+		"challenges", strings.Join(c.Challenges, " "))
+	for _, network := range c.Networks {
+		admincmd.PrintFields(w, "network", network.String())
+	}
 	for _, r := range c.Policy {
 		admincmd.PrintFields(w, string(r.Action), r.Name)
 	}
 	if c.Wildcards {
 		admincmd.PrintFields(w, "wildcards", "yes")
 	}
+	if c.Open {
+		admincmd.PrintFields(w, "open", "yes")
+	}
+	if c.Open && c.Status == enroll.CredentialActive {
+		cli.PrintLines(w, []string{"", "On a host that has one of these names and your root certificate, run:", "",
+			"  " + legoLine(c)})
+	}
+	if c.Warning != "" {
+		cli.PrintLines(w, []string{"", "Warning: " + c.Warning})
+	}
 	return nil
+}
+
+// legoLine returns a command with which a host gets a certificate from an open credential. lego keeps one account for
+// each server and email address, so the address has the credential's id.
+func legoLine(c enroll.Credential) string {
+	solver := "--http"
+	switch {
+	case len(c.Challenges) == 0 || slices.Contains(c.Challenges, "http-01"):
+	case slices.Contains(c.Challenges, "tls-alpn-01"):
+		solver = "--tls"
+	default:
+		solver = "--dns manual"
+	}
+	return fmt.Sprintf("LEGO_CA_CERTIFICATES=root.pem lego --server '%s' --accept-tos --email %s@acme.invalid %s "+
+		"--domains %s run", strings.ReplaceAll(c.DirectoryURL, "'", "%27"), c.ID, solver, c.Policy.ExampleName())
 }

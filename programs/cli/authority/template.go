@@ -87,7 +87,7 @@ func validity(t catalog.Template) string {
 
 func showTemplate(w io.Writer, t catalog.Template) error {
 	return admincmd.PrintFields(w, "template", t.Name, "kind", string(t.Kind), "validity", validity(t),
-		"keys", strings.Join(t.Keys, " "), "default for", strings.Join(t.DefaultFor, " "))
+		"keys", strings.Join(t.Keys, " "), "default for", strings.Join(t.DefaultFor, " "), "warning", t.Warning)
 }
 
 // sourceFlags adds the flags that describe a template. The function that it returns reads the template's file, if there

@@ -22,6 +22,7 @@ CREATE TABLE enroll_requests (
     party          TEXT NOT NULL DEFAULT '',   -- the device, account or credential whose limit the request counts towards
     parent         TEXT NOT NULL DEFAULT '',   -- for a renewal, the request of the certificate that authenticated it
     family         TEXT NOT NULL DEFAULT '',   -- for a renewal, the first request of the chain of parents
+    open_limit     BIGINT NOT NULL DEFAULT 0,  -- 1 if the request counts towards the limit of an open credential
     confirm_within BIGINT NOT NULL,            -- milliseconds; 0 if no confirmation is needed
     serial         TEXT,                       -- hex
     certificate    BYTEA,
@@ -47,6 +48,7 @@ CREATE INDEX enroll_recheck ON enroll_requests (recheck) WHERE recheck > 0;
 CREATE INDEX enroll_vendor_status ON enroll_requests (device) WHERE vendor_status > 0;
 CREATE INDEX enroll_key ON enroll_requests (key_id);
 CREATE INDEX enroll_party ON enroll_requests (party, created);
+CREATE INDEX enroll_open_limit ON enroll_requests (credential, created) WHERE open_limit > 0;
 CREATE INDEX enroll_parent ON enroll_requests (parent) WHERE parent <> '';
 CREATE INDEX enroll_family ON enroll_requests (family, created) WHERE family <> '';
 
@@ -93,8 +95,11 @@ CREATE TABLE acme_accounts (
     status        TEXT NOT NULL,
     contact       TEXT NOT NULL,        -- JSON array
     device_name   TEXT NOT NULL,        -- the DNS name of a device, or empty
-    created_at    BIGINT NOT NULL
+    created_at    BIGINT NOT NULL,
+    imported      BIGINT NOT NULL DEFAULT 0, -- 1 if another CA created the account
+    stranger      TEXT NOT NULL DEFAULT ''   -- until an open account's first certificate, a keyed hash of its address
 );
+CREATE INDEX acme_accounts_stranger ON acme_accounts (stranger, id) WHERE stranger <> '';
 CREATE INDEX acme_accounts_credential ON acme_accounts (credential_id, id);
 CREATE INDEX acme_accounts_device ON acme_accounts (device_name, id);
 
@@ -107,8 +112,10 @@ CREATE TABLE acme_orders (
     serial     TEXT,            -- of the certificate, in hex
     replaces   TEXT,            -- serial of the certificate that the order replaces, in hex
     expires_at BIGINT NOT NULL,
-    purge_at   BIGINT NOT NULL
+    purge_at   BIGINT NOT NULL,
+    stranger   TEXT NOT NULL DEFAULT '' -- as in its account
 );
+CREATE INDEX acme_orders_stranger ON acme_orders (stranger, id) WHERE stranger <> '';
 CREATE INDEX acme_orders_account ON acme_orders (account_id, id);
 CREATE INDEX acme_orders_open ON acme_orders (account_id, expires_at) WHERE serial IS NULL;
 CREATE INDEX acme_orders_purge ON acme_orders (purge_at);
@@ -491,17 +498,29 @@ CREATE INDEX certified_names_name ON certified_names (scope, label, device);
 CREATE TABLE enroll_credentials (
     id       TEXT PRIMARY KEY,          -- starts with the creation time
     secret   BYTEA,                     -- encrypted; NULL once the credential is revoked
-    settings TEXT NOT NULL,             -- JSON; the next four columns repeat a part of it for queries
+    settings TEXT NOT NULL,             -- JSON; the next seven columns repeat a part of it for queries
     label    TEXT NOT NULL,
     template TEXT NOT NULL,
     uses     BIGINT NOT NULL,
     expires  BIGINT NOT NULL,
+    directory TEXT NOT NULL DEFAULT '',
+    is_open  BIGINT NOT NULL DEFAULT 0,
+    disabled BIGINT NOT NULL DEFAULT 0,
     used     BIGINT NOT NULL DEFAULT 0,
     created  BIGINT NOT NULL,
     revoked  BIGINT NOT NULL DEFAULT 0  -- when it was revoked
 );
 CREATE INDEX enroll_credentials_expires ON enroll_credentials (expires);
 CREATE INDEX enroll_credentials_revoked ON enroll_credentials (revoked) WHERE revoked > 0;
+CREATE UNIQUE INDEX enroll_credentials_directory ON enroll_credentials (directory) WHERE directory <> '' AND revoked = 0;
+
+-- External account binding keys that another CA has handed out (enroll/acme).
+CREATE TABLE acme_bindings (
+    id         TEXT PRIMARY KEY,
+    credential TEXT NOT NULL REFERENCES enroll_credentials (id) ON DELETE CASCADE,
+    secret     BYTEA -- encrypted; NULL once the key is used or withdrawn
+);
+CREATE INDEX acme_bindings_credential ON acme_bindings (credential);
 
 -- The DNS names, IP addresses and NF instance ids that a credential lists exactly.
 CREATE TABLE enroll_credential_names (

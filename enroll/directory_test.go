@@ -1,0 +1,110 @@
+package enroll_test
+
+import (
+	"crypto/x509"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+func open(directory string, names ...string) enroll.CredentialSettings {
+	return enroll.CredentialSettings{Open: true, Directory: directory, Policy: enroll.Rules(enroll.Challenge, names...)}
+}
+
+func testOpenCredential(f *fixture) {
+	const a, b = "a.open.op-one.example", "b.open.op-one.example"
+	t, ctx := f.t, f.t.Context()
+	first, stop := f.Service, f.stop
+	defer func() { f.Service, f.stop = first, stop }()
+	f.cfg.Limits.Open = 2
+	f.start() // It ends with this subtest.
+	credential := testkit.Must(f.Credentials().Add(ctx, open("", "*.open.op-one.example", "ca.op-one.example")))
+	order := func(account, name string) enroll.Request {
+		req := f.request(&enroll.Client{Credential: credential.ID}, name)
+		req.Account, req.Proven = account, []string{name}
+		return req
+	}
+	unproven := order("first", a)
+	unproven.Proven = nil
+	f.wantRefusal("a name without a challenge", unproven, reason.NameNotAllowed)
+	f.wantRefusal("the service's own name", order("first", "ca.op-one.example"), reason.NameNotAllowed)
+	_, err := f.AuthenticateCredential(ctx, credential.ID, func(string) bool { return true })
+	f.wantCode("an open credential as a secret", err, reason.CredentialRefused)
+
+	wantUsages := func(cert *x509.Certificate, want ...x509.ExtKeyUsage) {
+		t.Helper()
+		warning := f.Warning(ctx, credential)
+		if !authority.IsChallengeOnly(cert) || !slices.Equal(cert.ExtKeyUsage, want) ||
+			strings.Contains(warning, "inside_ca") != slices.Contains(want, x509.ExtKeyUsageClientAuth) ||
+			f.TemplateWarning(ctx, "server") != warning {
+			t.Errorf("the certificate has the mark: %t, and the usages %v; the warning is %q",
+				authority.IsChallengeOnly(cert), cert.ExtKeyUsage, warning)
+		}
+	}
+	wantUsages(f.issue(order("first", a)), x509.ExtKeyUsageServerAuth)
+	credential.Template = "server"
+	f.updateCredential(credential)
+	wantUsages(f.issue(order("second", b)), x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
+
+	// The directory has reached its limit. That stops neither a renewal nor an imported account.
+	f.wantRefusal("a third account", order("third", b), reason.IssuanceLimitReached)
+	f.wantRefusal("an early renewal", order("first", a), reason.IssuanceLimitReached)
+	_, err = f.db.Exec(`UPDATE enroll_requests SET created = created - $1 WHERE account = 'first'`,
+		(9 * time.Hour).Milliseconds())
+	testkit.Check(t, err)
+	f.wantRefusal("another name", order("first", b), reason.IssuanceLimitReached)
+	f.issue(order("first", a))
+	imported := order("old", b)
+	imported.AccountImported = true
+	f.issue(imported)
+}
+
+func testOpenSettings(f *fixture) {
+	const name = "settings.op-one.example"
+	t, ctx, credentials := f.t, f.t.Context(), f.Credentials()
+	credential := testkit.Must(credentials.Add(ctx, open("taken", name)))
+	if credential.Secret != "" || credential.Uses != enroll.Unlimited || !credential.Expires.Equal(enroll.Never()) {
+		t.Errorf("the credential is %+v", credential)
+	}
+	type settings = enroll.CredentialSettings
+	for detail, change := range map[string]func(*settings){
+		credential.ID:     func(s *settings) { s.Directory = "taken" },
+		"account":         func(s *settings) { s.Directory = "account" },
+		"a/b":             func(s *settings) { s.Directory = "a/b" },
+		"device-identity": func(s *settings) { s.Directory = enroll.DeviceDirectory },
+		"to anybody":      func(s *settings) { s.Policy = enroll.Rules(enroll.Allow, name) },
+		"NF instance":     func(s *settings) { s.NFInstanceID = "4ace9d34-2c69-4f99-92d5-a73a3fe8e23b" },
+		"tkauth-01":       func(s *settings) { s.Challenges = []string{"tkauth-01"} },
+		"10.0.0.1/8":      func(s *settings) { s.Networks = []netip.Prefix{netip.MustParsePrefix("10.0.0.1/8")} },
+	} {
+		s := open("free", name)
+		change(&s)
+		_, err := credentials.Add(ctx, s)
+		f.wantCode(detail, err, reason.CredentialSettingsInvalid)
+		if err != nil && !strings.Contains(err.Error(), detail) {
+			t.Errorf("%q does not mention %s", err, detail)
+		}
+	}
+	closed := credential.CredentialSettings
+	closed.Open = false
+	_, err := credentials.Update(ctx, credential.ID, closed)
+	f.wantCode("closing an open credential", err, reason.CredentialSettingsInvalid)
+
+	credential.Disabled = true
+	f.updateCredential(credential)
+	found := testkit.Must(credentials.List(ctx, enroll.CredentialFilter{Status: enroll.CredentialDisabled}, "", 9))
+	if len(found) != 1 || found[0].Status != enroll.CredentialDisabled {
+		t.Errorf("the disabled credentials are %+v", found)
+	}
+	testkit.Must(credentials.Revoke(ctx, credential.ID, false))
+	next := testkit.Must(credentials.Add(ctx, open("taken", name)))
+	if got := testkit.Must(credentials.ByDirectory(ctx, "taken")); got.ID != next.ID {
+		t.Errorf("the directory belongs to %s, want %s", got.ID, next.ID)
+	}
+}
