@@ -31,6 +31,9 @@ func (s *Service) Authenticate(
 		if err != nil && !errors.Is(err, ErrNotFound) {
 			return nil, err
 		}
+		if c, err := s.authenticateImported(ctx, cert); c != nil || err != nil {
+			return c, err
+		}
 	}
 	return s.authenticateVendors(ctx, cert, sent)
 }

@@ -16,7 +16,9 @@ type CAs struct {
 	Chains map[ledger.Hash][]*x509.Certificate
 	// Cross has, by the same keys, the cross-certificates that lead from a CA's root to the other current roots.
 	Cross map[ledger.Hash][]*x509.Certificate
-	Trust Trust
+	// Importable has the chains of the CAs whose earlier certificates may be imported.
+	Importable [][]*x509.Certificate
+	Trust      Trust
 }
 
 // Trust has the CA certificates that the protocols give to a client that asks for them.

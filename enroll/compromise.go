@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/enroll/imported"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -33,14 +34,15 @@ func recordCompromise(t *store.Tx, logIndex uint64, now time.Time) {
 		t.Change(`INSERT INTO enroll_compromised_keys (key_id, device, created, sweep_at) VALUES ($1, $2, $3, $4)
 			ON CONFLICT DO NOTHING`,
 			r.key, r.device, now.UnixMilli(), now.Add(sweepPause).UnixMilli()) {
-		r.sweep(t)
+		r.sweep(t, now)
 	}
 }
 
 // sweep schedules the revocation of a compromised key's certificates, of those that it has requested, and of all their
 // renewals. It reports whether it found any. The other keys may belong to the genuine device, so they are not listed as
 // compromised.
-func (r report) sweep(t *store.Tx) bool {
+func (r report) sweep(t *store.Tx, now time.Time) bool {
+	found := imported.RevokeKey(t, r.key, now)
 	return t.Change(`WITH RECURSIVE tainted (id) AS (
 			SELECT id FROM enroll_requests WHERE key_id = $1 AND device = $4
 			UNION SELECT id FROM enroll_requests WHERE requester = $1 AND party = $5
@@ -48,7 +50,7 @@ func (r report) sweep(t *store.Tx) bool {
 		UPDATE enroll_requests
 		SET revoke_for = CASE WHEN key_id = $1 THEN CAST($2 AS BIGINT) ELSE CAST($3 AS BIGINT) END
 		WHERE id IN (SELECT id FROM tainted) AND revoked = 0 AND revoke_for = 0 AND refusal = 0`,
-		r.key, reasonKeyCompromise, reasonPrivilegeWithdrawn, r.device, devicePrefix+r.device)
+		r.key, reasonKeyCompromise, reasonPrivilegeWithdrawn, r.device, devicePrefix+r.device) || found
 }
 
 // sweepAgain repeats the search for each compromised key until it finds nothing new.
@@ -63,7 +65,7 @@ func (s *Service) sweepAgain(ctx context.Context) error {
 	return s.journal.write(ctx, func(t *store.Tx) {
 		for _, r := range reports {
 			var next int64
-			if r.sweep(t) {
+			if r.sweep(t, now) {
 				next = now.Add(sweepPause).UnixMilli()
 			}
 			t.Change(`UPDATE enroll_compromised_keys SET sweep_at = $3 WHERE key_id = $1 AND device = $2`,

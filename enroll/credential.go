@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
 	"github.com/quorate-pki/quorate/enroll/catalog"
+	"github.com/quorate-pki/quorate/enroll/imported"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -233,22 +234,27 @@ func (s *CredentialSettings) maxUses() int64 {
 
 // Revoke revokes a credential for ever. That deactivates its ACME accounts and ends the renewal of its certificates. If
 // certificates is set, Revoke also schedules the revocation of those that have not expired, and returns their number. A
-// running [Service] then revokes them with the reason privilegeWithdrawn. Revoke can be repeated.
+// running [Service] then revokes them with the reason privilegeWithdrawn. Imported certificates that are
+// attached to the credential count too, and are revoked at once. Revoke can be repeated.
 func (c *Credentials) Revoke(ctx context.Context, id string, certificates bool) (scheduled int64, err error) {
 	if _, err := c.Get(ctx, id); err != nil {
 		return 0, err
 	}
 	now := c.cfg.Now().UnixMilli()
 	err = c.journal.write(ctx, func(t *store.Tx) {
+		if certificates {
+			scheduled = imported.RevokeAttached(t, id, c.cfg.Now())
+		}
 		// This waits for the transactions that have locked the credential, so the next statements see their rows.
 		t.Change(`UPDATE enroll_credentials SET revoked = $2, secret = NULL WHERE id = $1 AND revoked = 0`, id, now)
 		t.Change(`UPDATE acme_accounts SET status = 'deactivated', contact = 'null' WHERE credential_id = $1`, id)
 		t.Change(endBindings, id)
 		if certificates {
-			scheduled, _ = t.Exec(`UPDATE enroll_requests SET revoke_for = $2
+			issued, _ := t.Exec(`UPDATE enroll_requests SET revoke_for = $2
 				WHERE credential <> '' AND credential = $1 AND refusal = 0
 				AND revoked = 0 AND revoke_for = 0 AND (state <> 'published' OR not_after > $3)`,
 				id, reasonPrivilegeWithdrawn, now)
+			scheduled += issued
 		}
 	})
 	return scheduled, err

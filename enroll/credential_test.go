@@ -40,6 +40,10 @@ func TestCredentials(t *testing.T) {
 			{"open", testOpenCredential},
 			{"open settings", testOpenSettings},
 			{"private names", testPrivateNames},
+			{"imported renewal", testImportedRenewal},
+			{"imported revocation", testImportedRevocation},
+			{"imported compromise", testImportedCompromise},
+			{"imported search", testImportedSearch},
 		} {
 			t.Run(test.name, func(t *testing.T) { f.t = t; test.run(f) })
 		}

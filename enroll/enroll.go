@@ -127,6 +127,10 @@ type Issued struct {
 	Revoked bool
 	// Unconfirmed is set while the service waits for Confirm.
 	Unconfirmed bool
+	// Account is the id of the ACME account that ordered the certificate, or empty.
+	Account string
+	// Imported is set for a certificate from before the move to Quorate. It is not on the ledger.
+	Imported bool
 }
 
 // Issuer is the issuing path as the protocols see it. All methods are safe for concurrent use and may return
@@ -136,7 +140,9 @@ type Issuer interface {
 	// by that key. The certificate is a device's published identity, self-issued or from a vendor's CA, or a
 	// certificate from this operator's CA. Authenticate refuses a certificate that is not published, good and within
 	// its validity, and a device that this operator does not hold. It also accepts a certificate that a foreign CA
-	// admits. sent has the other certificates that the client sent, which may complete that chain.
+	// admits. sent has the other certificates that the client sent, which may complete that chain. It accepts an
+	// imported certificate that is within its validity and not revoked, but never as a device. Issue renews that
+	// certificate only if it is attached to a credential.
 	Authenticate(ctx context.Context, cert *x509.Certificate, sent ...*x509.Certificate) (*Client, error)
 	// AuthenticateKey is Authenticate for a device's bare identity key.
 	AuthenticateKey(ctx context.Context, key crypto.PublicKey) (*Client, error)
@@ -156,7 +162,8 @@ type Issuer interface {
 	Result(ctx context.Context, id string) (*Issued, error)
 	// Confirm records that the client has accepted the certificate of a request.
 	Confirm(ctx context.Context, id string) error
-	// Certificate returns a published certificate of this CA by its serial number, or ErrNotFound.
+	// Certificate returns a published or imported certificate of this CA by its serial number, or ErrNotFound. See
+	// also [WithIssuer].
 	Certificate(ctx context.Context, serial *big.Int) (*Issued, error)
 	// Revoke revokes a certificate of this CA with a CRLReason of RFC 5280 section 5.3.1, and returns once that is
 	// final. A device's identity key and an ACME account may revoke all their certificates. Any other key may revoke

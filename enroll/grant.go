@@ -272,6 +272,9 @@ func (s *Service) authorizeRenewal(ctx context.Context, o *order, c *Client) err
 	if old == nil {
 		return errors.New("enroll: the client was not authenticated by this service")
 	}
+	if old.goesBackToImport() {
+		return s.authorizeImportedRenewal(ctx, o, c)
+	}
 	if old.credential == "" || old.account != "" {
 		// Otherwise the certificate's key could keep its names after the account is deactivated.
 		return reason.New(reason.TemplateNotAllowed, "this certificate cannot renew itself; order it again by ACME")

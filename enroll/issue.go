@@ -193,6 +193,9 @@ func (s *Service) sign(ctx context.Context, o *order) {
 	if err == nil {
 		cert, err = ca.SignDraft(o.draft)
 	}
+	if err == nil {
+		err = s.checkSerialUnused(ctx, ca.Chain()[0], cert)
+	}
 	if err != nil {
 		s.cfg.Logger.Error("cannot sign a certificate", "request", o.id, "error", err)
 		code, refused := reason.CodeOf(err)
@@ -266,7 +269,7 @@ func (s *Service) outcomeOf(e *entry) (*Issued, error) {
 			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
 		}
 	}
-	out.Evidence, out.Unconfirmed = e.evidence, e.unconfirmed
+	out.Evidence, out.Unconfirmed, out.Account, out.Imported = e.evidence, e.unconfirmed, e.account, e.imported != nil
 	cas := s.cfg.CAs()
 	out.Chain, out.Cross, out.Revoked = cas.Chains[e.issuer], cas.Cross[e.issuer], e.revoked || e.revokeFor != 0
 	return out, nil
@@ -283,7 +286,7 @@ func (s *Service) Result(ctx context.Context, id string) (*Issued, error) {
 
 // Certificate implements [Issuer].
 func (s *Service) Certificate(ctx context.Context, serial *big.Int) (*Issued, error) {
-	e, err := s.journal.bySerial(ctx, serial)
+	e, err := s.bySerial(ctx, serial)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/enroll/catalog"
 	"github.com/quorate-pki/quorate/enroll/foreign"
+	"github.com/quorate-pki/quorate/enroll/imported"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -67,6 +68,9 @@ type entry struct {
 	unconfirmed       bool
 	revokeFor         uint64
 	recheck           bool // for journal.advance: the status may have changed since the publication
+
+	imported *imported.Record // set if the entry stands for an imported certificate, and is not a row
+	renews   *imported.Record // for journal.accept: the imported certificate that authenticated the request
 }
 
 func (e *entry) isDevice() bool { return e.device != ledger.Hash{} }
@@ -130,7 +134,8 @@ func (j journal) accept(ctx context.Context, entries []*entry, limits Limits, no
 // admit makes the checks that depend on earlier requests. A replay is refused as such, whatever else is wrong with it,
 // because the protocols then return the first request's result.
 func (e *entry) admit(t *store.Tx, limits Limits, now time.Time) error {
-	refusal := cmp.Or(e.checkKeys(t), e.checkLimits(t, limits, now), e.checkOpenLimit(t, limits.Open, now))
+	refusal := cmp.Or(e.checkKeys(t), e.checkImports(t), e.checkLimits(t, limits, now),
+		e.checkOpenLimit(t, limits.Open, now))
 	if refusal == nil && e.parent == "" {
 		return nil
 	}

@@ -86,9 +86,10 @@ func (s *Service) submitRevocations(ctx context.Context) (int, error) {
 	})
 }
 
-// Purge deletes the requests whose certificate expired, or that were refused, more than Config.Retention ago. It also
-// deletes the credentials that were revoked that long ago and have no request left, with their ACME accounts. It counts
-// from the ledger's time if that is earlier, so a clock that jumps ahead deletes nothing. Run calls it.
+// Purge deletes the requests whose certificate expired, or that were refused, more than Config.Retention ago, and the
+// imported certificates that expired then. It also deletes the credentials that were revoked that long ago and have no
+// request left, with their ACME accounts. It counts from the ledger's time if that is earlier, so a clock that jumps
+// ahead deletes nothing. Run calls it.
 func (s *Service) Purge(ctx context.Context) error {
 	if s.cfg.Retention == 0 {
 		return nil
@@ -102,7 +103,7 @@ func (s *Service) Purge(ctx context.Context) error {
 	const unused = `SELECT id FROM enroll_credentials c WHERE revoked > 0 AND revoked < $1
 		AND NOT EXISTS (SELECT 1 FROM enroll_requests r WHERE r.credential <> '' AND r.credential = c.id)`
 	// A request stays for as long as the one that it renewed, because it links a stolen key to the later renewals.
-	return errors.Join(drain(`refusal > 0 AND created < $1`),
+	return errors.Join(drain(`refusal > 0 AND created < $1`), s.imported.Purge(ctx, time.UnixMilli(before)),
 		drain(`not_after > 0 AND not_after < $1 AND state = 'published'
 		AND NOT EXISTS (SELECT 1 FROM enroll_requests renewed WHERE renewed.id = r.parent)`),
 		s.purges.Drain(

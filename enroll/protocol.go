@@ -67,19 +67,31 @@ func (r *Request) ReadNames(subject pkix.Name, extensions []pkix.Extension) erro
 	if r.Client.Credential == "" {
 		return nil
 	}
-	var names Names
+	names, err := namesInExtensions(extensions)
+	if err == nil {
+		r.Names, r.CommonName = names, subject.CommonName
+	}
+	return err
+}
+
+// oidAltNames identifies the extension subjectAltName.
+const oidAltNames = "2.5.29.17"
+
+// namesInExtensions returns the names that ReadNames describes.
+func namesInExtensions(extensions []pkix.Extension) (names Names, _ error) {
 	var alternatives []asn1.RawValue
 	for _, extension := range extensions {
 		var rest []byte
 		var err error
 		switch extension.Id.String() {
-		case "2.5.29.17":
+		case oidAltNames:
 			rest, err = asn1.Unmarshal(extension.Value, &alternatives)
 		case "1.3.6.1.5.5.7.1.34":
 			rest, err = asn1.Unmarshal(extension.Value, &names.NFTypes)
 		}
 		if err != nil || len(rest) > 0 {
-			return reason.New(reason.RequestMalformed, "the requested extension %v is not valid DER", extension.Id)
+			return Names{}, reason.New(reason.RequestMalformed, "the requested extension %v is not valid DER",
+				extension.Id)
 		}
 	}
 	for _, name := range alternatives {
@@ -94,6 +106,5 @@ func (r *Request) ReadNames(subject pkix.Name, extensions []pkix.Extension) erro
 			names.NFInstanceID = id
 		}
 	}
-	r.Names, r.CommonName = names, subject.CommonName
-	return nil
+	return names, nil
 }

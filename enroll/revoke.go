@@ -26,7 +26,7 @@ const (
 // Revoke implements [Issuer]. It accepts the reasons unspecified, keyCompromise, affiliationChanged, superseded,
 // cessationOfOperation and privilegeWithdrawn.
 func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlReason int) error {
-	e, err := s.journal.bySerial(ctx, serial)
+	e, err := s.bySerial(ctx, serial)
 	if err == nil && c != nil {
 		err = s.checkMayRevoke(ctx, c, e, crlReason)
 	}
@@ -36,6 +36,7 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 	case !slices.Contains([]int{0, 1, 3, 4, 5, 9}, crlReason):
 		return reason.New(reason.RevocationReasonRefused, "CRL reason %d is not accepted; use 0, 1, 3, 4, 5 or 9",
 			crlReason)
+	case e.imported != nil && (c == nil || !e.revoked): // An admin may give a more severe reason, also after a hold.
 	case e.revoked && c == nil && crlReason == reasonKeyCompromise:
 		// A thief may have renewed the certificate and then revoked it for a harmless reason.
 		return s.journal.write(ctx, func(t *store.Tx) { recordCompromise(t, e.logIndex, s.cfg.Now()) })
@@ -45,6 +46,9 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 	e.revokeFor = uint64(crlReason)
 	// A client cannot avoid its record by disconnecting.
 	ctx = audittrail.WithActor(context.WithoutCancel(ctx), actorOf(ctx, c))
+	if e.imported != nil {
+		return s.revokeImported(ctx, e)
+	}
 	codes, err := s.revoke(ctx, []*entry{e})
 	switch {
 	case err != nil:
@@ -75,8 +79,9 @@ func (s *Service) checkMayRevoke(ctx context.Context, c *Client, e *entry, crlRe
 		return s.journal.checkNotCompromised(ctx, c.KeyID, e.device)
 	case c.Account != "" && c.Account == e.account:
 		row := s.cfg.DB.QueryRowContext(ctx,
-			`SELECT 1 FROM enroll_requests WHERE key_id = $1 AND party <> $2 AND refusal = 0 LIMIT 1`,
-			hashText(e.key), e.party)
+			`SELECT 1 FROM enroll_requests WHERE key_id = $1 AND party <> $2 AND refusal = 0
+			UNION ALL SELECT 1 FROM imported_certificates WHERE key_id = $1 AND account <> $3 LIMIT 1`,
+			hashText(e.key), e.party, e.account)
 		if shared, err := store.Found(row, new(int)); !shared || crlReason != reasonKeyCompromise {
 			return unavailable(err)
 		}

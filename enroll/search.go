@@ -1,21 +1,24 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
 	"math/big"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/enroll/imported"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A Record describes a published certificate of the operator's CA.
+// A Record describes a published or an imported certificate of the operator's CA.
 type Record struct {
 	Serial string `json:"serial"` // in hex
 	// Status is "valid", "expired", "revoked", or "revoking" until the ledger has the revocation. It does not show
@@ -31,10 +34,21 @@ type Record struct {
 	Account      string    `json:"account,omitempty"`
 	LogIndex     uint64    `json:"logIndex"`
 	PEM          string    `json:"pem,omitempty"` // only if the filter has a serial number
+	// Issuer is the id of the issuing CA.
+	Issuer string `json:"issuer"`
+	// Imported is set for a certificate from before the move to Quorate. It has no template and no log index.
+	Imported bool `json:"imported,omitempty"`
+
+	position imported.Position
 }
 
+// issuerIDLength is the length of an issuing CA's id; see ca.ID.
+const issuerIDLength = 16
+
 // Cursor returns the position from which a search continues behind the record.
-func (r Record) Cursor() string { return fmt.Sprintf("%d/%s", r.NotAfter.UnixMilli(), r.Serial) }
+func (r Record) Cursor() string {
+	return fmt.Sprintf("%d/%s/%s", r.position.NotAfter, r.position.Serial, r.position.Issuer)
+}
 
 // A CertificateFilter selects certificates. Its zero value selects all.
 type CertificateFilter struct {
@@ -53,111 +67,139 @@ type CertificateFilter struct {
 
 // ParseSerial parses a certificate's serial number in hex. Colons between the digits are ignored.
 func ParseSerial(text string) (*big.Int, error) {
-	if len(text) <= 64 {
-		if serial, ok := new(big.Int).SetString(strings.ReplaceAll(text, ":", ""), 16); ok && serial.Sign() > 0 {
+	if len(text) <= 96 {
+		if serial, ok := new(big.Int).SetString(strings.ReplaceAll(text, ":", ""), 16); ok && serial.Sign() >= 0 {
 			return serial, nil
 		}
 	}
 	return nil, reason.New(reason.BadRequest, "%.64q is not a serial number in hex", text)
 }
 
+// A search is a CertificateFilter in canonical form. It has its bounds in after and ExpiresBefore.
+type search struct {
+	CertificateFilter
+	after imported.Position // of the last certificate that is not to be returned
+	now   time.Time
+}
+
 // Search returns up to limit certificates in the order of their expiry. after is empty or a [Record.Cursor].
 func (s *Service) Search(ctx context.Context, f CertificateFilter, after string, limit int) ([]Record, error) {
-	now := s.cfg.Now()
-	query, args, err := f.query(after, limit, now)
+	q, err := f.search(after, s.cfg.Now())
+	if err != nil {
+		return nil, err
+	}
+	records, err := s.searchImported(ctx, q, limit)
 	if err != nil {
 		return nil, err
 	}
 	columns := func(e *entry) []any {
 		return []any{
 			&e.id, &e.der, &e.template, (*hashColumn)(&e.device), &e.credential, &e.account, &e.logIndex, &e.revoked,
-			&e.revokeFor,
+			&e.revokeFor, (*hashColumn)(&e.issuer),
 		}
 	}
+	query, args := q.query(limit)
 	entries, err := store.Collect(ctx, s.cfg.DB, columns, query, args...)
 	if err != nil {
 		return nil, unavailable(err)
 	}
-	records := make([]Record, len(entries))
-	for i, e := range entries {
-		if records[i], err = e.record(now); err != nil {
+	for _, e := range entries {
+		r, err := e.record(q)
+		if err != nil {
 			return nil, err
 		}
-		if f.Serial != "" {
-			records[i].PEM = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: e.der}))
-		}
+		records = append(records, r)
 	}
-	return records, nil
+	slices.SortStableFunc(records, func(a, b Record) int {
+		return cmp.Or(a.NotAfter.Compare(b.NotAfter), strings.Compare(a.Serial, b.Serial))
+	})
+	return records[:min(len(records), limit)], nil
 }
 
-// query returns the statement of a search. Some conditions are redundant, so that the database can use a partial index.
-func (f CertificateFilter) query(after string, limit int, now time.Time) (string, []any, error) {
-	const hasTerm = `id IN (SELECT request FROM enroll_terms WHERE term = ?)`
-	var w store.Where
-	w.And(`state = 'published' AND not_after > 0`)
-	from, before := f.ExpiresAfter.UnixMilli()+1, f.ExpiresBefore.UnixMilli() // The zero time is negative.
+func (f CertificateFilter) search(after string, now time.Time) (search, error) {
+	q := search{CertificateFilter: f, now: now}
+	q.after.NotAfter = f.ExpiresAfter.UnixMilli() + 1 // The zero time is negative.
 	switch f.Status {
-	case "":
+	case "", "revoked":
 	case "valid":
-		w.And(`revoked = 0 AND revoke_for = 0`)
-		from = max(from, now.UnixMilli())
+		q.after.NotAfter = max(q.after.NotAfter, now.UnixMilli())
 	case "expired":
-		w.And(`revoked = 0 AND revoke_for = 0 AND not_after < ?`, now.UnixMilli())
-	case "revoked":
-		w.And(`revoked + revoke_for > 0`)
+		if f.ExpiresBefore.IsZero() || now.Before(f.ExpiresBefore) {
+			q.ExpiresBefore = now
+		}
 	default:
-		return "", nil, reason.New(reason.BadRequest, "the status %q is not valid, expired or revoked", f.Status)
+		return q, reason.New(reason.BadRequest, "the status %q is not valid, expired or revoked", f.Status)
 	}
 	if after != "" {
-		// The cursor is the last row's expiry and serial. The condition below is right only together with not_after >=
-		// at.
-		millis, last, _ := strings.Cut(after, "/")
+		millis, rest, _ := strings.Cut(after, "/")
+		last, issuer, _ := strings.Cut(rest, "/")
 		at, err := strconv.ParseInt(millis, 10, 64)
-		if _, badSerial := ParseSerial(last); err != nil || badSerial != nil {
-			return "", nil, reason.New(reason.BadRequest, "%.64q is not a position in the list", after)
+		if _, badSerial := ParseSerial(last); err != nil || badSerial != nil ||
+			strings.Trim(issuer, "0123456789abcdef") != "" {
+			return q, reason.New(reason.BadRequest, "%.64q is not a position in the list", after)
 		}
-		w.And(`not_after > ? OR serial > ?`, at, last)
-		from = max(from, at)
+		if at >= q.after.NotAfter {
+			q.after = imported.Position{NotAfter: at, Serial: last, Issuer: issuer}
+		}
 	}
 	if f.Serial != "" {
 		serial, err := ParseSerial(f.Serial)
 		if err != nil {
-			return "", nil, err
+			return q, err
 		}
-		w.And(`serial = ?`, serial.Text(16))
+		q.Serial = serial.Text(16)
 	}
-	if id, err := ledger.ParseHash(f.Device); err == nil {
-		w.And(`party = ?`, "device:"+hashText(id))
-	} else if f.Device != "" {
-		w.AndIf(hasTerm, "device:"+f.Device)
-	}
-	w.AndIf(hasTerm, searchTerm(f.Name))
-	w.AndIf(`credential <> '' AND credential = ?`, f.Credential)
-	w.AndIf(`account <> '' AND account = ?`, f.Account)
-	w.AndIf(`substr(issuer, 1, 16) = ?`, f.Issuer)
-	if f.Serial+f.Name+f.Device+f.Credential+f.Account == "" && f.Status != "revoked" {
-		w.AndIf(`template = ?`, f.Template)
-	} else { // SQLite would prefer the index of templates to a far more selective one.
-		w.AndIf(`template || '' = ?`, f.Template)
-	}
-	if !f.ExpiresBefore.IsZero() {
-		w.And(`not_after < ?`, before)
-	}
-	// With this lower bound first, each page starts in the index where the previous one has ended.
-	return fmt.Sprintf(`SELECT id, certificate, template, device, credential, account, log_index, revoked, revoke_for
-		FROM enroll_requests WHERE not_after >= %d AND %s ORDER BY not_after, serial LIMIT %d`,
-		from, &w, limit), w.Args, nil
+	return q, nil
 }
 
-func (e *entry) record(now time.Time) (Record, error) {
-	cert, err := x509.ParseCertificate(e.der)
-	if err != nil {
-		return Record{}, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
+// query returns the statement that searches the journal. Some conditions are redundant, so that the database can use a
+// partial index.
+func (q search) query(limit int) (string, []any) {
+	const hasTerm = `id IN (SELECT request FROM enroll_terms WHERE term = ?)`
+	var w store.Where
+	// With this lower bound first, each page starts in the index where the previous one has ended.
+	w.And(`(not_after, serial) > (?, ?)`, q.after.NotAfter, q.after.Serial)
+	w.And(`state = 'published' AND not_after > 0`)
+	if q.Status == "revoked" {
+		w.And(`revoked + revoke_for > 0`)
+	} else if q.Status != "" {
+		w.And(`revoked = 0 AND revoke_for = 0`)
+	}
+	w.AndIf(`serial = ?`, q.Serial)
+	if id, err := ledger.ParseHash(q.Device); err == nil {
+		w.And(`party = ?`, "device:"+hashText(id))
+	} else if q.Device != "" {
+		w.AndIf(hasTerm, "device:"+q.Device)
+	}
+	w.AndIf(hasTerm, imported.Term(q.Name))
+	w.AndIf(`credential <> '' AND credential = ?`, q.Credential)
+	w.AndIf(`account <> '' AND account = ?`, q.Account)
+	if q.Serial+q.Name+q.Device+q.Credential+q.Account == "" && q.Status != "revoked" {
+		w.AndIf(`template = ?`, q.Template)
+		w.AndIf(`substr(issuer, 1, 16) = ?`, q.Issuer)
+	} else { // SQLite would prefer the index of templates or of issuers to a far more selective one.
+		w.AndIf(`template || '' = ?`, q.Template)
+		w.AndIf(`substr(issuer, 1, 16) || '' = ?`, q.Issuer)
+	}
+	if !q.ExpiresBefore.IsZero() {
+		w.And(`not_after < ?`, q.ExpiresBefore.UnixMilli())
+	}
+	return fmt.Sprintf(`SELECT id, certificate, template, device, credential, account, log_index, revoked, revoke_for,
+		issuer FROM enroll_requests WHERE %s ORDER BY not_after, serial LIMIT %d`, &w, limit), w.Args
+}
+
+// record describes an entry that a search has found.
+func (e *entry) record(q search) (_ Record, err error) {
+	cert := e.cert
+	if cert == nil {
+		if cert, err = x509.ParseCertificate(e.der); err != nil {
+			return Record{}, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
+		}
 	}
 	r := Record{
 		Serial:     cert.SerialNumber.Text(16),
 		Status:     "valid",
-		Names:      namesIn(cert),
+		Names:      imported.Names(cert),
 		Template:   e.template,
 		NotBefore:  cert.NotBefore,
 		NotAfter:   cert.NotAfter,
@@ -165,39 +207,34 @@ func (e *entry) record(now time.Time) (Record, error) {
 		Credential: e.credential,
 		Account:    e.account,
 		LogIndex:   e.logIndex,
+		Issuer:     fmt.Sprintf("%.*s", issuerIDLength, hashText(e.issuer)),
+		Imported:   e.imported != nil,
+	}
+	if r.position = (imported.Position{NotAfter: cert.NotAfter.UnixMilli(), Serial: r.Serial}); r.Imported {
+		r.position.Issuer = e.imported.Issuer
 	}
 	if e.isDevice() {
 		r.DeviceSerial = cert.Subject.SerialNumber
+	}
+	if q.Serial != "" {
+		r.PEM = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: e.der}))
 	}
 	switch {
 	case e.revoked:
 		r.Status = "revoked"
 	case e.revokeFor != 0:
 		r.Status = "revoking"
-	case now.After(cert.NotAfter):
+	case q.now.After(cert.NotAfter):
 		r.Status = "expired"
 	}
 	return r, nil
 }
 
-func namesIn(cert *x509.Certificate) []string {
-	names := append([]string{}, cert.DNSNames...)
-	for _, ip := range cert.IPAddresses {
-		names = append(names, ip.String())
-	}
-	for _, uri := range cert.URIs {
-		names = append(names, uri.String())
-	}
-	return names
-}
-
-func searchTerm(name string) string { return strings.TrimPrefix(canonicalName(name), "urn:uuid:") }
-
 // index stores the terms by which Search finds a certificate that this process has signed.
 func (e *entry) index(t *store.Tx) {
 	const insert = `INSERT INTO enroll_terms (request, term) VALUES ($1, $2) ON CONFLICT DO NOTHING`
-	for _, name := range namesIn(e.cert) {
-		t.Change(insert, e.id, searchTerm(name))
+	for _, name := range imported.Names(e.cert) {
+		t.Change(insert, e.id, imported.Term(name))
 	}
 	if e.isDevice() {
 		t.Change(insert, e.id, "device:"+e.cert.Subject.SerialNumber)

@@ -3,6 +3,7 @@ package enroll
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
 	"github.com/quorate-pki/quorate/enroll/catalog"
 	"github.com/quorate-pki/quorate/enroll/foreign"
+	"github.com/quorate-pki/quorate/enroll/imported"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
@@ -84,6 +86,7 @@ type Service struct {
 	catalog *catalog.Catalog
 	foreign *foreign.Registry
 
+	imported    *imported.Store
 	credentials *Credentials
 
 	devices        *store.Batcher[ledger.Hash, *client.Device]
@@ -125,6 +128,11 @@ func New(cfg Config) (*Service, error) {
 	s.devices = store.NewBatcher(s.readDevices)
 	s.statuses = store.NewBatcher(s.readStatuses)
 	s.foreign = foreign.New(foreign.Config{DB: cfg.DB, Outbound: cfg.Outbound, Now: cfg.Now})
+	s.imported = imported.New(imported.Config{
+		DB:     cfg.DB,
+		Chains: func() [][]*x509.Certificate { return cfg.CAs().Importable },
+		Now:    cfg.Now,
+	})
 	s.foreignDevices = store.NewBatcher(s.readTriples)
 	s.searches = newSearches()
 	s.requests = store.NewBatcher(s.issueBatch)
@@ -141,6 +149,7 @@ func (s *Service) Run(ctx context.Context) {
 	wg.Go(func() {
 		daemon.Every(ctx, s.cfg.Logger, "delete replaced rows of the inventory", time.Minute, s.catalog.Sweep)
 	})
+	wg.Go(func() { daemon.Every(ctx, s.cfg.Logger, "finish imports", 10*time.Second, s.imported.Sweep) })
 	wg.Go(func() { daemon.Every(ctx, s.cfg.Logger, "purge the journal", 10*time.Second, s.Purge) })
 	wg.Go(func() {
 		daemon.Every(ctx, s.cfg.Logger, "delete replaced delivery notes", time.Minute, s.foreign.Sweep)

@@ -544,6 +544,8 @@ func oneCA(a *authority.Authority) func() *enroll.CAs {
 		Default: a,
 		Chains:  map[ledger.Hash][]*x509.Certificate{ledger.Sum(chain[0].Raw): chain},
 		Trust:   enroll.Trust{Certificates: chain},
+
+		Importable: [][]*x509.Certificate{chain},
 	}
 	return func() *enroll.CAs { return cas }
 }

@@ -98,6 +98,9 @@ type Request struct {
 	ServerOnly bool
 	// NotAfter, if not zero, shortens the certificate's validity.
 	NotAfter time.Time
+	// Within, if it is set, is a certificate that the new one must not exceed. The new one has exactly its alternative
+	// names, or else its common name. It gets only those of the template's usages that Within has, and no longer life.
+	Within *x509.Certificate
 }
 
 // An Authority signs certificates with one issuing CA. It is safe for concurrent use.
@@ -260,7 +263,9 @@ func (a *Authority) setDates(cert *x509.Certificate, validity time.Duration, lim
 	if !now.Before(a.notAfter) {
 		return reason.New(reason.CANotUsable, "the CA expired at %s", a.notAfter.UTC().Format(time.RFC3339))
 	}
-	cert.NotBefore, cert.NotAfter = now.Add(-backdate), earlier(now.Add(validity), a.notAfter)
+	if cert.NotAfter = earlier(now.Add(validity), a.notAfter); cert.NotBefore.IsZero() {
+		cert.NotBefore = now.Add(-backdate)
+	}
 	if !limit.IsZero() {
 		if !limit.After(now) {
 			return reason.New(reason.RequestMalformed, "the requested notAfter %s is in the past",

@@ -112,6 +112,9 @@ func (a *Authority) draft(req Request, key keyData) (*Draft, error) {
 		d.ExtKeyUsage = slices.DeleteFunc(d.ExtKeyUsage,
 			func(u x509.ExtKeyUsage) bool { return u == x509.ExtKeyUsageClientAuth })
 	}
+	if err := d.keepWithin(req.Within, a.cfg.Now()); err != nil {
+		return nil, err
+	}
 	if req.ChallengeOnly {
 		d.ExtraExtensions = append(d.ExtraExtensions, challengeOnlyExtension())
 		return d, nil

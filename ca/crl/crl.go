@@ -84,6 +84,22 @@ type Entry struct {
 	NotAfter time.Time
 	Since    time.Time // block time of the revocation or suspension
 	Reason   int       // CRLReason of RFC 5280 section 5.3.1; certificateHold (6) if it is suspended
+	// InvalidSince is the invalidity date of RFC 5280 section 5.3.2. Only an imported entry can have one.
+	InvalidSince time.Time
+}
+
+// Imported is what a CA's CRLs have beyond the ledger: the revocations of certificates from before the CA moved to
+// Quorate. It must not be modified.
+type Imported struct {
+	Entries []Entry // An entry without NotAfter stays listed for ever.
+	// Number is added to the CRL number. It is at least the last number before the move, and grows with each change.
+	Number *big.Int
+}
+
+// MaxImportedNumber returns the largest number of a CRL from before the move. The rest of the 20 octets that RFC 5280
+// section 5.2.3 allows is the room for the numbers that follow it.
+func MaxImportedNumber() *big.Int {
+	return new(big.Int).Lsh(big.NewInt(1<<19-1), 140)
 }
 
 // A State is what the ledger proved about a CA's certificates at one time. It must not be modified.
@@ -92,6 +108,7 @@ type State struct {
 	BlockTime uint64    // of the last block that was read, in Unix milliseconds
 	AsOf      time.Time // when a quorum attested that the log had this size
 	Entries   []Entry   // in order of Index
+	Imported  *Imported // may be nil
 }
 
 // number returns the CRL number. It grows with the log and with time, so it needs no counter: a restarted process,
@@ -150,15 +167,23 @@ func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 		ThisUpdate: state.AsOf,
 		NextUpdate: state.AsOf.Add(s.cfg.Lifetime),
 	}
-	for _, e := range state.Entries {
-		if layout.Shard(e.Serial) != shard || e.NotAfter.Add(s.cfg.Lifetime).Before(state.AsOf) {
-			continue
+	add := func(e Entry) {
+		expired := !e.NotAfter.IsZero() && e.NotAfter.Add(s.cfg.Lifetime).Before(state.AsOf)
+		if layout.Shard(e.Serial) == shard && !expired {
+			list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, e.encode())
 		}
+	}
+	for _, e := range state.Entries {
 		if e.Since.After(state.AsOf) { // the mirror may be past the checkpoint
 			e.Since = state.AsOf
 		}
-		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries,
-			x509.RevocationListEntry{SerialNumber: e.Serial, RevocationTime: e.Since, ReasonCode: e.Reason})
+		add(e)
+	}
+	if imported := state.Imported; imported != nil {
+		list.Number.Add(list.Number, imported.Number)
+		for _, e := range imported.Entries {
+			add(e)
+		}
 	}
 	if layout.BaseURL != "" {
 		point, err := issuingDistributionPoint(layout.URL(shard))
@@ -172,6 +197,17 @@ func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 		return nil, fmt.Errorf("signing CRL %d: %w", shard, err)
 	}
 	return der, nil
+}
+
+func (e Entry) encode() x509.RevocationListEntry {
+	out := x509.RevocationListEntry{SerialNumber: e.Serial, RevocationTime: e.Since, ReasonCode: e.Reason}
+	if e.InvalidSince.IsZero() {
+		return out
+	}
+	if date, err := asn1.MarshalWithParams(e.InvalidSince.UTC(), "generalized"); err == nil {
+		out.ExtraExtensions = []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 24}, Value: date}}
+	}
+	return out
 }
 
 // issuingDistributionPoint returns the extension of RFC 5280 section 5.2.5. It limits a CRL to the end-entity

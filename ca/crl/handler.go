@@ -88,12 +88,15 @@ func (h *handler) current(shard int) (der []byte, etag string) {
 		h.failed.Store(new(time.Now()))
 		h.log.Error("cannot read the revoked certificates", "error", err)
 	}
-	if state == nil || c.checked != nil && state.Size == c.checked.Size && state.AsOf.Equal(c.checked.AsOf) {
+	if state == nil {
+		return c.der, c.etag
+	}
+	outdated := c.checked == nil || state.Imported != c.checked.Imported
+	if !outdated && state.Size == c.checked.Size && state.AsOf.Equal(c.checked.AsOf) {
 		return c.der, c.etag
 	}
 	refresh := min(time.Minute, h.signer.cfg.Lifetime/4)
-	if c.checked == nil || state.AsOf.Sub(c.asOf) >= refresh ||
-		!slices.EqualFunc(state.Entries, c.checked.Entries, sameEntry) {
+	if outdated || state.AsOf.Sub(c.asOf) >= refresh || !slices.EqualFunc(state.Entries, c.checked.Entries, sameEntry) {
 		der, err := h.signer.Sign(state, shard)
 		if err != nil {
 			h.failed.Store(new(time.Now()))

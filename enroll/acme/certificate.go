@@ -72,6 +72,7 @@ func (s *Server) revoke(ctx context.Context, w http.ResponseWriter, r *request) 
 	if err != nil {
 		return malformed("the certificate is not valid: %v", err)
 	}
+	ctx = enroll.WithIssuerName(ctx, cert.RawIssuer)
 	issued, err := s.published(ctx, cert.SerialNumber)
 	if err != nil {
 		return err
@@ -79,7 +80,7 @@ func (s *Server) revoke(ctx context.Context, w http.ResponseWriter, r *request) 
 	if !cert.Equal(issued.Certificate) { // Anyone can create a certificate with this serial number and their own key.
 		return notFound("certificate")
 	}
-	client, err := s.authorizeRevocation(ctx, r, cert, in.Reason)
+	client, err := s.authorizeRevocation(ctx, r, issued, in.Reason)
 	// The key of a revoked certificate may be public, so this request causes no write.
 	if err == nil && issued.Revoked {
 		err = refuse(reason.CertificateAlreadyRevoked, "certificate %x", cert.SerialNumber)
@@ -108,8 +109,9 @@ func (r *request) attribute(ctx context.Context) context.Context {
 // authorizeRevocation checks that the signer of a request may revoke a certificate. For the certificate's own account
 // and its key it returns the client instead, and leaves the decision to the issuer.
 func (s *Server) authorizeRevocation(
-	ctx context.Context, r *request, cert *x509.Certificate, crlReason int,
+	ctx context.Context, r *request, issued *enroll.Issued, crlReason int,
 ) (*enroll.Client, error) {
+	cert := issued.Certificate
 	if r.account == nil {
 		if !sameKey(r.key, cert.PublicKey) {
 			return nil, refuse(reason.NotOwnCertificate, "the request is not signed by the certificate's key")
@@ -119,7 +121,7 @@ func (s *Server) authorizeRevocation(
 	if r.account.isDevice() {
 		return s.authenticateDevice(ctx, r.key)
 	}
-	owner, err := s.db.owner(ctx, cert.SerialNumber.Text(16))
+	owner, err := s.owner(ctx, issued)
 	if err != nil || owner == r.account.id {
 		return &enroll.Client{Account: owner}, err
 	}
@@ -143,6 +145,14 @@ func (s *Server) authorizeRevocation(
 	}
 	return nil, refuse(reason.NotOwnCertificate,
 		"the account did not order the certificate and has not passed a challenge for each of its names")
+}
+
+// owner returns the id of the account that ordered a certificate, or "".
+func (s *Server) owner(ctx context.Context, issued *enroll.Issued) (string, error) {
+	if issued.Imported {
+		return issued.Account, nil
+	}
+	return s.db.owner(ctx, issued.Certificate.SerialNumber.Text(16))
 }
 
 // authorizedIdentifiers returns the identifiers whose challenge an account has passed. A name that its credential
@@ -190,6 +200,7 @@ func (s *Server) certificateByID(ctx context.Context, id string) (*enroll.Issued
 		return nil, malformed("a certificate identifier is an authority key identifier and a serial number in " +
 			"base64url, joined by a dot")
 	}
+	ctx = enroll.WithIssuer(ctx, func(ca *x509.Certificate) bool { return bytes.Equal(ca.SubjectKeyId, keyID) })
 	issued, err := s.published(ctx, new(big.Int).SetBytes(serial))
 	if err == nil && !bytes.Equal(keyID, issued.Certificate.AuthorityKeyId) {
 		return nil, notFound("certificate")
@@ -227,7 +238,7 @@ func (s *Server) checkReplaces(ctx context.Context, o *order) (string, error) {
 		return "", err
 	}
 	serial := issued.Certificate.SerialNumber.Text(16)
-	owner, err := s.db.owner(ctx, serial)
+	owner, err := s.owner(ctx, issued)
 	if err != nil || owner == "" {
 		return "", err
 	}

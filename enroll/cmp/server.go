@@ -352,6 +352,7 @@ func (s *server) revoke(ctx context.Context, m *message, client *enroll.Client) 
 			}
 		}
 	}
+	ctx = enroll.WithIssuerName(ctx, issuer)
 	issued, err := s.Issuer.Certificate(ctx, serial)
 	if errors.Is(err, enroll.ErrNotFound) || err == nil && !slices.Equal(issued.Certificate.RawIssuer, issuer) {
 		return reason.New(reason.CertificateNotIssued, "this CA has no certificate with that issuer and serial number")

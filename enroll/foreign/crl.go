@@ -1,10 +1,8 @@
 package foreign
 
 import (
-	"bytes"
 	"context"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"net/http"
@@ -13,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
@@ -193,40 +192,22 @@ type revocation struct {
 
 // readCRL verifies a CRL in DER or PEM (RFC 5280 section 5). It refuses one that is older than the last.
 func readCRL(raw []byte, signers []*x509.Certificate, last, now time.Time) (*revocationList, error) {
-	//lint:ignore SA1019 ParseRevocationList refuses version 1, which "openssl ca" writes unless it has a CRL number.
-	parsed, err := x509.ParseCRL(raw)
-	if err != nil {
-		return nil, reason.New(reason.ForeignCRLRefused, "it is not a CRL: %.200v", err)
-	}
-	tbs := &parsed.TBSCertList
-	i := slices.IndexFunc(signers, func(c *x509.Certificate) bool {
-		//lint:ignore SA1019 It goes with ParseCRL.
-		return (c.KeyUsage == 0 || c.KeyUsage&x509.KeyUsageCRLSign != 0) && c.CheckCRLSignature(parsed) == nil
-	})
+	read, err := crl.Read(raw, signers)
 	switch {
-	case i < 0:
-		return nil, reason.New(reason.ForeignCRLRefused, "no certificate of the CA verifies the signature of %.200q",
-			tbs.Issuer.String())
-	case tbs.ThisUpdate.Before(last) || tbs.ThisUpdate.Unix() <= 0 || tbs.ThisUpdate.After(now.Add(time.Hour)):
+	case err != nil:
+		return nil, reason.New(reason.ForeignCRLRefused, "%v", err)
+	case read.ThisUpdate.Before(last) || read.ThisUpdate.Unix() <= 0 || read.ThisUpdate.After(now.Add(time.Hour)):
 		return nil, reason.New(reason.ForeignCRLRefused, "its time %s is in the future or before that of the last CRL",
-			tbs.ThisUpdate.Format(time.RFC3339))
+			read.ThisUpdate.Format(time.RFC3339))
 	}
-	list, issuer := &revocationList{ThisUpdate: tbs.ThisUpdate, NextUpdate: tbs.NextUpdate}, keyID(signers[i])
-	for _, e := range tbs.RevokedCertificates {
-		has := func(oid string, value ...byte) bool {
-			return slices.ContainsFunc(e.Extensions, func(x pkix.Extension) bool {
-				return x.Id.String() == oid && bytes.HasSuffix(x.Value, value)
-			})
-		}
-		const reasonCode, certificateIssuer = "2.5.29.21", "2.5.29.29"
+	list, issuer := &revocationList{ThisUpdate: read.ThisUpdate, NextUpdate: read.NextUpdate}, keyID(read.Signer)
+	for _, e := range read.Entries {
 		switch {
-		case has(certificateIssuer):
-			return nil, reason.New(reason.ForeignCRLRefused,
-				"entry %X has another issuer, and indirect CRLs are not supported", e.SerialNumber)
-		case has(reasonCode, ledger.CertificateHold):
-			list.entries = append(list.entries, revocation{link(issuer, e.SerialNumber), tbs.ThisUpdate.UnixMilli()})
-		case !has(reasonCode, ledger.RemoveFromCRL) && e.SerialNumber.BitLen() <= 512:
-			list.entries = append(list.entries, revocation{link: link(issuer, e.SerialNumber)})
+		case e.Serial.BitLen() > 512:
+		case e.Reason == ledger.CertificateHold:
+			list.entries = append(list.entries, revocation{link(issuer, e.Serial), read.ThisUpdate.UnixMilli()})
+		default:
+			list.entries = append(list.entries, revocation{link: link(issuer, e.Serial)})
 		}
 	}
 	return list, nil

@@ -24,6 +24,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // An ocspChecker tells the relay when to ask another node. The relay stays with the node that answered last, so a node
@@ -197,7 +198,8 @@ func (j *ocspChecker) published(ctx context.Context, ca *x509.Certificate, seria
 		return true, nil
 	}
 	issued, missing := j.journal.Certificate(ctx, serial)
-	if errors.Is(missing, enroll.ErrNotFound) {
+	if _, refused := reason.CodeOf(missing); refused || errors.Is(missing, enroll.ErrNotFound) ||
+		missing == nil && issued.Imported {
 		return false, err
 	}
 	return missing == nil && bytes.Equal(issued.Certificate.AuthorityKeyId, ca.SubjectKeyId), cmp.Or(missing, err)

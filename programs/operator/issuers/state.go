@@ -118,6 +118,9 @@ func (s *State) derive() {
 	for _, i := range s.Issuers {
 		hash := ledger.Sum(i.Chain[0].Raw)
 		s.CAs.Chains[hash] = i.Chain
+		if s.Endorsed(i) && i.Serves(s.at) {
+			s.CAs.Importable = append(s.CAs.Importable, i.Chain)
+		}
 		if s.CAs.Cross[hash], _ = s.reach(i); i == s.Signer {
 			s.Cross = s.CAs.Cross[hash]
 		}

@@ -42,7 +42,7 @@ CREATE INDEX enroll_log_index ON enroll_requests (log_index) WHERE log_index IS 
 CREATE INDEX enroll_unfinished ON enroll_requests (retry_at) WHERE log_index IS NULL AND refusal = 0;
 CREATE INDEX enroll_confirm_by ON enroll_requests (confirm_by) WHERE confirm_by > 0;
 CREATE INDEX enroll_revoke_for ON enroll_requests (revoke_for) WHERE revoke_for > 0;
-CREATE INDEX enroll_expiry ON enroll_requests (not_after) WHERE not_after > 0;
+CREATE INDEX enroll_expiry ON enroll_requests (not_after, serial) WHERE not_after > 0;
 CREATE INDEX enroll_refused ON enroll_requests (created) WHERE refusal > 0;
 CREATE INDEX enroll_recheck ON enroll_requests (recheck) WHERE recheck > 0;
 CREATE INDEX enroll_vendor_status ON enroll_requests (device) WHERE vendor_status > 0;
@@ -539,10 +539,98 @@ CREATE TABLE enroll_terms (
 CREATE INDEX enroll_term ON enroll_terms (term);
 
 -- A search returns certificates in the order of their expiry.
-CREATE INDEX enroll_search_template ON enroll_requests (template, not_after) WHERE state = 'published';
-CREATE INDEX enroll_search_revoked ON enroll_requests (not_after) WHERE state = 'published' AND revoked + revoke_for > 0;
-CREATE INDEX enroll_search_credential ON enroll_requests (credential, not_after) WHERE credential <> '';
-CREATE INDEX enroll_search_account ON enroll_requests (account, not_after) WHERE account <> '';
+CREATE INDEX enroll_search_template ON enroll_requests (template, not_after, serial) WHERE state = 'published';
+CREATE INDEX enroll_search_issuer ON enroll_requests (substr(issuer, 1, 16), not_after, serial)
+    WHERE state = 'published';
+CREATE INDEX enroll_search_revoked ON enroll_requests (not_after, serial)
+    WHERE state = 'published' AND revoked + revoke_for > 0;
+CREATE INDEX enroll_search_credential ON enroll_requests (credential, not_after, serial) WHERE credential <> '';
+CREATE INDEX enroll_search_account ON enroll_requests (account, not_after, serial) WHERE account <> '';
+
+-- The certificates from before the move to Quorate (enroll/imported). They are not on the ledger. A column "issuer" has
+-- imported.IssuerKey, and a column "serial" is in hex.
+
+-- One row that counts the changes of revocations and CRL numbers. Each write locks it first, which orders them.
+CREATE TABLE imported_revision (
+    revision BIGINT NOT NULL
+);
+INSERT INTO imported_revision (revision) VALUES (0);
+
+-- An import is checked and staged in many short transactions. Its items move to the other tables once it is committed.
+CREATE TABLE imports (
+    id           BIGINT PRIMARY KEY,
+    state        TEXT NOT NULL,             -- open, committed, done or discarded
+    touched      BIGINT NOT NULL,
+    staged       BIGINT NOT NULL DEFAULT 0, -- this and the next columns count as imported.Progress does
+    stored       BIGINT NOT NULL DEFAULT 0,
+    certificates BIGINT NOT NULL DEFAULT 0,
+    attached     BIGINT NOT NULL DEFAULT 0,
+    revocations  BIGINT NOT NULL DEFAULT 0
+);
+CREATE TABLE import_items (
+    import_id   BIGINT NOT NULL,
+    place       BIGINT NOT NULL, -- the order in which the items are stored
+    issuer      TEXT NOT NULL,
+    serial      TEXT,            -- NULL unless the item is a certificate
+    certificate BYTEA,
+    item        TEXT NOT NULL,   -- JSON of the rest
+    PRIMARY KEY (import_id, place)
+);
+CREATE UNIQUE INDEX import_items_serial ON import_items (import_id, serial, issuer) WHERE serial IS NOT NULL;
+
+CREATE TABLE imported_certificates (
+    serial      TEXT NOT NULL,
+    issuer      TEXT NOT NULL,
+    not_after   BIGINT NOT NULL,
+    key_id      TEXT NOT NULL,
+    credential  TEXT NOT NULL,   -- the credential under which it may renew, or empty
+    account     TEXT NOT NULL,   -- the ACME account that ordered it, or empty
+    revoked     BIGINT NOT NULL, -- 1 if imported_revocations has it
+    certificate BYTEA NOT NULL,
+    PRIMARY KEY (serial, issuer)
+);
+CREATE INDEX imported_key ON imported_certificates (key_id);
+CREATE INDEX imported_expiry ON imported_certificates (not_after, serial, issuer);
+CREATE INDEX imported_by_issuer ON imported_certificates (issuer, not_after, serial);
+CREATE INDEX imported_revoked ON imported_certificates (not_after, serial, issuer) WHERE revoked = 1;
+CREATE INDEX imported_credential ON imported_certificates (credential, not_after, serial, issuer)
+    WHERE credential <> '';
+CREATE INDEX imported_account ON imported_certificates (account, not_after, serial, issuer) WHERE account <> '';
+
+-- The names by which an admin finds a certificate.
+CREATE TABLE imported_terms (
+    term      TEXT NOT NULL,
+    not_after BIGINT NOT NULL,
+    serial    TEXT NOT NULL,
+    issuer    TEXT NOT NULL,
+    PRIMARY KEY (term, not_after, serial, issuer)
+);
+
+-- Rows are never deleted. A revocation need not have a certificate.
+CREATE TABLE imported_revocations (
+    issuer        TEXT NOT NULL,
+    serial        TEXT NOT NULL,
+    since         BIGINT NOT NULL,
+    reason        BIGINT NOT NULL, -- CRLReason
+    invalid_since BIGINT NOT NULL, -- the invalidity date, or 0
+    not_after     BIGINT NOT NULL, -- the certificate's expiry, or 0 once an import has listed the revocation
+    PRIMARY KEY (issuer, serial)
+);
+
+CREATE TABLE imported_crls (
+    issuer TEXT PRIMARY KEY,
+    number TEXT NOT NULL -- the highest CRL number, in hex
+);
+
+-- The URLs in the certificates.
+CREATE TABLE imported_urls (
+    kind      TEXT NOT NULL,   -- ocsp, crl or issuer
+    path      TEXT NOT NULL,   -- escaped, and without a slash at its end
+    url       TEXT NOT NULL,
+    issuer    TEXT NOT NULL,
+    not_after BIGINT NOT NULL, -- of the last certificate that has it
+    PRIMARY KEY (kind, path, url, issuer)
+);
 
 -- The registration authorities of SCEP (enroll/scep).
 

@@ -1,0 +1,156 @@
+package imported
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// A stagedItem is a row of import_items.
+type stagedItem struct {
+	Item
+	place  int64
+	issuer string
+	der    []byte
+}
+
+// storePage moves the next items of a committed import to the tables that count, and updates p.
+func (s *Store) storePage(ctx context.Context, p *Progress) error {
+	now, next := s.cfg.Now(), *p
+	err := s.reads.Transact(ctx, func(t *store.Tx) error {
+		lock(t)
+		committed, err := t.Row(`SELECT staged, stored, certificates, attached, revocations FROM imports
+			WHERE id = $1 AND state IN ('committed', 'done')`, []any{p.Import},
+			&next.Staged, &next.Stored, &next.Certificates, &next.Attached, &next.Revocations)
+		if !committed {
+			return cmp.Or(err, ended())
+		}
+		items, err := store.Collect(ctx, t, func(i *stagedItem) []any {
+			return []any{&i.place, &i.issuer, &i.der, store.JSON(&i.Item)}
+		}, `SELECT place, issuer, certificate, item FROM import_items WHERE import_id = $1 ORDER BY place LIMIT $2`,
+			p.Import, pageRows)
+		if err != nil {
+			return err
+		}
+		storeItems(t, items, &next, now)
+		state := "done"
+		if next.Done = len(items) < pageRows; !next.Done {
+			state = "committed"
+		}
+		if len(items) > 0 {
+			t.Change(`DELETE FROM import_items WHERE import_id = $1 AND place <= $2`,
+				p.Import, items[len(items)-1].place)
+		}
+		t.Change(`UPDATE imports SET state = $2, touched = $3, stored = $4, certificates = $5, attached = $6,
+			revocations = $7 WHERE id = $1`,
+			p.Import, state, now.UnixMilli(), next.Stored, next.Certificates, next.Attached, next.Revocations)
+		return nil
+	})
+	if err == nil {
+		*p = next
+	}
+	return err
+}
+
+func storeItems(t *store.Tx, items []stagedItem, p *Progress, now time.Time) {
+	urls := map[Location]time.Time{}
+	var revoked []family
+	for _, item := range items {
+		switch p.Stored++; {
+		case item.Certificate != nil:
+			item.storeCertificate(t, p, urls, now)
+		case item.CRLNumber != nil:
+			item.CRLNumber.store(t)
+		case item.Revocation.store(t, now):
+			p.Revocations++
+			revoked = append(revoked, family{item.issuer, item.Revocation.Serial, item.Revocation.Reason})
+		}
+	}
+	revokeRenewals(t, revoked)
+	for location, notAfter := range urls {
+		location.store(t, notAfter)
+	}
+}
+
+// storeCertificate stores a certificate. It adds the certificate's URLs to urls, with their last expiry.
+func (i stagedItem) storeCertificate(t *store.Tx, p *Progress, urls map[Location]time.Time, now time.Time) {
+	cert, err := ca.ParseCertificate(i.der)
+	if err != nil {
+		t.Fail(fmt.Errorf("reading a staged certificate: %w", err))
+		return
+	}
+	serial, key, notAfter := cert.SerialNumber.Text(16), keyID(cert), cert.NotAfter.UnixMilli()
+	var why, revoked, compromised int
+	// t keeps the error.
+	_, _ = t.Row(`SELECT COALESCE(MAX(reason), 0), COUNT(*),
+		(SELECT COUNT(*) FROM enroll_compromised_keys WHERE key_id = $3)
+		FROM imported_revocations WHERE issuer = $1 AND serial = $2`,
+		[]any{i.issuer, serial, key}, &why, &revoked, &compromised)
+	if !t.Change(`INSERT INTO imported_certificates (serial, issuer, not_after, key_id, credential, account, revoked,
+		certificate) VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING`,
+		serial, i.issuer, notAfter, key, i.Certificate.Credential, i.Certificate.Account, revoked, i.der) {
+		if t.Change(`UPDATE imported_certificates SET credential = COALESCE(NULLIF($3, ''), credential),
+			account = COALESCE(NULLIF($4, ''), account) WHERE serial = $1 AND issuer = $2 AND certificate = $5`,
+			serial, i.issuer, i.Certificate.Credential, i.Certificate.Account, i.der) {
+			p.Attached++
+		}
+		return
+	}
+	p.Certificates++
+	if why == ledger.KeyCompromise || compromised > 0 {
+		reportKey(t, key, now)
+	}
+	for _, term := range termsOf(cert) {
+		t.Change(`INSERT INTO imported_terms (term, not_after, serial, issuer) VALUES ($1, $2, $3, $4)
+			ON CONFLICT DO NOTHING`, term, notAfter, serial, i.issuer)
+	}
+	for _, location := range locationsOf(cert, i.issuer) {
+		if cert.NotAfter.After(urls[location]) {
+			urls[location] = cert.NotAfter
+		}
+	}
+}
+
+func (n *CRLNumber) store(t *store.Tx) {
+	last := "-1"
+	_, _ = t.Row(`SELECT number FROM imported_crls WHERE issuer = $1`, []any{n.Issuer}, &last) // t keeps the error.
+	number, _ := parseHex(n.Number)                                                            // checkItem has read it.
+	if before, ok := parseHex(last); ok && number.Cmp(before) <= 0 {
+		return
+	}
+	t.Change(`INSERT INTO imported_crls (issuer, number) VALUES ($1, $2) ON CONFLICT (issuer) DO UPDATE SET number = $2`,
+		n.Issuer, number.Text(16))
+	changed(t)
+}
+
+// Purge deletes the certificates that expired before a time, and their URLs. It keeps their revocations.
+func (s *Store) Purge(ctx context.Context, before time.Time) error {
+	for {
+		expired, err := records(ctx, s.reads, `imported_certificates c`,
+			`c.not_after < $1 ORDER BY c.not_after LIMIT $2`, before.UnixMilli(), pageRows)
+		if err != nil || len(expired) == 0 {
+			return err
+		}
+		err = s.reads.Transact(ctx, func(t *store.Tx) error {
+			lock(t)
+			for _, r := range expired {
+				serial := r.Certificate.SerialNumber.Text(16)
+				for _, term := range termsOf(r.Certificate) {
+					t.Change(`DELETE FROM imported_terms WHERE term = $1 AND not_after = $2 AND serial = $3
+						AND issuer = $4`, term, r.Certificate.NotAfter.UnixMilli(), serial, r.Issuer)
+				}
+				t.Change(`DELETE FROM imported_certificates WHERE serial = $1 AND issuer = $2`, serial, r.Issuer)
+			}
+			t.Change(`DELETE FROM imported_urls WHERE not_after < $1`, before.UnixMilli())
+			return nil
+		})
+		if err != nil {
+			return fmt.Errorf("deleting imported certificates: %w", err)
+		}
+	}
+}

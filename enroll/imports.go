@@ -1,0 +1,245 @@
+package enroll
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"fmt"
+	"math/big"
+	"slices"
+	"strings"
+
+	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/enroll/imported"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// This file lets the issuing path authenticate, renew and revoke the certificates from before the move to Quorate. An
+// entry stands for such a certificate, although the journal has no row for it. That entry never has a device.
+
+// Imported returns the certificates from before the move to Quorate.
+func (s *Service) Imported() *imported.Store { return s.imported }
+
+// chainOf returns the SHA-256 and the chain of the issuer with an imported.IssuerKey. Of several certificates for that
+// key, it chooses the one that expires last.
+func (c *CAs) chainOf(issuerKey string) (id ledger.Hash, chain []*x509.Certificate) {
+	for hash, other := range c.Chains {
+		if imported.IssuerKey(other[0]) == issuerKey && (chain == nil || other[0].NotAfter.After(chain[0].NotAfter)) {
+			id, chain = hash, other
+		}
+	}
+	return id, chain
+}
+
+// importedEntry returns the entry that stands for an imported certificate.
+func (s *Service) importedEntry(r *imported.Record) *entry {
+	cert := r.Certificate
+	e := &entry{
+		id:         r.ID(),
+		state:      statePublished,
+		imported:   r,
+		cert:       cert,
+		der:        cert.Raw,
+		key:        ledger.Sum(cert.RawSubjectPublicKeyInfo),
+		credential: r.Credential,
+		account:    r.Account,
+		party:      "credential:" + r.Credential,
+		revoked:    r.Revocation != nil,
+	}
+	if r.Account != "" {
+		e.party = "account:" + r.Account
+	}
+	e.issuer, _ = s.cfg.CAs().chainOf(r.Issuer)
+	return e
+}
+
+type issuerKey struct{}
+
+// WithIssuer returns a context in which [Issuer.Certificate] and [Issuer.Revoke] consider only the imported
+// certificates of the CAs that match. The serial numbers of imported certificates are unique only for each CA.
+func WithIssuer(ctx context.Context, match func(ca *x509.Certificate) bool) context.Context {
+	return context.WithValue(ctx, issuerKey{}, match)
+}
+
+// WithIssuerName is [WithIssuer] for the CAs that have a name, which is in DER.
+func WithIssuerName(ctx context.Context, name []byte) context.Context {
+	return WithIssuer(ctx, func(ca *x509.Certificate) bool { return bytes.Equal(ca.RawSubject, name) })
+}
+
+// bySerial returns the entry of a published or an imported certificate.
+func (s *Service) bySerial(ctx context.Context, serial *big.Int) (*entry, error) {
+	if e, err := s.journal.bySerial(ctx, serial); err != ErrNotFound {
+		return e, err
+	}
+	found, err := s.imported.Find(ctx, serial)
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	if match, ok := ctx.Value(issuerKey{}).(func(*x509.Certificate) bool); ok {
+		found = slices.DeleteFunc(found, func(r *imported.Record) bool {
+			_, chain := s.cfg.CAs().chainOf(r.Issuer)
+			return chain == nil || !match(chain[0])
+		})
+	}
+	switch len(found) {
+	case 0:
+		return nil, ErrNotFound
+	case 1:
+		return s.importedEntry(found[0]), nil
+	}
+	return nil, reason.New(reason.CertificateNotIssued,
+		"%d issuers have a certificate %x, and the request does not say which it means", len(found), serial)
+}
+
+// authenticateImported authenticates the holder of an imported certificate. It returns nil and no error if no import
+// has the certificate byte for byte. A certificate that may not renew still authenticates, so it can revoke itself.
+func (s *Service) authenticateImported(ctx context.Context, cert *x509.Certificate) (*Client, error) {
+	found, err := s.imported.Find(ctx, cert.SerialNumber)
+	i := slices.IndexFunc(found, func(r *imported.Record) bool { return r.Certificate.Equal(cert) })
+	if i < 0 {
+		return nil, unavailable(err)
+	}
+	if err := checkValidity(cert, s.cfg.Now()); err != nil {
+		return nil, err
+	}
+	switch r := found[i].Revocation; {
+	case r != nil && r.Reason == ledger.CertificateHold:
+		return nil, checkStatus("the certificate", ledger.Suspended)
+	case r != nil:
+		return nil, checkStatus("the certificate", ledger.Revoked)
+	}
+	e := s.importedEntry(found[i])
+	return &Client{KeyID: e.key, Certificate: cert, own: e}, nil
+}
+
+// goesBackToImport reports whether an entry is an imported certificate or one of its renewals.
+func (e *entry) goesBackToImport() bool { return e.imported != nil || imported.IsID(e.family) }
+
+// authorizeImportedRenewal authorises the renewal of an imported certificate, or of one of its renewals. The admin who
+// attached the certificate to a credential has vouched for its names, so they need no challenge.
+func (s *Service) authorizeImportedRenewal(ctx context.Context, o *order, c *Client) error {
+	old, names := c.own, c.own.names
+	if old.imported != nil {
+		if err := s.checkAttached(ctx, old.imported); err != nil {
+			return err
+		}
+		names = namesToRenew(c.Certificate)
+	}
+	credential, err := s.credentials.unrevoked(ctx, old.credential)
+	if err != nil {
+		return err
+	}
+	if err := s.authorizeGrant(ctx, o, credential, names, names.all()); err != nil {
+		return err
+	}
+	o.request.Within, o.renews = c.Certificate, old.imported
+	return nil
+}
+
+// checkAttached refuses an imported certificate that has no right to renew.
+func (s *Service) checkAttached(ctx context.Context, r *imported.Record) error {
+	if r.Certificate.IsCA {
+		return reason.New(reason.TemplateNotAllowed, "the service does not renew the certificate of a CA")
+	}
+	if r.Credential == "" {
+		return reason.New(reason.TemplateNotAllowed, "imported certificate %x may not renew; "+
+			"an admin allows that with quorate authority certificate import --credential", r.Certificate.SerialNumber)
+	}
+	ended, err := store.Found(s.journal.reads.QueryRowContext(ctx,
+		`SELECT 1 FROM acme_accounts WHERE id = $1 AND status <> 'valid'`, r.Account), new(int))
+	if ended {
+		return reason.New(reason.TemplateNotAllowed, "the ACME account that ordered this certificate is deactivated")
+	}
+	return unavailable(err)
+}
+
+// namesToRenew returns the names that the renewal of an imported certificate asks for. Its common name comes first, so
+// that the renewal keeps it. The CA refuses the renewal if the certificate has names of other kinds.
+func namesToRenew(cert *x509.Certificate) Names {
+	names, _ := namesInExtensions(cert.Extensions) // After an error there are none, which the CA refuses.
+	common := canonicalName(cert.Subject.CommonName)
+	if i := slices.Index(names.DNS, common); i > 0 {
+		names.DNS = slices.Insert(slices.Delete(names.DNS, i, i+1), 0, common)
+	}
+	hasNames := slices.ContainsFunc(cert.Extensions, func(e pkix.Extension) bool { return e.Id.String() == oidAltNames })
+	if !hasNames && common != "" {
+		names.add(common)
+	}
+	return names
+}
+
+// checkImports refuses a new request that renews a revoked imported certificate, or that would give a device the key of
+// an imported certificate; see checkKeys.
+func (e *entry) checkImports(t *store.Tx) error {
+	if e.renews != nil && e.renews.Revoked(t) {
+		return checkStatus("the certificate", ledger.Revoked)
+	}
+	if !e.isDevice() || e.key == e.identity {
+		return nil
+	}
+	shared, err := t.Row(`SELECT 1 FROM imported_certificates WHERE key_id = $1`, []any{hashText(e.key)}, new(int))
+	if shared {
+		return reason.New(reason.KeyNotAccepted, "the key has an imported certificate; generate a new key")
+	}
+	return unavailable(err)
+}
+
+// checkSerialUnused fails if an import has the serial number that a CA has just drawn.
+func (s *Service) checkSerialUnused(ctx context.Context, issuer, cert *x509.Certificate) error {
+	known, _, err := s.imported.Status(ctx, imported.IssuerKey(issuer), cert.SerialNumber)
+	if known {
+		return fmt.Errorf("an import has the serial number %x", cert.SerialNumber)
+	}
+	return err
+}
+
+// revokeImported revokes an imported certificate for its revokeFor reason. That is final once the database has it.
+func (s *Service) revokeImported(ctx context.Context, e *entry) error {
+	code := reason.AlreadyRevoked
+	err := s.journal.write(ctx, func(t *store.Tx) {
+		if e.imported.Revoke(t, int(e.revokeFor), s.cfg.Now()) {
+			code = reason.Accepted
+		}
+		s.journal.recordRevocation(t, e, code)
+	})
+	if err == nil && code != reason.Accepted {
+		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", e.cert.SerialNumber)
+	}
+	return err
+}
+
+// searchImported is the part of Search for imported certificates. They have neither a device nor a template.
+func (s *Service) searchImported(ctx context.Context, q search, limit int) ([]Record, error) {
+	f := imported.Filter{
+		After:         q.after,
+		ExpiresBefore: q.ExpiresBefore,
+		Serial:        q.Serial,
+		Name:          q.Name,
+		Credential:    q.Credential,
+		Account:       q.Account,
+	}
+	if q.Status != "" {
+		f.Revoked = new(q.Status == "revoked")
+	}
+	for hash, chain := range s.cfg.CAs().Chains {
+		if len(q.Issuer) == issuerIDLength && strings.HasPrefix(hashText(hash), q.Issuer) {
+			f.Issuer = imported.IssuerKey(chain[0])
+		}
+	}
+	if q.Device != "" || q.Template != "" || q.Issuer != "" && f.Issuer == "" {
+		return nil, nil
+	}
+	found, err := s.imported.Search(ctx, f, limit)
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	records := make([]Record, len(found))
+	for i, r := range found {
+		if records[i], err = s.importedEntry(r).record(q); err != nil {
+			return nil, err
+		}
+	}
+	return records, nil
+}
