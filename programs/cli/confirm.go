@@ -36,13 +36,35 @@ func Confirm(cmd *cobra.Command, format string, args ...any) error {
 		return nil
 	}
 	if Hosted(cmd) {
-		if !hostOf(cmd).Ask(format, args...) {
-			return errCancelled
-		}
-		return nil
+		return ConfirmSignature(cmd, format, args...)
 	}
 	PrintLine(cmd.ErrOrStderr(), format, args...)
 	return ask(cmd.Context(), terminal(cmd), cmd.ErrOrStderr())
+}
+
+// ConfirmSignature returns an error if the command has a [Host] that does not agree. The host is asked whether or not
+// the command has --yes, because a page asks before every signature.
+func ConfirmSignature(cmd *cobra.Command, format string, args ...any) error {
+	if Hosted(cmd) && !hostOf(cmd).Ask(format, args...) {
+		return errCancelled
+	}
+	return nil
+}
+
+const asksBeforeSigning = "asks-before-signing"
+
+// AsksBeforeSigning marks a command that calls [ConfirmSignature] before every signature, and returns the command.
+func AsksBeforeSigning(cmd *cobra.Command) *cobra.Command {
+	if cmd.Annotations == nil {
+		cmd.Annotations = map[string]string{}
+	}
+	cmd.Annotations[asksBeforeSigning] = "true"
+	return cmd
+}
+
+// Asks reports whether a command asks its [Host] by itself: it has --yes, or the mark of [AsksBeforeSigning].
+func Asks(cmd *cobra.Command) bool {
+	return cmd.Flags().Lookup("yes") != nil || cmd.Annotations[asksBeforeSigning] != ""
 }
 
 // Irreversible adds --yes to cmd, and makes it call [Confirm] before it runs. In effect, the word ARGS stands for the

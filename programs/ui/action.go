@@ -27,8 +27,8 @@ type Action struct {
 	Fields    []Field
 	Submit    string // the label of the button, in English
 	// Effect, if not empty, is a question that the admin confirms before the command starts. It is already translated.
-	// A command that has --yes asks by itself, after it has printed its review, and needs none. An action with a key
-	// always asks in one of these ways.
+	// A command for which cli.Asks is true asks by itself, after it has printed its review, and needs none. An action
+	// with a key always asks in one of these ways.
 	Effect string
 	Danger bool // the action cannot be undone
 	// Secret says that the result has a secret. The server then forgets the result and each file once it has sent them.

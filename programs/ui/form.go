@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/console/view"
+	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 const (
@@ -40,7 +41,7 @@ func (r *Request) Form(title string, a Action) *view.Section {
 		if !f.Positional && cmd.Flags().Lookup(f.Name) == nil {
 			r.err = fmt.Errorf("%s has no flag --%s", cmd.CommandPath(), f.Name)
 		}
-		if f.signs && a.Effect == "" && cmd.Flags().Lookup("yes") == nil {
+		if f.signs && a.Effect == "" && !cli.Asks(cmd) {
 			a.Effect = r.T("This command signs with your key.")
 		}
 	}

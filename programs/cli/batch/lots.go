@@ -66,7 +66,8 @@ func (l *listing) selection(cmd *cobra.Command) (only batch.Selection, err error
 // approving holds the flags of the commands with which admins decide on a batch.
 type approving struct {
 	signing.Flags
-	dryRun bool
+	dryRun   bool
+	question signing.Question // if set, the user confirms it before the batch is read
 }
 
 func (a *approving) approvalFlags(cmd *cobra.Command) {
@@ -89,6 +90,9 @@ func (a *approving) with(
 		return err
 	}
 	s, err := a.OpenWith(r.cmd, c)
+	if q := a.question; err == nil && q.Format != "" {
+		err = s.Confirm(q.Format, q.Args...)
+	}
 	if err != nil {
 		return err
 	}
@@ -161,11 +165,10 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 
 // recall revokes the selected certificates of the batch at path, or all of them one by one if only is nil.
 func (a *approving) recall(r *report, path string, only batch.Selection, why uint64) error {
-	if !a.dryRun && a.Offer == "" {
-		err := cli.Confirm(r.cmd, "This revokes the certificates of %s in %s permanently.",
-			cli.Count(len(only), "serial"), path)
-		if err != nil {
-			return err
+	if !a.dryRun {
+		a.question = signing.Question{
+			Format: "This revokes the certificates of %s in %s permanently.",
+			Args:   []any{cli.Count(len(only), "serial"), path},
 		}
 	}
 	return a.with(r, path, "revoked", len(only), func(f *batch.File, s *signing.Session, r *report) error {

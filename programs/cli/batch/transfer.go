@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -60,9 +61,10 @@ An offer fixes its signers. By default the first admin keys of both sides must s
 			return err
 		}
 		if !t.dryRun && len(t.Signers) > 0 {
-			err := cli.Confirm(cmd, "This signs an offer of devices in %s to %s. A signature cannot be withdrawn.",
-				args[0], t.to)
-			if err != nil {
+			const format = "This signs an offer of devices in %s to %s. A signature cannot be withdrawn."
+			if cli.Hosted(cmd) { // The session asks, once it has the offer to show.
+				t.question = signing.Question{Format: format, Args: []any{args[0], t.to}}
+			} else if err := cli.Confirm(cmd, format, args[0], t.to); err != nil {
 				return err
 			}
 		}
@@ -91,7 +93,7 @@ func (t *transferring) run(f *batch.File, only batch.Selection, s *signing.Sessi
 		return err
 	}
 	defer file.discard()
-	if err := batch.WriteOffer(s.Ctx, file, f, cfg, r.add); err != nil {
+	if err := writeTransfers(file, f, cfg, s, r); err != nil {
 		return err
 	}
 	if r.counts[reason.Accepted] == 0 {
@@ -106,6 +108,27 @@ func (t *transferring) run(f *batch.File, only batch.Selection, s *signing.Sessi
 		return nil
 	}
 	return s.PrintOffer(terms)
+}
+
+// writeTransfers writes the signed offer. It streams, except for a page, which shows the offer before it is signed.
+func writeTransfers(w io.Writer, f *batch.File, cfg batch.OfferConfig, s *signing.Session, r *report) error {
+	if !cli.Hosted(r.cmd) {
+		return batch.WriteOffer(s.Ctx, w, f, cfg, r.add)
+	}
+	var unsigned bytes.Buffer
+	cfg.Keys = nil
+	if err := batch.WriteOffer(s.Ctx, &unsigned, f, cfg, r.add); err != nil || unsigned.Len() == 0 {
+		return err
+	}
+	file, err := offer.Parse(unsigned.Bytes())
+	if err != nil {
+		return err
+	}
+	if err := s.SignOffer(file); err != nil {
+		return err
+	}
+	_, err = w.Write(file.Format())
+	return err
 }
 
 // config returns the configuration of the offer, except for its signers and expiry.

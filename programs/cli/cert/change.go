@@ -70,7 +70,7 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 		cmd.Example += "\n  quorate cert revoke --node http://127.0.0.1:8440 --signer found.pem"
 	}
 	cmd.Args = cli.Args(cmd.Args)
-	x.flags.Add(cmd)
+	x.flags.Add(cli.AsksBeforeSigning(cmd))
 	cmd.Flags().BoolVar(&x.json, "json", false, "print JSON, one object on each line")
 	return cmd
 }

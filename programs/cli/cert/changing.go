@@ -84,7 +84,7 @@ func (x *changing) one(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	done, err := x.c.Change(ctx, []client.StatusChange{change}, time.Now(), x.keys...)
+	done, err := x.submit(ctx, change)
 	if err != nil {
 		return err
 	}
@@ -150,6 +150,18 @@ func (x *changing) targetActivation(ctx context.Context, change *client.StatusCh
 	return nil
 }
 
+// submit signs and submits changes in one transaction.
+func (x *changing) submit(ctx context.Context, changes ...client.StatusChange) ([]client.Changed, error) {
+	var bodies [][]byte
+	for _, c := range changes {
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpStatus, c.StatusChange))
+	}
+	if err := x.s.Approve(bodies, ledger.EachAlone); err != nil {
+		return nil, err
+	}
+	return x.c.Change(ctx, changes, time.Now(), x.keys...)
+}
+
 // list changes certificates in batches as it reads them, so that a list of any length takes bounded memory.
 func (x *changing) list(ctx context.Context, names []string, in io.Reader, skipped io.Writer) error {
 	if x.change.Scope == ledger.ScopeCustody {
@@ -192,7 +204,7 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 			"one; change it in a separate command"))
 	}
 	if len(changes) > 0 {
-		all, err := x.c.Change(ctx, changes, time.Now(), x.keys...)
+		all, err := x.submit(ctx, changes...)
 		if err != nil {
 			return err
 		}

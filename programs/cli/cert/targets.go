@@ -122,7 +122,7 @@ func (x *changing) changeForeign(ctx context.Context, names []string) error {
 		operator, err := input.OrgID(x.foreign[0].Owner)
 		return cmp.Or(err, x.s.WriteOffer(bodies, ledger.EachAlone, operator))
 	}
-	done, err := x.c.Change(ctx, changes, time.Now(), x.keys...)
+	done, err := x.submit(ctx, changes...)
 	t := cli.NewTally(x.out, x.json)
 	for i := 0; i < len(done) && err == nil; i++ {
 		err = x.report(ctx, t, cli.ResultOf(client.Item{Name: names[i]}, x.c.Trust()), ledger.Hash{}, done[i])

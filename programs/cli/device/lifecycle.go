@@ -33,7 +33,7 @@ type lifecycle struct {
 
 // command completes a lifecycle command. It connects to the nodes before it calls run.
 func (v *lifecycle) command(cmd *cobra.Command, run func(ctx context.Context, args []string) error) *cobra.Command {
-	v.Add(cmd)
+	v.Add(cli.AsksBeforeSigning(cmd))
 	if v.effect != "" {
 		cli.YesFlag(cmd)
 	}

@@ -84,7 +84,8 @@ func (s *session) decide(x *draft, sources [][]byte) (*cli.Summary, error) {
 	if err := s.review(x.operations); err != nil {
 		return nil, err
 	}
-	if err := cli.Confirm(s.cmd, "This signs the change above."); err != nil {
+	// One answer covers the sources, the proposal and the vote for it.
+	if err := s.confirm(append(slices.Clip(sources), x.body()), "This signs the change above."); err != nil {
 		return nil, err
 	}
 	ctx := s.cmd.Context()

@@ -150,6 +150,11 @@ func (s *session) propose(body []byte, operations []wire.Operation, approve bool
 		warnings.WriteTo(s.out)
 		return nil, err
 	}
+	if cli.Hosted(s.cmd) { // The page is about to ask.
+		if err := s.review(operations); err != nil {
+			return nil, err
+		}
+	}
 	index, err := s.submit(body)
 	if err != nil {
 		return nil, err
@@ -186,6 +191,9 @@ func (s *session) dryRun(body []byte, operations []wire.Operation) (*cli.Summary
 		return nil, err
 	}
 	s.printReadiness(s.out, operations)
+	if err := s.confirm([][]byte{body}, ""); err != nil { // A dry run is signed too.
+		return nil, err
+	}
 	results, err := s.client.TryOperations(s.cmd.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), s.key)
 	if err != nil {
 		return nil, err

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -39,7 +40,7 @@ type session struct {
 	channel *record.Channel
 
 	contracts []contractReview // what show found in the proposal's contracts
-
+	confirmed bool             // a page has shown what the session signs next, and the admin has agreed
 }
 
 // object is a result that is too small to need a type of its own.
@@ -74,7 +75,8 @@ func newSession(cmd *cobra.Command, c *client.Client) *session {
 
 // signerFlag adds the required flag --signer to a command.
 func signerFlag(cmd *cobra.Command) {
-	cli.Require(cmd, "signer").Flags().String("signer", "", "the member's governance key, as a file or a KMS URI")
+	cli.AsksBeforeSigning(cli.Require(cmd, "signer"))
+	cmd.Flags().String("signer", "", "the member's governance key, as a file or a KMS URI")
 }
 
 // onlyWarnings passes on the lines of a review that start with "! ". Each warning must be written in one piece.
@@ -132,12 +134,32 @@ func (s *session) memberList(numbers []uint64) string {
 	return strings.Join(names, ", ")
 }
 
+// confirm precedes the signature of operations. A page always shows them and asks. A terminal is asked only if there is
+// a question.
+func (s *session) confirm(bodies [][]byte, format string, args ...any) error {
+	if !cli.Hosted(s.cmd) {
+		if format == "" {
+			return nil
+		}
+		return cli.Confirm(s.cmd, format, args...)
+	}
+	err := signing.Approve(s.cmd, s.client, append([]ledger.Signer{s.key}, s.coApprovers...), bodies, ledger.EachAlone,
+		signing.Question{Format: format, Args: args})
+	s.confirmed = err == nil
+	return err
+}
+
 // submit signs and submits one operation, and returns its log index. If the ledger refuses the operation, submit prints
 // the reason and returns a [cli.Exit].
 func (s *session) submit(body []byte) (uint64, error) { return s.submitAll([][]byte{body}, s.key) }
 
 // submitAll is like submit for several operations and keys. It returns the log index of the first operation.
 func (s *session) submitAll(bodies [][]byte, keys ...ledger.Signer) (uint64, error) {
+	if !s.confirmed {
+		if err := s.confirm(bodies, ""); err != nil {
+			return 0, err
+		}
+	}
 	res, err := s.client.Operate(s.cmd.Context(), bodies, ledger.EachAlone, time.Now(), keys...)
 	if err != nil {
 		return 0, err

@@ -64,13 +64,14 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	if vote.Digest, err = ledger.ParseHash(proposal.Digest); err != nil {
 		return nil, err
 	}
+	s.confirmed = false // An answer for the proposal is none for the vote.
 	// A vote on a proposal that is no longer open is submitted too, so that the ledger's verified refusal is the
 	// answer.
 	if approves && p.Status.State == ledger.ProposalOpen.String() {
 		if err := s.checkConsequences(out, proposal.Operations); err != nil {
 			return nil, err
 		}
-		if err := cli.Confirm(s.cmd,
+		if err := s.confirm([][]byte{ledger.EncodeBody(ledger.OpVote, vote)},
 			"This approves proposal %d. Once a quorum has approved it, no vote can be changed.", index); err != nil {
 			return nil, err
 		}

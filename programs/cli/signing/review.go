@@ -157,12 +157,17 @@ type report struct {
 	Results []result `json:"results,omitempty"`
 
 	plan bool // the offer is a recovery plan, which is applied and not submitted
+	// Only the review before a signature of a page has these.
+	signing []ledger.Hash // the keys that are about to sign
+	further []kindCount   // the operations that are left out
 }
 
 type signer struct {
 	Key    string `json:"key"`
 	Name   string `json:"name"`
 	Signed bool   `json:"signed"`
+
+	id ledger.Hash
 }
 
 // A result is the ledger's decision on one operation.
@@ -187,6 +192,7 @@ func newReport(path string, t offer.Terms, missing []ledger.Hash, d *offer.Direc
 			Key:    fmt.Sprintf("%x", id),
 			Name:   d.KeyName(id),
 			Signed: !slices.Contains(missing, id),
+			id:     id,
 		})
 	}
 	slices.SortStableFunc(r.Signers, compareNames)
@@ -198,8 +204,14 @@ func compareNames(a, b signer) int { return strings.Compare(a.Name, b.Name) }
 // printReview prints everything that a signature would cover.
 func (r *report) printReview(w io.Writer) {
 	cli.PrintLine(w, "channel  %s", strings.TrimSpace(r.ChannelName+"  "+r.Channel))
-	cli.PrintLine(w, "expires  %s", r.Expires.Format(time.RFC3339))
-	if n := len(r.Operations); n > 1 && r.AllOrNothing {
+	if !r.Expires.IsZero() {
+		cli.PrintLine(w, "expires  %s", r.Expires.Format(time.RFC3339))
+	}
+	n := len(r.Operations)
+	for _, kind := range r.further {
+		n += kind.count
+	}
+	if n > 1 && r.AllOrNothing {
 		cli.PrintLine(w, "contains %d operations, which succeed or fail together", n)
 	} else if n > 1 {
 		cli.PrintLine(w, "contains %d operations, which succeed or fail separately", n)
@@ -212,9 +224,15 @@ func (r *report) printReview(w io.Writer) {
 		}
 		cli.PrintCode(w, "  | ", op.Text)
 	}
+	for _, kind := range r.further {
+		fmt.Fprintln(w)
+		cli.PrintLine(w, "and %d more, such as: %s", kind.count, kind.example)
+	}
 	fmt.Fprintln(w)
 	for _, s := range r.Signers {
 		switch {
+		case slices.Contains(r.signing, s.id):
+			cli.PrintLine(w, "signs    %s  %s", s.Name, s.Key)
 		case !s.Signed:
 			cli.PrintLine(w, "missing  %s  %s", s.Name, s.Key)
 		case r.Verified:

@@ -101,7 +101,7 @@ func (f *Flags) Open(cmd *cobra.Command) (*Session, error) {
 // Command is like cli.Command for a command that admins sign. It adds the flags of f, and passes a new session to run.
 func Command(cmd *cobra.Command, f *Flags, run func(s *Session, args []string) (*cli.Summary, error)) *cobra.Command {
 	f.Add(cmd)
-	return cli.Command(cmd, func(cmd *cobra.Command, args []string) (*cli.Summary, error) {
+	return cli.Command(cli.AsksBeforeSigning(cmd), func(cmd *cobra.Command, args []string) (*cli.Summary, error) {
 		s, err := f.Open(cmd)
 		if err != nil {
 			return nil, err
@@ -135,8 +135,9 @@ type Session struct {
 	Keys      []ledger.Signer // the keys that sign now
 	Cosigners []ledger.Hash   // the ids of the keys that the user chose to sign later
 
-	cmd   *cobra.Command
-	flags *Flags
+	cmd      *cobra.Command
+	flags    *Flags
+	question Question // that a page asks before each signature
 }
 
 // cosigner returns the key id for a value of --cosigner.
@@ -187,14 +188,6 @@ func (s *Session) addServiceKey(org ledger.OrgID, name string) error {
 
 // Offering reports whether the session writes an offer file instead of submitting.
 func (s *Session) Offering() bool { return s.flags.Offer != "" }
-
-// Confirm calls cli.Confirm, unless the session only writes an offer. A page asks before every signature.
-func (s *Session) Confirm(format string, args ...any) error {
-	if s.Offering() && !cli.Hosted(s.cmd) {
-		return nil
-	}
-	return cli.Confirm(s.cmd, format, args...)
-}
 
 // Signs reports whether a key signs now or was named as a cosigner.
 func (s *Session) Signs(id ledger.Hash) bool { return slices.Contains(s.named(), id) }
@@ -256,6 +249,9 @@ func (s *Session) OrganisationOrOwner(name string) (*client.Organisation, error)
 func (s *Session) Transact(bodies [][]byte, mode ledger.Mode, parties ...ledger.OrgID) ([]ledger.Verdict, error) {
 	if s.Offering() {
 		return nil, s.WriteOffer(bodies, mode, parties...)
+	}
+	if err := s.Approve(bodies, mode); err != nil {
+		return nil, err
 	}
 	result, err := s.Client.Operate(s.Ctx, bodies, mode, time.Now(), s.Keys...)
 	return result.Verdicts, err
@@ -357,7 +353,7 @@ func (s *Session) write(terms offer.Terms, transactions [][][]byte) error {
 	if err != nil {
 		return input.Usage(err)
 	}
-	if err := f.Sign(s.Keys...); err != nil {
+	if err := s.SignOffer(f); err != nil {
 		return err
 	}
 	if err := input.WriteNamed(s.flags.Offer, f.Format()); err != nil {
@@ -387,7 +383,7 @@ func (s *Session) PrintOffer(t offer.Terms) error {
 // BulkRevoke revokes certificates in bulk, and reports how many the log says were revoked. At a terminal, it first
 // shows what it would revoke.
 func (s *Session) BulkRevoke(c ledger.BulkRevocation, parties ...ledger.OrgID) (*cli.Summary, error) {
-	if !s.Offering() && cli.WillAsk(s.cmd) {
+	if cli.Hosted(s.cmd) || !s.Offering() && cli.WillAsk(s.cmd) {
 		cli.PrintLines(s.cmd.ErrOrStderr(), s.Losses(&c))
 	}
 	if err := s.Confirm("This disables the %s %s. The revocations cannot be undone.",

@@ -175,7 +175,7 @@ With --offer, the other admins sign on their own machines with "quorate sign". T
 			}
 			v.preview(cmd.Context(), &svc)
 			if err := cmp.Or(printView(cmd.ErrOrStderr(), v),
-				cli.DemandConfirmation(cmd, "An approval cannot be withdrawn.")); err != nil {
+				s.DemandConfirmation("An approval cannot be withdrawn.")); err != nil {
 				return nil, err
 			}
 			operator, index, err := approve(s, v.Request)
