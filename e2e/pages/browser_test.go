@@ -44,9 +44,9 @@ func (w *world) startPages(flags string) (link string) {
 	return strings.TrimSpace(p.await(linkPattern))
 }
 
-func newBrowser(t *testing.T) *browser {
+func newBrowser(t *testing.T, options ...chromedp.ExecAllocatorOption) *browser {
 	b := &browser{t: t, downloads: t.TempDir()}
-	b.ctx = browsertest.Start(t)
+	b.ctx = browsertest.Start(t, options...)
 	b.do(chromedp.EmulateViewport(1280, 900))
 	_, err := chromedp.Call(b.ctx, cdpbrowser.SetDownloadBehavior, cdpbrowser.SetDownloadBehaviorParams{
 		Behavior: "allow", DownloadPath: b.downloads})
@@ -82,8 +82,8 @@ func script(format string, args ...any) string {
 // eval returns the value of a script, in which $ returns one element and $$ an array of them.
 func (b *browser) eval(format string, args ...any) string {
 	b.t.Helper()
-	return browsertest.Run(b.t, b.ctx,
-		chromedp.Evaluate[string](`Promise.resolve(`+script(format, args...)+`).then(String)`, chromedp.EvalAwaitPromise))
+	promise := `Promise.resolve(` + script(format, args...) + `).then(String)`
+	return browsertest.Run(b.t, b.ctx, chromedp.Evaluate[string](promise, chromedp.EvalAwaitPromise))
 }
 
 // until waits until a script is true. It outlasts navigations.

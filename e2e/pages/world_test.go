@@ -31,6 +31,7 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	harness.Uses(t)
 	testtier.Peer(t, "bash")
+	testtier.Peer(t, "jq")
 	return &world{t, t.TempDir()}
 }
 

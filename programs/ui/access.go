@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -45,6 +46,9 @@ type Key struct {
 	Organisation client.Organisation // its owner
 	record.RegisteredKey
 }
+
+// Label names the key for a person, by its organisation and its file.
+func (k Key) Label() string { return view.Clean(k.Organisation.Name + " · " + filepath.Base(k.Path)) }
 
 // Has reports whether the admin has a role at the service.
 func (a *Access) Has(role admin.Role) bool { return a.Admin.Name != "" && a.Admin.Has(role) }

@@ -83,7 +83,7 @@ type Field struct {
 func KeyField(flag, label string, keys []Key) Field {
 	f := Field{Name: flag, Kind: Choice, Label: label, Required: true, signs: true}
 	for _, k := range keys {
-		f.Options = append(f.Options, view.Option{Value: k.Path, Label: k.Organisation.Name + " · " + filepath.Base(k.Path)})
+		f.Options = append(f.Options, view.Option{Value: k.Path, Label: k.Label()})
 	}
 	if len(keys) == 1 {
 		f.Value = keys[0].Path

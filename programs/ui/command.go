@@ -93,13 +93,14 @@ func serve(cmd *cobra.Command, cfg Config, port uint16) (err error) {
 	defer cancel(nil)
 	go func() { cancel(server.Serve(listener)) }()
 
-	fmt.Fprintf(cmd.OutOrStdout(), "If no browser opens, use this link. It works once. Press Ctrl-C to end.\n%s\n", link)
+	out := cmd.OutOrStdout()
+	fmt.Fprintf(out, "If no browser opens, use this link. It works once. Press Ctrl-C to end.\n%s\n", link)
 	if err := openBrowser(file); err != nil {
 		cfg.Logger.Warn("cannot start a browser", "error", err)
 	}
 	for daemon.Sleep(ctx, 10*time.Second) {
 		if s.Idle() {
-			fmt.Fprintf(cmd.OutOrStdout(), "The pages were not used for %.0f minutes, and have ended.\n", IdleLimit.Minutes())
+			fmt.Fprintf(out, "The pages were not used for %.0f minutes, and have ended.\n", IdleLimit.Minutes())
 			return nil
 		}
 	}

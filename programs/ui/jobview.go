@@ -103,7 +103,8 @@ func (j *job) describe(v *jobView) (result *Result) {
 		return view.Clean(strings.ReplaceAll(text, j.dir+string(os.PathSeparator), ""))
 	}
 	v.Path, v.State, v.Command, v.Version, v.Action = j.path(), j.state, j.command, j.version, j.form.Action
-	v.Output, v.Truncated, v.Done, v.Total, v.Forgotten = clean(j.output.String()), j.truncated, j.done, j.total, j.shown
+	v.Output, v.Truncated, v.Forgotten = clean(j.output.String()), j.truncated, j.shown
+	v.Done, v.Total = j.done, j.total
 	v.Signs = slices.ContainsFunc(j.form.Fields, func(f Field) bool { return f.signs })
 	switch j.state {
 	case running:

@@ -44,6 +44,8 @@ func Areas() []ui.Area {
 type page struct {
 	*ui.Request
 	tone string // the worst so far: "good", "warn" or "bad"
+	// complete says that the service and the nodes have answered, so that an empty list means that there is nothing.
+	complete bool
 }
 
 func overview(r *ui.Request) error {
@@ -56,8 +58,8 @@ func overview(r *ui.Request) error {
 	reading.Go(func() { nodes = readLedger(ctx, r.Access, r.Now) })
 	reading.Wait()
 
-	p := &page{r, "good"}
-	p.tasks(cmp.Or(service.err, nodes.err) == nil)
+	p := &page{r, "good", cmp.Or(service.err, nodes.err) == nil}
+	p.tasks()
 	p.health(service, nodes)
 	p.identity()
 	p.expiries(slices.Concat(service.Expiries, nodes.expiries))
@@ -78,9 +80,16 @@ func (p *page) status(status string) view.Cell {
 	return p.Status(status)
 }
 
+// ifEmpty sets what a table says if it has no rows.
+func (p *page) ifEmpty(s *view.Section, text string, args ...any) {
+	if s.Empty = p.T(text, args...); !p.complete {
+		s.Empty = p.T("This is not known at the moment.")
+	}
+}
+
 // tasks adds the first steps of a new installation, and what waits for the admin. It reports an error only if all
 // else answers, because the section on health has the cause otherwise.
-func (p *page) tasks(answering bool) {
+func (p *page) tasks() {
 	tasks, err := p.Tasks()
 	first := slices.DeleteFunc(slices.Clone(tasks), func(t ui.Task) bool { return !t.First })
 	if len(first) > 0 {
@@ -90,13 +99,13 @@ func (p *page) tasks(answering bool) {
 		}
 	}
 	s := p.Table("Waiting for you", "", "Task")
-	s.Empty = p.T("Nothing waits for you.")
+	p.ifEmpty(s, "Nothing waits for you.")
 	for _, t := range tasks {
 		if !t.First {
 			s.Row(t.Link)
 		}
 	}
-	if err != nil && answering {
+	if err != nil && p.complete {
 		s.Note, s.Empty = view.Clean(cli.Message(err)), ""
 		p.status("warning")
 	}
@@ -142,7 +151,8 @@ func (p *page) serviceHealth(s *view.Section, service serviceState) {
 	add := func(checks map[string]string, status string) {
 		for _, name := range slices.Sorted(maps.Keys(checks)) {
 			if checks[name] != "ok" {
-				s.Facts = append(s.Facts, view.Fact{Label: view.Clean(name), Value: p.status(status).Noting(checks[name])})
+				fault := p.status(status).Noting(checks[name])
+				s.Facts = append(s.Facts, view.Fact{Label: view.Clean(name), Value: fault})
 			}
 		}
 	}
@@ -162,16 +172,16 @@ func (p *page) identity() {
 	if p.Ledger == nil {
 		return
 	}
-	p.Fact(s, "Keys", view.Number(len(p.Keys)).Noting(p.KeyDir))
+	p.Fact(s, "Keys", view.Cell{Text: view.Number(len(p.Keys)).Text, Hint: view.Clean(p.KeyDir)})
 	if len(p.Keys) == 0 {
-		s.Note = p.T("No signing key was found. To publish lots, sign or vote, bring the keys back or name their folder.")
+		s.Note = p.T("No signing key was found. To publish, sign or vote, bring the keys back or name their folder.")
 		p.Copy(s, "With keys in another folder", "quorate ui --key-dir DIR")
 	}
 }
 
 func (p *page) expiries(all []daemon.Expiry) {
 	s := p.Table("Expires soon", "half", "What", "Expires")
-	s.Empty = p.T("Nothing expires in the next %d days.", int(soon.Hours()/24))
+	p.ifEmpty(s, "Nothing expires in the next %d days.", int(soon.Hours()/24))
 	slices.SortStableFunc(all, func(a, b daemon.Expiry) int { return a.At.Compare(b.At) })
 	for _, e := range all {
 		left, when := e.At.Sub(p.Now), view.Date(e.At)
@@ -189,6 +199,7 @@ func (p *page) expiries(all []daemon.Expiry) {
 
 func (p *page) quotas(all []daemon.QuotaUse) {
 	s := p.Table("Quotas", "half", "What", "Used")
+	p.ifEmpty(s, "Nothing here yet.")
 	slices.SortStableFunc(all, func(a, b daemon.QuotaUse) int { return cmp.Compare(b.Ratio, a.Ratio) })
 	seen := map[[2]string]bool{}
 	for _, q := range all {

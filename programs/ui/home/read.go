@@ -3,7 +3,6 @@ package home
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -30,9 +29,9 @@ func readService(ctx context.Context, a *ui.Access) (s serviceState) {
 	}
 	s.Status, s.err = admin.Post[daemon.Status](ctx, a.Service, operator.StatusPath, nil)
 	if a.Ledger != nil { // A node in the same process adds the items of every organisation, as CHANNEL/NAME.
-		prefix := a.Ledger.Name() + "/"
-		s.Quotas = slices.DeleteFunc(s.Quotas, func(q daemon.QuotaUse) bool { return strings.HasPrefix(q.Name, prefix) })
-		s.Expiries = slices.DeleteFunc(s.Expiries, func(e daemon.Expiry) bool { return strings.HasPrefix(e.Name, prefix) })
+		ofNode := func(name string) bool { return strings.HasPrefix(name, a.Ledger.Name()+"/") }
+		s.Quotas = slices.DeleteFunc(s.Quotas, func(q daemon.QuotaUse) bool { return ofNode(q.Name) })
+		s.Expiries = slices.DeleteFunc(s.Expiries, func(e daemon.Expiry) bool { return ofNode(e.Name) })
 	}
 	return s
 }
@@ -66,7 +65,7 @@ func readLedger(ctx context.Context, a *ui.Access, now time.Time) (s ledgerState
 			s.addQuotas(quota.OfOrganisation(get, org.ID, &org.Org, org.Name, now))
 		}
 		if k.Line != nil && k.Line.InForce(ledger.MillisOf(now)) {
-			name := k.Organisation.Name + " · " + filepath.Base(k.Path)
+			name := k.Label()
 			s.addQuotas(quota.OfKey(get, k.ID, &k.RegisteredKey, name, now))
 			if k.Line.Expires != 0 {
 				s.expiries = append(s.expiries, daemon.Expiry{Kind: "line_key", Name: name, At: k.Line.Expires.Time()})
