@@ -3,6 +3,7 @@ package enroll
 import (
 	"bytes"
 	"crypto/x509"
+	"slices"
 
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ledger"
@@ -36,6 +37,25 @@ type RootUpdate struct {
 	NewWithOld *x509.Certificate // the new root's name and key, signed by the old root
 	OldWithNew *x509.Certificate // the old root's name and key, signed by the new root; may be nil
 }
+
+// Linked returns CA certificates together with those that link a root to its replacement (RFC 7030 section 4.1.3),
+// each once. The roots come last, because OpenSSL builds a path with the first issuer that it finds. It would stop at a
+// root that it does not trust, although a cross-certificate leads on to one that it does.
+func (t Trust) Linked(certs []*x509.Certificate) []*x509.Certificate {
+	certs = slices.Clone(certs)
+	for _, u := range t.RootUpdates {
+		for _, cert := range []*x509.Certificate{u.NewWithOld, u.OldWithNew, u.NewWithNew, u.OldWithOld} {
+			if cert != nil && !slices.ContainsFunc(certs, cert.Equal) {
+				certs = append(certs, cert)
+			}
+		}
+	}
+	roots := slices.DeleteFunc(slices.Clone(certs), func(cert *x509.Certificate) bool { return !IsRoot(cert) })
+	return append(slices.DeleteFunc(certs, IsRoot), roots...)
+}
+
+// IsRoot reports whether a CA certificate is self-issued.
+func IsRoot(cert *x509.Certificate) bool { return bytes.Equal(cert.RawSubject, cert.RawIssuer) }
 
 // named reports whether one of the issuing CAs has a name, which is in DER.
 func (c *CAs) named(name []byte) bool {

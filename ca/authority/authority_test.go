@@ -248,7 +248,9 @@ func TestDeviceNamesAreDistinct(t *testing.T) {
 
 func TestCheckChain(t *testing.T) {
 	cfg, other := newConfig(profile.P256), newConfig(profile.P256)
-	below := testkit.Must(authority.NewIssuingCA(caConfig("Below", other.Key, day), cfg.Chain[0], cfg.Key))
+	unlimited := *cfg.Chain[0]
+	unlimited.MaxPathLenZero = false
+	below := testkit.Must(authority.NewIssuingCA(caConfig("Below", other.Key, day), &unlimited, cfg.Key))
 	noCRLs := *cfg.Chain[0]
 	noCRLs.KeyUsage = x509.KeyUsageCertSign
 	for name, c := range map[string]struct {

@@ -350,6 +350,8 @@ func (a *Authority) checkDraftSubject(d *Draft, kind Template) error {
 		return strings.EqualFold(c.Subject.CommonName, name)
 	}):
 		err = fmt.Errorf("the common name %q is that of a CA", name)
+	case isRAName(name):
+		err = fmt.Errorf("the common name %q is that of a registration authority", name)
 	case name != "":
 		err = checkAttribute("common name", name)
 	}

@@ -10,6 +10,7 @@ import (
 	"encoding/asn1"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
@@ -17,8 +18,24 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// issuingUsage has digitalSignature because the issuing CA's key also protects CMP responses (RFC 9483 section 3.2).
-const issuingUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature
+// caUsage is the key usage of a new CA. Delegated keys sign all that is neither a certificate nor a CRL.
+const caUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+
+// The extensions of a CA certificate (RFC 5280 section 4.2.1).
+var (
+	oidSubjectKeyID     = asn1.ObjectIdentifier{2, 5, 29, 14}
+	oidKeyUsage         = asn1.ObjectIdentifier{2, 5, 29, 15}
+	oidBasicConstraints = asn1.ObjectIdentifier{2, 5, 29, 19}
+	oidNameConstraints  = asn1.ObjectIdentifier{2, 5, 29, 30}
+	oidExtKeyUsage      = asn1.ObjectIdentifier{2, 5, 29, 37}
+)
+
+// restrictions returns the extensions that limit what a CA may sign. The CA's successor keeps them.
+func restrictions(extensions []pkix.Extension) []pkix.Extension {
+	return slices.DeleteFunc(slices.Clone(extensions), func(e pkix.Extension) bool {
+		return !e.Id.Equal(oidNameConstraints) && !e.Id.Equal(oidExtKeyUsage)
+	})
+}
 
 // CAConfig describes a CA certificate to create or to request.
 type CAConfig struct {
@@ -41,28 +58,20 @@ func (cfg *CAConfig) subject() (pkix.Name, error) {
 
 // NewRoot creates a self-signed root. It sets no path length, so that it can later cross-certify its successor.
 func NewRoot(cfg CAConfig) (*x509.Certificate, error) {
-	return newCA(cfg, &x509.Certificate{KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign, MaxPathLen: -1},
-		Root{Key: cfg.Key})
+	return newCA(cfg, &x509.Certificate{KeyUsage: caUsage, MaxPathLen: -1}, Root{Key: cfg.Key})
 }
 
 // NewIssuingCA creates a CA that may sign only end-entity certificates. It does not outlive its parent.
 func NewIssuingCA(cfg CAConfig, parent *x509.Certificate, parentKey crypto.Signer) (*x509.Certificate, error) {
-	return newCA(cfg, &x509.Certificate{KeyUsage: issuingUsage, MaxPathLenZero: true},
-		Root{parent, parentKey, cfg.BaseURL})
+	return newCA(cfg, &x509.Certificate{KeyUsage: caUsage, MaxPathLenZero: true}, Root{parent, parentKey, cfg.BaseURL})
 }
 
-func newCA(cfg CAConfig, template *x509.Certificate, signer Root) (cert *x509.Certificate, err error) {
+func newCA(cfg CAConfig, template *x509.Certificate, signer Root) (_ *x509.Certificate, err error) {
 	if template.Subject, err = cfg.subject(); err != nil {
 		return nil, err
 	}
 	template.PublicKey = cfg.Key.Public()
-	if cert, err = signer.certify(template, cfg.Now, cfg.Validity); err != nil {
-		return nil, err
-	}
-	if _, err := profile.ParseAuthority(cert.Raw); err != nil {
-		return nil, reason.New(reason.CANotUsable, "the ledger would refuse %q: %v", cert.Subject, err)
-	}
-	return cert, nil
+	return signer.certify(template, cfg.Now, cfg.Validity)
 }
 
 // NewCSR returns the DER of a PKCS#10 request for an issuing CA, for an existing CA to sign. It requests the extensions
@@ -72,19 +81,42 @@ func NewCSR(cfg CAConfig) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{
-		Subject: subject,
-		ExtraExtensions: []pkix.Extension{
-			// basicConstraints with CA:TRUE and pathlen:0, then keyUsage with digitalSignature, keyCertSign and
-			// cRLSign.
-			{Id: asn1.ObjectIdentifier{2, 5, 29, 19}, Critical: true, Value: []byte{0x30, 6, 1, 1, 0xff, 2, 1, 0}},
-			{Id: asn1.ObjectIdentifier{2, 5, 29, 15}, Critical: true, Value: []byte{3, 2, 1, 0x86}},
-		},
-	}, cfg.Key)
+	return newCSR(&x509.CertificateRequest{Subject: subject}, cfg.Key)
+}
+
+// NewRenewalCSR is like NewCSR for another certificate of an issuing CA, with the same key. It requests the same
+// subject and key identifier, so that the CA's certificates and CRLs verify under both. It also requests the same name
+// constraints and extended key usages.
+func NewRenewalCSR(cert *x509.Certificate, key crypto.Signer) ([]byte, error) {
+	if err := checkKeyOf(cert, key.Public()); err != nil {
+		return nil, err
+	}
+	id, _ := asn1.Marshal(cert.SubjectKeyId) // Bytes always encode.
+	return newCSR(&x509.CertificateRequest{
+		RawSubject:      cert.RawSubject,
+		ExtraExtensions: append(restrictions(cert.Extensions), pkix.Extension{Id: oidSubjectKeyID, Value: id}),
+	}, key)
+}
+
+func newCSR(template *x509.CertificateRequest, key crypto.Signer) ([]byte, error) {
+	pathLenZero := []byte{0x30, 6, 1, 1, 0xff, 2, 1, 0}
+	template.ExtraExtensions = append(template.ExtraExtensions,
+		pkix.Extension{Id: oidBasicConstraints, Critical: true, Value: pathLenZero},
+		pkix.Extension{Id: oidKeyUsage, Critical: true, Value: []byte{3, 2, 1, 0x06}}) // caUsage
+	der, err := x509.CreateCertificateRequest(rand.Reader, template, key)
 	if err != nil {
-		return nil, fmt.Errorf("creating the request for CA %q: %w", cfg.CommonName, err)
+		return nil, fmt.Errorf("creating the request for a CA: %w", err)
 	}
 	return der, nil
+}
+
+// checkKeyOf reports whether a key belongs to a CA.
+func checkKeyOf(cert *x509.Certificate, key crypto.PublicKey) error {
+	if spki, err := ca.SPKI(key); err != nil || !bytes.Equal(spki, cert.RawSubjectPublicKeyInfo) {
+		return reason.New(reason.CANotUsable, "the key does not belong to %q, the first certificate of the chain",
+			cert.Subject)
+	}
+	return nil
 }
 
 // CheckChain reports whether a chain can serve as the issuing CA for a key. The chain has the issuing CA first and the
@@ -95,9 +127,8 @@ func CheckChain(chain []*x509.Certificate, key crypto.PublicKey, now time.Time) 
 		return reason.New(reason.CANotUsable, "the chain has no certificate")
 	}
 	issuing := chain[0]
-	if spki, err := ca.SPKI(key); err != nil || !bytes.Equal(spki, issuing.RawSubjectPublicKeyInfo) {
-		return reason.New(reason.CANotUsable, "the key does not belong to %q, the first certificate of the chain",
-			issuing.Subject)
+	if err := checkKeyOf(issuing, key); err != nil {
+		return err
 	}
 	if _, err := profile.ParseAuthority(issuing.Raw); err != nil {
 		return reason.New(reason.CANotUsable, "the ledger would refuse %q: %v", issuing.Subject, err)
@@ -114,9 +145,8 @@ func CheckChain(chain []*x509.Certificate, key crypto.PublicKey, now time.Time) 
 			return reason.New(reason.CANotUsable, "%q is valid only from %s to %s", cert.Subject,
 				cert.NotBefore.Format(time.RFC3339), cert.NotAfter.Format(time.RFC3339))
 		}
-		if (cert.MaxPathLen > 0 || cert.MaxPathLenZero) && cert.MaxPathLen < i {
-			return reason.New(reason.CANotUsable, "%q allows %d CAs below it, and the chain has %d",
-				cert.Subject, cert.MaxPathLen, i)
+		if err := CheckPathLength(cert, i); err != nil {
+			return err
 		}
 		parent := chain[min(i+1, len(chain)-1)]
 		if !bytes.Equal(cert.RawIssuer, parent.RawSubject) {
@@ -128,6 +158,16 @@ func CheckChain(chain []*x509.Certificate, key crypto.PublicKey, now time.Time) 
 		if err := cert.CheckSignatureFrom(parent); err != nil {
 			return reason.New(reason.CANotUsable, "%q is not signed by %q: %v", cert.Subject, parent.Subject, err)
 		}
+	}
+	return nil
+}
+
+// CheckPathLength reports whether a CA allows a path with a number of further CAs below it. The error has the code
+// reason.CANotUsable.
+func CheckPathLength(cert *x509.Certificate, below int) error {
+	if (cert.MaxPathLen > 0 || cert.MaxPathLenZero) && cert.MaxPathLen < below {
+		return reason.New(reason.CANotUsable, "%q has pathlen:%d, and the CAs below it need pathlen:%d",
+			cert.Subject, cert.MaxPathLen, below)
 	}
 	return nil
 }

@@ -72,6 +72,7 @@ func TestLint(t *testing.T) {
 		a := testkit.Must(authority.New(newConfig(profile.P256)))
 		certificate(fmt.Sprint(kind, " listener"),
 			testkit.Must(a.SignListener(key.Public(), []string{"localhost", "127.0.0.1"}, day)).Raw)
+		certificate(fmt.Sprint(kind, " CMP signer"), testkit.Must(a.SignCMPSigner(key.Public(), day)).Raw)
 		for _, template := range authority.Templates() {
 			if a.CheckKey(request(template, key)) != nil {
 				continue

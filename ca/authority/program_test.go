@@ -106,6 +106,8 @@ func TestBadTemplatesNameTheirLine(t *testing.T) {
 		`"subject": {"extraNames": [{"type": "2.5.4.5", "value": "ACME-2"}]},`,
 		`"subject": {"commonName": "bank.example"},`,
 		`"subject": {"commonName": "Issuing CA"},`,
+		`"subject": {"commonName": "quorate  CMP ra "},`,
+		`"unknownExtKeyUsage": ["1.3.6.1.5.5.7.3.28"],`, // a CMP RA
 		`"subject": {"commonName": "localhost"},`,
 		`"subject": {"country": "Germany"},`,
 		`"emailAddresses": ["a@op-one.example"],`,

@@ -16,7 +16,8 @@ id_of() { openssl x509 -in $1 -outform DER | sha256sum | cut -c1-16; }
 
 # prepare N ROOT writes the key svc/ca-N.key and the chain ca-N.pem, under the root ROOT.pem.
 prepare() {
-	quorate authority issuer request --config svc/service.json --key svc/ca-$1.key --name "Issuing CA $1" --out ca-$1.csr
+	quorate authority issuer request --config svc/service.json --key svc/ca-$1.key --name "Issuing CA $1" --out ca-$1.csr \
+		--root $2.pem
 	quorate authority root sign --root $2.pem --root-key $2.key --http-url $HTTP --out ca-$1.pem ca-$1.csr
 }
 add() { n=$1; shift; quorate authority issuer add --config svc/service.json --key svc/ca-$n.key --chain ca-$n.pem "$@"; }

@@ -46,7 +46,7 @@ deliver() {
 # cmp_ir NAME gets NAME/op.pem by CMP.
 cmp_ir() {
 	openssl cmp -cmd ir -server $HTTP/.well-known/cmp -cert $1/cert.pem -key $1/key.pem -extracerts $1/cert.pem \
-		-newkey $1/new.key -subject /CN=anything -trusted $CA -certout $1/op.pem -extracertsout $1/chain.pem
+		-newkey $1/new.key -subject /CN=anything -trusted $CA -certout $1/op.pem -chainout $1/chain.pem
 }
 
 # est_post NAME sends an EST request, and prints the headers of the answer. Its body goes to NAME/answer.

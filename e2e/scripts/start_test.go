@@ -155,7 +155,7 @@ for cert in device.pem certbot/live/www.corp.example/cert.pem .lego/certificates
 		fetched=$((${fetched-0} + 1))
 	done
 done
-test $fetched = 9
+test $fetched = 12
 
 # The context outlives a move of the folder, and a second init leaves it current.
 kill $daemon; wait $daemon; mv "it's here" moved; serve moved/quorate.json

@@ -10,9 +10,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/internal/outbound"
 )
 
@@ -119,13 +121,12 @@ func (c *Client) verify(m *message) error {
 	if err != nil {
 		return err
 	}
-	if signer.Equal(c.server.Load()) {
+	if signer.Equal(c.server.Load()) && time.Now().Before(signer.NotAfter) {
 		return nil
 	}
-	// Devices have certificates under the same roots, so a valid chain alone does not identify the server. Only an
-	// error message may come from its delegate.
-	if c.Roots == nil || !signer.IsCA && m.Body.Tag != bodyError {
-		return errors.New("the signer is not a trusted CA")
+	// Devices have certificates under the same roots, so a valid chain alone does not identify the server.
+	if c.Roots == nil || !signer.IsCA && !slices.ContainsFunc(signer.UnknownExtKeyUsage, authority.OIDCMCRA.Equal) {
+		return errors.New("the signer is neither a trusted CA nor its registration authority")
 	}
 	opts := x509.VerifyOptions{
 		Roots:         c.Roots,
@@ -140,9 +141,7 @@ func (c *Client) verify(m *message) error {
 	if _, err := signer.Verify(opts); err != nil {
 		return err
 	}
-	if signer.IsCA {
-		c.server.Store(signer)
-	}
+	c.server.Store(signer)
 	return nil
 }
 

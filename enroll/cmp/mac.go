@@ -136,10 +136,9 @@ func (k *macKey) sum(data []byte) []byte {
 	return mac.Sum(nil)
 }
 
-// protect encodes a message with a MAC. The first certificate names the sender, and all of them go into extraCerts.
-func (k *macKey) protect(h header, bodyType int, body any, certs []*x509.Certificate) ([]byte, error) {
-	h.Sender, h.SenderKID, h.ProtectionAlg = tagged(tagDirectoryName, certs[0].RawSubject),
-		[]byte(k.credential), k.algorithm
+// protect encodes a message with a MAC. The sender is a name in DER, and the certificates go into extraCerts.
+func (k *macKey) protect(h header, bodyType int, body any, sender []byte, certs []*x509.Certificate) ([]byte, error) {
+	h.Sender, h.SenderKID, h.ProtectionAlg = tagged(tagDirectoryName, sender), []byte(k.credential), k.algorithm
 	return encodeMessage(h, bodyType, body, certs, func(data []byte) (asn1.BitString, error) {
 		sum := k.sum(data)
 		return asn1.BitString{Bytes: sum, BitLength: 8 * len(sum)}, nil

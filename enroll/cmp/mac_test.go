@@ -4,7 +4,6 @@ import (
 	"crypto/pbkdf2"
 	"crypto/sha256"
 	"crypto/sha512"
-	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"slices"
@@ -46,7 +45,7 @@ func newSystemIR(t testing.TB) *draft {
 }
 
 func (f *fixture) sendWithMAC(d *draft, key *macKey) *message {
-	return f.post(testkit.Must(key.protect(d.header, d.bodyType, d.body, []*x509.Certificate{f.issuer.Root})))
+	return f.post(testkit.Must(key.protect(d.header, d.bodyType, d.body, f.issuer.Root.RawSubject, nil)))
 }
 
 func TestPBMAC1(t *testing.T) {

@@ -126,8 +126,6 @@ type message struct {
 	pkiMessage
 	header header
 	der    []byte
-	// authenticated is set once the signer is known to be a client of this CA.
-	authenticated bool
 	// mac is set once a MAC has been verified. It then protects the response.
 	mac *macKey
 }

@@ -118,13 +118,7 @@ func TestOpenSSLKeyTypes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			// The key signs the requests and, under a certificate from the CA, the responses.
 			f := newFixture(t, func(c *Config) {
-				issuer := c.Issuer.(*enrolltest.Issuer)
-				template := *issuer.CA
-				template.RawSubject, template.Subject.CommonName, template.SubjectKeyId = nil, "CMP signer", nil
-				template.PublicKey = nil
-				der := testkit.Must(x509.CreateCertificate(rand.Reader, &template, issuer.CA, key.Public(), issuer.Key))
-				c.Signer, c.Chain = key, append([]*x509.Certificate{testkit.Must(x509.ParseCertificate(der))},
-					c.Chain...)
+				c.Signer = signer(key, c.Issuer.(*enrolltest.Issuer).CMPSigner(key.Public())...)
 			})
 			d := f.issuer.AddDeviceWithKey(enrolltest.Good, key)
 			if _, err := f.client.Enroll(t.Context(), d.Certificate, key, key); err != nil {

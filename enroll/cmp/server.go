@@ -15,7 +15,6 @@ import (
 	"crypto/x509"
 	"encoding/asn1"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"math/big"
@@ -46,17 +45,13 @@ type Issuer interface {
 	Trust() enroll.Trust
 }
 
-// Config configures the handler. Issuer, Signer and Chain are required.
+// Config configures the handler. Issuer and Signer are required.
 type Config struct {
 	Issuer Issuer
-	// Signer protects the responses. It has an ECDSA, RSA or Ed25519 key.
-	Signer crypto.Signer
-	// Chain has the certificate of Signer first, followed by its issuers. Clients accept that certificate only if its
-	// key usage includes digitalSignature.
-	Chain []*x509.Certificate
-	// Delegate returns the key and the chain that protect the error messages to unauthenticated clients, so that they
-	// cannot make Signer sign. If it is nil, Signer protects those too.
-	Delegate func() (crypto.Signer, []*x509.Certificate, error)
+	// Signer returns the key that protects responses, which is ECDSA, RSA or Ed25519, and its chain. The chain has the
+	// key's certificate first, then its issuers and any cross-certificates to other roots. Anybody can make the key
+	// sign an error message, so it should not be the CA's. See authority.Authority.SignCMPSigner.
+	Signer func() (crypto.Signer, []*x509.Certificate, error)
 	// CRL returns the DER CRL of a distribution point. A client chooses the URL. If CRL is nil, clients cannot ask for
 	// CRLs.
 	CRL func(ctx context.Context, url string) ([]byte, error)
@@ -84,8 +79,8 @@ type server struct {
 // NewHandler returns a handler for Path and the paths below it that RFC 9483 section 6.1 defines. The body of a message
 // selects the operation; the profile name and the operation label in the path have no effect.
 func NewHandler(cfg Config) (http.Handler, error) {
-	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("cmp: %w", err)
+	if cfg.Issuer == nil || cfg.Signer == nil {
+		return nil, errors.New("cmp: the configuration needs an Issuer and a Signer")
 	}
 	cfg.setDefaults()
 	s, mux := &server{Config: cfg}, http.NewServeMux()
@@ -96,21 +91,6 @@ func NewHandler(cfg Config) (http.Handler, error) {
 		}
 	}
 	return mux, nil
-}
-
-func (c *Config) validate() error {
-	if c.Issuer == nil || c.Signer == nil || len(c.Chain) == 0 {
-		return errors.New("the configuration needs an Issuer, a Signer and a Chain")
-	}
-	cert := c.Chain[0]
-	if !certifies(cert, c.Signer.Public()) {
-		return fmt.Errorf("the signing key does not belong to the certificate of %q", cert.Subject)
-	}
-	if cert.KeyUsage != 0 && cert.KeyUsage&x509.KeyUsageDigitalSignature == 0 {
-		return fmt.Errorf("the certificate of %q needs the key usage digitalSignature to sign responses", cert.Subject)
-	}
-	_, err := algorithmFor(c.Signer.Public())
-	return err
 }
 
 func (c *Config) setDefaults() {
@@ -136,6 +116,11 @@ type reply struct {
 // ServeHTTP answers one message. A refusal of a PKIMessage has HTTP status 200, because clients such as OpenSSL do not
 // read the body otherwise.
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	key, chain, err := s.Signer() // This comes first, so that no certificate is issued without a response.
+	if err != nil {
+		s.cannotSign(w, r, err)
+		return
+	}
 	m, status, err := readMessage(w, r)
 	ctx, cancel := context.WithTimeout(r.Context(), s.Wait)
 	defer cancel()
@@ -149,10 +134,9 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		rep = &reply{bodyType: bodyError, body: errorContent{s.rejection(ctx, err)}}
 	}
-	der, err := s.encode(m, rep)
+	der, err := s.encode(m, rep, key, chain)
 	if err != nil {
-		s.Logger.ErrorContext(ctx, "cannot sign a CMP response", "error", err)
-		http.Error(w, reason.ServiceFailed.String(), http.StatusServiceUnavailable) // The key may come back.
+		s.cannotSign(w, r, err)
 		return
 	}
 	w.Header().Set("Content-Type", contentType)
@@ -160,6 +144,12 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
 	w.Write(der)
+}
+
+// cannotSign answers without a CMP message. The client should retry, because a CA's key may come back.
+func (s *server) cannotSign(w http.ResponseWriter, r *http.Request, err error) {
+	_, text := enroll.Explain(r.Context(), s.Logger, err)
+	http.Error(w, text, http.StatusServiceUnavailable)
 }
 
 // readMessage returns the request's message and the HTTP status of the response.
@@ -196,29 +186,23 @@ func (s *server) answer(ctx context.Context, m *message) (*reply, error) {
 		return nil, reason.New(reason.RequestUnsupported, "PKIBody type %d is not supported", m.Body.Tag)
 	}
 	cert, client, err := s.authenticate(ctx, m)
-	spend := func() {}
-	if err == nil && cert != nil { // A MAC costs the CA's key nothing.
-		spend, err = s.repeats.budget(client.KeyID, s.Now())
-	}
 	if err == nil {
-		err = s.repeats.admit(m, false)
+		err = s.repeats.admit(m)
 	}
 	if err != nil {
 		return nil, err
 	}
 	switch m.Body.Tag {
 	case bodyRR:
-		spend()
 		var status statusInfo
 		if err := s.revoke(ctx, m, client); err != nil {
 			status = s.rejection(ctx, err)
 		}
 		return &reply{bodyType: bodyRP, body: revRepContent{[]statusInfo{status}}}, nil
 	case bodyGenM:
-		spend()
 		return s.general(ctx, m, client)
 	}
-	return s.begin(ctx, m, cert, client, spend), nil
+	return s.begin(ctx, m, cert, client), nil
 }
 
 // authenticate identifies the sender of a transaction's first message. The certificate is nil if the message has a MAC.
@@ -294,7 +278,7 @@ func (h *header) check(now time.Time, maxSkew time.Duration) error {
 }
 
 // encode addresses and protects the reply to a request. The request is nil if it could not be parsed.
-func (s *server) encode(request *message, rep *reply) ([]byte, error) {
+func (s *server) encode(request *message, rep *reply, key crypto.Signer, chain []*x509.Certificate) ([]byte, error) {
 	h := header{
 		Version:     cmp2000,
 		Recipient:   nullDN(),
@@ -310,28 +294,39 @@ func (s *server) encode(request *message, rep *reply) ([]byte, error) {
 		h.Recipient = request.header.Sender
 		h.TransactionID, h.RecipNonce = request.header.TransactionID, request.header.SenderNonce
 	}
+	certs := extraCerts(slices.Concat(chain, rep.chain))
+	if rep.bodyType == bodyIP {
+		certs = withRoots(certs, s.Issuer.Trust().Certificates)
+	}
 	if request != nil && request.mac != nil {
-		return request.mac.protect(h, rep.bodyType, rep.body, slices.Concat(s.Chain, rep.chain))
+		return request.mac.protect(h, rep.bodyType, rep.body, chain[0].RawSubject, certs[1:])
 	}
-	if s.Delegate == nil || request != nil && request.authenticated {
-		return protect(h, rep.bodyType, rep.body, s.Signer, slices.Concat(s.linked(s.Chain), rep.chain))
-	}
-	key, chain, err := s.Delegate()
-	if err != nil {
-		return nil, err
-	}
-	return protect(h, rep.bodyType, rep.body, key, s.linked(chain))
+	return protect(h, rep.bodyType, rep.body, key, certs)
 }
 
-// linked adds the certificates with which a client that trusts a replaced root can verify a chain. They come before the
-// root, because OpenSSL takes the first issuer that it finds.
-func (s *server) linked(chain []*x509.Certificate) []*x509.Certificate {
-	for _, update := range s.Issuer.Trust().RootUpdates {
-		if !slices.ContainsFunc(chain, update.NewWithOld.Equal) {
-			chain = slices.Insert(slices.Clone(chain), max(1, len(chain)-1), update.NewWithOld)
+// extraCerts returns the first certificate, and each of the others once unless it is a root (RFC 9483 section 3.3).
+func extraCerts(all []*x509.Certificate) []*x509.Certificate {
+	certs := []*x509.Certificate{all[0]}
+	for _, cert := range all[1:] {
+		if !enroll.IsRoot(cert) && !slices.ContainsFunc(certs, cert.Equal) {
+			certs = append(certs, cert)
 		}
 	}
-	return chain
+	return certs
+}
+
+// withRoots adds the roots in which the paths through certs end, because a base station may take its trust anchor from
+// the extraCerts of an ip (TS 33.310 clause 9.5.4.3). It leaves out a root that has a cross-certificate in certs.
+// OpenSSL could stop at that root, and miss the path to the one that it trusts.
+func withRoots(certs, trusted []*x509.Certificate) []*x509.Certificate {
+	for _, root := range trusted {
+		signed := func(cert *x509.Certificate) bool { return bytes.Equal(cert.RawIssuer, root.RawSubject) }
+		crossed := func(cert *x509.Certificate) bool { return bytes.Equal(cert.RawSubject, root.RawSubject) }
+		if enroll.IsRoot(root) && slices.ContainsFunc(certs, signed) && !slices.ContainsFunc(certs, crossed) {
+			certs = append(certs, root)
+		}
+	}
+	return certs
 }
 
 // revoke processes an rr (RFC 9483 section 4.2).

@@ -10,12 +10,10 @@ import (
 	"crypto/x509"
 	"encoding/asn1"
 	"errors"
-	"io"
 	"math/big"
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -35,7 +33,8 @@ type fixture struct {
 // newFixture starts a server that makes a new handler for every message, as if each reached another instance.
 func newFixture(t testing.TB, options ...func(*Config)) *fixture {
 	issuer := enrolltest.New(t)
-	cfg := Config{Issuer: issuer, Signer: issuer.Key, Chain: issuer.Chain(), PollInterval: time.Second}
+	key := enrolltest.NewKey(t)
+	cfg := Config{Issuer: issuer, Signer: signer(key, issuer.CMPSigner(key.Public())...), PollInterval: time.Second}
 	for _, option := range options {
 		option(&cfg)
 	}
@@ -46,6 +45,11 @@ func newFixture(t testing.TB, options ...func(*Config)) *fixture {
 	client := &Client{URL: server.URL + Path, Roots: x509.NewCertPool()}
 	client.Roots.AddCert(issuer.Root)
 	return &fixture{t, issuer, testkit.Must(NewHandler(cfg)), client}
+}
+
+// signer returns a Config.Signer that never changes.
+func signer(key crypto.Signer, chain ...*x509.Certificate) func() (crypto.Signer, []*x509.Certificate, error) {
+	return func() (crypto.Signer, []*x509.Certificate, error) { return key, chain, nil }
 }
 
 type publishingIssuer struct{ *enrolltest.Issuer }
@@ -325,48 +329,14 @@ func TestAbandonedWhilePolling(t *testing.T) {
 	wantRefusal(t, f.send(ir.then(ip, bodyPollReq, []pollRequest{{}})), reason.RequestAbandoned, systemUnavail)
 }
 
-// TestOldTransaction checks that the key of a revoked device gets only a few answers from the CA's key, and that
-// replays by others do not use them up.
-func TestOldTransaction(t *testing.T) {
+func TestRepeatsAreLimited(t *testing.T) {
 	f := newFixture(t)
-	server := httptest.NewServer(f.handler)
-	defer server.Close()
-	f.client.URL = server.URL + Path
-	device := f.issuer.AddDevice(enrolltest.Good)
-	ir := newIR(device)
-	ip := f.send(ir)
-	f.issuer.SetStatus(device, enrolltest.Revoked)
-	for i := range 2 * maxRepeats {
-		poll := ir.then(ip, bodyPollReq, []pollRequest{{}})
-		for repeat := range maxRepeats + 1 {
-			if m := f.send(poll); i >= maxRepeats || repeat == maxRepeats {
-				wantRefusal(t, m, reason.RequestReplayed, transactionIDInUse)
-			} else if m.Body.Tag != bodyIP {
-				t.Fatalf("poll %d: %v", i, statusOf(m).err())
-			}
-		}
+	ir := newIR(f.issuer.AddDevice(enrolltest.Good))
+	poll := ir.then(f.send(ir), bodyPollReq, []pollRequest{{}}).encode()
+	for range maxRepeats {
+		certificateOf(f.post(poll))
 	}
-}
-
-func TestRefusalsHaveABudget(t *testing.T) {
-	var now atomic.Int64
-	now.Store(time.Now().Unix())
-	f := newFixture(t, func(c *Config) { c.Now = func() time.Time { return time.Unix(now.Load(), 0) } })
-	server := httptest.NewServer(f.handler)
-	defer server.Close()
-	f.client.URL = server.URL + Path
-	device := f.issuer.AddDevice(enrolltest.Good)
-	for range maxUnissued {
-		d := newIR(device)
-		d.bodyType = bodyKUR // An identity cannot be updated.
-		if m := f.send(d); m.Body.Tag != bodyKUP || statusOf(m).granted() {
-			t.Fatalf("got body %d: %v", m.Body.Tag, statusOf(m).err())
-		}
-	}
-	wantRefusal(t, f.send(newIR(device)), reason.IssuanceLimitReached, systemUnavail)
-	certificateOf(f.send(newIR(f.issuer.AddDevice(enrolltest.Good))))
-	now.Add(60)
-	certificateOf(f.send(newIR(device)))
+	wantRefusal(t, f.post(poll), reason.RequestReplayed, transactionIDInUse)
 }
 
 func TestCACertificates(t *testing.T) {
@@ -414,18 +384,15 @@ func TestClient(t *testing.T) {
 	}
 }
 
-func TestConfigIsChecked(t *testing.T) {
-	issuer := enrolltest.New(t)
-	certSignOnly := *issuer.CA
-	certSignOnly.KeyUsage = x509.KeyUsageCertSign
-	for name, chain := range map[string][]*x509.Certificate{
-		"no chain":    nil,
-		"another key": {issuer.Root},
-		"key usage":   {&certSignOnly},
-	} {
-		if _, err := NewHandler(Config{Issuer: issuer, Signer: issuer.Key, Chain: chain}); err == nil {
-			t.Errorf("%s: NewHandler succeeded", name)
-		}
+func TestClientRefusesADeviceAsSigner(t *testing.T) {
+	f := newFixture(t)
+	d := f.issuer.AddDevice(enrolltest.Good)
+	cert := certificateOf(f.send(newIR(d)))
+	impostor := newFixture(t, func(c *Config) { c.Issuer, c.Signer = f.issuer, signer(d.Key, cert, f.issuer.CA) })
+	impostor.client.Roots = f.client.Roots
+	_, err := impostor.client.Enroll(t.Context(), d.Certificate, d.Key, d.Key)
+	if err == nil || !strings.Contains(err.Error(), "registration authority") {
+		t.Errorf("got %v, want a refusal of the signer", err)
 	}
 }
 
@@ -463,17 +430,13 @@ func FuzzHandler(f *testing.F) {
 	})
 }
 
-type absentKey struct{ crypto.Signer }
-
-func (absentKey) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) {
-	return nil, errors.New("the module is away")
-}
-
-func TestKeyIsAway(t *testing.T) {
-	f := newFixture(t, func(c *Config) { c.Signer, c.Delegate = absentKey{c.Signer}, nil })
-	r, w := httptest.NewRequest(http.MethodPost, Path, strings.NewReader("not DER")), httptest.NewRecorder()
-	r.Header.Set("Content-Type", contentType)
-	if f.handler.ServeHTTP(w, r); w.Code != http.StatusServiceUnavailable {
-		t.Errorf("the status is %d", w.Code)
+func TestNothingIsIssuedWithoutASigner(t *testing.T) {
+	f := newFixture(t, func(c *Config) {
+		c.Signer = func() (crypto.Signer, []*x509.Certificate, error) { return nil, nil, errors.New("module is away") }
+	})
+	d := f.issuer.AddDevice(enrolltest.Good)
+	_, err := f.client.Enroll(t.Context(), d.Certificate, d.Key, d.Key)
+	if err == nil || !strings.Contains(err.Error(), "503") || f.issuer.Signed() != 0 {
+		t.Errorf("got %v and %d certificates, want status 503 and none", err, f.issuer.Signed())
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -50,9 +51,7 @@ func (t *transaction) sent(nonce []byte) bool {
 func requestID(m *message) string { return "cmp/" + hex.EncodeToString(m.header.TransactionID) }
 
 // begin answers an ir, cr, p10cr or kur from an authenticated client. The signer is nil if the message has a MAC.
-func (s *server) begin(
-	ctx context.Context, m *message, signer *x509.Certificate, client *enroll.Client, refused func(),
-) *reply {
+func (s *server) begin(ctx context.Context, m *message, signer *x509.Certificate, client *enroll.Client) *reply {
 	t := &transaction{Credential: client.Credential, NonceKey: randomBytes(16), ResponseType: bodyCP}
 	if signer != nil {
 		t.ClientKey = signer.RawSubjectPublicKeyInfo
@@ -69,9 +68,6 @@ func (s *server) begin(
 	var issued *enroll.Issued
 	if err == nil {
 		issued, err = s.issue(ctx, m, &asked, t, client)
-	}
-	if err != nil && !errors.Is(err, enroll.ErrPending) {
-		refused()
 	}
 	return s.certReply(ctx, t, &asked, issued, err)
 }
@@ -129,13 +125,14 @@ func (s *server) certReply(
 		response.Status = s.rejection(ctx, err)
 	default:
 		response.KeyPair.Certificate = tagged(0, issued.Certificate.Raw)
-		rep.chain = issued.Chain
+		rep.chain = slices.Concat(issued.Chain, issued.Cross)
 		if fields := asked.differences(issued.Certificate); len(fields) > 0 {
 			text := "the certificate differs from the request in: " + strings.Join(fields, ", ")
 			response.Status = statusInfo{Status: statusGrantedWithMods, Text: freeText(text)}
 		}
-		if t.Credential != "" {
-			// The MAC authenticates the root to a client that has no trust anchor yet (RFC 9483 section 4.1.5).
+		// A MAC authenticates the root to a client that has no trust anchor yet (RFC 9483 section 4.1.5), and a
+		// signature to one that has the previous root. A kup must not have caPubs (section 4.1.3).
+		if t.ResponseType != bodyKUP {
 			roots = rawCertificates(issued.Chain[len(issued.Chain)-1:])
 		}
 		if t.ImplicitConfirm {
@@ -165,7 +162,7 @@ func (s *server) resume(ctx context.Context, m *message) (*reply, error) {
 		return nil, refuse(badRecipientNonce, reason.RequestMalformed,
 			"recipNonce is not from a response in this transaction")
 	}
-	err := s.repeats.admit(m, !errors.Is(outcome, enroll.ErrPending))
+	err := s.repeats.admit(m)
 	switch {
 	case err != nil:
 	case m.Body.Tag == bodyPollReq:

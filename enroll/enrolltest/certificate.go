@@ -11,6 +11,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"net"
 	"net/url"
@@ -19,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
@@ -40,6 +42,13 @@ func (i *Issuer) TLSCertificate() tls.Certificate {
 	template.DNSNames, template.IPAddresses = []string{"localhost"}, []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}
 	cert := mustSign(i.t, template, i.CA, key.Public(), i.Key)
 	return tls.Certificate{Certificate: [][]byte{cert.Raw, i.CA.Raw}, PrivateKey: key, Leaf: cert}
+}
+
+// CMPSigner returns the chain of a key that may sign CMP responses. Signed does not count it.
+func (i *Issuer) CMPSigner(key crypto.PublicKey) []*x509.Certificate {
+	template := baseTemplate(pkix.Name{CommonName: authority.CMPSignerName}, time.Now())
+	template.UnknownExtKeyUsage = []asn1.ObjectIdentifier{authority.OIDCMCRA}
+	return []*x509.Certificate{mustSign(i.t, template, i.CA, key, i.Key), i.CA}
 }
 
 // CertificateFile writes certificates to a temporary PEM file and returns its path.
@@ -78,7 +87,7 @@ func baseTemplate(subject pkix.Name, now time.Time) *x509.Certificate {
 func caTemplate(name string) *x509.Certificate {
 	template := baseTemplate(pkix.Name{CommonName: name}, time.Now())
 	template.IsCA = true
-	template.KeyUsage |= x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	return template
 }
 

@@ -29,7 +29,7 @@ const (
 // An Issuer is an operator's CA in memory. It is safe for concurrent use.
 type Issuer struct {
 	Root *x509.Certificate
-	CA   *x509.Certificate // the issuing CA; its key usage includes digitalSignature
+	CA   *x509.Certificate // the issuing CA
 	Key  crypto.Signer     // the key of CA
 	// RootUpdates is empty unless a test sets it.
 	RootUpdates []enroll.RootUpdate

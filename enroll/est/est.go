@@ -87,14 +87,9 @@ func NewHandler(cfg Config) (http.Handler, error) {
 // 4.1.3).
 func (s *server) serveCACerts(w http.ResponseWriter, r *http.Request) {
 	trust := s.Issuer.Trust()
-	certs := slices.Clone(trust.Certificates)
-	for _, u := range trust.RootUpdates {
-		for _, cert := range []*x509.Certificate{u.NewWithNew, u.NewWithOld, u.OldWithNew, u.OldWithOld} {
-			if cert != nil && s.Now().Before(cert.NotAfter) && !slices.ContainsFunc(certs, cert.Equal) {
-				certs = append(certs, cert)
-			}
-		}
-	}
+	certs := slices.DeleteFunc(trust.Linked(trust.Certificates), func(cert *x509.Certificate) bool {
+		return s.Now().After(cert.NotAfter)
+	})
 	if err := writeCertificates(w, r, "application/pkcs7-mime", certs...); err != nil {
 		s.writeError(r.Context(), w, err)
 	}

@@ -42,6 +42,7 @@ type Issuer interface {
 	Issue(ctx context.Context, req enroll.Request) (*enroll.Issued, error)
 	Result(ctx context.Context, id string) (*enroll.Issued, error)
 	Chain() []*x509.Certificate
+	Trust() enroll.Trust
 }
 
 // Config configures the handler. Issuer and RAs are required.
@@ -127,7 +128,8 @@ func failureOf(code reason.Code) (smallscep.FailInfo, int) {
 	return smallscep.BadRequest, http.StatusBadRequest
 }
 
-// caCertificates answers GetCACert with the RA's certificate and the CA's chain (RFC 8894 section 4.2.1.2).
+// caCertificates answers GetCACert with the RA's certificate and the CA's chain (RFC 8894 section 4.2.1.2). While a
+// root is being replaced, it adds the other root and the cross-certificates.
 //
 // Debian's scepclient and other programs built on its Go library encrypt to every certificate in the answer, and crash
 // on one without an RSA key. They get only the RA's certificate.
@@ -139,7 +141,8 @@ func (s *server) caCertificates(ctx context.Context, userAgent string) (contentT
 	if strings.HasPrefix(userAgent, "Go-http-client/") {
 		return "application/x-x509-ca-cert", ras[0].Certificate.Raw, nil
 	}
-	body, err = smallscep.DegenerateCertificates(append([]*x509.Certificate{ras[0].Certificate}, s.Issuer.Chain()...))
+	cas := s.Issuer.Trust().Linked(s.Issuer.Chain())
+	body, err = smallscep.DegenerateCertificates(append([]*x509.Certificate{ras[0].Certificate}, cas...))
 	return "application/x-x509-ca-ra-cert", body, err
 }
 

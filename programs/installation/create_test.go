@@ -56,7 +56,7 @@ func TestCreateRefuses(t *testing.T) {
 		"add --operator":           func(c *config) { c.Vendor, c.CAKey = true, "ca.key" },
 		"add --ca-key":             func(c *config) { c.Chain = []*x509.Certificate{{}} },
 		"leave out --root-key":     func(c *config) { c.Chain, c.RootKey = []*x509.Certificate{{}}, "root.key" },
-		"libkmsp11.so":             func(c *config) { c.Chain, c.CAKey = []*x509.Certificate{{}}, "cloudkms:projects/p" },
+		"libkmsp11.so":             func(c *config) { c.Chain, c.CAKey = []*x509.Certificate{{}}, "cloudkms:k" },
 		"out of range":             func(c *config) { c.Port = 65530 },
 		"is not free": func(c *config) {
 			l := testkit.Must(net.Listen("tcp", fmt.Sprint("127.0.0.1:", c.Port+3)))

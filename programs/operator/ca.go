@@ -45,6 +45,7 @@ type issuingCAs struct {
 	dial       Dialer
 	signatures atomic.Int64
 	byID       sync.Map     // *issuerServices
+	byKey      sync.Map     // *delegation
 	homeDomain atomic.Value // a string; see followHomeDomain
 }
 
@@ -53,10 +54,18 @@ type issuerServices struct {
 	revoked   *mirror.Tracker
 	responder atomic.Pointer[x509.Certificate] // see authorised
 	crls      atomic.Pointer[http.Handler]
+}
 
-	// When the responder certificates were last installed, and when they expire, in Unix seconds.
-	renewed, respondersUntil atomic.Int64
-	failures                 atomic.Int64 // renewals in a row that failed at some node
+// A delegation is the state of the nodes' responder certificates from one CA key. A node keeps only one certificate for
+// an issuer and its renewals.
+type delegation struct {
+	renewed, until atomic.Int64 // when they were last installed, and when they expire, in Unix seconds
+	failures       atomic.Int64 // renewals in a row that failed at some node
+}
+
+func (c *issuingCAs) delegation(i *issuers.Issuer) *delegation {
+	d, _ := c.byKey.LoadOrStore(string(i.Chain[0].RawSubjectPublicKeyInfo), new(delegation))
+	return d.(*delegation)
 }
 
 func (c *issuingCAs) services(i *issuers.Issuer) *issuerServices {
@@ -180,8 +189,8 @@ func newAuthority(
 	}
 	return authority.New(authority.Config{Chain: chain, Key: key, Organization: cfg.CA.Organisation,
 		Country: cfg.CA.Country, HomeDomain: cfg.CA.HomeDomain, DeviceDomain: cfg.CA.DeviceDomain, OCSPURLs: ocspURLs,
-		IssuerURL: cfg.HTTP.URL + "/ca/" + ca.ID(chain[0]) + ".der", CRL: crlLayout(cfg, chain[0]), Validity: validity,
-		AllowRSA2048: cfg.CA.AllowRSA2048, DefaultHomeDomain: homeDomain, Now: now})
+		IssuerURL: cfg.HTTP.URL + authority.CertificatePath(chain[0]), CRL: crlLayout(cfg, chain[0]),
+		Validity: validity, AllowRSA2048: cfg.CA.AllowRSA2048, DefaultHomeDomain: homeDomain, Now: now})
 }
 
 func crlLayout(cfg *Config, issuer *x509.Certificate) crl.Layout {
@@ -190,7 +199,7 @@ func crlLayout(cfg *Config, issuer *x509.Certificate) crl.Layout {
 
 // prepare implements issuers.Config.Prepare.
 func (c *issuingCAs) prepare(ctx context.Context, i *issuers.Issuer, force bool) error {
-	if _, err := c.listener.sign(i, c.listener.allHosts()); err != nil {
+	if _, _, err := signListener(i.Authority, c.listener.allHosts()); err != nil {
 		return err
 	}
 	if err := c.checkRegistered(ctx, i.Chain[0]); err != nil || slices.Contains(c.cfg.Disabled, "responders") {
@@ -249,6 +258,8 @@ func (c *issuingCAs) mountCertificates(_ context.Context, env *component.Env) er
 			body, _ = json.Marshal(state.Directory()) // Bytes always encode.
 		case isDER && state.Issuer(id) != nil:
 			contentType, body = "application/pkix-cert", state.Issuer(id).Chain[0].Raw
+		case isDER && state.Root(id) != nil:
+			contentType, body = "application/pkix-cert", state.Root(id).Certificate.Raw
 		default:
 			http.NotFound(w, r)
 			return

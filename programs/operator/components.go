@@ -3,7 +3,6 @@ package operator
 import (
 	"context"
 	"errors"
-	"net/url"
 
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/enroll"
@@ -95,15 +94,18 @@ func retryable[In, Out any](do func(context.Context, In) (Out, error)) func(cont
 }
 
 func (c *issuingCAs) mountCMP(_ context.Context, env *component.Env) error {
-	u, err := url.Parse(env.URL)
+	signer := &ownCertificate{purpose: "CMP", sign: signCMPSigner, issuers: c.Set, now: env.Now, log: env.Logger}
+	_, _ = signer.get() // Signing now keeps the first stranger from causing it. The listener reports the same failures.
+	handler, err := cmp.NewHandler(cmp.Config{
+		Issuer: env.Issuer,
+		Signer: signer.keyAndChain,
+		CRL:    ownCRLs(c.env.HTTP),
+		Logger: env.Logger,
+		Now:    env.Now,
+	})
 	if err != nil {
 		return err
 	}
-	// The delegate has the same kind of short-lived certificate as the listeners, but a key of its own.
-	own := &listenerCertificate{issuers: c.Set, now: env.Now, log: env.Logger, hosts: []string{u.Hostname()}}
-	_, _ = own.get() // Signing now keeps the first stranger from causing it. The listener reports the same failures.
-	handler := &cmpHandler{issuers: c.Set, cfg: cmp.Config{Issuer: env.Issuer, Delegate: own.delegate,
-		CRL: ownCRLs(c.env.HTTP), Logger: env.Logger, Now: env.Now}}
 	for _, path := range []string{cmp.Path, cmp.Path + "/"} {
 		env.HTTP.Handle(path, handler)
 		env.HTTPS.Handle(path, handler)

@@ -30,7 +30,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/operator/accounts"
 	"github.com/quorate-pki/quorate/programs/operator/component"
-	"github.com/quorate-pki/quorate/programs/operator/issuers"
 )
 
 const (
@@ -303,9 +302,23 @@ func CheckIssuer(cfg *Config, chain []*x509.Certificate, key crypto.Signer, now 
 	a, err := newAuthority(cfg, chain, key, nil, now)
 	if err == nil {
 		u, _ := url.Parse(cfg.HTTPS.URL) // Config.Check has parsed it.
-		_, err = new(listenerCertificate).sign(&issuers.Issuer{Authority: a}, []string{u.Hostname()})
+		_, _, err = signListener(a, []string{u.Hostname()})
 	}
 	return err
+}
+
+// CheckRequest checks that parents[0] can sign a request for an issuing CA, in DER, and that CheckIssuer would accept
+// the result. It needs only the requester's key.
+func CheckRequest(cfg *Config, der []byte, key crypto.Signer, parents []*x509.Certificate, now func() time.Time) error {
+	csr, err := x509.ParseCertificateRequest(der)
+	if err != nil {
+		return err
+	}
+	chain, err := authority.TryRequest(csr, parents, now())
+	if err != nil {
+		return err
+	}
+	return CheckIssuer(cfg, chain, key, now)
 }
 
 func (in *initializer) caConfig(key crypto.Signer, kind string, validity time.Duration) authority.CAConfig {

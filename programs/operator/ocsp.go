@@ -206,13 +206,16 @@ func (o *ocspRelay) ask(r *http.Request, node string, body []byte) (relayed, err
 // mountResponders keeps the nodes supplied with delegated OCSP responder certificates for each issuer in use.
 func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) error {
 	inUse := func() []*issuers.Issuer {
-		return slices.DeleteFunc(slices.Clone(c.State().Issuers), func(i *issuers.Issuer) bool {
+		all := slices.DeleteFunc(slices.Clone(c.State().Issuers), func(i *issuers.Issuer) bool {
 			return !i.Used() || i.Key == nil || !i.Serves(env.Now())
+		})
+		return slices.DeleteFunc(slices.Clone(all), func(i *issuers.Issuer) bool {
+			return slices.ContainsFunc(all, func(other *issuers.Issuer) bool { return other.Outlives(i) })
 		})
 	}
 	expiries := func(context.Context) (out []daemon.Expiry) {
 		for _, i := range inUse() {
-			if until := c.services(i).respondersUntil.Load(); until > 0 {
+			if until := c.delegation(i).until.Load(); until > 0 {
 				out = append(out, daemon.Expiry{
 					Kind:      "ocsp_responder",
 					Name:      i.ID,
@@ -235,7 +238,7 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 		daemon.Every(ctx, env.Logger, "renew all OCSP responder certificates",
 			renewalPause, func(ctx context.Context) (failed error) {
 				for _, i := range inUse() {
-					if env.Now().Sub(time.Unix(c.services(i).renewed.Load(), 0)).Abs() >= renewalInterval {
+					if env.Now().Sub(time.Unix(c.delegation(i).renewed.Load(), 0)).Abs() >= renewalInterval {
 						_, err := c.renewResponders(ctx, i)
 						failed = errors.Join(failed, err)
 					}
@@ -248,7 +251,7 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 
 // renewResponders installs new responder certificates of one issuer. The report is nil if it offered none to a node.
 func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*responders.Report, error) {
-	own, nodes := c.services(i), c.cfg.Ledger.Nodes
+	own, nodes := c.delegation(i), c.cfg.Ledger.Nodes
 	web := newNodeClient(prepareTimeout, c.dial)
 	defer web.CloseIdleConnections()
 	report, err := responders.Renew(ctx, responders.Config{
@@ -262,7 +265,7 @@ func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*r
 	})
 	if err == nil {
 		if err = report.Err(); err == nil || own.failures.Load() >= quickRetries && len(report.Failures) < len(nodes) {
-			own.respondersUntil.Store(report.NotAfter.Unix())
+			own.until.Store(report.NotAfter.Unix())
 		}
 	}
 	if err != nil {

@@ -69,7 +69,7 @@ func StartIn(ctx context.Context, d *daemon.Daemon, cfg *Config, dial Dialer) (*
 func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	h := &host{
 		Daemon:      s.Daemon,
-		certificate: &listenerCertificate{now: s.Now, log: s.Log, hosts: slices.Clone(cfg.ExtraHosts)},
+		certificate: newListenerCertificate(cfg.ExtraHosts, s.Now, s.Log),
 	}
 	s.Env = component.Env{Host: h, Dir: cfg.Dir, Outbound: cfg.Outbound, Logger: s.Log, Now: s.Now, Metrics: s.Metrics,
 		URL: cfg.HTTPS.URL, HTTPURL: cfg.HTTP.URL, HTTPS: http.NewServeMux(), HTTP: http.NewServeMux()}

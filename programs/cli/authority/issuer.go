@@ -1,8 +1,12 @@
 package authority
 
 import (
+	"cmp"
 	"context"
+	"crypto"
+	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -43,7 +47,7 @@ revoked. KEY MISSING ON names the running instances that have not opened the key
 	makeDefault := changeCommand(&cobra.Command{
 		Use:   "default ID",
 		Short: "Make an issuing CA sign all new certificates",
-		Long: `Make an issuing CA sign all new certificates, the service's TLS certificate and its CMP responses. The
+		Long: `Make an issuing CA sign all new certificates, including those of the service's TLS and CMP keys. The
 earlier default keeps its CRLs and OCSP, and its certificates renew under the new one. The command refuses until the
 issuer is registered, every running instance has its key, the nodes answer OCSP for it, and clients of the current
 roots can verify it.`,
@@ -77,37 +81,92 @@ func showIssuer(w io.Writer, i issuers.IssuerInfo) error {
 	return nil
 }
 
+// An issuerRequest has the flags of "issuer request".
+type issuerRequest struct{ key, name, chain, root, out string }
+
 func newIssuerRequest() *cobra.Command {
-	var key, name, out string
+	var r issuerRequest
 	cmd := &cobra.Command{
-		Use:   "request --config FILE --key KEY --name NAME --out FILE",
-		Short: "Generate the key of a new issuing CA and its certificate request",
-		Long: `Generate the key of a new issuing CA, unless it exists, and write a certificate request. Have the root
-sign that with "quorate authority root sign" or with your own CA software. Then run "quorate authority issuer add".`,
+		Use:   "request --config FILE --key KEY (--name NAME | --chain FILE) --out FILE",
+		Short: "Write the certificate request of a new or renewed issuing CA",
+		Long: `With --name, generate the key of a new issuing CA, unless it exists, and write a certificate request.
+With --chain, request another certificate for an issuing CA and its key. The command refuses a request that the root's
+path length, name constraints or expiry forbid.
+
+Have the root sign the request with "quorate authority root sign" or with your own CA software. Then run "quorate
+authority issuer add".`,
 		Example: `  quorate authority issuer request --config svc/service.json --key svc/ca-2.key ` +
-			`--name "Issuing CA 2" --out ca-2.csr`,
+			`--name "Issuing CA 2" --out ca-2.csr
+  quorate authority issuer request --config svc/service.json --key svc/ca.key --chain svc/chain.pem --out ca-2.csr`,
 	}
 	f := cmd.Flags()
-	f.StringVar(&key, "key", "", "key of the new issuing CA, as a file or a KMS URI")
-	f.StringVar(&name, "name", "", "common name of the new issuing CA")
-	f.StringVar(&out, "out", "", "file for the request")
-	cli.Require(cmd, "key", "name", "out")
+	f.StringVar(&r.key, "key", "", "key of the issuing CA, as a file or a KMS URI")
+	f.StringVar(&r.name, "name", "", "common name of a new issuing CA")
+	f.StringVar(&r.chain, "chain", "", "PEM file with the issuing CA to renew, followed by its issuers up to the root")
+	f.StringVar(&r.root, "root", "",
+		"certificate of the root that will sign; default: the issuer in --chain, or else in ca.chain")
+	f.StringVar(&r.out, "out", "", "file for the request")
+	cli.Require(cmd, "key", "out")
 	return admincmd.Local(cmd, func(_ context.Context, cfg *operator.Config, _ []string) (*cli.Summary, error) {
-		signer, err := operator.EnsureKey(key)
+		if (r.name == "") == (r.chain == "") {
+			return nil, input.Usage(errors.New("give --name for a new issuing CA, or --chain to renew one"))
+		}
+		der, until, err := r.create(cfg)
 		if err != nil {
 			return nil, input.Usage(err)
 		}
-		der, err := authority.NewCSR(authority.CAConfig{
-			Key:          signer,
-			CommonName:   name,
-			Organization: cfg.CA.Organisation,
-			Country:      cfg.CA.Country,
-		})
+		s, err := writeFiles(outFile{r.out, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})})
 		if err != nil {
-			return nil, input.Usage(err)
+			return nil, err
 		}
-		return writeFiles(outFile{out, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})})
+		return s.Add("The root can sign it, for use until %s at the latest.", until.Format(time.DateOnly)), nil
 	})
+}
+
+// create returns a request that the root can sign, in DER, and the time at which that root's chain expires.
+func (r issuerRequest) create(cfg *operator.Config) (der []byte, until time.Time, err error) {
+	chain, err := input.ReadChain(cmp.Or(r.chain, cfg.Path(cfg.CA.Chain)))
+	if err != nil {
+		return nil, until, err
+	}
+	parents := chain[min(1, len(chain)-1):]
+	if r.root != "" {
+		if parents, err = input.ReadChain(r.root); err != nil {
+			return nil, until, err
+		}
+	}
+	der, key, err := r.sign(cfg, chain[0])
+	if err != nil {
+		return nil, until, err
+	}
+	if err := operator.CheckRequest(cfg, der, key, parents, time.Now); err != nil {
+		return nil, until, fmt.Errorf("%w; if another root will sign, give it as --root", err)
+	}
+	return der, authority.LastValid(parents, parents[0].NotAfter), nil
+}
+
+// sign returns the request and its key. old is the certificate to renew, if r has no name.
+func (r issuerRequest) sign(cfg *operator.Config, old *x509.Certificate) (der []byte, key crypto.Signer, err error) {
+	if r.name == "" {
+		if key, err = keystore.Open(r.key); err == nil {
+			der, err = authority.NewRenewalCSR(old, key)
+		}
+		return der, key, err
+	}
+	if key, err = operator.EnsureKey(r.key); err != nil {
+		return nil, nil, err
+	}
+	if own, ok := old.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); ok && own.Equal(key.Public()) {
+		return nil, nil, fmt.Errorf("the key is that of %q; renew it with --chain instead of --name, or give a new key",
+			old.Subject)
+	}
+	der, err = authority.NewCSR(authority.CAConfig{
+		Key:          key,
+		CommonName:   r.name,
+		Organization: cfg.CA.Organisation,
+		Country:      cfg.CA.Country,
+	})
+	return der, key, err
 }
 
 func newIssuerAdd() *cobra.Command {

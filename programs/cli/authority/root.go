@@ -3,16 +3,21 @@ package authority
 import (
 	"cmp"
 	"context"
+	"crypto"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/ca/keystore"
@@ -22,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func newRoot() *cobra.Command {
@@ -80,21 +86,44 @@ func writeFiles(files ...outFile) (*cli.Summary, error) {
 	return cli.Summarise(map[string][]string{"files": paths}, "Wrote %s.", strings.Join(paths, ", ")), nil
 }
 
+// errDryRun ends an offline command after its checks.
+var errDryRun = errors.New("dry run")
+
+// An offlineRoot is the root of an offline command. Its Key is nil until openKey.
+type offlineRoot struct {
+	authority.Root
+	keyName string
+	dryRun  bool
+}
+
+// openKey opens the root's key. A command calls it after all its checks, so that nobody fetches the key in vain.
+func (r *offlineRoot) openKey() (err error) {
+	switch {
+	case r.dryRun:
+		return errDryRun
+	case r.keyName == "":
+		return errors.New("the checks have passed; now add --root-key")
+	}
+	r.Key, err = keystore.Open(r.keyName)
+	return err
+}
+
 // offlineCommand completes a command that runs where the root's key is, and needs no network. With withURL, it signs
-// certificates, which name the root's CRL.
+// certificates, which name the root's certificate and CRL.
 func offlineCommand(
-	cmd *cobra.Command, withURL bool, run func(root authority.Root, args []string) ([]outFile, error),
+	cmd *cobra.Command, withURL bool, run func(root *offlineRoot, args []string) ([]outFile, error),
 ) *cobra.Command {
-	var root authority.Root
-	var certFile, key string
+	var root offlineRoot
+	var certFile string
 	cmd.Flags().StringVar(&certFile, "root", "", "the root's certificate")
-	cmd.Flags().StringVar(&key, "root-key", "", "the root's key, as a file or a KMS URI")
+	cmd.Flags().StringVar(&root.keyName, "root-key", "", "the root's key, as a file or a KMS URI")
+	cmd.Flags().BoolVar(&root.dryRun, "dry-run", false, "only check that the root can do this, without its key")
 	if withURL {
 		cmd.Flags().StringVar(&root.BaseURL, "http-url", "",
-			"the service's plain HTTP URL, at which clients get the root's CRL")
+			"the service's plain HTTP URL, at which clients get the root's certificate and CRL")
 		cli.Require(cmd, "http-url")
 	}
-	cli.Require(cmd, "root", "root-key")
+	cli.Require(cmd, "root")
 	return cli.Command(cmd, func(cmd *cobra.Command, args []string) (*cli.Summary, error) {
 		root.BaseURL = strings.TrimSuffix(root.BaseURL, "/")
 		if err := (crl.Layout{BaseURL: root.BaseURL}).Check(); err != nil {
@@ -104,11 +133,13 @@ func offlineCommand(
 		if err != nil {
 			return nil, err
 		}
-		root.Certificate = chain[len(chain)-1]
-		if root.Key, err = keystore.Open(key); err != nil {
+		if root.Certificate, err = ca.ParseIssuer(chain[len(chain)-1].Raw); err != nil {
 			return nil, input.Usage(err)
 		}
-		files, err := run(root, args)
+		files, err := run(&root, args)
+		if errors.Is(err, errDryRun) {
+			return cli.Summarise(map[string][]string{"files": {}}, "The checks have passed. Nothing was written."), nil
+		}
 		if err != nil {
 			return nil, input.Usage(err)
 		}
@@ -131,7 +162,7 @@ func newRootSign() *cobra.Command {
 	valid := cmd.Flags().Duration("valid", authority.IssuerValidity,
 		"how long the issuing CA is valid; it does not outlive the root")
 	cli.Require(cmd, "out")
-	return offlineCommand(cmd, true, func(root authority.Root, args []string) ([]outFile, error) {
+	return offlineCommand(cmd, true, func(root *offlineRoot, args []string) ([]outFile, error) {
 		data, err := input.ReadSmall(args[0], 1<<20)
 		if err != nil {
 			return nil, err
@@ -142,6 +173,12 @@ func newRootSign() *cobra.Command {
 		csr, err := x509.ParseCertificateRequest(data)
 		if err != nil {
 			return nil, fmt.Errorf("%s is not a certificate request: %w", args[0], err)
+		}
+		if _, err := authority.TryRequest(csr, []*x509.Certificate{root.Certificate}, time.Now()); err != nil {
+			return nil, err
+		}
+		if err := root.openKey(); err != nil {
+			return nil, err
 		}
 		cert, err := root.SignRequest(csr, time.Now(), *valid)
 		if err != nil {
@@ -157,7 +194,7 @@ func newRootCRL() *cobra.Command {
 		Short: "Renew the root's CRL, on the offline machine",
 		Long: `Replace the file CRL by the root's next CRL, which keeps all its entries. Then run "quorate authority
 root install" with it. Software that checks whole chains refuses every certificate once the installed CRL has
-expired.`,
+expired. If the file does not exist, the command writes the root's first CRL.`,
 		Example: "  quorate authority root crl --root root.pem --root-key root.key root.crl",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -166,7 +203,7 @@ expired.`,
 	why := cmd.Flags().String("reason", "ca-compromise",
 		"with --revoke-ca: ca-compromise, superseded or cessation-of-operation")
 	valid := cmd.Flags().Duration("valid", authority.RootCRLValidity, "how long the CRL is valid")
-	return offlineCommand(cli.YesFlag(cmd), false, func(root authority.Root, args []string) ([]outFile, error) {
+	return offlineCommand(cli.YesFlag(cmd), false, func(root *offlineRoot, args []string) ([]outFile, error) {
 		crlReason, err := input.Named("reason", *why, map[string]int{
 			"ca-compromise":          2,
 			"superseded":             4,
@@ -175,9 +212,11 @@ expired.`,
 		if err != nil {
 			return nil, err
 		}
-		previous, err := operator.ReadCRL(args[0])
-		if err != nil {
-			return nil, err
+		var previous *x509.RevocationList
+		if _, err := os.Stat(args[0]); !errors.Is(err, fs.ErrNotExist) {
+			if previous, err = operator.ReadCRL(args[0]); err != nil {
+				return nil, err
+			}
 		}
 		var certs []*x509.Certificate
 		for _, file := range *revoke {
@@ -186,6 +225,12 @@ expired.`,
 				return nil, err
 			}
 			certs = append(certs, chain[0])
+		}
+		if err := root.CheckCRL(previous, certs); err != nil {
+			return nil, err
+		}
+		if err := root.openKey(); err != nil {
+			return nil, err
 		}
 		if len(certs) > 0 {
 			err := cli.Confirm(cmd, "This revokes the issuing CAs in %s permanently.", strings.Join(*revoke, ", "))
@@ -207,7 +252,10 @@ func newRootRotate() *cobra.Command {
 		Short: "Create the root's successor, on the offline machine",
 		Long: `Create a new root in PREFIX.pem, its first CRL in PREFIX.crl, and in PREFIX-cross.pem the certificates
 by which the two roots certify each other. Give all three to "quorate authority root install". The new key is
-generated unless it exists.`,
+generated unless it exists.
+
+A root that has expired, or has a path length below 2 as step-ca's has, cannot certify a successor. The command says so
+before it needs the key. With --force it then creates only the new root, which you must give to every client.`,
 		Example: `  quorate authority root rotate --root root.pem --root-key root.key \
     --http-url http://ca.op-one.example:8080 \
     --name "Root CA 2" root-2`,
@@ -216,27 +264,56 @@ generated unless it exists.`,
 	name := cmd.Flags().String("name", "", "common name of the new root; it must differ from the old one")
 	key := cmd.Flags().String("new-key", "", "key of the new root, as a file or a KMS URI; default: PREFIX.key")
 	valid := cmd.Flags().Duration("valid", authority.RootValidity, "how long the new root is valid")
+	force := cmd.Flags().Bool("force", false, "create the new root although the old one cannot certify it")
 	cli.Require(cmd, "name")
-	return offlineCommand(cmd, true, func(old authority.Root, args []string) ([]outFile, error) {
+	return offlineCommand(cmd, true, func(old *offlineRoot, args []string) ([]outFile, error) {
 		prefix := args[0]
 		if _, err := os.Stat(prefix + ".pem"); err == nil {
 			return nil, fmt.Errorf("%s.pem exists already; choose another prefix", prefix)
+		}
+		replace, err := chooseReplacement(old, *name, *valid, *force)
+		if err != nil {
+			return nil, err
 		}
 		signer, err := operator.EnsureKey(cmp.Or(*key, prefix+".key"))
 		if err != nil {
 			return nil, err
 		}
-		next, err := old.Replace(signer, *name, time.Now(), *valid)
+		next, err := replace(signer, *name, time.Now(), *valid)
 		if err != nil {
 			return nil, err
 		}
+		files := []outFile{{prefix + ".crl", operator.EncodeCRL(next.CRL)}}
+		cross := slices.DeleteFunc([]*x509.Certificate{next.NewWithOld, next.OldWithNew},
+			func(cert *x509.Certificate) bool { return cert == nil })
+		if len(cross) > 0 {
+			files = append(files, outFile{prefix + "-cross.pem", operator.EncodeChain(cross...)})
+		}
 		// The root comes last, so that the command can be repeated after a failure.
-		return []outFile{
-			{prefix + ".crl", operator.EncodeCRL(next.CRL)},
-			{prefix + "-cross.pem", operator.EncodeChain(next.NewWithOld, next.OldWithNew)},
-			{prefix + ".pem", operator.EncodeChain(next.Root)},
-		}, nil
+		return append(files, outFile{prefix + ".pem", operator.EncodeChain(next.Root)}), nil
 	})
+}
+
+// A replacement is authority.Root.Replace or authority.Root.Successor.
+type replacement func(key crypto.Signer, name string, now time.Time, valid time.Duration) (authority.Successor, error)
+
+// chooseReplacement checks that a root can be replaced. It opens the root's key if that can certify the successor.
+func chooseReplacement(old *offlineRoot, name string, valid time.Duration, force bool) (replacement, error) {
+	err := old.TryReplace(name, time.Now(), valid)
+	_, cannotCertify := reason.CodeOf(err)
+	switch {
+	case err == nil:
+		err = old.openKey()
+		return old.Replace, err
+	case !cannotCertify:
+		return nil, err
+	case !force:
+		return nil, fmt.Errorf("%w; add --force to create a new root without cross-certificates, "+
+			"which you must give to every client", err)
+	case old.dryRun:
+		return nil, errDryRun
+	}
+	return old.Successor, nil
 }
 
 func newRootInstall() *cobra.Command {

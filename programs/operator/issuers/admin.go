@@ -160,12 +160,8 @@ func (s *Set) add(ctx context.Context, in NewIssuer) (IssuerInfo, error) {
 	if r := state.Root(ca.ID(root)); r != nil && r.retired {
 		return IssuerInfo{}, reason.New(reason.CANotUsable, "the root %s is retired", r.ID)
 	}
-	for _, i := range state.Issuers {
-		if i.ID != id && bytes.Equal(i.Chain[0].RawSubjectPublicKeyInfo, chain[0].RawSubjectPublicKeyInfo) &&
-			(i.Used() || !i.retired) {
-			return IssuerInfo{}, reason.New(reason.CANotUsable,
-				"issuer %s has the same key; request a certificate for a new key", i.ID)
-		}
+	if err := state.checkRenewal(chain[0]); err != nil {
+		return IssuerInfo{}, err
 	}
 	admin.Target(ctx, "issuer:"+id, "root="+ca.ID(root))
 	return s.changed(ctx, id, true, store.Transact(ctx, s.cfg.DB, func(t *store.Tx) error {
@@ -175,6 +171,23 @@ func (s *Set) add(ctx context.Context, in NewIssuer) (IssuerInfo, error) {
 			id, concat(chain), in.Key, s.cfg.Now().UnixMilli())
 		return nil
 	}))
+}
+
+// checkRenewal refuses a certificate that has the key of another issuer, unless it renews that issuer. Clients find an
+// issuer by its name and key identifier, and the ledger by its key, so the three must stay together.
+func (s *State) checkRenewal(cert *x509.Certificate) error {
+	if s.stolen(cert) {
+		return reason.New(reason.CANotUsable, "a root's CRL lists this key as compromised; use a new key")
+	}
+	for _, i := range s.Issuers {
+		old := i.Chain[0]
+		if i.hasKeyOf(cert) && (i.Used() || !i.retired) &&
+			(!bytes.Equal(old.RawSubject, cert.RawSubject) || !bytes.Equal(old.SubjectKeyId, cert.SubjectKeyId)) {
+			return reason.New(reason.CANotUsable, "issuer %s has the same key, with another subject or key "+
+				"identifier; renew it with quorate authority issuer request --chain, or use a new key", i.ID)
+		}
+	}
+	return nil
 }
 
 func (s *Set) makeDefault(ctx context.Context, in IssuerChange) (IssuerInfo, error) {

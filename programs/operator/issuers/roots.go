@@ -76,7 +76,7 @@ func (s *Set) install(ctx context.Context, in RootMaterial) (page admin.Page[Roo
 		roots = append(slices.Clone(roots), next)
 	}
 	for _, der := range in.CRLs {
-		r, err := checkCRL(der, roots, state.Issuers[0], s.cfg.Now())
+		r, err := state.checkCRL(der, roots, s.cfg.Now())
 		if err != nil {
 			return page, err
 		}
@@ -135,6 +135,9 @@ func (s *State) successor(certs []*x509.Certificate) (*Root, error) {
 				continue
 			}
 			if newWithOld := link(cert, old.Certificate); newWithOld != nil {
+				if err := authority.CheckPathLength(old.Certificate, 2); err != nil {
+					return nil, err
+				}
 				return &Root{
 					ID:          ca.ID(cert),
 					Certificate: cert,
@@ -150,7 +153,8 @@ func (s *State) successor(certs []*x509.Certificate) (*Root, error) {
 }
 
 // checkCRL returns the root whose CRL a new one may replace.
-func checkCRL(der []byte, roots []*Root, defaultIssuer *Issuer, now time.Time) (*Root, error) {
+func (s *State) checkCRL(der []byte, roots []*Root, now time.Time) (*Root, error) {
+	defaultIssuer := s.Issuers[0]
 	list, err := x509.ParseRevocationList(der)
 	if err != nil || list.Number == nil {
 		return nil, reason.New(reason.RootCRLInvalid, "it is not a version 2 CRL with a CRL number")
@@ -162,7 +166,8 @@ func checkCRL(der []byte, roots []*Root, defaultIssuer *Issuer, now time.Time) (
 	case now.Before(list.ThisUpdate) || !now.Before(list.NextUpdate):
 		return nil, reason.New(reason.RootCRLInvalid, "it is valid from %s to %s; check the offline machine's clock",
 			list.ThisUpdate.Format(time.RFC3339), list.NextUpdate.Format(time.RFC3339))
-	case r.ID == defaultIssuer.rootID() && len(chain) > 1 && authority.Lists(list, chain[len(chain)-2].SerialNumber):
+	case r.ID == defaultIssuer.rootID() && len(chain) > 1 && authority.Lists(list, chain[len(chain)-2].SerialNumber),
+		s.compromised(chain[0], r, list):
 		return nil, reason.New(reason.IssuerInUse,
 			"the CRL revokes the default issuer %s; make another one the default first", defaultIssuer.ID)
 	case r.CRL == nil || bytes.Equal(r.CRL.Raw, der):

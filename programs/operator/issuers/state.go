@@ -1,6 +1,7 @@
 package issuers
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/x509"
 	"fmt"
@@ -27,7 +28,7 @@ type Issuer struct {
 
 	issuerRow
 	notAfter time.Time // the earliest expiry in the chain
-	revoked  bool      // its root's CRL lists it
+	revoked  bool      // its root's CRL lists it, or lists another certificate of its key as compromised
 }
 
 // Used reports whether the issuer is or has been the default.
@@ -42,6 +43,33 @@ func (i *Issuer) Serves(now time.Time) bool {
 // current reports whether clients should trust the issuer.
 func (i *Issuer) current(now time.Time) bool {
 	return !i.retired && !i.revoked && now.Before(i.notAfter)
+}
+
+// Outlives reports whether the issuer has the key of another, in a certificate that expires later.
+func (i *Issuer) Outlives(other *Issuer) bool {
+	return i.hasKeyOf(other.Chain[0]) && i.Chain[0].NotAfter.After(other.Chain[0].NotAfter)
+}
+
+func (i *Issuer) hasKeyOf(cert *x509.Certificate) bool {
+	return bytes.Equal(i.Chain[0].RawSubjectPublicKeyInfo, cert.RawSubjectPublicKeyInfo)
+}
+
+// compromised reports whether a root's CRL, which may be nil, says that the key of a certificate is stolen. The key may
+// be in the certificates of several issuers.
+func (s *State) compromised(cert *x509.Certificate, root *Root, list *x509.RevocationList) bool {
+	const keyCompromise, caCompromise = 1, 2
+	return list != nil && slices.ContainsFunc(s.Issuers, func(i *Issuer) bool {
+		return i.hasKeyOf(cert) && len(i.Chain) > 1 && i.rootID() == root.ID &&
+			slices.ContainsFunc(list.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool {
+				return e.SerialNumber.Cmp(i.Chain[len(i.Chain)-2].SerialNumber) == 0 &&
+					(e.ReasonCode == keyCompromise || e.ReasonCode == caCompromise)
+			})
+	})
+}
+
+// stolen reports whether an installed CRL of an endorsed root says that the key of a certificate is stolen.
+func (s *State) stolen(cert *x509.Certificate) bool {
+	return slices.ContainsFunc(s.Roots, func(r *Root) bool { return r.endorsed && s.compromised(cert, r, r.CRL) })
 }
 
 func (i *Issuer) rootID() string { return ca.ID(i.Chain[len(i.Chain)-1]) }
@@ -64,8 +92,7 @@ type Root struct {
 type State struct {
 	Issuers []*Issuer // the default first, then in the order in which they last were the default
 	Roots   []*Root
-	// Signer signs new certificates, including the service's own, and protects CMP responses. It is nil if no issuer
-	// can.
+	// Signer signs new certificates, including the service's own. It is nil if no issuer can.
 	Signer *Issuer
 	// Cross has the cross-certificates that lead from Signer's root to the other current roots.
 	Cross []*x509.Certificate
@@ -109,6 +136,9 @@ func (s *State) derive() {
 				r.endorsed = true
 			}
 		}
+	}
+	for _, i := range s.Issuers {
+		i.revoked = i.revoked || s.stolen(i.Chain[0])
 	}
 	usable := func(i *Issuer) bool { return i.Used() && i.Authority != nil && i.current(s.at) }
 	if s.Signer = find(s.Issuers, usable); s.Signer != nil {
