@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/identity/did"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/verify"
 )
 
 // Limits of a device page. It shows the newest of each.
@@ -245,7 +246,14 @@ func (r *request) certificateSection(title, class string, c *certificate) *view.
 	if p.CA != "" {
 		r.Fact(s, "Issuer", view.Text(formatName(c.Issuer)))
 	}
-	r.Fact(s, "DNS names", view.Mono(strings.Join(c.DNSNames, "\n")))
+	r.Fact(s, "DNS names", view.Mono(strings.Join(verify.NamesOf(c.Certificate, &c.entry.effects).Endorsed, "\n")))
+	if len(p.PrivateNames) > 0 {
+		r.Fact(s, "Private DNS names (not endorsed)", view.Mono(strings.Join(p.PrivateNames, "\n")))
+	}
+	if p.ChallengeOnly {
+		r.Fact(s, "Challenges alone",
+			view.Text(r.T("The holder has passed ACME challenges, and has shown no credential.")))
+	}
 	if uris := c.URIs(); len(uris) > 0 {
 		r.Fact(s, "URIs", view.Mono(strings.Join(uris, "\n")))
 	}

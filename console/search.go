@@ -228,8 +228,11 @@ func (r *request) findText(s search) {
 	if len(names) > 0 {
 		table := r.Table("DNS names", "", "DNS name", "Status", "Owner", "Log index")
 		for _, n := range names {
-			table.Row(view.Mono(n.Name).To(r.entryLink(n.Entry).Link), r.Status(string(n.Status)), r.orgLink(n.Owner),
-				r.entryLink(n.Entry))
+			name := view.Mono(n.Name).To(r.entryLink(n.Entry).Link)
+			if n.Private {
+				name = name.Noting(r.T("private, not endorsed"))
+			}
+			table.Row(name, r.Status(string(n.Status)), r.orgLink(n.Owner), r.entryLink(n.Entry))
 		}
 	}
 }

@@ -93,6 +93,53 @@ func TestZones(t *testing.T) {
 	}
 }
 
+// system returns a good certificate for an operator's own names.
+func system(operator string, challengeOnly bool, privateNames ...string) *mirror.Certificate {
+	return cell(func(c *mirror.Certificate) {
+		c.Vendor, c.Operator, c.Holder, c.Profiles = "", operator, operator, []string{mirror.OperatorProfile}
+		if c.PrivateNames, c.ChallengeOnly = privateNames, challengeOnly; challengeOnly {
+			c.Profiles = []string{mirror.ChallengeOnlyProfile}
+		}
+	})
+}
+
+func TestPrivateNamesAndTheMark(t *testing.T) {
+	ours, operator, marked := []string{"op-one"}, []string{"operator"}, []string{"challenge-only"}
+	certs := map[string]*mirror.Certificate{
+		"endorsed": system("op-one", false), "private": system("op-one", false, "nas"),
+		"marked": system("op-one", true), "rival": system("op-two", false, "nas"), "stranger": system("op-two", true),
+	}
+	for _, c := range []struct {
+		rule   Rule
+		admits string
+	}{
+		{Rule{Profiles: operator}, "endorsed"},
+		{Rule{Holders: ours}, "endorsed private"},
+		{Rule{Profiles: operator, Holders: ours}, "endorsed private"},
+		{Rule{Profiles: marked, Holders: ours}, "marked"},
+	} {
+		rules := Rules{c.rule}
+		if err := rules.Check(); err != nil {
+			t.Error(err)
+		}
+		for name, cert := range certs {
+			if refusal := rules.Decide(cert, noon); (refusal == nil) != strings.Contains(c.admits, name) {
+				t.Errorf("%+v, %s: got the refusal %v", c.rule, name, refusal)
+			}
+		}
+	}
+	if (Rules{{Profiles: marked}}).Check() == nil {
+		t.Error("a rule admits the challenges of every operator")
+	}
+	// VICI does not say which certificate a peer used, so a refused one with the same identity ends the SA.
+	for _, name := range []string{"marked", "rival"} {
+		both := []*mirror.Certificate{certs["private"], certs[name]}
+		if (Rules{{Holders: ours}}).decideSA(ikeSA{established: noon}, both, noon) == nil {
+			t.Errorf("%s passes for one of the operator's systems", name)
+		}
+	}
+}
+
 func TestDecideSA(t *testing.T) {
 	type certs = []*mirror.Certificate
 	rules, good := Rules{{Holders: []string{"op-one"}}}, cell(nil)

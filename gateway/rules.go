@@ -14,6 +14,9 @@ import (
 
 // A Rule admits the certificates that match all of its lists. An empty list matches everything, but a rule must have
 // at least one list. Organisations are named by their short names.
+//
+// Only a rule that lists mirror.ChallengeOnlyProfile admits a certificate with that mark. Only a rule with holders or
+// zones admits a certificate with a private DNS name.
 type Rule struct {
 	Profiles []string `json:"profiles,omitempty"` // one must be in mirror.Certificate.Profiles
 	Vendors  []string `json:"vendors,omitempty"`
@@ -43,7 +46,10 @@ func (rules Rules) Check() error {
 			}
 		}
 		for _, name := range r.Profiles {
-			if _, ok := profile.ByName(name); !ok && name != mirror.OperatorProfile {
+			switch _, known := profile.ByName(name); {
+			case name == mirror.ChallengeOnlyProfile && len(r.Holders) == 0:
+				return fmt.Errorf("rules[%d] has the profile %q; add holders to say whose challenges count", i, name)
+			case !known && name != mirror.OperatorProfile && name != mirror.ChallengeOnlyProfile:
 				return fmt.Errorf("rules[%d] names the unknown profile %q", i, name)
 			}
 		}
@@ -79,8 +85,12 @@ func (rules Rules) Decide(c *mirror.Certificate, now time.Time) *reason.Error {
 		}
 		code = reason.PeerDeactivated
 	}
-	return reason.New(code, "profile %s, vendor %q, holder %q, zone %q",
-		strings.Join(c.Profiles, " and "), c.Vendor, c.Holder, c.Zone)
+	var private string
+	if len(c.PrivateNames) > 0 {
+		private = fmt.Sprintf("; its private name %s needs a rule with holders", c.PrivateNames[0])
+	}
+	return reason.New(code, "profile %s, vendor %q, holder %q, zone %q%s",
+		strings.Join(c.Profiles, " and "), c.Vendor, c.Holder, c.Zone, private)
 }
 
 // coversKind reports whether a certificate matches the rule in all but its holder.
@@ -88,7 +98,10 @@ func (r Rule) coversKind(c *mirror.Certificate) bool {
 	if c.Foreign && len(r.Vendors)+len(r.Holders)+len(r.Zones) == 0 {
 		return false // Any operator can publish a foreign device under any profile, so the rule must name the operator.
 	}
-	profiled := len(r.Profiles) == 0 ||
+	if len(c.PrivateNames) > 0 && len(r.Holders)+len(r.Zones) == 0 {
+		return false // Any operator can certify such a name, and software behind the gateway may read it.
+	}
+	profiled := len(r.Profiles) == 0 && !c.ChallengeOnly ||
 		slices.ContainsFunc(c.Profiles, func(p string) bool { return slices.Contains(r.Profiles, p) })
 	return profiled && matches(r.Vendors, c.Vendor) && r.coversZone(c)
 }

@@ -68,8 +68,8 @@ func (h saHistory) forget(now time.Time) {
 // VICI does not say which of them the peer used. So the SA ends if none is admitted. It also ends if it may have been
 // established with one that has since been suspended or revoked. A peer that has a good certificate then reconnects.
 //
-// Subjects and private addresses have no owner, so several parties can have one identity. The SA then also ends if one
-// of them has a good certificate and is not admitted, because it must not pass for another.
+// Subjects, private names and private addresses have no owner, so several parties can have one identity. The SA then
+// also ends if one of them has a good certificate and is not admitted, because it must not pass for another.
 func (rules Rules) decideSA(sa ikeSA, certs []*mirror.Certificate, now time.Time) *reason.Error {
 	if len(certs) == 0 && now.Sub(sa.established) < viewLag {
 		return nil
@@ -94,9 +94,11 @@ func (rules Rules) decideSA(sa ikeSA, certs []*mirror.Certificate, now time.Time
 	return refusal
 }
 
-// sameParty reports whether two certificates are for one device, or for the own systems of one operator.
+// sameParty reports whether two certificates are for one device, or for the own systems of one operator. A holder that
+// has only passed challenges is not one of those systems.
 func sameParty(a, b *mirror.Certificate) bool {
-	return a.Vendor == b.Vendor && a.Serial == b.Serial && (a.Vendor != "" || a.Operator == b.Operator)
+	return a.Vendor == b.Vendor && a.Serial == b.Serial && a.ChallengeOnly == b.ChallengeOnly &&
+		(a.Vendor != "" || a.Operator == b.Operator)
 }
 
 // read returns the authenticated SAs of the named connections in a list-sa, ike-updown or ike-rekey message.

@@ -42,6 +42,9 @@ var storedVectors = map[string]string{
 	"lost-receipt":         "continuation: a lost receipt with a status",
 	"lost-status":          "continuation: an epoch of an earlier block, as a status",
 	"two-of-four-renew":    "a liar and a member that is behind say that an old tree is new",
+	"private-name":         "names: db.internal of operator 1",
+	"private-name-alone":   "names: db.internal of operator 0",
+	"private-name-other":   "names: db.internal of operator 2",
 	"snapshot-good":        "snapshot: ACME-R2",
 	"snapshot-revoked":     "snapshot: ACME-K2",
 	"snapshot-old-bits":    "snapshot: the chunks of an older epoch",
@@ -49,10 +52,17 @@ var storedVectors = map[string]string{
 
 // files returns the contents of a vector's files, by file name.
 func (v *vector) files() map[string][]byte {
+	expected := fmt.Appendf(nil, "now %d\nmax-age %d\n", v.Now, v.MaxAge)
+	if v.Host != "" {
+		expected = fmt.Appendf(expected, "host %s\n", v.Host)
+	}
+	if v.Operator != "" {
+		expected = fmt.Appendf(expected, "operator %s\n", v.Operator)
+	}
 	return map[string][]byte{
 		"policy": v.Policy, "receipt.tlog-proof": v.Receipt, v.statusFile(): v.Status,
 		"cert.pem": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: v.Cert}),
-		"expected": fmt.Appendf(nil, "now %d\nmax-age %d\nverdict %s\n", v.Now, v.MaxAge, v.Want),
+		"expected": fmt.Appendf(expected, "verdict %s\n", v.Want),
 	}
 }
 

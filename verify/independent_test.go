@@ -27,7 +27,7 @@ const driver = `
 import base64, functools, json, sys
 work = json.load(sys.stdin)
 vectors = [(v["Name"], v["Want"], [v[k] if v[k] is None else base64.b64decode(v[k]) for k in ("Policy", "Receipt", "Status", "Cert")],
-            v["Now"], v["MaxAge"], v["PublishedOnly"]) for v in work["Vectors"]]
+            v["Now"], v["MaxAge"], v["PublishedOnly"], v.get("Host"), v.get("Operator")) for v in work["Vectors"]]
 for v in vectors:
     v[2][:] = [b"" if x is None and i != 2 else x for i, x in enumerate(v[2])]
 @functools.lru_cache(None)
@@ -49,8 +49,8 @@ for source in work["Sources"]:
     exec(compile(source, "verify.py", "exec"), module)
     module["Ed25519PublicKey"] = Cached
     wrong = []
-    for name, want, files, now, age, published in vectors:
-        try: got = module["verdict"](*files, now, age, published)
+    for name, want, files, now, age, *options in vectors:
+        try: got = module["verdict"](*files, now, age, *options)
         except Exception as e: got = "exception: %r" % e
         if got != want:
             wrong.append([name, got])
@@ -96,12 +96,13 @@ const inJavaScript = "javascript/verify.mjs"
 // jsDriver runs the JavaScript verifier on every vector.
 const jsDriver = `
 import fs from "node:fs";
-const { verdict } = await import(process.argv[2]);
+const { check } = await import(process.argv[2]);
 const wrong = [];
 for (const v of JSON.parse(fs.readFileSync(process.argv[3]))) {
   const [policy, receipt, status, cert] = [v.Policy, v.Receipt, v.Status, v.Cert].map((x) => x === null ? null : Buffer.from(x, "base64"));
   let got;
-  try { got = verdict(policy ?? Buffer.alloc(0), receipt ?? Buffer.alloc(0), status, cert ?? Buffer.alloc(0), v.Now, v.MaxAge, v.PublishedOnly); }
+  try { got = check(policy ?? Buffer.alloc(0), receipt ?? Buffer.alloc(0), status, cert ?? Buffer.alloc(0), v.Now, v.MaxAge,
+    v.PublishedOnly, v.Host, v.Operator).result; }
   catch (e) { got = "exception: " + e.stack; }
   if (got !== v.Want) wrong.push([v.Name, got]);
 }

@@ -142,6 +142,10 @@ func TestPackages(t *testing.T) {
 		w.expect(fromGuide(t, "python3 -m pip wheel")+"rm -r quorate", "\ngood", 0)
 		w.write("example.py", []byte(fromGuide(t, "from pathlib")))
 		w.expect("python3 example.py", "good", 0)
+		w.use(named(t, "names: no host"))
+		w.write("names.py", []byte(fromGuide(t, "from pathlib")+pythonNames))
+		w.expect("python3 names.py", reportedNames, 0)
+		w.use(named(t, "good"))
 		w.write("vectors.py", []byte(pythonVectors))
 		w.checkVectors("python3 vectors.py")
 		w.checkCommand("venv/bin/quorate-verify")
@@ -159,6 +163,9 @@ func TestPackages(t *testing.T) {
 		w.write("example.mjs", []byte(fromGuide(t, "import { readFileSync")))
 		w.expect("node example.mjs", "good", 0)
 		w.checkCommand("node_modules/.bin/quorate-verify")
+		w.use(named(t, "names: no host"))
+		w.write("names.mjs", []byte(fromGuide(t, "import { readFileSync")+javaScriptNames))
+		w.expect("node names.mjs", reportedNames, 0)
 
 		w.use(named(t, storedVectors["post-quantum"]))
 		w.expect("./link --policy policy --status-proof cert.status cert.pem", "", 2)
@@ -168,13 +175,20 @@ func TestPackages(t *testing.T) {
 	})
 }
 
+// These lines follow the guide's examples, and print the result as formatNames does.
+const (
+	pythonNames = `print(names.owner, ",".join(names.endorsed), ",".join(names.private),
+      str(names.challenge_only).lower())`
+	javaScriptNames = `console.log(names.owner, names.endorsed.join(), names.private.join(), names.challengeOnly);`
+)
+
 const pythonVectors = `
 import base64, json, quorate_verify
 for v in json.load(open("vectors.json")):
     policy, receipt, status, cert = (base64.b64decode(v[k] or "") for k in ("Policy", "Receipt", "Status", "Cert"))
     try:
         quorate_verify.verify(cert, policy=policy, receipt=receipt, status=None if v["Status"] is None else status,
-                              now=v["Now"], max_age=v["MaxAge"])
+                              now=v["Now"], max_age=v["MaxAge"], host=v.get("Host"), operator=v.get("Operator"))
         print("good")
     except quorate_verify.Refused as refused:
         print(refused.reason)
@@ -187,7 +201,8 @@ for (const v of JSON.parse(fs.readFileSync("vectors.json"))) {
   const [policy, receipt, status, cert] = [v.Policy, v.Receipt, v.Status, v.Cert]
     .map((x) => Buffer.from(x ?? "", "base64"));
   try {
-    verify(cert, { policy, receipt, status: v.Status === null ? null : status, now: v.Now, maxAge: v.MaxAge });
+    verify(cert, { policy, receipt, status: v.Status === null ? null : status, now: v.Now, maxAge: v.MaxAge,
+      host: v.Host, operator: v.Operator });
     console.log("good");
   } catch (e) {
     console.log(e.reason ?? e.message);

@@ -2,6 +2,7 @@ package verify_test
 
 import (
 	"bytes"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -24,6 +25,8 @@ type vector struct {
 	Cert                    []byte
 	Now, MaxAge             int64 // seconds
 	PublishedOnly           bool
+	// Host, if set, is a name that the certificate must match. Operator is optional, and is an id in hex.
+	Host, Operator string `json:",omitempty"`
 }
 
 // verify returns the Go verifier's result.
@@ -55,7 +58,13 @@ func (v *vector) verify() string {
 				return err
 			}
 		}
-		return verify.Verdict(pub, s, v.Cert, time.Unix(v.Now, 0), time.Duration(v.MaxAge)*time.Second)
+		err = verify.Verdict(pub, s, v.Cert, time.Unix(v.Now, 0), time.Duration(v.MaxAge)*time.Second)
+		if err != nil || v.Host == "" {
+			return err
+		}
+		var operator ledger.OrgID
+		copy(operator[:], testkit.Must(hex.DecodeString(v.Operator)))
+		return testkit.Must(pub.Names(v.Cert)).Match(v.Host, operator)
 	}()
 	switch code, ok := reason.CodeOf(err); {
 	case err == nil && v.PublishedOnly:
@@ -197,6 +206,7 @@ func (s *suite) make(t testing.TB) {
 	s.policies()
 	s.terms()
 	s.logs()
+	s.hosts()
 	s.vectors = append(s.vectors, postQuantumVectors(t, s.vectors)...)
 	slices.SortStableFunc(s.vectors, func(a, b vector) int { return strings.Compare(a.Name, b.Name) })
 }
@@ -266,7 +276,6 @@ func TestVectors(t *testing.T) {
 		reason.NotAResponder:       "TestOCSPSigner",
 		reason.NoEvidence:          "TestPeersRefusals",
 		reason.PeerCertificate:     "TestPeersRefusals",
-		reason.PeerName:            "TestPeersCheckNameAndUsage",
 		reason.PeerUsage:           "TestPeersCheckNameAndUsage",
 		reason.HandoverUnproved:    "TestPostQuantumFollow",
 		reason.ClassicalOnly:       "TestPostQuantumFollow",

@@ -21,6 +21,9 @@ import (
 // OperatorProfile is the profile of a certificate for an operator's own names.
 const OperatorProfile = "operator"
 
+// ChallengeOnlyProfile replaces OperatorProfile for a certificate whose holder has only passed ACME challenges.
+const ChallengeOnlyProfile = "challenge-only"
+
 // maxCached bounds the lookups that a cache remembers. Each takes about 400 bytes.
 const maxCached = 50_000
 
@@ -45,9 +48,11 @@ type Certificate struct {
 	Operator string
 	// Zone is the zone to which that operator has assigned the device, such as "cn/beijing". It may be empty.
 	Zone string
-	// PrivateNames has the DNS names that the ledger does not endorse. They identify a host only together with Operator.
+	// PrivateNames has the DNS names that the ledger does not endorse. They identify a host only with Operator.
 	PrivateNames []string
 	// ChallengeOnly is set if the holder has only passed that operator's ACME challenges, and has shown no credential.
+	// Its profile is then ChallengeOnlyProfile, and its DID ends in "#challenge-only", so that it does not pass for one
+	// of the operator's own systems.
 	ChallengeOnly bool
 	// Profiles has the name of an identity certificate's profile, such as "small-cell", or OperatorProfile for an
 	// operator's own names. A device's operator certificate has the profiles of the device's good identity
@@ -199,6 +204,9 @@ func (s *State) describe(hash ledger.Hash, r *certificateRecord, d *deviceRecord
 		c.Serial = r.Instance
 	}
 	switch {
+	case c.ChallengeOnly:
+		c.Profiles = []string{ChallengeOnlyProfile}
+		c.DID = ledger.FormatDID(s.Consortium, "org", owner) + "#" + ChallengeOnlyProfile
 	case c.Foreign:
 		c.DID = ledger.FormatDID(s.Consortium, "foreign", append(strings.Split(c.Vendor, "/"), c.Serial)...)
 	case c.Vendor == "" || c.Serial == "":

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -157,7 +158,8 @@ func (w *writer) record(cert *profile.Certificate, profileID uint64, effects *le
 	o.published++
 	w.bucket(effects.Time).Published++
 	for _, name := range cert.DNSNames {
-		if err := w.exec(`INSERT OR IGNORE INTO names VALUES (?, ?)`, name, w.at.size); err != nil {
+		private := slices.Contains(effects.PrivateNames, name)
+		if err := w.exec(`INSERT OR IGNORE INTO names VALUES (?, ?, ?)`, name, w.at.size, private); err != nil {
 			return err
 		}
 	}

@@ -239,6 +239,8 @@ type Name struct {
 	Entry  uint64 // the certificate's log index
 	Owner  ledger.OrgID
 	Status Status // of the certificate
+	// Private is set if the ledger does not endorse the name. Other operators may have it too.
+	Private bool
 }
 
 // ByName returns up to limit DNS names that start with a prefix, in alphabetical order. It ignores case.
@@ -250,8 +252,8 @@ func (x *Index) ByName(ctx context.Context, prefix string, now time.Time, limit 
 	}
 	err = x.read(ctx, func(s *store.Tx) error {
 		rows, err := store.Collect(s.Context(), s, func(r *row) []any {
-			return []any{&r.Name.Name, &r.Entry, fixed(r.Owner[:]), &r.Identity.Status, &r.Expires}
-		}, `SELECT name, n.entry, owner, status, expires FROM names n
+			return []any{&r.Name.Name, &r.Private, &r.Entry, fixed(r.Owner[:]), &r.Identity.Status, &r.Expires}
+		}, `SELECT name, private, n.entry, owner, status, expires FROM names n
 			CROSS JOIN certificates c ON c.entry = n.entry CROSS JOIN origins o ON o.id = c.origin
 			WHERE name >= ? AND name < ? ORDER BY name, n.entry LIMIT ?`, prefix, prefix+lastRune, limit)
 		for _, r := range rows {

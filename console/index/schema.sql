@@ -30,8 +30,9 @@ CREATE TABLE certificates (
 CREATE INDEX certificates_by_device ON certificates (device) WHERE device IS NOT NULL;
 
 CREATE TABLE names (
-    name  TEXT NOT NULL, -- a DNS name in lower case
-    entry INTEGER NOT NULL,
+    name    TEXT NOT NULL,    -- a DNS name in lower case
+    entry   INTEGER NOT NULL,
+    private INTEGER NOT NULL, -- 1 if the ledger does not endorse it
     PRIMARY KEY (name, entry)
 ) WITHOUT ROWID;
 

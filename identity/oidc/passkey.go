@@ -11,6 +11,7 @@ import (
 	"errors"
 	"math/big"
 	"net"
+	"strings"
 
 	wire "github.com/go-webauthn/webauthn/protocol"
 	"github.com/go-webauthn/webauthn/protocol/webauthncose"
@@ -68,9 +69,10 @@ type relyingParty struct {
 	library *webauthn.WebAuthn
 }
 
-// newRelyingParty returns nil if the host is an IP address, for which WebAuthn does not work.
+// newRelyingParty returns nil if the host cannot be a WebAuthn relying party id. That holds for an IP address, and for
+// a name of one label other than localhost.
 func newRelyingParty(cfg *Config, host string) (*relyingParty, error) {
-	if net.ParseIP(host) != nil {
+	if net.ParseIP(host) != nil || host != "localhost" && !strings.Contains(host, ".") {
 		return nil, nil
 	}
 	library, err := webauthn.New(&webauthn.Config{RPID: host, RPDisplayName: cfg.name(),

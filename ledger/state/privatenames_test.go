@@ -147,5 +147,6 @@ func TestChallengeOnlyMark(t *testing.T) {
 	zone := extension(2, string(profile.EncodeZone("cn")))
 	x.wantResult(reason.DeviceSerialNotAllowed, x.request("op-one", "ACME-1", "new", with(mark)), serviceOne)
 	x.wantResult(reason.ExtensionNotAllowed, x.request("op-one", "", "server", with(mark, zone)), serviceOne)
-	x.wantResult(reason.ExtensionForm, x.request("op-one", "", "server", with(extension(3, "\x01\x01\x00"))), serviceOne)
+	notNull := extension(3, "\x01\x01\x00")
+	x.wantResult(reason.ExtensionForm, x.request("op-one", "", "server", with(notNull)), serviceOne)
 }

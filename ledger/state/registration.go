@@ -115,7 +115,7 @@ func (r *registry) namespace(id ledger.OrgID, n *ledger.Namespace) *reason.Error
 		return nil
 	case ledger.NamespaceDNS:
 		if slices.Contains(profile.PrivateSuffixes(), n.Value) {
-			return reason.New(reason.NamespaceReserved, "every operator may use %q; register a domain below it", n.Value)
+			return reason.New(reason.NamespaceReserved, "anybody may use %q; register a domain below it", n.Value)
 		}
 		for _, s := range reservedSuffixes {
 			if ledger.Overlap(n.Type, n.Value, s) {

@@ -45,6 +45,11 @@ type shownPublication struct {
 	Evidence string    `json:"evidence,omitempty"` // "line-key", or "chain" for a CA
 	Foreign  bool      `json:"foreign,omitempty"`  // the vendor of the device took no part
 
+	// The names of an operator certificate; see verify.Names.
+	EndorsedNames []string `json:"endorsed_names,omitempty"`
+	PrivateNames  []string `json:"private_names,omitempty"`
+	ChallengeOnly bool     `json:"challenge_only,omitempty"`
+
 	OwnerName string `json:"-"` // replaces Owner in text; empty if the command works offline
 }
 
@@ -168,6 +173,16 @@ func ShowPublished(p *verify.Published) *shownPublication {
 	return out
 }
 
+// ShowVerified is like ShowPublished, and adds the names of an operator certificate, whose DER the caller supplies.
+func ShowVerified(p *verify.Published, der []byte) *shownPublication {
+	out := ShowPublished(p)
+	if p.Profile == ledger.OperatorProfile {
+		names, _ := p.Names(der) // verify.Verdict reports a certificate that cannot be read.
+		out.EndorsedNames, out.PrivateNames, out.ChallengeOnly = names.Endorsed, names.Private, names.ChallengeOnly
+	}
+	return out
+}
+
 // Print prints the publication, one fact per line.
 func (p *shownPublication) Print(w io.Writer) {
 	fmt.Fprintf(w, "log index  %d of %d\n", p.LogIndex, p.Size)
@@ -187,6 +202,16 @@ func (p *shownPublication) Print(w io.Writer) {
 	}
 	if p.Foreign {
 		fmt.Fprintf(w, "foreign    %s\n", VendorAbsent)
+	}
+	if len(p.EndorsedNames) > 0 {
+		fmt.Fprintf(w, "names      %s\n", strings.Join(p.EndorsedNames, " "))
+	}
+	if len(p.PrivateNames) > 0 {
+		fmt.Fprintf(w, "private    %s (not endorsed; any operator can certify them)\n",
+			Printable(strings.Join(p.PrivateNames, " ")))
+	}
+	if p.ChallengeOnly {
+		fmt.Fprintln(w, "mark       challenge-only: the holder has passed ACME challenges, and has shown no credential")
 	}
 }
 

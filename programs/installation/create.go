@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -130,6 +131,9 @@ func (c *CreateConfig) complete() error {
 func (c *CreateConfig) check() error {
 	hostErr := c.Addresses.Check()
 	switch {
+	case slices.Contains(profile.PrivateSuffixes(), c.DNS):
+		return fmt.Errorf("nobody can own %s; give --dns a domain below it, such as corp.%[1]s. Your credentials "+
+			"can still grant every private name", c.DNS)
 	case !profile.ValidDNSName(c.DNS) || !validName(c.DNS) || len(c.DNS) > maxDomain:
 		return fmt.Errorf("--dns %q is not a domain of at most %d characters, such as corp.example", c.DNS, maxDomain)
 	case hostErr != nil:

@@ -45,6 +45,7 @@ func TestCreateRefuses(t *testing.T) {
 		`--dns "*.corp.example"`:   func(c *config) { c.DNS = "*.corp.example" },
 		`--dns "10.0.0.1"`:         func(c *config) { c.DNS = "10.0.0.1" },
 		"at most 100":              func(c *config) { c.DNS = strings.Repeat("a.", 50) + "example" },
+		"such as corp.internal":    func(c *config) { c.DNS = "internal" },
 		"reserved for mobile":      func(c *config) { c.DNS = "a.3gppnetwork.org" },
 		`--host "ca.example:8443"`: func(c *config) { c.Host = "ca.example:8443" },
 		`--host "0.0.0.0"`:         func(c *config) { c.Host = "0.0.0.0" },

@@ -1,7 +1,7 @@
 // Verifies offline that a certificate is published on a Quorate ledger, and is good. The package follows
 // docs/reference/formats/README.md. It does not follow changes of membership. A post-quantum trust policy needs the
 // optional package @noble/post-quantum.
-import { verdict } from "./verify.mjs";
+import { check } from "./verify.mjs";
 
 const INDETERMINATE = ["stale", "from-the-future", "status-not-checked", "index-not-covered", "policy-expired"];
 
@@ -18,7 +18,7 @@ export class Refused extends Error {
 }
 
 /**
- * Returns only if the certificate is published, good and within its dates. It is synchronous.
+ * Returns the certificate's names if it is published, good and within its dates. It is synchronous.
  *
  * @param {Uint8Array} certificate One certificate in DER or PEM.
  * @param {object} proofs
@@ -27,16 +27,23 @@ export class Refused extends Error {
  * @param {?Uint8Array} proofs.status A status proof or a snapshot.
  * @param {number} [proofs.maxAge] How old the status may be, in seconds.
  * @param {number} [proofs.now] Replaces the clock, in seconds since 1970.
+ * @param {string} [proofs.host] A DNS name or an IP address that the certificate must be for.
+ * @param {string} [proofs.operator] With host: the id of the organisation that must have published the certificate, in
+ *   hex. A private name or an address matches only together with it.
+ * @returns {import("./names.mjs").Names}
  * @throws {Refused}
  */
-export function verify(certificate, { policy, receipt, status, maxAge = 86400, now = currentTime(), ...unknown }) {
+export function verify(certificate, proofs) {
+  const { policy, receipt, status, maxAge = 86400, now = currentTime(), host, operator, ...unknown } = proofs;
   if (Object.keys(unknown).length > 0) throw new TypeError(`unknown option ${Object.keys(unknown)[0]}`);
   if (!Number.isInteger(now) || !Number.isInteger(maxAge)) {
     throw new TypeError("now and maxAge must be whole numbers of seconds");
   }
-  const result = verdict(Buffer.from(policy), Buffer.from(receipt), status ? Buffer.from(status) : null,
-    der(Buffer.from(certificate)), now, maxAge, false);
+  if (operator !== undefined && host === undefined) throw new TypeError("operator needs host");
+  const { result, names } = check(Buffer.from(policy), Buffer.from(receipt), status ? Buffer.from(status) : null,
+    der(Buffer.from(certificate)), now, maxAge, false, host, operator);
   if (result !== "good") throw new Refused(result);
+  return names;
 }
 
 const currentTime = () => Math.floor(Date.now() / 1000);

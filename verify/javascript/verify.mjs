@@ -3,6 +3,8 @@
 import crypto from "node:crypto";
 import zlib from "node:zlib";
 
+import { Names } from "./names.mjs";
+
 const { ml_dsa44 } = await import("@noble/post-quantum/ml-dsa.js").catch(() => ({}));
 
 class Refused extends Error {}
@@ -387,9 +389,10 @@ function targetOf(effects, scope) {
   }
 }
 
-// verdict returns "good", "published" or the slug of the first failed check. It takes the contents of the files, the
-// certificate in DER, and times in seconds. statusFile is null if there is no status proof.
-export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publishedOnly) {
+// check returns a result, which is "good", "published" or the slug of the first failed check. With "good", it also
+// returns the certificate's names. It takes the contents of the files, the certificate in DER, and times in seconds.
+// statusFile is null if there is no status proof. host and operator are optional, and are passed to Names.match.
+export function check(policyFile, receipt, statusFile, cert, now, maxAge, publishedOnly, host, operator) {
   try {
     const policy = parsePolicy(policyFile, now);
     need(cert.length >= 1 && cert.length <= 10240, "bad-certificate-file");
@@ -397,7 +400,7 @@ export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publ
     const op = decode(p.entry, OPERATION, "not-a-publication")[2];
     const publication = decode(op.get(3), PUBLISH, "not-a-publication", 40960)[1];
     need(publication.get(2)?.equals(cert), "wrong-certificate");
-    if (publishedOnly) return "published";
+    if (publishedOnly) return { result: "published" };
     need(statusFile !== null, "status-not-checked");
     const { bits, time, log, epoch, revocations } = (text(statusFile.subarray(0, 17)) === "quorate/snapshot/" ? snapshot : status)(policy, statusFile, p.index);
     need(!(epoch.get(10) ?? []).some(([later, kept, at]) => (p.log < later || p.time < at) && p.index >= kept), "receipt-mismatch");
@@ -415,9 +418,11 @@ export function verdict(policyFile, receipt, statusFile, cert, now, maxAge, publ
     });
     need(now >= from, "not-yet-valid");
     need(now <= until, "validity-ended");
-    return "good";
+    const names = otherwise("bad-certificate-file", () => new Names(cert, op.get(4)));
+    need(host === undefined || names.match(host, operator), "peer-name");
+    return { result: "good", names };
   } catch (e) {
-    if (e instanceof Refused) return e.message;
+    if (e instanceof Refused) return { result: e.message };
     throw e;
   }
 }

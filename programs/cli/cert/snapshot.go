@@ -203,7 +203,7 @@ func (b *snapshotChecker) check(t *cli.Tally, it client.Item, receipt string, no
 	if err != nil {
 		return t.Verdict(j, err)
 	}
-	j.Published = cli.ShowPublished(pub)
+	j.Published = cli.ShowVerified(pub, it.DER)
 	st, err := b.snapshot.VerifiedStatus(pub.LogIndex)
 	if err != nil {
 		return t.Verdict(j, err)

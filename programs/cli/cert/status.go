@@ -223,7 +223,8 @@ func (q *statusQuery) one(ctx context.Context, name string, save saved) error {
 		return err
 	}
 	no := verify.Verdict(p.Found.Published, st.VerifiedStatus, der, q.now(), q.maxAge)
-	j.Published, j.Status = cli.ShowPublished(p.Found.Published), cli.ShowStatus(p.Found.Published, st.VerifiedStatus)
+	j.Published = cli.ShowVerified(p.Found.Published, der)
+	j.Status = cli.ShowStatus(p.Found.Published, st.VerifiedStatus)
 	out := cli.TextOut(q.out, q.json)
 	if owner := p.Found.Effects.Owner; owner != nil && !q.json {
 		// If the lookup fails, the id is printed.
@@ -370,7 +371,7 @@ func (q *statusQuery) report(
 ) error {
 	j := cli.ResultOf(it, q.c.Trust())
 	if p.Found != nil {
-		j.Published = cli.ShowPublished(p.Found.Published)
+		j.Published = cli.ShowVerified(p.Found.Published, it.DER)
 		if unanswered != nil {
 			return t.Verdict(j, unanswered)
 		}

@@ -58,7 +58,7 @@ With --json the command prints one object on one line (see docs/guides/gateway/s
 				return withMemberSetHint(err)
 			}
 			j := cli.ResultOf(client.Item{Name: a[0], DER: der}, p)
-			j.Published = cli.ShowPublished(pub)
+			j.Published = cli.ShowVerified(pub, der)
 			j.Published.OwnerName = owner
 			j.Published.Print(out)
 			var verified *verify.VerifiedStatus

@@ -206,6 +206,8 @@ func (r *result) notes() (lines []string) {
 	}
 	if _, err := netip.ParseAddr(c.Host); err == nil {
 		add("Login needs a DNS name, because browsers allow no passkeys at an IP address.")
+	} else if c.Host != "localhost" && !strings.Contains(c.Host, ".") {
+		add("Login needs a host with a domain, because there are no passkeys at a name such as %s.", c.Host)
 	} else {
 		add("To sign in, a browser must trust the root certificate.")
 	}

@@ -13,8 +13,9 @@ import re
 import time
 
 from . import core
+from .names import Names
 
-__all__ = ["Refused", "verify"]
+__all__ = ["Names", "Refused", "verify"]
 
 _INDETERMINATE = ("stale", "from-the-future", "status-not-checked", "index-not-covered", "policy-expired")
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/\s]+(?:=\s*){0,2})-----END CERTIFICATE-----")
@@ -34,19 +35,29 @@ class Refused(Exception):
 
 
 def verify(certificate: bytes, *, policy: bytes, receipt: bytes, status: bytes | None, max_age: int = 86400,
-           now: int | None = None) -> None:
-    """Returns only if the certificate is published, good and within its dates. Otherwise it raises Refused.
+           now: int | None = None, host: str | None = None, operator: str | None = None) -> Names:
+    """Returns the certificate's Names if it is published, good and within its dates. Otherwise it raises Refused.
 
     certificate is one certificate in DER or PEM. policy is the trust policy, the only trusted input. receipt is the
     content of a .tlog-proof file. status is a status proof or a snapshot, which may be max_age seconds old. now
     replaces the clock, in seconds since 1970.
+
+    With host, the certificate must be for that DNS name or IP address. A private name or an address matches only
+    together with operator, which is the id of the organisation that must have published the certificate, in hex.
     """
     now = int(time.time()) if now is None else now
     if type(now) is not int or type(max_age) is not int:
         raise TypeError("now and max_age must be whole numbers of seconds")
-    result = core.verdict(policy, receipt, status, _der(certificate), now, max_age, False)
+    if operator is not None and host is None:
+        raise TypeError("operator needs host")
+    der = _der(certificate)
+    result = core.verdict(policy, receipt, status, der, now, max_age, False, host, operator)
     if result != "good":
         raise Refused(result)
+    try:
+        return core.names_in(receipt, der)
+    except core.Refused as refused:
+        raise Refused(str(refused)) from None
 
 
 def _der(certificate):

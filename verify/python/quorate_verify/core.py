@@ -8,7 +8,7 @@ import base64, calendar, contextlib, hashlib, re, time, zlib
 from cryptography import exceptions
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-from . import dates, mldsa
+from . import dates, mldsa, names
 
 sha256 = lambda *parts: hashlib.sha256(b"".join(parts)).digest()
 b64, unb64 = lambda data: base64.b64encode(data).decode(), base64.b64decode
@@ -318,7 +318,14 @@ def snapshot(policy, file, log_index, bad="bad-snapshot-file"):
     return bits, when, [], epoch, number
 
 
-def verdict(policy, receipt_file, status_file, cert, now, max_age, published_only):
+def names_in(receipt_file, cert):
+    """Returns the Names of a certificate. The caller must have verified the receipt."""
+    x = decode(parse_proof(receipt_file)[0], RECEIPT, "bad-extra")
+    with otherwise("bad-certificate-file"):
+        return names.names_of(cert, decode(x[2] + cert + x[3], OPERATION, "not-a-publication")[2][4])
+
+
+def verdict(policy, receipt_file, status_file, cert, now, max_age, published_only, host=None, operator=None):
     """Returns "good", "published" or the slug of the first failed check. Times are in seconds."""
     try:
         policy = parse_policy(policy, now)
@@ -343,6 +350,7 @@ def verdict(policy, receipt_file, status_file, cert, now, max_age, published_onl
         with otherwise("bad-certificate-file"): not_before, not_after = dates.validity(cert)
         need(now >= not_before, "not-yet-valid")  # check
         need(now <= not_after, "validity-ended")  # check
+        need(host is None or names_in(receipt_file, cert).match(host, operator), "peer-name")  # check
         return "good"
     except Refused as refused:
         return str(refused)
