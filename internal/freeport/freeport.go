@@ -1,49 +1,60 @@
 // Package freeport finds free TCP ports for test servers that cannot listen on port 0.
 //
 // The usual method is to listen on port 0 and close the listener. The kernel can then give that port to an outgoing
-// connection before the server binds it. This package avoids the race by choosing ports below the ephemeral range.
+// connection before the server binds it. This package avoids the race by choosing ports below the ephemeral range. On
+// Linux it also claims each port for a while, so that no other caller gets it while its server starts or restarts.
 package freeport
 
 import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
+	"time"
 )
 
 // The ephemeral range starts at 32768 on Linux (net.ipv4.ip_local_port_range) and at 49152 on other systems.
 const lowest, end = 10000, 32768
 
+// claimTime is how long a port stays claimed, unless the process ends first.
+const claimTime = 10 * time.Minute
+
 // Find returns n different addresses of the form "127.0.0.1:PORT" that are currently free.
 func Find(n int) (addresses []string, err error) {
-	for tries := 0; len(addresses) < n; tries++ {
-		address := fmt.Sprintf("127.0.0.1:%d", lowest+rand.IntN(end-lowest))
-		l, err := net.Listen("tcp", address)
-		if err != nil && tries < 100*n {
-			continue // the port is in use, possibly by an earlier iteration
-		}
-		if err != nil {
-			return nil, fmt.Errorf("no free port: %w", err)
-		}
-		defer l.Close() // keep the port reserved until all are found
-		addresses = append(addresses, address)
+	first, err := Range(n)
+	for port := first; err == nil && port < first+n; port++ {
+		addresses = append(addresses, fmt.Sprintf("127.0.0.1:%d", port))
 	}
-	return addresses, nil
+	return addresses, err
 }
 
 // Range returns the first of n consecutive ports that are currently free on the loopback interface.
 func Range(n int) (first int, err error) {
 	for range 100 {
-		first = lowest + rand.IntN(end-lowest-n)
-		for port := first; port < first+n; port++ {
-			var l net.Listener
-			if l, err = net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err != nil {
-				break
-			}
-			l.Close()
+		first, err = lowest+rand.IntN(end-lowest-n), nil
+		for port := first; err == nil && port < first+n; port++ {
+			err = claim(port)
 		}
 		if err == nil {
 			return first, nil
 		}
 	}
 	return 0, fmt.Errorf("no %d free ports: %w", n, err)
+}
+
+// claim claims a port, and checks that it is free. The claim is an abstract socket, which has no file and belongs to
+// the same network namespace as the port.
+func claim(port int) error {
+	if runtime.GOOS == "linux" {
+		held, err := net.Listen("unix", fmt.Sprintf("@quorate-port-%d", port))
+		if err != nil {
+			return err
+		}
+		time.AfterFunc(claimTime, func() { held.Close() })
+	}
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+	if err != nil {
+		return err
+	}
+	return l.Close()
 }

@@ -59,7 +59,7 @@ func TestExistingCA(t *testing.T) {
 			t.Setenv("QUORATE_KEY_PASSPHRASE", "")
 			testkit.Check(t, os.Remove(cfg.CAKey))
 			got := namesIn(filepath.Join(created.Dir, installation.OfflineDir))
-			if got != "admin.json admin.key governance.key" {
+			if got != "admin.json admin.key admin.pub governance.key governance.pub" {
 				t.Errorf("offline/ has %s", got)
 			}
 			running, _ := start(t, created.Dir)

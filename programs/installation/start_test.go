@@ -60,7 +60,8 @@ func TestStart(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "moved")
 	testkit.Check(t, os.Rename(created.Dir, dir))
 	offline := filepath.Join(dir, installation.OfflineDir)
-	if got := namesIn(offline); got != "admin.json admin.key governance.key root.crl root.key" {
+	const want = "admin.json admin.key admin.pub governance.key governance.pub root.crl root.key"
+	if got := namesIn(offline); got != want {
 		t.Errorf("offline/ has %s", got)
 	}
 	testkit.Check(t, os.RemoveAll(offline))

@@ -77,7 +77,9 @@ func serve(cmd *cobra.Command, cfg Config, port uint16) (err error) {
 	}
 	defer listener.Close()
 	cfg.Address = listener.Addr().String()
-	s, err := New(cmd.Context(), cfg)
+	ctx, end := context.WithCancel(cmd.Context())
+	defer end()
+	s, err := New(ctx, cfg)
 	if err != nil {
 		return err
 	}
@@ -86,28 +88,31 @@ func serve(cmd *cobra.Command, cfg Config, port uint16) (err error) {
 	if err != nil {
 		return err
 	}
-	server := &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
-		MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelWarn)}
-	defer server.Close()
-	ctx, cancel := context.WithCancelCause(cmd.Context())
-	defer cancel(nil)
-	go func() { cancel(server.Serve(listener)) }()
-
+	d, err := daemon.New(daemon.Settings{}, daemon.Options{Log: cfg.Logger})
+	if err != nil {
+		return err
+	}
+	// A large lot can take long to upload, and a long list to download.
+	patient := func(server *http.Server) { server.ReadTimeout, server.WriteTimeout = time.Hour, time.Hour }
+	if _, err := d.Listen(daemon.Listener{Name: "pages", Open: listener, Private: true, Tune: patient}, s); err != nil {
+		return errors.Join(err, d.Stop())
+	}
 	out := cmd.OutOrStdout()
+	d.Go(func(ctx context.Context) {
+		for daemon.Sleep(ctx, 10*time.Second) {
+			if s.Idle() {
+				fmt.Fprintf(out, "The pages were not used for %.0f minutes, and have ended.\n", IdleLimit.Minutes())
+				end()
+				return
+			}
+		}
+	})
+	d.Start()
 	fmt.Fprintf(out, "If no browser opens, use this link. It works once. Press Ctrl-C to end.\n%s\n", link)
 	if err := openBrowser(file); err != nil {
 		cfg.Logger.Warn("cannot start a browser", "error", err)
 	}
-	for daemon.Sleep(ctx, 10*time.Second) {
-		if s.Idle() {
-			fmt.Fprintf(out, "The pages were not used for %.0f minutes, and have ended.\n", IdleLimit.Minutes())
-			return nil
-		}
-	}
-	if cmd.Context().Err() != nil {
-		return nil
-	}
-	return context.Cause(ctx)
+	return d.Wait(ctx)
 }
 
 // openBrowser opens a file with $BROWSER, or else with the desktop's browser. It does nothing if there is neither.
