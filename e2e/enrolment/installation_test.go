@@ -79,8 +79,11 @@ func (s *shell) serveInstallation() *process {
 }
 
 // guide returns the shell blocks under a heading of the guide for one organisation.
-func guide(t *testing.T, heading string) (blocks []string) {
-	page, err := os.ReadFile("../../docs/guides/start.md")
+func guide(t *testing.T, heading string) []string { return blocksOf(t, "start.md", heading) }
+
+// blocksOf returns the shell blocks under a heading of a page in docs/guides.
+func blocksOf(t *testing.T, name, heading string) (blocks []string) {
+	page, err := os.ReadFile("../../docs/guides/" + name)
 	testkit.Check(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")

@@ -105,7 +105,7 @@ func TestStrangersChallengesDoNotDelayOthers(t *testing.T) {
 	defer close(release)
 	for range slots {
 		order := stranger.order(name)
-		wg.Go(func() { stranger.answer(order, "http-01", object{}) })
+		wg.Go(func() { stranger.answer(order, "tls-alpn-01", object{}) }) // No timeout ends its wait in hang.
 		<-arrived
 	}
 	established.prove(name)
