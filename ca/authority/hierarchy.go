@@ -91,6 +91,10 @@ func NewRenewalCSR(cert *x509.Certificate, key crypto.Signer) ([]byte, error) {
 	if err := checkKeyOf(cert, key.Public()); err != nil {
 		return nil, err
 	}
+	if bytes.Equal(cert.RawSubject, cert.RawIssuer) {
+		return nil, reason.New(reason.CANotUsable, "%q is a root, which cannot be renewed; request a new issuing CA",
+			cert.Subject)
+	}
 	id, _ := asn1.Marshal(cert.SubjectKeyId) // Bytes always encode.
 	return newCSR(&x509.CertificateRequest{
 		RawSubject:      cert.RawSubject,

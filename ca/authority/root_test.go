@@ -12,6 +12,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // outsideRoot returns a root that has no organisation, after a change to its template.
@@ -68,6 +69,9 @@ func TestSuccessorsKeepRestrictions(t *testing.T) {
 	if next.Subject.String() != "CN=Root 2,C=DE" || !slices.Equal(next.PermittedDNSDomains, domains) {
 		t.Errorf("the new root %s permits %q", next.Subject, next.PermittedDNSDomains)
 	}
+	_, err := authority.NewRenewalCSR(old.Certificate, old.Key)
+	wantCode(t, "renewing a root", err, reason.CANotUsable)
+	old.Certificate.RawIssuer = next.RawSubject // It now stands for an issuing CA.
 	csr := testkit.Must(x509.ParseCertificateRequest(testkit.Must(authority.NewRenewalCSR(old.Certificate, old.Key))))
 	renewed := testkit.Must(outsideRoot(func(c *x509.Certificate) { c.Subject.CommonName = "Above" }).
 		SignRequest(csr, now, day))

@@ -52,6 +52,9 @@ type stepCAFigures struct {
 	PeakMiB   float64  `json:"peak_mib"`
 	ACMERatio float64  `json:"acme_ratio"` // Quorate's ACME rate / step-ca's ACME rate
 	CMPRatio  float64  `json:"cmp_ratio"`  // Quorate's CMP rate / step-ca's /1.0/sign rate
+	// The same for the CAs' CPU time for one certificate. They are 0 if step-ca's time is unknown.
+	ACMECPURatio float64 `json:"acme_cpu_ratio"`
+	CMPCPURatio  float64 `json:"cmp_cpu_ratio"`
 }
 
 // An issuance is the result for one protocol of one CA. The CPU times are per certificate.
@@ -80,8 +83,8 @@ func (r *enrollFigures) table(w table) {
 	rate("step-ca: ACME orders, with http-01", s.ACME)
 	rate("step-ca: /1.0/sign", s.Sign)
 	w.row("step-ca: peak memory", "%.0f MiB", s.PeakMiB)
-	w.row("ratio of ACME to step-ca's ACME", "%.2f", s.ACMERatio)
-	w.row("ratio of CMP to step-ca's /1.0/sign", "%.2f", s.CMPRatio)
+	w.row("ratio of ACME to step-ca's ACME", "rate %.2f, CPU time %.2f", s.ACMERatio, s.ACMECPURatio)
+	w.row("ratio of CMP to step-ca's /1.0/sign", "rate %.2f, CPU time %.2f", s.CMPRatio, s.CMPCPURatio)
 }
 
 // A requestFunc obtains one certificate or completes one login. Concurrent calls have different client numbers.
@@ -130,6 +133,9 @@ func (b *serviceBench) enrolments() (_ figures, err error) {
 	if s := r.StepCA; s != nil {
 		s.PeakMiB, s.ACMERatio, s.CMPRatio = step.peakMiB(), r.ACME.PerSecond/s.ACME.PerSecond,
 			r.CMP.PerSecond/s.Sign.PerSecond
+		if s.ACME.ServerMS > 0 && s.Sign.ServerMS > 0 {
+			s.ACMECPURatio, s.CMPCPURatio = r.ACME.ServerMS/s.ACME.ServerMS, r.CMP.ServerMS/s.Sign.ServerMS
+		}
 	}
 	return r, nil
 }
