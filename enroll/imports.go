@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -26,7 +27,8 @@ func (s *Service) Imported() *imported.Store { return s.imported }
 // key, it chooses the one that expires last.
 func (c *CAs) chainOf(issuerKey string) (id ledger.Hash, chain []*x509.Certificate) {
 	for hash, other := range c.Chains {
-		if imported.IssuerKey(other[0]) == issuerKey && (chain == nil || other[0].NotAfter.After(chain[0].NotAfter)) {
+		if imported.IssuerKey(other[0]) == issuerKey && (chain == nil ||
+			cmp.Or(other[0].NotAfter.Compare(chain[0].NotAfter), bytes.Compare(hash[:], id[:])) > 0) {
 			id, chain = hash, other
 		}
 	}
@@ -163,8 +165,8 @@ func namesToRenew(cert *x509.Certificate) Names {
 	if i := slices.Index(names.DNS, common); i > 0 {
 		names.DNS = slices.Insert(slices.Delete(names.DNS, i, i+1), 0, common)
 	}
-	hasNames := slices.ContainsFunc(cert.Extensions, func(e pkix.Extension) bool { return e.Id.String() == oidAltNames })
-	if !hasNames && common != "" {
+	isAltNames := func(e pkix.Extension) bool { return e.Id.String() == oidAltNames }
+	if !slices.ContainsFunc(cert.Extensions, isAltNames) && common != "" {
 		names.add(common)
 	}
 	return names

@@ -116,7 +116,8 @@ func testImportedRenewal(f *fixture) {
 	_, err = f.Authenticate(ctx, f.importOld(expired, credential.ID, ""))
 	f.wantCode("after its expiry", err, reason.ClientExpired)
 	bare := f.signOld("e.old.op-one.example", func(c *x509.Certificate) { c.DNSNames = nil })
-	if got := f.next(f.importOld(bare, credential.ID, "")).DNSNames; !slices.Equal(got, []string{"e.old.op-one.example"}) {
+	got := f.next(f.importOld(bare, credential.ID, "")).DNSNames
+	if !slices.Equal(got, []string{"e.old.op-one.example"}) {
 		t.Errorf("a certificate with only a common name got the names %v", got)
 	}
 

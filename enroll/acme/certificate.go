@@ -137,8 +137,6 @@ func (s *Server) authorizeRevocation(
 	switch {
 	case proven && crlReason != ledger.KeyCompromise: // That would also end the key's certificates for other names.
 		return nil, nil
-	case owner == "": // The issuer knows the account of an imported certificate.
-		return &enroll.Client{Account: r.account.id}, nil
 	case proven:
 		return nil, refuse(reason.RevocationReasonRefused,
 			"only the certificate's key or its own account can report keyCompromise")

@@ -156,8 +156,8 @@ func testRepeat(f *fixture) {
 	for _, step := range []struct{ reason, want int }{{4, 4}, {6, 4}, {5, 4}, {1, 1}, {0, 1}} {
 		f.add(one, f.ca.revocation("1", 1, step.reason))
 		for _, r := range testkit.Must(f.Find(f.t.Context(), big.NewInt(1))) {
-			if first := r.Issuer == IssuerKey(f.ca.cert); first != (r.Revocation != nil) || first && (r.Account != "a" ||
-				*r.Revocation != *f.ca.revocation("1", 3, step.want).Revocation) {
+			first, want := r.Issuer == IssuerKey(f.ca.cert), *f.ca.revocation("1", 3, step.want).Revocation
+			if first != (r.Revocation != nil) || first && (r.Account != "a" || *r.Revocation != want) {
 				f.t.Errorf("after reason %d: got %+v with %+v", step.reason, r, r.Revocation)
 			}
 		}
@@ -389,7 +389,8 @@ func TestReadFiles(t *testing.T) {
 				got += "number "
 			}
 		}
-		if got != test.want && !(strings.Contains(got, filepath.Join("sub", "file")) && strings.Contains(got, test.want)) {
+		refused := strings.Contains(got, filepath.Join("sub", "file")) && strings.Contains(got, test.want)
+		if got != test.want && !refused {
 			t.Errorf("%.40q: got %q, want %q", test.content, got, test.want)
 		}
 	}

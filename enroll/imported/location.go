@@ -3,6 +3,7 @@ package imported
 import (
 	"context"
 	"crypto/x509"
+	"net/http"
 	"net/url"
 	"strings"
 	"time"
@@ -77,6 +78,28 @@ func (s *Store) Locations(ctx context.Context) ([]Location, error) {
 	found, err := store.Collect(ctx, s.reads, (*Location).columns, `SELECT kind, url, issuer FROM imported_urls
 		WHERE not_after > $1 ORDER BY url, kind, issuer LIMIT $2`, s.cfg.Now().UnixMilli(), maxLocations)
 	return found, store.Wrap("reading the imported URLs", err)
+}
+
+// Choose returns the CRL or certificate among the results of Locate that fits a request best. Some CAs tell their
+// issuers apart only by a URL's query or host.
+func Choose(locations []Location, r *http.Request) (best Location, found bool) {
+	bestScore := -1
+	for _, l := range locations {
+		u, score := l.HTTP(), 0
+		if u == nil || l.Kind == KindOCSP {
+			continue
+		}
+		if u.Query().Encode() == r.URL.Query().Encode() {
+			score += 2
+		}
+		if strings.EqualFold(u.Hostname(), (&url.URL{Host: r.Host}).Hostname()) {
+			score++
+		}
+		if score > bestScore {
+			best, bestScore = l, score
+		}
+	}
+	return best, bestScore >= 0
 }
 
 // Locate returns the locations that a request for a path, which is not escaped, may mean. These are the CRLs and

@@ -3,6 +3,7 @@ package imported
 import (
 	"context"
 	"crypto/x509"
+	"database/sql"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -80,8 +81,8 @@ func (f Filter) query(limit int) (from, where string, args []any) {
 		from, index = `imported_terms t CROSS JOIN imported_certificates c`, "t"
 		w.AndIf(`t.term = ? AND c.serial = t.serial AND c.issuer = t.issuer`, Term(f.Name))
 	} else {
-		w.AndIf(`EXISTS (SELECT 1 FROM imported_terms t
-			WHERE t.term = ? AND t.not_after = c.not_after AND t.serial = c.serial AND t.issuer = c.issuer)`, Term(f.Name))
+		w.AndIf(`EXISTS (SELECT 1 FROM imported_terms t WHERE t.term = ?
+			AND t.not_after = c.not_after AND t.serial = c.serial AND t.issuer = c.issuer)`, Term(f.Name))
 	}
 	// Only the most selective condition may use its index, because SQLite has no statistics to choose by.
 	chosen := index == "t"
@@ -115,10 +116,10 @@ func (f Filter) query(limit int) (from, where string, args []any) {
 
 // Validity returns how many of an issuer's certificates are valid, and when the last of all expires in Unix
 // milliseconds, or 0 if all have expired.
-func (s *Store) Validity(ctx context.Context, issuer string) (valid, lastExpiry int64, _ error) {
-	err := s.cfg.DB.QueryRowContext(ctx, `SELECT COUNT(*) - (SELECT COUNT(*) FROM imported_certificates
+func Validity(ctx context.Context, db *sql.DB, issuer string, now time.Time) (valid, lastExpiry int64, _ error) {
+	err := db.QueryRowContext(ctx, `SELECT COUNT(*) - (SELECT COUNT(*) FROM imported_certificates
 		WHERE revoked = 1 AND not_after > $2 AND issuer || '' = $1), COALESCE(MAX(not_after), 0)
 		FROM imported_certificates WHERE issuer = $1 AND not_after > $2`,
-		issuer, s.cfg.Now().UnixMilli()).Scan(&valid, &lastExpiry)
+		issuer, now.UnixMilli()).Scan(&valid, &lastExpiry)
 	return valid, lastExpiry, store.Wrap("counting imported certificates", err)
 }

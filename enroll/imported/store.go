@@ -123,8 +123,8 @@ func (n *CRLNumber) store(t *store.Tx) {
 	if before, ok := parseHex(last); ok && number.Cmp(before) <= 0 {
 		return
 	}
-	t.Change(`INSERT INTO imported_crls (issuer, number) VALUES ($1, $2) ON CONFLICT (issuer) DO UPDATE SET number = $2`,
-		n.Issuer, number.Text(16))
+	t.Change(`INSERT INTO imported_crls (issuer, number) VALUES ($1, $2)
+		ON CONFLICT (issuer) DO UPDATE SET number = $2`, n.Issuer, number.Text(16))
 	changed(t)
 }
 

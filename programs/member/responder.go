@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ocsp"
+	"github.com/quorate-pki/quorate/ocsp/ocsppath"
 )
 
 // OCSPPrefix is the path of the OCSP responder.
@@ -171,10 +172,10 @@ func (r *responder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	channel, below := strings.CutPrefix(path, OCSPPrefix+"/")
 	alias := below && channel == r.from.channel || slices.Contains(r.cfg.ocsp.Paths, path)
 	if req.Method == http.MethodPost && alias {
-		req = withPath(req, OCSPPrefix)
+		req = ocsppath.WithPath(req, OCSPPrefix)
 	} else if req.Method == http.MethodGet && !strings.HasPrefix(req.URL.Path, OCSPPrefix+"/M") {
-		if encoded, ok := requestInPath(req.URL.Path); ok {
-			req = withPath(req, OCSPPrefix+"/"+encoded)
+		if encoded, ok := ocsppath.Find(req.URL.Path); ok {
+			req = ocsppath.WithPath(req, OCSPPrefix+"/"+encoded)
 		}
 	}
 	current.ServeHTTP(w, req)

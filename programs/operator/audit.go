@@ -153,8 +153,9 @@ func guard(keeper *audittrail.Keeper, forAdmins bool, next http.Handler) http.Ha
 }
 
 // guardedEnv returns the Env of the components that use the database. Their routes, listeners and background work stop
-// while it may be an old backup. CRLs and OCSP come from the ledger, and continue.
-func (s *Service) guardedEnv() component.Env {
+// while it may be an old backup. CRLs and OCSP come from the ledger, and continue unless they depend on imports.
+// A request that matches no route may be for the URL of an imported certificate.
+func (s *Service) guardedEnv(ca *issuingCAs) component.Env {
 	env := s.Env
 	env.Host = guardedHost{env.Host, s.Keeper}
 	for _, outer := range []**http.ServeMux{&env.HTTPS, &env.HTTP} {
@@ -162,7 +163,7 @@ func (s *Service) guardedEnv() component.Env {
 		guarded := guard(s.Keeper, false, inner)
 		(*outer).HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 			if _, pattern := inner.Handler(r); pattern == "" {
-				inner.ServeHTTP(w, r)
+				ca.serveImportedURL(w, r, inner.ServeHTTP)
 			} else {
 				guarded.ServeHTTP(w, r)
 			}

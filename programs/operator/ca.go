@@ -27,7 +27,10 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/enroll/imported"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ocsp/ocsppath"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
 	"github.com/quorate-pki/quorate/reason"
@@ -43,6 +46,8 @@ type issuingCAs struct {
 	env        *component.Env
 	listener   *listenerCertificate
 	dial       Dialer
+	keeper     *audittrail.Keeper
+	imported   *imported.Store
 	signatures atomic.Int64
 	byID       sync.Map     // *issuerServices
 	byKey      sync.Map     // *delegation
@@ -51,9 +56,11 @@ type issuingCAs struct {
 
 // issuerServices is what this instance keeps for one issuer.
 type issuerServices struct {
-	revoked   *mirror.Tracker
-	responder atomic.Pointer[x509.Certificate] // see authorised
-	crls      atomic.Pointer[http.Handler]
+	revoked          *mirror.Tracker
+	responder        atomic.Pointer[x509.Certificate] // see authorised
+	listed           *imported.Tracker                // revoked, with the imported revocations
+	shards, complete atomic.Pointer[http.Handler]     // the CRLs
+	imports          atomic.Pointer[imported.Responder]
 }
 
 // A delegation is the state of the nodes' responder certificates from one CA key. A node keeps only one certificate for
@@ -71,7 +78,9 @@ func (c *issuingCAs) delegation(i *issuers.Issuer) *delegation {
 func (c *issuingCAs) services(i *issuers.Issuer) *issuerServices {
 	own, ok := c.byID.Load(i.ID)
 	if !ok {
-		own, _ = c.byID.LoadOrStore(i.ID, &issuerServices{revoked: mirror.NewTrackerOf(c.env.Mirror, i.Chain[0])})
+		revoked := mirror.NewTrackerOf(c.env.Mirror, i.Chain[0])
+		own, _ = c.byID.LoadOrStore(i.ID,
+			&issuerServices{revoked: revoked, listed: c.imported.NewTracker(imported.IssuerKey(i.Chain[0]), revoked)})
 	}
 	return own.(*issuerServices)
 }
@@ -98,7 +107,7 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 	if err != nil {
 		return nil, err
 	}
-	c := &issuingCAs{cfg: cfg, env: &s.Env, listener: listener, dial: s.dial}
+	c := &issuingCAs{cfg: cfg, env: &s.Env, listener: listener, dial: s.dial, keeper: s.Keeper}
 	if c.homeDomain.Store(""); cfg.CA.HomeDomain == "" {
 		s.followHomeDomain(c)
 	}
@@ -261,7 +270,7 @@ func (c *issuingCAs) mountCertificates(_ context.Context, env *component.Env) er
 		case isDER && state.Root(id) != nil:
 			contentType, body = "application/pkix-cert", state.Root(id).Certificate.Raw
 		default:
-			http.NotFound(w, r)
+			c.serveImportedURL(w, r, http.NotFound)
 			return
 		}
 		w.Header().Set("Content-Type", contentType)
@@ -274,16 +283,23 @@ func (c *issuingCAs) mountCertificates(_ context.Context, env *component.Env) er
 
 // mountCRLs serves the CRLs of the issuers and of the roots.
 func (c *issuingCAs) mountCRLs(_ context.Context, env *component.Env) error {
-	lifetime := cmp.Or(time.Duration(c.cfg.CA.CRLLifetime), crl.DefaultLifetime)
+	lifetime := c.crlLifetime()
 	if lifetime < time.Second || lifetime > crl.MaxLifetime {
 		return fmt.Errorf("the CRL lifetime is %v; it must be from 1s to %v", lifetime, crl.MaxLifetime)
 	}
-	env.HTTP.HandleFunc("/crl/{issuer}/{shard}", func(w http.ResponseWriter, r *http.Request) {
-		c.serveShard(w, r, lifetime)
-	})
+	for _, i := range c.State().Issuers {
+		if err := c.services(i).listed.Refresh(); err != nil {
+			return err
+		}
+	}
+	env.HTTP.HandleFunc("/crl/{issuer}/{shard}", c.serveShard)
 	env.HTTP.HandleFunc("GET /crl/{file}", func(w http.ResponseWriter, r *http.Request) {
 		root := c.State().Root(strings.TrimSuffix(r.PathValue("file"), ".crl"))
-		if root == nil || root.CRL == nil {
+		if root == nil {
+			c.serveImportedURL(w, r, http.NotFound)
+			return
+		}
+		if root.CRL == nil {
 			http.NotFound(w, r)
 			return
 		}
@@ -304,27 +320,38 @@ func (c *issuingCAs) mountCRLs(_ context.Context, env *component.Env) error {
 	return nil
 }
 
+func (c *issuingCAs) crlLifetime() time.Duration {
+	return cmp.Or(time.Duration(c.cfg.CA.CRLLifetime), crl.DefaultLifetime)
+}
+
 // serveShard serves one of an issuer's CRLs.
-func (c *issuingCAs) serveShard(w http.ResponseWriter, r *http.Request, lifetime time.Duration) {
+func (c *issuingCAs) serveShard(w http.ResponseWriter, r *http.Request) {
 	state := c.State()
-	i := state.Issuer(r.PathValue("issuer"))
-	if i == nil || !i.Serves(c.env.Now()) || !state.Endorsed(i) {
+	switch i := state.Issuer(r.PathValue("issuer")); {
+	case i == nil:
+		c.serveImportedURL(w, r, http.NotFound)
+	case !i.Serves(c.env.Now()) || !state.Endorsed(i):
 		http.NotFound(w, r)
-		return
+	default:
+		c.serveCRL(w, r, i, r.PathValue("shard") == completeCRL)
 	}
+}
+
+// serveCRL serves an issuer's complete CRL, or else the shard that the request's path names.
+func (c *issuingCAs) serveCRL(w http.ResponseWriter, r *http.Request, i *issuers.Issuer, complete bool) {
 	own := c.services(i)
-	if own.crls.Load() == nil && i.Key != nil {
-		signer, err := crl.NewSigner(crl.SignerConfig{
-			CA:       i.Chain[0],
-			Key:      i.Key,
-			Layout:   crlLayout(c.cfg, i.Chain[0]),
-			Lifetime: lifetime,
-		})
+	cached, layout := &own.shards, crlLayout(c.cfg, i.Chain[0])
+	if complete {
+		cached, layout, r = &own.complete, crl.Layout{}, ocsppath.WithPath(r, "/"+crl.FileName(0))
+	}
+	if cached.Load() == nil && i.Key != nil {
+		signer, err := crl.NewSigner(
+			crl.SignerConfig{CA: i.Chain[0], Key: i.Key, Layout: layout, Lifetime: c.crlLifetime()})
 		if err == nil { // newAuthority and mountCRLs have checked the configuration.
-			own.crls.CompareAndSwap(nil, new(crl.NewHandler(signer, own.revoked, c.env.Logger)))
+			cached.CompareAndSwap(nil, new(crl.NewHandler(signer, crlSource{own.listed, c.restored}, c.env.Logger)))
 		}
 	}
-	if handler := own.crls.Load(); handler != nil {
+	if handler := cached.Load(); handler != nil {
 		(*handler).ServeHTTP(w, r)
 		return
 	}

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/hex"
 	"fmt"
 	"net/url"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/enroll"
@@ -57,11 +59,13 @@ type (
 	// A SerialRequest names one certificate.
 	SerialRequest struct {
 		Serial string `json:"serial"` // in hex
+		// Issuer is the id of the issuing CA. It is needed only if several have imported this serial number.
+		Issuer string `json:"issuer,omitempty"`
 	}
 	// A CertificateRevocation revokes one certificate.
 	CertificateRevocation struct {
-		Serial string `json:"serial"`           // in hex
-		Reason int    `json:"reason,omitempty"` // a CRLReason of RFC 5280 section 5.3.1
+		SerialRequest
+		Reason int `json:"reason,omitempty"` // a CRLReason of RFC 5280 section 5.3.1
 	}
 	// An AccountQuery asks for a page of ACME accounts.
 	AccountQuery struct {
@@ -179,9 +183,12 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 			return enroll.Record{}, err
 		}
 		admin.Target(ctx, "certificate:"+serial.Text(16))
-		found, err := issuer.Search(ctx, enroll.CertificateFilter{Serial: in.Serial}, "", 1)
+		found, err := issuer.Search(ctx, enroll.CertificateFilter{Serial: in.Serial, Issuer: in.Issuer}, "", 2)
 		if err == nil && len(found) == 0 {
 			err = reason.New(reason.CertificateNotIssued, "there is no certificate %x", serial)
+		} else if len(found) > 1 {
+			err = reason.New(reason.BadRequest, "the issuers %s and %s both have a certificate %x; use --issuer-id",
+				found[0].Issuer, found[1].Issuer, serial)
 		}
 		if err != nil {
 			return enroll.Record{}, err
@@ -206,12 +213,13 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 	addCARoute(env, "certificates/revoke", "certificate.revoke", "Revoke a certificate, and wait until that is final.",
 		true,
 		func(ctx context.Context, in CertificateRevocation) (enroll.Record, error) {
-			record, err := show(ctx, SerialRequest{in.Serial})
+			record, err := show(ctx, in.SerialRequest)
 			if err != nil {
 				return record, err
 			}
 			serial, _ := enroll.ParseSerial(record.Serial)
 			record.Status = "revoked"
+			ctx = enroll.WithIssuer(ctx, func(issuer *x509.Certificate) bool { return ca.ID(issuer) == record.Issuer })
 			return record, env.Issuer.Revoke(ctx, nil, serial, in.Reason)
 		})
 }

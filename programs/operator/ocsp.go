@@ -20,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/share"
+	"github.com/quorate-pki/quorate/ocsp/ocsppath"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
 )
@@ -49,7 +50,8 @@ const (
 )
 
 // An ocspRelay passes OCSP requests on to the nodes. Certificates name the relay and not a node, so they outlive
-// changes of membership. The nodes sign the answers, so clients need not trust the relay.
+// changes of membership. The nodes sign the answers, so clients need not trust the relay. Only for imported
+// certificates does the service answer by itself.
 type ocspRelay struct {
 	nodes   []string
 	client  *http.Client
@@ -85,9 +87,17 @@ func (c *issuingCAs) mountOCSP(_ context.Context, env *component.Env) error {
 // reaching other paths of a node.
 func escapeOCSP(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if encoded, ok := strings.CutPrefix(r.URL.Path, ocspPath+"/"); ok {
-			r = r.Clone(r.Context())
-			r.URL.RawPath = ocspPath + "/" + url.PathEscape(encoded)
+		responder := ocspPath
+		encoded, own := strings.CutPrefix(r.URL.Path, ocspPath+"/")
+		last, found := ocsppath.Find(r.URL.Path)
+		if found { // The URL of an imported certificate may have any path.
+			if encoded = last; !own {
+				responder = strings.TrimRight(strings.TrimSuffix(r.URL.Path, last), "/")
+			}
+		}
+		if own || found {
+			r = ocsppath.WithPath(r, responder+"/"+encoded)
+			r.URL.RawPath = (&url.URL{Path: responder}).EscapedPath() + "/" + url.PathEscape(encoded)
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -100,7 +110,11 @@ func (o *ocspRelay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write(xocsp.MalformedRequestErrorResponse)
 		return
 	}
-	answer := o.relay(r, body)
+	q := o.checker.question(r, body)
+	if r.Body = io.NopCloser(bytes.NewReader(body)); o.serveImported(w, r, q) {
+		return
+	}
+	answer := o.relay(r, body, q)
 	for _, name := range []string{"Cache-Control", "Expires", "Last-Modified"} {
 		if value := answer.header.Get(name); value != "" {
 			w.Header().Set(name, value)
@@ -111,14 +125,14 @@ func (o *ocspRelay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // relay returns the first credible answer of a node, or an unconfirmed one that enough members sign for one of them to
 // be honest. If there is none, it returns an error response.
-func (o *ocspRelay) relay(r *http.Request, body []byte) relayed {
+func (o *ocspRelay) relay(r *http.Request, body []byte, q *question) relayed {
 	fallback := relayed{body: xocsp.TryLaterErrorResponse}
 	leave, err := o.slots.Occupy(r.Context(), share.Client(r.RemoteAddr), nil)
 	if err != nil {
 		return fallback
 	}
 	defer leave()
-	q, claims := o.checker.question(r, body), map[string]client.Witnesses{}
+	claims := map[string]client.Witnesses{}
 	for a := range failover.Ask(r.Context(), o.state, 0, func(ctx context.Context, node int) (relayed, error) {
 		return o.ask(r.WithContext(ctx), o.nodes[node], body)
 	}) {

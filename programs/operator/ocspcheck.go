@@ -189,12 +189,8 @@ func (j *ocspChecker) status(
 
 // published reports whether the service knows that a certificate is on the log. The journal knows it before the mirror.
 func (j *ocspChecker) published(ctx context.Context, ca *x509.Certificate, serial *big.Int) (bool, error) {
-	var found []byte
-	err := j.mirror.Read(func(s *mirror.State) (err error) {
-		found, err = s.Get(serialsHook, serialKey(ledger.Sum(ca.RawSubjectPublicKeyInfo), serial))
-		return err
-	})
-	if found != nil {
+	found, err := j.mirrored(ca, serial)
+	if found {
 		return true, nil
 	}
 	issued, missing := j.journal.Certificate(ctx, serial)
@@ -203,6 +199,16 @@ func (j *ocspChecker) published(ctx context.Context, ca *x509.Certificate, seria
 		return false, err
 	}
 	return missing == nil && bytes.Equal(issued.Certificate.AuthorityKeyId, ca.SubjectKeyId), cmp.Or(missing, err)
+}
+
+// mirrored reports whether the mirror has a certificate.
+func (j *ocspChecker) mirrored(ca *x509.Certificate, serial *big.Int) (found bool, _ error) {
+	err := j.mirror.Read(func(s *mirror.State) error {
+		value, err := s.Get(serialsHook, serialKey(ledger.Sum(ca.RawSubjectPublicKeyInfo), serial))
+		found = value != nil
+		return err
+	})
+	return found, err
 }
 
 // serialsHook names the mirror's index of the serial numbers that the operator's CAs have published.

@@ -98,7 +98,7 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if err := s.startIssuer(ca, h.ownHosts(cfg)); err != nil {
 		return err
 	}
-	guarded := s.guardedEnv()
+	guarded := s.guardedEnv(ca)
 	for _, c := range components(ca) {
 		if slices.Contains(cfg.Disabled, c.name) {
 			continue
@@ -114,7 +114,8 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 		s.Needs(c.name, c.needs...)
 	}
 	// These listeners open last, so that no client sees a service with only some of its routes.
-	if err := errors.Join(h.Listen(cfg.HTTPS, s.Env.HTTPS), h.Listen(cfg.HTTP, escapeOCSP(s.Env.HTTP))); err != nil {
+	err = errors.Join(h.Listen(cfg.HTTPS, escapeOCSP(s.Env.HTTPS)), h.Listen(cfg.HTTP, escapeOCSP(s.Env.HTTP)))
+	if err != nil {
 		return err
 	}
 	if _, err = h.certificate.get(); errors.Is(err, errNoSigner) {
@@ -223,6 +224,8 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	env.Credentials = issuer.Credentials()
 	mountCredentials(env, issuer)
 	mountCertificateSearch(env, issuer)
+	ca.imported = issuer.Imported()
+	ca.mountImports()
 	mountVendorRevocations(env, issuer)
 	mountTemplates(env, issuer)
 	mountInventory(env, issuer.Catalog(), issuer.Foreign())

@@ -34,11 +34,18 @@ func Call[Out any](cmd *cobra.Command, path string, in any, prepare func(args []
 }
 
 // List is a cli.AdminCommand that reads all pages of a route that returns an admin.Page. It prints a JSON array, or a
-// table with the cells that row returns.
+// table with the cells that row returns. If the flags of [PageFlags] set a limit, it reads only one page.
 func List[T any](
 	cmd *cobra.Command, path string, in admin.PagedRequest, headers []string, row func(T) []any,
 ) *cobra.Command {
 	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, _ []string) ([]T, error) {
+		if in.Paging().Limit > 0 {
+			page, err := admin.Post[admin.Page[T]](ctx, api, path, in)
+			if page.Next != "" {
+				cli.PrintLine(cmd.ErrOrStderr(), "For the next page, add --after %s", page.Next)
+			}
+			return page.Items, err
+		}
 		all := []T{}
 		for item, err := range admin.Items[T](ctx, api, path, in) {
 			if err != nil {
@@ -48,6 +55,12 @@ func List[T any](
 		}
 		return all, nil
 	}, cli.Rows(headers, row))
+}
+
+// PageFlags adds the flags with which a [List] that can be very long prints one page.
+func PageFlags(cmd *cobra.Command, in *admin.PageRequest) {
+	cmd.Flags().IntVar(&in.Limit, "limit", 0, fmt.Sprintf("print one page of this size, at most %d", admin.MaxPage))
+	cmd.Flags().StringVar(&in.After, "after", "", "position to continue from, as the previous page has printed it")
 }
 
 // FirstArgument returns a function for Call that stores the command's argument.

@@ -15,14 +15,14 @@ import (
 )
 
 func newCertificate() *cobra.Command {
-	return cli.Noun("certificate", "Search and revoke the certificates that the service has issued",
-		newCertificateList(), newCertificateShow(), newCertificateRevoke())
+	return cli.Noun("certificate", "Search, revoke and import the certificates of the service's CAs",
+		newCertificateList(), newCertificateShow(), newCertificateRevoke(), newCertificateImport())
 }
 
 func newCertificateList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [--name NAME] [--device DEVICE] [--status STATUS] [--expires-before TIME]",
-		Short: "List and search issued certificates",
+		Short: "List and search issued and imported certificates",
 		Long: `List the certificates that match all given flags, in the order of their expiry. The status is what the
 service has recorded, and does not show whether a device is suspended. See docs/guides/operator/credentials.md.`,
 		Example: "  quorate authority certificate list --status valid --expires-before 30d",
@@ -41,27 +41,46 @@ service has recorded, and does not show whether a device is suspended. See docs/
 		"latest expiry, as a date, an RFC 3339 time, or a time from now such as 30d")
 	cli.TimeFlag(cmd, &in.ExpiresAfter, "expires-after",
 		"earliest expiry, as a date, an RFC 3339 time, or a time from now such as 30d")
+	admincmd.PageFlags(cmd, &in.PageRequest)
 	return admincmd.List(cmd, "/admin/certificates/list", &in, []string{
 		"SERIAL", "STATUS", "EXPIRES", "TEMPLATE", "NAMES", "DEVICE", "CREDENTIAL",
 	},
 		func(r enroll.Record) []any {
 			return []any{
-				r.Serial, r.Status, timeText(r.NotAfter), r.Template, abridge(r.Names), r.DeviceSerial, r.Credential,
+				r.Serial, r.Status, timeText(r.NotAfter), origin(r), abridge(r.Names), r.DeviceSerial, r.Credential,
 			}
 		})
 }
 
+// origin returns a certificate's template, or says that it is imported.
+func origin(r enroll.Record) string {
+	if r.Imported {
+		return "(imported)"
+	}
+	return r.Template
+}
+
+func issuerIDFlag(cmd *cobra.Command, in *operator.SerialRequest) {
+	cmd.Flags().StringVar(&in.Issuer, "issuer-id", "",
+		"id of the issuing CA, if several have an imported certificate with this serial number")
+}
+
 func newCertificateShow() *cobra.Command {
-	cmd := &cobra.Command{Use: "show SERIAL", Short: "Show an issued certificate, also in PEM",
+	cmd := &cobra.Command{Use: "show SERIAL", Short: "Show a certificate, also in PEM",
 		Example: `  quorate authority certificate show "$SERIAL"`, Args: cobra.ExactArgs(1)}
 	var in operator.SerialRequest
+	issuerIDFlag(cmd, &in)
 	return admincmd.Call(cmd, "/admin/certificates/show", &in, admincmd.FirstArgument(&in.Serial),
 		func(w io.Writer, r enroll.Record) error {
+			logIndex := fmt.Sprint(r.LogIndex)
+			if r.Imported {
+				logIndex = ""
+			}
 			admincmd.PrintFields(w, "serial", r.Serial, "status", r.Status, "names", strings.Join(r.Names, " "),
-				"template", r.Template,
+				"template", origin(r), "issuer", r.Issuer,
 				"valid from", timeText(r.NotBefore), "expires", timeText(r.NotAfter), "device", r.DeviceSerial,
 				"device id", r.Device,
-				"credential", r.Credential, "account", r.Account, "log index", fmt.Sprint(r.LogIndex))
+				"credential", r.Credential, "account", r.Account, "log index", logIndex)
 			_, err := io.WriteString(w, r.PEM)
 			return err
 		})
@@ -70,7 +89,7 @@ func newCertificateShow() *cobra.Command {
 func newCertificateRevoke() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke SERIAL [--reason REASON]",
-		Short: "Revoke an issued certificate",
+		Short: "Revoke an issued or imported certificate",
 		Long: `Revoke a certificate, and wait until the ledger has made that final. Its device or ACME account can
 still get a new one.`,
 		Example: `  quorate authority certificate revoke "$SERIAL" --reason keyCompromise`,
@@ -80,6 +99,7 @@ still get a new one.`,
 		"RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, "+
 			"privilegeWithdrawn")
 	var in operator.CertificateRevocation
+	issuerIDFlag(cmd, &in.SerialRequest)
 	cli.Irreversible(cmd, "This revokes the certificate ARGS permanently.")
 	return admincmd.Call(cmd, "/admin/certificates/revoke", &in, func(args []string) error {
 		code, err := input.Named("reason", *why, input.RevocationReasons)

@@ -107,7 +107,7 @@ func (a *approving) with(
 
 // writeOffer writes operations to the --offer file. With --json, the totals follow the offer as a second object.
 func writeOffer(s *signing.Session, r *report, bodies [][]byte, owner ledger.OrgID) error {
-	if r.progress.stop(); len(bodies) == 0 {
+	if r.progress.Stop(); len(bodies) == 0 {
 		return emptyError("the offer")
 	}
 	return s.WriteOffer(bodies, ledger.EachAlone, owner)
@@ -140,7 +140,7 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 	if err != nil {
 		return err
 	}
-	r.progress.stop()
+	r.progress.Stop()
 	r.summary.Rework, r.summary.Contents = v, fmt.Sprintf("%x", v.Approval.Root)
 	fmt.Fprintf(r.out,
 		"batch %s  contents %s\nreplaces the keys of %s; other organisations hold %d, and %d lose their activation\n",

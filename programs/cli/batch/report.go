@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/progress"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -32,8 +33,8 @@ type report struct {
 	summary  summary
 	success  string // the result of an item that is not refused, such as "published"
 	file     *output
-	rows     *csv.Writer // nil without a file
-	progress *progress   // nil before start
+	rows     *csv.Writer   // nil without a file
+	progress *progress.Bar // nil before start
 	counts   map[reason.Code]int
 	refused  int
 }
@@ -78,7 +79,7 @@ func reportCommand(cmd *cobra.Command, run func(r *report, args []string) error)
 		if r.progress == nil {
 			return r.result, err
 		}
-		if r.progress.stop(); r.file != nil {
+		if r.progress.Stop(); r.file != nil {
 			defer r.file.discard()
 		}
 		if err == signing.Offered {
@@ -106,7 +107,7 @@ func (r *report) start(success string, total int) (err error) {
 		// buffered; finish reports errors
 		_ = r.rows.Write([]string{"serial", "result", "code", "reason", "message", "log_index"})
 	}
-	r.progress = newProgress(r.cmd.ErrOrStderr(), total)
+	r.progress = progress.New(r.cmd.ErrOrStderr(), total)
 	return nil
 }
 
@@ -132,7 +133,7 @@ func (r *report) add(res batch.Result) error {
 	if !res.Code.OK() {
 		result = "refused"
 		if r.refused++; r.rows == nil || r.refused <= maxShown {
-			r.progress.interrupt(func() {
+			r.progress.Interrupt(func() {
 				cli.PrintLine(r.out, "refused  %s  %s (%d): %s", res.Serial, slug, res.Code, message)
 			})
 			if cli.WantsJSON(r.cmd) {
@@ -141,7 +142,7 @@ func (r *report) add(res batch.Result) error {
 			}
 		}
 	}
-	r.progress.step()
+	r.progress.Add(1)
 	if r.rows == nil {
 		return nil
 	}
@@ -163,14 +164,14 @@ func (r *report) finish(err error) (*cli.Summary, error) {
 		}
 	}
 	s := &r.summary
-	s.Result, s.Items, s.Refused = r.success, r.progress.done, r.refused
+	s.Result, s.Items, s.Refused = r.success, r.progress.Done(), r.refused
 	s.Succeeded, s.AlreadyPublished = r.counts[reason.Accepted], r.counts[reason.AlreadyPublished]
 	line := fmt.Sprintf("%s: %d %s", cli.Count(s.Items, "item"), s.Succeeded, r.success)
 	if s.AlreadyPublished > 0 {
 		line += fmt.Sprintf(", %d already published outside this batch", s.AlreadyPublished)
 	}
 	totals := cli.Summarise(s, "%s, %d refused, in %s (%.0f/s)",
-		line, r.refused, time.Since(r.progress.begun).Round(time.Millisecond), r.progress.rate())
+		line, r.refused, r.progress.Elapsed().Round(time.Millisecond), r.progress.Rate())
 	for _, code := range slices.Sorted(maps.Keys(r.counts)) {
 		if !code.OK() {
 			totals.Add("%8d  %s (%d)", r.counts[code], code, code)

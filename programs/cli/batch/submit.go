@@ -121,9 +121,9 @@ func (s *submitting) run(r *report, f *batch.File) error {
 		short, err = submitter.Submit(r.cmd.Context(), f, s.receipts, r.add)
 	}
 	if err != nil {
-		if r.progress.stop(); !s.dryRun && r.progress.done > 0 {
+		if r.progress.Stop(); !s.dryRun && r.progress.Done() > 0 {
 			fmt.Fprintf(r.out, "stopped after %d of %d items; run the same command again to continue\n",
-				r.progress.done, f.Len())
+				r.progress.Done(), f.Len())
 		}
 		return err
 	}

@@ -102,7 +102,7 @@ func (t *transferring) run(f *batch.File, only batch.Selection, s *signing.Sessi
 	if err := commit(file); err != nil {
 		return err
 	}
-	if r.progress.stop(); cli.WantsJSON(r.cmd) {
+	if r.progress.Stop(); cli.WantsJSON(r.cmd) {
 		r.summary.File, r.summary.To = t.Offer, t.to
 		r.summary.Expires, r.summary.Missing = terms.Expires.UTC(), hexIDs(without(terms.Signers, s.Keys))
 		return nil

@@ -30,7 +30,7 @@ type crlCommand struct {
 	cli.Remote
 	key, out, state  string
 	layout           crl.Layout
-	der              bool
+	der, force       bool
 	lifetime, maxAge time.Duration
 }
 
@@ -44,7 +44,10 @@ that are revoked or suspended. Run the command from a timer, well within --valid
 entries that are new since the last run.
 
 The CRL covers all of the CA's published certificates. With --base-url, --out is a directory, and the command
-writes one DER file for each shard, 0.crl and so on, each limited to the certificates that name its URL.`,
+writes one DER file for each shard, 0.crl and so on, each limited to the certificates that name its URL.
+
+Certificates that an operator's service has imported are not on the ledger, so this CRL lacks their revocations. The
+command therefore refuses the CA of an operator, unless you give --force. The service has its own complete CRL.`,
 		Example: "  quorate org ca crl --key ca.key --out ca.crl ca.pem",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -58,6 +61,7 @@ writes one DER file for each shard, 0.crl and so on, each limited to the certifi
 	f.IntVar(&c.layout.Shards, "shards", 1, "number of shards; a certificate is in shard (serial number mod shards)")
 	f.DurationVar(&c.lifetime, "valid", crl.DefaultLifetime, "time from thisUpdate to nextUpdate; at most 720h")
 	f.DurationVar(&c.maxAge, "max-age", time.Hour, "how old the ledger's newest cosignatures may be")
+	f.BoolVar(&c.force, "force", false, "write the CRL although a service may have imported revocations of the CA")
 	cli.Require(cmd, "key", "out")
 	return cli.Stream(cmd, func(cmd *cobra.Command, args []string, emit func(*cli.Summary) error) error {
 		return c.run(cmd.Context(), args[0], emit)
@@ -85,10 +89,15 @@ func (c *crlCommand) run(ctx context.Context, file string, emit func(*cli.Summar
 	if err != nil {
 		return err
 	}
-	if _, err := nodes.Registry().EndorsingCA(ctx, ledger.Sum(issuer.Raw)); errors.Is(err, ledger.ErrNotFound) {
+	switch registered, err := nodes.Registry().EndorsingCA(ctx, ledger.Sum(issuer.Raw)); {
+	case errors.Is(err, ledger.ErrNotFound):
 		return reason.New(reason.CANotUsable, "%s is not registered; run quorate org ca register first", file)
-	} else if err != nil {
+	case err != nil:
 		return err
+	case registered.Organisation.Roles&ledger.RoleOperator != 0 && !c.force:
+		return reason.New(reason.CANotUsable, "%s belongs to an operator, and this CRL would lack the revocations of "+
+			"certificates that its service has imported; fetch %s/all.crl from the service, or use --force if the CA "+
+			"has no imports", file, ca.CRLPath(issuer))
 	}
 	state, err := c.readState(ctx, nodes, issuer)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/enroll/imported"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -90,6 +91,13 @@ func (s *Set) describe(ctx context.Context, state *State, i *Issuer) (IssuerInfo
 		FROM enroll_requests WHERE issuer = $1 AND refusal = 0 AND not_after > $2`,
 		fmt.Sprintf("%x", [32]byte(ledger.Sum(i.Chain[0].Raw))), s.cfg.Now().UnixMilli()).Scan(&info.Valid,
 		&info.lastExpiry)
+	// The service finds imported certificates by their issuer's key, so a renewed issuer passes them on.
+	renewed := slices.ContainsFunc(state.Issuers, func(o *Issuer) bool { return !o.retired && o.Outlives(i) })
+	if err == nil && !renewed {
+		var valid, lastExpiry int64
+		valid, lastExpiry, err = imported.Validity(ctx, s.cfg.DB, imported.IssuerKey(i.Chain[0]), s.cfg.Now())
+		info.Valid, info.lastExpiry = info.Valid+valid, max(info.lastExpiry, lastExpiry)
+	}
 	if err == nil && i.current(state.at) {
 		info.MissingOn, err = s.withoutKey(ctx, i.ID)
 	}

@@ -1,4 +1,5 @@
-package batch
+// Package progress shows how far a command has got with many items.
+package progress
 
 import (
 	"fmt"
@@ -17,9 +18,9 @@ const (
 	lineInterval = 2 * time.Second
 )
 
-// progress draws a bar on a terminal, and prints plain lines elsewhere. It runs on a timer, because results arrive in
+// A Bar draws a bar on a terminal, and prints plain lines elsewhere. It runs on a timer, because results arrive in
 // bursts.
-type progress struct {
+type Bar struct {
 	w     io.Writer
 	bar   *progressbar.ProgressBar // nil if w is not a terminal
 	total int                      // 0 if not known
@@ -31,8 +32,9 @@ type progress struct {
 	stopped bool
 }
 
-func newProgress(w io.Writer, total int) *progress {
-	p, interval := &progress{w: w, total: total, begun: time.Now()}, lineInterval
+// New starts to show progress. A total of 0 means that the number of items is not known.
+func New(w io.Writer, total int) *Bar {
+	p, interval := &Bar{w: w, total: total, begun: time.Now()}, lineInterval
 	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		if interval = barInterval; total == 0 {
 			total = -1 // a spinner
@@ -56,31 +58,38 @@ func newProgress(w io.Writer, total int) *progress {
 	return p
 }
 
-func (p *progress) rate() float64 { return float64(p.done) / time.Since(p.begun).Seconds() }
+// Done returns the number of items so far. Only the goroutine that calls Add may call it.
+func (p *Bar) Done() int { return p.done }
 
-// step counts one item.
-func (p *progress) step() {
+// Elapsed returns the time since New.
+func (p *Bar) Elapsed() time.Duration { return time.Since(p.begun) }
+
+// Rate returns the items per second. Only the goroutine that calls Add may call it.
+func (p *Bar) Rate() float64 { return float64(p.done) / time.Since(p.begun).Seconds() }
+
+// Add counts items.
+func (p *Bar) Add(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.done++
+	p.done += n
 }
 
-func (p *progress) show() {
+func (p *Bar) show() {
 	switch {
 	case p.bar != nil:
 		_ = p.bar.Set(p.done) // a bar that cannot be drawn does not stop the work
 	case p.done == 0:
 	case p.total == 0:
-		fmt.Fprintf(p.w, "%d items, %.0f/s\n", p.done, p.rate())
+		fmt.Fprintf(p.w, "%d items, %.0f/s\n", p.done, p.Rate())
 	default:
-		left := time.Duration(float64(p.total-p.done) / p.rate() * float64(time.Second))
+		left := time.Duration(float64(p.total-p.done) / p.Rate() * float64(time.Second))
 		fmt.Fprintf(p.w, "%d of %d items (%d%%), %.0f/s, %s left\n",
-			p.done, p.total, 100*p.done/p.total, p.rate(), left.Round(time.Second))
+			p.done, p.total, 100*p.done/p.total, p.Rate(), left.Round(time.Second))
 	}
 }
 
-// interrupt removes the bar while do runs.
-func (p *progress) interrupt(do func()) {
+// Interrupt removes the bar while do runs.
+func (p *Bar) Interrupt(do func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.bar != nil && !p.stopped {
@@ -89,9 +98,9 @@ func (p *progress) interrupt(do func()) {
 	do()
 }
 
-// stop removes the bar for good. It may be called more than once.
-func (p *progress) stop() {
-	p.interrupt(func() {
+// Stop removes the bar for good. It may be called more than once.
+func (p *Bar) Stop() {
+	p.Interrupt(func() {
 		p.stopped = true
 		p.timer.Stop()
 	})

@@ -1,0 +1,48 @@
+package enroll
+
+import (
+	"crypto/x509"
+	"math/big"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/daemon/store/storetest"
+	"github.com/quorate-pki/quorate/enroll/imported"
+	"github.com/quorate-pki/quorate/internal/testkit"
+)
+
+// A page costs the same at any size if the database enters an index at the cursor and sorts nothing.
+func TestSearchUsesIndexes(t *testing.T) {
+	db := storetest.SQLite(t)
+	for _, f := range []CertificateFilter{
+		{}, {Status: "valid"}, {Status: "expired"}, {Status: "revoked"}, {Template: "server"}, {Issuer: "i"},
+		{Credential: "c", Template: "server"}, {Account: "a", Issuer: "i"},
+	} {
+		query, args := testkit.Must(f.search("4102444800000/ab/", time.Now())).query(100)
+		plan := strings.Join(testkit.Must(store.Collect(t.Context(), db, func(step *string) []any {
+			return []any{new(int), new(int), new(int), step}
+		}, `EXPLAIN QUERY PLAN `+query, args...)), "; ")
+		if !strings.Contains(plan, "(not_after,serial)>") || strings.Contains(plan, "TEMP B-TREE") {
+			t.Errorf("%+v: %s", f, plan)
+		}
+	}
+}
+
+func TestImportedSerialIsNotUsedAgain(t *testing.T) {
+	issuer := &x509.Certificate{RawSubjectPublicKeyInfo: []byte("key")}
+	s := &Service{imported: imported.New(imported.Config{
+		DB:     storetest.SQLite(t),
+		Chains: func() [][]*x509.Certificate { return [][]*x509.Certificate{{issuer}} },
+	})}
+	testkit.Must(s.imported.Advance(t.Context(), imported.Part{Finish: true, Items: []imported.Item{
+		{Revocation: &imported.Revocation{Issuer: imported.IssuerKey(issuer), Serial: "7", Time: time.Now()}},
+	}}))
+	for serial, free := range map[int64]bool{7: false, 8: true} {
+		err := s.checkSerialUnused(t.Context(), issuer, &x509.Certificate{SerialNumber: big.NewInt(serial)})
+		if (err == nil) != free {
+			t.Errorf("serial number %d: got %v", serial, err)
+		}
+	}
+}

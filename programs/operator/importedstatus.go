@@ -1,0 +1,150 @@
+package operator
+
+import (
+	"context"
+	"math/big"
+	"net/http"
+	"slices"
+
+	xocsp "golang.org/x/crypto/ocsp"
+
+	"github.com/quorate-pki/quorate/ca/crl"
+	"github.com/quorate-pki/quorate/enroll/imported"
+	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/ocsp"
+	"github.com/quorate-pki/quorate/ocsp/ocsppath"
+	"github.com/quorate-pki/quorate/programs/operator/issuers"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// This file serves the status of the certificates from before the move to Quorate.
+
+// completeCRL is the file name of the CRL that has all of an issuer's revocations, and no issuing distribution point.
+// A client refuses a shard for a certificate that does not name that shard.
+const completeCRL = "all.crl"
+
+// serveImportedURL answers a request at a URL that an imported certificate has, and passes any other to notFound. Only
+// a request that none of the service's own routes serves gets here, so an import cannot shadow those.
+func (c *issuingCAs) serveImportedURL(w http.ResponseWriter, r *http.Request, notFound http.HandlerFunc) {
+	if reached, ok := r.Context().Value(reachedKey{}).(*bool); ok {
+		*reached = true
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), relayTimeout)
+	locations, err := c.imported.Locate(ctx, r.URL.Path)
+	if cancel(); err != nil {
+		problem.Write(w, reason.New(reason.LedgerUnavailable, "the database does not answer"))
+		return
+	}
+	locations = slices.DeleteFunc(locations, func(l imported.Location) bool {
+		return slices.Contains(c.cfg.Disabled, componentOf(l.Kind)) || c.issuerOf(l.Issuer) == nil
+	})
+	if slices.ContainsFunc(locations, func(l imported.Location) bool { return l.Kind == imported.KindOCSP }) {
+		if moved := ocsppath.Move(r, ocspPath); moved != nil {
+			escapeOCSP(c.env.HTTP).ServeHTTP(w, moved)
+			return
+		}
+	}
+	var i *issuers.Issuer
+	l, found := imported.Choose(locations, r)
+	if found && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+		i = c.issuerOf(l.Issuer)
+	}
+	switch {
+	case i == nil:
+		notFound(w, r)
+	case l.Kind == imported.KindCRL:
+		c.serveCRL(w, r, i, true)
+	default:
+		w.Header().Set("Content-Type", "application/pkix-cert")
+		_, _ = w.Write(i.Chain[0].Raw) // The client may be gone.
+	}
+}
+
+// restored reports whether the database is an old backup that no admin has accepted. It may lack revocations then.
+func (c *issuingCAs) restored() bool {
+	code, _ := reason.CodeOf(c.keeper.Err())
+	return code == reason.DatabaseRestored
+}
+
+// A crlSource is the crl.Source of one issuer.
+type crlSource struct {
+	*imported.Tracker
+	restored func() bool
+}
+
+// State returns no state while a restore may have undone imported revocations.
+func (s crlSource) State() (*crl.State, error) {
+	state, err := s.Tracker.State()
+	if state != nil && state.Imported != nil && s.restored() {
+		return nil, err
+	}
+	return state, err
+}
+
+// serveImported answers an OCSP request that asks about an imported certificate, and reports whether it has. It uses
+// the database only for serial numbers that the mirror does not have.
+func (o *ocspRelay) serveImported(w http.ResponseWriter, r *http.Request, q *question) bool {
+	c, unpublished := o.checker.cas, false
+	if q == nil || len(q.ids) > ocsp.DefaultMaxRequests || !c.State().Endorsed(q.issuer) {
+		return false
+	}
+	serials := make([]*big.Int, len(q.ids))
+	for n, id := range q.ids {
+		published, _ := o.checker.mirrored(q.issuer.Chain[0], id.Serial) // After a failure, the database decides.
+		serials[n], unpublished = id.Serial, unpublished || !published
+	}
+	if !unpublished {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), relayTimeout)
+	defer cancel()
+	handler, err := o.importedResponder(q.issuer).Handler(ctx, serials)
+	switch {
+	case handler == nil && err == nil:
+		return false
+	case err != nil || c.restored(): // The nodes would call an imported certificate unknown.
+		_, _ = w.Write(xocsp.TryLaterErrorResponse)
+	case r.Method == http.MethodPost:
+		handler.ServeHTTP(w, ocsppath.WithPath(r.WithContext(ctx), ocspPath))
+	default:
+		handler.ServeHTTP(w, r.WithContext(ctx))
+	}
+	return true
+}
+
+// importedResponder returns the responder for an issuer's imported certificates.
+func (o *ocspRelay) importedResponder(i *issuers.Issuer) *imported.Responder {
+	c := o.checker.cas
+	own := c.services(i)
+	if responder := own.imports.Load(); responder != nil {
+		return responder
+	}
+	responder := c.imported.NewResponder(imported.ResponderConfig{
+		CA:     i.Chain[0],
+		Key:    i.Key,
+		Prefix: ocspPath,
+		AsOf:   o.env.Mirror.AsOf,
+		Status: func(serial *big.Int) (ocsp.CertStatus, error) {
+			return o.checker.mirroredStatus(i, serial)
+		},
+		Logger: o.env.Logger,
+	})
+	if i.Key != nil { // Otherwise a later request may find the key.
+		own.imports.CompareAndSwap(nil, responder)
+	}
+	return responder
+}
+
+// mirroredStatus returns what the service knows about a certificate on the ledger.
+func (j *ocspChecker) mirroredStatus(i *issuers.Issuer, serial *big.Int) (ocsp.CertStatus, error) {
+	state, err := j.cas.services(i).revoked.State()
+	if state == nil {
+		return ocsp.CertStatus{}, reason.New(reason.CRLNotReady, "%v", err)
+	}
+	if n := slices.IndexFunc(state.Entries, func(e crl.Entry) bool { return e.Serial.Cmp(serial) == 0 }); n >= 0 {
+		return imported.RevokedStatus(state.Entries[n].Since, state.Entries[n].Reason), nil
+	}
+	published, err := j.mirrored(i.Chain[0], serial)
+	return ocsp.CertStatus{Known: published, State: ocsp.Good}, err
+}
