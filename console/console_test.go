@@ -157,6 +157,7 @@ func TestPages(t *testing.T) {
 		Document:   document,
 		Signatures: []ledger.MemberSignature{consent},
 	}, 0)
+	digest := testkit.Must(w.Client.Governance().Proposal(t.Context(), registration)).Row().Digest
 	for _, c := range []struct {
 		path   string
 		status int
@@ -186,6 +187,11 @@ func TestPages(t *testing.T) {
 		{"/namespaces", 200, "ACME- serial acme-cells active"},
 		{"/cas", 200, `op-one active [^#]* 1 \d{4}-`},
 		{"/proposals", 200, "Rename again in effect"},
+		{"/proposals", 200, fmt.Sprintf(`Admit new-cells quorate gov approve --signer KEY --digest %s %d open`,
+			digest, registration)},
+		{fmt.Sprint("/proposals/", registration), 200,
+			fmt.Sprintf(`approves it with quorate gov approve --signer KEY --digest %s %d `, digest, registration)},
+		{fmt.Sprint("/proposals/", s.renamed), 200, `Votes [^-]*-a approve #\d+ Change organisation`},
 		// Before is the name at that time.
 		{fmt.Sprint("/proposals/", s.renamed), 200, `legal name Bolt [^"I]+ Bolt "'>`},
 		{fmt.Sprint("/proposals/", s.upgrade), 200, `version 1 2 .*- +"""Stores a note.""" \+ +"""Saves a note."""`},

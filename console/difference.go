@@ -1,17 +1,12 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 
-	"github.com/rogpeppe/go-internal/diff"
-
 	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/console/index"
-	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -60,9 +55,13 @@ func (r *request) differences(p proposal) {
 		c := change{position, r.read.describeOperation(op)}
 		before := r.read.baseline(c, enacted)
 		if members := wire.ArgsOf[ledger.MemberSetChange](op); members != nil {
-			before.apply(r.read.previousMembers(members))
+			before.Apply(r.read.previousMembers(members))
 		}
-		r.difference(c.Description, before)
+		shown := *c.Description
+		if len(shown.Source) > 0 {
+			before.Text, shown.Text = string(r.read.source(before.Source)), string(r.read.source(shown.Source))
+		}
+		r.Difference(&shown, before)
 		enacted = append(enacted, c)
 	}
 }
@@ -81,33 +80,10 @@ func (r *reader) changesIn(index, position uint64) (changes []change) {
 	return changes
 }
 
-// A recordState is what the operations on one record have set.
-type recordState struct {
-	settings map[string]string // by label
-	keys     []describe.Key
-	text     string
-	source   []ledger.Hash
-}
-
-func (s *recordState) apply(x *describe.Description) {
-	for _, d := range x.Details {
-		if d.Setting {
-			s.settings[d.Label] = d.Value
-		}
-	}
-	if len(x.Keys) > 0 {
-		s.keys = x.Keys
-	}
-	if len(x.Source) > 0 {
-		s.source = x.Source
-	}
-	s.text = x.Text
-}
-
 // baseline returns the state that a record had before a change. It replays the enacted operations of proposals, and
 // those with log entries of their own.
-func (r *reader) baseline(next change, enacted []change) *recordState {
-	state := &recordState{settings: map[string]string{}}
+func (r *reader) baseline(next change, enacted []change) *describe.State {
+	state := new(describe.State)
 	if next.Record == "" {
 		return state
 	}
@@ -119,7 +95,7 @@ func (r *reader) baseline(next change, enacted []change) *recordState {
 	}
 	slices.SortStableFunc(changes, func(a, b change) int { return cmp.Compare(a.position, b.position) })
 	for _, c := range changes {
-		state.apply(c.Description)
+		state.Apply(c.Description)
 	}
 	return state
 }
@@ -134,59 +110,9 @@ func (r *reader) previousMembers(change *ledger.MemberSetChange) *describe.Descr
 	return describe.Args(&ledger.MemberSetChange{Document: previous.Document}, describe.Names{})
 }
 
-// difference adds the section of one operation.
-func (r *request) difference(x *describe.Description, before *recordState) {
-	s := r.Table("", "difference", "Field", "Before", "After")
-	s.Title, s.Empty = r.Summary(x).Text, r.T("This operation changes no field.")
-	for _, d := range x.Details {
-		compare(s, r.T(d.Label), before.settings[d.Label], d.Value)
-	}
-	if len(x.Keys) > 0 {
-		old, updated := keyIDs(before.keys), keyIDs(x.Keys)
-		for name := range old {
-			updated[name] += "" // A removed key gets a row too.
-		}
-		for _, name := range slices.Sorted(maps.Keys(updated)) {
-			compare(s, r.T("%s key", name), old[name], updated[name])
-		}
-	}
-	s.Code = diffLines([]byte(before.text), []byte(x.Text))
-	if len(x.Source) > 0 {
-		s.Code = diffLines(r.read.source(before.source), r.read.source(x.Source))
-	}
-}
-
-// compare adds a row with the old and the new value of a field, if they differ.
-func compare(s *view.Section, label, before, after string) {
-	if before != after {
-		old, updated := view.Mono(before), view.Mono(after)
-		old.Class, updated.Class = old.Class+" removed", updated.Class+" added"
-		s.Row(view.Text(label), old, updated)
-	}
-}
-
-// keyIDs returns the ids of keys by their owner and role.
-func keyIDs(keys []describe.Key) map[string]string {
-	ids := map[string]string{}
-	for _, k := range keys {
-		ids[k.Owner+" "+k.Role] = k.ID
-	}
-	return ids
-}
-
 // source returns a contract's source from the hashes of its parts.
 func (r *reader) source(parts []ledger.Hash) []byte {
 	source, err := record.ReadSource(r.get, parts)
 	r.ok(err)
 	return source
-}
-
-// diffLines returns a unified diff without its file headers.
-func diffLines(before, after []byte) []view.Cell {
-	unified := diff.Diff("before", before, "after", after)
-	out := view.Lines(string(unified[max(0, bytes.Index(unified, []byte("@@"))):]))
-	for i := range out {
-		out[i].Class = map[byte]string{'+': "added", '-': "removed", '@': "hunk"}[(out[i].Text + " ")[0]]
-	}
-	return out
 }

@@ -2,6 +2,7 @@ package console
 
 import (
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -65,10 +66,24 @@ func proposalsPage(r *request) error {
 			r.more(s, "before", strconv.FormatUint(p.entry+1, 10))
 			break
 		}
-		s.Row(view.Text(p.Title).To(r.path.proposal(p.entry)), r.proposalBadge(p), r.approvals(p), r.proposer(p),
-			view.Timestamp(p.Proposed.Time()), r.entryLink(p.entry))
+		title := view.Text(p.Title).To(r.path.proposal(p.entry))
+		title.Command = r.approveCommand(p)
+		s.Row(title, r.proposalBadge(p), r.approvals(p), r.proposer(p), view.Timestamp(p.Proposed.Time()),
+			r.entryLink(p.entry))
 	}
 	return nil
+}
+
+// approveCommand returns the command with which a member approves a proposal, or "" if the proposal is not open.
+func (r *request) approveCommand(p proposal) string {
+	if p.State != ledger.ProposalOpen {
+		return ""
+	}
+	command := "quorate gov approve --signer KEY"
+	if r.read.channel.Name != "main" {
+		command += " --channel " + r.read.channel.Name
+	}
+	return fmt.Sprintf("%s --digest %x %d", command, p.Digest, p.entry)
 }
 
 func (r *request) proposer(p proposal) view.Cell {
@@ -111,6 +126,9 @@ func proposalPage(r *request) error {
 			!slices.ContainsFunc(p.Votes, func(v ledger.MemberVote) bool { return v.Member == m.Number }) {
 			votes.Row(view.Text(m.Name), r.Status("not voted"), view.Cell{})
 		}
+	}
+	if command := r.approveCommand(p); command != "" {
+		r.Copy(votes, "A member approves it with", command)
 	}
 	r.differences(p)
 	return nil

@@ -14,6 +14,8 @@ type Cell struct {
 	Class string
 	Hint  string // shown on hover
 	Note  string // shown after the text
+	// Command is a command line that is shown below the text. One click selects it.
+	Command string
 }
 
 // Clean replaces the characters with which a name could hide or reorder the text around it.

@@ -80,13 +80,16 @@ func SmallestQuorum(members uint64) uint64 { return 2*members/3 + 1 }
 func Resilience(members, quorum uint64) []string {
 	lines := []string{fmt.Sprintf("afterwards  members: %d; quorum: %d; may be down or dishonest without a halt: %d; "+
 		"must collude to forge a receipt: %d", members, quorum, members-quorum, quorum)}
-	if members > 1 && quorum == members {
+	if Fragile(members, quorum) {
 		lines = append(lines,
 			fmt.Sprintf("! any one of the %d members can then stop all writes, including its own removal", members),
 			"! if one is gone for good with its keys, no vote or recovery plan helps, and revocations stop")
 	}
 	return lines
 }
+
+// Fragile reports whether any one of several members can stop all writes.
+func Fragile(members, quorum uint64) bool { return members > 1 && quorum == members }
 
 // HandOutPolicy is the advice after every change of the member set. A verifier with an older trust policy can still be
 // deceived by a quorum of the older set.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -18,28 +19,38 @@ func Pending(s wire.ProposalStatus) bool {
 	return s.State == ledger.ProposalOpen.String() || s.State == ledger.ProposalWaiting.String()
 }
 
-// EachProposal verifies the proposals that a node lists and calls visit for each, newest first. Unless all is set, it
-// skips those that can no longer take effect.
+// Proposals verifies and yields the proposals that a node lists below the log index before, newest first. If before is
+// 0, it starts with the newest. Unless all is set, it skips those that can no longer take effect. An error ends it.
+func Proposals(ctx context.Context, c *client.Client, before uint64, all bool) iter.Seq2[*wire.ProposalPage, error] {
+	return func(yield func(*wire.ProposalPage, error) bool) {
+		for next, more := before, true; more; {
+			page, err := c.Governance().Proposals(ctx, next)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, listed := range page.Proposals {
+				if next = listed.LogIndex; !all && !Pending(listed.Status) {
+					continue
+				}
+				if verified, err := c.Governance().Proposal(ctx, next); !yield(verified, err) || err != nil {
+					return
+				}
+			}
+			more = page.More && len(page.Proposals) > 0
+		}
+	}
+}
+
+// EachProposal calls visit for each of the [Proposals].
 func EachProposal(ctx context.Context, c *client.Client, all bool, visit func(*wire.ProposalPage)) error {
-	for before := uint64(0); ; {
-		page, err := c.Governance().Proposals(ctx, before)
+	for p, err := range Proposals(ctx, c, 0, all) {
 		if err != nil {
 			return err
 		}
-		for _, listed := range page.Proposals {
-			if before = listed.LogIndex; !all && !Pending(listed.Status) {
-				continue
-			}
-			verified, err := c.Governance().Proposal(ctx, listed.LogIndex)
-			if err != nil {
-				return err
-			}
-			visit(verified)
-		}
-		if !page.More || len(page.Proposals) == 0 {
-			return nil
-		}
+		visit(p)
 	}
+	return nil
 }
 
 // A MemberSet is a member set in the output of a command.

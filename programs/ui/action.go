@@ -57,6 +57,9 @@ const (
 	// Output is the file or directory File, which the command creates and the admin downloads. With a label, the admin
 	// chooses whether the command gets the flag, as for a Switch.
 	Output Kind = "output"
+	// Kept is a file of an earlier result, for a form that Done adds. Value is its path, and the command gets a copy as
+	// File. It has no label.
+	Kept Kind = "kept"
 )
 
 // A Field is one flag or positional argument of an action. An empty value omits it.
@@ -144,7 +147,7 @@ func (f *Field) check(values []string) error {
 
 // entered returns the values of a field that are not empty.
 func (f *Field) entered(form map[string][]string) (values []string) {
-	if f.Kind == Output && f.Label == "" {
+	if f.Kind == Kept || f.Kind == Output && f.Label == "" {
 		return []string{"on"}
 	}
 	for _, value := range form[f.Name] {
@@ -174,7 +177,7 @@ func (a *Action) arguments(form map[string][]string, dir string) []string {
 			switch f.Kind {
 			case Upload:
 				value = filepath.Join(dir, fileName(value))
-			case Content, Output:
+			case Content, Output, Kept:
 				value = filepath.Join(dir, f.File)
 			}
 			switch {
@@ -210,7 +213,7 @@ func (a *Action) blame(err error, form map[string][]string) string {
 	for _, about := range []func(Field) bool{
 		func(f Field) bool { return coded && slices.Contains(f.Reasons, code) },
 		func(f Field) bool {
-			return f.Kind != Switch && f.Kind != Output && slices.ContainsFunc(f.entered(form), names)
+			return f.Kind != Switch && f.Kind != Output && f.Kind != Kept && slices.ContainsFunc(f.entered(form), names)
 		},
 		func(f Field) bool { return !f.Positional && names("--"+f.Name) },
 	} {

@@ -148,6 +148,11 @@ func (f *form) receive(r *http.Request, dir string) (map[string][]string, error)
 		if err := field.check(entered); err != nil {
 			return nil, err
 		}
+		if field.Kind == Kept {
+			if err := keep(field.Value, filepath.Join(dir, field.File)); err != nil {
+				return nil, err
+			}
+		}
 		if field.Kind == Content && len(entered) > 0 {
 			text := strings.ReplaceAll(entered[0], "\r\n", "\n") + "\n"
 			if err := save(filepath.Join(dir, field.File), strings.NewReader(text)); err != nil {
@@ -187,6 +192,16 @@ func (f *form) readParts(r *http.Request, dir string) (map[string][]string, erro
 		return nil, fmt.Errorf("receiving the form: %w", err)
 	}
 	return values, nil
+}
+
+// keep copies a file of an earlier result, which the server may have forgotten.
+func keep(from, to string) error {
+	file, err := os.Open(from)
+	if err != nil {
+		return &fieldError{text: "This form is too old. Load the page again."}
+	}
+	defer file.Close()
+	return save(to, file)
 }
 
 // save creates a file that only its owner can read.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/offer"
@@ -72,40 +71,22 @@ func printMemberSetChange(w io.Writer, now *ledger.MemberSet, change *ledger.Mem
 
 // printReplacedSettings prints the current values of the organisation's settings that next would change.
 func (s *session) printReplacedSettings(w io.Writer, next *ledger.OrganisationChange, names describe.Names) error {
-	id := next.Organisation
-	var now record.Org
-	found, err := record.GetterOf(s.cmd.Context(), s.client).Into(record.KindOrg, id[:], &now)
-	if !found || err != nil {
+	old, err := replacedSettings(s.cmd.Context(), s.client, next)
+	if old == nil {
 		return err
 	}
-	old := *next
-	replace(&old.LegalName, now.LegalName)
-	replace(&old.Roles, now.Roles)
-	replace(&old.Profiles, now.Profiles)
-	replace(&old.QuotaDay, now.QuotaDay)
-	replace(&old.QuotaTotal, now.QuotaTotal)
-	replace(&old.AllowanceMiB, now.Allowance()>>20)
-	replace(&old.SM2, now.SM2)
-	replace(&old.LegacyRSA, now.LegacyRSA)
-	replace(&old.State, now.State)
+	admins := old.Admins
 	old.Admins = nil
-	x := describe.Args(&old, names)
-	if len(next.Admins) > 0 {
-		admins := fmt.Sprintf("%d of %d admins", now.AdminM, len(now.AdminKeys))
-		x.Details = append(x.Details, describe.Detail{Label: "signatures", Value: admins})
-		for _, spki := range now.AdminKeys {
-			x.Details = append(x.Details, describe.Detail{Label: "key", Value: fmt.Sprintf("%x", ledger.Sum(spki))})
-		}
+	x := describe.Args(old, names)
+	if len(admins) > 0 {
+		needed := fmt.Sprintf("%d of %d admins", old.AdminM, len(admins))
+		x.Details = append(x.Details, describe.Detail{Label: "signatures", Value: needed})
+	}
+	for _, admin := range admins {
+		x.Details = append(x.Details, describe.Detail{Label: "key", Value: fmt.Sprintf("%x", ledger.Sum(admin.SPKI))})
 	}
 	fmt.Fprintf(w, "- %s\n", x.Line())
 	return nil
-}
-
-// replace gives an optional setting another value, if it is present.
-func replace[T any](setting **T, value T) {
-	if *setting != nil {
-		*setting = &value
-	}
 }
 
 // printConsequences prints the effects of operations that a reader would not see in the operations themselves. If one

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -69,13 +70,16 @@ that an organisation proposed, its admins sign. To stop another's proposal, prop
 		})
 }
 
-// A shownProposal is the result of "quorate gov show".
-type shownProposal struct {
+// A ShownProposal is the result of "quorate gov show".
+type ShownProposal struct {
 	*wire.ProposalPage
 	Operations []*describe.Description `json:"operations"`
 	Keys       []describe.Key          `json:"keys"`
 	Contracts  []contractReview        `json:"contracts,omitempty"`
 	Candidate  *governance.Candidate   `json:"candidate,omitempty"` // if the proposal made the newest admission
+	Notes      []Note                  `json:"notes,omitempty"`
+	// Fragile reports that the proposal leads to a member set in which any one member can stop all writes.
+	Fragile bool `json:"any_member_can_halt,omitempty"`
 }
 
 func newGovShow() *cobra.Command {
@@ -92,7 +96,7 @@ proofs.`,
 		Example: "  quorate gov show --node http://127.0.0.1:8440 --policy q/policy 10",
 		Args:    cobra.ExactArgs(1),
 	}
-	return withSession(cmd, func(s *session, a []string) (*shownProposal, error) {
+	return withSession(cmd, func(s *session, a []string) (*ShownProposal, error) {
 		index, err := parseIndex(a[0])
 		if err != nil {
 			return nil, err
@@ -101,24 +105,34 @@ proofs.`,
 		if err != nil {
 			return nil, err
 		}
-		operations := p.Proposal.Proposal.Operations
-		described, err := s.show(s.out, p)
-		if err == nil && governance.Pending(p.Status) {
-			s.printConsequences(s.out, operations)
-			s.printReadiness(s.out, operations)
-		}
-		shown := &shownProposal{ProposalPage: p, Operations: described, Keys: keysOf(described), Contracts: s.contracts}
-		if err == nil {
-			shown.Candidate, err = s.candidateOf(p)
-		}
-		return shown, err
-	}, func(w io.Writer, p *shownProposal) error {
+		return s.showWithConsequences(p)
+	}, func(w io.Writer, p *ShownProposal) error {
 		_, err := fmt.Fprintf(w, "state     %s%s\n", cli.Status(w, stateName(p.Status)), stateDetail(p.ProposalPage))
 		if p.Candidate != nil {
 			cli.PrintLines(w, p.Candidate.Lines())
 		}
 		return err
 	})
+}
+
+// showWithConsequences prints a proposal and, while it is pending, what it would lead to.
+func (s *session) showWithConsequences(p *wire.ProposalPage) (*ShownProposal, error) {
+	var notes strings.Builder
+	described, err := s.show(io.MultiWriter(s.out, onlyWarnings{&notes}), p)
+	if err != nil {
+		return nil, err
+	}
+	shown := &ShownProposal{ProposalPage: p, Operations: described, Keys: keysOf(described), Contracts: s.contracts}
+	if operations := p.Proposal.Proposal.Operations; governance.Pending(p.Status) {
+		cli.PrintLines(&notes, s.losses)
+		s.printConsequences(io.MultiWriter(s.out, &notes), operations)
+		s.printReadiness(io.MultiWriter(s.out, &notes), operations)
+		_, next := nextMembers(operations)
+		shown.Fragile = next != nil && governance.Fragile(uint64(len(next.Members)), next.Quorum)
+	}
+	shown.Notes = notesOf(notes.String())
+	shown.Candidate, err = s.candidateOf(p)
+	return shown, err
 }
 
 // candidateOf returns the candidate that a proposal has admitted, or nil if it has not made the newest admission.

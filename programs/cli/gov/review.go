@@ -39,7 +39,9 @@ func (s *session) show(w io.Writer, p *wire.ProposalPage) ([]*describe.Descripti
 		fmt.Fprintf(w, "operation %s\n", described[i].Line())
 		signing.PrintKeys(w, labelWidth, described[i].Keys)
 		if governance.Pending(p.Status) {
-			cli.PrintLines(w, holdings.Losses(o.Args()))
+			losses := holdings.Losses(o.Args())
+			cli.PrintLines(w, losses)
+			s.losses = append(s.losses, losses...)
 		}
 		if err := s.printContext(w, o, governance.Pending(p.Status)); err != nil {
 			return nil, err

@@ -195,20 +195,12 @@ func printRefusals(w io.Writer, found []replay.Refusal) error {
 // ruleChange returns a diff from the verified text of the replaced rule to the proposed text. For a new rule, the diff
 // contains the whole text. Print the result with cli.PrintCode.
 func ruleChange(ctx context.Context, c *client.Client, r *ledger.RuleChange) string {
-	before := ""
-	if r.Replaces != nil {
-		history, err := c.Governance().Rules(ctx)
-		if err != nil {
-			return fmt.Sprintf("! cannot show the rule that it replaces: %s\n%s", cli.Printable(err.Error()), r.Text)
-		}
-		for _, h := range history {
-			if ledger.TextHash(h.Text) == *r.Replaces {
-				before = h.Text
-			}
-		}
-		if before == "" {
-			return "! the rule that it replaces was never in effect\n" + r.Text
-		}
+	before, err := replacedRule(ctx, c, r)
+	if err != nil {
+		return fmt.Sprintf("! cannot show the rule that it replaces: %s\n%s", cli.Printable(err.Error()), r.Text)
+	}
+	if before == "" && r.Replaces != nil {
+		return "! the rule that it replaces was never in effect\n" + r.Text
 	}
 	return ruleDiff(before, "proposed", r.Text)
 }

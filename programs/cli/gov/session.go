@@ -40,6 +40,7 @@ type session struct {
 	channel *record.Channel
 
 	contracts []contractReview // what show found in the proposal's contracts
+	losses    []string         // what show found that the proposal would remove
 	confirmed bool             // a page has shown what the session signs next, and the admin has agreed
 }
 

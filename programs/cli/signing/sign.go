@@ -132,7 +132,8 @@ func (f *signFlags) expect(kind string, required, optional []string) error {
 func (f *signFlags) review() io.Writer { return cli.TextOut(f.Cmd.OutOrStdout(), cli.WantsJSON(f.Cmd)) }
 
 func (f *signFlags) confirm(what string) error {
-	return cli.DemandConfirmation(f.Cmd, "You are about to sign this %s. A signature cannot be withdrawn.", what)
+	// Each kind of file has a format of its own, so that a page can translate it.
+	return cli.DemandConfirmation(f.Cmd, "You are about to sign this "+what+". A signature cannot be withdrawn.")
 }
 
 // governanceKey returns the only signer, and the directories in which its member keeps its keys.
@@ -177,11 +178,16 @@ func (f *signFlags) signOffer(path string) (err error) {
 			return err
 		}
 	}
-	if f.submit {
-		_, err = r.Submit()
-		return err
+	if !f.submit {
+		return r.Finish()
 	}
-	return r.Finish()
+	if len(keys) == 0 { // A page asks, because the operations then take effect.
+		if err := cli.ConfirmSignature(f.Cmd, "This submits the offer above to the ledger."); err != nil {
+			return err
+		}
+	}
+	_, err = r.Submit()
+	return err
 }
 
 func (f *signFlags) signCall(path string) (*cli.Summary, error) {

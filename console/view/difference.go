@@ -1,0 +1,60 @@
+package view
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/rogpeppe/go-internal/diff"
+
+	"github.com/quorate-pki/quorate/client/describe"
+)
+
+// Difference appends a section that compares an operation with the earlier state of its record. For a contract, the
+// caller puts the old and the new source into their fields Text.
+func (p *Page) Difference(x *describe.Description, before *describe.State) *Section {
+	s := p.Table("", "difference", "Field", "Before", "After")
+	s.Title, s.Empty = p.Summary(x).Text, p.T("This operation changes no field.")
+	compare := func(label, from, to string) {
+		old, updated := Mono(from), Mono(to)
+		if from != to {
+			old.Class, updated.Class = old.Class+" removed", updated.Class+" added"
+		}
+		if from != to || before.Unverified {
+			s.Row(Text(label), old, updated)
+		}
+	}
+	for _, d := range x.Details {
+		compare(p.T(d.Label), before.Settings[d.Label], d.Value)
+	}
+	if len(x.Keys) > 0 {
+		old, updated := keyIDs(before.Keys), keyIDs(x.Keys)
+		for name := range old {
+			updated[name] += "" // A removed key gets a row too.
+		}
+		for _, name := range slices.Sorted(maps.Keys(updated)) {
+			compare(p.T("%s key", name), old[name], updated[name])
+		}
+	}
+	s.Code = diffLines(before.Text, x.Text)
+	return s
+}
+
+// keyIDs returns the ids of keys by their owner and role.
+func keyIDs(keys []describe.Key) map[string]string {
+	ids := map[string]string{}
+	for _, k := range keys {
+		ids[k.Owner+" "+k.Role] = k.ID
+	}
+	return ids
+}
+
+// diffLines returns a unified diff without its file headers.
+func diffLines(before, after string) []Cell {
+	unified := diff.Diff("before", []byte(before), "after", []byte(after))
+	out := Lines(string(unified[max(0, bytes.Index(unified, []byte("@@"))):]))
+	for i := range out {
+		out[i].Class = map[byte]string{'+': "added", '-': "removed", '@': "hunk"}[(out[i].Text + " ")[0]]
+	}
+	return out
+}
