@@ -51,7 +51,21 @@ func (b *ballot) proposers(p *wire.ProposalPage) []ui.Key {
 
 // awaits reports whether a proposal lacks the vote of a member whose key the admin has.
 func (b *ballot) awaits(p *wire.ProposalPage) bool {
-	return isOpen(p.Status) && len(b.keysOf(func(m ledger.Member) bool { return lastVote(p, m.Number) == nil })) > 0
+	row := p.Row()
+	return isOpen(p.Status) && len(b.keysOf(func(m ledger.Member) bool {
+		return !slices.Contains(row.Approve, m.Number) && !slices.Contains(row.Reject, m.Number)
+	})) > 0
+}
+
+// choosers returns the admin's keys that can give a vote, which the ledger refuses unless it differs from the last.
+// A member that has not voted abstains already.
+func (b *ballot) choosers(p *wire.ProposalPage, verb string) []ui.Key {
+	return b.keysOf(func(m ledger.Member) bool {
+		if v := lastVote(p, m.Number); v != nil {
+			return v.Choice != verb
+		}
+		return verb != ledger.Abstain.String()
+	})
 }
 
 func isOpen(s wire.ProposalStatus) bool { return s.State == ledger.ProposalOpen.String() }
@@ -196,8 +210,8 @@ func showProposal(r *ui.Request) error {
 	if err != nil {
 		return err
 	}
-	if isOpen(p.Status) && len(p.voters()) > 0 {
-		for _, c := range choices {
+	for _, c := range choices {
+		if isOpen(p.Status) && len(p.choosers(p.ProposalPage, c.verb)) > 0 {
 			r.Button(c.label, ui.Link(p.path()+"/"+c.verb, "digest", p.Proposal.Proposal.Digest), c.style)
 		}
 	}

@@ -17,7 +17,7 @@ type choice struct{ verb, label, style, lead string }
 var choices = []choice{
 	{"approve", "Approve", ui.Primary, "You can change your vote until a quorum has approved the proposal."},
 	{"reject", "Reject", "", "You can change your vote until the proposal is decided."},
-	{"abstain", "Abstain", "", "This retracts your earlier vote, if you have given one."},
+	{"abstain", "Abstain", "", "This retracts your vote. You can vote again later."},
 }
 
 // vote offers a vote on the proposal whose digest the previous page has shown. The command refuses any other.
@@ -31,7 +31,7 @@ func vote(r *ui.Request) error {
 		return err
 	}
 	c, digest := choices[i], cmp.Or(r.Params.Get("digest"), p.Proposal.Proposal.Digest)
-	fields := []ui.Field{signerField(p.voters())}
+	fields := []ui.Field{signerField(p.choosers(p.ProposalPage, c.verb))}
 	isRule := func(o wire.Operation) bool { return wire.ArgsOf[ledger.RuleChange](o) != nil }
 	if c.verb == "approve" && slices.ContainsFunc(p.Proposal.Proposal.Operations, isRule) {
 		fields = append(fields, ui.Field{Name: "refuse-all", Kind: ui.Switch, Advanced: true,
