@@ -110,9 +110,11 @@ func TestMemberAlone(t *testing.T) {
 // TestMemberWork has two members. The admin at the browser has the keys of the second.
 func TestMemberWork(t *testing.T) {
 	w := consortium(t, "--members 2 --no-services")
+	w.run(`echo 'export QUORATE_NODE=${QUORATE_NODE%%%%,*}' >> q/env`) // The node that has answered a write has it.
 	d := memberDesk{w.pages("--key-dir q/orgs/ca-b"), w}
 	paths := append(d.voteOnRule(), d.voteOnContract(), d.admit())
 	d.tour(append(paths, "/proposals", "/proposals/application", "/organisations")...)
+	d.approveFromConsole(paths[0])
 	d.replaceAdmin()
 }
 
@@ -205,6 +207,14 @@ func (d memberDesk) admit() string {
 	d.open("/")
 	d.until(`$("main a[href='%s']")?.innerText.includes("partner")`, path)
 	return path
+}
+
+// approveFromConsole runs the command that the public console shows beside the open proposal at a path.
+func (d memberDesk) approveFromConsole(path string) {
+	d.navigate(d.w.run("echo $QUORATE_NODE") + "/console/main/proposals")
+	d.inspect("laptop member console")
+	command := d.text(fmt.Sprintf(`a[href$="%s"] + .command`, path))
+	d.w.run("%s | grep '^voted'", strings.Replace(command, "KEY", "q/orgs/ca-b/governance.key", 1))
 }
 
 // replaceAdmin passes offers between the command line and an admin who has one of the two keys that are needed.

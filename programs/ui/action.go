@@ -26,6 +26,7 @@ type Action struct {
 	Arguments []string
 	Fields    []Field
 	Submit    string // the label of the button, in English
+	Success   string // the heading of the result, in English, if "Done" would mislead
 	// Effect, if not empty, is a question that the admin confirms before the command starts. It is already translated.
 	// A command for which cli.Asks is true asks by itself, after it has printed its review, and needs none. An action
 	// with a key always asks in one of these ways.

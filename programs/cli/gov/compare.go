@@ -69,8 +69,11 @@ func replacedState(ctx context.Context, c *client.Client, args any, names descri
 		x.Text, err = textOf(ctx, c, x)
 	}
 	state.Apply(x)
-	_, verified := args.(*ledger.MemberSetChange)
-	state.Unverified = !verified
+	switch args.(type) {
+	case *ledger.MemberSetChange, *ledger.RuleChange: // The client has verified the set, and the rule has its hash.
+	default:
+		state.Unverified = true
+	}
 	return state, err
 }
 

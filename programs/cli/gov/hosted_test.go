@@ -8,8 +8,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 )
@@ -37,8 +41,8 @@ func TestPageAsksOnceBeforeEachSignature(t *testing.T) {
 		{"org update --needed 1 --of 1 --offer DIR/x.offer" + admin, `expires (?s:.*)signs +admin key 1 of ca-a`,
 			"will require 1 of 1"},
 	} {
-		line := strings.NewReplacer("ORGS", filepath.Join(net.Dir, "orgs"), "DIR", dir, "NEWEST", newest()).Replace(c.line)
-		args := append(strings.Fields(line), "--node", net.Nodes[0], "--policy", net.Policy)
+		names := strings.NewReplacer("ORGS", filepath.Join(net.Dir, "orgs"), "DIR", dir, "NEWEST", newest())
+		args := append(strings.Fields(names.Replace(c.line)), "--node", net.Nodes[0], "--policy", net.Policy)
 		for _, answer := range []bool{false, true} {
 			var out strings.Builder
 			before, asked := state(), 0
@@ -52,8 +56,28 @@ func TestPageAsksOnceBeforeEachSignature(t *testing.T) {
 			}}.Run(t.Context(), tree.New(), args)
 			succeeded := err == nil || err == cli.Exit(cli.ExitYes)
 			if changed := state() != before; asked != 1 || changed != answer || succeeded != answer {
-				t.Fatalf("%s, answer %t: %d questions, changed %t, error %v\n%s", c.line, answer, asked, changed, err, &out)
+				t.Fatalf("%s, answer %t: %d questions, changed %t, error %v\n%s",
+					c.line, answer, asked, changed, err, &out)
 			}
 		}
+	}
+}
+
+func TestPageCountsTheOperationsOfALot(t *testing.T) {
+	t.Parallel()
+	net := devnettest.Start(t, 1)
+	var bodies [][]byte
+	for i := range uint64(103) {
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: i + 1}))
+	}
+	var out strings.Builder
+	cmd := &cobra.Command{RunE: func(cmd *cobra.Command, _ []string) error {
+		return signing.Approve(cmd, net.Client, net.Governors(t), bodies, ledger.EachAlone, signing.Question{})
+	}}
+	host := cli.Host{Out: &out, Err: &out, Ask: func(string, ...any) bool { return true }}
+	testkit.Check(t, host.Run(t.Context(), cmd, []string{}))
+	const want = `(?s)contains 103 operations.*proposal 100\s+and 3 more, such as: withdraw proposal 101\s+signs `
+	if !regexp.MustCompile(want).MatchString(out.String()) {
+		t.Errorf("the review does not match %s:\n%s", want, &out)
 	}
 }

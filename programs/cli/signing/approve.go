@@ -1,6 +1,7 @@
 package signing
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -57,6 +58,7 @@ func approve(
 	r := newReport("", terms, terms.Signers, names)
 	r.ChannelName, r.Operations, r.signing = c.Name(), shown.Describe(names), keyIDs(keys)
 	r.further = countKinds(operations[n:])
+	fmt.Fprintln(cmd.ErrOrStderr()) // The command may have printed a review of its own.
 	r.printReview(cmd.ErrOrStderr())
 	if q.Format == "" {
 		q.Format = "This signs the operations above. A signature cannot be withdrawn."

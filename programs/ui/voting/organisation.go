@@ -129,9 +129,9 @@ func (o *organisation) grants() {
 	o.ShowCommand(s, []string{"org", "list", "--org", o.Name})
 }
 
-func (o *organisation) admins() {
+func (o *organisation) admins() *view.Section {
 	s := o.Table("Admin keys", "", "Name", "Key")
-	s.Note = o.T("%d of these %d keys must sign for the organisation.", o.AdminM, len(o.AdminKeys))
+	s.Note = o.T("Signatures that the organisation needs: %d of %d.", o.AdminM, len(o.AdminKeys))
 	for i, spki := range o.AdminKeys {
 		id, name := ledger.Sum(spki), view.Text(o.T("Admin %d", i+1))
 		if j := slices.IndexFunc(o.Request.Keys, func(k ui.Key) bool { return k.ID == id }); j >= 0 {
@@ -139,6 +139,7 @@ func (o *organisation) admins() {
 		}
 		s.Row(name, view.Mono(fmt.Sprintf("%x", id)))
 	}
+	return s
 }
 
 func changeGrants(o *organisation) error {
@@ -164,7 +165,8 @@ func changeGrants(o *organisation) error {
 	o.Form("Change namespaces or quotas", ui.Action{
 		Command: []string{"org", "update", "--org", o.Name},
 		Fields: append(fields,
-			ui.Field{Name: "quota-day", Label: "Certificates per day", Help: unchanged, Example: fmt.Sprint(o.QuotaDay)},
+			ui.Field{Name: "quota-day", Label: "Certificates per day", Help: unchanged,
+				Example: fmt.Sprint(o.QuotaDay)},
 			ui.Field{Name: "quota-total", Label: "Certificates in total", Help: unchanged,
 				Example: fmt.Sprint(o.QuotaTotal)},
 			signerField(o.voters())),
@@ -198,7 +200,7 @@ func changeAdmins(o *organisation) error {
 	if uint64(len(own)) < o.AdminM {
 		file.Value = "on"
 	}
-	s := o.Form("Change the admins", ui.Action{
+	o.Form("Change the admins", ui.Action{
 		Command: []string{"org", "update", "--org", o.Name},
 		Fields: []ui.Field{
 			{Name: "add", Kind: ui.Upload, Label: "A new admin's consent", Help: "The file from quorate org agree."},
@@ -218,7 +220,6 @@ func changeAdmins(o *organisation) error {
 		},
 		Then: o.back(),
 	})
-	o.Copy(s, "A new admin first runs", "quorate org agree --org "+o.Name+" --out NAME.admin KEY")
-	o.admins()
+	o.Copy(o.admins(), "A new admin first runs", "quorate org agree --org "+o.Name+" --out NAME.admin KEY")
 	return nil
 }

@@ -121,7 +121,8 @@ func tasks(r *ui.Request) (tasks []ui.Task, _ error) {
 			return tasks, err
 		}
 		if len(tasks) == proposalRows {
-			tasks = append(tasks, ui.Task{Link: view.Text(r.T("See all pending proposals")).To("/proposals?show=pending")})
+			more := view.Text(r.T("See all pending proposals")).To("/proposals?show=pending")
+			tasks = append(tasks, ui.Task{Link: more})
 			break
 		}
 		if b.awaits(p) {

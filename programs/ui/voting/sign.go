@@ -14,6 +14,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
+const signed = "The file now has your signature."
+
 // reviewFile shows an uploaded file. Its result offers the next step, whose command shows the file again and asks.
 func reviewFile(r *ui.Request) error {
 	r.Title = r.T("Sign a file")
@@ -23,11 +25,12 @@ func reviewFile(r *ui.Request) error {
 		Command: []string{"sign"},
 		Fields: []ui.Field{{
 			Name: "file", Positional: true, Kind: ui.Upload, Label: "Offer or contract call", Required: true,
-			Help: "Nothing is signed yet.",
+			Help: "You read it first, and sign it in the next step.",
 			Reasons: []reason.Code{reason.Malformed, reason.TooLarge, reason.WrongChannel, reason.Expired,
 				reason.BadSignature, reason.NotAuthenticated, reason.OfferUnsupported},
 		}},
-		Submit: "Review",
+		Submit:  "Review",
+		Success: "The file was read. Nothing is signed yet.",
 		Done: func(r *ui.Request, result *ui.Result) error {
 			return review(r, filepath.Join(result.Dir, result.Values["file"][0]))
 		},
@@ -65,6 +68,7 @@ func reviewCall(r *ui.Request, path, contract string) {
 		Command: []string{"sign", "--contract", contract},
 		Fields:  []ui.Field{keptFile(path), keysField(r.Keys)},
 		Submit:  "Sign",
+		Success: signed,
 	}).Note = r.T("You see the whole call before it is signed.")
 }
 
@@ -104,10 +108,12 @@ func (o *offerPage) operations() {
 	const most = 10
 	all := o.file.Describe(o.names)
 	for i := range all[:min(len(all), most)] {
+		all[i].Keys = nil // The details have them.
 		operation(o.Request, &all[i])
 	}
 	if len(all) > most {
-		o.Add("", "").Note = o.T("The offer has %d more operations. You see all of them before you sign.", len(all)-most)
+		o.Add("", "").Note = o.T("The offer has %d more operations. You see all of them before you sign.",
+			len(all)-most)
 	}
 }
 
@@ -122,6 +128,7 @@ func (o *offerPage) nextStep() {
 			Command: []string{"sign"},
 			Fields:  []ui.Field{keptFile(o.path), keysField(own)},
 			Submit:  "Sign",
+			Success: signed,
 			Done: func(r *ui.Request, result *ui.Result) error {
 				return showProgress(r, filepath.Join(result.Dir, filepath.Base(o.path)))
 			},
@@ -139,6 +146,7 @@ func (o *offerPage) nextStep() {
 			Command: []string{"sign", "--submit"},
 			Fields:  []ui.Field{keptFile(o.path)},
 			Submit:  "Submit",
+			Success: "The ledger has accepted the offer.",
 		}).Note = o.T("All keys have signed. The operations take effect once the offer is submitted.")
 	}
 }

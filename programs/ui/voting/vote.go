@@ -38,7 +38,7 @@ func vote(r *ui.Request) error {
 			Label:   "Approve even if the rule would have refused all recent certificates",
 			Reasons: []reason.Code{reason.RuleRefusesAll}})
 	}
-	r.Lead = r.T(c.lead)
+	r.Lead, r.Badge = r.T(c.lead), view.Cell{} // The result has the new status.
 	r.Form(c.label, ui.Action{
 		Command:   []string{"gov", c.verb, "--digest", digest},
 		Arguments: []string{p.index},
@@ -61,7 +61,10 @@ func withdraw(r *ui.Request) error {
 	if err != nil {
 		return err
 	}
-	r.Lead = r.T("The proposal will not take effect, and its votes will be lost.")
+	r.Lead, r.Badge = r.T("The proposal will not take effect, and its votes will be lost."), view.Cell{}
+	if p.Candidate != nil && p.Candidate.Pending() {
+		r.Lead = view.Clean(r.T("%s will not become a member.", p.Candidate.Name))
+	}
 	r.Form("Withdraw", ui.Action{
 		Command:   []string{"gov", "withdraw"},
 		Arguments: []string{p.index},
