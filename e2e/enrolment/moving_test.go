@@ -236,6 +236,27 @@ func TestMoveFromOpenSSL(t *testing.T) {
 	m.run(`old_status web`, oldGood)
 }
 
+// An old copy of the database lacks a revocation, so the service must not vouch for imported certificates from it.
+func TestImportedStatusAfterRestore(t *testing.T) {
+	m := newMove(t)
+	m.run(opensslCA + `sign web; sign gone; openssl ca -config old/openssl.cnf -revoke gone.pem
+		` + m.exportOpenSSL)
+	running := m.startService()
+	m.run(m.importAll)
+	running.stop()
+	m.run(`mkdir copy; cp corp/state/service.db* copy`)
+	running = m.serveAgain()
+	m.run(`quorate authority certificate revoke $(serial web); old_status web`, oldRevoked)
+	m.eventually(`quorate serve audit verify`, `verified up to`)
+	running.stop()
+	m.run(`rm corp/state/service.db*; cp copy/* corp/state`)
+	m.run(`quorate serve --config corp/quorate.json > log 2>&1 &
+		trap 'kill $!; wait' EXIT
+		until [[ $(curl -s $HTTP/readyz) = *database-restored* ]]; do sleep 0.2; done
+		openssl ocsp -issuer old/ca.pem -cert web.pem -url $HTTP/ocsp || true
+		curl -sS $HTTP/crl/old.crl`, `trylater`, `crl-not-ready`)
+}
+
 // Two CAs that count their serial numbers from zero move into one service.
 func TestMoveTwoIssuers(t *testing.T) {
 	m := newMove(t)

@@ -117,24 +117,28 @@ func (f *fixture) rows(tables ...string) (total int) {
 	return total
 }
 
-func TestStore(t *testing.T) {
-	tests := map[string]func(*fixture){
+func storeTests() map[string]func(*fixture) {
+	return map[string]func(*fixture){
 		"repeat": testRepeat, "refusals": testRefusals, "interruption": testInterruption, "CRL": testCRL,
 		"search": testSearch, "locations": testLocations,
 	}
-	for name, test := range tests {
+}
+
+func TestStore(t *testing.T) {
+	for name, test := range storeTests() {
 		t.Run(name, func(t *testing.T) { test(newFixture(t, storetest.SQLite(t))) })
 	}
-	t.Run("PostgreSQL", func(t *testing.T) {
-		testtier.Slow(t)
-		db := testkit.Must(servicedb.Open(t.Context(), storetest.Postgres(t)))
-		defer db.Close()
-		for name, test := range tests {
-			testkit.Must(db.Exec(`TRUNCATE imports, import_items, imported_certificates, imported_terms,
-				imported_revocations, imported_crls, imported_urls`))
-			t.Run(name, func(t *testing.T) { test(newFixture(t, db)) })
-		}
-	})
+}
+
+func TestStoreInPostgreSQL(t *testing.T) {
+	testtier.Slow(t)
+	db := testkit.Must(servicedb.Open(t.Context(), storetest.Postgres(t)))
+	defer db.Close()
+	for name, test := range storeTests() {
+		testkit.Must(db.Exec(`TRUNCATE imports, import_items, imported_certificates, imported_terms,
+			imported_revocations, imported_crls, imported_urls`))
+		t.Run(name, func(t *testing.T) { test(newFixture(t, db)) })
+	}
 }
 
 func testRepeat(f *fixture) {
