@@ -93,7 +93,8 @@ type Credential struct {
 	Used    int       `json:"used"`
 	Created time.Time `json:"created"`
 	Revoked time.Time `json:"revoked,omitzero"`
-	// DirectoryURL and Warning are set only by the admin API. See [Service.Warning].
+	// ServiceURL, DirectoryURL and Warning are set only by the admin API. See [Service.Warning].
+	ServiceURL   string `json:"serviceUrl,omitempty"` // the service's HTTPS address, without a path
 	DirectoryURL string `json:"directoryUrl,omitempty"`
 	Warning      string `json:"warning,omitempty"`
 
@@ -359,60 +360,6 @@ func (c *Credentials) unrevoked(ctx context.Context, id string) (*Credential, er
 		return nil, reason.New(reason.CredentialRefused, "credential %s is revoked", id)
 	}
 	return credential, err
-}
-
-// A CredentialFilter selects credentials. Its zero value selects all.
-type CredentialFilter struct {
-	// a name, address or NF instance id that the credential lists exactly
-	Name          string    `json:"name,omitempty"`
-	Label         string    `json:"label,omitempty"` // a part of the label; the case of ASCII letters is ignored
-	Template      string    `json:"template,omitempty"`
-	Status        string    `json:"status,omitempty"`
-	ExpiresBefore time.Time `json:"expiresBefore,omitzero"`
-}
-
-// List returns up to limit credentials, oldest first, starting after the one with the id after.
-func (c *Credentials) List(ctx context.Context, f CredentialFilter, after string, limit int) ([]*Credential, error) {
-	where, err := f.where(c.cfg.Now())
-	if err != nil {
-		return nil, err
-	}
-	where.AndIf(`id > ?`, after)
-	return c.query(ctx, where, "id", limit)
-}
-
-// Expiring returns up to limit active credentials that expire within a given time, the earliest first.
-func (c *Credentials) Expiring(ctx context.Context, within time.Duration, limit int) ([]*Credential, error) {
-	now := c.cfg.Now()
-	where, _ := CredentialFilter{Status: CredentialActive, ExpiresBefore: now.Add(within)}.where(now)
-	return c.query(ctx, where, "expires", limit)
-}
-
-func (f CredentialFilter) where(now time.Time) (*store.Where, error) {
-	w := new(store.Where)
-	switch f.Status {
-	case "":
-	case CredentialActive:
-		w.And(`revoked = 0 AND disabled = 0 AND used < uses AND expires > ?`, now.UnixMilli())
-	case CredentialExpired:
-		w.And(`revoked = 0 AND disabled = 0 AND used < uses AND expires <= ?`, now.UnixMilli())
-	case CredentialUsed:
-		w.And(`revoked = 0 AND disabled = 0 AND used >= uses`)
-	case CredentialDisabled:
-		w.And(`revoked = 0 AND disabled = 1`)
-	case CredentialRevoked:
-		w.And(`revoked > 0`)
-	default:
-		return nil, reason.New(reason.BadRequest, "the status %q is not active, used, expired, disabled or revoked",
-			f.Status)
-	}
-	w.AndIf(`id IN (SELECT credential FROM enroll_credential_names WHERE name = ?)`, canonicalName(f.Name))
-	w.AndIf(`REPLACE(LOWER(label), LOWER(?), '') <> LOWER(label)`, f.Label) // Unlike LIKE, this needs no escapes.
-	w.AndIf(`template = ?`, f.Template)
-	if !f.ExpiresBefore.IsZero() {
-		w.And(`expires < ?`, f.ExpiresBefore.UnixMilli())
-	}
-	return w, nil
 }
 
 func (c *Credentials) query(ctx context.Context, where *store.Where, order string, limit int) ([]*Credential, error) {

@@ -4,13 +4,21 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A Filter selects records. An empty field selects all. A text selects the records whose field starts with it.
+// Admins is the value of Filter.Actor that selects the records of all admins.
+const Admins = "admin:"
+
+// A Filter selects records. An empty field selects all. A text that ends with a colon or a full stop selects the
+// records whose field starts with it. Any other text must be the whole field.
+//
+// An index serves a period together with one of these: a whole field, [Admins] or Failed. For other filters, the
+// database may read many records that it does not return.
 type Filter struct {
 	Since  time.Time `json:"since,omitzero"`
 	Until  time.Time `json:"until,omitzero"` // exclusive
@@ -18,6 +26,8 @@ type Filter struct {
 	Action string    `json:"action,omitempty"`
 	Target string    `json:"target,omitempty"`
 	Failed bool      `json:"failed,omitempty"` // only the records whose result is neither OK nor Started
+	// NewestFirst reverses the order.
+	NewestFirst bool `json:"newest_first,omitempty"`
 }
 
 // Cursor returns the text that makes Search or Export continue after a record.
@@ -25,33 +35,49 @@ func (r Record) Cursor() string {
 	return fmt.Sprintf("%d %q %d", r.Time.UnixMilli(), r.Chain, r.Sequence)
 }
 
-// Search returns at most limit records that follow a cursor, oldest first. The empty cursor is the beginning.
+// Search returns at most limit records that follow a cursor, oldest first unless the filter says otherwise. The empty
+// cursor is the beginning.
 func (t *Trail) Search(ctx context.Context, f Filter, cursor string, limit int) ([]Record, error) {
 	at, chain, sequence, err := parseCursor(cursor)
 	if err != nil {
 		return nil, err
 	}
-	if since := f.Since.UnixMilli(); since > at {
-		at, chain, sequence = since, "", 0
-	}
-	where, args := `(time, chain, sequence) > ($1, $2, $3)`, []any{at, chain, sequence}
-	and := func(condition string, arg any) {
-		args = append(args, arg)
-		where += fmt.Sprintf(" AND %s $%d", condition, len(args))
-	}
+	where, first, last := f.fields(), f.Since.UnixMilli(), int64(math.MaxInt64)
 	if !f.Until.IsZero() {
-		and("time <", f.Until.UnixMilli())
+		last = f.Until.UnixMilli() - 1
 	}
+	// The cursor narrows the period, so that the database has only one range to look up.
+	order := `time, chain, sequence`
+	if f.NewestFirst {
+		if order = `time DESC, chain DESC, sequence DESC`; cursor != "" {
+			last = min(last, at)
+			where.And(`time <> ? OR (chain, sequence) < (?, ?)`, at, chain, sequence)
+		}
+	} else if cursor != "" {
+		first = max(first, at)
+		where.And(`time <> ? OR (chain, sequence) > (?, ?)`, at, chain, sequence)
+	}
+	where.And(`time BETWEEN ? AND ?`, first, last)
+	return t.read(ctx, where.String()+` ORDER BY `+order, limit, where.Args...)
+}
+
+// fields returns the conditions other than the period. The literals are those of the schema's partial indexes.
+func (f Filter) fields() *store.Where {
+	where := new(store.Where)
 	for _, field := range [][2]string{{"actor", f.Actor}, {"action", f.Action}, {"target", f.Target}} {
-		if field[1] != "" {
-			and(fmt.Sprintf("substr(%s, 1, %d) =", field[0], len(field[1])), field[1])
+		switch column, text := field[0], field[1]; {
+		case column == "actor" && text == Admins:
+			where.And(`substr(actor, 1, 6) = 'admin:'`)
+		case strings.HasSuffix(text, ":") || strings.HasSuffix(text, "."):
+			where.AndIf(fmt.Sprintf(`substr(%s, 1, %d) = ?`, column, len(text)), text)
+		default:
+			where.AndIf(column+` = ?`, text)
 		}
 	}
 	if f.Failed {
-		and("result <>", OK)
-		and("result <>", Started)
+		where.And(`result <> 'ok' AND result <> 'started'`)
 	}
-	return t.read(ctx, where+` ORDER BY time, chain, sequence`, limit, args...)
+	return where
 }
 
 // Logins returns at most limit of an actor's records with the action person.login, newest first. A nil Trail has none.
@@ -59,7 +85,8 @@ func (t *Trail) Logins(ctx context.Context, actor string, limit int) ([]Record, 
 	if t == nil {
 		return nil, nil
 	}
-	return t.read(ctx, `action = 'person.login' AND actor = $1 ORDER BY time DESC`, limit, actor)
+	// The concatenation keeps the database from choosing the index of actions, which has everybody's logins.
+	return t.read(ctx, `action || '' = 'person.login' AND actor = $1 ORDER BY time DESC`, limit, actor)
 }
 
 // Export is like Search, but returns all records in the order that Verify needs: by chain, and then by sequence.

@@ -91,12 +91,16 @@ func testSearch(t *testing.T, w *world) {
 		Actor: "admin:al", Action: "app.add", Target: "app:1", Result: "bad-app",
 	}))
 	for filter, want := range map[audittrail.Filter]int{
-		{}:                               4,
-		{Actor: "person:"}:               3,
-		{Actor: "person:1"}:              1,
-		{Actor: "%"}:                     0,
-		{Action: "app", Target: "app:1"}: 1,
-		{Failed: true}:                   1,
+		{}:                                4,
+		{Actor: "person:"}:                3,
+		{Actor: "person:1"}:               1,
+		{Actor: "%"}:                      0,
+		{Action: "app.", Target: "app:1"}: 1,
+		{Actor: "admin:a"}:                0,
+		{Actor: audittrail.Admins}:        1,
+		{NewestFirst: true}:               4,
+		{NewestFirst: true, Actor: "person:", Until: start.Add(3 * time.Minute)}: 2,
+		{Failed: true}: 1,
 		{Since: start.Add(2 * time.Minute), Until: start.Add(3 * time.Minute)}: 1,
 	} {
 		found := 0

@@ -70,6 +70,14 @@ type Client struct {
 	Publish      []site.Publication `json:"publish,omitempty"` // what proves the app
 }
 
+// Unpublished returns the files that the app's site still has to serve.
+func (c *Client) Unpublished() []site.Publication {
+	if c.Proof.Problem == "" || c.Exempt && c.Proof.Proved {
+		return nil
+	}
+	return c.Publish
+}
+
 // A clientRecord is a row of oidc_clients.
 type clientRecord struct {
 	Registration

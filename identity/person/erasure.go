@@ -43,7 +43,11 @@ func (s *Service) List(ctx context.Context, f Filter, after string, limit int) (
 		if err := CheckGroups(f.Group); err != nil {
 			return nil, err
 		}
-		where += ` AND did IN (SELECT did FROM person_groups WHERE name = $3 AND did > $1)`
+		members := `SELECT did FROM person_groups WHERE name = $3 AND did > $1`
+		if !f.Erasing { // Without the limit, the database would read the whole group for each page.
+			members += ` ORDER BY did LIMIT $2`
+		}
+		where += ` AND did IN (` + members + `)`
 		args = append(args, f.Group)
 	}
 	return s.summaries(ctx, where+` ORDER BY did LIMIT $2`, args...)

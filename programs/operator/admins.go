@@ -11,9 +11,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/url"
 	"os/user"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/keystore"
@@ -31,6 +33,14 @@ const DefaultAdminAddress = "127.0.0.1:9443"
 
 // StatusPath is the admin route that returns a daemon.Status.
 const StatusPath = "/admin/status"
+
+// FirstStepsPath is the admin route that returns [FirstSteps].
+const FirstStepsPath = "/admin/first-steps"
+
+// FirstSteps says what a new installation has yet to create.
+type FirstSteps struct {
+	Missing []string `json:"missing"` // such as component.FirstCertificate; sorted
+}
 
 // adminsVersionFile is accounts.Config.File, in the service's directory.
 const adminsVersionFile = "admins.version"
@@ -65,6 +75,7 @@ func (s *Service) openAdminAPI(cfg *Config) error {
 		Summary: "Show this instance's readiness, what expires, and the use of its quotas.",
 		Polled:  true,
 	}, func(context.Context, struct{}) (daemon.Status, error) { return s.Status(), nil })
+	s.mountFirstSteps()
 	s.mountSecrets()
 	s.addAuditRoutes()
 
@@ -75,6 +86,28 @@ func (s *Service) openAdminAPI(cfg *Config) error {
 	_, err = s.Listen(daemon.Listener{Name: "admin", Address: cfg.Admin.Listen, Private: true, Probes: true,
 		TLS: &tls.Config{Certificates: []tls.Certificate{cert}}}, guard(s.Keeper, true, env.Admin))
 	return err
+}
+
+func (s *Service) mountFirstSteps() {
+	steps := map[string]func(context.Context) (bool, error){}
+	s.Env.FirstSteps = steps
+	admin.Add(s.Env.Admin, admin.Route{
+		Pattern: "POST " + FirstStepsPath,
+		Role:    admin.AnyRole,
+		Action:  "first-steps.list",
+		Summary: "Say whether the service still lacks its first certificate or its first app.",
+		Polled:  true,
+	}, retryable(func(ctx context.Context, _ struct{}) (FirstSteps, error) {
+		out := FirstSteps{Missing: []string{}}
+		for _, name := range slices.Sorted(maps.Keys(steps)) {
+			if exists, err := steps[name](ctx); err != nil {
+				return out, err
+			} else if !exists {
+				out.Missing = append(out.Missing, name)
+			}
+		}
+		return out, nil
+	}))
 }
 
 func (s *Service) recordAdminEvent(ctx context.Context, e admin.Event) error {

@@ -119,7 +119,7 @@ func (s *Service) addAuditRoutes() {
 	api, trail := s.Env.Admin, s.Env.Trail
 	type page = admin.Page[audittrail.Record]
 	admin.Add(api, admin.Route{Pattern: "POST " + AuditListPath, Role: admin.RoleAudit, Action: "audit.list",
-		Summary: "Search the audit trail, oldest record first."},
+		Summary: "Search the audit trail, in the order of time."},
 		func(ctx context.Context, in AuditSearch) (page, error) {
 			records, err := trail.Search(ctx, in.Filter, in.After, in.Size())
 			return admin.NewPage(in.PageRequest, records, audittrail.Record.Cursor), err

@@ -92,6 +92,9 @@ func describing(
 	ctx context.Context, env *component.Env, issuer *enroll.Service,
 ) func(*enroll.Credential, error) (*enroll.Credential, error) {
 	return func(c *enroll.Credential, err error) (*enroll.Credential, error) {
+		if err == nil {
+			c.ServiceURL = env.URL
+		}
 		if err == nil && c.Directory != "" && c.Status != enroll.CredentialRevoked {
 			c.DirectoryURL, c.Warning = acme.DirectoryURL(env.URL, c.Directory), issuer.Warning(ctx, c)
 		}
@@ -110,10 +113,10 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 			}
 			return describing(ctx, env, issuer)(credential, err)
 		})
-	addCARoute(env, "enrolment/credentials/list", "enrolment-credential.list", "List credentials, oldest first.", false,
+	addCARoute(env, "enrolment/credentials/list", "enrolment-credential.list", "List credentials.", false,
 		func(ctx context.Context, in CredentialQuery) (admin.Page[*enroll.Credential], error) {
 			found, err := c.List(ctx, in.CredentialFilter, in.After, in.Size())
-			return admin.NewPage(in.PageRequest, found, func(c *enroll.Credential) string { return c.ID }), err
+			return admin.NewPage(in.PageRequest, found, (*enroll.Credential).Cursor), err
 		})
 	addCARoute(env, "enrolment/credentials/show", "enrolment-credential.show",
 		"Return a credential without its secret.", false,
@@ -194,6 +197,10 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 			return enroll.Record{}, err
 		}
 		return found[0], nil
+	}
+	env.FirstSteps[component.FirstCertificate] = func(ctx context.Context) (bool, error) {
+		found, err := issuer.Search(ctx, enroll.CertificateFilter{}, "", 1)
+		return len(found) > 0, err
 	}
 	addCARoute(env, "certificates/list", "certificate.list",
 		"Search the issued certificates, in the order of their expiry.", false,

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -83,7 +84,7 @@ func (s *Server) currentAccess() *Access {
 	ctx, cancel := context.WithTimeout(s.ctx, accessTimeout)
 	defer cancel()
 	a := &c.last
-	a.Service, a.Ledger, a.KeyDir = cfg.Service, cfg.Ledger, cfg.KeyDir
+	a.Service, a.Ledger, a.KeyDir = reopened(cmp.Or(a.Service, cfg.Service)), cfg.Ledger, cfg.KeyDir
 	var asking sync.WaitGroup
 	if a.Service != nil {
 		asking.Go(func() {
@@ -101,6 +102,16 @@ func (s *Server) currentAccess() *Access {
 	asking.Wait()
 	c.at = cfg.Now()
 	return new(c.last)
+}
+
+// reopened returns a new client if the admin file has changed, as it does when the admin rotates their token.
+func reopened(service *admin.Client) *admin.Client {
+	if service != nil {
+		if fresh, err := admin.Open(service.Path()); err == nil && fresh.File() != service.File() {
+			return fresh
+		}
+	}
+	return service
 }
 
 // findKeys returns the key files in a directory and in those just below it, with only Path and ID. The directory may

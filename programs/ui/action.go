@@ -32,6 +32,9 @@ type Action struct {
 	// with a key always asks in one of these ways.
 	Effect string
 	Danger bool // the action cannot be undone
+	// Edits says that the fields start with the subject's current values. The command then gets only the flags whose
+	// fields have changed. An emptied field gives an empty value, and an unticked switch gives --NAME=false.
+	Edits bool
 	// Secret says that the result has a secret. The server then forgets the result and each file once it has sent them.
 	Secret bool
 	// Stdout, if not empty, is the name of a file to download, which gets the command's standard output.
@@ -165,14 +168,32 @@ func (f *Field) entered(form map[string][]string) (values []string) {
 	return values
 }
 
+// unchanged reports whether the entered values are the field's initial ones.
+func (f *Field) unchanged(values []string) bool {
+	initial := f.entered(map[string][]string{f.Name: strings.Split(f.Value, "\n")})
+	if f.Kind == Choices { // The browser sends them in the order of the options.
+		slices.Sort(initial)
+		values = slices.Sorted(slices.Values(values))
+	}
+	return slices.Equal(initial, values)
+}
+
 // arguments returns the command line for what the admin has entered. Its files are in dir, which is empty for the line
 // that the page shows. There, a missing value appears as the field's name in capitals.
 func (a *Action) arguments(form map[string][]string, dir string) []string {
 	flags, positional := slices.Clone(a.Command), slices.Clone(a.Arguments)
 	for _, f := range a.Fields {
 		values := f.entered(form)
-		if len(values) == 0 && f.Required {
+		switch {
+		case len(values) == 0 && f.Required:
 			values = []string{strings.ToUpper(f.Name)}
+		case !a.Edits:
+		case f.unchanged(values):
+			continue
+		case len(values) == 0 && f.Kind == Switch:
+			flags = append(flags, "--"+f.Name+"=false")
+		case len(values) == 0:
+			values = []string{""}
 		}
 		for _, value := range values {
 			switch f.Kind {

@@ -177,10 +177,10 @@ func showApp(w io.Writer, app oidc.Client) error {
 	}
 	line("proof", proofOf(app))
 	line("problem", app.Proof.Problem)
-	if app.Proof.Problem == "" || app.Exempt && app.Proof.Proved {
+	if len(app.Unpublished()) == 0 {
 		return nil
 	}
-	for _, p := range app.Publish {
+	for _, p := range app.Unpublished() {
 		fmt.Fprintf(w, "\nPublish this at %s, or add it to the file there:\n", p.URL)
 		if err := cli.PrintJSON(w, p.File); err != nil {
 			return err

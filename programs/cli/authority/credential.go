@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
+	"github.com/quorate-pki/quorate/programs/cli/clientline"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
@@ -301,25 +302,10 @@ func printCredential(w io.Writer, c enroll.Credential) error {
 	}
 	if c.Open && c.Status == enroll.CredentialActive {
 		cli.PrintLines(w, []string{"", "On a host that has one of these names and your root certificate, run:", "",
-			"  " + legoLine(c)})
+			"  " + clientline.For(&c).Lego()})
 	}
 	if c.Warning != "" {
 		cli.PrintLines(w, []string{"", "Warning: " + c.Warning})
 	}
 	return nil
-}
-
-// legoLine returns a command with which a host gets a certificate from an open credential. lego keeps one account for
-// each server and email address, so the address has the credential's id.
-func legoLine(c enroll.Credential) string {
-	solver := "--http"
-	switch {
-	case len(c.Challenges) == 0 || slices.Contains(c.Challenges, "http-01"):
-	case slices.Contains(c.Challenges, "tls-alpn-01"):
-		solver = "--tls"
-	default:
-		solver = "--dns manual"
-	}
-	return fmt.Sprintf("LEGO_CA_CERTIFICATES=root.pem lego --server '%s' --accept-tos --email %s@acme.invalid %s "+
-		"--domains %s run", strings.ReplaceAll(c.DirectoryURL, "'", "%27"), c.ID, solver, c.Policy.ExampleName())
 }

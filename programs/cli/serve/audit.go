@@ -32,9 +32,9 @@ func newAuditList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "Search the audit trail",
-		Long: `List the records of the audit trail, oldest first. --actor, --action and --target match the beginning
-of their field. A time is a date, a time in RFC 3339, or a time from now such as -24h. The command needs the role
-audit.`,
+		Long: `List the records of the audit trail, oldest first. --actor, --action and --target match their whole
+field, or its beginning if they end with ":" or ".". A time is a date, a time in RFC 3339, or a time from now such as
+-24h. The command needs the role audit.`,
 		Example: "  quorate serve audit list --actor admin: --since -24h",
 	}
 	flags := cmd.Flags()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/clientline"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/operator/signin"
 )
@@ -93,13 +94,9 @@ func (r *result) addCommands() {
 		if abs, err := filepath.Abs(root); err == nil { // The client may run in another directory.
 			root = abs
 		}
-		r.Commands["lego"] = fmt.Sprintf("LEGO_CA_CERTIFICATES=%s lego --server %s --accept-tos --email admin@%s "+
-			"--eab --kid %s --hmac %s --http --domains %s run",
-			quote(root), quote(r.ACME), c.DNS, k.ID, k.Secret, k.Name)
-		r.Commands["certbot"] = fmt.Sprintf("REQUESTS_CA_BUNDLE=%s certbot certonly --server %s -n --agree-tos "+
-			"--register-unsafely-without-email --eab-kid %s --eab-hmac-key %s --webroot -w . "+
-			"--config-dir certbot --work-dir certbot --logs-dir certbot -d %s",
-			quote(root), quote(r.ACME), k.ID, k.Secret, k.Name)
+		client := clientline.Enrolment{ID: k.ID, Secret: k.Secret, Name: k.Name, Directory: r.ACME, Root: root,
+			Email: "admin@" + c.DNS}
+		r.Commands["lego"], r.Commands["certbot"] = client.Lego(), client.Certbot()
 		r.Commands["credential"] = "quorate authority credential add --allow NAME." + c.DNS + r.flags(true)
 	}
 	if c.Vendor {
@@ -125,13 +122,7 @@ func (r *result) flags(service bool) string {
 }
 
 // quote returns text as one word of a POSIX shell.
-func quote(text string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.,/:@+"
-	if text != "" && strings.Trim(text, plain) == "" {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
+func quote(text string) string { return clientline.Quote(text) }
 
 func show(w io.Writer, r *result) error {
 	say := func(format string, args ...any) { cli.PrintLine(w, format, args...) }

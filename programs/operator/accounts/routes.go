@@ -87,9 +87,9 @@ func (c Change) apply(a admin.Admin, now time.Time) (admin.Admin, error) {
 	return a, nil
 }
 
-// mayManage fails unless the caller has the role admins and every role of another admin. Otherwise the role admins
+// MayManage fails unless the caller has the role admins and every role of another admin. Otherwise the role admins
 // would lead to all other roles.
-func mayManage(caller, other admin.Admin) error {
+func MayManage(caller, other admin.Admin) error {
 	for _, role := range append([]admin.Role{admin.RoleAdmins}, other.Roles...) {
 		if !caller.Has(role) {
 			return reason.New(reason.AdminRoleMissing, "%s needs the role %s to manage %s",
@@ -150,7 +150,7 @@ func (s *Store) add(ctx context.Context, c Change) (out Credential, err error) {
 		a := account{Admin: added}
 		out = a.newToken()
 		l.Accounts = append(l.Accounts, a)
-		return mayManage(caller, added)
+		return MayManage(caller, added)
 	})
 	return out, err
 }
@@ -175,7 +175,7 @@ func (s *Store) update(ctx context.Context, c Change) (out admin.Admin, err erro
 		old := a.Admin
 		out, err = c.apply(old, s.cfg.Now())
 		a.Admin = out
-		return cmp.Or(err, mayManage(caller, old), mayManage(caller, out))
+		return cmp.Or(err, MayManage(caller, old), MayManage(caller, out))
 	})
 	return out, err
 }
@@ -186,7 +186,7 @@ func (s *Store) rotate(ctx context.Context, r Ref) (out Credential, err error) {
 	admin.Target(ctx, "admin:"+name)
 	err = s.manage(ctx, func(l *list, caller admin.Admin) error {
 		if name != caller.Name && !caller.Has(admin.RoleAdmins) { // The caller must not learn which names exist.
-			return mayManage(caller, admin.Admin{Name: name})
+			return MayManage(caller, admin.Admin{Name: name})
 		}
 		a, err := l.find(name)
 		if err != nil {
@@ -195,7 +195,7 @@ func (s *Store) rotate(ctx context.Context, r Ref) (out Credential, err error) {
 		if out = a.newToken(); name == caller.Name {
 			return nil
 		}
-		return mayManage(caller, a.Admin)
+		return MayManage(caller, a.Admin)
 	})
 	return out, err
 }
@@ -209,7 +209,7 @@ func (s *Store) remove(ctx context.Context, r Ref) (out admin.Admin, err error) 
 		}
 		out = a.Admin
 		l.remove(r.Name)
-		return mayManage(caller, out)
+		return MayManage(caller, out)
 	})
 	return out, err
 }

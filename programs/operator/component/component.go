@@ -69,7 +69,15 @@ type Env struct {
 	// ReplaceKeys has a function for each component that keeps signing keys in DB. After a leak, it replaces the keys
 	// and withdraws the old ones, for all instances.
 	ReplaceKeys map[string]func(context.Context) error
+	// FirstSteps has a function for each thing that an admin creates first, which reports whether one exists.
+	FirstSteps map[string]func(context.Context) (bool, error)
 }
+
+// The keys of [Env.FirstSteps].
+const (
+	FirstCertificate = "certificate"
+	FirstApp         = "app"
+)
 
 // Host has the things that a component can ask the service to do. Call its methods only from a Mount function.
 type Host interface {

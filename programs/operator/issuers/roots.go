@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"slices"
 	"time"
@@ -24,6 +25,7 @@ type RootInfo struct {
 	NotAfter   time.Time `json:"not_after"`
 	CRLExpires time.Time `json:"crl_expires,omitzero"` // the nextUpdate of its CRL
 	Replaces   string    `json:"replaces,omitempty"`   // the id of the root that has certified it
+	PEM        string    `json:"pem"`                  // its certificate
 }
 
 // RootMaterial is what comes from the offline machine, in DER.
@@ -47,6 +49,7 @@ func (s *Set) listRoots(ctx context.Context, in admin.PageRequest) (page admin.P
 			Retired:  r.retired,
 			NotAfter: r.Certificate.NotAfter,
 			Replaces: r.replaces,
+			PEM:      string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: r.Certificate.Raw})),
 		}
 		if r.CRL != nil {
 			info.CRLExpires = r.CRL.NextUpdate

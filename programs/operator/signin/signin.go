@@ -151,6 +151,10 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 		env.Expires(provider.Expiries)
 		env.Quotas(provider.Quotas)
 		env.ReplaceKeys[Name] = provider.ReplaceKeys
+		env.FirstSteps[component.FirstApp] = func(ctx context.Context) (bool, error) {
+			found, err := provider.Apps(ctx, "", 1)
+			return len(found) > 0, err
+		}
 		mountAdmin(env.Admin, provider, subscribers.Service)
 		return env.Listen(s.Endpoint, provider)
 	}

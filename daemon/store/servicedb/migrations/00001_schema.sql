@@ -135,6 +135,7 @@ CREATE TABLE persons (
     was_suspended BIGINT NOT NULL DEFAULT 0  -- before that erasure was scheduled
 );
 CREATE INDEX persons_by_erasure ON persons (erase_at) WHERE erase_at > 0;
+CREATE INDEX persons_erasing ON persons (did) WHERE erase_at > 0;
 
 -- The bodies behind commitments. The ledger says which one is current. A person has several only around a change.
 CREATE TABLE person_records (
@@ -367,6 +368,11 @@ CREATE TABLE audit_records (
     PRIMARY KEY (chain, sequence)
 );
 CREATE INDEX audit_records_time ON audit_records (time, chain, sequence);
+CREATE INDEX audit_records_actor ON audit_records (actor, time);
+CREATE INDEX audit_records_action ON audit_records (action, time);
+CREATE INDEX audit_records_target ON audit_records (target, time);
+CREATE INDEX audit_records_admins ON audit_records (time, chain, sequence) WHERE substr(actor, 1, 6) = 'admin:';
+CREATE INDEX audit_records_failed ON audit_records (time, chain, sequence) WHERE result <> 'ok' AND result <> 'started';
 
 -- The head of each chain. A row outlives its chain's records, so the sum of the sizes never falls.
 CREATE TABLE audit_chains (
@@ -510,7 +516,11 @@ CREATE TABLE enroll_credentials (
     created  BIGINT NOT NULL,
     revoked  BIGINT NOT NULL DEFAULT 0  -- when it was revoked
 );
-CREATE INDEX enroll_credentials_expires ON enroll_credentials (expires);
+-- Each status has an index in the order of its list. The first one covers "active" and "expired".
+CREATE INDEX enroll_credentials_usable ON enroll_credentials (expires, id) WHERE revoked = 0 AND disabled = 0 AND used < uses;
+CREATE INDEX enroll_credentials_used ON enroll_credentials (id) WHERE revoked = 0 AND disabled = 0 AND used >= uses;
+CREATE INDEX enroll_credentials_disabled ON enroll_credentials (id) WHERE revoked = 0 AND disabled = 1;
+CREATE INDEX enroll_credentials_ended ON enroll_credentials (id) WHERE revoked <> 0;
 CREATE INDEX enroll_credentials_revoked ON enroll_credentials (revoked) WHERE revoked > 0;
 CREATE UNIQUE INDEX enroll_credentials_directory ON enroll_credentials (directory) WHERE directory <> '' AND revoked = 0;
 
@@ -528,7 +538,7 @@ CREATE TABLE enroll_credential_names (
     name       TEXT NOT NULL,
     PRIMARY KEY (credential, name)
 );
-CREATE INDEX enroll_credential_name ON enroll_credential_names (name);
+CREATE INDEX enroll_credential_name ON enroll_credential_names (name, credential);
 
 -- The terms by which an admin finds a certificate: its names, and its device's serial number after "device:".
 CREATE TABLE enroll_terms (

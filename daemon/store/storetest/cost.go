@@ -1,0 +1,60 @@
+package storetest
+
+import (
+	"database/sql"
+	"errors"
+	"fmt"
+	"testing"
+
+	"modernc.org/sqlite"
+)
+
+// ConstantCost checks that queries cost about as much on large tables as on small ones. db comes from [SQLite].
+//
+// Each statement of fill inserts rows that it selects from the table "numbers", whose column n counts from 1. A query
+// returns the number of rows that it has found, which must not be 0. Its cost is the number of pages that SQLite
+// fetches, from its cache or not, so the speed of the machine does not matter.
+func ConstantCost(t *testing.T, db *sql.DB, fill []string, queries map[string]func() (int, error)) {
+	t.Helper()
+	const small, large = 1000, 20_000
+	before := map[string]int{}
+	for _, rows := range [][2]int{{1, small}, {small + 1, large}} {
+		for _, statement := range fill {
+			if _, err := db.Exec(fmt.Sprintf(`WITH RECURSIVE numbers (n) AS
+				(SELECT %d UNION ALL SELECT n + 1 FROM numbers WHERE n < %d) %s`, rows[0], rows[1], statement)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for name, query := range queries {
+			pagesFetched(t, db)
+			if found, err := query(); found == 0 || err != nil {
+				t.Fatalf("%s has found %d rows: %v", name, found, err)
+			}
+			// A larger index is deeper, and the rows that were neighbours may be on separate pages.
+			if cost := pagesFetched(t, db); rows[1] == small {
+				before[name] = cost
+			} else if cost > 2*before[name]+20 {
+				t.Errorf("%s fetches %d pages with %d rows, and %d with %d", name, before[name], small, cost, large)
+			}
+		}
+	}
+}
+
+// pagesFetched returns how many pages the database's only connection has fetched since the last call.
+func pagesFetched(t *testing.T, db *sql.DB) (pages int) {
+	t.Helper()
+	conn, err := db.Conn(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if err := conn.Raw(func(driver any) error {
+		hits, _, err1 := driver.(sqlite.DBStatus).Status(sqlite.DBStatusCacheHit, true)
+		misses, _, err2 := driver.(sqlite.DBStatus).Status(sqlite.DBStatusCacheMiss, true)
+		pages = hits + misses
+		return errors.Join(err1, err2)
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return pages
+}

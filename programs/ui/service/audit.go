@@ -1,0 +1,126 @@
+package service
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/quorate-pki/quorate/console/view"
+	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/programs/ui"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const auditPath = "/audit"
+
+func audit() ui.Area {
+	return ui.Area{
+		Title:   "Audit trail",
+		Path:    auditPath,
+		Allowed: needs(admin.RoleAudit),
+		Pages:   pages{auditPath: listAudit, auditPath + "/export": exportAudit, auditPath + "/verify": verifyAudit},
+	}
+}
+
+func listAudit(r *ui.Request) error {
+	r.Title, r.Lead = r.T("Audit trail"), r.T("The service records who did what. Times are UTC.")
+	r.Button("Verify", auditPath+"/verify", ui.Primary)
+	r.Button("Export", auditPath+"/export", "")
+	s := r.Table("Newest first", "", "Time", "Actor", "Action", "Target", "Result")
+	tabs(r, s, auditPath, "", "All", "actor=admin%3A", "Admins", "failed=on", "Failures")
+	search(r, s, auditPath, "actor", "Actor", "action", "Action", "target", "Target")
+	f := filterOf(r, words("actor action target since until"), "failed")
+	s.Form.Fields = append(s.Form.Fields,
+		view.Field{Name: "since", Label: r.T("From the day"), Type: "date", Value: f.values["since"]},
+		view.Field{Name: "until", Label: r.T("Before the day"), Type: "date", Value: f.values["until"]})
+	since, err1 := f.date("since")
+	until, err2 := f.date("until")
+	if err := cmp.Or(err1, err2); err != nil {
+		return err
+	}
+	found, err := ui.List[audittrail.Record](r, s, operator.AuditListPath, &operator.AuditSearch{
+		Filter: audittrail.Filter{Actor: f.values["actor"], Action: f.values["action"], Target: f.values["target"],
+			Failed: f.values["failed"] != "", Since: since, Until: until, NewestFirst: true},
+	})
+	for _, record := range found {
+		target := view.Text(record.Detail)
+		if record.Target != "" {
+			target = auditField("target", record.Target).Noting(record.Detail)
+		}
+		s.Row(view.Timestamp(record.Time), auditField("actor", record.Actor), auditField("action", record.Action),
+			target, auditResult(record.Result))
+	}
+	s.Empty = r.T("Nothing matches.")
+	r.ShowCommand(s, words("serve audit list", f.flags...))
+	return err
+}
+
+// auditField links a field to the records that have the same value. It shortens a long id in the middle.
+func auditField(name, value string) view.Cell {
+	const head, tail = 18, 8
+	cell := view.Text(value).To(searchLink(auditPath, name, value))
+	if text := []rune(cell.Text); name != "action" && len(text) > head+tail+6 {
+		cell.Hint, cell.Text = cell.Text, string(text[:head])+"…"+string(text[len(text)-tail:])
+	}
+	return cell
+}
+
+// auditResult shows a result as the trail has it, because a refusal is the name of a reason code.
+func auditResult(result string) view.Cell {
+	tone := cmp.Or(map[string]string{audittrail.OK: "good", audittrail.Started: "plain"}[result], "bad")
+	return styled(view.Text(result), "badge "+tone)
+}
+
+func exportAudit(r *ui.Request) error {
+	const file = "trail.jsonl"
+	heading(r, r.T("Audit trail"), "Export the trail",
+		"The file has every record. An auditor can verify it without access to the service.")
+	r.Form("", ui.Action{
+		Command: words("serve audit export"),
+		Fields:  []ui.Field{{Name: "file", Positional: true, Kind: ui.Output, File: file}},
+		Submit:  "Export",
+		Done: result(func(r *ui.Request, exported struct{ Records int }) {
+			s := r.Add("", "")
+			r.Fact(s, "Records", view.Number(exported.Records))
+			r.Copy(s, "An auditor verifies it with", "quorate serve audit verify "+file+" --node URL --policy FILE")
+		}),
+		Then: back(r, auditPath),
+	})
+	return nil
+}
+
+func verifyAudit(r *ui.Request) error {
+	heading(r, r.T("Audit trail"), "Verify the trail",
+		"This compares the records with their anchors on the ledger, and finds any that were edited or removed.")
+	if r.Ledger == nil {
+		return errors.New(r.T("Verification needs the ledger. Run quorate ui with --node and --policy, or a context."))
+	}
+	r.Form("", ui.Action{
+		Command: words("serve audit verify"),
+		Fields: []ui.Field{{Name: "file", Positional: true, Kind: ui.Upload, Label: "An export",
+			Help:    "Without a file, this verifies the service's own records.",
+			Reasons: []reason.Code{reason.Malformed}}},
+		Submit: "Verify",
+		Done:   result(showReport),
+		Then:   back(r, auditPath),
+	})
+	return nil
+}
+
+// showReport shows a trail that verifies. For any other, the command fails, and the page shows its output.
+func showReport(r *ui.Request, report *audittrail.Report) {
+	s := r.Add("", "")
+	r.Fact(s, "Audit trail", view.Text(report.Organisation+"/"+report.Trail))
+	r.Fact(s, "Verified up to", view.Timestamp(report.AnchoredAt))
+	r.Fact(s, "Records", view.Number(report.Records))
+	r.Fact(s, "Not anchored yet", view.Number(report.Unanchored))
+	r.Fact(s, "Past their retention up to", view.Timestamp(report.ExpiredAt))
+	if report.Later > 0 {
+		r.Fact(s, "Later anchors", view.Number(report.Later))
+	}
+	for _, gap := range report.Gaps {
+		lost := r.T("A restore lost %d records: %s", gap.Lost, gap.Period)
+		r.Fact(s, "Accepted gap", r.Status("warning").Noting(lost))
+	}
+}

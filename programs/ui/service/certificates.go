@@ -1,0 +1,176 @@
+package service
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"net/url"
+	"time"
+
+	"github.com/quorate-pki/quorate/console/view"
+	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/programs/operator/component"
+	"github.com/quorate-pki/quorate/programs/ui"
+)
+
+const certificatesPath = "/certificates"
+
+func certificates() ui.Area {
+	return ui.Area{
+		Title:   "Certificates",
+		Path:    certificatesPath,
+		Allowed: needs(admin.RoleCA),
+		Tasks:   firstStep(component.FirstCertificate, "Get your first certificate", newCredentialPath),
+		Pages: pages{
+			certificatesPath:                    listCertificates,
+			certificatesPath + "/{id}":          about(readCertificate, showCertificate),
+			certificatesPath + "/{id}/download": about(readCertificate, downloadCertificate),
+			certificatesPath + "/{id}/revoke":   about(readCertificate, revokeCertificate),
+		},
+	}
+}
+
+func listCertificates(r *ui.Request) error {
+	r.Title, r.Lead = r.T("Certificates"), r.T("A system gets its certificate by itself, with a credential.")
+	r.Button("Add a credential", newCredentialPath, ui.Primary)
+	s := r.Table("By expiry", "", "Name", "Status", "Expires", "Template", "Serial number")
+	soon := url.Values{"status": {"valid"}, "expires-before": {r.Now.UTC().AddDate(0, 0, 30).Format(time.DateOnly)}}
+	tabs(r, s, certificatesPath, "", "All", "status=valid", "Valid", soon.Encode(), "Expires soon",
+		"status=revoked", "Revoked", "status=expired", "Expired")
+	search(r, s, certificatesPath, "name", "Name or address", "serial-number", "Serial number", "device", "Device",
+		"credential", "Credential")
+	f := filterOf(r, words("name serial-number device credential status expires-before"))
+	before, err := f.date("expires-before")
+	if err != nil {
+		return err
+	}
+	found, err := ui.List[enroll.Record](r, s, "/admin/certificates/list", &operator.CertificateQuery{
+		CertificateFilter: enroll.CertificateFilter{Name: f.values["name"], Serial: f.values["serial-number"],
+			Device: f.values["device"], Credential: f.values["credential"], Status: f.values["status"],
+			ExpiresBefore: before},
+	})
+	for _, c := range found {
+		s.Row(abridged(r, c.Names, c.Serial).To(certificateLink(c, "")), status(r, c.Status),
+			view.Date(c.NotAfter), template(r, c), view.ShortID(c.Serial))
+	}
+	f.empty(r, s, "The service has issued no certificate yet. Add a credential to get the first one.")
+	r.ShowCommand(s, words("authority certificate list", f.flags...))
+	return err
+}
+
+// certificateLink returns the link to a certificate's page, or to one below it.
+func certificateLink(c enroll.Record, below string) string {
+	return ui.Link(itemPath(certificatesPath, c.Serial)+below, "issuer-id", ambiguousIssuer(c))
+}
+
+// certificateCommand returns a command that takes a certificate's serial number as its argument.
+func certificateCommand(c enroll.Record, verb string) []string {
+	command := words("authority certificate", verb)
+	if id := ambiguousIssuer(c); id != "" {
+		command = append(command, "--issuer-id", id)
+	}
+	return command
+}
+
+// ambiguousIssuer returns the issuer of an imported certificate, because earlier CAs may share serial numbers.
+func ambiguousIssuer(c enroll.Record) string {
+	if c.Imported {
+		return c.Issuer
+	}
+	return ""
+}
+
+func template(r *ui.Request, c enroll.Record) view.Cell {
+	if c.Imported {
+		return r.Status("imported")
+	}
+	return view.Text(c.Template)
+}
+
+func readCertificate(r *ui.Request, serial string) (enroll.Record, error) {
+	return admin.Post[enroll.Record](r.Context(), r.Service, "/admin/certificates/show",
+		operator.SerialRequest{Serial: serial, Issuer: r.Params.Get("issuer-id")})
+}
+
+func showCertificate(r *ui.Request, c enroll.Record) error {
+	r.Kind, r.Title, r.Badge = r.T("Certificate"), abridged(r, c.Names, c.Serial).Text, status(r, c.Status)
+	r.Button("Download", certificateLink(c, "/download"), ui.Download)
+	if c.Status == "valid" {
+		r.Button("Revoke", certificateLink(c, "/revoke"), ui.Danger)
+	}
+	s := certificateFacts(r, "half", c)
+	r.Fact(s, "Template", template(r, c))
+	r.Fact(s, "Credential", view.Mono(c.Credential).To(itemPath(credentialsPath, c.Credential)))
+	r.Fact(s, "ACME account", view.Mono(c.Account))
+	if c.Imported {
+		s.Note = r.T("Your earlier CA issued this certificate, so it is not on the ledger.")
+	} else {
+		r.Fact(s, "Log index", view.Number(c.LogIndex))
+	}
+	if c.Device != "" {
+		s.Note = r.T("The status does not show whether the device is suspended.")
+	}
+	r.ShowCommand(s, certificateCommand(c, "show"), c.Serial)
+	certificateContents(r, r.Add("Content", "half"), c.PEM)
+	return nil
+}
+
+func certificateFacts(r *ui.Request, class string, c enroll.Record) *view.Section {
+	s := r.Add("Certificate", class)
+	r.Fact(s, "Names", view.Mono(lines(c.Names)))
+	r.Fact(s, "Serial number", view.Mono(c.Serial))
+	r.Fact(s, "Valid from", view.Timestamp(c.NotBefore))
+	r.Fact(s, "Valid until", view.Timestamp(c.NotAfter))
+	device := view.Text(cmp.Or(c.DeviceSerial, c.Device))
+	r.Fact(s, "Device", device.To(searchLink(certificatesPath, "device", c.Device)))
+	return s
+}
+
+// certificateContents adds the fields of a certificate in PEM, if it can be parsed.
+func certificateContents(r *ui.Request, s *view.Section, text string) {
+	block, _ := pem.Decode([]byte(text))
+	if block == nil {
+		return
+	}
+	if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+		var usages []string
+		for _, usage := range cert.ExtKeyUsage {
+			usages = append(usages, usage.String())
+		}
+		r.Fact(s, "Subject", view.Text(cert.Subject.String()))
+		r.Fact(s, "Issuer", view.Text(cert.Issuer.String()))
+		if cert.PublicKeyAlgorithm != x509.UnknownPublicKeyAlgorithm {
+			r.Fact(s, "Key", view.Text(cert.PublicKeyAlgorithm.String()))
+		}
+		r.Fact(s, "Usages", view.Mono(lines(usages)))
+		r.Fact(s, "Status addresses", view.Mono(lines(append(cert.OCSPServer, cert.CRLDistributionPoints...))))
+	}
+	r.Fact(s, "SHA-256 fingerprint", view.Mono(fmt.Sprintf("%x", sha256.Sum256(block.Bytes))))
+}
+
+func downloadCertificate(r *ui.Request, c enroll.Record) error {
+	r.Download(c.Serial+".pem", []byte(c.PEM))
+	return nil
+}
+
+func revokeCertificate(r *ui.Request, c enroll.Record) error {
+	heading(r, abridged(r, c.Names, c.Serial).Text, "Revoke the certificate",
+		"Its holder can still get a new one, unless you also revoke the credential or the device.")
+	certificateFacts(r, "", c)
+	r.Form("", ui.Action{
+		Command:   certificateCommand(c, "revoke"),
+		Arguments: []string{c.Serial},
+		Fields: []ui.Field{{Name: "reason", Kind: ui.Choice, Label: "Reason", Options: options(r,
+			"", "No reason given", "keyCompromise", "Its private key has leaked", "superseded", "It was replaced",
+			"cessationOfOperation", "It is no longer needed", "affiliationChanged", "Its holder's details have changed",
+			"privilegeWithdrawn", "Its holder may no longer have it")}},
+		Submit: "Revoke",
+		Danger: true,
+		Then:   back(r, certificateLink(c, "")),
+	})
+	return nil
+}
