@@ -32,7 +32,7 @@ type flagRule struct {
 // withoutJSON matches the commands that have no result to print as JSON: daemons, demonstrations, and those that print
 // the source of a contract.
 var withoutJSON = regexp.MustCompile(
-	`^quorate( (up|node|serve|gateway|batch station|slice gate|demo \w+)|-scenarios \w+ (demo|contract))$`)
+	`^quorate( (up|ui|node|serve|gateway|batch station|slice gate|demo \w+)|-scenarios \w+ (demo|contract))$`)
 
 // table returns the cells of the table below a heading of a Markdown page, without its header.
 func table(page, heading string) (rows [][]string) {

@@ -38,7 +38,7 @@ no earlier context. DIR/offline has the keys that the daemon does not need. See 
 		Args: cobra.MaximumNArgs(1),
 	}
 	f := cmd.Flags()
-	f.StringVar(&cfg.DNS, "dns", "", "the organisation's domain; without a public one, use NAME.internal")
+	f.StringVar(&cfg.DNS, "dns", "", "the organisation's DNS name; without a public one, use NAME.internal")
 	f.StringVar(&cfg.Host, "host", "", "DNS name or IP address at which others reach this machine")
 	f.StringVar(&cfg.Organisation, "org", "", "short name of the organisation; default: the first label of --dns")
 	f.BoolVar(&cfg.Vendor, "vendor", false, "the organisation is a vendor, which makes devices")
