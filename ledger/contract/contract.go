@@ -154,6 +154,10 @@ type Host interface {
 	Roles(keyID [32]byte, name, by string) []Role
 	// Owns reports whether a name is in a namespace of an organisation. The kind is "serial", "dns", "plmn" or "e164".
 	Owns(organisation, kind, name string) bool
+	// CanHalt reports whether an organisation could halt the channel alone at any time from start until end, which is
+	// excluded. It can while it is a member and the others are fewer than a quorum. Times are seconds since 1970, and
+	// the current member set stands for the future.
+	CanHalt(organisation string, start, end int64) bool
 }
 
 // CommandHost is the ledger as a command sees it. Its writes and events take effect only if the command succeeds.

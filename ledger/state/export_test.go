@@ -9,3 +9,8 @@ func MayHaveAll(s *State) {
 	}
 	s.records.filter.parts = []filterPart{{blocks: []filterBlock{all}, limit: 1}}
 }
+
+// CanHalt answers as the host of a contract does.
+func CanHalt(s *State, organisation string, start, end int64) bool {
+	return (&host{st: s, limit: 1 << 40}).CanHalt(organisation, start, end)
+}

@@ -30,7 +30,7 @@ func stateModule() *object {
 func pkiModule() *object {
 	return newModule("pki", map[string]builtinFunc{
 		"certificate": pkiCertificate, "device": pkiDevice, "organisation": pkiOrganisation, "owns": pkiOwns,
-		"roles": pkiRoles,
+		"roles": pkiRoles, "can_halt": pkiCanHalt,
 	})
 }
 
@@ -353,4 +353,12 @@ func pkiOwns(m *machine, a arguments) starlark.Value {
 	}
 	m.charge(len(organisation) + len(name))
 	return starlark.Bool(ask(a, func(h contract.Host) bool { return h.Owns(organisation, kind, name) }))
+}
+
+func pkiCanHalt(m *machine, a arguments) starlark.Value {
+	var organisation string
+	var start, end int64
+	a.unpack("organisation", &organisation, "start", &start, "end", &end)
+	m.charge(len(organisation))
+	return starlark.Bool(ask(a, func(h contract.Host) bool { return h.CanHalt(organisation, start, end) }))
 }

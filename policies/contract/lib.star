@@ -1,6 +1,7 @@
 """The library that every contract can load. docs/reference/contract-language.md describes it."""
 
 # The library's refusal codes. Contracts should keep their own codes below 240.
+NOT_DELAYED = 248
 NOT_SEALED = 249
 MISSING_ROLE = 250
 BAD_AMOUNT = 251
@@ -45,6 +46,29 @@ def require_submitter(name):
     if not pki.roles(s.key, name, s.organisation):
         refuse(MISSING_ROLE, "the admins of %s have not given the submitting key the role %s" % (s.organisation, name))
     return s.organisation
+
+def uses_device(organisation, device, name):
+    """Reports whether an organisation has activated a device, or has given an imported device the role with this name."""
+    return device.activated_by == organisation if device.holder else bool(pki.roles(device.key, name, organisation))
+
+# Deadlines. An organisation that can halt the channel can keep the others silent, so silence must not work for it.
+
+def timed_out(start, end, winners):
+    """Reports whether the time from start until end is over, and none of those who gain by that could halt it alone."""
+    return end <= now() and not any([pki.can_halt(name, start, end) for name in winners])
+
+def notice_time(given, party, opponent, arbiter):
+    """Returns the time from which a party's notice counts. That is now, unless given is the time of an earlier attempt.
+
+    The opponent must have been able to halt the channel at that time, and an "arbiter" of a third organisation must sign.
+    """
+    if given == None:
+        return now()
+    require(0 <= given and given <= now(), NOT_DELAYED, "given must be a time in the past, and is %d" % given)
+    require(pki.can_halt(opponent, given, given + 1), NOT_DELAYED, "%s could not halt the channel at the time %d" % (opponent, given))
+    require(arbiter not in [None, party, opponent], MISSING_ROLE, "no third organisation is the arbiter of %s and %s" % (party, opponent))
+    require_role("arbiter", by = arbiter)
+    return given
 
 # Sealed values
 

@@ -155,6 +155,7 @@ func (t *tester) module() *object {
 		"equal":         assertEqual,
 		"true":          assertTrue,
 		"organisation":  t.organisation,
+		"members":       t.members,
 		"own":           t.own,
 		"service_key":   t.serviceKey,
 		"bare_key":      t.bareKey,

@@ -37,6 +37,18 @@ func (t *tester) organisation(m *machine, a arguments) starlark.Value {
 	return starlark.String(name)
 }
 
+func (t *tester) members(m *machine, a arguments) starlark.Value {
+	var names []string
+	for _, name := range a.positional {
+		m.allocate(objectSize)
+		names = append(names, m.str(name))
+	}
+	a.positional = nil
+	a.unpack()
+	t.ledger.SetMembers(names...)
+	return starlark.None
+}
+
 func (t *tester) own(_ *machine, a arguments) starlark.Value {
 	var organisation, kind, name string
 	a.unpack("organisation", &organisation, "kind", &kind, "name", &name)

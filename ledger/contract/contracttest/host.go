@@ -119,6 +119,20 @@ func (h *host) Owns(organisation, kind, name string) bool {
 	return h.ledger.names[ownedName{organisation, kind, name}]
 }
 
+func (h *host) CanHalt(organisation string, start, end int64) bool {
+	h.Charge(contract.ReadWork)
+	for _, set := range slices.Backward(h.ledger.memberSets) {
+		// A quorum is more than two thirds, so up to three members all belong to it.
+		if start < end && set.since < end && len(set.names) <= 3 && slices.Contains(set.names, organisation) {
+			return true
+		}
+		if set.since < start {
+			break
+		}
+	}
+	return false
+}
+
 func (h *host) Signers() []contract.Signer { return h.signers }
 
 func (h *host) Put(key string, value []byte) error {

@@ -33,7 +33,14 @@ type Ledger struct {
 	keys          map[Key]contract.Signer
 	roles         map[appointee][]contract.Role
 	names         map[ownedName]bool
+	memberSets    []memberSet // oldest first
 	serial        int
+}
+
+// A memberSet is the channel's members from a time on.
+type memberSet struct {
+	since int64 // seconds since 1970
+	names []string
 }
 
 // A Key is the id of a key.
@@ -91,6 +98,12 @@ func (l *Ledger) deployment(name string) *deployment {
 		l.contracts[name] = &deployment{state: map[string][]byte{}}
 	}
 	return l.contracts[name]
+}
+
+// SetMembers makes these organisations the channel's members from now on, with the smallest quorum. Until the first
+// call, no organisation is a member.
+func (l *Ledger) SetMembers(names ...string) {
+	l.memberSets = append(l.memberSets, memberSet{l.Time.Unix(), slices.Clone(names)})
 }
 
 // Organisation returns an organisation, which it registers if it is new, and adds kinds to it. The caller may change

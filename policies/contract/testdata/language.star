@@ -32,6 +32,11 @@ def pass_(key):
 
 command("pass", pass_, key = bytes)
 
+def can_halt(organisation, start, end):
+    return pki.can_halt(organisation, start, end)
+
+query(can_halt, organisation = str, start = int, end = int)
+
 def anybodys_role(how):
     """Tries to check a role without naming the organisation that gave it."""
     s = signers()[0]

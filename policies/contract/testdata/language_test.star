@@ -103,3 +103,13 @@ def test_a_role_needs_its_appointer(t):
     t.deploy(cap = 0)
     for how, message in enumerate(["by", "by", "by", "roles"]):
         t.fails(message, "anybodys_role", t.service_key("op", "lock"), how = how)
+
+def test_can_halt(t):
+    t.deploy(cap = 0)
+    base = t.set_time("2040-01-01T00:00:00Z")
+    for members in ["abcd", "abc", "abcd"]:
+        t.members(*members.elems())
+        t.advance(100)
+    for name, start, end, want in [("a", 0, 100, False), ("a", 0, 101, True), ("a", 50, 250, True), ("a", 200, 201, True),
+                                   ("a", 201, 999, False), ("a", 150, 150, False), ("d", 0, 999, False)]:
+        t.equal((name, start, t.query("can_halt", organisation = name, start = base + start, end = base + end)), (name, start, want))
