@@ -35,6 +35,9 @@ type Scenario struct {
 	// Load deploys the contracts and prepares n calls of the busiest command, which op-one then submits. The calls
 	// must be accepted in any order, and none may need much more work than the first.
 	Load func(s *Stage, n int) []Call
+	// Sample deploys the contracts, and returns a function that adds one month's generated data. Its caller moves the
+	// clock to each of the following months, which it counts from 1. Only a scenario with pages has a Sample.
+	Sample func(*Stage) (addMonth func(n int))
 }
 
 // A CLI builds an adapter's commands.

@@ -94,8 +94,11 @@ def site(id, province, box = None):
     require(not box or (box["south"] < box["north"] and box["west"] < box["east"]), INVALID, "the box is empty")
     state.put("site/" + id, {"id": id, "province": province, "box": box})
 
-def asset(id, site, type, vendor, model, name = "", certificate = None):
-    """Registers a purchased asset, or changes one. Its province and type are fixed. The certificate is its own device's."""
+def asset(id, site, type, vendor, model, name = "", certificate = None, batch = None, made = None):
+    """Registers a purchased asset, or changes one. Its province and type are fixed. The certificate is its own device's.
+
+    batch is the vendor's production batch, and made is the time of manufacture. Both stay as they are if left out.
+    """
     province = record("site", site)["province"]
     require_manager(province)
     require_name(id)
@@ -114,8 +117,10 @@ def asset(id, site, type, vendor, model, name = "", certificate = None):
         require(not taken, INVALID, "the certificate belongs to another asset")
         state.put(key, id)
         a["device"] = device.id
+    require(made == None or contains([0, now() + 1], made), INVALID, "the time of manufacture %s is not in the past" % made)
     described = {"site": site, "vendor": vendor, "model": model, "name": name}
-    a.update(described)
+    described.update({field: value for field, value in [("batch", batch), ("made", made)] if value != None})
+    a.update(described, described = a["entries"] + 1)
     count(a, None, a["state"])
     log(a, dict(described, event = "described", device = a["device"]))
 
@@ -150,6 +155,9 @@ def move(asset, to):
         if first <= month:
             a["owed"].append([first, month + 1])
         add_totals("racked", a["province"], month, {a["type"]: -1})
+    if "racked" in [to, a["state"]]:
+        number = a["entries"] + 1
+        state.put("service/%s/%08d" % (asset, number), {"asset": asset, "number": number, "racked": to == "racked", "time": now()})
     count(a, a["state"], to)
     a["state"] = to
     log(a, {"event": "moved", "state": to})
@@ -272,7 +280,7 @@ def dismiss(asset, number):
     correct_fault(asset, number, True)
 
 def records(kind):
-    """Lists every "site", "asset", "template" or "fault"."""
+    """Lists every "site", "asset", "template" or "fault". "service" lists each time that an asset began or ceased to be racked."""
     return state.page(kind + "/")
 
 def history(asset):
@@ -318,7 +326,7 @@ def indicators(province, month, until = None):
     )
 
 command(site, id = str, province = str, box = {"south": int, "north": int, "west": int, "east": int})
-command(asset, id = str, site = str, type = str, vendor = str, model = str, name = str, certificate = bytes)
+command(asset, id = str, site = str, type = str, vendor = str, model = str, name = str, certificate = bytes, batch = str, made = int)
 command(template, province = str, name = str, types = [str], fields = [{"name": str, "min": optional(int), "max": optional(int)}])
 command(move, asset = str, to = str)
 command(inspect, asset = str, version = int, lat = int, lon = int, values = any, seal = bytes)

@@ -24,6 +24,7 @@ func TestPublishedSample(t *testing.T) {
 func checkExport(t *testing.T, export []byte, want ...int) {
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		play(s, export)
+		checkRates(s, want[0])
 		var assets []Asset
 		s.Query(name, "records", scenarios.Args{"kind": "asset"}, &assets)
 		var counts []struct {
@@ -93,12 +94,13 @@ func TestImportUpdates(t *testing.T) {
 func FuzzParseNetBox(f *testing.F) {
 	const row = "1,Active,Ohio,A,PDU,Acme,P\n"
 	for file, want := range map[string]string{
-		"":                                    "line 1",
-		"ID,Status\n":                         `line 1: the column "region"`,
-		header + row + row:                    "line 3: the ID",
-		header + row + "2,Active\n":           "line 3",
-		header + "1,Lost,Ohio,A,PDU,Acme,P\n": "line 2: the status",
-		header + "1,Active,,A,PDU,Acme,P\n":   `line 2: "region" is empty`,
+		"":                                            "line 1",
+		"ID,Status\n":                                 `line 1: the column "region"`,
+		header + row + row:                            "line 3: the ID",
+		header + row + "2,Active\n":                   "line 3",
+		header + "1,Lost,Ohio,A,PDU,Acme,P\n":         "line 2: the status",
+		header + "1,Active,,A,PDU,Acme,P\n":           `line 2: "region" is empty`,
+		"Manufactured," + header + "May," + row:       `line 2: the date of manufacture "May"`,
 		header + row + "2,Active,Utah,A,PDU,Acme,P\n": "line 3: the site",
 	} {
 		if _, err := ParseNetBox([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {

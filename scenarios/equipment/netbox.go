@@ -1,9 +1,11 @@
 package equipment
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate-pki/quorate/scenarios"
 )
@@ -11,6 +13,9 @@ import (
 // An Asset is a piece of equipment, as the contract and NetBox both describe it.
 type Asset struct {
 	ID, Name, Province, Site, Type, Vendor, Model, State string
+
+	Batch string // the vendor's production batch; empty if it is not known
+	Made  int64  // the time of manufacture in Unix seconds; 0 if it is not known
 }
 
 // A Device is one row of a NetBox export.
@@ -52,8 +57,14 @@ func ParseNetBox(data []byte) ([]Device, error) {
 	for _, row := range rows {
 		f := row.Fields
 		a := Asset{ID: f["id"], Name: f["name"], Province: f["region"], Site: f["site"], Type: f["role"],
-			Vendor: f["manufacturer"], Model: f["type"], State: stateOf(f["status"])}
-		for _, title := range append(required, "name") {
+			Vendor: f["manufacturer"], Model: f["type"], State: stateOf(f["status"]), Batch: f["batch"]}
+		if date := f["manufactured"]; date != "" {
+			made, err := time.Parse(time.DateOnly, date)
+			if a.Made = made.Unix(); err != nil || a.Made <= 0 {
+				return nil, row.Errorf("the date of manufacture %q is not a date such as 2024-03-31", date)
+			}
+		}
+		for _, title := range append(required, "name", "batch") {
 			if len(f[title]) > maxField {
 				return nil, row.Errorf("%q has more than %d bytes", title, maxField)
 			}
@@ -123,6 +134,7 @@ func plan(devices []Device, sites, assets []Asset) (calls []scenarios.Call, line
 		if old.ID != "" {
 			state, old.State = old.State, d.State
 		}
+		d.Batch, d.Made = cmp.Or(d.Batch, old.Batch), cmp.Or(d.Made, old.Made)
 		if old != d.Asset {
 			add("asset", d.arguments())
 		}
@@ -146,6 +158,8 @@ func (a Asset) arguments() scenarios.Args {
 		"type":   a.Type,
 		"vendor": a.Vendor,
 		"model":  a.Model,
+		"batch":  a.Batch,
+		"made":   a.Made,
 	}
 }
 
