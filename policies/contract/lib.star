@@ -31,7 +31,10 @@ def require_role(name, by, scope = None, kind = None, code = MISSING_ROLE):
         r = role(s, name, by, scope, kind)
         if r:
             return r
-    refuse(code, "the call needs a signer to which %s gave the role %s" % (by, name))
+    if kind and pki.organisation(by):
+        require(kind in pki.organisation(by).kinds, code, "%s is not of the kind %s" % (by, kind))
+    refuse(code,
+           "the call needs a signer to which %s gave the role %s%s" % (by, name, " for %r" % scope if scope else ""))
 
 def acting_for(name, kind = None):
     """Returns the first organisation whose own service key or device has signed and has a role from it, or refuses."""
@@ -69,14 +72,88 @@ def notice_time(given, party, opponent, arbiter):
     require(arbiter not in [None, party, opponent], MISSING_ROLE, "no third organisation is the arbiter of %s and %s" % (party, opponent))
     require_role("arbiter", by = arbiter)
     return given
+# Inputs. Each function refuses with the given code. Its message has the argument's name, the value and one cause.
+
+def require_range(code, name, value, low, high = (1 << 53) - 1):
+    """Refuses unless an integer is from low to high, inclusive."""
+    if value < low:
+        refuse(code, "%s is %d, but must be at least %d" % (name, value, low))
+    if value > high:
+        refuse(code, "%s is %d, but must be at most %d" % (name, value, high))
+
+def require_text(code, name, text, longest):
+    """Refuses a text that is empty, or has more than so many bytes."""
+    if not text:
+        refuse(code, name + " is empty")
+    if len(text) > longest:
+        refuse(code, "%s has %d bytes, but may have at most %d" % (name, len(text), longest))
+
+def require_id(code, name, text, longest):
+    """Is like require_text, for a part of a key. It also refuses a slash."""
+    require_text(code, name, text, longest)
+    if "/" in text:
+        refuse(code, "%s %r contains a slash" % (name, text))
+
+def require_choice(code, name, value, choices):
+    """Refuses a string that is not one of the choices."""
+    if value not in choices:
+        refuse(code, "%s is %r, but must be one of: %s" % (name, value, ", ".join(choices)))
+
+def require_hash(code, name, value):
+    """Refuses unless a key id, digest or commitment has 32 bytes."""
+    if len(value) != 32:
+        refuse(code, "%s has %d bytes, but must have 32" % (name, len(value)))
+
+def require_interval(code, name, interval, low = 0, high = 1 << 37):
+    """Refuses unless an interval is not empty and lies within bounds. The default ones catch times in milliseconds."""
+    if len(interval) != 2:
+        refuse(code, "%s is %r, but must be a pair [start, end]" % (name, interval))
+    require_range(code, "the start of " + name, interval[0], low, high)
+    require_range(code, "the end of " + name, interval[1], low, high)
+    if interval[0] >= interval[1]:
+        refuse(code, "%s %r does not end after its start" % (name, interval))
+
+def require_organisation(code, name, organisation, kind = None):
+    """Refuses unless an organisation is registered, active, and of a kind if one is given."""
+    found = require(pki.organisation(organisation), code,
+                    "%s %r is not a registered organisation" % (name, organisation))
+    require(found.active, code, "%s %s is not active" % (name, organisation))
+    if kind and kind not in found.kinds:
+        refuse(code, "%s %s is not of the kind %s" % (name, organisation, kind))
+
+def require_arbiter(code, arbiter, parties, deputy = None):
+    """Refuses unless the arbiter is an active organisation other than the parties, and any deputy is registered."""
+    require_organisation(code, "the arbiter", arbiter)
+    require(arbiter not in parties, code, "the arbiter %s is a party, but must be a third organisation" % arbiter)
+    if deputy and not pki.organisation(deputy):
+        refuse(code, "the contract's deputy %r is not a registered organisation; deploy it with another" % deputy)
+
+def require_device(code, name, key):
+    """Returns the device with a key id, or refuses unless its status is good."""
+    require_hash(code, name, key)
+    device = require(pki.device(key), code, "%s %s is not the key id of a published device" % (name, key.hex()))
+    require(device.good, code, "%s %s is a device whose status is not good" % (name, key.hex()))
+    return device
+
+def require_certificate(code, certificate):
+    """Returns the device of a published certificate, or refuses unless its status is good."""
+    device = pki.certificate(certificate)
+    if not device:
+        refuse(code, "the certificate with the SHA-256 %s is not published" % sha256(certificate).hex())
+    if not device.good:
+        refuse(code, "the status of the certificate of the device %s is not good" % device.key.hex())
+    return device
 
 # Sealed values
 
 def require_sealed(commitment, sender, context, recipients):
     """Returns the commitment, or refuses unless the sender has delivered that value in this context to all recipients."""
-    require(len(commitment) == 32, NOT_SEALED, "a commitment has 32 bytes")
+    require_hash(NOT_SEALED, "the commitment", commitment)
     value = state.read("sealed-values", "value/%s/%s" % (sender, commitment.hex()), {})
-    require("delivered" in value and value["context"] == context, NOT_SEALED, "%s has sealed no such value for %s" % (sender, context))
+    if "delivered" not in value:
+        refuse(NOT_SEALED, "%s has delivered no sealed value %s" % (sender, commitment.hex()))
+    if value["context"] != context:
+        refuse(NOT_SEALED, "the value is sealed for %r, not for %r" % (value["context"], context))
     for name in recipients:
         require(name in [r["organisation"] for r in value["recipients"]], NOT_SEALED, "the value is not sealed to " + name)
     return commitment
@@ -95,7 +172,10 @@ def basis_points(part, whole):
 
 def shares(amount, others):
     """Splits an amount. Each of the others gets its basis points, rounded down. The main payee, listed first, gets the rest."""
-    require(amount >= 0 and all([bp >= 0 for bp in others]) and sum(others) <= 10000, BAD_AMOUNT, "the shares are not valid")
+    require_range(BAD_AMOUNT, "the amount", amount, 0, amount)
+    for bp in others:
+        require_range(BAD_AMOUNT, "a share", bp, 0)
+    require_range(BAD_AMOUNT, "the sum of the shares", sum(others), 0, 10000)
     parts = [amount * bp // 10000 for bp in others]
     return [amount - sum(parts)] + parts
 
@@ -105,7 +185,7 @@ def decimal(text, places):
     whole, _, fraction = mantissa.removeprefix("-").partition(".")
     power = exponent[1:] if exponent[:1] in ("+", "-") else exponent
     valid = whole.isdigit() and (whole + fraction).isdigit() and (not e or (power.isdigit() and len(power) <= 2))
-    require(valid, BAD_FORMAT, "%s is not a decimal number" % (text,))
+    require(valid, BAD_FORMAT, "%r is not a decimal number such as 0.015" % (text,))
     shift = places - len(fraction) + (int(exponent, 10) if e else 0)
     n = int(whole + fraction + "0" * shift, 10)
     divisor = int("1" + "0" * -shift)
@@ -118,6 +198,23 @@ def format_decimal(n, places):
     digits = "0" * (places + 1 - len(digits)) + digits
     point = len(digits) - places
     return ("-" if n < 0 else "") + digits[:point] + ("." if places else "") + digits[point:]
+
+# Prices. A price is a string with an exact decimal number, such as "0.0000166667".
+
+PRICE_PLACES = 12
+_PRICE_UNIT = 1000000000000
+
+def parse_price(text):
+    """Returns a price in units of 10^-PRICE_PLACES. It refuses the call if the text is not a price."""
+    require_text(BAD_FORMAT, "the price", text, 40)
+    units = decimal(text, PRICE_PLACES)
+    require(units >= 0, BAD_AMOUNT, "the price %s is negative" % text)
+    require(units < 1000000000 * _PRICE_UNIT, BAD_AMOUNT, "the price %s is not below 1000000000" % text)
+    return units
+
+def line_amount(price, quantity, per = 1):
+    """Returns price * quantity / per, rounded half up. It is the one rounding of a line of a bill."""
+    return div_round(parse_price(price) * quantity, per * _PRICE_UNIT)
 
 # Intervals. An interval is a pair [start, end] that includes its start and excludes its end.
 
@@ -161,6 +258,10 @@ def day_of(time):
     """Returns the day of a time, such as "2030-01-31"."""
     return "%04d-%02d-%02d" % date(time)
 
+def time_of(time):
+    """Returns a time as text, such as "2030-01-31T12:00:00Z"."""
+    return "%sT%02d:%02d:%02dZ" % (day_of(time), time % DAY // HOUR, time % HOUR // MINUTE, time % MINUTE)
+
 def month_of(time):
     """Returns the month of a time."""
     return "%04d-%02d" % date(time)[:2]
@@ -168,7 +269,7 @@ def month_of(time):
 def month_interval(month):
     """Returns the interval of times in a month. It refuses the call if the text is not a month."""
     valid = len(month) == 7 and month[4] == "-" and (month[:4] + month[5:]).isdigit() and "01" <= month[5:] and month[5:] <= "12"
-    require(valid, BAD_FORMAT, "a month has the form 2030-01")
+    require(valid, BAD_FORMAT, "%r is not a month such as 2030-01" % month)
     y, m = int(month[:4], 10), int(month[5:], 10)
     return [timestamp(y, m, 1), timestamp(y + m // 12, m % 12 + 1, 1)]
 
@@ -192,7 +293,7 @@ def supply():
     return state.get("points/supply", {"issued": 0, "redeemed": 0})
 
 def _move(source, target, amount):
-    require(type(amount) == "int" and amount >= 0, BAD_AMOUNT, "an amount of points cannot be negative")
+    require(type(amount) == "int" and amount >= 0, BAD_AMOUNT, "%r is not a number of points from 0 up" % (amount,))
     if amount and source:
         held = state.get(source, 0)
         require(held >= amount, TOO_FEW_POINTS, "%d points are needed, but there are only %d" % (amount, held))
@@ -205,7 +306,8 @@ def issue_points(account, amount, cap = None):
     _move(None, "points/balance/" + account, amount)
     totals = supply()
     totals["issued"] += amount
-    require(cap == None or totals["issued"] <= cap, ABOVE_CAP, "the cap on issued points would be exceeded")
+    if cap != None and totals["issued"] > cap:
+        refuse(ABOVE_CAP, "%d more points would exceed the cap of %d on issued points" % (amount, cap))
     state.put("points/supply", totals)
 
 def redeem_points(account, amount):
