@@ -72,6 +72,7 @@ def notice_time(given, party, opponent, arbiter):
     require(arbiter not in [None, party, opponent], MISSING_ROLE, "no third organisation is the arbiter of %s and %s" % (party, opponent))
     require_role("arbiter", by = arbiter)
     return given
+
 # Inputs. Each function refuses with the given code. Its message has the argument's name, the value and one cause.
 
 def require_range(code, name, value, low, high = (1 << 53) - 1):

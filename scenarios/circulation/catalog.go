@@ -22,9 +22,9 @@ func checkCatalogRequest(body []byte) error {
 	case err != nil:
 		return fmt.Errorf("the body is not a catalog request: %w", err)
 	case !slices.Contains(m.Context, dspContext):
-		return errors.New("@context must contain " + dspContext)
+		return fmt.Errorf("@context is %.100q, but must contain %s", m.Context, dspContext)
 	case m.Type != "CatalogRequestMessage":
-		return errors.New("@type must be CatalogRequestMessage")
+		return fmt.Errorf("@type is %.100q, but must be CatalogRequestMessage", m.Type)
 	case len(m.Filter) > 0:
 		return errors.New("filter is not supported")
 	}

@@ -4,8 +4,10 @@ The data stays off the ledger. Each organisation has an account of points. Peopl
 the contract "consent", with its commands grant and withdraw_grant.
 """
 
-load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "balance", "contains", "div_round", "escrow_points")
+load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "balance", "contains", "escrow_points")
 load("lib.star", "issue_points", "release_points", "require_role", "role", "shares", "signers_with")
+load("lib.star", "line_amount", "parse_price", "require_certificate", "require_choice")
+load("lib.star", "require_hash", "require_organisation", "require_range", "require_text", "time_of")
 
 # issuer is the organisation that issues points, and cap is the most that it can ever issue. deputy is an organisation
 # that resolves the disputes which a regulator leaves open.
@@ -30,48 +32,50 @@ REVIEW = 7 * DAY  # from the first release, for the buyer to confirm or dispute
 ARBITRATION = 30 * DAY  # from a dispute, for the regulator to resolve it before the deputy may
 
 def check_id(id):
-    valid = len(id) <= 40 and id.replace("-", "").replace("_", "").isalnum()
-    require(valid, BAD_ARGUMENT, "an id has 1 to 40 letters, digits, hyphens and underscores")
+    require_text(BAD_ARGUMENT, "the id", id, 40)
+    valid = id.replace("-", "").replace("_", "").isalnum()
+    require(valid, BAD_ARGUMENT, "the id %r must consist of letters and digits, with any hyphens and underscores" % id)
 
 def check_text(name, text):
-    require(text and len(text) <= 128, BAD_ARGUMENT, "the %s needs 1 to 128 bytes" % name)
+    require_text(BAD_ARGUMENT, "the " + name, text, 128)
 
 def new_key(kind, id):
     check_id(id)
-    require(not state.get(kind + "/" + id), ID_TAKEN, "the id is in use")
+    require(not state.get(kind + "/" + id), ID_TAKEN, "the %s id %r is in use" % (kind, id))
     return kind + "/" + id
 
 def find(kind, id):
-    return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
-
-def check_organisation(name):
-    require(pki.organisation(name), UNKNOWN, name + " is not a registered organisation")
+    return require(state.get(kind + "/" + id), UNKNOWN, "there is no %s %r" % (kind, id))
 
 def require_gateway(owner):
-    require([s for s in signers_with("gateway", by = owner) if s.device], MISSING_ROLE, "a gateway device of the data's owner must sign")
+    require([s for s in signers_with("gateway", by = owner) if s.device], MISSING_ROLE,
+            "a gateway device of %s must sign" % owner)
 
 def issue(organisation, amount):
     """Issues points to an organisation. The issuer signs."""
     require_role("issuer", by = PARAMETERS.issuer)
-    check_organisation(organisation)
+    require_organisation(UNKNOWN, "the recipient", organisation)
     issue_points(organisation, amount, PARAMETERS.cap)
 
 command(issue, organisation = str, amount = int)
 
 def grade(id, price, personal):
-    """Defines a grade of data and its price in points per 1,000 rows. A regulator signs.
+    """Defines a grade of data and its price, a decimal number of points per 1,000 rows. A regulator signs.
 
     The same regulator can change the price for later publications, but not whether the grade is personal.
     """
     regulator = acting_for("regulator", kind = "regulator")
     check_id(id)
-    require(contains([0, 1 << 30], price), BAD_ARGUMENT, "the price is out of range")
-    require(not (personal and price), BAD_ARGUMENT, "personal data is not sold, so its price must be 0")
+    units = parse_price(price)
+    require(not (personal and units), BAD_ARGUMENT, "personal data is not sold, so its price must be 0, not " + price)
     old = state.get("grade/" + id)
-    require(not old or (old["regulator"] == regulator and old["personal"] == personal), ID_TAKEN, "only the grade's price can change")
+    if old:
+        require(old["regulator"] == regulator, ID_TAKEN, "the grade %r belongs to %s" % (id, old["regulator"]))
+        require(old["personal"] == personal, ID_TAKEN,
+                "personal is %s for the grade %r, and cannot change" % (old["personal"], id))
     state.put("grade/" + id, {"id": id, "regulator": regulator, "price": price, "personal": personal})
 
-command(grade, id = str, price = int, personal = bool)
+command(grade, id = str, price = str, personal = bool)
 
 def may_publish(owner, digest):
     """Reports whether a digest is free. An owner that withdraws a dataset keeps the digest, and a regulator takes it away."""
@@ -92,19 +96,25 @@ def publish(id, title, grade, rows, digest, scope = "", payees = [], parent = ""
     check_text("title", title)
     if graded["personal"]:
         check_text("scope", scope)
-        require(not payees, BAD_ARGUMENT, "personal data is not sold, so it has no payees")
-    require(graded["personal"] or not scope, BAD_ARGUMENT, "only personal data has a scope")
-    require(contains([1, 1 << 40], rows) and len(digest) == 32, BAD_ARGUMENT, "a dataset needs rows and a digest of 32 bytes")
-    require(len(payees) <= 8, BAD_ARGUMENT, "a dataset has at most 8 payees")
+        require(not payees, BAD_ARGUMENT, "the grade %r is personal, so the dataset has no payees" % grade)
+    require(graded["personal"] or not scope, BAD_ARGUMENT,
+            "the grade %r is not personal, so the dataset cannot have the scope %r" % (grade, scope))
+    require_range(BAD_ARGUMENT, "rows", rows, 1, (1 << 40) - 1)
+    require_hash(BAD_ARGUMENT, "the digest", digest)
+    require_range(BAD_ARGUMENT, "the number of payees", len(payees), 0, 8)
     shares(0, [payee["share"] for payee in payees])  # refuses shares that add up to more than the whole
     for payee in payees:
-        check_organisation(payee["organisation"])
-    require(not (parent and source), BAD_ARGUMENT, "a dataset has a parent or a source, but not both")
-    require(not parent or find("dataset", parent)["owner"] == owner, BAD_ARGUMENT, "the parent has another owner")
+        require_organisation(UNKNOWN, "the payee", payee["organisation"])
+    require(not (parent and source), BAD_ARGUMENT,
+            "the dataset has the parent %r, so it cannot also have the source %r" % (parent, source))
+    if parent:
+        other = find("dataset", parent)["owner"]
+        require(other == owner, BAD_ARGUMENT, "the parent %r belongs to %s, not to %s" % (parent, other, owner))
     if source:
         find("dataset", source)
-    require(may_publish(owner, digest), DUPLICATE_DIGEST, "a dataset with this digest is already published")
-    price = div_round(graded["price"] * rows, 1000)
+    require(may_publish(owner, digest), DUPLICATE_DIGEST,
+            "the digest is already published as the dataset %r" % state.get("digest/" + digest.hex()))
+    price = line_amount(graded["price"], rows, 1000)
     state.put("digest/" + digest.hex(), id)
     state.put(key, {"id": id, "owner": owner, "title": title, "grade": grade, "personal": graded["personal"], "scope": scope, "rows": rows,
                     "digest": digest, "price": price, "payees": payees, "parent": parent, "source": source,
@@ -130,12 +140,14 @@ command(withdraw, dataset = str)
 
 def offered(dataset):
     record = find("dataset", dataset)
-    require(not record["withdrawn_by"], WITHDRAWN, "the dataset is withdrawn")
+    require(not record["withdrawn_by"], WITHDRAWN,
+            "the %s has withdrawn the dataset %r" % (record["withdrawn_by"], dataset))
     return record
 
 def non_personal(dataset):
     record = offered(dataset)
-    require(not record["personal"], NEEDS_CONSENT, "personal data is released only under a consent")
+    require(not record["personal"], NEEDS_CONSENT,
+            "the dataset %r is personal, so it is released only under a consent" % dataset)
     return record
 
 def buy(id, dataset):
@@ -151,7 +163,8 @@ command(buy, id = str, dataset = str)
 
 def purchase_in(id, *states):
     record = find("purchase", id)
-    require(record["state"] in states, WRONG_STATE, "the purchase is " + record["state"])
+    require(record["state"] in states, WRONG_STATE,
+            "the purchase %r is %s, not %s" % (id, record["state"], " or ".join(states)))
     return record
 
 def pay_out(record, refund):
@@ -185,7 +198,7 @@ def dispute(purchase):
     """States that the data did not arrive as published. The buyer signs, within 7 days of the first release."""
     record = purchase_in(purchase, "provided")
     require_role("buyer", by = record["buyer"])
-    require(now() < record["deadline"], WRONG_TIME, "the time for a dispute is over")
+    require(now() < record["deadline"], WRONG_TIME, "the time for a dispute ended at " + time_of(record["deadline"]))
     state.put("purchase/" + purchase, dict(record, state = "disputed", deadline = now() + ARBITRATION))
     emit("disputed", purchase = purchase)
 
@@ -200,7 +213,7 @@ def resolve(purchase, refund):
     dataset, deputy = find("dataset", record["dataset"]), PARAMETERS.deputy
     if deputy in [None, record["buyer"], dataset["owner"]] or now() < record["deadline"] or not signers_with("arbiter", by = deputy):
         require_role("regulator", by = dataset["regulator"], kind = "regulator")
-    require(0 <= refund and refund <= record["price"], BAD_ARGUMENT, "the refund must be between 0 and the price")
+    require_range(BAD_ARGUMENT, "the refund", refund, 0, record["price"])
     return pay_out(record, refund)
 
 command(resolve, purchase = str, refund = int)
@@ -208,7 +221,8 @@ command(resolve, purchase = str, refund = int)
 def collect(purchase):
     """Pays out a purchase that the buyer has not disputed in time. Anyone may call it."""
     record = purchase_in(purchase, "provided")
-    require(now() >= record["deadline"], WRONG_TIME, "the purchase can be collected from the time %d" % record["deadline"])
+    require(now() >= record["deadline"], WRONG_TIME,
+            "the purchase can be collected from " + time_of(record["deadline"]))
     return pay_out(record, 0)
 
 command(collect, purchase = str)
@@ -223,9 +237,9 @@ def request(id, dataset, recipient, purpose):
     """
     owner = non_personal(dataset)["owner"]
     staff = signers_with("staff", by = owner)
-    require(len(staff) == 1, MISSING_ROLE, "exactly one member of the owner's staff must sign")
+    require(len(staff) == 1, MISSING_ROLE, "one member of the staff of %s must sign, but %d did" % (owner, len(staff)))
     key = new_key("request", id)
-    check_organisation(recipient)
+    require_organisation(UNKNOWN, "the recipient", recipient)
     check_text("purpose", purpose)
     state.put(key, {"id": id, "dataset": dataset, "owner": owner, "recipient": recipient, "purpose": purpose, "state": "requested",
                     "department": role(staff[0], "staff", by = owner).scope, "signed": [identity(staff[0])]})
@@ -235,14 +249,17 @@ command(request, id = str, dataset = str, recipient = str, purpose = str)
 def approve(request):
     """Approves a request. The department's head signs first, then security. Nobody signs a request twice."""
     record = find("request", request)
-    require(record["state"] in ("requested", "endorsed"), WRONG_STATE, "the request is " + record["state"])
+    require(record["state"] in ("requested", "endorsed"), WRONG_STATE,
+            "the request %r is %s already" % (request, record["state"]))
     if record["state"] == "requested":
         name, scope, record["state"] = "head", record["department"], "endorsed"
     else:
         name, scope, record["state"] = "security", None, "approved"
-    approvers = require(signers_with(name, record["owner"], scope), MISSING_ROLE, "the next approval needs the role " + name)
+    require_role(name, record["owner"], scope)
+    approvers = signers_with(name, record["owner"], scope)
     others = [identity(s) for s in approvers if identity(s) not in record["signed"]]
-    require(others, SELF_APPROVAL, "the requester and the two approvers must be three different signers")
+    require(others, SELF_APPROVAL,
+            "the signer with the role %s has signed the request %r before; another must approve" % (name, request))
     record["signed"].append(others[0])
     state.put("request/" + request, record)
 
@@ -253,7 +270,8 @@ def cancel(request):
     record = find("request", request)
     requester = record["signed"][0] in [identity(s) for s in signers_with("staff", record["owner"])]
     approver = signers_with("head", record["owner"], record["department"]) or signers_with("security", record["owner"])
-    require(requester or approver, MISSING_ROLE, "only the requester or an approver can cancel a request")
+    require(requester or approver, MISSING_ROLE,
+            "only the requester or an approver can cancel the request %r" % request)
     state.put("request/" + request, dict(record, state = "cancelled"))
 
 command(cancel, request = str)
@@ -261,42 +279,57 @@ command(cancel, request = str)
 def live(grant):
     return grant != None and not grant["withdrawn"] and contains([grant["start"], grant["end"]], now())
 
+def check_covers(code, basis, field, named, wanted):
+    if named != wanted:
+        refuse(code, "the %s names the %s %r, not %r" % (basis, field, named, wanted))
+
 def check_consent(id, dataset, recipient, purpose, subject):
     grant = state.read("consent", "grant/" + id)
-    require(live(grant), CONSENT_NOT_LIVE, "the consent is unknown, withdrawn or outside its validity")
-    covered = grant["provider"] == dataset["owner"] and recipient in grant["recipients"] and grant["scope"] == dataset["scope"]
-    require(covered and grant["pseudonym"] == subject, NOT_COVERED, "the consent names another person, provider, recipient or scope")
-    require(grant["purpose"] == purpose, WRONG_PURPOSE, "the consent names another purpose")
+    require(grant, CONSENT_NOT_LIVE, "there is no consent %r" % id)
+    require(not grant["withdrawn"], CONSENT_NOT_LIVE, "the consent %r is withdrawn" % id)
+    if now() < grant["start"]:
+        refuse(CONSENT_NOT_LIVE, "the consent %r begins at %s" % (id, time_of(grant["start"])))
+    if now() >= grant["end"]:
+        refuse(CONSENT_NOT_LIVE, "the consent %r expired at %s" % (id, time_of(grant["end"])))
+    check_covers(NOT_COVERED, "consent", "provider", grant["provider"], dataset["owner"])
+    require(recipient in grant["recipients"], NOT_COVERED, "the consent does not name the recipient %r" % recipient)
+    check_covers(NOT_COVERED, "consent", "scope", grant["scope"], dataset["scope"])
+    check_covers(WRONG_PURPOSE, "consent", "purpose", grant["purpose"], purpose)
+
+    # The message must not show whose data the dataset is.
+    require(grant["pseudonym"] == subject, NOT_COVERED, "the consent %r is not that of the dataset's subject" % id)
 
 def check_purchase(id, dataset, recipient):
     record = find("purchase", id)
-    require(record["dataset"] == dataset["id"] and record["buyer"] == recipient, NOT_COVERED, "the purchase names another dataset or buyer")
-    require(record["state"] != "refunded", WRONG_STATE, "the purchase is refunded")
+    check_covers(NOT_COVERED, "purchase", "dataset", record["dataset"], dataset["id"])
+    check_covers(NOT_COVERED, "purchase", "buyer", record["buyer"], recipient)
+    require(record["state"] != "refunded", WRONG_STATE, "the purchase %r is refunded" % id)
     return record
 
 def check_request(id, dataset, recipient, purpose):
     record = find("request", id)
-    covered = record["dataset"] == dataset["id"] and record["recipient"] == recipient
-    require(covered, NOT_COVERED, "the request names another dataset or recipient")
-    require(record["state"] == "approved", WRONG_STATE, "the request is not approved")
-    require(record["purpose"] == purpose, WRONG_PURPOSE, "the request names another purpose")
+    check_covers(NOT_COVERED, "request", "dataset", record["dataset"], dataset["id"])
+    check_covers(NOT_COVERED, "request", "recipient", record["recipient"], recipient)
+    require(record["state"] == "approved", WRONG_STATE, "the request %r is %s, not approved" % (id, record["state"]))
+    check_covers(WRONG_PURPOSE, "request", "purpose", record["purpose"], purpose)
 
 def check_basis(dataset, recipient, purpose, basis, reference, subject):
     """Refuses a release that its basis does not cover. It returns the purchase, if that is the basis."""
     check_text("purpose", purpose)
-    require(len(reference) <= 40, BAD_ARGUMENT, "the reference is too long")
+    require_text(BAD_ARGUMENT, "the reference", reference, 40)
     if dataset["personal"]:
-        require(basis == "consent", NEEDS_CONSENT, "personal data is released only under a consent")
+        require(basis == "consent", NEEDS_CONSENT,
+                "the dataset is personal, so the basis must be consent, not %r" % basis)
         return check_consent(reference, dataset, recipient, purpose, subject)
-    require(not subject, BAD_ARGUMENT, "only personal data has a subject")
+    require(not subject, BAD_ARGUMENT, "the dataset %r is not personal, so it has no subject" % dataset["id"])
     if basis == "purchase":
         return check_purchase(reference, dataset, recipient)
-    require(basis == "request", BAD_ARGUMENT, "non-personal data is released under a purchase or a request")
+    require_choice(BAD_ARGUMENT, "the basis", basis, ["purchase", "request"])
     return check_request(reference, dataset, recipient, purpose)
 
 def user_of(certificate):
-    device = pki.certificate(certificate)
-    return require(device and device.good and device.activated_by, BAD_RECIPIENT, "the certificate is not that of a valid, activated device")
+    device = require_certificate(BAD_RECIPIENT, certificate)
+    return require(device.activated_by, BAD_RECIPIENT, "no organisation has activated the device " + device.key.hex())
 
 def provide(dataset, digest, recipient, purpose, basis, reference, subject = b"", certificate = b""):
     """Records a release of data, and returns its number. The owner's gateway device signs before it sends anything.
@@ -306,9 +339,10 @@ def provide(dataset, digest, recipient, purpose, basis, reference, subject = b""
     """
     record = offered(dataset)
     require_gateway(record["owner"])
-    require(not certificate or user_of(certificate) == recipient, BAD_RECIPIENT, "another organisation uses the device")
+    user = user_of(certificate) if certificate else recipient
+    require(user == recipient, BAD_RECIPIENT, "the device acts for %s, not for %r" % (user, recipient))
     purchase = check_basis(record, recipient, purpose, basis, reference, subject)
-    require(digest == record["digest"], ALTERED, "the file differs from the one that was published")
+    require(digest == record["digest"], ALTERED, "the file differs from the one that was published as %r" % dataset)
     if purchase and purchase["state"] == "escrowed":
         state.put("purchase/" + reference, dict(purchase, state = "provided", deadline = now() + REVIEW))
     number = state.get("count/" + dataset, 0) + 1
@@ -339,7 +373,9 @@ query(consent_valid, consent = str)
 
 def provisions(dataset = "", consent = ""):
     """Lists the releases of a dataset, or those under a consent."""
-    require(bool(dataset) != bool(consent), BAD_ARGUMENT, "name either a dataset or a consent")
+    require(dataset or consent, BAD_ARGUMENT, "name a dataset or a consent")
+    require(not (dataset and consent), BAD_ARGUMENT,
+            "name the dataset %r or the consent %r, but not both" % (dataset, consent))
     return state.page("provision/%s/" % dataset if dataset else "consent/%s/" % consent)
 
 paged_query(provisions, dataset = str, consent = str)
@@ -374,7 +410,7 @@ query(points, organisation = str)
 
 def records(kind):
     """Lists the records of one kind: "grade", "dataset", "purchase" or "request"."""
-    require(kind in ("grade", "dataset", "purchase", "request"), BAD_ARGUMENT, "there is no such kind of record")
+    require_choice(BAD_ARGUMENT, "the kind", kind, ["grade", "dataset", "purchase", "request"])
     return state.page(kind + "/")
 
 paged_query(records, kind = str)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"net/http"
+	"net/url"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -157,6 +158,19 @@ func TestCheckCatalogRequest(t *testing.T) {
 		err := checkCatalogRequest([]byte(strings.Replace(catalogRequest, test.old, test.new, 1)))
 		if err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: got %v, want an error with %q", test.new, err, test.want)
+		}
+	}
+}
+
+func TestReadTerms(t *testing.T) {
+	for query, want := range map[string]string{
+		"purpose=a&basis=b":           "the parameter reference is missing",
+		"purpose=a&purpose=b":         "the parameter purpose is given 2 times",
+		"purpose=a&basis=b&referee=c": `the parameter "referee" is unknown`,
+	} {
+		values, _ := url.ParseQuery(query)
+		if err := readTerms(values, scenarios.Args{}); err == nil || err.Error() != want {
+			t.Errorf("%s: got %v, want %s", query, err, want)
 		}
 	}
 }

@@ -1,14 +1,14 @@
 """Tests of circulation.star."""
 
-load("lib.star", "MISSING_ROLE")
+load("lib.star", "BAD_AMOUNT", "BAD_FORMAT", "MISSING_ROLE")
 
 def holder(t):
     """Has "one" publish the dataset "air" and the personal dataset "trips". It returns the administrator and the gateway."""
-    t.deploy(deputy = "court", issuer = "agency", cap = 1000)
+    t.deploy(deputy = t.organisation("court"), issuer = "agency", cap = 1000)
     regulator = t.service_key(t.organisation("agency", "regulator"), "regulator")
-    t.call("grade", regulator, id = "open", price = 400, personal = False)
-    t.call("grade", regulator, id = "private", price = 0, personal = True)
-    t.refused(ID_TAKEN, "grade", regulator, id = "private", price = 0, personal = False)
+    t.call("grade", regulator, id = "open", price = "400", personal = False)
+    t.call("grade", regulator, id = "private", price = "0", personal = True)
+    t.refused(ID_TAKEN, "grade", regulator, id = "private", price = "0", personal = False)
     t.call("issue", t.service_key("agency", "issuer"), organisation = t.organisation("two"), amount = 1000)
     administrator, gateway = t.service_key("one", "administrator"), t.device("one", "gateway")
     t.call("publish", administrator, gateway, sample("air"))
@@ -132,3 +132,102 @@ def test_a_rival_cannot_claim_a_dataset(t):
     t.call("publish", submitter, administrator, gateway, sample("new"))
     t.equal(t.query("describe", dataset = "new")["owner"], "one")
     t.refused(MISSING_ROLE, "buy", t.appoint(submitter, "two", "buyer"), id = "1", dataset = "air")
+
+def refuses(t, name, arguments, cases):
+    """Checks the code and the text of a refusal for each change to the arguments."""
+    for changes, code, text in cases:
+        t.equal(t.refused(code, name, *(arguments + [changes])), text)
+
+def test_a_small_price_is_rounded_once(t):
+    administrator, gateway = holder(t)
+    t.call("grade", t.service_key("agency", "regulator"), id = "bulk", price = "0.000125", personal = False)
+    for id, rows, want in [("a", 3999999, 0), ("b", 4000000, 1), ("c", 1000000000000, 125000)]:
+        t.equal(t.call("publish", administrator, gateway, sample(id), grade = "bulk", rows = rows), want)
+
+def test_refusals_of_a_listing(t):
+    administrator, gateway = holder(t)
+    grade = {"id": "open", "price": "1", "personal": False}
+    refuses(t, "grade", [t.service_key("agency", "regulator"), grade], [
+        ({"id": ""}, BAD_ARGUMENT, "the id is empty"),
+        ({"id": "a b"}, BAD_ARGUMENT,
+         'the id "a b" must consist of letters and digits, with any hyphens and underscores'),
+        ({"price": "0,5"}, BAD_FORMAT, '"0,5" is not a decimal number such as 0.015'),
+        ({"price": "1e-13"}, BAD_FORMAT, "1e-13 has more than 12 decimals"),
+        ({"price": "-1"}, BAD_AMOUNT, "the price -1 is negative"),
+        ({"price": "1e9"}, BAD_AMOUNT, "the price 1e9 is not below 1000000000"),
+        ({"personal": True}, BAD_ARGUMENT, "personal data is not sold, so its price must be 0, not 1"),
+        ({"id": "private"}, ID_TAKEN, 'personal is True for the grade "private", and cannot change'),
+    ])
+    abroad = t.service_key(t.organisation("abroad", "regulator"), "regulator")
+    refuses(t, "grade", [abroad], [(grade, ID_TAKEN, 'the grade "open" belongs to agency')])
+    payee = {"organisation": "two", "share": 6000}
+    refuses(t, "publish", [administrator, gateway, sample("new")], [
+        ({"id": "air"}, ID_TAKEN, 'the dataset id "air" is in use'),
+        ({"grade": "opne"}, UNKNOWN, 'there is no grade "opne"'),
+        ({"title": "x" * 129}, BAD_ARGUMENT, "the title has 129 bytes, but may have at most 128"),
+        ({"grade": "private", "scope": "s", "payees": [payee]}, BAD_ARGUMENT,
+         'the grade "private" is personal, so the dataset has no payees'),
+        ({"scope": "s"}, BAD_ARGUMENT, 'the grade "open" is not personal, so the dataset cannot have the scope "s"'),
+        ({"rows": 0}, BAD_ARGUMENT, "rows is 0, but must be at least 1"),
+        ({"digest": b"abc"}, BAD_ARGUMENT, "the digest has 3 bytes, but must have 32"),
+        ({"payees": [payee] * 9}, BAD_ARGUMENT, "the number of payees is 9, but must be at most 8"),
+        ({"payees": [payee] * 2}, BAD_AMOUNT, "the sum of the shares is 12000, but must be at most 10000"),
+        ({"payees": [dict(payee, share = -1)]}, BAD_AMOUNT, "a share is -1, but must be at least 0"),
+        ({"payees": [dict(payee, organisation = "tow")]}, UNKNOWN, 'the payee "tow" is not a registered organisation'),
+        ({"parent": "a", "source": "b"}, BAD_ARGUMENT,
+         'the dataset has the parent "a", so it cannot also have the source "b"'),
+        ({"digest": sha256("air")}, DUPLICATE_DIGEST, 'the digest is already published as the dataset "air"'),
+    ])
+    refuses(t, "publish", [administrator], [(sample("new"), MISSING_ROLE, "a gateway device of one must sign")])
+    refuses(t, "publish", [t.service_key("two", "administrator"), t.device("two", "gateway"), sample("new")], [
+        ({"parent": "air"}, BAD_ARGUMENT, 'the parent "air" belongs to one, not to two'),
+    ])
+    refuses(t, "provisions", [], [
+        ({}, BAD_ARGUMENT, "name a dataset or a consent"),
+        ({"dataset": "a", "consent": "b"}, BAD_ARGUMENT, 'name the dataset "a" or the consent "b", but not both'),
+    ])
+
+def test_refusals_of_a_sale(t):
+    administrator, gateway = holder(t)
+    buyer, order = t.service_key("two", "buyer"), {"id": "1", "dataset": "air"}
+    refuses(t, "buy", [buyer, order],
+            [({"dataset": "trips"}, NEEDS_CONSENT,
+              'the dataset "trips" is personal, so it is released only under a consent')])
+    t.call("buy", buyer, order)
+    t.call("request", t.bare_key("one", "staff", "sales"), order, recipient = "two", purpose = "study")
+    refuses(t, "confirm", [buyer],
+            [({"purchase": "1"}, WRONG_STATE, 'the purchase "1" is escrowed, not provided or disputed')])
+    refuses(t, "approve", [buyer],
+            [({"request": "1"}, MISSING_ROLE, 'the call needs a signer to which one gave the role head for "sales"')])
+    refuses(t, "provide", [gateway, release("air", "purchase")], [
+        ({"reference": ""}, BAD_ARGUMENT, "the reference is empty"),
+        ({"basis": "gift"}, BAD_ARGUMENT, 'the basis is "gift", but must be one of: purchase, request'),
+        ({"basis": "request"}, WRONG_STATE, 'the request "1" is requested, not approved'),
+        ({"subject": b"x"}, BAD_ARGUMENT, 'the dataset "air" is not personal, so it has no subject'),
+        ({"recipient": "three"}, NOT_COVERED, 'the purchase names the buyer "two", not "three"'),
+        ({"dataset": "trips"}, NEEDS_CONSENT, 'the dataset is personal, so the basis must be consent, not "purchase"'),
+        ({"digest": sha256("x")}, ALTERED, 'the file differs from the one that was published as "air"'),
+        ({"certificate": b"x"}, BAD_RECIPIENT,
+         "the certificate with the SHA-256 %s is not published" % sha256("x").hex()),
+    ])
+    t.call("withdraw", administrator, dataset = "air")
+    refuses(t, "buy", [buyer, order], [({"id": "2"}, WITHDRAWN, 'the owner has withdrawn the dataset "air"')])
+
+def test_refusals_of_a_consent(t):
+    _, gateway = holder(t)
+    grant = {"pseudonym": b"alice", "provider": "one", "recipients": ["two"], "scope": "location", "purpose": "study",
+             "start": t.now(), "end": t.now() + 9, "withdrawn": False}
+    for changes, code, text in [
+        (None, CONSENT_NOT_LIVE, 'there is no consent "1"'),
+        ({"withdrawn": True}, CONSENT_NOT_LIVE, 'the consent "1" is withdrawn'),
+        ({"start": t.now() + 1}, CONSENT_NOT_LIVE, 'the consent "1" begins at 2030-01-01T00:00:01Z'),
+        ({"end": t.now() - 1}, CONSENT_NOT_LIVE, 'the consent "1" expired at 2029-12-31T23:59:59Z'),
+        ({"provider": "two"}, NOT_COVERED, 'the consent names the provider "two", not "one"'),
+        ({"recipients": []}, NOT_COVERED, 'the consent does not name the recipient "two"'),
+        ({"scope": "calls"}, NOT_COVERED, 'the consent names the scope "calls", not "location"'),
+        ({"purpose": "ads"}, WRONG_PURPOSE, 'the consent names the purpose "ads", not "study"'),
+        ({"pseudonym": b"bob"}, NOT_COVERED, "the consent \"1\" is not that of the dataset's subject"),
+    ]:
+        if changes:
+            t.put("grant/1", dict(grant.items() + changes.items()), contract = "consent")
+        refuses(t, "provide", [gateway, release("trips", "consent")], [({"subject": b"alice"}, code, text)])

@@ -10,7 +10,9 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"net/http"
+	"net/url"
 	"os"
 	"slices"
 	"strconv"
@@ -118,12 +120,9 @@ func (g gateway) download(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	terms := scenarios.Args{"dataset": r.PathValue("id"), "certificate": certificate}
-	for _, name := range []string{"purpose", "basis", "reference"} {
-		if terms[name] = query.Get(name); query.Get(name) == "" || len(query[name]) > 1 || len(query) > 3 {
-			writeError(w, http.StatusBadRequest, "invalid-request",
-				"a download takes exactly one purpose, basis and reference, and no other parameter")
-			return
-		}
+	if err := readTerms(query, terms); err != nil {
+		writeError(w, http.StatusBadRequest, "invalid-request", err.Error())
+		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), releaseTimeout)
 	defer cancel()
@@ -151,6 +150,25 @@ func (g gateway) download(w http.ResponseWriter, r *http.Request) {
 	io.Copy(w, io.NewSectionReader(snapshot, 0, size))
 }
 
+// readTerms adds the parameters of a download's URL to terms.
+func readTerms(query url.Values, terms scenarios.Args) error {
+	names := []string{"purpose", "basis", "reference"}
+	for _, name := range slices.Sorted(maps.Keys(query)) {
+		if !slices.Contains(names, name) {
+			return fmt.Errorf("the parameter %.50q is unknown", name)
+		}
+		if n := len(query[name]); n > 1 {
+			return fmt.Errorf("the parameter %s is given %d times", name, n)
+		}
+	}
+	for _, name := range names {
+		if terms[name] = query.Get(name); terms[name] == "" {
+			return fmt.Errorf("the parameter %s is missing", name)
+		}
+	}
+	return nil
+}
+
 // authorise asks one node whether the release would be accepted, so that a refused download costs no transaction. It
 // adds the recipient and the subject to the terms.
 func (g gateway) authorise(ctx context.Context, terms scenarios.Args) (entry, error) {
@@ -160,7 +178,7 @@ func (g gateway) authorise(ctx context.Context, terms scenarios.Args) (entry, er
 	}
 	e, err := readEntry(g.Store, d.Digest)
 	if errors.Is(err, fs.ErrNotExist) {
-		return e, reason.New(scenarios.Refusal(unknown), "this gateway does not hold the dataset")
+		return e, reason.New(scenarios.Refusal(unknown), "this gateway does not hold the dataset %q", d.ID)
 	}
 	if err != nil {
 		return e, err

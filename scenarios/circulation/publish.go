@@ -152,9 +152,9 @@ func personal(ctx context.Context, l scenarios.Ledger, p Publication) (bool, err
 	switch i := slices.IndexFunc(grades, func(g grade) bool { return g.ID == p.Grade }); {
 	case i < 0:
 		return false, input.Usage(fmt.Errorf("there is no grade %q", p.Grade))
-	case grades[i].Personal && (len(p.Subject) != sha256.Size || p.Scope == ""):
-		return false, input.Usage(fmt.Errorf("the grade %q is personal, so the dataset needs a scope and a "+
-			"subject of 32 bytes", p.Grade))
+	case grades[i].Personal && len(p.Subject) != sha256.Size:
+		return false, input.Usage(fmt.Errorf("the grade %q is personal, so the subject must have 32 bytes, not %d",
+			p.Grade, len(p.Subject)))
 	case !grades[i].Personal && len(p.Subject) > 0:
 		return false, input.Usage(fmt.Errorf("the dataset has a subject, but the grade %q is not personal", p.Grade))
 	}

@@ -42,8 +42,8 @@ func openMarket(s *scenarios.Stage) *market {
 	s.Appoint(owner, Contract, "administrator", "", s.ServiceKey(owner))
 	s.Appoint(owner, Contract, "gateway", "", m.gateway)
 	s.Appoint(recipient, Contract, "buyer", "", s.ServiceKey(recipient))
-	s.Call("regulator", Contract, "grade", scenarios.Args{"id": "open", "price": 400, "personal": false})
-	s.Call("regulator", Contract, "grade", scenarios.Args{"id": "personal", "price": 0, "personal": true})
+	s.Call("regulator", Contract, "grade", scenarios.Args{"id": "open", "price": "400", "personal": false})
+	s.Call("regulator", Contract, "grade", scenarios.Args{"id": "personal", "price": "0", "personal": true})
 	s.Call("regulator", Contract, "issue", scenarios.Args{"organisation": recipient, "amount": 1000})
 	var err error
 	m.dir, err = os.MkdirTemp("", "quorate-gateway-")
