@@ -149,14 +149,14 @@ func (d *desk) cloud() {
 	d.Appoint("op-one", cloud.Contract, "portal", "", op)
 	d.Appoint("op-one", cloud.Contract, "meter", "", d.device)
 	d.Call("op-one", cloud.Contract, "product", scenarios.Args{"id": "line"})
-	prices := d.Seal("op-one", "cloud/prices/line", []byte(`{"fee": 7}`))
-	d.Call("op-one", cloud.Contract, "authorise", scenarios.Args{
-		"product": "line", "portal": "op-one", "start": 0, "end": time.Now().Unix() + 86400, "prices": prices,
-		"arbiter": "regulator",
-	})
-	d.Call("op-one", cloud.Contract, "agree", scenarios.Args{
-		"product": "line", "prices": prices, "arbiter": "regulator",
-	})
+	keys := string(d.Sealer("op-one").Keys)
+	var offered strings.Builder
+	d.Check(d.run(d.Ctx, scenario, &offered, "offer", "line", d.write("prices.json", `{"fee": 0.007}`),
+		"--portal", "op-one", "--arbiter", "regulator", "--last-day", time.Now().AddDate(0, 0, 2).Format(time.DateOnly),
+		"--signer", d.signer))
+	words := strings.Fields(offered.String())
+	d.Check(d.run(d.Ctx, scenario, io.Discard, "agree", "line", words[len(words)-1], "--arbiter", "regulator",
+		"--keys", keys, "--signer", d.signer))
 	const token = "a-long-secret-token"
 	url, stop := d.serve(scenario, "--signer", d.signer, "--meter", fmt.Sprintf("%x", d.KeyID(d.device)),
 		"--orders", filepath.Join(d.dir, "orders"),
@@ -169,7 +169,7 @@ func (d *desk) cloud() {
 		"product": {"@type": "Product", "productSpecification": {"@type": "ProductSpecificationRef", "id": "line"}}}]}`), &order))
 
 	var invoice strings.Builder
-	d.Check(d.run(d.Ctx, scenario, &invoice, "invoice", order.ID, "2014-04", "--keys", string(d.Sealer("op-one").Keys)))
+	d.Check(d.run(d.Ctx, scenario, &invoice, "invoice", order.ID, "2014-04", "--keys", keys))
 	d.Equal(invoice.String(), strings.HasPrefix(invoice.String(), "Fees 0 and traffic 0"), true)
 
 	// The contract knows the meter by its signature, and refuses only the day.

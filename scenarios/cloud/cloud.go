@@ -36,7 +36,7 @@ func Scenario() scenarios.Scenario {
 		Summary:   "Order any member's product at one portal, and agree on the bill",
 		Contracts: map[string]string{Contract: source},
 		Commands: func(cli scenarios.CLI) []*cobra.Command {
-			return []*cobra.Command{newServe(cli), newMeter(cli), newInvoice(cli)}
+			return []*cobra.Command{newOffer(cli), newAgree(cli), newServe(cli), newMeter(cli), newInvoice(cli)}
 		},
 		Story: story,
 		Load:  load,
@@ -59,8 +59,11 @@ Any address but the loopback needs --token-file and TLS.`,
 	tokenFile := cmd.Flags().String("token-file", "", "a file with the bearer token that clients must send")
 	return cli.Submitting(cmd, func(s *scenarios.Session, _ []string) (err error) {
 		cfg := Config{Ledger: s.Ledger, Dir: *dir, Log: s.Log(endpoint)}
-		if cfg.Meter, err = hex.DecodeString(*meter); err != nil || len(cfg.Meter) != len(ledger.Hash{}) || *dir == "" {
-			return input.Usage(errors.New("give --orders, and --meter as 64 hexadecimal digits"))
+		if *dir == "" {
+			return input.Usage(errors.New("--orders is missing"))
+		}
+		if cfg.Meter, err = hex.DecodeString(*meter); err != nil || len(cfg.Meter) != len(ledger.Hash{}) {
+			return input.Usage(fmt.Errorf("--meter %q is not a key id of 64 hexadecimal digits", *meter))
 		}
 		if *tokenFile != "" {
 			token, err := input.ReadSmall(*tokenFile, 4096)
@@ -68,13 +71,16 @@ Any address but the loopback needs --token-file and TLS.`,
 				return err
 			}
 			if cfg.Token = strings.TrimSpace(string(token)); len(cfg.Token) < 16 {
-				return input.Usage(fmt.Errorf("%s: a token needs at least 16 characters", *tokenFile))
+				return input.Usage(fmt.Errorf("%s: the token has %d characters, but needs at least 16",
+					*tokenFile, len(cfg.Token)))
 			}
 		}
 		host, _, _ := net.SplitHostPort(endpoint.Listen)
-		if host != "localhost" && !net.ParseIP(host).IsLoopback() && (cfg.Token == "" || endpoint.TLS == nil) {
-			return input.Usage(fmt.Errorf("--listen %s is not a loopback address, so it needs "+
-				"--token-file and --tls-cert", endpoint.Listen))
+		switch public := host != "localhost" && !net.ParseIP(host).IsLoopback(); {
+		case public && cfg.Token == "":
+			return input.Usage(fmt.Errorf("--listen %s is not on the loopback, so it needs --token-file", endpoint.Listen))
+		case public && endpoint.TLS == nil:
+			return input.Usage(fmt.Errorf("--listen %s is not on the loopback, so it needs --tls-cert", endpoint.Listen))
 		}
 		portal, err := NewPortal(cfg)
 		if err != nil {

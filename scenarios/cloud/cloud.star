@@ -4,8 +4,10 @@ Prices and configurations are sealed values. The contract agrees on the usage, a
 seconds. A day is named by the time at which it starts, in UTC. The peak hours are 08:00 to 20:00 UTC.
 """
 
-load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "contains", "day_of", "require_role", "require_sealed", "role")
+load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "day_of", "require_role", "require_sealed", "role")
 load("lib.star", "signers_with")
+load("lib.star", "require_arbiter", "require_choice", "require_device", "require_id", "require_interval")
+load("lib.star", "require_organisation", "require_range", "time_of")
 
 # deputy is an organisation that decides the disputes which an arbiter has left open for ARBITRATION.
 PARAMETERS = parameters(deputy = optional(str))
@@ -31,13 +33,18 @@ ANSWER_TIME = 7 * DAY  # after which one meter's report counts without the other
 TOLERANCE = 100
 
 def check_id(id):
-    require(id and len(id) <= 64 and "/" not in id, BAD_ARGUMENT, "an id has 1 to 64 bytes and no slash")
+    require_id(BAD_ARGUMENT, "the id", id, 64)
 
-def check_amounts(amounts):
-    require(min(amounts) >= 0 and max(amounts) < 1 << 53, BAD_ARGUMENT, "an amount is negative or too large")
+def check_bytes(peak, off_peak):
+    require_range(BAD_ARGUMENT, "peak", peak, 0)
+    require_range(BAD_ARGUMENT, "off_peak", off_peak, 0)
+
+def check_day(name, time):
+    if time % DAY:
+        refuse(BAD_DAY, "%s is %s, which is not a midnight in UTC" % (name, time_of(time)))
 
 def find(kind, id):
-    return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
+    return require(state.get(kind + "/" + id), UNKNOWN, "there is no %s %r" % (kind, id))
 
 def today():
     return now() - now() % DAY
@@ -46,10 +53,23 @@ def product(id):
     """Lists a product. A seller signs."""
     seller = acting_for("seller")
     check_id(id)
-    require(not state.get("product/" + id), ID_TAKEN, "the id is in use")
+    require(not state.get("product/" + id), ID_TAKEN, "the product id %r is in use" % id)
     state.put("product/" + id, {"id": id, "seller": seller})
 
 command(product, id = str)
+
+def offer_key(product, portal):
+    """Returns the key of an offer that exists."""
+    key = "authorisation/%s/%s" % (product, portal)
+    require(state.get(key), UNAUTHORISED_PORTAL, "there is no offer of the product %r to %r" % (product, portal))
+    return key
+
+def unexpired_offer(product, portal):
+    terms = state.get(offer_key(product, portal))
+    if terms["term"][1] <= now():
+        refuse(UNAUTHORISED_PORTAL,
+               "the prices of %r expired at %s; the seller must offer new ones" % (product, time_of(terms["term"][1])))
+    return terms
 
 def authorise(product, portal, start, end, prices, arbiter):
     """Offers a portal to order a product from start until end. The seller signs.
@@ -59,8 +79,12 @@ def authorise(product, portal, start, end, prices, arbiter):
     """
     seller = find("product", product)["seller"]
     require_role("seller", by = seller, code = NOT_THE_SELLER)
-    require(start <= end, BAD_ARGUMENT, "the term is not valid")
-    require(pki.organisation(arbiter) and arbiter not in [seller, portal], BAD_ARGUMENT, "the arbiter must be a third organisation")
+    if start == end:
+        return state.delete(offer_key(product, portal))
+    require_organisation(BAD_ARGUMENT, "the portal", portal)
+    require_interval(BAD_ARGUMENT, "the term", [start, end])
+    require(now() < end, BAD_ARGUMENT, "the term ended at " + time_of(end))
+    require_arbiter(BAD_ARGUMENT, arbiter, [seller, portal], PARAMETERS.deputy)
     require_sealed(prices, seller, "cloud/prices/" + product, [seller, portal])
     terms = {"product": product, "portal": portal, "term": [start, end], "prices": prices, "arbiter": arbiter, "agreed": False}
     state.put("authorisation/%s/%s" % (product, portal), terms)
@@ -69,18 +93,22 @@ command(authorise, product = str, portal = str, start = int, end = int, prices =
 
 def agree(product, prices, arbiter):
     """Accepts a seller's offer. The portal signs, after it has opened the prices."""
-    key = "%s/%s" % (product, acting_for("portal"))
-    terms = find("authorisation", key)
-    require([terms["prices"], terms["arbiter"]] == [prices, arbiter], BAD_ARGUMENT, "the offer has other prices or another arbiter")
-    state.put("authorisation/" + key, dict(terms, agreed = True))
+    portal = acting_for("portal")
+    terms = unexpired_offer(product, portal)
+    require(terms["prices"] == prices, BAD_ARGUMENT,
+            "the offer has the prices %s, not %s" % (terms["prices"].hex(), prices.hex()))
+    require(terms["arbiter"] == arbiter, BAD_ARGUMENT,
+            "the offer has the arbiter %s, not %r" % (terms["arbiter"], arbiter))
+    require_organisation(BAD_ARGUMENT, "the arbiter", arbiter)
+    state.put(offer_key(product, portal), dict(terms, agreed = True))
 
 command(agree, product = str, prices = bytes, arbiter = str)
 
 def meter_id(key, organisation):
     """Returns the lasting id of the device with this key, which the organisation must have appointed as a meter."""
-    device = pki.device(key) if len(key) == 32 else None
-    appointed = device and device.good and pki.roles(key, "meter", organisation)
-    require(appointed, WRONG_METER, "the meter is not a valid device that %s appointed" % organisation)
+    device = require_device(WRONG_METER, "the meter", key)
+    require(pki.roles(key, "meter", organisation), WRONG_METER,
+            "%s has not given the role meter to the device %s" % (organisation, key.hex()))
     return device.id
 
 def save(record, event):
@@ -99,12 +127,17 @@ def order(id, product, quantity, meter, sealed, start = 0):
     """
     portal = acting_for("portal")
     check_id(id)
-    require(not state.get("order/" + id), ID_TAKEN, "the id is in use")
+    require(not state.get("order/" + id), ID_TAKEN, "the order id %r is in use" % id)
     listed = find("product", product)
-    terms = state.get("authorisation/%s/%s" % (product, portal))
-    require(terms and terms["agreed"] and contains(terms["term"], now()), UNAUTHORISED_PORTAL, "the seller and this portal have not agreed on prices")
-    require(start <= now(), TOO_EARLY, "an order cannot start in the future, because billing starts when the seller confirms")
-    require(contains([1, 1 << 32], quantity), BAD_ARGUMENT, "the quantity is out of range")
+    terms = unexpired_offer(product, portal)
+    require(terms["agreed"], UNAUTHORISED_PORTAL, "%s has not agreed to the latest prices of %r" % (portal, product))
+    if now() < terms["term"][0]:
+        refuse(UNAUTHORISED_PORTAL, "the prices of %r apply only from %s" % (product, time_of(terms["term"][0])))
+    require_organisation(BAD_ARGUMENT, "the arbiter", terms["arbiter"])
+    if now() < start:
+        refuse(TOO_EARLY,
+               "an order cannot start in the future, at %s; billing starts when the seller confirms" % time_of(start))
+    require_range(BAD_ARGUMENT, "the quantity", quantity, 1, (1 << 32) - 1)
     require_sealed(sealed, portal, "cloud/order/" + id, [listed["seller"]])
     save({
         "id": id, "product": product, "seller": listed["seller"], "portal": portal, "state": "acknowledged", "ordered": now(),
@@ -120,15 +153,17 @@ command(order, id = str, product = str, quantity = int, meter = bytes, sealed = 
 def undecided(order):
     record = find("order", order)
     require_role("seller", by = record["seller"], code = NOT_THE_SELLER)
-    require(record["state"] == "acknowledged", WRONG_STATE, "the order is " + record["state"])
+    require(record["state"] == "acknowledged", WRONG_STATE, "the order %r is %s already" % (order, record["state"]))
     return record
 
 def confirm(order, meter):
     """Completes an order and names the seller's meter. The seller signs within 24 hours. Billing starts today."""
     record = undecided(order)
-    require(now() < record["ordered"] + DAY, TOO_LATE, "the order is older than 24 hours")
+    require(now() < record["ordered"] + DAY, TOO_LATE,
+            "the time to confirm the order ended at " + time_of(record["ordered"] + DAY))
     record["meters"]["seller"] = meter_id(meter, record["seller"])
-    require(record["meters"]["seller"] != record["meters"]["portal"], WRONG_METER, "each side needs its own meter")
+    require(record["meters"]["seller"] != record["meters"]["portal"], WRONG_METER,
+            "the meter %s is the portal's; each side needs its own" % meter.hex())
     record.update(state = "completed", completed = now(), quantities = [[today(), record["quantity"]]])
     save(record, "completed")
 
@@ -146,17 +181,20 @@ def own_side(record):
     """Returns "portal" or "seller", whichever has signed. The submitter's own side comes first, because the other can appoint its keys."""
     order = ["seller", "portal"] if signers()[0].organisation == record["seller"] else ["portal", "seller"]
     sides = [side for side in order if signers_with(side, by = record[side])]
-    return require(sides, MISSING_ROLE, "neither the order's portal nor its seller has signed")[0]
+    return require(sides, MISSING_ROLE,
+                   "neither the portal %s nor the seller %s has signed" % (record["portal"], record["seller"]))[0]
 
 def end(order):
     """Ends a service after 30 more days, or cancels an order that the seller has left for 24 hours. Either side signs."""
     record = find("order", order)
     own_side(record)
     if record["state"] == "acknowledged":
-        require(record["ordered"] + DAY <= now(), TOO_EARLY, "the seller has 24 hours to confirm the order")
+        require(record["ordered"] + DAY <= now(), TOO_EARLY,
+                "the seller can confirm the order until " + time_of(record["ordered"] + DAY))
         record["state"] = "cancelled"
         return save(record, "cancelled")
-    require(quantity_on(record, today()) and "ends" not in record, WRONG_STATE, "the order is not in service, or ends already")
+    check_in_service(record)
+    require("ends" not in record, WRONG_STATE, "the order ends already, on " + day_of(record.get("ends", 0)))
     record["ends"] = today() + DAY + NOTICE
     save(record, "notice")
     return record["ends"]
@@ -168,7 +206,7 @@ def replace_meter(order, meter):
     record = find("order", order)
     side = own_side(record)
     id = meter_id(meter, record[side])
-    require(id not in record["meters"].values(), WRONG_METER, "the order has this meter already")
+    require(id not in record["meters"].values(), WRONG_METER, "the order has the meter %s already" % meter.hex())
     record["meters"][side] = id
     save(record, "meter_replaced")
 
@@ -187,11 +225,16 @@ def quantity_on(record, day):
             quantity = changed
     return quantity if day < record.get("ends", day + 1) else 0
 
+def check_in_service(record):
+    require(record["state"] == "completed", WRONG_STATE,
+            "the order %r is %s, not completed" % (record["id"], record["state"]))
+    require(quantity_on(record, today()), WRONG_STATE, "the service of the order %r has ended" % record["id"])
+
 def change(order, quantity):
     """Changes the quantity from tomorrow. A quantity of 0 ends the service. The portal and the seller sign."""
     record = signed_by_both(order)
-    require(quantity_on(record, today()), WRONG_STATE, "the order is not in service")
-    require(contains([0, 1 << 32], quantity), BAD_ARGUMENT, "the quantity is out of range")
+    check_in_service(record)
+    require_range(BAD_ARGUMENT, "the quantity", quantity, 0, (1 << 32) - 1)
     record["quantities"] = [q for q in record["quantities"] if q[0] <= today()] + [[today() + DAY, quantity]]
     save(record, "changed")
 
@@ -199,8 +242,11 @@ command(change, order = str, quantity = int)
 
 def usage_key(record, day):
     """Returns the key of a day's usage. The day must be over, and the order must have been in service."""
-    require(day % DAY == 0 and day < today(), BAD_DAY, "the time is not the start of a day that is over")
-    require(quantity_on(record, day), BAD_DAY, "the order was not in service on that day")
+    check_day("the day", day)
+    if day >= today():
+        refuse(BAD_DAY, "the day %s is not over" % day_of(day))
+    if not quantity_on(record, day):
+        refuse(BAD_DAY, "the order was not in service on " + day_of(day))
     return "usage/%s/%d" % (record["id"], day)
 
 def day_usage(key):
@@ -210,12 +256,16 @@ def day_usage(key):
         usage["billed"] = usage.get("seller") or usage["portal"]
     return usage
 
+def check_unbilled(usage, day):
+    if "billed" in usage:
+        refuse(ALREADY_BILLED, "the day %s is already billed" % day_of(day))
+
 def meter_side(record):
     for side, id in record["meters"].items():
         for s in signers():
             if s.device and s.device.id == id and role(s, "meter", by = record[side]):
                 return side
-    refuse(WRONG_METER, "no meter that the order names has signed")
+    refuse(WRONG_METER, "no meter that the order %r names has signed" % record["id"])
 
 def meter(order, day, peak, off_peak):
     """Reports the bytes of a day that is over. Each side's meter signs, once per day.
@@ -225,11 +275,12 @@ def meter(order, day, peak, off_peak):
     """
     record = find("order", order)
     side = meter_side(record)
-    check_amounts([peak, off_peak])
+    check_bytes(peak, off_peak)
     key = usage_key(record, day)
     usage = day_usage(key)
-    require(side not in usage, ALREADY_REPORTED, "this meter has already reported the day")
-    require("billed" not in usage, ALREADY_BILLED, "the day is already billed")
+    if side in usage:
+        refuse(ALREADY_REPORTED, "the %s's meter has already reported %s" % (side, day_of(day)))
+    check_unbilled(usage, day)
     usage[side] = [peak, off_peak]
     if not usage.pop("due", None):
         usage["due"] = now() + ANSWER_TIME
@@ -258,8 +309,8 @@ def resolve(order, day, peak, off_peak):
         arbiters.append(PARAMETERS.deputy)
     if not any([signers_with("arbiter", by = name) for name in arbiters]):
         signed_by_both(order)
-    check_amounts([peak, off_peak])
-    require("billed" not in usage, ALREADY_BILLED, "the day is already billed")
+    check_bytes(peak, off_peak)
+    check_unbilled(usage, day)
     usage["billed"] = [peak, off_peak]
     state.put(key, usage)
     emit("resolved", order = order, day = day)
@@ -272,7 +323,9 @@ def usage(order, start, end):
     It leaves out the traffic of the days that it lists as disputed or unreported.
     """
     record = find("order", order)
-    require(start % DAY == 0 and end % DAY == 0 and start < end, BAD_DAY, "the period does not consist of whole days")
+    require_interval(BAD_DAY, "the period", [start, end])
+    check_day("the start", start)
+    check_day("the end", end)
     unit_days, peak, off_peak, disputed, unreported = 0, 0, 0, [], []
     for day in range(max(start, record["ordered"] // DAY * DAY), min(end, today() + DAY), DAY):
         quantity = quantity_on(record, day)
@@ -303,7 +356,7 @@ paged_query(history, order = str)
 
 def records(kind):
     """Lists the records of one kind: "product", "authorisation" or "order"."""
-    require(kind in ("product", "authorisation", "order"), BAD_ARGUMENT, "there is no such kind of record")
+    require_choice(BAD_ARGUMENT, "the kind", kind, ["product", "authorisation", "order"])
     return state.page(kind + "/")
 
 paged_query(records, kind = str)

@@ -70,14 +70,14 @@ func TestPortal(t *testing.T) {
 		h := openShop(s, "cloud-line")
 		defer h.startPortal("")()
 		for _, test := range []struct{ old, new, reason string }{
-			{`"add"`, `"modify"`, "action"},
-			{`"quantity": 1`, `"quantity": 0`, "quantity"},
+			{`"add"`, `"modify"`, `action is "modify", but must be "add"`},
+			{`"quantity": 1`, `"quantity": 0`, "quantity is 0, but must be from 1"},
 			{`"quantity": 1`, `"quantity": "1"`, "quantity"},
 			{`"id": "1",`, ``, "[0].id"},
 			{`"id": "1",`, `"id": "1", "productOrderItem": [{}],`, "cannot contain others"},
-			{`"productOrderItem": [`, `"productOrderItem": [{}, `, "exactly one"},
+			{`"productOrderItem": [`, `"productOrderItem": [{}, `, "has 2 items, but must have exactly one"},
 			{`"productSpecification"`, `"productOffering"`, "productSpecification.id"},
-			{`"cloud-line"`, `"other"`, "no such product"},
+			{`"cloud-line"`, `"other"`, `there is no product "other"`},
 			{`"id": "1",`, `"id": "1", "itemPrice": [],`, "itemPrice is not supported"},
 			{`"@type": "Product",`, `"@type": "Product", "productTerm": [],`, "product.productTerm"},
 			{`"relatedParty"`, `"billingAccount": {}, "relatedParty"`, "billingAccount"},
@@ -141,7 +141,7 @@ func TestReadTraffic(t *testing.T) {
 		"time,value\n":           "line 1",
 		"timestamp,value,unit\n": "no others",
 		"timestamp,value\n2030-01-01 00:00:00,1\nnoon,1\n": "line 3: timestamp",
-		"timestamp,value\n2030-01-01 00:00:00,-1\n":        "line 2: value",
+		"timestamp,value\n2030-01-01 00:00:00,-1\n":        "line 2: value: -1 is negative",
 		"timestamp,value\n2030-01-01 00:00:00,NaN\n":       "line 2: value",
 		"timestamp,value\n2030-01-01 00:00:00\n":           "line 2",
 	} {

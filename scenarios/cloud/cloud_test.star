@@ -1,6 +1,6 @@
 """Tests of cloud.star."""
 
-load("lib.star", "DAY", "MISSING_ROLE")
+load("lib.star", "DAY", "MISSING_ROLE", "NOT_SEALED")
 
 def ordered(t):
     """Places the order "1", and returns the seller, the portal and their meters."""
@@ -80,7 +80,7 @@ def test_usage_is_summed_from_the_meters(t):
     t.equal([t.query("usage", period)[field] for field in ("peak_bytes", "disputed")], [100000000, []])
 
 def test_the_deputy_resolves_what_the_arbiter_leaves(t):
-    t.deploy(deputy = "appeal")
+    t.deploy(deputy = t.organisation("appeal"))
     seller, _, seller_meter, portal_meter = ordered(t)
     t.call("confirm", seller, order = "1", meter = seller_meter.key)
     report, deputy = {"order": "1", "day": t.now(), "peak": 100, "off_peak": 0}, t.service_key("appeal", "arbiter")
@@ -108,3 +108,92 @@ def test_a_rival_cannot_claim_a_product_or_an_order(t):
     t.equal(t.get("product/disk")["seller"], "a")
     t.call("order", t.appoint(t.service_key("b"), "rival", "portal"), portal, basket(t, "2", portal_meter))
     t.equal(t.get("order/2")["portal"], "b")
+
+def refuses(t, name, arguments, cases):
+    """Checks the code and the text of a refusal for each change to the arguments."""
+    for changes, code, text in cases:
+        t.equal(t.refused(code, name, *(arguments + [changes])), text)
+
+def test_refusals_of_an_offer(t):
+    seller, portal, _, meter = ordered(t)
+    terms, start = offer(t, seller, "second"), t.now()
+    term = {"portal": "b", "start": start, "end": start + DAY}
+    refuses(t, "authorise", [seller, terms, term], [
+        ({"product": "lime"}, UNKNOWN, 'there is no product "lime"'),
+        ({"portal": "bb"}, BAD_ARGUMENT, 'the portal "bb" is not a registered organisation'),
+        ({"arbiter": "cuort"}, BAD_ARGUMENT, 'the arbiter "cuort" is not a registered organisation'),
+        ({"arbiter": "b"}, BAD_ARGUMENT, "the arbiter b is a party, but must be a third organisation"),
+        ({"arbiter": t.organisation("gone", active = False)}, BAD_ARGUMENT, "the arbiter gone is not active"),
+        ({"start": 2, "end": 1}, BAD_ARGUMENT, "the term [2, 1] does not end after its start"),
+        ({"start": 0, "end": start}, BAD_ARGUMENT, "the term ended at 2030-01-01T00:00:00Z"),
+        ({"end": 1000 * start}, BAD_ARGUMENT, "the end of the term is 1893456000000, but must be at most 137438953472"),
+        ({"prices": sha256("x")}, NOT_SEALED, "a has delivered no sealed value " + sha256("x").hex()),
+        ({"prices": deliver(t, "a", "other", "y")}, NOT_SEALED,
+         'the value is sealed for "other", not for "cloud/prices/line"'),
+    ])
+    refuses(t, "agree", [portal, terms], [
+        ({"product": "lime"}, UNAUTHORISED_PORTAL, 'there is no offer of the product "lime" to "b"'),
+        ({"arbiter": "cuort"}, BAD_ARGUMENT, 'the offer has the arbiter court, not "cuort"'),
+        ({"prices": b"x"}, BAD_ARGUMENT, "the offer has the prices %s, not 78" % terms["prices"].hex()),
+    ])
+    order = lambda text: refuses(t, "order", [portal], [(basket(t, "2", meter), UNAUTHORISED_PORTAL, text)])
+    order('b has not agreed to the latest prices of "line"')
+    t.call("authorise", seller, terms, term, start = start + 60)
+    t.call("agree", portal, terms)
+    order('the prices of "line" apply only from 2030-01-01T00:01:00Z')
+    t.advance(DAY)
+    expired = 'the prices of "line" expired at 2030-01-02T00:00:00Z; the seller must offer new ones'
+    order(expired)
+    refuses(t, "agree", [portal], [(terms, UNAUTHORISED_PORTAL, expired)])
+    t.call("authorise", seller, terms, term, end = start)
+    order('there is no offer of the product "line" to "b"')
+
+def test_a_misspelt_deputy_binds_nobody(t):
+    t.deploy(deputy = "apeal")
+    seller = t.service_key("a", "seller")
+    t.call("product", seller, id = "line")
+    terms = {"product": "line", "portal": t.organisation("b"), "start": 0, "end": t.now() + 1, "prices": b"",
+             "arbiter": t.organisation("court")}
+    text = "the contract's deputy \"apeal\" is not a registered organisation; deploy it with another"
+    refuses(t, "authorise", [seller], [(terms, BAD_ARGUMENT, text)])
+
+def test_refusals_of_an_order(t):
+    seller, portal, seller_meter, meter = ordered(t)
+    start, revoked, one = t.now(), t.device("b", "meter"), {"order": "1"}
+    t.update_device(revoked, good = False)
+    refuses(t, "order", [portal, basket(t, "2", meter)], [
+        ({"id": "1"}, ID_TAKEN, 'the order id "1" is in use'),
+        ({"id": "a/b"}, BAD_ARGUMENT, 'the id "a/b" contains a slash'),
+        ({"quantity": 0}, BAD_ARGUMENT, "the quantity is 0, but must be at least 1"),
+        ({"start": start + 1}, TOO_EARLY,
+         "an order cannot start in the future, at 2030-01-01T00:00:01Z; billing starts when the seller confirms"),
+        ({"meter": b"x"}, WRONG_METER, "the meter has 1 bytes, but must have 32"),
+        ({"meter": portal.key}, WRONG_METER, "the meter %s is not the key id of a published device" % portal.key.hex()),
+        ({"meter": revoked.key}, WRONG_METER, "the meter %s is a device whose status is not good" % revoked.key.hex()),
+        ({"meter": seller_meter.key}, WRONG_METER,
+         "b has not given the role meter to the device " + seller_meter.key.hex()),
+    ])
+    refuses(t, "change", [portal, seller, one],
+            [({"quantity": 2}, WRONG_STATE, 'the order "1" is acknowledged, not completed')])
+    refuses(t, "end", [meter], [(one, MISSING_ROLE, "neither the portal b nor the seller a has signed")])
+    t.call("confirm", seller, one, meter = seller_meter.key)
+    refuses(t, "reject", [seller], [(one, WRONG_STATE, 'the order "1" is completed already')])
+    refuses(t, "replace_meter", [portal, one],
+            [({"meter": meter.key}, WRONG_METER, "the order has the meter %s already" % meter.key.hex())])
+    t.call("end", seller, one)
+    refuses(t, "end", [seller], [(one, WRONG_STATE, "the order ends already, on 2030-02-01")])
+    t.advance(DAY)
+    report = dict(one, day = start, peak = 1, off_peak = 1)
+    t.call("meter", meter, report)
+    refuses(t, "meter", [meter, report], [
+        ({"off_peak": -1}, BAD_ARGUMENT, "off_peak is -1, but must be at least 0"),
+        ({"day": start + 1}, BAD_DAY, "the day is 2030-01-01T00:00:01Z, which is not a midnight in UTC"),
+        ({"day": start + DAY}, BAD_DAY, "the day 2030-01-02 is not over"),
+        ({"day": start - DAY}, BAD_DAY, "the order was not in service on 2029-12-31"),
+        ({}, ALREADY_REPORTED, "the portal's meter has already reported 2030-01-01"),
+    ])
+    refuses(t, "meter", [portal], [(report, WRONG_METER, 'no meter that the order "1" names has signed')])
+    t.call("meter", seller_meter, report)
+    refuses(t, "resolve", [portal, seller], [(report, ALREADY_BILLED, "the day 2030-01-01 is already billed")])
+    t.advance(40 * DAY)
+    refuses(t, "end", [seller], [(one, WRONG_STATE, 'the service of the order "1" has ended')])

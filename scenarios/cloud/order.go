@@ -37,7 +37,7 @@ func parseOrder(body []byte) (*order, error) {
 	}
 	items, _ := o.document["productOrderItem"].([]any)
 	if len(items) != 1 {
-		return nil, errors.New("productOrderItem must have exactly one item")
+		return nil, fmt.Errorf("productOrderItem has %d items, but must have exactly one", len(items))
 	}
 	// A missing or mistyped field becomes a zero value here. The rules below refuse those that matter.
 	o.item, _ = items[0].(object)
@@ -61,15 +61,19 @@ func parseOrder(body []byte) (*order, error) {
 		message string
 	}{
 		{text(o.document, "@type") != "", "@type is missing"},
-		{initial == "" || initial == "acknowledged", `requestedInitialState must be "acknowledged"`},
+		{initial == "" || initial == "acknowledged",
+			fmt.Sprintf(`requestedInitialState is %.50q, but must be "acknowledged"`, initial)},
 		{text(o.item, "@type") != "", "productOrderItem[0].@type is missing"},
 		{text(o.item, "id") != "", "productOrderItem[0].id is missing"},
-		{text(o.item, "action") == "add", `productOrderItem[0].action must be "add"`},
-		{o.quantity > 0 && o.quantity < 1<<32, "productOrderItem[0].quantity is out of range"},
+		{text(o.item, "action") == "add",
+			fmt.Sprintf(`productOrderItem[0].action is %.50q, but must be "add"`, text(o.item, "action"))},
+		{o.quantity > 0 && o.quantity < 1<<32,
+			fmt.Sprintf("productOrderItem[0].quantity is %d, but must be from 1 to 4294967295", o.quantity)},
 		{len(nested) == 0, "productOrderItem[0].productOrderItem: an item cannot contain others"},
 		{product["isBundle"] != true, "productOrderItem[0].product.isBundle: a product cannot contain others"},
-		{o.product != "" && len(o.product) <= 64,
-			"productOrderItem[0].product.productSpecification.id needs 1 to 64 bytes"},
+		{o.product != "", "productOrderItem[0].product.productSpecification.id is missing"},
+		{len(o.product) <= 64, fmt.Sprintf(
+			"productOrderItem[0].product.productSpecification.id has %d bytes, but may have 64", len(o.product))},
 		{text(product, "@type") != "", "productOrderItem[0].product.@type is missing"},
 		{text(specification, "@type") != "", "productOrderItem[0].product.productSpecification.@type is missing"},
 	} {

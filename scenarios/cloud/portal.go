@@ -69,7 +69,11 @@ func (p portal) route(success int, handle func(context.Context, *http.Request) (
 		if p.Token != "" &&
 			subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+p.Token)) != 1 {
 			w.Header().Set("WWW-Authenticate", "Bearer")
-			err = &apiError{http.StatusUnauthorized, "unauthenticated", "the bearer token is missing or wrong"}
+			cause := "the bearer token is wrong"
+			if r.Header.Get("Authorization") == "" {
+				cause = "the bearer token is missing"
+			}
+			err = &apiError{http.StatusUnauthorized, "unauthenticated", cause}
 		} else {
 			answer, err = handle(ctx, r)
 		}
@@ -99,7 +103,7 @@ func (p portal) file(id string) string { return filepath.Join(p.Dir, id+".json")
 func readOrder(r *http.Request) ([]byte, *order, error) {
 	// The media type also keeps web pages from posting to a portal on the loopback interface.
 	if media, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); media != "application/json" {
-		return nil, nil, errors.New("the Content-Type must be application/json")
+		return nil, nil, fmt.Errorf("the Content-Type is %.50q, but must be application/json", media)
 	}
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -116,7 +120,7 @@ func readOrder(r *http.Request) ([]byte, *order, error) {
 func (p portal) seal(ctx context.Context, id string, o *order) ([]byte, error) {
 	var product record
 	if err := p.Ledger.Get(ctx, Contract, "product/"+o.product, &product); errors.Is(err, ledger.ErrNotFound) {
-		return nil, &apiError{http.StatusBadRequest, "invalid-order", "there is no such product"}
+		return nil, &apiError{http.StatusBadRequest, "invalid-order", fmt.Sprintf("there is no product %q", o.product)}
 	} else if err != nil {
 		return nil, err
 	}
@@ -173,7 +177,8 @@ func (p portal) create(ctx context.Context, r *http.Request) (object, error) {
 }
 
 func (p portal) retrieve(ctx context.Context, r *http.Request) (object, error) {
-	id, notFound := r.PathValue("id"), &apiError{http.StatusNotFound, "not-found", "there is no such order"}
+	id := r.PathValue("id")
+	notFound := &apiError{http.StatusNotFound, "not-found", fmt.Sprintf("there is no order %.64q", id)}
 	if len(id) > 64 || strings.Trim(id, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") != "" {
 		return nil, notFound
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/http"
 	"os"
 	"slices"
@@ -41,16 +40,13 @@ func openShop(s *scenarios.Stage, product string) *shop {
 	s.Appoint(portalOwner, Contract, "portal", "", s.ServiceKey(portalOwner))
 	s.Appoint(portalOwner, Contract, "meter", "", h.portalMeter)
 	s.Call(seller, Contract, "product", scenarios.Args{"id": product})
-	terms := scenarios.Args{
-		"product": product,
-		"arbiter": "regulator",
-		"prices": s.Seal(seller, "cloud/prices/"+product,
-			[]byte(`{"fee": 500, "peak": 3, "off_peak": 1, "commission": 500}`), portalOwner),
-	}
-	offer := scenarios.Args{"portal": portalOwner, "start": 0, "end": s.NextDay().AddDate(1, 0, 0).Unix()}
-	maps.Copy(offer, terms)
-	s.Call(seller, Contract, "authorise", offer)
-	s.Call(portalOwner, Contract, "agree", terms)
+	offer := Offer{Product: product, Portal: portalOwner, Arbiter: "regulator", Start: s.World.Now().AddDate(0, 0, -1),
+		End: s.NextDay().AddDate(1, 0, 0)}
+	s.Sealer(seller)
+	keys := s.Sealer(portalOwner)
+	ref, err := offer.Send(s.Ctx, s.Ledger(seller), []byte(`{"fee": 500, "peak": 3, "off_peak": 1, "commission": 500}`))
+	s.Check(err)
+	s.Check(Agree(s.Ctx, s.Ledger(portalOwner), keys, product, ref, "regulator"))
 	return h
 }
 

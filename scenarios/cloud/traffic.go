@@ -1,6 +1,7 @@
 package cloud
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"errors"
@@ -8,14 +9,13 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/scenarios"
 )
 
-// maxBytes bounds a sample and a day's sum. Up to it, a float64 holds every integer.
+// maxBytes bounds a day's sum, as the contract does.
 const maxBytes = 1 << 53
 
 // A Day is what a meter counted on one day in UTC.
@@ -35,7 +35,7 @@ func ReadTraffic(r io.Reader) ([]Day, error) {
 	timeColumn, valueColumn := slices.Index(header, "timestamp"), slices.Index(header, "value")
 	// Another column, such as a unit, could change the count.
 	if timeColumn < 0 || valueColumn < 0 || len(header) != 2 {
-		return nil, errors.New("line 1: the file must have the columns timestamp and value, and no others")
+		return nil, fmt.Errorf("line 1: the columns are %.40q, but must be timestamp and value, and no others", header)
 	}
 	days := map[time.Time]Day{}
 	for {
@@ -61,21 +61,25 @@ func addSample(days map[time.Time]Day, timestamp, value string) error {
 			return fmt.Errorf("timestamp %q is not a date and time", timestamp)
 		}
 	}
-	bytes, err := strconv.ParseFloat(value, 64)
-	if err != nil || !(bytes >= 0 && bytes < maxBytes) {
-		return fmt.Errorf("value %q is not a number of bytes", value)
+	exact, err := scenarios.ParseDecimal(value)
+	if err != nil {
+		return fmt.Errorf("value: %w", err)
+	}
+	bytes, err := exact.Floor()
+	if err != nil {
+		return fmt.Errorf("value: %w", err)
 	}
 	t = t.UTC()
 	start := t.Truncate(24 * time.Hour)
 	day := days[start]
 	day.Start = start
 	if t.Hour() >= 8 && t.Hour() < 20 {
-		day.Peak += int64(bytes)
+		day.Peak += bytes
 	} else {
-		day.OffPeak += int64(bytes)
+		day.OffPeak += bytes
 	}
 	if day.Peak+day.OffPeak >= maxBytes {
-		return errors.New("the day's sum is too large")
+		return fmt.Errorf("the sum of %s is too large: %d", start.Format(time.DateOnly), day.Peak+day.OffPeak)
 	}
 	days[start] = day
 	return nil
@@ -88,6 +92,9 @@ func Select(days []Day, first, last string, shift int) (selected []Day, _ error)
 			return nil, fmt.Errorf("%q is not a date such as 2030-01-31", date)
 		}
 	}
+	if last != "" && last < first {
+		return nil, fmt.Errorf("the last day %s is before the first day %s", last, first)
+	}
 	for _, day := range days {
 		if date := day.Start.Format(time.DateOnly); date >= first && (last == "" || date <= last) {
 			day.Start = day.Start.AddDate(0, 0, shift)
@@ -95,7 +102,7 @@ func Select(days []Day, first, last string, shift int) (selected []Day, _ error)
 		}
 	}
 	if selected == nil {
-		return nil, errors.New("there are no samples on the chosen days")
+		return nil, fmt.Errorf("there are no samples from %s to %s", cmp.Or(first, "the start"), cmp.Or(last, "the end"))
 	}
 	return selected, nil
 }
