@@ -23,10 +23,12 @@ const MaxInventoryPage = 1000
 // URL's parameters.
 func InventoryPath(channel string) string { return Prefix + "/" + channel + inventoryPath }
 
-// An Inventory is one page of a device list, newest first. A node reports it without proofs.
+// An Inventory is one page of a list of devices or of batches. A node reports it without proofs. The newest come first,
+// except that a search by serial is in order of serial.
 type Inventory struct {
 	Devices    []InventoryDevice `json:"devices"`
-	Total      int64             `json:"total"`          // devices that match, on all pages
+	Batches    []InventoryBatch  `json:"batches,omitempty"`
+	Total      int64             `json:"total"`          // devices that match, on all pages, or index.Uncounted
 	Algorithms map[string]int64  `json:"algorithms"`     // the same devices, counted by the algorithm of their keys
 	Next       uint64            `json:"next,omitempty"` // the parameter "before" of the next page; absent on the last
 	Behind     uint64            `json:"behind"`         // final log entries that the list does not reflect yet
@@ -44,6 +46,17 @@ type InventoryDevice struct {
 	Expires   time.Time    `json:"expires"`
 	LogIndex  uint64       `json:"log_index"` // of its first certificate
 	Device    string       `json:"device"`    // the device hash, hexadecimal
+}
+
+// An InventoryBatch is a batch in an Inventory.
+type InventoryBatch struct {
+	Batch        string           `json:"batch"` // hexadecimal id
+	Vendor       string           `json:"vendor"`
+	Certificates int64            `json:"certificates"` // that were published
+	Revoked      int64            `json:"revoked"`
+	Holders      map[string]int64 `json:"holders"`   // how many of its devices each organisation holds
+	Published    time.Time        `json:"published"` // of its first certificate
+	LogIndex     uint64           `json:"log_index"` // of that certificate
 }
 
 // filter reads the filter of a device list from the URL.
@@ -93,11 +106,14 @@ func (r *request) filter() (f index.Filter) {
 	return f
 }
 
-// inventory reads the page of devices that the URL selects.
-func (r *request) inventory(limit int) (index.DevicePage, error) {
+// inventory reads the page of devices that the URL selects. serial is empty, or the start of their serials.
+func (r *request) inventory(serial string, limit int) (index.DevicePage, error) {
 	f, before := r.filter(), r.before()
 	if r.read.err != nil {
 		return index.DevicePage{}, r.read.err
+	}
+	if serial != "" {
+		return r.c.Index.Search(r.ctx, serial, f, r.now, before, limit)
 	}
 	return r.c.Index.Devices(r.ctx, f, r.now, before, limit)
 }
@@ -109,17 +125,52 @@ func inventoryJSON(r *request) (err error) {
 			return reason.New(reason.BadFilter, "limit %.40q is not between 1 and %d", value, MaxInventoryPage)
 		}
 	}
-	page, err := r.inventory(limit)
-	if err != nil {
+	out, fill := &Inventory{Devices: []InventoryDevice{}, Algorithms: map[string]int64{}}, r.listDevices
+	if r.http.Form.Get("by-batch") == "true" {
+		fill = r.listBatches
+	}
+	if err := fill(out, limit); err != nil {
 		return err
 	}
-	out := Inventory{
-		Devices: []InventoryDevice{},
-		Total:   page.Total,
-		Next:    page.Next,
-		Behind:  r.head.Size - min(page.Indexed, r.head.Size),
+	r.media = "application/json"
+	r.body, err = json.Marshal(out)
+	return err
+}
+
+func (r *request) listBatches(out *Inventory, limit int) error {
+	f, before := r.filter(), r.before()
+	if f != (index.Filter{Vendor: f.Vendor, Holder: f.Holder, Batch: f.Batch}) || r.http.Form.Get("serial") != "" {
+		r.ok(reason.New(reason.BadFilter, "batches can be selected only by vendor, holder and batch"))
 	}
-	out.Algorithms = map[string]int64{}
+	if r.read.err != nil {
+		return r.read.err
+	}
+	out.Total, out.Behind = index.Uncounted, r.head.Size-min(r.c.Index.Size(), r.head.Size)
+	batches, err := r.c.Index.Batches(r.ctx, f, before, limit+1)
+	if len(batches) > limit {
+		batches, out.Next = batches[:limit], batches[limit-1].Entry
+	}
+	for _, b := range batches {
+		holders := map[string]int64{}
+		for id, devices := range b.Holders {
+			holders[r.read.orgName(id)] = devices
+		}
+		out.Batches = append(out.Batches, InventoryBatch{
+			Batch:        b.ID.String(),
+			Vendor:       r.read.orgName(b.Vendor),
+			Certificates: b.Published,
+			Revoked:      b.Revoked,
+			Holders:      holders,
+			Published:    b.Time,
+			LogIndex:     b.Entry,
+		})
+	}
+	return err
+}
+
+func (r *request) listDevices(out *Inventory, limit int) error {
+	page, err := r.inventory(r.http.Form.Get("serial"), limit)
+	out.Total, out.Next, out.Behind = page.Total, page.Next, r.head.Size-min(page.Indexed, r.head.Size)
 	for _, k := range page.Keys {
 		out.Algorithms[k.Kind.String()] = k.Devices
 	}
@@ -137,8 +188,6 @@ func inventoryJSON(r *request) (err error) {
 			Device:    hexOf(d.Hash),
 		})
 	}
-	r.media = "application/json"
-	r.body, err = json.Marshal(out)
 	return err
 }
 
@@ -154,7 +203,7 @@ func (r *request) batchLink(id string) view.Cell {
 }
 
 func devicesPage(r *request) error {
-	page, err := r.inventory(pageRows)
+	page, err := r.inventory("", pageRows)
 	if err != nil {
 		return err
 	}
@@ -209,7 +258,7 @@ func (r *request) filterForm() *view.Form {
 }
 
 func batchesPage(r *request) error {
-	batches, err := r.c.Index.Batches(r.ctx, r.before(), pageRows+1)
+	batches, err := r.c.Index.Batches(r.ctx, index.Filter{}, r.before(), pageRows+1)
 	r.Title, r.Lead = r.T("Batches"), r.T("A batch is a set of certificates that a factory signed together.")
 	s := r.Table("", "", "Batch", "Vendor", "Certificates", "Revoked", "Published", "Log index")
 	if len(batches) > pageRows {

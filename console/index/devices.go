@@ -195,13 +195,14 @@ func (x *Index) Devices(
 		if len(ids) > limit {
 			ids, page.Next = ids[:limit], ids[limit-1]
 		}
-		list := strings.ReplaceAll(fmt.Sprint(ids), " ", ",") // a JSON array
 		page.Devices, err = readDevices(s, now, `WHERE d.id IN (SELECT value FROM json_each(?)) ORDER BY d.id DESC`,
-			list)
+			jsonArray(ids))
 		return err
 	})
 	return page, err
 }
+
+func jsonArray(ids []uint64) string { return strings.ReplaceAll(fmt.Sprint(ids), " ", ",") }
 
 // below turns a paging cursor into an exclusive bound that SQLite can hold.
 func below(before uint64) uint64 {
@@ -231,6 +232,73 @@ func (x *Index) BySerial(ctx context.Context, prefix string, now time.Time, limi
 		return err
 	})
 	return devices, err
+}
+
+// Uncounted is the Total of a page that [Index.Search] returns, because counting would read every match.
+const Uncounted = -1
+
+// Search is like [Index.Devices] for the devices whose serial starts with a prefix, in order of serial. It ignores
+// ASCII case. after is 0, or the Next of the previous page. If few of many devices with the prefix match the filter, a
+// page may be short or empty although it is not the last.
+func (x *Index) Search(
+	ctx context.Context, prefix string, f Filter, now time.Time, after uint64, limit int,
+) (page DevicePage, err error) {
+	page.Total = Uncounted
+	err = x.read(ctx, func(s *store.Tx) error {
+		if _, err := s.Row(`SELECT size FROM progress`, nil, &page.Indexed); err != nil {
+			return err
+		}
+		var ids []uint64
+		if ids, page.Next, err = f.selection(now).search(s, prefix, after, limit, x.cfg.SearchBudget); err != nil {
+			return err
+		}
+		page.Devices, err = readDevices(s, now, `WHERE d.id IN (SELECT value FROM json_each(?)) ORDER BY serial, d.id`,
+			jsonArray(ids))
+		return err
+	})
+	return page, err
+}
+
+// search returns the ids of selected devices with a prefix, and the cursor of the next page. It reads the selected
+// cohorts if they fit into the budget, and otherwise the serials in their order until the budget is used up.
+func (sel selection) search(
+	s *store.Tx, prefix string, after uint64, limit, budget int,
+) (ids []uint64, next uint64, err error) {
+	start, inCohorts := prefix, 0
+	if after != 0 {
+		if found, err := s.Row(`SELECT max(serial, ?) FROM devices WHERE id = ?`, []any{prefix, below(after)},
+			&start); !found {
+			return nil, 0, err
+		}
+	}
+	if _, err := s.Row(`SELECT coalesce(sum(devices), 0) FROM cohorts WHERE `+sel.condition, sel.args,
+		&inCohorts); err != nil {
+		return nil, 0, err
+	}
+	tables, args := `devices d INDEXED BY devices_by_serial CROSS JOIN cohorts c WHERE `, []any(nil)
+	if inCohorts <= budget {
+		tables = `cohorts c CROSS JOIN devices d INDEXED BY devices_by_cohort WHERE ` + sel.condition + ` AND `
+		args = sel.args
+	}
+	rows, err := s.Tx.QueryContext(s.Context(), `SELECT d.id, `+sel.condition+` AND expires >= ? AND expires < ?
+		FROM `+tables+`c.id = d.cohort AND serial >= ? AND serial < ? AND (serial > ? OR d.id > ?)
+		ORDER BY serial, d.id`,
+		slices.Concat(sel.args, []any{sel.from, sel.to}, args, []any{start, prefix + lastRune, start, after})...)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer rows.Close()
+	for last := uint64(0); rows.Next(); budget-- {
+		var id uint64
+		var selected bool
+		if err := rows.Scan(&id, &selected); err != nil || budget == 0 || selected && len(ids) == limit {
+			return ids, last, err
+		}
+		if last = id; selected {
+			ids = append(ids, id)
+		}
+	}
+	return ids, 0, rows.Err()
 }
 
 // A Name is a DNS name in a published certificate.

@@ -47,6 +47,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Step is the most log entries or bulk-revoked certificates that one transaction handles. The default is 4096.
 	Step uint64
+	// SearchBudget is the most devices that one page of a search reads. The default is 20,000.
+	SearchBudget int
 }
 
 // An Index answers queries while Run runs. It is safe for concurrent use.
@@ -61,6 +63,9 @@ type Index struct {
 func New(cfg Config) *Index {
 	if cfg.Step == 0 {
 		cfg.Step = 4096
+	}
+	if cfg.SearchBudget == 0 {
+		cfg.SearchBudget = 20_000
 	}
 	return &Index{cfg: cfg}
 }

@@ -76,19 +76,55 @@ type Batch struct {
 	Vendor ledger.OrgID
 	Time   time.Time
 	Counts
+	Holders map[ledger.OrgID]int64 // how many of its devices each organisation holds
 }
 
 // Batches returns up to limit batches, newest first. If before is not 0, it returns only batches with a lower Entry.
-func (x *Index) Batches(ctx context.Context, before uint64, limit int) (batches []Batch, err error) {
+// It uses only the filter's Vendor, Batch and Holder. A batch matches a holder that has one of its devices.
+func (x *Index) Batches(ctx context.Context, f Filter, before uint64, limit int) (batches []Batch, err error) {
+	condition, args := "length(batch) > 0", []any(nil)
+	and := func(term string, value []byte, given bool) {
+		if given {
+			condition, args = condition+" AND "+term, append(args, value)
+		}
+	}
+	and("owner = ?", f.Vendor[:], !f.Vendor.IsZero())
+	and("batch = ?", f.Batch[:], f.Batch != ledger.BatchID{})
+	and("batch IN (SELECT batch FROM cohorts WHERE holder = ? AND devices > 0)", f.Holder[:], !f.Holder.IsZero())
 	err = x.read(ctx, func(s *store.Tx) error {
 		batches, err = store.Collect(s.Context(), s, func(b *Batch) []any {
 			return []any{&b.Entry, fixed(b.ID[:]), fixed(b.Vendor[:]), seconds{&b.Time}, &b.Published, &b.Revoked}
-		}, `SELECT min(id) AS first, batch, owner, time, sum(published), sum(revoked) FROM origins
-			WHERE length(batch) > 0
-			GROUP BY batch HAVING first < ? ORDER BY first DESC LIMIT ?`, below(before), limit)
-		return err
+		}, `SELECT min(id) AS first, batch, owner, time, sum(published), sum(revoked) FROM origins WHERE `+condition+`
+			GROUP BY batch HAVING first < ? ORDER BY first DESC LIMIT ?`, append(args, below(before), limit)...)
+		if err != nil {
+			return err
+		}
+		return countHolders(s, batches)
 	})
 	return batches, err
+}
+
+// countHolders fills in the Holders of batches from the cohorts' counters.
+func countHolders(s *store.Tx, batches []Batch) error {
+	entries, holders := []uint64{}, map[ledger.BatchID]map[ledger.OrgID]int64{}
+	for i, b := range batches {
+		batches[i].Holders = map[ledger.OrgID]int64{}
+		entries, holders[b.ID] = append(entries, b.Entry), batches[i].Holders
+	}
+	type holding struct {
+		batch   ledger.BatchID
+		holder  ledger.OrgID
+		devices int64
+	}
+	holdings, err := store.Collect(s.Context(), s,
+		func(h *holding) []any { return []any{fixed(h.batch[:]), fixed(h.holder[:]), &h.devices} },
+		`SELECT batch, holder, sum(devices) FROM cohorts WHERE devices > 0
+			AND batch IN (SELECT batch FROM origins WHERE id IN (SELECT value FROM json_each(?)))
+			GROUP BY batch, holder`, jsonArray(entries))
+	for _, h := range holdings {
+		holders[h.batch][h.holder] = h.devices
+	}
+	return err
 }
 
 // A Topic names a list of log entries.

@@ -264,6 +264,8 @@ func FuzzFiles(f *testing.F) {
 	f.Add([]byte("serial;dns\n\"A\";b c\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var got tally
+		_, _ = Measure(bytes.NewReader(data))
+		SlicesAnswered(bytes.NewReader(data))
 		if b, err := Open(bytes.NewReader(data)); err == nil {
 			_ = b.Check(t.Context(), time.Now(), got.add)
 		}

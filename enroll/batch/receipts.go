@@ -67,10 +67,28 @@ func openJournal(path string, id ledger.BatchID, channel ledger.Hash) (*journal,
 		return nil, err
 	}
 	j := &journal{f: f, offsets: map[ledger.Hash]int64{}}
-	if err := j.resume(slices.Concat([]byte(receiptsMagic), id[:], channel[:])); err != nil {
-		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), f.Close())
+	if err = lock(f); err == nil {
+		err = j.resume(slices.Concat([]byte(receiptsMagic), id[:], channel[:]))
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), unlockAndClose(f))
 	}
 	return j, nil
+}
+
+// ErrSubmitting means that another submission is writing a receipts file.
+var ErrSubmitting = errors.New("another submission is writing this file; wait until it has ended")
+
+// CheckIdle returns [ErrSubmitting] if a submission is writing the receipts file at path.
+func CheckIdle(path string) error {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return nil // Submit creates the file, or reports why it cannot.
+	}
+	if err := errors.Join(lock(f), unlockAndClose(f)); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
 }
 
 func (j *journal) resume(want []byte) error {
@@ -119,7 +137,7 @@ func (j *journal) append(r *journalRecord) error {
 	return err
 }
 
-func (j *journal) close() error { return errors.Join(j.f.Sync(), j.f.Close()) }
+func (j *journal) close() error { return errors.Join(j.f.Sync(), unlockAndClose(j.f)) }
 
 // FindReceipts reads a receipts file once, and calls found with the receipt of each of the given serials that has one.
 // If a device has several certificates, it takes the first. A serial may be a Result's Device. It does not verify the

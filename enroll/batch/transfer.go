@@ -242,6 +242,15 @@ func (x *Offers) Sign(ctx context.Context, w io.Writer, keys []ledger.Signer) er
 		func(_ context.Context, o *ledger.Offer) ([]Result, error) { return nil, signAndWrite(w, o, keys) }, nil)
 }
 
+// Operations returns the encoded transfers, and the mode of their transactions. It holds them all in memory.
+func (x *Offers) Operations(ctx context.Context) (bodies [][]byte, mode ledger.Mode, _ error) {
+	err := x.each(ctx, 1, func(_ context.Context, o *ledger.Offer) ([]Result, error) {
+		bodies, mode = append(bodies, o.Bodies...), o.Tx.Mode
+		return nil, nil
+	}, nil)
+	return bodies, mode, err
+}
+
 // List reports the offer's devices, with their serials as the ledger proves them. It refuses those that are no longer
 // good or have changed since the offer was made.
 func (x *Offers) List(ctx context.Context, sink Sink) error {

@@ -78,7 +78,10 @@ type Field struct {
 	File       string
 	Options    []view.Option // their labels are already translated
 	Required   bool
-	Advanced   bool // it is folded away at first
+	// Keep, if not empty, is an extension such as ".batch". Once the command has a result, the frame copies the upload
+	// into [Request.Dir] with that extension. It appends a number if another file has the name.
+	Keep     string
+	Advanced bool // it is folded away at first
 	// Reasons are the refusals that appear beside this field. So do errors that name its flag or its value.
 	Reasons []reason.Code
 

@@ -30,10 +30,11 @@ func Command(cmd *cobra.Command, root func() *cobra.Command, areas func() []Area
 	remote.Flags(cmd)
 	service.Flags(cmd)
 	keyDir := cmd.Flags().String("key-dir", "", cli.KeyDirHelp)
+	dir := cmd.Flags().String("dir", ".", "directory that keeps the batch files, receipts and reports of lots")
 	port := cmd.Flags().Uint16("port", 0, "port on 127.0.0.1, for example one that SSH forwards (default: a free one)")
 	cmd.Args = cli.Args(cobra.NoArgs)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		cfg := Config{Areas: areas(), Root: root, Inherited: inherited(cmd), KeyDir: *keyDir, Now: time.Now,
+		cfg := Config{Areas: areas(), Root: root, Inherited: inherited(cmd), KeyDir: *keyDir, Dir: *dir, Now: time.Now,
 			Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
 		if cmd.Flag("service").Value.String() != "" {
 			if cfg.Service, err = service.Client(); err != nil {

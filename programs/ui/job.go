@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -104,6 +105,9 @@ func (s *Server) run(ctx context.Context, j *job) (err error) {
 	if err = host.Run(ctx, s.cfg.Root(), j.form.arguments(j.values, j.dir)); declined {
 		return errDeclined
 	}
+	if _, printed := errors.AsType[cli.Exit](err); err == nil || printed {
+		return cmp.Or(j.keepUploads(s.cfg.Dir), err)
+	}
 	return err
 }
 
@@ -112,6 +116,11 @@ func (j *job) update(change func()) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	change()
+	j.wake()
+}
+
+// wake announces a change. The caller holds j.mu.
+func (j *job) wake() {
 	j.version++
 	close(j.changed)
 	j.changed = make(chan struct{})
@@ -127,8 +136,14 @@ func (j *job) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Progress implements cli.ProgressWriter.
-func (j *job) Progress(done, total int) { j.update(func() { j.done, j.total = done, total }) }
+// Progress implements cli.ProgressWriter. It does not redraw an open question.
+func (j *job) Progress(done, total int) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.done, j.total = done, total; j.state == running {
+		j.wake()
+	}
+}
 
 // ask waits for the admin's answer. It refuses for them if the page cannot show all that the command has printed.
 func (j *job) ask(ctx context.Context, format string, args []any) (yes bool) {

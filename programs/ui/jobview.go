@@ -162,9 +162,14 @@ func (s *Server) serveFile(w http.ResponseWriter, r *http.Request, j *job) {
 		err = os.RemoveAll(path)
 	}
 	if err != nil {
-		s.cfg.Logger.Warn("cannot send a file", "name", name, "error", err)
-		panic(http.ErrAbortHandler) // The browser must not save a part of it.
+		s.abort(name, err)
 	}
+}
+
+// abort ends a download that has failed, so that the browser does not save a part of the file.
+func (s *Server) abort(name string, err error) {
+	s.cfg.Logger.Warn("cannot send a file", "name", name, "error", err)
+	panic(http.ErrAbortHandler)
 }
 
 func copyFile(w io.Writer, path string) error {

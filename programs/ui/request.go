@@ -9,6 +9,8 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -40,7 +42,8 @@ type Request struct {
 	http     *http.Request
 	download string // the name of the file that replaces the page
 	file     []byte
-	err      error // replaces the page
+	path     string // of a file to send in place of file
+	err      error  // replaces the page
 }
 
 func (s *Server) newRequest(req *http.Request) *Request {
@@ -58,6 +61,9 @@ func (r *Request) PathValue(name string) string { return r.http.PathValue(name) 
 
 // Installation returns the name of the installation that the pages are for.
 func (r *Request) Installation() string { return r.s.cfg.Name }
+
+// Dir returns the directory for files that must outlast the pages. An action names such a file in its Command.
+func (r *Request) Dir() string { return r.s.cfg.Dir }
 
 // Link returns a path with a query. pairs has names and values, of which those with an empty value are left out.
 func Link(path string, pairs ...string) string {
@@ -91,6 +97,13 @@ func (r *Request) Button(label, link, style string) {
 
 // Download makes a file the answer, in place of the page. The link to such a page has the style [Download].
 func (r *Request) Download(name string, data []byte) { r.download, r.file = name, data }
+
+// DownloadFile is like [Request.Download] for a file of any size on this computer.
+func (r *Request) DownloadFile(path string) error {
+	_, err := os.Stat(path)
+	r.download, r.path = filepath.Base(path), path
+	return err
+}
 
 // Next links a section to the next page of its list, which gets the cursor in the parameter "after". It does nothing
 // if the cursor is empty.
@@ -169,6 +182,11 @@ func (s *Server) page(area Area, build func(*Request) error) http.Handler {
 		switch err = errors.Join(err, r.err); {
 		case err != nil:
 			s.render(w, r.showError(err), "page", r)
+		case r.path != "":
+			attach(w, r.download)
+			if err := copyFile(w, r.path); err != nil {
+				s.abort(r.download, err)
+			}
 		case r.download != "":
 			attach(w, r.download)
 			_, _ = w.Write(r.file) // The browser may be gone.

@@ -70,6 +70,7 @@ type Config struct {
 	Service   *admin.Client
 	Ledger    *client.Client
 	KeyDir    string // has the keys that can sign
+	Dir       string // has the files that outlast the server, which are those of lots
 	Logger    *slog.Logger
 	Now       func() time.Time
 }

@@ -141,7 +141,7 @@ checks those.`,
 			if err := r.start("valid", f.Len()); err != nil {
 				return err
 			}
-			r.summary = summary{
+			r.summary = Summary{
 				Batch:        f.ID().String(),
 				Organisation: f.Organisation(),
 				LineKey:      fmt.Sprintf("%x", f.LineKey()),

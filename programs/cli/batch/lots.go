@@ -167,8 +167,8 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 func (a *approving) recall(r *report, path string, only batch.Selection, why uint64) error {
 	if !a.dryRun {
 		a.question = signing.Question{
-			Format: "This revokes the certificates of %s in %s permanently.",
-			Args:   []any{cli.Count(len(only), "serial"), path},
+			Format: "This revokes the certificates of %d of the serials in %s permanently.",
+			Args:   []any{len(only), path},
 		}
 	}
 	return a.with(r, path, "revoked", len(only), func(f *batch.File, s *signing.Session, r *report) error {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -30,7 +31,7 @@ type report struct {
 	out      io.Writer    // receives text at once, and discards it with --json
 	last     []string     // the lines that follow the totals
 	result   *cli.Summary // replaces the totals
-	summary  summary
+	summary  Summary
 	success  string // the result of an item that is not refused, such as "published"
 	file     *output
 	rows     *csv.Writer   // nil without a file
@@ -39,8 +40,8 @@ type report struct {
 	refused  int
 }
 
-// A summary is the JSON output of a command that has a report. The command sets the fields that describe its files.
-type summary struct {
+// A Summary is the JSON output of a command that has a report. The command sets the fields that describe its files.
+type Summary struct {
 	Batch        string        `json:"batch,omitempty"` // the batch's id
 	Organisation string        `json:"organisation,omitempty"`
 	LineKey      string        `json:"line_key,omitempty"`
@@ -60,6 +61,8 @@ type summary struct {
 	AlreadyPublished int           `json:"already_published,omitempty"`
 	Refused          int           `json:"refused"`
 	Refusals         []itemRefusal `json:"refusals,omitempty"` // at most maxShown if there is a report file
+
+	RefusedByReason map[string]int `json:"refused_by_reason,omitempty"`
 }
 
 type itemRefusal struct {
@@ -136,7 +139,7 @@ func (r *report) add(res batch.Result) error {
 			r.progress.Interrupt(func() {
 				cli.PrintLine(r.out, "refused  %s  %s (%d): %s", res.Serial, slug, res.Code, message)
 			})
-			if cli.WantsJSON(r.cmd) {
+			if cli.WantsJSON(r.cmd) || r.refused <= maxShown {
 				r.summary.Refusals = append(r.summary.Refusals,
 					itemRefusal{res.Serial, wire.Verdict{Code: res.Code, Reason: slug}, res.Detail})
 			}
@@ -172,8 +175,10 @@ func (r *report) finish(err error) (*cli.Summary, error) {
 	}
 	totals := cli.Summarise(s, "%s, %d refused, in %s (%.0f/s)",
 		line, r.refused, r.progress.Elapsed().Round(time.Millisecond), r.progress.Rate())
+	s.RefusedByReason = map[string]int{}
 	for _, code := range slices.Sorted(maps.Keys(r.counts)) {
 		if !code.OK() {
+			s.RefusedByReason[code.String()] = r.counts[code]
 			totals.Add("%8d  %s (%d)", r.counts[code], code, code)
 		}
 	}
@@ -184,4 +189,29 @@ func (r *report) finish(err error) (*cli.Summary, error) {
 		err = cli.Exit(cli.ExitNo)
 	}
 	return totals, cli.AfterResult(err)
+}
+
+// A Refusal is a row of a report whose item was refused.
+type Refusal struct{ Serial, Reason, Message string }
+
+// ReadRefusals returns up to limit refusals of a report, from a byte offset on. next is the offset of the next page, or
+// 0 on the last one.
+func ReadRefusals(report io.ReaderAt, offset int64, limit int) (refusals []Refusal, next int64, _ error) {
+	rows := csv.NewReader(io.NewSectionReader(report, offset, math.MaxInt64))
+	rows.FieldsPerRecord, rows.ReuseRecord = 6, true
+	for {
+		start := rows.InputOffset()
+		row, err := rows.Read()
+		switch {
+		case err == io.EOF:
+			return refusals, 0, nil
+		case err != nil:
+			return nil, 0, fmt.Errorf("reading the report: %w", err)
+		case row[1] != "refused":
+		case len(refusals) == limit:
+			return refusals, offset + start, nil
+		default:
+			refusals = append(refusals, Refusal{Serial: row[0], Reason: row[3], Message: row[4]})
+		}
+	}
 }

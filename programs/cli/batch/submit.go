@@ -107,6 +107,8 @@ func (s *submitting) run(r *report, f *batch.File) error {
 	success := "published"
 	if s.dryRun {
 		success = "publishable"
+	} else if err := batch.CheckIdle(s.receipts); err != nil { // The other submission may be writing the same report.
+		return err
 	}
 	fmt.Fprintf(r.out, "batch %s  %s\n", f.ID(), cli.Count(f.Len(), "certificate"))
 	if err := r.start(success, f.Len()); err != nil {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/ledger"
@@ -228,18 +230,18 @@ func (a *accepting) run(r *report, f *os.File) error {
 	listKeys(r, names, "signed", offers.Signed)
 	missing := without(offers.Missing, keys)
 	listKeys(r, names, "missing", missing)
-	for _, k := range keys {
+	for i, k := range keys {
 		if !slices.Contains(offers.Missing, k.KeyID()) && !slices.Contains(offers.Signed, k.KeyID()) {
-			return input.Usage(fmt.Errorf("the offer does not name key %x; ask for one made with "+
-				"--to-service-key or --cosigner", k.KeyID()))
+			return input.Usage(fmt.Errorf("the offer does not name key %x in %s; it is for %s; use the keys that it "+
+				"lacks, or ask for one made with --to-service-key or --cosigner",
+				k.KeyID(), keystore.Redact(a.signers[i]), to.Name))
 		}
 	}
-	about := summary{To: to.Name, Expires: offers.Expires, Missing: hexIDs(missing)}
+	about := Summary{To: to.Name, Expires: offers.Expires, Missing: hexIDs(missing)}
 	success, work := "transferred", func(sink batch.Sink) error { return offers.Accept(ctx, keys, sink) }
 	if a.show {
 		success, work = "offered", func(sink batch.Sink) error { return offers.List(ctx, sink) }
-	} else if err := cli.Confirm(r.cmd, "This signs the transfer of %s to %s.",
-		cli.Count(offers.Devices, "device"), to.Name); err != nil {
+	} else if err := confirmTransfers(r.cmd, c, offers, keys, to.Name); err != nil {
 		return err
 	} else if len(missing) > 0 {
 		about.File, about.Result, about.Items, about.Succeeded = f.Name(), "signed", offers.Devices, offers.Devices
@@ -253,4 +255,21 @@ func (a *accepting) run(r *report, f *os.File) error {
 	}
 	r.summary = about
 	return work(r.add)
+}
+
+// confirmTransfers asks before keys sign an offer. A page first describes the transfers, as "quorate sign" does.
+func confirmTransfers(
+	cmd *cobra.Command, c *client.Client, offers *batch.Offers, keys []ledger.Signer, to string,
+) error {
+	q := signing.Question{
+		Format: "This signs the transfer to %s. The number of devices is %d.", Args: []any{to, offers.Devices},
+	}
+	if !cli.Hosted(cmd) {
+		return cli.Confirm(cmd, q.Format, q.Args...)
+	}
+	bodies, mode, err := offers.Operations(cmd.Context())
+	if err != nil {
+		return err
+	}
+	return signing.Approve(cmd, c, keys, bodies, mode, q)
 }

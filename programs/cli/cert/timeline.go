@@ -297,3 +297,16 @@ func describeStep(names map[string]string, x *wire.LifecycleEvent) string {
 	}
 	return out
 }
+
+// DeviceEvents returns the log entries of a device's history in log order. Each keeps only the bulk revocations that
+// concern the device. truncated is true if earlier entries are omitted.
+func DeviceEvents(d *client.VerifiedHistory) (events []wire.Event, truncated bool) {
+	t := newTimeline(history{device: d})
+	for _, index := range slices.Sorted(maps.Keys(t.events)) {
+		e := t.events[index]
+		e.BulkRevocations = slices.DeleteFunc(slices.Clone(e.BulkRevocations),
+			func(x wire.BulkRevocationEffect) bool { return !t.covered(index, x) })
+		events = append(events, e)
+	}
+	return events, t.truncated
+}

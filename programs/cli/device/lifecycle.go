@@ -133,7 +133,7 @@ func (v *lifecycle) submit(
 		}
 		orgs = append(orgs, id)
 	}
-	if err := v.s.Confirm("%s: %s.", v.effect, strings.Join(names, ", ")); err != nil {
+	if err := v.s.Confirm(v.effect+": %s.", strings.Join(names, ", ")); err != nil {
 		return err
 	}
 	verdicts, err := v.s.Transact(bodies, ledger.AllOrNothing, orgs...)

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/console"
+	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -31,16 +32,21 @@ const (
 
 func newList() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List devices by vendor, holder, batch, status, algorithm or expiry",
-		Long: `List the devices on the ledger, newest first. A device is listed if it matches all filters.
+		Use:   "list [--by-batch | --out FILE] [SERIAL]",
+		Short: "List devices by serial, vendor, holder, batch, status, algorithm or expiry",
+		Long: `List the devices on the ledger, newest first. A device is listed if it matches all filters. With SERIAL,
+list those whose serial starts with it, in order of serial.
 
 The list is reported by the node and is not verified. It comes from the index of the node's web console, which can be
 behind the log. Use "quorate cert status" to verify the status of a device.
 
-The command prints one page. If there are more, it prints the value of --before-index that selects the next page.`,
+The command prints one page. If there are more, it prints the value of --before-index that selects the next page.
+--out writes all pages to a CSV file instead, which "quorate batch revoke" and "transfer" take with --csv.`,
 		Example: `  quorate device list --vendor acme-cells --status revoked
-  quorate device list --holder op-one --expires-before 2030-01-01 --json`,
+  quorate device list --holder op-one --expires-before 2030-01-01 --json
+  quorate device list --out devices.csv ACME-0001
+  quorate device list --by-batch --vendor acme-cells`,
+		Args: cobra.MaximumNArgs(1),
 	}
 	var remote cli.Remote
 	flags := cmd.Flags()
@@ -53,16 +59,42 @@ The command prints one page. If there are more, it prints the value of --before-
 		"earliest expiry, as a UTC date such as 2030-01-31 or an RFC 3339 time")
 	cli.TimeFlag(cmd, new(time.Time), "expires-before", "list only devices that expire before this date or time")
 	flags.Int("limit", 50, fmt.Sprintf("devices on a page, at most %d", console.MaxInventoryPage))
-	flags.Uint64("before-index", 0, "list only devices that were first published before this log index")
-	return cli.Query(cmd, &remote, func(cmd *cobra.Command, c *client.Client, _ []string) (*console.Inventory, error) {
-		query := url.Values{"before": {flags.Lookup("before-index").Value.String()}}
+	flags.Uint64("before-index", 0, "continue the list after the item at this log index")
+	byBatch := flags.Bool("by-batch", false, "list the batches of a vendor or a holder, in place of their devices")
+	out := flags.String("out", "", "write all matching devices to this CSV file")
+	return cli.Query(cmd, &remote, func(cmd *cobra.Command, c *client.Client, args []string) (*listed, error) {
+		query := url.Values{"before": {flags.Lookup("before-index").Value.String()}, "serial": args}
 		for _, name := range []string{
-			"vendor", "holder", "batch", "status", "algorithm", "expires-after", "expires-before", "limit",
+			"vendor", "holder", "batch", "status", "algorithm", "expires-after", "expires-before", "limit", "by-batch",
 		} {
 			query.Set(name, flags.Lookup(name).Value.String())
 		}
-		return fetchInventory(cmd.Context(), c.HTTP(), remote.Nodes, console.InventoryPath(c.Name())+"?"+query.Encode())
-	}, func(w io.Writer, page *console.Inventory) error { return printInventory(w, cmd.ErrOrStderr(), page) })
+		fetch := func(query url.Values) (*console.Inventory, error) {
+			return fetchInventory(cmd.Context(), c.HTTP(), remote.Nodes,
+				console.InventoryPath(c.Name())+"?"+query.Encode())
+		}
+		switch {
+		case *out != "" && *byBatch:
+			return nil, input.Usage(errors.New("give either --out or --by-batch"))
+		case *out != "":
+			return export(*out, query, fetch, cmd.ErrOrStderr())
+		}
+		page, err := fetch(query)
+		return &listed{Inventory: page}, err
+	}, func(w io.Writer, l *listed) error {
+		if l.Inventory == nil {
+			cli.PrintLine(w, "%s  %s", l.File, cli.Count(l.Exported, "device"))
+			return nil
+		}
+		return printInventory(w, cmd.ErrOrStderr(), l.Inventory, *byBatch)
+	})
+}
+
+// listed is the result of "device list": one page, or the file that has all pages.
+type listed struct {
+	*console.Inventory
+	File     string `json:"file,omitempty"`
+	Exported int    `json:"exported,omitempty"`
 }
 
 // fetchInventory returns the answer of the first node that has one.
@@ -106,26 +138,39 @@ func inventoryAt(ctx context.Context, h *http.Client, address string) (*console.
 }
 
 // printInventory prints the table to out, and what else the user should know to notes.
-func printInventory(out, notes io.Writer, page *console.Inventory) error {
+func printInventory(out, notes io.Writer, page *console.Inventory, byBatch bool) error {
 	table := cli.NewTable("VENDOR", "SERIAL", "STATUS", "HOLDER", "ALGORITHM", "EXPIRES", "LOG INDEX", "BATCH")
 	for _, d := range page.Devices {
 		table.Add(d.Vendor, d.Serial, d.Status, d.Holder, d.Algorithm, d.Expires.Format(time.DateOnly),
 			d.LogIndex, d.Batch)
 	}
+	shown := fmt.Sprintf("%d of %d matching devices", len(page.Devices), page.Total)
+	if byBatch {
+		table, shown = cli.NewTable("BATCH", "VENDOR", "CERTIFICATES", "REVOKED", "HOLDERS", "PUBLISHED"), "batches"
+		for _, b := range page.Batches {
+			table.Add(b.Batch, b.Vendor, b.Certificates, b.Revoked,
+				strings.Join(slices.Sorted(maps.Keys(b.Holders)), ","), b.Published.Format(time.DateOnly))
+		}
+	} else if page.Total == index.Uncounted {
+		shown = cli.Count(len(page.Devices), "matching device")
+	}
 	if err := table.Print(out); err != nil {
 		return err
 	}
-	fmt.Fprintf(notes, "Showing %d of %d matching devices, as reported by the node and not verified.\n",
-		len(page.Devices), page.Total)
+	fmt.Fprintf(notes, "Showing %s, as reported by the node and not verified.\n", shown)
 	for _, name := range slices.Sorted(maps.Keys(page.Algorithms)) {
 		fmt.Fprintf(notes, "Matching devices with %s keys: %d.\n", name, page.Algorithms[name])
 	}
 	if page.Next != 0 {
 		fmt.Fprintln(notes, "For the next page, add --before-index", page.Next)
 	}
+	noteLag(notes, page)
+	return nil
+}
+
+func noteLag(notes io.Writer, page *console.Inventory) {
 	if page.Behind > 0 {
 		fmt.Fprintf(notes, "The node's index is %d log entries behind, so recent changes may be missing.\n",
 			page.Behind)
 	}
-	return nil
 }

@@ -16,7 +16,7 @@ import (
 // NewCommand returns the command "ui". root returns a new tree of all commands, which the pages run.
 func NewCommand(root func() *cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "ui [--key-dir DIR] [--port N]",
+		Use:   "ui [--key-dir DIR] [--dir DIR] [--port N]",
 		Short: "Do an admin's daily work in a browser",
 		Long: `Open the pages for admins in a browser on this computer. They use the current context, and show what
 its admin file and its keys allow. Every action runs a command, and shows that command.

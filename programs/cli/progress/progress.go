@@ -10,6 +10,8 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
+
+	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 // How often progress is shown.
@@ -18,8 +20,8 @@ const (
 	lineInterval = 2 * time.Second
 )
 
-// A Bar draws a bar on a terminal, and prints plain lines elsewhere. It runs on a timer, because results arrive in
-// bursts.
+// A Bar draws a bar on a terminal, feeds a cli.ProgressWriter, and prints plain lines elsewhere. It runs on a
+// timer, because results arrive in bursts.
 type Bar struct {
 	w     io.Writer
 	bar   *progressbar.ProgressBar // nil if w is not a terminal
@@ -35,7 +37,10 @@ type Bar struct {
 // New starts to show progress. A total of 0 means that the number of items is not known.
 func New(w io.Writer, total int) *Bar {
 	p, interval := &Bar{w: w, total: total, begun: time.Now()}, lineInterval
-	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+	if page, ok := w.(cli.ProgressWriter); ok {
+		interval = barInterval
+		page.Progress(0, total)
+	} else if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		if interval = barInterval; total == 0 {
 			total = -1 // a spinner
 		}
@@ -75,7 +80,9 @@ func (p *Bar) Add(n int) {
 }
 
 func (p *Bar) show() {
-	switch {
+	switch page, hosted := p.w.(cli.ProgressWriter); {
+	case hosted:
+		page.Progress(p.done, p.total)
 	case p.bar != nil:
 		_ = p.bar.Set(p.done) // a bar that cannot be drawn does not stop the work
 	case p.done == 0:

@@ -1,0 +1,149 @@
+package factory
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/quorate-pki/quorate/console"
+	"github.com/quorate-pki/quorate/console/index"
+	"github.com/quorate-pki/quorate/console/view"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/ui"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// A search is the filter of a list of devices.
+type search struct {
+	filters []string // pairs of a parameter, which is also a flag of "device list", and its value
+	serial  []string // empty, or the start of the serials
+}
+
+func searchOf(r *ui.Request) (s search) {
+	for _, name := range []string{"vendor", "holder", "status", "batch", "expires-before"} {
+		s.filters = append(s.filters, name, strings.TrimSpace(r.Params.Get(name)))
+	}
+	if serial := strings.TrimSpace(r.Params.Get("serial")); serial != "" {
+		s.serial = []string{serial}
+	}
+	return s
+}
+
+// link returns the path of a page with this search.
+func (s search) link(path string) string {
+	return ui.Link(path, append([]string{"serial", strings.Join(s.serial, "")}, s.filters...)...)
+}
+
+func searchForm(r *ui.Request) (*view.Form, error) {
+	statuses := []view.Option{{Label: r.T("All")}}
+	for _, status := range index.Statuses() {
+		statuses = append(statuses, view.Option{Value: string(status), Label: r.T(string(status))})
+	}
+	form, err := partyForm(r, "/devices")
+	form.Fields = slices.Concat([]view.Field{{Name: "serial", Label: r.T("Serial starts with"), Type: "search"}},
+		form.Fields, []view.Field{
+			{Name: "status", Label: r.T("Status"), Options: statuses},
+			{Name: "batch", Label: r.T("Batch id"), Type: "text"},
+			{Name: "expires-before", Label: r.T("Expires before"), Type: "date"},
+		})
+	for i, f := range form.Fields {
+		form.Fields[i].Value = r.Params.Get(f.Name)
+	}
+	return form, err
+}
+
+func devicesPage(r *ui.Request) error {
+	r.Title = r.T("Devices")
+	form, err := searchForm(r)
+	if err != nil {
+		return err
+	}
+	r.Add("", "").Form = form
+	q := searchOf(r)
+	command := listCommand(append(q.filters, "before-index", r.Params.Get("after"))...)
+	var list console.Inventory
+	if err := r.Read(&list, command, q.serial...); err != nil {
+		return err
+	}
+	if r.Lead = r.T("In order of serial."); list.Total != index.Uncounted {
+		r.Lead = r.T("Matching devices: %s. The newest come first.", view.Number(list.Total).Text)
+	}
+	r.Button("Export the list", q.link("/devices/export"), "")
+	if len(acceptingKeys(r)) > 0 {
+		r.Button("Accept a transfer", "/devices/accept", "")
+	}
+	s := r.Table("", "", "Serial", "Status", "Vendor", "Holder", "Lot", "Published", "Expires")
+	s.Note, s.Empty = lag(r, &list), r.T("No device matches.")
+	for _, d := range list.Devices {
+		s.Row(view.Mono(d.Serial).To(devicePath("show", d.Vendor, d.Serial)), r.Status(string(d.Status)),
+			view.Text(d.Vendor), view.Text(d.Holder), lotLink(d.Batch), view.Date(d.Published), view.Date(d.Expires))
+	}
+	if list.Next != 0 {
+		s.Empty = r.T("No device has matched so far. The search continues on the next page.")
+	} else if list.Total == 0 && q.link("") == "" && len(keysWithRight(r.Access, ledger.RightPublish)) > 0 {
+		s.Links = []view.Cell{link(r, "Publish your first lot", "/lots/new", ui.Primary)}
+	}
+	nextPage(r, s, &list)
+	r.ShowCommand(s, command, q.serial...)
+	return nil
+}
+
+// lotLink links to the lot with an id that a node has reported. It is empty for a device without a lot.
+func lotLink(id string) view.Cell {
+	if _, err := ledger.ParseBatchID(id); err != nil {
+		return view.Cell{}
+	}
+	return view.ShortID(id).To(lotPath(id))
+}
+
+func exportPage(r *ui.Request) error {
+	q := searchOf(r)
+	r.Kind, r.Title = r.T("Devices"), r.T("Export the list")
+	r.Lead = r.T("You get a CSV file with all devices that match your search, as the node reports them.")
+	r.Form("", ui.Action{
+		Command:   listCommand(q.filters...),
+		Arguments: q.serial,
+		Fields:    []ui.Field{{Name: "out", Kind: ui.Output, File: "devices.csv"}},
+		Submit:    "Export",
+		Then:      []view.Cell{link(r, "Back to the list", q.link("/devices"), "")},
+	})
+	return nil
+}
+
+func acceptingKeys(r *ui.Request) []ui.Key {
+	return append(adminKeys(r.Access), keysWithRight(r.Access, ledger.RightAccept)...)
+}
+
+// acceptPage takes the offer of a lot or of single devices. Both have the same format.
+func acceptPage(r *ui.Request) error {
+	keys := acceptingKeys(r)
+	if len(keys) == 0 {
+		return lacking(r, "an admin key, or a service key that may accept")
+	}
+	r.Kind, r.Title = r.T("Devices"), r.T("Accept a transfer")
+	r.Lead = r.T("Upload the offer file that the sender gave you. You see its devices before you sign.")
+	keys = chooseOwner(r, keys)
+	r.Form("", ui.Action{
+		Command: []string{"batch", "accept"},
+		Fields: []ui.Field{
+			{Name: "offer", Positional: true, Kind: ui.Upload, Required: true, Label: "Offer file",
+				Reasons: []reason.Code{reason.Malformed, reason.BadBody, reason.Expired, reason.WrongChannel}},
+			signersField(keys),
+			reportField(),
+		},
+		Submit: "Review",
+		Done: func(r *ui.Request, result *ui.Result) error {
+			summary, s, err := showSummary(r, result)
+			if err != nil {
+				return err
+			}
+			if r.Fact(s, "Recipient", view.Text(summary.To)); len(summary.Missing) > 0 {
+				r.Add("Next step", "").Note = r.T(passOn)
+			} else {
+				held := ui.Link("/devices", "holder", summary.To)
+				s.Links = []view.Cell{link(r, "Show the devices", held, ui.Primary)}
+			}
+			return nil
+		},
+	})
+	return nil
+}
