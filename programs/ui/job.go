@@ -9,11 +9,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const (
@@ -79,8 +81,14 @@ func (s *Server) start(f *form, values map[string][]string, dir string) *job {
 
 var errDeclined = errors.New("the admin has declined")
 
-// run runs the command of a job.
+// run runs the command of a job. A bug in one command must not end the others, such as the submission of a lot.
 func (s *Server) run(ctx context.Context, j *job) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			s.cfg.Logger.Error("a command has crashed", "cause", cause, "stack", string(debug.Stack()))
+			err = reason.New(reason.Internal, "the command has crashed, and the terminal shows why")
+		}
+	}()
 	if j.form.Effect != "" && !j.ask(ctx, "", nil) {
 		return errDeclined
 	}

@@ -68,6 +68,8 @@ func (d *desk) root() *cobra.Command {
 	issue := &cobra.Command{Use: "issue", RunE: func(cmd *cobra.Command, _ []string) error {
 		if name := cmd.Flag("name").Value.String(); name == "taken" {
 			return fmt.Errorf("%q exists", name)
+		} else if name == "bug" {
+			panic(name)
 		}
 		fmt.Fprintln(cmd.OutOrStdout(), "s3cret from", cmd.Flag("in").Value)
 		return os.WriteFile(cmd.Flag("out").Value.String(), []byte("s3cret"), 0o600)
@@ -328,6 +330,7 @@ func TestErrorsNameTheirField(t *testing.T) {
 	}{
 		{"/issue", "name", "This is required", nil},
 		{"/issue", "name", "exists", []string{"name", "taken"}},
+		{"/issue", "", "has crashed", []string{"name", "bug"}},
 		{"/issue", "name", "control character", []string{"name", "a\x1b[2J"}},
 		{"/issue", "name", "too long", []string{"name", strings.Repeat("a", 2<<20)}},
 		{"/issue", "name", "not one of the choices", []string{"name", "a", "name", "b"}},
