@@ -74,6 +74,9 @@ type CredentialSettings struct {
 	// no secret, no allow rules and no NF instance id. Its defaults are DefaultOpenDirectory, Unlimited and Never. Open
 	// cannot change, because the accounts would then get what was meant for others.
 	Open bool `json:"open,omitempty"`
+	// SelfRenewal lets the key of a certificate from one of its ACME accounts renew that certificate, without a
+	// challenge and for as long as the account is valid. That is what "step ca renew" does.
+	SelfRenewal bool `json:"selfRenewal,omitempty"`
 	// Challenges limits the types of challenge to some of [ChallengeTypes]. Empty means all.
 	Challenges []string `json:"challenges,omitempty"`
 	// Networks are those in which the hosts of DNS names may be validated, although they are not public. The networks

@@ -38,6 +38,7 @@ func TestCredentials(t *testing.T) {
 			{"names", testGrantedNames},
 			{"settings", testCredentialSettings},
 			{"open", testOpenCredential},
+			{"self-renewal", testSelfRenewal},
 			{"open settings", testOpenSettings},
 			{"private names", testPrivateNames},
 			{"imported renewal", testImportedRenewal},

@@ -53,6 +53,13 @@ func (c *Credentials) ByDirectory(ctx context.Context, name string) (*Credential
 	return nil, reason.New(reason.CredentialNotFound, "no credential has the ACME directory %.128q", name)
 }
 
+// OpenDirectories returns the names of up to 100 directories whose open credentials are switched on, oldest first.
+func (c *Credentials) OpenDirectories(ctx context.Context) ([]string, error) {
+	names, err := store.Collect(ctx, c.journal.reads, store.Single[string], `SELECT directory FROM enroll_credentials
+		WHERE directory <> '' AND revoked = 0 AND is_open = 1 AND disabled = 0 ORDER BY id || '' LIMIT 100`)
+	return names, unavailable(err)
+}
+
 // ExampleName returns a DNS name or an IP address that the policy's first granting rule matches, or "".
 func (p Policy) ExampleName() string {
 	for _, r := range p {
@@ -112,8 +119,8 @@ func (s *CredentialSettings) checkACME() error {
 			return invalidSettings("the challenge type %.64q is not one of %q", kind, ChallengeTypes())
 		}
 	}
-	if len(s.Networks) > maxRules {
-		return invalidSettings("a credential has at most %d networks", maxRules)
+	if len(s.Networks) > MaxRules {
+		return invalidSettings("a credential has at most %d networks", MaxRules)
 	}
 	for _, network := range s.Networks {
 		if !network.IsValid() || network != network.Masked() {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/enroll/acme"
+	"github.com/quorate-pki/quorate/enroll/enrolltest"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -63,6 +65,34 @@ func testOpenCredential(f *fixture) {
 	imported := order("old", b)
 	imported.AccountImported = true
 	f.issue(imported)
+}
+
+func testSelfRenewal(f *fixture) {
+	const name = "a.self.op-one.example"
+	t, ctx := f.t, f.t.Context()
+	credential := testkit.Must(f.Credentials().Add(ctx, open("self", "*.self.op-one.example")))
+	account := acme.ImportedAccount{
+		ID: "self", Key: enrolltest.NewKey(t).Public(), Status: "valid", Credential: credential.ID,
+	}
+	testkit.Must(acme.ImportAccounts(ctx, f.db, []acme.ImportedAccount{account}))
+	order := f.request(&enroll.Client{Credential: credential.ID}, name)
+	order.Account, order.Proven = account.ID, []string{name}
+	first := f.issue(order)
+	f.wantRefusal("by default", f.request(f.authenticate(first)), reason.TemplateNotAllowed)
+
+	credential.SelfRenewal = true
+	f.updateCredential(credential)
+	third := f.next(f.next(first))
+	if !slices.Equal(third.DNSNames, first.DNSNames) || !authority.IsChallengeOnly(third) {
+		t.Errorf("the renewal has the names %v, and the mark: %t", third.DNSNames, authority.IsChallengeOnly(third))
+	}
+	old := f.next(f.importOld(f.signOld("b.self.op-one.example"), credential.ID, account.ID))
+
+	account.Status = "deactivated"
+	testkit.Must(acme.ImportAccounts(ctx, f.db, []acme.ImportedAccount{account}))
+	for _, cert := range []*x509.Certificate{first, third, old} {
+		f.wantRefusal("after the account has ended", f.request(f.authenticate(cert)), reason.TemplateNotAllowed)
+	}
 }
 
 func testOpenSettings(f *fixture) {

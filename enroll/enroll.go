@@ -80,8 +80,8 @@ type Request struct {
 	// and Names are ignored. A client with a credential gets the credential's template and NF instance id, and is
 	// refused unless the credential's policy allows all Names. A system that authenticated with its certificate gets
 	// the same names again, as long as the credential behind that certificate is not revoked and allows them. A
-	// certificate from an ACME account cannot renew itself. Client is nil if the protocol itself has authorised
-	// Template and Names.
+	// certificate from an ACME account renews itself only with CredentialSettings.SelfRenewal. Client is nil if the
+	// protocol itself has authorised Template and Names.
 	Client *Client
 	// Account is the id of the ACME account that asks, or empty. Its request is not a use of the credential.
 	Account string

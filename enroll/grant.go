@@ -272,18 +272,53 @@ func (s *Service) authorizeRenewal(ctx context.Context, o *order, c *Client) err
 	if old == nil {
 		return errors.New("enroll: the client was not authenticated by this service")
 	}
+	if account, ok := strings.CutPrefix(old.party, accountPrefix); ok {
+		return s.authorizeSelfRenewal(ctx, o, c, account)
+	}
 	if old.goesBackToImport() {
 		return s.authorizeImportedRenewal(ctx, o, c)
 	}
-	if old.credential == "" || old.account != "" {
-		// Otherwise the certificate's key could keep its names after the account is deactivated.
-		return reason.New(reason.TemplateNotAllowed, "this certificate cannot renew itself; order it again by ACME")
+	if old.credential == "" {
+		return cannotRenewItself()
 	}
 	credential, err := s.credentials.unrevoked(ctx, old.credential)
 	if err != nil {
 		return err
 	}
 	return s.authorizeGrant(ctx, o, credential, old.names, nil)
+}
+
+func cannotRenewItself() error {
+	return reason.New(reason.TemplateNotAllowed, "this certificate cannot renew itself; order it again by ACME")
+}
+
+// authorizeSelfRenewal is authorizeRenewal for a certificate that goes back to an ACME account. The certificate's key
+// must not keep its names after the account is deactivated.
+func (s *Service) authorizeSelfRenewal(ctx context.Context, o *order, c *Client, account string) error {
+	ended, err := store.Found(s.journal.reads.QueryRowContext(ctx,
+		`SELECT 1 FROM acme_accounts WHERE id = $1 AND status <> 'valid'`, account), new(int))
+	switch {
+	case err != nil:
+		return unavailable(err)
+	case ended:
+		return reason.New(reason.TemplateNotAllowed, "the ACME account that ordered this certificate is deactivated")
+	case c.own.goesBackToImport():
+		return s.authorizeImportedRenewal(ctx, o, c)
+	case c.own.credential == "":
+		return cannotRenewItself()
+	}
+	credential, err := s.credentials.unrevoked(ctx, c.own.credential)
+	if err != nil {
+		return err
+	}
+	if !credential.SelfRenewal {
+		return cannotRenewItself()
+	}
+	if err := s.authorizeGrant(ctx, o, credential, c.own.names, c.own.names.all()); err != nil {
+		return err
+	}
+	o.request.Within = c.Certificate
+	return nil
 }
 
 func (s *Service) authorizeGrant(

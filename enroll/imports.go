@@ -51,7 +51,7 @@ func (s *Service) importedEntry(r *imported.Record) *entry {
 		revoked:    r.Revocation != nil,
 	}
 	if r.Account != "" {
-		e.party = "account:" + r.Account
+		e.party = accountPrefix + r.Account
 	}
 	e.issuer, _ = s.cfg.CAs().chainOf(r.Issuer)
 	return e
@@ -124,7 +124,7 @@ func (e *entry) goesBackToImport() bool { return e.imported != nil || imported.I
 func (s *Service) authorizeImportedRenewal(ctx context.Context, o *order, c *Client) error {
 	old, names := c.own, c.own.names
 	if old.imported != nil {
-		if err := s.checkAttached(ctx, old.imported); err != nil {
+		if err := checkAttached(old.imported); err != nil {
 			return err
 		}
 		names = namesToRenew(c.Certificate)
@@ -141,7 +141,7 @@ func (s *Service) authorizeImportedRenewal(ctx context.Context, o *order, c *Cli
 }
 
 // checkAttached refuses an imported certificate that has no right to renew.
-func (s *Service) checkAttached(ctx context.Context, r *imported.Record) error {
+func checkAttached(r *imported.Record) error {
 	if r.Certificate.IsCA {
 		return reason.New(reason.TemplateNotAllowed, "the service does not renew the certificate of a CA")
 	}
@@ -149,12 +149,7 @@ func (s *Service) checkAttached(ctx context.Context, r *imported.Record) error {
 		return reason.New(reason.TemplateNotAllowed, "imported certificate %x may not renew; "+
 			"an admin allows that with quorate authority certificate import --credential", r.Certificate.SerialNumber)
 	}
-	ended, err := store.Found(s.journal.reads.QueryRowContext(ctx,
-		`SELECT 1 FROM acme_accounts WHERE id = $1 AND status <> 'valid'`, r.Account), new(int))
-	if ended {
-		return reason.New(reason.TemplateNotAllowed, "the ACME account that ordered this certificate is deactivated")
-	}
-	return unavailable(err)
+	return nil
 }
 
 // namesToRenew returns the names that the renewal of an imported certificate asks for. Its common name comes first, so

@@ -104,8 +104,11 @@ func (o *order) shorten(notAfter, now time.Time) error {
 	return nil
 }
 
-// devicePrefix starts the party of a device's requests.
-const devicePrefix = "device:"
+// These start the party of a device's requests, and of those that go back to an ACME account.
+const (
+	devicePrefix  = "device:"
+	accountPrefix = "account:"
+)
 
 // attribute records whose limits an authorised request counts towards, and which certificate it renews.
 func (e *entry) attribute(req Request) {
@@ -115,7 +118,7 @@ func (e *entry) attribute(req Request) {
 	case e.isDevice():
 		e.party = devicePrefix + hashText(e.device)
 	case req.Account != "":
-		e.party = "account:" + req.Account
+		e.party = accountPrefix + req.Account
 	case c != nil:
 		e.party = "credential:" + c.Credential
 	}
@@ -156,7 +159,7 @@ func (s *Service) issueBatch(ctx context.Context, orders []*order) ([]outcome, e
 	for i, o := range orders {
 		all[i] = o.entry
 	}
-	refusals, err := s.journal.accept(ctx, all, s.cfg.Limits.withDefaults(), s.cfg.Now())
+	refusals, err := s.journal.accept(ctx, all, s.cfg.Limits.WithDefaults(), s.cfg.Now())
 	if err != nil {
 		return nil, err
 	}

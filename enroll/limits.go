@@ -28,7 +28,8 @@ type Limits struct {
 	Open int `json:"open,omitempty"`
 }
 
-func (l Limits) withDefaults() Limits {
+// WithDefaults returns the limits with the default in place of each zero.
+func (l Limits) WithDefaults() Limits {
 	return Limits{cmp.Or(l.Device, 20), cmp.Or(l.Account, 100), cmp.Or(l.Renewals, 10), cmp.Or(l.Open, 1000)}
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// maxRules is the largest number of rules in a Policy.
-const maxRules = 256
+// MaxRules is the largest number of rules in a Policy.
+const MaxRules = 256
 
 // An Action is what a Rule does with the names that it matches.
 type Action string
@@ -73,8 +73,8 @@ func (p Policy) normalize() (Policy, error) {
 	p = slices.Clone(p)
 	for i := range p {
 		err := p[i].normalize()
-		if i == maxRules {
-			err = fmt.Errorf("a policy has at most %d rules", maxRules)
+		if i == MaxRules {
+			err = fmt.Errorf("a policy has at most %d rules", MaxRules)
 		}
 		if err != nil {
 			return nil, invalidSettings("%s%v", p[i].prefix(), err)

@@ -140,3 +140,37 @@ func (s *Server) importedBinding(ctx context.Context, id string) (key []byte, cr
 	key, err = s.secrets.Decrypt(bindingColumn, id, key)
 	return key, credential, err
 }
+
+// ImportedState is what has become of the imported accounts and binding keys.
+type ImportedState struct {
+	// AccountKeys has each account's current key by the account's id. The key of a deactivated account is nil.
+	AccountKeys map[string]crypto.PublicKey
+	// EndedBindings has the ids of the binding keys that can no longer create an account.
+	EndedBindings map[string]bool
+}
+
+// ReadImported reads a database from servicedb.Open for the way back to the other CA. It needs no running server.
+func ReadImported(ctx context.Context, db *sql.DB) (*ImportedState, error) {
+	type row struct {
+		id, status string
+		key        []byte
+	}
+	accounts, err := store.Collect(ctx, db, func(r *row) []any { return []any{&r.id, &r.status, &r.key} },
+		`SELECT id, status, public_key FROM acme_accounts WHERE imported = 1`)
+	if err != nil {
+		return nil, fmt.Errorf("reading the imported accounts: %w", err)
+	}
+	state := &ImportedState{map[string]crypto.PublicKey{}, map[string]bool{}}
+	for _, a := range accounts {
+		if state.AccountKeys[a.id] = nil; a.status == statusValid {
+			if state.AccountKeys[a.id], err = x509.ParsePKIXPublicKey(a.key); err != nil {
+				return nil, fmt.Errorf("reading the key of account %s: %w", a.id, err)
+			}
+		}
+	}
+	ended, err := store.Collect(ctx, db, store.Single[string], `SELECT id FROM acme_bindings WHERE secret IS NULL`)
+	for _, id := range ended {
+		state.EndedBindings[id] = true
+	}
+	return state, store.Wrap("reading the imported binding keys", err)
+}

@@ -15,7 +15,8 @@ const (
 // Sole describes the only organisation of a new consortium. It is a member with one admin.
 type Sole struct {
 	Name         string
-	DNS          string // its DNS namespace, and the name of the consortium
+	DNS          string   // its DNS namespace, and the name of the consortium
+	Namespaces   []string // its further DNS namespaces
 	Operator     bool
 	SerialPrefix string // if not empty, it is a vendor with this namespace and one line key
 	LegacyRSA    bool   // it may use RSA keys of 2048 bits
@@ -36,7 +37,7 @@ func SoleGenesis(s Sole, now time.Time) ([]byte, error) {
 			QuotaTotal:   new(uint64(soleQuotaTotal)),
 		},
 		Admins:      1,
-		DNSSuffixes: []string{s.DNS},
+		DNSSuffixes: append([]string{s.DNS}, s.Namespaces...),
 	}
 	for _, p := range profile.All() {
 		org.Profiles = append(org.Profiles, p.Name)

@@ -60,6 +60,8 @@ type CreateConfig struct {
 	// CASigner is the key of Chain, if the caller has opened it. CAKey is then needed only for a key outside the
 	// process.
 	CASigner crypto.Signer
+	// Predecessor is the software that has served the clients of Chain until now.
+	Predecessor *Predecessor
 }
 
 // Created describes a new folder.
@@ -68,6 +70,7 @@ type Created struct {
 	CreateConfig
 	File *File
 	// Credential is an operator's first enrolment credential, with its secret. It grants FirstName to two clients.
+	// It is nil with a predecessor.
 	Credential *enroll.Credential
 	FirstName  string
 	// CopiedKey is set if the key of an existing CA was copied to CAKeyFile.
@@ -88,7 +91,7 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, stage.Discard()) }()
-	if cfg.Port, err = ChoosePort(cfg.Port); err != nil {
+	if cfg.Port, err = ChoosePort(cfg.Port, cfg.Predecessor.ports()...); err != nil {
 		return nil, err
 	}
 	c := &Created{CreateConfig: cfg}
@@ -172,6 +175,7 @@ func (c *Created) createNode(dir string) error {
 	block, err := bootstrap.SoleGenesis(bootstrap.Sole{
 		Name:         c.Organisation,
 		DNS:          c.DNS,
+		Namespaces:   c.Predecessor.namespaces(),
 		Operator:     c.Operator,
 		SerialPrefix: c.SerialPrefix,
 		LegacyRSA:    c.NeedsLegacyRSA(),
@@ -249,6 +253,7 @@ func (c *Created) createService(ctx context.Context, dir string) (err error) {
 		CAKey:        c.CAKey,
 		Now:          member.Clock,
 	}
+	c.Predecessor.adapt(&ic, c.Host)
 	if err := c.copyExistingCA(dir, &ic); err != nil {
 		return err
 	}
@@ -259,11 +264,16 @@ func (c *Created) createService(ctx context.Context, dir string) (err error) {
 	err = errors.Join(
 		c.copyRootCRL(dir, service),
 		adminFile.Write(in(dir, AdminFile)),
-		c.addCredential(ctx, service))
+		c.addLogin(service))
+	if err == nil {
+		err = c.addClients(ctx, service)
+	}
 	if err != nil {
 		return err
 	}
-	return c.addService(*service)
+	service.Settings, service.Ledger.Nodes = c.File.Settings, nil
+	c.File.Config = *service
+	return nil
 }
 
 // copyRootCRL puts the first CRL of a new root beside the root's key.
@@ -292,8 +302,16 @@ func startTemporaryNode(ctx context.Context, dir string, node member.Config) (*m
 	return member.Start(ctx, cfg)
 }
 
-// addCredential adds the first credential. It grants only one name, because its secret is printed.
-func (c *Created) addCredential(ctx context.Context, service *operator.Config) (err error) {
+// addClients imports the predecessor's clients, or else adds the first credential. That grants only one name, because
+// its secret is printed.
+func (c *Created) addClients(ctx context.Context, service *operator.Config) (err error) {
+	if p := c.Predecessor; p != nil {
+		service.ExtraHosts = p.Hosts
+		return p.Import(ctx, service)
+	}
+	if c.Host != "localhost" {
+		service.ExtraHosts = []string{"localhost"} // A client on this machine works before the host's name resolves.
+	}
 	if c.FirstName = "www." + c.DNS; c.FirstName == c.Host {
 		c.FirstName = "app." + c.DNS
 	}
@@ -305,17 +323,9 @@ func (c *Created) addCredential(ctx context.Context, service *operator.Config) (
 	return err
 }
 
-// addService puts a new service into c.File, with login switched on.
-func (c *Created) addService(service operator.Config) error {
+// addLogin switches login on.
+func (c *Created) addLogin(service *operator.Config) error {
 	login, err := json.Marshal(signin.Settings{Endpoint: c.endpoint("https", loginPort)})
-	if err != nil {
-		return err
-	}
 	service.Components = map[string]json.RawMessage{signin.Name: login}
-	service.Settings, service.Ledger.Nodes = c.File.Settings, nil
-	if c.Host != "localhost" {
-		service.ExtraHosts = []string{"localhost"} // A client on this machine works before the host's name resolves.
-	}
-	c.File.Config = service
-	return nil
+	return err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"syscall"
 
@@ -48,30 +49,33 @@ type Addresses struct {
 }
 
 // ChoosePort returns the first port of a range that is free on this machine. If port is 0, that is DefaultPort or the
-// next free range above it. Otherwise it is port, or there is a usage error.
-func ChoosePort(port int) (int, error) {
+// next free range above it. Otherwise it is port, or there is a usage error. The ports in taken never count as free.
+func ChoosePort(port int, taken ...int) (int, error) {
 	if last := 1<<16 - PortCount; port < 0 || port > last {
 		return 0, input.Usage(fmt.Errorf("port %d is out of range: use 1 to %d", port, last))
 	}
 	if port != 0 {
-		return port, checkPorts(port)
+		return port, checkPorts(port, taken)
 	}
 	const ranges = 20
 	for port = DefaultPort; port < DefaultPort+ranges*PortCount; port += PortCount {
-		if checkPorts(port) == nil {
+		if checkPorts(port, taken) == nil {
 			return port, nil
 		}
 	}
-	return 0, checkPorts(DefaultPort)
+	return 0, checkPorts(DefaultPort, taken)
 }
 
 // checkPorts checks that nothing listens on the ports of a range. It accepts a port that needs privileges, because the
 // daemon may get them from its service manager.
-func checkPorts(first int) error {
+func checkPorts(first int, taken []int) error {
 	for _, offset := range []int{nodePort, peerPort, httpPort, httpsPort, loginPort, adminPort, monitorPort} {
 		l, err := net.Listen("tcp", ":"+strconv.Itoa(first+offset))
 		if err == nil {
 			err = l.Close()
+		}
+		if slices.Contains(taken, first+offset) {
+			err = errors.New("the CA that is taken over has it")
 		}
 		if err != nil && !errors.Is(err, syscall.EACCES) {
 			return input.Usage(fmt.Errorf("port %d is not free; choose the first of %d free ports with --port: %w",

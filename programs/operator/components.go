@@ -38,6 +38,7 @@ func components(ca *issuingCAs) []namedComponent {
 		{"cmp", ca.mountCMP, issuing},
 		{"est", mountEST, issuing},
 		{"scep", ca.mountSCEP, issuing},
+		{StepComponent, ca.mountStep, issuing},
 		{"persons", subscribers.Mount, identity},
 		{"match", matching.Mount(subscribers), identity},
 		{signin.Name, signin.Mount(subscribers, login), identity},

@@ -192,6 +192,12 @@ func (c *Config) organisation() (component.Organisation, error) {
 	return component.Organisation{ID: ledger.OrgID(id), Name: c.Organisation.Name}, nil
 }
 
+// httpsHosts returns the names and addresses at which clients reach the HTTPS listener.
+func (c *Config) httpsHosts() []string {
+	u, _ := url.Parse(c.HTTPS.URL) // Check has parsed it.
+	return append([]string{u.Hostname()}, c.ExtraHosts...)
+}
+
 func (c *Config) databaseSource() string {
 	if strings.Contains(c.Database, "://") {
 		return c.Database

@@ -6,6 +6,7 @@ import (
 	"crypto"
 	"crypto/rand"
 	"crypto/x509"
+	"database/sql"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -361,14 +362,33 @@ func AddFirstCredential(
 	ctx context.Context, cfg *Config, settings enroll.CredentialSettings, now func() time.Time,
 ) (credential *enroll.Credential, _ error) {
 	event := audittrail.Event{Action: "enrolment-credential.add", Detail: describeSettings(settings)}
-	err := locally(ctx, cfg, now, event, func(c accounts.Config) (err error) {
-		credential, err = enroll.NewCredentials(enroll.CredentialsConfig{
-			DB:         c.DB,
-			Secrets:    c.Secrets,
-			CheckNames: func(context.Context, string, enroll.Names) error { return nil },
-			Now:        now,
-		}).Add(ctx, settings)
+	err := Locally(ctx, cfg, now, event, func(d Database) (err error) {
+		credential, err = d.Credentials.Add(ctx, settings)
 		return err
 	})
 	return credential, err
+}
+
+// A Database is a service's database, as a command with the service's files has it.
+type Database struct {
+	DB      *sql.DB
+	Secrets *secrets.Store
+	// Credentials does not check names against the operator's namespaces, which only the ledger has.
+	Credentials *enroll.Credentials
+}
+
+// Locally opens a service's database for a change, whether or not the service runs. It records the event in the audit
+// trail.
+func Locally(
+	ctx context.Context, cfg *Config, now func() time.Time, event audittrail.Event, change func(Database) error,
+) error {
+	return locally(ctx, cfg, now, event, func(c accounts.Config) error {
+		return change(Database{c.DB, c.Secrets, enroll.NewCredentials(enroll.CredentialsConfig{
+			DB:         c.DB,
+			Secrets:    c.Secrets,
+			CheckNames: func(context.Context, string, enroll.Names) error { return nil },
+			Hosts:      cfg.httpsHosts,
+			Now:        now,
+		})})
+	})
 }

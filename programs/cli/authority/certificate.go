@@ -16,7 +16,8 @@ import (
 
 func newCertificate() *cobra.Command {
 	return cli.Noun("certificate", "Search, revoke and import the certificates of the service's CAs",
-		newCertificateList(), newCertificateShow(), newCertificateRevoke(), newCertificateImport())
+		newCertificateList(), newCertificateShow(), newCertificateRevoke(), newCertificateImport(),
+		newCertificateExport())
 }
 
 func newCertificateList() *cobra.Command {

@@ -77,6 +77,8 @@ func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
 	f.StringSliceVar(&given.Challenges, "challenge-type", nil,
 		"type of challenge to accept: http-01, dns-01 or tls-alpn-01; may be repeated; default: all")
 	f.BoolVar(&given.Disabled, "disabled", false, "switch the credential off; --disabled=false switches it on again")
+	f.BoolVar(&given.SelfRenewal, "self-renewal", false,
+		"let a certificate from ACME renew itself with its key, as \"step ca renew\" does")
 	f.StringSlice("deny", nil, "name, pattern, address or network to refuse in any case; may be repeated")
 	file := f.String("name-policy", "",
 		"file with one rule on each line, in place of --allow, --challenge-name and --deny")
@@ -101,6 +103,7 @@ func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
 		copyFlag(f, "challenge-network", &s.Networks, given.Networks)
 		copyFlag(f, "challenge-type", &s.Challenges, given.Challenges)
 		copyFlag(f, "disabled", &s.Disabled, given.Disabled)
+		copyFlag(f, "self-renewal", &s.SelfRenewal, given.SelfRenewal)
 		copyFlag(f, "wildcards", &s.Wildcards, given.Wildcards)
 		copyFlag(f, "template", &s.Template, given.Template)
 		copyFlag(f, "nf-instance-id", &s.NFInstanceID, given.NFInstanceID)
@@ -296,6 +299,9 @@ func printCredential(w io.Writer, c enroll.Credential) error {
 	}
 	if c.Wildcards {
 		admincmd.PrintFields(w, "wildcards", "yes")
+	}
+	if c.SelfRenewal {
+		admincmd.PrintFields(w, "self-renewal", "yes")
 	}
 	if c.Open {
 		admincmd.PrintFields(w, "open", "yes")

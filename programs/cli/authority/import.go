@@ -39,7 +39,7 @@ type importResult struct {
 
 func newCertificateImport() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "import [--credential ID] FILE...",
+		Use:   "import {[--credential ID] FILE... | --from-step-ca STEPPATH --config FILE}",
 		Short: "Import the certificates and CRLs of the CA software that you had before",
 		Long: `Import what one of the service's issuing CAs signed before it moved to Quorate. Each FILE has
 certificates or CRLs in PEM, or one of them in DER, or is a folder of such files. The service can then revoke the
@@ -47,15 +47,19 @@ certificates, and serves CRLs and OCSP for them, also at the URLs that they carr
 
 If one file is bad, nothing changes. Run the command again at any time: it adds what is new, and never takes a
 revocation back. An imported certificate can renew only once --credential has attached it to a credential whose policy
-allows its names. See docs/guides/operator/moving.md.`,
-		Example: "  quorate authority certificate import old-ca/newcerts old-ca.crl",
-		Args:    cobra.MinimumNArgs(1),
+allows its names.
+
+With --from-step-ca, repeat the import of "quorate init --from-step-ca" after step-ca has stopped. That uses the
+service's files, so run it before you start the service. See docs/guides/operator/moving.md.`,
+		Example: `  quorate authority certificate import old-ca/newcerts old-ca.crl
+  quorate authority certificate import --from-step-ca /etc/step-ca --config corp/quorate.json`,
+		Args: cobra.MinimumNArgs(1),
 	}
 	var files imported.Files
 	cmd.Flags().StringVar(&files.Credential, "credential", "",
 		"id of the credential under which the certificates may renew")
 	dryRun := cmd.Flags().Bool("dry-run", false, "make all checks, and change nothing")
-	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (*importResult, error) {
+	cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (*importResult, error) {
 		if err := checkUnrevoked(ctx, api, files.Credential); err != nil {
 			return nil, err
 		}
@@ -70,6 +74,7 @@ allows its names. See docs/guides/operator/moving.md.`,
 		}
 		return runImport(ctx, service, imported.ReadFiles(files), *dryRun, cmd.ErrOrStderr())
 	}, showImport)
+	return orFromStepCA(cmd)
 }
 
 // checkUnrevoked refuses a credential that is unknown or revoked, unless its id is empty.

@@ -18,7 +18,8 @@ import (
 // NewInit returns the command "init".
 func NewInit() *cobra.Command {
 	var cfg installation.CreateConfig
-	var chain string
+	var chain, stepPath string
+	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "init DIR --dns SUFFIX --host NAME [--vendor [--operator]]",
 		Short: "Set up Quorate for one organisation",
@@ -28,13 +29,15 @@ it publishes its devices. At a terminal, the command asks for what is missing.
 
 Every certificate names --host for OCSP and CRLs, so choose a name that will last.
 
-To keep a CA that you have, give its certificates as --chain and its key as --ca-key. The command needs no root key,
-and asks for the passphrase of an encrypted key. See docs/guides/operator/moving.md.
+To keep a CA that you have, give its certificates as --chain and its key as --ca-key. To take over a step-ca with its
+clients, give only --from-step-ca; the command then shows a plan, and asks. It needs no root key, and asks for the
+passphrase of an encrypted key. See docs/guides/operator/moving.md.
 
 The command saves a context with the trust policy and the admin file, so that other commands need no flags. It changes
 no earlier context. DIR/offline has the keys that the daemon does not need. See docs/guides/start.md.`,
 		Example: `  quorate init corp --dns corp.example --host ca.corp.example
-  quorate init acme --dns acme.example --vendor`,
+  quorate init acme --dns acme.example --vendor
+  quorate init corp --from-step-ca /etc/step-ca`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	f := cmd.Flags()
@@ -48,7 +51,9 @@ no earlier context. DIR/offline has the keys that the daemon does not need. See 
 	f.StringVar(&cfg.RootKey, "root-key", "", "key of the root CA, as a file or a KMS URI; default: in DIR/offline")
 	f.StringVar(&cfg.CAKey, "ca-key", "", "key of the issuing CA, as a file or a KMS URI; default: in DIR/state")
 	f.StringVar(&chain, "chain", "", "PEM file with an existing issuing CA, followed by its issuers up to the root")
-	return cli.Command(cmd, func(cmd *cobra.Command, args []string) (_ *result, err error) {
+	f.StringVar(&stepPath, "from-step-ca", "", "directory of a step-ca to take over, which \"step path\" prints")
+	f.BoolVar(&dryRun, "dry-run", false, "with --from-step-ca, only show the plan, and change nothing")
+	return cli.Command(cli.YesFlag(cmd), func(cmd *cobra.Command, args []string) (_ *result, err error) {
 		if chain != "" {
 			if cfg.Chain, err = input.ReadChain(chain); err != nil {
 				return nil, input.Usage(err)
@@ -57,6 +62,15 @@ no earlier context. DIR/offline has the keys that the daemon does not need. See 
 		if len(args) > 0 {
 			cfg.Dir = args[0]
 		}
+		if dryRun && stepPath == "" {
+			return nil, input.Usage(errors.New("--dry-run shows the plan of a takeover; add --from-step-ca"))
+		}
+		if err := askDirectory(cmd, &cfg); err != nil {
+			return nil, err
+		}
+		if stepPath != "" {
+			return takeOver(cmd, cfg, stepPath, dryRun)
+		}
 		if err := askMissing(cmd, &cfg); err != nil {
 			return nil, err
 		}
@@ -64,14 +78,18 @@ no earlier context. DIR/offline has the keys that the daemon does not need. See 
 	}, show)
 }
 
-// askMissing asks for the required values at a terminal, and returns a usage error if one is still missing.
-func askMissing(cmd *cobra.Command, cfg *installation.CreateConfig) error {
+func askDirectory(cmd *cobra.Command, cfg *installation.CreateConfig) error {
 	if err := cli.Prompt(cmd, &cfg.Dir, "Directory to create", "quorate"); err != nil {
 		return err
 	}
 	if cfg.Dir == "" {
 		return input.Usage(errors.New("the directory is missing; see quorate init --help"))
 	}
+	return nil
+}
+
+// askMissing asks for the required names at a terminal, and returns a usage error if one is still missing.
+func askMissing(cmd *cobra.Command, cfg *installation.CreateConfig) error {
 	if err := cli.Prompt(cmd, &cfg.DNS, "Your organisation's domain, such as corp.example", ""); err != nil {
 		return err
 	}

@@ -35,6 +35,8 @@ type result struct {
 	Login      string      `json:"login,omitempty"`
 	Credential *credential `json:"credential,omitempty"`
 
+	StepCA *takeover `json:"step_ca,omitempty"`
+
 	// Commands has the next commands by name, each as one line for a POSIX shell.
 	Commands map[string]string `json:"commands"`
 
@@ -60,15 +62,17 @@ func newResult(c *installation.Created, here bool) *result {
 		return r
 	}
 	r.Root, r.AdminFile = r.path(installation.RootName), r.path(installation.AdminFile)
+	var login signin.Settings
+	_ = json.Unmarshal(c.File.Components[signin.Name], &login) // Create has encoded it.
+	if r.Login = login.IssuerURL(); c.Predecessor != nil {
+		return r
+	}
 	r.Credential = &credential{ID: c.Credential.ID, Secret: c.Credential.Secret, Name: c.FirstName}
 	base, _ := url.Parse(c.File.HTTPS.URL) // Create has checked it.
 	if r.elsewhere {
 		base.Host = net.JoinHostPort("localhost", base.Port())
 	}
 	r.ACME = base.String() + "/acme/directory"
-	var login signin.Settings
-	_ = json.Unmarshal(c.File.Components[signin.Name], &login) // Create has encoded it.
-	r.Login = login.IssuerURL()
 	return r
 }
 
@@ -125,6 +129,9 @@ func (r *result) flags(service bool) string {
 func quote(text string) string { return clientline.Quote(text) }
 
 func show(w io.Writer, r *result) error {
+	if r.StepCA != nil {
+		return showTakeover(w, r)
+	}
 	say := func(format string, args ...any) { cli.PrintLine(w, format, args...) }
 	commands := func(names ...string) {
 		for _, name := range names {
@@ -190,6 +197,9 @@ func (r *result) notes() (lines []string) {
 	}
 	if c.NeedsLegacyRSA() {
 		add("The issuing CA's RSA key has fewer than 3072 bits, so %s has the grant legacy_rsa.", r.Organisation)
+	}
+	if c.Predecessor != nil {
+		return lines
 	}
 	if r.elsewhere {
 		add("%s does not lead to this machine yet, so the lines below use localhost.", c.Host)

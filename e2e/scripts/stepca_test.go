@@ -1,0 +1,52 @@
+//go:build e2e
+
+package scripts
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+const movingGuide = "../../docs/guides/operator/moving.md"
+
+// TestTakeOverStepCA follows the guide with a real step-ca and its real clients, there and back. The script has its own
+// network and /etc/hosts, so that the challenges can use the ports 80 and 443.
+func TestTakeOverStepCA(t *testing.T) {
+	harness.Uses(t)
+	t.Parallel()
+	for _, peer := range []string{"bash", "caddy", "certbot", "curl", "ip", "jq", "lego", "openssl", "unshare"} {
+		testtier.Peer(t, peer)
+	}
+	testtier.Peer(t, "/opt/step/bin/step-ca")
+	step := testtier.Peer(t, "/opt/step/bin/step")
+	isolate := []string{"--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"}
+	if out, err := exec.Command("unshare", append(isolate, "true")...).CombinedOutput(); err != nil {
+		t.Skipf("this user cannot create namespaces: %s", out)
+	}
+	script := strings.NewReplacer(
+		"\n@plan\n", "\n"+scriptOf(t, movingGuide, "### Read the plan"),
+		"\n@create\n", "\n"+scriptOf(t, movingGuide, "### Create the installation"),
+		"\n@switch\n", "\n"+scriptOf(t, movingGuide, "### Switch"),
+		"\n@check\n", "\n"+scriptOf(t, movingGuide, "### Check the result"),
+		"\n@back\n", "\n"+scriptOf(t, movingGuide, "### Go back to step-ca"),
+	).Replace(string(testkit.Must(os.ReadFile("testdata/stepca.sh"))))
+	script = alonePrelude + strings.ReplaceAll(script, "\nquorate serve --config ", "\nserve ")
+
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "unshare", append(isolate, "bash", "-eux", "-c", script)...)
+	cmd.Dir = t.TempDir()
+	cmd.Env = []string{"HOME=" + cmd.Dir, "PATH=" + filepath.Dir(step) + ":" + os.Getenv("PATH")}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}

@@ -1,0 +1,134 @@
+package step
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"math/big"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// renew issues a certificate for the same key. The client proves that key in the TLS handshake, or with a token.
+func (s *server) renew(_ http.ResponseWriter, r *http.Request) (any, error) {
+	cert, err := peer(r)
+	req := enroll.Request{ID: "step/" + rand.Text()}
+	if text, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok && err != nil {
+		var t *token
+		if t, err = parseToken(text, s.Hosts, s.Now()); err == nil {
+			cert, req.ID, req.Evidence = t.certificate, "step/"+t.id, []byte(text)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if req.PublicKey = cert.PublicKey; req.Evidence == nil {
+		req.Evidence = cert.Raw // A handshake leaves no message to keep.
+	}
+	return s.issue(r.Context(), cert, req)
+}
+
+// rekey is like renew for the key in a PKCS #10 request, whose names it ignores.
+func (s *server) rekey(w http.ResponseWriter, r *http.Request) (any, error) {
+	var body struct {
+		CSR string `json:"csr"`
+	}
+	if err := readJSON(w, r, &body); err != nil {
+		return nil, err
+	}
+	cert, err := peer(r)
+	if err != nil {
+		return nil, err
+	}
+	csr, err := parseCSR(body.CSR)
+	if err != nil {
+		return nil, err
+	}
+	return s.issue(r.Context(), cert,
+		enroll.Request{ID: "step/" + rand.Text(), PublicKey: csr.PublicKey, Evidence: csr.Raw})
+}
+
+func parseCSR(text string) (*x509.CertificateRequest, error) {
+	block, _ := pem.Decode([]byte(text))
+	if block == nil {
+		return nil, reason.New(reason.RequestMalformed, "the field csr is not in PEM")
+	}
+	csr, err := x509.ParseCertificateRequest(block.Bytes)
+	if err != nil {
+		return nil, reason.New(reason.RequestMalformed, "the field csr is not a PKCS #10 request")
+	}
+	if csr.CheckSignature() != nil {
+		return nil, reason.New(reason.BadProofOfPossession, "the signature of the PKCS #10 request is invalid")
+	}
+	return csr, nil
+}
+
+// issue completes a request from the holder of a certificate's key, and returns the new certificate with its chain.
+func (s *server) issue(ctx context.Context, old *x509.Certificate, req enroll.Request) (_ any, err error) {
+	if req.Client, err = s.Issuer.Authenticate(ctx, old); err != nil {
+		return nil, err
+	}
+	issued, err := s.Issuer.Issue(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	issuers := issued.Chain[:max(len(issued.Chain)-1, 1)] // A client has the root.
+	chain := encode(slices.Concat([]*x509.Certificate{issued.Certificate}, issuers, issued.Cross)...)
+	return map[string]any{"crt": chain[0], "ca": chain[1], "certChain": chain}, nil
+}
+
+// revoke revokes the client's own certificate. That needs no right to renew it.
+func (s *server) revoke(w http.ResponseWriter, r *http.Request) (any, error) {
+	var body struct {
+		Serial     string `json:"serial"` // in decimal, or in hex after "0x"
+		Token      string `json:"ott"`
+		ReasonCode int    `json:"reasonCode"`
+	}
+	if err := readJSON(w, r, &body); err != nil {
+		return nil, err
+	}
+	if body.Token != "" {
+		return refuseToken(w, r)
+	}
+	cert, err := peer(r)
+	if err != nil {
+		return nil, err
+	}
+	if serial, ok := new(big.Int).SetString(body.Serial, 0); !ok || serial.Cmp(cert.SerialNumber) != 0 {
+		return nil, reason.New(reason.NotOwnCertificate, "the client's certificate has the serial number %d, not %.64q",
+			cert.SerialNumber, body.Serial)
+	}
+	known, err := s.Issuer.Certificate(r.Context(), cert.SerialNumber)
+	if errors.Is(err, enroll.ErrNotFound) || err == nil && !cert.Equal(known.Certificate) {
+		return nil, reason.New(reason.ClientNotPublished, "this CA does not know the client's certificate")
+	}
+	if err != nil {
+		return nil, err
+	}
+	client := &enroll.Client{KeyID: ledger.Sum(cert.RawSubjectPublicKeyInfo), Certificate: cert}
+	return map[string]string{"status": "ok"}, s.Issuer.Revoke(r.Context(), client, cert.SerialNumber, body.ReasonCode)
+}
+
+// peer returns the certificate whose key the client has proven in the TLS handshake.
+func peer(r *http.Request) (*x509.Certificate, error) {
+	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
+		return nil, reason.New(reason.ClientUnauthenticated, "the request needs a TLS client certificate")
+	}
+	return r.TLS.PeerCertificates[0], nil
+}
+
+func readJSON(w http.ResponseWriter, r *http.Request, into any) error {
+	body, err := enroll.ReadBody(w, r.Body, maxRequestSize)
+	if err == nil && json.Unmarshal(body, into) != nil {
+		return reason.New(reason.RequestMalformed, "the request body is not the expected JSON")
+	}
+	return err
+}

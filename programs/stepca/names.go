@@ -1,0 +1,172 @@
+package stepca
+
+import (
+	"cmp"
+	"crypto/x509"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/smallstep/certificates/authority/policy"
+	"golang.org/x/net/idna"
+	"golang.org/x/net/publicsuffix"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/enroll"
+)
+
+// namesOf returns a certificate's DNS names and IP addresses in canonical form.
+func namesOf(cert *x509.Certificate) (names []string) {
+	for _, name := range cert.DNSNames {
+		names = append(names, strings.ToLower(name))
+	}
+	for _, ip := range cert.IPAddresses {
+		names = append(names, ip.String())
+	}
+	return names
+}
+
+// namespaceOf returns the registrable domain of a DNS name, or "" if the name needs or can have no owner.
+func namespaceOf(name string) string {
+	if name = strings.TrimPrefix(name, "*."); profile.PrivateName(name) || !profile.ValidHostName(name) {
+		return ""
+	}
+	domain, _ := publicsuffix.EffectiveTLDPlusOne(name) // A public suffix has none.
+	if domain == "3gppnetwork.org" {                    // The ledger grants these names only with a PLMN.
+		return ""
+	}
+	return domain
+}
+
+// unfit says why no credential could renew a certificate. It returns "" if one could.
+func unfit(cert *x509.Certificate) string {
+	switch {
+	case cert.IsCA:
+		return "it is a CA certificate"
+	case len(cert.EmailAddresses) > 0:
+		return "the ledger refuses the email address " + cert.EmailAddresses[0]
+	case len(cert.URIs) > 0:
+		if _, ok := profile.URIHost(cert.URIs[0].String()); !ok {
+			return fmt.Sprintf("the ledger refuses the URI %s, whose host nobody can own", cert.URIs[0])
+		}
+		return fmt.Sprintf("no credential can grant the URI %s", cert.URIs[0])
+	case len(namesOf(cert)) == 0:
+		return "it has no DNS name and no IP address"
+	}
+	for _, name := range namesOf(cert) {
+		address, err := netip.ParseAddr(name)
+		host, wildcard := strings.CutPrefix(name, "*.")
+		switch {
+		case err == nil && !profile.PrivateAddress(address):
+			return "the ledger refuses the public address " + name
+		case err == nil:
+		case !profile.ValidHostName(host), wildcard && !strings.Contains(host, "."),
+			!profile.PrivateName(host) && namespaceOf(host) == "":
+			return fmt.Sprintf("the ledger refuses the name %q", name)
+		case wildcard && strings.HasSuffix(host, ".local"):
+			return fmt.Sprintf("%s is a wildcard for names that any host can claim", name)
+		}
+	}
+	spki, err := ca.SPKI(cert.PublicKey)
+	if err == nil {
+		_, err = profile.ParseSPKI(spki)
+	}
+	if err != nil {
+		return fmt.Sprintf("the ledger refuses its key: %v", err)
+	}
+	return ""
+}
+
+// A namer turns the names in use into rules. No rule matches a name that step-ca's policy refuses.
+type namer struct {
+	engine      policy.X509Policy // nil if step-ca allows every name
+	allow, deny policy.X509NameOptions
+	hosts       []string // the service's own
+}
+
+func newNamer(rules *policy.X509PolicyOptions, hosts []string) (*namer, error) {
+	n := &namer{
+		allow: *cmp.Or(rules.GetAllowedNameOptions(), new(policy.X509NameOptions)),
+		deny:  *cmp.Or(rules.GetDeniedNameOptions(), new(policy.X509NameOptions)),
+		hosts: hosts,
+	}
+	var err error
+	if n.engine, err = policy.NewX509PolicyEngine(rules); err != nil {
+		return nil, fmt.Errorf("step-ca's name policy: %w", err)
+	}
+	return n, nil
+}
+
+// allows reports whether step-ca's policy allows a name, which may also become the common name.
+func (n *namer) allows(name string) bool {
+	return n.engine == nil || n.engine.AreSANsAllowed([]string{name}) == nil &&
+		!slices.ContainsFunc(n.deny.CommonNames, func(denied string) bool { return strings.EqualFold(denied, name) })
+}
+
+// widen returns the pattern or network of a name's neighbours, so that a new host can enrol as it did before. It
+// returns the name itself unless step-ca's policy allows all neighbours, apart from those that [namer.denials] lists.
+func (n *namer) widen(name string) string {
+	if slices.Contains(n.hosts, name) { // Only an exact rule grants it.
+		return name
+	}
+	if address, err := netip.ParseAddr(name); err == nil {
+		if network := networkOf(address); !network.IsSingleIP() && n.allowsNetwork(network) {
+			return network.String()
+		}
+		return name
+	}
+	_, parent, _ := strings.Cut(name, ".")
+	owned := namespaceOf(parent) != "" && namespaceOf(parent) == namespaceOf(name)
+	private := profile.PrivateName(name) && strings.Contains(parent, ".") && !strings.HasSuffix(name, ".local")
+	listed := slices.ContainsFunc(n.allow.DNSDomains, func(rule string) bool { return toASCII(rule) == "*."+parent })
+	if (owned || private) && (listed || !n.allow.HasNames()) {
+		return "*." + parent
+	}
+	return name
+}
+
+// networkOf returns the usual subnet of an address. A loopback or link-local address stands alone.
+func networkOf(address netip.Addr) netip.Prefix {
+	bits := 64
+	if address.IsLoopback() || address.IsLinkLocalUnicast() {
+		bits = address.BitLen()
+	} else if address.Is4() {
+		bits = 24
+	}
+	return netip.PrefixFrom(address, bits).Masked()
+}
+
+func (n *namer) allowsNetwork(network netip.Prefix) bool {
+	covers := func(rule string) bool {
+		p, err := netip.ParsePrefix(rule)
+		return err == nil && p.Bits() <= network.Bits() && p.Contains(network.Addr())
+	}
+	return len(n.deny.IPRanges)+len(n.deny.CommonNames) == 0 &&
+		(!n.allow.HasNames() || slices.ContainsFunc(n.allow.IPRanges, covers))
+}
+
+// denials returns the rules for those names that step-ca denies and one of the patterns matches.
+func (n *namer) denials(patterns []string) (rules enroll.Policy) {
+	for _, name := range slices.Concat(n.deny.DNSDomains, n.deny.CommonNames) {
+		name = toASCII(name)
+		_, parent, _ := strings.Cut(name, ".")
+		if slices.Contains(patterns, "*."+parent) && profile.ValidHostName(name) {
+			rules = append(rules, enroll.Rule{Action: enroll.Deny, Name: name})
+		}
+	}
+	return rules
+}
+
+// toASCII returns a name or a pattern in the form in which step-ca's policy compares it.
+func toASCII(name string) string {
+	host, isPattern := strings.CutPrefix(strings.TrimSpace(name), "*.")
+	if ascii, err := idna.Lookup.ToASCII(host); err == nil {
+		host = ascii
+	}
+	if isPattern {
+		host = "*." + host
+	}
+	return strings.ToLower(host)
+}

@@ -1,0 +1,165 @@
+package stepca
+
+import (
+	"crypto/x509"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.step.sm/crypto/x509util"
+
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/internal/testkit"
+)
+
+// plan returns the plan for a fixture that has some certificates, in which www.corp.example has an address.
+func (f *fixture) plan(certs ...Certificate) *Plan {
+	s := f.read()
+	s.Certificates = certs
+	return testkit.Must(NewPlan(s, Options{Now: time.Now(), Addresses: map[string][]netip.Addr{
+		"www.corp.example": {netip.MustParseAddr("10.1.2.3"), netip.MustParseAddr("192.0.2.1")},
+	}}))
+}
+
+func rulesOf(g *Grant) string {
+	var rules []string
+	for _, r := range g.Settings.Policy {
+		rules = append(rules, strings.TrimPrefix(string(r.Action)+":"+r.Name, "challenge:"))
+	}
+	return strings.Join(rules, " ")
+}
+
+func TestPlanOfDefaults(t *testing.T) {
+	f := newFixture(t, oneACME)
+	p := f.plan(f.sign("web", "www.corp.example mail.corp.example"),
+		f.sign("web", "a.devices.corp.example b.lab.co.uk"),
+		f.sign("web", "expired.other.example", func(c *x509.Certificate) { c.NotAfter = time.Now() }))
+	s := p.Grants[0].Settings
+	got := fmt.Sprintln(p.URL, p.Hosts, p.Namespaces, p.DeviceDomain, s.Directory, s.Open, s.SelfRenewal, s.Disabled,
+		s.Networks, p.Grants[0].Usages, p.Grants[0].Template.Validity, p.Limits)
+	const want = "https://ca.corp.example:9000 [ca.corp.example localhost] [corp.example lab.co.uk] " +
+		"new-devices.corp.example web true true false [10.1.2.0/24] [serverAuth clientAuth] 86400 {0 0 0 0}\n"
+	if got != want {
+		t.Errorf("got  %swant %s", got, want)
+	}
+	f.set("address", ":443")
+	if p := f.plan(); p.URL != "https://ca.corp.example" || rulesOf(p.Grants[0]) != "*.corp.example" {
+		t.Errorf("without certificates, the URL is %s and the rules are %s", p.URL, rulesOf(p.Grants[0]))
+	}
+}
+
+func TestPlanOfNames(t *testing.T) {
+	for _, test := range []struct{ policy, names, rules, stranded string }{
+		{``, "corp.example www.corp.example", "corp.example *.corp.example", ""},
+		{``, "a.b.local db.corp.internal db.internal nas", "a.b.local *.corp.internal db.internal nas", ""},
+		{``, "10.0.0.7 127.0.0.1 fd00::1", "10.0.0.0/24 127.0.0.1 fd00::/64", ""},
+		{`"allow": {"dns": ["www.corp.example"]}`, "www.corp.example", "www.corp.example", ""},
+		{`"allow": {"dns": ["*.CORP.example"]}`, "www.corp.example", "*.corp.example", ""},
+		{`"allow": {"ip": ["10.0.0.0/28"]}`, "10.0.0.7", "10.0.0.7", ""},
+		{`"allow": {"ip": ["10.0.0.0/8"]}`, "10.0.0.7", "10.0.0.0/24", ""},
+		{`"deny": {"ip": ["10.0.0.1"]}`, "10.0.0.7", "10.0.0.7", ""},
+		{`"deny": {"dns": ["Bücher.corp.example", "x.other.example"], "cn": ["boss.corp.example"]}`, "www.corp.example",
+			"*.corp.example deny:xn--bcher-kva.corp.example deny:boss.corp.example", ""},
+
+		{`"deny": {"dns": ["*.lab.example"]}`, "www.lab.example", "*.corp.example", "policy does not allow"},
+		{``, "www.lab.example erin@lab.example", "*.corp.example", "email address"},
+		{``, "www.lab.example 192.0.2.1", "*.corp.example", "public address"},
+		{``, "www.lab.example urn:uuid:1", "*.corp.example", "ledger refuses the URI"},
+		{``, "www.lab.example spiffe://lab.example/a", "*.corp.example", "no credential can grant the URI"},
+		{``, "my_host.lab.example", "*.corp.example", "refuses the name"},
+		{``, "ca.corp.example", "ca.corp.example", "the CA itself"},
+		{``, "*.corp.example", "*.corp.example", "the CA itself"},
+	} {
+		f := newFixture(t, `{"provisioners": [{"type": "ACME", "name": "web"}], "policy": {"x509": {`+test.policy+`}}}`)
+		p := f.plan(f.sign("web", test.names))
+		stranded := fmt.Sprint(p.Stranded)
+		if got := rulesOf(p.Grants[0]); got != test.rules || (len(p.Stranded) == 0) != (test.stranded == "") ||
+			!strings.Contains(stranded, test.stranded) {
+			t.Errorf("%+v: got the rules %q, and stranded %s", test, got, stranded)
+		}
+	}
+}
+
+func TestPlanOfProvisioners(t *testing.T) {
+	serverOnly := strings.Replace(x509util.DefaultLeafTemplate, `, "clientAuth"`, "", 1)
+	template := func(text string) string { return fmt.Sprintf(`"options": {"x509": {"template": %q}}`, text) }
+	for settings, want := range map[string]string{
+		`"requireEAB": true`:                                        "open=false",
+		`"challenges": ["DNS-01", "device-attest-01"]`:              "challenges=[dns-01] networks=[] off=[]",
+		`"challenges": ["device-attest-01"]`:                        "none of its challenges",
+		`"claims": {"defaultTLSCertDuration": "1h"}`:                "seconds=3600",
+		`"claims": {"maxTLSCertDuration": "720h"}`:                  "seconds=86400",
+		`"claims": {"disableRenewal": true}`:                        "renews=false",
+		`"options": {"webhooks": [{"name": "ask"}]}`:                `webhook "ask"`,
+		`"options": {"webhooks": [{"certType": "SSH"}]}`:            "off=[]",
+		template(serverOnly):                                        "off=[] usages=[serverAuth]",
+		template(`{{ if .Token }}{{ fail "no" }}{{ end }}`):         "its template does more",
+		template(`{"notAfter": "2030-01-01",` + serverOnly[1:]):     "its template does more",
+		template(strings.Replace(serverOnly, "SANs", "Subject", 1)): "its template does more",
+	} {
+		f := newFixture(t, `{"provisioners": [{"type": "ACME", "name": "web", `+settings+`}]}`)
+		g := f.plan(f.sign("web", "www.corp.example")).Grants[0]
+		s := g.Settings
+		got := fmt.Sprintf("open=%t renews=%t seconds=%d challenges=%v networks=%v off=%v usages=%v", s.Open,
+			s.SelfRenewal, g.Template.Validity, s.Challenges, s.Networks, g.Off, g.Usages)
+		if !strings.Contains(got, want) || s.Disabled != (len(g.Off) > 0) {
+			t.Errorf("%s: got %s, want %s", settings, got, want)
+		}
+	}
+}
+
+func TestPlanOfOtherProvisioners(t *testing.T) {
+	f := newFixture(t, `{"provisioners": [{"type": "ACME", "name": "web"},
+		{"type": "X5C", "name": "Hosts", "claims": {"maxTLSCertDuration": "720h"}},
+		{"type": "OIDC", "name": "people", "claims": {"disableRenewal": true}}]}`)
+	f.set("ssh", map[string]string{})
+	week := func(c *x509.Certificate) { c.NotAfter = c.NotBefore.Add(7*24*time.Hour + time.Minute) }
+	p := f.plan(f.sign("Hosts", "nas db.corp.example", week), f.sign("web", "nas"), f.sign("people", "erin"),
+		f.sign("removed", "old"))
+	if len(p.Grants) != 2 {
+		t.Fatalf("there are %d credentials", len(p.Grants))
+	}
+	if g := p.Grants[1]; rulesOf(g) != "allow:*.corp.example allow:nas" || g.Settings.Directory != "" ||
+		g.Template.Validity != 7*24*3600 {
+		t.Errorf("the credential is %+v", g)
+	}
+	description := strings.Join(p.Describe(), "\n")
+	for _, want := range []string{
+		"SSH certificates", `The OIDC provisioner "people": no client`, `"people" disables renewal`, "still exists",
+		`"Hosts" has nas too`,
+	} {
+		if !strings.Contains(description, want) {
+			t.Errorf("the description lacks %q:\n%s", want, description)
+		}
+	}
+}
+
+func TestPlanOfManyCertificates(t *testing.T) {
+	f := newFixture(t, oneACME)
+	var certs []Certificate
+	for i := range enroll.MaxRules + 1 {
+		c := f.sign("web", fmt.Sprint("host", i), func(c *x509.Certificate) { c.NotAfter = c.NotBefore.Add(time.Hour) })
+		c.Account = fmt.Sprint(i / 2)
+		certs = append(certs, c)
+	}
+	p := f.plan(certs...)
+	if len(p.Grants[0].Settings.Policy) != enroll.MaxRules || len(p.Stranded) != 1 {
+		t.Errorf("there are %d rules, and stranded %v", len(p.Grants[0].Settings.Policy), p.Stranded)
+	}
+	if want := (enroll.Limits{Account: 2 * 145, Renewals: 145, Open: len(certs) * 145}); p.Limits != want {
+		t.Errorf("the limits are %+v, want %+v", p.Limits, want)
+	}
+}
+
+func FuzzShapeOf(f *testing.F) {
+	f.Add(x509util.DefaultLeafTemplate)
+	f.Fuzz(func(t *testing.T, template string) {
+		if s, ok := shapeOf(template); ok && !slices.Contains(s.usages, serverAuth) &&
+			!slices.Contains(s.usages, clientAuth) {
+			t.Errorf("the usages are %q", s.usages)
+		}
+	})
+}

@@ -1,0 +1,114 @@
+package stepca
+
+import (
+	"context"
+	"crypto"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/authority"
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/enroll/catalog"
+	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/programs/operator/component"
+)
+
+// settings are those of the service's component for step-ca's API. Only an import reads them.
+type settings struct {
+	// Provisioners has what each provisioner has become, by its id.
+	Provisioners map[string]successor `json:"provisioners"`
+}
+
+// A successor is the credential that stands for a provisioner.
+type successor struct {
+	Credential string `json:"credential"`
+	Digest     string `json:"digest"` // of the provisioner at the time of the plan
+}
+
+// OpenKey opens the issuing CA's key, and checks that Quorate can use that CA. The passphrase is the one in ca.json, or
+// comes from where package keystore looks for it.
+func (s *Source) OpenKey(now time.Time) (key crypto.Signer, err error) {
+	if s.Config.Password != "" && !keystore.IsURI(s.Key) {
+		key, err = ca.ReadEncryptedSigner(s.Key, func() ([]byte, error) { return []byte(s.Config.Password), nil })
+	} else {
+		key, err = keystore.Open(s.Key)
+	}
+	if err == nil {
+		err = authority.CheckChain(s.Chain, key.Public(), now)
+	}
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	return key, nil
+}
+
+// A Takeover is a plan that is ready to be carried out.
+type Takeover struct {
+	Source *Source
+	Plan   *Plan
+	Key    crypto.Signer // from [Source.OpenKey]
+	Now    func() time.Time
+
+	// Imported is the result of the first import, once [installation.Create] has succeeded.
+	Imported *Report
+}
+
+// Configure makes [installation.Create] carry out the plan with a configuration. It sets the names and the CA.
+func (t *Takeover) Configure(cfg *installation.CreateConfig) {
+	p := t.Plan
+	cfg.Operator, cfg.DNS, cfg.Host = true, p.Namespaces[0], p.Hosts[0]
+	cfg.Chain, cfg.CASigner, cfg.CAKey = t.Source.Chain, t.Key, t.Source.Key
+	cfg.Predecessor = &installation.Predecessor{
+		HTTPS:        component.Endpoint{Listen: p.Listen, URL: p.URL},
+		ListenHTTP:   p.ListenHTTP,
+		Hosts:        p.Hosts[1:],
+		Namespaces:   p.Namespaces[1:],
+		DeviceDomain: p.DeviceDomain,
+		Import:       t.fill,
+	}
+}
+
+// fill gives a new service its templates and credentials, and makes the first import.
+func (t *Takeover) fill(ctx context.Context, cfg *operator.Config) error {
+	signer, err := operator.NewAuthority(cfg, t.Source.Chain, t.Key, t.Now)
+	if err != nil {
+		return err
+	}
+	saved := settings{Provisioners: map[string]successor{}}
+	event := audittrail.Event{Action: "step-ca.take-over"}
+	err = operator.Locally(ctx, cfg, t.Now, event, func(d operator.Database) error {
+		templates := catalog.New(catalog.Config{
+			DB:    d.DB,
+			CA:    func() *authority.Authority { return signer },
+			Check: func(context.Context, authority.Request, *authority.Draft) error { return nil },
+			Now:   t.Now,
+		})
+		for _, g := range t.Plan.Grants {
+			var credential *enroll.Credential
+			err := templates.Add(ctx, g.Template, "")
+			if err == nil {
+				credential, err = d.Credentials.Add(ctx, g.Settings)
+			}
+			if err != nil {
+				return fmt.Errorf("provisioner %q: %w", g.Provisioner, err)
+			}
+			saved.Provisioners[g.from.ID] = successor{credential.ID, t.Source.digest(g.from)}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	cfg.CA.Limits = t.Plan.Limits
+	if cfg.Components[operator.StepComponent], err = json.Marshal(saved); err != nil {
+		return err
+	}
+	t.Imported, err = Import(ctx, t.Source, cfg, t.Now)
+	return err
+}
