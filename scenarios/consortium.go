@@ -26,8 +26,11 @@ type Consortium struct {
 	Dir    string // has the layout of "quorate up --dir"
 	Nodes  []string
 	Client *client.Client
-	// NewChannel starts a private channel from a genesis file. Its client reads with the first member's service key.
+	// NewChannel starts a private channel from a genesis file. Its client asks the first member's node, and reads with
+	// that member's service key.
 	NewChannel func(ctx context.Context, name string, genesis []byte) (*Consortium, error)
+	// Restart stops a member of a private channel, calls meanwhile, and starts the member again.
+	Restart func(ctx context.Context, member string, meanwhile func()) error
 	// Main is the main channel, whose clock a private channel shares. It is nil for the main channel itself.
 	Main *Consortium
 
@@ -37,17 +40,14 @@ type Consortium struct {
 
 // Now implements World. The clock is the system's until the first SetTime.
 func (c *Consortium) Now() time.Time {
-	if c.Main != nil {
-		return c.Main.Now()
-	}
-	if t := c.stopped.Load(); t != nil {
+	if t := c.MainChannel().stopped.Load(); t != nil {
 		return *t
 	}
 	return time.Now()
 }
 
 // SetTime implements World. Each block is still a millisecond later than the one before.
-func (c *Consortium) SetTime(t time.Time) { c.stopped.Store(&t) }
+func (c *Consortium) SetTime(t time.Time) { c.MainChannel().stopped.Store(&t) }
 
 // Keys returns the keys in the files orgs/ORG/FILE. Both names may be patterns, such as "admin-*.key".
 func (c *Consortium) Keys(org, file string) ([]ledger.Signer, error) {
@@ -108,8 +108,17 @@ func (c *Consortium) Appoint(ctx context.Context, org string, appointments []led
 	return nil
 }
 
-// NewDevices implements World.
+// NewDevices implements World. On a private channel, the operator imports them from the main channel.
 func (c *Consortium) NewDevices(ctx context.Context, operator string, n int) ([]*Device, error) {
+	devices, err := c.MainChannel().activated(ctx, operator, n)
+	if err != nil {
+		return nil, err
+	}
+	return devices, c.Import(ctx, operator, devices)
+}
+
+// activated publishes n devices, and transfers them to an operator that activates them.
+func (c *Consortium) activated(ctx context.Context, operator string, n int) ([]*Device, error) {
 	devices, err := c.publish(ctx, n)
 	if err != nil {
 		return nil, err
@@ -219,6 +228,9 @@ func (c *Consortium) operate(ctx context.Context, bodies [][]byte, keys []ledger
 
 // Revoke implements World.
 func (c *Consortium) Revoke(ctx context.Context, d *Device) error {
+	if c.Main != nil {
+		return c.revokeImported(ctx, d)
+	}
 	admins, err := c.Keys("acme-cells", "admin-*.key")
 	if err != nil {
 		return err

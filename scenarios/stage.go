@@ -136,6 +136,18 @@ func (s *Stage) Devices(operator string, n int) []*Device {
 	return devices
 }
 
+// DevicesFor is like Devices, for a contract that asks whose device it is. An imported device has no user, so on a
+// private channel the operator also gives the devices a role.
+func (s *Stage) DevicesFor(operator, contract, role string, n int) []*Device {
+	devices := s.Devices(operator, n)
+	if c, ok := s.World.(*Consortium); ok && c.Main != nil {
+		for _, d := range devices {
+			s.Appoint(operator, contract, role, "", d)
+		}
+	}
+	return devices
+}
+
 // Revoke revokes a device's certificate.
 func (s *Stage) Revoke(d *Device) { s.Check(s.World.Revoke(s.Ctx, d)) }
 
@@ -175,7 +187,9 @@ func (s *Stage) SetTime(t time.Time) {
 		s.Check(fmt.Errorf("the clock cannot go back from %v to %v", now, t))
 	}
 	s.World.SetTime(t)
-	if s.keyrings != "" {
+	if c, ok := s.World.(*Consortium); ok && c.Main != nil {
+		s.Check(c.refreshImports(s.Ctx))
+	} else if s.keyrings != "" {
 		// Verified reads need a block of the new time. A refused call makes one sooner than the node's heartbeat.
 		s.Refused(reason.BadArguments, "op-one", Call{Contract: sealedvalue.Contract, Command: "store"})
 	}

@@ -25,6 +25,15 @@ def signers_with(name, by, scope = None, kind = None):
     """Returns the signers that have a role."""
     return [s for s in signers() if role(s, name, by, scope, kind)]
 
+def own_signers(name, by, rival_name, rival):
+    """Returns the signers with a role from the organisation by, without the rival's keys that it may have appointed.
+
+    A bare key or an imported device has no organisation. If the rival gave it the role rival_name, it counts only in a
+    call that the organisation by submits.
+    """
+    contested = lambda s: not s.organisation and signers()[0].organisation != by and role(s, rival_name, rival)
+    return [s for s in signers_with(name, by) if by == rival or (s.organisation != rival and not contested(s))]
+
 def require_role(name, by, scope = None, kind = None, code = MISSING_ROLE):
     """Returns the first matching role of any signer, or refuses the call."""
     for s in signers():
@@ -51,7 +60,7 @@ def require_submitter(name):
     return s.organisation
 
 def uses_device(organisation, device, name):
-    """Reports whether an organisation has activated a device, or has given an imported device the role with this name."""
+    """Reports whether an organisation has activated a device, or has given an imported device this role."""
     return device.activated_by == organisation if device.holder else bool(pki.roles(device.key, name, organisation))
 
 # Deadlines. An organisation that can halt the channel can keep the others silent, so silence must not work for it.
@@ -63,13 +72,15 @@ def timed_out(start, end, winners):
 def notice_time(given, party, opponent, arbiter):
     """Returns the time from which a party's notice counts. That is now, unless given is the time of an earlier attempt.
 
-    The opponent must have been able to halt the channel at that time, and an "arbiter" of a third organisation must sign.
+    The opponent must have been able to halt the channel then, and an "arbiter" of a third organisation must sign.
     """
     if given == None:
         return now()
     require(0 <= given and given <= now(), NOT_DELAYED, "given must be a time in the past, and is %d" % given)
-    require(pki.can_halt(opponent, given, given + 1), NOT_DELAYED, "%s could not halt the channel at the time %d" % (opponent, given))
-    require(arbiter not in [None, party, opponent], MISSING_ROLE, "no third organisation is the arbiter of %s and %s" % (party, opponent))
+    require(pki.can_halt(opponent, given, given + 1), NOT_DELAYED,
+            "%s could not halt the channel at the time %d" % (opponent, given))
+    require(arbiter not in [None, party, opponent], MISSING_ROLE,
+            "no third organisation is the arbiter of %s and %s" % (party, opponent))
     require_role("arbiter", by = arbiter)
     return given
 

@@ -4,9 +4,11 @@ package catalog
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
@@ -65,32 +67,57 @@ func Play(ctx context.Context, out io.Writer, story func(*scenarios.Stage)) (err
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, member.StopAll(members)) }()
+	running := &nodes{members}
+	defer func() { err = errors.Join(err, member.StopAll(running.members)) }()
 	world.Nodes = devnet.URLs(members)
 	if world.Client, err = client.New(client.Config{Nodes: world.Nodes, Policy: policy, Now: world.Now}); err != nil {
 		return err
 	}
 	world.NewChannel = func(ctx context.Context, name string, genesis []byte) (*scenarios.Consortium, error) {
-		channel := &scenarios.Consortium{Dir: filepath.Join(tmp, name), Main: world}
-		private, err := devnet.CreateChannel(ctx, world.Client, world.Dir, channel.Dir, genesis, world.Now)
-		if err != nil {
-			return nil, err
-		}
-		started, err := private.Start(ctx, "127.0.0.1:0")
-		if members, channel.Nodes = append(members, started...), devnet.URLs(started); err != nil {
-			return nil, err
-		}
-		keys, err := channel.Keys(started[0].Name, "service.key")
-		if err == nil {
-			channel.Client, err = client.New(client.Config{
-				Nodes:   channel.Nodes,
-				Channel: name,
-				Policy:  private.Set.Policy(0),
-				Reader:  keys[0],
-				Now:     world.Now,
-			})
-		}
-		return channel, err
+		return running.startChannel(ctx, world, filepath.Join(tmp, name), genesis)
 	}
 	return scenarios.Play(ctx, world, out, story)
+}
+
+// nodes are the running members of all channels of a story.
+type nodes struct{ members []*member.Member }
+
+// startChannel creates a private channel in dir, and starts its members.
+func (n *nodes) startChannel(
+	ctx context.Context, main *scenarios.Consortium, dir string, genesis []byte,
+) (*scenarios.Consortium, error) {
+	private, err := devnet.CreateChannel(ctx, main.Client, main.Dir, dir, genesis, main.Now)
+	if err != nil {
+		return nil, err
+	}
+	started, err := private.Start(ctx, "127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	first := len(n.members)
+	n.members = append(n.members, started...)
+	// The client asks one node, so that a query sees every call before it.
+	channel := &scenarios.Consortium{Dir: dir, Main: main, Nodes: devnet.URLs(started[:1])}
+	channel.Restart = func(ctx context.Context, name string, meanwhile func()) error {
+		i := slices.IndexFunc(started, func(m *member.Member) bool { return m.Name == name })
+		if i < 1 {
+			return fmt.Errorf("%s is not a member, or runs the client's node", name)
+		}
+		m := n.members[first+i]
+		n.members[first+i] = nil // It stays stopped if meanwhile ends the story.
+		n.members[first+i], err = private.Restart(ctx, m, "127.0.0.1:0", meanwhile)
+		return err
+	}
+	keys, err := channel.Keys(started[0].Name, "service.key")
+	if err != nil {
+		return nil, err
+	}
+	channel.Client, err = client.New(client.Config{
+		Nodes:   channel.Nodes,
+		Channel: private.Set.Channel,
+		Policy:  private.Set.Policy(0),
+		Reader:  keys[0],
+		Now:     main.Now,
+	})
+	return channel, err
 }

@@ -201,6 +201,21 @@ func (c *Consortium) Rejoin(ctx context.Context, name, listen string) (*member.M
 	return c.startMember(ctx, *c.Set.ByName(name), listen, l)
 }
 
+// Restart stops a member, calls meanwhile, and starts the member again. It keeps the member's peer port reserved.
+func (c *Consortium) Restart(
+	ctx context.Context, m *member.Member, listen string, meanwhile func(),
+) (*member.Member, error) {
+	if err := m.Stop(); err != nil {
+		return nil, err
+	}
+	l, err := c.peerListener(m.Name)
+	if err != nil {
+		return nil, err
+	}
+	meanwhile()
+	return c.startMember(ctx, *c.Set.ByName(m.Name), listen, l)
+}
+
 func (c *Consortium) startMember(
 	ctx context.Context, m ledger.Member, listen string, peers net.Listener,
 ) (*member.Member, error) {

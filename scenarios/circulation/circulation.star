@@ -8,6 +8,7 @@ load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "balance", "contains", "es
 load("lib.star", "issue_points", "release_points", "require_role", "role", "shares", "signers_with")
 load("lib.star", "line_amount", "parse_price", "require_certificate", "require_choice")
 load("lib.star", "require_hash", "require_organisation", "require_range", "require_text", "time_of")
+load("lib.star", "timed_out", "uses_device")
 
 # issuer is the organisation that issues points, and cap is the most that it can ever issue. deputy is an organisation
 # that resolves the disputes which a regulator leaves open.
@@ -27,6 +28,7 @@ ALTERED = 11
 BAD_RECIPIENT = 12
 WRONG_TIME = 13
 WITHDRAWN = 14
+NO_ARBITER = 15
 
 REVIEW = 7 * DAY  # from the first release, for the buyer to confirm or dispute
 ARBITRATION = 30 * DAY  # from a dispute, for the regulator to resolve it before the deputy may
@@ -150,11 +152,24 @@ def non_personal(dataset):
             "the dataset %r is personal, so it is released only under a consent" % dataset)
     return record
 
+def sellers(dataset):
+    """Returns the organisations that a sale of a dataset pays."""
+    return [dataset["owner"]] + [payee["organisation"] for payee in dataset["payees"]]
+
+def arbiters(dataset, buyer):
+    """Returns the regulator and the deputy of a purchase. Each is None unless it is a third organisation."""
+    parties = sellers(dataset) + [buyer]
+    names = [dataset["regulator"], PARAMETERS.deputy]
+    return [name if name and name not in parties and pki.organisation(name) else None for name in names]
+
 def buy(id, dataset):
     """Buys non-personal data and puts its price in escrow. A buyer signs."""
     buyer = acting_for("buyer")
     key = new_key("purchase", id)
     price = non_personal(dataset)["price"]
+    listed = find("dataset", dataset)
+    require(any(arbiters(listed, buyer)), NO_ARBITER,
+            "the regulator %s is a party; deploy the contract with an outsider as deputy" % listed["regulator"])
     escrow_points(buyer, id, price)
     state.put(key, {"id": id, "dataset": dataset, "buyer": buyer, "price": price, "state": "escrowed", "deadline": None})
     return price
@@ -171,7 +186,7 @@ def pay_out(record, refund):
     """Returns some points of a purchase to the buyer. It pays the rest to the owner and the payees, and returns their parts."""
     dataset = find("dataset", record["dataset"])
     parts = shares(record["price"] - refund, [payee["share"] for payee in dataset["payees"]])
-    accounts = [record["buyer"], dataset["owner"]] + [payee["organisation"] for payee in dataset["payees"]]
+    accounts = [record["buyer"]] + sellers(dataset)
     for account, part in zip(accounts, [refund] + parts):
         release_points(record["id"], account, part)
     refunded = record["state"] == "escrowed" or (refund and refund == record["price"])
@@ -194,11 +209,18 @@ def refund(purchase):
 
 command(refund, purchase = str)
 
+def review_is_over(record):
+    """Reports whether the buyer's silence counts as consent. It never does if a seller could halt the channel."""
+    return timed_out(record["deadline"] - REVIEW, record["deadline"], sellers(find("dataset", record["dataset"])))
+
 def dispute(purchase):
-    """States that the data did not arrive as published. The buyer signs, within 7 days of the first release."""
+    """States that the data did not arrive as published. The buyer signs, within 7 days of the first release.
+
+    There is no such limit if the owner or a payee could halt the channel during those days.
+    """
     record = purchase_in(purchase, "provided")
     require_role("buyer", by = record["buyer"])
-    require(now() < record["deadline"], WRONG_TIME, "the time for a dispute ended at " + time_of(record["deadline"]))
+    require(not review_is_over(record), WRONG_TIME, "the time for a dispute ended at " + time_of(record["deadline"]))
     state.put("purchase/" + purchase, dict(record, state = "disputed", deadline = now() + ARBITRATION))
     emit("disputed", purchase = purchase)
 
@@ -207,12 +229,21 @@ command(dispute, purchase = str)
 def resolve(purchase, refund):
     """Ends a dispute by returning so many points to the buyer, and paying out the rest.
 
-    The grade's regulator signs, or after 30 days an arbiter of the deputy.
+    It also ends a purchase that is past its 7 days, and that cannot be collected. The grade's regulator signs, or after
+    30 days an arbiter of the deputy. If the regulator is a party, only the deputy decides, and need not wait.
     """
-    record = purchase_in(purchase, "disputed")
-    dataset, deputy = find("dataset", record["dataset"]), PARAMETERS.deputy
-    if deputy in [None, record["buyer"], dataset["owner"]] or now() < record["deadline"] or not signers_with("arbiter", by = deputy):
-        require_role("regulator", by = dataset["regulator"], kind = "regulator")
+    record = purchase_in(purchase, "disputed", "provided")
+    end = record["deadline"]
+    if record["state"] == "provided":
+        require(end <= now(), WRONG_STATE, "the purchase is not disputed, and the buyer has until " + time_of(end))
+        require(not review_is_over(record), WRONG_STATE, "the purchase is not disputed; call collect")
+        end += ARBITRATION
+    regulator, deputy = arbiters(find("dataset", record["dataset"]), record["buyer"])
+    deputy_may = deputy and (not regulator or timed_out(end - ARBITRATION, end, [deputy]))
+    if not deputy_may or not signers_with("arbiter", by = deputy):
+        require(regulator, MISSING_ROLE,
+                "the regulator is a party to the purchase, so an arbiter of the deputy must sign")
+        require_role("regulator", by = regulator, kind = "regulator")
     require_range(BAD_ARGUMENT, "the refund", refund, 0, record["price"])
     return pay_out(record, refund)
 
@@ -223,6 +254,8 @@ def collect(purchase):
     record = purchase_in(purchase, "provided")
     require(now() >= record["deadline"], WRONG_TIME,
             "the purchase can be collected from " + time_of(record["deadline"]))
+    require(review_is_over(record), WRONG_TIME,
+            "a seller could halt the channel during the review, so the buyer must confirm or the regulator resolve")
     return pay_out(record, 0)
 
 command(collect, purchase = str)
@@ -327,9 +360,27 @@ def check_basis(dataset, recipient, purpose, basis, reference, subject):
     require_choice(BAD_ARGUMENT, "the basis", basis, ["purchase", "request"])
     return check_request(reference, dataset, recipient, purpose)
 
-def user_of(certificate):
+def user_of(certificate, basis, reference):
+    """Returns the organisation that has activated a device.
+
+    An imported device has no such user. It acts for the basis's recipient that gave it the role "recipient".
+    """
     device = require_certificate(BAD_RECIPIENT, certificate)
-    return require(device.activated_by, BAD_RECIPIENT, "no organisation has activated the device " + device.key.hex())
+    if device.holder:
+        require(device.activated_by, BAD_RECIPIENT, "no organisation has activated the device " + device.key.hex())
+        return device.activated_by
+    candidates = recipients_under(basis, reference)
+    users = [name for name in candidates if uses_device(name, device, "recipient")]
+    require(users, BAD_RECIPIENT, "the imported device needs the role recipient from " + " or ".join(candidates))
+    return users[0]
+
+def recipients_under(basis, reference):
+    """Returns the organisations that a basis names as recipients."""
+    require_choice(BAD_ARGUMENT, "the basis", basis, ["consent", "purchase", "request"])
+    if basis == "consent":
+        grant = state.read("consent", "grant/" + reference)
+        return require(grant, CONSENT_NOT_LIVE, "there is no consent %r" % reference)["recipients"]
+    return [find(basis, reference)["buyer" if basis == "purchase" else "recipient"]]
 
 def provide(dataset, digest, recipient, purpose, basis, reference, subject = b"", certificate = b""):
     """Records a release of data, and returns its number. The owner's gateway device signs before it sends anything.
@@ -339,7 +390,7 @@ def provide(dataset, digest, recipient, purpose, basis, reference, subject = b""
     """
     record = offered(dataset)
     require_gateway(record["owner"])
-    user = user_of(certificate) if certificate else recipient
+    user = user_of(certificate, basis, reference) if certificate else recipient
     require(user == recipient, BAD_RECIPIENT, "the device acts for %s, not for %r" % (user, recipient))
     purchase = check_basis(record, recipient, purpose, basis, reference, subject)
     require(digest == record["digest"], ALTERED, "the file differs from the one that was published as %r" % dataset)
@@ -359,7 +410,7 @@ command(provide, dataset = str, digest = bytes, recipient = str, purpose = str, 
 
 def may_fetch(dataset, certificate, purpose, basis, reference, subject = b""):
     """Returns the organisation that uses a device, or refuses as provide would. A gateway asks before it reads the file."""
-    recipient = user_of(certificate)
+    recipient = user_of(certificate, basis, reference)
     check_basis(offered(dataset), recipient, purpose, basis, reference, subject)
     return recipient
 

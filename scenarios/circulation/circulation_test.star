@@ -1,6 +1,6 @@
 """Tests of circulation.star."""
 
-load("lib.star", "BAD_AMOUNT", "BAD_FORMAT", "MISSING_ROLE")
+load("lib.star", "BAD_AMOUNT", "BAD_FORMAT", "DAY", "MISSING_ROLE")
 
 def holder(t):
     """Has "one" publish the dataset "air" and the personal dataset "trips". It returns the administrator and the gateway."""
@@ -231,3 +231,94 @@ def test_refusals_of_a_consent(t):
         if changes:
             t.put("grant/1", dict(grant.items() + changes.items()), contract = "consent")
         refuses(t, "provide", [gateway, release("trips", "consent")], [({"subject": b"alice"}, code, text)])
+
+def provided(t, id, gateway, dataset = "air"):
+    """Has "two" buy a dataset, which the owner then provides. It returns the buyer."""
+    t.put("points/balance/two", 400)
+    buyer = t.service_key("two", "buyer")
+    t.call("buy", buyer, id = id, dataset = dataset)
+    t.call("provide", gateway, release(dataset, "purchase"), reference = id)
+    return buyer
+
+def test_the_review_does_not_run_out_for_a_seller_that_can_halt(t):
+    administrator, gateway = holder(t)
+    t.call("publish", administrator, gateway, sample("shared"),
+           payees = [{"organisation": t.organisation("payee"), "share": 1}])
+    regulator, many = t.service_key("agency", "regulator"), "one two payee agency"
+
+    # The members at the start of the review, in its middle, and from its end on.
+    for i, (history, binding) in enumerate([
+        ([many, many, many], True),
+        (["two agency"] * 3, True),
+        ([many, many, "one two"], True),
+        (["one two"] * 3, False),
+        (["payee two"] * 3, False),
+        (["one two", many, many], False),
+        ([many, "one two", many], False),
+    ]):
+        t.members(*history[0].split())
+        t.advance(1)
+        late, silent = "late%d" % i, "silent%d" % i
+        buyer = provided(t, late, gateway, "shared")
+        provided(t, silent, gateway, "shared")
+        for members in history[1:]:
+            t.refused(WRONG_STATE, "resolve", regulator, purchase = silent, refund = 0)
+            t.advance(REVIEW // 2)
+            t.members(*members.split())
+        t.advance(DAY)
+        if binding:
+            t.refused(WRONG_TIME, "dispute", buyer, purchase = late)
+            t.refused(WRONG_STATE, "resolve", regulator, purchase = silent, refund = 400)
+            t.call("collect", gateway, purchase = silent)
+        else:
+            t.refused(WRONG_TIME, "collect", gateway, purchase = late)
+            t.call("dispute", buyer, purchase = late)
+            t.call("resolve", regulator, purchase = silent, refund = 0)
+
+def test_the_deputy_ends_what_the_regulator_leaves(t):
+    _, gateway = holder(t)
+    deputy = t.service_key("court", "arbiter")
+    for id, members, disputed, decides in [("1", "one two", True, True), ("2", "one two", False, True),
+                                           ("3", "one court", True, False)]:
+        t.members(*members.split())
+        buyer = provided(t, id, gateway)
+        t.advance(REVIEW)
+        if disputed:
+            t.call("dispute", buyer, purchase = id)
+        t.advance(ARBITRATION - 1)
+        t.refused(MISSING_ROLE, "resolve", deputy, purchase = id, refund = 0)
+        t.advance(1)
+        if decides:
+            t.call("resolve", deputy, purchase = id, refund = 0)
+        else:
+            t.refused(MISSING_ROLE, "resolve", deputy, purchase = id, refund = 0)
+
+def test_no_party_is_its_own_arbiter(t):
+    administrator, gateway = holder(t)
+    t.call("grade", t.service_key(t.organisation("one", "regulator"), "regulator"), id = "own", price = "400",
+           personal = False)
+    for id, grade, regulator, payees in [("1", "own", "one", []),
+                                         ("2", "open", "agency", [{"organisation": "agency", "share": 1}])]:
+        t.call("publish", administrator, gateway, sample(id), grade = grade, payees = payees)
+        for deputy in [None, "one", "two", "cuort"]:
+            t.deploy(deputy = deputy, issuer = "agency", cap = 1000)
+            t.refused(NO_ARBITER, "buy", t.service_key("two", "buyer"), id = id, dataset = id)
+        t.deploy(deputy = "court", issuer = "agency", cap = 1000)
+        t.call("dispute", provided(t, id, gateway, id), purchase = id)
+        t.refused(MISSING_ROLE, "resolve", t.service_key(regulator, "regulator"), purchase = id, refund = 0)
+        t.call("resolve", t.service_key("court", "arbiter"), purchase = id, refund = 400)
+
+def test_a_recipient_names_its_imported_devices(t):
+    _, gateway = holder(t)
+    provided(t, "1", gateway)
+    terms = {"dataset": "air", "purpose": "study", "basis": "purchase", "reference": "1"}
+    for holder_name, by, name, allowed in [("", "two", "recipient", True), ("", "one", "recipient", False),
+                                           ("", "two", "buyer", False),
+                                           ("two", "two", "recipient", False)]:
+        certificate = t.appoint(t.device(holder_name), by, name).certificate
+        if allowed:
+            t.equal(t.query("may_fetch", terms, certificate = certificate), "two")
+            t.call("provide", gateway, release("air", "purchase"), certificate = certificate)
+        else:
+            t.refused(BAD_RECIPIENT, "may_fetch", terms, certificate = certificate)
+            t.refused(BAD_RECIPIENT, "provide", gateway, release("air", "purchase"), certificate = certificate)

@@ -36,7 +36,8 @@ type market struct {
 // openMarket deploys the contract, defines two grades and starts the gateway. The caller must close the market.
 func openMarket(s *scenarios.Stage) *market {
 	s.Deploy(Contract, source, scenarios.Args{"issuer": "regulator", "cap": 1_000_000})
-	m := &market{Stage: s, gateway: s.Devices(owner, 1)[0], reader: s.Devices(recipient, 1)[0]}
+	m := &market{Stage: s, gateway: s.Devices(owner, 1)[0]}
+	m.reader = s.DevicesFor(recipient, Contract, "recipient", 1)[0]
 	s.Appoint("regulator", Contract, "regulator", "", s.ServiceKey("regulator"))
 	s.Appoint("regulator", Contract, "issuer", "", s.ServiceKey("regulator"))
 	s.Appoint(owner, Contract, "administrator", "", s.ServiceKey(owner))

@@ -5,7 +5,7 @@ seconds. A day is named by the time at which it starts, in UTC. The peak hours a
 """
 
 load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "day_of", "require_role", "require_sealed", "role")
-load("lib.star", "signers_with")
+load("lib.star", "notice_time", "signers_with", "timed_out")
 load("lib.star", "require_arbiter", "require_choice", "require_device", "require_id", "require_interval")
 load("lib.star", "require_organisation", "require_range", "time_of")
 
@@ -156,10 +156,21 @@ def undecided(order):
     require(record["state"] == "acknowledged", WRONG_STATE, "the order %r is %s already" % (order, record["state"]))
     return record
 
+def has_lapsed(record):
+    """Reports whether the seller has had its 24 hours. It has not if the portal could halt the channel."""
+    return timed_out(record["ordered"], record["ordered"] + DAY, [record["portal"]])
+
+def arbiter_has_signed(record, since):
+    """Reports whether the order's arbiter has signed, or the deputy once the case has been open for 30 days."""
+    arbiters, deputy = [record["arbiter"]], PARAMETERS.deputy
+    if deputy not in [None, record["seller"], record["portal"]] and timed_out(since, since + ARBITRATION, [deputy]):
+        arbiters.append(deputy)
+    return any([signers_with("arbiter", by = name) for name in arbiters])
+
 def confirm(order, meter):
     """Completes an order and names the seller's meter. The seller signs within 24 hours. Billing starts today."""
     record = undecided(order)
-    require(now() < record["ordered"] + DAY, TOO_LATE,
+    require(not has_lapsed(record), TOO_LATE,
             "the time to confirm the order ended at " + time_of(record["ordered"] + DAY))
     record["meters"]["seller"] = meter_id(meter, record["seller"])
     require(record["meters"]["seller"] != record["meters"]["portal"], WRONG_METER,
@@ -184,22 +195,34 @@ def own_side(record):
     return require(sides, MISSING_ROLE,
                    "neither the portal %s nor the seller %s has signed" % (record["portal"], record["seller"]))[0]
 
-def end(order):
-    """Ends a service after 30 more days, or cancels an order that the seller has left for 24 hours. Either side signs."""
+def end(order, given = None):
+    """Ends a service after 30 more days, or cancels an order that the seller has left for 24 hours. Either side signs.
+
+    A portal that can halt the channel cancels only together with the arbiter. If the other side could halt the channel
+    at the time given, the arbiter can also sign to count the notice from then.
+    """
     record = find("order", order)
-    own_side(record)
+    side = own_side(record)
     if record["state"] == "acknowledged":
         require(record["ordered"] + DAY <= now(), TOO_EARLY,
                 "the seller can confirm the order until " + time_of(record["ordered"] + DAY))
+        may_cancel = side == "seller" or has_lapsed(record) or arbiter_has_signed(record, record["ordered"] + DAY)
+        require(may_cancel, MISSING_ROLE,
+                "the portal could halt the channel, so an arbiter of %s must also sign" % record["arbiter"])
         record["state"] = "cancelled"
         return save(record, "cancelled")
-    check_in_service(record)
-    require("ends" not in record, WRONG_STATE, "the order ends already, on " + day_of(record.get("ends", 0)))
-    record["ends"] = today() + DAY + NOTICE
+    since = notice_time(given, record[side], record["seller" if side == "portal" else "portal"], record["arbiter"])
+    ends = since - since % DAY + DAY + NOTICE
+    if given == None:
+        check_in_service(record)
+    require(quantity_on(record, since), WRONG_STATE, "the order was not in service on " + day_of(since))
+    if record.get("ends", ends + 1) <= ends:
+        refuse(WRONG_STATE, "the order ends already, on " + day_of(record["ends"]))
+    record["ends"] = ends
     save(record, "notice")
     return record["ends"]
 
-command(end, order = str)
+command(end, order = str, given = int)
 
 def replace_meter(order, meter):
     """Names another meter for the signing side."""
@@ -249,11 +272,12 @@ def usage_key(record, day):
         refuse(BAD_DAY, "the order was not in service on " + day_of(day))
     return "usage/%s/%d" % (record["id"], day)
 
-def day_usage(key):
-    """Returns a day's reports. A report that the other side has not answered in time is billed."""
+def day_usage(record, key):
+    """Returns a day's reports. An unanswered report is billed in time, unless its side could halt the channel."""
     usage = state.get(key, {})
-    if "billed" not in usage and usage.get("due", now() + 1) <= now():
-        usage["billed"] = usage.get("seller") or usage["portal"]
+    side = "seller" if "seller" in usage else "portal"
+    if "billed" not in usage and "due" in usage and timed_out(usage["due"] - ANSWER_TIME, usage["due"], [record[side]]):
+        usage["billed"] = usage[side]
     return usage
 
 def check_unbilled(usage, day):
@@ -271,13 +295,13 @@ def meter(order, day, peak, off_peak):
     """Reports the bytes of a day that is over. Each side's meter signs, once per day.
 
     If both the peak and the off-peak counts agree, the lower ones are billed. Otherwise the day is disputed. If
-    the other meter does not report within 7 days, this report is billed.
+    the other meter does not report within 7 days, this report is billed, unless this side could halt the channel.
     """
     record = find("order", order)
     side = meter_side(record)
     check_bytes(peak, off_peak)
     key = usage_key(record, day)
-    usage = day_usage(key)
+    usage = day_usage(record, key)
     if side in usage:
         refuse(ALREADY_REPORTED, "the %s's meter has already reported %s" % (side, day_of(day)))
     check_unbilled(usage, day)
@@ -299,15 +323,13 @@ def resolve(order, day, peak, off_peak):
     """Sets the bytes of a day that is disputed or lacks a report. The portal and the seller sign.
 
     For a disputed day, a key to which the order's arbiter has given the role "arbiter" can sign in their place.
-    After 30 days, so can one of the deputy.
+    It also can for a day whose only report is 7 days old and not billed. After 30 days, so can one of the deputy.
     """
     record = find("order", order)
     key = usage_key(record, day)
-    usage = day_usage(key)
-    arbiters = [record["arbiter"]] if "disputed" in usage else []
-    if arbiters and usage["disputed"] + ARBITRATION <= now() and PARAMETERS.deputy not in [None, record["seller"], record["portal"]]:
-        arbiters.append(PARAMETERS.deputy)
-    if not any([signers_with("arbiter", by = name) for name in arbiters]):
+    usage = day_usage(record, key)
+    since = usage.get("disputed") or usage.get("due")
+    if not since or now() < since or not arbiter_has_signed(record, since):
         signed_by_both(order)
     check_bytes(peak, off_peak)
     check_unbilled(usage, day)
@@ -330,7 +352,7 @@ def usage(order, start, end):
     for day in range(max(start, record["ordered"] // DAY * DAY), min(end, today() + DAY), DAY):
         quantity = quantity_on(record, day)
         unit_days += quantity
-        reports = day_usage("usage/%s/%d" % (order, day))
+        reports = day_usage(record, "usage/%s/%d" % (order, day))
         if "billed" in reports:
             peak += reports["billed"][0]
             off_peak += reports["billed"][1]

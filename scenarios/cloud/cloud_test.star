@@ -1,6 +1,6 @@
 """Tests of cloud.star."""
 
-load("lib.star", "DAY", "MISSING_ROLE", "NOT_SEALED")
+load("lib.star", "DAY", "MISSING_ROLE", "NOT_DELAYED", "NOT_SEALED")
 
 def ordered(t):
     """Places the order "1", and returns the seller, the portal and their meters."""
@@ -197,3 +197,65 @@ def test_refusals_of_an_order(t):
     refuses(t, "resolve", [portal, seller], [(report, ALREADY_BILLED, "the day 2030-01-01 is already billed")])
     t.advance(40 * DAY)
     refuses(t, "end", [seller], [(one, WRONG_STATE, 'the service of the order "1" has ended')])
+
+def test_an_order_does_not_lapse_for_a_portal_that_can_halt(t):
+    seller, portal, seller_meter, portal_meter = ordered(t)
+    for members, lapses in [("abcd", True), ("ac", True), ("ab", False), ("b", False)]:
+        t.members(*members.elems())
+        t.advance(1)
+        t.call("agree", portal, offer(t, seller, members))
+        late, silent = "late-" + members, "silent-" + members
+        for id in (late, silent):
+            t.call("order", portal, basket(t, id, portal_meter))
+        t.advance(DAY)
+        if lapses:
+            t.refused(TOO_LATE, "confirm", seller, order = late, meter = seller_meter.key)
+            t.call("end", portal, order = silent)
+        else:
+            t.refused(MISSING_ROLE, "end", portal, t.service_key("b", "arbiter"), order = late)
+            t.call("confirm", seller, order = late, meter = seller_meter.key)
+            t.call("end", portal, t.service_key("court", "arbiter"), order = silent)
+        t.equal(t.get("order/" + silent)["state"], "cancelled")
+
+def test_a_lone_report_is_not_billed_for_a_side_that_can_halt(t):
+    t.deploy(deputy = t.organisation("appeal"))
+    seller, _, seller_meter, portal_meter = ordered(t)
+    t.call("confirm", seller, order = "1", meter = seller_meter.key)
+    arbiter, deputy = t.service_key("court", "arbiter"), t.service_key("appeal", "arbiter")
+    for members, first, ended_by in [("abcd", seller_meter, None), ("bc", seller_meter, None),
+                                     ("ac", portal_meter, None),
+                                     ("ab", seller_meter, portal_meter), ("b", portal_meter, seller_meter),
+                                     ("ab", seller_meter, arbiter), ("ab", portal_meter, deputy)]:
+        t.members(*members.elems())
+        report = {"order": "1", "day": t.now(), "peak": 100, "off_peak": 0}
+        billed = lambda: t.query("usage", order = "1", start = report["day"], end = report["day"] + DAY)["peak_bytes"]
+        t.advance(DAY)
+        t.call("meter", first, report)
+        t.refused(MISSING_ROLE, "resolve", arbiter, report)
+        t.advance(ANSWER_TIME)
+        t.members("a", "b")  # A later change of members decides nothing.
+        t.equal((members, billed()), (members, 0 if ended_by else 100))
+        if ended_by == arbiter:  # A deputy that can halt does not take over.
+            t.members("a", "appeal")
+            t.advance(ARBITRATION)
+            t.refused(MISSING_ROLE, "resolve", deputy, report)
+        if ended_by == deputy:
+            t.refused(MISSING_ROLE, "resolve", deputy, report)
+            t.advance(ARBITRATION)
+        if ended_by:
+            t.call("meter" if ended_by.kind == "device" else "resolve", ended_by, report)
+        t.equal(billed(), 100)
+
+def test_the_arbiter_dates_back_a_notice_that_a_halt_delayed(t):
+    seller, portal, seller_meter, _ = ordered(t)
+    t.call("confirm", seller, order = "1", meter = seller_meter.key)
+    arbiter, before = t.service_key("court", "arbiter"), t.advance(DAY)
+    halted = t.advance(DAY)
+    t.members("a", "c")
+    t.advance(60 * DAY)
+    t.call("end", seller, order = "1")  # A later notice is no obstacle.
+    for code, signed, given in [(MISSING_ROLE, [portal], halted), (NOT_DELAYED, [portal, arbiter], before),
+                                (NOT_DELAYED, [portal, arbiter], t.now() + 1),
+                                (NOT_DELAYED, [seller, arbiter], halted)]:
+        t.refused(code, "end", order = "1", given = given, *signed)
+    t.equal(t.call("end", portal, arbiter, order = "1", given = halted), halted + DAY + NOTICE)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/quorate-pki/quorate/client"
-	"github.com/quorate-pki/quorate/client/relay"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"
 )
@@ -78,21 +77,14 @@ func provinces(s *scenarios.Stage, main *scenarios.Consortium) {
 		s.Narrate("Headquarters reads the %d assets of %s. %s is refused: %v", n, own.province, other.province, code)
 	}
 
-	terminal, inspector := s.Devices(york.company, 1)[0], s.NewKey()
-	keys, err := york.channel.Keys(york.company, "service.key")
-	s.Check(err)
-	_, err = relay.Import(s.Ctx, main.Client, york.channel.Client, [][]byte{terminal.Certificate},
-		s.World.Now(), keys...)
-	s.Check(err)
+	terminal, inspector := york.stage.Devices(york.company, 1)[0], s.NewKey()
 	york.stage.Appoint(york.company, name, "inspector", province, inspector)
 	york.stage.Appoint(york.company, name, "terminal", "", terminal)
 	york.stage.Submit(york.company, inspection(york.due[0], 40, inspector, terminal))
 	s.Narrate("New York imports a terminal with a proof from the main channel, and the terminal signs an inspection.")
 
-	s.Revoke(terminal)
-	// The node would do so within seconds.
-	s.Check(relay.Round(s.Ctx, main.Client, york.channel.Client, keys[0], s.World.Now()))
-	err = york.stage.Refused(reason.NotASigner, york.company, inspection(york.due[1], 40, inspector, terminal))
+	york.stage.Revoke(terminal)
+	err := york.stage.Refused(reason.NotASigner, york.company, inspection(york.due[1], 40, inspector, terminal))
 	s.Narrate("Its vendor revokes it on the main channel. New York relays that, and the next inspection is refused: %v",
 		err)
 }

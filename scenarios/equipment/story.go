@@ -70,7 +70,7 @@ func inspection(d Device, celsius int, signers ...crypto.Signer) scenarios.Call 
 func story(s *scenarios.Stage) {
 	play(s, generate(7))
 	badBatch(s)
-	if main, real := s.World.(*scenarios.Consortium); real {
+	if main, real := s.World.(*scenarios.Consortium); real && main.Main == nil {
 		provinces(s, main)
 	}
 }

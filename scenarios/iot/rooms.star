@@ -11,9 +11,10 @@ A lease appoints the room's lock.
 """
 
 load("lib.star", "BAD_FORMAT", "DAY", "MISSING_ROLE", "contains", "inside", "require_role", "require_sealed")
-load("lib.star", "signers_with")
+load("lib.star", "notice_time", "own_signers", "signers_with")
 
-PARAMETERS = parameters(tower = str)
+# arbiter is an organisation that can date back a notice which a halt of the channel has delayed.
+PARAMETERS = parameters(tower = str, arbiter = optional(str))
 
 OUTSIDE_LEASE = 1
 LEASE_EXISTS = 2
@@ -53,9 +54,8 @@ def sides(record):
     """Returns whether the tower company and whether the tenant have signed. It refuses if neither has."""
 
     # A side cannot sign by appointing the other's key, which would waive the notice against the signer's will.
-    rivals = record["operator"] != PARAMETERS.tower
-    tower = [s for s in signers_with("administrator", PARAMETERS.tower) if not rivals or s.organisation != record["operator"]]
-    tenant = [s for s in signers_with("tenant", record["operator"]) if not rivals or s.organisation != PARAMETERS.tower]
+    tower = own_signers("administrator", PARAMETERS.tower, "tenant", record["operator"])
+    tenant = own_signers("tenant", record["operator"], "administrator", PARAMETERS.tower)
     require(tower or tenant, MISSING_ROLE, "the administrator or the tenant must sign")
     return bool(tower), bool(tenant)
 
@@ -95,22 +95,26 @@ def accept(lease):
 
 command(accept, lease = str)
 
-def end_lease(lease):
+def end_lease(lease, given = None):
     """Shortens a lease, and returns its new end. The administrator or the tenant signs.
 
     The notice counts from now, or from the start if that is later. It does not apply if both sides sign. A lease that
-    was not accepted becomes empty.
+    was not accepted becomes empty. If the other side could halt the channel at the time given, the arbiter can also
+    sign to count the notice from then.
     """
     record = find_lease(lease)
     start, end = record["term"]
-    notice = 0 if all(sides(record)) else record["notice"]
-    new_end = max(now(), start) + notice if record["accepted"] else start
+    tower, tenant = sides(record)
+    party, opponent = (record["operator"], PARAMETERS.tower) if tenant else (PARAMETERS.tower, record["operator"])
+    notice = 0 if tower and tenant else record["notice"]
+    since = notice_time(given, party, opponent, PARAMETERS.arbiter)
+    new_end = max(since, start) + notice if record["accepted"] else start
     require(new_end < end, WRONG_STATE, "the lease ends by that time already")
     state.put("lease/" + lease, dict(record, term = [start, new_end]))
     emit("ended", lease = lease, at = new_end)
     return new_end
 
-command("end", end_lease, lease = str)
+command("end", end_lease, lease = str, given = int)
 
 def leases():
     """Lists all leases."""

@@ -1,6 +1,6 @@
 """Tests of rooms.star."""
 
-load("lib.star", "DAY", "HOUR", "MINUTE", "MISSING_ROLE", "NOT_SEALED")
+load("lib.star", "DAY", "HOUR", "MINUTE", "MISSING_ROLE", "NOT_DELAYED", "NOT_SEALED")
 
 def offer(t, admin, lock, id, start):
     """Offers the room r to op-one for a day, with a notice of an hour. It returns the arguments."""
@@ -96,3 +96,19 @@ def test_a_side_cannot_waive_the_notice_of_the_other(t):
     let(t)
     tenant = t.appoint(t.service_key("op-one", "tenant"), "towers", "administrator")
     t.equal(t.call("end", tenant, lease = "L-1"), t.now() + HOUR)
+
+def test_the_arbiter_dates_back_a_notice_that_a_halt_delayed(t):
+    admin, _, _ = let(t)
+    tenant, halted = t.service_key("op-one", "tenant"), t.advance(HOUR)
+    t.members("towers")
+    t.advance(2 * DAY)
+    for code, arbiter, side in [(MISSING_ROLE, "op-one", tenant), (MISSING_ROLE, None, tenant),
+                                (NOT_DELAYED, "court", admin)]:
+        t.deploy(tower = "towers", arbiter = arbiter)
+        t.refused(code, "end", side, t.service_key(arbiter or "court", "arbiter"), lease = "L-1", given = halted)
+    t.equal(t.call("end", tenant, t.service_key("court", "arbiter"), lease = "L-1", given = halted), halted + HOUR)
+
+def test_the_tower_cannot_waive_the_notice_of_an_imported_device(t):
+    let(t)
+    token = t.appoint(t.appoint(t.device(""), "op-one", "tenant"), "towers", "administrator")
+    t.equal(t.call("end", t.service_key("op-one"), token, lease = "L-1"), t.now() + HOUR)

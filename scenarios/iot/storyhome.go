@@ -51,7 +51,8 @@ func playHome(s *scenarios.Stage) {
 	for _, name := range []string{"ACME-CAMERA", "ACME-SCREEN", "ACME-GATEWAY"} {
 		certs = append(certs, issue(s, &authority, name))
 	}
-	devices := publishIssued(s, consortium, authority, certs)
+	devices := publishIssued(s, consortium.MainChannel(), authority, certs)
+	s.Check(consortium.Import(s.Ctx, "op-one", devices))
 	s.Narrate("acme-cells registers its CA, and publishes the certificates of a camera, a screen and a gateway.")
 	h := newHousehold(s, devices)
 

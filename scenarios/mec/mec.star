@@ -6,8 +6,10 @@ merchant's key. The operator's own account is "manager".
 
 load("lib.star", "DAY", "HOUR", "MINUTE", "balance", "contains", "div_round", "escrow_points", "inside", "issue_points")
 load("lib.star", "overlaps", "redeem_points", "release_points", "require_role", "role", "shares")
+load("lib.star", "MISSING_ROLE", "signers_with", "timed_out")
 
-PARAMETERS = parameters(operator = str, cap = int)
+# arbiter is another organisation. It closes bookings if the operator can halt the channel, and so delay the readings.
+PARAMETERS = parameters(operator = str, cap = int, arbiter = optional(str))
 
 UNKNOWN = 1
 INVALID = 2
@@ -20,8 +22,10 @@ NOT_HOLDER = 8
 WRONG_TIME = 9
 CLOSED = 10
 SILENT_SENSOR = 11
+NO_ARBITER = 12
 
 GRACE = 15 * MINUTE
+CLAIM_TIME = 7 * DAY  # from the end of an assignment
 MANAGER_SHARE = 1000  # basis points
 CANCELLATION = 2500  # basis points of the fee
 STRANGER = -1  # the occupant of a bay if the car arrived during no booking
@@ -105,16 +109,23 @@ def enrol(person, cores):
     devices = signing_devices()
     require(len(devices) == 1, NOT_SIGNED, "exactly one device must sign")
     require(cores >= 0, INVALID, "the number of cores is negative")
-    state.put("device/" + devices[0], {"id": devices[0], "person": person, "cores": cores, "since": now()})
+    state.put("device/" + devices[0],
+              {"id": devices[0], "person": person, "cores": cores, "since": now(), "claimed": now()})
     return devices[0]
+
+def has_lapsed(assignment, d):
+    """Reports whether a promise to the device d is over. If the operator could halt, it awaits the device's claim."""
+    end = assignment["end"]
+    return timed_out(end, end + CLAIM_TIME, [PARAMETERS.operator] if d["claimed"] < end else [])
 
 def assign(device, cores, end):
     """Promises to pay for a device's cores from now until end. It ends the earlier promise now, so 0 cores stop the work."""
     require_administrator()
-    record("device", device)
-    kept = [dict(a, end = min(a["end"], now())) for a in state.get("assigned/" + device, []) if now() < a["end"] + 7 * DAY]
+    d = record("device", device)
+    kept = [dict(a, end = min(a["end"], now())) for a in state.get("assigned/" + device, []) if not has_lapsed(a, d)]
     if cores:
-        require(cores > 0 and now() < end and len(kept) < MAX_OPEN, INVALID, "the assignment is empty, or the device has had too many this week")
+        require(cores > 0 and now() < end and len(kept) < MAX_OPEN, INVALID,
+                "the assignment is empty, or the device has too many that are recent or unclaimed")
         kept.append({"cores": cores, "start": now(), "end": end})
     state.put("assigned/" + device, kept or None)
 
@@ -139,6 +150,7 @@ def use(device, cores, start, end):
         else:
             used.append([start, end])
         state.put(key, used)
+    state.put("device/" + device, dict(d, claimed = max(d["claimed"], end)))
     points = cores * (end - start) // MINUTE
     issue_points(d["person"], points, PARAMETERS.cap)
     note(d["person"], "use", device, points)
@@ -183,6 +195,11 @@ def pay(k, account, what, points):
     release_points(k["id"], account, points)
     note(account, what, k["id"], points)
 
+def arbiter():
+    """Returns the arbiter, or None unless it is a registered organisation other than the operator."""
+    name = PARAMETERS.arbiter
+    return name if name and name != PARAMETERS.operator and pki.organisation(name) else None
+
 def book(person, bay, start, end):
     """Books a free future part of an offer, and escrows the fee and the deposit. Returns the booking's id."""
     require_signed(person)
@@ -192,10 +209,15 @@ def book(person, bay, start, end):
     o = require(offer_for(state.get("offers/" + bay, []), window), NOT_OFFERED, "no offer covers the window")
     require(is_free(b, window), OVERLAP, "the bay is booked")
     require(len(b["open"]) < MAX_OPEN, INVALID, "the bay has too many open bookings")
+    has_way_out = arbiter() or not pki.can_halt(PARAMETERS.operator, now(), end)
+    require(has_way_out, NO_ARBITER,
+            "%s can halt the channel; deploy the contract with another organisation as arbiter" % PARAMETERS.operator)
     b["open"].append({"window": window, "next": 0, "vacated": False})
     state.put("bay/" + bay, b)
     id = "%s/%d" % (bay, start)
-    reserve(person, {"id": id, "bay": bay, "window": window, "fee": div_round(o["price"] * (end - start), HOUR), "deposit": o["deposit"], "outcome": None})
+    reserve(person,
+            {"id": id, "bay": bay, "window": window, "fee": div_round(o["price"] * (end - start), HOUR),
+             "deposit": o["deposit"], "outcome": None, "booked": now()})
     return id
 
 def open_booking(id):
@@ -217,9 +239,8 @@ def cancel(booking):
     k = open_booking(booking)
     require_signed(k["holder"], code = NOT_HOLDER)
     require(now() < k["window"][0], WRONG_TIME, "the booking has begun")
-    charge = (k["fee"] * CANCELLATION + 9999) // 10000
-    settle(k, record("bay", k["bay"]), "cancelled", charge)
-    return charge
+    settle(k, record("bay", k["bay"]), "cancelled")
+    return charges(k)["cancelled"]
 
 def sense(bay, status):
     """Records that a bay is "Present" or "Unoccupied" from now on."""
@@ -246,8 +267,14 @@ def identify(booking):
     slots = [dict(slot, at_start = k["window"][0]) if slot["window"] == k["window"] else slot for slot in b["open"]]
     state.put("bay/" + k["bay"], dict(b, occupant = k["window"][0], open = slots))
 
-def settle(k, b, outcome, charge):
+def charges(k):
+    """Returns what the holder of a booking pays for each outcome."""
+    return {"refund": 0, "cancelled": (k["fee"] * CANCELLATION + 9999) // 10000, "stay": k["fee"],
+            "overstay": k["fee"] + k["deposit"]}
+
+def settle(k, b, outcome):
     """Pays out a booking's escrow, and frees its place in the record of its bay b."""
+    charge = charges(k)[outcome]
     owner, manager = shares(charge, [MANAGER_SHARE])
     pay(k, k["holder"], "returned", k["fee"] + k["deposit"] - charge)
     pay(k, b["owner"], outcome, owner)
@@ -257,12 +284,15 @@ def settle(k, b, outcome, charge):
     emit("closed", booking = k["id"], outcome = outcome)
     return outcome
 
-def close(booking):
+def close(booking, outcome = None):
     """Settles a booking from 15 minutes after its end, and returns "refund", "stay" or "overstay". Anyone may call it.
 
     If another car was in the bay at the start, the holder gets everything back. Otherwise the holder pays the fee. They
     also lose the deposit if the bay was occupied 15 minutes after the end, unless they booked that time too, or the
     readings show that the car may be another driver's.
+
+    An operator that can halt the channel can delay a reading or a cancellation. A charge then needs the signature of
+    the holder or of an "arbiter" of the arbiter, who may also choose the outcome.
     """
     k = open_booking(booking)
     window, b = k["window"], record("bay", k["bay"])
@@ -272,18 +302,32 @@ def close(booking):
     for earlier in b["open"]:
         if follows(earlier["window"], window):
             earlier["next"] = max(earlier["next"], window[0])
+    reliable = timed_out(k["booked"], window[1] + GRACE, [PARAMETERS.operator])
+    judged = not reliable and arbiter() and signers_with("arbiter", by = arbiter())
+    require(judged or outcome == None, MISSING_ROLE,
+            "only the arbiter chooses an outcome, and only if the operator could halt the channel")
+    outcome = outcome or sensed_outcome(k, b, slot, later)
+    require(outcome in charges(k), INVALID, "the outcome is refund, cancelled, stay or overstay, and not %r" % outcome)
+    agreed = reliable or judged or outcome == "refund" or k["holder"] in [s.key.hex() for s in signers()]
+    require(agreed, NOT_HOLDER,
+            "the operator could halt the channel, so the holder or the arbiter must sign the outcome " + outcome)
+    return settle(k, b, outcome)
+
+def sensed_outcome(k, b, slot, later):
+    """Returns the outcome that the readings show. later is the start of a booking that follows k, or 0."""
+    window = k["window"]
     own = lambda start: state.get("booking/%s/%d" % (k["bay"], start), {}).get("holder") == k["holder"]
     at_start, after_grace = slot.get("at_start", b["occupant"]), slot.get("after_grace", b["occupant"])
     if at_start and not own(at_start):
-        return settle(k, b, "refund", 0)
+        return "refund"
     if not after_grace or own(later) or ((later or slot["vacated"]) and not own(after_grace)):
-        return settle(k, b, "stay", k["fee"])
+        return "stay"
     if b["sensed"] >= window[1]:
-        return settle(k, b, "overstay", k["fee"] + k["deposit"])
+        return "overstay"
 
     # The sensor may have failed during the stay, which must not cost the holder the deposit.
     require(now() >= window[1] + DAY, SILENT_SENSOR, "the booking closes after the sensor's next reading, or a day after its end")
-    return settle(k, b, "stay", k["fee"])
+    return "stay"
 
 def records(kind):
     """Lists every "account", "device", "bay" or "booking"."""
@@ -317,7 +361,7 @@ command(transfer, booking = str, to = str)
 command(cancel, booking = str)
 command(sense, bay = str, status = str)
 command(identify, booking = str)
-command(close, booking = str)
+command(close, booking = str, outcome = str)
 query(record, kind = str, id = str)
 paged_query(records, kind = str)
 paged_query(free, start = int, end = int)

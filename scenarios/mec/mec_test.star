@@ -142,3 +142,51 @@ def test_computing_work_earns_points(t):
     t.refused(NOT_SIGNED, "redeem", ann, sale)
     t.call("redeem", shop, ann, sale)
     t.equal([line["balance"] for line in t.query("statement", account = ann.key.hex())], [1000, 1120, 20])
+
+def test_an_operator_that_can_halt_charges_nobody_alone(t):
+    admin, sensor, _, ann, _ = prepare(t)
+    t.members("op", "other")
+    for name in [None, "op", "cuort"]:
+        t.deploy(operator = "op", cap = 3200, arbiter = name)
+        t.refused(NO_ARBITER, "book", ann, hours(t, ann, 1, 2))
+    t.deploy(operator = "op", cap = 3200, arbiter = "court")
+    court = t.service_key("court", "arbiter")
+
+    # The reading that the car has left arrives three hours late.
+    for members, signer, outcome, want, charge in [("op a b c", admin, None, "overstay", 605),
+                                                   ("other", admin, None, "overstay", 605),
+                                                   ("op other", ann, None, "overstay", 605),
+                                                   ("op", court, None, "overstay", 605),
+                                                   ("op", court, "stay", "stay", 105),
+                                                   ("op", court, "cancelled", "cancelled", 27)]:
+        t.members(*members.split())
+        t.advance(1)
+        t.put("points/balance/" + ann.key.hex(), 1000)
+        id = t.call("book", ann, hours(t, ann, 1, 2))
+        t.advance(HOUR + 1)
+        t.call("sense", sensor, bay = "1", status = "Present")
+        t.advance(4 * HOUR)
+        t.call("sense", sensor, bay = "1", status = "Unoccupied")
+        t.refused(MISSING_ROLE, "close", court if signer == admin else ann, booking = id, outcome = "refund")
+        if signer != admin:
+            t.refused(NOT_HOLDER, "close", admin, t.service_key("op", "arbiter"), booking = id)
+        t.equal(t.call("close", signer, booking = id, outcome = outcome), want)
+        t.equal(points_of(t, [ann.key.hex()]), [1000 - charge])
+
+def test_a_promise_does_not_lapse_for_an_operator_that_can_halt(t):
+    admin, _, _, ann, _ = prepare(t)
+    for members, lapses in [("op a b c", True), ("other", True), ("op other", False)]:
+        t.members(*members.split())
+        phone = t.device("op")
+        work = {"device": t.call("enrol", ann, phone, person = ann.key.hex(), cores = 1), "cores": 1,
+                "end": t.now() + HOUR}
+        t.call("assign", admin, work)
+        start, stop = t.now(), dict(work, cores = 0)
+        t.advance(HOUR + CLAIM_TIME)
+        t.call("assign", admin, stop)
+        if lapses:
+            t.refused(MISSING_ROLE, "use", phone, work, start = start)
+        else:
+            t.equal(t.call("use", phone, work, start = start), 60)
+            t.call("assign", admin, stop)
+        t.equal(t.get("assigned/" + work["device"]), None)

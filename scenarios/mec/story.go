@@ -36,7 +36,7 @@ type town struct {
 }
 
 func newTown(s *scenarios.Stage, file []byte) *town {
-	s.Deploy(name, source, scenarios.Args{"operator": "op-one", "cap": 1_000_000})
+	s.Deploy(name, source, scenarios.Args{"operator": "op-one", "cap": 1_000_000, "arbiter": "regulator"})
 	s.Appoint("op-one", name, "administrator", "", s.ServiceKey("op-one"))
 	t := &town{Stage: s, sensors: map[string]*scenarios.Device{}}
 	t.owner, t.bays = t.persons(1)[0], t.parse(file)
@@ -189,7 +189,9 @@ func play(s *scenarios.Stage, morning, afternoon []byte) {
 	for _, b := range t.bays {
 		calls = append(calls, call("close", scenarios.Args{"booking": fmt.Sprintf("%s/%d", b.Bay, at(11, 30).Unix())}))
 	}
-	s.Submit("op-two", calls...)
+	// The arbiter is needed only on a channel that op-one can halt.
+	s.Appoint("regulator", name, "arbiter", "", s.ServiceKey("regulator"))
+	s.Submit("regulator", calls...)
 	var bookings []struct{ Outcome string }
 	s.Query(name, "records", scenarios.Args{"kind": "booking"}, &bookings)
 	outcomes := map[string]int{}

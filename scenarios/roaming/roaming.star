@@ -5,6 +5,7 @@ argument `sealed` is a commitment. Its context is roaming/FIRST/SECOND/KIND/MONT
 """
 
 load("lib.star", "DAY", "MISSING_ROLE", "month_interval", "require_role", "require_sealed", "signers_with")
+load("lib.star", "notice_time", "timed_out")
 
 # deputy is an organisation that decides the disputes which an arbiter has left open for ARBITRATION.
 PARAMETERS = parameters(deputy = optional(str))
@@ -89,13 +90,15 @@ def withdraw(party, partner, version):
     d["signed"][party] = []
     state.put(document_key(party, partner, version), d)
 
-def terminate(party, partner, month):
+def terminate(party, partner, month, given = None):
     """Ends the tariffs before a month that is at least 90 days away. Two of the party's signatories sign the call.
 
-    The notice becomes the latest version of the tariff, without a sealed value.
+    The notice becomes the latest version of the tariff, without a sealed value. If the partner could halt the channel
+    at the time given, the tariff's arbiter can also sign to count the 90 days from then.
     """
     require(len({id: 1 for id in signatories(party, partner)}) >= 2, MISSING_ROLE, "a notice needs two signatories")
-    require(now() + NOTICE <= month_interval(month)[0], TOO_EARLY, "the month begins in less than 90 days")
+    since = notice_time(given, party, partner, (in_force(party, partner, "tariff", given) or {}).get("arbiter"))
+    require(since + NOTICE <= month_interval(month)[0], TOO_EARLY, "the month begins in less than 90 days")
     key = latest_key(party, partner, "tariff")
     last = document(party, partner, state.get(key, 0))
     require(last["sealed"] or month < last["month"], WRONG_STATE, "the tariffs end before that month already")
@@ -145,13 +148,14 @@ def history(party, partner):
     return state.page("document/%s/" % pair(party, partner))
 
 # Months. A month is "open", then "settled", "accepted", perhaps "remitted", and "paid". A settlement that is "disputed"
-# ends with a new one or with the arbiter's decision. A settlement or remittance without an answer becomes final.
+# ends with a new one or with the arbiter's decision. A settlement or remittance without an answer becomes final,
+# unless its author could halt the channel. It then awaits the answer or the arbiter's decision.
 
 def month_key(party, partner, month):
     return "month/%s/%s" % (pair(party, partner), month)
 
 def current(m):
-    if m["state"] in ["settled", "remitted"] and m["since"] + ANSWER_TIME <= now():
+    if m["state"] in ["settled", "remitted"] and timed_out(m["since"], m["since"] + ANSWER_TIME, [m["by"]]):
         m.update(state = "accepted" if m["state"] == "settled" else "paid", since = m["since"] + ANSWER_TIME)
     return m
 
@@ -166,7 +170,7 @@ def month_in(states, party, partner, month):
     return m
 
 def advance(m, party, partner, to):
-    state.put(month_key(party, partner, m["month"]), dict(m, state = to, since = now()))
+    state.put(month_key(party, partner, m["month"]), dict(m, state = to, since = now(), by = party))
     emit(to, party = party, partner = partner, month = m["month"])
 
 def report(party, partner, month, sealed):
@@ -210,17 +214,25 @@ def dispute(party, partner, month, sealed):
     advance(m, party, partner, "disputed" if m["state"] == "settled" else "accepted")
 
 def decide(party, partner, month, sealed, creditor, paid = False):
-    """Ends a dispute with a sealed decision. An "arbiter" of the tariff's arbiter signs, or after 30 days one of the deputy."""
+    """Ends a dispute with a sealed decision. An "arbiter" of the tariff's arbiter signs.
+
+    After 30 days, so can one of the deputy. It also ends a settlement or remittance that has had no answer for 30 days,
+    and has not become final.
+    """
     m = settlement(party, partner, month)
     disputed = ["disputed", "settled"] if m.get("dispute", {}).get("of") == "settled" else ["accepted", "remitted"]
-    require("dispute" in m and m["state"] in disputed, WRONG_STATE, "the month is not in dispute")
+    in_dispute = "dispute" in m and m["state"] in disputed
+    overdue = m["state"] in ["settled", "remitted"] and m["since"] + ANSWER_TIME <= now()
+    require(in_dispute or overdue, WRONG_STATE, "the month is not in dispute")
+    since = m["dispute"]["since"] if in_dispute else m["since"] + ANSWER_TIME
     arbiter = document(party, partner, m["version"])["arbiter"]
     deputy = PARAMETERS.deputy
-    if m["dispute"]["since"] + ARBITRATION <= now() and deputy not in [None, party, partner] and signers()[0].organisation == deputy:
+    by_deputy = deputy not in [None, party, partner] and signers()[0].organisation == deputy
+    if by_deputy and timed_out(since, since + ARBITRATION, [deputy]):
         arbiter = deputy
     require_role("arbiter", by = arbiter)
     require(creditor in [party, partner], INVALID, "the creditor must be one of the two")
-    m.pop("dispute")
+    m.pop("dispute", None)
     m.update(decision = delivered(sealed, arbiter, party, partner, "decision", month), creditor = creditor)
     advance(m, party, partner, "paid" if paid else "accepted")
 
@@ -239,7 +251,7 @@ command(propose, party = str, partner = str, kind = str, month = str, sealed = b
 command(sign, party = str, partner = str, version = int, sealed = bytes, arbiter = str)
 command(withdraw, party = str, partner = str, version = int)
 command(acknowledge, party = str, partner = str, version = int)
-command(terminate, party = str, partner = str, month = str)
+command(terminate, party = str, partner = str, month = str, given = int)
 command(report, party = str, partner = str, month = str, sealed = bytes)
 command(settle, party = str, partner = str, month = str, offer = OFFER)
 command(accept, party = str, partner = str, month = str, offer = OFFER)

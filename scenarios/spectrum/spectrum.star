@@ -6,6 +6,7 @@ money is in cents. Every range is a pair [start, end] that excludes its end.
 
 load("lib.star", "DAY", "HOUR", "MISSING_ROLE", "acting_for", "contains", "div_round", "inside", "month_interval")
 load("lib.star", "month_of", "overlaps", "require_role", "role", "signers_with")
+load("lib.star", "notice_time", "own_signers", "uses_device")
 
 BAD_ARGUMENT = 1
 ID_TAKEN = 2
@@ -166,33 +167,37 @@ def admit(id, offer, operator, mhz, expires):
 
 command(admit, id = str, offer = str, operator = str, mhz = [int], expires = int)
 
-def end(lease):
+def end(lease, given = None):
     """Shortens a lease, and returns its new charge.
 
     The tenant's trader or the admitted user ends it now, for the cancellation fee. The owner's trader ends it after the
-    notice. The regulator, or both sides together, end it now without a fee.
+    notice. The regulator, or both sides together, end it now without a fee. If the owner could halt the channel at the
+    time given, the tenant and an "arbiter" of the regulator end it as of then.
     """
     record = settle(find("lease", lease))
-    regulator = signers_with("regulator", by = find("licence", record["licence"])["regulator"], kind = "regulator")
+    authority = find("licence", record["licence"])["regulator"]
+    regulator = signers_with("regulator", by = authority, kind = "regulator")
 
     # The tenant cannot escape the notice by appointing the owner's key.
-    traders = [s for s in signers_with("trader", by = record["tenant"]) if s.organisation != record["owner"]]
+    traders = own_signers("trader", record["tenant"], "trader", record["owner"])
     tenant = traders or record["user"] in [s.key for s in signers()]
     owner = signers_with("trader", by = record["owner"])
     require(regulator or tenant or owner, MISSING_ROLE, "only a side of the lease or the regulator can end it")
-    window = cut(record["window"], now() if regulator or tenant else now() + record["notice"])
+    since = notice_time(given, record["tenant"], record["owner"], authority) if tenant else now()
+    require(tenant or given == None, MISSING_ROLE, "only the tenant's notice can count from an earlier time")
+    window = cut(record["window"], since if regulator or tenant else since + record["notice"])
     require(window != record["window"], ALREADY_ENDED, "the lease ends by that time already")
     if not regulator and not owner:
         record["cancelled"] += record["window"][1] - window[1]
     record = settle(dict(record, window = window))
     state.put("lease/" + lease, record)
     bucket = "current/leases/" + record["licence"]
-    kept = [[lease, record["mhz"], window, record["tenant"]]] if window[0] < window[1] else []
-    state.put(bucket, [other for other in state.get(bucket) if other[0] != lease] + kept or None)
+    kept = [[lease, record["mhz"], window, record["tenant"]]] if max(window[0], now()) < window[1] else []
+    state.put(bucket, [other for other in state.get(bucket, []) if other[0] != lease] + kept or None)
     emit("ended", lease = lease, at = window[1])
     return record["charge"]
 
-command(end, lease = str)
+command(end, lease = str, given = int)
 
 def running(lease):
     """Reports whether a lease runs now. An admission runs only while the user's operator still appoints the user."""
@@ -204,7 +209,8 @@ query(running, lease = str)
 def channels(certificate, latitude, longitude, mhz):
     """Returns whether a radio is good, and the running leases that it may use at a position and that overlap a range.
 
-    The tenant's radios use a lease. The owner's radios serve an admitted user.
+    The tenant's radios use a lease. The owner's radios serve an admitted user. An imported device is a radio of each
+    organisation that gave it the role "radio".
     """
     check_range("mhz", mhz)
     require(mhz[1] - mhz[0] <= 20 * BAND, BAD_ARGUMENT, "the range is more than 2,000 MHz wide")
@@ -218,7 +224,7 @@ def channels(certificate, latitude, longitude, mhz):
             held = find("licence", licence)
             for id, leased, window, tenant in state.get("current/leases/" + licence, []):
                 if contains(window, now()) and overlaps(mhz, leased) and running(id):
-                    if radio.activated_by == (held["owner"] if find("lease", id)["user"] else tenant):
+                    if uses_device(held["owner"] if find("lease", id)["user"] else tenant, radio, "radio"):
                         found[id] = {"lease": id, "mhz": leased, "expires": window[1], "max_eirp": held["max_eirp"]}
     return {"good": True, "channels": found.values()}
 
@@ -242,7 +248,7 @@ query(may_transmit, certificate = bytes, latitude = int, longitude = int, mhz = 
 def statement(payer, payee, month):
     """Returns what two organisations owe each other for the leases that start in a month, such as "2030-01".
 
-    net is what the payer pays. It is negative if the payee owes more. It can change until final is true.
+    net is what the payer pays. It is negative if the payee owes more. Once final, only an arbiter can change it.
     """
     final, totals = now() >= month_interval(month)[1], []
     for tenant, owner in [(payer, payee), (payee, payer)]:

@@ -1,6 +1,6 @@
 """Tests of spectrum.star."""
 
-load("lib.star", "DAY", "HOUR", "MISSING_ROLE", "month_interval")
+load("lib.star", "DAY", "HOUR", "MISSING_ROLE", "NOT_DELAYED", "month_interval")
 
 def market(t):
     """Has a offer 3620 to 3640 MHz, and returns the regulator, the traders of a and b, and the licence's terms."""
@@ -126,3 +126,35 @@ def test_a_tenant_cannot_escape_the_notice(t):
     _, a, b, _ = market(t)
     t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3630], window = hours(0, 10))
     t.equal(t.call("end", t.appoint(a, "b", "trader"), lease = "1"), 1200)
+
+def test_a_tenant_cannot_escape_the_notice_of_an_imported_device(t):
+    market(t)
+    b, token = t.service_key("b", "trader"), t.device("")
+    t.appoint(t.appoint(token, "a", "trader"), "b", "trader")
+    for id, submitter, charge in [("1", "a", 1200), ("2", "b", 0)]:
+        t.call("lease", b, id = id, offer = "O", mhz = [3610 + 10 * int(id), 3620 + 10 * int(id)],
+               window = hours(0, 10))
+        t.equal(t.call("end", t.service_key(submitter), token, lease = id), charge)
+
+def test_an_operator_names_its_imported_radios(t):
+    _, _, b, _ = market(t)
+    t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3630], window = hours(0, 1))
+    for holder, by, name, want in [("", "b", "radio", "allowed"), ("", "a", "radio", "no-lease"),
+                                   ("", "b", "trader", "no-lease"),
+                                   ("c", "b", "radio", "no-lease")]:
+        radio = t.appoint(t.device(holder), by, name)
+        t.equal(t.query("may_transmit", certificate = radio.certificate, latitude = 0, longitude = 9,
+                        mhz = [3620, 3630], eirp = 20)["verdict"], want)
+
+def test_the_arbiter_dates_back_an_end_that_a_halt_delayed(t):
+    _, a, b, _ = market(t)
+    t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3630], window = hours(0, 10))
+    arbiter, before = t.service_key("agency", "arbiter"), t.advance(HOUR)
+    halted = t.advance(HOUR)
+    t.members("a", "b")
+    t.advance(DAY)
+    for code, signed, given in [(MISSING_ROLE, [b, t.service_key("b", "arbiter")], halted),
+                                (MISSING_ROLE, [a, arbiter], halted),
+                                (NOT_DELAYED, [b, arbiter], before), (ALREADY_ENDED, [b], None)]:
+        t.refused(code, "end", lease = "1", given = given, *signed)
+    t.equal(t.call("end", b, arbiter, lease = "1", given = halted), 2 * 1200 + 8 * 300)

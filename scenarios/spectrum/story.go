@@ -105,7 +105,7 @@ func openMarket(s *scenarios.Stage, day time.Time, window []any) {
 
 // startSAS starts the adapter, and returns radios of op-two that have not yet registered.
 func startSAS(s *scenarios.Stage, radios int, observe func(string, []byte)) (server *scenarios.Server, all []*cbsd) {
-	devices := s.Devices("op-two", radios+1)
+	devices := s.DevicesFor("op-two", Contract, "radio", radios+1)
 	server = s.Serve(devices[radios], NewSAS(Config{
 		Ledger: s.Ledger("op-two"),
 		Now:    s.World.Now,
