@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/quorate-pki/quorate/scenarios/circulation/watermark"
 )
 
 type object = map[string]any
@@ -52,11 +54,23 @@ func catalog(owner, base string, datasets []Dataset) object {
 				{"@type": "Distribution", "format": "HttpData-PULL", "dcat:downloadURL": object{"@id": url},
 					"accessService": object{"@id": url + "#service", "@type": "DataService", "endpointURL": url}},
 			}})
+		if len(d.Marks) > 0 {
+			list[len(list)-1]["dct:description"] = describeMarks(d.Marks)
+		}
 	}
 	if list != nil { // the schema forbids an empty list
 		c["dataset"] = list
 	}
 	return c
+}
+
+// describeMarks tells a buyer how its copy will differ from the published file.
+func describeMarks(marks []watermark.Column) string {
+	text := "Each recipient's copy has a watermark."
+	for _, c := range marks {
+		text += fmt.Sprintf(" A value of %q may differ by %s.", c.Title, c.Tolerance)
+	}
+	return text
 }
 
 // offer returns the ODRL offer for one basis of release. It describes the contract's rule, and nobody evaluates it.

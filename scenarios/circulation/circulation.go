@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/scenarios"
+	"github.com/quorate-pki/quorate/scenarios/circulation/watermark"
 )
 
 // Contract is the name under which the contract is deployed.
@@ -37,10 +38,14 @@ func Scenario() scenarios.Scenario {
 		Name:      "circulation",
 		Summary:   "Release data only against payment, consent or approval",
 		Contracts: map[string]string{Contract: source},
-		Commands:  func(cli scenarios.CLI) []*cobra.Command { return []*cobra.Command{newPublish(cli), newServe(cli)} },
+		Commands:  commands,
 		Story:     story,
 		Load:      load,
 	}
+}
+
+func commands(cli scenarios.CLI) []*cobra.Command {
+	return []*cobra.Command{newPublish(cli), newServe(cli), newQuery(cli), newTrace(cli)}
 }
 
 var errNoStore = input.Usage(errors.New("--store is missing"))
@@ -50,8 +55,7 @@ func newPublish(cli scenarios.CLI) *cobra.Command {
 		Use:   "publish ID FILE --title TEXT --grade GRADE --store DIR --signer KEY --cosigner GATEWAY_KEY",
 		Short: "Publish a CSV file as a dataset",
 		Long: `Count and hash the rows of a CSV file with a header, and publish it. The file stays where it is. The
-directory
---store records its path for the gateway, and for personal data also the salt and the subject.`,
+directory --store records its path for the gateway, and any salt, subject and watermark key.`,
 		Example: `  quorate-scenarios circulation publish air air.csv --title "Air quality" --grade open \
     --payee bolt-sensors=2000 \
     --store store --signer service.key --cosigner gateway.key`,
@@ -64,6 +68,10 @@ directory
 	flags.StringVar(&p.Scope, "consent-scope", "", "for personal data: the scope that a consent must name")
 	flags.StringVar(&p.Parent, "previous", "", "the id of the previous version")
 	flags.StringVar(&p.Source, "derived-from", "", "the id of the dataset from which this one was derived")
+	flags.StringVar(&p.SubjectColumn, "subject-column", "",
+		"for personal data about many people: the column with their ids")
+	marks := flags.StringArray("mark", nil,
+		"COLUMN=TOLERANCE: let a watermark change the column's values by this much (repeatable)")
 	subject := flags.String("subject", "", "for personal data: the key id of the person's pseudonym, in hexadecimal")
 	payees := flags.StringArray("payee", nil, "ORGANISATION=SHARE: a share of each sale in basis points (repeatable)")
 	store := flags.String("store", "", "the gateway's directory")
@@ -83,6 +91,10 @@ directory
 			}
 			p.Payees = append(p.Payees, Payee{organisation, bp})
 		}
+		for _, mark := range *marks {
+			column, tolerance, _ := strings.Cut(mark, "=")
+			p.Marks = append(p.Marks, watermark.Column{Title: column, Tolerance: tolerance})
+		}
 		d, err := Publish(s.Cmd.Context(), s.Ledger, *store, p)
 		if err != nil {
 			return err
@@ -95,10 +107,10 @@ func newServe(cli scenarios.CLI) *cobra.Command {
 	endpoint := scenarios.Endpoint{DeviceTLS: true}
 	cmd := &cobra.Command{
 		Use:   "serve --owner ORG --store DIR --signer KEY --cosigner GATEWAY_KEY --tls-cert FILE --tls-key FILE",
-		Short: "Serve the catalogue and the downloads",
+		Short: "Serve the catalogue, the downloads and the queries by subject",
 		Long: `Serve POST /catalog/request of the Dataspace Protocol, and a download URL for each dataset. A download
 needs the certificate of a recipient's device. The gateway hashes the file again, and sends it once the release is on
-the ledger.`,
+the ledger. POST /records answers the command "query".`,
 		Example: `  quorate-scenarios circulation serve --owner op-one --store store --signer service.key \
     --cosigner gateway.key \
     --tls-cert gateway.pem --tls-key gateway.key`,

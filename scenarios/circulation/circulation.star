@@ -33,6 +33,9 @@ NO_ARBITER = 15
 REVIEW = 7 * DAY  # from the first release, for the buyer to confirm or dispute
 ARBITRATION = 30 * DAY  # from a dispute, for the regulator to resolve it before the deputy may
 
+MIN_MARKED_ROWS = 200  # package watermark derives this number
+LONGEST_INQUIRY = 366 * DAY
+
 def check_id(id):
     require_text(BAD_ARGUMENT, "the id", id, 40)
     valid = id.replace("-", "").replace("_", "").isalnum()
@@ -84,12 +87,30 @@ def may_publish(owner, digest):
     old = state.get("dataset/" + state.get("digest/" + digest.hex(), ""))
     return not old or old["withdrawn_by"] == ("owner" if old["owner"] == owner else "regulator")
 
-def publish(id, title, grade, rows, digest, scope = "", payees = [], parent = "", source = ""):
+def check_marks(graded, rows, marks, mark_key):
+    require(not graded["personal"], BAD_ARGUMENT,
+            "the grade %r is personal, and such data is never marked" % graded["id"])
+    require_range(BAD_ARGUMENT, "the number of rows of a marked table", rows, MIN_MARKED_ROWS)
+    require_range(BAD_ARGUMENT, "the number of marked columns", len(marks), 1, 8)
+    require_hash(BAD_ARGUMENT, "mark_key", mark_key)
+    for mark in marks:
+        check_text("marked column", mark["column"])
+        tolerance = mark["tolerance"]
+        require_text(BAD_ARGUMENT, "the tolerance", tolerance, 40)
+        require(tolerance.replace(".", "", 1).isdigit() and tolerance.strip("0."), BAD_ARGUMENT,
+                "the tolerance %r is not a positive decimal number" % tolerance)
+
+def publish(id, title, grade, rows, digest, scope = "", payees = [], parent = "", source = "", subject_column = "",
+            marks = [], mark_key = b""):
     """Publishes a dataset, and returns its price. The owner's data administrator and its gateway device sign.
 
     digest is the file's SHA-256, or a commitment to it if the data is personal. Personal data needs the scope that a
     consent must name. Each payee gets a share of a sale, in basis points, and the owner gets the rest. parent is the
     owner's previous version of the dataset. source is any dataset from which it was derived.
+
+    Personal data about many people names the subject_column with their ids. Its digest is then the root of a Merkle
+    tree of salted rows. marks lists the columns in which a watermark may change a value, and by how much. All other
+    columns stay exact. mark_key is the SHA-256 of the watermark's key.
     """
     owner = acting_for("administrator")
     require_gateway(owner)
@@ -114,18 +135,26 @@ def publish(id, title, grade, rows, digest, scope = "", payees = [], parent = ""
         require(other == owner, BAD_ARGUMENT, "the parent %r belongs to %s, not to %s" % (parent, other, owner))
     if source:
         find("dataset", source)
+    if subject_column:
+        require(graded["personal"], BAD_ARGUMENT,
+                "the grade %r is not personal, so the dataset has no subject column" % grade)
+        check_text("subject column", subject_column)
+    if marks or mark_key:
+        check_marks(graded, rows, marks, mark_key)
     require(may_publish(owner, digest), DUPLICATE_DIGEST,
             "the digest is already published as the dataset %r" % state.get("digest/" + digest.hex()))
     price = line_amount(graded["price"], rows, 1000)
     state.put("digest/" + digest.hex(), id)
     state.put(key, {"id": id, "owner": owner, "title": title, "grade": grade, "personal": graded["personal"], "scope": scope, "rows": rows,
                     "digest": digest, "price": price, "payees": payees, "parent": parent, "source": source,
+                    "subject_column": subject_column, "marks": marks, "mark_key": mark_key,
                     "regulator": graded["regulator"], "withdrawn_by": None})
     emit("published", dataset = id)
     return price
 
 command(publish, id = str, title = str, grade = str, rows = int, digest = bytes, scope = str,
-        payees = [{"organisation": str, "share": int}], parent = str, source = str)
+        payees = [{"organisation": str, "share": int}], parent = str, source = str, subject_column = str,
+        marks = [{"column": str, "tolerance": str}], mark_key = bytes)
 
 def withdraw(dataset):
     """Stops all sales and releases of a dataset. The owner's data administrator or the grade's regulator signs."""
@@ -350,6 +379,8 @@ def check_basis(dataset, recipient, purpose, basis, reference, subject):
     """Refuses a release that its basis does not cover. It returns the purchase, if that is the basis."""
     check_text("purpose", purpose)
     require_text(BAD_ARGUMENT, "the reference", reference, 40)
+    require(not dataset["subject_column"], NOT_COVERED,
+            "the dataset %r is about many people, so query it by subject instead" % dataset["id"])
     if dataset["personal"]:
         require(basis == "consent", NEEDS_CONSENT,
                 "the dataset is personal, so the basis must be consent, not %r" % basis)
@@ -382,11 +413,12 @@ def recipients_under(basis, reference):
         return require(grant, CONSENT_NOT_LIVE, "there is no consent %r" % reference)["recipients"]
     return [find(basis, reference)["buyer" if basis == "purchase" else "recipient"]]
 
-def provide(dataset, digest, recipient, purpose, basis, reference, subject = b"", certificate = b""):
+def provide(dataset, digest, recipient, purpose, basis, reference, subject = b"", certificate = b"", copy = b""):
     """Records a release of data, and returns its number. The owner's gateway device signs before it sends anything.
 
     digest is computed anew from the file. basis is "consent", "purchase" or "request", and reference is its id. For
     personal data, subject is the key id of the person's pseudonym. certificate is that of the recipient's device.
+    For a marked dataset, copy is the SHA-256 of the recipient's copy.
     """
     record = offered(dataset)
     require_gateway(record["owner"])
@@ -394,11 +426,15 @@ def provide(dataset, digest, recipient, purpose, basis, reference, subject = b""
     require(user == recipient, BAD_RECIPIENT, "the device acts for %s, not for %r" % (user, recipient))
     purchase = check_basis(record, recipient, purpose, basis, reference, subject)
     require(digest == record["digest"], ALTERED, "the file differs from the one that was published as %r" % dataset)
+    if record["marks"]:
+        require_hash(BAD_ARGUMENT, "the digest of the marked copy", copy)
+    require(record["marks"] or not copy, BAD_ARGUMENT,
+            "the dataset %r is not marked, so a release has no copy" % dataset)
     if purchase and purchase["state"] == "escrowed":
         state.put("purchase/" + reference, dict(purchase, state = "provided", deadline = now() + REVIEW))
     number = state.get("count/" + dataset, 0) + 1
     provision = {"dataset": dataset, "number": number, "time": now(), "recipient": recipient, "purpose": purpose, "basis": basis,
-                 "reference": reference}
+                 "reference": reference, "copy": copy}
     state.put("count/" + dataset, number)
     state.put("provision/%s/%010d" % (dataset, number), provision)
     if basis == "consent":
@@ -406,7 +442,7 @@ def provide(dataset, digest, recipient, purpose, basis, reference, subject = b""
     return number
 
 command(provide, dataset = str, digest = bytes, recipient = str, purpose = str, basis = str, reference = str, subject = bytes,
-        certificate = bytes)
+        certificate = bytes, copy = bytes)
 
 def may_fetch(dataset, certificate, purpose, basis, reference, subject = b""):
     """Returns the organisation that uses a device, or refuses as provide would. A gateway asks before it reads the file."""
@@ -415,6 +451,89 @@ def may_fetch(dataset, certificate, purpose, basis, reference, subject = b""):
     return recipient
 
 query(may_fetch, dataset = str, certificate = bytes, purpose = str, basis = str, reference = str, subject = bytes)
+
+def inquire(id, scope, purpose, end):
+    """Records why a regulator queries the personal data of a scope without consent, until end. A regulator signs.
+
+    The inquiry covers only datasets of the regulator's own grades. Nothing in it may identify a person.
+    """
+    regulator = acting_for("regulator", kind = "regulator")
+    key = new_key("inquiry", id)
+    check_text("scope", scope)
+    check_text("purpose", purpose)
+    require_range(BAD_ARGUMENT, "the end", end, now() + 1, now() + LONGEST_INQUIRY)
+    state.put(key, {"id": id, "regulator": regulator, "scope": scope, "purpose": purpose, "start": now(), "end": end})
+
+command(inquire, id = str, scope = str, purpose = str, end = int)
+
+def end_inquiry(inquiry):
+    """Ends an inquiry now. Its regulator signs."""
+    record = find("inquiry", inquiry)
+    require_role("regulator", by = record["regulator"], kind = "regulator")
+    state.put("inquiry/" + inquiry, dict(record, end = min(record["end"], now())))
+
+command(end_inquiry, inquiry = str)
+
+def check_key(key, name, organisation):
+    """Refuses a key that lacks a role. The key of the organisation's own or an imported device must also be valid."""
+    require_hash(BAD_ARGUMENT, "the key id", key)
+    require_organisation(UNKNOWN, "the organisation", organisation)
+    require(pki.roles(key, name, organisation), MISSING_ROLE,
+            "%s has not given the key %s the role %s" % (organisation, key.hex(), name))
+    device = pki.device(key)
+    if device and device.holder in (organisation, None):
+        require(device.good, BAD_RECIPIENT, "the status of the device %s is not good" % key.hex())
+        require(device.key == key, BAD_RECIPIENT, "the device has replaced its key " + key.hex())
+
+def may_query(provider, key, organisation, consent = "", inquiry = ""):
+    """Returns what a key may see of a provider's personal data, or None if the consent does not cover the query.
+
+    The organisation must have given the key the role "querier". Without a consent or an inquiry the subject asks, and
+    the role is "person". No argument names the subject, so the provider must match the pseudonym to the subject itself.
+    """
+    require(not (consent and inquiry), BAD_ARGUMENT,
+            "name the consent %r or the inquiry %r, but not both" % (consent, inquiry))
+    if not consent and not inquiry:
+        check_key(key, "person", organisation)
+        return {"pseudonym": key, "operator": organisation}
+    check_key(key, "querier", organisation)
+    if inquiry:
+        record = find("inquiry", inquiry)
+        check_covers(NOT_COVERED, "inquiry", "regulator", record["regulator"], organisation)
+        require(now() < record["end"], WRONG_TIME, "the inquiry %r ended at %s" % (inquiry, time_of(record["end"])))
+        return {field: record[field] for field in ("regulator", "scope", "purpose")}
+    grant = state.read("consent", "grant/" + consent) if len(consent) == 32 else None
+    if not live(grant) or grant["provider"] != provider or organisation not in grant["recipients"]:
+        return None
+    return {field: grant[field] for field in ("pseudonym", "operator", "scope", "purpose")}
+
+query(may_query, provider = str, key = bytes, organisation = str, consent = str, inquiry = str)
+
+def answer(provider, key, organisation, consent = "", inquiry = ""):
+    """Records that a provider answers a query by subject, and returns the result of may_query. Its gateway signs.
+
+    The gateway calls it before it looks for the subject, so the record does not show whether there was one.
+    """
+    require_gateway(provider)
+    require(consent or inquiry, BAD_ARGUMENT, "name a consent or an inquiry")
+    permit = may_query(provider, key, organisation, consent, inquiry)
+    if permit:
+        number = state.get("answers/" + provider, 0) + 1
+        state.put("answers/" + provider, number)
+        state.put("answer/%s/%010d" % (provider, number), {
+            "provider": provider, "number": number, "time": now(), "organisation": organisation, "key": key,
+            "consent": consent, "inquiry": inquiry, "purpose": permit["purpose"],
+        })
+    return permit
+
+command(answer, provider = str, key = bytes, organisation = str, consent = str, inquiry = str)
+
+def check_gateway(provider, certificate):
+    """Refuses unless a certificate is that of a provider's gateway. A client asks before it sends a subject's id."""
+    check_key(require_certificate(BAD_RECIPIENT, certificate).key, "gateway", provider)
+    return True
+
+query(check_gateway, provider = str, certificate = bytes)
 
 def consent_valid(consent):
     """Reports whether a consent is valid now."""
@@ -460,8 +579,8 @@ def points(organisation):
 query(points, organisation = str)
 
 def records(kind):
-    """Lists the records of one kind: "grade", "dataset", "purchase" or "request"."""
-    require_choice(BAD_ARGUMENT, "the kind", kind, ["grade", "dataset", "purchase", "request"])
+    """Lists the records of one kind: "grade", "dataset", "purchase", "request", "inquiry" or "answer"."""
+    require_choice(BAD_ARGUMENT, "the kind", kind, ["grade", "dataset", "purchase", "request", "inquiry", "answer"])
     return state.page(kind + "/")
 
 paged_query(records, kind = str)

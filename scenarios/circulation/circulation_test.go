@@ -20,7 +20,7 @@ import (
 func TestScenario(t *testing.T) { scenariotest.Run(t, Scenario()) }
 
 func TestWorkedExample(t *testing.T) {
-	scenariotest.Play(t, func(s *scenarios.Stage) { example(s, scenariotest.Example(t, "readings.csv")) })
+	scenariotest.Play(t, func(s *scenarios.Stage) { example(s, scenariotest.Example(t, "readings.csv"), "value") })
 }
 
 const schemaBase = "https://w3id.org/dspace/2025/1/"
@@ -43,7 +43,7 @@ func TestPublishedSample(t *testing.T) {
 		s.Check(err)
 		s.Check(schema.Validate(v))
 	}
-	scenariotest.Play(t, func(s *scenarios.Stage) { validate(s, "catalog", example(s, readings)) })
+	scenariotest.Play(t, func(s *scenarios.Stage) { validate(s, "catalog", example(s, readings, "PM2.5")) })
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		m := openMarket(s)
 		defer m.close()

@@ -322,3 +322,56 @@ def test_a_recipient_names_its_imported_devices(t):
         else:
             t.refused(BAD_RECIPIENT, "may_fetch", terms, certificate = certificate)
             t.refused(BAD_RECIPIENT, "provide", gateway, release("air", "purchase"), certificate = certificate)
+
+def test_a_marked_listing_and_its_releases(t):
+    administrator, gateway = holder(t)
+    mark = {"column": "pm25", "tolerance": "0.5"}
+    marked = dict(sample("new"), marks = [mark], mark_key = sha256("key"))
+    refuses(t, "publish", [administrator, gateway, marked], [
+        ({"grade": "private", "scope": "s"}, BAD_ARGUMENT,
+         'the grade "private" is personal, and such data is never marked'),
+        ({"rows": 199}, BAD_ARGUMENT, "the number of rows of a marked table is 199, but must be at least 200"),
+        ({"mark_key": b""}, BAD_ARGUMENT, "mark_key has 0 bytes, but must have 32"),
+        ({"marks": [dict(mark, tolerance = "0.0")]}, BAD_ARGUMENT,
+         'the tolerance "0.0" is not a positive decimal number'),
+        ({"marks": [dict(mark, tolerance = "-1")]}, BAD_ARGUMENT,
+         'the tolerance "-1" is not a positive decimal number'),
+    ])
+    t.call("publish", administrator, gateway, marked)
+    t.call("buy", t.service_key("two", "buyer"), id = "1", dataset = "new")
+    t.call("buy", t.service_key("two", "buyer"), id = "2", dataset = "air")
+    t.refused(BAD_ARGUMENT, "provide", gateway, release("new", "purchase"))
+    t.refused(BAD_ARGUMENT, "provide", gateway, release("air", "purchase"), reference = "2", copy = sha256("copy"))
+    t.call("provide", gateway, release("new", "purchase"), copy = sha256("copy"))
+    t.equal(t.query("provisions", dataset = "new")[0]["copy"], sha256("copy"))
+
+def test_an_inquiry_serves_only_its_regulator_until_it_ends(t):
+    _, gateway = holder(t)
+    regulator, inquiry = t.service_key("agency", "regulator"), {"id": "1", "scope": "location", "purpose": "fraud"}
+    t.refused(MISSING_ROLE, "inquire", t.service_key("two", "regulator"), inquiry, end = t.now() + DAY)
+    t.refused(BAD_ARGUMENT, "inquire", regulator, inquiry, end = t.now() + LONGEST_INQUIRY + 1)
+    t.refused(BAD_ARGUMENT, "inquire", regulator, inquiry, end = t.now() + DAY, purpose = "")
+    t.call("inquire", regulator, inquiry, end = t.now() + DAY)
+    t.refused(MISSING_ROLE, "end_inquiry", gateway, inquiry = "1")
+    terms = {"provider": "one", "key": t.bare_key("agency", "querier").key, "organisation": "agency", "inquiry": "1"}
+    t.refused(NOT_COVERED, "answer", gateway, terms, key = t.bare_key("two", "querier").key, organisation = "two")
+    t.refused(UNKNOWN, "answer", gateway, terms, inquiry = "2")
+    t.refused(MISSING_ROLE, "answer", t.device("two", "gateway"), terms)
+    t.equal(t.call("answer", gateway, terms), {"regulator": "agency", "scope": "location", "purpose": "fraud"})
+    t.advance(DAY)
+    t.refused(WRONG_TIME, "answer", gateway, terms)
+    t.equal([record["purpose"] for record in t.query("records", kind = "answer")], ["fraud"])
+
+def test_a_query_needs_a_consent_for_its_provider_and_recipient(t):
+    _, gateway = holder(t)
+    id = "0" * 32
+    terms = {"provider": "one", "key": t.bare_key("two", "querier").key, "organisation": "two", "consent": id}
+    permit = {"pseudonym": b"alice", "operator": "one", "scope": "location", "purpose": "study"}
+    grant = dict(permit, provider = "one", recipients = ["two"], start = t.now(), end = t.now() + 1, withdrawn = False)
+    for change in [("withdrawn", True), ("start", t.now() + 1), ("end", t.now()), ("provider", "two"),
+                   ("recipients", ["one"])]:
+        t.put("grant/" + id, dict(grant.items() + [change]), contract = "consent")
+        t.equal(t.call("answer", gateway, terms), None)
+    t.put("grant/" + id, grant, contract = "consent")
+    t.equal(t.call("answer", gateway, terms), permit)
+    t.equal(len(t.query("records", kind = "answer")), 1)

@@ -1,6 +1,7 @@
 package circulation
 
 import (
+	"bytes"
 	"context"
 	"crypto"
 	"crypto/sha256"
@@ -36,14 +37,22 @@ type Config struct {
 	Owner     string          // the organisation whose datasets are served
 	Store     string          // the directory that Publish writes
 	Log       *slog.Logger
+	Now       func() time.Time // for the audit of queries; the default is time.Now
 }
 
-type gateway struct{ Config }
+type gateway struct {
+	Config
+	searching chan struct{} // holds a token while a query by subject reads files
+}
 
-// NewGateway returns the handler of POST /catalog/request and GET /datasets/{id}. Its server must use TLS and ask for
-// client certificates, and need not verify their chains.
+// NewGateway returns the handler of POST /catalog/request, GET /datasets/{id} and POST /records. Its server must use
+// TLS and ask for client certificates, and need not verify their chains.
 func NewGateway(cfg Config) http.Handler {
-	g, mux := gateway{cfg}, http.NewServeMux()
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	g, mux := gateway{cfg, make(chan struct{}, 1)}, http.NewServeMux()
+	mux.HandleFunc("POST /records", g.records)
 	mux.HandleFunc("POST /catalog/request", g.catalog)
 	mux.HandleFunc("GET /datasets/{id}", g.download)
 	// A HEAD request would record a release and send nothing.
@@ -107,7 +116,7 @@ func (g gateway) catalog(w http.ResponseWriter, r *http.Request) {
 	}
 	datasets = slices.DeleteFunc(datasets, func(d Dataset) bool {
 		_, err := os.Stat(entryFile(g.Store, d.Digest))
-		return err != nil
+		return err != nil || d.SubjectColumn != "" // Such a table has no download.
 	})
 	writeJSON(w, http.StatusOK, catalog(g.Owner, "https://"+r.Host, datasets))
 }
@@ -187,22 +196,47 @@ func (g gateway) authorise(ctx context.Context, terms scenarios.Args) (entry, er
 	var recipient string
 	err = g.Ledger.Query(ctx, Contract, "may_fetch", terms, &recipient)
 	terms["recipient"] = recipient
+	if err != nil || len(d.Marks) == 0 {
+		return e, err
+	}
+	// A node must not choose the tolerances, so they come from the verified listing.
+	if d, err = getDataset(ctx, g.Ledger, fmt.Sprint(terms["dataset"])); err != nil {
+		return e, err
+	}
+	e.watermark, err = openWatermark(d, watermarkFile(g.Store, d.ID))
 	return e, err
 }
 
-// provide copies a dataset's file, and returns its size once the release of exactly those bytes is final.
-func (g gateway) provide(ctx context.Context, terms scenarios.Args, e entry, snapshot io.Writer) (int64, error) {
+// copyFor writes what a recipient gets. It returns the SHA-256 of the dataset's file, and that of the copy if it is
+// marked.
+func (e entry) copyFor(w io.Writer, recipient string) (digest, marked []byte, _ error) {
 	file, err := os.Open(e.Path)
 	if err != nil {
-		return 0, err
+		return nil, nil, err
 	}
 	defer file.Close()
 	hash := sha256.New()
-	size, err := io.Copy(io.MultiWriter(snapshot, hash), file)
+	if e.watermark.Key == nil {
+		_, err := io.Copy(io.MultiWriter(w, hash), file)
+		return hash.Sum(nil), nil, err
+	}
+	marked, markErr := markCopy(w, e.watermark, io.TeeReader(file, hash), recipient)
+	// An altered file may not parse. The contract then refuses its digest, which names the real cause.
+	if _, err := io.Copy(hash, file); err != nil || !bytes.Equal(hash.Sum(nil), e.digest) {
+		return hash.Sum(nil), marked, err
+	}
+	return e.digest, marked, markErr
+}
+
+// provide writes the recipient's copy of a dataset, and returns its size once the release of those bytes is final.
+func (g gateway) provide(ctx context.Context, terms scenarios.Args, e entry, snapshot io.WriteSeeker) (int64, error) {
+	digest, marked, err := e.copyFor(snapshot, fmt.Sprint(terms["recipient"]))
 	if err != nil {
 		return 0, err
 	}
-	digest := hash.Sum(nil)
+	if marked != nil {
+		terms["copy"] = marked
+	}
 	if len(e.Salt) > 0 {
 		// The hash of personal data never reaches the ledger. For an altered file, the contract gets zeros and refuses.
 		if client.CheckCommitment(e.digest, e.Salt, digest) == nil {
@@ -220,5 +254,5 @@ func (g gateway) provide(ctx context.Context, terms scenarios.Args, e entry, sna
 	}); err != nil {
 		return 0, fmt.Errorf("releasing %s: %w", terms["dataset"], err)
 	}
-	return size, nil
+	return snapshot.Seek(0, io.SeekCurrent)
 }

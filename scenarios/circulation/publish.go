@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/scenarios"
+	"github.com/quorate-pki/quorate/scenarios/circulation/watermark"
 )
 
 // A Publication describes a file that is to become a dataset.
@@ -22,11 +23,14 @@ type Publication struct {
 	ID, Title, Grade string
 	File             string // CSV with a header
 	Payees           []Payee
-	Parent, Source   string // optional ids of other datasets
+	Parent, Source   string             // optional ids of other datasets
+	Marks            []watermark.Column // optional; each recipient then gets its own copy
 
-	// The following fields are required for personal data. The subject stays off the ledger until the data is released.
-	Scope   string
-	Subject []byte // the key id of the person's pseudonym in the consent contract
+	// Personal data needs a scope, and a subject or a subject column. The subject stays off the ledger until the data
+	// is released.
+	Scope         string
+	Subject       []byte // the key id of the person's pseudonym in the consent contract
+	SubjectColumn string // the column with the id of the person whom each row is about
 }
 
 // A Payee gets a share of each sale, in basis points.
@@ -43,6 +47,16 @@ type Dataset struct {
 	Rows     int64         `json:"rows"`
 	Price    int64         `json:"price"`
 	Digest   scenarios.Hex `json:"digest"` // a commitment to the SHA-256 if the data is personal
+
+	Scope         string             `json:"scope,omitempty"`
+	SubjectColumn string             `json:"subject_column,omitempty"` // makes Digest that of package subjects
+	Marks         []watermark.Column `json:"marks,omitempty"`
+	MarkKey       scenarios.Hex      `json:"mark_key,omitempty"` // the SHA-256 of the watermark's key
+
+	// Publish leaves the following fields empty.
+	Owner       string `json:"owner,omitempty"`
+	Regulator   string `json:"regulator,omitempty"`
+	WithdrawnBy string `json:"withdrawn_by,omitempty"`
 }
 
 // An entry is what the gateway's store holds about a dataset. Its file is named after the digest on the ledger, so a
@@ -52,7 +66,8 @@ type entry struct {
 	Salt    scenarios.Hex `json:"salt,omitempty"`
 	Subject scenarios.Hex `json:"subject,omitempty"`
 
-	digest []byte // set by readEntry
+	digest    []byte           // set by readEntry
+	watermark watermark.Scheme // set by the gateway for a marked dataset
 }
 
 func entryFile(store string, digest []byte) string {
@@ -92,42 +107,37 @@ func measure(r io.Reader) (rows int64, sum []byte, _ error) {
 func Publish(
 	ctx context.Context, l scenarios.Ledger, store string, p Publication, cosigners ...crypto.Signer,
 ) (*Dataset, error) {
-	path, err := filepath.Abs(p.File)
+	d, e, err := p.read(ctx, l)
 	if err != nil {
 		return nil, err
 	}
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, input.Usage(err)
-	}
-	defer file.Close()
-	d, e := &Dataset{ID: p.ID, Title: p.Title}, entry{Path: path, Subject: p.Subject}
-	if d.Rows, d.Digest, err = measure(file); err != nil {
-		return nil, input.Usage(fmt.Errorf("%s: %w", p.File, err))
-	}
-	if d.Personal, err = personal(ctx, l, p); err != nil {
-		return nil, err
-	}
-	if d.Personal {
-		d.Digest, e.Salt = client.Commit(d.Digest)
-	}
-	// The entry comes first, so that no commitment on the ledger lacks its salt.
+	// The store comes first, so that no commitment on the ledger lacks its salt, and no watermark its key.
 	if err := os.MkdirAll(store, 0o700); err != nil {
 		return nil, err
+	}
+	var created []string
+	if len(p.Marks) > 0 {
+		if _, err := os.Stat(watermarkFile(store, p.ID)); err != nil {
+			created = append(created, watermarkFile(store, p.ID))
+		}
+		if d.MarkKey, err = prepareWatermark(store, p); err != nil {
+			return nil, err
+		}
 	}
 	_, missing := readEntry(store, d.Digest)
 	if missing != nil {
 		if err := scenarios.WritePrivate(entryFile(store, d.Digest), e); err != nil {
 			return nil, err
 		}
+		created = append(created, entryFile(store, d.Digest))
 	}
 	results, err := l.Submit(ctx, p.call(d, cosigners))
 	if err != nil {
 		return nil, err
 	}
 	if err := results[0].Err(); err != nil {
-		if missing != nil {
-			os.Remove(entryFile(store, d.Digest))
+		for _, name := range created {
+			os.Remove(name)
 		}
 		return nil, err
 	}
@@ -139,7 +149,36 @@ func Publish(
 	return d, scenarios.Decode(results[0].Result, &d.Price)
 }
 
-// personal reports whether a publication's grade is personal, and checks that it has a subject exactly in that case.
+// read reads a publication's file, and returns its listing and its entry.
+func (p Publication) read(ctx context.Context, l scenarios.Ledger) (*Dataset, entry, error) {
+	path, err := filepath.Abs(p.File)
+	if err != nil {
+		return nil, entry{}, err
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, entry{}, input.Usage(err)
+	}
+	defer file.Close()
+	d := &Dataset{ID: p.ID, Title: p.Title, Scope: p.Scope, SubjectColumn: p.SubjectColumn, Marks: p.Marks}
+	e := entry{Path: path, Subject: p.Subject}
+	if d.Rows, d.Digest, err = measure(file); err != nil {
+		return nil, e, input.Usage(fmt.Errorf("%s: %w", p.File, err))
+	}
+	if d.Personal, err = personal(ctx, l, p); err != nil {
+		return nil, e, err
+	}
+	if p.SubjectColumn != "" {
+		if d.Digest, e.Salt, err = commitRecords(path, p.SubjectColumn); err != nil {
+			return nil, e, input.Usage(fmt.Errorf("%s: %w", p.File, err))
+		}
+	} else if d.Personal {
+		d.Digest, e.Salt = client.Commit(d.Digest)
+	}
+	return d, e, nil
+}
+
+// personal reports whether a publication's grade is personal, and checks its subject.
 func personal(ctx context.Context, l scenarios.Ledger, p Publication) (bool, error) {
 	type grade struct {
 		ID       string
@@ -152,19 +191,25 @@ func personal(ctx context.Context, l scenarios.Ledger, p Publication) (bool, err
 	switch i := slices.IndexFunc(grades, func(g grade) bool { return g.ID == p.Grade }); {
 	case i < 0:
 		return false, input.Usage(fmt.Errorf("there is no grade %q", p.Grade))
-	case grades[i].Personal && len(p.Subject) != sha256.Size:
+	case p.SubjectColumn != "" && len(p.Subject) > 0:
+		return false, input.Usage(fmt.Errorf("give a subject or the subject column %q, but not both", p.SubjectColumn))
+	case grades[i].Personal && p.SubjectColumn == "" && len(p.Subject) != sha256.Size:
 		return false, input.Usage(fmt.Errorf("the grade %q is personal, so the subject must have 32 bytes, not %d",
 			p.Grade, len(p.Subject)))
 	case !grades[i].Personal && len(p.Subject) > 0:
 		return false, input.Usage(fmt.Errorf("the dataset has a subject, but the grade %q is not personal", p.Grade))
 	}
-	return len(p.Subject) > 0, nil
+	return len(p.Subject) > 0 || p.SubjectColumn != "", nil
 }
 
 func (p Publication) call(d *Dataset, cosigners []crypto.Signer) scenarios.Call {
 	payees := []any{}
 	for _, payee := range p.Payees {
 		payees = append(payees, scenarios.Args{"organisation": payee.Organisation, "share": payee.Share})
+	}
+	marks := []any{}
+	for _, c := range p.Marks {
+		marks = append(marks, scenarios.Args{"column": c.Title, "tolerance": c.Tolerance})
 	}
 	return scenarios.Call{
 		Contract:  Contract,
@@ -181,6 +226,10 @@ func (p Publication) call(d *Dataset, cosigners []crypto.Signer) scenarios.Call 
 			"payees": payees,
 			"parent": p.Parent,
 			"source": p.Source,
+
+			"subject_column": p.SubjectColumn,
+			"marks":          marks,
+			"mark_key":       append([]byte{}, d.MarkKey...),
 		},
 	}
 }

@@ -115,11 +115,12 @@ func story(s *scenarios.Stage) {
 	for i := range 1344 {
 		fmt.Fprintf(readings, "%d,%d,%d\n", i/12, i%12, 20+i*7%300)
 	}
-	example(s, readings.Bytes())
+	example(s, readings.Bytes(), "pm25")
 }
 
-// example sells 1,344 rows of readings, and releases personal data under a consent. It returns the catalogue.
-func example(s *scenarios.Stage, readings []byte) []byte {
+// example sells 1,344 rows of readings, releases and queries personal data, and traces a leak. The column has the
+// readings' values. It returns the catalogue.
+func example(s *scenarios.Stage, readings []byte, column string) []byte {
 	m := openMarket(s)
 	defer m.close()
 	air := m.publish(Publication{
@@ -149,6 +150,9 @@ func example(s *scenarios.Stage, readings []byte) []byte {
 	s.Check(json.Unmarshal(catalogue, &listed))
 	s.Equal("catalogue", []int{status, len(listed.Dataset)}, []int{http.StatusOK, 2})
 	s.Narrate("The Dataspace Protocol catalogue lists both datasets with their offers.")
+
+	bySubject(m)
+	withWatermark(m, readings, column)
 
 	s.Revoke(m.gateway)
 	m.get(purchase, http.StatusServiceUnavailable)
