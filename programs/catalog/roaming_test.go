@@ -53,6 +53,8 @@ func TestRoamingCommands(t *testing.T) {
 		s.Check(err)
 		s.Equal("the sealed tariff has usage",
 			strings.Contains(string(s.Open("op-two", "op-one", tariff.Commitment[:])), "inbound"), false)
+		run("Version 1 needs more", as("op-one", "sign", "--arbiter", "regulator", "--keys", one,
+			"1", tariff.String())...)
 		for org := range partner {
 			s.Call(org, "roaming", "sign", scenarios.Args{
 				"party": org, "partner": partner[org], "version": 1, "sealed": tariff.Commitment[:],

@@ -2,17 +2,14 @@ package roaming
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"math/big"
-	"reflect"
 	"regexp"
 	"strings"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/scenarios"
 )
 
 // A File is a calculation file of the GSMA's BWRP. Its discounts are a tariff, and its usage is a report. The currency
@@ -91,49 +88,13 @@ type record struct {
 	Taxes     *number `json:"taxes,omitempty"`
 }
 
-// A number is exact and never changes. A nil *number is an absent field, and counts as 0.
-type number big.Rat
+// A number is exact. A nil *number is an absent field, and counts as 0.
+type number = scenarios.Decimal
 
 var (
-	numberForm = regexp.MustCompile(`^\d{1,40}(\.\d{1,40})?([eE][+-]?\d\d?)?$`)
-	bitForm    = regexp.MustCompile(`^[KMGT]i?b$`) // Mb could mean megabits, so it is never converted.
-	monthForm  = regexp.MustCompile(`^(\d{4}(0[1-9]|1[0-2]))?$`)
+	bitForm   = regexp.MustCompile(`^[KMGT]i?b$`) // Mb could mean megabits, so it is never converted.
+	monthForm = regexp.MustCompile(`^(\d{4}(0[1-9]|1[0-2]))?$`)
 )
-
-// UnmarshalJSON accepts a decimal number from 0 up, with or without quotes.
-func (n *number) UnmarshalJSON(text []byte) error {
-	if text = bytes.Trim(text, `"`); !numberForm.Match(text) {
-		return &json.UnmarshalTypeError{Value: fmt.Sprintf("%.50q", text), Type: reflect.TypeFor[number]()}
-	}
-	n.rat().SetString(string(text))
-	return nil
-}
-
-// MarshalText returns the exact decimal form, or six decimals if there is none.
-func (n *number) MarshalText() ([]byte, error) {
-	digits, exact := n.rat().FloatPrec()
-	if !exact {
-		digits = 6
-	}
-	return []byte(n.rat().FloatString(digits)), nil
-}
-
-func (n *number) String() string { text, _ := n.MarshalText(); return string(text) }
-
-func (n *number) rat() *big.Rat         { return (*big.Rat)(cmp.Or(n, new(number))) }
-func (n *number) cmp(m *number) int     { return n.rat().Cmp(m.rat()) }
-func (n *number) add(m *number) *number { return (*number)(new(big.Rat).Add(n.rat(), m.rat())) }
-func (n *number) sub(m *number) *number { return (*number)(new(big.Rat).Sub(n.rat(), m.rat())) }
-func (n *number) mul(m *number) *number { return (*number)(new(big.Rat).Mul(n.rat(), m.rat())) }
-
-func (n *number) min(m *number) *number {
-	if n.cmp(m) < 0 {
-		return n
-	}
-	return m
-}
-
-func ratio(a, b int64) *number { return (*number)(big.NewRat(a, b)) }
 
 func invalid(format string, args ...any) error {
 	return reason.New(reason.BadArguments, format, args...)
@@ -156,15 +117,13 @@ func Parse(data []byte) (*File, error) {
 		charged         bool
 	}
 	for direction, records := range f.Usage {
+		if opposite[direction] == "" {
+			return nil, invalid("usage has the direction %.50q, which is neither inbound nor outbound", direction)
+		}
 		sums, index := []record{}, map[group]int{}
 		for i, r := range records {
-			if opposite[direction] == "" || !strings.EqualFold(cmp.Or(r.Direction, direction), direction) {
-				return nil, invalid("usage.%s[%d] has the wrong direction", direction, i)
-			}
-			if r.Usage == nil || r.Service == "" || r.Home == "" || r.Visitor == "" ||
-				!monthForm.MatchString(string(r.Month)) {
-				return nil, invalid("usage.%s[%d] needs usage, service, homeTadig and visitorTadig, "+
-					"and any yearMonth must be like 203001", direction, i)
+			if err := r.check(direction); err != nil {
+				return nil, invalid("usage.%s[%d]: %v", direction, i, err)
 			}
 			key := group{r.Traffic, r.Units, r.Currency, r.Charges != nil}
 			j, ok := index[key]
@@ -172,9 +131,9 @@ func Parse(data []byte) (*File, error) {
 				index[key], sums = len(sums), append(sums, r)
 				continue
 			}
-			sums[j].Usage, sums[j].Taxes = sums[j].Usage.add(r.Usage), sums[j].Taxes.add(r.Taxes)
+			sums[j].Usage, sums[j].Taxes = sums[j].Usage.Add(r.Usage), sums[j].Taxes.Add(r.Taxes)
 			if r.Charges != nil {
-				sums[j].Charges = sums[j].Charges.add(r.Charges)
+				sums[j].Charges = sums[j].Charges.Add(r.Charges)
 			}
 		}
 		f.Usage[direction] = sums
@@ -197,7 +156,7 @@ func (r *record) in(unit string) (*number, error) {
 	from, to := strings.ToLower(r.Units), strings.ToLower(unit)
 	for _, sizes := range []map[string]int64{dataUnits, timeUnits, {from: 1}} {
 		if sizes[from] != 0 && sizes[to] != 0 && !bitForm.MatchString(r.Units) && !bitForm.MatchString(unit) {
-			return r.Usage.mul(ratio(sizes[from], sizes[to])), nil
+			return r.Usage.Mul(scenarios.Ratio(sizes[from], sizes[to])), nil
 		}
 	}
 	return nil, invalid("the usage of %q cannot be converted from %q to %q", r.Service, r.Units, unit)

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math/big"
 	"slices"
-	"strconv"
+
+	"github.com/quorate-pki/quorate/scenarios"
 )
 
 // A Result is what two operators owe each other, in hundredths of the currency. A positive Net is owed to the side
@@ -30,6 +30,7 @@ type Line struct {
 
 // The values of BWRP's fields that change how a price is computed.
 const (
+	unconditional   = "Unconditional"
 	backToFirst     = "Threshold - back to first"
 	contractRevenue = "Contract Revenue Commitment"
 	dealRevenue     = "Deal Revenue Commitment"
@@ -37,64 +38,57 @@ const (
 
 // price returns the price of a volume. Each tier that the volume enters costs its fixed price, and its linear price for
 // the volume within it. With backToFirst, only the last of those tiers counts, and it applies to the whole volume.
-func (r *rate) price(volume *number, kind string) (total *number, _ error) {
-	tiers := []tier{r.tier}
-	if len(r.Thresholds) > 0 {
-		tiers = slices.SortedFunc(slices.Values(r.Thresholds), func(a, b tier) int { return a.Start.cmp(b.Start) })
+func (r *rate) price(volume *number, kind string) (total *number) {
+	tiers := r.Thresholds
+	if len(tiers) == 0 {
+		tiers = []tier{r.tier}
 	}
 	for i, t := range tiers {
-		if cmp.Or(t.FixedPrice, t.LinearPrice) == nil || i > 0 && t.Start.cmp(tiers[i-1].Start) == 0 ||
-			len(r.Thresholds) > 0 && r.tier != (tier{}) {
-			return nil, invalid("a rate has either prices or thresholds, and each threshold has its own " +
-				"start and a price")
-		}
 		end := volume
 		if i+1 < len(tiers) {
-			end = end.min(tiers[i+1].Start)
+			end = end.Min(tiers[i+1].Start)
 		}
-		if volume.cmp(t.Start) > 0 && kind == backToFirst {
-			total = t.FixedPrice.add(t.LinearPrice.mul(volume))
-		} else if volume.cmp(t.Start) > 0 {
-			total = total.add(t.FixedPrice).add(t.LinearPrice.mul(end.sub(t.Start)))
+		if volume.Cmp(t.Start) > 0 && kind == backToFirst {
+			total = t.FixedPrice.Add(t.LinearPrice.Mul(volume))
+		} else if volume.Cmp(t.Start) > 0 {
+			total = total.Add(t.FixedPrice).Add(t.LinearPrice.Mul(end.Sub(t.Start)))
 		}
 	}
-	return total, nil
+	return total
 }
 
 // price returns the price of a volume. reverse is the volume in the other direction.
-func (p *pricing) price(volume, reverse *number) (*number, error) {
+func (p *pricing) price(volume, reverse *number) *number {
 	plan := p.RatingPlan
-	known := []string{
-		"", "Flat rate", "Linear rate", "Tiered with Thresholds", "Balanced/Unbalanced (Linear rate)", backToFirst,
-	}
-	switch {
-	case !slices.Contains(known, plan.Kind):
-		return nil, invalid("the kind of rating plan %q is unknown", plan.Kind)
-	case plan.Rate != nil && plan.BalancedRate == nil && plan.UnbalancedRate == nil:
+	if plan.Rate != nil {
 		return plan.Rate.price(volume, plan.Kind)
-	case plan.Rate != nil || plan.BalancedRate == nil || plan.UnbalancedRate == nil:
-		return nil, invalid("a rating plan has either a rate, or a balancedRate and an unbalancedRate")
 	}
-	balanced, err := plan.BalancedRate.price(volume.min(reverse), plan.Kind)
-	excess, err2 := plan.UnbalancedRate.price(volume.sub(volume.min(reverse)), plan.Kind)
-	return balanced.add(excess), cmp.Or(err, err2)
+	balanced := volume.Min(reverse)
+	return plan.BalancedRate.price(balanced, plan.Kind).Add(plan.UnbalancedRate.price(volume.Sub(balanced), plan.Kind))
 }
 
-// A rating is one run of Rate. It keeps its first error.
+// A rating prices usage by a tariff that has been checked. It keeps its first error.
 type rating struct {
-	Result
-	tariff *File
-	usage  map[string][]record
-	prices map[*record]int // how many services of the tariff match a record
-	err    error
+	tariff   *File
+	usage    traffic
+	currency string
+	items    []item
+	prices   map[*record]int // how many services of the tariff match a record
+	err      error
+}
+
+// An item is a line with its exact numbers.
+type item struct {
+	Line
+	place          string // in the tariff; it identifies the line in two ratings
+	volume, amount *number
 }
 
 // A bill is the part of a rating that one discount prices.
 type bill struct {
 	name, currency string
 	direction      string // empty until it is known
-	amounts        []*number
-	lines          []Line
+	items          []item
 	records        []*record
 	included       *number // the price of the services that are included in the commitment
 }
@@ -114,67 +108,48 @@ func (g *rating) same(where, what string, field *string, value string) {
 
 // Rate prices the visited sides' usage by a tariff. That is the inbound usage of both reports. If theirs is nil, the
 // outbound usage in ours stands in for it. party and partner are the names of the two sides, and may be empty.
+// Thresholds and commitments apply to this usage as a whole.
 func Rate(tariff, ours, theirs *File, party, partner string) (Result, error) {
-	g := &rating{Result: Result{Currency: tariff.Currency}, tariff: tariff, prices: map[*record]int{},
-		usage: map[string][]record{inbound: ours.Usage[inbound], outbound: ours.Usage[outbound]}}
-	if theirs != nil {
-		g.usage[outbound] = theirs.Usage[inbound]
-	}
-	if len(tariff.Discounts) == 0 || len(tariff.ExchangeRates) > 0 && tariff.Currency == "" {
-		return Result{}, invalid("a tariff needs discounts, and a currency if it has exchangeRates")
-	}
+	return period{closes: true}.rate(tariff, visited(ours, theirs), party, partner)
+}
+
+// rateAll prices usage. It adds the shortfalls against commitments if those are due.
+func rateAll(tariff *File, usage traffic, due bool, party, partner string) *rating {
+	g := &rating{tariff: tariff, usage: usage, currency: tariff.Currency, prices: map[*record]int{}}
 	for _, name := range slices.Sorted(maps.Keys(tariff.Discounts)) {
 		b, d := &bill{name: "discounts." + name}, tariff.Discounts[name]
-		if d.Condition.Commitment.Value != nil && party != "" {
-			if b.direction = map[string]string{party: inbound, partner: outbound}[name]; b.direction == "" {
-				g.check(b.name, invalid("a discount with a commitment must have the name of the operator that is paid"))
-			}
-		}
 		g.services(b, &d)
-		g.commitment(b, &d)
+		if d.Condition.Kind != unconditional {
+			b.direction = map[string]string{party: inbound, partner: outbound}[name]
+			g.commitment(b, &d, due)
+		}
 		g.add(b, &d)
 	}
-	for _, direction := range []string{inbound, outbound} {
-		for i, r := range g.usage[direction] {
-			if n := g.prices[&g.usage[direction][i]]; n != 1 {
-				g.check("usage."+direction, invalid("%q from %q in %q has %d prices", r.Service, r.Home, r.Visitor, n))
-			}
-		}
-	}
-	g.Net = g.Inbound - g.Outbound
-	return g.Result, g.err
+	return g
 }
 
 // services prices each service of a discount in each direction.
 func (g *rating) services(b *bill, d *discount) {
-	for _, group := range d.ServiceGroups {
+	for i, group := range d.ServiceGroups {
 		for _, s := range group.Services {
 			where, p := fmt.Sprintf("%s, service %q", b.name, s.Service), cmp.Or(s.UsagePricing, s.AccessPricing)
-			if (s.UsagePricing == nil) == (s.AccessPricing == nil) {
-				g.check(where, invalid("it needs either usagePricing or accessPricing"))
-				continue
-			}
 			for _, direction := range []string{inbound, outbound} {
 				unit, reverse := p.Unit, new(number)
 				volume, records := g.volume(where, p, &unit, direction, s.Service, group.HomeTadigs,
 					group.VisitorTadigs)
-				if p.RatingPlan.BalancedRate != nil && len(records) > 0 {
+				if len(records) == 0 {
+					continue
+				}
+				if p.RatingPlan.BalancedRate != nil {
 					reverse, _ = g.volume(where, p, &unit, opposite[direction], s.Service, group.VisitorTadigs,
 						group.HomeTadigs)
 				}
-				amount, err := p.price(volume, reverse)
-				if g.check(where, err); len(records) == 0 {
-					continue
-				}
-				b.records, b.amounts = append(b.records, records...), append(b.amounts, amount)
-				b.lines = append(b.lines, Line{
-					Direction: direction,
-					Service:   s.Service,
-					Volume:    volume.String(),
-					Unit:      unit,
-				})
+				amount := p.price(volume, reverse)
+				b.records = append(b.records, records...)
+				b.items = append(b.items, item{Line{Direction: direction, Service: s.Service, Unit: unit},
+					fmt.Sprint(where, i, direction), volume, amount})
 				if s.IncludedInCommitment {
-					b.included = b.included.add(amount)
+					b.included = b.included.Add(amount)
 				}
 			}
 		}
@@ -193,47 +168,41 @@ func (g *rating) volume(
 			}
 			n, err := r.in(*unit)
 			g.check(where, err)
-			sum, records = sum.add(n), append(records, r)
+			sum, records = sum.Add(n), append(records, r)
 		}
 	}
 	return sum, records
 }
 
 // commitment adds a line for the shortfall against a revenue commitment.
-func (g *rating) commitment(b *bill, d *discount) {
+func (g *rating) commitment(b *bill, d *discount, due bool) {
 	kind, c, revenue := d.Condition.Kind, d.Condition.Commitment, b.included
-	if kind == "Unconditional" && c.Value.cmp(nil) == 0 {
-		return
-	} else if kind != contractRevenue && kind != dealRevenue || c.Value == nil {
-		g.check(b.name, invalid("the condition must be Unconditional, or a %s or %s with a value",
-			contractRevenue, dealRevenue))
-	}
 	if kind == contractRevenue && slices.ContainsFunc(b.records, func(r *record) bool { return r.Charges != nil }) {
 		revenue = nil
 		for _, r := range b.records {
-			if revenue = revenue.add(r.Charges); r.Charges == nil {
-				g.check(b.name, invalid("only some of the records have charges"))
+			if revenue = revenue.Add(r.Charges); r.Charges == nil {
+				g.check(b.name, invalid("only some of the records have charges, and that of %q has none", r.Service))
 			}
 		}
 	}
 	for _, r := range b.records {
 		if c.IncludingTaxes {
-			revenue = revenue.add(r.Taxes)
+			revenue = revenue.Add(r.Taxes)
 		}
 	}
-	for _, l := range b.lines {
+	for _, l := range b.items {
 		g.same(b.name+", which has a commitment", "directions", &b.direction, l.Direction)
 	}
-	if revenue.cmp(c.Value) < 0 {
+	if due && revenue.Cmp(c.Value) < 0 {
 		if b.direction == "" {
 			g.check(b.name, invalid("no record shows who owes its commitment; add one with a usage of 0"))
 		}
-		b.amounts = append(b.amounts, c.Value.sub(revenue))
-		b.lines = append(b.lines, Line{Direction: b.direction, Service: "shortfall against " + c.Value.String()})
+		line := Line{Direction: b.direction, Service: "shortfall against " + c.Value.String()}
+		b.items = append(b.items, item{Line: line, place: b.name, amount: c.Value.Sub(revenue)})
 	}
 }
 
-// add converts a bill into the tariff's currency, rounds each line half up, and adds the lines to the result.
+// add converts a bill into the tariff's currency, rounds each line half up, and adds the lines to the rating.
 func (g *rating) add(b *bill, d *discount) {
 	b.currency = cmp.Or(d.Currency, d.Condition.Commitment.Currency, g.tariff.Currency)
 	g.same(b.name, "currencies", &b.currency, d.Condition.Commitment.Currency)
@@ -242,19 +211,16 @@ func (g *rating) add(b *bill, d *discount) {
 		g.same(b.name, "currencies", &b.currency, r.Currency)
 	}
 	factor := g.tariff.ExchangeRates[b.currency]
-	if factor.cmp(nil) == 0 || b.currency == g.Currency {
-		factor = ratio(1, 1)
-		g.same(b.name+", which has no exchange rate", "currencies", &g.Currency, b.currency)
+	if factor == nil || b.currency == g.currency {
+		factor = scenarios.Ratio(1, 1)
+		g.same(b.name+", which has no exchange rate", "currencies", &g.currency, b.currency)
 	}
-	for i, l := range b.lines {
-		cents := b.amounts[i].mul(factor).mul(ratio(100, 1))
-		if l.Cents, _ = strconv.ParseInt(cents.rat().FloatString(0), 10, 64); l.Cents > 1<<53-g.Inbound-g.Outbound {
-			g.check(b.name, invalid("the amount is too large"))
-		} else if g.Lines = append(g.Lines, l); l.Direction == inbound {
-			g.Inbound += l.Cents
-		} else {
-			g.Outbound += l.Cents
+	for _, it := range b.items {
+		var err error
+		if it.Cents, err = it.amount.Mul(factor).Mul(scenarios.Ratio(100, 1)).Round(); err != nil {
+			g.check(b.name, invalid("the price of %q in hundredths: %v", it.Service, err))
 		}
+		g.items = append(g.items, it)
 	}
 }
 
@@ -284,18 +250,17 @@ func Compare(ours, theirs *File) ([]Difference, error) {
 				if err != nil {
 					return nil, err
 				}
-				v[side] = v[side].add(n)
+				v[side] = v[side].Add(n)
 				volumes[r.Traffic] = v
 			}
 		}
 		for _, t := range order {
 			visited, home, bp := volumes[t][0], volumes[t][1], int64(10_000)
-			gap := (*number)(new(big.Rat).Abs(visited.sub(home).rat()))
-			if gap.cmp(visited) < 0 {
-				bp, _ = strconv.ParseInt(new(big.Rat).Quo(gap.mul(ratio(bp, 1)).rat(), visited.rat()).FloatString(0),
-					10, 64)
+			gap := visited.Add(home).Sub(visited.Min(home).Mul(scenarios.Ratio(2, 1)))
+			if gap.Cmp(visited) < 0 {
+				bp, _ = gap.Quo(visited).Mul(scenarios.Ratio(10_000, 1)).Round() // It is below 10,000.
 			}
-			if gap.mul(ratio(100, 1)).cmp(visited) > 0 {
+			if gap.Mul(scenarios.Ratio(100, 1)).Cmp(visited) > 0 {
 				differences = append(differences,
 					Difference{direction, t, units[t], visited.String(), home.String(), bp})
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/client/sealedvalue"
 	"github.com/quorate-pki/quorate/scenarios"
 )
 
@@ -34,6 +35,7 @@ func Scenario() scenarios.Scenario {
 type options struct {
 	Side
 	kind, arbiter   string
+	until, year     string
 	replaces        int
 	alone, tolerant bool
 }
@@ -67,7 +69,13 @@ func commands(cli scenarios.CLI) []*cobra.Command {
 	propose := o.command("propose"+who+"FILE", "Seal and propose a tariff, AA.14 or IR.21 document",
 		example+"--arbiter regulator deal.json", 1)
 	propose.Flags().StringVar(&o.kind, "kind", "tariff", "tariff, aa14 or ir21")
-	propose.Flags().StringVar(&o.arbiter, "arbiter", "", "for a tariff, the organisation that decides disputes")
+	sign := o.command("sign"+who+"--keys DIR VERSION PROPOSER/COMMITMENT", "Check a proposed tariff and sign it",
+		example+"--arbiter regulator --keys encryption-keys 1 op-one/$COMMITMENT", 2)
+	for _, cmd := range []*cobra.Command{propose, sign} {
+		cmd.Flags().StringVar(&o.arbiter, "arbiter", "", "for a tariff, the organisation that decides disputes")
+		cmd.Flags().StringVar(&o.until, "last-month", "", "the document's last month (default: none)")
+		cmd.Flags().StringVar(&o.year, "year-start", "", "a month from which tiers and commitments run over years")
+	}
 	propose.Flags().IntVar(&o.replaces, "replaces-version", 0, "the agreed version that the document replaces")
 	settle := o.command("settle"+who+"--keys DIR", "Rate a month and offer the result",
 		example+"--keys encryption-keys", 0)
@@ -83,6 +91,7 @@ func commands(cli scenarios.CLI) []*cobra.Command {
 			"List the months, networks and services on which two BWRP files disagree",
 			"ours.json theirs.json", 2), runCompare),
 		cli.Submitting(propose, o.runSend),
+		cli.Submitting(sign, o.runSign),
 		cli.Submitting(o.command("report"+who+"FILE", "Add up, seal and report the usage in a BWRP file",
 			example+"usage.json", 1), o.runSend),
 		cli.Submitting(settle, o.runSettle),
@@ -166,7 +175,9 @@ func (o *options) runSend(s *scenarios.Session, args []string) error {
 	}
 	command, kind, arguments := s.Cmd.Name(), s.Cmd.Name(), scenarios.Args{}
 	if o.Ledger = s.Ledger; command == "propose" {
-		kind, arguments = o.kind, scenarios.Args{"kind": o.kind, "replaces": o.replaces, "arbiter": o.arbiter}
+		kind, arguments = o.kind, scenarios.Args{
+			"kind": o.kind, "replaces": o.replaces, "arbiter": o.arbiter, "until": o.until, "year": o.year,
+		}
 	}
 	ref, version, err := o.Send(s.Cmd.Context(), command, kind, file, arguments)
 	if err != nil {
@@ -177,6 +188,28 @@ func (o *options) runSend(s *scenarios.Session, args []string) error {
 			version, ref)
 	}
 	return s.Print(map[string]any{"value": ref}, "Sent the sealed value %s", ref)
+}
+
+func (o *options) runSign(s *scenarios.Session, args []string) error {
+	version, err := strconv.Atoi(args[0])
+	if err != nil {
+		return input.Usage(fmt.Errorf("the version %q is not a number", args[0]))
+	}
+	ref, err := sealedvalue.ParseRef(args[1])
+	if err != nil {
+		return input.Usage(err)
+	}
+	o.Ledger = s.Ledger
+	agreed, err := o.Sign(s.Cmd.Context(), ref,
+		scenarios.Args{"version": version, "arbiter": o.arbiter, "until": o.until, "year": o.year})
+	if err != nil {
+		return err
+	}
+	state := "needs more signatures"
+	if agreed {
+		state = "is agreed"
+	}
+	return s.Print(map[string]bool{"agreed": agreed}, "Signed. Version %d %s.", version, state)
 }
 
 func (o *options) runSettle(s *scenarios.Session, _ []string) error {

@@ -74,7 +74,7 @@ func TestRate(t *testing.T) {
 	commit := func(kind, fields string) []string {
 		return []string{`"Unconditional"`, `"` + kind + `", "commitment": {` + fields + `}`}
 	}
-	tiers := `"rate": {"thresholds": [{"start": 100, "linearPrice": 0.5, "fixedPrice": 7}, {"linearPrice": 2}]}`
+	tiers := `"rate": {"thresholds": [{"linearPrice": 2}, {"start": 100, "linearPrice": 0.5, "fixedPrice": 7}]}`
 	flat := `"rate": {"linearPrice": "0.01"}`
 	dollars := []string{
 		`{"discounts": {"A": {`,
@@ -90,7 +90,7 @@ func TestRate(t *testing.T) {
 		{records(`90, "units": "sec"`), []string{"MB", "min", "0.01", "1"}, "=1.50"},
 		{records(`1`), []string{"0.01", "1.005"}, "=1.01"},
 		{records(`1, "units": "min"`), nil, `from "min" to "MB"`},
-		{records(`1, "units": "Mb"`), nil, `from "Mb" to "MB"`},
+		{records(`1, "units": "Mb"`), nil, `the unit "Mb" could mean bits; write MB for bytes`},
 		{records(`1, "units": "MB"`, `1, "units": "GB"`), []string{`"unit": "MB", `, ""},
 			`units "MB" and "GB" are mixed`},
 
@@ -111,28 +111,70 @@ func TestRate(t *testing.T) {
 		{records(`100, "charges": 99`), commit(dealRevenue, `"value": 50`), "=50.00"},
 		{records(`100`), append(commit(dealRevenue, `"value": 50`), "true", "false"), "=51.00"},
 		{"", commit(dealRevenue, `"value": 50`), "who owes"},
-		{records(`1`), commit("Unconditional", `"value": 50`), "the condition must be"},
-		{records(`1`), commit("Volume Commitment", `"value": 50`), "the condition must be"},
+		{records(`1`), commit("Unconditional", `"value": 50`), "is Unconditional, but has a commitment of 50"},
+		{records(`1`), commit("Volume Commitment", `"value": 50`), `the condition "Volume Commitment" is not`},
 
 		{records(`100`), []string{flat, tiers}, "=200.00"},
 		{records(`110`), []string{flat, tiers}, "=212.00"},
 		{records(`110`), []string{flat, `"kind": "` + backToFirst + `", ` + tiers}, "=62.00"},
 		{records(`1`), []string{flat, `"kind": "Stepped", ` + tiers}, "Stepped"},
-		{records(`1`), []string{`"0.01"`, `1, "thresholds": [{"linearPrice": 2}]`}, "either prices or thresholds"},
+		{records(`1`), []string{`"0.01"`, `1, "thresholds": [{"linearPrice": 2}]`}, "belong inside them"},
 		{records(`1`), []string{`"rate"`, `"balancedRate"`}, "unbalancedRate"},
 		{records(`1`), []string{`"unit"`, `"minimumCharge": 5, "unit"`}, "minimumCharge"},
 		{records(`1, "imsi": "001010123456789"`), nil, "imsi"},
 		{records(`1, "usage": 2`), nil, "twice"},
 		{records(`1, "direction": "outbound"`), nil, "direction"},
-		{records(`-7`), nil, "-7"},
+		{records(`-7`), nil, "-7 is negative"},
 		{records(`1e99`), nil, "too large"},
 		{records(`1,`), nil, "line 3"},
-		{records(`1`), []string{`["B"]`, `["C"]`}, `"GPRS" from "B" in "A" has 0 prices`},
+		{records(`1`), []string{`["B"]`, `["C"]`}, `"GPRS" from "B" in "A" has no price`},
 	} {
 		file := strings.Replace(strings.NewReplacer(test.edits...).Replace(deal), "RECORDS", test.records, 1)
 		r, err := rateFile([]byte(file))
 		if err == nil && "="+r.net() != test.want || err != nil && !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s with %q: got %s, %v; want %s", test.records, test.edits, r.net(), err, test.want)
+		}
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	const price, start = `"linearPrice": "0.01"`, `{"discounts"`
+	for _, test := range []struct{ old, new, want string }{
+		{`"0.01"`, `"0,01"`, `"0,01" is not a decimal number such as 0.015`},
+		{price, ``, `discounts.A: service "GPRS": the rate has no price`},
+		{price, `"thresholds": [{"start": 5}]`, "the threshold at 5 has no price"},
+		{price, `"thresholds": [{"start": 9, ` + price + `}, {"start": 5, ` + price + `}]`,
+			"the threshold at 5 follows that at 9, but the starts must rise"},
+		{`"rate": {` + price + `}`, ``, "the rating plan has no rate"},
+		{`"rate"`, `"unbalancedRate"`, "the rating plan has no balancedRate"},
+		{`"rate"`, `"balancedRate": {}, "rate"`, "the rating plan mixes a rate with balanced pricing"},
+		{`"MB"`, `"megs"`, `the unit "megs" is unknown; use one such as MB, min or events`},
+		{`"usagePricing"`, `"accessPricing": {}, "usagePricing"`, "has both usagePricing and accessPricing"},
+		{`"services": [`, `"services": [{"service": "X"},`, `"X" has neither usagePricing nor accessPricing`},
+		{`"services": [`, `"services": [{},`, "a service of serviceGroups[0] has no name"},
+		{`"services": [`,
+			`"services": [{"service": "GPRS", "usagePricing": {"ratingPlan": {"rate": {` + price + `}}}},`,
+			`the traffic from "B" in "A" has two prices`},
+		{`["B"]`, `[]`, "serviceGroups[0] has no homeTadigs"},
+		{`["A"]`, `[]`, "serviceGroups[0] has no visitorTadigs"},
+		{`"Unconditional"`, `"` + dealRevenue + `"`, "the Deal Revenue Commitment has no value"},
+		{`"Unconditional"`, `"` + dealRevenue + `", "commitment": {"value": 1}`,
+			`the discount "A" has a commitment, so its name must be one or two, whichever is paid`},
+		{start, `{"currency": "Euro", "discounts"`, `"Euro" is not a code of three capital letters, such as EUR`},
+		{start, `{"exchangeRates": {"USD": 1}, "discounts"`, `an exchange rate for "USD", but no currency`},
+		{start, `{"currency": "USD", "exchangeRates": {"USD": 2}, "discounts"`, `for its own currency "USD"`},
+		{start, `{"currency": "EUR", "exchangeRates": {"USD": 0}, "discounts"`, `the exchange rate for "USD" is 0`},
+		{`"outbound"`, `"out"`, `the direction "out", which is neither inbound nor outbound`},
+		{"RECORDS", `{}`, "usage.inbound[0]: usage is missing"},
+		{"RECORDS", `{"usage": 1}`, "service is missing"},
+		{"RECORDS", `{"usage": 1, "service": "X"}`, "homeTadig is missing"},
+		{"RECORDS", `{"usage": 1, "service": "X", "homeTadig": "B"}`, "visitorTadig is missing"},
+		{"RECORDS", records(`1, "yearMonth": 203013`), "yearMonth 203013 is not a month such as 203001"},
+	} {
+		file := strings.Replace(strings.Replace(deal, test.old, test.new, 1), "RECORDS", "", 1)
+		_, err := Side{Party: "one", Partner: "two"}.extract("tariff", []byte(file))
+		if err == nil || !strings.HasSuffix(err.Error(), test.want) {
+			t.Errorf("%s: got %v, want %s", test.new, err, test.want)
 		}
 	}
 }

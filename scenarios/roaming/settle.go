@@ -50,6 +50,9 @@ func (s Side) context(kind string) string {
 func (s Side) Send(
 	ctx context.Context, command, kind string, document []byte, arguments scenarios.Args,
 ) (ref sealedvalue.Ref, result any, err error) {
+	if _, err := s.start(); err != nil {
+		return ref, nil, err
+	}
 	if kind == "tariff" || kind == "report" {
 		f, err := s.extract(kind, document)
 		if err != nil {
@@ -66,6 +69,30 @@ func (s Side) Send(
 	call.Arguments["month"], call.Arguments["sealed"] = s.Month, ref.Commitment[:]
 	result, err = scenarios.Do(ctx, s.Ledger, call)
 	return ref, result, err
+}
+
+// Sign opens a proposed tariff for the side's month, and signs it if it can be rated. terms has the other arguments of
+// the contract's command. It returns whether the tariff is now agreed.
+func (s Side) Sign(ctx context.Context, ref sealedvalue.Ref, terms scenarios.Args) (bool, error) {
+	if _, err := s.start(); err != nil {
+		return false, err
+	}
+	if _, err := s.open(ctx, "tariff", ref.Sender, &ref.Commitment); err != nil {
+		return false, err
+	}
+	call := s.call("sign", terms)
+	call.Arguments["sealed"] = ref.Commitment[:]
+	agreed, err := scenarios.Do(ctx, s.Ledger, call)
+	return agreed == true, err
+}
+
+// start returns the time at which the side's month begins.
+func (s Side) start() (time.Time, error) {
+	start, err := time.Parse("2006-01", s.Month)
+	if err != nil {
+		return start, invalid("%q is not a month such as 2030-01", s.Month)
+	}
+	return start, nil
 }
 
 // extract checks and returns the "tariff" or the "report" in a BWRP file.
@@ -98,6 +125,7 @@ type offer struct {
 	Tariff, Ours, Result sealedvalue.Digest
 	Theirs               *sealedvalue.Digest // nil if the partner's report is left out
 	Creditor             string
+	Year                 *year // nil unless the tariff has a year
 }
 
 // call returns the call that makes or accepts the offer. The contract checks every field, so a node that lies in its
@@ -106,6 +134,9 @@ func (o offer) call(s Side, command string) scenarios.Call {
 	fields := scenarios.Args{"tariff": o.Tariff[:], "ours": o.Ours[:], "result": o.Result[:], "creditor": o.Creditor}
 	if o.Theirs != nil {
 		fields["theirs"] = o.Theirs[:]
+	}
+	if o.Year != nil {
+		fields["year"] = o.Year.arguments()
 	}
 	return s.call(command, scenarios.Args{"month": s.Month, "offer": fields})
 }
@@ -121,40 +152,55 @@ type month struct {
 }
 
 func (s Side) month(ctx context.Context) (m month, _ error) {
-	start, err := time.Parse("2006-01", s.Month)
+	start, err := s.start()
 	if err != nil {
-		return m, invalid("%q is not a month such as 2030-01", s.Month)
+		return m, err
 	}
 	err = cmp.Or(s.Ledger.Query(ctx, name, "settlement", s.arguments(scenarios.Args{"month": s.Month}), &m),
 		s.Ledger.Query(ctx, name, "in_force", s.arguments(scenarios.Args{"time": start.Unix()}), &m.tariff))
 	return m, err
 }
 
-// compute opens the documents that an offer names, and rates them for this side. theirs is nil if it is left out.
-func (s Side) compute(ctx context.Context, proposer string, o *offer) (r Result, tariff, theirs *File, err error) {
-	open := func(kind, sender string, commitment *sealedvalue.Digest) (f *File) {
-		if err != nil || commitment == nil {
-			return nil
-		}
-		var value *sealedvalue.Value
-		if value, err = s.sealer().Open(ctx, sealedvalue.Ref{Sender: sender, Commitment: *commitment}); err == nil {
-			f, err = s.extract(kind, value.Content)
-		}
-		if err != nil {
-			err = fmt.Errorf("the %s of %s: %w", kind, sender, err)
-		}
-		return f
+// open opens and checks a "tariff" or a "report". It returns nil for a nil commitment.
+func (s Side) open(ctx context.Context, kind, sender string, commitment *sealedvalue.Digest) (f *File, _ error) {
+	if commitment == nil {
+		return nil, nil
 	}
-	tariff, ours, theirs := open("tariff", proposer, &o.Tariff), open("report", s.Party, &o.Ours),
-		open("report", s.Partner, o.Theirs)
+	value, err := s.sealer().Open(ctx, sealedvalue.Ref{Sender: sender, Commitment: *commitment})
+	if err == nil {
+		f, err = s.extract(kind, value.Content)
+	}
 	if err != nil {
-		return r, nil, nil, err
+		return nil, fmt.Errorf("the %s of %s for %s: %w", kind, sender, s.Month, err)
 	}
-	r, err = Rate(tariff, ours, theirs, s.Party, s.Partner)
+	return f, nil
+}
+
+// The inputs of a month's price, for the settling side.
+type inputs struct {
+	period
+	tariff, ours, theirs *File // theirs is nil if it is left out
+}
+
+// compute opens the documents that an offer names, rates them for this side, and sets the offer's creditor.
+func (s Side) compute(ctx context.Context, proposer string, o *offer) (r Result, in inputs, err error) {
+	if in.tariff, err = s.open(ctx, "tariff", proposer, &o.Tariff); err != nil {
+		return r, in, err
+	}
+	if in.ours, err = s.open(ctx, "report", s.Party, &o.Ours); err != nil {
+		return r, in, err
+	}
+	if in.theirs, err = s.open(ctx, "report", s.Partner, o.Theirs); err != nil {
+		return r, in, err
+	}
+	if in.period, err = s.period(ctx, o.Year); err != nil {
+		return r, in, err
+	}
+	r, err = in.rate(in.tariff, visited(in.ours, in.theirs), s.Party, s.Partner)
 	if o.Creditor = s.Party; r.Net < 0 {
 		o.Creditor = s.Partner
 	}
-	return r, tariff, theirs, err
+	return r, in, err
 }
 
 // Settle rates the month, seals the result to the partner, and offers it. If alone is set, the side's own outbound
@@ -167,11 +213,19 @@ func (s Side) Settle(ctx context.Context, alone bool) (Result, error) {
 	if alone {
 		delete(m.Reports, s.Partner)
 	}
-	if m.tariff.Sealed == nil || m.Reports[s.Party] == nil || m.Reports[s.Partner] == nil && !alone {
-		return Result{}, invalid("%s needs an agreed tariff and both reports; see the query settlement", s.Month)
+	switch {
+	case m.tariff.Sealed == nil:
+		return Result{}, invalid("no agreed tariff applies to %s", s.Month)
+	case m.Reports[s.Party] == nil:
+		return Result{}, invalid("%s has not reported %s", s.Party, s.Month)
+	case m.Reports[s.Partner] == nil && !alone:
+		return Result{}, invalid("%s has not reported %s; wait, or see --alone", s.Partner, s.Month)
 	}
 	o := offer{Tariff: *m.tariff.Sealed, Ours: *m.Reports[s.Party], Theirs: m.Reports[s.Partner]}
-	r, _, _, err := s.compute(ctx, m.tariff.Party, &o)
+	if err := s.Ledger.Query(ctx, name, "year", s.arguments(scenarios.Args{"month": s.Month}), &o.Year); err != nil {
+		return Result{}, err
+	}
+	r, _, err := s.compute(ctx, m.tariff.Party, &o)
 	if err != nil {
 		return Result{}, err
 	}
@@ -201,7 +255,7 @@ func (s Side) Accept(ctx context.Context, tolerant bool) (Result, error) {
 	}
 	partner, o := s, *m.Offer
 	partner.Party, partner.Partner = s.Partner, s.Party
-	r, tariff, ours, err := partner.compute(ctx, m.tariff.Party, &o)
+	r, in, err := partner.compute(ctx, m.tariff.Party, &o)
 	if err != nil {
 		return Result{}, err
 	}
@@ -209,21 +263,36 @@ func (s Side) Accept(ctx context.Context, tolerant bool) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	if !bytes.Equal(offered.Content, r.encode()) || o.Creditor != m.Offer.Creditor {
+	if !bytes.Equal(offered.Content, r.encode()) {
 		return Result{}, fmt.Errorf("the recomputed result, whose net is %s, is not the partner's: %w",
 			money(r.Net), ErrDisagree)
 	}
-	if !tolerant && ours == nil {
-		return Result{}, fmt.Errorf("it has no report of yours (see --despite-differences): %w", ErrDisagree)
-	} else if !tolerant {
-		if own, err := Rate(tariff, ours, nil, s.Party, s.Partner); err != nil || 100*r.Inbound > 101*own.Outbound {
-			return Result{}, fmt.Errorf("the partner charges %s, and your report shows %s (see "+
-				"--despite-differences): %w",
-				money(r.Inbound), money(own.Outbound), errors.Join(err, ErrDisagree))
+	if o.Creditor != m.Offer.Creditor {
+		return Result{}, fmt.Errorf("the offer names %s as the creditor, but that is %s: %w",
+			m.Offer.Creditor, o.Creditor, ErrDisagree)
+	}
+	if !tolerant {
+		if err := s.checkCharge(r.Inbound, in); err != nil {
+			return Result{}, fmt.Errorf("%w (see --despite-differences): %w", err, ErrDisagree)
 		}
 	}
 	_, err = scenarios.Do(ctx, s.Ledger, o.call(s, "accept"))
 	return r, err
+}
+
+// checkCharge checks that the partner, who settles, charges at most 1% more than this side's own report shows.
+func (s Side) checkCharge(cents int64, in inputs) error {
+	if in.theirs == nil {
+		return fmt.Errorf("the offer leaves out the report of %s", s.Party)
+	}
+	own, err := in.rate(in.tariff, visited(in.theirs, nil).reversed(), s.Partner, s.Party)
+	if err != nil {
+		return fmt.Errorf("the report of %s: %w", s.Party, err)
+	}
+	if 100*(cents-own.Inbound) > max(own.Inbound, -own.Inbound) {
+		return fmt.Errorf("the partner charges %s, and your report shows %s", money(cents), money(own.Inbound))
+	}
+	return nil
 }
 
 // money formats cents.

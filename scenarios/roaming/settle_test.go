@@ -91,7 +91,7 @@ func TestSigning(t *testing.T) {
 		p.refused(wrongState, p.two, "withdraw", scenarios.Args{"version": 1})
 		p.Submit("op-two", p.two.call("acknowledge", scenarios.Args{"version": 1}))
 		p.SetTime(p.start)
-		p.refused(backDated, p.one, "sign", terms)
+		p.Equal("agreed in a month that has begun", p.Submit("op-one", p.one.call("sign", terms)), true)
 		p.fails("an early report", monthNotOver, p.send(p.one, "report", "report", `{"usage": {}}`, nil))
 	})
 }
