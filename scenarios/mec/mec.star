@@ -4,8 +4,10 @@ The operator appoints an "administrator" and an "issuer". An account is the hexa
 merchant's key. The operator's own account is "manager".
 """
 
-load("lib.star", "DAY", "HOUR", "MINUTE", "balance", "contains", "div_round", "escrow_points", "inside", "issue_points")
+load("lib.star", "DAY", "HOUR", "MINUTE", "balance", "contains", "escrow_points", "inside", "issue_points")
 load("lib.star", "overlaps", "redeem_points", "release_points", "require_role", "role", "shares")
+load("lib.star", "line_amount", "parse_price", "require_arbiter", "require_choice", "require_device", "require_id")
+load("lib.star", "require_interval", "require_organisation", "require_range", "time_of")
 load("lib.star", "MISSING_ROLE", "signers_with", "timed_out")
 
 # arbiter is another organisation. It closes bookings if the operator can halt the channel, and so delay the readings.
@@ -30,10 +32,13 @@ MANAGER_SHARE = 1000  # basis points
 CANCELLATION = 2500  # basis points of the fee
 STRANGER = -1  # the occupant of a bay if the car arrived during no booking
 MAX_OPEN = 50  # offers or bookings of one bay, so that its record stays small enough to rewrite
+MAX_CORES = 1000000
+KINDS = ["account", "device", "bay", "booking"]
 
 def record(kind, id):
     """Returns an "account", a "device", a "bay" or a "booking" (the id is BAY/START)."""
-    return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
+    require_choice(INVALID, "the kind", kind, KINDS)
+    return require(state.get(kind + "/" + id), UNKNOWN, "there is no %s %r" % (kind, id))
 
 def require_administrator():
     require_role("administrator", by = PARAMETERS.operator)
@@ -41,14 +46,22 @@ def require_administrator():
 def require_signed(account, kind = "person", code = NOT_SIGNED):
     """Refuses unless an admitted account of this kind has signed. Its operator must still endorse it."""
     a = record("account", account)
-    require(a["kind"] == kind, INVALID, "the account is not a " + kind)
-    signed = [s for s in signers() if s.key.hex() == account and role(s, kind, by = a["operator"])]
-    require(signed, code, "the %s has not signed" % kind)
+    require(a["kind"] == kind, INVALID, "the account %s is a %s, not a %s" % (account, a["kind"], kind))
+    signed = require([s for s in signers() if s.key.hex() == account], code,
+                     "the %s %s has not signed" % (kind, account))
+    require(role(signed[0], kind, by = a["operator"]), code,
+            "%s no longer appoints the %s %s" % (a["operator"], kind, account))
 
 def check_appointed(account, kind, operator):
     """Refuses unless an operator has appointed the key of an account to the role "person" or "merchant"."""
-    appointed = pki.roles(unhex(account), kind, operator) and "operator" in pki.organisation(operator).kinds
-    require(appointed, INVALID, "the operator has not appointed this key as a " + kind)
+    require_organisation(INVALID, "the operator", operator, "operator")
+    require(pki.roles(unhex(account), kind, operator), INVALID,
+            "%s has not appointed %s as a %s" % (operator, account, kind))
+
+def check_free(taken, window, what):
+    for other in taken:
+        if overlaps(other, window):
+            refuse(OVERLAP, "the time overlaps %s, from %s until %s" % (what, time_of(other[0]), time_of(other[1])))
 
 def signing_devices():
     return [s.device.id.hex() for s in signers() if s.device]
@@ -67,22 +80,25 @@ def admit(kind, id, operator = "", owner = None, sensor = None):
     sensor. That can also replace its owner, if no booking is open.
     """
     require_administrator()
+    require_choice(INVALID, "the kind", kind, ["person", "merchant", "bay"])
     if kind != "bay":
-        require(kind in ["person", "merchant"], INVALID, "the kind is person, merchant or bay")
-        require(owner == None and sensor == None, INVALID, "only a bay has an owner and a sensor")
-        require(len(id) == 64 and unhex(id) and id == id.lower(), INVALID, "an account is a key id in lower-case hexadecimal")
-        require(not state.get("account/" + id), INVALID, "the account exists")
+        require(owner == None, INVALID, "a %s has no owner; only a bay has" % kind)
+        require(sensor == None, INVALID, "a %s has no sensor; only a bay has" % kind)
+        require(len(id) == 64 and unhex(id) and id == id.lower(), INVALID,
+                "the id %r is not a key id of 64 lower-case hexadecimal digits" % id)
+        require(not state.get("account/" + id), INVALID, "the account %s exists" % id)
         check_appointed(id, kind, operator)
         state.put("account/" + id, {"id": id, "kind": kind, "operator": operator})
         return
-    require(id and "/" not in id and len(id) <= 64 and owner and sensor, INVALID, "a bay needs a short id without a slash, an owner and a sensor")
-    require(not operator, INVALID, "only an account has an operator")
-    require(record("account", owner)["kind"] == "person", INVALID, "the owner must be a person")
-    device = pki.device(sensor)
-    require(device and device.good, INVALID, "the sensor is not a valid device")
+    require_id(INVALID, "the id", id, 64)
+    require(owner, INVALID, "the bay %r needs an owner" % id)
+    require(sensor, INVALID, "the bay %r needs a sensor" % id)
+    require(not operator, INVALID, "only an account has an operator, but the bay names %r" % operator)
+    require(record("account", owner)["kind"] == "person", INVALID, "the owner %s is not a person" % owner)
+    device = require_device(INVALID, "the sensor", sensor)
     b = state.get("bay/" + id, {"id": id, "owner": owner, "occupant": None, "sensed": 0, "open": []})
     if b["owner"] != owner:
-        require(not b["open"], INVALID, "the bay has another owner, and open bookings")
+        require(not b["open"], INVALID, "the bay %r has open bookings, so its owner cannot change" % id)
         state.delete("offers/" + id)
     state.put("bay/" + id, dict(b, owner = owner, sensor = device.id.hex()))
 
@@ -107,8 +123,8 @@ def enrol(person, cores):
     """Lends the cores of the device that cosigns, and returns the device's id."""
     require_signed(person)
     devices = signing_devices()
-    require(len(devices) == 1, NOT_SIGNED, "exactly one device must sign")
-    require(cores >= 0, INVALID, "the number of cores is negative")
+    require(len(devices) == 1, NOT_SIGNED, "one device must sign, but %d did" % len(devices))
+    require_range(INVALID, "the number of cores", cores, 0, MAX_CORES)
     state.put("device/" + devices[0],
               {"id": devices[0], "person": person, "cores": cores, "since": now(), "claimed": now()})
     return devices[0]
@@ -124,8 +140,10 @@ def assign(device, cores, end):
     d = record("device", device)
     kept = [dict(a, end = min(a["end"], now())) for a in state.get("assigned/" + device, []) if not has_lapsed(a, d)]
     if cores:
-        require(cores > 0 and now() < end and len(kept) < MAX_OPEN, INVALID,
-                "the assignment is empty, or the device has too many that are recent or unclaimed")
+        require_range(INVALID, "the number of cores", cores, 1, MAX_CORES)
+        require_interval(INVALID, "the assignment", [now(), end])
+        require(len(kept) < MAX_OPEN, INVALID,
+                "the device has %d open assignments, which is the limit" % MAX_OPEN)
         kept.append({"cores": cores, "start": now(), "end": end})
     state.put("assigned/" + device, kept or None)
 
@@ -137,14 +155,16 @@ def use(device, cores, start, end):
     if not any([cores <= a["cores"] and inside([start, end], [a["start"], a["end"]]) for a in state.get("assigned/" + device, [])]):
         require_administrator()
     d = record("device", device)
-    require(device in signing_devices(), NOT_SIGNED, "the device has not signed")
-    require(0 < cores and cores <= d["cores"], TOO_MANY_CORES, "the device is not enrolled with so many cores")
-    require(inside([start, end], [d["since"], now()]), WRONG_TIME, "the interval must be past, and after the enrolment")
-    require(end - start <= 7 * DAY, INVALID, "one use lasts at most a week")
+    require(device in signing_devices(), NOT_SIGNED, "the device %s has not signed" % device)
+    require_range(TOO_MANY_CORES, "the number of cores", cores, 1, d["cores"])
+    require_interval(WRONG_TIME, "the use", [start, end])
+    require(d["since"] <= start, WRONG_TIME, "the use starts before the enrolment at " + time_of(d["since"]))
+    require(end <= now(), WRONG_TIME, "the use ends in the future, at " + time_of(end))
+    require_range(INVALID, "the use's length in seconds", end - start, 1, 7 * DAY)
     for day in range(start // DAY, (end - 1) // DAY + 1):
         key = "used/%s/%d" % (device, day)
         used = state.get(key, [])
-        require(not any([overlaps(u, [start, end]) for u in used]), OVERLAP, "the interval overlaps an earlier use")
+        check_free(used, [start, end], "an earlier use")
         if used and used[-1][1] == start:
             used[-1][1] = end
         else:
@@ -160,20 +180,23 @@ def use(device, cores, start, end):
 # is None, STRANGER, or the start of the booking during which the car arrived.
 
 def offer(bay, start, end, price, deposit):
-    """Offers a bay for a window, at a price per hour and with a deposit."""
+    """Offers a bay for a window, at a decimal price in points per hour and with a deposit."""
     require_signed(record("bay", bay)["owner"])
-    require(start < end and now() < end, WRONG_TIME, "the window is empty or past")
-    require(price >= 0 and deposit >= 0, INVALID, "an amount is negative")
+    require_interval(WRONG_TIME, "the window", [start, end])
+    require(now() < end, WRONG_TIME, "the window ended at " + time_of(end))
+    parse_price(price)
+    require_range(INVALID, "the deposit", deposit, 0)
     offers = [o for o in state.get("offers/" + bay, []) if now() < o["window"][1]]
-    require(not any([overlaps(o["window"], [start, end]) for o in offers]), OVERLAP, "the window overlaps another offer")
-    require(len(offers) < MAX_OPEN, INVALID, "the bay has too many offers")
+    check_free([o["window"] for o in offers], [start, end], "another offer")
+    require(len(offers) < MAX_OPEN, INVALID, "the bay has %d offers, which is the limit" % MAX_OPEN)
     state.put("offers/" + bay, offers + [{"window": [start, end], "price": price, "deposit": deposit}])
 
 def withdraw(bay, start):
     """Withdraws the offer whose window has this start. Its bookings remain."""
     require_signed(record("bay", bay)["owner"])
     offers = state.get("offers/" + bay, [])
-    require(start in [o["window"][0] for o in offers], NOT_OFFERED, "no offer has this start")
+    require(start in [o["window"][0] for o in offers], NOT_OFFERED,
+            "no offer of the bay %r starts at %s" % (bay, time_of(start)))
     state.put("offers/" + bay, [o for o in offers if o["window"][0] != start] or None)
 
 def offer_for(offers, window):
@@ -204,11 +227,15 @@ def book(person, bay, start, end):
     """Books a free future part of an offer, and escrows the fee and the deposit. Returns the booking's id."""
     require_signed(person)
     b, window = record("bay", bay), [start, end]
-    require(now() < start, WRONG_TIME, "the booking must start in the future")
-    require(end - start >= GRACE, WRONG_TIME, "a booking lasts at least 15 minutes")
-    o = require(offer_for(state.get("offers/" + bay, []), window), NOT_OFFERED, "no offer covers the window")
-    require(is_free(b, window), OVERLAP, "the bay is booked")
-    require(len(b["open"]) < MAX_OPEN, INVALID, "the bay has too many open bookings")
+    require_interval(WRONG_TIME, "the booking", window)
+    require(now() < start, WRONG_TIME, "the booking starts at %s, which is not in the future" % time_of(start))
+    require_range(WRONG_TIME, "the booking's length in seconds", end - start, GRACE)
+    o = require(offer_for(state.get("offers/" + bay, []), window), NOT_OFFERED,
+                "no offer of the bay %r covers the time from %s until %s" % (bay, time_of(start), time_of(end)))
+    check_free([slot["window"] for slot in b["open"]], window, "another booking")
+    require(len(b["open"]) < MAX_OPEN, INVALID, "the bay has %d open bookings, which is the limit" % MAX_OPEN)
+    if PARAMETERS.arbiter:
+        require_arbiter(NO_ARBITER, PARAMETERS.arbiter, [PARAMETERS.operator])
     has_way_out = arbiter() or not pki.can_halt(PARAMETERS.operator, now(), end)
     require(has_way_out, NO_ARBITER,
             "%s can halt the channel; deploy the contract with another organisation as arbiter" % PARAMETERS.operator)
@@ -216,13 +243,13 @@ def book(person, bay, start, end):
     state.put("bay/" + bay, b)
     id = "%s/%d" % (bay, start)
     reserve(person,
-            {"id": id, "bay": bay, "window": window, "fee": div_round(o["price"] * (end - start), HOUR),
+            {"id": id, "bay": bay, "window": window, "fee": line_amount(o["price"], end - start, HOUR),
              "deposit": o["deposit"], "outcome": None, "booked": now()})
     return id
 
 def open_booking(id):
     k = record("booking", id)
-    require(not k["outcome"], CLOSED, "the booking is closed")
+    require(not k["outcome"], CLOSED, "the booking %r is closed, as %s" % (id, k["outcome"]))
     return k
 
 def transfer(booking, to):
@@ -230,7 +257,7 @@ def transfer(booking, to):
     k = open_booking(booking)
     require_signed(k["holder"], code = NOT_HOLDER)
     require_signed(to)
-    require(now() < k["window"][0], WRONG_TIME, "the booking has begun")
+    require(now() < k["window"][0], WRONG_TIME, "the booking began at " + time_of(k["window"][0]))
     pay(k, k["holder"], "transferred", k["fee"] + k["deposit"])
     reserve(to, k)
 
@@ -238,15 +265,15 @@ def cancel(booking):
     """Cancels a booking before it starts, and returns the charge: a quarter of the fee, rounded up. The holder signs."""
     k = open_booking(booking)
     require_signed(k["holder"], code = NOT_HOLDER)
-    require(now() < k["window"][0], WRONG_TIME, "the booking has begun")
+    require(now() < k["window"][0], WRONG_TIME, "the booking began at " + time_of(k["window"][0]))
     settle(k, record("bay", k["bay"]), "cancelled")
     return charges(k)["cancelled"]
 
 def sense(bay, status):
     """Records that a bay is "Present" or "Unoccupied" from now on."""
     b = record("bay", bay)
-    require(b["sensor"] in signing_devices(), WRONG_SENSOR, "the bay's sensor has not signed")
-    require(status in ["Present", "Unoccupied"], INVALID, "the status is Present or Unoccupied")
+    require(b["sensor"] in signing_devices(), WRONG_SENSOR, "the sensor of the bay %r has not signed" % bay)
+    require_choice(INVALID, "the status", status, ["Present", "Unoccupied"])
     for slot in b["open"]:
         if slot["window"][0] < now():
             slot.setdefault("at_start", b["occupant"])
@@ -263,7 +290,9 @@ def identify(booking):
     require_administrator()
     k = open_booking(booking)
     b = record("bay", k["bay"])
-    require(contains(k["window"], now()) and b["occupant"] == STRANGER, WRONG_TIME, "the booking is not running, or no unknown car is in the bay")
+    require(contains(k["window"], now()), WRONG_TIME,
+            "the booking runs only from %s until %s" % (time_of(k["window"][0]), time_of(k["window"][1])))
+    require(b["occupant"] == STRANGER, WRONG_TIME, "no unknown car is in the bay %r" % k["bay"])
     slots = [dict(slot, at_start = k["window"][0]) if slot["window"] == k["window"] else slot for slot in b["open"]]
     state.put("bay/" + k["bay"], dict(b, occupant = k["window"][0], open = slots))
 
@@ -296,7 +325,7 @@ def close(booking, outcome = None):
     """
     k = open_booking(booking)
     window, b = k["window"], record("bay", k["bay"])
-    require(now() >= window[1] + GRACE, WRONG_TIME, "a booking closes 15 minutes after its end")
+    require(now() >= window[1] + GRACE, WRONG_TIME, "the booking can be closed from " + time_of(window[1] + GRACE))
     slot = [s for s in b["open"] if s["window"] == window][0]
     later = max([slot["next"]] + [s["window"][0] for s in b["open"] if follows(window, s["window"])])
     for earlier in b["open"]:
@@ -304,10 +333,12 @@ def close(booking, outcome = None):
             earlier["next"] = max(earlier["next"], window[0])
     reliable = timed_out(k["booked"], window[1] + GRACE, [PARAMETERS.operator])
     judged = not reliable and arbiter() and signers_with("arbiter", by = arbiter())
-    require(judged or outcome == None, MISSING_ROLE,
-            "only the arbiter chooses an outcome, and only if the operator could halt the channel")
+    if outcome != None:
+        require_choice(INVALID, "the outcome", outcome, charges(k).keys())
+        require(not reliable, MISSING_ROLE,
+                "%s could not halt the channel, so the readings decide the outcome" % PARAMETERS.operator)
+        require(judged, MISSING_ROLE, "only the arbiter can choose the outcome " + outcome)
     outcome = outcome or sensed_outcome(k, b, slot, later)
-    require(outcome in charges(k), INVALID, "the outcome is refund, cancelled, stay or overstay, and not %r" % outcome)
     agreed = reliable or judged or outcome == "refund" or k["holder"] in [s.key.hex() for s in signers()]
     require(agreed, NOT_HOLDER,
             "the operator could halt the channel, so the holder or the arbiter must sign the outcome " + outcome)
@@ -326,15 +357,18 @@ def sensed_outcome(k, b, slot, later):
         return "overstay"
 
     # The sensor may have failed during the stay, which must not cost the holder the deposit.
-    require(now() >= window[1] + DAY, SILENT_SENSOR, "the booking closes after the sensor's next reading, or a day after its end")
+    require(now() >= window[1] + DAY, SILENT_SENSOR,
+            "the sensor has not reported since the booking's end; wait for it, or until " + time_of(window[1] + DAY))
     return "stay"
 
 def records(kind):
     """Lists every "account", "device", "bay" or "booking"."""
+    require_choice(INVALID, "the kind", kind, KINDS)
     return state.page(kind + "/")
 
 def free(start, end):
     """Lists the bays that can be booked for a window, with their prices."""
+    require_interval(WRONG_TIME, "the window", [start, end])
 
     def item(key, offers):
         o, bay = offer_for(offers, [start, end]), key.removeprefix("offers/")
@@ -354,7 +388,7 @@ command(redeem, person = str, merchant = str, points = int)
 command(enrol, person = str, cores = int)
 command(assign, device = str, cores = int, end = int)
 command(use, device = str, cores = int, start = int, end = int)
-command(offer, bay = str, start = int, end = int, price = int, deposit = int)
+command(offer, bay = str, start = int, end = int, price = str, deposit = int)
 command(withdraw, bay = str, start = int)
 command(book, person = str, bay = str, start = int, end = int)
 command(transfer, booking = str, to = str)

@@ -1,6 +1,6 @@
 """Tests of mec.star."""
 
-load("lib.star", "DAY", "HOUR", "MINUTE", "MISSING_ROLE", "TOO_FEW_POINTS")
+load("lib.star", "BAD_AMOUNT", "DAY", "HOUR", "MINUTE", "MISSING_ROLE", "TOO_FEW_POINTS")
 
 def prepare(t):
     """Offers bay 1 for five days. Returns the administrator, the sensor, and three persons with 1,000 points each."""
@@ -13,7 +13,7 @@ def prepare(t):
         t.call("admit", admin, kind = "person", id = p.key.hex(), operator = "op")
         t.call("issue", admin, account = p.key.hex(), points = 1000)
     t.call("admit", admin, kind = "bay", id = "1", owner = persons[0].key.hex(), sensor = sensor.key)
-    t.call("offer", persons[0], bay = "1", start = t.now(), end = t.now() + 5 * DAY, price = 105, deposit = 500)
+    t.call("offer", persons[0], bay = "1", start = t.now(), end = t.now() + 5 * DAY, price = "105", deposit = 500)
     return [admin, sensor] + persons
 
 def hours(t, person, first, last):
@@ -190,3 +190,93 @@ def test_a_promise_does_not_lapse_for_an_operator_that_can_halt(t):
             t.equal(t.call("use", phone, work, start = start), 60)
             t.call("assign", admin, stop)
         t.equal(t.get("assigned/" + work["device"]), None)
+
+def refuses(t, name, arguments, cases):
+    """Checks the code and the text of a refusal for each change to the arguments."""
+    for changes, code, text in cases:
+        t.equal(t.refused(code, name, *(arguments + [changes])), text)
+
+def test_a_fee_is_rounded_once(t):
+    _, _, owner, ann, _ = prepare(t)
+    t.call("withdraw", owner, bay = "1", start = t.now())
+    t.call("offer", owner, bay = "1", start = t.now(), end = t.now() + 5 * DAY, price = "0.025", deposit = 0)
+    t.equal(t.get("booking/" + t.call("book", ann, hours(t, ann, 1, 101)))["fee"], 3)
+
+def test_refusals_of_an_admission(t):
+    admin, sensor, owner, ann, _ = prepare(t)
+    new = t.bare_key("op", "person").key.hex()
+    refuses(t, "admit", [admin, {"kind": "person", "id": new, "operator": "op"}], [
+        ({"kind": "car"}, INVALID, 'the kind is "car", but must be one of: person, merchant, bay'),
+        ({"owner": "x"}, INVALID, "a person has no owner; only a bay has"),
+        ({"sensor": b"x"}, INVALID, "a person has no sensor; only a bay has"),
+        ({"id": "ann"}, INVALID, 'the id "ann" is not a key id of 64 lower-case hexadecimal digits'),
+        ({"id": ann.key.hex()}, INVALID, "the account %s exists" % ann.key.hex()),
+        ({"operator": "po"}, INVALID, 'the operator "po" is not a registered organisation'),
+        ({"operator": t.organisation("shop")}, INVALID, "the operator shop is not of the kind operator"),
+        ({"kind": "merchant"}, INVALID, "op has not appointed %s as a merchant" % new),
+    ])
+    t.call("book", ann, hours(t, ann, 1, 2))
+    refuses(t, "admit", [admin, {"kind": "bay", "id": "1", "owner": owner.key.hex(), "sensor": sensor.key}], [
+        ({"owner": None}, INVALID, 'the bay "1" needs an owner'),
+        ({"sensor": None}, INVALID, 'the bay "1" needs a sensor'),
+        ({"operator": "op"}, INVALID, 'only an account has an operator, but the bay names "op"'),
+        ({"owner": "bob"}, UNKNOWN, 'there is no account "bob"'),
+        ({"owner": ann.key.hex()}, INVALID, 'the bay "1" has open bookings, so its owner cannot change'),
+    ])
+
+def test_refusals_of_parking(t):
+    admin, sensor, owner, ann, bob = prepare(t)
+    start, later = t.now(), t.now() + 5 * DAY
+    refuses(t, "offer", [owner, {"bay": "1", "start": later, "end": later + DAY, "price": "1", "deposit": 0}], [
+        ({"start": 0, "end": start}, WRONG_TIME, "the window ended at 2030-01-01T00:00:00Z"),
+        ({"price": "-0.5"}, BAD_AMOUNT, "the price -0.5 is negative"),
+        ({"deposit": -1}, INVALID, "the deposit is -1, but must be at least 0"),
+        ({"start": later - 1}, OVERLAP,
+         "the time overlaps another offer, from 2030-01-01T00:00:00Z until 2030-01-06T00:00:00Z"),
+    ])
+    refuses(t, "withdraw", [owner],
+            [({"bay": "1", "start": later}, NOT_OFFERED, 'no offer of the bay "1" starts at 2030-01-06T00:00:00Z')])
+    booking = {"booking": t.call("book", ann, hours(t, ann, 1, 2))}
+    refuses(t, "book", [bob, hours(t, bob, 1, 3)], [
+        ({"person": ann.key.hex()}, NOT_SIGNED, "the person %s has not signed" % ann.key.hex()),
+        ({"start": start}, WRONG_TIME, "the booking starts at 2030-01-01T00:00:00Z, which is not in the future"),
+        ({"end": start + HOUR + 60}, WRONG_TIME, "the booking's length in seconds is 60, but must be at least 900"),
+        (hours(t, bob, 120, 121), NOT_OFFERED,
+         'no offer of the bay "1" covers the time from 2030-01-06T00:00:00Z until 2030-01-06T01:00:00Z'),
+        ({}, OVERLAP, "the time overlaps another booking, from 2030-01-01T01:00:00Z until 2030-01-01T02:00:00Z"),
+    ])
+    t.dismiss(bob, "person")
+    refuses(t, "book", [bob], [(hours(t, bob, 3, 4), NOT_SIGNED, "op no longer appoints the person " + bob.key.hex())])
+    refuses(t, "sense", [sensor],
+            [({"bay": "1", "status": "Free"}, INVALID,
+              'the status is "Free", but must be one of: Present, Unoccupied')])
+    refuses(t, "sense", [admin],
+            [({"bay": "1", "status": "Present"}, WRONG_SENSOR, 'the sensor of the bay "1" has not signed')])
+    refuses(t, "identify", [admin],
+            [(booking, WRONG_TIME, "the booking runs only from 2030-01-01T01:00:00Z until 2030-01-01T02:00:00Z")])
+    t.advance(HOUR)
+    refuses(t, "identify", [admin], [(booking, WRONG_TIME, 'no unknown car is in the bay "1"')])
+    refuses(t, "cancel", [ann], [(booking, WRONG_TIME, "the booking began at 2030-01-01T01:00:00Z")])
+    refuses(t, "close", [ann], [(booking, WRONG_TIME, "the booking can be closed from 2030-01-01T02:15:00Z")])
+    t.advance(DAY)
+    t.call("close", ann, booking)
+    refuses(t, "close", [ann], [(booking, CLOSED, "the booking %r is closed, as stay" % booking["booking"])])
+
+def test_refusals_of_computing(t):
+    admin, _, _, ann, _ = prepare(t)
+    phone, start, lent = t.device("op"), t.now(), {"person": ann.key.hex(), "cores": 4}
+    refuses(t, "enrol", [ann], [(lent, NOT_SIGNED, "one device must sign, but 0 did")])
+    work = {"device": t.call("enrol", ann, phone, lent), "cores": 1, "end": start + 60}
+    refuses(t, "assign", [admin, work], [
+        ({"cores": -1}, INVALID, "the number of cores is -1, but must be at least 1"),
+        ({"end": 5}, INVALID, "the assignment [1893456000, 5] does not end after its start"),
+    ])
+    t.advance(8 * DAY)
+    t.call("use", admin, phone, work, start = start)
+    refuses(t, "use", [admin, phone, work, {"start": start}], [
+        ({"cores": 5}, TOO_MANY_CORES, "the number of cores is 5, but must be at most 4"),
+        ({"start": start - 1}, WRONG_TIME, "the use starts before the enrolment at 2030-01-01T00:00:00Z"),
+        ({"end": t.now() + 1}, WRONG_TIME, "the use ends in the future, at 2030-01-09T00:00:01Z"),
+        ({"end": t.now()}, INVALID, "the use's length in seconds is 691200, but must be at most 604800"),
+        ({}, OVERLAP, "the time overlaps an earlier use, from 2030-01-01T00:00:00Z until 2030-01-01T00:01:00Z"),
+    ])

@@ -143,7 +143,7 @@ func (t *town) book(start, end time.Time) (accounts []string) {
 			"bay":     b.Bay,
 			"start":   start.Unix(),
 			"end":     end.Unix(),
-			"price":   300,
+			"price":   "300",
 			"deposit": 500,
 		}, t.owner))
 		if i > 0 {
