@@ -97,7 +97,7 @@ func invalid(parameter, message string) status {
 func parseRequest(kind string, data []byte) (r request, _ status) {
 	if err := json.Unmarshal(data, &r); err != nil {
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
-			return r, invalid(wrong.Field, "the parameter has the wrong type")
+			return r, invalid(wrong.Field, "the parameter cannot be a JSON "+wrong.Value)
 		}
 		return r, status{Code: codeInvalidValue, Message: "the request is not an object"}
 	}
@@ -128,12 +128,13 @@ func parseRequest(kind string, data []byte) (r request, _ status) {
 		return r, checkRanges("inquiredSpectrum", r.Inquired...)
 	case "grant":
 		if math.Abs(*r.Operation.MaxEIRP) > 137 {
-			return r, invalid("maxEirp", "the power is out of range")
+			return r, invalid("maxEirp", fmt.Sprintf("the power %g is outside -137 to 137", *r.Operation.MaxEIRP))
 		}
 		return r, checkRanges("operationFrequencyRange", r.Operation.Range)
 	case "heartbeat":
 		if r.State != "AUTHORIZED" && r.State != "GRANTED" {
-			return r, invalid("operationState", "the state is neither AUTHORIZED nor GRANTED")
+			return r, invalid("operationState",
+				fmt.Sprintf("the state %.50q is neither AUTHORIZED nor GRANTED", r.State))
 		}
 	}
 	return r, status{}
@@ -158,18 +159,19 @@ func checkInstallation(r request) status {
 	}
 	switch limit, known := categoryEIRP[r.Category]; {
 	case !known:
-		return invalid("cbsdCategory", "the category is neither A nor B")
+		return invalid("cbsdCategory", fmt.Sprintf("the category %.50q is neither A nor B", r.Category))
 	case math.Abs(*place.Latitude) > 90:
-		return invalid("latitude", "the latitude is out of range")
+		return invalid("latitude", fmt.Sprintf("the latitude %g is outside -90 to 90", *place.Latitude))
 	case math.Abs(*place.Longitude) > 180:
-		return invalid("longitude", "the longitude is out of range")
+		return invalid("longitude", fmt.Sprintf("the longitude %g is outside -180 to 180", *place.Longitude))
 	case place.Capability != nil && (*place.Capability < -127 || *place.Capability > limit):
-		return invalid("eirpCapability", fmt.Sprintf("category %s allows -127 to %g dBm/10 MHz", r.Category, limit))
+		return invalid("eirpCapability",
+			fmt.Sprintf("category %s allows -127 to %g dBm/10 MHz, not %g", r.Category, limit, *place.Capability))
 	case r.Category == "B" && *place.Indoor:
 		return invalid("indoorDeployment", "a radio of category B must be outdoors")
 	case outdoorA && *place.Height > maxOutdoorHeight:
 		return invalid("height",
-			"an outdoor antenna of category A may be at most 6 m high; give its height above ground")
+			fmt.Sprintf("an outdoor antenna of category A may be at most 6 m above ground, not %g", *place.Height))
 	}
 	return status{}
 }
@@ -181,15 +183,22 @@ func checkRanges(name string, ranges ...frequencyRange) status {
 		if names != nil {
 			return status{codeMissingParam, "a required parameter is missing", names}
 		}
-		if *r.Low < 0 || *r.Low >= *r.High || *r.High > 3e12 {
-			return invalid(name, "the range is empty or out of bounds")
+		switch {
+		case *r.Low < 0:
+			return invalid(name, fmt.Sprintf("lowFrequency %g is negative", *r.Low))
+		case *r.High > 3e12:
+			return invalid(name, fmt.Sprintf("highFrequency %g is above 3e+12", *r.High))
+		case *r.Low >= *r.High:
+			return invalid(name, fmt.Sprintf("lowFrequency %g is not below highFrequency %g", *r.Low, *r.High))
 		}
 	}
-	if low, high := hull(ranges...); high-low > maxSpan || len(ranges) > maxGrants {
-		return status{
-			Code:    codeUnsupported,
-			Message: fmt.Sprintf("a request covers at most %d ranges within %d MHz", maxGrants, maxSpan),
-		}
+	if len(ranges) > maxGrants {
+		message := fmt.Sprintf("the request has %d ranges, but may have at most %d", len(ranges), maxGrants)
+		return status{Code: codeUnsupported, Message: message}
+	}
+	if low, high := hull(ranges...); high-low > maxSpan {
+		message := fmt.Sprintf("the request spans %d MHz, but may span at most %d", high-low, maxSpan)
+		return status{Code: codeUnsupported, Message: message}
 	}
 	return status{}
 }

@@ -63,6 +63,7 @@ type grant struct {
 type permission struct {
 	Verdict string `json:"verdict"`
 	Expires int64  `json:"expires"`
+	Cause   string `json:"cause"` // of the verdict bad-device
 }
 
 // NewSAS returns the handler of the six messages under /v1.2/. Its server must ask for client certificates, and need
@@ -131,8 +132,11 @@ func readMessage(kind string, body io.Reader) (requests []json.RawMessage, _ err
 	if err := json.Unmarshal(data, &message); err != nil {
 		return nil, fmt.Errorf("the message is not a JSON object: %w", err)
 	}
-	if json.Unmarshal(message[kind+"Request"], &requests) != nil || len(requests) == 0 || len(requests) > maxGrants {
-		return nil, fmt.Errorf("%sRequest must be an array of 1 to %d requests", kind, maxGrants)
+	if json.Unmarshal(message[kind+"Request"], &requests) != nil {
+		return nil, fmt.Errorf("the message has no array %sRequest", kind)
+	}
+	if len(requests) == 0 || len(requests) > maxGrants {
+		return nil, fmt.Errorf("%sRequest has %d requests, but must have 1 to %d", kind, len(requests), maxGrants)
 	}
 	return requests, nil
 }
@@ -167,7 +171,7 @@ func (s *sas) register(ctx context.Context, certificate []byte, req request, out
 	// only the device's status matters here
 	p, err := s.mayTransmit(ctx, r, &grant{})
 	if err != nil || p.Verdict == "bad-device" {
-		return badDevice(), err
+		return badDevice(p.Cause), err
 	}
 	out.CBSDID = cbsdID(certificate)
 	s.mu.Lock()
@@ -183,8 +187,8 @@ func (s *sas) deregister(certificate []byte) {
 	delete(s.radios, cbsdID(certificate))
 }
 
-func badDevice() status {
-	return status{Code: codeBlacklisted, Message: "the certificate is not published, or its status is not good"}
+func badDevice(cause string) status {
+	return status{Code: codeBlacklisted, Message: cause}
 }
 
 // answer answers a request of a radio that has registered.
@@ -193,7 +197,7 @@ func (s *sas) answer(ctx context.Context, kind string, certificate []byte, req r
 	r := s.radios[req.CBSDID]
 	s.mu.Unlock()
 	if r == nil || req.CBSDID != cbsdID(certificate) {
-		return invalid("cbsdId", "this certificate has not registered that radio"), nil
+		return invalid("cbsdId", fmt.Sprintf("this certificate has not registered the radio %.64q", req.CBSDID)), nil
 	}
 	out.CBSDID = req.CBSDID
 	r.mu.Lock()
@@ -208,7 +212,7 @@ func (s *sas) answer(ctx context.Context, kind string, certificate []byte, req r
 		return status{}, nil
 	}
 	if r.grants[req.GrantID] == nil {
-		return invalid("grantId", "the radio has no such grant"), nil
+		return invalid("grantId", fmt.Sprintf("the radio has no grant %.64q", req.GrantID)), nil
 	}
 	out.GrantID = req.GrantID
 	if kind == "heartbeat" {
@@ -222,6 +226,7 @@ func (s *sas) answer(ctx context.Context, kind string, certificate []byte, req r
 func (s *sas) inquire(ctx context.Context, r *radio, req request, out *response) (status, error) {
 	var found struct {
 		Good     bool
+		Cause    string
 		Channels []struct {
 			MHz     [2]float64
 			MaxEIRP float64 `json:"max_eirp"`
@@ -231,7 +236,7 @@ func (s *sas) inquire(ctx context.Context, r *radio, req request, out *response)
 	err := s.Ledger.Query(ctx, Contract, "channels", scenarios.Args{
 		"certificate": r.certificate, "latitude": r.latitude, "longitude": r.longitude, "mhz": []any{from, to}}, &found)
 	if err != nil || !found.Good {
-		return badDevice(), err
+		return badDevice(found.Cause), err
 	}
 	out.Channels = []channel{}
 	for _, inquired := range req.Inquired {
@@ -250,16 +255,15 @@ func (s *sas) grant(ctx context.Context, r *radio, req request, out *response) (
 	p, err := s.mayTransmit(ctx, r, g)
 	switch {
 	case err != nil || p.Verdict == "bad-device":
-		return badDevice(), err
+		return badDevice(p.Cause), err
 	case g.eirp > r.maxEIRP:
-		return invalid("maxEirp", fmt.Sprintf("the radio's category and capability allow at most %g dBm/MHz",
-			r.maxEIRP)), nil
+		return invalid("maxEirp", fmt.Sprintf("the radio may use at most %g dBm/MHz, not %g", r.maxEIRP, g.eirp)), nil
 	case p.Verdict == "eirp-too-high":
-		return invalid("maxEirp", "the power is above the licence's cap"), nil
+		return invalid("maxEirp", fmt.Sprintf("the power %g is above the licence's cap", g.eirp)), nil
 	case p.Verdict != "allowed":
 		return status{
 			Code:    codeInterference,
-			Message: "no running lease of the radio's user covers this position and range",
+			Message: fmt.Sprintf("no running lease of the radio's user covers %g-%g MHz here", g.low/1e6, g.high/1e6),
 		}, nil
 	}
 	now := s.Now().Unix()
@@ -275,7 +279,8 @@ func (s *sas) grant(ctx context.Context, r *radio, req request, out *response) (
 		return status{codeConflict, "the range overlaps another grant of this radio", conflicts}, nil
 	}
 	if len(r.grants) >= maxGrants {
-		return status{Code: codeInterference, Message: "the radio has too many grants"}, nil
+		message := fmt.Sprintf("the radio has %d grants, which is the limit", maxGrants)
+		return status{Code: codeInterference, Message: message}, nil
 	}
 	g.expires = p.Expires
 	out.GrantID, out.GrantExpireTime, out.HeartbeatInterval, out.ChannelType = rand.Text(), timestamp(g.expires),
@@ -293,7 +298,7 @@ func (s *sas) heartbeat(ctx context.Context, r *radio, req request, out *respons
 	if p.Verdict != "allowed" || min(g.expires, p.Expires) <= now {
 		delete(r.grants, req.GrantID)
 		if p.Verdict == "bad-device" {
-			return status{Code: codeTerminated, Message: badDevice().Message}, nil
+			return status{Code: codeTerminated, Message: p.Cause}, nil
 		}
 		return status{Code: codeTerminated, Message: "the lease no longer covers the grant"}, nil
 	}

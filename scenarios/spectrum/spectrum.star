@@ -4,8 +4,10 @@ Frequencies are in MHz, power is EIRP in dBm/MHz, positions are in millionths of
 money is in cents. Every range is a pair [start, end] that excludes its end.
 """
 
-load("lib.star", "DAY", "HOUR", "MISSING_ROLE", "acting_for", "contains", "div_round", "inside", "month_interval")
+load("lib.star", "DAY", "HOUR", "MISSING_ROLE", "acting_for", "contains", "inside", "month_interval")
 load("lib.star", "month_of", "overlaps", "require_role", "role", "signers_with")
+load("lib.star", "line_amount", "parse_price", "require_choice", "require_id", "require_interval")
+load("lib.star", "require_organisation", "require_range", "time_of")
 load("lib.star", "notice_time", "own_signers", "uses_device")
 
 BAD_ARGUMENT = 1
@@ -27,15 +29,21 @@ BAND = 100
 MAX_CURRENT = 100
 
 def new_key(kind, id):
-    require(id and len(id) <= 32 and "/" not in id, BAD_ARGUMENT, "an id has 1 to 32 bytes and no slash")
-    require(not state.get(kind + "/" + id), ID_TAKEN, "the id is in use")
+    require_id(BAD_ARGUMENT, "the id", id, 32)
+    require(not state.get(kind + "/" + id), ID_TAKEN, "the %s id %r is in use" % (kind, id))
     return kind + "/" + id
 
 def find(kind, id):
-    return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
+    return require(state.get(kind + "/" + id), UNKNOWN, "there is no %s %r" % (kind, id))
 
 def check_range(name, pair, low = 0, high = 1 << 37):
-    require(len(pair) == 2 and inside(pair, [low, high]), BAD_ARGUMENT, name + " is not a valid range")
+    require_interval(BAD_ARGUMENT, name, pair, low, high)
+
+def check_inside(code, name, inner, what, outer):
+    require(inside(inner, outer), code, "%s %r is outside the %s's %r" % (name, inner, what, outer))
+
+def check_width(mhz):
+    require_range(BAD_ARGUMENT, "the width in MHz", mhz[1] - mhz[0], 1, 20 * BAND)
 
 def add_to_band(band, id, mhz, latitude, longitude, term):
     bucket = "current/licences/%d" % band
@@ -43,20 +51,22 @@ def add_to_band(band, id, mhz, latitude, longitude, term):
     for other, other_mhz, other_latitude, other_longitude, other_term in current:
         if overlaps(mhz, other_mhz) and overlaps(latitude, other_latitude) and overlaps(longitude, other_longitude):
             require(not overlaps(term, other_term), LICENCES_OVERLAP, "the licence overlaps licence " + other)
-    require(len(current) < MAX_CURRENT, TOO_MANY, "the band has too many current licences")
+    require(len(current) < MAX_CURRENT, TOO_MANY,
+            "the band from %d MHz has %d current licences, which is the limit" % (band * BAND, MAX_CURRENT))
     state.put(bucket, current + [[id, mhz, latitude, longitude, term]])
 
 def licence(id, owner, mhz, latitude, longitude, term, max_eirp):
     """Licenses frequencies in an area to an organisation. A regulator signs. No two licences overlap."""
     regulator = acting_for("regulator", "regulator")
     key = new_key("licence", id)
-    require(pki.organisation(owner), UNKNOWN, "the owner is not a registered organisation")
+    require_organisation(UNKNOWN, "the owner", owner)
+    require_range(BAD_ARGUMENT, "max_eirp", max_eirp, -137, 137)
     check_range("mhz", mhz, 0, 3000000)
     check_range("latitude", latitude, -90000000, 90000000)
     check_range("longitude", longitude, -180000000, 180000000)
     check_range("term", term)
-    require(term[1] > now(), IN_THE_PAST, "the term is over")
-    require(mhz[1] - mhz[0] <= 20 * BAND, BAD_ARGUMENT, "a licence is at most 2,000 MHz wide")
+    require(term[1] > now(), IN_THE_PAST, "the term ended at " + time_of(term[1]))
+    check_width(mhz)
     for band in range(mhz[0] // BAND, (mhz[1] - 1) // BAND + 1):
         add_to_band(band, id, mhz, latitude, longitude, term)
     state.put(key, {"id": id, "regulator": regulator, "owner": owner, "mhz": mhz, "latitude": latitude, "longitude": longitude,
@@ -68,7 +78,8 @@ def revoke(licence):
     """Revokes a licence now, which ends its offers and leases without a fee. The licence's regulator signs."""
     held = find("licence", licence)
     require_role("regulator", by = held["regulator"], kind = "regulator")
-    require(now() < held["term"][1] and not state.get("revoked/" + licence), ALREADY_ENDED, "the licence has ended")
+    require(not state.get("revoked/" + licence), ALREADY_ENDED, "the licence %r is revoked already" % licence)
+    require(now() < held["term"][1], ALREADY_ENDED, "the licence %r ended at %s" % (licence, time_of(held["term"][1])))
 
     # One call cannot rewrite every lease, so readers apply this time: see settle.
     state.put("revoked/" + licence, now())
@@ -82,7 +93,7 @@ def cut(window, time):
     return [window[0], max(window[0], min(window[1], time))]
 
 def offer(id, licence, mhz, window, price, notice = HOUR, cancel_bp = 2500):
-    """Offers part of a licence at a price per MHz and hour. A trader of the licence's owner signs.
+    """Offers part of a licence at a decimal price per MHz and hour. A trader of the licence's owner signs.
 
     The owner can end a lease with a notice of so many seconds. A tenant that ends a lease pays cancel_bp basis points of
     the price for the time that it gives up.
@@ -92,14 +103,17 @@ def offer(id, licence, mhz, window, price, notice = HOUR, cancel_bp = 2500):
     key = new_key("offer", id)
     check_range("mhz", mhz)
     check_range("window", window)
-    require(price >= 0 and price < 1 << 32, BAD_ARGUMENT, "the price is out of range")
-    require(contains([1, 366 * DAY], notice), BAD_ARGUMENT, "the notice must be between a second and a year")
-    require(contains([1, 10001], cancel_bp), BAD_ARGUMENT, "cancel_bp must be between 1 and 10,000")
-    require(inside(mhz, held["mhz"]) and inside(window, held["term"]), OUTSIDE_LICENCE, "the offer is outside the licence")
+    require(now() < window[1], IN_THE_PAST, "the window ended at " + time_of(window[1]))
+    parse_price(price)
+    require_range(BAD_ARGUMENT, "the notice in seconds", notice, 1, 366 * DAY - 1)
+    require_range(BAD_ARGUMENT, "cancel_bp", cancel_bp, 1, 10000)
+    require(not state.get("revoked/" + licence), REVOKED, "the licence %r is revoked" % licence)
+    check_inside(OUTSIDE_LICENCE, "mhz", mhz, "licence", held["mhz"])
+    check_inside(OUTSIDE_LICENCE, "window", window, "licence", held["term"])
     state.put(key, {"id": id, "licence": licence, "owner": held["owner"], "mhz": mhz, "window": window, "price": price,
                     "notice": notice, "cancel_bp": cancel_bp})
 
-command(offer, id = str, licence = str, mhz = [int], window = [int], price = int, notice = int, cancel_bp = int)
+command(offer, id = str, licence = str, mhz = [int], window = [int], price = str, notice = int, cancel_bp = int)
 
 def withdraw(offer):
     """Withdraws an offer. Its leases continue. A trader of the owner signs."""
@@ -113,17 +127,21 @@ def settle(record):
     """Returns a lease with its charge. The window of the result ends no later than the licence's revocation."""
     mhz, window = record["mhz"], cut(record["window"], state.get("revoked/" + record["licence"], 1 << 37))
     billed = 10000 * (window[1] - window[0]) + record["cancel_bp"] * record["cancelled"]
-    return dict(record, window = window, charge = div_round(record["price"] * (mhz[1] - mhz[0]) * billed, 10000 * HOUR))
+    return dict(record, window = window,
+                charge = line_amount(record["price"], (mhz[1] - mhz[0]) * billed, 10000 * HOUR))
 
 def add_lease(id, offered, tenant, mhz, window, user = None):
     """Stores a new lease, and returns its charge. The whole charge belongs to the month in which the lease starts."""
     key = new_key("lease", id)
-    require(tenant != offered["owner"], BAD_ARGUMENT, "an owner cannot lease its own spectrum")
+    require(tenant != offered["owner"], BAD_ARGUMENT, "%s cannot lease its own spectrum" % tenant)
     check_range("mhz", mhz)
     check_range("window", window)
-    require(not state.get("revoked/" + offered["licence"]), REVOKED, "the licence is revoked")
-    require(inside(mhz, offered["mhz"]) and inside(window, offered["window"]), OUTSIDE_OFFER, "the lease is outside the offer")
-    require(window[0] >= now(), IN_THE_PAST, "the lease starts in the past")
+    require(not state.get("revoked/" + offered["licence"]), REVOKED, "the licence %r is revoked" % offered["licence"])
+    require(now() < offered["window"][1], OUTSIDE_OFFER,
+            "the offer %r ended at %s" % (offered["id"], time_of(offered["window"][1])))
+    check_inside(OUTSIDE_OFFER, "mhz", mhz, "offer", offered["mhz"])
+    check_inside(OUTSIDE_OFFER, "window", window, "offer", offered["window"])
+    require(window[0] >= now(), IN_THE_PAST, "the lease starts in the past, at " + time_of(window[0]))
     bucket = "current/leases/" + offered["licence"]
     current = [other for other in state.get(bucket, []) if other[2][1] > now()]
     for other, other_mhz, other_window, _ in current:
@@ -132,7 +150,9 @@ def add_lease(id, offered, tenant, mhz, window, user = None):
 
     # A tenant may hold no more entries in the list than are still free, so that it cannot shut its rivals out.
     own = [other for other in current if other[3] == tenant]
-    require(len(own) < MAX_CURRENT - len(current), TOO_MANY, "the tenant has too many current leases of this licence")
+    require(len(own) < MAX_CURRENT - len(current), TOO_MANY,
+            "%s has %d current leases of the licence, and only %d more are free" % (tenant, len(own),
+                                                                                    MAX_CURRENT - len(current)))
     state.put(bucket, current + [[id, mhz, window, tenant]])
     record = dict(offered, id = id, offer = offered["id"], tenant = tenant, user = user, mhz = mhz, window = window, cancelled = 0)
     state.put(key, record)
@@ -154,14 +174,17 @@ def admit(id, offer, operator, mhz, expires):
     """
     offered = find("offer", offer)
     require_role("gateway", by = offered["owner"])
+    require_organisation(UNKNOWN, "the operator", operator, "operator")
     users = signers_with("user", by = operator, kind = "operator")
-    require(len(users) == 1, MISSING_ROLE, "exactly one user that the operator appointed must sign")
+    require(len(users) == 1, MISSING_ROLE, "one user that %s appointed must sign, but %d did" % (operator, len(users)))
     charge = add_lease(id, offered, operator, mhz, [now(), expires], users[0].key)
     key, allowance = "spent/%s/%s" % (operator, users[0].key.hex()), role(users[0], "user", operator).scope
-    require(allowance.isdigit(), ABOVE_ALLOWANCE, "the scope of the user's role is not a number of cents")
+    require(allowance.isdigit(), ABOVE_ALLOWANCE,
+            "the scope %r of the user's role is not a number of cents" % allowance)
     day, spent = state.get(key, [0, 0])
     spent = charge + (spent if day == now() // DAY else 0)
-    require(spent <= int(allowance, 10), ABOVE_ALLOWANCE, "today's admissions would cost %d cents, above the allowance" % spent)
+    require(spent <= int(allowance, 10), ABOVE_ALLOWANCE,
+            "today's admissions would cost %d cents, above the allowance of %s" % (spent, allowance))
     state.put(key, [now() // DAY, spent])
     return charge
 
@@ -182,11 +205,12 @@ def end(lease, given = None):
     traders = own_signers("trader", record["tenant"], "trader", record["owner"])
     tenant = traders or record["user"] in [s.key for s in signers()]
     owner = signers_with("trader", by = record["owner"])
-    require(regulator or tenant or owner, MISSING_ROLE, "only a side of the lease or the regulator can end it")
+    require(regulator or tenant or owner, MISSING_ROLE,
+            "only a side of the lease %r or the regulator can end it" % lease)
     since = notice_time(given, record["tenant"], record["owner"], authority) if tenant else now()
     require(tenant or given == None, MISSING_ROLE, "only the tenant's notice can count from an earlier time")
     window = cut(record["window"], since if regulator or tenant else since + record["notice"])
-    require(window != record["window"], ALREADY_ENDED, "the lease ends by that time already")
+    require(window != record["window"], ALREADY_ENDED, "the lease ends already at " + time_of(record["window"][1]))
     if not regulator and not owner:
         record["cancelled"] += record["window"][1] - window[1]
     record = settle(dict(record, window = window))
@@ -213,10 +237,11 @@ def channels(certificate, latitude, longitude, mhz):
     organisation that gave it the role "radio".
     """
     check_range("mhz", mhz)
-    require(mhz[1] - mhz[0] <= 20 * BAND, BAD_ARGUMENT, "the range is more than 2,000 MHz wide")
+    check_width(mhz)
     radio, found = pki.certificate(certificate), {}
     if not radio or not radio.good:
-        return {"good": False, "channels": []}
+        cause = "the certificate's status is not good" if radio else "the certificate is not published"
+        return {"good": False, "channels": [], "cause": cause}
     for band in range(mhz[0] // BAND, (mhz[1] - 1) // BAND + 1):
         for licence, _, latitudes, longitudes, _ in state.get("current/licences/%d" % band, []):
             if not contains(latitudes, latitude) or not contains(longitudes, longitude):
@@ -241,7 +266,7 @@ def may_transmit(certificate, latitude, longitude, mhz, eirp):
             if eirp > channel["max_eirp"]:
                 return {"verdict": "eirp-too-high"}
             return {"verdict": "allowed", "lease": channel["lease"], "expires": channel["expires"]}
-    return {"verdict": "no-lease" if found["good"] else "bad-device"}
+    return {"verdict": "no-lease"} if found["good"] else {"verdict": "bad-device", "cause": found["cause"]}
 
 query(may_transmit, certificate = bytes, latitude = int, longitude = int, mhz = [int], eirp = int)
 
@@ -250,6 +275,8 @@ def statement(payer, payee, month):
 
     net is what the payer pays. It is negative if the payee owes more. Once final, only an arbiter can change it.
     """
+    for name in [payer, payee]:
+        require(pki.organisation(name), UNKNOWN, "%r is not a registered organisation" % name)
     final, totals = now() >= month_interval(month)[1], []
     for tenant, owner in [(payer, payee), (payee, payer)]:
         leases = [settle(find("lease", id)) for _, id in state.scan("month/%s/%s/%s/" % (month, tenant, owner))]
@@ -261,7 +288,7 @@ query(statement, payer = str, payee = str, month = str)
 
 def records(kind):
     """Lists the records of one kind: "licence", "offer" or "lease"."""
-    require(kind in ("licence", "offer", "lease"), BAD_ARGUMENT, "there is no such kind of record")
+    require_choice(BAD_ARGUMENT, "the kind", kind, ["licence", "offer", "lease"])
     return state.page(kind + "/", lambda _, record: settle(record) if kind == "lease" else record)
 
 paged_query(records, kind = str)

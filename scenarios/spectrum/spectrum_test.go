@@ -3,6 +3,7 @@ package spectrum
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -269,4 +270,30 @@ func FuzzParseRequest(f *testing.F) {
 			t.Error("an empty range was accepted")
 		}
 	})
+}
+
+func TestRefusalsOfARequest(t *testing.T) {
+	const grant = `{"cbsdId": "1", "operationParam": {"maxEirp": %d,
+		"operationFrequencyRange": {"lowFrequency": %d, "highFrequency": %d}}}`
+	const registration = `{"userId": "u", "fccId": "f", "cbsdSerialNumber": "1", "cbsdCategory": %q,
+		"installationParam": {"latitude": %d, "longitude": %d, "indoorDeployment": false, "height": 7}}`
+	for _, test := range []struct{ kind, request, want string }{
+		{"grant", `{"cbsdId": 1}`, "the parameter cannot be a JSON number"},
+		{"grant", fmt.Sprintf(grant, 138, 1, 2), "the power 138 is outside -137 to 137"},
+		{"grant", fmt.Sprintf(grant, 0, -1, 2), "lowFrequency -1 is negative"},
+		{"grant", fmt.Sprintf(grant, 0, 2, 1), "lowFrequency 2 is not below highFrequency 1"},
+		{"grant", fmt.Sprintf(grant, 0, 0, int64(4e12)), "highFrequency 4e+12 is above 3e+12"},
+		{"grant", fmt.Sprintf(grant, 0, 0, int64(3e9)), "the request spans 3000 MHz, but may span at most 2000"},
+		{"heartbeat", `{"cbsdId": "1", "grantId": "1", "operationState": "ON"}`,
+			`the state "ON" is neither AUTHORIZED nor GRANTED`},
+		{"registration", fmt.Sprintf(registration, "C", 0, 0), `the category "C" is neither A nor B`},
+		{"registration", fmt.Sprintf(registration, "A", 91, 0), "the latitude 91 is outside -90 to 90"},
+		{"registration", fmt.Sprintf(registration, "A", 0, 181), "the longitude 181 is outside -180 to 180"},
+		{"registration", fmt.Sprintf(registration, "A", 0, 0),
+			"an outdoor antenna of category A may be at most 6 m above ground, not 7"},
+	} {
+		if _, got := parseRequest(test.kind, []byte(test.request)); got.Message != test.want {
+			t.Errorf("%s: got %q, want %q", test.request, got.Message, test.want)
+		}
+	}
 }

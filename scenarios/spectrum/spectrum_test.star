@@ -1,6 +1,6 @@
 """Tests of spectrum.star."""
 
-load("lib.star", "DAY", "HOUR", "MISSING_ROLE", "NOT_DELAYED", "month_interval")
+load("lib.star", "BAD_FORMAT", "DAY", "HOUR", "MISSING_ROLE", "NOT_DELAYED", "month_interval")
 
 def market(t):
     """Has a offer 3620 to 3640 MHz, and returns the regulator, the traders of a and b, and the licence's terms."""
@@ -8,7 +8,7 @@ def market(t):
     a, b = [t.service_key(t.organisation(name, "operator"), "trader") for name in ("a", "b")]
     terms = {"owner": "a", "mhz": [3590, 3640], "latitude": [0, 10], "longitude": [0, 10], "term": hours(0, 1000), "max_eirp": 20}
     t.call("licence", regulator, terms, id = "L")
-    t.call("offer", a, id = "O", licence = "L", mhz = [3620, 3640], window = hours(0, 1000), price = 120)
+    t.call("offer", a, id = "O", licence = "L", mhz = [3620, 3640], window = hours(0, 1000), price = "120")
     return regulator, a, b, terms
 
 def hours(start, end):
@@ -26,14 +26,14 @@ def test_licences_do_not_overlap(t):
 
 def test_an_offer_stays_inside_its_licence(t):
     _, a, b, _ = market(t)
-    terms = {"id": "P", "licence": "L", "price": 1}
+    terms = {"id": "P", "licence": "L", "price": "1"}
     t.refused(OUTSIDE_LICENCE, "offer", a, terms, mhz = [3630, 3641], window = hours(0, 1))
     t.refused(OUTSIDE_LICENCE, "offer", a, terms, mhz = [3630, 3640], window = hours(0, 1001))
     t.refused(MISSING_ROLE, "offer", b, terms, mhz = [3630, 3640], window = hours(0, 1))
 
 def test_leases_do_not_overlap(t):
     _, a, b, _ = market(t)
-    t.call("offer", a, id = "P", licence = "L", mhz = [3620, 3640], window = hours(0, 24), price = 1)
+    t.call("offer", a, id = "P", licence = "L", mhz = [3620, 3640], window = hours(0, 24), price = "1")
     t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3630], window = hours(10, 14))
     t.refused(LEASES_OVERLAP, "lease", b, id = "2", offer = "P", mhz = [3629, 3635], window = hours(13, 15))
     t.refused(OUTSIDE_OFFER, "lease", b, id = "2", offer = "P", mhz = [3610, 3620], window = hours(13, 15))
@@ -158,3 +158,65 @@ def test_the_arbiter_dates_back_an_end_that_a_halt_delayed(t):
                                 (NOT_DELAYED, [b, arbiter], before), (ALREADY_ENDED, [b], None)]:
         t.refused(code, "end", lease = "1", given = given, *signed)
     t.equal(t.call("end", b, arbiter, lease = "1", given = halted), 2 * 1200 + 8 * 300)
+
+def refuses(t, name, arguments, cases):
+    """Checks the code and the text of a refusal for each change to the arguments."""
+    for changes, code, text in cases:
+        t.equal(t.refused(code, name, *(arguments + [changes])), text)
+
+def test_a_small_price_is_rounded_once(t):
+    _, a, b, _ = market(t)
+    terms = {"mhz": [3620, 3640], "window": hours(0, 1000)}
+    t.call("offer", a, terms, id = "P", licence = "L", price = "0.000125")
+    t.equal(t.call("lease", b, terms, id = "1", offer = "P"), 3)
+
+def test_refusals_name_their_cause(t):
+    regulator, a, b, terms = market(t)
+    refuses(t, "licence", [regulator, terms, {"id": "M"}], [
+        ({"id": "L"}, ID_TAKEN, 'the licence id "L" is in use'),
+        ({"owner": "aa"}, UNKNOWN, 'the owner "aa" is not a registered organisation'),
+        ({"max_eirp": 200}, BAD_ARGUMENT, "max_eirp is 200, but must be at most 137"),
+        ({"mhz": [1]}, BAD_ARGUMENT, "mhz is [1], but must be a pair [start, end]"),
+        ({"mhz": [2, 1]}, BAD_ARGUMENT, "mhz [2, 1] does not end after its start"),
+        ({"mhz": [0, 2001]}, BAD_ARGUMENT, "the width in MHz is 2001, but must be at most 2000"),
+        ({"latitude": [-90000001, 0]}, BAD_ARGUMENT,
+         "the start of latitude is -90000001, but must be at least -90000000"),
+        ({"term": hours(-1, 0)}, IN_THE_PAST, "the term ended at 2030-01-01T00:00:00Z"),
+        ({}, LICENCES_OVERLAP, "the licence overlaps licence L"),
+    ])
+    part = {"id": "P", "mhz": [3620, 3630], "window": hours(1, 3)}
+    offer = dict(part, licence = "L", price = "1")
+    refuses(t, "offer", [a, offer], [
+        ({"licence": "X"}, UNKNOWN, 'there is no licence "X"'),
+        ({"price": "free"}, BAD_FORMAT, '"free" is not a decimal number such as 0.015'),
+        ({"notice": 0}, BAD_ARGUMENT, "the notice in seconds is 0, but must be at least 1"),
+        ({"cancel_bp": 10001}, BAD_ARGUMENT, "cancel_bp is 10001, but must be at most 10000"),
+        ({"window": hours(-1, 0)}, IN_THE_PAST, "the window ended at 2030-01-01T00:00:00Z"),
+        ({"mhz": [1, 2]}, OUTSIDE_LICENCE, "mhz [1, 2] is outside the licence's [3590, 3640]"),
+        ({"window": hours(0, 1001)}, OUTSIDE_LICENCE,
+         "window %r is outside the licence's %r" % (hours(0, 1001), hours(0, 1000))),
+    ])
+    t.call("offer", a, offer, window = hours(0, 2))
+    t.advance(2 * HOUR)
+    refuses(t, "lease", [a, part], [({"offer": "O"}, BAD_ARGUMENT, "a cannot lease its own spectrum")])
+    refuses(t, "lease", [b, part, {"offer": "O"}], [
+        ({"offer": "P"}, OUTSIDE_OFFER, 'the offer "P" ended at 2030-01-01T02:00:00Z'),
+        ({"mhz": [3600, 3630]}, OUTSIDE_OFFER, "mhz [3600, 3630] is outside the offer's [3620, 3640]"),
+        ({}, IN_THE_PAST, "the lease starts in the past, at 2030-01-01T01:00:00Z"),
+    ])
+    gateway, stay = t.service_key("a", "gateway"), {"id": "1", "offer": "O", "operator": "b", "mhz": [3620, 3621],
+                                                    "expires": t.now() + HOUR}
+    refuses(t, "admit", [gateway, stay], [
+        ({"operator": "bb"}, UNKNOWN, 'the operator "bb" is not a registered organisation'),
+        ({}, MISSING_ROLE, "one user that b appointed must sign, but 0 did"),
+    ])
+    for scope, text in [("x", "the scope \"x\" of the user's role is not a number of cents"),
+                        ("99", "today's admissions would cost 120 cents, above the allowance of 99")]:
+        refuses(t, "admit", [gateway, t.bare_key("b", "user", scope)], [(stay, ABOVE_ALLOWANCE, text)])
+    refuses(t, "statement", [{"payer": "a", "payee": "b", "month": "2030-01"}], [
+        ({"month": "January"}, BAD_FORMAT, '"January" is not a month such as 2030-01'),
+        ({"payee": "bb"}, UNKNOWN, '"bb" is not a registered organisation'),
+    ])
+    t.call("revoke", regulator, licence = "L")
+    refuses(t, "revoke", [regulator], [({"licence": "L"}, ALREADY_ENDED, 'the licence "L" is revoked already')])
+    refuses(t, "offer", [a, offer], [({"id": "Q"}, REVOKED, 'the licence "L" is revoked')])

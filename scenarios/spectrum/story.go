@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/quorate-pki/quorate/scenarios"
@@ -86,7 +87,7 @@ func licenceAndOffer(id, owner string, low, high, price int, term []any) (licenc
 	mhz := []any{low, high}
 	return call("licence", scenarios.Args{"id": id, "owner": owner, "mhz": mhz, "term": term, "max_eirp": 20,
 			"latitude": []any{38_500_000, 39_500_000}, "longitude": []any{-99_500_000, -97_000_000}}),
-		call("offer", scenarios.Args{"id": id, "licence": id, "mhz": mhz, "window": term, "price": price})
+		call("offer", scenarios.Args{"id": id, "licence": id, "mhz": mhz, "window": term, "price": strconv.Itoa(price)})
 }
 
 func lease(id, offer string, low, high int, window []any) scenarios.Call {
