@@ -90,8 +90,13 @@ func (e *Endpoint) Flags(cmd *cobra.Command, listen string) {
 
 // Serve prints the URL at which it listens, and serves until the command is interrupted.
 func (s *Session) Serve(e Endpoint, h http.Handler) error {
-	if e.TLS == nil && e.DeviceTLS || e.TLS != nil && (e.TLS.Certificate == "" || e.TLS.Key == "") {
+	switch {
+	case e.TLS == nil && e.DeviceTLS:
 		return input.Usage(errors.New("the server needs --tls-cert and --tls-key"))
+	case e.TLS != nil && e.TLS.Certificate == "":
+		return input.Usage(errors.New("--tls-cert is missing"))
+	case e.TLS != nil && e.TLS.Key == "":
+		return input.Usage(errors.New("--tls-key is missing"))
 	}
 	if err := daemon.CheckAddress(e.Listen); err != nil && !strings.HasPrefix(e.Listen, "unix:") {
 		return input.Usage(fmt.Errorf("--listen: %w", err))

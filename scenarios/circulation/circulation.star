@@ -6,7 +6,7 @@ the contract "consent", with its commands grant and withdraw_grant.
 
 load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "balance", "contains", "escrow_points")
 load("lib.star", "issue_points", "release_points", "require_role", "role", "shares", "signers_with")
-load("lib.star", "line_amount", "parse_price", "require_certificate", "require_choice")
+load("lib.star", "line_amount", "parse_price", "require_arbiter", "require_certificate", "require_choice")
 load("lib.star", "require_hash", "require_organisation", "require_range", "require_text", "time_of")
 load("lib.star", "timed_out", "uses_device")
 
@@ -195,10 +195,11 @@ def buy(id, dataset):
     """Buys non-personal data and puts its price in escrow. A buyer signs."""
     buyer = acting_for("buyer")
     key = new_key("purchase", id)
-    price = non_personal(dataset)["price"]
-    listed = find("dataset", dataset)
-    require(any(arbiters(listed, buyer)), NO_ARBITER,
+    listed = non_personal(dataset)
+    price, (regulator, _) = listed["price"], arbiters(listed, buyer)
+    require(regulator or PARAMETERS.deputy, NO_ARBITER,
             "the regulator %s is a party; deploy the contract with an outsider as deputy" % listed["regulator"])
+    require_arbiter(NO_ARBITER, regulator or PARAMETERS.deputy, sellers(listed) + [buyer], PARAMETERS.deputy)
     escrow_points(buyer, id, price)
     state.put(key, {"id": id, "dataset": dataset, "buyer": buyer, "price": price, "state": "escrowed", "deadline": None})
     return price

@@ -375,3 +375,13 @@ def test_a_query_needs_a_consent_for_its_provider_and_recipient(t):
     t.put("grant/" + id, grant, contract = "consent")
     t.equal(t.call("answer", gateway, terms), permit)
     t.equal(len(t.query("records", kind = "answer")), 1)
+
+def test_refusals_of_an_arbiter(t):
+    holder(t)
+    for deputy, buyer, text in [
+        (None, "agency", "the regulator agency is a party; deploy the contract with an outsider as deputy"),
+        ("one", "agency", "the arbiter one is a party, but must be a third organisation"),
+        ("cuort", "two", "the contract's deputy \"cuort\" is not a registered organisation; deploy it with another"),
+    ]:
+        t.deploy(deputy = deputy, issuer = "agency", cap = 1000)
+        refuses(t, "buy", [t.service_key(buyer, "buyer")], [({"id": "1", "dataset": "air"}, NO_ARBITER, text)])

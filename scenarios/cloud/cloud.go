@@ -78,9 +78,9 @@ Any address but the loopback needs --token-file and TLS.`,
 		host, _, _ := net.SplitHostPort(endpoint.Listen)
 		switch public := host != "localhost" && !net.ParseIP(host).IsLoopback(); {
 		case public && cfg.Token == "":
-			return input.Usage(fmt.Errorf("--listen %s is not on the loopback, so it needs --token-file", endpoint.Listen))
+			return input.Usage(fmt.Errorf("--listen %s is not on the loopback; add --token-file", endpoint.Listen))
 		case public && endpoint.TLS == nil:
-			return input.Usage(fmt.Errorf("--listen %s is not on the loopback, so it needs --tls-cert", endpoint.Listen))
+			return input.Usage(fmt.Errorf("--listen %s is not on the loopback; add --tls-cert", endpoint.Listen))
 		}
 		portal, err := NewPortal(cfg)
 		if err != nil {

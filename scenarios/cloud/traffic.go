@@ -102,7 +102,8 @@ func Select(days []Day, first, last string, shift int) (selected []Day, _ error)
 		}
 	}
 	if selected == nil {
-		return nil, fmt.Errorf("there are no samples from %s to %s", cmp.Or(first, "the start"), cmp.Or(last, "the end"))
+		return nil, fmt.Errorf("there are no samples from %s to %s",
+			cmp.Or(first, "the start"), cmp.Or(last, "the end"))
 	}
 	return selected, nil
 }

@@ -7,6 +7,8 @@ appoints each "supervisor", who corrects false records. Positions are in million
 
 load("lib.star", "MISSING_ROLE", "basis_points", "contains", "date", "div_round", "month_interval", "require_role")
 load("lib.star", "signers_with")
+load("lib.star", "require_certificate", "require_choice", "require_hash", "require_id", "require_interval")
+load("lib.star", "require_range", "require_text")
 
 PARAMETERS = parameters(operator = str, headquarters = optional(str))
 
@@ -22,6 +24,9 @@ WRONG_TEMPLATE = 9
 ALREADY_CLOSED = 10
 NOTHING_TO_CORRECT = 11
 
+KINDS = ["site", "asset", "template", "fault", "service"]
+MAX_NAME = 100  # bytes
+
 MOVES = {
     "purchased": ["stocked", "removed"],
     "stocked": ["racked", "removed"],
@@ -32,7 +37,8 @@ MOVES = {
 
 def record(kind, id):
     """Returns a "site", an "asset", a "template" (the id is PROVINCE/NAME) or a "fault" (the id is ASSET/NUMBER)."""
-    return require(state.get(kind + "/" + id), UNKNOWN, "there is no such " + kind)
+    require_choice(INVALID, "the kind", kind, KINDS)
+    return require(state.get(kind + "/" + id), UNKNOWN, "there is no %s %r" % (kind, id))
 
 def require_manager(province):
     require_role("manager", scope = province, by = PARAMETERS.operator)
@@ -44,11 +50,13 @@ def in_province(name, by, province):
 def supervised(asset):
     a = record("asset", asset)
     by = PARAMETERS.headquarters or PARAMETERS.operator
-    require(in_province("supervisor", by, a["province"]), MISSING_ROLE, "no supervisor of this province has signed")
+    require(in_province("supervisor", by, a["province"]), MISSING_ROLE,
+            "no supervisor that %s appointed for %r has signed" % (by, a["province"]))
     return a
 
-def require_name(name):
-    require(name and "/" not in name, INVALID, "a name cannot be empty or contain a slash")
+def check_seal(seal):
+    if seal != None:
+        require_hash(INVALID, "the seal", seal)
 
 def add(counters, name, n):
     counters[name] = counters.get(name, 0) + n
@@ -88,10 +96,14 @@ def log(asset, entry):
 def site(id, province, box = None):
     """Creates a site or changes its box. Nothing can be inspected at a site without a box."""
     require_manager(province)
-    require_name(province)
-    old = state.get("site/" + id)
-    require(not old or old["province"] == province, INVALID, "the site is in another province")
-    require(not box or (box["south"] < box["north"] and box["west"] < box["east"]), INVALID, "the box is empty")
+    require_id(INVALID, "the province", province, MAX_NAME)
+    require_text(INVALID, "the id", id, MAX_NAME)
+    old = state.get("site/" + id, {"province": province})
+    require(old["province"] == province, INVALID,
+            "the site %r is in the province %r, not %r" % (id, old["province"], province))
+    if box:
+        require_interval(INVALID, "the latitude", [box["south"], box["north"]], -90000000, 90000000)
+        require_interval(INVALID, "the longitude", [box["west"], box["east"]], -180000000, 180000000)
     state.put("site/" + id, {"id": id, "province": province, "box": box})
 
 def asset(id, site, type, vendor, model, name = "", certificate = None, batch = None, made = None):
@@ -101,20 +113,22 @@ def asset(id, site, type, vendor, model, name = "", certificate = None, batch = 
     """
     province = record("site", site)["province"]
     require_manager(province)
-    require_name(id)
+    require_id(INVALID, "the id", id, MAX_NAME)
+    for field, text in [("the type", type), ("the vendor", vendor), ("the model", model)]:
+        require_text(INVALID, field, text, MAX_NAME)
     a = state.get("asset/" + id)
     if a:
-        require(a["province"] == province and a["type"] == type, INVALID, "an asset's province and type cannot change")
+        for field, value in [("province", province), ("type", type)]:
+            require(a[field] == value, INVALID, "the asset's %s cannot change from %r to %r" % (field, a[field], value))
         count(a, a["state"], None)
     else:
         a = {"id": id, "province": province, "type": type, "state": "purchased", "device": None, "entries": 0, "faults": 0, "owed": []}
     if certificate != None:
-        device = pki.certificate(certificate)
-        require(device and device.good, INVALID, "the certificate is not published and valid")
+        device = require_certificate(INVALID, certificate)
         key = "device/" + device.id.hex()
         holder = state.get("asset/" + state.get(key, id), a)
         taken = holder["id"] != id and holder["device"] == device.id and holder["state"] != "removed"
-        require(not taken, INVALID, "the certificate belongs to another asset")
+        require(not taken, INVALID, "the certificate belongs to the asset %r" % holder["id"])
         state.put(key, id)
         a["device"] = device.id
     require(made == None or contains([0, now() + 1], made), INVALID, "the time of manufacture %s is not in the past" % made)
@@ -127,11 +141,19 @@ def asset(id, site, type, vendor, model, name = "", certificate = None, batch = 
 def template(province, name, types, fields):
     """Publishes the next version of a template and returns its number. A field is required; min and max are inclusive."""
     require_manager(province)
-    require_name(name)
-    require(all([f["min"] <= f["max"] for f in fields if "min" in f and "max" in f]), INVALID, "a field's range is empty")
+    require_id(INVALID, "the name", name, MAX_NAME)
+    seen = {}
+    for f in fields:
+        require_text(INVALID, "a field's name", f["name"], MAX_NAME)
+        require(f["name"] not in seen, INVALID, "the field %r is listed twice" % f["name"])
+        seen[f["name"]] = True
+        if "min" in f and "max" in f:
+            require(f["min"] <= f["max"], INVALID,
+                    "the field %r has a min of %d, above its max of %d" % (f["name"], f["min"], f["max"]))
     covers = {t: n for t, n in state.get("covers/" + province, {}).items() if n != name}
     for t in types:
-        require(covers.setdefault(t, name) == name, INVALID, "another template covers " + t)
+        require(covers.setdefault(t, name) == name, INVALID,
+                "the template %r covers the type %r already" % (covers[t], t))
     key = "template/%s/%s" % (province, name)
     version = state.get(key, {"version": 0})["version"] + 1
     state.put(key, {"province": province, "name": name, "version": version, "types": types, "fields": fields})
@@ -143,6 +165,7 @@ def move(asset, to):
     """Changes an asset's state: purchased > stocked > racked <> repair, and any > removed."""
     a = record("asset", asset)
     require_manager(a["province"])
+    require_choice(BAD_MOVE, "the state", to, MOVES.keys())
     require(to in MOVES[a["state"]], BAD_MOVE, "an asset cannot go from %s to %s" % (a["state"], to))
 
     # "owed" lists the spans [first, end) of the months since the last inspection that began with the asset racked.
@@ -170,22 +193,24 @@ def witnesses(a):
         if s.device:
             return [s.key]
     persons = [s.key for s in signers_with("inspector", scope = a["province"], by = by) if s.kind == "key"]
-    require(persons, NOT_AN_INSPECTOR, "neither an inspector of this province nor the site's sensor has signed")
+    require(persons, NOT_AN_INSPECTOR,
+            "neither an inspector of %r nor a sensor of %r has signed" % (a["province"], a["site"]))
     terminals = [s.key for s in in_province("terminal", by, a["province"]) if s.device]
-    require(terminals, NO_TERMINAL, "the inspector's terminal has not signed")
+    require(terminals, NO_TERMINAL, "no terminal for %r has signed" % a["province"])
     return [persons[0], terminals[0]]
 
 def out_of_range(fields, values):
     """Returns the names of the fields whose values are out of range."""
-    require(type(values) == "dict", INVALID, "the values must be a record")
+    require(type(values) == "dict", INVALID, "the values must be a record, not %r" % (values,))
     known = [field["name"] for field in fields]
-    require(all([name in known for name in values]), INVALID, "the report has a value that the template does not name")
+    for name in values:
+        require(name in known, INVALID, "the template has no field %r" % name)
     names = []
     for field in fields:
         value = values.get(field["name"])
-        require(value != None, MISSING_FIELD, "the report lacks " + field["name"])
+        require(value != None, MISSING_FIELD, "the report lacks the field %r" % field["name"])
         if "min" in field or "max" in field:
-            require(type(value) == "int", INVALID, "a field with a range needs an integer")
+            require(type(value) == "int", INVALID, "the field %r needs an integer, not %r" % (field["name"], value))
             if value < field.get("min", value) or value > field.get("max", value):
                 names.append(field["name"])
     return names
@@ -201,13 +226,17 @@ def inspect(asset, version, lat, lon, values, seal = None):
     """
     a = record("asset", asset)
     by = witnesses(a)
-    require(a["state"] == "racked", NOT_RACKED, "the asset is not racked")
-    box = record("site", a["site"])["box"]
-    within = box and contains([box["south"], box["north"]], lat) and contains([box["west"], box["east"]], lon)
-    require(within, OUTSIDE_SITE, "the position is not in the site's box")
-    name = require(state.get("covers/" + a["province"], {}).get(a["type"]), WRONG_TEMPLATE, "no template covers this type")
+    check_seal(seal)
+    require(a["state"] == "racked", NOT_RACKED, "the asset %r is in the state %s, not racked" % (asset, a["state"]))
+    box = require(record("site", a["site"])["box"], OUTSIDE_SITE,
+                  "the site %r has no box; set one with the command site" % a["site"])
+    require_range(OUTSIDE_SITE, "the latitude", lat, box["south"], box["north"] - 1)
+    require_range(OUTSIDE_SITE, "the longitude", lon, box["west"], box["east"] - 1)
+    name = require(state.get("covers/" + a["province"], {}).get(a["type"]), WRONG_TEMPLATE,
+                   "no template of %r covers the type %r" % (a["province"], a["type"]))
     form = record("template", a["province"] + "/" + name)
-    require(form["version"] == version, WRONG_TEMPLATE, "that is not the template's current version")
+    require(form["version"] == version, WRONG_TEMPLATE,
+            "the template %r has the version %d, not %d" % (name, form["version"], version))
     wrong = out_of_range(form["fields"], values)
     cosigned = any([s.device.id == a["device"] for s in signers() if s.device])
 
@@ -233,6 +262,7 @@ def fault(asset, seal = None):
     """Opens a fault and returns its number. The seal commits to a note."""
     a = record("asset", asset)
     require_manager(a["province"])
+    check_seal(seal)
     number = open_fault(a, [], seal)
     log(a, {"event": "fault", "fault": number})
     return number
@@ -242,7 +272,8 @@ def close(asset, number):
     a = record("asset", asset)
     require_manager(a["province"])
     f = record("fault", "%s/%d" % (asset, number))
-    require(f["closed"] == None and not f["dismissed"], ALREADY_CLOSED, "the fault is closed or dismissed")
+    require(not f["dismissed"], ALREADY_CLOSED, "fault %d is dismissed" % number)
+    require(f["closed"] == None, ALREADY_CLOSED, "fault %d is closed already" % number)
     f["closed"] = now()
     state.put("fault/%s/%d" % (asset, number), f)
     add_totals("work", a["province"], month_number(f["opened"]), {"closed": 1, "repair": now() - f["opened"]})
@@ -253,8 +284,10 @@ def annul(asset, entry):
     """Takes a false inspection out of the indicators. The entry is its position in the asset's history, counted from 1."""
     a = supervised(asset)
     key = "history/%s/%08d" % (asset, entry)
-    e = state.get(key, {})
-    require(e.get("event") == "inspected" and not e.get("annulled"), NOTHING_TO_CORRECT, "that entry is not an inspection that counts")
+    e = require(state.get(key), NOTHING_TO_CORRECT, "the asset %r has no entry %d" % (asset, entry))
+    require(e["event"] == "inspected", NOTHING_TO_CORRECT,
+            "entry %d is the event %s, not an inspection" % (entry, e["event"]))
+    require(not e.get("annulled"), NOTHING_TO_CORRECT, "entry %d is annulled already" % entry)
     state.put(key, dict(e, annulled = True))
     add_totals("work", a["province"], month_number(e["time"]), inspection_totals(a, e["cosigned"], e["paid"], -1))
     a["owed"] = e["paid"] + a["owed"]
@@ -263,7 +296,8 @@ def annul(asset, entry):
 def correct_fault(asset, number, dismiss):
     a = supervised(asset)
     f = record("fault", "%s/%d" % (asset, number))
-    require(not f["dismissed"] and (dismiss or f["closed"] != None), NOTHING_TO_CORRECT, "the fault is dismissed or still open")
+    require(not f["dismissed"], NOTHING_TO_CORRECT, "fault %d is dismissed" % number)
+    require(dismiss or f["closed"] != None, NOTHING_TO_CORRECT, "fault %d is still open" % number)
     changes = {"faults": -int(dismiss)}
     if f["closed"] != None:
         changes.update(closed = -1, repair = f["opened"] - f["closed"])
@@ -281,6 +315,7 @@ def dismiss(asset, number):
 
 def records(kind):
     """Lists every "site", "asset", "template" or "fault". "service" lists each time that an asset began or ceased to be racked."""
+    require_choice(INVALID, "the kind", kind, KINDS)
     return state.page(kind + "/")
 
 def history(asset):
@@ -289,7 +324,7 @@ def history(asset):
 
 def counts(by):
     """Counts the assets by "province", "type" or "vendor", in total and in each state."""
-    require(by in ["province", "type", "vendor"], INVALID, "count by province, type or vendor")
+    require_choice(INVALID, "by", by, ["province", "type", "vendor"])
     prefix = "count/%s/" % by
     return state.page(prefix, lambda key, states: {"name": key[len(prefix):], "assets": sum(states.values()), "states": states})
 
@@ -302,7 +337,7 @@ def indicators(province, month, until = None):
     An asset is due if it was racked and had a template when the period began. A fault counts in the period that opened it.
     """
     start, end = month_number(month_interval(month)[0]), month_number(month_interval(until or month)[1])
-    require(start < end, INVALID, "the period is empty")
+    require(start < end, INVALID, "the last month %s is before the first month %s" % (until, month))
     types = ([[]] + months("covered", province, 0, start))[-1]
     due = sum([change.get(t, 0) for change in months("racked", province, 0, start) for t in types])
     n = {"inspected": 0, "inspections": 0, "cosigned": 0, "faults": 0, "closed": 0, "repair": 0}

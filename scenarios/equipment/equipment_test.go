@@ -94,11 +94,13 @@ func TestImportUpdates(t *testing.T) {
 func FuzzParseNetBox(f *testing.F) {
 	const row = "1,Active,Ohio,A,PDU,Acme,P\n"
 	for file, want := range map[string]string{
-		"":                                            "line 1",
-		"ID,Status\n":                                 `line 1: the column "region"`,
-		header + row + row:                            "line 3: the ID",
-		header + row + "2,Active\n":                   "line 3",
-		header + "1,Lost,Ohio,A,PDU,Acme,P\n":         "line 2: the status",
+		"":                                    "line 1",
+		"ID,Status\n":                         `line 1: the column "region"`,
+		header + row + row:                    "line 3: the ID",
+		header + row + "2,Active\n":           "line 3",
+		header + "1,Lost,Ohio,A,PDU,Acme,P\n": "line 2: the status",
+		header + "1/2,Active,Ohio,A,PDU,Acme,P\n":     `line 2: the ID "1/2" contains a slash`,
+		header + "1,Active,N/A,A,PDU,Acme,P\n":        `line 2: the region "N/A" contains a slash`,
 		header + "1,Active,,A,PDU,Acme,P\n":           `line 2: "region" is empty`,
 		"Manufactured," + header + "May," + row:       `line 2: the date of manufacture "May"`,
 		header + row + "2,Active,Utah,A,PDU,Acme,P\n": "line 3: the site",

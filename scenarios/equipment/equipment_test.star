@@ -1,6 +1,6 @@
 """Tests of equipment.star."""
 
-load("lib.star", "HOUR", "MISSING_ROLE")
+load("lib.star", "BAD_FORMAT", "HOUR", "MISSING_ROLE")
 
 REPORT = {"asset": "r1", "version": 1, "lat": 15, "lon": 35, "values": {"celsius": 40}}
 
@@ -91,3 +91,80 @@ def test_coverage_counts_each_due_asset_once(t):
     for month, until, want in [("01", "04", [0, 0]), ("02", "02", [1, 0]), ("02", "04", [1, 1]), ("03", "04", [1, 0]), ("04", "04", [2, 1])]:
         got = t.query("indicators", province = "North", month = "2030-" + month, until = "2030-" + until)
         t.equal([month, until, got["due"], got["inspected"]], [month, until] + want)
+
+def refuses(t, name, arguments, cases):
+    """Checks the code and the text of a refusal for each change to the arguments."""
+    for changes, code, text in cases:
+        t.equal(t.refused(code, name, *(arguments + [changes])), text)
+
+def test_refusals_of_a_description(t):
+    manager, _, _ = prepare(t)
+    refuses(t, "site", [manager, {"id": "hill", "province": "North"}], [
+        ({"province": "Nroth"}, MISSING_ROLE, 'the call needs a signer to which op gave the role manager for "Nroth"'),
+        ({"id": ""}, INVALID, "the id is empty"),
+        ({"box": {"south": 2, "north": 1, "west": 0, "east": 1}}, INVALID,
+         "the latitude [2, 1] does not end after its start"),
+        ({"box": {"south": 0, "north": 1, "west": 0, "east": 180000001}}, INVALID,
+         "the end of the longitude is 180000001, but must be at most 180000000"),
+    ])
+    refuses(t, "site", [t.service_key("op", "manager", "South")],
+            [({"id": "hill", "province": "South"}, INVALID, 'the site "hill" is in the province "North", not "South"')])
+    router, certificate = {"id": "r1", "site": "hill", "type": "Router", "vendor": "Acme",
+                           "model": "R"}, t.device("op").certificate
+    t.call("asset", manager, router, certificate = certificate)
+    refuses(t, "asset", [manager, router], [
+        ({"site": "dale"}, UNKNOWN, 'there is no site "dale"'),
+        ({"vendor": ""}, INVALID, "the vendor is empty"),
+        ({"type": "PDU"}, INVALID, 'the asset\'s type cannot change from "Router" to "PDU"'),
+        ({"id": "r2", "certificate": certificate}, INVALID, 'the certificate belongs to the asset "r1"'),
+    ])
+    refuses(t, "template", [manager, {"province": "North", "name": "x", "types": [], "fields": []}], [
+        ({"fields": [{"name": "v"}] * 2}, INVALID, 'the field "v" is listed twice'),
+        ({"fields": [{"name": "v", "min": 2, "max": 1}]}, INVALID, 'the field "v" has a min of 2, above its max of 1'),
+        ({"types": ["Router"]}, INVALID, 'the template "active" covers the type "Router" already'),
+    ])
+    refuses(t, "move", [manager, {"asset": "r1"}], [
+        ({"to": "gone"}, BAD_MOVE,
+         'the state is "gone", but must be one of: purchased, stocked, racked, repair, removed'),
+        ({"to": "stocked"}, BAD_MOVE, "an asset cannot go from racked to stocked"),
+    ])
+    refuses(t, "indicators", [{"province": "North", "month": "2030-02"}], [
+        ({"month": "January"}, BAD_FORMAT, '"January" is not a month such as 2030-01'),
+        ({"until": "2030-01"}, INVALID, "the last month 2030-01 is before the first month 2030-02"),
+    ])
+
+def test_refusals_of_an_inspection(t):
+    manager, inspector, terminal = prepare(t)
+    refuses(t, "inspect", [terminal],
+            [(REPORT, NOT_AN_INSPECTOR, 'neither an inspector of "North" nor a sensor of "hill" has signed')])
+    refuses(t, "inspect", [inspector], [(REPORT, NO_TERMINAL, 'no terminal for "North" has signed')])
+    refuses(t, "inspect", [inspector, terminal, REPORT], [
+        ({"seal": b"xy"}, INVALID, "the seal has 2 bytes, but must have 32"),
+        ({"lat": 20}, OUTSIDE_SITE, "the latitude is 20, but must be at most 19"),
+        ({"lon": 29}, OUTSIDE_SITE, "the longitude is 29, but must be at least 30"),
+        ({"version": 2}, WRONG_TEMPLATE, 'the template "active" has the version 1, not 2'),
+        ({"values": 4}, INVALID, "the values must be a record, not 4"),
+        ({"values": {"volts": 1}}, INVALID, 'the template has no field "volts"'),
+        ({"values": {}}, MISSING_FIELD, 'the report lacks the field "celsius"'),
+        ({"values": {"celsius": "hot"}}, INVALID, 'the field "celsius" needs an integer, not "hot"'),
+    ])
+    supervisor, fault = t.bare_key("op", "supervisor"), {"asset": "r1", "number": 1}
+    t.call("inspect", inspector, terminal, REPORT, values = {"celsius": 99})
+    t.call("annul", supervisor, asset = "r1", entry = 4)
+    refuses(t, "annul", [supervisor, {"asset": "r1"}], [
+        ({"entry": 9}, NOTHING_TO_CORRECT, 'the asset "r1" has no entry 9'),
+        ({"entry": 2}, NOTHING_TO_CORRECT, "entry 2 is the event moved, not an inspection"),
+        ({"entry": 4}, NOTHING_TO_CORRECT, "entry 4 is annulled already"),
+    ])
+    refuses(t, "reopen", [manager], [(fault, MISSING_ROLE, 'no supervisor that op appointed for "North" has signed')])
+    refuses(t, "reopen", [supervisor], [(fault, NOTHING_TO_CORRECT, "fault 1 is still open")])
+    t.call("close", manager, fault)
+    refuses(t, "close", [manager], [(fault, ALREADY_CLOSED, "fault 1 is closed already")])
+    t.call("dismiss", supervisor, fault)
+    refuses(t, "close", [manager], [(fault, ALREADY_CLOSED, "fault 1 is dismissed")])
+    t.call("site", manager, id = "hill", province = "North")
+    refuses(t, "inspect", [inspector, terminal],
+            [(REPORT, OUTSIDE_SITE, 'the site "hill" has no box; set one with the command site')])
+    t.call("move", manager, asset = "r1", to = "repair")
+    refuses(t, "inspect", [inspector, terminal],
+            [(REPORT, NOT_RACKED, 'the asset "r1" is in the state repair, not racked')])

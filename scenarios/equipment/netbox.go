@@ -66,14 +66,16 @@ func ParseNetBox(data []byte) ([]Device, error) {
 		}
 		for _, title := range append(required, "name", "batch") {
 			if len(f[title]) > maxField {
-				return nil, row.Errorf("%q has more than %d bytes", title, maxField)
+				return nil, row.Errorf("%q has %d bytes, but may have at most %d", title, len(f[title]), maxField)
 			}
 		}
 		switch {
 		case a.State == "":
 			return nil, row.Errorf("the status %q is unknown", f["status"])
-		case strings.Contains(a.ID+a.Province, "/"):
-			return nil, row.Errorf("an ID or a region cannot contain a slash")
+		case strings.Contains(a.ID, "/"):
+			return nil, row.Errorf("the ID %q contains a slash", a.ID)
+		case strings.Contains(a.Province, "/"):
+			return nil, row.Errorf("the region %q contains a slash", a.Province)
 		case lines[a.ID] != 0:
 			return nil, row.Errorf("the ID %q is also on line %d", a.ID, lines[a.ID])
 		case provinces[a.Site] != "" && provinces[a.Site] != a.Province:

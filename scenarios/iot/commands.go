@@ -99,7 +99,7 @@ func (f *bridgeFlags) config() (cfg Config, err error) {
 	cfg = Config{Broker: f.broker, ACLFile: f.acl, Interval: f.interval, Now: time.Now,
 		Reload: func() error { return hangUp(f.pidFile) }}
 	if f.interval <= 0 {
-		return cfg, errors.New("--interval must be positive")
+		return cfg, fmt.Errorf("--interval is %s, but must be positive", f.interval)
 	}
 	if cfg.DeviceCAs, err = readPool(f.ca); err != nil {
 		return cfg, err

@@ -9,6 +9,7 @@ Roles, all appointed by the regulator that made the group:
 """
 
 load("lib.star", "BAD_FORMAT", "HOUR", "MISSING_ROLE", "acting_for", "basis_points", "require_role", "role")
+load("lib.star", "require_id", "require_range", "require_text", "time_of")
 
 UNKNOWN_GROUP = 1
 ALREADY_REPORTED = 2
@@ -19,10 +20,17 @@ UNKNOWN_STATION = 5
 MAX_STATIONS = 32
 
 def require_name(field, name):
-    require(name and len(name) <= 40 and "/" not in name, BAD_FORMAT, field + ": want 1 to 40 bytes without a slash")
+    require_id(BAD_FORMAT, field, name, 40)
+
+def require_names(field, names):
+    seen = {}
+    for name in names:
+        require_name(field, name)
+        require(name not in seen, BAD_FORMAT, "%s %r is listed twice" % (field, name))
+        seen[name] = True
 
 def find(group):
-    return require(state.get("group/" + group), UNKNOWN_GROUP, "there is no such group")
+    return require(state.get("group/" + group), UNKNOWN_GROUP, "there is no group %r" % group)
 
 def device_scope(name, regulator):
     """Returns the scope of the role that the regulator gave to a signing device."""
@@ -30,13 +38,18 @@ def device_scope(name, regulator):
         r = s.device and role(s, name, by = regulator)
         if r:
             return r.scope
-    refuse(MISSING_ROLE, "a device with the role %s must sign" % name)
+    refuse(MISSING_ROLE, "a device to which %s gave the role %s must sign" % (regulator, name))
 
-def open_hour(group, hour):
-    """Returns the part of a key that names an hour which is not closed."""
-    require(hour >= 0 and hour % HOUR == 0, BAD_FORMAT, "hour: want the time at which an hour starts")
+def open_hour(group, hour, elapsed):
+    """Returns the part of a key that names an hour which is not closed, and began at least so many seconds ago."""
+    require_range(BAD_FORMAT, "the hour", hour, 0, 1 << 37)
+    if hour % HOUR:
+        refuse(BAD_FORMAT, "%s is not the start of an hour" % time_of(hour))
+    if now() < hour + elapsed:
+        refuse(TOO_EARLY, "the hour from %s has not %s" % (time_of(hour), "ended" if elapsed else "started"))
     key = "%s/%012d" % (group, hour)
-    require(not state.get("closed/" + key), HOUR_CLOSED, "the hour is closed")
+    if state.get("closed/" + key):
+        refuse(HOUR_CLOSED, "the hour from %s is closed" % time_of(hour))
     return key
 
 def set_group(name, stations, min_others = 4, min_median = 75, low_bp = 2500, band = None, plants = []):
@@ -49,15 +62,18 @@ def set_group(name, stations, min_others = 4, min_median = 75, low_bp = 2500, ba
     old = state.get("group/" + name, {})
     regulator = old.get("regulator") or acting_for("regulator", "regulator")
     require_role("regulator", by = regulator, kind = "regulator")
-    require_name("name", name)
-    require(len(stations) <= MAX_STATIONS, BAD_FORMAT, "stations: want at most %d" % MAX_STATIONS)
-    for station in stations:
-        require_name("stations", station)
-    require(len({station: True for station in stations}) == len(stations), BAD_FORMAT, "stations: a name repeats")
-    require(min_others >= 1 and min_median >= 0, BAD_FORMAT, "min_others must be positive, and min_median not negative")
-    require(0 <= low_bp and low_bp <= 10000, BAD_FORMAT, "low_bp: want 0 to 10000")
-    require(not band or (0 <= band["low"] and band["low"] <= band["high"]), BAD_FORMAT, "band: want 0 <= low <= high")
-    require(bool(band) == bool(plants), BAD_FORMAT, "band and plants: want both or neither")
+    require_name("the name", name)
+    require_range(BAD_FORMAT, "the number of stations", len(stations), 0, MAX_STATIONS)
+    require_names("the station", stations)
+    require_names("the plant", plants)
+    require_range(BAD_FORMAT, "min_others", min_others, 1)
+    require_range(BAD_FORMAT, "min_median", min_median, 0)
+    require_range(BAD_FORMAT, "low_bp", low_bp, 0, 10000)
+    if band:
+        require_range(BAD_FORMAT, "the band's low", band["low"], 0)
+        require_range(BAD_FORMAT, "the band's high", band["high"], band["low"])
+        require(plants, BAD_FORMAT, "the group has a band, but no plants")
+    require(band or not plants, BAD_FORMAT, "the group has plants, but no band")
     state.put("group/" + name, {"regulator": regulator, "stations": stations})
     state.put("thresholds/" + name, {"min_others": min_others, "min_median": min_median, "low_bp": low_bp, "band": band, "plants": plants})
 
@@ -68,11 +84,11 @@ def reading(group, hour, value):
     """Records a station's value for the hour that starts at this time. The station signs, once for each hour."""
     record = find(group)
     station = device_scope("station", record["regulator"])
-    require(station in record["stations"], UNKNOWN_STATION, "the station is not in the group")
-    require(0 <= value and value <= 1000000000, BAD_FORMAT, "value: want 0 to 1000000000")
-    require(hour <= now(), TOO_EARLY, "the hour has not started")
-    key = "reading/%s/%s" % (open_hour(group, hour), station)
-    require(state.get(key) == None, ALREADY_REPORTED, "the station has reported this hour already")
+    require(station in record["stations"], UNKNOWN_STATION, "the station %r is not in the group %r" % (station, group))
+    require_range(BAD_FORMAT, "the value", value, 0, 1000000000)
+    key = "reading/%s/%s" % (open_hour(group, hour, 0), station)
+    if state.get(key) != None:
+        refuse(ALREADY_REPORTED, "the station %r has reported the hour from %s already" % (station, time_of(hour)))
     state.put(key, value)
 
 command(reading, group = str, hour = int, value = int)
@@ -81,8 +97,7 @@ def close(group, hour):
     """Closes an hour that has ended, and returns the names of the stations that it flags. The regulator signs."""
     record = find(group)
     require_role("regulator", by = record["regulator"])
-    require(hour + HOUR <= now(), TOO_EARLY, "the hour has not ended")
-    key, limits = open_hour(group, hour), state.get("thresholds/" + group)
+    key, limits = open_hour(group, hour, HOUR), state.get("thresholds/" + group)
     readings = [(station, state.get("reading/%s/%s" % (key, station))) for station in record["stations"]]
     silent = [station for station, value in readings if value == None]
     readings = [(station, value) for station, value in readings if value != None]
@@ -115,13 +130,13 @@ def batch(group, id, input, emission):
     """Records a batch's input and emission, in the same unit, and returns whether it is flagged. The plant signs."""
     plant = device_scope("plant", find(group)["regulator"])
     limits = state.get("thresholds/" + group)
-    require(plant in limits["plants"], UNKNOWN_STATION, "the plant is not in the group")
+    require(plant in limits["plants"], UNKNOWN_STATION, "the plant %r is not in the group %r" % (plant, group))
     band = limits["band"]
-    require_name("the plant's name", plant)
-    require(id and len(id) <= 32, BAD_FORMAT, "id: want 1 to 32 bytes")
-    require(input > 0 and emission >= 0, BAD_FORMAT, "input must be positive, and emission not negative")
+    require_text(BAD_FORMAT, "the id", id, 32)
+    require_range(BAD_FORMAT, "the input", input, 1)
+    require_range(BAD_FORMAT, "the emission", emission, 0)
     key = "%s/batch/%s/%s" % (group, plant, id)
-    require(not state.get("plant/" + key), ALREADY_REPORTED, "the plant has reported this batch already")
+    require(not state.get("plant/" + key), ALREADY_REPORTED, "the plant has reported the batch %r already" % id)
     record = {"kind": "batch", "group": group, "plant": plant, "id": id, "time": now(), "input": input, "emission": emission}
     state.put("plant/" + key, record)
     flagged = emission * 10000 < band["low"] * input or emission * 10000 > band["high"] * input

@@ -72,3 +72,45 @@ def test_batches_outside_the_band_are_flagged(t):
         t.equal(t.call("batch", plant, group = "city", id = "%03d" % emission, input = 5000, emission = emission), want)
     t.equal([flag["bp"] for flag in t.query("flags", group = "city")], [120, 222])
     t.refused(ALREADY_REPORTED, "batch", plant, group = "city", id = "060", input = 5000, emission = 100)
+
+def refuses(t, name, arguments, cases):
+    """Checks the code and the text of a refusal for each change to the arguments."""
+    for changes, code, text in cases:
+        t.equal(t.refused(code, name, *(arguments + [changes])), text)
+
+def test_refusals_name_their_cause(t):
+    regulator, stations = monitor(t)
+    refuses(t, "group", [regulator, {"name": "town", "stations": []}], [
+        ({"stations": ["a"] * 33}, BAD_FORMAT, "the number of stations is 33, but must be at most 32"),
+        ({"stations": ["a", "a"]}, BAD_FORMAT, 'the station "a" is listed twice'),
+        ({"plants": ["a/b"]}, BAD_FORMAT, 'the plant "a/b" contains a slash'),
+        ({"min_others": 0}, BAD_FORMAT, "min_others is 0, but must be at least 1"),
+        ({"min_median": -1}, BAD_FORMAT, "min_median is -1, but must be at least 0"),
+        ({"low_bp": 10001}, BAD_FORMAT, "low_bp is 10001, but must be at most 10000"),
+        ({"band": {"low": 2, "high": 1}}, BAD_FORMAT, "the band's high is 1, but must be at least 2"),
+        ({"band": {"low": 1, "high": 2}}, BAD_FORMAT, "the group has a band, but no plants"),
+        ({"plants": ["mill"]}, BAD_FORMAT, "the group has plants, but no band"),
+    ])
+    hour = {"group": "city", "hour": t.now()}
+    t.call("reading", stations[0], hour, value = 1)
+    t.call("close", regulator, hour, hour = t.now() - HOUR)
+    refuses(t, "close", [regulator], [(hour, TOO_EARLY, "the hour from 2030-01-01T00:00:00Z has not ended")])
+    refuses(t, "reading", [regulator, hour],
+            [({"value": 1}, MISSING_ROLE, "a device to which agency gave the role station must sign")])
+    refuses(t, "reading", [stations[0], hour, {"value": 1}], [
+        ({"group": "town"}, UNKNOWN_GROUP, 'there is no group "town"'),
+        ({"value": -1}, BAD_FORMAT, "the value is -1, but must be at least 0"),
+        ({"hour": t.now() + 1}, BAD_FORMAT, "2030-01-01T00:00:01Z is not the start of an hour"),
+        ({"hour": t.now() + HOUR}, TOO_EARLY, "the hour from 2030-01-01T01:00:00Z has not started"),
+        ({"hour": t.now() - HOUR}, HOUR_CLOSED, "the hour from 2029-12-31T23:00:00Z is closed"),
+        ({}, ALREADY_REPORTED, 'the station "a" has reported the hour from 2030-01-01T00:00:00Z already'),
+    ])
+    mill, batch = t.device("agency", "plant", "mill"), {"group": "city", "id": "1", "input": 1, "emission": 0}
+    t.call("batch", mill, batch)
+    refuses(t, "batch", [t.device("agency", "plant", "kiln")],
+            [(batch, UNKNOWN_STATION, 'the plant "kiln" is not in the group "city"')])
+    refuses(t, "batch", [mill, batch], [
+        ({"input": 0}, BAD_FORMAT, "the input is 0, but must be at least 1"),
+        ({"emission": -1}, BAD_FORMAT, "the emission is -1, but must be at least 0"),
+        ({}, ALREADY_REPORTED, 'the plant has reported the batch "1" already'),
+    ])

@@ -70,3 +70,39 @@ def test_a_rival_operator_cannot_claim_a_new_home(t):
     bridge = t.appoint(t.service_key("op-one"), t.organisation("rival", "operator"), "person")
     t.call("join", bridge, owner, camera, home = "h-1", certificate = camera.certificate, operator = "op-one")
     t.equal(t.get("home/h-1"), {"owner": owner.key, "operator": "op-one"})
+
+def refuses(t, name, arguments, cases):
+    """Checks the code and the text of a refusal for each change to the arguments."""
+    for changes, code, text in cases:
+        t.equal(t.refused(code, name, *(arguments + [changes])), text)
+
+def test_refusals_name_their_cause(t):
+    owner, gateway, camera = furnish(t)
+    id, other, join = camera.key.hex(), gateway.key.hex(), {"home": "h-2", "certificate": camera.certificate}
+    refuses(t, "join", [camera, join], [
+        ({"home": "h 2"}, BAD_FORMAT, 'the home "h 2" must consist of letters and digits, with any hyphens'),
+        ({"certificate": gateway.certificate}, MISSING_ROLE, "the device %s must sign" % other),
+        ({}, MISSING_ROLE, 'the home "h-2" is new, so the call must name its owner\'s operator'),
+        ({"operator": "op-1"}, MISSING_ROLE, 'the operator "op-1" is not a registered organisation'),
+        ({"operator": "op-one"}, MISSING_ROLE, "a person that op-one appointed must sign"),
+        ({"home": "h-1"}, NOT_THE_OWNER, "the home's owner %s must sign, as a person of op-one" % owner.key.hex()),
+    ])
+    refuses(t, "join", [owner, camera, join],
+            [({"home": "h-1", "operator": "x"}, BAD_FORMAT, 'the home\'s operator is op-one, not "x"')])
+    refuses(t, "restore", [owner], [({"device": camera.key}, NOT_QUARANTINED, "the device %s is not quarantined" % id)])
+    report = {"device": camera.key, "evidence": EVIDENCE}
+    t.call("quarantine", gateway, report)
+    refuses(t, "quarantine", [owner], [(report, MISSING_ROLE, 'a gateway of the home "h-1" must sign')])
+    refuses(t, "quarantine", [gateway, report], [
+        ({"evidence": b""}, BAD_FORMAT, "the evidence has 0 bytes, but must have 32"),
+        ({"device": owner.key}, UNKNOWN_DEVICE, "%s is not the key id of a published device" % owner.key.hex()),
+        ({"device": gateway.key}, UNKNOWN_DEVICE, "the device %s has not joined a home" % other),
+        ({}, QUARANTINED, "the device %s is quarantined already" % id),
+    ])
+    refuses(t, "quarantine", [t.appoint(camera, "op-one", "gateway", "h-1")],
+            [(report, MISSING_ROLE, "the gateway %s is quarantined itself" % id)])
+    refuses(t, "join", [camera],
+            [(join, QUARANTINED, "the device is quarantined, and can join only from 2030-01-31T00:00:00Z")])
+    t.update_device(camera, good = False)
+    refuses(t, "join", [owner],
+            [(join, BAD_CERTIFICATE, "the status of the certificate of the device %s is not good" % id)])

@@ -11,6 +11,8 @@ A lease appoints the room's lock.
 """
 
 load("lib.star", "BAD_FORMAT", "DAY", "MISSING_ROLE", "contains", "inside", "require_role", "require_sealed")
+load("lib.star", "require_arbiter", "require_choice", "require_device", "require_hash", "require_id")
+load("lib.star", "require_interval", "require_organisation", "require_range", "time_of")
 load("lib.star", "notice_time", "own_signers", "signers_with")
 
 # arbiter is an organisation that can date back a notice which a halt of the channel has delayed.
@@ -38,17 +40,17 @@ def endorses(operator, person):
     return bool(pki.roles(person, "person", operator)) and is_operator(operator)
 
 def find(room):
-    return require(state.get("room/" + room), UNKNOWN_ROOM, "there is no such room")
+    return require(state.get("room/" + room), UNKNOWN_ROOM, "there is no room %r" % room)
 
 def permits_key(room, person):
-    require(len(person) == 32, BAD_FORMAT, "person: want a key id of 32 bytes")
+    require_hash(BAD_FORMAT, "the person's key id", person)
     return "permits/%s/%s" % (room, person.hex())
 
 def pass_key(room, number):
     return "pass/%s/%010d" % (room, number)
 
 def find_lease(lease):
-    return require(state.get("lease/" + lease), UNKNOWN_LEASE, "there is no such lease")
+    return require(state.get("lease/" + lease), UNKNOWN_LEASE, "there is no lease %r" % lease)
 
 def sides(record):
     """Returns whether the tower company and whether the tenant have signed. It refuses if neither has."""
@@ -56,15 +58,15 @@ def sides(record):
     # A side cannot sign by appointing the other's key, which would waive the notice against the signer's will.
     tower = own_signers("administrator", PARAMETERS.tower, "tenant", record["operator"])
     tenant = own_signers("tenant", record["operator"], "administrator", PARAMETERS.tower)
-    require(tower or tenant, MISSING_ROLE, "the administrator or the tenant must sign")
+    require(tower or tenant, MISSING_ROLE,
+            "an administrator of %s or a tenant of %s must sign" % (PARAMETERS.tower, record["operator"]))
     return bool(tower), bool(tenant)
 
 def set_lock(room, lock):
     """Makes the device with this key id the only lock of a room. The administrator signs."""
     require_role("administrator", by = PARAMETERS.tower)
-    require(room and len(room) <= 40 and "/" not in room, BAD_FORMAT, "room: want 1 to 40 bytes without a slash")
-    device = pki.device(lock)
-    require(device and device.good, BAD_LOCK, "the lock is not a valid device")
+    require_id(BAD_FORMAT, "the room", room, 40)
+    device = require_device(BAD_LOCK, "the lock", lock)
     state.put("room/" + room, dict(state.get("room/" + room, {"passes": 0}), lock = device.id))
 
 command("lock", set_lock, room = str, lock = bytes)
@@ -76,10 +78,14 @@ def lease(id, room, lock, operator, start, end, terms, notice = 30 * DAY):
     Several operators may share a room. `lock` is a device's key id, and replaces the lock of the room's earlier leases.
     """
     set_lock(room, lock)
-    require(id and len(id) <= 40 and "/" not in id, BAD_FORMAT, "id: want 1 to 40 bytes without a slash")
-    require(start < end and notice > 0, BAD_FORMAT, "start must be before end, and the notice must be positive")
-    require(not state.get("lease/" + id), LEASE_EXISTS, "a lease has this id already")
-    require(is_operator(operator), NOT_AN_OPERATOR, "the tenant is not an active operator")
+    require_id(BAD_FORMAT, "the id", id, 40)
+    require_interval(BAD_FORMAT, "the term", [start, end])
+    require(now() < end, BAD_FORMAT, "the term ended at " + time_of(end))
+    require_range(BAD_FORMAT, "the notice in seconds", notice, 1)
+    require(not state.get("lease/" + id), LEASE_EXISTS, "the lease id %r is in use" % id)
+    require_organisation(NOT_AN_OPERATOR, "the tenant", operator, "operator")
+    if PARAMETERS.arbiter:
+        require_arbiter(BAD_FORMAT, PARAMETERS.arbiter, [PARAMETERS.tower, operator])
     require_sealed(terms, PARAMETERS.tower, "rooms/" + id, [operator])
     state.put("lease/" + id, {"id": id, "room": room, "operator": operator, "term": [start, end], "terms": terms, "notice": notice,
                               "accepted": False})
@@ -90,7 +96,10 @@ def accept(lease):
     """Accepts a lease and its sealed terms. The tenant signs."""
     record = find_lease(lease)
     require_role("tenant", by = record["operator"])
-    require(not record["accepted"] and max(now(), record["term"][0]) < record["term"][1], WRONG_STATE, "the lease is not on offer")
+    start, end = record["term"]
+    require(not record["accepted"], WRONG_STATE, "the lease %r is accepted already" % lease)
+    require(start < end, WRONG_STATE, "the offer of the lease %r is withdrawn" % lease)
+    require(now() < end, WRONG_STATE, "the term ended at " + time_of(end))
     state.put("lease/" + lease, dict(record, accepted = True))
 
 command(accept, lease = str)
@@ -109,7 +118,7 @@ def end_lease(lease, given = None):
     notice = 0 if tower and tenant else record["notice"]
     since = notice_time(given, party, opponent, PARAMETERS.arbiter)
     new_end = max(since, start) + notice if record["accepted"] else start
-    require(new_end < end, WRONG_STATE, "the lease ends by that time already")
+    require(new_end < end, WRONG_STATE, "the lease ends already at " + time_of(end))
     state.put("lease/" + lease, dict(record, term = [start, new_end]))
     emit("ended", lease = lease, at = new_end)
     return new_end
@@ -126,11 +135,13 @@ def permit(lease, person, operator, start, end):
     """Lets a pseudonym, which the operator appointed, enter during a window within a lease. The administrator signs."""
     require_role("administrator", by = PARAMETERS.tower)
     record = find_lease(lease)
-    require(record["accepted"], WRONG_STATE, "the tenant has not accepted the lease")
-    require(start < end, BAD_FORMAT, "start must be before end")
-    require(inside([start, end], record["term"]), OUTSIDE_LEASE, "the window is not within the lease")
+    require(record["accepted"], WRONG_STATE, "%s has not accepted the lease %r" % (record["operator"], lease))
+    require_interval(BAD_FORMAT, "the window", [start, end])
+    require(inside([start, end], record["term"]), OUTSIDE_LEASE,
+            "the window %r is outside the lease's %r" % ([start, end], record["term"]))
     key = permits_key(record["room"], person)
-    require(endorses(operator, person), NOT_A_PERSON, "the operator has not appointed this pseudonym")
+    require_organisation(NOT_A_PERSON, "the operator", operator, "operator")
+    require(endorses(operator, person), NOT_A_PERSON, "%s has not appointed the person %s" % (operator, person.hex()))
     permits = [p for p in state.get(key, []) if now() < p["window"][1]]
     require(len(permits) < MAX_PERMITS, TOO_MANY, "the person has %d permits for the room" % MAX_PERMITS)
     state.put(key, permits + [{"lease": lease, "window": [start, end], "operator": operator}])
@@ -143,7 +154,8 @@ def withdraw(lease, person):
     sides(record)
     key = permits_key(record["room"], person)
     permits = state.get(key, [])
-    require(lease in [p["lease"] for p in permits], WRONG_STATE, "the person has no permit under this lease")
+    require(lease in [p["lease"] for p in permits], WRONG_STATE,
+            "the person %s has no permit under the lease %r" % (person.hex(), lease))
     state.put(key, [p for p in permits if p["lease"] != lease] or None)
 
 command(withdraw, lease = str, person = bytes)
@@ -164,8 +176,9 @@ def pass_door(room, person, direction):
     """
     record = find(room)
     by_lock = any([s.device and s.device.id == record["lock"] for s in signers()])
-    require(by_lock or (direction == "out" and signers_with("administrator", PARAMETERS.tower)), MISSING_ROLE, "the room's lock must sign")
-    require(direction in ("in", "out"), BAD_FORMAT, 'direction: want "in" or "out"')
+    require_choice(BAD_FORMAT, "the direction", direction, ["in", "out"])
+    require(by_lock or (direction == "out" and signers_with("administrator", PARAMETERS.tower)), MISSING_ROLE,
+            "the lock of the room %r must sign" % room)
     violation = not may_open(room, person) and direction == "in"
     present = [p for p in present_after(room, record["passes"]) if p != person]
     if direction == "in":

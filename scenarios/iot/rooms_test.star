@@ -1,6 +1,6 @@
 """Tests of rooms.star."""
 
-load("lib.star", "DAY", "HOUR", "MINUTE", "MISSING_ROLE", "NOT_DELAYED", "NOT_SEALED")
+load("lib.star", "BAD_FORMAT", "DAY", "HOUR", "MINUTE", "MISSING_ROLE", "NOT_DELAYED", "NOT_SEALED")
 
 def offer(t, admin, lock, id, start):
     """Offers the room r to op-one for a day, with a notice of an hour. It returns the arguments."""
@@ -112,3 +112,44 @@ def test_the_tower_cannot_waive_the_notice_of_an_imported_device(t):
     let(t)
     token = t.appoint(t.appoint(t.device(""), "op-one", "tenant"), "towers", "administrator")
     t.equal(t.call("end", t.service_key("op-one"), token, lease = "L-1"), t.now() + HOUR)
+
+def refuses(t, name, arguments, cases):
+    """Checks the code and the text of a refusal for each change to the arguments."""
+    for changes, code, text in cases:
+        t.equal(t.refused(code, name, *(arguments + [changes])), text)
+
+def test_refusals_name_their_cause(t):
+    admin, lock, person = let(t)
+    start, tenant = t.now(), t.service_key("op-one", "tenant")
+    refuses(t, "lease", [admin, offer(t, admin, lock, "2", start), {"id": "3"}], [
+        ({"id": "2"}, LEASE_EXISTS, 'the lease id "2" is in use'),
+        ({"room": ""}, BAD_FORMAT, "the room is empty"),
+        ({"start": 0, "end": start}, BAD_FORMAT, "the term ended at 2030-01-01T00:00:00Z"),
+        ({"notice": 0}, BAD_FORMAT, "the notice in seconds is 0, but must be at least 1"),
+        ({"operator": "op-1"}, NOT_AN_OPERATOR, 'the tenant "op-1" is not a registered organisation'),
+        ({"operator": "towers"}, NOT_AN_OPERATOR, "the tenant towers is not of the kind operator"),
+    ])
+    refuses(t, "permit",
+            [admin, {"lease": "L-1", "person": person.key, "operator": "op-one", "start": start, "end": start + 1}], [
+        ({"lease": "9"}, UNKNOWN_LEASE, 'there is no lease "9"'),
+        ({"lease": "2"}, WRONG_STATE, 'op-one has not accepted the lease "2"'),
+        ({"start": 1, "end": 2}, OUTSIDE_LEASE, "the window [1, 2] is outside the lease's %r" % [start, start + DAY]),
+        ({"operator": "op-1"}, NOT_A_PERSON, 'the operator "op-1" is not a registered organisation'),
+        ({"person": lock.key}, NOT_A_PERSON, "op-one has not appointed the person " + lock.key.hex()),
+    ])
+    refuses(t, "pass", [admin, {"room": "r", "person": person.key, "direction": "in"}], [
+        ({"room": "s"}, UNKNOWN_ROOM, 'there is no room "s"'),
+        ({"direction": "up"}, BAD_FORMAT, 'the direction is "up", but must be one of: in, out'),
+        ({}, MISSING_ROLE, 'the lock of the room "r" must sign'),
+    ])
+    refuses(t, "end", [lock],
+            [({"lease": "2"}, MISSING_ROLE, "an administrator of towers or a tenant of op-one must sign")])
+    t.call("end", admin, lease = "2")
+    offer(t, admin, lock, "3", start)
+    t.advance(DAY)
+    refuses(t, "end", [admin], [({"lease": "L-1"}, WRONG_STATE, "the lease ends already at 2030-01-02T00:00:00Z")])
+    refuses(t, "accept", [tenant], [
+        ({"lease": "L-1"}, WRONG_STATE, 'the lease "L-1" is accepted already'),
+        ({"lease": "2"}, WRONG_STATE, 'the offer of the lease "2" is withdrawn'),
+        ({"lease": "3"}, WRONG_STATE, "the term ended at 2030-01-02T00:00:00Z"),
+    ])

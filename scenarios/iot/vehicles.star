@@ -8,6 +8,7 @@ Roles, all appointed by the operator that the parameter names:
 
 load("lib.star", "BAD_AMOUNT", "BAD_FORMAT", "DAY", "MINUTE", "MISSING_ROLE", "balance", "day_of", "issue_points")
 load("lib.star", "overlaps", "redeem_points", "signers_with")
+load("lib.star", "require_hash", "require_interval", "require_range", "time_of")
 
 PARAMETERS = parameters(operator = str)
 
@@ -23,7 +24,8 @@ TRIPS_PER_DAY = 200
 
 def signing_vehicle():
     vehicles = [s for s in signers_with("vehicle", by = PARAMETERS.operator) if s.device]
-    require(len(vehicles) == 1, MISSING_ROLE, "exactly one vehicle must sign")
+    require(len(vehicles) == 1, MISSING_ROLE,
+            "one vehicle of %s must sign, but %d did" % (PARAMETERS.operator, len(vehicles)))
     return vehicles[0]
 
 def others_with(name, vehicle):
@@ -41,16 +43,21 @@ def upload(trip, size, start, end):
     """
     vehicle = signing_vehicle()
     stations = [s for s in others_with("base_station", vehicle) if s.device]
-    require(stations, MISSING_ROLE, "a base station must sign")
-    require(len(trip) == 32, BAD_FORMAT, "trip: want a commitment of 32 bytes")
-    require(size > 0, BAD_FORMAT, "size: want a positive number of bytes")
-    require(0 <= start and start < end and end <= min(start + DAY, now()), BAD_INTERVAL, "the trip must have ended, and last at most a day")
+    require(stations, MISSING_ROLE, "a base station of %s must sign" % PARAMETERS.operator)
+    require_hash(BAD_FORMAT, "the trip's commitment", trip)
+    require_range(BAD_FORMAT, "the size", size, 1)
+    require_interval(BAD_INTERVAL, "the trip", [start, end])
+    require_range(BAD_INTERVAL, "the trip's length in seconds", end - start, 1, DAY)
+    if now() < end:
+        refuse(BAD_INTERVAL, "the trip ends in the future, at " + time_of(end))
 
     owner = account(vehicle.device)
     for day in range(start // DAY, (end - 1) // DAY + 1):
         key = "intervals/%s/%s" % (owner, day_of(day * DAY))
         earlier = state.get(key, [])
-        require(not any([overlaps(other, [start, end]) for other in earlier]), OVERLAP, "the trip overlaps an earlier one")
+        for other in earlier:
+            if overlaps(other, [start, end]):
+                refuse(OVERLAP, "the trip overlaps the one from %s until %s" % (time_of(other[0]), time_of(other[1])))
         require(len(earlier) < TRIPS_PER_DAY, TOO_MANY_TRIPS, "a vehicle has at most %d trips in a day" % TRIPS_PER_DAY)
         state.put(key, earlier + [[start, end]])
 
@@ -70,8 +77,9 @@ def redeem(points):
     """Spends a vehicle's points, and returns its new balance. The vehicle and a merchant sign."""
     vehicle = signing_vehicle()
     merchants = others_with("merchant", vehicle)
-    require(len(merchants) == 1, MISSING_ROLE, "exactly one merchant must sign")
-    require(points > 0, BAD_AMOUNT, "points: want a positive number")
+    require(len(merchants) == 1, MISSING_ROLE,
+            "one merchant of %s must sign, but %d did" % (PARAMETERS.operator, len(merchants)))
+    require_range(BAD_AMOUNT, "the number of points", points, 1)
     redeem_points(account(vehicle.device), points)
     key = "accepted/" + merchants[0].key.hex()
     state.put(key, state.get(key, 0) + points)
@@ -82,6 +90,8 @@ command(redeem, points = int)
 
 def vehicle_balance(vehicle):
     """Returns the points of the vehicle with this key id."""
-    return balance(account(require(pki.device(vehicle), UNKNOWN_VEHICLE, "there is no such device")))
+    require_hash(UNKNOWN_VEHICLE, "the vehicle's key id", vehicle)
+    device = require(pki.device(vehicle), UNKNOWN_VEHICLE, "%s is not the key id of a published device" % vehicle.hex())
+    return balance(account(device))
 
 query("balance", vehicle_balance, vehicle = bytes)
