@@ -126,6 +126,12 @@ def terminate(party, partner, month, given = None):
                     require(state.get(key), UNKNOWN, "%s and %s have agreed on no tariff" % (party, partner)))
     require(last["sealed"] or month < last["month"], WRONG_STATE, "the tariffs end before %s already" % last["month"])
 
+    # Otherwise the side that is paid could collect a year's commitment for a part of the year.
+    following = year_months(month, month)
+    for other, d in zip(following, applying(party, partner, "tariff", following)):
+        first = year_months(d["year"], other)[0] if d and d["year"] else month
+        require(month <= first, TOO_EARLY, "a notice cannot cut short the year that begins in " + first)
+
     # A notice skips an earlier notice, so that one side cannot lengthen the chain that in_force follows.
     replaces = last["version"] if last["sealed"] else last["replaces"]
     state.put(key, add_document({"party": party, "partner": partner, "kind": "tariff", "month": month, "replaces": replaces, "sealed": None, "agreed": now()}))

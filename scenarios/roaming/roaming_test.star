@@ -247,3 +247,10 @@ def test_a_year_with_many_tariffs_fits_in_a_call(t):
         t.equal([len(offer["year"]["usage"]), offer["year"]["closes"]], [n, n == 11])
         t.call("settle", month = month, offer = offer, *a)
         t.call("accept", month = month, offer = offer, *b)
+
+def test_a_notice_ends_a_yearly_tariff_only_between_years(t):
+    a, b = operators(t)
+    agree_on(t, a, b, "2030-01", 0, {"year": "2029-10"})
+    refuses(t, "terminate", a,
+            [({"month": "2030-09"}, TOO_EARLY, "a notice cannot cut short the year that begins in 2029-10")])
+    t.call("terminate", month = "2030-10", *a)
