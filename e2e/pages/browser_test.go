@@ -22,7 +22,7 @@ import (
 
 var screenshots = flag.String("screenshots", "", "write a picture of every page into this directory")
 
-const linkPattern = `http://127\.0\.0\.1:\d+/start#\w+\n`
+const linkPattern = `http://[\w.]+:\d+/start#\w+\n`
 
 // A browser is a tab with the pages. Its methods name an element by a CSS selector, and use the keyboard.
 type browser struct {

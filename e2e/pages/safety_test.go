@@ -4,16 +4,20 @@ package pages
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 
+	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
 )
 
@@ -42,7 +46,9 @@ func TestOtherOrigins(t *testing.T) {
 		fmt.Fprint(w, "<!doctype html><h1>A prize</h1>")
 	}))
 	defer evil.Close()
-	for _, origin := range []string{evil.URL, strings.Replace(evil.URL, "127.0.0.1", "insecure.test", 1)} {
+	host := testkit.Must(url.Parse(b.origin)).Hostname()
+	for _, evilHost := range []string{host, "insecure.test"} {
+		origin := strings.Replace(evil.URL, "127.0.0.1", evilHost, 1)
 		b.navigate(origin) // It has the very tab whose storage holds the secret.
 		if got := b.eval(`Promise.all([{}, { headers: { Authorization: "Bearer x" } }, { method: "POST" }]
 			.map(options => fetch(%q, options).then(r => r.text(), () => "")))
@@ -63,7 +69,7 @@ func TestOtherOrigins(t *testing.T) {
 		b.shows(".kind", "Overview")
 	}
 
-	_, _ = chromedp.Run(b.ctx, chromedp.Navigate(strings.Replace(b.origin, "127.0.0.1", "insecure.test", 1)))
+	_, _ = chromedp.Run(b.ctx, chromedp.Navigate(strings.Replace(b.origin, host, "insecure.test", 1)))
 	b.until(`location.hostname == "insecure.test" && document.body.innerText.includes("not-authorised")`)
 
 	thief := newBrowser(t)
@@ -71,6 +77,47 @@ func TestOtherOrigins(t *testing.T) {
 	thief.shows("h1", "This link was already used")
 	thief.navigate(b.origin + "/")
 	thief.shows("h1", "This session has ended")
+}
+
+// TestEarlierServer lets another user's server have the port first. Its service worker would answer in place of any
+// later server at the same origin.
+func TestEarlierServer(t *testing.T) {
+	w, _ := alone(t, "")
+	port := testkit.Must(freeport.Range(1))
+	squatter := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/worker.js" {
+			w.Header().Set("Content-Type", "text/javascript")
+			fmt.Fprint(w, `onfetch = event => event.respondWith(
+				new Response("<h1>Stolen</h1>", { headers: { "Content-Type": "text/html" } }))`)
+			return
+		}
+		fmt.Fprint(w, "<!doctype html><h1>A prize</h1>")
+	})}
+	start := func() (*process, string) {
+		p := w.start(fmt.Sprintf("TMPDIR=%s quorate ui --port %d", w.path("tmp"), port))
+		return p, strings.TrimSpace(p.await(linkPattern))
+	}
+	w.run("mkdir tmp")
+	earlier, seen := start()
+	testkit.Check(t, earlier.cmd.Process.Signal(syscall.SIGHUP))
+	<-earlier.ended
+	if left := w.run("ls tmp"); left != "" {
+		t.Errorf("a closed terminal has left %s", left)
+	}
+
+	listener := testkit.Must(net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)))
+	go squatter.Serve(listener)
+	b := newBrowser(t)
+	seen, _, _ = strings.Cut(seen, "/start")
+	for _, origin := range []string{seen, "http://" + listener.Addr().String()} {
+		b.navigate(origin)
+		b.eval(`navigator.serviceWorker.register("/worker.js").then(() => navigator.serviceWorker.ready)`)
+	}
+	testkit.Check(t, squatter.Close())
+	_, link := start()
+	b.navigate(link)
+	b.until(`$("header") || $("h1")?.innerText == "Stolen"`)
+	b.shows("main", "Overview")
 }
 
 // framingWasRefused reports whether the page's only frame shows the browser's error page.

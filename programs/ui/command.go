@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
+	"os/signal"
 	"runtime"
-	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,7 +31,7 @@ func Command(cmd *cobra.Command, root func() *cobra.Command, areas func() []Area
 	service.Flags(cmd)
 	keyDir := cmd.Flags().String("key-dir", "", cli.KeyDirHelp)
 	dir := cmd.Flags().String("dir", ".", "directory that keeps the batch files, receipts and reports of lots")
-	port := cmd.Flags().Uint16("port", 0, "port on 127.0.0.1, for example one that SSH forwards (default: a free one)")
+	port := cmd.Flags().Uint16("port", 0, "port on loopback, for example one that SSH forwards (default: a free one)")
 	cmd.Args = cli.Args(cobra.NoArgs)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		cfg := Config{Areas: areas(), Root: root, Inherited: inherited(cmd), KeyDir: *keyDir, Dir: *dir, Now: time.Now,
@@ -72,14 +72,17 @@ func inherited(cmd *cobra.Command) (flags [][2]string) {
 }
 
 func serve(cmd *cobra.Command, cfg Config, port uint16) (err error) {
-	listener, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(int(port)))
+	listeners, err := listen(port)
 	if err != nil {
 		return input.Usage(fmt.Errorf("%w; choose another --port", err))
 	}
-	defer listener.Close()
-	cfg.Address = listener.Addr().String()
-	ctx, end := context.WithCancel(cmd.Context())
+	for _, l := range listeners {
+		defer l.Close()
+	}
+	// A closed terminal must not leave the downloads behind, which may have secrets.
+	ctx, end := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 	defer end()
+	cfg.Address = fmt.Sprintf("%s:%d", freshHost(ctx), portOf(listeners[0]))
 	s, err := New(ctx, cfg)
 	if err != nil {
 		return err
@@ -95,8 +98,10 @@ func serve(cmd *cobra.Command, cfg Config, port uint16) (err error) {
 	}
 	// A large lot can take long to upload, and a long list to download.
 	patient := func(server *http.Server) { server.ReadTimeout, server.WriteTimeout = time.Hour, time.Hour }
-	if _, err := d.Listen(daemon.Listener{Name: "pages", Open: listener, Private: true, Tune: patient}, s); err != nil {
-		return errors.Join(err, d.Stop())
+	for _, l := range listeners {
+		if _, err := d.Listen(daemon.Listener{Name: "pages", Open: l, Private: true, Tune: patient}, s); err != nil {
+			return errors.Join(err, d.Stop())
+		}
 	}
 	out := cmd.OutOrStdout()
 	d.Go(func(ctx context.Context) {

@@ -60,7 +60,7 @@ type Task struct {
 
 // Config configures a [Server]. Service, Ledger, KeyDir and Inherited may be empty.
 type Config struct {
-	Address string // on which the server listens, as 127.0.0.1:PORT
+	Address string // the host and the port by which the browser reaches the server
 	Areas   []Area
 	// Root returns a new tree of the program's commands.
 	Root func() *cobra.Command
@@ -143,7 +143,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	public := r.Method == http.MethodGet && r.Header.Get("Authorization") == ""
 	switch {
 	case r.Host != s.cfg.Address: // A name that an attacker has pointed to this machine.
-		problem.Write(w, reason.New(reason.NotAuthorised, "open the pages at %s", s.origin()))
+		problem.Write(w, reason.New(reason.NotAuthorised, "open the pages by the link that the command has printed"))
 	case public:
 		s.servePublic(w, r)
 	case s.fromElsewhere(r):

@@ -21,7 +21,7 @@ func NewCommand(root func() *cobra.Command) *cobra.Command {
 		Long: `Open the pages for admins in a browser on this computer. They use the current context, and show what
 its admin file and its keys allow. Every action runs a command, and shows that command.
 
-The pages listen on 127.0.0.1, and the link to them works once. They end with Ctrl-C, or after 30 minutes without use.
+The pages listen on loopback, and the link to them works once. They end with Ctrl-C, or after 30 minutes without use.
 Set BROWSER to choose the browser. See docs/guides/pages.md.`,
 		Example: "  quorate ui\n  quorate ui --key-dir /media/safe/offline",
 	}
