@@ -97,7 +97,6 @@ def propose(party, partner, kind, month, sealed, replaces = 0, arbiter = "", unt
     d = {"party": party, "partner": partner, "kind": kind, "month": month, "until": until, "year": year,
          "replaces": replaces, "arbiter": arbiter, "agreed": None}
     require_successor(d)
-    require_successor(d)
     version = add_document(dict(d, sealed = delivered(sealed, party, party, partner, kind, month)))
     emit("proposed", party = party, partner = partner, version = version)
     return version
