@@ -49,6 +49,9 @@ func (c *Consortium) Now() time.Time {
 // SetTime implements World. Each block is still a millisecond later than the one before.
 func (c *Consortium) SetTime(t time.Time) { c.MainChannel().stopped.Store(&t) }
 
+// ResumeClock returns to the system's clock, which must not be behind the stopped one.
+func (c *Consortium) ResumeClock() { c.stopped.Store(nil) }
+
 // Keys returns the keys in the files orgs/ORG/FILE. Both names may be patterns, such as "admin-*.key".
 func (c *Consortium) Keys(org, file string) ([]ledger.Signer, error) {
 	return input.ReadTrialKeys(c.Dir, org, file)

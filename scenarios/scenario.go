@@ -40,6 +40,9 @@ type Scenario struct {
 	Sample func(*Stage) (addMonth func(n int))
 }
 
+// SampleMonths is the number of months of a scenario's sample data. They fit into the lifetime of a trust policy.
+const SampleMonths = 6
+
 // A CLI builds an adapter's commands.
 type CLI struct {
 	// Connect adds the flags for reaching nodes to a command. It returns a function that connects by those flags.

@@ -32,7 +32,7 @@ type flagRule struct {
 // withoutJSON matches the commands that have no result to print as JSON: daemons, demonstrations, and those that print
 // the source of a contract.
 var withoutJSON = regexp.MustCompile(
-	`^quorate( (up|ui|node|serve|gateway|batch station|slice gate|demo \w+)|-scenarios \w+ (demo|contract))$`)
+	`^quorate( (up|ui|node|serve|gateway|batch station|slice gate|demo \w+)|-scenarios (ui|\w+ (demo|contract)))$`)
 
 // table returns the cells of the table below a heading of a Markdown page, without its header.
 func table(page, heading string) (rows [][]string) {
@@ -141,7 +141,7 @@ func (g grammar) violations(root *cobra.Command) (problems, unused []string) {
 			fail(cmd, "--json is missing")
 		}
 		irreversible, known := g.verbs[cmd.Name()]
-		if uses[cmd.Name()]++; !known && cmd.Parent() != root && cmd.Parent().Name() != "demo" {
+		if uses[cmd.Name()]++; !known && cmd.Parent().HasParent() && cmd.Parent().Name() != "demo" {
 			fail(cmd, "the tables of verbs do not have %s", cmd.Name())
 		}
 		if irreversible && cmd.Flags().Lookup("yes") == nil {

@@ -44,6 +44,29 @@ func NewChart(tone, summary string, columns []Column) *Chart {
 	return chart
 }
 
+// Bars is a chart of horizontal bars. Its labels and values are text, so they can be long and can have links.
+type Bars []Bar
+
+// A Bar is one value of [Bars].
+type Bar struct {
+	Label, Value Cell
+	Size         float64 // in any unit that all the bars share
+	Scale        float64 // if not 0, a size that is at least the full length, so that two charts can be compared
+	Tone         string  // one of [ToneOf], or "accent"
+}
+
+// Width returns the length of a bar as a percentage of the longest.
+func (bars Bars) Width(b Bar) string {
+	if b.Size <= 0 {
+		return percent(0)
+	}
+	longest := max(b.Size, b.Scale)
+	for _, other := range bars {
+		longest = max(longest, other.Size)
+	}
+	return percent(max(b.Size/longest, 0.01))
+}
+
 func percent(f float64) string { return strconv.FormatFloat(100*f, 'f', 2, 64) + "%" }
 
 // axisTop returns a round, even number that is at least n.

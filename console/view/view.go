@@ -58,6 +58,7 @@ type Section struct {
 	Note     string
 	Form     *Form
 	Chart    *Chart
+	Bars     Bars
 	Facts    []Fact
 	Headers  []string
 	Rows     [][]Cell

@@ -33,8 +33,11 @@ type browser struct {
 }
 
 // startPages starts "quorate ui" with flags, and returns its link. The test fails if a text lacks its translation.
-func (w *world) startPages(flags string) (link string) {
-	p := w.start("quorate ui " + flags)
+func (w *world) startPages(flags string) (link string) { return w.startProgram("quorate ui " + flags) }
+
+// startProgram is like startPages, for the command line of any program with pages.
+func (w *world) startProgram(line string) (link string) {
+	p := w.start(line)
 	w.t.Cleanup(func() {
 		missing := regexp.MustCompile(`no translation.*`).FindAllString(p.text(), -1)
 		if slices.Sort(missing); len(missing) > 0 {

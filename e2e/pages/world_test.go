@@ -20,7 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation"
 )
 
-func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate")) }
+func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate", "quorate-scenarios")) }
 
 // A world is an admin's directory, in which a shell runs commands.
 type world struct {

@@ -40,13 +40,18 @@ func All() []scenarios.Scenario {
 }
 
 // Play runs a story on a new consortium of one member, in this process and in a temporary directory.
-func Play(ctx context.Context, out io.Writer, story func(*scenarios.Stage)) (err error) {
+func Play(ctx context.Context, out io.Writer, story func(*scenarios.Stage)) error {
+	return play(ctx, new(scenarios.Consortium), out, story)
+}
+
+// play starts a world, of which only the clock may be set, and runs a story on it.
+func play(ctx context.Context, world *scenarios.Consortium, out io.Writer, story func(*scenarios.Stage)) (err error) {
 	tmp, err := os.MkdirTemp("", "quorate-scenario-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(tmp)
-	world := &scenarios.Consortium{Dir: filepath.Join(tmp, "q")}
+	world.Dir = filepath.Join(tmp, "q")
 	genesis, err := bootstrap.ReadGenesisFile("", 1)
 	if err != nil {
 		return err

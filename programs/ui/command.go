@@ -25,17 +25,14 @@ import (
 // Command completes a command that serves pages until it is interrupted or idle. root returns a new tree of the
 // program's commands.
 func Command(cmd *cobra.Command, root func() *cobra.Command, areas func() []Area) *cobra.Command {
-	var remote cli.Remote
 	var service cli.Service
-	remote.Flags(cmd)
+	remote := Flags(cmd)
 	service.Flags(cmd)
 	keyDir := cmd.Flags().String("key-dir", "", cli.KeyDirHelp)
 	dir := cmd.Flags().String("dir", ".", "directory that keeps the batch files, receipts and reports of lots")
-	port := cmd.Flags().Uint16("port", 0, "port on loopback, for example one that SSH forwards (default: a free one)")
-	cmd.Args = cli.Args(cobra.NoArgs)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		cfg := Config{Areas: areas(), Root: root, Inherited: inherited(cmd), KeyDir: *keyDir, Dir: *dir, Now: time.Now,
-			Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
+		cfg := NewConfig(cmd, root, areas())
+		cfg.KeyDir, cfg.Dir = *keyDir, *dir
 		if cmd.Flag("service").Value.String() != "" {
 			if cfg.Service, err = service.Client(); err != nil {
 				return err
@@ -49,10 +46,25 @@ func Command(cmd *cobra.Command, root func() *cobra.Command, areas func() []Area
 			return input.Usage(errors.New("there is no context; run quorate init or quorate context add, " +
 				"or pass --service, or --node and --policy"))
 		}
-		cfg.Name = cli.ContextName(cmd)
-		return serve(cmd, cfg, *port)
+		return Serve(cmd, cfg)
 	}
 	return cmd
+}
+
+// Flags gives a command without arguments the flags that all pages need: those for the nodes, and --port. Pages that
+// have no service and no keys use it, [NewConfig] and [Serve] in place of [Command].
+func Flags(cmd *cobra.Command) *cli.Remote {
+	remote := new(cli.Remote)
+	remote.Flags(cmd)
+	cmd.Flags().Uint16("port", 0, "port on loopback, for example one that SSH forwards (default: a free one)")
+	cmd.Args = cli.Args(cobra.NoArgs)
+	return remote
+}
+
+// NewConfig returns the configuration for a running command, without a ledger, a service and keys.
+func NewConfig(cmd *cobra.Command, root func() *cobra.Command, areas []Area) Config {
+	return Config{Areas: areas, Root: root, Inherited: inherited(cmd), Name: cli.ContextName(cmd), Now: time.Now,
+		Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
 }
 
 // inherited returns the flags on a command's line that say where the ledger and the service are.
@@ -71,7 +83,13 @@ func inherited(cmd *cobra.Command) (flags [][2]string) {
 	return flags
 }
 
-func serve(cmd *cobra.Command, cfg Config, port uint16) (err error) {
+// Serve opens the pages in a browser, and serves them until the command is interrupted or idle. The command must have
+// the [Flags].
+func Serve(cmd *cobra.Command, cfg Config) (err error) {
+	port, err := cmd.Flags().GetUint16("port")
+	if err != nil {
+		return err
+	}
 	listeners, err := listen(port)
 	if err != nil {
 		return input.Usage(fmt.Errorf("%w; choose another --port", err))

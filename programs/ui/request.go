@@ -150,6 +150,17 @@ func (r *Request) ShowCommand(s *view.Section, command []string, arguments ...st
 	r.Copy(s, "The same on the command line", commandLine(root.Name(), join(r.s.inherit(root, command), arguments)))
 }
 
+// LedgerCommand returns the command line of another program, with this one's flags for the ledger. The command must
+// have the flags of cli.Remote.
+func (r *Request) LedgerCommand(program string, command []string, arguments ...string) string {
+	for _, flag := range r.s.cfg.Inherited {
+		if flag[0] != "service" {
+			command = append(slices.Clip(command), "--"+flag[0], flag[1])
+		}
+	}
+	return commandLine(program, join(command, arguments))
+}
+
 // Tasks returns the tasks of all areas that the admin sees, and the commands that run or wait for an answer.
 func (r *Request) Tasks() (tasks []Task, err error) {
 	for _, j := range r.s.jobs.all() {

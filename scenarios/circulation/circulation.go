@@ -41,6 +41,7 @@ func Scenario() scenarios.Scenario {
 		Commands:  commands,
 		Story:     story,
 		Load:      load,
+		Sample:    sample,
 	}
 }
 

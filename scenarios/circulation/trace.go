@@ -18,7 +18,6 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/durable"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"
 	"github.com/quorate-pki/quorate/scenarios/circulation/watermark"
@@ -135,13 +134,13 @@ func Trace(
 }
 
 func getDeliveries(ctx context.Context, l scenarios.Ledger, dataset string) ([]Delivery, error) {
-	var count int
-	if err := l.Get(ctx, Contract, "count/"+dataset, &count); err != nil && !errors.Is(err, ledger.ErrNotFound) {
+	count, err := CountReleases(ctx, l, dataset)
+	if err != nil {
 		return nil, fmt.Errorf("counting the releases of %q: %w", dataset, err)
 	}
 	deliveries := make([]Delivery, count)
 	for i := range deliveries {
-		if err := l.Get(ctx, Contract, fmt.Sprintf("provision/%s/%010d", dataset, i+1), &deliveries[i]); err != nil {
+		if err := l.Get(ctx, Contract, Release{Dataset: dataset, Number: i + 1}.Key(), &deliveries[i]); err != nil {
 			return nil, fmt.Errorf("reading release %d of %q: %w", i+1, dataset, err)
 		}
 	}

@@ -15,6 +15,7 @@ const (
 // An Alert names a batch whose assets fail sooner than the others of their model.
 type Alert struct {
 	Batch    string  `json:"batch"` // the name of its Group
+	Model    string  `json:"model"` // the name of its model's Group
 	Assets   int     `json:"assets"`
 	Failed   int     `json:"failed"`   // the assets with a fault
 	Expected float64 `json:"expected"` // that number at the rate of the rest of the model
@@ -61,9 +62,11 @@ func (fleet Fleet) alerts(now int64) (alerts []Alert, compared int) {
 			continue
 		}
 		if compared++; batch.failed >= minFailed {
-			candidates = append(candidates, Alert{Batch: key.batchName(), Assets: batch.assets, Failed: batch.failed,
+			candidates = append(candidates, Alert{
+				Batch: key.batchName(), Model: key.modelName(), Assets: batch.assets, Failed: batch.failed,
 				Expected: batch.years * float64(model.failed-batch.failed) / (model.years - batch.years),
-				P:        binomialTail(batch.failed, model.failed, batch.years/model.years)})
+				P:        binomialTail(batch.failed, model.failed, batch.years/model.years),
+			})
 		}
 	}
 	alerts = []Alert{}

@@ -19,6 +19,9 @@ import (
 
 const name = "roaming"
 
+// Contract is the name under which the contract is deployed.
+const Contract = name
+
 //go:embed roaming.star
 var source string
 
@@ -28,7 +31,7 @@ const maxFile = 64 << 20
 // Scenario returns the roaming scenario.
 func Scenario() scenarios.Scenario {
 	return scenarios.Scenario{Name: name, Summary: "Agree on roaming tariffs and settle months in private",
-		Contracts: map[string]string{name: source}, Commands: commands, Story: story, Load: load}
+		Contracts: map[string]string{name: source}, Commands: commands, Story: story, Load: load, Sample: sample}
 }
 
 // options are the flags of the adapter's commands.
@@ -90,6 +93,9 @@ func commands(cli scenarios.CLI) []*cobra.Command {
 		cli.Offline(o.command("compare OURS THEIRS",
 			"List the months, networks and services on which two BWRP files disagree",
 			"ours.json theirs.json", 2), runCompare),
+		cli.Reading(o.command("show --party ORG --partner ORG --month MONTH --keys DIR",
+			"Show a month's state, the offered result and the differences between the reports",
+			"--party op-one --partner op-two --month 2030-01 --keys encryption-keys", 0), o.runShow),
 		cli.Submitting(propose, o.runSend),
 		cli.Submitting(sign, o.runSign),
 		cli.Submitting(o.command("report"+who+"FILE", "Add up, seal and report the usage in a BWRP file",
@@ -123,6 +129,10 @@ func printResult(s *scenarios.Session, r Result, err error) error {
 	if err != nil {
 		return err
 	}
+	return s.Print(r, "%s", r.table())
+}
+
+func (r Result) table() string {
 	var text strings.Builder
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "DIRECTION\tSERVICE\tVOLUME\tUNIT\tPRICE")
@@ -130,7 +140,7 @@ func printResult(s *scenarios.Session, r Result, err error) error {
 		fmt.Fprintf(table, "%s\t%q\t%s\t%q\t%s\n", l.Direction, l.Service, l.Volume, l.Unit, money(l.Cents))
 	}
 	table.Flush()
-	return s.Print(r, "%sinbound %s, outbound %s, net %s", &text, money(r.Inbound), money(r.Outbound), r.net())
+	return fmt.Sprintf("%sinbound %s, outbound %s, net %s", &text, money(r.Inbound), money(r.Outbound), r.net())
 }
 
 func (r Result) net() string {
@@ -155,6 +165,10 @@ func runCompare(s *scenarios.Session, args []string) error {
 	if err != nil {
 		return err
 	}
+	return s.Print(differences, "%s", differenceTable(differences))
+}
+
+func differenceTable(differences []Difference) string {
 	var text strings.Builder
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "DIRECTION\tMONTH\tHOME\tVISITED\tSERVICE\tUNIT\tVISITED SIDE\tHOME SIDE\tDIFFERENCE")
@@ -164,7 +178,7 @@ func runCompare(s *scenarios.Session, args []string) error {
 			d.Visited, d.AtHome, d.BasisPoints)
 	}
 	table.Flush()
-	return s.Print(differences, "%sDifferences of more than 100 bp: %d", &text, len(differences))
+	return fmt.Sprintf("%sDifferences of more than 100 bp: %d", &text, len(differences))
 }
 
 // runSend runs propose, report and dispute, which have the names of the contract's commands.

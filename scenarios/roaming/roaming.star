@@ -192,6 +192,10 @@ def history(party, partner):
     """Lists all documents between two operators."""
     return state.page("document/%s/" % pair(party, partner))
 
+def pairs():
+    """Lists the pairs of operators that have a document."""
+    return state.page("versions/", lambda key, _: key.split("/")[1:])
+
 # Months. A month is "open", then "settled", "accepted", perhaps "remitted", and "paid". A settlement that is "disputed"
 # ends with a new one or with the arbiter's decision. A settlement or remittance without an answer becomes final,
 # unless its author could halt the channel. It then awaits the answer or the arbiter's decision.
@@ -389,6 +393,7 @@ command(decide, party = str, partner = str, month = str, sealed = bytes, credito
 command(paid, party = str, partner = str, month = str)
 query(document, party = str, partner = str, version = int)
 query(in_force, party = str, partner = str, kind = str, time = int)
+paged_query(pairs)
 paged_query(history, party = str, partner = str)
 query(settlement, party = str, partner = str, month = str)
 query(year, party = str, partner = str, month = str)

@@ -42,7 +42,7 @@ func Play(t testing.TB, story func(*scenarios.Stage)) {
 	}
 }
 
-// Run runs a scenario's story and a small load, each as a subtest.
+// Run runs a scenario's story, a small load and its sample data, each as a subtest.
 func Run(t *testing.T, scenario scenarios.Scenario) {
 	t.Run("story", func(t *testing.T) { Play(t, scenario.Story) })
 	t.Run("load", func(t *testing.T) {
@@ -52,4 +52,15 @@ func Run(t *testing.T, scenario scenarios.Scenario) {
 			s.Submit("op-one", calls...)
 		})
 	})
+	if scenario.Sample != nil {
+		t.Run("sample", func(t *testing.T) {
+			Play(t, func(s *scenarios.Stage) {
+				addMonth := scenario.Sample(s)
+				for n := 1; n <= scenarios.SampleMonths; n++ {
+					s.SetTime(s.NextMonth())
+					addMonth(n)
+				}
+			})
+		})
+	}
 }

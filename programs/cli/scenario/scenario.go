@@ -30,7 +30,7 @@ func Program() *cobra.Command {
 		verbs := append([]*cobra.Command{newDemo(s), newContract(s)}, s.Commands(builder)...)
 		nouns = append(nouns, cli.Noun(s.Name, s.Summary, verbs...))
 	}
-	return cli.Root(cli.Noun("quorate-scenarios", "Try and use the ready-made applications", nouns...))
+	return cli.Root(cli.Noun("quorate-scenarios", "Try and use the ready-made applications", append(nouns, newUI())...))
 }
 
 func newContract(s scenarios.Scenario) *cobra.Command {
