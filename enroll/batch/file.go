@@ -78,6 +78,7 @@ type File struct {
 	r       io.ReaderAt
 	extents []extent
 	count   int
+	digest  ledger.Hash
 
 	labelled atomic.Bool // repeatedKeys has found that each item's label is its certificate's serial
 }
@@ -125,6 +126,7 @@ func (f *File) index() (int64, error) {
 			return offset, err
 		}
 		if len(s.Items) == 0 {
+			f.digest = ledger.Hash(all.Sum(nil))
 			key, err := profile.ParseSPKI(f.header.LineKey)
 			if err != nil || !key.VerifyCOSE(s.Alg, all.Sum([]byte(fileContext)), s.Signature) {
 				return offset, reason.New(reason.BatchSignature, "the file was changed after it was signed")
@@ -142,6 +144,10 @@ func (f *File) index() (int64, error) {
 
 // ID returns the id by which the ledger knows the batch.
 func (f *File) ID() ledger.BatchID { return f.manifest(&slice{}).Batch() }
+
+// Digest returns the hash of the contents, which the line key has signed. Unlike the id, it changes with every item.
+// The File yields only those contents, even if the file is overwritten while it is open.
+func (f *File) Digest() ledger.Hash { return f.digest }
 
 // Organisation returns the name of the organisation, as the creator of the batch gave it.
 func (f *File) Organisation() string { return f.header.Organisation }

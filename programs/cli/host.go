@@ -41,6 +41,10 @@ func hostOf(cmd *cobra.Command) (h Host) {
 // Hosted reports whether a [Host] answers a command's questions.
 func Hosted(cmd *cobra.Command) bool { return hostOf(cmd).Ask != nil }
 
+// FromPage reports whether a [Host] runs the command that has the context. An argument that can be a name or a file is
+// then always a name, because the files in the host's working directory have nothing to do with what a page has shown.
+func FromPage(ctx context.Context) bool { return ctx.Value(hostKey{}) != nil }
+
 // Run runs a command without standard input. ctx comes from the outer command, whose saved context this one uses even
 // if the user has switched to another since. root must not have run before.
 func (h Host) Run(ctx context.Context, root *cobra.Command, args []string) error {

@@ -27,7 +27,7 @@ func explainPermission(err error) string {
 	if err != nil {
 		return ""
 	}
-	owner, known := ownerOf(info)
+	owner, _, known := ownerOf(info)
 	if !known {
 		return ""
 	}
@@ -42,4 +42,47 @@ func userName(uid int) string {
 		return fmt.Sprintf("%s (uid %d)", u.Username, uid)
 	}
 	return fmt.Sprint("uid ", uid)
+}
+
+// OwnDirectory returns the absolute path of a directory, without symbolic links. It returns an error if a user other
+// than this one and root can change the directory's entries, or replace the directory. It reads only owners and modes,
+// and accepts every directory on a system without them.
+func OwnDirectory(dir string) (string, error) {
+	dir, err := filepath.Abs(dir)
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	if err != nil {
+		return "", err
+	}
+	top, err := os.Stat(string(filepath.Separator))
+	if err != nil {
+		return "", err
+	}
+	root, _, known := ownerOf(top) // In a user namespace, root has another id than 0.
+	for path, below := dir, ""; known && path != below; path, below = filepath.Dir(path), path {
+		info, err := os.Lstat(path)
+		if err != nil {
+			return "", err
+		}
+		uid, gid, _ := ownerOf(info)
+		switch mode := info.Mode(); {
+		case uid != os.Geteuid() && uid != root:
+			return "", fmt.Errorf("%s belongs to %s", path, userName(uid))
+		case path != dir && mode&fs.ModeSticky != 0: // Nobody can rename the entries of others, as in /tmp.
+		case mode&0o002 != 0, mode&0o020 != 0 && !ownGroup(gid):
+			return "", fmt.Errorf("other users can write to %s, which chmod go-w prevents", path)
+		}
+	}
+	return dir, nil
+}
+
+// ownGroup reports whether a group is the one that many systems create for each user alone, under the user's name.
+func ownGroup(gid int) bool {
+	u, err := user.Current()
+	if err != nil || u.Gid != strconv.Itoa(gid) {
+		return false
+	}
+	group, err := user.LookupGroupId(u.Gid)
+	return err == nil && group.Name == u.Username
 }

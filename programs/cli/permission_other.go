@@ -4,4 +4,4 @@ package cli
 
 import "io/fs"
 
-func ownerOf(fs.FileInfo) (uid int, known bool) { return 0, false }
+func ownerOf(fs.FileInfo) (uid, gid int, known bool) { return 0, 0, false }

@@ -28,8 +28,12 @@ file takes precedence over a device of the same name. A foreign device is OPERAT
 verifies that the device's certificates have that owner and serial.`
 
 // IsDeviceName reports whether a command-line argument is a DID or has the form ORG/SERIAL. An existing file is never
-// a device name, and neither is a path with the extension of a certificate file.
-func IsDeviceName(arg string) bool {
+// a device name, and neither is a path with the extension of a certificate file. Every argument from a page is a device
+// name (see [FromPage]).
+func IsDeviceName(ctx context.Context, arg string) bool {
+	if FromPage(ctx) {
+		return true
+	}
 	_, err := os.Lstat(arg)
 	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, syscall.ENAMETOOLONG) {
 		return false
@@ -61,7 +65,7 @@ func (r *Resolver) Device(ctx context.Context, name string) (*client.VerifiedHis
 	if !strings.HasPrefix(name, "did:") {
 		org, serial, _ := strings.Cut(name, "/")
 		history, err := r.BySerial(ctx, org, serial)
-		if code, _ := reason.CodeOf(err); code == reason.UnknownOrganisation {
+		if code, _ := reason.CodeOf(err); code == reason.UnknownOrganisation && !FromPage(ctx) {
 			return nil, input.Usage(fmt.Errorf("%s: no such file, and the node knows no organisation %q; "+
 				"see quorate org list", name, org))
 		}
@@ -186,7 +190,7 @@ func CertificateAt(history *client.VerifiedHistory, i int) []byte {
 
 // Certificate returns the DER of the certificate in a file, or of a named device's [CurrentCertificate].
 func (r *Resolver) Certificate(ctx context.Context, arg string) ([]byte, error) {
-	if !IsDeviceName(arg) {
+	if !IsDeviceName(ctx, arg) {
 		return input.ReadCertificate(arg)
 	}
 	history, err := r.Device(ctx, arg)
@@ -209,7 +213,7 @@ func (r *Resolver) Certificate(ctx context.Context, arg string) ([]byte, error) 
 func (r *Resolver) Certificates(ctx context.Context, args []string, in io.Reader) iter.Seq2[client.Item, error] {
 	return func(yield func(client.Item, error) bool) {
 		for _, arg := range args {
-			if IsDeviceName(arg) {
+			if IsDeviceName(ctx, arg) {
 				der, err := r.Certificate(ctx, arg)
 				if !yield(client.Item{Name: arg, DER: der}, err) || err != nil {
 					return

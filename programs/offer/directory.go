@@ -156,6 +156,19 @@ func (d *Directory) CheckCurrent(op any) error {
 	return nil
 }
 
+// CheckRecipient returns an error unless all keys belong to the recipient of a transfer. Anybody can write an offer
+// that names the holder's admins as signers, and those would give their devices away by accepting it.
+func (d *Directory) CheckRecipient(to ledger.OrgID, keys []ledger.Signer) error {
+	for _, k := range keys {
+		if key := d.keys[k.KeyID()]; key == nil || key.Owner != to {
+			return reason.New(reason.NotAuthorised, "the offer gives devices to %s, so %s cannot accept it; if you "+
+				"mean to give them away, sign it on the page Sign or with quorate sign",
+				d.orgName(to), d.KeyName(k.KeyID()))
+		}
+	}
+	return nil
+}
+
 // KeyName describes a key by its role and organisation, as in "admin key 2 of acme-cells". It returns "key" for an
 // unknown key.
 func (d *Directory) KeyName(id ledger.Hash) string {

@@ -24,12 +24,16 @@ type Action struct {
 	Command []string
 	// Arguments are the positional arguments that the admin cannot change. They precede those of the fields.
 	Arguments []string
-	Fields    []Field
-	Submit    string // the label of the button, in English
-	Success   string // the heading of the result, in English, if "Done" would mislead
+	// Files are the paths in [Request.Dir] that the command may read or write. The frame refuses the action unless each
+	// is absent or a regular file. It looks when it shows the form, when the command starts and after each answer.
+	Files   []string
+	Fields  []Field
+	Submit  string // the label of the button, in English
+	Success string // the heading of the result, in English, if "Done" would mislead
 	// Effect, if not empty, is a question that the admin confirms before the command starts. It is already translated.
 	// A command for which cli.Asks is true asks by itself, after it has printed its review, and needs none. An action
-	// with a key always asks in one of these ways.
+	// with a key always asks in one of these ways. An Effect must not describe the contents of a file, which can change
+	// until the command has opened it.
 	Effect string
 	Danger bool // the action cannot be undone
 	// Edits says that the fields start with the subject's current values. The command then gets only the flags whose

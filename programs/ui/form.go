@@ -45,6 +45,7 @@ func (r *Request) Form(title string, a Action) *view.Section {
 			a.Effect = r.T("This command signs with your key.")
 		}
 	}
+	r.err = errors.Join(r.err, a.checkFiles(r.s.cfg.Dir))
 	a.Command = r.s.inherit(root, a.Command)
 	f := &form{Action: a, Translator: r.Translator, ID: rand.Text(), Program: root.Name(), Title: r.Title}
 	r.s.forms.add(f.ID, f, maxForms, func(*form) bool { return true })

@@ -92,7 +92,10 @@ func (s *Server) run(ctx context.Context, j *job) (err error) {
 	if j.form.Effect != "" && !j.ask(ctx, "", nil) {
 		return errDeclined
 	}
-	declined, out := false, io.Writer(j)
+	stopped, out := j.form.checkFiles(s.cfg.Dir), io.Writer(j)
+	if stopped != nil {
+		return stopped
+	}
 	if name := j.form.Stdout; name != "" {
 		file, err := os.OpenFile(filepath.Join(j.dir, fileName(name)), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
@@ -105,13 +108,15 @@ func (s *Server) run(ctx context.Context, j *job) (err error) {
 		Out: out,
 		Err: j,
 		Ask: func(format string, args ...any) bool {
-			declined = !j.ask(ctx, format, args)
-			return !declined
+			if stopped = errDeclined; j.ask(ctx, format, args) {
+				stopped = j.form.checkFiles(s.cfg.Dir)
+			}
+			return stopped == nil
 		},
 		Result: func(value any) { j.update(func() { j.value = value }) },
 	}
-	if err = host.Run(ctx, s.cfg.Root(), j.form.arguments(j.values, j.dir)); declined {
-		return errDeclined
+	if err = host.Run(ctx, s.cfg.Root(), j.form.arguments(j.values, j.dir)); stopped != nil {
+		return stopped
 	}
 	if _, printed := errors.AsType[cli.Exit](err); err == nil || printed {
 		return cmp.Or(j.keepUploads(s.cfg.Dir), err)

@@ -173,7 +173,7 @@ func (s *Server) abort(name string, err error) {
 }
 
 func copyFile(w io.Writer, path string) error {
-	file, err := os.Open(path)
+	file, err := Open(path)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -24,11 +25,15 @@ func (j *job) keepUploads(dir string) error {
 	return nil
 }
 
-// copyOnce copies a file into a directory, unless it is there already. It never replaces a file.
+// copyOnce copies a file into a directory, unless it is there already. It never replaces a file, and follows no
+// link.
 func copyOnce(upload, dir, extension string) error {
 	want, err := digestOf(upload)
 	stem := filepath.Join(dir, strings.TrimSuffix(filepath.Base(upload), extension))
 	for n, path := 2, stem+extension; err == nil; n, path = n+1, fmt.Sprintf("%s-%d%s", stem, n, extension) {
+		if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
+			continue
+		}
 		var got string
 		if got, err = digestOf(path); errors.Is(err, fs.ErrNotExist) {
 			return input.WriteThrough(path, func(w io.Writer) error { return copyFile(w, upload) })

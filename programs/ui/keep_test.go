@@ -22,3 +22,12 @@ func TestKeepNeverReplacesAFile(t *testing.T) {
 		t.Errorf("the directory has %s", got)
 	}
 }
+
+func TestKeepFollowsNoLink(t *testing.T) {
+	upload, dir := filepath.Join(t.TempDir(), "lot.batch"), t.TempDir()
+	testkit.Check(t, os.WriteFile(upload, []byte("lot"), 0o600))
+	testkit.Check(t, os.Symlink(os.DevNull, filepath.Join(dir, "lot.batch")))
+	testkit.Check(t, os.Symlink(upload, filepath.Join(dir, "lot-2.batch")))
+	testkit.Check(t, copyOnce(upload, dir, ".batch"))
+	testkit.Check(t, checkRegular(filepath.Join(dir, "lot-3.batch")))
+}

@@ -9,7 +9,6 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -62,9 +61,6 @@ func (r *Request) PathValue(name string) string { return r.http.PathValue(name) 
 // Installation returns the name of the installation that the pages are for.
 func (r *Request) Installation() string { return r.s.cfg.Name }
 
-// Dir returns the directory for files that must outlast the pages. An action names such a file in its Command.
-func (r *Request) Dir() string { return r.s.cfg.Dir }
-
 // Link returns a path with a query. pairs has names and values, of which those with an empty value are left out.
 func Link(path string, pairs ...string) string {
 	query := url.Values{}
@@ -98,11 +94,10 @@ func (r *Request) Button(label, link, style string) {
 // Download makes a file the answer, in place of the page. The link to such a page has the style [Download].
 func (r *Request) Download(name string, data []byte) { r.download, r.file = name, data }
 
-// DownloadFile is like [Request.Download] for a file of any size on this computer.
+// DownloadFile is like [Request.Download] for a regular file of any size on this computer.
 func (r *Request) DownloadFile(path string) error {
-	_, err := os.Stat(path)
 	r.download, r.path = filepath.Base(path), path
-	return err
+	return checkRegular(path)
 }
 
 // Next links a section to the next page of its list, which gets the cursor in the parameter "after". It does nothing

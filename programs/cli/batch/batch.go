@@ -4,12 +4,14 @@ package batch
 import (
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // New returns the command "batch".
@@ -35,4 +37,30 @@ func withBatch(path string, use func(*batch.File) error) error {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return use(b)
+}
+
+// A pinning holds the flag --digest.
+type pinning struct{ digest string }
+
+func (p *pinning) digestFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&p.digest, "digest", "",
+		`refuse the batch file unless it has this digest, which "quorate batch check" prints`)
+}
+
+// withPinned is like withBatch, but refuses a file that does not have the digest.
+func (p *pinning) withPinned(path string, use func(*batch.File) error) error {
+	return withBatch(path, func(f *batch.File) error {
+		if got := fmt.Sprintf("%x", f.Digest()); p.digest != "" && !strings.EqualFold(got, p.digest) {
+			return reason.New(reason.BadBatchFile, "%s has changed: it now has %s of batch %s, and the digest %s; "+
+				"review it again", path, cli.Count(f.Len(), "certificate"), f.ID(), got)
+		}
+		return use(f)
+	})
+}
+
+// introduce says what the open file has, if the command is going to ask about it.
+func introduce(cmd *cobra.Command, f *batch.File) {
+	if cli.WillAsk(cmd) {
+		cli.PrintLine(cmd.ErrOrStderr(), "batch %s  %s", f.ID(), cli.Count(f.Len(), "certificate"))
+	}
 }

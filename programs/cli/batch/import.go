@@ -68,6 +68,9 @@ A damaged file is left out, and the exit code is then 1. Run "quorate batch chec
 		if _, err := os.Stat(o.out); errors.Is(err, fs.ErrNotExist) {
 			return o.add(r, cfg, sources)
 		}
+		if cli.FromPage(cmd.Context()) { // The page has asked about a new lot, and another has taken its name since.
+			return input.Usage(fmt.Errorf("%s exists now; load the page again", o.out))
+		}
 		if info, err := os.Lstat(o.out); err == nil && !info.Mode().IsRegular() {
 			return input.Usage(fmt.Errorf("%s is not a regular file", o.out))
 		}
@@ -138,11 +141,13 @@ checks those.`,
 				return err
 			}
 			cli.PrintLine(r.out, "contents %x", contents)
+			cli.PrintLine(r.out, "digest %x", f.Digest())
 			if err := r.start("valid", f.Len()); err != nil {
 				return err
 			}
 			r.summary = Summary{
 				Batch:        f.ID().String(),
+				Digest:       fmt.Sprintf("%x", f.Digest()),
 				Organisation: f.Organisation(),
 				LineKey:      fmt.Sprintf("%x", f.LineKey()),
 				Contents:     fmt.Sprintf("%x", contents),

@@ -66,12 +66,16 @@ func (l *listing) selection(cmd *cobra.Command) (only batch.Selection, err error
 // approving holds the flags of the commands with which admins decide on a batch.
 type approving struct {
 	signing.Flags
+	pinning
 	dryRun   bool
-	question signing.Question // if set, the user confirms it before the batch is read
+	question signing.Question // if set, the user confirms it once the batch is open
+	// askBeforeOffer makes a terminal ask the question even though the command only writes an offer.
+	askBeforeOffer bool
 }
 
 func (a *approving) approvalFlags(cmd *cobra.Command) {
 	a.Add(cmd)
+	a.digestFlag(cmd)
 	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "only report on each device; sign and change nothing")
 }
 
@@ -90,13 +94,20 @@ func (a *approving) with(
 		return err
 	}
 	s, err := a.OpenWith(r.cmd, c)
-	if q := a.question; err == nil && q.Format != "" {
-		err = s.Confirm(q.Format, q.Args...)
-	}
 	if err != nil {
 		return err
 	}
-	return withBatch(path, func(f *batch.File) error {
+	return a.withPinned(path, func(f *batch.File) error {
+		if q := a.question; q.Format != "" {
+			confirm := s.Confirm
+			if a.askBeforeOffer && !cli.Hosted(r.cmd) {
+				confirm = func(format string, args ...any) error { return cli.Confirm(r.cmd, format, args...) }
+			}
+			introduce(r.cmd, f)
+			if err := confirm(q.Format, q.Args...); err != nil {
+				return err
+			}
+		}
 		if err := r.start(success, cmp.Or(total, f.Len())); err != nil {
 			return err
 		}
@@ -213,8 +224,7 @@ already published.`,
 	}
 	l.listFlags(cmd)
 	cmd.Flags().StringVar(&signer, "signer", "", "the batch's line key: a file or a KMS URI")
-	cli.Irreversible(cmd, "This removes devices from the file ARGS.")
-	return reportCommand(cli.Require(cmd, "signer"), func(r *report, args []string) error {
+	return reportCommand(cli.YesFlag(cli.Require(cmd, "signer")), func(r *report, args []string) error {
 		only, err := l.selection(cmd)
 		if err = cmp.Or(distinct(args[0], r.path, l.csv), err); err != nil {
 			return err
@@ -224,6 +234,10 @@ already published.`,
 }
 
 func remove(r *report, f *batch.File, path, signer string, only batch.Selection) error {
+	introduce(r.cmd, f)
+	if err := cli.Confirm(r.cmd, "This removes devices from the file %s.", path); err != nil {
+		return err
+	}
 	line, _, err := input.ReadSigner(signer)
 	if err != nil {
 		return err

@@ -42,7 +42,8 @@ type report struct {
 
 // A Summary is the JSON output of a command that has a report. The command sets the fields that describe its files.
 type Summary struct {
-	Batch        string        `json:"batch,omitempty"` // the batch's id
+	Batch        string        `json:"batch,omitempty"`  // the batch's id
+	Digest       string        `json:"digest,omitempty"` // of the batch file, for --digest
 	Organisation string        `json:"organisation,omitempty"`
 	LineKey      string        `json:"line_key,omitempty"`
 	File         string        `json:"file,omitempty"` // the batch, receipts or offer file that was written

@@ -24,6 +24,7 @@ import (
 // submitting holds the flags of "batch submit".
 type submitting struct {
 	signing.Flags
+	pinning
 	receipts string
 	dryRun   bool
 
@@ -51,7 +52,8 @@ After the offer is submitted, run this command without --offer to get the receip
 		Args: cobra.ExactArgs(1),
 	}
 	s.Remote.Flags(cmd)
-	s.AddOffer(cmd)
+	s.AddOffer(cli.AsksBeforeSigning(cmd))
+	s.digestFlag(cmd)
 	f := cmd.Flags()
 	f.StringArrayVar(&s.Signers, "signer", nil,
 		"the upload key or the line key; repeat it with admin keys if the line key is revoked")
@@ -60,13 +62,13 @@ After the offer is submitted, run this command without --offer to get the receip
 	cli.AllowUnreadableFlag(cmd, &s.allowUnreadable)
 	return reportCommand(cli.Require(cmd, "signer"), func(r *report, args []string) error {
 		if s.Offer != "" {
-			return withBatch(args[0], func(f *batch.File) error { return s.writeOffer(cmd, f) })
+			return s.withPinned(args[0], func(f *batch.File) error { return s.writeOffer(cmd, f) })
 		}
 		s.receipts = cmp.Or(s.receipts, strings.TrimSuffix(args[0], ".batch")+".receipts")
 		if err := distinct(args[0], r.path, s.receipts); err != nil {
 			return err
 		}
-		return withBatch(args[0], func(f *batch.File) error { return s.run(r, f) })
+		return s.withPinned(args[0], func(f *batch.File) error { return s.run(r, f, filepath.Base(args[0])) })
 	})
 }
 
@@ -95,9 +97,21 @@ func (s *submitting) writeOffer(cmd *cobra.Command, f *batch.File) error {
 	return session.WriteTransactions(transactions, ledger.EachAlone, owner.ID)
 }
 
-func (s *submitting) run(r *report, f *batch.File) error {
+// confirm lets a page ask about the open file, which has the given name.
+func (s *submitting) confirm(cmd *cobra.Command, f *batch.File, name string) error {
+	if s.dryRun {
+		return cli.ConfirmSignature(cmd, "This signs a trial of %s for a node to check. It is not submitted.", name)
+	}
+	return cli.ConfirmSignature(cmd, "This publishes the %d certificates of %s for %s. "+
+		"A certificate can be revoked later, but never removed from the log.", f.Len(), name, f.Organisation())
+}
+
+func (s *submitting) run(r *report, f *batch.File, name string) error {
 	c, err := s.Client()
 	if err != nil {
+		return err
+	}
+	if err := s.confirm(r.cmd, f, name); err != nil {
 		return err
 	}
 	keys, err := input.ReadSigners(s.Signers)
@@ -241,8 +255,11 @@ batch or not published is reported, and the exit code is then 1. You can interru
 			return input.Usage(errors.New("--report needs --csv, --range or --dry-run"))
 		}
 		id, err := ledger.ParseBatchID(args[0])
+		if err == nil && a.digest != "" {
+			return input.Usage(errors.New("--digest needs the batch file, and not its id"))
+		}
 		if err != nil {
-			err = withBatch(args[0], func(f *batch.File) error {
+			err = a.withPinned(args[0], func(f *batch.File) error {
 				id = f.ID()
 				return nil
 			})

@@ -63,11 +63,9 @@ An offer fixes its signers. By default the first admin keys of both sides must s
 			return err
 		}
 		if !t.dryRun && len(t.Signers) > 0 {
-			const format = "This signs an offer of devices in %s to %s. A signature cannot be withdrawn."
-			if cli.Hosted(cmd) { // The session asks, once it has the offer to show.
-				t.question = signing.Question{Format: format, Args: []any{args[0], t.to}}
-			} else if err := cli.Confirm(cmd, format, args[0], t.to); err != nil {
-				return err
+			t.askBeforeOffer, t.question = true, signing.Question{
+				Format: "This signs an offer of devices in %s to %s. A signature cannot be withdrawn.",
+				Args:   []any{args[0], t.to},
 			}
 		}
 		return t.with(r, args[0], "offered", len(only), func(f *batch.File, s *signing.Session, r *report) error {
@@ -182,6 +180,8 @@ func newAccept() *cobra.Command {
 transferred, each on its own. Otherwise the signatures are added to the file, for you to pass on. You can interrupt
 the command and run it again until the offer expires.
 
+Only the recipient's keys can accept. The sender's admins sign with "quorate sign".
+
 --show changes nothing. With --report it lists the serials that are on offer.`,
 		Example: `  quorate batch accept --show --report delivery.csv lot.offer
   quorate batch accept --signer service.key lot.offer`,
@@ -236,6 +236,9 @@ func (a *accepting) run(r *report, f *os.File) error {
 				"lacks, or ask for one made with --to-service-key or --cosigner",
 				k.KeyID(), keystore.Redact(a.signers[i]), to.Name))
 		}
+	}
+	if err := names.CheckRecipient(offers.To, keys); err != nil {
+		return err
 	}
 	about := Summary{To: to.Name, Expires: offers.Expires, Missing: hexIDs(missing)}
 	success, work := "transferred", func(sink batch.Sink) error { return offers.Accept(ctx, keys, sink) }

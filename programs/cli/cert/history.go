@@ -92,7 +92,7 @@ func (q *historyQuery) resolve(ctx context.Context, c *client.Client, arg string
 	switch names := (&cli.Resolver{Client: c}); {
 	case q.org != "":
 		h.device, err = names.BySerial(ctx, q.org, arg)
-	case cli.IsDeviceName(arg):
+	case cli.IsDeviceName(ctx, arg):
 		h.device, err = names.Device(ctx, arg)
 	default:
 		if _, err := os.Stat(arg); err != nil {

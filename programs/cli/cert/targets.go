@@ -21,7 +21,7 @@ func (x *changing) resolveDevices(ctx context.Context, args []string, notes io.W
 	names := &cli.Resolver{Client: x.c}
 	x.devices = map[string][]client.Item{}
 	for _, arg := range args {
-		if x.devices[arg] != nil || !cli.IsDeviceName(arg) {
+		if x.devices[arg] != nil || !cli.IsDeviceName(ctx, arg) {
 			continue
 		}
 		history, err := names.Device(ctx, arg)

@@ -97,7 +97,7 @@ With --json the command prints one object on one line (see docs/guides/gateway/s
 func certificateAndReceipt(
 	cmd *cobra.Command, trust *verify.Trust, nodes []string, arg, receipt string,
 ) (der, proof []byte, owner string, err error) {
-	if cli.IsDeviceName(arg) {
+	if cli.IsDeviceName(cmd.Context(), arg) {
 		der, proof, owner, err = fetchDevice(cmd, trust, nodes, arg)
 	} else {
 		der, err = input.ReadCertificate(arg)

@@ -168,7 +168,7 @@ func checkNotOwnService(s *signing.Session, a ledger.Appoint) error {
 // keyID returns the id of a key that is given by its id, a public key file, a certificate file or a device name.
 func keyID(ctx context.Context, devices *cli.Resolver, name string) (ledger.Hash, error) {
 	der, err := devices.Certificate(ctx, name)
-	if err != nil && cli.IsDeviceName(name) {
+	if err != nil && cli.IsDeviceName(ctx, name) {
 		return ledger.Hash{}, err
 	}
 	if err == nil {

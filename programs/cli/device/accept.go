@@ -21,7 +21,7 @@ func newAccept() *cobra.Command {
 no signature is missing then, the offer is submitted. Otherwise the signatures are added to the file, for you to pass
 on. The offer is refused if one of its devices has had another lifecycle step since it was written.
 
-This is a shortcut for "quorate sign", which also works offline.`,
+Only the recipient's keys can accept a transfer. The sender's admins use "quorate sign", which also works offline.`,
 		Example: `  quorate device accept --node http://127.0.0.1:8440 --policy q/policy ` +
 			`--signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key delivery.offer`,
 		Args: cli.Args(cobra.ExactArgs(1)),
@@ -66,6 +66,13 @@ func accept(cmd *cobra.Command, c *client.Client, path string, keys []ledger.Sig
 	r.Show()
 	if err := r.Check(keys); err != nil {
 		return err
+	}
+	for _, op := range r.File.Operations {
+		if transfer, ok := op.(*ledger.Transfer); ok {
+			if err := r.Names.CheckRecipient(transfer.To, keys); err != nil {
+				return err
+			}
+		}
 	}
 	if len(keys) == 0 {
 		return r.Finish()

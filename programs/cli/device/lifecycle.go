@@ -76,7 +76,7 @@ type device struct {
 func lookUpDevice(
 	ctx context.Context, names *cli.Resolver, arg string,
 ) (history *client.VerifiedHistory, der []byte, err error) {
-	if cli.IsDeviceName(arg) {
+	if cli.IsDeviceName(ctx, arg) {
 		if history, err = names.Device(ctx, arg); err != nil || history.Foreign() {
 			return history, nil, err
 		}

@@ -63,7 +63,7 @@ func TestPageAsksOnceBeforeEachSignature(t *testing.T) {
 	}
 }
 
-func TestPageCountsTheOperationsOfALot(t *testing.T) {
+func TestPageLeavesNoOperationOut(t *testing.T) {
 	t.Parallel()
 	net := devnettest.Start(t, 1)
 	var bodies [][]byte
@@ -76,7 +76,7 @@ func TestPageCountsTheOperationsOfALot(t *testing.T) {
 	}}
 	host := cli.Host{Out: &out, Err: &out, Ask: func(string, ...any) bool { return true }}
 	testkit.Check(t, host.Run(t.Context(), cmd, []string{}))
-	const want = `(?s)contains 103 operations.*proposal 100\s+and 3 more, such as: withdraw proposal 101\s+signs `
+	const want = `(?s)contains 103 operations.*proposal 101\s+withdraw proposal 102\s+withdraw proposal 103\s+signs `
 	if !regexp.MustCompile(want).MatchString(out.String()) {
 		t.Errorf("the review does not match %s:\n%s", want, &out)
 	}

@@ -2,19 +2,16 @@ package signing
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client"
-	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/offer"
 )
 
-// maxDescribed is how many operations of one signature a page describes in full. It counts the others by their kind,
+// maxDescribed is how many operations of one signature a page describes in full. It summarises the others,
 // because nobody reads the operations of a lot one by one.
 const maxDescribed = 100
 
@@ -49,43 +46,20 @@ func Approve(
 func approve(
 	cmd *cobra.Command, c *client.Client, terms offer.Terms, operations []any, keys []ledger.Signer, q Question,
 ) error {
-	n := min(len(operations), maxDescribed)
-	shown := &offer.File{Terms: terms, Operations: operations[:n]}
+	shown := &offer.File{Terms: terms, Operations: operations}
 	names, err := offer.LookUp(cmd.Context(), c, shown)
 	if err != nil {
 		return err
 	}
 	r := newReport("", terms, terms.Signers, names)
-	r.ChannelName, r.Operations, r.signing = c.Name(), shown.Describe(names), keyIDs(keys)
-	r.further = countKinds(operations[n:])
+	r.ChannelName, r.Operations, r.signing = c.Name(), shown.Summarise(names, maxDescribed), keyIDs(keys)
+	r.merged = len(operations) - len(r.Operations)
 	fmt.Fprintln(cmd.ErrOrStderr()) // The command may have printed a review of its own.
 	r.printReview(cmd.ErrOrStderr())
 	if q.Format == "" {
 		q.Format = "This signs the operations above. A signature cannot be withdrawn."
 	}
 	return cli.ConfirmSignature(cmd, q.Format, q.Args...)
-}
-
-// A kindCount says how many operations have the same kind as an example.
-type kindCount struct {
-	example string
-	count   int
-}
-
-// countKinds groups operations by the form of their summaries.
-func countKinds(operations []any) (kinds []kindCount) {
-	byFormat := map[string]*kindCount{}
-	for _, op := range operations {
-		x := describe.Args(op, describe.Names{})
-		if byFormat[x.Format] == nil {
-			byFormat[x.Format] = &kindCount{example: x.Summary}
-		}
-		byFormat[x.Format].count++
-	}
-	for _, format := range slices.Sorted(maps.Keys(byFormat)) {
-		kinds = append(kinds, *byFormat[format])
-	}
-	return kinds
 }
 
 // Confirm asks whether the command is to go on. At a terminal it calls cli.Confirm, unless the session only writes an

@@ -159,7 +159,7 @@ type report struct {
 	plan bool // the offer is a recovery plan, which is applied and not submitted
 	// Only the review before a signature of a page has these.
 	signing []ledger.Hash // the keys that are about to sign
-	further []kindCount   // the operations that are left out
+	merged  int           // how many more operations there are than descriptions
 }
 
 type signer struct {
@@ -207,10 +207,7 @@ func (r *report) printReview(w io.Writer) {
 	if !r.Expires.IsZero() {
 		cli.PrintLine(w, "expires  %s", r.Expires.Format(time.RFC3339))
 	}
-	n := len(r.Operations)
-	for _, kind := range r.further {
-		n += kind.count
-	}
+	n := len(r.Operations) + r.merged
 	if n > 1 && r.AllOrNothing {
 		cli.PrintLine(w, "contains %d operations, which succeed or fail together", n)
 	} else if n > 1 {
@@ -223,10 +220,6 @@ func (r *report) printReview(w io.Writer) {
 			cli.PrintSource(w, fmt.Sprintf("  %-14s ", d.Label), cli.Printable(d.Value))
 		}
 		cli.PrintCode(w, "  | ", op.Text)
-	}
-	for _, kind := range r.further {
-		fmt.Fprintln(w)
-		cli.PrintLine(w, "and %d more, such as: %s", kind.count, kind.example)
 	}
 	fmt.Fprintln(w)
 	for _, s := range r.Signers {

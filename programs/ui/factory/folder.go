@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/enroll/batch"
+	"github.com/quorate-pki/quorate/programs/ui"
 )
 
 // The ends of the names of a lot's files. They agree with the guides and with the default of "batch submit".
@@ -26,9 +27,14 @@ func (s stem) name() string { return filepath.Base(s.path(batchSuffix)) }
 
 func (s stem) path(suffix string) string { return string(s) + suffix }
 
-// changed returns when one of the files was last written, or the zero time if it is absent or empty.
+// paths returns the paths of all files that the lot can have.
+func (s stem) paths() []string {
+	return []string{s.path(batchSuffix), s.path(receiptsSuffix), s.path(reportSuffix), s.path(keysSuffix)}
+}
+
+// changed returns when one of the files was last written, or the zero time if it is absent, empty or not regular.
 func (s stem) changed(suffix string) time.Time {
-	info, err := os.Stat(s.path(suffix))
+	info, err := os.Lstat(s.path(suffix))
 	if s == "" || err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
 		return time.Time{}
 	}
@@ -44,9 +50,13 @@ type batchFile struct {
 	written time.Time
 }
 
-// batchFiles returns the batch files in a folder, newest first. Of several with the same id it returns the newest. It
+// batchFiles returns the batch files in the folder, newest first. Of several with the same id it returns the newest. It
 // skips a file that it cannot read.
-func batchFiles(dir string) (files []batchFile, _ error) {
+func batchFiles(r *ui.Request) (files []batchFile, _ error) {
+	dir, err := r.Dir()
+	if err != nil {
+		return nil, err
+	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("%w; choose another folder with quorate ui --dir", err)
@@ -75,7 +85,7 @@ func batchFiles(dir string) (files []batchFile, _ error) {
 
 // read keeps one of the files open while use runs.
 func (s stem) read(suffix string, use func(*os.File) error) error {
-	f, err := os.Open(s.path(suffix))
+	f, err := ui.Open(s.path(suffix))
 	if err != nil {
 		return err
 	}
@@ -83,23 +93,25 @@ func (s stem) read(suffix string, use func(*os.File) error) error {
 	return use(f)
 }
 
-// freeStem returns the first of lot-1, lot-2 and so on that no file in a folder uses.
-func freeStem(dir string) stem {
+// freeStem returns the first of lot-1, lot-2 and so on that no file in the folder uses.
+func freeStem(r *ui.Request) (stem, error) {
+	dir, err := r.Dir()
+	if err != nil {
+		return "", err
+	}
 	for n := 1; ; n++ {
 		s := stem(filepath.Join(dir, fmt.Sprint("lot-", n)))
-		if !slices.ContainsFunc([]string{batchSuffix, receiptsSuffix, reportSuffix, keysSuffix}, func(end string) bool {
-			_, err := os.Lstat(s.path(end))
+		if !slices.ContainsFunc(s.paths(), func(path string) bool {
+			_, err := os.Lstat(path)
 			return err == nil
 		}) {
-			return s
+			return s, nil
 		}
 	}
 }
 
-// absolute returns a path as the admin can find it without knowing where the program was started.
-func absolute(path string) string {
-	if abs, err := filepath.Abs(path); err == nil {
-		return abs
-	}
-	return path
+// folder returns the path of the folder for a text, once batchFiles has accepted it.
+func folder(r *ui.Request) string {
+	dir, _ := r.Dir()
+	return dir
 }

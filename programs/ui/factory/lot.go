@@ -65,7 +65,7 @@ func readLot(r *ui.Request, id ledger.BatchID, files []batchFile) (*lot, error) 
 	case err != nil, !found && l.files != "":
 		return l, err
 	case !found:
-		return nil, reason.New(reason.NotFound, "neither the ledger nor %s has the lot %s", absolute(r.Dir()), id)
+		return nil, reason.New(reason.NotFound, "neither the ledger nor %s has the lot %s", folder(r), id)
 	}
 	_, err = get.Into(record.KindOrg, known.Owner[:], &owner)
 	l.Vendor, l.revoked = owner.Name, len(known.BulkRevocations) > 0
@@ -81,7 +81,7 @@ func withLot(build func(*ui.Request, *lot) error) func(*ui.Request) error {
 		if err != nil {
 			return ledger.ErrNotFound
 		}
-		files, err := batchFiles(r.Dir())
+		files, err := batchFiles(r)
 		if err != nil {
 			return err
 		}
@@ -146,12 +146,26 @@ func (l *lot) uploaders(r *ui.Request) []ui.Key {
 	return append(line, of(keysWithRight(r.Access, ledger.RightUpload), l.Vendor)...)
 }
 
-// needFile returns an error unless the folder has the batch file.
-func (l *lot) needFile(r *ui.Request) error {
+// pin returns an action whose command takes the batch file, and refuses it unless it has the contents that it has now.
+// It also counts those contents, so that the page describes what the command will get.
+func (l *lot) pin(r *ui.Request, command ...string) (a ui.Action, _ error) {
 	if l.files == "" {
-		return reason.New(reason.NotFound, "%s has no batch file of this lot; upload it first", absolute(r.Dir()))
+		return a, reason.New(reason.NotFound, "%s has no batch file of this lot; upload it first", folder(r))
 	}
-	return nil
+	err := l.files.read(batchSuffix, func(file *os.File) error {
+		f, err := batch.Open(file)
+		if err != nil {
+			return fmt.Errorf("%s: %w", file.Name(), err)
+		}
+		if f.ID().String() != l.Batch {
+			return reason.New(reason.BadBatchFile, "%s has just been replaced; load the page again", file.Name())
+		}
+		l.items = f.Len()
+		a.Command = append(command, "--digest", fmt.Sprintf("%x", f.Digest()))
+		a.Arguments, a.Files = []string{file.Name()}, l.files.paths()
+		return nil
+	})
+	return a, err
 }
 
 func lotPage(r *ui.Request, l *lot) error {
@@ -202,7 +216,7 @@ func lotButtons(r *ui.Request, l *lot) {
 	}
 }
 
-// A fileKind is one of the files of a lot.
+// A fileKind is a file of a lot that the admin can download. The archive of private keys never goes to the browser.
 type fileKind struct{ kind, suffix, label string }
 
 func fileKinds() []fileKind {
@@ -210,7 +224,6 @@ func fileKinds() []fileKind {
 		{"batch", batchSuffix, "Batch file"},
 		{"receipts", receiptsSuffix, "Receipts"},
 		{"report", reportSuffix, "Result of each device"},
-		{"keys", keysSuffix, "The devices' private keys"},
 	}
 }
 
@@ -218,7 +231,7 @@ const deleteKeys = "Keep the archive of private keys secret, and delete it once 
 
 func listFiles(r *ui.Request, l *lot) {
 	s := r.Add("Files on this computer", "half")
-	r.Fact(s, "Folder", view.Mono(absolute(r.Dir())))
+	r.Fact(s, "Folder", view.Mono(folder(r)))
 	if l.files == "" {
 		s.Note = r.T("The batch file is not in this folder. Upload it to fetch the receipts or to transfer the lot.")
 		s.Links = []view.Cell{link(r, "Upload a batch file", "/lots/upload", "")}
@@ -229,6 +242,7 @@ func listFiles(r *ui.Request, l *lot) {
 		}
 	}
 	if l.files.has(keysSuffix) {
+		r.Fact(s, "The devices' private keys", view.Mono(filepath.Base(l.files.path(keysSuffix))))
 		s.Note = r.T(deleteKeys)
 	}
 	l.warnOfGaps(r)

@@ -34,12 +34,13 @@ func (l *lot) describe(r *ui.Request) {
 
 // submission returns the action that submits the batch file, with further flags.
 func (l *lot) submission(r *ui.Request, flags ...string) (ui.Action, error) {
-	if err := l.needFile(r); err != nil {
-		return ui.Action{}, err
+	a, err := l.pin(r, append([]string{"batch", "submit"}, flags...)...)
+	if err != nil {
+		return a, err
 	}
 	keys := l.uploaders(r)
 	if len(keys) == 0 {
-		return ui.Action{}, lacking(r, "the lot's line key, or an upload key of "+l.Vendor)
+		return a, lacking(r, "the lot's line key, or an upload key of "+l.Vendor)
 	}
 	signer := ui.KeyField("signer", "Sign with", keys)
 	signer.Value = keys[0].Path
@@ -48,14 +49,11 @@ func (l *lot) submission(r *ui.Request, flags ...string) (ui.Action, error) {
 		signer.Value, signer.Help = signer.Value+"\n"+keys[0].Path, "The line key is revoked, so the admins sign too."
 	}
 	l.describe(r)
-	return ui.Action{
-		Command:   append([]string{"batch", "submit"}, flags...),
-		Arguments: []string{l.files.path(batchSuffix)},
-		Fields: []ui.Field{signer, {
-			Name: "allow-unreadable", Kind: ui.Switch, Label: "Accept certificates that Go's TLS cannot read",
-			Advanced: true,
-		}},
-	}, nil
+	a.Fields = []ui.Field{signer, {
+		Name: "allow-unreadable", Kind: ui.Switch, Label: "Accept certificates that Go's TLS cannot read",
+		Advanced: true,
+	}}
+	return a, nil
 }
 
 func publishPage(r *ui.Request, l *lot) error {
@@ -67,15 +65,13 @@ func publishPage(r *ui.Request, l *lot) error {
 	r.Lead = r.T("Each receipt is saved as it arrives. If the work is interrupted, publish the lot again to continue.")
 	r.Button("Check without publishing", l.path("check"), "")
 	a.Submit = "Publish"
-	a.Effect = r.T("This publishes the %s certificates of %s for %s. A certificate can be revoked later, "+
-		"but never removed from the log.", view.Number(l.items).Text, l.name().Text, view.Clean(l.Vendor))
 	a.Done = func(r *ui.Request, result *ui.Result) error {
 		summary, s, err := showSummary(r, result)
 		if err != nil {
 			return err
 		}
 		if summary.Refused < summary.Items {
-			r.Fact(s, "Receipts", view.Mono(absolute(summary.File)))
+			r.Fact(s, "Receipts", view.Mono(summary.File))
 			s.Links = []view.Cell{l.receiptsLink(r)}
 		}
 		if s.Links = append(s.Links, l.back(r)); summary.Refused > len(summary.Refusals) {
@@ -95,7 +91,6 @@ func checkPage(r *ui.Request, l *lot) error {
 	r.Title = r.T("Check without publishing")
 	r.Lead = r.T("A node checks the names, the rules and the quotas, and says what it would refuse.")
 	a.Fields, a.Submit = append(a.Fields, reportField()), "Check"
-	a.Effect = r.T("This signs a trial of %s for a node to check. It is not submitted.", l.name().Text)
 	a.Done = func(r *ui.Request, result *ui.Result) error {
 		_, _, err := showSummary(r, result)
 		return err
@@ -118,6 +113,7 @@ func receiptsPage(r *ui.Request, l *lot) error {
 	l.warnOfGaps(r)
 	r.Form("Files to ship with devices", ui.Action{
 		Command: []string{"batch", "receipt", "--receipts", l.files.path(receiptsSuffix)},
+		Files:   []string{l.files.path(receiptsSuffix)},
 		Fields: []ui.Field{
 			{Name: "serials", Positional: true, Kind: ui.Lines, Required: true, Label: "Serials",
 				Help: "One on each line. You get a ZIP archive with the certificate and the receipt of each."},
@@ -166,24 +162,21 @@ func transferLotPage(r *ui.Request, l *lot) error {
 	if len(keys) == 0 {
 		return lacking(r, "an admin key of "+strings.Join(l.holders(), " or "))
 	}
-	if err := l.needFile(r); err != nil {
+	a, err := l.pin(r, "batch", "transfer")
+	if err != nil {
 		return err
 	}
 	r.Title, r.Lead = r.T("Transfer the lot"), r.T(transferLead)
 	l.describe(r)
 	fields, err := transferFields(r, chooseOwner(r, keys))
-	r.Form("", ui.Action{
-		Command:   []string{"batch", "transfer"},
-		Arguments: []string{l.files.path(batchSuffix)},
-		Fields:    slices.Concat(fields, partFields(), []ui.Field{reportField()}),
-		Submit:    "Write the offer",
-		Done: func(r *ui.Request, result *ui.Result) error {
-			showNextStep(r, result, transferOffer, passToRecipient)
-			_, _, err := showSummary(r, result)
-			return err
-		},
-		Then: []view.Cell{l.back(r)},
-	})
+	a.Fields = slices.Concat(fields, partFields(), []ui.Field{reportField()})
+	a.Submit, a.Then = "Write the offer", []view.Cell{l.back(r)}
+	a.Done = func(r *ui.Request, result *ui.Result) error {
+		showNextStep(r, result, transferOffer, passToRecipient)
+		_, _, err := showSummary(r, result)
+		return err
+	}
+	r.Form("", a)
 	return err
 }
 
@@ -210,21 +203,17 @@ func revokeLotPage(r *ui.Request, l *lot) error {
 	}
 	r.Title = r.T("Revoke the lot")
 	r.Lead = r.T("This revokes the lot's certificates, whoever holds the devices. It cannot be undone.")
-	l.describe(r)
 	why := reasonField(r, "privilegeWithdrawn", "superseded", "cessationOfOperation", "affiliationChanged",
 		"unspecified")
-	a := ui.Action{
-		Command:   []string{"batch", "revoke"},
-		Arguments: []string{l.Batch},
-		Fields:    append([]ui.Field{why}, approvalFields(keys, revocationOffer)...),
-		Submit:    "Revoke",
-		Danger:    true,
-		Done:      lotRevoked,
-		Then:      []view.Cell{l.back(r)},
+	a := ui.Action{Command: []string{"batch", "revoke"}, Arguments: []string{l.Batch}}
+	// Only the file says which serials belong to the lot. Without a sound one, the whole lot can still be revoked.
+	if pinned, err := l.pin(r, a.Command...); err == nil {
+		a = pinned
+		a.Fields = partFields()
 	}
-	if l.files != "" { // Only the file says which serials belong to the lot.
-		a.Arguments, a.Fields = []string{l.files.path(batchSuffix)}, append(a.Fields, partFields()...)
-	}
+	l.describe(r)
+	a.Fields = slices.Concat([]ui.Field{why}, approvalFields(keys, revocationOffer), a.Fields)
+	a.Submit, a.Danger, a.Done, a.Then = "Revoke", true, lotRevoked, []view.Cell{l.back(r)}
 	r.Form("", a)
 	return nil
 }

@@ -20,7 +20,7 @@ func lotsPage(r *ui.Request) error {
 		r.Button("New lot", "/lots/new", ui.Primary)
 	}
 	r.Button("Upload a batch file", "/lots/upload", "")
-	files, err := batchFiles(r.Dir())
+	files, err := batchFiles(r)
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func listUnpublished(r *ui.Request, files []batchFile, published []console.Inven
 	}
 	if len(rows) > 0 {
 		s := r.Table("Only on this computer", "", "Lot", "Status", "Vendor", "Certificates", "File written")
-		s.Rows, s.Note = rows, r.T("These batch files are in %s.", view.Clean(absolute(r.Dir())))
+		s.Rows, s.Note = rows, r.T("These batch files are in %s.", view.Clean(folder(r)))
 	}
 	return nil
 }
@@ -98,10 +98,10 @@ func listUnpublished(r *ui.Request, files []batchFile, published []console.Inven
 // tasks offers to publish the batch files whose submission has not run to its end, or to make the first lot.
 func tasks(r *ui.Request) (all []ui.Task, _ error) {
 	keys := keysWithRight(r.Access, ledger.RightPublish|ledger.RightUpload)
-	if len(keys) == 0 {
+	if _, err := r.Dir(); err != nil || len(keys) == 0 { // The pages for lots say what is wrong with the folder.
 		return nil, nil
 	}
-	files, err := batchFiles(r.Dir())
+	files, err := batchFiles(r)
 	if err != nil {
 		return nil, err
 	}

@@ -62,10 +62,14 @@ func generatePage(r *ui.Request) error {
 	if err != nil {
 		return err
 	}
-	files := freeStem(r.Dir())
+	files, err := freeStem(r)
+	if err != nil {
+		return err
+	}
 	newLotForm(r, "/lots/new", "This computer generates a private key and a certificate for each device.", ui.Action{
 		Command: []string{"batch", "new", "--org", keys[0].Organisation.Name,
 			"--out", files.path(batchSuffix), "--key-archive", files.path(keysSuffix)},
+		Files: files.paths(),
 		Fields: []ui.Field{
 			serials, domain, profileField(&keys[0]), ui.KeyField("signer", "Line key", keys),
 			{Name: "csv", Kind: ui.Upload, Label: "A list of serials, in place of the range", Advanced: true,
@@ -102,7 +106,7 @@ func nameFields(r *ui.Request, line *ui.Key) (serials, domain ui.Field, _ error)
 		}
 	}
 	var devices console.Inventory
-	files, err := batchFiles(r.Dir())
+	files, err := batchFiles(r)
 	if len(files) == 0 && r.Read(&devices, listCommand("vendor", line.Organisation.Name, "limit", "1")) == nil &&
 		devices.Total == 0 {
 		serials.Value = serials.Example
@@ -115,9 +119,13 @@ func importPage(r *ui.Request) error {
 	if err != nil {
 		return err
 	}
-	files := freeStem(r.Dir())
+	files, err := freeStem(r)
+	if err != nil {
+		return err
+	}
 	newLotForm(r, "/lots/import", "The devices have made their own certificates, and keep their keys.", ui.Action{
 		Command: []string{"batch", "import", "--org", keys[0].Organisation.Name, "--out", files.path(batchSuffix)},
+		Files:   files.paths(),
 		Fields: []ui.Field{
 			{Name: "source", Positional: true, Kind: ui.Upload, Required: true, Label: "The devices' certificates",
 				Help: "One PEM file with all of them, or a tar archive."},
@@ -157,7 +165,7 @@ func batchWritten(r *ui.Request, result *ui.Result) error {
 	if err != nil {
 		return err
 	}
-	files, err := batchFiles(r.Dir())
+	files, err := batchFiles(r)
 	if err != nil {
 		return err
 	}
@@ -165,9 +173,9 @@ func batchWritten(r *ui.Request, result *ui.Result) error {
 	if err != nil {
 		return err
 	}
-	r.Fact(s, "Batch file", view.Mono(absolute(l.files.path(batchSuffix))))
+	r.Fact(s, "Batch file", view.Mono(l.files.path(batchSuffix)))
 	if l.files.has(keysSuffix) {
-		r.Fact(s, "The devices' private keys", view.Mono(absolute(l.files.path(keysSuffix))))
+		r.Fact(s, "The devices' private keys", view.Mono(l.files.path(keysSuffix)))
 		s.Note = r.T(deleteKeys)
 	}
 	if l.incomplete() && len(l.uploaders(r)) > 0 {
