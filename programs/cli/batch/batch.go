@@ -44,7 +44,7 @@ type pinning struct{ digest string }
 
 func (p *pinning) digestFlag(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&p.digest, "digest", "",
-		`refuse the batch file unless it has this digest, which "quorate batch check" prints`)
+		`refuse the batch file unless "quorate batch check" prints this SHA-256 digest for it`)
 }
 
 // withPinned is like withBatch, but refuses a file that does not have the digest.
