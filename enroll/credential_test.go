@@ -42,6 +42,8 @@ func TestCredentials(t *testing.T) {
 			{"open settings", testOpenSettings},
 			{"private names", testPrivateNames},
 			{"imported renewal", testImportedRenewal},
+			{"import keeps renewal", testImportKeepsRenewal},
+			{"imported limits", testImportedLimits},
 			{"imported revocation", testImportedRevocation},
 			{"imported compromise", testImportedCompromise},
 			{"imported search", testImportedSearch},

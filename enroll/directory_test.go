@@ -19,6 +19,12 @@ func open(directory string, names ...string) enroll.CredentialSettings {
 	return enroll.CredentialSettings{Open: true, Directory: directory, Policy: enroll.Rules(enroll.Challenge, names...)}
 }
 
+// age moves the requests of an account or a family into the past, and gives their certificates a life.
+func (f *fixture) age(owner string, by, life time.Duration) {
+	testkit.Must(f.db.Exec(`UPDATE enroll_requests SET created = created - $2, not_after = created - $2 + $3
+		WHERE account = $1 OR family = $1`, owner, by.Milliseconds(), life.Milliseconds()))
+}
+
 func testOpenCredential(f *fixture) {
 	const a, b = "a.open.op-one.example", "b.open.op-one.example"
 	t, ctx := f.t, f.t.Context()
@@ -57,10 +63,11 @@ func testOpenCredential(f *fixture) {
 	// The directory has reached its limit. That stops neither a renewal nor an imported account.
 	f.wantRefusal("a third account", order("third", b), reason.IssuanceLimitReached)
 	f.wantRefusal("an early renewal", order("first", a), reason.IssuanceLimitReached)
-	_, err = f.db.Exec(`UPDATE enroll_requests SET created = created - $1 WHERE account = 'first'`,
-		(9 * time.Hour).Milliseconds())
-	testkit.Check(t, err)
+	f.age("first", 7*time.Hour, 24*time.Hour)
 	f.wantRefusal("another name", order("first", b), reason.IssuanceLimitReached)
+	f.issue(order("first", a))
+	f.wantRefusal("the same renewal again", order("first", a), reason.IssuanceLimitReached)
+	f.age("first", 3*time.Hour, 4*time.Hour)
 	f.issue(order("first", a))
 	imported := order("old", b)
 	imported.AccountImported = true

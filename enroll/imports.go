@@ -140,6 +140,16 @@ func (s *Service) authorizeImportedRenewal(ctx context.Context, o *order, c *Cli
 	return nil
 }
 
+// checkImportedRenewal implements imported.Config.CheckRenewal. It makes the checks of a renewal that need no new key.
+func (s *Service) checkImportedRenewal(ctx context.Context, r *imported.Record) error {
+	o := &order{entry: new(entry)}
+	err := s.authorizeImportedRenewal(ctx, o, &Client{Certificate: r.Certificate, own: s.importedEntry(r)})
+	if err == nil {
+		_, _, err = s.checkRequest(ctx, o.request)
+	}
+	return err
+}
+
 // checkAttached refuses an imported certificate that has no right to renew.
 func checkAttached(r *imported.Record) error {
 	if r.Certificate.IsCA {
@@ -184,8 +194,8 @@ func (e *entry) checkImports(t *store.Tx) error {
 }
 
 // checkSerialUnused fails if an import has the serial number that a CA has just drawn.
-func (s *Service) checkSerialUnused(ctx context.Context, issuer, cert *x509.Certificate) error {
-	known, _, err := s.imported.Status(ctx, imported.IssuerKey(issuer), cert.SerialNumber)
+func checkSerialUnused(ctx context.Context, imports *imported.Store, issuer, cert *x509.Certificate) error {
+	known, _, err := imports.Status(ctx, imported.IssuerKey(issuer), cert.SerialNumber)
 	if known {
 		return fmt.Errorf("an import has the serial number %x", cert.SerialNumber)
 	}

@@ -7,6 +7,7 @@ import (
 	"crypto/x509/pkix"
 	"math/big"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/keystore"
@@ -39,11 +40,19 @@ func (f *fixture) signOld(name string, edits ...func(*x509.Certificate)) *x509.C
 	return testkit.Must(x509.ParseCertificate(der))
 }
 
-func (f *fixture) importItem(item imported.Item) {
+func (f *fixture) importItem(item imported.Item) imported.Progress {
 	f.t.Helper()
-	_, err := imported.Import(f.t.Context(), f.Imported(),
+	p, err := imported.Import(f.t.Context(), f.Imported(),
 		func(yield func(imported.Item, error) bool) { yield(item, nil) }, imported.Options{})
 	testkit.Check(f.t, err)
+	return p
+}
+
+// attach imports a certificate with a credential, and returns why the import did not attach that.
+func (f *fixture) attach(cert *x509.Certificate, credential string) string {
+	f.t.Helper()
+	p := f.importItem(imported.Item{Certificate: &imported.Certificate{DER: cert.Raw, Credential: credential}})
+	return strings.Join(p.Unattached, "\n")
 }
 
 func (f *fixture) importOld(cert *x509.Certificate, credential, account string) *x509.Certificate {
@@ -109,7 +118,13 @@ func testImportedRenewal(f *fixture) {
 		},
 		"a CA": {func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }, reason.TemplateNotAllowed},
 	} {
-		cert := f.importOld(f.signOld("c.old.op-one.example", test.edit), credential.ID, "")
+		cert := f.signOld("c.old.op-one.example", test.edit)
+		if f.attach(cert, credential.ID) == "" {
+			t.Errorf("%s: the import does not report the certificate", what)
+		}
+		// The credential or its template can change after an import, so a renewal makes the checks again.
+		testkit.Must(f.db.Exec(`UPDATE imported_certificates SET credential = $1 WHERE serial = $2`,
+			credential.ID, cert.SerialNumber.Text(16)))
 		f.wantRefusal(what, f.request(f.authenticate(cert)), test.want)
 	}
 	expired := f.signOld("d.old.op-one.example", func(c *x509.Certificate) { c.NotAfter = c.NotBefore })
@@ -127,6 +142,44 @@ func testImportedRenewal(f *fixture) {
 	if !f.isRevoked(old) || f.isRevoked(expired) {
 		t.Error("revoking the credential's certificates must revoke exactly the valid imported ones")
 	}
+}
+
+func testImportKeepsRenewal(f *fixture) {
+	broad, _ := f.holder(allow("*.kept.op-one.example"))
+	narrow, _ := f.holder(allow("b.kept.op-one.example"))
+	a, b := f.signOld("a.kept.op-one.example"), f.signOld("b.kept.op-one.example")
+	if got := f.attach(a, broad.ID) + f.attach(b, narrow.ID); got != "" {
+		f.t.Errorf("the first imports report %q", got)
+	}
+	for _, test := range []struct {
+		cert      *x509.Certificate
+		to, keeps string
+	}{{a, narrow.ID, broad.ID}, {b, broad.ID, narrow.ID}} {
+		if got := f.attach(test.cert, test.to); !strings.HasSuffix(got, "it keeps credential "+test.keeps) {
+			f.t.Errorf("the second import reports %q", got)
+		}
+		f.next(test.cert)
+	}
+	successor, _ := f.holder(allow("*.kept.op-one.example"))
+	f.attach(a, successor.ID)
+	testkit.Must(f.Credentials().Revoke(f.t.Context(), broad.ID, false))
+	f.next(a)
+}
+
+func testImportedLimits(f *fixture) {
+	first, stop, limits := f.Service, f.stop, f.cfg.Limits
+	defer func() { f.Service, f.stop, f.cfg.Limits = first, stop, limits }()
+	f.cfg.Limits.Account = 2
+	f.start() // It ends with this subtest.
+	credential, _ := f.holder(allow("*.shared.op-one.example"))
+	old := f.importOld(f.signOld("victim.shared.op-one.example"), credential.ID, "")
+	victim := f.next(old)
+	f.next(f.importOld(f.signOld("other.shared.op-one.example"), credential.ID, ""))
+
+	f.wantRefusal("an early renewal", f.request(f.authenticate(victim)), reason.IssuanceLimitReached)
+	f.age(testkit.Must(f.Imported().Find(f.t.Context(), old.SerialNumber))[0].ID(), 16*time.Hour, 24*time.Hour)
+	victim = f.next(victim)
+	f.wantRefusal("one more renewal", f.request(f.authenticate(victim)), reason.IssuanceLimitReached)
 }
 
 func testImportedRevocation(f *fixture) {

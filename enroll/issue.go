@@ -78,6 +78,7 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 		o.request.ChallengeOnly = true // A renewal proves no more than the certificate that it renews.
 	}
 	o.template, o.request.PublicKey = o.request.Program.Name, req.PublicKey
+	o.templateLife = time.Duration(s.defaultCA().Effective(o.request.Program).Validity) * time.Second
 	if err := o.shorten(req.NotAfter, s.cfg.Now()); err != nil {
 		return nil, err
 	}
@@ -197,7 +198,7 @@ func (s *Service) sign(ctx context.Context, o *order) {
 		cert, err = ca.SignDraft(o.draft)
 	}
 	if err == nil {
-		err = s.checkSerialUnused(ctx, ca.Chain()[0], cert)
+		err = checkSerialUnused(ctx, s.imported, ca.Chain()[0], cert)
 	}
 	if err != nil {
 		s.cfg.Logger.Error("cannot sign a certificate", "request", o.id, "error", err)

@@ -52,7 +52,8 @@ type entry struct {
 	foreign           *foreign.Device // for journal.accept
 	publication       []byte
 	party             string
-	openLimit         bool // for journal.accept: the request counts towards Limits.Open
+	openLimit         bool          // for journal.accept: the request counts towards Limits.Open
+	templateLife      time.Duration // for journal.accept: the validity that the template gives
 	parent, family    string
 	account           string
 	credential        string
@@ -135,7 +136,7 @@ func (j journal) accept(ctx context.Context, entries []*entry, limits Limits, no
 // because the protocols then return the first request's result.
 func (e *entry) admit(t *store.Tx, limits Limits, now time.Time) error {
 	refusal := cmp.Or(e.checkKeys(t), e.checkImports(t), e.checkLimits(t, limits, now),
-		e.checkOpenLimit(t, limits.Open, now))
+		e.checkOpenLimit(t, limits, now))
 	if refusal == nil && e.parent == "" {
 		return nil
 	}

@@ -15,7 +15,8 @@ import (
 // Zero means the default, and a negative number means no limit.
 //
 // Renewals that a certificate's key signs are counted apart from other requests. A stolen key therefore cannot keep a
-// device from enrolling with its identity.
+// device from enrolling with its identity. A system's renewal that is due passes the limits that it shares with other
+// holders. It is due after a quarter of the previous certificate's life, or after a day if that is sooner.
 type Limits struct {
 	// Device is the limit of each device. The default is 20.
 	Device int `json:"device,omitempty"`
@@ -23,8 +24,8 @@ type Limits struct {
 	Account int `json:"account,omitempty"`
 	// Renewals is the limit of the renewals that go back to one enrolment. The default is 10.
 	Renewals int `json:"renewals,omitempty"`
-	// Open is the limit of all accounts of an open credential together, because anybody can create more accounts. It
-	// does not apply if an account orders the same names as at least 8 hours before. The default is 1000.
+	// Open is the limit of all accounts of an open credential together, because anybody can create more accounts. An
+	// account's order of the same names as before is a renewal. The default is 1000.
 	Open int `json:"open,omitempty"`
 }
 
@@ -38,9 +39,9 @@ const (
 	// refusalWindow is how long a request counts after the ledger has refused it. The cause may be the operator's, and
 	// the whole fleet should not wait a day once that is fixed.
 	refusalWindow = time.Hour
-	// openRenewalPause is the time after which an order of the same names is a renewal. It suits certificates of one
-	// day.
-	openRenewalPause = 8 * time.Hour
+	// dueParts is the number of parts of a certificate's life, after the first of which its renewal is due. A client
+	// that renews after two thirds and loses the response is then due once more before the expiry.
+	dueParts = 4
 
 	// A device's family is one enrolment and the renewals that go back to it. The ledger revokes a device's oldest
 	// certificate beyond ledger.MaxOperatorCertificates, so a family gets only a part of those.
@@ -79,29 +80,56 @@ func (e *entry) checkLimits(t *store.Tx, limits Limits, now time.Time) error {
 	if e.parent == "" {
 		return checkRate(t, `party = $3 AND family = ''`, e.party, limit, who+" has had %d certificates", now)
 	}
-	const ofFamily, format = `family = $3 AND family <> ''`, "this enrolment has had %d renewals"
-	if !e.isDevice() && checkRate(t, ofFamily, e.family, 1, format, now) == nil {
-		return nil // Other holders of the credential cannot keep a system from renewing once a day.
+	err := checkRate(t, `family = $3 AND family <> ''`, e.family, limits.Renewals,
+		"this enrolment has had %d renewals", now)
+	if err != nil {
+		return err
 	}
-	return cmp.Or(checkRate(t, ofFamily, e.family, limits.Renewals, format, now),
-		checkRate(t, `party = $3 AND family <> ''`, e.party, limit, who+" has had %d renewals", now))
+	if !e.isDevice() {
+		last, err := newestRequest(t, `family = $1 AND family <> ''`, e.family)
+		if err != nil || last == nil || last.isDue(e.templateLife, limits, now) {
+			return err
+		}
+	}
+	return checkRate(t, `party = $3 AND family <> ''`, e.party, limit, who+" has had %d renewals", now)
 }
 
-// checkOpenLimit returns the refusal of a new request that exceeds Limits.Open, or nil. A renewal neither counts nor is
-// refused, so newcomers cannot keep the existing accounts from renewing.
-func (e *entry) checkOpenLimit(t *store.Tx, limit int, now time.Time) error {
+// checkOpenLimit returns the refusal of a new request that exceeds Limits.Open, or nil. A renewal that is due neither
+// counts nor is refused, so newcomers cannot keep the existing accounts from renewing.
+func (e *entry) checkOpenLimit(t *store.Tx, limits Limits, now time.Time) error {
 	if !e.openLimit {
 		return nil
 	}
 	names, _ := json.Marshal(e.names) // strings cannot fail
-	var last int64
-	_, err := t.Row(`SELECT COALESCE(MAX(created), 0) FROM enroll_requests WHERE party = $1 AND names = $2
-		AND refusal = 0`, []any{e.party, string(names)}, &last)
-	if e.openLimit = last == 0 || now.Sub(time.UnixMilli(last)) < openRenewalPause; err != nil || !e.openLimit {
-		return unavailable(err)
+	last, err := newestRequest(t, `party = $1 AND names = $2 AND family = ''`, e.party, string(names))
+	if e.openLimit = last == nil || !last.isDue(e.templateLife, limits, now); err != nil || !e.openLimit {
+		return err
 	}
-	return checkRate(t, `credential = $3 AND open_limit > 0`, e.credential, limit,
+	return checkRate(t, `credential = $3 AND open_limit > 0`, e.credential, limits.Open,
 		"this open directory has had %d new certificates", now)
+}
+
+// A lifespan is the time from a request to the expiry of its certificate.
+type lifespan struct{ created, notAfter time.Time }
+
+// newestRequest returns the lifespan of the newest request that meets a condition and was not refused, or nil.
+func newestRequest(t *store.Tx, where string, args ...any) (*lifespan, error) {
+	var l lifespan
+	found, err := t.Row(`SELECT created, not_after FROM enroll_requests WHERE `+where+` AND refusal = 0
+		ORDER BY created DESC LIMIT 1`, args, store.Millis(&l.created), store.Millis(&l.notAfter))
+	if !found {
+		return nil, unavailable(err)
+	}
+	return &l, nil
+}
+
+// isDue reports whether the certificate's renewal is due. A client can ask for a shorter life than its template gives.
+// That makes it due at most Limits.Renewals times a day, so that it cannot escape the shared limits.
+func (l lifespan) isDue(templateLife time.Duration, limits Limits, now time.Time) bool {
+	renewals := Limits{Renewals: max(limits.Renewals, 0)}.WithDefaults().Renewals
+	least := min(templateLife/dueParts, limitWindow/time.Duration(renewals))
+	pause := max(l.notAfter.Sub(l.created)/dueParts, least)
+	return now.Sub(l.created) >= min(pause, limitWindow)
 }
 
 // recordOpenLimit makes a request that t has inserted count towards Limits.Open, if it does.

@@ -40,7 +40,7 @@ func TestImportedSerialIsNotUsedAgain(t *testing.T) {
 		{Revocation: &imported.Revocation{Issuer: imported.IssuerKey(issuer), Serial: "7", Time: time.Now()}},
 	}}))
 	for serial, free := range map[int64]bool{7: false, 8: true} {
-		err := s.checkSerialUnused(t.Context(), issuer, &x509.Certificate{SerialNumber: big.NewInt(serial)})
+		err := checkSerialUnused(t.Context(), s.imported, issuer, &x509.Certificate{SerialNumber: big.NewInt(serial)})
 		if (err == nil) != free {
 			t.Errorf("serial number %d: got %v", serial, err)
 		}

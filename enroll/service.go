@@ -129,9 +129,10 @@ func New(cfg Config) (*Service, error) {
 	s.statuses = store.NewBatcher(s.readStatuses)
 	s.foreign = foreign.New(foreign.Config{DB: cfg.DB, Outbound: cfg.Outbound, Now: cfg.Now})
 	s.imported = imported.New(imported.Config{
-		DB:     cfg.DB,
-		Chains: func() [][]*x509.Certificate { return cfg.CAs().Importable },
-		Now:    cfg.Now,
+		DB:           cfg.DB,
+		Chains:       func() [][]*x509.Certificate { return cfg.CAs().Importable },
+		CheckRenewal: s.checkImportedRenewal,
+		Now:          cfg.Now,
 	})
 	s.foreignDevices = store.NewBatcher(s.readTriples)
 	s.searches = newSearches()

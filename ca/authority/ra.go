@@ -6,6 +6,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,6 +31,12 @@ var OIDCMCRA = asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 3, 28}
 func isRAName(name string) bool {
 	name = strings.Join(strings.Fields(name), " ")
 	return strings.EqualFold(name, CMPSignerName) || strings.EqualFold(name, scepRAName)
+}
+
+// PosesAsRA reports whether a client could take a certificate for that of one of the service's registration
+// authorities, because of its common name or its extended key usage.
+func PosesAsRA(cert *x509.Certificate) bool {
+	return isRAName(cert.Subject.CommonName) || slices.ContainsFunc(cert.UnknownExtKeyUsage, OIDCMCRA.Equal)
 }
 
 // SignRA signs the certificate of the service's SCEP registration authority, which has an RSA key (RFC 8894 section

@@ -186,6 +186,9 @@ func TestMoveFromOpenSSL(t *testing.T) {
 
 	m.fails(`renew late late2`, `may not renew`)
 	m.run(m.attach, `8 certificates \(0 new\)`, `attached 8 certificates`)
+	m.run(`other=$(quorate authority credential add --allow other.corp.example --json | jq -r .id)
+		quorate authority certificate import --credential $other export`,
+		`does not attach them:\n`, `late.corp.example .*does not allow late.corp.example; it keeps credential`)
 	m.fails(`renew plain plain2`, `client-revoked`)
 	m.run(`renew late late2; quorate cert status late2.pem
 		openssl cmp -cmd kur -server $HTTP/.well-known/cmp -cert web.pem -key web.key -newkey web.key -trusted $CA \

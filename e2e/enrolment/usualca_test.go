@@ -106,13 +106,21 @@ func TestUsualIssuingCA(t *testing.T) {
 
 	// What cannot end well is refused without the root's key.
 	const rotate = `quorate authority root rotate --root root.pem --http-url $HTTP --name "Root 2" root-2`
-	s.run(`rm root.key; quorate authority root sign --dry-run --root root.pem --http-url $HTTP --out no.pem ca-2.csr`)
+	s.run(`rm root.key; quorate authority root sign --dry-run --root root.pem --http-url $HTTP --out no.pem ca-2.csr`,
+		`"no CRL", run "quorate authority root crl"`)
 	s.fails(rotate+` --root-key root.key`, `pathlen:1.*--force`)
 	s.fails(`quorate authority issuer request --config svc/service.json --key no.key --name No \
 		--root ca.pem --out no.csr`, `pathlen:0`)
 	s.run(`test ! -e root-2.key -a ! -e no.pem -a ! -e no.csr`)
 	s.run(rotation + rotate + ` --force; prepare 3 root-2; add 3 $OPERATOR; quorate authority root install root-2.crl
 		quorate authority issuer default --force $(id_of ca-3.pem); CA=root-2.pem; kur d op last; verify_all d/last.pem`)
+
+	// A device with only the old root keeps renewing, also once its certificate is under the new one.
+	s.run(rotation+`kur d op second; kur d second third`, `Issuing CA 3`)
+	s.run(`cp d/third.pem next.pem; cp d/new.key next.key; cmp_ir d
+		` + guideScript(t, cmpGuide, "## Follow a new root") + `cmp new-root.pem root-2.pem`)
+	s.run(rotation + `for old in usual ca-2; do quorate authority issuer retire --force $(id_of $old.pem); done`)
+	s.fails(rotation+`kur d op late`, `no suitable sender cert`)
 	service.stop()
 }
 

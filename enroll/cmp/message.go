@@ -128,6 +128,8 @@ type message struct {
 	der    []byte
 	// mac is set once a MAC has been verified. It then protects the response.
 	mac *macKey
+	// signerIssuer is the issuer's name in the certificate that has signed a transaction's first message.
+	signerIssuer []byte
 }
 
 func parseMessage(der []byte) (*message, error) {

@@ -48,10 +48,11 @@ type Issuer interface {
 // Config configures the handler. Issuer and Signer are required.
 type Config struct {
 	Issuer Issuer
-	// Signer returns the key that protects responses, which is ECDSA, RSA or Ed25519, and its chain. The chain has the
-	// key's certificate first, then its issuers and any cross-certificates to other roots. Anybody can make the key
-	// sign an error message, so it should not be the CA's. See authority.Authority.SignCMPSigner.
-	Signer func() (crypto.Signer, []*x509.Certificate, error)
+	// Signer returns the key that protects responses, which is ECDSA, RSA or Ed25519, and at least one chain. A chain
+	// has a certificate of the key first, then its issuers and any cross-certificates to other roots. Further chains
+	// lead to roots that the first does not reach. Anybody can make the key sign an error message, so it should not be
+	// the CA's. See authority.Authority.SignCMPSigner.
+	Signer func() (key crypto.Signer, chains [][]*x509.Certificate, _ error)
 	// CRL returns the DER CRL of a distribution point. A client chooses the URL. If CRL is nil, clients cannot ask for
 	// CRLs.
 	CRL func(ctx context.Context, url string) ([]byte, error)
@@ -116,7 +117,7 @@ type reply struct {
 // ServeHTTP answers one message. A refusal of a PKIMessage has HTTP status 200, because clients such as OpenSSL do not
 // read the body otherwise.
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	key, chain, err := s.Signer() // This comes first, so that no certificate is issued without a response.
+	key, chains, err := s.Signer() // This comes first, so that no certificate is issued without a response.
 	if err != nil {
 		s.cannotSign(w, r, err)
 		return
@@ -134,7 +135,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		rep = &reply{bodyType: bodyError, body: errorContent{s.rejection(ctx, err)}}
 	}
-	der, err := s.encode(m, rep, key, chain)
+	der, err := s.encode(m, rep, key, chains)
 	if err != nil {
 		s.cannotSign(w, r, err)
 		return
@@ -216,6 +217,7 @@ func (s *server) authenticate(ctx context.Context, m *message) (*x509.Certificat
 	if err != nil {
 		return nil, nil, err
 	}
+	m.signerIssuer = cert.RawIssuer
 	var sent []*x509.Certificate
 	for _, raw := range m.ExtraCerts {
 		if bytes.Equal(raw.FullBytes, cert.Raw) {
@@ -278,7 +280,7 @@ func (h *header) check(now time.Time, maxSkew time.Duration) error {
 }
 
 // encode addresses and protects the reply to a request. The request is nil if it could not be parsed.
-func (s *server) encode(request *message, rep *reply, key crypto.Signer, chain []*x509.Certificate) ([]byte, error) {
+func (s *server) encode(request *message, rep *reply, key crypto.Signer, chains [][]*x509.Certificate) ([]byte, error) {
 	h := header{
 		Version:     cmp2000,
 		Recipient:   nullDN(),
@@ -294,6 +296,7 @@ func (s *server) encode(request *message, rep *reply, key crypto.Signer, chain [
 		h.Recipient = request.header.Sender
 		h.TransactionID, h.RecipNonce = request.header.TransactionID, request.header.SenderNonce
 	}
+	chain := signerCertificates(request, chains)
 	certs := extraCerts(slices.Concat(chain, rep.chain))
 	if rep.bodyType == bodyIP {
 		certs = withRoots(certs, s.Issuer.Trust().Certificates)
@@ -302,6 +305,24 @@ func (s *server) encode(request *message, rep *reply, key crypto.Signer, chain [
 		return request.mac.protect(h, rep.bodyType, rep.body, chain[0].RawSubject, certs[1:])
 	}
 	return protect(h, rep.bodyType, rep.body, key, certs)
+}
+
+// signerCertificates joins the signer's chains. A request does not say which root its sender trusts: after a kur, a
+// device has a certificate under a new root, but not that root. So a signed response has every chain. Some clients try
+// only the first certificate, so the chain of the CA that the request names or comes from goes first.
+func signerCertificates(request *message, chains [][]*x509.Certificate) []*x509.Certificate {
+	if request == nil {
+		return slices.Concat(chains...)
+	}
+	if request.mac != nil {
+		return chains[0]
+	}
+	first := slices.IndexFunc(chains, func(chain []*x509.Certificate) bool {
+		issuer := chain[0].RawIssuer
+		return isDirectoryName(request.header.Recipient, issuer) || bytes.Equal(request.signerIssuer, issuer)
+	})
+	first = max(first, 0)
+	return slices.Concat(slices.Concat(chains[first:]...), slices.Concat(chains[:first]...))
 }
 
 // extraCerts returns the first certificate, and each of the others once unless it is a root (RFC 9483 section 3.3).

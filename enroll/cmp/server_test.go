@@ -13,6 +13,7 @@ import (
 	"math/big"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -48,8 +49,8 @@ func newFixture(t testing.TB, options ...func(*Config)) *fixture {
 }
 
 // signer returns a Config.Signer that never changes.
-func signer(key crypto.Signer, chain ...*x509.Certificate) func() (crypto.Signer, []*x509.Certificate, error) {
-	return func() (crypto.Signer, []*x509.Certificate, error) { return key, chain, nil }
+func signer(key crypto.Signer, chain ...*x509.Certificate) func() (crypto.Signer, [][]*x509.Certificate, error) {
+	return func() (crypto.Signer, [][]*x509.Certificate, error) { return key, [][]*x509.Certificate{chain}, nil }
 }
 
 type publishingIssuer struct{ *enrolltest.Issuer }
@@ -432,11 +433,36 @@ func FuzzHandler(f *testing.F) {
 
 func TestNothingIsIssuedWithoutASigner(t *testing.T) {
 	f := newFixture(t, func(c *Config) {
-		c.Signer = func() (crypto.Signer, []*x509.Certificate, error) { return nil, nil, errors.New("module is away") }
+		c.Signer = func() (crypto.Signer, [][]*x509.Certificate, error) { return nil, nil, errors.New("no module") }
 	})
 	d := f.issuer.AddDevice(enrolltest.Good)
 	_, err := f.client.Enroll(t.Context(), d.Certificate, d.Key, d.Key)
 	if err == nil || !strings.Contains(err.Error(), "503") || f.issuer.Signed() != 0 {
 		t.Errorf("got %v and %d certificates, want status 503 and none", err, f.issuer.Signed())
 	}
+}
+
+func TestSignerUnderTwoRoots(t *testing.T) {
+	key := enrolltest.NewKey(t)
+	chains := make([][]*x509.Certificate, 2)
+	f := newFixture(t, func(c *Config) {
+		chains[0] = []*x509.Certificate{{Raw: []byte{0x30, 0}, RawSubject: []byte{0x30, 0}, RawIssuer: []byte("new")}}
+		chains[1] = c.Issuer.(*enrolltest.Issuer).CMPSigner(key.Public())
+		c.Signer = func() (crypto.Signer, [][]*x509.Certificate, error) { return key, chains, nil }
+	})
+	check := func(what string, d *draft, first int) *message {
+		m := f.post(d.encode())
+		has := func(raw asn1.RawValue) bool { return bytes.Equal(raw.FullBytes, chains[1-first][0].Raw) }
+		if !bytes.Equal(m.ExtraCerts[0].FullBytes, chains[first][0].Raw) || !slices.ContainsFunc(m.ExtraCerts, has) {
+			t.Errorf("%s: the response must have both chains, and chain %d first", what, first)
+		}
+		return m
+	}
+	device := f.issuer.AddDevice(enrolltest.Good)
+	own := certificateOf(check("an identity", newIR(device), 0))
+	named, renewal := newIR(device), newIR(device)
+	named.Recipient = tagged(tagDirectoryName, f.issuer.CA.RawSubject)
+	check("a request that names the old CA", named, 1)
+	renewal.cert = own
+	check("a certificate from the old CA", renewal, 1)
 }

@@ -31,7 +31,7 @@ type Item struct {
 }
 
 // A Certificate is a certificate to import. If it has been imported before, a Credential or an Account that is not
-// empty replaces the earlier one.
+// empty replaces the earlier one. Config.CheckRenewal says when a Credential is left out.
 type Certificate struct {
 	DER []byte `json:"der,omitempty"`
 	// Credential is the id of an existing credential, or empty. It gives the certificate the right to renew.
@@ -66,6 +66,9 @@ type Progress struct {
 	Certificates int   `json:"certificates"` // new certificates
 	Attached     int   `json:"attached"`     // earlier certificates that got another credential or account
 	Revocations  int   `json:"revocations"`  // new revocations, and those that became more severe
+
+	// Findings are those of the Part's items. [Import] returns those of all items.
+	Findings
 }
 
 // An Importer is a Store, or a client of its admin API.
@@ -92,6 +95,8 @@ func Import(ctx context.Context, to Importer, items iter.Seq2[Item, error], opts
 		part.Import = p.Import
 		next, err := to.Advance(ctx, part)
 		if err == nil {
+			next.Unattached = append(p.Unattached, next.Unattached...)
+			next.Warnings = append(p.Warnings, next.Warnings...)
 			p = next
 		}
 		return err

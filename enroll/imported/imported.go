@@ -34,6 +34,9 @@ type Config struct {
 	// Chains returns the chains of the CAs whose certificates may be imported, each with the issuing CA first. Only an
 	// import calls it.
 	Chains func() [][]*x509.Certificate
+	// CheckRenewal returns a refusal with a reason code if a certificate cannot renew under its credential. An import
+	// then does not attach that credential. If it is nil, an import attaches any credential, but replaces none.
+	CheckRenewal func(context.Context, *Record) error
 	// Now is the clock. Nil means time.Now.
 	Now func() time.Time
 }

@@ -33,21 +33,31 @@ const (
 type checkedItem struct {
 	Item
 	issuer string
-	serial string // only of a certificate
+	serial string            // only of a certificate
+	cert   *x509.Certificate // likewise
 }
 
 // stage checks items, and adds those that change something to an open import.
 func (s *Store) stage(ctx context.Context, p *Progress, items []Item) error {
-	chains := s.cfg.Chains()
+	chains, credentials := s.cfg.Chains(), map[string]bool{"": true}
 	var checked []checkedItem
 	for _, item := range items {
 		c, err := checkItem(item, chains)
 		if err != nil {
 			return refuse(item.Source, "%v", err)
 		}
-		if c.issuer != "" {
-			checked = append(checked, c)
+		if c.issuer == "" {
+			continue
 		}
+		if c.Certificate != nil {
+			if err := s.checkCredential(ctx, c, credentials); err != nil {
+				return err
+			}
+			if err := s.review(ctx, &c, &p.Findings); err != nil {
+				return err
+			}
+		}
+		checked = append(checked, c)
 	}
 	return s.reads.Transact(ctx, func(t *store.Tx) error {
 		open, err := t.Row(`UPDATE imports SET touched = $2 WHERE id = $1 AND state = 'open' RETURNING staged`,
@@ -55,15 +65,7 @@ func (s *Store) stage(ctx context.Context, p *Progress, items []Item) error {
 		if !open {
 			return cmp.Or(err, ended())
 		}
-		credentials := map[string]bool{"": true}
 		for _, c := range checked {
-			if c.Certificate != nil && !credentials[c.Certificate.Credential] {
-				id := c.Certificate.Credential
-				if credentials[id], err = t.Row(`SELECT 1 FROM enroll_credentials WHERE id = $1`,
-					[]any{id}, new(int)); !credentials[id] {
-					return cmp.Or(err, refuse(c.Source, "there is no credential %.64q", id))
-				}
-			}
 			if err := c.stage(t, p); err != nil {
 				return err
 			}
@@ -73,11 +75,26 @@ func (s *Store) stage(ctx context.Context, p *Progress, items []Item) error {
 	})
 }
 
+// checkCredential refuses a certificate whose credential does not exist. known has the ids that were found before.
+func (s *Store) checkCredential(ctx context.Context, c checkedItem, known map[string]bool) (err error) {
+	id := c.Certificate.Credential
+	if !known[id] {
+		known[id], err = store.Found(
+			s.reads.QueryRowContext(ctx, `SELECT 1 FROM enroll_credentials WHERE id = $1`, id), new(int))
+	}
+	if !known[id] {
+		return cmp.Or(err, refuse(c.Source, "there is no credential %.64q", id))
+	}
+	return nil
+}
+
 // checkItem checks an item and puts it into canonical form. The result has no issuer if the item is to be skipped.
 func checkItem(item Item, chains [][]*x509.Certificate) (c checkedItem, err error) {
 	switch c.Item = item; {
 	case item.Certificate != nil && item.Revocation == nil && item.CRLNumber == nil:
-		c.issuer, c.serial, err = item.Certificate.check(chains)
+		if c.issuer, c.cert, err = item.Certificate.check(chains); c.cert != nil {
+			c.serial = c.cert.SerialNumber.Text(16)
+		}
 		return c, err
 	case item.Certificate == nil && item.Revocation != nil && item.CRLNumber == nil:
 		c.Revocation = new(*item.Revocation)
@@ -93,33 +110,33 @@ func checkItem(item Item, chains [][]*x509.Certificate) (c checkedItem, err erro
 	return c, err
 }
 
-// check returns the certificate's issuer and serial number, or empty strings for a certificate of the chains.
-func (c *Certificate) check(chains [][]*x509.Certificate) (issuer, serial string, _ error) {
+// check returns the certificate's issuer and its parsed form, or neither for a certificate of the chains.
+func (c *Certificate) check(chains [][]*x509.Certificate) (issuer string, _ *x509.Certificate, _ error) {
 	cert, err := ca.ParseCertificate(c.DER)
 	if err != nil {
-		return "", "", fmt.Errorf("cannot read the certificate: %.200v", err)
+		return "", nil, fmt.Errorf("cannot read the certificate: %.200v", err)
 	}
 	if cert.SerialNumber.BitLen() > maxSerialBits {
-		return "", "", fmt.Errorf("the serial number has more than %d bits", maxSerialBits)
+		return "", nil, fmt.Errorf("the serial number has more than %d bits", maxSerialBits)
 	}
 	for _, id := range []string{c.Credential, c.Account} {
 		if len(id) > maxID || strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			return "", "", fmt.Errorf("%.64q is not the id of a credential or an account", id)
+			return "", nil, fmt.Errorf("%.64q is not the id of a credential or an account", id)
 		}
 	}
 	for _, chain := range chains {
 		if slices.ContainsFunc(chain, cert.Equal) {
-			return "", "", nil
+			return "", nil, nil
 		}
 	}
 	for _, chain := range chains {
 		// Unlike CheckSignatureFrom, this accepts SHA-1. The admin vouches for the bytes, and they must be revocable.
 		if bytes.Equal(cert.RawIssuer, chain[0].RawSubject) &&
 			chain[0].CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil {
-			return IssuerKey(chain[0]), cert.SerialNumber.Text(16), nil
+			return IssuerKey(chain[0]), cert, nil
 		}
 	}
-	return "", "", fmt.Errorf("none of the service's issuers has signed certificate %x, which names the issuer "+
+	return "", nil, fmt.Errorf("none of the service's issuers has signed certificate %x, which names the issuer "+
 		"%.200q; see quorate authority issuer list", cert.SerialNumber, cert.Issuer)
 }
 

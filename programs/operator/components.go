@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
@@ -95,7 +96,14 @@ func retryable[In, Out any](do func(context.Context, In) (Out, error)) func(cont
 }
 
 func (c *issuingCAs) mountCMP(_ context.Context, env *component.Env) error {
-	signer := &ownCertificate{purpose: "CMP", sign: signCMPSigner, issuers: c.Set, now: env.Now, log: env.Logger}
+	signer := &ownCertificate{
+		purpose: "CMP",
+		sign:    signCMPSigner,
+		certify: (*authority.Authority).SignCMPSigner,
+		issuers: c.Set,
+		now:     env.Now,
+		log:     env.Logger,
+	}
 	_, _ = signer.get() // Signing now keeps the first stranger from causing it. The listener reports the same failures.
 	handler, err := cmp.NewHandler(cmp.Config{
 		Issuer: env.Issuer,

@@ -8,6 +8,7 @@ import (
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -29,7 +30,9 @@ var errNoSigner = reason.New(reason.CANotUsable, "no issuer is valid; see docs/g
 type ownCertificate struct {
 	purpose string // for messages
 	// sign returns a new key and its certificate. It runs while mu is held.
-	sign    func(*authority.Authority) (crypto.Signer, *x509.Certificate, error)
+	sign func(*authority.Authority) (crypto.Signer, *x509.Certificate, error)
+	// certify, if it is set, certifies the same key under each root that the signer does not reach.
+	certify func(*authority.Authority, crypto.PublicKey, time.Duration) (*x509.Certificate, error)
 	issuers *issuers.Set
 	now     func() time.Time
 	log     *slog.Logger
@@ -41,38 +44,42 @@ type ownCertificate struct {
 	renewAt time.Time
 }
 
-// A keyAndChain is a key with its certificate, followed by the result of pathOf.
+// A keyAndChain is a key with its certificates.
 type keyAndChain struct {
-	key   crypto.Signer
-	chain []*x509.Certificate
-	tls   tls.Certificate // the same in another form
+	key    crypto.Signer
+	chains [][]*x509.Certificate // each is a certificate of key, followed by its issuer's path
+	tls    tls.Certificate       // the first chain in another form
 }
 
-// pathOf returns the CA certificates that the service sends with its own: the signer's chain without the root, and the
-// cross-certificates for clients that trust another root.
-func pathOf(state *issuers.State) []*x509.Certificate {
-	if state.Signer == nil {
+// paths returns the CA certificates on which the certificate depends.
+func (c *ownCertificate) paths(state *issuers.State) []*x509.Certificate {
+	all := state.Path(state.Signer)
+	for _, i := range c.furtherIssuers(state) {
+		all = slices.Concat(all, state.Path(i))
+	}
+	return all
+}
+
+// furtherIssuers returns the issuers that certify the key besides the signer.
+func (c *ownCertificate) furtherIssuers(state *issuers.State) []*issuers.Issuer {
+	if c.certify == nil {
 		return nil
 	}
-	chain := state.Signer.Chain
-	if path := slices.Concat(chain[:len(chain)-1], state.Cross); len(path) > 0 {
-		return path
-	}
-	return chain // The root itself issues. An empty path would not show when another root takes over.
+	return state.Unlinked
 }
 
 func (c *ownCertificate) get() (*keyAndChain, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, state := c.now(), c.issuers.State()
-	if path := pathOf(state); !now.Before(c.renewAt) || !slices.EqualFunc(path, c.path, (*x509.Certificate).Equal) {
+	if path := c.paths(state); !now.Before(c.renewAt) || !slices.EqualFunc(path, c.path, (*x509.Certificate).Equal) {
 		c.path, c.renewAt = path, now.Add(ownValidity/2)
-		switch c.err = c.renew(state.Signer); {
+		switch c.err = c.renew(state); {
 		case c.err == nil:
 		case c.current == nil:
 			c.renewAt = now.Add(time.Second)
 		default:
-			c.log.Error("cannot renew a certificate; keeping the old one", "purpose", c.purpose, "error", c.err)
+			c.log.Error("cannot renew a certificate; trying again in a minute", "purpose", c.purpose, "error", c.err)
 			c.renewAt = now.Add(time.Minute)
 		}
 	}
@@ -82,21 +89,32 @@ func (c *ownCertificate) get() (*keyAndChain, error) {
 	return c.current, nil
 }
 
-// renew replaces c.current. The caller must hold c.mu.
-func (c *ownCertificate) renew(issuer *issuers.Issuer) error {
-	if issuer == nil {
+// renew replaces c.current, also if only a further issuer fails. The caller must hold c.mu.
+func (c *ownCertificate) renew(state *issuers.State) (failures error) {
+	if state.Signer == nil {
 		return errNoSigner
 	}
-	key, leaf, err := c.sign(issuer.Authority)
+	key, leaf, err := c.sign(state.Signer.Authority)
 	if err != nil {
 		return err
 	}
-	c.current = &keyAndChain{key, append([]*x509.Certificate{leaf}, c.path...), tls.Certificate{}}
-	c.current.tls.PrivateKey, c.current.tls.Leaf = key, leaf
-	for _, cert := range c.current.chain {
-		c.current.tls.Certificate = append(c.current.tls.Certificate, cert.Raw)
+	next := &keyAndChain{key: key, tls: tls.Certificate{PrivateKey: key, Leaf: leaf}}
+	add := func(cert *x509.Certificate, i *issuers.Issuer) {
+		next.chains = append(next.chains, append([]*x509.Certificate{cert}, state.Path(i)...))
 	}
-	return nil
+	add(leaf, state.Signer)
+	for _, cert := range next.chains[0] {
+		next.tls.Certificate = append(next.tls.Certificate, cert.Raw)
+	}
+	for _, i := range c.furtherIssuers(state) {
+		if cert, err := c.certify(i.Authority, key.Public(), ownValidity); err != nil {
+			failures = errors.Join(failures, fmt.Errorf("issuer %s: %w", i.ID, err))
+		} else {
+			add(cert, i)
+		}
+	}
+	c.current = next
+	return failures
 }
 
 // A listenerCertificate is the service's TLS certificate.
@@ -153,10 +171,10 @@ func signCMPSigner(a *authority.Authority) (key crypto.Signer, cert *x509.Certif
 }
 
 // keyAndChain implements cmp.Config.Signer.
-func (c *ownCertificate) keyAndChain() (crypto.Signer, []*x509.Certificate, error) {
+func (c *ownCertificate) keyAndChain() (crypto.Signer, [][]*x509.Certificate, error) {
 	current, err := c.get()
 	if err != nil {
 		return nil, nil, err
 	}
-	return current.key, current.chain, nil
+	return current.key, current.chains, nil
 }

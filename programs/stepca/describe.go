@@ -59,6 +59,7 @@ func (p *Plan) Describe() []string {
 	}
 	t.list("Not carried over:", p.Dropped)
 	t.stranded(p.Stranded)
+	t.list("Warnings:", abridge(p.Warnings))
 	return t
 }
 
@@ -124,5 +125,6 @@ func (r *Report) Describe() []string {
 	var t text
 	t.list("step-ca has changed since the plan was made:", r.Changes)
 	t.stranded(r.Stranded)
+	t.list("Warnings:", abridge(r.Warnings))
 	return t
 }

@@ -31,6 +31,8 @@ type Report struct {
 	Changes []string `json:"changes,omitempty"`
 	// Stranded are the valid certificates that the service's credentials, as they are now, cannot renew.
 	Stranded []Stranded `json:"stranded,omitempty"`
+	// Warnings has the results of imported.Warning.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // An importer is an import in progress.
@@ -52,6 +54,7 @@ func Import(ctx context.Context, s *Source, cfg *operator.Config, now func() tim
 		return nil, err
 	}
 	im := &importer{Source: s, credentials: map[int]string{}}
+	im.report.Warnings = s.warnings(now())
 	event := audittrail.Event{Action: "step-ca.import"}
 	err = operator.Locally(ctx, cfg, now, event, func(d operator.Database) (err error) {
 		im.Database = d

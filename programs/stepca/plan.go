@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/enroll/imported"
 	"github.com/quorate-pki/quorate/ledger"
 )
 
@@ -49,6 +50,8 @@ type Plan struct {
 	Dropped []string `json:"dropped,omitempty"`
 	// Stranded are the valid certificates that their holders can no longer renew.
 	Stranded []Stranded `json:"stranded,omitempty"`
+	// Warnings has the results of imported.Warning.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Stranded describes a valid certificate that its holder can no longer renew.
@@ -76,6 +79,16 @@ func (s *Source) valid(now time.Time) (certs []Certificate) {
 		}
 	}
 	return certs
+}
+
+// warnings describes the certificates that can pose as the service, also those of an earlier issuing CA.
+func (s *Source) warnings(now time.Time) (all []string) {
+	for _, c := range s.Certificates {
+		if warning := imported.Warning(c.Certificate, now); warning != "" {
+			all = append(all, warning)
+		}
+	}
+	return all
 }
 
 // issued reports whether a certificate names the current issuing CA. The database outlives a change of that CA.
@@ -127,7 +140,7 @@ func NewPlan(s *Source, o Options) (*Plan, error) {
 		}
 	}
 	p.strandUngranted()
-	p.Limits = limitsFor(byProvisioner)
+	p.Limits, p.Warnings = limitsFor(byProvisioner), s.warnings(o.Now)
 	return p, nil
 }
 

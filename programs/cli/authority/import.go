@@ -32,6 +32,7 @@ type importResult struct {
 	Certificates int `json:"certificates"`
 	Attached     int `json:"attached"`
 	Revocations  int `json:"revocations"`
+	imported.Findings
 	// CRLs are the URLs of the issuers' complete CRLs.
 	CRLs []string               `json:"crls"`
 	URLs []operator.ImportedURL `json:"urls"`
@@ -46,8 +47,8 @@ certificates or CRLs in PEM, or one of them in DER, or is a folder of such files
 certificates, and serves CRLs and OCSP for them, also at the URLs that they carry. They do not go onto the ledger.
 
 If one file is bad, nothing changes. Run the command again at any time: it adds what is new, and never takes a
-revocation back. An imported certificate can renew only once --credential has attached it to a credential whose policy
-allows its names.
+revocation back. An imported certificate can renew only once --credential has attached it to a credential. The command
+lists the certificates that this credential cannot renew, and leaves them as they were.
 
 With --from-step-ca, repeat the import of "quorate init --from-step-ca" after step-ca has stopped. That uses the
 service's files, so run it before you start the service. See docs/guides/operator/moving.md.`,
@@ -122,6 +123,7 @@ func runImport(
 		return nil, err
 	}
 	result.Certificates, result.Attached, result.Revocations = p.Certificates, p.Attached, p.Revocations
+	result.Findings = p.Findings
 	status, err := service.Status(ctx)
 	for _, i := range status.Issuers {
 		result.CRLs = append(result.CRLs, i.CRL)
@@ -135,6 +137,7 @@ func showImport(w io.Writer, r *importResult) error {
 	revocations := cli.Count(r.Read.Revocations, "revocation")
 	if r.DryRun {
 		cli.PrintLine(w, "checked %s and %s; nothing was changed", certificates, revocations)
+		showFindings(w, r.Findings)
 		return nil
 	}
 	cli.PrintLine(w, "imported %s (%d new) and %s (%d new)", certificates, r.Certificates, revocations, r.Revocations)
@@ -145,7 +148,26 @@ func showImport(w io.Writer, r *importResult) error {
 		cli.PrintLine(w, "complete CRL: %s", crl)
 	}
 	showURLs(w, r.URLs)
+	showFindings(w, r.Findings)
 	return nil
+}
+
+// showFindings prints the first findings of each kind.
+func showFindings(w io.Writer, f imported.Findings) {
+	const maxListed = 20
+	list := func(heading string, lines []string) {
+		if len(lines) > 0 {
+			fmt.Fprintf(w, "\n%s\n", heading)
+		}
+		for _, line := range lines[:min(len(lines), maxListed)] {
+			cli.PrintLine(w, "  %s", line)
+		}
+		if len(lines) > maxListed {
+			cli.PrintLine(w, "  and %d more, which --json lists", len(lines)-maxListed)
+		}
+	}
+	list("The credential cannot renew these certificates, so the import does not attach them:", f.Unattached)
+	list("Warnings:", f.Warnings)
 }
 
 // showURLs says where each host and port in the imported certificates must lead.

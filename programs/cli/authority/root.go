@@ -137,13 +137,19 @@ func offlineCommand(
 			return nil, input.Usage(err)
 		}
 		files, err := run(&root, args)
-		if errors.Is(err, errDryRun) {
-			return cli.Summarise(map[string][]string{"files": {}}, "The checks have passed. Nothing was written."), nil
-		}
-		if err != nil {
+		summary := cli.Summarise(map[string][]string{"files": {}}, "The checks have passed. Nothing was written.")
+		if err == nil {
+			if summary, err = writeFiles(files...); err != nil {
+				return nil, err
+			}
+		} else if !errors.Is(err, errDryRun) {
 			return nil, input.Usage(err)
 		}
-		return writeFiles(files...)
+		if withURL {
+			summary.Add(`The certificates that this root signs name its CRL. If "quorate authority root list" shows`)
+			summary.Add(`"no CRL", run "quorate authority root crl" before you put its key away.`)
+		}
+		return summary, nil
 	}, cli.ShowSummary)
 }
 

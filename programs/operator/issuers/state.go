@@ -94,9 +94,9 @@ type State struct {
 	Roots   []*Root
 	// Signer signs new certificates, including the service's own. It is nil if no issuer can.
 	Signer *Issuer
-	// Cross has the cross-certificates that lead from Signer's root to the other current roots.
-	Cross []*x509.Certificate
-	CAs   enroll.CAs
+	// Unlinked has the earlier defaults that can still sign, and under whose roots Signer does not verify.
+	Unlinked []*Issuer
+	CAs      enroll.CAs
 
 	at time.Time
 }
@@ -143,6 +143,10 @@ func (s *State) derive() {
 	usable := func(i *Issuer) bool { return i.Used() && i.Authority != nil && i.current(s.at) }
 	if s.Signer = find(s.Issuers, usable); s.Signer != nil {
 		s.CAs.Default = s.Signer.Authority
+		_, reached := s.reach(s.Signer)
+		s.Unlinked = slices.DeleteFunc(slices.Clone(s.Issuers), func(i *Issuer) bool {
+			return !usable(i) || slices.Contains(reached, i.rootID())
+		})
 	}
 	s.CAs.Chains, s.CAs.Cross = map[ledger.Hash][]*x509.Certificate{}, map[ledger.Hash][]*x509.Certificate{}
 	for _, i := range s.Issuers {
@@ -151,9 +155,7 @@ func (s *State) derive() {
 		if s.Endorsed(i) && i.Serves(s.at) {
 			s.CAs.Importable = append(s.CAs.Importable, i.Chain)
 		}
-		if s.CAs.Cross[hash], _ = s.reach(i); i == s.Signer {
-			s.Cross = s.CAs.Cross[hash]
-		}
+		s.CAs.Cross[hash], _ = s.reach(i)
 	}
 }
 
@@ -181,6 +183,18 @@ func (s *State) reach(i *Issuer) (cross []*x509.Certificate, roots []string) {
 		}
 	}
 	return cross, roots
+}
+
+// Path returns the CA certificates that the service sends with a certificate of its own from an issuer: the issuer's
+// chain without the root, and the cross-certificates for clients that trust another root. It is nil for a nil issuer.
+func (s *State) Path(i *Issuer) []*x509.Certificate {
+	if i == nil {
+		return nil
+	}
+	if path := slices.Concat(i.Chain[:len(i.Chain)-1], s.CAs.Cross[ledger.Sum(i.Chain[0].Raw)]); len(path) > 0 {
+		return path
+	}
+	return i.Chain // The root itself issues. An empty path would not show when another root takes over.
 }
 
 // published returns the issuers that the service lists for clients and gateways.
