@@ -76,10 +76,10 @@ func entryPage(r *request) error {
 	for _, op := range e.Operations() {
 		x := r.read.describeOperation(op)
 		for _, d := range x.Details {
-			r.Fact(s, d.Label, view.Mono(d.Value))
+			r.Fact(s, d.Label, r.Detail(d.Label, d.Value))
 		}
 		for _, k := range x.Keys {
-			r.Fact(s, "registers", view.Mono(k.String()))
+			r.Fact(s, "registers", r.Key(k))
 		}
 	}
 	s.Links = r.entryLinks(at)
@@ -217,7 +217,7 @@ func (r *request) describe(e logEntry) (what view.Cell, tone string) {
 		return view.Text(r.T("%s called %s.%s",
 			e.Call.Submitter, a.Contract, a.Command)).Noting(r.arguments(e.Call)), "plain"
 	case *ledger.Propose:
-		return view.Text(r.T("Proposal: %s", a.Title)).To(r.path.proposal(e.LogIndex)), "accent"
+		return view.Text(r.T("Proposal: %s", r.ProposalTitle(a.Title))).To(r.path.proposal(e.LogIndex)), "accent"
 	case *ledger.Vote:
 		return view.Text(r.T("Vote on proposal %d: %s",
 			a.Proposal, r.T(e.Vote.Choice))).To(r.path.proposal(a.Proposal)), "accent"

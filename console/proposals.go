@@ -66,7 +66,7 @@ func proposalsPage(r *request) error {
 			r.more(s, "before", strconv.FormatUint(p.entry+1, 10))
 			break
 		}
-		title := view.Text(p.Title).To(r.path.proposal(p.entry))
+		title := view.Text(r.ProposalTitle(p.Title)).To(r.path.proposal(p.entry))
 		title.Command = r.approveCommand(p)
 		s.Row(title, r.proposalBadge(p), r.approvals(p), r.proposer(p), view.Timestamp(p.Proposed.Time()),
 			r.entryLink(p.entry))
@@ -99,7 +99,7 @@ func proposalPage(r *request) error {
 	if err != nil || !r.read.record(record.KindProposal, uint64Key(at), p.Proposal) {
 		return ledger.ErrNotFound
 	}
-	r.Kind, r.Title, r.Badge = r.T("Proposal %d", at), view.Clean(p.Title), r.proposalBadge(p)
+	r.Kind, r.Title, r.Badge = r.T("Proposal %d", at), r.ProposalTitle(p.Title), r.proposalBadge(p)
 	s := r.Add("Summary", "half")
 	r.Fact(s, "Proposed by", r.proposer(p))
 	r.Fact(s, "Proposed", view.Timestamp(p.Proposed.Time()))

@@ -15,25 +15,25 @@ import (
 func (p *Page) Difference(x *describe.Description, before *describe.State) *Section {
 	s := p.Table("", "difference", "Field", "Before", "After")
 	s.Title, s.Empty = p.Summary(x).Text, p.T("This operation changes no field.")
-	compare := func(label, from, to string) {
-		old, updated := Mono(from), Mono(to)
+	compare := func(name, label, from, to string) {
+		old, updated := p.Detail(label, from), p.Detail(label, to)
 		if from != to {
 			old.Class, updated.Class = old.Class+" removed", updated.Class+" added"
 		}
 		if from != to || before.Unverified {
-			s.Row(Text(label), old, updated)
+			s.Row(Text(name), old, updated)
 		}
 	}
 	for _, d := range x.Details {
-		compare(p.T(d.Label), before.Settings[d.Label], d.Value)
+		compare(p.T(d.Label), d.Label, before.Settings[d.Label], d.Value)
 	}
 	if len(x.Keys) > 0 {
-		old, updated := keyIDs(before.Keys), keyIDs(x.Keys)
+		old, updated := p.keyIDs(before.Keys), p.keyIDs(x.Keys)
 		for name := range old {
 			updated[name] += "" // A removed key gets a row too.
 		}
 		for _, name := range slices.Sorted(maps.Keys(updated)) {
-			compare(p.T("%s key", name), old[name], updated[name])
+			compare(p.T("%s key", name), "key", old[name], updated[name])
 		}
 	}
 	s.Code = diffLines(before.Text, x.Text)
@@ -41,10 +41,10 @@ func (p *Page) Difference(x *describe.Description, before *describe.State) *Sect
 }
 
 // keyIDs returns the ids of keys by their owner and role.
-func keyIDs(keys []describe.Key) map[string]string {
+func (p *Page) keyIDs(keys []describe.Key) map[string]string {
 	ids := map[string]string{}
 	for _, k := range keys {
-		ids[k.Owner+" "+k.Role] = k.ID
+		ids[k.Owner+" "+p.keyRole(k)] = k.ID
 	}
 	return ids
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/browsertest"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
 var screenshots = flag.String("screenshots", "", "write a picture of every page into this directory")
@@ -248,19 +249,34 @@ func (b *browser) inspect(name string) {
 	}
 }
 
-// tour inspects pages on a dark phone in Chinese, and then on a laptop in English.
+// tour inspects pages on a dark phone in Chinese. The soak and -screenshots then inspect them on a laptop in English,
+// and the gate takes a sample of a long tour. The browser ends on the last page, as a laptop in English.
 func (b *browser) tour(paths ...string) {
 	b.t.Helper()
-	for _, device := range []struct {
-		name, language, scheme string
-		width                  int64
-	}{{"phone", "zh-Hans", "dark", 390}, {"laptop", "en", "light", 1280}} {
-		b.do(chromedp.EmulateViewport(device.width, 800))
-		browsertest.PreferScheme(b.t, b.ctx, device.scheme)
-		b.eval(`localStorage.language = %q`, device.language)
-		for i, path := range paths {
-			b.open(path)
-			b.inspect(fmt.Sprintf("%s %s %02d %.30s", device.name, b.t.Name(), i, path))
+	const sample = 10
+	full := testtier.Soaking() || *screenshots != ""
+	inspectEach := func(device string, step int) {
+		for i := 0; i < len(paths); i += step {
+			b.open(paths[i])
+			b.inspect(fmt.Sprintf("%s %s %02d %.30s", device, b.t.Name(), i, paths[i]))
 		}
 	}
+	b.emulate(390, "dark", "zh-Hans")
+	if full {
+		inspectEach("phone", 1)
+		b.emulate(1280, "light", "en")
+		inspectEach("laptop", 1)
+		return
+	}
+	inspectEach("phone", (len(paths)+sample-1)/sample)
+	b.emulate(1280, "light", "en")
+	b.open(paths[len(paths)-1])
+}
+
+// emulate sets the window's width and colour scheme, and the language of the next pages.
+func (b *browser) emulate(width int64, scheme, language string) {
+	b.t.Helper()
+	b.do(chromedp.EmulateViewport(width, 800))
+	browsertest.PreferScheme(b.t, b.ctx, scheme)
+	b.eval(`localStorage.language = %q`, language)
 }

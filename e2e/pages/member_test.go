@@ -200,6 +200,7 @@ func (d memberDesk) admit() string {
 	d.follow(`.job a.primary[href^="/proposals/"]`)
 	d.shows("main", confirmed, "any one of the 3 members", regexp.QuoteMeta(hostileTitle))
 	d.until(`$(".alert.warn")`)
+	d.shows("main", `partner 成为成员`, `1 名管理员中的 1 名`)
 	d.inspect("laptop member applicant")
 	path := d.eval(`location.pathname`)
 	d.vote("approve")

@@ -242,7 +242,12 @@ func TestOperatorPeople(t *testing.T) {
 	d.act("remove app")
 	d.prints("quorate app list --json", `^\[\]$`)
 
-	other := d.pages("--key-dir= --service " + file)
+	other := newBrowser(t)
+	other.enter(d.startProgram("QUORATE_CONFIG=$PWD/none.json quorate ui --service " + file)) // It knows no ledger.
+	other.until(`/Certificates today\s+corp/.test($("main").innerText)`)
+	if text := other.text("main"); strings.Contains(text, "main/corp") {
+		t.Errorf("the help desk sees the node's quotas:\n%s", text)
+	}
 	if got := other.eval(`$$(".areas a").map(a => a.pathname).join(" ")`); got != "/ /subscribers /audit" {
 		t.Errorf("the help desk has the areas %s", got)
 	}
@@ -294,8 +299,9 @@ func (d *operatorDesk) manageApp() (path string) {
 func (d *operatorDesk) manageSubscribers() (did string) {
 	d.open("/subscribers")
 	d.visit("/new/subscriber")
-	d.fill("phone", "+8613800000002")
+	d.fill("phone", "+86 138 0000 0002")
 	d.submit("done")
+	d.shows(".job", `--phone \+8613800000002`, `该号码未经验证`, `e164:`)
 	d.goTo("with=id")
 	d.fill("id", "alice", "name", hostileText, "group", "staff\nsales")
 	d.submit("done")
@@ -341,8 +347,9 @@ func (d *operatorDesk) removeSubscriberKey() {
 		quorate person add-key +8613800000001 --card spare.card --name Spare > /dev/null`)
 	d.open("/subscribers")
 	d.refusedAt("person", "+8613800000009", `unknown-person`)
-	d.fill("person", "+8613800000001")
+	d.fill("person", "+86 138-0000-0001")
 	d.submit("done")
+	d.shows(".job", `\+8613800000001\s+未验证`)
 	d.inspect("operator found")
 	d.follow(`.job a.primary`)
 	d.shows("main", `Bob`, `Spare`)

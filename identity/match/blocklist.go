@@ -80,7 +80,7 @@ func (s *Service) Blocklist(ctx context.Context, after string) ([]Block, error) 
 	return blocks, store.Wrap("reading the blocklist", err)
 }
 
-const phoneForm = "a phone number is + and 7 to 15 digits (E.164)"
+const phoneForm = "a phone number is + and 7 to 15 digits, without spaces or brackets (E.164)"
 
 // CheckNumber returns reason.BadMatchRequest unless a number is in E.164 form. The error does not quote the number.
 func CheckNumber(phone string) error {

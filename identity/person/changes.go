@@ -52,7 +52,7 @@ func (c *Change) check(now time.Time) error {
 	case !c.ends() && c.Event != Update && c.Event != SIMChange:
 		return reason.New(reason.BadPersonData, "the event must be update, sim-change, termination, recycled or ported")
 	case !phonePattern.MatchString(c.Person) && (!named || c.Event == Recycled || c.Event == Ported):
-		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
+		return reason.New(reason.BadPersonData, phoneForm)
 	case (c.Event == Update) != (c.NewPhone != "" || len(c.Claims)+len(c.AddGroups)+len(c.RemoveGroups) > 0):
 		return reason.New(reason.BadPersonData, "an update needs a new number, a claim or a group; no other event does")
 	case (c.Event == Ported) != (c.To != "") || c.To != "" && !ledger.ValidName(c.To):
@@ -201,7 +201,7 @@ func (a *changeApplier) planRecord(ctx context.Context, st *step) (err error) {
 		return reason.New(reason.BadPersonData, "a person with an id has neither a phone number nor a SIM")
 	}
 	if st.NewPhone != "" && !phonePattern.MatchString(st.NewPhone) {
-		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
+		return reason.New(reason.BadPersonData, phoneForm)
 	}
 	next := st.old.Record
 	next.Phone, next.Claims = cmp.Or(st.NewPhone, next.Phone), mergeClaims(st.old.Claims, st.Claims)

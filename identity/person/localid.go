@@ -31,7 +31,7 @@ func (e *Enrolment) keyless() bool { return e.NoCard || e.ID != "" }
 func (e *Enrolment) checkHandle() error {
 	switch {
 	case e.ID == "" && !phonePattern.MatchString(e.Phone):
-		return reason.New(reason.BadPersonData, "a phone number is + and 7 to 15 digits (E.164)")
+		return reason.New(reason.BadPersonData, phoneForm)
 	case e.ID == "":
 		return nil
 	case !idPattern.MatchString(e.ID):

@@ -84,10 +84,13 @@ func (r *recordReader) active(ctx context.Context, did string) (*Person, error) 
 	return p, err
 }
 
+// phoneForm explains phonePattern.
+const phoneForm = "a phone number is + and 7 to 15 digits, without spaces or brackets (E.164)"
+
 // didOf implements Service.DID.
 func (r *recordReader) didOf(ctx context.Context, phone string) (did string, err error) {
 	if !phonePattern.MatchString(phone) {
-		return "", reason.New(reason.UnknownPerson, "a phone number is + and 7 to 15 digits (E.164)")
+		return "", reason.New(reason.UnknownPerson, phoneForm)
 	}
 	err = r.reads.QueryRowContext(ctx, `SELECT did FROM persons WHERE phone = $1`, phone).Scan(&did)
 	return did, lookupError(err)

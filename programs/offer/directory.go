@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -77,6 +78,15 @@ func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) 
 		d.devices[devices[i]] = device
 	}
 	return d, d.verify(f)
+}
+
+// AddProposed adds the names of the organisations that a proposal's operations would register.
+func (d *Directory) AddProposed(operations []wire.Operation) {
+	for _, o := range operations {
+		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
+			d.records[o.ID] = org.Name
+		}
+	}
 }
 
 // references returns the ids in the offer that may be registered keys, and those that may be keys of devices.

@@ -16,6 +16,7 @@ import (
 	"net/url"
 	"os/user"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/keystore"
@@ -53,6 +54,15 @@ type AdminConfig struct {
 	Key string `json:"key"`
 }
 
+// ownStatus leaves out what a node in the same process reports about every organisation, which it names CHANNEL/NAME.
+func (s *Service) ownStatus() daemon.Status {
+	status := s.Status()
+	ofNode := func(name string) bool { return strings.HasPrefix(name, s.Env.Ledger.Name()+"/") }
+	status.Quotas = slices.DeleteFunc(status.Quotas, func(q daemon.QuotaUse) bool { return ofNode(q.Name) })
+	status.Expiries = slices.DeleteFunc(status.Expiries, func(e daemon.Expiry) bool { return ofNode(e.Name) })
+	return status
+}
+
 // openAdminAPI sets Env.Admin and opens its listener.
 func (s *Service) openAdminAPI(cfg *Config) error {
 	env := &s.Env
@@ -74,7 +84,7 @@ func (s *Service) openAdminAPI(cfg *Config) error {
 		Action:  "service.status",
 		Summary: "Show this instance's readiness, what expires, and the use of its quotas.",
 		Polled:  true,
-	}, func(context.Context, struct{}) (daemon.Status, error) { return s.Status(), nil })
+	}, func(context.Context, struct{}) (daemon.Status, error) { return s.ownStatus(), nil })
 	s.mountFirstSteps()
 	s.mountSecrets()
 	s.addAuditRoutes()

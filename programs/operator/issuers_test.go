@@ -177,6 +177,14 @@ func TestExpiredIssuer(t *testing.T) {
 		t.Errorf("/healthz: %d", status)
 	}
 
+	for _, uncounted := range []bool{false, true} {
+		page := testkit.Must(admin.Post[admin.Page[issuers.IssuerInfo]](ctx, op.Admin, "/admin/issuers/list",
+			issuers.ListRequest{Uncounted: uncounted}))
+		if len(page.Items) != 2 || (page.Items[0].Valid+page.Items[1].Valid == 0) != uncounted {
+			t.Errorf("uncounted %t: the list is %+v", uncounted, page.Items)
+		}
+	}
+
 	// An admin adds an issuer for the root's key, under a root of their own.
 	ownKey, rootKey := devnettest.NewKey(t), testkit.Must(keystore.Open(cfg.Path("root.key")))
 	own := testkit.Must(authority.NewRoot(authority.CAConfig{

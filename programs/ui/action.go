@@ -82,6 +82,8 @@ type Field struct {
 	File       string
 	Options    []view.Option // their labels are already translated
 	Required   bool
+	// Tidy, if not nil, turns a value as people write it into the form that the command takes.
+	Tidy func(string) string
 	// Keep, if not empty, is an extension such as ".batch". Once the command has a result, the frame copies the upload
 	// into [Request.Dir] with that extension. It appends a number if another file has the name.
 	Keep     string
@@ -167,6 +169,9 @@ func (f *Field) entered(form map[string][]string) (values []string) {
 			items = strings.Split(value, "\n")
 		}
 		for _, item := range items {
+			if f.Tidy != nil {
+				item = f.Tidy(item)
+			}
 			if item = strings.TrimSpace(item); item != "" {
 				values = append(values, item)
 			}

@@ -208,11 +208,16 @@ func (j *job) finish(err error) {
 	})
 }
 
-// busy reports whether the command has not ended.
-func (j *job) busy() bool {
+func (j *job) currentState() string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.state == running || j.state == asking
+	return j.state
+}
+
+// busy reports whether the command has not ended.
+func (j *job) busy() bool {
+	state := j.currentState()
+	return state == running || state == asking
 }
 
 // await returns once the job has stopped running, or has a version other than seen and a moment has passed.

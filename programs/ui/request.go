@@ -159,8 +159,9 @@ func (r *Request) LedgerCommand(program string, command []string, arguments ...s
 // Tasks returns the tasks of all areas that the admin sees, and the commands that run or wait for an answer.
 func (r *Request) Tasks() (tasks []Task, err error) {
 	for _, j := range r.s.jobs.all() {
-		if j.busy() {
-			tasks = append(tasks, Task{Link: view.Text(r.T("A command is running")).To(j.path()).Noting(j.command)})
+		texts := map[string]string{running: "A command is running", asking: "A command waits for your confirmation"}
+		if text, busy := texts[j.currentState()]; busy {
+			tasks = append(tasks, Task{Link: view.Text(r.T(text)).To(j.path()).Noting(j.command)})
 		}
 	}
 	for _, area := range r.s.cfg.Areas {

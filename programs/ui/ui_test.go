@@ -101,6 +101,13 @@ func areas() []ui.Area {
 	}
 	return []ui.Area{{Path: "/", Pages: map[string]func(*ui.Request) error{
 		"/{$}": figures,
+		"/tasks": func(r *ui.Request) error {
+			tasks, err := r.Tasks()
+			for _, task := range tasks {
+				r.Fact(r.Add("", ""), "Task", task.Link)
+			}
+			return err
+		},
 		"/sign": formPage(ui.Action{Command: []string{"sign"},
 			Fields: []ui.Field{key, {Name: "texts", Positional: true, Kind: ui.Lines, Label: "Texts"}}}),
 		"/issue":   formPage(ui.Action{Command: []string{"issue"}, Fields: issue, Secret: true}),
@@ -319,6 +326,19 @@ func TestEachSignatureIsConfirmed(t *testing.T) {
 	}
 	if job := d.submit("/silent", "signer", "admin.key", "name", "a"); stateOf(job) != "asking" {
 		t.Errorf("a command that has a key but no question of its own is %s", stateOf(job))
+	}
+}
+
+func TestOpenQuestionIsATask(t *testing.T) {
+	d := openDesk(t)
+	job := d.submit("/sign", "signer", "admin.key", "texts", "first")
+	link := find(job, `data-path="(.*?)"`) + `">A command waits for your confirmation`
+	if _, page := d.send("GET /tasks", nil); !strings.Contains(page, link) {
+		t.Errorf("the tasks are\n%s", page)
+	}
+	d.settle(d.send(answerTo(job, "no"), nil))
+	if _, page := d.send("GET /tasks", nil); strings.Contains(page, "A command") {
+		t.Errorf("after the answer, the tasks are\n%s", page)
 	}
 }
 

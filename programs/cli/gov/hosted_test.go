@@ -25,6 +25,10 @@ func TestPageAsksOnceBeforeEachSignature(t *testing.T) {
 	run, offer := runner(t, net), filepath.Join(dir, "x.offer")
 	testkit.Check(t, os.WriteFile(filepath.Join(dir, "delay.json"),
 		[]byte(`{"operations": [{"parameters": {"version": 1, "delay": "48h"}}]}`), 0o600))
+	key := testkit.Must(cli.GenerateKeys("", testkit.Must(cli.AdminKeyFiles(dir, 1))...))[0].Public
+	testkit.Check(t, os.WriteFile(filepath.Join(dir, "new.json"), []byte(`{"operations": [
+		{"organisation": {"name": "new", "roles": ["vendor"], "admins": ["`+key+`"], "admins_needed": 1}},
+		{"namespace": {"owner": "new", "type": "serial", "value": "NEW-"}}]}`), 0o600))
 	newest := func() string { return regexp.MustCompile(`(?m)^\d+`).FindString(run(0, "gov list")) }
 	state := func() string {
 		_, err := os.Stat(offer)
@@ -37,6 +41,7 @@ func TestPageAsksOnceBeforeEachSignature(t *testing.T) {
 		{"gov approve NEWEST" + governor, `choice +approve`, "This approves proposal"},
 		{"gov withdraw NEWEST" + governor, `withdraw proposal \d+`, "will be withdrawn"},
 		{"gov propose DIR/delay.json" + governor, `minimum activation delay +48h`, "the operations above"},
+		{"gov propose DIR/new.json" + governor, `grant namespace serial:NEW-\s+owner +new\n`, "the operations above"},
 		{"contract pause audit" + governor, `title +Pause contract audit`, "the change above"},
 		{"org update --needed 1 --of 1 --offer DIR/x.offer" + admin, `expires (?s:.*)signs +admin key 1 of ca-a`,
 			"will require 1 of 1"},
@@ -49,6 +54,7 @@ func TestPageAsksOnceBeforeEachSignature(t *testing.T) {
 			err := cli.Host{Out: &out, Err: &out, Ask: func(format string, args ...any) bool {
 				asked++
 				if question := fmt.Sprintf(format, args...); !strings.Contains(question, c.question) ||
+					strings.Count(out.String(), "grant namespace") > 1 ||
 					!regexp.MustCompile(`(?m)^channel (?s:.*)`+c.review).MatchString(out.String()) {
 					t.Errorf("%s asks %q after:\n%s", c.line, question, &out)
 				}

@@ -42,6 +42,7 @@ type session struct {
 	contracts []contractReview // what show found in the proposal's contracts
 	losses    []string         // what show found that the proposal would remove
 	confirmed bool             // a page has shown what the session signs next, and the admin has agreed
+	proposed  []wire.Operation // those of the proposal that the session has printed
 }
 
 // object is a result that is too small to need a type of its own.
@@ -145,7 +146,7 @@ func (s *session) confirm(bodies [][]byte, format string, args ...any) error {
 		return cli.Confirm(s.cmd, format, args...)
 	}
 	err := signing.Approve(s.cmd, s.client, append([]ledger.Signer{s.key}, s.coApprovers...), bodies, ledger.EachAlone,
-		signing.Question{Format: format, Args: args})
+		signing.Question{Format: format, Args: args, Proposed: s.proposed})
 	s.confirmed = err == nil
 	return err
 }

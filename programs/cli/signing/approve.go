@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/offer"
 )
@@ -15,10 +16,12 @@ import (
 // because nobody reads the operations of a lot one by one.
 const maxDescribed = 100
 
-// A Question is what the admin confirms, as the arguments of fmt.Sprintf. The zero value is a general question.
+// A Question is what the admin confirms. Format and Args are for fmt.Sprintf. The zero value is a general question.
 type Question struct {
 	Format string
 	Args   []any
+	// Proposed has the operations of a proposal that is about to be signed. They name its new organisations.
+	Proposed []wire.Operation
 }
 
 // Approve precedes the signature of a transaction. If a page runs the command, Approve prints the operations as
@@ -51,6 +54,7 @@ func approve(
 	if err != nil {
 		return err
 	}
+	names.AddProposed(q.Proposed)
 	r := newReport("", terms, terms.Signers, names)
 	r.ChannelName, r.Operations, r.signing = c.Name(), shown.Summarise(names, maxDescribed), keyIDs(keys)
 	r.merged = len(operations) - len(r.Operations)
@@ -68,7 +72,7 @@ func approve(
 func (s *Session) Confirm(format string, args ...any) error {
 	switch hosted := cli.Hosted(s.cmd); {
 	case hosted && cli.WillAsk(s.cmd):
-		s.question = Question{format, args}
+		s.question = Question{Format: format, Args: args}
 	case !hosted && !s.Offering():
 		return cli.Confirm(s.cmd, format, args...)
 	}

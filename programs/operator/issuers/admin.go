@@ -66,8 +66,16 @@ type IssuerChange struct {
 	Force bool   `json:"force,omitempty"` // accept that clients or instances fail
 }
 
-func (s *Set) describe(ctx context.Context, state *State, i *Issuer) (IssuerInfo, error) {
-	info := IssuerInfo{
+// A ListRequest asks for a page of [IssuerInfo].
+type ListRequest struct {
+	admin.PageRequest
+	// Uncounted leaves Valid at 0. The list then reads no certificate, so its cost does not grow with them.
+	Uncounted bool `json:"uncounted,omitempty"`
+}
+
+// outline is like describe, but does not count the certificates.
+func (s *Set) outline(ctx context.Context, state *State, i *Issuer) (info IssuerInfo, err error) {
+	info = IssuerInfo{
 		ID:       i.ID,
 		Subject:  i.Chain[0].Subject.String(),
 		State:    "staged",
@@ -87,7 +95,18 @@ func (s *Set) describe(ctx context.Context, state *State, i *Issuer) (IssuerInfo
 	case i.Used():
 		info.State = "serving"
 	}
-	err := s.cfg.DB.QueryRowContext(ctx, `SELECT COUNT(CASE WHEN revoked = 0 THEN 1 END), COALESCE(MAX(not_after), 0)
+	if i.current(state.at) {
+		info.MissingOn, err = s.withoutKey(ctx, i.ID)
+	}
+	return info, err
+}
+
+func (s *Set) describe(ctx context.Context, state *State, i *Issuer) (IssuerInfo, error) {
+	info, err := s.outline(ctx, state, i)
+	if err != nil {
+		return info, err
+	}
+	err = s.cfg.DB.QueryRowContext(ctx, `SELECT COUNT(CASE WHEN revoked = 0 THEN 1 END), COALESCE(MAX(not_after), 0)
 		FROM enroll_requests WHERE issuer = $1 AND refusal = 0 AND not_after > $2`,
 		fmt.Sprintf("%x", [32]byte(ledger.Sum(i.Chain[0].Raw))), s.cfg.Now().UnixMilli()).Scan(&info.Valid,
 		&info.lastExpiry)
@@ -97,9 +116,6 @@ func (s *Set) describe(ctx context.Context, state *State, i *Issuer) (IssuerInfo
 		var valid, lastExpiry int64
 		valid, lastExpiry, err = imported.Validity(ctx, s.cfg.DB, imported.IssuerKey(i.Chain[0]), s.cfg.Now())
 		info.Valid, info.lastExpiry = info.Valid+valid, max(info.lastExpiry, lastExpiry)
-	}
-	if err == nil && i.current(state.at) {
-		info.MissingOn, err = s.withoutKey(ctx, i.ID)
 	}
 	return info, err
 }
@@ -132,20 +148,24 @@ func (s *Set) changed(ctx context.Context, id string, changed bool, err error) (
 	return info, err
 }
 
-func (s *Set) list(ctx context.Context, in admin.PageRequest) (page admin.Page[IssuerInfo], _ error) {
+func (s *Set) list(ctx context.Context, in ListRequest) (page admin.Page[IssuerInfo], _ error) {
 	state, err := s.refresh(ctx)
 	if err != nil {
 		return page, err
 	}
+	describe := s.describe
+	if in.Uncounted {
+		describe = s.outline
+	}
 	var items []IssuerInfo
 	for _, i := range state.Issuers[slices.Index(state.Issuers, state.Issuer(in.After))+1:] {
-		info, err := s.describe(ctx, state, i)
+		info, err := describe(ctx, state, i)
 		if err != nil {
 			return page, err
 		}
 		items = append(items, info)
 	}
-	return admin.NewPage(in, items, func(i IssuerInfo) string { return i.ID }), nil
+	return admin.NewPage(in.PageRequest, items, func(i IssuerInfo) string { return i.ID }), nil
 }
 
 func (s *Set) add(ctx context.Context, in NewIssuer) (IssuerInfo, error) {

@@ -3,8 +3,6 @@ package home
 import (
 	"context"
 	"errors"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon"
@@ -28,11 +26,6 @@ func readService(ctx context.Context, a *ui.Access) (s serviceState) {
 		return s
 	}
 	s.Status, s.err = admin.Post[daemon.Status](ctx, a.Service, operator.StatusPath, nil)
-	if a.Ledger != nil { // A node in the same process adds the items of every organisation, as CHANNEL/NAME.
-		ofNode := func(name string) bool { return strings.HasPrefix(name, a.Ledger.Name()+"/") }
-		s.Quotas = slices.DeleteFunc(s.Quotas, func(q daemon.QuotaUse) bool { return ofNode(q.Name) })
-		s.Expiries = slices.DeleteFunc(s.Expiries, func(e daemon.Expiry) bool { return ofNode(e.Name) })
-	}
 	return s
 }
 

@@ -27,18 +27,17 @@ func listIssuers(r *ui.Request) error {
 	r.Title = r.T("Issuers")
 	r.Lead = r.T("To replace an issuing CA or a root, follow docs/guides/operator/issuers.md.")
 	r.Button("Download root.pem", rootPath, ui.Download)
-	found, err := all[issuers.IssuerInfo](r, "/admin/issuers/list")
+	s := r.Table("Issuing CAs", "", "Subject", "Status", "Expires", "ID", "Root")
+	found, err := ui.List[issuers.IssuerInfo](r, s, "/admin/issuers/list", &issuers.ListRequest{Uncounted: true})
 	if err != nil {
 		return err
 	}
-	s := r.Table("Issuing CAs", "", "Subject", "Status", "Expires", "Valid certificates", "ID", "Root")
 	for _, i := range found {
 		state := status(r, i.State)
 		if len(i.MissingOn) > 0 {
 			state = state.Noting(r.T("The key is missing on %s.", strings.Join(i.MissingOn, ", ")))
 		}
-		s.Row(view.Text(i.Subject), state, view.Date(i.NotAfter), view.Number(i.Valid),
-			view.Mono(i.ID), view.Mono(i.Root))
+		s.Row(view.Text(i.Subject), state, view.Date(i.NotAfter), view.Mono(i.ID), view.Mono(i.Root))
 	}
 	r.ShowCommand(s, words("authority issuer list"))
 

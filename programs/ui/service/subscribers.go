@@ -56,13 +56,14 @@ func listSubscribers(r *ui.Request) error {
 		Command: words("person show"),
 		Fields: []ui.Field{{Name: "person", Positional: true, Label: "Phone number, ID or DID", Required: true,
 			Help: "Write id: in front of the ID of a person without a number.", Example: "+8613800000001",
-			Reasons: []reason.Code{reason.UnknownPerson}}},
+			Reasons: []reason.Code{reason.UnknownPerson}, Tidy: tidyNumber}},
 		Submit: "Find",
 		Done: result(func(r *ui.Request, p *persons.View) {
 			s := subscriberFacts(r, p)
 			r.Fact(s, "Status", status(r, p.Status))
 			s.Links = []view.Cell{styled(link(r, "Open the subscriber", itemPath(subscribersPath, p.DID)), ui.Primary),
 				link(r, "Find another", subscribersPath)}
+			explainNumber(r, p)
 		}),
 	})
 	s := r.Table("List", "", "Number or ID", "Status", "Groups", "DID")
@@ -92,8 +93,7 @@ func listSubscribers(r *ui.Request) error {
 func enrolSubscriber(r *ui.Request) error {
 	heading(r, r.T("Subscribers"), "Enrol a subscriber",
 		"The person then needs a link, with which they create a passkey.")
-	command, handle := words("person enrol --no-card"),
-		ui.Field{Name: "phone", Label: "Phone number", Help: "With + and the country code.", Example: "+8613800000001"}
+	command, handle := words("person enrol --no-card"), numberField("phone", "Phone number")
 	if r.Params.Get("with") == "id" {
 		command, handle = words("person enrol"),
 			ui.Field{Name: "id", Label: "ID", Help: "Your own ID for the person, such as a staff or customer number."}
@@ -111,6 +111,9 @@ func enrolSubscriber(r *ui.Request) error {
 			r.Fact(s, "DID", view.Mono(enrolled.DID))
 			s.Links = []view.Cell{styled(link(r, "Create a passkey link", path+"/link"), ui.Primary),
 				link(r, "Open the subscriber", path)}
+			if handle.Name == "phone" {
+				checkNumber(r, enrolled.DID)
+			}
 		}),
 	})
 	tabs(r, s, newSubscriberPath, "", "With a number", "with=id", "Without a number")
@@ -142,7 +145,11 @@ func subscriberName(p *persons.View) string {
 
 func subscriberFacts(r *ui.Request, p *persons.View) *view.Section {
 	s := r.Add("Subscriber", "")
-	r.Fact(s, "Phone number", view.Text(p.Phone).Noting(p.Unverified))
+	number := view.Text(p.Phone)
+	if p.Unverified != "" {
+		number = number.Noting(r.T("not verified"))
+	}
+	r.Fact(s, "Phone number", number)
 	r.Fact(s, "ID", view.Text(p.ID))
 	for _, name := range slices.Sorted(maps.Keys(p.Claims)) {
 		if value := view.Text(fmt.Sprint(p.Claims[name])); name == "name" {
@@ -174,6 +181,7 @@ func showSubscriber(r *ui.Request, p *persons.View) error {
 		r.Button("Erase", path+"/erase", ui.Danger)
 	}
 	r.ShowCommand(subscriberFacts(r, p), words("person show"), p.DID)
+	explainNumber(r, p)
 
 	keys := r.Table("Keys", "wide", "Key", "Added", "Action")
 	keys.Empty = r.T("The person has no key yet, and needs a passkey link.")
@@ -225,7 +233,11 @@ func changeSubscriber(r *ui.Request, p *persons.View) error {
 	subscriberFacts(r, p)
 	a := subscriberAction(r, p, "update", "Save", ui.Field{Name: "name", Label: "Full name"}, claimsField())
 	if p.ID == "" {
-		a.Fields = append(a.Fields, ui.Field{Name: "new-phone", Label: "New phone number"})
+		a.Fields = append(a.Fields, numberField("new-phone", "New phone number"))
+		a.Done = func(r *ui.Request, _ *ui.Result) error {
+			checkNumber(r, p.DID)
+			return nil
+		}
 	}
 	r.Form("", a)
 	return nil

@@ -107,7 +107,7 @@ func proposalPath(index uint64) string { return fmt.Sprint("/proposals/", index)
 // titleLink links to a proposal. Its title may be empty.
 func titleLink(r *ui.Request, p *wire.ProposalPage) view.Cell {
 	index := p.Proposal.LogIndex
-	return view.Text(r.T("Proposal %d: %s", index, p.Proposal.Proposal.Title)).To(proposalPath(index))
+	return view.Text(r.T("Proposal %d: %s", index, r.ProposalTitle(p.Proposal.Proposal.Title))).To(proposalPath(index))
 }
 
 // tasks returns the proposals that wait for the admin's vote, and the candidate that waits to become a member.
@@ -192,7 +192,7 @@ func readProposal(r *ui.Request) (p *proposal, err error) {
 	if err := r.Read(&p.ShownProposal, []string{"gov", "show"}, p.index); err != nil {
 		return nil, err
 	}
-	r.Kind, r.Title = r.T("Proposal %d", p.Proposal.LogIndex), view.Clean(p.Proposal.Proposal.Title)
+	r.Kind, r.Title = r.T("Proposal %d", p.Proposal.LogIndex), r.ProposalTitle(p.Proposal.Proposal.Title)
 	if r.Badge = badge(r, p.Status); r.Title == "" {
 		r.Title = r.Kind
 	}
@@ -327,9 +327,9 @@ func operation(r *ui.Request, x *describe.Description) {
 	s := r.Add("", "")
 	s.Title, s.Code = r.Summary(x).Text, view.Lines(x.Text)
 	for _, d := range x.Details {
-		r.Fact(s, d.Label, view.Mono(d.Value))
+		r.Fact(s, d.Label, r.Detail(d.Label, d.Value))
 	}
 	for _, k := range x.Keys {
-		r.Fact(s, "registers", view.Mono(k.String()))
+		r.Fact(s, "registers", r.Key(k))
 	}
 }
