@@ -179,7 +179,7 @@ func (b *browser) fill(pairs ...string) {
 	}
 }
 
-// submit sends the page's first form, and waits until its job has a state: "asking", "done", "negative" or "failed".
+// submit sends the page's first form, and waits until its job has a state, such as "asking", "done" or "failed".
 func (b *browser) submit(state string) {
 	b.t.Helper()
 	b.step(`form.action p > button`, state)

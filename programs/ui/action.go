@@ -117,6 +117,9 @@ type Result struct {
 	// or changed file in it, and each directory as a ZIP archive.
 	Dir    string
 	Values map[string][]string // what the admin has entered, by the names of the fields
+	// Partly is a translated heading, which Done sets if only a part of the work is done. The page then reports
+	// neither success nor failure, and does not offer the form again.
+	Partly string
 
 	value any
 }

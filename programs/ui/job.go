@@ -31,6 +31,7 @@ const (
 	asking    = "asking"
 	done      = "done"      // the exit code is 0
 	negative  = "negative"  // the command has printed its result, and the exit code is not 0
+	partial   = "partial"   // how the page shows a result with Result.Partly
 	failed    = "failed"    // the command has ended with an error
 	cancelled = "cancelled" // the admin has said no
 )

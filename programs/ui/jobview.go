@@ -33,6 +33,7 @@ type jobView struct {
 	Done, Total          int
 	Question, QuestionID string
 	Error, Field         string
+	Partly               string
 	Action               Action
 	Signs                bool
 	Forgotten            bool
@@ -90,6 +91,9 @@ func (s *Server) serveState(w http.ResponseWriter, req *http.Request, j *job) {
 	if result := j.describe(v); result != nil && j.form.Done != nil {
 		if err := errors.Join(j.form.Done(v.Request, result), v.err); err != nil {
 			v.Sections, v.Error = nil, view.Clean(cli.Message(err))
+		}
+		if result.Partly != "" {
+			v.State, v.Partly = partial, result.Partly
 		}
 	}
 	s.render(w, http.StatusOK, "job", v)

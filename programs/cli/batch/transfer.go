@@ -240,6 +240,10 @@ func (a *accepting) run(r *report, f *os.File) error {
 	if err := names.CheckRecipient(offers.To, keys); err != nil {
 		return err
 	}
+	if !a.show && len(missing) > 0 && len(missing) == len(offers.Missing) {
+		return input.Usage(errors.New("the offer already has the signature of each --signer; " +
+			"sign with a key that it lacks, or pass it on"))
+	}
 	about := Summary{To: to.Name, Expires: offers.Expires, Missing: hexIDs(missing)}
 	success, work := "transferred", func(sink batch.Sink) error { return offers.Accept(ctx, keys, sink) }
 	if a.show {

@@ -1,6 +1,9 @@
 package device
 
 import (
+	"errors"
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client"
@@ -76,6 +79,12 @@ func accept(cmd *cobra.Command, c *client.Client, path string, keys []ledger.Sig
 	}
 	if len(keys) == 0 {
 		return r.Finish()
+	}
+	missing := r.File.Missing()
+	lacked := func(k ledger.Signer) bool { return slices.Contains(missing, k.KeyID()) }
+	if len(missing) > 0 && !slices.ContainsFunc(keys, lacked) {
+		return input.Usage(errors.New("the offer already has the signature of each --signer; " +
+			"sign with a key that it lacks, or pass it on"))
 	}
 	if err := cli.Confirm(cmd, "This signs %s, with %s. A signature cannot be withdrawn.",
 		path, cli.Count(len(devices), "device")); err != nil {

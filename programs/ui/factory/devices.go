@@ -9,7 +9,6 @@ import (
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/ui"
-	"github.com/quorate-pki/quorate/reason"
 )
 
 // A search is the filter of a list of devices.
@@ -105,45 +104,6 @@ func exportPage(r *ui.Request) error {
 		Fields:    []ui.Field{{Name: "out", Kind: ui.Output, File: "devices.csv"}},
 		Submit:    "Export",
 		Then:      []view.Cell{link(r, "Back to the list", q.link("/devices"), "")},
-	})
-	return nil
-}
-
-func acceptingKeys(r *ui.Request) []ui.Key {
-	return append(adminKeys(r.Access), keysWithRight(r.Access, ledger.RightAccept)...)
-}
-
-// acceptPage takes the offer of a lot or of single devices. Both have the same format.
-func acceptPage(r *ui.Request) error {
-	keys := acceptingKeys(r)
-	if len(keys) == 0 {
-		return lacking(r, "an admin key, or a service key that may accept")
-	}
-	r.Kind, r.Title = r.T("Devices"), r.T("Accept a transfer")
-	r.Lead = r.T("Upload the offer file that the sender gave you. You see its devices before you sign.")
-	keys = chooseOwner(r, keys)
-	r.Form("", ui.Action{
-		Command: []string{"batch", "accept"},
-		Fields: []ui.Field{
-			{Name: "offer", Positional: true, Kind: ui.Upload, Required: true, Label: "Offer file",
-				Reasons: []reason.Code{reason.Malformed, reason.BadBody, reason.Expired, reason.WrongChannel}},
-			signersField(keys),
-			reportField(),
-		},
-		Submit: "Review",
-		Done: func(r *ui.Request, result *ui.Result) error {
-			summary, s, err := showSummary(r, result)
-			if err != nil {
-				return err
-			}
-			if r.Fact(s, "Recipient", view.Text(summary.To)); len(summary.Missing) > 0 {
-				r.Add("Next step", "").Note = r.T(passOn)
-			} else {
-				held := ui.Link("/devices", "holder", summary.To)
-				s.Links = []view.Cell{link(r, "Show the devices", held, ui.Primary)}
-			}
-			return nil
-		},
 	})
 	return nil
 }

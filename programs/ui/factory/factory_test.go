@@ -77,6 +77,17 @@ func (d *desk) run(online bool, line string) string {
 	return out
 }
 
+// refuse runs a command that must fail, with the flags that reach the ledger.
+func (d *desk) refuse(line string) string {
+	d.t.Helper()
+	args := append(strings.Fields(d.expand(line)), "--node", d.net.Nodes[0], "--policy", d.net.Policy)
+	code, out := cli.Execute(d.t.Context(), tree.New(), args...)
+	if code == 0 {
+		d.t.Fatalf("%s has succeeded:\n%s", line, out)
+	}
+	return out
+}
+
 const line = "KEYS/acme-cells/line.key"
 
 // newLot writes NAME.batch, and returns the path of its page.
@@ -249,8 +260,12 @@ func TestAccept(t *testing.T) {
 
 	d.run(true, "device transfer --to op-two --signer KEYS/op-two/admin-1.key --signer KEYS/op-two/admin-2.key "+
 		"--cosigner acme-cells:1 --cosigner acme-cells:2 --offer theft.offer acme-cells/ACME-104")
-	d.want(d.submit(d.get("/devices/accept?org=acme-cells"), admins("acme-cells", "offer", "@theft.offer")...),
-		failed, `gives devices to op-two, so admin key 1 of acme-cells cannot accept it.*quorate sign`)
+	read := d.submit(d.get("/devices/accept"), "offer", "@theft.offer")
+	if d.want(read, `Only op-two can accept this offer`); strings.Contains(read, "data-form") {
+		t.Errorf("the page offers to sign:\n%s", read)
+	}
+	d.want(d.refuse("batch accept theft.offer"+vendor),
+		`gives devices to op-two, so admin key 1 of acme-cells cannot accept it.*quorate sign`)
 
 	d.run(true, "sign --yes theft.offer"+vendor)
 	d.run(true, "sign --yes --submit theft.offer")
@@ -260,9 +275,42 @@ func TestAccept(t *testing.T) {
 	}
 	d.run(true, "device transfer --to op-one --offer all.offer --signer KEYS/op-two/admin-1.key "+
 		"--signer KEYS/op-two/admin-2.key"+vendor+devices)
-	d.want(d.submit(d.get("/devices/accept?org=op-one"), admins("op-one", "offer", "@all.offer")...),
+	d.want(d.submit(d.submit(d.get("/devices/accept"), "offer", "@all.offer"), admins("op-one")...),
 		`contains 106 operations`, `transfer ACME-100 to op-one`,
 		`and 5 more: transfer to op-one\s+owner +acme-cells\s+holder +acme-cells\s+`+
 			`devices +ACME-101\.\.ACME-103, ACME-105\.\.ACME-106\n`,
 		`and 1 more: transfer to op-one\s+owner +acme-cells\s+holder +op-two\s+devices +ACME-104\n`)
+}
+
+func TestAcceptChoosesTheKeysThatTheOfferLacks(t *testing.T) {
+	d := openDesk(t)
+	d.net.Publish(t, "ACME-1")
+	d.run(true, "device transfer --to op-one --offer x.offer acme-cells/ACME-1 "+
+		"--signer KEYS/acme-cells/admin-1.key --signer KEYS/acme-cells/admin-2.key")
+	const first, second = "KEYS/op-one/admin-1.key", "KEYS/op-one/admin-2.key"
+	read := func() string { return d.submit(d.get("/devices/accept"), "offer", "@x.offer") }
+	form := read()
+	d.want(form, `batch accept .*--signer \S+/op-one/admin-1\.key --signer \S+/op-one/admin-2\.key x\.offer<`)
+	d.want(d.confirm(d.submit(form, "signer", first)), `data-state="partial"`, `Signed, but not accepted yet`)
+
+	d.run(true, "batch accept x.offer --signer "+first)
+	for _, noun := range []string{"batch", "device"} {
+		d.want(d.refuse(noun+" accept x.offer --signer "+first), `already has the signature`)
+	}
+	if form = read(); strings.Contains(form, "admin-1.key") {
+		t.Errorf("the page offers a key that has signed:\n%s", form)
+	}
+	d.want(d.confirm(d.submit(form, "signer", second)), done, `1 transferred`)
+}
+
+func TestPartlyPublishedLot(t *testing.T) {
+	d := openDesk(t)
+	d.net.Publish(t, "ACME-1")
+	lot := d.newLot("lot", "ACME-1..ACME-3")
+	d.want(d.confirm(d.submit(d.get(lot+"/publish"), "signer", line)),
+		`data-state="partial"`, `<b>2 published, 1 refused</b>`, `Rework a lot`)
+	d.want(d.get(lot), `/publish">Publish`, `/refused" class="primary"`)
+
+	d.want(d.confirm(d.submit(d.get(d.newLot("none", "ACME-1..ACME-1")+"/publish"), "signer", line)),
+		`data-state="negative"`, `The command did not succeed`)
 }

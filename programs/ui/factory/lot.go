@@ -192,14 +192,18 @@ func lotPage(r *ui.Request, l *lot) error {
 }
 
 func lotButtons(r *ui.Request, l *lot) {
+	publish, refused := ui.Primary, ""
+	if l.files.has(reportSuffix) && !l.unanswered() { // What is missing was refused.
+		publish, refused = "", ui.Primary
+	}
 	if canSubmit := l.files != "" && !l.revoked && len(l.uploaders(r)) > 0; canSubmit && l.incomplete() {
-		r.Button("Publish", l.path("publish"), ui.Primary)
+		r.Button("Publish", l.path("publish"), publish)
 		r.Button("Check without publishing", l.path("check"), "")
 	} else if canSubmit && l.unanswered() {
 		r.Button("Fetch the receipts", l.path("publish"), ui.Primary)
 	}
 	if l.files.has(reportSuffix) && l.Certificates < int64(l.items) {
-		r.Button("Refused devices", l.path("refused"), "")
+		r.Button("Refused devices", l.path("refused"), refused)
 	}
 	if l.files.has(receiptsSuffix) {
 		r.Button("Receipts", l.path("receipts"), "")

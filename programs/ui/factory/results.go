@@ -24,6 +24,22 @@ func refusalTable(r *ui.Request, title string) *view.Section {
 	return r.Table(title, "", "Device", "Reason", "Explanation")
 }
 
+// wordsFor returns the label of a batch command's successes, and the heading that counts them and the refusals.
+func wordsFor(result string) (label, heading string) {
+	words := map[string][2]string{
+		"made":        {"Generated", "%s generated, %s refused"},
+		"added":       {"Imported", "%s imported, %s refused"},
+		"valid":       {"Passed the check", "%s passed the check, %s refused"},
+		"publishable": {"Would be published", "%s would be published, %s refused"},
+		"published":   {"Certificates published", "%s published, %s refused"},
+		"offered":     {"In the offer", "%s in the offer, %s refused"},
+		"signed":      {"In the offer", "%s in the offer, %s refused"},
+		"transferred": {"Transferred", "%s transferred, %s refused"},
+		"revoked":     {"Revoked", "%s revoked, %s refused"},
+	}[result]
+	return words[0], words[1]
+}
+
 // showSummary shows the totals and the first refusals of a batch command. It returns the section with the totals.
 func showSummary(r *ui.Request, result *ui.Result) (*commands.Summary, *view.Section, error) {
 	summary := new(commands.Summary)
@@ -31,17 +47,11 @@ func showSummary(r *ui.Request, result *ui.Result) (*commands.Summary, *view.Sec
 		return nil, nil, err
 	}
 	s := r.Add("Result", "")
-	r.Fact(s, map[string]string{
-		"made":        "Generated",
-		"added":       "Imported",
-		"valid":       "Passed the check",
-		"publishable": "Would be published",
-		"published":   "Certificates published",
-		"offered":     "In the offer",
-		"signed":      "In the offer",
-		"transferred": "Transferred",
-		"revoked":     "Revoked",
-	}[summary.Result], view.Number(summary.Succeeded))
+	label, heading := wordsFor(summary.Result)
+	r.Fact(s, label, view.Number(summary.Succeeded))
+	if succeeded := summary.Succeeded + summary.AlreadyPublished; succeeded > 0 && summary.Refused > 0 {
+		result.Partly = r.T(heading, view.Number(succeeded).Text, view.Number(summary.Refused).Text)
+	}
 	if summary.AlreadyPublished > 0 {
 		r.Fact(s, "Already published outside this lot", view.Number(summary.AlreadyPublished))
 	}
@@ -65,6 +75,11 @@ func showSummary(r *ui.Request, result *ui.Result) (*commands.Summary, *view.Sec
 	}
 	if len(summary.Refusals) < summary.Refused {
 		table.Note = r.T("These are the first %d.", len(summary.Refusals))
+	}
+	if summary.RefusedByReason[reason.DeviceHasAnotherKey.String()] > 0 {
+		r.Add("Next step", "").Note = r.T("Some serials are already published with other keys. If these are new " +
+			"devices, give them unused serials in a new lot. If they are the same devices with new keys, your admins " +
+			"approve that on the command line: see \"Rework a lot\" in docs/guides/factory/lots.md.")
 	}
 	return summary, s, nil
 }

@@ -147,6 +147,12 @@ func (o *offerPage) nextStep() {
 			Fields:  []ui.Field{keptFile(o.path)},
 			Submit:  "Submit",
 			Success: "The ledger has accepted the offer.",
+			Done: func(r *ui.Request, result *ui.Result) error {
+				if result.Code != 0 && o.file.Mode == ledger.EachAlone && len(o.file.Operations) > 1 {
+					result.Partly = r.T("Not every operation has succeeded. The result of each is below.")
+				}
+				return nil
+			},
 		}).Note = o.T("All keys have signed. The operations take effect once the offer is submitted.")
 	}
 }
