@@ -37,7 +37,8 @@ func TestValuesAreTranslated(t *testing.T) {
 	}{
 		{&ledger.Organisation{Name: "acme", LegalName: "active", Roles: ledger.RoleVendor, AdminM: 1, SM2: true,
 			AllowanceMiB: 5, AdminKeys: [][]byte{nil, nil}},
-			[]string{"{active ", "{厂商 ", "{生效中 ", "{是 ", "每日 5 MiB", "2 名管理员中的 1 名", "acme 管理员 2 密钥"}},
+			[]string{"{active ", "{厂商 ", "{生效中 ", "{是 ", "每日 5 MiB",
+				"2 名管理员中的 1 名", "acme 管理员 2 密钥"}},
 		{&ledger.Namespace{}, []string{"未说明"}},
 		{&ledger.Namespace{Evidence: &ledger.Evidence{Method: ledger.MethodDNS}}, []string{"dns，核验于 1970"}},
 		{&ledger.RuleChange{}, []string{"所有机构的所有证书规范"}},

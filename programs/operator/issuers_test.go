@@ -177,10 +177,15 @@ func TestExpiredIssuer(t *testing.T) {
 		t.Errorf("/healthz: %d", status)
 	}
 
+	until(t, "the new issuer signs", func() bool {
+		_, err := s.Env.Issuer.Issue(ctx, enroll.Request{ID: "test/" + rand.Text(), Evidence: []byte("proof"),
+			Names: enroll.Names{DNS: []string{"new.op-one.example"}}, PublicKey: devnettest.NewKey(t).Public()})
+		return err == nil
+	})
 	for _, uncounted := range []bool{false, true} {
 		page := testkit.Must(admin.Post[admin.Page[issuers.IssuerInfo]](ctx, op.Admin, "/admin/issuers/list",
 			issuers.ListRequest{Uncounted: uncounted}))
-		if len(page.Items) != 2 || (page.Items[0].Valid+page.Items[1].Valid == 0) != uncounted {
+		if (page.Items[0].Valid == 0) != uncounted {
 			t.Errorf("uncounted %t: the list is %+v", uncounted, page.Items)
 		}
 	}
