@@ -66,6 +66,10 @@ type CredentialSettings struct {
 	Expires time.Time `json:"expires,omitzero"`
 	// Disabled switches the credential off. Nothing can enrol or renew with it, but its ACME accounts can still revoke.
 	Disabled bool `json:"disabled,omitempty"`
+	// RenewalOnly means that nobody can enrol with the credential, so it serves only the imported certificates that are
+	// attached to it. It has no secret and no directory, and shares a name with an open credential that also lists that
+	// name exactly. RenewalOnly cannot change.
+	RenewalOnly bool `json:"renewalOnly,omitempty"`
 
 	// Directory, if set, gives the credential its own ACME directory at /acme/DIRECTORY/directory. Its accounts work
 	// only there. It cannot change; see [ValidDirectory] for its form.
@@ -84,12 +88,15 @@ type CredentialSettings struct {
 	Networks []netip.Prefix `json:"networks,omitempty"`
 }
 
+// HasSecret reports whether clients enrol with a secret of the credential.
+func (s *CredentialSettings) HasSecret() bool { return !s.Open && !s.RenewalOnly }
+
 // A Credential lets one of the operator's own systems enrol. Its ID and Secret are an external account binding in ACME
 // (RFC 8555 section 7.3.4), a shared secret in CMP, a user name and password in EST, and a challenge in SCEP.
 type Credential struct {
 	ID string `json:"id"` // lower-case letters and digits
-	// Secret is set only by Add and Rotate, and not for an open credential. It has 43 letters and digits. ACME reads
-	// them as base64url.
+	// Secret is set only by Add and Rotate, and only if the credential has one. It has 43 letters and digits. ACME
+	// reads them as base64url.
 	Secret string `json:"secret,omitempty"`
 	CredentialSettings
 	Status  string    `json:"status"`
@@ -159,8 +166,8 @@ func (c *Credentials) Rotate(ctx context.Context, id string) (*Credential, error
 	if err != nil {
 		return nil, err
 	}
-	if old.Open {
-		return nil, invalidSettings("credential %s is open and has no secret", id)
+	if !old.HasSecret() {
+		return nil, invalidSettings("credential %s has no secret; add another credential to get one", id)
 	}
 	return c.withNewSecret(ctx, id, func(t *store.Tx, encrypted []byte) {
 		t.Change(`UPDATE enroll_credentials SET secret = $2 WHERE id = $1 AND revoked = 0`, id, encrypted)
@@ -184,7 +191,7 @@ func (c *Credentials) withNewSecret(
 		return nil, err
 	}
 	credential, err := c.unrevoked(ctx, id)
-	if err == nil && !credential.Open {
+	if err == nil && credential.HasSecret() {
 		credential.Secret = secret
 	}
 	return credential, err
@@ -196,8 +203,9 @@ func (c *Credentials) Update(ctx context.Context, id string, settings Credential
 	if err != nil {
 		return nil, err
 	}
-	if settings.Directory != old.Directory || settings.Open != old.Open {
-		return nil, invalidSettings("a credential keeps its directory, and stays open or closed; add another one")
+	if settings.Directory != old.Directory || settings.Open != old.Open || settings.RenewalOnly != old.RenewalOnly {
+		return nil, invalidSettings("a credential keeps its directory, and stays open, closed or only for renewals; " +
+			"add another one")
 	}
 	if err := c.check(ctx, &settings); err != nil {
 		return nil, err
@@ -213,8 +221,9 @@ func (s *CredentialSettings) save(t *store.Tx, id string) {
 	data, _ := json.Marshal(s) // check has limited the year, so this cannot fail
 	flag := map[bool]int{true: 1}
 	if !t.Change(`UPDATE enroll_credentials SET settings = $2, label = $3, template = $4, uses = $5, expires = $6,
-		directory = $7, is_open = $8, disabled = $9 WHERE id = $1 AND revoked = 0`, id, string(data), s.Label,
-		s.Template, s.maxUses(), s.Expires.UnixMilli(), s.Directory, flag[s.Open], flag[s.Disabled]) {
+		directory = $7, is_open = $8, disabled = $9, renewal_only = $10 WHERE id = $1 AND revoked = 0`,
+		id, string(data), s.Label, s.Template, s.maxUses(), s.Expires.UnixMilli(), s.Directory, flag[s.Open],
+		flag[s.Disabled], flag[s.RenewalOnly]) {
 		return
 	}
 	const insert = `INSERT INTO enroll_credential_names (credential, name) VALUES ($1, $2) ON CONFLICT DO NOTHING`
@@ -284,6 +293,8 @@ func (c *Credentials) check(ctx context.Context, s *CredentialSettings) (err err
 		return invalidSettings("the expiry is in the year %d", s.Expires.Year())
 	case len(s.Label) > maxLabel || strings.ContainsFunc(s.Label, unicode.IsControl):
 		return invalidSettings("the label must be one line of at most %d bytes", maxLabel)
+	case s.RenewalOnly && s.Directory != "":
+		return invalidSettings("a credential that is only for renewals cannot be open or have a directory")
 	case s.NFInstanceID == "" && len(s.NFTypes) > 0:
 		return invalidSettings("NF types need an NF instance id")
 	case s.NFInstanceID == "" && !slices.ContainsFunc(s.Policy, func(r Rule) bool { return r.Action != Deny }):

@@ -39,6 +39,7 @@ func TestCredentials(t *testing.T) {
 			{"settings", testCredentialSettings},
 			{"open", testOpenCredential},
 			{"self-renewal", testSelfRenewal},
+			{"renewal only", testRenewalOnly},
 			{"open settings", testOpenSettings},
 			{"private names", testPrivateNames},
 			{"imported renewal", testImportedRenewal},

@@ -102,6 +102,38 @@ func testSelfRenewal(f *fixture) {
 	}
 }
 
+func testRenewalOnly(f *fixture) {
+	const shared, own = "shared.only.op-one.example", "own.only.op-one.example"
+	t, ctx, credentials := f.t, f.t.Context(), f.Credentials()
+	settings := enroll.CredentialSettings{RenewalOnly: true, Policy: enroll.Rules(enroll.Allow, shared, own)}
+	renewing := testkit.Must(credentials.Add(ctx, settings))
+	anybody := testkit.Must(credentials.Add(ctx, open("only", shared, "*.only.op-one.example")))
+	order := func(name string) error {
+		_, err := credentials.Grant(ctx, anybody.ID, enroll.Names{DNS: []string{name}})
+		return err
+	}
+	f.next(f.importOld(f.signOld(shared), renewing.ID, ""))
+	testkit.Check(t, order(shared))
+	f.wantCode("a name that only a pattern matches", order(own), reason.NameNotAllowed)
+
+	if renewing.Secret != "" {
+		t.Error("the credential has a secret")
+	}
+	_, err := f.AuthenticateCredential(ctx, renewing.ID, func(string) bool { return true })
+	f.wantCode("an enrolment", err, reason.CredentialRefused)
+	_, err = credentials.Rotate(ctx, renewing.ID)
+	f.wantCode("a new secret", err, reason.CredentialSettingsInvalid)
+	settings.Directory = "renewals"
+	_, err = credentials.Add(ctx, settings)
+	f.wantCode("a directory", err, reason.CredentialSettingsInvalid)
+	settings.Directory, settings.RenewalOnly = "", false
+	_, err = credentials.Update(ctx, renewing.ID, settings)
+	f.wantCode("a change of the kind", err, reason.CredentialSettingsInvalid)
+
+	testkit.Must(credentials.Add(ctx, settings))
+	f.wantCode("a name that is reserved for enrolment", order(shared), reason.NameNotAllowed)
+}
+
 func testOpenSettings(f *fixture) {
 	const name = "settings.op-one.example"
 	t, ctx, credentials := f.t, f.t.Context(), f.Credentials()

@@ -38,7 +38,7 @@ func (c *Credentials) Authenticate(ctx context.Context, id string, proves func(s
 	if err != nil {
 		return nil, err
 	}
-	if credential.Open || !proves(string(secret)) {
+	if !credential.HasSecret() || !proves(string(secret)) {
 		return nil, refusal
 	}
 	if err := credential.checkEnabled(); err != nil {
@@ -150,8 +150,8 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*
 		if action == Deny || strings.HasPrefix(name, "*.") && !cr.Wildcards {
 			return nil, reason.New(reason.NameNotAllowed, "the policy of credential %s does not allow %s", cr.ID, name)
 		}
-		if cr.Open || !cr.Policy.lists(name) {
-			if err := c.checkUnclaimed(ctx, name, cr.ID); err != nil {
+		if listed := cr.Policy.lists(name); cr.Open || !listed {
+			if err := c.checkUnclaimed(ctx, name, cr.ID, listed); err != nil {
 				return nil, err
 			}
 		}
@@ -168,20 +168,24 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*
 		return nil, reason.New(reason.NameNotAllowed, "credential %s is for the NF instance %s", cr.ID, cr.NFInstanceID)
 	default:
 		g.Names.NFInstanceID, g.Names.NFTypes, g.Unproven = instance, asked.NFTypes, append(g.Unproven, instance)
-		return g, c.checkUnclaimed(ctx, instance, cr.ID)
+		return g, c.checkUnclaimed(ctx, instance, cr.ID, false)
 	}
 	return g, nil
 }
 
 // checkUnclaimed refuses a name that belongs to the service or that a credential other than own lists exactly.
 // Patterns, wildcards, networks and tokens do not reach such a name, so that a broad credential cannot impersonate the
-// holder of a narrow one. An open credential never reaches such a name, and reserves none.
-func (c *Credentials) checkUnclaimed(ctx context.Context, name, own string) error {
+// holder of a narrow one. An open credential reserves no name. If it has listed the name exactly, only the credentials
+// with which somebody can enrol keep that name from it.
+func (c *Credentials) checkUnclaimed(ctx context.Context, name, own string, listed bool) error {
 	if slices.ContainsFunc(c.cfg.Hosts(), func(host string) bool { return covers(name, canonicalName(host)) }) {
 		return reason.New(reason.NameNotAllowed, "a certificate for %s would be valid for the service itself", name)
 	}
 	var where store.Where
 	where.And(`id <> ? AND revoked = 0 AND is_open = 0`, own)
+	if listed {
+		where.And(`renewal_only = 0`)
+	}
 	// A host name has no character that LIKE interprets.
 	if parent, isWildcard := strings.CutPrefix(name, "*"); isWildcard {
 		where.And(`name LIKE ? AND name NOT LIKE ?`, "%"+parent, "%.%"+parent)

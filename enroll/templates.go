@@ -98,7 +98,7 @@ func (s *Service) checkRequest(ctx context.Context, req authority.Request) (*aut
 	// A template can derive a name from a serial number, which the vendor chooses.
 	if req.Template.IsDevice() && req.Program != s.defaultCA().Builtin(req.Template) {
 		for _, name := range d.DNSNames {
-			if err := s.credentials.checkUnclaimed(ctx, name, ""); err != nil {
+			if err := s.credentials.checkUnclaimed(ctx, name, "", false); err != nil {
 				return nil, catalog.Claim{}, err
 			}
 		}

@@ -18,12 +18,12 @@ import (
 
 const movingGuide = "../../docs/guides/operator/moving.md"
 
-// TestTakeOverStepCA follows the guide with a real step-ca and its real clients, there and back. The script has its own
-// network and /etc/hosts, so that the challenges can use the ports 80 and 443.
+// TestTakeOverStepCA follows the guide with a real step-ca and its real clients, there, back and there again. The
+// script has its own network and /etc/hosts, so that the challenges can use the ports 80 and 443.
 func TestTakeOverStepCA(t *testing.T) {
 	harness.Uses(t)
 	t.Parallel()
-	for _, peer := range []string{"bash", "caddy", "certbot", "curl", "ip", "jq", "lego", "openssl", "unshare"} {
+	for _, peer := range strings.Fields("bash caddy certbot curl ip jq lego openssl scepclient unshare") {
 		testtier.Peer(t, peer)
 	}
 	testtier.Peer(t, "/opt/step/bin/step-ca")

@@ -176,6 +176,9 @@ func describeSettings(s enroll.CredentialSettings) string {
 		text += fmt.Sprintf(" open=%t directory=%.40q challenges=%.30q networks=%.120q",
 			s.Open, s.Directory, strings.Join(s.Challenges, ","), fmt.Sprint(s.Networks))
 	}
+	if s.RenewalOnly {
+		text += " renewal-only=true"
+	}
 	if s.SelfRenewal {
 		text += " self-renewal=true"
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/dgraph-io/badger"
 	"github.com/smallstep/certificates/db"
 	"github.com/smallstep/nosql"
 )
@@ -49,10 +50,24 @@ func open(c db.Config) (*database, error) {
 	if c.Type == nosql.PostgreSQLDriver {
 		d.name = "on PostgreSQL" // The URL may have a password.
 	}
+	if strings.HasPrefix(c.Type, nosql.BadgerDriver) {
+		defer silenceBadger()()
+	}
 	var err error
 	d.DB, err = nosql.New(c.Type, c.DataSource, nosql.WithDatabase(c.Database), nosql.WithValueDir(c.ValueDir),
 		nosql.WithBadgerFileLoadingMode(nosql.BadgerFileIO))
 	return d, err
+}
+
+// silenceBadger discards the log of the Badger databases that are opened before restore is called. Package nosql has no
+// option for that. Version 1 has one logger for all databases, and version 2 keeps the os.Stderr that it finds.
+func silenceBadger() (restore func()) {
+	if logger, ok := badger.DefaultOptions("").Logger.(interface{ SetOutput(io.Writer) }); ok {
+		logger.SetOutput(io.Discard)
+	}
+	stderr := os.Stderr
+	os.Stderr = nil // A write to it fails, which a logger ignores.
+	return func() { os.Stderr = stderr }
 }
 
 // openReadOnly opens PostgreSQL in a read-only session. It copies the other kinds, because they lock and write their

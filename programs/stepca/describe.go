@@ -12,6 +12,8 @@ import (
 // maxListed is how many items of a list a description has. JSON has them all.
 const maxListed = 20
 
+const strandedHeading = "These certificates stay valid, but cannot be renewed:"
+
 // A text collects the lines of a description.
 type text []string
 
@@ -58,18 +60,18 @@ func (p *Plan) Describe() []string {
 		g.describe(&t)
 	}
 	t.list("Not carried over:", p.Dropped)
-	t.stranded(p.Stranded)
+	t.certificates(strandedHeading, p.Stranded)
 	t.list("Warnings:", abridge(p.Warnings))
 	return t
 }
 
-func (t *text) stranded(certs []Stranded) {
+func (t *text) certificates(heading string, certs []Stranded) {
 	var lines []string
 	for _, c := range certs {
 		lines = append(lines, fmt.Sprintf("%s (serial %s, until %s): %s", c.Name, c.Serial,
 			c.Expires.UTC().Format(time.RFC3339), c.Why))
 	}
-	t.list("These certificates stay valid, but cannot be renewed:", abridge(lines))
+	t.list(heading, abridge(lines))
 }
 
 func (g *Grant) describe(t *text) {
@@ -124,7 +126,21 @@ func (r *Report) Summary() string {
 func (r *Report) Describe() []string {
 	var t text
 	t.list("step-ca has changed since the plan was made:", r.Changes)
-	t.stranded(r.Stranded)
+	t.certificates(strandedHeading, r.Stranded)
 	t.list("Warnings:", abridge(r.Warnings))
+	return t
+}
+
+// Summary returns one sentence with the counts.
+func (h *HandedBack) Summary() string {
+	return fmt.Sprintf("New at step-ca: %d certificates, %d revocations, %d deactivated ACME accounts and %d removed "+
+		"binding keys.", h.Certificates, h.Revocations, h.Accounts, h.Bindings)
+}
+
+// Describe returns the lines about what needs an admin's attention. They may have any characters.
+func (h *HandedBack) Describe() []string {
+	var t text
+	t.list("These provisioners will work again, although their credentials are revoked or switched off:", h.Reopened)
+	t.certificates("These certificates are now on hold at step-ca, which would otherwise renew them for ever:", h.Held)
 	return t
 }

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/smallstep/certificates/authority/provisioner"
-
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/enroll"
@@ -39,7 +37,7 @@ func (p Provisioner) hasCredential() bool {
 	if p.isACME() {
 		return enroll.ValidDirectory(p.Name)
 	}
-	return p.Renews && p.Type != provisioner.TypeSSHPOP.String()
+	return p.Renews
 }
 
 func (p Provisioner) supportedChallenges() []string {
@@ -59,11 +57,12 @@ func (p *Plan) newGrant(s *Source, from Provisioner, certs []Certificate, n *nam
 	g := &Grant{Provisioner: from.Name, Type: from.Type, from: from, certificates: certs}
 	g.setTemplate(s.Config.AuthorityConfig.Backdate.Duration)
 	g.Settings = enroll.CredentialSettings{
-		Label:    fmt.Sprintf("step-ca's %s provisioner %.40s", from.Type, strconv.Quote(from.Name)),
-		Template: g.Template.Name,
-		Expires:  enroll.Never(),
+		RenewalOnly: !from.isACME(),
+		Label:       fmt.Sprintf("step-ca's %s provisioner %.40s", from.Type, strconv.Quote(from.Name)),
+		Template:    g.Template.Name,
+		Expires:     enroll.Never(),
 	}
-	action := enroll.Allow // Nobody gets the secret, so the credential only lets certificates renew themselves.
+	action := enroll.Allow
 	if from.isACME() {
 		action = enroll.Challenge
 		g.setACME(o.Addresses)

@@ -104,7 +104,7 @@ func (s *Source) obstacle(c Certificate) string {
 	case !s.issued(c) && !s.Provisioners[i].isACME():
 		return "an earlier issuing CA signed it"
 	case !s.Provisioners[i].hasCredential():
-		return fmt.Sprintf("the provisioner %q disables renewal", s.Provisioners[i].Name)
+		return fmt.Sprintf("the provisioner %q does not renew certificates", s.Provisioners[i].Name)
 	}
 	return unfit(c.Certificate)
 }
@@ -208,7 +208,7 @@ func (p *Plan) strandUngranted() {
 	reserved := map[string]*Grant{}
 	for _, g := range p.Grants {
 		for _, r := range g.Settings.Policy {
-			if !g.Settings.Open && r.Action != enroll.Deny && !strings.ContainsAny(r.Name, "*/") {
+			if g.Settings.HasSecret() && r.Action != enroll.Deny && !strings.ContainsAny(r.Name, "*/") {
 				reserved[r.Name] = g
 			}
 		}

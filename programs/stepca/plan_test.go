@@ -114,22 +114,24 @@ func TestPlanOfProvisioners(t *testing.T) {
 func TestPlanOfOtherProvisioners(t *testing.T) {
 	f := newFixture(t, `{"provisioners": [{"type": "ACME", "name": "web"},
 		{"type": "X5C", "name": "Hosts", "claims": {"maxTLSCertDuration": "720h"}},
-		{"type": "OIDC", "name": "people", "claims": {"disableRenewal": true}}]}`)
+		{"type": "OIDC", "name": "people", "claims": {"disableRenewal": true}},
+		{"type": "SCEP", "name": "printers"}, {"type": "SSHPOP", "name": "ssh"},
+		{"type": "ACME", "name": "bound", "requireEAB": true}]}`)
 	f.set("ssh", map[string]string{})
 	week := func(c *x509.Certificate) { c.NotAfter = c.NotBefore.Add(7*24*time.Hour + time.Minute) }
 	p := f.plan(f.sign("Hosts", "nas db.corp.example", week), f.sign("web", "nas"), f.sign("people", "erin"),
-		f.sign("removed", "old"))
-	if len(p.Grants) != 2 {
-		t.Fatalf("there are %d credentials", len(p.Grants))
+		f.sign("removed", "old"), f.sign("printers", "laser"), f.sign("bound", "vault"), f.sign("web", "vault"))
+	if len(p.Grants) != 3 || len(p.Stranded) != 4 {
+		t.Fatalf("there are %d credentials, and stranded %v", len(p.Grants), p.Stranded)
 	}
-	if g := p.Grants[1]; rulesOf(g) != "allow:*.corp.example allow:nas" || g.Settings.Directory != "" ||
+	if g := p.Grants[1]; rulesOf(g) != "allow:*.corp.example allow:nas" || !g.Settings.RenewalOnly ||
 		g.Template.Validity != 7*24*3600 {
 		t.Errorf("the credential is %+v", g)
 	}
 	description := strings.Join(p.Describe(), "\n")
 	for _, want := range []string{
-		"SSH certificates", `The OIDC provisioner "people": no client`, `"people" disables renewal`, "still exists",
-		`"Hosts" has nas too`,
+		"SSH certificates", `The OIDC provisioner "people": no client`, `"people" does not renew`, "still exists",
+		`"printers" does not renew`, `"bound" has vault too`,
 	} {
 		if !strings.Contains(description, want) {
 			t.Errorf("the description lacks %q:\n%s", want, description)

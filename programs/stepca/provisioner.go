@@ -35,6 +35,18 @@ type Provisioner struct {
 	// RequiresBinding and Challenges are for ACME. No challenges means http-01, dns-01 and tls-alpn-01.
 	RequiresBinding bool
 	Challenges      []string
+
+	original provisioner.Interface
+}
+
+// canRenew reports whether step-ca implements AuthorizeRenew for a type. It does not for SCEP and SSHPOP.
+func canRenew(kind provisioner.Type) bool {
+	switch kind {
+	case provisioner.TypeACME, provisioner.TypeAWS, provisioner.TypeAzure, provisioner.TypeGCP, provisioner.TypeJWK,
+		provisioner.TypeK8sSA, provisioner.TypeNebula, provisioner.TypeOIDC, provisioner.TypeX5C:
+		return true
+	}
+	return false
 }
 
 func (p Provisioner) isACME() bool { return p.Type == provisioner.TypeACME.String() }
@@ -122,8 +134,9 @@ func (p stepPath) describe(from provisioner.Interface, global *provisioner.Claim
 		Type:          from.GetType().String(),
 		Lifetime:      claims.DefaultTLSCertDuration(),
 		MaxLifetime:   claims.MaxTLSCertDuration(),
-		Renews:        !claims.IsDisableRenewal(),
+		Renews:        canRenew(from.GetType()) && !claims.IsDisableRenewal(),
 		RenewsExpired: claims.AllowRenewalAfterExpiry(),
+		original:      from,
 	}
 	for _, hook := range common.Options.GetWebhooks() {
 		if !strings.EqualFold(hook.CertType, "SSH") {

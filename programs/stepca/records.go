@@ -1,6 +1,7 @@
 package stepca
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/json"
@@ -132,6 +133,7 @@ func readCertificates(ctx context.Context, from nosql.DB) (all []Certificate, _ 
 		eachJSON(ctx, from, "x509_certs_data", func(serial string, data db.CertificateData) error {
 			if i, ok := positions[serial]; ok && data.Provisioner != nil {
 				all[i].ProvisionerID = data.Provisioner.ID
+				all[i].ProvisionerName = cmp.Or(all[i].ProvisionerName, data.Provisioner.Name)
 			}
 			return nil
 		}),

@@ -1,9 +1,11 @@
 package stepca
 
 import (
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -40,14 +42,16 @@ func (f *fixture) takeOver() (*operator.Config, *Report) {
 // TestThereAndBack covers the settings that are not step-ca's defaults. e2e/scripts has the real programs.
 func TestThereAndBack(t *testing.T) {
 	testtier.Slow(t)
-	const provisioners = `{"provisioners": [{"type": "ACME", "name": "bound", "requireEAB": true},
+	const provisioners = `{"provisioners": [{"type": "ACME", "name": "bound", "requireEAB": true,
+		"claims": {"allowRenewalAfterExpiry": true}},
 		{"type": "ACME", "name": "web", "claims": {"disableRenewal": true}}, {"type": "X5C", "name": "hosts"%s}]}`
 	ctx, f := t.Context(), newFixture(t, fmt.Sprintf(provisioners, ""))
 	f.useDatabase("bbolt", filepath.Join(f.dir, "db"))
 	bound, web, host := f.sign("bound", "a.corp.example"), f.sign("web", "b.corp.example"), f.sign("hosts", "nas")
+	expired := f.sign("bound", "c.corp.example", func(c *x509.Certificate) { c.NotAfter = c.NotBefore })
 	var account *stepacme.Account
 	f.write(func(tables *db.DB, acme *acmedb.DB) {
-		for _, c := range []Certificate{bound, web, host} {
+		for _, c := range []Certificate{bound, web, host, expired} {
 			testkit.Check(t, tables.StoreCertificate(c.Certificate))
 		}
 		account = f.addAccount(acme, "bound")
@@ -56,7 +60,7 @@ func TestThereAndBack(t *testing.T) {
 		testkit.Must(acme.CreateExternalAccountKey(ctx, "acme/bound", ""))
 	})
 	service, report := f.takeOver()
-	if report.Certificates != 3 || report.Accounts != 2 || len(report.Changes)+len(report.Stranded) != 0 {
+	if report.Certificates != 4 || report.Accounts != 2 || len(report.Changes)+len(report.Stranded) != 0 {
 		t.Errorf("the first import is %+v", report)
 	}
 	inspect := func(look func(d operator.Database, credentialOf func(Certificate) string)) {
@@ -90,13 +94,15 @@ func TestThereAndBack(t *testing.T) {
 		testkit.Must(d.Credentials.Revoke(ctx, credentialOf(bound), true))
 	})
 
-	for _, want := range []HandedBack{{Revocations: 1, Accounts: 1, Bindings: 1}, {}} {
-		if got := testkit.Must(HandBack(ctx, f.dir, service, time.Now)); *got != want {
+	for _, want := range []HandedBack{{Revocations: 2, Accounts: 1, Bindings: 1}, {}} {
+		want.Reopened = []string{"bound", "hosts"}
+		if got := testkit.Must(HandBack(ctx, f.dir, service, time.Now)); !reflect.DeepEqual(*got, want) {
 			t.Errorf("handed back %+v, want %+v", got, want)
 		}
 	}
 	f.write(func(tables *db.DB, acme *acmedb.DB) {
 		if !testkit.Must(tables.IsRevoked(bound.SerialNumber.String())) ||
+			!testkit.Must(tables.IsRevoked(expired.SerialNumber.String())) ||
 			testkit.Must(tables.IsRevoked(web.SerialNumber.String())) ||
 			testkit.Must(acme.GetAccount(ctx, account.ID)).IsValid() {
 			t.Error("step-ca does not have exactly Quorate's revocations")

@@ -303,6 +303,9 @@ func printCredential(w io.Writer, c enroll.Credential) error {
 	if c.SelfRenewal {
 		admincmd.PrintFields(w, "self-renewal", "yes")
 	}
+	if c.RenewalOnly {
+		admincmd.PrintFields(w, "renewal only", "yes")
+	}
 	if c.Open {
 		admincmd.PrintFields(w, "open", "yes")
 	}

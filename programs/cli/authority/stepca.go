@@ -54,20 +54,17 @@ func importStepCA(ctx context.Context, config, stepPath string) (*cli.Summary, e
 	if err != nil {
 		return nil, err
 	}
-	summary := cli.Summarise(report, "%s", report.Summary())
-	for _, line := range report.Describe() {
-		summary.Add("%s", line)
-	}
-	return summary, nil
+	return summarise(report), nil
 }
 
 func newCertificateExport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export --to-step-ca STEPPATH --config FILE",
-		Short: "Carry the revocations back to a step-ca",
-		Long: `Write the service's revocations into the database of the step-ca that it has taken over, so that no
-revoked certificate can renew there. Also end the ACME accounts and binding keys that have ended here. Stop the service
-and step-ca first. The command grants nothing, and can be run again. See docs/guides/operator/moving.md.`,
+		Short: "Carry certificates and revocations back to a step-ca",
+		Long: `Write the service's certificates and revocations into the database of the step-ca that it has taken
+over. Each certificate then renews by the rules of its provisioner, and one without a provisioner is put on hold. Also
+end the ACME accounts and binding keys that have ended here. Stop the service and step-ca first. The command can be run
+again. See docs/guides/operator/moving.md.`,
 		Example: "  quorate authority certificate export --to-step-ca /etc/step-ca --config corp/quorate.json",
 		Args:    cobra.NoArgs,
 	}
@@ -78,7 +75,20 @@ and step-ca first. The command grants nothing, and can be run again. See docs/gu
 			if err != nil {
 				return nil, err
 			}
-			return cli.Summarise(done, "New at step-ca: %d revocations, %d deactivated ACME accounts and %d removed "+
-				"binding keys.", done.Revocations, done.Accounts, done.Bindings), nil
+			return summarise(done), nil
 		})
+}
+
+// A stepReport is the result of a move from or to a step-ca.
+type stepReport interface {
+	Summary() string
+	Describe() []string
+}
+
+func summarise(report stepReport) *cli.Summary {
+	summary := cli.Summarise(report, "%s", report.Summary())
+	for _, line := range report.Describe() {
+		summary.Add("%s", line)
+	}
+	return summary
 }

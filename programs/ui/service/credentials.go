@@ -115,7 +115,7 @@ func showCredential(r *ui.Request, c *enroll.Credential) error {
 	} else {
 		r.Button("Change", path+"/change", "")
 		r.Button(switchLabel(c), path+"/switch", "")
-		if !c.Open {
+		if c.HasSecret() {
 			r.Button("Replace the secret", path+"/rotate", "")
 		}
 		r.Button("Revoke", path+"/revoke", ui.Danger)
@@ -154,12 +154,12 @@ func credentialFacts(r *ui.Request, c *enroll.Credential) *view.Section {
 // clientLines adds the commands with which stock clients use a credential, if it can be used.
 func clientLines(r *ui.Request, c *enroll.Credential) {
 	commands := clientline.For(c).Lines()
-	if c.Status != enroll.CredentialActive || len(commands) == 0 {
+	if c.Status != enroll.CredentialActive || c.RenewalOnly || len(commands) == 0 {
 		return
 	}
 	s := r.Add("Get a certificate", "")
 	s.Note = r.T("Put root.pem on the machine that needs the certificate, and run one of these commands there.")
-	if !c.Open && c.Secret == "" {
+	if c.HasSecret() && c.Secret == "" {
 		s.Note += " " + r.T("Replace SECRET with the secret that you have saved.")
 	}
 	for _, line := range commands {

@@ -504,13 +504,14 @@ CREATE INDEX certified_names_name ON certified_names (scope, label, device);
 CREATE TABLE enroll_credentials (
     id       TEXT PRIMARY KEY,          -- starts with the creation time
     secret   BYTEA,                     -- encrypted; NULL once the credential is revoked
-    settings TEXT NOT NULL,             -- JSON; the next seven columns repeat a part of it for queries
+    settings TEXT NOT NULL,             -- JSON; the next eight columns repeat a part of it for queries
     label    TEXT NOT NULL,
     template TEXT NOT NULL,
     uses     BIGINT NOT NULL,
     expires  BIGINT NOT NULL,
     directory TEXT NOT NULL DEFAULT '',
     is_open  BIGINT NOT NULL DEFAULT 0,
+    renewal_only BIGINT NOT NULL DEFAULT 0,
     disabled BIGINT NOT NULL DEFAULT 0,
     used     BIGINT NOT NULL DEFAULT 0,
     created  BIGINT NOT NULL,
