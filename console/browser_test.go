@@ -13,7 +13,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -88,7 +87,7 @@ func TestBrowser(t *testing.T) {
 
 // forger is a proxy for a node that changes the receipts that pass through it.
 func forger(w *world, forge *atomic.Pointer[func(*tlog.Proof)]) string {
-	proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(w.node)))
+	proxy := testkit.Proxy(testkit.Must(url.Parse(w.node)))
 	proxy.ModifyResponse = func(resp *http.Response) error {
 		if strings.Contains(resp.Request.URL.Path, "/receipts/") {
 			proof := testkit.Must(tlog.ParseProof(testkit.Must(io.ReadAll(resp.Body))))

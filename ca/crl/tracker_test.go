@@ -10,7 +10,6 @@ import (
 	"math/big"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"sync"
 	"sync/atomic"
@@ -112,7 +111,7 @@ func (v *vendor) change(d device, action ledger.Action, why uint64) {
 
 // flakyClient returns a client that reaches the node only while down is false.
 func (v *vendor) flakyClient(down *atomic.Bool) *client.Client {
-	proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(v.net.Nodes[0])))
+	proxy := testkit.Proxy(testkit.Must(url.Parse(v.net.Nodes[0])))
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if down.Load() {
 			panic(http.ErrAbortHandler)

@@ -12,7 +12,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"slices"
 	"strings"
@@ -155,7 +154,7 @@ func TestStatusFollowsTheLedger(t *testing.T) {
 
 // behind returns a client whose requests go to the handler in override, or to the node while that is nil.
 func behind(t *testing.T, n *devnettest.Net, override *atomic.Pointer[http.HandlerFunc]) *client.Client {
-	proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(n.Nodes[0])))
+	proxy := testkit.Proxy(testkit.Must(url.Parse(n.Nodes[0])))
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if h := override.Load(); h != nil && strings.HasSuffix(r.URL.Path, "/events") {
 			(*h)(w, r)

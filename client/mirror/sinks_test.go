@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"slices"
 	"strings"
@@ -203,7 +202,7 @@ func (s *checkedSink) Apply(ctx context.Context, b *follow.Batch) error {
 
 // clientWith returns a client whose first node has a fault, and the number of pages requested from that node.
 func (h *history) clientWith(t *testing.T, f fault) (*client.Client, *atomic.Int64) {
-	pages, proxy := new(atomic.Int64), httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(h.Nodes[0])))
+	pages, proxy := new(atomic.Int64), testkit.Proxy(testkit.Must(url.Parse(h.Nodes[0])))
 	first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if f.node == nil || !strings.HasSuffix(r.URL.Path, "/events") {
 			proxy.ServeHTTP(w, r)

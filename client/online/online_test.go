@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/online"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -362,7 +362,7 @@ func TestSlowNodeMayStillAnswer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pass, asked := httputil.NewSingleHostReverseProxy(honest), make(chan struct{})
+	pass, asked := testkit.Proxy(honest), make(chan struct{})
 	far := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/ocsp" {
 			<-asked
@@ -403,7 +403,7 @@ func TestClientFollowsMemberChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pass := httputil.NewSingleHostReverseProxy(honest)
+	pass := testkit.Proxy(honest)
 	// hides the earlier member sets
 	hides := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "/records/") {

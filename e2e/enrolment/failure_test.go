@@ -17,7 +17,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"os"
 	"strings"
@@ -46,7 +45,7 @@ type gate struct {
 func newGate(s *shell) *gate {
 	node, err := url.Parse(s.run(`echo $QUORATE_NODE`))
 	testkit.Check(s.t, err)
-	proxy := httputil.NewSingleHostReverseProxy(node)
+	proxy := testkit.Proxy(node)
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
 	g := &gate{node: proxy, held: make(chan []byte, 1)}
 	server := httptest.NewServer(g)

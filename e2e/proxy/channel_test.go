@@ -3,11 +3,9 @@
 package proxy
 
 import (
-	"bytes"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
@@ -148,17 +146,14 @@ func startFurtherNode(t *testing.T, config, main string) string {
 	c := testkit.Must(member.ReadConfig(config))
 	m := testkit.Must(member.Start(t.Context(), testkit.Must(c.MemberConfig())))
 	t.Cleanup(func() { testkit.Check(t, m.Stop()) })
-	router := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-		if r.Out.Body != nil { // The server closes the original when the response starts, which would end the response.
-			body, _ := io.ReadAll(r.Out.Body)
-			r.Out.Body = io.NopCloser(bytes.NewReader(body))
-		}
+	route := func(r *httputil.ProxyRequest) {
 		to := main
 		if strings.Contains(r.In.URL.Path+"/", "/"+c.Set.Channel+"/") {
 			to = m.URL
 		}
 		r.SetURL(testkit.Must(url.Parse(to)))
-	}})
+	}
+	router := httptest.NewServer(&httputil.ReverseProxy{Rewrite: route, Transport: testkit.WholeRequests{}})
 	t.Cleanup(router.Close)
 	return router.URL
 }

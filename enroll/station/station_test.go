@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -54,7 +53,7 @@ func newFactory(t *testing.T) *factory {
 	t.Parallel()
 	f := &factory{t: t}
 	f.net = devnettest.StartWithClock(t, 1, f.now)
-	proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(f.net.Nodes[0])))
+	proxy := testkit.Proxy(testkit.Must(url.Parse(f.net.Nodes[0])))
 	link := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !f.online.Load() {
 			panic(http.ErrAbortHandler)

@@ -25,7 +25,7 @@ var ownClients = map[string][]string{
 		"slicing/gate"},
 	"it checks announced addresses as it connects, and talks only to the members' keys": {"ledger/peer"},
 	"it calls only servers that it has started": {"cmd/quorate-bench", "e2e/...", "programs/cli/demo",
-		"programs/devnet/...",
+		"programs/devnet/...", "internal/testkit",
 		"scenarios/serve.go"},
 }
 

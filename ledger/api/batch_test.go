@@ -6,13 +6,13 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"strings"
 	"testing"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -186,7 +186,7 @@ func TestClientShrinksBatches(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pass, refused := httputil.NewSingleHostReverseProxy(target), map[string]int{}
+	pass, refused := testkit.Proxy(target), map[string]int{}
 	small := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		if q := (wire.LogIndexes{}); json.Unmarshal(body, &q) == nil && len(q.LogIndexes) > 7 {

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"reflect"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/internal/testkit"
 )
 
 // TestDerivedReceipts checks that the receipts which a client derives from entry bundles are those that the node would
@@ -33,7 +33,7 @@ func TestDerivedReceipts(t *testing.T) {
 	}
 	var forge atomic.Bool
 	var bundles, lists atomic.Int32
-	proxy := httputil.NewSingleHostReverseProxy(target)
+	proxy := testkit.Proxy(target)
 	proxy.ModifyResponse = func(r *http.Response) error {
 		body, err := io.ReadAll(r.Body)
 		if r.Request.Method == http.MethodPost {

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"slices"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -232,7 +232,7 @@ func TestLookupSkipsHangingNode(t *testing.T) {
 
 // forward proxies a request to the node at an HTTP URL.
 func forward(w http.ResponseWriter, r *http.Request, node string) {
-	httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(node, "http://")}).ServeHTTP(w,
+	testkit.Proxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(node, "http://")}).ServeHTTP(w,
 		r)
 }
 

@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -28,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/client/online"
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/problem"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
@@ -83,7 +83,7 @@ func via(n *devnettest.Net, nodes ...string) *devnettest.Net {
 func intercept(
 	t *testing.T, target string, handle func(w http.ResponseWriter, r *http.Request, pass http.Handler),
 ) string {
-	pass := httputil.NewSingleHostReverseProxy(need(url.Parse(target)))
+	pass := testkit.Proxy(need(url.Parse(target)))
 	pass.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handle(w, r, pass) }))
 	t.Cleanup(func() { s.CloseClientConnections(); s.Close() })
@@ -283,7 +283,7 @@ func testReplicaCircle(t *testing.T, n *devnettest.Net) {
 			intercept(t, n.Nodes[0], func(w http.ResponseWriter, r *http.Request, pass http.Handler) {
 				if r.Method == http.MethodPost {
 					forwarded.Add(1)
-					pass = httputil.NewSingleHostReverseProxy(need(url.Parse(urls[1-i].Load().(string))))
+					pass = testkit.Proxy(need(url.Parse(urls[1-i].Load().(string))))
 				}
 				pass.ServeHTTP(w, r)
 			})).URL)

@@ -11,7 +11,6 @@ import (
 	"math/big"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
 	"net/url"
 	"path/filepath"
 	"slices"
@@ -100,7 +99,7 @@ func TestDishonestNode(t *testing.T) {
 
 	// The first node has two URLs, which must not count as two members.
 	withFirstNode := func(t *testing.T, path string, h http.HandlerFunc) *operator.Service {
-		proxy := httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(n.Nodes[0])))
+		proxy := testkit.Proxy(testkit.Must(url.Parse(n.Nodes[0])))
 		first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasPrefix(r.URL.Path, path) {
 				h(w, r)
@@ -225,7 +224,7 @@ func TestDishonestNode(t *testing.T) {
 		if a, err := latest(op.Config.Audit.Trail, denier.URL, "http://127.0.0.1:1"); err == nil {
 			t.Errorf("one node has passed off %+v as the newest anchor, which would hide a restore", a)
 		}
-		alias := httptest.NewServer(httputil.NewSingleHostReverseProxy(testkit.Must(url.Parse(n.Nodes[0]))))
+		alias := httptest.NewServer(testkit.Proxy(testkit.Must(url.Parse(n.Nodes[0]))))
 		defer alias.Close()
 		if _, err := latest("new", n.Nodes[0], alias.URL, denier.URL, "http://127.0.0.1:1"); err == nil {
 			t.Error("one member with two URLs has shown that there is no anchor")
