@@ -58,7 +58,7 @@ func TestRoamingCommands(t *testing.T) {
 		for org := range partner {
 			s.Call(org, "roaming", "sign", scenarios.Args{
 				"party": org, "partner": partner[org], "version": 1, "sealed": tariff.Commitment[:],
-				"arbiter": "regulator",
+				"month": start.Format("2006-01"), "arbiter": "regulator",
 			}, signatory[org])
 		}
 

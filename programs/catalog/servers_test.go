@@ -151,7 +151,8 @@ func (d *desk) cloud() {
 	d.Call("op-one", cloud.Contract, "product", scenarios.Args{"id": "line"})
 	keys := string(d.Sealer("op-one").Keys)
 	var offered strings.Builder
-	d.Check(d.run(d.Ctx, scenario, &offered, "offer", "line", d.write("prices.json", `{"fee": 0.007}`),
+	priceList := d.write("prices.json", `{"fee": 0.007, "peak": 0, "off_peak": 0, "commission": 0}`)
+	d.Check(d.run(d.Ctx, scenario, &offered, "offer", "line", priceList,
 		"--portal", "op-one", "--arbiter", "regulator", "--last-day", time.Now().AddDate(0, 0, 2).Format(time.DateOnly),
 		"--signer", d.signer))
 	words := strings.Fields(offered.String())

@@ -5,7 +5,7 @@ seconds. A day is named by the time at which it starts, in UTC. The peak hours a
 """
 
 load("lib.star", "DAY", "MISSING_ROLE", "acting_for", "day_of", "require_role", "require_sealed", "role")
-load("lib.star", "notice_time", "signers_with", "timed_out")
+load("lib.star", "NOT_DELAYED", "notice_time", "signers_with", "timed_out")
 load("lib.star", "require_arbiter", "require_choice", "require_device", "require_id", "require_interval")
 load("lib.star", "require_organisation", "require_range", "time_of")
 
@@ -27,6 +27,7 @@ ALREADY_BILLED = 11
 TOO_EARLY = 12
 
 NOTICE = 30 * DAY
+LOOK_BACK = 90 * DAY  # how far in the past a notice that is dated back can take effect
 ANSWER_TIME = 7 * DAY  # after which one meter's report counts without the other's
 
 # Two meters agree if they differ by at most this many basis points of the seller's count.
@@ -175,7 +176,7 @@ def confirm(order, meter):
     record["meters"]["seller"] = meter_id(meter, record["seller"])
     require(record["meters"]["seller"] != record["meters"]["portal"], WRONG_METER,
             "the meter %s is the portal's; each side needs its own" % meter.hex())
-    record.update(state = "completed", completed = now(), quantities = [[today(), record["quantity"]]])
+    record.update(state = "completed", completed = now(), agreed = now(), quantities = [[today(), record["quantity"]]])
     save(record, "completed")
 
 command(confirm, order = str, meter = bytes)
@@ -195,6 +196,17 @@ def own_side(record):
     return require(sides, MISSING_ROLE,
                    "neither the portal %s nor the seller %s has signed" % (record["portal"], record["seller"]))[0]
 
+def check_dated_back(record, side, given, ends):
+    """Refuses a notice that would undo what its side has agreed to or reported, or a day that is billed."""
+    require(record["agreed"] <= given, NOT_DELAYED,
+            "given is before both sides last agreed on the order, at " + time_of(record["agreed"]))
+    require(now() - LOOK_BACK <= ends, NOT_DELAYED, "the order would end on %s, more than 90 days ago" % day_of(ends))
+    for day in range(today() - DAY, ends - DAY, -DAY):
+        usage = day_usage(record, "usage/%s/%d" % (record["id"], day))
+        if side in usage or "billed" in usage:
+            refuse(NOT_DELAYED, "the notice would remove %s, which is %s" %
+                                (day_of(day), "billed" if "billed" in usage else "reported by the " + side))
+
 def end(order, given = None):
     """Ends a service after 30 more days, or cancels an order that the seller has left for 24 hours. Either side signs.
 
@@ -203,7 +215,7 @@ def end(order, given = None):
     """
     record = find("order", order)
     side = own_side(record)
-    if record["state"] == "acknowledged":
+    if record["state"] == "acknowledged" and given == None:
         require(record["ordered"] + DAY <= now(), TOO_EARLY,
                 "the seller can confirm the order until " + time_of(record["ordered"] + DAY))
         may_cancel = side == "seller" or has_lapsed(record) or arbiter_has_signed(record, record["ordered"] + DAY)
@@ -216,6 +228,8 @@ def end(order, given = None):
     if given == None:
         check_in_service(record)
     require(quantity_on(record, since), WRONG_STATE, "the order was not in service on " + day_of(since))
+    if given != None:
+        check_dated_back(record, side, given, ends)
     if record.get("ends", ends + 1) <= ends:
         refuse(WRONG_STATE, "the order ends already, on " + day_of(record["ends"]))
     record["ends"] = ends
@@ -259,6 +273,7 @@ def change(order, quantity):
     check_in_service(record)
     require_range(BAD_ARGUMENT, "the quantity", quantity, 0, (1 << 32) - 1)
     record["quantities"] = [q for q in record["quantities"] if q[0] <= today()] + [[today() + DAY, quantity]]
+    record["agreed"] = now()
     save(record, "changed")
 
 command(change, order = str, quantity = int)
@@ -319,6 +334,19 @@ def meter(order, day, peak, off_peak):
 
 command(meter, order = str, day = int, peak = int, off_peak = int)
 
+def refuse_arbiter(record, since, day):
+    """Says why an arbiter or a deputy that has signed cannot resolve a day. It returns if neither has signed."""
+    deputy = PARAMETERS.deputy
+    by_arbiter = signers_with("arbiter", by = record["arbiter"])
+    if not by_arbiter and not (deputy and signers_with("arbiter", by = deputy)):
+        return
+    require(since, TOO_EARLY, "no meter has reported %s, so only both sides can resolve it" % day_of(day))
+    require(by_arbiter or deputy not in [record["seller"], record["portal"]], MISSING_ROLE,
+            "the deputy %s is a party to the order" % deputy)
+    who, due = ("arbiter", since) if by_arbiter else ("deputy", since + ARBITRATION)
+    require(due <= now(), TOO_EARLY, "the %s can resolve %s from %s" % (who, day_of(day), time_of(due)))
+    refuse(MISSING_ROLE, "the deputy %s could halt the channel, so only %s can decide" % (deputy, record["arbiter"]))
+
 def resolve(order, day, peak, off_peak):
     """Sets the bytes of a day that is disputed or lacks a report. The portal and the seller sign.
 
@@ -328,11 +356,13 @@ def resolve(order, day, peak, off_peak):
     record = find("order", order)
     key = usage_key(record, day)
     usage = day_usage(record, key)
+    check_unbilled(usage, day)
     since = usage.get("disputed") or usage.get("due")
     if not since or now() < since or not arbiter_has_signed(record, since):
+        if not all([signers_with(side, by = record[side]) for side in ["portal", "seller"]]):
+            refuse_arbiter(record, since, day)
         signed_by_both(order)
     check_bytes(peak, off_peak)
-    check_unbilled(usage, day)
     usage["billed"] = [peak, off_peak]
     state.put(key, usage)
     emit("resolved", order = order, day = day)

@@ -208,7 +208,7 @@ func TestWaysOut(t *testing.T) {
 		s.Refused(scenarios.Refusal(wrongMeter), portalOwner, meterCall(id, Day{day(1), 0, 0}, h.portalMeter))
 		s.Submit(portalOwner, meterCall(id, Day{day(1), 0, 0}, spare))
 		s.Appoint("regulator", Contract, "arbiter", "", s.ServiceKey("regulator"))
-		s.Refused(scenarios.Refusal(missingRole), "regulator",
+		s.Refused(scenarios.Refusal(tooEarly), "regulator",
 			call("resolve", scenarios.Args{"day": day(0).Unix(), "peak": 0, "off_peak": 0}))
 
 		s.SetTime(day(9).Add(-time.Second))

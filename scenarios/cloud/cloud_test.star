@@ -88,7 +88,7 @@ def test_the_deputy_resolves_what_the_arbiter_leaves(t):
     t.call("meter", seller_meter, report)
     t.call("meter", portal_meter, report, peak = 0)
     t.advance(ARBITRATION - 1)
-    t.refused(MISSING_ROLE, "resolve", deputy, report)
+    t.refused(TOO_EARLY, "resolve", deputy, report)
     t.advance(1)
     t.call("resolve", deputy, report)
 
@@ -231,7 +231,7 @@ def test_a_lone_report_is_not_billed_for_a_side_that_can_halt(t):
         billed = lambda: t.query("usage", order = "1", start = report["day"], end = report["day"] + DAY)["peak_bytes"]
         t.advance(DAY)
         t.call("meter", first, report)
-        t.refused(MISSING_ROLE, "resolve", arbiter, report)
+        t.refused(TOO_EARLY, "resolve", arbiter, report)
         t.advance(ANSWER_TIME)
         t.members("a", "b")  # A later change of members decides nothing.
         t.equal((members, billed()), (members, 0 if ended_by else 100))
@@ -240,7 +240,7 @@ def test_a_lone_report_is_not_billed_for_a_side_that_can_halt(t):
             t.advance(ARBITRATION)
             t.refused(MISSING_ROLE, "resolve", deputy, report)
         if ended_by == deputy:
-            t.refused(MISSING_ROLE, "resolve", deputy, report)
+            t.refused(TOO_EARLY, "resolve", deputy, report)
             t.advance(ARBITRATION)
         if ended_by:
             t.call("meter" if ended_by.kind == "device" else "resolve", ended_by, report)
@@ -259,3 +259,46 @@ def test_the_arbiter_dates_back_a_notice_that_a_halt_delayed(t):
                                 (NOT_DELAYED, [seller, arbiter], halted)]:
         t.refused(code, "end", order = "1", given = given, *signed)
     t.equal(t.call("end", portal, arbiter, order = "1", given = halted), halted + DAY + NOTICE)
+
+def test_a_notice_is_dated_back_only_so_far(t):
+    t.members("a", "b")
+    seller, portal, seller_meter, portal_meter = ordered(t)
+    start = t.now()
+    t.advance(10)
+    t.call("confirm", seller, order = "1", meter = seller_meter.key)
+    t.advance(300 * DAY)
+    signed, on = [portal, t.service_key("court", "arbiter"), {"order": "1"}], lambda n: {"given": start + n * DAY}
+    for meter, n in [(portal_meter, 290), (seller_meter, 299)]:
+        t.call("meter", meter, order = "1", day = start + n * DAY, peak = 5, off_peak = 5)
+    refuses(t, "end", signed, [
+        ({"given": start + 9}, NOT_DELAYED,
+         "given is before both sides last agreed on the order, at 2030-01-01T00:00:10Z"),
+        (on(1), NOT_DELAYED, "the order would end on 2030-02-02, more than 90 days ago"),
+        (on(180), NOT_DELAYED, "the notice would remove 2030-10-18, which is reported by the portal"),
+    ])
+    t.call("resolve", portal, seller, order = "1", day = start + 291 * DAY, peak = 5, off_peak = 5)
+    refuses(t, "end", signed, [(on(260), NOT_DELAYED, "the notice would remove 2030-10-19, which is billed")])
+    t.call("change", portal, seller, order = "1", quantity = 2)
+    refuses(t, "end", signed,
+            [(on(299), NOT_DELAYED, "given is before both sides last agreed on the order, at 2030-10-28T00:00:10Z")])
+
+def test_a_notice_over_90_reported_days_fits_in_a_call(t):
+    t.members("a", "b")
+    seller, portal, seller_meter, _ = ordered(t)
+    t.call("confirm", seller, order = "1", meter = seller_meter.key)
+    halted = t.now()
+    for day in range(halted, t.advance(121 * DAY), DAY):
+        t.call("meter", seller_meter, order = "1", day = day, peak = 5, off_peak = 5)
+    t.equal(t.call("end", portal, t.service_key("court", "arbiter"), order = "1", given = halted), halted + 31 * DAY)
+
+def test_an_early_arbiter_learns_when_it_can_resolve(t):
+    t.deploy(deputy = t.organisation("appeal"))
+    seller, _, seller_meter, _ = ordered(t)
+    t.call("confirm", seller, order = "1", meter = seller_meter.key)
+    report = {"order": "1", "day": t.now(), "peak": 5, "off_peak": 5}
+    t.advance(DAY)
+    refusal = lambda name: t.refused(TOO_EARLY, "resolve", t.service_key(name, "arbiter"), report)
+    t.equal(refusal("court"), "no meter has reported 2030-01-01, so only both sides can resolve it")
+    t.call("meter", seller_meter, report)
+    t.equal(refusal("court"), "the arbiter can resolve 2030-01-01 from 2030-01-09T00:00:00Z")
+    t.equal(refusal("appeal"), "the deputy can resolve 2030-01-01 from 2030-02-08T00:00:00Z")

@@ -19,7 +19,7 @@ import (
 // maxPrices is the size limit of a price list, in bytes.
 const maxPrices = 4096
 
-// prices are what a seller seals to a portal for one product. Money is in cents, and an absent price is 0.
+// prices are what a seller seals to a portal for one product. Money is in cents.
 type prices struct {
 	Fee           *scenarios.Decimal // for each unit and day
 	Peak, OffPeak *scenarios.Decimal // for each million bytes
@@ -31,9 +31,6 @@ func parsePrices(data []byte) (p prices, _ error) {
 	var given map[string]json.RawMessage
 	if err := input.StrictJSON(data, &given); err != nil {
 		return p, reason.New(reason.BadArguments, "%v", err)
-	}
-	if len(given) == 0 {
-		return p, reason.New(reason.BadArguments, "the price list is empty")
 	}
 	fields := map[string]**scenarios.Decimal{
 		"fee": &p.Fee, "peak": &p.Peak, "off_peak": &p.OffPeak, "commission": &p.Commission,
@@ -49,6 +46,15 @@ func parsePrices(data []byte) (p prices, _ error) {
 	}
 	if p.Commission.Cmp(scenarios.Ratio(10_000, 1)) > 0 {
 		return p, reason.New(reason.BadArguments, "commission is %s, but must be at most 10000", p.Commission)
+	}
+	if whole, _ := p.Commission.Floor(); p.Commission.Cmp(scenarios.Ratio(whole, 1)) != 0 {
+		return p, reason.New(reason.BadArguments,
+			"commission is %s, but must be whole basis points, such as 500 for 5%%", p.Commission)
+	}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if *fields[name] == nil {
+			return p, reason.New(reason.BadArguments, "the field %s is missing; write 0 if it is not charged", name)
+		}
 	}
 	return p, nil
 }

@@ -16,13 +16,16 @@ func TestPrices(t *testing.T) {
 		// The traffic costs 9004.5 + 0.5, which is rounded as one line.
 		`{"fee": 27.85, "peak": 0.009, "off_peak": "2e-3", "commission": 250}`: "836 + 9005, of which 246",
 
-		`{"peak": 0.0000166667}`: "0 + 17, of which 0",
-		`{"fee": 1e20}`:          "the fees in cents: 3000000000000000000000 is too large",
-		`{"fee": -1}`:            "fee: -1 is negative",
-		`{"peak": "0,5"}`:        `peak: "0,5" is not a decimal number such as 0.015`,
-		`{"offpeak": 1}`:         `the field "offpeak" is not fee, peak, off_peak or commission`,
-		`{"commission": 10001}`:  "commission is 10001, but must be at most 10000",
-		`{}`:                     "the price list is empty",
+		`{"fee": 0, "peak": 0.0000166667, "off_peak": 0, "commission": 0}`: "0 + 17, of which 0",
+		`{"fee": 1e20, "peak": 0, "off_peak": 0, "commission": 0}`: "the fees in cents: " +
+			"3000000000000000000000 is too large",
+
+		`{"fee": -1}`:           "fee: -1 is negative",
+		`{"peak": "0,5"}`:       `peak: "0,5" is not a decimal number such as 0.015`,
+		`{"offpeak": 1}`:        `the field "offpeak" is not fee, peak, off_peak or commission`,
+		`{"commission": 10001}`: "commission is 10001, but must be at most 10000",
+		`{"commission": 0.05}`:  "commission is 0.05, but must be whole basis points, such as 500 for 5%",
+		`{"commission": 500}`:   "the field fee is missing; write 0 if it is not charged",
 	} {
 		p, err := parsePrices([]byte(list))
 		var v Invoice
@@ -49,7 +52,7 @@ func TestPortalAgreesOnlyToUsablePrices(t *testing.T) {
 }
 
 func FuzzParsePrices(f *testing.F) {
-	f.Add([]byte(`{"fee": 1.5, "peak": "2e-3", "commission": 500}`))
+	f.Add([]byte(`{"fee": 1.5, "peak": "2e-3", "off_peak": 0, "commission": 500}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if p, err := parsePrices(data); err == nil {
 			if v, err := p.apply(Invoice{UnitDays: 1, PeakBytes: 1}); err == nil && min(v.Seller, v.Portal) < 0 {

@@ -13,7 +13,7 @@ A lease appoints the room's lock.
 load("lib.star", "BAD_FORMAT", "DAY", "MISSING_ROLE", "contains", "inside", "require_role", "require_sealed")
 load("lib.star", "require_arbiter", "require_choice", "require_device", "require_hash", "require_id")
 load("lib.star", "require_interval", "require_organisation", "require_range", "time_of")
-load("lib.star", "notice_time", "own_signers", "signers_with")
+load("lib.star", "NOT_DELAYED", "notice_time", "own_signers", "signers_with")
 
 # arbiter is an organisation that can date back a notice which a halt of the channel has delayed.
 PARAMETERS = parameters(tower = str, arbiter = optional(str))
@@ -30,6 +30,7 @@ WRONG_STATE = 9
 
 MAX_PERMITS = 100  # that one person has for one room and that have not ended
 MAX_INSIDE = 200
+LOOK_BACK = 90 * DAY  # how far in the past a notice that is dated back can take effect
 
 def is_operator(name):
     organisation = pki.organisation(name)
@@ -100,7 +101,7 @@ def accept(lease):
     require(not record["accepted"], WRONG_STATE, "the lease %r is accepted already" % lease)
     require(start < end, WRONG_STATE, "the offer of the lease %r is withdrawn" % lease)
     require(now() < end, WRONG_STATE, "the term ended at " + time_of(end))
-    state.put("lease/" + lease, dict(record, accepted = True))
+    state.put("lease/" + lease, dict(record, accepted = True, agreed = now()))
 
 command(accept, lease = str)
 
@@ -117,7 +118,13 @@ def end_lease(lease, given = None):
     party, opponent = (record["operator"], PARAMETERS.tower) if tenant else (PARAMETERS.tower, record["operator"])
     notice = 0 if tower and tenant else record["notice"]
     since = notice_time(given, party, opponent, PARAMETERS.arbiter)
-    new_end = max(since, start) + notice if record["accepted"] else start
+    new_end = start
+    if record["accepted"]:
+        require(record["agreed"] <= since, NOT_DELAYED,
+                "given is before the lease was accepted, at " + time_of(record["agreed"]))
+        new_end = max(since, start) + notice
+        require(now() - LOOK_BACK <= new_end, NOT_DELAYED,
+                "the lease would end at %s, more than 90 days ago" % time_of(new_end))
     require(new_end < end, WRONG_STATE, "the lease ends already at " + time_of(end))
     state.put("lease/" + lease, dict(record, term = [start, new_end]))
     emit("ended", lease = lease, at = new_end)

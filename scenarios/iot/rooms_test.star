@@ -108,6 +108,19 @@ def test_the_arbiter_dates_back_a_notice_that_a_halt_delayed(t):
         t.refused(code, "end", side, t.service_key(arbiter or "court", "arbiter"), lease = "L-1", given = halted)
     t.equal(t.call("end", tenant, t.service_key("court", "arbiter"), lease = "L-1", given = halted), halted + HOUR)
 
+def test_a_notice_is_dated_back_only_so_far(t):
+    t.members("towers")
+    agreed = t.advance(HOUR)
+    let(t)
+    t.deploy(tower = "towers", arbiter = "court")
+    t.advance(HOUR + LOOK_BACK + 1)
+    signed = [t.service_key("op-one", "tenant"), t.service_key("court", "arbiter"), {"lease": "L-1"}]
+    refuses(t, "end", signed, [
+        ({"given": agreed - 1}, NOT_DELAYED, "given is before the lease was accepted, at 2030-01-01T01:00:00Z"),
+        ({"given": agreed}, NOT_DELAYED, "the lease would end at 2030-01-01T02:00:00Z, more than 90 days ago"),
+    ])
+    t.call("end", given = agreed + 1, *signed)
+
 def test_the_tower_cannot_waive_the_notice_of_an_imported_device(t):
     let(t)
     token = t.appoint(t.appoint(t.device(""), "op-one", "tenant"), "towers", "administrator")

@@ -223,8 +223,11 @@ def arbiter():
     name = PARAMETERS.arbiter
     return name if name and name != PARAMETERS.operator and pki.organisation(name) else None
 
-def book(person, bay, start, end):
-    """Books a free future part of an offer, and escrows the fee and the deposit. Returns the booking's id."""
+def book(person, bay, start, end, price, deposit):
+    """Books a free future part of an offer, and escrows the fee and the deposit. Returns the booking's id.
+
+    The call repeats the offer's price and deposit, because the owner can replace the offer at any time.
+    """
     require_signed(person)
     b, window = record("bay", bay), [start, end]
     require_interval(WRONG_TIME, "the booking", window)
@@ -232,6 +235,9 @@ def book(person, bay, start, end):
     require_range(WRONG_TIME, "the booking's length in seconds", end - start, GRACE)
     o = require(offer_for(state.get("offers/" + bay, []), window), NOT_OFFERED,
                 "no offer of the bay %r covers the time from %s until %s" % (bay, time_of(start), time_of(end)))
+    require(parse_price(price) == parse_price(o["price"]), NOT_OFFERED,
+            "the offer has the price %s, not %s" % (o["price"], price))
+    require(deposit == o["deposit"], NOT_OFFERED, "the offer has the deposit %d, not %d" % (o["deposit"], deposit))
     check_free([slot["window"] for slot in b["open"]], window, "another booking")
     require(len(b["open"]) < MAX_OPEN, INVALID, "the bay has %d open bookings, which is the limit" % MAX_OPEN)
     if PARAMETERS.arbiter:
@@ -390,7 +396,7 @@ command(assign, device = str, cores = int, end = int)
 command(use, device = str, cores = int, start = int, end = int)
 command(offer, bay = str, start = int, end = int, price = str, deposit = int)
 command(withdraw, bay = str, start = int)
-command(book, person = str, bay = str, start = int, end = int)
+command(book, person = str, bay = str, start = int, end = int, price = str, deposit = int)
 command(transfer, booking = str, to = str)
 command(cancel, booking = str)
 command(sense, bay = str, status = str)

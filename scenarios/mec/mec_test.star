@@ -17,7 +17,8 @@ def prepare(t):
     return [admin, sensor] + persons
 
 def hours(t, person, first, last):
-    return {"person": person.key.hex(), "bay": "1", "start": t.now() + first * HOUR, "end": t.now() + last * HOUR}
+    return {"person": person.key.hex(), "bay": "1", "start": t.now() + first * HOUR, "end": t.now() + last * HOUR,
+            "price": "105", "deposit": 500}
 
 def points_of(t, accounts):
     return [t.query("statement", account = a)[-1]["balance"] for a in accounts]
@@ -200,7 +201,14 @@ def test_a_fee_is_rounded_once(t):
     _, _, owner, ann, _ = prepare(t)
     t.call("withdraw", owner, bay = "1", start = t.now())
     t.call("offer", owner, bay = "1", start = t.now(), end = t.now() + 5 * DAY, price = "0.025", deposit = 0)
-    t.equal(t.get("booking/" + t.call("book", ann, hours(t, ann, 1, 101)))["fee"], 3)
+    t.equal(t.get("booking/" + t.call("book", ann, hours(t, ann, 1, 101), price = "0.025", deposit = 0))["fee"], 3)
+
+def test_an_owner_cannot_change_the_terms_of_a_signed_booking(t):
+    _, _, owner, ann, _ = prepare(t)
+    for price, deposit, want in [("500", 500, "price 500, not 105"), ("105.0", 895, "deposit 895, not 500")]:
+        t.call("withdraw", owner, bay = "1", start = t.now())
+        t.call("offer", owner, bay = "1", start = t.now(), end = t.now() + DAY, price = price, deposit = deposit)
+        t.equal(t.refused(NOT_OFFERED, "book", ann, hours(t, ann, 1, 2)), "the offer has the " + want)
 
 def test_refusals_of_an_admission(t):
     admin, sensor, owner, ann, _ = prepare(t)

@@ -123,13 +123,16 @@ func (t *town) race(bids []scenarios.Call) {
 // book offers and books every bay for a window. It returns the drivers' accounts.
 func (t *town) book(start, end time.Time) (accounts []string) {
 	t.Appoint("op-one", name, "issuer", "", t.ServiceKey("op-one"))
+	const price, deposit = "300", 500
 	drivers := t.persons(20)
 	booking := func(driver int, bay string) scenarios.Call {
 		return call("book", scenarios.Args{
-			"person": accounts[driver],
-			"bay":    bay,
-			"start":  start.Unix(),
-			"end":    end.Unix(),
+			"person":  accounts[driver],
+			"bay":     bay,
+			"start":   start.Unix(),
+			"end":     end.Unix(),
+			"price":   price,
+			"deposit": deposit,
 		}, drivers[driver])
 	}
 	var calls, bids []scenarios.Call
@@ -143,8 +146,8 @@ func (t *town) book(start, end time.Time) (accounts []string) {
 			"bay":     b.Bay,
 			"start":   start.Unix(),
 			"end":     end.Unix(),
-			"price":   "300",
-			"deposit": 500,
+			"price":   price,
+			"deposit": deposit,
 		}, t.owner))
 		if i > 0 {
 			calls = append(calls, booking(i%len(drivers), b.Bay))

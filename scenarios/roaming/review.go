@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"regexp"
 
 	"github.com/quorate-pki/quorate/client/sealedvalue"
 	"github.com/quorate-pki/quorate/scenarios"
@@ -63,19 +64,37 @@ type Review struct {
 	Differences []Difference `json:"differences"`
 }
 
+// volumeForm matches a line's volume, which is empty for a shortfall. No sum of a report's numbers has more digits.
+var volumeForm = regexp.MustCompile(`^(\d{1,200}(\.\d{1,200})?)?$`)
+
+// parseResult reads a result that the partner may have made up.
+func parseResult(data []byte) (*Result, error) {
+	var r Result
+	if err := json.Unmarshal(data, &r); err != nil {
+		return nil, err
+	}
+	for _, l := range r.Lines {
+		if opposite[l.Direction] == "" {
+			return nil, fmt.Errorf("the direction %.50q is neither inbound nor outbound", l.Direction)
+		}
+		if !volumeForm.MatchString(l.Volume) {
+			return nil, fmt.Errorf("the volume %.50q is not a decimal number of at most 200 digits", l.Volume)
+		}
+	}
+	return &r, nil
+}
+
 // Review opens a month's result and reports with the side's keys.
 func (s Side) Review(ctx context.Context, m Status) (Review, error) {
 	review := Review{Status: m}
 	if m.Offer != nil {
-		value, err := s.sealer().Open(ctx, sealedvalue.Ref{Sender: m.Settler, Commitment: m.Offer.Result})
+		content, err := s.unseal(ctx, "result", m.Settler, m.Offer.Result)
 		if err != nil {
 			return review, fmt.Errorf("the result of %s: %w", m.Settler, err)
 		}
-		var result Result
-		if err := json.Unmarshal(value.Content, &result); err != nil {
+		if review.Result, err = parseResult(content); err != nil {
 			return review, invalid("the result of %s is malformed: %v", m.Settler, err)
 		}
-		review.Result = &result
 	}
 	if m.Reports[s.Party] == nil || m.Reports[s.Partner] == nil {
 		return review, nil

@@ -37,10 +37,10 @@ func Scenario() scenarios.Scenario {
 // options are the flags of the adapter's commands.
 type options struct {
 	Side
-	kind, arbiter   string
-	until, year     string
-	replaces        int
-	alone, tolerant bool
+	kind, arbiter string
+	until, year   string
+	replaces      int
+	alone         bool
 }
 
 // command returns a command with the required flags in its usage line. example has the words that follow its name.
@@ -85,8 +85,11 @@ func commands(cli scenarios.CLI) []*cobra.Command {
 	settle.Flags().BoolVar(&o.alone, "alone", false, "use your outbound usage in place of the partner's report")
 	accept := o.command("accept"+who+"--keys DIR", "Recompute the partner's result and accept it if it is right",
 		example+"--keys encryption-keys", 0)
-	accept.Flags().BoolVar(&o.tolerant, "despite-differences", false,
-		"accept even if the partner charges over 1% more than your report shows")
+	for _, cmd := range []*cobra.Command{settle, accept} {
+		cmd.Flags().Func("despite-differences",
+			"agree to owe up to this net `amount`, even if the partner charges over 1% more than your report shows",
+			o.setLimit)
+	}
 	return []*cobra.Command{
 		cli.Offline(o.command("rate FILE", "Price the usage in a BWRP file by its discounts", "request.json", 1),
 			runRate),
@@ -105,6 +108,21 @@ func commands(cli scenarios.CLI) []*cobra.Command {
 		cli.Submitting(o.command("dispute"+who+"FILE", "Seal evidence, and reject a settlement or a remittance",
 			example+"evidence.txt", 1), o.runSend),
 	}
+}
+
+// setLimit sets the side's limit to an amount such as 237.28. It is negative if the side is the creditor.
+func (o *options) setLimit(text string) error {
+	digits, negative := strings.CutPrefix(text, "-")
+	amount, err := scenarios.ParseDecimal(digits)
+	if err != nil {
+		return err
+	}
+	cents, err := amount.Mul(scenarios.Ratio(100, 1)).Round()
+	if negative {
+		cents = -cents
+	}
+	o.Limit = &cents
+	return err
 }
 
 func parseFiles(paths []string) (files []*File, _ error) {
@@ -132,12 +150,13 @@ func printResult(s *scenarios.Session, r Result, err error) error {
 	return s.Print(r, "%s", r.table())
 }
 
+// table cuts long names, because every row is padded to the longest, and the partner can choose them.
 func (r Result) table() string {
 	var text strings.Builder
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "DIRECTION\tSERVICE\tVOLUME\tUNIT\tPRICE")
 	for _, l := range r.Lines {
-		fmt.Fprintf(table, "%s\t%q\t%s\t%q\t%s\n", l.Direction, l.Service, l.Volume, l.Unit, money(l.Cents))
+		fmt.Fprintf(table, "%s\t%.100q\t%s\t%.100q\t%s\n", l.Direction, l.Service, l.Volume, l.Unit, money(l.Cents))
 	}
 	table.Flush()
 	return fmt.Sprintf("%sinbound %s, outbound %s, net %s", &text, money(r.Inbound), money(r.Outbound), r.net())
@@ -173,7 +192,7 @@ func differenceTable(differences []Difference) string {
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "DIRECTION\tMONTH\tHOME\tVISITED\tSERVICE\tUNIT\tVISITED SIDE\tHOME SIDE\tDIFFERENCE")
 	for _, d := range differences {
-		fmt.Fprintf(table, "%s\t%s\t%q\t%q\t%q\t%q\t%s\t%s\t%d bp\n",
+		fmt.Fprintf(table, "%s\t%s\t%.100q\t%.100q\t%.100q\t%.100q\t%s\t%s\t%d bp\n",
 			d.Direction, d.Month, d.Home, d.Visitor, d.Service, d.Unit,
 			d.Visited, d.AtHome, d.BasisPoints)
 	}
@@ -234,7 +253,7 @@ func (o *options) runSettle(s *scenarios.Session, _ []string) error {
 
 func (o *options) runAccept(s *scenarios.Session, _ []string) error {
 	o.Ledger = s.Ledger
-	r, err := o.Accept(s.Cmd.Context(), o.tolerant)
+	r, err := o.Accept(s.Cmd.Context())
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,7 @@ argument `sealed` is a commitment. Its context is roaming/FIRST/SECOND/KIND/MONT
 
 load("lib.star", "DAY", "MISSING_ROLE", "month_interval", "require_role", "require_sealed", "signers_with")
 load("lib.star", "month_of", "require_arbiter", "require_choice", "require_organisation", "time_of")
-load("lib.star", "notice_time", "timed_out")
+load("lib.star", "NOT_DELAYED", "notice_time", "timed_out")
 
 # deputy is an organisation that decides the disputes which an arbiter has left open for ARBITRATION.
 PARAMETERS = parameters(deputy = optional(str))
@@ -27,6 +27,7 @@ TOO_EARLY = 12
 
 ANSWER_TIME = 30 * DAY  # after which one side can go on without the other
 NOTICE = 90 * DAY
+LOOK_BACK = 90 * DAY  # how far in the past a notice that is dated back can take effect
 UNSETTLED = ["open", "disputed"]  # the states in which a month's terms can still change
 
 def pair(party, partner):
@@ -113,37 +114,45 @@ def terminate(party, partner, month, given = None):
     """Ends the tariffs before a month that is at least 90 days away. Two of the party's signatories sign the call.
 
     The notice becomes the latest version of the tariff, without a sealed value. If the partner could halt the channel
-    at the time given, the tariff's arbiter can also sign to count the 90 days from then.
+    at the time given, the latest tariff's arbiter can also sign to count the 90 days from then.
     """
     signed = {id: True for id in signatories(party, partner)}
     require(len(signed) >= 2, MISSING_ROLE, "a notice needs two signatories of %s, but one has signed" % party)
-    since = notice_time(given, party, partner, (in_force(party, partner, "tariff", given) or {}).get("arbiter"))
-    require(since + NOTICE <= month_interval(month)[0], TOO_EARLY,
-            "the month %s begins before the notice of 90 days ends, at %s" % (month, time_of(since + NOTICE)))
     key = latest_key(party, partner, "tariff")
     last = document(party, partner,
                     require(state.get(key), UNKNOWN, "%s and %s have agreed on no tariff" % (party, partner)))
+    tariff = last if last["sealed"] else document(party, partner, last["replaces"])
+    start, since = month_interval(month)[0], notice_time(given, party, partner, tariff["arbiter"])
+    require(tariff["agreed"] <= since, NOT_DELAYED,
+            "given is before version %d was agreed, at %s" % (tariff["version"], time_of(tariff["agreed"])))
+    require(since + NOTICE <= start, TOO_EARLY,
+            "the month %s begins before the notice of 90 days ends, at %s" % (month, time_of(since + NOTICE)))
+    require(now() - LOOK_BACK <= start, NOT_DELAYED, "the month %s began more than 90 days ago" % month)
     require(last["sealed"] or month < last["month"], WRONG_STATE, "the tariffs end before %s already" % last["month"])
 
-    # Otherwise the side that is paid could collect a year's commitment for a part of the year.
     following = year_months(month, month)
+    for other in [other for other in following if other < month_of(now())]:
+        require(party not in settlement(party, partner, other)["reports"], NOT_DELAYED,
+                "%s has itself reported %s, so its notice cannot remove that month's tariff" % (party, other))
+
+    # Otherwise the side that is paid could collect a year's commitment for a part of the year.
     for other, d in zip(following, applying(party, partner, "tariff", following)):
         first = year_months(d["year"], other)[0] if d and d["year"] else month
         require(month <= first, TOO_EARLY, "a notice cannot cut short the year that begins in " + first)
 
     # A notice skips an earlier notice, so that one side cannot lengthen the chain that in_force follows.
-    replaces = last["version"] if last["sealed"] else last["replaces"]
-    state.put(key, add_document({"party": party, "partner": partner, "kind": "tariff", "month": month, "replaces": replaces, "sealed": None, "agreed": now()}))
+    state.put(key, add_document({"party": party, "partner": partner, "kind": "tariff", "month": month,
+                                 "replaces": tariff["version"], "sealed": None, "agreed": now()}))
     emit("terminated", party = party, partner = partner, month = month)
 
-def sign(party, partner, version, sealed, arbiter = "", until = "", year = ""):
+def sign(party, partner, version, month, sealed, arbiter = "", until = "", year = ""):
     """Signs a document, whose terms the call repeats. Returns whether two signatories of each side have signed."""
     ids = signatories(party, partner)
     d = document(party, partner, version)
     require(d["agreed"] == None, WRONG_STATE, "version %d is agreed already" % version)
     require(d["sealed"] == sealed, WRONG_VALUE,
             "version %d has the sealed value %s, not %s" % (version, d["sealed"].hex(), sealed.hex()))
-    for name, value in [("arbiter", arbiter), ("until", until), ("year", year)]:
+    for name, value in [("month", month), ("arbiter", arbiter), ("until", until), ("year", year)]:
         require(d[name] == value, WRONG_VALUE, "version %d has %s=%r, not %r" % (version, name, d[name], value))
     if arbiter:
         require_organisation(INVALID, "the arbiter", arbiter)
@@ -232,7 +241,8 @@ def report(party, partner, month, sealed):
     state.put(month_key(party, partner, month), m)
 
 # Years. Under a tariff with a year, a month costs what it adds to the months of that year that are final. The total is
-# therefore the same in any order, provided that each month counts all those that became final before it.
+# therefore the same in any order, provided that each month counts all those that became final before it. That holds
+# only for the months of one tariff, so a month waits for the earlier months of its year that have another.
 
 def year_months(start, month):
     """Returns the twelve months that contain a month, if years begin in the month start."""
@@ -241,21 +251,24 @@ def year_months(start, month):
     return ["%04d-%02d" % (n // 12, n % 12 + 1) for n in range(first, first + 12)]
 
 def year_so_far(party, partner, month, start):
-    """Returns what a month's price builds on, and the record of any other month of its year that has an open offer."""
+    """Returns what a month's price builds on, the record of any other month of its year that has an open offer, and
+    the tariff's version of each other month that is not settled.
+    """
     months = year_months(start, month)
-    usage, complete, closed, offered = [], True, False, None
+    usage, closed, offered, unsettled = [], False, None, {}
     for other, tariff in zip(months, applying(party, partner, "tariff", months)):
         m = state.get(month_key(party, partner, other))
         if other == month:
             continue
         if not m or current(m)["state"] in UNSETTLED:
-            complete = complete and not (tariff and tariff["year"][5:] == start[5:])
+            if tariff and tariff["year"][5:] == start[5:]:
+                unsettled[other] = tariff["version"]
         elif m["year"] == months[0] and m["state"] == "settled":
-            complete, offered = False, m
+            offered = m
         elif m["year"] == months[0]:
             usage.append(m["usage"])
             closed = closed or m["closes"]
-    return {"usage": usage, "closes": complete or closed, "closed": closed}, offered
+    return {"usage": usage, "closes": closed or not (unsettled or offered), "closed": closed}, offered, unsettled
 
 def year(party, partner, month):
     """Returns the field year of a new offer for a month, or None unless the month's tariff has a year.
@@ -266,15 +279,18 @@ def year(party, partner, month):
     d = in_force(party, partner, "tariff", month_interval(month)[0])
     if not d or not d["year"]:
         return None
-    so_far, offered = year_so_far(party, partner, month, d["year"])
+    so_far, offered, unsettled = year_so_far(party, partner, month, d["year"])
     if offered:
         refuse(WRONG_STATE, "the offer for %s in the same year is open; accept or dispute it first" % offered["month"])
+    for other, version in unsettled.items():
+        require(month < other or version == d["version"], TOO_EARLY,
+                "%s is in the same year and has another tariff; settle it first" % other)
     return so_far
 
 def count_decision(m, party, partner, arbiter, usage):
     """Makes the arbiter's report a month's part of its year. It withdraws an open offer that does not count it."""
     require(usage, INVALID, "the tariff of %s has a year, so the decision needs the usage" % m["month"])
-    so_far, offered = year_so_far(party, partner, m["month"], m["year"])
+    so_far, offered, _ = year_so_far(party, partner, m["month"], m["year"])
     if offered:
         advance(offered, party, partner, "disputed" if "dispute" in offered else "open")
     delivered(usage, arbiter, party, partner, "report", m["month"])
@@ -353,6 +369,9 @@ def decide(party, partner, month, sealed, creditor, paid = False, usage = None):
     by_deputy = deputy not in [None, party, partner] and signers()[0].organisation == deputy
     if by_deputy and timed_out(since, since + ARBITRATION, [deputy]):
         arbiter = deputy
+    elif by_deputy and deputy != arbiter and not signers_with("arbiter", by = arbiter):
+        require(since + ARBITRATION <= now(), TOO_EARLY, "the deputy can decide from " + time_of(since + ARBITRATION))
+        refuse(MISSING_ROLE, "the deputy %s could halt the channel, so only %s can decide" % (deputy, arbiter))
     require_role("arbiter", by = arbiter)
     check_creditor(creditor, party, partner)
     if m["year"] and m["state"] in ["disputed", "settled"]:
@@ -381,7 +400,8 @@ OFFER = {"tariff": bytes, "ours": bytes, "theirs": optional(bytes), "result": by
 
 command(propose, party = str, partner = str, kind = str, month = str, sealed = bytes, replaces = int, arbiter = str,
         until = str, year = str)
-command(sign, party = str, partner = str, version = int, sealed = bytes, arbiter = str, until = str, year = str)
+command(sign, party = str, partner = str, version = int, month = str, sealed = bytes, arbiter = str, until = str,
+        year = str)
 command(withdraw, party = str, partner = str, version = int)
 command(acknowledge, party = str, partner = str, version = int)
 command(terminate, party = str, partner = str, month = str, given = int)

@@ -8,7 +8,8 @@ def test_two_signatories_of_each_side_agree(t):
     value = {"context": "roaming/a/b/ir21/2030-02", "recipients": [{"organisation": "a"}, {"organisation": "b"}], "delivered": 1}
     t.put("value/a/" + sha256("x").hex(), value, contract = "sealed-values")
     t.call("propose", keys[0], a, kind = "ir21", month = "2030-02", sealed = sha256("x"))
-    t.equal([t.call("sign", key, side, version = 1, sealed = sha256("x")) for key, side in zip(keys, [a, a, b, b])], [False, False, False, True])
+    terms = {"version": 1, "month": "2030-02", "sealed": sha256("x")}
+    t.equal([t.call("sign", key, side, terms) for key, side in zip(keys, [a, a, b, b])], [False, False, False, True])
     t.equal(t.query("in_force", a, kind = "ir21"), None)
     t.set_time("2030-02-01T00:00:00Z")
     t.equal(t.query("in_force", a, kind = "ir21")["version"], 1)
@@ -23,7 +24,7 @@ def test_a_dispute_outlives_its_arbiter(t):
         t.put("value/%s/%s" % (sender, x[kind].hex()), value, contract = "sealed-values")
     t.call("propose", keys[0], a, kind = "tariff", month = "2030-02", sealed = x["tariff"], arbiter = t.organisation("court"))
     for key, side in zip(keys, [a, a, b, b]):
-        t.call("sign", key, side, version = 1, sealed = x["tariff"], arbiter = "court")
+        t.call("sign", key, side, version = 1, month = "2030-02", sealed = x["tariff"], arbiter = "court")
     a["month"], b["month"] = "2030-02", "2030-02"
     t.set_time("2030-03-01T00:00:00Z")
     t.call("report", keys[0], a, sealed = x["report"])
@@ -33,7 +34,7 @@ def test_a_dispute_outlives_its_arbiter(t):
     for _ in range(2):
         t.call("settle", keys[0], a, offer = offer)
         t.call("dispute", keys[2], b, sealed = x["dispute"])
-        t.refused(MISSING_ROLE, "decide", deputy, a, sealed = x["decision"], creditor = "b")
+        t.refused(TOO_EARLY, "decide", deputy, a, sealed = x["decision"], creditor = "b")
         t.advance(ARBITRATION // 2)
     t.call("decide", deputy, a, sealed = x["decision"], creditor = "b")
 
@@ -52,7 +53,7 @@ def partners(t):
     terms = {"sealed": seal(t, "a", "tariff", "2030-02"), "arbiter": t.organisation("court")}
     t.call("propose", kind = "tariff", month = "2030-02", *(a + [terms]))
     for side in (a, b):
-        t.call("sign", version = 1, *(side + [terms]))
+        t.call("sign", version = 1, month = "2030-02", *(side + [terms]))
     return a, b, terms["sealed"]
 
 def test_silence_is_no_consent_to_a_side_that_can_halt(t):
@@ -90,7 +91,7 @@ def test_silence_is_no_consent_to_a_side_that_can_halt(t):
         if ended_by:
             t.equal((month, status()), (month, waiting))
             t.refused(MISSING_ROLE, "decide", *decide("a"))
-            t.refused(MISSING_ROLE, "decide", *decide("appeal"))
+            t.refused(TOO_EARLY, "decide", *decide("appeal"))
             if ended_by == "court":
                 t.members("a", "appeal")
             t.advance(ARBITRATION)
@@ -130,8 +131,9 @@ def sealed_by(t, sender, kind, month):
     return sha256(context)
 
 def agree_on(t, a, b, month, replaces = 0, more = {}):
-    terms = dict(more, sealed = sealed_by(t, "a", "tariff", month), arbiter = "court")
-    terms["version"] = t.call("propose", kind = "tariff", month = month, replaces = replaces, *(a + [terms]))
+    terms = dict(more, month = month, sealed = sealed_by(t, "a", "tariff", month))
+    terms.setdefault("arbiter", "court")
+    terms["version"] = t.call("propose", kind = "tariff", replaces = replaces, *(a + [terms]))
     for side in [a, b]:
         t.call("sign", *(side + [terms]))
     return terms
@@ -184,11 +186,12 @@ def test_refusals_of_a_document(t):
         ({"replaces": 3}, NOT_LATEST, "the document replaces version 3, but the latest agreed one is 0"),
     ])
     one = {"version": t.call("propose", *(a + [tariff]))}
-    terms = dict(one, sealed = sealed, arbiter = "court")
+    terms = dict(one, month = "2030-01", sealed = sealed, arbiter = "court")
     t.call("sign", *(a + [terms]))
     refuses(t, "sign", a + [terms], [
         ({"version": 2}, UNKNOWN, '"a" and "b" have no version 2'),
         ({"sealed": b"x"}, WRONG_VALUE, "version 1 has the sealed value %s, not 78" % sealed.hex()),
+        ({"month": "2031-01"}, WRONG_VALUE, 'version 1 has month="2030-01", not "2031-01"'),
         ({"arbiter": "cuort"}, WRONG_VALUE, 'version 1 has arbiter="court", not "cuort"'),
         ({"year": "2030-01"}, WRONG_VALUE, 'version 1 has year="", not "2030-01"'),
         ({}, ALREADY_SIGNED, "the signatory %s has signed version 1 already" % a[0].key.hex()),
@@ -242,8 +245,8 @@ def test_a_year_with_many_tariffs_fits_in_a_call(t):
     a, b = operators(t)
     months = ["2029-%02d" % n for n in range(1, 13)]
     tariffs = [agree_on(t, a, b, month, n, {"year": "2029-01"}) for n, month in enumerate(months)]
-    for n, month in enumerate(reversed(months)):
-        offer = offer_for(t, a, b, month, tariffs[11 - n])
+    for n, month in enumerate(months):
+        offer = offer_for(t, a, b, month, tariffs[n])
         t.equal([len(offer["year"]["usage"]), offer["year"]["closes"]], [n, n == 11])
         t.call("settle", month = month, offer = offer, *a)
         t.call("accept", month = month, offer = offer, *b)
@@ -254,3 +257,35 @@ def test_a_notice_ends_a_yearly_tariff_only_between_years(t):
     refuses(t, "terminate", a,
             [({"month": "2030-09"}, TOO_EARLY, "a notice cannot cut short the year that begins in 2029-10")])
     t.call("terminate", month = "2030-10", *a)
+
+def test_a_notice_is_dated_back_only_so_far(t):
+    a, b = operators(t)
+    t.members("a", "b")
+    agree_on(t, a, b, "2030-01")
+    agreed = t.advance(DAY)
+    agree_on(t, a, b, "2030-02", 1, {"arbiter": t.organisation("newcourt")})
+    t.set_time("2031-01-05T00:00:00Z")
+    offer_for(t, a, b, "2030-11", {"sealed": b""})
+    notice = {"month": "2030-12", "given": agreed}
+    refuses(t, "terminate", [t.service_key("court", "arbiter")] + b,
+            [(notice, MISSING_ROLE, "the call needs a signer to which newcourt gave the role arbiter")])
+    signed = [t.service_key("newcourt", "arbiter")] + b + [notice]
+    refuses(t, "terminate", signed, [
+        ({"given": agreed - 1}, NOT_DELAYED, "given is before version 2 was agreed, at 2030-01-02T00:00:00Z"),
+        ({"month": "2030-10"}, NOT_DELAYED, "the month 2030-10 began more than 90 days ago"),
+        ({"month": "2030-11"}, NOT_DELAYED,
+         "b has itself reported 2030-11, so its notice cannot remove that month's tariff"),
+    ])
+
+    # Neither the partner's report nor the party's later notice is an obstacle.
+    t.call("report", month = "2030-12", sealed = sealed_by(t, "a", "report", "2030-12"), *a)
+    t.call("terminate", month = "2031-06", *b)
+    t.call("terminate", *signed)
+
+def test_a_notice_can_date_from_before_the_first_month(t):
+    a, b = operators(t)
+    t.members("a", "b")
+    agree_on(t, a, b, "2030-03")
+    halted = t.advance(10)
+    t.advance(100 * DAY)
+    t.call("terminate", month = "2030-05", given = halted, *([t.service_key("court", "arbiter")] + b))

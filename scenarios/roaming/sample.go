@@ -67,9 +67,10 @@ func sample(s *scenarios.Stage) func(int) {
 		two.Month = one.Month
 		report(s, one, sampleUsage("AAAT1", "AAAT2", 90+7*n, 75-2*n, 0))
 		report(s, two, sampleUsage("AAAT2", "AAAT1", 75-2*n, 90+7*n, 1-n%2))
-		_, err := one.Settle(s.Ctx, false)
+		r, err := one.Settle(s.Ctx, false)
 		s.Check(err)
-		_, err = two.Accept(s.Ctx, true)
+		two.Limit = &r.Net
+		_, err = two.Accept(s.Ctx)
 		s.Check(err)
 	}
 }

@@ -24,6 +24,8 @@ type Side struct {
 	Ledger         scenarios.Ledger
 	Keys           sealedvalue.Keyring // for Settle and Accept
 	Signatories    []crypto.Signer     // cosign its calls
+	// Limit, if set, is a net amount in cents that the side agrees to owe even if its own report shows less.
+	Limit *int64
 }
 
 func (s Side) arguments(more scenarios.Args) scenarios.Args {
@@ -71,8 +73,8 @@ func (s Side) Send(
 	return ref, result, err
 }
 
-// Sign opens a proposed tariff for the side's month, and signs it if it can be rated. terms has the other arguments of
-// the contract's command. It returns whether the tariff is now agreed.
+// Sign opens a proposed tariff, and signs it if it can be rated and begins in the side's month. terms has the other
+// arguments of the contract's command. It returns whether the tariff is now agreed.
 func (s Side) Sign(ctx context.Context, ref sealedvalue.Ref, terms scenarios.Args) (bool, error) {
 	if _, err := s.start(); err != nil {
 		return false, err
@@ -81,7 +83,7 @@ func (s Side) Sign(ctx context.Context, ref sealedvalue.Ref, terms scenarios.Arg
 		return false, err
 	}
 	call := s.call("sign", terms)
-	call.Arguments["sealed"] = ref.Commitment[:]
+	call.Arguments["month"], call.Arguments["sealed"] = s.Month, ref.Commitment[:]
 	agreed, err := scenarios.Do(ctx, s.Ledger, call)
 	return agreed == true, err
 }
@@ -161,14 +163,27 @@ func (s Side) month(ctx context.Context) (m month, _ error) {
 	return m, err
 }
 
+// unseal returns the content of a sealed value of a kind, which must be for the side's month. A tariff's context has
+// its first month instead, and the contract checks every call that relies on one.
+func (s Side) unseal(ctx context.Context, kind, sender string, commitment sealedvalue.Digest) ([]byte, error) {
+	value, err := s.sealer().Open(ctx, sealedvalue.Ref{Sender: sender, Commitment: commitment})
+	if err != nil {
+		return nil, err
+	}
+	if kind != "tariff" && value.Context != s.context(kind) {
+		return nil, invalid("the value is sealed for %q, not for %q", value.Context, s.context(kind))
+	}
+	return value.Content, nil
+}
+
 // open opens and checks a "tariff" or a "report". It returns nil for a nil commitment.
 func (s Side) open(ctx context.Context, kind, sender string, commitment *sealedvalue.Digest) (f *File, _ error) {
 	if commitment == nil {
 		return nil, nil
 	}
-	value, err := s.sealer().Open(ctx, sealedvalue.Ref{Sender: sender, Commitment: *commitment})
+	content, err := s.unseal(ctx, kind, sender, *commitment)
 	if err == nil {
-		f, err = s.extract(kind, value.Content)
+		f, err = s.extract(kind, content)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the %s of %s for %s: %w", kind, sender, s.Month, err)
@@ -204,7 +219,8 @@ func (s Side) compute(ctx context.Context, proposer string, o *offer) (r Result,
 }
 
 // Settle rates the month, seals the result to the partner, and offers it. If alone is set, the side's own outbound
-// usage stands in for the partner's report. The contract allows that 30 days after the side's first report.
+// usage stands in for the partner's report. The contract allows that 30 days after the side's first report. An offer
+// binds the side, so Settle first checks the amount as Accept does.
 func (s Side) Settle(ctx context.Context, alone bool) (Result, error) {
 	m, err := s.month(ctx)
 	if err != nil {
@@ -225,8 +241,11 @@ func (s Side) Settle(ctx context.Context, alone bool) (Result, error) {
 	if err := s.Ledger.Query(ctx, name, "year", s.arguments(scenarios.Args{"month": s.Month}), &o.Year); err != nil {
 		return Result{}, err
 	}
-	r, _, err := s.compute(ctx, m.tariff.Party, &o)
+	r, in, err := s.compute(ctx, m.tariff.Party, &o)
 	if err != nil {
+		return Result{}, err
+	}
+	if err := s.checkDebt(-r.Net, in.period, in.tariff, in.ours); err != nil {
 		return Result{}, err
 	}
 	ref, err := s.sealer().Seal(ctx, s.context("result"), r.encode(), s.Partner)
@@ -246,9 +265,9 @@ func (r Result) encode() []byte {
 // ErrDisagree reports a settlement that the side should dispute.
 var ErrDisagree = errors.New("the settlement is not accepted; dispute it within 30 days, or it becomes final")
 
-// Accept recomputes the partner's settlement, and accepts it if it is right. Unless tolerant is set, the partner
-// may also charge at most 1% more than this side's own report shows. The result is from the partner's point of view.
-func (s Side) Accept(ctx context.Context, tolerant bool) (Result, error) {
+// Accept recomputes the partner's settlement, and accepts it if it is right. Above the side's limit, the partner may
+// also charge at most 1% more than this side's own report shows. The result is from the partner's point of view.
+func (s Side) Accept(ctx context.Context) (Result, error) {
 	m, err := s.month(ctx)
 	if err != nil || m.Offer == nil {
 		return Result{}, cmp.Or(err, invalid("%s is not settled", s.Month))
@@ -259,11 +278,11 @@ func (s Side) Accept(ctx context.Context, tolerant bool) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	offered, err := s.sealer().Open(ctx, sealedvalue.Ref{Sender: s.Partner, Commitment: o.Result})
+	offered, err := s.unseal(ctx, "result", s.Partner, o.Result)
 	if err != nil {
 		return Result{}, err
 	}
-	if !bytes.Equal(offered.Content, r.encode()) {
+	if !bytes.Equal(offered, r.encode()) {
 		return Result{}, fmt.Errorf("the recomputed result, whose net is %s, is not the partner's: %w",
 			money(r.Net), ErrDisagree)
 	}
@@ -271,26 +290,33 @@ func (s Side) Accept(ctx context.Context, tolerant bool) (Result, error) {
 		return Result{}, fmt.Errorf("the offer names %s as the creditor, but that is %s: %w",
 			m.Offer.Creditor, o.Creditor, ErrDisagree)
 	}
-	if !tolerant {
-		if err := s.checkCharge(r.Inbound, in); err != nil {
-			return Result{}, fmt.Errorf("%w (see --despite-differences): %w", err, ErrDisagree)
-		}
+	in.billed = in.billed.reversed()
+	if err := s.checkDebt(r.Net, in.period, in.tariff, in.theirs); err != nil {
+		return Result{}, fmt.Errorf("%w: %w", err, ErrDisagree)
 	}
 	_, err = scenarios.Do(ctx, s.Ledger, o.call(s, "accept"))
 	return r, err
 }
 
-// checkCharge checks that the partner, who settles, charges at most 1% more than this side's own report shows.
-func (s Side) checkCharge(cents int64, in inputs) error {
-	if in.theirs == nil {
-		return fmt.Errorf("the offer leaves out the report of %s", s.Party)
+// checkDebt checks a net amount that the side would owe. It must be within the side's limit, or exceed what the side's
+// own report shows by at most 1% of the partner's charge. It compares net amounts, because with balanced rates the
+// partner's report also changes what the side earns. report is nil if the offer leaves it out.
+func (s Side) checkDebt(cents int64, p period, tariff, report *File) error {
+	if s.Limit != nil && cents <= *s.Limit {
+		return nil
 	}
-	own, err := in.rate(in.tariff, visited(in.theirs, nil).reversed(), s.Partner, s.Party)
+	refuse := func(cause string) error {
+		return invalid("you would owe %s net, but %s (to agree, add --despite-differences=%[1]s)", money(cents), cause)
+	}
+	if report == nil {
+		return refuse("the offer leaves out your report")
+	}
+	own, err := p.rate(tariff, report.Usage, s.Party, s.Partner)
 	if err != nil {
-		return fmt.Errorf("the report of %s: %w", s.Party, err)
+		return refuse(fmt.Sprintf("your report cannot be rated: %v", err))
 	}
-	if 100*(cents-own.Inbound) > max(own.Inbound, -own.Inbound) {
-		return fmt.Errorf("the partner charges %s, and your report shows %s", money(cents), money(own.Inbound))
+	if 100*(cents+own.Net) > max(own.Outbound, -own.Outbound) {
+		return refuse("your report shows " + money(-own.Net))
 	}
 	return nil
 }

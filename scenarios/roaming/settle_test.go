@@ -1,7 +1,9 @@
 package roaming
 
 import (
+	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -77,14 +79,15 @@ func TestSigning(t *testing.T) {
 		p.fails("another context", notSealed, p.send(p.one, "propose", "aa14", "text", tariff(1, "regulator")))
 		ref, version, err := p.one.Send(p.Ctx, "propose", "ir21", []byte("text"), scenarios.Args{"kind": "ir21"})
 		p.Check(err)
-		terms := scenarios.Args{"version": version, "sealed": ref.Commitment[:]}
+		terms := scenarios.Args{"version": version, "month": p.one.Month, "sealed": ref.Commitment[:]}
 		p.Submit("op-one", p.one.call("sign", terms))
 		p.refused(alreadySigned, p.one, "sign", terms)
 		p.refused(missingRole, Side{Party: "op-two", Partner: "op-one", Signatories: p.one.Signatories}, "sign", terms)
 		p.Appoint("op-two", name, "signatory", "", p.one.Signatories...)
 		p.refused(alreadySigned, Side{Party: "op-two", Partner: "op-one", Signatories: p.one.Signatories},
 			"sign", terms)
-		p.refused(wrongValue, p.two, "sign", scenarios.Args{"version": version, "sealed": make([]byte, 32)})
+		p.refused(wrongValue, p.two, "sign",
+			scenarios.Args{"version": version, "month": p.one.Month, "sealed": make([]byte, 32)})
 		p.refused(wrongState, p.two, "acknowledge", scenarios.Args{"version": version})
 		p.Submit("op-one", p.one.call("withdraw", scenarios.Args{"version": version}))
 		p.Equal("agreed after a withdrawal", p.Submit("op-two", p.two.call("sign", terms)), false)
@@ -132,7 +135,7 @@ func TestSilentPartner(t *testing.T) {
 		p.fails("settling alone at once", tooEarly, err)
 		p.SetTime(p.World.Now().Add(answerTime))
 		p.Equal("the shortfall of a month without traffic", p.settle(p.one, true).Net, int64(10_000))
-		_, err = p.two.Accept(p.Ctx, false)
+		_, err = p.two.Accept(p.Ctx)
 		p.Equal("accepting without a report", errors.Is(err, ErrDisagree), true)
 		p.SetTime(p.World.Now().Add(answerTime - time.Second))
 		p.state("settled")
@@ -157,13 +160,14 @@ func TestLyingPartner(t *testing.T) {
 		p.SetTime(p.start.AddDate(0, 1, 0))
 		report(p.Stage, p.one, usage("AAAT1", "AAAT2", 1, 9))
 		report(p.Stage, p.two, usage("AAAT2", "AAAT1", 900, 1))
-		rejected := func(what string, tolerant bool) {
-			_, err := p.one.Accept(p.Ctx, tolerant)
+		rejected := func(what string) {
+			_, err := p.one.Accept(p.Ctx)
 			p.Equal(what, errors.Is(err, ErrDisagree), true)
 			p.Check(p.send(p.one, "dispute", "dispute", what, nil))
 		}
 		p.settle(p.two, false)
-		rejected("inflated usage", false)
+		rejected("inflated usage")
+		p.one.Limit = new(int64(1_000_000))
 
 		report(p.Stage, p.two, usage("AAAT2", "AAAT1", 9, 1))
 		m, err := p.two.month(p.Ctx)
@@ -181,11 +185,11 @@ func TestLyingPartner(t *testing.T) {
 		p.Submit("op-two", forged.call(p.two, "settle"))
 		p.Refused(scenarios.Refusal(ownSettlement), "op-two", forged.call(p.two, "accept"))
 		p.Refused(scenarios.Refusal(wrongValue), "op-one", honest.call(p.one, "accept"))
-		rejected("a forged result", true)
+		rejected("a forged result")
 		forged = honest
 		forged.Creditor = "op-one"
 		p.Submit("op-two", forged.call(p.two, "settle"))
-		rejected("another creditor", true)
+		rejected("another creditor")
 
 		decision := scenarios.Call{
 			Contract: name,
@@ -211,9 +215,62 @@ func TestHonestPartner(t *testing.T) {
 		report(p.Stage, p.one, usage("AAAT1", "AAAT2", 1, 9))
 		report(p.Stage, p.two, usage("AAAT2", "AAAT1", 9, 1))
 		p.Equal("net", p.settle(p.one, false).Net, int64(-87))
-		_, err := p.two.Accept(p.Ctx, false)
+		_, err := p.two.Accept(p.Ctx)
 		p.Check(err)
 		p.Submit("op-two", p.two.call("paid", scenarios.Args{"month": p.two.Month}))
 		p.state("paid")
+	})
+}
+
+func TestSettleChecksThePartnersReport(t *testing.T) {
+	play(t, storyTariff, func(p pair) {
+		p.SetTime(p.start.AddDate(0, 1, 0))
+		report(p.Stage, p.one, usage("AAAT1", "AAAT2", 0, 100))
+		report(p.Stage, p.two, usage("AAAT2", "AAAT1", 200, 0))
+		_, err := p.one.Settle(p.Ctx, false)
+		p.failsWith(err, "owe 22.00 net, but your report shows 11.00 (to agree, add --despite-differences=22.00)")
+
+		// The partner replaces its report after the side has seen the difference.
+		o := options{Side: p.one}
+		p.Check(o.setLimit("22.00"))
+		report(p.Stage, p.two, usage("AAAT2", "AAAT1", 60_000_000, 0))
+		_, err = o.Settle(p.Ctx, false)
+		p.failsWith(err, "you would owe 6600000.00 net")
+		p.state("open")
+		report(p.Stage, p.two, usage("AAAT2", "AAAT1", 200, 0))
+		p.Equal("net", p.settle(o.Side, false).Net, int64(-2200))
+	})
+}
+
+func TestAReportCannotLowerWhatThePartnerEarns(t *testing.T) {
+	balanced := strings.Replace(storyTariff, `"rate": {"linearPrice": 0.11}`,
+		`"balancedRate": {"linearPrice": 1}, "unbalancedRate": {"linearPrice": 0.01}`, 1)
+	play(t, balanced, func(p pair) {
+		p.SetTime(p.start.AddDate(0, 1, 0))
+		report(p.Stage, p.one, usage("AAAT1", "AAAT2", 0, 100))
+		report(p.Stage, p.two, usage("AAAT2", "AAAT1", 100, 100))
+		p.settle(p.one, false)
+		_, err := p.two.Accept(p.Ctx)
+		p.failsWith(err, "you would owe -1.00 net, but your report shows -87.65")
+	})
+}
+
+func TestReviewRefusesAMadeUpResult(t *testing.T) {
+	play(t, storyTariff, func(p pair) {
+		for _, test := range []struct {
+			context string
+			line    Line
+			want    string
+		}{
+			{p.one.context("result"), Line{Direction: inbound, Volume: strings.Repeat("9", 201)}, "the volume"},
+			{p.one.context("result"), Line{Direction: "\x1b[2J"}, "the direction"},
+			{p.in(1).one.context("result"), Line{Direction: inbound}, "the value is sealed for"},
+		} {
+			sealed := p.Seal("op-one", test.context, Result{Lines: []Line{test.line}}.encode(), "op-two")
+			var m Status
+			p.Check(json.Unmarshal(fmt.Appendf(nil, `{"settler": "op-one", "offer": {"result": "%x"}}`, sealed), &m))
+			_, err := p.two.Review(p.Ctx, m)
+			p.failsWith(err, test.want)
+		}
 	})
 }

@@ -39,14 +39,15 @@ func agree(s *scenarios.Stage, month, tariff string) (one, two Side) {
 	side := func(party, partner string) Side {
 		tokens := s.Devices(party, 2)
 		s.Appoint(party, name, "signatory", "", tokens[0], tokens[1])
-		return Side{party, partner, month, s.Ledger(party), s.Sealer(party).Keys, []crypto.Signer{tokens[0], tokens[1]}}
+		return Side{Party: party, Partner: partner, Month: month, Ledger: s.Ledger(party), Keys: s.Sealer(party).Keys,
+			Signatories: []crypto.Signer{tokens[0], tokens[1]}}
 	}
 	s.Deploy(name, source, nil)
 	one, two = side("op-one", "op-two"), side("op-two", "op-one")
 	ref, _, err := one.Send(s.Ctx, "propose", "tariff", []byte(tariff),
 		scenarios.Args{"kind": "tariff", "arbiter": "regulator"})
 	s.Check(err)
-	terms := scenarios.Args{"version": 1, "sealed": ref.Commitment[:], "arbiter": "regulator"}
+	terms := scenarios.Args{"version": 1, "month": month, "sealed": ref.Commitment[:], "arbiter": "regulator"}
 	s.Equal("agreed", s.Submit("op-one", one.call("sign", terms), two.call("sign", terms)), true)
 	return one, two
 }
@@ -87,7 +88,8 @@ func story(s *scenarios.Stage) {
 	s.Equal("the amounts", []int64{r.Inbound, r.Outbound, r.Net}, []int64{67_728, 44_000, 23_728})
 	s.Narrate("op-one rates the visited sides' usage and settles: %s inbound, %s outbound, %s net.",
 		money(r.Inbound), money(r.Outbound), money(r.Net))
-	_, err = two.Accept(s.Ctx, true)
+	two.Limit = &r.Net
+	_, err = two.Accept(s.Ctx)
 	s.Check(err)
 	s.Submit("op-one", one.call("paid", scenarios.Args{"month": one.Month}))
 	var paid []struct{ Month string }

@@ -57,7 +57,7 @@ func (p pair) finish(months ...int) (owed []int64) {
 			settler, other, sign = other, settler, -1
 		}
 		owed = append(owed, sign*p.settle(settler, false).Net)
-		_, err := other.Accept(p.Ctx, false)
+		_, err := other.Accept(p.Ctx)
 		p.Check(err)
 	}
 	return owed
@@ -74,6 +74,32 @@ func TestYearInAnyOrder(t *testing.T) {
 			[]int64{6000, 5001, 3000, 3000, 3000, 3000, 3000, 3000, 3000, 3000, 3000, 12_000})
 		p.Equal("the next year's first month", p.finish(12), []int64{6000})
 	})
+}
+
+func TestYearWithTwoTariffs(t *testing.T) {
+	for _, order := range [][]int{{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11}, {5, 4, 3, 2, 1, 0, 11, 10, 9, 8, 7, 6}} {
+		playYear(t, func(p pair) {
+			raised := strings.Replace(yearly, `"value": 500`, `"value": 5000`, 1)
+			terms := scenarios.Args{"version": 3, "arbiter": "regulator", "year": p.month(0)}
+			ref, _, err := p.in(6).one.Send(p.Ctx, "propose", "tariff", []byte(raised),
+				scenarios.Args{"kind": "tariff", "replaces": 2, "arbiter": "regulator", "year": p.month(0)})
+			p.Check(err)
+			_, err = p.in(30).two.Sign(p.Ctx, ref, terms)
+			p.failsWith(err, fmt.Sprintf("version 3 has month=%q, not %q", p.month(6), p.month(30)))
+			for _, side := range []Side{p.in(6).one, p.in(6).two} {
+				_, err := side.Sign(p.Ctx, ref, terms)
+				p.Check(err)
+			}
+			owed := p.finish(order[:5]...)
+			_, err = p.in(6).two.Settle(p.Ctx, false)
+			p.failsWith(err, p.month(order[5])+" is in the same year and has another tariff; settle it first")
+			var sum int64
+			for _, cents := range append(owed, p.finish(order[5:]...)...) {
+				sum += cents
+			}
+			p.Equal("the year's total", sum, int64(500_001))
+		})
+	}
 }
 
 func TestYearWithADispute(t *testing.T) {

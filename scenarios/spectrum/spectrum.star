@@ -8,7 +8,7 @@ load("lib.star", "DAY", "HOUR", "MISSING_ROLE", "acting_for", "contains", "insid
 load("lib.star", "month_of", "overlaps", "require_role", "role", "signers_with")
 load("lib.star", "line_amount", "parse_price", "require_choice", "require_id", "require_interval")
 load("lib.star", "require_organisation", "require_range", "time_of")
-load("lib.star", "notice_time", "own_signers", "uses_device")
+load("lib.star", "NOT_DELAYED", "notice_time", "own_signers", "uses_device")
 
 BAD_ARGUMENT = 1
 ID_TAKEN = 2
@@ -27,6 +27,8 @@ ABOVE_ALLOWANCE = 12
 # current leases of each licence. A call must be able to check a whole list.
 BAND = 100
 MAX_CURRENT = 100
+
+LOOK_BACK = 90 * DAY  # how far in the past a notice that is dated back can take effect
 
 def new_key(kind, id):
     require_id(BAD_ARGUMENT, "the id", id, 32)
@@ -154,7 +156,8 @@ def add_lease(id, offered, tenant, mhz, window, user = None):
             "%s has %d current leases of the licence, and only %d more are free" % (tenant, len(own),
                                                                                     MAX_CURRENT - len(current)))
     state.put(bucket, current + [[id, mhz, window, tenant]])
-    record = dict(offered, id = id, offer = offered["id"], tenant = tenant, user = user, mhz = mhz, window = window, cancelled = 0)
+    record = dict(offered, id = id, offer = offered["id"], tenant = tenant, user = user, mhz = mhz, window = window,
+                  cancelled = 0, agreed = now())
     state.put(key, record)
     state.put("/".join(["month", month_of(window[0]), tenant, offered["owner"], id]), id)
     emit("leased", lease = id)
@@ -194,8 +197,9 @@ def end(lease, given = None):
     """Shortens a lease, and returns its new charge.
 
     The tenant's trader or the admitted user ends it now, for the cancellation fee. The owner's trader ends it after the
-    notice. The regulator, or both sides together, end it now without a fee. If the owner could halt the channel at the
-    time given, the tenant and an "arbiter" of the regulator end it as of then.
+    notice. The regulator, or both sides together, end it now without a fee. If the other side could halt the channel
+    at the time given, an "arbiter" of the regulator can also sign to count from then. The owner's notice still ends
+    the lease no earlier than now, because the tenant pays for all the time in which it could transmit.
     """
     record = settle(find("lease", lease))
     authority = find("licence", record["licence"])["regulator"]
@@ -207,9 +211,14 @@ def end(lease, given = None):
     owner = signers_with("trader", by = record["owner"])
     require(regulator or tenant or owner, MISSING_ROLE,
             "only a side of the lease %r or the regulator can end it" % lease)
-    since = notice_time(given, record["tenant"], record["owner"], authority) if tenant else now()
-    require(tenant or given == None, MISSING_ROLE, "only the tenant's notice can count from an earlier time")
-    window = cut(record["window"], since if regulator or tenant else since + record["notice"])
+    require(tenant or owner or given == None, MISSING_ROLE, "only a side's notice can count from an earlier time")
+    party, opponent = (record["tenant"], record["owner"]) if tenant else (record["owner"], record["tenant"])
+    since = notice_time(given, party, opponent, authority)
+    require(record["agreed"] <= since, NOT_DELAYED,
+            "given is before the lease was agreed, at " + time_of(record["agreed"]))
+    ends = since if tenant else now() if regulator else max(now(), since + record["notice"])
+    require(now() - LOOK_BACK <= ends, NOT_DELAYED, "the lease would end at %s, more than 90 days ago" % time_of(ends))
+    window = cut(record["window"], ends)
     require(window != record["window"], ALREADY_ENDED, "the lease ends already at " + time_of(record["window"][1]))
     if not regulator and not owner:
         record["cancelled"] += record["window"][1] - window[1]
@@ -273,7 +282,8 @@ query(may_transmit, certificate = bytes, latitude = int, longitude = int, mhz = 
 def statement(payer, payee, month):
     """Returns what two organisations owe each other for the leases that start in a month, such as "2030-01".
 
-    net is what the payer pays. It is negative if the payee owes more. Once final, only an arbiter can change it.
+    net is what the payer pays. It is negative if the payee owes more. Once final, it changes only if an arbiter dates
+    back a notice.
     """
     for name in [payer, payee]:
         require(pki.organisation(name), UNKNOWN, "%r is not a registered organisation" % name)

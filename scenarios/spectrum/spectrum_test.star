@@ -154,10 +154,34 @@ def test_the_arbiter_dates_back_an_end_that_a_halt_delayed(t):
     t.members("a", "b")
     t.advance(DAY)
     for code, signed, given in [(MISSING_ROLE, [b, t.service_key("b", "arbiter")], halted),
-                                (MISSING_ROLE, [a, arbiter], halted),
+                                (ALREADY_ENDED, [a, arbiter], halted),
                                 (NOT_DELAYED, [b, arbiter], before), (ALREADY_ENDED, [b], None)]:
         t.refused(code, "end", lease = "1", given = given, *signed)
     t.equal(t.call("end", b, arbiter, lease = "1", given = halted), 2 * 1200 + 8 * 300)
+
+def test_an_end_is_dated_back_only_so_far(t):
+    t.members("a", "b")
+    _, _, b, _ = market(t)
+    agreed = t.advance(HOUR)
+    t.call("lease", b, id = "1", offer = "O", mhz = [3620, 3640], window = hours(2, 500))
+    t.advance(LOOK_BACK + 1)
+    signed = [b, t.service_key("agency", "arbiter"), {"lease": "1"}]
+    refuses(t, "end", signed, [
+        ({"given": agreed - 1}, NOT_DELAYED, "given is before the lease was agreed, at 2030-01-01T01:00:00Z"),
+        ({"given": agreed}, NOT_DELAYED, "the lease would end at 2030-01-01T01:00:00Z, more than 90 days ago"),
+    ])
+    t.call("end", given = agreed + 1, *signed)
+
+def test_a_halt_does_not_restart_the_owners_notice(t):
+    t.members("b", "c")
+    _, a, b, _ = market(t)
+    arbiter = t.service_key("agency", "arbiter")
+    for id, mhz, halt, lasts in [("1", [3620, 3630], HOUR // 2, HOUR), ("2", [3630, 3640], 9 * HOUR, 9 * HOUR)]:
+        halted = t.now()
+        t.call("lease", b, id = id, offer = "O", mhz = mhz, window = [halted, halted + 100 * HOUR])
+        t.advance(halt)
+        t.refused(MISSING_ROLE, "end", a, lease = id, given = halted)
+        t.equal(t.call("end", a, arbiter, lease = id, given = halted), 1200 * lasts // HOUR)
 
 def refuses(t, name, arguments, cases):
     """Checks the code and the text of a refusal for each change to the arguments."""
