@@ -102,9 +102,12 @@ func TestScenariosOnPrivateChannel(t *testing.T) {
 		s.Check(err)
 		s.World = channel
 		equipment.Scenario().Sample(s)
-		s.Call("op-one", equipment.Contract, "asset", scenarios.Args{"id": "A23-0", "site": "Site 1",
+		s.Call("op-one", equipment.Contract, "asset", scenarios.Args{"id": "X-0", "site": "Site 1",
 			"type": "Small cell", "vendor": hostile, "model": "X"})
-		s.Call("op-one", equipment.Contract, "fault", scenarios.Args{"asset": "A23-0"})
+		for _, to := range []string{"stocked", "racked"} {
+			s.Call("op-one", equipment.Contract, "move", scenarios.Args{"asset": "X-0", "to": to})
+		}
+		s.Call("op-one", equipment.Contract, "fault", scenarios.Args{"asset": "X-0"})
 
 		line := fmt.Sprintf("quorate-scenarios ui --node %s --policy %s", channel.Nodes[0],
 			filepath.Join(channel.Dir, "policy"))

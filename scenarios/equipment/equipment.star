@@ -47,11 +47,17 @@ def in_province(name, by, province):
     """Returns the signers that have a role for a province, or for all provinces."""
     return signers_with(name, scope = province, by = by) + signers_with(name, scope = "", by = by)
 
+def headquarters():
+    return PARAMETERS.headquarters or PARAMETERS.operator
+
+def supervisors(a):
+    """Returns the signers that supervise an asset."""
+    return in_province("supervisor", headquarters(), a["province"])
+
 def supervised(asset):
     a = record("asset", asset)
-    by = PARAMETERS.headquarters or PARAMETERS.operator
-    require(in_province("supervisor", by, a["province"]), MISSING_ROLE,
-            "no supervisor that %s appointed for %r has signed" % (by, a["province"]))
+    require(supervisors(a), MISSING_ROLE,
+            "no supervisor that %s appointed for %r has signed" % (headquarters(), a["province"]))
     return a
 
 def check_seal(seal):
@@ -106,20 +112,35 @@ def site(id, province, box = None):
         require_interval(INVALID, "the longitude", [box["west"], box["east"]], -180000000, 180000000)
     state.put("site/" + id, {"id": id, "province": province, "box": box})
 
+def check_origin(a, origin):
+    """Refuses to let a manager alone move an asset's faults, or its time in service, to another group of the rates."""
+    if a["state"] in ["purchased", "stocked"] and not a["faults"]:
+        return
+    for field, value in origin.items():
+        if value != None and (value or None) != (a.get(field) or None):
+            require(supervisors(a), MISSING_ROLE,
+                    "the asset %r has left the stock or has a fault, so a supervisor must cosign %s=%r" %
+                    (a["id"], field, value))
+
 def asset(id, site, type, vendor, model, name = "", certificate = None, batch = None, made = None):
     """Registers a purchased asset, or changes one. Its province and type are fixed. The certificate is its own device's.
 
     batch is the vendor's production batch, and made is the time of manufacture. Both stay as they are if left out.
+    Once the asset has left the stock or has a fault, a change to these, the vendor or the model needs a supervisor.
     """
     province = record("site", site)["province"]
     require_manager(province)
     require_id(INVALID, "the id", id, MAX_NAME)
     for field, text in [("the type", type), ("the vendor", vendor), ("the model", model)]:
         require_text(INVALID, field, text, MAX_NAME)
+    for field, text in [("the name", name), ("the batch", batch)]:
+        if text:
+            require_text(INVALID, field, text, MAX_NAME)
     a = state.get("asset/" + id)
     if a:
         for field, value in [("province", province), ("type", type)]:
             require(a[field] == value, INVALID, "the asset's %s cannot change from %r to %r" % (field, a[field], value))
+        check_origin(a, {"vendor": vendor, "model": model, "batch": batch, "made": made})
         count(a, a["state"], None)
     else:
         a = {"id": id, "province": province, "type": type, "state": "purchased", "device": None, "entries": 0, "faults": 0, "owed": []}
@@ -338,6 +359,7 @@ def indicators(province, month, until = None):
     """
     start, end = month_number(month_interval(month)[0]), month_number(month_interval(until or month)[1])
     require(start < end, INVALID, "the last month %s is before the first month %s" % (until, month))
+    require(state.get("count/province/" + province), UNKNOWN, "no asset is registered in the province %r" % province)
     types = ([[]] + months("covered", province, 0, start))[-1]
     due = sum([change.get(t, 0) for change in months("racked", province, 0, start) for t in types])
     n = {"inspected": 0, "inspections": 0, "cosigned": 0, "faults": 0, "closed": 0, "repair": 0}

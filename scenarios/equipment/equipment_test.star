@@ -129,6 +129,7 @@ def test_refusals_of_a_description(t):
         ({"to": "stocked"}, BAD_MOVE, "an asset cannot go from racked to stocked"),
     ])
     refuses(t, "indicators", [{"province": "North", "month": "2030-02"}], [
+        ({"province": "Nroth"}, UNKNOWN, 'no asset is registered in the province "Nroth"'),
         ({"month": "January"}, BAD_FORMAT, '"January" is not a month such as 2030-01'),
         ({"until": "2030-01"}, INVALID, "the last month 2030-01 is before the first month 2030-02"),
     ])
@@ -168,3 +169,25 @@ def test_refusals_of_an_inspection(t):
     t.call("move", manager, asset = "r1", to = "repair")
     refuses(t, "inspect", [inspector, terminal],
             [(REPORT, NOT_RACKED, 'the asset "r1" is in the state repair, not racked')])
+
+def test_only_a_supervisor_relabels_an_asset_that_counts(t):
+    manager, _, _ = prepare(t)
+    base = {"site": "hill", "type": "Router", "vendor": "Acme", "model": "R"}
+    for id in ["faulty", "removed", "spare"]:
+        t.call("asset", manager, base, id = id, batch = "early")
+    t.call("fault", manager, asset = "faulty")
+    for to in ["stocked", "racked", "removed"]:
+        t.call("move", manager, asset = "removed", to = to)
+    for change in [{"vendor": "Other"}, {"model": "S"}, {"batch": "innocent"}, {"made": 1}]:
+        t.call("asset", manager, base, change, id = "spare")
+        for id in ["faulty", "removed", "r1"]:  # r1 has no fault, but its service would dilute a bad batch
+            t.refused(MISSING_ROLE, "asset", manager, base, change, id = id)
+    refuses(t, "asset", [manager, dict(base, id = "faulty")], [
+        ({"batch": ""}, MISSING_ROLE,
+         'the asset "faulty" has left the stock or has a fault, so a supervisor must cosign batch=""'),
+        ({"batch": "x" * 101}, INVALID, "the batch has 101 bytes, but may have at most 100"),
+        ({"name": "x" * 101}, INVALID, "the name has 101 bytes, but may have at most 100"),
+    ])
+    t.call("asset", manager, base, id = "r1", name = "renamed", batch = "", made = 0)
+    t.call("asset", manager, t.bare_key("op", "supervisor"), base, id = "faulty", batch = "late")
+    t.equal(t.query("record", kind = "asset", id = "faulty")["batch"], "late")

@@ -45,6 +45,7 @@ func TestBatchInPublishedSample(t *testing.T) {
 	export := scenariotest.Sample(t, name, "netbox-devices.csv")
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		devices, _ := prepare(s, export)
+		s.Appoint(headquarters, name, "supervisor", "", s.ServiceKey("op-one")) // The routers are racked already.
 		for i := range 6 {
 			devices[i].Batch = "early"
 		}
