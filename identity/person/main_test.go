@@ -107,7 +107,11 @@ func (w *world) consent() login.Consent {
 }
 
 func (w *world) pseudonym(contract string, key crypto.Signer) error {
-	return errOf(w.AddPseudonym(w.t.Context(), w.alice, contract,
+	return w.pseudonymFor(contract, "", key)
+}
+
+func (w *world) pseudonymFor(contract, provider string, key crypto.Signer) error {
+	return errOf(w.AddPseudonym(w.t.Context(), w.alice, contract, provider,
 		testkit.Must(person.ProvePossession(key, alicePhone))))
 }
 

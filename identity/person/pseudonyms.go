@@ -18,10 +18,11 @@ import (
 // Role is the role that a pseudonym has in its contract.
 const Role = "person"
 
-// A Pseudonym is the key under which a person acts in one contract.
+// A Pseudonym is the key under which a person acts in one contract, or towards one provider in that contract.
 type Pseudonym struct {
 	Contract string `json:"contract"`
-	Key      string `json:"key"` // hexadecimal SHA-256 of the SubjectPublicKeyInfo
+	Provider string `json:"provider,omitempty"` // an organisation; the appointment on the ledger does not name it
+	Key      string `json:"key"`                // hexadecimal SHA-256 of the SubjectPublicKeyInfo
 }
 
 func (p Pseudonym) appointment(withdraw bool) registry.Appointment {
@@ -40,19 +41,20 @@ func (p Pseudonym) withdrawals(final bool) []withdrawal {
 	return list
 }
 
-// Pseudonyms returns a person's pseudonyms, ordered by contract.
+// Pseudonyms returns a person's pseudonyms, ordered by contract and provider.
 func (s *Service) Pseudonyms(ctx context.Context, did string) ([]Pseudonym, error) {
 	return pseudonyms(ctx, s.cfg.DB, did)
 }
 
 func pseudonyms(ctx context.Context, q store.Querier, did string) ([]Pseudonym, error) {
-	return store.Collect(ctx, q, func(p *Pseudonym) []any { return []any{&p.Contract, &p.Key} },
-		`SELECT contract, id FROM person_keys WHERE did = $1 AND contract IS NOT NULL ORDER BY contract`, did)
+	return store.Collect(ctx, q, func(p *Pseudonym) []any { return []any{&p.Contract, &p.Provider, &p.Key} },
+		`SELECT contract, provider, id FROM person_keys WHERE did = $1 AND contract IS NOT NULL
+		ORDER BY contract, provider`, did)
 }
 
-// AddPseudonym appoints a key to the role "person" in a contract. A person has one pseudonym for each contract, and
-// the key must have no other use. Repeating the call is safe.
-func (s *Service) AddPseudonym(ctx context.Context, did, contract string, key Possession) (Pseudonym, error) {
+// AddPseudonym appoints a key to the role "person" in a contract. A person has one pseudonym for each contract and
+// provider, which may be empty. The key must have no other use. Repeating the call is safe.
+func (s *Service) AddPseudonym(ctx context.Context, did, contract, provider string, key Possession) (Pseudonym, error) {
 	p, err := s.records.active(ctx, did)
 	if err != nil {
 		return Pseudonym{}, err
@@ -60,10 +62,13 @@ func (s *Service) AddPseudonym(ctx context.Context, did, contract string, key Po
 	if !ledger.ValidName(contract) {
 		return Pseudonym{}, reason.New(reason.BadPersonData, "%.40q is not the name of a contract", contract)
 	}
+	if provider != "" && !ledger.ValidName(provider) {
+		return Pseudonym{}, reason.New(reason.BadPersonData, "%.40q is not the name of an organisation", provider)
+	}
 	if err := key.verify(p.Phone); err != nil {
 		return Pseudonym{}, err
 	}
-	pseudonym := Pseudonym{Contract: contract, Key: key.Key().ID()}
+	pseudonym := Pseudonym{Contract: contract, Provider: provider, Key: key.Key().ID()}
 	if err := s.withdrawals.flush(ctx); err != nil { // An older withdrawal must not undo the appointment.
 		return Pseudonym{}, err
 	}
@@ -83,18 +88,19 @@ func (s *Service) AddPseudonym(ctx context.Context, did, contract string, key Po
 
 // reservePseudonym stores a pseudonym and reports whether it is new.
 func (s *Service) reservePseudonym(ctx context.Context, did string, p Pseudonym) (bool, error) {
-	inserted, err := store.Changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO person_keys (id, did, contract)
-		VALUES ($1, $2, $3)
-		ON CONFLICT DO NOTHING`, p.Key, did, p.Contract))
+	inserted, err := store.Changed(s.cfg.DB.ExecContext(ctx, `INSERT INTO person_keys (id, did, contract, provider)
+		VALUES ($1, $2, $3, $4)
+		ON CONFLICT DO NOTHING`, p.Key, did, p.Contract, p.Provider))
 	if inserted || err != nil {
 		return inserted, err
 	}
 	own, err := s.Pseudonyms(ctx, did)
+	samePlace := func(other Pseudonym) bool { return other.Contract == p.Contract && other.Provider == p.Provider }
 	switch {
 	case err != nil || slices.Contains(own, p):
 		return false, err
-	case slices.ContainsFunc(own, func(other Pseudonym) bool { return other.Contract == p.Contract }):
-		return false, reason.New(reason.PseudonymExists, "")
+	case slices.ContainsFunc(own, samePlace):
+		return false, reason.New(reason.PseudonymExists, "to keep both, name another provider for the new one")
 	}
 	return false, reason.New(reason.PersonKeyTaken, "")
 }
@@ -123,14 +129,14 @@ func (s *Service) appoint(ctx context.Context, did string, list ...Pseudonym) ([
 	return refusals, nil
 }
 
-// RemovePseudonym permanently withdraws a person's pseudonym in a contract. It may return reason.WithdrawalPending.
-func (s *Service) RemovePseudonym(ctx context.Context, did, contract string) error {
+// RemovePseudonym permanently withdraws one of a person's pseudonyms. It may return reason.WithdrawalPending.
+func (s *Service) RemovePseudonym(ctx context.Context, did, contract, provider string) error {
 	return s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
 		p := Pseudonym{Contract: contract}
-		err := tx.QueryRowContext(ctx, `DELETE FROM person_keys WHERE did = $1 AND contract = $2 RETURNING id`,
-			did, contract).Scan(&p.Key)
+		err := tx.QueryRowContext(ctx, `DELETE FROM person_keys WHERE did = $1 AND contract = $2 AND provider = $3
+			RETURNING id`, did, contract, provider).Scan(&p.Key)
 		if errors.Is(err, sql.ErrNoRows) {
-			err = reason.New(reason.UnknownPersonKey, "the person has no pseudonym in this contract")
+			err = reason.New(reason.UnknownPersonKey, "the person has no pseudonym for this contract and provider")
 		}
 		return p.withdrawals(true), err
 	})

@@ -241,6 +241,20 @@ func testSuspendAndErase(t *testing.T, w *world) {
 	}
 }
 
+func TestAPseudonymForEachProvider(t *testing.T) {
+	t.Parallel()
+	w, one, two := newWorld(t), newCard(), newCard()
+	expect(t, "the first provider", w.pseudonymFor("consent", "op-one", one), ok)
+	expect(t, "one key for two providers", w.pseudonymFor("consent", "op-two", one), reason.PersonKeyTaken)
+	expect(t, "the second provider", w.pseudonymFor("consent", "op-two", two), ok)
+	expect(t, "two keys for one provider", w.pseudonymFor("consent", "op-two", newCard()), reason.PseudonymExists)
+	expect(t, "an invalid provider", w.pseudonymFor("consent", "op two", newCard()), reason.BadPersonData)
+	expect(t, "withdrawing one", w.RemovePseudonym(t.Context(), w.alice, "consent", "op-one"), ok)
+	if w.hasRole("consent", one) || !w.hasRole("consent", two) {
+		t.Error("only the pseudonym for op-one should have lost its role")
+	}
+}
+
 func TestWithdrawalsDuringAnOutage(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -14,12 +14,14 @@ ID_TAKEN = 3
 UNKNOWN_CONSENT = 4
 NOT_YOURS = 5
 TOO_MANY_GRANTS = 6
+OTHER_PROVIDER = 7
 
 # One call must be able to withdraw all of a pseudonym's grants.
 MAX_GRANTS = 30
 
 def check_id(id):
-    require(len(id) == 32 and id == id.lower() and unhex(id), BAD_CONSENT, "an id has 32 lower-case hexadecimal digits")
+    require(len(id) == 32 and id == id.lower() and unhex(id), BAD_CONSENT,
+            "the id %r must have 32 lower-case hexadecimal digits" % id[:40])
 
 def give(id, commitment):
     """Records the commitment of a consent to an app. The id must be fresh and random."""
@@ -27,7 +29,7 @@ def give(id, commitment):
     require("operator" in organisation.kinds, NOT_AN_OPERATOR, "only an operator can record a consent")
     check_id(id)
     require(len(commitment) == 32, BAD_CONSENT, "a commitment has 32 bytes")
-    require(not state.get("receipt/" + id), ID_TAKEN, "the id is in use")
+    require(not state.get("receipt/" + id), ID_TAKEN, "the id %s is in use" % id)
     state.put("receipt/" + id, {"operator": organisation.name, "commitment": commitment, "withdrawn": False})
 
 command(give, id = str, commitment = bytes)
@@ -35,7 +37,7 @@ command(give, id = str, commitment = bytes)
 def withdraw(id):
     """Withdraws a consent to an app for good."""
     by = require_submitter("identity")
-    consent = require(state.get("receipt/" + id), UNKNOWN_CONSENT, "there is no such consent")
+    consent = require(state.get("receipt/" + id), UNKNOWN_CONSENT, "there is no consent %r" % id[:40])
     require(consent["operator"] == by, NOT_YOURS, "another operator recorded this consent")
     if not consent["withdrawn"]:
         consent["withdrawn"] = True
@@ -47,32 +49,41 @@ def open_grants(pseudonym):
     """Returns the ids of a pseudonym's grants that have not ended, each with its end."""
     return {id: end for id, end in state.get("open/" + pseudonym.hex(), {}).items() if end > now()}
 
-def fix_home_operator(person, operator):
-    """Records the operator that endorses a pseudonym. The first grant fixes it, so a rival cannot take its place."""
-    key = "operator/" + person.key.hex()
-    home = state.get(key)
-    require(home in (None, operator), MISSING_ROLE, "the pseudonym belongs to another operator")
-    if not home:
-        state.put(key, operator)
+def bind_pseudonym(person, operator, provider):
+    """Ties a pseudonym to the operator and the provider of its first grant.
+
+    A rival cannot then take the operator's place. A provider knows whose pseudonym it is, so grants at a second one
+    would show it where else that person has records.
+    """
+    key = "pseudonym/" + person.key.hex()
+    first = state.get(key)
+    if not first:
+        state.put(key, {"operator": operator, "provider": provider})
+        return
+    require(first["operator"] == operator, MISSING_ROLE, "the pseudonym belongs to another operator")
+    require(first["provider"] == provider, OTHER_PROVIDER,
+            "the pseudonym is for another provider; the person needs a new one for " + provider)
 
 def grant(id, operator, recipients, scope, purpose, start, end, sealed = b""):
     """Allows the submitting organisation to provide data to the recipients from start until end, in Unix seconds.
 
-    A pseudonym that the operator appointed signs the call. sealed is an optional commitment to terms that stay off
-    the ledger.
+    A pseudonym that the operator appointed signs the call. It can consent at only one provider. The id is 32 random
+    lower-case hexadecimal digits. sealed is an optional commitment to terms that stay off the ledger.
     """
     provider = require_submitter("identity")
     people = [s for s in signers_with("person", by = operator, kind = "operator") if s.kind == "key"]
-    require(len(people) == 1, MISSING_ROLE, "exactly one pseudonym that the operator appointed must sign")
+    require(len(people) == 1, MISSING_ROLE,
+            "one pseudonym that %r appointed on this channel must sign, but %d did" % (operator[:40], len(people)))
     person = people[0]
-    fix_home_operator(person, operator)
+    bind_pseudonym(person, operator, provider)
     check_id(id)
     require(len(recipients) >= 1 and len(recipients) <= 8, BAD_CONSENT, "a grant has 1 to 8 recipients")
-    require(all([pki.organisation(name) for name in recipients]), BAD_CONSENT, "a recipient is not a registered organisation")
+    for name in recipients:
+        require(pki.organisation(name), BAD_CONSENT, "the recipient %r is not a registered organisation" % name[:40])
     require(scope and purpose and len(scope) <= 128 and len(purpose) <= 128, BAD_CONSENT, "scope and purpose have 1 to 128 bytes")
     require(start >= 0 and start < end and now() < end and end < 1 << 40, BAD_CONSENT, "the validity is empty or out of range")
     require(len(sealed) in (0, 32), BAD_CONSENT, "a commitment has 32 bytes")
-    require(not state.get("grant/" + id), ID_TAKEN, "the id is in use")
+    require(not state.get("grant/" + id), ID_TAKEN, "the id %s is in use" % id)
     open = open_grants(person.key)
     require(len(open) < MAX_GRANTS, TOO_MANY_GRANTS, "the pseudonym has too many open grants")
     open[id] = end
@@ -99,7 +110,7 @@ def end_grant(id, record):
 def withdraw_grant(id):
     """Withdraws a grant for good. Its pseudonym signs the call, or the pseudonym's operator submits it."""
     by = require_submitter("identity")
-    record = require(state.get("grant/" + id), UNKNOWN_CONSENT, "there is no such grant")
+    record = require(state.get("grant/" + id), UNKNOWN_CONSENT, "there is no grant %r" % id[:40])
     allowed = record["pseudonym"] in [s.key for s in signers()] or record["operator"] == by
     require(allowed, NOT_YOURS, "only the person or their operator can withdraw a grant")
     if not record["withdrawn"]:

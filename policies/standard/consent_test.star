@@ -41,6 +41,15 @@ def test_a_grant_allows_only_its_terms(t):
     t.advance(100)
     t.equal(allowed(t, 2), False)
 
+def test_a_pseudonym_consents_at_only_one_provider(t):
+    one, two = operators(t)
+    alice = t.bare_key("op-one", "person")
+    t.call("grant", two, alice, terms(t, 1))
+    t.refused(OTHER_PROVIDER, "grant", one, alice, terms(t, 2))
+    t.call("withdraw_grants", one, pseudonym = alice.key)
+    t.refused(OTHER_PROVIDER, "grant", one, alice, terms(t, 2))
+    t.call("grant", one, t.bare_key("op-one", "person"), terms(t, 2))
+
 def test_a_rival_cannot_revive_a_pseudonym(t):
     one, two = operators(t)
     alice = t.bare_key("op-one", "person")
@@ -63,3 +72,15 @@ def test_the_operator_withdraws_all_of_the_largest_grants(t):
     t.equal(allowed(t, 0, names[0], "s" * 128, "p" * 128), True)
     t.call("withdraw_grants", one, pseudonym = alice.key)
     t.true(all([t.get("grant/%032x" % n)["withdrawn"] for n in range(MAX_GRANTS)]), "all grants are withdrawn")
+
+def test_a_refusal_names_the_value(t):
+    one, _ = operators(t)
+    alice = t.bare_key("op-one", "person")
+    for change, code, text in [
+        ({"id": "AT1"}, BAD_CONSENT, 'the id "AT1" must have 32 lower-case hexadecimal digits'),
+        ({"recipients": ["bnak"]}, BAD_CONSENT, 'the recipient "bnak" is not a registered organisation'),
+        ({"operator": "op-two"}, MISSING_ROLE,
+         'one pseudonym that "op-two" appointed on this channel must sign, but 0 did'),
+    ]:
+        t.equal(t.refused(code, "grant", one, alice, terms(t, 1), change), text)
+    t.equal(t.refused(UNKNOWN_CONSENT, "withdraw_grant", one, id = "AT1"), 'there is no grant "AT1"')

@@ -108,7 +108,11 @@ func printPerson(w io.Writer, v *persons.View) error {
 	}
 	line("keys changed", "%s", v.KeyChangedAt.Format(time.RFC3339))
 	for _, p := range v.Pseudonyms {
-		line("pseudonym", "%s in %s", p.Key, p.Contract)
+		where := p.Contract
+		if p.Provider != "" {
+			where += " for " + p.Provider
+		}
+		line("pseudonym", "%s in %s", p.Key, where)
 	}
 	return nil
 }
@@ -201,17 +205,17 @@ func newRemoveKey() *cobra.Command {
 }
 
 func newPseudonym() *cobra.Command {
-	var contract, keyName string
+	var contract, provider, keyName string
 	var withdraw bool
 	cmd := personCommand(&cobra.Command{
-		Use:   "pseudonym PERSON --contract NAME (--key KEY | --withdraw)",
+		Use:   "pseudonym PERSON --contract NAME [--provider ORG] (--key KEY | --withdraw)",
 		Short: "Register the key under which a person acts in a contract",
 		Long: `Appoint a key to the role "person" in one contract. The ledger learns that the key belongs to a
-subscriber of this operator, but not to which one. A person has one pseudonym in each contract.`,
-		Example: "  quorate person pseudonym +8613800000001 --contract consent --key alice-consent.key",
+subscriber of this operator, but not to which one. A person has one pseudonym for each contract and provider.`,
+		Example: "  quorate person pseudonym +8613800000001 --contract consent --provider op-two --key alice-two.key",
 	}, func(a personAPI) (*persons.View, error) {
 		if withdraw {
-			return a.call("remove-pseudonym", persons.Request{Contract: contract})
+			return a.call("remove-pseudonym", persons.Request{Contract: contract, Provider: provider})
 		}
 		before, err := a.call("show", persons.Request{})
 		if err != nil {
@@ -228,9 +232,10 @@ subscriber of this operator, but not to which one. A person has one pseudonym in
 		if err != nil {
 			return nil, err
 		}
-		return a.call("add-pseudonym", persons.Request{Contract: contract, Pseudonym: &proof})
+		return a.call("add-pseudonym", persons.Request{Contract: contract, Provider: provider, Pseudonym: &proof})
 	})
 	cmd.Flags().StringVar(&contract, "contract", "", "the contract's name")
+	cmd.Flags().StringVar(&provider, "provider", "", "the one provider of data that will know whose pseudonym this is")
 	cmd.Flags().StringVar(&keyName, "key", "", "file or KMS URI of a P-256 key, which is generated if it is missing")
 	cmd.Flags().BoolVar(&withdraw, "withdraw", false, "withdraw the person's pseudonym in the contract")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return cli.ExactlyOne(cmd, "key", "withdraw") }

@@ -70,6 +70,7 @@ type Request struct {
 	NewKey    *person.NewKey     `json:"new_key,omitempty"`   // for add-key
 	KeyID     string             `json:"key_id,omitempty"`    // for remove-key
 	Contract  string             `json:"contract,omitempty"`  // for add-pseudonym and remove-pseudonym
+	Provider  string             `json:"provider,omitempty"`  // optional with a contract
 	Pseudonym *person.Possession `json:"pseudonym,omitempty"` // for add-pseudonym
 }
 
@@ -165,9 +166,9 @@ func (a api) change(ctx context.Context, route, did string, r Request) (err erro
 		if r.Pseudonym == nil {
 			return reason.New(reason.BadRequest, "pseudonym is missing")
 		}
-		_, err = a.service.AddPseudonym(ctx, did, r.Contract, *r.Pseudonym)
+		_, err = a.service.AddPseudonym(ctx, did, r.Contract, r.Provider, *r.Pseudonym)
 	case "remove-pseudonym":
-		err = a.service.RemovePseudonym(ctx, did, r.Contract)
+		err = a.service.RemovePseudonym(ctx, did, r.Contract, r.Provider)
 	}
 	return err
 }

@@ -151,9 +151,10 @@ CREATE TABLE person_keys (
     id            TEXT PRIMARY KEY, -- hexadecimal SHA-256 of the SubjectPublicKeyInfo
     did           TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
     contract      TEXT,             -- of a pseudonym; NULL for a login key
+    provider      TEXT NOT NULL DEFAULT '', -- of a pseudonym that only one organisation gets to know
     credential_id BYTEA UNIQUE,     -- of a passkey
     credential    BYTEA,            -- of a passkey; opaque
-    UNIQUE (did, contract)
+    UNIQUE (did, contract, provider)
 );
 
 CREATE TABLE person_groups (
