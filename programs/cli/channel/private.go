@@ -191,6 +191,9 @@ channel for 12 hours, the device lapses until one does. --withdraw takes back th
 				return nil, err
 			}
 			done, err := relay.Import(cmd.Context(), from, c, ders, time.Now(), keys...)
+			if code, _ := reason.CodeOf(err); code == reason.RightMissing {
+				err = fmt.Errorf("the service key needs the right accept: %w", err)
+			}
 			if err != nil {
 				err = fmt.Errorf("%s: %w", files[done], err)
 			}
