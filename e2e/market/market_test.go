@@ -31,7 +31,8 @@ func TestGuide(t *testing.T) {
 	blocks := slices.Concat(
 		harness.Blocks(harness.Section(t, guide, "## Query a person's records across providers"), "sh"),
 		harness.Blocks(harness.Section(t, guide, "## Trace a leak"), "sh"))
-	names := []string{"publish-records", "query-consent", "query-inquiry", "query-own", "publish-marked", "trace"}
+	names := []string{"publish-records", "register", "query-consent", "query-inquiry", "query-own", "publish-marked",
+		"trace"}
 	if len(blocks) != len(names) {
 		t.Fatalf("the guide has %d blocks of commands, and the test knows %d", len(blocks), len(names))
 	}

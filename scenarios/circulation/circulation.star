@@ -53,8 +53,10 @@ def find(kind, id):
     return require(state.get(kind + "/" + id), UNKNOWN, "there is no %s %r" % (kind, id))
 
 def require_gateway(owner):
-    require([s for s in signers_with("gateway", by = owner) if s.device], MISSING_ROLE,
-            "a gateway device of %s must sign" % owner)
+    gateways = signers_with("gateway", by = owner)
+    require(gateways, MISSING_ROLE, "a gateway device of %s must sign" % owner)
+    require(any([s.device for s in gateways]), MISSING_ROLE,
+            "the gateway key %s is not a device of this channel; publish or import it" % gateways[0].key.hex())
 
 def issue(organisation, amount):
     """Issues points to an organisation. The issuer signs."""
@@ -127,7 +129,10 @@ def publish(id, title, grade, rows, digest, scope = "", payees = [], parent = ""
     require_range(BAD_ARGUMENT, "the number of payees", len(payees), 0, 8)
     shares(0, [payee["share"] for payee in payees])  # refuses shares that add up to more than the whole
     for payee in payees:
-        require_organisation(UNKNOWN, "the payee", payee["organisation"])
+        name = payee["organisation"]
+        require_organisation(UNKNOWN, "the payee", name)
+        require(name not in (graded["regulator"], PARAMETERS.deputy), NO_ARBITER,
+                "%s resolves the disputes about this dataset, so it cannot be a payee" % name)
     require(not (parent and source), BAD_ARGUMENT,
             "the dataset has the parent %r, so it cannot also have the source %r" % (parent, source))
     if parent:
@@ -256,6 +261,22 @@ def dispute(purchase):
 
 command(dispute, purchase = str)
 
+def require_resolver(record, end):
+    """Refuses unless the regulator of a purchase has signed, or the deputy has and may replace it from the time end."""
+    regulator, deputy = arbiters(find("dataset", record["dataset"]), record["buyer"])
+    if regulator and signers_with("regulator", by = regulator, kind = "regulator"):
+        return
+    if not PARAMETERS.deputy or not signers_with("arbiter", by = PARAMETERS.deputy):
+        require(regulator, MISSING_ROLE,
+                "the regulator is a party to the purchase, so an arbiter of the deputy must sign")
+        require_role("regulator", by = regulator, kind = "regulator")
+    require(deputy, NO_ARBITER, "the deputy %s is a party to the purchase, so it cannot resolve it" % PARAMETERS.deputy)
+    if regulator:
+        require(end <= now(), WRONG_TIME,
+                "the deputy can resolve the purchase from %s; until then only %s can" % (time_of(end), regulator))
+        require(timed_out(end - ARBITRATION, end, [deputy]), NO_ARBITER,
+                "the deputy %s could halt the channel, so only %s can resolve the purchase" % (deputy, regulator))
+
 def resolve(purchase, refund):
     """Ends a dispute by returning so many points to the buyer, and paying out the rest.
 
@@ -268,12 +289,7 @@ def resolve(purchase, refund):
         require(end <= now(), WRONG_STATE, "the purchase is not disputed, and the buyer has until " + time_of(end))
         require(not review_is_over(record), WRONG_STATE, "the purchase is not disputed; call collect")
         end += ARBITRATION
-    regulator, deputy = arbiters(find("dataset", record["dataset"]), record["buyer"])
-    deputy_may = deputy and (not regulator or timed_out(end - ARBITRATION, end, [deputy]))
-    if not deputy_may or not signers_with("arbiter", by = deputy):
-        require(regulator, MISSING_ROLE,
-                "the regulator is a party to the purchase, so an arbiter of the deputy must sign")
-        require_role("regulator", by = regulator, kind = "regulator")
+    require_resolver(record, end)
     require_range(BAD_ARGUMENT, "the refund", refund, 0, record["price"])
     return pay_out(record, refund)
 
@@ -486,11 +502,27 @@ def check_key(key, name, organisation):
         require(device.good, BAD_RECIPIENT, "the status of the device %s is not good" % key.hex())
         require(device.key == key, BAD_RECIPIENT, "the device has replaced its key " + key.hex())
 
+def querier_key(organisation, key):
+    return "querier/%s/%s" % (organisation, key.hex())
+
+def register_querier(organisation):
+    """Records that the signers have the role "querier" from an organisation. A key calls it once, before any query.
+
+    A gateway can verify this record, but not a role. The record allows nothing once the role is withdrawn.
+    """
+    require_role("querier", by = organisation)
+    for signer in signers_with("querier", by = organisation):
+        state.put(querier_key(organisation, signer.key), True)
+
+command(register_querier, organisation = str)
+
 def may_query(provider, key, organisation, consent = "", inquiry = ""):
     """Returns what a key may see of a provider's personal data, or None if the consent does not cover the query.
 
     The organisation must have given the key the role "querier". Without a consent or an inquiry the subject asks, and
     the role is "person". No argument names the subject, so the provider must match the pseudonym to the subject itself.
+
+    No command records a query. Its time and key would tell each provider which others were asked about the same person.
     """
     require(not (consent and inquiry), BAD_ARGUMENT,
             "name the consent %r or the inquiry %r, but not both" % (consent, inquiry))
@@ -498,6 +530,8 @@ def may_query(provider, key, organisation, consent = "", inquiry = ""):
         check_key(key, "person", organisation)
         return {"pseudonym": key, "operator": organisation}
     check_key(key, "querier", organisation)
+    require(state.get(querier_key(organisation, key)), MISSING_ROLE,
+            "the key %s is not registered; call register_querier with it" % key.hex())
     if inquiry:
         record = find("inquiry", inquiry)
         check_covers(NOT_COVERED, "inquiry", "regulator", record["regulator"], organisation)
@@ -510,31 +544,19 @@ def may_query(provider, key, organisation, consent = "", inquiry = ""):
 
 query(may_query, provider = str, key = bytes, organisation = str, consent = str, inquiry = str)
 
-def answer(provider, key, organisation, consent = "", inquiry = ""):
-    """Records that a provider answers a query by subject, and returns the result of may_query. Its gateway signs.
-
-    The gateway calls it before it looks for the subject, so the record does not show whether there was one.
-    """
-    require_gateway(provider)
-    require(consent or inquiry, BAD_ARGUMENT, "name a consent or an inquiry")
-    permit = may_query(provider, key, organisation, consent, inquiry)
-    if permit:
-        number = state.get("answers/" + provider, 0) + 1
-        state.put("answers/" + provider, number)
-        state.put("answer/%s/%010d" % (provider, number), {
-            "provider": provider, "number": number, "time": now(), "organisation": organisation, "key": key,
-            "consent": consent, "inquiry": inquiry, "purpose": permit["purpose"],
-        })
-    return permit
-
-command(answer, provider = str, key = bytes, organisation = str, consent = str, inquiry = str)
-
 def check_gateway(provider, certificate):
     """Refuses unless a certificate is that of a provider's gateway. A client asks before it sends a subject's id."""
     check_key(require_certificate(BAD_RECIPIENT, certificate).key, "gateway", provider)
     return True
 
 query(check_gateway, provider = str, certificate = bytes)
+
+def check_device(certificate):
+    """Refuses unless a certificate is that of a good device of this channel. Only such a client may see a listing."""
+    require_certificate(BAD_RECIPIENT, certificate)
+    return True
+
+query(check_device, certificate = bytes)
 
 def consent_valid(consent):
     """Reports whether a consent is valid now."""
@@ -580,8 +602,8 @@ def points(organisation):
 query(points, organisation = str)
 
 def records(kind):
-    """Lists the records of one kind: "grade", "dataset", "purchase", "request", "inquiry" or "answer"."""
-    require_choice(BAD_ARGUMENT, "the kind", kind, ["grade", "dataset", "purchase", "request", "inquiry", "answer"])
+    """Lists the records of one kind: "grade", "dataset", "purchase", "request" or "inquiry"."""
+    require_choice(BAD_ARGUMENT, "the kind", kind, ["grade", "dataset", "purchase", "request", "inquiry"])
     return state.page(kind + "/")
 
 paged_query(records, kind = str)

@@ -2,7 +2,9 @@ package circulation
 
 import (
 	"bytes"
+	"crypto/rand"
 	"crypto/sha256"
+	"crypto/x509"
 	"net/http"
 	"net/url"
 	"path/filepath"
@@ -12,6 +14,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/quorate-pki/quorate/identity/consent"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/policies/standard"
 	"github.com/quorate-pki/quorate/scenarios"
 	"github.com/quorate-pki/quorate/scenarios/scenariotest"
@@ -47,11 +50,29 @@ func TestPublishedSample(t *testing.T) {
 	scenariotest.Play(t, func(s *scenarios.Stage) {
 		m := openMarket(s)
 		defer m.close()
-		_, empty := m.server.Do(nil, "POST", "/catalog/request",
+		_, empty := m.server.Do(m.reader, "POST", "/catalog/request",
 			scenariotest.Sample(t, "circulation", "catalog/example/catalog-request-message.json"))
 		validate(s, "catalog", empty)
-		_, refusal := m.server.Do(nil, "POST", "/catalog/request", []byte("{}"))
+		_, refusal := m.server.Do(m.reader, "POST", "/catalog/request", []byte("{}"))
 		validate(s, "catalog-error", refusal)
+	})
+}
+
+func TestOnlyGoodDevicesSeeListings(t *testing.T) {
+	scenariotest.Play(t, func(s *scenarios.Stage) {
+		m := openMarket(s)
+		defer m.close()
+		m.publish(Publication{ID: "air", Title: "Air quality", Grade: "open"}, []byte("pm25\n20\n"))
+		unpublished := &scenarios.Device{Signer: s.NewKey()}
+		template := &x509.Certificate{}
+		unpublished.Certificate = testkit.Must(
+			x509.CreateCertificate(rand.Reader, template, template, unpublished.Public(), unpublished.Signer))
+		s.Revoke(m.reader)
+		for _, client := range []*scenarios.Device{nil, unpublished, m.reader} {
+			catalogue, _ := m.server.Do(client, "POST", "/catalog/request", []byte(catalogRequest))
+			unlisted, _ := m.server.Do(client, "GET", "/datasets/sea?purpose=p&basis=purchase&reference=P1", nil)
+			s.Equal("statuses", []int{catalogue, unlisted}, []int{http.StatusForbidden, http.StatusForbidden})
+		}
 	})
 }
 

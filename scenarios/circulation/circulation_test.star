@@ -1,6 +1,6 @@
 """Tests of circulation.star."""
 
-load("lib.star", "BAD_AMOUNT", "BAD_FORMAT", "DAY", "MISSING_ROLE")
+load("lib.star", "BAD_AMOUNT", "BAD_FORMAT", "DAY", "MISSING_ROLE", "time_of")
 
 def holder(t):
     """Has "one" publish the dataset "air" and the personal dataset "trips". It returns the administrator and the gateway."""
@@ -62,7 +62,7 @@ def test_no_silent_party_keeps_the_price_in_escrow(t):
         if disputed:
             t.refused(MISSING_ROLE, "dispute", gateway, purchase = id)
             t.call("dispute", buyer, purchase = id)
-            t.refused(MISSING_ROLE, "resolve", deputy, purchase = id, refund = 0)
+            t.refused(WRONG_TIME, "resolve", deputy, purchase = id, refund = 0)
         t.refused(WRONG_STATE if disputed else WRONG_TIME, "collect", gateway, purchase = id)
         t.advance(wait)
         t.refused(WRONG_STATE if disputed else WRONG_TIME, "dispute", buyer, purchase = id)
@@ -179,6 +179,11 @@ def test_refusals_of_a_listing(t):
         ({"digest": sha256("air")}, DUPLICATE_DIGEST, 'the digest is already published as the dataset "air"'),
     ])
     refuses(t, "publish", [administrator], [(sample("new"), MISSING_ROLE, "a gateway device of one must sign")])
+    bare = t.bare_key("one", "gateway")
+    refuses(t, "publish", [administrator, bare], [
+        (sample("new"), MISSING_ROLE,
+         "the gateway key %s is not a device of this channel; publish or import it" % bare.key.hex()),
+    ])
     refuses(t, "publish", [t.service_key("two", "administrator"), t.device("two", "gateway"), sample("new")], [
         ({"parent": "air"}, BAD_ARGUMENT, 'the parent "air" belongs to one, not to two'),
     ])
@@ -286,27 +291,42 @@ def test_the_deputy_ends_what_the_regulator_leaves(t):
         if disputed:
             t.call("dispute", buyer, purchase = id)
         t.advance(ARBITRATION - 1)
-        t.refused(MISSING_ROLE, "resolve", deputy, purchase = id, refund = 0)
+        t.equal(t.refused(WRONG_TIME, "resolve", deputy, purchase = id, refund = 0),
+                "the deputy can resolve the purchase from %s; until then only agency can" % time_of(t.now() + 1))
         t.advance(1)
         if decides:
             t.call("resolve", deputy, purchase = id, refund = 0)
         else:
-            t.refused(MISSING_ROLE, "resolve", deputy, purchase = id, refund = 0)
+            t.equal(t.refused(NO_ARBITER, "resolve", deputy, purchase = id, refund = 0),
+                    "the deputy court could halt the channel, so only agency can resolve the purchase")
 
 def test_no_party_is_its_own_arbiter(t):
     administrator, gateway = holder(t)
     t.call("grade", t.service_key(t.organisation("one", "regulator"), "regulator"), id = "own", price = "400",
            personal = False)
-    for id, grade, regulator, payees in [("1", "own", "one", []),
-                                         ("2", "open", "agency", [{"organisation": "agency", "share": 1}])]:
-        t.call("publish", administrator, gateway, sample(id), grade = grade, payees = payees)
-        for deputy in [None, "one", "two", "cuort"]:
-            t.deploy(deputy = deputy, issuer = "agency", cap = 1000)
-            t.refused(NO_ARBITER, "buy", t.service_key("two", "buyer"), id = id, dataset = id)
-        t.deploy(deputy = "court", issuer = "agency", cap = 1000)
-        t.call("dispute", provided(t, id, gateway, id), purchase = id)
-        t.refused(MISSING_ROLE, "resolve", t.service_key(regulator, "regulator"), purchase = id, refund = 0)
-        t.call("resolve", t.service_key("court", "arbiter"), purchase = id, refund = 400)
+    t.call("publish", administrator, gateway, sample("own"), grade = "own")
+    for deputy in [None, "one", "two", "cuort"]:
+        t.deploy(deputy = deputy, issuer = "agency", cap = 1000)
+        t.refused(NO_ARBITER, "buy", t.service_key("two", "buyer"), id = "1", dataset = "own")
+    t.deploy(deputy = "court", issuer = "agency", cap = 1000)
+    t.call("dispute", provided(t, "1", gateway, "own"), purchase = "1")
+    t.refused(MISSING_ROLE, "resolve", t.service_key("one", "regulator"), purchase = "1", refund = 0)
+    t.call("resolve", t.service_key("court", "arbiter"), purchase = "1", refund = 400)
+
+    t.deploy(deputy = "two", issuer = "agency", cap = 1000)
+    t.call("dispute", provided(t, "2", gateway), purchase = "2")
+    t.advance(400 * DAY)
+    t.equal(t.refused(NO_ARBITER, "resolve", t.service_key("two", "arbiter"), purchase = "2", refund = 400),
+            "the deputy two is a party to the purchase, so it cannot resolve it")
+
+def test_a_seller_cannot_disqualify_an_arbiter(t):
+    administrator, gateway = holder(t)
+    refuses(t, "publish", [administrator, gateway, sample("new")], [
+        ({"payees": [{"organisation": name, "share": share}]}, NO_ARBITER,
+         name + " resolves the disputes about this dataset, so it cannot be a payee")
+        for name in ["agency", "court"]
+        for share in [0, 1, 5000]
+    ])
 
 def test_a_recipient_names_its_imported_devices(t):
     _, gateway = holder(t)
@@ -345,6 +365,12 @@ def test_a_marked_listing_and_its_releases(t):
     t.call("provide", gateway, release("new", "purchase"), copy = sha256("copy"))
     t.equal(t.query("provisions", dataset = "new")[0]["copy"], sha256("copy"))
 
+def querier(t, organisation):
+    """Returns the id of a new registered key with the role querier."""
+    key = t.bare_key(organisation, "querier")
+    t.call("register_querier", t.service_key(organisation), key, organisation = organisation)
+    return key.key
+
 def test_an_inquiry_serves_only_its_regulator_until_it_ends(t):
     _, gateway = holder(t)
     regulator, inquiry = t.service_key("agency", "regulator"), {"id": "1", "scope": "location", "purpose": "fraud"}
@@ -353,28 +379,29 @@ def test_an_inquiry_serves_only_its_regulator_until_it_ends(t):
     t.refused(BAD_ARGUMENT, "inquire", regulator, inquiry, end = t.now() + DAY, purpose = "")
     t.call("inquire", regulator, inquiry, end = t.now() + DAY)
     t.refused(MISSING_ROLE, "end_inquiry", gateway, inquiry = "1")
-    terms = {"provider": "one", "key": t.bare_key("agency", "querier").key, "organisation": "agency", "inquiry": "1"}
-    t.refused(NOT_COVERED, "answer", gateway, terms, key = t.bare_key("two", "querier").key, organisation = "two")
-    t.refused(UNKNOWN, "answer", gateway, terms, inquiry = "2")
-    t.refused(MISSING_ROLE, "answer", t.device("two", "gateway"), terms)
-    t.equal(t.call("answer", gateway, terms), {"regulator": "agency", "scope": "location", "purpose": "fraud"})
+    terms = {"provider": "one", "key": querier(t, "agency"), "organisation": "agency", "inquiry": "1"}
+    t.refused(NOT_COVERED, "may_query", terms, key = querier(t, "two"), organisation = "two")
+    t.refused(UNKNOWN, "may_query", terms, inquiry = "2")
+    t.equal(t.query("may_query", terms), {"regulator": "agency", "scope": "location", "purpose": "fraud"})
     t.advance(DAY)
-    t.refused(WRONG_TIME, "answer", gateway, terms)
-    t.equal([record["purpose"] for record in t.query("records", kind = "answer")], ["fraud"])
+    t.refused(WRONG_TIME, "may_query", terms)
 
 def test_a_query_needs_a_consent_for_its_provider_and_recipient(t):
-    _, gateway = holder(t)
+    holder(t)
     id = "0" * 32
-    terms = {"provider": "one", "key": t.bare_key("two", "querier").key, "organisation": "two", "consent": id}
+    terms = {"provider": "one", "key": querier(t, "two"), "organisation": "two", "consent": id}
     permit = {"pseudonym": b"alice", "operator": "one", "scope": "location", "purpose": "study"}
     grant = dict(permit, provider = "one", recipients = ["two"], start = t.now(), end = t.now() + 1, withdrawn = False)
     for change in [("withdrawn", True), ("start", t.now() + 1), ("end", t.now()), ("provider", "two"),
                    ("recipients", ["one"])]:
         t.put("grant/" + id, dict(grant.items() + [change]), contract = "consent")
-        t.equal(t.call("answer", gateway, terms), None)
+        t.equal(t.query("may_query", terms), None)
     t.put("grant/" + id, grant, contract = "consent")
-    t.equal(t.call("answer", gateway, terms), permit)
-    t.equal(len(t.query("records", kind = "answer")), 1)
+    t.equal(t.query("may_query", terms), permit)
+    unregistered = t.bare_key("two", "querier").key
+    t.equal(t.refused(MISSING_ROLE, "may_query", terms, key = unregistered),
+            "the key %s is not registered; call register_querier with it" % unregistered.hex())
+    t.refused(MISSING_ROLE, "register_querier", t.service_key("one", "querier"), organisation = "two")
 
 def test_refusals_of_an_arbiter(t):
     holder(t)

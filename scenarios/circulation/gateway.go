@@ -37,7 +37,7 @@ type Config struct {
 	Owner     string          // the organisation whose datasets are served
 	Store     string          // the directory that Publish writes
 	Log       *slog.Logger
-	Now       func() time.Time // for the audit of queries; the default is time.Now
+	Now       func() time.Time // for queries by subject; the default is time.Now
 }
 
 type gateway struct {
@@ -53,8 +53,8 @@ func NewGateway(cfg Config) http.Handler {
 	}
 	g, mux := gateway{cfg, make(chan struct{}, 1)}, http.NewServeMux()
 	mux.HandleFunc("POST /records", g.records)
-	mux.HandleFunc("POST /catalog/request", g.catalog)
-	mux.HandleFunc("GET /datasets/{id}", g.download)
+	mux.HandleFunc("POST /catalog/request", g.forDevices(g.catalog))
+	mux.HandleFunc("GET /datasets/{id}", g.forDevices(g.download))
 	// A HEAD request would record a release and send nothing.
 	mux.HandleFunc("HEAD /datasets/{id}", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Allow", "GET")
@@ -98,6 +98,26 @@ func (g gateway) fail(w http.ResponseWriter, err error) {
 	writeError(w, status, strconv.Itoa(int(code)), err.Error())
 }
 
+// forDevices passes on only the requests of the channel's good devices. The gateway reads the ledger with its own key,
+// so it would otherwise show a private channel's listings to strangers.
+func (g gateway) forDevices(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		certificate := scenarios.DeviceCertificate(r)
+		if certificate == nil {
+			writeError(w, http.StatusForbidden, "no-certificate", "the request needs the certificate of a device")
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
+		defer cancel()
+		terms := scenarios.Args{"certificate": certificate}
+		if err := g.Ledger.Query(ctx, Contract, "check_device", terms, new(any)); err != nil {
+			g.fail(w, err)
+			return
+		}
+		next(w, r)
+	}
+}
+
 func (g gateway) catalog(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
 	if err == nil {
@@ -123,11 +143,6 @@ func (g gateway) catalog(w http.ResponseWriter, r *http.Request) {
 
 func (g gateway) download(w http.ResponseWriter, r *http.Request) {
 	certificate, query := scenarios.DeviceCertificate(r), r.URL.Query()
-	if certificate == nil {
-		writeError(w, http.StatusForbidden, "no-certificate",
-			"a download needs the certificate of a recipient's device")
-		return
-	}
 	terms := scenarios.Args{"dataset": r.PathValue("id"), "certificate": certificate}
 	if err := readTerms(query, terms); err != nil {
 		writeError(w, http.StatusBadRequest, "invalid-request", err.Error())

@@ -32,11 +32,14 @@ const maxAnswer = 64 << 20
 // A Query asks providers for the records about one subject. Without consents or an inquiry, the subject asks.
 type Query struct {
 	Subject      string        // the id, exactly as the providers' tables have it
-	Key          crypto.Signer // a key with the role "querier", or the subject's pseudonym
+	Key          crypto.Signer // with consents or an inquiry: a registered key with the role "querier"
 	Organisation string        // the organisation that gave the key its role
 	Consents     []string      // the ids of grants; each provider sees only those that name it
 	Purpose      string        // required with consents
 	Inquiry      string        // the id of a regulator's inquiry
+
+	// Pseudonyms has the key with which the subject asks each provider, by the provider's name. The keys must differ.
+	Pseudonyms map[string]crypto.Signer
 }
 
 // A Provider is an organisation, and the base URL of its gateway.
@@ -56,22 +59,53 @@ func Ask(ctx context.Context, l scenarios.Ledger, q Query, providers []Provider)
 	if err != nil {
 		return nil, err
 	}
-	// The gateway checks the key against the ledger, so the certificate only has to carry it.
-	template := &x509.Certificate{}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, q.Key.Public(), q.Key)
+	keys, err := q.keys(providers)
 	if err != nil {
-		return nil, fmt.Errorf("generating a certificate for the key: %w", err)
+		return nil, input.Usage(err)
 	}
-	certificate := tls.Certificate{Certificate: [][]byte{der}, PrivateKey: q.Key}
 	findings, errs := []Finding{}, []error{}
 	for _, p := range providers {
-		found, err := p.ask(ctx, l, certificate, requests[p.Name])
+		found, err := p.ask(ctx, l, keys[p.Name], requests[p.Name])
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", p.Name, err))
 		}
 		findings = append(findings, found...)
 	}
 	return findings, errors.Join(errs...)
+}
+
+// keys returns the key with which each provider is asked. It refuses to show one pseudonym to two providers, because
+// each could then recognise the subject in the other's requests to a node.
+func (q Query) keys(providers []Provider) (map[string]crypto.Signer, error) {
+	own := len(q.Consents) == 0 && q.Inquiry == ""
+	switch {
+	case own && q.Key != nil:
+		return nil, errors.New("--key needs --consent or --inquiry; the subject asks with --pseudonym")
+	case !own && len(q.Pseudonyms) > 0:
+		return nil, errors.New("a query under a consent or an inquiry needs --key, not --pseudonym")
+	case !own && q.Key == nil:
+		return nil, errors.New("--key is missing")
+	}
+	keys, shownTo := map[string]crypto.Signer{}, map[string]string{}
+	for _, p := range providers {
+		if !own {
+			keys[p.Name] = q.Key
+			continue
+		}
+		key := q.Pseudonyms[p.Name]
+		if key == nil {
+			return nil, fmt.Errorf("--pseudonym %s=KEY is missing", p.Name)
+		}
+		public, err := x509.MarshalPKIXPublicKey(key.Public())
+		if err != nil {
+			return nil, fmt.Errorf("the pseudonym for %s: %w", p.Name, err)
+		}
+		if other := shownTo[string(public)]; other != "" && other != p.Name {
+			return nil, fmt.Errorf("%s and %s have the same pseudonym; use one for each provider", other, p.Name)
+		}
+		keys[p.Name], shownTo[string(public)] = key, p.Name
+	}
+	return keys, nil
 }
 
 // requests returns the requests for each provider. A provider must not see a consent that names another, because that
@@ -103,12 +137,18 @@ func (q Query) requests(
 }
 
 func (p Provider) ask(
-	ctx context.Context, l scenarios.Ledger, certificate tls.Certificate, requests []recordsRequest,
+	ctx context.Context, l scenarios.Ledger, key crypto.Signer, requests []recordsRequest,
 ) ([]Finding, error) {
 	if len(requests) == 0 {
 		return nil, errors.New("none of the consents names this provider, so it was not asked")
 	}
-	web := p.client(ctx, l, certificate)
+	// The gateway checks the key against the ledger, so the certificate only has to carry it.
+	template := &x509.Certificate{}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		return nil, fmt.Errorf("generating a certificate for the key: %w", err)
+	}
+	web := p.client(ctx, l, tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key})
 	var records []Record
 	for _, r := range requests {
 		answer, err := p.post(ctx, web, r)
@@ -207,27 +247,26 @@ func checkRecords(records []Record, tables []Dataset, subject string) (findings 
 
 func newQuery(cli scenarios.CLI) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "query SUBJECT PROVIDER=URL... --org ORG --key KEY",
+		Use:   "query SUBJECT PROVIDER=URL... --org ORG (--key KEY | --pseudonym PROVIDER=KEY...)",
 		Short: "Ask providers for the records about one person",
 		Long: `Ask each provider's gateway for the records with a subject's id, and check each record against the
-digest on the ledger. The id goes only to those gateways. Without --consent or --inquiry, the key must be the subject's
-own pseudonym. A provider without a valid consent answers as if it did not know the subject.`,
+digest on the ledger. The id goes only to those gateways. Without --consent or --inquiry, the subject asks, with another
+pseudonym for each provider. A provider without a valid consent answers as if it did not know the subject.`,
 		Example: `  quorate-scenarios circulation query +8613800000001 op-one=https://localhost:9444 \
     --org regulator --key inspector.key --inquiry case-7`,
 		Args: cobra.MinimumNArgs(2),
 	}
 	var q Query
 	flags := cmd.Flags()
-	key := flags.String("key", "", `a private key with the role "querier", or the subject's pseudonym`)
+	key := flags.String("key", "", `a registered private key with the role "querier"`)
+	pseudonyms := flags.StringArray("pseudonym", nil,
+		"PROVIDER=KEY: for the subject, the private key of their pseudonym at that provider (repeatable)")
 	flags.StringVar(&q.Organisation, "org", "", "the organisation that gave the key its role")
 	flags.StringArrayVar(&q.Consents, "consent", nil, "the id of one of the subject's consents (repeatable)")
 	flags.StringVar(&q.Purpose, "purpose", "", "the purpose, which the consents must name")
 	flags.StringVar(&q.Inquiry, "inquiry", "", "for a regulator: the id of the inquiry that records its purpose")
-	return cli.Reading(cmd, func(s *scenarios.Session, args []string) (err error) {
-		if *key == "" {
-			return input.Usage(errors.New("--key is missing"))
-		}
-		if q.Key, err = scenarios.OpenKey(*key); err != nil {
+	return cli.Reading(cmd, func(s *scenarios.Session, args []string) error {
+		if err := q.openKeys(*key, *pseudonyms); err != nil {
 			return err
 		}
 		var providers []Provider
@@ -249,6 +288,26 @@ own pseudonym. A provider without a valid consent answers as if it did not know 
 		}
 		return errors.Join(err, s.Print(findings, "%sVerified records: %d", &text, len(findings)))
 	})
+}
+
+// openKeys sets the query's keys from the values of --key and --pseudonym.
+func (q *Query) openKeys(key string, pseudonyms []string) (err error) {
+	if key != "" {
+		if q.Key, err = scenarios.OpenKey(key); err != nil {
+			return err
+		}
+	}
+	q.Pseudonyms = map[string]crypto.Signer{}
+	for _, value := range pseudonyms {
+		provider, name, ok := strings.Cut(value, "=")
+		if !ok {
+			return input.Usage(fmt.Errorf("--pseudonym %q is not PROVIDER=KEY, such as op-one=alice.key", value))
+		}
+		if q.Pseudonyms[provider], err = scenarios.OpenKey(name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // describe returns a record's fields on one line.

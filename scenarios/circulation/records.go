@@ -17,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/identity/consent"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/scenarios"
@@ -141,32 +142,54 @@ func (g gateway) records(w http.ResponseWriter, r *http.Request) {
 }
 
 // permit returns what a key may see, or nil if the consent does not cover the query. It fails if the key lacks its
-// role. Unless the subject asks, a permit comes from a final call, because one node could invent the result of a query.
-func (g gateway) permit(ctx context.Context, key []byte, q recordsRequest) (p *permit, _ error) {
+// role. It writes nothing to the ledger, where the time and the key would link one person's queries across providers.
+func (g gateway) permit(ctx context.Context, key []byte, q recordsRequest) (*permit, error) {
 	terms := scenarios.Args{"provider": g.Owner, "key": key, "organisation": q.Organisation,
 		"consent": q.Consent, "inquiry": q.Inquiry}
-	if err := g.Ledger.Query(ctx, Contract, "may_query", terms, &p); err != nil || p == nil {
+	var reported *permit
+	if err := g.Ledger.Query(ctx, Contract, "may_query", terms, &reported); err != nil || reported == nil {
 		return nil, err
 	}
 	if q.Consent == "" && q.Inquiry == "" {
 		return &permit{Pseudonym: key, Operator: q.Organisation}, nil
 	}
-	if q.Consent != "" && p.Purpose != q.Purpose {
+	// One node could invent the result of a query, so the permit comes from verified records.
+	if err := g.Ledger.Get(ctx, Contract, fmt.Sprintf("querier/%s/%x", q.Organisation, key), new(bool)); err != nil {
+		return nil, fmt.Errorf("reading the querier's registration: %w", err)
+	}
+	contract, id := consent.Contract, "grant/"+q.Consent
+	if q.Inquiry != "" {
+		contract, id = Contract, "inquiry/"+q.Inquiry
+	}
+	var b queryBasis
+	if err := g.Ledger.Get(ctx, contract, id, &b); err != nil {
+		return nil, fmt.Errorf("reading %q: %w", id, err)
+	}
+	if !b.covers(g.Owner, q, g.Now()) {
 		return nil, nil
 	}
-	result, err := scenarios.Do(ctx, g.Ledger,
-		scenarios.Call{Contract: Contract, Command: "answer", Arguments: terms, Cosigners: g.Cosigners})
-	if err != nil {
-		return nil, err
+	return &b.permit, nil
+}
+
+// A queryBasis is the ledger's record of a consent or an inquiry.
+type queryBasis struct {
+	permit
+	Provider   string
+	Recipients []string
+	Start, End int64 // in Unix seconds
+	Withdrawn  bool
+}
+
+// covers reports whether the basis allows a provider to answer a query now. An inquiry is valid once it is recorded.
+func (b queryBasis) covers(provider string, q recordsRequest, now time.Time) bool {
+	if b.Withdrawn || now.Unix() >= b.End {
+		return false
 	}
-	var final *permit
-	if err := scenarios.Decode(result, &final); err != nil {
-		return nil, err
+	if q.Inquiry != "" {
+		return b.Regulator == q.Organisation
 	}
-	if final == nil || q.Consent != "" && final.Purpose != q.Purpose {
-		return nil, nil
-	}
-	return final, nil
+	return b.Start <= now.Unix() && b.Provider == provider && slices.Contains(b.Recipients, q.Organisation) &&
+		b.Purpose == q.Purpose
 }
 
 // search returns the subject's records that a permit covers, and notes the result in line. The permit may be nil.

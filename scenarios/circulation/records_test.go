@@ -52,7 +52,7 @@ func (n *node) take() (seen string) {
 
 func (n *node) Submit(ctx context.Context, calls ...scenarios.Call) ([]client.CallResult, error) {
 	for _, c := range calls {
-		n.note(c.Command, c.Business, c.Arguments)
+		n.note("call", c.Command, c.Business, c.Arguments)
 	}
 	return n.Ledger.Submit(ctx, calls...)
 }
@@ -90,7 +90,7 @@ func playOffice(t *testing.T, story func(*office)) {
 		o.one.publish("bills", "billing", "phone", "phone,cents\n"+alice+",999\n")
 		s.Appoint(owner, consent.Contract, "person", "", o.person)
 		s.Appoint(owner, Contract, "person", "", o.person)
-		s.Appoint(recipient, Contract, "querier", "", o.reader)
+		o.appointQuerier(recipient, o.reader)
 		o.one.knows(alice, o.person)
 		o.consent = o.one.grant(o.person)
 		story(o)
@@ -107,6 +107,11 @@ func (o *office) post(subject, consent, purpose string) string {
 func (o *office) underConsent(subject string) Query {
 	return Query{Subject: subject, Key: o.reader, Organisation: recipient, Consents: []string{o.consent},
 		Purpose: "credit"}
+}
+
+// own returns a query with Alice's pseudonym at op-one.
+func (o *office) own(subject, operator string) Query {
+	return Query{Subject: subject, Pseudonyms: map[string]crypto.Signer{owner: o.person}, Organisation: operator}
 }
 
 // fails checks that a query gives no record, and an error that contains want.
@@ -149,7 +154,7 @@ func TestWithoutConsentTheSubjectSeemsUnknown(t *testing.T) {
 
 func TestANodeSeesTheSameForEverySubject(t *testing.T) {
 	playOffice(t, func(o *office) {
-		for _, q := range []Query{o.underConsent(""), o.inquire(""), {Key: o.person, Organisation: owner}} {
+		for _, q := range []Query{o.underConsent(""), o.inquire(""), o.own("", owner)} {
 			views, hits := map[string]bool{}, 0
 			for _, q.Subject = range []string{alice, bob, stranger} {
 				findings, err := Ask(o.Ctx, o.node, q, []Provider{o.one.Provider})
@@ -167,15 +172,58 @@ func TestANodeSeesTheSameForEverySubject(t *testing.T) {
 	})
 }
 
+func TestNothingLinksAPersonAcrossProviders(t *testing.T) {
+	playOffice(t, func(o *office) {
+		two := o.newHolder(recipient, o.Ledger(recipient))
+		defer two.server.Close()
+		both := []Provider{o.one.Provider, two.Provider}
+		const otherProvider = 7 // the refusal of the contract "consent"
+		o.Refused(scenarios.Refusal(otherProvider), recipient, two.grantCall(login.NewID(), o.person))
+
+		own := o.own(alice, owner)
+		_, err := Ask(o.Ctx, o.node, own, both)
+		o.Equal("a missing pseudonym", fmt.Sprint(err), "--pseudonym op-two=KEY is missing")
+		own.Pseudonyms[recipient] = o.person
+		_, err = Ask(o.Ctx, o.node, own, both)
+		o.Equal("a shared pseudonym", fmt.Sprint(err),
+			"op-one and op-two have the same pseudonym; use one for each provider")
+
+		for _, q := range []Query{o.underConsent(alice), o.inquire(alice)} {
+			o.node.take()
+			o.finds(q, both[:1], "cells")
+			if seen := o.node.take(); strings.Contains(seen, "[call ") {
+				t.Errorf("the gateway wrote to the ledger:\n%s", seen)
+			}
+		}
+	})
+}
+
+func TestANodeCannotInventAPermit(t *testing.T) {
+	playOffice(t, func(o *office) {
+		one, ended, rival := []Provider{o.one.Provider}, o.inquire(alice), o.NewKey()
+		o.appointQuerier(owner, rival)
+		o.node.lie = map[string]any{"regulator": "regulator", "scope": "location", "purpose": "credit"}
+		o.finds(Query{Subject: alice, Key: rival, Organisation: owner, Inquiry: ended.Inquiry}, one)
+		o.Call("regulator", Contract, "end_inquiry", scenarios.Args{"inquiry": ended.Inquiry})
+		o.finds(ended, one)
+		o.finds(o.underConsent(bob), one)
+		q := o.underConsent(alice)
+		q.Key = rival
+		o.fails(q, o.one.Provider, "status 503")
+		q.Organisation = owner
+		o.finds(q, one)
+	})
+}
+
 func TestRolesOfAQuery(t *testing.T) {
 	playOffice(t, func(o *office) {
-		one, own := []Provider{o.one.Provider}, Query{Subject: alice, Key: o.person, Organisation: owner}
+		one, own := []Provider{o.one.Provider}, o.own(alice, owner)
 		o.finds(own, one, "bills", "cells")
-		o.finds(Query{Subject: bob, Key: o.person, Organisation: owner}, one)
+		o.finds(o.own(bob, owner), one)
 		o.Withdraw(owner, Contract, "person", o.person)
 		o.fails(own, o.one.Provider, "the role person")
 		o.Appoint(recipient, Contract, "person", "", o.person)
-		o.finds(Query{Subject: alice, Key: o.person, Organisation: recipient}, one)
+		o.finds(o.own(alice, recipient), one)
 
 		inquiry := o.inquire(alice)
 		o.finds(inquiry, one, "cells")
@@ -234,9 +282,9 @@ func TestQueryOfPublishedSamples(t *testing.T) {
 		o.one.publish("morning", "location", "bay_id", string(morning))
 		two.publish("afternoon", "location", "bay_id", string(afternoon))
 		o.one.knows("567", o.person)
-		two.knows("567", o.person)
+		atTwo, _ := two.meets("567")
 		q := o.underConsent("567")
-		q.Consents = append(q.Consents, two.grant(o.person))
+		q.Consents = append(q.Consents, two.grant(atTwo))
 		o.finds(q, []Provider{o.one.Provider, two.Provider}, "morning", "afternoon")
 	})
 }

@@ -71,23 +71,48 @@ func (h *holder) knows(subject string, pseudonyms ...crypto.Signer) {
 
 // grant has a pseudonym let the holder give its locations to op-two for a credit check. It returns the consent's id.
 func (h *holder) grant(person crypto.Signer) string {
-	id, now := login.NewID(), h.World.Now()
-	h.Call(h.Name, consent.Contract, "grant", scenarios.Args{
-		"id":         id,
-		"operator":   owner,
-		"recipients": []string{recipient},
-		"scope":      "location",
-		"purpose":    "credit",
-		"start":      now.Unix(),
-		"end":        now.AddDate(0, 0, 30).Unix(),
-	}, person)
+	id := login.NewID()
+	h.Submit(h.Name, h.grantCall(id, person))
 	return id
+}
+
+func (h *holder) grantCall(id string, person crypto.Signer) scenarios.Call {
+	now := h.World.Now()
+	return scenarios.Call{
+		Contract:  consent.Contract,
+		Command:   "grant",
+		Cosigners: []crypto.Signer{person},
+		Arguments: scenarios.Args{
+			"id":         id,
+			"operator":   owner,
+			"recipients": []string{recipient},
+			"scope":      "location",
+			"purpose":    "credit",
+			"start":      now.Unix(),
+			"end":        now.AddDate(0, 0, 30).Unix(),
+		},
+	}
+}
+
+// appointQuerier gives a key the role "querier", and registers it.
+func (m *market) appointQuerier(organisation string, key crypto.Signer) {
+	m.Appoint(organisation, Contract, "querier", "", key)
+	m.Call(organisation, Contract, "register_querier", scenarios.Args{"organisation": organisation}, key)
+}
+
+// meets gives a subscriber of op-one two pseudonyms for this holder alone, one to consent and one to ask.
+func (h *holder) meets(subject string) (consenting, asking crypto.Signer) {
+	consenting, asking = h.NewKey(), h.NewKey()
+	h.Appoint(owner, consent.Contract, "person", "", consenting)
+	h.Appoint(owner, Contract, "person", "", asking)
+	h.knows(subject, consenting, asking)
+	return consenting, asking
 }
 
 // inquire has the regulator record an inquiry into locations that lasts a day. It returns a query under it.
 func (m *market) inquire(subject string) Query {
 	q := Query{Subject: subject, Key: m.NewKey(), Organisation: "regulator", Inquiry: "case-7"}
-	m.Appoint("regulator", Contract, "querier", "", q.Key)
+	m.appointQuerier("regulator", q.Key)
 	m.Call("regulator", Contract, "inquire", scenarios.Args{"id": q.Inquiry, "scope": "location",
 		"purpose": "fraud", "end": m.World.Now().AddDate(0, 0, 1).Unix()})
 	return q
@@ -112,30 +137,30 @@ func bySubject(m *market) {
 	both := []Provider{one.Provider, two.Provider}
 	one.publish("cells", "location", "phone", "phone,cell\n"+alice+",4711\n"+bob+",4712\n"+alice+",4713\n")
 	two.publish("visits", "location", "visitor", "visitor,city\n"+bob+",Xi'an\n"+alice+",Wuhan\n")
-	consenting, asking, clerk := m.NewKey(), m.NewKey(), m.NewKey()
-	m.Appoint(owner, consent.Contract, "person", "", consenting)
-	m.Appoint(owner, Contract, "person", "", asking)
-	m.Appoint(recipient, Contract, "querier", "", clerk)
-	one.knows(alice, consenting, asking)
-	two.knows(alice, consenting, asking)
-	m.Narrate("op-one and op-two each publish one digest for a table of many subscribers' locations.")
+	consentAtOne, askAtOne := one.meets(alice)
+	consentAtTwo, askAtTwo := two.meets(alice)
+	clerk := m.NewKey()
+	m.appointQuerier(recipient, clerk)
+	m.Narrate("op-one and op-two each publish one digest for a table of many subscribers' locations. " +
+		"Each knows Alice under other pseudonyms.")
 
 	q := Query{Subject: alice, Key: clerk, Organisation: recipient, Purpose: "credit",
-		Consents: []string{one.grant(consenting), two.grant(consenting)}}
+		Consents: []string{one.grant(consentAtOne), two.grant(consentAtTwo)}}
 	m.finds(q, both, "cells", "cells", "visits")
 	m.Narrate("With Alice's consents, a clerk of op-two asks both for her number. It gets 3 records, and checks each " +
 		"against its digest.")
-	m.Call(owner, consent.Contract, "withdraw_grant", scenarios.Args{"id": q.Consents[0]}, consenting)
+	m.Call(owner, consent.Contract, "withdraw_grant", scenarios.Args{"id": q.Consents[0]}, consentAtOne)
 	m.finds(q, both, "visits")
 	q.Subject = bob
 	m.finds(q, both)
 	m.Narrate("Alice withdraws her consent at op-one, which then answers as for an unknown number. " +
 		"Both answer so for Bob.")
-	m.finds(Query{Subject: alice, Key: asking, Organisation: owner}, both, "cells", "cells", "visits")
+	own := map[string]crypto.Signer{one.Name: askAtOne, two.Name: askAtTwo}
+	m.finds(Query{Subject: alice, Pseudonyms: own, Organisation: owner}, both, "cells", "cells", "visits")
 	m.finds(m.inquire(bob), both, "cells", "visits")
 	m.Narrate("Alice needs no consent to see her own records. Nor does the regulator for Bob's, once it has " +
 		"recorded its purpose.")
 	status, _ := one.server.Do(m.reader, "GET", "/datasets/cells?purpose=credit&basis=consent&reference="+
-		one.grant(consenting), nil)
+		one.grant(consentAtOne), nil)
 	m.Equal("downloading a whole table", status, http.StatusForbidden)
 }

@@ -159,11 +159,15 @@ func (r Delivery) describe() string {
 	if r.Score == nil {
 		return text
 	}
+	if !r.Score.Conclusive() {
+		return text + fmt.Sprintf("  No verdict: %d leaked rows were found in the table. They carry %d bits, and a "+
+			"match needs %d.\n", r.Score.Rows, r.Score.Recovered, watermark.MinBits)
+	}
 	if verdict = "does not match"; r.Score.Match {
 		verdict = "MATCHES"
 	}
 	return text + fmt.Sprintf(
-		"  The leak %s: %d of %d recovered bits agree, which chance does with probability %.2g.\n",
+		"  The leak %s: %d of %d recovered bits agree. Chance is as far from half with probability %.2g.\n",
 		verdict, r.Score.Agreeing, r.Score.Recovered, r.Score.Chance)
 }
 

@@ -26,7 +26,7 @@ func TestAnArbiterDerivesEachCopy(t *testing.T) {
 		trace := func(key string, published []byte) ([]Delivery, error) {
 			return Trace(s.Ctx, s.Ledger("regulator"), "air", key, bytes.NewReader(published), nil)
 		}
-		_, catalogue := m.server.Do(nil, "POST", "/catalog/request", []byte(catalogRequest))
+		_, catalogue := m.server.Do(m.reader, "POST", "/catalog/request", []byte(catalogRequest))
 		s.Equal("the catalogue states the tolerance", bytes.Contains(catalogue, []byte("may differ by 1.")), true)
 		key := watermarkFile(m.dir, "air")
 		none, err := trace(key, table)
@@ -98,4 +98,11 @@ func TestRefusedListingsLeaveTheStoreAlone(t *testing.T) {
 			s.Equal("the store after "+want, store(), before)
 		}
 	})
+}
+
+func TestASmallLeakGetsNoVerdict(t *testing.T) {
+	got := Delivery{Score: &watermark.Score{Rows: 20, Recovered: 16, Agreeing: 16}}.describe()
+	if !strings.Contains(got, "No verdict: 20 leaked rows were found in the table. They carry 16 bits") {
+		t.Errorf("got %q", got)
+	}
 }

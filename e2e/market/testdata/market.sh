@@ -33,13 +33,12 @@ call regulator circulation grade id=open price=400 personal=false
 call regulator circulation grade id=personal price=0 personal=true
 call regulator circulation issue organisation=op-two amount=1000
 
-for name in alice alice-consent clerk inspector; do quorate key new $name; done
-appoint op-one circulation person alice.pub
-appoint op-one consent person alice-consent.pub
+for name in clerk inspector; do quorate key new $name; done
 appoint op-two circulation querier clerk.pub
 appoint regulator circulation querier inspector.pub
 
-# provider ORG DIR SERIAL CONSENT starts an organisation's gateway, and has Alice give it a consent.
+# provider ORG DIR SERIAL CONSENT starts an organisation's gateway, and has Alice give it a consent under a new
+# pseudonym.
 provider() {
 	mkdir -p "$2/store"
 	quorate device new --org acme-cells --serial "$3" --out "$3"
@@ -51,12 +50,15 @@ provider() {
 	appoint "$1" circulation administrator "$1.pub"
 	cp "$3/key.pem" "$2/gateway.key"
 	cp "q/orgs/$1/service.key" "$2/service.key"
+	for name in alice consent; do quorate key new "$name-$1"; done
+	appoint op-one circulation person "alice-$1.pub"
+	appoint op-one consent person "consent-$1.pub"
 	{
 		echo subject,pseudonym,operator
-		for key in alice alice-consent; do echo "+8613800000001,$(key_id $key.pub),op-one"; done
+		for key in "alice-$1" "consent-$1"; do echo "+8613800000001,$(key_id $key.pub),op-one"; done
 	} >"$2/store/pseudonyms.csv"
 	call "$1" consent grant id="$4" operator=op-one 'recipients=["op-two"]' scope=location purpose=credit \
-		start=0 end=$(($(date +%s) + 86400)) --cosigner alice-consent.key
+		start=0 end=$(($(date +%s) + 86400)) --cosigner "consent-$1.key"
 	quorate-scenarios circulation serve --owner "$1" --store "$2/store" --listen 127.0.0.1:0 \
 		--signer "$2/service.key" --cosigner "$2/gateway.key" --tls-cert "$3/cert.pem" --tls-key "$2/gateway.key" \
 		>"$2/serve.log" 2>&1 &
@@ -71,6 +73,9 @@ printf 'phone,cell\n+8613800000001,4711\n+8613800000002,4712\n' >cells.csv
 printf 'phone,city\n+8613800000001,Wuhan\n' >two/visits.csv
 . ./publish-records.sh
 (cd two && eval "$(sed s/cells/visits/g ../publish-records.sh)")
+cp q/orgs/op-two/service.key op-two.key
+. ./register.sh
+call regulator circulation register_querier organisation=regulator --cosigner inspector.key
 for name in query-consent query-inquiry query-own; do . ./$name.sh >$name.out; done
 call op-one consent withdraw_grant id="$AT_ONE"
 . ./query-consent.sh >withdrawn.out

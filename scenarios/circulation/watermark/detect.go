@@ -12,6 +12,9 @@ import (
 // That recipient's fingerprint is independent of the leak, so each recovered bit agrees with a probability of one half.
 const FalseMatchRate = 1.0 / (1 << 30)
 
+// MinBits is the number of recovered bits below which no leak can match.
+const MinBits = 31
+
 // Evidence is the part of a fingerprint that a leak carries.
 type Evidence struct {
 	Rows int // the leak's rows that were found in the original and carry a bit
@@ -22,11 +25,15 @@ type Evidence struct {
 
 // A Score compares Evidence with one recipient's fingerprint.
 type Score struct {
+	Rows      int     `json:"rows"` // as in Evidence
 	Recovered int     `json:"recovered_bits"`
 	Agreeing  int     `json:"agreeing_bits"`
-	Chance    float64 `json:"chance"` // the probability that at least as many bits agree by chance
+	Chance    float64 `json:"chance"` // the probability that chance strays at least as far from half of the bits
 	Match     bool    `json:"match"`  // whether Chance is at most FalseMatchRate
 }
+
+// Conclusive reports whether the leak carries enough bits for a match.
+func (s Score) Conclusive() bool { return s.Recovered >= MinBits }
 
 // A vote is what one row says about one bit of the fingerprint. A weight of 1 stands for a one, and -1 for a zero.
 type vote struct {
@@ -92,17 +99,19 @@ func (s Scheme) tally(votes map[string]vote) *Evidence {
 	return e
 }
 
-// Score compares the evidence with a recipient's fingerprint.
+// Score compares the evidence with a recipient's fingerprint. The test is two-sided, because a leaker who shifts most
+// values by the tolerance inverts the fingerprint, which identifies it just as well.
 func (e *Evidence) Score(recipient string) Score {
 	recovered := bits.OnesCount64(e.known)
 	agreeing := bits.OnesCount64(e.known &^ (e.value ^ e.scheme.fingerprint(recipient)))
-	// The chance is the upper tail of the binomial distribution.
-	chance, term := 0.0, math.Ldexp(1, -recovered)
-	for k := recovered; k >= agreeing; k-- {
+	// The chance is the sum of the two equal tails of the binomial distribution.
+	chance, term := 0.0, math.Ldexp(2, -recovered)
+	for k := recovered; k >= max(agreeing, recovered-agreeing); k-- {
 		chance += term
 		term *= float64(k) / float64(recovered-k+1)
 	}
-	return Score{Recovered: recovered, Agreeing: agreeing, Chance: min(chance, 1), Match: chance <= FalseMatchRate}
+	return Score{Rows: e.Rows, Recovered: recovered, Agreeing: agreeing, Chance: min(chance, 1),
+		Match: chance <= FalseMatchRate}
 }
 
 // A leakedTable holds a leak's rows by their values in the unmarked columns that it shares with the original.

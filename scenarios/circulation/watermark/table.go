@@ -79,11 +79,15 @@ func (t *table) each(visit func(row []string) error) error {
 	}
 }
 
-// join encodes some values of a row unambiguously.
+// join encodes some values of a row unambiguously. Equal decimal numbers give the same text, because a spreadsheet or a
+// database may write 7 as "7.0", or "007" as 7.
 func join(row []string, indexes []int) string {
 	var key strings.Builder
 	for _, i := range indexes {
 		value := strings.TrimSpace(row[i])
+		if _, ok := decimalPlaces(value); ok {
+			value = parseDecimal(value).RatString()
+		}
 		key.WriteString(strconv.Itoa(len(value)) + ":" + value)
 	}
 	return key.String()

@@ -9,7 +9,7 @@
 // Here the fingerprint has 64 bits, every row is marked, and a value is counted in units of its column's tolerance. The
 // columns that are not marked form the primary key. Unlike the paper, detection reads the original table, so that it
 // finds the rows of a leak that lacks some columns. It also accepts an incomplete fingerprint if chance cannot explain
-// the agreement.
+// how many of its bits agree, or how few.
 package watermark
 
 import (
@@ -22,8 +22,8 @@ import (
 	"math/big"
 )
 
-// MinRows is the number of markable rows that a table needs. Half of them then carry fewer than the 30 bits of the
-// fingerprint that a match needs with a probability of at most C(64,29) * (29/64)^100, which is below 1e-16.
+// MinRows is the number of markable rows that a table needs. Half of them then carry fewer than the 31 bits of the
+// fingerprint that a match needs with a probability of at most C(64,30) * (30/64)^100, which is below 1e-14.
 const MinRows = 200
 
 const fingerprintBits = 64

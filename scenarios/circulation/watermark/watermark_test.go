@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -128,6 +129,12 @@ func TestEditedLeaks(t *testing.T) {
 			}
 			return f
 		}, true},
+		{"numbers written in another way", func(i int, f []string) []string {
+			if i > 0 {
+				f[0] = "0" + f[0] + ".0"
+			}
+			return f
+		}, true},
 		{"the identifying column dropped", func(_ int, f []string) []string { return f[1:] }, false},
 		{"the marked columns dropped", func(_ int, f []string) []string { return f[:2] }, false},
 		{"the original", func(i int, _ []string) []string { return []string{lines(table)[i]} }, false},
@@ -142,28 +149,68 @@ func TestEditedLeaks(t *testing.T) {
 	}
 }
 
+func TestChangesAsSmallAsTheTolerance(t *testing.T) {
+	s, table := Scheme{Key: scheme(1).Key, Columns: []Column{{"level", "1"}}}, readings(2000)
+	ours, random := lines(marked(t, s, table, "op-two")), rand.New(rand.NewPCG(7, 8))
+	for _, test := range []struct {
+		name string
+		edit func(level int) int
+		want bool
+	}{
+		{"plus 1", func(n int) int { return n + 1 }, true},
+		{"plus 2", func(n int) int { return n + 2 }, true},
+		{"plus -1, 0 or 1", func(n int) int { return n + random.IntN(3) - 1 }, true},
+		{"plus 0 or 1", func(n int) int { return n + random.IntN(2) }, false},
+		{"rounded to an even number", func(n int) int { return n &^ 1 }, false},
+	} {
+		leak := []string{ours[0]}
+		for _, line := range ours[1:] {
+			fields := strings.Split(line, ",")
+			fields[2] = strconv.Itoa(test.edit(testkit.Must(strconv.Atoi(fields[2]))))
+			leak = append(leak, strings.Join(fields, ","))
+		}
+		e := detect(t, s, table, strings.Join(leak, "\n"))
+		if e.Score("op-two").Match != test.want || e.Score("bank").Match {
+			t.Errorf("%s: got %+v and %+v", test.name, e.Score("op-two"), e.Score("bank"))
+		}
+	}
+}
+
+func TestAMatchNeeds31Bits(t *testing.T) {
+	s := scheme(1)
+	for _, value := range []uint64{s.fingerprint("op-two"), ^s.fingerprint("op-two")} {
+		for bits, want := range map[int]bool{0: false, 30: false, 31: true} {
+			e := Evidence{scheme: s, known: 1<<bits - 1, value: value}
+			if got := e.Score("op-two"); got.Match != want || got.Conclusive() != want {
+				t.Errorf("%d bits: got %+v", bits, got)
+			}
+		}
+	}
+}
+
 // TestFalseMatches measures how often an innocent recipient's fingerprint agrees with a leak. FalseMatchRate is too
 // small to observe, so the test also checks the formula behind it at levels that do occur.
 func TestFalseMatches(t *testing.T) {
 	const innocents = 1_000_000
 	s, table := scheme(1), readings(MinRows)
 	e := detect(t, s, table, shuffledHalf(rand.New(rand.NewPCG(3, 4)), marked(t, s, table, "op-two")))
-	var exactly [fingerprintBits + 1]int // by the number of agreeing bits
+	var exactly [fingerprintBits + 1]int // by the number of bits that agree, or that differ if those are more
 	var chance [fingerprintBits + 1]float64
 	for i := range innocents {
 		score := e.Score(fmt.Sprint("innocent-", i))
 		if score.Match {
 			t.Errorf("recipient %d matches: %+v", i, score)
 		}
-		exactly[score.Agreeing]++
-		chance[score.Agreeing] = score.Chance
+		most := max(score.Agreeing, score.Recovered-score.Agreeing)
+		exactly[most]++
+		chance[most] = score.Chance
 	}
 	observed := 0
 	for agreeing := fingerprintBits; agreeing >= 0; agreeing-- {
 		observed += exactly[agreeing]
 		expected := chance[agreeing] * innocents
 		if exactly[agreeing] > 0 && math.Abs(float64(observed)-expected) > 4*math.Sqrt(expected)+1 {
-			t.Errorf("%d recipients agree in %d bits or more, want about %.1f", observed, agreeing, expected)
+			t.Errorf("%d recipients agree or differ in %d bits or more, want about %.1f", observed, agreeing, expected)
 		}
 	}
 }
