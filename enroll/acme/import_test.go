@@ -42,6 +42,7 @@ func testImportedAccounts(t *testing.T, s *service) {
 	old := testkit.Must(s.ca.Issue(ctx, enroll.Request{
 		ID: "old", Account: id, Names: enroll.Names{DNS: []string{name}}, PublicKey: enrolltest.NewKey(t).Public(),
 	})).Certificate
+	s.ca.MarkImported(old)
 	for _, replaced := range []*x509.Certificate{old, old, s.ca.CA} {
 		payload := identifiers("dns", name)
 		payload["replaces"] = encode(replaced.AuthorityKeyId) + "." + encode(replaced.SerialNumber.Bytes())

@@ -53,6 +53,7 @@ type Record struct {
 	Abandoned   bool
 	Confirmed   bool
 	Revoked     bool
+	Imported    bool // see [Issuer.MarkImported]
 	CRLReason   int
 }
 
@@ -117,6 +118,13 @@ func (i *Issuer) Record(cert *x509.Certificate) Record {
 		return *r
 	}
 	return Record{}
+}
+
+// MarkImported lets a certificate that Issue has signed pass for one from before a move from another CA.
+func (i *Issuer) MarkImported(cert *x509.Certificate) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.bySerial(cert.SerialNumber).Imported = true
 }
 
 // Chain returns the issuing CA and the root.
@@ -311,6 +319,7 @@ func (i *Issuer) outcome(r *Record) (*enroll.Issued, error) {
 	}
 	out.Evidence, out.Unconfirmed = r.Request.Evidence, r.Request.ConfirmWithin > 0 && !r.Confirmed
 	out.Certificate, out.Chain, out.Revoked = r.Certificate, i.Chain(), r.Revoked
+	out.Account, out.Imported = r.Request.Account, r.Imported
 	return out, nil
 }
 
