@@ -43,7 +43,7 @@ func testImportedAccounts(t *testing.T, s *service) {
 		ID: "old", Account: id, Names: enroll.Names{DNS: []string{name}}, PublicKey: enrolltest.NewKey(t).Public(),
 	})).Certificate
 	s.ca.MarkImported(old)
-	for _, replaced := range []*x509.Certificate{old, old, s.ca.CA} {
+	for _, replaced := range []*x509.Certificate{old, s.ca.CA, s.ca.CA} {
 		payload := identifiers("dns", name)
 		payload["replaces"] = encode(replaced.AuthorityKeyId) + "." + encode(replaced.SerialNumber.Bytes())
 		c.post(c.url("new-order"), payload).want(t, "pending")
