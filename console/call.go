@@ -46,7 +46,7 @@ func (r *request) fields(object json.RawMessage) (facts []view.Fact) {
 	var members map[string]json.RawMessage
 	_ = json.Unmarshal(object, &members) // A call without arguments has no object.
 	for _, name := range slices.Sorted(maps.Keys(members)) {
-		facts = append(facts, view.Fact{view.Clean(name), r.value(members[name])})
+		facts = append(facts, view.Fact{Label: view.Clean(name), Value: r.value(members[name])})
 	}
 	return facts
 }

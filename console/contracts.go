@@ -124,7 +124,7 @@ func (r *request) queryForm(name string, q *contract.Function, class string) {
 			f.Label = r.T("%s (optional)", a.Name)
 		}
 		if a.Type.Kind == "bool" {
-			f.Options = []view.Option{{"", ""}, {"true", "true"}, {"false", "false"}}
+			f.Options = []view.Option{{}, {Value: "true", Label: "true"}, {Value: "false", Label: "false"}}
 		}
 		s.Form.Fields = append(s.Form.Fields, f)
 	}

@@ -231,16 +231,16 @@ func (r *request) deviceTable(title string, devices []index.Device) *view.Sectio
 }
 
 func (r *request) filterForm() *view.Form {
-	all := view.Option{"", r.T("All")}
+	all := view.Option{Label: r.T("All")}
 	orgs, statuses, algorithms := []view.Option{all}, []view.Option{all}, []view.Option{all}
 	for _, a := range profile.Algorithms() {
-		algorithms = append(algorithms, view.Option{a.Name, a.Name})
+		algorithms = append(algorithms, view.Option{Value: a.Name, Label: a.Name})
 	}
 	for _, org := range r.read.organisations() {
-		orgs = append(orgs, view.Option{org.Name, org.Name})
+		orgs = append(orgs, view.Option{Value: org.Name, Label: org.Name})
 	}
 	for _, s := range index.Statuses() {
-		statuses = append(statuses, view.Option{string(s), r.T(string(s))})
+		statuses = append(statuses, view.Option{Value: string(s), Label: r.T(string(s))})
 	}
 	f := &view.Form{Action: r.Base + "/devices", Submit: r.T("Filter"), Fields: []view.Field{
 		{Name: "vendor", Label: r.T("Vendor"), Options: orgs},

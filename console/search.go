@@ -168,7 +168,7 @@ func (r *request) findDevice(vendor, serial string) string {
 func (r *request) findExact(s search) (matches []view.Fact) {
 	match := func(label, link string) {
 		if link != "" {
-			matches = append(matches, view.Fact{r.T(label), view.Mono(s.text).To(link)})
+			matches = append(matches, view.Fact{Label: r.T(label), Value: view.Mono(s.text).To(link)})
 		}
 	}
 	if s.index != nil && *s.index < r.head.Size {

@@ -35,7 +35,7 @@ func (f *File) Summarise(d *Directory, full int) (out []describe.Description) {
 		})
 		details = append(details, describe.Detail{Label: "owner", Value: d.orgName(device.Owner)},
 			describe.Detail{Label: "holder", Value: d.orgName(device.Holder)})
-		text := fmt.Sprintf("%q %q", effect, details)
+		text := fmt.Sprintf("%q %#v", effect, details)
 		if byText[text] == nil {
 			byText[text] = &group{effect: effect, details: details}
 			groups = append(groups, byText[text])

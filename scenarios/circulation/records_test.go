@@ -39,7 +39,7 @@ type node struct {
 func (n *node) note(request ...any) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.seen = append(n.seen, fmt.Sprint(request))
+	n.seen = append(n.seen, fmt.Sprintf("%v", request))
 }
 
 // take returns the requests since the last call.

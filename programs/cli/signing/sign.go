@@ -132,8 +132,9 @@ func (f *signFlags) expect(kind string, required, optional []string) error {
 func (f *signFlags) review() io.Writer { return cli.TextOut(f.Cmd.OutOrStdout(), cli.WantsJSON(f.Cmd)) }
 
 func (f *signFlags) confirm(what string) error {
-	// Each kind of file has a format of its own, so that a page can translate it.
-	return cli.DemandConfirmation(f.Cmd, "You are about to sign this "+what+". A signature cannot be withdrawn.")
+	// The kind of file is part of the format, so that a page can translate it.
+	format, none := "You are about to sign this "+what+". A signature cannot be withdrawn.", []any{}
+	return cli.DemandConfirmation(f.Cmd, format, none...)
 }
 
 // governanceKey returns the only signer, and the directories in which its member keeps its keys.
