@@ -89,7 +89,7 @@ func kindOf(f *pflag.Flag) string {
 	switch kind := f.Value.Type(); {
 	case kind == "bool":
 		return "switch"
-	case strings.HasPrefix(kind, "string"):
+	case strings.HasPrefix(kind, "string"), kind == "func":
 		return "text"
 	case strings.Contains(kind, "int"):
 		return "number"
