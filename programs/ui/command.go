@@ -100,7 +100,12 @@ func Serve(cmd *cobra.Command, cfg Config) (err error) {
 	// A closed terminal must not leave the downloads behind, which may have secrets.
 	ctx, end := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 	defer end()
-	cfg.Address = fmt.Sprintf("%s:%d", freshHost(ctx), portOf(listeners[0]))
+	host := freshHost(ctx)
+	if host == "127.0.0.1" && port != 0 { // Another user could have prepared exactly this origin.
+		return input.Usage(fmt.Errorf("--port %d is unsafe here, because this computer cannot resolve names "+
+			"below localhost; leave the flag out", port))
+	}
+	cfg.Address = fmt.Sprintf("%s:%d", host, portOf(listeners[0]))
 	s, err := New(ctx, cfg)
 	if err != nil {
 		return err
