@@ -69,21 +69,22 @@ type Algorithm struct {
 }
 
 // Algorithms returns the table of all kinds of key, in the order of their constants.
-func Algorithms() [MLDSA87]Algorithm {
-	return [...]Algorithm{
-		{P256, "P-256", "p256", keyP256, -7, 64, 1, ECDSAWithSHA256, ECDSAWithSHA256, familyECDSA, ledgerKeys},
-		{P384, "P-384", "p384", keyP384, -35, 96, 8, ECDSAWithSHA384, ECDSAWithSHA384, familyECDSA, ledgerKeys},
-		{Ed25519, "Ed25519", "ed25519", keyEd25519, -8, 64, 1, Ed25519Sig, Ed25519Sig, familyEd25519, ledgerKeys},
-		{RSA, "RSA", "rsa3072", keyRSA, -37, maxModulus / 8, 8, RSAPKCS1SHA256, RSAPSSSHA256, familyRSA, ledgerKeys},
-		{P521, "P-521", "p521", keyP521, -36, 132, 40, ECDSAWithSHA512, ECDSAWithSHA512, familyECDSA, certifiedKeys},
-		{SM2, "SM2", "sm2", keySM2, -65537, 64, 4, SM2WithSM3, SM2WithSM3, familySM2, selfIssuedKeys},
-		{MLDSA44, "ML-DSA-44", "mldsa44", idMLDSA + "\x11", -48, 2420, 4, MLDSA44Sig, MLDSA44Sig,
-			familyMLDSA, ledgerKeys},
-		{MLDSA65, "ML-DSA-65", "mldsa65", idMLDSA + "\x12", -49, 3309, 6, MLDSA65Sig, MLDSA65Sig,
-			familyMLDSA, ledgerKeys},
-		{MLDSA87, "ML-DSA-87", "mldsa87", idMLDSA + "\x13", -50, 4627, 8, MLDSA87Sig, MLDSA87Sig,
-			familyMLDSA, ledgerKeys},
-	}
+func Algorithms() [MLDSA87]Algorithm { return algorithms }
+
+// algorithms never changes. It is a variable because copying it for each lookup slows publishing.
+var algorithms = [...]Algorithm{
+	{P256, "P-256", "p256", keyP256, -7, 64, 1, ECDSAWithSHA256, ECDSAWithSHA256, familyECDSA, ledgerKeys},
+	{P384, "P-384", "p384", keyP384, -35, 96, 8, ECDSAWithSHA384, ECDSAWithSHA384, familyECDSA, ledgerKeys},
+	{Ed25519, "Ed25519", "ed25519", keyEd25519, -8, 64, 1, Ed25519Sig, Ed25519Sig, familyEd25519, ledgerKeys},
+	{RSA, "RSA", "rsa3072", keyRSA, -37, maxModulus / 8, 8, RSAPKCS1SHA256, RSAPSSSHA256, familyRSA, ledgerKeys},
+	{P521, "P-521", "p521", keyP521, -36, 132, 40, ECDSAWithSHA512, ECDSAWithSHA512, familyECDSA, certifiedKeys},
+	{SM2, "SM2", "sm2", keySM2, -65537, 64, 4, SM2WithSM3, SM2WithSM3, familySM2, selfIssuedKeys},
+	{MLDSA44, "ML-DSA-44", "mldsa44", idMLDSA + "\x11", -48, 2420, 4, MLDSA44Sig, MLDSA44Sig,
+		familyMLDSA, ledgerKeys},
+	{MLDSA65, "ML-DSA-65", "mldsa65", idMLDSA + "\x12", -49, 3309, 6, MLDSA65Sig, MLDSA65Sig,
+		familyMLDSA, ledgerKeys},
+	{MLDSA87, "ML-DSA-87", "mldsa87", idMLDSA + "\x13", -50, 4627, 8, MLDSA87Sig, MLDSA87Sig,
+		familyMLDSA, ledgerKeys},
 }
 
 // A scheme describes a signature algorithm.
@@ -94,26 +95,24 @@ type scheme struct {
 	hash       crypto.Hash // 0 if the algorithm takes the whole message
 }
 
-// schemes returns the table of all signature algorithms, indexed by their constants.
-func schemes() [RSAPSSAnySaltSHA512 + 1]scheme {
-	return [...]scheme{
-		0:                   {name: "unknown algorithm"},
-		ECDSAWithSHA256:     {"ECDSA with SHA-256", sigECDSA256, familyECDSA, crypto.SHA256},
-		ECDSAWithSHA384:     {"ECDSA with SHA-384", sigECDSA384, familyECDSA, crypto.SHA384},
-		ECDSAWithSHA512:     {"ECDSA with SHA-512", sigECDSA512, familyECDSA, crypto.SHA512},
-		Ed25519Sig:          {"Ed25519", sigEd25519, familyEd25519, 0},
-		RSAPKCS1SHA256:      {"RSA PKCS#1 v1.5 with SHA-256", sigRSA256, familyRSA, crypto.SHA256},
-		RSAPKCS1SHA384:      {"RSA PKCS#1 v1.5 with SHA-384", sigRSA384, familyRSA, crypto.SHA384},
-		RSAPKCS1SHA512:      {"RSA PKCS#1 v1.5 with SHA-512", sigRSA512, familyRSA, crypto.SHA512},
-		RSAPSSSHA256:        {"RSA PSS with SHA-256", "", familyRSA, crypto.SHA256},
-		RSAPSSAnySaltSHA256: {"RSA PSS with SHA-256", "", familyRSA, crypto.SHA256},
-		RSAPSSAnySaltSHA384: {"RSA PSS with SHA-384", "", familyRSA, crypto.SHA384},
-		RSAPSSAnySaltSHA512: {"RSA PSS with SHA-512", "", familyRSA, crypto.SHA512},
-		SM2WithSM3:          {"SM2 with SM3", sigSM2, familySM2, 0},
-		MLDSA44Sig:          {"ML-DSA-44", idMLDSA + "\x11", familyMLDSA, 0},
-		MLDSA65Sig:          {"ML-DSA-65", idMLDSA + "\x12", familyMLDSA, 0},
-		MLDSA87Sig:          {"ML-DSA-87", idMLDSA + "\x13", familyMLDSA, 0},
-	}
+// schemes is the table of all signature algorithms, indexed by their constants. It never changes.
+var schemes = [...]scheme{
+	0:                   {name: "unknown algorithm"},
+	ECDSAWithSHA256:     {"ECDSA with SHA-256", sigECDSA256, familyECDSA, crypto.SHA256},
+	ECDSAWithSHA384:     {"ECDSA with SHA-384", sigECDSA384, familyECDSA, crypto.SHA384},
+	ECDSAWithSHA512:     {"ECDSA with SHA-512", sigECDSA512, familyECDSA, crypto.SHA512},
+	Ed25519Sig:          {"Ed25519", sigEd25519, familyEd25519, 0},
+	RSAPKCS1SHA256:      {"RSA PKCS#1 v1.5 with SHA-256", sigRSA256, familyRSA, crypto.SHA256},
+	RSAPKCS1SHA384:      {"RSA PKCS#1 v1.5 with SHA-384", sigRSA384, familyRSA, crypto.SHA384},
+	RSAPKCS1SHA512:      {"RSA PKCS#1 v1.5 with SHA-512", sigRSA512, familyRSA, crypto.SHA512},
+	RSAPSSSHA256:        {"RSA PSS with SHA-256", "", familyRSA, crypto.SHA256},
+	RSAPSSAnySaltSHA256: {"RSA PSS with SHA-256", "", familyRSA, crypto.SHA256},
+	RSAPSSAnySaltSHA384: {"RSA PSS with SHA-384", "", familyRSA, crypto.SHA384},
+	RSAPSSAnySaltSHA512: {"RSA PSS with SHA-512", "", familyRSA, crypto.SHA512},
+	SM2WithSM3:          {"SM2 with SM3", sigSM2, familySM2, 0},
+	MLDSA44Sig:          {"ML-DSA-44", idMLDSA + "\x11", familyMLDSA, 0},
+	MLDSA65Sig:          {"ML-DSA-65", idMLDSA + "\x12", familyMLDSA, 0},
+	MLDSA87Sig:          {"ML-DSA-87", idMLDSA + "\x13", familyMLDSA, 0},
 }
 
 // A family groups the algorithms that share their code.
@@ -152,8 +151,8 @@ const (
 
 // Algorithm returns the kind's row of the table. For an unknown kind, only Name is set.
 func (k KeyKind) Algorithm() Algorithm {
-	if all := Algorithms(); k > 0 && int(k) <= len(all) {
-		return all[k-1]
+	if k > 0 && int(k) <= len(algorithms) {
+		return algorithms[k-1]
 	}
 	return Algorithm{Name: "unknown key"}
 }
@@ -165,7 +164,7 @@ func (k KeyKind) PostQuantum() bool { return k.Algorithm().family == familyMLDSA
 
 // ByCOSE returns the row with a COSE algorithm number.
 func ByCOSE(alg int64) (Algorithm, bool) {
-	for _, a := range Algorithms() {
+	for _, a := range &algorithms {
 		if a.COSE == alg {
 			return a, true
 		}
@@ -175,7 +174,7 @@ func ByCOSE(alg int64) (Algorithm, bool) {
 
 // KindOf returns the kind of key that a DER AlgorithmIdentifier names, or 0.
 func KindOf(identifier []byte) KeyKind {
-	for _, a := range Algorithms() {
+	for _, a := range &algorithms {
 		if a.Identifier == string(identifier) {
 			return a.Kind
 		}
@@ -184,10 +183,10 @@ func KindOf(identifier []byte) KeyKind {
 }
 
 func (a SigAlg) scheme() scheme {
-	if all := schemes(); int(a) < len(all) {
-		return all[a]
+	if int(a) < len(schemes) {
+		return schemes[a]
 	}
-	return schemes()[0]
+	return schemes[0]
 }
 
 func (a SigAlg) String() string { return a.scheme().name }

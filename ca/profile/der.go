@@ -135,10 +135,16 @@ func (d *der) optional(tag byte) (content []byte, present bool) {
 	return content, d.err == nil
 }
 
-// inside reads an element and returns a reader for its content.
+// inside reads an element and returns a reader for its content. It is small enough to be inlined, so the reader
+// usually stays on the caller's stack.
 func (d *der) inside(tag byte) *der {
+	inner := d.content(tag)
+	return &inner
+}
+
+func (d *der) content(tag byte) der {
 	content := d.take(tag)
-	return &der{rest: content, at: d.at - len(content), err: d.err, lax: d.lax}
+	return der{rest: content, at: d.at - len(content), err: d.err, lax: d.lax}
 }
 
 // end records an error if any input is left.

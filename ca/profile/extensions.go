@@ -44,13 +44,14 @@ func (c *Certificate) each(list *der, read func(oid OID, critical bool, value *d
 		list.fail(reason.ExtensionForm, "an empty list of extensions")
 	}
 	seen := map[OID]bool{}
+	value := new(der) // read makes it escape, so all extensions share one
 	for list.err == nil && len(list.rest) > 0 {
 		e := list.inside(tagSequence)
 		oid, critical := e.oid(), false
 		if len(e.rest) > 0 && e.rest[0] == tagBoolean {
 			critical = e.boolean()
 		}
-		value := e.inside(tagOctetString)
+		*value = e.content(tagOctetString)
 		if e.end(); e.err == nil && seen[oid] {
 			e.fail(reason.ExtensionDuplicate, "%s", describe(oid))
 		}

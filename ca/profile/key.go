@@ -116,7 +116,7 @@ func unknownKey(algorithm []byte) *reason.Error {
 		}
 		return reason.New(reason.KeyUnknown, "a curve with explicit parameters")
 	}
-	for _, a := range Algorithms() {
+	for _, a := range &algorithms {
 		if oid == oidIn(a.Identifier) {
 			return reason.New(reason.AlgorithmParameters, "the key algorithm %s has the parameters %x", oid, d.rest)
 		}

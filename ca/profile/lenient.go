@@ -35,7 +35,7 @@ func parseAnySigAlg(whole []byte, lax bool) SigAlg {
 	if !d.noParameters() {
 		return 0
 	}
-	for a, s := range schemes() {
+	for a, s := range &schemes {
 		if s.identifier != "" && oid == oidIn(s.identifier) && (s.hash != 0 || s.family == familySM2) {
 			return SigAlg(a)
 		}

@@ -19,9 +19,8 @@ import (
 // ParseSigAlg returns the algorithm that a DER AlgorithmIdentifier names. It returns 0 unless that is ECDSA or RSA
 // PKCS#1 v1.5 with SHA-256 or SHA-384, Ed25519, SM2 with SM3, or ML-DSA.
 func ParseSigAlg(whole []byte) SigAlg {
-	all := schemes()
 	for a := ECDSAWithSHA256; a < ECDSAWithSHA512 && len(whole) > 0; a++ {
-		if all[a].identifier == string(whole) {
+		if schemes[a].identifier == string(whole) {
 			return a
 		}
 	}

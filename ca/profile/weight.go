@@ -32,7 +32,7 @@ func PossessionWeight(alg int64, signature []byte) uint64 {
 
 // SPKIWeight returns the weight of a signature for [VerifySPKI].
 func SPKIWeight(signature []byte) uint64 {
-	for _, a := range Algorithms() {
+	for _, a := range &algorithms {
 		if a.set == ledgerKeys && a.SignatureSize == len(signature) {
 			return a.weight(len(signature))
 		}
@@ -57,7 +57,7 @@ func CertificateWeight(raw []byte) uint64 {
 // the smallest curve whose signatures can have this size counts.
 func (s SigAlg) weight(size int) (weight uint64) {
 	const framing = 8 // the most that DER adds to r and s on P-256 and P-384
-	for _, a := range Algorithms() {
+	for _, a := range &algorithms {
 		if !s.fits(a.Kind) {
 			continue
 		}
