@@ -48,17 +48,19 @@ func TestRoamingCommands(t *testing.T) {
 			signatory[org] = s.NewKey()
 			s.Appoint(org, "roaming", "signatory", "", s.ServiceKey(org), signatory[org])
 		}
-		words := strings.Fields(run("version 1", as("op-one", "propose", "--arbiter", "regulator", ours)...))
+		// The tariff ends its year after one month, so the whole commitment is due with that month.
+		month := start.Format("2006-01")
+		terms := []string{"--arbiter", "regulator", "--year-start", month, "--last-month", month}
+		words := strings.Fields(run("version 1", append(as("op-one", "propose", ours), terms...)...))
 		tariff, err := sealedvalue.ParseRef(words[len(words)-1])
 		s.Check(err)
 		s.Equal("the sealed tariff has usage",
 			strings.Contains(string(s.Open("op-two", "op-one", tariff.Commitment[:])), "inbound"), false)
-		run("Version 1 needs more", as("op-one", "sign", "--arbiter", "regulator", "--keys", one,
-			"1", tariff.String())...)
+		run("Version 1 needs more", append(as("op-one", "sign", "--keys", one, "1", tariff.String()), terms...)...)
 		for org := range partner {
 			s.Call(org, "roaming", "sign", scenarios.Args{
 				"party": org, "partner": partner[org], "version": 1, "sealed": tariff.Commitment[:],
-				"month": start.Format("2006-01"), "arbiter": "regulator",
+				"month": month, "arbiter": "regulator", "year": month, "until": month,
 			}, signatory[org])
 		}
 

@@ -154,7 +154,7 @@ func (d *desk) cloud() {
 	priceList := d.write("prices.json", `{"fee": 0.007, "peak": 0, "off_peak": 0, "commission": 0}`)
 	d.Check(d.run(d.Ctx, scenario, &offered, "offer", "line", priceList,
 		"--portal", "op-one", "--arbiter", "regulator", "--last-day", time.Now().AddDate(0, 0, 2).Format(time.DateOnly),
-		"--signer", d.signer))
+		"--first-day", time.Now().AddDate(0, 0, -2).Format(time.DateOnly), "--signer", d.signer))
 	words := strings.Fields(offered.String())
 	d.Check(d.run(d.Ctx, scenario, io.Discard, "agree", "line", words[len(words)-1], "--arbiter", "regulator",
 		"--keys", keys, "--signer", d.signer))

@@ -252,7 +252,7 @@ def year_months(start, month):
 
 def year_so_far(party, partner, month, start):
     """Returns what a month's price builds on, the record of any other month of its year that has an open offer, and
-    the tariff's version of each other month that is not settled.
+    the tariff's version of each other month that is not final.
     """
     months = year_months(start, month)
     usage, closed, offered, unsettled = [], False, None, {}
@@ -260,11 +260,12 @@ def year_so_far(party, partner, month, start):
         m = state.get(month_key(party, partner, other))
         if other == month:
             continue
-        if not m or current(m)["state"] in UNSETTLED:
+        has_offer = m and current(m)["state"] == "settled" and m["year"] == months[0]
+        if has_offer:
+            offered = m
+        if has_offer or not m or m["state"] in UNSETTLED:
             if tariff and tariff["year"][5:] == start[5:]:
                 unsettled[other] = tariff["version"]
-        elif m["year"] == months[0] and m["state"] == "settled":
-            offered = m
         elif m["year"] == months[0]:
             usage.append(m["usage"])
             closed = closed or m["closes"]
@@ -277,15 +278,23 @@ def year(party, partner, month):
     no other is left. closed is whether they fell due before.
     """
     d = in_force(party, partner, "tariff", month_interval(month)[0])
-    if not d or not d["year"]:
-        return None
-    so_far, offered, unsettled = year_so_far(party, partner, month, d["year"])
-    if offered:
+    return year_for_offer(party, partner, month, d)[0] if d else None
+
+def year_for_offer(party, partner, month, tariff):
+    """Returns the field year of a new offer, and the record of a month whose open offer the new one withdraws.
+
+    Only the partner's offer for a disputed month gives way. Otherwise the partner could hold up the whole year by
+    repeating a wrong offer after each dispute.
+    """
+    if not tariff["year"]:
+        return None, None
+    so_far, offered, unsettled = year_so_far(party, partner, month, tariff["year"])
+    if offered and (offered["settler"] == party or "dispute" not in offered):
         refuse(WRONG_STATE, "the offer for %s in the same year is open; accept or dispute it first" % offered["month"])
     for other, version in unsettled.items():
-        require(month < other or version == d["version"], TOO_EARLY,
+        require(month < other or version == tariff["version"], TOO_EARLY,
                 "%s is in the same year and has another tariff; settle it first" % other)
-    return so_far
+    return so_far, offered
 
 def count_decision(m, party, partner, arbiter, usage):
     """Makes the arbiter's report a month's part of its year. It withdraws an open offer that does not count it."""
@@ -321,9 +330,11 @@ def settle(party, partner, month, offer):
         due = m["reported"][party] + ANSWER_TIME
         require(due <= now(), TOO_EARLY, "%s can report until %s" % (partner, time_of(due)))
     check_creditor(offer["creditor"], party, partner)
-    so_far = year(party, partner, month)
+    so_far, withdrawn = year_for_offer(party, partner, month, d)
     require(offer.get("year") == so_far, NOT_CURRENT,
             "the offer's year differs from the query year for %s; settle again" % month)
+    if withdrawn:
+        advance(withdrawn, party, partner, "disputed")
     m.update(year = year_months(d["year"], month)[0] if so_far else "", closes = bool(so_far and so_far["closes"]))
     m["usage"] = {"month": month, "party": party, "sender": party, "ours": offer["ours"],
                   "theirs": offer.get("theirs") or b""}

@@ -251,6 +251,34 @@ def test_a_year_with_many_tariffs_fits_in_a_call(t):
         t.call("settle", month = month, offer = offer, *a)
         t.call("accept", month = month, offer = offer, *b)
 
+def test_repeated_wrong_offers_do_not_hold_up_a_year(t):
+    a, b = operators(t)
+    tariff = agree_on(t, a, b, "2029-01", 0, {"year": "2029-01"})
+    wrong, right = offer_for(t, b, a, "2029-01", tariff), offer_for(t, a, b, "2029-02", tariff)
+    own = offer_for(t, b, a, "2029-03", tariff)
+    is_open = "the offer for 2029-01 in the same year is open; accept or dispute it first"
+    t.call("settle", month = "2029-01", offer = wrong, *b)
+    refuses(t, "settle", a, [({"month": "2029-02", "offer": right}, WRONG_STATE, is_open)])
+    t.call("dispute", month = "2029-01", sealed = sealed_by(t, "a", "dispute", "2029-01"), *a)
+    t.call("settle", month = "2029-01", offer = wrong, *b)
+    refuses(t, "settle", b, [({"month": "2029-03", "offer": own}, WRONG_STATE, is_open)])
+
+    t.call("settle", month = "2029-02", offer = right, *a)
+    refuses(t, "settle", b, [({"month": "2029-01", "offer": wrong}, WRONG_STATE, is_open.replace("-01", "-02"))])
+    t.advance(31 * DAY)
+    states = [t.query("settlement", a[-1], month = month)["state"] for month in ["2029-01", "2029-02", "2029-03"]]
+    t.equal(states, ["disputed", "accepted", "open"])
+
+def test_a_disputed_month_with_another_tariff_comes_first_despite_an_offer(t):
+    a, b = operators(t)
+    first = agree_on(t, a, b, "2029-01", 0, {"year": "2029-01"})
+    agree_on(t, a, b, "2029-02", 1, {"year": "2029-01"})
+    offer = offer_for(t, b, a, "2029-01", first)
+    t.call("settle", month = "2029-01", offer = offer, *b)
+    t.call("dispute", month = "2029-01", sealed = sealed_by(t, "a", "dispute", "2029-01"), *a)
+    t.call("settle", month = "2029-01", offer = offer, *b)
+    t.refused(TOO_EARLY, "year", a[-1], month = "2029-02")
+
 def test_a_notice_ends_a_yearly_tariff_only_between_years(t):
     a, b = operators(t)
     agree_on(t, a, b, "2030-01", 0, {"year": "2029-10"})
