@@ -24,7 +24,7 @@ keys are P-256.
 
 Quorate's ACME names are bound to a credential and need no challenge. step-ca validates one http-01 challenge for each
 order, which this process answers on the loopback interface. Each CMP enrolment is the first one of a new device.
-Each rate is the median of its turns. docs/concepts/performance.md has the details.`,
+Each rate is the median of its turns. docs/reference/performance.md has the details.`,
 		Example: "  quorate-bench enroll\n  quorate-bench enroll --turns 1 --json",
 	})
 	cmd.members(&b.members)

@@ -41,7 +41,7 @@ func newBenchLogin() *cobra.Command {
 		Long: `Run a consortium in this process and an operator's service in another. Enrol the subscribers, and sign
 some of them in by CIBA and by the code flow. In turns, measure the same flows against the bare library, which runs
 in a third process, keeps its state in memory and approves everything. Each rate is the median of its turns.
-docs/concepts/performance.md has the details.`,
+docs/reference/performance.md has the details.`,
 		Example: "  quorate-bench login\n  quorate-bench login --subscribers 1000 --turns 1 --json",
 	})
 	cmd.count(&b.members, "members", 1, 1, ledger.MaxMembers,

@@ -36,7 +36,7 @@ func newBenchStart() *cobra.Command {
 		Short: "Time from init to the first certificate, and idle memory, beside step-ca",
 		Long: `Run "quorate init" and "quorate serve" from the PATH, and order one certificate by ACME as soon as the
 service answers. Then leave the daemon idle, and read its resident memory. If step-ca is on the PATH, measure
-it in the same way, in turns. Each figure is the median of its turns. docs/concepts/performance.md has the details.`,
+it in the same way, in turns. Each figure is the median of its turns. docs/reference/performance.md has the details.`,
 		Example: "  quorate-bench start\n  quorate-bench start --turns 1 --json",
 	})
 	cmd.count(&b.turns, "turns", 5, 1, 100, "turns of each CA")
