@@ -60,10 +60,11 @@ func call(address string, body map[string]string, into any, cookies ...*http.Coo
 
 // testMinIO signs in to MinIO's console, which asks for every scope in the discovery document and sends no nonce.
 func (w *world) testMinIO(t *testing.T) {
+	recipe := example(t, "minio.sh") // The gate checks that the guide still has it.
 	testtier.Soak(t)
 	a := w.registerAt(t, oidc.Registration{}, "/oauth_callback")
 	serve(t, a, stockClient(t, a, "minio",
-		example(t, "minio.sh")+`exec minio server --quiet --address "$API" --console-address "$CONSOLE" data`,
+		recipe+`exec minio server --quiet --address "$API" --console-address "$CONSOLE" data`,
 		"API="+testkit.Must(freeport.Find(1))[0], "CONSOLE="+a.address))
 	var offered struct{ RedirectRules []struct{ Redirect string } }
 	await(t, t.Context(), func() error {
@@ -83,6 +84,7 @@ func (w *world) testMinIO(t *testing.T) {
 
 // testVault signs in through Vault's web page and through its command line, which are one app.
 func (w *world) testVault(t *testing.T) {
+	recipe := example(t, "vault.sh") // The gate checks that the guide still has it.
 	testtier.Soak(t)
 	addresses := testkit.Must(freeport.Find(2))
 	_, port, _ := strings.Cut(addresses[1], ":")
@@ -96,7 +98,7 @@ func (w *world) testVault(t *testing.T) {
 	}
 	serve(t, a, vault("exec vault server -dev -log-level=error -dev-root-token-id=root -dev-listen-address="+a.address))
 	await(t, t.Context(), func() error { return vault("VAULT_TOKEN=root vault token lookup").Run() })
-	setUp := "export VAULT_TOKEN=root\n" + strings.ReplaceAll(example(t, "vault.sh"), "8250", port)
+	setUp := "export VAULT_TOKEN=root\n" + strings.ReplaceAll(recipe, "8250", port)
 	if output, err := vault(setUp).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, output)
 	}

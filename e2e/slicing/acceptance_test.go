@@ -363,7 +363,6 @@ func TestThousandLinks(t *testing.T) {
 }
 
 func TestDemo(t *testing.T) {
-	testtier.Soak(t)
 	harness.Uses(t)
 	if out, err := exec.CommandContext(t.Context(), "quorate", "demo", "slicing").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -56,35 +56,37 @@ func (d *slicingDemo) run() (err error) {
 		}
 	}()
 	type result = func() (string, error)
-	ask := func(slice slicing.Slice, path string, want int) result {
+	send := func(request roaming.Session, path string, want int) result {
 		return func() (string, error) {
-			cause, err := roaming.NewSession(slice).Await(d.ctx, d.transport, d.url+path, want)
+			cause, err := request.Await(d.ctx, d.transport, d.url+path, want)
 			return fmt.Sprintf("%d %s", want, cmp.Or(cause, http.StatusText(want))), err
 		}
 	}
+	ask := func(slice slicing.Slice, want int) result { return send(roaming.NewSession(slice), "", want) }
+	release := roaming.Session{Body: "{}", Token: roaming.NewSession(factory).Token}
 	then := func(act func(context.Context, slicing.Slice) error, slice slicing.Slice, want int) result {
 		return func() (string, error) {
 			if err := act(d.ctx, slice); err != nil {
 				return "", err
 			}
-			return ask(slice, "", want)()
+			return ask(slice, want)()
 		}
 	}
 	steps := []step{
 		{"bootstrap a consortium of four members", d.bootstrap},
 		{"start it", d.start},
 		{"each operator anchors its own CA and starts a gate", d.startGates},
-		{"op-one asks op-two for a session in the video slice", ask(video, "", 403)},
+		{"op-one asks op-two for a session in the video slice", ask(video, 403)},
 		{"both sign a link for the video slice; ask again", then(d.link, video, 201)},
-		{"ask for a session in the factory slice", ask(factory, "", 403)},
+		{"ask for a session in the factory slice", ask(factory, 403)},
 		{"both sign a link for the factory slice; ask again", then(d.link, factory, 201)},
 		{"op-two suspends the factory slice; ask again", then(d.change(&d.home, slicing.Suspend), factory, 403)},
 		{"op-two resumes it; ask again", then(d.change(&d.home, slicing.Resume), factory, 201)},
 		{"op-one ends the video slice; ask again with the same token",
 			then(d.change(&d.visited, slicing.End), video, 403)},
-		{"ask for a session in the factory slice", ask(factory, "", 201)},
+		{"ask for a session in the factory slice", ask(factory, 201)},
 		{"op-two ends the factory slice; ask again", then(d.change(&d.home, slicing.End), factory, 403)},
-		{"release a remaining session within the drain time", ask(factory, "/2/release", 200)},
+		{"release a remaining session within the drain time", send(release, "/2/release", 200)},
 	}
 	return d.perform(steps, func(stepResult) error { return nil })
 }

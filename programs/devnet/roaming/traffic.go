@@ -165,15 +165,19 @@ func (s Session) Await(
 ) (cause string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+	var last error
 	for {
 		status, cause, err := s.Post(ctx, transport, url)
 		if status == want {
 			return cause, err
 		}
+		if last == nil || ctx.Err() == nil { // An interrupted request says nothing about the gates.
+			last = errors.Join(fmt.Errorf("the status is still %d %s, not %d", status, cause, want), err)
+		}
 		select {
 		case <-time.After(2 * time.Millisecond):
 		case <-ctx.Done():
-			return "", errors.Join(fmt.Errorf("the status is still %d %s, not %d", status, cause, want), err)
+			return "", last
 		}
 	}
 }
