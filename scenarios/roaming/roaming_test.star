@@ -254,8 +254,8 @@ def test_a_year_with_many_tariffs_fits_in_a_call(t):
 def test_repeated_wrong_offers_do_not_hold_up_a_year(t):
     a, b = operators(t)
     tariff = agree_on(t, a, b, "2029-01", 0, {"year": "2029-01"})
-    wrong, right = offer_for(t, b, a, "2029-01", tariff), offer_for(t, a, b, "2029-02", tariff)
-    own = offer_for(t, b, a, "2029-03", tariff)
+    wrong, right, own = [offer_for(t, a, b, month, tariff) for month in ["2029-01", "2029-02", "2029-03"]]
+    wrong["result"], own["result"] = sealed_by(t, "b", "result", "2029-01"), sealed_by(t, "b", "result", "2029-03")
     is_open = "the offer for 2029-01 in the same year is open; accept or dispute it first"
     t.call("settle", month = "2029-01", offer = wrong, *b)
     refuses(t, "settle", a, [({"month": "2029-02", "offer": right}, WRONG_STATE, is_open)])
@@ -269,15 +269,15 @@ def test_repeated_wrong_offers_do_not_hold_up_a_year(t):
     states = [t.query("settlement", a[-1], month = month)["state"] for month in ["2029-01", "2029-02", "2029-03"]]
     t.equal(states, ["disputed", "accepted", "open"])
 
-def test_a_disputed_month_with_another_tariff_comes_first_despite_an_offer(t):
+def test_an_offer_under_an_earlier_tariff_does_not_give_way(t):
     a, b = operators(t)
     first = agree_on(t, a, b, "2029-01", 0, {"year": "2029-01"})
     agree_on(t, a, b, "2029-02", 1, {"year": "2029-01"})
-    offer = offer_for(t, b, a, "2029-01", first)
-    t.call("settle", month = "2029-01", offer = offer, *b)
-    t.call("dispute", month = "2029-01", sealed = sealed_by(t, "a", "dispute", "2029-01"), *a)
-    t.call("settle", month = "2029-01", offer = offer, *b)
-    t.refused(TOO_EARLY, "year", a[-1], month = "2029-02")
+    offer = offer_for(t, a, b, "2029-01", first)
+    t.call("settle", month = "2029-01", offer = offer, *a)
+    t.call("dispute", month = "2029-01", sealed = sealed_by(t, "b", "dispute", "2029-01"), *b)
+    t.call("settle", month = "2029-01", offer = offer, *a)
+    t.refused(TOO_EARLY, "year", b[-1], month = "2029-02")
 
 def test_a_notice_ends_a_yearly_tariff_only_between_years(t):
     a, b = operators(t)
