@@ -86,8 +86,8 @@ func (w *world) testMinIO(t *testing.T) {
 func (w *world) testVault(t *testing.T) {
 	recipe := example(t, "vault.sh") // The gate checks that the guide still has it.
 	testtier.Soak(t)
-	addresses := testkit.Must(freeport.Find(2))
-	_, port, _ := strings.Cut(addresses[1], ":")
+	addresses := testkit.Must(freeport.Find(3)) // Vault also listens on the port after its own.
+	_, port, _ := strings.Cut(addresses[2], ":")
 	const site = "https://vault.example:8200"
 	web, loopback := site+"/ui/vault/auth/oidc/oidc/callback", "http://localhost:"+port+"/oidc/callback"
 	a := &app{address: addresses[0]}
@@ -120,6 +120,7 @@ func (w *world) testVault(t *testing.T) {
 	messages := bufio.NewScanner(testkit.Must(cmd.StderrPipe()))
 	testkit.Check(t, cmd.Start())
 	for messages.Scan() {
+		t.Log(messages.Text())
 		if line := strings.TrimSpace(messages.Text()); strings.HasPrefix(line, a.Issuer) {
 			signIn(t, w.alice, subscriber.Visit{URL: line})
 		}
