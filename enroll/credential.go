@@ -288,17 +288,19 @@ func (c *Credentials) check(ctx context.Context, s *CredentialSettings) (err err
 	s.NFTypes = slices.Compact(slices.Sorted(slices.Values(s.NFTypes)))
 	switch {
 	case s.Uses < Unlimited:
-		return invalidSettings("the number of uses is %d; want at least 1, or -1 for no limit", s.Uses)
+		return reason.InField("uses",
+			invalidSettings("the number of uses is %d; want at least 1, or -1 for no limit", s.Uses))
 	case s.Expires.Year() < 1970 || s.Expires.Year() > 9999:
-		return invalidSettings("the expiry is in the year %d", s.Expires.Year())
+		return reason.InField("expires", invalidSettings("the expiry is in the year %d", s.Expires.Year()))
 	case len(s.Label) > maxLabel || strings.ContainsFunc(s.Label, unicode.IsControl):
-		return invalidSettings("the label must be one line of at most %d bytes", maxLabel)
+		return reason.InField("label", invalidSettings("the label must be one line of at most %d bytes", maxLabel))
 	case s.RenewalOnly && s.Directory != "":
 		return invalidSettings("a credential that is only for renewals cannot be open or have a directory")
 	case s.NFInstanceID == "" && len(s.NFTypes) > 0:
-		return invalidSettings("NF types need an NF instance id")
+		return reason.InField("nf-instance-id", invalidSettings("NF types need an NF instance id"))
 	case s.NFInstanceID == "" && !slices.ContainsFunc(s.Policy, func(r Rule) bool { return r.Action != Deny }):
-		return invalidSettings("the credential grants no name; add an allow rule or a challenge rule")
+		return reason.InField("allow",
+			invalidSettings("the credential grants no name; add an allow rule or a challenge rule"))
 	}
 	if s.Policy, err = s.Policy.normalize(); err != nil {
 		return err
@@ -341,7 +343,7 @@ func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) er
 			}
 		}
 		if refusal, ok := errors.AsType[*reason.Error](err); ok && refusal.Code == reason.NameNotAllowed {
-			return reason.New(refusal.Code, "%s%s", r.prefix(), refusal.Detail)
+			return reason.InField(r.field(), reason.New(refusal.Code, "%s%s", r.prefix(), refusal.Detail))
 		}
 		if asked = true; err != nil {
 			return err

@@ -77,7 +77,7 @@ func (p Policy) normalize() (Policy, error) {
 			err = fmt.Errorf("a policy has at most %d rules", MaxRules)
 		}
 		if err != nil {
-			return nil, invalidSettings("%s%v", p[i].prefix(), err)
+			return nil, reason.InField(p[i].field(), invalidSettings("%s%v", p[i].prefix(), err))
 		}
 	}
 	return p, nil
@@ -100,6 +100,11 @@ func (r *Rule) normalize() error {
 	}
 	_, err := policy.New(r.option())
 	return err
+}
+
+// field returns the flag that gives such a rule.
+func (r Rule) field() string {
+	return map[Action]string{Allow: "allow", Challenge: "challenge-name", Deny: "deny"}[r.Action]
 }
 
 // prefix returns the start of an error message about the rule.

@@ -34,6 +34,10 @@ type Record struct {
 	Account      string    `json:"account,omitempty"`
 	LogIndex     uint64    `json:"logIndex"`
 	PEM          string    `json:"pem,omitempty"` // only if the filter has a serial number
+	// Revoked and Reason say when and why the certificate was revoked. Reason is a name of RFC 5280 section 5.3.1.
+	// Unless the certificate is imported, they come from the ledger, and Search leaves them empty.
+	Revoked time.Time `json:"revoked,omitzero"`
+	Reason  string    `json:"reason,omitempty"`
 	// Issuer is the id of the issuing CA.
 	Issuer string `json:"issuer"`
 	// Imported is set for a certificate from before the move to Quorate. It has no template and no log index.
@@ -212,6 +216,9 @@ func (e *entry) record(q search) (_ Record, err error) {
 	}
 	if r.position = (imported.Position{NotAfter: cert.NotAfter.UnixMilli(), Serial: r.Serial}); r.Imported {
 		r.position.Issuer = e.imported.Issuer
+	}
+	if r.Imported && e.imported.Revocation != nil {
+		r.Revoked, r.Reason = e.imported.Revocation.Time, ledger.ReasonName(uint64(e.imported.Revocation.Reason))
 	}
 	if e.isDevice() {
 		r.DeviceSerial = cert.Subject.SerialNumber

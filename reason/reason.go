@@ -100,3 +100,26 @@ func CodeOf(err error) (Code, bool) {
 	}
 	return 0, false
 }
+
+// A fieldError is an error about one field of the input.
+type fieldError struct {
+	field string
+	error
+}
+
+func (e fieldError) Unwrap() error { return e.error }
+
+// InField marks err as a fault in one field of the input, so that a form can show it beside that field. A field has the
+// name of its command-line flag, without dashes. The text of the error stays the same. InField returns nil for nil.
+func InField(field string, err error) error {
+	if err == nil || field == "" {
+		return err
+	}
+	return fieldError{field, err}
+}
+
+// FieldOf returns the field that [InField] has given an error, or "".
+func FieldOf(err error) string {
+	e, _ := errors.AsType[fieldError](err)
+	return e.field
+}

@@ -120,8 +120,8 @@ func Date(flag, text string) (ledger.Millis, error) {
 		t, err = time.Parse(time.RFC3339, text)
 	}
 	if err != nil || t.UnixMilli() <= 0 {
-		return 0, Usage(fmt.Errorf("--%s %q is not a date such as 2027-06-30 or a time such as 2027-06-30T18:00:00Z",
-			flag, text))
+		return 0, BadFlag(flag, "--%s %q is not a date such as 2027-06-30 or a time such as 2027-06-30T18:00:00Z",
+			flag, text)
 	}
 	return ledger.MillisOf(t), nil
 }

@@ -66,6 +66,7 @@ type Section struct {
 	Timeline []Moment
 	Code     []Cell // lines
 	Copies   []Fact // texts to copy, such as a command line or a secret, each with its label
+	Command  Fact   // a command line with its label, folded away at first
 	Part     any    // rendered by the program's own template "part"
 	Links    []Cell
 }

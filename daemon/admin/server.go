@@ -63,7 +63,7 @@ func (api *API) serve(
 		err = api.recordResult(ctx, route, c.event, err)
 	}
 	if err != nil {
-		problem.Write(w, refusal(api.cfg.Log, r, err))
+		problem.WriteField(w, refusal(api.cfg.Log, r, err), reason.FieldOf(err))
 		return
 	}
 	w.Header().Set("Cache-Control", "no-store")

@@ -205,7 +205,7 @@ func (b *browser) step(button, state string) {
 
 func (b *browser) text(selector string) string {
 	b.t.Helper()
-	return b.eval(`$(%q)?.innerText ?? ""`, selector)
+	return b.eval(`$(%[1]q)?.innerText || $(%[1]q)?.closest(".folded") && $(%[1]q).textContent || ""`, selector)
 }
 
 // shows checks that the text of an element matches patterns.

@@ -22,7 +22,7 @@ func (w *world) awaitListed(arguments string, devices int) {
 
 // lotOf returns the path of the page of a batch file.
 func (w *world) lotOf(file string) string {
-	return "/lots/" + w.run("(quorate batch check --json %s || true) | jq -r .batch", file)
+	return "/batches/" + w.run("(quorate batch check --json %s || true) | jq -r .batch", file)
 }
 
 // signAndSee submits a form, checks what its question shows, and confirms.
@@ -38,7 +38,7 @@ func TestFirstLot(t *testing.T) {
 	w, _ := alone(t, "--vendor")
 	b := w.pages("")
 	b.open("/?lang=zh-Hans")
-	b.follow(`main a[href="/lots/new"]`)
+	b.follow(`main a[href="/batches/new"]`)
 	b.shows("form.action pre", `--range CORP-000001\.\.CORP-000100 --dns-suffix units\.corp\.example`)
 	b.fill("range", "CORP-9..CORP-1")
 	b.signAndSee("failed")
@@ -48,39 +48,39 @@ func TestFirstLot(t *testing.T) {
 	}
 	b.inspect("lot with a wrong range")
 	b.fill("range", "CORP-000001..CORP-000060")
-	b.signAndSee("done", `lot-1\.batch`)
+	b.signAndSee("done", `batch-1\.batch`)
 	b.inspect("lot generated")
 	b.follow(`.job a[href$="/publish"]`)
 	b.submit("asking")
 	b.inspect("lot question")
 	b.confirm("done")
 	b.inspect("lot published")
-	receipts := b.download(`.job a[href$="/files/receipts"]`, "lot-1.receipts")
+	receipts := b.download(`.job a[href$="/files/receipts"]`, "batch-1.receipts")
 	w.run("quorate batch receipt --receipts %s --out shipped CORP-000042; "+
-		"quorate cert status shipped/*.pem; tar -tf lot-1-keys.tar CORP-000060/key.pem", receipts)
+		"quorate cert status shipped/*.pem; tar -tf batch-1-keys.tar CORP-000060/key.pem", receipts)
 	w.awaitListed("", 60)
 
-	lot := w.lotOf("lot-1.batch")
+	lot := w.lotOf("batch-1.batch")
 	b.open(lot + "/receipts")
 	b.fill("serials", "CORP-000001\nCORP-000002")
 	b.submit("done")
 	b.download(`.job a.download`, "receipts.zip")
 
-	w.run("truncate --size=-1 lot-1.receipts")
+	w.run("truncate --size=-1 batch-1.receipts")
 	b.open(lot)
 	b.inspect("lot with missing receipts")
 	b.follow(`main a.primary[href$="/publish"]`)
 	b.signAndSee("done")
-	w.run("quorate batch receipt --receipts lot-1.receipts CORP-000060")
+	w.run("quorate batch receipt --receipts batch-1.receipts CORP-000060")
 
 	findAndRevoke(w, b)
 	refuseDevices(w, b)
 	const device = "?vendor=corp&serial=CORP-000001"
 	refused := w.lotOf("foreign.batch")
-	b.tour("/lots", "/lots/new", "/lots/import", "/lots/upload", lot, lot+"/check", lot+"/publish", lot+"/receipts",
+	b.tour("/batches", "/batches/new", "/batches/import", "/batches/upload", lot, lot+"/check", lot+"/publish", lot+"/receipts",
 		lot+"/revoke", refused+"/refused", "/devices?serial=CORP-00000", "/devices/export",
 		"/devices/show?vendor=corp&serial=CORP-000007", "/devices/revoke"+device)
-	b.open("/lots?lang=zh-Hans")
+	b.open("/batches?lang=zh-Hans")
 	b.shows("main", `<img src=x>\.batch`)
 
 	b.open(lot + "/revoke")
@@ -137,14 +137,14 @@ func refuseDevices(w *world, b *browser) {
 		quorate device new --org corp --serial CORP-A --dns a.corp.example --out a
 		head -n 3 a/cert.pem > '<img src=x>.pem'
 		tar -cf certificates.tar a/cert.pem '<img src=x>.pem'`)
-	b.open("/lots/import")
+	b.open("/batches/import")
 	b.fill("source", w.path("line/certificates.tar"))
 	b.signAndSee("partial")
 	b.until(`$("form.action").hidden`)
 	b.shows(".job table", `<img src=x>\.pem`)
-	w.run("quorate batch check lot-2.batch | grep '1 valid'")
+	w.run("quorate batch check batch-2.batch | grep '1 valid'")
 
-	b.open("/lots/upload")
+	b.open("/batches/upload")
 	b.fill("batch", w.path("line/keys.tar"))
 	b.submit("failed")
 	b.shows(`.field[data-name=batch] .error`, `not a batch file`)
@@ -201,7 +201,7 @@ func TestTransfers(t *testing.T) {
 		mkdir one; cp $KEYS/admin-1.key one`)
 	w.awaitListed("", 6)
 	lot, b := w.lotOf("lot.batch"), w.pages("")
-	b.tour("/lots/new?org=bolt-sensors", lot+"/transfer", "/devices/transfer?vendor=acme-cells&serial=ACME-6",
+	b.tour("/batches/new?org=bolt-sensors", lot+"/transfer", "/devices/transfer?vendor=acme-cells&serial=ACME-6",
 		"/devices/accept")
 
 	b.open(lot + "/transfer?lang=zh-Hans")
@@ -233,9 +233,9 @@ func TestTransfers(t *testing.T) {
 	b.confirm("done")
 	b.inspect("transfer accepted")
 	w.awaitListed("--holder op-two", 2)
-	b.open("/lots?holder=op-two")
+	b.open("/batches?holder=op-two")
 	b.shows("tbody", `lot\.batch`, `acme-cells, op-one, op-two`)
-	b.open("/lots?holder=bolt-sensors")
+	b.open("/batches?holder=bolt-sensors")
 	b.until(`!$("tbody")`)
 	b.open("/devices/show?vendor=acme-cells&serial=ACME-4")
 	b.shows(".timeline", `op-two`)
@@ -243,9 +243,9 @@ func TestTransfers(t *testing.T) {
 	// One admin of the vendor, without the line key, can only start a revocation.
 	b.enter(w.startPages("--key-dir one"))
 	b.open("/devices?lang=zh-Hans")
-	for _, path := range []string{"/lots/new", lot + "/publish", "/devices/transfer?vendor=acme-cells&serial=ACME-4"} {
+	for _, path := range []string{"/batches/new", lot + "/publish", "/devices/transfer?vendor=acme-cells&serial=ACME-4"} {
 		b.navigate(b.origin + path)
-		b.shows("#problem", `admin-role-missing.*--key-dir`)
+		b.shows("#problem", `--key-dir.*admin-role-missing`)
 	}
 	b.open("/devices/revoke?vendor=acme-cells&serial=ACME-6")
 	b.signAndSee("done", `ACME-6`)
@@ -260,6 +260,6 @@ func TestTransfers(t *testing.T) {
 	w.awaitListed("--status revoked", 6)
 
 	b.enter(w.startPages("--key-dir q/orgs/regulator"))
-	b.navigate(b.origin + "/lots")
+	b.navigate(b.origin + "/batches")
 	b.shows("#problem", `admin-role-missing`)
 }

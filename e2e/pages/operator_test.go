@@ -99,9 +99,14 @@ func TestOperatorCertificates(t *testing.T) {
 	before := d.run(records)
 	d.open("/")
 	d.wantLinks(firstSteps, "/new/credential /new/app")
+	d.wantLinks(".areas a", "/ /certificates /subscribers /admins /batches /proposals")
 	if after := d.run(records); after != before {
 		t.Errorf("the first page has changed the audit trail from %s to %s", before, after)
 	}
+	d.open("/issuers")
+	d.wantLinks(".areas [aria-current]", "/certificates")
+	d.wantLinks(".neighbours a", "/certificates /credentials /issuers")
+	d.open("/")
 
 	id := d.addCredential()
 	d.open("/")
@@ -184,7 +189,7 @@ func (d *operatorDesk) revokeCertificate() {
 	d.open("/certificates")
 	d.fill("by", "serial-number", "text", serial)
 	d.follow("form.fields button")
-	d.shows("main", `certificate list --serial-number `+serial)
+	d.shows(".folded pre", `certificate list --serial-number `+serial)
 	serial = strings.TrimLeft(strings.ToLower(serial), "0")
 	d.wantLinks("tbody a", "/certificates/"+serial)
 	d.visit(serial)
@@ -196,6 +201,10 @@ func (d *operatorDesk) revokeCertificate() {
 	d.step(`[data-post$="answer=no"]`, "cancelled")
 	d.prints("quorate authority certificate show "+serial, `status +valid`)
 	d.act("revoke certificate")
+	d.open("/certificates/" + serial)
+	d.shows("main section", `\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`, `superseded`)
+	d.inspect("operator revoked certificate")
+	d.prints("quorate authority certificate show "+serial, `revoked +20.*, superseded`)
 	d.open("/certificates?status=revoked")
 	d.wantLinks("tbody a", "/certificates/"+serial)
 }

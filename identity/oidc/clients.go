@@ -133,22 +133,28 @@ func (r *Registration) unverified(uri string) bool {
 // missing origin from the first of them, and from a server's loopback address only if there is no other.
 func (r *Registration) checkRedirects() error {
 	var loopback string
-	for _, uri := range slices.Concat(r.RedirectURIs, r.PostLogoutRedirectURIs) {
+	for i, uri := range slices.Concat(r.RedirectURIs, r.PostLogoutRedirectURIs) {
+		field := "redirect"
+		if i >= len(r.RedirectURIs) {
+			field = "post-logout-redirect"
+		}
 		u, err := url.Parse(uri)
 		switch {
 		case err != nil || strings.Contains(uri, "#") || len(uri) > 1000:
-			return reason.New(reason.BadApp,
-				"the redirect URI %.100q must be a URI of at most 1000 bytes without a fragment", uri)
+			return reason.InField(field, reason.New(reason.BadApp,
+				"the redirect URI %.100q must be a URI of at most 1000 bytes without a fragment", uri))
 		case r.offOrigin(u):
 			loopback = cmp.Or(loopback, originOf(u))
 			continue
 		case originOf(u) == "":
-			return reason.New(reason.BadApp, "the redirect URI %.100q must be https, or http on localhost; "+
-				"a native app may also use a scheme such as com.example.shop", uri)
+			return reason.InField(field,
+				reason.New(reason.BadApp, "the redirect URI %.100q must be https, or http on localhost; "+
+					"a native app may also use a scheme such as com.example.shop", uri))
 		}
 		if r.Origin = cmp.Or(r.Origin, originOf(u)); r.Origin != originOf(u) {
-			return reason.New(reason.BadApp, "the redirect URI %q is outside the app's origin %s; "+
-				"register another app with the same sector for it", uri, r.Origin)
+			return reason.InField(field,
+				reason.New(reason.BadApp, "the redirect URI %q is outside the app's origin %s; "+
+					"register another app with the same sector for it", uri, r.Origin))
 		}
 	}
 	if r.Kind == apps.Server {
@@ -176,20 +182,23 @@ func (r *Registration) normalise() error {
 	}
 	origin, err := url.Parse(r.Origin)
 	if err != nil || r.Origin == "" || originOf(origin) != r.Origin {
-		return reason.New(reason.BadApp, "the app needs an origin such as https://shop.example")
+		return reason.InField("origin",
+			reason.New(reason.BadApp, "the app needs an origin such as https://shop.example"))
 	}
 	switch r.Sector = cmp.Or(r.Sector, origin.Hostname()); {
 	case !hostPattern.MatchString(origin.Hostname()) || !hostPattern.MatchString(r.Sector):
-		return reason.New(reason.BadApp, "the sector and the origin's host must be host names in lower-case ASCII")
+		return reason.InField("sector",
+			reason.New(reason.BadApp, "the sector and the origin's host must be host names in lower-case ASCII"))
 	case !slices.Contains([]string{apps.Server, apps.Browser, apps.Native}, r.Kind):
 		return reason.New(reason.BadApp, "the kind must be server, browser or native, not %.20q", r.Kind)
 	case r.public() && (r.CIBA || r.SIMSwap || r.JWKS != nil):
 		return reason.New(reason.BadApp, "a %s app cannot keep credentials, so it cannot have keys, CIBA or SIM Swap",
 			r.Kind)
 	case strings.TrimSpace(r.Name) == "" || len(r.Name) > 100 || !displayPattern.MatchString(r.Name):
-		return reason.New(reason.BadApp, "the name must be one line of 1 to 100 bytes")
+		return reason.InField("name", reason.New(reason.BadApp, "the name must be one line of 1 to 100 bytes"))
 	case len(r.RedirectURIs) > maxClientItems || len(r.RedirectURIs) == 0 && !r.CIBA && !r.SIMSwap:
-		return reason.New(reason.BadApp, "an app needs 1 to %d redirect URIs, CIBA or SIM Swap", maxClientItems)
+		return reason.InField("redirect",
+			reason.New(reason.BadApp, "an app needs 1 to %d redirect URIs, CIBA or SIM Swap", maxClientItems))
 	case len(r.PostLogoutRedirectURIs) > maxClientItems:
 		return reason.New(reason.BadApp, "an app can have at most %d post-logout redirect URIs", maxClientItems)
 	case r.IDTokenAlg != string(jose.RS256) && r.IDTokenAlg != string(jose.ES256):
@@ -198,7 +207,7 @@ func (r *Registration) normalise() error {
 		slices.ContainsFunc(r.JWKS.Keys, func(k jose.JSONWebKey) bool { return !k.IsPublic() || !k.Valid() })):
 		return reason.New(reason.BadApp, "the key set must have 1 to %d public keys and no private key", maxClientItems)
 	}
-	return r.checkLogoutURI()
+	return reason.InField("backchannel-logout", r.checkLogoutURI())
 }
 
 // get returns one of the operator's apps for a login or a token. It fails with reason.UnknownApp or reason.AppUnproved.

@@ -25,7 +25,8 @@ type Details struct {
 	Status int         `json:"status"`
 	Detail string      `json:"detail,omitempty"`
 	Code   reason.Code `json:"code"`
-	Reason string      `json:"reason"` // the code's slug
+	Reason string      `json:"reason"`          // the code's slug
+	Field  string      `json:"field,omitempty"` // see reason.InField
 }
 
 // Status returns the HTTP status for a reason code.
@@ -61,7 +62,10 @@ func Status(c reason.Code) int {
 }
 
 // Write sends e as a problem response. It sets Retry-After for the statuses 429 and 503.
-func Write(w http.ResponseWriter, e *reason.Error) {
+func Write(w http.ResponseWriter, e *reason.Error) { WriteField(w, e, "") }
+
+// WriteField is like [Write], and names the field of the request that is at fault.
+func WriteField(w http.ResponseWriter, e *reason.Error, field string) {
 	r, status := reason.Of(e.Code), Status(e.Code)
 	h := w.Header()
 	h.Set("Content-Type", ContentType)
@@ -72,7 +76,7 @@ func Write(w http.ResponseWriter, e *reason.Error) {
 	w.WriteHeader(status)
 	// An error means that the client disconnected.
 	_ = json.NewEncoder(w).Encode(Details{Type: "urn:quorate:reason:" + r.Slug, Title: r.Sentence, Status: status,
-		Detail: e.Detail, Code: e.Code, Reason: r.Slug})
+		Detail: e.Detail, Code: e.Code, Reason: r.Slug, Field: field})
 }
 
 // Read parses a problem response into a *reason.Error. A response in another format, or with the code reason.Accepted,
@@ -87,5 +91,5 @@ func Read(resp *http.Response) error {
 		return fmt.Errorf("%s returned %s, which is not a response from a Quorate node; check the URL",
 			&at, resp.Status)
 	}
-	return &reason.Error{Code: d.Code, Detail: d.Detail}
+	return reason.InField(d.Field, &reason.Error{Code: d.Code, Detail: d.Detail})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // Root completes the root command of a program, which must already have its subcommands. It adds help, completion,
@@ -73,6 +74,9 @@ func FlagError(cmd *cobra.Command, err error) error {
 	// Report the unknown subcommand rather than its flags.
 	if unknown := unknownCommand(cmd); unknown != nil {
 		return unknown
+	}
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		err = reason.InField(invalid.GetFlag().Name, err)
 	}
 	return input.Usage(fmt.Errorf("%w; see %s --help", err, cmd.CommandPath()))
 }

@@ -48,7 +48,7 @@ func (u *Update) Operations(org *client.Organisation, namespaces []client.Namesp
 			body, err = namespaceOperation(org, namespaces, grant, add)
 		}
 		if err != nil {
-			return nil, input.Usage(err)
+			return nil, input.BadFlag(map[bool]string{true: "add", false: "remove"}[add], "%w", err)
 		}
 		if body != nil {
 			bodies = append(bodies, body)

@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -202,7 +204,7 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 		if err != nil {
 			return enroll.Record{}, err
 		}
-		return found[0], nil
+		return withRevocation(ctx, env.Ledger, found[0]), nil
 	}
 	env.FirstSteps[component.FirstCertificate] = func(ctx context.Context) (bool, error) {
 		found, err := issuer.Search(ctx, enroll.CertificateFilter{}, "", 1)
@@ -235,6 +237,21 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 			ctx = enroll.WithIssuer(ctx, func(issuer *x509.Certificate) bool { return ca.ID(issuer) == record.Issuer })
 			return record, env.Issuer.Revoke(ctx, nil, serial, in.Reason)
 		})
+}
+
+// withRevocation adds when and why the ledger has revoked a certificate. It leaves that out if no node answers soon,
+// because an admin must be able to see the rest during an outage.
+func withRevocation(ctx context.Context, c *client.Client, r enroll.Record) enroll.Record {
+	if r.Status != "revoked" || r.Imported {
+		return r
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if status, err := c.VerifiedStatus(ctx, r.LogIndex); err == nil && status.Status == ledger.Revoked {
+		why, _ := status.Reason()
+		r.Revoked, r.Reason = status.Since.UTC(), ledger.ReasonName(why)
+	}
+	return r
 }
 
 func mountAccounts(env *component.Env, server *acme.Server) {

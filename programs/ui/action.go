@@ -3,7 +3,6 @@ package ui
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/console/view"
+	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -88,7 +88,7 @@ type Field struct {
 	// into [Request.Dir] with that extension. It appends a number if another file has the name.
 	Keep     string
 	Advanced bool // it is folded away at first
-	// Reasons are the refusals that appear beside this field. So do errors that name its flag or its value.
+	// Reasons are the refusals that appear beside this field. So do errors that [reason.InField] gives its name.
 	Reasons []reason.Code
 
 	signs bool
@@ -231,34 +231,27 @@ func (a *Action) arguments(form map[string][]string, dir string) []string {
 }
 
 // blame returns the name of the field that an error is about, or "".
-func (a *Action) blame(err error, form map[string][]string) string {
+func (a *Action) blame(err error) string {
 	if fault, ok := errors.AsType[*fieldError](err); ok {
 		return fault.field
 	}
 	code, coded := reason.CodeOf(err)
-	words := strings.FieldsFunc(strings.ToLower(err.Error()), func(r rune) bool {
-		return unicode.IsSpace(r) || strings.ContainsRune(`"',;()`, r)
-	})
-	names := func(text string) bool {
-		text = strings.ToLower(text)
-		return strings.Contains(strings.ToLower(err.Error()), fmt.Sprintf("%q", text)) ||
-			slices.ContainsFunc(words, func(word string) bool {
-				word = strings.TrimRight(word, ".:")
-				return word == text || filepath.Base(word) == text
-			})
-	}
-	for _, about := range []func(Field) bool{
-		func(f Field) bool { return coded && slices.Contains(f.Reasons, code) },
-		func(f Field) bool {
-			return f.Kind != Switch && f.Kind != Output && f.Kind != Kept && slices.ContainsFunc(f.entered(form), names)
-		},
-		func(f Field) bool { return !f.Positional && names("--"+f.Name) },
-	} {
-		if i := slices.IndexFunc(a.Fields, about); i >= 0 {
-			return a.Fields[i].Name
+	for _, f := range a.Fields {
+		if coded && slices.Contains(f.Reasons, code) {
+			return f.Name
 		}
 	}
-	return ""
+	return reason.FieldOf(err)
+}
+
+// explain returns an error's text for a page. It begins with the sentence of the reason code, and ends with the code.
+func explain(err error) string {
+	e, coded := errors.AsType[*reason.Error](err)
+	if !coded {
+		return view.Clean(cli.Message(err))
+	}
+	detail := strings.Trim(strings.Replace(err.Error(), e.Error(), e.Detail, 1), ": ")
+	return view.Clean(reason.Of(e.Code).Sentence + "\n" + strings.TrimSpace(detail+" ("+e.Code.String()+")"))
 }
 
 // join returns a command line in which no argument can pass for a flag.

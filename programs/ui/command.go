@@ -29,7 +29,7 @@ func Command(cmd *cobra.Command, root func() *cobra.Command, areas func() []Area
 	remote := Flags(cmd)
 	service.Flags(cmd)
 	keyDir := cmd.Flags().String("key-dir", "", cli.KeyDirHelp)
-	dir := cmd.Flags().String("dir", ".", "directory that keeps the batch files, receipts and reports of lots")
+	dir := cmd.Flags().String("dir", ".", "directory that keeps batch files, with their receipts and reports")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		cfg := NewConfig(cmd, root, areas())
 		cfg.KeyDir, cfg.Dir = *keyDir, *dir

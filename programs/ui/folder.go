@@ -19,7 +19,7 @@ func ownDirectory(dir string) (string, error) {
 	dir, err := cli.OwnDirectory(dir)
 	if err != nil {
 		return "", reason.New(reason.NotAuthorised,
-			"%v; keep lots in a folder that only you can write, and name it with quorate ui --dir DIR", err)
+			"%v; keep batches in a folder that only you can write, and name it with quorate ui --dir DIR", err)
 	}
 	return dir, nil
 }

@@ -90,7 +90,7 @@ func (s *Server) serveState(w http.ResponseWriter, req *http.Request, j *job) {
 	v := &jobView{Request: s.newRequest(req.WithContext(ctx))}
 	if result := j.describe(v); result != nil && j.form.Done != nil {
 		if err := errors.Join(j.form.Done(v.Request, result), v.err); err != nil {
-			v.Sections, v.Error = nil, view.Clean(cli.Message(err))
+			v.Sections, v.Error = nil, explain(err)
 		}
 		if result.Partly != "" {
 			v.State, v.Partly = partial, result.Partly
@@ -122,7 +122,7 @@ func (j *job) describe(v *jobView) (result *Result) {
 		}
 		return nil
 	case failed:
-		v.Field, v.Error = j.form.blame(j.err, j.values), clean(cli.Message(j.err))
+		v.Field, v.Error = j.form.blame(j.err), clean(explain(j.err))
 		if _, own := errors.AsType[*fieldError](j.err); own {
 			v.Error = v.T(v.Error)
 		}

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -36,6 +37,8 @@ type Request struct {
 	Now    time.Time
 	// Refresh makes the browser load the page again every few seconds. Such a page has no form.
 	Refresh bool
+	// Neighbours links to the areas in the group of this page.
+	Neighbours []view.Cell
 
 	s        *Server
 	http     *http.Request
@@ -142,7 +145,12 @@ func (r *Request) Read(into any, command []string, arguments ...string) error {
 // ShowCommand adds to a section the command that prints what the section shows.
 func (r *Request) ShowCommand(s *view.Section, command []string, arguments ...string) {
 	root := r.s.cfg.Root()
-	r.Copy(s, "The same on the command line", commandLine(root.Name(), join(r.s.inherit(root, command), arguments)))
+	r.ShowLine(s, commandLine(root.Name(), join(r.s.inherit(root, command), arguments)))
+}
+
+// ShowLine is like [Request.ShowCommand] for a complete command line.
+func (r *Request) ShowLine(s *view.Section, line string) {
+	s.Command = view.Fact{Label: r.T("The same on the command line"), Value: view.Text(line)}
 }
 
 // LedgerCommand returns the command line of another program, with this one's flags for the ledger. The command must
@@ -212,9 +220,19 @@ func attach(w http.ResponseWriter, name string) {
 
 // navigate fills in the parts that every page has.
 func (r *Request) navigate(current Area) {
+	group := func(a Area) string { return cmp.Or(a.Group, a.Title) }
+	var groups []string
 	for _, area := range r.s.cfg.Areas {
-		if area.allows(r.Access) {
-			r.Navigation = append(r.Navigation,
+		if !area.allows(r.Access) {
+			continue
+		}
+		here := group(area) == group(current)
+		if !slices.Contains(groups, group(area)) {
+			groups = append(groups, group(area))
+			r.Navigation = append(r.Navigation, view.Text(r.T(group(area))).To(area.Path).CurrentIf(here))
+		}
+		if here {
+			r.Neighbours = append(r.Neighbours,
 				view.Text(r.T(area.Title)).To(area.Path).CurrentIf(area.Path == current.Path))
 		}
 	}
@@ -245,6 +263,6 @@ func (r *Request) showError(err error) int {
 	if len(searches) == 0 {
 		r.Content = view.Content{Title: r.T(title)}
 	}
-	r.Sections, r.Problem = searches, view.Clean(cli.Message(err))
+	r.Sections, r.Problem = searches, explain(err)
 	return status
 }

@@ -40,6 +40,8 @@ var files embed.FS
 type Area struct {
 	Title string // in English
 	Path  string // of its first page
+	// Group, in English, names the tab that the area shares with others. Without it, the area has a tab of its own.
+	Group string
 	// Allowed says whether the admin sees the area and can open its pages. Nil means always.
 	Allowed func(*Access) bool
 	// Pages has a function for each pattern of http.ServeMux, without a method.

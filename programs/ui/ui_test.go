@@ -27,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/ui"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 const (
@@ -67,7 +68,9 @@ func (d *desk) root() *cobra.Command {
 	sign.Flags().String("signer", "", "")
 	issue := &cobra.Command{Use: "issue", RunE: func(cmd *cobra.Command, _ []string) error {
 		if name := cmd.Flag("name").Value.String(); name == "taken" {
-			return fmt.Errorf("%q exists", name)
+			return reason.InField("name", reason.New(reason.AdminExists, "%q exists", name))
+		} else if name == "quoted" {
+			return fmt.Errorf("--name %q has met a full disk", name)
 		} else if name == "bug" {
 			panic(name)
 		}
@@ -349,7 +352,9 @@ func TestErrorsNameTheirField(t *testing.T) {
 		pairs             []string
 	}{
 		{"/issue", "name", "This is required", nil},
-		{"/issue", "name", "exists", []string{"name", "taken"}},
+		{"/issue", "name", `"error">` + reason.Of(reason.AdminExists).Sentence[:15], []string{"name", "taken"}},
+		{"/issue", "name", "exists (admin-exists)<", []string{"name", "taken"}},
+		{"/issue", "", "full disk", []string{"name", "quoted"}}, // The words of a message blame no field.
 		{"/issue", "", "has crashed", []string{"name", "bug"}},
 		{"/issue", "name", "control character", []string{"name", "a\x1b[2J"}},
 		{"/issue", "name", "too long", []string{"name", strings.Repeat("a", 2<<20)}},

@@ -132,7 +132,7 @@ earlier secrets and keys end after the overlap at the latest. After a leak, pass
 		Example: "  quorate app rotate $CLIENT_ID --overlap 0",
 	}, signin.AppsPath+"/rotate", &r, func(args []string) error {
 		if overlap < 0 || overlap > oidc.MaxOverlap {
-			return input.Usage(fmt.Errorf("--overlap is %v, but must be from 0 to %v", overlap, oidc.MaxOverlap))
+			return input.BadFlag("overlap", "--overlap is %v, but must be from 0 to %v", overlap, oidc.MaxOverlap)
 		}
 		r.ID, r.Overlap = args[0], uint32(overlap.Seconds())
 		return readKeySet(jwks, &r.JWKS)
@@ -201,11 +201,11 @@ func readKeySet(path string, into **jose.JSONWebKeySet) error {
 	}
 	var set jose.JSONWebKeySet
 	if err := json.Unmarshal(data, &set); err != nil || len(set.Keys) == 0 {
-		return input.Usage(fmt.Errorf(`%s is not a JWK set of the form {"keys": [...]}`, path))
+		return input.BadFlag("jwks", `%s is not a JWK set of the form {"keys": [...]}`, path)
 	}
 	for i, key := range set.Keys {
 		if set.Keys[i] = key.Public(); !set.Keys[i].Valid() {
-			return input.Usage(fmt.Errorf("key %d in %s has no public key", i+1, path))
+			return input.BadFlag("jwks", "key %d in %s has no public key", i+1, path)
 		}
 	}
 	*into = &set

@@ -77,7 +77,12 @@ func newCertificateShow() *cobra.Command {
 			if r.Imported {
 				logIndex = ""
 			}
-			admincmd.PrintFields(w, "serial", r.Serial, "status", r.Status, "names", strings.Join(r.Names, " "),
+			var revoked string
+			if !r.Revoked.IsZero() {
+				revoked = timeText(r.Revoked) + ", " + r.Reason
+			}
+			admincmd.PrintFields(w, "serial", r.Serial, "status", r.Status, "revoked", revoked,
+				"names", strings.Join(r.Names, " "),
 				"template", origin(r), "issuer", r.Issuer,
 				"valid from", timeText(r.NotBefore), "expires", timeText(r.NotAfter), "device", r.DeviceSerial,
 				"device id", r.Device,

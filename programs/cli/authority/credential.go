@@ -95,7 +95,7 @@ func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
 	f.StringVar(&given.Label, "label", "", "note for admins")
 	return func(s *enroll.CredentialSettings) (err error) {
 		if f.Changed("uses") && given.Uses < 1 && given.Uses != enroll.Unlimited {
-			return input.Usage(fmt.Errorf("--uses is %d; want at least 1, or -1 for no limit", given.Uses))
+			return input.BadFlag("uses", "--uses is %d; want at least 1, or -1 for no limit", given.Uses)
 		}
 		if given.Networks, err = parseNetworks(*networks); err != nil {
 			return err
@@ -120,7 +120,8 @@ func parseNetworks(texts []string) (networks []netip.Prefix, _ error) {
 	for _, text := range texts {
 		network, err := netip.ParsePrefix(text)
 		if err != nil {
-			return nil, input.Usage(fmt.Errorf("--challenge-network is %q; want a network such as 10.20.0.0/16", text))
+			return nil, input.BadFlag("challenge-network",
+				"--challenge-network is %q; want a network such as 10.20.0.0/16", text)
 		}
 		networks = append(networks, network)
 	}

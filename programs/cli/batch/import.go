@@ -62,7 +62,7 @@ A damaged file is left out, and the exit code is then 1. Run "quorate batch chec
 		if caKey != "" {
 			issuer := batch.IssuerConfig{Profile: p, DNSSuffix: cmp.Or(suffix, o.org+".example")}
 			if cfg.Issuer, err = batch.OpenIssuer(cmp.Or(cas...), caKey, issuer); err != nil {
-				return input.Usage(fmt.Errorf("--ca and --ca-key: %w", err))
+				return input.BadFlag("ca", "--ca and --ca-key: %w", err)
 			}
 		}
 		if _, err := os.Stat(o.out); errors.Is(err, fs.ErrNotExist) {

@@ -28,10 +28,12 @@ func (l *listing) listFlags(cmd *cobra.Command) {
 // withRows keeps the list of serials open while use runs.
 func (l *listing) withRows(cmd *cobra.Command, use func(*batch.Rows) error) (err error) {
 	var rows *batch.Rows
+	flag := "csv"
 	switch {
 	case (l.csv == "") == (l.serials == ""):
 		err = errors.New("give either --csv or --range")
 	case l.csv == "":
+		flag = "range"
 		rows, err = batch.ParseRange(l.serials)
 	case l.csv == "-":
 		rows, err = batch.ReadCSV(cmd.InOrStdin())
@@ -43,7 +45,7 @@ func (l *listing) withRows(cmd *cobra.Command, use func(*batch.Rows) error) (err
 		}
 	}
 	if err != nil {
-		return input.Usage(err)
+		return input.BadFlag(flag, "%w", err)
 	}
 	return use(rows)
 }

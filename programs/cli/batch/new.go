@@ -131,7 +131,7 @@ func (m *making) run(r *report, _ []string) error {
 	}
 	recipients, err := m.encryption()
 	if err != nil {
-		return input.Usage(err)
+		return input.BadFlag("encrypt-to", "%w", err)
 	}
 	return m.withRows(r.cmd, func(rows *batch.Rows) error { return m.generate(r, rows, cfg, recipients) })
 }
@@ -174,7 +174,7 @@ func (m *making) config(cmd *cobra.Command) (cfg batch.MakeConfig, err error) {
 		}
 	}
 	if !t.NotAfter.IsZero() && !(t.NotAfter.After(t.NotBefore) && t.NotAfter.After(time.Now())) {
-		return cfg, input.Usage(errors.New("--not-after must be in the future, and after --not-before"))
+		return cfg, input.BadFlag("not-after", "--not-after must be in the future, and after --not-before")
 	}
 	cfg = batch.MakeConfig{Template: t, DNSSuffix: cmp.Or(m.suffix, m.org+".example")}
 	cfg.KeyKind, err = input.Named("key type", m.kind, input.KeyKinds())

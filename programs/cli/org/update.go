@@ -2,7 +2,6 @@ package org
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -94,8 +93,12 @@ func (f *updateForm) run(cmd *cobra.Command, s *signing.Session) (*cli.Summary, 
 	case ofAdmins:
 		return f.changeAdmins(s)
 	case other >= 0:
-		return nil, input.Usage(fmt.Errorf("%q does not begin with dns:, serial:, plmn:, e164:, hardware:, profile: "+
-			"or role:; if it is an admin, add --needed and --of", items[other]))
+		flag := "add"
+		if other >= len(f.Add) {
+			flag = "remove"
+		}
+		return nil, input.BadFlag(flag, "%q does not begin with dns:, serial:, plmn:, e164:, hardware:, profile: "+
+			"or role:; if it is an admin, add --needed and --of", items[other])
 	case !ofGrants:
 		return nil, input.Usage(errors.New("there is nothing to change; give --add, --remove or a limit"))
 	case s.Offering():
@@ -136,8 +139,8 @@ func (f *updateForm) changeGrants(cmd *cobra.Command, s *signing.Session) (*cli.
 // changeAdmins changes the organisation's admin keys, and how many of them must sign.
 func (f *updateForm) changeAdmins(s *signing.Session) (*cli.Summary, error) {
 	if f.needed == 0 || f.needed > f.of {
-		return nil, input.Usage(fmt.Errorf("--needed %d --of %d is invalid; "+
-			"--needed must be at least 1 and at most --of", f.needed, f.of))
+		return nil, input.BadFlag("needed", "--needed %d --of %d is invalid; "+
+			"--needed must be at least 1 and at most --of", f.needed, f.of)
 	}
 	o, err := s.OrganisationOrOwner(f.org)
 	if err != nil {
@@ -148,8 +151,8 @@ func (f *updateForm) changeAdmins(s *signing.Session) (*cli.Summary, error) {
 		return nil, err
 	}
 	if n := len(c.Admins); uint64(n) != f.of {
-		return nil, input.Usage(fmt.Errorf("%s would have %d admins, but --of is %d; check the current keys with "+
-			"quorate org list --json", o.Name, n, f.of))
+		return nil, input.BadFlag("of", "%s would have %d admins, but --of is %d; check the current keys with "+
+			"quorate org list --json", o.Name, n, f.of)
 	}
 	if err := s.Confirm("%s will require %d of %d admins. A removed key can never be added again.",
 		o.Name, f.needed, f.of); err != nil {
@@ -184,7 +187,7 @@ func nextAdmins(id ledger.OrgID, rec *record.Org, add, remove []string) (out []l
 		out = append(out, ledger.Admin{SPKI: spki, Possession: []byte{}})
 	}
 	for _, r := range gone {
-		return nil, input.Usage(fmt.Errorf("%s is not an admin key of %s", r, rec.Name))
+		return nil, input.BadFlag("remove", "%s is not an admin key of %s", r, rec.Name)
 	}
 	for _, path := range add {
 		a, err := governance.ReadAdmin(id, path)

@@ -25,7 +25,7 @@ func parseClaims(flags []string, name string) (map[string]any, error) {
 	for _, claim := range flags {
 		name, value, ok := strings.Cut(claim, "=")
 		if !ok {
-			return nil, input.Usage(fmt.Errorf("--claim %q is not NAME=VALUE", claim))
+			return nil, input.BadFlag("claim", "--claim %q is not NAME=VALUE", claim)
 		}
 		claims[name] = person.ClaimValue(value)
 	}

@@ -76,13 +76,15 @@ func (c Change) apply(a admin.Admin, now time.Time) (admin.Admin, error) {
 	}
 	switch {
 	case !namePattern.MatchString(a.Name):
-		return a, reason.New(reason.BadRequest,
-			"the name %.70q must be 1 to 64 lower-case letters, digits or the characters ._@-", a.Name)
+		return a, reason.InField("name", reason.New(reason.BadRequest,
+			"the name %.70q must be 1 to 64 lower-case letters, digits or the characters ._@-", a.Name))
 	case c.Days < 0 || c.Days > MaxDays:
-		return a, reason.New(reason.BadRequest, "a token is valid for 1 to %d days, not %d", MaxDays, c.Days)
+		return a, reason.InField("days",
+			reason.New(reason.BadRequest, "a token is valid for 1 to %d days, not %d", MaxDays, c.Days))
 	case len(a.Roles) == 0 ||
 		slices.ContainsFunc(a.Roles, func(r admin.Role) bool { return !slices.Contains(admin.Roles(), r) }):
-		return a, reason.New(reason.BadRequest, "an admin needs one or more of the roles %s", admin.Roles())
+		return a, reason.InField("role",
+			reason.New(reason.BadRequest, "an admin needs one or more of the roles %s", admin.Roles()))
 	}
 	return a, nil
 }

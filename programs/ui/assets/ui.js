@@ -57,15 +57,15 @@ function showOnly(title, text, link) {
 
 // addCopyButtons gives each text to copy its button.
 function addCopyButtons(within) {
-  for (const caption of within.querySelectorAll(".copy figcaption")) {
+  for (const text of within.querySelectorAll(".copy pre")) {
     const button = element("button", { type: "button", className: "quiet", textContent: say("copy") });
     button.addEventListener("click", async () => {
-      await navigator.clipboard.writeText(caption.parentNode.querySelector("pre").textContent);
+      await navigator.clipboard.writeText(text.textContent);
       button.textContent = say("copied");
       await pause(2000);
       button.textContent = say("copy");
     });
-    caption.after(button);
+    text.before(button);
   }
 }
 

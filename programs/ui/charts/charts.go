@@ -114,7 +114,7 @@ func ledgerOf(r *ui.Request) scenarios.Ledger {
 
 // showQuery adds the command that runs a contract's query.
 func showQuery(r *ui.Request, s *view.Section, arguments ...string) {
-	r.Copy(s, "The same on the command line", r.LedgerCommand("quorate", []string{"contract", "query"}, arguments...))
+	r.ShowLine(s, r.LedgerCommand("quorate", []string{"contract", "query"}, arguments...))
 }
 
 // onePage returns the part of a list that the parameter "after" selects, and links the section to the next part.

@@ -75,7 +75,7 @@ func (d *device) describe(r *ui.Request, s *view.Section) {
 	r.Fact(s, "Status", r.Status(string(d.status)).Noting(r.T("proved as of %s", view.Timestamp(d.AsOf).Text)))
 	r.Fact(s, "Vendor", view.Text(d.vendor))
 	r.Fact(s, "Holder", view.Text(d.holder()))
-	r.Fact(s, "Lot", lotLink(d.publication.Publication.Batch))
+	r.Fact(s, "Batch", lotLink(d.publication.Publication.Batch))
 	if d.Foreign() {
 		s.Note = r.T("The vendor took no part. Only the operator endorses this device.")
 	}

@@ -70,7 +70,7 @@ func devicesPage(r *ui.Request) error {
 	if len(acceptingKeys(r)) > 0 {
 		r.Button("Accept a transfer", "/devices/accept", "")
 	}
-	s := r.Table("", "", "Serial", "Status", "Vendor", "Holder", "Lot", "Published", "Expires")
+	s := r.Table("", "", "Serial", "Status", "Vendor", "Holder", "Batch", "Published", "Expires")
 	s.Note, s.Empty = lag(r, &list), r.T("No device matches.")
 	for _, d := range list.Devices {
 		s.Row(view.Mono(d.Serial).To(devicePath("show", d.Vendor, d.Serial)), r.Status(string(d.Status)),
@@ -79,7 +79,7 @@ func devicesPage(r *ui.Request) error {
 	if list.Next != 0 {
 		s.Empty = r.T("No device has matched so far. The search continues on the next page.")
 	} else if list.Total == 0 && q.link("") == "" && len(keysWithRight(r.Access, ledger.RightPublish)) > 0 {
-		s.Links = []view.Cell{link(r, "Publish your first lot", "/lots/new", ui.Primary)}
+		s.Links = []view.Cell{link(r, "Publish your first batch", "/batches/new", ui.Primary)}
 	}
 	nextPage(r, s, &list)
 	r.ShowCommand(s, command, q.serial...)

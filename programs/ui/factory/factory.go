@@ -1,7 +1,7 @@
-// Package factory has the pages for a factory's lots and devices.
+// Package factory has the pages for a factory's batches and devices.
 //
-// A lot is what the commands call a batch. Its files stay in [ui.Request.Dir], where the commands write them, so they
-// outlast the browser and the program. Lists come from the index of a node's console.
+// The code calls a batch with its files a lot. Those files stay in [ui.Request.Dir], where the commands write them, so
+// they outlast the browser and the program. Lists come from the index of a node's console.
 package factory
 
 import (
@@ -21,22 +21,23 @@ var chinese []byte
 // Areas returns the package's pages.
 func Areas() []ui.Area {
 	return []ui.Area{{
-		Title:   "Lots",
-		Path:    "/lots",
+		Title:   "Batches",
+		Group:   "Devices",
+		Path:    "/batches",
 		Allowed: allowed,
 		Pages: map[string]func(*ui.Request) error{
-			"/lots":                   lotsPage,
-			"/lots/new":               generatePage,
-			"/lots/import":            importPage,
-			"/lots/upload":            uploadPage,
-			"/lots/{id}":              withLot(lotPage),
-			"/lots/{id}/check":        withLot(checkPage),
-			"/lots/{id}/publish":      withLot(publishPage),
-			"/lots/{id}/refused":      withLot(refusedPage),
-			"/lots/{id}/receipts":     withLot(receiptsPage),
-			"/lots/{id}/transfer":     withLot(transferLotPage),
-			"/lots/{id}/revoke":       withLot(revokeLotPage),
-			"/lots/{id}/files/{kind}": withLot(lotFile),
+			"/batches":                   lotsPage,
+			"/batches/new":               generatePage,
+			"/batches/import":            importPage,
+			"/batches/upload":            uploadPage,
+			"/batches/{id}":              withLot(lotPage),
+			"/batches/{id}/check":        withLot(checkPage),
+			"/batches/{id}/publish":      withLot(publishPage),
+			"/batches/{id}/refused":      withLot(refusedPage),
+			"/batches/{id}/receipts":     withLot(receiptsPage),
+			"/batches/{id}/transfer":     withLot(transferLotPage),
+			"/batches/{id}/revoke":       withLot(revokeLotPage),
+			"/batches/{id}/files/{kind}": withLot(lotFile),
 		},
 		Tasks:   tasks,
 		Chinese: chinese,

@@ -92,7 +92,7 @@ const line = "KEYS/acme-cells/line.key"
 
 // newLot writes NAME.batch, and returns the path of its page.
 func (d *desk) newLot(name, serials string) string {
-	return "/lots/" + find(d.run(false, "batch new --org acme-cells --signer "+line+" --range "+serials+
+	return "/batches/" + find(d.run(false, "batch new --org acme-cells --signer "+line+" --range "+serials+
 		" --out "+name+".batch --key-archive "+name+"-keys.tar"), `batch ([0-9a-f]+) `)
 }
 
@@ -197,11 +197,11 @@ func TestActionsGetTheLotThatThePageHasShown(t *testing.T) {
 	testkit.Check(t, os.Rename("other.batch", "lot.batch"))
 	d.want(d.confirm(job), done, `3 items: 3 published`)
 
-	form := d.get("/lots/import?org=acme-cells")
-	d.newLot("lot-1", "ACME-21..ACME-22")
+	form := d.get("/batches/import?org=acme-cells")
+	d.newLot("batch-1", "ACME-21..ACME-22")
 	d.run(false, "device new --org acme-cells --serial ACME-30 --out device")
 	d.copy("device/cert.pem", "cert.pem")
-	d.want(d.confirm(d.submit(form, "source", "@cert.pem", "signer", line)), failed, `lot-1\.batch exists now`)
+	d.want(d.confirm(d.submit(form, "source", "@cert.pem", "signer", line)), failed, `batch-1\.batch exists now`)
 }
 
 func TestFolder(t *testing.T) {
@@ -224,11 +224,12 @@ func TestFolder(t *testing.T) {
 	}
 	d.want(string(testkit.Must(os.ReadFile("victim"))), `^precious$`)
 
-	publish, upload := d.get(lot+"/publish"), d.get("/lots/upload")
+	publish, upload := d.get(lot+"/publish"), d.get("/batches/upload")
 	testkit.Check(t, os.Chmod(".", 0o777))
 	for _, answer := range []string{
 		d.submit(publish, "signer", line), d.submit(upload, "batch", "@lot.batch"),
-		d.get("/lots"), d.get("/lots/new"), d.get("/lots/import"), d.get("/lots/upload"), d.get(lot + "/files/batch"),
+		d.get("/batches"), d.get("/batches/new"), d.get("/batches/import"), d.get("/batches/upload"),
+		d.get(lot + "/files/batch"),
 	} {
 		d.want(answer, `other users can write to .* quorate ui --dir DIR`)
 	}

@@ -93,14 +93,14 @@ func (s stem) read(suffix string, use func(*os.File) error) error {
 	return use(f)
 }
 
-// freeStem returns the first of lot-1, lot-2 and so on that no file in the folder uses.
+// freeStem returns the first of batch-1, batch-2 and so on that no file in the folder uses.
 func freeStem(r *ui.Request) (stem, error) {
 	dir, err := r.Dir()
 	if err != nil {
 		return "", err
 	}
 	for n := 1; ; n++ {
-		s := stem(filepath.Join(dir, fmt.Sprint("lot-", n)))
+		s := stem(filepath.Join(dir, fmt.Sprint("batch-", n)))
 		if !slices.ContainsFunc(s.paths(), func(path string) bool {
 			_, err := os.Lstat(path)
 			return err == nil

@@ -65,7 +65,7 @@ func readLot(r *ui.Request, id ledger.BatchID, files []batchFile) (*lot, error) 
 	case err != nil, !found && l.files != "":
 		return l, err
 	case !found:
-		return nil, reason.New(reason.NotFound, "neither the ledger nor %s has the lot %s", folder(r), id)
+		return nil, reason.New(reason.NotFound, "neither the ledger nor %s has the batch %s", folder(r), id)
 	}
 	_, err = get.Into(record.KindOrg, known.Owner[:], &owner)
 	l.Vendor, l.revoked = owner.Name, len(known.BulkRevocations) > 0
@@ -89,12 +89,12 @@ func withLot(build func(*ui.Request, *lot) error) func(*ui.Request) error {
 		if err != nil {
 			return err
 		}
-		r.Kind = r.T("Lot %s", l.name().Text)
+		r.Kind = r.T("Batch %s", l.name().Text)
 		return build(r, l)
 	}
 }
 
-func lotPath(id string) string { return "/lots/" + id }
+func lotPath(id string) string { return "/batches/" + id }
 
 func (l *lot) path(page string) string { return lotPath(l.Batch) + "/" + page }
 
@@ -150,7 +150,7 @@ func (l *lot) uploaders(r *ui.Request) []ui.Key {
 // It also counts those contents, so that the page describes what the command will get.
 func (l *lot) pin(r *ui.Request, command ...string) (a ui.Action, _ error) {
 	if l.files == "" {
-		return a, reason.New(reason.NotFound, "%s has no batch file of this lot; upload it first", folder(r))
+		return a, reason.New(reason.NotFound, "%s does not have the file of this batch; upload it first", folder(r))
 	}
 	err := l.files.read(batchSuffix, func(file *os.File) error {
 		f, err := batch.Open(file)
@@ -169,7 +169,7 @@ func (l *lot) pin(r *ui.Request, command ...string) (a ui.Action, _ error) {
 }
 
 func lotPage(r *ui.Request, l *lot) error {
-	r.Kind, r.Title, r.Badge = r.T("Lot"), l.name().Text, l.status(r)
+	r.Kind, r.Title, r.Badge = r.T("Batch"), l.name().Text, l.status(r)
 	r.Lead, r.Refresh = l.caveat, true
 	lotButtons(r, l)
 	if l.files != "" {
@@ -237,8 +237,8 @@ func listFiles(r *ui.Request, l *lot) {
 	s := r.Add("Files on this computer", "half")
 	r.Fact(s, "Folder", view.Mono(folder(r)))
 	if l.files == "" {
-		s.Note = r.T("The batch file is not in this folder. Upload it to fetch the receipts or to transfer the lot.")
-		s.Links = []view.Cell{link(r, "Upload a batch file", "/lots/upload", "")}
+		s.Note = r.T("The batch file is not in this folder. Upload it to fetch the receipts or to transfer the batch.")
+		s.Links = []view.Cell{link(r, "Upload a batch file", "/batches/upload", "")}
 	}
 	for _, f := range fileKinds() {
 		if l.files.has(f.suffix) {
@@ -255,7 +255,7 @@ func listFiles(r *ui.Request, l *lot) {
 // warnOfGaps says so if the receipts file is not complete.
 func (l *lot) warnOfGaps(r *ui.Request) {
 	if l.files.has(receiptsSuffix) && l.unanswered() {
-		r.Lead = r.T("Some receipts are missing. Unless the submission is still running, publish the lot again.")
+		r.Lead = r.T("Some receipts are missing. Unless the submission is still running, publish the batch again.")
 	}
 }
 
@@ -279,7 +279,7 @@ func refusedPage(r *ui.Request, l *lot) error {
 		return ledger.ErrNotFound
 	}
 	r.Title = r.T("Refused devices")
-	r.Lead = r.T("Publishing the lot again gives these devices another chance, and skips the others.")
+	r.Lead = r.T("Publishing the batch again gives these devices another chance, and skips the others.")
 	r.Buttons = append(r.Buttons, l.download("report", r.T("Download the report")), l.back(r))
 	s := refusalTable(r, "")
 	s.Empty = r.T("No device was refused.")
@@ -295,4 +295,6 @@ func refusedPage(r *ui.Request, l *lot) error {
 	})
 }
 
-func (l *lot) back(r *ui.Request) view.Cell { return link(r, "Back to the lot", lotPath(l.Batch), "") }
+func (l *lot) back(r *ui.Request) view.Cell {
+	return link(r, "Back to the batch", lotPath(l.Batch), "")
+}

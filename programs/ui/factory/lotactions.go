@@ -21,7 +21,7 @@ const (
 func (l *lot) describe(r *ui.Request) {
 	s := r.Add("", "")
 	s.Note = l.caveat
-	r.Fact(s, "Lot", l.name())
+	r.Fact(s, "Batch", l.name())
 	r.Fact(s, "Vendor", view.Text(l.Vendor))
 	if l.files != "" {
 		r.Fact(s, "In the batch file", view.Number(l.items))
@@ -40,7 +40,7 @@ func (l *lot) submission(r *ui.Request, flags ...string) (ui.Action, error) {
 	}
 	keys := l.uploaders(r)
 	if len(keys) == 0 {
-		return a, lacking(r, "the lot's line key, or an upload key of "+l.Vendor)
+		return a, lacking(r, "the batch's line key, or an upload key of "+l.Vendor)
 	}
 	signer := ui.KeyField("signer", "Sign with", keys)
 	signer.Value = keys[0].Path
@@ -61,8 +61,8 @@ func publishPage(r *ui.Request, l *lot) error {
 	if err != nil {
 		return err
 	}
-	r.Title = r.T("Publish the lot")
-	r.Lead = r.T("Each receipt is saved as it arrives. If the work is interrupted, publish the lot again to continue.")
+	r.Title = r.T("Publish the batch")
+	r.Lead = r.T("Each receipt is saved as it arrives. If the batch is interrupted, publish it again to continue.")
 	r.Button("Check without publishing", l.path("check"), "")
 	a.Submit = "Publish"
 	a.Done = func(r *ui.Request, result *ui.Result) error {
@@ -95,7 +95,7 @@ func checkPage(r *ui.Request, l *lot) error {
 		_, _, err := showSummary(r, result)
 		return err
 	}
-	a.Then = []view.Cell{link(r, "Next: publish the lot", l.path("publish"), ui.Primary), l.back(r)}
+	a.Then = []view.Cell{link(r, "Next: publish the batch", l.path("publish"), ui.Primary), l.back(r)}
 	r.Form("", a)
 	return nil
 }
@@ -166,7 +166,7 @@ func transferLotPage(r *ui.Request, l *lot) error {
 	if err != nil {
 		return err
 	}
-	r.Title, r.Lead = r.T("Transfer the lot"), r.T(transferLead)
+	r.Title, r.Lead = r.T("Transfer the batch"), r.T(transferLead)
 	l.describe(r)
 	fields, err := transferFields(r, chooseOwner(r, keys))
 	a.Fields = slices.Concat(fields, partFields(), []ui.Field{reportField()})
@@ -201,8 +201,8 @@ func revokeLotPage(r *ui.Request, l *lot) error {
 	if len(keys) == 0 {
 		return lacking(r, "an admin key of "+l.Vendor)
 	}
-	r.Title = r.T("Revoke the lot")
-	r.Lead = r.T("This revokes the lot's certificates, whoever holds the devices. It cannot be undone.")
+	r.Title = r.T("Revoke the batch")
+	r.Lead = r.T("This revokes the batch's certificates, whoever holds the devices. It cannot be undone.")
 	why := reasonField(r, "privilegeWithdrawn", "superseded", "cessationOfOperation", "affiliationChanged",
 		"unspecified")
 	a := ui.Action{Command: []string{"batch", "revoke"}, Arguments: []string{l.Batch}}

@@ -15,16 +15,16 @@ import (
 const maxTaskFiles = 10
 
 func lotsPage(r *ui.Request) error {
-	r.Title, r.Lead = r.T("Lots"), r.T("A lot is one batch file with the certificates of a production run.")
+	r.Title, r.Lead = r.T("Batches"), r.T("A batch is one file with the certificates of a production run.")
 	if len(keysWithRight(r.Access, ledger.RightPublish)) > 0 {
-		r.Button("New lot", "/lots/new", ui.Primary)
+		r.Button("New batch", "/batches/new", ui.Primary)
 	}
-	r.Button("Upload a batch file", "/lots/upload", "")
+	r.Button("Upload a batch file", "/batches/upload", "")
 	files, err := batchFiles(r)
 	if err != nil {
 		return err
 	}
-	form, err := partyForm(r, "/lots")
+	form, err := partyForm(r, "/batches")
 	if err != nil {
 		return err
 	}
@@ -39,8 +39,8 @@ func lotsPage(r *ui.Request) error {
 			return err
 		}
 	}
-	s := r.Table("On the ledger", "", "Lot", "Status", "Vendor", "Holder", "Certificates", "Revoked", "Published")
-	s.Form, s.Note, s.Empty = form, lag(r, &list), r.T("No lot has been published yet.")
+	s := r.Table("On the ledger", "", "Batch", "Status", "Vendor", "Holder", "Certificates", "Revoked", "Published")
+	s.Form, s.Note, s.Empty = form, lag(r, &list), r.T("No batch has been published yet.")
 	for _, b := range list.Batches {
 		l := &lot{InventoryBatch: b}
 		if i := slices.IndexFunc(files, func(f batchFile) bool { return f.ID.String() == b.Batch }); i >= 0 {
@@ -89,7 +89,7 @@ func listUnpublished(r *ui.Request, files []batchFile, published []console.Inven
 		}
 	}
 	if len(rows) > 0 {
-		s := r.Table("Only on this computer", "", "Lot", "Status", "Vendor", "Certificates", "File written")
+		s := r.Table("Only on this computer", "", "Batch", "Status", "Vendor", "Certificates", "File written")
 		s.Rows, s.Note = rows, r.T("These batch files are in %s.", view.Clean(folder(r)))
 	}
 	return nil
@@ -115,7 +115,7 @@ func tasks(r *ui.Request) (all []ui.Task, _ error) {
 			return all, err
 		}
 		if l.unanswered() && (l.incomplete() || f.has(receiptsSuffix)) && len(l.uploaders(r)) > 0 {
-			all = append(all, ui.Task{Link: view.Text(r.T("Publish the lot %s", f.name())).To(l.path("publish")).
+			all = append(all, ui.Task{Link: view.Text(r.T("Publish the batch %s", f.name())).To(l.path("publish")).
 				Noting(r.T("%s of %s published", view.Number(l.Certificates).Text, view.Number(l.items).Text))})
 		}
 	}
@@ -128,7 +128,7 @@ func tasks(r *ui.Request) (all []ui.Task, _ error) {
 		if err := r.Read(&list, listCommand("vendor", vendor, "limit", "1")); err != nil || list.Total > 0 {
 			return nil, nil
 		}
-		all = []ui.Task{{Link: link(r, "Publish your first lot", "/lots/new", ""), First: true}}
+		all = []ui.Task{{Link: link(r, "Publish your first batch", "/batches/new", ""), First: true}}
 	}
 	return all, nil
 }

@@ -15,7 +15,7 @@ import (
 
 // newLotForm adds the form of one of the ways to get a batch file, with tabs that lead to the others.
 func newLotForm(r *ui.Request, path, note string, a ui.Action) {
-	r.Kind, r.Title = r.T("Lots"), r.T("New lot")
+	r.Kind, r.Title = r.T("Batches"), r.T("New batch")
 	r.Lead = r.T("First make the batch file. You publish it in the next step.")
 	a.Done = batchWritten
 	s := r.Form("Certificates", a)
@@ -23,7 +23,9 @@ func newLotForm(r *ui.Request, path, note string, a ui.Action) {
 	if len(keysWithRight(r.Access, ledger.RightPublish)) == 0 {
 		return
 	}
-	for _, tab := range [][2]string{{"Generate", "/lots/new"}, {"Import", "/lots/import"}, {"Upload", "/lots/upload"}} {
+	for _, tab := range [][2]string{
+		{"Generate", "/batches/new"}, {"Import", "/batches/import"}, {"Upload", "/batches/upload"},
+	} {
 		to := ui.Link(tab[1], "org", r.Params.Get("org"))
 		s.Tabs = append(s.Tabs, link(r, tab[0], to, "").CurrentIf(tab[1] == path))
 	}
@@ -66,7 +68,7 @@ func generatePage(r *ui.Request) error {
 	if err != nil {
 		return err
 	}
-	newLotForm(r, "/lots/new", "This computer generates a private key and a certificate for each device.", ui.Action{
+	newLotForm(r, "/batches/new", "This computer generates a private key and a certificate for each device.", ui.Action{
 		Command: []string{"batch", "new", "--org", keys[0].Organisation.Name,
 			"--out", files.path(batchSuffix), "--key-archive", files.path(keysSuffix)},
 		Files: files.paths(),
@@ -80,7 +82,7 @@ func generatePage(r *ui.Request) error {
 			{Name: "encrypt-to", Kind: ui.Lines, Label: "Encrypt the private keys to these age keys",
 				Example: "age1...", Advanced: true},
 		},
-		Submit: "Generate the lot",
+		Submit: "Generate the batch",
 		Effect: r.T("This generates the devices' keys, and signs their certificates as %s with the line key. "+
 			"Nothing is published yet.", files.name()),
 	})
@@ -123,7 +125,7 @@ func importPage(r *ui.Request) error {
 	if err != nil {
 		return err
 	}
-	newLotForm(r, "/lots/import", "The devices have made their own certificates, and keep their keys.", ui.Action{
+	newLotForm(r, "/batches/import", "The devices have made their own certificates, and keep their keys.", ui.Action{
 		Command: []string{"batch", "import", "--org", keys[0].Organisation.Name, "--out", files.path(batchSuffix)},
 		Files:   files.paths(),
 		Fields: []ui.Field{
@@ -141,7 +143,7 @@ func importPage(r *ui.Request) error {
 }
 
 func uploadPage(r *ui.Request) error {
-	newLotForm(r, "/lots/upload", "The line has signed the certificates already.", ui.Action{
+	newLotForm(r, "/batches/upload", "The line has signed the certificates already.", ui.Action{
 		Command: []string{"batch", "check"},
 		Fields: []ui.Field{
 			{Name: "batch", Positional: true, Kind: ui.Upload, Keep: batchSuffix, Required: true, Label: "Batch file",
@@ -179,8 +181,8 @@ func batchWritten(r *ui.Request, result *ui.Result) error {
 		s.Note = r.T(deleteKeys)
 	}
 	if l.incomplete() && len(l.uploaders(r)) > 0 {
-		s.Links = append(s.Links, link(r, "Next: publish the lot", l.path("publish"), ui.Primary))
+		s.Links = append(s.Links, link(r, "Next: publish the batch", l.path("publish"), ui.Primary))
 	}
-	s.Links = append(s.Links, link(r, "Show the lot", lotPath(l.Batch), ""))
+	s.Links = append(s.Links, link(r, "Show the batch", lotPath(l.Batch), ""))
 	return nil
 }

@@ -53,7 +53,7 @@ func showSummary(r *ui.Request, result *ui.Result) (*commands.Summary, *view.Sec
 		result.Partly = r.T(heading, view.Number(succeeded).Text, view.Number(summary.Refused).Text)
 	}
 	if summary.AlreadyPublished > 0 {
-		r.Fact(s, "Already published outside this lot", view.Number(summary.AlreadyPublished))
+		r.Fact(s, "Already published outside this batch", view.Number(summary.AlreadyPublished))
 	}
 	r.Fact(s, "Refused", view.Number(summary.Refused))
 	for _, slug := range slices.Sorted(maps.Keys(summary.RefusedByReason)) {
@@ -78,8 +78,8 @@ func showSummary(r *ui.Request, result *ui.Result) (*commands.Summary, *view.Sec
 	}
 	if summary.RefusedByReason[reason.DeviceHasAnotherKey.String()] > 0 {
 		r.Add("Next step", "").Note = r.T("Some serials are already published with other keys. If these are new " +
-			"devices, give them unused serials in a new lot. If they are the same devices with new keys, your admins " +
-			"approve that on the command line: see \"Rework a lot\" in docs/guides/factory/lots.md.")
+			"devices, give them unused serials in a new batch. If they are the same devices with new keys, your " +
+			"admins approve that on the command line: see \"Rework a lot\" in docs/guides/factory/lots.md.")
 	}
 	return summary, s, nil
 }

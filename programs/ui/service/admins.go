@@ -22,6 +22,7 @@ const (
 func admins() ui.Area {
 	return ui.Area{
 		Title:   "Admins",
+		Group:   "Administration",
 		Path:    adminsPath,
 		Allowed: needs(admin.RoleAdmins),
 		Pages: pages{

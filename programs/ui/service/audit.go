@@ -17,6 +17,7 @@ const auditPath = "/audit"
 func audit() ui.Area {
 	return ui.Area{
 		Title:   "Audit trail",
+		Group:   "Administration",
 		Path:    auditPath,
 		Allowed: needs(admin.RoleAudit),
 		Pages:   pages{auditPath: listAudit, auditPath + "/export": exportAudit, auditPath + "/verify": verifyAudit},

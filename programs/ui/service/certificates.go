@@ -102,6 +102,11 @@ func showCertificate(r *ui.Request, c enroll.Record) error {
 	if c.Status == "valid" {
 		r.Button("Revoke", certificateLink(c, "/revoke"), ui.Danger)
 	}
+	if !c.Revoked.IsZero() {
+		s := r.Add("Revocation", "")
+		r.Fact(s, "Time", view.Timestamp(c.Revoked))
+		r.Fact(s, "Reason", revocationReason(r, c.Reason))
+	}
 	s := certificateFacts(r, "half", c)
 	r.Fact(s, "Template", template(r, c))
 	r.Fact(s, "Credential", view.Mono(c.Credential).To(itemPath(credentialsPath, c.Credential)))
@@ -117,6 +122,23 @@ func showCertificate(r *ui.Request, c enroll.Record) error {
 	r.ShowCommand(s, certificateCommand(c, "show"), c.Serial)
 	certificateContents(r, r.Add("Content", "half"), c.PEM)
 	return nil
+}
+
+func revocationReasons(r *ui.Request) []view.Option {
+	return options(r, "", "No reason given", "keyCompromise", "Its private key has leaked",
+		"superseded", "It was replaced", "cessationOfOperation", "It is no longer needed",
+		"affiliationChanged", "Its holder's details have changed",
+		"privilegeWithdrawn", "Its holder may no longer have it")
+}
+
+// revocationReason shows a reason in the words of the form that revokes, if it has any, and by its name in RFC 5280.
+func revocationReason(r *ui.Request, name string) view.Cell {
+	for _, o := range revocationReasons(r) {
+		if cmp.Or(o.Value, "unspecified") == name {
+			return view.Text(o.Label).Noting(name)
+		}
+	}
+	return view.Mono(name)
 }
 
 func certificateFacts(r *ui.Request, class string, c enroll.Record) *view.Section {
@@ -164,13 +186,10 @@ func revokeCertificate(r *ui.Request, c enroll.Record) error {
 	r.Form("", ui.Action{
 		Command:   certificateCommand(c, "revoke"),
 		Arguments: []string{c.Serial},
-		Fields: []ui.Field{{Name: "reason", Kind: ui.Choice, Label: "Reason", Options: options(r,
-			"", "No reason given", "keyCompromise", "Its private key has leaked", "superseded", "It was replaced",
-			"cessationOfOperation", "It is no longer needed", "affiliationChanged", "Its holder's details have changed",
-			"privilegeWithdrawn", "Its holder may no longer have it")}},
-		Submit: "Revoke",
-		Danger: true,
-		Then:   back(r, certificateLink(c, "")),
+		Fields:    []ui.Field{{Name: "reason", Kind: ui.Choice, Label: "Reason", Options: revocationReasons(r)}},
+		Submit:    "Revoke",
+		Danger:    true,
+		Then:      back(r, certificateLink(c, "")),
 	})
 	return nil
 }

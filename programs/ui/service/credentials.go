@@ -24,6 +24,7 @@ const (
 func credentials() ui.Area {
 	return ui.Area{
 		Title:   "Credentials",
+		Group:   "Certificates",
 		Path:    credentialsPath,
 		Allowed: needs(admin.RoleCA),
 		Pages: pages{

@@ -17,6 +17,7 @@ const (
 func issuingCAs() ui.Area {
 	return ui.Area{
 		Title:   "Issuers",
+		Group:   "Certificates",
 		Path:    issuersPath,
 		Allowed: needs(admin.RoleCA),
 		Pages:   pages{issuersPath: listIssuers, rootPath: downloadRoots},

@@ -15,6 +15,7 @@ var chinese []byte
 func Areas() []ui.Area {
 	return []ui.Area{{
 		Title:   "Proposals",
+		Group:   "Ledger",
 		Path:    "/proposals",
 		Allowed: func(a *ui.Access) bool { return len(a.KeysWith(record.KeyRoleGovernance)) > 0 },
 		Pages: map[string]func(*ui.Request) error{
@@ -28,11 +29,13 @@ func Areas() []ui.Area {
 		Chinese: chinese,
 	}, {
 		Title:   "Sign",
+		Group:   "Ledger",
 		Path:    "/sign",
 		Allowed: func(a *ui.Access) bool { return len(a.Keys) > 0 },
 		Pages:   map[string]func(*ui.Request) error{"/sign": reviewFile},
 	}, {
 		Title: "Organisation",
+		Group: "Ledger",
 		Path:  "/organisations",
 		Allowed: func(a *ui.Access) bool {
 			return len(a.KeysWith(record.KeyRoleGovernance, record.KeyRoleAdmin)) > 0
