@@ -199,6 +199,8 @@ var (
 		"Every key that the offer names must sign it with quorate sign before it is submitted.")
 	OfferTooEarly = code(1422, "offer-too-early",
 		"The ledger accepts an offer only in the last 24 hours before it expires.")
+	OfferMixed = code(1423, "offer-mixed",
+		"The offer mixes different changes, so one could hide among the others. Write an offer for each.")
 )
 
 // Backups of a node, and lost quorums (1640-1659).

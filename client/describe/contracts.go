@@ -54,17 +54,20 @@ func call(op *ledger.Call) *Description {
 
 func (n Names) appoint(op *ledger.Appoint) *Description {
 	x := offerable("grant role %s in contract %s", op.Role, op.Contract)
+	many := counted("grant %s keys role %s in contract %s", op.Role, op.Contract)
 	if op.Withdraw && op.Role == "" {
 		x = offerable("withdraw all roles in contract %s", op.Contract)
+		many = counted("withdraw from %s keys all roles in contract %s", op.Contract)
 	} else if op.Withdraw {
 		x = offerable("withdraw role %s in contract %s", op.Role, op.Contract)
+		many = counted("withdraw from %s keys role %s in contract %s", op.Role, op.Contract)
 	}
 	x.add("appointee", "%s", n.keyName(op.Key))
 	x.add("on behalf of", "%s", n.orgName(op.Organisation))
 	if op.Scope != "" {
 		x.add("scope", "%s", op.Scope)
 	}
-	return x
+	return x.plural(op.Key, many)
 }
 
 func (n Names) callRight(op *ledger.CallRightChange) *Description {

@@ -27,6 +27,11 @@ type Description struct {
 	// Format and Args give Summary with fmt.Sprintf. Format is a constant, so it can be translated.
 	Format string `json:"-"`
 	Args   []any  `json:"-"`
+	// Plural, if not nil, describes several operations that differ from this one only in their Target. It takes their
+	// number and the holders of their devices, which may be empty. It leaves out the details about the target.
+	Plural func(count, holders string) *Description `json:"-"`
+	// Target is the id of the key that such an operation acts on. It is zero for a publication.
+	Target ledger.Hash `json:"-"`
 	// Source has the hashes of the stored parts of source code that the operation deploys.
 	Source []ledger.Hash `json:"-"`
 	// Record is equal for all operations that create or change the same record. It may be empty.

@@ -18,7 +18,7 @@ func publish(op *ledger.Publish) *Description {
 	if op.Attested {
 		x.add("attests", "that the certificate's key signed a certificate request")
 	}
-	return x
+	return x.plural(ledger.Hash{}, counted("publish %s certificates"))
 }
 
 func (n Names) statusChange(op *ledger.StatusChange) *Description {
@@ -27,10 +27,13 @@ func (n Names) statusChange(op *ledger.StatusChange) *Description {
 	switch op.Scope {
 	case ledger.ScopeCertificate:
 		x = offerable("%s the certificate of %s at log index %d", op.Action, name, *op.LogIndex)
+		x.plural(op.Target, counted("%[2]s %[1]s certificates", op.Action))
 	case ledger.ScopeKey:
 		x = offerable("%s all certificates of %s", op.Action, name)
+		x.plural(op.Target, counted("%[2]s all certificates of %[1]s devices", op.Action))
 	case ledger.ScopeCustody:
 		x = offerable("%s the activation of %s", op.Action, name)
+		x.plural(op.Target, counted("%[2]s the activations of %[1]s devices", op.Action))
 	}
 	if op.Action == ledger.Revoke {
 		x.add("reason", "%s", ledger.ReasonName(op.Reason))
@@ -61,27 +64,37 @@ func (n Names) rekey(op *ledger.Rekey) *Description {
 	if op.Rework != nil {
 		x.add("authorised by", "the approval of a rework batch")
 	}
-	return x.publication(op.Certificate, op.Profile, op.CA)
+	return x.publication(op.Certificate, op.Profile, op.CA).plural(op.Target, counted("replace the keys of %s devices"))
 }
 
 func (n Names) transfer(op *ledger.Transfer) *Description {
-	return n.device(offerable("transfer %s to %s", n.DeviceName(op.Target), n.orgName(op.To)), op.Target, op.Evidence)
+	to := n.orgName(op.To)
+	x := n.device(offerable("transfer %s to %s", n.DeviceName(op.Target), to), op.Target, op.Evidence)
+	return x.plural(op.Target, func(count, holders string) *Description {
+		if holders == "" {
+			return summary("transfer %s devices to %s", count, to)
+		}
+		return summary("transfer %s devices from %s to %s", count, holders, to)
+	})
 }
 
 func (n Names) activate(op *ledger.Activate) *Description {
-	x := offerable("activate %s", n.DeviceName(op.Target))
+	x, many := offerable("activate %s", n.DeviceName(op.Target)), counted("activate %s devices")
 	if op.Independent {
 		x = offerable("activate %s independently of its vendor", n.DeviceName(op.Target))
+		many = counted("activate %s devices independently of their vendor")
 	}
-	return n.device(x, op.Target, op.Attested)
+	return n.device(x, op.Target, op.Attested).plural(op.Target, many)
 }
 
 func (n Names) retire(op *ledger.Retire) *Description {
-	return n.device(offerable("retire %s permanently", n.DeviceName(op.Target)), op.Target, op.Evidence)
+	x := n.device(offerable("retire %s permanently", n.DeviceName(op.Target)), op.Target, op.Evidence)
+	return x.plural(op.Target, counted("retire %s devices permanently"))
 }
 
 func (n Names) returnDevice(op *ledger.Return) *Description {
-	return n.device(offerable("return %s to its owner", n.DeviceName(op.Target)), op.Target, op.Evidence)
+	x := n.device(offerable("return %s to its owner", n.DeviceName(op.Target)), op.Target, op.Evidence)
+	return x.plural(op.Target, counted("return %s devices to their owners"))
 }
 
 func (n Names) manifest(op *ledger.Manifest) *Description {

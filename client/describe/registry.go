@@ -34,7 +34,9 @@ func unlessZero[T comparable](v T) *T {
 
 func (n Names) organisationChange(op *ledger.OrganisationChange) *Description {
 	x := offerable("replace the admin keys of %s", n.orgName(op.Organisation))
-	if op.Granted() {
+	if op.Granted() && len(op.Admins) > 0 {
+		x = summary("change organisation %s and replace its admin keys", n.recordName(op.Organisation))
+	} else if op.Granted() {
 		x = summary("change organisation %s", n.recordName(op.Organisation))
 	}
 	x.Record = "organisation " + op.Organisation.String()

@@ -1,10 +1,11 @@
 package view
 
 import (
-	"fmt"
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/quorate-pki/quorate/client/describe"
 )
 
 // A Cell is a value with its style.
@@ -39,11 +40,7 @@ func ShortID(id string) Cell { return Cell{Text: id[:min(len(id), 12)], Class: "
 
 // Number shows a number that is not negative, with its thousands separated.
 func Number[T int | int64 | uint64](n T) Cell {
-	digits := fmt.Sprint(n)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return Cell{Text: digits, Class: "number"}
+	return Cell{Text: describe.Number(n), Class: "number"}
 }
 
 // Timestamp shows a time in UTC. The zero time gives an empty cell.

@@ -205,7 +205,9 @@ func (b *browser) step(button, state string) {
 
 func (b *browser) text(selector string) string {
 	b.t.Helper()
-	return b.eval(`$(%[1]q)?.innerText || $(%[1]q)?.closest(".folded") && $(%[1]q).textContent || ""`, selector)
+	// The text includes the commands that are folded away.
+	return b.eval(`[$(%[1]q)?.innerText,
+		...$$(".folded pre").filter(e => $(%[1]q)?.contains(e)).map(e => e.textContent)].filter(Boolean).join("\n")`, selector)
 }
 
 // shows checks that the text of an element matches patterns.

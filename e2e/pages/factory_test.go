@@ -77,15 +77,15 @@ func TestFirstLot(t *testing.T) {
 	refuseDevices(w, b)
 	const device = "?vendor=corp&serial=CORP-000001"
 	refused := w.lotOf("foreign.batch")
-	b.tour("/batches", "/batches/new", "/batches/import", "/batches/upload", lot, lot+"/check", lot+"/publish", lot+"/receipts",
-		lot+"/revoke", refused+"/refused", "/devices?serial=CORP-00000", "/devices/export",
+	b.tour("/batches", "/batches/new", "/batches/import", "/batches/upload", lot, lot+"/check", lot+"/publish",
+		lot+"/receipts", lot+"/revoke", refused+"/refused", "/devices?serial=CORP-00000", "/devices/export",
 		"/devices/show?vendor=corp&serial=CORP-000007", "/devices/revoke"+device)
 	b.open("/batches?lang=zh-Hans")
 	b.shows("main", `<img src=x>\.batch`)
 
 	b.open(lot + "/revoke")
 	b.fill("range", "CORP-000010..CORP-000012")
-	b.signAndSee("done", `CORP-000011`)
+	b.signAndSee("done", `CORP-000010\.\.CORP-000012`)
 	w.awaitListed("--status revoked", 4)
 	b.open(lot + "/revoke")
 	b.submit("asking")
@@ -153,7 +153,7 @@ func refuseDevices(w *world, b *browser) {
 	w.run("cmp foreign.batch line/foreign.batch; [ ! -e keys.tar.batch ]")
 	b.follow(`.job a[href$="/publish"]`)
 	b.follow(`main a[href$="/check"]`)
-	b.signAndSee("negative")
+	b.submit("negative")
 	b.shows(".job", `serial-not-owned`)
 	b.follow(`.job a[href$="/publish"]`)
 	b.signAndSee("negative")
@@ -212,16 +212,24 @@ func TestTransfers(t *testing.T) {
 	b.open("/devices/accept")
 	b.fill("offer", offer)
 	b.submit("done")
+	b.inspect("transfer review")
 	b.fill("signer", "op-one/admin-2.key") // The second admin signs later.
 	b.step(nextForm, "asking")
-	b.shows(".job", `3 devices to op-one`, `ACME-2`)
+	b.shows(".job", `3 devices from acme-cells to op-one`, `ACME-1\.\.ACME-3`)
 	b.inspect("transfer question")
 	b.confirm("partial")
 	w.run("quorate batch accept --signer q/orgs/op-one/admin-2.key %s",
 		b.download(`.job a.download`, "transfer.offer"))
 	w.awaitListed("--holder op-one", 3)
 
-	b.open("/devices/transfer?vendor=acme-cells&serial=ACME-4")
+	b.open("/sign?lang=en")
+	b.fill("file", offer)
+	b.submit("done")
+	b.step(".aside form.action p > button", "done")
+	w.run("[ $(grep -c '^transfer ACME-' %s) = 3 ]", b.download(".aside a.download", "operations.txt"))
+	b.inspect("transfer listed")
+
+	b.open("/devices/transfer?vendor=acme-cells&serial=ACME-4&lang=zh-Hans")
 	b.fill("to", "op-two", "devices", "acme-cells/ACME-5")
 	b.signAndSee("done", `ACME-4`, `ACME-5`)
 	offer = b.download(`.job a.download`, "transfer.offer")
@@ -243,7 +251,9 @@ func TestTransfers(t *testing.T) {
 	// One admin of the vendor, without the line key, can only start a revocation.
 	b.enter(w.startPages("--key-dir one"))
 	b.open("/devices?lang=zh-Hans")
-	for _, path := range []string{"/batches/new", lot + "/publish", "/devices/transfer?vendor=acme-cells&serial=ACME-4"} {
+	for _, path := range []string{
+		"/batches/new", lot + "/publish", "/devices/transfer?vendor=acme-cells&serial=ACME-4",
+	} {
 		b.navigate(b.origin + path)
 		b.shows("#problem", `--key-dir.*admin-role-missing`)
 	}

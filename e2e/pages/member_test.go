@@ -73,7 +73,8 @@ func (d memberDesk) vote(verb string) {
 	d.t.Helper()
 	d.follow(fmt.Sprintf(`a[href*="/%s?digest="]`, verb))
 	d.submit("asking")
-	d.shows(".output", `vote on proposal \d+\s+choice\s+`+verb, `signs\s+governance key of ca-b`)
+	d.shows(".output", `proposal +log index \d+`, `operation `)
+	d.shows(".job .folded pre", `gov `+verb+` .*ca-b/governance.key`)
 	d.confirm("done")
 }
 
@@ -92,7 +93,7 @@ func TestMemberAlone(t *testing.T) {
 	}
 	d.fill("add", "dns:lab.example")
 	d.submit("asking")
-	d.shows(".output", `grant namespace dns:lab.example`, `certificates per day +500`)
+	d.shows(".output", `grant namespace dns:lab.example`, `certificates per day: 500`)
 	d.inspect("laptop member question")
 	d.confirm("done")
 	d.inspect("laptop member change done")

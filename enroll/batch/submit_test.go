@@ -229,38 +229,15 @@ func TestTransfer(t *testing.T) {
 	f := open(encode(t, x.line, items("ACME-1", "OTHER-1"), items("ACME-2")))
 	testkit.Must(x.Submit(ctx, f, x.receipts, func(Result) error { return nil }))
 	admins, taker := x.AdminKeys(t, "acme-cells"), x.Signer(t, "op-one", "service.key")
-	cfg := OfferConfig{
-		Client:  c,
-		From:    x.registration(t).Owner,
-		To:      testkit.Must(c.Registry().Key(ctx, taker.KeyID())).Owner,
-		Keys:    admins[:1],
-		Signers: []ledger.Hash{admins[0].KeyID(), admins[1].KeyID(), taker.KeyID()},
-		Expires: time.Now().Add(time.Hour),
+	cfg := TransferConfig{
+		Client: c,
+		From:   x.registration(t).Owner,
+		To:     testkit.Must(c.Registry().Key(ctx, taker.KeyID())).Owner,
 	}
-	var file, signed bytes.Buffer
 	var got tally
-	testkit.Check(t, WriteOffer(ctx, &file, f, cfg, got.add))
+	bodies := testkit.Must(Transfers(ctx, f, cfg, got.add))
 	got.expect(t, "ACME-1 accepted", "OTHER-1 unknown-certificate", "ACME-2 accepted")
-	testkit.Check(t, testkit.Must(OpenOffers(ctx, c, bytes.NewReader(file.Bytes()), time.Now())).Sign(ctx,
-		&signed, admins[1:2]))
-
-	retire := ledger.NewOffer(ledger.Tx{Channel: testkit.Must(c.Channel(ctx)), Expires: ledger.MillisOf(cfg.Expires)},
-		[][]byte{ledger.EncodeBody(ledger.OpRetire, ledger.Retire{})}, cfg.Signers)
-	for want, data := range map[reason.Code][]byte{
-		reason.Malformed: signed.Bytes()[:signed.Len()-40],
-		reason.BadBody:   slices.Concat(signed.Bytes(), retire.Format()),
-	} {
-		_, err := OpenOffers(ctx, c, bytes.NewReader(data), time.Now())
-		if code, _ := reason.CodeOf(err); code != want {
-			t.Errorf("%v, want %s", err, want)
-		}
-	}
-
-	offers := testkit.Must(OpenOffers(ctx, c, bytes.NewReader(signed.Bytes()), time.Now()))
-	for range 2 { // the second time is a resumed run
-		testkit.Check(t, offers.Accept(ctx, []ledger.Signer{taker}, got.add))
-		got.expect(t, "ACME-1 accepted", "ACME-2 accepted")
-	}
-	testkit.Check(t, WriteOffer(ctx, &file, f, cfg, got.add))
+	testkit.Must(c.Operate(ctx, bodies, ledger.EachAlone, time.Now(), admins[0], admins[1], taker))
+	testkit.Must(Transfers(ctx, f, cfg, got.add))
 	got.expect(t, "ACME-1 not-the-holder", "OTHER-1 unknown-certificate", "ACME-2 not-the-holder")
 }

@@ -117,9 +117,10 @@ func Approval(
 		copy(a.Key[:], r.Key)
 		return ledger.EncodeBody(ledger.OpAppoint, a)
 	}
+	const mostWithdrawn = 8 // An offer holds only a few changes. The next approval withdraws more.
 	scopes, _ := spent.([]any)
 	for _, item := range scopes {
-		if scope, _ := item.(string); login.ValidID(scope) && scope != r.ID {
+		if scope, _ := item.(string); login.ValidID(scope) && scope != r.ID && len(bodies) < mostWithdrawn {
 			bodies = append(bodies, appointment(scope, true))
 		}
 	}

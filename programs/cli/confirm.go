@@ -16,55 +16,37 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 )
 
-// YesFlag adds --yes to a command that calls [Confirm] or [DemandConfirmation], and returns the command.
+// YesFlag adds --yes to a command that calls [Confirm] or [DemandConfirmation], unless it has that flag. It returns the
+// command.
 func YesFlag(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
+	if !Asks(cmd) {
+		cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
+	}
 	return cmd
 }
+
+// Asks reports whether a command asks before it acts, which is so if it has the flag --yes.
+func Asks(cmd *cobra.Command) bool { return cmd.Flags().Lookup("yes") != nil }
 
 // WillAsk reports whether [Confirm] would ask: the command has the flag --yes, that flag is not set, and standard input
 // is a terminal or the command has a [Host].
 func WillAsk(cmd *cobra.Command) bool {
 	yes, err := cmd.Flags().GetBool("yes")
-	return err == nil && !yes && (Hosted(cmd) || terminal(cmd) != nil)
+	return err == nil && !yes && (hostOf(cmd).Ask != nil || terminal(cmd) != nil)
 }
 
 // Confirm shows what a command is about to do, and returns an error unless the user agrees. With --yes, or if standard
 // input is not a terminal, it prints nothing and returns nil.
 func Confirm(cmd *cobra.Command, format string, args ...any) error {
-	if !WillAsk(cmd) {
-		return nil
-	}
-	if Hosted(cmd) {
-		return ConfirmSignature(cmd, format, args...)
-	}
-	PrintLine(cmd.ErrOrStderr(), format, args...)
-	return ask(cmd.Context(), terminal(cmd), cmd.ErrOrStderr())
-}
-
-// ConfirmSignature returns an error if the command has a [Host] that does not agree. The host is asked whether or not
-// the command has --yes, because a page asks before every signature.
-func ConfirmSignature(cmd *cobra.Command, format string, args ...any) error {
-	if Hosted(cmd) && !hostOf(cmd).Ask(format, args...) {
+	switch host := hostOf(cmd); {
+	case !WillAsk(cmd):
+	case host.Ask == nil:
+		PrintLine(cmd.ErrOrStderr(), format, args...)
+		return ask(cmd.Context(), terminal(cmd), cmd.ErrOrStderr())
+	case !host.Ask(format, args...):
 		return errCancelled
 	}
 	return nil
-}
-
-const asksBeforeSigning = "asks-before-signing"
-
-// AsksBeforeSigning marks a command that calls [ConfirmSignature] before every signature, and returns the command.
-func AsksBeforeSigning(cmd *cobra.Command) *cobra.Command {
-	if cmd.Annotations == nil {
-		cmd.Annotations = map[string]string{}
-	}
-	cmd.Annotations[asksBeforeSigning] = "true"
-	return cmd
-}
-
-// Asks reports whether a command asks its [Host] by itself: it has --yes, or the mark of [AsksBeforeSigning].
-func Asks(cmd *cobra.Command) bool {
-	return cmd.Flags().Lookup("yes") != nil || cmd.Annotations[asksBeforeSigning] != ""
 }
 
 // Irreversible adds --yes to cmd, and makes it call [Confirm] before it runs. In effect, the word ARGS stands for the
@@ -80,13 +62,20 @@ func Irreversible(cmd *cobra.Command, effect string) *cobra.Command {
 	return YesFlag(cmd)
 }
 
-// DemandConfirmation is like [Confirm] for a command that signs what it has printed. It requires --yes if there is no
-// terminal, or if --json has kept the command from printing its review.
+// DemandConfirmation is like [Confirm] for a command that signs what it has printed. It first calls [NeedsAnswer].
 func DemandConfirmation(cmd *cobra.Command, format string, args ...any) error {
+	if err := NeedsAnswer(cmd); err != nil {
+		return err
+	}
+	return Confirm(cmd, format, args...)
+}
+
+// NeedsAnswer requires --yes if there is nobody to ask, or if --json has kept the command from printing its review.
+func NeedsAnswer(cmd *cobra.Command) error {
 	if yes, _ := cmd.Flags().GetBool("yes"); !yes && (WantsJSON(cmd) || !WillAsk(cmd)) {
 		return input.Usage(errors.New("nothing was signed; review the output, then add --yes to sign without a prompt"))
 	}
-	return Confirm(cmd, format, args...)
+	return nil
 }
 
 // terminal returns standard input if it is a terminal, and otherwise nil. A command that [Execute] runs has none.

@@ -18,6 +18,8 @@ type Host struct {
 	Ask func(question string, args ...any) bool
 	// Result, if not nil, receives the value that a [Command] would print with --json.
 	Result func(any)
+	// Review, if not nil, receives the value of [ShareReview], so that a page can show what the command has printed.
+	Review func(any)
 
 	outer *contextUse
 }
@@ -38,8 +40,12 @@ func hostOf(cmd *cobra.Command) (h Host) {
 	return h
 }
 
-// Hosted reports whether a [Host] answers a command's questions.
-func Hosted(cmd *cobra.Command) bool { return hostOf(cmd).Ask != nil }
+// ShareReview passes the review of a file to the command's [Host], if it has one.
+func ShareReview(cmd *cobra.Command, review any) {
+	if receive := hostOf(cmd).Review; receive != nil {
+		receive(review)
+	}
+}
 
 // FromPage reports whether a [Host] runs the command that has the context. An argument that can be a name or a file is
 // then always a name, because the files in the host's working directory have nothing to do with what a page has shown.

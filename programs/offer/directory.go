@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
@@ -70,23 +73,34 @@ func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) 
 	for _, n := range namespaces {
 		d.records[n.ID.String()] = ledger.NamespaceTypeName(n.Type) + ":" + n.Value
 	}
-	found, err := c.Devices(ctx, devices)
-	if err != nil {
+	if err := d.lookUpDevices(ctx, c, devices); err != nil {
 		return nil, err
-	}
-	for i, device := range found {
-		d.devices[devices[i]] = device
 	}
 	return d, d.verify(f)
 }
 
-// AddProposed adds the names of the organisations that a proposal's operations would register.
-func (d *Directory) AddProposed(operations []wire.Operation) {
-	for _, o := range operations {
-		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
-			d.records[o.ID] = org.Name
-		}
+// lookUpDevices adds devices. It drops their certificates, which would take gigabytes for a million of them.
+func (d *Directory) lookUpDevices(ctx context.Context, c *client.Client, keys []ledger.Hash) error {
+	const inFlight = 4
+	var mu sync.Mutex
+	requests, ctx := errgroup.WithContext(ctx)
+	requests.SetLimit(inFlight)
+	for part := range slices.Chunk(keys, wire.MaxDevices) {
+		requests.Go(func() error {
+			return c.Retry(ctx, func() error {
+				found, err := c.Devices(ctx, part)
+				mu.Lock()
+				defer mu.Unlock()
+				for i, device := range found {
+					if device != nil {
+						device.Certificates, d.devices[part[i]] = nil, device
+					}
+				}
+				return err
+			})
+		})
 	}
+	return requests.Wait()
 }
 
 // references returns the ids in the offer that may be registered keys, and those that may be keys of devices.
@@ -164,6 +178,22 @@ func (d *Directory) CheckCurrent(op any) error {
 			d.DeviceName(target), device.LastEvent)
 	}
 	return nil
+}
+
+// Obstacle returns the code with which the ledger would refuse a transfer because of its device's state, or
+// reason.Accepted.
+func (d *Directory) Obstacle(t *ledger.Transfer) reason.Code {
+	switch device := d.devices[t.Target]; {
+	case device == nil:
+		return reason.UnknownTarget
+	case device.LastEvent != t.Previous:
+		return reason.LifecycleChanged
+	case device.Status == ledger.Revoked:
+		return reason.RevokedCertificate
+	case device.Status != ledger.Good:
+		return reason.SuspendedCert
+	}
+	return reason.Accepted
 }
 
 // CheckRecipient returns an error unless all keys belong to the recipient of a transfer. Anybody can write an offer

@@ -2,7 +2,7 @@
 //
 // An offer is a transaction that still lacks signatures. It travels as a [File]. Its operations, its expiry and the
 // keys that must sign are part of the signed bytes, so they are fixed when the offer is written. The file contains
-// nothing else: [File.Describe] decodes the operations, and takes names only from the ledger.
+// nothing else: [File.Review] decodes the operations, and takes names only from the ledger.
 package offer
 
 import (
@@ -90,13 +90,14 @@ func fitting(bodies [][]byte) int {
 	return len(bodies)
 }
 
-// Parse decodes an offer file. It does not verify the signatures. It refuses a file with an operation that Describe
-// cannot show, or whose transactions differ in their terms or in who has signed. Errors have reason codes.
+// Parse decodes an offer file. It does not verify the signatures. It refuses a file with an operation that Review
+// cannot show, that mixes different effects, or whose transactions differ in their terms or in who has signed. Errors
+// have reason codes.
 func Parse(data []byte) (*File, error) {
 	if len(data) > MaxSize {
 		return nil, reason.New(reason.TooLarge, "the offer has %d bytes; the limit is %d", len(data), MaxSize)
 	}
-	f := &File{}
+	f, effects := &File{}, map[string]*tally{}
 	for text := range bytes.SplitAfterSeq(data, []byte("-----END QUORATE OFFER-----\n")) {
 		if len(text) == 0 && len(f.parts) > 0 {
 			break
@@ -105,14 +106,18 @@ func Parse(data []byte) (*File, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := f.add(part); err != nil {
+		if err := f.add(part, effects); err != nil {
 			return nil, err
 		}
+	}
+	if err := f.checkMix(effects); err != nil {
+		return nil, err
 	}
 	return f, nil
 }
 
-func (f *File) add(part *ledger.Offer) error {
+// add appends a transaction, and counts the effects of its operations.
+func (f *File) add(part *ledger.Offer, effects map[string]*tally) error {
 	tx := part.Tx
 	if f.parts = append(f.parts, part); len(f.parts) == 1 {
 		f.Terms = Terms{Channel: tx.Channel, Expires: tx.Expires.Time(), Mode: tx.Mode, Signers: tx.Signers}
@@ -129,40 +134,27 @@ func (f *File) add(part *ledger.Offer) error {
 		return reason.New(reason.OfferUnsupported, "the transaction declares a weight of %d, not %d", tx.Weight, needed)
 	}
 	for _, body := range part.Bodies {
-		if plan := layout.ParsePlan(body); plan != nil {
-			f.Operations = append(f.Operations, plan)
-			continue
-		}
 		kind, op, err := ledger.ParseBody(body)
-		if err != nil {
+		if plan := layout.ParsePlan(body); plan != nil {
+			op = plan
+		} else if err != nil {
 			return err
 		}
-		switch x := describe.Args(op, describe.Names{}); {
+		x := describe.Args(op, describe.Names{})
+		switch {
 		case !x.Offerable:
 			return reason.New(reason.OfferUnsupported, "an operation of type %s", kind)
 		case x.Err != nil:
 			return x.Err
 		}
+		effect := effectOf(x)
+		if effects[effect] == nil {
+			effects[effect] = &tally{first: x}
+		}
+		effects[effect].count++
 		f.Operations = append(f.Operations, op)
 	}
 	return nil
-}
-
-// Describe returns a description of each operation of the offer, with the names that d knows and the warnings for a
-// signer.
-func (f *File) Describe(d *Directory) []describe.Description {
-	out, names := make([]describe.Description, len(f.Operations)), d.names()
-	for i, op := range f.Operations {
-		x := describe.Args(op, names)
-		if x.Advice != "" {
-			x.Details = append(x.Details, describe.Detail{Label: "warning", Value: x.Advice})
-		}
-		if err := d.CheckCurrent(op); err != nil {
-			x.Details = append(x.Details, describe.Detail{Label: "warning", Value: err.Error()})
-		}
-		out[i] = *x
-	}
-	return out
 }
 
 // Format returns the contents of the file.
@@ -209,25 +201,26 @@ func CheckWindow(expiry, now time.Time) error {
 	return nil
 }
 
-// Submit submits a completely signed offer and returns the verified result of each operation. It may be called again
-// after an error, because the ledger executes each transaction only once.
-func (f *File) Submit(ctx context.Context, c *client.Client, now time.Time) ([]ledger.Verdict, error) {
+// Submit submits a completely signed offer, and passes each operation with its verified result to each. It may be
+// called again after an error, because the ledger executes each transaction only once.
+func (f *File) Submit(
+	ctx context.Context, c *client.Client, now time.Time, each func(op any, v ledger.Verdict) error,
+) error {
 	if f.Plan() != nil {
-		return nil, reason.New(reason.OfferUnsupported,
+		return reason.New(reason.OfferUnsupported,
 			"a recovery plan is not submitted; each member runs quorate node continue execute")
 	}
 	if missing := len(f.Missing()); missing > 0 {
-		return nil, reason.New(reason.OfferIncomplete, "%d of %d keys have signed",
-			len(f.Signers)-missing, len(f.Signers))
+		return reason.New(reason.OfferIncomplete, "%d of %d keys have signed", len(f.Signers)-missing, len(f.Signers))
 	}
 	if err := CheckWindow(f.Expires, now); err != nil {
-		return nil, err
+		return err
 	}
-	var verdicts []ledger.Verdict
+	rest := f.Operations
 	for i, part := range f.parts {
 		s, err := part.Submission()
 		if err != nil {
-			return nil, err
+			return err
 		}
 		result, err := c.Transact(ctx, s)
 		if err != nil && i > 0 {
@@ -235,11 +228,16 @@ func (f *File) Submit(ctx context.Context, c *client.Client, now time.Time) ([]l
 				i, len(f.parts), err)
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
-		verdicts = append(verdicts, result.Verdicts...)
+		for j, v := range result.Verdicts {
+			if err := each(rest[j], v); err != nil {
+				return err
+			}
+		}
+		rest = rest[len(part.Bodies):]
 	}
-	return verdicts, nil
+	return nil
 }
 
 func timestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

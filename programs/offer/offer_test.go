@@ -184,7 +184,7 @@ func FuzzParse(f *testing.F) {
 			if !bytes.Equal(file.Format(), text) {
 				t.Fatal("the file has bytes that Parse ignored")
 			}
-			for _, x := range file.Describe(&Directory{}) {
+			for _, x := range file.Review(&Directory{}) {
 				if x.Summary == "" {
 					t.Fatal("an operation has no description")
 				}

@@ -109,6 +109,11 @@ func KeyField(flag, label string, keys []Key) Field {
 	return f
 }
 
+// KeptFile returns the argument of a command that continues with the file of an earlier one.
+func KeptFile(path string) Field {
+	return Field{Name: "file", Positional: true, Kind: Kept, File: filepath.Base(path), Value: path}
+}
+
 // A Result is what an action's command has produced.
 type Result struct {
 	Code   int    // the exit code
@@ -117,6 +122,8 @@ type Result struct {
 	// or changed file in it, and each directory as a ZIP archive.
 	Dir    string
 	Values map[string][]string // what the admin has entered, by the names of the fields
+	// Review is the state of the offer that the command has read, as a *signing.Report, or nil.
+	Review any
 	// Partly is a translated heading, which Done sets if only a part of the work is done. The page then reports
 	// neither success nor failure, and does not offer the form again.
 	Partly string

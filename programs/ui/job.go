@@ -53,6 +53,7 @@ type job struct {
 	done, total int // the progress
 	question    *question
 	value       any   // the command's result
+	review      any   // see cli.ShareReview
 	err         error // with which it has ended
 	shown       bool  // a secret result was sent, and is forgotten
 }
@@ -115,6 +116,7 @@ func (s *Server) run(ctx context.Context, j *job) (err error) {
 			return stopped == nil
 		},
 		Result: func(value any) { j.update(func() { j.value = value }) },
+		Review: func(review any) { j.update(func() { j.review = review }) },
 	}
 	if err = host.Run(ctx, s.cfg.Root(), j.form.arguments(j.values, j.dir)); stopped != nil {
 		return stopped

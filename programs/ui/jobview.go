@@ -128,7 +128,7 @@ func (j *job) describe(v *jobView) (result *Result) {
 		}
 	case done, negative:
 		if !j.shown {
-			result = &Result{Output: v.Output, Dir: j.dir, Values: j.values, value: j.value}
+			result = &Result{Output: v.Output, Dir: j.dir, Values: j.values, Review: j.review, value: j.value}
 		}
 		if result != nil && j.err != nil {
 			result.Code, _ = cli.ExitCode(j.err)

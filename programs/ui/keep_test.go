@@ -18,7 +18,7 @@ func TestKeepNeverReplacesAFile(t *testing.T) {
 	for _, entry := range testkit.Must(os.ReadDir(dir)) {
 		got += entry.Name() + "=" + string(testkit.Must(os.ReadFile(filepath.Join(dir, entry.Name())))) + " "
 	}
-	if got != "batch-2.batch=second lot.batch=first " {
+	if got != "lot-2.batch=second lot.batch=first " {
 		t.Errorf("the directory has %s", got)
 	}
 }
@@ -27,7 +27,7 @@ func TestKeepFollowsNoLink(t *testing.T) {
 	upload, dir := filepath.Join(t.TempDir(), "lot.batch"), t.TempDir()
 	testkit.Check(t, os.WriteFile(upload, []byte("lot"), 0o600))
 	testkit.Check(t, os.Symlink(os.DevNull, filepath.Join(dir, "lot.batch")))
-	testkit.Check(t, os.Symlink(upload, filepath.Join(dir, "batch-2.batch")))
+	testkit.Check(t, os.Symlink(upload, filepath.Join(dir, "lot-2.batch")))
 	testkit.Check(t, copyOnce(upload, dir, ".batch"))
-	testkit.Check(t, checkRegular(filepath.Join(dir, "batch-3.batch")))
+	testkit.Check(t, checkRegular(filepath.Join(dir, "lot-3.batch")))
 }

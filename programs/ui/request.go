@@ -15,11 +15,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -151,6 +153,43 @@ func (r *Request) ShowCommand(s *view.Section, command []string, arguments ...st
 // ShowLine is like [Request.ShowCommand] for a complete command line.
 func (r *Request) ShowLine(s *view.Section, line string) {
 	s.Command = view.Fact{Label: r.T("The same on the command line"), Value: view.Text(line)}
+}
+
+// Operation adds a section with everything that an operation says.
+func (r *Request) Operation(x *describe.Description) {
+	s := r.Add("", "")
+	s.Title, s.Code = r.Summary(x).Text, view.Lines(x.Text)
+	for _, d := range x.Details {
+		r.Fact(s, d.Label, r.Detail(d.Label, d.Value))
+	}
+	for _, k := range x.Keys {
+		r.Fact(s, "registers", r.Key(k))
+	}
+}
+
+// Offer shows the review of the offer that a command has read, and returns it. It returns nil for any other result.
+func (r *Request) Offer(result *Result) *signing.Report {
+	report, ok := result.Review.(*signing.Report)
+	if !ok {
+		return nil
+	}
+	for _, x := range report.Operations {
+		x.Keys = nil // The details have them.
+		r.Operation(&x)
+	}
+	return report
+}
+
+// ListOffer adds a form that lists every operation of the offer at path, if its review is a summary.
+func (r *Request) ListOffer(report *signing.Report, path string) {
+	if report.Count > len(report.Operations) {
+		r.Form("", Action{
+			Command: []string{"sign", "--list"},
+			Fields:  []Field{KeptFile(path)},
+			Submit:  "List every operation",
+			Stdout:  "operations.txt",
+		}).Class = "aside"
+	}
 }
 
 // LedgerCommand returns the command line of another program, with this one's flags for the ledger. The command must

@@ -69,10 +69,7 @@ func (l *listing) selection(cmd *cobra.Command) (only batch.Selection, err error
 type approving struct {
 	signing.Flags
 	pinning
-	dryRun   bool
-	question signing.Question // if set, the user confirms it once the batch is open
-	// askBeforeOffer makes a terminal ask the question even though the command only writes an offer.
-	askBeforeOffer bool
+	dryRun bool
 }
 
 func (a *approving) approvalFlags(cmd *cobra.Command) {
@@ -100,16 +97,7 @@ func (a *approving) with(
 		return err
 	}
 	return a.withPinned(path, func(f *batch.File) error {
-		if q := a.question; q.Format != "" {
-			confirm := s.Confirm
-			if a.askBeforeOffer && !cli.Hosted(r.cmd) {
-				confirm = func(format string, args ...any) error { return cli.Confirm(r.cmd, format, args...) }
-			}
-			introduce(r.cmd, f)
-			if err := confirm(q.Format, q.Args...); err != nil {
-				return err
-			}
-		}
+		introduce(r.cmd, f)
 		if err := r.start(success, cmp.Or(total, f.Len())); err != nil {
 			return err
 		}
@@ -165,9 +153,7 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 	case s.Offering():
 		return writeOffer(s, r, [][]byte{ledger.EncodeBody(ledger.OpRework, v.Approval)}, v.Owner)
 	default:
-		if err := s.Confirm("This lets the batch replace those keys."); err != nil {
-			return err
-		}
+		s.Ask("This lets the batch replace those keys.")
 		if _, err := s.Operate(ledger.OpRework, v.Approval, v.Owner); err != nil {
 			return err
 		}
@@ -178,38 +164,44 @@ func (a *approving) rework(f *batch.File, s *signing.Session, r *report) error {
 
 // recall revokes the selected certificates of the batch at path, or all of them one by one if only is nil.
 func (a *approving) recall(r *report, path string, only batch.Selection, why uint64) error {
-	if !a.dryRun {
-		a.question = signing.Question{
-			Format: "This revokes the certificates of %d of the serials in %s permanently.",
-			Args:   []any{len(only), path},
-		}
-	}
 	return a.with(r, path, "revoked", len(only), func(f *batch.File, s *signing.Session, r *report) error {
-		var offered [][]byte
-		send := func(bodies [][]byte) ([]ledger.Verdict, error) {
-			if !a.dryRun && !s.Offering() {
-				return s.Transact(bodies, ledger.EachAlone)
-			} else if !a.dryRun {
-				offered = append(offered, bodies...)
-			}
-			return nil, nil
-		}
-		if s.Offering() && !a.dryRun {
+		s.Ask("This revokes the certificates above permanently.")
+		var planned [][]byte
+		cfg := batch.RecallConfig{Client: s.Client, Only: only, Reason: why, Send: collect(&planned)}
+		switch {
+		case a.dryRun:
+			return batch.Recall(s.Ctx, f, cfg, r.add)
+		case s.Offering():
 			r.success = "offered"
+			owner, err := s.Organisation(f.Organisation())
+			if err == nil {
+				err = batch.Recall(s.Ctx, f, cfg, r.add)
+			}
+			if err != nil {
+				return err
+			}
+			return writeOffer(s, r, planned, owner.ID)
+		case s.WillAsk(): // A first pass finds all the revocations, so that one review covers them.
+			if err := batch.Recall(s.Ctx, f, cfg, func(batch.Result) error { return nil }); err != nil {
+				return err
+			}
 		}
-		if err := batch.Recall(s.Ctx, f, batch.RecallConfig{Client: s.Client, Only: only, Reason: why, Send: send},
-			r.add); err != nil {
-			return err
+		if len(planned) > 0 {
+			if err := s.ApproveAll(planned); err != nil {
+				return err
+			}
 		}
-		if r.success != "offered" {
-			return nil
-		}
-		owner, err := s.Organisation(f.Organisation())
-		if err != nil {
-			return err
-		}
-		return writeOffer(s, r, offered, owner.ID)
+		cfg.Send = func(bodies [][]byte) ([]ledger.Verdict, error) { return s.Transact(bodies, ledger.EachAlone) }
+		return batch.Recall(s.Ctx, f, cfg, r.add)
 	})
+}
+
+// collect returns a function that appends operations to a list instead of submitting them.
+func collect(list *[][]byte) func([][]byte) ([]ledger.Verdict, error) {
+	return func(bodies [][]byte) ([]ledger.Verdict, error) {
+		*list = append(*list, bodies...)
+		return nil, nil
+	}
 }
 
 func newRemove() *cobra.Command {

@@ -52,7 +52,7 @@ After the offer is submitted, run this command without --offer to get the receip
 		Args: cobra.ExactArgs(1),
 	}
 	s.Remote.Flags(cmd)
-	s.AddOffer(cli.AsksBeforeSigning(cmd))
+	s.AddOffer(cli.YesFlag(cmd))
 	s.digestFlag(cmd)
 	f := cmd.Flags()
 	f.StringArrayVar(&s.Signers, "signer", nil,
@@ -97,12 +97,13 @@ func (s *submitting) writeOffer(cmd *cobra.Command, f *batch.File) error {
 	return session.WriteTransactions(transactions, ledger.EachAlone, owner.ID)
 }
 
-// confirm lets a page ask about the open file, which has the given name.
+// confirm asks about the open file, which has the given name. A dry run needs no answer, because the ledger cannot
+// execute what it signs.
 func (s *submitting) confirm(cmd *cobra.Command, f *batch.File, name string) error {
 	if s.dryRun {
-		return cli.ConfirmSignature(cmd, "This signs a trial of %s for a node to check. It is not submitted.", name)
+		return nil
 	}
-	return cli.ConfirmSignature(cmd, "This publishes the %d certificates of %s for %s. "+
+	return cli.Confirm(cmd, "This publishes the %d certificates of %s for %s. "+
 		"A certificate can be revoked later, but never removed from the log.", f.Len(), name, f.Organisation())
 }
 

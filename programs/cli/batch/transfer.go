@@ -1,18 +1,14 @@
 package batch
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/enroll/batch"
@@ -62,86 +58,43 @@ An offer fixes its signers. By default the first admin keys of both sides must s
 		if err = cmp.Or(distinct(r.path, t.csv), err); err != nil {
 			return err
 		}
-		if !t.dryRun && len(t.Signers) > 0 {
-			t.askBeforeOffer, t.question = true, signing.Question{
-				Format: "This signs an offer of devices in %s to %s. A signature cannot be withdrawn.",
-				Args:   []any{args[0], t.to},
-			}
-		}
 		return t.with(r, args[0], "offered", len(only), func(f *batch.File, s *signing.Session, r *report) error {
 			return t.run(f, only, s, r)
 		})
 	})
 }
 
-func (t *transferring) run(f *batch.File, only batch.Selection, s *signing.Session, r *report) error {
-	cfg, err := t.config(s)
-	if err != nil {
+func (t *transferring) run(f *batch.File, only batch.Selection, s *signing.Session, r *report) (err error) {
+	cfg := batch.TransferConfig{Client: s.Client, Only: only}
+	if cfg.From, err = s.Owner(); err != nil {
 		return err
 	}
-	if cfg.Only = only; t.dryRun {
-		cfg.Keys = nil
-		return batch.WriteOffer(s.Ctx, io.Discard, f, cfg, r.add)
-	}
-	terms, err := s.Terms(ledger.EachAlone, cfg.From, cfg.To)
-	cfg.Signers, cfg.Expires = terms.Signers, terms.Expires
-	if err != nil {
+	if cfg.Evidence, err = input.HashOf(t.evidence); err != nil {
 		return err
 	}
-	file, err := create(t.Offer, 0o644)
-	if err != nil {
+	if cfg.To, err = s.Recipient(t.to, t.service); err != nil {
 		return err
 	}
-	defer file.discard()
-	if err := writeTransfers(file, f, cfg, s, r); err != nil {
+	bodies, err := batch.Transfers(s.Ctx, f, cfg, r.add)
+	if r.progress.Stop(); err != nil || t.dryRun {
 		return err
 	}
-	if r.counts[reason.Accepted] == 0 {
+	if len(bodies) == 0 {
 		return emptyError(t.Offer)
 	}
-	if err := commit(file); err != nil {
+	terms, err := s.Terms(ledger.EachAlone, cfg.From, cfg.To)
+	if err != nil {
 		return err
 	}
-	if r.progress.Stop(); cli.WantsJSON(r.cmd) {
+	if err := s.SaveOffer(terms, offer.Split(bodies, ledger.EachAlone, len(terms.Signers))); err != nil {
+		return err
+	}
+	if cli.WantsJSON(r.cmd) {
 		r.summary.File, r.summary.To = t.Offer, t.to
 		r.summary.Expires, r.summary.Missing = terms.Expires.UTC(), hexIDs(without(terms.Signers, s.Keys))
 		return nil
 	}
 	return s.PrintOffer(terms)
-}
-
-// writeTransfers writes the signed offer. It streams, except for a page, which shows the offer before it is signed.
-func writeTransfers(w io.Writer, f *batch.File, cfg batch.OfferConfig, s *signing.Session, r *report) error {
-	if !cli.Hosted(r.cmd) {
-		return batch.WriteOffer(s.Ctx, w, f, cfg, r.add)
-	}
-	var unsigned bytes.Buffer
-	cfg.Keys = nil
-	if err := batch.WriteOffer(s.Ctx, &unsigned, f, cfg, r.add); err != nil || unsigned.Len() == 0 {
-		return err
-	}
-	file, err := offer.Parse(unsigned.Bytes())
-	if err != nil {
-		return err
-	}
-	if err := s.SignOffer(file); err != nil {
-		return err
-	}
-	_, err = w.Write(file.Format())
-	return err
-}
-
-// config returns the configuration of the offer, except for its signers and expiry.
-func (t *transferring) config(s *signing.Session) (cfg batch.OfferConfig, err error) {
-	cfg = batch.OfferConfig{Client: s.Client, Keys: s.Keys}
-	if cfg.From, err = s.Owner(); err != nil {
-		return cfg, err
-	}
-	if cfg.Evidence, err = input.HashOf(t.evidence); err != nil {
-		return cfg, err
-	}
-	cfg.To, err = s.Recipient(t.to, t.service)
-	return cfg, err
 }
 
 // without returns the ids that are not those of the keys.
@@ -156,12 +109,6 @@ func hexIDs(ids []ledger.Hash) (out []string) {
 		out = append(out, fmt.Sprintf("%x", id))
 	}
 	return out
-}
-
-func listKeys(r *report, d *offer.Directory, label string, ids []ledger.Hash) {
-	for _, id := range ids {
-		fmt.Fprintf(r.out, "%-8s %s  %x\n", label, d.KeyName(id), id)
-	}
 }
 
 // accepting holds the flags of "batch accept".
@@ -194,17 +141,11 @@ Only the recipient's keys can accept. The sender's admins sign with "quorate sig
 		if err := cmp.Or(cli.ExactlyOne(cmd, "signer", "show"), distinct(args[0], r.path)); err != nil {
 			return err
 		}
-		f, err := os.Open(args[0])
-		if err != nil {
-			return input.Usage(err)
-		}
-		defer f.Close()
-		return a.run(r, f)
+		return a.run(r, args[0])
 	})
 }
 
-func (a *accepting) run(r *report, f *os.File) error {
-	ctx := r.cmd.Context()
+func (a *accepting) run(r *report, path string) error {
 	c, err := a.Client()
 	if err != nil {
 		return err
@@ -213,70 +154,55 @@ func (a *accepting) run(r *report, f *os.File) error {
 	if err != nil {
 		return err
 	}
-	offers, err := batch.OpenOffers(ctx, c, f, time.Now())
-	if err != nil {
-		return fmt.Errorf("%s: %w", f.Name(), err)
-	}
-	to, err := c.Registry().OrganisationOf(ctx, offers.To)
+	review, err := signing.OpenReview(r.cmd, c, path)
 	if err != nil {
 		return err
 	}
-	names, err := offer.LookUpKeys(ctx, c, slices.Concat(offers.Signed, offers.Missing))
+	f := review.File
+	first, ok := f.Operations[0].(*ledger.Transfer) // The others differ from it only in their device.
+	if !ok {
+		return reason.New(reason.OfferUnsupported, "%s is not a transfer; use quorate sign", path)
+	}
+	to, err := c.Registry().OrganisationOf(r.cmd.Context(), first.To)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(r.out, "offer    %s to %s, until %s\n",
-		cli.Count(offers.Devices, "device"), to.Name, offers.Expires.Format(time.RFC3339))
-	listKeys(r, names, "signed", offers.Signed)
-	missing := without(offers.Missing, keys)
-	listKeys(r, names, "missing", missing)
-	for i, k := range keys {
-		if !slices.Contains(offers.Missing, k.KeyID()) && !slices.Contains(offers.Signed, k.KeyID()) {
-			return input.Usage(fmt.Errorf("the offer does not name key %x in %s; it is for %s; use the keys that it "+
-				"lacks, or ask for one made with --to-service-key or --cosigner",
-				k.KeyID(), keystore.Redact(a.signers[i]), to.Name))
-		}
-	}
-	if err := names.CheckRecipient(offers.To, keys); err != nil {
+	if err := review.Accept(keys); err != nil {
 		return err
 	}
-	if !a.show && len(missing) > 0 && len(missing) == len(offers.Missing) {
-		return input.Usage(errors.New("the offer already has the signature of each --signer; " +
-			"sign with a key that it lacks, or pass it on"))
-	}
-	about := Summary{To: to.Name, Expires: offers.Expires, Missing: hexIDs(missing)}
-	success, work := "transferred", func(sink batch.Sink) error { return offers.Accept(ctx, keys, sink) }
-	if a.show {
-		success, work = "offered", func(sink batch.Sink) error { return offers.List(ctx, sink) }
-	} else if err := confirmTransfers(r.cmd, c, offers, keys, to.Name); err != nil {
-		return err
-	} else if len(missing) > 0 {
-		about.File, about.Result, about.Items, about.Succeeded = f.Name(), "signed", offers.Devices, offers.Devices
-		r.result = cli.Summarise(about, "%s now has your signature; pass it on", f.Name())
-		return input.WriteThrough(f.Name(), func(w io.Writer) error { return offers.Sign(ctx, w, keys) })
-	} else if err := offer.CheckWindow(offers.Expires, time.Now()); err != nil {
-		return err
-	}
-	if err := r.start(success, offers.Devices); err != nil {
-		return err
+	about := Summary{To: to.Name, Expires: f.Expires.UTC(), Missing: hexIDs(without(f.Missing(), keys))}
+	if n := len(f.Operations); !a.show && len(about.Missing) > 0 {
+		about.File, about.Result, about.Items, about.Succeeded = path, "signed", n, n
+		r.result = cli.Summarise(about, "%s now has your signature; pass it on", path)
+		return review.Sign(keys)
 	}
 	r.summary = about
-	return work(r.add)
+	return a.complete(r, c, review, keys)
 }
 
-// confirmTransfers asks before keys sign an offer. A page first describes the transfers, as "quorate sign" does.
-func confirmTransfers(
-	cmd *cobra.Command, c *client.Client, offers *batch.Offers, keys []ledger.Signer, to string,
-) error {
-	q := signing.Question{
-		Format: "This signs the transfer to %s. The number of devices is %d.", Args: []any{to, offers.Devices},
+// complete signs and submits the transfers, or with --show says what the ledger would refuse. It reports each device.
+func (a *accepting) complete(r *report, c *client.Client, review *signing.Review, keys []ledger.Signer) error {
+	f, success := review.File, "transferred"
+	if a.show {
+		success = "offered"
 	}
-	if !cli.Hosted(cmd) {
-		return cli.Confirm(cmd, q.Format, q.Args...)
-	}
-	bodies, mode, err := offers.Operations(cmd.Context())
-	if err != nil {
+	if err := r.start(success, len(f.Operations)); err != nil {
 		return err
 	}
-	return signing.Approve(cmd, c, keys, bodies, mode, q)
+	add := func(op any, v ledger.Verdict) error {
+		serial := review.Names.DeviceName(op.(*ledger.Transfer).Target)
+		return r.add(batch.Result{Serial: serial, Code: v.Code, LogIndex: v.LogIndex})
+	}
+	if !a.show {
+		if err := f.Sign(keys...); err != nil {
+			return err
+		}
+		return f.Submit(r.cmd.Context(), c, time.Now(), add)
+	}
+	for _, op := range f.Operations {
+		if err := add(op, ledger.Verdict{Code: review.Names.Obstacle(op.(*ledger.Transfer))}); err != nil {
+			return err
+		}
+	}
+	return nil
 }

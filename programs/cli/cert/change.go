@@ -2,7 +2,6 @@ package cert
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -70,7 +69,7 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 		cmd.Example += "\n  quorate cert revoke --node http://127.0.0.1:8440 --signer found.pem"
 	}
 	cmd.Args = cli.Args(cmd.Args)
-	x.flags.Add(cli.AsksBeforeSigning(cmd))
+	x.flags.Add(cli.YesFlag(cmd))
 	cmd.Flags().BoolVar(&x.json, "json", false, "print JSON, one object on each line")
 	return cmd
 }
@@ -93,9 +92,8 @@ func (x *changing) run(cmd *cobra.Command, names []string) (err error) {
 	if err := x.resolveDevices(cmd.Context(), names, cmd.ErrOrStderr()); err != nil {
 		return err
 	}
-	if err := x.s.Confirm("This revokes %s permanently, with the reason %s.",
-		strings.Join(names, ", "), x.reason); err != nil {
-		return err
+	if x.change.Action == ledger.Revoke {
+		x.s.Ask("This revokes the certificates above permanently.")
 	}
 	switch {
 	case len(x.foreign) > 0:

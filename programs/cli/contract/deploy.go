@@ -117,6 +117,9 @@ func deploy(
 	if s.Offering() {
 		return nil, s.WriteTransactions(transactions, ledger.EachAlone, org)
 	}
+	if err := s.ApproveAll(slices.Concat(transactions...)); err != nil {
+		return nil, err
+	}
 	var verdicts []ledger.Verdict
 	for _, bodies := range transactions {
 		if verdicts, err = s.Transact(bodies, ledger.EachAlone, org); err != nil {
@@ -161,7 +164,7 @@ members, the command proposes the pause.`,
 	}
 	cmd.Flags().BoolVar(&resume, "resume", false, "end the pause")
 	cmd.Flags().StringArrayVar(&signers, "signer", nil, governanceKeysHelp)
-	return cli.Query(cli.Require(cmd, "signer"),
+	return cli.Query(cli.YesFlag(cli.Require(cmd, "signer")),
 		new(cli.Remote), func(cmd *cobra.Command, c *client.Client, args []string) (*cli.Summary, error) {
 			keys, err := input.ReadSigners(signers)
 			if err != nil {

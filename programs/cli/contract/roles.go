@@ -1,11 +1,9 @@
 package contract
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -103,13 +101,6 @@ func roleCommand(withdraw bool, cmd *cobra.Command) *cobra.Command {
 		a.Contract = args[0]
 		if err := a.Check(); err != nil {
 			return nil, input.Usage(err)
-		}
-		if withdraw {
-			err := admins.Confirm("%s in contract %s will be withdrawn from: %s",
-				cmp.Or(a.Role, "Every role"), a.Contract, strings.Join(args[1:], ", "))
-			if err != nil {
-				return nil, err
-			}
 		}
 		if err := appoint(admins, a, args[1:], cmd.ErrOrStderr()); err != nil {
 			return nil, err

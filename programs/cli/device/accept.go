@@ -1,9 +1,6 @@
 package device
 
 import (
-	"errors"
-	"slices"
-
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client"
@@ -66,29 +63,11 @@ func accept(cmd *cobra.Command, c *client.Client, path string, keys []ledger.Sig
 		key, _ := step.Follows()
 		devices = append(devices, &device{name: r.Names.DeviceName(key), key: key})
 	}
-	r.Show()
-	if err := r.Check(keys); err != nil {
+	if err := r.Accept(keys); err != nil {
 		return err
-	}
-	for _, op := range r.File.Operations {
-		if transfer, ok := op.(*ledger.Transfer); ok {
-			if err := r.Names.CheckRecipient(transfer.To, keys); err != nil {
-				return err
-			}
-		}
 	}
 	if len(keys) == 0 {
 		return r.Finish()
-	}
-	missing := r.File.Missing()
-	lacked := func(k ledger.Signer) bool { return slices.Contains(missing, k.KeyID()) }
-	if len(missing) > 0 && !slices.ContainsFunc(keys, lacked) {
-		return input.Usage(errors.New("the offer already has the signature of each --signer; " +
-			"sign with a key that it lacks, or pass it on"))
-	}
-	if err := cli.Confirm(cmd, "This signs %s, with %s. A signature cannot be withdrawn.",
-		path, cli.Count(len(devices), "device")); err != nil {
-		return err
 	}
 	if err := r.Sign(keys); err != nil {
 		return err

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,7 +23,7 @@ import (
 type lifecycle struct {
 	signing.Flags
 	evidence string
-	effect   string // what the user confirms, followed by the names of the devices
+	effect   string // what the user confirms after the review, or "" for a general question
 	c        *client.Client
 	s        *signing.Session
 	channel  ledger.Hash
@@ -33,10 +32,7 @@ type lifecycle struct {
 
 // command completes a lifecycle command. It connects to the nodes before it calls run.
 func (v *lifecycle) command(cmd *cobra.Command, run func(ctx context.Context, args []string) error) *cobra.Command {
-	v.Add(cli.AsksBeforeSigning(cmd))
-	if v.effect != "" {
-		cli.YesFlag(cmd)
-	}
+	v.Add(cli.YesFlag(cmd))
 	return cli.Stream(cmd, func(cmd *cobra.Command, args []string, emit func(*cli.Summary) error) (err error) {
 		// A command that only writes a challenge needs no keys.
 		if challenge, _ := cmd.Flags().GetString("challenge"); challenge == "" {
@@ -121,9 +117,8 @@ func (v *lifecycle) submit(
 	ctx context.Context, steps []ledger.LifecycleStep, devices []*device, parties ...string,
 ) error {
 	var bodies [][]byte
-	var names []string
-	for i, s := range steps {
-		bodies, names = append(bodies, ledger.EncodeBody(s.Op(), s)), append(names, cli.DeviceName(devices[i].history))
+	for _, s := range steps {
+		bodies = append(bodies, ledger.EncodeBody(s.Op(), s))
 	}
 	var orgs []ledger.OrgID
 	for _, party := range parties {
@@ -133,9 +128,7 @@ func (v *lifecycle) submit(
 		}
 		orgs = append(orgs, id)
 	}
-	if err := v.s.Confirm(v.effect+": %s.", strings.Join(names, ", ")); err != nil {
-		return err
-	}
+	v.s.Ask(v.effect)
 	verdicts, err := v.s.Transact(bodies, ledger.AllOrNothing, orgs...)
 	if err != nil {
 		return err
@@ -201,7 +194,7 @@ func (d *device) historyAfter(ctx context.Context, c *client.Client, index uint6
 }
 
 func newTransfer() *cobra.Command {
-	v := lifecycle{effect: "This transfers these devices, and ends their activations"}
+	v := lifecycle{effect: "This transfers these devices, and ends their activations."}
 	var to string
 	var service bool
 	cmd := &cobra.Command{
@@ -275,7 +268,7 @@ func (v *lifecycle) each(
 }
 
 func newReturn() *cobra.Command {
-	v := lifecycle{effect: "This returns these devices to their owner, and ends their activations"}
+	v := lifecycle{effect: "This returns these devices to their owner, and ends their activations."}
 	cmd := &cobra.Command{
 		Use:   "return --node URL --policy FILE --signer KEY... [--offer FILE] CERT...",
 		Short: "Return devices to their owner",
@@ -296,7 +289,7 @@ holder's admins must sign, or a quorum of members' governance keys.
 }
 
 func newRetire() *cobra.Command {
-	v := lifecycle{effect: "This retires these devices permanently, and revokes their certificates"}
+	v := lifecycle{effect: "This retires these devices permanently, and revokes their certificates."}
 	cmd := &cobra.Command{
 		Use:   "retire --node URL --policy FILE --signer KEY... [--offer FILE] CERT...",
 		Short: "Retire devices permanently",

@@ -18,7 +18,7 @@ import (
 )
 
 func newRekey() *cobra.Command {
-	v := lifecycle{effect: "This replaces the key of this device, and revokes the certificates of the old key"}
+	v := lifecycle{effect: "This replaces the key of this device, and revokes the certificates of the old key."}
 	var p possession
 	var next, prof, issuer string
 	var allowUnreadable bool

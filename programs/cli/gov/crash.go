@@ -50,7 +50,7 @@ Read "A block crashes the nodes" in docs/guides/member/operations.md first.`,
 	x.StringVar(&f.named.Block, "block", "", "hash of the block, as /readyz shows it")
 	x.StringArrayVar(&f.named.Refused, "transaction", nil, "id of a transaction to refuse; may be repeated")
 	cmd.MarkFlagsRequiredTogether("height", "block", "transaction")
-	return signing.Command(cli.YesFlag(cmd), &f.Flags, f.run)
+	return signing.Command(cmd, &f.Flags, f.run)
 }
 
 func (f *refuseFlags) run(s *signing.Session, _ []string) (*cli.Summary, error) {
@@ -71,11 +71,9 @@ func (f *refuseFlags) run(s *signing.Session, _ []string) (*cli.Summary, error) 
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	if err := s.Confirm("You are about to sign that the transactions %s in block %s at height %d are refused for "+
+	s.Ask("You are about to sign that the transactions %s in block %s at height %d are refused for "+
 		"good, and their signers quarantined.",
-		strings.Join(halt.Refused, ", "), halt.Block, halt.Height); err != nil {
-		return nil, err
-	}
+		strings.Join(halt.Refused, ", "), halt.Block, halt.Height)
 	at, err := s.Operate(ledger.OpCrashStatement, statement)
 	if err != nil {
 		return nil, err

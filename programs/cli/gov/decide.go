@@ -81,11 +81,8 @@ func (s *session) wrongKey() string {
 // decide prints a change, asks for confirmation, and then proposes and approves it. These are two transactions, so it
 // looks for the proposal of an interrupted run before it makes a new one.
 func (s *session) decide(x *draft, sources [][]byte) (*cli.Summary, error) {
-	if err := s.review(x.operations); err != nil {
-		return nil, err
-	}
 	// One answer covers the sources, the proposal and the vote for it.
-	if err := s.confirm(append(slices.Clip(sources), x.body()), "This signs the change above."); err != nil {
+	if err := s.review(x, "This signs the change above."); err != nil {
 		return nil, err
 	}
 	ctx := s.cmd.Context()
@@ -110,8 +107,9 @@ func (s *session) decide(x *draft, sources [][]byte) (*cli.Summary, error) {
 	return s.addNextSteps(summarise(page, s.alone()), page), nil
 }
 
-// review prints what operations change, the keys that they register and the warnings about them.
-func (s *session) review(operations []wire.Operation) error {
+// review prints what a proposal changes, the keys that it registers and the warnings about it. It then asks a question.
+func (s *session) review(x *draft, question string, args ...any) error {
+	operations := x.operations
 	if err := s.printChanges(s.out, operations); err != nil {
 		return err
 	}
@@ -120,10 +118,14 @@ func (s *session) review(operations []wire.Operation) error {
 		return err
 	}
 	signing.PrintKeys(s.out, labelWidth, keysOf(described))
+	printOverview(s.out, described)
 	if err := s.checkVersionSupported(operations); err != nil {
 		return err
 	}
-	return s.checkConsequences(s.out, operations)
+	if err := s.checkConsequences(s.out, operations); err != nil {
+		return err
+	}
+	return cli.Confirm(s.cmd, question, args...)
 }
 
 // submitDraft stores the sources and submits the proposal. If the proposal has no activation delay and needs one, it

@@ -17,11 +17,9 @@ import (
 )
 
 // printChanges prints how operations would change the current state, as a node reports it. Lines start with "-" for
-// what is removed, "+" for what is added, "~" for what is changed and "!" for a warning. For a page it leaves the
-// operations themselves out, because the review before the signature follows with all of them.
+// what is removed, "+" for what is added, "~" for what is changed and "!" for a warning.
 func (s *session) printChanges(w io.Writer, operations []wire.Operation) error {
 	ctx := s.cmd.Context()
-	s.proposed = operations
 	holdings, names := &offer.Registry{Ctx: ctx, Client: s.client}, newNamer(ctx, s.client, operations...)
 	for _, o := range operations {
 		args := o.Args()
@@ -34,9 +32,7 @@ func (s *session) printChanges(w io.Writer, operations []wire.Operation) error {
 			return err
 		}
 		cli.PrintLines(w, holdings.Losses(args))
-		if !cli.Hosted(s.cmd) {
-			fmt.Fprintf(w, "+ %s\n", line)
-		}
+		fmt.Fprintf(w, "+ %s\n", line)
 		switch op := args.(type) {
 		case *ledger.Parameters:
 			warnUnknownVersion(w, s.channel.ProtocolVersion, op)
@@ -52,24 +48,15 @@ func (s *session) printReplaced(w io.Writer, args any, names describe.Names) err
 	switch op := args.(type) {
 	case *ledger.Parameters:
 		now := &ledger.Parameters{Version: s.channel.ProtocolVersion, Delay: s.channel.Delay}
-		s.printBefore(w, describe.Args(now, names).Line())
+		fmt.Fprintln(w, "-", describe.Args(now, names).Line())
 	case *ledger.MemberSetChange:
 		if printMemberSetChange(w, s.set, op) == nil { // Otherwise the ledger refuses the proposal and says why.
-			s.printBefore(w, fmt.Sprintf("member set %d: %d of %s", s.set.Number, s.set.Quorum, memberNames(s.set)))
+			fmt.Fprintf(w, "- member set %d: %d of %s\n", s.set.Number, s.set.Quorum, memberNames(s.set))
 		}
 	case *ledger.OrganisationChange:
 		return s.printReplacedSettings(w, op, names)
 	}
 	return nil
-}
-
-// printBefore prints values that an operation would replace. On a page, no line with "+" follows to explain a "-".
-func (s *session) printBefore(w io.Writer, line string) {
-	mark := "-"
-	if cli.Hosted(s.cmd) {
-		mark = "the values before:"
-	}
-	fmt.Fprintln(w, mark, line)
 }
 
 // printMemberSetChange prints how the member set in an operation differs from the current one.
@@ -98,7 +85,7 @@ func (s *session) printReplacedSettings(w io.Writer, next *ledger.OrganisationCh
 	for _, admin := range admins {
 		x.Details = append(x.Details, describe.Detail{Label: "key", Value: fmt.Sprintf("%x", ledger.Sum(admin.SPKI))})
 	}
-	s.printBefore(w, x.Line())
+	fmt.Fprintln(w, "-", x.Line())
 	return nil
 }
 

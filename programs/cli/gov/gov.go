@@ -55,15 +55,13 @@ that an organisation proposed, its admins sign. To stop another's proposal, prop
 			"--signer q/orgs/ca-a/governance.key 10",
 		Args: cobra.ExactArgs(1),
 	}
-	return signing.Command(cli.YesFlag(cmd),
+	return signing.Command(cmd,
 		new(signing.Flags), func(admins *signing.Session, a []string) (*cli.Summary, error) {
 			index, err := parseIndex(a[0])
 			if err != nil {
 				return nil, err
 			}
-			if err := admins.Confirm("Proposal %d will be withdrawn, and its votes will be lost.", index); err != nil {
-				return nil, err
-			}
+			admins.Ask("Proposal %d will be withdrawn, and its votes will be lost.", index)
 			at, err := admins.Operate(ledger.OpWithdraw, ledger.Withdraw{Proposal: index})
 			return cli.Summarise(object{"proposal": index, "log_index": at}, "withdrawn  proposal %d at log index %d",
 				index, at), err

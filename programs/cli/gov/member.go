@@ -50,11 +50,6 @@ quorum of both the current and the next set, and takes effect at once. The membe
 		if err != nil {
 			return nil, err
 		}
-		if !p.dryRun && !p.approve && !cli.Hosted(cmd) { // A vote asks by itself, and so does a page.
-			if err := cli.Confirm(cmd, "This proposes to remove the member %s.", a[0]); err != nil {
-				return nil, err
-			}
-		}
 		p.title = cmp.Or(p.title, a[0]+" is removed")
 		return p.run(s, func(ledger.Hash) ([][]byte, error) { return [][]byte{body}, nil })
 	}, cli.ShowSummary)

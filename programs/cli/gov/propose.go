@@ -67,7 +67,7 @@ func (p *proposalFlags) addApprove(cmd *cobra.Command) {
 }
 
 func (p *proposalFlags) add(cmd *cobra.Command, titleHelp string) {
-	signerFlag(cli.YesFlag(cmd))
+	signerFlag(cmd)
 	cmd.Flags().StringVar(&p.title, "title", "", titleHelp)
 	cmd.Flags().DurationVar(&p.valid, "valid", defaultValidity, "how long members can vote, at most 2160h")
 	cmd.Flags().DurationVar(&p.delay, "delay", 0,
@@ -97,7 +97,7 @@ func (p *proposalFlags) run(s *session, bodies func(seed ledger.Hash) ([][]byte,
 	case s.alone():
 		return s.decide(x, nil)
 	}
-	return s.propose(x.body(), x.operations, p.approve)
+	return s.propose(x, p.approve)
 }
 
 // A draft is a proposal that has not been submitted.
@@ -144,14 +144,15 @@ func (p *proposalFlags) draft(
 }
 
 // propose submits a proposal, and votes for it if approve is set.
-func (s *session) propose(body []byte, operations []wire.Operation, approve bool) (*cli.Summary, error) {
+func (s *session) propose(x *draft, approve bool) (*cli.Summary, error) {
+	body, operations := x.body(), x.operations
 	var warnings bytes.Buffer
 	if err := s.checkConsequences(&warnings, operations); err != nil {
 		warnings.WriteTo(s.out)
 		return nil, err
 	}
-	if cli.Hosted(s.cmd) { // The page is about to ask.
-		if err := s.review(operations); err != nil {
+	if cli.WillAsk(s.cmd) {
+		if err := s.review(x, "This proposes the change above to the members."); err != nil {
 			return nil, err
 		}
 	}
@@ -191,9 +192,6 @@ func (s *session) dryRun(body []byte, operations []wire.Operation) (*cli.Summary
 		return nil, err
 	}
 	s.printReadiness(s.out, operations)
-	if err := s.confirm([][]byte{body}, ""); err != nil { // A dry run is signed too.
-		return nil, err
-	}
 	results, err := s.client.TryOperations(s.cmd.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), s.key)
 	if err != nil {
 		return nil, err

@@ -47,10 +47,18 @@ func (s *session) show(w io.Writer, p *wire.ProposalPage) ([]*describe.Descripti
 			return nil, err
 		}
 	}
+	printOverview(w, described)
 	for _, v := range p.Votes {
 		fmt.Fprintf(w, "vote      %s: %s, log index %d\n", s.memberList(v.Vote.Members), v.Vote.Choice, v.LogIndex)
 	}
 	return described, nil
+}
+
+// printOverview repeats the summaries of several operations, so that none can hide behind the lines of another.
+func printOverview(w io.Writer, operations []*describe.Description) {
+	if len(operations) > 1 {
+		signing.PrintOverview(w, labelWidth, operations)
+	}
 }
 
 // printContext prints what a voter needs from the ledger to judge an operation. A comparison with the current state is

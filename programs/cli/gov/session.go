@@ -19,7 +19,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -41,8 +40,6 @@ type session struct {
 
 	contracts []contractReview // what show found in the proposal's contracts
 	losses    []string         // what show found that the proposal would remove
-	confirmed bool             // a page has shown what the session signs next, and the admin has agreed
-	proposed  []wire.Operation // those of the proposal that the session has printed
 }
 
 // object is a result that is too small to need a type of its own.
@@ -77,7 +74,7 @@ func newSession(cmd *cobra.Command, c *client.Client) *session {
 
 // signerFlag adds the required flag --signer to a command.
 func signerFlag(cmd *cobra.Command) {
-	cli.AsksBeforeSigning(cli.Require(cmd, "signer"))
+	cli.YesFlag(cli.Require(cmd, "signer"))
 	cmd.Flags().String("signer", "", "the member's governance key, as a file or a KMS URI")
 }
 
@@ -136,32 +133,12 @@ func (s *session) memberList(numbers []uint64) string {
 	return strings.Join(names, ", ")
 }
 
-// confirm precedes the signature of operations. A page always shows them and asks. A terminal is asked only if there is
-// a question.
-func (s *session) confirm(bodies [][]byte, format string, args ...any) error {
-	if !cli.Hosted(s.cmd) {
-		if format == "" {
-			return nil
-		}
-		return cli.Confirm(s.cmd, format, args...)
-	}
-	err := signing.Approve(s.cmd, s.client, append([]ledger.Signer{s.key}, s.coApprovers...), bodies, ledger.EachAlone,
-		signing.Question{Format: format, Args: args, Proposed: s.proposed})
-	s.confirmed = err == nil
-	return err
-}
-
-// submit signs and submits one operation, and returns its log index. If the ledger refuses the operation, submit prints
-// the reason and returns a [cli.Exit].
+// submit signs and submits one operation that the member has confirmed, and returns its log index. If the ledger
+// refuses the operation, submit prints the reason and returns a [cli.Exit].
 func (s *session) submit(body []byte) (uint64, error) { return s.submitAll([][]byte{body}, s.key) }
 
 // submitAll is like submit for several operations and keys. It returns the log index of the first operation.
 func (s *session) submitAll(bodies [][]byte, keys ...ledger.Signer) (uint64, error) {
-	if !s.confirmed {
-		if err := s.confirm(bodies, ""); err != nil {
-			return 0, err
-		}
-	}
 	res, err := s.client.Operate(s.cmd.Context(), bodies, ledger.EachAlone, time.Now(), keys...)
 	if err != nil {
 		return 0, err

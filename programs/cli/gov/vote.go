@@ -29,7 +29,7 @@ for any other proposal. You can change your vote until the proposal is decided.`
 	cmd.Flags().StringVar(&digest, "digest", "",
 		"vote only if the proposal has this SHA-256 digest, as quorate gov show prints it")
 	if choice == ledger.Approve {
-		refuseAllFlag(cli.YesFlag(cmd))
+		refuseAllFlag(cmd)
 	}
 	return withSession(cmd, func(s *session, a []string) (*cli.Summary, error) {
 		index, err := parseIndex(a[0])
@@ -64,20 +64,21 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	if vote.Digest, err = ledger.ParseHash(proposal.Digest); err != nil {
 		return nil, err
 	}
-	s.confirmed = false // An answer for the proposal is none for the vote.
 	// A vote on a proposal that is no longer open is submitted too, so that the ledger's verified refusal is the
 	// answer.
 	if approves && p.Status.State == ledger.ProposalOpen.String() {
 		if err := s.checkConsequences(out, proposal.Operations); err != nil {
 			return nil, err
 		}
-		if err := s.confirm([][]byte{ledger.EncodeBody(ledger.OpVote, vote)},
+		if err := cli.Confirm(s.cmd,
 			"This approves proposal %d. Once a quorum has approved it, no vote can be changed.", index); err != nil {
 			return nil, err
 		}
 		if vote.Signatures, err = governance.SignMembers(p, s.key, s.currentMembers); err != nil {
 			return nil, err
 		}
+	} else if err := cli.Confirm(s.cmd, "This gives proposal %d the vote %s.", index, choice); err != nil {
+		return nil, err
 	}
 	at, err := s.submit(ledger.EncodeBody(ledger.OpVote, vote))
 	if err != nil {

@@ -42,7 +42,7 @@ func revokeCommand(cmd *cobra.Command, scope ledger.Scope, target revocationTarg
 	cmd.Flags().Uint64Var(&from, "from-index", 0, "revoke the certificates at this log index or later (default: all)")
 	cmd.Flags().StringVar(&why, "reason", "privilegeWithdrawn",
 		"RFC 5280 reason: unspecified, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
-	return signing.Command(cli.YesFlag(cmd),
+	return signing.Command(cmd,
 		new(signing.Flags), func(h *signing.Session, names []string) (*cli.Summary, error) {
 			code, err := input.Named("reason", why, input.BulkRevocationReasons)
 			if err != nil {

@@ -75,7 +75,7 @@ func newOrgUpdate() *cobra.Command {
 		form.AllowanceMiB = given("allowance-mib", allowance)
 		return form.run(cmd, s)
 	}
-	return signing.Command(cli.YesFlag(cmd), new(signing.Flags), run)
+	return signing.Command(cmd, new(signing.Flags), run)
 }
 
 // run makes the change that the flags describe. The two kinds of change have different signers, so they cannot be
@@ -154,10 +154,8 @@ func (f *updateForm) changeAdmins(s *signing.Session) (*cli.Summary, error) {
 		return nil, input.BadFlag("of", "%s would have %d admins, but --of is %d; check the current keys with "+
 			"quorate org list --json", o.Name, n, f.of)
 	}
-	if err := s.Confirm("%s will require %d of %d admins. A removed key can never be added again.",
-		o.Name, f.needed, f.of); err != nil {
-		return nil, err
-	}
+	s.Ask("%s will require %d of %d admins. A removed key can never be added again.",
+		o.Name, f.needed, f.of)
 	index, err := s.Operate(ledger.OpOrganisationChange, c, o.ID)
 	if err != nil {
 		return nil, err

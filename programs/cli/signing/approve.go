@@ -1,103 +1,61 @@
 package signing
 
 import (
+	"cmp"
 	"fmt"
 
-	"github.com/spf13/cobra"
-
-	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/offer"
 )
 
-// maxDescribed is how many operations of one signature a page describes in full. It summarises the others,
-// because nobody reads the operations of a lot one by one.
-const maxDescribed = 100
+// Ask sets the question that follows the review of what the session signs. It is a format for fmt.Sprintf.
+// The default is a general question.
+func (s *Session) Ask(question string, args ...any) { s.question, s.questionArgs = question, args }
 
-// A Question is what the admin confirms. Format and Args are for fmt.Sprintf. The zero value is a general question.
-type Question struct {
-	Format string
-	Args   []any
-	// Proposed has the operations of a proposal that is about to be signed. They name its new organisations.
-	Proposed []wire.Operation
-}
-
-// Approve precedes the signature of a transaction. If a page runs the command, Approve prints the operations as
-// "quorate sign" would, and returns an error unless the admin confirms them. Otherwise it does nothing.
-func Approve(
-	cmd *cobra.Command, c *client.Client, keys []ledger.Signer, bodies [][]byte, mode ledger.Mode, q Question,
-) (err error) {
-	if !cli.Hosted(cmd) {
+// Approve precedes a signature. If there is somebody to ask, at a terminal or on a page, it prints the review of the
+// encoded operations as "quorate sign" would, and returns an error unless they confirm it. Transact and WriteOffer call
+// it themselves.
+func (s *Session) Approve(bodies [][]byte, mode ledger.Mode) (err error) {
+	if !s.WillAsk() {
 		return nil
 	}
-	terms := offer.Terms{Mode: mode, Signers: keyIDs(keys)}
-	if terms.Channel, err = c.Channel(cmd.Context()); err != nil {
+	f := &offer.File{Terms: offer.Terms{Mode: mode, Signers: keyIDs(s.Keys)}, Operations: make([]any, len(bodies))}
+	if f.Channel, err = s.Client.Channel(s.Ctx); err != nil {
 		return err
 	}
-	operations := make([]any, len(bodies))
 	for i, body := range bodies {
-		if _, operations[i], err = ledger.ParseBody(body); err != nil {
+		if _, f.Operations[i], err = ledger.ParseBody(body); err != nil {
 			return err
 		}
 	}
-	return approve(cmd, c, terms, operations, keys, q)
+	return s.approve(f)
 }
 
-// approve describes operations that keys are about to sign on the given terms, and asks.
-func approve(
-	cmd *cobra.Command, c *client.Client, terms offer.Terms, operations []any, keys []ledger.Signer, q Question,
-) error {
-	shown := &offer.File{Terms: terms, Operations: operations}
-	names, err := offer.LookUp(cmd.Context(), c, shown)
-	if err != nil {
-		return err
-	}
-	names.AddProposed(q.Proposed)
-	r := newReport("", terms, terms.Signers, names)
-	r.ChannelName, r.Operations, r.signing = c.Name(), shown.Summarise(names, maxDescribed), keyIDs(keys)
-	r.merged = len(operations) - len(r.Operations)
-	fmt.Fprintln(cmd.ErrOrStderr()) // The command may have printed a review of its own.
-	r.printReview(cmd.ErrOrStderr())
-	if q.Format == "" {
-		q.Format = "This signs the operations above. A signature cannot be withdrawn."
-	}
-	return cli.ConfirmSignature(cmd, q.Format, q.Args...)
+// ApproveAll is like [Session.Approve] for the operations of all the transactions that the session will sign. The
+// session then asks no more.
+func (s *Session) ApproveAll(bodies [][]byte) error {
+	err := s.Approve(bodies, ledger.EachAlone)
+	s.approved = err == nil
+	return err
 }
 
-// Confirm asks whether the command is to go on. At a terminal it calls cli.Confirm, unless the session only writes an
-// offer. For a page it keeps the question until the session has the operations to show with it. So the command must
-// sign only through the session, or call [Session.Approve] first.
-func (s *Session) Confirm(format string, args ...any) error {
-	switch hosted := cli.Hosted(s.cmd); {
-	case hosted && cli.WillAsk(s.cmd):
-		s.question = Question{Format: format, Args: args}
-	case !hosted && !s.Offering():
-		return cli.Confirm(s.cmd, format, args...)
-	}
-	return nil
-}
+// WillAsk reports whether the session would show a review and ask before its next signature.
+func (s *Session) WillAsk() bool { return len(s.Keys) > 0 && !s.approved && cli.WillAsk(s.cmd) }
 
-// DemandConfirmation is to cli.DemandConfirmation what Confirm is to cli.Confirm. It also asks before an offer.
-func (s *Session) DemandConfirmation(format string, args ...any) error {
-	if cli.Hosted(s.cmd) {
-		return s.Confirm(format, args...)
+// approve prints the review of an unsigned offer, and asks.
+func (s *Session) approve(f *offer.File) error {
+	w := s.cmd.ErrOrStderr()
+	names, err := offer.LookUp(s.Ctx, s.Client, f)
+	if err != nil { // The admin has written the operations, and may have to sign them while the ledger is halted.
+		cli.PrintLine(w, "! the review shows ids, because the names cannot be looked up: %s", err)
+		names = &offer.Directory{}
 	}
-	return cli.DemandConfirmation(s.cmd, format, args...)
-}
-
-// Approve calls [Approve] for a command that signs with s.Keys itself. Transact and WriteOffer need no such call.
-func (s *Session) Approve(bodies [][]byte, mode ledger.Mode) error {
-	return Approve(s.cmd, s.Client, s.Keys, bodies, mode, s.question)
-}
-
-// SignOffer adds the signatures of the session's keys to a new offer. A page shows the offer and asks first.
-func (s *Session) SignOffer(f *offer.File) error {
-	if cli.Hosted(s.cmd) && len(s.Keys) > 0 {
-		if err := approve(s.cmd, s.Client, f.Terms, f.Operations, s.Keys, s.question); err != nil {
-			return err
-		}
-	}
-	return f.Sign(s.Keys...)
+	r := newReport("", f.Terms, f.Signers, names)
+	r.Operations, r.Count = f.Review(names), len(f.Operations)
+	r.ChannelName, r.signing = s.Client.Name(), keyIDs(s.Keys)
+	fmt.Fprintln(w) // The command may have printed something of its own.
+	r.printReview(w)
+	question := cmp.Or(s.question, "This signs the operations above. A signature cannot be withdrawn.")
+	return cli.Confirm(s.cmd, question, s.questionArgs...)
 }

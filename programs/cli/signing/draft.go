@@ -107,6 +107,8 @@ func DescribeDraft(d *ledger.ChannelDraft, file string) (*Draft, error) {
 	}
 	cli.PrintLine(w, "quorum       %d of %d", set.Quorum, len(set.Members))
 	seed, names, all := d.Seed(), map[string]string{}, describe.MemberKeys(set.Members...)
+	var operations []*describe.Description
+	var unusual []string // the contracts that are not standard
 	for i, body := range d.Bodies {
 		o := wire.NewOperation(body, ledger.RecordID(seed, uint16(i)))
 		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
@@ -121,11 +123,15 @@ func DescribeDraft(d *ledger.ChannelDraft, file string) (*Draft, error) {
 			origin := "the standard contract"
 			if !bootstrap.IsStandard(a) {
 				origin = "WARNING: this is not a standard contract of this version of Quorate"
+				unusual = append(unusual, a.Name)
 			}
 			cli.PrintLine(w, "contract     %s: %s", a.Name, origin)
 		}
 		PrintKeys(w, width, x.Keys)
-		all = append(all, x.Keys...)
+		all, operations = append(all, x.Keys...), append(operations, x)
+	}
+	if PrintOverview(w, width, operations); len(unusual) > 0 {
+		cli.PrintLine(w, "! these contracts are not standard: %s", strings.Join(unusual, ", "))
 	}
 	return &Draft{file, set.Channel, fmt.Sprintf("%x", d.ID()), set.Names(), fmt.Sprintf("%x", set.Fingerprint()),
 		set.Quorum, all, w.String()}, nil

@@ -2,6 +2,7 @@ package signing
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -26,10 +27,11 @@ type Review struct {
 	// Names has the names of the ids in File. It is empty if the review is offline.
 	Names *offer.Directory
 
-	cmd    *cobra.Command
-	client *client.Client
-	path   string
-	signed bool
+	cmd     *cobra.Command
+	client  *client.Client
+	path    string
+	signed  bool
+	effects []describe.Description // computed once
 }
 
 // OpenReview reads an offer file. Unless c is nil, it also looks up the names and verifies the signatures so far.
@@ -45,23 +47,61 @@ func OpenReview(cmd *cobra.Command, c *client.Client, path string) (*Review, err
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+	r.effects = r.File.Review(r.Names)
 	return r, nil
 }
 
-func (r *Review) report() *report {
+func (r *Review) report() *Report {
 	x := newReport(r.path, r.File.Terms, r.File.Missing(), r.Names)
-	x.Operations, x.plan = r.File.Describe(r.Names), r.File.Plan() != nil
+	x.Operations, x.Count, x.Plan = r.effects, len(r.File.Operations), r.File.Plan() != nil
 	if r.client != nil {
 		x.Verified, x.ChannelName = true, r.client.Name()
 	}
+	cli.ShareReview(r.cmd, x)
 	return x
 }
 
-// Show prints the offer. With --json it prints nothing, because Finish or Submit prints a single document.
+// Show prints the review. With --json it does so only before a question, because Finish or Submit prints a single
+// document.
 func (r *Review) Show() {
-	if !cli.WantsJSON(r.cmd) {
-		r.report().printReview(r.cmd.OutOrStdout())
+	if !cli.WantsJSON(r.cmd) || cli.WillAsk(r.cmd) {
+		r.report().printReview(cli.Notes(r.cmd))
 	}
+}
+
+// List prints each operation on a line. With --json, it puts them all into the document in place of their summary.
+func (r *Review) List() {
+	if cli.WantsJSON(r.cmd) {
+		r.effects = nil
+	}
+	for _, op := range r.File.Operations {
+		if x := r.Names.Describe(op); cli.WantsJSON(r.cmd) {
+			r.effects = append(r.effects, *x)
+		} else {
+			fmt.Fprintln(r.cmd.OutOrStdout(), x.Line())
+		}
+	}
+}
+
+// Accept shows an offer of lifecycle steps to those who complete it. If there are keys, it checks that they may do so,
+// and asks.
+func (r *Review) Accept(keys []ledger.Signer) error {
+	r.Show()
+	if err := r.Check(keys); err != nil || len(keys) == 0 {
+		return err
+	}
+	if transfer, ok := r.File.Operations[0].(*ledger.Transfer); ok { // An offer has only one recipient.
+		if err := r.Names.CheckRecipient(transfer.To, keys); err != nil {
+			return err
+		}
+	}
+	missing := r.File.Missing()
+	lacked := func(k ledger.Signer) bool { return slices.Contains(missing, k.KeyID()) }
+	if len(missing) > 0 && !slices.ContainsFunc(keys, lacked) {
+		return input.Usage(errors.New("the offer already has the signature of each --signer; " +
+			"sign with a key that it lacks, or pass it on"))
+	}
+	return cli.Confirm(r.cmd, "You are about to sign this offer. A signature cannot be withdrawn.")
 }
 
 // Check returns an error if the offer can no longer succeed, or if it does not name one of the keys.
@@ -107,20 +147,22 @@ func (r *Review) Finish() error {
 
 // Submit submits the offer and prints the results. It returns a cli.Exit if the ledger refuses an operation, or if a
 // device has replaced the key that the offer revokes.
-func (r *Review) Submit() ([]ledger.Verdict, error) {
-	verdicts, err := r.File.Submit(r.cmd.Context(), r.client, time.Now())
-	if err != nil {
-		return nil, err
-	}
+func (r *Review) Submit() (verdicts []ledger.Verdict, err error) {
 	x := r.report()
-	for i, v := range verdicts {
-		res := result{Code: v.Code, Reason: v.Code.String(), LogIndex: v.LogIndex}
-		if !v.Code.OK() {
-			res.LogIndex, res.Detail, err = 0, reason.Of(v.Code).Sentence, cli.Exit(cli.ExitNo)
-		} else if res.Detail = r.escaped(r.File.Operations[i], v.LogIndex); res.Detail != "" {
+	if failed := r.File.Submit(r.cmd.Context(), r.client, time.Now(), func(op any, v ledger.Verdict) error {
+		res := result{Summary: r.Names.Describe(op).Summary, Code: v.Code, Reason: v.Code.String()}
+		if v.Code.OK() {
+			res.LogIndex, res.Detail = v.LogIndex, r.escaped(op, v.LogIndex)
+		} else {
+			res.Detail = reason.Of(v.Code).Sentence
+		}
+		if res.Detail != "" {
 			err = cli.Exit(cli.ExitNo)
 		}
-		x.Results = append(x.Results, res)
+		x.Results, verdicts = append(x.Results, res), append(verdicts, v)
+		return nil
+	}); failed != nil {
+		return nil, failed
 	}
 	if cli.WantsJSON(r.cmd) {
 		return verdicts, cmp.Or(cli.PrintJSON(r.cmd.OutOrStdout(), x), err)
@@ -142,45 +184,47 @@ func (r *Review) escaped(op any, at uint64) string {
 	return ""
 }
 
-// A report is the state of an offer, as it is printed.
-type report struct {
+// A Report is the state of an offer. A command prints it, and passes it to its page with [cli.ShareReview].
+type Report struct {
 	Offer        string                 `json:"offer"`
 	Channel      string                 `json:"channel"`
 	ChannelName  string                 `json:"channel_name,omitempty"`
 	NotBefore    time.Time              `json:"not_before"`
 	Expires      time.Time              `json:"expires"`
 	AllOrNothing bool                   `json:"all_or_nothing"`
-	Operations   []describe.Description `json:"operations,omitempty"`
-	Signers      []signer               `json:"signers"`
+	Count        int                    `json:"count,omitempty"`      // of the operations
+	Operations   []describe.Description `json:"operations,omitempty"` // see [offer.File.Review]
+	Signers      []Signer               `json:"signers"`
 	Verified     bool                   `json:"signatures_verified,omitempty"`
 	// one for each operation, once the offer is submitted
 	Results []result `json:"results,omitempty"`
 
-	plan bool // the offer is a recovery plan, which is applied and not submitted
-	// Only the review before a signature of a page has these.
-	signing []ledger.Hash // the keys that are about to sign
-	merged  int           // how many more operations there are than descriptions
+	Plan bool `json:"-"` // the offer is a recovery plan, which is applied and not submitted
+
+	signing []ledger.Hash // the keys that are about to sign an offer that is being written
 }
 
-type signer struct {
+// A Signer is a key that an offer names.
+type Signer struct {
 	Key    string `json:"key"`
 	Name   string `json:"name"`
 	Signed bool   `json:"signed"`
 
-	id ledger.Hash
+	ID ledger.Hash `json:"-"`
 }
 
 // A result is the ledger's decision on one operation.
 type result struct {
+	Summary  string      `json:"summary"`
 	Code     reason.Code `json:"code"`
 	Reason   string      `json:"reason"`
 	Detail   string      `json:"detail,omitempty"`
 	LogIndex uint64      `json:"log_index,omitempty"`
 }
 
-func newReport(path string, t offer.Terms, missing []ledger.Hash, d *offer.Directory) *report {
+func newReport(path string, t offer.Terms, missing []ledger.Hash, d *offer.Directory) *Report {
 	expires := t.Expires.UTC().Truncate(time.Second)
-	r := &report{
+	r := &Report{
 		Offer:        path,
 		Channel:      fmt.Sprintf("%x", t.Channel),
 		NotBefore:    expires.Add(-offer.Window),
@@ -188,30 +232,33 @@ func newReport(path string, t offer.Terms, missing []ledger.Hash, d *offer.Direc
 		AllOrNothing: t.Mode == ledger.AllOrNothing,
 	}
 	for _, id := range t.Signers {
-		r.Signers = append(r.Signers, signer{
+		r.Signers = append(r.Signers, Signer{
 			Key:    fmt.Sprintf("%x", id),
 			Name:   d.KeyName(id),
 			Signed: !slices.Contains(missing, id),
-			id:     id,
+			ID:     id,
 		})
 	}
 	slices.SortStableFunc(r.Signers, compareNames)
 	return r
 }
 
-func compareNames(a, b signer) int { return strings.Compare(a.Name, b.Name) }
+func compareNames(a, b Signer) int { return strings.Compare(a.Name, b.Name) }
 
-// printReview prints everything that a signature would cover.
-func (r *report) printReview(w io.Writer) {
+// printReview prints everything that a signature would cover. Source code comes first, so that it cannot push the rest
+// off the screen.
+func (r *Report) printReview(w io.Writer) {
+	for _, op := range r.Operations {
+		cli.PrintCode(w, "  | ", op.Text)
+	}
 	cli.PrintLine(w, "channel  %s", strings.TrimSpace(r.ChannelName+"  "+r.Channel))
 	if !r.Expires.IsZero() {
 		cli.PrintLine(w, "expires  %s", r.Expires.Format(time.RFC3339))
 	}
-	n := len(r.Operations) + r.merged
-	if n > 1 && r.AllOrNothing {
-		cli.PrintLine(w, "contains %d operations, which succeed or fail together", n)
-	} else if n > 1 {
-		cli.PrintLine(w, "contains %d operations, which succeed or fail separately", n)
+	if n := describe.Number(r.Count); r.Count > 1 && r.AllOrNothing {
+		cli.PrintLine(w, "contains %s operations, which succeed or fail together", n)
+	} else if r.Count > 1 {
+		cli.PrintLine(w, "contains %s operations, which succeed or fail separately", n)
 	}
 	for _, op := range r.Operations {
 		fmt.Fprintln(w)
@@ -219,12 +266,15 @@ func (r *report) printReview(w io.Writer) {
 		for _, d := range op.Details {
 			cli.PrintSource(w, fmt.Sprintf("  %-14s ", d.Label), cli.Printable(d.Value))
 		}
-		cli.PrintCode(w, "  | ", op.Text)
+	}
+	if r.Offer != "" && r.Count > len(r.Operations) {
+		fmt.Fprintln(w)
+		cli.PrintLine(w, "To list every operation, run: quorate sign --list %s", r.Offer)
 	}
 	fmt.Fprintln(w)
 	for _, s := range r.Signers {
 		switch {
-		case slices.Contains(r.signing, s.id):
+		case slices.Contains(r.signing, s.ID):
 			cli.PrintLine(w, "signs    %s  %s", s.Name, s.Key)
 		case !s.Signed:
 			cli.PrintLine(w, "missing  %s  %s", s.Name, s.Key)
@@ -237,35 +287,65 @@ func (r *report) printReview(w io.Writer) {
 }
 
 // printProgress prints who has yet to sign the file, and the next step.
-func (r *report) printProgress(w io.Writer) {
+func (r *Report) printProgress(w io.Writer) {
 	cli.PrintLine(w, "offer  %s  until %s", r.Offer, r.Expires.Format(time.RFC3339))
-	missing := slices.DeleteFunc(slices.Clone(r.Signers), func(s signer) bool { return s.Signed })
+	missing := slices.DeleteFunc(slices.Clone(r.Signers), func(s Signer) bool { return s.Signed })
 	for _, s := range missing {
 		cli.PrintLine(w, "missing  %s  %s", s.Name, s.Key)
 	}
 	if len(missing) > 0 {
 		cli.PrintLine(w, "Pass the file from one signer to the next. Each runs: quorate sign --signer KEY %s", r.Offer)
-	} else if r.plan {
+	} else if r.Plan {
 		cli.PrintLine(w, "All keys have signed. Each member now runs: "+
 			"quorate node continue execute --config FILE --source BACKUP %s", r.Offer)
 	} else {
 		cli.PrintLine(w, "All keys have signed. Anyone can now run: quorate sign --submit %s", r.Offer)
 	}
-	if !r.plan && time.Now().Before(r.NotBefore) {
+	if !r.Plan && time.Now().Before(r.NotBefore) {
 		cli.PrintLine(w, "The offer cannot be submitted before %s.", r.NotBefore.Format(time.RFC3339))
 	}
 }
 
-// printResults prints the ledger's decision on each operation.
-func (r *report) printResults(w io.Writer) {
-	for i, x := range r.Results {
-		if x.Code.OK() {
-			cli.PrintLine(w, "accepted  log index %d  %s", x.LogIndex, r.Operations[i].Summary)
+// printResults prints the ledger's decision on each operation. Of a long offer it only counts those that went well, so
+// that they do not hide the others.
+func (r *Report) printResults(w io.Writer) {
+	const most = 20
+	unlisted := 0
+	for _, x := range r.Results {
+		switch {
+		case !x.Code.OK():
+			cli.PrintLine(w, "refused  %s  %s (%d): %s", x.Summary, x.Reason, x.Code, x.Detail)
+		case x.Detail == "" && len(r.Results) > most:
+			unlisted++
+		default:
+			cli.PrintLine(w, "accepted  log index %d  %s", x.LogIndex, x.Summary)
 			if x.Detail != "" {
 				cli.PrintLine(w, "warning   %s", x.Detail)
 			}
-		} else {
-			cli.PrintLine(w, "refused  %s  %s (%d): %s", r.Operations[i].Summary, x.Reason, x.Code, x.Detail)
 		}
+	}
+	if unlisted > 0 {
+		cli.PrintLine(w, "accepted  %s of %s operations", describe.Number(unlisted), describe.Number(len(r.Results)))
+	}
+}
+
+// PrintOverview prints one line for each kind of operation. It ends the review of a proposal or a draft, whose keys and
+// source code can fill many screens. width is the width of the column of labels.
+func PrintOverview(w io.Writer, width int, operations []*describe.Description) {
+	var kinds []string
+	summaries := map[string][]string{}
+	for _, x := range operations {
+		if summaries[x.Format] == nil {
+			kinds = append(kinds, x.Format)
+		}
+		summaries[x.Format] = append(summaries[x.Format], fmt.Sprintf("%.120s", x.Summary))
+	}
+	for _, kind := range kinds {
+		all := summaries[kind]
+		line := strings.Join(all[:min(len(all), ledger.MaxProposalBodies)], "; ")
+		if more := len(all) - ledger.MaxProposalBodies; more > 0 {
+			line += fmt.Sprintf("; and %d more of this kind", more)
+		}
+		cli.PrintLine(w, "%-*s %s", width, "in short", line)
 	}
 }

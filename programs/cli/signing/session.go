@@ -101,7 +101,7 @@ func (f *Flags) Open(cmd *cobra.Command) (*Session, error) {
 // Command is like cli.Command for a command that admins sign. It adds the flags of f, and passes a new session to run.
 func Command(cmd *cobra.Command, f *Flags, run func(s *Session, args []string) (*cli.Summary, error)) *cobra.Command {
 	f.Add(cmd)
-	return cli.Command(cli.AsksBeforeSigning(cmd), func(cmd *cobra.Command, args []string) (*cli.Summary, error) {
+	return cli.Command(cli.YesFlag(cmd), func(cmd *cobra.Command, args []string) (*cli.Summary, error) {
 		s, err := f.Open(cmd)
 		if err != nil {
 			return nil, err
@@ -135,9 +135,11 @@ type Session struct {
 	Keys      []ledger.Signer // the keys that sign now
 	Cosigners []ledger.Hash   // the ids of the keys that the user chose to sign later
 
-	cmd      *cobra.Command
-	flags    *Flags
-	question Question // that a page asks before each signature
+	cmd          *cobra.Command
+	flags        *Flags
+	question     string // follows the review; a format for questionArgs
+	questionArgs []any
+	approved     bool // the admin has confirmed all that the session signs
 }
 
 // cosigner returns the key id for a value of --cosigner.
@@ -349,17 +351,27 @@ func (s *Session) WriteTransactions(transactions [][][]byte, mode ledger.Mode, p
 }
 
 func (s *Session) write(terms offer.Terms, transactions [][][]byte) error {
+	if err := s.SaveOffer(terms, transactions); err != nil {
+		return err
+	}
+	return cmp.Or[error](s.PrintOffer(terms), Offered)
+}
+
+// SaveOffer writes the --offer file with the signatures of the session's keys, and prints no result.
+func (s *Session) SaveOffer(terms offer.Terms, transactions [][][]byte) error {
 	f, err := offer.New(terms, transactions...)
 	if err != nil {
 		return input.Usage(err)
 	}
-	if err := s.SignOffer(f); err != nil {
+	if s.WillAsk() {
+		if err := s.approve(f); err != nil {
+			return err
+		}
+	}
+	if err := f.Sign(s.Keys...); err != nil {
 		return err
 	}
-	if err := input.WriteNamed(s.flags.Offer, f.Format()); err != nil {
-		return err
-	}
-	return cmp.Or[error](s.PrintOffer(terms), Offered)
+	return input.WriteNamed(s.flags.Offer, f.Format())
 }
 
 // PrintOffer reports that the --offer file was written with the given terms, and says what to do next.
@@ -373,6 +385,7 @@ func (s *Session) PrintOffer(t offer.Terms) error {
 		return slices.Contains(signed, id)
 	})
 	r := newReport(s.flags.Offer, t, missing, d)
+	cli.ShareReview(s.cmd, r)
 	if cli.WantsJSON(s.cmd) {
 		return cli.PrintJSON(s.cmd.OutOrStdout(), r)
 	}
@@ -380,16 +393,14 @@ func (s *Session) PrintOffer(t offer.Terms) error {
 	return nil
 }
 
-// BulkRevoke revokes certificates in bulk, and reports how many the log says were revoked. At a terminal, it first
+// BulkRevoke revokes certificates in bulk, and reports how many the log says were revoked. If it asks, it first
 // shows what it would revoke.
 func (s *Session) BulkRevoke(c ledger.BulkRevocation, parties ...ledger.OrgID) (*cli.Summary, error) {
-	if cli.Hosted(s.cmd) || !s.Offering() && cli.WillAsk(s.cmd) {
+	if s.WillAsk() {
 		cli.PrintLines(s.cmd.ErrOrStderr(), s.Losses(&c))
 	}
-	if err := s.Confirm("This disables the %s %s. The revocations cannot be undone.",
-		c.Scope, cmp.Or(s.orgName(c), hex.EncodeToString(c.Target))); err != nil {
-		return nil, err
-	}
+	s.Ask("This disables the %s %s. The revocations cannot be undone.",
+		c.Scope, cmp.Or(s.orgName(c), hex.EncodeToString(c.Target)))
 	index, err := s.Operate(ledger.OpBulkRevocation, c, parties...)
 	if err != nil {
 		return nil, err

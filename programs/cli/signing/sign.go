@@ -24,24 +24,26 @@ type signFlags struct {
 	MainChannel
 	signers, keys, admins []string
 	out, contract         string
-	submit, offline       bool
+	submit, offline, list bool
 }
 
 // NewSign returns the command "quorate sign".
 func NewSign() *cobra.Command {
 	var f signFlags
 	cmd := &cobra.Command{
-		Use:   "sign [--signer KEY]... [--submit] FILE",
+		Use:   "sign [--signer KEY]... [--submit] [--list] FILE",
 		Short: "Review and sign an offer, a call, a member set or a draft",
 		Long: `Show everything in a file that several parties must sign. The review is decoded from the bytes that
-you sign. With
---signer, ask for confirmation and sign. Without a terminal, or with --json, confirm with --yes. A signature cannot be
-withdrawn. The command recognises five kinds of file.
+you sign. With --signer, ask for confirmation and sign. Without a terminal, or with --json, confirm with --yes. A
+signature cannot be withdrawn. The command recognises five kinds of file.
 
 An offer comes from --offer or quorate node continue plan. The signature is added to the file. Once every key has
 signed, anyone can submit it with --submit. If nodes are configured, the command looks up names and verifies the
 earlier signatures. Without nodes, or with --offline, it shows ids. The exit code is 1 if the ledger refuses an
 operation, or if a device has replaced the key that the offer revokes.
+
+The review of an offer fits on a screen. It summarises operations that differ only in their device, and --list prints
+them all. The command refuses an offer that mixes different changes, because one could hide among the others.
 
 A call comes from quorate contract call --out. The signer is a service key, a device's key or a bare key with a role.
 Name the contract with --contract, so that nobody can pass you an offer, or a call of another contract, in its place.
@@ -79,6 +81,7 @@ substituted key could act in your name. It looks next to the governance key and 
 	x.StringVar(&f.out, "out", "", "file to write the signature of a draft to")
 	x.StringVar(&f.contract, "contract", "", "the contract that a call must be for")
 	x.BoolVar(&f.submit, "submit", false, "submit the offer to the ledger")
+	x.BoolVar(&f.list, "list", false, "also print every operation of an offer, each on a line")
 	x.BoolVar(&f.offline, "offline", false, "do not contact any node")
 	return cli.YesFlag(cmd)
 }
@@ -115,7 +118,7 @@ func (f *signFlags) run(path string) error {
 // those in optional. These flags show which kind the user expects, so that a file of another kind is refused even with
 // --yes.
 func (f *signFlags) expect(kind string, required, optional []string) error {
-	for _, name := range []string{"submit", "main", "admin", "keys", "out", "contract"} {
+	for _, name := range []string{"submit", "list", "main", "admin", "keys", "out", "contract"} {
 		switch given := f.Cmd.Flags().Changed(name); {
 		case given && !slices.Contains(required, name) && !slices.Contains(optional, name):
 			return input.Usage(fmt.Errorf("the file is %s, to which --%s does not apply", kind, name))
@@ -160,12 +163,15 @@ func (f *signFlags) signOffer(path string) (err error) {
 	if errors.Is(err, client.ErrNoNode) && !f.submit {
 		return fmt.Errorf("%w; use --offline to continue without names", err)
 	}
-	if err := cmp.Or(err, f.expect("an offer", nil, []string{"submit"})); err != nil {
+	if err := cmp.Or(err, f.expect("an offer", nil, []string{"submit", "list"})); err != nil {
 		return err
 	}
 	keys, err := input.ReadSigners(f.signers)
 	if err != nil {
 		return err
+	}
+	if f.list {
+		r.List()
 	}
 	r.Show()
 	if len(keys) > 0 {
@@ -182,8 +188,8 @@ func (f *signFlags) signOffer(path string) (err error) {
 	if !f.submit {
 		return r.Finish()
 	}
-	if len(keys) == 0 { // A page asks, because the operations then take effect.
-		if err := cli.ConfirmSignature(f.Cmd, "This submits the offer above to the ledger."); err != nil {
+	if len(keys) == 0 { // Nobody has been asked yet, and the operations now take effect.
+		if err := cli.Confirm(f.Cmd, "This submits the offer above to the ledger."); err != nil {
 			return err
 		}
 	}

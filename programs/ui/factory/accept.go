@@ -27,7 +27,8 @@ func acceptPage(r *ui.Request) error {
 	r.Form("", ui.Action{
 		Command: []string{"batch", "accept", "--show"},
 		Fields: []ui.Field{{Name: "offer", Positional: true, Kind: ui.Upload, Required: true, Label: "Offer file",
-			Reasons: []reason.Code{reason.Malformed, reason.BadBody, reason.Expired, reason.WrongChannel}}},
+			Reasons: []reason.Code{reason.Malformed, reason.OfferUnsupported, reason.OfferMixed, reason.Expired,
+				reason.WrongChannel}}},
 		Submit:  "Review",
 		Success: "The offer was read. Nothing is signed yet.",
 		Done:    offerRead,
@@ -37,6 +38,10 @@ func acceptPage(r *ui.Request) error {
 
 // offerRead shows an offer, and adds the form that signs it with those keys of the recipient that it lacks.
 func offerRead(r *ui.Request, result *ui.Result) error {
+	path := filepath.Join(result.Dir, result.Values["offer"][0])
+	if report := r.Offer(result); report != nil {
+		defer r.ListOffer(report, path) // It follows the next step.
+	}
 	summary, s, err := showSummary(r, result)
 	if err != nil {
 		return err
@@ -61,16 +66,11 @@ func offerRead(r *ui.Request, result *ui.Result) error {
 		}
 		signers.Value = strings.Join(paths, "\n")
 	}
-	name := result.Values["offer"][0]
 	r.Form("Accept a transfer", ui.Action{
 		Command: []string{"batch", "accept"},
-		Fields: []ui.Field{
-			{Name: "offer", Positional: true, Kind: ui.Kept, File: name, Value: filepath.Join(result.Dir, name)},
-			signers,
-			reportField(),
-		},
-		Submit: "Accept",
-		Done:   offerSigned,
+		Fields:  []ui.Field{ui.KeptFile(path), signers, reportField()},
+		Submit:  "Accept",
+		Done:    offerSigned,
 	})
 	return nil
 }

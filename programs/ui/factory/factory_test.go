@@ -26,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/ui"
 	"github.com/quorate-pki/quorate/programs/ui/factory"
+	"github.com/quorate-pki/quorate/programs/ui/voting"
 )
 
 // A desk has a ledger and the pages with all its keys. The working directory is the pages' folder.
@@ -45,7 +46,7 @@ func openDesk(t *testing.T) *desk {
 		return err
 	}}}
 	d.server = testkit.Must(ui.New(t.Context(), ui.Config{
-		Address: "127.0.0.1:4000", Areas: append(factory.Areas(), tasks), Root: tree.New,
+		Address: "127.0.0.1:4000", Areas: append(append(factory.Areas(), voting.Areas()...), tasks), Root: tree.New,
 		Inherited: [][2]string{{"node", d.net.Nodes[0]}, {"policy", d.net.Policy}}, Ledger: d.net.Client,
 		KeyDir: filepath.Join(d.net.Dir, "orgs"), Dir: ".", Logger: slog.New(slog.DiscardHandler), Now: time.Now,
 	}))
@@ -277,10 +278,9 @@ func TestAccept(t *testing.T) {
 	d.run(true, "device transfer --to op-one --offer all.offer --signer KEYS/op-two/admin-1.key "+
 		"--signer KEYS/op-two/admin-2.key"+vendor+devices)
 	d.want(d.submit(d.submit(d.get("/devices/accept"), "offer", "@all.offer"), admins("op-one")...),
-		`contains 106 operations`, `transfer ACME-100 to op-one`,
-		`and 5 more: transfer to op-one\s+owner +acme-cells\s+holder +acme-cells\s+`+
-			`devices +ACME-101\.\.ACME-103, ACME-105\.\.ACME-106\n`,
-		`and 1 more: transfer to op-one\s+owner +acme-cells\s+holder +op-two\s+devices +ACME-104\n`)
+		`contains 106 operations`, `transfer 106 devices from acme-cells, op-two to op-one`,
+		`105 of acme-cells, held by acme-cells: ACME-001\.\.ACME-103, ACME-105\.\.ACME-106\n`,
+		`1 of acme-cells, held by op-two: ACME-104\n`)
 }
 
 func TestAcceptChoosesTheKeysThatTheOfferLacks(t *testing.T) {

@@ -212,13 +212,8 @@ func changeAdmins(o *organisation) error {
 		},
 		Submit: "Review",
 		Danger: true,
-		Done: func(r *ui.Request, result *ui.Result) error {
-			if result.Code != 0 || len(result.Values[file.Name]) == 0 {
-				return nil
-			}
-			return showProgress(r, filepath.Join(result.Dir, file.File))
-		},
-		Then: o.back(),
+		Done:   showProgress(file.File),
+		Then:   o.back(),
 	})
 	o.Copy(o.admins(), "A new admin first runs", "quorate org agree --org "+o.Name+" --out NAME.admin KEY")
 	return nil

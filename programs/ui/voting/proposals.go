@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -303,12 +302,18 @@ func (p *proposal) consequences() {
 	}
 }
 
-// changes adds a section for each operation.
+// changes adds a section for each operation. Their summaries come first, so that none can hide behind a long one.
 func (p *proposal) changes() error {
 	changes, err := gov.Changes(p.Context(), p.Ledger, p.ProposalPage)
+	if len(changes) > 1 {
+		s := p.Table("In short", "", "Operation")
+		for _, c := range changes {
+			s.Row(p.Request.Summary(c.Description))
+		}
+	}
 	for _, c := range changes {
 		if c.Before == nil {
-			operation(p.Request, c.Description)
+			p.Operation(c.Description)
 			continue
 		}
 		s := p.Difference(c.Description, c.Before)
@@ -320,16 +325,4 @@ func (p *proposal) changes() error {
 		}
 	}
 	return err
-}
-
-// operation adds a section with everything that an operation says.
-func operation(r *ui.Request, x *describe.Description) {
-	s := r.Add("", "")
-	s.Title, s.Code = r.Summary(x).Text, view.Lines(x.Text)
-	for _, d := range x.Details {
-		r.Fact(s, d.Label, r.Detail(d.Label, d.Value))
-	}
-	for _, k := range x.Keys {
-		r.Fact(s, "registers", r.Key(k))
-	}
 }

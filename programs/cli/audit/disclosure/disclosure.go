@@ -167,17 +167,17 @@ With --offer, the other admins sign on their own machines with "quorate sign". T
 		Args: cobra.ExactArgs(1),
 	}
 	svc.Flags(cmd)
-	return signing.Command(cli.YesFlag(cmd),
+	return signing.Command(cmd,
 		new(signing.Flags), func(s *signing.Session, args []string) (*cli.Summary, error) {
 			v, err := load(cmd.Context(), s.Client, args[0])
 			if err != nil {
 				return nil, err
 			}
 			v.preview(cmd.Context(), &svc)
-			if err := cmp.Or(printView(cmd.ErrOrStderr(), v),
-				s.DemandConfirmation("An approval cannot be withdrawn.")); err != nil {
+			if err := cmp.Or(printView(cmd.ErrOrStderr(), v), cli.NeedsAnswer(cmd)); err != nil {
 				return nil, err
 			}
+			s.Ask("An approval cannot be withdrawn.")
 			operator, index, err := approve(s, v.Request)
 			if err != nil {
 				return nil, err

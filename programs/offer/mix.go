@@ -1,0 +1,125 @@
+package offer
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/quorate-pki/quorate/client/describe"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const (
+	// maxRights limits the changes to one key's rights, each of which takes a line of the review. An operator's service
+	// key has 21 standard rights and roles.
+	maxRights = 24
+	// maxBatchEffects limits the combinations of a profile and a CA in the offer of a batch, counting its manifest.
+	maxBatchEffects = 5
+)
+
+// A tally counts the operations that have one effect.
+type tally struct {
+	first *describe.Description
+	count int
+}
+
+// checkMix refuses operations with several effects, because one of them could hide among the others. The exceptions
+// are a contract with its parts, a batch with its manifest, and a few changes to the rights of one key.
+func (f *File) checkMix(effects map[string]*tally) error {
+	_, isContract := f.contract()
+	_, _, areRights := f.rights()
+	if len(effects) == 1 || isContract || areRights || len(effects) <= maxBatchEffects && f.isBatch() {
+		return nil
+	}
+	rarest := slices.SortedFunc(maps.Values(effects), func(a, b *tally) int {
+		return cmp.Or(cmp.Compare(a.count, b.count), cmp.Compare(a.first.Line(), b.first.Line()))
+	})
+	var examples []string
+	for _, t := range rarest[:min(len(rarest), 3)] {
+		x := t.first
+		if x.Plural != nil {
+			x = x.Plural(describe.Number(t.count), "")
+		}
+		examples = append(examples, fmt.Sprintf("%.160q", x.Line()))
+	}
+	return reason.New(reason.OfferMixed, "its operations have %d different effects, such as %s",
+		len(effects), strings.Join(examples, " and "))
+}
+
+// contract returns the source code, if the operations store exactly the parts of the contract that the last proposes.
+func (f *File) contract() (source string, ok bool) {
+	last := len(f.Operations) - 1
+	if last < 1 {
+		return "", false
+	}
+	var parts []ledger.Hash
+	for _, op := range f.Operations[:last] {
+		part, ok := op.(*ledger.Source)
+		if !ok {
+			return "", false
+		}
+		parts = append(parts, ledger.Sum(part.Text))
+	}
+	proposal, ok := f.Operations[last].(*ledger.Propose)
+	if !ok || len(proposal.Bodies) != 1 {
+		return "", false
+	}
+	deploy := wire.ArgsOf[ledger.Deploy](wire.Operation{Body: proposal.Bodies[0]})
+	if deploy == nil || !slices.Equal(deploy.Parts, parts) {
+		return "", false
+	}
+	for _, op := range f.Operations[:last] {
+		source += string(op.(*ledger.Source).Text)
+	}
+	return source, true
+}
+
+// rights reports whether the operations register one key, or make a few changes to its rights. It returns the changes.
+// The registration of a CA may come first, because a service needs both its CA and its key.
+func (f *File) rights() (key ledger.Hash, changes []any, ok bool) {
+	if changes = f.Operations; len(changes) > 0 {
+		if _, isCA := changes[0].(*ledger.CA); isCA {
+			changes = changes[1:]
+		}
+	}
+	for i, op := range changes {
+		var next ledger.Hash
+		switch op := op.(type) {
+		case *ledger.LineKey:
+			return key, nil, len(changes) == 1 && op.IsService()
+		case *ledger.CallRightChange:
+			next = op.Key
+		case *ledger.Appoint:
+			next = op.Key
+		default:
+			return key, nil, false
+		}
+		if i == maxRights || i > 0 && next != key {
+			return key, nil, false
+		}
+		key = next
+	}
+	return key, changes, true
+}
+
+// isBatch reports whether every transaction has the manifest of the same batch, followed only by publications.
+func (f *File) isBatch() bool {
+	first, _ := f.Operations[0].(*ledger.Manifest)
+	rest := f.Operations
+	for _, part := range f.parts {
+		if m, ok := rest[0].(*ledger.Manifest); !ok || m.Batch() != first.Batch() {
+			return false
+		}
+		for _, op := range rest[1:len(part.Bodies)] {
+			if _, ok := op.(*ledger.Publish); !ok {
+				return false
+			}
+		}
+		rest = rest[len(part.Bodies):]
+	}
+	return true
+}

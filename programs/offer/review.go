@@ -1,0 +1,175 @@
+package offer
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client/describe"
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// maxListed is the length in bytes after which a review stops naming the targets on a line, and counts the others.
+const maxListed = 120
+
+// A group has operations that differ only in their target.
+type group struct {
+	operations []any
+	// targets has the names of the targets for each line of the summary.
+	targets map[describe.Detail][]string
+	holders map[string]bool
+}
+
+// Review returns what a signer must read about the operations: one description for each effect, with the names that d
+// knows. Operations that differ only in their target are one effect, and so are a contract and its parts.
+func (f *File) Review(d *Directory) (effects []describe.Description) {
+	if source, ok := f.contract(); ok {
+		x := d.Describe(f.Operations[len(f.Operations)-1])
+		x.Text = source
+		return []describe.Description{*x}
+	}
+	if key, changes, ok := f.rights(); ok && len(changes) > 1 {
+		for _, op := range f.Operations[:len(f.Operations)-len(changes)] {
+			effects = append(effects, *d.Describe(op))
+		}
+		return append(effects, *d.describeRights(key, changes))
+	}
+	var groups []*group
+	byEffect := map[string]*group{}
+	for _, op := range f.Operations {
+		x := d.Describe(op)
+		effect := effectOf(x)
+		if byEffect[effect] == nil {
+			byEffect[effect] = &group{targets: map[describe.Detail][]string{}, holders: map[string]bool{}}
+			groups = append(groups, byEffect[effect])
+		}
+		byEffect[effect].add(d, op, x)
+	}
+	for _, g := range groups {
+		effects = append(effects, *g.describe(d))
+	}
+	return effects
+}
+
+// Describe describes one operation, with the names that d knows and the warnings for a signer.
+func (d *Directory) Describe(op any) *describe.Description {
+	x := describe.Args(op, d.names())
+	if x.Advice != "" {
+		x.Details = append(x.Details, describe.Detail{Label: "warning", Value: x.Advice})
+	}
+	if d.CheckCurrent(op) != nil {
+		x.Details = append(x.Details,
+			describe.Detail{Label: "warning", Value: "changed after the offer was written, so the ledger refuses this"})
+	}
+	return x
+}
+
+// effectOf returns a text that is equal for two operations only if they differ in nothing but their target.
+func effectOf(x *describe.Description) string {
+	if x.Plural != nil {
+		x = x.Plural("", "")
+	}
+	return x.Line()
+}
+
+// add adds an operation with its description. Its target is listed with those of the same owner and holder, and again
+// under each of its warnings. So a stranger among the targets gets a line of its own.
+func (g *group) add(d *Directory, op any, x *describe.Description) {
+	if g.operations = append(g.operations, op); x.Plural == nil {
+		return
+	}
+	line, name := describe.Detail{Label: "keys", Value: "of no known device"}, d.DeviceName(x.Target)
+	if p, ok := op.(*ledger.Publish); ok {
+		line, name = describe.Detail{Label: "certificates", Value: "in all"}, certificateName(p.Certificate)
+	} else if device := d.devices[x.Target]; device != nil {
+		holder := d.orgName(device.Holder)
+		line = describe.Detail{Label: "devices", Value: "of " + d.orgName(device.Owner) + ", held by " + holder}
+		g.holders[holder] = true
+	} else if d.keys[x.Target] != nil {
+		line.Value = "× " + d.KeyName(x.Target)
+	}
+	g.targets[line] = append(g.targets[line], name)
+	for _, detail := range x.Details {
+		if detail.Label == "warning" {
+			line := describe.Detail{Label: "warning", Value: "× " + detail.Value}
+			g.targets[line] = append(g.targets[line], name)
+		}
+	}
+}
+
+// describe describes a single operation in full, and summarises several.
+func (g *group) describe(d *Directory) *describe.Description {
+	x := d.Describe(g.operations[0])
+	if len(g.operations) == 1 || x.Plural == nil { // Without a target, the operations are the same.
+		return x
+	}
+	x = x.Plural(describe.Number(len(g.operations)), strings.Join(slices.Sorted(maps.Keys(g.holders)), ", "))
+	for _, line := range slices.SortedFunc(maps.Keys(g.targets), func(a, b describe.Detail) int {
+		return cmp.Or(cmp.Compare(a.Label, b.Label), cmp.Compare(a.Value, b.Value))
+	}) {
+		names := g.targets[line]
+		line.Value = fmt.Sprintf("%s %s: %s", describe.Number(len(names)), line.Value, ranges(names))
+		x.Details = append(x.Details, line)
+	}
+	return x
+}
+
+// describeRights describes several changes to the rights of one key, each on a line.
+func (d *Directory) describeRights(key ledger.Hash, changes []any) *describe.Description {
+	const format = "change the rights of a key"
+	all := &describe.Description{Summary: format, Format: format,
+		Details: []describe.Detail{{Label: "key", Value: fmt.Sprintf("%s %x", d.KeyName(key), key)}}}
+	for _, op := range changes {
+		x := d.Describe(op)
+		x.Details = slices.DeleteFunc(x.Details, func(detail describe.Detail) bool {
+			return detail.Label == "key" || detail.Label == "appointee"
+		})
+		all.Details = append(all.Details, describe.Detail{Label: "change", Value: x.Line()})
+	}
+	return all
+}
+
+// certificateName returns the serial of a certificate's device, or else its first DNS name or its hash.
+func certificateName(der []byte) string {
+	cert, err := profile.Read(der)
+	switch {
+	case err == nil && cert.DeviceSerial != "":
+		return cert.DeviceSerial
+	case err == nil && len(cert.DNSNames) > 0:
+		return cert.DNSNames[0]
+	}
+	return fmt.Sprintf("SHA-256 %x", ledger.Sum(der))
+}
+
+// ranges sorts serials and lists the first of them. It writes consecutive ones as FIRST..LAST.
+func ranges(serials []string) string {
+	slices.SortFunc(serials, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
+	var text string
+	for first, last := 0, 0; first < len(serials); first = last + 1 {
+		if len(text) > maxListed {
+			return text + "and " + describe.Number(len(serials)-first) + " more"
+		}
+		for last = first; last+1 < len(serials) && serials[last+1] == successor(serials[last]); {
+			last++
+		}
+		if text += serials[first]; last > first {
+			text += ".." + serials[last]
+		}
+		text += ", "
+	}
+	return strings.TrimSuffix(text, ", ")
+}
+
+// successor returns the serial with the next number, or "" if the serial does not end with a number.
+func successor(serial string) string {
+	prefix := strings.TrimRight(serial, "0123456789")
+	n, err := strconv.ParseUint(serial[len(prefix):], 10, 63)
+	if err != nil {
+		return ""
+	}
+	return fmt.Sprintf("%s%0*d", prefix, len(serial)-len(prefix), n+1)
+}
