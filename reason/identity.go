@@ -200,7 +200,7 @@ var (
 	BadOperatorToken = code(1721, "bad-operator-token",
 		"The operator token is unknown, expired or used, or belongs to another app.")
 	BadOnboardingLink = code(1722, "bad-onboarding-link",
-		"A link gives only a first key, for ten minutes, in one browser.")
+		"A link works for ten minutes in one browser, and only for an account that has nothing but its number.")
 	WebhookQueueFull = code(1723, "webhook-queue-full",
 		"Too many events wait for the operator's webhook. Check it with quorate serve webhook list.")
 )

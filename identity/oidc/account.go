@@ -35,6 +35,7 @@ type accountPages struct {
 	passkeys  *relyingParty
 	cookies   *cookies
 	responder *responder
+	notices   *logoutQueue
 	browsers  *browsers
 	prompter  *prompter
 
@@ -220,39 +221,20 @@ func (p *accountPages) browsersOf(ctx context.Context, a *account) (list []pages
 	return list, err
 }
 
-// endSession signs one of the person's browsers out.
+// endSession signs one of the person's browsers out. In another browser, a visit that outranks this one stays.
 func (p *accountPages) endSession(ctx context.Context, r *http.Request, a *account) error {
-	id := r.PostFormValue("session")
-	return p.endBrowsers(ctx, a, "by=account", func(b *session) bool { return b.id == id })
-}
-
-// endBrowsers signs out those of the person's browsers that match, including that of the visit.
-func (p *accountPages) endBrowsers(ctx context.Context, a *account, detail string, match func(*session) bool) error {
-	all, err := p.sessions.of(ctx, a.person.DID)
-	for _, b := range all {
-		switch {
-		case err != nil || b.Flow != flowBrowser || !match(b):
-		case b.id == a.session.Browser:
-			err = p.browsers.end(ctx, b, detail)
-		default:
-			err = p.endRemotely(ctx, b, all, a, detail)
-		}
-	}
-	return err
-}
-
-// removeKey removes a key, and signs out the browsers that depend on it. A removal that has to wait ends nothing yet.
-func (p *accountPages) removeKey(ctx context.Context, a *account, id string) error {
-	if err := p.cfg.Persons.RemoveOwnKey(ctx, a.person.DID, a.key, id); err != nil {
+	b, err := p.browsers.byID(ctx, r.PostFormValue("session"))
+	if b == nil || b.DID != a.person.DID {
 		return err
 	}
-	who, err := p.cfg.Persons.Get(ctx, a.person.DID)
-	if err != nil || who.Key(id) != nil {
+	if b.id == a.session.Browser {
+		return p.browsers.end(ctx, b, "by=account")
+	}
+	all, err := p.sessions.of(ctx, b.DID)
+	if err != nil {
 		return err
 	}
-	a.person = who
-	depends := func(b *session) bool { return b.Local != nil && b.Local.KeyID == id }
-	return p.endBrowsers(ctx, a, "by=key-removal", depends)
+	return p.browsers.end(ctx, b, "by=account", p.outranking(all, a)...)
 }
 
 // consentedApps groups a person's current consents by app.
@@ -297,7 +279,7 @@ func (p *accountPages) editKey(ctx context.Context, r *http.Request, a *account)
 	case a.key.CoolingOff(p.cfg.Now()):
 		return reason.New(reason.KeyCoolingOff, "")
 	case r.PostFormValue("remove") != "":
-		return p.removeKey(ctx, a, r.PostFormValue("remove"))
+		return p.cfg.Persons.RemoveOwnKey(ctx, a.person.DID, a.key, r.PostFormValue("remove"))
 	case r.PostFormValue("keep") != "":
 		return p.cfg.Persons.KeepKey(ctx, a.person, r.PostFormValue("keep"))
 	}

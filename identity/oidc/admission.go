@@ -155,13 +155,9 @@ func (ad *admission) home(ctx context.Context, s *session, name string) (*Operat
 // visitorScopes returns the scopes that a home operator can answer, so that nobody is asked for a claim in vain.
 func (ad *admission) visitorScopes(scopes []string, home string) []string {
 	if !slices.Contains(ad.cfg.TrustEmailFrom, home) {
-		scopes = withoutScope(scopes, "email")
+		scopes = without(scopes, "email")
 	}
-	return withoutScope(scopes, scopeGroups)
-}
-
-func withoutScope(scopes []string, scope string) []string {
-	return slices.DeleteFunc(slices.Clone(scopes), func(s string) bool { return s == scope })
+	return without(scopes, scopeGroups)
 }
 
 // screenVisitor removes from a home operator's release what this operator must not sign on that operator's word.

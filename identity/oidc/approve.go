@@ -1,7 +1,6 @@
 package oidc
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"regexp"
@@ -59,10 +58,12 @@ func (ap *approvals) requestFor(s *session, app *apps.App) *phone.Request {
 			RequestID: cmp.Or(s.Ask.RequestID, s.id), Nonce: s.Ask.Nonce, Scopes: s.Ask.Scopes, Claims: offered,
 			// An app must have time to collect and check a login proof.
 			Expires: s.Deadline.Add(answerLifetime).Unix()}}
-	switch s.Flow {
-	case flowAccount:
+	switch {
+	case s.Personal && s.DID == "":
+		r.Kind = kindIdentify
+	case s.Flow == flowAccount:
 		r.Kind = phone.Account
-	case flowAddKey:
+	case s.Flow == flowAddKey:
 		r.Kind, r.NewKey = phone.AddKey, &phone.NewKey{DID: s.DID, Version: s.NewKey.Version, Key: s.NewKey.Passkey.Key}
 	}
 	return r
@@ -182,19 +183,28 @@ func (ap *approvals) approve(
 		s.conclude(who.DID, s.Refusal.String(), "method="+s.Method)
 		return cmp.Or(ap.sessions.deny(ctx, s), unmet)
 	}
-	switch r.Kind {
-	case phone.Account:
+	switch {
+	case s.Personal && s.DID != who.DID: // The person has yet to see a consent screen of their own.
+		d, err := ap.remembered(ctx, who, &s.Ask)
+		if err != nil {
+			return err
+		}
+		if s.Ask.needsScreen(d) {
+			return ap.askConsent(ctx, s, who, d)
+		}
+		s.Local.ConsentID, s.Local.Claims, s.Scopes = d.consentID, d.claims, grantedScopes(s.Ask.Scopes, d.claims)
+	case r.Kind == phone.Account:
 		err = ap.sessions.forgetMissed(ctx, ap.hasher.target(who.Phone))
-	case phone.AddKey:
+	case r.Kind == phone.AddKey:
 		err = ap.addPasskey(ctx, s, who, login.Endorsement{
 			By:        key.Key,
 			Version:   s.NewKey.Version,
 			Signature: a.Signature,
 		})
-	case phone.SignIn:
+	default:
 		signed := login.SignedApproval{Approval: r.Approved(a.Consent), Key: key.Key, Signature: a.Signature}
-		s.Local.ConsentID, err = ap.recordConsent(ctx, &person.Authentication{Person: who, Key: key, Signed: signed},
-			a.Consent)
+		s.Local.ConsentID, err = ap.recordConsent(ctx, s,
+			&person.Authentication{Person: who, Key: key, Signed: signed}, a.Consent)
 		s.Local.Claims, s.Scopes = a.Consent.Claims, grantedScopes(s.Ask.Scopes, a.Consent.Claims)
 		if slices.Contains(a.Consent.Claims, phone.ProofClaim) {
 			s.Local.Signed = &signed
@@ -203,7 +213,8 @@ func (ap *approvals) approve(
 	if err != nil {
 		return err
 	}
-	s.DID, s.target, s.sender, s.Offered, s.purgeAt = who.DID, "", "", nil, s.AskedAt.Add(pageLifetime)
+	s.DID, s.target, s.sender, s.purgeAt = who.DID, "", "", s.AskedAt.Add(pageLifetime)
+	s.Offered, s.Declined = nil, nil
 	s.advance(stateApproved, now.Add(answerLifetime))
 	s.conclude(who.DID, audittrail.OK, "method="+s.Method+" acr="+s.Local.ACR)
 	return ap.sessions.save(ctx, s)
@@ -219,53 +230,6 @@ func acrOf(key *person.Key, f flow, now time.Time) string {
 		return ACRPasskey
 	}
 	return ACRCard
-}
-
-// checkConsent checks that a consent is one that r.Consent could have returned.
-func checkConsent(r *phone.Request, c *login.Consent) error {
-	want := r.Consent(nil)
-	if want == nil && c == nil {
-		return nil
-	}
-	if want != nil && c != nil && login.ValidID(c.ID) && len(c.Salt) == len(want.Salt) {
-		want.ID, want.Salt, want.Claims = c.ID, c.Salt, intersect(want.Claims, c.Claims)
-		if bytes.Equal(want.Commitment(), c.Commitment()) {
-			return nil
-		}
-	}
-	return reason.New(reason.ApprovalMismatch, "the consent does not fit the request")
-}
-
-// recordConsent returns the id of a consent that covers a login. It writes to the ledger only if the person's choice is
-// new.
-func (ap *approvals) recordConsent(ctx context.Context, a *person.Authentication, c *login.Consent) (string, error) {
-	id, claims, err := ap.rememberedConsent(ctx, a.Person, c.ClientID, c.Scopes)
-	if err != nil || id != "" && subset(claims, c.Claims) && subset(c.Claims, claims) {
-		return id, err
-	}
-	return c.ID, ap.cfg.Persons.GiveConsent(ctx, a, *c)
-}
-
-// rememberedConsent returns the newest consent that answers a request for these scopes, and the claims that the person
-// releases under it. The id is "" if there is none. A claim that the person has declined since stays declined, and a
-// consent does not count once its key has been removed.
-func (ap *approvals) rememberedConsent(
-	ctx context.Context, who *person.Person, clientID string, scopes []string,
-) (id string, claims []string, err error) {
-	receipts, err := ap.cfg.Persons.Consents(ctx, who.DID, clientID)
-	claims = claimsOf(scopes)
-	for _, receipt := range receipts {
-		c := receipt.Consent
-		asked := claimsOf(c.Scopes)
-		claims = slices.DeleteFunc(claims, func(name string) bool {
-			return slices.Contains(asked, name) && !slices.Contains(c.Claims, name)
-		})
-		if c.Purpose == purposeOf(scopes) && subset(scopes, c.Scopes) && who.Key(receipt.Key.ID()) != nil &&
-			ap.cfg.Now().Add(grantLifetime(scopes)).Unix() < c.Expires {
-			return c.ID, claims, nil
-		}
-	}
-	return "", nil, err
 }
 
 // addPasskey adds the passkey of a session that the person has endorsed.

@@ -25,9 +25,13 @@ func (p *signInPages) beginAssertion(w http.ResponseWriter, r *http.Request, s *
 	}
 	var choice struct {
 		Declined []string `json:"declined"`
+		Agreed   bool     `json:"agreed"` // the person has pressed the button of the consent screen
 	}
 	if err := readJSON(r, &choice); err != nil && r.ContentLength != 0 {
 		return err
+	}
+	if s.showsConsent() && !choice.Agreed { // An earlier page is still open, and it has not shown the consent.
+		return reason.New(reason.LoginNotPending, "")
 	}
 	consent := request.Consent(choice.Declined)
 	assertion, err := p.passkeys.assertionOptions(request.ApprovalMessage(consent))

@@ -34,6 +34,7 @@ var ownParameters = []string{
 type demand struct {
 	Silent     bool     `json:"silent,omitempty"`     // the provider may show no page
 	Fresh      bool     `json:"fresh,omitempty"`      // no earlier login counts
+	Consent    bool     `json:"consent,omitempty"`    // the person must see the consent screen
 	NotBefore  int64    `json:"not_before,omitempty"` // the earliest acceptable auth_time, in Unix seconds
 	Subject    string   `json:"subject,omitempty"`    // the only acceptable sub
 	Required   []string `json:"required,omitempty"`   // the acceptable values of acr; none means any
@@ -127,6 +128,7 @@ func (a *ask) readFreshness(form url.Values, now time.Time) error {
 		return invalidRequest("prompt=none allows no other value")
 	}
 	a.Fresh = len(intersect(prompts, []string{"login", "consent", "select_account"})) > 0
+	a.Consent = slices.Contains(prompts, "consent")
 	if text := form.Get("max_age"); text != "" {
 		seconds, err := strconv.ParseUint(text, 10, 63)
 		if err != nil {

@@ -1,7 +1,7 @@
 package oidc
 
-// This file implements OpenID Connect Back-Channel Logout 1.0. The commit that ends a browser's session also queues a
-// notice for each app that was used in it. An app of another operator gets its notice through that operator.
+// This file implements OpenID Connect Back-Channel Logout 1.0. The commit that ends a login also queues a notice for
+// its app. An app of another operator gets its notice through that operator.
 
 import (
 	"cmp"
@@ -43,14 +43,15 @@ const (
 	maxVisitsInNotice = 500 // so that the message stays below maxBody
 )
 
-// A logoutNotice tells one party that a browser's session has ended. It has one of three forms.
+// A logoutNotice tells one party that logins have ended. It has one of three forms.
 type logoutNotice struct {
-	ClientID string `json:"client_id,omitempty"` // for one of the operator's apps, with Subject and Browser
+	ClientID string `json:"client_id,omitempty"` // for one of the operator's apps, with Subject and Session
 	Subject  string `json:"subject,omitempty"`
-	Browser  string `json:"browser,omitempty"`
+	Session  string `json:"session,omitempty"` // see session.appSession
 
 	Operator string   `json:"operator,omitempty"` // for the operator of visited apps
 	Visits   []string `json:"visits,omitempty"`   // that operator's ids of the logins
+	Logout   bool     `json:"logout,omitempty"`   // their browser has signed out, which spares offline access
 
 	Home *visit `json:"home,omitempty"` // for a visitor's home operator
 }
@@ -66,31 +67,33 @@ func (n *logoutNotice) recipient() string {
 	return "operator:" + n.Operator
 }
 
-// logoutNotices returns the notices for the end of a browser's session, given all of the person's sessions.
-func logoutNotices(b *session, all []*session) (notices []logoutNotice) {
-	subjects, visits := map[string]string{}, map[string][]string{}
-	for _, s := range all {
-		if s.Browser == b.id && s.Flow == flowCode {
-			subjects[s.Ask.ClientID] = s.Subject
-		} else if s.Browser == b.id && s.Flow == flowOperator {
+// appSession returns the id behind the claim sid. The logins of one browser share it. A login without a browser has its
+// own, because a notice without a sid would end all of the person's sessions at the app.
+func (s *session) appSession() string { return cmp.Or(s.Browser, s.id) }
+
+// logoutNotices returns the notices for the end of sessions. An app gets one for each sid.
+func logoutNotices(ended []*session, logout bool) (notices []logoutNotice) {
+	seen, visits := map[string]bool{}, map[string][]string{}
+	for _, s := range ended {
+		switch sid := s.Ask.ClientID + s.appSession(); {
+		case s.Subject == "" || s.Ask.ClientID == accountClient: // No app has a login.
+		case s.Flow == flowOperator:
 			visits[s.Ask.Operator] = append(visits[s.Ask.Operator], s.Ask.RequestID)
+		case !seen[sid]:
+			seen[sid] = true
+			notices = append(notices,
+				logoutNotice{ClientID: s.Ask.ClientID, Subject: s.Subject, Session: s.appSession()})
 		}
-	}
-	for clientID, subject := range subjects {
-		notices = append(notices, logoutNotice{ClientID: clientID, Subject: subject, Browser: b.id})
 	}
 	for operator, ids := range visits {
 		for part := range slices.Chunk(ids, maxVisitsInNotice) {
-			notices = append(notices, logoutNotice{Operator: operator, Visits: part})
+			notices = append(notices, logoutNotice{Operator: operator, Visits: part, Logout: logout})
 		}
-	}
-	if b.Remote != nil {
-		notices = append(notices, logoutNotice{Home: b.Remote})
 	}
 	return notices
 }
 
-// A logoutQueue stores and delivers the notices of logouts. It owns the table oidc_logouts.
+// A logoutQueue ends logins, and stores and delivers the notices. It owns the table oidc_logouts.
 type logoutQueue struct {
 	cfg      *Config
 	reader   *store.Statements
@@ -105,15 +108,14 @@ type logoutQueue struct {
 	couriers couriers
 }
 
-// queue stores notices about a person. Erasing the person deletes them.
-func (lq *logoutQueue) queue(tx *store.Tx, did string, notices []logoutNotice) {
+// queue stores notices.
+func (lq *logoutQueue) queue(tx *store.Tx, notices ...logoutNotice) {
 	now := lq.cfg.Now()
 	for _, n := range notices {
 		data, err := json.Marshal(n)
 		tx.Fail(err)
-		tx.Change(`INSERT INTO oidc_logouts (id, recipient, did, data, next_at, purge_at)
-			VALUES ($1, $2, $3, $4, $5, $6)`,
-			login.NewID(), n.recipient(), did, string(data), now.UnixMilli(), now.Add(noticeLifetime).UnixMilli())
+		tx.Change(`INSERT INTO oidc_logouts (id, recipient, data, next_at, purge_at) VALUES ($1, $2, $3, $4, $5)`,
+			login.NewID(), n.recipient(), string(data), now.UnixMilli(), now.Add(noticeLifetime).UnixMilli())
 	}
 }
 
@@ -199,7 +201,7 @@ func (lq *logoutQueue) attempt(ctx context.Context, n queuedNotice) error {
 		err = lq.peers.signOutAtHome(ctx, n.Home)
 	default:
 		q := question{visitsEndedPath, typeVisitsEnded, typeLoggedOut}
-		err = lq.peers.askHome(ctx, n.Operator, q, logoutNotice{Visits: n.Visits}, new(struct{}))
+		err = lq.peers.askHome(ctx, n.Operator, q, n.logoutNotice, new(struct{}))
 	}
 	if err != nil && !errors.Is(err, errNoticeRefused) {
 		return err
@@ -251,17 +253,5 @@ func (lq *logoutQueue) logoutToken(n logoutNotice, alg jose.SignatureAlgorithm) 
 	now := lq.cfg.Now()
 	return jwt.Signed(signer).Claims(map[string]any{"iss": lq.cfg.Issuer, "aud": n.ClientID, "jti": login.NewID(),
 		"iat": now.Unix(), "exp": now.Add(logoutTokenLife).Unix(), "events": map[string]any{logoutEvent: struct{}{}},
-		"sub": n.Subject, "sid": lq.hasher.sessionID(n.Browser, n.ClientID)}).Serialize()
-}
-
-// announceSignOut is a person.SignOut. It queues the notices for the logins that the operator has ended.
-func (lq *logoutQueue) announceSignOut(tx *store.Tx, did, keyID string) {
-	all := slices.DeleteFunc(lq.sessions.within(tx, did), func(s *session) bool {
-		return keyID != "" && (s.Local == nil || s.Flow != flowBrowser && s.Local.KeyID != keyID)
-	})
-	for _, b := range all {
-		if b.Flow == flowBrowser {
-			lq.queue(tx, did, logoutNotices(b, all))
-		}
-	}
+		"sub": n.Subject, "sid": lq.hasher.sessionID(n.Session, n.ClientID)}).Serialize()
 }

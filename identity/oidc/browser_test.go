@@ -156,7 +156,7 @@ func TestPagesInChromium(t *testing.T) {
 	c.approve(alice)
 	c.look("en-7-account", "#account", "Passkey")
 
-	t.Log("by passkey, in Chinese; the browser remembers what was declined")
+	t.Log("by passkey, in Chinese; what was declined stays declined")
 	open(shop.authorizeURL("openid phone profile login_proof offline_access"))
 	c.click("footer a")
 	c.look("zh-1-sign-in", "html:lang(zh) #phone", "手机号码")
@@ -228,6 +228,15 @@ func TestPagesInChromium(t *testing.T) {
 		open(address)
 		c.click("#by-passkey")
 	}
+	usePasskey(shop.authorizeURL("openid"))
+	has(t, shop.claims(finish()), "acr", ACRPasskey)
+
+	t.Log("a second link is a recovery")
+	testkit.Must(one.cfg.Persons.RemoveKey(c.ctx, carol.DID, one.keysOfPerson(carol.DID)[0].ID()))
+	c.forgetPasskeys()
+	open(testkit.Must(one.NewPasskeyLink(t.Context(), carol.DID)).URL)
+	c.click("#create-passkey")
+	c.look("zh-9-link-limited", "a.button", "最初几天")
 	usePasskey(shop.authorizeURL("openid"))
 	has(t, shop.claims(finish()), "acr", ACRCoolingOff)
 	usePasskey(one.cfg.Issuer)

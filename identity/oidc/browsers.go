@@ -9,7 +9,6 @@ import (
 
 	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
-	"github.com/quorate-pki/quorate/identity/credential"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -124,11 +123,10 @@ func (bs *browsers) issue(
 	return secret, nil
 }
 
-// check fails with reason.LoginEnded if a login's browser has signed out. Offline access outlasts that, once the
-// app has redeemed its code.
+// check fails with reason.LoginEnded if a login's browser has signed out. It catches a login that was stored
+// while the logout ran.
 func (bs *browsers) check(ctx context.Context, s *session) error {
-	offline := slices.Contains(s.Scopes, scopeOffline) && (s.Flow != flowCode || s.State == stateRedeemed)
-	if s.Browser == "" || offline {
+	if s.Browser == "" || s.outlastsLogout() {
 		return nil
 	}
 	b, err := bs.byID(ctx, s.Browser)
@@ -158,24 +156,31 @@ func (bs *browsers) signOut(w http.ResponseWriter, r *http.Request, browsers ...
 	return nil
 }
 
-// end ends a browser's session, and with it the tokens and the visits to the account page that depend on it.
-func (bs *browsers) end(ctx context.Context, b *session, detail string) error {
-	bs.announceLogout(b, detail)
-	return bs.sessions.delete(ctx, b)
-}
-
-// announceLogout makes the next write of a browser's session record a logout, and queue its notices. An offer of
-// credentials that the browser may be showing ends too.
-func (bs *browsers) announceLogout(b *session, detail string) {
+// end signs a browser out. That ends its session, and the logins and the visits to the account page that depend on it.
+//
+// If the browser has one of the visits in keep, that visit stays. So does the browser's session, but it signs nobody in
+// any more.
+func (bs *browsers) end(ctx context.Context, b *session, detail string, keep ...*session) error {
 	who := "person:" + b.DID
 	b.outcome = &audittrail.Event{Actor: who, Action: "person.logout", Target: who, Detail: detail}
-	b.effect = func(tx *store.Tx) {
-		all := bs.sessions.within(tx, b.DID)
-		bs.notices.queue(tx, b.DID, logoutNotices(b, all))
-		for _, s := range all {
-			if s.Browser == b.id && s.Flow == flowAccount {
-				credential.EndOffer(tx, b.DID, s.Local.KeyID)
-			}
+	stays := slices.ContainsFunc(keep, func(s *session) bool { return s.Browser == b.id })
+	logOut := func(tx *store.Tx) {
+		list := slices.DeleteFunc(bs.sessions.within(tx, b.DID), func(s *session) bool {
+			return s.Browser != b.id || slices.ContainsFunc(keep, func(k *session) bool { return k.id == s.id })
+		})
+		if !stays {
+			list = append(list, b)
+		}
+		if bs.notices.end(tx, list, true); b.Remote != nil {
+			bs.notices.queue(tx, logoutNotice{Home: b.Remote})
 		}
 	}
+	if stays {
+		b.Deadline, b.effect = bs.cfg.Now(), logOut
+		return bs.sessions.save(ctx, b)
+	}
+	return store.Transact(context.WithoutCancel(ctx), bs.cfg.DB, func(tx *store.Tx) error {
+		logOut(tx)
+		return nil
+	})
 }

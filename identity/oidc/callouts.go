@@ -26,6 +26,7 @@ type Phones struct {
 	SIM     *callout.SIM     // may be nil
 	Tokens  *callout.Tokens  // may be nil
 	Webhook *callout.Webhook // may be nil
+	Links   bool             // the webhook sends onboarding links by text message
 	Dialling
 }
 
@@ -50,7 +51,7 @@ func (p *prompter) offers(method string) bool {
 	case methodQR:
 		return phones.App
 	case methodLink:
-		return p.passkeys != nil && phones.Webhook != nil
+		return phones.Links && p.passkeys != nil && phones.Webhook != nil
 	}
 	return method == methodPasskey && p.passkeys != nil
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/luikyv/go-oidc/pkg/goidc"
 
 	"github.com/quorate-pki/quorate/identity/oidc/pages"
-	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -65,11 +64,12 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 	as.AuthReqID += s.Code
 	s.Secret = digest(as.AuthReqID)
 	as.ExpiresAt = int(time.Now().Add(answerLifetime).Unix()) // The library has its own clock.
-	if byToken && a.tokenSuffices() && !pr.cfg.Persons.SIMCoolingOff(who) {
+	// A token proves only the number, so it opens no app that requires a group.
+	if byToken && a.tokenSuffices() && x.app.Group == "" && !pr.cfg.Persons.SIMCoolingOff(who) {
 		return pr.responder.protocolError(pr.approvals.approveByToken(ctx, s, who))
 	}
-	s.ByPasskey = s.Code == "" && pr.prompter.offers(methodLink) && a.accepts(ACRRemotePasskey, ACRCoolingOff) &&
-		slices.ContainsFunc(who.Keys, func(k person.Key) bool { return k.Kind == login.Passkey })
+	s.ByPasskey = s.Code == "" && pr.prompter.offers(methodPasskey) && pr.cfg.Phones.Webhook != nil &&
+		a.accepts(ACRRemotePasskey, ACRCoolingOff) && who.HasPasskey()
 	if !s.ByPasskey && !(who.HasCard() && pr.prompter.offers(methodPhone) && a.allows(methodPhone)) {
 		return errUnknownUser()
 	}
@@ -100,7 +100,7 @@ func (p *signInPages) showApproval(w http.ResponseWriter, r *http.Request, s *se
 		return err
 	}
 	frame.Path = approvalPath + s.id
-	p.pages.Render(w, r, http.StatusOK, pages.Approval{Consent: consentPage(r, s, frame)})
+	p.pages.Render(w, r, http.StatusOK, pages.Approval{Consent: consentPage(frame, declinedIn(r, s))})
 	return nil
 }
 

@@ -81,6 +81,11 @@ func intersect(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return !slices.Contains(b, s) })
 }
 
+// without returns the elements of a that are not in b.
+func without(a []string, b ...string) []string {
+	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return slices.Contains(b, s) })
+}
+
 func subset(a, b []string) bool { return len(intersect(a, b)) == len(a) }
 
 // grantLifetime returns how long an app can refresh its tokens.

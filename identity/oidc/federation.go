@@ -33,7 +33,7 @@ const (
 type visit struct {
 	Operator string `json:"operator"`
 	Ticket   string `json:"ticket"`  // useless without this operator's token key
-	Session  string `json:"session"` // a hash of the sid that the home operator gave
+	Session  string `json:"session"` // the sid that the home operator gave
 }
 
 // A referral asks the home operator to sign a person in.
@@ -113,7 +113,7 @@ func (so *signOn) acceptReferral(w http.ResponseWriter, r *http.Request) error {
 		!subset(slices.Concat(ref.Demand.Required, ref.Demand.Preferred), acrValues) || severalPurposes(ref.Scopes) {
 		return reason.New(reason.UntrustedOperator, "the referral is malformed")
 	}
-	ref.Scopes = withoutScope(ref.Scopes, scopeGroups) // Groups are only for the operator's own apps.
+	ref.Scopes = without(ref.Scopes, scopeGroups) // Groups are only for the operator's own apps.
 	return so.enter(w, r, so.sessions.draft(flowOperator, ask{
 		ClientID:  ref.ClientID,
 		Scopes:    ref.Scopes,
@@ -187,7 +187,7 @@ func (so *signOn) approveVisitor(ctx context.Context, s *session) error {
 		return nil
 	}
 	s.DID, s.Scopes = released.DID, grantedScopes(s.Ask.Scopes, released.Claims)
-	s.Remote.Session = so.hasher.sum("sid " + released.SessionID)
+	s.Remote.Session = released.SessionID
 	s.advance(stateApproved, so.cfg.Now().Add(answerLifetime))
 	s.conclude(s.DID, audittrail.OK, "home="+s.Remote.Operator+claimsDetail(released.Claims))
 	return nil

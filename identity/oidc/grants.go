@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"net/http"
@@ -205,15 +206,23 @@ func (pr *protocol) repeatsRefresh(ctx context.Context, s *session) bool {
 func (pr *protocol) refuseReuse(ctx context.Context, s *session) error {
 	s.outcome = &audittrail.Event{Actor: "app:" + s.Ask.ClientID, Action: "token.refresh", Target: "person:" + s.DID,
 		Result: reason.RefreshTokenReused.String()}
-	err := pr.sessions.delete(ctx, s)
+	err := pr.notices.endNow(ctx, s)
 	return pr.responder.protocolError(cmp.Or[error](err, reason.New(reason.RefreshTokenReused, "")))
 }
 
-// GrantByAuthCode implements goidc.AuthManager.
+// GrantByAuthCode implements goidc.AuthManager. The library ends the login after any fault in the request, and checks
+// for a replay before PKCE. Anybody who saw a public client's code could thus end the login, so PKCE comes first here.
 func (pr *protocol) GrantByAuthCode(ctx context.Context, code string) (*goidc.Grant, error) {
 	s, err := pr.sessions.bySecret(ctx, flowCode, code)
 	if err != nil {
 		return nil, pr.responder.protocolError(err)
+	}
+	challenge := ""
+	if verifier := exchangeOf(ctx).form.Get("code_verifier"); verifier != "" {
+		challenge = base64.RawURLEncoding.EncodeToString(digest(verifier))
+	}
+	if challenge != s.Ask.CodeChallenge {
+		return nil, goidc.ErrNotFound
 	}
 	return pr.redeemable(ctx, s)
 }
@@ -238,6 +247,8 @@ func (pr *protocol) GrantByRefreshToken(ctx context.Context, token string) (*goi
 		return nil, pr.responder.protocolError(err)
 	}
 	switch x := exchangeOf(ctx); {
+	case s.State == stateEnded:
+		return nil, pr.responder.protocolError(reason.New(reason.LoginEnded, ""))
 	case !matches(s.Family, familyOf(token)) || s.Ask.ClientID != x.appID:
 		return nil, goidc.ErrNotFound
 	case x.r.URL.Path == tokenPath && !matches(s.Refresh, token) && !pr.repeatsRefresh(ctx, s):
@@ -290,9 +301,7 @@ func (pr *protocol) inspect(ctx context.Context, s *session) error {
 func (pr *protocol) idToken(ctx context.Context, _ *goidc.Grant) map[string]any {
 	x := exchangeOf(ctx)
 	claims := x.release.idToken()
-	if x.session.Browser != "" {
-		claims["sid"] = pr.hasher.sessionID(x.session.Browser, x.appID)
-	}
+	claims["sid"] = pr.hasher.sessionID(x.session.appSession(), x.appID)
 	return claims
 }
 
@@ -337,7 +346,7 @@ func (pr *protocol) SaveGrant(ctx context.Context, g *goidc.Grant) error {
 	s, now := exchangeOf(ctx).session, pr.cfg.Now()
 	switch {
 	case g.RevokedAt != 0:
-		return pr.responder.protocolError(pr.sessions.delete(ctx, s))
+		return pr.responder.protocolError(pr.notices.endNow(ctx, s))
 	case s.State == stateRedeemed && matches(s.Refresh, g.RefreshToken): // The refresh is repeated, or does not rotate.
 		return nil
 	case s.State == stateRedeemed:

@@ -22,8 +22,8 @@ func (h *hasher) sum(text string) string { return keyedHash(h.key, text) }
 // so neither the response nor its timing can depend on whether the number belongs to a subscriber.
 func (h *hasher) target(number string) string { return h.sum(number) }
 
-// sessionID returns the claim sid: the id of a browser's session, encrypted with a key of the recipient's own. Two apps
-// therefore cannot link a person by it. The result is "" for a login without a browser.
+// sessionID returns the claim sid: the id of a session, encrypted with a key of the recipient's own. Two apps
+// therefore cannot link a person by it.
 func (h *hasher) sessionID(browser, recipient string) string {
 	return h.cryptSessionID(browser, recipient, true)
 }

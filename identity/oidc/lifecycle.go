@@ -22,8 +22,10 @@ type registrar struct {
 	cfg       *Config
 	writer    *store.Writer
 	sites     *site.Checker
+	sessions  *sessions
 	clients   *clients
 	admission *admission
+	notices   *logoutQueue
 }
 
 // register implements Provider.RegisterApp.
@@ -128,6 +130,9 @@ func (rg *registrar) update(ctx context.Context, u Update) (*Client, error) {
 		}
 		return apps.Register(ctx, rg.cfg.Ledger, *rg.clients.listing(u.ID, r))
 	})
+	if err == nil {
+		err = rg.endRefused(context.WithoutCancel(ctx), u.ID, record)
+	}
 	if err == nil && u.Exempt != nil && !*u.Exempt {
 		err = rg.sites.Forget(ctx, u.ID)
 	}
@@ -135,6 +140,31 @@ func (rg *registrar) update(ctx context.Context, u Update) (*Client, error) {
 		return nil, err
 	}
 	return rg.checkClient(ctx, u.ID, record, "")
+}
+
+// endRefused ends the logins that an app's changed registration no longer allows.
+func (rg *registrar) endRefused(ctx context.Context, id string, app *clientRecord) error {
+	for after := ""; ; {
+		page, err := rg.sessions.atApp(ctx, id, after)
+		if err != nil || len(page) == 0 {
+			return store.Wrap("listing the app's logins", err)
+		}
+		var refused []*session
+		for _, s := range page {
+			if err = app.checkRights(s); err == nil && s.Subject != "" {
+				err = rg.admission.admit(ctx, app, s.DID, s.Remote)
+			}
+			if is(err, reason.LoginEnded, reason.NotAdmitted) {
+				refused = append(refused, s)
+			} else if err != nil {
+				return err
+			}
+		}
+		if err := rg.notices.endNow(ctx, refused...); err != nil {
+			return fmt.Errorf("ending the app's logins: %w", err)
+		}
+		after = page[len(page)-1].id
+	}
 }
 
 // remove implements Provider.RemoveApp.

@@ -102,18 +102,27 @@ func (t *sessions) countApproval(did string) error {
 }
 
 // trim ends the oldest sessions beyond maxKept. One app's logins never displace those of another.
-func (t *sessions) trim(ctx context.Context) error {
-	dids, err := store.Collect(ctx, t.db, store.Single[string],
+func (bs *browsers) trim(ctx context.Context) error {
+	dids, err := store.Collect(ctx, bs.cfg.DB, store.Single[string],
 		`SELECT did FROM oidc_sessions WHERE did IS NOT NULL GROUP BY did HAVING count(*) > $1`, maxKept)
 	if err != nil {
 		return err
 	}
 	for _, did := range dids {
-		list, err := t.of(ctx, did)
-		kept := map[string]int{}
+		list, err := bs.sessions.of(ctx, did)
+		kept, newer := map[string]int{}, map[string]bool{}
 		for _, s := range list {
-			if kept[s.Ask.ClientID]++; kept[s.Ask.ClientID] > maxKept && err == nil {
-				err = t.delete(ctx, s)
+			sid := s.Ask.ClientID + s.appSession()
+			if newer[sid] { // A notice would end the newer login's session at the app.
+				s.Subject = ""
+			}
+			newer[sid] = true
+			switch kept[s.Ask.ClientID]++; {
+			case kept[s.Ask.ClientID] <= maxKept || err != nil:
+			case s.Flow == flowBrowser:
+				err = bs.end(ctx, s, "by=limit")
+			default:
+				err = bs.notices.endNow(ctx, s)
 			}
 		}
 		if err != nil {

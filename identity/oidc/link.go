@@ -30,6 +30,7 @@ type linkPages struct {
 	passkeys  *relyingParty
 	cookies   *cookies
 	responder *responder
+	notices   *logoutQueue
 	prompter  *prompter
 	signIn    *signInPages
 }
@@ -53,9 +54,11 @@ func (p *linkPages) mountLink(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+linkPath, func(w http.ResponseWriter, r *http.Request) {
 		p.pages.Render(w, r, http.StatusOK, pages.PasskeyRegistration{Path: linkPath})
 	})
-	mux.HandleFunc("GET "+linkPath+"/done", func(w http.ResponseWriter, r *http.Request) {
-		p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: "link-used", Next: accountPath})
-	})
+	for path, topic := range map[string]string{"/done": "link-used", "/limited": "link-limited"} {
+		mux.HandleFunc("GET "+linkPath+path, func(w http.ResponseWriter, r *http.Request) {
+			p.pages.Render(w, r, http.StatusOK, pages.Message{Topic: topic, Next: accountPath})
+		})
+	}
 	mux.Handle("POST "+linkPath+"/options", serveJSON(p.responder, p.beginLink))
 	mux.Handle("POST "+linkPath, serveJSON(p.responder, p.finishLink))
 }
@@ -82,8 +85,11 @@ func (p *linkPages) finishLink(ctx context.Context, in ceremonyResult) (map[stri
 	if err != nil {
 		return nil, reason.New(reason.BadPersonData, "the passkey is not acceptable: %v", err)
 	}
-	if _, err := p.cfg.Persons.UseLink(ctx, in.Link, passkey); err != nil {
+	if who, err = p.cfg.Persons.UseLink(ctx, in.Link, passkey); err != nil {
 		return nil, err
+	}
+	if who.Keys[len(who.Keys)-1].CoolingOff(p.cfg.Now()) {
+		return map[string]string{"next": linkPath + "/limited"}, nil
 	}
 	return map[string]string{"next": linkPath + "/done"}, nil
 }

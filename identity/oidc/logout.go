@@ -25,6 +25,11 @@ const (
 	typeLoggedOut = "quorate-logged-out+jwt"
 )
 
+// A homeLogout asks a home operator to sign a browser out.
+type homeLogout struct {
+	SessionID string `json:"sid"` // as in its releases, so it works only for the operator that got them
+}
+
 // logouts serves the requests by which apps and other operators sign a browser out.
 type logouts struct {
 	pages    *pages.Renderer
@@ -33,6 +38,7 @@ type logouts struct {
 	keys     *tokenKeys
 	peers    *peers
 	clients  *clients
+	notices  *logoutQueue
 	browsers *browsers
 }
 
@@ -112,26 +118,24 @@ func (l *logouts) logout(w http.ResponseWriter, r *http.Request) error {
 
 // logoutForOperator ends the browser session in which a subscriber signed in to another operator's app.
 func (l *logouts) logoutForOperator(ctx context.Context, in envelope) (out envelope, err error) {
-	var q inquiry
+	var q homeLogout
 	from, err := l.peers.open(typeLogout, in.JWT, &q)
 	if err != nil {
 		return out, err
 	}
-	s, err := l.sessions.bySecret(ctx, flowOperator, q.Ticket)
-	if err == nil && s.Ask.Operator == from.Name {
-		var b *session
-		if b, err = l.browsers.byID(ctx, s.Browser); b != nil {
-			err = l.browsers.end(ctx, b, "by="+from.Name)
-		}
+	b, err := l.browsers.byID(ctx, l.hasher.browserID(q.SessionID, "operator "+from.Name))
+	if b != nil {
+		err = l.browsers.end(ctx, b, "by="+from.Name)
 	}
-	if err != nil && !is(err, reason.LoginNotPending) {
+	if err != nil {
 		return out, err
 	}
 	out.JWT, err = l.peers.seal(typeLoggedOut, from.Name, struct{}{})
 	return out, err
 }
 
-// endVisits ends the browser sessions of a visitor who has signed out at their home operator.
+// endVisits ends the logins of a visitor that have ended at their home operator. After a logout there, it signs their
+// browser out.
 func (l *logouts) endVisits(ctx context.Context, in envelope) (out envelope, err error) {
 	var n logoutNotice
 	from, err := l.peers.open(typeVisitsEnded, in.JWT, &n)
@@ -140,7 +144,11 @@ func (l *logouts) endVisits(ctx context.Context, in envelope) (out envelope, err
 	}
 	for _, id := range n.Visits[:min(len(n.Visits), maxVisitsInNotice)] {
 		s, err := l.sessions.get(ctx, id)
-		if err == nil && s.Remote != nil && s.Remote.Operator == from.Name {
+		switch {
+		case err != nil || s.Remote == nil || s.Remote.Operator != from.Name:
+		case !n.Logout:
+			err = l.notices.endNow(ctx, s)
+		default:
 			var b *session
 			if b, err = l.browsers.byID(ctx, s.Browser); b != nil {
 				b.Remote = nil // The home operator needs no notice.

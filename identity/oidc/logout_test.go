@@ -190,7 +190,7 @@ func TestCodeEndsWithItsSession(t *testing.T) {
 	code := v.response().Get("code")
 	v.logout().submit("confirm")
 	hasError(t, v.post(tokenPath, "grant_type", "authorization_code", "code", code, "redirect_uri", v.RedirectURIs[0]),
-		"invalid_grant", reason.LoginEnded)
+		"invalid_grant", reason.BadGrant)
 }
 
 func TestLostAndRemovedKeysNotifyApps(t *testing.T) {
@@ -340,6 +340,9 @@ func TestEndsAtTheOperatorNotifyApps(t *testing.T) {
 		"a SIM change": func(_, two *operator, bob *subscriber) { two.reportSIMChange(bob.did) },
 		"an erasure": func(_, two *operator, bob *subscriber) {
 			expect(two.t, two.cfg.Persons.ScheduleErasure(t.Context(), bob.did), reason.Accepted)
+		},
+		"an erasure at once": func(_, two *operator, bob *subscriber) {
+			expect(two.t, two.cfg.Persons.Erase(t.Context(), bob.did), reason.Accepted)
 		},
 		"a porting": func(one, two *operator, bob *subscriber) {
 			testkit.Must(one.PortIn(t.Context(), bob.porting(one, nil)))

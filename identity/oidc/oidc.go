@@ -25,9 +25,9 @@
 //   - releaseLog records who gets personal data.
 //
 // The rules decide:
-//   - admission decides whom an app admits, and registrar changes apps.
-//   - numberVerifier decides whether a number is verified.
-//   - logoutQueue tells apps about logouts, and browsers signs browsers in and out.
+//   - admission decides whom an app admits, and numberVerifier whether a number is verified.
+//   - logoutQueue ends logins and tells their apps.
+//   - registrar changes apps, and browsers signs browsers in and out.
 //   - releaser decides what an app learns about a login.
 //   - approvals checks a person's answer, and prompter asks for it.
 //
@@ -158,9 +158,9 @@ type Provider struct {
 
 	// The rules.
 	admission *admission
-	registrar *registrar
 	verifier  *numberVerifier
 	notices   *logoutQueue
+	registrar *registrar
 	browsers  *browsers
 	releaser  *releaser
 	approvals *approvals
@@ -204,7 +204,7 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 	if err := p.buildEndpoints(); err != nil {
 		return nil, err
 	}
-	cfg.Persons.OnSignOut(p.notices.announceSignOut)
+	cfg.Persons.OnSignOut(p.notices.endForPerson)
 	p.mux = p.routes()
 	p.handler = http.MaxBytesHandler(p.mux, maxBody)
 	return p, nil
@@ -298,7 +298,7 @@ func (p *Provider) Run(ctx context.Context) {
 		err := p.Maintain(ctx)
 		tried()
 		if err == nil && p.cfg.Now().Sub(swept) > time.Hour {
-			err, swept = errors.Join(p.subjects.forgetErasedVisitors(ctx), p.sessions.trim(ctx),
+			err, swept = errors.Join(p.subjects.forgetErasedVisitors(ctx), p.browsers.trim(ctx),
 				p.cfg.Persons.WithdrawFromRemovedApps(ctx)), p.cfg.Now()
 		}
 		return err

@@ -111,7 +111,7 @@ func (p *linkPages) finishOnboarding(w http.ResponseWriter, r *http.Request, s *
 	if _, err := p.cfg.Persons.Onboard(r.Context(), who, passkey); err != nil {
 		return err
 	}
-	if err := p.sessions.delete(r.Context(), s); err != nil {
+	if err := p.notices.endNow(r.Context(), s); err != nil {
 		return err
 	}
 	next := p.sessions.draft(s.Flow, s.Ask)

@@ -108,14 +108,12 @@ func TestCoolingOffWaiver(t *testing.T) {
 	o, _, _ := setup(t)
 	s := o.connect(false)
 	o.imported("+8613800000010", oldSIM)
-	o.imported("+8613800000011", 4*24*time.Hour)
 	o.imported("+8613800000012", 0)
 	for _, c := range []struct {
 		name, number string
 		waived       bool
 	}{
 		{"an old SIM", "+8613800000010", true},
-		{"a recent SIM", "+8613800000011", false},
 		{"an unknown date", "+8613800000012", false},
 	} {
 		if _, notice := s.onboard(c.number); notice.CoolingOffUntil.IsZero() != c.waived || notice.Phone != c.number {
@@ -160,8 +158,8 @@ func TestPageOffersOnlyWhatIsSetUp(t *testing.T) {
 	o.connect(true)
 	all := o.cfg.Phones
 	for want, phones := range map[string]Phones{
-		"by-passkey":                      {},
-		"by-passkey setup":                {Webhook: all.Webhook},
+		"by-passkey":                      {Webhook: all.Webhook},
+		"by-passkey setup":                {Webhook: all.Webhook, Links: true},
 		"by-passkey by-phone":             {SIM: all.SIM},
 		"by-passkey setup by-phone by-qr": all,
 	} {
@@ -240,6 +238,7 @@ func TestPasskeyApprovesCIBA(t *testing.T) {
 	has(t, bank.ask(bobNumber, "openid"), "error", "unknown_user_id")
 	bobs, _ := s.onboard(bobNumber)
 	carols, _ := s.onboard(carolNumber)
+	o.cfg.Phones.Links = false // The webhook is enough for what follows.
 
 	started := bank.post("/bc-authorize", "login_hint", "tel:"+bobNumber, "scope", "openid profile phone",
 		"binding_message", "Pay 5 EUR")

@@ -55,15 +55,16 @@ func (p *Provider) buildFoundations(ctx context.Context, issuer *url.URL) error 
 // buildRules creates the parts that decide about apps, logins and releases.
 func (p *Provider) buildRules() {
 	p.admission = &admission{cfg: &p.cfg, numbers: p.numbers, sessions: p.sessions, peers: p.peers, clients: p.clients}
-	p.registrar = &registrar{cfg: &p.cfg, writer: p.writer, sites: p.sites, clients: p.clients, admission: p.admission}
 	p.verifier = &numberVerifier{cfg: &p.cfg, numbers: p.numbers, hasher: p.hasher, keys: p.keys, peers: p.peers}
 	p.verifier.quotas.Store(new([]daemon.Quota))
 	p.notices = &logoutQueue{cfg: &p.cfg, reader: p.reader, writer: p.writer, web: p.web, sessions: p.sessions,
 		hasher: p.hasher, keys: p.keys, peers: p.peers, clients: p.clients}
+	p.registrar = &registrar{cfg: &p.cfg, writer: p.writer, sites: p.sites, sessions: p.sessions, clients: p.clients,
+		admission: p.admission, notices: p.notices}
 	p.browsers = &browsers{cfg: &p.cfg, sessions: p.sessions, hasher: p.hasher, peers: p.peers, cookies: p.cookies,
 		notices: p.notices}
 	p.releaser = &releaser{cfg: &p.cfg, sessions: p.sessions, hasher: p.hasher, peers: p.peers, clients: p.clients,
-		audit: p.audit, admission: p.admission, verifier: p.verifier, browsers: p.browsers}
+		audit: p.audit, admission: p.admission, verifier: p.verifier, notices: p.notices, browsers: p.browsers}
 	p.approvals = &approvals{cfg: &p.cfg, sessions: p.sessions, hasher: p.hasher, subjects: p.subjects,
 		clients: p.clients}
 	p.prompter = &prompter{cfg: &p.cfg, writer: p.writer, sessions: p.sessions, hasher: p.hasher, clients: p.clients,
@@ -73,7 +74,7 @@ func (p *Provider) buildRules() {
 // buildEndpoints creates the parts that serve requests.
 func (p *Provider) buildEndpoints() error {
 	p.accounts = &accountPages{cfg: &p.cfg, pages: p.pages, sessions: p.sessions, passkeys: p.passkeys,
-		cookies: p.cookies, responder: p.responder, browsers: p.browsers, prompter: p.prompter}
+		cookies: p.cookies, responder: p.responder, notices: p.notices, browsers: p.browsers, prompter: p.prompter}
 	p.porting = &porting{cfg: &p.cfg, writer: p.writer, pages: p.pages, numbers: p.numbers, sessions: p.sessions,
 		hasher: p.hasher, keys: p.keys, peers: p.peers, passkeys: p.passkeys, cookies: p.cookies,
 		responder: p.responder, audit: p.audit, verifier: p.verifier, prompter: p.prompter, accounts: p.accounts}
@@ -84,13 +85,14 @@ func (p *Provider) buildEndpoints() error {
 		passkeys: p.passkeys, cookies: p.cookies, responder: p.responder, admission: p.admission,
 		approvals: p.approvals, prompter: p.prompter, signOn: p.signOn}
 	p.links = &linkPages{cfg: &p.cfg, pages: p.pages, sessions: p.sessions, hasher: p.hasher, passkeys: p.passkeys,
-		cookies: p.cookies, responder: p.responder, prompter: p.prompter, signIn: p.signIn}
+		cookies: p.cookies, responder: p.responder, notices: p.notices, prompter: p.prompter, signIn: p.signIn}
 	p.logouts = &logouts{pages: p.pages, sessions: p.sessions, hasher: p.hasher, keys: p.keys, peers: p.peers,
-		clients: p.clients, browsers: p.browsers}
+		clients: p.clients, notices: p.notices, browsers: p.browsers}
 	p.disclosures = &disclosures{cfg: &p.cfg, writer: p.writer, peers: p.peers, audit: p.audit}
 	p.protocol = &protocol{cfg: &p.cfg, writer: p.writer, web: p.web, pages: p.pages, sessions: p.sessions,
 		hasher: p.hasher, keys: p.keys, clients: p.clients, responder: p.responder, audit: p.audit,
-		admission: p.admission, releaser: p.releaser, approvals: p.approvals, prompter: p.prompter, signOn: p.signOn}
+		admission: p.admission, notices: p.notices, releaser: p.releaser, approvals: p.approvals, prompter: p.prompter,
+		signOn: p.signOn}
 	p.network = &camaraBackend{cfg: &p.cfg, numbers: p.numbers, sessions: p.sessions, keys: p.keys, clients: p.clients,
 		audit: p.audit, releaser: p.releaser}
 	return p.protocol.configure()

@@ -157,5 +157,5 @@ func (p *peers) post(ctx context.Context, address, sealed string) (string, error
 // signOutAtHome ends the session in which a visitor signed in at their home operator.
 func (p *peers) signOutAtHome(ctx context.Context, v *visit) error {
 	q := question{remoteLogoutPath, typeLogout, typeLoggedOut}
-	return p.askHome(ctx, v.Operator, q, inquiry{Ticket: v.Ticket}, new(struct{}))
+	return p.askHome(ctx, v.Operator, q, homeLogout{v.Session}, new(struct{}))
 }

@@ -52,6 +52,7 @@ type protocol struct {
 	responder *responder
 	audit     *releaseLog
 	admission *admission
+	notices   *logoutQueue
 	releaser  *releaser
 	approvals *approvals
 	prompter  *prompter

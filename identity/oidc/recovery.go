@@ -48,6 +48,7 @@ func (p *accountPages) showLost(w http.ResponseWriter, r *http.Request) error {
 	case !is(err, reason.LoginEnded):
 		return err
 	}
+	page.SIMs = p.prompter.offers(methodPhone) || p.prompter.offers(methodLink)
 	p.pages.Render(w, r, http.StatusOK, page)
 	return nil
 }
@@ -66,17 +67,17 @@ func (p *accountPages) reportLost(ctx context.Context, r *http.Request, a *accou
 		a.person = who
 	}
 	all, err := p.sessions.of(ctx, did)
-	for _, b := range all { // The browsers come first, because their notices name their logins.
+	keep := append(p.outranking(all, a), a.session)
+	logins := slices.DeleteFunc(slices.Clone(all), func(s *session) bool {
+		return s.Flow == flowBrowser || s.id == a.session.id || p.outranks(s, a)
+	})
+	failures = append(failures, err, p.notices.endNow(ctx, logins...)) // A logout alone would spare offline access.
+	for _, b := range all {
 		if b.Flow == flowBrowser {
-			failures = append(failures, p.endRemotely(ctx, b, all, a, "by=lost-phone"))
+			failures = append(failures, p.browsers.end(ctx, b, "by=lost-phone", keep...))
 		}
 	}
-	for _, s := range all {
-		if s.Flow != flowBrowser && s.id != a.session.id && !p.outranks(s, a) {
-			failures = append(failures, p.sessions.delete(ctx, s))
-		}
-	}
-	return errors.Join(append(failures, err, p.revokeCredentials(ctx, r, a),
+	return errors.Join(append(failures, p.revokeCredentials(ctx, r, a),
 		p.cfg.Trail.Write(ctx, audittrail.Event{
 			Action: "person.lost-phone",
 			Target: "person:" + did,
@@ -95,6 +96,11 @@ func (p *accountPages) outranks(s *session, a *account) bool {
 		(a.key.CoolingOff(now) || key.Kind == login.Passkey && a.key.Kind != login.Passkey)
 }
 
+// outranking returns the sessions that outrank a visit.
+func (p *accountPages) outranking(all []*session, a *account) []*session {
+	return slices.DeleteFunc(slices.Clone(all), func(s *session) bool { return !p.outranks(s, a) })
+}
+
 func (p *accountPages) revokeCredentials(ctx context.Context, _ *http.Request, a *account) (err error) {
 	if p.wallets != nil {
 		_, err = p.wallets.Revoke(ctx, a.person.DID)
@@ -103,28 +109,4 @@ func (p *accountPages) revokeCredentials(ctx context.Context, _ *http.Request, a
 		return nil
 	}
 	return err
-}
-
-// endRemotely signs a browser out from the account page, given all of the person's sessions.
-//
-// The visit a and the visits that outrank it stay. Their browser keeps its session, but that session signs nobody in
-// any more and loses its logins.
-func (p *accountPages) endRemotely(ctx context.Context, b *session, all []*session, a *account, detail string) error {
-	stays := func(s *session) bool { return s.Browser == b.id && (s.id == a.session.id || p.outranks(s, a)) }
-	if !slices.ContainsFunc(all, stays) {
-		return p.browsers.end(ctx, b, detail)
-	}
-	p.browsers.announceLogout(b, detail)
-	b.Deadline = p.cfg.Now()
-	if err := p.sessions.save(ctx, b); err != nil {
-		return err
-	}
-	for _, s := range all {
-		if s.Browser == b.id && !stays(s) && !slices.Contains(s.Scopes, scopeOffline) {
-			if err := p.sessions.delete(ctx, s); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }

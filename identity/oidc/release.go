@@ -88,12 +88,23 @@ type releaser struct {
 	audit     *releaseLog
 	admission *admission
 	verifier  *numberVerifier
+	notices   *logoutQueue
 	browsers  *browsers
 }
 
 // release returns what an app may know about an approved session now. It fails with reason.LoginEnded if the person,
 // the key or the consent is no longer valid. It needs a node only if withProof is set and the person released a proof.
-func (rl *releaser) release(ctx context.Context, s *session, withProof bool) (r *release, err error) {
+//
+// Most causes end their logins at once. If one has not, such as a change on the ledger, release ends this login.
+func (rl *releaser) release(ctx context.Context, s *session, withProof bool) (*release, error) {
+	r, err := rl.releaseIfValid(ctx, s, withProof)
+	if is(err, reason.LoginEnded) && s.version > 0 {
+		err = cmp.Or(rl.notices.endNow(ctx, s), err)
+	}
+	return r, err
+}
+
+func (rl *releaser) releaseIfValid(ctx context.Context, s *session, withProof bool) (r *release, err error) {
 	if err := rl.browsers.check(ctx, s); err != nil {
 		return nil, err
 	}
@@ -168,7 +179,7 @@ func (rl *releaser) releaseFromHome(ctx context.Context, s *session, withProof b
 		return nil, err
 	}
 	r := response.Release
-	if response.Challenge != q.Challenge || r == nil || r.RequestID != s.id ||
+	if response.Challenge != q.Challenge || r == nil || r.RequestID != s.id || !login.ValidID(r.SessionID) ||
 		r.Consent.ClientID != s.Ask.ClientID || s.DID != "" && r.DID != s.DID {
 		return nil, reason.New(reason.UntrustedOperator, "%s has answered for another login", home)
 	}

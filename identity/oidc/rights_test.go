@@ -40,7 +40,7 @@ func TestRightsAreCheckedAtEachUse(t *testing.T) {
 	tokens = v.login()
 	v.open(v.address())
 	update(Update{RedirectURIs: &[]string{"https://shop.example/new"}})
-	hasError(t, v.tokens(), "invalid_grant", reason.LoginEnded)
+	hasError(t, v.tokens(), "invalid_grant", reason.BadGrant)
 	v.claims(v.refresh(tokens))
 }
 

@@ -78,6 +78,10 @@ type session struct {
 	Code    string    `json:"code,omitempty"`    // the matching code
 	// ByPasskey is set if a passkey may approve a CIBA request.
 	ByPasskey bool `json:"by_passkey,omitempty"`
+	// Personal is set if the consent screen waits until the person is known; see consent.go. Once DID is set, that
+	// screen lists the claims in Offered, and those in Declined start turned off.
+	Personal bool     `json:"personal,omitempty"`
+	Declined []string `json:"declined,omitempty"`
 
 	DID     string    `json:"did,omitempty"`
 	Subject string    `json:"subject,omitempty"` // the pairwise identifier
@@ -268,17 +272,16 @@ func (t *sessions) save(ctx context.Context, s *session) error {
 	return nil
 }
 
-// delete erases a session. Its id remains for as long as the browser's cookie could begin the session again.
-func (t *sessions) delete(ctx context.Context, s *session) error {
-	record, err := t.sideEffects(s)
-	if err != nil {
-		return err
-	}
-	_, err = t.writer.ExecThen(ctx, record,
-		`UPDATE oidc_sessions SET version = version + 1, target = NULL, sender = NULL, did = NULL,
-		data = $2, purge_at = $3 WHERE id = $1`,
+// delete erases a session and records its outcome, unless it has ended already. Its id remains for as long as the
+// browser's cookie could begin the session again. It tells no app; see logoutQueue.end.
+func (t *sessions) delete(tx *store.Tx, s *session) (deleted bool) {
+	deleted = tx.Change(`UPDATE oidc_sessions SET version = version + 1, target = NULL, sender = NULL, did = NULL,
+		data = $2, purge_at = $3 WHERE id = $1 AND data <> $2`,
 		s.id, `{"state":"`+string(stateEnded)+`"}`, t.now().Add(pageLifetime).UnixMilli())
-	return err
+	if deleted && s.outcome != nil {
+		t.trail.Record(tx, *s.outcome)
+	}
+	return deleted
 }
 
 const selectSessions = `SELECT id, version, COALESCE(target, ''), COALESCE(sender, ''), data, purge_at
@@ -323,6 +326,14 @@ func (t *sessions) of(ctx context.Context, did string) ([]*session, error) {
 	list, err := store.Collect(ctx, t.db, newSession, selectSessions+`did = $2`, t.now().UnixMilli(), did)
 	slices.SortFunc(list, func(a, b *session) int { return b.AskedAt.Compare(a.AskedAt) })
 	return list, err
+}
+
+// atApp returns some of the approved sessions of an app whose ids follow after, in order. It scans the table, because
+// an index would slow every login down for the sake of a rare change.
+func (t *sessions) atApp(ctx context.Context, clientID, after string) ([]*session, error) {
+	return store.Collect(ctx, t.db, newSession,
+		selectSessions+`id > $2 AND sender IS NULL AND data LIKE $3 ORDER BY id LIMIT 500`,
+		t.now().UnixMilli(), after, `%"ask":{"client_id":"`+clientID+`"%`)
 }
 
 // within returns the approved sessions of a person as a transaction sees them. A failure fails the transaction.

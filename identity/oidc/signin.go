@@ -79,6 +79,12 @@ func (p *signInPages) showSignIn(w http.ResponseWriter, r *http.Request, s *sess
 	if err != nil {
 		return err
 	}
+	if s.showsConsent() && !p.sessions.expired(s) {
+		page := consentPage(frame, s.Declined)
+		page.Personal = true
+		p.pages.Render(w, r, http.StatusOK, page)
+		return nil
+	}
 	p.pages.Render(w, r, http.StatusOK, pages.Waiting{
 		Login:   frame,
 		Method:  s.Method,
@@ -128,7 +134,7 @@ func (p *signInPages) showMethods(w http.ResponseWriter, r *http.Request, s *ses
 	return nil
 }
 
-// start asks the person by the chosen method, after the consent screen if the app asks for more than a sign-in.
+// start asks the person by the chosen method, and leads to the consent screen if the app asks for more than a sign-in.
 // The first page has the terms of a mere sign-in.
 func (p *signInPages) start(w http.ResponseWriter, r *http.Request, s *session) error {
 	if s.State != stateNew {
@@ -174,8 +180,7 @@ func (p *signInPages) start(w http.ResponseWriter, r *http.Request, s *session) 
 	if number != "" {
 		p.cookies.set(w, hintCookie, number, signInPath(s.id), pageLifetime)
 	}
-	declined := slices.DeleteFunc(asked, func(c string) bool { return slices.Contains(offered, c) })
-	if len(declined) > 0 {
+	if declined := without(asked, offered...); len(declined) > 0 && !s.Personal {
 		p.cookies.set(w, declinedCookie+s.Ask.ClientID, strings.Join(declined, "."), "/login/",
 			phone.ConsentLifetime*time.Second)
 	} else if len(offered) > 0 {
@@ -193,11 +198,14 @@ func (p *signInPages) askFromBrowser(r *http.Request, s *session, method, number
 			break
 		}
 	}
+	if err == nil && s.Personal {
+		return p.signOn.skipIdentification(r, s)
+	}
 	return err
 }
 
-// showConsent shows the consent screen, and reports whether the request needs one. It comes before the signature, which
-// must cover the person's choice.
+// showConsent shows the consent screen, and reports whether it has. It comes before the signature, which must cover
+// the person's choice. For a passkey, it only notes that the screen comes after the person is known.
 func (p *signInPages) showConsent(
 	w http.ResponseWriter, r *http.Request, s *session, method, number string,
 ) (bool, error) {
@@ -205,15 +213,22 @@ func (p *signInPages) showConsent(
 	if err != nil || frame.Summary.SignInOnly() {
 		return false, err
 	}
-	page := consentPage(r, s, frame)
+	if s.Personal = method == methodPasskey; s.Personal {
+		return false, nil
+	}
+	page := consentPage(frame, declinedIn(r, s))
 	page.Method, page.Phone, page.Pass = method, number, r.PostFormValue("pass")
 	p.pages.Render(w, r, http.StatusOK, page)
 	return true, nil
 }
 
-func consentPage(r *http.Request, s *session, frame pages.Login) pages.Consent {
+// declinedIn returns what was last declined in this browser. It serves a screen for a person who is not known yet.
+func declinedIn(r *http.Request, s *session) []string {
+	return strings.Split(cookie(r, declinedCookie+s.Ask.ClientID), ".")
+}
+
+func consentPage(frame pages.Login, declined []string) pages.Consent {
 	page := pages.Consent{Login: frame}
-	declined := strings.Split(cookie(r, declinedCookie+s.Ask.ClientID), ".")
 	for _, claim := range frame.Summary.Claims {
 		page.Claims = append(page.Claims, pages.Claim{Name: claim, Checked: !slices.Contains(declined, claim)})
 	}
@@ -247,7 +262,8 @@ func (p *signInPages) cancel(w http.ResponseWriter, r *http.Request, s *session)
 }
 
 func (p *signInPages) serveStatus(w http.ResponseWriter, _ *http.Request, s *session) error {
-	p.responder.reply(w, map[string]bool{"waiting": s.State == stateWaiting && !p.sessions.expired(s)}, nil)
+	waiting := s.State == stateWaiting && !p.sessions.expired(s) && !s.showsConsent()
+	p.responder.reply(w, map[string]bool{"waiting": waiting}, nil)
 	return nil
 }
 

@@ -103,16 +103,16 @@ func (so *signOn) reuse(r *http.Request, s, b *session, number string) error {
 	if err != nil {
 		return err
 	}
-	consentID, claims, err := so.approvals.rememberedConsent(ctx, who, a.ClientID, a.Scopes)
+	d, err := so.approvals.remembered(ctx, who, a)
 	if err != nil {
 		return err
 	}
-	if consentID == "" ||
-		key.Kind != login.Passkey && !slices.Contains(so.cookies.marks(r), so.cookies.mark(consentID)) ||
+	if d.consentID == "" ||
+		key.Kind != login.Passkey && !slices.Contains(so.cookies.marks(r), so.cookies.mark(d.consentID)) ||
 		last.Time < a.NotBefore || !a.accepts(last.ACR) ||
 		len(a.Preferred) > 0 && !a.Silent && !slices.Contains(a.Preferred, last.ACR) ||
 		// An app that may not know the number must not be able to test its guesses.
-		number != "" && number != who.Phone && slices.Contains(claims, "phone_number") {
+		number != "" && number != who.Phone && slices.Contains(d.claims, "phone_number") {
 		return reason.New(reason.ApprovalRequired, "")
 	}
 	// Each app has its own count, so that one app cannot use up the person's logins.
@@ -122,11 +122,29 @@ func (so *signOn) reuse(r *http.Request, s, b *session, number string) error {
 	if s.Subject, err = so.subjects.of(ctx, who.DID, true, who.Seed(), a.ClientID); err != nil {
 		return err
 	}
-	s.Local = &approval{KeyID: last.KeyID, ACR: last.ACR, Time: last.Time, ConsentID: consentID, Claims: claims}
-	s.DID, s.Browser, s.Scopes = who.DID, b.id, grantedScopes(a.Scopes, claims)
+	s.Local = &approval{KeyID: last.KeyID, ACR: last.ACR, Time: last.Time, ConsentID: d.consentID, Claims: d.claims}
+	s.DID, s.Browser, s.Scopes = who.DID, b.id, grantedScopes(a.Scopes, d.claims)
 	s.advance(stateApproved, so.cfg.Now().Add(answerLifetime))
 	s.conclude(who.DID, audittrail.OK, "method=session acr="+last.ACR)
 	return nil
+}
+
+// skipIdentification shows the consent screen at once, if the person needs one and their passkey has signed the browser
+// in. A card's session does not count, because an app may have relayed it into a browser of its own.
+func (so *signOn) skipIdentification(r *http.Request, s *session) error {
+	b, err := so.reusableBrowser(r, s)
+	if b == nil || b.Local == nil {
+		return err
+	}
+	who, key, err := approver(r.Context(), so.cfg.Persons, b)
+	if err != nil || key.Kind != login.Passkey {
+		return nil // The passkey will show who the person is.
+	}
+	d, err := so.approvals.remembered(r.Context(), who, &s.Ask)
+	if err != nil || !s.Ask.needsScreen(d) {
+		return err
+	}
+	return so.approvals.askConsent(r.Context(), s, who, d)
 }
 
 // conclude delivers the result of an approved or denied session to the party that started it.

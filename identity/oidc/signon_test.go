@@ -202,7 +202,7 @@ func TestOnlyTheAppsOperatorSignsAVisitorOut(t *testing.T) {
 	s := testkit.Must(one.sessions.named(t.Context(), v.login().text("refresh_token")))
 	testkit.Must(two.logouts.logoutForOperator(t.Context(),
 		envelope{testkit.Must(one.operator("op-three").peers.seal(typeLogout, "op-two",
-			inquiry{Ticket: s.Remote.Ticket}))}))
+			homeLogout{s.Remote.Session}))}))
 	v.silently()
 }
 
@@ -352,7 +352,7 @@ func TestOneAppCannotFillTheTable(t *testing.T) {
 				v.open(v.address())
 			}
 			newest := v.tokens()
-			expect(t, o.sessions.trim(t.Context()), reason.Accepted)
+			expect(t, o.browsers.trim(t.Context()), reason.Accepted)
 			has(t, v.refresh(oldest), "error", "invalid_grant")
 			v.claims(v.refresh(newest))
 			bank.claims(bank.refresh(kept))

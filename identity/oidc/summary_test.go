@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-pki/quorate/identity/callout"
 	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -22,11 +23,11 @@ func (o *operator) signedSummary(did string) login.Summary {
 }
 
 // Each request differs from a mere sign-in in one term, so that no term depends on another for being shown.
-var summaryCases = map[string]struct{ scope, claim, text string }{
-	"a sign-in":      {"openid", "", "365 days"},
-	"a purpose":      {"openid dpv:Marketing", "", "Purpose: marketing"},
-	"offline access": {"openid offline_access", "", "30 days"},
-	"a claim":        {"openid address", "address", "Postal address"},
+var summaryCases = map[string]struct{ scope, text string }{
+	"a sign-in":      {"openid", "365 days"},
+	"a purpose":      {"openid dpv:Marketing", "Purpose: marketing"},
+	"offline access": {"openid offline_access", "30 days"},
+	"a claim":        {"openid address", "Postal address"},
 }
 
 func TestPagesShowWhatAPasskeySigns(t *testing.T) {
@@ -35,6 +36,7 @@ func TestPagesShowWhatAPasskeySigns(t *testing.T) {
 	home, other := w.operator("op-one").connect(false), w.operator("op-two")
 	did := home.imported(aliceNumber, oldSIM)
 	passkey, _ := home.onboard(aliceNumber)
+	home.update(person.Change{Person: did, Claims: map[string]any{"address": "1 Main Street"}})
 	for name, c := range summaryCases {
 		t.Log(name)
 		showsAll := func(b *tab) {
@@ -49,13 +51,15 @@ func TestPagesShowWhatAPasskeySigns(t *testing.T) {
 			if o == other {
 				b.open(b.url + "/via/op-one")
 			}
-			// The ceremony starts by itself, so the page with the person's last press must have the summary.
-			if c.scope != "openid" {
-				b.submit("start", "method", "passkey").shows(t, http.StatusOK, `id="consent"`)
+			// The page with the person's last press must have the summary.
+			if c.scope == "openid" {
+				showsAll(b)
+				b.submit("start", "method", "passkey").signWith(t, passkey)
+			} else {
+				showsAll(b.submit("start", "method", "passkey").signWith(t, passkey))
+				b.agree(t, passkey)
 			}
-			showsAll(b)
-			showsAll(b.submit("start", "method", "passkey", "consent", "yes", "claim", c.claim))
-			has(t, shop.redeem(b.signWith(t, passkey).next.Query().Get("code")), "token_type", "Bearer")
+			has(t, shop.redeem(b.next.Query().Get("code")), "token_type", "Bearer")
 			if signed := home.signedSummary(did); signed.BindingMessage != "" || signed.ConsentDays != 365 {
 				t.Errorf("the passkey signed %+v", signed)
 			}

@@ -98,6 +98,7 @@ func (o *operator) connect(app bool) *systems {
 		SIM:      testkit.Must(client.SIM(server.URL + "/sign")),
 		Tokens:   testkit.Must(client.Tokens(server.URL + "/token")),
 		Webhook:  testkit.Must(client.Webhook(server.URL + "/webhook")),
+		Links:    true,
 		Dialling: Dialling{CountryCode: "86"},
 	}
 	cfg.Persons = testkit.Must(person.New(person.Config{

@@ -29,7 +29,9 @@ func (a *app) withPasskey(passkey *authenticator) object {
 func (o *operator) usePasskeyLink(did string) *authenticator {
 	o.t.Helper()
 	passkey, link := o.authenticator(), testkit.Must(o.NewPasskeyLink(o.t.Context(), did))
-	has(o.t, passkey.useLink(newTab(), link.URL), "next", linkPath+"/done")
+	if answer := passkey.useLink(newTab(), link.URL); answer["next"] == nil {
+		o.t.Fatal(answer)
+	}
 	return passkey
 }
 
@@ -59,16 +61,73 @@ func TestTextMessageGivesOnlyAFirstKey(t *testing.T) {
 			history(s)
 			s.delivered()
 			s.skip(oldSIM)
-			b := newTab().open(s.cfg.Issuer + accountPath).askForLink(bobNumber)
-			b.shows(t, http.StatusOK, `href="/account/lost"`)
-			if events := s.delivered(); len(events) != 0 {
-				t.Errorf("the webhook got %+v", events)
-			}
-			// The link would not work even if the operator had sent it.
-			login := testkit.Must(s.sessions.get(t.Context(), b.url[len(b.url)-idLength:]))
-			address := s.prompter.onboardingURL(login, bobNumber)
-			refusedWith(t, s.authenticator().useLink(b, address), reason.BadOnboardingLink)
+			s.expectNoLink(t)
 		})
+	}
+}
+
+// expectNoLink checks that Bob's number gets no onboarding link, and that the page does not say so.
+func (s *systems) expectNoLink(t *testing.T) {
+	t.Helper()
+	b := newTab().open(s.cfg.Issuer + accountPath).askForLink(bobNumber)
+	b.shows(t, http.StatusOK, "Check your messages")
+	if events := s.delivered(); len(events) != 0 {
+		t.Errorf("the webhook got %+v", events)
+	}
+	// The link would not work even if the operator had sent it.
+	login := testkit.Must(s.sessions.get(t.Context(), b.url[len(b.url)-idLength:]))
+	refusedWith(t, s.authenticator().useLink(b, s.prompter.onboardingURL(login, bobNumber)), reason.BadOnboardingLink)
+}
+
+func TestTextMessageOpensOnlyABareAccount(t *testing.T) {
+	t.Parallel()
+	claim := func(name string) func(*systems, string) {
+		return func(s *systems, did string) {
+			s.update(person.Change{Person: did, Claims: map[string]any{name: "bob@corp.example"}})
+		}
+	}
+	for name, change := range map[string]func(s *systems, did string){
+		"a group":     func(s *systems, did string) { s.update(person.Change{Person: did, AddGroups: []string{"a"}}) },
+		"an address":  claim("email"),
+		"a user name": claim("preferred_username"),
+		"a nickname":  claim("nickname"),
+		"a link":      func(s *systems, did string) { testkit.Must(s.NewPasskeyLink(t.Context(), did)) },
+		"a SIM of six days": func(s *systems, did string) {
+			change := person.Change{Person: did, Event: person.SIMChange, Date: s.now().Add(-6 * 24 * time.Hour)}
+			expect(s.t, testkit.Must(s.cfg.Persons.Apply(t.Context(), change))[0].Err, reason.Accepted)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newWorld(t).operator("op-one").connect(false)
+			did := s.imported(bobNumber, oldSIM)
+			early := newTab().open(s.cfg.Issuer + accountPath).askForLink(bobNumber)
+			link := s.only(callout.OnboardingLink).URL
+			change(s, did)
+			refusedWith(t, s.authenticator().useLink(early, link), reason.BadOnboardingLink)
+			s.expectNoLink(t)
+		})
+	}
+}
+
+func TestTextMessageLeavesTheAdminsLink(t *testing.T) {
+	t.Parallel()
+	s := newWorld(t).operator("op-one").connect(false)
+	did, passkey := s.imported(bobNumber, oldSIM), s.authenticator()
+	s.update(person.Change{Person: did, AddGroups: []string{"admins"}, Claims: accountNames()})
+	link := testkit.Must(s.NewPasskeyLink(t.Context(), did))
+	s.expectNoLink(t)
+	has(t, passkey.useLink(newTab(), link.URL), "next", linkPath+"/done")
+	has(t, s.register(Registration{Group: "admins"}).withPasskey(passkey), "acr", ACRPasskey)
+}
+
+func TestOperatorTokenOpensNoAppOfAGroup(t *testing.T) {
+	t.Parallel()
+	s := newWorld(t).operator("op-one").connect(false)
+	s.update(person.Change{Person: s.imported(bobNumber, oldSIM), AddGroups: []string{"admins"}})
+	s.answers(says(callout.TokenAnswer{Result: callout.Valid, Phone: bobNumber}))
+	for group, want := range map[string]any{"": nil, "admins": "unknown_user_id"} {
+		tools := s.register(Registration{Group: group})
+		has(t, tools.post(cibaPath, "login_hint", tokenHint+rand.Text(), "scope", "openid"), "error", want)
 	}
 }
 
@@ -82,7 +141,9 @@ func TestWayBackAfterLosingEveryKey(t *testing.T) {
 	testkit.Must(o.cfg.Persons.RemoveKey(t.Context(), did, o.keysOfPerson(did)[0].ID()))
 	b := newTab().open(shop.authorizeURL("openid")).submit("start", "method", "passkey")
 	refusedWith(t, lost.ceremony(b, b.url+"/passkey", object{}), reason.UnknownPerson)
-	has(t, shop.withPasskey(o.usePasskeyLink(did)), "sub", sub)
+	passkey := o.authenticator()
+	has(t, passkey.useLink(newTab(), testkit.Must(o.NewPasskeyLink(t.Context(), did)).URL), "next", linkPath+"/limited")
+	has(t, shop.withPasskey(passkey), "sub", sub, "acr", ACRCoolingOff)
 }
 
 func TestPhoneOnboardsForAComputer(t *testing.T) {

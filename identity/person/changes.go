@@ -290,7 +290,10 @@ func (a *changeApplier) commit(ctx context.Context, steps []*step) error {
 			}
 			st.complete(tx)
 			for _, id := range st.dropped {
-				a.suspender.signOut(tx, st.old.DID, id)
+				a.suspender.signOut(tx, Ending{DID: st.old.DID, KeyID: id})
+			}
+			if len(st.RemoveGroups) > 0 {
+				a.suspender.signOut(tx, Ending{DID: st.old.DID, Groups: st.RemoveGroups})
 			}
 			if changeGroups(tx, a.cfg.Trail, st.old.DID, st.AddGroups, st.RemoveGroups) {
 				st.result.Existing = false

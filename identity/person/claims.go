@@ -31,13 +31,15 @@ func mergeClaims(old, update map[string]any) map[string]any {
 	return next
 }
 
+// accountNames returns the claims by which apps find accounts.
+func accountNames() []string { return []string{"email", "preferred_username", "nickname"} }
+
 // WithoutAccountNames returns a copy of another operator's claims without those by which apps find accounts, and
 // without the flags that say what that operator has verified.
 func WithoutAccountNames(claims map[string]any) map[string]any {
 	claims = maps.Clone(claims)
 	maps.DeleteFunc(claims, func(name string, _ any) bool {
-		return slices.Contains([]string{"email", "preferred_username", "nickname"}, name) ||
-			strings.HasSuffix(name, verifiedSuffix)
+		return slices.Contains(accountNames(), name) || strings.HasSuffix(name, verifiedSuffix)
 	})
 	return claims
 }

@@ -13,10 +13,17 @@ import (
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
+// A Receipt is a signed consent, and what the operator knows about its choice of claims.
+type Receipt struct {
+	login.Receipt
+	// Lacking has the claims that the app asked for and the person did not have. The person has not declined those.
+	Lacking []string `json:"lacking,omitempty"`
+}
+
 // GiveConsent keeps the receipt of a consent and records its commitment on the ledger. The login's approval must carry
-// that commitment. Repeating the call is safe.
-func (s *Service) GiveConsent(ctx context.Context, a *Authentication, c login.Consent) error {
-	receipt := login.Receipt{Consent: c, SignedApproval: a.Signed}
+// that commitment. Repeating the call is safe. For lacking, see Receipt.
+func (s *Service) GiveConsent(ctx context.Context, a *Authentication, c login.Consent, lacking ...string) error {
+	receipt := Receipt{login.Receipt{Consent: c, SignedApproval: a.Signed}, lacking}
 	if !login.ValidID(c.ID) || len(c.Salt) < 16 {
 		return reason.New(reason.BadPersonData, "a consent needs an id from login.NewID and a salt from login.NewSalt")
 	}
@@ -46,7 +53,7 @@ func (s *Service) GiveConsent(ctx context.Context, a *Authentication, c login.Co
 
 // Consents returns the receipts of a person's current consents, newest first. An empty clientID selects all apps. It
 // sends no request to the ledger.
-func (s *Service) Consents(ctx context.Context, did, clientID string) ([]login.Receipt, error) {
+func (s *Service) Consents(ctx context.Context, did, clientID string) ([]Receipt, error) {
 	return s.currentConsents(ctx, `(client_id = $2 OR $2 = '')`, did, clientID)
 }
 
@@ -60,7 +67,7 @@ func (s *Service) Consent(ctx context.Context, did, id string) (*login.Receipt, 
 	if len(receipts) == 0 {
 		return nil, reason.New(reason.ConsentNotCurrent, "")
 	}
-	return &receipts[0], nil
+	return &receipts[0].Receipt, nil
 }
 
 // EverConsented reports whether the operator holds a consent of a person to an app, even one that has ended.
@@ -71,16 +78,16 @@ func (s *Service) EverConsented(ctx context.Context, did, clientID string) (bool
 	return n > 0, store.Wrap("looking up the consents", err)
 }
 
-func (s *Service) currentConsents(ctx context.Context, condition, did, argument string) ([]login.Receipt, error) {
+func (s *Service) currentConsents(ctx context.Context, condition, did, argument string) ([]Receipt, error) {
 	rows, err := store.Collect(ctx, s.reads, store.Single[[]byte],
 		`SELECT receipt FROM person_consents WHERE did = $1 AND withdrawn = 0 AND `+condition+
 			` ORDER BY issued_at DESC`, did, argument)
 	if err != nil {
 		return nil, err
 	}
-	var receipts []login.Receipt
+	var receipts []Receipt
 	for _, encoded := range rows {
-		var r login.Receipt
+		var r Receipt
 		if err := json.Unmarshal(encoded, &r); err != nil {
 			return nil, fmt.Errorf("decoding a receipt: %w", err)
 		}
@@ -102,6 +109,7 @@ func (s *Service) WithdrawConsent(ctx context.Context, did, id string) error {
 		if err == nil && !found {
 			err = reason.New(reason.ConsentNotCurrent, "the person has no such consent")
 		}
+		s.suspender.signOut(tx, Ending{DID: did, ConsentID: id})
 		return []withdrawal{{kind: withdrawConsent, subject: id}}, err
 	})
 }

@@ -62,7 +62,7 @@ func (ds *departures) settleOne(
 		return nil, err
 	}
 	notice(tx)
-	ds.suspender.signOut(tx, d.did, "")
+	ds.suspender.signOut(tx, Ending{DID: d.did})
 	// If the number is in this operator's ranges, package numbers needs to know with whom it has left.
 	_, err = tx.ExecContext(ctx, `INSERT INTO ported_numbers (phone, did) SELECT phone, did FROM persons
 		WHERE did = $1 AND phone IS NOT NULL

@@ -78,18 +78,7 @@ func (ke *keyEditor) endorse(p *Person, added login.Key, e login.Endorsement) ([
 	return chain[max(0, len(chain)-login.MaxEndorsements):], nil
 }
 
-// removeAndSignOut is RemoveKey for this version of a person.
-func (ke *keyEditor) removeAndSignOut(ctx context.Context, p *Person, keyID string) (_ *Person, err error) {
-	if p, err = ke.remove(ctx, p, keyID); err != nil {
-		return nil, err
-	}
-	return p, store.Transact(context.WithoutCancel(ctx), ke.cfg.DB, func(tx *store.Tx) error {
-		ke.suspender.signOut(tx, p.DID, keyID)
-		return tx.Err()
-	})
-}
-
-// remove removes a key from this version of a person, and tells no app.
+// remove is RemoveKey for this version of a person.
 func (ke *keyEditor) remove(ctx context.Context, p *Person, keyID string) (_ *Person, err error) {
 	if p.Key(keyID) == nil {
 		return nil, reason.New(reason.UnknownPersonKey, "")
@@ -97,8 +86,11 @@ func (ke *keyEditor) remove(ctx context.Context, p *Person, keyID string) (_ *Pe
 	if p, err = ke.replace(ctx, p, without(p.Keys, keyID), "key.remove"); err != nil {
 		return nil, err
 	}
-	_, err = ke.cfg.DB.ExecContext(ctx, `DELETE FROM person_keys WHERE id = $1 AND did = $2`, keyID, p.DID)
-	return p, err
+	return p, store.Transact(context.WithoutCancel(ctx), ke.cfg.DB, func(tx *store.Tx) error {
+		tx.Change(`DELETE FROM person_keys WHERE id = $1 AND did = $2`, keyID, p.DID)
+		ke.suspender.signOut(tx, Ending{DID: p.DID, KeyID: keyID})
+		return nil
+	})
 }
 
 // edit publishes a record in which change has changed a key's name or removal. Apps do not see that as a change of

@@ -28,7 +28,7 @@ type NewKey struct {
 	// Without it, the new key starts a cooling-off period.
 	Endorsement *login.Endorsement `json:"endorsement,omitempty"`
 
-	trusted bool // the key needs neither an endorsement nor a cooling-off period; see Onboard
+	trusted bool // the key needs neither an endorsement nor a cooling-off period; see Onboard and UseLink
 }
 
 // key validates the request and returns the key that it adds.
@@ -65,7 +65,7 @@ func (s *Service) RemoveKey(ctx context.Context, did, keyID string) (*Person, er
 	if err != nil {
 		return nil, err
 	}
-	return s.keys.removeAndSignOut(ctx, p, keyID)
+	return s.keys.remove(ctx, p, keyID)
 }
 
 // without returns a copy of keys that lacks one key, and the removals that this key has asked for.

@@ -66,11 +66,12 @@ func (s *Service) ByLink(ctx context.Context, token string) (*Person, error) {
 	return p, nil
 }
 
-// UseLink adds a passkey with a cooling-off period, and ends the link. Of several concurrent calls, only one succeeds.
+// UseLink adds a passkey, and ends the link. Of several concurrent calls, only one succeeds. A person's first key has
+// no cooling-off period, because there is no earlier key whose owner could object.
 func (s *Service) UseLink(ctx context.Context, token string, passkey *Passkey) (*Person, error) {
 	p, err := s.ByLink(ctx, token)
 	if err != nil {
 		return nil, err
 	}
-	return s.keys.add(audittrail.WithActor(ctx, "passkey-link"), p, NewKey{Passkey: passkey})
+	return s.keys.add(audittrail.WithActor(ctx, "passkey-link"), p, NewKey{Passkey: passkey, trusted: !p.everHadKey()})
 }

@@ -38,8 +38,13 @@ func TestLinks(t *testing.T) {
 	}
 	expect(t, "the first use", use(token), ok)
 	expect(t, "the second use", use(token), reason.UnknownPerson)
-	if keys := testkit.Must(w.Get(ctx, bob.DID)).Keys; len(keys) != 1 || !keys[0].CoolingOff(w.now) {
+	if keys := testkit.Must(w.Get(ctx, bob.DID)).Keys; len(keys) != 1 || keys[0].CoolingOff(w.now) {
 		t.Errorf("got the keys %+v", keys)
+	}
+	testkit.Must(w.RemoveKey(ctx, bob.DID, testkit.Must(w.Get(ctx, bob.DID)).Keys[0].ID()))
+	expect(t, "a recovery", use(link()), ok)
+	if keys := testkit.Must(w.Get(ctx, bob.DID)).Keys; len(keys) != 1 || !keys[0].CoolingOff(w.now) {
+		t.Errorf("after a recovery, got the keys %+v", keys)
 	}
 
 	token = link()

@@ -91,11 +91,11 @@ func (n *notifier) settle(ctx context.Context, list notices, outcome error) {
 // link only if the person could use it.
 func (s *Service) ConfirmNotice(ctx context.Context, e callout.Event) (bool, error) {
 	if e.Type == callout.OnboardingLink {
-		p, err := s.ByPhone(ctx, e.Data.Phone)
-		if is(err, reason.UnknownPerson) {
+		_, err := s.Onboarding(ctx, e.Data.Phone, s.cfg.Now())
+		if is(err, reason.BadOnboardingLink) {
 			return false, nil
 		}
-		return err == nil && !p.everHadKey(), err
+		return err == nil, err
 	}
 	p, err := s.Get(ctx, e.Data.DID)
 	if is(err, reason.UnknownPerson) {

@@ -3,6 +3,7 @@ package person
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon/audittrail"
@@ -10,30 +11,43 @@ import (
 	"github.com/quorate-pki/quorate/verify/login"
 )
 
-// minSIMAge is how old a SIM must be to waive the cooling-off period, unless that period is longer.
+// minSIMAge is how long after a change of SIM no onboarding link works, unless the cooling-off period is longer.
 const minSIMAge = 7 * 24 * time.Hour
 
 // everHadKey reports whether the person has a key or has had one. Removing all keys does not reset it.
 func (r *Record) everHadKey() bool { return r.HadKey || len(r.Keys) > 0 }
 
-// Onboarding returns the person who may use an onboarding link that was sent to a number at this time. Anyone who can
-// read the number's messages gets such a link, so it works only for a person who has never had a key. Onboarding fails
-// with reason.BadOnboardingLink.
+// Onboarding returns the person who may use an onboarding link that was sent to a number at this time. It fails with
+// reason.BadOnboardingLink.
+//
+// Anyone who can read the number's messages gets such a link, so it proves the number and nothing else. It must not
+// open an account that has more: a key, a group, or a name by which apps find accounts. An admin's link shows that the
+// operator wants a better proof for this person, and a recent SIM may be a thief's.
 func (s *Service) Onboarding(ctx context.Context, phone string, sent time.Time) (*Person, error) {
+	refusal := reason.New(reason.BadOnboardingLink, "")
 	p, err := s.ByPhone(ctx, phone)
-	if is(err, reason.UnknownPerson) || err == nil && (p.Status != login.Active || p.everHadKey()) {
-		return nil, reason.New(reason.BadOnboardingLink, "")
+	if is(err, reason.UnknownPerson) {
+		return nil, refusal
+	} else if err != nil {
+		return nil, err
 	}
-	released, failure := releasedAt(ctx, s.reads, phone)
-	if err != nil || failure != nil || released < sent.UnixMilli() {
-		return p, cmp.Or(err, failure)
+	groups, groupsErr := s.Groups(ctx, p.DID)
+	released, err := releasedAt(ctx, s.reads, phone)
+	if err := cmp.Or(groupsErr, err); err != nil {
+		return nil, err
 	}
-	return nil, reason.New(reason.BadOnboardingLink, "") // It went to the number's former owner.
+	named := slices.ContainsFunc(accountNames(), func(claim string) bool { return p.Claims[claim] != nil })
+	if p.Status != login.Active || p.everHadKey() || len(groups) > 0 || named || p.Link != nil ||
+		s.cfg.now().Sub(p.SIMChangedAt) < max(minSIMAge, s.cfg.CoolingOff) ||
+		released >= sent.UnixMilli() { // The link went to the number's former owner.
+		return nil, refusal
+	}
+	return p, nil
 }
 
 // Onboard adds the first key to a person from Onboarding. Of several concurrent calls, only one succeeds. The key has a
-// cooling-off period, unless the operator has reported an old date for the person's SIM.
+// cooling-off period unless the operator has reported the date of the person's SIM.
 func (s *Service) Onboard(ctx context.Context, p *Person, passkey *Passkey) (*Person, error) {
-	oldSIM := !p.SIMChangedAt.IsZero() && s.cfg.now().Sub(p.SIMChangedAt) >= max(minSIMAge, s.cfg.CoolingOff)
-	return s.keys.add(audittrail.WithActor(ctx, "onboarding-link"), p, NewKey{Passkey: passkey, trusted: oldSIM})
+	key := NewKey{Passkey: passkey, trusted: !p.SIMChangedAt.IsZero()}
+	return s.keys.add(audittrail.WithActor(ctx, "onboarding-link"), p, key)
 }

@@ -85,7 +85,7 @@ func (s *Service) RemoveDueKeys(ctx context.Context) error {
 					did, now.UnixMilli())
 				break
 			}
-			p, err = s.keys.removeAndSignOut(audittrail.WithActor(ctx, "person:"+did), p, p.Keys[i].ID())
+			p, err = s.keys.remove(audittrail.WithActor(ctx, "person:"+did), p, p.Keys[i].ID())
 		}
 		failed = cmp.Or(failed, err)
 	}

@@ -21,12 +21,18 @@ func (s *Service) Suspend(ctx context.Context, did string) error {
 	})
 }
 
-// A SignOut tells a person's apps that their logins with a key have ended, or all logins if keyID is empty. The
-// transaction still has those logins.
-type SignOut func(tx *store.Tx, did, keyID string)
+// An Ending says which of a person's logins end. With only a DID, all of them do.
+type Ending struct {
+	DID       string
+	KeyID     string   // those that this removed key has approved
+	ConsentID string   // those under this withdrawn consent
+	Groups    []string // those at the apps that require one of these groups, which the person has left
+}
 
-// OnSignOut sets the function that runs after a suspension, a porting, or the end of a key. It does not run when
-// RemoveOwnKey removes a key at once, because that method's caller ends the sessions itself.
+// A SignOut ends logins, in the transaction that stores the reason.
+type SignOut func(*store.Tx, Ending)
+
+// OnSignOut sets the function that ends logins.
 func (s *Service) OnSignOut(f SignOut) { s.suspender.onSignOut.Store(&f) }
 
 // A suspender ends a person's logins within another part's transaction.
@@ -36,14 +42,14 @@ type suspender struct {
 	onSignOut atomic.Pointer[SignOut]
 }
 
-func (s *suspender) signOut(tx *store.Tx, did, keyID string) {
+func (s *suspender) signOut(tx *store.Tx, e Ending) {
 	if f := s.onSignOut.Load(); f != nil {
-		(*f)(tx, did, keyID)
+		(*f)(tx, e)
 	}
 }
 
 func (s *suspender) signOutAndSuspend(ctx context.Context, tx *store.Tx, did string) ([]withdrawal, error) {
-	s.signOut(tx, did, "")
+	s.signOut(tx, Ending{DID: did})
 	return suspend(ctx, tx, did, false)
 }
 
@@ -57,7 +63,7 @@ func suspend(ctx context.Context, tx *store.Tx, did string, final bool) ([]withd
 		return nil, err
 	}
 	tx.Change(`DELETE FROM credential_wallets WHERE did = $1`, did)
-	// Logins end for good, so that a stolen token does not work again after a resumption.
+	// While login is switched off, no SignOut runs. A stolen token must still not work again after a resumption.
 	if _, err := tx.ExecContext(ctx, `DELETE FROM oidc_sessions WHERE did = $1`, did); err != nil {
 		return nil, err
 	}
@@ -118,7 +124,10 @@ func (s *Service) Erase(ctx context.Context, did string) error {
 	if err := s.departures.settle(ctx); err != nil {
 		return err
 	}
-	err := s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) { return erase(ctx, tx, did) })
+	err := s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
+		s.suspender.signOut(tx, Ending{DID: did})
+		return erase(ctx, tx, did)
+	})
 	// This also runs if the person is unknown, so that repeating an interrupted erasure completes it.
 	if err := store.Scrub(context.WithoutCancel(ctx), s.cfg.DB); err != nil {
 		return fmt.Errorf("removing deleted data from the database's files: %w", err)

@@ -76,7 +76,8 @@ func TestSignIn(t *testing.T) {
 		RedirectURL:  app.URL + "/callback",
 		Scopes:       []string{"openid", "profile"},
 	}
-	open(flow.AuthCodeURL("state", oauth2.S256ChallengeOption(verifier), oauth2.SetAuthURLParam("prompt", "login")))
+	demandPasskey := oauth2.SetAuthURLParam("claims", `{"id_token":{"acr":{"essential":true,"values":["phr"]}}}`)
+	open(flow.AuthCodeURL("state", oauth2.S256ChallengeOption(verifier), demandPasskey))
 	click("#by-passkey")
 	click("#consent")
 	testkit.Eventually(t, "the browser has returned to the app", func() bool { return len(codes) > 0 })

@@ -70,6 +70,7 @@ type Consent struct {
 	Login
 	Method, Phone, Pass string // from the previous page
 	Claims              []Claim
+	Personal            bool // the person is known, and their passkey signs on this page
 }
 
 // Approval shows an app's backchannel request, which the person approves with a passkey.
@@ -115,9 +116,10 @@ type SignInRecord struct {
 	Refused bool
 }
 
-// Lost helps a person who has lost their phone.
+// Lost helps a person who has lost a device.
 type Lost struct {
 	SignedIn, ReadOnly bool
+	SIMs               bool // the operator reaches people through their SIMs
 	Keys               []Key
 }
 

@@ -180,7 +180,8 @@ func newPasskeyLink() *cobra.Command {
 		Short: "Print a link with which a person creates a passkey",
 		Long: `Print a link that invites a new person, or lets back in one who has lost every key.
 Anyone who opens it can add a passkey and sign in as the person, so first identify them by more than their number.
-The link works once, for 24 hours, and replaces any earlier one. The passkey starts a cooling-off period.`,
+The link works once, for 24 hours, and replaces any earlier one.
+The passkey starts a cooling-off period, unless the person has never had a key.`,
 		Example: "  quorate person passkey-link +8613800000001",
 		Args:    cobra.ExactArgs(1),
 	}

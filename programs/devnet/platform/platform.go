@@ -104,16 +104,18 @@ func (p *Platform) sign(operator string, r callout.SignRequest) any {
 
 // Connect points a service at the platform, except where its configuration names a system already.
 func (p *Platform) Connect(cfg *operator.Config) {
-	set := func(component, name, path string) {
+	base := p.URL + "/" + filepath.Base(cfg.Dir)
+	set := func(component, name string, value any) {
 		settings := map[string]any{}
 		raw := cfg.Components[component]
 		if raw != nil && json.Unmarshal(raw, &settings) != nil || settings[name] != nil {
 			return // The service reports malformed settings.
 		}
-		settings[name] = p.URL + "/" + filepath.Base(cfg.Dir) + path
+		settings[name] = value
 		cfg.Components[component], _ = json.Marshal(settings) // They came from JSON.
 	}
-	set("persons", "webhook_url", "/webhook")
-	set("login", "sim_url", "/sign")
-	set("login", "token_url", "/token")
+	set("persons", "webhook_url", base+"/webhook")
+	set("login", "sms_onboarding", true)
+	set("login", "sim_url", base+"/sign")
+	set("login", "token_url", base+"/token")
 }

@@ -72,6 +72,8 @@ type Settings struct {
 
 	// PhoneApp says that the operator has an app with which subscribers approve logins.
 	PhoneApp bool `json:"phone_app,omitempty"`
+	// SMSOnboarding lets subscribers ask for a link to their first passkey. It needs the webhook of persons.
+	SMSOnboarding bool `json:"sms_onboarding,omitempty"`
 	// SIMURL and TokenURL are the two call-outs of package callout. Either may be empty.
 	SIMURL   string `json:"sim_url,omitempty"`
 	TokenURL string `json:"token_url,omitempty"`
@@ -100,6 +102,9 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 		}
 		if s.Listen == "" || subscribers.Service == nil {
 			return input.Usage(errors.New(`it needs the settings "listen" and "url", and the component persons`))
+		}
+		if s.SMSOnboarding && subscribers.Webhook == nil {
+			return input.Usage(errors.New(`sms_onboarding needs "webhook_url" under "persons" to deliver the links`))
 		}
 		for _, name := range s.TrustEmailFrom {
 			if !ledger.ValidName(name) {
@@ -133,6 +138,7 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 				SIM:      sim,
 				Tokens:   tokens,
 				Webhook:  subscribers.Webhook,
+				Links:    s.SMSOnboarding,
 				Dialling: s.Dialling,
 			},
 			Brand:               s.Brand,

@@ -230,15 +230,13 @@ CREATE TABLE oidc_assertions (
 CREATE TABLE oidc_logouts (
     id        TEXT PRIMARY KEY,
     recipient TEXT NOT NULL,
-    did       TEXT NOT NULL REFERENCES oidc_subjects ON DELETE CASCADE,
-    data      TEXT NOT NULL, -- JSON
+    data      TEXT NOT NULL, -- JSON without a DID, because the notice of an erasure outlives the person
     attempts  BIGINT NOT NULL DEFAULT 0,
     next_at   BIGINT NOT NULL,
     purge_at  BIGINT NOT NULL
 );
 CREATE INDEX oidc_logouts_by_turn ON oidc_logouts (next_at, recipient);
 CREATE INDEX oidc_logouts_by_recipient ON oidc_logouts (recipient, next_at);
-CREATE INDEX oidc_logouts_by_did ON oidc_logouts (did);
 
 -- Subscribers whom this operator has released to another one (identity/person). The service deletes their data once the
 -- ledger shows that the other operator has taken over.

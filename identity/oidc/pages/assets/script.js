@@ -31,7 +31,8 @@ async function poll(path) {
 async function ceremony(kind, url) {
   const link = location.hash.slice(1); // Only a passkey link has a fragment.
   const declined = [...document.querySelectorAll("[name=claim]:not(:checked)")].map((box) => box.value);
-  const { options, state } = await post(url + "/options", { link, declined });
+  const agreed = document.getElementById("consent") !== null;
+  const { options, state } = await post(url + "/options", { link, declined, agreed });
   options.challenge = decode(options.challenge);
   if (options.user) options.user.id = decode(options.user.id);
   for (const c of options.excludeCredentials ?? options.allowCredentials ?? []) c.id = decode(c.id);

@@ -1,0 +1,118 @@
+package oidc
+
+// This file decides whether a person is asked for a consent, and about which claims.
+//
+// Before the person has authenticated, a page must look the same for everybody, or it would tell a stranger about them.
+// A passkey therefore first signs a request without a consent. If an earlier consent covers the request, that
+// completes the login. Otherwise the person gets a consent screen of their own, and the passkey signs again. A browser
+// that a passkey has signed in skips the first signature.
+//
+// A card answers only once, because each prompt counts against the number. Its consent screen comes first, and lists
+// all that the app asks for.
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/quorate-pki/quorate/identity/oidc/phone"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
+)
+
+// kindIdentify is the kind of a request that only a passkey answers, to show whose it is. It has no consent.
+const kindIdentify = "identify"
+
+// A decision is what a person's current consents say about a request.
+type decision struct {
+	consentID string   // of the newest consent that covers the request, or ""
+	claims    []string // what the person releases under that consent
+	declined  []string // the claims that the person turned off when they were last asked
+}
+
+// decide applies a person's consents to one app, newest first, to a request. A consent covers the request only if it
+// lasts until the login's tokens expire, and its key has not been removed. It does not cover a claim that the person
+// has gained since.
+func decide(receipts []person.Receipt, who *person.Person, scopes []string, until int64) (d decision) {
+	var answered []string
+	for _, r := range receipts {
+		c := r.Consent
+		offered := without(claimsOf(c.Scopes), r.Lacking...)
+		d.declined = append(d.declined, without(offered, slices.Concat(c.Claims, answered)...)...)
+		answered = append(answered, offered...)
+		if d.consentID == "" && c.Purpose == purposeOf(scopes) && subset(scopes, c.Scopes) &&
+			subset(heldClaims(who, scopes), offered) && who.Key(r.Key.ID()) != nil && until < c.Expires {
+			d.consentID, d.claims = c.ID, without(intersect(claimsOf(scopes), c.Claims), d.declined...)
+		}
+	}
+	return d
+}
+
+// heldClaims returns the claims that scopes ask for and that a person has. Everybody has a list of groups, because an
+// app is also told that the list is empty.
+func heldClaims(who *person.Person, scopes []string) []string {
+	return slices.DeleteFunc(claimsOf(scopes), func(claim string) bool {
+		switch claim {
+		case person.GroupsClaim, phone.ProofClaim:
+			return false
+		case "phone_number", claimNumberCheck, claimSIMNumber, claimSIMChange:
+			return who.Phone == ""
+		}
+		return len(pick(who.Claims, []string{claim})) == 0
+	})
+}
+
+// remembered returns what a person has decided about a request.
+func (ap *approvals) remembered(ctx context.Context, who *person.Person, a *ask) (decision, error) {
+	receipts, err := ap.cfg.Persons.Consents(ctx, who.DID, a.ClientID)
+	return decide(receipts, who, a.Scopes, ap.cfg.Now().Add(grantLifetime(a.Scopes)).Unix()), err
+}
+
+// needsScreen reports whether the person must see the consent screen. A program on the device could pose as an
+// unverified app, and a proof is the person's signature on what it releases.
+func (a *ask) needsScreen(d decision) bool {
+	return d.consentID == "" || a.Consent || a.Unverified || slices.Contains(a.Scopes, phone.ProofClaim)
+}
+
+// showsConsent reports whether a waiting session has reached the person's own consent screen.
+func (s *session) showsConsent() bool { return s.Personal && s.DID != "" }
+
+// askConsent makes a waiting session show the consent screen of a person who has authenticated.
+func (ap *approvals) askConsent(ctx context.Context, s *session, who *person.Person, d decision) error {
+	s.DID, s.Offered, s.Declined = who.DID, heldClaims(who, s.Ask.Scopes), d.declined
+	s.Subject, s.Local, s.AskedAt = "", nil, ap.cfg.Now()
+	s.advance(stateWaiting, s.AskedAt.Add(pageLifetime))
+	return ap.sessions.save(ctx, s)
+}
+
+// checkConsent checks that a consent is one that r.Consent could have returned.
+func checkConsent(r *phone.Request, c *login.Consent) error {
+	want := r.Consent(nil)
+	if want == nil && c == nil {
+		return nil
+	}
+	if want != nil && c != nil && login.ValidID(c.ID) && len(c.Salt) == len(want.Salt) {
+		want.ID, want.Salt, want.Claims = c.ID, c.Salt, intersect(want.Claims, c.Claims)
+		if bytes.Equal(want.Commitment(), c.Commitment()) {
+			return nil
+		}
+	}
+	return reason.New(reason.ApprovalMismatch, "the consent does not fit the request")
+}
+
+// recordConsent returns the id of a consent that covers a session's login. It writes to the ledger only if the person's
+// choice is new.
+func (ap *approvals) recordConsent(
+	ctx context.Context, s *session, a *person.Authentication, c *login.Consent,
+) (string, error) {
+	d, err := ap.remembered(ctx, a.Person, &s.Ask)
+	if err != nil || d.consentID != "" && subset(d.claims, c.Claims) && subset(c.Claims, d.claims) {
+		return d.consentID, err
+	}
+	var lacking []string
+	if s.Personal {
+		lacking = without(claimsOf(c.Scopes), s.Offered...)
+	}
+	return c.ID, ap.cfg.Persons.GiveConsent(ctx, a, *c, lacking...)
+}
