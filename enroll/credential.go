@@ -49,7 +49,8 @@ const (
 type CredentialSettings struct {
 	Label  string `json:"label,omitempty"` // a note for admins
 	Policy Policy `json:"policy,omitempty"`
-	// Wildcards lets a pattern in the policy also grant the wildcard certificate of the same name.
+	// Wildcards lets a pattern in the policy also grant the wildcard certificate of the same name. Unless the
+	// credential is open, that may cover the service's hosts and the names of other credentials.
 	Wildcards bool `json:"wildcards,omitempty"`
 	// Template is the template of the certificates, as in [Request]. An open credential without one gets the template
 	// "server" with only the usage serverAuth.
@@ -127,6 +128,7 @@ type CredentialsConfig struct {
 type Credentials struct {
 	cfg     CredentialsConfig
 	journal journal
+	service *Service // nil unless a running service has these credentials; only that can ask the ledger
 }
 
 // NewCredentials returns the credentials in a database. A [Service] has its own; see [Service.Credentials].
@@ -134,7 +136,7 @@ func NewCredentials(cfg CredentialsConfig) *Credentials {
 	if cfg.Hosts == nil {
 		cfg.Hosts = func() []string { return nil }
 	}
-	return &Credentials{cfg, journal{db: cfg.DB, reads: store.NewStatements(cfg.DB)}}
+	return &Credentials{cfg: cfg, journal: journal{db: cfg.DB, reads: store.NewStatements(cfg.DB)}}
 }
 
 // Add creates a credential and returns it with its secret.
@@ -247,8 +249,8 @@ func (s *CredentialSettings) maxUses() int64 {
 
 // Revoke revokes a credential for ever. That deactivates its ACME accounts and ends the renewal of its certificates. If
 // certificates is set, Revoke also schedules the revocation of those that have not expired, and returns their number. A
-// running [Service] then revokes them with the reason privilegeWithdrawn. Imported certificates that are
-// attached to the credential count too, and are revoked at once. Revoke can be repeated.
+// running [Service] then revokes them with the reason privilegeWithdrawn. Imported certificates count too; see
+// [imported.RevokeCredential]. Revoke can be repeated.
 func (c *Credentials) Revoke(ctx context.Context, id string, certificates bool) (scheduled int64, err error) {
 	if _, err := c.Get(ctx, id); err != nil {
 		return 0, err
@@ -256,16 +258,18 @@ func (c *Credentials) Revoke(ctx context.Context, id string, certificates bool) 
 	now := c.cfg.Now().UnixMilli()
 	err = c.journal.write(ctx, func(t *store.Tx) {
 		if certificates {
-			scheduled = imported.RevokeAttached(t, id, c.cfg.Now())
+			scheduled = imported.RevokeCredential(t, id, c.cfg.Now())
 		}
 		// This waits for the transactions that have locked the credential, so the next statements see their rows.
 		t.Change(`UPDATE enroll_credentials SET revoked = $2, secret = NULL WHERE id = $1 AND revoked = 0`, id, now)
 		t.Change(`UPDATE acme_accounts SET status = 'deactivated', contact = 'null' WHERE credential_id = $1`, id)
 		t.Change(endBindings, id)
 		if certificates {
+			// An imported certificate may have had another credential when it was renewed.
 			issued, _ := t.Exec(`UPDATE enroll_requests SET revoke_for = $2
-				WHERE credential <> '' AND credential = $1 AND refusal = 0
-				AND revoked = 0 AND revoke_for = 0 AND (state <> 'published' OR not_after > $3)`,
+				WHERE id IN (SELECT id FROM enroll_requests WHERE credential <> '' AND credential = $1
+					UNION SELECT id FROM enroll_requests WHERE family <> '' AND family IN (`+imported.FamiliesOf+`))
+				AND refusal = 0 AND revoked = 0 AND revoke_for = 0 AND (state <> 'published' OR not_after > $3)`,
 				id, reasonPrivilegeWithdrawn, now)
 			scheduled += issued
 		}
@@ -333,6 +337,9 @@ func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) er
 			NFInstanceID: s.NFInstanceID,
 			NFTypes:      s.NFTypes,
 		}
+		if err := c.checkLocalPattern(ctx, r); err != nil {
+			return err
+		}
 		err := c.cfg.CheckNames(ctx, s.Template, names)
 		if code, _ := reason.CodeOf(err); code == reason.NameNotAllowed && s.Template != "" && s.NFInstanceID == "" &&
 			!s.Open {
@@ -353,6 +360,20 @@ func (c *Credentials) checkWithCA(ctx context.Context, s *CredentialSettings) er
 		return nil
 	}
 	return c.cfg.CheckNames(ctx, s.Template, rest)
+}
+
+// checkLocalPattern refuses a challenge rule for a pattern below "local", unless the operator owns the domain. The
+// namespace says that the domain has a DNS server, and is not left to whoever answers on the link.
+func (c *Credentials) checkLocalPattern(ctx context.Context, r Rule) error {
+	if c.service == nil || r.Action != Challenge || r.isExact() || !strings.HasSuffix(r.Name, ".local") {
+		return nil
+	}
+	err := c.service.checkHost(ctx, r.Name, false)
+	if _, refused := reason.CodeOf(err); refused {
+		return invalidSettings("%sa challenge rule for %s needs the namespace; run quorate org update --add dns:%s, "+
+			"or list each name exactly", r.prefix(), r.Name, strings.TrimPrefix(r.Name, "*."))
+	}
+	return err
 }
 
 // Get returns a credential without its secret.

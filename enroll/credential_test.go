@@ -42,6 +42,10 @@ func TestCredentials(t *testing.T) {
 			{"renewal only", testRenewalOnly},
 			{"open settings", testOpenSettings},
 			{"private names", testPrivateNames},
+			{"local patterns", testLocalPatterns},
+			{"wildcards", testReservedWildcards},
+			{"sign", testSign},
+			{"revoke with certificates", testRevokeWithCertificates},
 			{"imported renewal", testImportedRenewal},
 			{"import keeps renewal", testImportKeepsRenewal},
 			{"imported limits", testImportedLimits},
@@ -226,10 +230,10 @@ func testGrantedNames(f *fixture) {
 		{broad, "", dns("10.1.0.1"), ""},
 		{broad, "", dns("x.lab.op-one.example"), ""},
 		{broad, "", dns("devices.op-one.example"), ""},
-		{broad, "", dns("ca.op-one.example"), ""}, // the service itself
-		{broad, "", dns("*.op-one.example"), ""},
-		{broad, "", dns("shop.op-one.example"), ""}, // another credential's
-		{broad, "", dns("*.east.op-one.example"), ""},
+		{broad, "", dns("ca.op-one.example"), ""},                        // the service itself
+		{broad, "", dns("*.op-one.example"), "[*.op-one.example] [] []"}, // It covers the service and shop.
+		{broad, "", dns("shop.op-one.example"), ""},                      // another credential's
+		{broad, "", dns("vault.east.op-one.example"), ""},
 		{broad, "", ip("10.1.0.2"), ""},
 		{broad, "", enroll.Names{NFInstanceID: instance, NFTypes: []string{"AMF"}}, ""},
 		{broad, "", enroll.Names{NFInstanceID: "f" + instance[1:], NFTypes: []string{"AMF"}}, ""},

@@ -76,9 +76,13 @@ func (p Policy) ExampleName() string {
 	return ""
 }
 
-// Warning returns what an admin must know about an open credential whose certificates can authenticate a client. It is
-// empty for other credentials, and if the template gives no certificate.
+// Warning returns what an admin must know about a closed credential with wildcards, or about an open one whose
+// certificates can authenticate a client. It is empty for other credentials.
 func (s *Service) Warning(ctx context.Context, c *Credential) string {
+	if c.Wildcards && !c.Open {
+		return "The holder of a wildcard certificate can pose as every host that it matches. That includes the CA, " +
+			"the sign-in page and the hosts of other credentials, if their names match."
+	}
 	if !c.Open || c.Template == "" {
 		return ""
 	}

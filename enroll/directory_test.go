@@ -109,7 +109,7 @@ func testRenewalOnly(f *fixture) {
 	renewing := testkit.Must(credentials.Add(ctx, settings))
 	anybody := testkit.Must(credentials.Add(ctx, open("only", shared, "*.only.op-one.example")))
 	order := func(name string) error {
-		_, err := credentials.Grant(ctx, anybody.ID, enroll.Names{DNS: []string{name}})
+		_, err := credentials.Grant(ctx, anybody.ID, enroll.Names{DNS: []string{name}}, enroll.Holder{})
 		return err
 	}
 	f.next(f.importOld(f.signOld(shared), renewing.ID, ""))

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"math/big"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
@@ -131,6 +132,12 @@ type Issued struct {
 	Account string
 	// Imported is set for a certificate from before the move to Quorate. It is not on the ledger.
 	Imported bool
+}
+
+// Intermediates returns the certificates that a holder sends with its own. They leave out the root, which a peer has,
+// unless that is the only CA certificate, because certbot needs one.
+func (i *Issued) Intermediates() []*x509.Certificate {
+	return slices.Concat(i.Chain[:max(len(i.Chain)-1, 1)], i.Cross)
 }
 
 // Issuer is the issuing path as the protocols see it. All methods are safe for concurrent use and may return

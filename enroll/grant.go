@@ -130,17 +130,23 @@ type Grant struct {
 	Networks []netip.Prefix
 }
 
+// A Holder says what a client has had from the CA software before the move to Quorate.
+type Holder struct {
+	Account  string // the id of the ACME account that asks, or empty
+	Imported bool   // the client renews an imported certificate, or one of its renewals
+}
+
 // Grant applies a credential's settings to the names of a request. It refuses a revoked or disabled credential, but not
 // one that is expired or used. It does not ask the CA about the names.
-func (c *Credentials) Grant(ctx context.Context, id string, asked Names) (*Grant, error) {
+func (c *Credentials) Grant(ctx context.Context, id string, asked Names, h Holder) (*Grant, error) {
 	credential, err := c.unrevoked(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	return c.grant(ctx, credential, asked)
+	return c.grant(ctx, credential, asked, h)
 }
 
-func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*Grant, error) {
+func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names, h Holder) (*Grant, error) {
 	g := &Grant{Client: cr.client(), Template: cr.Template, Challenges: cr.Challenges, Networks: cr.challengeNetworks()}
 	if err := cmp.Or(cr.checkEnabled(), asked.checkForm()); err != nil {
 		return nil, err
@@ -150,10 +156,8 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*
 		if action == Deny || strings.HasPrefix(name, "*.") && !cr.Wildcards {
 			return nil, reason.New(reason.NameNotAllowed, "the policy of credential %s does not allow %s", cr.ID, name)
 		}
-		if listed := cr.Policy.lists(name); cr.Open || !listed {
-			if err := c.checkUnclaimed(ctx, name, cr.ID, listed); err != nil {
-				return nil, err
-			}
+		if err := c.checkReserved(ctx, cr, name, h); err != nil {
+			return nil, err
 		}
 		if g.Names.add(name); action == Challenge {
 			g.Unproven = append(g.Unproven, name)
@@ -173,10 +177,46 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names) (*
 	return g, nil
 }
 
+// checkReserved refuses a name that a credential's policy matches, and that is reserved for somebody else.
+//
+// A closed credential gets the names and the wildcards that it lists, because an admin has chosen both them and their
+// holder. Anybody can use an open credential, so there only a client that had a wildcard before the move keeps it.
+func (c *Credentials) checkReserved(ctx context.Context, cr *Credential, name string, h Holder) error {
+	listed, wildcard := cr.Policy.lists(name), strings.HasPrefix(name, "*.")
+	if !cr.Open && (listed || wildcard) {
+		return nil
+	}
+	if cr.Open && c.service != nil {
+		if err := checkNoIdentity(c.service.cfg.Mirror, name); err != nil {
+			return err
+		}
+	}
+	if wildcard {
+		if kept, err := c.hadBeforeMove(ctx, h, name); kept || err != nil {
+			return err
+		}
+	}
+	return c.checkUnclaimed(ctx, name, cr.ID, listed)
+}
+
+// hadBeforeMove reports whether a client has had a name at the earlier CA. An imported account's later certificates
+// count too, because the imported ones are deleted some time after their expiry.
+func (c *Credentials) hadBeforeMove(ctx context.Context, h Holder, name string) (bool, error) {
+	if h.Imported || h.Account == "" {
+		return h.Imported, nil
+	}
+	found, err := store.Found(c.cfg.DB.QueryRowContext(ctx, `
+		SELECT 1 FROM imported_terms JOIN imported_certificates USING (serial, issuer) WHERE term = $1 AND account = $2
+		UNION ALL SELECT 1 FROM enroll_terms JOIN enroll_requests r ON r.id = request
+		JOIN acme_accounts a ON a.id = r.account WHERE term = $1 AND a.id = $2 AND a.imported = 1
+		LIMIT 1`, name, h.Account), new(int))
+	return found, unavailable(err)
+}
+
 // checkUnclaimed refuses a name that belongs to the service or that a credential other than own lists exactly.
-// Patterns, wildcards, networks and tokens do not reach such a name, so that a broad credential cannot impersonate the
-// holder of a narrow one. An open credential reserves no name. If it has listed the name exactly, only the credentials
-// with which somebody can enrol keep that name from it.
+// Patterns, networks and tokens do not reach such a name, so that a broad credential cannot impersonate the holder of a
+// narrow one. An open credential reserves no name. If an admin has listed the name exactly, only the credentials with
+// which somebody can enrol reserve it.
 func (c *Credentials) checkUnclaimed(ctx context.Context, name, own string, listed bool) error {
 	if slices.ContainsFunc(c.cfg.Hosts(), func(host string) bool { return covers(name, canonicalName(host)) }) {
 		return reason.New(reason.NameNotAllowed, "a certificate for %s would be valid for the service itself", name)
@@ -267,7 +307,7 @@ func (s *Service) authorizeCredential(ctx context.Context, o *order, req Request
 			req.Names = credential.implied(req.Names, req.CommonName)
 		}
 	}
-	return s.authorizeGrant(ctx, o, credential, req.Names, req.Proven)
+	return s.authorizeGrant(ctx, o, credential, req.Names, req.Proven, Holder{Account: req.Account})
 }
 
 // authorizeRenewal authorises a request by a system that has authenticated with its certificate.
@@ -289,11 +329,12 @@ func (s *Service) authorizeRenewal(ctx context.Context, o *order, c *Client) err
 	if err != nil {
 		return err
 	}
-	return s.authorizeGrant(ctx, o, credential, old.names, nil)
+	return s.authorizeGrant(ctx, o, credential, old.names, nil, Holder{})
 }
 
 func cannotRenewItself() error {
-	return reason.New(reason.TemplateNotAllowed, "this certificate cannot renew itself; order it again by ACME")
+	return reason.New(reason.TemplateNotAllowed, "this certificate cannot renew itself, because it has no credential "+
+		"that allows self-renewal; order it again by ACME, or have an admin sign a request")
 }
 
 // authorizeSelfRenewal is authorizeRenewal for a certificate that goes back to an ACME account. The certificate's key
@@ -318,7 +359,8 @@ func (s *Service) authorizeSelfRenewal(ctx context.Context, o *order, c *Client,
 	if !credential.SelfRenewal {
 		return cannotRenewItself()
 	}
-	if err := s.authorizeGrant(ctx, o, credential, c.own.names, c.own.names.all()); err != nil {
+	names := c.own.names
+	if err := s.authorizeGrant(ctx, o, credential, names, names.all(), Holder{Account: account}); err != nil {
 		return err
 	}
 	o.request.Within = c.Certificate
@@ -326,9 +368,9 @@ func (s *Service) authorizeSelfRenewal(ctx context.Context, o *order, c *Client,
 }
 
 func (s *Service) authorizeGrant(
-	ctx context.Context, o *order, credential *Credential, asked Names, proven []string,
+	ctx context.Context, o *order, credential *Credential, asked Names, proven []string, h Holder,
 ) error {
-	g, err := s.credentials.grant(ctx, credential, asked)
+	g, err := s.credentials.grant(ctx, credential, asked, h)
 	if err != nil {
 		return err
 	}
@@ -339,7 +381,7 @@ func (s *Service) authorizeGrant(
 		}
 	}
 	o.credential, o.template, o.names = credential.ID, g.Template, g.Names
-	if err := s.authorizeSystem(ctx, o); err != nil {
+	if o.request, err = s.systemRequest(ctx, o.template, o.names); err != nil {
 		return err
 	}
 	o.request.ChallengeOnly, o.request.ServerOnly = credential.Open, credential.Open && g.Template == ""

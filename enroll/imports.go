@@ -120,20 +120,24 @@ func (s *Service) authenticateImported(ctx context.Context, cert *x509.Certifica
 func (e *entry) goesBackToImport() bool { return e.imported != nil || imported.IsID(e.family) }
 
 // authorizeImportedRenewal authorises the renewal of an imported certificate, or of one of its renewals. The admin who
-// attached the certificate to a credential has vouched for its names, so they need no challenge.
+// attached the certificate to a credential has endorsed its names, so they need no challenge. A credential with its own
+// ACME directory must also allow self-renewal, as for the certificates that its accounts order.
 func (s *Service) authorizeImportedRenewal(ctx context.Context, o *order, c *Client) error {
 	old, names := c.own, c.own.names
 	if old.imported != nil {
 		if err := checkAttached(old.imported); err != nil {
 			return err
 		}
-		names = namesToRenew(c.Certificate)
+		names = NamesToRenew(c.Certificate)
 	}
 	credential, err := s.credentials.unrevoked(ctx, old.credential)
 	if err != nil {
 		return err
 	}
-	if err := s.authorizeGrant(ctx, o, credential, names, names.all()); err != nil {
+	if credential.Directory != "" && !credential.SelfRenewal {
+		return cannotRenewItself()
+	}
+	if err := s.authorizeGrant(ctx, o, credential, names, names.all(), Holder{Imported: true}); err != nil {
 		return err
 	}
 	o.request.Within, o.renews = c.Certificate, old.imported
@@ -162,9 +166,9 @@ func checkAttached(r *imported.Record) error {
 	return nil
 }
 
-// namesToRenew returns the names that the renewal of an imported certificate asks for. Its common name comes first, so
+// NamesToRenew returns the names that the renewal of an imported certificate asks for. Its common name comes first, so
 // that the renewal keeps it. The CA refuses the renewal if the certificate has names of other kinds.
-func namesToRenew(cert *x509.Certificate) Names {
+func NamesToRenew(cert *x509.Certificate) Names {
 	names, _ := namesInExtensions(cert.Extensions) // After an error there are none, which the CA refuses.
 	common := canonicalName(cert.Subject.CommonName)
 	if i := slices.Index(names.DNS, common); i > 0 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/enroll/imported"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
@@ -116,6 +117,11 @@ func testImportedRenewal(f *fixture) {
 		"another usage": {
 			func(c *x509.Certificate) { c.ExtKeyUsage[0] = x509.ExtKeyUsageCodeSigning }, reason.TemplateNotAllowed,
 		},
+		"a restriction": {
+			func(c *x509.Certificate) {
+				c.ExtraExtensions = []pkix.Extension{{Id: []int{2, 999, 1}, Critical: true, Value: []byte{5, 0}}}
+			}, reason.TemplateNotAllowed,
+		},
 		"a CA": {func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }, reason.TemplateNotAllowed},
 	} {
 		cert := f.signOld("c.old.op-one.example", test.edit)
@@ -164,6 +170,87 @@ func testImportKeepsRenewal(f *fixture) {
 	f.attach(a, successor.ID)
 	testkit.Must(f.Credentials().Revoke(f.t.Context(), broad.ID, false))
 	f.next(a)
+}
+
+// importAccount returns the id of a new ACME account from before the move.
+func (f *fixture) importAccount(credential string) string {
+	account := acme.ImportedAccount{
+		ID: rand.Text(), Key: newKey(f.t, elliptic.P256()), Status: "valid", Credential: credential,
+	}
+	testkit.Must(acme.ImportAccounts(f.t.Context(), f.db, []acme.ImportedAccount{account}))
+	return account.ID
+}
+
+func testRevokeWithCertificates(f *fixture) {
+	const pattern = "*.all.op-one.example"
+	earlier, _ := f.holder(allow(pattern))
+	credential, _ := f.holder(allow(pattern))
+	ordered := f.importOld(f.signOld("a.all.op-one.example"), "", f.importAccount(credential.ID))
+	moved := f.importOld(f.signOld("b.all.op-one.example"), earlier.ID, "")
+	renewed := f.next(moved)
+	f.importOld(moved, credential.ID, "")
+	other := f.importOld(f.signOld("c.all.op-one.example"), earlier.ID, "")
+	othersRenewal := f.next(other)
+
+	if n := testkit.Must(f.Credentials().Revoke(f.t.Context(), credential.ID, true)); n != 3 {
+		f.t.Errorf("the revocation counts %d certificates, want 3", n)
+	}
+	f.awaitRevoked(renewed)
+	// The import of a step-ca attaches a credential without asking whether it can renew.
+	late := f.signOld("d.all.op-one.example")
+	after := f.signOld("e.all.op-one.example", func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Hour) })
+	offline := imported.New(imported.Config{DB: f.db, Chains: func() [][]*x509.Certificate {
+		return [][]*x509.Certificate{f.Chain()}
+	}})
+	for _, cert := range []*x509.Certificate{late, after} {
+		item := imported.Item{Certificate: &imported.Certificate{DER: cert.Raw, Credential: credential.ID}}
+		testkit.Must(imported.Import(f.t.Context(), offline,
+			func(yield func(imported.Item, error) bool) { yield(item, nil) }, imported.Options{}))
+	}
+	for cert, want := range map[*x509.Certificate]bool{
+		ordered: true, moved: true, late: true, after: false, other: false, othersRenewal: false,
+	} {
+		if f.isRevoked(cert) != want {
+			f.t.Errorf("%s is revoked: %t", cert.DNSNames, !want)
+		}
+	}
+}
+
+func testReservedWildcards(f *fixture) {
+	const wildcard = "*.op-one.example" // It covers the service's host.
+	t, ctx := f.t, f.t.Context()
+	settings := allow(wildcard)
+	settings.Wildcards = true
+	if closed, _ := f.holder(settings); !strings.Contains(f.Warning(ctx, closed), "the CA, the sign-in page") {
+		t.Errorf("the warning is %q", f.Warning(ctx, closed))
+	}
+
+	settings = open("wild", wildcard)
+	settings.Wildcards = true
+	credential := testkit.Must(f.Credentials().Add(ctx, settings))
+	order := func(account, name string) enroll.Request {
+		req := f.request(&enroll.Client{Credential: credential.ID}, name)
+		req.Account, req.AccountImported, req.Proven = account, true, []string{name}
+		return req
+	}
+	owner, old := f.importAccount(credential.ID), f.signOld(wildcard)
+	if f.attach(old, credential.ID) == "" {
+		t.Error("a directory without self-renewal lets an imported certificate renew itself")
+	}
+	credential.SelfRenewal = true
+	f.updateCredential(credential)
+	p := f.importItem(imported.Item{
+		Certificate: &imported.Certificate{DER: old.Raw, Credential: credential.ID, Account: owner},
+	})
+	if len(p.Warnings) != 1 || !strings.Contains(p.Warnings[0], "pose as the CA") {
+		t.Errorf("the import warns: %q", p.Warnings)
+	}
+	f.next(f.next(old))
+	f.wantRefusal("another account", order(f.importAccount(credential.ID), wildcard), reason.NameNotAllowed)
+	f.wantRefusal("the service's name", order(owner, "ca.op-one.example"), reason.NameNotAllowed)
+	f.issue(order(owner, wildcard))
+	testkit.Must(f.db.Exec(`DELETE FROM imported_terms WHERE term = $1`, wildcard)) // as a purge does
+	f.issue(order(owner, wildcard))
 }
 
 func testImportedLimits(f *fixture) {

@@ -60,7 +60,7 @@ func (s *Service) authorize(ctx context.Context, req Request) (*order, error) {
 	var err error
 	switch c := req.Client; {
 	case c == nil:
-		err = s.authorizeSystem(ctx, o)
+		o.request, err = s.systemRequest(ctx, o.template, o.names)
 	case c.Device != nil:
 		o.requester = c.KeyID
 		err = s.authorizeDevice(o, c.Device)
@@ -123,11 +123,6 @@ func (e *entry) attribute(req Request) {
 	case c != nil:
 		e.party = "credential:" + c.Credential
 	}
-}
-
-func (s *Service) authorizeSystem(ctx context.Context, o *order) (err error) {
-	o.request, err = s.systemRequest(ctx, o.template, o.names)
-	return err
 }
 
 func (s *Service) authorizeDevice(o *order, device *Device) error {

@@ -91,7 +91,7 @@ func (r *Rule) normalize() error {
 	switch network, isIP := r.network(); {
 	case !isIP && !isNameOrPattern(r.Name):
 		return fmt.Errorf("%q is not a DNS name, a pattern such as *.example.com, an IP address or a network", r.Name)
-	case r.Action == Challenge && !r.isExact() && anybodyAnswers(r.Name):
+	case r.Action == Challenge && r.Name == "*.local": // Multicast DNS resolves these names (RFC 6762).
 		return fmt.Errorf("any host on the link can pass a challenge for %s; list each name exactly", r.Name)
 	case isIP && network != network.Masked():
 		return fmt.Errorf("%s has host bits; write %s or %s", r.Name, network.Masked(), network.Addr())
@@ -188,10 +188,4 @@ func canonicalName(name string) string {
 func isNameOrPattern(text string) bool {
 	host, isPattern := strings.CutPrefix(text, "*.")
 	return profile.ValidHostName(host) && (!isPattern || strings.Contains(host, ".") || profile.PrivateName(text))
-}
-
-// anybodyAnswers reports whether a DNS name is resolved by multicast, so that any host on the link can answer for it.
-// That holds for the domain "local" (RFC 6762) and for names of one label (RFC 4795).
-func anybodyAnswers(name string) bool {
-	return strings.HasSuffix(name, ".local") || !strings.ContainsAny(name, ".:")
 }

@@ -63,7 +63,7 @@ func TestBadPolicyNamesItsLine(t *testing.T) {
 		"allow", "allow a.example b.example", "permit a.example", "allow *", "allow *.example", "allow a.*.example",
 		"allow a..example", "allow https://a.example", "allow 10.0.0.256", "allow 10.0.0.1/8", "allow 192.0.2.1",
 		"allow 0.0.0.0/0", "challenge 192.0.2.1", "deny bücher.example",
-		"allow *.nas", "allow 1234", "challenge *.local", "challenge *.lab.local",
+		"allow *.nas", "allow 1234", "challenge *.local",
 	} {
 		_, err := ParsePolicy("names.txt", []byte("allow a.example\n\n"+line))
 		code, _ := reason.CodeOf(err)

@@ -2,6 +2,7 @@ package enroll
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -31,15 +32,16 @@ type Series struct {
 	UniqueEvidence bool
 }
 
-// Issue returns the outcome of a request, and signs a certificate only if the request is not a repetition. The request
-// must have a Client. Issue sets its ID and State.
+// Issue returns the outcome of a request, and signs a certificate only if the request is not a repetition. Issue sets
+// the request's ID and State.
 func (s Series) Issue(ctx context.Context, req Request) (*Issued, error) {
 	key, err := keyID(req.PublicKey)
 	if err != nil {
 		return nil, err
 	}
 	// The state is a hash of what the request asks for, followed by its time.
-	asked := sha256.Sum256(fmt.Appendf(nil, "%x %x %q %q", req.Client.KeyID, key, req.Names, req.CommonName))
+	client := cmp.Or(req.Client, new(Client))
+	asked := sha256.Sum256(fmt.Appendf(nil, "%x %x %q %q", client.KeyID, key, req.Names, req.CommonName))
 	req.State = binary.BigEndian.AppendUint64(asked[:], uint64(s.Now.Unix()))
 	for n := 0; ctx.Err() == nil; n++ {
 		req.ID = s.id(n)

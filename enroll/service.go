@@ -52,7 +52,8 @@ type Config struct {
 	CAs       func() *CAs // returns the current issuing CAs; it must be fast
 	Ledger    Ledger
 	Publisher Publisher
-	// Mirror shows which certificates are revoked. It must be limited to the operator. The caller runs and closes it.
+	// Mirror shows which certificates are revoked. It must be limited to the operator, and have its [Hook]. The
+	// caller runs and closes it.
 	Mirror *mirror.Mirror
 	// Secrets encrypts the secrets of credentials.
 	Secrets *secrets.Store
@@ -123,7 +124,7 @@ func New(cfg Config) (*Service, error) {
 		Hosts:      cfg.Hosts,
 		Now:        cfg.Now,
 	})
-	s.names.turn = make(chan struct{}, 1)
+	s.credentials.service, s.names.turn = s, make(chan struct{}, 1)
 	s.catalog = catalog.New(catalog.Config{DB: cfg.DB, CA: s.defaultCA, Check: s.checkDraft, Now: cfg.Now})
 	s.devices = store.NewBatcher(s.readDevices)
 	s.statuses = store.NewBatcher(s.readStatuses)
@@ -132,6 +133,7 @@ func New(cfg Config) (*Service, error) {
 		DB:           cfg.DB,
 		Chains:       func() [][]*x509.Certificate { return cfg.CAs().Importable },
 		CheckRenewal: s.checkImportedRenewal,
+		Hosts:        s.credentials.cfg.Hosts,
 		Now:          cfg.Now,
 	})
 	s.foreignDevices = store.NewBatcher(s.readTriples)

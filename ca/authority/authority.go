@@ -100,6 +100,7 @@ type Request struct {
 	NotAfter time.Time
 	// Within, if it is set, is a certificate that the new one must not exceed. The new one has exactly its alternative
 	// names, or else its common name. It gets only those of the template's usages that Within has, and no longer life.
+	// A critical extension that the new one would lack is refused.
 	Within *x509.Certificate
 }
 

@@ -168,7 +168,7 @@ func describeKey(key crypto.PublicKey) keyData {
 
 // data returns what a template can read. Unlike in step-ca, .Insecure.CR has the authorised names and nothing that the
 // client chose, apart from its key. No string that another party chose has a quotation mark or a backslash, so none can
-// leave a JSON string.
+// leave a JSON string. The exception is .RenewedSubject, which is a JSON object already.
 func (a *Authority) data(req Request, own string, key keyData) map[string]any {
 	escape := func(s string) string { return strings.ReplaceAll(strings.ReplaceAll(s, `"`, "%22"), `\`, "%5C") }
 	inventory := map[string]string{}
@@ -207,6 +207,7 @@ func (a *Authority) data(req Request, own string, key keyData) map[string]any {
 		sans = append(sans, x509util.SubjectAlternativeName{Type: x509util.IPType, Value: ip})
 	}
 	data["Subject"], data["SANs"] = subject, sans
+	data["RenewedSubject"] = renewedSubject(req.Within, subject.CommonName)
 	data["Insecure"] = map[string]any{"CR": map[string]any{"Subject": subject, "DNSNames": dns, "IPAddresses": ips,
 		"URIs": []string{}, "EmailAddresses": []string{}, "PublicKey": key}}
 	return data
@@ -330,6 +331,9 @@ func (a *Authority) checkAlternativeNames(d *Draft, kind Template, own string) e
 	return d.Locate(`"dnsNames"`, a.checkDNSNames(kind, d.DNSNames, own))
 }
 
+// looksLikeHost reports whether some clients would take a common name for a host name.
+func looksLikeHost(name string) bool { return strings.Contains(name, ".") || name == "localhost" }
+
 func (a *Authority) checkDraftSubject(d *Draft, kind Template) error {
 	s, name := d.Subject, d.Subject.CommonName
 	var err error
@@ -344,7 +348,7 @@ func (a *Authority) checkDraftSubject(d *Draft, kind Template) error {
 	case err != nil:
 	case kind.isNF() && (len(s.Country) != 1 || !slices.Equal(s.Organization, []string{a.homeDomain()})):
 		err = fmt.Errorf("a network function needs a country and the organization %s", a.homeDomain())
-	case (strings.Contains(name, ".") || name == "localhost") && !d.hasName(name):
+	case looksLikeHost(name) && !d.hasName(name):
 		err = fmt.Errorf("the common name %q looks like a host name, so it must be among the DNS names", name)
 	case name != "" && slices.ContainsFunc(a.cfg.Chain, func(c *x509.Certificate) bool {
 		return strings.EqualFold(c.Subject.CommonName, name)

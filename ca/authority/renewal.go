@@ -2,10 +2,14 @@ package authority
 
 import (
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/asn1"
+	"encoding/json"
 	"slices"
 	"strings"
 	"time"
+
+	"go.step.sm/crypto/x509util"
 
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -26,6 +30,10 @@ func (d *Draft) keepWithin(old *x509.Certificate, now time.Time) error {
 		return reason.New(reason.NameNotAllowed, "the CA cannot give a renewal exactly the names of certificate %x, "+
 			"which has %.300q; enrol again", old.SerialNumber, had)
 	}
+	if i := slices.IndexFunc(old.Extensions, isRestriction); i >= 0 {
+		return reason.New(reason.TemplateNotAllowed, "a renewal would lose the critical extension %v of certificate "+
+			"%x, and with it a restriction; enrol again", old.Extensions[i].Id, old.SerialNumber)
+	}
 	if !d.keepUsages(old) {
 		return reason.New(reason.TemplateNotAllowed,
 			"template %q has none of the usages of certificate %x", d.request.programName(), old.SerialNumber)
@@ -36,6 +44,31 @@ func (d *Draft) keepWithin(old *x509.Certificate, now time.Time) error {
 		d.NotAfter = end
 	}
 	return nil
+}
+
+// isRestriction reports whether an extension is critical and is not one that every renewal has: keyUsage,
+// subjectAltName, basicConstraints or extKeyUsage.
+func isRestriction(e pkix.Extension) bool {
+	return e.Critical && !slices.Contains([]string{"2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.37"}, e.Id.String())
+}
+
+// renewedSubject returns the JSON of the subject that a renewal can keep, or "" if old is nil or has no subject. That
+// subject has only the attributes that a template can set. If the ledger would take the common name for the name of
+// another host, fallback replaces it.
+func renewedSubject(old *x509.Certificate, fallback string) string {
+	if old == nil || len(old.Subject.Names) == 0 {
+		return ""
+	}
+	s := old.Subject
+	if looksLikeHost(s.CommonName) && !slices.Contains(alternativeNames(old), s.CommonName) {
+		s.CommonName = fallback
+	}
+	text, _ := json.Marshal(x509util.Subject{ // Strings always encode.
+		CommonName: s.CommonName, Country: s.Country, Organization: s.Organization, Locality: s.Locality,
+		OrganizationalUnit: s.OrganizationalUnit, Province: s.Province, StreetAddress: s.StreetAddress,
+		PostalCode: s.PostalCode,
+	})
+	return string(text)
 }
 
 func (r Request) programName() string {

@@ -9,8 +9,11 @@ import (
 )
 
 // PrivateSuffixes returns the domains that anybody may use in a private network: "internal" (ICANN resolution
-// 2024.07.29.06), "home.arpa" (RFC 8375) and "local" (RFC 6762). Nobody can own one of them as a whole.
-func PrivateSuffixes() []string { return []string{"internal", "home.arpa", "local"} }
+// 2024.07.29.06), "home.arpa" (RFC 8375), "local" (RFC 6762) and those in appendix G of RFC 6762. Nobody can own one of
+// them as a whole.
+func PrivateSuffixes() []string {
+	return []string{"internal", "home.arpa", "local", "lan", "home", "corp", "intranet", "private"}
+}
 
 // PrivateName reports whether a lower-case host name or wildcard has one label, or lies in a private suffix. Such a
 // name has no owner, unless a registered namespace contains it. PrivateName does not check the name's syntax.

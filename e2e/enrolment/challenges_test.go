@@ -15,14 +15,15 @@ import (
 )
 
 // insideNetwork prepares a network of its own, in which every name under corp.example has the address 10.20.0.5, and
-// then runs an installation there.
+// then runs an installation there. The resolver has a search list as in Kubernetes, below which another host answers.
 const insideNetwork = `
 ip link set lo up
 ip address add 10.20.0.5/32 dev lo
-echo 'nameserver 127.0.0.1' > resolv.conf
+ip address add 10.20.0.6/32 dev lo
+printf 'nameserver 127.0.0.1\nsearch svc.cluster.local\noptions ndots:5\n' > resolv.conf
 mount --bind resolv.conf /etc/resolv.conf
 ./set-txt present _acme-challenge.corp.example none
-quorate init corp --dns corp.example --host ca.corp.example > init.txt
+quorate init corp --dns corp.example --host ca.corp.example --vendor --operator > init.txt
 cp corp/root.pem .
 exec quorate serve --config corp/quorate.json`
 
@@ -34,7 +35,8 @@ if [ -e dnsmasq.pid ]; then
 	while ss -Hlntu 'sport = 53' | grep -q .; do sleep 0.05; done
 fi
 dnsmasq --conf-file=/dev/null --no-resolv --no-hosts --user=root --group= --pid-file=$PWD/dnsmasq.pid \
-	--local=/corp.example/ --address=/corp.example/10.20.0.5 \
+	--local=/corp.example/ --address=/corp.example/10.20.0.5 --local=/local/ --address=/corp.local/10.20.0.5 \
+	--address=/pay.corp.example/10.20.0.6 --address=/pay.corp.example.svc.cluster.local/10.20.0.5 \
 	--txt-record="${2:-_acme-challenge.$CERTBOT_DOMAIN},${3:-$CERTBOT_VALIDATION}" > dnsmasq.log 2>&1
 `
 
@@ -118,6 +120,7 @@ func TestChallengesAlone(t *testing.T) {
 
 	refused(`order www.corp.example`, `another credential lists`)
 	refused(`order ca.corp.example`, `the service itself`)
+	checkOpenNames(inside, refused)
 	inside(`quorate authority credential update $ID --challenge-name '*.corp.example' --challenge-network 10.30.0.0/16 \
 		--template server --uses -1 --expires never`, `Warning: .*inside_ca`)
 	refused(`order elsewhere.corp.example`, `--challenge-network`)
@@ -125,4 +128,27 @@ func TestChallengesAlone(t *testing.T) {
 	refused(`order wiki.corp.example`, `is disabled`)
 	inside(`quorate authority credential update $ID --disabled=false --challenge-network 10.20.0.5/32
 		order wiki.corp.example; describe .lego/certificates/wiki.corp.example.crt`, `TLS Web Client Authentication`)
+}
+
+// checkOpenNames checks which host answers a challenge, and the names that depend on the ledger.
+func checkOpenNames(inside func(string, ...string) string, refused func(command, pattern string)) {
+	const lego = `lego --server $ACME --accept-tos --email ops@corp.example `
+	const asPod = lego + `--http.port 10.20.0.5:80 --tls.port 10.20.0.5:443 --domains pay.corp.example `
+	refused(asPod+`--http run`, `expected key authorisation`)
+	refused(asPod+`--tls run`, `expected key authorisation`)
+	inside(lego + `--http --http.port 10.20.0.6:80 --domains pay.corp.example run`)
+
+	// The service learns of the device a moment after its publication.
+	inside(`LINE="--signer corp/offline/line.key"
+		quorate batch new --org corp --range CORP-1..CORP-1 --dns-suffix corp.example $LINE --out lot.batch \
+			--key-archive lot.tar
+		quorate batch submit $LINE lot.batch
+		while order corp-1.corp.example; do :; done`, `a published device has the name corp-1\.corp\.example`)
+
+	const local = `quorate authority credential add --open --directory local --challenge-name '*.corp.local' \
+		--challenge-network 10.20.0.0/16`
+	refused(local, `org update --add dns:corp\.local`)
+	inside(`quorate org update --add dns:corp.local --signer corp/offline/governance.key
+		` + local + `
+		LEGO_PATH=local ACME=${ACME/open/local} order wiki.corp.local`)
 }

@@ -114,6 +114,7 @@ func TestOperatorCertificates(t *testing.T) {
 	d.changeCredential(id)
 	d.revokeCertificate()
 	d.revokeImportedCertificate()
+	d.signRequest()
 	d.openCredential()
 
 	d.open("/issuers")
@@ -207,6 +208,18 @@ func (d *operatorDesk) revokeCertificate() {
 	d.prints("quorate authority certificate show "+serial, `revoked +20.*, superseded`)
 	d.open("/certificates?status=revoked")
 	d.wantLinks("tbody a", "/certificates/"+serial)
+}
+
+func (d *operatorDesk) signRequest() {
+	request := d.run(`openssl req -new -key cmp/key.pem -subj /CN=printer.lan -out printer.csr; echo $PWD/printer.csr`)
+	d.open("/certificates")
+	d.visit("/new/certificate")
+	d.fill("request", request)
+	d.submit("asking")
+	d.shows(".job", `a certificate for printer\.lan`)
+	d.confirm("done")
+	d.prints("openssl verify -CAfile corp/root.pem -untrusted cmp/chain.pem -verify_hostname printer.lan "+
+		d.download(`.job a.download`, "signed.pem"), `OK`)
 }
 
 func (d *operatorDesk) revokeImportedCertificate() {

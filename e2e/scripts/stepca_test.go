@@ -18,12 +18,17 @@ import (
 
 const movingGuide = "../../docs/guides/operator/moving.md"
 
-// TestTakeOverStepCA follows the guide with a real step-ca and its real clients, there, back and there again. The
-// script has its own network and /etc/hosts, so that the challenges can use the ports 80 and 443.
-func TestTakeOverStepCA(t *testing.T) {
+// TestTakeOverStepCA follows the guide with a real step-ca and its real clients, there, back and there again.
+func TestTakeOverStepCA(t *testing.T) { runWithStepCA(t, "testdata/stepca.sh") }
+
+// TestTakeOverCopiedStepCA follows the guide for a container, and checks that nothing unlisted changes.
+func TestTakeOverCopiedStepCA(t *testing.T) { runWithStepCA(t, "testdata/stepca-copied.sh") }
+
+// runWithStepCA runs a script with its own network and /etc/hosts, so that the challenges can use the ports 80 and 443.
+func runWithStepCA(t *testing.T, file string) {
 	harness.Uses(t)
 	t.Parallel()
-	for _, peer := range strings.Fields("bash caddy certbot curl ip jq lego openssl scepclient unshare") {
+	for _, peer := range strings.Fields("bash caddy certbot curl ip jq lego openssl scepclient ss unshare") {
 		testtier.Peer(t, peer)
 	}
 	testtier.Peer(t, "/opt/step/bin/step-ca")
@@ -38,7 +43,9 @@ func TestTakeOverStepCA(t *testing.T) {
 		"\n@switch\n", "\n"+scriptOf(t, movingGuide, "### Switch"),
 		"\n@check\n", "\n"+scriptOf(t, movingGuide, "### Check the result"),
 		"\n@back\n", "\n"+scriptOf(t, movingGuide, "### Go back to step-ca"),
-	).Replace(string(testkit.Must(os.ReadFile("testdata/stepca.sh"))))
+		"\n@container\n", "\n"+scriptOf(t, movingGuide, "### Move out of a container"),
+		"\n@sign\n", "\n"+scriptOf(t, "../../docs/guides/operator/credentials.md", "## Sign a request"),
+	).Replace(string(testkit.Must(os.ReadFile(file))))
 	script = alonePrelude + strings.ReplaceAll(script, "\nquorate serve --config ", "\nserve ")
 
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)

@@ -58,7 +58,8 @@ type Config struct {
 	// BaseURL is the URL under which clients reach the service, such as "https://ca.op-one.example". Instances that
 	// share a database have the same BaseURL.
 	BaseURL string
-	// OtherHosts are further DNS names and IP addresses of the service. A client that uses one gets URLs with it.
+	// OtherHosts are further DNS names and IP addresses of the service. A client that uses one of them, or the host of
+	// BaseURL, gets URLs with the host and the port that it has used.
 	OtherHosts []string
 	// Network says how challenges are validated. The zero value reaches public addresses only.
 	Network Network
@@ -75,7 +76,7 @@ type Server struct {
 	credentials *enroll.Credentials
 	db          *database
 	base        string
-	otherHosts  []string
+	hosts       []string
 	network     Network
 	pools       pools
 	log         *slog.Logger
@@ -109,10 +110,8 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 		unnamed:     http.NewServeMux(),
 		named:       http.NewServeMux(),
 	}
-	for _, host := range cfg.OtherHosts {
-		if !strings.EqualFold(host, u.Hostname()) {
-			s.otherHosts = append(s.otherHosts, strings.ToLower(host))
-		}
+	for _, host := range append([]string{u.Hostname()}, cfg.OtherHosts...) {
+		s.hosts = append(s.hosts, strings.ToLower(host))
 	}
 	s.log = cmp.Or(s.log, slog.New(slog.DiscardHandler))
 	if s.now == nil {

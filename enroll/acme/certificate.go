@@ -43,13 +43,8 @@ func (s *Server) getCertificate(ctx context.Context, w http.ResponseWriter, r *r
 	if err != nil {
 		return err
 	}
-	chain := issued.Chain
-	if len(chain) > 1 { // certbot needs at least one CA certificate.
-		chain = chain[:len(chain)-1]
-	}
-	chain = slices.Concat(chain, issued.Cross) // for peers that trust another of the operator's roots
 	w.Header().Set("Content-Type", "application/pem-certificate-chain")
-	for _, cert := range append([]*x509.Certificate{issued.Certificate}, chain...) {
+	for _, cert := range append([]*x509.Certificate{issued.Certificate}, issued.Intermediates()...) {
 		pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})
 	}
 	return nil

@@ -43,11 +43,13 @@ func (d directory) url(parts ...string) string {
 func (d directory) sibling(name string) string { return DirectoryURL(d.base, name) }
 
 // directoryOf returns the directory that a request addresses, whether or not it exists. A client follows the URLs in a
-// directory, so they have the host that it has used, if that is one of the service's.
+// directory, so they have the host that it has used, if that is one of the service's. They also have its port, which
+// differs from the listener's behind a port mapping.
 func (s *Server) directoryOf(r *http.Request) directory {
 	d := directory{base: s.base}
-	if host := (&url.URL{Host: r.Host}).Hostname(); slices.Contains(s.otherHosts, strings.ToLower(host)) {
-		d.base = "https://" + r.Host
+	if host := (&url.URL{Host: r.Host}).Hostname(); slices.Contains(s.hosts, strings.ToLower(host)) {
+		scheme, _, _ := strings.Cut(s.base, ":")
+		d.base = scheme + "://" + r.Host
 	}
 	_, rest, _ := strings.Cut(r.URL.Path, "/acme/")
 	if name, _, ok := strings.Cut(rest, "/"); ok && (name == enroll.DeviceDirectory || enroll.ValidDirectory(name)) {

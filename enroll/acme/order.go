@@ -248,7 +248,7 @@ func (s *Server) checkNames(ctx context.Context, grant *enroll.Grant) error {
 // authorize returns the certificate that an account gets for some names, provided that it passes their challenges.
 func (s *Server) authorize(ctx context.Context, a *account, names enroll.Names) (*enroll.Grant, error) {
 	if !a.isDevice() {
-		return s.credentials.Grant(ctx, a.credential, names)
+		return s.credentials.Grant(ctx, a.credential, names, enroll.Holder{Account: a.id})
 	}
 	client, err := s.authenticateDevice(ctx, a.key)
 	if err != nil {

@@ -23,7 +23,7 @@ const validationTimeout = 10 * time.Second
 
 // Network says how the server reaches the hosts and the DNS records of challenges.
 type Network struct {
-	// LookupTXT finds the records of dns-01, as [net.Resolver.LookupTXT] does. Nil means the system's resolver.
+	// LookupTXT finds the records of dns-01, as [net.Resolver.LookupTXT] does. Nil means that of [Resolver].
 	LookupTXT func(ctx context.Context, name string) ([]string, error)
 	// Policy says which addresses http-01 and tls-alpn-01 may reach. Each credential adds its own networks.
 	Policy outbound.Policy
@@ -109,18 +109,24 @@ type validationClient struct {
 }
 
 func (c *validationClient) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if c.network.Dial == nil {
-		return c.network.Policy.Dial(ctx, network, address)
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
 	}
-	return c.network.Dial(ctx, c.network.Policy, network, address)
+	policy := c.network.Policy
+	policy.Resolver, host = Resolver(host)
+	if c.network.Dial == nil {
+		return policy.Dial(ctx, network, net.JoinHostPort(host, port))
+	}
+	return c.network.Dial(ctx, policy, network, net.JoinHostPort(host, port))
 }
 
 func (c *validationClient) LookupTxt(name string) ([]string, error) {
-	lookup := c.network.LookupTXT
-	if lookup == nil {
-		lookup = net.DefaultResolver.LookupTXT
+	resolver, name := Resolver(name)
+	if c.network.LookupTXT == nil {
+		return resolver.LookupTXT(c.ctx, name)
 	}
-	return lookup(c.ctx, name+".") // The trailing dot stops the resolver from using its search list.
+	return c.network.LookupTXT(c.ctx, name)
 }
 
 func (c *validationClient) Get(url string) (*http.Response, error) {

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/base64"
-	"encoding/pem"
 	"fmt"
 	"net/http"
 	"slices"
@@ -18,25 +17,10 @@ import (
 // parseCSR decodes a PKCS #10 request and verifies its signature. The body is base64 with any white space (RFC 8951
 // section 3.1), or PEM.
 func parseCSR(body []byte) (*x509.CertificateRequest, error) {
-	der, err := base64.StdEncoding.AppendDecode(nil, bytes.Join(bytes.Fields(body), nil))
-	if err != nil {
-		block, _ := pem.Decode(body)
-		if block == nil {
-			return nil, reason.New(reason.RequestMalformed, "the request body is not base64")
-		}
-		der = block.Bytes
+	if der, err := base64.StdEncoding.AppendDecode(nil, bytes.Join(bytes.Fields(body), nil)); err == nil {
+		body = der
 	}
-	csr, err := x509.ParseCertificateRequest(der)
-	if err != nil {
-		return nil, reason.New(reason.RequestMalformed, "the request body is not a PKCS #10 request")
-	}
-	if csr.PublicKey == nil {
-		return nil, reason.New(reason.KeyNotAccepted, "the public key is not an ECDSA, RSA or Ed25519 key")
-	}
-	if csr.CheckSignature() != nil {
-		return nil, reason.New(reason.BadProofOfPossession, "the signature of the PKCS #10 request is invalid")
-	}
-	return csr, nil
+	return enroll.ParseCSR(body)
 }
 
 // issue returns the certificate for a request. The client's certificate or credential and the requested key identify a

@@ -37,6 +37,8 @@ type Config struct {
 	// CheckRenewal returns a refusal with a reason code if a certificate cannot renew under its credential. An import
 	// then does not attach that credential. If it is nil, an import attaches any credential, but replaces none.
 	CheckRenewal func(context.Context, *Record) error
+	// Hosts returns the service's own host names and addresses, for [Warning]. It may be nil.
+	Hosts func() []string
 	// Now is the clock. Nil means time.Now.
 	Now func() time.Time
 }
@@ -53,6 +55,9 @@ func New(cfg Config) *Store {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
+	if cfg.Hosts == nil {
+		cfg.Hosts = func() []string { return nil }
+	}
 	return &Store{cfg, store.NewStatements(cfg.DB)}
 }
 
@@ -60,7 +65,7 @@ func New(cfg Config) *Store {
 type Record struct {
 	Certificate *x509.Certificate
 	Issuer      string      // IssuerKey of the CA that signed it
-	Credential  string      // the id of the credential under which it may renew, or empty
+	Credential  string      // the id of the credential that it is attached to, or empty
 	Account     string      // the id of the ACME account that ordered it, or empty
 	Revocation  *Revocation // nil unless it is revoked or on hold
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
@@ -20,11 +21,17 @@ type Findings struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Warning returns the risk and the remedy if a certificate can pose as the service, and otherwise "". A revocation does
-// not end that risk, because few clients check the status of a signer.
-func Warning(cert *x509.Certificate, now time.Time) string {
-	if !now.Before(cert.NotAfter) || !authority.PosesAsRA(cert) {
+// Warning returns the risk and the remedy if a certificate can pose as the service, which has some hosts, and otherwise
+// "". A revocation does not end that risk, because few clients check the status of a signer or a server.
+func Warning(cert *x509.Certificate, hosts []string, now time.Time) string {
+	i := slices.IndexFunc(hosts, func(host string) bool { return cert.VerifyHostname(host) == nil })
+	switch {
+	case !now.Before(cert.NotAfter), i < 0 && !authority.PosesAsRA(cert):
 		return ""
+	case !authority.PosesAsRA(cert):
+		return fmt.Sprintf("Certificate %x (%.100q) is valid for %s. Its holder can pose as the CA and the sign-in "+
+			"page, and with a wildcard also as the hosts of other credentials. Revoke it unless you trust its holder.",
+			cert.SerialNumber, cert.Subject.CommonName, hosts[i])
 	}
 	return fmt.Sprintf("Certificate %x (%.100q) can pose as the signer of CMP or SCEP responses until %s. Revoke it, "+
 		"and have its key destroyed. Otherwise, clients are safe only if they check the signer against the CRL.",
@@ -35,7 +42,7 @@ func Warning(cert *x509.Certificate, now time.Time) string {
 // an import never takes a right to renew away.
 func (s *Store) review(ctx context.Context, c *checkedItem, f *Findings) error {
 	now := s.cfg.Now()
-	if warning := Warning(c.cert, now); warning != "" {
+	if warning := Warning(c.cert, s.cfg.Hosts(), now); warning != "" {
 		f.Warnings = append(f.Warnings, warning)
 	}
 	id := c.Certificate.Credential

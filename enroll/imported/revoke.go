@@ -186,10 +186,22 @@ func RevokeKey(t *store.Tx, keyID string, now time.Time) bool {
 	return revokeRenewals(t, families) || revoked > 0
 }
 
-// RevokeAttached revokes the valid certificates that are attached to a credential, and returns their number. Call it
-// before the transaction locks the credential.
-func RevokeAttached(t *store.Tx, credential string, now time.Time) int64 {
-	return revokeValid(t, `credential <> '' AND credential = $1`, credential, privilegeWithdrawn, now)
+// ofCredential is the condition that an imported certificate is attached to the credential $1, or that one of that
+// credential's ACME accounts has ordered it.
+const ofCredential = `(credential <> '' AND credential = $1
+	OR account <> '' AND account IN (SELECT id FROM acme_accounts WHERE credential_id = $1))`
+
+// FamiliesOf is an SQL query for the [Record.ID] of each imported certificate of the credential $1.
+const FamiliesOf = `SELECT '` + renewalPrefix + `' || issuer || '/' || serial FROM imported_certificates
+	WHERE ` + ofCredential
+
+// RevokeCredential revokes the valid certificates that are attached to a credential or that its ACME accounts have
+// ordered, and returns their number. If an import later brings a certificate that the credential had by now, the import
+// revokes it. Call RevokeCredential before the transaction locks the credential.
+func RevokeCredential(t *store.Tx, credential string, now time.Time) int64 {
+	n := revokeValid(t, ofCredential, credential, privilegeWithdrawn, now)
+	t.Change(`UPDATE enroll_credentials SET certificates_revoked = $2 WHERE id = $1`, credential, now.UnixMilli())
+	return n
 }
 
 // revokeValid revokes the valid certificates that meet a condition, in which $1 stands for value.

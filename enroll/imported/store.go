@@ -85,6 +85,17 @@ func (i stagedItem) storeCertificate(t *store.Tx, p *Progress, urls map[Location
 		return
 	}
 	serial, key, notAfter := cert.SerialNumber.Text(16), keyID(cert), cert.NotAfter.UnixMilli()
+	// The import may have begun before an admin revoked the credential with its certificates. t keeps the error.
+	if late, _ := t.Row(`SELECT 1 FROM enroll_credentials WHERE id = $1 AND certificates_revoked > 0
+		AND certificates_revoked BETWEEN $2 AND $3`,
+		[]any{i.Certificate.Credential, cert.NotBefore.UnixMilli(), notAfter}, new(int)); late {
+		row := revocationRow{
+			issuer: i.issuer, serial: serial, since: now.UnixMilli(), notAfter: notAfter, reason: privilegeWithdrawn,
+		}
+		if row.add(t, now) {
+			p.Revocations++
+		}
+	}
 	var why, revoked, compromised int
 	// t keeps the error.
 	_, _ = t.Row(`SELECT COALESCE(MAX(reason), 0), COUNT(*),

@@ -5,11 +5,9 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"math/big"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/enroll"
@@ -48,27 +46,12 @@ func (s *server) rekey(w http.ResponseWriter, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	csr, err := parseCSR(body.CSR)
+	csr, err := enroll.ParseCSR([]byte(body.CSR))
 	if err != nil {
 		return nil, err
 	}
 	return s.issue(r.Context(), cert,
 		enroll.Request{ID: "step/" + rand.Text(), PublicKey: csr.PublicKey, Evidence: csr.Raw})
-}
-
-func parseCSR(text string) (*x509.CertificateRequest, error) {
-	block, _ := pem.Decode([]byte(text))
-	if block == nil {
-		return nil, reason.New(reason.RequestMalformed, "the field csr is not in PEM")
-	}
-	csr, err := x509.ParseCertificateRequest(block.Bytes)
-	if err != nil {
-		return nil, reason.New(reason.RequestMalformed, "the field csr is not a PKCS #10 request")
-	}
-	if csr.CheckSignature() != nil {
-		return nil, reason.New(reason.BadProofOfPossession, "the signature of the PKCS #10 request is invalid")
-	}
-	return csr, nil
 }
 
 // issue completes a request from the holder of a certificate's key, and returns the new certificate with its chain.
@@ -80,8 +63,7 @@ func (s *server) issue(ctx context.Context, old *x509.Certificate, req enroll.Re
 	if err != nil {
 		return nil, err
 	}
-	issuers := issued.Chain[:max(len(issued.Chain)-1, 1)] // A client has the root.
-	chain := encode(slices.Concat([]*x509.Certificate{issued.Certificate}, issuers, issued.Cross)...)
+	chain := append(encode(issued.Certificate), encode(issued.Intermediates()...)...)
 	return map[string]any{"crt": chain[0], "ca": chain[1], "certChain": chain}, nil
 }
 

@@ -26,6 +26,8 @@ type Policy struct {
 	Proxy string `json:"proxy,omitempty"`
 	// Flag is the command-line flag that sets Allow. Refusals name it, or Setting if it is empty.
 	Flag string `json:"-"`
+	// Resolver looks up the names that Dial gets. Nil means the default resolver.
+	Resolver *net.Resolver `json:"-"`
 }
 
 // Loopback returns a policy that also allows this machine, for development consortia and tests.
@@ -74,13 +76,14 @@ func (p Policy) check(a netip.Addr) error {
 // allow. It checks each address just before it connects, so a name cannot resolve to another one in between. It never
 // uses the proxy.
 func (p Policy) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: 10 * time.Second, Control: func(_, address string, _ syscall.RawConn) error {
+	check := func(_, address string, _ syscall.RawConn) error {
 		to, err := netip.ParseAddrPort(address)
 		if err != nil {
 			return err
 		}
 		return p.check(to.Addr())
-	}}
+	}
+	dialer := net.Dialer{Timeout: 10 * time.Second, Resolver: p.Resolver, Control: check}
 	return dialer.DialContext(ctx, network, address)
 }
 

@@ -91,9 +91,10 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, stage.Discard()) }()
-	if cfg.Port, err = ChoosePort(cfg.Port, cfg.Predecessor.ports()...); err != nil {
+	if cfg.Port, err = cfg.Predecessor.ChoosePort(cfg.Port); err != nil {
 		return nil, err
 	}
+	cfg.Addresses = cfg.Predecessor.confine(cfg.Addresses)
 	c := &Created{CreateConfig: cfg}
 	if err := c.createNode(stage.Dir); err != nil {
 		return nil, err
@@ -263,8 +264,7 @@ func (c *Created) createService(ctx context.Context, dir string) (err error) {
 	}
 	err = errors.Join(
 		c.copyRootCRL(dir, service),
-		adminFile.Write(in(dir, AdminFile)),
-		c.addLogin(service))
+		adminFile.Write(in(dir, AdminFile)))
 	if err == nil {
 		err = c.addClients(ctx, service)
 	}
@@ -302,13 +302,15 @@ func startTemporaryNode(ctx context.Context, dir string, node member.Config) (*m
 	return member.Start(ctx, cfg)
 }
 
-// addClients imports the predecessor's clients, or else adds the first credential. That grants only one name, because
-// its secret is printed.
+// addClients imports the predecessor's clients. Without one, it switches login on and adds the first credential. That
+// grants only one name, because its secret is printed.
 func (c *Created) addClients(ctx context.Context, service *operator.Config) (err error) {
 	if p := c.Predecessor; p != nil {
 		service.ExtraHosts = p.Hosts
 		return p.Import(ctx, service)
 	}
+	login, _ := json.Marshal(signin.Settings{Endpoint: c.endpoint("https", loginPort)}) // Strings always encode.
+	service.Components = map[string]json.RawMessage{signin.Name: login}
 	if c.Host != "localhost" {
 		service.ExtraHosts = []string{"localhost"} // A client on this machine works before the host's name resolves.
 	}
@@ -320,12 +322,5 @@ func (c *Created) addClients(ctx context.Context, service *operator.Config) (err
 		Policy: enroll.Rules(enroll.Allow, c.FirstName),
 		Uses:   2,
 	}, member.Clock)
-	return err
-}
-
-// addLogin switches login on.
-func (c *Created) addLogin(service *operator.Config) error {
-	login, err := json.Marshal(signin.Settings{Endpoint: c.endpoint("https", loginPort)})
-	service.Components = map[string]json.RawMessage{signin.Name: login}
 	return err
 }

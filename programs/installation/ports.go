@@ -46,6 +46,9 @@ type Addresses struct {
 	// Port is the first of the ports. In order, they are the node's API, the peer port, HTTP, HTTPS, login and the
 	// admin API. The monitor has Port+9.
 	Port int
+
+	// only is the IP address or the name to which listeners for other machines are bound. Empty means all addresses.
+	only string
 }
 
 // ChoosePort returns the first port of a range that is free on this machine. If port is 0, that is DefaultPort or the
@@ -113,7 +116,7 @@ func (a Addresses) listen(offset int) string {
 	case a.Local():
 		return a.at(a.Host, offset)
 	}
-	return a.at("", offset)
+	return a.at(a.only, offset)
 }
 
 func (a Addresses) endpoint(scheme string, offset int) component.Endpoint {

@@ -2,6 +2,7 @@ package installation
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"strconv"
 
@@ -33,6 +34,30 @@ func (p *Predecessor) ports() (ports []int) {
 		}
 	}
 	return ports
+}
+
+// ChoosePort is like the function [ChoosePort], but keeps clear of the predecessor's ports. p may be nil.
+func (p *Predecessor) ChoosePort(port int) (int, error) { return ChoosePort(port, p.ports()...) }
+
+// confine returns addresses that listen on no interface that the predecessor has left closed. p may be nil.
+func (p *Predecessor) confine(a Addresses) Addresses {
+	if p != nil {
+		a.only, _, _ = net.SplitHostPort(p.HTTPS.Listen) // The service checks its addresses.
+	}
+	return a
+}
+
+// Listeners describes each port that an installation opens besides those of its predecessor.
+func (p *Predecessor) Listeners(a Addresses) (lines []string) {
+	add := func(address, purpose string) { lines = append(lines, fmt.Sprintf("%-21s %s", address, purpose)) }
+	if a = p.confine(a); p.ListenHTTP == "" {
+		add(a.listen(httpPort), "plain HTTP: CRLs and OCSP, at the URLs that new certificates name; CMP and SCEP")
+	}
+	add(a.listen(peerPort), "the ledger's peer port, which admits only members")
+	add(a.at(loopback, nodePort), "the ledger's API and console")
+	add(a.at(loopback, adminPort), "the admin API")
+	add(a.at(loopback, monitorPort), "health checks and metrics")
+	return lines
 }
 
 // namespaces returns p.Namespaces. p may be nil.

@@ -88,7 +88,7 @@ func (c *issuingCAs) mountACME(ctx context.Context, env *component.Env) error {
 func retryable[In, Out any](do func(context.Context, In) (Out, error)) func(context.Context, In) (Out, error) {
 	return func(ctx context.Context, in In) (Out, error) {
 		out, err := do(ctx, in)
-		if errors.Is(err, enroll.ErrUnavailable) {
+		if errors.Is(err, enroll.ErrUnavailable) || errors.Is(err, enroll.ErrPending) {
 			err = reason.New(reason.LedgerUnavailable, "%v", err)
 		}
 		return out, err

@@ -192,8 +192,8 @@ func (c *Config) organisation() (component.Organisation, error) {
 	return component.Organisation{ID: ledger.OrgID(id), Name: c.Organisation.Name}, nil
 }
 
-// httpsHosts returns the names and addresses at which clients reach the HTTPS listener.
-func (c *Config) httpsHosts() []string {
+// Hosts returns the names and addresses at which clients reach the HTTPS listener.
+func (c *Config) Hosts() []string {
 	u, _ := url.Parse(c.HTTPS.URL) // Check has parsed it.
 	return append([]string{u.Hostname()}, c.ExtraHosts...)
 }

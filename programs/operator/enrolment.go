@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/hex"
@@ -14,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/acme"
 	"github.com/quorate-pki/quorate/ledger"
@@ -69,6 +71,11 @@ type (
 		SerialRequest
 		Reason int `json:"reason,omitempty"` // a CRLReason of RFC 5280 section 5.3.1
 	}
+	// A SigningRequest asks for the certificate of a PKCS #10 request.
+	SigningRequest struct {
+		Request  []byte `json:"request"` // in DER or PEM
+		Template string `json:"template,omitempty"`
+	}
 	// An AccountQuery asks for a page of ACME accounts.
 	AccountQuery struct {
 		acme.AccountFilter
@@ -94,13 +101,15 @@ func describing(
 	ctx context.Context, env *component.Env, issuer *enroll.Service,
 ) func(*enroll.Credential, error) (*enroll.Credential, error) {
 	return func(c *enroll.Credential, err error) (*enroll.Credential, error) {
-		if err == nil {
-			c.ServiceURL = env.URL
+		if err != nil {
+			return nil, err
 		}
-		if err == nil && c.Directory != "" && c.Status != enroll.CredentialRevoked {
-			c.DirectoryURL, c.Warning = acme.DirectoryURL(env.URL, c.Directory), issuer.Warning(ctx, c)
+		if c.ServiceURL = env.URL; c.Status != enroll.CredentialRevoked {
+			if c.Warning = issuer.Warning(ctx, c); c.Directory != "" {
+				c.DirectoryURL = acme.DirectoryURL(env.URL, c.Directory)
+			}
 		}
-		return c, err
+		return c, nil
 	}
 }
 
@@ -252,6 +261,28 @@ func withRevocation(ctx context.Context, c *client.Client, r enroll.Record) enro
 		r.Revoked, r.Reason = status.Since.UTC(), ledger.ReasonName(why)
 	}
 	return r
+}
+
+// mountSigning adds the route with which an admin signs a request. The PEM of its result has the issuing CAs too.
+func mountSigning(env *component.Env, issuer *enroll.Service, keeper *audittrail.Keeper) {
+	addCARoute(env, "certificates/sign", "certificate.sign", "Issue a certificate for a request's key and names.",
+		false, func(ctx context.Context, in SigningRequest) (r enroll.Record, _ error) {
+			if err := keeper.Admit(ctx, false); err != nil { // An old backup lacks the newest compromised keys.
+				return r, err
+			}
+			issued, err := issuer.Sign(ctx, in.Request, in.Template)
+			if err != nil {
+				return r, err
+			}
+			serial := issued.Certificate.SerialNumber.Text(16)
+			admin.Target(ctx, "certificate:"+serial)
+			found, err := issuer.Search(ctx, enroll.CertificateFilter{Serial: serial}, "", 1)
+			if len(found) == 0 {
+				return r, cmp.Or(err, enroll.ErrPending)
+			}
+			found[0].PEM += string(EncodeChain(issued.Intermediates()...))
+			return found[0], nil
+		})
 }
 
 func mountAccounts(env *component.Env, server *acme.Server) {

@@ -387,7 +387,7 @@ func Locally(
 			DB:         c.DB,
 			Secrets:    c.Secrets,
 			CheckNames: func(context.Context, string, enroll.Names) error { return nil },
-			Hosts:      cfg.httpsHosts,
+			Hosts:      cfg.Hosts,
 			Now:        now,
 		})})
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/operator/persons"
 )
@@ -25,7 +26,7 @@ const MirrorExportPath = "/admin/mirror/export"
 func mirrorConfig(
 	cfg *Config, owner ledger.OrgID, nodes *client.Client, changes *atomic.Uint64, log *slog.Logger,
 ) mirror.Config {
-	hooks := []mirror.Hook{{Name: serialsHook, Apply: recordSerial}, changesHook(owner, changes)}
+	hooks := []mirror.Hook{{Name: serialsHook, Apply: recordSerial}, changesHook(owner, changes), enroll.Hook(owner)}
 	if !slices.Contains(cfg.Disabled, "persons") {
 		hooks = append(hooks, persons.Hook())
 	}

@@ -224,6 +224,7 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	env.Credentials = issuer.Credentials()
 	mountCredentials(env, issuer)
 	mountCertificateSearch(env, issuer)
+	mountSigning(env, issuer, s.Keeper)
 	ca.imported = issuer.Imported()
 	ca.mountImports()
 	mountVendorRevocations(env, issuer)

@@ -28,7 +28,7 @@ func (c *issuingCAs) mountStep(_ context.Context, env *component.Env) error {
 	handler, err := step.NewHandler(step.Config{
 		Issuer:      env.Issuer,
 		Directories: env.Credentials.OpenDirectories,
-		Hosts:       c.cfg.httpsHosts(),
+		Hosts:       c.cfg.Hosts(),
 		Logger:      env.Logger,
 		Now:         env.Now,
 	})

@@ -12,7 +12,10 @@ import (
 // maxListed is how many items of a list a description has. JSON has them all.
 const maxListed = 20
 
-const strandedHeading = "These certificates stay valid, but cannot be renewed:"
+const (
+	strandedHeading = "These certificates stay valid, but cannot be renewed:"
+	alteredHeading  = "These certificates change when they are renewed:"
+)
 
 // A text collects the lines of a description.
 type text []string
@@ -56,11 +59,13 @@ func (p *Plan) Describe() []string {
 	limits := p.Limits.WithDefaults()
 	t.field("daily limits", fmt.Sprintf("%d for an account, %d for an open directory, %d renewals of a certificate",
 		limits.Account, limits.Open, limits.Renewals))
+	t.list("Quorate also serves CMP, EST, SCEP and CRLs there, keeps login off, and opens these ports:", p.Listeners)
 	for _, g := range p.Grants {
 		g.describe(&t)
 	}
 	t.list("Not carried over:", p.Dropped)
 	t.certificates(strandedHeading, p.Stranded)
+	t.certificates(alteredHeading, p.Altered)
 	t.list("Warnings:", abridge(p.Warnings))
 	return t
 }
@@ -127,6 +132,7 @@ func (r *Report) Describe() []string {
 	var t text
 	t.list("step-ca has changed since the plan was made:", r.Changes)
 	t.certificates(strandedHeading, r.Stranded)
+	t.certificates(alteredHeading, r.Altered)
 	t.list("Warnings:", abridge(r.Warnings))
 	return t
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/smallstep/certificates/authority/config"
+
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/enroll"
@@ -48,14 +50,15 @@ func (p Provisioner) supportedChallenges() []string {
 
 // digest identifies what a provisioner grants, so that a later import can tell whether that has changed.
 func (s *Source) digest(p Provisioner) string {
-	data, _ := json.Marshal([]any{p, s.Policy}) // They have only strings and numbers.
+	// These values have only strings and numbers, so they always encode.
+	data, _ := json.Marshal([]any{p, s.Policy, s.Config.AuthorityConfig.Template})
 	return fmt.Sprintf("%.16x", sha256.Sum256(data))
 }
 
 // newGrant proposes the credential of a provisioner from its valid certificates.
 func (p *Plan) newGrant(s *Source, from Provisioner, certs []Certificate, n *namer, o Options) *Grant {
 	g := &Grant{Provisioner: from.Name, Type: from.Type, from: from, certificates: certs}
-	g.setTemplate(s.Config.AuthorityConfig.Backdate.Duration)
+	g.setTemplate(s.Config.AuthorityConfig)
 	g.Settings = enroll.CredentialSettings{
 		RenewalOnly: !from.isACME(),
 		Label:       fmt.Sprintf("step-ca's %s provisioner %.40s", from.Type, strconv.Quote(from.Name)),
@@ -77,11 +80,11 @@ func (p *Plan) newGrant(s *Source, from Provisioner, certs []Certificate, n *nam
 
 // setTemplate keeps the provisioner's usages and lifetime. A certificate that renews itself keeps its own lifetime, so
 // without ACME the template allows the longest one in use.
-func (g *Grant) setTemplate(backdate time.Duration) {
+func (g *Grant) setTemplate(settings *config.AuthConfig) {
 	lifetime := g.from.Lifetime
 	for _, c := range g.certificates {
 		if !g.from.isACME() {
-			lifetime = max(lifetime, min(c.NotAfter.Sub(c.NotBefore)-backdate, g.from.MaxLifetime))
+			lifetime = max(lifetime, min(c.NotAfter.Sub(c.NotBefore)-settings.Backdate.Duration, g.from.MaxLifetime))
 		}
 	}
 	form, understood := shapeOf(g.from.Template)
@@ -93,7 +96,7 @@ func (g *Grant) setTemplate(backdate time.Duration) {
 	g.Template = authority.Definition{
 		Name:     templateName(g.from.Name),
 		Kind:     authority.Server,
-		Text:     form.text(),
+		Text:     form.text(settings.Template),
 		Validity: int64(max(lifetime, time.Second) / time.Second),
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -31,6 +30,8 @@ type Report struct {
 	Changes []string `json:"changes,omitempty"`
 	// Stranded are the valid certificates that the service's credentials, as they are now, cannot renew.
 	Stranded []Stranded `json:"stranded,omitempty"`
+	// Altered is as in [Plan].
+	Altered []Stranded `json:"altered,omitempty"`
 	// Warnings has the results of imported.Warning.
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -54,7 +55,7 @@ func Import(ctx context.Context, s *Source, cfg *operator.Config, now func() tim
 		return nil, err
 	}
 	im := &importer{Source: s, credentials: map[int]string{}}
-	im.report.Warnings = s.warnings(now())
+	im.report.Altered, im.report.Warnings = s.altered(now()), s.warnings(cfg.Hosts(), now())
 	event := audittrail.Event{Action: "step-ca.import"}
 	err = operator.Locally(ctx, cfg, now, event, func(d operator.Database) (err error) {
 		im.Database = d
@@ -183,11 +184,8 @@ func (im *importer) items() iter.Seq2[imported.Item, error] {
 		})
 	}
 	for _, c := range im.Certificates {
-		item := &imported.Certificate{DER: c.Raw, Account: c.Account}
-		if i := im.provisionerOf(c.Origin); i >= 0 && im.Provisioners[i].Renews {
-			item.Credential = im.credentials[i]
-		}
-		if im.issued(c) {
+		if credential := im.credentials[im.provisionerOf(c.Origin)]; im.issued(c) {
+			item := &imported.Certificate{DER: c.Raw, Credential: credential, Account: c.Account}
 			add(imported.Item{Certificate: item})
 		}
 	}
@@ -205,12 +203,8 @@ func (im *importer) findStranded(ctx context.Context, now time.Time) error {
 			why = cmp.Or(why, "its provisioner has no credential")
 		}
 		if why == "" {
-			names := enroll.Names{DNS: c.DNSNames}
-			for _, ip := range c.IPAddresses {
-				address, _ := netip.AddrFromSlice(ip)
-				names.IP = append(names.IP, address)
-			}
-			_, err := im.Credentials.Grant(ctx, credential, names)
+			_, err := im.Credentials.Grant(ctx, credential, enroll.NamesToRenew(c.Certificate),
+				enroll.Holder{Imported: true})
 			if refusal, ok := errors.AsType[*reason.Error](err); ok {
 				why = refusal.Detail
 			} else if err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/x509"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -12,9 +13,9 @@ import (
 	"golang.org/x/net/idna"
 	"golang.org/x/net/publicsuffix"
 
-	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/ledger"
 )
 
 // namesOf returns a certificate's DNS names and IP addresses in canonical form.
@@ -28,8 +29,12 @@ func namesOf(cert *x509.Certificate) (names []string) {
 	return names
 }
 
-// namespaceOf returns the registrable domain of a DNS name, or "" if the name needs or can have no owner.
+// namespaceOf returns the registrable domain of a DNS name, or "" if the name needs or can have no owner. A domain such
+// as corp.local needs one, because only its owner can have challenges for a pattern there.
 func namespaceOf(name string) string {
+	if labels := strings.Split(name, "."); len(labels) > 2 && strings.HasSuffix(name, ".local") {
+		return labels[len(labels)-2] + ".local"
+	}
 	if name = strings.TrimPrefix(name, "*."); profile.PrivateName(name) || !profile.ValidHostName(name) {
 		return ""
 	}
@@ -40,7 +45,7 @@ func namespaceOf(name string) string {
 	return domain
 }
 
-// unfit says why no credential could renew a certificate. It returns "" if one could.
+// unfit says why no credential could grant a certificate's names. It returns "" if one could.
 func unfit(cert *x509.Certificate) string {
 	switch {
 	case cert.IsCA:
@@ -56,25 +61,10 @@ func unfit(cert *x509.Certificate) string {
 		return "it has no DNS name and no IP address"
 	}
 	for _, name := range namesOf(cert) {
-		address, err := netip.ParseAddr(name)
-		host, wildcard := strings.CutPrefix(name, "*.")
-		switch {
-		case err == nil && !profile.PrivateAddress(address):
-			return "the ledger refuses the public address " + name
-		case err == nil:
-		case !profile.ValidHostName(host), wildcard && !strings.Contains(host, "."),
-			!profile.PrivateName(host) && namespaceOf(host) == "":
-			return fmt.Sprintf("the ledger refuses the name %q", name)
-		case wildcard && strings.HasSuffix(host, ".local"):
-			return fmt.Sprintf("%s is a wildcard for names that any host can claim", name)
+		if profile.ValidDNSName(strings.TrimPrefix(name, "*.")) && net.ParseIP(name) == nil &&
+			!profile.PrivateName(name) && namespaceOf(name) == "" {
+			return fmt.Sprintf("the ledger refuses the name %q, which nobody can own", name)
 		}
-	}
-	spki, err := ca.SPKI(cert.PublicKey)
-	if err == nil {
-		_, err = profile.ParseSPKI(spki)
-	}
-	if err != nil {
-		return fmt.Sprintf("the ledger refuses its key: %v", err)
 	}
 	return ""
 }
@@ -118,8 +108,8 @@ func (n *namer) widen(name string) string {
 		return name
 	}
 	_, parent, _ := strings.Cut(name, ".")
-	owned := namespaceOf(parent) != "" && namespaceOf(parent) == namespaceOf(name)
-	private := profile.PrivateName(name) && strings.Contains(parent, ".") && !strings.HasSuffix(name, ".local")
+	owned := namespaceOf(name) != "" && ledger.WithinDNS(parent, namespaceOf(name))
+	private := parent != "" && parent != "local" && profile.PrivateName("*."+parent)
 	listed := slices.ContainsFunc(n.allow.DNSDomains, func(rule string) bool { return toASCII(rule) == "*."+parent })
 	if (owned || private) && (listed || !n.allow.HasNames()) {
 		return "*." + parent

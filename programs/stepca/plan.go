@@ -39,6 +39,8 @@ type Plan struct {
 	Listen     string `json:"listen"`
 	URL        string `json:"url"`
 	ListenHTTP string `json:"listen_http,omitempty"`
+	// Listeners describes the further ports that Quorate opens, in one line each. See [Plan.ChoosePorts].
+	Listeners []string `json:"listeners"`
 	// Hosts are the names of the service. The first is the host of URL.
 	Hosts []string `json:"hosts"`
 	// Namespaces are the organisation's domains on the ledger. The first is its main one.
@@ -50,11 +52,13 @@ type Plan struct {
 	Dropped []string `json:"dropped,omitempty"`
 	// Stranded are the valid certificates that their holders can no longer renew.
 	Stranded []Stranded `json:"stranded,omitempty"`
+	// Altered are the valid certificates whose renewal gets another subject or other extensions.
+	Altered []Stranded `json:"altered,omitempty"`
 	// Warnings has the results of imported.Warning.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Stranded describes a valid certificate that its holder can no longer renew.
+// Stranded describes a valid certificate that its holder can no longer renew, or not as it is.
 type Stranded struct {
 	Serial  string    `json:"serial"` // in hex
 	Name    string    `json:"name"`
@@ -82,9 +86,9 @@ func (s *Source) valid(now time.Time) (certs []Certificate) {
 }
 
 // warnings describes the certificates that can pose as the service, also those of an earlier issuing CA.
-func (s *Source) warnings(now time.Time) (all []string) {
+func (s *Source) warnings(hosts []string, now time.Time) (all []string) {
 	for _, c := range s.Certificates {
-		if warning := imported.Warning(c.Certificate, now); warning != "" {
+		if warning := imported.Warning(c.Certificate, hosts, now); warning != "" {
 			all = append(all, warning)
 		}
 	}
@@ -106,7 +110,13 @@ func (s *Source) obstacle(c Certificate) string {
 	case !s.Provisioners[i].hasCredential():
 		return fmt.Sprintf("the provisioner %q does not renew certificates", s.Provisioners[i].Name)
 	}
-	return unfit(c.Certificate)
+	why := unfit(c.Certificate)
+	if why == "" {
+		if _, err := s.renewal(c); err != nil {
+			why = err.Error()
+		}
+	}
+	return why
 }
 
 // NewPlan decides what the takeover will be. It reads and changes nothing outside its arguments.
@@ -140,7 +150,7 @@ func NewPlan(s *Source, o Options) (*Plan, error) {
 		}
 	}
 	p.strandUngranted()
-	p.Limits, p.Warnings = limitsFor(byProvisioner), s.warnings(o.Now)
+	p.Limits, p.Altered, p.Warnings = limitsFor(byProvisioner), s.altered(o.Now), s.warnings(p.Hosts, o.Now)
 	return p, nil
 }
 
@@ -228,14 +238,10 @@ func (p *Plan) strandUngranted() {
 
 // conflict says why the service will refuse a name that a credential's certificate has, or returns "".
 func (p *Plan) conflict(g *Grant, name string, reserved map[string]*Grant) string {
-	covered := func(host string) bool {
-		_, parent, _ := strings.Cut(host, ".")
-		return name == "*."+parent || name == host && g.Settings.Open
-	}
 	switch {
 	case !g.granted[name]:
 		return fmt.Sprintf("a credential has at most %d rules, and none is left for %s", enroll.MaxRules, name)
-	case slices.ContainsFunc(p.Hosts, covered):
+	case g.Settings.Open && slices.Contains(p.Hosts, name):
 		return fmt.Sprintf("a certificate for %s would be valid for the CA itself", name)
 	case g.Settings.Open && reserved[name] != nil:
 		return fmt.Sprintf("the provisioner %q has %s too, and its credential reserves it",
@@ -281,6 +287,16 @@ func (s *Source) dropped() (sentences []string) {
 	add(cfg.AuthorityConfig.EnableAdmin, "The admin API and its admins: Quorate has its own.")
 	add(len(cfg.Root) > 1 || len(cfg.FederatedRoots) > 0, "Further and federated roots: Quorate hands out only %q.",
 		s.Chain[len(s.Chain)-1].Subject)
+	if v := cfg.TLS; v != nil {
+		add(cmp.Or(v.MinVersion, 1.2) != 1.2,
+			"The lowest TLS version %v: Quorate accepts TLS 1.2 and 1.3.", v.MinVersion)
+		add(cmp.Or(v.MaxVersion, 1.3) != 1.3, "The highest TLS version %v: Quorate also accepts 1.3.", v.MaxVersion)
+	}
+	add(true, "The choice of TLS cipher suites: Quorate has Go's defaults.")
+	add(cfg.MetricsAddress != "", "The metrics at %s: Quorate has its own monitor.", cfg.MetricsAddress)
+	add(cfg.CRL.IsEnabled(), "The CRL's settings: it gets Quorate's lifetime, and no issuing distribution point.")
+	add(true, "The provisioner's extension and any URLs in certificates: new ones have Quorate's URLs instead.")
+	add(true, "Empty subjects: a new certificate has its first name as the common name.")
 	for _, p := range s.Provisioners {
 		add(!p.isACME(), "The %s provisioner %q: no client can enrol with it.", p.Type, p.Name)
 		add(p.isACME() && !enroll.ValidDirectory(p.Name),

@@ -2,6 +2,7 @@ package stepca
 
 import (
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"go.step.sm/crypto/x509util"
 
+	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/testkit"
 )
@@ -54,7 +56,9 @@ func TestPlanOfDefaults(t *testing.T) {
 func TestPlanOfNames(t *testing.T) {
 	for _, test := range []struct{ policy, names, rules, stranded string }{
 		{``, "corp.example www.corp.example", "corp.example *.corp.example", ""},
-		{``, "a.b.local db.corp.internal db.internal nas", "a.b.local *.corp.internal db.internal nas", ""},
+		{``, "a.b.local db.corp.internal db.internal nas", "*.b.local *.corp.internal *.internal nas", ""},
+		{``, "nas.lan tv.home tv.local", "*.lan *.home tv.local", ""},
+		{`"allow": {"dns": ["nas.lan"]}`, "nas.lan", "nas.lan", ""},
 		{``, "10.0.0.7 127.0.0.1 fd00::1", "10.0.0.0/24 127.0.0.1 fd00::/64", ""},
 		{`"allow": {"dns": ["www.corp.example"]}`, "www.corp.example", "www.corp.example", ""},
 		{`"allow": {"dns": ["*.CORP.example"]}`, "www.corp.example", "*.corp.example", ""},
@@ -66,12 +70,14 @@ func TestPlanOfNames(t *testing.T) {
 
 		{`"deny": {"dns": ["*.lab.example"]}`, "www.lab.example", "*.corp.example", "policy does not allow"},
 		{``, "www.lab.example erin@lab.example", "*.corp.example", "email address"},
-		{``, "www.lab.example 192.0.2.1", "*.corp.example", "public address"},
+		{``, "www.lab.example 192.0.2.1", "*.corp.example", "not a private address"},
 		{``, "www.lab.example urn:uuid:1", "*.corp.example", "ledger refuses the URI"},
 		{``, "www.lab.example spiffe://lab.example/a", "*.corp.example", "no credential can grant the URI"},
-		{``, "my_host.lab.example", "*.corp.example", "refuses the name"},
+		{``, "my_host.lab.example", "*.corp.example", "not a lower-case host name"},
+		{``, "*.lan", "*.corp.example", "whole top-level domain"},
+		{``, "co.uk", "*.corp.example", "nobody can own"},
 		{``, "ca.corp.example", "ca.corp.example", "the CA itself"},
-		{``, "*.corp.example", "*.corp.example", "the CA itself"},
+		{``, "*.corp.example", "*.corp.example", ""},
 	} {
 		f := newFixture(t, `{"provisioners": [{"type": "ACME", "name": "web"}], "policy": {"x509": {`+test.policy+`}}}`)
 		p := f.plan(f.sign("web", test.names))
@@ -135,6 +141,65 @@ func TestPlanOfOtherProvisioners(t *testing.T) {
 	} {
 		if !strings.Contains(description, want) {
 			t.Errorf("the description lacks %q:\n%s", want, description)
+		}
+	}
+}
+
+func TestPlanOfRenewals(t *testing.T) {
+	type edit = func(*x509.Certificate)
+	extension := func(critical bool) edit {
+		return func(c *x509.Certificate) {
+			c.ExtraExtensions = []pkix.Extension{{Id: []int{2, 999, 1}, Critical: critical, Value: []byte{5, 0}}}
+		}
+	}
+	subject := func(name pkix.Name) edit { return func(c *x509.Certificate) { c.Subject = name } }
+	f := newFixture(t, oneACME)
+	for i, test := range []struct {
+		edit              edit
+		altered, stranded string
+	}{
+		{subject(pkix.Name{}), "", ""},
+		{subject(pkix.Name{CommonName: `The "big" printer`, OrganizationalUnit: []string{"ops", "dev"}}), "", ""},
+		{subject(pkix.Name{CommonName: "b.corp.example", Country: []string{"DE"}}), `"CN=a.corp.example,C=DE"`, ""},
+		{subject(pkix.Name{CommonName: "switch", SerialNumber: "17"}), `becomes "CN=switch"`, ""},
+		{subject(pkix.Name{CommonName: "Quorate CMP RA"}), "", "registration authority"},
+		{extension(false), "extension 2.999.1 changes", ""},
+		{extension(true), "", "critical extension 2.999.1"},
+		{func(c *x509.Certificate) { c.ExtKeyUsage[1] = x509.ExtKeyUsageCodeSigning }, "extension 2.5.29.37", ""},
+	} {
+		p := f.plan(f.sign("web", "a.corp.example", test.edit))
+		has := func(list []Stranded, want string) bool {
+			return (len(list) == 0) == (want == "") && strings.Contains(strings.Join(p.Describe(), "\n"), want)
+		}
+		if !has(p.Altered, test.altered) || !has(p.Stranded, test.stranded) {
+			t.Errorf("%d: altered %v, and stranded %v", i, p.Altered, p.Stranded)
+		}
+	}
+}
+
+func TestPlanKeepsDefaultSubject(t *testing.T) {
+	f := newFixture(t, `{"provisioners": [{"type": "ACME", "name": "web"}], "template": {"organization": "Lab"}}`)
+	s := f.read()
+	def := testkit.Must(NewPlan(s, Options{Now: time.Now()})).Grants[0].Template
+	cert := testkit.Must(s.ca.Preview(authority.Request{
+		Template: def.Kind, Program: testkit.Must(s.ca.Compile(def, "")), DNSNames: []string{"nas"},
+	}))
+	if got := cert.Subject.String(); got != "CN=nas,O=Lab" {
+		t.Errorf("a new certificate has the subject %s", got)
+	}
+}
+
+func TestPlanListsSettings(t *testing.T) {
+	f := newFixture(t, oneACME)
+	if text := strings.Join(f.plan().Describe(), "\n"); strings.Contains(text, "TLS version") {
+		t.Errorf("the plan for the defaults is:\n%s", text)
+	}
+	f.set("tls", map[string]any{"minVersion": 1.3})
+	f.set("metricsAddress", ":9100")
+	text := strings.Join(f.plan(f.sign("web", "*.corp.example")).Describe(), "\n")
+	for _, want := range []string{"lowest TLS version 1.3", ":9100", "valid for ca.corp.example"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the plan lacks %q:\n%s", want, text)
 		}
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/smallstep/certificates/authority/policy"
 	"github.com/smallstep/certificates/authority/provisioner"
 	"github.com/smallstep/nosql"
+
+	"github.com/quorate-pki/quorate/ca/authority"
 )
 
 // A Provisioner has those settings of a provisioner that decide which X.509 certificates it grants.
@@ -37,6 +39,7 @@ type Provisioner struct {
 	Challenges      []string
 
 	original provisioner.Interface
+	program  *authority.Program // see Source.renewal
 }
 
 // canRenew reports whether step-ca implements AuthorizeRenew for a type. It does not for SCEP and SSHPOP.

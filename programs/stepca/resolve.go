@@ -2,12 +2,13 @@ package stepca
 
 import (
 	"context"
-	"net"
 	"net/netip"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/quorate-pki/quorate/enroll/acme"
 )
 
 const (
@@ -16,7 +17,7 @@ const (
 	parallelLookups = 32
 )
 
-// Resolve looks up the addresses of DNS names with the system's resolver. A name that fails gets none.
+// Resolve looks up the addresses of DNS names as a challenge would. A name that fails gets none.
 func Resolve(ctx context.Context, names []string) map[string][]netip.Addr {
 	ctx, cancel := context.WithTimeout(ctx, lookupsTimeout)
 	defer cancel()
@@ -28,7 +29,8 @@ func Resolve(ctx context.Context, names []string) map[string][]netip.Addr {
 		group.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 			defer cancel()
-			addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", name) // The plan lists the failures.
+			resolver, query := acme.Resolver(name)
+			addresses, _ := resolver.LookupNetIP(ctx, "ip", query) // The plan lists the failures.
 			mu.Lock()
 			defer mu.Unlock()
 			found[name] = addresses

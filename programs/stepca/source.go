@@ -23,6 +23,7 @@ import (
 	kmsapi "go.step.sm/crypto/kms/apiv1"
 	"go.step.sm/crypto/kms/uri"
 
+	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client/input"
 )
@@ -41,6 +42,8 @@ type Source struct {
 	// Policy is the name policy, which applies to all provisioners. It may be nil.
 	Policy *policy.X509PolicyOptions
 	Records
+
+	ca *authority.Authority // without its key; see Source.renewal
 }
 
 // A stepPath is the directory that "step path" prints.
@@ -85,6 +88,9 @@ func Read(ctx context.Context, dir string) (*Source, error) {
 			return nil, input.Usage(fmt.Errorf("provisioner %q: %w", p.GetName(), err))
 		}
 		s.Provisioners = append(s.Provisioners, described)
+	}
+	if err := s.prepareRenewals(); err != nil {
+		return nil, input.Usage(err)
 	}
 	return s, nil
 }

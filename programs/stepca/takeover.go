@@ -64,13 +64,25 @@ func (t *Takeover) Configure(cfg *installation.CreateConfig) {
 	p := t.Plan
 	cfg.Operator, cfg.DNS, cfg.Host = true, p.Namespaces[0], p.Hosts[0]
 	cfg.Chain, cfg.CASigner, cfg.CAKey = t.Source.Chain, t.Key, t.Source.Key
-	cfg.Predecessor = &installation.Predecessor{
+	cfg.Predecessor = p.predecessor()
+	cfg.Predecessor.Import = t.fill
+}
+
+// ChoosePorts returns the first of the installation's own ports, as [installation.ChoosePort] does, and adds their
+// listeners to the plan.
+func (p *Plan) ChoosePorts(port int) (int, error) {
+	port, err := p.predecessor().ChoosePort(port)
+	p.Listeners = p.predecessor().Listeners(installation.Addresses{Host: p.Hosts[0], Port: port})
+	return port, err
+}
+
+func (p *Plan) predecessor() *installation.Predecessor {
+	return &installation.Predecessor{
 		HTTPS:        component.Endpoint{Listen: p.Listen, URL: p.URL},
 		ListenHTTP:   p.ListenHTTP,
 		Hosts:        p.Hosts[1:],
 		Namespaces:   p.Namespaces[1:],
 		DeviceDomain: p.DeviceDomain,
-		Import:       t.fill,
 	}
 }
 
@@ -106,9 +118,8 @@ func (t *Takeover) fill(ctx context.Context, cfg *operator.Config) error {
 		return err
 	}
 	cfg.CA.Limits = t.Plan.Limits
-	if cfg.Components[operator.StepComponent], err = json.Marshal(saved); err != nil {
-		return err
-	}
+	data, _ := json.Marshal(saved) // Strings always encode.
+	cfg.Components = map[string]json.RawMessage{operator.StepComponent: data}
 	t.Imported, err = Import(ctx, t.Source, cfg, t.Now)
 	return err
 }

@@ -85,8 +85,8 @@ func TestThereAndBack(t *testing.T) {
 		t.Errorf("the second import is %+v", report)
 	}
 	inspect(func(d operator.Database, credentialOf func(Certificate) string) {
-		if credentialOf(web) != "" {
-			t.Error("a certificate may renew although its provisioner disables that")
+		if c := testkit.Must(d.Credentials.Get(ctx, credentialOf(web))); c.Directory != "web" || c.SelfRenewal {
+			t.Errorf("the credential of a provisioner that disables renewal is %+v", c)
 		}
 		if c := testkit.Must(d.Credentials.Get(ctx, credentialOf(host))); c.Status != enroll.CredentialDisabled {
 			t.Errorf("the credential of a changed provisioner is %s", c.Status)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/smallstep/certificates/authority/config"
 	"go.step.sm/crypto/x509util"
 
 	"github.com/quorate-pki/quorate/client/input"
@@ -79,16 +80,22 @@ func commonShape(certs []Certificate) shape {
 	return shape{usages: usages}
 }
 
-// text returns the template. As in step-ca, the subject has only a common name, because servers match on it.
-func (s shape) text() string {
-	usages, _ := json.Marshal(s.usages) // Strings always encode.
+// text returns the template. As in step-ca, a renewal keeps its subject, because servers match on it. A new subject has
+// only a common name and the attributes of step-ca's setting authority.template, which may be nil.
+func (s shape) text(defaults *config.ASN1DN) string {
+	attributes := *cmp.Or(defaults, new(config.ASN1DN))
+	attributes.CommonName, attributes.SerialNumber = "\x00", "" // The ledger allows a serial number only for a device.
+	subject, _ := json.Marshal(attributes)                      // Strings always encode.
+	usages, _ := json.Marshal(s.usages)
 	encipher := ""
 	if s.encipher {
 		encipher = `{{ if typeIs "*rsa.PublicKey" .Insecure.CR.PublicKey }}, "keyEncipherment"{{ end }}`
 	}
 	return fmt.Sprintf(`{
-{{- if .Subject.CommonName }}
-	"subject": {"commonName": {{ toJson .Subject.CommonName }}},
+{{- if .RenewedSubject }}
+	"subject": {{ .RenewedSubject }},
+{{- else if .Subject.CommonName }}
+	"subject": %s,
 {{- else }}
 	"subject": {{ toJson .Subject }},
 {{- end }}
@@ -96,7 +103,7 @@ func (s shape) text() string {
 	"keyUsage": ["digitalSignature"%s],
 	"extKeyUsage": %s
 }
-`, encipher, usages)
+`, strings.Replace(string(subject), `"\u0000"`, "{{ toJson .Subject.CommonName }}", 1), encipher, usages)
 }
 
 // templateName returns a name that differs for each provisioner, and from those of the built-in templates.

@@ -1,6 +1,7 @@
 package authority
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
@@ -15,9 +17,9 @@ import (
 )
 
 func newCertificate() *cobra.Command {
-	return cli.Noun("certificate", "Search, revoke and import the certificates of the service's CAs",
-		newCertificateList(), newCertificateShow(), newCertificateRevoke(), newCertificateImport(),
-		newCertificateExport())
+	return cli.Noun("certificate", "Search, sign, revoke and import the certificates of the service's CAs",
+		newCertificateList(), newCertificateShow(), newCertificateSign(), newCertificateRevoke(),
+		newCertificateImport(), newCertificateExport())
 }
 
 func newCertificateList() *cobra.Command {
@@ -90,6 +92,55 @@ func newCertificateShow() *cobra.Command {
 			_, err := io.WriteString(w, r.PEM)
 			return err
 		})
+}
+
+func newCertificateSign() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "sign REQUEST --out FILE [--template TEMPLATE]",
+		Short: "Sign the request of a switch, a printer or another host that cannot enrol",
+		Long: `Issue a certificate for a PKCS #10 request in PEM or DER, and write it with its issuing CAs. The
+certificate gets only the request's key, DNS names and IP addresses. Without a DNS name, the common name counts as one.
+Everything else comes from the template. At a terminal, the command shows the names and asks.
+
+The certificate is published like any other. It cannot have a name of the service or of a device, or one that a
+credential lists exactly. To renew it, sign a request again. See docs/guides/operator/credentials.md.`,
+		Example: "  quorate authority certificate sign printer.csr --out printer.pem",
+		Args:    cobra.ExactArgs(1),
+	}
+	out := cmd.Flags().String("out", "", "file for the certificate and its issuing CAs")
+	template := cmd.Flags().String("template", "", "template of the certificate; default: server")
+	cli.Require(cli.YesFlag(cmd), "out")
+	sign := func(ctx context.Context, api *admin.Client, args []string) (r enroll.Record, _ error) {
+		request, err := reviewRequest(cmd, args[0])
+		if err != nil {
+			return r, err
+		}
+		in := operator.SigningRequest{Request: request, Template: *template}
+		if r, err = admin.Post[enroll.Record](ctx, api, "/admin/certificates/sign", in); err != nil {
+			return r, err
+		}
+		return r, input.WriteNamed(*out, []byte(r.PEM))
+	}
+	return cli.AdminCommand(cmd, sign, cli.Line(func(r enroll.Record) string {
+		return fmt.Sprintf("signed  %s for %s, until %s", r.Serial, strings.Join(r.Names, " "), timeText(r.NotAfter))
+	}))
+}
+
+// reviewRequest reads a request, has the admin confirm its names, and returns it in DER.
+func reviewRequest(cmd *cobra.Command, file string) ([]byte, error) {
+	data, err := input.ReadSmall(file, 64<<10)
+	if err != nil {
+		return nil, err
+	}
+	csr, err := enroll.ParseCSR(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	names, err := enroll.NamesToSign(csr)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return csr.Raw, cli.Confirm(cmd, "This gives the request's key a certificate for %s.", strings.Join(names, ", "))
 }
 
 func newCertificateRevoke() *cobra.Command {

@@ -62,11 +62,12 @@ func newResult(c *installation.Created, here bool) *result {
 		return r
 	}
 	r.Root, r.AdminFile = r.path(installation.RootName), r.path(installation.AdminFile)
-	var login signin.Settings
-	_ = json.Unmarshal(c.File.Components[signin.Name], &login) // Create has encoded it.
-	if r.Login = login.IssuerURL(); c.Predecessor != nil {
+	if c.Predecessor != nil {
 		return r
 	}
+	var login signin.Settings
+	_ = json.Unmarshal(c.File.Components[signin.Name], &login) // Create has encoded it.
+	r.Login = login.IssuerURL()
 	r.Credential = &credential{ID: c.Credential.ID, Secret: c.Credential.Secret, Name: c.FirstName}
 	base, _ := url.Parse(c.File.HTTPS.URL) // Create has checked it.
 	if r.elsewhere {

@@ -17,7 +17,10 @@ import (
 	"github.com/quorate-pki/quorate/programs/ui"
 )
 
-const certificatesPath = "/certificates"
+const (
+	certificatesPath = "/certificates"
+	signRequestPath  = "/new/certificate"
+)
 
 func certificates() ui.Area {
 	return ui.Area{
@@ -27,6 +30,7 @@ func certificates() ui.Area {
 		Tasks:   firstStep(component.FirstCertificate, "Get your first certificate", newCredentialPath),
 		Pages: pages{
 			certificatesPath:                    listCertificates,
+			signRequestPath:                     signRequest,
 			certificatesPath + "/{id}":          about(readCertificate, showCertificate),
 			certificatesPath + "/{id}/download": about(readCertificate, downloadCertificate),
 			certificatesPath + "/{id}/revoke":   about(readCertificate, revokeCertificate),
@@ -37,6 +41,7 @@ func certificates() ui.Area {
 func listCertificates(r *ui.Request) error {
 	r.Title, r.Lead = r.T("Certificates"), r.T("A system gets its certificate by itself, with a credential.")
 	r.Button("Add a credential", newCredentialPath, ui.Primary)
+	r.Button("Sign a request", signRequestPath, "")
 	s := r.Table("By expiry", "", "Name", "Status", "Expires", "Template", "Serial number")
 	soon := url.Values{"status": {"valid"}, "expires-before": {r.Now.UTC().AddDate(0, 0, 30).Format(time.DateOnly)}}
 	tabs(r, s, certificatesPath, "", "All", "status=valid", "Valid", soon.Encode(), "Expires soon",
@@ -192,4 +197,22 @@ func revokeCertificate(r *ui.Request, c enroll.Record) error {
 		Then:      back(r, certificateLink(c, "")),
 	})
 	return nil
+}
+
+func signRequest(r *ui.Request) error {
+	heading(r, r.T("Certificates"), "Sign a request",
+		"This is for a switch or a printer that cannot enrol. The certificate gets only the request's key and names.")
+	template, err := templateField(r, "")
+	r.Form("", ui.Action{
+		Command: words("authority certificate sign"),
+		Fields: []ui.Field{
+			{Name: "request", Positional: true, Kind: ui.Upload, Required: true, Label: "Certificate request (CSR)"},
+			template,
+			{Name: "out", Kind: ui.Output, File: "signed.pem"},
+		},
+		Submit: "Sign the request",
+		Done:   result(func(r *ui.Request, c enroll.Record) { certificateFacts(r, "", c) }),
+		Then:   back(r, certificatesPath),
+	})
+	return err
 }

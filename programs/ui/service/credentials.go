@@ -147,7 +147,7 @@ func credentialFacts(r *ui.Request, c *enroll.Credential) *view.Section {
 	r.Fact(s, "Expires", credentialExpiry(r, c))
 	r.Fact(s, "Revoked", view.Timestamp(c.Revoked))
 	if c.Warning != "" {
-		s.Facts = append(s.Facts, view.Fact{Label: "clientAuth", Value: r.Status("warning").Noting(c.Warning)})
+		r.Fact(s, "Risk", r.Status("warning").Noting(c.Warning))
 	}
 	return s
 }
@@ -182,13 +182,20 @@ func credentialResult(r *ui.Request, c *enroll.Credential) {
 	s.Links = append(s.Links, link(r, "Open the credential", itemPath(credentialsPath, c.ID)))
 }
 
-// settingsFields returns the fields for the settings of a credential. A new one has no id.
-func settingsFields(r *ui.Request, c *enroll.Credential) ([]ui.Field, error) {
+// templateField returns the field that chooses a template.
+func templateField(r *ui.Request, current string) (ui.Field, error) {
 	stored, err := all[catalog.Template](r, "/admin/templates/list")
 	templates := options(r, "", "Default")
 	for _, t := range stored {
 		templates = append(templates, view.Option{Value: t.Name, Label: view.Clean(t.Name)})
 	}
+	return ui.Field{Name: "template", Kind: ui.Choice, Label: "Template", Options: templates, Value: current,
+		Advanced: true, Reasons: []reason.Code{reason.TemplateNotFound}}, err
+}
+
+// settingsFields returns the fields for the settings of a credential. A new one has no id.
+func settingsFields(r *ui.Request, c *enroll.Credential) ([]ui.Field, error) {
+	template, err := templateField(r, c.Template)
 	var challenges []view.Option
 	for _, kind := range enroll.ChallengeTypes() {
 		challenges = append(challenges, view.Option{Value: kind, Label: kind})
@@ -206,8 +213,7 @@ func settingsFields(r *ui.Request, c *enroll.Credential) ([]ui.Field, error) {
 		{Name: "uses", Label: "Uses", Value: strconv.Itoa(c.Uses), Required: true, Advanced: c.Open,
 			Help: "How many clients can enrol in all. Renewals do not count. Enter -1 for no limit."},
 		expiryField(r, c),
-		{Name: "template", Kind: ui.Choice, Label: "Template", Options: templates, Value: c.Template, Advanced: true,
-			Reasons: []reason.Code{reason.TemplateNotFound}},
+		template,
 		{Name: "deny", Kind: ui.Lines, Label: "Refused names", Value: lines(ruleNames(c, enroll.Deny)), Advanced: true},
 		{Name: "challenge-type", Kind: ui.Choices, Label: "Types of challenge", Help: "If none is ticked, all work.",
 			Options: challenges, Value: lines(c.Challenges), Advanced: true},

@@ -514,7 +514,8 @@ CREATE TABLE enroll_credentials (
     disabled BIGINT NOT NULL DEFAULT 0,
     used     BIGINT NOT NULL DEFAULT 0,
     created  BIGINT NOT NULL,
-    revoked  BIGINT NOT NULL DEFAULT 0  -- when it was revoked
+    revoked  BIGINT NOT NULL DEFAULT 0, -- when it was revoked
+    certificates_revoked BIGINT NOT NULL DEFAULT 0 -- when its certificates were last revoked with it
 );
 -- Each status has an index in the order of its list. The first one covers "active" and "expired".
 CREATE INDEX enroll_credentials_usable ON enroll_credentials (expires, id) WHERE revoked = 0 AND disabled = 0 AND used < uses;
