@@ -119,13 +119,7 @@ func (p *certificateVerifier) prove() error {
 			return err
 		}
 	}
-	reported := out.Expect.OCSP
-	out.Expect = wire.Expect(info, p.cert, out.PendingSince != nil, out.AsOf, out.AsOf)
-	// The OCSP result may depend on pending revocations, so it comes from the node. But the node
-	// cannot override a verified revocation or suspension.
-	if info == nil || info.Status == ledger.Good {
-		out.Expect.OCSP = reported
-	}
+	out.Expect = wire.Expect(info, p.cert, out.AsOf, out.AsOf)
 	return nil
 }
 

@@ -65,7 +65,7 @@ func TestServerThatIsNotANode(t *testing.T) {
 func TestBusyBesideSilent(t *testing.T) {
 	gone := newFixedNode(t, 0)
 	gone.Close()
-	for _, code := range []reason.Code{reason.Busy, reason.RevocationPending} {
+	for _, code := range []reason.Code{reason.Busy, reason.Timeout} {
 		busy := newFixedNode(t, code)
 		for _, nodes := range [][]string{{busy.URL, gone.URL}, {gone.URL, busy.URL}} {
 			cl, err := client.New(client.Config{Nodes: nodes})
@@ -150,9 +150,7 @@ func TestNodeSelection(t *testing.T) {
 		{"busy, and one that starts", []reason.Code{reason.Busy, reason.Starting}, false, ledger.ErrBusy, []int{2, 2}},
 		{"the same in the other order", []reason.Code{reason.Starting, reason.Busy}, false,
 			ledger.ErrBusy, []int{2, 2}},
-		{"pending without a quorum: the next", []reason.Code{reason.RevocationPending, 0}, true, nil, []int{1, 2}},
-		{"pending, and one that is busy", []reason.Code{reason.RevocationPending, reason.Busy}, false,
-			ledger.ErrRevocationPending, []int{2, 2}},
+		{"no result in time: the next", []reason.Code{reason.Timeout, 0}, true, nil, []int{1, 2}},
 		{"a refusal is an answer", []reason.Code{reason.Malformed, 0}, false, nil, []int{2, 0}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// These are the lifetimes of the transactions that the client signs. Members keep a pending revocation only until it
-// expires, and then the certificate is good again. So a status change gets the longest lifetime that the ledger allows,
-// less a minute for clock skew, in order to outlast a lost quorum. Other transactions can simply be sent again.
+// These are the lifetimes of the transactions that the client signs. A node keeps a transaction in memory until it is
+// final or has expired. A status change gets the longest lifetime that the ledger allows, less a minute for clock skew,
+// so that it can outlast a lost quorum. The sender must still repeat it, because a node that restarts forgets it.
 const (
 	txLifetime           = time.Hour
 	statusChangeLifetime = time.Duration(ledger.MaxExpiryAhead)*time.Millisecond - time.Minute

@@ -149,14 +149,13 @@ type retriesExhausted struct{ error }
 
 func (w retriesExhausted) Unwrap() error { return w.error }
 
-// retryBusy calls send, and retries while the nodes are busy or the result is pending, until wait has passed or ctx
-// ends.
+// retryBusy calls send, and retries while the nodes are busy or time out, until wait has passed or ctx ends.
 func (t *transport) retryBusy(ctx context.Context, wait time.Duration, send func() error) error {
 	enough := time.After(wait)
 	for {
 		err := send()
 		code, _ := reason.CodeOf(err)
-		if !errors.Is(err, ledger.ErrBusy) && !errors.Is(err, ledger.ErrRevocationPending) && code != reason.Timeout {
+		if !errors.Is(err, ledger.ErrBusy) && code != reason.Timeout {
 			return err
 		}
 		select {
@@ -165,13 +164,13 @@ func (t *transport) retryBusy(ctx context.Context, wait time.Duration, send func
 		case <-enough:
 			return retriesExhausted{err}
 		case <-time.After(retryPause):
-			t.nextNode() // a dishonest node could report "pending" forever
+			t.nextNode() // a dishonest node could report "busy" forever
 		}
 	}
 }
 
-// Retry calls ask, and retries for up to Config.Wait while the nodes are busy or the result is pending. Each retry
-// starts with the next node.
+// Retry calls ask, and retries for up to Config.Wait while the nodes are busy or time out. Each retry starts with
+// the next node.
 func (c *Client) Retry(ctx context.Context, ask func() error) error {
 	return c.transport.retryBusy(ctx, c.cfg.Wait, ask)
 }
@@ -403,7 +402,7 @@ func (p *Publisher) Try(ctx context.Context, channel ledger.Hash, items []Item) 
 }
 
 // Transact submits a signed transaction and waits until it is final. It returns the verdicts, verified against the
-// transaction's log entry.
+// transaction's log entry. After an error the transaction may still become final, until it expires.
 func (c *Client) Transact(ctx context.Context, s *ledger.Submission) (ledger.Result, error) {
 	env, err := ledger.ParseEnvelope(s.Envelope, ledger.ForLedger)
 	if err != nil {
@@ -429,7 +428,8 @@ type Changed struct {
 }
 
 // Change submits 1 to [ledger.MaxOperations] status changes in one transaction, and verifies the resulting statuses.
-// Each change succeeds or fails on its own. The results are in the same order.
+// Each change succeeds or fails on its own. The results are in the same order. A change counts only when it is final,
+// so after an error the caller must call Change again.
 func (c *Client) Change(
 	ctx context.Context, changes []StatusChange, now time.Time, signers ...ledger.Signer,
 ) ([]Changed, error) {

@@ -152,7 +152,7 @@ func conclusive(err error) bool {
 	// It may be behind, or have a wrong clock.
 	atOneNode := code == reason.NotAReader || code == reason.ReaderCredential
 	if !ok || !rejected(err) || atOneNode || code == reason.NotFound || code == reason.UnknownChannel ||
-		code == reason.RevocationPending {
+		code == reason.Timeout {
 		return false
 	}
 	status := problem.Status(code)
@@ -167,8 +167,8 @@ func moreInformative(earlier, later error) error {
 	return later
 }
 
-// errorRank ranks errors. From highest to lowest they are: a conclusive rejection, not found or pending, busy,
-// any other reason code, no response, and an unknown channel.
+// errorRank ranks errors. From highest to lowest they are: a conclusive rejection, not found, busy, any other reason
+// code, no response, and an unknown channel.
 func errorRank(err error) int {
 	switch code, ok := reason.CodeOf(err); {
 	case !ok:
@@ -177,7 +177,7 @@ func errorRank(err error) int {
 		return 5
 	case code == reason.UnknownChannel:
 		return 0
-	case code == reason.NotFound, code == reason.RevocationPending:
+	case code == reason.NotFound:
 		return 4
 	case code == reason.Busy, code == reason.RateLimited, code == reason.Timeout:
 		return 3
@@ -200,8 +200,6 @@ func translate(err error) error {
 		return fmt.Errorf("%w: %w", ledger.ErrNotFound, err)
 	case reason.Busy, reason.RateLimited:
 		return fmt.Errorf("%w: %w", ledger.ErrBusy, err)
-	case reason.RevocationPending:
-		return fmt.Errorf("%w: %w", ledger.ErrRevocationPending, err)
 	case reason.Stopping:
 		return fmt.Errorf("%w: %w", ledger.ErrStopping, err)
 	case reason.Starting: // the node cannot answer yet

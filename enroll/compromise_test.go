@@ -4,6 +4,8 @@ import (
 	"crypto"
 	"crypto/elliptic"
 	"crypto/x509"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,7 +22,7 @@ func TestOneClientCannotHarmOthers(t *testing.T) {
 	run := func(t *testing.T, f *fixture) {
 		for _, test := range []func(*fixture){
 			testCompromise, testRevokedBeforeTheReport, testRevocationRights, testCopiedRequests, testReusedID,
-			testFamilySize, testLimits,
+			testFamilySize, testRevocationIsRepeated, testLimits,
 		} {
 			test(f)
 		}
@@ -36,6 +38,32 @@ func TestOneClientCannotHarmOthers(t *testing.T) {
 		t.Cleanup(func() { db.Close() })
 		run(t, newFixtureOn(t, db))
 	})
+}
+
+// testRevocationIsRepeated checks that the service repeats a revocation that the ledger has lost, also after a restart.
+// A renewal that a thief got before the revocation was final ends too.
+func testRevocationIsRepeated(f *fixture) {
+	identity := f.device("ACME-REPEATED")
+	plain, stolen := f.next(identity), f.next(identity)
+	renewed := f.next(stolen)
+	f.lose.Store(loseRequest)
+	for cert, why := range map[*x509.Certificate]int{plain: 0, stolen: int(ledger.KeyCompromise)} {
+		err := f.Revoke(f.t.Context(), nil, cert.SerialNumber, why)
+		f.wantCode("a revocation without a quorum", err, reason.LedgerUnavailable)
+		if !strings.Contains(fmt.Sprint(err), "not revoked yet") || f.status(cert) != ledger.Good {
+			f.t.Errorf("reason %d: the error is %v, and the status %s", why, err, f.status(cert))
+		}
+	}
+	f.stop()
+	f.lose.Store(0)
+	f.start()
+	f.awaitRevoked(plain, stolen, renewed)
+	for cert, want := range map[*x509.Certificate]uint64{plain: 0, stolen: ledger.KeyCompromise} {
+		found := testkit.Must(f.net.Client.Find(f.t.Context(), cert.Raw))
+		if got := testkit.Must(f.net.Client.VerifiedStatus(f.t.Context(), found.LogIndex)).Change.Reason; got != want {
+			f.t.Errorf("the reason is %d, want %d", got, want)
+		}
+	}
 }
 
 // next returns a certificate for a new key, which the holder of cert requests.

@@ -178,7 +178,8 @@ type Issuer interface {
 	// A nil client means that the protocol has authorised the revocation. A second revocation is
 	// reason.CertificateAlreadyRevoked. After keyCompromise, the service also revokes the key's other certificates and
 	// their renewals, and refuses the key for ever. With a nil client it does so even if the certificate was revoked
-	// before.
+	// before. If the revocation does not become final in time, the error has the code reason.LedgerUnavailable, and
+	// the service repeats the revocation until it is final.
 	Revoke(ctx context.Context, client *Client, serial *big.Int, crlReason int) error
 	// Chain returns the chain of the default issuing CA, with that CA first and the root last. It can change at any
 	// time.

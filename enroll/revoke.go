@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -22,6 +23,10 @@ const (
 	reasonUnconfirmed        = 5 // cessationOfOperation
 	reasonPrivilegeWithdrawn = 9
 )
+
+// scheduledUnspecified stands for the reason unspecified in the column revoke_for, where 0 means that no revocation is
+// scheduled. RFC 5280 does not use this value.
+const scheduledUnspecified = 7
 
 // Revoke implements [Issuer]. It accepts the reasons unspecified, keyCompromise, affiliationChanged, superseded,
 // cessationOfOperation and privilegeWithdrawn.
@@ -52,13 +57,31 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 	codes, err := s.revoke(ctx, []*entry{e})
 	switch {
 	case err != nil:
-		return err
+		return s.revokeLater(ctx, e, err)
 	case codes[0] == reason.Accepted:
 		return nil
 	case codes[0] == reason.AlreadyRevoked:
 		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", serial)
 	}
 	return reason.New(codes[0], "the ledger refused to revoke certificate %x", serial)
+}
+
+// revokeLater schedules a revocation that did not become final, and returns the error for the client. A node keeps a
+// transaction only in memory, and a stock client does not repeat its request, so the service must. It records a
+// compromise at once, so that a thief can neither renew meanwhile nor replace the reason with a harmless one.
+func (s *Service) revokeLater(ctx context.Context, e *entry, cause error) error {
+	s.cfg.Logger.Warn("a revocation is not final; the service will repeat it", "log_index", e.logIndex, "error", cause)
+	err := s.journal.write(ctx, func(t *store.Tx) {
+		t.Change(`UPDATE enroll_requests SET revoke_for = $2, retry_at = 0
+			WHERE id = $1 AND revoked = 0 AND revoke_for <> $3`,
+			e.id, int64(cmp.Or(e.revokeFor, scheduledUnspecified)), reasonKeyCompromise)
+		s.journal.recordRevocation(t, e, reason.LedgerUnavailable)
+		if e.revokeFor == reasonKeyCompromise {
+			recordCompromise(t, e.logIndex, s.cfg.Now())
+		}
+	})
+	return cmp.Or[error](err, reason.New(reason.LedgerUnavailable,
+		"the certificate is not revoked yet; the service repeats the revocation until it is final"))
 }
 
 // checkMayRevoke refuses a client that may not revoke a certificate. A certificate's key may be stolen, so it has no
@@ -107,6 +130,9 @@ func (s *Service) revoke(ctx context.Context, entries []*entry) ([]reason.Code, 
 		cert, err := x509.ParseCertificate(e.der)
 		if err != nil {
 			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
+		}
+		if e.revokeFor == scheduledUnspecified {
+			e.revokeFor = 0
 		}
 		items[i] = client.Revocation{
 			LogIndex: e.logIndex,

@@ -96,6 +96,9 @@ func (l faultyLedger) Issue(ctx context.Context, items []client.Issuance) ([]cli
 }
 
 func (l faultyLedger) Revoke(ctx context.Context, items []client.Revocation) ([]client.Changed, error) {
+	if l.f.lose.Load() == loseRequest {
+		return nil, ledger.ErrBusy
+	}
 	return l.operator.Revoke(ctx, items)
 }
 

@@ -12,12 +12,13 @@ import (
 var (
 	// ErrNotFound means that the item is not in the final state. It may appear later.
 	ErrNotFound = errors.New("not found in the final state")
-	// ErrBusy means that the node did not accept the transaction. Send the same bytes again after a pause.
+	// ErrBusy means that the node has no result yet. It may have kept the transaction, which can then become final
+	// until it expires. Send the same bytes again after a pause.
 	ErrBusy = errors.New("busy; send the same bytes again later")
 	// ErrRevocationPending means that the node accepted a revocation that is not yet final. The node reports the
 	// certificates as on hold until a quorum of members is available to commit it. Send the same bytes again to get the
 	// result.
-	ErrRevocationPending = errors.New("the revocation is accepted and is waiting for a quorum of members")
+	ErrRevocationPending = errors.Join(ErrBusy)
 	// ErrStopping means that the node is shutting down. Use another node.
 	ErrStopping = errors.New("the node is stopping")
 )
@@ -60,9 +61,8 @@ type Submitter interface {
 	// Submit submits an encoded Submission, waits until it is final and returns its result. Submitting the same bytes
 	// again is always safe and gives the same result. The caller must not modify submission afterwards.
 	//
-	// A *reason.Error means that the transaction was rejected and nothing was recorded. ErrBusy and
-	// ErrRevocationPending mean that the caller should send the same bytes again later. After any other error, the
-	// transaction may or may not be committed.
+	// A *reason.Error means that the transaction was rejected and nothing was recorded. After any other error the
+	// transaction may still become final, until it expires. After ErrBusy, send the same bytes again later.
 	Submit(ctx context.Context, submission []byte) (Result, error)
 	// DryRun validates a transaction that is signed with ForDryRun against the current state, and returns the verdicts
 	// that it would get. It records nothing.

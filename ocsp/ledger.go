@@ -38,29 +38,10 @@ func NewLedgerSource(reader record.Reader) *LedgerSource {
 	return &LedgerSource{reader: reader, chunks: make(map[uint64]cachedChunk)}
 }
 
-// pendingReader is a record.Reader that reports pending revocations, which are accepted but not yet final.
-// PendingVersion changes whenever a result of RevocationPending may have changed.
-type pendingReader interface {
-	RevocationPending(ctx context.Context, index uint64) (since time.Time, pending bool, err error)
-	PendingVersion() uint64
-}
-
-func (s *LedgerSource) pendingSince(ctx context.Context, index uint64) (time.Time, bool, error) {
-	if h, ok := s.reader.(pendingReader); ok {
-		return h.RevocationPending(ctx, index)
-	}
-	return time.Time{}, false, nil
-}
-
 // Freshness implements Source.
 func (s *LedgerSource) Freshness(ctx context.Context) (Freshness, error) {
-	var pendingVersion uint64
-	if h, ok := s.reader.(pendingReader); ok {
-		// Read this before the head. A pending revocation that has ended is then already final.
-		pendingVersion = h.PendingVersion()
-	}
 	h, err := s.reader.Head(ctx)
-	return Freshness{Time: h.Time, Version: h.Height<<24 | pendingVersion&(1<<24-1)}, err
+	return Freshness{Time: h.Time, Version: h.Height}, err
 }
 
 // Proofs implements Source.
@@ -134,21 +115,12 @@ func (s *LedgerSource) Status(ctx context.Context, id CertID) (CertStatus, error
 
 // StatusOf returns the status of the certificate at a log index.
 func (s *LedgerSource) StatusOf(ctx context.Context, index uint64) (CertStatus, error) {
-	// Check for a pending revocation before reading the state. A revocation stops being pending only after its result
-	// is visible in the state, so this order cannot miss it.
-	since, pending, err := s.pendingSince(ctx, index)
-	if err != nil {
-		return CertStatus{}, err
-	}
 	// Most certificates are good. The status chunk shows that with one small record per thousand certificates.
 	chunk, err := s.chunk(ctx, index/ledger.ChunkEntries)
 	if err != nil {
 		return CertStatus{}, err
 	}
 	if chunk.Get(index) == ledger.Good {
-		if pending {
-			return CertStatus{Known: true, State: Suspended, At: since, LogIndex: index}, nil
-		}
 		return CertStatus{Known: true, State: Good, LogIndex: index}, nil
 	}
 	get := record.GetterOf(ctx, s.reader)

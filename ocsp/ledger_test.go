@@ -192,7 +192,7 @@ func TestProofsMustMatchStatus(t *testing.T) {
 		{Good, Suspended, tryLater},
 		{Good, Revoked, tryLater},
 		{Suspended, Revoked, tryLater},
-		{Suspended, Good, successful}, // pending here, but not yet final
+		{Suspended, Good, successful}, // resumed between the two reads
 		{Revoked, Revoked, successful},
 	} {
 		source.publish(cert, CertStatus{Known: true, State: c.answered, At: time.Now(), LogIndex: 7})

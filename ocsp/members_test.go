@@ -19,9 +19,8 @@ type memberCluster struct {
 	t        *testing.T
 	ctx      context.Context // expires after a minute
 	der      []byte
-	logIndex uint64        // the publication's log index
-	height   uint64        // the height after the publication
-	ahead    time.Duration // the offset of the responders' clocks from the cluster's
+	logIndex uint64 // the publication's log index
+	height   uint64 // the height after the publication
 	request  []byte
 	at       map[string]*Responder
 }
@@ -48,7 +47,7 @@ func (m *memberCluster) ask(name string) *second.Response {
 	m.t.Helper()
 	if m.at[name] == nil {
 		m.at[name] = responder(m.t, NewLedgerSource(m.Node(name)), func(c *Config) {
-			c.Now, c.Staleness = func() time.Time { return m.Now().Add(m.ahead) }, 24*time.Hour
+			c.Now, c.Staleness = m.Now, 24*time.Hour
 		})
 	}
 	body, status := reply(m.t, m.at[name], m.request)
@@ -68,17 +67,7 @@ func (m *memberCluster) change(nonce uint64, action ledger.Action, reason uint64
 		Action: action, Scope: ledger.ScopeCertificate,
 		Target: ledger.Sum(parseX509(m.t, m.der).RawSubjectPublicKeyInfo), LogIndex: &m.logIndex, Reason: reason,
 	}
-	return m.C.Tx(m.Now().Add(m.ahead), ledgertest.TxOptions{Nonce: nonce}, [][]byte{ledgertest.Change(c)}, signers...)
-}
-
-// restart stops members, and starts them with new responders.
-func (m *memberCluster) restart(names ...string) {
-	m.t.Helper()
-	for _, name := range names {
-		m.Stop(name)
-		delete(m.at, name)
-	}
-	m.Start(names...)
+	return m.C.Tx(m.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{ledgertest.Change(c)}, signers...)
 }
 
 // until polls until a condition is true. The argument what describes the condition.

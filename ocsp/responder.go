@@ -355,9 +355,9 @@ func (r *Responder) singleOf(remote string, id *CertID, status CertStatus, m sna
 
 // publishedAnswer returns the answer about a published certificate.
 //
-// It caps revocationTime at thisUpdate. A pending revocation is timed by this node's clock, so it is usually later than
-// thisUpdate. Some clients, such as Java's RevocationChecker, accept a certificate while its revocationTime is in their
-// future. The cache stores both original times, so a rebuilt answer matches its signature.
+// It caps revocationTime at thisUpdate, because a block's time can be later than the time of its cosignatures. Some
+// clients, such as Java's RevocationChecker, accept a certificate while its revocationTime is in their future. The
+// cache stores both original times, so a rebuilt answer matches its signature.
 func (r *Responder) publishedAnswer(id *CertID, status *CertStatus, thisUpdate time.Time) singleResponse {
 	s := singleResponse{certID: id.Raw, status: statusRevoked, revokedAt: status.At, reason: status.Reason,
 		thisUpdate: thisUpdate, nextUpdate: thisUpdate.Add(r.cfg.Staleness), cutoff: r.cfg.ArchiveCutoff}

@@ -214,7 +214,8 @@ var (
 // HTTP API (500-599).
 var (
 	Busy = code(500, "busy",
-		"The node is overloaded or has no leader. Send the same request again after Retry-After.")
+		"The node is overloaded or has no leader. Send the same request again after Retry-After. A transaction "+
+			"may still become final until it expires.")
 	NotFound = code(501, "not-found",
 		"There is nothing at this address.")
 	BadRequest = code(502, "bad-request",
@@ -248,12 +249,8 @@ var (
 		"The responder certificate is valid for more than 14 days. It cannot be revoked, so issue a shorter one.")
 	DelegationEndsSooner = code(516, "delegation-ends-sooner",
 		"This node has a responder certificate from the same CA that expires later.")
-	RevocationPending = code(517, "revocation-pending",
-		"The revocation is pending until a quorum is online, and the target is reported as suspended. Send it "+
-			"again to get the result.")
 	Halted = code(530, "halted",
-		"This node crashed twice in one block, and accepts only revocations until it resumes. See its /readyz, or "+
-			"use another node.")
+		"This node crashed twice in one block, and has halted. See its /readyz, or use another node.")
 	PostQuantumBehind = code(580, "post-quantum-behind",
 		"This node has no checkpoint that a quorum has cosigned with ML-DSA. Retry, or use another node.")
 )

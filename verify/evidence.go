@@ -14,10 +14,6 @@ import (
 type Evidence struct {
 	Receipt []byte // tlog-proof of the certificate's publication
 	Status  []byte // status proof; may be nil if a snapshot provides the status
-
-	// Pending is set if members reported a pending revocation, which is not yet final (docs/guides/gateway/ocsp.md). A
-	// certificate that would otherwise be accepted is then treated as suspended.
-	Pending bool
 }
 
 // A Source fetches the evidence for a DER certificate. Package client/online has a Source that queries members by OCSP.
@@ -28,7 +24,7 @@ type Source interface {
 }
 
 // Verify verifies the evidence for the DER certificate der. It returns a nil error only if the certificate is
-// published, is within its validity period at now, and was neither revoked, suspended nor on hold at most maxAge ago.
+// published, is within its validity period at now, and was neither revoked nor suspended at most maxAge ago.
 // With an error, it also returns the results that it had already verified.
 //
 // more is optional. It returns a verified status from another source, such as a snapshot, for the certificate's log
@@ -55,14 +51,7 @@ func (e *Evidence) Verify(
 	if err != nil {
 		return pub, status, err
 	}
-	if err := Verdict(pub, status, der, now, maxAge); err != nil {
-		return pub, status, err
-	}
-	if e.Pending {
-		return pub, status, reason.New(reason.SuspendedCert,
-			"members report a pending revocation that is not final yet")
-	}
-	return pub, status, nil
+	return pub, status, Verdict(pub, status, der, now, maxAge)
 }
 
 // chooseStatus returns the status that decides about a certificate, or nil if there is none. It joins each status with

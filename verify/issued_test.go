@@ -75,7 +75,6 @@ func TestPeersWithIssuedCertificates(t *testing.T) {
 		peer       tls.Certificate
 	}{
 		{"with its CA's certificate", "good", withStaple("ACME-2", ocsp.Good, a.DER)},
-		{"held", "suspended", withStaple("ACME-2", ocsp.Suspended, a.DER)},
 		{"alone", "bad-certificate-file", withStaple("ACME-2", ocsp.Good)},
 		{"with another CA's certificate", "bad-certificate-file",
 			withStaple("ACME-2", ocsp.Good, w.c.Authority("other-ca").DER)},

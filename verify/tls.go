@@ -234,13 +234,12 @@ func (p *Peers) verifyStatus(der, issuer, staple []byte) (*Published, *VerifiedS
 	return e.Verify(trust, der, p.Now(), p.MaxAge, p.Status)
 }
 
-// verifyStaple verifies the proofs in a staple. It does not verify the responder's signature, which would add nothing:
-// the signature protects only an unproved bad status, and a peer would not staple that about itself.
+// verifyStaple verifies the proofs in a staple. Only they count, so it ignores the responder's status and signature.
 func (p *Peers) verifyStaple(trust tlog.NoteVerifier, der, issuer, staple []byte) (*Published, *VerifiedStatus, error) {
 	a, err := ParseOCSP(staple, der, issuer)
 	if err != nil {
 		return nil, nil, err
 	}
-	e := Evidence{Receipt: a.Receipt, Status: a.Status, Pending: a.Reported != OCSPGood}
+	e := Evidence{Receipt: a.Receipt, Status: a.Status}
 	return e.Verify(trust, der, p.Now(), p.MaxAge, p.Status)
 }

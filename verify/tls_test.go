@@ -227,7 +227,7 @@ func TestPeersRefusals(t *testing.T) {
 		{"good", "good", w.stapled("ACME-1"), nil},
 		{"revoked", "revoked", w.stapled("ACME-REVOKED"), nil},
 		{"suspended", "suspended", w.stapled("ACME-SUSPENDED"), nil},
-		{"the responder reports a pending revocation", "suspended", staple("ACME-1", ocsp.Suspended, good), nil},
+		{"a suspension that the proofs do not show", "good", staple("ACME-1", ocsp.Suspended, good), nil},
 		{"ended", "validity-ended", w.stapled("ACME-ENDED"), nil},
 		{"stale", "stale", w.stapled("ACME-1"), func(p *verify.Peers) { p.MaxAge = time.Second }},
 		{"from the future", "from-the-future", w.stapled("ACME-1"), func(p *verify.Peers) {
@@ -296,11 +296,6 @@ func TestPeersRefusals(t *testing.T) {
 		}},
 		{"a source that lies", "not-included", w.withStaple("ACME-2", nil), func(p *verify.Peers) {
 			p.Source = sourceFunc(func([]byte) (*verify.Evidence, error) { return &good, nil })
-		}},
-		{"a source that reports a pending revocation", "suspended", w.withStaple("ACME-1", nil), func(p *verify.Peers) {
-			held := good
-			held.Pending = true
-			p.Source = sourceFunc(func([]byte) (*verify.Evidence, error) { return &held, nil })
 		}},
 		{"a stale staple, and a source that has nothing newer", "stale", w.stapled("ACME-1"), func(p *verify.Peers) {
 			p.MaxAge = time.Second

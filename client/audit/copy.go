@@ -40,23 +40,22 @@ const (
 // progress records the size of the copy and everything else that the auditor remembers. It is written in the same batch
 // as the blocks.
 type progress struct {
-	Version  uint64            `cbor:"1,keyasint"`
-	Origin   string            `cbor:"2,keyasint"` // origin in the policy that the copy was created with
-	Channel  string            `cbor:"3,keyasint"`
-	Size     uint64            `cbor:"4,keyasint"`
-	Root     ledger.Hash       `cbor:"5,keyasint"`
-	Note     []byte            `cbor:"6,keyasint"` // the checkpoint of exactly this size; empty while catching up
-	Checked  Checked           `cbor:"7,keyasint"`
-	Nodes    []seenNode        `cbor:"8,keyasint"`
-	Members  []seenName        `cbor:"9,keyasint"`
-	Recent   []uint64          `cbor:"10,keyasint"` // log indexes whose status changed recently, oldest first
-	Alarms   uint64            `cbor:"11,keyasint"` // number of alarms raised so far
-	Events   uint64            `cbor:"12,keyasint"` // number of lines in the alarms file
-	Halted   string            `cbor:"13,keyasint,omitempty"`
-	Begun    int64             `cbor:"14,keyasint"` // Unix time when the audit began
-	Last     int64             `cbor:"15,keyasint"` // Unix time of the last round
-	Early    []earlyRevocation `cbor:"16,keyasint"`
-	Unproven []unprovenTree    `cbor:"17,keyasint,omitempty"` // smallest tree first
+	Version  uint64         `cbor:"1,keyasint"`
+	Origin   string         `cbor:"2,keyasint"` // origin in the policy that the copy was created with
+	Channel  string         `cbor:"3,keyasint"`
+	Size     uint64         `cbor:"4,keyasint"`
+	Root     ledger.Hash    `cbor:"5,keyasint"`
+	Note     []byte         `cbor:"6,keyasint"` // the checkpoint of exactly this size; empty while catching up
+	Checked  Checked        `cbor:"7,keyasint"`
+	Nodes    []seenNode     `cbor:"8,keyasint"`
+	Members  []seenName     `cbor:"9,keyasint"`
+	Recent   []uint64       `cbor:"10,keyasint"` // log indexes whose status changed recently, oldest first
+	Alarms   uint64         `cbor:"11,keyasint"` // number of alarms raised so far
+	Events   uint64         `cbor:"12,keyasint"` // number of lines in the alarms file
+	Halted   string         `cbor:"13,keyasint,omitempty"`
+	Begun    int64          `cbor:"14,keyasint"`           // Unix time when the audit began
+	Last     int64          `cbor:"15,keyasint"`           // Unix time of the last round
+	Unproven []unprovenTree `cbor:"16,keyasint,omitempty"` // smallest tree first
 }
 
 const progressVersion = 1
@@ -73,14 +72,6 @@ type seenNode struct {
 type seenName struct {
 	Name string `cbor:"1,keyasint"`
 	Time uint64 `cbor:"2,keyasint"` // Unix seconds
-}
-
-// earlyRevocation records that a node reports "revoked" for a certificate that is good in the copy. That is correct for
-// a while if the node has a pending revocation.
-type earlyRevocation struct {
-	URL      string `cbor:"1,keyasint"`
-	LogIndex uint64 `cbor:"2,keyasint"`
-	Since    int64  `cbor:"3,keyasint"` // Unix time when it was first seen
 }
 
 // unprovenTree is a cosigned tree, larger than the copy, that its node did not prove to be consistent with the copy.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -128,7 +127,7 @@ func TestIssuedCertificatesAreSampled(t *testing.T) {
 }
 
 // TestWrongOCSPAnswers covers unknown for a published certificate, an answer by a non-member, a stale answer, and a
-// pending revocation that lasts too long.
+// revocation that is not final.
 func TestWrongOCSPAnswers(t *testing.T) {
 	testtier.Soak(t)
 	t.Run("unknown", func(t *testing.T) {
@@ -155,49 +154,15 @@ func TestWrongOCSPAnswers(t *testing.T) {
 		w.nodes[1].ocspLog = old
 		w.want(reason.AnswerRefused)
 	})
-	t.Run("held", func(t *testing.T) {
+	t.Run("not final", func(t *testing.T) {
 		w := newWorld(t)
 		index := w.publish(w.log, "ACME-1")
 		ahead := w.log.Fork()
 		w.revoke(ahead, "ACME-1", index)
 		w.nodes[1].ocspLog = ahead
-		delay := func(d time.Duration) {
-			w.advance(d)
-			ahead.Cosign(w.now, "ca-b") // no other member has signed it
-		}
-		delay(time.Second)
-		w.want()
-		delay(9 * time.Minute)
-		w.want()
-		delay(2 * time.Minute)
+		w.advance(time.Second)
+		ahead.Cosign(w.now, "ca-b") // no other member has signed it
 		w.want(reason.WrongAnswer)
-	})
-	t.Run("all pending", func(t *testing.T) { // so many that none is sampled in consecutive rounds
-		w := newWorld(t)
-		var publications, revocations [][]byte
-		for i := range uint64(50) {
-			serial := fmt.Sprintf("ACME-%d", i)
-			publications = append(publications, ledgertest.Publish(w.c.Device(serial, dns, 0)))
-			revocations = append(revocations, ledgertest.Change(ledger.StatusChange{
-				Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: ledger.Sum(w.c.SPKI("device/" + serial)),
-				Reason: ledger.Superseded,
-			}))
-		}
-		w.block(w.log, facts, w.tx(publications, "acme-cells/line"))
-		ahead := w.log.Fork()
-		w.block(ahead, facts, w.tx(revocations, "acme-cells/admin-1", "acme-cells/admin-2"))
-		w.nodes[1].ocspLog = ahead
-		var got []audit.Alarm
-		for range 30 {
-			w.advance(30 * time.Second)
-			ahead.Cosign(w.now, "ca-b")
-			got = w.round()
-		}
-		if len(got) == 0 || slices.ContainsFunc(got, func(a audit.Alarm) bool {
-			return a.Code != reason.WrongAnswer || !strings.HasPrefix(a.Subject, w.cfg.Nodes[1])
-		}) {
-			t.Errorf("%+v", got)
-		}
 	})
 }
 

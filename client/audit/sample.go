@@ -31,13 +31,12 @@ type sampled struct {
 
 // ocspResponse is a responder's answer about a sampled certificate.
 type ocspResponse struct {
-	url          string
-	status       verify.OCSPStatus
-	update       time.Time // thisUpdate
-	signed       error     // not nil unless a member's responder key signed the response
-	shown        uint64    // size of the checkpoint that the node returned earlier in this round
-	later        bool      // the response proves its status in a tree that extends the copy
-	revokedSince time.Time // when the node first reported this good certificate as revoked, if ever
+	url    string
+	status verify.OCSPStatus
+	update time.Time // thisUpdate
+	signed error     // not nil unless a member's responder key signed the response
+	shown  uint64    // size of the checkpoint that the node returned earlier in this round
+	later  bool      // the response proves its status in a tree that extends the copy
 }
 
 // assessment is the result of comparing an OCSP response with the copy.
@@ -46,17 +45,15 @@ type assessment uint8
 const (
 	agrees assessment = iota + 1
 	tooEarly
-	maybePending // the node may have a pending revocation
 	wrong
 )
 
 // assess compares an OCSP response with the copy. For a wrong response it also returns the alarm's code and text.
 //
-// A mismatch is tolerated in three cases:
+// A mismatch is tolerated in two cases:
 //
 //   - The status changed after the node's checkpoint, and the response is dated at most maxLag after the change.
 //   - The response proves that the status changed after the end of the copy.
-//   - The response says "revoked", and has done so for at most maxAge. The revocation may be pending.
 func assess(s *sampled, t *ocspResponse, l limits, now time.Time) (assessment, reason.Code, string) {
 	switch {
 	case t.signed != nil:
@@ -80,8 +77,6 @@ func assess(s *sampled, t *ocspResponse, l limits, now time.Time) (assessment, r
 		return tooEarly, 0, ""
 	case t.status == verify.OCSPGood:
 		return wrong, reason.WrongGood, text
-	case t.status == verify.OCSPRevoked && (t.revokedSince.IsZero() || now.Sub(t.revokedSince) <= l.maxAge):
-		return maybePending, 0, ""
 	}
 	return wrong, reason.WrongAnswer, text
 }
@@ -109,7 +104,7 @@ func (r *round) sample(ctx context.Context) error {
 		if s.v == nil || r.forked[s.url] {
 			continue
 		}
-		if err := r.sampleNode(ctx, n, s, set, r.copy.withEarlyRevocations(n.url, chosen)); err != nil {
+		if err := r.sampleNode(ctx, n, s, set, chosen); err != nil {
 			return err
 		}
 	}
@@ -211,25 +206,10 @@ func (r *round) checkOCSP(
 	} else if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	// A responder may report a revocation before it is final, but only for a limited time. c.Early has the start.
-	open := slices.IndexFunc(c.Early, func(d earlyRevocation) bool {
-		return d.URL == n.url && d.LogIndex == x.logIndex
-	})
-	if open >= 0 {
-		t.revokedSince = time.Unix(c.Early[open].Since, 0)
-	}
 	now := r.cfg.Now() // The round may have started long ago.
 	switch w, code, text := assess(x, t, r.limits(), now); w {
-	case agrees:
-		if open >= 0 {
-			c.Early = slices.Delete(c.Early, open, open+1)
-		}
 	case tooEarly:
 		c.Checked.NotCompared++
-	case maybePending:
-		if open < 0 && len(c.earlyRevocations(n.url)) < maxEarly {
-			c.Early = append(c.Early, earlyRevocation{n.url, x.logIndex, now.Unix()})
-		}
 	case wrong:
 		f := problem{code: code, subject: n.url, text: text, evidence: evidence()}
 		if code != reason.AnswerRefused {
@@ -331,32 +311,6 @@ func (r *round) checkStatusProof(ctx context.Context, tiles *remoteTiles, x *sam
 		})
 	}
 	return nil
-}
-
-// maxEarly limits the early revocations that are tracked per node. Each is requested again in every round. Further ones
-// are not tracked until one of these is resolved.
-const maxEarly = 16
-
-// earlyRevocations returns the log indexes that a node reports as revoked but that are good in the copy, oldest first.
-func (c *ledgerCopy) earlyRevocations(url string) (indexes []uint64) {
-	for _, d := range c.Early {
-		if d.URL == url {
-			indexes = append(indexes, d.LogIndex)
-		}
-	}
-	return indexes
-}
-
-// withEarlyRevocations returns the log indexes to request from a node: its early revocations, and then the chosen ones.
-// Random sampling would rarely pick the same entry again.
-func (c *ledgerCopy) withEarlyRevocations(url string, chosen []uint64) []uint64 {
-	out := c.earlyRevocations(url)
-	for _, index := range chosen {
-		if !slices.Contains(out, index) {
-			out = append(out, index)
-		}
-	}
-	return out
 }
 
 // maxTries is the number of random draws to find a publication. If all miss, choose takes the next publication after

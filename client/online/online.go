@@ -1,13 +1,10 @@
-// Package online checks the status of certificates by sending OCSP requests to the members' nodes. It is for relying
+// Package online checks the status of certificates by sending OCSP requests to the ledger's nodes. It is for relying
 // parties written in Go. Responses carry a receipt and a status proof, which the client verifies against the trust
 // policy with package verify.
 //
-// Two answers cannot be proved, and both can only cause a certificate to be rejected. For these, the client relies on
-// signed statements from f+1 members, where f is the number of members that may be dishonest:
-//
-//   - A revocation is pending but not yet final. If one member reports this, the client asks the others. It accepts the
-//     certificate only if fewer than f+1 members report the revocation and at least f+1 report none.
-//   - The certificate is not published (see [client.Client.Lookup]).
+// Only the proofs count, so a replica's response is as good as a member's. The one answer that has no proof is that a
+// certificate is not published. For that, the client relies on signed statements from f+1 members, where f is the
+// number of members that may be dishonest (see [client.Client.Lookup]).
 package online
 
 import (
@@ -20,7 +17,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -108,7 +104,7 @@ func New(cfg Config) (*Client, error) {
 }
 
 // Check fetches and verifies the status of the DER certificate der. It returns a nil error only if the certificate is
-// published, is within its validity period, and was neither revoked, suspended nor on hold at most MaxAge ago. With an
+// published, is within its validity period, and was neither revoked nor suspended at most MaxAge ago. With an
 // error, it also returns the results that it had already verified. [verify.CodeOf] gives the error's reason code.
 func (c *Client) Check(ctx context.Context, der []byte) (*verify.Published, *verify.VerifiedStatus, error) {
 	e, err := c.Evidence(ctx, der)
@@ -179,69 +175,28 @@ func (c *Client) Staple(ctx context.Context, der []byte) ([]byte, error) {
 	return a.raw, nil
 }
 
-// response is one node's response, with verified proofs. A pending revocation in it is only that member's report.
+// response is one node's response, with verified proofs.
 type response struct {
 	raw      []byte
 	evidence verify.Evidence
-	revoked  bool   // the status proof shows a revocation
-	member   uint64 // number of the responding member; not set if revoked
-	needed   int    // f+1 for the current member set
+	revoked  bool // the status proof shows a revocation
 	node     int
 	asOf     time.Time // of the status proof; not set if revoked
 }
 
-// pendingReports collects responses after a member has reported a pending revocation. The report is confirmed when f+1
-// members make it, because one of them is honest. It is dismissed if fewer members make it and f+1 members report none.
-type pendingReports struct{ pending, not []*response } // at most one response per member in each list
-
-// add records a response. It returns the response to use if further responses cannot change the outcome, and nil
-// otherwise.
-func (h *pendingReports) add(a *response) *response {
-	if a.revoked || !a.evidence.Pending && len(h.pending) == 0 {
-		return a
-	}
-	side := &h.not
-	if a.evidence.Pending {
-		side = &h.pending
-	}
-	if !slices.ContainsFunc(*side, func(b *response) bool { return b.member == a.member }) {
-		*side = append(*side, a)
-	}
-	if a.evidence.Pending && len(h.pending) >= a.needed {
-		return a
-	}
-	return nil
-}
-
-// result returns the response to use when no more will arrive, or nil if there is none.
-func (h *pendingReports) result() *response {
-	if len(h.not) > 0 && len(h.not) >= h.not[0].needed {
-		return h.not[0]
-	}
-	if len(h.pending) > 0 {
-		return h.pending[0]
-	}
-	return nil
-}
-
 // verify queries the nodes until it has a response that it can accept. A dishonest, stale or unresponsive node only
-// causes a delay. The response of a node that is behind counts only if the others settle nothing.
+// causes a delay. If every node that responds is behind, the newest response counts.
 //
-// If a node reports a pending revocation or an unknown certificate, ask seeks confirmation from the other nodes. If no
-// response is usable, it returns the error of the first node that failed.
+// If no response is usable and a node reports an unknown certificate, verify asks the members to confirm that.
+// Otherwise it returns the error of the first node that failed.
 func (c *Client) verify(ctx context.Context, der []byte) (*response, error) {
 	q, err := c.question(der)
 	if err != nil {
 		return nil, err
 	}
-	var reports pendingReports
-	var behind []*response
+	var best *response
 	var failure error
 	unknown := false
-	believe := func(a *response) (*response, error) {
-		c.nodes.Prefer(a.node)
-		return a, nil
-	}
 	for a := range failover.Ask(ctx, c.nodes, 0, func(ctx context.Context, node int) (*response, error) {
 		return c.queryNode(ctx, node, q)
 	}) {
@@ -249,20 +204,16 @@ func (c *Client) verify(ctx context.Context, der []byte) (*response, error) {
 			code, _ := reason.CodeOf(a.Err)
 			unknown, failure = unknown || code == reason.UnknownCertificate,
 				cmp.Or(failure, fmt.Errorf("%s: %w", client.RedactURL(c.cfg.Nodes[a.Node]), a.Err))
-		} else if r := a.Value; !r.revoked && !r.evidence.Pending && c.nodes.Behind(r.asOf, c.cfg.Now()) {
-			behind = append(behind, r)
-		} else if settled := reports.add(r); settled != nil {
-			return believe(settled)
+		} else if r := a.Value; r.revoked || !c.nodes.Behind(r.asOf, c.cfg.Now()) {
+			best = r
+			break
+		} else if best == nil || r.asOf.After(best.asOf) {
+			best = r
 		}
 	}
-	slices.SortStableFunc(behind, func(a, b *response) int { return b.asOf.Compare(a.asOf) })
-	for _, r := range behind {
-		if settled := reports.add(r); settled != nil {
-			return believe(settled)
-		}
-	}
-	if a := reports.result(); a != nil {
-		return believe(a)
+	if best != nil {
+		c.nodes.Prefer(best.node)
+		return best, nil
 	}
 	if unknown {
 		return nil, c.confirmUnknown(ctx, der)
@@ -335,24 +286,15 @@ func (c *Client) queryNode(ctx context.Context, at int, q Question) (*response, 
 	if err == nil {
 		err = status.Describes(pub)
 	}
-	// A revocation is permanent, so its proof needs no age or signer check.
+	// A revocation is permanent, so its proof needs no age check.
 	if out.revoked = err == nil && status.Status == ledger.Revoked; err != nil || out.revoked {
 		return out, err
 	}
 	if err := status.Fresh(c.cfg.Now(), c.cfg.MaxAge); err != nil {
 		return nil, err
 	}
-	set, err := c.perNode[at].Members().ByHash(ctx, status.MemberSet, status.Members)
-	if err != nil {
-		return nil, err
-	}
-	member, err := a.Signer(set)
-	if err != nil {
-		return nil, err
-	}
 	c.nodes.Saw(status.AsOf, c.cfg.Now())
-	out.member, out.needed, out.asOf = member.Number, set.Policy(0).F()+1, status.AsOf
-	out.evidence.Pending = a.Reported == verify.OCSPRevoked && status.Status == ledger.Good
+	out.asOf = status.AsOf
 	return out, nil
 }
 

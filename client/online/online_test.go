@@ -114,22 +114,12 @@ func TestCheck(t *testing.T) {
 		{name: "never published", node: s.url, der: never, want: "unknown-certificate"},
 		{name: "not a certificate", node: s.url, der: []byte("none"), want: "bad-certificate-file"},
 		{
-			name: "a member reports a pending revocation",
+			name: "a suspension that the proofs do not show",
 			node: dishonest(member, fakeSource{status: reporting(ocsp.Suspended)}),
 			der:  der,
-			want: "suspended",
+			want: "good",
 		},
-		{
-			name: "a non-member reports a pending revocation",
-			node: dishonest("device/ACME-1", fakeSource{status: reporting(ocsp.Suspended)}),
-			der:  der,
-			want: "not-a-responder",
-			both: "good",
-		},
-		{
-			name: "a non-member reports good, with proofs", node: dishonest("device/ACME-1", fakeSource{}), der: der,
-			want: "not-a-responder", both: "good",
-		},
+		{name: "a non-member with proofs", node: dishonest("device/ACME-1", fakeSource{}), der: der, want: "good"},
 		{
 			name: "a revoked certificate reported as good",
 			node: dishonest(member, fakeSource{status: reporting(ocsp.Good), proofs: func(p ocsp.Proofs) ocsp.Proofs {

@@ -275,7 +275,7 @@ func (b *bench) submit(at int, raw []byte) (ledger.Result, error) {
 func (b *bench) submitExpecting(want reason.Code, at int, raw []byte) (res ledger.Result, _ error) {
 	err := poll(b.ctx, 10*time.Millisecond, func() (done bool, err error) {
 		res, err = b.clients[at%len(b.clients)].Submit(b.ctx, raw)
-		if errors.Is(err, ledger.ErrBusy) || errors.Is(err, ledger.ErrRevocationPending) {
+		if errors.Is(err, ledger.ErrBusy) {
 			return false, nil
 		}
 		return true, err

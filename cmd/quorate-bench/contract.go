@@ -203,11 +203,11 @@ func (b *contractBench) revocations(r *contractFigures) (err error) {
 		if err != nil {
 			return err
 		}
-		t, err := b.revoke(i, der, raw)
+		took, err := b.revoke(i, der, raw)
 		if err != nil {
 			return err
 		}
-		final = append(final, t.final)
+		final = append(final, slices.Max(took))
 	}
 	// The first revocation may arrive before the calls.
 	r.Revocation, r.FullBlocksPerSecond = distribute(final[1:]), float64(blocks.Load())/time.Since(begin).Seconds()

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -29,8 +28,7 @@ member, while polling every member by OCSP. Report the minimum, median, p90, p99
 until:
 
   first   one member answers "revoked"
-  held    every member answers "revoked", whether the revocation is pending (certificateHold) or final
-  final   every member answers "revoked" with the submitted reason, which means that the revocation is on the log
+  final   every member answers "revoked"
 
 For comparison, the same run measures one bare Raft commit with the same storage. Each member is polled over one
 connection, with a pause of one millisecond between requests. Every response's signature is verified.
@@ -49,9 +47,8 @@ type revokeFigures struct {
 	Cores   int `json:"cores"`
 	Samples int `json:"samples"`
 
-	First   distribution `json:"first"`   // until one member reports the revocation
-	Pending distribution `json:"pending"` // until all members report it, pending or final
-	Final   distribution `json:"final"`   // until all members report it as final
+	First distribution `json:"first"` // until one member reports the revocation
+	Final distribution `json:"final"` // until all members report it
 
 	RaftCommit distribution `json:"raft_commit"`
 	Ratio      float64      `json:"ratio"` // median of Final / median of RaftCommit
@@ -83,8 +80,7 @@ func (r *revokeFigures) table(w table) {
 		distribution
 	}{
 		{"first member", r.First},
-		{"every member, pending or final", r.Pending},
-		{"every member, final", r.Final},
+		{"every member", r.Final},
 		{"one bare Raft commit", r.RaftCommit},
 	} {
 		fmt.Fprintf(w, "%s\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\n", row.what, row.Min, row.Median, row.P90, row.P99, row.Max)
@@ -117,7 +113,7 @@ func (b *revokeBench) run() (_ figures, err error) {
 		return nil, err
 	}
 	defer bare.Close()
-	var first, pending, final, commits []time.Duration
+	var first, final, commits []time.Duration
 	for i, der := range ders {
 		raw, err := b.revocation(der, indexes[i])
 		if err != nil {
@@ -128,22 +124,21 @@ func (b *revokeBench) run() (_ figures, err error) {
 			return nil, err
 		}
 		commit := time.Since(begin)
-		t, err := b.revoke(i, der, raw)
+		took, err := b.revoke(i, der, raw)
 		if err != nil {
 			return nil, fmt.Errorf("revocation %d: %w", i, err)
 		}
 		if i == 0 {
 			continue // The first sample is a warm-up.
 		}
-		first, pending, final, commits = append(first, t.first), append(pending, t.pending), append(final, t.final),
-			append(commits, commit)
+		first, final = append(first, slices.Min(took)), append(final, slices.Max(took))
+		commits = append(commits, commit)
 	}
 	r := &revokeFigures{
 		Members:    b.members,
 		Cores:      runtime.NumCPU(),
 		Samples:    b.samples,
 		First:      distribute(first),
-		Pending:    distribute(pending),
 		Final:      distribute(final),
 		RaftCommit: distribute(commits),
 	}
@@ -165,27 +160,24 @@ func (b *revokeBench) revocation(der []byte, index uint64) ([]byte, error) {
 	}, b.admins...)
 }
 
-// revocationTimes are the delays from submitting a revocation until members report it.
-type revocationTimes struct{ first, pending, final time.Duration }
-
-// revoke submits a revocation to one member, and polls all members until each reports it as final.
-func (b *revokeBench) revoke(i int, der, raw []byte) (out revocationTimes, err error) {
+// revoke submits a revocation to one member. It returns the time from then until each member reports it.
+func (b *revokeBench) revoke(i int, der, raw []byte) ([]time.Duration, error) {
 	request, err := statusRequest(der, der)
 	if err != nil {
-		return out, err
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(b.ctx, time.Minute)
 	defer cancel()
 	for at := range b.running { // Open the connections and check the status before timing starts.
 		got, _, err := b.ask(ctx, at, request)
 		if err != nil {
-			return out, err
+			return nil, err
 		}
 		if got.Status != xocsp.Good {
-			return out, fmt.Errorf("%s: got OCSP status %d, want good", b.running[at].Name, got.Status)
+			return nil, fmt.Errorf("%s: got OCSP status %d, want good", b.running[at].Name, got.Status)
 		}
 	}
-	observed, errs := make([]revocationTimes, len(b.running)), make([]error, len(b.running)+1)
+	observed, errs := make([]time.Duration, len(b.running)), make([]error, len(b.running)+1)
 	begin := time.Now()
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -197,42 +189,25 @@ func (b *revokeBench) revoke(i int, der, raw []byte) (out revocationTimes, err e
 		wg.Go(func() { observed[at], errs[at] = b.watch(ctx, at, request, begin) })
 	}
 	wg.Wait()
-	if err := errors.Join(errs...); err != nil {
-		return out, err
-	}
-	out.first = observed[0].pending
-	for _, t := range observed {
-		out = revocationTimes{
-			first:   min(out.first, t.pending),
-			pending: max(out.pending, t.pending),
-			final:   max(out.final, t.final),
-		}
-	}
-	return out, nil
+	return observed, errors.Join(errs...)
 }
 
-// watch polls one member until it reports the final revocation reason. It fails if the status changes from revoked back
-// to good.
+// watch polls one member until it reports the revocation, and returns the time since begin.
 func (b *revokeBench) watch(
 	ctx context.Context, at int, request []byte, begin time.Time,
-) (t revocationTimes, err error) {
+) (took time.Duration, err error) {
 	err = poll(ctx, revokePoll, func() (bool, error) {
 		got, when, err := b.ask(ctx, at, request)
-		switch {
-		case err != nil:
+		if err != nil {
 			return false, err
-		case got.Status == xocsp.Revoked:
-			t.pending, t.final = cmp.Or(t.pending, when.Sub(begin)), when.Sub(begin)
-			return got.RevocationReason == xocsp.Superseded, nil
-		case t.pending != 0 || got.Status != xocsp.Good:
-			return false, fmt.Errorf("unexpected OCSP status %d (first revoked after %v)", got.Status, t.pending)
 		}
-		return false, nil
+		took = when.Sub(begin)
+		return got.Status == xocsp.Revoked && got.RevocationReason == xocsp.Superseded, nil
 	})
 	if err != nil {
-		return t, fmt.Errorf("waiting for %s to report the final revocation: %w", b.running[at].Name, err)
+		return 0, fmt.Errorf("waiting for %s to report the revocation: %w", b.running[at].Name, err)
 	}
-	return t, nil
+	return took, nil
 }
 
 // ask sends an OCSP request to a member and verifies the response's signature. It also returns the time of arrival.

@@ -101,11 +101,11 @@ groups:
         annotations:
           summary: The transaction pool of {{ $labels.channel }} is nearly full
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratepoolfull
-      - alert: QuorateRevocationWithheld
-        expr: quorate_pending_revocation_oldest_seconds > 30
+      - alert: QuorateTransactionsWait
+        expr: quorate_waiting_longest_seconds > 30
         annotations:
-          summary: A revocation on {{ $labels.channel }} has been pending for {{ $value }} s
-          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoraterevocationwithheld
+          summary: An account on {{ $labels.channel }} has waited for {{ $value }} s without a final transaction
+          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratetransactionswait
       - alert: QuorateOCSPFails
         expr: >-
           sum without (outcome) (rate(quorate_ocsp_answers_total{outcome=~"tryLater|unauthorized|failed"}[5m]))

@@ -251,7 +251,7 @@ func (l *workload) write(at int, what string, body []byte, signers []ledger.Sign
 		return out, err
 	}
 	res, err := cl.Submit(ctx, s.Encode())
-	for (errors.Is(err, ledger.ErrBusy) || errors.Is(err, ledger.ErrRevocationPending)) && ctx.Err() == nil {
+	for errors.Is(err, ledger.ErrBusy) && ctx.Err() == nil {
 		l.c.wait(50 * time.Millisecond)
 		res, err = cl.Submit(ctx, s.Encode())
 	}

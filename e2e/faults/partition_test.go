@@ -52,8 +52,7 @@ func (c *cluster) until(what string, holds func(i int) bool) {
 
 // TestPartitionedCosigning checks that OCSP reports only final state. It blocks the exchange of votes and cosignatures
 // between four members, while Raft continues to order blocks. During the partition every member must keep its earlier
-// answers, and afterwards every member must give the new ones. The exception is a pending revocation: the member that
-// accepted it reports certificateHold at once, but no member reports it as final.
+// answers, and afterwards every member must give the new ones.
 func TestPartitionedCosigning(t *testing.T) {
 	testtier.Soak(t)
 	testtier.Peer(t, "openssl")
@@ -82,20 +81,16 @@ func TestPartitionedCosigning(t *testing.T) {
 	c.awaitSameHeight()
 
 	// expect checks the OCSP status of all three certificates at the given members.
-	expect := func(when string, members []*process, ofSuspended, ofPublished string, ofRevoked ...string) {
+	expect := func(when string, members []*process, ofSuspended, ofPublished, ofRevoked string) {
 		t.Helper()
 		for i, p := range members {
-			for cert, may := range map[string][]string{
-				suspended: {ofSuspended},
-				published: {ofPublished},
+			for cert, want := range map[string]string{
+				suspended: ofSuspended,
+				published: ofPublished,
 				revoked:   ofRevoked,
 			} {
-				output, ok := c.ocsp(i, cert), false
-				for _, what := range may {
-					ok = ok || strings.HasPrefix(output, cert+": "+what)
-				}
-				if !ok {
-					t.Errorf("%s: %s reports %q, want one of %q", when, p.name, output, may)
+				if output := c.ocsp(i, cert); !strings.HasPrefix(output, cert+": "+want) {
+					t.Errorf("%s: %s reports %q, want %q", when, p.name, output, want)
 				}
 			}
 		}
@@ -123,17 +118,12 @@ func TestPartitionedCosigning(t *testing.T) {
 		}()
 	}
 	c.until("a block is ordered", func(i int) bool { h, err := c.health(i); return err == nil && h.Lag > 0 })
-	for i := 0; !strings.HasPrefix(c.ocsp(i%len(c.members), revoked), revoked+": "+onHold); i++ {
-		if ctx.Err() != nil {
-			t.Fatal("no member reports the pending revocation")
-		}
-	}
 	tried := make([]int, len(relays))
 	for i, r := range relays {
 		tried[i] = r.Refused()
 	}
 	for again := true; again && !t.Failed(); { // Continue until each relay has refused five more attempts.
-		expect("ordered, not final", c.members, "good", "unknown", "good", onHold)
+		expect("ordered, not final", c.members, "good", "unknown", "good")
 		again = false
 		for i, r := range relays {
 			again = again || r.Refused() < tried[i]+5

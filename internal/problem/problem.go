@@ -46,8 +46,8 @@ func Status(c reason.Code) int {
 		return http.StatusRequestEntityTooLarge
 	case reason.MethodNotAllowed:
 		return http.StatusMethodNotAllowed
-	case reason.Timeout, reason.RevocationPending:
-		return http.StatusAccepted // resubmitting is safe; only Held guarantees that the request was stored
+	case reason.Timeout:
+		return http.StatusAccepted // the transaction may still become final, and resubmitting is safe
 	case reason.AdminTokenRefused, reason.StationTokenRefused, reason.ReaderCredential:
 		return http.StatusUnauthorized
 	case reason.Internal, reason.ServiceFailed:

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"encoding/hex"
 	"encoding/pem"
 	"fmt"
@@ -17,11 +16,6 @@ import (
 )
 
 const maxChanges = 100 // status changes or lifecycle events per page
-
-// pendingReader is implemented by a Reader that reports pending revocations.
-type pendingReader interface {
-	RevocationPending(ctx context.Context, index uint64) (since time.Time, pending bool, err error)
-}
 
 func (a *api) historyByIndex(w http.ResponseWriter, r *http.Request) error {
 	i, err := index(r)
@@ -106,15 +100,6 @@ func (x historyReader) certificate(der []byte, before uint64, now time.Time) (*w
 		if err := x.published(out, info, before); err != nil {
 			return nil, err
 		}
-		if r, ok := x.reader.(pendingReader); ok {
-			since, pending, err := r.RevocationPending(x.ctx, info.LogIndex)
-			if err != nil {
-				return nil, err
-			}
-			if pending {
-				out.PendingSince = &since
-			}
-		}
 	}
 	if err := x.refusals(out, der, cert); err != nil {
 		return nil, err
@@ -123,7 +108,7 @@ func (x historyReader) certificate(der []byte, before uint64, now time.Time) (*w
 	if code, _ := reason.CodeOf(parseErr); code == reason.DERTrailing && len(out.Refusals) == 0 {
 		return nil, reason.New(reason.BadRequest, "the body has extra bytes after the certificate")
 	}
-	out.Expect = wire.Expect(info, cert, out.PendingSince != nil, h.Time, now)
+	out.Expect = wire.Expect(info, cert, h.Time, now)
 	return out, nil
 }
 

@@ -1,11 +1,9 @@
 package api_test
 
 import (
-	"context"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -16,7 +14,6 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -99,40 +96,6 @@ func TestCertificateHistory(t *testing.T) {
 	}
 }
 
-// pendingNode is a node with a pending revocation of one entry.
-type pendingNode struct {
-	record.Reader
-	logIndex uint64
-}
-
-func (h pendingNode) RevocationPending(_ context.Context, index uint64) (time.Time, bool, error) {
-	return ledgertest.Start, index == h.logIndex, nil
-}
-
-// TestCertificateHistoryPendingRevocation checks that the history includes what OCSP reports while a revocation is not
-// yet final.
-func TestCertificateHistoryPendingRevocation(t *testing.T) {
-	s := serve(t, 2)
-	index := s.published()[1]
-	server := httptest.NewServer(api.New(api.Config{
-		Channel: "main", Reader: pendingNode{s.node, index}, Logger: slog.New(slog.DiscardHandler),
-	}))
-	defer server.Close()
-	c, err := client.New(client.Config{Nodes: []string{server.URL}, Policy: s.c.Policy()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, want := range []string{"good", "revoked, certificateHold"} {
-		e, err := c.CertificateHistory(t.Context(), s.oracle.Acked[0].DERs[i])
-		if err != nil {
-			t.Fatal(err)
-		}
-		if e.Expect.OCSP != want || e.Expect.Verdict.Code != reason.Accepted || (e.PendingSince != nil) != (i == 1) {
-			t.Errorf("certificate %d: held %v, %+v", i, e.PendingSince, e.Expect)
-		}
-	}
-}
-
 // TestExpectDependsOnTime checks that the expected verdict changes when the certificate expires or the state becomes
 // stale.
 func TestExpectDependsOnTime(t *testing.T) {
@@ -153,7 +116,7 @@ func TestExpectDependsOnTime(t *testing.T) {
 		{ledger.Revoked, 0, 11 * time.Minute, reason.RevokedCertificate},
 	} {
 		info := &record.CertificateInfo{EntryStatus: record.EntryStatus{Status: c.status}}
-		if got := wire.Expect(info, cert, false, from.Add(c.asOf), from.Add(c.now)); got.Verdict.Code != c.want {
+		if got := wire.Expect(info, cert, from.Add(c.asOf), from.Add(c.now)); got.Verdict.Code != c.want {
 			t.Errorf("%v as of %v, at %v: %v, want %v", c.status, c.asOf, c.now, got.Verdict.Reason, c.want)
 		}
 	}

@@ -17,8 +17,7 @@ func (a *api) peers(w http.ResponseWriter, _ *http.Request) error {
 
 // withUnreachable adds the unreachable members to a refusal which says that a transaction has to wait.
 func (a *api) withUnreachable(why *reason.Error) *reason.Error {
-	waits := why.Code == reason.Busy || why.Code == reason.Timeout || why.Code == reason.RevocationPending
-	if !waits || a.cfg.Peers == nil {
+	if why.Code != reason.Busy && why.Code != reason.Timeout || a.cfg.Peers == nil {
 		return why
 	}
 	switch r := a.cfg.Peers().Reachability; {

@@ -23,7 +23,7 @@ func (a *api) v1(r routes) {
 		reason.Malformed, reason.TooLarge, reason.BadRequest, reason.BodyMismatch, reason.NotACertificate,
 		reason.WrongChannel, reason.Expired, reason.ExpiryTooFar, reason.BadSignature, reason.NotAuthenticated,
 		reason.Replayed, reason.BadStatement, reason.NotAMember, reason.Diverged, reason.Halted, reason.Busy,
-		reason.RateLimited, reason.Timeout, reason.RevocationPending,
+		reason.RateLimited, reason.Timeout,
 	})...)
 	r.get("/transactions/{id}", a.result, reason.BadRequest, reason.NotFound)
 	r.post("/dry-run", a.dryRun, slices.Concat(paying, []reason.Code{
@@ -94,8 +94,6 @@ func (a *api) refusal(r *http.Request, err error) *reason.Error {
 		return refusal
 	case errors.Is(err, ledger.ErrNotFound):
 		return reason.New(reason.NotFound, "")
-	case errors.Is(err, ledger.ErrRevocationPending):
-		return reason.New(reason.RevocationPending, "")
 	case errors.Is(err, ledger.ErrBusy):
 		return reason.New(reason.Busy, "")
 	case errors.Is(err, ledger.ErrStopping):

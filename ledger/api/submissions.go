@@ -14,7 +14,7 @@ import (
 type Submissions struct {
 	Accepted atomic.Uint64 // final, with every operation accepted
 	Refused  atomic.Uint64 // rejected because of its content
-	Busy     atomic.Uint64 // the node was busy or unavailable
+	Busy     atomic.Uint64 // the node was busy or unavailable; it may still become final
 	Late     atomic.Uint64 // not final before the timeout, but may still become final
 }
 

@@ -265,8 +265,6 @@ func (c *checker) checkOtherFiles() {
 			}
 		case dir == layout.Evidence:
 			c.checkEvidence(name)
-		case dir == layout.Pending && !strings.HasSuffix(name, layout.Temporary):
-			c.checkPendingRevocation(name)
 		case dir == layout.Delegations && !strings.HasSuffix(name, layout.Temporary):
 			c.checkDelegation(name)
 		case dir == layout.Statements && !strings.HasSuffix(name, layout.Temporary):
@@ -295,18 +293,6 @@ func (c *checker) checkOtherFiles() {
 		default:
 			c.differs(name, "is not a file that a node writes")
 		}
-	}
-}
-
-// checkPendingRevocation checks the file of a revocation that was accepted but is not yet final.
-func (c *checker) checkPendingRevocation(name string) {
-	raw, ok := c.read(name, layout.MaxPendingRevocation)
-	if !ok {
-		return
-	}
-	if _, _, err := layout.ParsePendingRevocation(name, raw); err != nil {
-		c.differs(name, "is invalid: %v; submit the revocation whose ID is the file name again, then remove the file",
-			err)
 	}
 }
 
@@ -354,8 +340,7 @@ func (c *checker) isReplaceable(name string) bool {
 	if _, ok := logOf(name); ok {
 		return true
 	}
-	if slices.Contains([]string{layout.Pending, layout.Delegations, layout.Statements, layout.Handovers},
-		path.Dir(name)) {
+	if slices.Contains([]string{layout.Delegations, layout.Statements, layout.Handovers}, path.Dir(name)) {
 		return true
 	}
 	rest, ok := strings.CutPrefix(name, layout.Log(0)+"/")

@@ -23,8 +23,7 @@ const MaxAge = 10 * time.Minute
 
 // Expect returns the results that package verify and OCSP give for a certificate at the time now, based on this
 // channel's state at asOf. The info is nil if the certificate is not published, and cert is nil if it does not parse.
-// If held is true, a revocation is pending, which affects only the OCSP result.
-func Expect(info *record.CertificateInfo, cert *profile.Certificate, pending bool, asOf, now time.Time) Expectation {
+func Expect(info *record.CertificateInfo, cert *profile.Certificate, asOf, now time.Time) Expectation {
 	const onHold = "revoked, certificateHold"
 	if now.Before(asOf) {
 		now = asOf // the local clock is behind
@@ -51,9 +50,6 @@ func Expect(info *record.CertificateInfo, cert *profile.Certificate, pending boo
 		cert != nil && cert.Issued()}
 	if code == reason.Accepted {
 		out.Sentence = "The certificate is published and valid."
-	}
-	if pending && ocsp == "good" {
-		out.OCSP = onHold
 	}
 	return out
 }

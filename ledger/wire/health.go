@@ -19,6 +19,7 @@ type Health struct {
 	Reachability       *Reachability            `json:"reachability,omitempty"` // nil for a replica
 	Recovery           RecoveryHealth           `json:"recovery"`
 	PendingRevocations PendingRevocationsHealth `json:"pending_revocations"`
+	Waiting            WaitingHealth            `json:"waiting"`
 	Diverged           string                   `json:"diverged,omitempty"`
 	Halted             *Halt                    `json:"halted,omitempty"`
 	Error              string                   `json:"error,omitempty"`
@@ -65,6 +66,14 @@ type RecoveryHealth struct {
 type PendingRevocationsHealth struct {
 	Revocations int     `json:"revocations"`
 	Oldest      float64 `json:"oldest_seconds"` // age of the oldest; 0 if there is none
+}
+
+// WaitingHealth describes the transactions that this node has accepted and that are not final.
+type WaitingHealth struct {
+	Transactions int `json:"transactions"`
+	// Longest is the time in seconds for which the longest-waiting account has had no transaction become final. It is 0
+	// if none waits.
+	Longest float64 `json:"longest_seconds"`
 }
 
 // PostQuantumHealth describes the ML-DSA cosignatures. They do not affect OK, because the ledger works without them.

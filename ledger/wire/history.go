@@ -56,9 +56,7 @@ type CertificateHistory struct {
 	Refusals     []Refused `json:"refusals"` // rejected attempts to publish it, oldest first
 	MoreRefusals bool      `json:"more_refusals"`
 
-	// when this node accepted a revocation that is still pending
-	PendingSince *time.Time  `json:"pending_since,omitempty"`
-	Expect       Expectation `json:"expect"`
+	Expect Expectation `json:"expect"`
 }
 
 // Course is the status history of a publication or an activation.

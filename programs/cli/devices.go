@@ -51,14 +51,16 @@ func certificateOf(entry []byte) (*profile.Certificate, error) {
 
 // DescribeNewKey reports whether the device of a revoked key now has another key, as a phrase that follows "the
 // device". It returns "" if the device has none. A thief may have rekeyed the device before the revocation was ordered.
-// The answer must come from a log that includes index at.
+// The answer must come from a log that includes index at. It asks every node, because one could leave the rekey out.
 func DescribeNewKey(ctx context.Context, c *client.Client, key ledger.Hash, at uint64) string {
-	history, err := HistoryOfKey(ctx, c, key, at)
-	if err != nil {
-		return Printable(fmt.Sprintf("may have another key; its history is unavailable: %v", err))
-	}
-	if next := history.Keys[len(history.Keys)-1]; next != hex.EncodeToString(key[:]) {
-		return fmt.Sprintf("now has key %s, which this does not revoke", next)
+	for _, source := range c.Sources() {
+		history, err := HistoryOfKey(ctx, source, key, at)
+		if err != nil {
+			return Printable(fmt.Sprintf("may have another key; its history is unavailable: %v", err))
+		}
+		if next := history.Keys[len(history.Keys)-1]; next != hex.EncodeToString(key[:]) {
+			return fmt.Sprintf("now has key %s, which this does not revoke", next)
+		}
 	}
 	return ""
 }

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"net/url"
 	"os"
 	"os/signal"
 	"runtime/debug"
@@ -20,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -65,6 +68,9 @@ func execute(ctx context.Context, root *cobra.Command) error {
 	use.keepNewerMembers(cmd)
 	if err == nil && cmd.Flags().Changed("help") {
 		return unknownCommand(cmd)
+	}
+	if cmd.Name() == "revoke" || cmd.Name() == "adopt" {
+		err = NotRevoked(err)
 	}
 	return use.explain(err)
 }
@@ -119,13 +125,44 @@ func exitStatus(err error, interrupted bool) (code int, text string) {
 	// This is not the nodes' fault, although the client reports it that way.
 	if interrupted && errors.Is(err, context.Canceled) {
 		return ExitUnknown, "Interrupted. The results above are final. Run the command again to finish; " +
-			"completed items are skipped or refused as duplicates."
+			"completed items are skipped or refused as duplicates." + revocationNote(err)
 	}
 	code, quiet := ExitCode(err)
 	if quiet {
 		return code, ""
 	}
 	return code, Message(err)
+}
+
+// NotRevokedYet is what a command says if it could not get a revocation final. A node keeps such a revocation only in
+// memory, so nobody but the sender can be relied on to repeat it.
+const NotRevokedYet = "Not revoked yet. Relying parties accept a certificate until its revocation is final, " +
+	"so run the command again until it succeeds."
+
+// notRevoked is an error that has left a revocation without a result.
+type notRevoked struct{ error }
+
+func (e notRevoked) Unwrap() error { return e.error }
+
+// NotRevoked marks an error of a command that revokes, so that its message ends with [NotRevokedYet]. It returns
+// a refusal or a usage error unchanged, because a second run would not help with those.
+func NotRevoked(err error) error {
+	code, coded := reason.CodeOf(err)
+	temporary := code == reason.Timeout || code == reason.RateLimited || code == reason.Stale ||
+		coded && problem.Status(code) >= http.StatusInternalServerError
+	_, unanswered := errors.AsType[*url.Error](err)
+	if temporary || unanswered || errors.Is(err, client.ErrNoNode) || errors.Is(err, context.Canceled) {
+		return notRevoked{err}
+	}
+	return err
+}
+
+// revocationNote returns the last line of the message for an error that NotRevoked has marked, and otherwise "".
+func revocationNote(err error) string {
+	if _, ok := errors.AsType[notRevoked](err); ok {
+		return "\n  " + NotRevokedYet
+	}
+	return ""
 }
 
 // Exit is the exit code of a command that has already printed its result. Nothing more is printed for it.
@@ -153,7 +190,7 @@ func ExitCode(err error) (code int, quiet bool) {
 	}
 	switch c {
 	case reason.Stale, reason.FromTheFuture, reason.StatusNotChecked, reason.UnknownCertificate, reason.IndexNotCovered,
-		reason.Timeout, reason.RevocationPending, reason.PolicyExpired, reason.NoEvidence:
+		reason.Timeout, reason.PolicyExpired, reason.NoEvidence:
 		return ExitUnknown, false
 	case reason.DIDNotFound:
 		return ExitUnknown, false
@@ -176,9 +213,9 @@ func Message(err error) string {
 		return text + "\n  " + Printable(owners)
 	}
 	if c, ok := reason.CodeOf(err); ok {
-		return text + "\n  " + reason.Of(c).Sentence
+		text += "\n  " + reason.Of(c).Sentence
 	}
-	return text
+	return text + revocationNote(err)
 }
 
 // Execute runs a command in this process. It returns the exit code and everything that the command printed.

@@ -88,10 +88,10 @@ func newHealthMetrics(status *nodeStatus, submissions *api.Submissions, now func
 	add("orderer_pool_bytes", "Bytes of transactions in this node's pool.", func(h wire.Health) float64 {
 		return float64(h.Orderer.PoolBytes)
 	})
-	add("pending_revocations", "Pending revocations on this node that are not yet in a final block.",
-		func(h wire.Health) float64 { return float64(h.PendingRevocations.Revocations) })
-	add("pending_revocation_oldest_seconds", "Age of the oldest pending revocation, or 0 if there is none.",
-		func(h wire.Health) float64 { return h.PendingRevocations.Oldest })
+	add("waiting_transactions", "Transactions that this node has accepted and that are not final.",
+		func(h wire.Health) float64 { return float64(h.Waiting.Transactions) })
+	add("waiting_longest_seconds", "For how long the longest-waiting account has had no transaction become final.",
+		func(h wire.Health) float64 { return h.Waiting.Longest })
 	add("post_quantum_lag_seconds", "For how long no quorum has cosigned this node's newest checkpoint with ML-DSA.",
 		func(h wire.Health) float64 { return h.PostQuantum.Lag })
 	add("post_quantum_missing_members", "Members that gave no ML-DSA cosignature when this node last asked.",

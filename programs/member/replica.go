@@ -165,7 +165,7 @@ func (r *replica) forward(ctx context.Context, request []byte, send func() error
 	switch code, coded := reason.CodeOf(err); {
 	case err == nil:
 		return nil
-	case ctx.Err() != nil && code != reason.RevocationPending:
+	case ctx.Err() != nil:
 		return ctx.Err()
 	case !coded || code == reason.AnswerNotTrusted || code == reason.UnknownChannel:
 		return reason.New(reason.Busy, "this replica cannot reach a member") // The error may name a private address.

@@ -82,8 +82,8 @@ func (c *Config) checkReplica() (err error) {
 	return c.keys.read(file, ledger.KeyResponder)
 }
 
-// checkNotMembers returns an error if the responder key is a member's. Clients would take the replica's answers for
-// that member's word that no revocation is pending.
+// checkNotMembers returns an error if the responder key is a member's. That key also signs the member's statements that
+// a certificate is absent, so it must not be on a replica's machine.
 func (k *nodeKeys) checkNotMembers(ctx context.Context, reader record.Reader) error {
 	spki, err := ca.SPKI(k.Responder.Public())
 	if err != nil {

@@ -30,7 +30,7 @@ import (
 var keptFiles = []string{layout.Addresses, layout.Delegations + "/*", layout.Evidence + "/*", layout.Handovers + "/*"}
 
 // maxSmallFile limits the files that match those patterns, in bytes.
-const maxSmallFile = max(ledger.MaxBlock, ledger.MaxMemberChain, layout.MaxPendingRevocation)
+const maxSmallFile = max(ledger.MaxBlock, ledger.MaxMemberChain)
 
 // A Copied describes the log that was backed up or restored.
 type Copied struct {

@@ -140,8 +140,8 @@ func (s *Survey) install(event string) (previous string, err error) {
 	if i := slices.IndexFunc(s.sources, func(x *source) bool { return x.name == c.OwnBackup }); i >= 0 {
 		err = errors.Join(err, copyFiles(s.sources[i].files, keptFiles, writeInto(c.scratch())))
 	}
-	if !c.IgnoreOwn { // The node submits its pending revocations and crash statements again once it runs.
-		kept := slices.Concat(keptFiles, []string{layout.Pending + "/*", layout.Statements + "/*"})
+	if !c.IgnoreOwn { // The node submits its crash statements again once it runs.
+		kept := slices.Concat(keptFiles, []string{layout.Statements + "/*"})
 		err = errors.Join(err, copyFiles(s.own.files, kept, writeInto(c.scratch())))
 	}
 	if err != nil {

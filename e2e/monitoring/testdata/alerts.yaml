@@ -47,8 +47,8 @@ tests:
       - {series: 'quorate_orderer_view{job="quorate-LeadersChange",instance="good"}', values: '1+1x40'}
       - {series: 'quorate_orderer_pool_bytes{job="quorate-PoolFull",instance="bad"}', values: '60000000x40'}
       - {series: 'quorate_orderer_pool_bytes{job="quorate-PoolFull",instance="good"}', values: '40000000x40'}
-      - {series: 'quorate_pending_revocation_oldest_seconds{job="quorate-RevocationWithheld",instance="bad"}', values: '31x40'}
-      - {series: 'quorate_pending_revocation_oldest_seconds{job="quorate-RevocationWithheld",instance="good"}', values: '2x40'}
+      - {series: 'quorate_waiting_longest_seconds{job="quorate-TransactionsWait",instance="bad"}', values: '31x40'}
+      - {series: 'quorate_waiting_longest_seconds{job="quorate-TransactionsWait",instance="good"}', values: '2x40'}
       - {series: 'quorate_ocsp_answers_total{job="quorate-OCSPFails",instance="bad",outcome="good"}', values: '0+1000x40'}
       - {series: 'quorate_ocsp_answers_total{job="quorate-OCSPFails",instance="good",outcome="good"}', values: '0+1000x40'}
       - {series: 'quorate_ocsp_answers_total{job="quorate-OCSPFails",instance="bad",outcome="tryLater"}', values: '0+100x40'}
@@ -212,7 +212,7 @@ tests:
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuoratePoolFull",alertstate="firing",job="quorate-PoolFull"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
-      - {expr: 'count by (instance) (ALERTS{alertname="QuorateRevocationWithheld",alertstate="firing",job="quorate-RevocationWithheld"})',
+      - {expr: 'count by (instance) (ALERTS{alertname="QuorateTransactionsWait",alertstate="firing",job="quorate-TransactionsWait"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateOCSPFails",alertstate="firing",job="quorate-OCSPFails"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}

@@ -42,7 +42,10 @@ The node reports which certificates the device has. With --scope key, the ledger
 const revokeDeviceHelp = `
 
 For a device, --scope defaults to key. That revokes all its certificates, its activation and its operator certificates,
-and blocklists its key. With --scope certificate, each certificate is revoked and the key can be certified again.`
+and blocklists its key. With --scope certificate, each certificate is revoked and the key can be certified again.
+
+A revocation counts only when it is final. If the command says "Not revoked yet", run it again until it succeeds. A
+thief may rekey the device first, so the command also reports whether the device now has another key.`
 
 func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 	x := &changing{change: ledger.StatusChange{Action: action}}

@@ -106,7 +106,7 @@ func (x *changing) one(ctx context.Context, name string) error {
 		fmt.Fprintf(x.out, "already %s\n", status.Status)
 	}
 	status.Print(x.out)
-	if !describe.Blocklists(&change.StatusChange) || published.Profile == ledger.OperatorProfile {
+	if !mayBeEvaded(change.StatusChange, done[0]) || published.Profile == ledger.OperatorProfile {
 		return nil
 	}
 	more := cli.DescribeNewKey(ctx, x.c, change.Target, done[0].Status.Size-1)
@@ -114,6 +114,14 @@ func (x *changing) one(ctx context.Context, name string) error {
 		fmt.Fprintln(x.out, "device    ", more)
 	}
 	return x.incomplete(name, more)
+}
+
+// mayBeEvaded reports whether a thief may have escaped a revocation by rekeying the device first. That is so if it
+// revokes a key, or if the certificate was already revoked as superseded, which is what a rekey does.
+func mayBeEvaded(change ledger.StatusChange, done client.Changed) bool {
+	s := done.Status
+	superseded := done.Code == reason.AlreadyRevoked && s.Change != nil && s.Change.Reason == ledger.Superseded
+	return s.Status == ledger.Revoked && (describe.Blocklists(&change) || superseded)
 }
 
 // onlyCertificate returns the certificate of an argument that has exactly one.
@@ -245,8 +253,7 @@ func (x *changing) report(
 	j.SetResult(done.Code, "")
 	if done.Status != nil {
 		j.Status = cli.ShowStatus(nil, done.Status.VerifiedStatus)
-		change := x.changeFor(j.Name)
-		if describe.Blocklists(&change) && key != (ledger.Hash{}) && done.Status.Status == ledger.Revoked {
+		if mayBeEvaded(x.changeFor(j.Name), done) && key != (ledger.Hash{}) {
 			if more := cli.DescribeNewKey(ctx, x.c, key, done.Status.Size-1); more != "" {
 				j.Detail = "its device " + more
 				x.unfinished = errors.Join(x.unfinished, x.incomplete(j.Name, more))

@@ -96,11 +96,15 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 	}
 	if reported {
 		fmt.Fprintln(cmd.ErrOrStderr(), "quorate: a node reports that the key is revoked. "+
-			"Exit code 3 means that this is unverified; run the command again with --policy FILE to verify it")
+			"Exit code 3 means that this is unverified; run the command again with --policy FILE to verify it, "+
+			"and to check whether the device has moved to another key")
 		return cli.Exit(cli.ExitUnknown)
 	}
 	if err := cmd.Context().Err(); err != nil {
 		return err
+	}
+	if worst != cli.ExitNo {
+		fmt.Fprintln(cmd.ErrOrStderr(), "quorate:", cli.NotRevokedYet)
 	}
 	return cli.Exit(worst)
 }

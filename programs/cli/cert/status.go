@@ -73,7 +73,7 @@ published only when enough members sign that answer (two in a four-member consor
 --node URLs.
 
 A node's answer can be as old as --max-age. With --newest, the answer includes every change that was final before the
-command started. Pass the URLs of a quorum of members (three of four). Only OCSP shows pending revocations.
+command started. Pass the URLs of a quorum of members (three of four).
 
 --all-channels checks one certificate on the main channel and on every other channel that the nodes serve. The exit
 code is that of the worst result. Channels that do not have the certificate do not count. A device name is resolved on

@@ -167,10 +167,6 @@ func printCertificateState(w io.Writer, c *client.VerifiedCertificateHistory) {
 	if c.MoreRefusals {
 		fmt.Fprintln(w, "refused      there are more refusals; quorate audit log shows all of them")
 	}
-	if c.PendingSince != nil {
-		fmt.Fprintf(w, "pending      %s: the node reports a revocation that is not final yet (unverified)\n",
-			c.PendingSince.UTC().Format(time.RFC3339))
-	}
 	expected := c.Expect.Verdict.Reason
 	if c.Expect.Verdict.Code.OK() {
 		expected = "good"

@@ -42,7 +42,9 @@ func OpenReview(cmd *cobra.Command, c *client.Client, path string) (*Review, err
 	}
 	r := &Review{Names: &offer.Directory{}, cmd: cmd, client: c, path: path}
 	if r.File, err = offer.Parse(data); err == nil && c != nil {
-		r.Names, err = offer.LookUp(cmd.Context(), c, r.File)
+		if r.Names, err = offer.LookUp(cmd.Context(), c, r.File); cmd.Flags().Changed("submit") {
+			err = r.unfinished(err)
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
@@ -162,7 +164,7 @@ func (r *Review) Submit() (verdicts []ledger.Verdict, err error) {
 		x.Results, verdicts = append(x.Results, res), append(verdicts, v)
 		return nil
 	}); failed != nil {
-		return nil, failed
+		return nil, r.unfinished(failed)
 	}
 	if cli.WantsJSON(r.cmd) {
 		return verdicts, cmp.Or(cli.PrintJSON(r.cmd.OutOrStdout(), x), err)
@@ -171,12 +173,28 @@ func (r *Review) Submit() (verdicts []ledger.Verdict, err error) {
 	return verdicts, err
 }
 
+// unfinished passes an error through [cli.NotRevoked] if the offer revokes something.
+func (r *Review) unfinished(err error) error {
+	for _, op := range r.File.Operations {
+		change, _ := op.(*ledger.StatusChange)
+		if _, bulk := op.(*ledger.BulkRevocation); bulk || change != nil && change.Action == ledger.Revoke {
+			return cli.NotRevoked(err)
+		}
+	}
+	return err
+}
+
 // escaped returns a warning if op, which was accepted at a log index, revoked the key of a device that now has another
 // one. Otherwise it returns "". A thief can rekey a device while the admins are still signing.
 func (r *Review) escaped(op any, at uint64) string {
 	change, ok := op.(*ledger.StatusChange)
-	if !ok || !describe.Blocklists(change) || !r.Names.IsDevice(change.Target) {
+	if !ok || !describe.Blocklists(change) {
 		return ""
+	}
+	if !r.Names.IsDevice(change.Target) { // That is one node's report, so the others are asked too.
+		if _, err := r.client.HistoryOf(r.cmd.Context(), change.Target, at); errors.Is(err, ledger.ErrNotFound) {
+			return "" // It is the key of an operator certificate.
+		}
 	}
 	if more := cli.DescribeNewKey(r.cmd.Context(), r.client, change.Target, at); more != "" {
 		return "the device " + more + "; to revoke the device, write a new offer"

@@ -33,7 +33,7 @@ CREATE TABLE enroll_requests (
     revoked        BIGINT NOT NULL DEFAULT 0,  -- 1 once the ledger shows the revocation
     retry_at       BIGINT NOT NULL DEFAULT 0,  -- when any instance may take over unfinished work
     confirm_by     BIGINT NOT NULL DEFAULT 0,  -- deadline of an outstanding confirmation
-    revoke_for     BIGINT NOT NULL DEFAULT 0,  -- CRLReason of a revocation that the service still has to submit
+    revoke_for     BIGINT NOT NULL DEFAULT 0,  -- CRLReason of a revocation that is not final yet; 7 is unspecified
     vendor_status  BIGINT NOT NULL DEFAULT 0,  -- ledger.Status of a suspended or revoked identity that the certificate outlives
     recheck        BIGINT NOT NULL DEFAULT 0   -- log index from which on the status has to be read again
 );

@@ -8,10 +8,9 @@ revoke first
 await refuses 'verdict: revoked' quorate cert status --node "${URL[b]}" first/cert.pem
 lose c d
 
-# A survivor accepts a revocation as pending.
-spawn revocation quorate cert revoke --node "${URL[a]}" --signer q/orgs/acme/admin-1.key late/cert.pem
-await says '^[0-9a-f]{64}$' ls q/nodes/ca-a/pending
-crash revocation
+# The survivors cannot make a revocation final, and the command says so.
+revoke_late() { quorate cert revoke --node "${URL[a]}" --signer q/orgs/acme/admin-1.key "$@" late/cert.pem; }
+refuses 'Not revoked yet' revoke_late --wait 1s
 
 # The ordinary recovery of one member cannot succeed, and leaves a directory that the plan replaces.
 quorate node recover "$(config c)"
@@ -41,5 +40,6 @@ await says 'cells.example/main/[456]' curl -sf "${URL[a]}/v1/main/checkpoint"
 for device in first second third; do quorate cert verify --published-only --receipt $device/cert.pem.tlog-proof $device/cert.pem; done
 says good quorate cert status second/cert.pem
 refuses revoked quorate cert status first/cert.pem
+revoke_late
 await refuses 'verdict: revoked' quorate cert status late/cert.pem
 clean
