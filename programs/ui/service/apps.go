@@ -21,7 +21,7 @@ const (
 func registeredApps() ui.Area {
 	return ui.Area{
 		Title:   "Apps",
-		Group:   "Login",
+		Group:   "Identity",
 		Path:    appsPath,
 		Allowed: needs(admin.RoleApps),
 		Tasks:   firstStep(component.FirstApp, "Register your first app", newAppPath),

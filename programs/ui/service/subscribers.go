@@ -27,7 +27,7 @@ func subscribers() ui.Area {
 	const one = subscribersPath + "/{id}"
 	return ui.Area{
 		Title:   "Subscribers",
-		Group:   "Login",
+		Group:   "Identity",
 		Path:    subscribersPath,
 		Allowed: needs(admin.RoleSubscribers),
 		Pages: pages{
