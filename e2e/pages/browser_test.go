@@ -207,7 +207,8 @@ func (b *browser) text(selector string) string {
 	b.t.Helper()
 	// The text includes the commands that are folded away.
 	return b.eval(`[$(%[1]q)?.innerText,
-		...$$(".folded pre").filter(e => $(%[1]q)?.contains(e)).map(e => e.textContent)].filter(Boolean).join("\n")`, selector)
+		...$$(".folded pre").filter(e => $(%[1]q)?.contains(e)).map(e => e.textContent)
+	].filter(Boolean).join("\n")`, selector)
 }
 
 // shows checks that the text of an element matches patterns.

@@ -169,9 +169,6 @@ func (f *File) Format() []byte {
 // Missing returns the ids of the keys that have not signed yet.
 func (f *File) Missing() []ledger.Hash { return f.parts[0].Missing() }
 
-// NotBefore returns the earliest time at which the offer can be submitted.
-func (f *File) NotBefore() time.Time { return f.Expires.Add(-Window) }
-
 // Sign adds the signatures of keys, which must be among f.Signers. After an error, f must be discarded.
 func (f *File) Sign(keys ...ledger.Signer) error {
 	for _, part := range f.parts {

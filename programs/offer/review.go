@@ -62,8 +62,7 @@ func (d *Directory) Describe(op any) *describe.Description {
 		x.Details = append(x.Details, describe.Detail{Label: "warning", Value: x.Advice})
 	}
 	if d.CheckCurrent(op) != nil {
-		x.Details = append(x.Details,
-			describe.Detail{Label: "warning", Value: "changed after the offer was written, so the ledger refuses this"})
+		x.Details = append(x.Details, describe.Detail{Label: "warning", Value: "changed since the offer was written"})
 	}
 	return x
 }

@@ -90,7 +90,7 @@ func TestReviewSetsStrangersApart(t *testing.T) {
 			"ACME-0000251..ACME-0000300;",
 		"1 of acme, held by op-two: ACME-0000100;",
 		fmt.Sprintf("1 of no known device: key %x;", deviceKey(250)),
-		"warning: 1 × changed after the offer was written, so the ledger refuses this: ACME-0000200",
+		"warning: 1 × changed since the offer was written: ACME-0000200",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the review lacks %q:\n%s", want, got)
