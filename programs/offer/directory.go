@@ -1,13 +1,12 @@
 package offer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
@@ -81,26 +80,29 @@ func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) 
 
 // lookUpDevices adds devices. It drops their certificates, which would take gigabytes for a million of them.
 func (d *Directory) lookUpDevices(ctx context.Context, c *client.Client, keys []ledger.Hash) error {
-	const inFlight = 4
-	var mu sync.Mutex
-	requests, ctx := errgroup.WithContext(ctx)
-	requests.SetLimit(inFlight)
-	for part := range slices.Chunk(keys, wire.MaxDevices) {
-		requests.Go(func() error {
-			return c.Retry(ctx, func() error {
-				found, err := c.Devices(ctx, part)
-				mu.Lock()
-				defer mu.Unlock()
-				for i, device := range found {
-					if device != nil {
-						device.Certificates, d.devices[part[i]] = nil, device
+	const workers = 4
+	var running sync.WaitGroup
+	found, failures := make([]*client.Device, len(keys)), make([]error, workers)
+	for w := range workers {
+		running.Go(func() {
+			for at := w * wire.MaxDevices; at < len(keys) && failures[w] == nil; at += workers * wire.MaxDevices {
+				failures[w] = c.Retry(ctx, func() error {
+					some, err := c.Devices(ctx, keys[at:min(at+wire.MaxDevices, len(keys))])
+					for i, device := range some {
+						if found[at+i] = device; device != nil {
+							device.Certificates = nil
+						}
 					}
-				}
-				return err
-			})
+					return err
+				})
+			}
 		})
 	}
-	return requests.Wait()
+	running.Wait()
+	for i, device := range found {
+		d.devices[keys[i]] = device
+	}
+	return cmp.Or(failures...)
 }
 
 // references returns the ids in the offer that may be registered keys, and those that may be keys of devices.
