@@ -18,6 +18,9 @@ func Fail(r *Raft, err error) { r.fail(err) }
 // Snapshot makes an engine take a snapshot now.
 func Snapshot(r *Raft) error { return r.raft.Snapshot().Error() }
 
+// SnapshotBytes is the size of the entries that cause a snapshot.
+const SnapshotBytes = snapshotBytes
+
 // Applied returns the index of the newest entry that an engine has delivered.
 func Applied(r *Raft) uint64 { return r.raft.AppliedIndex() }
 

@@ -67,7 +67,7 @@ type RaftConfig struct {
 	Heartbeat time.Duration // a follower starts an election after this long without a heartbeat; default 1 s
 	Stuck     time.Duration // a leader steps down if its block is not committed in this time; default 10 s
 	// Snapshot is the number of entries after which the log is compacted. Twice as many are kept for lagging members.
-	// The default is 512.
+	// The default is 512. Large entries cause a snapshot sooner; see snapshotBytes.
 	Snapshot uint64
 
 	commitTimeout time.Duration // the library's CommitTimeout, which tests raise; zero keeps the library's default
@@ -96,6 +96,7 @@ type Raft struct {
 	leading   sync.WaitGroup
 	fetching  chan struct{} // allows one Fetch at a time
 	changing  sync.Mutex    // allows one configuration change at a time
+	replayed  int           // bytes applied since countReplay last asked for a snapshot; only it uses this
 
 	mu      sync.Mutex
 	head    Ref // newest delivered block

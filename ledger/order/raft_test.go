@@ -354,6 +354,12 @@ func (c *raftCluster) order(at string, among ...string) {
 	}
 	c.nonce++
 	raw, id := ordertest.Tx(c.apps[at].C, c.nonce)
+	c.orderTx(raw, id, at, among)
+}
+
+// orderTx is like order, for a given transaction.
+func (c *raftCluster) orderTx(raw []byte, id ledger.Hash, at string, among []string) {
+	c.t.Helper()
 	seen := func() bool {
 		for _, n := range among {
 			ctx, cancel := context.WithTimeout(c.ctx, heartbeat)

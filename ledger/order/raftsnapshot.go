@@ -54,6 +54,22 @@ func parseSnapshot(raw []byte) (*snapshot, []Ordered, error) {
 	return &s, out, nil
 }
 
+// snapshotBytes is the size of the applied entries that cause a snapshot. A restart reads and decodes all entries after
+// the last snapshot, and the library counts only their number.
+const snapshotBytes = 32 * ledger.MaxBlock
+
+// countReplay counts an applied entry, and requests a snapshot if one is due. After a failure, the library logs the
+// cause, and the next attempt follows after as many bytes again.
+func (r *Raft) countReplay(size int) {
+	if r.replayed += size; r.replayed < snapshotBytes {
+		return
+	}
+	if engine, err := r.running(); err == nil {
+		r.replayed = 0
+		go engine.Snapshot() // The library needs the calling goroutine to take it.
+	}
+}
+
 // Snapshot implements raft.FSM (step 10 of the commit path).
 func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
 	f.r.mu.Lock()

@@ -2,11 +2,16 @@ package order_test
 
 import (
 	"context"
+	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/order"
 )
 
@@ -73,5 +78,27 @@ func TestRaftCompactsEntriesWithoutBlocks(t *testing.T) {
 			t.Errorf("entries of type %d are never compacted", kind.Type)
 		}
 		cancel()
+	}
+}
+
+// TestRaftSnapshotsByBytes checks that a few large entries cause a snapshot, so that a restart need not read them.
+func TestRaftSnapshotsByBytes(t *testing.T) {
+	c := newRaftCluster(t, 1<<20)
+	c.start(c.names...)
+	taken := func() bool {
+		names, _ := filepath.Glob(filepath.Join(c.dirs["ca-a"], "snapshots", "*", "meta.json"))
+		return len(names) > 0
+	}
+	bodies := slices.Repeat([][]byte{make([]byte, 8<<10)}, 56)
+	for size := 0; size < order.SnapshotBytes; c.nonce++ {
+		if size < order.SnapshotBytes/2 && taken() {
+			t.Fatalf("%d bytes have caused a snapshot", size)
+		}
+		raw := c.apps["ca-a"].C.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: c.nonce}, bodies, "acme-cells/admin-1")
+		c.orderTx(raw, testkit.Must(ledger.ParseSubmission(raw, ledger.ForLedger)).ID, "ca-a", c.names)
+		size += len(raw)
+	}
+	if err := poll(c.ctx, taken); err != nil {
+		t.Fatalf("there is no snapshot: %v", err)
 	}
 }
