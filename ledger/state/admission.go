@@ -242,11 +242,14 @@ func (s *State) checkReady(r *ledger.Ready, signers []ledger.Hash, now ledger.Mi
 	return checkMembers(s, a.Set) // The candidate's organisation may have been suspended since the vote.
 }
 
-// pendingChangeOfMembers returns the log index of a live proposal for the next member set that adds nobody. A candidate
-// waits for it. Otherwise it could choose the moment at which its own set makes a removal void.
+// pendingChangeOfMembers returns the log index of a live proposal for the next member set that adds nobody, and that
+// more than f members approve. A candidate waits for it. Otherwise it could choose the moment at which its own set
+// makes a removal void. Fewer approvals do not count, because they may all be from dishonest members.
 func (r *registry) pendingChangeOfMembers() (index uint64, ok bool) {
+	m := r.newestSet().MemberSet
 	for _, index := range r.live() {
-		if next := r.proposedSet(index); next != nil && r.newestSet().Newcomer(next) == nil {
+		supported := countChoice(r.proposals[index], m, ledger.Approve) > uint64(len(m.Members))-m.Quorum
+		if next := r.proposedSet(index); supported && next != nil && m.Newcomer(next) == nil {
 			return index, true
 		}
 	}

@@ -256,17 +256,47 @@ func TestAdmissionEnds(t *testing.T) {
 	}
 }
 
-func TestCandidateWaitsForAnOpenRemoval(t *testing.T) {
+// proposeRemoval has ca-d propose to remove ca-a, and has the named members approve that. It returns the log index.
+func (x *chain) proposeRemoval(approvers ...string) uint64 {
+	x.t.Helper()
+	document := x.c.After(x.members(), ledgertest.Leaves("ca-a"))
+	body := x.c.ProposeMembers(document, x.c.SignSet(document), x.now, 200+x.nonce)
+	removal := x.one(body, gov("ca-d")...)
+	expect(x.t, removal, reason.Accepted)
+	for _, voter := range gov(approvers...) {
+		expect(x.t, x.one(ledger.EncodeBody(ledger.OpVote, ledger.Vote{
+			Proposal: removal.LogIndex, Choice: ledger.Approve, Digest: ledger.Sum(body),
+			Signatures: x.c.SignSet(document, voter),
+		}), voter), reason.Accepted)
+	}
+	return removal.LogIndex
+}
+
+func TestCandidateWaitsForASupportedRemoval(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	a := newApplication(x, "ca-e").approve()
-	document := x.c.After(x.members(), ledgertest.Leaves("ca-d"))
-	removal := x.one(x.c.ProposeMembers(document, x.c.SignSet(document), x.now, 200), govB)
-	expect(t, removal, reason.Accepted)
+	removal := x.proposeRemoval("ca-d", "ca-b")
 	a.want(a.ready(), reason.MemberSetNotNext)
 
-	expect(t, x.one(ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: removal.LogIndex}), govB),
+	expect(t, x.one(ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: removal}), gov("ca-d")...),
 		reason.Accepted)
 	a.want(a.ready(), reason.Accepted)
+	x.checkReplay()
+}
+
+// TestOneMemberCannotKeepACandidateOut lets one member of four keep proposals open that no other approves. The new
+// member set makes them void, and the members can then propose the same change again.
+func TestOneMemberCannotKeepACandidateOut(t *testing.T) {
+	x := start(t, 4, plenty, nil)
+	a := newApplication(x, "ca-e").approve()
+	x.proposeRemoval()
+	x.proposeRemoval("ca-d")
+	x.proposeRemoval("ca-d")
+	a.want(a.ready(), reason.Accepted)
+
+	if x.proposeRemoval("ca-b", "ca-c", "ca-d", "ca-e"); x.members().ByName("ca-a") != nil {
+		t.Error("the removal has no effect when the members propose it again")
+	}
 	x.checkReplay()
 }
 

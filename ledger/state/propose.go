@@ -158,6 +158,16 @@ func choiceOf(p *record.Proposal, member uint64) ledger.Choice {
 	return ledger.Abstain
 }
 
+// countChoice returns how many members of m have a choice as their latest vote. Former members do not count.
+func countChoice(p *record.Proposal, m *ledger.MemberSet, choice ledger.Choice) (n uint64) {
+	for _, x := range m.Members {
+		if choiceOf(p, x.Number) == choice {
+			n++
+		}
+	}
+	return n
+}
+
 // openProposal returns the open proposal at a log index, or the reason why there is none.
 func openProposal(s *State, index uint64) (*record.Proposal, *outcome, error) {
 	if p := s.registry.proposals[index]; p != nil && p.State == ledger.ProposalOpen {
@@ -302,15 +312,7 @@ func countVotes(f *applier, p *record.Proposal, v *ledger.Vote, by []uint64, at 
 		return tally{rec: rec}
 	}
 	rec.Needed = need.threshold
-	var approved, rejected uint64
-	for _, x := range m.Members { // former members do not count
-		switch choiceOf(&rec, x.Number) {
-		case ledger.Approve:
-			approved++
-		case ledger.Reject:
-			rejected++
-		}
-	}
+	approved, rejected := countChoice(&rec, m, ledger.Approve), countChoice(&rec, m, ledger.Reject)
 	// The member set and the threshold can change between votes. Even so, an approval never rejects a proposal and a
 	// rejection never approves one.
 	switch {
