@@ -51,12 +51,14 @@ func (o *Operator) Issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 	if err != nil {
 		return nil, err
 	}
-	// A device that turns out to need activation gets one more attempt, with a fresh lookup.
+	// A device that turns out to need activation gets one more attempt, with a fresh lookup. A used-up allowance hides
+	// whether it does.
 	var again []Issuance
 	var ids []ledger.Hash
 	var at []int
 	for i := range out {
-		if out[i].Code == reason.NotActivated {
+		hidden := out[i].Code == reason.AllowanceUsed && items[i].Device != ledger.Hash{} && !items[i].activates()
+		if out[i].Code == reason.NotActivated || hidden {
 			again, ids, at = append(again, items[i]), append(ids, items[i].Device), append(at, i)
 		}
 	}
@@ -143,6 +145,9 @@ func (o *Operator) issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpIssue, issue))
 	}
 	res, err := o.transact(ctx, bodies)
+	if code, _ := reason.CodeOf(err); code == reason.AllowanceUsed {
+		return o.issueInHalves(ctx, items, err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -157,6 +162,25 @@ func (o *Operator) issue(ctx context.Context, items []Issuance) ([]Outcome, erro
 		}
 	}
 	return out, o.receipts(ctx, out, verdicts)
+}
+
+// issueInHalves repeats a transaction that was refused for the allowance. The ledger then accepts only small
+// transactions whose certificates take effect, so halving finds those, and isolates the others. A single certificate
+// that is refused again may be published already. Otherwise it stays undecided, because the refusal has no log entry.
+func (o *Operator) issueInHalves(ctx context.Context, items []Issuance, refusal error) ([]Outcome, error) {
+	if len(items) == 1 {
+		out := Outcome{Item: Item{DER: items[0].Certificate}, Code: reason.AlreadyPublished}
+		if out.Found, out.Err = o.Client.Find(ctx, out.DER); out.Err != nil {
+			out.Code, out.Err = reason.AllowanceUsed, refusal
+		}
+		return []Outcome{out}, nil
+	}
+	first, err := o.issue(ctx, items[:len(items)/2])
+	if err != nil {
+		return nil, err
+	}
+	second, err := o.issue(ctx, items[len(items)/2:])
+	return append(first, second...), err
 }
 
 // transact signs and submits operations that succeed or fail one by one, and returns the verified verdicts.

@@ -249,6 +249,9 @@ var (
 		"The responder certificate is valid for more than 14 days. It cannot be revoked, so issue a shorter one.")
 	DelegationEndsSooner = code(516, "delegation-ends-sooner",
 		"This node has a responder certificate from the same CA that expires later.")
+	AllowanceUsed = code(520, "allowance-used",
+		"The signer's daily allowance in bytes is used up, or the signer is a revoked device. See quorate org list. "+
+			"Wait until the allowance recovers, or raise it with quorate org update --allowance-mib.")
 	Halted = code(530, "halted",
 		"This node crashed twice in one block, and has halted. See its /readyz, or use another node.")
 	PostQuantumBehind = code(580, "post-quantum-behind",

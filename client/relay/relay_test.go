@@ -365,7 +365,7 @@ func TestOnlyMembersRelayBeyondTheAllowance(t *testing.T) {
 		w.publish("ACME-3")
 		tx := testkit.Must(ledger.ParseSubmission(w.tx(w.C, w.status(w.main), signers), ledger.ForLedger))
 		refusal := testkit.Must(state.CheckTransaction(w.State, tx, ledger.MillisOf(w.now), state.Direct{}))
-		if (refusal == nil) != (signers[0] == "ca-a/block") || refusal != nil && refusal.Code != reason.RateLimited {
+		if (refusal == nil) != (signers[0] == "ca-a/block") || refusal != nil && refusal.Code != reason.AllowanceUsed {
 			t.Errorf("a relay by %s: %v", signers, refusal)
 		}
 	}

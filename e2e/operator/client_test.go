@@ -9,6 +9,8 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -265,4 +267,35 @@ func TestManyCertificates(t *testing.T) {
 	oldest := len(items) - ledger.MaxOperatorCertificates
 	w.expect(items[oldest-1].Certificate, ledger.Revoked, ledger.Superseded)
 	w.expect(items[oldest].Certificate, ledger.Good, 0)
+}
+
+// TestIssueBeyondTheAllowance uses up the service key's allowance. Certificates are still published, however many the
+// service sends at once, and one that the ledger would refuse does not take the others with it.
+func TestIssueBeyondTheAllowance(t *testing.T) {
+	w := start(t, 1)
+	var items []client.Issuance
+	for i := range 10 {
+		items = append(items, w.forDevice(w.buy(fmt.Sprintf("ACME-%06d", i+1))))
+	}
+	items[9].Seen = nil // The client must find out that this device needs an activation.
+	w.operate(ledger.OpOrganisationChange, ledger.OrganisationChange{Organisation: w.opOne, AllowanceMiB: new(uint64(1))},
+		w.admins("op-one")...)
+	junk := slices.Repeat([][]byte{ledger.EncodeBody(ledger.OpActivate, ledger.Activate{Attested: &ledger.Hash{1}})}, 1000)
+	var err error
+	for i := 0; err == nil && i < 20; i++ {
+		_, err = w.Client.Operate(t.Context(), junk, ledger.EachAlone, time.Now(), w.op.Signer)
+	}
+	if code, _ := reason.CodeOf(err); code != reason.AllowanceUsed || errors.Is(err, ledger.ErrBusy) {
+		t.Fatalf("beyond the allowance, the error is %v", err)
+	}
+	w.issue(reason.Accepted, items...)
+	w.issue(reason.AlreadyPublished, items[:2]...)
+
+	wrong, right := w.forDevice(items[0].Seen), w.forDevice(items[2].Seen)
+	wrong.Device, wrong.Seen = items[1].Device, nil
+	out := testkit.Must(w.op.Issue(t.Context(), slices.Concat(slices.Repeat([]client.Issuance{wrong}, 16),
+		[]client.Issuance{right})))
+	if !strings.Contains(fmt.Sprint(out[0].Err), "not-the-device") || out[16].Code != reason.Accepted {
+		t.Errorf("the wrong certificate has the error %v, and the right one is %s", out[0].Err, out[16].Code)
+	}
 }

@@ -149,7 +149,7 @@ func (s *Station) uploadBatches(ctx context.Context) error {
 // postpones reports whether a refusal would also meet the later batches, and ends without a change of the certificates.
 func postpones(code reason.Code) bool {
 	return slices.Contains([]reason.Code{
-		reason.QuotaDay, reason.QuotaTotal, reason.LineKeyNotActive, reason.OrganisationState,
+		reason.QuotaDay, reason.QuotaTotal, reason.AllowanceUsed, reason.LineKeyNotActive, reason.OrganisationState,
 	}, code)
 }
 

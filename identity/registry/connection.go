@@ -21,8 +21,8 @@ import (
 // DefaultMaxAge is the default of Config.MaxAge.
 const DefaultMaxAge = 15 * time.Minute
 
-// callTimeout limits how long a write waits for a ledger that is busy, or that refuses it for lack of allowance. It is
-// shorter than the minute that the service's clients wait, so that they learn the cause.
+// callTimeout limits how long a write waits for a ledger that is busy. It is shorter than the minute that the service's
+// clients wait, so that they learn the cause.
 const callTimeout = 50 * time.Second
 
 // maxCached bounds the records that a Connection remembers until the next block.

@@ -25,11 +25,11 @@ type Contracts interface {
 	Query(ctx context.Context, q contract.Query) (result []byte, next string, err error)
 }
 
-// The reasons for which a node refuses a transaction with a work limit, and those for which a contract's code fails.
+// The reasons for which a transaction's signers cannot pay for it, and those for which a contract's code fails.
 var (
 	paying = []reason.Code{
 		reason.NotAuthorised, reason.RightMissing, reason.ServiceKeyRevoked, reason.LineKeyNotActive,
-		reason.OrganisationState, reason.WorkQuota,
+		reason.OrganisationState, reason.WorkQuota, reason.AllowanceUsed,
 	}
 	running = []reason.Code{
 		reason.BadContract, reason.UnknownCommand, reason.BadArguments, reason.OutOfWork, reason.ContractFailed,

@@ -40,7 +40,7 @@ func TestByteAllowance(t *testing.T) {
 		if err == nil {
 			got = res.Verdicts[0].Code
 		}
-		if got != want || err != nil && want != reason.RateLimited {
+		if got != want || err != nil && want != reason.AllowanceUsed {
 			t.Fatalf("%s: got %s, %v; want %s", what, got, err, want)
 		}
 	}
@@ -73,17 +73,17 @@ func TestByteAllowance(t *testing.T) {
 	if n, err = node.Open(t.Context(), nodetest.Config(c, fs, clock)); err != nil {
 		t.Fatal(err)
 	}
-	expect("a resumption", reason.RateLimited, resume)
+	expect("a resumption", reason.AllowanceUsed, resume)
 	if err := n.AcceptFromPeer(t.Context(), sign([][]byte{resume}, admins...)); err == nil {
 		t.Fatal("a peer can forward a resumption beyond the allowance")
 	}
-	expect("a revocation that carries a resumption", reason.RateLimited, revoke, resume)
+	expect("a revocation that carries a resumption", reason.AllowanceUsed, revoke, resume)
 	if err := n.AcceptFromPeer(t.Context(), sign([][]byte{revoke, resume}, admins...)); err != nil {
 		t.Fatalf("a revocation that another member has accepted: %v", err)
 	}
-	expect("a padded revocation", reason.RateLimited, slices.Repeat([][]byte{revoke}, 500)...)
+	expect("a padded revocation", reason.AllowanceUsed, slices.Repeat([][]byte{revoke}, 500)...)
 	expect("a revocation", reason.Accepted, revoke)
-	expect("a repeated revocation", reason.RateLimited, revoke)
+	expect("a repeated revocation", reason.AllowanceUsed, revoke)
 	clock.Advance(time.Minute)
 	expect("a minute later", reason.Accepted, resume)
 }

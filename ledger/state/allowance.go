@@ -88,6 +88,7 @@ type bill struct {
 	limit       uint64 // the records' allowance
 	used        uint64 // by the fuller record, before the block
 	bytes       int    // may be negative
+	revoked     bool   // the signer is a device whose key has only revoked certificates
 }
 
 // billFor returns an empty bill for a transaction at a block time.
@@ -98,16 +99,19 @@ func (s *State) billFor(env *ledger.Envelope, now ledger.Millis) (bill, error) {
 		err = cmp.Or(err, readErr)
 		return u.Bytes.At(now, limit)
 	}
+	b, account := bill{account: who, limit: who.Keys.Allowance(s.registry.orgs[who.Org])}, who.usageKey()
 	signer := env.Tx.Signers[0]
 	if who.Keys == DeviceKeys {
-		k, readErr := s.Key(signer)
+		k, readErr := s.keyRecordFor(who.Vendor, signer)
 		if err = cmp.Or(err, readErr); k != nil {
 			signer = k.Device // A new key must not give a device a new allowance.
+			b.revoked = !slices.ContainsFunc(k.Certificates, func(c record.CertificateInfo) bool {
+				return c.Status != ledger.Revoked
+			})
 		}
 	}
-	b, account := bill{account: who, limit: who.Keys.Allowance(s.registry.orgs[who.Org])}, who.usageKey()
 	b.own = slices.Concat(account, signer[:])
-	if b.used = used(b.own, b.limit); b.used >= b.limit {
+	if b.used = used(b.own, b.limit); b.used >= b.limit || b.revoked {
 		return b, err // The essential operations that this key may still add must not cost the others anything.
 	}
 	b.shared, b.used = account, max(b.used, used(account, b.limit))
@@ -163,9 +167,9 @@ func (f *applier) settleBill() error {
 }
 
 // CheckAllowance refuses an authenticated transaction whose signer or account has used up its allowance, unless the
-// transaction consists of essential operations that take effect. A node calls it for its clients. Blocks have more
-// room, so that a revocation that a node has accepted together with other operations is not refused later. An error
-// means that the store failed.
+// transaction consists of essential operations that take effect. A revoked device has no allowance. A node calls it for
+// its clients. Blocks have more room, so that a revocation that a node has accepted together with other operations is
+// not refused later. An error means that the store failed.
 func CheckAllowance(s *State, tx *ledger.Parsed, now ledger.Millis, facts Facts) (*reason.Error, error) {
 	return s.checkAllowance(tx, now, false, s.dryRunner(tx, now, facts))
 }
@@ -177,16 +181,10 @@ func (s *State) checkAllowance(
 	tx *ledger.Parsed, now ledger.Millis, inBlock bool, results func() ([]reason.Code, error),
 ) (*reason.Error, error) {
 	b, err := s.billFor(tx.Envelope, now)
-	if err != nil || b.used < b.limit {
+	if err != nil || b.used < b.limit && !b.revoked {
 		return nil, err
 	}
-	who, mebibytes := "the signer, which is one of the", b.limit>>20
-	if b.shared != nil {
-		who, mebibytes = "the", 2*mebibytes
-	}
-	refusal := reason.New(reason.RateLimited, "the allowance of %d MiB of the log per day is used up for %s %s of "+
-		"organisation %s; until it recovers or the members raise allowance_mib, little but revocations is accepted",
-		mebibytes, who, b.account.Keys, b.account.Org)
+	refusal := b.refusal()
 	isEssential := func(body []byte) bool { return essential(s.registry, tx, body) }
 	if costly(tx) || !slices.ContainsFunc(tx.Bodies, isEssential) {
 		return refusal, nil
@@ -196,30 +194,65 @@ func (s *State) checkAllowance(
 	for i, c := range codes {
 		switch {
 		case c != reason.Accepted:
-			refused++
+			if refused++; refused == 1 {
+				refusal.Detail += fmt.Sprintf("; operation %d would be refused with %s", i, c)
+			}
 		case isEssential(tx.Bodies[i]):
 			essentials++
-		default:
+		case !activatesForIssue(tx, codes, tx.Bodies[i]):
 			others++
 		}
 	}
-	if err != nil ||
-		essentials > 0 && (inBlock && b.used < 2*b.limit || others == 0 && refused <= maxPadding*essentials) {
+	tolerated := inBlock && b.used < 2*b.limit
+	padding := maxPadding * essentials
+	if b.revoked {
+		tolerated, padding = false, 0
+	}
+	if err != nil || essentials > 0 && (tolerated || others == 0 && refused <= padding) {
 		return nil, err
 	}
 	return refusal, nil
 }
 
+// refusal returns the error for a transaction that the bill's records cannot pay for.
+func (b *bill) refusal() *reason.Error {
+	who, mebibytes := "the signer, which is one of the", b.limit>>20
+	switch {
+	case b.revoked:
+		return reason.New(reason.AllowanceUsed, "the signer is a revoked device, which has no allowance")
+	case b.shared != nil:
+		who, mebibytes = "the", 2*mebibytes
+	}
+	return reason.New(reason.AllowanceUsed, "the allowance of %d MiB of the log per day is used up for %s %s of "+
+		"organisation %s", mebibytes, who, b.account.Keys, b.account.Org)
+}
+
+// activatesForIssue reports whether body activates a device for which tx has an accepted operator certificate. No
+// quota limits activations, so they are not essential by themselves.
+func activatesForIssue(tx *ledger.Parsed, codes []reason.Code, body []byte) bool {
+	_, args, _ := ledger.ParseBody(body)
+	activation, ok := args.(*ledger.Activate)
+	for i := 0; ok && i < len(codes); i++ {
+		_, args, _ := ledger.ParseBody(tx.Bodies[i])
+		if a, ok := args.(*ledger.Issue); ok && codes[i] == reason.Accepted && a.Device != nil &&
+			*a.Device == activation.Target {
+			return true
+		}
+	}
+	return false
+}
+
 // essential reports whether an operation of tx must get through beyond the allowance. Each of these takes effect only
 // once, or counts towards a quota. A new device cannot be told from others before it has published its certificate, so
-// nobody must be able to use up the allowance for that. Anybody has a new proof to relay after each block of the main
-// channel, so only those of members count.
+// nobody must be able to use up the allowance for that. Nor may stolen devices keep the others from replacing their
+// keys, or an import of subscribers stop a CA. Anybody has a new proof to relay after each block of the main channel,
+// so only those of members count.
 func essential(r *registry, tx *ledger.Parsed, body []byte) bool {
 	switch op, _, _ := ledger.ParseBody(body); op {
 	case ledger.OpRelay:
 		m, _ := r.newestSet().ByBlockKey(tx.Tx.Signers[0])
 		return m != nil
-	case ledger.OpPublish, ledger.OpRekey: // Two stolen devices must not keep the others from replacing their keys.
+	case ledger.OpPublish, ledger.OpRekey, ledger.OpIssue, ledger.OpForeign:
 		return len(tx.Bodies) <= maxSelfSigned
 	case ledger.OpCrashStatement, ledger.OpReady:
 		return true

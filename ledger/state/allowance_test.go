@@ -3,6 +3,7 @@ package state_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -61,7 +62,7 @@ func ordered(x *chain, txs ...[]byte) (logged []bool) {
 	for _, tx := range b.Txs {
 		refusal, err := state.CheckTransaction(parent, tx, b.Header.Time, facts)
 		has := slices.ContainsFunc(e.Results, func(r ledger.Result) bool { return r.ID == tx.ID })
-		if err != nil || has != (refusal == nil) || refusal != nil && refusal.Code != reason.RateLimited {
+		if err != nil || has != (refusal == nil) || refusal != nil && refusal.Code != reason.AllowanceUsed {
 			x.t.Fatalf("the leader's check gave %v, %v, but having a log entry is %t", refusal, err, has)
 		}
 		logged = append(logged, has)
@@ -211,7 +212,7 @@ func TestAuditorFindsATransactionBeyondTheAllowance(t *testing.T) {
 	}
 	setUsed(2 * acmeAllowance)
 	_, found, err := state.Revalidate(x.head, e.Entries, facts, nil)
-	if err != nil || len(found.Differs) != 1 || found.Differs[0].Ruled != reason.RateLimited {
+	if err != nil || len(found.Differs) != 1 || found.Differs[0].Ruled != reason.AllowanceUsed {
 		t.Errorf("the auditor found %+v, %v", found, err)
 	}
 }
@@ -277,5 +278,72 @@ func TestMembersGrantTheAllowance(t *testing.T) {
 			t.Errorf("with a grant of %d MiB and %d bytes used, having a log entry is %t", mebibytes, used, got)
 		}
 		setUsed(0)
+	}
+}
+
+// TestUsedUpAllowanceNeverStopsACA checks which transactions a service key can submit far beyond its allowance.
+func TestUsedUpAllowanceNeverStopsACA(t *testing.T) {
+	for _, test := range []struct {
+		name string
+		ops  string // a activates the device, d issues to it, o issues to the operator, and x is a refused certificate
+		want bool
+	}{
+		{"a certificate", "o", true},
+		{"16 certificates", strings.Repeat("o", 16), true},
+		{"17 certificates", strings.Repeat("o", 17), false},
+		{"a refused certificate", "x", false},
+		{"a certificate and a refused one", "ox", true},
+		{"a certificate with its activation", "ad", true},
+		{"an activation", "a", false},
+		{"an activation with another certificate", "ao", false},
+		{"an activation whose certificate is refused", "axo", false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			x := startOperators(t, nil)
+			x.wantAccepted(x.onActivation("ACME-1", ledger.Revoke, ledger.Cessation), one)
+			x.wantResult(reason.NotActivated, x.request("op-one", "ACME-1", "first", nil), serviceOne)
+			_, own, _, _ := x.lineAccount()
+			setCount(x.chain, own, 1<<50)
+			var bodies [][]byte
+			for i, op := range test.ops {
+				key := fmt.Sprint("key-", i)
+				bodies = append(bodies, map[rune][]byte{
+					'a': x.body(x.attested("ACME-1"), "ACME-1"),
+					'd': x.request("op-one", "ACME-1", key, nil),
+					'o': x.request("op-one", "", key, nil),
+					'x': x.request("op-two", "ACME-1", key, nil),
+				}[op])
+			}
+			if got := ordered(x.chain, x.tx(bodies, serviceOne))[0]; got != test.want {
+				t.Errorf("having a log entry is %t", got)
+			}
+		})
+	}
+}
+
+func TestRevokedDeviceHasNoAllowance(t *testing.T) {
+	x := start(t, 1, plenty, nil)
+	index := x.publish(x.c.Device("ACME-1", dns, 0))
+	signed := func(changes ...ledger.StatusChange) []byte {
+		var bodies [][]byte
+		for _, c := range changes {
+			c.SPKI = x.c.SPKI("device/ACME-1")
+			bodies = append(bodies, x.change("ACME-1", c))
+		}
+		return x.tx(bodies, "device/ACME-1")
+	}
+	junk, compromise := on(index+1000, ledger.Revoke, ledger.Cessation), onKey(ledger.Revoke, ledger.KeyCompromise)
+	if !ordered(x, signed(junk))[0] {
+		t.Fatal("a good device has no allowance")
+	}
+	expect(t, x.one(x.change("ACME-1", on(index, ledger.Revoke, ledger.Cessation)), acmeAdmins...), reason.Accepted)
+	if got := ordered(x, signed(junk), signed(compromise, junk)); got[0] || got[1] {
+		t.Errorf("having a log entry is %v for operations without effect", got)
+	}
+	if !ordered(x, signed(compromise))[0] {
+		t.Error("the device cannot report that its key is compromised")
+	}
+	if ordered(x, signed(compromise))[0] {
+		t.Error("the device can repeat its report")
 	}
 }

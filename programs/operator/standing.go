@@ -65,8 +65,6 @@ func checkQuota(q daemon.Quota) error {
 		what, next, wait = "the daily quota of "+q.Name, "raise it with quorate org update --quota-day", tomorrow
 	case "organisation_total":
 		what, next = "the total quota of "+q.Name, "raise it with quorate org update --quota-total"
-	case "organisation_bytes":
-		what, next = "the allowance of "+q.Name, "raise it with quorate org update --allowance-mib"
 	case "key_daily":
 		what, next, wait = "the service key's daily quota", "register a key with a higher --quota-day", tomorrow
 	case "key_total":

@@ -13,7 +13,10 @@ func TestCheckQuotas(t *testing.T) {
 	}
 	usedToday := quota("organisation_daily", 5, 5)
 	for want, quotas := range map[string][]daemon.Quota{
-		"<nil>": {quota("organisation_daily", 4, 5), quota("key_suspensions", 0, 0), quota("organisation_work", 9, 9)},
+		"<nil>": {
+			quota("organisation_daily", 4, 5), quota("key_suspensions", 0, 0), quota("organisation_work", 9, 9),
+			quota("organisation_bytes", 2<<20, 1<<20),
+		},
 		"the daily quota of corp is used up; raise it with quorate org update --quota-day, or wait until 00:00 UTC": {
 			usedToday, quota("key_daily", 5, 5),
 		},
@@ -28,9 +31,6 @@ func TestCheckQuotas(t *testing.T) {
 		},
 		"the service key's total quota is used up; register a key with a higher --quota-total": {
 			quota("key_total", 1, 1),
-		},
-		"the allowance of corp is used up; raise it with quorate org update --allowance-mib": {
-			quota("organisation_bytes", 2<<20, 1<<20),
 		},
 	} {
 		if got := fmt.Sprint(checkQuotas(quotas)); got != want {
