@@ -1,11 +1,14 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A Compromise is a report, signed by a key itself, that the key is compromised. It yields the same transaction for a
@@ -25,7 +28,7 @@ func NewCompromise(key ledger.Signer, spki []byte, now time.Time) *Compromise {
 }
 
 // RevokeKey revokes a key and all its certificates. It needs only the key's own signature. The verdict is verified
-// against the transaction's log entry.
+// against the transaction's log entry, or against a status proof if the key was revoked already.
 //
 // A client without a trust policy verifies neither the verdict nor the channel id. A node that reports a false channel
 // id gains only a truthful revocation of the key on that other channel.
@@ -54,10 +57,31 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict,
 		}
 		return send(ctx, sub)
 	})
+	if code, _ := reason.CodeOf(err); code == reason.AlreadyRevoked && (c.Trust() == nil || c.compromised(ctx, of)) {
+		return ledger.Verdict{Code: code}, nil
+	}
 	if err != nil {
 		return ledger.Verdict{}, err
 	}
 	return res.Verdicts[0], nil
+}
+
+// compromised reports whether a status proof shows that a key was revoked as compromised. A revoked device gets no log
+// entry for a repeated report, so the node's refusal proves nothing by itself.
+func (c *Client) compromised(ctx context.Context, of *Compromise) bool {
+	get, key := record.GetterOf(ctx, c), of.key.KeyID()
+	unproven, _ := record.UnprovenIDs(get, key) // The records only say where to look.
+	for _, id := range append([]ledger.Hash{key}, unproven...) {
+		if k, _ := record.ReadKey(get, id); k != nil && len(k.Certificates) > 0 {
+			index := k.Certificates[len(k.Certificates)-1].LogIndex
+			statuses, _ := c.VerifiedStatuses(ctx, []uint64{index}, 0)
+			if s := statuses[index]; s != nil && s.Change != nil && s.Change.Reason == ledger.KeyCompromise &&
+				(s.Change.Target == key || bytes.Equal(s.Change.SPKI, of.spki)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (c *Client) unverifiedChannel(ctx context.Context) (ledger.Hash, error) {

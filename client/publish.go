@@ -324,7 +324,7 @@ func (p *Publisher) refused(ctx context.Context, items []Item, why error) ([]Out
 func unrelatedToCertificate(c reason.Code) bool {
 	switch c {
 	case reason.LineKeyNotActive, reason.CANotActive, reason.Countersignature, reason.OrganisationState,
-		reason.NotApplied,
+		reason.NotApplied, reason.AllowanceUsed,
 		reason.KeySuperseded: // an interrupted run may have made this very rekey
 		return true
 	}
@@ -438,6 +438,13 @@ func (c *Client) Change(
 		bodies = append(bodies, ledger.EncodeBody(ledger.OpStatus, x.StatusChange))
 	}
 	res, err := c.Operate(ctx, bodies, ledger.EachAlone, now, signers...)
+	if code, _ := reason.CodeOf(err); code == reason.AlreadyRevoked && len(changes) == 1 && changes[0].SPKI != nil {
+		// A revoked device gets no log entry for a repeated revocation, so only the status can confirm the refusal.
+		s, _ := c.VerifiedStatuses(ctx, []uint64{changes[0].Of}, 0)
+		if status := s[changes[0].Of]; status != nil && status.Status == ledger.Revoked {
+			return []Changed{{Code: code, Status: status}}, nil
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -120,7 +120,7 @@ func readSnapshot(
 			"the node's snapshot covers %d log entries, but the existing one covers %d", s.Size, previous.Size)
 	case !body.update:
 		return s, one.Continues(ctx, previous.Tree(), s.Tree())
-	case s.Size == previous.Size && s.AsOf.Before(previous.AsOf):
+	case s.Tree() == previous.Tree() && s.AsOf.Before(previous.AsOf):
 		return previous, nil // Nodes learn of renewed cosignatures at different times.
 	}
 	return s, nil

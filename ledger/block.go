@@ -22,7 +22,7 @@ type Header struct {
 	View     uint64 `cbor:"5,keyasint"` // the orderer's term; 0 only in genesis
 	Previous Hash   `cbor:"6,keyasint"` // hash of the previous header; zero in genesis
 	Payload  Hash   `cbor:"7,keyasint"` // see PayloadHash
-	Time     Millis `cbor:"8,keyasint"` // later than the previous block's
+	Time     Millis `cbor:"8,keyasint"` // later than the previous block's, but see ClockReset
 	Proposer Hash   `cbor:"9,keyasint"` // key id of the block key
 }
 

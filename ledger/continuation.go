@@ -17,6 +17,9 @@ type Continuation struct {
 	// Time is the Unix time of the first new block if the channel has one member, and otherwise 0. No peer keeps that
 	// member from restoring a backup twice, and so from using a log number again.
 	Time uint64
+	// Misdated is [ClockReset.From] if the new log has reset the clock, and otherwise 0. The entries that were kept may
+	// be dated up to then, and so later than the epochs that follow them.
+	Misdated Millis
 }
 
 const (
@@ -30,9 +33,15 @@ const (
 // Continuations lists the last MaxContinuations of a channel's continuations, oldest first.
 type Continuations []Continuation
 
-// With returns the list after a further continuation. It does not change cs.
+// With returns the list after a further continuation. It does not change cs. A clock reset also takes back the times of
+// earlier continuations, or all new receipts would count as lost until then.
 func (cs Continuations) With(c Continuation) Continuations {
 	all := append(slices.Clip(cs), c)
+	for i := range all {
+		if c.Misdated != 0 {
+			all[i].Time = min(all[i].Time, c.Time)
+		}
+	}
 	return all[max(0, len(all)-MaxContinuations):]
 }
 
@@ -85,6 +94,7 @@ type EpochPosition struct {
 // reason.IndexNotCovered if the epoch may be lost, so that its status may be that of an earlier entry at the same
 // index.
 func (p EpochPosition) Covers(entry EntryPosition) error {
+	misdated := func(c Continuation) bool { return entry.Index < c.Size && entry.BlockTime <= c.Misdated }
 	switch {
 	case p.Continuations.Lost(entry.Index, entry.Log, entry.Cosigned):
 		return reason.New(reason.ReceiptMismatch,
@@ -92,7 +102,7 @@ func (p EpochPosition) Covers(entry EntryPosition) error {
 	case entry.Log > p.Log && entry.Log-p.Log >= ContinuationGap:
 		return reason.New(reason.IndexNotCovered,
 			"the status is from log %d, whose entries the receipt's log %d may have lost", p.Log, entry.Log)
-	case p.BlockTime < entry.BlockTime:
+	case p.BlockTime < entry.BlockTime && !slices.ContainsFunc(p.Continuations, misdated):
 		return reason.New(reason.IndexNotCovered, "the status is from a block before that of entry %d", entry.Index)
 	}
 	return nil

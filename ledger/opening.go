@@ -4,6 +4,7 @@ import (
 	"crypto"
 	"crypto/ed25519"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -21,6 +22,21 @@ type Opening struct {
 	Certificate *QuorumCertificate `cbor:"6,keyasint,omitempty"`
 	Final       *Finality          `cbor:"7,keyasint,omitempty"` // proves that Start is final
 	Key         Hash               `cbor:"8,keyasint"`           // key id of the proposer's block key
+	Reset       *ClockReset        `cbor:"9,keyasint,omitempty"` // lets the first block be dated before Start
+}
+
+// A ClockReset takes a channel's time back after its only member has run with a clock that was ahead. That member's
+// governance key signs it for one block, so a node cannot date blocks back by itself.
+type ClockReset struct {
+	_         struct{} `cbor:",toarray"`
+	From      Millis   // the time of the opening's start block
+	To        Millis   // the first block of the new log must be later than this, instead of From
+	Signature []byte   // over Message
+}
+
+// Message returns what the governance key signs to reset the clock after the block with a header hash.
+func (r *ClockReset) Message(channel, header Hash) []byte {
+	return append([]byte("quorate/clock-reset/1\n"), Encode([]any{channel, header, r.From, r.To})...)
 }
 
 // Finality holds a quorum's cosignatures on a checkpoint. The verifier supplies the checkpoint's size and root.
@@ -142,6 +158,9 @@ func (s *SignedOpening) Check(
 		return reason.New(reason.BadOpening, "it is another member's turn to open log %d", o.Log)
 	case !s.VerifiedBy(pub):
 		return reason.New(reason.BadOpening, "its signature does not verify")
+	case o.Reset != nil && (len(after.Members) > 1 ||
+		!profile.VerifySPKI(after.Members[0].Keys[KeyGovernance], o.Reset.Message(channel, header), o.Reset.Signature)):
+		return reason.New(reason.BadOpening, "it resets the clock without the governance key of a sole member")
 	}
 	sets := []*MemberSet{electors, after}
 	if electors.Number == after.Number {

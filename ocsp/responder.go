@@ -323,7 +323,8 @@ func (r *Responder) normalize(s CertStatus) (CertStatus, error) {
 		r.cfg.Log.Error("revocation has an invalid reason; reporting it as unspecified", "reason", s.Reason)
 		s.Reason = reasonUnspecified
 	}
-	if y := s.At.UTC().Year(); y < 1970 || y > 9999 {
+	// A wrong clock may have dated the revocation ahead, and some clients would accept the certificate until then.
+	if s.At.UTC().Year() < 1970 || s.At.Sub(r.cfg.Now()) > time.Hour {
 		r.cfg.Log.Error("revocation has an invalid time; reporting it as 1970", "time", s.At)
 		s.At = time.Unix(0, 0) // the safest choice is the earliest time
 	}

@@ -256,6 +256,7 @@ func TestInvalidSourceStatus(t *testing.T) {
 		{"an unknown state", CertStatus{Known: true, State: Revoked + 1, At: now}, internalError, now, 0},
 		{"revoked, without a time", CertStatus{Known: true, State: Revoked, Reason: 1}, successful, epoch, 1},
 		{"suspended, without a time", CertStatus{Known: true, State: Suspended}, successful, epoch, 6},
+		{"revoked tomorrow", CertStatus{Known: true, State: Revoked, At: now.AddDate(0, 0, 1)}, successful, epoch, 0},
 		{"revoked in the year 10000", CertStatus{Known: true, State: Revoked, At: now.AddDate(9000, 0, 0)},
 			successful, epoch, 0},
 		{"revoked with certificateHold", CertStatus{Known: true, State: Revoked, At: now, Reason: 6},

@@ -303,18 +303,24 @@ func (s *suite) lostStatuses() {
 		name, want      string
 		receipt, status uint64        // their logs
 		earlier         ledger.Millis // how long before the entry's block the epoch's block was
+		resets          ledger.Continuations
 	}{
-		{"of the entry's own block", "good", 0, 0, 0},
-		{"of an earlier block", "index-not-covered", 0, 0, 1},
-		{"of an earlier block in a log that no copy showed", "index-not-covered", 4, 2, 1},
-		{"three logs before the receipt", "good", 3, 0, 0},
-		{"four logs before the receipt", "index-not-covered", 4, 0, 0},
-		{"many logs before the receipt", "index-not-covered", math.MaxUint64, 1, 0},
-		{"just before the last log", "good", math.MaxUint64, math.MaxUint64 - 1, 0},
+		{"of the entry's own block", "good", 0, 0, 0, nil},
+		{"of an earlier block", "index-not-covered", 0, 0, 1, nil},
+		{"of an earlier block in a log that no copy showed", "index-not-covered", 4, 2, 1, nil},
+		{"three logs before the receipt", "good", 3, 0, 0, nil},
+		{"four logs before the receipt", "index-not-covered", 4, 0, 0, nil},
+		{"many logs before the receipt", "index-not-covered", math.MaxUint64, 1, 0, nil},
+		{"just before the last log", "good", math.MaxUint64, math.MaxUint64 - 1, 0, nil},
+		{"after a clock reset", "good", 0, 4, 1, ledger.Continuations{{Log: 4, Size: index + 1, Misdated: published}}},
+		{"after a clock reset before the entry", "index-not-covered", 4, 4, 1,
+			ledger.Continuations{{Log: 4, Size: index, Misdated: published}}},
+		{"after a clock reset from an earlier time", "index-not-covered", 4, 4, 1,
+			ledger.Continuations{{Log: 4, Size: index + 1, Misdated: published - 1}}},
 	} {
 		epoch := testkit.Must(ledger.ParseEntry(w.entries[end])).Epoch
 		h := testkit.Must(epoch.Header.Decode())
-		h.Time = published - c.earlier
+		h.Time, epoch.Continuations = published-c.earlier, c.resets
 		epoch.Header = ledger.SignHeader(h, w.c.Key("ca-a/block"))
 		other := w.with(map[uint64][]byte{end: epoch.Encode()})
 		for kind, status := range map[string][]byte{
@@ -347,7 +353,7 @@ func TestEveryCallerJoinsAlike(t *testing.T) {
 			}
 		}
 	}
-	if found != 13 {
+	if found != 16 {
 		t.Errorf("found %d vectors", found)
 	}
 }

@@ -105,7 +105,7 @@ func MaxImportedNumber() *big.Int {
 // A State is what the ledger proved about a CA's certificates at one time. It must not be modified.
 type State struct {
 	Size      uint64    // number of log entries that were read
-	BlockTime uint64    // of the last block that was read, in Unix milliseconds
+	BlockTime uint64    // of the last block that was read, in Unix milliseconds, plus what clock resets took back
 	AsOf      time.Time // when a quorum attested that the log had this size
 	Entries   []Entry   // in order of Index
 	Imported  *Imported // may be nil

@@ -96,7 +96,8 @@ func (h *handler) current(shard int) (der []byte, etag string) {
 		return c.der, c.etag
 	}
 	refresh := min(time.Minute, h.signer.cfg.Lifetime/4)
-	if outdated || state.AsOf.Sub(c.asOf) >= refresh || !slices.EqualFunc(state.Entries, c.checked.Entries, sameEntry) {
+	if outdated || state.AsOf.Sub(c.asOf).Abs() >= refresh ||
+		!slices.EqualFunc(state.Entries, c.checked.Entries, sameEntry) {
 		der, err := h.signer.Sign(state, shard)
 		if err != nil {
 			h.failed.Store(new(time.Now()))

@@ -96,6 +96,7 @@ func (tx *Tx) apply(index uint64, raw []byte) (err error) {
 		if err != nil {
 			return err
 		}
+		tx.at.SetBack += tx.at.BlockTime - min(tx.at.BlockTime, header.Time)
 		tx.at.BlockTime, tx.at.MemberSet = header.Time, e.Epoch.MemberSet
 	}
 	if e.Op != nil {

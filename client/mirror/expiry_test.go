@@ -3,6 +3,7 @@ package mirror_test
 import (
 	"bytes"
 	"crypto/x509"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +13,41 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 )
+
+// TestStartsAgainAfterAClockReset lets a time ten years ahead drop a revoked certificate. It must be listed again once
+// a much later log has an earlier time, but an ordinary new log must not empty the mirror.
+func TestStartsAgainAfterAClockReset(t *testing.T) {
+	h, _ := newHistory(t)
+	m := testkit.Must(mirror.Open(mirror.Config{
+		Client: h.Client, Dir: t.TempDir(), MaxAge: time.Hour, CAs: []*x509.Certificate{h.issuer()},
+	}))
+	defer m.Close()
+	h.Operate(t, ledger.OpStatus, ledger.StatusChange{
+		Action:   ledger.Revoke,
+		Scope:    ledger.ScopeCertificate,
+		LogIndex: &testkit.Must(h.Client.Find(t.Context(), h.good.Raw)).LogIndex,
+		Target:   ledger.Sum(h.good.RawSubjectPublicKeyInfo),
+	}, h.Admins(t, "op-one")...)
+	testkit.Check(t, m.Sync(t.Context()))
+	at, tracker := testkit.Must(m.Sink().Position(t.Context())), mirror.NewTracker(m)
+	apply := func(log string, asOf time.Time) error {
+		end := at
+		end.Origin = strings.TrimSuffix(at.Origin, "0") + log
+		return m.Sink().Apply(t.Context(), &follow.Batch{End: end, AsOf: asOf, Latest: true})
+	}
+	testkit.Check(t, apply("0", time.Now().AddDate(10, 0, 0)))
+	testkit.Check(t, apply("1", time.Now()))
+	if testkit.Must(tracker.Lists(h.good.SerialNumber)) {
+		t.Fatal("the mirror has kept the certificate")
+	}
+	if apply("5", time.Now()) == nil {
+		t.Fatal("the mirror goes on")
+	}
+	testkit.Check(t, follow.New(follow.Config{Client: h.Client, Sink: m.Sink()}).Sync(t.Context()))
+	if err := m.Fresh(time.Now()); err != nil || !testkit.Must(tracker.Lists(h.good.SerialNumber)) {
+		t.Errorf("the mirror does not list the revoked certificate again (%v)", err)
+	}
+}
 
 func TestDropsExpiredCertificates(t *testing.T) {
 	if mirror.Retention <= crl.MaxLifetime {

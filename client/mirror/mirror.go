@@ -178,7 +178,7 @@ func (m *Mirror) Close() error {
 
 // AsOf returns the time at which a quorum attested that the log had no entries beyond the mirror. It is zero until the
 // mirror has reached the end of the log for the first time, and it never goes back. A switch to a post-quantum trust
-// policy is the exception, because the mirror then starts again.
+// policy and a [ledger.ClockReset] are the exceptions, because the mirror then starts again.
 func (m *Mirror) AsOf() time.Time {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -292,6 +292,11 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 	if m.at.PostQuantum != postQuantum(m.cfg.Client) {
 		return errors.New("the kind of trust policy has changed") // The follower then calls Position.
 	}
+	if m.misdated(b) {
+		m.pruned = time.Time{}
+		return errors.Join(errors.New("the ledger has reset its clock, so the mirror reads the log again"),
+			m.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.Sync))
+	}
 	next := m.at
 	next.Origin, next.Size, next.Root = b.End.Origin, b.End.Size, b.End.Root
 	if b.Latest {
@@ -332,6 +337,14 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 	m.at = next
 	m.show()
 	return nil
+}
+
+// misdated reports whether a batch shows that the ledger has taken its time back since the mirror last read it. The
+// mirror must then start again, because it has dropped the certificates that seemed to have expired. Only a recovery
+// plan or a clock reset skips so many logs, so a member cannot cause this with a backdated cosignature.
+func (m *Mirror) misdated(b *follow.Batch) bool {
+	return m.at.asOf().Sub(b.AsOf) > verify.MaxFuture &&
+		b.End.Log() >= tlog.Checkpoint{Origin: m.at.Origin}.Log()+ledger.ContinuationGap
 }
 
 // show makes the stored state visible to readers.

@@ -43,6 +43,7 @@ type progress struct {
 	AsOf            int64         // Unix seconds; 0 until the end of the log is first reached
 	LastChange      uint64        // State.LastChange
 	BlockTime       ledger.Millis // of the last applied block
+	SetBack         ledger.Millis // how far all clock resets together have taken the block time back
 	MemberSet       ledger.Hash   // State.MemberSet
 	Consortium      string
 	Organisations   map[ledger.OrgID]string // short names; replaced, never modified, because states share the map

@@ -99,7 +99,8 @@ type cache struct {
 // newState returns the state after previous, which may be nil.
 func newState(snapshot *pebble.Snapshot, at *progress, previous *State) *State {
 	s := &State{Size: at.Size, Consortium: at.Consortium, LastChange: at.LastChange, snapshot: snapshot,
-		organisations: at.Organisations, bulk: at.BulkRevocations, blockTime: at.BlockTime, MemberSet: at.MemberSet}
+		organisations: at.Organisations, bulk: at.BulkRevocations, blockTime: at.BlockTime + at.SetBack,
+		MemberSet: at.MemberSet}
 	if s.cache = new(cache); previous != nil && previous.Size < s.Size && previous.LastChange == s.LastChange {
 		s.cache = previous.cache
 	}

@@ -60,6 +60,9 @@ func (t *Tracker) Lists(serial *big.Int) (bool, error) {
 
 // update applies the changes since the last update. It forgets the certificates that no CRL would list any more.
 func (t *Tracker) update(s *State, asOf time.Time) error {
+	if asOf.Before(t.state.AsOf) { // The mirror has started again, and the later time may have hidden revocations.
+		t.state.Size = 0
+	}
 	if s.LastChange >= t.state.Size {
 		changed := false
 		for c, err := range s.Changes(t.state.Size) {

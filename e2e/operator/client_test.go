@@ -93,6 +93,17 @@ func (w *world) operate(op ledger.Op, args any, signers ...ledger.Signer) {
 	}
 }
 
+// decide has the only member propose and approve an operation.
+func (w *world) decide(body []byte) {
+	proposal := ledger.EncodeBody(ledger.OpPropose, ledger.Propose{
+		Title: "test", Bodies: [][]byte{body}, Expires: ledger.MillisOf(time.Now().Add(time.Hour)),
+	})
+	res := testkit.Must(w.Client.Operate(w.t.Context(), [][]byte{proposal}, ledger.EachAlone, time.Now(),
+		w.Governors(w.t)...))
+	vote := ledger.Vote{Proposal: res.Verdicts[0].LogIndex, Digest: ledger.Sum(proposal), Choice: ledger.Approve}
+	w.operate(ledger.OpVote, vote, w.Governors(w.t)...)
+}
+
 // buy publishes a device and transfers it to op-one, without activating it.
 func (w *world) buy(serial string) *client.Device {
 	der := w.Publish(w.t, serial).DER
@@ -278,9 +289,10 @@ func TestIssueBeyondTheAllowance(t *testing.T) {
 		items = append(items, w.forDevice(w.buy(fmt.Sprintf("ACME-%06d", i+1))))
 	}
 	items[9].Seen = nil // The client must find out that this device needs an activation.
-	w.operate(ledger.OpOrganisationChange, ledger.OrganisationChange{Organisation: w.opOne, AllowanceMiB: new(uint64(1))},
-		w.admins("op-one")...)
-	junk := slices.Repeat([][]byte{ledger.EncodeBody(ledger.OpActivate, ledger.Activate{Attested: &ledger.Hash{1}})}, 1000)
+	grant := ledger.OrganisationChange{Organisation: w.opOne, AllowanceMiB: new(uint64(1))}
+	w.decide(ledger.EncodeBody(ledger.OpOrganisationChange, grant))
+	nothing := ledger.EncodeBody(ledger.OpActivate, ledger.Activate{Attested: &ledger.Hash{1}})
+	junk := slices.Repeat([][]byte{nothing}, 1000)
 	var err error
 	for i := 0; err == nil && i < 20; i++ {
 		_, err = w.Client.Operate(t.Context(), junk, ledger.EachAlone, time.Now(), w.op.Signer)

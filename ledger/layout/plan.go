@@ -41,6 +41,8 @@ const MaxContinued = MaxOpened
 type AppliedPlan struct {
 	Plan   Plan     `cbor:"1,keyasint"`
 	Blocks [][]byte `cbor:"2,keyasint,omitempty"` // the blocks up to the plan's start that were certified but not final
+	// Reset goes into the opening that starts at the plan's start. It is nil unless the plan repairs a wrong clock.
+	Reset *ledger.ClockReset `cbor:"4,keyasint,omitempty"`
 	// Sum is the SHA-256 of the record's encoding without this field.
 	Sum []byte `cbor:"3,keyasint,omitempty"`
 }

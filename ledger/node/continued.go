@@ -21,6 +21,7 @@ import (
 type continued struct {
 	layout.Plan
 	blocks map[ledger.Hash]*ledger.Block // certified blocks up to the plan's start, by hash
+	reset  *ledger.ClockReset            // for the block at the plan's start, or nil
 }
 
 // readContinued reads the plan that this member applied last.
@@ -36,7 +37,7 @@ func readContinued(cfg *Config) (*continued, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", layout.ErrDamaged, layout.Continued, err)
 	}
-	plan := &continued{applied.Plan, map[ledger.Hash]*ledger.Block{}}
+	plan := &continued{applied.Plan, map[ledger.Hash]*ledger.Block{}, applied.Reset}
 	for _, raw := range applied.Blocks {
 		b, err := ledger.ParseBlock(raw)
 		if err != nil {

@@ -1,11 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
@@ -106,6 +108,12 @@ func (d *driver) loopHealth() (h wire.Health) {
 		h.Error = fmt.Sprintf("height %d has been waiting for a quorum of cosignatures for %s",
 			d.stuckAt, waits.Round(time.Second))
 	}
+	alone := len(d.roster.members().Members) == 1
+	if dated := d.dated(); alone && dated > ledger.MillisOf(d.cfg.Now())+ledger.MaxTimeAhead {
+		h.Error = fmt.Sprintf("this node has signed with a clock that was ahead, up to %s; if the clock is right now, "+
+			"stop the daemon and run quorate node reset-clock --config FILE --signer GOVERNANCE_KEY",
+			dated.Time().UTC().Format(time.RFC3339))
+	}
 	if !d.maySign {
 		h.Error = d.peers.waitingForQuorum()
 	}
@@ -123,6 +131,13 @@ func (d *driver) loopHealth() (h wire.Health) {
 		h.Error = h.Halted.String()
 	}
 	return h
+}
+
+// dated returns the time of the newest block or of this member's last cosignature, whichever is later. Neither can go
+// back by itself. It runs on the loop.
+func (d *driver) dated() ledger.Millis {
+	last := cmp.Or(d.signer.Last(), new(commit.Signed))
+	return max(d.machine.Head().Channel().Time, ledger.Millis(last.Time*1000))
 }
 
 // recovery returns the commit machine's recovery state, with member names. It runs on the loop.

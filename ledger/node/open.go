@@ -46,6 +46,9 @@ func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
+	if plan.reset != nil && st.Channel().Header == plan.Start.Header {
+		st.ResetClock(plan.reset)
+	}
 	m := newMember(&cfg, store, plan)
 	var giveUp context.CancelFunc
 	m.keyring.patience, giveUp = context.WithCancel(m.following.ctx)

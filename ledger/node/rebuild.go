@@ -235,10 +235,10 @@ func (r *Rebuilt) Rejoin() error { return markRejoin(&r.cfg) }
 
 // Seal creates a signer memory in which the member has sealed all logs below the given one, at the newest position. The
 // node then never signs in those logs again, so it need not know what it signed there. The caller must have checked
-// that a quorum approved r.Plan(log), and that the member has signed nothing in that log.
-func (r *Rebuilt) Seal(log uint64) error {
+// that a quorum approved r.Plan(log), and that the member has signed nothing in that log. reset may be nil.
+func (r *Rebuilt) Seal(log uint64, reset *ledger.ClockReset) error {
 	cfg := r.cfg
-	applied := layout.AppliedPlan{Plan: r.Plan(log), Blocks: r.blocks}
+	applied := layout.AppliedPlan{Plan: r.Plan(log), Blocks: r.blocks, Reset: reset}
 	if err := durablefs.Replace(cfg.FS, path.Join(cfg.Dir, layout.Continued), applied.Encode()); err != nil {
 		return err
 	}

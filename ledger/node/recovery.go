@@ -30,6 +30,9 @@ const (
 
 // proposeOpening signs and broadcasts the opening of a log when it is this member's turn to propose it.
 func (d *driver) proposeOpening(o *ledger.Opening) (commit.Input, error) {
+	if o.Start.Header == d.continued.Start.Header {
+		o.Reset = d.continued.reset
+	}
 	for _, key := range d.keyring.keysFor(ledger.KeyBlock) {
 		if ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey))) != o.Key {
 			continue

@@ -79,7 +79,7 @@ type ByteCount struct {
 // At returns the count at a time, given the daily allowance in bytes.
 func (c ByteCount) At(now ledger.Millis, allowance uint64) uint64 {
 	const day = 24 * 60 * 60
-	elapsed := max(uint64(now/1000), c.Second) - c.Second
+	elapsed := max(uint64(now/1000), c.Second) - min(uint64(now/1000), c.Second) // A clock reset takes now back.
 	return c.Used - min(c.Used, allowance/day*elapsed+allowance%day*elapsed/day)
 }
 

@@ -194,22 +194,22 @@ func (s *State) checkAllowance(
 	for i, c := range codes {
 		switch {
 		case c != reason.Accepted:
-			if refused++; refused == 1 {
-				refusal.Detail += fmt.Sprintf("; operation %d would be refused with %s", i, c)
-			}
+			refused++
 		case isEssential(tx.Bodies[i]):
 			essentials++
 		case !activatesForIssue(tx, codes, tx.Bodies[i]):
 			others++
 		}
 	}
-	tolerated := inBlock && b.used < 2*b.limit
-	padding := maxPadding * essentials
-	if b.revoked {
-		tolerated, padding = false, 0
-	}
-	if err != nil || essentials > 0 && (tolerated || others == 0 && refused <= padding) {
+	tolerated := inBlock && b.used < 2*b.limit || others == 0 && refused <= maxPadding*essentials
+	if err != nil || essentials > 0 && (others+refused == 0 || tolerated && !b.revoked) {
 		return nil, err
+	}
+	if i := slices.IndexFunc(codes, func(c reason.Code) bool { return !c.OK() }); i >= 0 {
+		refusal.Detail += fmt.Sprintf("; operation %d would be refused with %s", i, codes[i])
+		if b.revoked { // Waiting would not help, so the operation's reason says more.
+			refusal.Code = codes[i]
+		}
 	}
 	return refusal, nil
 }

@@ -62,7 +62,7 @@ func ordered(x *chain, txs ...[]byte) (logged []bool) {
 	for _, tx := range b.Txs {
 		refusal, err := state.CheckTransaction(parent, tx, b.Header.Time, facts)
 		has := slices.ContainsFunc(e.Results, func(r ledger.Result) bool { return r.ID == tx.ID })
-		if err != nil || has != (refusal == nil) || refusal != nil && refusal.Code != reason.AllowanceUsed {
+		if err != nil || has != (refusal == nil) || refusal != nil && !strings.Contains(refusal.Detail, "allowance") {
 			x.t.Fatalf("the leader's check gave %v, %v, but having a log entry is %t", refusal, err, has)
 		}
 		logged = append(logged, has)
@@ -300,9 +300,11 @@ func TestUsedUpAllowanceNeverStopsACA(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			x := startOperators(t, nil)
-			x.wantAccepted(x.onActivation("ACME-1", ledger.Revoke, ledger.Cessation), one)
+			x.mustStep(&ledger.Return{}, "ACME-1", one)
+			x.mustStep(&ledger.Transfer{To: x.org("op-one")}, "ACME-1", acme, one)
 			x.wantResult(reason.NotActivated, x.request("op-one", "ACME-1", "first", nil), serviceOne)
 			_, own, _, _ := x.lineAccount()
+			defer x.store.Put(map[string][]byte{own: x.head.Writes()[own]}) // The cleanup replays the log.
 			setCount(x.chain, own, 1<<50)
 			var bodies [][]byte
 			for i, op := range test.ops {

@@ -44,9 +44,12 @@ type Refused struct {
 // CheckHeader checks that a header follows this state. o is the opening that its block carries, or nil. It does not
 // verify the proposer's signature.
 func (s *State) CheckHeader(h *ledger.Header, o *ledger.BlockOpening) error {
-	c := &s.channel
+	c, previous := &s.channel, s.channel.Time
 	if err := s.CheckProtocolVersion(); err != nil {
 		return err
+	}
+	if o != nil && o.Decoded.Reset != nil { // checkLog verifies it.
+		previous = o.Decoded.Reset.To
 	}
 	switch {
 	case h.Version != ledger.HeaderVersion:
@@ -64,8 +67,8 @@ func (s *State) CheckHeader(h *ledger.Header, o *ledger.BlockOpening) error {
 		return fmt.Errorf("%w: height %d does not follow this node's block %d", ErrInvalidBlock, h.Height, c.Height)
 	case h.View == 0 || h.View < c.View && o == nil: // views restart in a new log
 		return fmt.Errorf("%w: view %d cannot follow view %d", ErrInvalidBlock, h.View, c.View)
-	case h.Time <= c.Time:
-		return fmt.Errorf("%w: its time %d is not after the previous block's time %d", ErrInvalidBlock, h.Time, c.Time)
+	case h.Time <= previous:
+		return fmt.Errorf("%w: its time %d is not after the log's time %d", ErrInvalidBlock, h.Time, previous)
 	}
 	return cmp.Or(s.checkProposer(h), s.checkLog(h, o))
 }

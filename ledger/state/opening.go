@@ -33,6 +33,11 @@ func (s *State) CheckOpening(o *ledger.SignedOpening, d *ledger.Opening) error {
 	return o.Check(d, c.Channel, c.Header, c.Height, tlog.Checkpoint{Size: s.Size(), Root: s.Root()}, electors, after)
 }
 
+// ResetClock makes the state report the time of a clock reset as that of its block. The node that is to open a log with
+// that reset calls it before any other use of the state, so that it accepts, dates and cosigns as the new log will. No
+// record changes, and the next block sets the time in the same way at every node.
+func (s *State) ResetClock(r *ledger.ClockReset) { s.channel.Time = r.To }
+
 // checkLog checks that a header belongs to this state's log, or starts a later log with a valid opening.
 func (s *State) checkLog(h *ledger.Header, o *ledger.BlockOpening) error {
 	switch {
@@ -57,10 +62,13 @@ func (f *applier) opening(o *ledger.BlockOpening, raw []byte) {
 		Height:   f.head.Height,
 		From:     f.st.channel.Log,
 	})
-	if c := &f.st.channel; o.Decoded.Log-c.Log >= ledger.ContinuationGap {
+	if c := &f.st.channel; o.Decoded.Log-c.Log >= ledger.ContinuationGap || o.Decoded.Reset != nil {
 		next := ledger.Continuation{Log: o.Decoded.Log, Size: f.st.Size()}
 		if set, _ := f.st.Members(); len(set.Members) == 1 { // CheckOpening has read the set.
 			next.Time = uint64(f.head.Time / 1000)
+		}
+		if r := o.Decoded.Reset; r != nil {
+			next.Misdated = r.From
 		}
 		c.Continuations = c.Continuations.With(next)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -205,5 +206,50 @@ func TestFoldRequiresOpeningFirst(t *testing.T) {
 		if _, err := state.Fold(e.head, entries); !errors.Is(err, state.ErrBadEntries) {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+// TestOnlyASoleMembersGovernanceKeyResetsTheClock dates the first block of a log a day before its predecessor.
+func TestOnlyASoleMembersGovernanceKeyResetsTheClock(t *testing.T) {
+	for _, test := range []struct {
+		name    string
+		members int
+		signer  string // of the reset; empty for an ordinary opening
+		edit    func(r *ledger.ClockReset, header *ledger.Hash)
+		want    bool
+	}{
+		{"the governance key", 1, "ca-a/governance", nil, true},
+		{"an ordinary opening", 1, "", nil, false},
+		{"the block key", 1, "ca-a/block", nil, false},
+		{"one of two members", 2, "ca-a/governance", nil, false},
+		{"for another block", 1, "ca-a/governance", func(_ *ledger.ClockReset, h *ledger.Hash) { h[0]++ }, false},
+		{"before the reset", 1, "ca-a/governance", func(r *ledger.ClockReset, _ *ledger.Hash) { r.To++ }, false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			x := start(t, test.members, plenty, nil)
+			x.now = x.now.Add(48 * time.Hour)
+			x.publish(x.c.Device("ACME-1", dns, 0))
+			x.now = x.now.Add(-24 * time.Hour)
+			on := x.head.Channel()
+			o := testkit.Must(x.c.Opening(on, 4).Decode())
+			if header := on.Header; test.signer != "" {
+				o.Reset = &ledger.ClockReset{From: on.Time, To: ledger.MillisOf(x.now) - 1}
+				if test.edit != nil {
+					test.edit(o.Reset, &header)
+				}
+				o.Reset.Signature = testkit.Must(x.c.Signer(test.signer).SignCOSE(o.Reset.Message(on.Channel, header)))
+			}
+			tx := x.tx([][]byte{ledgertest.Publish(x.c.Device("ACME-2", dns, 0))}, "acme-cells/line")
+			on.Time = 0 // BlockBy would date the block after it.
+			b, _, err := x.c.BlockBy("ca-a", new(ledger.SignOpening(o, x.c.Key("ca-a/block"))), on, x.now, 1, tx)
+			testkit.Check(t, err)
+			if _, err := state.Execute(x.head, b, facts); (err == nil) != test.want {
+				t.Fatalf("executing the block: %v", err)
+			}
+			if test.want {
+				x.apply(b)
+				x.checkReplay()
+			}
+		})
 	}
 }

@@ -31,8 +31,8 @@ type Store interface {
 }
 
 // State is the ledger's state after a block. It consists of the final records in a Store, overlaid with the writes of
-// blocks that are not yet final. Once Execute or Fold has returned a State, only Detach changes it. It is not safe for
-// concurrent use, because all States on one Store share a Filter.
+// blocks that are not yet final. Once Execute or Fold has returned a State, only Detach and ResetClock change it. It is
+// not safe for concurrent use, because all States on one Store share a Filter.
 type State struct {
 	records  *layer
 	registry *registry

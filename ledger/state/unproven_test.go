@@ -298,7 +298,7 @@ func TestCompromiseReachesEveryRecord(t *testing.T) {
 				x.wantAccepted(report, "device/7")
 				x.wantStatus(ledger.Revoked, slices.Concat(copies, own, []uint64{attested})...)
 				checkStatusBits(t, x.store, x.head)
-				x.wantResult(reason.AlreadyRevoked, report, "device/7")
+				expect(t, x.try(report, "device/7"), reason.AlreadyRevoked)
 				x.wantResult(reason.KeyBlocklisted, x.certified(victim(), "7"), "acme-cells/line")
 				x.wantResult(reason.KeyBlocklisted, x.request("op-one", "", "7", nil), serviceOne)
 			})

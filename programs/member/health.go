@@ -137,7 +137,7 @@ func (s *nodeStatus) checkKeys(h *wire.Health, row *ledger.Member) {
 	s.failingKey = file
 }
 
-// logWaiting logs which members the node is waiting for, and again whenever that changes. It returns
+// logWaiting logs which members or which command the node is waiting for, and again whenever that changes. It returns
 // when the node is healthy for the first time, or when ctx ends.
 func (s *nodeStatus) logWaiting(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
@@ -153,7 +153,7 @@ func (s *nodeStatus) logWaiting(ctx context.Context) {
 			return
 		}
 		why := faultOf(h)
-		if why != last && (strings.Contains(why, "unreachable: ") || strings.Contains(why, "quorate node continue")) {
+		if why != last && (strings.Contains(why, "unreachable: ") || strings.Contains(why, "run quorate node ")) {
 			s.cfg.Log.Warn(why)
 			last = why
 		}

@@ -35,8 +35,9 @@ type Channel struct {
 	// Seen are sightings of member sets, besides those that the node's own files and its peers give.
 	Seen []node.Sighting
 
-	replica bool
-	config  *member.Config // nil unless ChannelOf has made the Channel
+	replica   bool
+	finalOnly bool           // a survey leaves out the blocks that are certified but not final
+	config    *member.Config // nil unless ChannelOf has made the Channel
 }
 
 // ChannelOf returns the channel of the node that a configuration describes.

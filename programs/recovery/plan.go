@@ -45,7 +45,7 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 	}
 	plan := s.best.Plan(t.Log)
 	if t.Log == 0 {
-		plan.Log = max(plan.Start.Log+ledger.ContinuationGap, s.own.promises().Sealed+1)
+		plan.Log = s.nextLog()
 		for !slices.Contains(blockKeys, set.Proposer(plan.Log)) { // An absent proposer would delay the opening.
 			plan.Log++
 		}
@@ -55,6 +55,11 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 	}
 	return offer.New(offer.Terms{Channel: s.channel.ID, Expires: t.Expires, Signers: signers},
 		[][]byte{ledger.EncodeBody(layout.OpPlan, plan)})
+}
+
+// nextLog returns the lowest log that a plan can open.
+func (s *Survey) nextLog() uint64 {
+	return max(s.best.Plan(0).Start.Log+ledger.ContinuationGap, s.own.promises().Sealed+1)
 }
 
 // checkLog checks that the plan's log can be opened, and that this member has promised nothing about it.
@@ -118,7 +123,7 @@ func (s *Survey) Apply(f *offer.File, now time.Time) (previous string, err error
 		return "", reason.New(reason.BadApproval, "%v", err)
 	}
 	log := f.Plan().Log
-	if err := s.best.Seal(log); err != nil {
+	if err := s.best.Seal(log, nil); err != nil {
 		return "", err
 	}
 	return s.install(fmt.Sprintf("log-%d", log))

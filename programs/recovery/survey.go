@@ -247,7 +247,7 @@ func (s *Survey) followCertificates() error {
 			highest = x
 		}
 	}
-	if highest == nil {
+	if highest == nil || s.channel.finalOnly {
 		return nil
 	}
 	c := highest.certified.Certificate

@@ -99,7 +99,7 @@ const EFFECTS = table({ 10: uint(), 13: uint() }, {
   28: (v) => tstr(v) && v !== "", 30: many(tstr, 1), 31: flag });
 const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: bstr(), 4: EFFECTS }));
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) },
-  { 7: hash, 9: hash, 10: many(row(uint(), uint(), uint()), 1, 64) }));
+  { 7: hash, 9: hash, 10: many(row(uint(), uint(), uint(), uint()), 1, 64) }));
 const HEADER = table({ 1: uint(2, 2), 2: hash, 3: uint(), 4: uint(), 5: uint(), 6: hash, 7: hash, 8: uint(), 9: hash });
 const published = table({ 1: uint() }, { 2: bstr(1, 40960), 3: hash, 4: hash, 5: flag });
 // operation matches an operation that has one of these operation numbers. either matches any of several types.
@@ -406,7 +406,8 @@ export function check(policyFile, receipt, statusFile, cert, now, maxAge, publis
     need(!(epoch.get(10) ?? []).some(([later, kept, at]) => (p.log < later || p.time < at) && p.index >= kept), "receipt-mismatch");
     // The status may be that of a lost entry at the same index.
     need(p.log < log + 4n, "index-not-covered");
-    need(decode(epoch.get(1)[0], HEADER, "not-an-epoch").get(8) >= op.get(4).get(10), "index-not-covered");
+    const misdated = (epoch.get(10) ?? []).some(([, kept, , until]) => p.index < kept && op.get(4).get(10) <= until);
+    need(decode(epoch.get(1)[0], HEADER, "not-an-epoch").get(8) >= op.get(4).get(10) || misdated, "index-not-covered");
     need(revocations.length === 0 || revocations.some((r) => targetOf(op.get(4), r[0])?.equals(r[1])), "bad-cause");
     need(bits !== 3, "revoked");
     need(BigInt(now) - time <= BigInt(maxAge), "stale");

@@ -59,7 +59,8 @@ The same command runs a replica, which quorate node init --replica creates.`,
 		return runMember(cmd.Context(), cfg, cmd.OutOrStdout())
 	})
 	cmd.Flags().BoolVar(&initialise, "init", false, "run quorate node init first; only for a member's very first start")
-	cmd.AddCommand(newInit(), newCheck(), newBackup(), newRestore(), newRecover(), newRetry(), newContinue(service))
+	cmd.AddCommand(newInit(), newCheck(), newBackup(), newRestore(), newRecover(), newRetry(), newContinue(service),
+		newResetClock(service))
 	return cmd
 }
 

@@ -84,7 +84,7 @@ OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 
         28: lambda v: TEXT(v) and v != "", 30: many(TEXT, 1), 31: FLAG})}, {}))
 EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3: HASH, 4: uint(), 5: HASH,
                                            6: many(row(uint(), HASH), 0, 256)},
-                                          {7: HASH, 9: HASH, 10: many(row(uint(), uint(), uint()), 1, 64)}))
+                                          {7: HASH, 9: HASH, 10: many(row(uint(), uint(), uint(), uint()), 1, 64)}))
 HEADER = table({1: uint(2, 2), 2: HASH, 3: uint(), 4: uint(), 5: uint(), 6: HASH, 7: HASH, 8: uint(), 9: HASH}, {})
 either = lambda *rules: lambda v: any(r(v) for r in rules if v[0] in r.ops)
 
@@ -337,9 +337,10 @@ def verdict(policy, receipt_file, status_file, cert, now, max_age, published_onl
         need(status_file is not None, "status-not-checked")  # check
         kind = snapshot if status_file.startswith(b"quorate/snapshot/") else status
         bits, when, revocations, epoch, status_log = kind(policy, status_file, log_index)
-        need(not any((log < later or cosigned < at) and log_index >= kept for later, kept, at in epoch.get(10, [])), "receipt-mismatch")  # check
+        need(not any((log < later or cosigned < at) and log_index >= kept for later, kept, at, _ in epoch.get(10, [])), "receipt-mismatch")  # check
         need(log < status_log + 4, "index-not-covered")  # check
-        need(decode(epoch[1][0], HEADER, "not-an-epoch")[8] >= published[4][10], "index-not-covered")  # check
+        misdated = [until for _, kept, _, until in epoch.get(10, []) if log_index < kept]
+        need(max([decode(epoch[1][0], HEADER, "not-an-epoch")[8]] + misdated) >= published[4][10], "index-not-covered")  # check
         who = {6 if published[4].get(2) == 2 else 5: published[4].get(6), 7: published[4].get(1), 4: published[4].get(11)}
         if 26 in published[4]: who[5] = published[4][26]  # check
         need(revocations == [] or any(r[1] == who.get(r[0]) for r in revocations), "bad-cause")  # check

@@ -1,0 +1,101 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/quorate-pki/quorate/client/responders"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/cosign"
+	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// A ClockReset describes the result of [ResetClock].
+type ClockReset struct {
+	Entries  uint64    `json:"entries"`        // all of them are kept
+	Log      uint64    `json:"new_log"`        // the log that the node opens when it starts
+	Misdated time.Time `json:"misdated_until"` // the latest time that the member has signed
+	Previous string    `json:"kept_aside"`     // the new name of the previous data directory
+}
+
+// ResetClock repairs the data of a channel's only member, which has signed with a clock that was ahead. The member's
+// node must be stopped. At its next start it continues from its final entries in a new log, whose time begins at now.
+// A block that was not final is dropped, because no client has been told of it.
+//
+// ResetClock fails with reason.NotAuthorised unless the channel has one member and the key is its governance key, with
+// reason.NothingChanges if nothing is dated ahead, and otherwise like [NewSurvey].
+func ResetClock(ctx context.Context, c Channel, governance ledger.Signer, now time.Time) (_ *ClockReset, err error) {
+	c.finalOnly = true
+	s, err := NewSurvey(ctx, c, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	misdated, err := s.checkReset(governance, now)
+	if err != nil {
+		return nil, err
+	}
+	plan := s.best.Plan(s.nextLog())
+	if err := s.checkLog(&plan); err != nil {
+		return nil, err
+	}
+	reset := &ledger.ClockReset{From: plan.Time, To: ledger.MillisOf(now)}
+	if reset.Signature, err = governance.SignCOSE(reset.Message(c.ID, plan.Start.Header)); err != nil {
+		return nil, fmt.Errorf("signing the clock reset: %w", err)
+	}
+	if err := errors.Join(s.best.Seal(plan.Log, reset), s.removeMisdatedResponders(now)); err != nil {
+		return nil, err
+	}
+	previous, err := s.install("clock-reset")
+	return &ClockReset{Entries: plan.Size, Log: plan.Log, Misdated: misdated, Previous: previous}, err
+}
+
+// checkReset checks that a key may reset the clock, and that there is a need. It returns the time of the newest block
+// or of the member's last cosignature, whichever is later.
+func (s *Survey) checkReset(governance ledger.Signer, now time.Time) (misdated time.Time, _ error) {
+	set, err := s.best.Members()
+	switch {
+	case err != nil:
+		return misdated, err
+	case len(set.Members) > 1:
+		return misdated, reason.New(reason.NotAuthorised, "the channel has %d members, and only a sole member can "+
+			"reset its clock; correct the clock and restart the node", len(set.Members))
+	case set.GovernanceKey(governance.KeyID()) == nil:
+		return misdated, reason.New(reason.NotAuthorised,
+			"the key is not the governance key of %s; pass that with --signer", set.Members[0].Name)
+	case !s.OwnIsComplete():
+		return misdated, reason.New(reason.BadCopy, "%s has lost its index or its signer memory; restore it first",
+			s.channel.Data)
+	}
+	latest := s.best.Plan(0).Time
+	raw, _ := readFile(s.own.files, layout.Signer, cosign.MaxFile) // Without it, the block's time counts.
+	if m, err := cosign.Parse(raw, s.channel.ID, set.Origin, set.Policy(0).Witnesses[0].Key); err == nil &&
+		m.Last() != nil {
+		latest = max(latest, ledger.Millis(m.Last().Time*1000))
+	}
+	if misdated = latest.Time().UTC(); latest <= ledger.MillisOf(now)+ledger.MaxTimeAhead {
+		return misdated, reason.New(reason.NothingChanges, "the log is dated %s, which is not ahead of the clock; "+
+			"if the clock is still wrong, correct it first", misdated.Format(time.RFC3339))
+	}
+	return misdated, nil
+}
+
+// removeMisdatedResponders removes the OCSP responder certificates that a CA has signed after now. The node would
+// otherwise refuse their replacements, which expire sooner.
+func (s *Survey) removeMisdatedResponders(now time.Time) (err error) {
+	names, _ := fs.Glob(s.own.files, layout.Delegations+"/*") // The pattern is valid.
+	for _, name := range names {
+		raw, _ := readFile(s.own.files, name, layout.MaxDelegation) // The node ignores a damaged file.
+		if _, cert, bad := layout.ParseDelegation(name, raw); bad == nil &&
+			cert.NotBefore.Add(responders.Backdate).After(now) {
+			err = errors.Join(err, os.Remove(filepath.Join(s.channel.Data, name)))
+		}
+	}
+	return err
+}
