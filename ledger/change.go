@@ -52,8 +52,8 @@ func UndoesBulkRevocations(tx *Parsed) bool {
 		}))
 }
 
-// Revokes reports whether tx contains a revocation or a bulk revocation. Nodes give such transactions priority and keep
-// them until they are final.
+// Revokes reports whether tx contains a revocation or a bulk revocation. A queue puts such a transaction before the
+// others of the same key.
 func Revokes(tx *Parsed) bool { return slices.ContainsFunc(tx.Bodies, IsRevocation) }
 
 // IsRevocation reports whether raw is the body of a revocation or a bulk revocation.

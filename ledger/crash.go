@@ -51,8 +51,8 @@ func (a *CrashStatement) Covers(b *CrashStatement) bool {
 // CrashStatementOf returns the statement that is the only operation of tx, or nil.
 func CrashStatementOf(tx *Parsed) *CrashStatement {
 	raw := tx.Bodies[0]
-	if len(tx.Bodies) > 1 || len(raw) < 3 || raw[0] != fastcbor.Array|2 || raw[1] != 0x18 ||
-		Op(raw[2]) != OpCrashStatement {
+	// Nodes call this before they know the sender, so it decodes nothing that has more items than a statement.
+	if len(tx.Bodies) > 1 || !Announces(raw, OpCrashStatement) || !fastcbor.AtMost(raw, MaxUnlogged+16) {
 		return nil
 	}
 	_, args, _ := ParseBody(raw) // a body that does not parse is refused in its turn

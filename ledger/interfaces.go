@@ -15,10 +15,6 @@ var (
 	// ErrBusy means that the node has no result yet. It may have kept the transaction, which can then become final
 	// until it expires. Send the same bytes again after a pause.
 	ErrBusy = errors.New("busy; send the same bytes again later")
-	// ErrRevocationPending means that the node accepted a revocation that is not yet final. The node reports the
-	// certificates as on hold until a quorum of members is available to commit it. Send the same bytes again to get the
-	// result.
-	ErrRevocationPending = errors.Join(ErrBusy)
 	// ErrStopping means that the node is shutting down. Use another node.
 	ErrStopping = errors.New("the node is stopping")
 )

@@ -418,6 +418,15 @@ func Announces(raw []byte, op Op) bool {
 	return Op(r.Uint()) == op && !r.Bad
 }
 
+// MayAuthenticate reports whether raw could be a body that authenticates an unregistered key: a publication, a status
+// change or a rekey. It decodes nothing, and ParseBody is cheap for a body that passes. An anonymous sender therefore
+// cannot make a node do much work.
+func MayAuthenticate(raw []byte) bool {
+	const items = 32 // Those operations have at most ten fields.
+	return (Announces(raw, OpPublish) || Announces(raw, OpStatus) || Announces(raw, OpRekey)) &&
+		fastcbor.AtMost(raw, items)
+}
+
 // parsePublish is the fast path of ParseBody for a publication with a certificate and, optionally, a CA. It returns nil
 // for any other input, which the general codec then decodes or rejects. The certificate shares memory with raw.
 func parsePublish(raw []byte) *Publish {

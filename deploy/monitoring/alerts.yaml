@@ -86,21 +86,11 @@ groups:
         annotations:
           summary: "{{ $value }} ordered blocks of {{ $labels.channel }} are not final here"
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratenotfinal
-      - alert: QuorateNotOrdered
-        expr: quorate_height == quorate_height offset 1m and quorate_orderer_pool_bytes > 0 and quorate_orderer_pool_bytes offset 1m > 0
-        annotations:
-          summary: Transactions on {{ $labels.channel }} are waiting for a block
-          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratenotordered
       - alert: QuorateLeadersChange
         expr: quorate_orderer_view - quorate_orderer_view offset 1m > 10
         annotations:
           summary: The leader of {{ $labels.channel }} keeps changing
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quorateleaderschange
-      - alert: QuoratePoolFull
-        expr: quorate_orderer_pool_bytes > 48 * 1024 * 1024
-        annotations:
-          summary: The transaction pool of {{ $labels.channel }} is nearly full
-          runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratepoolfull
       - alert: QuorateTransactionsWait
         expr: quorate_waiting_longest_seconds > 30
         annotations:

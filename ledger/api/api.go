@@ -177,14 +177,14 @@ func (a *api) submitted(w http.ResponseWriter, r *http.Request) (ledger.Result, 
 	return a.cfg.Submit.Submit(ctx, raw)
 }
 
-// maxUrgentBody is the largest revocation, in bytes, that may use the slots reserved for revocations. It is enough for
-// about a hundred certificates, or for one bulk revocation of any number, with ML-DSA signatures.
-const maxUrgentBody = 16<<10 + ledger.SignatureRoom
+// maxSmallBody is the size in bytes up to which a submission may use the slots for small ones. It is enough to revoke
+// about a hundred certificates, or any number in bulk, with ML-DSA signatures.
+const maxSmallBody = 16<<10 + ledger.SignatureRoom
 
-// submission reads a submitted transaction and takes a concurrency slot, which leave releases. Small revocations have
-// reserved slots, because waiting publications can fill all the others while the ledger is stalled.
+// submission reads a submitted transaction and takes a concurrency slot, which leave releases. Small transactions have
+// slots of their own, because a factory's waiting batches can fill all the others.
 func (a *api) submission(w http.ResponseWriter, r *http.Request) (raw []byte, leave func(), err error) {
-	if r.ContentLength < 0 || r.ContentLength > maxUrgentBody {
+	if r.ContentLength < 0 || r.ContentLength > maxSmallBody {
 		if leave, err = problem.Admit(a.slots.bodies, w, r); err != nil {
 			return nil, nil, err
 		}
@@ -193,15 +193,10 @@ func (a *api) submission(w http.ResponseWriter, r *http.Request) (raw []byte, le
 		}
 		return raw, leave, err
 	}
-	if raw, err = body(w, r, maxUrgentBody); err != nil { // read first, so that a slow sender occupies no slot
+	if raw, err = body(w, r, maxSmallBody); err != nil { // read first, so that a slow sender occupies no slot
 		return nil, nil, err
 	}
-	if tx, wrong := ledger.ParseSubmission(raw, ledger.ForLedger); wrong == nil && ledger.Revokes(tx) {
-		if leave, err = problem.Admit(a.slots.urgent, w, r); err == nil {
-			return raw, leave, nil
-		}
-	}
-	leave, err = problem.Admit(a.slots.bodies, w, r)
+	leave, err = problem.Admit(a.slots.small, w, r)
 	return raw, leave, err
 }
 

@@ -14,7 +14,7 @@ const MaxFollowers = 512
 // that it cannot take them all with many or slow requests. The node rejects excess requests before it does their work.
 const (
 	maxBodies      = 256 // submissions in progress; with their copies, about half a gigabyte
-	maxUrgent      = 512 // small revocations; any more count against maxBodies
+	maxSmall       = 512 // small submissions in progress
 	maxBatches     = 16  // batch requests
 	maxDryRuns     = 16  // dry runs, which no quota limits
 	maxQueries     = 64  // contract queries, running or waiting for a processor
@@ -28,7 +28,7 @@ const (
 // Capacity has the concurrency slots for each kind of request. A node keeps one Capacity when it replaces its
 // handler.
 type Capacity struct {
-	bodies, urgent, dryRuns, batches, snapshots, updates, pages, delegations, bundles, followers, queries *share.Slots
+	bodies, small, dryRuns, batches, snapshots, updates, pages, delegations, bundles, followers, queries *share.Slots
 
 	decoding chan struct{} // semaphore for JSON decoding
 }
@@ -54,7 +54,7 @@ func NewCapacity(followers int) *Capacity {
 	of := func(total int) *share.Slots { return share.NewDividedSlots(total, 4) }
 	return &Capacity{
 		bodies:      of(maxBodies).WithEviction(evictAfter, slotWait),
-		urgent:      of(maxUrgent),
+		small:       of(maxSmall).WithEviction(evictAfter, slotWait),
 		dryRuns:     of(maxDryRuns).WithEviction(evictAfter, slotWait),
 		batches:     of(maxBatches).WithEviction(evictAfter, slotWait),
 		pages:       of(maxPages).WithEviction(evictAfter, slotWait),
@@ -83,5 +83,5 @@ func (c *Capacity) LimitForwarding(submissions int) {
 		total := max(1, atMember*submissions/maxBodies)
 		return share.NewSlots(total, max(1, total/4)).WithEviction(evictAfter, slotWait).WithPace(forwardPace)
 	}
-	c.bodies, c.urgent = of(maxBodies), of(maxUrgent)
+	c.bodies, c.small = of(maxBodies), of(maxSmall)
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -29,14 +30,14 @@ func (s stalledLedger) Submit(ctx context.Context, _ []byte) (ledger.Result, err
 	return ledger.Result{}, ctx.Err()
 }
 
-// TestRevocationsHaveOwnSlots checks that publications that wait for a stalled ledger do not delay anybody's
-// revocation. A client that has sent nothing yet also gets a slot for a publication.
-func TestRevocationsHaveOwnSlots(t *testing.T) { synctest.Test(t, urgentPlaces) }
+// TestSmallTransactionsHaveOwnSlots checks that batches that wait for a stalled ledger do not delay
+// anybody's revocation. A client that has sent nothing yet also gets a slot for a batch.
+func TestSmallTransactionsHaveOwnSlots(t *testing.T) { synctest.Test(t, smallSlots) }
 
-func urgentPlaces(t *testing.T) {
+func smallSlots(t *testing.T) {
 	c := ledgertest.Bootstrap(3, 1)
 	published := c.Tx(ledgertest.Start, ledgertest.TxOptions{},
-		[][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, "acme-cells/line")
+		slices.Repeat([][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, 100), "acme-cells/line")
 	index := uint64(7)
 	revocation := c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{
 		ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,

@@ -140,7 +140,7 @@ func (ch *chain) order(in Deliver) []Output {
 		ch.ordered = append(ch.ordered, in)
 		return nil
 	}
-	return []Output{Repool{Header: in.Block.Hash, Txs: in.Block.Txs, Why: invalid}}
+	return []Output{Discarded{Header: in.Block.Hash, Why: invalid}}
 }
 
 // checkNext checks that a block can follow the head state. It also checks that the proposer is in the set that will

@@ -105,19 +105,15 @@ func (m *Machine) dropPending(from int) (out []Output) {
 	if from >= len(m.chain.pending) {
 		return nil
 	}
-	var txs []*ledger.Parsed
-	for _, p := range m.chain.pending[from:] {
-		txs = append(txs, p.Block.Txs...)
-	}
 	m.chain.pending = slices.Clip(m.chain.pending[:from])
 	m.cosigning.pool.requeue(m.Head().Size(), m.self.name)
-	return []Output{Repool{Txs: txs, Why: errors.New("a quorum voted for another block")}}
+	return []Output{Discarded{Why: errors.New("a quorum voted for another block")}}
 }
 
-// execute executes a block of the open log on top of the head state. It returns a Repool for any other block.
+// execute executes a block of the open log on top of the head state. It returns a Discarded for any other block.
 func (m *Machine) execute(b *ledger.Block, index uint64) ([]Output, error) {
 	if err := m.chain.checkLog(m.Head(), b); err != nil {
-		return []Output{Repool{Header: b.Hash, Txs: b.Txs, Why: err}}, nil
+		return []Output{Discarded{Header: b.Hash, Why: err}}, nil
 	}
 	return m.executeAnyLog(b, index)
 }
@@ -127,7 +123,7 @@ func (m *Machine) executeAnyLog(b *ledger.Block, index uint64) ([]Output, error)
 	head := m.Head()
 	x, err := m.cfg.Execute(head, b)
 	if errors.Is(err, state.ErrInvalidBlock) {
-		return []Output{Repool{Header: b.Hash, Txs: b.Txs, Why: err}}, nil
+		return []Output{Discarded{Header: b.Hash, Why: err}}, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("executing height %d: %w", b.Header.Height, err)

@@ -251,8 +251,8 @@ func (m *Machine) Traces() Traces { return Traces{m.cosigning.pool.newest, m.cos
 // of that size and this member does not know which parts of it it has signed.
 func (m *Machine) SignFrom(size uint64) { m.cfg.MinSize = max(m.cfg.MinSize, size) }
 
-// LetStale pauses or resumes the renewal of the last cosignature. While renewal is paused the checkpoint ages, which
-// shows relying parties that something is being withheld. The machine still signs new blocks.
+// LetStale stops or resumes the time in this member's cosignatures. While it is stopped, the checkpoint ages, which
+// shows relying parties that something is being withheld. The machine still signs new blocks, but with the old time.
 func (m *Machine) LetStale(stale bool) { m.stale = stale }
 
 // Step processes one input and returns the outputs that the driver must perform, in order. An error means that the

@@ -361,9 +361,8 @@ func TestInvalidBlocksHaveNoEffect(t *testing.T) {
 	} {
 		d.reset()
 		d.step(commit.Deliver{Block: b, Index: 9})
-		r := take[commit.Repool](d)
-		if len(r) != 1 || len(r[0].Txs) != 1 || r[0].Txs[0].ID != b.Txs[0].ID ||
-			!errors.Is(r[0].Why, state.ErrInvalidBlock) {
+		r := take[commit.Discarded](d)
+		if len(r) != 1 || r[0].Header != b.Hash || !errors.Is(r[0].Why, state.ErrInvalidBlock) {
 			t.Errorf("%s: %v", name, d.out)
 		}
 		if d.m.Head().Channel().Header != head.Header {

@@ -142,10 +142,9 @@ type (
 		Checkpoint tlog.Checkpoint
 		Cosigners  []tlog.Signature
 	}
-	// Repool reports that a block had no effect. Its transactions must be ordered again.
-	Repool struct {
-		Header ledger.Hash // zero if Txs come from several blocks
-		Txs    []*ledger.Parsed
+	// Discarded reports that a block had no effect. The members that hold its transactions send them again.
+	Discarded struct {
+		Header ledger.Hash // zero if several blocks were discarded
 		Why    error
 	}
 	// Conflict reports that a member cosigned a checkpoint that contradicts this node's log. The driver keeps it as
@@ -200,7 +199,7 @@ func (Sign) output()         {}
 func (Release) output()      {}
 func (Finalise) output()     {}
 func (Refresh) output()      {}
-func (Repool) output()       {}
+func (Discarded) output()    {}
 func (Conflict) output()     {}
 func (Diverged) output()     {}
 func (SendVote) output()     {}

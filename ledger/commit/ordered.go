@@ -32,7 +32,7 @@ func (m *Machine) deliver(in Deliver) []Output {
 // Ordered reports whether a block is waiting for a quorum's votes.
 func (m *Machine) Ordered() bool { return len(m.chain.ordered) > 0 }
 
-// advance executes the queued blocks that are ready, and emits a Repool for those that are invalid.
+// advance executes the queued blocks that are ready, and emits a Discarded for those that are invalid.
 func (m *Machine) advance() (out []Output, err error) {
 	for len(m.chain.ordered) > 0 && m.diverged == nil && m.Outdated() == nil {
 		next := m.chain.ordered[0]
@@ -42,7 +42,7 @@ func (m *Machine) advance() (out []Output, err error) {
 				m.chain.stateIndex(next.Block.Header.Height, next.Block.Hash) >= 0 {
 				continue // the block was already fetched and executed
 			}
-			out = append(out, Repool{Header: next.Block.Hash, Txs: next.Block.Txs, Why: invalid})
+			out = append(out, Discarded{Header: next.Block.Hash, Why: invalid})
 			continue
 		}
 		seen, _ := m.votes.headerSeen(&next.Block.Signed)

@@ -427,7 +427,7 @@ func (c *recoveryMember) perform(k crashPoint) {
 		if !c.dishonest {
 			t.oracle.fail("%s diverged: %v", name(c.id), o.Why)
 		}
-	case commit.Repool:
+	case commit.Discarded:
 	default:
 		t.oracle.fail("%s: unexpected output %T", name(c.id), o)
 	}

@@ -167,7 +167,7 @@ func TestNoVoteForUnknownProposer(t *testing.T) {
 	b.Signed.Signature[0] ^= 1
 	out := a.feed(t, commit.Deliver{Block: b, Index: 1})
 	votes, _, _ := votesIn(out)
-	if _, n := first[commit.Repool](out); n != 1 || len(votes) > 0 || a.m.Ordered() {
+	if _, n := first[commit.Discarded](out); n != 1 || len(votes) > 0 || a.m.Ordered() {
 		t.Errorf("%d blocks were rejected, with %d votes", n, len(votes))
 	}
 }
@@ -191,7 +191,7 @@ func TestInvalidBlockBetweenValidOnes(t *testing.T) {
 	}
 	a.feed(t, w.voteOf(1, b))
 	out := a.feed(t, w.voteOf(2, b))
-	if back, n := first[commit.Repool](out); n != 1 || back.Header != bad.Hash {
+	if back, n := first[commit.Discarded](out); n != 1 || back.Header != bad.Hash {
 		t.Errorf("%d blocks were rejected, starting with %x", n, back.Header[:4])
 	}
 	if votes, _, _ := votesIn(out); len(votes) != 1 || votes[0].Header != good.Hash {
@@ -212,7 +212,7 @@ func TestNoVoteForOversizedBlock(t *testing.T) {
 	w.now = b.Header.Time
 	out := a.feed(t, commit.Deliver{Block: b, Index: 1})
 	votes, _, _ := votesIn(out)
-	if back, n := first[commit.Repool](out); n != 1 || back.Header != b.Hash || len(votes) > 0 || a.m.Ordered() {
+	if back, n := first[commit.Discarded](out); n != 1 || back.Header != b.Hash || len(votes) > 0 || a.m.Ordered() {
 		t.Errorf("%d blocks were rejected, with %d votes", n, len(votes))
 	}
 }
@@ -229,7 +229,7 @@ func TestQueuedBlocksAreBounded(t *testing.T) {
 		return w.newBlock(w.members[1], nil, on, view)
 	}
 	far := junk(1, 1<<60)
-	back, n := first[commit.Repool](a.feed(t, commit.Deliver{Block: far, Index: 2}))
+	back, n := first[commit.Discarded](a.feed(t, commit.Deliver{Block: far, Index: 2}))
 	if n != 1 || back.Header != far.Hash {
 		t.Errorf("%d blocks far above the head were rejected, want 1", n)
 	}
@@ -487,7 +487,7 @@ func TestOpensAndSigns(t *testing.T) {
 		t.Errorf("the member signed %+v", s.Statement)
 	}
 	late := w.newBlock(a, nil, on, 1)
-	if _, n := first[commit.Repool](a.feed(t, commit.Deliver{Block: late, Index: 3})); n != 1 {
+	if _, n := first[commit.Discarded](a.feed(t, commit.Deliver{Block: late, Index: 3})); n != 1 {
 		t.Error("a block of the old log was not rejected")
 	}
 	cp := tlog.Checkpoint{Origin: w.c.Set.Origin(1), Size: w.nodes[b.Hash].size, Root: w.nodes[b.Hash].root}

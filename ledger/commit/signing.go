@@ -62,11 +62,13 @@ func (m *Machine) cosign(out *Sign, now ledger.Millis) {
 	if !fresh && m.Apart() {
 		return
 	}
-	t := uint64(now / 1000)
+	var t uint64
 	if m.memory.signed != nil {
-		t = max(t, m.memory.signed.Time) // the time must not decrease if the clock is set back
+		t = m.memory.signed.Time // The time must not decrease if the clock is set back.
 	}
-	m.signedAt = now
+	if !m.stale || t == 0 {
+		t, m.signedAt = max(t, uint64(now/1000)), now
+	}
 	out.Statement = Statement{
 		Log:    m.chain.log,
 		Height: c.Height,

@@ -167,8 +167,8 @@ func (o *oracle) asked(m *simMember, out commit.Output) {
 		if h := x.Statement.Height; h > uint64(o.w.to) || o.w.h.channel[h].Time > m.clock()+ledger.MaxTimeAhead {
 			o.fail("%s wants to sign height %d too early", name(m.id), x.Statement.Height)
 		}
-	case commit.Repool:
-		if o.w.h.effective[x.Txs[0]] {
+	case commit.Discarded:
+		if o.w.h.effective[x.Header] {
 			o.fail("%s rejected a valid block: %v", name(m.id), x.Why)
 		}
 	}

@@ -38,17 +38,17 @@ type history struct {
 	keys      map[string]ed25519.PrivateKey // by vkey
 	names     []string                      // cosigner names
 	facts     *facts
-	sequence  []*ledger.Block         // as delivered, with duplicates and invalid blocks
-	at        []int                   // by height: the block's first position in sequence
-	effective map[*ledger.Parsed]bool // the first transactions of the blocks that take effect
-	channel   []record.Channel        // by height
-	cps       []tlog.Checkpoint       // by height
-	roots     map[uint64]ledger.Hash  // by size
-	disks     [][]disk                // by height and member: the disk when that height is final and signed
-	entries   [][][]byte              // by height: the block's entries
-	published [][]uint64              // by height: the log indexes of publications
-	trust     []*verify.Trust         // by height: the trust of a client that started with the genesis policy
-	made      map[string]statement    // the signatures in disks
+	sequence  []*ledger.Block        // as delivered, with duplicates and invalid blocks
+	at        []int                  // by height: the block's first position in sequence
+	effective map[ledger.Hash]bool   // the headers of the blocks that take effect
+	channel   []record.Channel       // by height
+	cps       []tlog.Checkpoint      // by height
+	roots     map[uint64]ledger.Hash // by size
+	disks     [][]disk               // by height and member: the disk when that height is final and signed
+	entries   [][][]byte             // by height: the block's entries
+	published [][]uint64             // by height: the log indexes of publications
+	trust     []*verify.Trust        // by height: the trust of a client that started with the genesis policy
+	made      map[string]statement   // the signatures in disks
 }
 
 // statement is a cosigned checkpoint and its signer.
@@ -96,7 +96,7 @@ func histories() (out []func() (*history, error)) {
 // members may join.
 func newHistory(n int, members *rand.Rand) (*history, error) {
 	h := &history{
-		n: n, facts: &facts{}, roots: map[uint64]ledger.Hash{}, effective: map[*ledger.Parsed]bool{},
+		n: n, facts: &facts{}, roots: map[uint64]ledger.Hash{}, effective: map[ledger.Hash]bool{},
 		made: map[string]statement{}, height: map[uint64]int{}, keys: map[string]ed25519.PrivateKey{},
 		vkeys: make([][]tlog.VKey, n),
 	}
@@ -178,7 +178,7 @@ func (h *history) add(b *ledger.Block, s *state.State, store *ledgertest.MemStor
 	h.at, h.sequence = append(h.at, len(h.sequence)), append(h.sequence, b)
 	h.channel, h.cps = append(h.channel, c), append(h.cps, cp)
 	h.roots[cp.Size], h.height[cp.Size] = cp.Root, int(c.Height)
-	h.effective[b.Txs[0]] = true
+	h.effective[b.Hash] = true
 	h.now, h.next = append(h.now, now.Policy(0)), append(h.next, after.Policy(0))
 	if now != after {
 		h.changes++

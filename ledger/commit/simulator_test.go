@@ -253,7 +253,7 @@ func (m *simMember) perform(c crashPoint) {
 		if c != crashBefore {
 			m.send(commit.Vote(o))
 		}
-	case commit.Repool:
+	case commit.Discarded:
 		w.stats["blocks without effect"]++
 	case commit.Conflict:
 		w.oracle.conflict(m, o)

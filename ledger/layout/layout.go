@@ -16,7 +16,6 @@
 //	index/                      a Pebble database with the final state, the Final record and refused rekeys
 //	evidence/<member>-<size>    a signed note with a cosignature that contradicts this log
 //	evidence/<kind>-<n>-<fact>  two conflicting statements by member n (ledger.Contradiction)
-//	pending/<id>                a revocation that is accepted but not yet final (PendingRevocation)
 //	delegations/<ca>            an OCSP responder certificate from a registered CA (Delegation)
 //	handovers/<n>               a checkpoint with the ML-DSA cosignatures of member set n-1 on the change to set n
 //	addresses                   the peer addresses that the members announced (ledger.ParseAnnouncements)
@@ -49,7 +48,6 @@ const (
 	Evidence = "evidence"
 	Orderer  = "orderer" // see OrdererOf
 	Opened   = "opened"
-	Pending  = "pending" // see PendingFile
 
 	Addresses   = "addresses"
 	Delegations = "delegations" // see DelegationOf

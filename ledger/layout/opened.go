@@ -68,3 +68,9 @@ func ParseOpened(raw []byte) (*ledger.OpeningMessage, []*ledger.Block, error) {
 	}
 	return m, blocks, nil
 }
+
+// sumOf returns the checksum of a record whose Sum field is empty.
+func sumOf(record any) []byte {
+	h := ledger.Sum(ledger.Encode(record))
+	return h[:]
+}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/order"
 )
@@ -16,7 +15,6 @@ type app struct {
 	loop     *loop
 	facts    *factCache
 	parsed   *parseCache
-	pause    *callPause
 	waiters  *waiters
 	roster   *roster
 	peers    *peers
@@ -77,7 +75,7 @@ func (a app) Validate(_ context.Context, view uint64, raw []byte) error {
 		return fmt.Errorf("height %d is ahead of this node's clock", b.Header.Height)
 	}
 	for _, tx := range b.Txs {
-		if err := ledger.CheckCertificates(tx.Bodies, profile.CheckShape); err != nil {
+		if err := checkCertificates(tx); err != nil {
 			return fmt.Errorf("height %d: %w", b.Header.Height, err)
 		}
 	}

@@ -96,18 +96,15 @@ func (a app) signHeader(ctx context.Context, h *ledger.Header, key crypto.Signer
 	return h.Sign(key)
 }
 
-// stillValid returns the pooled transactions that would get a log entry after head, and answers the clients of the
+// stillValid returns the queued transactions that would get a log entry after head, and answers the clients of the
 // others. It returns order.ErrNothing if none is left.
 func (a app) stillValid(head *state.State, txs [][]byte, now ledger.Millis) (in []*ledger.Parsed, err error) {
 	seen := map[ledger.Hash]bool{}
 	for _, raw := range txs {
 		tx, err := a.parsed.submission(raw)
 		if err != nil {
-			a.cfg.Log.Error("dropping a pooled transaction that does not parse", "err", err)
+			a.cfg.Log.Error("dropping a queued transaction that does not parse", "err", err)
 			continue
-		}
-		if tx.Tx.Work > 0 {
-			a.pause.propose(a.cfg.Now())
 		}
 		if seen[tx.ID] {
 			continue

@@ -2,7 +2,6 @@ package node_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -138,35 +137,27 @@ func TestCostlyRequestsDelayNobodyElse(t *testing.T) {
 	}
 }
 
-// TestPendingRevocationsAreCheckedBesideTheLoop follows a withheld revocation through its rechecks. watchedFacts fails
-// the test if the loop validates it.
-func TestPendingRevocationsAreCheckedBesideTheLoop(t *testing.T) {
+// TestBacklogIsCheckedBesideTheLoop follows a withheld revocation through a recheck. watchedFacts fails the test if the
+// loop validates it.
+func TestBacklogIsCheckedBesideTheLoop(t *testing.T) {
 	c, leader := ledgertest.Bootstrap(18, 1), &withholdingLeader{dropped: make(chan struct{}, 1)}
 	n, clock, _ := startWatched(t, c, nil, func(cfg *node.Config) { cfg.WithOrders(leader.orders) })
 	_, revocation := publishToRevoke(t, n, c, clock)
 	leader.on.Store(true)
-	if err := n.AcceptFromPeer(t.Context(), revocation); err != nil {
+	if _, err := n.Hold(t.Context(), revocation); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.AddPending(t.Context(), revocation); err != nil {
-		t.Fatal(err)
-	}
-	for range 3 {
-		clock.Advance(7 * time.Second)
-		if err := errors.Join(n.RunTick(t.Context()), n.RetryPending(t.Context())); err != nil {
-			t.Fatal(err)
-		}
-	}
+	<-leader.dropped
+	clock.Advance(7 * time.Second)
 	<-leader.dropped // the recheck has passed, and the node has submitted the revocation
 }
 
-// TestRevocationDoesNotWaitForTheLoop checks that a revocation is pending, and in the leader's pool, while the loop is
-// busy. It then goes into the next block, ahead of all queued calls.
+// TestRevocationDoesNotWaitForTheLoop checks that a revocation reaches the leader's queue while the loop is busy.
 func TestRevocationDoesNotWaitForTheLoop(t *testing.T) {
 	c := ledgertest.Bootstrap(18, 1)
 	leader := newPausedLeader()
 	n, clock, _ := startWatched(t, c, nil, func(cfg *node.Config) { cfg.WithOrders(leader.orders) })
-	index, revocation := publishToRevoke(t, n, c, clock)
+	_, revocation := publishToRevoke(t, n, c, clock)
 	busy := make(chan struct{})
 	n.Hang(busy)
 	leader.once.Store(true)
@@ -176,9 +167,6 @@ func TestRevocationDoesNotWaitForTheLoop(t *testing.T) {
 		decided <- err
 	}()
 	<-leader.reached
-	if !isPending(t, n, index) {
-		t.Error("the revocation is not pending")
-	}
 	close(busy)
 	close(leader.release)
 	if err := <-decided; err != nil {

@@ -80,10 +80,9 @@ type Config struct {
 	// because its directory is an old copy that would fork the log.
 	Seen Sighting
 
-	// Withheld is how long a revocation may be pending before this member stops following the leader. After six times
-	// as long, the member also stops renewing its cosignature. The default is 10 s. The time after which a leader
-	// that orders nothing at all is replaced is 1.6 times as long.
-	Withheld time.Duration
+	// Patience is how long an accepted transaction may wait before this member asks for another leader. Once an account
+	// has waited six times as long, the member lets statuses go stale. The default is 10 s.
+	Patience time.Duration
 
 	// ContestedAfter is how long a log may be stuck with two blocks at one height before this member asks to seal it
 	// (default 10 s). StuckAfter is the same limit for any other cause (default 10 min). OpenAfter is how long the next
@@ -127,6 +126,9 @@ func checkPlatform(intBits int) error {
 func (cfg *Config) check() error {
 	return cmp.Or(checkPlatform(cmp.Or(cfg.intBits, strconv.IntSize)), cfg.Engines.Check())
 }
+
+// resendInterval returns the pause before the backlog is checked and sent to the leader again: 2 s by default.
+func (cfg *Config) resendInterval() time.Duration { return min(cfg.Patience/5, 2*time.Second) }
 
 // blockTime returns the time that a block proposed now would have.
 func (cfg *Config) blockTime(head *state.State) ledger.Millis {

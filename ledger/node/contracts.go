@@ -60,18 +60,17 @@ func (c *contracts) Declaration(ctx context.Context, name string) (*contract.Dec
 func (c *contracts) dryRun(ctx context.Context, submission []byte,
 	onNewest func(func(*state.State) error) error) (verdicts []ledger.Verdict, err error) {
 	err = c.dryRuns.Do(ctx, share.ClientOf(ctx), func() error {
-		tx, err := parseSubmission(submission, ledger.ForDryRun)
+		tx, err := ledger.ParseSubmission(submission, ledger.ForDryRun)
 		if err != nil {
-			return err
-		}
-		if err := checkBulkRevocations(tx); err != nil {
 			return err
 		}
 		return onNewest(func(s *state.State) (err error) {
 			c.running.RLock()
 			defer c.running.RUnlock()
-			verdicts, err = state.Try(s, tx, c.cfg.blockTime(s), c.facts.forState())
-			return err
+			if verdicts, err = state.Try(s, tx, c.cfg.blockTime(s), c.facts.forState()); err != nil {
+				return err
+			}
+			return checkCertificates(tx) // only after Try has authenticated the sender
 		})
 	})
 	return verdicts, err

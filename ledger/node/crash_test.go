@@ -183,7 +183,7 @@ type resending struct{ nodetest.Ledger }
 func (r resending) Submit(ctx context.Context, submission []byte) (ledger.Result, error) {
 	for again := time.Tick(100 * time.Millisecond); ; <-again {
 		result, err := r.Ledger.Submit(ctx, submission)
-		if ctx.Err() != nil || !errors.Is(err, ledger.ErrBusy) && !errors.Is(err, ledger.ErrRevocationPending) {
+		if ctx.Err() != nil || !errors.Is(err, ledger.ErrBusy) {
 			return result, err
 		}
 	}

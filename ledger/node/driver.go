@@ -13,7 +13,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/cosign"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/node/final"
-	"github.com/quorate-pki/quorate/ledger/node/pending"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -22,24 +21,23 @@ import (
 // The driver feeds the commit machine and performs its outputs. No other part calls the machine or the signer. Its
 // methods run on the loop, or before the loop starts, except those in requests.go and those that take a context.
 type driver struct {
-	cfg         *Config
-	store       *final.Store
-	continued   *continued
-	loop        *loop
-	tips        *tips
-	facts       *factCache
-	pause       *callPause
-	revocations *pending.Revocations
-	waiters     *waiters
-	failure     *failure
-	roster      *roster
-	keyring     *keyring
-	peers       *peers
-	exchange    *exchange
-	evidence    *evidence
-	ordering    *ordering
-	guard       *guard
-	candidacy   *candidacy
+	cfg       *Config
+	store     *final.Store
+	continued *continued
+	loop      *loop
+	tips      *tips
+	facts     *factCache
+	backlog   *order.Backlog
+	waiters   *waiters
+	failure   *failure
+	roster    *roster
+	keyring   *keyring
+	peers     *peers
+	exchange  *exchange
+	evidence  *evidence
+	ordering  *ordering
+	guard     *guard
+	candidacy *candidacy
 
 	// Any goroutine may use these fields.
 	last        atomic.Pointer[order.Ordered]     // the last durable block
@@ -53,9 +51,9 @@ type driver struct {
 	noEffect   ledger.Hash            // header hash of the last block that had no effect
 	finalIndex uint64                 // orderer's index of the final block
 	tipVersion tipVersion
-	stuckAt    uint64    // oldest non-final height at the last tick
-	stuck      time.Time // when stuckAt last changed
-	stalled    stalled   // the last log that this member wanted sealed, unless it resumed
+	stuckAt    uint64       // oldest non-final height at the last tick
+	stuck      time.Time    // when stuckAt last changed
+	review     order.Review // of the backlog, at the last tick
 	upgrade    upgradeWatch
 
 	signer      *cosign.Signer
@@ -130,10 +128,9 @@ func (d *driver) perform(o commit.Output) (commit.Input, error) {
 		return d.finalise(o)
 	case commit.Refresh:
 		return nil, d.refresh(o)
-	case commit.Repool:
+	case commit.Discarded:
 		d.cfg.Log.Warn("a block had no effect", "why", o.Why)
-		d.noEffect = o.Header
-		d.waiters.answerRefused(o.Txs, o.Why)
+		d.noEffect = o.Header // The watchdog sends the block's transactions again.
 		return nil, nil
 	case commit.Conflict:
 		return nil, d.evidence.keepConflict(o)
@@ -179,6 +176,7 @@ func (d *driver) onTick() {
 			d.cfg.Log.Error("the node has failed and is stopping", "err", d.failure.fail(err))
 		}
 	}
+	d.reviewBacklog()
 	if d.maySign {
 		before := d.failure.cause()
 		if err := d.step(d.tick()); err != nil && before == nil { // log the failure only once
@@ -189,29 +187,21 @@ func (d *driver) onTick() {
 		d.wakeProposer()
 		d.flushCheckpoint() // under load the loop is never idle
 	}
-	d.stopRenewalIfWithheld()
 }
-
-// stopRenewalIfWithheld suspends the renewal of this member's cosignature while a revocation has been pending for too
-// long. Relying parties then see that the status is stale.
-func (d *driver) stopRenewalIfWithheld() { d.machine.LetStale(d.revocations.Stale()) }
 
 // An observation is what the other parts learn about the machine.
 type observation struct {
-	height                 uint64 // of the newest executed block
 	finalHeight, finalSize uint64
 	pending                int  // blocks that wait for votes or cosignatures
 	signing                bool // the member has started to sign
-	apart                  bool // too few members are reachable
 	overtaken              bool // an honest member has cosigned a larger tree
 	halted                 bool // the member does not execute the next block
 }
 
 func (d *driver) observe() observation {
 	m := d.machine
-	return observation{height: m.Head().Channel().Height, finalHeight: m.Final().Channel().Height,
-		finalSize: m.Final().Size(), pending: m.Pending(), signing: d.maySign, apart: m.Apart(),
-		overtaken: m.Overtaken(), halted: d.guard.halted(d.progress())}
+	return observation{finalHeight: m.Final().Channel().Height, finalSize: m.Final().Size(), pending: m.Pending(),
+		signing: d.maySign, overtaken: m.Overtaken(), halted: d.guard.halted(d.progress())}
 }
 
 // progress returns what the guard must know about the log.
@@ -225,7 +215,7 @@ func (d *driver) execute(parent *state.State, b *ledger.Block) (*state.Executed,
 // tick returns the periodic input for the commit machine.
 func (d *driver) tick() commit.Tick {
 	return commit.Tick{Heard: 1 + d.exchange.countReachable(d.roster.members(), d.cfg.Now()),
-		Halted: d.guard.halted(d.progress()), Waiting: d.waiters.longerThan(waitsFor), Stranded: d.ordering.stranded()}
+		Halted: d.guard.halted(d.progress()), Waiting: d.review.Overdue != nil, Stranded: d.ordering.stranded()}
 }
 
 // pollIfStuck asks the peers for their cosignatures when a block is still not final one tick later.

@@ -45,19 +45,18 @@ type outbox struct {
 const inboundPerPeer = 2
 
 const (
-	retryMin       = 50 * time.Millisecond // delay after a failed request; doubles up to retryMax
-	retryMax       = 2 * time.Second
-	pathCosign     = "/peer/1/cosignatures"
-	pathSubmit     = "/peer/1/transaction"
-	pathRevocation = "/peer/1/revocation"
-	pathEvidence   = "/peer/1/evidence"
-	pathTrace      = "/peer/1/trace"
-	pathVoted      = "/peer/1/voted"
-	pathHead       = "/peer/1/checkpoint"
-	pathTile       = "/peer/1/tile/"
-	pathMembers    = "/peer/1/members"
-	pathPosition   = "/peer/1/position/" // followed by the log number and the Raft index
-	octetStream    = "application/octet-stream"
+	retryMin     = 50 * time.Millisecond // delay after a failed request; doubles up to retryMax
+	retryMax     = 2 * time.Second
+	pathCosign   = "/peer/1/cosignatures"
+	pathSubmit   = "/peer/1/transaction"
+	pathEvidence = "/peer/1/evidence"
+	pathTrace    = "/peer/1/trace"
+	pathVoted    = "/peer/1/voted"
+	pathHead     = "/peer/1/checkpoint"
+	pathTile     = "/peer/1/tile/"
+	pathMembers  = "/peer/1/members"
+	pathPosition = "/peer/1/position/" // followed by the log number and the Raft index
+	octetStream  = "application/octet-stream"
 )
 
 // start starts the senders, which pass the responses to deliver.

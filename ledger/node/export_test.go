@@ -15,8 +15,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/node/final"
-	"github.com/quorate-pki/quorate/ledger/node/pending"
 	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/ledger/order/ordertest"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -48,7 +48,9 @@ func (m *Member) Hang(until <-chan struct{}) { m.loop.work <- func() { <-until }
 func (m *Member) Ticked() <-chan struct{} { return m.driver.ticked }
 
 // Order passes a transaction directly to the orderer.
-func (m *Member) Order(ctx context.Context, tx []byte) error { return m.ordering.submit(ctx, tx) }
+func (m *Member) Order(ctx context.Context, tx []byte) error {
+	return m.ordering.submit(ctx, ordertest.Item(tx))
+}
 
 // NewTaker returns the take method of a new limiter.
 func NewTaker() func(key, id ledger.Hash, now time.Time) bool { return newLimiter().take }
@@ -107,54 +109,6 @@ func (m *Member) RunTick(ctx context.Context) error {
 	return m.loop.run(ctx, func() error { m.onTick(); return m.failure.cause() })
 }
 
-// Deposed reports whether the node has told the orderer to stop following a leader.
-func (m *Member) Deposed() bool { return m.watchdog.deposals.Load() > 0 }
-
-// AddPending stores a pending revocation without waiting for its result.
-func (m *Member) AddPending(ctx context.Context, raw []byte) error {
-	tx, err := m.parsed.submission(raw)
-	if err != nil {
-		return err
-	}
-	x, err := m.intake.addRevocation(ctx, tx, raw)
-	if x == nil {
-		return err
-	}
-	return m.intake.persistRevocation(ctx, x)
-}
-
-// AddDecidedPending adds a pending revocation for a transaction that is already final. This can happen to a node that
-// has just caught up.
-func (m *Member) AddDecidedPending(id ledger.Hash, index uint64) {
-	now := m.cfg.Now()
-	x, _ := m.revocations.Take(&pending.Revocation{ID: id, Indexes: []uint64{index}, Since: now,
-		Expires: ledger.MillisOf(now.Add(time.Hour))})
-	_ = m.revocations.Write(x)
-}
-
-// FillPending adds pending revocations for a key until its share is full, and returns their ids.
-func (m *Member) FillPending(key ledger.Hash) (ids []ledger.Hash) {
-	now := m.cfg.Now()
-	for {
-		id := ledger.Hash{0: byte(len(ids)), 1: byte(len(ids) >> 8), 31: key[0]}
-		x := &pending.Revocation{ID: id, Shares: []ledger.Hash{key}, Since: now,
-			Expires: ledger.MillisOf(now.Add(time.Hour))}
-		if _, err := m.revocations.Take(x); err != nil {
-			return ids
-		}
-		ids = append(ids, id)
-	}
-}
-
-// RemovePending removes a pending revocation, as if it had become final.
-func (m *Member) RemovePending(id ledger.Hash) { m.revocations.Remove(id) }
-
-// Classify returns the submitter of a transaction, and whether the transaction is urgent.
-func Classify(raw []byte) (string, bool) {
-	who, lane := new(parseCache).classify(raw)
-	return who, lane == order.Urgent
-}
-
 // Validate runs the check that the orderer makes before it stores a block.
 func (m *Member) Validate(ctx context.Context, view uint64, block []byte) error {
 	return m.app.Validate(ctx, view, block)
@@ -201,9 +155,6 @@ func WithoutNotes(raw []byte, pending func(note []byte) bool) ([]byte, error) {
 	return b.encode(), nil
 }
 
-// Outgoing returns the members that are excluded from leading the open log.
-func (m *Member) Outgoing() []string { return m.ordering.current.Load().outgoing }
-
 // Checked reports whether the node knows that the certificate in a body has a valid signature, and would not check it
 // again.
 func (m *Member) Checked(body ledger.Hash) bool {
@@ -246,27 +197,6 @@ func Enough(set *ledger.MemberSet, others ...string) bool {
 		heard[name] = true
 	}
 	return (&membership{newest: set}).enough(heard)
-}
-
-// RetryPending retries the pending revocations, as a tick does, and waits for their recheck.
-func (m *Member) RetryPending(ctx context.Context) error {
-	err := m.loop.run(ctx, func() error { m.revocations.TickLeader(m.ordering.leaderView().leader); return nil })
-	if err != nil {
-		return err
-	}
-	m.watchdog.rechecking.Lock()
-	m.watchdog.recheckRevocations()
-	m.watchdog.rechecking.Unlock()
-	return m.loop.run(ctx, func() error {
-		m.driver.stopRenewalIfWithheld()
-		m.watchdog.blameLeader(m.driver.observe())
-		return nil
-	})
-}
-
-// Renew renews the node's cosignature if that is due, as a tick does.
-func (m *Member) Renew(ctx context.Context) error {
-	return m.loop.run(ctx, func() error { return m.driver.step(m.driver.tick()) })
 }
 
 // KeepEvidence stores an evidence file, and reports whether it wrote one.
@@ -316,13 +246,10 @@ func (m *Member) PartOf(ctx context.Context, other *Member, until time.Time) (en
 
 // Waiting reports whether the node would tell the commit machine that a transaction has waited for too long.
 func (m *Member) Waiting(ctx context.Context) (bool, error) {
-	return onLoop(ctx, m.loop, func() (bool, error) { return m.driver.tick().Waiting, nil })
-}
-
-// ReportOverdue tells a member that a transaction has waited here, without checking it.
-func (m *Member) ReportOverdue(ctx context.Context, member string, raw []byte) error {
-	_, err := m.peers.post(ctx, member, pathOverdue, raw, 1<<10)
-	return err
+	return onLoop(ctx, m.loop, func() (bool, error) {
+		m.driver.reviewBacklog()
+		return m.driver.tick().Waiting, nil
+	})
 }
 
 // UseUpRate spends all the tokens of an unregistered key at this node.
@@ -339,11 +266,12 @@ func (m *Member) Failed() bool { return m.failure.cause() != nil }
 
 // Accept checks a transaction as Submit does, but does not pass it to the orderer.
 func (m *Member) Accept(ctx context.Context, raw []byte) error {
-	tx, err := m.parsed.submission(raw)
+	tx, err := m.intake.parsed.submission(raw)
 	if err != nil {
 		return err
 	}
-	return m.intake.accept(ctx, tx)
+	_, err = m.intake.accept(ctx, tx, raw, true)
+	return err
 }
 
 // ProposeOnly makes a leader propose exactly the given transactions when its pool starts with trigger.
@@ -386,9 +314,33 @@ func EditRecords[T any](m *Member, kind record.Kind, edit func(*T)) error {
 
 // AcceptFromPeer checks a transaction as if a member had forwarded it.
 func (m *Member) AcceptFromPeer(ctx context.Context, raw []byte) error {
-	tx, err := m.parsed.submission(raw)
-	if err != nil {
-		return err
-	}
-	return m.intake.acceptFrom(ctx, tx, true)
+	_, err := m.intake.acceptFromPeer(ctx, raw)
+	return err
 }
+
+// Hold accepts a transaction and passes it to the orderer once, as for a client that then hangs up. It returns the id.
+func (m *Member) Hold(ctx context.Context, raw []byte) (ledger.Hash, error) {
+	it, err := m.intake.acceptFromPeer(ctx, raw)
+	if err == nil {
+		err = m.intake.hold(it)
+	}
+	if err == nil {
+		_ = m.ordering.submit(ctx, it)
+	}
+	return it.ID, err
+}
+
+// These are paths of the API for peers.
+const (
+	PathSubmit        = pathSubmit
+	PathLeaderRequest = pathLeaderRequest
+)
+
+// Post sends a request to another member.
+func (m *Member) Post(ctx context.Context, member, path string, body []byte) error {
+	_, err := m.peers.post(ctx, member, path, body, 1<<10)
+	return err
+}
+
+// LeaderRequested reports whether the node counts requests for another leader.
+func (m *Member) LeaderRequested() bool { return m.ordering.requests.Continue(m.cfg.Now()) }

@@ -20,8 +20,12 @@ func (d *driver) finalise(o commit.Finalise) (commit.Input, error) {
 	last := o.Blocks[len(o.Blocks)-1]
 	var entries [][]byte
 	var hashes []ledger.Hash
+	parent := d.machine.Final()
 	for _, p := range o.Blocks {
-		entries, hashes = append(entries, p.Entries...), append(hashes, p.Hashes...)
+		if err := d.endWaits(parent, p); err != nil {
+			return nil, err
+		}
+		parent, entries, hashes = p.State, append(entries, p.Entries...), append(hashes, p.Hashes...)
 	}
 	if err := d.store.Append(entries, hashes, o.Checkpoint.Root); err != nil {
 		return nil, fmt.Errorf("writing height %d: %w", last.Block.Header.Height, err)
@@ -58,9 +62,11 @@ func (d *driver) finalise(o commit.Finalise) (commit.Input, error) {
 	for _, p := range o.Blocks {
 		for _, tx := range p.Block.Txs {
 			d.facts.done(tx)
-			d.pause.final(tx.ID)
 		}
 		d.answerFinal(p)
+	}
+	if d.review.Stale { // Statuses should be fresh again before the next tick.
+		d.reviewBacklog()
 	}
 	d.wakeProposer()
 	return commit.Persisted{Height: f.Height}, nil
@@ -112,11 +118,8 @@ func (d *driver) refresh(o commit.Refresh) error {
 // answerFinal answers the clients that wait for the transactions of a final block (step 9).
 func (d *driver) answerFinal(p *commit.Pending) {
 	for _, r := range p.Results {
-		d.revocations.Remove(r.ID) // the result is now public
 		d.waiters.answer(r.ID, answer{result: r})
 	}
-	// A refused transaction stays pending, because the leader may have included a bad copy. retryPendingRevocations
-	// drops those that can no longer succeed.
 	for _, r := range p.Refused {
 		d.waiters.dropped(r.ID, r.Why)
 	}
@@ -197,15 +200,17 @@ func signedOn(m commit.Signed, from *state.State, blocks []*commit.Pending) bool
 	return false
 }
 
-// answerRecorded answers the clients that wait for transactions which became final by catching up, and removes the
-// pending revocations among those transactions.
+// answerRecorded answers the clients that wait for transactions which became final by catching up. It also ends
+// all waits, because the node has not seen the bodies from which it could tell whose transactions those were.
 func (d *driver) answerRecorded() {
 	for _, id := range d.waiters.transactions() {
 		if res, err := d.store.Result(context.Background(), id); err == nil {
 			d.waiters.answer(id, answer{result: res})
 		}
 	}
-	d.revocations.RemoveDecided()
+	for _, w := range d.review.Waits {
+		d.backlog.Served(w.Sender, d.cfg.Now())
+	}
 }
 
 // publish makes a new checkpoint visible to readers.

@@ -48,8 +48,6 @@ func (m *Member) Health(ctx context.Context) (wire.Health, error) {
 	h.NewestProtocolVersion, h.Builds = ledger.NewestProtocolVersion, m.peers.versions.reported(m.cfg.Member)
 	h.Cosigned, h.Reachability = m.cosigned(), new(m.cfg.Network.Reachability())
 	h.PostQuantum = m.postQuantum.health()
-	pending, waits := m.revocations.Waiting()
-	h.PendingRevocations = wire.PendingRevocationsHealth{Revocations: pending, Oldest: waits.Seconds()}
 	head, err := m.Head(ctx)
 	if err != nil {
 		h.Error = withReachability(h.Error, *h.Reachability)
@@ -97,6 +95,13 @@ func (d *driver) loopHealth() (h wire.Health) {
 	h.Channel, h.Height, h.Lag = ch.Name, ch.Height, uint64(d.machine.Pending())
 	if why := d.machine.Divergence(); why != nil {
 		h.Diverged = why.Error()
+	}
+	if h.Waiting.Transactions = d.review.Held; d.review.Held > 0 {
+		h.Waiting.Longest = d.review.Waits[0].For.Seconds()
+	}
+	if d.review.Stale {
+		h.Error = fmt.Sprintf("no transaction of one account has become final for %.0f s, so this member lets "+
+			"statuses go stale; transaction %x is waiting", h.Waiting.Longest, d.review.Overdue.ID)
 	}
 	if ahead := d.logTimeAhead(); ahead > 0 {
 		h.Error = fmt.Sprintf("the log is %s ahead of this node's clock; no new blocks until then", ahead)

@@ -68,7 +68,6 @@ func memberRelays(head *state.State, tx *ledger.Parsed, key ledger.Hash) bool {
 	}
 	member, _ := set.ByBlockKey(key)
 	return member != nil && !slices.ContainsFunc(tx.Bodies, func(body []byte) bool {
-		op, _, _ := ledger.ParseBody(body)
-		return op != ledger.OpRelay
+		return !ledger.Announces(body, ledger.OpRelay)
 	})
 }

@@ -13,13 +13,10 @@ import (
 	"errors"
 	"net/http"
 	"sync/atomic"
-	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/node/final"
-	"github.com/quorate-pki/quorate/ledger/node/pending"
-	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
@@ -37,8 +34,6 @@ type Member struct {
 	loop        *loop
 	tasks       *tasks
 	tips        *tips
-	parsed      *parseCache
-	revocations *pending.Revocations
 	waiters     *waiters
 	failure     *failure
 	roster      *roster
@@ -94,9 +89,8 @@ func (m *Member) Close() error {
 func (m *Member) onTick() {
 	m.driver.onTick()
 	seen := m.driver.observe()
-	m.watchdog.retryRevocations(seen) // revocations are resent and expire even before the node may sign
+	m.watchdog.askIfOverdue(m.driver.review.Overdue)
 	if seen.signing {
-		m.watchdog.watchLeader(seen)
 		m.catchUp.ifStalled(seen)
 		m.evidence.process()
 	}
@@ -148,15 +142,6 @@ func (m *Member) DryRun(ctx context.Context, submission []byte) ([]ledger.Verdic
 	})
 }
 
-// RevocationPending reports whether an accepted revocation that is not yet final covers the certificate at a log index,
-// and since when.
-func (m *Member) RevocationPending(ctx context.Context, index uint64) (since time.Time, pending bool, err error) {
-	return m.revocations.Covers(ctx, index)
-}
-
-// PendingVersion returns a counter that changes whenever a result of RevocationPending may have changed.
-func (m *Member) PendingVersion() uint64 { return m.revocations.Version() }
-
 // AwaitPostQuantum waits until post-quantum reads see everything that is final now. It gives up after two seconds, and
 // at once if the members have already failed to cosign for that long. Such reads then see an older checkpoint, or fail.
 func (m *Member) AwaitPostQuantum(ctx context.Context) { m.postQuantum.await(ctx) }
@@ -188,11 +173,11 @@ func (m *Member) order(ctx context.Context) error {
 	if m.driver.diverged.Load() {
 		return nil // a running orderer continues, but its blocks have no effect
 	}
-	log, last, err := m.driver.openLog(ctx)
+	log, err := m.driver.openLog(ctx)
 	if err != nil || m.ordering.runs(log) {
 		return err
 	}
-	m.ordering.retire(last)
+	m.ordering.retire()
 	// Notify the machine even if no orderer was running, because the log may have opened while the node was starting.
 	if err := m.driver.feed(ctx, commit.Begun{Log: log}); err != nil {
 		return err
@@ -210,7 +195,5 @@ func (m *Member) order(ctx context.Context) error {
 	}
 	app := m.app
 	app.log, app.start = log, from.start
-	pool := order.PoolConfig{Classify: m.parsed.classify, Work: m.parsed.work, Weight: m.parsed.weight,
-		Account: m.intake.poolAccount, Pause: m.driver.pauseCalls}
-	return m.ordering.start(ctx, log, from.members, app, pool)
+	return m.ordering.start(ctx, log, from.members, app)
 }

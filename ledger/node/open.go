@@ -16,7 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/node/final"
-	"github.com/quorate-pki/quorate/ledger/node/pending"
+	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
@@ -37,7 +37,7 @@ func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
 	cfg = applyBuildTags(cfg)
 	cfg.Resign = cmp.Or(cfg.Resign, 30*time.Second)
 	cfg.Tick = cmp.Or(cfg.Tick, time.Second)
-	cfg.Withheld = cmp.Or(cfg.Withheld, 10*time.Second)
+	cfg.Patience = cmp.Or(cfg.Patience, 10*time.Second)
 	store, st, f, err := openDirectory(&cfg)
 	if err != nil {
 		return nil, err
@@ -66,13 +66,10 @@ func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
 // newMember connects the parts of a member, and starts none. Each part refers only to those that are made before it.
 func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 	loop, tasks, tips := newLoop(), newTasks(), new(tips)
-	facts, parsed, pause := newFactCache(cfg.Engines), new(parseCache), new(callPause)
+	facts, parsed, backlog := newFactCache(cfg.Engines), new(parseCache), order.NewBacklog(cfg.Patience)
 	facts.wrap = cfg.facts
-	idle := &idleWatch{self: cfg.Member, round: cfg.Withheld / roundsPerWithheld}
 	contracts := newContracts(cfg, store, facts, 0)
-	revocations := pending.New(pending.Config{FS: cfg.FS, Dir: cfg.Dir, Store: store, Facts: facts.forState(),
-		Withheld: cfg.Withheld, Now: cfg.Now, Log: cfg.Log})
-	waiters := &waiters{cfg: cfg, of: map[ledger.Hash]waiting{}}
+	waiters := &waiters{backlog: backlog, of: map[ledger.Hash][]chan answer{}}
 	failure := newFailure(waiters)
 	roster := &roster{cfg: cfg}
 	keyring := &keyring{cfg: cfg, roster: roster}
@@ -86,7 +83,7 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 	evidence := &evidence{cfg: cfg, store: store, loop: loop, tasks: tasks, roster: roster, peers: peers,
 		accused: map[string]bool{}, completed: map[string]bool{}, warned: map[string]time.Time{}}
 	ordering := &ordering{cfg: cfg, failure: failure, roster: roster, peers: peers, evidence: evidence,
-		logChanged: make(chan struct{}, 1)}
+		requests: order.NewRequests(cfg.Patience), logChanged: make(chan struct{}, 1)}
 	guard := &guard{cfg: cfg, tasks: tasks, facts: facts, failure: failure, roster: roster, peers: peers,
 		ordering: ordering, contractCode: &contracts.running}
 	postQuantum := &postQuantum{cfg: cfg, store: store, roster: roster, peers: peers,
@@ -95,28 +92,28 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 	candidacy := &candidacy{cfg: cfg, store: store, failure: failure, roster: roster, keyring: keyring, peers: peers}
 
 	driver := &driver{cfg: cfg, store: store, continued: continued, loop: loop, tips: tips, facts: facts,
-		pause: pause, revocations: revocations, waiters: waiters, failure: failure, roster: roster, keyring: keyring,
+		backlog: backlog, waiters: waiters, failure: failure, roster: roster, keyring: keyring,
 		peers: peers, exchange: exchange, evidence: evidence, ordering: ordering, guard: guard, candidacy: candidacy,
 		ticked: make(chan struct{}, 1), missing: make(chan commit.FetchBlock), upgrade: upgradeWatch{log: cfg.Log}}
 
 	catchUp := &catchUp{cfg: cfg, loop: loop, tasks: tasks, failure: failure, roster: roster, peers: peers,
 		exchange: exchange, driver: driver}
-	intake := &intake{cfg: cfg, store: store, loop: loop, tasks: tasks, tips: tips, facts: facts, parsed: parsed,
-		pause: pause, idle: idle, revocations: revocations, waiters: waiters, failure: failure, peers: peers,
-		ordering: ordering, driver: driver, turns: newCheckTurns(), limiter: newLimiter()}
-	watchdog := &watchdog{cfg: cfg, tasks: tasks, tips: tips, idle: idle, revocations: revocations, roster: roster,
-		peers: peers, ordering: ordering, intake: intake}
-	app := app{cfg: cfg, loop: loop, facts: facts, parsed: parsed, pause: pause, waiters: waiters, roster: roster,
+	intake := &intake{cfg: cfg, store: store, loop: loop, tips: tips, facts: facts, parsed: parsed, backlog: backlog,
+		waiters: waiters, failure: failure, ordering: ordering, driver: driver, turns: newCheckTurns(),
+		limiter: newLimiter()}
+	watchdog := &watchdog{cfg: cfg, tasks: tasks, backlog: backlog, roster: roster, keyring: keyring, peers: peers,
+		ordering: ordering, intake: intake}
+	app := app{cfg: cfg, loop: loop, facts: facts, parsed: parsed, waiters: waiters, roster: roster,
 		peers: peers, keyring: keyring, evidence: evidence, ordering: ordering, driver: driver, catchUp: catchUp,
 		warming: make(chan struct{}, runtime.GOMAXPROCS(0))}
 	door := &doorkeeper{cfg: cfg, store: store, failure: failure, keyring: keyring, peers: peers, driver: driver,
 		intake: intake, requests: share.NewSlots(requestsPerCandidate*maxCandidates, requestsPerCandidate)}
-	peerAPI := &peerAPI{cfg: cfg, store: store, loop: loop, idle: idle, roster: roster, peers: peers,
+	peerAPI := &peerAPI{cfg: cfg, store: store, loop: loop, watchdog: watchdog, roster: roster, peers: peers,
 		exchange: exchange, evidence: evidence, ordering: ordering, postQuantum: postQuantum, driver: driver,
 		intake: intake, door: door, inbound: share.NewSlots(inboundPerPeer*ledger.MaxMembers, inboundPerPeer),
 		announcing: share.NewSlots(ledger.MaxAnnouncements, 1)}
 	return &Member{cfg: cfg, store: store, continued: continued, loop: loop, tasks: tasks, tips: tips,
-		parsed: parsed, revocations: revocations, waiters: waiters, failure: failure, roster: roster, keyring: keyring,
+		waiters: waiters, failure: failure, roster: roster, keyring: keyring,
 		peers: peers, announcer: announcer, exchange: exchange, evidence: evidence, ordering: ordering, guard: guard,
 		postQuantum: postQuantum, driver: driver, catchUp: catchUp, intake: intake, watchdog: watchdog,
 		Reader: store.Reader, contracts: contracts, app: app, server: cfg.Network.ServeHTTP(peerAPI.handler()),
@@ -146,9 +143,6 @@ func (m *Member) load(ctx context.Context, st *state.State, f *layout.Final) (be
 		return nil, err
 	}
 	if err := m.evidence.load(); err != nil {
-		return nil, err
-	}
-	if err := m.revocations.Load(ctx, st); err != nil {
 		return nil, err
 	}
 	return begun, m.driver.openFirstMachine(ctx, st, f, diverged)
@@ -216,6 +210,7 @@ func (m *Member) start(ctx context.Context, begun []*ledger.Block) (err error) {
 func (m *Member) startPeers() {
 	m.exchange.start(m.driver.receive)
 	m.tasks.start(func() { m.catchUp.fetchMissingBlocks(m.tasks.ctx) })
+	m.tasks.start(func() { m.watchdog.followLeader(m.tasks.ctx) })
 	m.tasks.start(func() { m.door.watch(m.tasks.ctx) })
 	requests := m.cfg.Network.Streams(peer.Exchange)
 	m.tasks.start(func() { _ = m.server.Serve(requests) })

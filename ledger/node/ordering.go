@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"path"
-	"slices"
 	"strconv"
 	"sync/atomic"
 
@@ -27,17 +26,16 @@ type ordering struct {
 	roster   *roster
 	peers    *peers
 	evidence *evidence
+	requests *order.Requests // They outlive a log, like the backlog.
 
 	current    atomic.Pointer[logEngine] // nil between two logs
 	logChanged chan struct{}             // signals that the open log may have changed
-	outgoing   []string                  // leaders of sealed logs; owned by the goroutine that replaces the engine
 }
 
 // logEngine is the engine of one log.
 type logEngine struct {
-	log      uint64
-	raft     *order.Raft
-	outgoing []string // leaders of earlier sealed logs, which this member avoids electing
+	log  uint64
+	raft *order.Raft
 }
 
 // raft returns the engine of the open log, or nil between two logs.
@@ -49,7 +47,7 @@ func (o *ordering) raft() *order.Raft {
 }
 
 // submit passes a transaction to the engine. It returns order.ErrBusy between two logs.
-func (o *ordering) submit(ctx context.Context, tx []byte) error {
+func (o *ordering) submit(ctx context.Context, tx order.Item) error {
 	if engine := o.raft(); engine != nil {
 		return engine.Submit(ctx, tx)
 	}
@@ -75,17 +73,12 @@ func (o *ordering) runs(log uint64) bool {
 	return engine != nil && engine.log == log
 }
 
-// retire stops the engine of a sealed log, if one runs. The argument is the last log that this member wanted sealed.
-func (o *ordering) retire(last stalled) {
+// retire stops the engine of a sealed log, if one runs.
+func (o *ordering) retire() {
 	old := o.current.Swap(nil)
 	if old == nil {
 		return
 	}
-	// This member had not asked for the seal, or knew no leader when it did.
-	if last.log != old.log || last.leader == "" {
-		last.leader = old.raft.Status().Leader
-	}
-	o.avoidLeader(last.leader)
 	if err := old.raft.Retire(); err != nil {
 		o.cfg.Log.Info("stopping the orderer of a sealed log", "log", old.log, "err", err)
 	}
@@ -121,21 +114,8 @@ func (o *ordering) removeOldOrderers(open uint64) {
 	}
 }
 
-// avoidLeader records the leader of a sealed log, so that this member avoids electing it in the next log for a while.
-// That leader may have stalled the log, although there is no proof. The list keeps only the most recent leaders, as
-// many as can be dishonest. It is copied because the old engine still uses it.
-func (o *ordering) avoidLeader(leader string) {
-	set := o.roster.members()
-	o.outgoing = slices.DeleteFunc(slices.Clone(o.outgoing), func(name string) bool { return name == leader })
-	if leader != "" {
-		o.outgoing = append(o.outgoing, leader)
-	}
-	o.outgoing = o.outgoing[max(0, len(o.outgoing)-(len(set.Members)-int(set.Quorum))):]
-}
-
 // start starts the engine of a log that begins with the given members, and removes the files of earlier ones.
-func (o *ordering) start(ctx context.Context, log uint64, first *ledger.MemberSet, app order.App,
-	pool order.PoolConfig) error {
+func (o *ordering) start(ctx context.Context, log uint64, first *ledger.MemberSet, app order.App) error {
 	if o.cfg.orders != nil {
 		app = o.cfg.orders(app)
 	}
@@ -155,18 +135,20 @@ func (o *ordering) start(ctx context.Context, log uint64, first *ledger.MemberSe
 		dial = o.cfg.dial(log, dial)
 	}
 	engine := order.NewRaft(order.RaftConfig{
-		Dir: dir, Storage: o.cfg.Storage, Rejoin: rejoin, Pool: pool,
+		Dir: dir, Storage: o.cfg.Storage, Rejoin: rejoin,
 		Self: o.cfg.Member, Members: first.Names(), Quorum: int(first.Quorum),
 		Now: o.roster.engineMembers, Known: o.roster.engineKnown,
-		Banned: o.evidence.isBannedMember, Outgoing: o.outgoing,
-		Listen: o.cfg.Network.Streams(protocol), Dial: dial, Forward: o.peers.forward, Position: o.peers.position(log),
+		Banned: o.evidence.isBannedMember, Sealed: log,
+		Requested: func() bool { return o.requests.Continue(o.cfg.Now()) },
+		Listen:    o.cfg.Network.Streams(protocol), Dial: dial,
+		Forward: o.peers.forward, Position: o.peers.position(log),
 		Heartbeat: o.cfg.Heartbeat, Snapshot: o.cfg.Entries,
 		Log: o.cfg.Log, Failed: func(err error) { _ = o.failure.fail(err) },
 	})
 	if err := engine.Start(ctx, app); err != nil {
 		return errors.Join(err, engine.Close())
 	}
-	o.current.Store(&logEngine{log: log, raft: engine, outgoing: o.outgoing})
+	o.current.Store(&logEngine{log: log, raft: engine})
 	o.removeOldOrderers(log)
 	return nil
 }
@@ -180,11 +162,4 @@ type leaderView struct {
 func (o *ordering) leaderView() leaderView {
 	s := o.status()
 	return leaderView{s.Leader, s.View}
-}
-
-// poolIfLeader adds a transaction to the pool if this member leads.
-func (o *ordering) poolIfLeader(raw []byte) {
-	if engine := o.raft(); engine != nil {
-		_ = engine.Forwarded(raw) // The next round tries again.
-	}
 }

@@ -24,7 +24,6 @@ type peerAPI struct {
 	cfg         *Config
 	store       *final.Store
 	loop        *loop
-	idle        *idleWatch
 	roster      *roster
 	peers       *peers
 	exchange    *exchange
@@ -33,6 +32,7 @@ type peerAPI struct {
 	postQuantum *postQuantum
 	driver      *driver
 	intake      *intake
+	watchdog    *watchdog
 	door        *doorkeeper
 
 	inbound    *share.Slots // concurrency slots for bundles
@@ -45,8 +45,7 @@ func (api *peerAPI) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+pathCosign, api.serveCosignatures)
 	mux.HandleFunc("POST "+pathSubmit, api.serveTransaction)
-	mux.HandleFunc("POST "+pathRevocation, api.serveRevocation)
-	mux.HandleFunc("POST "+pathOverdue, api.serveOverdue)
+	mux.HandleFunc("POST "+pathLeaderRequest, api.serveLeaderRequest)
 	mux.HandleFunc("POST "+pathEvidence, api.serveEvidence)
 	mux.HandleFunc("GET "+pathAddresses, api.forMembers(api.serveAddresses))
 	mux.HandleFunc("POST "+pathAddresses, api.forMembers(api.exchangeAddresses))
@@ -109,45 +108,26 @@ func (api *peerAPI) serveCosignatures(w http.ResponseWriter, r *http.Request) {
 
 // serveTransaction receives a transaction that a member forwards to this node as the leader.
 func (api *peerAPI) serveTransaction(w http.ResponseWriter, r *http.Request) {
-	api.serveSubmission(w, r, func(_ *ledger.Parsed, raw []byte) error {
-		if engine := api.ordering.raft(); engine != nil {
-			return engine.Forwarded(raw)
-		}
-		return order.ErrBusy
-	})
-}
-
-// serveRevocation receives another member's pending revocation. It becomes pending here too, and this node starts
-// submitting it to the orderer.
-func (api *peerAPI) serveRevocation(w http.ResponseWriter, r *http.Request) {
-	api.serveSubmission(w, r, func(tx *ledger.Parsed, raw []byte) error {
-		// Submit rejects these too: they wait in the normal lane, so the leader would seem to withhold them.
-		if !urgent(tx) {
-			return reason.New(reason.TooLarge, "a transaction that mixes a revocation with too many other operations")
-		}
-		x, err := api.intake.addRevocation(r.Context(), tx, raw)
-		if err != nil || x == nil {
-			return err
-		}
-		return api.intake.persistRevocation(r.Context(), x)
-	})
-}
-
-// serveSubmission reads a transaction, checks it as if a user had sent it, and passes it to then.
-func (api *peerAPI) serveSubmission(
-	w http.ResponseWriter, r *http.Request, then func(tx *ledger.Parsed, raw []byte) error,
-) {
+	var it order.Item
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxSubmission))
-	if err != nil {
+	if err == nil {
+		it, err = api.intake.acceptFromPeer(r.Context(), raw)
+	}
+	if engine := api.ordering.raft(); err == nil && engine == nil {
+		err = order.ErrBusy
+	} else if err == nil {
+		err = engine.Forwarded(it)
+	}
+	if err != nil && !errors.Is(err, errOrdered) {
 		refusePeer(w, err)
-		return
 	}
-	tx, err := api.intake.parseInTurn(r.Context(), raw)
+}
+
+// serveLeaderRequest receives a request for another leader.
+func (api *peerAPI) serveLeaderRequest(w http.ResponseWriter, r *http.Request) {
+	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxLeaderRequest))
 	if err == nil {
-		err = api.intake.acceptFrom(r.Context(), tx, true)
-	}
-	if err == nil {
-		err = then(tx, raw)
+		err = api.watchdog.receive(r.Context(), raw)
 	}
 	if err != nil {
 		refusePeer(w, err)
@@ -230,26 +210,6 @@ func refusePeer(w http.ResponseWriter, err error) {
 		why = reason.New(reason.Malformed, "%v", err)
 	}
 	problem.Write(w, why)
-}
-
-// serveOverdue receives a transaction that has waited for a round at another member. A leader takes one from each
-// member per tick at most, so a member cannot use this path to evade the rate limits.
-func (api *peerAPI) serveOverdue(w http.ResponseWriter, r *http.Request) {
-	x := overdue{from: peer.Of(r.Context()), waited: api.idle.round}
-	var err error
-	if x.raw, err = io.ReadAll(http.MaxBytesReader(w, r.Body, ledger.MaxSubmission)); err == nil {
-		x.tx, err = api.intake.parseInTurn(r.Context(), x.raw)
-	}
-	if err == nil {
-		err = api.intake.checkOverdue(r.Context(), x.tx)
-	}
-	if err != nil {
-		refusePeer(w, err)
-		return
-	}
-	if api.idle.note(x, api.cfg.Now()) {
-		api.ordering.poolIfLeader(x.raw)
-	}
 }
 
 // serveEvidence receives a proof of equivocation from another member and verifies it. All members need the proof.

@@ -2,12 +2,9 @@ package node_test
 
 import (
 	"bytes"
-	"fmt"
 	"net/http"
 	"testing"
 
-	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
@@ -53,39 +50,5 @@ func TestBundlesPerPeerAreLimited(t *testing.T) {
 		if got := <-answers; got != http.StatusOK {
 			t.Errorf("a queued bundle got status %d", got)
 		}
-	}
-}
-
-// TestMixedRevocationFromPeerIsRejected checks that a peer cannot make a revocation pending if the transaction also has
-// many publications. Such a transaction is not urgent, so the members would blame the leader for its delay.
-func TestMixedRevocationFromPeerIsRejected(t *testing.T) {
-	c := newCluster(t, 4, 0)
-	der := c.C.Device("ACME-victim", "acme-cells.example", 0)
-	published, err := c.Submit(c.ctx, "ca-a",
-		c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 1}, [][]byte{ledgertest.Publish(der)}, "acme-cells/line"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.WaitForSameHeight(c.ctx)
-	index := published.Verdicts[0].LogIndex
-	bodies := [][]byte{
-		ledgertest.Change(ledger.StatusChange{
-			Action: ledger.Revoke, Scope: ledger.ScopeCertificate, LogIndex: &index,
-			Target: ledger.Sum(c.C.SPKI("device/ACME-victim")), Reason: ledger.Superseded,
-		}),
-	}
-	for i := range 16 {
-		bodies = append(bodies, ledgertest.Publish(c.C.Device(fmt.Sprintf("ACME-more-%d", i), "acme-cells.example", 0)))
-	}
-	c.Stop("ca-d")
-	resp, err := c.As("ca-d").Post("http://ca-a/peer/1/revocation", "application/octet-stream",
-		bytes.NewReader(c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: 2}, bodies, "acme-cells/admin-1",
-			"acme-cells/admin-2")))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if pending := isPending(t, c.Node("ca-a"), index); pending || resp.StatusCode == http.StatusOK {
-		t.Errorf("got status %s, pending: %v", resp.Status, pending)
 	}
 }

@@ -3,7 +3,6 @@ package node
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -94,10 +93,12 @@ func readAnswer(resp *http.Response, peer string, limit int64) ([]byte, error) {
 // forward implements order.RaftConfig.Forward. It returns order.ErrBusy if the leader is unreachable or temporarily
 // unable to accept the transaction.
 func (p *peers) forward(ctx context.Context, leader string, tx []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, peerPostTimeout)
+	defer cancel()
 	_, err := p.post(ctx, leader, pathSubmit, tx, 1<<10)
 	code, ok := reason.CodeOf(err)
-	if ok && (code == reason.Busy || code == reason.Stopping || code == reason.Diverged || code == reason.Halted ||
-		code == reason.RateLimited) || err != nil && !ok {
+	if ok && (code == reason.Busy || code == reason.Stopping || code == reason.Diverged || code == reason.Halted) ||
+		err != nil && !ok {
 		return fmt.Errorf("the leader %s did not accept the transaction (%v): %w", leader, err, order.ErrBusy)
 	}
 	return err
@@ -106,31 +107,6 @@ func (p *peers) forward(ctx context.Context, leader string, tx []byte) error {
 // clockWrong returns an error if this node's clock disagrees with most other members' clocks.
 func (p *peers) clockWrong() error {
 	return p.clocks.wrong(p.cfg.Now(), len(p.roster.members().Members))
-}
-
-// broadcastRevocation sends a revocation to every other member. Each records it as pending and submits it to the
-// orderer.
-func (p *peers) broadcastRevocation(raw []byte) {
-	for _, peer := range p.roster.others() {
-		p.tasks.start(func() { p.sendRevocations(peer, raw) })
-	}
-}
-
-// sendRevocations forwards revocations to a peer. It stops at the first network error, because the peer will receive
-// the rest in a retry or in the leader's block.
-func (p *peers) sendRevocations(peer string, raws ...[]byte) {
-	for _, raw := range raws {
-		ctx, cancel := context.WithTimeout(p.tasks.ctx, peerPostTimeout)
-		_, err := p.do(ctx, http.MethodPost, peer, pathRevocation, raw, 1<<10)
-		cancel()
-		if err == nil {
-			continue
-		}
-		p.cfg.Log.Debug("cannot send a revocation to peer", "peer", peer, "err", err)
-		if _, refused := errors.AsType[*reason.Error](err); !refused {
-			return
-		}
-	}
 }
 
 const peerPostTimeout = 5 * time.Second

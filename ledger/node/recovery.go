@@ -22,8 +22,7 @@ import (
 // proposes and stores the opening of the next.
 
 const (
-	reachableFor = 3 * time.Second  // a peer counts as reachable for this long after its last message
-	waitsFor     = 10 * time.Second // a valid transaction that waits longer suggests that the log is stuck
+	reachableFor = 3 * time.Second // a peer counts as reachable for this long after its last message
 	pathBlock    = "/peer/1/block/"
 	blockLimit   = ledger.MaxBlock
 )
@@ -48,30 +47,8 @@ func (d *driver) proposeOpening(o *ledger.Opening) (commit.Input, error) {
 	return nil, fmt.Errorf("this node lacks the block key %x", o.Key[:8])
 }
 
-// stalled identifies a log that this member wanted sealed, and its leader at that time.
-type stalled struct {
-	log    uint64
-	leader string // empty if this member knew no leader
-}
-
-// after returns the new value of s when this member's seal request changes to o. The arguments open and leader are the
-// open log and its leader.
-//
-// Withdrawing the request while the log is still open means that the log resumed, so its leader is not blamed for a
-// later seal. If the next log is already open, the log was sealed, and its leader must still be avoided.
-func (s stalled) after(o commit.Want, open uint64, leader string) stalled {
-	switch {
-	case o.None && s.log == open:
-		return stalled{}
-	case o.None || o.Log != open: // a log that is not yet open has had no leader
-		return s
-	}
-	return stalled{open, leader}
-}
-
 // announceWant notifies the peers that this member wants a log sealed, or no longer does.
 func (d *driver) announceWant(o commit.Want) {
-	d.stalled = d.stalled.after(o, d.machine.Log(), d.ordering.status().Leader)
 	if o.None {
 		d.logSealing(slog.LevelWarn, d.machine.Log(), "this member has withdrawn its request to seal the log")
 	} else {

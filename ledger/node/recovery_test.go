@@ -94,7 +94,7 @@ func newByzantineCluster(t *testing.T, more ...func(name string, cfg *node.Confi
 }
 
 // except returns the names of all members except the given ones.
-func (c *byzantineCluster) except(not ...string) (out []string) {
+func (c *cluster) except(not ...string) (out []string) {
 	for _, name := range c.Names() {
 		if !slices.Contains(not, name) {
 			out = append(out, name)

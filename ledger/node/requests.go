@@ -49,7 +49,6 @@ func (d *driver) startSigning(ctx context.Context, begun []*ledger.Block) error 
 		d.maySign, d.minSignSize = true, max(d.minSignSize, d.peers.heads.size())
 		d.cfg.Log.Info("this member has started signing", "least", d.minSignSize)
 		d.machine.SignFrom(d.minSignSize)
-		d.stopRenewalIfWithheld() // a restart must not renew a cosignature while a revocation is withheld
 		for _, b := range begun {
 			if err := d.step(commit.Deliver{Block: b}); err != nil {
 				return err
@@ -59,13 +58,9 @@ func (d *driver) startSigning(ctx context.Context, begun []*ledger.Block) error 
 	})
 }
 
-// openLog returns the number of the open log, and the last log that this member wanted sealed.
-func (d *driver) openLog(ctx context.Context) (log uint64, last stalled, err error) {
-	err = d.loop.run(ctx, func() error {
-		log, last = d.machine.Log(), d.stalled
-		return d.failure.cause()
-	})
-	return log, last, err
+// openLog returns the number of the open log.
+func (d *driver) openLog(ctx context.Context) (uint64, error) {
+	return onLoop(ctx, d.loop, func() (uint64, error) { return d.machine.Log(), d.failure.cause() })
 }
 
 // fit returns why this member can execute no further block, or nil.

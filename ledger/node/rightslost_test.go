@@ -4,12 +4,10 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
@@ -110,74 +108,5 @@ func TestRightsLostInABlock(t *testing.T) {
 	}
 	if res, err = n.Result(t.Context(), tx.ID); err != nil || res.Verdicts[0].Code != reason.Accepted {
 		t.Errorf("the key change: %+v, %v", res, err)
-	}
-}
-
-// TestPendingRevocationEndsWhenSignerLosesRight checks that a pending revocation is dropped once its signer can no
-// longer authorise it. Otherwise it would stay visible, and leaders would be blamed for it, until it expires.
-func TestPendingRevocationEndsWhenSignerLosesRight(t *testing.T) {
-	c := ledgertest.Bootstrap(17, 1)
-	mem := vfs.NewMem()
-	mustInit(t, c, mem)
-	clock := &ledgertest.Clock{}
-	s := newPausedLeader()
-	cfg := nodetest.Config(c, mem, clock)
-	cfg.Tick = 10 * time.Millisecond
-	cfg.WithOrders(s.orders)
-	n, err := node.Open(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Close()
-	published, err := n.Submit(t.Context(), c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 1},
-		[][]byte{ledgertest.Publish(c.Device("OTHER-1", "other-cells.example", 0))}, "other-cells/line"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	index := published.Verdicts[0].LogIndex
-	until := func(pending bool, what string) {
-		t.Helper()
-		timeout, pause := time.After(30*time.Second), time.NewTicker(5*time.Millisecond)
-		defer pause.Stop()
-		for is := isPending(t, n, index); is != pending; is = isPending(t, n, index) {
-			select {
-			case <-pause.C:
-			case <-timeout:
-				t.Fatal(what)
-			}
-		}
-	}
-	s.once.Store(true)
-	// Either result may come first: the revocation is refused as soon as the key change is executed.
-	rotated, revoked := make(chan error, 1), make(chan error, 1)
-	submit := func(answer chan<- error, raw []byte) {
-		_, err := n.Submit(t.Context(), raw)
-		answer <- err
-	}
-	go submit(rotated,
-		c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 2}, [][]byte{newAdmin(t, c)}, "other-cells/admin-1"))
-	<-s.reached
-	change := ledger.StatusChange{
-		Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(c.SPKI("device/OTHER-1")),
-		LogIndex: &index, Reason: ledger.Superseded,
-	}
-	revocation := c.Tx(clock.Now(), ledgertest.TxOptions{Nonce: 3}, [][]byte{ledgertest.Change(change)},
-		"other-cells/admin-1")
-	go submit(revoked, revocation)
-	until(true, "the revocation is not pending")
-	close(s.release)
-	if err := <-rotated; err != nil {
-		t.Errorf("the key change: %v", err)
-	}
-	if code, _ := reason.CodeOf(<-revoked); code != reason.NotAuthenticated {
-		t.Errorf("the revocation: %v", code)
-	}
-	clock.Advance(time.Minute)
-	until(false, "the revocation is still pending")
-	if err := n.Close(); err != nil { // the file is removed shortly after the revocation
-		t.Fatal(err)
-	}
-	if left, err := mem.List("node/" + layout.Pending); err != nil || len(left) > 0 {
-		t.Errorf("the revocation's file remains: %v, %v", left, err)
 	}
 }

@@ -1,10 +1,13 @@
 package node_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -84,4 +87,22 @@ func TestRolledBackAfterFullRestart(t *testing.T) {
 	if log.count(fmt.Sprintf(`msg="this member has started signing" least=%d`, final.Size)) != 1 {
 		t.Errorf("ca-d did not start signing at size %d", final.Size)
 	}
+}
+
+// logBuffer collects a node's log output.
+type logBuffer struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (l *logBuffer) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *logBuffer) count(what string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.text.String(), what)
 }

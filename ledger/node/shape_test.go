@@ -51,24 +51,23 @@ func TestKeyInPlaceOfCertificate(t *testing.T) {
 		raw := c.C.Tx(c.Now(), ledgertest.TxOptions{}, [][]byte{ledgertest.Publish(cert), body}, "acme-cells/line")
 		_, err := n.Submit(c.ctx, raw)
 		check("submission", err)
-		_, err = n.DryRun(c.ctx, raw)
+		_, err = n.DryRun(c.ctx, c.C.Tx(c.Now(), ledgertest.TxOptions{Purpose: ledger.ForDryRun},
+			[][]byte{ledgertest.Publish(cert), body}, "acme-cells/line"))
 		check("dry run", err)
 		_, block, err := c.C.Block(channel, c.Now(), 1, raw)
 		if err != nil {
 			t.Fatal(err)
 		}
 		check("block", n.Validate(c.ctx, 1, block))
-		for _, path := range []string{"transaction", "revocation"} {
-			resp, err := c.As("ca-b").Post("http://ca-a/peer/1/"+path, "application/cbor", bytes.NewReader(raw))
-			if err != nil {
-				t.Fatal(err)
-			}
-			answer, err := io.ReadAll(resp.Body)
-			resp.Body.Close()
-			if err != nil || resp.StatusCode != http.StatusBadRequest ||
-				!bytes.Contains(answer, []byte("not-a-certificate")) {
-				t.Errorf("%s, peer %s: got %s %s (%v)", name, path, resp.Status, answer, err)
-			}
+		resp, err := c.As("ca-b").Post("http://ca-a/peer/1/transaction", "application/cbor", bytes.NewReader(raw))
+		if err != nil {
+			t.Fatal(err)
+		}
+		answer, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if err != nil || resp.StatusCode != http.StatusBadRequest ||
+			!bytes.Contains(answer, []byte("not-a-certificate")) {
+			t.Errorf("%s, from a peer: got %s %s (%v)", name, resp.Status, answer, err)
 		}
 	}
 

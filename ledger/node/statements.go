@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -138,6 +139,7 @@ func (g *guard) sendStatement(raw []byte) {
 	for _, peer := range g.roster.others() {
 		sends.Go(func() { _ = g.peers.forward(ctx, peer, raw) })
 	}
-	_ = g.ordering.submit(ctx, raw)
+	// It takes a block to itself, so nothing needs to parse it for its weight.
+	_ = g.ordering.submit(ctx, order.Item{ID: ledger.Sum(raw), Raw: raw, Weight: ledger.MaxBlockWeight})
 	sends.Wait()
 }

@@ -1,93 +1,128 @@
 package node
 
 import (
+	"context"
 	"sync"
-	"sync/atomic"
+	"time"
 
-	"github.com/quorate-pki/quorate/ledger/node/pending"
+	"github.com/quorate-pki/quorate/internal/share"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/reason"
 )
 
-// The watchdog offers waiting transactions to the leader again, and deposes a leader that does not order them. This
-// file does that for revocations, and idleleader.go for all others.
+const (
+	pathLeaderRequest = "/peer/1/leader-request"
+
+	leaderCheckInterval = 50 * time.Millisecond // how soon the watchdog notices a new leader
+	maxResending        = 32                    // transactions that it sends at a time
+)
+
+// The watchdog sends the backlog to each new leader, and asks for another leader while a transaction is overdue.
+// Package order has the rules. It is safe for concurrent use.
 type watchdog struct {
-	cfg         *Config
-	tasks       *tasks
-	tips        *tips
-	idle        *idleWatch
-	revocations *pending.Revocations
-	roster      *roster
-	peers       *peers
-	ordering    *ordering
-	intake      *intake
+	cfg      *Config
+	tasks    *tasks
+	backlog  *order.Backlog
+	roster   *roster
+	keyring  *keyring
+	peers    *peers
+	ordering *ordering
+	intake   *intake
 
-	deposals atomic.Int64 // how often this member has stopped following a leader
-
-	// Each lock is held by the one goroutine that does that work.
-	rechecking, resubmitting, resending sync.Mutex
+	asking sync.Mutex // held while this member signs a request
 }
 
-// retryRevocations starts a recheck of the pending revocations unless one is running, and holds the leader to account
-// for them. It runs on the loop, once per tick.
-func (w *watchdog) retryRevocations(seen observation) {
-	w.revocations.TickLeader(w.ordering.leaderView().leader)
-	w.tasks.startAlone(&w.rechecking, w.recheckRevocations)
-	w.blameLeader(seen)
-}
-
-// blameLeader stops following a leader that has left a revocation pending for Config.Withheld. It runs on the loop.
-func (w *watchdog) blameLeader(seen observation) {
-	if seen.apart { // the leader is not to blame when too many members are unreachable
-		w.revocations.ExcuseAll()
-	}
-	engine, withheld := w.ordering.raft(), w.revocations.Withheld()
-	if engine == nil || withheld <= w.cfg.Withheld {
-		return
-	}
-	if leader := engine.Depose(); leader != "" {
-		w.deposals.Add(1)
-		w.revocations.Excuse(leader)
-		w.cfg.Log.Warn("the leader has not ordered a pending revocation; this member will ignore it for a while",
-			"leader", leader, "since", withheld)
-	}
-}
-
-// recheckRevocations resubmits accepted revocations that are not yet final, and drops those that can no longer succeed.
-// It runs beside the loop, and the caller must hold w.rechecking.
-func (w *watchdog) recheckRevocations() {
-	t, err := w.tips.acquire()
-	if err != nil {
-		return // the node is closing
-	}
-	defer t.Release()
-	ctx := w.tasks.ctx
-	again, forward := w.revocations.Recheck(ctx, t.headState(ctx), t.finalState(ctx))
-	w.rebroadcastRevocations(forward)
-	w.resubmitRevocations(again)
-}
-
-// rebroadcastRevocations resends revocations that have been pending for a long time. A member may have been offline, or
-// may have received the revocation before it knew the certificate.
-func (w *watchdog) rebroadcastRevocations(raws [][]byte) {
-	if len(raws) == 0 {
-		return
-	}
-	w.tasks.startAlone(&w.resending, func() {
-		var asked sync.WaitGroup
-		for _, peer := range w.roster.others() {
-			asked.Go(func() { w.peers.sendRevocations(peer, raws...) })
+// followLeader starts sending the backlog again whenever the leader or its term changes, until ctx ends.
+func (w *watchdog) followLeader(ctx context.Context) {
+	for ctx.Err() == nil {
+		view := w.ordering.leaderView()
+		term, end := context.WithCancel(share.WithClient(ctx, w.cfg.Member))
+		w.tasks.start(func() { w.resend(term) })
+		for sleep(ctx, leaderCheckInterval, nil) && w.ordering.leaderView() == view {
 		}
-		asked.Wait()
-	})
+		end()
+	}
 }
 
-// resubmitRevocations passes revocations to the orderer in the background, unless the previous call is still doing so.
-func (w *watchdog) resubmitRevocations(raws [][]byte) {
-	if len(raws) == 0 {
+// resend checks and sends the whole backlog. It then repeats that for the transactions that stay, until ctx ends,
+// because a leader may drop one, and one may become invalid.
+func (w *watchdog) resend(ctx context.Context) {
+	slots := make(chan struct{}, maxResending)
+	for age := time.Duration(0); ctx.Err() == nil; age = w.cfg.resendInterval() {
+		for _, it := range w.backlog.Since(w.cfg.Now().Add(-age)) {
+			select {
+			case slots <- struct{}{}:
+			case <-ctx.Done():
+				return
+			}
+			w.tasks.start(func() {
+				defer func() { <-slots }()
+				if w.backlog.Has(it.ID) && w.intake.recheck(ctx, it) {
+					_ = w.ordering.submit(ctx, it) // The next round tries again.
+				}
+			})
+		}
+		sleep(ctx, w.cfg.resendInterval(), nil)
+	}
+}
+
+// askIfOverdue asks for another leader if a transaction is overdue, and if a request is due. It does not block.
+func (w *watchdog) askIfOverdue(tx *order.Item) {
+	sets, now := w.roster.sets.Load(), w.cfg.Now()
+	key := w.keyring.keyIn(sets.set, ledger.KeyBlock)
+	if tx == nil || key == nil || len(sets.set.Members) == 1 || !w.ordering.requests.Ask(w.cfg.Member, now) {
 		return
 	}
-	w.tasks.startAlone(&w.resubmitting, func() {
-		for _, raw := range raws {
-			_ = w.ordering.submit(w.tasks.ctx, raw) // a later tick retries
+	w.cfg.Log.Warn("a transaction is overdue, so this member asks for another leader",
+		"id", tx.ID, "leader", w.ordering.leaderView().leader)
+	w.tasks.startAlone(&w.asking, func() {
+		r := ledger.LeaderRequest{Member: sets.set.ByName(w.cfg.Member).Number, Time: ledger.MillisOf(now),
+			Transaction: tx.Raw}
+		if r.Sign(sets.channel, key) == nil { // The keyring has logged a failure.
+			w.passOn(ledger.Encode(r), w.cfg.Member)
 		}
 	})
+}
+
+// passOn sends a request to all other members but its signer. It ignores errors, because more requests follow.
+func (w *watchdog) passOn(request []byte, signer string) {
+	for _, member := range w.roster.others() {
+		if member != signer {
+			w.tasks.start(func() {
+				ctx, cancel := context.WithTimeout(w.tasks.ctx, peerPostTimeout)
+				defer cancel()
+				_, _ = w.peers.post(ctx, member, pathLeaderRequest, request, 1<<10)
+			})
+		}
+	}
+}
+
+// receive takes an encoded request from the member in ctx, which need not be its signer. The request counts even if its
+// transaction is invalid, because a needless change of leader costs almost nothing.
+func (w *watchdog) receive(ctx context.Context, request []byte) error {
+	var r ledger.LeaderRequest
+	var signer string
+	sets := w.roster.sets.Load()
+	// A request takes turns of its own, so that it does not wait behind a flood that its sender forwards.
+	ctx = share.WithClient(ctx, share.ClientOf(ctx)+" asking")
+	err := w.intake.inTurn(ctx, len(request), func() error {
+		if err := ledger.Decode(request, &r); err != nil {
+			return err
+		}
+		if signer = r.Signer(sets.channel, sets.set); signer == "" {
+			return reason.New(reason.BadSignature, "the request is not signed by member number %d", r.Member)
+		}
+		return nil
+	})
+	if err != nil || !w.ordering.requests.Take(signer, r.Time.Time(), w.cfg.Now()) {
+		return err
+	}
+	w.passOn(request, signer)
+	// The sender must not be able to stop this member from keeping the transaction by hanging up.
+	it, err := w.intake.acceptFromPeer(context.WithoutCancel(ctx), r.Transaction)
+	if err == nil && w.intake.hold(it) == nil {
+		_ = w.ordering.submit(ctx, it) // resend tries again
+	}
+	return nil
 }

@@ -36,7 +36,7 @@ type Cluster struct {
 	C         *ledgertest.Consortium
 	Entries   uint64        // node.Config.Entries
 	Heartbeat time.Duration // node.Config.Heartbeat; default 200 ms, which a busy machine may miss
-	Withheld  time.Duration // node.Config.Withheld
+	Patience  time.Duration // node.Config.Patience
 	// Configure changes a member's configuration before its node is opened. Optional.
 	Configure func(name string, cfg *node.Config)
 	// ConfigureNetwork does the same for its network, which otherwise has every member's address.
@@ -143,7 +143,7 @@ func (c *Cluster) config(name string) node.Config {
 		MLDSAKeys:    []crypto.Signer{c.C.MLDSAKey(name + "/mldsa"), c.C.MLDSAKey(name + "/mldsa-2")},
 		Tick:         100 * time.Millisecond,
 		Heartbeat:    c.Heartbeat,
-		Withheld:     c.Withheld,
+		Patience:     c.Patience,
 		Entries:      c.Entries,
 		Part:         3,
 		WrapExchange: func(next http.RoundTripper) http.RoundTripper { return dropper{next, &c.dropping} },
@@ -337,7 +337,7 @@ func (c *Cluster) BlockExchange(cut bool) {
 // connections are not affected.
 func (c *Cluster) BlockExchangeWith(name string, cut bool) { c.relays[name].BlockExchange(cut) }
 
-// Submit submits a transaction to a member. It retries while the member is busy or the transaction is pending.
+// Submit submits a transaction to a member. It retries while the member is busy.
 func (c *Cluster) Submit(ctx context.Context, name string, raw []byte) (ledger.Result, error) {
 	pause := time.NewTicker(20 * time.Millisecond)
 	defer pause.Stop()
@@ -347,7 +347,7 @@ func (c *Cluster) Submit(ctx context.Context, name string, raw []byte) (ledger.R
 			return ledger.Result{}, fmt.Errorf("%s is stopped", name)
 		}
 		res, err := n.Submit(ctx, raw)
-		if !errors.Is(err, ledger.ErrBusy) && !errors.Is(err, ledger.ErrRevocationPending) {
+		if !errors.Is(err, ledger.ErrBusy) {
 			return res, err
 		}
 		select {

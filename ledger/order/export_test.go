@@ -34,19 +34,15 @@ const BlockBytes = blockBytes
 // Rotation exposes the state that decides which members are excluded from elections.
 type Rotation struct{ t rotation }
 
-// Step records the current state of the elections, and returns the excluded members. A heartbeat is one second.
-func (t *Rotation) Step(
-	now time.Time, term, final uint64, waits bool, leader string, members []string, f int,
-) []string {
-	t.t = t.t.step(now, time.Second, elections{term, final, waits, leader}, members, f)
+// Step records an observation, and returns the excluded members. A heartbeat is one second.
+func (t *Rotation) Step(now time.Time, term uint64, leader string, requested bool, members []string, f int) []string {
+	t.t.beat = time.Second
+	t.t.step(now, observation{members, f, term, leader, requested})
 	return t.t.out
 }
 
 // Choose returns the f members that a turn excludes.
 var Choose = choose
-
-// Waits reports whether an engine is waiting for members other than the leader.
-func Waits(r *Raft) bool { return r.elections().waits }
 
 // Send makes a leader send a member an AppendEntries request without entries.
 func Send(r *Raft, to string) error {
@@ -60,4 +56,10 @@ func Send(r *Raft, to string) error {
 // FirstElectionDue reports whether an engine is about to start the first election of its log, which raises its term.
 func FirstElectionDue(r *Raft) bool {
 	return r.cfg.Members[0] == r.cfg.Self && r.term() == 1 && !r.transport.mute.Load() && r.fit() == nil
+}
+
+// Exclude makes an engine exclude a member, as a new turn does.
+func Exclude(r *Raft, member string) {
+	r.transport.exclude([]string{member}, time.Now())
+	signal(r.excluded)
 }

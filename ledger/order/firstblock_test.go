@@ -10,7 +10,7 @@ import (
 )
 
 // TestFirstBlockOfALog checks that a full block of transactions still fits if the block also has the largest possible
-// opening. Otherwise no leader could start a log while the pool is full, as it is after a stall.
+// opening. Otherwise no leader could start a log while the queue is full, as it is after a stall.
 func TestFirstBlockOfALog(t *testing.T) {
 	c := ledgertest.Bootstrap(5, ledger.MaxMembers)
 	on := record.Channel{Channel: c.Channel, Height: 1 << 32, Header: ledger.Hash{1}}

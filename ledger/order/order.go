@@ -1,6 +1,9 @@
 // Package order puts the blocks of one channel into a single sequence. It defines the Orderer interface and its
 // engine, Raft, which serves any number of members. No other package imports a consensus library.
 //
+// It also has the rules that keep one party from stopping the ledger: the fair [Queue], each member's [Backlog], and
+// the [Requests] for another leader.
+//
 // An engine neither executes nor cosigns blocks. Its terms, node ids and configuration stay internal, except for the
 // view in each block header. An engine must never deliver two blocks for the same height and view. After a crash, it
 // must deliver again every block above App.Last that it had delivered before.
@@ -16,9 +19,7 @@ import (
 // Submit returns these errors.
 var (
 	// ErrBusy means that the engine cannot accept the transaction now. Submit the same bytes again after a pause.
-	ErrBusy = errors.New("the orderer's pool is full")
-	// ErrTooLarge means that the transaction is too large for a block.
-	ErrTooLarge = errors.New("the transaction is too large for a block")
+	ErrBusy = errors.New("the orderer's queue is full")
 	// ErrStopped means that the engine no longer accepts transactions.
 	ErrStopped = errors.New("the orderer is stopped")
 )
@@ -29,7 +30,7 @@ type Orderer interface {
 	Start(ctx context.Context, app App) error
 	// Submit queues a transaction that the caller has already checked. A nil error does not mean that it is ordered,
 	// and a crash may lose it. Resubmit it until it appears in a block or expires. Execution removes duplicates.
-	Submit(ctx context.Context, tx []byte) error
+	Submit(ctx context.Context, tx Item) error
 	Status() Status
 	// Close stops the engine and waits for all App calls to return.
 	Close() error
@@ -42,7 +43,6 @@ type Status struct {
 	Leader    string `json:"leader"`    // may be out of date
 	Height    uint64 `json:"height"`
 	View      uint64 `json:"view"`
-	PoolBytes int    `json:"pool_bytes"`
 	Healthy   bool   `json:"healthy"`
 	Error     string `json:"error,omitempty"`
 }

@@ -9,12 +9,11 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/quorate-pki/quorate/ledger"
 )
 
 // RaftConfig configures the Raft engine.
@@ -47,7 +46,6 @@ type RaftConfig struct {
 	// Storage opens the engine's stores in Dir. The default needs a real disk, because its database uses mmap.
 	Storage func(dir string) (Storage, error)
 
-	Pool   PoolConfig
 	Log    *slog.Logger
 	Failed func(error) // called once if the engine stops because of an error; optional
 
@@ -55,10 +53,10 @@ type RaftConfig struct {
 	// leading. It is called for every message.
 	Banned func(member string) bool
 
-	// Outgoing lists the members that led earlier logs when those were sealed. They may have stalled those logs,
-	// although there is no proof. For 3,600 heartbeats this member neither follows nor votes for them. It ends that
-	// early if no leader emerges, because the members' lists can differ. It is optional.
-	Outgoing []string
+	// Requested, if set, reports whether members keep asking for another leader. See [Requests.Continue].
+	Requested func() bool
+	// Sealed is the number of the channel's earlier logs. It selects the members that may not lead a new log at first.
+	Sealed uint64
 
 	// Rejoin is the path, relative to Dir, of a marker file that exists if this member has lost its Raft log. The
 	// member then stays out of elections until it has caught up, and removes the file.
@@ -80,14 +78,16 @@ type RaftConfig struct {
 // Server ids and addresses are member names. RaftConfig.Dial resolves them.
 type Raft struct {
 	cfg       RaftConfig
-	pool      *Pool
 	app       App
 	storage   Storage
 	logs      raft.LogStore
 	history   logHistory
 	transport *transport
 	raft      *raft.Raft
+	rotation  rotation // owned by runRotation
 	notify    chan bool
+	queued    chan struct{}   // signals that the queue may have a transaction
+	excluded  chan struct{}   // signals that the excluded members have changed
 	ordered   chan struct{}   // signals that a block is committed and about to be delivered
 	settled   chan struct{}   // closed once this member has led and delivered its whole log, or has failed
 	settle    func()          // closes settled
@@ -97,6 +97,9 @@ type Raft struct {
 	fetching  chan struct{} // allows one Fetch at a time
 	changing  sync.Mutex    // allows one configuration change at a time
 	replayed  int           // bytes applied since countReplay last asked for a snapshot; only it uses this
+
+	queueMu sync.Mutex
+	queue   Queue // the transactions that wait for this member's blocks
 
 	mu      sync.Mutex
 	head    Ref // newest delivered block
@@ -113,8 +116,6 @@ const (
 	cachedLogs     = 32   // entries in the log cache
 	minTail        = 4096 // lower bound on the number of uncommitted entries that a follower accepts
 	electionFor    = 3    // heartbeats for which a silenced member stays out of elections
-	deposedFor     = 10   // heartbeats for which a deposed leader is ignored
-	outgoingFor    = 3600 // heartbeats for which the last leader of a sealed log is ignored
 	transferWait   = 3e9  // timeout in nanoseconds for transferring leadership in Close
 	messageTimeout = 10e9 // network timeout in nanoseconds for one message
 )
@@ -135,7 +136,9 @@ func NewRaft(cfg RaftConfig) *Raft {
 	}
 	r := &Raft{
 		cfg:      cfg,
-		pool:     NewPool(cfg.Pool),
+		rotation: rotation{beat: cfg.Heartbeat},
+		queued:   make(chan struct{}, 1),
+		excluded: make(chan struct{}, 1),
 		notify:   make(chan bool),
 		ordered:  make(chan struct{}, 1),
 		fetching: make(chan struct{}, 1),
@@ -235,7 +238,6 @@ func (r *Raft) start() error {
 		checkFinalKept: r.checkFinalKept,
 		block:          r.validate,
 	}, r.vetSnapshot, c.Logger)
-	r.transport.exclude(r.cfg.Outgoing)
 	// A member that has lost its log must be muted before the library can vote.
 	if err := r.mute(); err != nil {
 		return err
@@ -243,6 +245,10 @@ func (r *Raft) start() error {
 	fresh, err := r.bootstrap(c, servers)
 	if err != nil {
 		return fmt.Errorf("writing the initial configuration: %w", err)
+	}
+	if fresh && r.cfg.Sealed > 0 {
+		r.rotation.open(time.Now(), r.observe(), r.cfg.Sealed)
+		r.transport.exclude(r.rotation.out, r.rotation.from)
 	}
 	engine, err := raft.NewRaft(c, fsm{r}, logs, checkedVotes{r.storage.Votes, &r.transport.mute},
 		r.storage.Snapshots, r.transport)
@@ -254,7 +260,7 @@ func (r *Raft) start() error {
 	r.mu.Unlock()
 	if r.soleVoter() {
 		r.leading.Go(func() { r.campaign(r.ctx) })
-	} else if fresh && r.cfg.Members[0] == r.cfg.Self {
+	} else if fresh && r.cfg.Members[0] == r.cfg.Self && r.transport.mayLead(r.cfg.Self) {
 		r.leading.Go(r.startFirstElection)
 	}
 	return nil
@@ -284,36 +290,30 @@ func (r *Raft) mute() error {
 	return err
 }
 
-// Submit implements Orderer. The leader adds the transaction to its pool, and a follower forwards it to the leader.
-func (r *Raft) Submit(ctx context.Context, tx []byte) error {
-	if len(tx) > ledger.MaxSubmission {
-		return ErrTooLarge
+// Submit implements Orderer. The leader adds the transaction to its queue, and a follower forwards it to the leader.
+func (r *Raft) Submit(ctx context.Context, tx Item) error {
+	if leader := r.leader(); leader != "" && leader != r.cfg.Self {
+		return r.cfg.Forward(ctx, leader, tx.Raw)
 	}
-	engine, err := r.running()
-	if err != nil {
-		return err
-	}
-	_, leader := engine.LeaderWithID()
-	switch string(leader) {
-	case "":
-		return fmt.Errorf("no leader yet: %w", ErrBusy)
-	case r.cfg.Self:
-		return r.pool.Add(tx)
-	}
-	return r.cfg.Forward(ctx, string(leader), tx)
+	return r.Forwarded(tx)
 }
 
-// Forwarded accepts a transaction that another member forwarded. It returns ErrBusy if this member is not the leader.
-// The caller must have checked the transaction as if a user had submitted it.
-func (r *Raft) Forwarded(tx []byte) error {
-	engine, err := r.running()
-	if err != nil {
+// Forwarded queues a transaction that the caller has checked. It returns ErrBusy if this member is not the leader, or
+// if the queue is full and the transaction belongs to its largest sender.
+func (r *Raft) Forwarded(tx Item) error {
+	if _, err := r.running(); err != nil {
 		return err
 	}
-	if _, leader := engine.LeaderWithID(); string(leader) != r.cfg.Self {
+	if r.leader() != r.cfg.Self {
 		return fmt.Errorf("this member is not the leader: %w", ErrBusy)
 	}
-	return r.pool.Add(tx)
+	r.queueMu.Lock()
+	defer r.queueMu.Unlock()
+	signal(r.queued)
+	if slices.Contains(r.queue.Add(tx), tx.ID) { // The members send other dropped transactions again.
+		return ErrBusy
+	}
+	return nil
 }
 
 func (r *Raft) running() (*raft.Raft, error) {
@@ -329,7 +329,7 @@ func (r *Raft) running() (*raft.Raft, error) {
 func (r *Raft) Status() Status {
 	names, quorum := r.now()
 	r.mu.Lock()
-	engine, s := r.raft, Status{Engine: "raft", Height: r.head.Height, PoolBytes: r.pool.Bytes(),
+	engine, s := r.raft, Status{Engine: "raft", Height: r.head.Height,
 		Healthy:   r.err == nil && !r.stopped,
 		Tolerates: fmt.Sprintf("crash of %d of %d members", min((len(names)-1)/2, len(names)-quorum), len(names))}
 	if r.err != nil {
@@ -433,23 +433,7 @@ func (r *Raft) HandOver() {
 	}
 }
 
-// Depose makes this member ignore the current leader for ten heartbeats, and returns the leader's name. It returns ""
-// if there is no leader or this member leads. If a majority does the same, it elects another leader. A minority only
-// has no leader for that time.
-func (r *Raft) Depose() (leader string) {
-	engine, err := r.running()
-	if err != nil {
-		return ""
-	}
-	_, id := engine.LeaderWithID()
-	if id == "" || string(id) == r.cfg.Self {
-		return ""
-	}
-	r.transport.depose(string(id), deposedFor*r.cfg.Heartbeat)
-	return string(id)
-}
-
-// handOver transfers leadership to the most up-to-date voter that is not ignored. The library's own choice might be an
+// handOver transfers leadership to the most up-to-date voter that may lead. The library's own choice might be an
 // ignored member, which would lose the election and then reject entries because of its higher term.
 func (r *Raft) handOver(engine *raft.Raft) {
 	f := engine.GetConfiguration()
@@ -458,7 +442,7 @@ func (r *Raft) handOver(engine *raft.Raft) {
 	}
 	var to raft.Server
 	for _, s := range f.Configuration().Servers {
-		if s.Suffrage == raft.Voter && string(s.ID) != r.cfg.Self && !r.transport.ignores(string(s.ID)) &&
+		if s.Suffrage == raft.Voter && string(s.ID) != r.cfg.Self && r.transport.mayLead(string(s.ID)) &&
 			(to.ID == "" || r.transport.progress.get(string(s.ID)) > r.transport.progress.get(string(to.ID))) {
 			to = s
 		}

@@ -56,7 +56,6 @@ func TestRaftCloseEarly(t *testing.T) {
 			Members:   []string{"ca-a"},
 			Log:       slog.New(slog.DiscardHandler),
 			Heartbeat: heartbeat,
-			Pool:      order.PoolConfig{Classify: func([]byte) (string, order.Lane) { return "", order.Normal }},
 		})
 		begun := make(chan struct{})
 		blocked := sync.OnceFunc(func() { close(begun) })
@@ -208,7 +207,8 @@ type raftCluster struct {
 	engines       map[string]*order.Raft
 	entries       uint64
 	nonce         uint64
-	outgoing      []string                   // RaftConfig.Outgoing for members that start
+	sealed        uint64                     // RaftConfig.Sealed for members that start
+	requested     atomic.Bool                // RaftConfig.Requested
 	heartbeat     time.Duration              // RaftConfig.Heartbeat for members that start
 	commitTimeout time.Duration              // the library's commit timeout; 0 selects its default
 	sets          atomic.Pointer[[][]string] // the final member sets; nil means only the first
@@ -263,7 +263,7 @@ func (c *raftCluster) start(names ...string) {
 			Dial:    func(ctx context.Context, to string) (net.Conn, error) { return c.net.dial(ctx, name, to) },
 			Forward: func(_ context.Context, to string, tx []byte) error {
 				if e := c.engine(to); e != nil {
-					return e.Forwarded(tx)
+					return e.Forwarded(ordertest.Item(tx))
 				}
 				return order.ErrBusy
 			},
@@ -275,12 +275,12 @@ func (c *raftCluster) start(names ...string) {
 			},
 			Known:     c.known,
 			Now:       func() ([]string, int) { sets := c.known(); return sets[len(sets)-1], 2 },
-			Pool:      pool,
 			Log:       slog.New(slog.DiscardHandler),
 			Heartbeat: c.heartbeat,
 			Stuck:     5 * heartbeat,
 			Snapshot:  c.entries,
-			Outgoing:  c.outgoing,
+			Sealed:    c.sealed,
+			Requested: c.requested.Load,
 		}
 		order.SetCommitTimeout(&cfg, c.commitTimeout)
 		e := order.NewRaft(cfg)

@@ -18,27 +18,25 @@ import (
 	"github.com/quorate-pki/quorate/ledger/order/ordertest"
 )
 
-var pool = order.PoolConfig{Classify: func([]byte) (string, order.Lane) { return "", order.Normal }}
-
 // alone returns the engine of a channel's only member. Its heartbeat is an hour, because it must need no timer.
-func alone(fs vfs.FS, dir string, pool order.PoolConfig) *order.Raft {
+func alone(fs vfs.FS, dir string) *order.Raft {
 	return order.NewRaft(order.RaftConfig{Dir: dir, Storage: ordertest.StorageOn(fs), Self: "ca-a",
-		Members: []string{"ca-a"}, Pool: pool, Log: slog.New(slog.DiscardHandler), Heartbeat: time.Hour})
+		Members: []string{"ca-a"}, Log: slog.New(slog.DiscardHandler), Heartbeat: time.Hour})
 }
 
 // TestRaftAlone runs the conformance suite on the real disk. Each of the suite's file systems maps to a directory.
 func TestRaftAlone(t *testing.T) {
 	dirs := map[vfs.FS]string{}
-	ordertest.Suite(t, func(fs vfs.FS, pool order.PoolConfig) order.Orderer {
+	ordertest.Suite(t, func(fs vfs.FS) order.Orderer {
 		if dirs[fs] == "" {
 			dirs[fs] = t.TempDir()
 		}
-		return alone(vfs.Default, dirs[fs], pool)
+		return alone(vfs.Default, dirs[fs])
 	})
 }
 
 func TestRaftAloneSurvivesCrashes(t *testing.T) {
-	ordertest.Crashes(t, func(fs vfs.FS, pool order.PoolConfig) order.Orderer { return alone(fs, "orderer", pool) })
+	ordertest.Crashes(t, func(fs vfs.FS) order.Orderer { return alone(fs, "orderer") })
 }
 
 // TestBlockWithoutEffect checks that the only member replaces a block that had no effect, in a new view. After a
@@ -57,7 +55,7 @@ func TestBlockWithoutEffect(t *testing.T) {
 			}
 			return nil
 		}
-		e := alone(fs, "orderer", pool)
+		e := alone(fs, "orderer")
 		testkit.Check(t, e.Start(ctx, app))
 		if round == 0 {
 			first := e.Status().View
@@ -77,12 +75,12 @@ func TestRecoveringFounderDoesNotLead(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	dir, app := t.TempDir(), ordertest.NewApp(ledgertest.Bootstrap(5, 1))
-	e := alone(vfs.Default, dir, pool)
+	e := alone(vfs.Default, dir)
 	testkit.Check(t, e.Start(ctx, app))
 	term, last := e.Status().View, order.LastIndex(e)
 	testkit.Check(t, errors.Join(e.Close(), os.WriteFile(filepath.Join(dir, "rejoin"), nil, 0o600)))
 
-	e = order.NewRaft(order.RaftConfig{Dir: dir, Rejoin: "rejoin", Self: "ca-a", Members: []string{"ca-a"}, Pool: pool,
+	e = order.NewRaft(order.RaftConfig{Dir: dir, Rejoin: "rejoin", Self: "ca-a", Members: []string{"ca-a"},
 		Log: slog.New(slog.DiscardHandler), Heartbeat: heartbeat / 5})
 	defer e.Close()
 	testkit.Check(t, e.Start(ctx, app))

@@ -10,7 +10,7 @@ import (
 )
 
 // TestDoomedMessagesAreNotValidated checks that the transport does not validate the blocks of a message from an old
-// term or a deposed leader.
+// term or an excluded leader.
 func TestDoomedMessagesAreNotValidated(t *testing.T) {
 	read := 0
 	tr := transportOf(t, func(uint64, []byte) error { read++; return nil })
@@ -33,9 +33,9 @@ func TestDoomedMessagesAreNotValidated(t *testing.T) {
 	if _, blocks := send(4); blocks != 0 {
 		t.Errorf("old term: %d blocks read", blocks)
 	}
-	tr.depose("b", time.Minute)
+	tr.exclude([]string{"b"}, time.Time{})
 	if passed, blocks := send(5); passed || blocks != 0 {
-		t.Errorf("deposed leader: passed %v, %d blocks read", passed, blocks)
+		t.Errorf("excluded leader: passed %v, %d blocks read", passed, blocks)
 	}
 }
 
@@ -55,13 +55,13 @@ func transportOf(t *testing.T, block func(uint64, []byte) error) *transport {
 		func(string, *raft.InstallSnapshotRequest, []byte) error { return nil }, hclog.NewNullLogger())
 }
 
-// TestDeposedMemberStillVotes checks that a deposed member's vote counts, because the quorum may need it, but that a
+// TestExcludedMemberStillVotes checks that an excluded member's vote counts, because the quorum may need it, but that a
 // higher term from it is ignored.
-func TestDeposedMemberStillVotes(t *testing.T) {
+func TestExcludedMemberStillVotes(t *testing.T) {
 	tr := transportOf(t, nil)
 	defer tr.Close()
-	tr.depose("b", time.Minute)
-	for answered, want := range map[uint64]error{5: nil, 6: errDeposed} {
+	tr.exclude([]string{"b"}, time.Time{})
+	for answered, want := range map[uint64]error{5: nil, 6: errIgnored} {
 		if err := tr.checkResponse("b", nil, 5, &answered); err != want {
 			t.Errorf("request in term 5, response in term %d: %v", answered, err)
 		}

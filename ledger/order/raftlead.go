@@ -22,7 +22,9 @@ func (r *Raft) watch() {
 			end()
 			end = func() {}
 			if !leader {
-				r.pool.Clear() // submitters resend these transactions to the new leader
+				r.queueMu.Lock()
+				r.queue = Queue{} // The members send their backlogs to the new leader.
+				r.queueMu.Unlock()
 			} else {
 				ctx, cancel := context.WithCancel(r.ctx)
 				end = cancel
@@ -107,16 +109,35 @@ func (r *Raft) lead(ctx context.Context) {
 		r.settle()
 	}
 	for err == nil {
-		txs := r.pool.Take(ctx, blockBytes, blockTxs)
-		if txs == nil {
+		select {
+		case <-r.queued:
+			err = r.propose(ctx, term, r.take())
+		case <-r.excluded: // Between two blocks, a handover loses none.
+			if !r.transport.mayLead(r.cfg.Self) {
+				r.handOver(r.raft)
+			}
+			if r.raft.State() != raft.Leader {
+				return
+			}
+		case <-ctx.Done():
 			return
 		}
-		err = r.propose(ctx, term, txs)
 	}
 	if ctx.Err() == nil && !r.removesItself() {
 		r.cfg.Log.Warn("this member is stepping down as leader", "term", term, "err", err)
 		r.resign(ctx)
 	}
+}
+
+// take removes the transactions of the next block from the queue.
+func (r *Raft) take() (txs [][]byte) {
+	r.queueMu.Lock()
+	defer r.queueMu.Unlock()
+	for _, it := range r.queue.Take() {
+		txs = append(txs, it.Raw)
+		signal(r.queued) // There may be more.
+	}
+	return txs
 }
 
 // resign stops sending Raft requests until this member is no longer the leader, and then long enough for the others to
@@ -141,6 +162,9 @@ func (r *Raft) resign(ctx context.Context) {
 
 // propose assembles a block from txs and commits it. It does nothing if no transaction is left.
 func (r *Raft) propose(ctx context.Context, term uint64, txs [][]byte) error {
+	if len(txs) == 0 {
+		return nil
+	}
 	// Not r.delivered, which skips blocks that were already final.
 	block, ref, err := r.app.Assemble(ctx, r.newest(), term, txs)
 	if errors.Is(err, ErrNothing) {
@@ -262,10 +286,7 @@ func (r *Raft) deliver(o Ordered) error {
 	if o.Height <= r.app.Last().Height {
 		return nil
 	}
-	select {
-	case r.ordered <- struct{}{}:
-	default: // this member is not the leader, or a signal is already pending
-	}
+	signal(r.ordered) // Only the leader waits for this.
 	_, err := r.app.Deliver(r.ctx, o)
 	if errors.Is(err, ErrNoEffect) {
 		return nil

@@ -49,7 +49,7 @@ func TestRaftAnnouncesCommitWhenIdle(t *testing.T) {
 	c.commitTimeout = time.Hour
 	soon, cancel := context.WithTimeout(c.ctx, 40*time.Second)
 	defer cancel()
-	var txs [][]byte
+	var txs []order.Item
 	var ids []ledger.Hash
 	for nonce := range uint64(3) {
 		raw, id := ordertest.Tx(c.apps["ca-a"].C, nonce)

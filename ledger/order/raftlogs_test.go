@@ -26,7 +26,7 @@ func TestRaftStoreFails(t *testing.T) {
 	if s := r.Status(); !errors.Is(err, errFull) || !errors.Is(reported, errFull) || s.Healthy || s.Error == "" {
 		t.Errorf("StoreLogs: %v; reported: %v; status %+v", err, reported, s)
 	}
-	if err := r.Submit(t.Context(), []byte{1}); !errors.Is(err, ErrStopped) {
+	if err := r.Submit(t.Context(), Item{}); !errors.Is(err, ErrStopped) {
 		t.Errorf("Submit: %v", err)
 	}
 }

@@ -215,11 +215,11 @@ func TestRaftKeepsFinalEntries(t *testing.T) {
 	c.checkSameSequence()
 }
 
-// TestRaftOutgoing checks that the members neither follow nor vote for the leader of the sealed log, and elect another
-// one.
-func TestRaftOutgoing(t *testing.T) {
+// TestRaftExcluded checks that the members neither follow nor vote for the member that a new log excludes, and elect
+// another one.
+func TestRaftExcluded(t *testing.T) {
 	c := newRaftCluster(t, 0)
-	c.outgoing = []string{"ca-b"}
+	c.sealed = 1 // excludes ca-b
 	c.start("ca-a")
 	as, header := c.impersonate("ca-b", "ca-a")
 	const term = 1000
@@ -242,11 +242,11 @@ func TestRaftOutgoing(t *testing.T) {
 	c.checkSameSequence()
 }
 
-// TestRaftOutgoingVotes checks that the vote of the sealed log's leader still counts, because another member may be
+// TestRaftExcludedVotes checks that the vote of an excluded member still counts, because another member may be
 // down.
-func TestRaftOutgoingVotes(t *testing.T) {
+func TestRaftExcludedVotes(t *testing.T) {
 	c := newRaftCluster(t, 0)
-	c.outgoing = []string{"ca-b"}
+	c.sealed = 1 // excludes ca-b
 	c.start("ca-a", "ca-b")
 	c.order("ca-a")
 	if s := c.engine("ca-a").Status(); s.Leader != "ca-a" {
@@ -255,13 +255,13 @@ func TestRaftOutgoingVotes(t *testing.T) {
 	c.checkSameSequence()
 }
 
-// TestRaftOutgoingDisagreement checks that members elect a leader even if they exclude each other, because they saw
-// different leaders when the log was sealed.
-func TestRaftOutgoingDisagreement(t *testing.T) {
+// TestRaftExcludedDisagreement checks that members elect a leader even if they exclude each other, as they do when
+// their clocks disagree.
+func TestRaftExcludedDisagreement(t *testing.T) {
 	c := newRaftCluster(t, 0)
-	c.outgoing = []string{"ca-b"}
+	c.sealed = 1 // excludes ca-b
 	c.start("ca-a")
-	c.outgoing = []string{"ca-a"}
+	c.sealed = 3 // excludes ca-a
 	c.start("ca-b")
 	c.order("ca-a")
 	c.checkSameSequence()
@@ -271,7 +271,7 @@ func TestRaftOutgoingDisagreement(t *testing.T) {
 // That member would lose the election, and then receive no more entries.
 func TestRaftNeverTransfersToExcludedMember(t *testing.T) {
 	c := newRaftCluster(t, 0)
-	c.outgoing = []string{"ca-b"}
+	c.sealed = 1 // excludes ca-b
 	c.start(c.names...)
 	c.order("ca-a")
 	for range 3 {

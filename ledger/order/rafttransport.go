@@ -36,12 +36,12 @@ type transport struct {
 	quit        chan struct{}
 	hasEntry    func(index, term uint64) bool
 	log         *slog.Logger
-	refused     logThrottle              // throttles the log of rejected messages, by peer
-	mute        atomic.Bool              // this member is recovering its log and stays out of elections
-	caughtUp    func()                   // called when the recovering member has caught up
-	deposed     map[string]time.Duration // until when each deposed peer is ignored, relative to begin
-	excluded    []string                 // peers that the rotation currently excludes
-	quiet       atomic.Int64             // until when this member sends no requests, in nanoseconds since begin
+	refused     logThrottle  // throttles the log of rejected messages, by peer
+	mute        atomic.Bool  // this member is recovering its log and stays out of elections
+	caughtUp    func()       // called when the recovering member has caught up
+	excluded    []string     // the members that the rotation excludes
+	ignoreFrom  time.Time    // when this member begins to ignore them
+	quiet       atomic.Int64 // until when this member sends no requests, in nanoseconds since begin
 	begin       time.Time
 	leadership  atomic.Pointer[context.Context] // ends with this member's leadership; nil if it has never led
 	close       sync.Once
@@ -78,7 +78,6 @@ func newTransport(
 		vet:      v,
 		snapshot: snapshot,
 		peers:    map[string]*peerTransport{},
-		deposed:  map[string]time.Duration{},
 		in:       make(chan raft.RPC),
 		quit:     make(chan struct{}),
 		begin:    time.Now(),
@@ -197,7 +196,7 @@ func (t *transport) admit(peer string, rpc raft.RPC) bool {
 		return false
 	}
 	if t.ignores(peer) { // check this before the costly validation of its blocks
-		t.refuse(peer, rpc, errDeposed)
+		t.refuse(peer, rpc, errIgnored)
 		return false
 	}
 	if err := t.whileOpen(func() error { return t.vet.message(peer, rpc.Command) }); err != nil {
@@ -235,7 +234,7 @@ func (t *transport) whileOpen(ask func() error) error {
 }
 
 func (t *transport) refuse(peer string, rpc raft.RPC, err error) {
-	if !errors.Is(err, errDeposed) {
+	if !errors.Is(err, errIgnored) {
 		if unlogged, allowed := t.refused.allow(peer); allowed {
 			t.log.Warn("a message is refused", "peer", peer, "err", err, "unlogged", unlogged)
 		}
@@ -293,27 +292,28 @@ func hasEntry(logs raft.LogStore, snapshots raft.SnapshotStore) func(index, term
 	}
 }
 
-// errDeposed is the response to a peer that this member currently ignores.
-var errDeposed = errors.New("this member is temporarily ignoring the sender")
+// errIgnored is the response to a peer that this member currently ignores.
+var errIgnored = errors.New("this member is temporarily ignoring the sender")
 
-// depose rejects all messages from a peer for the duration d.
-func (t *transport) depose(peer string, d time.Duration) {
+// exclude rejects all messages of the given members from a time on. It replaces the list of the previous call.
+func (t *transport) exclude(members []string, from time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.deposed[peer] = max(t.deposed[peer], time.Since(t.begin)+d)
+	t.excluded, t.ignoreFrom = members, from
 }
 
-// exclude rejects all messages from the given peers. It replaces the list of the previous call.
-func (t *transport) exclude(peers []string) {
+// mayLead reports whether a member is neither excluded nor banned.
+func (t *transport) mayLead(member string) bool {
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.excluded = peers
+	excluded := slices.Contains(t.excluded, member)
+	t.mu.Unlock()
+	return !excluded && !t.ignores(member)
 }
 
-// ignores reports whether a peer is currently deposed, excluded or shunned.
+// ignores reports whether a peer is banned, or is excluded and has had its time to hand over.
 func (t *transport) ignores(peer string) bool {
 	t.mu.Lock()
-	ignored := time.Since(t.begin) < t.deposed[peer] || slices.Contains(t.excluded, peer)
+	ignored := slices.Contains(t.excluded, peer) && !time.Now().Before(t.ignoreFrom)
 	t.mu.Unlock()
 	return ignored || t.cfg.Banned != nil && t.cfg.Banned(peer)
 }
@@ -370,10 +370,7 @@ func (t *transport) AppendEntries(
 		switch {
 		case args.PrevLogEntry == 0 && len(args.Entries) == 0: // a heartbeat, which has its own backoff limit
 			if err == nil {
-				select {
-				case p.beats <- struct{}{}:
-				default:
-				}
+				signal(p.beats)
 			}
 			return err
 		case errors.Is(err, errUnreachable) && t.awaitPeer(p, string(id), args.Term):
@@ -475,7 +472,7 @@ func (t *transport) checkResponse(id raft.ServerID, err error, asked uint64, ter
 		err = t.vet.checkTerm(*term)
 	}
 	if err == nil && *term > asked && t.ignores(string(id)) {
-		err = errDeposed
+		err = errIgnored
 	}
 	if err != nil {
 		*term = 0

@@ -67,7 +67,7 @@ func (v vet) message(peer string, cmd any) error {
 		switch leader := v.leader(); leader {
 		case peer:
 		case "": // this member may already have dropped a leader that is shutting down
-			return errDeposed
+			return errIgnored
 		default:
 			return invalidMessage("%s transfers leadership, but the leader is %s", peer, leader)
 		}

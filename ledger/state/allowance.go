@@ -272,7 +272,7 @@ func costly(tx *ledger.Parsed) bool {
 // dryRunner returns a function that returns the result codes of a transaction in the next block.
 func (s *State) dryRunner(tx *ledger.Parsed, now ledger.Millis, facts Facts) func() ([]reason.Code, error) {
 	return func() ([]reason.Code, error) {
-		verdicts, _, err := s.dryRun(tx, now, facts)
+		verdicts, err := s.dryRun(tx, now, facts)
 		return codesOf(verdicts), err
 	}
 }

@@ -78,8 +78,8 @@ func TestTrialBulkRevocationReadsNoRuns(t *testing.T) {
 	if v, err := state.Try(s, tx, now, facts); err != nil || v[0].Code != reason.Accepted || read > 0 {
 		t.Errorf("a dry run reads %d runs, %v, %v", read, v, err)
 	}
-	if _, revocations, err := state.Revocations(s, tx, now, facts); err != nil || len(revocations) != 1 || read > 0 {
-		t.Errorf("listing its revocations reads %d runs, %d bulk revocations, %v", read, len(revocations), err)
+	if revokes, err := state.RevokesSomething(s, tx, now, facts); err != nil || !revokes || read > 0 {
+		t.Errorf("checking that it takes effect reads %d runs: %v, %v", read, revokes, err)
 	}
 }
 

@@ -350,7 +350,7 @@ func (s *State) checkTransaction(
 // is refused, because an auditor does not have the bodies of individually refused operations and could not count them.
 func checkBulkRevocationLimit(tx *ledger.Parsed) *reason.Error {
 	if n := ledger.CountBulkRevocations(tx.Bodies); n > ledger.MaxBulkRevocationsPerTx {
-		return reason.New(reason.TooLarge, "%d bulk revocations exceed the limit of %d",
+		return reason.New(reason.TooLarge, "%d bulk revocations exceed the limit of %d; submit the rest separately",
 			n, ledger.MaxBulkRevocationsPerTx)
 	}
 	if ledger.UndoesBulkRevocations(tx) {
@@ -391,12 +391,16 @@ func (s *State) signerKey(
 		return nil, nil, nil
 	}
 	var why *reason.Error
-	covered := tx.Covered()
+	var weight uint64
 	for i, body := range tx.Bodies {
+		if !ledger.MayAuthenticate(body) {
+			continue
+		}
 		_, args, err := ledger.ParseBody(body)
 		if err != nil {
 			continue // it authenticates no signer, and is refused later
 		}
+		weight += ledger.WeightOf(args)
 		if spki, target := ownKey(args); len(spki) > 0 && ledger.Sum(spki) == id {
 			if ok, err := s.maySign(id, target, body); err != nil || !ok {
 				return nil, nil, err
@@ -405,7 +409,7 @@ func (s *State) signerKey(
 		}
 		if p, ok := args.(*ledger.Publish); ok && p.CA != nil {
 			switch x := facts.Operation(tx.Tx.Bodies[i], body); {
-			case i >= covered:
+			case weight > tx.Tx.Weight:
 				return nil, weightExceeded(tx), nil
 			case x.Certificate == nil:
 				why = reasonOf(x.NoParse) // the certificate does not parse, so its key is unknown
@@ -419,7 +423,7 @@ func (s *State) signerKey(
 
 // weightExceeded refuses a whole transaction whose authentication needs a signature that it has not declared.
 func weightExceeded(tx *ledger.Parsed) *reason.Error {
-	return reason.New(reason.WeightExceeded, "it declares %d of %d", tx.Tx.Weight, ledger.Weight(tx.Bodies...))
+	return reason.New(reason.WeightExceeded, "it declares only %d", tx.Tx.Weight)
 }
 
 // missingBodyMayAuthenticate reports whether a missing body of a transaction could authenticate an otherwise unknown

@@ -296,7 +296,7 @@ func relayer(r *registry, tx *ledger.Parsed, id ledger.Hash) []byte {
 		return nil
 	}
 	for _, body := range tx.Bodies {
-		if op, _, _ := ledger.ParseBody(body); body != nil && op != ledger.OpRelay {
+		if body != nil && !ledger.Announces(body, ledger.OpRelay) {
 			return nil
 		}
 	}

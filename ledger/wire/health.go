@@ -15,15 +15,14 @@ type Health struct {
 	Size      uint64        `json:"size"`
 	// Cosigned is the time of each current member's last cosignature, by that member's clock. It is zero for a
 	// member that has not cosigned since this node started.
-	Cosigned           map[string]time.Time     `json:"cosigned"`
-	Reachability       *Reachability            `json:"reachability,omitempty"` // nil for a replica
-	Recovery           RecoveryHealth           `json:"recovery"`
-	PendingRevocations PendingRevocationsHealth `json:"pending_revocations"`
-	Waiting            WaitingHealth            `json:"waiting"`
-	Diverged           string                   `json:"diverged,omitempty"`
-	Halted             *Halt                    `json:"halted,omitempty"`
-	Error              string                   `json:"error,omitempty"`
-	Freshness          time.Time                `json:"freshness"`
+	Cosigned     map[string]time.Time `json:"cosigned"`
+	Reachability *Reachability        `json:"reachability,omitempty"` // nil for a replica
+	Recovery     RecoveryHealth       `json:"recovery"`
+	Waiting      WaitingHealth        `json:"waiting"`
+	Diverged     string               `json:"diverged,omitempty"`
+	Halted       *Halt                `json:"halted,omitempty"`
+	Error        string               `json:"error,omitempty"`
+	Freshness    time.Time            `json:"freshness"`
 	// protocol version of the next block
 	ProtocolVersion uint64 `json:"protocol_version"`
 	// newest protocol version that this build supports
@@ -61,13 +60,6 @@ type RecoveryHealth struct {
 	Dishonest      []string          `json:"dishonest,omitempty"` // members that provably equivocated and may not lead
 }
 
-// PendingRevocationsHealth describes the pending revocations, which this node reports as suspensions until they are
-// final.
-type PendingRevocationsHealth struct {
-	Revocations int     `json:"revocations"`
-	Oldest      float64 `json:"oldest_seconds"` // age of the oldest; 0 if there is none
-}
-
 // WaitingHealth describes the transactions that this node has accepted and that are not final.
 type WaitingHealth struct {
 	Transactions int `json:"transactions"`
@@ -100,7 +92,6 @@ type OrdererStatus struct {
 	Leader    string `json:"leader"`    // may be out of date
 	Height    uint64 `json:"height"`
 	View      uint64 `json:"view"`
-	PoolBytes int    `json:"pool_bytes"`
 	Healthy   bool   `json:"healthy"`
 	Error     string `json:"error,omitempty"`
 }

@@ -85,9 +85,6 @@ func newHealthMetrics(status *nodeStatus, submissions *api.Submissions, now func
 	add("orderer_leads", "1 while this member leads.", func(h wire.Health) float64 {
 		return boolGauge(h.Orderer.Leader == h.Member)
 	})
-	add("orderer_pool_bytes", "Bytes of transactions in this node's pool.", func(h wire.Health) float64 {
-		return float64(h.Orderer.PoolBytes)
-	})
 	add("waiting_transactions", "Transactions that this node has accepted and that are not final.",
 		func(h wire.Health) float64 { return float64(h.Waiting.Transactions) })
 	add("waiting_longest_seconds", "For how long the longest-waiting account has had no transaction become final.",

@@ -39,14 +39,8 @@ tests:
       - {series: 'quorate_cosignature_age_seconds{job="quorate-AnswersGrowStale",instance="good",member="ca-d"}', values: '500x40'}
       - {series: 'quorate_lag_blocks{job="quorate-NotFinal",instance="bad"}', values: '5x40'}
       - {series: 'quorate_lag_blocks{job="quorate-NotFinal",instance="good"}', values: '4x40'}
-      - {series: 'quorate_height{job="quorate-NotOrdered",instance="bad"}', values: '7x40'}
-      - {series: 'quorate_height{job="quorate-NotOrdered",instance="good"}', values: '1+9x40'}
-      - {series: 'quorate_orderer_pool_bytes{job="quorate-NotOrdered",instance="bad"}', values: '700x40'}
-      - {series: 'quorate_orderer_pool_bytes{job="quorate-NotOrdered",instance="good"}', values: '700x40'}
       - {series: 'quorate_orderer_view{job="quorate-LeadersChange",instance="bad"}', values: '1+11x40'}
       - {series: 'quorate_orderer_view{job="quorate-LeadersChange",instance="good"}', values: '1+1x40'}
-      - {series: 'quorate_orderer_pool_bytes{job="quorate-PoolFull",instance="bad"}', values: '60000000x40'}
-      - {series: 'quorate_orderer_pool_bytes{job="quorate-PoolFull",instance="good"}', values: '40000000x40'}
       - {series: 'quorate_waiting_longest_seconds{job="quorate-TransactionsWait",instance="bad"}', values: '31x40'}
       - {series: 'quorate_waiting_longest_seconds{job="quorate-TransactionsWait",instance="good"}', values: '2x40'}
       - {series: 'quorate_ocsp_answers_total{job="quorate-OCSPFails",instance="bad",outcome="good"}', values: '0+1000x40'}
@@ -206,11 +200,7 @@ tests:
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateNotFinal",alertstate="firing",job="quorate-NotFinal"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
-      - {expr: 'count by (instance) (ALERTS{alertname="QuorateNotOrdered",alertstate="firing",job="quorate-NotOrdered"})',
-          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateLeadersChange",alertstate="firing",job="quorate-LeadersChange"})',
-          eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
-      - {expr: 'count by (instance) (ALERTS{alertname="QuoratePoolFull",alertstate="firing",job="quorate-PoolFull"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}
       - {expr: 'count by (instance) (ALERTS{alertname="QuorateTransactionsWait",alertstate="firing",job="quorate-TransactionsWait"})',
           eval_time: 40m, exp_samples: [{labels: '{instance="bad"}', value: 1}]}

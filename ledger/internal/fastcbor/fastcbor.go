@@ -56,6 +56,23 @@ func cutHead(b []byte, major byte) (n uint64, rest []byte, ok bool) {
 	}
 }
 
+// AtMost reports whether b consists of at most limit data items, counting those inside arrays and maps. It reads only
+// their heads. The cost of decoding grows with the number of items, and hardly with the length of strings.
+func AtMost(b []byte, limit int) bool {
+	for ; len(b) > 0 && limit > 0; limit-- {
+		major := b[0] & 0xe0
+		n, rest, ok := cutHead(b, major)
+		if major != Bytes && major != Text {
+			n = 0
+		}
+		if !ok || n > uint64(len(rest)) {
+			return false
+		}
+		b = rest[n:]
+	}
+	return len(b) == 0
+}
+
 // Reader is a cursor over CBOR input. After the first error, Bad remains set and all reads return zero values.
 type Reader struct {
 	Rest []byte

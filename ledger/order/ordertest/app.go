@@ -313,23 +313,19 @@ func Seen(ids ...ledger.Hash) func(*App) bool {
 	}
 }
 
-// Tx returns a small transaction like those that Suite submits.
-func Tx(c *ledgertest.Consortium, nonce uint64) (raw []byte, id ledger.Hash) {
-	return tx(c, nonce, false)
+// Tx returns a small transaction like those that Suite submits, and its id.
+func Tx(c *ledgertest.Consortium, nonce uint64) (order.Item, ledger.Hash) {
+	it := Item(c.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: nonce}, [][]byte{
+		ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey}),
+	}, "acme-cells/admin-1"))
+	return it, it.ID
 }
 
-// tx returns a small transaction. The all-or-nothing mode marks it as urgent.
-func tx(c *ledgertest.Consortium, nonce uint64, urgent bool) (raw []byte, id ledger.Hash) {
-	o := ledgertest.TxOptions{Nonce: nonce}
-	if urgent {
-		o.Mode = ledger.AllOrNothing
-	}
-	raw = c.Tx(ledgertest.Start, o, [][]byte{
-		ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeKey}),
-	}, "acme-cells/admin-1")
+// Item describes a well-formed submission for a queue. All such items have the same sender.
+func Item(raw []byte) order.Item {
 	p, err := ledger.ParseSubmission(raw, ledger.ForLedger)
 	if err != nil {
 		panic(err)
 	}
-	return raw, p.ID
+	return order.Item{ID: p.ID, Raw: raw, Weight: p.Weight()}
 }

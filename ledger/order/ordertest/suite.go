@@ -21,25 +21,16 @@ import (
 )
 
 // New returns an engine that keeps its files in the directory "orderer" of fs.
-type New func(fs vfs.FS, pool order.PoolConfig) order.Orderer
-
-func classify(tx []byte) (string, order.Lane) {
-	p, err := ledger.ParseSubmission(tx, ledger.ForLedger)
-	if err == nil && p.Tx.Mode == ledger.AllOrNothing {
-		return "", order.Urgent
-	}
-	return "", order.Normal
-}
+type New func(fs vfs.FS) order.Orderer
 
 // Suite runs the single-node tests that every engine must pass.
 func Suite(t *testing.T, newOrderer New) {
 	c := ledgertest.Bootstrap(5, 1)
-	pool := order.PoolConfig{Classify: classify}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	begin := func(t *testing.T, fs vfs.FS, p order.PoolConfig, app *App) order.Orderer {
+	begin := func(t *testing.T, fs vfs.FS, app *App) order.Orderer {
 		t.Helper()
-		e := newOrderer(fs, p)
+		e := newOrderer(fs)
 		if err := e.Start(ctx, app); err != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +51,7 @@ func Suite(t *testing.T, newOrderer New) {
 	submit := func(t *testing.T, e order.Orderer, nonces ...uint64) (ids []ledger.Hash) {
 		t.Helper()
 		for _, n := range nonces {
-			raw, id := tx(c, n, false)
+			raw, id := Tx(c, n)
 			if err := e.Submit(ctx, raw); err != nil {
 				t.Fatal(err)
 			}
@@ -74,7 +65,7 @@ func Suite(t *testing.T, newOrderer New) {
 		app := NewApp(c)
 		app.Lag = 3
 		for start := range uint64(4) {
-			e := begin(t, fs, pool, app)
+			e := begin(t, fs, app)
 			height := app.Last().Height
 			for k := range uint64(10) {
 				// Wait after every other pair, to get several blocks of different sizes.
@@ -85,7 +76,7 @@ func Suite(t *testing.T, newOrderer New) {
 					}
 				}
 			}
-			raw, last := tx(c, 100*start+99, false)
+			raw, last := Tx(c, 100*start+99)
 			if err := e.Submit(ctx, raw); err != nil {
 				t.Fatal(err)
 			}
@@ -103,13 +94,13 @@ func Suite(t *testing.T, newOrderer New) {
 	t.Run("final blocks are not delivered again", func(t *testing.T) {
 		fs := vfs.NewMem()
 		app := NewApp(c)
-		e := begin(t, fs, pool, app)
+		e := begin(t, fs, app)
 		if err := app.Wait(ctx, Seen(submit(t, e, 1, 2, 3)...)); err != nil {
 			t.Fatal(err)
 		}
 		end(t, e, app)
 		app = app.Clone()
-		e = begin(t, fs, pool, app)
+		e = begin(t, fs, app)
 		if len(app.order) > 0 {
 			t.Errorf("%d blocks delivered", len(app.order))
 		}
@@ -118,7 +109,7 @@ func Suite(t *testing.T, newOrderer New) {
 
 	t.Run("applied transactions are not proposed again", func(t *testing.T) {
 		app := NewApp(c)
-		e := begin(t, vfs.NewMem(), pool, app)
+		e := begin(t, vfs.NewMem(), app)
 		if err := app.Wait(ctx, Seen(submit(t, e, 1)...)); err != nil {
 			t.Fatal(err)
 		}
@@ -128,7 +119,7 @@ func Suite(t *testing.T, newOrderer New) {
 		end(t, e, app)
 	})
 
-	t.Run("urgent first, then in order of arrival", func(t *testing.T) {
+	t.Run("revocations first, then in order of arrival", func(t *testing.T) {
 		app := NewApp(c)
 		blocked, release := make(chan struct{}), make(chan struct{})
 		var once sync.Once
@@ -136,21 +127,22 @@ func Suite(t *testing.T, newOrderer New) {
 			once.Do(func() { close(blocked); <-release })
 			return nil
 		}
-		e := begin(t, vfs.NewMem(), pool, app)
+		e := begin(t, vfs.NewMem(), app)
 		first := submit(t, e, 1)
 		<-blocked
 		var want [][]byte
 		normal := [][]byte{}
 		for n := range uint64(6) {
-			raw, id := tx(c, 10+n, n%2 == 1)
+			raw, id := Tx(c, 10+n)
+			raw.Revokes = n%2 == 1
 			if err := e.Submit(ctx, raw); err != nil {
 				t.Fatal(err)
 			}
 			first = append(first, id)
 			if n%2 == 1 {
-				want = append(want, raw)
+				want = append(want, raw.Raw)
 			} else {
-				normal = append(normal, raw)
+				normal = append(normal, raw.Raw)
 			}
 		}
 		close(release)
@@ -175,25 +167,23 @@ func Suite(t *testing.T, newOrderer New) {
 			once.Do(func() { close(blocked); <-release })
 			return nil
 		}
-		raw, _ := tx(c, 1, false)
-		e := begin(t, vfs.NewMem(), order.PoolConfig{Classify: classify, Bytes: 3 * len(raw)}, app)
-		if err := e.Submit(ctx, make([]byte, ledger.MaxSubmission+1)); !errors.Is(err, order.ErrTooLarge) {
-			t.Errorf("%v", err)
-		}
+		raw, _ := Tx(c, 1)
+		e := begin(t, vfs.NewMem(), app)
 		ids := submit(t, e, 1)
 		<-blocked
-		ids = append(ids, submit(t, e, 2, 3)...)
 		var err error
-		for n := uint64(4); err == nil && n < 9; n++ {
-			raw, _ := tx(c, n, false)
-			err = e.Submit(ctx, raw)
+		for n := uint64(4); err == nil && n < 200; n++ {
+			heavy, _ := Tx(c, n)
+			heavy.Weight = ledger.MaxBlockWeight
+			err = e.Submit(ctx, heavy)
 		}
 		if !errors.Is(err, order.ErrBusy) {
 			t.Errorf("%v", err)
 		}
-		urgent, id := tx(c, 9, true)
-		if err := e.Submit(ctx, urgent); err != nil {
-			t.Errorf("publications crowd out a revocation: %v", err)
+		other, id := Tx(c, 200)
+		other.Org = "other"
+		if err := e.Submit(ctx, other); err != nil {
+			t.Errorf("one organisation crowds out another: %v", err)
 		}
 		close(release)
 		if err := app.Wait(ctx, Seen(append(ids, id)...)); err != nil {
@@ -215,7 +205,7 @@ func Suite(t *testing.T, newOrderer New) {
 	})
 
 	t.Run("close without start", func(t *testing.T) {
-		if err := newOrderer(vfs.NewMem(), pool).Close(); err != nil {
+		if err := newOrderer(vfs.NewMem()).Close(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -233,13 +223,13 @@ func Suite(t *testing.T, newOrderer New) {
 				return ctx.Err()
 			}
 			fs := vfs.NewMem()
-			e := begin(t, fs, pool, app)
+			e := begin(t, fs, app)
 			ids := submit(t, e, 1, 2, 3)
 			<-blocked
 			end(t, e, app)
 			// A restart must continue, whether or not the block was ordered.
 			app = app.Clone()
-			e = begin(t, fs, pool, app)
+			e = begin(t, fs, app)
 			submit(t, e, 1, 2, 3)
 			if err := app.Wait(ctx, Seen(ids...)); err != nil {
 				t.Fatal(err)
@@ -259,12 +249,12 @@ func Suite(t *testing.T, newOrderer New) {
 			return nil
 		}
 		fs := vfs.NewMem()
-		e := begin(t, fs, pool, app)
+		e := begin(t, fs, app)
 		ids := submit(t, e, 1)
 		<-failed
 		end(t, e, app)
 		app = app.Clone()
-		e = begin(t, fs, pool, app)
+		e = begin(t, fs, app)
 		if err := app.Wait(ctx, Seen(ids...)); err != nil {
 			t.Errorf("an ordered transaction was lost: %v", err)
 		}
@@ -275,7 +265,7 @@ func Suite(t *testing.T, newOrderer New) {
 // Crashes simulates a crash at every file system operation while the engine orders blocks, and further crashes while it
 // recovers. It works only for engines that write through the given file system.
 func Crashes(t *testing.T, newOrderer New) {
-	c, pool := ledgertest.Bootstrap(5, 1), order.PoolConfig{Classify: classify}
+	c := ledgertest.Bootstrap(5, 1)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -284,13 +274,13 @@ func Crashes(t *testing.T, newOrderer New) {
 	// run starts an engine on fs and orders n more transactions.
 	run := func(fs vfs.FS, app *App, nonce uint64, n int) error {
 		must := app.Clone() // the blocks that must be redelivered
-		e := newOrderer(fs, pool)
+		e := newOrderer(fs)
 		err := e.Start(ctx, app)
 		for i := range n {
 			if err != nil {
 				break
 			}
-			raw, id := tx(c, nonce+uint64(i), false)
+			raw, id := Tx(c, nonce+uint64(i))
 			if err = e.Submit(ctx, raw); err == nil {
 				err = app.Wait(ctx, Seen(id))
 			}

@@ -1,0 +1,143 @@
+package order
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+)
+
+// staleAfter is the multiple of the patience for which an account may wait before statuses must go stale.
+const staleAfter = 6
+
+// A Backlog holds the transactions that one member has accepted, until they are final or invalid. It measures how long
+// they wait. It has the capacity of a [Queue], and drops the same transactions when it is full. It is safe for
+// concurrent use.
+type Backlog struct {
+	patience time.Duration
+
+	mu       sync.Mutex
+	queue    Queue
+	held     map[ledger.Hash]*held
+	arrivals uint64
+	served   map[Sender]time.Time // when a transaction of each account last became final
+}
+
+type held struct {
+	Item
+	since   time.Time
+	arrival uint64
+}
+
+// NewBacklog returns an empty backlog. A transaction is overdue once it has been held for the time patience.
+func NewBacklog(patience time.Duration) *Backlog {
+	return &Backlog{patience: patience, held: map[ledger.Hash]*held{}, served: map[Sender]time.Time{}}
+}
+
+// account returns the sender without its key.
+func (s Sender) account() Sender { return Sender{Org: s.Org, Account: s.Account} }
+
+// Add holds a transaction, and returns the ids that it has dropped to make room, which may include the new one. Adding
+// a transaction again does not restart its wait.
+func (b *Backlog) Add(it Item, now time.Time) (dropped []ledger.Hash) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.held[it.ID] != nil {
+		return nil
+	}
+	b.arrivals++
+	b.held[it.ID] = &held{Item: it, since: now, arrival: b.arrivals}
+	dropped = b.queue.Add(it)
+	for _, id := range dropped {
+		delete(b.held, id)
+	}
+	return dropped
+}
+
+// Remove forgets a transaction that is final or invalid.
+func (b *Backlog) Remove(id ledger.Hash) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.held, id)
+	b.queue.Remove(id)
+}
+
+// Has reports whether the backlog holds a transaction.
+func (b *Backlog) Has(id ledger.Hash) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.held[id] != nil
+}
+
+// Served records that a transaction of the sender's account has become final, whichever member accepted it.
+func (b *Backlog) Served(s Sender, now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.served[s.account()] = now
+}
+
+// oldestFirst returns the held transactions in their order of arrival. The caller must hold b.mu.
+func (b *Backlog) oldestFirst() []*held {
+	return slices.SortedFunc(maps.Values(b.held), func(x, y *held) int { return cmp.Compare(x.arrival, y.arrival) })
+}
+
+// Since returns the transactions that have been held since the given time or longer, in a fair order for sending.
+func (b *Backlog) Since(t time.Time) (items []Item) {
+	b.mu.Lock()
+	all := b.oldestFirst()
+	b.mu.Unlock()
+	var fair Queue
+	for _, h := range all {
+		if !h.since.After(t) {
+			fair.Add(h.Item)
+		}
+	}
+	for block := fair.Take(); block != nil; block = fair.Take() {
+		items = append(items, block...)
+	}
+	return items
+}
+
+// A Wait is an account's oldest transaction, and the time for which it has been held while none of the account's
+// transactions became final.
+type Wait struct {
+	Item
+	For time.Duration
+}
+
+// A Review is what a member concludes from its backlog.
+type Review struct {
+	Held  int    // the number of transactions
+	Waits []Wait // one for each account, the longest first
+	// Overdue is the transaction with which the member must ask for another leader, or nil. It belongs to the account
+	// that has waited longest, if that wait is itself too long, so that the other members see the same wait.
+	Overdue *Item
+	Stale   bool // An account has waited so long that the member must not advance the time in its cosignatures.
+}
+
+// Review measures the waits at the time now.
+func (b *Backlog) Review(now time.Time) Review {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	all, served := b.oldestFirst(), map[Sender]time.Time{}
+	r := Review{Held: len(all)}
+	for _, h := range all {
+		if _, seen := served[h.account()]; !seen {
+			served[h.account()] = b.served[h.account()]
+			r.Waits = append(r.Waits, Wait{h.Item, min(now.Sub(h.since), now.Sub(served[h.account()]))})
+		}
+	}
+	b.served = served // Accounts without a held transaction need no record.
+	slices.SortStableFunc(r.Waits, func(x, y Wait) int { return cmp.Compare(y.For, x.For) })
+	switch {
+	case len(all) == 0:
+	case r.Waits[0].For >= b.patience:
+		r.Overdue, r.Stale = &r.Waits[0].Item, r.Waits[0].For >= staleAfter*b.patience
+	case now.Sub(all[0].since) >= b.patience:
+		r.Overdue = &all[0].Item
+	}
+	return r
+}

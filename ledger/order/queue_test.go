@@ -1,0 +1,206 @@
+package order
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/contract"
+)
+
+// items makes transactions with distinct ids.
+type items struct {
+	count uint64
+	zeros []byte
+}
+
+// shapes are the ways to take a large part of a block, and the smallest transaction.
+var shapes = []string{"bytes", "weight", "work", "half", "tiny"}
+
+// of returns a transaction of a shape, from a sender such as "acme/line/key1".
+func (x *items) of(sender, shape string) Item {
+	if x.zeros == nil {
+		x.zeros = make([]byte, blockBytes)
+	}
+	x.count++
+	name := strings.Split(sender, "/")
+	it := Item{Raw: x.zeros[:300], Weight: 2, Sender: Sender{name[0], name[1], name[2]}}
+	binary.BigEndian.PutUint64(it.ID[:], x.count)
+	switch shape {
+	case "bytes":
+		it.Raw = x.zeros
+	case "half":
+		it.Raw = x.zeros[:blockBytes/2+1]
+	case "weight":
+		it.Weight = ledger.MaxBlockWeight
+	case "work":
+		it.Work = contract.MaxBlockWork
+	case "revocation":
+		it.Revokes = true
+	}
+	return it
+}
+
+// blocksUntil takes blocks until one has the transaction id, and returns their number. It calls refill before each.
+func blocksUntil(q *Queue, id ledger.Hash, refill func()) int {
+	for blocks := 1; blocks < 1000; blocks++ {
+		refill()
+		if slices.ContainsFunc(q.Take(), func(it Item) bool { return it.ID == id }) {
+			return blocks
+		}
+	}
+	return 1000
+}
+
+// TestFloodDelaysNobodyElse keeps the queue full with junk of each shape, which also claims to revoke. Whether the
+// victim is another organisation, another account or another key, its transaction is in one of the next blocks.
+func TestFloodDelaysNobodyElse(t *testing.T) {
+	for _, x := range []struct {
+		victim string
+		flood  func(i int) string
+	}{
+		{"other/line/key", func(i int) string { return fmt.Sprintf("acme/account%d/key%d", i%50, i) }},
+		{"acme/admins/key", func(i int) string { return fmt.Sprintf("acme/line/key%d", i) }},
+		{"acme/line/key", func(int) string { return "acme/line/stolen" }},
+	} {
+		for _, junk := range shapes {
+			for _, shape := range []string{"tiny", "bytes"} {
+				var q Queue
+				var made items
+				flood := func() {
+					for full := false; !full; {
+						it := made.of(x.flood(int(made.count)), junk)
+						it.Revokes = true
+						full = len(q.Add(it)) > 0
+					}
+				}
+				flood()
+				q.Take()
+				flood()
+				it := made.of(x.victim, shape)
+				q.Add(it)
+				if blocks := blocksUntil(&q, it.ID, flood); blocks > 3 {
+					t.Errorf("%s, %s, during a flood of %s: block %d", x.victim, shape, junk, blocks)
+				}
+			}
+		}
+	}
+}
+
+// TestLargeTransactionGetsItsTurn has a sender that is idle whenever a block is taken, and so always starts afresh.
+func TestLargeTransactionGetsItsTurn(t *testing.T) {
+	var q Queue
+	var made items
+	large := made.of("other/line/key", "bytes")
+	q.Add(large)
+	blocks := blocksUntil(&q, large.ID, func() {
+		for range blockTxs / 4 {
+			q.Add(made.of("acme/line/key", "tiny"))
+		}
+	})
+	if blocks > 6 {
+		t.Errorf("the large transaction is in block %d", blocks)
+	}
+}
+
+func TestOrderWithinAKey(t *testing.T) {
+	var q Queue
+	var made items
+	var all []Item
+	for _, shape := range []string{"half", "revocation", "tiny", "revocation"} {
+		all = append(all, made.of("acme/line/key", shape))
+		q.Add(all[len(all)-1])
+		q.Add(all[0]) // A duplicate changes nothing.
+	}
+	want := []Item{all[1], all[3], all[0], all[2]}
+	if got := q.Take(); !slices.EqualFunc(got, want, func(a, b Item) bool { return a.ID == b.ID }) {
+		t.Errorf("the block has %d transactions, or another order", len(got))
+	}
+}
+
+// TestFullQueueDropsRevocationsLast fills the queue with one key's transactions, of which every other one revokes.
+func TestFullQueueDropsRevocationsLast(t *testing.T) {
+	var q Queue
+	var made items
+	revokes := map[ledger.Hash]bool{}
+	for i := range 256 {
+		it := made.of("acme/line/key", "work")
+		it.Revokes = i%2 == 0
+		revokes[it.ID] = it.Revokes
+		if dropped := q.Add(it); i >= 128 && (len(dropped) != 1 || revokes[dropped[0]]) {
+			t.Fatalf("transaction %d has displaced %x", i, dropped)
+		}
+	}
+}
+
+// TestQueueAtRandom checks that every block is within the limits, and that each transaction leaves exactly once.
+func TestQueueAtRandom(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	var q Queue
+	var made items
+	queued := map[ledger.Hash]bool{}
+	leave := func(id ledger.Hash) {
+		if !queued[id] {
+			t.Fatalf("transaction %x is not in the queue", id[:8])
+		}
+		delete(queued, id)
+	}
+	for round := 0; round < 300 || len(queued) > 0; round++ {
+		for i := rng.IntN(400); round < 300 && i > 0; i-- {
+			it := made.of(fmt.Sprintf("o%d/a%d/k%d", rng.IntN(3), rng.IntN(3), rng.IntN(3)),
+				shapes[min(rng.IntN(200), 4)])
+			queued[it.ID] = true
+			for _, id := range q.Add(it) {
+				leave(id)
+			}
+			if queued[it.ID] && rng.IntN(10) == 0 {
+				q.Remove(it.ID)
+				leave(it.ID)
+			}
+		}
+		var bytes, weight, work uint64
+		block := q.Take()
+		for _, it := range block {
+			leave(it.ID)
+			bytes, weight, work = bytes+uint64(len(it.Raw)), weight+it.Weight, work+it.Work
+		}
+		if len(block) > ledger.MaxUnlogged || bytes > ledger.MaxSubmission || weight > ledger.MaxBlockWeight ||
+			work > contract.MaxBlockWork || len(block) == 0 && len(queued) > 0 || q.root.size > queueCost {
+			t.Fatalf("a block has %d transactions, %d bytes, weight %d and work %d", len(block), bytes, weight, work)
+		}
+	}
+	if q.root.size != 0 || len(q.root.byName) != 0 || len(q.leaves) != 0 {
+		t.Errorf("an empty queue keeps %d organisations and %d transactions", len(q.root.byName), len(q.leaves))
+	}
+}
+
+func TestBacklogReview(t *testing.T) {
+	var made items
+	at := func(seconds int) time.Time { return time.Unix(int64(1e9+seconds), 0) }
+	b := NewBacklog(10 * time.Second)
+	check := func(seconds int, overdue *Item, stale bool) {
+		t.Helper()
+		r := b.Review(at(seconds))
+		if r.Stale != stale || (r.Overdue == nil) != (overdue == nil) || overdue != nil && r.Overdue.ID != overdue.ID {
+			t.Errorf("after %d s: overdue %v, stale %v", seconds, r.Overdue != nil, r.Stale)
+		}
+	}
+	busy, censored := made.of("acme/line/key", "tiny"), made.of("acme/admins/key", "tiny")
+	b.Add(busy, at(0))
+	check(9, nil, false)
+	b.Add(busy, at(9)) // Sending it again does not restart the wait.
+	b.Served(Sender{"acme", "line", "another key"}, at(9))
+	check(10, &busy, false)
+	b.Add(censored, at(10))
+	b.Served(busy.Sender, at(65))
+	check(69, &censored, false)
+	check(70, &censored, true)
+	b.Remove(censored.ID)
+	check(124, &busy, false)
+	check(125, &busy, true)
+}
