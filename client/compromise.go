@@ -57,7 +57,7 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict,
 		}
 		return send(ctx, sub)
 	})
-	if code, _ := reason.CodeOf(err); code == reason.AlreadyRevoked && (c.Trust() == nil || c.compromised(ctx, of)) {
+	if code, _ := reason.CodeOf(err); code == reason.AlreadyRevoked && (c.Trust() == nil || of.proved(ctx, c)) {
 		return ledger.Verdict{Code: code}, nil
 	}
 	if err != nil {
@@ -66,9 +66,9 @@ func (c *Client) RevokeKey(ctx context.Context, of *Compromise) (ledger.Verdict,
 	return res.Verdicts[0], nil
 }
 
-// compromised reports whether a status proof shows that a key was revoked as compromised. A revoked device gets no log
+// proved reports whether a status proof shows that the key is revoked as compromised. A revoked device gets no log
 // entry for a repeated report, so the node's refusal proves nothing by itself.
-func (c *Client) compromised(ctx context.Context, of *Compromise) bool {
+func (of *Compromise) proved(ctx context.Context, c *Client) bool {
 	get, key := record.GetterOf(ctx, c), of.key.KeyID()
 	unproven, _ := record.UnprovenIDs(get, key) // The records only say where to look.
 	for _, id := range append([]ledger.Hash{key}, unproven...) {
