@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/quorate-pki/quorate/internal/spreadsheet"
 )
 
 // A Row names one device to generate.
@@ -32,7 +34,8 @@ type Rows struct {
 
 // ReadCSV reads devices from a CSV file. Its header row has the column "serial" and optionally "dns", which holds names
 // that are separated by spaces. Other columns are ignored. The separator is a comma, or a semicolon if the header has
-// no comma. Each line is one row, so that a stray quote spoils only its own line.
+// no comma. Each line is one row, so that a stray quote spoils only its own line. A serial loses the apostrophe with
+// which a report or an export has escaped it.
 func ReadCSV(r io.Reader) (*Rows, error) {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxLine)
@@ -63,7 +66,7 @@ func ReadCSV(r io.Reader) (*Rows, error) {
 			case serial >= len(fields) || fields[serial] == "":
 				row.Err = errors.New("no serial")
 			default:
-				if row.Serial = fields[serial]; dns >= 0 && dns < len(fields) {
+				if row.Serial = spreadsheet.Unescape(fields[serial]); dns >= 0 && dns < len(fields) {
 					row.DNS = strings.Fields(strings.ToLower(fields[dns]))
 				}
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/enroll/batch"
+	"github.com/quorate-pki/quorate/internal/spreadsheet"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/progress"
@@ -153,7 +154,7 @@ func (r *report) add(res batch.Result) error {
 	if res.LogIndex != 0 {
 		index = strconv.FormatUint(res.LogIndex, 10)
 	}
-	return r.rows.Write([]string{res.Serial, result, strconv.Itoa(int(res.Code)), slug, message, index})
+	return r.rows.Write(spreadsheet.Escape(res.Serial, result, strconv.Itoa(int(res.Code)), slug, message, index))
 }
 
 // finish completes the file and returns the totals. The command then fails with err, or with cli.ExitNo if an item was
@@ -212,7 +213,7 @@ func ReadRefusals(report io.ReaderAt, offset int64, limit int) (refusals []Refus
 		case len(refusals) == limit:
 			return refusals, offset + start, nil
 		default:
-			refusals = append(refusals, Refusal{Serial: row[0], Reason: row[3], Message: row[4]})
+			refusals = append(refusals, Refusal{spreadsheet.Unescape(row[0]), row[3], spreadsheet.Unescape(row[4])})
 		}
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"io"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/console"
+	"github.com/quorate-pki/quorate/internal/spreadsheet"
 	"github.com/quorate-pki/quorate/programs/cli"
 )
 
@@ -31,7 +31,7 @@ func export(
 				return err
 			}
 			for _, d := range page.Devices {
-				_ = rows.Write(asText(d.Serial, d.Vendor, d.Holder, string(d.Status), d.Algorithm, d.Batch,
+				_ = rows.Write(spreadsheet.Escape(d.Serial, d.Vendor, d.Holder, string(d.Status), d.Algorithm, d.Batch,
 					d.Published.Format(time.RFC3339), d.Expires.Format(time.RFC3339), fmt.Sprint(d.LogIndex)))
 			}
 			result.Exported += len(page.Devices)
@@ -45,14 +45,4 @@ func export(
 			query.Set("before", fmt.Sprint(page.Next))
 		}
 	})
-}
-
-// asText puts an apostrophe before each cell that a spreadsheet would run as a formula.
-func asText(cells ...string) []string {
-	for i, cell := range cells {
-		if strings.IndexAny(cell, "=+-@\t\r") == 0 {
-			cells[i] = "'" + cell
-		}
-	}
-	return cells
 }
