@@ -78,7 +78,7 @@ func (j journal) recordRevocation(t *store.Tx, e *entry, code reason.Code) {
 
 // markRevoked marks and records a certificate that the ledger shows as revoked, unless the journal knows that already.
 func (j journal) markRevoked(t *store.Tx, logIndex uint64, target string) {
-	if t.Change(setRevoked+`log_index = $1 AND revoked = 0`, int64(logIndex)) {
+	if setRevoked(t, `log_index = $1 AND revoked = 0`, int64(logIndex)) {
 		j.trail.Record(t, audittrail.Event{Actor: "ledger", Action: "certificate.revoke", Target: target})
 	}
 }

@@ -33,6 +33,8 @@ func TestCredentials(t *testing.T) {
 			run  func(*fixture)
 		}{
 			{"search", testSearch},
+			{"find", testFind},
+			{"unrenewed", testUnrenewed},
 			{"uses", testUses},
 			{"lifecycle", testCredentialLifecycle},
 			{"names", testGrantedNames},

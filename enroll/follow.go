@@ -133,7 +133,7 @@ func (s *Service) recheckCertificates(ctx context.Context) (int, error) {
 			case statuses[e.logIndex].Status == ledger.Revoked:
 				s.journal.markRevoked(t, e.logIndex, e.target())
 				// This also ends the check of a certificate that was marked before.
-				t.Change(setRevoked+`id = $1`, e.id)
+				setRevoked(t, `id = $1`, e.id)
 			case e.isDevice() && devices[e.device].Status == ledger.Revoked && !s.independent(devices[e.device]):
 				t.Change(`UPDATE enroll_requests SET revoke_for = $2, recheck = 0 WHERE id = $1 AND revoked = 0`,
 					e.id, reasonPrivilegeWithdrawn)

@@ -230,6 +230,7 @@ func (s *Service) searchImported(ctx context.Context, q search, limit int) ([]Re
 		Name:          q.Name,
 		Credential:    q.Credential,
 		Account:       q.Account,
+		Unrenewed:     q.Unrenewed,
 	}
 	if q.Status != "" {
 		f.Revoked = new(q.Status == "revoked")

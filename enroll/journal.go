@@ -168,6 +168,8 @@ func (j journal) advance(ctx context.Context, entries []*entry, from state, now 
 					e.refund(t)
 				} else if e.next == stateSigned {
 					e.index(t)
+				} else {
+					e.markRenewed(t)
 				}
 			}
 		}
@@ -194,9 +196,10 @@ func (e *entry) move(t *store.Tx, from state, now time.Time) bool {
 	args := func(more ...any) []any { return append([]any{e.id, string(from), string(e.next)}, more...) }
 	switch e.next {
 	case stateSigned:
-		return t.Change(update+`serial = $4, certificate = $5, not_after = $6, retry_at = $7, issuer = $8`+where,
+		return t.Change(update+`serial = $4, certificate = $5, not_after = $6, retry_at = $7, issuer = $8,
+			holder = $9`+where,
 			args(e.cert.SerialNumber.Text(16), e.der, e.cert.NotAfter.UnixMilli(), now.Add(publishingLease).UnixMilli(),
-				hashText(e.issuer))...)
+				hashText(e.issuer), imported.Holder(e.cert))...)
 	case statePublished:
 		var confirmBy int64
 		if e.confirmWithin > 0 {
@@ -222,9 +225,27 @@ func (j journal) confirm(ctx context.Context, ids []string) ([]bool, error) {
 	})
 }
 
-// setRevoked is the start of a statement that records a revocation which is on the ledger.
-const setRevoked = `UPDATE enroll_requests SET revoked = 1, revoke_for = 0, confirm_by = 0, recheck = 0,
-	vendor_status = 0 WHERE `
+// markRenewed marks the certificates that a published one renews.
+func (e *entry) markRenewed(t *store.Tx) {
+	var holder string
+	// t keeps the error.
+	if found, _ := t.Row(`SELECT holder FROM enroll_requests WHERE id = $1`, []any{e.id}, &holder); found {
+		imported.MarkRenewed(t, holder)
+	}
+}
+
+// setRevoked records a revocation which is on the ledger, and reports whether a request meets the condition.
+func setRevoked(t *store.Tx, where string, arg any) bool {
+	var holder string
+	// t keeps the error.
+	found, _ := t.Row(`UPDATE enroll_requests SET revoked = 1, revoke_for = 0, confirm_by = 0, recheck = 0,
+		vendor_status = 0 WHERE `+where+` RETURNING CASE WHEN renewed = 0 THEN COALESCE(holder, '') ELSE '' END`,
+		[]any{arg}, &holder)
+	if holder != "" {
+		imported.UnmarkRenewed(t, holder)
+	}
+	return found
+}
 
 func (j journal) byID(ctx context.Context, id string) (*entry, error) {
 	return j.one(ctx, `id = $1`, id)

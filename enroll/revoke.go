@@ -154,7 +154,7 @@ func (s *Service) revoke(ctx context.Context, entries []*entry) ([]reason.Code, 
 		for i, e := range entries {
 			s.journal.recordRevocation(t, e, codes[i])
 			if isRevoked(codes[i]) {
-				t.Change(setRevoked+`id = $1`, e.id)
+				setRevoked(t, `id = $1`, e.id)
 				if e.revokeFor == reasonKeyCompromise {
 					recordCompromise(t, e.logIndex, s.cfg.Now())
 				}

@@ -42,6 +42,8 @@ type Record struct {
 	Issuer string `json:"issuer"`
 	// Imported is set for a certificate from before the move to Quorate. It has no template and no log index.
 	Imported bool `json:"imported,omitempty"`
+	// Automatic is set if an ACME client or an earlier certificate has requested it, so a program probably renews it.
+	Automatic bool `json:"automatic,omitempty"`
 
 	position imported.Position
 }
@@ -67,6 +69,8 @@ type CertificateFilter struct {
 	Status        string    `json:"status,omitempty"` // "valid", "expired" or "revoked", which includes "revoking"
 	ExpiresBefore time.Time `json:"expiresBefore,omitzero"`
 	ExpiresAfter  time.Time `json:"expiresAfter,omitzero"`
+	// Unrenewed selects the valid certificates that nobody has renewed; see [imported.Holder].
+	Unrenewed bool `json:"unrenewed,omitempty"`
 }
 
 // ParseSerial parses a certificate's serial number in hex. Colons between the digits are ignored.
@@ -99,7 +103,7 @@ func (s *Service) Search(ctx context.Context, f CertificateFilter, after string,
 	columns := func(e *entry) []any {
 		return []any{
 			&e.id, &e.der, &e.template, (*hashColumn)(&e.device), &e.credential, &e.account, &e.logIndex, &e.revoked,
-			&e.revokeFor, (*hashColumn)(&e.issuer),
+			&e.revokeFor, (*hashColumn)(&e.issuer), &e.parent,
 		}
 	}
 	query, args := q.query(limit)
@@ -120,10 +124,43 @@ func (s *Service) Search(ctx context.Context, f CertificateFilter, after string,
 	return records[:min(len(records), limit)], nil
 }
 
+// Find returns up to limit certificates in which a text starts the serial number, the template, or a word in a name or
+// in the device's serial number. Among those with the same name, the one that expires last comes first.
+func (s *Service) Find(ctx context.Context, text string, limit int) (records []Record, _ error) {
+	text = store.Fold(text)
+	word, digits := imported.WordPrefix+text, strings.TrimLeft(strings.ReplaceAll(text, ":", ""), "0")
+	serials, err := store.Find(ctx, s.cfg.DB, limit,
+		store.Lookup{Key: `(SELECT serial FROM enroll_requests WHERE id = request)`, Table: `enroll_terms`,
+			Column: `term`, Then: `not_after DESC`, Prefix: word,
+			Only: `(SELECT state FROM enroll_requests WHERE id = request) = 'published'`},
+		store.Lookup{Key: `serial`, Table: `imported_terms`, Column: `term`, Then: `not_after DESC`, Prefix: word,
+			Only: `substr(term, 1, 1) = ' '`},
+		store.Lookup{Key: `serial`, Table: `enroll_requests`, Column: `serial`, Prefix: digits},
+		store.Lookup{Key: `serial`, Table: `imported_certificates`, Column: `serial`, Prefix: digits},
+		store.Lookup{Key: `serial`, Table: `enroll_requests`, Column: `template`, Prefix: text,
+			Only: `state = 'published'`})
+	if err != nil {
+		return nil, unavailable(err)
+	}
+	for _, serial := range serials {
+		found, err := s.Search(ctx, CertificateFilter{Serial: serial}, "", limit)
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, found...)
+	}
+	return records[:min(len(records), limit)], nil
+}
+
 func (f CertificateFilter) search(after string, now time.Time) (search, error) {
 	q := search{CertificateFilter: f, now: now}
 	q.after.NotAfter = f.ExpiresAfter.UnixMilli() + 1 // The zero time is negative.
-	switch f.Status {
+	if f.Unrenewed {
+		if q.Status = cmp.Or(f.Status, "valid"); q.Status != "valid" {
+			return q, reason.New(reason.BadRequest, "unrenewed certificates are valid; omit the status %q", f.Status)
+		}
+	}
+	switch q.Status {
 	case "", "revoked":
 	case "valid":
 		q.after.NotAfter = max(q.after.NotAfter, now.UnixMilli())
@@ -178,7 +215,13 @@ func (q search) query(limit int) (string, []any) {
 	w.AndIf(hasTerm, imported.Term(q.Name))
 	w.AndIf(`credential <> '' AND credential = ?`, q.Credential)
 	w.AndIf(`account <> '' AND account = ?`, q.Account)
-	if q.Serial+q.Name+q.Device+q.Credential+q.Account == "" && q.Status != "revoked" {
+	selective := q.Serial+q.Name+q.Device+q.Credential+q.Account != "" || q.Status == "revoked"
+	if q.Unrenewed && selective {
+		w.And(`renewed + 0 = 0`)
+	} else if q.Unrenewed {
+		w.And(`renewed = 0`)
+	}
+	if !selective {
 		w.AndIf(`template = ?`, q.Template)
 		w.AndIf(`substr(issuer, 1, 16) = ?`, q.Issuer)
 	} else { // SQLite would prefer the index of templates or of issuers to a far more selective one.
@@ -189,7 +232,7 @@ func (q search) query(limit int) (string, []any) {
 		w.And(`not_after < ?`, q.ExpiresBefore.UnixMilli())
 	}
 	return fmt.Sprintf(`SELECT id, certificate, template, device, credential, account, log_index, revoked, revoke_for,
-		issuer FROM enroll_requests WHERE %s ORDER BY not_after, serial LIMIT %d`, &w, limit), w.Args
+		issuer, parent FROM enroll_requests WHERE %s ORDER BY not_after, serial LIMIT %d`, &w, limit), w.Args
 }
 
 // record describes an entry that a search has found.
@@ -213,6 +256,7 @@ func (e *entry) record(q search) (_ Record, err error) {
 		LogIndex:   e.logIndex,
 		Issuer:     fmt.Sprintf("%.*s", issuerIDLength, hashText(e.issuer)),
 		Imported:   e.imported != nil,
+		Automatic:  e.account != "" || e.parent != "",
 	}
 	if r.position = (imported.Position{NotAfter: cert.NotAfter.UnixMilli(), Serial: r.Serial}); r.Imported {
 		r.position.Issuer = e.imported.Issuer
@@ -239,11 +283,12 @@ func (e *entry) record(q search) (_ Record, err error) {
 
 // index stores the terms by which Search finds a certificate that this process has signed.
 func (e *entry) index(t *store.Tx) {
-	const insert = `INSERT INTO enroll_terms (request, term) VALUES ($1, $2) ON CONFLICT DO NOTHING`
-	for _, name := range imported.Names(e.cert) {
-		t.Change(insert, e.id, imported.Term(name))
-	}
+	terms := imported.Terms(e.cert)
 	if e.isDevice() {
-		t.Change(insert, e.id, "device:"+e.cert.Subject.SerialNumber)
+		terms = append(terms, "device:"+e.cert.Subject.SerialNumber)
+	}
+	for _, term := range terms {
+		t.Change(`INSERT INTO enroll_terms (request, term, not_after) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
+			e.id, term, e.cert.NotAfter.UnixMilli())
 	}
 }

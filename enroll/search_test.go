@@ -18,16 +18,34 @@ func TestSearchUsesIndexes(t *testing.T) {
 	db := storetest.SQLite(t)
 	for _, f := range []CertificateFilter{
 		{}, {Status: "valid"}, {Status: "expired"}, {Status: "revoked"}, {Template: "server"}, {Issuer: "i"},
-		{Credential: "c", Template: "server"}, {Account: "a", Issuer: "i"},
+		{Credential: "c", Template: "server"}, {Account: "a", Issuer: "i"}, {Unrenewed: true},
 	} {
 		query, args := testkit.Must(f.search("4102444800000/ab/", time.Now())).query(100)
 		plan := strings.Join(testkit.Must(store.Collect(t.Context(), db, func(step *string) []any {
 			return []any{new(int), new(int), new(int), step}
 		}, `EXPLAIN QUERY PLAN `+query, args...)), "; ")
-		if !strings.Contains(plan, "(not_after,serial)>") || strings.Contains(plan, "TEMP B-TREE") {
+		if !strings.Contains(plan, "(not_after,serial)>") || strings.Contains(plan, "TEMP B-TREE") ||
+			f.Unrenewed && !strings.Contains(plan, "renewed=") {
 			t.Errorf("%+v: %s", f, plan)
 		}
 	}
+}
+
+// Each issuance and each revocation must look only at the certificates of one holder.
+func TestCostOfARenewal(t *testing.T) {
+	db := storetest.SQLite(t)
+	storetest.ConstantCost(t, db, []string{
+		`INSERT INTO enroll_requests (id, state, created, requester, template, names, device, device_key,
+			confirm_within, serial, not_after, log_index, holder)
+			SELECT n, 'published', 0, '', '', '', '', '', 0, n, n, n, n FROM numbers`,
+		`INSERT INTO imported_certificates SELECT n, '', n + 1, '', '', '', 0, '', n, 0 FROM numbers`,
+	}, map[string]func() (int, error){"marking": func() (int, error) {
+		return 1, store.Transact(t.Context(), db, func(tx *store.Tx) error {
+			imported.MarkRenewed(tx, "7")
+			imported.UnmarkRenewed(tx, "7")
+			return nil
+		})
+	}})
 }
 
 func TestImportedSerialIsNotUsedAgain(t *testing.T) {

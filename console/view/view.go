@@ -88,6 +88,7 @@ type Moment struct {
 type Form struct {
 	Action, Submit string
 	Fields         []Field
+	Hidden         []Field // parameters that the form keeps; only Name and Value count
 }
 
 // A Field is an input or, if it has options, a selection.

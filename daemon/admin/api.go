@@ -3,9 +3,12 @@
 package admin
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"log/slog"
+	"maps"
 	"net/http"
 	"reflect"
 	"slices"
@@ -45,8 +48,7 @@ func (a Admin) Has(role Role) bool { return role == AnyRole || slices.Contains(a
 type Route struct {
 	Pattern string // a method and a path below /admin/, as for http.ServeMux
 	Role    Role   // the role that the caller needs
-	// Action is the name in the audit trail, as NOUN.VERB. The verbs list, show, status, search, export and verify
-	// promise that the operation changes nothing.
+	// Action is the name in the audit trail, as NOUN.VERB. See [ReadVerbs].
 	Action  string
 	Summary string // one sentence for the OpenAPI description
 	// Revokes says that the operation takes access away, so that the audit trail goes to the ledger at once.
@@ -56,9 +58,13 @@ type Route struct {
 	Polled bool
 }
 
+// ReadVerbs returns the verbs with which an action promises that it changes nothing.
+func ReadVerbs() []string {
+	return []string{"list", "show", "status", "search", "export", "verify", "render"}
+}
+
 func (r Route) reads() bool {
-	verb := r.Action[strings.LastIndex(r.Action, ".")+1:]
-	return slices.Contains([]string{"list", "show", "status", "search", "export", "verify"}, verb)
+	return slices.Contains(ReadVerbs(), r.Action[strings.LastIndex(r.Action, ".")+1:])
 }
 
 // An Event is one step of an admin's request.
@@ -74,8 +80,8 @@ type Event struct {
 type Config struct {
 	// Authenticate returns the admin who sent a request. Its context replaces that of the request.
 	Authenticate func(*http.Request) (context.Context, Admin, error)
-	// Record stores an event durably. If it fails, the API neither makes a change nor answers a query.
-	Record func(context.Context, Event) error
+	// Record stores events of one request durably. If it fails, the API neither makes a change nor answers a query.
+	Record func(context.Context, ...Event) error
 	Log    *slog.Logger
 	// Title and OpenAPIPath name the description of an API other than that of quorate serve.
 	Title, OpenAPIPath string
@@ -131,6 +137,7 @@ type call struct {
 	api    *API
 	caller Admin
 	event  Event
+	items  []Event // replace event as the result
 	cancel context.CancelCauseFunc
 }
 
@@ -159,4 +166,36 @@ func Target(ctx context.Context, target string, details ...string) {
 			c.cancel(err)
 		}
 	}
+}
+
+// Item tells the audit trail how one item of a batch has ended. Unless the whole request fails, the items take the
+// place of its result, so that a refused item is not recorded as a success.
+func Item(ctx context.Context, action, target, detail string, err error) {
+	if c, ok := ctx.Value(callKey{}).(*call); ok {
+		c.items = append(c.items, Event{Action: action, Target: target, Detail: detail, Err: err})
+	}
+}
+
+// Difference returns the details that say which JSON fields of a structure have changed, and their new values. The
+// names come first, because the trail cuts a long text. It omits the values of the fields that private names.
+func Difference(before, after any, private ...string) string {
+	old, current := fieldsOf(before), fieldsOf(after)
+	all := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(current))
+	slices.Sort(all)
+	changed := slices.DeleteFunc(slices.Compact(all), func(name string) bool {
+		return bytes.Equal(old[name], current[name])
+	})
+	details := "changed=" + strings.Join(changed, ",")
+	for _, name := range changed {
+		if !slices.Contains(private, name) {
+			details += " " + name + "=" + string(current[name])
+		}
+	}
+	return details
+}
+
+func fieldsOf(structure any) (fields map[string]json.RawMessage) {
+	encoded, _ := json.Marshal(structure) // The API sends these structures as JSON.
+	_ = json.Unmarshal(encoded, &fields)
+	return fields
 }

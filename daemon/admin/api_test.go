@@ -35,7 +35,8 @@ func TestNothingHappensUnrecorded(t *testing.T) {
 			Authenticate: func(r *http.Request) (context.Context, Admin, error) {
 				return r.Context(), Admin{Name: "alice", Roles: []Role{RoleCA}}, nil
 			},
-			Record: func(_ context.Context, e Event) error {
+			Record: func(_ context.Context, events ...Event) error {
+				e := events[0]
 				if writes++; writes == test.failAt {
 					return errors.New("the disk is full")
 				}
@@ -64,5 +65,19 @@ func TestNothingHappensUnrecorded(t *testing.T) {
 		if got := strings.Join(steps, "; "); w.Code != test.status || got != test.steps {
 			t.Errorf("%+v: got %d and %s", test, w.Code, got)
 		}
+	}
+}
+
+func TestDifference(t *testing.T) {
+	type settings struct {
+		Label string   `json:"label,omitempty"`
+		URIs  []string `json:"uris,omitempty"`
+		Group string   `json:"group,omitempty"`
+		Uses  int      `json:"uses"`
+	}
+	before := settings{Group: "staff", Uses: 1}
+	got := Difference(before, settings{Label: "Erin's", URIs: []string{"a"}, Uses: 1}, "label")
+	if want := `changed=group,label,uris group= uris=["a"]`; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

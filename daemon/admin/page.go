@@ -1,5 +1,12 @@
 package admin
 
+import (
+	"context"
+	"strings"
+
+	"github.com/quorate-pki/quorate/reason"
+)
+
 // MaxPage is the largest number of items in a Page.
 const MaxPage = 1000
 
@@ -32,4 +39,25 @@ func NewPage[T any](r PageRequest, items []T, cursor func(T) string) Page[T] {
 		return Page[T]{items[:n], cursor(items[n-1])}
 	}
 	return Page[T]{Items: append([]T{}, items...)}
+}
+
+// MaxMatches is the number of items after which a search stops.
+const MaxMatches = 20
+
+// A SearchRequest is the input of a search route. Its text may be personal data, so it stays out of URLs and records.
+type SearchRequest struct {
+	Text string `json:"text"`
+}
+
+// Search returns the handler of a search route. find returns up to limit items in which a text starts a word.
+func Search[T any](
+	find func(ctx context.Context, text string, limit int) ([]T, error),
+) func(context.Context, SearchRequest) (Page[T], error) {
+	return func(ctx context.Context, in SearchRequest) (Page[T], error) {
+		if strings.TrimSpace(in.Text) == "" {
+			return Page[T]{}, reason.New(reason.BadRequest, "the text is empty; give the start of a name or an id")
+		}
+		items, err := find(ctx, in.Text, MaxMatches)
+		return Page[T]{Items: append([]T{}, items...)}, err
+	}
 }

@@ -60,7 +60,7 @@ func (api *API) serve(
 		out, err = do(ctx)
 	}
 	if err != nil || !route.Polled {
-		err = api.recordResult(ctx, route, c.event, err)
+		err = api.recordResult(ctx, route, c, err)
 	}
 	if err != nil {
 		problem.WriteField(w, refusal(api.cfg.Log, r, err), reason.FieldOf(err))
@@ -76,9 +76,15 @@ func (api *API) serve(
 }
 
 // recordResult records how a request ended, and returns the error for its caller.
-func (api *API) recordResult(ctx context.Context, route Route, e Event, err error) error {
-	e.Started, e.Err, e.Revokes = false, err, route.Revokes && e.Started
-	if lost := api.cfg.Record(context.WithoutCancel(ctx), e); lost != nil {
+func (api *API) recordResult(ctx context.Context, route Route, c *call, err error) error {
+	e, results := c.event, c.items
+	if err != nil || results == nil {
+		results = []Event{{Action: e.Action, Target: e.Target, Detail: e.Detail, Err: err}}
+	}
+	for i := range results {
+		results[i].Admin, results[i].Revokes = e.Admin, route.Revokes && e.Started
+	}
+	if lost := api.cfg.Record(context.WithoutCancel(ctx), results...); lost != nil {
 		// The intent of a change is on record, and its answer may have a secret that the caller cannot get again.
 		api.cfg.Log.Error("cannot record the result of an admin request", "admin", e.Admin, "action", e.Action,
 			"error", lost)

@@ -3,6 +3,7 @@ package audittrail
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -35,6 +36,8 @@ type Event struct {
 	Result string `json:"result"`
 	// Detail has further facts as NAME=VALUE, separated by spaces.
 	Detail string `json:"detail,omitempty"`
+	// Change is the id that the steps of one change share. Empty means that of the context, if any; see [InChange].
+	Change string `json:"change,omitempty"`
 }
 
 // ResultOf returns the Result of an action that ended with err, which may be nil. It never includes the error's text.
@@ -62,6 +65,22 @@ func ActorOf(ctx context.Context) string {
 	return cmp.Or(actor, "service")
 }
 
+type changeKey struct{}
+
+// InChange returns a context whose events are the steps of one change. Within another change, they belong to that one.
+// A search shows only the last step for each target, so that step must say what has changed.
+func InChange(ctx context.Context) context.Context {
+	return context.WithValue(ctx, changeKey{}, cmp.Or(changeOf(ctx), NewChange()))
+}
+
+// NewChange returns an id for Event.Change.
+func NewChange() string { return rand.Text()[:16] }
+
+func changeOf(ctx context.Context) string {
+	id, _ := ctx.Value(changeKey{}).(string)
+	return id
+}
+
 // complete fills in the defaults. It also makes every field a text that SQL, JSON and a terminal leave unchanged.
 func (e Event) complete(ctx context.Context) Event {
 	clean := func(text string) string {
@@ -73,7 +92,7 @@ func (e Event) complete(ctx context.Context) Event {
 		}, text[:min(len(text), maxField)])
 	}
 	return Event{clean(cmp.Or(e.Actor, ActorOf(ctx))), clean(e.Action), clean(e.Target), clean(cmp.Or(e.Result, OK)),
-		clean(e.Detail)}
+		clean(e.Detail), clean(cmp.Or(e.Change, changeOf(ctx)))}
 }
 
 // A Record is an event at its place in a chain.
@@ -97,7 +116,7 @@ func (r *Record) sum() Hash {
 	b = append(b, r.Previous[:]...)
 	b = binary.BigEndian.AppendUint64(b, uint64(r.Sequence))
 	b = binary.BigEndian.AppendUint64(b, uint64(r.Time.UnixMilli()))
-	for _, field := range []string{r.Chain, r.Actor, r.Action, r.Target, r.Result, r.Detail} {
+	for _, field := range []string{r.Chain, r.Actor, r.Action, r.Target, r.Result, r.Detail, r.Change} {
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(field))), field...)
 	}
 	return sha256.Sum256(b)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -15,7 +16,8 @@ import (
 const Admins = "admin:"
 
 // A Filter selects records. An empty field selects all. A text that ends with a colon or a full stop selects the
-// records whose field starts with it. Any other text must be the whole field.
+// records whose field starts with it. Any other text must be the whole field, or all of it behind a colon, such
+// as a DID.
 //
 // An index serves a period together with one of these: a whole field, [Admins] or Failed. For other filters, the
 // database may read many records that it does not return.
@@ -26,6 +28,8 @@ type Filter struct {
 	Action string    `json:"action,omitempty"`
 	Target string    `json:"target,omitempty"`
 	Failed bool      `json:"failed,omitempty"` // only the records whose result is neither OK nor Started
+	// All adds the successful reads, and every step of a change. Without it, a change has one record for each target.
+	All bool `json:"all,omitempty"`
 	// NewestFirst reverses the order.
 	NewestFirst bool `json:"newest_first,omitempty"`
 }
@@ -70,14 +74,49 @@ func (f Filter) fields() *store.Where {
 			where.And(`substr(actor, 1, 6) = 'admin:'`)
 		case strings.HasSuffix(text, ":") || strings.HasSuffix(text, "."):
 			where.AndIf(fmt.Sprintf(`substr(%s, 1, %d) = ?`, column, len(text)), text)
+		case column == "action":
+			where.AndIf(`action = ?`, text)
 		default:
-			where.AndIf(column+` = ?`, text)
+			text = strings.ToLower(text)
+			where.AndIf(idOf(column)+` = ?`, text[strings.LastIndex(text, ":")+1:])
+			end := fmt.Sprintf(`substr(':' || lower(%s), length(%[1]s) + 1 - %d)`, column, len(text))
+			where.AndIf(end+` = ':' || ?`, text)
 		}
+	}
+	if !f.All {
+		where.And(lastStep(f.Action != ""))
+	}
+	if !f.All && (f.Action == "" || strings.HasSuffix(f.Action, ".")) {
+		where.And(noRead())
 	}
 	if f.Failed {
 		where.And(`result <> 'ok' AND result <> 'started'`)
 	}
 	return where
+}
+
+// idOf returns the SQL for a column's part behind its last colon, in lower case. The schema has indexes of that.
+func idOf(column string) string {
+	return fmt.Sprintf(`lower(substr(%s, length(rtrim(%[1]s, replace(%[1]s, ':', ''))) + 1))`, column)
+}
+
+// noRead returns the condition that a record is not that of a successful read.
+func noRead() string {
+	return `(result <> 'ok' OR NOT (action LIKE '%.` + strings.Join(admin.ReadVerbs(), `' OR action LIKE '%.`) + `'))`
+}
+
+// lastStep returns the condition that no later step of its change says as much as the record r. A step stays if its
+// result differs from the later ones, because a request can fail after a part of it has taken effect. With byAction,
+// only a step with the same action replaces one that has ended, so that a search by action misses nothing.
+func lastStep(byAction bool) string {
+	later := `SELECT 1 FROM audit_records l WHERE l.change <> '' AND l.change = r.change AND l.sequence > r.sequence`
+	same := `l.result || '' = r.result`
+	if byAction {
+		same += ` AND l.action || '' = r.action`
+	}
+	return `(change = '' OR NOT EXISTS (` + later + ` AND l.target = r.target
+		AND (r.result = 'started' OR ` + same + `))
+		AND (target <> '' OR result <> 'started' OR NOT EXISTS (` + later + `)))`
 }
 
 // Logins returns at most limit of an actor's records with the action person.login, newest first. A nil Trail has none.
@@ -86,7 +125,8 @@ func (t *Trail) Logins(ctx context.Context, actor string, limit int) ([]Record, 
 		return nil, nil
 	}
 	// The concatenation keeps the database from choosing the index of actions, which has everybody's logins.
-	return t.read(ctx, `action || '' = 'person.login' AND actor = $1 ORDER BY time DESC`, limit, actor)
+	where := Filter{Actor: actor, All: true}.fields()
+	return t.read(ctx, `action || '' = 'person.login' AND `+where.String()+` ORDER BY time DESC`, limit, where.Args...)
 }
 
 // Export is like Search, but returns all records in the order that Verify needs: by chain, and then by sequence.
@@ -112,12 +152,11 @@ func (t *Trail) read(ctx context.Context, where string, limit int, args ...any) 
 	records, err := store.Collect(ctx, t.cfg.DB, func(r *Record) []any {
 		return []any{
 			&r.Chain, &r.Sequence, store.Millis(&r.Time), &r.Actor, &r.Action, &r.Target, &r.Result, &r.Detail,
-			&r.Previous, &r.Hash,
+			&r.Previous, &r.Hash, &r.Change,
 		}
 	},
-		fmt.Sprintf(`SELECT chain, sequence, time, actor, action, target, result, detail, previous, hash
-			FROM audit_records
-		WHERE %s LIMIT %d`, where, limit), args...)
+		fmt.Sprintf(`SELECT chain, sequence, time, actor, action, target, result, detail, previous, hash, change
+			FROM audit_records r WHERE %s LIMIT %d`, where, limit), args...)
 	for i := range records {
 		records[i].Time = records[i].Time.UTC()
 	}

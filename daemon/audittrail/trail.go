@@ -19,6 +19,7 @@ import (
 	"database/sql"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -43,7 +44,7 @@ type Trail struct {
 	cfg                   Config
 	key                   []byte
 	insert, begin, extend *sql.Stmt
-	writes                *store.Batcher[Event, struct{}]
+	writes                *store.Batcher[[]Event, struct{}]
 
 	appending sync.Mutex             // held from a transaction's first record to its commit
 	head      atomic.Pointer[Record] // see newest; changed only under appending
@@ -61,7 +62,7 @@ func New(ctx context.Context, cfg Config) (*Trail, error) {
 	t.key, err4 = cfg.Secrets.Key(ctx, "audit-chains")
 	t.insert, err1 = cfg.DB.PrepareContext(ctx,
 		`INSERT INTO audit_records (chain, sequence, time, actor, action, target, result,
-		detail, previous, hash) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`)
+		detail, previous, hash, change) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`)
 	t.begin, err2 = cfg.DB.PrepareContext(ctx,
 		`INSERT INTO audit_chains (id, size, hash, time, mac) VALUES ($1, $2, $3, $4, $5)`)
 	t.extend, err3 = cfg.DB.PrepareContext(ctx, `UPDATE audit_chains SET size = $2, hash = $3, time = $4, mac = $5
@@ -86,23 +87,27 @@ func (t *Trail) Record(tx *store.Tx, e Event) {
 	p.events = append(p.events, e.complete(tx.Context()))
 }
 
-// Write records an event that has no transaction of its own, and returns once it is durable. Concurrent calls share a
-// commit. Cancelling ctx does not stop it. The caller must not be in a transaction.
-func (t *Trail) Write(ctx context.Context, e Event) error {
+// Write records one or more events that have no transaction of their own, and returns once they are durable. Concurrent
+// calls share a commit. Cancelling ctx does not stop it. The caller must not be in a transaction.
+func (t *Trail) Write(ctx context.Context, events ...Event) error {
 	if t == nil {
 		return nil
 	}
-	if _, err := t.writes.Do(context.WithoutCancel(ctx), e.complete(ctx)); err != nil {
+	completed := make([]Event, len(events))
+	for i, e := range events {
+		completed[i] = e.complete(ctx)
+	}
+	if _, err := t.writes.Do(context.WithoutCancel(ctx), completed); err != nil {
 		return fmt.Errorf("writing the audit trail: %w", err)
 	}
 	return nil
 }
 
-func (t *Trail) writeBatch(ctx context.Context, events []Event) ([]struct{}, error) {
+func (t *Trail) writeBatch(ctx context.Context, calls [][]Event) ([]struct{}, error) {
 	ctx, cancel := context.WithTimeout(ctx, sqlTimeout)
 	defer cancel()
-	return make([]struct{}, len(events)), store.Transact(ctx, t.cfg.DB, func(tx *store.Tx) error {
-		tx.Committer = &pending{t, events}
+	return make([]struct{}, len(calls)), store.Transact(ctx, t.cfg.DB, func(tx *store.Tx) error {
+		tx.Committer = &pending{t, slices.Concat(calls...)}
 		return nil
 	})
 }
@@ -121,7 +126,7 @@ func (p *pending) Commit(tx *store.Tx) error {
 		p.trail.cfg.Logger.LogAttrs(tx.Context(), slog.LevelInfo, "audit", slog.String("actor", r.Actor),
 			slog.String("action", r.Action), slog.String("target", r.Target), slog.String("result", r.Result),
 			slog.String("detail", r.Detail), slog.String("chain", r.Chain), slog.Int64("sequence", r.Sequence),
-			slog.String("hash", r.Hash.String()))
+			slog.String("change", r.Change), slog.String("hash", r.Hash.String()))
 	}
 	return err
 }
@@ -159,8 +164,7 @@ func (t *Trail) commit(tx *store.Tx, events []Event) ([]Record, error) {
 	insert := tx.StmtContext(ctx, t.insert)
 	for _, r := range records {
 		_, err := insert.ExecContext(ctx, r.Chain, r.Sequence, r.Time.UnixMilli(), r.Actor, r.Action, r.Target,
-			r.Result, r.Detail,
-			r.Previous[:], r.Hash[:])
+			r.Result, r.Detail, r.Previous[:], r.Hash[:], r.Change)
 		if err != nil {
 			return nil, err
 		}

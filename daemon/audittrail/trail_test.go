@@ -43,6 +43,8 @@ func testTrail(t *testing.T, open func(*testing.T) *sql.DB) {
 	for name, test := range map[string]func(*testing.T, *world){
 		"transactions":                    testTransactions,
 		"search":                          testSearch,
+		"one row for a change":            testOneRowForAChange,
+		"find":                            testFind,
 		"tampering":                       testTampering,
 		"insider":                         testInsider,
 		"instances":                       testInstances,
@@ -160,6 +162,7 @@ func testTampering(t *testing.T, w *world) {
 	undo := w.backUp()
 	for statement, want := range map[string]string{
 		`UPDATE audit_records SET result = 'denied' WHERE sequence = 2`: "record 2 was edited",
+		`UPDATE audit_records SET change = 'x' WHERE sequence = 3`:      "record 3 was edited",
 		`UPDATE audit_records SET time = time + 1 WHERE sequence = 7`:   "record 7 was edited",
 		`DELETE FROM audit_records WHERE sequence = 2`:                  "records 2 to 2 were removed",
 		`DELETE FROM audit_records WHERE sequence <= 3`:                 "records 1 to 3 were removed",
@@ -227,7 +230,7 @@ func testWriter(t *testing.T, w *world) {
 
 	forged := audittrail.Record{Chain: "FORGED", Sequence: 1, Time: w.now()}
 	hash := forged.Sum()
-	_, err1 := w.db.Exec(`INSERT INTO audit_records VALUES ('FORGED', 1, $1, '', '', '', '', '', $2, $3)`,
+	_, err1 := w.db.Exec(`INSERT INTO audit_records VALUES ('FORGED', 1, $1, '', '', '', '', '', $2, $3, '')`,
 		w.now().UnixMilli(), forged.Previous[:], hash[:])
 	_, err2 := w.db.Exec(`INSERT INTO audit_chains SELECT 'FORGED', 1, $2, CAST($1 AS BIGINT), mac, 0
 		FROM audit_chains`, w.now().UnixMilli(), hash[:])

@@ -29,7 +29,8 @@ groups:
           runbook_url: https://github.com/quorate-pki/quorate/blob/main/docs/guides/runbook.md#quoratelookupsrefused
       - alert: QuorateExpiresSoon
         expr: >-
-          quorate_expiry_timestamp_seconds{renewal="manual",kind!="tls_certificate"} - time() < 30 * 86400
+          quorate_expiry_timestamp_seconds{renewal="manual",kind!~"tls_certificate|enrolment_credential"} - time() < 30 * 86400
+          or quorate_expiry_timestamp_seconds{kind="enrolment_credential"} - time() < 7 * 86400
           or quorate_expiry_timestamp_seconds{kind="tls_certificate"} - time() < 14 * 86400
         for: 15m
         labels:

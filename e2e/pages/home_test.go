@@ -21,7 +21,7 @@ func TestOverview(t *testing.T) {
 	w.run(`quorate serve admin add leaver --role audit --days 5 --out leaver.json`)
 	b.until(`$("h1").innerText == "Something needs attention"`)
 	b.shows("main", `Admin's token\s+leaver\s+warning`)
-	if queries := w.run(`quorate serve audit list --json |
+	if queries := w.run(`quorate serve audit list --all --json |
 		jq -r '.[].action | select(test("[.](show|status|list)$"))'`); strings.Count(queries, "\n") > 2 {
 		t.Errorf("the refreshes have filled the audit trail:\n%s", queries)
 	}

@@ -95,7 +95,8 @@ func TestOperatorCertificates(t *testing.T) {
 	}
 	d := newOperatorDesk(t)
 	const firstSteps = `main a.primary`
-	const records = `quorate serve audit list --actor admin: --json | jq -c 'map(select(.action != "audit.list"))'`
+	const records = `quorate serve audit list --all --actor admin: --json |
+		jq -c 'map(select(.action != "audit.list"))'`
 	before := d.run(records)
 	d.open("/")
 	d.wantLinks(firstSteps, "/new/credential /new/app")
@@ -187,12 +188,9 @@ func (d *operatorDesk) changeCredential(id string) {
 
 func (d *operatorDesk) revokeCertificate() {
 	serial := d.run(`openssl x509 -in cmp/cert.pem -noout -serial | cut -d = -f 2`)
-	d.open("/certificates")
-	d.fill("by", "serial-number", "text", serial)
-	d.follow("form.fields button")
-	d.shows(".folded pre", `certificate list --serial-number `+serial)
+	d.search(serial)
 	serial = strings.TrimLeft(strings.ToLower(serial), "0")
-	d.wantLinks("tbody a", "/certificates/"+serial)
+	d.wantLinks("section:first-child tbody a", "/certificates/"+serial)
 	d.visit(serial)
 	d.shows("main", `app\.corp\.example`, `serverAuth`)
 	d.run("cmp %s cmp/cert.pem", d.download(`a.download`, serial+".pem"))
@@ -228,8 +226,8 @@ func (d *operatorDesk) revokeImportedCertificate() {
 		quorate authority certificate import old.pem > /dev/null
 		quorate authority issuer list --json | jq -r '.[0].id'`, installation.CAKeyFile)
 	d.open("/certificates")
-	d.follow(`main a[href*="expires-before"]`)
-	d.wantLinks("tbody a", "/certificates/a")
+	d.follow(`main a[href*="unrenewed"]`)
+	d.wantLinks("tbody tr:first-child a", "/certificates/a")
 	d.shows("tbody", `old\.corp\.example`, `已导入`)
 	d.visit("/certificates/a?issuer-id=" + issuer)
 	d.follow(`a.danger`)
@@ -367,14 +365,10 @@ func (d *operatorDesk) manageSubscribers() (did string) {
 func (d *operatorDesk) removeSubscriberKey() {
 	did := d.run(`quorate person enrol --phone +8613800000001 --card bob.card --name Bob --group staff
 		quorate person add-key +8613800000001 --card spare.card --name Spare > /dev/null`)
-	d.open("/subscribers")
-	d.refusedAt("person", "+8613800000009", `unknown-person`)
-	d.fill("person", "+86 138-0000-0001")
-	d.submit("done")
-	d.shows(".job", `\+8613800000001\s+未验证`)
+	d.search("+86 138-0000-0001")
 	d.inspect("operator found")
-	d.follow(`.job a.primary`)
-	d.shows("main", `Bob`, `Spare`)
+	d.goTo(did)
+	d.shows("main", `\+8613800000001\s+未验证`, `Bob`, `Spare`)
 	d.follow(`tbody tr:last-child a[href*="/keys/"]`)
 	d.act("remove key")
 	d.prints("quorate person show --json "+did+" | jq -c '[.keys[].name]'", `^\[null\]$`)
@@ -412,13 +406,15 @@ func (d *operatorDesk) manageAdmins() (file string) {
 
 func (d *operatorDesk) readTrail(did string) {
 	d.open("/audit?actor=admin%3A")
-	d.shows("tbody tr", `admin\.list`) // the newest
-	d.fill("by", "target", "text", "person:"+did)
+	d.shows("tbody tr", `admin\.rotate`) // the newest change
+	d.search(did)
+	d.follow(`main a[href^="/audit?target="]`)
+	d.eval(`$("[name=since]").value = "2020-01-01"`)
 	d.follow("form.fields button")
-	d.shows("tbody", `(?s)person\.resume.*person\.suspend`, `added=support removed=sales`)
+	d.shows("main", `(?s)person\.resume.*person\.suspend`, `changed=groups`, `--target person:`+did)
 	d.goTo("failed=on")
 	d.shows("tbody", `admin-exists`, `bad-app`)
-	d.goTo("/audit")
+	d.goTo("all=on")
 	first := d.text("tbody")
 	if d.follow(`a[href*="after="]`); d.text("tbody") == first || !strings.Contains(d.text("tbody"), "admin:admin") {
 		d.t.Errorf("the second page has:\n%s", d.text("tbody"))

@@ -77,10 +77,12 @@ func (r revocationRow) add(t *store.Tx, now time.Time) bool {
 		VALUES ($1, $2, $3, $4, $5, $6)
 		ON CONFLICT (issuer, serial) DO UPDATE SET since = $3, reason = $4, invalid_since = $5, not_after = $6`,
 		r.issuer, r.serial, r.since, r.reason, r.invalidSince, r.notAfter)
-	var keyID string
+	var keyID, holder string
 	if found, _ := t.Row(`UPDATE imported_certificates SET revoked = 1 WHERE issuer = $1 AND serial = $2
-		RETURNING key_id`, key, &keyID); found && r.reason == ledger.KeyCompromise {
-		reportKey(t, keyID, now)
+		RETURNING key_id, holder`, key, &keyID, &holder); found {
+		if UnmarkRenewed(t, holder); r.reason == ledger.KeyCompromise {
+			reportKey(t, keyID, now)
+		}
 	}
 	changed(t)
 	return true

@@ -39,12 +39,19 @@ func Term(name string) string {
 	return strings.TrimPrefix(strings.ToLower(name), "urn:uuid:")
 }
 
-// termsOf returns the terms by which a search finds a certificate. It leaves out what PostgreSQL cannot index.
-func termsOf(cert *x509.Certificate) (terms []string) {
+// WordPrefix starts the terms that stand for a word of a name, so that a search for a whole name does not find them.
+const WordPrefix = " "
+
+// Terms returns the terms by which a search finds a certificate: its names, and the words in those and in its device's
+// serial number. It leaves out what PostgreSQL cannot index.
+func Terms(cert *x509.Certificate) (terms []string) {
 	for _, name := range Names(cert) {
 		if term := Term(name); len(term) <= maxTerm && !strings.Contains(term, "\x00") {
 			terms = append(terms, term)
 		}
+	}
+	for _, word := range store.Terms(append(Names(cert), cert.Subject.SerialNumber)...) {
+		terms = append(terms, WordPrefix+word)
 	}
 	return terms
 }
@@ -64,6 +71,7 @@ type Filter struct {
 	Credential, Account string
 	Issuer              string // see IssuerKey
 	Revoked             *bool
+	Unrenewed           bool // see Holder; it needs Revoked to be false
 }
 
 // Search returns up to limit certificates in the order of their positions. It reads them from an index in that order,
@@ -100,6 +108,12 @@ func (f Filter) query(limit int) (from, where string, args []any) {
 		chosen = true
 	} else if f.Revoked != nil {
 		w.And(`(c.revoked + 0 = 1) = ?`, *f.Revoked)
+	}
+	if f.Unrenewed && chosen {
+		w.And(`c.renewed + 0 = 0`)
+	} else if f.Unrenewed {
+		w.And(`c.renewed = 0 AND c.revoked = 0`)
+		chosen = true
 	}
 	equal(`c.credential`, f.Credential, ` AND c.credential <> ''`)
 	equal(`c.issuer`, f.Issuer, "")

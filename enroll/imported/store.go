@@ -96,6 +96,7 @@ func (i stagedItem) storeCertificate(t *store.Tx, p *Progress, urls map[Location
 			p.Revocations++
 		}
 	}
+	holder := Holder(cert)
 	var why, revoked, compromised int
 	// t keeps the error.
 	_, _ = t.Row(`SELECT COALESCE(MAX(reason), 0), COUNT(*),
@@ -103,8 +104,8 @@ func (i stagedItem) storeCertificate(t *store.Tx, p *Progress, urls map[Location
 		FROM imported_revocations WHERE issuer = $1 AND serial = $2`,
 		[]any{i.issuer, serial, key}, &why, &revoked, &compromised)
 	if !t.Change(`INSERT INTO imported_certificates (serial, issuer, not_after, key_id, credential, account, revoked,
-		certificate) VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING`,
-		serial, i.issuer, notAfter, key, i.Certificate.Credential, i.Certificate.Account, revoked, i.der) {
+		certificate, holder) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9) ON CONFLICT DO NOTHING`,
+		serial, i.issuer, notAfter, key, i.Certificate.Credential, i.Certificate.Account, revoked, i.der, holder) {
 		if t.Change(`UPDATE imported_certificates SET credential = COALESCE(NULLIF($3, ''), credential),
 			account = COALESCE(NULLIF($4, ''), account) WHERE serial = $1 AND issuer = $2 AND certificate = $5`,
 			serial, i.issuer, i.Certificate.Credential, i.Certificate.Account, i.der) {
@@ -113,10 +114,11 @@ func (i stagedItem) storeCertificate(t *store.Tx, p *Progress, urls map[Location
 		return
 	}
 	p.Certificates++
+	MarkRenewed(t, holder)
 	if why == ledger.KeyCompromise || compromised > 0 {
 		reportKey(t, key, now)
 	}
-	for _, term := range termsOf(cert) {
+	for _, term := range Terms(cert) {
 		t.Change(`INSERT INTO imported_terms (term, not_after, serial, issuer) VALUES ($1, $2, $3, $4)
 			ON CONFLICT DO NOTHING`, term, notAfter, serial, i.issuer)
 	}
@@ -151,7 +153,7 @@ func (s *Store) Purge(ctx context.Context, before time.Time) error {
 			lock(t)
 			for _, r := range expired {
 				serial := r.Certificate.SerialNumber.Text(16)
-				for _, term := range termsOf(r.Certificate) {
+				for _, term := range Terms(r.Certificate) {
 					t.Change(`DELETE FROM imported_terms WHERE term = $1 AND not_after = $2 AND serial = $3
 						AND issuer = $4`, term, r.Certificate.NotAfter.UnixMilli(), serial, r.Issuer)
 				}

@@ -18,7 +18,7 @@ import (
 // newAPI returns the handler of the API.
 func (s *Station) newAPI() http.Handler {
 	api := admin.New(admin.Config{Title: "API of quorate batch station", OpenAPIPath: "/v1/openapi.json", Log: s.Log,
-		Authenticate: s.authenticate, Record: func(context.Context, admin.Event) error { return nil }})
+		Authenticate: s.authenticate, Record: func(context.Context, ...admin.Event) error { return nil }})
 	route := func(pattern, action string, role admin.Role, summary string) admin.Route {
 		return admin.Route{Pattern: pattern, Action: action, Role: role, Summary: summary}
 	}

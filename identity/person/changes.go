@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -44,6 +45,14 @@ type Change struct {
 
 func (c *Change) ends() bool {
 	return c.Event == Termination || c.Event == Recycled || c.Event == Ported
+}
+
+// Action returns the change's name in the audit trail. An unknown event stays out of it, because it may be any text.
+func (c *Change) Action() string {
+	if c.ends() || c.Event == SIMChange {
+		return "person." + c.Event
+	}
+	return "person." + Update
 }
 
 func (c *Change) check(now time.Time) error {
@@ -111,7 +120,7 @@ func (s *Service) Apply(ctx context.Context, changes ...Change) ([]Enrolled, err
 			}
 			steps, touched, i = nil, map[string]bool{}, i-1
 		} else if err != nil {
-			results[i] = Enrolled{Err: err}
+			results[i] = Enrolled{DID: st.result.DID, Err: err}
 		} else if !st.result.Existing {
 			steps = append(steps, st)
 			for _, name := range names {
@@ -295,23 +304,35 @@ func (a *changeApplier) commit(ctx context.Context, steps []*step) error {
 			if len(st.RemoveGroups) > 0 {
 				a.suspender.signOut(tx, Ending{DID: st.old.DID, Groups: st.RemoveGroups})
 			}
-			if changeGroups(tx, a.cfg.Trail, st.old.DID, st.AddGroups, st.RemoveGroups) {
-				st.result.Existing = false
-			}
+			changeGroups(tx, st.old.DID, st.AddGroups, st.RemoveGroups)
 		}
 		return tx.Err()
 	})
 }
 
-// stageChange stores a step's record, unless it equals the old one.
+// fields returns the names of what a step changes.
+func (st *step) fields() []string {
+	claims := maps.Clone(st.Claims)
+	maps.DeleteFunc(claims, func(name string, value any) bool { return reflect.DeepEqual(value, st.old.Claims[name]) })
+	return fieldNames(claims, map[string]bool{
+		"phone":          st.next.Phone != st.old.Phone,
+		"keys":           st.dropped != nil,
+		"sim_changed_at": !st.next.SIMChangedAt.Equal(st.old.SIMChangedAt),
+		GroupsClaim:      len(st.AddGroups)+len(st.RemoveGroups) > 0,
+	})
+}
+
+// stageChange records the intent of a step, and stores its record unless that equals the old one.
 func (a *changeApplier) stageChange(ctx context.Context, tx *store.Tx, st *step) (err error) {
-	if !st.retracts() && st.dropped == nil && len(st.next.Claims) == len(st.old.Claims) &&
-		st.next.SIMChangedAt.Equal(st.old.SIMChangedAt) {
-		st.result.Existing = true
+	fields := st.fields()
+	if st.result.Fields, st.result.Existing = fields, len(fields) == 0; st.result.Existing {
+		return nil
+	}
+	a.cfg.Trail.Record(tx, intent(st.old.DID, st.Action(), fields))
+	if slices.Equal(fields, []string{GroupsClaim}) { // The groups are not part of the record.
 		return nil
 	}
 	st.next.Version++
-	a.cfg.Trail.Record(tx, keyChange(st.old.DID, "person."+st.Event, st.next.Version))
 	st.revokeCredentials(tx)
 	for _, queue := range st.notices {
 		queue(tx)
@@ -334,6 +355,7 @@ func (st *step) complete(tx *store.Tx) {
 	did := st.old.DID
 	st.revokeCredentials(tx)
 	tx.Change(`DELETE FROM match_subscribers WHERE did = $1`, did)
+	indexNames(tx, did, st.next.Claims)
 	for _, id := range st.dropped {
 		tx.Change(`DELETE FROM person_keys WHERE id = $1 AND did = $2`, id, did)
 	}
@@ -382,5 +404,5 @@ func (a *changeApplier) end(ctx context.Context, tx *store.Tx, st *step) ([]with
 	if st.Event != Termination {
 		tx.Change(`UPDATE persons SET phone = NULL WHERE did = $1 AND phone = $2`, st.result.DID, st.phone)
 	}
-	return a.suspender.scheduleErasure(ctx, tx, st.result.DID, "person."+st.Event)
+	return a.suspender.scheduleErasure(ctx, tx, st.result.DID, st.Action())
 }

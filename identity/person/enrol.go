@@ -9,9 +9,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/reason"
@@ -74,9 +77,29 @@ func (p Possession) verify(phone string) error {
 
 // Enrolled is the result of one Enrolment or Change.
 type Enrolled struct {
-	DID      string
+	DID string // may also be set after a refusal, which it then concerns
+	// Fields has the sorted names of what has changed: claims, "phone", "id", "groups", "keys" and "sim_changed_at".
+	Fields   []string
 	Existing bool  // an earlier request enrolled the same number, key and claims
 	Err      error // why the person was not enrolled
+}
+
+// fieldNames returns the sorted names of some claims, and of the other fields that are true.
+func fieldNames(claims map[string]any, others map[string]bool) []string {
+	maps.DeleteFunc(others, func(_ string, changed bool) bool { return !changed })
+	names := slices.AppendSeq(slices.Collect(maps.Keys(claims)), maps.Keys(others))
+	slices.Sort(names)
+	return names
+}
+
+// Changed returns the detail of an audit record that names a person's changed fields. The trail outlives an erasure, so
+// it never has their values.
+func Changed(fields []string) string { return "changed=" + strings.Join(fields, ",") }
+
+// intent returns the audit event that precedes an enrolment or a Change. The admin API records the result.
+func intent(did, action string, fields []string) audittrail.Event {
+	return audittrail.Event{Action: action, Target: "person:" + did, Result: audittrail.Started,
+		Detail: Changed(fields)}
 }
 
 // Enrol registers up to MaxEnrolments persons and returns a result for each. They share ledger transactions. If Enrol
@@ -111,7 +134,7 @@ func (s *Service) Enrol(ctx context.Context, requests ...Enrolment) ([]Enrolled,
 			r.Err = s.compare(ctx, r.DID, requests[i])
 		}
 		if r.Err != nil {
-			results[i] = Enrolled{Err: r.Err}
+			results[i] = Enrolled{DID: r.DID, Err: r.Err}
 		}
 	}
 	return results, nil
@@ -191,18 +214,24 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 		err = indexKey(ctx, tx, result.DID, r.Key().ID(), nil)
 	}
 	if is(err, reason.PersonKeyTaken) {
-		result.Err = err
+		if result.Err = err; result.DID == fresh {
+			result.DID = ""
+		}
 		_, err = tx.ExecContext(ctx, `DELETE FROM persons WHERE did = $1`, fresh)
 		return nil, err
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.cfg.Trail.Record(tx, keyChange(result.DID, "key.enrol", 1))
+	result.Fields = fieldNames(r.Claims, map[string]bool{
+		"phone": r.Phone != "", "id": r.ID != "", GroupsClaim: len(r.Groups) > 0, "keys": !r.keyless(),
+	})
+	s.cfg.Trail.Record(tx, intent(result.DID, "person.enrol", result.Fields))
+	indexNames(tx, result.DID, r.Claims)
 	if result.DID != fresh { // The earlier enrolment may have been another person's.
 		tx.Change(`DELETE FROM person_groups WHERE did = $1`, result.DID)
 	}
-	changeGroups(tx, s.cfg.Trail, result.DID, r.Groups, nil)
+	changeGroups(tx, result.DID, r.Groups, nil)
 	return storeRecord(ctx, tx, result.DID, record)
 }
 

@@ -22,6 +22,7 @@ type Summary struct {
 	DID       string    `json:"did"`
 	Phone     string    `json:"phone,omitempty"` // empty once the number has been recycled
 	ID        string    `json:"id,omitempty"`    // of a person without a number
+	Name      string    `json:"name,omitempty"`
 	Suspended bool      `json:"suspended,omitempty"`
 	EraseAt   time.Time `json:"erase_at,omitzero"`
 	Groups    []string  `json:"groups,omitempty"` // sorted
@@ -64,12 +65,12 @@ func (s *Service) Summary(ctx context.Context, did string) (Summary, error) {
 
 func (s *Service) summaries(ctx context.Context, where string, args ...any) ([]Summary, error) {
 	columns := func(p *Summary) []any {
-		return []any{&p.DID, &p.Phone, &p.ID, &p.Suspended, store.Millis(&p.EraseAt), store.JSON(&p.Groups)}
+		return []any{&p.DID, &p.Phone, &p.ID, &p.Name, &p.Suspended, store.Millis(&p.EraseAt), store.JSON(&p.Groups)}
 	}
 	// A group's name needs no escaping in JSON.
 	list, err := store.Collect(ctx, s.cfg.DB, columns, `SELECT did, coalesce(phone, ''), coalesce(local_id, ''),
-		suspended <> 0, erase_at,
-		coalesce((SELECT '["' || string_agg(name, '","') || '"]' FROM person_groups g WHERE g.did = p.did), 'null')
+		name, suspended <> 0, erase_at,
+		coalesce((SELECT '["' || string_agg(g.name, '","') || '"]' FROM person_groups g WHERE g.did = p.did), 'null')
 		FROM persons p WHERE `+where, args...)
 	for i, p := range list {
 		slices.Sort(p.Groups)

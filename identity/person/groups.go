@@ -7,9 +7,7 @@ import (
 	"context"
 	"regexp"
 	"slices"
-	"strings"
 
-	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -60,11 +58,8 @@ func in(list []string) func(string) bool {
 	return func(name string) bool { return slices.Contains(list, name) }
 }
 
-// changeGroups stores and audits a change of a person's groups, and reports whether the lists had any.
-func changeGroups(tx *store.Tx, trail *audittrail.Trail, did string, add, remove []string) bool {
-	if len(add)+len(remove) == 0 {
-		return false
-	}
+// changeGroups stores a change of a person's groups.
+func changeGroups(tx *store.Tx, did string, add, remove []string) {
 	for _, name := range add {
 		tx.Change(`INSERT INTO person_groups (did, name) SELECT did, $2 FROM persons WHERE did = $1
 			ON CONFLICT DO NOTHING`, did, name)
@@ -72,7 +67,4 @@ func changeGroups(tx *store.Tx, trail *audittrail.Trail, did string, add, remove
 	for _, name := range remove {
 		tx.Change(`DELETE FROM person_groups WHERE did = $1 AND name = $2`, did, name)
 	}
-	trail.Record(tx, audittrail.Event{Action: "person.groups", Target: "person:" + did, Result: audittrail.OK,
-		Detail: "added=" + strings.Join(add, ",") + " removed=" + strings.Join(remove, ",")})
-	return true
 }

@@ -120,6 +120,7 @@ func (ke *keyEditor) replace(ctx context.Context, p *Person, keys []Key, action 
 func (ke *keyEditor) publish(ctx context.Context, p *Person, next Record, action string) (*Person, error) {
 	next.Version = p.Version + 1
 	next.HadKey = p.HadKey || len(p.Keys)+len(next.Keys) > 0
+	ctx = audittrail.InChange(ctx)
 	change := keyChange(p.DID, action, next.Version)
 	notices, err := ke.notifier.noticesOf(ctx, p, &next)
 	if err != nil {

@@ -6,6 +6,7 @@ package person
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/ledger"
@@ -213,6 +215,7 @@ func (s *Service) takeOver(ctx context.Context, r *Porting, entry *login.PersonE
 	}
 	next := Record{Version: p.Version + 1, Phone: p.Phone, Claims: p.Claims, Keys: []Key{key},
 		KeyChangedAt: s.cfg.now(), SIMChangedAt: s.cfg.now(), Porting: r}
+	ctx = audittrail.InChange(ctx)
 	commitment, err := s.stageArrival(ctx, r.DID, next)
 	if err != nil {
 		return fmt.Errorf("storing the record: %w", err)
@@ -224,9 +227,11 @@ func (s *Service) takeOver(ctx context.Context, r *Porting, entry *login.PersonE
 		return portingError(err)
 	}
 	if refusals[0] != nil {
-		return errors.Join(portingError(refusals[0]), s.unstageArrival(ctx, r.DID, commitment))
+		err = errors.Join(portingError(refusals[0]), s.unstageArrival(ctx, r.DID, commitment))
 	}
-	return nil
+	change := keyChange(r.DID, "key.port-in", next.Version)
+	change.Result = audittrail.ResultOf(err)
+	return cmp.Or(err, s.cfg.Trail.Write(ctx, change))
 }
 
 // stageArrival stores the first record of a ported person, and returns its commitment.
@@ -241,6 +246,7 @@ func (s *Service) stageArrival(ctx context.Context, did string, r Record) (commi
 			return err
 		}
 		s.cfg.Trail.Record(tx, keyChange(did, "key.port-in", r.Version))
+		indexNames(tx, did, r.Claims)
 		commitment, err = storeRecord(ctx, tx, did, r)
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"net/http"
 	"net/url"
 	"os/user"
 	"slices"
@@ -76,7 +77,13 @@ func (s *Service) openAdminAPI(cfg *Config) error {
 	s.Go(admins.Run)
 	env.Metrics.MustRegister(admins.Metric())
 	env.Expires(admins.Expiries)
-	env.Admin = admin.New(admin.Config{Authenticate: admins.Authenticate, Record: s.recordAdminEvent, Log: env.Logger})
+	env.Admin = admin.New(admin.Config{
+		Authenticate: func(r *http.Request) (context.Context, admin.Admin, error) {
+			return admins.Authenticate(r.WithContext(audittrail.InChange(r.Context())))
+		},
+		Record: s.recordAdminEvents,
+		Log:    env.Logger,
+	})
 	admins.Mount(env.Admin)
 	admin.Add(env.Admin, admin.Route{
 		Pattern: "POST " + StatusPath,
@@ -120,19 +127,21 @@ func (s *Service) mountFirstSteps() {
 	}))
 }
 
-func (s *Service) recordAdminEvent(ctx context.Context, e admin.Event) error {
-	event := audittrail.Event{
-		Actor:  "admin:" + e.Admin,
-		Action: e.Action,
-		Target: e.Target,
-		Detail: e.Detail,
-		Result: audittrail.ResultOf(e.Err),
+func (s *Service) recordAdminEvents(ctx context.Context, events ...admin.Event) error {
+	records, seen := make([]audittrail.Event, len(events)), map[string]bool{}
+	for i, e := range events {
+		records[i] = audittrail.Event{Actor: "admin:" + e.Admin, Action: e.Action, Target: e.Target, Detail: e.Detail,
+			Result: audittrail.ResultOf(e.Err)}
+		if e.Started {
+			records[i].Result = audittrail.Started
+		}
+		if seen[e.Target] { // A batch can change one target twice, and the second change must not hide the first.
+			records[i].Change = audittrail.NewChange()
+		}
+		seen[e.Target] = true
 	}
-	if e.Started {
-		event.Result = audittrail.Started
-	}
-	err := s.Env.Trail.Write(ctx, event)
-	if e.Revokes {
+	err := s.Env.Trail.Write(ctx, records...)
+	if events[0].Revokes {
 		s.Keeper.Hurry(ctx)
 	}
 	return err
@@ -212,7 +221,7 @@ func locally(
 	if err != nil {
 		return err
 	}
-	event.Actor, event.Result = "local:unknown", audittrail.Started
+	event.Actor, event.Result, event.Change = "local:unknown", audittrail.Started, audittrail.NewChange()
 	if u, err := user.Current(); err == nil {
 		event.Actor = "local:" + u.Username
 	}

@@ -24,6 +24,7 @@ import (
 // The admin routes of the audit trail.
 const (
 	AuditListPath     = "/admin/audit/list"     // takes an AuditSearch, and returns a page of records
+	AuditSearchPath   = "/admin/audit/search"   // takes an admin.SearchRequest, and returns a page of records
 	AuditStatusPath   = "/admin/audit/status"   // returns an audittrail.Header
 	AuditExportPath   = "/admin/audit/export"   // takes an admin.PageRequest, and returns a page of records
 	RestoreAcceptPath = "/admin/restore/accept" // returns an audittrail.Period
@@ -124,6 +125,8 @@ func (s *Service) addAuditRoutes() {
 			records, err := trail.Search(ctx, in.Filter, in.After, in.Size())
 			return admin.NewPage(in.PageRequest, records, audittrail.Record.Cursor), err
 		})
+	admin.Add(api, admin.Route{Pattern: "POST " + AuditSearchPath, Role: admin.RoleAudit, Action: "audit.search",
+		Summary: "Find changes by the start of a word."}, admin.Search(trail.Find))
 	admin.Add(api, admin.Route{Pattern: "POST " + AuditStatusPath, Role: admin.RoleAudit, Action: "audit.status",
 		Summary: "Anchor the audit trail, and return the header of an export."},
 		func(ctx context.Context, _ struct{}) (audittrail.Header, error) {

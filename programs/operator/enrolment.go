@@ -23,11 +23,11 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// The expiry metric shows the next few active credentials that expire soon.
-const (
-	expiringWithin = 7 * 24 * time.Hour
-	maxExpiring    = 20
-)
+// Soon is how far the first page looks ahead, and the expiry metric for credentials.
+const Soon = 60 * 24 * time.Hour
+
+// maxExpiring is the number of active credentials that the expiry metric shows.
+const maxExpiring = 20
 
 // The inputs and outputs of the admin routes for credentials, certificates and ACME accounts.
 type (
@@ -137,8 +137,11 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 	addCARoute(env, "enrolment/credentials/update", "enrolment-credential.update",
 		"Replace all settings of a credential.", true,
 		func(ctx context.Context, in CredentialUpdate) (*enroll.Credential, error) {
-			id := targetCredential(ctx, c, in.ID, describeSettings(in.CredentialSettings))
-			return describing(ctx, env, issuer)(c.Update(ctx, id, in.CredentialSettings))
+			if old, err := c.Get(ctx, in.ID); err == nil { // The label may name a person.
+				admin.Target(ctx, "credential:"+in.ID,
+					admin.Difference(old.CredentialSettings, in.CredentialSettings, "label"))
+			}
+			return describing(ctx, env, issuer)(c.Update(ctx, in.ID, in.CredentialSettings))
 		})
 	addCARoute(env, "enrolment/credentials/rotate", "enrolment-credential.rotate",
 		"Replace the secret of a credential.", true,
@@ -153,7 +156,7 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 			return RevokedCredential{in.ID, scheduled}, err
 		})
 	env.Expires(func(ctx context.Context) (list []daemon.Expiry) {
-		expiring, _ := c.Expiring(ctx, expiringWithin, maxExpiring) // The check "database" reports a failure.
+		expiring, _ := c.Expiring(ctx, Soon, maxExpiring) // The check "database" reports a failure.
 		for _, credential := range expiring {
 			list = append(list, daemon.Expiry{
 				Kind: "enrolment_credential",
@@ -233,6 +236,9 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 			found, err := issuer.Search(ctx, in.CertificateFilter, in.After, in.Size())
 			return admin.NewPage(in.PageRequest, found, enroll.Record.Cursor), err
 		})
+	addCARoute(env, "certificates/search", "certificate.search",
+		"Find certificates by the start of a name or a serial number.", false, admin.Search(issuer.Find))
+	mountUnrenewed(env, issuer)
 	addCARoute(env, "certificates/show", "certificate.show", "Return an issued certificate.", false, show)
 	addCARoute(env, "certificates/revoke", "certificate.revoke", "Revoke a certificate, and wait until that is final.",
 		true,
@@ -242,6 +248,7 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 				return record, err
 			}
 			serial, _ := enroll.ParseSerial(record.Serial)
+			admin.Target(ctx, "certificate:"+record.Serial, fmt.Sprint("crl_reason=", in.Reason))
 			record.Status = "revoked"
 			ctx = enroll.WithIssuer(ctx, func(issuer *x509.Certificate) bool { return ca.ID(issuer) == record.Issuer })
 			return record, env.Issuer.Revoke(ctx, nil, serial, in.Reason)
@@ -293,8 +300,11 @@ func mountAccounts(env *component.Env, server *acme.Server) {
 		})
 	addCARoute(env, "acme/accounts/deactivate", "acme-account.deactivate", "Deactivate an ACME account.", true,
 		func(ctx context.Context, in IDRequest) (IDRequest, error) {
-			admin.Target(ctx, fmt.Sprintf("acme-account:%.64s", url.PathEscape(in.ID)))
-			return in, server.DeactivateAccount(ctx, in.ID)
+			err := server.DeactivateAccount(ctx, in.ID)
+			if err == nil { // An unknown id may be a secret that an admin has pasted by mistake.
+				admin.Target(ctx, fmt.Sprintf("acme-account:%.64s", url.PathEscape(in.ID)))
+			}
+			return in, err
 		})
 }
 

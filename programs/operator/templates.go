@@ -3,6 +3,7 @@ package operator
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"strings"
@@ -58,11 +59,20 @@ type (
 	}
 )
 
+// details tells the audit trail what a request sets. A template's text is too long for it, so it gets its digest.
+func (s TemplateSource) details() string {
+	settings := s.Definition
+	if settings.Text != "" {
+		settings.Text = fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(settings.Text)))
+	}
+	return admin.Difference(authority.Definition{Name: s.Name}, settings)
+}
+
 func mountTemplates(env *component.Env, issuer *enroll.Service) {
 	c := issuer.Catalog()
 	// then names a template in the audit trail, and describes it if a change has succeeded.
-	then := func(ctx context.Context, name string, err error) (catalog.Template, error) {
-		admin.Target(ctx, fmt.Sprintf("template:%.63s", name))
+	then := func(ctx context.Context, name string, err error, details ...string) (catalog.Template, error) {
+		admin.Target(ctx, fmt.Sprintf("template:%.63s", name), details...)
 		if err != nil {
 			return catalog.Template{}, err
 		}
@@ -70,12 +80,12 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 	}
 	addCARoute(env, "templates/add", "template.add", "Check and add a template.", false,
 		func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
-			return then(ctx, in.Name, c.Add(ctx, in.Definition, in.File))
+			return then(ctx, in.Name, c.Add(ctx, in.Definition, in.File), in.details())
 		})
 	addCARoute(env, "templates/update", "template.update",
 		"Replace the text, the validity or the key types of a template.", false,
 		func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
-			t, err := then(ctx, in.Name, c.Update(ctx, in.Definition, in.File))
+			t, err := then(ctx, in.Name, c.Update(ctx, in.Definition, in.File), in.details())
 			if err == nil {
 				t.Warning = issuer.TemplateWarning(ctx, in.Name)
 			}
@@ -83,7 +93,7 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 		})
 	addCARoute(env, "templates/default", "template.default", "Choose the template for the devices of a profile.", false,
 		func(ctx context.Context, in TemplateDefault) (catalog.Template, error) {
-			return then(ctx, in.Name, c.SetDefault(ctx, in.Profile, in.Name))
+			return then(ctx, in.Name, c.SetDefault(ctx, in.Profile, in.Name), fmt.Sprintf("profile=%.32q", in.Profile))
 		})
 	addCARoute(env, "templates/show", "template.show", "Return a template.", false,
 		func(ctx context.Context, in TemplateName) (catalog.Template, error) { return then(ctx, in.Name, nil) })
@@ -103,8 +113,8 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 }
 
 func mountInventory(env *component.Env, c *catalog.Catalog, cas *foreign.Registry) {
-	target := func(ctx context.Context, device string) string {
-		admin.Target(ctx, fmt.Sprintf("device:%.200s", device))
+	target := func(ctx context.Context, device string, details ...string) string {
+		admin.Target(ctx, fmt.Sprintf("device:%.200s", device), details...)
 		return device
 	}
 	addCARoute(env, "inventory/import", "inventory.import", "Send the next rows of an import, or finish it.", false,
@@ -120,7 +130,7 @@ func mountInventory(env *component.Env, c *catalog.Catalog, cas *foreign.Registr
 				}
 			}
 			progress, err := c.Advance(ctx, in)
-			admin.Target(ctx, fmt.Sprint("import:", progress.Import))
+			admin.Target(ctx, fmt.Sprint("import:", progress.Import), fmt.Sprint("rows=", len(in.Rows)))
 			return progress, err
 		})
 	addCARoute(env, "inventory/list", "inventory.list", "List the rows of the inventory.", false,
@@ -134,7 +144,8 @@ func mountInventory(env *component.Env, c *catalog.Catalog, cas *foreign.Registr
 		})
 	addCARoute(env, "inventory/update", "inventory.update", "Change or add the row of a device.", false,
 		func(ctx context.Context, in catalog.RowChange) (catalog.Row, error) {
-			vendor, _, _ := strings.Cut(target(ctx, in.Device), "/")
+			changes := admin.Difference(catalog.RowChange{Device: in.Device}, in)
+			vendor, _, _ := strings.Cut(target(ctx, in.Device, changes), "/")
 			if err := checkVendor(ctx, env, cas, vendor, in.Device); err != nil {
 				return catalog.Row{}, err
 			}

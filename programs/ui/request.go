@@ -80,6 +80,7 @@ func Link(path string, pairs ...string) string {
 // With returns a link to this page with one parameter changed.
 func (r *Request) With(name, value string) string {
 	query := r.http.URL.Query()
+	query.Del(searchParameter)
 	query.Set(name, value)
 	return "?" + query.Encode()
 }

@@ -49,6 +49,8 @@ type Area struct {
 	// Tasks, if not nil, returns what the first page offers this admin. It is called at each refresh, so it should ask
 	// only the nodes, or routes of the service that stay out of the audit trail.
 	Tasks func(*Request) ([]Task, error)
+	// Search, if not nil, adds a table of the items in which a text starts a word. See [Request.Matches].
+	Search func(r *Request, text string) error
 	// Chinese is a JSON object with the translations of its texts. All areas share all translations.
 	Chinese []byte
 }
@@ -115,6 +117,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	s.catalogue = view.NewCatalogue(catalogues...)
 	s.content.Handle("GET /", s.page(Area{}, func(*Request) error { return reason.New(reason.NotFound, "") }))
+	s.content.Handle("GET /search", s.page(Area{}, searchPage))
 	s.content.Handle("GET /jobs/{id}", s.page(Area{}, s.jobPage))
 	s.content.HandleFunc("POST /forms/{id}", s.submit)
 	s.content.HandleFunc("POST /forms/{id}/command", s.preview)

@@ -139,7 +139,7 @@ func createSchema(ctx context.Context, tx *sql.Tx, schema fs.FS) error {
 	applied := []int64{0}
 	for _, name := range files {
 		version, err1 := goose.NumericComponent(name)
-		statements, err2 := fs.ReadFile(schema, name)
+		statements, err2 := fs.ReadFile(forPostgres(schema), name)
 		if err := errors.Join(err1, err2); err != nil {
 			return err
 		}

@@ -2,10 +2,12 @@
 //
 // One set of queries and migrations serves SQLite and PostgreSQL. Queries use the placeholders $1, $2 and so on, and
 // tables use only the types TEXT, BIGINT and BYTEA. Times are Unix milliseconds. A state change that must happen once
-// is a single conditional statement, because several instances may share a PostgreSQL database.
+// is a single conditional statement, because several instances may share a PostgreSQL database. Both databases compare
+// texts byte by byte, so the texts with a prefix are one range of an index.
 package servicedb
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"embed"
@@ -15,6 +17,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"testing/fstest"
 
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
 	"github.com/pressly/goose/v3"
@@ -96,17 +99,18 @@ func openPostgres(source string) (*sql.DB, error) {
 }
 
 func migrate(ctx context.Context, db *sql.DB, dialect goose.Dialect) error {
-	files, err := fs.Sub(migrations, "migrations")
-	if err != nil {
-		return err
-	}
+	var schema fs.FS = migrations
 	options := []goose.ProviderOption{goose.WithDisableGlobalRegistry(true)}
 	if dialect == goose.DialectPostgres { // Several instances may start at once.
 		locker, err := lock.NewPostgresSessionLocker(lock.WithLockTimeout(1, 300))
 		if err != nil {
 			return err
 		}
-		options = append(options, goose.WithSessionLocker(locker))
+		schema, options = forPostgres(schema), append(options, goose.WithSessionLocker(locker))
+	}
+	files, err := fs.Sub(schema, "migrations")
+	if err != nil {
+		return err
 	}
 	provider, err := goose.NewProvider(dialect, db, files, options...)
 	if err != nil {
@@ -114,4 +118,16 @@ func migrate(ctx context.Context, db *sql.DB, dialect goose.Dialect) error {
 	}
 	_, err = provider.Up(ctx)
 	return err
+}
+
+// forPostgres returns migrations whose texts sort by their bytes, as in SQLite. By default PostgreSQL sorts by the
+// rules of a language, which may ignore punctuation.
+func forPostgres(schema fs.FS) fs.FS {
+	files := fstest.MapFS{}
+	names, _ := fs.Glob(schema, "migrations/*.sql") // The pattern is valid.
+	for _, name := range names {
+		statements, _ := fs.ReadFile(schema, name) // The files are in memory.
+		files[name] = &fstest.MapFile{Data: bytes.ReplaceAll(statements, []byte(" TEXT"), []byte(` TEXT COLLATE "C"`))}
+	}
+	return files
 }

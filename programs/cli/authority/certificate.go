@@ -28,7 +28,7 @@ func newCertificateList() *cobra.Command {
 		Short: "List and search issued and imported certificates",
 		Long: `List the certificates that match all given flags, in the order of their expiry. The status is what the
 service has recorded, and does not show whether a device is suspended. See docs/guides/operator/credentials.md.`,
-		Example: "  quorate authority certificate list --status valid --expires-before 30d",
+		Example: "  quorate authority certificate list --unrenewed --expires-before 30d",
 	}
 	var in operator.CertificateQuery
 	f := cmd.Flags()
@@ -40,6 +40,7 @@ service has recorded, and does not show whether a device is suspended. See docs/
 	f.StringVar(&in.Account, "account", "", "id of the ACME account that ordered the certificate")
 	f.StringVar(&in.Template, "template", "", "template of the certificate")
 	f.StringVar(&in.Status, "status", "", "valid, expired or revoked")
+	f.BoolVar(&in.Unrenewed, "unrenewed", false, "list only valid certificates without a later one for the same names")
 	cli.TimeFlag(cmd, &in.ExpiresBefore, "expires-before",
 		"latest expiry, as a date, an RFC 3339 time, or a time from now such as 30d")
 	cli.TimeFlag(cmd, &in.ExpiresAfter, "expires-after",

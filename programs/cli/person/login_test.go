@@ -167,7 +167,7 @@ func testLogin(p *personTest) {
 	}
 	l.quorate("", 0, "flow=operator", "serve", "audit", "list", "--action", "person.login",
 		"--service", p.OpTwo.AdminFile())
-	for _, action := range []string{"key.enrol", "key.invite", "key.add", "key.remove"} {
+	for _, action := range []string{"person.enrol", "key.invite", "key.add", "key.remove"} {
 		l.quorate("", 0, "person:did:", "serve", "audit", "list", "--actor", "admin:", "--action", action)
 	}
 

@@ -119,10 +119,10 @@ func newPersonList() *cobra.Command {
 	cmd.Flags().BoolVar(&in.Erasing, "erasing", false, "list only those whose erasure can be cancelled")
 	cmd.Flags().StringVar(&in.Group, "group", "", "list only the members of this group")
 	return admincmd.List(cmd, persons.Path+"list", &in,
-		[]string{"DID", "NUMBER OR ID", "SUSPENDED", "ERASED AT", "GROUPS"},
+		[]string{"DID", "NUMBER OR ID", "NAME", "SUSPENDED", "ERASED AT", "GROUPS"},
 		func(p person.Summary) []any {
 			handle := (&person.Enrolment{Phone: p.Phone, ID: p.ID}).Handle()
-			return []any{p.DID, handle, p.Suspended, timeCell(p.EraseAt), strings.Join(p.Groups, " ")}
+			return []any{p.DID, handle, p.Name, p.Suspended, timeCell(p.EraseAt), strings.Join(p.Groups, " ")}
 		})
 }
 

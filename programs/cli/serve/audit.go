@@ -32,16 +32,17 @@ func newAuditList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "Search the audit trail",
-		Long: `List the records of the audit trail, oldest first. --actor, --action and --target match their whole
-field, or its beginning if they end with ":" or ".". A time is a date, a time in RFC 3339, or a time from now such as
--24h. The command needs the role audit.`,
+		Long: `List the changes in the audit trail, oldest first, each with its result. --actor, --action and --target
+match their whole field, or its beginning if they end with ":" or ".". An actor or a target needs no prefix such as
+"person:". A time is a date, a time in RFC 3339, or a time from now such as -24h. The command needs the role audit.`,
 		Example: "  quorate serve audit list --actor admin: --since -24h",
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&in.Actor, "actor", "", "who acted, such as admin:alice or device:")
 	flags.StringVar(&in.Action, "action", "", "what they did, such as certificate.revoke")
-	flags.StringVar(&in.Target, "target", "", "what they acted on, such as person:DID")
+	flags.StringVar(&in.Target, "target", "", "what they acted on, such as a DID or a serial number")
 	flags.BoolVar(&in.Failed, "failed", false, "list only refusals and failures")
+	flags.BoolVar(&in.All, "all", false, "also list the reads, and every step of a change")
 	cli.TimeFlag(cmd, &in.Since, "since", "list records from this time on")
 	cli.TimeFlag(cmd, &in.Until, "until", "list records before this time")
 	return admincmd.List(cmd, operator.AuditListPath, &in, []string{

@@ -45,7 +45,7 @@ func (i *instance) start(cfg Config) {
 	i.Store = New(cfg)
 	i.api = admin.New(admin.Config{
 		Authenticate: i.Authenticate,
-		Record:       func(context.Context, admin.Event) error { return nil },
+		Record:       func(context.Context, ...admin.Event) error { return nil },
 		Log:          cfg.Logger,
 	})
 	i.Mount(i.api)

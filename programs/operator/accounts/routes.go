@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon/admin"
@@ -137,7 +138,7 @@ func (s *Store) manage(ctx context.Context, edit func(l *list, caller admin.Admi
 
 func (s *Store) add(ctx context.Context, c Change) (out Credential, err error) {
 	c.Days = cmp.Or(c.Days, DefaultDays)
-	admin.Target(ctx, "admin:"+c.Name, c.details()...)
+	target(ctx, c.Name, c.details()...)
 	added, err := c.apply(admin.Admin{}, s.cfg.Now())
 	if err != nil {
 		return out, err
@@ -157,6 +158,13 @@ func (s *Store) add(ctx context.Context, c Change) (out Credential, err error) {
 	return out, err
 }
 
+// target names an admin in the audit trail. It leaves out a token that the caller has pasted by mistake.
+func target(ctx context.Context, name string, details ...string) {
+	if namePattern.MatchString(name) && !strings.HasPrefix(name, tokenPrefix) {
+		admin.Target(ctx, "admin:"+name, details...)
+	}
+}
+
 func (c Change) details() (details []string) {
 	for _, role := range c.Roles {
 		details = append(details, "role="+string(role))
@@ -168,7 +176,7 @@ func (c Change) details() (details []string) {
 }
 
 func (s *Store) update(ctx context.Context, c Change) (out admin.Admin, err error) {
-	admin.Target(ctx, "admin:"+c.Name, c.details()...)
+	target(ctx, c.Name, c.details()...)
 	err = s.manage(ctx, func(l *list, caller admin.Admin) error {
 		a, err := l.find(c.Name)
 		if err != nil {
@@ -185,7 +193,7 @@ func (s *Store) update(ctx context.Context, c Change) (out admin.Admin, err erro
 // rotate keeps the expiry, so that a stolen token cannot keep itself alive.
 func (s *Store) rotate(ctx context.Context, r Ref) (out Credential, err error) {
 	name := cmp.Or(r.Name, admin.Caller(ctx).Name)
-	admin.Target(ctx, "admin:"+name)
+	target(ctx, name)
 	err = s.manage(ctx, func(l *list, caller admin.Admin) error {
 		if name != caller.Name && !caller.Has(admin.RoleAdmins) { // The caller must not learn which names exist.
 			return MayManage(caller, admin.Admin{Name: name})
@@ -203,7 +211,7 @@ func (s *Store) rotate(ctx context.Context, r Ref) (out Credential, err error) {
 }
 
 func (s *Store) remove(ctx context.Context, r Ref) (out admin.Admin, err error) {
-	admin.Target(ctx, "admin:"+r.Name)
+	target(ctx, r.Name)
 	err = s.manage(ctx, func(l *list, caller admin.Admin) error {
 		a, err := l.find(r.Name)
 		if err != nil {

@@ -109,6 +109,8 @@ func (a api) mount(env *component.Env) {
 	admin.Add(env.Admin, Route(Path+"update", "person.update",
 		"Change claims, groups and numbers, and report events.", true), a.update)
 	admin.Add(env.Admin, Route(Path+"list", "person.list", "List the subscribers.", false), a.list)
+	admin.Add(env.Admin, Route(Path+"search", "person.search", "Find subscribers by a name or an id.", false),
+		admin.Search(a.service.Search))
 	for verb, summary := range map[string]string{
 		"show":             "Show a subscriber.",
 		"suspend":          "Stop a subscriber's logins.",
@@ -209,13 +211,35 @@ func (a api) list(ctx context.Context, r ListRequest) (admin.Page[person.Summary
 }
 
 func (a api) update(ctx context.Context, r UpdateRequest) (*EnrolResponse, error) {
-	admin.Target(ctx, "", fmt.Sprint("count=", len(r.Changes))) // The trail also gets a record for each person.
-	return respond(a.service.Apply(ctx, r.Changes...))
+	admin.Target(ctx, "", fmt.Sprint("count=", len(r.Changes)))
+	results, err := a.service.Apply(ctx, r.Changes...)
+	for i, result := range results {
+		record(ctx, r.Changes[i].Action(), result)
+	}
+	return respond(results, err)
 }
 
 func (a api) enrol(ctx context.Context, r EnrolRequest) (*EnrolResponse, error) {
-	admin.Target(ctx, "", fmt.Sprint("count=", len(r.Persons))) // The trail also gets a record for each person.
-	return respond(a.service.Enrol(ctx, r.Persons...))
+	admin.Target(ctx, "", fmt.Sprint("count=", len(r.Persons)))
+	results, err := a.service.Enrol(ctx, r.Persons...)
+	for _, result := range results {
+		record(ctx, "person.enrol", result)
+	}
+	return respond(results, err)
+}
+
+// record tells the audit trail how one enrolment or change has ended.
+func record(ctx context.Context, action string, result person.Enrolled) {
+	var target, detail string
+	if result.DID != "" {
+		target = "person:" + result.DID
+	}
+	if result.Err == nil && result.Existing {
+		detail = "repeated=true"
+	} else if len(result.Fields) > 0 {
+		detail = person.Changed(result.Fields)
+	}
+	admin.Item(ctx, action, target, detail, result.Err)
 }
 
 func respond(results []person.Enrolled, err error) (*EnrolResponse, error) {

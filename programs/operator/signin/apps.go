@@ -3,10 +3,10 @@ package signin
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/identity/oidc"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // An AppRequest names one of the operator's apps.
@@ -14,9 +14,12 @@ type AppRequest struct {
 	ID string `json:"client_id"`
 }
 
-// admission says for the audit trail whom an app admits.
-func admission(app *oidc.Client) string {
-	return fmt.Sprintf("exempt=%t group=%s operators=%s", app.Exempt, app.Group, strings.Join(app.Admits, ","))
+// target names an app in the audit trail. It leaves out a malformed id, which may be a secret that an admin has pasted
+// by mistake.
+func target(ctx context.Context, id string, details ...string) {
+	if login.ValidID(id) {
+		admin.Target(ctx, "app:"+id, details...)
+	}
 }
 
 // mountApps adds the admin routes of apps. The provider is nil if login is switched off.
@@ -40,7 +43,7 @@ func mountApps(api *admin.API, provider *oidc.Provider) {
 		func(ctx context.Context, r oidc.Registration) (*oidc.Client, error) {
 			app, err := provider.RegisterApp(ctx, r)
 			if err == nil {
-				admin.Target(ctx, "app:"+app.ID, "origin="+app.Origin, "sector="+app.Sector, admission(app))
+				target(ctx, app.ID, admin.Difference(nil, app.Registration, "jwks"))
 			}
 			return app, err
 		})
@@ -51,25 +54,21 @@ func mountApps(api *admin.API, provider *oidc.Provider) {
 		})
 	add(api, on, route("show", "Show an app, and check its site's file."),
 		func(ctx context.Context, r AppRequest) (*oidc.Client, error) {
-			admin.Target(ctx, "app:"+r.ID)
+			target(ctx, r.ID)
 			return provider.ShowApp(ctx, r.ID)
 		})
 	add(api, on, route("update", "Change an app."), func(ctx context.Context, u oidc.Update) (*oidc.Client, error) {
-		admin.Target(ctx, "app:"+u.ID)
-		app, err := provider.UpdateApp(ctx, u)
-		if err == nil {
-			admin.Target(ctx, "app:"+u.ID, fmt.Sprintf("ciba=%t sim_swap=%t", app.CIBA, app.SIMSwap), admission(app))
-		}
-		return app, err
+		target(ctx, u.ID, admin.Difference(oidc.Update{ID: u.ID}, u))
+		return provider.UpdateApp(ctx, u)
 	})
 	add(api, on, route("rotate", "Replace an app's secret or keys."),
 		func(ctx context.Context, r oidc.Rotation) (*oidc.Client, error) {
-			admin.Target(ctx, "app:"+r.ID, fmt.Sprintf("overlap=%ds", r.Overlap))
+			target(ctx, r.ID, fmt.Sprintf("overlap=%ds jwks=%t", r.Overlap, r.JWKS != nil))
 			return provider.RotateApp(ctx, r)
 		})
 	add(api, on, route("remove", "Remove an app for good."),
 		func(ctx context.Context, r AppRequest) (AppRequest, error) {
-			admin.Target(ctx, "app:"+r.ID)
+			target(ctx, r.ID)
 			return r, provider.RemoveApp(ctx, r.ID)
 		})
 }

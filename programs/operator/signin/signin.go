@@ -192,7 +192,7 @@ func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Ser
 	add(api, on, persons.Route(PortingLinkPath, "person.porting-link",
 		"Create or revoke a link with which a person ports with a passkey.", false),
 		func(ctx context.Context, a Arrival) (*oidc.PasskeyLink, error) {
-			if a.Revoke {
+			if admin.Target(ctx, "", fmt.Sprint("revoke=", a.Revoke)); a.Revoke {
 				return new(oidc.PasskeyLink), provider.RevokePortingLink(ctx, a.Phone)
 			}
 			return provider.NewPortingLink(ctx, a.Phone, a.From)

@@ -71,10 +71,12 @@ function addCopyButtons(within) {
 
 let shownPage = "";
 
-// load shows the page at the current address. A refresh keeps the keyboard's position.
+// load shows the page at the current address. A refresh keeps the keyboard's position, and waits while the admin types.
 async function load(refresh) {
-  const html = await (await request(location.href, { refresh })).text();
-  if (html === shownPage) return;
+  const url = new URL(location);
+  if (url.pathname === "/search" && !url.searchParams.has("q")) url.searchParams.set("q", sessionStorage.search ?? "");
+  const html = await (await request(url, { refresh })).text();
+  if (html === shownPage || refresh && document.querySelector("#search input:focus")?.value) return;
   const stops = () => [...document.querySelectorAll("a, button")], focused = stops().indexOf(document.activeElement);
   document.body.innerHTML = shownPage = html;
   document.title = document.querySelector("h1").textContent + " · Quorate";
@@ -155,6 +157,13 @@ async function download(link) {
 }
 
 function listen() {
+  // The text may be a person's name or number, so it stays out of the address and of the browser's history.
+  addEventListener("submit", (event) => {
+    if (event.target.id !== "search") return;
+    event.preventDefault();
+    sessionStorage.search = event.target.q.value;
+    location.assign("/search");
+  });
   addEventListener("submit", (event) => {
     if (!event.target.matches(".action")) return;
     event.preventDefault();

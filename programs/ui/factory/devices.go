@@ -70,12 +70,8 @@ func devicesPage(r *ui.Request) error {
 	if len(acceptingKeys(r)) > 0 {
 		r.Button("Accept a transfer", "/devices/accept", "")
 	}
-	s := r.Table("", "", "Serial", "Status", "Vendor", "Holder", "Batch", "Published", "Expires")
+	s := deviceTable(r, "", list.Devices)
 	s.Note, s.Empty = lag(r, &list), r.T("No device matches.")
-	for _, d := range list.Devices {
-		s.Row(view.Mono(d.Serial).To(devicePath("show", d.Vendor, d.Serial)), r.Status(string(d.Status)),
-			view.Text(d.Vendor), view.Text(d.Holder), lotLink(d.Batch), view.Date(d.Published), view.Date(d.Expires))
-	}
 	if list.Next != 0 {
 		s.Empty = r.T("No device has matched so far. The search continues on the next page.")
 	} else if list.Total == 0 && q.link("") == "" && len(keysWithRight(r.Access, ledger.RightPublish)) > 0 {
@@ -84,6 +80,15 @@ func devicesPage(r *ui.Request) error {
 	nextPage(r, s, &list)
 	r.ShowCommand(s, command, q.serial...)
 	return nil
+}
+
+func deviceTable(r *ui.Request, title string, devices []console.InventoryDevice) *view.Section {
+	s := r.Table(title, "", "Serial", "Status", "Vendor", "Holder", "Batch", "Published", "Expires")
+	for _, d := range devices {
+		s.Row(view.Mono(d.Serial).To(devicePath("show", d.Vendor, d.Serial)), r.Status(string(d.Status)),
+			view.Text(d.Vendor), view.Text(d.Holder), lotLink(d.Batch), view.Date(d.Published), view.Date(d.Expires))
+	}
+	return s
 }
 
 // lotLink links to the lot with an id that a node has reported. It is empty for a device without a lot.

@@ -40,11 +40,13 @@ func Areas() []ui.Area {
 			"/batches/{id}/files/{kind}": withLot(lotFile),
 		},
 		Tasks:   tasks,
+		Search:  searchLots,
 		Chinese: chinese,
 	}, {
 		Title:   "Devices",
 		Path:    "/devices",
 		Allowed: allowed,
+		Search:  searchDevices,
 		Pages: map[string]func(*ui.Request) error{
 			"/devices":             devicesPage,
 			"/devices/export":      exportPage,

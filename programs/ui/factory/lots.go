@@ -39,19 +39,30 @@ func lotsPage(r *ui.Request) error {
 			return err
 		}
 	}
-	s := r.Table("On the ledger", "", "Batch", "Status", "Vendor", "Holder", "Certificates", "Revoked", "Published")
+	s := lotTable(r, "On the ledger", list.Batches, files)
 	s.Form, s.Note, s.Empty = form, lag(r, &list), r.T("No batch has been published yet.")
-	for _, b := range list.Batches {
-		l := &lot{InventoryBatch: b}
-		if i := slices.IndexFunc(files, func(f batchFile) bool { return f.ID.String() == b.Batch }); i >= 0 {
-			l.addFile(files[i])
-		}
-		s.Row(l.name(), l.status(r), view.Text(l.Vendor), view.Text(strings.Join(l.holders(), ", ")),
-			view.Number(l.Certificates), view.Number(l.Revoked), view.Date(l.Published))
-	}
 	nextPage(r, s, &list)
 	r.ShowCommand(s, command)
 	return nil
+}
+
+func lotTable(r *ui.Request, title string, batches []console.InventoryBatch, files []batchFile) *view.Section {
+	s := r.Table(title, "", "Batch", "Status", "Vendor", "Holder", "Certificates", "Revoked", "Published")
+	for _, b := range batches {
+		l := lotOf(b, files)
+		s.Row(l.name(), l.status(r), view.Text(l.Vendor), view.Text(strings.Join(l.holders(), ", ")),
+			view.Number(l.Certificates), view.Number(l.Revoked), view.Date(l.Published))
+	}
+	return s
+}
+
+// lotOf returns a published batch with its file, if that is among files.
+func lotOf(b console.InventoryBatch, files []batchFile) *lot {
+	l := &lot{InventoryBatch: b}
+	if i := slices.IndexFunc(files, func(f batchFile) bool { return f.ID.String() == b.Batch }); i >= 0 {
+		l.addFile(files[i])
+	}
+	return l
 }
 
 func nextPage(r *ui.Request, s *view.Section, list *console.Inventory) {

@@ -12,19 +12,19 @@ import (
 
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/ui"
 )
 
 const (
 	readTimeout = 8 * time.Second // for each of the service and the nodes
 
-	soon       = 60 * 24 * time.Hour // from here on, an expiry is listed
-	urgent     = 14 * 24 * time.Hour // and from here on, it needs attention
-	overdue    = 6 * time.Hour       // What renews itself is listed only from here on.
-	nearlyFull = 0.8                 // of a quota
+	day = 24 * time.Hour
 
-	maxRows = 6 // of a table, unless more need attention
+	nearlyFull = 0.8 // of a quota
+	maxQuotas  = 6   // that are listed, unless more need attention
 )
 
 //go:embed zh.json
@@ -62,7 +62,7 @@ func overview(r *ui.Request) error {
 	p.tasks()
 	p.health(service, nodes)
 	p.identity()
-	p.expiries(slices.Concat(service.Expiries, nodes.expiries))
+	p.expiries(service, nodes)
 	p.quotas(slices.Concat(service.Quotas, nodes.quotas))
 	r.Kind, r.Refresh = r.T("Overview"), true
 	r.Title = r.T(map[string]string{
@@ -179,22 +179,52 @@ func (p *page) identity() {
 	}
 }
 
-func (p *page) expiries(all []daemon.Expiry) {
+func (p *page) expiries(service serviceState, nodes ledgerState) {
 	s := p.Table("Expires soon", "half", "What", "Expires")
-	p.ifEmpty(s, "Nothing expires in the next %d days.", int(soon.Hours()/24))
+	p.ifEmpty(s, "Nothing expires in the next %d days, except what renews itself.", int(operator.Soon/day))
+	if err := cmp.Or(service.unrenewedErr, nodes.expiriesErr); err != nil {
+		s.Note, s.Empty = view.Clean(cli.Message(err)), p.T("This is not known at the moment.")
+		p.status("warning")
+	}
+	if service.unrenewed.Count > 0 {
+		p.certificates(s, service.unrenewed)
+	}
+	all := slices.Concat(service.Expiries, nodes.expiries)
 	slices.SortStableFunc(all, func(a, b daemon.Expiry) int { return a.At.Compare(b.At) })
 	for _, e := range all {
 		left, when := e.At.Sub(p.Now), view.Date(e.At)
 		switch {
-		case left > soon, e.Automatic && left > overdue, left > urgent && len(s.Rows) >= maxRows:
+		case left > operator.Soon, e.Automatic && left > overdue(e.Kind):
 			continue
 		case left <= 0:
 			when = p.status("expired").Noting(when.Text)
-		case left <= urgent:
+		case left <= operator.Urgent, e.Automatic:
 			when = p.status("warning").Noting(when.Text)
 		}
 		s.Row(p.kind(e.Kind).Noting(e.Name), when)
 	}
+}
+
+// overdue returns how long before its expiry a kind should have renewed itself. The alerts use the same periods.
+func overdue(kind string) time.Duration {
+	return cmp.Or(map[string]time.Duration{
+		"trust_policy": 30 * day, "number_statement": 30 * day, "app_proof": 10 * day, "ocsp_responder": 2 * day,
+	}[kind], 6*time.Hour)
+}
+
+// certificates adds one row for all issued certificates that nobody has renewed, with the first expiry.
+func (p *page) certificates(s *view.Section, u operator.Unrenewed) {
+	what, when := view.Text(p.T("Certificates that nobody has renewed: %d", u.Count)), view.Date(u.First)
+	if u.Count == operator.MaxUnrenewed {
+		what = what.Noting(p.T("or more"))
+	}
+	if p.Has(admin.RoleCA) {
+		what = what.To("/certificates?unrenewed=on")
+	}
+	if u.Urgent {
+		when = p.status("warning").Noting(when.Text)
+	}
+	s.Row(what, when)
 }
 
 func (p *page) quotas(all []daemon.QuotaUse) {
@@ -210,7 +240,7 @@ func (p *page) quotas(all []daemon.QuotaUse) {
 			continue
 		case q.Ratio >= nearlyFull:
 			used = p.status("warning").Noting(used.Text)
-		case len(s.Rows) >= maxRows, q.Ratio < 0.01 && !always:
+		case len(s.Rows) >= maxQuotas, q.Ratio < 0.01 && !always:
 			continue
 		}
 		seen[id] = true
@@ -227,11 +257,12 @@ func (p *page) kind(kind string) view.Cell {
 		"issuing_ca":           "Issuing CA",
 		"key_daily":            "Certificates of a key today",
 		"key_total":            "Certificates of a key in all",
-		"line_key":             "Line key",
 		"organisation_bytes":   "Space in the log",
 		"organisation_daily":   "Certificates today",
 		"organisation_total":   "Certificates in all",
 		"organisation_work":    "Work of contracts today",
+		"registered_ca":        "Last registered CA",
+		"registered_key":       "Line key or service key",
 		"root_ca":              "Root CA",
 		"root_crl":             "The root's CRL",
 		"service_key":          "Service key",

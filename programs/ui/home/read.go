@@ -3,8 +3,10 @@ package home
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/quota"
@@ -18,7 +20,10 @@ import (
 // serviceState is what the service reports about itself.
 type serviceState struct {
 	daemon.Status
-	err error
+	unrenewed operator.Unrenewed
+	// unrenewedErr is separate, because a service whose database fails still reports why.
+	unrenewedErr error
+	err          error
 }
 
 func readService(ctx context.Context, a *ui.Access) (s serviceState) {
@@ -26,6 +31,9 @@ func readService(ctx context.Context, a *ui.Access) (s serviceState) {
 		return s
 	}
 	s.Status, s.err = admin.Post[daemon.Status](ctx, a.Service, operator.StatusPath, nil)
+	if s.err == nil {
+		s.unrenewed, s.unrenewedErr = admin.Post[operator.Unrenewed](ctx, a.Service, operator.UnrenewedPath, nil)
+	}
 	return s
 }
 
@@ -35,6 +43,7 @@ type ledgerState struct {
 	cosigned     time.Time
 	reachability wire.Reachability // zero if all nodes are replicas
 	expiries     []daemon.Expiry
+	expiriesErr  error // is separate, because other organisations can make the lists of keys long
 	quotas       []daemon.QuotaUse
 	err          error
 }
@@ -51,21 +60,45 @@ func readLedger(ctx context.Context, a *ui.Access, now time.Time) (s ledgerState
 	if s.reachability, err = a.Ledger.Reachability(ctx); !errors.Is(err, ledger.ErrNotFound) {
 		s.err = err
 	}
-	get, read := record.GetterOf(ctx, a.Ledger), map[ledger.OrgID]bool{}
+	get, names := record.GetterOf(ctx, a.Ledger), map[ledger.OrgID]string{}
 	for _, k := range a.Keys {
-		if org := k.Organisation; !read[org.ID] {
-			read[org.ID] = true
+		if org := k.Organisation; names[org.ID] == "" {
+			names[org.ID] = org.Name
 			s.addQuotas(quota.OfOrganisation(get, org.ID, &org.Org, org.Name, now))
 		}
 		if k.Line != nil && k.Line.InForce(ledger.MillisOf(now)) {
-			name := k.Label()
-			s.addQuotas(quota.OfKey(get, k.ID, &k.RegisteredKey, name, now))
-			if k.Line.Expires != 0 {
-				s.expiries = append(s.expiries, daemon.Expiry{Kind: "line_key", Name: name, At: k.Line.Expires.Time()})
-			}
+			s.addQuotas(quota.OfKey(get, k.ID, &k.RegisteredKey, k.Label(), now))
 		}
 	}
+	if len(names) > 0 {
+		s.expiriesErr = s.addExpiries(ctx, a.Ledger.Registry(), names, now)
+	}
 	return s
+}
+
+// addExpiries adds the keys and the last CA of some organisations. Most of those keys are on other machines.
+func (s *ledgerState) addExpiries(
+	ctx context.Context, registry client.Registry, names map[ledger.OrgID]string, now time.Time,
+) error {
+	keys, err1 := registry.LineKeys(ctx)
+	for _, k := range keys {
+		if names[k.Owner] != "" && k.Line.Expires != 0 && k.Line.InForce(ledger.MillisOf(now)) {
+			name := fmt.Sprintf("%s · %x", names[k.Owner], k.ID[:6])
+			s.expiries = append(s.expiries,
+				daemon.Expiry{Kind: "registered_key", Name: name, At: k.Line.Expires.Time()})
+		}
+	}
+	cas, err2 := registry.Authorities(ctx)
+	last := map[string]int64{} // A CA that has a successor needs no attention.
+	for _, ca := range cas {
+		if name := names[ca.Owner]; name != "" && !ca.Retired() && ca.NotAfter > now.Unix() {
+			last[name] = max(last[name], ca.NotAfter)
+		}
+	}
+	for name, end := range last {
+		s.expiries = append(s.expiries, daemon.Expiry{Kind: "registered_ca", Name: name, At: time.Unix(end, 0)})
+	}
+	return errors.Join(err1, err2)
 }
 
 func (s *ledgerState) addQuotas(quotas []daemon.Quota, err error) {

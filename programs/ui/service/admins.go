@@ -80,7 +80,7 @@ func showAdmin(r *ui.Request, a admin.Admin) error {
 	path := itemPath(adminsPath, a.Name)
 	r.Kind, r.Title = r.T("Admin"), view.Clean(a.Name)
 	if r.Has(admin.RoleAudit) {
-		r.Button("What they did", searchLink(auditPath, "actor", audittrail.Admins+a.Name), "")
+		r.Button("What they did", ui.Link(auditPath, "actor", audittrail.Admins+a.Name), "")
 	}
 	if accounts.MayManage(r.Admin, a) == nil {
 		r.Button("Change", path+"/change", "")

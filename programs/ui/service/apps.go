@@ -2,10 +2,12 @@ package service
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/programs/operator/component"
@@ -25,6 +27,7 @@ func registeredApps() ui.Area {
 		Path:    appsPath,
 		Allowed: needs(admin.RoleApps),
 		Tasks:   firstStep(component.FirstApp, "Register your first app", newAppPath),
+		Search:  searchApps,
 		Pages: pages{
 			appsPath:                  listApps,
 			newAppPath:                registerApp,
@@ -39,15 +42,32 @@ func registeredApps() ui.Area {
 func listApps(r *ui.Request) error {
 	r.Title, r.Lead = r.T("Apps"), r.T("People sign in to these apps with OpenID Connect.")
 	r.Button("Register an app", newAppPath, ui.Primary)
-	s := r.Table("", "", "Name", "Status", "Site", "Client ID")
+	s := appTable(r, "")
 	s.Empty = r.T("Register your first app, so that people can sign in to it.")
 	found, err := ui.List[*oidc.Client](r, s, signin.AppsPath+"/list", new(admin.PageRequest))
+	appRows(r, s, found)
+	r.ShowCommand(s, words("app list"))
+	return err
+}
+
+// searchApps reads all apps, because an operator has few.
+func searchApps(r *ui.Request, text string) error {
+	found, err := all[*oidc.Client](r, signin.AppsPath+"/list")
+	appRows(r, appTable(r, "Apps"), slices.DeleteFunc(found, func(app *oidc.Client) bool {
+		return !store.Matches(text, app.Name, app.Origin, app.ID)
+	}))
+	return err
+}
+
+func appTable(r *ui.Request, title string) *view.Section {
+	return r.Table(title, "", "Name", "Status", "Site", "Client ID")
+}
+
+func appRows(r *ui.Request, s *view.Section, found []*oidc.Client) {
 	for _, app := range found {
 		s.Row(view.Text(app.Name).To(itemPath(appsPath, app.ID)), appStatus(r, app), view.Text(app.Origin),
 			view.Mono(app.ID))
 	}
-	r.ShowCommand(s, words("app list"))
-	return err
 }
 
 func appStatus(r *ui.Request, app *oidc.Client) view.Cell {

@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"errors"
+	"strings"
 
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/daemon/admin"
@@ -20,6 +21,7 @@ func audit() ui.Area {
 		Group:   "Administration",
 		Path:    auditPath,
 		Allowed: needs(admin.RoleAudit),
+		Search:  matches(operator.AuditSearchPath, "Audit trail", auditTable, auditRows),
 		Pages:   pages{auditPath: listAudit, auditPath + "/export": exportAudit, auditPath + "/verify": verifyAudit},
 	}
 }
@@ -28,13 +30,17 @@ func listAudit(r *ui.Request) error {
 	r.Title, r.Lead = r.T("Audit trail"), r.T("The service records who did what. Times are UTC.")
 	r.Button("Verify", auditPath+"/verify", ui.Primary)
 	r.Button("Export", auditPath+"/export", "")
-	s := r.Table("Newest first", "", "Time", "Actor", "Action", "Target", "Result")
-	tabs(r, s, auditPath, "", "All", "actor=admin%3A", "Admins", "failed=on", "Failures")
-	search(r, s, auditPath, "actor", "Actor", "action", "Action", "target", "Target")
-	f := filterOf(r, words("actor action target since until"), "failed")
-	s.Form.Fields = append(s.Form.Fields,
-		view.Field{Name: "since", Label: r.T("From the day"), Type: "date", Value: f.values["since"]},
-		view.Field{Name: "until", Label: r.T("Before the day"), Type: "date", Value: f.values["until"]})
+	s := auditTable(r, "Newest first")
+	tabs(r, s, auditPath, "", "Changes", "actor=admin%3A", "Admins", "failed=on", "Failures", "all=on", "With reads")
+	f := filterOf(r, words("actor action target since until"), "failed", "all")
+	f.explain(r, s, "actor", "action", "target")
+	s.Form = &view.Form{Action: auditPath, Submit: r.T("Filter"), Fields: []view.Field{
+		{Name: "since", Label: r.T("From the day"), Type: "date", Value: f.values["since"]},
+		{Name: "until", Label: r.T("Before the day"), Type: "date", Value: f.values["until"]},
+	}}
+	for _, name := range words("actor action target failed all") { // A period narrows what the list shows already.
+		s.Form.Hidden = append(s.Form.Hidden, view.Field{Name: name, Value: f.values[name]})
+	}
 	since, err1 := f.date("since")
 	until, err2 := f.date("until")
 	if err := cmp.Or(err1, err2); err != nil {
@@ -42,8 +48,20 @@ func listAudit(r *ui.Request) error {
 	}
 	found, err := ui.List[audittrail.Record](r, s, operator.AuditListPath, &operator.AuditSearch{
 		Filter: audittrail.Filter{Actor: f.values["actor"], Action: f.values["action"], Target: f.values["target"],
-			Failed: f.values["failed"] != "", Since: since, Until: until, NewestFirst: true},
+			Failed: f.values["failed"] != "", All: f.values["all"] != "", Since: since, Until: until,
+			NewestFirst: true},
 	})
+	auditRows(r, s, found)
+	s.Empty = r.T("Nothing matches.")
+	r.ShowCommand(s, words("serve audit list", f.flags...))
+	return err
+}
+
+func auditTable(r *ui.Request, title string) *view.Section {
+	return r.Table(title, "", "Time", "Actor", "Action", "Target", "Result")
+}
+
+func auditRows(_ *ui.Request, s *view.Section, found []audittrail.Record) {
 	for _, record := range found {
 		target := view.Text(record.Detail)
 		if record.Target != "" {
@@ -52,17 +70,16 @@ func listAudit(r *ui.Request) error {
 		s.Row(view.Timestamp(record.Time), auditField("actor", record.Actor), auditField("action", record.Action),
 			target, auditResult(record.Result))
 	}
-	s.Empty = r.T("Nothing matches.")
-	r.ShowCommand(s, words("serve audit list", f.flags...))
-	return err
 }
 
-// auditField links a field to the records that have the same value. It shortens a long id in the middle.
+// auditField links a field to the records that have the same value. It shortens an id in hex as the other lists do, so
+// that the search box finds what it shows.
 func auditField(name, value string) view.Cell {
-	const head, tail = 18, 8
-	cell := view.Text(value).To(searchLink(auditPath, name, value))
-	if text := []rune(cell.Text); name != "action" && len(text) > head+tail+6 {
-		cell.Hint, cell.Text = cell.Text, string(text[:head])+"…"+string(text[len(text)-tail:])
+	cell := view.Text(value).To(ui.Link(auditPath, name, value))
+	kind, _, _ := strings.Cut(cell.Text, ":")
+	id := cell.Text[strings.LastIndex(cell.Text, ":")+1:]
+	if len(id) > 16 && strings.Trim(id, "0123456789abcdef") == "" {
+		cell.Hint, cell.Text = cell.Text, kind+":"+view.ShortID(id).Text
 	}
 	return cell
 }

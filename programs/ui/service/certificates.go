@@ -6,8 +6,6 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"net/url"
-	"time"
 
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/daemon/admin"
@@ -28,6 +26,7 @@ func certificates() ui.Area {
 		Path:    certificatesPath,
 		Allowed: needs(admin.RoleCA),
 		Tasks:   firstStep(component.FirstCertificate, "Get your first certificate", newCredentialPath),
+		Search:  matches("/admin/certificates/search", "Certificates", certificateTable, certificateRows),
 		Pages: pages{
 			certificatesPath:                    listCertificates,
 			signRequestPath:                     signRequest,
@@ -42,29 +41,30 @@ func listCertificates(r *ui.Request) error {
 	r.Title, r.Lead = r.T("Certificates"), r.T("A system gets its certificate by itself, with a credential.")
 	r.Button("Add a credential", newCredentialPath, ui.Primary)
 	r.Button("Sign a request", signRequestPath, "")
-	s := r.Table("By expiry", "", "Name", "Status", "Expires", "Template", "Serial number")
-	soon := url.Values{"status": {"valid"}, "expires-before": {r.Now.UTC().AddDate(0, 0, 30).Format(time.DateOnly)}}
-	tabs(r, s, certificatesPath, "", "All", "status=valid", "Valid", soon.Encode(), "Expires soon",
+	s := certificateTable(r, "By expiry")
+	tabs(r, s, certificatesPath, "", "All", "status=valid", "Valid", "unrenewed=on", "Not renewed",
 		"status=revoked", "Revoked", "status=expired", "Expired")
-	search(r, s, certificatesPath, "name", "Name or address", "serial-number", "Serial number", "device", "Device",
-		"credential", "Credential")
-	f := filterOf(r, words("name serial-number device credential status expires-before"))
-	before, err := f.date("expires-before")
-	if err != nil {
-		return err
-	}
+	f := filterOf(r, words("device credential status"), "unrenewed")
+	f.explain(r, s, "device", "credential")
 	found, err := ui.List[enroll.Record](r, s, "/admin/certificates/list", &operator.CertificateQuery{
-		CertificateFilter: enroll.CertificateFilter{Name: f.values["name"], Serial: f.values["serial-number"],
-			Device: f.values["device"], Credential: f.values["credential"], Status: f.values["status"],
-			ExpiresBefore: before},
+		CertificateFilter: enroll.CertificateFilter{Device: f.values["device"], Credential: f.values["credential"],
+			Status: f.values["status"], Unrenewed: f.values["unrenewed"] != ""},
 	})
+	certificateRows(r, s, found)
+	f.empty(r, s, "The service has issued no certificate yet. Add a credential to get the first one.")
+	r.ShowCommand(s, words("authority certificate list", f.flags...))
+	return err
+}
+
+func certificateTable(r *ui.Request, title string) *view.Section {
+	return r.Table(title, "", "Name", "Status", "Expires", "Template", "Serial number")
+}
+
+func certificateRows(r *ui.Request, s *view.Section, found []enroll.Record) {
 	for _, c := range found {
 		s.Row(abridged(r, c.Names, c.Serial).To(certificateLink(c, "")), status(r, c.Status),
 			view.Date(c.NotAfter), template(r, c), view.ShortID(c.Serial))
 	}
-	f.empty(r, s, "The service has issued no certificate yet. Add a credential to get the first one.")
-	r.ShowCommand(s, words("authority certificate list", f.flags...))
-	return err
 }
 
 // certificateLink returns the link to a certificate's page, or to one below it.
@@ -153,7 +153,7 @@ func certificateFacts(r *ui.Request, class string, c enroll.Record) *view.Sectio
 	r.Fact(s, "Valid from", view.Timestamp(c.NotBefore))
 	r.Fact(s, "Valid until", view.Timestamp(c.NotAfter))
 	device := view.Text(cmp.Or(c.DeviceSerial, c.Device))
-	r.Fact(s, "Device", device.To(searchLink(certificatesPath, "device", c.Device)))
+	r.Fact(s, "Device", device.To(ui.Link(certificatesPath, "device", c.Device)))
 	return s
 }
 

@@ -47,7 +47,9 @@ func listCredentials(r *ui.Request) error {
 	s := r.Table("List", "", "Names", "Status", "Uses", "Expires", "Label")
 	tabs(r, s, credentialsPath, "", "All", "status=active", "Active", "status=used", "Used up",
 		"status=disabled", "Off", "status=expired", "Expired", "status=revoked", "Revoked")
-	search(r, s, credentialsPath, "name", "Exact name or address")
+	s.Form = &view.Form{Action: credentialsPath, Submit: r.T("Filter"), Fields: []view.Field{
+		{Name: "name", Label: r.T("Exact name or address"), Type: "search", Value: view.Clean(r.Params.Get("name"))},
+	}}
 	f := filterOf(r, words("name status"))
 	found, err := ui.List[*enroll.Credential](r, s, "/admin/enrolment/credentials/list", &operator.CredentialQuery{
 		CredentialFilter: enroll.CredentialFilter{Name: f.values["name"], Status: f.values["status"]},
@@ -110,7 +112,7 @@ func readCredential(r *ui.Request, id string) (*enroll.Credential, error) {
 func showCredential(r *ui.Request, c *enroll.Credential) error {
 	path := itemPath(credentialsPath, c.ID)
 	r.Kind, r.Title, r.Badge = r.T("Credential"), credentialName(r, c).Text, credentialStatus(r, c)
-	r.Button("Its certificates", searchLink(certificatesPath, "credential", c.ID), "")
+	r.Button("Its certificates", ui.Link(certificatesPath, "credential", c.ID), "")
 	if c.Status == enroll.CredentialRevoked {
 		r.Button("Revoke its certificates", path+"/revoke", ui.Danger)
 	} else {
@@ -322,7 +324,7 @@ func rotateCredential(r *ui.Request, c *enroll.Credential) error {
 func revokeCredential(r *ui.Request, c *enroll.Credential) error {
 	heading(r, credentialName(r, c).Text, "Revoke the credential",
 		"Its ACME accounts end, and its certificates can no longer be renewed.")
-	its := link(r, "Its certificates", searchLink(certificatesPath, "credential", c.ID))
+	its := link(r, "Its certificates", ui.Link(certificatesPath, "credential", c.ID))
 	credentialFacts(r, c).Links = []view.Cell{its}
 	r.Form("", ui.Action{
 		Command:   words("authority credential revoke"),

@@ -136,15 +136,11 @@ type filter struct {
 	flags  []string // for the command line
 }
 
-// filterOf reads some flags from the URL. A search form gives one of them as the parameters "by" and "text".
+// filterOf reads some flags from the URL.
 func filterOf(r *ui.Request, names []string, switches ...string) filter {
 	f := filter{values: map[string]string{}}
 	for _, name := range slices.Concat(names, switches) {
-		value := r.Params.Get(name)
-		if r.Params.Get("by") == name {
-			value = r.Params.Get("text")
-		}
-		switch f.values[name] = strings.TrimSpace(value); {
+		switch f.values[name] = strings.TrimSpace(r.Params.Get(name)); {
 		case f.values[name] == "":
 		case slices.Contains(switches, name):
 			f.flags = append(f.flags, "--"+name)
@@ -164,24 +160,25 @@ func (f filter) date(name string) (time.Time, error) {
 	return millis.Time(), nil
 }
 
-// search adds a form that searches a list by one of some flags, given as pairs of a name and an English label. It
-// offers one at a time, because the database has no index for a combination.
-func search(r *ui.Request, s *view.Section, path string, pairs ...string) {
-	text := view.Field{Name: "text", Label: r.T(pairs[1]), Type: "search", Value: view.Clean(r.Params.Get(pairs[0]))}
-	s.Form = &view.Form{Action: path, Submit: r.T("Search")}
-	if len(pairs) == 2 {
-		text.Name = pairs[0]
-	} else {
-		text.Label, text.Value = r.T("Whole value"), view.Clean(r.Params.Get("text"))
-		s.Form.Fields = []view.Field{
-			{Name: "by", Label: r.T("Search by"), Value: r.Params.Get("by"), Options: options(r, pairs...)},
-		}
+// matches returns an area's Search, which shows what a route finds in the table of the area's list.
+func matches[T any](
+	path, title string, table func(*ui.Request, string) *view.Section, rows func(*ui.Request, *view.Section, []T),
+) func(*ui.Request, string) error {
+	return func(r *ui.Request, text string) error {
+		found, err := ui.Matches[T](r, path, text)
+		rows(r, table(r, title), found)
+		return err
 	}
-	s.Form.Fields = append(s.Form.Fields, text)
 }
 
-// searchLink returns the link to a list whose form offers several flags.
-func searchLink(path, by, text string) string { return ui.Link(path, "by", by, "text", text) }
+// explain says that a list has only the items with the value of one of some flags, which a link has set.
+func (f filter) explain(r *ui.Request, s *view.Section, names ...string) {
+	for _, name := range names {
+		if f.values[name] != "" {
+			s.Note = r.T("The list has only the items of %s.", view.Clean(f.values[name]))
+		}
+	}
+}
 
 // tabs adds links to ready-made filters, given as pairs of a query and an English label.
 func tabs(r *ui.Request, s *view.Section, path string, pairs ...string) {

@@ -30,6 +30,7 @@ func subscribers() ui.Area {
 		Group:   "Identity",
 		Path:    subscribersPath,
 		Allowed: needs(admin.RoleSubscribers),
+		Search:  matches(persons.Path+"search", "Subscribers", subscriberTable, subscriberRows),
 		Pages: pages{
 			subscribersPath:     listSubscribers,
 			newSubscriberPath:   enrolSubscriber,
@@ -52,28 +53,24 @@ func subscribers() ui.Area {
 func listSubscribers(r *ui.Request) error {
 	r.Title = r.T("Subscribers")
 	r.Button("Enrol a subscriber", newSubscriberPath, ui.Primary)
-	// This is an action, so that the number stays out of the URL and of the browser's history.
-	r.Form("Find a subscriber", ui.Action{
-		Command: words("person show"),
-		Fields: []ui.Field{{Name: "person", Positional: true, Label: "Phone number, ID or DID", Required: true,
-			Help: "Write id: in front of the ID of a person without a number.", Example: "+8613800000001",
-			Reasons: []reason.Code{reason.UnknownPerson}, Tidy: tidyNumber}},
-		Submit: "Find",
-		Done: result(func(r *ui.Request, p *persons.View) {
-			s := subscriberFacts(r, p)
-			r.Fact(s, "Status", status(r, p.Status))
-			s.Links = []view.Cell{styled(link(r, "Open the subscriber", itemPath(subscribersPath, p.DID)), ui.Primary),
-				link(r, "Find another", subscribersPath)}
-			explainNumber(r, p)
-		}),
-	})
-	s := r.Table("List", "", "Number or ID", "Status", "Groups", "DID")
+	s := subscriberTable(r, "List")
 	tabs(r, s, subscribersPath, "", "All", "erasing=on", "Being erased")
-	search(r, s, subscribersPath, "group", "Group")
 	f := filterOf(r, words("group"), "erasing")
+	f.explain(r, s, "group")
 	found, err := ui.List[person.Summary](r, s, persons.Path+"list", &persons.ListRequest{
 		Filter: person.Filter{Group: f.values["group"], Erasing: f.values["erasing"] != ""},
 	})
+	subscriberRows(r, s, found)
+	f.empty(r, s, "Enrol your first subscriber, or import many with quorate person import.")
+	r.ShowCommand(s, words("person list", f.flags...))
+	return err
+}
+
+func subscriberTable(r *ui.Request, title string) *view.Section {
+	return r.Table(title, "", "Number or ID", "Full name", "Status", "Groups", "DID")
+}
+
+func subscriberRows(r *ui.Request, s *view.Section, found []person.Summary) {
 	for _, p := range found {
 		state := status(r, login.Active)
 		if p.Suspended {
@@ -83,12 +80,9 @@ func listSubscribers(r *ui.Request) error {
 			state = state.Noting(r.T("erased at %s", view.Timestamp(p.EraseAt).Text))
 		}
 		id := view.ShortID(view.Clean(p.DID[strings.LastIndex(p.DID, ":")+1:]))
-		s.Row(view.Text(cmp.Or(p.Phone, p.ID, id.Text)).To(itemPath(subscribersPath, p.DID)), state,
-			view.Text(strings.Join(p.Groups, ", ")), id)
+		s.Row(view.Text(cmp.Or(p.Phone, p.ID, id.Text)).To(itemPath(subscribersPath, p.DID)), view.Text(p.Name),
+			state, view.Text(strings.Join(p.Groups, ", ")), id)
 	}
-	f.empty(r, s, "Enrol your first subscriber, or import many with quorate person import.")
-	r.ShowCommand(s, words("person list", f.flags...))
-	return err
 }
 
 func enrolSubscriber(r *ui.Request) error {

@@ -28,6 +28,8 @@ CREATE TABLE enroll_requests (
     certificate    BYTEA,
     issuer         TEXT NOT NULL DEFAULT '',   -- SHA-256 of the issuing CA's certificate in hex
     not_after      BIGINT NOT NULL DEFAULT 0,
+    holder         TEXT,                       -- imported.Holder
+    renewed        BIGINT NOT NULL DEFAULT 0,  -- 1 while a certificate of the same holder expires later
     log_index      BIGINT,
     refusal        BIGINT NOT NULL DEFAULT 0,  -- reason code
     revoked        BIGINT NOT NULL DEFAULT 0,  -- 1 once the ledger shows the revocation
@@ -129,6 +131,7 @@ CREATE TABLE persons (
     did           TEXT PRIMARY KEY,
     phone         TEXT UNIQUE,               -- NULL once the number has been recycled, or if there is a local_id
     local_id      TEXT UNIQUE,               -- the organisation's own id of a person without a number
+    name          TEXT NOT NULL DEFAULT '',  -- from the claims, for lists
     phone_since   BIGINT NOT NULL DEFAULT 0, -- when the person got the number, if that is known
     suspended     BIGINT NOT NULL DEFAULT 0, -- 1 stops logins even before the ledger has the suspension
     erase_at      BIGINT NOT NULL DEFAULT 0, -- when a scheduled erasure is carried out
@@ -136,6 +139,15 @@ CREATE TABLE persons (
 );
 CREATE INDEX persons_by_erasure ON persons (erase_at) WHERE erase_at > 0;
 CREATE INDEX persons_erasing ON persons (did) WHERE erase_at > 0;
+CREATE INDEX persons_by_id ON persons (lower(local_id)) WHERE local_id IS NOT NULL;
+
+-- The store.Terms of a person's names and email address, by which an admin finds them.
+CREATE TABLE person_terms (
+    did  TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    term TEXT NOT NULL,
+    PRIMARY KEY (did, term)
+);
+CREATE INDEX person_terms_by_term ON person_terms (term);
 
 -- The bodies behind commitments. The ledger says which one is current. A person has several only around a change.
 CREATE TABLE person_records (
@@ -163,6 +175,7 @@ CREATE TABLE person_groups (
     PRIMARY KEY (did, name)
 );
 CREATE INDEX person_groups_by_name ON person_groups (name, did);
+CREATE INDEX person_groups_by_term ON person_groups (lower(name));
 
 CREATE TABLE person_consents (
     id        TEXT PRIMARY KEY,
@@ -364,12 +377,18 @@ CREATE TABLE audit_records (
     detail   TEXT NOT NULL,
     previous BYTEA NOT NULL,  -- the hash of the record before this one, or zeros
     hash     BYTEA NOT NULL,
+    change   TEXT NOT NULL DEFAULT '', -- the id that the steps of one change share
     PRIMARY KEY (chain, sequence)
 );
 CREATE INDEX audit_records_time ON audit_records (time, chain, sequence);
-CREATE INDEX audit_records_actor ON audit_records (actor, time);
-CREATE INDEX audit_records_action ON audit_records (action, time);
-CREATE INDEX audit_records_target ON audit_records (target, time);
+CREATE INDEX audit_records_action ON audit_records (action, time DESC);
+CREATE INDEX audit_records_change ON audit_records (change, target, sequence) WHERE change <> '';
+CREATE INDEX audit_records_result ON audit_records (result, time DESC) WHERE result <> 'ok' AND result <> 'started';
+-- These two have the part behind the last colon, so that a search needs no prefix such as "certificate:".
+CREATE INDEX audit_records_actor ON audit_records
+    (lower(substr(actor, length(rtrim(actor, replace(actor, ':', ''))) + 1)), time DESC);
+CREATE INDEX audit_records_target ON audit_records
+    (lower(substr(target, length(rtrim(target, replace(target, ':', ''))) + 1)), time DESC);
 CREATE INDEX audit_records_admins ON audit_records (time, chain, sequence) WHERE substr(actor, 1, 6) = 'admin:';
 CREATE INDEX audit_records_failed ON audit_records (time, chain, sequence) WHERE result <> 'ok' AND result <> 'started';
 
@@ -541,13 +560,14 @@ CREATE TABLE enroll_credential_names (
 );
 CREATE INDEX enroll_credential_name ON enroll_credential_names (name, credential);
 
--- The terms by which an admin finds a certificate: its names, and its device's serial number after "device:".
+-- The terms by which an admin finds a certificate: imported.Terms, and its device's serial number after "device:".
 CREATE TABLE enroll_terms (
-    request TEXT NOT NULL REFERENCES enroll_requests (id) ON DELETE CASCADE,
-    term    TEXT NOT NULL,
+    request   TEXT NOT NULL REFERENCES enroll_requests (id) ON DELETE CASCADE,
+    term      TEXT NOT NULL,
+    not_after BIGINT NOT NULL,
     PRIMARY KEY (request, term)
 );
-CREATE INDEX enroll_term ON enroll_terms (term);
+CREATE INDEX enroll_term ON enroll_terms (term, not_after DESC);
 
 -- A search returns certificates in the order of their expiry.
 CREATE INDEX enroll_search_template ON enroll_requests (template, not_after, serial) WHERE state = 'published';
@@ -555,6 +575,9 @@ CREATE INDEX enroll_search_issuer ON enroll_requests (substr(issuer, 1, 16), not
     WHERE state = 'published';
 CREATE INDEX enroll_search_revoked ON enroll_requests (not_after, serial)
     WHERE state = 'published' AND revoked + revoke_for > 0;
+CREATE INDEX enroll_search_renewed ON enroll_requests (renewed, not_after, serial)
+    WHERE state = 'published' AND revoked = 0;
+CREATE INDEX enroll_holder ON enroll_requests (holder, renewed, not_after) WHERE holder IS NOT NULL;
 CREATE INDEX enroll_search_credential ON enroll_requests (credential, not_after, serial) WHERE credential <> '';
 CREATE INDEX enroll_search_account ON enroll_requests (account, not_after, serial) WHERE account <> '';
 
@@ -598,8 +621,12 @@ CREATE TABLE imported_certificates (
     account     TEXT NOT NULL,   -- the ACME account that ordered it, or empty
     revoked     BIGINT NOT NULL, -- 1 if imported_revocations has it
     certificate BYTEA NOT NULL,
+    holder      TEXT NOT NULL,   -- this and the next column are as in enroll_requests
+    renewed     BIGINT NOT NULL DEFAULT 0,
     PRIMARY KEY (serial, issuer)
 );
+CREATE INDEX imported_holder ON imported_certificates (holder, renewed, not_after);
+CREATE INDEX imported_renewed ON imported_certificates (renewed, not_after, serial, issuer) WHERE revoked = 0;
 CREATE INDEX imported_key ON imported_certificates (key_id);
 CREATE INDEX imported_expiry ON imported_certificates (not_after, serial, issuer);
 CREATE INDEX imported_by_issuer ON imported_certificates (issuer, not_after, serial);
@@ -608,7 +635,7 @@ CREATE INDEX imported_credential ON imported_certificates (credential, not_after
     WHERE credential <> '';
 CREATE INDEX imported_account ON imported_certificates (account, not_after, serial, issuer) WHERE account <> '';
 
--- The names by which an admin finds a certificate.
+-- The imported.Terms by which an admin finds a certificate.
 CREATE TABLE imported_terms (
     term      TEXT NOT NULL,
     not_after BIGINT NOT NULL,
@@ -616,6 +643,7 @@ CREATE TABLE imported_terms (
     issuer    TEXT NOT NULL,
     PRIMARY KEY (term, not_after, serial, issuer)
 );
+CREATE INDEX imported_words ON imported_terms (term, not_after DESC) WHERE substr(term, 1, 1) = ' ';
 
 -- Rows are never deleted. A revocation need not have a certificate.
 CREATE TABLE imported_revocations (
@@ -815,9 +843,6 @@ CREATE TABLE person_key_removals (
     due BIGINT NOT NULL,
     PRIMARY KEY (did, due)
 );
-
--- The account page lists a person's recent sign-ins.
-CREATE INDEX audit_records_logins ON audit_records (actor, time) WHERE action = 'person.login';
 
 -- The subscribers whom other operators have named in disclosure requests, for the admins who must decide (identity/oidc).
 CREATE TABLE disclosure_referrals (

@@ -1,0 +1,52 @@
+package person
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// Search returns up to limit subscribers for whom a text starts the id, the number, the DID or its last part, a group,
+// or a word in a name or an email address. A number may have spaces, dashes and brackets, and needs no plus sign.
+func (s *Service) Search(ctx context.Context, text string, limit int) (list []Summary, _ error) {
+	text = store.Fold(text)
+	did, number := text, strings.NewReplacer(" ", "", "-", "", "(", "", ")", "").Replace(text)
+	if !strings.HasPrefix(text, "did:") {
+		did = s.cfg.did(text)
+	}
+	dids, err := store.Find(ctx, s.cfg.DB, limit,
+		store.Lookup{Key: `did`, Table: `persons`, Column: `lower(local_id)`, Only: `local_id IS NOT NULL`,
+			Prefix: strings.TrimPrefix(text, IDPrefix)},
+		store.Lookup{Key: `did`, Table: `persons`, Column: `phone`, Prefix: "+" + strings.TrimPrefix(number, "+")},
+		store.Lookup{Key: `did`, Table: `person_terms`, Column: `term`, Prefix: text},
+		store.Lookup{Key: `did`, Table: `person_groups`, Column: `lower(name)`, Prefix: text},
+		store.Lookup{Key: `did`, Table: `persons`, Column: `did`, Prefix: did})
+	for _, did := range dids {
+		if p, err := s.Summary(ctx, did); err == nil {
+			list = append(list, p)
+		} else if !is(err, reason.UnknownPerson) { // The person may have been erased just now.
+			return nil, err
+		}
+	}
+	return list, err
+}
+
+// indexNames stores a person's name for lists, and the terms by which Search finds them. An erasure deletes both with
+// the person's row.
+func indexNames(tx *store.Tx, did string, claims map[string]any) {
+	claim := func(name string) string {
+		text, _ := claims[name].(string)
+		return strings.ToValidUTF8(strings.ReplaceAll(text, "\x00", " "), " ") // PostgreSQL can store neither.
+	}
+	parts := strings.TrimSpace(claim("given_name") + " " + claim("family_name"))
+	if !tx.Change(`UPDATE persons SET name = $2 WHERE did = $1`, did, cmp.Or(claim("name"), parts)) {
+		return
+	}
+	tx.Change(`DELETE FROM person_terms WHERE did = $1`, did)
+	for _, term := range store.Terms(claim("name"), parts, claim("email"), claim("preferred_username")) {
+		tx.Change(`INSERT INTO person_terms (did, term) VALUES ($1, $2)`, did, term)
+	}
+}

@@ -1,0 +1,83 @@
+package person_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/daemon/store/storetest"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+func TestSearch(t *testing.T) {
+	t.Run("SQLite", func(t *testing.T) { testSearch(t, newWorld(t)) })
+	t.Run("PostgreSQL", func(t *testing.T) {
+		testtier.Soak(t)
+		db := testkit.Must(servicedb.Open(t.Context(), storetest.Postgres(t)))
+		defer db.Close()
+		testSearch(t, newWorldOn(t, db))
+	})
+}
+
+func testSearch(t *testing.T, w *world) {
+	ctx := t.Context()
+	finds := func(want string, texts ...string) {
+		t.Helper()
+		for _, text := range texts {
+			var names []string
+			for _, p := range testkit.Must(w.Search(ctx, text, 5)) {
+				names = append(names, p.Name)
+			}
+			if got := strings.Join(names, ", "); got != want {
+				t.Errorf("%q finds %q, want %q", text, got, want)
+			}
+		}
+	}
+	erin := testkit.Must(w.Enrol(ctx,
+		person.Enrolment{ID: "E-1001", Groups: []string{"Sales"},
+			Claims: map[string]any{"name": "Erin Sun", "email": "es@corp.example"}},
+		person.Enrolment{ID: "E-10010", Claims: map[string]any{"given_name": "Bo\x00", "family_name": "孙明"}},
+	))[0].DID
+	finds("Erin Sun", "erin", "SU", "Erin  s", "es@corp", "sal", erin, erin[len(erin)-32:][:12])
+	finds("Erin Sun, Bo  孙明", "E-1001", "e-1", "id:E-1001")
+	finds("Bo  孙明", "明")
+	finds("Name of "+alicePhone, alicePhone, alicePhone[1:6], alicePhone[:3]+" "+alicePhone[3:6]+"-"+alicePhone[6:])
+	finds("", "rin", "%", "_", "\xff")
+
+	change := person.Change{Person: erin, Event: person.Update, AddGroups: []string{"staff"},
+		Claims: map[string]any{"name": "Erin Wu", "email": "es@corp.example", "nickname": nil}}
+	if got := testkit.Must(w.Apply(ctx, change))[0]; fmt.Sprint(got.Fields) != "[groups name]" {
+		t.Errorf("the update has the result %+v", got)
+	}
+	finds("Erin Wu", "wu")
+	finds("", "sun")
+
+	testkit.Check(t, w.Erase(ctx, erin))
+	finds("", "erin", "es@", "staff", erin)
+	var left int
+	testkit.Check(t, w.db.QueryRow(`SELECT count(*) FROM person_terms WHERE did = $1`, erin).Scan(&left))
+	if left != 0 {
+		t.Errorf("the erasure has left %d terms", left)
+	}
+}
+
+func TestCostOfASearch(t *testing.T) {
+	w := newWorld(t)
+	queries := map[string]func() (int, error){}
+	for _, text := range []string{"e-", "E-999", "+86", "erin", "sun 999", "staff", "1", "did:"} {
+		queries[text] = func() (int, error) {
+			found, err := w.Search(t.Context(), text, 1)
+			return len(found), err
+		}
+	}
+	const did = `'did:quorate:test:person:' || n`
+	storetest.ConstantCost(t, w.db, []string{
+		`INSERT INTO persons (did, phone, local_id) SELECT ` + did + `, '+86' || n, 'E-' || n FROM numbers`,
+		`INSERT INTO person_terms SELECT ` + did + `, 'erin sun ' || n FROM numbers`,
+		`INSERT INTO person_terms SELECT ` + did + `, 'sun ' || n FROM numbers`,
+		`INSERT INTO person_groups SELECT ` + did + `, 'Staff' FROM numbers`,
+	}, queries)
+}
