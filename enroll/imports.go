@@ -221,8 +221,8 @@ func (s *Service) revokeImported(ctx context.Context, e *entry) error {
 	return err
 }
 
-// searchImported is the part of Search for imported certificates. They have neither a device nor a template.
-func (s *Service) searchImported(ctx context.Context, q search, limit int) ([]Record, error) {
+// amongImported is the part of Search for imported certificates. They have neither a device nor a template.
+func (q search) amongImported(ctx context.Context, s *Service, limit int) ([]Record, error) {
 	f := imported.Filter{
 		After:         q.after,
 		ExpiresBefore: q.ExpiresBefore,

@@ -57,7 +57,7 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 	codes, err := s.revoke(ctx, []*entry{e})
 	switch {
 	case err != nil:
-		return s.revokeLater(ctx, e, err)
+		return e.revokeLater(ctx, s, err)
 	case codes[0] == reason.Accepted:
 		return nil
 	case codes[0] == reason.AlreadyRevoked:
@@ -69,7 +69,7 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 // revokeLater schedules a revocation that did not become final, and returns the error for the client. A node keeps a
 // transaction only in memory, and a stock client does not repeat its request, so the service must. It records a
 // compromise at once, so that a thief can neither renew meanwhile nor replace the reason with a harmless one.
-func (s *Service) revokeLater(ctx context.Context, e *entry, cause error) error {
+func (e *entry) revokeLater(ctx context.Context, s *Service, cause error) error {
 	s.cfg.Logger.Warn("a revocation is not final; the service will repeat it", "log_index", e.logIndex, "error", cause)
 	err := s.journal.write(ctx, func(t *store.Tx) {
 		t.Change(`UPDATE enroll_requests SET revoke_for = $2, retry_at = 0

@@ -96,7 +96,7 @@ func (s *Service) Search(ctx context.Context, f CertificateFilter, after string,
 	if err != nil {
 		return nil, err
 	}
-	records, err := s.searchImported(ctx, q, limit)
+	records, err := q.amongImported(ctx, s, limit)
 	if err != nil {
 		return nil, err
 	}
