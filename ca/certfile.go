@@ -10,6 +10,8 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -35,15 +37,43 @@ const maxCertificateFile = 64 << 10
 // key. The error for a damaged certificate does not wrap it.
 var ErrNotCertificate = errors.New("not a certificate")
 
-// ReadCertificate reads a file with one certificate, PEM or DER, and returns its DER. The result always passes
-// profile.CheckShape, so it is never a key and has no key appended.
+// ErrAmbiguous is wrapped by the error for a file in which different programs may find different certificates.
+var ErrAmbiguous = errors.New("other programs may read another certificate from this file")
+
+const pemBegin = "-----BEGIN "
+
+// plainBlock matches the one form of a PEM certificate that every program reads: the label CERTIFICATE, and nothing but
+// lines of base64 (RFC 7468 section 5.1).
+var plainBlock = regexp.MustCompile(
+	`(?m)^-----BEGIN CERTIFICATE-----[ \t\r]*\n([A-Za-z0-9+/=]+[ \t\r]*\n)+-----END CERTIFICATE-----`)
+
+// ReadCertificate reads a file with one DER certificate or one PEM chain, and returns the DER of the first certificate.
+// OpenSSL reads the same certificate from every file that ReadCertificate accepts, so a program may check a stranger's
+// file and then pass it on. The result always passes profile.CheckShape, so it is never a key and has no key appended.
 //
-// It also reads PKCS#7, bare base64, text with a byte order mark or in UTF-16, and DER that is padded with 0x00 or
-// 0xff. For PKCS#12 the error gives the command that converts the file.
-//
-// A PEM file may also hold the certificate's private key and, after the certificate, the chain of CAs that issued it.
-// ReadCertificate ignores those. Any other content fails with reason.BadCertificateFile.
+// A PEM file may also hold text, the certificate's private key and, after the certificate, the chain of CAs that issued
+// it. Any other content fails with reason.BadCertificateFile.
 func ReadCertificate(path string) ([]byte, error) {
+	return readCertificate(path, func(data []byte) ([]byte, error) {
+		der, err := DecodeCertificate(data)
+		if err == nil && !isPlain(data, der) {
+			return nil, errors.New("only imports read this format; convert the file to plain PEM or DER")
+		}
+		return der, err
+	})
+}
+
+// isPlain reports whether a file that DecodeCertificate has accepted is the DER itself, or has it in a plainBlock.
+func isPlain(file, der []byte) bool {
+	block, _ := pem.Decode(plainBlock.Find(file))
+	return bytes.Equal(file, der) || block != nil && bytes.Equal(block.Bytes, der)
+}
+
+// ImportCertificate is like ReadCertificate, but also reads the formats of DecodeCertificate. It is for an
+// organisation's own files.
+func ImportCertificate(path string) ([]byte, error) { return readCertificate(path, DecodeCertificate) }
+
+func readCertificate(path string, decode func([]byte) ([]byte, error)) ([]byte, error) {
 	data, err := readFile(path, maxCertificateFile, func(info fs.FileInfo) error {
 		if info.Size() > maxCertificateFile {
 			return reason.New(reason.BadCertificateFile, "%s: %d bytes", path, info.Size())
@@ -53,18 +83,23 @@ func ReadCertificate(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	der, err := DecodeCertificate(data)
+	der, err := decode(data)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", reason.New(reason.BadCertificateFile, "%s", path), err)
 	}
 	return der, nil
 }
 
-// DecodeCertificate is like ReadCertificate, for the content of a file. Its errors have no reason code.
+// DecodeCertificate returns the DER of the certificate in a file's content. Besides PEM and DER, it reads PKCS#7, bare
+// base64, text with a byte order mark or in UTF-16, and DER that is padded with 0x00 or 0xff. For PKCS#12 the error
+// gives the command that converts the file. Its errors have no reason code.
 func DecodeCertificate(data []byte) (der []byte, err error) {
-	if isDER(data) {
+	switch {
+	case bytes.Contains(data, []byte(pemBegin)): // OpenSSL looks for PEM first, even inside DER.
+		der, err = certificateInPEM(data)
+	case isDER(data):
 		der, err = certificateInDER(data)
-	} else {
+	default:
 		der, err = certificateInPEM(plainText(data))
 	}
 	if err == nil {
@@ -79,7 +114,7 @@ func DecodeCertificate(data []byte) (der []byte, err error) {
 // isDER reports whether data starts like a DER SEQUENCE. Text can start with the same byte, '0', so a SEQUENCE with a
 // short length, such as an elliptic curve key, counts only if the data has no PEM header.
 func isDER(data []byte) bool {
-	return len(data) > 1 && data[0] == 0x30 && (data[1] >= 0x80 || !bytes.Contains(data, []byte("-----BEGIN ")))
+	return len(data) > 1 && data[0] == 0x30 && (data[1] >= 0x80 || !bytes.Contains(data, []byte(pemBegin)))
 }
 
 // checkShape calls profile.CheckShape. It returns ErrNotCertificate for another kind of structure, and a different
@@ -96,46 +131,68 @@ func checkShape(der []byte) error {
 	}
 }
 
+// isBinary reports whether data has a control character that text does not have. Every DER certificate has one, and so
+// does PEM in UTF-16.
+func isBinary(data []byte) bool {
+	return slices.ContainsFunc(data, func(b byte) bool { return b < '\t' })
+}
+
+// PEMBlocks returns the blocks of a PEM file. It refuses a file from which another program could take another first
+// certificate. Programs differ in which labels they know and which damage they tolerate, and they all go on to the next
+// block without an error.
+func PEMBlocks(text []byte) (blocks []*pem.Block, _ error) {
+	text = bytes.TrimRight(bytes.TrimPrefix(text, []byte(byteOrderMark)), "\x00")
+	if isBinary(text) && bytes.Contains(text, []byte(pemBegin)) {
+		return nil, fmt.Errorf("%w: it has both PEM and binary data", ErrAmbiguous)
+	}
+	certificates := 0
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		blocks = append(blocks, block)
+		if strings.HasSuffix(block.Type, "CERTIFICATE") || block.Type == "PKCS7" || block.Type == "CMS" {
+			certificates++
+		}
+	}
+	switch {
+	case len(blocks) != bytes.Count(text, []byte(pemBegin)):
+		return nil, errors.New("a PEM block is damaged")
+	case certificates > 1 && certificates != len(plainBlock.FindAllIndex(text, -1)):
+		return nil, errors.New("each certificate of a chain must be a block CERTIFICATE without headers or empty lines")
+	}
+	return blocks, nil
+}
+
 // certificateInPEM returns the device certificate in PEM text, and checks that the other blocks belong with it.
 func certificateInPEM(text []byte) ([]byte, error) {
-	if !bytes.Contains(text, []byte("-----BEGIN ")) {
+	if !bytes.Contains(text, []byte(pemBegin)) {
 		der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(string(text)), ""))
 		if err == nil && isDER(der) {
 			return certificateInDER(der)
 		}
 		return nil, errors.New("no certificate in PEM or DER")
 	}
+	blocks, err := PEMBlocks(text)
+	if err != nil {
+		return nil, err
+	}
 	var all [][]byte
 	var other bool
-	skipped := bytes.Count(text, []byte("-----BEGIN "))
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		skipped--
+	for _, block := range blocks {
 		switch block.Type {
-		case "CERTIFICATE", "X509 CERTIFICATE":
+		case "CERTIFICATE", "X509 CERTIFICATE", "PKCS7", "CMS":
 			all = append(all, block.Bytes)
 		case "TRUSTED CERTIFICATE": // OpenSSL appends trust settings
 			first, _ := splitDER(block.Bytes)
 			all = append(all, first)
-		case "PKCS7", "CMS":
-			der, err := certificateInDER(block.Bytes)
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, der)
 		default:
 			other = other ||
 				!strings.HasSuffix(block.Type, "PRIVATE KEY") && !strings.HasSuffix(block.Type, " PARAMETERS")
 		}
 	}
 	switch {
-	case len(all) == 0 && bytes.Contains(text, []byte("-----BEGIN CERTIFICATE-----")):
-		return nil, errors.New("no certificate in PEM or DER")
 	case len(all) == 0:
 		return nil, ErrNotCertificate
 	case other:
 		return nil, errors.New("a PEM block is not a certificate")
-	case skipped > 0: // OpenSSL reads some blocks that pem.Decode skips, and would find another certificate.
-		return nil, errors.New("a PEM block is damaged")
 	}
 	for i := 1; i < len(all); i++ {
 		if !issued(all[i], all[i-1]) {
@@ -164,7 +221,11 @@ func Stream(r io.Reader) iter.Seq2[[]byte, error] {
 		inside := false
 		for lines.Scan() {
 			line := strings.TrimPrefix(strings.TrimRight(lines.Text(), "\r"), byteOrderMark)
-			begin, end := strings.Contains(line, "-----BEGIN "), strings.Contains(line, "-----END ")
+			if isBinary(bytes.TrimRight(lines.Bytes(), "\x00")) {
+				yield(nil, reason.New(reason.BadCertificateFile, "the stream has binary data; convert it to PEM"))
+				return
+			}
+			begin, end := strings.Contains(line, pemBegin), strings.Contains(line, "-----END ")
 			// BEGIN is valid only outside a block, and END only inside one.
 			if begin == inside && (begin || end) {
 				yield(nil,

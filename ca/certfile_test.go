@@ -173,6 +173,7 @@ func TestStream(t *testing.T) {
 		{"cut before the next", cut + pb, nil, true, reason.BadCertificateFile},
 		{"END alone", pa + "-----END CERTIFICATE-----\n" + pb, [][]byte{a}, true, reason.BadCertificateFile},
 		{"byte order mark", "\ufeff" + pa, [][]byte{a}, false, 0},
+		{"DER before", string(b) + "\n" + pa, nil, true, reason.BadCertificateFile},
 		{"indented", "  " + strings.ReplaceAll(pa, "\n", "\n  "), nil, true, reason.BadCertificateFile},
 		{"wrong block", pa + strings.ReplaceAll(pb, "CERTIFICATE", "PRIVATE KEY") + pb, [][]byte{a}, true,
 			reason.BadCertificateFile},

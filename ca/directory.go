@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
+	"errors"
+	"net/url"
 )
 
 // DirectoryPath is where an operator's service serves its [Directory] in JSON.
@@ -29,3 +31,12 @@ func ID(cert *x509.Certificate) string {
 // CRLPath returns the path at which a service serves the CRL shards of an issuing CA. A root's CRL is at this path
 // followed by ".crl".
 func CRLPath(cert *x509.Certificate) string { return "/crl/" + ID(cert) }
+
+// CheckOCSPURL reports whether clients can use a URL as a certificate's OCSP responder. Many of them, such as nginx,
+// ask only over plain HTTP. A certificate is public, so the URL must not have a password either.
+func CheckOCSPURL(raw string) error {
+	if u, err := url.Parse(raw); err != nil || u.Scheme != "http" || u.Host == "" || u.User != nil {
+		return errors.New("an OCSP URL must have the form http://HOST/PATH, without a user or a password")
+	}
+	return nil
+}

@@ -74,11 +74,14 @@ func certificateInDER(data []byte) ([]byte, error) {
 			"openssl pkcs12 -in FILE -clcerts -nokeys -out cert.pem",
 			ErrNotCertificate)
 	}
-	if bytes.Contains(data[:min(len(data), 16)], []byte(oidPKCS7+"\x02")) {
-		return certificateInPKCS7(data)
-	}
 	first, rest := splitDER(data)
-	if slices.ContainsFunc(rest, func(b byte) bool { return b != 0 && b != 0xff }) {
+	container := bytes.Contains(data[:min(len(data), 16)], []byte(oidPKCS7+"\x02"))
+	switch more := slices.ContainsFunc(rest, func(b byte) bool { return b != 0 && b != 0xff }); {
+	case container && more:
+		return nil, fmt.Errorf("%w: data follows the PKCS#7 structure", ErrAmbiguous)
+	case container:
+		return certificateInPKCS7(data)
+	case more:
 		return data, nil
 	}
 	return first, nil

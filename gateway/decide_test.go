@@ -153,16 +153,16 @@ func TestDecideSA(t *testing.T) {
 		certs certs
 		want  reason.Code
 	}{
-		"good":                             {time.Minute, certs{good}, reason.Accepted},
-		"unknown":                          {time.Minute, nil, reason.PeerNotPublished},
-		"unknown, but perhaps just issued": {time.Second, nil, reason.Accepted},
-		"revoked long ago":                 {time.Second, certs{revoked(time.Hour)}, reason.PeerRevoked},
-		"expired":                          {time.Minute, certs{expired}, reason.PeerOutsideValidity},
-		"a rival has the same address":     {time.Minute, certs{good, rival}, reason.PeerNotAllowed},
-		"expired and renewed":              {time.Minute, certs{good, expired}, reason.Accepted},
-		"one of two revoked since":         {time.Minute, certs{good, revoked(time.Second)}, reason.PeerRevoked},
-		"one of two revoked long before":   {time.Minute, certs{revoked(time.Hour), good}, reason.Accepted},
-		"reconnected just now":             {time.Second, certs{good, revoked(5 * time.Second)}, reason.Accepted},
+		"good":                           {time.Minute, certs{good}, reason.Accepted},
+		"unknown":                        {time.Minute, nil, reason.PeerNotPublished},
+		"unknown and new":                {0, nil, reason.PeerNotPublished},
+		"revoked long ago":               {time.Second, certs{revoked(time.Hour)}, reason.PeerRevoked},
+		"expired":                        {time.Minute, certs{expired}, reason.PeerOutsideValidity},
+		"a rival has the same address":   {time.Minute, certs{good, rival}, reason.PeerNotAllowed},
+		"expired and renewed":            {time.Minute, certs{good, expired}, reason.Accepted},
+		"one of two revoked since":       {time.Minute, certs{good, revoked(time.Second)}, reason.PeerRevoked},
+		"one of two revoked long before": {time.Minute, certs{revoked(time.Hour), good}, reason.Accepted},
+		"reconnected just now":           {time.Second, certs{good, revoked(5 * time.Second)}, reason.Accepted},
 		"reconnected while a CRL was old": {15 * time.Second, certs{good, revoked(20 * time.Second)},
 			reason.PeerRevoked},
 	} {
@@ -191,13 +191,13 @@ func TestReconnectAfterRenewal(t *testing.T) {
 	}
 }
 
-// A peer with an unknown identity must not extend its grace period by rekeying.
+// A peer that may have used a revoked certificate must not make its SA look newer than the revocation by rekeying.
 func TestRekeyKeepsTheAge(t *testing.T) {
 	type section = map[string]any
 	sa := func(id int) section {
-		return section{"uniqueid": strconv.Itoa(id), "remote-id": "unknown", "state": "ESTABLISHED", "established": "0"}
+		return section{"uniqueid": strconv.Itoa(id), "remote-id": "cell", "state": "ESTABLISHED", "established": "0"}
 	}
-	history, now := saHistory{}, noon
+	history, now, old := saHistory{}, noon, cell(nil)
 	decide := func(content section) reason.Code {
 		t.Helper()
 		m, err := vici.MarshalMessage(section{"cells": content})
@@ -208,7 +208,7 @@ func TestRekeyKeepsTheAge(t *testing.T) {
 		if len(sas) != 1 {
 			t.Fatalf("got the SAs %v, want one", sas)
 		}
-		return codeOf(Rules{}.decideSA(sas[0], nil, now))
+		return codeOf(Rules{{Holders: []string{"op-one"}}}.decideSA(sas[0], []*mirror.Certificate{old, cell(nil)}, now))
 	}
 	if got := decide(sa(0)); got != reason.Accepted {
 		t.Errorf("a new SA: got %s", got)
@@ -217,11 +217,20 @@ func TestRekeyKeepsTheAge(t *testing.T) {
 		now = now.Add(time.Second)
 		decide(section{"old": sa(id), "new": sa(id + 1)})
 	}
-	if got := decide(sa(5)); got != reason.PeerNotPublished {
+	old.Status, old.Since = ledger.Revoked, noon.Add(time.Second)
+	if got := decide(sa(5)); got != reason.PeerRevoked {
 		t.Errorf("after five rekeyings: got %s", got)
 	}
 	if history.forget(now.Add(time.Hour)); len(history) > 0 {
 		t.Errorf("the history keeps %v", history)
+	}
+}
+
+func TestIdentitiesIgnoreCase(t *testing.T) {
+	key := func(identity string) string { return string(nameKey(identity)) }
+	if key("O=corp, CN=Cell") != key("O=CORP, CN=cell") || key("Cell.example") != key("cell.example") ||
+		key("O=corp, CN=cell") == key("O=corp, CN=cell2") {
+		t.Error("the gateway does not compare identities as strongSwan does")
 	}
 }
 

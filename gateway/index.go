@@ -55,13 +55,9 @@ var attributeType = regexp.MustCompile(`(^|, )[^,=]+=`)
 
 // nameKey returns the prefix of the records of an IKE identity: a DNS name, an IP address, or a distinguished name as
 // strongSwan prints it. It drops the attributes' types, because their spelling differs between versions of strongSwan.
+// It ignores case as strongSwan does, or a peer could pass for another whose subject differs from its own only in case.
 func nameKey(identity string) []byte {
-	if strings.Contains(identity, "=") {
-		identity = attributeType.ReplaceAllString(identity, "$1=")
-	} else {
-		identity = strings.ToLower(identity)
-	}
-	hash := ledger.Sum([]byte(identity))
+	hash := ledger.Sum([]byte(strings.ToLower(attributeType.ReplaceAllString(identity, "$1="))))
 	return append([]byte{keyName}, hash[:16]...)
 }
 

@@ -20,8 +20,6 @@ import (
 const (
 	sweepInterval = 5 * time.Second  // between checks of all SAs while nothing changes on the ledger
 	viciTimeout   = 30 * time.Second // for one check of all SAs
-	// viewLag is how long the view may take to learn of a certificate that was just issued.
-	viewLag = 3 * time.Second
 	// revocationLag is how long strongSwan may still accept a revoked certificate, for example because of a CRL.
 	revocationLag = 15 * time.Second
 	// catchUpTime is how long a gateway that starts with a stale view has to update it. After that, a stale view ends
@@ -67,13 +65,12 @@ func (h saHistory) forget(now time.Time) {
 //
 // VICI does not say which of them the peer used. So the SA ends if none is admitted. It also ends if it may have been
 // established with one that has since been suspended or revoked. A peer that has a good certificate then reconnects.
+// So does a peer whose certificate is so new that the view lacks it. Any time allowed for that would also go to a
+// refused peer that spells its identity in a way that the gateway cannot match.
 //
 // Subjects, private names and private addresses have no owner, so several parties can have one identity. The SA then
 // also ends if one of them has a good certificate and is not admitted, because it must not pass for another.
 func (rules Rules) decideSA(sa ikeSA, certs []*mirror.Certificate, now time.Time) *reason.Error {
-	if len(certs) == 0 && now.Sub(sa.established) < viewLag {
-		return nil
-	}
 	refusal := rules.Decide(nil, now)
 	for _, c := range certs {
 		own := rules.Decide(c, now)

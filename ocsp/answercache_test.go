@@ -80,7 +80,7 @@ func TestRevocationTimeIsCappedAtThisUpdate(t *testing.T) {
 			t.Errorf("status %d since %v, want %v; thisUpdate %v; %d signatures",
 				got.Status, got.RevokedAt, want, got.ThisUpdate, n)
 		}
-		if _, err := second.ParseResponse(body, s.own); err != nil {
+		if _, err := second.ParseResponse(body, s.own[0]); err != nil {
 			t.Errorf("verifying the signature: %v", err)
 		}
 	}

@@ -3,6 +3,7 @@ package ocsp
 import (
 	"cmp"
 	"crypto"
+	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -13,6 +14,10 @@ import (
 
 	"github.com/quorate-pki/quorate/internal/share"
 )
+
+// MaxStaleness is the longest that a node's answer may last. An operator's relay passes on no answer "good" that lasts
+// longer, because a client that keeps it would miss a revocation.
+const MaxStaleness = time.Hour
 
 const (
 	defaultStaleness   = 15 * time.Minute
@@ -151,7 +156,7 @@ func New(cfg Config) (*Responder, error) {
 	return &Responder{
 		cfg:         cfg,
 		signer:      s,
-		own:         own,
+		own:         []*x509.Certificate{own},
 		configured:  configured,
 		certificate: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cfg.Certificate}),
 		answers:     newAnswerCache(cfg.Answers, s.algorithm.size),

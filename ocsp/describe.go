@@ -44,7 +44,7 @@ func (r *Responder) describe(ctx context.Context, certificate []byte) (string, e
 		if err != nil {
 			return "", err
 		}
-		_, wrong := r.responderCertificate(&id, m)
+		_, wrong := r.responderChain(&id, m)
 		switch {
 		case status.Known && wrong != nil:
 			return "", wrong

@@ -269,7 +269,7 @@ func TestResponderPEM(t *testing.T) {
 	r := responder(t, newLedger(t, time.Now()), func(c *Config) { c.Prefix = "/ocsp" })
 	resp := ask(r, "GET", "/ocsp/responder.pem", nil, nil)
 	block, rest := pem.Decode(readAll(t, resp))
-	if block == nil || len(rest) != 0 || !bytes.Equal(block.Bytes, r.own.Raw) ||
+	if block == nil || len(rest) != 0 || !bytes.Equal(block.Bytes, r.own[0].Raw) ||
 		resp.Header.Get("Content-Type") != pemType {
 		t.Errorf("%s %v", resp.Status, resp.Header)
 	}

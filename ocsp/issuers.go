@@ -32,7 +32,9 @@ type authorities map[string]*authority
 
 // authority is a configured or registered CA.
 type authority struct {
-	responder *x509.Certificate // nil if the CA has issued none
+	// chain is what a response carries: the responder certificate, and then the CA's unless that is a root. A client
+	// that trusts only the root needs both. It is nil if the CA has issued no responder certificate.
+	chain []*x509.Certificate
 }
 
 // errNoAuthority is the only cause of an unauthorized response (RFC 5019 section 2.2.3).
@@ -72,11 +74,15 @@ func (x Issuer) authority(s *signer) (ca *x509.Certificate, bits []byte, a *auth
 	}
 	a = new(authority)
 	if x.Responder != nil {
-		if a.responder, err = s.certificate(x.Responder); err != nil {
+		responder, err := s.certificate(x.Responder)
+		if err != nil {
 			return nil, nil, nil, err
 		}
-		if err := certs.CheckSignatureFrom(a.responder, ca); err != nil {
+		if err := certs.CheckSignatureFrom(responder, ca); err != nil {
 			return nil, nil, nil, fmt.Errorf("the responder certificate was not issued by %s: %w", ca.Subject, err)
+		}
+		if a.chain = append(a.chain, responder); !bytes.Equal(ca.RawSubject, ca.RawIssuer) {
+			a.chain = append(a.chain, &x509.Certificate{Raw: x.Certificate})
 		}
 	}
 	bits, err = keyBits(ca.RawSubjectPublicKeyInfo)
@@ -147,10 +153,10 @@ func (all authorities) of(id *CertID) *authority {
 	return all[string(appendIssuer(space[:0], id.Hash, id.IssuerNameHash, id.IssuerKeyHash))]
 }
 
-// at returns the CA's responder certificate if it is valid at now, and otherwise errNoAuthority.
-func (a *authority) at(now time.Time) (*x509.Certificate, error) {
-	if a.responder == nil || now.Before(a.responder.NotBefore) || now.After(a.responder.NotAfter) {
+// at returns the chain if the responder certificate is valid at now, and otherwise errNoAuthority.
+func (a *authority) at(now time.Time) ([]*x509.Certificate, error) {
+	if a.chain == nil || now.Before(a.chain[0].NotBefore) || now.After(a.chain[0].NotAfter) {
 		return nil, errNoAuthority
 	}
-	return a.responder, nil
+	return a.chain, nil
 }

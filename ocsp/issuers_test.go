@@ -105,7 +105,7 @@ func TestAuthority(t *testing.T) {
 	for _, h := range []crypto.Hash{crypto.SHA1, crypto.SHA256, crypto.SHA384} {
 		source.statuses[indexKey(delegating.id(t, h, known))] = CertStatus{Known: true, State: Good}
 	}
-	own, delegated := r.own, parseX509(t, authorityOf(r, delegating.id(t, crypto.SHA1, known)).responder.Raw)
+	own, delegated := r.own[0], parseX509(t, authorityOf(r, delegating.id(t, crypto.SHA1, known)).chain[0].Raw)
 	device := device(t, "d", 1)
 	source.publish(device, CertStatus{Known: true, State: Good})
 	issue := func(ca *testCA) []byte { return ca.issue(t, "never published", 101, &newP256(t).PublicKey, nil) }

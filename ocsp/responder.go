@@ -33,7 +33,7 @@ var (
 type Responder struct {
 	cfg         Config // with defaults applied
 	signer      *signer
-	own         *x509.Certificate // responder certificate for issuers that are not known CAs
+	own         []*x509.Certificate // responder certificate for issuers that are not known CAs
 	configured  authorities
 	registering sync.Mutex // guards configured, and serialises reading the registered CAs
 	registered  atomic.Pointer[registered]
@@ -65,9 +65,8 @@ type exchange struct {
 	out      writer       // the answer, in DER
 	response httpResponse // the encoded answer with its headers
 
-	single    [1]singleResponse    // backing array for an answer about one certificate
-	cert      [1]*x509.Certificate // backing array for that answer's responder certificate
-	signature []byte               // buffer for a cached signature
+	single    [1]singleResponse // backing array for an answer about one certificate
+	signature []byte            // buffer for a cached signature
 }
 
 // exchanges is a pool of *exchange.
@@ -117,15 +116,15 @@ func (r *Responder) buildAnswer(ctx context.Context, x *exchange, m snapshot) (e
 	data.responses = make([]singleResponse, 0, len(request.Certs))
 	for i := range request.Certs {
 		id := &request.Certs[i]
-		cert, err := r.responderCertificate(id, m)
+		chain, err := r.responderChain(id, m)
 		if request.Proofs && errors.Is(err, errNoAuthority) {
-			cert, err = r.own, nil // proofs can be verified without the CA's delegation
+			chain, err = r.own, nil // proofs can be verified without the CA's delegation
 		}
 		if err != nil {
 			return err
 		}
-		if !slices.Contains(data.certificates, cert) {
-			data.certificates = append(data.certificates, cert)
+		if !slices.Contains(data.certificates, chain[0]) {
+			data.certificates = append(data.certificates, chain...)
 		}
 		status, err := r.lookup(ctx, id)
 		if err != nil {
@@ -168,7 +167,7 @@ func (r *Responder) lookup(ctx context.Context, id *CertID) (CertStatus, error) 
 // and reads the status again only if the state version has changed or the cached answer is too old.
 func (r *Responder) answerOne(ctx context.Context, x *exchange, m snapshot) error {
 	id := &x.request.Certs[0]
-	cert, err := r.responderCertificate(id, m)
+	chain, err := r.responderChain(id, m)
 	if err != nil {
 		return err
 	}
@@ -176,7 +175,7 @@ func (r *Responder) answerOne(ctx context.Context, x *exchange, m snapshot) erro
 	shard := r.answers.shard(&key)
 	k, signature, ok := r.answers.get(shard, &key, x.signature)
 	if ok && k.version == m.version && k.reusable(m, r.cfg.Staleness) {
-		r.reuse(x, cert, &k, signature, m.now)
+		r.reuse(x, chain, &k, signature, m.now)
 		return nil
 	}
 	index := noIndex
@@ -188,7 +187,7 @@ func (r *Responder) answerOne(ctx context.Context, x *exchange, m snapshot) erro
 		return err
 	}
 	if !status.Known {
-		return r.sign(x, cert, status, m)
+		return r.sign(x, chain, status, m)
 	}
 	signs := r.answers.signingLock(&key)
 	signs.Lock()
@@ -196,10 +195,10 @@ func (r *Responder) answerOne(ctx context.Context, x *exchange, m snapshot) erro
 	k, signature, ok = r.answers.get(shard, &key, x.signature)
 	if ok && k.certStatus() == status && k.reusable(m, r.cfg.Staleness) {
 		r.answers.confirm(shard, &key, m.version)
-		r.reuse(x, cert, &k, signature, m.now)
+		r.reuse(x, chain, &k, signature, m.now)
 		return nil
 	}
-	if err := r.sign(x, cert, status, m); err != nil {
+	if err := r.sign(x, chain, status, m); err != nil {
 		return err
 	}
 	r.answers.put(shard, &key, newCachedAnswer(status, m), x.answer.signature)
@@ -207,39 +206,38 @@ func (r *Responder) answerOne(ctx context.Context, x *exchange, m snapshot) erro
 }
 
 // sign builds and signs an answer about one certificate.
-func (r *Responder) sign(x *exchange, cert *x509.Certificate, status CertStatus, m snapshot) (err error) {
+func (r *Responder) sign(x *exchange, chain []*x509.Certificate, status CertStatus, m snapshot) (err error) {
 	if x.single[0], err = r.singleOf(x.remote, &x.request.Certs[0], status, m); err != nil {
 		return err
 	}
-	r.setSingle(x, cert, m.now, m.now)
+	r.setSingle(x, chain, m.now, m.now)
 	x.answer.signature, err = r.signer.sign(&x.answer.data)
 	return err
 }
 
 // reuse rebuilds an answer from the cache, with its original signature.
-func (r *Responder) reuse(x *exchange, cert *x509.Certificate, k *cachedAnswer, signature []byte, now time.Time) {
+func (r *Responder) reuse(x *exchange, chain []*x509.Certificate, k *cachedAnswer, signature []byte, now time.Time) {
 	status := k.certStatus()
 	x.single[0] = r.publishedAnswer(&x.request.Certs[0], &status, time.Unix(k.thisUpdate, 0))
-	r.setSingle(x, cert, time.Unix(k.producedAt, 0), now)
+	r.setSingle(x, chain, time.Unix(k.producedAt, 0), now)
 	x.answer.signature, x.signature = signature, signature
 }
 
 // setSingle sets x.answer to an unsigned answer that contains x.single.
-func (r *Responder) setSingle(x *exchange, cert *x509.Certificate, producedAt, now time.Time) {
-	x.cert[0] = cert
+func (r *Responder) setSingle(x *exchange, chain []*x509.Certificate, producedAt, now time.Time) {
 	x.answer = answer{
 		now: now,
 		data: responseData{
 			keyHash:      r.signer.keyHash,
 			producedAt:   producedAt,
 			responses:    x.single[:],
-			certificates: x.cert[:],
+			certificates: chain,
 		},
 	}
 }
 
-// responderCertificate returns the certificate that authorises this responder to answer for id.
-func (r *Responder) responderCertificate(id *CertID, m snapshot) (*x509.Certificate, error) {
+// responderChain returns the certificates that authorise this responder to answer for id.
+func (r *Responder) responderChain(id *CertID, m snapshot) ([]*x509.Certificate, error) {
 	if a := m.issuers.of(id); a != nil {
 		return a.at(m.now)
 	}

@@ -72,8 +72,8 @@ type responseData struct {
 	responses  []singleResponse
 	nonce      []byte // value of the request's extension; nil for none
 
-	// certificates are the responder certificates, one per CA. The signature does not cover them. They are in request
-	// order, because clients use the first one that has the responder's key.
+	// certificates are the responder certificates with their CAs. The signature does not cover them. They are in
+	// request order, because clients use the first one that has the responder's key.
 	certificates []*x509.Certificate
 }
 

@@ -32,7 +32,7 @@ func TestRepeatedRequest(t *testing.T) {
 		if !bytes.Equal(got, body) || post.Header.Get("Cache-Control") != "no-store" || post.Header.Get("ETag") != "" {
 			t.Errorf("POST returned %x with %v", got, post.Header)
 		}
-		answer, err := second.ParseResponse(body, s.own)
+		answer, err := second.ParseResponse(body, s.own[0])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +112,7 @@ func TestResponseCacheCopiesBuffers(t *testing.T) {
 	for range 20 { // a buffer is not always reused at once
 		for _, serial := range []uint32{a, a, elsewhere, a, same, same, a} {
 			res := ask(s, "POST", "/", map[string]string{"Content-Type": requestType}, bytes.NewReader(request(serial)))
-			answer, err := second.ParseResponse(readAll(t, res), s.own)
+			answer, err := second.ParseResponse(readAll(t, res), s.own[0])
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -53,7 +53,7 @@ type Config struct {
 	DefaultHomeDomain func() string
 	// DeviceDomain is the subdomain reserved for devices, such as "devices.op-one.example". Required.
 	DeviceDomain string
-	// OCSPURLs are the OCSP responders that certificates name. At least one is required.
+	// OCSPURLs are the OCSP responders that certificates name, except those of the kind Server. One is required.
 	OCSPURLs []string
 	// IssuerURL is where the issuing CA's certificate is served in DER. Required.
 	IssuerURL string
@@ -197,7 +197,7 @@ func (a *Authority) Sign(req Request) (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.sign(a.withURLs(d.Certificate), d.validity, d.NotAfter)
+	return a.sign(a.withURLs(d), d.validity, d.NotAfter)
 }
 
 // SignDraft is like Sign for the request of a draft, and uses the draft up. It applies the template again only if
@@ -209,13 +209,19 @@ func (a *Authority) SignDraft(d *Draft) (*x509.Certificate, error) {
 	if err := a.CheckKey(d.request); err != nil {
 		return nil, err
 	}
-	return a.sign(a.withURLs(d.Certificate), d.validity, d.NotAfter)
+	return a.sign(a.withURLs(d), d.validity, d.NotAfter)
 }
 
 // withURLs gives a certificate its serial number and the URLs at which its status and its issuer are found.
-func (a *Authority) withURLs(cert *x509.Certificate) *x509.Certificate {
+//
+// A certificate of the kind Server names a responder only if its template does. Web servers staple an answer for an
+// hour or more, which is longer than the answer lasts, and GnuTLS refuses a site with an expired staple.
+func (a *Authority) withURLs(d *Draft) *x509.Certificate {
+	cert := d.Certificate
 	cert.SerialNumber = newSerial()
-	cert.OCSPServer = a.cfg.OCSPURLs
+	if len(cert.OCSPServer) == 0 && d.request.Template != Server {
+		cert.OCSPServer = a.cfg.OCSPURLs
+	}
 	cert.IssuingCertificateURL = []string{a.cfg.IssuerURL}
 	cert.CRLDistributionPoints = []string{a.cfg.CRL.URL(a.cfg.CRL.Shard(cert.SerialNumber))}
 	return cert

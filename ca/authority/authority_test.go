@@ -119,8 +119,12 @@ func TestTemplates(t *testing.T) {
 			}
 			urls := slices.Concat(cert.OCSPServer, cert.IssuingCertificateURL, cert.CRLDistributionPoints)
 			shard := fmt.Sprintf("http://pki.op-one.example/crl/%d.crl", cert.SerialNumber.Bytes()[15]%16)
-			if !slices.Equal(urls, []string{cfg.OCSPURLs[0], cfg.IssuerURL, shard}) {
-				t.Errorf("URLs %q", urls)
+			want := []string{cfg.OCSPURLs[0], cfg.IssuerURL, shard}
+			if template == authority.Server {
+				want = want[1:]
+			}
+			if !slices.Equal(urls, want) {
+				t.Errorf("URLs %q, want %q", urls, want)
 			}
 			_, err := cert.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, DNSName: names[0]})
 			if (err == nil) != (template != authority.IoT) {

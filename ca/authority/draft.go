@@ -115,6 +115,7 @@ func (a *Authority) draft(req Request, key keyData) (*Draft, error) {
 	if err := d.keepWithin(req.Within, a.cfg.Now()); err != nil {
 		return nil, err
 	}
+	d.setIPsecPolicy()
 	if req.ChallengeOnly {
 		d.ExtraExtensions = append(d.ExtraExtensions, challengeOnlyExtension())
 		return d, nil
@@ -230,6 +231,7 @@ func (o *output) decode() (*x509.Certificate, error) {
 		"ipAddresses":        &c.IPAddresses,
 		"keyUsage":           &c.KeyUsage,
 		"notAfter":           &c.NotAfter,
+		"ocspServer":         &c.OCSPServer,
 		"policyIdentifiers":  &c.PolicyIdentifiers,
 		"sans":               &c.SANs,
 		"subject":            &c.Subject,
@@ -280,6 +282,8 @@ func forbidden(c *x509util.Certificate) (field, problem string) {
 	case slices.ContainsFunc(c.UnknownExtKeyUsage, notIKE):
 		return "unknownExtKeyUsage", fmt.Sprintf("only %s and %s, for IKE, are allowed",
 			profile.EKUIPsecIKE, profile.EKUIKEIntermediate)
+	case slices.ContainsFunc(c.OCSPServer, func(url string) bool { return ca.CheckOCSPURL(url) != nil }):
+		return "ocspServer", "each must be a URL that begins with http://"
 	case len(c.Subject.ExtraNames) > 0:
 		return "extraNames", "only the named attributes of a subject are allowed"
 	}
@@ -393,7 +397,7 @@ func (a *Authority) Preview(req Request) (*x509.Certificate, error) {
 	if req.PublicKey == nil {
 		req.PublicKey = key.Public()
 	}
-	cert, err := x509util.CreateCertificate(a.withURLs(d.Certificate), issuer, req.PublicKey, key)
+	cert, err := x509util.CreateCertificate(a.withURLs(d), issuer, req.PublicKey, key)
 	if err == nil {
 		var parsed *profile.Certificate
 		if parsed, err = profile.ParseOperator(cert.Raw); err == nil {

@@ -27,6 +27,7 @@ var (
 	oidKeyUsage         = asn1.ObjectIdentifier{2, 5, 29, 15}
 	oidBasicConstraints = asn1.ObjectIdentifier{2, 5, 29, 19}
 	oidNameConstraints  = asn1.ObjectIdentifier{2, 5, 29, 30}
+	oidPolicies         = asn1.ObjectIdentifier{2, 5, 29, 32}
 	oidExtKeyUsage      = asn1.ObjectIdentifier{2, 5, 29, 37}
 )
 
@@ -106,7 +107,8 @@ func newCSR(template *x509.CertificateRequest, key crypto.Signer) ([]byte, error
 	pathLenZero := []byte{0x30, 6, 1, 1, 0xff, 2, 1, 0}
 	template.ExtraExtensions = append(template.ExtraExtensions,
 		pkix.Extension{Id: oidBasicConstraints, Critical: true, Value: pathLenZero},
-		pkix.Extension{Id: oidKeyUsage, Critical: true, Value: []byte{3, 2, 1, 0x06}}) // caUsage
+		pkix.Extension{Id: oidPolicies, Value: []byte{0x30, 8, 0x30, 6, 6, 4, 0x55, 0x1d, 0x20, 0}}, // anyPolicy
+		pkix.Extension{Id: oidKeyUsage, Critical: true, Value: []byte{3, 2, 1, 0x06}})               // caUsage
 	der, err := x509.CreateCertificateRequest(rand.Reader, template, key)
 	if err != nil {
 		return nil, fmt.Errorf("creating the request for a CA: %w", err)

@@ -188,6 +188,7 @@ func (r Root) certify(
 	}
 	template.SerialNumber, template.IsCA, template.BasicConstraintsValid = newSerial(), true, true
 	template.NotBefore, template.NotAfter = now.Add(-backdate), now.Add(validity)
+	template.Policies = []x509.OID{policyOID(anyPolicy)}
 	parent := template
 	if r.Certificate != nil {
 		parent = r.Certificate

@@ -2,8 +2,9 @@ package input
 
 import (
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
+
+	"github.com/quorate-pki/quorate/ca"
 )
 
 // ReadChain reads the certificates in PEM files. Each file must have at least one.
@@ -13,8 +14,12 @@ func ReadChain(files ...string) (chain []*x509.Certificate, err error) {
 		if err != nil {
 			return nil, err
 		}
+		blocks, err := ca.PEMBlocks(data)
+		if err != nil {
+			return nil, Usage(fmt.Errorf("%s: %w", file, err))
+		}
 		before := len(chain)
-		for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		for _, block := range blocks {
 			if block.Type != "CERTIFICATE" {
 				continue
 			}

@@ -55,9 +55,19 @@ func ReadSmall(path string, limit int64) ([]byte, error) {
 	return data, nil
 }
 
-// ReadCertificate reads one certificate from a file and returns it in DER.
+// ReadCertificate reads one DER certificate or one PEM chain from a file, and returns the first certificate in DER.
 func ReadCertificate(path string) ([]byte, error) {
 	der, err := ca.ReadCertificate(path)
+	if err != nil {
+		return nil, Usage(err)
+	}
+	return der, nil
+}
+
+// ImportCertificate is like ReadCertificate, but also reads the formats of [ca.DecodeCertificate]. It is only for
+// commands that take in an organisation's own certificates.
+func ImportCertificate(path string) ([]byte, error) {
+	der, err := ca.ImportCertificate(path)
 	if err != nil {
 		return nil, Usage(err)
 	}

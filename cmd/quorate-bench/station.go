@@ -44,6 +44,7 @@ func (b *batchBench) station(r *batchFigures) error {
 		LineKey:      b.path("consortium", "orgs", "acme-cells", "line.key"),
 		CA:           b.path("ca.pem"),
 		CAKey:        b.path("ca.key"),
+		OCSPURL:      "http://ocsp.vendor.example/ocsp",
 		SerialPrefix: "ACME-",
 		DNSSuffix:    "acme-cells.example",
 	}

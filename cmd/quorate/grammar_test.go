@@ -89,7 +89,7 @@ func kindOf(f *pflag.Flag) string {
 	switch kind := f.Value.Type(); {
 	case kind == "bool":
 		return "switch"
-	case strings.HasPrefix(kind, "string"), kind == "func":
+	case strings.HasPrefix(kind, "string"), kind == "func", kind == "ipSlice":
 		return "text"
 	case strings.Contains(kind, "int"):
 		return "number"
@@ -192,6 +192,21 @@ func TestGrammarFindsViolations(t *testing.T) {
 		if problems, _ := g.violations(root); !strings.Contains(strings.Join(problems, "\n"), test.want) {
 			t.Errorf("thing %s: the problems are %q, want %q", test.verb, problems, test.want)
 		}
+	}
+}
+
+// TestUpdatesChangeListsAlike checks that an "update" command can take items off each list to which it adds.
+func TestUpdatesChangeListsAlike(t *testing.T) {
+	// These flags name no list of the item that changes, or have their own way to remove: a claim is set to null.
+	others := strings.Fields("node signer cosigner confirmed unset claim add")
+	for _, cmd := range commands(tree.New()) {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			_, isList := f.Value.(pflag.SliceValue)
+			if cmd.Name() == "update" && isList && !strings.HasPrefix(f.Name, "remove") &&
+				!slices.Contains(others, f.Name) && cmd.Flags().Lookup("remove-"+f.Name) == nil {
+				t.Errorf("%s has --%s, but not --remove-%[2]s; see cli.RemoveFlags", cmd.CommandPath(), f.Name)
+			}
+		})
 	}
 }
 

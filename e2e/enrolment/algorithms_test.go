@@ -107,7 +107,8 @@ func TestDevicesSign(t *testing.T) {
 					openssl x509 -req -CA $A/root.pem -CAkey $A/ca.pem -days 20 -out $A/cert.pem
 				quorate cert submit --ca $A/root.pem --profile iot $LINE --signer $A/key.pem $A/cert.pem
 				openssl req -new -key $A/second.pem -subj /serialNumber=ACME-$A-2 -out $A/second.csr
-				quorate batch import --org acme-cells $LINE --profile iot --ca $A/root.pem --ca-key $A/ca.pem --out $A/lot.batch $A/second.csr
+				quorate batch import --org acme-cells $LINE --profile iot --ca $A/root.pem --ca-key $A/ca.pem \
+					--ocsp-url http://ocsp.acme-cells.example --out $A/lot.batch $A/second.csr
 				quorate batch submit $LINE $A/lot.batch
 				quorate batch receipt --receipts $A/lot.receipts --out $A/shipped ACME-$A-2
 				openssl verify -CAfile $A/root.pem $A/shipped/*.pem

@@ -121,7 +121,8 @@ func TestChallengesAlone(t *testing.T) {
 	refused(`order www.corp.example`, `another credential lists`)
 	refused(`order ca.corp.example`, `the service itself`)
 	checkOpenNames(inside, refused)
-	inside(`quorate authority credential update $ID --challenge-name '*.corp.example' --challenge-network 10.30.0.0/16 \
+	inside(`quorate authority credential update $ID --challenge-network 10.30.0.0/16 \
+		--remove-challenge-network 10.20.0.0/16 --remove-challenge-name 10.20.0.0/16 \
 		--template server --uses -1 --expires never`, `Warning: .*inside_ca`)
 	refused(`order elsewhere.corp.example`, `--challenge-network`)
 	inside(blocks[4], `status +disabled`)

@@ -66,3 +66,35 @@ func TestManagedCredential(t *testing.T) {
 		`revoking 2 certificates`, `status +revoked`)
 	s.eventually(`statuses cmp.pem`, revoked)
 }
+
+// TestUpdatesKeepLists checks that giving one item never removes another, not even one of a default.
+func TestUpdatesKeepLists(t *testing.T) {
+	t.Parallel()
+	s, _ := newShell(t, "--members", "1")
+	s.setenv("ID", s.run(`quorate authority credential add --open --challenge-name '*.op-one.example' \
+		--challenge-network 10.1.0.0/24 --json | jq -r .id`))
+	const update = `quorate authority credential update $ID `
+	s.run(update+`--challenge-name '*.lab.op-one.example' --challenge-network 10.2.0.0/24 --challenge-type dns-01`,
+		`challenge +\*\.op-one`, `challenge +\*\.lab`, `10.1.0.0/24`, `10.2.0.0/24`, `challenges .*http-01`)
+	s.run(update+`--remove-challenge-name '*.op-one.example' --challenge-name www.op-one.example \
+		--remove-challenge-type http-01,tls-alpn-01 --json | jq -c '[.challenges, [.policy[].name]]'`,
+		`^\[\["dns-01"\],\["\*.lab.op-one.example","www.op-one.example"\]\]$`)
+	s.fails(update+`--remove-challenge-type dns-01`, `would empty the list`)
+	s.fails(update+`--remove-challenge-network 10.3.0.0/24`, `not on the list, which has: 10.1.0.0/24 10.2.0.0/24`)
+	s.fails(update+`--challenge-name ''`, `use --remove-challenge-name`)
+
+	s.run(`quorate authority template show server > web.tpl
+		quorate authority template add web web.tpl --kind server --key-type p256,p384
+		quorate authority template update web --key-type ed25519 --remove-key-type p256`, `keys +p384 ed25519$`)
+
+	s.run(`for ca in old new; do
+			openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ca.key -subj /CN=$ca -out $ca.pem
+		done
+		quorate authority foreign-ca add outside old.pem --crl http://127.0.0.1:1/a.crl`)
+	const foreign = `quorate authority foreign-ca update outside `
+	s.run(foreign+`new.pem --crl http://127.0.0.1:1/b.crl`, `CN=old`, `CN=new`, `a\.crl`, `b\.crl`)
+	s.run(foreign+`--remove-certificate $(openssl x509 -in old.pem -outform DER | sha256sum | cut -c-64) \
+		--remove-crl http://127.0.0.1:1/a.crl,http://127.0.0.1:1/b.crl --json | jq -c '[.subjects, .crls]'`,
+		`^\[\["CN=new"\],\["none"\]\]$`)
+	s.run(foreign+`--crl chains --json | jq .crls`, `^null$`)
+}

@@ -39,7 +39,7 @@ func TestVendorNeverJoins(t *testing.T) {
 	s.run(`est_post A; cat A/answer`, `client-not-published.*Device CA`)
 	s.fails(`quorate authority foreign-ca add outside A/leaf.pem`, `foreign-ca-refused.*OUT-A.* is not a CA`)
 	s.run(`quorate authority foreign-ca add outside root.pem --profile small-cell; quorate authority delivery-note import outside lot.csv
-		quorate authority inventory update foreign-outside/OUT-B dns=b.op-one.example
+		quorate authority inventory update foreign-outside/OUT-B --dns b.op-one.example
 		quorate authority foreign-ca list; quorate authority delivery-note list`, `foreign-outside +listed devices`,
 		`foreign-outside +lot.csv +2,?103`)
 
@@ -49,7 +49,9 @@ func TestVendorNeverJoins(t *testing.T) {
 	s.run(`est_post B`+show, `DNS:b\.op-one\.example`)
 	s.fails(`cmp_ir C`, `not-on-delivery-note.*OUT-C`)
 	s.run(`cp D/leaf.pem D/cert.pem; est_post D; cat D/answer`, `client-not-published.*Device CA`)
-	s.run(`quorate authority foreign-ca update outside root.pem sub.pem; est_post D`, `vendor\.crl: issued`, `200`)
+	s.run(`quorate authority foreign-ca update outside sub.pem; est_post D`, `vendor\.crl: issued`, `200`,
+		`certificate .*\ncertificate .*Device CA`)
+	s.fails(`quorate authority foreign-ca update outside --crl http://vendor.example/2.crl`, `--remove-crl chains`)
 	s.run(`openssl cmp -cmd kur -server $HTTP/.well-known/cmp -trusted $CA -cert A/op.pem -key A/new.key -newkey A/new.key -certout kur.pem
 		quorate authority certificate list --device foreign-outside/OUT-A --json | grep -c '"serial"'`, `\b2$`)
 

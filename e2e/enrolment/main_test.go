@@ -58,11 +58,14 @@ est_post() {
 # fetch CERT SUFFIX downloads the URL in a certificate that has the suffix.
 fetch() { curl -fsS "$(openssl x509 -in $1 -noout -text | grep -o "http://.*$2")"; }
 
-# statuses CERT prints what OCSP, the CRL and the ledger say, using only the URLs in the certificate.
+# statuses CERT prints what OCSP, the CRL and the ledger say, using only the URLs in the certificate. That of a server
+# names no responder, but the service answers for it next to its issuer's certificate.
 statuses() {
 	fetch $1 '\.der' | openssl x509 -inform DER -out issuer.pem
 	fetch $1 '\.crl' | openssl crl -inform DER -out crl.pem
-	openssl ocsp -issuer issuer.pem -cert $1 -CAfile $CA -url "$(openssl x509 -in $1 -noout -ocsp_uri)"
+	local url=$(openssl x509 -in $1 -noout -ocsp_uri)
+	: ${url:=$(openssl x509 -in $1 -noout -ext authorityInfoAccess | grep -o 'http.*/ca/' | sed 's|/ca/$|/ocsp|')}
+	openssl ocsp -issuer issuer.pem -cert $1 -CAfile $CA -url $url
 	openssl verify -crl_check -CRLfile crl.pem -CAfile $CA -untrusted issuer.pem $1 || true
 	quorate cert status $1 || true
 }

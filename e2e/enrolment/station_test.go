@@ -62,6 +62,15 @@ quorate batch station --config station.json --check
 quorate batch check station/batches/*.batch`
 	script = strings.NewReplacer("127.0.0.1:8470", freeAddress(t), "quorate up ", "# ").Replace(script)
 	s.run(script, "key possession: attested", "duplicate-key: ACME-000002 and ACME-000003", `fixture-1 +line`)
+
+	// Stock software finds the responder in the certificate, and so learns of a revocation.
+	testtier.Peer(t, "pki")
+	const verify = `pki --verify --online --in ACME-000001.pem --cacert ca.pem`
+	s.run(verify, `certificate status is good`)
+	s.run(`K=q/orgs/acme-cells; quorate cert revoke --signer $K/admin-1.key --signer $K/admin-2.key ACME-000001.pem`)
+	s.eventually(verify+` || true`, `certificate was revoked`)
+	s.fails(`sed 's|"ocsp_url": "[^"]*",||' station.json > old.json; quorate batch station --config old.json --check`,
+		`ocsp_url are required`)
 }
 
 // TestBatchOfRequests turns the CSRs of secure elements into published certificates, without a station.
@@ -78,9 +87,12 @@ rm chip.key`)
 	const add = "quorate batch import --org acme-cells --signer q/orgs/acme-cells/line.key --out lot.batch "
 	s.fails(add+"requests", "skipped 3 files with certificate requests")
 	s.fails(add+"requests/1.csr", "no-issuing-key")
-	s.fails(add+"--ca ca.pem --ca-key q/orgs/acme-cells/line.key requests", "not the certificate of a CA with this key")
-	s.run(add+"--ca ca.pem --ca-key ca.key requests", "3 certificates")
-	s.run(add+"--ca ca.pem --ca-key ca.key requests", "skipped 3 certificates that the batch already had")
+	s.fails(add+"--ca ca.pem --ca-key ca.key requests", "ocsp-url")
+	s.fails(add+"--ca ca.pem --ca-key ca.key --ocsp-url https://ocsp.example requests", "http://HOST/PATH")
+	const sign = add + "--ca ca.pem --ocsp-url $QUORATE_NODE/ocsp "
+	s.fails(sign+"--ca-key q/orgs/acme-cells/line.key requests", "not the certificate of a CA with this key")
+	s.run(sign+"--ca-key ca.key requests", "3 certificates")
+	s.run(sign+"--ca-key ca.key requests", "skipped 3 certificates that the batch already had")
 	s.run(`quorate batch check lot.batch
 quorate batch submit --signer q/orgs/acme-cells/service.key lot.batch
 quorate cert status acme-cells/ACME-000002
@@ -88,7 +100,7 @@ quorate batch receipt --receipts lot.receipts --out shipped ACME-000001 ACME-000
 openssl verify -CAfile ca.pem shipped/*.pem
 openssl x509 -noout -text -in shipped/ACME-000002.pem
 quorate cert history shipped/ACME-000001.pem`, "CA:FALSE", "DNS:acme-000002.acme-cells.example",
-		"key possession: attested")
+		"key possession: attested", `OCSP - URI:http://\S+/ocsp`)
 }
 
 // TestStationSurvivesKill kills a station while eight clients send requests and it closes and uploads batches. Every
@@ -104,7 +116,7 @@ func TestStationSurvivesKill(t *testing.T) {
 {"listen": "` + address +
 		`", "state": "station", "nodes": ["$QUORATE_NODE"], "policy": "q/policy", "organisation": "acme-cells",
  "line_key": "q/orgs/acme-cells/line.key", "ca": "ca.pem", "ca_key": "ca.key", "serial_prefix": "ACME-", "profile": "small-cell",
- "dns_suffix": "acme-cells.example", "batch_size": 25, "batch_age": "0s", "log": "warn"}
+ "ocsp_url": "$QUORATE_NODE/ocsp", "dns_suffix": "acme-cells.example", "batch_size": 25, "batch_age": "0s", "log": "warn"}
 END`)
 	token := s.run("quorate batch station client add --config station.json fixture")
 	web := &http.Client{Timeout: harness.Patience}

@@ -80,7 +80,10 @@ func TestOwnTemplates(t *testing.T) {
 
 	testkit.Check(t, s.order("A/key.pem", nil, name))
 	s.run(`openssl x509 -in acme.pem -noout -text`, names...)
-	s.run(`quorate authority inventory update acme-cells/ACME-000001 dns=moved.ran.op-one.example`, `zone +north`)
+	const update = `quorate authority inventory update acme-cells/ACME-000001 `
+	s.fails(update+`dns=moved.ran.op-one.example`, `use --dns and --remove-dns`)
+	s.run(update+`--dns moved.ran.op-one.example`, `zone +north`, `dns +cell-1\S+ moved\S+\n`)
+	s.run(update+`--remove-dns cell-1.ran.op-one.example`, `dns +moved\S+\n`)
 	testkit.Check(t, s.order("A/key.pem", nil, "moved.ran.op-one.example"))
 	s.run(`openssl x509 -in acme.pem -noout -text`, `DNS:moved\.ran`)
 	s.run(`quorate authority inventory remove acme-cells/ACME-000001`)
@@ -195,6 +198,9 @@ func TestWebServers(t *testing.T) {
 	s.background(`HOME=$PWD XDG_DATA_HOME= XDG_CONFIG_HOME= exec ` + testtier.Peer(t, "caddy") + ` run`)
 	s.eventually(`curl -fsS --noproxy '*' --cacert $CA --connect-to ::127.0.0.1:$CADDY_HTTPS `+
 		`https://caddy.op-one.example`, `hello from Caddy`)
+	// Caddy would staple an answer for an hour, long after it has expired, and GnuTLS would then refuse the site.
+	s.run(`openssl s_client -connect 127.0.0.1:$CADDY_HTTPS -servername caddy.op-one.example -status < /dev/null > hello
+		test -z "$(openssl x509 -in hello -noout -ocsp_uri)"; cat hello`, `OCSP response: no response sent`)
 
 	// Apache's workers give up root, so they need a directory and a copy of the root that everybody can read.
 	dir, err := os.MkdirTemp("", "apache")

@@ -61,6 +61,14 @@ enrol() {
 	done
 }
 
+# enrol_system DIRECTORY NAME TEMPLATE gets a certificate with a new credential, in op.pem and op.key.
+enrol_system() {
+	mkdir $1; quorate authority credential add --allow $2 --template $3 --json > $1/credential
+	openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $1/op.key
+	openssl cmp -cmd ir -server $OP_ONE_HTTP/.well-known/cmp -ref=$(jq -r .id $1/credential) \
+		-secret pass:$(jq -r .secret $1/credential) -newkey $1/op.key -subject /CN=$2 -certout $1/op.pem
+}
+
 # install_files puts the files that a gateway's administrator provides where the recipes expect them.
 install_files() {
 	mkdir -p etc/quorate/tls run/quorate-gateway run/quorate-backend
@@ -107,7 +115,7 @@ func (l *requestLog) take() (headers []http.Header) {
 // newSite returns a site without a consortium. Its path is short enough for sockets.
 func newSite(t *testing.T, peers ...string) *site {
 	harness.Uses(t)
-	for _, peer := range append(peers, "bash", "openssl", "curl") {
+	for _, peer := range append(peers, "bash", "openssl", "curl", "jq") {
 		testtier.Peer(t, peer)
 	}
 	dir, err := os.MkdirTemp("", "gw")

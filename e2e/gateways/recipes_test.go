@@ -153,8 +153,19 @@ func TestNginxForwardAuth(t *testing.T) {
 
 func TestNginxOCSP(t *testing.T) {
 	s := startRecipe(t, "nginx-ocsp")
-	s.checkDevices(client{script: curl, admitted: `^welcome \[\] \[\] \[\] \[-----BEGIN\S+\] ok$`,
-		refused: `SSL certificate error`, unknown: `SSL certificate error`})
+	c := client{script: curl, admitted: `^welcome \[\] \[\] \[\] \[-----BEGIN\S+\] ok$`,
+		refused: `SSL certificate error`, unknown: `SSL certificate error`}
+	s.checkDevices(c)
+
+	// A certificate of the kind server names no responder.
+	s.run(`enrol_system APP app.op-one.example server; test -z "$(openssl x509 -in APP/op.pem -noout -ocsp_uri)"`)
+	s.eventually(c.as("APP"), c.admitted)
+	s.run(`quorate cert revoke $OPERATOR APP/op.pem`)
+	s.eventually(c.as("APP"), c.refused)
+
+	// No responder answers for the issuing CA, so nginx cannot check the whole chain.
+	s.run(`sed -i 's/ssl_ocsp leaf/ssl_ocsp on/' devices.conf; systemctl reload nginx`)
+	s.eventually(c.as("GOOD"), c.refused)
 }
 
 func TestHAProxy(t *testing.T) {

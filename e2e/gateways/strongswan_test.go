@@ -3,7 +3,6 @@
 package gateways
 
 import (
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -32,20 +31,15 @@ func newIPsecSite(t *testing.T) (s *site, onCell string) {
 		}
 	})
 	s.enter, s.replacements = lab.Gateway.Enter(), []string{"/run/charon.vici", lab.Gateway.Socket}
+	s.write("hosts", "127.0.0.1 localhost\n"+ipseclab.CoreAddress+" laptop.op-one.example\n") // for a challenge
+	s.enter = append(s.enter, "unshare", "--mount", "sh", "-c", `mount --bind hosts /etc/hosts && exec "$@"`, "sh")
 	s.up("--members", "1")
 	s.run(`install_files; deliver GOOD SUSPENDED REVOKED; enrol GOOD SUSPENDED REVOKED; manufacture UNPUBLISHED`)
 
-	var credential struct{ ID, Secret string }
-	testkit.Check(t,
-		json.Unmarshal([]byte(s.run(`quorate authority credential add --allow segw.op-one.example `+
-			`--template gateway --json`)), &credential))
 	s.install("strongswan/swanctl.conf", "segw/swanctl.conf")
 	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
-	s.run(`LEGO_CA_CERTIFICATES=$OP_ONE_CA lego --server $OP_ONE_URL/acme/directory --email ops@op-one.example --accept-tos \
-			--eab --kid=` + credential.ID + ` --hmac=` + credential.Secret +
-		` --http -d segw.op-one.example run --no-bundle
-		openssl x509 -in .lego/certificates/segw.op-one.example.crt -out segw/x509/segw.pem
-		cp .lego/certificates/segw.op-one.example.key segw/private/segw.key
+	s.run(`enrol_system SEGW segw.op-one.example gateway
+		cp SEGW/op.pem segw/x509/segw.pem; cp SEGW/op.key segw/private/segw.key
 		for host in segw cell; do
 			cp $OP_ONE_CA $host/x509ca/root.pem
 			openssl x509 -in etc/quorate/op-one-chain.pem -out $host/x509ca/issuer.pem
@@ -138,11 +132,99 @@ func TestStrongSwan(t *testing.T) {
 	s.run(`quorate cert resume $VENDOR SUSPENDED/cert.pem`)
 	s.eventually(c.as("SUSPENDED"), c.admitted)
 
-	// A good cell keeps its tunnel when another one is revoked, and beyond the time that an unknown identity is given.
+	// A good cell keeps its tunnel over several checks of all SAs, and when another one is revoked.
 	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
 	connects(c.as("GOOD"))
 	s.eventually(`swanctl --list-sas`, `ACME-GOOD.*established ([4-9]|\d\d+)s ago`)
 	s.run(`quorate cert revoke $VENDOR SUSPENDED/cert.pem`)
 	s.eventually(`swanctl --list-sas`, `ACME-GOOD.*established \d\d+s ago`)
 	s.expect(traffic, `^through the tunnel ok$`)
+}
+
+// TestOnlyIPsecCertificates shows each side a good certificate that is not meant for a tunnel.
+func TestOnlyIPsecCertificates(t *testing.T) {
+	s, onCell := newIPsecSite(t)
+	s.replacements = append(s.replacements, "_action = start", "_action = none")
+	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
+	c := client{script: `cp $CERT cell/x509/cell.pem; cp $KEY cell/private/cell.key
+		` + onCell + ` swanctl --load-all --clear
+		` + onCell + ` swanctl --initiate --child core --timeout 20`}
+	const noPolicy = `constraint requires cert policy`
+
+	// Even the template of a gateway gives no tunnel to a client that has only passed a challenge.
+	s.run(`quorate authority credential add --open --template gateway --challenge-name '*.op-one.example' \
+			--challenge-network 10.1.0.0/24
+		LEGO_CA_CERTIFICATES=$OP_ONE_CA lego --server $OP_ONE_URL/acme/open/directory --email a@op-one.example -a \
+			--http -d laptop.op-one.example run --no-bundle
+		mkdir OPEN; cp .lego/certificates/laptop.op-one.example.{crt,key} OPEN; mv OPEN/*.crt OPEN/op.pem
+		mv OPEN/*.key OPEN/op.key
+		enrol_system WEB segw.op-one.example server`)
+	for _, holder := range []string{"OPEN", "WEB"} {
+		s.run(`: > segw/charon.log`)
+		s.expect(c.as(holder), `AUTHENTICATION_FAILED.* failed$`)
+		s.expect(`cat segw/charon.log`, noPolicy)
+	}
+
+	// A web server's certificate for the same name does not pass for the security gateway.
+	s.run(`cp WEB/op.pem segw/x509/segw.pem; cp WEB/op.key segw/private/segw.key; swanctl --load-all --clear`)
+	s.expect(c.as("GOOD"), noPolicy+`.* failed$`)
+}
+
+// probe sends 1,000 datagrams to the core network in ten seconds, and prints how many were answered. With an argument,
+// it is the server that answers them.
+const probe = `import socket, sys, time
+core, s = ("` + ipseclab.CoreAddress + `", 7), socket.socket(type=socket.SOCK_DGRAM)
+if sys.argv[1:]:
+    s.bind(core)
+    while True:
+        try: s.sendto(*s.recvfrom(9))
+        except OSError: pass
+s.setblocking(False)
+answered = 0
+for _ in range(1000):
+    try:
+        s.sendto(b"x", core)
+        time.sleep(0.01)
+        while s.recv(9): answered += 1
+    except BlockingIOError: pass
+    except OSError: time.sleep(0.01)
+print(answered)
+`
+
+// TestRefusedPeerReconnects lets a peer reconnect for ever with an IPsec certificate that the rules refuse. It logs the
+// figures of the guide.
+func TestRefusedPeerReconnects(t *testing.T) {
+	s, onCell := newIPsecSite(t)
+	s.replacements = append(s.replacements, "_action = start", "_action = none")
+	s.write("probe.py", probe)
+	s.background("python3", "probe.py", "serve")
+	// An admitted cell shows that the probe works.
+	s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
+	s.run(`cp GOOD/op.pem cell/x509/cell.pem; cp GOOD/op.key cell/private/cell.key
+		` + onCell + ` sh -c 'swanctl --load-all && swanctl --initiate --child core --timeout 20'`)
+	s.expect(onCell+` python3 probe.py`, `^[1-9]\d* ok$`)
+	s.run(onCell + ` swanctl --terminate --ike operator --force`)
+
+	s.run(`enrol_system OTHER other.op-one.example gateway
+		cp OTHER/op.pem cell/x509/cell.pem; cp OTHER/op.key cell/private/cell.key`)
+	subject := strings.TrimPrefix(s.run(`openssl x509 -in OTHER/op.pem -noout -subject -nameopt sep_comma_plus_space`),
+		"subject=")
+	keyID := s.run(`openssl x509 -in OTHER/op.pem -noout -ext subjectKeyIdentifier | tail -n 1 | tr -d ' :'`)
+	// strongSwan matches each identity to the certificate. The gateway cannot match the last.
+	for _, identity := range []string{subject, strings.Replace(subject, "other", "OTHER", 1), "keyid:#" + keyID} {
+		s.install("strongswan/cell-swanctl.conf", "cell/swanctl.conf")
+		s.run(`: > segw/charon.log; sed -i '/certs = cell.pem/a id = "` + identity + `"' cell/swanctl.conf
+			` + onCell + ` swanctl --load-all --clear`)
+		// The peer does not wait to hear that its tunnel has ended. It opens the next one.
+		_, stop := s.background("bash", "-c", `while :; do `+onCell+` swanctl --initiate --child core --timeout 5
+			sleep 0.1; `+onCell+` swanctl --terminate --ike operator --force; done >& /dev/null`)
+		const terminated = `grep -ac 'vici terminate' segw/charon.log`
+		s.eventually(terminated, `^([2-9]|\d\d+) ok$`)
+		s.run(`: > segw/charon.log`)
+		t.Logf("%s: the core answered %s of 1,000 datagrams, in %s tunnels", identity,
+			s.run(onCell+` python3 probe.py`), s.run(terminated))
+		stop()
+		s.eventually(onCell+` swanctl --terminate --ike operator --force >& /dev/null || true; swanctl --list-sas`,
+			`^ ok$`)
+	}
 }

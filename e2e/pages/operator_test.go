@@ -166,7 +166,7 @@ func (d *operatorDesk) changeCredential(id string) {
 	d.fill("uses", "6", "wildcards", "on")
 	d.eval(`$("[name=deny]").value = ""`)
 	d.submit("done")
-	d.shows(".job", `credential update --uses 6 --deny '' --wildcards=false `+id)
+	d.shows(".job", `credential update --uses 6 --remove-deny no.corp.example --wildcards=false `+id)
 	d.prints("quorate authority credential show --json "+id+" | jq -c '[.uses, .wildcards, [.policy[].name]]'",
 		`^\[6,null,\["app.corp.example"\]\]$`)
 
@@ -335,7 +335,7 @@ func (d *operatorDesk) manageSubscribers() (did string) {
 	d.goTo(did)
 	d.shows("h1", hostileTextShown)
 	d.visit("/groups")
-	d.fill("add-group", "support", "remove-group", "sales")
+	d.fill("group", "support", "remove-group", "sales")
 	d.submit("done")
 	d.open("/subscribers?group=support")
 	d.wantLinks("tbody a", "/subscribers/"+did)

@@ -148,8 +148,9 @@ openssl cmp -cmd ir -server http://127.0.0.1:8442/.well-known/cmp -trusted root.
 
 issuer=certbot/live/www.corp.example/chain.pem
 for cert in device.pem certbot/live/www.corp.example/cert.pem .lego/certificates/www.corp.example.crt; do
-	openssl ocsp -issuer $issuer -cert $cert -CAfile root.pem -url "$(openssl x509 -in $cert -noout -ocsp_uri)" |
-		grep ': good'
+	openssl ocsp -issuer $issuer -cert $cert -CAfile root.pem -url "$(openssl x509 -in device.pem -noout -ocsp_uri)" \
+		-respout answer.der | grep ': good'
+	openssl ocsp -respin answer.der -CAfile root.pem # The answer has the issuing CA's certificate.
 	for url in $(for c in $cert $issuer; do openssl x509 -in $c -noout -text; done | grep -oE 'http:.*\.(der|crl)'); do
 		curl -fsS -o /dev/null $url
 		fetched=$((${fetched-0} + 1))

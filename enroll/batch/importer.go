@@ -169,7 +169,7 @@ func (im *Importer) stream(ctx context.Context, name string, r io.Reader, found 
 	switch {
 	case err == nil:
 		return im.add(name, der)
-	case blocks > 1:
+	case blocks > 1 && !errors.Is(err, ca.ErrAmbiguous):
 		return im.blocks(ctx, name, whole, "CERTIFICATE", im.addBlock)
 	case found && blocks == 0 && errors.Is(err, ca.ErrNotCertificate):
 		im.Ignored++

@@ -96,6 +96,9 @@ type IssuerConfig struct {
 	// DNSSuffix is the domain in which requests may ask for names. A device that asks for none gets <serial>.<suffix>
 	// if the profile requires a name. Without a suffix, certificates have no DNS names.
 	DNSSuffix string
+	// OCSPURL is the responder that each certificate names. It is required, because a device keeps its certificate for
+	// life, and stock software cannot learn of a revocation without it.
+	OCSPURL string
 }
 
 // An Issuer signs certificates for requests with a vendor's CA. It is safe for concurrent use.
@@ -108,10 +111,10 @@ type Issuer struct {
 
 // OpenIssuer returns the Issuer for a CA's certificate file and its key, which is a file or a KMS URI.
 func OpenIssuer(certificateFile, keyName string, cfg IssuerConfig) (*Issuer, error) {
-	der, readErr := input.ReadCertificate(certificateFile)
+	der, readErr := input.ImportCertificate(certificateFile)
 	parent, parseErr := ca.ParseIssuer(der)
 	key, keyErr := keystore.Open(keyName)
-	if err := cmp.Or(readErr, parseErr, keyErr); err != nil {
+	if err := cmp.Or(ca.CheckOCSPURL(cfg.OCSPURL), readErr, parseErr, keyErr); err != nil {
 		return nil, err
 	}
 	switch spki, _ := ca.SPKI(key.Public()); {
@@ -156,7 +159,8 @@ func (is *Issuer) Issue(r *Request, serial string, now time.Time) ([]byte, error
 	}
 	t := &x509.Certificate{Subject: pkix.Name{Organization: is.parent.Subject.Organization, SerialNumber: serial},
 		NotBefore: is.parent.NotBefore, NotAfter: time.Unix(profile.Latest, 0), SubjectKeyId: keyID[:20],
-		KeyUsage: x509.KeyUsageDigitalSignature, UnknownExtKeyUsage: is.usages, BasicConstraintsValid: true}
+		KeyUsage: x509.KeyUsageDigitalSignature, UnknownExtKeyUsage: is.usages, BasicConstraintsValid: true,
+		OCSPServer: []string{is.cfg.OCSPURL}}
 	if !strings.ContainsAny(serial, ".:") { // Clients would take such a commonName for a host.
 		t.Subject.CommonName = serial
 	}

@@ -36,7 +36,8 @@ func newTestIssuer(t testing.TB) *Issuer {
 	testkit.Must(0,
 		ca.WriteCertificate(name+".pem", testkit.Must(x509.CreateCertificate(rand.Reader, c, c, key.Public(), key))))
 	p, _ := profile.ByName("small-cell")
-	return testkit.Must(OpenIssuer(name+".pem", name+".key", IssuerConfig{Profile: p, DNSSuffix: "acme.example"}))
+	return testkit.Must(OpenIssuer(name+".pem", name+".key",
+		IssuerConfig{Profile: p, DNSSuffix: "acme.example", OCSPURL: "http://ocsp.acme.example/ocsp"}))
 }
 
 // chipRequest returns a request without attributes, whose subject is one PrintableString with any characters.
@@ -80,7 +81,8 @@ func TestIssueCopiesOnlyKeyAndNames(t *testing.T) {
 	c := testkit.Must(x509.ParseCertificate(testkit.Must(is.Issue(r, r.Serial, time.Now()))))
 	if c.IsCA || c.Subject.String() != "SERIALNUMBER=ACME-1,CN=ACME-1,O=Acme" ||
 		!slices.Equal(c.DNSNames, []string{"cell.acme.example"}) ||
-		len(c.IPAddresses)+len(c.EmailAddresses) > 0 || len(c.Extensions) != 6 ||
+		len(c.IPAddresses)+len(c.EmailAddresses) > 0 || len(c.Extensions) != 7 ||
+		!slices.Equal(c.OCSPServer, []string{"http://ocsp.acme.example/ocsp"}) ||
 		!bytes.Equal(c.RawSubjectPublicKeyInfo, r.SPKI) {
 		t.Errorf("the certificate has the subject %s, the names %v and the extensions %v",
 			c.Subject, c.DNSNames, c.Extensions)

@@ -110,6 +110,7 @@ func (r *Responder) renew(now time.Time) error {
 			Source:      &source{Responder: r, certificate: der, asOf: asOf},
 			Key:         key,
 			Certificate: der,
+			Issuers:     []ocsp.Issuer{{Certificate: r.cfg.CA.Raw, Responder: der}},
 			Answers:     cachedAnswers,
 			Prefix:      r.cfg.Prefix,
 			Now:         r.store.cfg.Now,

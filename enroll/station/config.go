@@ -27,9 +27,10 @@ type Config struct {
 	Nodes        []string `json:"nodes"`
 	Policy       string   `json:"policy"` // the trust policy file
 	Organisation string   `json:"organisation"`
-	LineKey      string   `json:"line_key"`         // a file or a KMS URI
-	CA           string   `json:"ca,omitempty"`     // the certificate of the registered CA that signs requests
-	CAKey        string   `json:"ca_key,omitempty"` // a file or a KMS URI
+	LineKey      string   `json:"line_key"`           // a file or a KMS URI
+	CA           string   `json:"ca,omitempty"`       // the certificate of the registered CA that signs requests
+	CAKey        string   `json:"ca_key,omitempty"`   // a file or a KMS URI
+	OCSPURL      string   `json:"ocsp_url,omitempty"` // the responder that the CA's certificates name
 	Profile      string   `json:"profile,omitempty"`
 	SerialPrefix string   `json:"serial_prefix"`
 	DNSSuffix    string   `json:"dns_suffix,omitempty"`
@@ -66,8 +67,8 @@ func (c *Config) Check() (err error) {
 		return errors.New("listen, state, nodes, policy, organisation, line_key and serial_prefix are required")
 	case c.TLS == nil && !address.Addr().IsLoopback():
 		return fmt.Errorf("listen: %s is not a loopback IP address, so tls is required", c.Listen)
-	case (c.CA == "") != (c.CAKey == ""):
-		return errors.New("ca and ca_key are required together")
+	case (c.CA == "") != (c.CAKey == "") || (c.CA == "") != (c.OCSPURL == ""):
+		return errors.New("ca, ca_key and ocsp_url are required together")
 	case !c.profile.DeviceSerial:
 		return fmt.Errorf("profile: the certificates of %s have no device serial", c.profile.Name)
 	case c.BatchSize < 1 || c.BatchSize > maxBatchSize || c.KeepDays < 1:
@@ -90,7 +91,7 @@ func (c *Config) openKeys() (line batch.WriterConfig, issuer *batch.Issuer, err 
 		return line, nil, err
 	}
 	issuer, err = batch.OpenIssuer(c.Path(c.CA), c.Path(c.CAKey),
-		batch.IssuerConfig{Profile: c.profile, DNSSuffix: c.DNSSuffix})
+		batch.IssuerConfig{Profile: c.profile, DNSSuffix: c.DNSSuffix, OCSPURL: c.OCSPURL})
 	return line, issuer, err
 }
 

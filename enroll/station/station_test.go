@@ -99,6 +99,7 @@ func (f *factory) newCA(name string) ledger.CA { return f.newCAWithSubject(name,
 // newCAWithSubject is like newCA. A subject in DER replaces the common name.
 func (f *factory) newCAWithSubject(name string, subject []byte) ledger.CA {
 	f.cfg.CA, f.cfg.CAKey = f.cfg.Path(name+".pem"), f.cfg.Path(name+".key")
+	f.cfg.OCSPURL = "http://ocsp.acme.example/ocsp"
 	key := testkit.Must(keystore.Create(f.cfg.CAKey, profile.P256))
 	t := &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().AddDate(-1, 0, 0),
@@ -354,7 +355,7 @@ func TestRefusals(t *testing.T) {
 
 	f.skew.Store(int64(6 * 365 * 24 * time.Hour))
 	f.send(csr("ACME-5", newKey()), reason.CANotActive)
-	f.cfg.CA, f.cfg.CAKey = "", ""
+	f.cfg.CA, f.cfg.CAKey, f.cfg.OCSPURL = "", "", ""
 	f.start() // The trust policy has expired too.
 	f.send(csr("ACME-5", newKey()), reason.NoIssuingKey)
 	f.send(selfIssued("ACME-5", newKey()), reason.Accepted)

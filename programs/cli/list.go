@@ -30,12 +30,15 @@ func ReceiptIn(dir string) func(client.Item) string {
 	}
 }
 
+// A CertificateReader is input.ReadCertificate or input.ImportCertificate.
+type CertificateReader func(path string) (der []byte, err error)
+
 // fromFiles reads one certificate from each file. If skipped is not nil, a file that holds something else is reported
 // there and skipped. A damaged certificate is always an error.
-func fromFiles(files []string, skipped io.Writer) iter.Seq2[client.Item, error] {
+func fromFiles(read CertificateReader, files []string, skipped io.Writer) iter.Seq2[client.Item, error] {
 	return func(yield func(client.Item, error) bool) {
 		for _, f := range files {
-			der, err := input.ReadCertificate(f)
+			der, err := read(f)
 			if skipped != nil && errors.Is(err, ca.ErrNotCertificate) {
 				PrintLine(skipped, "quorate: skipped %s: not a certificate", f)
 				continue
@@ -49,7 +52,7 @@ func fromFiles(files []string, skipped io.Writer) iter.Seq2[client.Item, error] 
 
 // fromDirectory reads the certificates in and below dir, and reports each file that it skips. It fails if there is
 // none.
-func fromDirectory(dir string, skipped io.Writer) iter.Seq2[client.Item, error] {
+func fromDirectory(read CertificateReader, dir string, skipped io.Writer) iter.Seq2[client.Item, error] {
 	return func(yield func(client.Item, error) bool) {
 		files, err := certificateFiles(dir)
 		if err != nil {
@@ -57,7 +60,7 @@ func fromDirectory(dir string, skipped io.Writer) iter.Seq2[client.Item, error] 
 			return
 		}
 		empty := true
-		for it, err := range fromFiles(files, skipped) {
+		for it, err := range fromFiles(read, files, skipped) {
 			if empty = false; !yield(it, err) {
 				return
 			}
@@ -91,6 +94,12 @@ func fromStream(in io.Reader) iter.Seq2[client.Item, error] {
 // that is below it, or "-" for a PEM stream on in. A file in a directory that holds something else, such as a private
 // key, is skipped with a line on skipped. Such a file is an error if it is named directly.
 func Certificates(names []string, in io.Reader, skipped io.Writer) iter.Seq2[client.Item, error] {
+	return certificates(input.ReadCertificate, names, in, skipped)
+}
+
+func certificates(
+	read CertificateReader, names []string, in io.Reader, skipped io.Writer,
+) iter.Seq2[client.Item, error] {
 	return func(yield func(client.Item, error) bool) {
 		for _, name := range names {
 			var items iter.Seq2[client.Item, error]
@@ -101,9 +110,9 @@ func Certificates(names []string, in io.Reader, skipped io.Writer) iter.Seq2[cli
 				yield(client.Item{}, input.Usage(err))
 				return
 			case info.IsDir():
-				items = fromDirectory(name, skipped)
+				items = fromDirectory(read, name, skipped)
 			default:
-				items = fromFiles([]string{name}, nil)
+				items = fromFiles(read, []string{name}, nil)
 			}
 			for it, err := range items {
 				if !yield(it, err) || err != nil {
@@ -116,16 +125,18 @@ func Certificates(names []string, in io.Reader, skipped io.Writer) iter.Seq2[cli
 
 // Readable is like Certificates, but it reads all files once before it returns, so that a command can fail before it
 // has sent anything. A stream is not read ahead.
-func Readable(names []string, in io.Reader, skipped io.Writer) (iter.Seq2[client.Item, error], error) {
+func Readable(
+	read CertificateReader, names []string, in io.Reader, skipped io.Writer,
+) (iter.Seq2[client.Item, error], error) {
 	if slices.Contains(names, "-") {
-		return Certificates(names, in, skipped), nil
+		return certificates(read, names, in, skipped), nil
 	}
-	for _, err := range Certificates(names, in, skipped) {
+	for _, err := range certificates(read, names, in, skipped) {
 		if err != nil {
 			return nil, err
 		}
 	}
-	return Certificates(names, in, io.Discard), nil
+	return certificates(read, names, in, io.Discard), nil
 }
 
 // Batched calls do with batches of at most ledger.MaxOperations certificates. If a certificate cannot be read, Batched

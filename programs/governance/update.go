@@ -64,6 +64,31 @@ func (u *Update) Operations(org *client.Organisation, namespaces []client.Namesp
 	return bodies, nil
 }
 
+// Grants returns the grants that an organisation has once the update is in effect. Operations must have accepted the
+// update.
+func (u *Update) Grants(org *client.Organisation, namespaces []client.Namespace) (grants []string) {
+	for _, n := range namespaces {
+		if n.Owner == org.ID && n.Ended == 0 {
+			grants = append(grants, ledger.NamespaceTypeName(n.Type)+":"+n.Value)
+		}
+	}
+	for _, id := range org.Profiles {
+		grants = append(grants, "profile:"+input.ProfileName(id))
+	}
+	for _, role := range ledger.RoleNames(org.Roles) {
+		grants = append(grants, "role:"+role)
+	}
+	for i, grant := range slices.Concat(u.Remove, u.Add) {
+		if n, err := ParseNamespace(grant); err == nil { // The ledger pads a PLMN.
+			grant = ledger.NamespaceTypeName(n.Type) + ":" + n.Value
+		}
+		if grants = slices.DeleteFunc(grants, func(g string) bool { return g == grant }); i >= len(u.Remove) {
+			grants = append(grants, grant)
+		}
+	}
+	return slices.Sorted(slices.Values(grants))
+}
+
 // change returns the settings that differ from the organisation's. next has the new roles and profiles.
 func (u *Update) change(org *client.Organisation, next *ledger.Organisation) *ledger.OrganisationChange {
 	day, total := org.QuotaDay, org.QuotaTotal

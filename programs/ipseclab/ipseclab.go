@@ -129,8 +129,9 @@ func (h *Host) Run(args ...string) (string, error) {
 }
 
 // settings is strongswan.conf, with the directory and the socket as arguments. kernel-libipsec does ESP in user space.
+// As in Debian's default order, x509 precedes openssl, whose parser does not read certificate policies.
 const settings = `charon-systemd {
-	load = random nonce openssl kdf hmac pem pkcs1 pkcs8 x509 revocation constraints pubkey curl ` +
+	load = random nonce x509 revocation constraints pubkey pkcs1 pkcs8 pem openssl kdf hmac curl ` +
 	`kernel-libipsec kernel-netlink socket-default vici
 	plugins {
 		vici {

@@ -29,8 +29,8 @@ const OCSPPrefix = "/ocsp"
 // OCSPConfig is the "ocsp" object of a node's configuration, which docs/reference/configuration.md lists. All fields
 // are optional.
 type OCSPConfig struct {
-	// Staleness is the maximum age of the state that the responder answers from, such as 90s. The minimum is 1m and the
-	// default is 15m. See ocsp.Config for the risk of a high value.
+	// Staleness is the maximum age of the state that the responder answers from, such as 90s. It is from 1m to 1h, and
+	// the default is 15m. See ocsp.Config for the risk of a high value.
 	Staleness string `json:"staleness,omitempty"`
 
 	// NonIssued is the status of a registered CA's certificate that is not published: "unknown" (the default), or
@@ -69,8 +69,8 @@ func (c *OCSPConfig) check(dir string) (err error) {
 		if c.staleness, err = time.ParseDuration(c.Staleness); err != nil {
 			return fmt.Errorf("staleness: %w", err)
 		}
-		if c.staleness < time.Minute {
-			return fmt.Errorf("staleness: %v is below 1m", c.staleness)
+		if c.staleness < time.Minute || c.staleness > ocsp.MaxStaleness {
+			return fmt.Errorf("staleness: %v is not from 1m to 1h", c.staleness)
 		}
 	}
 	if c.NonIssued != "" && c.NonIssued != "unknown" && c.NonIssued != "revoked" {

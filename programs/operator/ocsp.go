@@ -38,7 +38,6 @@ const (
 
 	catchUpTimeout = time.Second     // for the mirror to reach the node that reports something new
 	maxClockSkew   = 5 * time.Minute // as in OpenSSL
-	maxGoodFor     = time.Hour       // A client keeps the answer "good" for this long at most, and misses a revocation.
 
 	// renewalInterval is far shorter than the life of a responder certificate, so that a new member soon gets one.
 	renewalInterval = time.Hour

@@ -23,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -152,7 +153,7 @@ func (j *ocspChecker) check(ctx context.Context, response []byte, q *question) (
 		}
 		first := data.Responses[at]
 		if !j.now().Before(first.NextUpdate) || first.ThisUpdate.After(j.now().Add(maxClockSkew)) ||
-			first.Status.Tag == xocsp.Good && first.NextUpdate.After(j.now().Add(maxGoodFor+maxClockSkew)) ||
+			first.Status.Tag == xocsp.Good && first.NextUpdate.After(j.now().Add(ocsp.MaxStaleness+maxClockSkew)) ||
 			slices.ContainsFunc(data.Responses, func(s singleResponse) bool {
 				return s.ID.Serial.Cmp(id.Serial) == 0 && s.ID.names(q.issuer.Chain[0]) &&
 					s.Status.Tag != first.Status.Tag

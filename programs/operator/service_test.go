@@ -122,7 +122,7 @@ func TestService(t *testing.T) {
 		testkit.Check(t, err)
 		encoded := base64.StdEncoding.EncodeToString(request)
 		for _, path := range []string{encoded, url.QueryEscape(encoded)} {
-			_, body := fetch(t, op.HTTP, "GET", cert.OCSPServer[0]+"/"+path)
+			_, body := fetch(t, op.HTTP, "GET", op.Env.HTTPURL+"/ocsp/"+path)
 			answer, err := ocsp.ParseResponseForCert([]byte(body), cert, issuer)
 			if err != nil || answer.Status != ocsp.Good {
 				t.Errorf("%s: %v, %v", path, answer, err)

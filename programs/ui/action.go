@@ -37,7 +37,8 @@ type Action struct {
 	Effect string
 	Danger bool // the action cannot be undone
 	// Edits says that the fields start with the subject's current values. The command then gets only the flags whose
-	// fields have changed. An emptied field gives an empty value, and an unticked switch gives --NAME=false.
+	// fields have changed. An emptied field gives an empty value, and an unticked switch gives --NAME=false. A
+	// list gives --NAME for each new item, and --remove-NAME for each one that is gone.
 	Edits bool
 	// Secret says that the result has a secret. The server then forgets the result and each file once it has sent them.
 	Secret bool
@@ -190,14 +191,9 @@ func (f *Field) entered(form map[string][]string) (values []string) {
 	return values
 }
 
-// unchanged reports whether the entered values are the field's initial ones.
-func (f *Field) unchanged(values []string) bool {
-	initial := f.entered(map[string][]string{f.Name: strings.Split(f.Value, "\n")})
-	if f.Kind == Choices { // The browser sends them in the order of the options.
-		slices.Sort(initial)
-		values = slices.Sorted(slices.Values(values))
-	}
-	return slices.Equal(initial, values)
+// without returns the values that are not among others.
+func without(values, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(values), func(value string) bool { return slices.Contains(others, value) })
 }
 
 // arguments returns the command line for what the admin has entered. Its files are in dir, which is empty for the line
@@ -205,12 +201,17 @@ func (f *Field) unchanged(values []string) bool {
 func (a *Action) arguments(form map[string][]string, dir string) []string {
 	flags, positional := slices.Clone(a.Command), slices.Clone(a.Arguments)
 	for _, f := range a.Fields {
-		values := f.entered(form)
+		values, initial := f.entered(form), f.entered(map[string][]string{f.Name: strings.Split(f.Value, "\n")})
 		switch {
 		case len(values) == 0 && f.Required:
 			values = []string{strings.ToUpper(f.Name)}
 		case !a.Edits:
-		case f.unchanged(values):
+		case f.Kind == Lines || f.Kind == Choices:
+			for _, gone := range without(initial, values) {
+				flags = append(flags, "--remove-"+f.Name, gone)
+			}
+			values = without(values, initial)
+		case slices.Equal(initial, values):
 			continue
 		case len(values) == 0 && f.Kind == Switch:
 			flags = append(flags, "--"+f.Name+"=false")

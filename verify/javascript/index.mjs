@@ -54,8 +54,8 @@ const PEM = /-----BEGIN CERTIFICATE-----([A-Za-z0-9+/\t-\r ]+(?:=[\t-\r ]*){0,2}
 // goes on to use the same file, so no other parser may find a different certificate in it.
 function der(certificate) {
   const text = certificate.toString("latin1"), blocks = text.split("-----BEGIN").length - 1;
-  // DER may contain any text, so its first byte decides.
-  if (certificate[0] === 0x30 || blocks === 0) return certificate;
-  const block = blocks === 1 ? PEM.exec(text) : null;
+  if (blocks === 0) return certificate;
+  // DER that contains PEM has two readings: OpenSSL takes the PEM, and other parsers take the DER.
+  const block = blocks === 1 && certificate[0] !== 0x30 ? PEM.exec(text) : null;
   return Buffer.from(block?.[1] ?? "", "base64");
 }

@@ -131,7 +131,10 @@ check_urls() (
 		for url in $(named_urls "$subject" ''); do
 			curl -fsS "$url" | openssl crl -inform DER >>"$work/crls"
 		done
-		for url in $(named_urls "$subject" 'OCSP - '); do
+		# A server's certificate names no responder, but the service that has its issuer answers for it.
+		urls=$(named_urls "$subject" 'OCSP - ')
+		[ -n "$urls" ] || [ $issuers != 1 ] || urls=$(named_urls "$subject" 'CA Issuers - ' | sed 's|/ca/.*|/ocsp|')
+		for url in $urls; do
 			openssl ocsp -issuer "$issuer" -cert "$subject" -CAfile "$2" -url "$url" | grep ': good$'
 			responders=$((responders + 1))
 		done

@@ -2,10 +2,10 @@
 package app
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -89,25 +89,41 @@ func newAppShow() *cobra.Command {
 
 func newAppUpdate() *cobra.Command {
 	var r oidc.Registration
-	var u oidc.Update
-	cmd := &cobra.Command{Use: "update CLIENT-ID [--name NAME] [--redirect URI]...", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "update CLIENT-ID [--name NAME] [--redirect URI]... [--remove-redirect URI]...",
+		Args:  cobra.ExactArgs(1),
 		Short: "Change an app",
-		Long: `Change the settings whose flags are given. A list replaces the old list, and "" empties it.
-The app's site must list a new name first. An app's kind, origin and sector cannot change: register another app with
-the same sector.`,
+		Long: `Change the settings whose flags are given. The app's site must list a new name first. An app's kind,
+origin and sector cannot change: register another app with the same sector.
+
+` + cli.ListHelp,
 		Example: "  quorate app update $CLIENT_ID --redirect https://shop.example/callback --ciba=false"}
 	changeableAppFlags(cmd, &r)
-	list := func(flag string, items []string) *[]string {
-		return ifGiven(cmd, flag, slices.DeleteFunc(items, func(item string) bool { return item == "" }))
-	}
-	return admincmd.Call(cmd, signin.AppsPath+"/update", &u, func(args []string) error {
-		u = oidc.Update{ID: args[0], Name: r.Name, IDTokenAlg: r.IDTokenAlg, CIBA: ifGiven(cmd, "ciba", r.CIBA),
+	cmd.Flag("operator").Usage = "also admit this operator's subscribers; may be repeated. To admit only those, " +
+		"remove " + oidc.RangeHolders
+	cli.RemoveFlags(cmd, "redirect", "post-logout-redirect", "operator")
+	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (oidc.Client, error) {
+		var old oidc.Client
+		var err error
+		if cli.ListGiven(cmd.Flags(), "redirect", "post-logout-redirect", "operator") {
+			old, err = admin.Post[oidc.Client](ctx, api, signin.AppsPath+"/show", signin.AppRequest{ID: args[0]})
+		}
+		list := func(flag string, items []string, whenEmpty ...string) *[]string {
+			if err != nil || !cli.ListGiven(cmd.Flags(), flag) {
+				return nil
+			}
+			items, err = cli.ChangeList(cmd.Flags(), flag, items, whenEmpty...)
+			return &items
+		}
+		u := oidc.Update{ID: args[0], Name: r.Name, IDTokenAlg: r.IDTokenAlg, CIBA: ifGiven(cmd, "ciba", r.CIBA),
 			SIMSwap: ifGiven(cmd, "sim-swap", r.SIMSwap), Exempt: ifGiven(cmd, "exempt", r.Exempt),
-			Operators: list("operator", r.Operators), Group: ifGiven(cmd, "group", r.Group),
-			RedirectURIs: list("redirect", r.RedirectURIs)}
-		u.PostLogoutRedirectURIs = list("post-logout-redirect", r.PostLogoutRedirectURIs)
-		u.BackchannelLogoutURI = ifGiven(cmd, "backchannel-logout", r.BackchannelLogoutURI)
-		return nil
+			Operators: list("operator", nil, old.Admits...), Group: ifGiven(cmd, "group", r.Group),
+			RedirectURIs:           list("redirect", old.RedirectURIs),
+			PostLogoutRedirectURIs: list("post-logout-redirect", old.PostLogoutRedirectURIs),
+			BackchannelLogoutURI:   ifGiven(cmd, "backchannel-logout", r.BackchannelLogoutURI)}
+		if err != nil {
+			return old, err
+		}
+		return admin.Post[oidc.Client](ctx, api, signin.AppsPath+"/update", u)
 	}, showApp)
 }
 

@@ -64,17 +64,17 @@ func (v expiryValue) Set(text string) error {
 }
 
 // settingsFlags adds the flags for a credential's settings. The function that it returns changes the settings whose
-// flags were given.
-func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
+// flags were given. challengeTypes are those that the credential accepts so far if it lists none.
+func settingsFlags(cmd *cobra.Command, challengeTypes ...string) func(*enroll.CredentialSettings) error {
 	f := cmd.Flags()
 	var given enroll.CredentialSettings
 	f.StringSlice("allow", nil,
 		"DNS name, pattern such as *.example.com, private IP address or network to grant; may be repeated")
 	f.StringSlice("challenge-name", nil,
 		"DNS name, pattern, private IP address or network to grant after an ACME challenge; may be repeated")
-	networks := f.StringSlice("challenge-network", nil,
+	f.StringSlice("challenge-network", nil,
 		"private network, such as 10.20.0.0/16, in which challenges may reach the named hosts; may be repeated")
-	f.StringSliceVar(&given.Challenges, "challenge-type", nil,
+	f.StringSlice("challenge-type", nil,
 		"type of challenge to accept: http-01, dns-01 or tls-alpn-01; may be repeated; default: all")
 	f.BoolVar(&given.Disabled, "disabled", false, "switch the credential off; --disabled=false switches it on again")
 	f.BoolVar(&given.SelfRenewal, "self-renewal", false,
@@ -86,7 +86,7 @@ func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
 	f.StringVar(&given.Template, "template", "",
 		"template of the certificates; default: server, or nf for a network function")
 	f.StringVar(&given.NFInstanceID, "nf-instance-id", "", "UUID of the network function")
-	f.StringSliceVar(&given.NFTypes, "nf-type", nil, "type of the network function, such as AMF; may be repeated")
+	f.StringSlice("nf-type", nil, "type of the network function, such as AMF; may be repeated")
 	f.IntVar(&given.Uses, "uses", 0,
 		"how often the credential can be used in all, or -1 for no limit; default: once, or no limit if it is open")
 	cli.TimeFlag(cmd, &given.Expires, "expires",
@@ -97,17 +97,20 @@ func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
 		if f.Changed("uses") && given.Uses < 1 && given.Uses != enroll.Unlimited {
 			return input.BadFlag("uses", "--uses is %d; want at least 1, or -1 for no limit", given.Uses)
 		}
-		if given.Networks, err = parseNetworks(*networks); err != nil {
+		if s.Networks, err = changeNetworks(f, s.Networks); err != nil {
 			return err
 		}
-		copyFlag(f, "challenge-network", &s.Networks, given.Networks)
-		copyFlag(f, "challenge-type", &s.Challenges, given.Challenges)
+		if s.Challenges, err = cli.ChangeList(f, "challenge-type", s.Challenges, challengeTypes...); err != nil {
+			return err
+		}
+		if s.NFTypes, err = cli.ChangeList(f, "nf-type", s.NFTypes); err != nil {
+			return err
+		}
 		copyFlag(f, "disabled", &s.Disabled, given.Disabled)
 		copyFlag(f, "self-renewal", &s.SelfRenewal, given.SelfRenewal)
 		copyFlag(f, "wildcards", &s.Wildcards, given.Wildcards)
 		copyFlag(f, "template", &s.Template, given.Template)
 		copyFlag(f, "nf-instance-id", &s.NFInstanceID, given.NFInstanceID)
-		copyFlag(f, "nf-type", &s.NFTypes, given.NFTypes)
 		copyFlag(f, "uses", &s.Uses, given.Uses)
 		copyFlag(f, "expires", &s.Expires, given.Expires)
 		copyFlag(f, "label", &s.Label, given.Label)
@@ -116,7 +119,12 @@ func settingsFlags(cmd *cobra.Command) func(*enroll.CredentialSettings) error {
 	}
 }
 
-func parseNetworks(texts []string) (networks []netip.Prefix, _ error) {
+func changeNetworks(f *pflag.FlagSet, old []netip.Prefix) (networks []netip.Prefix, err error) {
+	var texts []string
+	for _, network := range old {
+		texts = append(texts, network.String())
+	}
+	texts, err = cli.ChangeList(f, "challenge-network", texts)
 	for _, text := range texts {
 		network, err := netip.ParsePrefix(text)
 		if err != nil {
@@ -125,7 +133,7 @@ func parseNetworks(texts []string) (networks []netip.Prefix, _ error) {
 		}
 		networks = append(networks, network)
 	}
-	return networks, nil
+	return networks, err
 }
 
 func copyFlag[T any](f *pflag.FlagSet, name string, to *T, value T) {
@@ -134,20 +142,29 @@ func copyFlag[T any](f *pflag.FlagSet, name string, to *T, value T) {
 	}
 }
 
-// changePolicy returns the policy in a file. Without a file, it replaces the rules of each action whose flag was given.
+// changePolicy returns the policy in a file. Without a file, it changes the rules of each action whose flags are given.
 func changePolicy(f *pflag.FlagSet, file string, p enroll.Policy) (enroll.Policy, error) {
 	for _, action := range []enroll.Action{enroll.Allow, enroll.Challenge, enroll.Deny} {
 		flag := string(action)
 		if action == enroll.Challenge {
 			flag = "challenge-name"
 		}
-		if !f.Changed(flag) {
+		if !cli.ListGiven(f, flag) {
 			continue
 		}
 		if file != "" {
 			return nil, input.Usage(fmt.Errorf("--name-policy and --%s exclude each other", flag))
 		}
-		names, _ := f.GetStringSlice(flag)
+		var names []string
+		for _, r := range p {
+			if r.Action == action {
+				names = append(names, r.Name)
+			}
+		}
+		names, err := cli.ChangeList(f, flag, names)
+		if err != nil {
+			return nil, err
+		}
 		p = append(slices.DeleteFunc(p, func(r enroll.Rule) bool { return r.Action == action }),
 			enroll.Rules(action, names...)...)
 	}
@@ -185,15 +202,18 @@ the names of --challenge-name by passing challenges. See docs/guides/operator/ac
 
 func newCredentialUpdate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "update ID [--allow NAME]... [--uses N] [--expires TIME]",
+		Use:   "update ID [--allow NAME]... [--remove-allow NAME]... [--uses N] [--expires TIME]",
 		Short: "Change a credential's settings",
-		Long: `Change the settings whose flags are given. --allow, --challenge-name and --deny each replace all rules
-of their kind, and an empty value removes them. The change also applies to the credential's ACME accounts and to
-renewals. Certificates that are issued already stay valid.`,
-		Example: `  quorate authority credential update "$ID" --uses 2 --expires 7d`,
-		Args:    cobra.ExactArgs(1),
+		Long: `Change the settings whose flags are given. The change also applies to the credential's ACME accounts
+and to renewals. Certificates that are issued already stay valid. The file of --name-policy replaces all rules.
+
+` + cli.ListHelp,
+		Example: `  quorate authority credential update "$ID" --uses 2 --expires 7d
+  quorate authority credential update "$ID" --remove-allow '*.op-one.example' --allow www.op-one.example`,
+		Args: cobra.ExactArgs(1),
 	}
-	apply := settingsFlags(cmd)
+	apply := settingsFlags(cmd, enroll.ChallengeTypes()...)
+	cli.RemoveFlags(cmd, "allow", "challenge-name", "deny", "challenge-network", "challenge-type", "nf-type")
 	return cli.AdminCommand(cmd,
 		func(ctx context.Context, api *admin.Client, args []string) (out enroll.Credential, err error) {
 			var old enroll.Credential

@@ -3,15 +3,18 @@ package authority
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/admin"
@@ -84,9 +87,11 @@ func newForeignCAChange(add bool) *cobra.Command {
 		Use:   "update NAME [FILE...]",
 		Short: "Change a foreign CA, and fetch its CRLs now",
 		Args:  cobra.MinimumNArgs(1),
-		Long: "Change a foreign CA, and fetch its CRLs now. The certificates in the files replace the " +
-			"registered ones.",
-		Example: "  quorate authority foreign-ca update --service svc/admin.json outside root.pem new-root.pem",
+		Long: `Change a foreign CA, and fetch its CRLs now. The certificates in the files are added to the registered
+ones. The list of CRLs has URLs, or else only the word "chains" for those that the devices' chains name.
+
+` + cli.ListHelp,
+		Example: "  quorate authority foreign-ca update --service svc/admin.json outside new-root.pem",
 	}
 	f := cmd.Flags()
 	f.BoolVar(&in.AdmitAll, "admit-all", false, "admit every device of the CA, also those on no delivery note")
@@ -106,11 +111,18 @@ A device enrols once a delivery note lists it; see quorate authority delivery-no
 			"the devices' profile, which selects their default template: iot or small-cell")
 	} else {
 		f.BoolVar(&in.Revoke, "revoke", false, revokeHelp)
+		f.StringSlice("remove-certificate", nil, "SHA-256 of a certificate to remove; may be repeated")
+		f.Lookup("crl").Usage = `URL of a CRL, or "chains"; may be repeated`
+		cli.RemoveFlags(cmd, "crl")
 	}
 	return cli.AdminCommand(cmd,
 		func(ctx context.Context, api *admin.Client, args []string) (out foreign.Status, err error) {
 			in.Name = foreignName(args[0])
-			for it, err := range cli.Certificates(args[1:], cmd.InOrStdin(), cmd.ErrOrStderr()) {
+			files, err := cli.Readable(input.ImportCertificate, args[1:], cmd.InOrStdin(), cmd.ErrOrStderr())
+			if err != nil {
+				return out, err
+			}
+			for it, err := range files {
 				if err != nil {
 					return out, err
 				}
@@ -124,17 +136,55 @@ A device enrols once a delivery note lists it; see quorate authority delivery-no
 				&old); err != nil {
 				return out, err
 			}
-			if in.Identifier, in.Profile = old.Identifier, old.Profile; len(args) == 1 {
-				in.Certificates = old.Certificates
-			}
+			in.Identifier, in.Profile = old.Identifier, old.Profile
 			if !f.Changed("admit-all") {
 				in.AdmitAll = old.AdmitAll
 			}
-			if !f.Changed("crl") {
-				in.CRLs = old.CRLs
+			if in.Certificates, err = changeCertificates(f, old.Certificates, in.Certificates); err != nil {
+				return out, err
+			}
+			if in.CRLs, err = changeCRLs(f, old.CRLs); err != nil {
+				return out, err
 			}
 			return admin.Post[foreign.Status](ctx, api, "/admin/foreign-cas/update", in)
 		}, showForeignCA)
+}
+
+// changeCertificates returns a CA's certificates without those of --remove-certificate, and with the added ones.
+func changeCertificates(f *pflag.FlagSet, old, added [][]byte) (next [][]byte, err error) {
+	byHash := map[string][]byte{}
+	var hashes []string
+	for _, der := range slices.Concat(old, added) {
+		if hash := fmt.Sprintf("%x", ledger.Sum(der)); byHash[hash] == nil {
+			byHash[hash], hashes = der, append(hashes, hash)
+		}
+	}
+	hashes, err = cli.ChangeList(f, "certificate", hashes)
+	for _, hash := range hashes {
+		next = append(next, byHash[hash])
+	}
+	return next, err
+}
+
+// chainCRLs stands for the CRLs that the devices' chains name. The service follows those if a CA lists no CRL.
+const chainCRLs = "chains"
+
+// changeCRLs applies --crl and --remove-crl to the value of foreign.CA.CRLs.
+func changeCRLs(f *pflag.FlagSet, old []string) ([]string, error) {
+	if len(old) == 0 {
+		old = []string{chainCRLs}
+	}
+	urls, err := cli.ChangeList(f, "crl", slices.DeleteFunc(old, func(url string) bool { return url == foreign.NoCRL }))
+	switch {
+	case err != nil || slices.Equal(urls, []string{chainCRLs}):
+		return nil, err
+	case slices.Contains(urls, chainCRLs):
+		return nil, input.Usage(errors.New("the service follows either the CRLs in the devices' chains or a list of " +
+			"URLs; remove one of them, such as with --remove-crl " + chainCRLs))
+	case len(urls) == 0:
+		return []string{foreign.NoCRL}, nil
+	}
+	return urls, nil
 }
 
 // newForeignRemove completes the command that removes a CA, or the delivery note in its second argument.

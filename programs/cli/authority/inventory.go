@@ -10,13 +10,16 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/enroll/catalog"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
 	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 func newInventory() *cobra.Command {
@@ -112,26 +115,61 @@ at once, or none does.`,
 func newInventoryUpdate() *cobra.Command {
 	change := catalog.RowChange{Set: map[string]string{}}
 	cmd := &cobra.Command{
-		Use:   "update VENDOR/SERIAL [ATTRIBUTE=VALUE...]",
+		Use:   "update VENDOR/SERIAL [--dns NAME]... [--ip ADDRESS]... [ATTRIBUTE=VALUE...]",
 		Short: "Change or add the row of a device",
-		Args:  cobra.MinimumNArgs(1),
+		Long: `Change or add the row of a device. A device whose row has no DNS name gets one in the device domain.
+
+` + cli.ListHelp,
+		Args: cobra.MinimumNArgs(1),
 		Example: "  quorate authority inventory update --service svc/admin.json acme-cells/ACME-000001 " +
-			"dns=cell-1.op-one.example ip=10.0.0.1",
+			"--dns cell-1.op-one.example zone=east",
 	}
 	template := cmd.Flags().String("template", "",
 		"the device's template, or an empty string for the default of its profile")
 	cmd.Flags().StringSliceVar(&change.Unset, "unset", nil, "attributes to remove")
-	return admincmd.Call(cmd, "/admin/inventory/update", &change, func(args []string) error {
+	cmd.Flags().StringSlice(authority.AttributeDNS, nil, "a DNS name of the device; may be repeated")
+	cmd.Flags().StringSlice(authority.AttributeIP, nil, "a private IP address of the device; may be repeated")
+	lists := []string{authority.AttributeDNS, authority.AttributeIP}
+	cli.RemoveFlags(cmd, lists...)
+	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (r catalog.Row, _ error) {
 		if change.Device = args[0]; cmd.Flags().Changed("template") {
 			change.Template = template
 		}
 		for _, arg := range args[1:] {
 			name, value, ok := strings.Cut(arg, "=")
 			if !ok {
-				return input.Usage(fmt.Errorf("%q is not ATTRIBUTE=VALUE", arg))
+				return r, input.Usage(fmt.Errorf("%q is not ATTRIBUTE=VALUE", arg))
+			}
+			if slices.Contains(lists, name) {
+				return r, input.Usage(fmt.Errorf("%s is a list; use --%[1]s and --remove-%[1]s", name))
 			}
 			change.Set[name] = value
 		}
-		return nil
+		if err := changeRowLists(ctx, api, cmd.Flags(), &change, lists); err != nil {
+			return r, err
+		}
+		return admin.Post[catalog.Row](ctx, api, "/admin/inventory/update", change)
 	}, showRow)
+}
+
+// changeRowLists completes a change with the attributes that are lists. Each has a flag of its name.
+func changeRowLists(
+	ctx context.Context, api *admin.Client, f *pflag.FlagSet, change *catalog.RowChange, lists []string,
+) error {
+	old, err := admin.Post[catalog.Row](ctx, api, "/admin/inventory/show", operator.DeviceName{Device: change.Device})
+	if code, _ := reason.CodeOf(err); err != nil && code != reason.NotInInventory {
+		return err
+	}
+	for _, name := range lists {
+		switch items, err := cli.ChangeList(f, name, strings.Fields(old.Attributes[name])); {
+		case err != nil:
+			return err
+		case !cli.ListGiven(f, name):
+		case len(items) == 0:
+			change.Unset = append(change.Unset, name)
+		default:
+			change.Set[name] = strings.Join(items, " ")
+		}
+	}
+	return nil
 }

@@ -1,6 +1,8 @@
 package authority
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -53,7 +55,8 @@ systems through their credential.`,
 		}),
 		newTemplateChange("update", &cobra.Command{
 			Use:     "update NAME [FILE]",
-			Short:   "Replace the text, validity or key types of a template",
+			Short:   "Change the text, validity or key types of a template",
+			Long:    "Change the text, validity or key types of a template.\n\n" + cli.ListHelp,
 			Args:    cobra.RangeArgs(1, 2),
 			Example: "  quorate authority template update --service svc/admin.json ran --valid 720h",
 		}),
@@ -117,12 +120,26 @@ func sourceFlags(cmd *cobra.Command, source *operator.TemplateSource, kind autho
 func newTemplateChange(verb string, cmd *cobra.Command) *cobra.Command {
 	var source operator.TemplateSource
 	complete := sourceFlags(cmd, &source, "")
-	return admincmd.Call(cmd, "/admin/templates/"+verb, &source, func(args []string) error {
+	if verb == "update" {
+		cmd.Flag("key-type").Usage = "a key type to accept too, such as p384 or rsa3072; may be repeated"
+		cli.RemoveFlags(cmd, "key-type")
+	}
+	run := func(ctx context.Context, api *admin.Client, args []string) (t catalog.Template, err error) {
 		if source.Name = args[0]; len(args) > 1 {
 			source.File = args[1]
 		}
-		return complete()
-	}, showTemplate)
+		if verb == "update" && cli.ListGiven(cmd.Flags(), "key-type") {
+			name := operator.TemplateName{Name: source.Name}
+			if t, err = admin.Post[catalog.Template](ctx, api, "/admin/templates/show", name); err == nil {
+				source.Keys, err = cli.ChangeList(cmd.Flags(), "key-type", nil, t.Keys...)
+			}
+		}
+		if err := cmp.Or(err, complete()); err != nil {
+			return t, err
+		}
+		return admin.Post[catalog.Template](ctx, api, "/admin/templates/"+verb, source)
+	}
+	return cli.AdminCommand(cmd, run, showTemplate)
 }
 
 func newTemplateRender() *cobra.Command {

@@ -18,9 +18,9 @@ import (
 func newImport() *cobra.Command {
 	var o writing
 	var cas []string
-	var caKey, suffix string
+	var caKey, suffix, ocspURL string
 	cmd := &cobra.Command{
-		Use:   "import --org ORG --signer KEY --out FILE [--ca CERT]... [--ca-key KEY] SOURCE...",
+		Use:   "import --org ORG --signer KEY --out FILE [--ca CERT]... [--ca-key KEY --ocsp-url URL] SOURCE...",
 		Short: "Sign the certificates or CSRs that devices made as a batch",
 		Long: `Sign existing certificates as a batch, so that the keys never leave the devices. This needs no
 network. A source is a certificate file, a PEM stream, a tar archive (also with gzip), a directory of those, or - for
@@ -33,12 +33,16 @@ If the batch file exists, it is extended and keeps its id. A certificate that it
 A damaged file is left out, and the exit code is then 1. Run "quorate batch check" to validate the certificates.`,
 		Example: `  quorate batch import --org acme-cells --signer line.key --out lot.batch certs/
   quorate batch import --org acme-cells --signer line.key --out lot.batch --ca vendor-ca.pem fleet.tar.gz
-  quorate batch import --org acme-cells --signer line.key --out lot.batch --ca ca.pem --ca-key ca.key requests/`,
+  quorate batch import --org acme-cells --signer line.key --out lot.batch --ca ca.pem --ca-key ca.key \
+    --ocsp-url http://ocsp.acme-cells.example/ocsp requests/`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	o.flags(cmd)
 	cmd.Flags().StringVar(&caKey, "ca-key", "",
 		"the key of the first --ca, which then signs certificate requests (CSRs): a file or a KMS URI")
+	cmd.Flags().StringVar(&ocspURL, "ocsp-url", "",
+		"with --ca-key: the OCSP responder that the certificates name, for as long as the devices last")
+	cmd.MarkFlagsRequiredTogether("ca-key", "ocsp-url")
 	cmd.Flags().StringVar(&suffix, "dns-suffix", "",
 		"the domain in which CSRs may ask for names (default <org>.example)")
 	cmd.Flags().StringArrayVar(&cas, "ca", nil,
@@ -53,16 +57,16 @@ A damaged file is left out, and the exit code is then 1. Run "quorate batch chec
 		}
 		cfg := batch.ImporterConfig{Now: time.Now(), Profile: uint64(p.ID)}
 		for _, path := range cas {
-			der, err := input.ReadCertificate(path)
+			der, err := input.ImportCertificate(path)
 			if err != nil {
 				return err
 			}
 			cfg.CAs = append(cfg.CAs, der)
 		}
 		if caKey != "" {
-			issuer := batch.IssuerConfig{Profile: p, DNSSuffix: cmp.Or(suffix, o.org+".example")}
+			issuer := batch.IssuerConfig{Profile: p, DNSSuffix: cmp.Or(suffix, o.org+".example"), OCSPURL: ocspURL}
 			if cfg.Issuer, err = batch.OpenIssuer(cmp.Or(cas...), caKey, issuer); err != nil {
-				return input.BadFlag("ca", "--ca and --ca-key: %w", err)
+				return input.BadFlag("ca", "--ca, --ca-key and --ocsp-url: %w", err)
 			}
 		}
 		if _, err := os.Stat(o.out); errors.Is(err, fs.ErrNotExist) {

@@ -81,7 +81,7 @@ func offerPublications(cmd *cobra.Command, f *signing.Flags, p *client.Publisher
 	} else if !errors.Is(err, ledger.ErrNotFound) {
 		return err
 	}
-	items, err := cli.Readable(names, cmd.InOrStdin(), cmd.ErrOrStderr())
+	items, err := cli.Readable(input.ImportCertificate, names, cmd.InOrStdin(), cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}

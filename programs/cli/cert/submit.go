@@ -166,7 +166,7 @@ func (s *submission) run(cmd *cobra.Command, files []string, outDir string) erro
 			cfg.Delay = time.Second
 		}
 	}
-	items, err := cli.Readable(files, cmd.InOrStdin(), s.warn)
+	items, err := cli.Readable(input.ImportCertificate, files, cmd.InOrStdin(), s.warn)
 	if err != nil {
 		return err
 	}
@@ -213,7 +213,7 @@ func issuedBy(
 		}
 	}
 	if _, err := c.Registry().EndorsingKey(ctx, key.KeyID()); err == nil {
-		raw, err := input.ReadCertificate(issuer)
+		raw, err := input.ImportCertificate(issuer)
 		id := ledger.Sum(raw)
 		return &id, err
 	} else if !errors.Is(err, ledger.ErrNotFound) {
@@ -237,7 +237,7 @@ func issuedBy(
 // ReadIssued reads a certificate and the certificate of its CA, and checks that the CA issued it. It also returns the
 // id of the CA's certificate.
 func ReadIssued(issuer, path string) (*profile.Certificate, *ledger.Hash, error) {
-	raw, err := input.ReadCertificate(issuer)
+	raw, err := input.ImportCertificate(issuer)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -245,7 +245,7 @@ func ReadIssued(issuer, path string) (*profile.Certificate, *ledger.Hash, error)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", issuer, err)
 	}
-	der, err := input.ReadCertificate(path)
+	der, err := input.ImportCertificate(path)
 	if err != nil {
 		return nil, nil, err
 	}

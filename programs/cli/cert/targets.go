@@ -68,7 +68,7 @@ func chooseCertificates(history *client.VerifiedHistory, scope ledger.Scope, now
 // certificates returns the certificates of the arguments in order. Like cli.Readable, it checks all files first.
 func (x *changing) certificates(args []string, in io.Reader, skipped io.Writer) (iter.Seq2[client.Item, error], error) {
 	files := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return x.devices[arg] != nil })
-	if _, err := cli.Readable(files, in, skipped); err != nil {
+	if _, err := cli.Readable(input.ReadCertificate, files, in, skipped); err != nil {
 		return nil, err
 	}
 	if !slices.Contains(files, "-") {

@@ -86,7 +86,8 @@ func TestAloneFinishesInterruptedRun(t *testing.T) {
 	bodies := [][]byte{ledger.EncodeBody(ledger.OpPropose, p)}
 	testkit.Must(net.Client.Operate(t.Context(), bodies, ledger.EachAlone, time.Now(), net.Governors(t)...))
 
-	run(0, "org update --add dns:other.example --signer KEYS/governance.key", "^Done")
+	run(0, "org update --add dns:other.example --signer KEYS/governance.key", "^Done",
+		"has: .*dns:other.example .*role:member")
 	run(0, "gov list", " open .* first run ")
 	run(0, "gov propose --signer KEYS/governance.key "+file, "^Done")
 	if out := run(0, "gov list --all", " in effect .* first run "); strings.Contains(out, "change.json") {
@@ -117,6 +118,7 @@ func TestUpdateInConsortiumProposes(t *testing.T) {
 		t.Errorf("the second run did not find the proposal of the first:\n%s\n%s", first, again)
 	}
 	_, approve, _ := strings.Cut(first, "They approve it with: quorate ")
+	approve, _, _ = strings.Cut(approve, "\n")
 	run(0, strings.Replace(approve, "KEY", "KEYS/../ca-b/governance.key", 1), "in effect")
 	run(0, "org namespaces", `^dns:lab.example +op-one `)
 }

@@ -113,7 +113,7 @@ answer OCSP requests with "unauthorized", and some clients then accept a revoked
 }
 
 func (f *caForm) run(s *signing.Session, file string) (*cli.Summary, error) {
-	der, err := input.ReadCertificate(file)
+	der, err := input.ImportCertificate(file)
 	if err != nil {
 		return nil, err
 	}

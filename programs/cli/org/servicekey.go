@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -88,12 +90,17 @@ func warnOfUnknownCalls(
 func newServiceKeyUpdate() *cobra.Command {
 	var calls, removed []string
 	cmd := &cobra.Command{
-		Use: "update [--call CONTRACT[:COMMAND,...]]... [--remove-call CONTRACT]... (--signer ADMIN... " +
-			"| --offer FILE) KEY",
+		Use: "update [--call CONTRACT[:COMMAND,...]]... [--remove-call CONTRACT[:COMMAND,...]]... " +
+			"(--signer ADMIN... | --offer FILE) KEY",
 		Short: "Change which contracts and commands a service key may call",
 		Long: `Change what a service key with the right call may submit and cosign. KEY is its id or its public key
-file. --call replaces the key's right to that contract, and its rights to other contracts stay. The organisation's
-admins sign.
+file. The organisation's admins sign. A contract without commands stands for all of its commands. To narrow such a
+right, remove the contract and add the commands to keep.
+
+` + cli.ListHelp + `
+
+The node reports the key's current commands without proof, and the admins sign those again. The command therefore
+shows the result, and asks.
 
 A contract may also require a role, which "quorate contract appoint" gives. The identity contracts require the role
 "identity".`,
@@ -103,37 +110,54 @@ A contract may also require a role, which "quorate contract appoint" gives. The 
 	}
 	cmd.Flags().StringArrayVar(&calls, "call", nil, callHelp)
 	cmd.Flags().StringArrayVar(&removed, "remove-call", nil,
-		"a contract that the key may no longer call; may be repeated")
+		"a contract, or some of its commands, that the key may no longer call; may be repeated")
 	return signing.Command(cmd, new(signing.Flags), func(s *signing.Session, args []string) (*cli.Summary, error) {
 		key, err := input.KeyNamed(args[0])
 		if err != nil {
 			return nil, err
 		}
-		changes, err := callRightChanges(key, calls, removed)
+		current, err := s.Client.Contracts().CallRights(s.Ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		rights := callRights{}
+		for _, r := range current {
+			rights[r.Contract] = r
+		}
+		changes, err := rights.change(key, calls, removed)
 		if err != nil {
 			return nil, input.Usage(err)
 		}
 		if err := warnOfUnknownCalls(s.Ctx, cmd.ErrOrStderr(), s.Client.Contracts().Contract, calls); err != nil {
 			return nil, err
 		}
-		return changeCallRights(s, key, changes)
+		return changeCallRights(s, key, changes, rights.list())
 	})
 }
 
-// callRightChanges returns the operations for the flags --call and --remove-call.
-func callRightChanges(key ledger.Hash, calls, removed []string) (bodies [][]byte, _ error) {
+// callRights are what a service key may call, by contract.
+type callRights map[string]ledger.CallRight
+
+// change applies the flags --remove-call and then --call, and returns an operation for each contract that they name.
+func (rights callRights) change(key ledger.Hash, calls, removed []string) (bodies [][]byte, _ error) {
 	named := map[string]bool{}
-	for i, text := range slices.Concat(calls, removed) {
+	for i, text := range slices.Concat(removed, calls) {
 		right, err := ledger.ParseCallRight(text)
-		change := ledger.CallRightChange{Key: key, Right: right, Remove: i >= len(calls)}
-		if err := cmp.Or(err, change.Check()); err != nil {
+		if err == nil && i < len(removed) {
+			err = rights.remove(right)
+		} else if err == nil {
+			err = rights.add(right)
+		}
+		if err != nil {
 			return nil, err
 		}
-		if named[right.Contract] {
-			return nil, fmt.Errorf("contract %s is named twice", right.Contract)
-		}
 		named[right.Contract] = true
-		bodies = append(bodies, ledger.EncodeBody(ledger.OpCallRight, change))
+	}
+	for _, name := range slices.Sorted(maps.Keys(named)) {
+		right, kept := rights[name]
+		right.Contract = name
+		bodies = append(bodies,
+			ledger.EncodeBody(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: right, Remove: !kept}))
 	}
 	if len(bodies) == 0 {
 		return nil, errors.New("give --call or --remove-call")
@@ -141,8 +165,44 @@ func callRightChanges(key ledger.Hash, calls, removed []string) (bodies [][]byte
 	return bodies, nil
 }
 
-// changeCallRights submits changes of a key's rights, all or none.
-func changeCallRights(s *signing.Session, key ledger.Hash, bodies [][]byte) (*cli.Summary, error) {
+func (rights callRights) add(r ledger.CallRight) error {
+	old, known := rights[r.Contract]
+	if known && len(old.Commands) == 0 {
+		r = old // It has every command already.
+	} else if len(r.Commands) > 0 {
+		r.Commands = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Commands, r.Commands))))
+	}
+	rights[r.Contract] = r
+	return r.Check()
+}
+
+// remove removes a whole contract even if the node has not reported it, so that a node cannot prevent a removal.
+func (rights callRights) remove(r ledger.CallRight) error {
+	left := rights[r.Contract]
+	for _, command := range r.Commands {
+		if !slices.Contains(left.Commands, command) {
+			return fmt.Errorf("--remove-call %s:%s is not on the list, which has: %s",
+				r.Contract, command, strings.Join(rights.list(), " "))
+		}
+	}
+	left.Commands = slices.DeleteFunc(left.Commands, func(c string) bool { return slices.Contains(r.Commands, c) })
+	if rights[r.Contract] = left; len(r.Commands) == 0 || len(left.Commands) == 0 {
+		delete(rights, r.Contract)
+	}
+	return nil
+}
+
+func (rights callRights) list() (texts []string) {
+	for _, name := range slices.Sorted(maps.Keys(rights)) {
+		texts = append(texts, rights[name].String())
+	}
+	return texts
+}
+
+// changeCallRights submits changes of a key's rights, all or none. calls are the resulting rights.
+func changeCallRights(s *signing.Session, key ledger.Hash, bodies [][]byte, calls []string) (*cli.Summary, error) {
+	list := cmp.Or(strings.Join(calls, " "), "nothing")
+	s.Ask("The key %x will be able to call %s.", key, list)
 	owner, _, err := s.Client.Registry().KeyOwner(s.Ctx, key)
 	if err != nil {
 		return nil, err
@@ -157,5 +217,6 @@ func changeCallRights(s *signing.Session, key ledger.Hash, bodies [][]byte) (*cl
 		}
 	}
 	index := verdicts[0].LogIndex
-	return cli.Summarise(map[string]any{"log_index": index}, "updated  service key %x at log index %d", key, index), nil
+	return cli.Summarise(map[string]any{"log_index": index, "calls": calls},
+		"updated  service key %x at log index %d; it may call %s", key, index, list), nil
 }

@@ -3,6 +3,7 @@ package org
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -133,7 +134,11 @@ func (f *updateForm) changeGrants(cmd *cobra.Command, s *signing.Session) (*cli.
 		return cli.Summarise(map[string]any{"organisation": o.ID.String(), "unchanged": true},
 			"Nothing to do. %s already has these settings.", o.Name), nil
 	}
-	return decision.Submit("Update organisation "+o.Name, bodies, nil)
+	summary, err := decision.Submit("Update organisation "+o.Name, bodies, nil)
+	if err == nil && len(f.Add)+len(f.Remove) > 0 {
+		summary.Add("With this change, %s has: %s", o.Name, strings.Join(f.Grants(o, namespaces), " "))
+	}
+	return summary, err
 }
 
 // changeAdmins changes the organisation's admin keys, and how many of them must sign.
@@ -163,8 +168,12 @@ func (f *updateForm) changeAdmins(s *signing.Session) (*cli.Summary, error) {
 	result := map[string]any{
 		"log_index": index, "organisation": o.ID.String(), "admins": f.of, "admins_needed": f.needed,
 	}
-	return cli.Summarise(result, "changed  %s requires %d of %d admins from log index %d",
-		o.Name, f.needed, f.of, index), nil
+	summary := cli.Summarise(result, "changed  %s requires %d of %d admins from log index %d",
+		o.Name, f.needed, f.of, index)
+	for _, a := range c.Admins {
+		summary.Add("admin    %x", ledger.Sum(a.SPKI))
+	}
+	return summary, nil
 }
 
 // nextAdmins returns an organisation's admin keys after a change.

@@ -93,9 +93,10 @@ func (l *loginTest) testAppCommands() {
 	l.quorate("", 0, "https://shop.example/.well-known/quorate-app cannot be read: the host is not a public name",
 		"app", "show", id)
 	out = l.quorate("", 0, "ciba=true sim-swap=true", "app", "update", id, "--name", "Outlet",
-		"--sim-swap", "--post-logout-redirect", "")
+		"--sim-swap", "--redirect", "https://mall.example/second", "--remove-post-logout-redirect",
+		"https://mall.example/bye")
 	if !strings.Contains(out, "Outlet") || !strings.Contains(out, "/cb") || strings.Contains(out, "/bye") ||
-		strings.Contains(out, "client_secret") {
+		!strings.Contains(out, "/second") || strings.Contains(out, "client_secret") {
 		l.t.Errorf("the update prints:\n%s", out)
 	}
 	l.quorate("", 0, "overlap until", "app", "rotate", id)
@@ -106,15 +107,17 @@ func (l *loginTest) testAppCommands() {
 
 // testAccessCommands runs the commands of docs/guides/operator/access.md.
 func (l *loginTest) testAccessCommands() {
-	l.quorate("", 0, "op-one op-two", "app", "update", l.app.ID, "--operator", "op-two")
+	l.quorate("", 0, "op-one @mobile op-two", "app", "update", l.app.ID, "--operator", "op-two")
+	l.quorate("", 0, "op-one op-two", "app", "update", l.app.ID, "--remove-operator", "@mobile")
 	l.quorate("", 1, "op-two", "app", "update", l.app.ID, "--group", "staff")
-	l.quorate("", 0, "staff", "app", "update", l.app.ID, "--operator", "", "--group", "staff")
-	l.quorate("", 0, "op-one @mobile", "app", "update", l.app.ID, "--group", "")
+	l.quorate("", 0, "staff", "app", "update", l.app.ID, "--remove-operator", "op-two", "--group", "staff")
+	l.quorate("", 0, "op-one @mobile", "app", "update", l.app.ID, "--group", "", "--operator", "@mobile")
 
 	l.quorate("", 2, "--id", "person", "enrol", "--id", "C-1042", "--card", l.file("never.card"))
 	l.quorate("", 0, "did:", "person", "enrol", "--id", "C-1042", "--name", "Erin Sun", "--group", "staff")
 	l.quorate("", 0, l.app.Issuer+"/new-passkey#", "person", "passkey-link", "id:C-1042")
-	l.quorate("", 0, "changed", "person", "update", "id:C-1042", "--add-group", "admins", "--remove-group", "staff")
+	l.quorate("", 0, "groups: admins\n", "person", "update", "id:C-1042",
+		"--group", "admins", "--remove-group", "staff")
 	l.quorate("", 0, "admins", "person", "show", "id:C-1042")
 	l.quorate("", 0, "id:C-1042", "person", "list", "--group", "admins")
 	if out := l.quorate("", 0, "", "person", "list", "--group", "staff"); strings.Contains(out, "did:") {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -40,17 +41,19 @@ func newPersonUpdate() *cobra.Command {
 	var claims []string
 	var name string
 	cmd := &cobra.Command{
-		Use:   "update PERSON [--claim NAME=VALUE]... [--add-group NAME] [--remove-group NAME] [--new-phone NUMBER]",
+		Use:   "update PERSON [--claim NAME=VALUE]... [--group NAME]... [--remove-group NAME]... [--new-phone NUMBER]",
 		Short: "Change a person's claims, groups or number",
 		Long: `Change a person's claims, groups or number. Their DID and their sub at every app stay.
 The value null removes a claim. A new value sets the claim's flag, such as email_verified, to false, unless the
-command sets that too.`,
+command sets that too.
+
+` + cli.ListHelp,
 		Example: "  quorate person update +8613800000001 --claim email=alice@example.org --claim nickname=null",
 		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&name, "name", "", "the person's name; short for --claim name=NAME")
 	cmd.Flags().StringArrayVar(&claims, "claim", nil, "a claim to set; may be repeated")
-	cmd.Flags().StringArrayVar(&c.AddGroups, "add-group", nil, "a group to put the person in; may be repeated")
+	cmd.Flags().StringArrayVar(&c.AddGroups, "group", nil, "a group to put the person in; may be repeated")
 	cmd.Flags().StringArrayVar(&c.RemoveGroups, "remove-group", nil, "a group to take them out of; may be repeated")
 	cmd.Flags().StringVar(&c.NewPhone, "new-phone", "", "the new number in E.164 form")
 	return personChangeCommand(cmd, &c, func([]string) (err error) {
@@ -83,7 +86,7 @@ func newPersonReport() *cobra.Command {
 func personChangeCommand(cmd *cobra.Command, c *person.Change, prepare func(args []string) error) *cobra.Command {
 	cli.TimeFlag(cmd, &c.Date, "date", "when it happened, as YYYY-MM-DD or RFC 3339 (default: now)")
 	return cli.AdminCommand(cmd,
-		func(ctx context.Context, api *admin.Client, args []string) (r persons.EnrolResult, err error) {
+		func(ctx context.Context, api *admin.Client, args []string) (r changedPerson, err error) {
 			c.Person, c.Date = args[0], cmp.Or(c.Date, time.Now())
 			if err := prepare(args); err != nil {
 				return r, input.Usage(err)
@@ -93,8 +96,26 @@ func personChangeCommand(cmd *cobra.Command, c *person.Change, prepare func(args
 			if err != nil {
 				return r, err
 			}
-			return results[0], results[0].Err()
-		}, cli.Line(func(r persons.EnrolResult) string { return strings.TrimSpace(outcome(r, true) + " " + r.DID) }))
+			if r.EnrolResult = results[0]; r.Err() != nil || !cli.ListGiven(cmd.Flags(), "group") {
+				return r, r.Err()
+			}
+			view, err := admin.Post[persons.View](ctx, api, persons.Path+"show", persons.Request{Person: r.DID})
+			r.Groups = append([]string{}, view.Groups...)
+			return r, err
+		}, showChangedPerson)
+}
+
+// A changedPerson is the result of one change. Groups is nil unless the change was about them.
+type changedPerson struct {
+	persons.EnrolResult
+	Groups []string `json:"groups,omitzero"`
+}
+
+func showChangedPerson(w io.Writer, r changedPerson) error {
+	if cli.PrintLine(w, "%s", strings.TrimSpace(outcome(r.EnrolResult, true)+" "+r.DID)); r.Groups != nil {
+		cli.PrintLine(w, "groups: %s", cmp.Or(strings.Join(r.Groups, " "), "none"))
+	}
+	return nil
 }
 
 // outcome returns the word for the result of an enrolment or a change.

@@ -42,17 +42,18 @@ func printAdmin(w io.Writer, a admin.Admin) error {
 	return nil
 }
 
-// changeFlags adds --role and --days. The result returns their values for an admin.
-func changeFlags(cmd *cobra.Command, days int) func(name string) accounts.Change {
-	roles := cmd.Flags().StringSlice("role", nil, "one of "+joinRoles(admin.Roles())+"; may be repeated")
+// changeFlags adds --role and --days. The result returns the change for an admin who has some roles so far.
+func changeFlags(cmd *cobra.Command, days int) func(name string, current ...string) (accounts.Change, error) {
+	cmd.Flags().StringSlice("role", nil, "one of "+joinRoles(admin.Roles())+"; may be repeated")
 	cmd.Flags().IntVar(&days, "days", days,
 		fmt.Sprint("days from now until the token expires; at most ", accounts.MaxDays))
-	return func(name string) accounts.Change {
+	return func(name string, current ...string) (accounts.Change, error) {
 		c := accounts.Change{Name: name, Days: days}
-		for _, role := range *roles {
+		roles, err := cli.ChangeList(cmd.Flags(), "role", nil, current...)
+		for _, role := range roles {
 			c.Roles = append(c.Roles, admin.Role(role))
 		}
-		return c
+		return c, err
 	}
 }
 
@@ -95,24 +96,41 @@ yourself. See docs/guides/operator/admins.md.`,
 	change, out := changeFlags(cmd, accounts.DefaultDays), cmd.Flags().String("out", "", "admin file to create")
 	return cli.AdminCommand(cmd,
 		func(ctx context.Context, api *admin.Client, args []string) (a admin.Admin, err error) {
-			err = createAdminFile(*out, func() (admin.File, error) {
-				return fetchToken(ctx, api, "add", change(args[0]), &a)
-			})
+			in, err := change(args[0])
+			if err != nil {
+				return a, err
+			}
+			err = createAdminFile(*out, func() (admin.File, error) { return fetchToken(ctx, api, "add", in, &a) })
 			return a, err
 		}, printAdmin)
 }
 
 func newAdminUpdate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "update NAME [--role ROLE]... [--days N]",
-		Short:   "Replace an admin's roles, or set when their token expires",
+		Use:     "update NAME [--role ROLE]... [--remove-role ROLE]... [--days N]",
+		Short:   "Change an admin's roles, or set when their token expires",
+		Long:    "Change an admin's roles, or set when their token expires.\n\n" + cli.ListHelp,
 		Example: "  quorate serve admin update alice --days 365",
 		Args:    cobra.ExactArgs(1),
 	}
-	var in accounts.Change
 	change := changeFlags(cmd, 0)
-	return admincmd.Call(cmd, accounts.Path+"update", &in,
-		func(args []string) error { in = change(args[0]); return nil }, printAdmin)
+	cli.RemoveFlags(cmd, "role")
+	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (admin.Admin, error) {
+		var current []string
+		for a, err := range admin.Items[admin.Admin](ctx, api, accounts.Path+"list", new(admin.PageRequest)) {
+			if err != nil {
+				return a, err
+			}
+			if a.Name == args[0] {
+				current = strings.Split(joinRoles(a.Roles), ",")
+			}
+		}
+		in, err := change(args[0], current...)
+		if err != nil {
+			return admin.Admin{}, err
+		}
+		return admin.Post[admin.Admin](ctx, api, accounts.Path+"update", in)
+	}, printAdmin)
 }
 
 func newAdminRotate() *cobra.Command {

@@ -205,8 +205,10 @@ func registerApp(r *ui.Request) error {
 
 func changeApp(r *ui.Request, app *oidc.Client) error {
 	heading(r, app.Name, "Change the app", "The site of a public app must list a new name first.")
+	current := app.Registration
+	current.Operators = app.Admits // The command changes the list that is in effect.
 	r.Form("", ui.Action{Command: words("app update"), Arguments: []string{app.ID},
-		Fields: appFields(&app.Registration), Edits: true, Submit: "Save",
+		Fields: appFields(&current), Edits: true, Submit: "Save",
 		Done: result(func(r *ui.Request, app *oidc.Client) { r.Fact(appFacts(r, app), "Status", appStatus(r, app)) }),
 		Then: back(r, itemPath(appsPath, app.ID))})
 	return nil

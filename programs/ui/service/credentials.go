@@ -202,6 +202,10 @@ func settingsFields(r *ui.Request, c *enroll.Credential) ([]ui.Field, error) {
 	for _, kind := range enroll.ChallengeTypes() {
 		challenges = append(challenges, view.Option{Value: kind, Label: kind})
 	}
+	accepted := c.Challenges
+	if len(accepted) == 0 && c.ID != "" {
+		accepted = enroll.ChallengeTypes()
+	}
 	const nameHelp = "One on each line: a DNS name, a pattern with *, or a private address or network."
 	fields := []ui.Field{
 		{Name: "allow", Kind: ui.Lines, Label: "Names", Help: nameHelp, Example: "www.corp.example",
@@ -217,8 +221,8 @@ func settingsFields(r *ui.Request, c *enroll.Credential) ([]ui.Field, error) {
 		expiryField(r, c),
 		template,
 		{Name: "deny", Kind: ui.Lines, Label: "Refused names", Value: lines(ruleNames(c, enroll.Deny)), Advanced: true},
-		{Name: "challenge-type", Kind: ui.Choices, Label: "Types of challenge", Help: "If none is ticked, all work.",
-			Options: challenges, Value: lines(c.Challenges), Advanced: true},
+		{Name: "challenge-type", Kind: ui.Choices, Label: "Types of challenge", Help: "By default, all work.",
+			Options: challenges, Value: lines(accepted), Advanced: true},
 		{Name: "wildcards", Kind: ui.Switch, Label: "A pattern also grants the wildcard certificate",
 			Value: ticked(c.Wildcards), Advanced: true},
 	}

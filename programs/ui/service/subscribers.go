@@ -240,7 +240,7 @@ func changeSubscriber(r *ui.Request, p *persons.View) error {
 
 func changeGroups(r *ui.Request, p *persons.View) error {
 	heading(r, subscriberName(p), "Change the groups", "An app can admit only the members of one group.")
-	a := subscriberAction(r, p, "update", "Save", groupsField("add-group", "Add to these groups"))
+	a := subscriberAction(r, p, "update", "Save", groupsField("group", "Add to these groups"))
 	leave := ui.Field{Name: "remove-group", Kind: ui.Choices, Label: "Remove from these groups"}
 	for _, name := range p.Groups {
 		leave.Options = append(leave.Options, view.Option{Value: name, Label: view.Clean(name)})

@@ -65,9 +65,10 @@ def _der(certificate):
 
     The caller goes on to use the same file, so no other parser may find a different certificate in it.
     """
-    if certificate[:1] == b"\x30" or b"-----BEGIN" not in certificate:
-        return certificate  # DER may contain any text, so its first byte decides.
-    block = _PEM.search(certificate)
+    if b"-----BEGIN" not in certificate:
+        return certificate
+    # DER that contains PEM has two readings: OpenSSL takes the PEM, and other parsers take the DER.
+    block = _PEM.search(certificate) if certificate[:1] != b"\x30" else None
     try:
         return base64.b64decode(block[1]) if block and certificate.count(b"-----BEGIN") == 1 else b""
     except binascii.Error:
