@@ -37,7 +37,8 @@ func TestSmallTransactionsHaveOwnSlots(t *testing.T) { synctest.Test(t, smallSlo
 func smallSlots(t *testing.T) {
 	c := ledgertest.Bootstrap(3, 1)
 	published := c.Tx(ledgertest.Start, ledgertest.TxOptions{},
-		slices.Repeat([][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, 100), "acme-cells/line")
+		slices.Repeat([][]byte{ledgertest.Publish(c.Device("ACME-1", "acme-cells.example", 0))}, 100),
+		"acme-cells/line")
 	index := uint64(7)
 	revocation := c.Tx(ledgertest.Start, ledgertest.TxOptions{}, [][]byte{
 		ledgertest.Change(ledger.StatusChange{Action: ledger.Revoke, Scope: ledger.ScopeCertificate,

@@ -104,7 +104,8 @@ func TestHaltMakesStatusesStale(t *testing.T) {
 			before := head()
 			c.until("more junk is final", func() bool { return head().Height > before.Height+2 })
 			if h := c.health("ca-a"); !stale() || h.OK {
-				t.Errorf("junk has moved the time from %v to %v, or the member reports %+v", before.Time, head().Time, h)
+				t.Errorf("junk has moved the time from %v to %v, or the member reports %+v",
+					before.Time, head().Time, h)
 			}
 			for _, flag := range on {
 				flag.Store(false)

@@ -369,7 +369,8 @@ func (s *simulation) check(seed uint64, within time.Duration) {
 		case waited > time.Minute+time.Second && !p.at.stale:
 			s.t.Fatalf("seed %d: %v has waited for %v, and statuses are still fresh", seed, p.Sender, waited)
 		case p.passed > fewBlocks:
-			s.t.Fatalf("seed %d: the leader has put %v off for %d blocks, during %v", seed, p.Sender, p.passed, s.floods)
+			s.t.Fatalf("seed %d: the leader has put %v off for %d blocks, during %v",
+				seed, p.Sender, p.passed, s.floods)
 		}
 	}
 }
