@@ -110,7 +110,7 @@ func (d *operatorDesk) auditChanges(serial string) (did, app string) {
 	did = d.run(`quorate person enrol --id E-1001 --name 'Erin Sun' --json | jq -r .did`)
 	d.run(`quorate app update --redirect https://wiki.corp.example/collect %s
 		if quorate person enrol --id E-1001 --name 'Somebody Else'; then false; fi
-		quorate person update id:E-1001 --claim email=erin@corp.example --add-group sales
+		quorate person update id:E-1001 --claim email=erin@corp.example --group sales
 		quorate authority certificate revoke --reason keyCompromise --yes %s
 		if quorate app remove --yes %s; then false; fi
 		if quorate serve admin remove "$(jq -r .token corp/admin.json)"; then false; fi

@@ -42,7 +42,7 @@ match their whole field, or its beginning if they end with ":" or ".". An actor 
 	flags.StringVar(&in.Action, "action", "", "what they did, such as certificate.revoke")
 	flags.StringVar(&in.Target, "target", "", "what they acted on, such as a DID or a serial number")
 	flags.BoolVar(&in.Failed, "failed", false, "list only refusals and failures")
-	flags.BoolVar(&in.All, "all", false, "also list the reads, and every step of a change")
+	flags.BoolVar(&in.All, "all", false, "include the reads, and every step of a change")
 	cli.TimeFlag(cmd, &in.Since, "since", "list records from this time on")
 	cli.TimeFlag(cmd, &in.Until, "until", "list records before this time")
 	return admincmd.List(cmd, operator.AuditListPath, &in, []string{
