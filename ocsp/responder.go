@@ -323,7 +323,7 @@ func (r *Responder) normalize(s CertStatus) (CertStatus, error) {
 	}
 	// A wrong clock may have dated the revocation ahead, and some clients would accept the certificate until then.
 	if s.At.UTC().Year() < 1970 || s.At.Sub(r.cfg.Now()) > time.Hour {
-		r.cfg.Log.Error("revocation has an invalid time; reporting it as 1970", "time", s.At)
+		r.cfg.Log.Warn("revocation has an invalid time; reporting it as 1970", "time", s.At)
 		s.At = time.Unix(0, 0) // the safest choice is the earliest time
 	}
 	s.At = s.At.UTC().Truncate(time.Second) // canonical form, so that == works on CertStatus values

@@ -144,7 +144,7 @@ func TestBlockConsistency(t *testing.T) {
 		{"another height", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Height++ }) },
 			"cannot be applied"},
 		{"an earlier time", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.Time = 1 }) },
-			"is not after the previous"},
+			"is not after the log's time"},
 		{"view 0", 5, func(e *ledger.Entry) { resign(e, block, func(h *ledger.Header) { h.View = 0 }) },
 			"cannot be applied"},
 		{"another status root", 5, func(e *ledger.Entry) { e.Epoch.StatusRoot[0]++ }, "cannot be applied"},

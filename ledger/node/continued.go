@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,6 +23,36 @@ type continued struct {
 	layout.Plan
 	blocks map[ledger.Hash]*ledger.Block // certified blocks up to the plan's start, by hash
 	reset  *ledger.ClockReset            // for the block at the plan's start, or nil
+}
+
+// awaitsReset reports whether the member has a clock reset that no final block carries yet.
+func (m *Member) awaitsReset() bool {
+	return m.continued.reset != nil && m.driver.lastFinal().Hash == m.continued.Start.Header
+}
+
+// recordReset causes the block that carries a clock reset. Until then, verifiers would go by the wrong times of earlier
+// continuations, and a backup would lack the repair. A block needs a transaction, and a node can sign only relays. So
+// it submits an empty relay, which the ledger refuses but logs.
+func (m *Member) recordReset(ctx context.Context) error {
+	sets := m.roster.sets.Load()
+	key := m.keyring.keyIn(sets.set, ledger.KeyBlock)
+	if key == nil {
+		return ErrKeys
+	}
+	signer, err := ledger.NewSigner(key, sets.set.ByName(m.cfg.Member).Keys[ledger.KeyBlock])
+	if err != nil {
+		return err
+	}
+	tx := ledger.Tx{Channel: sets.channel, Expires: ledger.MillisOf(m.cfg.Now()) + ledger.MaxExpiryAhead/2}
+	s, err := ledger.SignTx(tx, [][]byte{ledger.EncodeBody(ledger.OpRelay, ledger.Relay{})}, ledger.ForLedger, signer)
+	if err != nil {
+		return err
+	}
+	it, err := m.intake.acceptFromPeer(ctx, s.Encode())
+	if err != nil {
+		return err
+	}
+	return m.intake.hold(it) // The watchdog sends it once the new log has a leader.
 }
 
 // readContinued reads the plan that this member applied last.

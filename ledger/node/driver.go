@@ -54,6 +54,7 @@ type driver struct {
 	stuckAt    uint64       // oldest non-final height at the last tick
 	stuck      time.Time    // when stuckAt last changed
 	review     order.Review // of the backlog, at the last tick
+	backdated  bool         // a block has become final long after its date, since the last tick
 	upgrade    upgradeWatch
 
 	signer      *cosign.Signer
@@ -351,6 +352,7 @@ func (d *driver) openMachine(st *state.State, f *layout.Final, memory *commit.Si
 		return err
 	}
 	d.machine = machine
+	machine.LetStale(d.review.Stale) // Catching up must not make statuses fresh.
 	d.exchange.setWant(nil) // a new machine has not asked to seal anything
 	d.storeCosignTimes()
 	if err := d.refreshMembership(); err != nil {

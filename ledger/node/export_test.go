@@ -344,3 +344,40 @@ func (m *Member) Post(ctx context.Context, member, path string, body []byte) err
 
 // LeaderRequested reports whether the node counts requests for another leader.
 func (m *Member) LeaderRequested() bool { return m.ordering.requests.Continue(m.cfg.Now()) }
+
+// CatchUpToSelf does what the node does after it has caught up, although its final state is the same as before.
+func (m *Member) CatchUpToSelf(ctx context.Context) error {
+	h, d := testkit.Must(m.Head(ctx)), m.driver
+	return m.loop.run(ctx, func() error {
+		f := &layout.Final{Size: h.Size, Root: h.Root, Checkpoint: h.Note}
+		err := d.openMachine(d.machine.Final(), f, d.machine.Memory())
+		d.answerRecorded()
+		return errors.Join(err, d.step(d.tick()))
+	})
+}
+
+// LogTime returns the time of the newest executed block.
+func (m *Member) LogTime() ledger.Millis {
+	t := testkit.Must(m.tips.acquire())
+	defer t.Release()
+	return t.headState(context.Background()).Channel().Time
+}
+
+// Backdate makes a leader date each block a millisecond after the last, while on reports true.
+func Backdate(cfg *Config, on func() bool) {
+	cfg.orders = func(a order.App) order.App { return backdater{a.(app), on} }
+}
+
+type backdater struct {
+	app
+	on func() bool
+}
+
+func (b backdater) Assemble(ctx context.Context, prev order.Ref, view uint64, txs [][]byte) ([]byte, order.Ref, error) {
+	if b.on() {
+		cfg := *b.cfg
+		cfg.Now = func() time.Time { return time.Unix(0, 0) }
+		b.cfg = &cfg
+	}
+	return b.app.Assemble(ctx, prev, view, txs)
+}

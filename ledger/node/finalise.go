@@ -120,6 +120,12 @@ func (d *driver) answerFinal(p *commit.Pending) {
 	for _, r := range p.Results {
 		d.waiters.answer(r.ID, answer{result: r})
 	}
+	// A leader can have valid transactions and operations refused by dating its block back. So the refusals of such a
+	// block prove nothing, and this member asks for another leader.
+	if d.cfg.Now().Sub(p.Block.Header.Time.Time()) > d.cfg.Patience {
+		d.backdated = true
+		return
+	}
 	for _, r := range p.Refused {
 		d.waiters.dropped(r.ID, r.Why)
 	}
@@ -200,16 +206,13 @@ func signedOn(m commit.Signed, from *state.State, blocks []*commit.Pending) bool
 	return false
 }
 
-// answerRecorded answers the clients that wait for transactions which became final by catching up. It also ends
-// all waits, because the node has not seen the bodies from which it could tell whose transactions those were.
+// answerRecorded answers the clients that wait for transactions which became final by catching up. It ends no
+// account's wait, because a dishonest member can make this one catch up with every block.
 func (d *driver) answerRecorded() {
 	for _, id := range d.waiters.transactions() {
 		if res, err := d.store.Result(context.Background(), id); err == nil {
 			d.waiters.answer(id, answer{result: res})
 		}
-	}
-	for _, w := range d.review.Waits {
-		d.backlog.Served(w.Sender, d.cfg.Now())
 	}
 }
 

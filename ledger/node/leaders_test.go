@@ -85,6 +85,43 @@ func TestCensoringLeaderIsReplaced(t *testing.T) {
 	}
 }
 
+// TestBackdatingLeaderIsReplaced has the leader order everything, but date each block just after the last. That would
+// have every new key and every candidate refused as not valid yet. The ledger's time must catch up again.
+func TestBackdatingLeaderIsReplaced(t *testing.T) {
+	testtier.Slow(t)
+	on := map[string]*atomic.Bool{}
+	c := newClusterWith(t, 4, func(c *nodetest.Cluster) {
+		for _, name := range c.Names() {
+			on[name] = new(atomic.Bool)
+		}
+		c.Patience = 2 * time.Second
+		c.Configure = func(name string, cfg *node.Config) { node.Backdate(cfg, on[name].Load) }
+	})
+	c.publish("ca-a", 1)
+	leader := c.leader()
+	on[leader].Store(true)
+	honest := c.except(leader)[0]
+	nonce, since := uint64(0), ledger.MillisOf(c.Now())
+	c.until("an honest member has dated a block", func() bool {
+		nonce++
+		raw := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{{0}}, honest+"/governance")
+		testkit.Must(c.Submit(c.ctx, honest, raw))
+		return c.Node(honest).LogTime() > since
+	})
+}
+
+// TestCatchingUpEndsNoWait has a member catch up, as a dishonest one can make it do after every block of junk.
+func TestCatchingUpEndsNoWait(t *testing.T) {
+	w := startWithholding(t)
+	testkit.Must(w.Hold(t.Context(), w.revocation))
+	w.later()
+	w.later()
+	testkit.Check(t, w.CatchUpToSelf(t.Context()))
+	if w.fresh() || w.later() {
+		t.Error("the cosignature is renewed although an account has waited for a minute")
+	}
+}
+
 // TestHaltMakesStatusesStale has every leader order only junk. Blocks become final all the time, but the time of the
 // checkpoint must stop. With four members, only one has accepted the transaction, so its requests must tell the others.
 func TestHaltMakesStatusesStale(t *testing.T) {

@@ -89,7 +89,7 @@ func (m *Member) Close() error {
 func (m *Member) onTick() {
 	m.driver.onTick()
 	seen := m.driver.observe()
-	m.watchdog.askIfOverdue(m.driver.review.Overdue)
+	m.watchdog.ask(m.driver.complaint())
 	if seen.signing {
 		m.catchUp.ifStalled(seen)
 		m.evidence.process()
@@ -111,7 +111,7 @@ func (m *Member) Ready(ctx context.Context) error {
 		}
 		log := tlog.Checkpoint{Origin: v.Head.Origin}.Log()
 		v.Release()
-		if log >= m.continued.Log || len(m.roster.others()) > 0 {
+		if log >= m.continued.Log && !m.awaitsReset() || len(m.roster.others()) > 0 {
 			return nil
 		}
 	}

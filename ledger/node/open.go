@@ -233,6 +233,11 @@ func (m *Member) startSigning(ctx context.Context, begun []*ledger.Block) error 
 	if err := m.failure.cause(); err != nil {
 		return err
 	}
+	if m.awaitsReset() {
+		if err := m.recordReset(ctx); err != nil {
+			return fmt.Errorf("recording the reset of the clock: %w", err)
+		}
+	}
 	m.tasks.start(func() { m.catchUp.awaitAdmission(m.tasks.ctx) })
 	if err := m.order(ctx); err != nil {
 		return err

@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/commit"
+	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/ledger/state"
 )
 
@@ -14,6 +15,17 @@ import (
 func (d *driver) reviewBacklog() {
 	d.review = d.backlog.Review(d.cfg.Now())
 	d.machine.LetStale(d.review.Stale)
+}
+
+// complaint returns the transaction with which this member must ask for another leader, or nil if it need not. After a
+// backdated block, that may be an empty one.
+func (d *driver) complaint() *order.Item {
+	tx := d.review.Overdue
+	if tx == nil && d.backdated {
+		tx = new(order.Item)
+	}
+	d.backdated = false
+	return tx
 }
 
 // endWaits ends the waits of the accounts that have a transaction in a block that becomes final after parent. It does

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/hex"
 	"sync"
 	"time"
 
@@ -67,15 +68,15 @@ func (w *watchdog) resend(ctx context.Context) {
 	}
 }
 
-// askIfOverdue asks for another leader if a transaction is overdue, and if a request is due. It does not block.
-func (w *watchdog) askIfOverdue(tx *order.Item) {
+// ask asks for another leader with a transaction, unless that is nil or no request is due yet. It does not block.
+func (w *watchdog) ask(tx *order.Item) {
 	sets, now := w.roster.sets.Load(), w.cfg.Now()
 	key := w.keyring.keyIn(sets.set, ledger.KeyBlock)
 	if tx == nil || key == nil || len(sets.set.Members) == 1 || !w.ordering.requests.Ask(w.cfg.Member, now) {
 		return
 	}
-	w.cfg.Log.Warn("a transaction is overdue, so this member asks for another leader",
-		"id", tx.ID, "leader", w.ordering.leaderView().leader)
+	w.cfg.Log.Warn("this member asks for another leader, because a transaction is overdue or a block was backdated",
+		"id", hex.EncodeToString(tx.ID[:]), "leader", w.ordering.leaderView().leader)
 	w.tasks.startAlone(&w.asking, func() {
 		r := ledger.LeaderRequest{Member: sets.set.ByName(w.cfg.Member).Number, Time: ledger.MillisOf(now),
 			Transaction: tx.Raw}

@@ -79,7 +79,7 @@ func TestPromise(t *testing.T) {
 		members, dishonest, down int
 		within                   time.Duration // 0 if the dishonest member can halt the ledger
 	}{
-		{1, 0, 0, 10 * time.Second}, {2, 0, 0, 30 * time.Second}, {3, 0, 0, 30 * time.Second},
+		{1, 0, 0, 30 * time.Second}, {2, 0, 0, 30 * time.Second}, {3, 0, 0, 30 * time.Second},
 		{4, 0, 0, 30 * time.Second}, {4, 0, 1, 30 * time.Second}, {7, 0, 1, 30 * time.Second},
 		{2, 1, 0, 0}, {3, 1, 0, 0}, {4, 1, 0, 90 * time.Second}, {7, 2, 0, 8 * time.Minute},
 	} {

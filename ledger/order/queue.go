@@ -54,6 +54,7 @@ func (it *Item) cost() uint64 {
 type Queue struct {
 	root   flow
 	leaves map[ledger.Hash]*flow
+	opener ledger.Hash // the transaction that did not fit into the last block
 }
 
 // A flow is a node of the queue's tree: the root, an organisation, an account, a key or a transaction.
@@ -111,21 +112,24 @@ func (q *Queue) Remove(id ledger.Hash) {
 }
 
 // Take removes and returns the transactions of the next block. The block ends at the first transaction that does not
-// fit, because skipping that one could starve it.
+// fit, and that one opens the next block. A trickle of small transactions could otherwise keep a large one waiting for
+// hundreds of nearly empty blocks.
 func (q *Queue) Take() (block []Item) {
 	var bytes, weight, work uint64
 	for len(q.leaves) > 0 && len(block) < blockTxs {
-		leaf := q.root.next()
+		leaf := cmp.Or(q.leaves[q.opener], q.root.next())
 		it := leaf.item
 		bytes, weight, work = bytes+uint64(len(it.Raw)), weight+it.Weight, work+it.Work
 		if len(block) > 0 && (bytes > blockBytes || weight > ledger.MaxBlockWeight || work > contract.MaxBlockWork) {
+			q.opener = it.ID
 			break
 		}
 		for f := leaf.parent; f.parent != nil; f = f.parent {
-			f.start, f.parent.clock = f.finish, max(f.parent.clock, f.finish)
+			f.start += it.cost()
+			f.parent.clock = max(f.parent.clock, f.start)
 		}
 		q.Remove(it.ID)
-		block = append(block, *it)
+		block, q.opener = append(block, *it), ledger.Hash{}
 	}
 	return block
 }

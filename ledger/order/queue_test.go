@@ -92,18 +92,14 @@ func TestFloodDelaysNobodyElse(t *testing.T) {
 	}
 }
 
-// TestLargeTransactionGetsItsTurn has a sender that is idle whenever a block is taken, and so always starts afresh.
+// TestLargeTransactionGetsItsTurn has a trickle of small transactions, behind each of which the large one does not fit.
 func TestLargeTransactionGetsItsTurn(t *testing.T) {
 	var q Queue
 	var made items
 	large := made.of("other/line/key", "bytes")
 	q.Add(large)
-	blocks := blocksUntil(&q, large.ID, func() {
-		for range blockTxs / 4 {
-			q.Add(made.of("acme/line/key", "tiny"))
-		}
-	})
-	if blocks > 6 {
+	blocks := blocksUntil(&q, large.ID, func() { q.Add(made.of("acme/line/key", "tiny")) })
+	if blocks > 2 {
 		t.Errorf("the large transaction is in block %d", blocks)
 	}
 }

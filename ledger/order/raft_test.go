@@ -358,7 +358,7 @@ func (c *raftCluster) order(at string, among ...string) {
 }
 
 // orderTx is like order, for a given transaction.
-func (c *raftCluster) orderTx(raw []byte, id ledger.Hash, at string, among []string) {
+func (c *raftCluster) orderTx(raw order.Item, id ledger.Hash, at string, among []string) {
 	c.t.Helper()
 	seen := func() bool {
 		for _, n := range among {

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/order"
+	"github.com/quorate-pki/quorate/ledger/order/ordertest"
 )
 
 // TestRaftSnapshotKeepsPendingBlocks checks that a snapshot contains the delivered blocks that are not final. After a
@@ -95,7 +96,7 @@ func TestRaftSnapshotsByBytes(t *testing.T) {
 			t.Fatalf("%d bytes have caused a snapshot", size)
 		}
 		raw := c.apps["ca-a"].C.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: c.nonce}, bodies, "acme-cells/admin-1")
-		c.orderTx(raw, testkit.Must(ledger.ParseSubmission(raw, ledger.ForLedger)).ID, "ca-a", c.names)
+		c.orderTx(ordertest.Item(raw), testkit.Must(ledger.ParseSubmission(raw, ledger.ForLedger)).ID, "ca-a", c.names)
 		size += len(raw)
 	}
 	if err := poll(c.ctx, taken); err != nil {

@@ -140,6 +140,8 @@ type Opening struct {
 	Header   string   `json:"header"`   // hash of that header, hex
 	Sealed   []string `json:"sealed"`   // ids of the block keys that sealed the previous log, hex, in entry order
 	Proposer string   `json:"proposer"` // key id of the block key that proposed the opening, hex
+	// Misdated is the time of the sealed log's last block if this opening resets the clock, and otherwise zero.
+	Misdated time.Time `json:"misdated,omitzero"`
 }
 
 // Describe decodes the log entry with the given log index. It returns an error if the entry is malformed. It does not
@@ -182,6 +184,9 @@ func describeOpening(o *ledger.Opening) (*Opening, error) {
 		Header:   hex.EncodeToString(o.Start.Header[:]),
 		Sealed:   []string{},
 		Proposer: hex.EncodeToString(o.Key[:]),
+	}
+	if o.Reset != nil {
+		out.Misdated = o.Reset.From.Time().UTC()
 	}
 	for i := range o.Seals {
 		s, err := o.Seals[i].Decode()

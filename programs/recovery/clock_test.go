@@ -105,7 +105,9 @@ func TestResetClockLosesNothing(t *testing.T) {
 				t.Errorf("the checkpoints are dated up to %s, not %s", wrong, r.Misdated)
 			}
 
-			m.run(func(*node.Member) {}) // The reset survives a stop before the first block.
+			// One start without a client must put the reset on the log, so that a backup has it.
+			m.run(func(n *node.Member) { testkit.Check(t, n.Ready(t.Context())) })
+			testkit.Check(t, apply(t, m.at, approve(t, m.c, m.at, []string{"ca-a"})))
 			check := func(device int) {
 				m.run(func(n *node.Member) {
 					m.expect(n, m.publish(n, device), ledger.Good)

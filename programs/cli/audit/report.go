@@ -175,6 +175,10 @@ func decision(e wire.Event, names map[uint64]string, name func(id string) string
 		return fmt.Sprintf("member %d", n)
 	}
 	switch {
+	case e.Opening != nil && !e.Opening.Misdated.IsZero():
+		return fmt.Sprintf("the only member reset its clock, and log %d continues from height %d; earlier checkpoints "+
+			"are dated ahead, and the last block has the date %s",
+			e.Opening.Log, e.Opening.Height, e.Opening.Misdated.Format(time.RFC3339))
 	case e.Opening != nil:
 		return fmt.Sprintf("log %d was sealed by %d members, and log %d continues from height %d",
 			e.Opening.Log-1, len(e.Opening.Sealed), e.Opening.Log, e.Opening.Height)
