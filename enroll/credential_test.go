@@ -35,6 +35,7 @@ func TestCredentials(t *testing.T) {
 			{"search", testSearch},
 			{"find", testFind},
 			{"unrenewed", testUnrenewed},
+			{"due", testDue},
 			{"uses", testUses},
 			{"lifecycle", testCredentialLifecycle},
 			{"names", testGrantedNames},

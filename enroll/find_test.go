@@ -74,3 +74,24 @@ func testUnrenewed(f *fixture) {
 	f.importRevocation(second, 0)
 	unrenewed("the revocation of its predecessor", other, first)
 }
+
+func testDue(f *fixture) {
+	_, holder := f.holder(allow("manual.due.op-one.example"))
+	manual := f.issue(f.request(holder, "manual.due.op-one.example"))
+	first := f.issue(f.request(f.authenticate(f.device("ACME-DUE-1"))))
+	renewed := f.issue(f.request(f.authenticate(first)))
+	old := f.importOld(f.signOld("old.due.op-one.example"), "", "")
+	oldByACME := f.importOld(f.signOld("acme.due.op-one.example"), "", "")
+	testkit.Must(f.db.Exec(`UPDATE imported_certificates SET account = 'a' WHERE serial = $1`,
+		oldByACME.SerialNumber.Text(16)))
+	listed := func(cert *x509.Certificate, lifeLeft time.Duration) bool {
+		at := cert.NotAfter.Add(-cert.NotAfter.Sub(cert.NotBefore) / 100 * lifeLeft)
+		filter := enroll.CertificateFilter{Serial: cert.SerialNumber.Text(16), DueBy: at}
+		return len(testkit.Must(f.Search(f.t.Context(), filter, "", 1))) == 1
+	}
+	for cert, automatic := range map[*x509.Certificate]bool{manual: false, old: false, renewed: true, oldByACME: true} {
+		if listed(cert, 26) == automatic || !listed(cert, 24) {
+			f.t.Errorf("%s is due at the wrong time", cert.DNSNames)
+		}
+	}
+}

@@ -231,6 +231,7 @@ func (q search) amongImported(ctx context.Context, s *Service, limit int) ([]Rec
 		Credential:    q.Credential,
 		Account:       q.Account,
 		Unrenewed:     q.Unrenewed,
+		DueBy:         q.DueBy,
 	}
 	if q.Status != "" {
 		f.Revoked = new(q.Status == "revoked")

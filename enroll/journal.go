@@ -197,9 +197,9 @@ func (e *entry) move(t *store.Tx, from state, now time.Time) bool {
 	switch e.next {
 	case stateSigned:
 		return t.Change(update+`serial = $4, certificate = $5, not_after = $6, retry_at = $7, issuer = $8,
-			holder = $9`+where,
+			holder = $9, due = CASE WHEN account = '' AND parent = '' THEN 0 ELSE CAST($10 AS BIGINT) END`+where,
 			args(e.cert.SerialNumber.Text(16), e.der, e.cert.NotAfter.UnixMilli(), now.Add(publishingLease).UnixMilli(),
-				hashText(e.issuer), imported.Holder(e.cert))...)
+				hashText(e.issuer), imported.Holder(e.cert), imported.Due(e.cert))...)
 	case statePublished:
 		var confirmBy int64
 		if e.confirmWithin > 0 {

@@ -42,8 +42,6 @@ type Record struct {
 	Issuer string `json:"issuer"`
 	// Imported is set for a certificate from before the move to Quorate. It has no template and no log index.
 	Imported bool `json:"imported,omitempty"`
-	// Automatic is set if an ACME client or an earlier certificate has requested it, so a program probably renews it.
-	Automatic bool `json:"automatic,omitempty"`
 
 	position imported.Position
 }
@@ -71,6 +69,9 @@ type CertificateFilter struct {
 	ExpiresAfter  time.Time `json:"expiresAfter,omitzero"`
 	// Unrenewed selects the valid certificates that nobody has renewed; see [imported.Holder].
 	Unrenewed bool `json:"unrenewed,omitempty"`
+	// DueBy leaves out the certificates that a program need not have renewed by this time; see [imported.Due]. A program
+	// probably renews a certificate that an ACME client or an earlier certificate has requested.
+	DueBy time.Time `json:"-"`
 }
 
 // ParseSerial parses a certificate's serial number in hex. Colons between the digits are ignored.
@@ -103,7 +104,7 @@ func (s *Service) Search(ctx context.Context, f CertificateFilter, after string,
 	columns := func(e *entry) []any {
 		return []any{
 			&e.id, &e.der, &e.template, (*hashColumn)(&e.device), &e.credential, &e.account, &e.logIndex, &e.revoked,
-			&e.revokeFor, (*hashColumn)(&e.issuer), &e.parent,
+			&e.revokeFor, (*hashColumn)(&e.issuer),
 		}
 	}
 	query, args := q.query(limit)
@@ -221,6 +222,9 @@ func (q search) query(limit int) (string, []any) {
 	} else if q.Unrenewed {
 		w.And(`renewed = 0`)
 	}
+	if !q.DueBy.IsZero() {
+		w.And(`due <= ?`, q.DueBy.UnixMilli())
+	}
 	if !selective {
 		w.AndIf(`template = ?`, q.Template)
 		w.AndIf(`substr(issuer, 1, 16) = ?`, q.Issuer)
@@ -232,7 +236,7 @@ func (q search) query(limit int) (string, []any) {
 		w.And(`not_after < ?`, q.ExpiresBefore.UnixMilli())
 	}
 	return fmt.Sprintf(`SELECT id, certificate, template, device, credential, account, log_index, revoked, revoke_for,
-		issuer, parent FROM enroll_requests WHERE %s ORDER BY not_after, serial LIMIT %d`, &w, limit), w.Args
+		issuer FROM enroll_requests WHERE %s ORDER BY not_after, serial LIMIT %d`, &w, limit), w.Args
 }
 
 // record describes an entry that a search has found.
@@ -256,7 +260,6 @@ func (e *entry) record(q search) (_ Record, err error) {
 		LogIndex:   e.logIndex,
 		Issuer:     fmt.Sprintf("%.*s", issuerIDLength, hashText(e.issuer)),
 		Imported:   e.imported != nil,
-		Automatic:  e.account != "" || e.parent != "",
 	}
 	if r.position = (imported.Position{NotAfter: cert.NotAfter.UnixMilli(), Serial: r.Serial}); r.Imported {
 		r.position.Issuer = e.imported.Issuer

@@ -19,6 +19,7 @@ func TestSearchUsesIndexes(t *testing.T) {
 	for _, f := range []CertificateFilter{
 		{}, {Status: "valid"}, {Status: "expired"}, {Status: "revoked"}, {Template: "server"}, {Issuer: "i"},
 		{Credential: "c", Template: "server"}, {Account: "a", Issuer: "i"}, {Unrenewed: true},
+		{Unrenewed: true, DueBy: time.Now()},
 	} {
 		query, args := testkit.Must(f.search("4102444800000/ab/", time.Now())).query(100)
 		plan := strings.Join(testkit.Must(store.Collect(t.Context(), db, func(step *string) []any {
@@ -38,7 +39,7 @@ func TestCostOfARenewal(t *testing.T) {
 		`INSERT INTO enroll_requests (id, state, created, requester, template, names, device, device_key,
 			confirm_within, serial, not_after, log_index, holder)
 			SELECT n, 'published', 0, '', '', '', '', '', 0, n, n, n, n FROM numbers`,
-		`INSERT INTO imported_certificates SELECT n, '', n + 1, '', '', '', 0, '', n, 0 FROM numbers`,
+		`INSERT INTO imported_certificates SELECT n, '', n + 1, '', '', '', 0, '', n, 0, 0 FROM numbers`,
 	}, map[string]func() (int, error){"marking": func() (int, error) {
 		return 1, store.Transact(t.Context(), db, func(tx *store.Tx) error {
 			imported.MarkRenewed(tx, "7")

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -70,7 +71,8 @@ func (r Route) reads() bool {
 // An Event is one step of an admin's request.
 type Event struct {
 	Admin, Action, Target, Detail string
-	// Started marks the intent to change something. The result follows in another event, unless the process dies.
+	// Started marks the intent to change something. The result follows in another event, unless the process dies. An
+	// [Indeterminate] result is marked too.
 	Started bool
 	Err     error // the result
 	Revokes bool  // whether the request may have taken access away
@@ -134,6 +136,8 @@ func Add[In, Out any](api *API, route Route, do func(context.Context, In) (Out, 
 
 // A call is a request in progress.
 type call struct {
+	named Event // the target if the request succeeds; see Named
+
 	api    *API
 	caller Admin
 	event  Event
@@ -168,6 +172,19 @@ func Target(ctx context.Context, target string, details ...string) {
 	}
 }
 
+// Named is Target for a name that the admin has typed, and returns that name. The trail gets it only if find knows it,
+// or once the request has succeeded, because any other text may be a secret that was pasted by mistake.
+func Named[T any](
+	ctx context.Context, kind, name string, find func(context.Context, string) (T, error), details ...string,
+) string {
+	if _, err := find(ctx, name); err == nil {
+		Target(ctx, kind+":"+name, details...)
+	} else if c, ok := ctx.Value(callKey{}).(*call); ok {
+		c.named = Event{Target: kind + ":" + name, Detail: strings.Join(details, " ")}
+	}
+	return name
+}
+
 // Item tells the audit trail how one item of a batch has ended. Unless the whole request fails, the items take the
 // place of its result, so that a refused item is not recorded as a success.
 func Item(ctx context.Context, action, target, detail string, err error) {
@@ -176,8 +193,9 @@ func Item(ctx context.Context, action, target, detail string, err error) {
 	}
 }
 
-// Difference returns the details that say which JSON fields of a structure have changed, and their new values. The
-// names come first, because the trail cuts a long text. It omits the values of the fields that private names.
+// Difference returns the details that say which JSON fields of a structure have changed, and their new values. Of a
+// list of texts that had some before, it gives those that were added and removed, as NAME+=[...] and NAME-=[...]. It
+// omits the values of the fields that private names.
 func Difference(before, after any, private ...string) string {
 	old, current := fieldsOf(before), fieldsOf(after)
 	all := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(current))
@@ -188,10 +206,23 @@ func Difference(before, after any, private ...string) string {
 	details := "changed=" + strings.Join(changed, ",")
 	for _, name := range changed {
 		if !slices.Contains(private, name) {
-			details += " " + name + "=" + string(current[name])
+			details += describeChange(name, old[name], current[name])
 		}
 	}
 	return details
+}
+
+func describeChange(name string, old, current json.RawMessage) string {
+	var before, after []string
+	if json.Unmarshal(old, &before) != nil || json.Unmarshal(current, &after) != nil || len(before) == 0 {
+		return " " + name + "=" + string(current)
+	}
+	only := func(list, other []string) []byte {
+		list = slices.DeleteFunc(slices.Clone(list), func(text string) bool { return slices.Contains(other, text) })
+		encoded, _ := json.Marshal(list) // It has only strings.
+		return encoded
+	}
+	return fmt.Sprintf(" %s+=%s %[1]s-=%[3]s", name, only(after, before), only(before, after))
 }
 
 func fieldsOf(structure any) (fields map[string]json.RawMessage) {

@@ -9,6 +9,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // TestNothingHappensUnrecorded lets each write to the audit trail fail in turn.
@@ -20,8 +22,8 @@ func TestNothingHappensUnrecorded(t *testing.T) {
 		steps      string
 	}{
 		{"remove", "", 0, 200, "intent(); intent(thing:1); act; result(thing:1 ok revokes)"},
-		{"remove", "", 1, 500, "result( failed revokes)"},
-		{"remove", "", 2, 500, "intent(); result(thing:1 failed revokes)"},
+		{"remove", "", 1, 500, "intent()"},
+		{"remove", "", 2, 500, "intent(); intent(thing:1)"},
 		{"remove", "", 3, 200, "intent(); intent(thing:1); act"},
 		{"remove", "{", 0, 400, "result( failed)"},
 		{"show", "", 0, 200, "act; result(thing:1 ok)"},
@@ -79,5 +81,71 @@ func TestDifference(t *testing.T) {
 	got := Difference(before, settings{Label: "Erin's", URIs: []string{"a"}, Uses: 1}, "label")
 	if want := `changed=group,label,uris group= uris=["a"]`; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+	got = Difference(settings{URIs: []string{"a", "b"}}, settings{URIs: []string{"b", "c"}})
+	if want := `changed=uris uris+=["c"] uris-=["a"]`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+// eventsOf serves one request for a change, and returns what the trail gets.
+func eventsOf(ctx context.Context, do func(context.Context) error) (all []Event) {
+	api := New(Config{Log: slog.New(slog.DiscardHandler),
+		Authenticate: func(r *http.Request) (context.Context, Admin, error) { return r.Context(), Admin{}, nil },
+		Record: func(_ context.Context, events ...Event) error {
+			all = append(all, events...)
+			return nil
+		}})
+	Add(api, Route{Pattern: "POST /admin/change", Role: AnyRole, Action: "thing.change"},
+		func(ctx context.Context, _ struct{}) (any, error) { return nil, do(ctx) })
+	api.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "POST", "/admin/change", nil))
+	return all
+}
+
+func TestChangeOutlivesItsClient(t *testing.T) {
+	ctx, hangUp := context.WithCancel(t.Context())
+	defer hangUp()
+	events := eventsOf(ctx, func(ctx context.Context) error {
+		hangUp()
+		return ctx.Err()
+	})
+	if result := events[1]; result.Started || result.Err != nil {
+		t.Errorf("the result is %+v", result)
+	}
+}
+
+func TestUnknownOutcomeStaysStarted(t *testing.T) {
+	for err, started := range map[error]bool{
+		context.DeadlineExceeded:                 true,
+		reason.New(reason.LedgerUnavailable, ""): true,
+		reason.New(reason.BadRequest, ""):        false,
+	} {
+		if events := eventsOf(t.Context(), func(context.Context) error { return err }); events[1].Started != started {
+			t.Errorf("%v: the result is %+v", err, events[1])
+		}
+	}
+}
+
+func TestTypedNameIsRecordedOnlyIfItExists(t *testing.T) {
+	refusal := reason.New(reason.NotFound, "")
+	for _, test := range []struct {
+		lookup, result error
+		targets        string
+	}{
+		{nil, refusal, "[ thing:x thing:x]"},
+		{refusal, nil, "[ thing:x]"}, // The request has created it.
+		{refusal, refusal, "[ ]"},
+		{refusal, context.DeadlineExceeded, "[ ]"},
+	} {
+		var targets []string
+		for _, e := range eventsOf(t.Context(), func(ctx context.Context) error {
+			Named(ctx, "thing", "x", func(context.Context, string) (any, error) { return nil, test.lookup })
+			return test.result
+		}) {
+			targets = append(targets, e.Target)
+		}
+		if fmt.Sprint(targets) != test.targets {
+			t.Errorf("%+v: got %q", test, targets)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"time"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
@@ -16,6 +17,9 @@ import (
 
 // maxRequest is the largest request body, in bytes.
 const maxRequest = 1 << 20
+
+// MaxChange is how long a change may run.
+const MaxChange = 2 * time.Minute
 
 // ServeHTTP implements http.Handler.
 func (api *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -46,6 +50,11 @@ func (api *API) serve(
 ) {
 	ctx := r.Context()
 	c := ctx.Value(callKey{}).(*call)
+	if !route.reads() { // A client that hangs up must not stop a change between its steps.
+		limited, stop := context.WithTimeout(context.WithoutCancel(ctx), MaxChange)
+		defer stop()
+		ctx, c.cancel = context.WithCancelCause(limited)
+	}
 	c.event = Event{Admin: c.caller.Name, Action: route.Action}
 	var out any
 	var err error = reason.New(reason.AdminRoleMissing, "%s needs the role %s", c.caller.Name, route.Role)
@@ -75,11 +84,22 @@ func (api *API) serve(
 	_ = json.NewEncoder(w).Encode(out) // The client may be gone.
 }
 
+// Indeterminate reports whether a change that has ended with err may still have taken effect. That is the case if the
+// service or its connection to the ledger has failed, and not if somebody has refused the change.
+func Indeterminate(err error) bool {
+	code, refused := reason.CodeOf(err)
+	return err != nil && (!refused || code == reason.ServiceFailed || code == reason.LedgerUnavailable)
+}
+
 // recordResult records how a request ended, and returns the error for its caller.
 func (api *API) recordResult(ctx context.Context, route Route, c *call, err error) error {
 	e, results := c.event, c.items
+	if err == nil && e.Target == "" && c.named.Target != "" {
+		e.Target, e.Detail = c.named.Target, c.named.Detail
+	}
 	if err != nil || results == nil {
-		results = []Event{{Action: e.Action, Target: e.Target, Detail: e.Detail, Err: err}}
+		results = []Event{{Action: e.Action, Target: e.Target, Detail: e.Detail, Err: err,
+			Started: e.Started && Indeterminate(err)}}
 	}
 	for i := range results {
 		results[i].Admin, results[i].Revokes = e.Admin, route.Revokes && e.Started

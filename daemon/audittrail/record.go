@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
+	"fmt"
 	"strings"
 	"time"
 
@@ -79,6 +80,20 @@ func NewChange() string { return rand.Text()[:16] }
 func changeOf(ctx context.Context) string {
 	id, _ := ctx.Value(changeKey{}).(string)
 	return id
+}
+
+// Split returns an event as one or more, so that the trail cuts nothing off its detail. Each part is a change of its
+// own, because a search shows only one record of a change. Three dots mark where a detail continues.
+func Split(ctx context.Context, e Event) (parts []Event) {
+	const mark = "..."
+	change := cmp.Or(e.Change, changeOf(ctx), NewChange())
+	for len(e.Detail) > maxField {
+		part := e
+		part.Detail, e.Detail = e.Detail[:maxField-len(mark)]+mark, mark+e.Detail[maxField-len(mark):]
+		parts = append(parts, part)
+		e.Change = fmt.Sprintf("%s+%d", change, len(parts))
+	}
+	return append(parts, e)
 }
 
 // complete fills in the defaults. It also makes every field a text that SQL, JSON and a terminal leave unchanged.

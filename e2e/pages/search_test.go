@@ -118,7 +118,7 @@ func (d *operatorDesk) auditChanges(serial string) (did, app string) {
 	got := d.run(`quorate serve audit list --actor admin: --json |
 		jq -r '.[-7:][] | [.action, .target, .result, .detail] | map(values) | join(" ")'`)
 	want := fmt.Sprintf(`person.enrol person:%s ok changed=id,name
-app.update app:%s ok changed=redirect_uris redirect_uris=["https://wiki.corp.example/collect"]
+app.update app:%s ok changed=redirect_uris redirect_uris+=["https://wiki.corp.example/collect"] redirect_uris-=[]
 person.enrol person:%[1]s phone-taken
 person.update person:%[1]s ok changed=email,groups
 certificate.revoke certificate:%[3]s ok crl_reason=1

@@ -71,7 +71,8 @@ type Filter struct {
 	Credential, Account string
 	Issuer              string // see IssuerKey
 	Revoked             *bool
-	Unrenewed           bool // see Holder; it needs Revoked to be false
+	Unrenewed           bool      // see Holder; it needs Revoked to be false
+	DueBy               time.Time // leaves out the certificates of ACME accounts whose Due is later
 }
 
 // Search returns up to limit certificates in the order of their positions. It reads them from an index in that order,
@@ -114,6 +115,9 @@ func (f Filter) query(limit int) (from, where string, args []any) {
 	} else if f.Unrenewed {
 		w.And(`c.renewed = 0 AND c.revoked = 0`)
 		chosen = true
+	}
+	if !f.DueBy.IsZero() {
+		w.And(`c.account = '' OR c.due <= ?`, f.DueBy.UnixMilli())
 	}
 	equal(`c.credential`, f.Credential, ` AND c.credential <> ''`)
 	equal(`c.issuer`, f.Issuer, "")

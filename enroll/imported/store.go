@@ -104,8 +104,9 @@ func (i stagedItem) storeCertificate(t *store.Tx, p *Progress, urls map[Location
 		FROM imported_revocations WHERE issuer = $1 AND serial = $2`,
 		[]any{i.issuer, serial, key}, &why, &revoked, &compromised)
 	if !t.Change(`INSERT INTO imported_certificates (serial, issuer, not_after, key_id, credential, account, revoked,
-		certificate, holder) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9) ON CONFLICT DO NOTHING`,
-		serial, i.issuer, notAfter, key, i.Certificate.Credential, i.Certificate.Account, revoked, i.der, holder) {
+		certificate, holder, due) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) ON CONFLICT DO NOTHING`,
+		serial, i.issuer, notAfter, key, i.Certificate.Credential, i.Certificate.Account, revoked, i.der, holder,
+		Due(cert)) {
 		if t.Change(`UPDATE imported_certificates SET credential = COALESCE(NULLIF($3, ''), credential),
 			account = COALESCE(NULLIF($4, ''), account) WHERE serial = $1 AND issuer = $2 AND certificate = $5`,
 			serial, i.issuer, i.Certificate.Credential, i.Certificate.Account, i.der) {

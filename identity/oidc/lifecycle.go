@@ -101,6 +101,9 @@ type Update struct {
 	Operators              *[]string `json:"operators,omitempty"`
 	Group                  *string   `json:"group,omitempty"`
 	IDTokenAlg             string    `json:"id_token_signed_response_alg,omitempty"`
+
+	// Announce, if it is set, learns what a valid update is about to change.
+	Announce func(before, after Registration) `json:"-"`
 }
 
 func (u *Update) apply(r *clientRecord) error {
@@ -116,9 +119,12 @@ func (u *Update) apply(r *clientRecord) error {
 // update implements Provider.UpdateApp.
 func (rg *registrar) update(ctx context.Context, u Update) (*Client, error) {
 	record, err := rg.changeClient(ctx, u.ID, func(r *clientRecord) error {
-		name, operators := r.Name, r.Operators
-		err := cmp.Or(u.apply(r), rg.admission.checkRegistration(ctx, &r.Registration, operators))
-		if err != nil || r.Name == name {
+		before := r.Registration
+		err := cmp.Or(u.apply(r), rg.admission.checkRegistration(ctx, &r.Registration, before.Operators))
+		if err == nil && u.Announce != nil {
+			u.Announce(before, r.Registration)
+		}
+		if err != nil || r.Name == before.Name {
 			return err
 		}
 		c, err := rg.checkClient(ctx, u.ID, r, "")

@@ -186,7 +186,7 @@ func (a *changeApplier) plan(ctx context.Context, st *step) error {
 	if err := a.planRecord(ctx, st); err != nil {
 		return err
 	}
-	return a.planGroups(ctx, st)
+	return cmp.Or(a.planGroups(ctx, st), st.checkBare())
 }
 
 // releasedAt returns when a number last lost its owner, in Unix milliseconds, or 0.
@@ -228,8 +228,8 @@ func (a *changeApplier) planRecord(ctx context.Context, st *step) (err error) {
 	if date := st.Date.UTC().Truncate(time.Second); (st.Event == SIMChange || moved) && date.After(next.SIMChangedAt) {
 		next.SIMChangedAt = date
 	}
-	if moved {
-		next.Link = nil
+	if moved && next.Link != nil {
+		next.Link = &Link{Expires: a.cfg.now()} // Without any link, a text message could open the account.
 	}
 	// Whoever has the replaced card must no longer pass for the holder of the number's SIM.
 	for _, k := range st.old.Keys {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/registry"
@@ -23,7 +24,7 @@ type keyEditor struct {
 
 // add is AddKey for this version of a person. It fails with reason.PersonChanged if there is a newer one.
 func (ke *keyEditor) add(ctx context.Context, p *Person, n NewKey) (_ *Person, err error) {
-	key := Key{Name: n.Name, AddedAt: ke.cfg.now()}
+	key := Key{Name: n.Name, AddedAt: ke.cfg.now(), BeganByText: n.byText || p.beganByText()}
 	if key.Key, err = n.key(p.Phone); err != nil {
 		return nil, err
 	}
@@ -117,10 +118,13 @@ func (ke *keyEditor) replace(ctx context.Context, p *Person, keys []Key, action 
 }
 
 // publish makes next the person's record. The contract accepts only one of several concurrent versions.
+//
+// It continues if ctx ends, because the ledger may take the change anyway, and the caller must then finish it.
 func (ke *keyEditor) publish(ctx context.Context, p *Person, next Record, action string) (*Person, error) {
 	next.Version = p.Version + 1
 	next.HadKey = p.HadKey || len(p.Keys)+len(next.Keys) > 0
-	ctx = audittrail.InChange(ctx)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(audittrail.InChange(ctx)), admin.MaxChange)
+	defer cancel()
 	change := keyChange(p.DID, action, next.Version)
 	notices, err := ke.notifier.noticesOf(ctx, p, &next)
 	if err != nil {
@@ -146,7 +150,9 @@ func (ke *keyEditor) publish(ctx context.Context, p *Person, next Record, action
 		err = fmt.Errorf("publishing the commitment: %w", err)
 	}
 	ke.notifier.settle(ctx, notices, err)
-	change.Result = audittrail.ResultOf(err)
+	if !admin.Indeterminate(err) {
+		change.Result = audittrail.ResultOf(err)
+	}
 	if err := cmp.Or(err, ke.cfg.Trail.Write(ctx, change)); err != nil {
 		return nil, err
 	}

@@ -29,6 +29,7 @@ type NewKey struct {
 	Endorsement *login.Endorsement `json:"endorsement,omitempty"`
 
 	trusted bool // the key needs neither an endorsement nor a cooling-off period; see Onboard and UseLink
+	byText  bool // see Key.BeganByText
 }
 
 // key validates the request and returns the key that it adds.

@@ -1,10 +1,16 @@
 package person_test
 
 import (
+	"cmp"
+	"context"
+	"math"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/identity/registry"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
@@ -28,10 +34,7 @@ func TestLinks(t *testing.T) {
 		expect(t, "making a link", err, ok)
 		return token
 	}
-	use := func(token string) error {
-		key := login.Key{Kind: login.Passkey, SPKI: keyOf(newCard()).SPKI, RPID: "op-one.example"}
-		return errOf(w.UseLink(ctx, token, &person.Passkey{Key: key, CredentialID: login.NewSalt()}))
-	}
+	use := func(token string) error { return errOf(w.UseLink(ctx, token, newPasskey())) }
 	replaced, token := link(), link()
 	for _, wrong := range []string{"", replaced, token + "A", w.alice[len(w.alice)-32:] + token[32:]} {
 		expect(t, "a wrong token", use(wrong), reason.UnknownPerson)
@@ -54,4 +57,92 @@ func TestLinks(t *testing.T) {
 	expect(t, "suspending", w.Suspend(ctx, bob.DID), ok)
 	expect(t, "a link from before the suspension", use(token), reason.PersonSuspended)
 	expect(t, "a link from during the suspension", use(link()), ok)
+}
+
+func newPasskey() *person.Passkey {
+	key := login.Key{Kind: login.Passkey, SPKI: keyOf(newCard()).SPKI, RPID: "op-one.example"}
+	return &person.Passkey{Key: key, CredentialID: login.NewSalt()}
+}
+
+func (w *world) enrolWithoutKey(phone string) string {
+	return testkit.Must(w.Enrol(w.t.Context(), person.Enrolment{Phone: phone, NoCard: true}))[0].DID
+}
+
+func TestBackdatedChangeOfNumberKeepsTextMessagesOut(t *testing.T) {
+	t.Parallel()
+	w, ctx := newWorld(t), t.Context()
+	bob := w.enrolWithoutKey(bobPhone)
+	token, _, err := w.NewLink(ctx, bob)
+	testkit.Check(t, err)
+	w.apply(person.Change{Person: bob, Event: person.Update, NewPhone: otherPhone, Date: w.daysAgo(30)}, ok)
+	expect(t, "the admin's link", errOf(w.ByLink(ctx, token)), reason.UnknownPerson)
+	expect(t, "a text message", errOf(w.Onboarding(ctx, otherPhone, w.now)), reason.BadOnboardingLink)
+}
+
+func TestAccountFromATextMessageStaysBare(t *testing.T) {
+	t.Parallel()
+	w, ctx := newWorld(t), t.Context()
+	bob := w.enrolWithoutKey(bobPhone)
+	grant := func(s *person.Service, want reason.Code) {
+		t.Helper()
+		for _, c := range []person.Change{
+			{AddGroups: []string{"admins"}},
+			{Claims: map[string]any{"email": "bob@corp.example"}},
+			{Claims: map[string]any{"preferred_username": "bob"}},
+			{Claims: map[string]any{"nickname": "bob"}},
+		} {
+			c.Person, c.Event = bob, person.Update
+			expect(t, "granting", testkit.Must(s.Apply(ctx, c))[0].Err, want)
+		}
+	}
+	first := newPasskey()
+	testkit.Must(w.Onboard(ctx, testkit.Must(w.Onboarding(ctx, bobPhone, w.now)), first))
+	grant(w.Service, reason.BadPersonData)
+	w.apply(person.Change{Person: bob, Event: person.Update, Claims: map[string]any{"name": "Bob"}}, ok)
+
+	// Another key takes the place of the first one.
+	card := newCard()
+	testkit.Must(w.AddKey(ctx, bob, person.NewKey{Card: new(testkit.Must(person.ProvePossession(card, bobPhone)))}))
+	p := testkit.Must(w.RemoveKey(ctx, bob, first.Key.ID()))
+	grant(w.Service, reason.BadPersonData)
+
+	w.now = w.now.Add(person.DefaultCoolingOff)
+	other := testkit.Must(person.New(person.Config{DB: storetest.SQLite(t), Ledger: w.ledger.Operator("op-two"),
+		Consortium: "test", Now: func() time.Time { return w.now }}))
+	porting := &person.Porting{DID: bob, Version: p.Version, Phone: bobPhone, To: "op-two", Expires: math.MaxInt64,
+		NewCard: new(testkit.Must(person.ProvePossession(newCard(), bobPhone)))}
+	testkit.Check(t, porting.Sign(card))
+	p = testkit.Must(other.PortIn(ctx, porting, nil, func(string) ([]byte, error) { return w.PortOut(ctx, porting) }))
+	grant(other, reason.BadPersonData)
+
+	testkit.Must(other.RemoveKey(ctx, bob, p.Keys[0].ID()))
+	token, _, err := other.NewLink(ctx, bob)
+	testkit.Check(t, err)
+	testkit.Must(other.UseLink(ctx, token, newPasskey()))
+	grant(other, ok)
+}
+
+// A hangingUp ledger ends the caller's request as soon as it has a change.
+type hangingUp struct {
+	registry.Ledger
+	hangUp context.CancelFunc
+}
+
+func (l hangingUp) Call(ctx context.Context, calls ...registry.Call) ([]error, error) {
+	refusals, err := l.Ledger.Call(ctx, calls...)
+	l.hangUp()
+	return refusals, cmp.Or(err, ctx.Err())
+}
+
+func TestRemovalOfAKeyOutlivesItsRequest(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	ctx, hangUp := context.WithCancel(t.Context())
+	defer hangUp()
+	s := testkit.Must(person.New(person.Config{DB: w.db, Ledger: hangingUp{w.ledger.Operator("op-one"), hangUp},
+		Consortium: "test", Now: func() time.Time { return w.now }}))
+	expect(t, "removing", errOf(s.RemoveKey(ctx, w.alice, keyOf(w.card).ID())), ok)
+	if n := w.count("person_keys"); n != 0 {
+		t.Errorf("the index still has %d keys", n)
+	}
 }

@@ -103,7 +103,7 @@ func (s *Service) checkPorting(p *Person, r *Porting) (Key, error) {
 	case r.NewCard == nil && r.NewPasskey == nil:
 		return *by, nil
 	}
-	key := Key{AddedAt: s.cfg.now()}
+	key := Key{AddedAt: s.cfg.now(), BeganByText: p.beganByText()}
 	if r.NewPasskey != nil {
 		key.Key = *r.NewPasskey
 	} else if key.Key, err = (&NewKey{Card: r.NewCard}).key(p.Phone); err != nil {

@@ -53,6 +53,9 @@ type Key struct {
 	// passkey.
 	CoolingOffUntil int64               `json:"cooling_off_until,omitempty"`
 	Endorsements    []login.Endorsement `json:"endorsements,omitempty"` // as in login.Proof
+	// BeganByText marks the key from an onboarding link, and every key that is added while a marked key exists, because
+	// the holder of that key may have added it. So the mark lasts until all of the person's keys have been removed.
+	BeganByText bool `json:"began_by_text,omitempty"`
 }
 
 // CoolingOff reports whether the key is still in its cooling-off period. Such a key must not be allowed to

@@ -128,17 +128,17 @@ func (s *Service) mountFirstSteps() {
 }
 
 func (s *Service) recordAdminEvents(ctx context.Context, events ...admin.Event) error {
-	records, seen := make([]audittrail.Event, len(events)), map[string]bool{}
-	for i, e := range events {
-		records[i] = audittrail.Event{Actor: "admin:" + e.Admin, Action: e.Action, Target: e.Target, Detail: e.Detail,
+	records, seen := make([]audittrail.Event, 0, len(events)), map[string]bool{}
+	for _, e := range events {
+		record := audittrail.Event{Actor: "admin:" + e.Admin, Action: e.Action, Target: e.Target, Detail: e.Detail,
 			Result: audittrail.ResultOf(e.Err)}
 		if e.Started {
-			records[i].Result = audittrail.Started
+			record.Result = audittrail.Started
 		}
 		if seen[e.Target] { // A batch can change one target twice, and the second change must not hide the first.
-			records[i].Change = audittrail.NewChange()
+			record.Change = audittrail.NewChange()
 		}
-		seen[e.Target] = true
+		records, seen[e.Target] = append(records, audittrail.Split(ctx, record)...), true
 	}
 	err := s.Env.Trail.Write(ctx, records...)
 	if events[0].Revokes {

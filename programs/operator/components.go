@@ -76,8 +76,11 @@ func (c *issuingCAs) mountACME(ctx context.Context, env *component.Env) error {
 	admin.Add(env.Admin, admin.Route{Pattern: "POST /admin/acme/tokens", Role: admin.RoleCA, Action: "acme-token.issue",
 		Summary: "Issue a token with which a network function proves its instance id."},
 		retryable(func(ctx context.Context, r acme.TokenRequest) (acme.Token, error) {
-			admin.Target(ctx, "nf:"+r.NFInstanceID)
-			return server.NewToken(ctx, r)
+			token, err := server.NewToken(ctx, r)
+			if err == nil {
+				admin.Target(ctx, "nf:"+r.NFInstanceID)
+			}
+			return token, err
 		}))
 	env.ReplaceKeys["acme"] = server.ReplaceTokenKey
 	env.Go(server.Run)

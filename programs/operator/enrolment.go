@@ -132,7 +132,7 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 	addCARoute(env, "enrolment/credentials/show", "enrolment-credential.show",
 		"Return a credential without its secret.", false,
 		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {
-			return describing(ctx, env, issuer)(c.Get(ctx, targetCredential(ctx, c, in.ID)))
+			return describing(ctx, env, issuer)(c.Get(ctx, admin.Named(ctx, "credential", in.ID, c.Get)))
 		})
 	addCARoute(env, "enrolment/credentials/update", "enrolment-credential.update",
 		"Replace all settings of a credential.", true,
@@ -146,13 +146,13 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 	addCARoute(env, "enrolment/credentials/rotate", "enrolment-credential.rotate",
 		"Replace the secret of a credential.", true,
 		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {
-			return describing(ctx, env, issuer)(c.Rotate(ctx, targetCredential(ctx, c, in.ID)))
+			return describing(ctx, env, issuer)(c.Rotate(ctx, admin.Named(ctx, "credential", in.ID, c.Get)))
 		})
 	addCARoute(env, "enrolment/credentials/revoke", "enrolment-credential.revoke",
 		"Revoke a credential and deactivate its accounts.", true,
 		func(ctx context.Context, in CredentialRevocation) (RevokedCredential, error) {
-			scheduled, err := c.Revoke(ctx,
-				targetCredential(ctx, c, in.ID, fmt.Sprint("certificates=", in.Certificates)), in.Certificates)
+			admin.Named(ctx, "credential", in.ID, c.Get, fmt.Sprint("certificates=", in.Certificates))
+			scheduled, err := c.Revoke(ctx, in.ID, in.Certificates)
 			return RevokedCredential{in.ID, scheduled}, err
 		})
 	env.Expires(func(ctx context.Context) (list []daemon.Expiry) {
@@ -168,26 +168,17 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 	})
 }
 
-// targetCredential names a credential in the audit trail and returns its id. An unknown id is left out, because it may
-// be a secret that an admin has pasted by mistake.
-func targetCredential(ctx context.Context, c *enroll.Credentials, id string, details ...string) string {
-	if _, err := c.Get(ctx, id); err == nil {
-		admin.Target(ctx, "credential:"+id, details...)
-	}
-	return id
-}
-
 // describeSettings tells the audit trail what a credential grants. It leaves out the label, which may name a person.
 func describeSettings(s enroll.CredentialSettings) string {
 	var rules []string
 	for _, r := range s.Policy {
 		rules = append(rules, string(r.Action)+":"+r.Name)
 	}
-	text := fmt.Sprintf("uses=%d expires=%s disabled=%t wildcards=%t template=%.64q nf=%.36q policy=%.500q",
+	text := fmt.Sprintf("uses=%d expires=%s disabled=%t wildcards=%t template=%.64q nf=%.36q policy=%q",
 		s.Uses, s.Expires.UTC().Format(time.RFC3339), s.Disabled,
 		s.Wildcards, s.Template, s.NFInstanceID, strings.Join(rules, ","))
 	if s.Open || s.Directory != "" || len(s.Challenges)+len(s.Networks) > 0 {
-		text += fmt.Sprintf(" open=%t directory=%.40q challenges=%.30q networks=%.120q",
+		text += fmt.Sprintf(" open=%t directory=%.40q challenges=%.30q networks=%q",
 			s.Open, s.Directory, strings.Join(s.Challenges, ","), fmt.Sprint(s.Networks))
 	}
 	if s.RenewalOnly {
@@ -205,7 +196,6 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 		if err != nil {
 			return enroll.Record{}, err
 		}
-		admin.Target(ctx, "certificate:"+serial.Text(16))
 		found, err := issuer.Search(ctx, enroll.CertificateFilter{Serial: in.Serial, Issuer: in.Issuer}, "", 2)
 		if err == nil && len(found) == 0 {
 			err = reason.New(reason.CertificateNotIssued, "there is no certificate %x", serial)
@@ -216,6 +206,7 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 		if err != nil {
 			return enroll.Record{}, err
 		}
+		admin.Target(ctx, "certificate:"+found[0].Serial)
 		return withRevocation(ctx, env.Ledger, found[0]), nil
 	}
 	env.FirstSteps[component.FirstCertificate] = func(ctx context.Context) (bool, error) {

@@ -33,16 +33,16 @@ type (
 
 func mountForeign(env *component.Env, r *foreign.Registry) {
 	target := func(ctx context.Context, name string, details ...string) string {
-		admin.Target(ctx, fmt.Sprintf("foreign-ca:%.32s", name), details...)
-		return name
+		exists := func(ctx context.Context, name string) (any, error) { return nil, r.Check(ctx, name) }
+		return admin.Named(ctx, "foreign-ca", name, exists, details...)
 	}
 	// then records what a CA admits in the audit trail, and describes the CA if its change has succeeded.
 	then := func(ctx context.Context, ca foreign.CA, err error) (foreign.Status, error) {
 		if err != nil {
 			return foreign.Status{}, err
 		}
-		details := fmt.Sprintf("admit_all=%t crls=%.300q", ca.AdmitAll, fmt.Sprint(ca.CRLs))
-		for _, der := range ca.Certificates[:min(len(ca.Certificates), 8)] {
+		details := fmt.Sprintf("admit_all=%t crls=%q", ca.AdmitAll, fmt.Sprint(ca.CRLs))
+		for _, der := range ca.Certificates {
 			details += fmt.Sprintf(" certificate=%x", ledger.Sum(der))
 		}
 		return r.Status(ctx, target(ctx, ca.Name, details))
@@ -80,7 +80,11 @@ func mountForeign(env *component.Env, r *foreign.Registry) {
 		})
 	addCARoute(env, "delivery-notes/remove", "delivery-note.remove", "Remove a delivery note.", true,
 		func(ctx context.Context, in ForeignName) (ForeignName, error) {
-			return in, r.RemoveNote(ctx, target(ctx, in.CA, fmt.Sprintf("note=%.64q", in.Note)), in.Note, in.Revoke)
+			err := r.RemoveNote(ctx, target(ctx, in.CA), in.Note, in.Revoke)
+			if err == nil {
+				target(ctx, in.CA, fmt.Sprintf("note=%q", in.Note))
+			}
+			return in, err
 		})
 	env.Expires(func(ctx context.Context) []daemon.Expiry { return foreignExpiries(ctx, r, env.Now()) })
 }

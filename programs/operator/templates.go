@@ -72,11 +72,11 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 	c := issuer.Catalog()
 	// then names a template in the audit trail, and describes it if a change has succeeded.
 	then := func(ctx context.Context, name string, err error, details ...string) (catalog.Template, error) {
-		admin.Target(ctx, fmt.Sprintf("template:%.63s", name), details...)
 		if err != nil {
+			admin.Named(ctx, "template", name, c.Template)
 			return catalog.Template{}, err
 		}
-		return c.Template(ctx, name)
+		return c.Template(ctx, admin.Named(ctx, "template", name, c.Template, details...))
 	}
 	addCARoute(env, "templates/add", "template.add", "Check and add a template.", false,
 		func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
@@ -104,8 +104,7 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 		})
 	addCARoute(env, "templates/remove", "template.remove", "Remove a template that nothing uses.", false,
 		func(ctx context.Context, in TemplateName) (TemplateName, error) {
-			admin.Target(ctx, fmt.Sprintf("template:%.63s", in.Name))
-			return in, c.Remove(ctx, in.Name)
+			return in, c.Remove(ctx, admin.Named(ctx, "template", in.Name, c.Template))
 		})
 	addCARoute(env, "templates/render", "template.render",
 		"Describe the certificate that a template gives, without signing it.", false,
@@ -114,8 +113,7 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 
 func mountInventory(env *component.Env, c *catalog.Catalog, cas *foreign.Registry) {
 	target := func(ctx context.Context, device string, details ...string) string {
-		admin.Target(ctx, fmt.Sprintf("device:%.200s", device), details...)
-		return device
+		return admin.Named(ctx, "device", device, c.Row, details...)
 	}
 	addCARoute(env, "inventory/import", "inventory.import", "Send the next rows of an import, or finish it.", false,
 		func(ctx context.Context, in catalog.Part) (catalog.Progress, error) {

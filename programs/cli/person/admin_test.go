@@ -36,6 +36,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/programs/operator/signin"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // An adminTest has a service that has created every kind of secret.
@@ -97,6 +98,7 @@ func TestAdminsAndSecrets(t *testing.T) {
 	}{
 		{"a copy of the database", testDatabaseCopy},
 		{"OpenAPI", testOpenAPI},
+		{"what the trail records", testTrailDetails},
 		{"a leak", testLeak},
 		{"an insider", testInsider},
 		{"recovery", testAdminRecovery},
@@ -265,6 +267,44 @@ func testLeak(a *adminTest) {
 	a.run(0, "", "person credential issue --service second.json --wallet wallet2 --claim phone_number "+phone)
 }
 
+// testTrailDetails checks that the trail has the whole of a change, and no secret.
+func testTrailDetails(a *adminTest) {
+	const pasted = "pasted-secret"
+	for _, command := range []string{
+		"authority template show ", "authority template remove ", "authority inventory remove acme/",
+		"authority foreign-ca show ", "authority credential show ",
+	} {
+		a.run(1, "", command+pasted)
+	}
+	a.run(1, "unknown-person", "person show did:quorate:"+pasted+":person:"+strings.Repeat("0", 32))
+
+	var app struct {
+		ID string `json:"client_id"`
+	}
+	testkit.Check(a.t, json.Unmarshal([]byte(a.run(0, "", "app register --name Wiki --exempt --json "+
+		"--redirect https://wiki.example/cb --backchannel-logout https://wiki.example/out?k="+pasted)), &app))
+	update := "app update " + app.ID + " --name Wiki --backchannel-logout https://wiki.example/out?j=" + pasted
+	for i := range 6 {
+		update += fmt.Sprintf(" --redirect https://wiki.example/%0900d", i)
+	}
+	a.run(0, "", update+" --redirect https://wiki.example/seventh")
+	var rows []struct{ Result, Detail string }
+	testkit.Check(a.t, json.Unmarshal([]byte(a.run(0, "", "serve audit list --json --action app.update")), &rows))
+	var whole string
+	for _, row := range rows {
+		if whole += strings.Trim(row.Detail, "."); row.Result != "ok" {
+			a.t.Errorf("a part has the result %s", row.Result)
+		}
+	}
+	if !strings.HasPrefix(whole, "changed=backchannel_logout_uri,redirect_uris redirect_uris+=") ||
+		!strings.HasSuffix(whole, `/seventh"] redirect_uris-=[] backchannel_logout_uri="https://wiki.example/out"`) {
+		a.t.Errorf("the update is recorded as %s", whole)
+	}
+	if all := a.run(0, "", "serve audit list --all --json"); strings.Contains(all, pasted) {
+		a.t.Errorf("the trail has the secret:\n%s", all)
+	}
+}
+
 // testInsider lets an admin take over a subscriber's account, and finds each step in the audit trail.
 func testInsider(a *adminTest) {
 	t, env := a.t, a.OpOne.Env
@@ -275,6 +315,8 @@ func testInsider(a *adminTest) {
 	a.run(0, "mallory has", "serve admin rotate"+as)
 	a.run(0, "", "person show "+phone+as)
 	a.run(0, "", "person add-key --card insider.card "+phone+as)
+	a.run(0, "ok key="+testkit.Must(login.CardKey(a.card("insider.card"))).ID()[:4],
+		"serve audit list --action person.add-key")
 	a.run(0, "", "person passkey-link "+phone+as)
 	a.run(1, "admin-role-missing", "app list"+as)
 	a.run(0, "mallory subscribers", "serve admin list")

@@ -86,7 +86,8 @@ func mountAdmin(env *component.Env, s *match.Service) {
 	}
 	handle(env, "check", s.Check)
 	handle(env, "quota", func(ctx context.Context, q match.Quota) (match.Quota, error) {
-		admin.Target(ctx, "operator:"+cmp.Or(q.Operator, "*"), fmt.Sprint("elements=", q.Elements))
+		admin.Named(ctx, "operator", cmp.Or(q.Operator, "*"), env.Ledger.Registry().Organisation,
+			fmt.Sprint("elements=", q.Elements))
 		return q, s.SetQuota(ctx, q)
 	})
 	handle(env, "list", func(ctx context.Context, c Change) ([]match.Block, error) { return s.Blocklist(ctx, c.After) })

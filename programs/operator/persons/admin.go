@@ -145,7 +145,7 @@ func Resolve(ctx context.Context, service *person.Service, subject string) (did 
 	if err != nil {
 		return "", err
 	}
-	admin.Target(ctx, "person:"+did)
+	admin.Named(ctx, "person", did, service.Summary)
 	return did, ctx.Err()
 }
 
@@ -161,9 +161,13 @@ func (a api) change(ctx context.Context, route, did string, r Request) (err erro
 		if r.NewKey == nil {
 			return reason.New(reason.BadRequest, "new_key is missing")
 		}
-		_, err = a.service.AddKey(ctx, did, *r.NewKey)
+		if _, err = a.service.AddKey(ctx, did, *r.NewKey); err == nil {
+			nameKey(ctx, did, r.NewKey.Card.Key().ID())
+		}
 	case "remove-key":
-		_, err = a.service.RemoveKey(ctx, did, r.KeyID)
+		if _, err = a.service.RemoveKey(ctx, did, r.KeyID); err == nil {
+			nameKey(ctx, did, r.KeyID)
+		}
 	case "add-pseudonym":
 		if r.Pseudonym == nil {
 			return reason.New(reason.BadRequest, "pseudonym is missing")
@@ -173,6 +177,12 @@ func (a api) change(ctx context.Context, route, did string, r Request) (err erro
 		err = a.service.RemovePseudonym(ctx, did, r.Contract, r.Provider)
 	}
 	return err
+}
+
+// nameKey gives the audit trail the start of a key's id. That tells one person's keys apart. The whole id would tie a
+// card to the DID even after the person's erasure.
+func nameKey(ctx context.Context, did, id string) {
+	admin.Target(ctx, "person:"+did, fmt.Sprintf("key=%.4s", id))
 }
 
 func (a api) view(ctx context.Context, did string) (*View, error) {

@@ -3,6 +3,7 @@ package signin
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/identity/oidc"
@@ -20,6 +21,17 @@ func target(ctx context.Context, id string, details ...string) {
 	if login.ValidID(id) {
 		admin.Target(ctx, "app:"+id, details...)
 	}
+}
+
+// difference tells the audit trail how a registration has changed. It leaves out the query of the back-channel URI,
+// with which an app may authenticate the service. The other URIs are no secret, because browsers see them.
+func difference(before, after oidc.Registration) string {
+	details := admin.Difference(before, after, "jwks", "backchannel_logout_uri")
+	if after.BackchannelLogoutURI != before.BackchannelLogoutURI {
+		address, _, _ := strings.Cut(after.BackchannelLogoutURI, "?")
+		details += fmt.Sprintf(" backchannel_logout_uri=%q", address)
+	}
+	return details
 }
 
 // mountApps adds the admin routes of apps. The provider is nil if login is switched off.
@@ -43,7 +55,7 @@ func mountApps(api *admin.API, provider *oidc.Provider) {
 		func(ctx context.Context, r oidc.Registration) (*oidc.Client, error) {
 			app, err := provider.RegisterApp(ctx, r)
 			if err == nil {
-				target(ctx, app.ID, admin.Difference(nil, app.Registration, "jwks"))
+				target(ctx, app.ID, difference(oidc.Registration{}, app.Registration))
 			}
 			return app, err
 		})
@@ -58,7 +70,8 @@ func mountApps(api *admin.API, provider *oidc.Provider) {
 			return provider.ShowApp(ctx, r.ID)
 		})
 	add(api, on, route("update", "Change an app."), func(ctx context.Context, u oidc.Update) (*oidc.Client, error) {
-		target(ctx, u.ID, admin.Difference(oidc.Update{ID: u.ID}, u))
+		target(ctx, u.ID)
+		u.Announce = func(before, after oidc.Registration) { target(ctx, u.ID, difference(before, after)) }
 		return provider.UpdateApp(ctx, u)
 	})
 	add(api, on, route("rotate", "Replace an app's secret or keys."),

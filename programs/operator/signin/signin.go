@@ -199,9 +199,9 @@ func mountAdmin(api *admin.API, provider *oidc.Provider, subscribers *person.Ser
 		})
 	add(api, on, persons.Route(PortInPath, "person.port-in", "Take a subscriber over from another operator.", false),
 		func(ctx context.Context, r person.Porting) (*persons.View, error) {
-			if _, err := login.PersonID(r.DID); err == nil {
-				admin.Target(ctx, "person:"+r.DID)
-			}
+			admin.Named(ctx, "person", r.DID, func(_ context.Context, did string) (*login.PersonEntry, error) {
+				return subscribers.Entry(did)
+			})
 			p, err := provider.PortIn(ctx, &r)
 			if err != nil {
 				return nil, err

@@ -30,6 +30,7 @@ CREATE TABLE enroll_requests (
     not_after      BIGINT NOT NULL DEFAULT 0,
     holder         TEXT,                       -- imported.Holder
     renewed        BIGINT NOT NULL DEFAULT 0,  -- 1 while a certificate of the same holder expires later
+    due            BIGINT NOT NULL DEFAULT 0,  -- imported.Due if a program renews the certificate, or else 0
     log_index      BIGINT,
     refusal        BIGINT NOT NULL DEFAULT 0,  -- reason code
     revoked        BIGINT NOT NULL DEFAULT 0,  -- 1 once the ledger shows the revocation
@@ -575,7 +576,7 @@ CREATE INDEX enroll_search_issuer ON enroll_requests (substr(issuer, 1, 16), not
     WHERE state = 'published';
 CREATE INDEX enroll_search_revoked ON enroll_requests (not_after, serial)
     WHERE state = 'published' AND revoked + revoke_for > 0;
-CREATE INDEX enroll_search_renewed ON enroll_requests (renewed, not_after, serial)
+CREATE INDEX enroll_search_renewed ON enroll_requests (renewed, not_after, serial, due)
     WHERE state = 'published' AND revoked = 0;
 CREATE INDEX enroll_holder ON enroll_requests (holder, renewed, not_after) WHERE holder IS NOT NULL;
 CREATE INDEX enroll_search_credential ON enroll_requests (credential, not_after, serial) WHERE credential <> '';
@@ -623,6 +624,7 @@ CREATE TABLE imported_certificates (
     certificate BYTEA NOT NULL,
     holder      TEXT NOT NULL,   -- this and the next column are as in enroll_requests
     renewed     BIGINT NOT NULL DEFAULT 0,
+    due         BIGINT NOT NULL DEFAULT 0, -- imported.Due
     PRIMARY KEY (serial, issuer)
 );
 CREATE INDEX imported_holder ON imported_certificates (holder, renewed, not_after);
