@@ -1,6 +1,7 @@
 package enroll_test
 
 import (
+	"crypto/rand"
 	"crypto/x509"
 	"fmt"
 	"slices"
@@ -22,7 +23,7 @@ func among(records []enroll.Record, certs ...*x509.Certificate) []*x509.Certific
 func testFind(f *fixture) {
 	_, holder := f.holder(allow("www.berlin.op-one.example"))
 	server := f.issue(f.request(holder, "www.berlin.op-one.example"))
-	cell := f.issue(f.request(f.authenticate(f.device("ACME-FIND-77"))))
+	cell := f.issue(f.request(f.authenticate(f.device("ACME-FIND-77" + rand.Text()[:8]))))
 	old := f.importOld(f.signOld("mail.bonn.op-one.example"), "", "")
 	for want, texts := range map[*x509.Certificate][]string{
 		server: {"www", "WWW.berl", "berlin", "serv", server.SerialNumber.Text(16)[:12],
@@ -78,7 +79,7 @@ func testUnrenewed(f *fixture) {
 func testDue(f *fixture) {
 	_, holder := f.holder(allow("manual.due.op-one.example"))
 	manual := f.issue(f.request(holder, "manual.due.op-one.example"))
-	first := f.issue(f.request(f.authenticate(f.device("ACME-DUE-1"))))
+	first := f.issue(f.request(f.authenticate(f.device("ACME-DUE-" + rand.Text()[:8]))))
 	renewed := f.issue(f.request(f.authenticate(first)))
 	old := f.importOld(f.signOld("old.due.op-one.example"), "", "")
 	oldByACME := f.importOld(f.signOld("acme.due.op-one.example"), "", "")

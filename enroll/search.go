@@ -69,8 +69,8 @@ type CertificateFilter struct {
 	ExpiresAfter  time.Time `json:"expiresAfter,omitzero"`
 	// Unrenewed selects the valid certificates that nobody has renewed; see [imported.Holder].
 	Unrenewed bool `json:"unrenewed,omitempty"`
-	// DueBy leaves out the certificates that a program need not have renewed by this time; see [imported.Due]. A program
-	// probably renews a certificate that an ACME client or an earlier certificate has requested.
+	// DueBy leaves out the certificates that a program need not have renewed by this time; see [imported.Due].
+	// A program probably renews a certificate that an ACME client or an earlier certificate has requested.
 	DueBy time.Time `json:"-"`
 }
 
