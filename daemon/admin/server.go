@@ -18,8 +18,8 @@ import (
 // maxRequest is the largest request body, in bytes.
 const maxRequest = 1 << 20
 
-// MaxChange is how long a change may run.
-const MaxChange = 2 * time.Minute
+// MaxChange is how long a change may run. A Client waits as long, and so may a service that is stopping.
+const MaxChange = time.Minute
 
 // ServeHTTP implements http.Handler.
 func (api *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
