@@ -100,6 +100,12 @@ func TestAccountFromATextMessageStaysBare(t *testing.T) {
 	grant(w.Service, reason.BadPersonData)
 	w.apply(person.Change{Person: bob, Event: person.Update, Claims: map[string]any{"name": "Bob"}}, ok)
 
+	// A group that was added in a race with the first key does not count.
+	testkit.Must(w.db.ExecContext(ctx, `INSERT INTO person_groups (did, name) VALUES ($1, 'early')`, bob))
+	if groups := testkit.Must(w.Groups(ctx, bob)); len(groups) > 0 {
+		t.Errorf("the account has the groups %v", groups)
+	}
+
 	// Another key takes the place of the first one.
 	card := newCard()
 	testkit.Must(w.AddKey(ctx, bob, person.NewKey{Card: new(testkit.Must(person.ProvePossession(card, bobPhone)))}))

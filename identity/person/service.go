@@ -118,8 +118,18 @@ func (s *Service) DID(ctx context.Context, phone string) (did string, err error)
 }
 
 // Groups returns the sorted groups of a subscriber. The list is empty, but not nil, if there are none.
+//
+// An account that began by text message has none. An admin cannot add one to it, but could do so at the very moment at
+// which the account gets its first key.
 func (s *Service) Groups(ctx context.Context, did string) ([]string, error) {
-	return s.records.groups(ctx, did)
+	groups, err := s.records.groups(ctx, did)
+	if err != nil || len(groups) == 0 {
+		return groups, err
+	}
+	if p, err := s.Get(ctx, did); err != nil || p.beganByText() {
+		return []string{}, err
+	}
+	return groups, nil
 }
 
 // ByPhone is like Get, but finds the person by their number in E.164 form.
