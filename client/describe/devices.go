@@ -3,6 +3,7 @@ package describe
 import (
 	"crypto/x509/pkix"
 	"encoding/asn1"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -172,7 +173,7 @@ func (x *Description) certificate(cert *profile.Certificate) {
 	} else {
 		x.add("subject", "%s", subject)
 	}
-	for _, name := range cert.DNSNames {
+	for _, name := range slices.Concat(cert.DNSNames, cert.OtherHosts()) {
 		x.add("DNS name", "%s", name)
 	}
 	x.add("valid", "%s to %s", timestamp(time.Unix(cert.NotBefore, 0)), timestamp(time.Unix(cert.NotAfter, 0)))

@@ -24,7 +24,8 @@ import (
 type Term struct {
 	Kind    string   `json:"kind"` // members, delay, organisation, namespace, rule, contract, proposal or decision
 	Text    string   `json:"text"`
-	Details []string `json:"details,omitempty"` // a rule's source, or a proposal's operations
+	Details []string `json:"details,omitempty"` // a proposal's operations
+	Source  string   `json:"source,omitempty"`  // of a rule, or of the rules in a proposal
 }
 
 // records reads the state of a ledger, from a validated copy or from a node.
@@ -51,8 +52,8 @@ func termsOf(ctx context.Context, state records) ([]Term, error) {
 	return s.terms, nil
 }
 
-func (s *survey) add(kind string, details []string, format string, args ...any) {
-	s.terms = append(s.terms, Term{Kind: kind, Text: fmt.Sprintf(format, args...), Details: details})
+func (s *survey) add(kind, format string, args ...any) {
+	s.terms = append(s.terms, Term{Kind: kind, Text: fmt.Sprintf(format, args...)})
 }
 
 func (s *survey) lookups() describe.Names {
@@ -82,8 +83,8 @@ func (s *survey) channel() error {
 		if err != nil {
 			return err
 		}
-		s.add("members", nil, "%s; quorum %d of %d", strings.Join(set.Names(), ", "), set.Quorum, len(set.Members))
-		s.add("delay", nil, "%s before a decision that grants privileges takes effect",
+		s.add("members", "%s; quorum %d of %d", strings.Join(set.Names(), ", "), set.Quorum, len(set.Members))
+		s.add("delay", "%s before a decision that grants privileges takes effect",
 			time.Duration(c.Delay)*time.Millisecond)
 		return nil
 	})
@@ -93,7 +94,7 @@ func (s *survey) organisations() error {
 	defer s.sortFrom(len(s.terms))
 	return each(s, record.KindOrg, func(id []byte, o *record.Org) error {
 		s.names[fmt.Sprintf("%x", id)] = o.Name
-		s.add("organisation", nil, "%s, %q: %s; %s; %d certificates a day",
+		s.add("organisation", "%s, %q: %s; %s; %d certificates a day",
 			o.Name, o.LegalName, strings.Join(ledger.RoleNames(o.Roles), ", "), o.State, o.QuotaDay)
 		return nil
 	})
@@ -105,7 +106,7 @@ func (s *survey) namespaces() error {
 		name := ledger.NamespaceTypeName(n.Type) + ":" + n.Value
 		s.names[fmt.Sprintf("%x", id)] = name
 		if n.Ended == 0 {
-			s.add("namespace", nil, "%s of %s", name, s.names[n.Owner.String()])
+			s.add("namespace", "%s of %s", name, s.names[n.Owner.String()])
 		}
 		return nil
 	})
@@ -121,14 +122,13 @@ func (s *survey) rules() error {
 	return each(s, record.KindRule, func(key []byte, r *record.Rule) error {
 		scope, _, err := record.ParseRuleKey(key)
 		if err == nil && !seen[scope] && r.Text != "" {
-			s.add("rule", sourceLines(r.Text), "for %s", describe.RuleScope(scope, s.lookups()))
+			text := "for " + describe.RuleScope(scope, s.lookups())
+			s.terms = append(s.terms, Term{Kind: "rule", Text: text, Source: r.Text})
 		}
 		seen[scope] = true
 		return err
 	})
 }
-
-func sourceLines(text string) []string { return strings.Split(strings.TrimRight(text, "\n"), "\n") }
 
 // contracts lists the standard contracts in one term, and each other contract in its own.
 func (s *survey) contracts() error {
@@ -138,13 +138,13 @@ func (s *survey) contracts() error {
 			standard = append(standard, c.Name)
 			return nil
 		}
-		s.add("contract", nil, "%s, version %d, SHA-256 %x: not a standard contract; see quorate contract show",
+		s.add("contract", "%s, version %d, SHA-256 %x: not a standard contract; see quorate contract show",
 			c.Name, c.Version, c.Code)
 		return nil
 	})
 	if len(standard) > 0 {
 		slices.Sort(standard)
-		s.add("contract", nil, "standard: %s", strings.Join(standard, ", "))
+		s.add("contract", "standard: %s", strings.Join(standard, ", "))
 	}
 	return err
 }
@@ -162,23 +162,25 @@ func (s *survey) proposals() error {
 			id := ledger.RecordID(ledger.ProposalSeed(p.Nonce, p.Member), uint16(i))
 			operations = append(operations, wire.NewOperation(body, id))
 		}
-		s.add("proposal", s.describe(operations), "%d, %s: %s", binary.BigEndian.Uint64(key), p.State, p.Title)
+		text := fmt.Sprintf("%d, %s: %s", binary.BigEndian.Uint64(key), p.State, p.Title)
+		s.terms = append(s.terms, s.describe("proposal", text, operations))
 		return nil
 	})
 }
 
-// describe returns a line for each operation, followed by the source code that it contains.
-func (s *survey) describe(operations []wire.Operation) (lines []string) {
+// describe returns a term with a line for each operation, and with the source code that they contain.
+func (s *survey) describe(kind, text string, operations []wire.Operation) Term {
+	term := Term{Kind: kind, Text: text}
 	for _, o := range operations {
 		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
 			s.names[o.ID] = org.Name
 		}
 		x := describe.Operation(o, s.lookups())
-		if lines = append(lines, x.Line()); x.Text != "" {
-			lines = append(lines, sourceLines(x.Text)...)
+		if term.Details = append(term.Details, x.Line()); x.Text != "" {
+			term.Source += strings.TrimRight(x.Text, "\n") + "\n"
 		}
 	}
-	return lines
+	return term
 }
 
 // decisionsAfter returns the proposals that a vote after a log index approved, and the index of the last such vote. It
@@ -210,7 +212,7 @@ func decisionsAfter(ctx context.Context, c *client.Client, seen uint64) (terms [
 			return nil, 0, fmt.Errorf("the vote at log index %d names no proposal", vote.LogIndex)
 		}
 		text := fmt.Sprintf("proposal %d, approved at log index %d: %s", e.LogIndex, vote.LogIndex, e.Proposal.Title)
-		terms = append(terms, Term{Kind: "decision", Text: text, Details: s.describe(e.Proposal.Operations)})
+		terms = append(terms, s.describe("decision", text, e.Proposal.Operations))
 		last = vote.LogIndex
 	}
 	return terms, last, nil

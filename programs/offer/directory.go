@@ -22,6 +22,7 @@ import (
 type Directory struct {
 	orgs    []client.Organisation
 	records map[string]string // names of organisations and namespaces, by hexadecimal id
+	domains map[string]bool   // the DNS namespaces
 	keys    map[ledger.Hash]*record.RegisteredKey
 	devices map[ledger.Hash]*client.Device
 }
@@ -69,7 +70,11 @@ func LookUp(ctx context.Context, c *client.Client, f *File) (*Directory, error) 
 	if err != nil {
 		return nil, err
 	}
+	d.domains = map[string]bool{}
 	for _, n := range namespaces {
+		if n.Type == ledger.NamespaceDNS && n.Ended == 0 {
+			d.domains[n.Value] = true
+		}
 		d.records[n.ID.String()] = ledger.NamespaceTypeName(n.Type) + ":" + n.Value
 	}
 	if err := d.lookUpDevices(ctx, c, devices); err != nil {

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// maxRights limits the changes to one key's rights, each of which takes a line of the review. An operator's service
-	// key has 21 standard rights and roles.
+	// maxRights limits the rights that an offer gives to one key or takes from it, each of which takes a line of the
+	// review. An operator's service key has 21 standard rights and roles.
 	maxRights = 24
 	// maxBatchEffects limits the combinations of a profile and a CA in the offer of a batch, counting its manifest.
 	maxBatchEffects = 5
@@ -30,6 +30,12 @@ type tally struct {
 // checkMix refuses operations with several effects, because one of them could hide among the others. The exceptions
 // are a contract with its parts, a batch with its manifest, and a few changes to the rights of one key.
 func (f *File) checkMix(effects map[string]*tally) error {
+	for _, op := range f.Operations {
+		if key, ok := op.(*ledger.LineKey); ok && len(key.Calls)+len(key.Roles) > maxRights {
+			return reason.New(reason.OfferMixed, "it registers a key with %d rights and roles; give it at most %d, "+
+				"and add the others with quorate org key update", len(key.Calls)+len(key.Roles), maxRights)
+		}
+	}
 	_, isContract := f.contract()
 	_, _, areRights := f.rights()
 	if len(effects) == 1 || isContract || areRights || len(effects) <= maxBatchEffects && f.isBatch() {

@@ -76,7 +76,8 @@ func effectOf(x *describe.Description) string {
 }
 
 // add adds an operation with its description. Its target is listed with those of the same owner and holder, and again
-// under each of its warnings. So a stranger among the targets gets a line of its own.
+// under each of its warnings. So a stranger among the targets gets a line of its own. Its DNS names are listed by
+// their namespace.
 func (g *group) add(d *Directory, op any, x *describe.Description) {
 	if g.operations = append(g.operations, op); x.Plural == nil {
 		return
@@ -93,11 +94,35 @@ func (g *group) add(d *Directory, op any, x *describe.Description) {
 	}
 	g.targets[line] = append(g.targets[line], name)
 	for _, detail := range x.Details {
-		if detail.Label == "warning" {
+		switch detail.Label {
+		case "warning":
 			line := describe.Detail{Label: "warning", Value: "× " + detail.Value}
 			g.targets[line] = append(g.targets[line], name)
+		case "DNS name":
+			line := describe.Detail{Label: "DNS name", Value: "in " + d.domainOf(detail.Value)}
+			g.targets[line] = append(g.targets[line], pattern(detail.Value, name))
 		}
 	}
+}
+
+// domainOf returns the DNS namespace that contains a name.
+func (d *Directory) domainOf(name string) string {
+	for ; name != ""; _, name, _ = strings.Cut(name, ".") {
+		if d.domains[name] {
+			return name
+		}
+	}
+	return "no known DNS namespace"
+}
+
+// pattern writes SERIAL for the label of a DNS name that is its device's serial. The usual names of a batch are then
+// equal, and any other stands out. No real name looks like that, because names are in lower case.
+func pattern(name, serial string) string {
+	labels := strings.Split(name, ".")
+	if i := slices.Index(labels, strings.ToLower(serial)); i >= 0 {
+		labels[i] = "SERIAL"
+	}
+	return strings.Join(labels, ".")
 }
 
 // describe describes a single operation in full, and summarises several.
@@ -144,9 +169,10 @@ func certificateName(der []byte) string {
 	return fmt.Sprintf("SHA-256 %x", ledger.Sum(der))
 }
 
-// ranges sorts serials and lists the first of them. It writes consecutive ones as FIRST..LAST.
+// ranges sorts serials and lists the first of them, each once. It writes consecutive ones as FIRST..LAST.
 func ranges(serials []string) string {
 	slices.SortFunc(serials, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
+	serials = slices.Compact(serials)
 	var text string
 	for first, last := 0, 0; first < len(serials); first = last + 1 {
 		if len(text) > maxListed {

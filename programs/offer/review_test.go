@@ -1,13 +1,19 @@
 package offer
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
@@ -58,7 +64,7 @@ func appointment(key int, role string) []byte {
 
 func review(t *testing.T, d *Directory, bodies [][]byte) string {
 	var lines []string
-	for _, x := range newFile(t, Terms{Expires: expiry, Signers: ids(1, 2)}, bodies...).Review(d) {
+	for _, x := range newFile(t, Terms{Channel: id(9), Expires: expiry, Signers: ids(1, 2)}, bodies...).Review(d) {
 		lines = append(lines, x.Line())
 	}
 	return strings.Join(lines, "\n")
@@ -109,6 +115,29 @@ func TestReviewOfScatteredSerialsStaysShort(t *testing.T) {
 	}
 }
 
+func TestReviewCountsDNSNamesByNamespace(t *testing.T) {
+	p, _ := profile.ByID(1)
+	key := testkit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	further := map[int][]string{20: {"login.acme.example"}, 30: {"acme-30.bank.example"}, 35: {"a.b.other.example"}}
+	bodies := repeat(40, func(n int) []byte {
+		der := testkit.Must(ca.SelfIssue(ca.SelfIssueConfig{
+			Profile: p, Key: key, Serial: fmt.Sprint("ACME-", n), NotBefore: expiry, Rand: rand.Reader,
+			DNSNames: append([]string{fmt.Sprintf("acme-%d.acme.example", n)}, further[n]...),
+		}))
+		return ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Certificate: der, Profile: 1})
+	})
+	got := review(t, &Directory{domains: map[string]bool{"acme.example": true, "bank.example": true}}, bodies)
+	for _, want := range []string{
+		"41 in acme.example: login.acme.example, SERIAL.acme.example;",
+		"1 in bank.example: SERIAL.bank.example;",
+		"1 in no known DNS namespace: a.b.other.example;",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the review lacks %q:\n%s", want, got)
+		}
+	}
+}
+
 func TestReviewShowsEveryChangeOfRights(t *testing.T) {
 	got := review(t, fleet(0), [][]byte{appointment(1, "sensor"), appointment(1, "owner")})
 	if !strings.Contains(got, "grant role sensor") || !strings.Contains(got, "grant role owner") {
@@ -134,6 +163,14 @@ func TestMixedOffersAreRefused(t *testing.T) {
 	}
 	sensors, long := func(n int) []byte { return appointment(n, "sensor") }, strings.Repeat("#\n", ledger.MaxSourcePart)
 	_, spki := testKey(9)
+	serviceKey := func(calls int) [][]byte {
+		key := ledger.LineKey{Owner: acme, SPKI: spki, Alg: -8, Possession: make([]byte, 64), Rights: ledger.RightCall,
+			QuotaDay: 1, QuotaTotal: 1}
+		for n := range calls {
+			key.Calls = append(key.Calls, ledger.CallRight{Contract: fmt.Sprint("report", 10+n)})
+		}
+		return [][]byte{ledger.EncodeBody(ledger.OpLineKey, key)}
+	}
 	for name, test := range map[string]struct {
 		bodies [][]byte
 		want   reason.Code
@@ -151,12 +188,14 @@ func TestMixedOffersAreRefused(t *testing.T) {
 		"one role for many keys":   {repeat(150, sensors), reason.Accepted},
 		"a few rights of one key":  {roles(maxRights), reason.Accepted},
 		"many rights of one key":   {roles(maxRights + 1), reason.OfferMixed},
+		"a key with a few rights":  {serviceKey(maxRights), reason.Accepted},
+		"a key with many rights":   {serviceKey(maxRights + 1), reason.OfferMixed},
 		"the rights of two keys":   {append(roles(2), appointment(2, "owner")), reason.OfferMixed},
 		"a contract":               {contract(long, long), reason.Accepted},
 		"another contract's parts": {contract("harmless = 1\n", "harmful = 1\n"), reason.OfferMixed},
 		"a contract and more":      {append(roles(1), contract(long, long)...), reason.OfferMixed},
 	} {
-		terms := Terms{Expires: expiry, Signers: ids(1)}
+		terms := Terms{Channel: id(9), Expires: expiry, Signers: ids(1)}
 		_, err := New(terms, slices.Collect(slices.Chunk(test.bodies, 1))...)
 		wantCode(t, name+", in several transactions", err, test.want)
 		if ledger.ProposalWork(test.bodies) == 0 { // A contract does not fit into one.

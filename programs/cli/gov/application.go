@@ -1,10 +1,12 @@
 package gov
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
 	"time"
 
@@ -138,6 +140,7 @@ func (s *session) printMembership(w io.Writer, operations []wire.Operation) erro
 			return err
 		}
 		newcomer = now.Newcomer(next)
+		warnOfNewKeys(w, now, next)
 	}
 	printApplicants(w, operations, newcomer)
 	if next == nil || len(next.Members) == len(now.Members) && next.Quorum == now.Quorum {
@@ -153,6 +156,15 @@ func (s *session) printMembership(w io.Writer, operations []wire.Operation) erro
 		}
 	}
 	return nil
+}
+
+// warnOfNewKeys names the members whose keys change. Only the new keys have signed that, so it could be a takeover.
+func warnOfNewKeys(w io.Writer, now, next *ledger.MemberSet) {
+	for _, m := range next.Members {
+		if old := now.ByNumber(m.Number); old != nil && !maps.EqualFunc(old.Keys, m.Keys, bytes.Equal) {
+			cli.PrintLine(w, "! member %s gets new keys; confirm their ids with it", m.Name)
+		}
+	}
 }
 
 // printApplicants prints the fingerprints that the applicants must confirm. newcomer may be nil.

@@ -109,20 +109,14 @@ func (s *session) decide(x *draft, sources [][]byte) (*cli.Summary, error) {
 
 // review prints what a proposal changes, the keys that it registers and the warnings about it. It then asks a question.
 func (s *session) review(x *draft, question string, args ...any) error {
-	operations := x.operations
-	if err := s.printChanges(s.out, operations); err != nil {
-		return err
-	}
-	described, err := s.describeAll(operations)
+	end, err := s.showChanges(s.out, x.operations)
 	if err != nil {
 		return err
 	}
-	signing.PrintKeys(s.out, labelWidth, keysOf(described))
-	printOverview(s.out, described)
-	if err := s.checkVersionSupported(operations); err != nil {
-		return err
+	if err = s.checkVersionSupported(x.operations); err == nil {
+		err = s.checkConsequences(&end.Notes, x.operations)
 	}
-	if err := s.checkConsequences(s.out, operations); err != nil {
+	if end.Print(s.out); err != nil {
 		return err
 	}
 	return cli.Confirm(s.cmd, question, args...)

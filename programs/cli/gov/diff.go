@@ -12,35 +12,39 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// printChanges prints how operations would change the current state, as a node reports it. Lines start with "-" for
-// what is removed, "+" for what is added, "~" for what is changed and "!" for a warning.
-func (s *session) printChanges(w io.Writer, operations []wire.Operation) error {
-	ctx := s.cmd.Context()
+// showChanges prints the rules in operations to w, and their keys. It returns the rest of the review, which says how
+// they would change the current state, as a node reports it. Lines start with "-" for what is removed, "+" for what
+// is added, "~" for what is changed and "!" for a warning.
+func (s *session) showChanges(w io.Writer, operations []wire.Operation) (*signing.Ending, error) {
+	ctx, end := s.cmd.Context(), new(signing.Ending)
 	holdings, names := &offer.Registry{Ctx: ctx, Client: s.client}, newNamer(ctx, s.client, operations...)
 	for _, o := range operations {
 		args := o.Args()
 		// The description has no id. That depends on the proposal's nonce, so the real proposal will have another.
-		line := describe.Operation(wire.Operation{Body: o.Body}, names.lookups()).Line()
+		x := describe.Operation(wire.Operation{Body: o.Body}, names.lookups())
 		if names.err != nil {
-			return names.err
+			return nil, names.err
 		}
-		if err := s.printReplaced(w, args, names.lookups()); err != nil {
-			return err
+		if err := s.printReplaced(&end.Effects, args, names.lookups()); err != nil {
+			return nil, err
 		}
-		cli.PrintLines(w, holdings.Losses(args))
-		fmt.Fprintf(w, "+ %s\n", line)
+		cli.PrintLines(&end.Effects, holdings.Losses(args))
+		fmt.Fprintf(&end.Effects, "+ %s\n", x.Line())
 		switch op := args.(type) {
 		case *ledger.Parameters:
-			warnUnknownVersion(w, s.channel.ProtocolVersion, op)
+			warnUnknownVersion(&end.Notes, s.channel.ProtocolVersion, op)
 		case *ledger.RuleChange:
-			cli.PrintCode(w, "", ruleChange(ctx, s.client, op))
+			s.printRuleChange(w, &end.Notes, op)
 		}
+		end.Operations = append(end.Operations, x)
 	}
-	return nil
+	signing.PrintKeys(s.out, labelWidth, keysOf(end.Operations))
+	return end, nil
 }
 
 // printReplaced prints the current values that an operation would replace.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -115,20 +114,21 @@ proofs.`,
 
 // showWithConsequences prints a proposal and, while it is pending, what it would lead to.
 func (s *session) showWithConsequences(p *wire.ProposalPage) (*ShownProposal, error) {
-	var notes strings.Builder
-	described, err := s.show(io.MultiWriter(s.out, onlyWarnings{&notes}), p)
+	end, err := s.show(p)
 	if err != nil {
 		return nil, err
 	}
-	shown := &ShownProposal{ProposalPage: p, Operations: described, Keys: keysOf(described), Contracts: s.contracts}
+	shown := &ShownProposal{
+		ProposalPage: p, Operations: end.Operations, Keys: keysOf(end.Operations), Contracts: s.contracts,
+	}
 	if operations := p.Proposal.Proposal.Operations; governance.Pending(p.Status) {
-		cli.PrintLines(&notes, s.losses)
-		s.printConsequences(io.MultiWriter(s.out, &notes), operations)
-		s.printReadiness(io.MultiWriter(s.out, &notes), operations)
+		s.printConsequences(&end.Notes, operations)
+		s.printReadiness(&end.Notes, operations)
 		_, next := nextMembers(operations)
 		shown.Fragile = next != nil && governance.Fragile(uint64(len(next.Members)), next.Quorum)
 	}
-	shown.Notes = notesOf(notes.String())
+	end.Print(s.out)
+	shown.Notes = notesOf(end.Notes.String())
 	shown.Candidate, err = s.candidateOf(p)
 	return shown, err
 }

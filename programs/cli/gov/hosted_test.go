@@ -38,7 +38,7 @@ func TestPageAsksOnceBeforeEachSignature(t *testing.T) {
 		{"gov withdraw NEWEST" + governor, `withdraw proposal \d+`, "will be withdrawn"},
 		{"gov propose DIR/delay.json" + governor, `minimum activation delay: 48h`, "the change above"},
 		{"gov propose DIR/new.json" + governor,
-			`owner: new(?s:.*)in short +register organisation new\nin short +grant namespace serial:NEW-\n`,
+			`key +admin 1 of new.*\n\+ register organisation new;.*\n\+ grant namespace serial:NEW-; owner: new`,
 			"the change above"},
 		{"contract pause audit" + governor, `pause contract audit`, "the change above"},
 		{"org update --needed 1 --of 1 --offer DIR/x.offer" + admin, `expires (?s:.*)signs +admin key 1 of ca-a`,

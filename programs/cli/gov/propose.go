@@ -14,7 +14,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/signing"
 )
 
 func newGovPropose() *cobra.Command {
@@ -185,13 +184,17 @@ func (s *session) propose(x *draft, approve bool) (*cli.Summary, error) {
 // dryRun prints what a proposal would change, and whether the ledger would accept it now.
 func (s *session) dryRun(body []byte, operations []wire.Operation) (*cli.Summary, error) {
 	var changes strings.Builder
-	if err := s.printChanges(io.MultiWriter(s.out, &changes), operations); err != nil {
+	end, err := s.showChanges(io.MultiWriter(s.out, &changes), operations)
+	if err != nil {
 		return nil, err
 	}
-	if err := s.checkConsequences(s.out, operations); err != nil {
+	changes.WriteString(end.Effects.String() + end.Notes.String())
+	if err = s.checkConsequences(&end.Notes, operations); err == nil {
+		s.printReadiness(&end.Notes, operations)
+	}
+	if end.Print(s.out); err != nil {
 		return nil, err
 	}
-	s.printReadiness(s.out, operations)
 	results, err := s.client.TryOperations(s.cmd.Context(), [][]byte{body}, ledger.EachAlone, time.Now(), s.key)
 	if err != nil {
 		return nil, err
@@ -199,12 +202,7 @@ func (s *session) dryRun(body []byte, operations []wire.Operation) (*cli.Summary
 	if code := results[0].Code; !code.OK() {
 		return nil, s.refused(body, code)
 	}
-	described, err := s.describeAll(operations)
-	if err != nil {
-		return nil, err
-	}
-	keys := keysOf(described)
-	signing.PrintKeys(s.out, labelWidth, keys)
+	keys := keysOf(end.Operations)
 	what := "proposal"
 	if s.alone() {
 		what = "change"

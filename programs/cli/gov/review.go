@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,13 +22,25 @@ import (
 // labelWidth is the width of the first column in the description of a proposal.
 const labelWidth = len("operation")
 
-// show prints a verified proposal with its operations, keys and votes. It returns the operations' descriptions.
-func (s *session) show(w io.Writer, p *wire.ProposalPage) ([]*describe.Description, error) {
-	x := p.Proposal.Proposal
-	described, err := s.describeAll(x.Operations)
-	if err != nil {
+// show prints the source code, the keys and the votes of a verified proposal. It returns the rest of the review, to
+// which the caller adds its own notes.
+func (s *session) show(p *wire.ProposalPage) (end *signing.Ending, err error) {
+	x, w, pending := p.Proposal.Proposal, s.out, governance.Pending(p.Status)
+	end = new(signing.Ending)
+	if end.Operations, err = s.describeAll(x.Operations); err != nil {
 		return nil, err
 	}
+	holdings := &offer.Registry{Ctx: s.cmd.Context(), Client: s.client}
+	for i, o := range x.Operations {
+		fmt.Fprintf(&end.Effects, "operation %s\n", end.Operations[i].Line())
+		if pending {
+			cli.PrintLines(&end.Notes, holdings.Losses(o.Args()))
+		}
+		if err := s.printContext(end, o, pending); err != nil {
+			return nil, err
+		}
+	}
+	signing.PrintKeys(w, labelWidth, keysOf(end.Operations))
 	cli.PrintLine(w, "proposal  log index %d, %s, by %s: %s",
 		p.Proposal.LogIndex, x.Time.Format(time.RFC3339), s.proposer(x.Member, x.By), x.Title)
 	fmt.Fprintf(w, "digest    %s\n", x.Digest)
@@ -34,64 +48,43 @@ func (s *session) show(w io.Writer, p *wire.ProposalPage) ([]*describe.Descripti
 	if x.Delay > 0 {
 		fmt.Fprintf(w, "delay     %s between approval and effect\n", cli.Milliseconds(x.Delay))
 	}
-	holdings := &offer.Registry{Ctx: s.cmd.Context(), Client: s.client}
-	for i, o := range x.Operations {
-		fmt.Fprintf(w, "operation %s\n", described[i].Line())
-		signing.PrintKeys(w, labelWidth, described[i].Keys)
-		if governance.Pending(p.Status) {
-			losses := holdings.Losses(o.Args())
-			cli.PrintLines(w, losses)
-			s.losses = append(s.losses, losses...)
-		}
-		if err := s.printContext(w, o, governance.Pending(p.Status)); err != nil {
-			return nil, err
-		}
-	}
-	printOverview(w, described)
 	for _, v := range p.Votes {
 		fmt.Fprintf(w, "vote      %s: %s, log index %d\n", s.memberList(v.Vote.Members), v.Vote.Choice, v.LogIndex)
 	}
-	return described, nil
+	return end, nil
 }
 
-// printOverview repeats the summaries of several operations, so that none can hide behind the lines of another.
-func printOverview(w io.Writer, operations []*describe.Description) {
-	if len(operations) > 1 {
-		signing.PrintOverview(w, labelWidth, operations)
-	}
-}
-
-// printContext prints what a voter needs from the ledger to judge an operation. A comparison with the current state is
-// only meaningful while the proposal is pending.
-func (s *session) printContext(w io.Writer, o wire.Operation, pending bool) error {
+// printContext finds what a voter needs from the ledger to judge an operation. It prints source code, and adds the rest
+// to end. A comparison with the current state is only meaningful while the proposal is pending.
+func (s *session) printContext(end *signing.Ending, o wire.Operation, pending bool) error {
 	switch op := o.Args().(type) {
 	case *ledger.Parameters:
 		if pending {
-			warnUnknownVersion(w, s.channel.ProtocolVersion, op)
+			warnUnknownVersion(&end.Notes, s.channel.ProtocolVersion, op)
 		}
 	case *ledger.MemberSetChange:
 		if pending {
-			s.printChangedMembers(w, op)
+			s.printChangedMembers(end, op)
 		}
 	case *ledger.RuleChange:
-		cli.PrintCode(w, "", ruleChange(s.cmd.Context(), s.client, op))
+		s.printRuleChange(s.out, &end.Notes, op)
 	case *ledger.Deploy:
-		return s.showSource(w, op, pending)
+		return s.showSource(&end.Notes, op, pending)
 	default:
-		cli.PrintCode(w, "  | ", describe.Operation(o, describe.Names{}).Text)
+		cli.PrintCode(s.out, "  | ", describe.Operation(o, describe.Names{}).Text)
 	}
 	return nil
 }
 
 // printChangedMembers prints which members join, leave or get new keys. Only the new keys sign a key change, so a voter
 // must confirm it with the member. Otherwise an impostor could take over that member's vote.
-func (s *session) printChangedMembers(w io.Writer, change *ledger.MemberSetChange) {
+func (s *session) printChangedMembers(end *signing.Ending, change *ledger.MemberSetChange) {
 	now, err := s.currentMembers() // The set must be verified, or a node could hide the change.
 	if err == nil {
-		err = printMemberSetChange(w, now, change)
+		err = printMemberSetChange(&end.Effects, now, change)
 	}
 	if err != nil {
-		cli.PrintLine(w, "! cannot determine which keys change: %s", err)
+		cli.PrintLine(&end.Notes, "! cannot determine which keys change: %s", err)
 	}
 }
 
@@ -143,8 +136,8 @@ func keysOf(operations []*describe.Description) []describe.Key {
 }
 
 // showSource prints the source that a deployment names, after checking it against the proposal's hashes. If the
-// deployment is pending, it also prints the difference from the current version.
-func (s *session) showSource(w io.Writer, d *ledger.Deploy, pending bool) error {
+// deployment is pending, it also prints the difference from the current version, and writes warnings to notes.
+func (s *session) showSource(notes io.Writer, d *ledger.Deploy, pending bool) error {
 	if len(d.Parts) == 0 {
 		return nil
 	}
@@ -152,18 +145,20 @@ func (s *session) showSource(w io.Writer, d *ledger.Deploy, pending bool) error 
 	if err != nil {
 		return fmt.Errorf("reading the source of contract %s: %w", d.Name, err)
 	}
-	fmt.Fprintf(w, "source    %d bytes, SHA-256 %x\n", len(source), ledger.Sum(source))
-	cli.PrintCode(w, "  | ", string(source))
+	cli.PrintLine(s.out, "source    of contract %s, %d bytes, SHA-256 %x", d.Name, len(source), ledger.Sum(source))
+	cli.PrintCode(s.out, "  | ", string(source))
 	if !pending {
 		return nil
 	}
-	notes, diff, err := s.difference(d, source)
+	var warnings strings.Builder
+	replaced, diff, err := s.difference(&warnings, d, source)
 	if err != nil {
-		cli.PrintLine(w, "! cannot compare it with the current version: %s", err)
+		cli.PrintLine(notes, "! cannot compare contract %s with its current version: %s", d.Name, err)
 	}
-	fmt.Fprint(w, notes)
-	cli.PrintCode(w, "", diff)
-	s.contracts = append(s.contracts, contractReview{Name: d.Name, Difference: notes + diff})
+	fmt.Fprint(s.out, replaced)
+	cli.PrintCode(s.out, "", diff)
+	fmt.Fprint(notes, &warnings)
+	s.contracts = append(s.contracts, contractReview{Name: d.Name, Difference: replaced + warnings.String() + diff})
 	return nil
 }
 
@@ -175,7 +170,7 @@ type contractReview struct {
 
 // difference describes how a deployment differs from the version that the node reports as current. The results
 // are empty for a new contract.
-func (s *session) difference(d *ledger.Deploy, source []byte) (notes, diff string, err error) {
+func (s *session) difference(warnings io.Writer, d *ledger.Deploy, source []byte) (replaced, diff string, err error) {
 	now, err := s.client.Contracts().Contract(s.cmd.Context(), d.Name)
 	if code, _ := reason.CodeOf(err); code == reason.UnknownContract && d.Version == 1 {
 		return "", "", nil
@@ -186,20 +181,41 @@ func (s *session) difference(d *ledger.Deploy, source []byte) (notes, diff strin
 	var out strings.Builder
 	fmt.Fprintf(&out, "replaces  version %d, SHA-256 %x\n", now.Version, ledger.Sum([]byte(now.Source)))
 	if now.Version+1 != d.Version {
-		fmt.Fprintln(&out,
-			"! the contract has changed since this proposal was made, so the proposal cannot take effect")
+		cli.PrintLine(warnings,
+			"! contract %s has changed since this proposal was made, so the proposal cannot take effect", d.Name)
 	}
-	before, after := compact(now.Parameters), compact(wire.DescribeDeployment(d).Parameters)
-	if before != after {
-		cli.PrintLine(&out, "! changes the parameters from %s to %s", before, after)
+	if changed := changedParameters(now.Parameters, wire.DescribeDeployment(d).Parameters); len(changed) > 0 {
+		cli.PrintLine(&out, "replaces  the parameters %s", compact(now.Parameters))
+		for _, change := range changed {
+			cli.PrintLine(warnings, "! contract %s: %s", d.Name, change)
+		}
 	}
 	if now.Paused && !d.Paused {
-		fmt.Fprintln(&out, "! ends the contract's pause")
+		cli.PrintLine(warnings, "! ends the pause of contract %s", d.Name)
 	}
 	return out.String(), ruleDiff(now.Source, "proposed", string(source)), nil
 }
 
+// changedParameters describes each parameter that differs between two JSON objects. So a changed one does not hide
+// among those that stay.
+func changedParameters(before, after json.RawMessage) (changes []string) {
+	var old, next map[string]json.RawMessage
+	_, _ = json.Unmarshal(before, &old), json.Unmarshal(after, &next) // A contract may have no parameters.
+	names := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(next))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if from, to := compact(old[name]), compact(next[name]); from != to {
+			changes = append(changes, fmt.Sprintf("changes the parameter %q from %s to %s", name, from, to))
+		}
+	}
+	return changes
+}
+
+// compact returns JSON without spaces, and "nothing" if there is none.
 func compact(raw json.RawMessage) string {
+	if len(raw) == 0 {
+		return "nothing"
+	}
 	out, _ := json.Marshal(raw) // It came from valid JSON.
 	return string(out)
 }

@@ -2,7 +2,6 @@ package gov
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -192,17 +191,17 @@ func printRefusals(w io.Writer, found []replay.Refusal) error {
 	return nil
 }
 
-// ruleChange returns a diff from the verified text of the replaced rule to the proposed text. For a new rule, the diff
-// contains the whole text. Print the result with cli.PrintCode.
-func ruleChange(ctx context.Context, c *client.Client, r *ledger.RuleChange) string {
-	before, err := replacedRule(ctx, c, r)
+// printRuleChange prints a diff from the verified text of the replaced rule to the proposed text. For a new rule, the
+// diff contains the whole text. It writes warnings to notes.
+func (s *session) printRuleChange(w, notes io.Writer, r *ledger.RuleChange) {
+	before, err := replacedRule(s.cmd.Context(), s.client, r)
 	if err != nil {
-		return fmt.Sprintf("! cannot show the rule that it replaces: %s\n%s", cli.Printable(err.Error()), r.Text)
+		cli.PrintLine(notes, "! cannot show the rule that it replaces: %s", err)
+	} else if before == "" && r.Replaces != nil {
+		fmt.Fprintln(notes, "! the rule that it replaces was never in effect")
 	}
-	if before == "" && r.Replaces != nil {
-		return "! the rule that it replaces was never in effect\n" + r.Text
-	}
-	return ruleDiff(before, "proposed", r.Text)
+	cli.PrintLine(w, "rule      for %s", describe.RuleScope(r.Scope(), newNamer(s.cmd.Context(), s.client).lookups()))
+	cli.PrintCode(w, "", ruleDiff(before, "proposed", r.Text))
 }
 
 // A proposed rule is tested automatically on the most recently published certificates. Refused certificates are not on

@@ -39,7 +39,6 @@ type session struct {
 	channel *record.Channel
 
 	contracts []contractReview // what show found in the proposal's contracts
-	losses    []string         // what show found that the proposal would remove
 }
 
 // object is a result that is too small to need a type of its own.

@@ -46,7 +46,7 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	if err != nil {
 		return nil, err
 	}
-	proposal, out, approves := p.Proposal.Proposal, s.out, choice == ledger.Approve
+	proposal, approves := p.Proposal.Proposal, choice == ledger.Approve
 	if digest != "" && digest != proposal.Digest {
 		return nil, reason.New(reason.ProposalDiffers, "proposal %d has the digest %s, not %s",
 			index, proposal.Digest, digest)
@@ -56,7 +56,7 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 			return nil, err
 		}
 	}
-	described, err := s.show(out, p)
+	end, err := s.show(p)
 	if err != nil {
 		return nil, err
 	}
@@ -66,10 +66,14 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	}
 	// A vote on a proposal that is no longer open is submitted too, so that the ledger's verified refusal is the
 	// answer.
-	if approves && p.Status.State == ledger.ProposalOpen.String() {
-		if err := s.checkConsequences(out, proposal.Operations); err != nil {
-			return nil, err
-		}
+	counts := approves && p.Status.State == ledger.ProposalOpen.String()
+	if counts {
+		err = s.checkConsequences(&end.Notes, proposal.Operations)
+	}
+	if end.Print(s.out); err != nil {
+		return nil, err
+	}
+	if counts {
 		if err := cli.Confirm(s.cmd,
 			"This approves proposal %d. Once a quorum has approved it, no vote can be changed.", index); err != nil {
 			return nil, err
@@ -87,7 +91,7 @@ func (s *session) vote(index uint64, choice ledger.Choice, digest string) (*cli.
 	if p, err = s.client.Governance().Proposal(s.cmd.Context(), index); err != nil {
 		return nil, err
 	}
-	result := object{"proposal": index, "digest": proposal.Digest, "keys": keysOf(described),
+	result := object{"proposal": index, "digest": proposal.Digest, "keys": keysOf(end.Operations),
 		"choice": choice.String(), "log_index": at, "status": p.Status}
 	voted := cli.Summarise(result, "voted     %s at log index %d", choice, at)
 	return s.addNextSteps(voted.Add("state     %s%s", stateName(p.Status), stateDetail(p)), p), nil

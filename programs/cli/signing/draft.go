@@ -89,7 +89,45 @@ func ShowDraft(w io.Writer, d *Draft) error {
 // DescribeDraft describes a draft with every key in it. The draft may come from someone else and need not be valid.
 func DescribeDraft(d *ledger.ChannelDraft, file string) (*Draft, error) {
 	const width = len("organisation")
-	w, set := new(strings.Builder), d.Members()
+	w, set, end := new(strings.Builder), d.Members(), new(Ending)
+	for _, m := range set.Members {
+		cli.PrintLine(w, "member       %d %s", m.Number, m.Name)
+		PrintKeys(w, width, describe.MemberKeys(m))
+	}
+	seed, names, all := d.Seed(), map[string]string{}, describe.MemberKeys(set.Members...)
+	var unusual []string // the contracts that are not standard
+	for i, body := range d.Bodies {
+		o := wire.NewOperation(body, ledger.RecordID(seed, uint16(i)))
+		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
+			names[o.ID] = org.Name
+		}
+		x := describe.Operation(o, describe.Names{Record: func(id string) string { return names[id] }})
+		if x.Err != nil {
+			return nil, input.Usage(x.Err)
+		}
+		cli.PrintLine(&end.Effects, "operation    %s", x.Line())
+		if a := wire.ArgsOf[ledger.Deploy](o); a != nil {
+			origin := "the standard contract"
+			if !bootstrap.IsStandard(a) {
+				origin = "WARNING: this is not a standard contract of this version of Quorate"
+				unusual = append(unusual, a.Name)
+			}
+			cli.PrintLine(&end.Effects, "contract     %s: %s", a.Name, origin)
+		}
+		PrintKeys(w, width, x.Keys)
+		all, end.Operations = append(all, x.Keys...), append(end.Operations, x)
+	}
+	if printChannel(&end.Notes, d); len(unusual) > 0 {
+		cli.PrintLine(&end.Notes, "! these contracts are not standard: %s", strings.Join(unusual, ", "))
+	}
+	end.Print(w)
+	return &Draft{file, set.Channel, fmt.Sprintf("%x", d.ID()), set.Names(), fmt.Sprintf("%x", set.Fingerprint()),
+		set.Quorum, all, w.String()}, nil
+}
+
+// printChannel prints which channel a draft creates, who can read it, and who its members are.
+func printChannel(w io.Writer, d *ledger.ChannelDraft) {
+	set := d.Members()
 	cli.PrintLine(w, "channel      %s of %s", set.Channel, set.Consortium)
 	cli.PrintLine(w, "id           %x", d.ID())
 	if d.Main != (ledger.Hash{}) {
@@ -101,40 +139,8 @@ func DescribeDraft(d *ledger.ChannelDraft, file string) (*Draft, error) {
 			}[d.Consortium().Private])
 	}
 	cli.PrintLine(w, "fingerprint  %x", set.Fingerprint())
-	for _, m := range set.Members {
-		cli.PrintLine(w, "member       %d %s", m.Number, m.Name)
-		PrintKeys(w, width, describe.MemberKeys(m))
-	}
+	cli.PrintLine(w, "members      %s", strings.Join(set.Names(), ", "))
 	cli.PrintLine(w, "quorum       %d of %d", set.Quorum, len(set.Members))
-	seed, names, all := d.Seed(), map[string]string{}, describe.MemberKeys(set.Members...)
-	var operations []*describe.Description
-	var unusual []string // the contracts that are not standard
-	for i, body := range d.Bodies {
-		o := wire.NewOperation(body, ledger.RecordID(seed, uint16(i)))
-		if org := wire.ArgsOf[ledger.Organisation](o); org != nil {
-			names[o.ID] = org.Name
-		}
-		x := describe.Operation(o, describe.Names{Record: func(id string) string { return names[id] }})
-		if x.Err != nil {
-			return nil, input.Usage(x.Err)
-		}
-		cli.PrintLine(w, "operation    %s", x.Line())
-		if a := wire.ArgsOf[ledger.Deploy](o); a != nil {
-			origin := "the standard contract"
-			if !bootstrap.IsStandard(a) {
-				origin = "WARNING: this is not a standard contract of this version of Quorate"
-				unusual = append(unusual, a.Name)
-			}
-			cli.PrintLine(w, "contract     %s: %s", a.Name, origin)
-		}
-		PrintKeys(w, width, x.Keys)
-		all, operations = append(all, x.Keys...), append(operations, x)
-	}
-	if PrintOverview(w, width, operations); len(unusual) > 0 {
-		cli.PrintLine(w, "! these contracts are not standard: %s", strings.Join(unusual, ", "))
-	}
-	return &Draft{file, set.Channel, fmt.Sprintf("%x", d.ID()), set.Names(), fmt.Sprintf("%x", set.Fingerprint()),
-		set.Quorum, all, w.String()}, nil
 }
 
 // PrintKeys prints one line for each key. width is the width of the column of labels.

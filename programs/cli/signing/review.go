@@ -263,12 +263,23 @@ func newReport(path string, t offer.Terms, missing []ledger.Hash, d *offer.Direc
 
 func compareNames(a, b Signer) int { return strings.Compare(a.Name, b.Name) }
 
-// printReview prints everything that a signature would cover. Source code comes first, so that it cannot push the rest
-// off the screen.
+// printReview prints everything that a signature would cover.
 func (r *Report) printReview(w io.Writer) {
+	var end Ending
 	for _, op := range r.Operations {
 		cli.PrintCode(w, "  | ", op.Text)
+		end.Operations = append(end.Operations, &op)
 	}
+	if r.Offer != "" && r.Count > len(r.Operations) {
+		cli.PrintLine(w, "To list every operation, run: quorate sign --list %s", r.Offer)
+		fmt.Fprintln(w)
+	}
+	r.printEffects(&end.Effects)
+	end.Print(w)
+}
+
+// printEffects prints the terms, the operations without their source code, and the signers.
+func (r *Report) printEffects(w io.Writer) {
 	cli.PrintLine(w, "channel  %s", strings.TrimSpace(r.ChannelName+"  "+r.Channel))
 	if !r.Expires.IsZero() {
 		cli.PrintLine(w, "expires  %s", r.Expires.Format(time.RFC3339))
@@ -284,10 +295,6 @@ func (r *Report) printReview(w io.Writer) {
 		for _, d := range op.Details {
 			cli.PrintSource(w, fmt.Sprintf("  %-14s ", d.Label), cli.Printable(d.Value))
 		}
-	}
-	if r.Offer != "" && r.Count > len(r.Operations) {
-		fmt.Fprintln(w)
-		cli.PrintLine(w, "To list every operation, run: quorate sign --list %s", r.Offer)
 	}
 	fmt.Fprintln(w)
 	for _, s := range r.Signers {
@@ -344,26 +351,5 @@ func (r *Report) printResults(w io.Writer) {
 	}
 	if unlisted > 0 {
 		cli.PrintLine(w, "accepted  %s of %s operations", describe.Number(unlisted), describe.Number(len(r.Results)))
-	}
-}
-
-// PrintOverview prints one line for each kind of operation. It ends the review of a proposal or a draft, whose keys and
-// source code can fill many screens. width is the width of the column of labels.
-func PrintOverview(w io.Writer, width int, operations []*describe.Description) {
-	var kinds []string
-	summaries := map[string][]string{}
-	for _, x := range operations {
-		if summaries[x.Format] == nil {
-			kinds = append(kinds, x.Format)
-		}
-		summaries[x.Format] = append(summaries[x.Format], fmt.Sprintf("%.120s", x.Summary))
-	}
-	for _, kind := range kinds {
-		all := summaries[kind]
-		line := strings.Join(all[:min(len(all), ledger.MaxProposalBodies)], "; ")
-		if more := len(all) - ledger.MaxProposalBodies; more > 0 {
-			line += fmt.Sprintf("; and %d more of this kind", more)
-		}
-		cli.PrintLine(w, "%-*s %s", width, "in short", line)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/bootstrap"
@@ -42,8 +43,9 @@ signed, anyone can submit it with --submit. If nodes are configured, the command
 earlier signatures. Without nodes, or with --offline, it shows ids. The exit code is 1 if the ledger refuses an
 operation, or if a device has replaced the key that the offer revokes.
 
-The review of an offer fits on a screen. It summarises operations that differ only in their device, and --list prints
-them all. The command refuses an offer that mixes different changes, because one could hide among the others.
+The review of an offer summarises operations that differ only in their device, and --list prints them all. The command
+refuses an offer that mixes different changes, because one could hide among the others. A review that is longer than a
+screen ends with the lines "in short".
 
 A call comes from quorate contract call --out. The signer is a service key, a device's key or a bare key with a role.
 Name the contract with --contract, so that nobody can pass you an offer, or a call of another contract, in its place.
@@ -209,8 +211,10 @@ func (f *signFlags) signCall(path string) (*cli.Summary, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cli.ShowSummary(f.review(), shown); err != nil || len(f.signers) == 0 {
-		return shown, err
+	end := Ending{Operations: []*describe.Description{describe.Args(&file.Call, describe.Names{})}}
+	_ = cli.ShowSummary(&end.Effects, shown) // A strings.Builder does not fail.
+	if end.Print(f.review()); len(f.signers) == 0 {
+		return shown, nil
 	}
 	keys, err := OpenKeys(f.signers)
 	if err != nil {

@@ -64,6 +64,12 @@ func (j *joinFlags) acceptDecisions(decisions []joining.Term) error {
 func (j *joinFlags) printTerms(heading string, terms []joining.Term) {
 	const width = len("organisation")
 	w := cli.Notes(j.Cmd)
+	for _, term := range terms { // Source code comes first, so that it cannot push a term off the screen.
+		if term.Source != "" {
+			cli.PrintLine(w, "The source code of the %s %s", term.Kind, term.Text)
+			cli.PrintCode(w, "  | ", term.Source)
+		}
+	}
 	fmt.Fprintf(w, "%s\n\n", heading)
 	for _, term := range terms {
 		cli.PrintLine(w, "  %-*s  %s", width, term.Kind, term.Text)

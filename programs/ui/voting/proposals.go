@@ -4,14 +4,17 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/gov"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/ui"
 	"github.com/quorate-pki/quorate/reason"
@@ -302,13 +305,14 @@ func (p *proposal) consequences() {
 	}
 }
 
-// changes adds a section for each operation. Their summaries come first, so that none can hide behind a long one.
+// changes adds a section for each operation. A table of all their effects comes first, so that none can hide behind
+// a long one.
 func (p *proposal) changes() error {
 	changes, err := gov.Changes(p.Context(), p.Ledger, p.ProposalPage)
 	if len(changes) > 1 {
 		s := p.Table("In short", "", "Operation")
 		for _, c := range changes {
-			s.Row(p.Request.Summary(c.Description))
+			s.Row(p.Request.Summary(c.Description).Noting(p.brief(c.Details)))
 		}
 	}
 	for _, c := range changes {
@@ -325,4 +329,14 @@ func (p *proposal) changes() error {
 		}
 	}
 	return err
+}
+
+// brief returns the details of an operation on one line, with long values cut.
+func (p *proposal) brief(details []describe.Detail) string {
+	const room = 80 // bytes for each value
+	var parts []string
+	for _, d := range details {
+		parts = append(parts, p.T(d.Label)+": "+signing.Shorten([]string{p.Detail(d.Label, d.Value).Text}, room))
+	}
+	return strings.Join(parts, "; ")
 }

@@ -1,0 +1,111 @@
+package signing
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/quorate-pki/quorate/client/describe"
+	"github.com/quorate-pki/quorate/programs/cli"
+)
+
+// A screen has 24 rows of 80 columns, and the question takes two of the rows.
+const screenRows, screenColumns = 22, 80
+
+// An Ending is the last part of a review. Every review follows one rule: source code and keys come first, and the last
+// screen before the question names every kind of effect. The author of a file chooses how long its parts are, and could
+// otherwise push an effect out of sight.
+type Ending struct {
+	Operations []*describe.Description
+	// Effects has the operations in full, and Notes has the warnings about them. Both consist of escaped lines.
+	Effects, Notes strings.Builder
+}
+
+// Print prints the effects and the notes. If they do not fit on a screen, it adds an overview that does.
+func (e *Ending) Print(w io.Writer) {
+	effects, notes := e.Effects.String(), e.Notes.String()
+	if rows(effects+notes) <= screenRows {
+		fmt.Fprint(w, effects, notes)
+		return
+	}
+	if rows(notes) > screenRows/2 {
+		effects += notes
+		notes = fmt.Sprintf("! read the %s above \"in short\"\n", cli.Count(strings.Count(notes, "\n"), "note"))
+	}
+	var short string
+	for room := 4 * screenColumns; room > 0; room /= 2 {
+		if short = overview(e.Operations, room); rows(short+notes) <= screenRows {
+			break
+		}
+	}
+	fmt.Fprint(w, effects, "\n", short, notes)
+}
+
+// rows returns how many rows of a screen a text takes at most. No character has more columns than bytes.
+func rows(text string) (n int) {
+	for line := range strings.Lines(text) {
+		n += 1 + (len(line)-2)/screenColumns
+	}
+	return n
+}
+
+// overview returns a line for each kind of operation, which names each of its fields once. room is as for [Shorten].
+func overview(operations []*describe.Description, room int) string {
+	var out strings.Builder
+	kinds, byKind := groupBy(operations, func(x *describe.Description) string { return x.Format })
+	for _, kind := range kinds {
+		var summaries []string
+		var details []describe.Detail
+		for _, x := range byKind[kind] {
+			summaries, details = append(summaries, x.Summary), append(details, x.Details...)
+		}
+		line := describe.Description{Summary: Shorten(summaries, max(room, screenColumns/2))}
+		labels, byLabel := groupBy(details, func(d describe.Detail) string { return d.Label })
+		for _, label := range labels {
+			var values []string
+			for _, d := range byLabel[label] {
+				values = append(values, d.Value)
+			}
+			line.Details = append(line.Details, describe.Detail{Label: label, Value: Shorten(values, room/2)})
+		}
+		cli.PrintLine(&out, "in short  %s", line.Line())
+	}
+	return out.String()
+}
+
+// digest matches a hash or an id, which takes much room and says nothing at a glance.
+var digest = regexp.MustCompile(`[0-9a-f]{32,}`)
+
+// Shorten lists different values in about room bytes, and counts those that do not fit. The rarest come first, so that
+// an odd one shows. It writes "…" for a hash and for the end of a value that it cuts.
+func Shorten(values []string, room int) string {
+	distinct, equal := groupBy(values, func(v string) string { return v })
+	slices.SortStableFunc(distinct, func(a, b string) int { return cmp.Compare(len(equal[a]), len(equal[b])) })
+	var text string
+	for i, value := range distinct {
+		if value = digest.ReplaceAllString(value, "…"); len(value) > room {
+			value = strings.ToValidUTF8(value[:room], "") + "…"
+		}
+		if i > 0 && len(text)+len(value) > room {
+			return fmt.Sprintf("%s%d more", text, len(distinct)-i)
+		}
+		text += value + " | "
+	}
+	return strings.TrimSuffix(text, " | ")
+}
+
+// groupBy groups items by a key. It returns the keys in the order in which they first occur.
+func groupBy[T any](items []T, keyOf func(T) string) (keys []string, groups map[string][]T) {
+	groups = map[string][]T{}
+	for _, item := range items {
+		key := keyOf(item)
+		if groups[key] == nil {
+			keys = append(keys, key)
+		}
+		groups[key] = append(groups[key], item)
+	}
+	return keys, groups
+}
