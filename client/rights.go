@@ -8,7 +8,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// AllowCalls sets a service key's right to call one contract, and replaces its earlier right to that contract. The
+// AllowCalls lets a service key call a contract, or some of its commands, besides what it may call already. The
 // admins are enough admin keys of the key's organisation.
 func (cs Contracts) AllowCalls(
 	ctx context.Context, key ledger.Hash, right ledger.CallRight, admins ...ledger.Signer,

@@ -118,7 +118,7 @@ type CredentialsConfig struct {
 	Secrets *secrets.Store
 	// CheckNames is [Issuer.CheckNames].
 	CheckNames func(ctx context.Context, template string, names Names) error
-	// Hosts returns the service's own host names and addresses. Only a rule for exactly such a name grants it.
+	// Hosts returns the service's own host names and addresses. No credential grants such a name.
 	Hosts func() []string
 	Now   func() time.Time
 }

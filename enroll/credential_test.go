@@ -215,6 +215,10 @@ func testGrantedNames(f *fixture) {
 	settings.Uses, settings.Wildcards = 10, true
 	_, broad := f.holder(settings)
 	_, plain := f.holder(allow("*.web.op-one.example"))
+	listing, poser := f.holder(allow("ca.op-one.example"))
+	if f.attach(f.signOld("ca.op-one.example"), listing.ID) == "" {
+		f.t.Error("an imported certificate for the service's name may renew")
+	}
 	dns := func(name string) enroll.Names { return enroll.Names{DNS: []string{name}} }
 	ip := func(addr string) enroll.Names { return enroll.Names{IP: []netip.Addr{netip.MustParseAddr(addr)}} }
 	for _, tt := range []struct {
@@ -229,6 +233,7 @@ func testGrantedNames(f *fixture) {
 		{broad, "ignored.example", dns("*.web.op-one.example"), "[*.web.op-one.example] [] []"},
 		{nf, amf, enroll.Names{NFTypes: []string{"NRF"}}, "[" + amf + "] [] [urn:uuid:" + instance + "]"},
 		{plain, "", dns("*.web.op-one.example"), ""},
+		{poser, "", dns("CA.op-one.example"), ""},
 		{broad, "a.b.op-one.example", enroll.Names{}, ""},
 		{broad, "", dns("10.1.0.1"), ""},
 		{broad, "", dns("x.lab.op-one.example"), ""},

@@ -180,13 +180,16 @@ func (c *Credentials) grant(ctx context.Context, cr *Credential, asked Names, h 
 // checkReserved refuses a name that a credential's policy matches, and that is reserved for somebody else.
 //
 // A closed credential gets the names and the wildcards that it lists, because an admin has chosen both them and their
-// holder. Anybody can use an open credential, so there only a client that had a wildcard before the move keeps it.
+// holder. Anybody can use an open credential, so there only a client that had a wildcard before the move keeps it. No
+// credential gets an exact name of the service.
 func (c *Credentials) checkReserved(ctx context.Context, cr *Credential, name string, h Holder) error {
 	listed, wildcard := cr.Policy.lists(name), strings.HasPrefix(name, "*.")
-	if !cr.Open && (listed || wildcard) {
+	switch {
+	case !cr.Open && wildcard:
 		return nil
-	}
-	if cr.Open && c.service != nil {
+	case !cr.Open && listed:
+		return c.checkNotService(name)
+	case c.service != nil:
 		if err := checkNoIdentity(c.service.cfg.Mirror, name); err != nil {
 			return err
 		}
@@ -199,18 +202,30 @@ func (c *Credentials) checkReserved(ctx context.Context, cr *Credential, name st
 	return c.checkUnclaimed(ctx, name, cr.ID, listed)
 }
 
-// hadBeforeMove reports whether a client has had a name at the earlier CA. An imported account's later certificates
-// count too, because the imported ones are deleted some time after their expiry.
+// hadBeforeMove reports whether a client has had a name at the earlier CA, and has not lost it by a revocation. An
+// imported account's later certificates count too, because the imported ones are deleted some time after their expiry.
+// The certificate that expires last decides, because nobody revokes those that have expired.
 func (c *Credentials) hadBeforeMove(ctx context.Context, h Holder, name string) (bool, error) {
 	if h.Imported || h.Account == "" {
 		return h.Imported, nil
 	}
+	var revoked int
 	found, err := store.Found(c.cfg.DB.QueryRowContext(ctx, `
-		SELECT 1 FROM imported_terms JOIN imported_certificates USING (serial, issuer) WHERE term = $1 AND account = $2
-		UNION ALL SELECT 1 FROM enroll_terms JOIN enroll_requests r ON r.id = request
-		JOIN acme_accounts a ON a.id = r.account WHERE term = $1 AND a.id = $2 AND a.imported = 1
-		LIMIT 1`, name, h.Account), new(int))
-	return found, unavailable(err)
+		SELECT i.not_after AS expiry, i.revoked AS ended
+		FROM imported_terms JOIN imported_certificates i USING (serial, issuer) WHERE term = $1 AND account = $2
+		UNION ALL SELECT r.not_after, r.revoked + r.revoke_for
+		FROM enroll_terms JOIN enroll_requests r ON r.id = request JOIN acme_accounts a ON a.id = r.account
+		WHERE term = $1 AND a.id = $2 AND a.imported = 1 AND r.refusal = 0
+		ORDER BY expiry DESC, ended DESC LIMIT 1`, name, h.Account), new(int64), &revoked)
+	return found && revoked == 0, unavailable(err)
+}
+
+// checkNotService refuses a name or a wildcard that would be valid for one of the service's own hosts.
+func (c *Credentials) checkNotService(name string) error {
+	if slices.ContainsFunc(c.cfg.Hosts(), func(host string) bool { return covers(name, canonicalName(host)) }) {
+		return reason.New(reason.NameNotAllowed, "a certificate for %s would be valid for the service itself", name)
+	}
+	return nil
 }
 
 // checkUnclaimed refuses a name that belongs to the service or that a credential other than own lists exactly.
@@ -218,8 +233,8 @@ func (c *Credentials) hadBeforeMove(ctx context.Context, h Holder, name string) 
 // narrow one. An open credential reserves no name. If an admin has listed the name exactly, only the credentials with
 // which somebody can enrol reserve it.
 func (c *Credentials) checkUnclaimed(ctx context.Context, name, own string, listed bool) error {
-	if slices.ContainsFunc(c.cfg.Hosts(), func(host string) bool { return covers(name, canonicalName(host)) }) {
-		return reason.New(reason.NameNotAllowed, "a certificate for %s would be valid for the service itself", name)
+	if err := c.checkNotService(name); err != nil {
+		return err
 	}
 	var where store.Where
 	where.And(`id <> ? AND revoked = 0 AND is_open = 0`, own)

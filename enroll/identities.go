@@ -11,8 +11,9 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// This file keeps open directories from issuing the names in the identities that the operator has published as a
-// vendor. Another vendor's identities need no check, because their names lie in that vendor's namespaces.
+// This file keeps the service from issuing the names in the identities that the operator has published as a vendor,
+// unless a closed credential lists them. Another vendor's identities need no check, because their names lie in that
+// vendor's namespaces.
 
 const identitiesHook = "identity-names"
 
@@ -53,7 +54,7 @@ func checkNoIdentity(m *mirror.Mirror, name string) error {
 	return refusedOrUnavailable(m.Read(func(state *mirror.State) error {
 		for r, err := range state.Scan(identitiesHook, identityKey(name)) {
 			if err == nil {
-				err = reason.New(reason.DeviceNameTaken, "a published device has the name %s, so an open directory "+
+				err = reason.New(reason.DeviceNameTaken, "a published device has the name %s, so the service "+
 					"cannot issue %s; choose another name", r.Value, name)
 			}
 			return err

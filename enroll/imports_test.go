@@ -251,6 +251,15 @@ func testReservedWildcards(f *fixture) {
 	f.issue(order(owner, wildcard))
 	testkit.Must(f.db.Exec(`DELETE FROM imported_terms WHERE term = $1`, wildcard)) // as a purge does
 	f.issue(order(owner, wildcard))
+
+	// A revocation ends the right, although the account also has an older certificate.
+	loser, last := f.importAccount(credential.ID), f.signOld(wildcard)
+	f.importOld(f.signOld(wildcard, func(c *x509.Certificate) { c.NotAfter = last.NotAfter.Add(-time.Minute) }),
+		credential.ID, loser)
+	f.importRevocation(f.importOld(last, credential.ID, loser), 1)
+	f.wantRefusal("after the revocation of the import", order(loser, wildcard), reason.NameNotAllowed)
+	testkit.Must(f.db.Exec(`UPDATE enroll_requests SET revoke_for = 1 WHERE account = $1`, owner))
+	f.wantRefusal("after the revocation of the later ones", order(owner, wildcard), reason.NameNotAllowed)
 }
 
 func testImportedLimits(f *fixture) {

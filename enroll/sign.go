@@ -57,7 +57,8 @@ func NamesToSign(csr *x509.CertificateRequest) ([]string, error) {
 
 // Sign issues a certificate that an admin has approved, for a request as [ParseCSR] takes it. It takes only the key and
 // the [NamesToSign] from the request, and the rest from the template, as in [Request]. It refuses the service's own
-// names and those that a credential reserves. The certificate has no credential, so it cannot renew itself.
+// names, those of published devices and those that a credential reserves. The certificate has no credential, so it
+// cannot renew itself.
 //
 // Within [RepeatWindow], the same request gets the same certificate. So the caller repeats it after ErrPending.
 func (s *Service) Sign(ctx context.Context, request []byte, template string) (*Issued, error) {
@@ -71,7 +72,8 @@ func (s *Service) Sign(ctx context.Context, request []byte, template string) (*I
 	}
 	req := Request{Template: template, PublicKey: csr.PublicKey, Evidence: csr.Raw}
 	for _, name := range names {
-		if err := s.credentials.checkUnclaimed(ctx, name, "", true); err != nil {
+		err := cmp.Or(s.credentials.checkUnclaimed(ctx, name, "", true), checkNoIdentity(s.cfg.Mirror, name))
+		if err != nil {
 			return nil, err
 		}
 		req.Names.add(name)

@@ -56,21 +56,16 @@ func (r CallRight) Check() error {
 	return nil
 }
 
-// A CallRightChange sets or removes a service key's right to call one contract, and leaves its other rights alone. The
-// admins of the key's organisation sign it.
+// A CallRightChange adds commands to a service key's right to call one contract, or removes them, and leaves the other
+// commands alone. The admins of the key's organisation sign it.
 type CallRightChange struct {
 	Key    Hash      `cbor:"1,keyasint"` // SHA-256 of the SubjectPublicKeyInfo
-	Right  CallRight `cbor:"2,keyasint"` // replaces the key's earlier right to the same contract
+	Right  CallRight `cbor:"2,keyasint"` // what to add or to remove; without commands, the whole contract
 	Remove bool      `cbor:"3,keyasint,omitempty"`
 }
 
 // Check checks the form of the change.
-func (c *CallRightChange) Check() error {
-	if c.Remove && len(c.Right.Commands) > 0 {
-		return errors.New("the removal of a right names no commands")
-	}
-	return c.Right.Check()
-}
+func (c *CallRightChange) Check() error { return c.Right.Check() }
 
 // An InitialRole is a role without a scope that an organisation gives its service key by registering it. It has the
 // effect of an [Appoint].

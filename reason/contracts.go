@@ -40,6 +40,9 @@ var (
 		"The organisation has too little work left in this UTC day to give a role or a call right.")
 	NotACaller = code(724, "not-a-caller",
 		"The key is not a service key with the right call. See quorate org key list.")
+	BadRightChange = code(725, "bad-right-change",
+		"The key's right does not list a command to remove, or would list more than 32. To narrow a right to all "+
+			"commands, remove the contract and add the commands to keep.")
 	UnknownSource = code(730, "unknown-source",
 		"A part of the contract's source is not stored on the ledger.")
 	BadContract = code(731, "bad-contract",

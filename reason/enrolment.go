@@ -153,6 +153,8 @@ var (
 	SecretKeyMissing = code(1604, "secret-key-missing",
 		"An instance of the service lacks a key that encrypts the secrets in the database. Copy the key file to "+
 			"it.")
+	SettingsChanged = code(1605, "settings-changed",
+		"Somebody else changed these settings at the same time, so this change was not made. Repeat it.")
 )
 
 // The audit trail and backups of a service (1620-1639).

@@ -71,12 +71,16 @@ func (n Names) appoint(op *ledger.Appoint) *Description {
 }
 
 func (n Names) callRight(op *ledger.CallRightChange) *Description {
-	r := op.Right
-	x := offerable("let a service key call all commands of contract %s", r.Contract)
-	if op.Remove {
-		x = offerable("remove a service key's right to call contract %s", r.Contract)
-	} else if len(r.Commands) > 0 {
-		x = offerable("let a service key call only %s in contract %s", strings.Join(r.Commands, ", "), r.Contract)
+	var x *Description
+	switch name, commands := op.Right.Contract, strings.Join(op.Right.Commands, ", "); {
+	case op.Remove && commands == "":
+		x = offerable("remove a service key's right to call contract %s", name)
+	case op.Remove:
+		x = offerable("remove a service key's right to call %s in contract %s", commands, name)
+	case commands == "":
+		x = offerable("let a service key call all commands of contract %s", name)
+	default:
+		x = offerable("let a service key also call %s in contract %s", commands, name)
 	}
 	return x.add("key", "%s", n.keyName(op.Key))
 }

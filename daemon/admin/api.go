@@ -143,6 +143,8 @@ type call struct {
 	event  Event
 	items  []Event // replace event as the result
 	cancel context.CancelCauseFunc
+
+	unchanged string // see Guard
 }
 
 type callKey struct{}

@@ -32,9 +32,10 @@ type File struct {
 
 // A Client calls the admin API of one service.
 type Client struct {
-	path string
-	file File
-	http *http.Client
+	path      string
+	file      File
+	http      *http.Client
+	unchanged string // see IfUnchanged
 }
 
 // ReadFile reads and checks an admin file.
@@ -74,7 +75,7 @@ func Open(path string) (*Client, error) {
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: roots},
 		IdleConnTimeout: 30 * time.Second}
-	return &Client{path, f, &http.Client{Transport: transport, Timeout: time.Minute}}, nil
+	return &Client{path: path, file: f, http: &http.Client{Transport: transport, Timeout: time.Minute}}, nil
 }
 
 // File returns the content of the client's admin file.
@@ -141,6 +142,9 @@ func (c *Client) do(
 	}
 	req.Header.Set("Authorization", "Bearer "+c.file.Token)
 	req.Header.Set("Content-Type", "application/json")
+	if c.unchanged != "" {
+		req.Header.Set(unchangedHeader, c.unchanged)
+	}
 	resp, err := via.Do(req)
 	if err != nil {
 		return fmt.Errorf("cannot reach the service: %w", err)

@@ -31,8 +31,8 @@ func (api *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	api.mux.ServeHTTP(w,
-		r.WithContext(context.WithValue(ctx, callKey{}, &call{api: api, caller: caller, cancel: cancel})))
+	c := &call{api: api, caller: caller, cancel: cancel, unchanged: r.Header.Get(unchangedHeader)}
+	api.mux.ServeHTTP(w, r.WithContext(context.WithValue(ctx, callKey{}, c)))
 }
 
 // serveUnknown records a request for a route that does not exist. The path stays out of the record, because a mistaken

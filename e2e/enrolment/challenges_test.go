@@ -145,6 +145,12 @@ func checkOpenNames(inside func(string, ...string) string, refused func(command,
 			--key-archive lot.tar
 		quorate batch submit $LINE lot.batch
 		while order corp-1.corp.example; do :; done`, `a published device has the name corp-1\.corp\.example`)
+	inside(`openssl req -new -newkey ed25519 -nodes -keyout corp-1.key -subj /CN=corp-1.corp.example -out corp-1.csr
+		quorate authority credential add --allow '*.corp.example' --json > pattern.json`)
+	refused(`quorate authority certificate sign corp-1.csr --out corp-1.pem`, `a published device has the name`)
+	refused(`LEGO_PATH=pattern lego --server https://ca.corp.example:8443/acme/directory -a -m ops@corp.example --eab \
+		--kid $(jq -r .id pattern.json) --hmac $(jq -r .secret pattern.json) --http -d corp-1.corp.example run`,
+		`a published device has the name`)
 
 	const local = `quorate authority credential add --open --directory local --challenge-name '*.corp.local' \
 		--challenge-network 10.20.0.0/16`

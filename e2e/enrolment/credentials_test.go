@@ -82,6 +82,11 @@ func TestUpdatesKeepLists(t *testing.T) {
 	s.fails(update+`--remove-challenge-type dns-01`, `would empty the list`)
 	s.fails(update+`--remove-challenge-network 10.3.0.0/24`, `not on the list, which has: 10.1.0.0/24 10.2.0.0/24`)
 	s.fails(update+`--challenge-name ''`, `use --remove-challenge-name`)
+	// Of the commands that run at the same time, exactly those that succeed leave their item.
+	s.run(`for i in 1 2 3 4 5 6; do (` + update + `--challenge-name race$i.op-one.example >& race$i.log &&
+			echo race$i || grep -q settings-changed race$i.log || echo failed) & done | sort > won
+		test -s won
+		quorate authority credential show $ID | grep -o 'race[0-9]' | sort -u | diff won -`)
 
 	s.run(`quorate authority template show server > web.tpl
 		quorate authority template add web web.tpl --kind server --key-type p256,p384

@@ -55,6 +55,10 @@ func TestCallRights(t *testing.T) {
 			Key: id, Right: ledger.CallRight{Contract: "store", Commands: commands}, Remove: remove,
 		}
 	}
+	var many []string
+	for i := range ledger.MaxRightCommands {
+		many = append(many, fmt.Sprint("command", i))
+	}
 	var yes, refused = reason.Accepted, reason.CallNotAllowed
 	testkit.Check(t, n.Client.Contracts().Appoint(ctx, []ledger.Appoint{
 		{Contract: "store", Key: ledger.Hash{2}, Role: "person"},
@@ -76,7 +80,16 @@ func TestCallRights(t *testing.T) {
 		{"an admin key gets a right", ledger.CallRightChange{Key: admins[0].KeyID(), Right: change(false).Right},
 			admins, reason.NotACaller, refused, refused},
 		{"all commands", change(false), admins, yes, yes, yes},
+		{"a command besides all", change(false, "who"), admins, yes, yes, yes},
+		{"removing one of all", change(true, "put"), admins, reason.BadRightChange, yes, yes},
+		{"removing all", change(true), admins, yes, refused, refused},
 		{"one command", change(false, "who"), admins, yes, yes, refused},
+		{"removing an absent command", change(true, "put"), admins, reason.BadRightChange, yes, refused},
+		{"too many commands", change(false, many...), admins, reason.BadRightChange, yes, refused},
+		{"a second command", change(false, "put"), admins, yes, yes, yes},
+		{"removing that command", change(true, "put"), admins, yes, yes, refused},
+		{"removing the last command", change(true, "who"), admins, yes, refused, refused},
+		{"that command again", change(false, "who"), admins, yes, yes, refused},
 		{"a removal", change(true), admins, yes, refused, refused},
 		{"a second removal", change(true), admins, refused, refused, refused},
 	} {

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -49,23 +50,58 @@ func validateCallRight(val *validator, op *operation, c *ledger.CallRightChange)
 		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
 	e.Owner, e.Authority = new(k.Owner), ledger.ByOwner
+	old, err := s.records.callRight(c.Key, c.Right.Contract)
+	if err != nil {
+		return nil, err
+	}
+	if _, code := changedRight(old, c); !code.OK() {
+		return refuse(reason.New(code, "")), nil
+	}
+	if c.Remove {
+		return nil, nil
+	}
+	return checkAppointmentWork(s.records, k.Owner, val.header.Time)
+}
+
+// changedRight returns a right after a change, or the code that refuses the change. A right without commands allows all
+// of them. So adding a command leaves it as it is, and a right ends with the removal of its last command.
+func changedRight(old record.CallRight, c *ledger.CallRightChange) (record.CallRight, reason.Code) {
+	named := c.Right.Commands
 	if !c.Remove {
-		return checkAppointmentWork(s.records, k.Owner, val.header.Time)
+		next := record.CallRight{Granted: true}
+		if hadAll := old.Granted && len(old.Commands) == 0; len(named) > 0 && !hadAll {
+			next.Commands = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Commands, named))))
+		}
+		if len(next.Commands) > ledger.MaxRightCommands {
+			return old, reason.BadRightChange
+		}
+		return next, reason.Accepted
 	}
-	right, err := s.records.callRight(c.Key, c.Right.Contract)
-	if err == nil && !right.Granted {
-		return refuse(reason.New(reason.CallNotAllowed, "")), nil
+	if !old.Granted {
+		return old, reason.CallNotAllowed
 	}
-	return nil, err
+	if slices.ContainsFunc(named, func(name string) bool { return !slices.Contains(old.Commands, name) }) {
+		return old, reason.BadRightChange
+	}
+	left := slices.DeleteFunc(slices.Clone(old.Commands), func(name string) bool {
+		return len(named) == 0 || slices.Contains(named, name)
+	})
+	return record.CallRight{Granted: len(left) > 0, Commands: left}, reason.Accepted
 }
 
 // applyCallRight applies a change of a service key's right to call a contract.
 func applyCallRight(f *applier, _ *operation, c *ledger.CallRightChange) error {
-	k := f.st.registry.keys[c.Key]
-	if k == nil {
-		return fmt.Errorf("%w: a call right of an unknown key", ErrBadEntries)
+	old, err := f.st.records.callRight(c.Key, c.Right.Contract)
+	if err != nil {
+		return err
 	}
-	f.st.records.putCallRight(c.Key, c.Right, !c.Remove)
+	k := f.st.registry.keys[c.Key]
+	next, code := changedRight(old, c)
+	if k == nil || !code.OK() {
+		return fmt.Errorf("%w: an impossible change of a call right", ErrBadEntries)
+	}
+	right := ledger.CallRight{Contract: c.Right.Contract, Commands: next.Commands}
+	f.st.records.putCallRight(c.Key, right, next.Granted)
 	if c.Remove {
 		return nil
 	}

@@ -136,13 +136,19 @@ func mountCredentials(env *component.Env, issuer *enroll.Service) {
 		})
 	addCARoute(env, "enrolment/credentials/update", "enrolment-credential.update",
 		"Replace all settings of a credential.", true,
-		func(ctx context.Context, in CredentialUpdate) (*enroll.Credential, error) {
+		admin.Guard(func(ctx context.Context, in CredentialUpdate) (any, error) {
+			old, err := c.Get(ctx, in.ID)
+			if err != nil {
+				return nil, err
+			}
+			return old.CredentialSettings, nil
+		}, func(ctx context.Context, in CredentialUpdate) (*enroll.Credential, error) {
 			if old, err := c.Get(ctx, in.ID); err == nil { // The label may name a person.
 				admin.Target(ctx, "credential:"+in.ID,
 					admin.Difference(old.CredentialSettings, in.CredentialSettings, "label"))
 			}
 			return describing(ctx, env, issuer)(c.Update(ctx, in.ID, in.CredentialSettings))
-		})
+		}))
 	addCARoute(env, "enrolment/credentials/rotate", "enrolment-credential.rotate",
 		"Replace the secret of a credential.", true,
 		func(ctx context.Context, in IDRequest) (*enroll.Credential, error) {

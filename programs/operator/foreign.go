@@ -51,9 +51,12 @@ func mountForeign(env *component.Env, r *foreign.Registry) {
 		func(ctx context.Context, in foreign.CA) (foreign.Status, error) { return then(ctx, in, r.Add(ctx, in)) })
 	addCARoute(env, "foreign-cas/update", "foreign-ca.update",
 		"Replace the registration of a foreign CA, and fetch its CRLs.", true,
-		func(ctx context.Context, in ForeignUpdate) (foreign.Status, error) {
+		admin.Guard(func(ctx context.Context, in ForeignUpdate) (any, error) {
+			old, err := r.Status(ctx, in.Name)
+			return old.CA, err
+		}, func(ctx context.Context, in ForeignUpdate) (foreign.Status, error) {
 			return then(ctx, in.CA, r.Update(ctx, in.CA, in.Revoke))
-		})
+		}))
 	addCARoute(env, "foreign-cas/show", "foreign-ca.show", "Return a foreign CA and the state of its CRLs.", false,
 		func(ctx context.Context, in ForeignName) (foreign.Status, error) {
 			return r.Status(ctx, target(ctx, in.CA))

@@ -84,13 +84,16 @@ func mountTemplates(env *component.Env, issuer *enroll.Service) {
 		})
 	addCARoute(env, "templates/update", "template.update",
 		"Replace the text, the validity or the key types of a template.", false,
-		func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
+		admin.Guard(func(ctx context.Context, in TemplateSource) (any, error) {
+			old, err := c.Template(ctx, in.Name)
+			return old.Keys, err
+		}, func(ctx context.Context, in TemplateSource) (catalog.Template, error) {
 			t, err := then(ctx, in.Name, c.Update(ctx, in.Definition, in.File), in.details())
 			if err == nil {
 				t.Warning = issuer.TemplateWarning(ctx, in.Name)
 			}
 			return t, err
-		})
+		}))
 	addCARoute(env, "templates/default", "template.default", "Choose the template for the devices of a profile.", false,
 		func(ctx context.Context, in TemplateDefault) (catalog.Template, error) {
 			return then(ctx, in.Name, c.SetDefault(ctx, in.Profile, in.Name), fmt.Sprintf("profile=%.32q", in.Profile))
@@ -141,14 +144,20 @@ func mountInventory(env *component.Env, c *catalog.Catalog, cas *foreign.Registr
 			return c.Row(ctx, target(ctx, in.Device))
 		})
 	addCARoute(env, "inventory/update", "inventory.update", "Change or add the row of a device.", false,
-		func(ctx context.Context, in catalog.RowChange) (catalog.Row, error) {
+		admin.Guard(func(ctx context.Context, in catalog.RowChange) (any, error) {
+			old, err := c.Row(ctx, in.Device)
+			if code, _ := reason.CodeOf(err); code == reason.NotInInventory {
+				return catalog.Row{}, nil
+			}
+			return old, err
+		}, func(ctx context.Context, in catalog.RowChange) (catalog.Row, error) {
 			changes := admin.Difference(catalog.RowChange{Device: in.Device}, in)
 			vendor, _, _ := strings.Cut(target(ctx, in.Device, changes), "/")
 			if err := checkVendor(ctx, env, cas, vendor, in.Device); err != nil {
 				return catalog.Row{}, err
 			}
 			return c.UpdateRow(ctx, in)
-		})
+		}))
 	addCARoute(env, "inventory/remove", "inventory.remove", "Remove the row of a device.", false,
 		func(ctx context.Context, in DeviceName) (DeviceName, error) {
 			return in, c.RemoveRow(ctx, target(ctx, in.Device))

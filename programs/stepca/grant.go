@@ -87,16 +87,14 @@ func (g *Grant) setTemplate(settings *config.AuthConfig) {
 			lifetime = max(lifetime, min(c.NotAfter.Sub(c.NotBefore)-settings.Backdate.Duration, g.from.MaxLifetime))
 		}
 	}
-	form, understood := shapeOf(g.from.Template)
-	if !understood {
-		form = commonShape(g.certificates)
+	if !g.from.understood {
 		g.Off = append(g.Off, "its template does more than choose usages")
 	}
-	g.Usages = form.usages
+	g.Usages = g.from.form.usages
 	g.Template = authority.Definition{
 		Name:     templateName(g.from.Name),
 		Kind:     authority.Server,
-		Text:     form.text(settings.Template),
+		Text:     g.from.form.text(settings.Template),
 		Validity: int64(max(lifetime, time.Second) / time.Second),
 	}
 }

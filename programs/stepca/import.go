@@ -54,6 +54,9 @@ func Import(ctx context.Context, s *Source, cfg *operator.Config, now func() tim
 	if err != nil {
 		return nil, err
 	}
+	if err := s.chooseTemplates(now()); err != nil {
+		return nil, err
+	}
 	im := &importer{Source: s, credentials: map[int]string{}}
 	im.report.Altered, im.report.Warnings = s.altered(now()), s.warnings(cfg.Hosts(), now())
 	event := audittrail.Event{Action: "step-ca.import"}

@@ -98,7 +98,7 @@ func (n *namer) allows(name string) bool {
 // widen returns the pattern or network of a name's neighbours, so that a new host can enrol as it did before. It
 // returns the name itself unless step-ca's policy allows all neighbours, apart from those that [namer.denials] lists.
 func (n *namer) widen(name string) string {
-	if slices.Contains(n.hosts, name) { // Only an exact rule grants it.
+	if slices.Contains(n.hosts, name) { // No rule grants it, so it must not open its neighbours.
 		return name
 	}
 	if address, err := netip.ParseAddr(name); err == nil {

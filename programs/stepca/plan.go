@@ -129,6 +129,9 @@ func NewPlan(s *Source, o Options) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.chooseTemplates(o.Now); err != nil {
+		return nil, err
+	}
 	var kept []Certificate
 	byProvisioner := make([][]Certificate, len(s.Provisioners))
 	for _, c := range s.valid(o.Now) {
@@ -241,7 +244,7 @@ func (p *Plan) conflict(g *Grant, name string, reserved map[string]*Grant) strin
 	switch {
 	case !g.granted[name]:
 		return fmt.Sprintf("a credential has at most %d rules, and none is left for %s", enroll.MaxRules, name)
-	case g.Settings.Open && slices.Contains(p.Hosts, name):
+	case slices.Contains(p.Hosts, name):
 		return fmt.Sprintf("a certificate for %s would be valid for the CA itself", name)
 	case g.Settings.Open && reserved[name] != nil:
 		return fmt.Sprintf("the provisioner %q has %s too, and its credential reserves it",
@@ -296,6 +299,7 @@ func (s *Source) dropped() (sentences []string) {
 	add(cfg.MetricsAddress != "", "The metrics at %s: Quorate has its own monitor.", cfg.MetricsAddress)
 	add(cfg.CRL.IsEnabled(), "The CRL's settings: it gets Quorate's lifetime, and no issuing distribution point.")
 	add(true, "The provisioner's extension and any URLs in certificates: new ones have Quorate's URLs instead.")
+	add(true, "The paths /intermediates and /intermediates.pem: Quorate does not serve them.")
 	add(true, "Empty subjects: a new certificate has its first name as the common name.")
 	for _, p := range s.Provisioners {
 		add(!p.isACME(), "The %s provisioner %q: no client can enrol with it.", p.Type, p.Name)

@@ -162,6 +162,9 @@ func TestPlanOfRenewals(t *testing.T) {
 		{subject(pkix.Name{CommonName: `The "big" printer`, OrganizationalUnit: []string{"ops", "dev"}}), "", ""},
 		{subject(pkix.Name{CommonName: "b.corp.example", Country: []string{"DE"}}), `"CN=a.corp.example,C=DE"`, ""},
 		{subject(pkix.Name{CommonName: "switch", SerialNumber: "17"}), `becomes "CN=switch"`, ""},
+		{subject(pkix.Name{ExtraNames: []pkix.AttributeTypeAndValue{
+			{Type: []int{2, 5, 4, 3}, Value: "switch"}, {Type: []int{2, 5, 4, 10}, Value: "Lab"},
+		}}), `the order and the encoding of "CN=switch,O=Lab"`, ""},
 		{subject(pkix.Name{CommonName: "Quorate CMP RA"}), "", "registration authority"},
 		{extension(false), "extension 2.999.1 changes", ""},
 		{extension(true), "", "critical extension 2.999.1"},
@@ -174,6 +177,27 @@ func TestPlanOfRenewals(t *testing.T) {
 		if !has(p.Altered, test.altered) || !has(p.Stranded, test.stranded) {
 			t.Errorf("%d: altered %v, and stranded %v", i, p.Altered, p.Stranded)
 		}
+	}
+}
+
+func TestPlanDraftsWithInstalledTemplate(t *testing.T) {
+	f := newFixture(t, `{"provisioners": [{"type": "X5C", "name": "hosts",
+		"options": {"x509": {"template": "{{ if .Token }}{{ end }}"}}}]}`)
+	only := func(usage x509.ExtKeyUsage) func(*x509.Certificate) {
+		return func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{usage} }
+	}
+	p := f.plan(f.sign("hosts", "both"), f.sign("hosts", "server", only(x509.ExtKeyUsageServerAuth)),
+		f.sign("hosts", "client", only(x509.ExtKeyUsageClientAuth)))
+	if !slices.Equal(p.Grants[0].Usages, []string{serverAuth}) || len(p.Altered) != 1 || p.Altered[0].Name != "both" ||
+		len(p.Stranded) != 1 || p.Stranded[0].Name != "client" {
+		t.Errorf("the usages are %v, altered %v, and stranded %v", p.Grants[0].Usages, p.Altered, p.Stranded)
+	}
+}
+
+func TestPlanStrandsOwnName(t *testing.T) {
+	f := newFixture(t, `{"provisioners": [{"type": "X5C", "name": "hosts"}]}`)
+	if p := f.plan(f.sign("hosts", "nas localhost")); !strings.Contains(fmt.Sprint(p.Stranded), "the CA itself") {
+		t.Errorf("stranded %v", p.Stranded)
 	}
 }
 
@@ -197,7 +221,7 @@ func TestPlanListsSettings(t *testing.T) {
 	f.set("tls", map[string]any{"minVersion": 1.3})
 	f.set("metricsAddress", ":9100")
 	text := strings.Join(f.plan(f.sign("web", "*.corp.example")).Describe(), "\n")
-	for _, want := range []string{"lowest TLS version 1.3", ":9100", "valid for ca.corp.example"} {
+	for _, want := range []string{"lowest TLS version 1.3", ":9100", "/intermediates", "valid for ca.corp.example"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the plan lacks %q:\n%s", want, text)
 		}

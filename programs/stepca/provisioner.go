@@ -39,7 +39,10 @@ type Provisioner struct {
 	Challenges      []string
 
 	original provisioner.Interface
-	program  *authority.Program // see Source.renewal
+	// Source.chooseTemplates sets these.
+	form       shape
+	understood bool // form does all that Template does
+	program    *authority.Program
 }
 
 // canRenew reports whether step-ca implements AuthorizeRenew for a type. It does not for SCEP and SSHPOP.

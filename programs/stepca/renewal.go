@@ -27,8 +27,7 @@ type publicKey struct {
 
 func (k publicKey) Public() crypto.PublicKey { return k.public }
 
-// prepareRenewals gives the source the CA and the templates that [Source.renewal] needs. It fails if Quorate cannot use
-// the issuing CA.
+// prepareRenewals gives the source the CA that [Source.renewal] needs. It fails if Quorate cannot use the issuing CA.
 func (s *Source) prepareRenewals() (err error) {
 	const unused = "http://ca.invalid"
 	s.ca, err = authority.New(authority.Config{
@@ -36,14 +35,21 @@ func (s *Source) prepareRenewals() (err error) {
 		DeviceDomain: "devices.invalid", OCSPURLs: []string{unused}, IssuerURL: unused,
 		CRL: crl.Layout{BaseURL: unused},
 	})
+	return err
+}
+
+// chooseTemplates gives each provisioner the template that its credential gets, and that [Source.renewal] drafts with.
+// If Quorate does not understand step-ca's template, the valid certificates decide the usages.
+func (s *Source) chooseTemplates(now time.Time) (err error) {
 	for i := 0; i < len(s.Provisioners) && err == nil; i++ {
 		p := &s.Provisioners[i]
-		form, understood := shapeOf(p.Template)
-		if !understood {
-			form = shape{usages: []string{serverAuth, clientAuth}}
+		if p.form, p.understood = shapeOf(p.Template); !p.understood {
+			p.form = commonShape(slices.DeleteFunc(s.valid(now), func(c Certificate) bool {
+				return s.provisionerOf(c.Origin) != i || unfit(c.Certificate) != ""
+			}))
 		}
 		def := authority.Definition{
-			Name: templateName(p.Name), Kind: authority.Server, Text: form.text(s.Config.AuthorityConfig.Template),
+			Name: templateName(p.Name), Kind: authority.Server, Text: p.form.text(s.Config.AuthorityConfig.Template),
 		}
 		p.program, err = s.ca.Compile(def, def.Name)
 	}
@@ -83,8 +89,12 @@ func (s *Source) altered(now time.Time) (all []Stranded) {
 // differences describes the subject and the extensions that a renewal does not keep.
 func differences(old, next *x509.Certificate) string {
 	var changes []string
-	if len(old.Subject.Names) > 0 && old.Subject.String() != next.Subject.String() {
+	switch {
+	case len(old.Subject.Names) == 0:
+	case old.Subject.String() != next.Subject.String():
 		changes = append(changes, fmt.Sprintf("the subject %q becomes %q", old.Subject, next.Subject))
+	case !slices.Equal(old.RawSubject, next.RawSubject): // String hides the order of the attributes.
+		changes = append(changes, fmt.Sprintf("the subject gets the order and the encoding of %q", next.Subject))
 	}
 	// The CA keeps the names, and sets the key ids, the basic constraints and the URLs itself.
 	own := []string{"2.5.29.14", "2.5.29.17", "2.5.29.19", "2.5.29.31", "2.5.29.35", "1.3.6.1.5.5.7.1.1",

@@ -55,7 +55,8 @@ const PEM = /-----BEGIN CERTIFICATE-----([A-Za-z0-9+/\t-\r ]+(?:=[\t-\r ]*){0,2}
 function der(certificate) {
   const text = certificate.toString("latin1"), blocks = text.split("-----BEGIN").length - 1;
   if (blocks === 0) return certificate;
-  // DER that contains PEM has two readings: OpenSSL takes the PEM, and other parsers take the DER.
-  const block = blocks === 1 && certificate[0] !== 0x30 ? PEM.exec(text) : null;
+  // Every DER certificate has a byte below 9, and text has none. OpenSSL may read such a file as PEM or as DER.
+  const end = certificate.findLastIndex((byte) => byte !== 0);
+  const block = blocks === 1 && certificate.subarray(0, end + 1).every((byte) => byte >= 9) ? PEM.exec(text) : null;
   return Buffer.from(block?.[1] ?? "", "base64");
 }

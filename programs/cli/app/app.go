@@ -106,6 +106,7 @@ origin and sector cannot change: register another app with the same sector.
 		var err error
 		if cli.ListGiven(cmd.Flags(), "redirect", "post-logout-redirect", "operator") {
 			old, err = admin.Post[oidc.Client](ctx, api, signin.AppsPath+"/show", signin.AppRequest{ID: args[0]})
+			api = api.IfUnchanged(old.Registration)
 		}
 		list := func(flag string, items []string, whenEmpty ...string) *[]string {
 			if err != nil || !cli.ListGiven(cmd.Flags(), flag) {

@@ -221,6 +221,7 @@ and to renewals. Certificates that are issued already stay valid. The file of --
 				&old); err != nil {
 				return out, err
 			}
+			api = api.IfUnchanged(old.CredentialSettings)
 			in := operator.CredentialUpdate{ID: old.ID, CredentialSettings: old.CredentialSettings}
 			if err := apply(&in.CredentialSettings); err != nil {
 				return out, err

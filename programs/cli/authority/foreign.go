@@ -136,6 +136,7 @@ A device enrols once a delivery note lists it; see quorate authority delivery-no
 				&old); err != nil {
 				return out, err
 			}
+			api = api.IfUnchanged(old.CA)
 			in.Identifier, in.Profile = old.Identifier, old.Profile
 			if !f.Changed("admit-all") {
 				in.AdmitAll = old.AdmitAll

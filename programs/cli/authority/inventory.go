@@ -145,21 +145,19 @@ func newInventoryUpdate() *cobra.Command {
 			}
 			change.Set[name] = value
 		}
-		if err := changeRowLists(ctx, api, cmd.Flags(), &change, lists); err != nil {
+		old, err := admin.Post[catalog.Row](ctx, api, "/admin/inventory/show", operator.DeviceName{Device: args[0]})
+		if code, _ := reason.CodeOf(err); err != nil && code != reason.NotInInventory {
 			return r, err
 		}
-		return admin.Post[catalog.Row](ctx, api, "/admin/inventory/update", change)
+		if err := changeRowLists(cmd.Flags(), old, &change, lists); err != nil {
+			return r, err
+		}
+		return admin.Post[catalog.Row](ctx, api.IfUnchanged(old), "/admin/inventory/update", change)
 	}, showRow)
 }
 
 // changeRowLists completes a change with the attributes that are lists. Each has a flag of its name.
-func changeRowLists(
-	ctx context.Context, api *admin.Client, f *pflag.FlagSet, change *catalog.RowChange, lists []string,
-) error {
-	old, err := admin.Post[catalog.Row](ctx, api, "/admin/inventory/show", operator.DeviceName{Device: change.Device})
-	if code, _ := reason.CodeOf(err); err != nil && code != reason.NotInInventory {
-		return err
-	}
+func changeRowLists(f *pflag.FlagSet, old catalog.Row, change *catalog.RowChange, lists []string) error {
 	for _, name := range lists {
 		switch items, err := cli.ChangeList(f, name, strings.Fields(old.Attributes[name])); {
 		case err != nil:

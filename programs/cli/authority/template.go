@@ -131,6 +131,7 @@ func newTemplateChange(verb string, cmd *cobra.Command) *cobra.Command {
 		if verb == "update" && cli.ListGiven(cmd.Flags(), "key-type") {
 			name := operator.TemplateName{Name: source.Name}
 			if t, err = admin.Post[catalog.Template](ctx, api, "/admin/templates/show", name); err == nil {
+				api = api.IfUnchanged(t.Keys)
 				source.Keys, err = cli.ChangeList(cmd.Flags(), "key-type", nil, t.Keys...)
 			}
 		}

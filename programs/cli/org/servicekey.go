@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 
@@ -99,8 +98,7 @@ right, remove the contract and add the commands to keep.
 
 ` + cli.ListHelp + `
 
-The node reports the key's current commands without proof, and the admins sign those again. The command therefore
-shows the result, and asks.
+The admins sign only what the flags name. The node reports the resulting list without proof.
 
 A contract may also require a role, which "quorate contract appoint" gives. The identity contracts require the role
 "identity".`,
@@ -116,48 +114,26 @@ A contract may also require a role, which "quorate contract appoint" gives. The 
 		if err != nil {
 			return nil, err
 		}
-		current, err := s.Client.Contracts().CallRights(s.Ctx, key)
-		if err != nil {
-			return nil, err
-		}
-		rights := callRights{}
-		for _, r := range current {
-			rights[r.Contract] = r
-		}
-		changes, err := rights.change(key, calls, removed)
+		bodies, err := callRightChanges(key, calls, removed)
 		if err != nil {
 			return nil, input.Usage(err)
 		}
 		if err := warnOfUnknownCalls(s.Ctx, cmd.ErrOrStderr(), s.Client.Contracts().Contract, calls); err != nil {
 			return nil, err
 		}
-		return changeCallRights(s, key, changes, rights.list())
+		return changeCallRights(s, key, bodies)
 	})
 }
 
-// callRights are what a service key may call, by contract.
-type callRights map[string]ledger.CallRight
-
-// change applies the flags --remove-call and then --call, and returns an operation for each contract that they name.
-func (rights callRights) change(key ledger.Hash, calls, removed []string) (bodies [][]byte, _ error) {
-	named := map[string]bool{}
+// callRightChanges returns an operation for each value of --remove-call, and then for each value of --call.
+func callRightChanges(key ledger.Hash, calls, removed []string) (bodies [][]byte, _ error) {
 	for i, text := range slices.Concat(removed, calls) {
 		right, err := ledger.ParseCallRight(text)
-		if err == nil && i < len(removed) {
-			err = rights.remove(right)
-		} else if err == nil {
-			err = rights.add(right)
-		}
 		if err != nil {
 			return nil, err
 		}
-		named[right.Contract] = true
-	}
-	for _, name := range slices.Sorted(maps.Keys(named)) {
-		right, kept := rights[name]
-		right.Contract = name
-		bodies = append(bodies,
-			ledger.EncodeBody(ledger.OpCallRight, ledger.CallRightChange{Key: key, Right: right, Remove: !kept}))
+		change := ledger.CallRightChange{Key: key, Right: right, Remove: i < len(removed)}
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpCallRight, change))
 	}
 	if len(bodies) == 0 {
 		return nil, errors.New("give --call or --remove-call")
@@ -165,44 +141,8 @@ func (rights callRights) change(key ledger.Hash, calls, removed []string) (bodie
 	return bodies, nil
 }
 
-func (rights callRights) add(r ledger.CallRight) error {
-	old, known := rights[r.Contract]
-	if known && len(old.Commands) == 0 {
-		r = old // It has every command already.
-	} else if len(r.Commands) > 0 {
-		r.Commands = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Commands, r.Commands))))
-	}
-	rights[r.Contract] = r
-	return r.Check()
-}
-
-// remove removes a whole contract even if the node has not reported it, so that a node cannot prevent a removal.
-func (rights callRights) remove(r ledger.CallRight) error {
-	left := rights[r.Contract]
-	for _, command := range r.Commands {
-		if !slices.Contains(left.Commands, command) {
-			return fmt.Errorf("--remove-call %s:%s is not on the list, which has: %s",
-				r.Contract, command, strings.Join(rights.list(), " "))
-		}
-	}
-	left.Commands = slices.DeleteFunc(left.Commands, func(c string) bool { return slices.Contains(r.Commands, c) })
-	if rights[r.Contract] = left; len(r.Commands) == 0 || len(left.Commands) == 0 {
-		delete(rights, r.Contract)
-	}
-	return nil
-}
-
-func (rights callRights) list() (texts []string) {
-	for _, name := range slices.Sorted(maps.Keys(rights)) {
-		texts = append(texts, rights[name].String())
-	}
-	return texts
-}
-
-// changeCallRights submits changes of a key's rights, all or none. calls are the resulting rights.
-func changeCallRights(s *signing.Session, key ledger.Hash, bodies [][]byte, calls []string) (*cli.Summary, error) {
-	list := cmp.Or(strings.Join(calls, " "), "nothing")
-	s.Ask("The key %x will be able to call %s.", key, list)
+// changeCallRights submits changes of a key's rights, all or none, and reports the resulting rights.
+func changeCallRights(s *signing.Session, key ledger.Hash, bodies [][]byte) (*cli.Summary, error) {
 	owner, _, err := s.Client.Registry().KeyOwner(s.Ctx, key)
 	if err != nil {
 		return nil, err
@@ -217,6 +157,15 @@ func changeCallRights(s *signing.Session, key ledger.Hash, bodies [][]byte, call
 		}
 	}
 	index := verdicts[0].LogIndex
+	rights, err := s.Client.Contracts().CallRights(s.Ctx, key)
+	if err != nil {
+		return nil, fmt.Errorf("the change is at log index %d, but reading the key's rights failed: %w", index, err)
+	}
+	var calls []string
+	for _, r := range rights {
+		calls = append(calls, r.String())
+	}
+	list := cmp.Or(strings.Join(calls, " "), "nothing")
 	return cli.Summarise(map[string]any{"log_index": index, "calls": calls},
 		"updated  service key %x at log index %d; it may call %s", key, index, list), nil
 }

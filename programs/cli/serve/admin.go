@@ -122,7 +122,7 @@ func newAdminUpdate() *cobra.Command {
 				return a, err
 			}
 			if a.Name == args[0] {
-				current = strings.Split(joinRoles(a.Roles), ",")
+				current, api = strings.Split(joinRoles(a.Roles), ","), api.IfUnchanged(a.Roles)
 			}
 		}
 		in, err := change(args[0], current...)

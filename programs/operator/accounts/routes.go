@@ -58,7 +58,7 @@ func (s *Store) Mount(api *admin.API) {
 	admin.Add(api, route("add", admin.RoleAdmins, false, "Add an admin and return their token."), s.add)
 	admin.Add(api, route("list", admin.RoleAdmins, false, "List the admins."), s.list)
 	admin.Add(api, route("update", admin.RoleAdmins, true, "Change an admin's roles or the expiry of their token."),
-		s.update)
+		admin.Guard(s.roles, s.update))
 	admin.Add(api, route("remove", admin.RoleAdmins, true, "Remove an admin."), s.remove)
 	admin.Add(api,
 		route("rotate", admin.AnyRole, true, "Replace a token. That of another admin needs the role admins."), s.rotate)
@@ -173,6 +173,19 @@ func (c Change) details() (details []string) {
 		details = append(details, fmt.Sprint("days=", c.Days))
 	}
 	return details
+}
+
+// roles returns the roles that a change would replace.
+func (s *Store) roles(ctx context.Context, c Change) (any, error) {
+	l, _, err := s.read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	a, err := l.find(c.Name)
+	if err != nil {
+		return nil, err
+	}
+	return a.Roles, nil
 }
 
 func (s *Store) update(ctx context.Context, c Change) (out admin.Admin, err error) {

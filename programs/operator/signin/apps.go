@@ -69,11 +69,17 @@ func mountApps(api *admin.API, provider *oidc.Provider) {
 			target(ctx, r.ID)
 			return provider.ShowApp(ctx, r.ID)
 		})
-	add(api, on, route("update", "Change an app."), func(ctx context.Context, u oidc.Update) (*oidc.Client, error) {
+	add(api, on, route("update", "Change an app."), admin.Guard(func(ctx context.Context, u oidc.Update) (any, error) {
+		old, err := provider.ShowApp(ctx, u.ID)
+		if err != nil {
+			return nil, err
+		}
+		return old.Registration, nil
+	}, func(ctx context.Context, u oidc.Update) (*oidc.Client, error) {
 		target(ctx, u.ID)
 		u.Announce = func(before, after oidc.Registration) { target(ctx, u.ID, difference(before, after)) }
 		return provider.UpdateApp(ctx, u)
-	})
+	}))
 	add(api, on, route("rotate", "Replace an app's secret or keys."),
 		func(ctx context.Context, r oidc.Rotation) (*oidc.Client, error) {
 			target(ctx, r.ID, fmt.Sprintf("overlap=%ds jwks=%t", r.Overlap, r.JWKS != nil))

@@ -67,8 +67,8 @@ def _der(certificate):
     """
     if b"-----BEGIN" not in certificate:
         return certificate
-    # DER that contains PEM has two readings: OpenSSL takes the PEM, and other parsers take the DER.
-    block = _PEM.search(certificate) if certificate[:1] != b"\x30" else None
+    # Every DER certificate has a byte below 9, and text has none. OpenSSL may read such a file as PEM or as DER.
+    block = _PEM.search(certificate) if min(certificate.rstrip(b"\0")) >= 9 else None
     try:
         return base64.b64decode(block[1]) if block and certificate.count(b"-----BEGIN") == 1 else b""
     except binascii.Error:
