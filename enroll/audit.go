@@ -47,6 +47,7 @@ func (j journal) recordIssuance(t *store.Tx, e *entry) {
 		Actor:  e.actor,
 		Action: "certificate.issue",
 		Detail: "request=" + e.id + " template=" + e.template,
+		Change: e.change,
 	}
 	switch e.next {
 	case statePublished:

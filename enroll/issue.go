@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
@@ -39,7 +40,7 @@ func (s *Service) Issue(ctx context.Context, req Request) (*Issued, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.actor = actorOf(ctx, req.Client)
+	o.actor, o.change = actorOf(ctx, req.Client), audittrail.ChangeOf(ctx)
 	out, err := s.requests.Do(ctx, o)
 	if errors.Is(err, store.ErrInProgress) {
 		return nil, ErrPending

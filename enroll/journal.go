@@ -42,6 +42,7 @@ type entry struct {
 	next              state // for journal.advance
 	requester         ledger.Hash
 	actor             string // the requester as the audit trail names it
+	change            string // the admin request that the issuance is a step of, for the audit trail; not stored
 	protocolState     []byte
 	evidence          []byte
 	template          string

@@ -39,13 +39,13 @@ var (
 	BadLoginProof = code(827, "bad-login-proof",
 		"The login proof is malformed or too large.")
 	BadPersonData = code(830, "bad-person-data",
-		"A phone number, claim, key or DID is malformed.")
+		"A value in the person's data is malformed.")
 	UnknownPerson = code(831, "unknown-person",
 		"No such person is enrolled, or the person has been erased.")
 	PersonSuspended = code(832, "person-suspended",
 		"The operator has suspended the person.")
 	PhoneTaken = code(833, "phone-taken",
-		"The phone number or id is enrolled with another key, other claims or other groups.")
+		"Somebody is already enrolled under this ID or number.")
 	PersonKeyTaken = code(834, "person-key-taken",
 		"The key is already in use as a login key or a pseudonym.")
 	UnknownPersonKey = code(835, "unknown-person-key",

@@ -71,13 +71,14 @@ type changeKey struct{}
 // InChange returns a context whose events are the steps of one change. Within another change, they belong to that one.
 // A search shows only the last step for each target, so that step must say what has changed.
 func InChange(ctx context.Context) context.Context {
-	return context.WithValue(ctx, changeKey{}, cmp.Or(changeOf(ctx), NewChange()))
+	return context.WithValue(ctx, changeKey{}, cmp.Or(ChangeOf(ctx), NewChange()))
 }
 
 // NewChange returns an id for Event.Change.
 func NewChange() string { return rand.Text()[:16] }
 
-func changeOf(ctx context.Context) string {
+// ChangeOf returns the id of a context's change, or "" if it has none.
+func ChangeOf(ctx context.Context) string {
 	id, _ := ctx.Value(changeKey{}).(string)
 	return id
 }
@@ -86,7 +87,7 @@ func changeOf(ctx context.Context) string {
 // own, because a search shows only one record of a change. Three dots mark where a detail continues.
 func Split(ctx context.Context, e Event) (parts []Event) {
 	const mark = "..."
-	change := cmp.Or(e.Change, changeOf(ctx), NewChange())
+	change := cmp.Or(e.Change, ChangeOf(ctx), NewChange())
 	for len(e.Detail) > maxField {
 		part := e
 		part.Detail, e.Detail = e.Detail[:maxField-len(mark)]+mark, mark+e.Detail[maxField-len(mark):]
@@ -107,7 +108,7 @@ func (e Event) complete(ctx context.Context) Event {
 		}, text[:min(len(text), maxField)])
 	}
 	return Event{clean(cmp.Or(e.Actor, ActorOf(ctx))), clean(e.Action), clean(e.Target), clean(cmp.Or(e.Result, OK)),
-		clean(e.Detail), clean(cmp.Or(e.Change, changeOf(ctx)))}
+		clean(e.Detail), clean(cmp.Or(e.Change, ChangeOf(ctx)))}
 }
 
 // A Record is an event at its place in a chain.

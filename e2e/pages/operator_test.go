@@ -319,6 +319,7 @@ func (d *operatorDesk) manageApp() (path string) {
 func (d *operatorDesk) manageSubscribers() (did string) {
 	d.open("/subscribers")
 	d.visit("/new/subscriber")
+	d.goTo("with=phone")
 	d.fill("phone", "+86 138 0000 0002")
 	d.submit("done")
 	d.shows(".job", `--phone \+8613800000002`, `该号码未经验证`, `e164:`)

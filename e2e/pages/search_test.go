@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
@@ -52,6 +53,7 @@ func TestFindAndAccount(t *testing.T) {
 	serial := d.noticeExpiry()
 	did, app := d.auditChanges(serial)
 
+	d.showsResults()
 	d.finds("/subscribers/"+did, "E-1001", "sun", "erin@", "sal", did[len(did)-32:][:12])
 	d.finds("/certificates/"+serial, "vpn", serial[:12])
 	d.finds("/apps/"+app, "wiki", "https://wiki.c", app[:6])
@@ -63,6 +65,7 @@ func TestFindAndAccount(t *testing.T) {
 	d.eventuallyFinds("corp-3")
 	d.finds("/devices/show", "CORP-")
 	d.finds("/batches/"+batch, batch[:12], "first-r")
+	d.noticeDevices()
 	d.search("nobody")
 	d.shows("main", `Nothing matches`)
 	d.search("corp")
@@ -74,6 +77,48 @@ func TestFindAndAccount(t *testing.T) {
 	desk.search("corp")
 	if got := desk.eval(`$$("main h2").map(h => h.innerText)`); got != "Subscribers" {
 		t.Errorf("the help desk finds %s", got)
+	}
+	desk.open("/new/subscriber") // The organisation has no number range.
+	desk.fill("id", "E-1001", "name", "Somebody Else")
+	desk.submit("failed")
+	desk.shows("main", `choose another ID`)
+	if got := desk.eval(`$$("[aria-invalid=true]").map(e => e.name)`); got != "id" {
+		t.Errorf("the duplicate ID is reported at the fields %q", got)
+	}
+}
+
+// noticeDevices checks that the first page warns of devices that are about to expire.
+func (d *operatorDesk) noticeDevices() {
+	d.run(`quorate batch new --org corp --range CORP-8..CORP-9 --dns-suffix corp.example --not-after %s \
+			--signer corp/offline/line.key --out brief.batch --key-archive brief.tar
+		quorate batch submit --signer corp/offline/line.key brief.batch`,
+		time.Now().Add(48*time.Hour).UTC().Format(time.RFC3339))
+	d.eventuallyFinds("corp-9")
+	d.open("/")
+	d.shows("main", `Something needs attention`, `Devices: 2\s+corp\s+warning`)
+	d.follow(`main a[href*="expires-before"]`)
+	d.shows("main", `Matching devices: 2\.`, `CORP-8`)
+}
+
+// showsResults checks that the trail has one complete row for a change, and that a laptop shows all its columns.
+func (d *operatorDesk) showsResults() {
+	d.run(`openssl req -new -key key.pem -subj /CN=printer.corp.example -out printer.csr
+		quorate authority certificate sign printer.csr --out printer.pem
+		quorate authority credential add $(printf -- '--allow host-%%s.corp.example ' 1 2 3 4 5 6 7 8 9)`)
+	d.prints(`quorate serve audit list --actor admin: --json |
+		jq -r '.[] | select(.detail // "" | test("printer")) | .action'`, `^certificate\.sign$`)
+	d.prints(`quorate serve audit list --actor local: --action enrolment-credential.add`,
+		`credential:\w+ +ok .*expires=2`)
+	for _, language := range []string{"zh-Hans", "en"} {
+		d.emulate(1280, "light", language)
+		d.open("/audit?actor=admin%3A")
+		d.inspect("laptop audit " + language)
+		if d.eval(`$(".table").scrollWidth > $(".table").clientWidth`) != "false" {
+			d.t.Errorf("the results are out of sight in %s", language)
+		}
+	}
+	if text := d.text("main"); strings.Contains(text, "only the items") {
+		d.t.Errorf("the tab Admins explains its filter:\n%s", text)
 	}
 }
 

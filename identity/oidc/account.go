@@ -263,14 +263,7 @@ func (p *accountPages) withdraw(ctx context.Context, r *http.Request, a *account
 	if app == "" {
 		return reason.New(reason.BadRequest, "")
 	}
-	receipts, err := p.cfg.Persons.Consents(ctx, a.person.DID, app)
-	for _, receipt := range receipts {
-		err := p.cfg.Persons.WithdrawConsent(ctx, a.person.DID, receipt.Consent.ID)
-		if err != nil && !is(err, reason.WithdrawalPending) {
-			return err
-		}
-	}
-	return err
+	return withdrawConsents(ctx, p.cfg.Persons, a.person.DID, app, func(login.Consent) bool { return true })
 }
 
 // editKey renames a key, removes it, or cancels its removal. The form's button says which.

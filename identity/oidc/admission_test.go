@@ -183,9 +183,9 @@ func TestRequiredGroup(t *testing.T) {
 	o.update(person.Change{Person: aliceNumber, AddGroups: []string{"staff", "admins"}})
 	tokens := wiki.redeem(b.open(wiki.authorizeURL("openid groups")).approveAll(alice, aliceNumber).result("code"))
 	expectGroups(wiki.claims(tokens), "[admins staff]")
+	expectGroups(shop.claims(shop.signIn(alice, aliceNumber, "openid groups address", "groups")), "<nil>")
 	shopping := shop.signIn(alice, aliceNumber, "openid groups")
 	expectGroups(shop.claims(shop.signIn(alice, aliceNumber, "openid profile")), "<nil>")
-	expectGroups(shop.claims(shop.signIn(alice, aliceNumber, "openid groups address", "groups")), "<nil>")
 
 	o.ledger.SetDown(true)
 	o.update(person.Change{Person: aliceNumber, RemoveGroups: []string{"staff", "admins"}})

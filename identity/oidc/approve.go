@@ -162,16 +162,17 @@ func (ap *approvals) answerFromPhone(ctx context.Context, a phone.Answer) (none 
 func (ap *approvals) approve(
 	ctx context.Context, s *session, r *phone.Request, who *person.Person, a phone.Answer,
 ) (err error) {
-	if who.Status != login.Active {
-		return reason.New(reason.PersonSuspended, "")
-	}
 	// Each key has its own count, so that the thief of one cannot keep the person from signing in and removing it.
 	if err := cmp.Or(checkConsent(r, a.Consent), ap.sessions.countApproval("login "+a.KeyID)); err != nil {
 		return err
 	}
 	now, key := ap.cfg.Now(), who.Key(a.KeyID)
-	if err := who.CheckSignIn(key, now); err != nil {
-		return err
+	if err = who.CheckSignIn(key, now); who.Status != login.Active {
+		err = reason.New(reason.PersonSuspended, "")
+	}
+	if err != nil { // Only the key's holder gets here, and the count above limits their records.
+		s.conclude(who.DID, audittrail.ResultOf(err), "method="+s.Method)
+		return cmp.Or(ap.cfg.Trail.Write(ctx, *s.outcome), err)
 	}
 	s.Local = &approval{KeyID: a.KeyID, ACR: acrOf(key, s.Flow, now), Time: now.Unix()}
 	if s.Subject, err = ap.subjects.of(ctx, who.DID, true, who.Seed(), s.Ask.ClientID); err != nil {

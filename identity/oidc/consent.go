@@ -102,17 +102,41 @@ func checkConsent(r *phone.Request, c *login.Consent) error {
 }
 
 // recordConsent returns the id of a consent that covers a session's login. It writes to the ledger only if the person's
-// choice is new.
+// choice is new. It withdraws the earlier consents that have a claim which the person now declines, because their
+// tokens would go on releasing it.
 func (ap *approvals) recordConsent(
 	ctx context.Context, s *session, a *person.Authentication, c *login.Consent,
 ) (string, error) {
-	d, err := ap.remembered(ctx, a.Person, &s.Ask)
-	if err != nil || d.consentID != "" && subset(d.claims, c.Claims) && subset(c.Claims, d.claims) {
-		return d.consentID, err
-	}
 	var lacking []string
 	if s.Personal {
 		lacking = without(claimsOf(c.Scopes), s.Offered...)
 	}
+	declined := without(claimsOf(c.Scopes), slices.Concat(c.Claims, lacking)...)
+	err := withdrawConsents(ctx, ap.cfg.Persons, a.Person.DID, s.Ask.ClientID, func(old login.Consent) bool {
+		return len(intersect(old.Claims, declined)) > 0
+	})
+	if err != nil {
+		return "", err
+	}
+	d, err := ap.remembered(ctx, a.Person, &s.Ask)
+	if err != nil || d.consentID != "" && subset(d.claims, c.Claims) && subset(c.Claims, d.claims) {
+		return d.consentID, err
+	}
 	return c.ID, ap.cfg.Persons.GiveConsent(ctx, a, *c, lacking...)
+}
+
+// withdrawConsents withdraws those of a person's consents to an app that match, which ends their logins.
+func withdrawConsents(
+	ctx context.Context, persons *person.Service, did, app string, match func(login.Consent) bool,
+) error {
+	receipts, err := persons.Consents(ctx, did, app)
+	for _, r := range receipts {
+		if !match(r.Consent) {
+			continue
+		}
+		if err := persons.WithdrawConsent(ctx, did, r.Consent.ID); err != nil && !is(err, reason.WithdrawalPending) {
+			return err
+		}
+	}
+	return err
 }

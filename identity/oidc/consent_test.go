@@ -4,9 +4,11 @@ import (
 	"html"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/person"
 	"github.com/quorate-pki/quorate/internal/testkit"
@@ -183,4 +185,56 @@ func TestCompanyPagesArePlain(t *testing.T) {
 		plain(open(logoutPath), `id="logout"`)
 		plain(b.submit("confirm"), "<h1>")
 	}
+}
+
+func TestDeclinedClaimStaysDeclined(t *testing.T) {
+	t.Parallel()
+	o := company(t)
+	did, erin := o.hire("E-1", map[string]any{"given_name": "Erin", "email": "erin@corp.example"})
+	wiki := o.listener()
+	signIn := func(scope string, declined ...string) object {
+		b := newTab().identify(t, wiki.authorizeURL(scope)+"&prompt=consent", erin).agree(t, erin, declined...)
+		return wiki.redeem(b.next.Query().Get("code"))
+	}
+	name, both := signIn("openid profile"), signIn("openid profile email")
+	latest := signIn("openid email", "email")
+	wiki.expectDead(both)
+	notify(o)
+	wiki.heard(both)
+	has(t, wiki.userinfo(name), "given_name", "Erin")
+	has(t, wiki.userinfo(latest), "error", nil, "email", nil)
+	for _, r := range testkit.Must(o.cfg.Persons.Consents(t.Context(), did, "")) {
+		if slices.Contains(r.Consent.Claims, "email") {
+			t.Errorf("a current consent has %q", r.Consent.Claims)
+		}
+	}
+}
+
+func TestRefusalsAndWithdrawalsAreRecorded(t *testing.T) {
+	t.Parallel()
+	o, ctx := company(t).withTrail(), t.Context()
+	o.cfg.Persons = testkit.Must(person.New(person.Config{DB: o.cfg.DB, Ledger: o.cfg.Ledger, Consortium: "test",
+		Trail: o.cfg.Trail, Now: o.now}))
+	o.skip(o.now().Truncate(pageLifetime).Add(pageLifetime).Sub(o.now()))
+	did, erin := o.hire("E-1", map[string]any{"email": "erin@corp.example"})
+	wiki := o.register(Registration{})
+	recorded := func(f audittrail.Filter, result string) {
+		t.Helper()
+		f.Actor, f.Target = did, wiki.ID
+		if got := testkit.Must(o.cfg.Trail.Search(ctx, f, "", 10)); len(got) != 1 || got[0].Result != result {
+			t.Errorf("the records of %s are %v, want one with %s", f.Action, got, result)
+		}
+	}
+	newTab().identify(t, wiki.authorizeURL("openid email"), erin).agree(t, erin)
+	o.withdraw(&subscriber{did: did})
+	recorded(audittrail.Filter{Action: "consent.withdraw"}, audittrail.OK)
+
+	expect(t, o.cfg.Persons.Suspend(ctx, did), reason.Accepted)
+	b := newTab().open(wiki.authorizeURL("openid")).submit("start", "method", "passkey")
+	refusedWith(t, erin.ceremony(b, b.url+"/passkey", object{}), reason.PersonSuspended)
+	for key := range o.sessions.approvals {
+		o.sessions.approvals[key] = maxApproved
+	}
+	refusedWith(t, erin.ceremony(b, b.url+"/passkey", object{}), reason.LoginFlood)
+	recorded(audittrail.Filter{Action: "person.login", Failed: true}, "person-suspended")
 }

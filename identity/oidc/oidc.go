@@ -44,6 +44,8 @@ package oidc
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -114,6 +116,8 @@ type Config struct {
 	AcceptUncheckedApps bool
 	// Sites fetches the sites' lists of apps. The default follows Outbound.
 	Sites *http.Client
+	// Roots verifies the servers of apps and of other operators. The default is the system's roots.
+	Roots *x509.CertPool
 
 	Trail    *audittrail.Trail // records every login; may be nil
 	Outbound outbound.Policy   // where the back channel to other operators may lead
@@ -196,7 +200,8 @@ func New(ctx context.Context, cfg Config) (*Provider, error) {
 		cfg.Now = time.Now
 	}
 	p := &Provider{cfg: cfg, reader: store.NewStatements(cfg.DB), writer: store.NewWriter(cfg.DB),
-		web: outbound.New(outbound.Config{Policy: cfg.Outbound, MaxBody: 2 * login.MaxProof})}
+		web: outbound.New(outbound.Config{Policy: cfg.Outbound, MaxBody: 2 * login.MaxProof,
+			TLS: &tls.Config{RootCAs: cfg.Roots}})}
 	if err := p.buildFoundations(ctx, u); err != nil {
 		return nil, err
 	}

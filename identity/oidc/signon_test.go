@@ -81,7 +81,8 @@ func TestRecentLoginCounts(t *testing.T) {
 		t.Log("a later refusal holds")
 		v.open(v.address("scope", "openid profile", "prompt", "consent"))
 		v.approve("name")
-		has(t, v.claims(v.silently("scope", "openid profile phone")), "name", nil, "birthdate", "1990-01-02")
+		has(t, v.claims(v.silently("scope", "openid profile")), "name", nil, "birthdate", "1990-01-02")
+		v.needsApproval("scope", "openid profile phone") // That consent had the name, so it is withdrawn.
 
 		t.Log("a proof and a verified number always need a signature")
 		for _, scope := range []string{"openid login_proof", "openid " + camara.ScopeVerify} {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/consent"
@@ -104,11 +105,14 @@ func (s *Service) currentConsents(ctx context.Context, condition, did, argument 
 // reason.WithdrawalPending, the withdrawal is in effect at this operator and reaches the ledger later.
 func (s *Service) WithdrawConsent(ctx context.Context, did, id string) error {
 	return s.withdrawals.withdraw(ctx, func(tx *store.Tx) ([]withdrawal, error) {
-		found, err := store.Changed(tx.ExecContext(ctx,
-			`UPDATE person_consents SET withdrawn = 1 WHERE did = $1 AND id = $2`, did, id))
+		var app string
+		found, err := tx.Row(`UPDATE person_consents SET withdrawn = 1 WHERE did = $1 AND id = $2 RETURNING client_id`,
+			[]any{did, id}, &app)
 		if err == nil && !found {
 			err = reason.New(reason.ConsentNotCurrent, "the person has no such consent")
 		}
+		s.cfg.Trail.Record(tx,
+			audittrail.Event{Actor: "person:" + did, Action: "consent.withdraw", Target: "app:" + app})
 		s.suspender.signOut(tx, Ending{DID: did, ConsentID: id})
 		return []withdrawal{{kind: withdrawConsent, subject: id}}, err
 	})

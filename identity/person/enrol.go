@@ -192,7 +192,7 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 		return nil, err
 	}
 	if eraseAt != 0 {
-		result.Err = reason.New(reason.ErasurePending, "if the number has a new owner, report it as recycled")
+		result.Err = reason.New(reason.ErasurePending, "for another person, %s", r.remedy())
 		return nil, nil
 	}
 	if result.DID != fresh {
@@ -235,6 +235,14 @@ func (s *Service) stageOne(ctx context.Context, tx *store.Tx, r Enrolment, resul
 	return storeRecord(ctx, tx, result.DID, record)
 }
 
+// remedy says how to enrol a person whose ID or number another one has.
+func (r Enrolment) remedy() string {
+	if r.ID != "" {
+		return "choose another ID"
+	}
+	return "report the number as recycled"
+}
+
 // compare checks that an enrolled person is the one that a request describes.
 func (s *Service) compare(ctx context.Context, did string, r Enrolment) error {
 	p, err := s.Get(ctx, did)
@@ -245,8 +253,7 @@ func (s *Service) compare(ctx context.Context, did string, r Enrolment) error {
 	want, _ := json.Marshal(r.Claims)
 	sameCard := p.Key(r.Key().ID()) != nil || r.keyless() && !p.HasCard()
 	if !sameCard || len(p.Claims)+len(r.Claims) > 0 && !bytes.Equal(have, want) {
-		return reason.New(reason.PhoneTaken,
-			"send an update for the same person, or report the number as recycled for another")
+		return reason.New(reason.PhoneTaken, "for the same person, send an update; for another, %s", r.remedy())
 	}
 	if len(r.Groups) == 0 {
 		return nil

@@ -29,9 +29,14 @@ import (
 )
 
 // start runs a folder until the test ends, and waits until it is ready.
-func start(t *testing.T, dir string) (*installation.Config, *installation.Installation) {
+func start(
+	t *testing.T, dir string, edits ...func(*installation.Config),
+) (*installation.Config, *installation.Installation) {
 	t.Helper()
 	cfg := testkit.Must(installation.ReadConfig(filepath.Join(dir, installation.ConfigName)))
+	for _, edit := range edits {
+		edit(cfg)
+	}
 	testkit.Check(t, cfg.CheckFiles())
 	running := testkit.Must(installation.Start(t.Context(), cfg, t.Output()))
 	t.Cleanup(func() { testkit.Check(t, running.Stop()) })

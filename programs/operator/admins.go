@@ -112,7 +112,7 @@ func (s *Service) mountFirstSteps() {
 		Pattern: "POST " + FirstStepsPath,
 		Role:    admin.AnyRole,
 		Action:  "first-steps.list",
-		Summary: "Say whether the service still lacks its first certificate or its first app.",
+		Summary: "Say whether the service still lacks its first certificate, app or number range.",
 		Polled:  true,
 	}, retryable(func(ctx context.Context, _ struct{}) (FirstSteps, error) {
 		out := FirstSteps{Missing: []string{}}
@@ -195,7 +195,7 @@ func resetAdmin(
 	if err != nil {
 		return file, err
 	}
-	err = locally(ctx, cfg, now, audittrail.Event{Action: action, Target: "admin:" + name},
+	err = locally(ctx, cfg, now, &audittrail.Event{Action: action, Target: "admin:" + name},
 		func(c accounts.Config) error {
 			credential, err := accounts.New(c).Reset(ctx, name)
 			file = admin.File{URL: cfg.Admin.URL, CA: string(EncodeChain(ca)), Token: credential.Token}
@@ -206,7 +206,7 @@ func resetAdmin(
 
 // locally makes a change with the service's files, and records it in the audit trail under the user's account name.
 func locally(
-	ctx context.Context, cfg *Config, now func() time.Time, event audittrail.Event, change func(accounts.Config) error,
+	ctx context.Context, cfg *Config, now func() time.Time, event *audittrail.Event, change func(accounts.Config) error,
 ) error {
 	db, err := servicedb.Open(ctx, cfg.databaseSource())
 	if err != nil {
@@ -225,7 +225,7 @@ func locally(
 	if u, err := user.Current(); err == nil {
 		event.Actor = "local:" + u.Username
 	}
-	if err := trail.Write(ctx, event); err != nil {
+	if err := trail.Write(ctx, *event); err != nil {
 		return err
 	}
 	err = change(accounts.Config{
@@ -236,5 +236,5 @@ func locally(
 		Now:     now,
 	})
 	event.Result = audittrail.ResultOf(err)
-	return errors.Join(err, trail.Write(ctx, event))
+	return errors.Join(err, trail.Write(ctx, *event))
 }

@@ -115,7 +115,7 @@ func (s *Service) followMembers(ctx context.Context) error {
 // the restore in the audit trail, with the time of the backup.
 func EndRestoredAccess(ctx context.Context, cfg *Config, backup time.Time, now func() time.Time) error {
 	event := audittrail.Event{Action: "restore.apply", Detail: "backup=" + backup.UTC().Format(time.RFC3339)}
-	return locally(ctx, cfg, now, event, func(c accounts.Config) error {
+	return locally(ctx, cfg, now, &event, func(c accounts.Config) error {
 		return store.Transact(ctx, c.DB, func(tx *store.Tx) error { return endAccess(ctx, tx, c.Secrets, now()) })
 	})
 }

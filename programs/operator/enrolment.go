@@ -279,7 +279,7 @@ func mountSigning(env *component.Env, issuer *enroll.Service, keeper *audittrail
 				return r, err
 			}
 			serial := issued.Certificate.SerialNumber.Text(16)
-			admin.Target(ctx, "certificate:"+serial)
+			admin.Target(ctx, "certificate:"+serial, "dns="+strings.Join(issued.Certificate.DNSNames, ","))
 			found, err := issuer.Search(ctx, enroll.CertificateFilter{Serial: serial}, "", 1)
 			if len(found) == 0 {
 				return r, cmp.Or(err, enroll.ErrPending)

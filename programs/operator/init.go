@@ -361,9 +361,12 @@ func (in *initializer) finish(ctx context.Context) (file admin.File, _ error) {
 func AddFirstCredential(
 	ctx context.Context, cfg *Config, settings enroll.CredentialSettings, now func() time.Time,
 ) (credential *enroll.Credential, _ error) {
-	event := audittrail.Event{Action: "enrolment-credential.add", Detail: describeSettings(settings)}
+	event := audittrail.Event{Action: "enrolment-credential.add"}
 	err := Locally(ctx, cfg, now, event, func(d Database) (err error) {
-		credential, err = d.Credentials.Add(ctx, settings)
+		if credential, err = d.Credentials.Add(ctx, settings); err == nil {
+			d.event.Target = "credential:" + credential.ID
+			d.event.Detail = describeSettings(credential.CredentialSettings)
+		}
 		return err
 	})
 	return credential, err
@@ -375,6 +378,8 @@ type Database struct {
 	Secrets *secrets.Store
 	// Credentials does not check names against the operator's namespaces, which only the ledger has.
 	Credentials *enroll.Credentials
+
+	event *audittrail.Event // the change can complete it before its result is recorded
 }
 
 // Locally opens a service's database for a change, whether or not the service runs. It records the event in the audit
@@ -382,13 +387,13 @@ type Database struct {
 func Locally(
 	ctx context.Context, cfg *Config, now func() time.Time, event audittrail.Event, change func(Database) error,
 ) error {
-	return locally(ctx, cfg, now, event, func(c accounts.Config) error {
+	return locally(ctx, cfg, now, &event, func(c accounts.Config) error {
 		return change(Database{c.DB, c.Secrets, enroll.NewCredentials(enroll.CredentialsConfig{
 			DB:         c.DB,
 			Secrets:    c.Secrets,
 			CheckNames: func(context.Context, string, enroll.Names) error { return nil },
 			Hosts:      cfg.Hosts,
 			Now:        now,
-		})})
+		}), &event})
 	})
 }

@@ -63,7 +63,7 @@ func MoveDatabase(ctx context.Context, cfg *Config, file, to string, now func() 
 	next := *cfg
 	next.Database = to
 	event := audittrail.Event{Action: "database.move"}
-	err = locally(ctx, &next, now, event, func(accounts.Config) error { return nil })
+	err = locally(ctx, &next, now, &event, func(accounts.Config) error { return nil })
 	if err = errors.Join(err, os.Rename(old, old+MovedSuffix)); err != nil {
 		return moved, fmt.Errorf("the database has moved, but a last step failed: %w", err)
 	}

@@ -85,7 +85,7 @@ func (s *Service) replaceKeys(ctx context.Context, _ struct{}) (ReplacedKeys, er
 
 // AddSecretKey appends a new key to this instance's key file. Nothing uses the key until the secrets are rotated.
 func AddSecretKey(ctx context.Context, cfg *Config) (id string, err error) {
-	err = locally(ctx, cfg, time.Now, audittrail.Event{Action: "secret.add"}, func(c accounts.Config) error {
+	err = locally(ctx, cfg, time.Now, &audittrail.Event{Action: "secret.add"}, func(c accounts.Config) error {
 		id, err = c.Secrets.AddKey()
 		return err
 	})
@@ -94,7 +94,7 @@ func AddSecretKey(ctx context.Context, cfg *Config) (id string, err error) {
 
 // RemoveSecretKeys moves the keys that are older than the current one out of this instance's key file.
 func RemoveSecretKeys(ctx context.Context, cfg *Config) (ids []string, err error) {
-	err = locally(ctx, cfg, time.Now, audittrail.Event{Action: "secret.remove"}, func(c accounts.Config) error {
+	err = locally(ctx, cfg, time.Now, &audittrail.Event{Action: "secret.remove"}, func(c accounts.Config) error {
 		ids, err = c.Secrets.RemoveOldKeys(ctx)
 		return err
 	})

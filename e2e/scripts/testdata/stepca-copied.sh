@@ -60,7 +60,7 @@ request printer.lan
 openssl verify -CAfile root.crt -untrusted printer.pem -verify_hostname printer.lan printer.pem
 openssl x509 -in printer.pem -out leaf.pem
 quorate cert status leaf.pem | grep 'verdict: good'
-quorate serve audit list | grep 'admin:admin *certificate.issue'
+quorate serve audit list | grep 'admin:admin *certificate.sign .*dns=printer.lan'
 request ca.lab.example
 fails 'the service itself' quorate authority certificate sign printer.csr --out ca.pem
 kill $daemon; wait $daemon

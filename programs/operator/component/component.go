@@ -77,6 +77,7 @@ type Env struct {
 const (
 	FirstCertificate = "certificate"
 	FirstApp         = "app"
+	FirstRange       = "number-range"
 )
 
 // Host has the things that a component can ask the service to do. Call its methods only from a Mount function.

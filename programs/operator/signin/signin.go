@@ -4,6 +4,7 @@ package signin
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 
@@ -132,6 +133,7 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 			Ledger:        subscribers.Ledger,
 			Directory:     dir,
 			Outbound:      env.Outbound,
+			Roots:         withSystemRoots(env.Issuer.Trust().Certificates),
 			MaxUnapproved: int(s.MaxUnapproved),
 			Phones: oidc.Phones{
 				App:      s.PhoneApp,
@@ -161,9 +163,22 @@ func Mount(subscribers *persons.Component, self *Component) component.Mount {
 			found, err := provider.Apps(ctx, "", 1)
 			return len(found) > 0, err
 		}
+		env.FirstSteps[component.FirstRange] = func(context.Context) (bool, error) {
+			return subscribers.Numbers.HoldsRange(subscribers.Ledger.Operator())
+		}
 		mountAdmin(env.Admin, provider, subscribers.Service)
 		return env.Listen(s.Endpoint, provider)
 	}
+}
+
+// withSystemRoots returns the system's roots and the service's own CAs, which often certify the organisation's apps.
+func withSystemRoots(own []*x509.Certificate) *x509.CertPool {
+	roots, _ := x509.SystemCertPool() // A machine may have none.
+	roots = cmp.Or(roots, x509.NewCertPool())
+	for _, cert := range own {
+		roots.AddCert(cert)
+	}
+	return roots
 }
 
 // mountAdmin adds the admin routes. Without a provider, they explain how to switch login on.

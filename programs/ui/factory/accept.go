@@ -30,7 +30,7 @@ func acceptPage(r *ui.Request) error {
 			Reasons: []reason.Code{reason.Malformed, reason.OfferUnsupported, reason.OfferMixed, reason.Expired,
 				reason.WrongChannel}}},
 		Submit:  "Review",
-		Success: "The offer was read. Nothing is signed yet.",
+		Success: "The offer was read.",
 		Done:    offerRead,
 	})
 	return nil

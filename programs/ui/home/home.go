@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/admin"
@@ -189,6 +190,9 @@ func (p *page) expiries(service serviceState, nodes ledgerState) {
 	if service.unrenewed.Count > 0 {
 		p.certificates(s, service.unrenewed)
 	}
+	for _, holder := range nodes.holders {
+		p.devices(s, holder)
+	}
 	all := slices.Concat(service.Expiries, nodes.expiries)
 	slices.SortStableFunc(all, func(a, b daemon.Expiry) int { return a.At.Compare(b.At) })
 	for _, e := range all {
@@ -225,6 +229,31 @@ func (p *page) certificates(s *view.Section, u operator.Unrenewed) {
 		when = p.status("warning").Noting(when.Text)
 	}
 	s.Row(what, when)
+}
+
+// devices adds one row for the valid devices that an organisation holds and that expire soon. If some are urgent, it
+// counts only those. A failure is no warning, because the count comes from the console, which a node need not run.
+func (p *page) devices(s *view.Section, holder string) {
+	for _, within := range []time.Duration{operator.Urgent, operator.Soon} {
+		before := p.Now.Add(within).UTC().Format(time.DateOnly)
+		var list console.Inventory
+		err := p.Read(&list,
+			[]string{"device", "list", "--holder", holder, "--status", "good", "--expires-before", before})
+		if err != nil {
+			s.Note, s.Empty = view.Clean(cli.Message(err)), p.T("This is not known at the moment.")
+			return
+		}
+		if list.Total == 0 {
+			continue
+		}
+		when := view.Text(p.T("before %s", before))
+		if within == operator.Urgent {
+			when = p.status("warning").Noting(when.Text)
+		}
+		s.Row(view.Text(p.T("Devices: %s", view.Number(list.Total).Text)).Noting(holder).
+			To(ui.Link("/devices", "holder", holder, "status", "good", "expires-before", before)), when)
+		return
+	}
 }
 
 func (p *page) quotas(all []daemon.QuotaUse) {

@@ -42,6 +42,7 @@ type ledgerState struct {
 	size         uint64
 	cosigned     time.Time
 	reachability wire.Reachability // zero if all nodes are replicas
+	holders      []string          // the organisations that can hold devices
 	expiries     []daemon.Expiry
 	expiriesErr  error // is separate, because other organisations can make the lists of keys long
 	quotas       []daemon.QuotaUse
@@ -64,6 +65,9 @@ func readLedger(ctx context.Context, a *ui.Access, now time.Time) (s ledgerState
 	for _, k := range a.Keys {
 		if org := k.Organisation; names[org.ID] == "" {
 			names[org.ID] = org.Name
+			if org.Roles&(ledger.RoleVendor|ledger.RoleOperator) != 0 {
+				s.holders = append(s.holders, org.Name)
+			}
 			s.addQuotas(quota.OfOrganisation(get, org.ID, &org.Org, org.Name, now))
 		}
 		if k.Line != nil && k.Line.InForce(ledger.MillisOf(now)) {

@@ -68,7 +68,7 @@ func auditRows(_ *ui.Request, s *view.Section, found []audittrail.Record) {
 			target = auditField("target", record.Target).Noting(record.Detail)
 		}
 		s.Row(view.Timestamp(record.Time), auditField("actor", record.Actor), auditField("action", record.Action),
-			target, auditResult(record.Result))
+			styled(target, "details"), auditResult(record.Result))
 	}
 }
 

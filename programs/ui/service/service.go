@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/ui"
 )
@@ -174,7 +175,7 @@ func matches[T any](
 // explain says that a list has only the items with the value of one of some flags, which a link has set.
 func (f filter) explain(r *ui.Request, s *view.Section, names ...string) {
 	for _, name := range names {
-		if f.values[name] != "" {
+		if f.values[name] != "" && f.values[name] != audittrail.Admins { // That one has a tab.
 			s.Note = r.T("The list has only the items of %s.", view.Clean(f.values[name]))
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/programs/operator/persons"
 	"github.com/quorate-pki/quorate/programs/ui"
 	"github.com/quorate-pki/quorate/reason"
@@ -88,12 +90,20 @@ func subscriberRows(r *ui.Request, s *view.Section, found []person.Summary) {
 func enrolSubscriber(r *ui.Request) error {
 	heading(r, r.T("Subscribers"), "Enrol a subscriber",
 		"The person then needs a link, with which they create a passkey.")
+	if r.Params.Get("with") == "" {
+		// After a failure, the page opens on the number, and the form reports the cause.
+		steps, _ := admin.Post[operator.FirstSteps](r.Context(), r.Service, operator.FirstStepsPath, nil)
+		if r.Params.Set("with", "phone"); slices.Contains(steps.Missing, component.FirstRange) {
+			r.Params.Set("with", "id")
+		}
+	}
 	command, handle := words("person enrol --no-card"), numberField("phone", "Phone number")
 	if r.Params.Get("with") == "id" {
 		command, handle = words("person enrol"),
 			ui.Field{Name: "id", Label: "ID", Help: "Your own ID for the person, such as a staff or customer number."}
 	}
-	handle.Required, handle.Reasons = true, []reason.Code{reason.BadPersonData}
+	handle.Required = true
+	handle.Reasons = []reason.Code{reason.BadPersonData, reason.PhoneTaken, reason.ErasurePending}
 	s := r.Form("Subscriber", ui.Action{
 		Command: command,
 		Fields:  []ui.Field{handle, {Name: "name", Label: "Full name"}, groupsField("group", "Groups"), claimsField()},
@@ -111,7 +121,7 @@ func enrolSubscriber(r *ui.Request) error {
 			}
 		}),
 	})
-	tabs(r, s, newSubscriberPath, "", "With a number", "with=id", "Without a number")
+	tabs(r, s, newSubscriberPath, "with=phone", "With a number", "with=id", "Without a number")
 	return nil
 }
 

@@ -28,7 +28,7 @@ func reviewFile(r *ui.Request) error {
 				reason.BadSignature, reason.NotAuthenticated, reason.OfferUnsupported, reason.OfferMixed},
 		}},
 		Submit:  "Review",
-		Success: "The file was read. Nothing is signed yet.",
+		Success: "The file was read.",
 		Done:    review,
 		Then:    []view.Cell{view.Text(r.T("Choose another file")).To("/sign")},
 	})
