@@ -119,7 +119,13 @@ func (p *certificateVerifier) prove() error {
 			return err
 		}
 	}
+	reported := out.Expect.OCSP
 	out.Expect = wire.Expect(info, p.cert, out.AsOf, out.AsOf)
+	// Only the node knows whether it has a responder certificate, so the OCSP result comes from it. But the node cannot
+	// override a verified revocation or suspension.
+	if info == nil || info.Status == ledger.Good {
+		out.Expect.OCSP = reported
+	}
 	return nil
 }
 

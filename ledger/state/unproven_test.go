@@ -416,7 +416,13 @@ func TestRivalHistories(t *testing.T) {
 func (x *operatorChain) act(rng *rand.Rand, v caVendor, operator string, keys []string, holds bool) ledger.Verdict {
 	key := keys[rng.IntN(len(keys))]
 	k, n := x.recordOf(v, key), rng.IntN(16)
-	try := func(body []byte, signers string) ledger.Verdict { return x.one(body, strings.Fields(signers)...) }
+	try := func(body []byte, signers string) ledger.Verdict {
+		e := x.block(x.tx([][]byte{body}, strings.Fields(signers)...))
+		if len(e.Refused) > 0 { // A revoked device's transaction gets no log entry.
+			return ledger.Verdict{Code: e.Refused[0].Why.Code}
+		}
+		return e.Results[0].Verdicts[0]
+	}
 	switch {
 	case n == 0:
 		return try(x.request(operator, "", key, nil), operator+"/service")
