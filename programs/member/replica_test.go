@@ -293,7 +293,7 @@ func testReplicaCircle(t *testing.T, n *devnettest.Net) {
 }
 
 func testReplicaShares(t *testing.T, n *devnettest.Net) {
-	const share, excess = 16, 4
+	const share, excess = 32, 4 // Small submissions have twice as many slots as large ones.
 	arrived := make(chan struct{}, 100)
 	r := startReplica(t, n, intercept(t, n.Nodes[0], func(w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		if r.Method != http.MethodPost {
@@ -318,8 +318,8 @@ func testReplicaShares(t *testing.T, n *devnettest.Net) {
 
 	behind := need(member.ReadConfig(need(member.InitReplica(t.Context(), t.TempDir(), []string{r.URL}, n.Policy,
 		"127.0.0.1:0"))))
-	if behind.Replica.Forwards != share {
-		t.Errorf("a replica behind this one forwards %d submissions, want %d", behind.Replica.Forwards, share)
+	if behind.Replica.Forwards != share/2 {
+		t.Errorf("a replica behind this one forwards %d submissions, want %d", behind.Replica.Forwards, share/2)
 	}
 }
 

@@ -255,7 +255,7 @@ func TestFlood(t *testing.T) {
 			after := costsOf(t, op)
 			got := costs{after.rows - before.rows, after.bytes - before.bytes, after.signatures - before.signatures}
 			t.Logf("%+v", got)
-			if got.rows > test.rows+30 || got.bytes > test.rows*5000+128<<10 || got.signatures < 1 ||
+			if got.rows > test.rows+60 || got.bytes > test.rows*5000+128<<10 || got.signatures < 1 ||
 				got.signatures > 12 {
 				t.Errorf("the flood and the honest client cost %+v", got)
 			}
