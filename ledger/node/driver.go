@@ -353,7 +353,7 @@ func (d *driver) openMachine(st *state.State, f *layout.Final, memory *commit.Si
 	}
 	d.machine = machine
 	machine.LetStale(d.review.Stale) // Catching up must not make statuses fresh.
-	d.exchange.setWant(nil) // a new machine has not asked to seal anything
+	d.exchange.setWant(nil)          // a new machine has not asked to seal anything
 	d.storeCosignTimes()
 	if err := d.refreshMembership(); err != nil {
 		return err
