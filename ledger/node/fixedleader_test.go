@@ -56,9 +56,6 @@ func (c *cluster) pinLeader() string {
 	}
 }
 
-// unpinLeader allows any member to lead again.
-func (c *cluster) unpinLeader() { c.pin.of.Store(nil) }
-
 // allFollow reports whether all running members have the given leader.
 func (c *cluster) allFollow(leader string) bool {
 	for _, name := range c.Running() {
