@@ -214,7 +214,7 @@ func (d *operatorDesk) signRequest() {
 	d.visit("/new/certificate")
 	d.fill("request", request)
 	d.submit("asking")
-	d.shows(".job", `a certificate for printer\.lan`)
+	d.shows(".job", `(a certificate for|签发) printer\.lan`)
 	d.confirm("done")
 	d.prints("openssl verify -CAfile corp/root.pem -untrusted cmp/chain.pem -verify_hostname printer.lan "+
 		d.download(`.job a.download`, "signed.pem"), `OK`)
