@@ -23,8 +23,8 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/gateway"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/ipseclab"
 )
 

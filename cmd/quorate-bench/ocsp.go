@@ -15,7 +15,7 @@ import (
 	xocsp "golang.org/x/crypto/ocsp"
 
 	"github.com/quorate-pki/quorate/client/input"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
 

@@ -19,8 +19,8 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/enroll/station"
 	"github.com/quorate-pki/quorate/internal/freeport"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 const (

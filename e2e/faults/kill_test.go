@@ -25,7 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/wire"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/memberdir"
 )

@@ -22,8 +22,8 @@ import (
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/devnet/roaming"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate")) }

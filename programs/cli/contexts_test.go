@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // runWithProbe runs a command line, checks its exit code and returns its output. The command "probe" prints the nodes

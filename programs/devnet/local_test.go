@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // TestLocalMembers checks which members run in a consortium's directory, and that removed ones are logged.

@@ -19,7 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/client/replay"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/policies"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // A proposalFile is the JSON form of a proposal, as docs/guides/member/governance.md describes it. Unknown fields are

@@ -6,7 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // A Channel describes the main channel or a further one, as its genesis block defines it.

@@ -22,7 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/record"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // Config is the configuration file of one member's node, which docs/reference/configuration.md documents. Paths are

@@ -5,7 +5,7 @@ import (
 	"net"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // NewConfig returns the initial configuration of a member of a new consortium, for writing to a file. addresses has an

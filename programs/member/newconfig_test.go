@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 func TestNewConfig(t *testing.T) {

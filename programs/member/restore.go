@@ -7,7 +7,7 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client/input"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // FolderData is the data directory within a folder that "quorate init" or "quorate join" has made.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/client/input"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
 

@@ -1,5 +1,5 @@
 // Package memberdir creates and checks the directories of members: their configurations and their nodes' data.
-// It builds on programs/bootstrap, and also knows the layouts of programs/member and programs/devnet.
+// It builds on programs/installation/bootstrap, and also knows the layouts of programs/member and programs/devnet.
 package memberdir
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/policies"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
 

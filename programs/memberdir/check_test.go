@@ -28,9 +28,9 @@ import (
 	"github.com/quorate-pki/quorate/ledger/peer"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/policies"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
 	nodecmd "github.com/quorate-pki/quorate/programs/cli/node"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/memberdir"
 )
 

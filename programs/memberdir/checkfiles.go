@@ -16,8 +16,8 @@ import (
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/devnet"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // expectedFiles is what the genesis block implies for the files outside the nodes' directories.

@@ -14,9 +14,9 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // admins returns as many of an organisation's admin keys as it requires.

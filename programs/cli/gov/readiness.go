@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // readiness records which members' nodes support a protocol version. Each node reports this about itself, so it is

@@ -10,8 +10,8 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/installation/recovery"
 	"github.com/quorate-pki/quorate/programs/member"
-	"github.com/quorate-pki/quorate/programs/recovery"
 )
 
 func newBackup() *cobra.Command {

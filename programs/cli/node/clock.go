@@ -8,8 +8,8 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/installation/recovery"
 	"github.com/quorate-pki/quorate/programs/member"
-	"github.com/quorate-pki/quorate/programs/recovery"
 )
 
 func newResetClock(service ServiceCheck) *cobra.Command {

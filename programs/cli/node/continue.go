@@ -11,9 +11,9 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/installation/recovery"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/offer"
-	"github.com/quorate-pki/quorate/programs/recovery"
 )
 
 // A ServiceCheck returns the newest member set that the service of a configuration file has seen.

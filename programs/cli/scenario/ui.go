@@ -11,8 +11,8 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/client/sealedvalue"
-	"github.com/quorate-pki/quorate/programs/bootstrap"
 	"github.com/quorate-pki/quorate/programs/catalog"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/ui"
 	"github.com/quorate-pki/quorate/programs/ui/charts"
 	"github.com/quorate-pki/quorate/scenarios"

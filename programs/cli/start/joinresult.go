@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/installation"
-	"github.com/quorate-pki/quorate/programs/joining"
+	"github.com/quorate-pki/quorate/programs/installation/joining"
 )
 
 // joined is the JSON form of the result of "quorate join".

@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate-pki/quorate/programs/backup"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/app"
 	"github.com/quorate-pki/quorate/programs/cli/audit"
@@ -32,6 +31,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/cli/slice"
 	"github.com/quorate-pki/quorate/programs/cli/start"
+	"github.com/quorate-pki/quorate/programs/installation/backup"
 )
 
 // New returns the quorate command.

@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"github.com/quorate-pki/quorate/internal/durable"
-	"github.com/quorate-pki/quorate/programs/recovery"
+	"github.com/quorate-pki/quorate/programs/installation/recovery"
 )
 
 // changes makes changes to a folder that can be undone. It deletes nothing that was there before.

@@ -6,9 +6,9 @@ import (
 	"os"
 	"time"
 
+	"github.com/quorate-pki/quorate/programs/installation/recovery"
 	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/programs/operator"
-	"github.com/quorate-pki/quorate/programs/recovery"
 	"github.com/quorate-pki/quorate/reason"
 )
 
