@@ -30,6 +30,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/programs/devnet/replicatest"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
@@ -176,8 +177,11 @@ func startPair(t *testing.T) (pair [2]*history) {
 	dirs := [2]string{filepath.Join(t.TempDir(), "q"), filepath.Join(t.TempDir(), "q")}
 	testkit.Check(t, bootstrap.Create(dirs[0], testkit.Must(bootstrap.ReadGenesisFile("", 1)), time.Now()))
 	testkit.Check(t, os.CopyFS(dirs[1], os.DirFS(dirs[0])))
-	testkit.Check(t, filepath.WalkDir(dirs[1], func(name string, _ fs.DirEntry, _ error) error {
-		return os.Chmod(name, 0o700)
+	testkit.Check(t, filepath.WalkDir(dirs[1], func(name string, e fs.DirEntry, _ error) error {
+		if e.IsDir() {
+			return nil
+		}
+		return os.Chmod(name, 0o600)
 	}))
 	for i, dir := range dirs {
 		members := testkit.Must(testkit.Must(devnet.Open(dir, bootstrap.QuietLog())).Start(context.Background(),
@@ -442,9 +446,8 @@ func TestLightFollowsAReplica(t *testing.T) {
 	t.Parallel()
 	h := newHistory(t)
 	d, op := h.enrol("ACME-A", false)
-	file := testkit.Must(member.InitReplica(t.Context(), t.TempDir(), h.Nodes, h.Policy, "127.0.0.1:0"))
-	replica := testkit.Must(member.Start(t.Context(),
-		testkit.Must(testkit.Must(member.ReadConfig(file)).MemberConfig())))
+	config := replicatest.Create(t, h.Policy, h.Nodes...)
+	replica := testkit.Must(member.Start(t.Context(), testkit.Must(config.MemberConfig())))
 	t.Cleanup(func() { testkit.Check(t, replica.Stop()) })
 	g := start(t, h.config(gateway.Rule{Holders: []string{"op-one"}}, replica.URL))
 	g.wantEventually(t, op, "200")

@@ -141,7 +141,7 @@ func (b *batchBench) run() (figures, error) {
 	r.RestartSeconds, r.NodeRestartedMiB = restart.Seconds, restart.MiB/float64(b.members)
 	r.BatchBytes, r.ReceiptsBytes = diskBytes(b.path("lot.batch"))/int64(b.count),
 		diskBytes(b.path("lot.receipts"))/int64(b.count)
-	r.NodeDiskBytes = diskBytes(b.path("consortium", "nodes")) / int64(b.members*(b.count+b.serial))
+	r.NodeDiskBytes = diskBytes(b.path("consortium", "members")) / int64(b.members*(b.count+b.serial))
 	return r, nil
 }
 

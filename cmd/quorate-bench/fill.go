@@ -47,7 +47,7 @@ func (b *bench) fill() error {
 	}
 	var sigs []tlog.Signature
 	for _, m := range b.consortium.Set.Members {
-		keys, err := member.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", m.Name))
+		keys, err := member.ReadKeys(bootstrap.MemberPath(b.consortium.Dir, m.Name, bootstrap.NodeKeysDir))
 		if err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func (b *bench) fill() error {
 }
 
 func (b *bench) data(member string) string {
-	return filepath.Join(b.consortium.Dir, "nodes", member)
+	return bootstrap.MemberPath(b.consortium.Dir, member, bootstrap.NodeDataDir)
 }
 
 // restore restores every member's directory from the log, with one member per core at a time.
@@ -98,7 +98,7 @@ func (b *bench) restore(note []byte, m *madeLog) error {
 // makeLog executes blocks of new certificates without checking signatures, and returns the log and its state.
 func (b *bench) makeLog() (*madeLog, *state.State, error) {
 	first := b.consortium.Set.Members[0]
-	keys, err := member.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", first.Name))
+	keys, err := member.ReadKeys(bootstrap.MemberPath(b.consortium.Dir, first.Name, bootstrap.NodeKeysDir))
 	if err != nil {
 		return nil, nil, err
 	}

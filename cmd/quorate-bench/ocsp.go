@@ -215,7 +215,7 @@ func (b *ocspBench) rememberSome(ders [][]byte) error {
 // readResponse reads the responder's key and certificate, and one response for the bare servers to return.
 func (b *ocspBench) readResponse() error {
 	m := b.running[0]
-	keys, err := member.ReadKeys(filepath.Join(b.consortium.Dir, "orgs", m.Name))
+	keys, err := member.ReadKeys(bootstrap.MemberPath(b.consortium.Dir, m.Name, bootstrap.NodeKeysDir))
 	if err != nil {
 		return err
 	}

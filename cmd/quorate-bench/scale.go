@@ -51,7 +51,7 @@ disk.`,
 	cmd.count(&b.target, "devices", 10_000_000, 1000, maxFleet, "devices to publish")
 	cmd.Flags().StringVar(&b.keep, "dir", "", "keep the data in this directory, and resume from it")
 	cmd.Flags().StringVar(&b.plotFile, "plot", "", "write a plot to this SVG file")
-	cmd.AddCommand(childCommand("member", 2, memberChild), childCommand("replica", 1, replicaChild))
+	cmd.AddCommand(childCommand("member", 2, memberChild), childCommand("replica", 2, replicaChild))
 	return cmd.Command
 }
 

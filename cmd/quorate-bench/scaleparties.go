@@ -18,9 +18,12 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/gateway"
 	"github.com/quorate-pki/quorate/internal/outbound"
+	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/joining"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
@@ -61,12 +64,13 @@ func startMembers(ctx context.Context, dir, address string) ([]*member.Member, e
 	return c.Start(ctx, address)
 }
 
-// replicaChild starts a replica from a configuration file.
+// replicaChild starts a replica from a configuration file, at an address.
 func replicaChild(cmd *cobra.Command, args []string) (stop func() error, _ error) {
 	c, err := member.ReadConfig(args[0])
 	if err != nil {
 		return nil, err
 	}
+	c.Listen, c.Monitor = args[1], ""
 	c.NoConsole, c.Limits.ClientRate = true, 1_000_000 // All simulated clients have one address.
 	cfg, err := c.MemberConfig()
 	if err != nil {
@@ -86,7 +90,7 @@ func (b *scaleBench) defineParties() error {
 	b.member = &party{name: "member", dir: b.data(b.consortium.Set.Members[0].Name), address: at[0], monitor: at[0],
 		args: []string{"scale", "member", b.consortium.Dir, at[0]}}
 	b.replica = &party{name: "replica", dir: b.path("replica"), address: at[1], monitor: at[1],
-		args: []string{"scale", "replica", b.path("replica", "node.json")}, prepare: b.createReplica}
+		args: []string{"scale", "replica", b.path("replica", bootstrap.ConfigName), at[1]}, prepare: b.createReplica}
 	b.service = serviceParty("service", filepath.Join(b.consortium.Dir, "services", "op-one"), at[2])
 	b.service.prepare, b.bare = b.createService, at[7]
 	b.gateway, b.light = b.gatewayParty("gateway", at[3], at[4], b.bare), b.gatewayParty("light", at[5], at[6],
@@ -108,8 +112,14 @@ func (b *scaleBench) createReplica() error {
 	if _, err := os.Stat(b.replica.args[2]); err == nil {
 		return nil
 	}
-	_, err := member.InitReplica(b.ctx, b.replica.dir, []string{"http://" + b.member.address},
-		filepath.Join(b.consortium.Dir, bootstrap.PolicyName), b.replica.address)
+	set := b.consortium.Set
+	_, err := joining.CreateReplica(b.ctx, joining.Config{
+		Dir:         b.replica.dir,
+		Ledger:      client.Config{Nodes: []string{"http://" + b.member.address}},
+		Fingerprint: set.Fingerprint(),
+		ConfirmedBy: set.Names(),
+		NewKey:      cli.NewKey(""),
+	}, installation.Addresses{Host: "localhost"})
 	return err
 }
 

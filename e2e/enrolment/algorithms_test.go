@@ -143,7 +143,7 @@ func TestOrganisationsWithMLDSA(t *testing.T) {
 	s.run(algorithmsPrelude+
 		`for name in one two line service next/governance; do quorate key new --key-type mldsa87 $name; done
 		quorate gov member change --rotate ca-a --keys next --out set
-		quorate sign --yes --signer next/governance.key --keys q/orgs/ca-a set
+		quorate sign --yes --signer next/governance.key --keys q/members/ca-a/state/node/keys set
 		quorate gov propose --signer q/orgs/ca-a/governance.key --title "a new key" set
 
 		for name in one two; do quorate org agree --org acme-cells --out $name.admin $name.key; done

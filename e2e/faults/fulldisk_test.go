@@ -26,7 +26,7 @@ func TestFullDisk(t *testing.T) {
 	defer cancel()
 	c := newCluster(t, ctx, 4)
 	const victim = 1
-	disk := filepath.Join(c.dir, "nodes", c.members[victim].name)
+	disk := c.members[victim].cfg.Data
 	mountSmallDisk(t, disk)
 	c.startAll()
 	load := newWorkload(c)

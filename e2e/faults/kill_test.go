@@ -22,12 +22,14 @@ import (
 
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/freeport"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/recovery"
 	"github.com/quorate-pki/quorate/programs/member"
-	"github.com/quorate-pki/quorate/programs/memberdir"
 )
 
 // TestKill checks that nothing acknowledged is lost when members crash. It runs four members under load, and at random
@@ -92,7 +94,7 @@ type cluster struct {
 
 type process struct {
 	name, config, url string
-	cfg               member.Config // the contents of the file config
+	cfg               member.Config // the section "node" of the file config
 	cmd               *exec.Cmd
 	lines             chan string // the lines of its standard output
 }
@@ -126,17 +128,15 @@ func newCluster(t *testing.T, ctx context.Context, n int) *cluster {
 		peers[m.Name] = ports[n+i]
 	}
 	for i, m := range set.Members {
-		p := &process{name: m.Name, config: filepath.Join(t.TempDir(), "node.json"), url: "http://" + ports[i]}
+		p := &process{name: m.Name, config: bootstrap.MemberPath(c.dir, m.Name, bootstrap.ConfigName),
+			url: "http://" + ports[i]}
 		p.cfg = member.Config{
 			Member:      m.Name,
-			Genesis:     filepath.Join(c.dir, bootstrap.GenesisName),
-			Data:        filepath.Join(c.dir, "nodes", m.Name),
-			Keys:        filepath.Join(c.dir, "orgs", m.Name),
-			Responder:   filepath.Join(t.TempDir(), "responder.pem"),
 			Listen:      ports[i],
 			ListenPeers: peers[m.Name],
 			Peers:       peers,
 		}
+		p.cfg.Locate(filepath.Dir(p.config))
 		p.cfg.Limits.Exempt = []string{"127.0.0.1"} // The load comes from here, and abuse from another address.
 		if err := p.configure(); err != nil {
 			t.Fatal(err)
@@ -153,7 +153,7 @@ func newCluster(t *testing.T, ctx context.Context, n int) *cluster {
 
 // configure writes the member's configuration file, which takes effect at its next start.
 func (p *process) configure() error {
-	data, err := json.Marshal(p.cfg)
+	data, err := json.Marshal(map[string]any{"node": p.cfg})
 	if err != nil {
 		return err
 	}
@@ -356,23 +356,22 @@ func (c *cluster) stopAndCheck() {
 			c.t.Errorf("%s: %v\n%s", p.name, err, p.cmd.Stderr)
 		}
 		p.cmd = nil
-		names, err := os.ReadDir(filepath.Join(c.dir, "nodes", p.name, "evidence"))
+		names, err := os.ReadDir(filepath.Join(p.cfg.Data, "evidence"))
 		if len(names) > 0 || err != nil && !errors.Is(err, os.ErrNotExist) {
 			c.t.Errorf("%s has evidence against an honest member: %v %v", p.name, names, err)
 		}
 	}
-	f := &memberdir.DirectoryCheck{Dir: c.dir}
-	if err := f.Check(); err != nil {
-		c.t.Fatal(err)
-	}
-	for _, x := range f.Findings {
-		if !x.Note {
-			c.t.Error(x)
+	var first fsck.Summary
+	for i, p := range c.members {
+		findings, sum, err := recovery.CheckData(testkit.Must(member.ReadConfig(p.config)))
+		if err != nil || fsck.Differs(findings) {
+			c.t.Errorf("%s: %v, %v", p.name, findings, err)
 		}
-	}
-	for i, s := range f.Sums {
-		if s.Size != f.Sums[0].Size || s.Root != f.Sums[0].Root {
-			c.t.Errorf("%s ends at size %d, %s at %d", f.Nodes[i], s.Size, f.Nodes[0], f.Sums[0].Size)
+		if i == 0 {
+			first = sum
+		}
+		if sum.Size != first.Size || sum.Root != first.Root {
+			c.t.Errorf("%s ends at size %d, %s at %d", p.name, sum.Size, c.members[0].name, first.Size)
 		}
 	}
 }

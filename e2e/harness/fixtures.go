@@ -56,7 +56,7 @@ func Contradiction(dir, kind string, height uint64, member string) (*ledger.Cont
 	if kind == "checkpoints" {
 		name = "cosigning.key"
 	}
-	signer, err := ca.ReadSigner(filepath.Join(dir, "orgs", member, name))
+	signer, err := ca.ReadSigner(bootstrap.MemberPath(dir, member, bootstrap.NodeKeysDir+"/"+name))
 	if err != nil {
 		return nil, err
 	}

@@ -169,7 +169,7 @@ func (w *world) sizes() map[string]int64 {
 		sizes["the table "+table] = testkit.Must(store.Collect(ctx, db, store.Single[int64],
 			`SELECT count(*) FROM `+table))[0]
 	}
-	for _, dir := range []string{w.OpOne.Config.Dir, w.dir, filepath.Join(w.Dir, "nodes", w.Members[0].Name)} {
+	for _, dir := range []string{w.OpOne.Config.Dir, w.dir, filepath.Join(w.Dir, "members", w.Members[0].Name)} {
 		testkit.Check(w.t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			if sizes["the directory "+filepath.Dir(path)]++; errors.Is(err, os.ErrNotExist) {
 				return nil // A daemon has just replaced it.

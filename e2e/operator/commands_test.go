@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/e2e/harness"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -27,8 +28,11 @@ func TestCommands(t *testing.T) {
 		if w == nil {
 			return
 		}
-		if out, err := exec.Command(binary, "node", "check", w.Dir).CombinedOutput(); err != nil {
-			t.Errorf("quorate node check: %v\n%s", err, out)
+		for _, m := range w.Members {
+			config := bootstrap.MemberPath(w.Dir, m.Name, bootstrap.ConfigName)
+			if out, err := exec.Command(binary, "node", "check", "--config", config).CombinedOutput(); err != nil {
+				t.Errorf("quorate node check: %v\n%s", err, out)
+			}
 		}
 	})
 	w = start(t, 4)

@@ -67,6 +67,7 @@ func scriptParams(t *testing.T) testscript.Params {
 			"repeat":  scriptRepeat,
 
 			"ports":     scriptPorts,
+			"folders":   scriptFolders,
 			"applies":   scriptApplies,
 			"member":    scriptMember,
 			"build":     scriptBuild,
@@ -75,6 +76,7 @@ func scriptParams(t *testing.T) testscript.Params {
 			"interrupt": scriptInterrupt,
 			"until":     scriptUntil,
 
+			"intact":  scriptIntact,
 			"hides":   scriptHides,
 			"asks":    scriptAsks,
 			"expand":  scriptExpand,

@@ -277,7 +277,7 @@ func (s *story) revocations() {
 func (s *story) privacy() {
 	s.run("as three; quorate slice list --dir three --json >list.json; grep -c "+s.link+
 		" list.json; ! grep -e 5ec4e7 -e secret- list.json", "^1$")
-	s.run("grep -rqa " + s.link + " q/nodes; ! grep -rla -e 1-5ec4e7 -e secret-customer q/nodes")
+	s.run("grep -rqa " + s.link + " q/members; ! grep -rla -e 1-5ec4e7 -e secret-customer q/members")
 	s.until("quorate audit follow --once --dir audit; echo exit $?", "exit 0$")
 }
 

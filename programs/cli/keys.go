@@ -120,3 +120,12 @@ func CopyPublicKeys(dir string, keys []GeneratedKey) error {
 	}
 	return nil
 }
+
+// NewKey returns a function that generates one key as name.key and name.pub. It uses the PKCS#11 token if there is one
+// and it supports the algorithm.
+func NewKey(token string) func(name string, kind profile.KeyKind) error {
+	return func(name string, kind profile.KeyKind) error {
+		_, err := GenerateKeys(token, NewKeyFile{Name: name, Kind: kind, OrFile: true})
+		return err
+	}
+}

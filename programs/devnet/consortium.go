@@ -3,11 +3,11 @@ package devnet
 
 import (
 	"context"
-	"crypto"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -17,10 +17,8 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/client/input"
-	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
-	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
@@ -38,61 +36,42 @@ func ShareProcessors(members int) {
 type Consortium struct {
 	Dir          string
 	GenesisBlock []byte
-	Now          func() time.Time // the members' clock; it may be replaced before Start
-	NoConsole    bool             // turns the members' consoles off; it may be set before Start
-	Monitor      bool             // gives each member a monitor on a free port; it may be set before Start
-	firstMembers *ledger.MemberSet
-	Set          *ledger.MemberSet       // the newest member set that is active on a local node
-	local        []ledger.Member         // the members of Set that run in this process
+	Now          func() time.Time        // the members' clock; it may be replaced before Start
+	NoConsole    bool                    // turns the members' consoles off; it may be set before Start
+	Monitor      bool                    // gives each member a monitor on a free port; it may be set before Start
+	Set          *ledger.MemberSet       // the first member set
+	local        []ledger.Member         // the members of Set whose folders are in Dir
 	listen       map[string]net.Listener // peer listeners that no member has taken yet
 	addresses    map[string]string       // peer addresses, by member name
 	log          *slog.Logger
-	mainNodes    []record.Reader // for a further channel
-
-	renewing   sync.Mutex      // guards responders and the file of responder certificates
-	responders []crypto.Signer // OCSP responder keys, in the order of the local members
 }
 
-// Open reads a consortium's directory and reserves a free loopback port for each member's peer connections. It renews
-// the responder certificates if necessary, and restores a missing trust policy.
+// Open reads a consortium's directory and reserves a free loopback port for each member's peer connections. It restores
+// a missing trust policy. A member that has left may have removed its folder, and one that joined later runs by itself.
 func Open(dir string, log *slog.Logger) (*Consortium, error) {
-	c := &Consortium{
-		Dir:       dir,
-		Now:       member.Clock,
-		listen:    map[string]net.Listener{},
-		addresses: map[string]string{},
-		log:       log,
-	}
-	var err error
-	if c.GenesisBlock, err = os.ReadFile(filepath.Join(dir, bootstrap.GenesisName)); err != nil {
+	first, err := member.ReadGenesis(filepath.Join(dir, bootstrap.GenesisName))
+	if err != nil {
 		return nil, err
 	}
-	if c.firstMembers, err = bootstrap.GenesisMembers(c.GenesisBlock); err != nil {
-		return nil, err
-	}
-	if c.Set, err = newestSet(dir, c.firstMembers, log); err != nil {
-		return nil, err
-	}
-	c.local = LocalMembers(c.firstMembers, c.Set, log)
-	if c.responders, err = bootstrap.ResponderKeys(dir, c.local); err != nil {
-		return nil, err
-	}
-	if err := bootstrap.RenewResponders(dir, bootstrap.NamesOf(c.local), c.responders, time.Now()); err != nil {
-		return nil, err
-	}
+	c := &Consortium{Dir: dir, GenesisBlock: first.GenesisBlock, Set: first.Set, Now: member.Clock, log: log,
+		listen: map[string]net.Listener{}, addresses: map[string]string{}}
 	policy := filepath.Join(dir, bootstrap.PolicyName)
 	// Clients can follow later member sets from the initial policy.
 	if _, err := os.Stat(policy); errors.Is(err, fs.ErrNotExist) {
-		if err := bootstrap.ReplaceFile(policy, bootstrap.FirstPolicy(c.firstMembers, time.Now())); err != nil {
+		if err := bootstrap.ReplaceFile(policy, bootstrap.FirstPolicy(c.Set, time.Now())); err != nil {
 			return nil, err
 		}
 	}
-	for _, m := range c.local {
+	for _, m := range c.Set.Members {
+		if _, err := os.Stat(bootstrap.MemberPath(dir, m.Name, ".")); errors.Is(err, fs.ErrNotExist) {
+			log.Warn("not starting a member whose folder is gone", "member", m.Name)
+			continue
+		}
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			return nil, errors.Join(err, c.close())
 		}
-		c.listen[m.Name], c.addresses[m.Name] = l, l.Addr().String()
+		c.local, c.listen[m.Name], c.addresses[m.Name] = append(c.local, m), l, l.Addr().String()
 	}
 	return c, nil
 }
@@ -161,15 +140,11 @@ func (c *Consortium) Start(ctx context.Context, listen string) ([]*member.Member
 			break
 		}
 		wg.Go(func() {
-			members[i], errs[i] = c.startMember(ctx, m, net.JoinHostPort(host, fmt.Sprint(at)), l)
+			members[i], errs[i] = c.startMember(ctx, m.Name, net.JoinHostPort(host, fmt.Sprint(at)), l)
 			if errors.Is(errs[i], node.ErrRemoved) {
 				c.log.Warn("not starting a member that was removed", "member", m.Name)
 				errs[i] = nil
 				return
-			}
-			if errors.Is(errs[i], node.ErrNotInitialised) {
-				errs[i] = fmt.Errorf("%w; recreate it with quorate node recover --dir %s --member %s",
-					errs[i], c.Dir, m.Name)
 			}
 			if errs[i] != nil {
 				cancel() // The others may be waiting for this member.
@@ -183,22 +158,43 @@ func (c *Consortium) Start(ctx context.Context, listen string) ([]*member.Member
 			cause = err
 		}
 	}
+	members = slices.DeleteFunc(members, func(m *member.Member) bool { return m == nil })
+	if cause == nil {
+		cause = c.bundleResponders(members)
+	}
 	if cause != nil {
 		return nil, errors.Join(cause, member.StopAll(members), c.close())
 	}
-	return slices.DeleteFunc(members, func(m *member.Member) bool { return m == nil }), nil
+	return members, nil
+}
+
+// bundleResponders copies the members' OCSP responder certificates into one file, which a client of all can pin.
+func (c *Consortium) bundleResponders(members []*member.Member) error {
+	if len(members) == 0 {
+		return input.Usage(fmt.Errorf("%s has no folder of a current member; choose a new directory", c.Dir))
+	}
+	var all []byte
+	for _, m := range members {
+		own, err := os.ReadFile(bootstrap.MemberPath(c.Dir, m.Name, bootstrap.ResponderFile))
+		if err != nil {
+			return err
+		}
+		all = append(all, own...)
+	}
+	return bootstrap.ReplaceFile(filepath.Join(c.Dir, bootstrap.ResponderName), all)
 }
 
 // Rejoin recovers and starts a member whose data directory is gone.
 func (c *Consortium) Rejoin(ctx context.Context, name, listen string) (*member.Member, error) {
-	if err := bootstrap.Recover(c.Dir, name, c.GenesisBlock); err != nil {
+	data := bootstrap.MemberPath(c.Dir, name, bootstrap.NodeDataDir)
+	if err := bootstrap.InitData(data, data+bootstrap.RecoveringSuffix, c.GenesisBlock, true); err != nil {
 		return nil, err
 	}
 	l, err := c.peerListener(name)
 	if err != nil {
 		return nil, err
 	}
-	return c.startMember(ctx, *c.Set.ByName(name), listen, l)
+	return c.startMember(ctx, name, listen, l)
 }
 
 // Restart stops a member, calls meanwhile, and starts the member again. It keeps the member's peer port reserved.
@@ -213,52 +209,26 @@ func (c *Consortium) Restart(
 		return nil, err
 	}
 	meanwhile()
-	return c.startMember(ctx, *c.Set.ByName(m.Name), listen, l)
+	return c.startMember(ctx, m.Name, listen, l)
 }
 
-func (c *Consortium) startMember(
-	ctx context.Context, m ledger.Member, listen string, peers net.Listener,
-) (*member.Member, error) {
-	keys, err := member.ReadKeys(filepath.Join(c.Dir, "orgs", m.Name))
+// startMember starts a member from its folder, at other addresses than those in its configuration.
+func (c *Consortium) startMember(ctx context.Context, name, listen string, peers net.Listener) (*member.Member, error) {
+	file, err := member.ReadConfig(bootstrap.MemberPath(c.Dir, name, bootstrap.ConfigName))
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, peers.Close())
 	}
+	file.Listen, file.ListenPeers, file.Monitor = listen, "", ""
+	file.Peers, file.FixedPeers = c.addresses, slices.Collect(maps.Keys(c.addresses)) // They change at each start.
 	// All services, commands and load generators share the loopback address, so the default rate would be too low.
-	settings := daemon.Settings{Limits: daemon.Limits{ClientRate: 1_000_000}}
+	file.Limits.ClientRate, file.NoConsole = 1_000_000, file.NoConsole || c.NoConsole
 	if c.Monitor {
-		settings.Monitor = "127.0.0.1:0"
+		file.Monitor = "127.0.0.1:0"
 	}
-	return member.Start(ctx, member.MemberConfig{
-		Name:         m.Name,
-		Data:         filepath.Join(c.Dir, "nodes", m.Name),
-		GenesisBlock: c.GenesisBlock,
-		Keys:         keys,
-		Certificate:  func(now time.Time, key crypto.Signer) ([]byte, error) { return c.certificate(m.Name, now, key) },
-		Listen:       listen,
-		Peers:        peers,
-		Addresses:    c.addresses,
-		Fixed:        bootstrap.NamesOf(c.local), // Their ports change at each start.
-		Now:          c.Now,
-		Log:          c.log,
-		Settings:     settings,
-		NoConsole:    c.NoConsole,
-		MainNodes:    c.mainNodes,
-	})
-}
-
-// certificate returns a member's responder certificate for key. If one certificate needs renewal, all are renewed.
-func (c *Consortium) certificate(name string, now time.Time, key crypto.Signer) ([]byte, error) {
-	c.renewing.Lock()
-	defer c.renewing.Unlock()
-	names := bootstrap.NamesOf(c.local)
-	i := slices.Index(names, name)
-	c.responders[i] = key
-	if err := bootstrap.RenewResponders(c.Dir, names, c.responders, now); err != nil {
-		return nil, err
-	}
-	ders, err := bootstrap.ReadResponders(filepath.Join(c.Dir, bootstrap.ResponderName))
+	cfg, err := file.MemberConfig()
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, peers.Close())
 	}
-	return ders[i], nil
+	cfg.Peers, cfg.Now, cfg.Log = peers, c.Now, c.log
+	return member.Start(ctx, cfg)
 }

@@ -63,12 +63,10 @@ func RemoveStaleEnv(dir string) error {
 	if _, err := os.Lstat(filepath.Join(dir, envName)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	nodes, err := os.ReadDir(filepath.Join(dir, "nodes"))
-	if err != nil {
-		return errors.Join(fmt.Errorf("looking for members: %w", err), RemoveEnv(dir))
-	}
-	for _, n := range nodes {
-		if _, err := fsck.MemberSet(vfs.Default, filepath.Join(dir, "nodes", n.Name())); errors.Is(err, fsck.ErrInUse) {
+	folders, _ := os.ReadDir(filepath.Join(dir, "members")) // Starting the members reports an error.
+	for _, f := range folders {
+		_, err := fsck.MemberSet(vfs.Default, bootstrap.MemberPath(dir, f.Name(), bootstrap.NodeDataDir))
+		if errors.Is(err, fsck.ErrInUse) {
 			return nil
 		}
 	}

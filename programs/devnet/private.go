@@ -9,7 +9,6 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
@@ -17,7 +16,8 @@ import (
 // CreateChannel creates the private channel that a genesis file describes, with new keys, in a directory with the
 // layout of "quorate up". It has the main channel in mainDir approve and announce it, and returns it ready to start.
 func CreateChannel(
-	ctx context.Context, main *client.Client, mainDir, dir string, genesis []byte, now func() time.Time,
+	ctx context.Context, main *client.Client, mainNodes []string, mainDir, dir string, genesis []byte,
+	now func() time.Time,
 ) (*Consortium, error) {
 	g, err := bootstrap.ParseGenesisFile(genesis)
 	if err != nil {
@@ -27,7 +27,7 @@ func CreateChannel(
 	if err != nil {
 		return nil, err
 	}
-	g.Consortium = set.Consortium
+	g.Consortium, g.MainNodes = set.Consortium, mainNodes
 	g.Within(rec.Channel, set)
 	if err := bootstrap.Create(dir, g, now()); err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func CreateChannel(
 	if err != nil {
 		return nil, err
 	}
-	c.Now, c.mainNodes = now, []record.Reader{main}
+	c.Now = now
 	first, err := member.NewChannelOf(c.GenesisBlock)
 	if err != nil {
 		return nil, err

@@ -31,7 +31,7 @@ import (
 
 // The paths in a folder.
 const (
-	ConfigName = "quorate.json"
+	ConfigName = bootstrap.ConfigName
 	RootName   = operator.RootName
 
 	OfflineDir    = "offline"
@@ -45,15 +45,14 @@ const (
 	AdminFile = OfflineDir + "/" + operator.AdminName
 
 	StateDir   = "state"
-	PolicyFile = StateDir + "/" + bootstrap.PolicyName
+	PolicyFile = bootstrap.PolicyFile
 	ChainFile  = StateDir + "/" + operator.ChainName
 	CAKeyFile  = StateDir + "/" + operator.CAKeyName // unless the key is elsewhere
 
-	NodeDir       = StateDir + "/node"
-	GenesisFile   = NodeDir + "/" + bootstrap.GenesisName
-	NodeKeysDir   = NodeDir + "/keys"
-	NodeDataDir   = member.FolderData
-	ResponderFile = NodeDir + "/" + bootstrap.ResponderName
+	NodeDir     = bootstrap.NodeDir
+	GenesisFile = bootstrap.GenesisFile
+	NodeKeysDir = bootstrap.NodeKeysDir
+	NodeDataDir = bootstrap.NodeDataDir
 )
 
 // A File is a configuration file as it is written, without defaults and with unresolved paths. It has a service, a node
@@ -73,7 +72,12 @@ func ReadFile(path string) (*File, error) {
 }
 
 // Check implements daemon.File. It leaves the checks of the service and the node to [ReadConfig].
-func (f *File) Check() error { return nil }
+func (f *File) Check() error {
+	if f.Node != nil {
+		f.Node.Locate(f.Dir)
+	}
+	return nil
+}
 
 // Write replaces a configuration file atomically. The mode is 0600, because a URI in it may have a password.
 func (f *File) Write(path string) error {

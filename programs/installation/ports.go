@@ -123,21 +123,25 @@ func (a Addresses) endpoint(scheme string, offset int) component.Endpoint {
 	return component.Endpoint{Listen: a.listen(offset), URL: scheme + "://" + a.at(a.Host, offset)}
 }
 
-// NewFile returns the configuration of a folder that has only a node, with the paths of the layout. The node's API and
-// the monitor listen on loopback. The table of peers has only the member's own address.
+// NewFile returns the configuration of a folder that has only a node. The node's API and the monitor listen on
+// loopback. The table of peers has only the member's own address.
 func NewFile(name string, channel ledger.Hash, a Addresses) *File {
 	return &File{
 		Config: operator.Config{Settings: daemon.Settings{Monitor: a.at(loopback, monitorPort)}},
 		Node: &member.Config{
 			Member:      name,
-			Genesis:     GenesisFile,
 			Channel:     hex.EncodeToString(channel[:]),
-			Data:        NodeDataDir,
-			Keys:        NodeKeysDir,
-			Responder:   ResponderFile,
 			Listen:      a.at(loopback, nodePort),
 			ListenPeers: a.listen(peerPort),
 			Peers:       map[string]string{name: a.at(a.Host, peerPort)},
 		},
+	}
+}
+
+// NewReplicaFile returns the configuration of a folder that has only a replica.
+func NewReplicaFile(channel ledger.Hash, a Addresses, replica *member.ReplicaConfig) *File {
+	return &File{
+		Config: operator.Config{Settings: daemon.Settings{Monitor: a.at(loopback, monitorPort)}},
+		Node:   &member.Config{Replica: replica, Channel: hex.EncodeToString(channel[:]), Listen: a.listen(nodePort)},
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // stagingName is the directory within a folder in which the folder is built. It is not beside the folder, because the
@@ -93,7 +94,7 @@ func (s *Staging) Commit(f *File) error {
 	if f != nil {
 		names, err = append(names, ConfigName), f.Write(in(s.Dir, ConfigName))
 	}
-	if err := errors.Join(err, syncDirs(s.Dir)); err != nil {
+	if err := errors.Join(err, bootstrap.SyncDirs(s.Dir)); err != nil {
 		return err
 	}
 	for _, name := range names {
@@ -116,16 +117,6 @@ func (s *Staging) move(name string) error {
 	}
 	s.moved = append(s.moved, in(s.target, name))
 	return durable.SyncDir(s.target)
-}
-
-// syncDirs makes the entries of a directory and of all directories below it durable.
-func syncDirs(root string) error {
-	return filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.IsDir() {
-			return err
-		}
-		return durable.SyncDir(path)
-	})
 }
 
 // Discard leaves the folder as Stage found it. After a successful Commit it does nothing.

@@ -25,8 +25,8 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
-// Config is the configuration file of one member's node, which docs/reference/configuration.md documents. Paths are
-// relative to the file's directory. Unknown fields are rejected. A field without a default is required.
+// Config is the section "node" of a folder's quorate.json, which docs/reference/configuration.md documents. Paths are
+// relative to the folder. Unknown fields are rejected. A field without a default is required.
 type Config struct {
 	// Settings are those of every daemon. The default log level of a node is warn.
 	daemon.Settings
@@ -37,25 +37,8 @@ type Config struct {
 	// Replica makes the node a replica. It then has no member or peers, and only responder.key in Keys.
 	Replica *ReplicaConfig `json:"replica,omitempty"`
 
-	// Genesis is the path of the signed genesis block. It determines the consortium, so pin it with Channel.
-	Genesis string `json:"genesis"`
-
 	// Channel is the channel id that the genesis block must have, as 64 hex digits. By default any block is accepted.
 	Channel string `json:"channel,omitempty"`
-
-	// Data is the node's data directory, which "quorate node init" or "quorate node recover" creates. Its parent must
-	// exist on the same file system. Never copy an old one back, because the member could then contradict what it has
-	// signed.
-	Data string `json:"data"`
-
-	// Keys is the directory of log.key, cosigning.key, block.key, tls.key, responder.key and mldsa.key, each with mode
-	// 0600. During a rotation it also holds log.next.key and so on. Anyone who can read these files can act as the
-	// member.
-	Keys string `json:"keys"`
-
-	// Responder is the PEM file of this member's OCSP responder certificate. The node creates it if it is missing, and
-	// renews it halfway through its 7 days. Clients pin the certificate or its key.
-	Responder string `json:"responder"`
 
 	// OCSP holds the settings of the OCSP responder.
 	OCSP OCSPConfig `json:"ocsp,omitzero"`
@@ -96,11 +79,19 @@ type Config struct {
 	// NoConsole turns off the web console, its index and "quorate device list" on this node. The default is false.
 	NoConsole bool `json:"no_console,omitempty"`
 
-	// ReadConfig derives the remaining fields from the files named above.
+	// Genesis, Data, Keys and Responder are the paths of the folder's layout. [Config.Locate] sets them.
+	//
+	// Never copy an old Data back, because the member could then contradict what it has signed. Keys has log.key,
+	// cosigning.key, block.key, tls.key, responder.key and mldsa.key, each with mode 0600, and during a rotation also
+	// log.next.key and so on. Responder is the OCSP responder certificate, which the node creates and renews.
+	Genesis, Data, Keys, Responder string `json:"-"`
+
+	// ReadConfig derives the remaining fields from those files.
 	GenesisBlock []byte            `json:"-"`
 	Set          *ledger.MemberSet `json:"-"`
 	ChannelID    ledger.Hash       `json:"-"`
 	path         string            // of the file itself
+	flat         bool              // the file is a node.json, with the node's files beside it
 	restoring    bool              // see ReadForRestore
 	keys         *nodeKeys
 	genesis      ledger.Consortium
@@ -118,8 +109,7 @@ func ReadMemberConfig(path string) (*Config, error) {
 	return c, err
 }
 
-// ReadConfig reads and validates a configuration file and the files that it names. It writes nothing. The file may
-// also be an installation's, with the node's settings in its section "node".
+// ReadConfig reads and validates the section "node" of a configuration file, and the node's files. It writes nothing.
 func ReadConfig(path string) (*Config, error) {
 	if err := CheckRestored(path); err != nil {
 		return nil, err
@@ -135,16 +125,18 @@ func (f *configFile) read(path string) (*Config, error) {
 	return &f.Config, nil
 }
 
-// Check implements daemon.File. It also resolves the paths, and reads the genesis block and the keys.
+// Locate sets the paths of the node's files in the folder dir.
+func (c *Config) Locate(dir string) {
+	c.Dir = dir
+	c.Genesis, c.Data = c.Path(bootstrap.GenesisFile), c.Path(bootstrap.NodeDataDir)
+	c.Keys, c.Responder = c.Path(bootstrap.NodeKeysDir), c.Path(bootstrap.ResponderFile)
+}
+
+// Check implements daemon.File. It also sets the paths, and reads the genesis block and the keys.
 func (c *Config) Check() error {
-	for _, f := range []struct {
-		name  string
-		value *string
-	}{{"genesis", &c.Genesis}, {"data", &c.Data}, {"keys", &c.Keys}, {"responder", &c.Responder}} {
-		if *f.value == "" {
-			return fmt.Errorf("%s is missing", f.name)
-		}
-		*f.value = filepath.Clean(c.Path(*f.value))
+	if c.Locate(c.Dir); c.flat {
+		c.Genesis, c.Data = c.Path(bootstrap.GenesisName), c.Path("data")
+		c.Keys, c.Responder = c.Path("keys"), c.Path(bootstrap.ResponderName)
 	}
 	c.Log = cmp.Or(c.Log, "warn")
 	type setting struct {
@@ -213,14 +205,6 @@ func (c *Config) checkMember() error {
 }
 
 func (c *Config) checkData() error {
-	parent := filepath.Dir(c.Data)
-	info, err := os.Stat(parent)
-	if err == nil && !info.IsDir() {
-		err = fmt.Errorf("%s is not a directory", parent)
-	}
-	if err != nil {
-		return err
-	}
 	// No command may take a directory that it cannot read for an empty one, or miss the record of a later member set.
 	if _, err := os.ReadDir(c.Data); errors.Is(err, os.ErrPermission) {
 		return err

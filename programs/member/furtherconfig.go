@@ -3,14 +3,12 @@ package member
 import (
 	"errors"
 	"fmt"
-	"net"
-	"net/netip"
 	"net/url"
-	"strings"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
 // checkPrivate checks the settings of a private channel's node, which must not show the channel to the network.
@@ -20,10 +18,10 @@ func (c *Config) checkPrivate() error {
 		return errors.New("urls is only for the node of a private channel")
 	case !c.genesis.Private:
 		return nil
-	case c.Monitor != "" && !isLoopback(c.Monitor):
+	case c.Monitor != "" && !bootstrap.IsLoopback(c.Monitor):
 		return fmt.Errorf("monitor: %s would show the private channel's metrics to anybody; use a loopback address",
 			c.Monitor)
-	case c.TLS == nil && len(c.TrustedProxies) == 0 && !isLoopback(c.Listen):
+	case c.TLS == nil && len(c.TrustedProxies) == 0 && !bootstrap.IsLoopback(c.Listen):
 		return fmt.Errorf("listen: %s would send the private channel unencrypted; set tls, "+
 			"or trusted_proxies behind a TLS proxy", c.Listen)
 	}
@@ -55,11 +53,4 @@ func (c *Config) checkMainNodes() error {
 		c.mainNodes = append(c.mainNodes, node)
 	}
 	return nil
-}
-
-// isLoopback reports whether only this machine can reach an address.
-func isLoopback(address string) bool {
-	host, _, _ := net.SplitHostPort(address)
-	ip, _ := netip.ParseAddr(host)
-	return host == "localhost" || ip.IsLoopback() || strings.HasPrefix(address, "unix:")
 }

@@ -15,13 +15,9 @@ import (
 // share a machine, so they do not.
 func NewConfig(member string, channel ledger.Hash, addresses map[string]bootstrap.Addresses) *Config {
 	c := &Config{
-		Member:    member,
-		Genesis:   bootstrap.GenesisName,
-		Channel:   hex.EncodeToString(channel[:]),
-		Data:      "data",
-		Keys:      "keys",
-		Responder: bootstrap.ResponderName,
-		Listen:    "127.0.0.1:8440",
+		Member:  member,
+		Channel: hex.EncodeToString(channel[:]),
+		Listen:  "127.0.0.1:8440",
 	}
 	if own := addresses[member].Client; own != "" {
 		if c.Listen = listenAddress(own); c.Listen != own {
@@ -41,7 +37,7 @@ func NewConfig(member string, channel ledger.Hash, addresses map[string]bootstra
 // loopback address, the node listens on all interfaces, because its public address may belong to a NAT gateway.
 func listenAddress(public string) string {
 	_, port, _ := net.SplitHostPort(public)
-	if isLoopback(public) {
+	if bootstrap.IsLoopback(public) {
 		return public
 	}
 	return ":" + port

@@ -22,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -246,7 +247,7 @@ func (g *gate) signIn(w http.ResponseWriter, r *http.Request, token ledger.Reade
 		Path:     "/",
 		MaxAge:   int(sessionLifetime.Seconds()),
 		HttpOnly: true,
-		Secure:   r.TLS != nil || !isLoopback(token.Host),
+		Secure:   r.TLS != nil || !bootstrap.IsLoopback(token.Host),
 		SameSite: http.SameSiteLaxMode,
 	})
 	http.Redirect(w, r, console.Prefix+"/"+g.channel.Name+"/", http.StatusSeeOther)

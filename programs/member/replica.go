@@ -44,7 +44,7 @@ type replica struct {
 
 // openReplica creates the data directory if it is missing. Unlike a member, a replica has nothing to remember.
 func (c *Config) openReplica(log *slog.Logger) (*replica, error) {
-	policy, err := c.Replica.openPolicy(c.Data, log)
+	policy, err := c.openPolicy(log)
 	if err != nil {
 		return nil, err
 	}
@@ -56,12 +56,12 @@ func (c *Config) openReplica(log *slog.Logger) (*replica, error) {
 	return &replica{policy: policy, forwards: c.Replica.Forwards, data: c.Data, log: log}, nil
 }
 
-// openPolicy opens the trust policy, whose renewed copy lies next to the data directory.
-func (c *ReplicaConfig) openPolicy(data string, log *slog.Logger) (*trustpolicy.Keeper, error) {
+// openPolicy opens a replica's trust policy, whose renewed copy lies next to the data directory.
+func (c *Config) openPolicy(log *slog.Logger) (*trustpolicy.Keeper, error) {
 	return trustpolicy.Open(trustpolicy.Config{
-		File:      c.Policy,
-		Copy:      filepath.Join(filepath.Dir(data), trustpolicy.CopyName),
-		Client:    client.Config{Nodes: c.Nodes, Now: Clock},
+		File:      c.Path(bootstrap.PolicyFile),
+		Copy:      filepath.Join(filepath.Dir(c.Data), trustpolicy.CopyName),
+		Client:    client.Config{Nodes: c.Replica.Nodes, Now: Clock},
 		Log:       log,
 		Classical: true,
 	})

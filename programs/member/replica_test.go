@@ -35,6 +35,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
+	"github.com/quorate-pki/quorate/programs/devnet/replicatest"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
@@ -54,12 +55,8 @@ type testReplica struct {
 	ahead *atomic.Int64 // a time.Duration
 }
 
-func replicaConfig(t *testing.T, n *devnettest.Net) string {
-	return need(member.InitReplica(t.Context(), t.TempDir(), n.Nodes, n.Policy, "127.0.0.1:0"))
-}
-
 func startReplica(t *testing.T, n *devnettest.Net, nodes ...string) testReplica {
-	c := need(member.ReadConfig(replicaConfig(t, n)))
+	c := replicatest.Create(t, n.Policy, n.Nodes...)
 	c.Replica.Nodes, c.NoConsole, c.Log = nodes, true, "error"
 	cfg, ahead := need(c.MemberConfig()), new(atomic.Int64)
 	cfg.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
@@ -316,22 +313,22 @@ func testReplicaShares(t *testing.T, n *devnettest.Net) {
 	go submit(t.Context(), "127.0.0.2", r.URL, txs[0])
 	await(t, "another client's submission arrives too", func() bool { return len(arrived) == share+1 })
 
-	behind := need(member.ReadConfig(need(member.InitReplica(t.Context(), t.TempDir(), []string{r.URL}, n.Policy,
-		"127.0.0.1:0"))))
+	behind := replicatest.Create(t, n.Policy, r.URL)
 	if behind.Replica.Forwards != share/2 {
 		t.Errorf("a replica behind this one forwards %d submissions, want %d", behind.Replica.Forwards, share/2)
 	}
 }
 
 func testReplicaMemberKey(t *testing.T, n *devnettest.Net) {
-	config := replicaConfig(t, n)
+	config := replicatest.Create(t, n.Policy, n.Nodes...)
 	name := bootstrap.MemberKeys[ledger.KeyResponder]
-	err := os.WriteFile(filepath.Join(filepath.Dir(config), "keys", name),
-		need(os.ReadFile(filepath.Join(n.Dir, "orgs", "ca-a", name))), 0o600)
+	err := os.WriteFile(filepath.Join(config.Keys, name),
+		need(os.ReadFile(bootstrap.MemberPath(n.Dir, "ca-a", bootstrap.NodeKeysDir+"/"+name))), 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := member.Start(t.Context(), need(need(member.ReadConfig(config)).MemberConfig())); !strings.Contains(
+	testkit.Check(t, config.Check()) // It reads the key again.
+	if _, err := member.Start(t.Context(), need(config.MemberConfig())); !strings.Contains(
 		fmt.Sprint(err), "belongs to a member") {
 		t.Errorf("a replica with a member's responder key: %v", err)
 	}

@@ -4,25 +4,19 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
-	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/follow"
 	"github.com/quorate-pki/quorate/client/input"
-	"github.com/quorate-pki/quorate/daemon"
-	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
@@ -36,9 +30,6 @@ import (
 type ReplicaConfig struct {
 	// Nodes are the URLs of the members' nodes or other replicas that this replica follows and forwards to.
 	Nodes []string `json:"nodes"`
-
-	// Policy is the channel's trust policy. The replica keeps a renewed copy next to its data directory.
-	Policy string `json:"policy"`
 
 	// Forwards limits the transactions that the replica forwards at a time. One client may have a quarter. It must not
 	// exceed what the nodes allow one client: 64 at a member, which is the default, and a quarter of its own at a
@@ -54,7 +45,7 @@ var errPrivateReplica = errors.New("a private channel cannot have replicas, beca
 // checkReplica checks the settings that differ from a member's, and reads the responder key.
 func (c *Config) checkReplica() (err error) {
 	r := c.Replica
-	r.Policy, r.Forwards = c.Path(r.Policy), cmp.Or(r.Forwards, api.ClientSubmissions)
+	r.Forwards = cmp.Or(r.Forwards, api.ClientSubmissions)
 	switch {
 	case c.genesis.Private:
 		return errPrivateReplica
@@ -66,7 +57,7 @@ func (c *Config) checkReplica() (err error) {
 	case r.Forwards < minForwards || r.Forwards > api.ClientSubmissions:
 		return fmt.Errorf("forwards: %d is out of range: use %d to %d", r.Forwards, minForwards, api.ClientSubmissions)
 	}
-	policy, err := r.openPolicy(c.Data, nil)
+	policy, err := c.openPolicy(nil)
 	if err != nil {
 		return err
 	}
@@ -100,50 +91,6 @@ func (k *nodeKeys) checkNotMembers(ctx context.Context, reader record.Reader) er
 	})
 }
 
-// InitReplica creates the directory of a replica that follows nodes under the trust policy in the file policy, and
-// serves clients at the address listen. It fetches and verifies the genesis block, generates a responder key, and
-// returns the path of the configuration file. That file has absolute paths, so it can be moved. The directory must be
-// empty or absent.
-func InitReplica(ctx context.Context, dir string, nodes []string, policy, listen string) (config string, err error) {
-	if dir, err = filepath.Abs(dir); err != nil {
-		return "", err
-	}
-	if entries, _ := os.ReadDir(dir); len(entries) > 0 {
-		return "", input.Usage(fmt.Errorf("%s is not empty", dir))
-	}
-	in := func(name string) string { return filepath.Join(dir, name) }
-	c := &Config{
-		Genesis:   in(bootstrap.GenesisName),
-		Data:      in("data"),
-		Keys:      in("keys"),
-		Responder: in(bootstrap.ResponderName),
-		Listen:    listen,
-		Replica:   &ReplicaConfig{Nodes: nodes, Policy: policy},
-	}
-	keeper, err := c.Replica.openPolicy(c.Data, nil)
-	if err = cmp.Or(err, daemon.CheckAddress(listen)); err != nil {
-		return "", input.Usage(err)
-	}
-	first, err := FetchGenesis(ctx, keeper.Client())
-	if err != nil {
-		return "", err
-	}
-	c.Channel, c.Replica.Policy, c.Replica.Forwards = hex.EncodeToString(first.ID[:]), in(bootstrap.PolicyName),
-		allowedForwards(ctx, nodes)
-	if !isLoopback(listen) {
-		c.Monitor = "127.0.0.1:8449"
-	}
-	text, err := json.MarshalIndent(c, "", "  ")
-	if err = cmp.Or(err, os.MkdirAll(c.Keys, 0o700)); err != nil {
-		return "", err
-	}
-	key, _ := bootstrap.KeyFiles(c.Keys, ledger.KeyResponder)
-	_, err = keystore.Create(key, bootstrap.MemberKeyKind(ledger.KeyResponder))
-	return in("node.json"), errors.Join(err, durable.WriteFile(c.Genesis, first.GenesisBlock, 0o644),
-		durable.WriteFile(c.Replica.Policy, keeper.Policy().Format(), 0o644),
-		durable.WriteFile(in("node.json"), append(text, '\n'), 0o644))
-}
-
 // FetchGenesis rebuilds a channel's genesis block from the verified entries of block 0, and returns the channel.
 func FetchGenesis(ctx context.Context, c *client.Client) (*Channel, error) {
 	tx := &ledger.Parsed{Envelope: &ledger.Envelope{}}
@@ -164,17 +111,24 @@ func FetchGenesis(ctx context.Context, c *client.Client) (*Channel, error) {
 		}
 		return nil
 	})
-	if code, _ := reason.CodeOf(err); code == reason.NotAReader || code == reason.ReaderCredential {
-		return nil, input.Usage(errPrivateReplica)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("fetching the genesis block: %w", err)
 	}
 	return NewChannelOf(genesis)
 }
 
-// allowedForwards returns the number of submissions that each of the reachable nodes allows one client at a time.
-func allowedForwards(ctx context.Context, nodes []string) int {
+// ExplainPrivate turns a private channel's refusal of a would-be replica into a usage error. It returns other errors
+// unchanged.
+func ExplainPrivate(err error) error {
+	if code, _ := reason.CodeOf(err); code == reason.NotAReader || code == reason.ReaderCredential {
+		return input.Usage(errPrivateReplica)
+	}
+	return err
+}
+
+// NewReplicaConfig returns the settings of a replica that follows nodes. It forwards as many submissions at a time as
+// each of the reachable nodes allows one client.
+func NewReplicaConfig(ctx context.Context, nodes []string) *ReplicaConfig {
 	allowed, quick := api.ClientSubmissions, outbound.Named()
 	quick.Timeout = 5 * time.Second
 	for _, url := range nodes {
@@ -190,5 +144,5 @@ func allowedForwards(ctx context.Context, nodes []string) int {
 		}
 		resp.Body.Close()
 	}
-	return allowed
+	return &ReplicaConfig{Nodes: nodes, Forwards: allowed}
 }

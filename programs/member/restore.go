@@ -11,7 +11,7 @@ import (
 )
 
 // FolderData is the data directory within a folder that "quorate init" or "quorate join" has made.
-const FolderData = "state/node/data"
+const FolderData = bootstrap.NodeDataDir
 
 // RestoringSuffix turns the path of a configuration file into that of a file that exists until a restore has finished.
 const RestoringSuffix = ".restoring"

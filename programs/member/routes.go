@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/share"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -83,7 +84,7 @@ func (m *Member) listen() error {
 		handler, l.Ready = g.guard(m), g.probe(l.Ready)
 	}
 	outer := handler
-	if m.cfg.Personal && isLoopback(l.Address) && l.TLS == nil && len(m.cfg.Settings.TrustedProxies) == 0 {
+	if m.cfg.Personal && bootstrap.IsLoopback(l.Address) && l.TLS == nil && len(m.cfg.Settings.TrustedProxies) == 0 {
 		outer = onlyLocalHosts(handler)
 	}
 	at, err := m.Daemon.Listen(l, outer)

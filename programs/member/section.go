@@ -21,6 +21,7 @@ func (f *configFile) UnmarshalJSON(data []byte) error {
 		Organisation json.RawMessage `json:"organisation"` // Every service has it.
 	}
 	if json.Unmarshal(data, &parts) != nil || parts.Node == nil && parts.Organisation == nil {
+		f.flat = true
 		return input.StrictJSON(data, &f.Config)
 	}
 	if parts.Node == nil {

@@ -1,3 +1,4 @@
+// Package memberdir writes the directories of the members that have founded a channel together.
 package memberdir
 
 import (
@@ -12,7 +13,6 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/client/input"
-	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
@@ -25,31 +25,6 @@ type Consortium struct {
 	Fingerprint string   `json:"fingerprint"` // of the trust policy
 	Block       string   `json:"block"`       // SHA-256 of the genesis block
 	Configs     []string `json:"configs"`     // paths of the node configurations
-}
-
-// CreateTrial creates a consortium with all its keys in dir, and a configuration for each member that refers to them.
-func CreateTrial(dir, genesis string, members int) (*Consortium, error) {
-	if bootstrap.RemoveIfEmpty(dir) != nil {
-		return nil, input.Usage(fmt.Errorf("%s already exists; choose a new or empty directory", dir))
-	}
-	g, err := bootstrap.ReadGenesisFile(genesis, members)
-	if err != nil {
-		return nil, input.Usage(err)
-	}
-	if err := bootstrap.Create(filepath.Clean(dir), g, time.Now()); err != nil {
-		return nil, input.Usage(err)
-	}
-	channel, err := member.ReadGenesis(filepath.Join(dir, bootstrap.GenesisName))
-	if err != nil {
-		return nil, err
-	}
-	addresses := g.Addresses()
-	if len(addresses) == 0 {
-		addresses = bootstrap.LoopbackAddresses(channel.Set.Names())
-	}
-	return writeMemberDirs(dir, channel, addresses, func(c *member.Config) {
-		c.Keys, c.Data = "../../orgs/"+c.Member, "../../nodes/"+c.Member
-	})
 }
 
 // Create writes a genesis block and its trust policy to dir, and a directory for each member that has addresses in the
@@ -66,13 +41,13 @@ func Create(dir string, block []byte, genesis string) (*Consortium, error) {
 	if err := WriteGenesis(dir, block, bootstrap.FirstPolicy(channel.Set, time.Now())); err != nil {
 		return nil, err
 	}
-	return writeMemberDirs(dir, channel, addresses, nil)
+	return writeMemberDirs(dir, channel, addresses)
 }
 
 // writeMemberDirs writes DIR/members/NAME for each member that has addresses. Each directory gets a node configuration
-// and copies of the genesis block and of DIR's trust policy. If adjust is not nil, it can change each configuration.
+// and copies of the genesis block and of DIR's trust policy.
 func writeMemberDirs(
-	dir string, channel *member.Channel, addresses map[string]bootstrap.Addresses, adjust func(*member.Config),
+	dir string, channel *member.Channel, addresses map[string]bootstrap.Addresses,
 ) (*Consortium, error) {
 	result := &Consortium{
 		Channel:     fmt.Sprintf("%x", channel.ID),
@@ -89,9 +64,6 @@ func writeMemberDirs(
 			continue
 		}
 		c := member.NewConfig(name, channel.ID, addresses)
-		if adjust != nil {
-			adjust(c)
-		}
 		path, err := writeMemberDir(filepath.Join(dir, "members", name), c, channel.GenesisBlock, policy)
 		if err != nil {
 			return nil, err
@@ -158,45 +130,4 @@ func writeMemberDir(dir string, c *member.Config, genesis, policy []byte) (strin
 	}
 	path := filepath.Join(dir, configName)
 	return path, input.WriteNamed(path, append(config, '\n'))
-}
-
-// Recover prepares the recovery of the member that a configuration file describes, and returns its name.
-func Recover(config string) (name string, _ error) {
-	c, err := member.ReadMemberConfig(config)
-	if err != nil {
-		return "", err
-	}
-	// The stored addresses are lost with the data, so the node needs a first guess.
-	if !slices.ContainsFunc(slices.Collect(maps.Keys(c.Peers)), func(name string) bool { return name != c.Member }) {
-		return "", input.Usage(fmt.Errorf("peers: add the address of one other member; %w", bootstrap.ErrSoleMember))
-	}
-	if err := bootstrap.InitData(c.Data, c.Data+bootstrap.RecoveringSuffix, c.GenesisBlock, true); err != nil {
-		return "", input.Usage(fmt.Errorf("data: %w", err))
-	}
-	return c.Member, nil
-}
-
-// RecoverLocal prepares the recovery of a member of a development consortium.
-func RecoverLocal(dir, name string) error {
-	c, err := member.ReadGenesis(filepath.Join(dir, bootstrap.GenesisName))
-	if err != nil {
-		return fmt.Errorf("%s is not a directory that `quorate up` created: %w", dir, err)
-	}
-	if c.Set.ByName(name) == nil {
-		return input.Usage(fmt.Errorf("%q is not a member that runs in %s; those are %v", name, dir, c.Set.Names()))
-	}
-	nodes, err := os.ReadDir(filepath.Join(dir, "nodes"))
-	if durable.Unreadable(err) { // Without that directory, no other member has data.
-		return err
-	}
-	hasPeer := slices.ContainsFunc(nodes, func(e os.DirEntry) bool {
-		return e.Name() != name && ledger.ValidName(e.Name())
-	})
-	if len(c.Set.Members) == 1 && !hasPeer {
-		return input.Usage(bootstrap.ErrSoleMember)
-	}
-	if err := bootstrap.Recover(dir, name, c.GenesisBlock); err != nil {
-		return input.Usage(err)
-	}
-	return nil
 }

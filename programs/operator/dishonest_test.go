@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -35,6 +34,7 @@ import (
 	quorateocsp "github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -79,7 +79,8 @@ func TestDishonestNode(t *testing.T) {
 	}
 	good := await(n.Nodes[0], ocsp.Good)
 	// A member can sign any status with its responder key.
-	responderKey := testkit.Must(keystore.Open(filepath.Join(n.Dir, "orgs", "ca-a", "responder.key")))
+	responderKey := testkit.Must(keystore.Open(
+		bootstrap.MemberPath(n.Dir, "ca-a", bootstrap.NodeKeysDir+"/responder.key")))
 	responder := testkit.Must(x509.ParseCertificate(testkit.Must(quorateocsp.DelegatedResponder(issuer,
 		testkit.Must(keystore.Open(op.Env.Path(op.Config.CA.Key))),
 		responderKey.Public(), "member", time.Now().Add(-time.Minute), time.Now().Add(time.Hour), rand.Reader))))

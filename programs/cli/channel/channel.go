@@ -11,7 +11,7 @@ import (
 // New returns the command "channel".
 func New() *cobra.Command {
 	cmd := cli.Noun("channel", "Create a consortium, and create and use further channels",
-		newKeys(), newDraft(), newCreate(), newNew(), gov.NewChannelPropose(), gov.NewChannelAnnounce(), newConfigure(),
+		newKeys(), newDraft(), newCreate(), gov.NewChannelPropose(), gov.NewChannelAnnounce(), newConfigure(),
 		newList(), newProof(), newReaders(), newConsole(), newImport(), newDevices())
 	cmd.Long = `A channel is a ledger with its own members, nodes, keys and log. A consortium begins with its main
 channel (docs/guides/member/README.md). The members create a channel together, so no private key leaves its machine:

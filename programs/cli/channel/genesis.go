@@ -194,3 +194,13 @@ func (f *createFlags) createAdditional(d *ledger.ChannelDraft, signatures []stri
 	return cli.Summarise(result, "channel %s of %s has id %x; its genesis block has SHA-256 %x",
 		c.Name, strings.Join(members, ", "), c.ID, c.Genesis), nil
 }
+
+func describeConsortium(c *memberdir.Consortium) *cli.Summary {
+	s := cli.Summarise(c, "channel      %s", c.Channel)
+	s.Add("fingerprint  %s", c.Fingerprint)
+	s.Add("block        %s", c.Block)
+	for _, path := range c.Configs {
+		s.Add("config       %s", path)
+	}
+	return s
+}

@@ -27,15 +27,15 @@ import (
 	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/channel"
 	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
+	"github.com/quorate-pki/quorate/programs/installation/recovery"
 	"github.com/quorate-pki/quorate/programs/member"
-	"github.com/quorate-pki/quorate/programs/memberdir"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify"
 )
@@ -61,7 +61,7 @@ every directory. The demo needs nothing but this binary.`,
 		if devices < 2 || devices > 1_000_000 {
 			return input.Usage(fmt.Errorf("--devices %d is out of range: use 2 to 1,000,000", devices))
 		}
-		if err := channel.CheckMembers(cmd, members); err != nil {
+		if err := checkMembers(cmd, members); err != nil {
 			return err
 		}
 		if keep != "" && bootstrap.RemoveIfEmpty(keep) != nil {
@@ -385,7 +385,7 @@ func (d *demo) stopLast() (string, error) {
 func (d *demo) rejoin() (string, error) {
 	last := len(d.members) - 1
 	name := d.consortium.Set.Members[last].Name
-	if err := os.RemoveAll(filepath.Join(d.dir, "nodes", name)); err != nil {
+	if err := os.RemoveAll(bootstrap.MemberPath(d.dir, name, bootstrap.NodeDataDir)); err != nil {
 		return "", err
 	}
 	head, err := d.client.Head(d.ctx)
@@ -459,14 +459,19 @@ func (d *demo) fsck() (string, error) {
 	if err := d.stop(); err != nil {
 		return "", err
 	}
-	f := &memberdir.DirectoryCheck{Dir: d.dir}
-	if err := f.Check(); err != nil {
-		return "", err
-	}
-	for _, x := range f.Findings {
-		if !x.Note {
-			return "", fmt.Errorf("%s", x)
+	var size uint64
+	for _, name := range d.consortium.Set.Names() {
+		c, err := member.ReadConfig(bootstrap.MemberPath(d.dir, name, bootstrap.ConfigName))
+		if err != nil {
+			return "", err
+		}
+		findings, sum, err := recovery.CheckData(c)
+		if err != nil {
+			return "", err
+		}
+		if size = max(size, sum.Size); fsck.Differs(findings) {
+			return "", fmt.Errorf("%s: %v", name, findings)
 		}
 	}
-	return fmt.Sprintf("nothing differs, %d log entries", f.Sums[0].Size), nil
+	return fmt.Sprintf("nothing differs, %d log entries", size), nil
 }

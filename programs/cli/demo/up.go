@@ -9,9 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/cli/channel"
 	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
 	"github.com/quorate-pki/quorate/programs/devnet/platform"
@@ -23,13 +24,17 @@ import (
 func NewUp() *cobra.Command {
 	var dir, listen, genesis string
 	var members int
-	var noServices, monitor bool
+	var noServices, monitor, createOnly bool
 	cmd := &cobra.Command{
-		Use:   "up --dir DIR [--members 4] [--listen 127.0.0.1:8440] [--genesis FILE] [--no-services]",
+		Use:   "up --dir DIR [--members 4] [--listen 127.0.0.1:8440] [--genesis FILE] [--no-services | --create-only]",
 		Short: "Run a consortium on this machine until Ctrl-C",
-		Long: `Run a development consortium on this machine until Ctrl-C. The first run bootstraps it in DIR: keys under
-orgs/, the genesis block, the trust policy, and the members' data under nodes/. Later runs continue with that data.
-They start the current members whose keys are under orgs/ (docs/guides/member/members.md).
+		Long: `Run a development consortium on this machine until Ctrl-C. The first run creates it in DIR: the genesis
+block, the trust policy, the keys that people hold under orgs/, and a folder for each member under members/. Later runs
+continue with that data. They start the first members whose folders are still there.
+
+With --create-only, the command creates DIR without the services, and starts nothing. Start each member with quorate
+serve --config DIR/members/NAME/quorate.json. The nodes then listen on 127.0.0.1, from port 8440, unless the genesis
+file has addresses.
 
 Besides the members, the built-in genesis file has the vendors acme-cells and bolt-sensors, the operators op-one and
 op-two, and a regulator (docs/guides/member/genesis.md). Each operator gets a service with its own CA, whose files
@@ -47,8 +52,11 @@ QUORATE_PLATFORM is the URL of a test double for the operators' webhooks and cal
 		Args:    cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-			if err := channel.CheckMembers(cmd, members); err != nil {
+			if err := checkMembers(cmd, members); err != nil {
 				return err
+			}
+			if createOnly {
+				return create(cmd, dir, genesis, members)
 			}
 			if _, _, err := devnet.PortsFrom(listen); err != nil {
 				return err
@@ -99,7 +107,37 @@ QUORATE_PLATFORM is the URL of a test double for the operators' webhooks and cal
 	cmd.Flags().BoolVar(&noServices, "no-services", false, "run only the members, without the operators' services")
 	cmd.Flags().BoolVar(&monitor, "metrics", false,
 		"serve each member's /metrics on a free port, which its ready line names")
+	cmd.Flags().BoolVar(&createOnly, "create-only", false, "create the consortium, and start nothing")
+	cmd.MarkFlagsMutuallyExclusive("create-only", "listen")
+	cmd.MarkFlagsMutuallyExclusive("create-only", "metrics")
 	return cli.Require(cmd, "dir")
+}
+
+// checkMembers checks the value of a command's --members flag.
+func checkMembers(cmd *cobra.Command, members int) error {
+	if cmd.Flags().Changed("members") && (members < 1 || members > ledger.MaxMembers) {
+		return input.Usage(fmt.Errorf("--members %d is out of range: use 1 to %d", members, ledger.MaxMembers))
+	}
+	return nil
+}
+
+// create creates a consortium in a new directory, and prints what its clients and its members need.
+func create(cmd *cobra.Command, dir, genesis string, members int) error {
+	if bootstrap.RemoveIfEmpty(dir) != nil {
+		return input.Usage(fmt.Errorf("%s already exists; choose a new or empty directory", dir))
+	}
+	if err := bootstrap.Prepare(dir, genesis, members); err != nil {
+		return err
+	}
+	c, err := member.ReadGenesis(filepath.Join(dir, bootstrap.GenesisName))
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "channel      %x\nfingerprint  %x\n", c.ID, c.Set.Fingerprint())
+	for _, name := range c.Set.Names() {
+		fmt.Fprintf(cmd.OutOrStdout(), "config       %s\n", bootstrap.MemberPath(dir, name, bootstrap.ConfigName))
+	}
+	return nil
 }
 
 // serve announces the members and waits until the command is interrupted or all of them have ended.

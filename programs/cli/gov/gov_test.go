@@ -102,7 +102,8 @@ func TestCommands(t *testing.T) {
 	rotated, next := filepath.Join(dir, "rotated"), filepath.Join(dir, "next")
 	decode(local(cli.ExitYes, "channel", "keys", "--only", "cosigning", "--json", rotated), &generated)
 	run(cli.ExitYes, "gov", "member", "change", "--rotate", "ca-b", "--keys", rotated, "--out", next)
-	contains(local(cli.ExitYes, "sign", "--yes", signer("ca-b"), "--keys", rotated, next),
+	kept := filepath.Join(net.Dir, "members/ca-b/state/node/keys")
+	contains(local(cli.ExitYes, "sign", "--yes", signer("ca-b"), "--keys", rotated, "--keys", kept, next),
 		"cosigning of ca-b: Ed25519, key id "+generated.Keys[0].ID)
 
 	// member list shows the members' real keys.

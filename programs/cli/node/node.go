@@ -38,8 +38,8 @@ was lost.
 Never run two nodes for one member. Exit code 2 means that the configuration or the data directory is unusable, so a
 restart will not help.
 
-The same command runs a replica, which quorate node init --replica creates.`,
-		Example: "  quorate node --config /var/lib/quorate/node.json",
+The same command runs a replica, which quorate join --replica creates.`,
+		Example: "  quorate node --config /var/lib/quorate/quorate.json",
 	}
 	cli.RunDaemon(cmd, member.ReadConfig, func(cmd *cobra.Command, c *member.Config) error {
 		if initialise && c.Replica == nil { // A replica creates its own data directory.
@@ -65,39 +65,21 @@ The same command runs a replica, which quorate node init --replica creates.`,
 }
 
 func newInit() *cobra.Command {
-	var config, replica, policy, listen string
-	var nodes []string
+	var config string
 	cmd := &cobra.Command{
-		Use:   "init --config FILE | --replica DIR --node URL --policy FILE",
-		Short: "Create the data directory of a member that has never run, or a replica",
+		Use:   "init --config FILE",
+		Short: "Create the data directory of a member that has never run",
 		Long: `Create the data directory of a member that has never run. The directory must be empty or absent. The
 command prints the channel id and the SHA-256 of the genesis block. Compare both with the other members over a
 trusted channel.
 
 A member that has run before must remember what it signed. If its data is lost, use quorate node recover instead.
-A folder from quorate init or quorate join already has its data, so the command refuses it.
-
-With --replica, the command creates a directory with the configuration and the OCSP responder key of a replica. A
-replica follows the log and serves it without being a member. See docs/guides/replica.md.`,
-		Example: "  quorate node init --config /var/lib/quorate/node.json\n" +
-			"  quorate node init --replica replica --node https://node.example --policy policy",
+A folder from quorate init or quorate join already has its data, so the command refuses it.`,
+		Example:     "  quorate node init --config node.json",
 		Annotations: map[string]string{cli.IgnoresContext: "true"}, // A service's user may have no readable home.
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
-	cmd.Flags().StringVar(&replica, "replica", "", "directory to create for a replica")
-	cmd.Flags().StringSliceVar(&nodes, "node", nil, "with --replica: URLs of the nodes to follow")
-	cmd.Flags().StringVar(&policy, "policy", "", "with --replica: the channel's trust policy")
-	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8440", "with --replica: the address for clients")
-	cmd.MarkFlagsMutuallyExclusive("config", "replica")
 	return cli.Command(cmd, func(cmd *cobra.Command, _ []string) (*cli.Summary, error) {
-		if replica != "" {
-			if err := cli.Needs(map[string]string{"node": strings.Join(nodes, ","), "policy": policy}); err != nil {
-				return nil, err
-			}
-			config, err := member.InitReplica(cmd.Context(), replica, nodes, policy, listen)
-			return cli.Summarise(map[string]any{"config": config},
-				"created a replica; start it with: quorate node --config %s", config), err
-		}
 		if err := cli.Needs(map[string]string{"config": config}); err != nil {
 			return nil, err
 		}
@@ -169,7 +151,7 @@ node's machine to give it two more attempts, for example after you have given it
 running.
 
 A node whose peers make the block final catches up by itself, and does not need this command.`,
-		Example: "  quorate node retry --config /var/lib/quorate/node.json",
+		Example: "  quorate node retry --config /var/lib/quorate/quorate.json",
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, _ []string) (*cli.Summary, error) {

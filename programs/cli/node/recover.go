@@ -1,20 +1,20 @@
 package node
 
 import (
-	"cmp"
-	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/memberdir"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 func newRecover() *cobra.Command {
-	var dir, name, config string
+	var config string
 	cmd := &cobra.Command{
-		Use:   "recover --config FILE | --dir DIR --member NAME",
+		Use:   "recover --config FILE",
 		Short: "Recover a member that has its keys but lost its data",
 		Long: `Create a new data directory for a member whose data is lost, or is older than what the member has
 signed. Then start the member with quorate node or quorate up, while a quorum of the others is running. It does not
@@ -25,30 +25,29 @@ This command cannot detect one, and two nodes with the same keys contradict each
 empty or absent.
 
 If a quorum has lost its data, this is not enough. Use quorate node continue plan then.`,
-		Example: "  quorate node recover --config node.json && quorate node --config node.json\n" +
-			"  quorate node recover --dir /tmp/q --member ca-d && quorate up --dir /tmp/q",
+		Example: "  quorate node recover --config quorate.json && quorate serve --config quorate.json",
 	}
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
-	cmd.Flags().StringVar(&dir, "dir", "", "directory of a consortium that quorate up runs")
-	cmd.Flags().StringVar(&name, "member", "", "with --dir: name of the member")
-	return cli.Command(cli.YesFlag(cmd), func(cmd *cobra.Command, _ []string) (_ *cli.Summary, err error) {
-		if config == "" {
-			err = cli.Needs(map[string]string{"dir": dir, "member": name})
-		} else if dir != "" || name != "" {
-			err = input.Usage(errors.New("--config cannot be combined with --dir or --member"))
+	cli.Require(cli.YesFlag(cmd), "config")
+	return cli.Command(cmd, func(cmd *cobra.Command, _ []string) (*cli.Summary, error) {
+		c, err := member.ReadMemberConfig(config)
+		if err != nil {
+			return nil, err
 		}
-		if err == nil {
-			err = cli.Confirm(cmd, "%s will get a new data directory. No other copy of this member may be running.",
-				cmp.Or(name, "The member of "+config))
+		err = cli.Confirm(cmd, "%s will get a new data directory. No other copy of this member may be running.",
+			c.Member)
+		if err != nil {
+			return nil, err
 		}
-		switch {
-		case err != nil:
-		case config == "":
-			err = memberdir.RecoverLocal(dir, name)
-		default:
-			name, err = memberdir.Recover(config)
+		// The stored addresses are lost with the data, so the node needs a first guess.
+		if delete(c.Peers, c.Member); len(c.Peers) == 0 {
+			return nil, input.Usage(fmt.Errorf("peers: add the address of one other member; %w",
+				bootstrap.ErrSoleMember))
 		}
-		return cli.Summarise(map[string]any{"member": name, "recovers_on_start": true},
-			"%s will recover from its peers when it is started", name), err
+		if err := bootstrap.InitData(c.Data, c.Data+bootstrap.RecoveringSuffix, c.GenesisBlock, true); err != nil {
+			return nil, input.Usage(fmt.Errorf("data: %w", err))
+		}
+		return cli.Summarise(map[string]any{"member": c.Member, "recovers_on_start": true},
+			"%s will recover from its peers when it is started", c.Member), nil
 	}, cli.ShowSummary)
 }

@@ -229,7 +229,7 @@ func (s *servicesTest) signInAfterPorting(pin *login.Pin) {
 func (s *servicesTest) searchNodes() {
 	inNodes := func(needle []byte) []string {
 		return slices.DeleteFunc(s.search(needle), func(path string) bool {
-			return !strings.HasPrefix(path, filepath.Join(s.Dir, "nodes"))
+			return !strings.HasPrefix(path, filepath.Join(s.Dir, "members"))
 		})
 	}
 	if len(inNodes([]byte("Order case-2"))) == 0 {

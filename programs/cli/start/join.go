@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
@@ -33,6 +32,7 @@ type joinFlags struct {
 	quotaDay, quotaTotal          uint64
 	seat                          joining.Seat
 	delay                         time.Duration
+	replica                       bool
 }
 
 // NewJoin returns the command "join".
@@ -48,6 +48,9 @@ for what is missing.
 
 With --host, the organisation applies to become a member, which runs a node and votes. The command then copies the log
 and validates it. Without --host, the organisation runs no node, and needs --vendor, --operator or --role.
+
+With --replica, the command creates the folder of a replica, which serves the log without being a member and needs no
+application. It serves other machines only with --host. See docs/guides/replica.md.
 
 Run the command again with DIR alone to see how far the application has come. It shows what the members have decided
 since, which a new member must accept. It writes a new application if the old one no longer fits. It never touches the
@@ -97,6 +100,7 @@ func (j *joinFlags) addOrganisationFlags(f *pflag.FlagSet) {
 func (j *joinFlags) addSeatFlags(f *pflag.FlagSet) {
 	f.StringVar(&j.seat.Host, "host", "", "DNS name or IP address at which the members reach this machine")
 	f.IntVar(&j.seat.Port, "port", 0, "first of ten ports; default: 8440, or the next ten that are free")
+	f.BoolVar(&j.replica, "replica", false, "create a replica, which follows the log and applies for nothing")
 	f.StringVar(&j.seat.Replaces, "remove", "", "member to remove in the same step, whose place you take")
 	f.DurationVar(&j.delay, "delay", 0, "for a ledger's second member: the minimum activation delay of later "+
 		"proposals; default: the founder's, or else 48h")
@@ -113,6 +117,9 @@ func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error)
 	}
 	if j.dir == "" {
 		return nil, input.Usage(errors.New("the directory is missing; see quorate join --help"))
+	}
+	if j.replica {
+		return j.createReplica()
 	}
 	exists, err := joining.Exists(j.dir)
 	if err != nil {
@@ -184,11 +191,8 @@ func (j *joinFlags) config() (cfg joining.Config, err error) {
 		Dir:          j.dir,
 		Ledger:       client.Config{Nodes: j.Nodes, Channel: j.Channel},
 		Organisation: j.organisation(),
-		NewKey: func(name string, kind profile.KeyKind) error {
-			_, err := cli.GenerateKeys(j.token, cli.NewKeyFile{Name: name, Kind: kind, OrFile: true})
-			return err
-		},
-		Accept: j.acceptTerms,
+		NewKey:       cli.NewKey(j.token),
+		Accept:       j.acceptTerms,
 	}
 	if cfg.Fingerprint, cfg.ConfirmedBy, err = trustpolicy.ExpectedFingerprint("", j.confirmed); err != nil {
 		return cfg, err

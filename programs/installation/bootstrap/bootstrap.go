@@ -25,12 +25,11 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/internal/durable/durablefs"
 	"github.com/quorate-pki/quorate/ledger"
-	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/policies/standard"
 )
 
-// DefaultGenesis is the genesis file that "quorate up" and "quorate channel new" use without --genesis.
+// DefaultGenesis is the genesis file that "quorate up" uses without --genesis.
 //
 //go:embed genesis.json
 var DefaultGenesis []byte
@@ -44,6 +43,9 @@ type genesisFile struct {
 	// an additional channel with its own nodes and authenticated readers
 	Private bool            `json:"private,omitempty"`
 	Comment json.RawMessage `json:"comment,omitempty"` // free text, ignored
+
+	// MainNodes go into the configurations of an additional channel's members.
+	MainNodes []string `json:"-"`
 
 	main    ledger.Hash // see Within
 	mainSet *ledger.Hash
@@ -142,8 +144,8 @@ var MemberKeys = map[uint64]string{
 	ledger.KeyMLDSA:      "mldsa.key",
 }
 
-// Create creates a consortium's directory with all keys, the genesis block, the trust policy and the nodes' data
-// directories. It builds the directory under a temporary name and then renames it, so a crash leaves no partial result.
+// Create creates a consortium's directory with all keys, the genesis block, the trust policy and a folder for each
+// member. It builds the directory under a temporary name and then renames it, so a crash leaves no partial result.
 func Create(dir string, g *genesisFile, now time.Time) error {
 	tmp := dir + ".bootstrapping"
 	if err := os.RemoveAll(tmp); err != nil {
@@ -156,44 +158,34 @@ func Create(dir string, g *genesisFile, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := ReplaceFile(filepath.Join(tmp, GenesisName), raw); err != nil {
+	if err := cmp.Or(g.writeFolders(tmp, raw, now), SyncDirs(tmp)); err != nil {
 		return err
-	}
-	members, err := GenesisMembers(raw)
-	if err != nil {
-		return err
-	}
-	if err := ReplaceFile(filepath.Join(tmp, PolicyName), FirstPolicy(members, now)); err != nil {
-		return err
-	}
-	for _, m := range members.Members {
-		err := node.Init(node.Config{
-			FS:      vfs.Default,
-			Dir:     filepath.Join(tmp, "nodes", m.Name),
-			Genesis: raw,
-			Log:     QuietLog(),
-		})
-		if err != nil {
-			return fmt.Errorf("creating the data directory of %s: %w", m.Name, err)
-		}
-	}
-	keys, err := ResponderKeys(tmp, members.Members)
-	if err != nil {
-		return err
-	}
-	if err := RenewResponders(tmp, members.Names(), keys, now); err != nil {
-		return err
-	}
-	// The files are already synced. Sync their directories before the rename.
-	for _, d := range []string{"orgs", "nodes", "."} {
-		if err := durable.SyncDir(filepath.Join(tmp, d)); err != nil {
-			return fmt.Errorf("bootstrapping: %w", err)
-		}
 	}
 	if err := os.Rename(tmp, dir); err != nil {
 		return fmt.Errorf("bootstrapping: %w", err)
 	}
 	return durable.SyncDir(filepath.Dir(dir))
+}
+
+// writeFolders writes the genesis block, the trust policy and the members' folders to a consortium's directory.
+func (g *genesisFile) writeFolders(dir string, genesis []byte, now time.Time) error {
+	members, err := GenesisMembers(genesis)
+	if err != nil {
+		return err
+	}
+	block, _ := ledger.ParseBlock(genesis) // GenesisMembers has parsed it.
+	policy, addresses := FirstPolicy(members, now), g.Addresses()
+	if len(addresses) == 0 {
+		addresses = LoopbackAddresses(members.Names())
+	}
+	for _, name := range members.Names() {
+		config := g.memberConfig(name, block.Txs[0].ID, addresses)
+		if err := writeMember(dir, name, genesis, policy, config); err != nil {
+			return fmt.Errorf("creating the folder of %s: %w", name, err)
+		}
+	}
+	return errors.Join(ReplaceFile(filepath.Join(dir, GenesisName), genesis),
+		ReplaceFile(filepath.Join(dir, PolicyName), policy))
 }
 
 // build generates all keys, and returns the signed genesis block.
@@ -470,14 +462,6 @@ const (
 	responderLifetime = 7 * 24 * time.Hour    // short, because the certificate cannot be revoked
 	ResponderRenew    = responderLifetime / 2 // the certificate is renewed when this much time is left
 )
-
-// NamesOf returns the names of the given members.
-func NamesOf(members []ledger.Member) (out []string) {
-	for _, m := range members {
-		out = append(out, m.Name)
-	}
-	return out
-}
 
 // ReplaceFile writes a public file atomically and durably.
 func ReplaceFile(path string, data []byte) error { return durablefs.Replace(vfs.Default, path, data) }

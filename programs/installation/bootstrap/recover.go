@@ -21,11 +21,6 @@ var ErrSoleMember = errors.New("the only member of a consortium cannot recover, 
 // Joining is the suffix of a recovering member's data directory while it is being created.
 const RecoveringSuffix = ".joining"
 
-// Recover creates a member's data directory in a consortium's directory, and marks it for recovery from the peers.
-func Recover(dir, name string, genesis []byte) error {
-	return InitData(filepath.Join(dir, "nodes", name), filepath.Join(dir, name+RecoveringSuffix), genesis, true)
-}
-
 // RemoveIfEmpty removes a directory if it is empty. It returns an error if anything else exists at the path.
 func RemoveIfEmpty(dir string) error {
 	if err := syscall.Rmdir(dir); err != nil && !errors.Is(err, os.ErrNotExist) {

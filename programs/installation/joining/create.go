@@ -153,8 +153,8 @@ func (c *creation) draft() (err error) {
 	return c.Application.Check()
 }
 
-// connect fetches and saves the trust policy, and reads the state on which the application depends.
-func (c *creation) connect() error {
+// fetchPolicy fetches and saves the trust policy, and sets c.client.
+func (c *creation) fetchPolicy() error {
 	now, _, err := trustpolicy.Fetch(c.ctx, c.Ledger, c.Fingerprint, c.ConfirmedBy, false)
 	if errors.Is(err, client.ErrNoNode) {
 		return fmt.Errorf(`%w; a node from quorate init or quorate join serves only its own machine, `+
@@ -167,11 +167,19 @@ func (c *creation) connect() error {
 	if c.client, err = client.New(c.Ledger); err != nil {
 		return err
 	}
+	return bootstrap.ReplaceFile(in(c.staged, installation.PolicyFile), c.Ledger.Policy.Format())
+}
+
+// connect fetches the trust policy, and reads the state on which the application depends.
+func (c *creation) connect() (err error) {
+	if err := c.fetchPolicy(); err != nil {
+		return err
+	}
 	if c.basis, err = governance.ReadBasis(c.ctx, c.client, c.Application.Name); err != nil {
 		return err
 	}
 	c.Application.Channel, c.Members = c.basis.Channel, c.basis.Members
-	return bootstrap.ReplaceFile(in(c.staged, installation.PolicyFile), c.Ledger.Policy.Format())
+	return nil
 }
 
 // checkName checks the names in the application against the ledger. If the applicant is registered already, it removes

@@ -41,8 +41,10 @@ lose_all() {
 }
 audit() { await quorate audit follow --dir copy --once; }
 
-quorate node init --replica replica --listen "${ADDRESS[12]}"
-spawn replica quorate node --config replica/node.json
+FINGERPRINT=$(quorate policy show | sed -n 's/^fingerprint  //p')
+quorate join replica --replica --node "$QUORATE_NODE" --confirmed "ca-a=$FINGERPRINT" --confirmed "ca-b=$FINGERPRINT"
+sed -i "/\"monitor\"/d; s/\"listen\": \"[^\"]*/\"listen\": \"${ADDRESS[12]}/" replica/quorate.json
+spawn replica quorate node --config replica/quorate.json
 replicated() { await says 'verdict: good' quorate cert status --node "http://${ADDRESS[12]}" "$1/cert.pem"; }
 
 gateway current 8
@@ -87,8 +89,8 @@ await grep -q 'older copy.*delete .*mirror' service.log
 says '^HTTP/1.1 403' ask 9 last
 await says 'older copy' curl -s "http://${ADDRESS[12]}/readyz"
 crash replica
-rm -r replica/data
-spawn replica quorate node --config replica/node.json
+rm -r replica/state/node/data
+spawn replica quorate node --config replica/quorate.json
 replicated last
 
 crash ahead service

@@ -32,10 +32,10 @@ await() {
 	done
 }
 
-config() { echo "--config=q/members/ca-$1/node.json"; }
+config() { echo "--config=q/members/ca-$1/quorate.json"; }
 start() { for m; do spawn "$m" quorate node "$(config "$m")"; done; }
 ready() { for m; do await curl -sf "${URL[$m]}/readyz"; done; }
-lose() { crash "$@"; for m; do rm -r "q/nodes/ca-$m"; done; }
+lose() { crash "$@"; for m; do rm -r "q/members/ca-$m/state/node/data"; done; }
 approve() { for m in "${@:2}"; do quorate sign --offline --yes --signer "q/orgs/ca-$m/governance.key" "$1"; done; }
 QUORUM=(--member ca-a --member ca-b --member ca-c)
 
@@ -51,7 +51,7 @@ clean() {
 	crash a b c d
 	for m in a b c d; do
 		quorate node check "$(config $m)"
-		[ -z "$(find "q/nodes/ca-$m" -path '*/evidence/*')" ]
+		[ -z "$(find "q/members/ca-$m/state/node/data" -path '*/evidence/*')" ]
 	done
 }
 
@@ -67,7 +67,7 @@ cat >genesis.json <<END
   {"name": "op", "legal_name": "Op", "roles": ["operator"], "admins": 1, "admins_needed": 1, "profiles": ["server"],
    "quota_day": 100, "quota_total": 100, "dns_suffixes": ["op.example"]}]}
 END
-quorate channel new --dir q --genesis genesis.json
+quorate up --create-only --dir q --genesis genesis.json
 export QUORATE_POLICY=$PWD/q/policy QUORATE_NODE=${URL[a]},${URL[b]},${URL[c]},${URL[d]}
 start a b c d
 ready a b c d

@@ -1,0 +1,43 @@
+package start
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/installation/joining"
+)
+
+// createReplica runs "quorate join --replica". It saves no context, because a replica answers only some of what
+// commands ask.
+func (j *joinFlags) createReplica() (_ *cli.Summary, err error) {
+	j.Cmd.Flags().Visit(func(f *pflag.Flag) {
+		allowed := []string{"replica", "node", "confirmed", "channel", "host", "port", "pkcs11", "yes", "json"}
+		if !slices.Contains(allowed, f.Name) {
+			err = input.Usage(fmt.Errorf("a replica applies for nothing, so leave out --%s", f.Name))
+		}
+	})
+	required := map[string]string{"node": strings.Join(j.Nodes, ""), "confirmed": strings.Join(j.confirmed, "")}
+	if err := cmp.Or(err, cli.Needs(required)); err != nil {
+		return nil, err
+	}
+	cfg, err := j.config()
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	at := installation.Addresses{Host: cmp.Or(j.seat.Host, "localhost"), Port: j.seat.Port}
+	file, err := joining.CreateReplica(j.Cmd.Context(), cfg, at)
+	if err != nil {
+		return nil, err
+	}
+	config := j.path(installation.ConfigName)
+	s := cli.Summarise(map[string]any{"config": config, "listen": file.Node.Listen},
+		"Created %s for a replica, which will listen on %s. Start it:", j.dir, file.Node.Listen)
+	return s.Add("").Add("  quorate serve --config %s", quote(config)), nil
+}
