@@ -11,7 +11,6 @@
 //   - [Client.Contracts]: queries, deployments, roles and call rights
 //   - [Client.Governance]: proposals and admission rules
 //   - [Client.Members]: member sets, and the evidence for renewing a trust policy
-//   - [Client.Channels]: the consortium's further channels
 //
 // # Verified and unverified results
 //
@@ -339,3 +338,6 @@ func parseVerdicts(in []wire.Verdict) (out []ledger.Verdict) {
 func untrusted(format string, args ...any) error {
 	return reason.New(reason.AnswerNotTrusted, format, args...)
 }
+
+// Name returns the channel's name.
+func (c *Client) Name() string { return c.cfg.Channel }

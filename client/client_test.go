@@ -179,33 +179,6 @@ func TestNodeSelection(t *testing.T) {
 	}
 }
 
-// TestChannelsOfSlowNode checks that a hanging node does not delay another node's list of channels. If no node has a
-// list, a refusal is reported in preference to a network error.
-func TestChannelsOfSlowNode(t *testing.T) {
-	hangs := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) {
-		<-req.Context().Done()
-	}))
-	t.Cleanup(hangs.Close)
-	knowsNone := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = w.Write([]byte(`{"records":[]}`))
-	}))
-	t.Cleanup(knowsNone.Close)
-	channels := func(nodes ...string) error {
-		cl, err := client.New(client.Config{Nodes: nodes, Patience: 10 * time.Millisecond, HTTP: &http.Client{}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, err = cl.Channels().List(t.Context())
-		return err
-	}
-	if err := channels(hangs.URL, knowsNone.URL); err != nil {
-		t.Error(err)
-	}
-	if err := channels("http://127.0.0.1:1", newFixedNode(t, reason.Diverged).URL); codeOf(err) != reason.Diverged {
-		t.Errorf("a dead node and one that refuses: %v", err)
-	}
-}
-
 // TestSubmitSkipsSilentNode checks that a submission, which may take long, is not sent to a node that answers nothing.
 func TestSubmitSkipsSilentNode(t *testing.T) {
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

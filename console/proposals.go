@@ -79,11 +79,7 @@ func (r *request) approveCommand(p proposal) string {
 	if p.State != ledger.ProposalOpen {
 		return ""
 	}
-	command := "quorate gov approve --signer KEY"
-	if r.read.channel.Name != "main" {
-		command += " --channel " + r.read.channel.Name
-	}
-	return fmt.Sprintf("%s --digest %x %d", command, p.Digest, p.entry)
+	return fmt.Sprintf("quorate gov approve --signer KEY --digest %x %d", p.Digest, p.entry)
 }
 
 func (r *request) proposer(p proposal) view.Cell {

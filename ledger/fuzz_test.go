@@ -141,67 +141,6 @@ func FuzzStatusExtra(f *testing.F) {
 	})
 }
 
-// draft returns the draft of a further channel with one member, and that member's signature.
-func draft(t testing.TB) (*ledger.ChannelDraft, *ledger.DraftSignature) {
-	t.Helper()
-	c := ledgertest.WithoutGenesis(1)
-	f, gov := c.GenesisConfig(1, ledgertest.Quotas{Day: 10, Total: 10})
-	f.Channel, f.ProtocolVersion, f.Main = "b2b", ledger.NewestProtocolVersion, ledger.Hash{1}
-	d, err := f.Draft()
-	testkit.Check(t, err)
-	s, err := d.Sign(gov[0])
-	testkit.Check(t, err)
-	return d, s
-}
-
-func FuzzParseChannelDraft(f *testing.F) {
-	d, s := draft(f)
-	seed(f, d.Encode())
-	f.Fuzz(func(t *testing.T, raw []byte) {
-		p, err := ledger.ParseChannelDraft(raw)
-		if err != nil {
-			return
-		}
-		sameBytes(t, p.Encode(), raw)
-		p.Time()
-		if _, _, err := p.Complete([]*ledger.DraftSignature{s},
-			ledgertest.WithoutGenesis(1).Key("ca-a/block")); err == nil && p.ID() != d.ID() {
-			t.Error("completed by the signature of another draft")
-		}
-	})
-}
-
-func FuzzParseDraftSignature(f *testing.F) {
-	d, s := draft(f)
-	seed(f, ledger.Encode(s))
-	f.Fuzz(func(t *testing.T, raw []byte) {
-		p, err := ledger.ParseDraftSignature(raw)
-		if err != nil {
-			return
-		}
-		sameBytes(t, ledger.Encode(p), raw)
-		// it must not panic
-		_, _, _ = d.Complete([]*ledger.DraftSignature{p}, ledgertest.WithoutGenesis(1).Key("ca-a/block"))
-	})
-}
-
-func FuzzParseChannelProof(f *testing.F) {
-	d, _ := draft(f)
-	seed(f, (&ledger.ChannelProof{
-		Statement: []byte("receipt"), Payload: d.Payload, FirstOperation: d.Bodies[0],
-	}).Encode())
-	f.Fuzz(func(t *testing.T, raw []byte) {
-		p, err := ledger.ParseChannelProof(raw)
-		if err != nil {
-			return
-		}
-		sameBytes(t, p.Encode(), raw)
-		if id, _, err := p.Genesis(); err == nil && id != ledger.Sum(p.Payload) {
-			t.Error("the id is not the payload's hash")
-		}
-	})
-}
-
 func FuzzParseContradiction(f *testing.F) {
 	c := ledgertest.Bootstrap(3, 4)
 	channel := ledger.Hash{7}

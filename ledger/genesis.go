@@ -22,7 +22,7 @@ type GenesisConfig struct {
 	Nonce           [16]byte // random; the record ids are derived from it
 	Time            Millis   // time of the genesis block
 
-	// Main is the id of the main channel, whose members create this one. It is zero for the main channel itself.
+	// Main is the id of the main channel, from which this one imports devices. It is zero if there is none.
 	Main    Hash
 	MainSet *Hash // see Consortium
 	Private bool
@@ -63,16 +63,12 @@ func BuildGenesis(f GenesisConfig, governance []Signer, block crypto.Signer) ([]
 	if err != nil {
 		return nil, err
 	}
-	sub, err := SignTx(f.tx(), bodies, ForLedger, governance...)
+	tx := Tx{Expires: f.Time + MaxExpiryAhead, Mode: AllOrNothing, Nonce: f.Nonce}
+	sub, err := SignTx(tx, bodies, ForLedger, governance...)
 	if err != nil {
 		return nil, fmt.Errorf("building the genesis block: %w", err)
 	}
 	return genesisBlock(sub, f.Time, block)
-}
-
-// tx returns the genesis transaction without the fields that SignTx fills in.
-func (f *GenesisConfig) tx() Tx {
-	return Tx{Expires: f.Time + MaxExpiryAhead, Mode: AllOrNothing, Nonce: f.Nonce}
 }
 
 // bodies returns the operation bodies of the genesis transaction.

@@ -154,7 +154,7 @@ type Consortium struct {
 	Channel     string `cbor:"2,keyasint"` // [a-z0-9-]{1,32}
 	RuleVersion uint64 `cbor:"3,keyasint"` // 1..NewestProtocolVersion
 	MemberSet   []byte `cbor:"4,keyasint"` // the first MemberSet, encoded
-	// Main is the id of the main channel, which creates this one. It is nil in the main channel itself.
+	// Main is the id of the main channel, from which this one imports devices. It is nil if there is none.
 	Main *Hash `cbor:"5,keyasint,omitempty"`
 	// MainSet is the hash of the main channel's member set, from which this channel verifies proofs. See [Relay].
 	MainSet *Hash `cbor:"6,keyasint,omitempty"`
@@ -345,7 +345,6 @@ var operations = map[Op]struct {
 	OpBulkRevocation:     {newArgs[BulkRevocation], "bulk-revocation"},
 	OpMemberSet:          {newArgs[MemberSetChange], "member-set"},
 	OpReady:              {newArgs[Ready], "ready"},
-	OpChannel:            {newArgs[Channel], "channel"},
 	OpCA:                 {newArgs[CA], "ca"},
 	OpCall:               {newArgs[Call], "call"},
 	OpAppoint:            {newArgs[Appoint], "appoint"},

@@ -17,10 +17,8 @@ func TestWeightCountsEverySignature(t *testing.T) {
 	admins := ledger.OrganisationChange{AdminM: 1, Admins: []ledger.Admin{
 		{SPKI: []byte{1}, Possession: []byte{}}, {SPKI: []byte{2}, Alg: ledger.AlgES384, Possession: p384},
 	}}
-	channel := ledger.Channel{Name: "b", ID: ledger.Hash{1}, Genesis: ledger.Hash{1}, Members: []string{"a"},
-		Consents: members}
 	inner := [][]byte{
-		ledger.EncodeBody(ledger.OpChannel, channel),
+		ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: []byte{2}, Signatures: members}),
 		ledger.EncodeBody(ledger.OpMemberSet, ledger.MemberSetChange{Document: []byte{1}, Signatures: members}),
 	}
 	for _, test := range []struct {

@@ -127,22 +127,8 @@ var (
 
 // Channels (360-369).
 var (
-	ChannelNameTaken = code(360, "channel-name-taken",
-		"The consortium has a channel of this name already; choose another.")
-	ChannelMemberUnknown = code(361, "channel-member-unknown",
-		"A channel's members must be active organisations of the main channel.")
-	ChannelConsent = code(362, "channel-consent",
-		"Too few admins of a member have signed their consent to the new channel.")
-	ChannelKnown = code(363, "channel-known",
-		"A channel with this genesis exists already.")
-	NotTheMainChannel = code(364, "not-the-main-channel",
-		"Channels can be created only on the main channel.")
-	TooManyChannels = code(365, "too-many-channels",
-		"The consortium has reached its limit of channels.")
-	ChannelNotCreated = code(366, "channel-not-created",
-		"The main channel has no record of a channel with this name, genesis block and members.")
-	ChannelProof = code(367, "channel-proof",
-		"The channel proof is inconsistent.")
+	OtherMain = code(367, "other-main",
+		"The channel does not import devices from the main channel and the members that your trust policy names.")
 	MainProof = code(368, "main-proof",
 		"The proof does not verify under the members of the main channel that this channel knows.")
 	MainProofOld = code(369, "main-proof-old",

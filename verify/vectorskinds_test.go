@@ -59,7 +59,6 @@ func operationSamples(der []byte) map[ledger.Op][]any {
 		ledger.OpNamespaceChange:    {&ledger.NamespaceChange{}},
 		ledger.OpMemberSet:          {&ledger.MemberSetChange{}},
 		ledger.OpReady:              {&ledger.Ready{}},
-		ledger.OpChannel:            {&ledger.Channel{}},
 		ledger.OpCA:                 {&ledger.CA{}},
 		ledger.OpCall:               {&ledger.Call{}},
 		ledger.OpAppoint:            {&ledger.Appoint{}},

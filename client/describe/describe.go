@@ -125,8 +125,6 @@ func (n Names) describe(args any, id string) *Description {
 		return memberSet(op)
 	case *ledger.Ready:
 		return ready(op)
-	case *ledger.Channel:
-		return channel(op)
 	case *ledger.Relay:
 		return relay(op)
 	case *ledger.CrashStatement:

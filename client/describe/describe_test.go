@@ -89,7 +89,7 @@ func TestEveryFieldIsShown(t *testing.T) {
 
 func TestOfferable(t *testing.T) {
 	for _, op := range []ledger.Op{
-		ledger.OpVote, ledger.OpPropose, ledger.OpCall, ledger.OpIssue, ledger.OpForeign, ledger.OpChannel,
+		ledger.OpVote, ledger.OpPropose, ledger.OpCall, ledger.OpIssue, ledger.OpForeign,
 		ledger.OpOrganisation, ledger.OpOrganisationChange, ledger.OpMemberSet,
 	} {
 		if x := describeValue(sample(op)); x.Offerable {

@@ -117,13 +117,6 @@ func ready(op *ledger.Ready) *Description {
 	return x
 }
 
-func channel(op *ledger.Channel) *Description {
-	x := summary("register channel %s", op.Name)
-	x.Record = fmt.Sprintf("channel %x", op.ID)
-	x.set("members", "%s", strings.Join(op.Members, ", "))
-	return x.set("id", "%x", op.ID).set("genesis block", "SHA-256 %x", op.Genesis)
-}
-
 func relay(op *ledger.Relay) *Description {
 	x := summary("relay proofs from the main channel")
 	if op.Members != nil {

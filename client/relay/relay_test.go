@@ -330,6 +330,31 @@ func TestFollowsTheMainChannelsMembers(t *testing.T) {
 	}
 }
 
+// TestPreparedBranchDiesWithItsRoot has the first members sign a branch of member sets that is longer than the real
+// one. Once the real successor is current, the branch proves nothing, although its sets have higher numbers.
+func TestPreparedBranchDiesWithItsRoot(t *testing.T) {
+	w := newWorld(t)
+	w.imported("ACME-1")
+	c, branch := w.main.C, w.set
+	extend := func(want reason.Code, name string) {
+		link := c.SignedByAll(branch, c.After(branch, c.Rotates(name, 2, ledger.KeyTLS)))
+		w.expect(want, ledger.EncodeBody(ledger.OpRelay, ledger.Relay{Members: &link}), other...)
+		branch = testkit.Must(ledger.ParseMemberSet(link.Document))
+	}
+	extend(reason.Accepted, "ca-b")
+	extend(reason.Accepted, "ca-c")
+
+	document := c.After(w.set, c.Rotates("ca-a", 2, ledger.KeyCosigning))
+	w.now, w.nonce = w.now.Add(time.Second), w.nonce+2
+	w.main.Block(w.now, state.Direct{},
+		c.ChangeMembers(w.set, document, w.now, w.nonce, uint64(len(w.main.Entries)))...)
+	w.set = testkit.Must(ledger.ParseMemberSet(document))
+	w.main.Elect(w.set)
+	w.pass(0)
+	w.imported("ACME-2")
+	extend(reason.MainProof, "ca-d")
+}
+
 func FuzzRelay(f *testing.F) {
 	w := newWorld(f)
 	d := w.imported("ACME-1")

@@ -11,7 +11,7 @@ import (
 // log has in English.
 func (t Translator) ProposalTitle(title string) string {
 	return Clean(t.phrase(title, "%s is registered", "%s becomes a member", "%s replaces %s", "%s is removed",
-		"Update organisation %s", "Pause contract %s", "Resume contract %s", "channel %s", "Deploy contract %s",
+		"Update organisation %s", "Pause contract %s", "Resume contract %s", "Deploy contract %s",
 		"Upgrade contract %s to version %s"))
 }
 

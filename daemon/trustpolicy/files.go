@@ -96,7 +96,7 @@ func writeCopy(file string, s sourced) error {
 	return durable.WriteFile(file+sourceSuffix, []byte(s.source+"\n"), 0o644)
 }
 
-// RemoveCopy deletes the files of a [Config.Copy], including those for further channels.
+// RemoveCopy deletes the files of a [Config.Copy], and any other whose name begins with its name.
 func RemoveCopy(file string) error {
 	entries, err := os.ReadDir(filepath.Dir(file))
 	if errors.Is(err, os.ErrNotExist) {

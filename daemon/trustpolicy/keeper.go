@@ -57,9 +57,8 @@ type Config struct {
 
 // A Keeper keeps one channel's trust policy valid. It is safe for concurrent use.
 type Keeper struct {
-	cfg       Config
-	client    *client.Client
-	installed func() (sourced, error) // reads the policy that the admin configured
+	cfg    Config
+	client *client.Client
 
 	mu       sync.Mutex // held during a renewal
 	current  sourced
@@ -67,7 +66,6 @@ type Keeper struct {
 	asked    time.Time // of the last successful check of the members
 	warning  string    // the last warning
 	warnedAt time.Time
-	further  *Keeper
 }
 
 // Open returns a Keeper with the newer of the configured policy and the copy. It neither writes a file nor contacts a
@@ -77,13 +75,7 @@ func Open(cfg Config) (*Keeper, error) {
 	if cfg.Client.Now == nil {
 		cfg.Client.Now = time.Now
 	}
-	k := &Keeper{cfg: cfg, installed: func() (sourced, error) {
-		s, err := readInstalled(cfg.File)
-		if cfg.Classical && s.policy.PostQuantum() {
-			return sourced{}, reason.New(reason.ClassicalOnly, "%s is a post-quantum trust policy", cfg.File)
-		}
-		return s, err
-	}}
+	k := &Keeper{cfg: cfg}
 	if err := k.load(); err != nil {
 		return nil, err
 	}
@@ -107,7 +99,6 @@ func Check(file, copy string, nodes []string, classical bool) error {
 func InEffect(file, copy string, now time.Time) (string, error) {
 	k := &Keeper{cfg: Config{File: file, Copy: copy, Log: slog.New(slog.DiscardHandler)}}
 	k.cfg.Client.Now = func() time.Time { return now }
-	k.installed = func() (sourced, error) { return readInstalled(file) }
 	if err := k.load(); err != nil {
 		return "", err
 	}
@@ -115,6 +106,15 @@ func InEffect(file, copy string, now time.Time) (string, error) {
 		return copy, nil
 	}
 	return file, nil
+}
+
+// installed reads the policy that the admin configured.
+func (k *Keeper) installed() (sourced, error) {
+	s, err := readInstalled(k.cfg.File)
+	if k.cfg.Classical && s.policy.PostQuantum() {
+		return sourced{}, reason.New(reason.ClassicalOnly, "%s is a post-quantum trust policy", k.cfg.File)
+	}
+	return s, err
 }
 
 // load chooses between the configured policy and the copy.
@@ -146,24 +146,16 @@ func (k *Keeper) now() time.Time { return k.cfg.Client.Now() }
 // Monitor adds the policy's expiry to a daemon's metrics. It also adds the readiness check "policy", which fails once
 // the policy has expired.
 func (k *Keeper) Monitor(d *daemon.Daemon) {
-	d.Expires(func(context.Context) (items []daemon.Expiry) {
-		for each := k; each != nil; each = each.further {
-			if at := each.Policy().Expires; at != 0 {
-				items = append(items, daemon.Expiry{
-					Kind:      "trust_policy",
-					Name:      each.client.Name(),
-					At:        time.Unix(at, 0),
-					Automatic: true,
-				})
-			}
+	d.Expires(func(context.Context) []daemon.Expiry {
+		at := k.Policy().Expires
+		if at == 0 {
+			return nil
 		}
-		return items
+		return []daemon.Expiry{{Kind: "trust_policy", Name: k.client.Name(), At: time.Unix(at, 0), Automatic: true}}
 	})
 	d.Check("policy", func(context.Context) error {
-		for each := k; each != nil; each = each.further {
-			if each.Policy().ExpiredAt(k.now().Unix()) { // The log has the details, which are not public.
-				return errors.New("the trust policy has expired; the log says how to replace it")
-			}
+		if k.Policy().ExpiredAt(k.now().Unix()) { // The log has the details, which are not public.
+			return errors.New("the trust policy has expired; the log says how to replace it")
 		}
 		return nil
 	})
@@ -179,10 +171,8 @@ func (k *Keeper) Run(ctx context.Context) {
 
 // RenewDaily is like Renew, but does nothing if the policy was renewed within the last day. It suits short commands.
 func (k *Keeper) RenewDaily(ctx context.Context) error {
-	for each := k; each != nil; each = each.further {
-		if p := each.Policy(); p.Set != nil && differsByADay(p.Expires, k.now().Add(ledger.PolicyLifetime).Unix()) {
-			return k.renew(ctx, CommandWait)
-		}
+	if p := k.Policy(); p.Set != nil && differsByADay(p.Expires, k.now().Add(ledger.PolicyLifetime).Unix()) {
+		return k.renew(ctx, CommandWait)
 	}
 	return nil
 }
@@ -199,9 +189,6 @@ func (k *Keeper) renew(ctx context.Context, wait time.Duration) error {
 	fileErr = errors.Join(fileErr, k.save())
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		k.report(fileErr, askErr)
-	}
-	if k.further != nil {
-		askErr = errors.Join(askErr, k.further.renew(ctx, wait))
 	}
 	return errors.Join(fileErr, askErr)
 }
@@ -309,15 +296,11 @@ func (k *Keeper) checkExpiry(p *tlog.Policy) error {
 			node += "," + client.RedactURL(other)
 		}
 	}
-	channel := channelOf(p)
-	if installed, err := readInstalled(k.cfg.File); err == nil {
-		channel = channelOf(installed.policy) // It differs from p's for a further channel.
-	}
 	return reason.New(reason.PolicyExpired,
 		"the trust policy expired on %s and cannot renew itself; ask two members for the "+
 			"fingerprint that quorate gov member list prints, and run: quorate policy fetch --node %s --channel %s "+
 			"--confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out %s",
-		expiryOf(p), node, channel, k.cfg.File)
+		expiryOf(p), node, channelOf(p), k.cfg.File)
 }
 
 func differsByADay(a, b int64) bool { return max(a-b, b-a) >= int64(day/time.Second) }

@@ -24,7 +24,6 @@ import (
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/verify"
 )
 
 const day = 24 * time.Hour
@@ -176,40 +175,6 @@ func TestDay400(t *testing.T) {
 	}
 	if path := testkit.Must(trustpolicy.InEffect(w.cfg.File, w.cfg.Copy, w.clock.Now())); path != w.cfg.Copy {
 		t.Errorf("the policy in effect is %s", path)
-	}
-}
-
-func TestFurtherChannelOnDay400(t *testing.T) {
-	w, c := newWorld(t), ledgertest.WithoutGenesis(4)
-	genesis, signers := c.GenesisConfig(4, ledgertest.Quotas{Day: 1, Total: 1})
-	genesis.Channel = "b2b"
-	w.want(c.Use(genesis, signers), reason.Accepted)
-	b2b := worldOf(t, c)
-	w.cfg.Client.Nodes = append(w.cfg.Client.Nodes, b2b.cfg.Client.Nodes...)
-
-	k := w.open()
-	running := testkit.Must(k.Further(&verify.Further{Channel: ledger.Channel{Name: "b2b", ID: c.Channel}, Set: c.Set}))
-	b2b.changeMembers(c.Rotates("ca-b", 2, ledger.KeyCosigning))
-	for range 4 {
-		w.pass(100 * day)
-		b2b.pass(100 * day)
-		w.renew(k)
-	}
-	restarted := testkit.Must(w.open().Resume("b2b", c.Channel))
-	for _, c := range []*client.Client{running, restarted} {
-		if c == nil || c.Trust().File().Fingerprint() != b2b.set.Fingerprint() {
-			t.Fatal("a client lacks the channel's current members")
-		}
-		w.want(w.read(c), reason.Accepted)
-	}
-
-	if testkit.Must(w.open().Resume("b2b", ledger.Hash{1})) != nil ||
-		testkit.Must(w.open().Resume("other", ledger.Hash{})) != nil {
-		t.Error("a channel that was never verified is trusted")
-	}
-	w.install(w.issue())
-	if testkit.Must(w.open().Resume("b2b", c.Channel)) != nil {
-		t.Error("a channel is trusted that the new configured policy has not verified")
 	}
 }
 
@@ -374,23 +339,5 @@ func TestInstalledFile(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// TestFurtherChannelBecomesPostQuantum installs a post-quantum policy while the program runs, and then restarts it.
-func TestFurtherChannelBecomesPostQuantum(t *testing.T) {
-	w, c := newWorld(t), ledgertest.WithoutGenesis(4)
-	genesis, signers := c.GenesisConfig(4, ledgertest.Quotas{Day: 1, Total: 1})
-	genesis.Channel = "b2b"
-	w.want(c.Use(genesis, signers), reason.Accepted)
-	b2b := &verify.Further{Channel: ledger.Channel{Name: "b2b", ID: c.Channel}, Set: c.Set}
-	k := w.open()
-	testkit.Must(k.Further(b2b))
-	w.install(w.set.PolicyOfKind(true, 0, w.issue().Expires))
-	if err := k.Renew(t.Context()); err == nil || !strings.Contains(err.Error(), "restart") {
-		t.Errorf("the running program does not ask for a restart: %v", err)
-	}
-	if !testkit.Must(w.open().Further(b2b)).Trust().File().PostQuantum() {
-		t.Error("the channel's policy is still classical after a restart")
 	}
 }

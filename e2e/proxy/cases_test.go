@@ -61,7 +61,7 @@ func (v *commandCase) readOnly() bool {
 // commandCases returns at least one case for every command that talks to a node.
 func commandCases() []commandCase {
 	return slices.Concat(publishCases(), relyCases(), followCases(), lifecycleCases(), govCases(), ruleCases(),
-		channelCases(), registryCases(), evidenceCases())
+		registryCases(), evidenceCases())
 }
 
 // statusExits returns a check that "quorate cert status" exits with the given code for the certificate.

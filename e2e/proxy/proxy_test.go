@@ -48,7 +48,6 @@ type world struct {
 	serial         int
 	lastProposal   string            // the log index of the latest proposal
 	rule           string            // the file of the active rule
-	further        string            // the directory of the running further channel
 	vendors        []string          // organisations that no case has used yet
 	ca             *x509.Certificate // the CA of acme-cells, once it is registered
 	caKey          crypto.Signer

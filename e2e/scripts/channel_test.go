@@ -6,22 +6,55 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/hex"
+	"encoding/pem"
 	"io"
 	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+	"golang.org/x/crypto/ssh"
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/peer"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/member"
 )
+
+// founds DIR FLAG... runs `quorate init` on free ports. It sets $PORT_DIR, in capitals, to the port of the node's API,
+// and $PEER_DIR to its peer address.
+func scriptFounds(ts *testscript.TestScript, neg bool, args []string) {
+	if len(args) < 1 {
+		ts.Fatalf("usage: founds DIR FLAG...")
+	}
+	port, err := freeport.Range(installation.PortCount)
+	ts.Check(err)
+	ts.Setenv("PORT_"+strings.ToUpper(args[0]), strconv.Itoa(port))
+	ts.Setenv("PEER_"+strings.ToUpper(args[0]), "127.0.0.1:"+strconv.Itoa(port+1))
+	// The saved context must not become the default of the script's other commands.
+	command := []string{"QUORATE_CONFIG=" + ts.MkAbs(args[0]+".contexts/config.json"),
+		"quorate", "init", "--host", "127.0.0.1", "--port", strconv.Itoa(port)}
+	program("env")(ts, neg, append(command, args...))
+}
+
+// openssh KEY FILE writes the private key in the file KEY in OpenSSH's format.
+func scriptOpenSSH(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: openssh KEY FILE")
+	}
+	key, err := ca.ReadSigner(ts.MkAbs(args[0]))
+	ts.Check(err)
+	block, err := ssh.MarshalPrivateKey(key, "")
+	ts.Check(err)
+	ts.Check(os.WriteFile(ts.MkAbs(args[1]), pem.EncodeToMemory(block), 0o600))
+}
 
 // expand FILE replaces the variables in a file, such as $PORT_A, with their values.
 func scriptExpand(ts *testscript.TestScript, neg bool, args []string) {

@@ -24,7 +24,7 @@ const (
 	onLedger = "export QUORATE_NODE=" + nodeURLs + " QUORATE_POLICY=policy; "
 	asAdmin  = "export QUORATE_SERVICE=admin.json; "
 
-	runNode     = "quorate node --config node.json"
+	runNode     = "quorate serve --config ca/quorate.json"
 	runService  = "quorate serve --config svc/service.json"
 	runGateway  = "quorate gateway --config gateway.json"
 	runDatabase = `setpriv --reuid postgres --regid postgres --clear-groups --pdeathsig QUIT /usr/lib/postgresql/*/bin/postgres \
@@ -94,10 +94,10 @@ func (d *deployment) admitOperator() {
 	d.send("op-one", "op/application", "ca-a")
 	d.send("ca-a", "policy", "op-one")
 	d.send("ca-a", "policy", "new-cells")
-	out := d.must("ca-a", onLedger+"quorate gov propose --signer keys/governance.key --approve --yes application")
+	out := d.must("ca-a", onLedger+"quorate gov propose --signer ca/offline/governance.key --approve --yes application")
 	index := regexp.MustCompile(`(?mi)^proposed\D+(\d+)`).FindStringSubmatch(out)[1]
 	for _, member := range []string{"ca-b", "ca-c"} {
-		d.must(member, onLedger+"quorate gov approve --signer keys/governance.key "+index)
+		d.must(member, "quorate gov approve --signer ca/offline/governance.key "+index)
 	}
 }
 

@@ -77,6 +77,8 @@ func scriptParams(t *testing.T) testscript.Params {
 			"until":     scriptUntil,
 
 			"intact":  scriptIntact,
+			"founds":  scriptFounds,
+			"openssh": scriptOpenSSH,
 			"hides":   scriptHides,
 			"asks":    scriptAsks,
 			"expand":  scriptExpand,

@@ -16,31 +16,76 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
-	"github.com/quorate-pki/quorate/internal/freeport"
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 )
-
-// TestWalkThrough follows docs/guides/member/README.md, with a directory for each machine. It runs the page's commands,
-// writes its JSON file and copies the files that it lists. Only the addresses, INDEX and FINGERPRINT are replaced.
-func TestWalkThrough(t *testing.T) {
-	harness.Uses(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	t.Cleanup(cancel)
-	w := &walkThrough{t: t, ctx: ctx, root: t.TempDir()}
-	w.follow(pageWithFreePorts(t, memberGuide))
-}
 
 const memberGuide = "../../docs/guides/member/README.md"
 
+// TestWalkThrough follows docs/guides/member/README.md, with each organisation in its own network namespace. The
+// Chinese page must have the same commands.
+func TestWalkThrough(t *testing.T) {
+	t.Parallel()
+	page := string(testkit.Must(os.ReadFile(memberGuide)))
+	chinese := string(testkit.Must(os.ReadFile(strings.TrimSuffix(memberGuide, "md") + "zh-CN.md")))
+	if !slices.Equal(harness.Blocks(page, "sh"), harness.Blocks(chinese, "sh")) {
+		t.Error("the Chinese page has other commands")
+	}
+	w := newIsolatedWalkThrough(t)
+	w.follow(page)
+	w.run("new-cells", "quorate cert verify --published-only dev1/cert.pem")
+	w.run("ca-a", "grep 'member-set 4' policy")
+}
+
+// TestChannelsGuide follows docs/guides/member/channels.md, with each organisation in its own network namespace.
+func TestChannelsGuide(t *testing.T) {
+	t.Parallel()
+	testtier.Peer(t, "openssl")
+	w := newIsolatedWalkThrough(t)
+	founding := harness.Blocks(string(testkit.Must(os.ReadFile(memberGuide))), "sh")[0]
+	w.runBlock(strings.Replace(founding, "quorate init ca", "quorate init ca --vendor", 1))
+	w.must("ca-a", `quorate device new --org ca-a --serial CA-A-1 --dns 1.ca-a.example --out dev
+		quorate cert submit --signer ca/offline/line.key dev/cert.pem`)
+	for _, host := range []string{"op-one", "op-two"} {
+		w.copy(filepath.Join(w.dir("ca-a"), "ca/state/policy"), w.dir(host))
+		w.copy(filepath.Join(w.dir("ca-a"), "dev/cert.pem"), w.dir(host))
+		w.must(host, `openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.pem \
+			-subj /CN=`+host+` -addext subjectAltName=DNS:`+host+`.example`)
+		w.exports[host] = "export SSL_CERT_FILE=roots.pem; "
+	}
+	w.must("switch", "cat ../op-*/tls.pem | tee ../op-one/roots.pem >../op-two/roots.pem")
+	w.follow(string(testkit.Must(os.ReadFile("../../docs/guides/member/channels.md"))))
+
+	w.run("op-two", "quorate channel readers --node https://op-two.example:8450")
+	out := w.must("op-two", "QUORATE_READER= quorate org list 2>&1 || true")
+	if !strings.Contains(out, "reader-credential") {
+		t.Errorf("a stranger reads the channel:\n%s", out)
+	}
+}
+
+// newIsolatedWalkThrough returns a reader whose machines each have a network namespace.
+func newIsolatedWalkThrough(t *testing.T) *walkThrough {
+	harness.Uses(t)
+	for _, peer := range []string{"ip", "unshare", "nsenter"} {
+		testtier.Peer(t, peer)
+	}
+	if os.Geteuid() != 0 {
+		testtier.Missing(t, "root, for network namespaces")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	t.Cleanup(cancel)
+	w := &walkThrough{t: t, ctx: ctx, root: t.TempDir(), exports: map[string]string{}}
+	w.isolate()
+	return w
+}
+
 // follow does what the page says.
 func (w *walkThrough) follow(page string) {
-	t := w.t
-	written := 0
 	for _, step := range harness.Steps(page) {
 		switch {
 		case step.Block != "":
 			w.runBlock(step.Block)
 		case step.Text != "":
-			written++
 			w.check(os.WriteFile(filepath.Join(w.dir(step.Machine), step.Path), []byte(step.Text), 0o644))
 		default:
 			for _, to := range step.Recipients {
@@ -48,32 +93,6 @@ func (w *walkThrough) follow(page string) {
 			}
 		}
 	}
-	if w.commands > 25 || written != 1 {
-		t.Errorf("the page has %d commands and %d hand-written files, want at most 25 and exactly 1",
-			w.commands, written)
-	}
-	w.run("new-cells",
-		"quorate cert verify --receipt dev1/cert.pem.tlog-proof --published-only dev1/cert.pem")
-}
-
-// pageWithFreePorts returns a page with each address of a member replaced by a free one on this machine.
-func pageWithFreePorts(t *testing.T, path string) string {
-	page, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	free, err := freeport.Find(8)
-	if err != nil {
-		t.Fatal(err)
-	}
-	replaced := map[string]string{}
-	return regexp.MustCompile(`ca-[a-d]\.example:844[01]`).ReplaceAllStringFunc(string(page),
-		func(address string) string {
-			if replaced[address] == "" {
-				replaced[address], free = free[0], free[1:]
-			}
-			return replaced[address]
-		})
 }
 
 // walkThrough is the state of a reader who follows the page.
@@ -81,12 +100,13 @@ type walkThrough struct {
 	t           *testing.T
 	ctx         context.Context
 	root        string
-	commands    int    // commands taken from the page so far
-	index       string // log index of the proposal
-	fingerprint string // of the trust policy, as the first command printed it
+	index       string // log index of the last proposal
+	fingerprint string // of the newest trust policy
+	keys        string // the fingerprint of the last application
 
 	enter   map[string][]string  // the words that run a command on a machine that has its own network
 	daemons map[string]*exec.Cmd // the last program that start ran on each machine
+	exports map[string]string    // the export commands that the page has run on each machine
 }
 
 // dir returns the working directory of a machine.
@@ -98,41 +118,39 @@ func (w *walkThrough) dir(machine string) string {
 	return dir
 }
 
-// runBlock runs a block of commands, and waits until the nodes that it started are ready.
+// runBlock runs a block of commands. A comment after a command says what the reader waits for.
 func (w *walkThrough) runBlock(block string) {
 	var machine string
-	var started []string
-	for line := range strings.Lines(strings.ReplaceAll(block, "\\\n", "")) {
-		line = strings.TrimSpace(line)
+	for _, line := range harness.Lines(block) {
+		line = strings.NewReplacer("INDEX", w.index, "FINGERPRINT", w.fingerprint, "KEYS", w.keys).Replace(line)
 		if name, ok := strings.CutPrefix(line, "# on "); ok {
 			machine = name
-			continue
-		}
-		command, background := strings.CutSuffix(line, " &")
-		if machine == "" || !strings.HasPrefix(command, "quorate ") || strings.ContainsAny(command, ";&|$`<>") ||
-			strings.Contains(command, "..") {
-			w.t.Fatalf("%q is not a single quorate command on one machine", line)
-		}
-		w.commands++
-		if !background {
-			out := w.run(machine, strings.NewReplacer("INDEX", w.index, "FINGERPRINT", w.fingerprint).Replace(command))
-			m := regexp.MustCompile(`(?m)^fingerprint +(\w+)`).FindStringSubmatch(out)
-			if m != nil && w.fingerprint == "" {
-				w.fingerprint = m[1]
+		} else if strings.HasPrefix(line, "export ") {
+			w.exports[machine] += line + "; "
+		} else if command, ok := strings.CutSuffix(line, " &"); ok {
+			w.start(machine, command)
+			// An applicant's node is not ready before the vote.
+			if found, _ := filepath.Glob(filepath.Join(w.dir(machine), "*", "application")); len(found) == 0 {
+				w.await(machine, "ready ")
 			}
-			if m := regexp.MustCompile(`(?mi)^proposed\D+(\d+)`).FindStringSubmatch(out); m != nil && w.index == "" {
-				w.index = m[1]
-			}
-			continue
-		}
-		w.start(machine, command)
-		if started = append(started, machine); len(started) == 1 {
-			w.await(machine,
-				"starting: waiting for a quorum (unreachable: ca-b, ca-c, ca-d; at least 2 of them must return)")
+		} else if command, wanted, ok := strings.Cut(line, "# until it shows "); ok {
+			w.note(w.must(machine, "until "+command+" >shown && grep -q "+wanted+" shown; do sleep 0.2; done; cat shown"))
+		} else {
+			w.note(w.run(machine, line))
 		}
 	}
-	for _, machine := range started {
-		w.await(machine, "ready http")
+}
+
+// note takes the values of the page's placeholders from a command's output.
+func (w *walkThrough) note(out string) {
+	for value, pattern := range map[*string]string{
+		&w.fingerprint: `(?m)^member set .* fingerprint (\w+)`,
+		&w.keys:        `(?m)^  [\w-]+=(\w{64})$`,
+		&w.index:       `(?m)^proposed\D+(\d+)`,
+	} {
+		if m := regexp.MustCompile(pattern).FindStringSubmatch(out); m != nil {
+			*value = m[1]
+		}
 	}
 }
 
@@ -143,7 +161,7 @@ func (w *walkThrough) command(machine, line string) *exec.Cmd {
 // shell returns a command that runs a script in a machine's directory.
 func (w *walkThrough) shell(ctx context.Context, machine, script string) *exec.Cmd {
 	words := slices.Concat(w.enter[machine], []string{
-		"bash", "-euo", "pipefail", "-c", "cd \"$0\"; " + script, w.dir(machine),
+		"bash", "-euo", "pipefail", "-c", "cd \"$0\"; " + w.exports[machine] + script, w.dir(machine),
 	})
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.Env = append(cmd.Environ(), "QUORATE_CONFIG="+filepath.Join(w.root, machine+".contexts", "config.json"))

@@ -26,7 +26,6 @@ const (
 	KindRule        Kind = 'a' // RuleKey -> Rule
 	KindRun         Kind = 's' // RunKey -> EndorsedRun
 	KindMemberSet   Kind = 'g' // u64 number of the document -> StoredMemberSet
-	KindFurther     Kind = 'w' // id of an additional channel -> FurtherChannel
 	KindCA          Kind = 'y' // SHA-256(CA certificate) -> CA
 	KindOpening     Kind = 'q' // u64 number of the log -> Opening
 	KindHeight      Kind = 'h' // u64 height -> Block
@@ -90,7 +89,7 @@ func (k Kind) Known() bool {
 		return true
 	case KindKey, KindPublication, KindDevice, KindInstance, KindCertID, KindTx, KindOrg, KindNamespace, KindRegistry,
 		KindUsage, KindChunk, KindChange, KindLifecycle,
-		KindRefusal, KindProposal, KindRule, KindRun, KindMemberSet, KindFurther, KindCA, KindOpening,
+		KindRefusal, KindProposal, KindRule, KindRun, KindMemberSet, KindCA, KindOpening,
 		KindHeight, KindChannel, KindAdmission:
 		return true
 	}

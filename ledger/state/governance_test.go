@@ -642,3 +642,9 @@ func (x *chain) approve(index uint64, by ...string) {
 		expect(x.t, x.one(vote(index, x.record(index).Digest, ledger.Approve), who), reason.Accepted)
 	}
 }
+
+func TestDeploymentOfAnUnknownSource(t *testing.T) {
+	x := start(t, 4, plenty, nil)
+	deploy := ledger.EncodeBody(ledger.OpDeploy, ledger.Deploy{Name: "absent", Version: 1, Parts: []ledger.Hash{{1}}})
+	expect(t, x.one(ledger.EncodeBody(ledger.OpPropose, x.proposal(1, deploy)), govA), reason.UnknownSource)
+}

@@ -120,10 +120,6 @@ var handlers = map[ledger.Op]*handler{
 	ledger.OpReady: handle(row[*ledger.Ready]{
 		validate: validateReady, apply: applyReady,
 	}),
-	ledger.OpChannel: handle(row[*ledger.Channel]{
-		validate: validateChannel, apply: applyChannel,
-		kind: channelKind, enact: enactChannel,
-	}),
 	ledger.OpCrashStatement: handle(row[*ledger.CrashStatement]{
 		validate: validateCrashStatement, apply: applyCrashStatement,
 	}),

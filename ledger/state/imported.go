@@ -89,14 +89,21 @@ func applyCrossing(f *applier, _ *operation, args any) error {
 	return nil
 }
 
-// mainSet returns a relayed member set of the main channel, or nil if it is unknown or the current one has replaced it.
+// mainSet returns a relayed member set of the main channel if it is the current one or descends from it, and otherwise
+// nil. A higher number is not enough, because the keys of a former set could have prepared a branch of their own.
 func (x *crossing) mainSet(hash ledger.Hash) *ledger.MemberSet {
 	var set, current ledger.MemberSet
-	if x.get(record.KindMainSet, hash[:], &set) && x.get(record.KindMainSet, x.st.channel.MainSet[:], &current) &&
-		(hash == *x.st.channel.MainSet || set.Number > current.Number) {
-		return &set
+	if !x.get(record.KindMainSet, hash[:], &set) || !x.get(record.KindMainSet, x.st.channel.MainSet[:], &current) {
+		return nil
 	}
-	return nil
+	for ancestor := set; ancestor.Number > current.Number; {
+		hash, ancestor = ancestor.Previous, ledger.MemberSet{}
+		x.get(record.KindMainSet, hash[:], &ancestor)
+	}
+	if hash != *x.st.channel.MainSet {
+		return nil
+	}
+	return &set
 }
 
 func (x *crossing) relayMembers(link ledger.MemberSetLink) *reason.Error {

@@ -63,9 +63,6 @@ func LoadWithoutFilter(store Loader, frontier tlog.Frontier) (*State, error) {
 				s.registry.proposals[binary.BigEndian.Uint64(k)] = v
 			}
 		}),
-		load(store, record.KindFurther, len(ledger.Hash{}), func(_ []byte, v *ledger.FurtherChannel) {
-			s.registry.channels[v.Name] = v
-		}),
 		s.registry.loadRules(store), s.registry.loadCrashes(store), s.loadAdmission(), s.loadChunks(store))
 	if err != nil {
 		return nil, fmt.Errorf("loading the state: %w", err)

@@ -19,17 +19,16 @@ type registry struct {
 	orgs       map[ledger.OrgID]*record.Org
 	namespaces map[ledger.OrgID]*record.GrantedNamespace
 	keys       map[ledger.Hash]*record.RegisteredKey
-	proposals  map[uint64]*record.Proposal       // open and waiting proposals, by log index
-	cas        map[ledger.Hash]*record.CA        // by SHA-256 of the certificate
-	caKeys     map[ledger.Hash]ledger.OrgID      // the owner of each CA key, by key id
-	named      map[nameKey][]ledger.OrgID        // the active namespaces by name and by owner
-	sets       []*memberSet                      // past and current sets, oldest first; copied on write
-	next       *memberSet                        // the set that the current block introduces, or nil
-	past       *ledger.MemberHistory             // history of sets
-	announced  *ledger.MemberHistory             // history of next; nil if next is nil
-	admission  *Admission                        // the newest, or nil
-	book       ruleBook                          // admission rules
-	channels   map[string]*ledger.FurtherChannel // by name
+	proposals  map[uint64]*record.Proposal  // open and waiting proposals, by log index
+	cas        map[ledger.Hash]*record.CA   // by SHA-256 of the certificate
+	caKeys     map[ledger.Hash]ledger.OrgID // the owner of each CA key, by key id
+	named      map[nameKey][]ledger.OrgID   // the active namespaces by name and by owner
+	sets       []*memberSet                 // past and current sets, oldest first; copied on write
+	next       *memberSet                   // the set that the current block introduces, or nil
+	past       *ledger.MemberHistory        // history of sets
+	announced  *ledger.MemberHistory        // history of next; nil if next is nil
+	admission  *Admission                   // the newest, or nil
+	book       ruleBook                     // admission rules
 	crashes    crashBook
 }
 
@@ -63,7 +62,6 @@ func newRegistry() *registry {
 		named:      map[nameKey][]ledger.OrgID{},
 		past:       ledger.NewMemberHistory(),
 		book:       ruleBook{},
-		channels:   map[string]*ledger.FurtherChannel{},
 		crashes:    newCrashBook(),
 	}
 }
@@ -71,7 +69,7 @@ func newRegistry() *registry {
 func (r *registry) clone() *registry {
 	return &registry{maps.Clone(r.orgs), maps.Clone(r.namespaces), maps.Clone(r.keys), maps.Clone(r.proposals),
 		maps.Clone(r.cas), maps.Clone(r.caKeys), maps.Clone(r.named), r.sets, r.next, r.past, r.announced,
-		r.admission, r.book.clone(), maps.Clone(r.channels), r.crashes.clone()}
+		r.admission, r.book.clone(), r.crashes.clone()}
 }
 
 // addMemberSet makes m the current member set.

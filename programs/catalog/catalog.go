@@ -91,7 +91,7 @@ type nodes struct{ members []*member.Member }
 func (n *nodes) startChannel(
 	ctx context.Context, main *scenarios.Consortium, dir string, genesis []byte,
 ) (*scenarios.Consortium, error) {
-	private, err := devnet.CreateChannel(ctx, main.Client, main.Nodes, main.Dir, dir, genesis, main.Now)
+	private, err := devnet.CreateChannel(ctx, main.Client, main.Nodes, dir, genesis, main.Now)
 	if err != nil {
 		return nil, err
 	}

@@ -16,8 +16,6 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
-	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/verify"
 )
 
 // Remote holds the flags of commands that talk to nodes.
@@ -25,8 +23,6 @@ type Remote struct {
 	Cmd       *cobra.Command
 	Nodes     []string
 	Policy    string
-	Channel   string
-	Proof     string        // path of an additional channel's proof
 	reader    string        // the key that reads a private channel
 	readerKey ledger.Signer // once it is open
 	wait      time.Duration
@@ -39,10 +35,6 @@ func (r *Remote) Flags(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, nodeHelp)
 	cmd.Flags().StringVar(&r.Policy, "policy", "", policyHelp)
 	_ = cmd.Flags().SetAnnotation("policy", asksNodes, nil) // It fails only if the flag is missing.
-	cmd.Flags().StringVar(&r.Channel, "channel", "", "channel to use, verified through the main channel if the trust "+
-		"policy is for that (default: the policy's channel)")
-	cmd.Flags().StringVar(&r.Proof, "channel-proof", "",
-		"proof of the channel, from quorate channel proof (default: fetch it from the nodes)")
 	r.ReaderFlag(cmd)
 	cmd.Flags().DurationVar(&r.wait, "wait", 5*time.Minute,
 		"how long to retry while the nodes are busy; the last attempt can take another 30s per node")
@@ -61,8 +53,7 @@ func (r *Remote) ReaderKey() (_ ledger.Signer, err error) {
 	return r.readerKey, err
 }
 
-// Client returns a client for the channel that the flags select. If that is not the trust policy's own channel, Client
-// first verifies the channel's proof.
+// Client returns a client for the trust policy's channel.
 func (r *Remote) Client() (*client.Client, error) {
 	cfg, err := r.clientConfig()
 	if err != nil {
@@ -77,14 +68,7 @@ func (r *Remote) Client() (*client.Client, error) {
 		return nil, input.Usage(err)
 	}
 	r.noteClient(c)
-	f, err := r.additionalChannel(c)
-	if err != nil {
-		return nil, err
-	}
-	if f == nil {
-		return c, nil
-	}
-	return c.Channels().Client(f)
+	return c, nil
 }
 
 // clientConfig returns the client's settings from the flags, without the trust policy and the channel.
@@ -118,60 +102,6 @@ func printWaiting(out io.Writer) func(wire.Reachability) {
 			last = text
 		}
 	}
-}
-
-// selectedChannel returns the name of the channel that the flags select, which may be empty. With a proof, it also
-// returns the channel's id. Neither is verified.
-func (r *Remote) selectedChannel() (name string, id ledger.Hash, err error) {
-	if r.Proof == "" {
-		return r.Channel, id, nil
-	}
-	raw, err := input.ReadSmall(r.Proof, ledger.MaxChannelProof)
-	if err != nil {
-		return "", id, err
-	}
-	proof, err := ledger.ParseChannelProof(raw)
-	if err != nil {
-		return "", id, reason.New(reason.ChannelProof, "%v", err)
-	}
-	id, config, err := proof.Genesis()
-	if err != nil {
-		return "", id, reason.New(reason.ChannelProof, "%v", err)
-	}
-	if r.Channel != "" && r.Channel != config.Channel {
-		return "", id, input.Usage(fmt.Errorf("%s proves channel %q, not %q", r.Proof, config.Channel, r.Channel))
-	}
-	return config.Channel, id, nil
-}
-
-// additionalChannel verifies the channel that the flags select. It returns nil if that is the channel of c.
-func (r *Remote) additionalChannel(c *client.Client) (*verify.Further, error) {
-	name, id, err := r.selectedChannel()
-	if err != nil {
-		return nil, err
-	}
-	if r.Proof == "" {
-		if name == "" || name == c.Name() {
-			return nil, nil
-		}
-		_, f, err := c.Channels().Proof(r.Cmd.Context(), name)
-		if err == nil && f.Private {
-			return nil, input.Usage(
-				fmt.Errorf("channel %s is private, and its requests must not go to the main channel's nodes; "+
-					"name only its own nodes, and pass its own --policy or a --channel-proof", name))
-		}
-		return f, err
-	}
-	f, err := ReadChannelProof(r.Proof, c.Trust())
-	if err == nil {
-		return f, nil
-	}
-	// A trust policy that renews itself outlives the members who signed the proof.
-	if _, f, fetchErr := c.Channels().Proof(r.Cmd.Context(), name); fetchErr == nil && f.ID == id {
-		return f, nil
-	}
-	return nil, fmt.Errorf("%s: %w; if the main channel's members have changed, "+
-		"replace the file with quorate channel proof", r.Proof, err)
 }
 
 // FetchHealth fetches a node's /readyz, which is unverified. below is "", or "/NAME" to require that channel.

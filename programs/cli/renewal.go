@@ -55,10 +55,6 @@ func (r *Remote) RenewingClient(copy string, log *slog.Logger) (*client.Client, 
 		return nil, nil, err
 	}
 	r.noteClient(k.Client())
-	c, err := r.keptChannel(k)
-	if err != nil {
-		return nil, nil, err
-	}
 	renewDaily(ctx, k)
 	go func() {
 		select {
@@ -67,26 +63,7 @@ func (r *Remote) RenewingClient(copy string, log *slog.Logger) (*client.Client, 
 		case <-ctx.Done():
 		}
 	}()
-	return c, k, nil
-}
-
-// keptChannel returns the client for the channel that the flags select, and makes k keep that channel's policy.
-func (r *Remote) keptChannel(k *trustpolicy.Keeper) (*client.Client, error) {
-	name, id, err := r.selectedChannel()
-	if err != nil {
-		return nil, err
-	}
-	if c, err := k.Resume(name, id); c != nil || err != nil {
-		return c, err
-	}
-	f, err := r.additionalChannel(k.Client())
-	if err != nil {
-		return nil, err
-	}
-	if f == nil {
-		return k.Client(), nil
-	}
-	return k.Further(f)
+	return k.Client(), k, nil
 }
 
 func renewDaily(ctx context.Context, k *trustpolicy.Keeper) {

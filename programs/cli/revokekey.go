@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"sync"
 	"time"
@@ -73,9 +72,6 @@ func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyR
 	if len(r.Nodes) == 0 {
 		return nil, Needs(map[string]string{"node": ""})
 	}
-	if r.Proof != "" {
-		return nil, input.Usage(errors.New("--channel-proof requires --policy"))
-	}
 	if _, err := client.New(client.Config{Nodes: r.Nodes}); err != nil {
 		return nil, input.Usage(err)
 	}
@@ -85,14 +81,12 @@ func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyR
 	return out, nil
 }
 
-// revokeUnverified sends the revocation to the channel that the flags name, or else to the one that the node runs. The
-// finder of a leaked key may not know that channel's name.
+// revokeUnverified sends the revocation to the channel that the node runs. The finder of a leaked key may not know
+// that channel's name.
 func (r *Remote) revokeUnverified(ctx context.Context, node string, of *client.Compromise) KeyRevocationResult {
-	name := r.Channel
-	if name == "" {
-		if h, err := FetchHealth(ctx, outbound.Named(), node, ""); err == nil {
-			name = ChannelOf(h.Origin)
-		} // Otherwise use the client's default channel. A proxy may hide /readyz.
+	var name string // The client's default serves if a proxy hides /readyz.
+	if h, err := FetchHealth(ctx, outbound.Named(), node, ""); err == nil {
+		name = ChannelOf(h.Origin)
 	}
 	w := KeyRevocationResult{Node: client.RedactURL(node)}
 	var c *client.Client

@@ -64,31 +64,6 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// TestWorst checks how the results from several channels combine. A definite failure outranks an indeterminate result,
-// which outranks success, which outranks a confirmed absence.
-func TestWorst(t *testing.T) {
-	t.Parallel()
-	none := NotThere(client.LookupResult{Absent: []string{"ca-a"}})
-	stale, revoked, silent := Exit(ExitUnknown), Exit(ExitNo), fmt.Errorf("%w: b2b", client.ErrNoNode)
-	for _, c := range []struct {
-		answers []error
-		code    int
-	}{
-		{[]error{none, none}, ExitUnknown},
-		{[]error{none, nil}, ExitYes},
-		{[]error{nil, none}, ExitYes},
-		{[]error{nil, stale}, ExitUnknown},
-		{[]error{nil, NotThere(client.LookupResult{})}, ExitUnknown},
-		{[]error{nil, none, silent}, ExitNoNode},
-		{[]error{revoked, silent, stale}, ExitNo},
-		{[]error{silent, nil, revoked}, ExitNo},
-	} {
-		if code, _ := exitStatus(worst(c.answers), false); code != c.code {
-			t.Errorf("%v: exit %d, want %d", c.answers, code, c.code)
-		}
-	}
-}
-
 // TestInterruptedInput checks that a read from standard input ends when the command's context does.
 func TestInterruptedInput(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())

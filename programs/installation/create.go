@@ -62,6 +62,12 @@ type CreateConfig struct {
 	CASigner crypto.Signer
 	// Predecessor is the software that has served the clients of Chain until now.
 	Predecessor *Predecessor
+	// Channel is the name of a further channel, which then needs Further. Its founder has no role by default. The
+	// default name is "main".
+	Channel string
+	Further Further
+	// Private makes a further channel serve only its readers. An operator then gets no service, which could not read.
+	Private bool
 }
 
 // Created describes a new folder.
@@ -86,6 +92,11 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 	if err := cfg.openExistingCA(); err != nil {
 		return nil, input.Usage(err)
 	}
+	if cfg.further() {
+		if err := cfg.Further.ReadMain(ctx); err != nil {
+			return nil, err
+		}
+	}
 	stage, err := Stage(cfg.Dir)
 	if err != nil {
 		return nil, err
@@ -99,7 +110,7 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 	if err := c.createNode(stage.Dir); err != nil {
 		return nil, err
 	}
-	if cfg.Operator {
+	if cfg.Operator && !cfg.Private {
 		if err := c.createService(ctx, stage.Dir); err != nil {
 			return nil, err
 		}
@@ -115,7 +126,8 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 
 // complete fills in the defaults, and checks the names.
 func (c *CreateConfig) complete() error {
-	c.Operator = c.Operator || !c.Vendor
+	c.Channel = cmp.Or(c.Channel, "main")
+	c.Operator = c.Operator || !c.Vendor && !c.further()
 	if c.Host == "" && !c.Operator {
 		if name, _ := os.Hostname(); validName(canonical(name)) {
 			c.Host = name
@@ -132,6 +144,8 @@ func (c *CreateConfig) complete() error {
 	return c.check()
 }
 
+func (c *CreateConfig) further() bool { return c.Channel != "main" }
+
 func (c *CreateConfig) check() error {
 	hostErr := c.Addresses.Check()
 	switch {
@@ -145,6 +159,12 @@ func (c *CreateConfig) check() error {
 	case !ledger.ValidName(c.Organisation):
 		return fmt.Errorf("%q cannot be the organisation's short name; give --org 1 to 32 lower-case letters, "+
 			"digits and hyphens", c.Organisation)
+	case !ledger.ValidName(c.Channel):
+		return fmt.Errorf("--channel %q must have 1 to 32 lower-case letters, digits and hyphens", c.Channel)
+	case !c.further() && (c.Further.Given() || c.Private):
+		return errors.New("--main-node, --main-policy and --private are for a further channel; name it with --channel")
+	case c.Private && (c.RootKey+c.CAKey != "" || c.Chain != nil):
+		return errors.New("a service cannot read a private channel, so it gets no CA; leave out the CA's flags")
 	case c.SerialPrefix != "" && !c.Vendor:
 		return errors.New("--serial-prefix is for a vendor; add --vendor")
 	case c.Vendor && (len(c.SerialPrefix) > maxSerialPrefix || strings.Contains(c.SerialPrefix, ".") ||
@@ -181,6 +201,10 @@ func (c *Created) createNode(dir string) error {
 		SerialPrefix: c.SerialPrefix,
 		LegacyRSA:    c.NeedsLegacyRSA(),
 		Keys:         keys,
+		Channel:      c.Channel,
+		Main:         c.Further.MainID,
+		MainSet:      c.Further.MainSet,
+		Private:      c.Private,
 	}, now)
 	if err != nil {
 		return c.explain(err)
@@ -190,6 +214,9 @@ func (c *Created) createNode(dir string) error {
 		return c.explain(err)
 	}
 	c.File = NewFile(c.Organisation, channel.ID, c.Addresses)
+	if err := c.Further.Configure(c.File, c.Addresses, c.Private); err != nil {
+		return err
+	}
 	offline := map[string]string{"governance.key": GovernanceKey, "admin-1.key": AdminKey}
 	if c.Vendor {
 		offline["line.key"] = LineKey

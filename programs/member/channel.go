@@ -1,7 +1,6 @@
 package member
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/quorate-pki/quorate/client/input"
@@ -49,39 +48,5 @@ func ReadGenesis(path string) (*Channel, error) {
 	return c, nil
 }
 
-// Further reports whether the channel is not the main one.
-func (c *Channel) Further() bool { return c.genesis.Main != nil }
-
 // Private reports whether the channel authenticates its readers.
 func (c *Channel) Private() bool { return c.genesis.Private }
-
-// CheckDraft checks that the draft of an additional channel names c as its main channel, with the members that c has.
-// The draft's members must not use any key of c's members.
-func (c *Channel) CheckDraft(d *ledger.ChannelDraft) error {
-	set := c.Set
-	if d.Main == (ledger.Hash{}) {
-		return errors.New("this is the draft of a consortium, not of an additional channel; see quorate channel --help")
-	}
-	if d.Main != c.ID {
-		return fmt.Errorf("the draft is for main channel %x, but --main is channel %x", d.Main, c.ID)
-	}
-	if own := d.Members(); own.Consortium != set.Consortium {
-		return fmt.Errorf("it belongs to consortium %q, not %q", own.Consortium, set.Consortium)
-	} else if own.Channel == set.Channel {
-		return fmt.Errorf("%q is the name of the main channel", own.Channel)
-	}
-	if named := d.Consortium().MainSet; named == nil || *named != ledger.Sum(ledger.Encode(set)) {
-		return fmt.Errorf("the draft does not name member set %d of the main channel; "+
-			"if the members have changed, pass --node and --policy, or ask for a new draft", set.Number)
-	}
-	used := ledger.NewMemberHistory(set)
-	for _, m := range d.Members().Members {
-		for purpose, spki := range m.Keys {
-			if used.Has(ledger.Sum(spki)) {
-				return fmt.Errorf("%s of %s is a key of the main channel; generate new keys with quorate channel keys",
-					bootstrap.MemberKeys[purpose], m.Name)
-			}
-		}
-	}
-	return nil
-}

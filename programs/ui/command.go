@@ -69,7 +69,7 @@ func NewConfig(cmd *cobra.Command, root func() *cobra.Command, areas []Area) Con
 
 // inherited returns the flags on a command's line that say where the ledger and the service are.
 func inherited(cmd *cobra.Command) (flags [][2]string) {
-	for _, name := range []string{"context", "node", "policy", "service", "channel", "channel-proof", "reader"} {
+	for _, name := range []string{"context", "node", "policy", "service", "reader"} {
 		if f := cmd.Flag(name); f != nil && f.Changed {
 			values := []string{f.Value.String()}
 			if list, ok := f.Value.(pflag.SliceValue); ok {

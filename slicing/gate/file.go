@@ -23,13 +23,11 @@ import (
 type File struct {
 	daemon.Settings
 
-	Nodes        []string `json:"nodes"`
-	Policy       string   `json:"policy"`                  // the trust policy file
-	Channel      string   `json:"channel,omitempty"`       // the default is the trust policy's channel
-	ChannelProof string   `json:"channel_proof,omitempty"` // a file; the default is to fetch the proof
-	State        string   `json:"state"`                   // the directory of the terms, the local blocks and the view
-	MaxAge       string   `json:"max_age,omitempty"`       // such as "1h"
-	PLMNs        []string `json:"plmns"`                   // the operator's own
+	Nodes  []string `json:"nodes"`
+	Policy string   `json:"policy"`            // the trust policy file
+	State  string   `json:"state"`             // the directory of the terms, the local blocks and the view
+	MaxAge string   `json:"max_age,omitempty"` // such as "1h"
+	PLMNs  []string `json:"plmns"`             // the operator's own
 
 	Listen       string                   `json:"listen,omitempty"`
 	Upstream     string                   `json:"upstream,omitempty"`

@@ -182,7 +182,7 @@ with --require.`,
 		if v.Require, err = parseRequirements(*required); err != nil {
 			return nil, err
 		}
-		if v.Trust, err = offline.Trust(io.Discard); err != nil {
+		if v.Trust, err = offline.Trust(); err != nil {
 			return nil, err
 		}
 		if v.Issuers, err = readIssuers(*file); err != nil {

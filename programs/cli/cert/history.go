@@ -3,7 +3,6 @@ package cert
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -25,7 +24,7 @@ import (
 func newHistory() *cobra.Command {
 	var q historyQuery
 	cmd := &cobra.Command{
-		Use:   "history --node URL --policy FILE [--org ORG] [--all-channels] [--json] [--max-age 10m] CERT",
+		Use:   "history --node URL --policy FILE [--org ORG] [--json] [--max-age 10m] CERT",
 		Short: "Show everything that the log records about a certificate and its device",
 		Long: `Show which key endorsed a certificate, in which namespace and with what evidence. List every change
 of its status and every refused submission or rekey that involves it. For its device, list every other certificate,
@@ -40,8 +39,7 @@ previous one, so a node cannot omit an event in between. The command cannot veri
 out. A submission with a bad signature, format or expiry time never reaches the log, so it does not appear here.
 
 With --json the command prints the verified response of POST /v1/<channel>/history/certificate, with that of
-GET /v1/<channel>/history/<device> as "device". With --all-channels it prints one such object per line, and adds
-"channel". The exit codes are those of quorate cert status.`,
+GET /v1/<channel>/history/<device> as "device". The exit codes are those of quorate cert status.`,
 		Example: `  quorate cert history --node http://127.0.0.1:8440 --policy q/policy dev1/cert.pem
   quorate cert history --node http://127.0.0.1:8440 --policy q/policy acme-cells/ACME-000001`,
 		Args: cli.Args(cobra.ExactArgs(1)),
@@ -50,7 +48,6 @@ GET /v1/<channel>/history/<device> as "device". With --all-channels it prints on
 	q.remote.Flags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&q.org, "org", "", "short name of the device's owner; the argument is then a serial")
-	f.BoolVar(&q.allChannels, "all-channels", false, "look on every channel that the nodes serve")
 	f.BoolVar(&q.asJSON, "json", false, "print the history as JSON, proofs included")
 	f.DurationVar(&q.maxAge, "max-age", defaultMaxAge, maxAgeHelp)
 	return cmd
@@ -58,10 +55,10 @@ GET /v1/<channel>/history/<device> as "device". With --all-channels it prints on
 
 // historyQuery holds the flags of the history command.
 type historyQuery struct {
-	remote              cli.Remote
-	org                 string
-	allChannels, asJSON bool
-	maxAge              time.Duration
+	remote cli.Remote
+	org    string
+	asJSON bool
+	maxAge time.Duration
 }
 
 // A history is what one channel records about a certificate and its device.
@@ -81,10 +78,7 @@ func (q *historyQuery) run(cmd *cobra.Command, arg string) error {
 	if err != nil {
 		return err
 	}
-	if !q.allChannels || h.der == nil {
-		return q.show(cmd, c, h)
-	}
-	return onAllChannels(&q.remote, c, func(c *client.Client) error { return q.show(cmd, c, history{der: h.der}) })
+	return q.show(cmd, c, h)
 }
 
 // resolve starts a history with the certificate or the device that arg names.
@@ -121,21 +115,20 @@ func (q *historyQuery) show(cmd *cobra.Command, c *client.Client, h history) err
 	}
 	out := cmd.OutOrStdout()
 	if q.asJSON {
-		if err := q.printJSON(out, c.Name(), h); err != nil {
+		if err := h.printJSON(out); err != nil {
 			return err
 		}
 		out = io.Discard
 	}
 	printHistory(out, h)
 	if verdict == nil && h.certificate != nil && h.certificate.Published == nil {
-		return cli.NotThere(h.lookup)
+		return cli.Exit(cli.ExitUnknown)
 	}
 	return cli.Conclude(out, verdict, false)
 }
 
-func (q *historyQuery) printJSON(w io.Writer, channel string, h history) error {
+func (h *history) printJSON(w io.Writer) error {
 	var out struct {
-		Channel string `json:"channel,omitempty"`
 		*wire.CertificateHistory
 		Device *wire.History `json:"device,omitempty"`
 	}
@@ -145,11 +138,7 @@ func (q *historyQuery) printJSON(w io.Writer, channel string, h history) error {
 	if h.device != nil {
 		out.Device = h.device.History
 	}
-	if !q.allChannels {
-		return cli.PrintJSON(w, out)
-	}
-	out.Channel = channel
-	return json.NewEncoder(w).Encode(out)
+	return cli.PrintJSON(w, out)
 }
 
 // fetch adds the certificate's history, and that of its device unless h has it already.

@@ -21,8 +21,8 @@ const revokeKeyHelp = `
 
 Without CERT, the --signer key revokes itself as compromised, together with all its certificates. This cannot be undone,
 so a script must check that its list of certificates is not empty. Anyone who has the key can do this, and needs only a
-node's URL. The key is revoked on the channel of each node, or only on --channel. The command contacts all nodes at
-once, and waits at most 5 seconds for the others after one has accepted.
+node's URL. The key is revoked on the channel of each node. The command contacts all nodes at once, and waits at
+most 5 seconds for the others after one has accepted.
 
 With --policy the command verifies the revocation on one channel, and exits with 0. Without it, the nodes' answers are
 unverified, and the exit code is 3 even if the key was revoked. A refusal has exit code 1.`

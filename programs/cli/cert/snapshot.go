@@ -118,7 +118,7 @@ func newSnapshotVerify() *cobra.Command {
 	var asJSON bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
-		Use: "verify --policy FILE [--member-sets FILE] [--channel-proof FILE [--channel-member-sets FILE]] " +
+		Use: "verify --policy FILE [--member-sets FILE] " +
 			"SNAPSHOT [CERT... | DIR... | -] [--receipts DIR] [--max-age 24h] [--json]",
 		Short: "Verify a snapshot offline, and check certificates against it",
 		Long: `Verify a snapshot offline, and print the status of each certificate and then the totals. Each
@@ -133,7 +133,7 @@ certificates, it prints one object that describes the snapshot.`,
 		Args: cli.Args(cobra.MinimumNArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
 			out := cli.TextOut(cmd.OutOrStdout(), asJSON)
-			p, err := trusted.Trust(out)
+			p, err := trusted.Trust()
 			if err != nil {
 				return err
 			}

@@ -53,10 +53,10 @@ func newStatus() *cobra.Command {
 	var r cli.Remote
 	var save saved
 	var good string
-	var all, newest, asJSON bool
+	var newest, asJSON bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
-		Use: "status --node URL --policy FILE [--channel NAME | --all-channels] [--save FILE] [--save-receipt " +
+		Use: "status --node URL --policy FILE [--save FILE] [--save-receipt " +
 			"FILE] [--good FILE] [--max-age 10m] [--newest] [--json] CERT | CERT... | DIR... | -",
 		Short: "Check whether certificates are good, suspended or revoked",
 		Long: `Ask the nodes for the status of a certificate, and verify the proof. The result is good, suspended or
@@ -75,10 +75,6 @@ published only when enough members sign that answer (two in a four-member consor
 A node's answer can be as old as --max-age. With --newest, the answer includes every change that was final before the
 command started. Pass the URLs of a quorum of members (three of four).
 
---all-channels checks one certificate on the main channel and on every other channel that the nodes serve. The exit
-code is that of the worst result. Channels that do not have the certificate do not count. A device name is resolved on
-the main channel.
-
 Exit code 0: all certificates are good; 1: at least one is revoked, suspended or invalid; 3: at least one is unknown,
 or its status is indeterminate.`,
 		Example: `  quorate cert status --node http://127.0.0.1:8440 --policy q/policy --save dev1.status dev1/cert.pem
@@ -95,22 +91,10 @@ or its status is indeterminate.`,
 			q := &statusQuery{out: cmd.OutOrStdout(), c: c, maxAge: maxAge, now: time.Now, newest: newest, json: asJSON}
 			q.names = &cli.Resolver{Client: c, Notes: cmd.ErrOrStderr()}
 			if good != "" {
-				if all || save.any() {
-					return input.Usage(errors.New("--good cannot be combined with --all-channels, " +
-						"--save or --save-receipt"))
+				if save.any() {
+					return input.Usage(errors.New("--good cannot be combined with --save or --save-receipt"))
 				}
 				return q.listAndSaveGood(cmd.Context(), names, cmd.InOrStdin(), good)
-			}
-			if all {
-				if !isSingleCertificate(names) || save.any() {
-					return input.Usage(errors.New("--all-channels takes one certificate, and cannot be combined with " +
-						"--save or --save-receipt"))
-				}
-				return onAllChannels(&r, c, func(c *client.Client) error {
-					of := *q
-					of.c = c
-					return of.one(cmd.Context(), names[0], saved{})
-				})
 			}
 			if isSingleCertificate(names) {
 				return q.one(cmd.Context(), names[0], save)
@@ -122,7 +106,6 @@ or its status is indeterminate.`,
 		},
 	}
 	r.Flags(cmd)
-	cmd.Flags().BoolVar(&all, "all-channels", false, "check on every channel that the nodes serve")
 	cmd.Flags().StringVar(&save.status, "save", "", "write the status proof to this file")
 	cmd.Flags().StringVar(&save.receipt, "save-receipt", "",
 		"write a new receipt to this file, cosigned by the current members")
@@ -133,14 +116,6 @@ or its status is indeterminate.`,
 		"include every change that is final; needs a --node for each member of a quorum")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each certificate")
 	return cmd
-}
-
-// onAllChannels calls ask for the main channel, whose client is main, and for every other channel that the nodes serve.
-func onAllChannels(r *cli.Remote, main *client.Client, ask func(*client.Client) error) error {
-	if r.Channel != "" || r.Proof != "" {
-		return input.Usage(errors.New("--all-channels cannot be combined with --channel"))
-	}
-	return (&cli.Across{Out: cli.Notes(r.Cmd), Main: main}).Each(r.Cmd.Context(), main.Name(), ask)
 }
 
 // isSingleCertificate reports whether the arguments name a single certificate, as opposed to a list, a directory or a
@@ -213,7 +188,7 @@ func (q *statusQuery) one(ctx context.Context, name string, save saved) error {
 		} else if err := j.Print(q.out); err != nil {
 			return err
 		}
-		return cli.NotThere(p)
+		return cli.Exit(cli.ExitUnknown)
 	}
 	var st *client.VerifiedStatus
 	if err := q.retryWhileBusy(ctx, func() error {

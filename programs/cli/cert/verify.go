@@ -22,7 +22,7 @@ func newVerify() *cobra.Command {
 	var publishedOnly, asJSON bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
-		Use: "verify --policy FILE [--channel-proof FILE [--channel-member-sets FILE]] [--receipt FILE] " +
+		Use: "verify --policy FILE [--receipt FILE] " +
 			"[--status-proof FILE | --published-only] [--member-sets FILE] [--max-age 24h] [--json] CERT",
 		Short: "Verify a certificate's receipt and status proof offline",
 		Long: `Verify offline that a certificate was published. The receipt is read from CERT.tlog-proof, where
@@ -45,7 +45,7 @@ With --json the command prints one object on one line (see docs/guides/gateway/s
 				return input.Usage(errors.New("--status-proof cannot be combined with --published-only"))
 			}
 			out := cli.TextOut(cmd.OutOrStdout(), asJSON)
-			p, err := trusted.Trust(out)
+			p, err := trusted.Trust()
 			if err != nil {
 				return err
 			}

@@ -38,7 +38,7 @@ func newKeys() *cobra.Command {
 written as NAME.key (private, mode 0600) and NAME.pub (public). The command never overwrites a file.
 
 For a new channel, give --member. The command generates these keys and the admin keys in DIR/keys, and copies the public
-keys to DIR/public/NAME. Send that directory to the member that runs "quorate channel draft".
+keys to DIR/public/NAME.
 
 To rotate keys, give KEYDIR, and pass its public keys to "quorate gov member change".
 

@@ -2,11 +2,9 @@ package channel
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,62 +17,8 @@ import (
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/member"
-	"github.com/quorate-pki/quorate/programs/memberdir"
 	"github.com/quorate-pki/quorate/reason"
 )
-
-func newConfigure() *cobra.Command {
-	var r cli.Remote
-	var genesis, member, dir string
-	cmd := &cobra.Command{
-		Use:   "configure --node URL... --policy FILE --genesis FILE --member NAME [--dir DIR] [--json] GENESIS.BLOCK",
-		Short: "Write the configuration of a member's node for an additional channel",
-		Long: `Verify that the main channel has announced a channel, which shows that the admins of every member
-consented. Then write node.json, the genesis block and the channel's trust policy to DIR, which has the keys from
-quorate channel keys. Start the node with quorate node --init.
-
---node and --policy are those of the main channel. Name several nodes, because the new node relays revocations from
-them.`,
-		Example: "  quorate channel configure --node http://127.0.0.1:8440 --policy q/policy --genesis b2b.json " +
-			"--member op-one b2b/genesis.block",
-		Args: cobra.ExactArgs(1),
-	}
-	cmd.Flags().StringVar(&genesis, "genesis", "", "genesis file with the members' addresses")
-	cmd.Flags().StringVar(&member, "member", "", "name of the member")
-	cmd.Flags().StringVar(&dir, "dir", ".", "the node's directory")
-	return cli.Query(cli.Require(cmd, "genesis", "member"),
-		&r, func(cmd *cobra.Command, main *client.Client, a []string) (*cli.Summary, error) {
-			c, err := announcedChannel(cmd.Context(), main, a[0])
-			if err != nil {
-				return nil, err
-			}
-			path, needsTLS, err := memberdir.ConfigureChannel(dir, c, member, genesis, main.Name(), r.Nodes)
-			if err != nil {
-				return nil, err
-			}
-			if needsTLS {
-				cli.PrintLine(cmd.ErrOrStderr(), "Add the setting tls before you start the node.")
-			}
-			return cli.Summarise(object{"config": path, "name": c.Name, "channel": fmt.Sprintf("%x", c.ID)},
-				"wrote %s for channel %s, id %x", path, c.Name, c.ID), nil
-		}, cli.ShowSummary)
-}
-
-// announcedChannel reads a channel's genesis block, and verifies its announcement on the main channel.
-func announcedChannel(ctx context.Context, main *client.Client, block string) (*member.Channel, error) {
-	c, err := member.ReadGenesis(block)
-	if err != nil {
-		return nil, err
-	}
-	all, err := main.Channels().List(ctx)
-	if err == nil && !slices.ContainsFunc(all, func(f client.ChannelInfo) bool {
-		return f.Proved && f.ID == c.ID && f.Name == c.Name && f.Genesis == ledger.Sum(c.GenesisBlock) &&
-			slices.Equal(f.Members, c.Set.Names())
-	}) {
-		err = reason.New(reason.ChannelNotCreated, "no member has announced %q with this genesis block", c.Name)
-	}
-	return c, err
-}
 
 func newReaders() *cobra.Command {
 	cmd := &cobra.Command{
@@ -152,8 +96,8 @@ func newImport() *cobra.Command {
 	var remove bool
 	cmd := &cobra.Command{
 		Use:   "import --node URL --policy FILE (--main-node URL... | --withdraw) --signer KEY... [--json] CERT...",
-		Short: "Let devices of the main channel sign calls in an additional channel",
-		Long: `Import devices from the main channel, with proofs that the additional channel verifies. The signers
+		Short: "Let devices of the main channel sign calls in a further channel",
+		Long: `Import devices from the main channel, with proofs that the further channel verifies. The signers
 are enough admins of an organisation of that channel, or its service key with the right accept. An imported device
 can be appointed to roles.
 

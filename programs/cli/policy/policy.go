@@ -236,8 +236,7 @@ func newPolicyVerify() *cobra.Command {
 command does not use the network.
 
 Ask at least two members for the fingerprint, in person, by telephone or on their web sites, and pass each answer with
---confirmed. If you signed the draft of the consortium or channel, pass the fingerprint that your own sign command
-printed with --fingerprint.
+--confirmed. A member passes the fingerprint that its own node shows with --fingerprint.
 
 The exit code is 0 if the policy is confirmed, and 1 if it is not.`,
 		Example: "  quorate policy verify --policy policy --confirmed ca-a=8d3c...e2 --confirmed ca-c=8d3c...e2",
@@ -275,6 +274,7 @@ func isExpiredPolicy(path string) bool {
 }
 
 func newPolicyFetch() *cobra.Command {
+	var channel string
 	var r cli.Remote
 	var out string
 	var confirmed []string
@@ -298,7 +298,7 @@ replacement of an expired post-quantum policy is always post-quantum.`,
 	}
 	r.ReaderFlag(cmd)
 	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, "URL of a node, which is not trusted; may be repeated")
-	cmd.Flags().StringVar(&r.Channel, "channel", "main", "name of the channel")
+	cmd.Flags().StringVar(&channel, "channel", "main", "name of the channel")
 	cmd.Flags().StringArrayVar(&confirmed, "confirmed", nil, confirmedHelp)
 	cmd.Flags().BoolVar(&postQuantum, "post-quantum", false, postQuantumHelp)
 	cmd.Flags().StringVar(&out, "out", "", "trust policy file to write")
@@ -316,7 +316,7 @@ replacement of an expired post-quantum policy is always post-quantum.`,
 		if err != nil {
 			return nil, err
 		}
-		cfg := client.Config{Nodes: r.Nodes, Channel: r.Channel, Reader: reader}
+		cfg := client.Config{Nodes: r.Nodes, Channel: channel, Reader: reader}
 		now, base, err := trustpolicy.Fetch(cmd.Context(), cfg, fingerprint, by, postQuantum || expired.PostQuantum())
 		if err != nil {
 			return nil, err

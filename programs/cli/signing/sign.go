@@ -22,9 +22,9 @@ import (
 
 // signFlags holds the flags of "quorate sign".
 type signFlags struct {
-	MainChannel
-	signers, keys, admins []string
-	out, contract         string
+	cli.Remote
+	signers, keys         []string
+	contract              string
 	submit, offline, list bool
 }
 
@@ -33,10 +33,10 @@ func NewSign() *cobra.Command {
 	var f signFlags
 	cmd := &cobra.Command{
 		Use:   "sign [--signer KEY]... [--submit] [--list] FILE",
-		Short: "Review and sign an offer, a call, a member set or a draft",
+		Short: "Review and sign an offer, a call or a member set",
 		Long: `Show everything in a file that several parties must sign. The review is decoded from the bytes that
 you sign. With --signer, ask for confirmation and sign. Without a terminal, or with --json, confirm with --yes. A
-signature cannot be withdrawn. The command recognises five kinds of file.
+signature cannot be withdrawn. The command recognises three kinds of file.
 
 An offer comes from --offer or quorate node continue plan. The signature is added to the file. Once every key has
 signed, anyone can submit it with --submit. If nodes are configured, the command looks up names and verifies the
@@ -53,22 +53,13 @@ Name the contract with --contract, so that nobody can pass you an offer, or a ca
 A member set comes from quorate gov member change. Only the member that has new keys signs it, with the governance key
 that it has in the new set, and with --keys. The other members sign by voting.
 
-A consortium's draft comes from quorate channel draft. Each member signs with its governance key, compares the id with
-the other members over a separate channel, such as the telephone, and returns the --out file to the author.
-
-A channel's draft comes from quorate channel draft, and also needs --main. If the main channel's members have changed,
-give --node and --policy. Sign with the new governance key, and consent with as many --admin keys
-as your organisation requires. To keep those keys apart, sign once for each, and return all the files.
-
-The command signs a member set or a draft only if you hold every key that it gives to you, because anyone with a
-substituted key could act in your name. It looks next to the governance key and in each --keys directory.`,
+The command signs a member set only if you hold every key that it gives to you, because anyone with a substituted key
+could act in your name. It looks next to the governance key and in each --keys directory.`,
 		Example: `  quorate sign stolen.offer
   quorate sign --signer admin-1.key --offline stolen.offer
   quorate sign --submit stolen.offer
   quorate sign --signer device.key --contract parking booking.call
-  quorate sign --signer governance.key --keys new-keys next
-  quorate sign --signer keys/governance.key --out ca-b.sig q.draft
-  quorate sign --signer keys/governance.key --main q/genesis.block --out ca-a.sig b2b.draft`,
+  quorate sign --signer governance.key --keys new-keys next`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(_ *cobra.Command, args []string) error { return f.run(args[0]) },
 	}
@@ -79,8 +70,6 @@ substituted key could act in your name. It looks next to the governance key and 
 		"the key to sign with, as a file or a KMS URI; may be repeated for an offer or a call")
 	x.StringArrayVar(&f.keys, "keys", nil,
 		"directory of the member's own keys, of which the public halves suffice; may be repeated")
-	x.StringArrayVar(&f.admins, "admin", nil, "an admin key of the organisation on the main channel; may be repeated")
-	x.StringVar(&f.out, "out", "", "file to write the signature of a draft to")
 	x.StringVar(&f.contract, "contract", "", "the contract that a call must be for")
 	x.BoolVar(&f.submit, "submit", false, "submit the offer to the ledger")
 	x.BoolVar(&f.list, "list", false, "also print every operation of an offer, each on a line")
@@ -88,10 +77,8 @@ substituted key could act in your name. It looks next to the governance key and 
 	return cli.YesFlag(cmd)
 }
 
-// run finds the kind of a file from its form. Drafts are CBOR maps, member sets are CBOR arrays, and the others are
-// PEM.
+// run finds the kind of a file from its form. Member sets are CBOR arrays, and the others are PEM.
 func (f *signFlags) run(path string) error {
-	const cborMap = 5 // a major type (RFC 8949 section 3.1)
 	data, err := input.ReadSmall(path, offer.MaxSize)
 	if err != nil {
 		return err
@@ -101,8 +88,6 @@ func (f *signFlags) run(path string) error {
 	}
 	var result any
 	switch block, _ := pem.Decode(data[:min(len(data), ledger.MaxCallFile)]); {
-	case len(data) > 0 && data[0]>>5 == cborMap:
-		result, err = f.signDraft(path)
 	case governance.IsMemberFile(data):
 		result, err = f.signMemberSet(path, data)
 	case block != nil && block.Type == "QUORATE CALL":
@@ -120,7 +105,7 @@ func (f *signFlags) run(path string) error {
 // those in optional. These flags show which kind the user expects, so that a file of another kind is refused even with
 // --yes.
 func (f *signFlags) expect(kind string, required, optional []string) error {
-	for _, name := range []string{"submit", "list", "main", "admin", "keys", "out", "contract"} {
+	for _, name := range []string{"submit", "list", "keys", "contract"} {
 		switch given := f.Cmd.Flags().Changed(name); {
 		case given && !slices.Contains(required, name) && !slices.Contains(optional, name):
 			return input.Usage(fmt.Errorf("the file is %s, to which --%s does not apply", kind, name))
@@ -262,59 +247,17 @@ func (f *signFlags) signMemberSet(path string, data []byte) (*governance.MemberS
 	return shown, f.done(path, governance.WriteMemberFile(path, *link))
 }
 
-func (f *signFlags) signDraft(path string) (*Draft, error) {
-	d, err := bootstrap.ParseDraft(path)
-	if err == nil {
-		err = f.checkDraft(d)
-	}
-	if err != nil {
-		return nil, err
-	}
-	shown, err := DescribeDraft(d, f.out)
-	if err != nil {
-		return nil, err
-	}
-	if err := ShowDraft(f.review(), shown); err != nil || len(f.signers) == 0 {
-		return shown, err
-	}
-	key, own, err := f.governanceKey()
-	if err == nil {
-		err = own.CheckSigner(d, key)
-	}
-	if err != nil {
-		return nil, err
-	}
-	admins, err := input.ReadSigners(f.admins)
-	if err == nil {
-		err = f.confirm("draft")
-	}
-	if err != nil {
-		return nil, err
-	}
-	signature, err := d.Sign(key, admins...)
-	if err != nil {
-		return nil, err
-	}
-	return shown, f.done(f.out, input.WriteNamed(f.out, ledger.Encode(signature)))
-}
-
-// checkDraft checks the flags for a draft, and checks the draft of an additional channel against the main channel.
-func (f *signFlags) checkDraft(d *ledger.ChannelDraft) error {
-	required := []string{"out"}
-	if d.Main == (ledger.Hash{}) {
-		return f.expect("the draft of a consortium", required, []string{"keys"})
-	}
-	required = append(required, "admin")
-	if err := f.expect("the draft of a channel", required, []string{"main", "keys", "admin"}); err != nil {
-		return err
-	}
-	return f.CheckDraft(d)
-}
-
 // done reports that a signature is in a file, unless err says that writing it failed.
 func (f *signFlags) done(path string, err error) error {
 	if err == nil {
 		cli.PrintLine(f.review(), "Signed. The signature is in %s.", path)
 	}
 	return err
+}
+
+// PrintKeys prints one line for each key. width is the width of the column of labels.
+func PrintKeys(w io.Writer, width int, keys []describe.Key) {
+	for _, k := range keys {
+		cli.PrintLine(w, "%-*s %s", width, "key", k)
+	}
 }

@@ -41,13 +41,7 @@ func runGate(cmd *cobra.Command, file *gate.File) error {
 		plmns:  file.PLMNs,
 		maxAge: file.MaxViewAge,
 		log:    d.Log,
-		Remote: cli.Remote{
-			Cmd:     cmd,
-			Nodes:   file.Nodes,
-			Policy:  file.Path(file.Policy),
-			Channel: file.Channel,
-			Proof:   file.Path(file.ChannelProof),
-		},
+		Remote: cli.Remote{Cmd: cmd, Nodes: file.Nodes, Policy: file.Path(file.Policy)},
 	}
 	follower, err := f.open("gate", true)
 	if err != nil {

@@ -33,6 +33,9 @@ To keep a CA that you have, give its certificates as --chain and its key as --ca
 clients, give only --from-step-ca; the command then shows a plan, and asks. It needs no root key, and asks for the
 passphrase of an encrypted key. See docs/guides/operator/moving.md.
 
+With --channel, the command founds a further channel, which can import devices from the main channel that --main-node
+and --main-policy name. The founder then has no role by default. See docs/guides/member/channels.md.
+
 The command saves a context with the trust policy and the admin file, so that other commands need no flags. It changes
 no earlier context. DIR/offline has the keys that the daemon does not need. See docs/guides/start.md.`,
 		Example: `  quorate init corp --dns corp.example --host ca.corp.example
@@ -53,6 +56,9 @@ no earlier context. DIR/offline has the keys that the daemon does not need. See 
 	f.StringVar(&chain, "chain", "", "PEM file with an existing issuing CA, followed by its issuers up to the root")
 	f.StringVar(&stepPath, "from-step-ca", "", "directory of a step-ca to take over, which \"step path\" prints")
 	f.BoolVar(&dryRun, "dry-run", false, "with --from-step-ca, only show the plan, and change nothing")
+	f.StringVar(&cfg.Channel, "channel", "", "name of a further channel to found")
+	f.BoolVar(&cfg.Private, "private", false, "make the further channel private: only its own organisations read it")
+	addFurtherFlags(f, &cfg.Further)
 	return cli.Command(cli.YesFlag(cmd), func(cmd *cobra.Command, args []string) (_ *result, err error) {
 		if chain != "" {
 			if cfg.Chain, err = input.ReadChain(chain); err != nil {
@@ -125,7 +131,7 @@ func initialise(ctx context.Context, cfg installation.CreateConfig) (*result, er
 // a failure is only reported. The admin file then stays in the folder.
 func (r *result) saveContext(ctx context.Context) {
 	r.Context, r.current, r.contextErr = cli.SaveContext(ctx, cli.FolderContext{
-		Name:    r.Organisation,
+		Name:    contextName(r.Organisation, r.created.Channel),
 		Nodes:   []string{r.Node},
 		Policy:  r.path(installation.PolicyFile),
 		Service: r.AdminFile,

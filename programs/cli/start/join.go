@@ -18,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/governance"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/installation/joining"
 )
@@ -33,6 +34,8 @@ type joinFlags struct {
 	seat                          joining.Seat
 	delay                         time.Duration
 	replica                       bool
+	channel                       string
+	further                       installation.Further
 }
 
 // NewJoin returns the command "join".
@@ -51,6 +54,9 @@ and validates it. Without --host, the organisation runs no node, and needs --ven
 
 With --replica, the command creates the folder of a replica, which serves the log without being a member and needs no
 application. It serves other machines only with --host. See docs/guides/replica.md.
+
+For a further channel, give --channel, --main-node and --main-policy. The command checks the channel's main channel
+against that policy, and shows the contract calls so far. See docs/guides/member/channels.md.
 
 Run the command again with DIR alone to see how far the application has come. It shows what the members have decided
 since, which a new member must accept. It writes a new application if the old one no longer fits. It never touches the
@@ -75,7 +81,8 @@ func (j *joinFlags) addLedgerFlags(cmd *cobra.Command) {
 	f.StringSliceVar(&j.Nodes, "node", nil, "URL of a member's node, which is not trusted; may be repeated")
 	f.StringArrayVar(&j.confirmed, "confirmed", nil,
 		"MEMBER=FINGERPRINT, as you got it from that member; give it for two members, or for the only one")
-	f.StringVar(&j.Channel, "channel", "main", "name of the channel")
+	f.StringVar(&j.channel, "channel", "main", "name of the channel")
+	addFurtherFlags(f, &j.further)
 	j.ReaderFlag(cmd)
 	cli.TokenFlag(cmd, &j.token)
 	f.StringVar(&j.signer, "signer", "", "governance key that signs a new application; default: in DIR/offline")
@@ -104,8 +111,6 @@ func (j *joinFlags) addSeatFlags(f *pflag.FlagSet) {
 	f.StringVar(&j.seat.Replaces, "remove", "", "member to remove in the same step, whose place you take")
 	f.DurationVar(&j.delay, "delay", 0, "for a ledger's second member: the minimum activation delay of later "+
 		"proposals; default: the founder's, or else 48h")
-	f.StringSliceVar(&j.seat.MainNodes, "main-node", nil,
-		"for a further channel: URL of a node of the main channel; may be repeated")
 }
 
 func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error) {
@@ -189,7 +194,8 @@ func (j *joinFlags) askMissing() (err error) {
 func (j *joinFlags) config() (cfg joining.Config, err error) {
 	cfg = joining.Config{
 		Dir:          j.dir,
-		Ledger:       client.Config{Nodes: j.Nodes, Channel: j.Channel},
+		Ledger:       client.Config{Nodes: j.Nodes, Channel: j.channel},
+		Further:      j.further,
 		Organisation: j.organisation(),
 		NewKey:       cli.NewKey(j.token),
 		Accept:       j.acceptTerms,
@@ -243,7 +249,7 @@ func (j *joinFlags) seatOrNil() (*joining.Seat, error) {
 		if slices.Contains(j.form.Roles, "member") {
 			return nil, errors.New("a member runs a node; give --host in place of --role member")
 		}
-		for _, name := range []string{"port", "remove", "delay", "main-node"} {
+		for _, name := range []string{"port", "remove", "delay", "tls-cert", "tls-key"} {
 			if given(name) {
 				return nil, fmt.Errorf("--%s is for a member, which runs a node; add --host", name)
 			}

@@ -107,7 +107,8 @@ func (j *joinFlags) saveContext(s *cli.Summary, r *joined, file *installation.Fi
 		nodes = append(slices.Clone(nodes), file.NodeURL())
 	}
 	name, current, err := cli.SaveContext(j.Cmd.Context(),
-		cli.FolderContext{Name: r.Organisation, Nodes: nodes, Policy: policy, KeyDir: j.path(installation.OfflineDir)})
+		cli.FolderContext{Name: contextName(r.Organisation, j.channel), Nodes: nodes, Policy: policy,
+			KeyDir: j.path(installation.OfflineDir)})
 	switch r.Context = name; {
 	case err != nil:
 		s.Add("No context was saved: %v. Other commands need --node and --policy %s.", err, quote(policy))

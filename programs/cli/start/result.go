@@ -58,7 +58,7 @@ type credential struct {
 func newResult(c *installation.Created, here bool) *result {
 	r := &result{Organisation: c.Organisation, Node: c.File.NodeURL(), created: c, elsewhere: !here}
 	r.Config = r.path(installation.ConfigName)
-	if !c.Operator {
+	if !c.File.HasService() {
 		return r
 	}
 	r.Root, r.AdminFile = r.path(installation.RootName), r.path(installation.AdminFile)
@@ -143,7 +143,7 @@ func show(w io.Writer, r *result) error {
 	}
 	say("Created %s for the organisation %s.", r.created.Dir, r.Organisation)
 	say("")
-	cli.PrintFields(w, 20, "  root certificate", r.Root, "  login", r.Login, "  console", r.Node+" (this machine only)")
+	cli.PrintFields(w, 20, "  root certificate", r.Root, "  login", r.Login, "  console", r.Node+r.reach())
 	say("")
 	cli.PrintLines(w, r.notes())
 	say("")
@@ -162,6 +162,14 @@ func show(w io.Writer, r *result) error {
 	say("Move %s to a safe place when you are done. The daemon does not need it.", r.path(installation.OfflineDir))
 	say("docs/guides/start.md has the next steps.")
 	return nil
+}
+
+// reach returns a remark on who can open the console.
+func (r *result) reach() string {
+	if r.created.Private {
+		return " (see quorate channel console)"
+	}
+	return " (this machine only)"
 }
 
 // notes returns the sentences about the context, and about what differs from the usual.
@@ -186,11 +194,14 @@ func (r *result) notes() (lines []string) {
 			add("%s is set and overrides the context. Run: unset %[1]s", variable)
 		}
 	}
+	if c.Private {
+		add("To read the private channel, run: export QUORATE_READER=%s", quote(r.path(installation.AdminKey)))
+	}
 	if r.movedPorts {
 		add("Another program uses the ports from %d, so this installation has those from %d.",
 			installation.DefaultPort, c.Port)
 	}
-	if !c.Operator {
+	if !c.File.HasService() {
 		return lines
 	}
 	if c.CopiedKey {

@@ -113,7 +113,7 @@ func (n *Net) StartPrivate(t testing.TB, now func() time.Time) *Net {
 	t.Helper()
 	p := &Net{Dir: filepath.Join(t.TempDir(), "b2b")}
 	p.Policy = filepath.Join(p.Dir, bootstrap.PolicyName)
-	channel, err := devnet.CreateChannel(t.Context(), n.Client, n.Nodes, n.Dir, p.Dir,
+	channel, err := devnet.CreateChannel(t.Context(), n.Client, n.Nodes, p.Dir,
 		[]byte(`{"channel": "b2b", "private": true, "organisations": [
 		{"name": "op-one", "legal_name": "One", "roles": ["member"], "admins": 1, "admins_needed": 1, "service_key": true},
 		{"name": "op-two", "legal_name": "Two", "roles": ["vendor"], "admins": 1, "admins_needed": 1, "service_key": true, "line_keys": 1,

@@ -216,11 +216,10 @@ type noRecords struct{}
 
 func (noRecords) Get([]byte) ([]byte, error) { return nil, nil }
 
-// KeySource says where the keys of a new channel come from.
+// KeySource says where the keys of a new channel go.
 type KeySource struct {
-	Dir    string // has one subdirectory for each organisation
-	Public bool   // read public keys (NAME.pub) and generate nothing
-	flat   bool   // there is only one organisation, whose keys are in Dir itself
+	Dir  string // has one subdirectory for each organisation
+	flat bool   // there is only one organisation, whose keys are in Dir itself
 }
 
 // of returns the directory of an organisation's keys.
@@ -231,9 +230,8 @@ func (s KeySource) of(organisation string) string {
 	return filepath.Join(s.Dir, organisation)
 }
 
-// Keys reads or generates the keys that the genesis file needs, and returns the contents of the genesis block. It also
-// returns the members' governance keys and one block key for signing it. These are empty if the members' private keys
-// are not available, because the source is public.
+// Keys generates the keys that the genesis file needs, and returns the contents of the genesis block. It also returns
+// the members' governance keys and one block key for signing it.
 func (g *genesisFile) Keys(
 	from KeySource,
 ) (f *ledger.GenesisConfig, gov []ledger.Signer, block ed25519.PrivateKey, err error) {
@@ -246,7 +244,7 @@ func (g *genesisFile) Keys(
 		Private:         g.Private,
 	}
 	if g.Private && g.mainSet == nil {
-		return nil, nil, nil, errors.New("only an additional channel can be private; see quorate channel --help")
+		return nil, nil, nil, errors.New("only a further channel can be private; see docs/guides/member/channels.md")
 	}
 	for _, o := range g.Organisations {
 		org, err := o.Record()
@@ -257,19 +255,9 @@ func (g *genesisFile) Keys(
 			return nil, nil, nil, fmt.Errorf("organisation %q: admins must be 1 to 16", o.Name)
 		}
 		// The keyMaker keeps its first error, which the end of this iteration checks.
-		k := &keyMaker{dir: from.of(o.Name), public: from.Public}
-		if from.Public && o.LineKeys > 0 {
-			return nil, nil, nil, fmt.Errorf("organisation %q: remove line_keys, and run quorate org key register "+
-				"once the channel runs", o.Name)
-		}
-		if from.Public && o.ServiceKey {
-			return nil, nil, nil, fmt.Errorf("organisation %q: remove service_key, and run quorate org key register "+
-				"--kind service once the channel runs", o.Name)
-		}
-		if !from.Public {
-			if err := os.MkdirAll(k.dir, 0o700); err != nil {
-				return nil, nil, nil, err
-			}
+		k := &keyMaker{dir: from.of(o.Name)}
+		if err := os.MkdirAll(k.dir, 0o700); err != nil {
+			return nil, nil, nil, err
 		}
 		for i := range o.Admins {
 			spki, _ := k.make(fmt.Sprintf("admin-%d.key", i+1), profile.P256)
@@ -306,14 +294,14 @@ func (g *genesisFile) Keys(
 	return f, gov, block, nil
 }
 
-// member reads or generates a member's seven keys.
+// member generates a member's seven keys.
 func (k *keyMaker) member(name string) (m ledger.GenesisMember, governance ledger.Signer, block ed25519.PrivateKey) {
 	m = ledger.GenesisMember{Name: name, Keys: map[uint64][]byte{}}
 	for purpose, file := range MemberKeys {
 		var key crypto.Signer
 		m.Keys[purpose], key = k.make(file, MemberKeyKind(purpose))
 		switch {
-		case k.err != nil, k.public:
+		case k.err != nil:
 		case purpose == ledger.KeyGovernance:
 			governance, k.err = ledger.NewSigner(key, m.Keys[purpose])
 		case purpose == ledger.KeyBlock:
@@ -432,11 +420,10 @@ func (o *genesisOrg) lineKeys(f *ledger.GenesisConfig, k *keyMaker) error {
 	return nil
 }
 
-// keyMaker reads or generates the key files in one directory. After the first error, it does nothing.
+// keyMaker generates the key files in one directory. After the first error, it does nothing.
 type keyMaker struct {
-	dir    string
-	public bool // read only public keys
-	err    error
+	dir string
+	err error
 }
 
 func (k *keyMaker) make(name string, kind profile.KeyKind) (spki []byte, key crypto.Signer) {
@@ -444,10 +431,6 @@ func (k *keyMaker) make(name string, kind profile.KeyKind) (spki []byte, key cry
 		return nil, nil
 	}
 	path := filepath.Join(k.dir, name)
-	if k.public {
-		spki, k.err = publicKey(strings.TrimSuffix(path, ".key"))
-		return spki, nil
-	}
 	if key, k.err = ca.GenerateKey(kind, rand.Reader); k.err == nil {
 		k.err = ca.WriteKey(path, key)
 	}

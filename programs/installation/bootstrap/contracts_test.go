@@ -1,8 +1,6 @@
 package bootstrap
 
 import (
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -69,31 +67,5 @@ func TestIsStandard(t *testing.T) {
 		if got != want {
 			t.Errorf("a source of %d bytes: got %t, want %t", len(source), got, want)
 		}
-	}
-}
-
-func TestDraftWithALineKeyIsRefused(t *testing.T) {
-	g, err := ReadGenesisFile("", 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	f, _, _, err := g.Keys(KeySource{Dir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
-	check := func() error {
-		d, err := f.Draft()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return OwnKeys{filepath.Join(dir, "ca-a")}.CheckDraft(d, "ca-a")
-	}
-	if err := check(); err == nil || !strings.Contains(err.Error(), "registers the line key") {
-		t.Errorf("with line keys: got %v, want a refusal", err)
-	}
-	f.LineKeys = nil
-	if err := check(); err != nil {
-		t.Errorf("without line keys: %v", err)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// OwnKeys lists the directories in which a member keeps its keys. The member compares a draft or a member set with them
-// before it signs, because the author of that file could otherwise put a key of its own in the member's place.
+// OwnKeys lists the directories in which a member keeps its keys. The member compares a member set with them before it
+// signs, because the author of that file could otherwise put a key of its own in the member's place.
 type OwnKeys []string
 
 // CheckMember returns a usage error unless the directories have all seven keys of m.
@@ -26,47 +26,6 @@ func (dirs OwnKeys) CheckMember(m *ledger.Member) error {
 	for _, name := range slices.Sorted(maps.Keys(purposes)) {
 		if err := dirs.check(m.Name, name, m.Keys[purposes[name]]); err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// CheckSigner returns an error unless key is the governance key of a member in the draft, and the directories have
-// every key that the draft gives to that member.
-func (dirs OwnKeys) CheckSigner(d *ledger.ChannelDraft, key ledger.Signer) error {
-	m, err := MemberOf(d.Members(), key)
-	if err == nil {
-		err = dirs.CheckMember(m)
-	}
-	if err != nil {
-		return err
-	}
-	return dirs.CheckDraft(d, m.Name)
-}
-
-// CheckDraft returns a usage error unless the directories have every admin key that the draft gives to the
-// organisation. It also refuses a draft with a line key or a service key, because only the key's owner may register
-// one.
-func (dirs OwnKeys) CheckDraft(d *ledger.ChannelDraft, organisation string) error {
-	for _, body := range d.Bodies {
-		_, args, err := ledger.ParseBody(body)
-		if err != nil {
-			return input.Usage(err)
-		}
-		switch a := args.(type) {
-		case *ledger.LineKey:
-			return input.Usage(
-				fmt.Errorf("the draft registers the line key or service key %x, which only its owner may do; "+
-					"do not sign it, and ask for a corrected draft", ledger.Sum(a.SPKI)))
-		case *ledger.Organisation:
-			if a.Name != organisation {
-				continue
-			}
-			for _, spki := range a.AdminKeys {
-				if err := dirs.check(organisation, "admin", spki); err != nil {
-					return err
-				}
-			}
 		}
 	}
 	return nil

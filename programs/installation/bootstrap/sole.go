@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/ledger"
 )
 
 // The quotas of a sole member. They only stop a runaway client, because the member shares its log with nobody.
@@ -21,6 +22,13 @@ type Sole struct {
 	SerialPrefix string // if not empty, it is a vendor with this namespace and one line key
 	LegacyRSA    bool   // it may use RSA keys of 2048 bits
 	Keys         string // the directory for the member's seven keys, admin-1.key and line.key
+
+	// Channel is the channel's name. A further channel also has the id and the current members of its main channel,
+	// and can be private.
+	Channel string
+	Main    ledger.Hash
+	MainSet *ledger.MemberSet
+	Private bool
 }
 
 // SoleGenesis generates an organisation's keys, and returns the genesis block of a consortium of which it is the only
@@ -48,6 +56,9 @@ func SoleGenesis(s Sole, now time.Time) ([]byte, error) {
 	if s.SerialPrefix != "" {
 		org.Roles, org.SerialPrefixes, org.LineKeys = append(org.Roles, "vendor"), []string{s.SerialPrefix}, 1
 	}
-	g := genesisFile{Consortium: s.DNS, Channel: "main", StandardContracts: true, Organisations: []genesisOrg{org}}
+	g := genesisFile{Consortium: s.DNS, Channel: s.Channel, StandardContracts: true, Organisations: []genesisOrg{org}}
+	if g.Private = s.Private; s.MainSet != nil {
+		g.Within(s.Main, s.MainSet)
+	}
 	return g.build(KeySource{Dir: s.Keys, flat: true}, now)
 }

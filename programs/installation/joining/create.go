@@ -72,6 +72,8 @@ type Config struct {
 	Namespaces []governance.Claim
 	// Seat is nil if the applicant runs no node.
 	Seat *Seat
+	// Further is required for a further channel.
+	Further installation.Further
 }
 
 // A Seat describes the node of an applicant that becomes a member.
@@ -81,8 +83,6 @@ type Seat struct {
 	// Replaces and Delay are as in [governance.Seat].
 	Replaces string
 	Delay    *ledger.Millis
-	// MainNodes are the URLs of the main channel's nodes. They are required for a further channel.
-	MainNodes []string
 }
 
 // Created describes a new folder.
@@ -221,7 +221,7 @@ func shareAKey(a, b [][]byte) bool {
 func (c *creation) review() error {
 	read := c.copyLog
 	if c.Seat == nil {
-		read = func() ([]Term, error) { return termsOf(c.ctx, c.client) }
+		read = func() ([]Term, error) { return c.terms(c.client) }
 	}
 	terms, err := read()
 	if err != nil {
@@ -235,9 +235,6 @@ func (c *creation) copyLog() (_ []Term, err error) {
 	channel, err := member.FetchGenesis(c.ctx, c.client)
 	if err != nil {
 		return nil, err
-	}
-	if channel.Further() != (len(c.Seat.MainNodes) > 0) {
-		return nil, input.Usage(errors.New("--main-node is required for a further channel, and not allowed otherwise"))
 	}
 	note, checkpoint, err := c.client.Checkpoint(c.ctx)
 	if err != nil {
@@ -257,7 +254,21 @@ func (c *creation) copyLog() (_ []Term, err error) {
 		return nil, fmt.Errorf("copying the log: %w", err)
 	}
 	defer func() { err = errors.Join(err, copied.Close()) }()
-	return termsOf(c.ctx, copied)
+	terms, err := c.terms(copied)
+	if err != nil {
+		return nil, err
+	}
+	return terms, c.Further.Configure(c.File, c.Seat.Addresses, channel.Private())
+}
+
+// terms returns what the applicant inherits from a ledger's state.
+func (c *creation) terms(state records) ([]Term, error) {
+	further, err := c.furtherTerms(state)
+	if err != nil {
+		return nil, err
+	}
+	terms, err := termsOf(c.ctx, state)
+	return append(terms, further...), err
 }
 
 // tiles reads the log from a node.
@@ -285,7 +296,7 @@ func (c *creation) configure(channel *member.Channel, seen uint64) error {
 		return errors.New(`no member announces a peer address; each needs "listen_peers", ` +
 			`and its own entry in "peers", in its node's configuration`)
 	}
-	c.File.Node.AcceptedDecision, c.File.Node.MainNodes = &seen, c.Seat.MainNodes
+	c.File.Node.AcceptedDecision = &seen
 	return bootstrap.ReplaceFile(in(c.staged, installation.GenesisFile), channel.GenesisBlock)
 }
 

@@ -22,7 +22,7 @@ import (
 // A Term is one thing that a newcomer accepts by joining, such as an organisation or a rule. The members wrote its
 // texts, so a caller must escape them.
 type Term struct {
-	Kind    string   `json:"kind"` // members, delay, organisation, namespace, rule, contract, proposal or decision
+	Kind    string   `json:"kind"` // such as members, organisation, namespace, rule, contract or calls
 	Text    string   `json:"text"`
 	Details []string `json:"details,omitempty"` // a proposal's operations
 	Source  string   `json:"source,omitempty"`  // of a rule, or of the rules in a proposal

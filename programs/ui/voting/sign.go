@@ -43,7 +43,7 @@ func review(r *ui.Request, result *ui.Result) error {
 		r.ListOffer(report, path)
 	} else if call, err := signing.ReadCallFile(path); err == nil {
 		reviewCall(r, path, call.Call.Contract)
-	} else { // It is a member set or a draft, and the output describes it.
+	} else { // It is a member set, and the output describes it.
 		r.Copy(r.Add("", ""), "This kind of file is signed on the command line", "quorate sign --help")
 	}
 	return nil
