@@ -10,6 +10,7 @@
 //   - [Client.Registry]: organisations, namespaces, keys and CAs
 //   - [Client.Contracts]: queries, deployments, roles and call rights
 //   - [Client.Governance]: proposals and admission rules
+//   - [Client.Nodes]: the nodes in use, and those that the members announce
 //   - [Client.Members]: member sets, and the evidence for renewing a trust policy
 //
 // # Verified and unverified results
@@ -37,6 +38,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/failover"
@@ -58,6 +60,10 @@ type Config struct {
 	Policy  *tlog.Policy     // trust policy, required for verifying methods; must not be expired
 	Now     func() time.Time // default time.Now; used for expiry and the age of proofs
 	HTTP    *http.Client     // default: a timeout of 60 s; redirects are followed only if it has a CheckRedirect
+	// Announced is the transport for the URLs that members announce; see [Nodes]. Another party chooses those URLs, so
+	// it must refuse every address that the user has not allowed, at the moment when it connects. If it is nil, the
+	// client uses only Nodes.
+	Announced http.RoundTripper
 	// Patience is how long a read waits for one node before it also asks the next. The default is 400 ms.
 	Patience time.Duration
 	Wait     time.Duration // how long to retry while the ledger is busy or slow; default 5 min
@@ -82,6 +88,7 @@ type Client struct {
 	transport  *transport
 	maxListing int    // limit on the bytes of a paged listing
 	minSize    uint64 // minimum tree size for status and absence proofs; see Newest
+	guarded    bool   // Config.Announced was set
 }
 
 // maxListing limits the total bytes of a paged listing, and Config.Wait limits its total time. Real listings are far
@@ -119,14 +126,17 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
+	guarded := cfg.Announced != nil
+	if guarded {
+		cfg.HTTP, cfg.Announced = withRouter(cfg), nil // Derived clients inherit the router.
+	}
 	if cfg.Reader != nil {
 		cfg.HTTP = withReader(cfg)
 	}
 	policy := cfg.Policy
 	cfg.Policy = nil // The policy lives in memberState, where SetPolicy replaces it for derived clients too.
-	c := &Client{cfg: cfg, maxListing: maxListing}
-	c.transport = &transport{cfg: cfg, nodes: failover.New(len(cfg.Nodes), cfg.Patience)}
-	c.useMembers(&memberState{})
+	c := newClient(cfg, &memberState{})
+	c.guarded = guarded
 	if policy != nil {
 		if err := c.SetPolicy(policy); err != nil {
 			return nil, err
@@ -135,8 +145,22 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// useMembers sets the knowledge of member sets, which c may share with other clients.
-func (c *Client) useMembers(m *memberState) { c.memberState, c.transport.members = m, m }
+// newClient returns a client for a complete configuration. It may share its knowledge of member sets with others.
+func newClient(cfg Config, m *memberState) *Client {
+	t := &transport{cfg: cfg, members: m, nodes: failover.New(len(cfg.Nodes), cfg.Patience),
+		urls: new(atomic.Pointer[[]string])}
+	t.urls.Store(&cfg.Nodes)
+	return &Client{cfg: cfg, memberState: m, transport: t, maxListing: maxListing}
+}
+
+// with returns a client like c that uses only the given nodes.
+func (c *Client) with(nodes ...string) *Client {
+	cfg := c.cfg
+	cfg.Nodes = nodes
+	out := newClient(cfg, c.memberState)
+	out.minSize = c.minSize
+	return out
+}
 
 // Head returns the node's newest final checkpoint and its details. The result is unverified; see [Client.Checkpoint].
 func (c *Client) Head(ctx context.Context) (ledger.Head, error) {

@@ -101,27 +101,3 @@ func (c *Client) submitUnverified(ctx context.Context, s *ledger.Submission) (le
 	}
 	return res, err
 }
-
-// PerNode returns one client for each node, so that a slow node cannot delay requests to the others. The clients share
-// this client's trust policy and known member sets.
-func (c *Client) PerNode() (out []*Client, err error) {
-	for _, node := range c.cfg.Nodes {
-		one, err := c.only(node)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, one)
-	}
-	return out, nil
-}
-
-func (c *Client) only(node string) (*Client, error) {
-	cfg := c.cfg
-	cfg.Nodes = []string{node}
-	one, err := New(cfg)
-	if err == nil {
-		one.useMembers(c.memberState)
-		one.minSize = c.minSize
-	}
-	return one, err
-}

@@ -22,8 +22,9 @@ func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
 	asked, doubting := 1, false
 	for last := err; ; {
 		_, over := errors.AsType[retriesExhausted](last)
-		if over || asked == len(c.cfg.Nodes) || errors.Is(last, ErrNoNode) || errors.Is(last, ledger.ErrBusy) ||
-			errors.Is(last, context.Canceled) || errors.Is(last, context.DeadlineExceeded) {
+		if over || asked >= c.transport.nodes.Count() || errors.Is(last, ErrNoNode) ||
+			errors.Is(last, ledger.ErrBusy) || errors.Is(last, context.Canceled) ||
+			errors.Is(last, context.DeadlineExceeded) {
 			break // every node was tried, or the wait has ended
 		}
 		// A node that sends false answers quickly must not win every race against slower, honest ones.
@@ -45,7 +46,8 @@ func withFailover[T any](c *Client, ask func() (T, error)) (T, error) {
 // fork returns a client that starts at the same node, and chooses its nodes separately from then on.
 func (c *Client) fork() *Client {
 	return &Client{cfg: c.cfg, memberState: c.memberState, maxListing: c.maxListing, minSize: c.minSize,
-		transport: &transport{cfg: c.cfg, members: c.memberState, nodes: c.transport.nodes.Fork()}}
+		transport: &transport{cfg: c.cfg, members: c.memberState, nodes: c.transport.nodes.Fork(),
+			urls: c.transport.urls}}
 }
 
 // Sources returns a client that starts at each of the nodes. The first is c. Ask them in turn for something that a node
@@ -53,7 +55,7 @@ func (c *Client) fork() *Client {
 // dishonest member, or to replicas.
 func (c *Client) Sources() []*Client {
 	sources := []*Client{c}
-	for len(sources) < len(c.cfg.Nodes) {
+	for len(sources) < c.transport.nodes.Count() {
 		next := sources[len(sources)-1].fork()
 		next.transport.nextNode()
 		sources = append(sources, next)
@@ -61,12 +63,11 @@ func (c *Client) Sources() []*Client {
 	return sources
 }
 
-// Each returns a client for each node, which asks no other node.
+// Each returns a client for each node in use, which asks no other node, so that a slow node cannot delay requests to
+// the others. The clients share this client's trust policy and known member sets.
 func (c *Client) Each() (clients []*Client) {
-	for _, node := range c.cfg.Nodes {
-		if one, err := c.only(node); err == nil { // New has accepted these settings before.
-			clients = append(clients, one)
-		}
+	for _, node := range c.Nodes().URLs() {
+		clients = append(clients, c.with(node))
 	}
 	return clients
 }

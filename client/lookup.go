@@ -103,12 +103,9 @@ func lookupPart(ctx context.Context, c *Client, query nodeLookup, which []int, o
 	pending.Store(&which)
 	answered := false
 	for a := range failover.Ask(ctx, c.transport.nodes,
-		0, func(ctx context.Context, node int) (_ map[int]*nodeResult, err error) {
+		0, func(ctx context.Context, node int) (map[int]*nodeResult, error) {
 			one := query
-			if one.c, err = c.only(c.cfg.Nodes[node]); err != nil {
-				return nil, err
-			}
-			one.out = map[int]*nodeResult{}
+			one.c, one.out = c.with(c.transport.url(node)), map[int]*nodeResult{}
 			return one.out, one.lookup(ctx, *pending.Load())
 		}) {
 		if a.Err != nil {

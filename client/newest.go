@@ -15,14 +15,24 @@ import (
 )
 
 // Newest returns a client whose Lookup, VerifiedStatus and VerifiedStatuses see every change that was final at any
-// member before this call. That includes everything that another such client has returned. Config.Nodes must reach a
-// quorum of members; otherwise the error has the code reason.NoEvidence.
+// member before this call. That includes everything that another such client has returned. The nodes must reach a
+// quorum of members; otherwise the error has the code reason.NoEvidence. If the nodes in use do not, Newest also asks
+// the announced ones.
 //
 // A quorum has cosigned every final change, and any two quorums share an honest member. That member answers only when
 // everything it has cosigned is final on its node, so the largest tree among the answers includes the change. A
 // dishonest member can show an old tree, but cannot forge a larger one. Old answers cannot be replayed, because each is
 // about a random certificate hash.
 func (c *Client) Newest(ctx context.Context) (*Client, error) {
+	inUse, all := c.Nodes().URLs(), *c.transport.urls.Load()
+	out, err := newest(ctx, c.with(inUse...))
+	if err != nil && len(all) > len(inUse) {
+		return newest(ctx, c.with(all...))
+	}
+	return out, err
+}
+
+func newest(ctx context.Context, c *Client) (*Client, error) {
 	var unheard ledger.CertificateName
 	rand.Read(unheard.Key[:])
 	rand.Read(unheard.Certificate[:])
@@ -36,9 +46,9 @@ func (c *Client) Newest(ctx context.Context) (*Client, error) {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // abandon the requests that are still running
-	for i, node := range c.cfg.Nodes {
+	for _, node := range c.cfg.Nodes {
 		wg.Go(func() {
-			statement, err := settledAbsence(ctx, c, i, unheard)
+			statement, err := settledAbsence(ctx, c.with(node), unheard)
 			answers <- answer{node, statement, err}
 		})
 	}
@@ -53,7 +63,7 @@ func (c *Client) Newest(ctx context.Context) (*Client, error) {
 		}
 		statement, nodes = append(statement, a.statement), append(nodes, a.node)
 		if members, top := countMembers(statement); members >= statement[top].set.Quorum {
-			return c.withMinSize(statement[top].epoch.Size, append([]string{nodes[top]}, nodes...))
+			return c.withMinSize(statement[top].epoch.Size, append([]string{nodes[top]}, nodes...)), nil
 		}
 	}
 	if _, refused := reason.CodeOf(last); len(statement) == 0 && !refused {
@@ -62,14 +72,10 @@ func (c *Client) Newest(ctx context.Context) (*Client, error) {
 	return nil, noQuorumError(statement, last)
 }
 
-// settledAbsence requests an absence statement from node i. The node signs it once everything that its member has
-// cosigned is final there.
-func settledAbsence(ctx context.Context, c *Client, i int, unheard ledger.CertificateName) (*absenceStatement, error) {
-	one, err := c.only(c.cfg.Nodes[i])
-	if err != nil {
-		return nil, err
-	}
-	a := nodeLookup{c: one, fresh: func(*verify.Epoch) error { return nil }}
+// settledAbsence requests an absence statement from c's only node. The node signs it once everything that its member
+// has cosigned is final there.
+func settledAbsence(ctx context.Context, c *Client, unheard ledger.CertificateName) (*absenceStatement, error) {
+	a := nodeLookup{c: c, fresh: func(*verify.Epoch) error { return nil }}
 	var got wire.CertificateIndexes
 	if err := a.post(ctx, "/certificates", wire.Certificates{
 		Certificates: []wire.CertificateName{wire.Name(unheard)},
@@ -121,19 +127,14 @@ func noQuorumError(statement []*absenceStatement, last error) error {
 
 // withMinSize returns a client that requires trees of at least the given size, and tries the nodes in first before the
 // others.
-func (c *Client) withMinSize(least uint64, first []string) (*Client, error) {
-	cfg := c.cfg
-	cfg.Nodes = nil
+func (c *Client) withMinSize(least uint64, first []string) *Client {
+	var nodes []string
 	for _, node := range append(first, c.cfg.Nodes...) {
-		if !slices.Contains(cfg.Nodes, node) {
-			cfg.Nodes = append(cfg.Nodes, node)
+		if !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
 		}
 	}
-	out, err := New(cfg)
-	if err != nil {
-		return nil, err
-	}
-	out.useMembers(c.memberState)
+	out := c.with(nodes...)
 	out.minSize = least
-	return out, nil
+	return out
 }

@@ -3,7 +3,9 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -11,48 +13,76 @@ import (
 )
 
 // PeerAddresses returns the addresses, as host:port by member name, at which the current members listen for each other.
-// Each is verified: the member signed it for this channel with its current TLS key. A node can still omit an address
-// or serve an old one, so the client asks every node and keeps the newest. A member without a valid announcement is
-// missing from the result. The error wraps [ledger.ErrNotFound] if all nodes are replicas.
+// They come from [Nodes.Announcements].
 func (c *Client) PeerAddresses(ctx context.Context) (map[string]string, error) {
-	channel, err := c.Channel(ctx)
-	if err != nil {
-		return nil, err
-	}
 	set, _, err := c.Members().Current(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var all []wire.Announcement
-	answered := false
-	for _, source := range c.Sources() {
-		var peers wire.Peers
-		if peers, err = source.fetchPeers(ctx); err == nil {
-			all, answered = append(all, peers.Announcements...), true
-		}
+	list, err := c.Nodes().Announcements(ctx, set, nil)
+	addresses := map[string]string{}
+	for _, a := range list {
+		addresses[a.Member] = a.Address
 	}
-	if !answered {
-		return nil, err
-	}
-	return newestAddresses(all, channel, set, ledger.MillisOf(c.cfg.Now())), nil
+	return addresses, err
 }
 
-// newestAddresses returns the address in each member's newest valid announcement. It skips the others, because an
-// honest node keeps an announcement by a retired key until the member replaces it.
-func newestAddresses(
-	all []wire.Announcement, channel ledger.Hash, set *ledger.MemberSet, now ledger.Millis,
-) map[string]string {
-	addresses, dates := map[string]string{}, map[string]ledger.Millis{}
-	for _, reported := range all {
-		a := ledger.Announcement{Member: reported.Member, Address: reported.Address, Time: reported.Time,
-			Signature: reported.Signature}
-		row := set.ByName(a.Member)
-		if row != nil && a.Time > dates[a.Member] && !a.Postdated(now) && a.Check() == nil &&
-			a.VerifiedBy(channel, row.Keys[ledger.KeyTLS]) {
-			addresses[a.Member], dates[a.Member] = a.Address, a.Time
+// Announcements returns the newest announcement of each member of set, sorted by member. Each is verified: the member
+// signed it for this channel with its TLS key in set. A member without a valid one is missing from the result.
+//
+// A node can omit an announcement or replay an old one. So the client asks every node in use, and also considers known,
+// which is an earlier result. After an error, the result has what is left of known. The error wraps
+// [ledger.ErrNotFound] if all nodes are replicas.
+func (ns Nodes) Announcements(
+	ctx context.Context, set *ledger.MemberSet, known []ledger.Announcement,
+) ([]ledger.Announcement, error) {
+	channel, err := ns.c.Channel(ctx)
+	if err != nil {
+		return known, err
+	}
+	all, answered := slices.Clone(known), false
+	for _, source := range ns.c.Sources() {
+		var peers wire.Peers
+		peers, err = source.fetchPeers(ctx)
+		answered = answered || err == nil
+		for _, a := range peers.Announcements {
+			all = append(all, ledger.Announcement{Member: a.Member, Address: a.Address, URL: a.URL, Time: a.Time,
+				Signature: a.Signature})
 		}
 	}
-	return addresses
+	if answered {
+		err = nil
+	}
+	return newestAnnouncements(all, channel, set, ledger.MillisOf(ns.c.cfg.Now())), err
+}
+
+// newestAnnouncements returns each member's newest valid announcement, sorted by member. It skips the others, because
+// an honest node keeps an announcement by a retired key until the member replaces it.
+func newestAnnouncements(
+	all []ledger.Announcement, channel ledger.Hash, set *ledger.MemberSet, now ledger.Millis,
+) []ledger.Announcement {
+	newest := map[string]ledger.Announcement{}
+	for _, a := range all {
+		row := set.ByName(a.Member)
+		if row != nil && a.Time > newest[a.Member].Time && !a.Postdated(now) && a.Check() == nil &&
+			a.VerifiedBy(channel, row.Keys[ledger.KeyTLS]) {
+			newest[a.Member] = a
+		}
+	}
+	return slices.SortedFunc(maps.Values(newest), func(a, b ledger.Announcement) int {
+		return strings.Compare(a.Member, b.Member)
+	})
+}
+
+// Changed reports whether a node shows other URLs than the announcements in known have. It sends one request and
+// verifies nothing, so it only says when [Nodes.Announcements] is worth calling.
+func (ns Nodes) Changed(ctx context.Context, known []ledger.Announcement) bool {
+	peers, err := ns.c.fetchPeers(ctx)
+	reported := slices.DeleteFunc(peers.Announcements, func(a wire.Announcement) bool { return a.URL == "" })
+	known = slices.DeleteFunc(slices.Clone(known), func(a ledger.Announcement) bool { return a.URL == "" })
+	return err == nil && !slices.EqualFunc(reported, known, func(a wire.Announcement, b ledger.Announcement) bool {
+		return a.URL == b.URL
+	})
 }
 
 // Reachability returns the members that a member's node cannot reach, and how many more may fail. The result is

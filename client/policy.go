@@ -34,10 +34,7 @@ func (m *Membership) Policy(expires int64) *tlog.Policy {
 // Membership asks all nodes, so that one node cannot hide a change, not even with the keys of former members. After the
 // first valid answer, it gives the others the time wait.
 func (ms Members) Membership(ctx context.Context, maxAge, wait time.Duration) (*Membership, error) {
-	nodes, err := ms.c.PerNode()
-	if err != nil {
-		return nil, err
-	}
+	nodes := ms.c.Each()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	receipts, errs := make([][]byte, len(nodes)), make([]error, len(nodes))

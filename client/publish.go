@@ -296,11 +296,8 @@ func (p *Publisher) findEarlier(ctx context.Context, out []Outcome) (lost, err e
 		return c == reason.AlreadyPublished
 	})
 	// Absence needs no confirmation here, so the node that answered last is enough.
-	one, err := p.Client.only(p.Client.cfg.Nodes[p.Client.transport.nodes.First()])
-	if err == nil {
-		err = markPublished(ctx, out, one.LookupAgain, unrelatedToCertificate)
-	}
-	if err != nil {
+	one := p.Client.with(p.Client.transport.url(p.Client.transport.nodes.First()))
+	if err = markPublished(ctx, out, one.LookupAgain, unrelatedToCertificate); err != nil {
 		err = markPublished(ctx, out, p.Client.LookupAgain, unrelatedToCertificate)
 	}
 	return lost, err

@@ -44,13 +44,14 @@ func fetchSnapshot(
 	ctx context.Context, c *Client, previous *verify.Snapshot, check func(*verify.Snapshot) error,
 ) (*verify.Snapshot, error) {
 	open := func(ctx context.Context, node int) (snapshotBody, error) {
+		base := c.transport.url(node)
 		if previous != nil {
-			body, err := c.transport.openSnapshot(ctx, c.cfg.Nodes[node]+c.transport.v1("/snapshot/%d", previous.Size))
+			body, err := c.transport.openSnapshot(ctx, base+c.transport.v1("/snapshot/%d", previous.Size))
 			if code, _ := reason.CodeOf(err); code != reason.NotFound {
 				return snapshotBody{body, true}, err
 			}
 		}
-		body, err := c.transport.openSnapshot(ctx, c.cfg.Nodes[node]+c.transport.v1("/snapshot"))
+		body, err := c.transport.openSnapshot(ctx, base+c.transport.v1("/snapshot"))
 		return snapshotBody{body, false}, err
 	}
 	var failure error
@@ -96,15 +97,13 @@ func readSnapshot(
 ) (*verify.Snapshot, error) {
 	defer body.Close()
 	// fetch member sets from the same node, so that a dishonest node affects no other
-	one, err := c.only(c.cfg.Nodes[node])
-	if err != nil {
-		return nil, err
-	}
+	one := c.with(c.transport.url(node))
 	var in io.Reader = body
-	if len(c.cfg.Nodes) > 1 {
+	if c.transport.nodes.Count() > 1 {
 		in = &pacedReader{body, failover.Long}
 	}
-	if in, err = portableSnapshot(ctx, one, in); err != nil {
+	in, err := portableSnapshot(ctx, one, in)
+	if err != nil {
 		return nil, err
 	}
 	read := verify.ReadSnapshot

@@ -26,7 +26,8 @@ type transport struct {
 	cfg     Config
 	members *memberState // its trust policy decides which kind of proofs to ask for
 	nodes   *failover.Nodes
-	doubts  atomic.Int64 // calls that are looking for a better answer than one that failed verification
+	urls    *atomic.Pointer[[]string] // the configured nodes and then the announced ones; forks share it
+	doubts  atomic.Int64              // calls that are looking for a better answer than one that failed verification
 }
 
 // A request is an HTTP request that any node can answer.
@@ -63,12 +64,14 @@ func (t *transport) post(ctx context.Context, path string, body []byte) ([]byte,
 
 // ask sends a request to the nodes by the rule of package failover, until one succeeds or rejects it conclusively. It
 // tries the next node after a network error, a 5xx or 429 status, or "not found", because a node may be a block behind.
-// The next request starts with the node that answered, so that the client reads its own writes.
+// The next request starts with the node that answered, so that the client reads its own writes. If no
+// configured node is running, ask goes on to the announced ones.
 func (t *transport) ask(ctx context.Context, r request) ([]byte, error) {
-	var failure error
+	var failure, notAllowed error
+	count := t.nodes.Count()
 	for a := range failover.Ask(ctx, t.nodes,
 		t.prepare(ctx, r.takes), func(ctx context.Context, node int) ([]byte, error) {
-			return t.send(ctx, t.cfg.Nodes[node], r)
+			return t.send(ctx, t.url(node), r)
 		}) {
 		if a.Err == nil && r.check != nil {
 			a.Err = r.check(a.Value)
@@ -77,11 +80,29 @@ func (t *transport) ask(ctx context.Context, r request) ([]byte, error) {
 			t.nodes.Prefer(a.Node)
 			return a.Value, nil
 		}
+		if errors.Is(a.Err, errNotAllowed) {
+			notAllowed = a.Err
+		}
 		if failure = moreInformative(failure, a.Err); a.Alone && conclusive(failure) {
 			break
 		}
 	}
+	if !notRunning(failure) || ctx.Err() != nil {
+		return nil, orNoNode(failure)
+	}
+	if t.useAnnounced(); count == len(t.cfg.Nodes) && t.nodes.Count() > count {
+		return t.ask(ctx, r)
+	}
+	if notAllowed != nil && notAllowed != failure {
+		failure = fmt.Errorf("%w; %v", failure, notAllowed) // It says how to allow the address.
+	}
 	return nil, orNoNode(failure)
+}
+
+// notRunning reports whether the error of a request shows that no node of the channel is running at its URL.
+func notRunning(err error) bool {
+	code, coded := reason.CodeOf(err)
+	return !coded || code == reason.Starting || code == reason.Stopping || code == reason.UnknownChannel
 }
 
 // prepare returns the extra time that each node gets for a request that takes a while. Silence says little during such
@@ -90,9 +111,9 @@ func (t *transport) prepare(ctx context.Context, takes time.Duration) time.Durat
 	if t.doubts.Load() > 0 {
 		return max(takes, failover.Long)
 	}
-	if takes > 0 && len(t.cfg.Nodes) > 1 && !t.nodes.Alive() {
+	if takes > 0 && t.nodes.Count() > 1 && !t.nodes.Alive() {
 		for a := range failover.Ask(ctx, t.nodes, 0, func(ctx context.Context, node int) ([]byte, error) {
-			return t.send(ctx, t.cfg.Nodes[node], request{method: http.MethodGet, path: t.v1("/checkpoint")})
+			return t.send(ctx, t.url(node), request{method: http.MethodGet, path: t.v1("/checkpoint")})
 		}) {
 			if _, coded := reason.CodeOf(a.Err); a.Err == nil || coded {
 				t.nodes.Prefer(a.Node)
@@ -168,9 +189,11 @@ func moreInformative(earlier, later error) error {
 }
 
 // errorRank ranks errors. From highest to lowest they are: a conclusive rejection, not found, busy, any other reason
-// code, no response, and an unknown channel.
+// code, no response, and an unknown channel or an address that is not allowed.
 func errorRank(err error) int {
 	switch code, ok := reason.CodeOf(err); {
+	case errors.Is(err, errNotAllowed):
+		return 0
 	case !ok:
 		return 1
 	case conclusive(err):

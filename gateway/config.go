@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/internal/outbound"
 )
 
 // DefaultMaxAge is the default of Config.MaxAge.
@@ -41,6 +42,8 @@ type Config struct {
 	Operator string   `json:"operator,omitempty"` // short name of the organisation that runs the gateway
 	Rules    Rules    `json:"rules,omitempty"`
 	Light    bool     `json:"light,omitempty"` // keep a status snapshot instead of reading the log
+	// Outbound says where the URLs that members announce may lead.
+	Outbound outbound.Policy `json:"outbound,omitzero"`
 
 	TLSProxies  []TLSProxyConfig   `json:"tls_proxies,omitempty"`
 	ForwardAuth *ForwardAuthConfig `json:"forward_auth,omitempty"`
@@ -161,7 +164,7 @@ func (c *Config) CheckFiles() (err error) {
 		_, err = input.ReadChain(c.Path(c.ForwardAuth.ProxyCertificates))
 	}
 	return errors.Join(err, c.Settings.CheckFiles(),
-		trustpolicy.Check(c.Path(c.Policy), c.policyCopy(), c.Nodes, false))
+		c.Outbound.Validate(), trustpolicy.Check(c.Path(c.Policy), c.policyCopy(), c.Nodes, false))
 }
 
 func (c *Config) policyCopy() string { return filepath.Join(c.Path(c.State), trustpolicy.CopyName) }

@@ -117,7 +117,8 @@ func (g *Gateway) addParts() error {
 func (g *Gateway) openView() error {
 	// The client skips a node whose checkpoint is a minute old.
 	policy, err := trustpolicy.Open(trustpolicy.Config{File: g.cfg.Path(g.cfg.Policy), Copy: g.cfg.policyCopy(),
-		Client: client.Config{Nodes: g.cfg.Nodes, Now: g.Now, MaxAge: time.Minute}, Log: g.Log})
+		Client: client.Config{Nodes: g.cfg.Nodes, Now: g.Now, MaxAge: time.Minute}, Outbound: g.cfg.Outbound,
+		Log: g.Log})
 	if err != nil {
 		return err
 	}

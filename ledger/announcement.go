@@ -1,11 +1,13 @@
 package ledger
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"regexp"
 	"strconv"
+	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 )
@@ -19,12 +21,13 @@ const (
 	MaxAnnouncementBytes = 64 << 10       // bytes of the encoded list
 )
 
-// An Announcement is a member's signed statement of the address at which it listens for the other members. It is never
+// An Announcement is a member's signed statement of where it listens for the other members and for clients. It is never
 // on the log.
 type Announcement struct {
 	_       struct{} `cbor:",toarray"`
 	Member  string
 	Address string // host:port; see CheckPeerAddress
+	URL     string // for clients, or empty; see CheckClientURL
 	Time    Millis // a later announcement replaces an earlier one
 	// Signature is made by the member's TLS key. It has the same form as a transaction's.
 	Signature []byte
@@ -32,7 +35,7 @@ type Announcement struct {
 
 // signed returns the bytes that the signature covers. They include the channel id, which is not transmitted.
 func (a *Announcement) signed(channel Hash) []byte {
-	return append([]byte(AnnouncementContext), Encode([]any{channel, a.Member, a.Address, a.Time})...)
+	return append([]byte(AnnouncementContext), Encode([]any{channel, a.Member, a.Address, a.URL, a.Time})...)
 }
 
 // Sign sets a.Signature for the channel with the given id.
@@ -51,12 +54,25 @@ func (a *Announcement) VerifiedBy(channel Hash, spki []byte) bool {
 // Postdated reports whether a is dated more than MaxTimeAhead after now.
 func (a *Announcement) Postdated(now Millis) bool { return a.Time > now+MaxTimeAhead }
 
-// Check checks the form of the member's name and of the address.
+// Check checks the form of the member's name, the address and the URL.
 func (a *Announcement) Check() error {
 	if !ValidName(a.Member) {
 		return fmt.Errorf("%.40q is not a valid member name", a.Member)
 	}
-	return CheckPeerAddress(a.Address)
+	if a.URL == "" {
+		return CheckPeerAddress(a.Address)
+	}
+	return errors.Join(CheckPeerAddress(a.Address), CheckClientURL(a.URL))
+}
+
+// CheckClientURL checks that a URL is http:// or https://, followed by an address that [CheckPeerAddress] accepts. So
+// it has no user name, password, path or query, with which a member could aim a client's requests at another service.
+func CheckClientURL(text string) error {
+	scheme, address, _ := strings.Cut(text, "://")
+	if scheme != "http" && scheme != "https" {
+		return fmt.Errorf("%.300q does not begin with http:// or https://", text)
+	}
+	return CheckPeerAddress(address)
 }
 
 var hostForm = regexp.MustCompile(`^[A-Za-z0-9._-]{1,253}$`)

@@ -22,6 +22,21 @@ func TestCheckPeerAddress(t *testing.T) {
 	}
 }
 
+func TestCheckClientURL(t *testing.T) {
+	for url, valid := range map[string]bool{
+		"http://node.example:8440": true, "https://[2001:db8::1]:443": true,
+		"node.example:8440": false, "https://node.example": false, "file://node.example:1": false,
+		"http://user@node.example:1": false, "http://node.example:1@inside:1": false, "http://node.example:1/": false,
+		"http://node.example:1/admin": false, "http://inside/admin?:1": false, "http://inside#:1": false,
+		"http://0.0.0.0:1": false, "http://[fe80::1%25eth0]:1": false,
+	} {
+		a := ledger.Announcement{Member: "a", Address: "a:1", URL: url}
+		if err := a.Check(); (err == nil) != valid {
+			t.Errorf("%q: got %v, want valid = %v", url, err, valid)
+		}
+	}
+}
+
 func TestParseAnnouncements(t *testing.T) {
 	of := func(member, address string) ledger.Announcement {
 		return ledger.Announcement{Member: member, Address: address, Signature: []byte{1}}

@@ -8,6 +8,7 @@
 package audit
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -34,6 +35,10 @@ type Config struct {
 	Now     func() time.Time // the clock; required
 	Random  io.Reader        // an unpredictable source for sampling, such as crypto/rand.Reader; required
 	Log     *slog.Logger     // receives a line for each alarm that is raised or cleared; required
+
+	// StandIns, if it is set, returns the announced nodes that the next round compares too, by member. They keep the
+	// audit going while Nodes are down or stale.
+	StandIns func(context.Context) map[string]*client.Client
 
 	// Samples is the number of random certificates to check at each responder in a round, in addition to recently
 	// changed ones. The default is 16. A negative value disables sampling.

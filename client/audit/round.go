@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -80,6 +81,7 @@ func (a *Auditor) Round(ctx context.Context) error {
 	if a.copy.Begun == 0 {
 		a.copy.Begun = r.now.Unix()
 	}
+	a.addStandIns(ctx)
 	r.all = a.fetchCheckpoints(ctx)
 	if err := ctx.Err(); err != nil {
 		return err
@@ -128,6 +130,19 @@ func (r *round) raise(fs ...problem) error {
 		}
 	}
 	return nil
+}
+
+// addStandIns replaces the nodes that follow the configured ones. Alarms and the copy name them by their member, which
+// could otherwise fill both by announcing a new URL for each round.
+func (a *Auditor) addStandIns(ctx context.Context) {
+	if a.nodes = a.nodes[:len(a.cfg.Nodes)]; a.cfg.StandIns == nil {
+		return
+	}
+	nodes := a.cfg.StandIns(ctx)
+	for _, member := range slices.Sorted(maps.Keys(nodes)) {
+		c := nodes[member]
+		a.nodes = append(a.nodes, &node{url: member + "'s announced node", secretURL: c.Nodes().URLs()[0], client: c})
+	}
 }
 
 // fetchCheckpoints requests the newest checkpoint from all nodes concurrently.

@@ -55,7 +55,6 @@ type LightConfig struct {
 // activation, because nothing else proves that the device was not transferred again.
 type Light struct {
 	cfg     LightConfig
-	nodes   []*client.Client // one for each node
 	slots   *share.Slots
 	lookups atomic.Uint64
 
@@ -96,7 +95,6 @@ func OpenLight(cfg LightConfig) (*Light, error) {
 	k := newKnowledge(postQuantum(cfg.Client))
 	l := &Light{
 		cfg:           cfg,
-		nodes:         cfg.Client.Each(),
 		known:         k,
 		pending:       map[ledger.Hash]*lookup{},
 		updateTimeout: nodeTurn,

@@ -212,7 +212,7 @@ func (l *Light) runBatch(ctx context.Context, batch []*lookup, next func()) {
 	var err error
 	next()
 	// One node has nothing to add to its own answer, unless its member's word is enough.
-	if len(batch) > 0 && (len(l.nodes) > 1 || l.cfg.Client.Trust().Policy().F() == 0) {
+	if len(batch) > 0 && (len(l.cfg.Client.Nodes().URLs()) > 1 || l.cfg.Client.Trust().Policy().F() == 0) {
 		batch, err = l.askEveryNode(ctx, k, batch)
 	}
 	l.finish(batch, err, true)
@@ -225,11 +225,12 @@ func (l *Light) askEveryNode(ctx context.Context, k *knowledge, batch []*lookup)
 	defer requests.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	ids, size, answers := deviceIDs(batch), l.Size(), make(chan deviceAnswer, len(l.nodes))
-	for _, node := range l.nodes {
+	nodes := l.cfg.Client.Each()
+	ids, size, answers := deviceIDs(batch), l.Size(), make(chan deviceAnswer, len(nodes))
+	for _, node := range nodes {
 		requests.Go(func() { answers <- askDevices(ctx, node, ids, size, opinionTimeout) })
 	}
-	for i := 0; i < len(l.nodes) && len(batch) > 0; i++ {
+	for i := 0; i < len(nodes) && len(batch) > 0; i++ {
 		if failure := l.addDevices(ctx, k, batch, <-answers); i == 0 || failure == nil {
 			err = failure
 		}

@@ -95,12 +95,8 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("online: %w", err)
 	}
-	apart, err := c.PerNode()
-	if err != nil {
-		return nil, fmt.Errorf("online: %w", err)
-	}
 	cfg.Nodes = nodes
-	return &Client{cfg: cfg, ledger: c, perNode: apart, nodes: failover.New(len(nodes), cfg.Patience)}, nil
+	return &Client{cfg: cfg, ledger: c, perNode: c.Each(), nodes: failover.New(len(nodes), cfg.Patience)}, nil
 }
 
 // Check fetches and verifies the status of the DER certificate der. It returns a nil error only if the certificate is

@@ -10,8 +10,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net/http"
-	"strings"
 	"time"
 
 	xocsp "golang.org/x/crypto/ocsp"
@@ -19,7 +17,6 @@ import (
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/online"
-	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ocsp"
 	"github.com/quorate-pki/quorate/reason"
@@ -34,7 +31,6 @@ const DefaultValidity = 7 * 24 * time.Hour
 // Config configures Renew.
 type Config struct {
 	Client *client.Client    // needs a trust policy
-	Nodes  []string          // the URLs that Client was created with, in the same order
 	CA     *x509.Certificate // a registered CA
 	Key    crypto.Signer     // the CA's key; nil if Issued is set
 	// Parents are the CA's issuers, as far as they are known. Their constraints apply to the responder certificates
@@ -47,7 +43,6 @@ type Config struct {
 	// revoke a responder certificate, so keep it short and call Renew well before half of it has passed.
 	Validity time.Duration
 	MaxAge   time.Duration    // how old the proof of the member set may be; zero means one hour
-	HTTP     *http.Client     // for the OCSP requests; optional
 	Now      func() time.Time // nil means time.Now
 }
 
@@ -68,6 +63,7 @@ type Failure struct {
 type Report struct {
 	NotAfter     time.Time
 	Certificates []*Certificate // one for each member
+	Nodes        int            // how many were offered a certificate
 	Failures     []Failure
 }
 
@@ -85,13 +81,6 @@ func Renew(ctx context.Context, cfg Config) (*Report, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	nodes, err := cfg.Client.PerNode()
-	if err != nil {
-		return nil, err
-	}
-	if len(nodes) != len(cfg.Nodes) {
-		return nil, fmt.Errorf("the client has %d nodes, but %d URLs were given", len(nodes), len(cfg.Nodes))
-	}
 	set, err := Members(ctx, cfg)
 	if err != nil {
 		return nil, err
@@ -107,13 +96,14 @@ func Renew(ctx context.Context, cfg Config) (*Report, error) {
 	if err := cfg.check(report.Certificates); err != nil {
 		return nil, err
 	}
-	for i, node := range nodes {
+	for i, node := range cfg.Client.Each() {
+		report.Nodes++
 		cert, err := offer(ctx, node, report.Certificates, i)
 		if err == nil {
-			err = cfg.confirm(ctx, cfg.Nodes[i], cert.DER)
+			err = confirm(ctx, node, cfg.CA, cert.DER)
 		}
 		if err != nil {
-			report.Failures = append(report.Failures, Failure{client.RedactURL(cfg.Nodes[i]), err})
+			report.Failures = append(report.Failures, Failure{client.RedactURL(node.Nodes().URLs()[0]), err})
 			continue
 		}
 		cert.Installed = true
@@ -206,15 +196,15 @@ func offer(ctx context.Context, node *client.Client, certs []*Certificate, likel
 
 // confirm asks a node about the responder certificate itself, for which nobody can have a cached answer. The answer
 // must carry that certificate and be signed by its key.
-func (cfg *Config) confirm(ctx context.Context, node string, der []byte) error {
+func confirm(ctx context.Context, node *client.Client, issuer *x509.Certificate, der []byte) error {
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
 		return fmt.Errorf("parsing the responder certificate: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	raw, _, err := online.Ask(ctx, cmp.Or(cfg.HTTP, outbound.Named()), strings.TrimRight(node, "/"),
-		online.Question{Certificate: der, Issuer: cfg.CA.Raw})
+	raw, _, err := online.Ask(ctx, node.HTTP(), node.Nodes().URLs()[0],
+		online.Question{Certificate: der, Issuer: issuer.Raw})
 	if len(raw) == 0 {
 		return err // an error that comes with an answer only says that the certificate is not published
 	}

@@ -4,6 +4,9 @@
 // from the log, stores the result in a copy of its own, and gives it to the running client. If the admin installs a
 // newer policy in the configured file, the Keeper switches to it.
 //
+// The Keeper also saves the URLs that the members announce, so that the client can go on when its configured nodes
+// fail; see [client.Nodes].
+//
 // A renewal needs a recent checkpoint that a quorum of the newest known members has cosigned; see
 // [client.Members.Membership]. A policy that has expired is never renewed.
 package trustpolicy
@@ -22,6 +25,8 @@ import (
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
@@ -33,7 +38,8 @@ const CommandWait = 750 * time.Millisecond
 const (
 	day = 24 * time.Hour
 
-	stepInterval = time.Minute      // between two reads of the configured file, and between failed renewals
+	stepInterval = 10 * time.Second // between two checks of the nodes and the file, and between failed renewals
+	checkTimeout = 5 * time.Second  // for CheckNodes, which a command waits for
 	askInterval  = 10 * time.Minute // between two successful checks of the members
 	daemonWait   = 5 * time.Second  // for the other nodes, once one has answered
 	askTimeout   = 30 * time.Second
@@ -45,12 +51,14 @@ const (
 // Config configures a [Keeper].
 type Config struct {
 	File string // the configured trust policy; required
-	// Copy is the file for the renewed policy, which other programs may read. The Keeper also writes Copy + ".source".
-	// If Copy is empty, renewals last only until the program ends.
+	// Copy is the file for the renewed policy, which other programs may read. The Keeper also writes Copy + ".source"
+	// and Copy + ".nodes". If Copy is empty, renewals last only until the program ends.
 	Copy string
-	// Client configures the client. The Keeper sets its Policy and Channel, and uses its clock.
+	// Client configures the client. The Keeper sets its Policy, Channel and Announced, and uses its clock.
 	Client client.Config
-	Log    *slog.Logger // nil discards the log
+	// Outbound says where the URLs that members announce may lead. By default, that is only to public addresses.
+	Outbound outbound.Policy
+	Log      *slog.Logger // nil discards the log
 	// Classical makes the Keeper refuse a post-quantum policy, with the code reason.ClassicalOnly.
 	Classical bool
 }
@@ -60,12 +68,13 @@ type Keeper struct {
 	cfg    Config
 	client *client.Client
 
-	mu       sync.Mutex // held during a renewal
-	current  sourced
-	unsaved  bool
-	asked    time.Time // of the last successful check of the members
-	warning  string    // the last warning
-	warnedAt time.Time
+	mu        sync.Mutex // held during a renewal
+	current   sourced
+	announced []ledger.Announcement // sorted by member
+	unsaved   bool
+	asked     time.Time // of the last successful check of the members
+	warning   string    // the last warning
+	warnedAt  time.Time
 }
 
 // Open returns a Keeper with the newer of the configured policy and the copy. It neither writes a file nor contacts a
@@ -82,10 +91,12 @@ func Open(cfg Config) (*Keeper, error) {
 	settings := cfg.Client
 	settings.Nodes, settings.Policy, settings.Channel = slices.Clone(settings.Nodes), k.current.policy,
 		channelOf(k.current.policy)
+	settings.Announced = guardedTransport(cfg.Outbound)
 	var err error
 	if k.client, err = client.New(settings); err != nil {
 		return nil, input.Usage(err)
 	}
+	k.loadNodes()
 	return k, nil
 }
 
@@ -161,9 +172,10 @@ func (k *Keeper) Monitor(d *daemon.Daemon) {
 	})
 }
 
-// Run renews the policy until ctx ends.
+// Run checks the nodes and renews the policy until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
 	daemon.Every(ctx, k.cfg.Log, "renew the trust policy", stepInterval, func(ctx context.Context) error {
+		k.CheckNodes(ctx)
 		_ = k.Renew(ctx) // Renew logs what matters. A renewal has months, so it needs no quick retries.
 		return nil
 	})
@@ -172,6 +184,7 @@ func (k *Keeper) Run(ctx context.Context) {
 // RenewDaily is like Renew, but does nothing if the policy was renewed within the last day. It suits short commands.
 func (k *Keeper) RenewDaily(ctx context.Context) error {
 	if p := k.Policy(); p.Set != nil && differsByADay(p.Expires, k.now().Add(ledger.PolicyLifetime).Unix()) {
+		k.client.Nodes().Check(ctx)
 		return k.renew(ctx, CommandWait)
 	}
 	return nil
@@ -231,6 +244,7 @@ func (k *Keeper) ask(ctx context.Context, wait time.Duration) error {
 		return err
 	}
 	k.asked = now
+	k.learnNodes(ctx, m.Set)
 	// The year starts at the time that the members attested to, so repeating one answer gains nothing.
 	next := m.Policy(min(now.Unix(), m.Epoch.AsOf.Unix()) + int64(ledger.PolicyLifetime/time.Second))
 	if next.Fingerprint() == old.Fingerprint() && logOf(next) <= logOf(old) &&
@@ -256,7 +270,11 @@ func (k *Keeper) save() error {
 	if !k.unsaved || k.cfg.Copy == "" {
 		return nil
 	}
-	if err := writeCopy(k.cfg.Copy, k.current); err != nil {
+	err := writeCopy(k.cfg.Copy, k.current)
+	if err == nil {
+		err = durable.WriteFile(k.cfg.Copy+nodesSuffix, ledger.EncodeAnnouncements(k.announced), 0o600)
+	}
+	if err != nil {
 		return fmt.Errorf("storing the renewed trust policy: %w", err)
 	}
 	k.unsaved = false

@@ -23,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -39,8 +40,10 @@ type world struct {
 	cfg    trustpolicy.Config
 	logged bytes.Buffer
 
-	mu    sync.Mutex
-	shows [2]*ledgertest.Chronicle // by node; nil while the node is down
+	mu        sync.Mutex
+	shows     [2]*ledgertest.Chronicle // by node; nil while the node is down
+	newest    *ledgertest.Chronicle    // what an announced node shows
+	announced []wire.Announcement
 }
 
 func newWorld(t *testing.T) *world { return worldOf(t, ledgertest.BootstrapGoverned(3, 4, 1)) }
@@ -61,7 +64,7 @@ func worldOf(t *testing.T, c *ledgertest.Consortium) *world {
 				return
 			}
 			api.New(api.Config{
-				Channel: c.Set.Channel, Reader: log, Epochs: log, Logger: slog.New(slog.DiscardHandler),
+				Channel: c.Set.Channel, Reader: log, Epochs: log, Peers: w.peers, Logger: slog.New(slog.DiscardHandler),
 			}).ServeHTTP(rw, r)
 		}))
 		t.Cleanup(node.Close)
@@ -99,6 +102,9 @@ func (w *world) pass(d time.Duration, members ...string) {
 	}
 	w.log.Cosign(w.clock.Now(), members...)
 	w.show(w.log.Fork(), w.log.Fork())
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.newest = w.log.Fork()
 }
 
 func (w *world) block(txs ...[]byte) {
@@ -150,7 +156,7 @@ func TestDay400(t *testing.T) {
 	w := newWorld(t)
 	configured := testkit.Must(os.ReadFile(w.cfg.File))
 	k := w.open()
-	follower, derived := testkit.Must(k.Client().Follow(t.Context(), 0, nil)), testkit.Must(k.Client().PerNode())[0]
+	follower, derived := testkit.Must(k.Client().Follow(t.Context(), 0, nil)), k.Client().Each()[0]
 	for _, edit := range []func(*ledger.MemberSet){
 		w.c.Joins("ca-e"), ledgertest.Leaves("ca-d"), w.c.Rotates("ca-b", 2, ledger.KeyCosigning), nil,
 	} {
@@ -163,7 +169,7 @@ func TestDay400(t *testing.T) {
 	if _, err := follower.Next(t.Context(), 0); err != nil {
 		t.Errorf("a follower from day 0: %v", err)
 	}
-	for _, c := range []*client.Client{k.Client(), derived, testkit.Must(k.Client().PerNode())[1], w.open().Client()} {
+	for _, c := range []*client.Client{k.Client(), derived, k.Client().Each()[1], w.open().Client()} {
 		w.want(w.read(c), reason.Accepted)
 	}
 	kept := testkit.Must(input.ParsePolicyFile(w.cfg.Copy))

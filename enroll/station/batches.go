@@ -164,6 +164,7 @@ func (s *Station) openPolicy() error {
 		File:      s.cfg.Path(s.cfg.Policy),
 		Copy:      s.cfg.statePath(trustpolicy.CopyName),
 		Client:    client.Config{Nodes: s.cfg.Nodes, Now: s.Now, Wait: time.Minute},
+		Outbound:  s.cfg.Outbound,
 		Log:       s.Log,
 	})
 	if err == nil {

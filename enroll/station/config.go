@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/enroll/batch"
+	"github.com/quorate-pki/quorate/internal/outbound"
 )
 
 // maxBatchSize bounds the memory that a batch needs, and the length of its transactions in the database.
@@ -44,6 +45,9 @@ type Config struct {
 
 	profile  *profile.Profile
 	batchAge time.Duration
+
+	// Outbound says where the URLs that members announce may lead.
+	Outbound outbound.Policy `json:"outbound,omitzero"`
 }
 
 // ReadConfig reads and validates a configuration file.
@@ -80,7 +84,7 @@ func (c *Config) Check() (err error) {
 // CheckFiles reads the files that the configuration names. It changes nothing.
 func (c *Config) CheckFiles() error {
 	_, _, err := c.openKeys()
-	return cmp.Or(err, c.Settings.CheckFiles(),
+	return cmp.Or(err, c.Settings.CheckFiles(), c.Outbound.Validate(),
 		trustpolicy.Check(c.Path(c.Policy), c.statePath(trustpolicy.CopyName), c.Nodes, true))
 }
 

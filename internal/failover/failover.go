@@ -39,8 +39,9 @@ type Nodes struct {
 
 // history is shared by forks.
 type history struct {
+	count  atomic.Int64
 	mu     sync.Mutex
-	nodes  []contact
+	nodes  map[int]contact
 	newest time.Time // of the proofs passed to Saw
 }
 
@@ -52,8 +53,16 @@ type contact struct {
 
 // New returns the state for count nodes. A patience of 0 means [Patience].
 func New(count int, patience time.Duration) *Nodes {
-	return &Nodes{patience: cmp.Or(patience, Patience), history: &history{nodes: make([]contact, count)}}
+	n := &Nodes{patience: cmp.Or(patience, Patience), history: &history{nodes: map[int]contact{}}}
+	n.Resize(count)
+	return n
 }
+
+// Count returns the number of nodes.
+func (n *Nodes) Count() int { return int(n.count.Load()) }
+
+// Resize changes the number of nodes, also for the forks of n. A call of [Ask] that has begun keeps the old number.
+func (n *Nodes) Resize(count int) { n.count.Store(int64(count)) }
 
 // Fork returns Nodes that share what n learns, but have their own first node.
 func (n *Nodes) Fork() *Nodes {
@@ -63,10 +72,10 @@ func (n *Nodes) Fork() *Nodes {
 }
 
 // First returns the node that the next request goes to first.
-func (n *Nodes) First() int { return int(n.first.Load()) }
+func (n *Nodes) First() int { return int(n.first.Load()) % n.Count() }
 
 // Prefer makes a node the first. The number may exceed the count, and then wraps around.
-func (n *Nodes) Prefer(node int) { n.first.Store(int64(node % len(n.nodes))) }
+func (n *Nodes) Prefer(node int) { n.first.Store(int64(node % n.Count())) }
 
 // Alive reports whether the first node has answered within the last seconds.
 func (n *Nodes) Alive() bool {
@@ -119,7 +128,7 @@ func Ask[T any](
 	ctx context.Context, n *Nodes, extra time.Duration, ask func(ctx context.Context, node int) (T, error),
 ) iter.Seq[Answer[T]] {
 	return func(yield func(Answer[T]) bool) {
-		count, first := len(n.nodes), n.First()
+		count, first := n.Count(), n.First()
 		if count == 1 {
 			v, err := ask(ctx, 0)
 			yield(Answer[T]{0, v, err, true})
@@ -127,7 +136,7 @@ func Ask[T any](
 		}
 		asking, cancel := context.WithCancel(ctx)
 		defer cancel()
-		r := round{Nodes: n, extra: extra, open: map[int]time.Time{}}
+		r := round{Nodes: n, total: count, extra: extra, open: map[int]time.Time{}}
 		defer r.finish(ctx)
 		answers := make(chan Answer[T], count)
 		for asked := 0; asked < count || len(r.open) > 0; {
@@ -162,6 +171,7 @@ func Ask[T any](
 // A round is the state of one call of Ask.
 type round struct {
 	*Nodes
+	total    int // of the nodes, when the round began
 	extra    time.Duration
 	open     map[int]time.Time // when each unanswered request was sent
 	answered int
@@ -178,7 +188,7 @@ func (r *round) wait(node int, d time.Duration) time.Duration {
 // giveUp returns a channel that fires when the open requests are not worth waiting for, or nil while too few nodes have
 // answered. A dishonest node answers fastest, so its answer alone must not end the wait for several others.
 func (r *round) giveUp() <-chan time.Time {
-	if 2*r.answered < len(r.nodes) {
+	if 2*r.answered < r.total {
 		return nil
 	}
 	limit := 2 * r.patience

@@ -182,8 +182,9 @@ func (m *Member) Peers() wire.Peers {
 	members := m.roster.sets.Load().newest.Names()
 	for _, a := range m.cfg.Network.Announcements() {
 		if slices.Contains(members, a.Member) {
-			out.Announcements = append(out.Announcements,
-				wire.Announcement{Member: a.Member, Address: a.Address, Time: a.Time, Signature: a.Signature})
+			out.Announcements = append(out.Announcements, wire.Announcement{
+				Member: a.Member, Address: a.Address, URL: a.URL, Time: a.Time, Signature: a.Signature,
+			})
 		}
 	}
 	return out

@@ -77,19 +77,20 @@ func (n *Network) Learn(list []ledger.Announcement) {
 	}
 }
 
-// Announce signs this member's address, unless the announcement that it has is still right. Call it periodically: the
-// member's key may have changed, its clock may have been corrected, or Learn may have found a later announcement of an
-// address that the member has left. Announce does nothing if the member's address is unknown.
+// Announce signs this member's address and URL, unless the announcement that it has is still right. Call it
+// periodically: the member's key may have changed, its clock may have been corrected, or Learn may have found a later
+// announcement of an address that the member has left. Announce does nothing if the member's address is unknown.
 func (n *Network) Announce() error {
 	now := ledger.MillisOf(n.now())
 	n.mu.Lock()
 	held, address, cert := n.announced[n.self], n.ownAddress(), n.cert
 	n.mu.Unlock()
 	key := cert.Leaf.RawSubjectPublicKeyInfo
-	if address == "" || held.Address == address && held.key == string(key) && !held.Postdated(now) {
+	unchanged := held.Address == address && held.URL == n.url
+	if address == "" || unchanged && held.key == string(key) && !held.Postdated(now) {
 		return nil
 	}
-	a := ledger.Announcement{Member: n.self, Address: address, Time: now}
+	a := ledger.Announcement{Member: n.self, Address: address, URL: n.url, Time: now}
 	if !held.Postdated(now) {
 		a.Time = max(now, held.Time+1)
 	}

@@ -76,6 +76,25 @@ func nextSet(c *ledgertest.Consortium, edit func(*ledger.MemberSet)) *ledger.Mem
 	return testkit.Must(ledger.ParseMemberSet(c.After(c.Set, edit)))
 }
 
+// TestAnnounceURL checks that a member which restarts with another URL, or with none, replaces its announcement.
+func TestAnnounceURL(t *testing.T) {
+	c := ledgertest.Bootstrap(1, 4)
+	var stored []ledger.Announcement
+	other := newBook(t, c, "ca-b", nil)
+	for _, url := range []string{"http://a:1", "https://a:1", ""} {
+		cfg := config(c, "ca-a", map[string]string{"ca-a": "a:2"}, io.Discard)
+		cfg.Channel, cfg.URL, cfg.Now = c.Channel, url, func() time.Time { return ledgertest.Start }
+		n := testkit.Must(peer.New(cfg))
+		n.Restore(stored)
+		testkit.Check(t, n.Announce())
+		stored = n.Announcements()
+		testkit.Check(t, n.Close())
+		if other.Learn(stored); other.Announcements()[0].URL != url {
+			t.Errorf("another member has %+v, want the URL %q", other.Announcements(), url)
+		}
+	}
+}
+
 func TestLearn(t *testing.T) {
 	c := ledgertest.Bootstrap(1, 4)
 	otherChannel := *c

@@ -64,6 +64,7 @@ type Config struct {
 	// The entry of Self is the address that this member announces.
 	Addresses map[string]string
 	Fixed     []string // the members whose entry in Addresses overrides their announcements
+	URL       string   // what this member announces to clients; empty, or valid for ledger.CheckClientURL
 }
 
 // Network manages this member's connections to the other members of one channel. It is safe for concurrent use.
@@ -72,6 +73,7 @@ type Network struct {
 	channel          ledger.Hash
 	addresses        map[string]string          // Config.Addresses
 	fixed            map[string]bool            // Config.Fixed
+	url              string                     // Config.URL
 	certs            map[string]tls.Certificate // certificates for this member's own keys, by SPKI
 	now              func() time.Time
 	log              *slog.Logger
@@ -124,6 +126,7 @@ func New(cfg Config) (*Network, error) {
 		certs:            map[string]tls.Certificate{},
 		addresses:        maps.Clone(cfg.Addresses),
 		fixed:            map[string]bool{},
+		url:              cfg.URL,
 		channel:          cfg.Channel,
 		silentAfter:      silentAfter,
 		announced:        map[string]announced{},

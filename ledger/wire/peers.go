@@ -17,6 +17,7 @@ type Peers struct {
 type Announcement struct {
 	Member    string        `json:"member"`
 	Address   string        `json:"address"`
+	URL       string        `json:"url,omitempty"`
 	Time      ledger.Millis `json:"time"`
 	Signature []byte        `json:"signature"`
 }

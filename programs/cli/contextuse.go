@@ -24,6 +24,8 @@ type contextUse struct {
 	saved   savedContext
 	policy  bool // the context has supplied --policy
 	service bool // the context has supplied --service
+	// policyFile is the value that the context has given to --policy: its own file, or the renewed copy.
+	policyFile string
 
 	mu      sync.Mutex
 	clients []*client.Client // those that started from the context's trust policy

@@ -88,10 +88,12 @@ func applyDefaults(cmd *cobra.Command) error {
 // setDefault sets a flag without marking it as changed. Commas or spaces separate the items of a list.
 func setDefault(f *pflag.Flag, value string) error {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
-		return list.Replace(strings.Fields(strings.ReplaceAll(value, ",", " ")))
+		return list.Replace(splitList(value))
 	}
 	return f.Value.Set(value)
 }
+
+func splitList(value string) []string { return strings.Fields(strings.ReplaceAll(value, ",", " ")) }
 
 // selectedContext returns the context that --context names, or else the current one. It returns an empty context if
 // there is neither, if --context is empty, or if the command does not use contexts.

@@ -95,20 +95,29 @@ func OutboundFlags(cmd *cobra.Command) func() (outbound.Policy, error) {
 		"private network that URLs on the ledger may lead to, such as 10.0.0.0/8; may be repeated")
 	proxy := cmd.Flags().String("proxy", "", "URL of an HTTP proxy for URLs on the ledger")
 	return func() (outbound.Policy, error) {
-		policy := outbound.Policy{Proxy: *proxy, Flag: "--allow-network"}
-		for _, network := range *networks {
-			prefix, err := netip.ParsePrefix(network)
-			if err != nil {
-				return policy, input.Usage(fmt.Errorf("--allow-network %q is not a network such as 10.0.0.0/8",
-					network))
-			}
-			policy.Allow = append(policy.Allow, prefix)
+		policy, err := allowNetworks("--allow-network", *networks)
+		if err != nil {
+			return policy, err
 		}
+		policy.Proxy = *proxy
 		if err := policy.Validate(); err != nil {
 			return policy, input.Usage(err)
 		}
 		return policy, nil
 	}
+}
+
+// allowNetworks returns the policy that allows the networks which a flag or an environment variable lists.
+func allowNetworks(source string, networks []string) (outbound.Policy, error) {
+	policy := outbound.Policy{Flag: source}
+	for _, network := range networks {
+		prefix, err := netip.ParsePrefix(network)
+		if err != nil {
+			return policy, input.Usage(fmt.Errorf("%s %q is not a network such as 10.0.0.0/8", source, network))
+		}
+		policy.Allow = append(policy.Allow, prefix)
+	}
+	return policy, nil
 }
 
 // AllowUnreadableFlag adds --allow-unreadable, which overrides the refusal of ca.CheckReadable.

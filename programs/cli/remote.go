@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -59,6 +60,27 @@ func (r *Remote) Client() (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	c, err := r.newClient(cfg)
+	if err != nil {
+		return nil, err
+	}
+	r.noteClient(c)
+	return c, nil
+}
+
+// newClient returns a client for the trust policy's channel. If the nodes and the policy are those of a saved context,
+// the client also knows the nodes that the members have announced. A user who names other nodes gets only those.
+func (r *Remote) newClient(cfg client.Config) (_ *client.Client, err error) {
+	if r.Cmd != nil {
+		if u := contextUseOf(r.Cmd.Context()); r.Policy == u.policyFile && slices.Equal(r.Nodes, u.saved.Nodes) {
+			k, err := u.saved.openPolicy(r.Cmd, cfg)
+			if err != nil {
+				return nil, err
+			}
+			k.CheckNodes(r.Cmd.Context())
+			return k.Client(), nil
+		}
+	}
 	if cfg.Policy, err = input.ReadPolicy(r.Policy); err != nil {
 		return nil, err
 	}
@@ -67,7 +89,6 @@ func (r *Remote) Client() (*client.Client, error) {
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	r.noteClient(c)
 	return c, nil
 }
 

@@ -32,6 +32,16 @@ const seenSuffix = ".seen"
 // backgroundDelay is how long a command runs before it starts to renew its trust policy in the background.
 const backgroundDelay = time.Minute
 
+// OpenPolicy is like trustpolicy.Open. The URLs that members announce may also lead to the networks in
+// $QUORATE_ALLOW_NETWORK.
+func OpenPolicy(cfg trustpolicy.Config) (_ *trustpolicy.Keeper, err error) {
+	variable := variableFor("allow-network")
+	if cfg.Outbound, err = allowNetworks(variable, splitList(os.Getenv(variable))); err != nil {
+		return nil, err
+	}
+	return trustpolicy.Open(cfg)
+}
+
 // RenewingClient is like [Remote.Client], for a command that keeps running or runs from a timer. It starts from the
 // renewed policy in the file copy, and renews that if it is a day old. It then keeps renewing it until the command's
 // context ends. If copy is empty, the file is in systemd's $STATE_DIRECTORY, or else in the user's configuration
@@ -45,7 +55,7 @@ func (r *Remote) RenewingClient(copy string, log *slog.Logger) (*client.Client, 
 	if dir, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":"); copy == "" && dir != "" {
 		copy = policyCopyIn(dir, r.Policy)
 	}
-	k, err := trustpolicy.Open(trustpolicy.Config{
+	k, err := OpenPolicy(trustpolicy.Config{
 		File:   r.Policy,
 		Copy:   cmp.Or(copy, defaultPolicyCopy(ctx, r.Policy)),
 		Client: cfg,
@@ -55,6 +65,7 @@ func (r *Remote) RenewingClient(copy string, log *slog.Logger) (*client.Client, 
 		return nil, nil, err
 	}
 	r.noteClient(k.Client())
+	k.CheckNodes(ctx)
 	renewDaily(ctx, k)
 	go func() {
 		select {
@@ -92,6 +103,7 @@ func useContextPolicy(cmd *cobra.Command, saved savedContext) error {
 		PrintLine(cmd.ErrOrStderr(), "quorate: warning: %v", err)
 		return nil
 	}
+	contextUseOf(cmd.Context()).policyFile = path
 	return setDefault(flag, path)
 }
 
@@ -101,11 +113,16 @@ func openContextPolicy(cmd *cobra.Command, saved savedContext) (*trustpolicy.Kee
 	var r Remote
 	r.reader, _ = cmd.Flags().GetString("reader")
 	reader, _ := r.ReaderKey() // The command reports the error.
-	return trustpolicy.Open(trustpolicy.Config{
-		File:   saved.Policy,
-		Copy:   defaultPolicyCopy(cmd.Context(), saved.Policy),
+	return saved.openPolicy(cmd, client.Config{Nodes: nodes, Reader: reader})
+}
+
+// openPolicy returns the keeper of the context's trust policy, with a client that has the given settings.
+func (c savedContext) openPolicy(cmd *cobra.Command, cfg client.Config) (*trustpolicy.Keeper, error) {
+	return OpenPolicy(trustpolicy.Config{
+		File:   c.Policy,
+		Copy:   defaultPolicyCopy(cmd.Context(), c.Policy),
 		Log:    warningLog(cmd),
-		Client: client.Config{Nodes: nodes, Reader: reader},
+		Client: cfg,
 	})
 }
 

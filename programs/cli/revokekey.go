@@ -57,17 +57,16 @@ func (r *Remote) KeyRevokers(of *client.Compromise, key ledger.Hash) (out []KeyR
 		if err != nil {
 			return nil, err
 		}
-		nodes, err := c.PerNode()
-		for i, c := range nodes {
+		for _, c := range c.Each() {
 			out = append(out, func(ctx context.Context) KeyRevocationResult {
-				w := KeyRevocationResult{Node: client.RedactURL(r.Nodes[i])}
+				w := KeyRevocationResult{Node: client.RedactURL(c.Nodes().URLs()[0])}
 				if w.Verdict, w.Err = c.RevokeKey(ctx, of); w.Took() {
 					w.Device = describeRekeyed(ctx, c, key, w.LogIndex)
 				}
 				return w
 			})
 		}
-		return out, err
+		return out, nil
 	}
 	if len(r.Nodes) == 0 {
 		return nil, Needs(map[string]string{"node": ""})

@@ -68,8 +68,8 @@ type Config struct {
 	MainNodes   []string `json:"main_nodes,omitempty"`
 	MainChannel string   `json:"main_channel,omitempty"`
 
-	// URLs are those at which readers reach a private channel's node. It accepts only tokens that name one of them. The
-	// default is the IP address and port of the connection.
+	// URLs are those at which clients reach the node, if that differs from its own host in Peers and the port of
+	// Listen. The node announces the first. A private channel's node accepts only tokens that name one of them.
 	URLs []string `json:"urls,omitempty"`
 
 	// FollowersPerAddress limits the concurrent change feed followers from one address. The default is 64, and the node
@@ -399,6 +399,7 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		hosts:        c.hosts,
 		Addresses:    c.Peers,
 		Fixed:        c.FixedPeers,
+		url:          c.clientURL(),
 		Now:          Clock,
 		Settings:     c.Settings,
 		Log:          c.Logger(os.Stderr),

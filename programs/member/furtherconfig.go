@@ -11,13 +11,10 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
-// checkPrivate checks the settings of a private channel's node, which must not show the channel to the network.
+// checkPrivate checks that a private channel's node does not show the channel to the network. It also checks the URLs.
 func (c *Config) checkPrivate() error {
 	switch {
-	case !c.genesis.Private && len(c.URLs) > 0:
-		return errors.New("urls is only for the node of a private channel")
 	case !c.genesis.Private:
-		return nil
 	case c.Monitor != "" && !bootstrap.IsLoopback(c.Monitor):
 		return fmt.Errorf("monitor: %s would show the private channel's metrics to anybody; use a loopback address",
 			c.Monitor)

@@ -45,6 +45,7 @@ type MemberConfig struct {
 	Peers       net.Listener      // accepts peer connections; a sole member needs none
 	Addresses   map[string]string // see Config.Peers
 	Fixed       []string          // see Config.FixedPeers
+	url         string            // what the node announces to clients, or empty
 	accepted    func() uint64     // see Config.AcceptedDecision
 	followers   int               // change feed followers per address; 0 means the default
 	Settings    daemon.Settings   // the monitor, TLS, proxies and limits
@@ -154,7 +155,7 @@ func (cfg MemberConfig) nodeConfig(channel *Channel) (nc node.Config, err error)
 	nc.MLDSAKeys = []crypto.Signer{keys.mldsa, next.mldsa}
 	nc.More = []node.MemberKeys{{Log: next.Log, Cosigning: next.Cosigning, Block: next.Block}}
 	network := peer.Config{Members: channel.Set, Earlier: true, Self: cfg.Name, Key: keys.tls, Channel: channel.ID,
-		Addresses: cfg.Addresses, Fixed: cfg.Fixed, Now: cfg.Now, Log: cfg.Log}
+		Addresses: cfg.Addresses, Fixed: cfg.Fixed, URL: cfg.url, Now: cfg.Now, Log: cfg.Log}
 	if next.tls != nil {
 		network.More = []crypto.Signer{next.tls}
 	}

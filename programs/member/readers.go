@@ -43,6 +43,7 @@ type gate struct {
 	channel *Channel
 	status  *nodeStatus
 	hosts   []string // at which clients reach the node; if empty, the address of the connection
+	url     string   // the one that the node announces, or empty
 	now     func() time.Time
 	secret  string // authenticates session cookies, so a restart ends all sessions
 	// codes maps each unused sign-in code to its reader's token. A link ends up in proxies' logs and browsers'
@@ -51,7 +52,8 @@ type gate struct {
 }
 
 func newGate(status *nodeStatus, cfg MemberConfig) *gate {
-	return &gate{channel: status.channel, status: status, hosts: cfg.hosts, now: cfg.Now, secret: rand.Text()}
+	return &gate{channel: status.channel, status: status, hosts: cfg.hosts, url: cfg.url, now: cfg.Now,
+		secret: rand.Text()}
 }
 
 // guard returns a handler that passes only the requests of readers to next.
@@ -185,8 +187,8 @@ func SignInLink(ctx context.Context, c *http.Client, node string) (string, error
 
 // reachedAt reports whether host is this node. The header Host does not count, because whoever replays a token sets it.
 func (g *gate) reachedAt(r *http.Request, host string) bool {
-	if len(g.hosts) > 0 {
-		return slices.Contains(g.hosts, host)
+	if announced := "https://"+host == g.url; announced || len(g.hosts) > 0 {
+		return announced || slices.Contains(g.hosts, host)
 	}
 	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	return ok && (host == local.String() || local.IP.IsLoopback() && host == fmt.Sprint("localhost:", local.Port))

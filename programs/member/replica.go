@@ -62,6 +62,7 @@ func (c *Config) openPolicy(log *slog.Logger) (*trustpolicy.Keeper, error) {
 		File:      c.Path(bootstrap.PolicyFile),
 		Copy:      filepath.Join(filepath.Dir(c.Data), trustpolicy.CopyName),
 		Client:    client.Config{Nodes: c.Replica.Nodes, Now: Clock},
+		Outbound:  c.Replica.Outbound,
 		Log:       log,
 		Classical: true,
 	})

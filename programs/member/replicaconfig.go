@@ -35,6 +35,9 @@ type ReplicaConfig struct {
 	// exceed what the nodes allow one client: 64 at a member, which is the default, and a quarter of its own at a
 	// replica.
 	Forwards int `json:"forwards,omitempty"`
+
+	// Outbound says where the URLs that members announce may lead.
+	Outbound outbound.Policy `json:"outbound,omitzero"`
 }
 
 // minForwards gives each client one slot.

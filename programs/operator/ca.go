@@ -45,7 +45,6 @@ type issuingCAs struct {
 	cfg        *Config
 	env        *component.Env
 	listener   *listenerCertificate
-	dial       Dialer
 	keeper     *audittrail.Keeper
 	imported   *imported.Store
 	signatures atomic.Int64
@@ -68,6 +67,7 @@ type issuerServices struct {
 type delegation struct {
 	renewed, until atomic.Int64 // when they were last installed, and when they expire, in Unix seconds
 	failures       atomic.Int64 // renewals in a row that failed at some node
+	nodes          atomic.Int64 // how many nodes were in use at the last renewal
 }
 
 func (c *issuingCAs) delegation(i *issuers.Issuer) *delegation {
@@ -107,7 +107,7 @@ func (s *Service) openIssuers(ctx context.Context, cfg *Config, listener *listen
 	if err != nil {
 		return nil, err
 	}
-	c := &issuingCAs{cfg: cfg, env: &s.Env, listener: listener, dial: s.dial, keeper: s.Keeper}
+	c := &issuingCAs{cfg: cfg, env: &s.Env, listener: listener, keeper: s.Keeper}
 	if c.homeDomain.Store(""); cfg.CA.HomeDomain == "" {
 		s.followHomeDomain(c)
 	}
@@ -217,7 +217,7 @@ func (c *issuingCAs) prepare(ctx context.Context, i *issuers.Issuer, force bool)
 	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
 	report, err := c.renewResponders(ctx, i)
-	if err != nil && !force && (report == nil || 3*len(report.Failures) >= len(c.cfg.Ledger.Nodes)) {
+	if err != nil && !force && (report == nil || 3*len(report.Failures) >= report.Nodes) {
 		return reason.New(reason.IssuerNotReady, "too few nodes can answer OCSP for it; try again, or use --force: %v",
 			err)
 	}

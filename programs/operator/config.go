@@ -41,7 +41,8 @@ type Config struct {
 	ExtraHosts []string    `json:"extra_hosts,omitempty"`
 	CA         CAConfig    `json:"ca,omitzero"`
 	Audit      AuditConfig `json:"audit,omitzero"`
-	// Outbound says where URLs from other parties may lead: ACME challenges and other operators' services.
+	// Outbound says where URLs from other parties may lead: ACME challenges, other operators' services and the
+	// nodes that members announce.
 	Outbound outbound.Policy `json:"outbound,omitzero"`
 	// Disabled names the components that do not run.
 	Disabled []string `json:"disabled,omitempty"`

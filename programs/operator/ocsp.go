@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	xocsp "golang.org/x/crypto/ocsp"
@@ -52,30 +53,18 @@ const (
 // changes of membership. The nodes sign the answers, so clients need not trust the relay. Only for imported
 // certificates does the service answer by itself.
 type ocspRelay struct {
-	nodes   []string
-	client  *http.Client
-	state   *failover.Nodes
+	state   atomic.Pointer[failover.Nodes] // replaced when the number of nodes in use changes
 	slots   *share.Slots
 	checker *ocspChecker
 	env     *component.Env
-	ledgers []*client.Client // one for each node
 }
 
 func (c *issuingCAs) mountOCSP(_ context.Context, env *component.Env) error {
-	ledgers, err := env.Ledger.PerNode()
-	if err != nil {
-		return err
-	}
 	relay := &ocspRelay{
-		nodes:   c.cfg.Ledger.Nodes,
-		state:   failover.New(len(c.cfg.Ledger.Nodes), 0),
 		env:     env,
-		ledgers: ledgers,
-		client:  newNodeClient(relayTimeout, c.dial),
 		checker: &ocspChecker{cas: c, journal: env.Issuer, mirror: env.Mirror, now: env.Now},
 		slots:   share.NewSlots(relaySlots, relayPerClient).WithEviction(0, relayTimeout).WithPace(relayPace),
 	}
-	env.OnClose(func() error { relay.client.CloseIdleConnections(); return nil })
 	env.HTTP.Handle(ocspPath, relay)
 	env.HTTP.Handle(ocspPath+"/", relay)
 	return nil
@@ -132,8 +121,15 @@ func (o *ocspRelay) relay(r *http.Request, body []byte, q *question) relayed {
 	}
 	defer leave()
 	claims := map[string]client.Witnesses{}
-	for a := range failover.Ask(r.Context(), o.state, 0, func(ctx context.Context, node int) (relayed, error) {
-		return o.ask(r.WithContext(ctx), o.nodes[node], body)
+	nodes, state := o.env.Ledger.Each(), o.state.Load()
+	if state == nil || state.Count() != len(nodes) {
+		state = failover.New(len(nodes), 0)
+		o.state.Store(state)
+	}
+	for a := range failover.Ask(r.Context(), state, 0, func(ctx context.Context, node int) (relayed, error) {
+		ctx, cancel := context.WithTimeout(ctx, relayTimeout)
+		defer cancel()
+		return askOCSP(r.WithContext(ctx), nodes[node], body)
 	}) {
 		switch got := a.Value.body; {
 		case a.Err != nil || bytes.Equal(got, xocsp.TryLaterErrorResponse):
@@ -145,7 +141,7 @@ func (o *ocspRelay) relay(r *http.Request, body []byte, q *question) relayed {
 		}
 		v, claim := credible, ""
 		if q != nil {
-			v, claim = o.verdict(r.Context(), a.Node, a.Value.body, q)
+			v, claim = o.verdict(r.Context(), nodes[a.Node], a.Value.body, q)
 		}
 		members := claims[claim]
 		if v == unconfirmed {
@@ -153,7 +149,7 @@ func (o *ocspRelay) relay(r *http.Request, body []byte, q *question) relayed {
 			claims[claim] = members
 		}
 		if v == credible || v == unconfirmed && members.Enough() {
-			o.state.Prefer(a.Node)
+			state.Prefer(a.Node)
 			return a.Value
 		}
 	}
@@ -173,14 +169,16 @@ func (o *ocspRelay) signer(ctx context.Context, response []byte, q *question) cl
 
 // verdict checks a node's response. If that differs from the mirror, the node may just be ahead. The mirror then reads
 // the log up to the node's checkpoint, so that a revocation passes as soon as it is final.
-func (o *ocspRelay) verdict(ctx context.Context, node int, response []byte, q *question) (verdict, string) {
+func (o *ocspRelay) verdict(
+	ctx context.Context, node *client.Client, response []byte, q *question,
+) (verdict, string) {
 	v, claim := o.checker.check(ctx, response, q)
 	if v == credible || v == invalid {
 		return v, claim
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	_, checkpoint, err := o.ledgers[node].Checkpoint(ctx)
+	_, checkpoint, err := node.Checkpoint(ctx)
 	if err != nil || o.env.Mirror.Await(ctx, checkpoint.Size) != nil {
 		return v, claim
 	}
@@ -193,18 +191,18 @@ type relayed struct {
 	body   []byte
 }
 
-func (o *ocspRelay) ask(r *http.Request, node string, body []byte) (relayed, error) {
+// askOCSP passes a request on to a client's only node.
+func askOCSP(r *http.Request, node *client.Client, body []byte) (relayed, error) {
 	path := ocspPath
 	if r.Method == http.MethodGet {
 		path = r.URL.EscapedPath()
 	}
-	req, err := http.NewRequestWithContext(r.Context(), r.Method, strings.TrimSuffix(node, "/")+path,
-		bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(r.Context(), r.Method, node.Nodes().URLs()[0]+path, bytes.NewReader(body))
 	if err != nil {
 		return relayed{}, err
 	}
 	req.Header.Set("Content-Type", "application/ocsp-request")
-	resp, err := o.client.Do(req)
+	resp, err := node.HTTP().Do(req)
 	if err != nil {
 		return relayed{}, err
 	}
@@ -251,7 +249,7 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 		daemon.Every(ctx, env.Logger, "renew all OCSP responder certificates",
 			renewalPause, func(ctx context.Context) (failed error) {
 				for _, i := range inUse() {
-					if env.Now().Sub(time.Unix(c.delegation(i).renewed.Load(), 0)).Abs() >= renewalInterval {
+					if c.delegation(i).due(env.Now(), len(env.Ledger.Nodes().URLs())) {
 						_, err := c.renewResponders(ctx, i)
 						failed = errors.Join(failed, err)
 					}
@@ -262,22 +260,25 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 	return nil
 }
 
+// due reports whether the responder certificates need a renewal. They also do when the service has begun to use the
+// announced nodes, which cannot answer for it without one.
+func (d *delegation) due(now time.Time, nodes int) bool {
+	return now.Sub(time.Unix(d.renewed.Load(), 0)).Abs() >= renewalInterval || int64(nodes) > d.nodes.Load()
+}
+
 // renewResponders installs new responder certificates of one issuer. The report is nil if it offered none to a node.
 func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*responders.Report, error) {
-	own, nodes := c.delegation(i), c.cfg.Ledger.Nodes
-	web := newNodeClient(prepareTimeout, c.dial)
-	defer web.CloseIdleConnections()
+	own := c.delegation(i)
 	report, err := responders.Renew(ctx, responders.Config{
 		Client:  c.env.Ledger,
-		HTTP:    web,
-		Nodes:   nodes,
 		CA:      i.Chain[0],
 		Parents: i.Chain[1:],
 		Key:     i.Key,
 		Now:     c.env.Now,
 	})
 	if err == nil {
-		if err = report.Err(); err == nil || own.failures.Load() >= quickRetries && len(report.Failures) < len(nodes) {
+		err = report.Err()
+		if err == nil || own.failures.Load() >= quickRetries && len(report.Failures) < report.Nodes {
 			own.until.Store(report.NotAfter.Unix())
 		}
 	}
@@ -286,6 +287,7 @@ func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*r
 		return report, fmt.Errorf("issuer %s: %w", i.ID, err)
 	}
 	own.failures.Store(0)
+	own.nodes.Store(int64(report.Nodes))
 	own.renewed.Store(c.env.Now().Unix())
 	return report, nil
 }

@@ -186,6 +186,7 @@ func openPolicy(cfg *Config, via *http.Client, now func() time.Time, log *slog.L
 		File:      cfg.Path(cfg.Ledger.Policy),
 		Copy:      cfg.StatePath(trustpolicy.CopyName),
 		Client:    ledgerConfig(cfg.Ledger.Nodes, via, now),
+		Outbound:  cfg.Outbound,
 		Log:       log,
 		Classical: true, // Devices and apps get the proofs that the service fetches.
 	})

@@ -120,9 +120,9 @@ func askStatus(
 	if err != nil || len(first.faults) == 0 {
 		return first, err
 	}
-	nodes, err := c.PerNode()
-	if err != nil || len(nodes) == 1 {
-		return first, err
+	nodes := c.Each()
+	if len(nodes) == 1 {
+		return first, nil
 	}
 	var others []*ledgerStatus
 	for _, node := range nodes {

@@ -112,7 +112,7 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 		return err
 	}
 	a.cfg.Reader = reader
-	keeper, err := trustpolicy.Open(trustpolicy.Config{
+	keeper, err := cli.OpenPolicy(trustpolicy.Config{
 		File:      a.Policy,
 		Copy:      filepath.Join(a.cfg.Dir, trustpolicy.CopyName),
 		Client:    client.Config{Nodes: a.Nodes, Reader: reader},
@@ -127,6 +127,7 @@ func (a *auditRun) follow(ctx context.Context, out, warn io.Writer) error {
 		a.cfg.Samples = -1
 	}
 	a.cfg.FS, a.cfg.Policy, a.cfg.Channel, a.cfg.Nodes = vfs.Default, p, cli.ChannelOf(p.Origin), a.Nodes
+	a.cfg.StandIns = keeper.StandIns
 	auditor, err := audit.Open(a.cfg)
 	if err != nil {
 		return usageUnlessCoded(err)

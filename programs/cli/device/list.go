@@ -70,7 +70,7 @@ The command prints one page. If there are more, it prints the value of --before-
 			query.Set(name, flags.Lookup(name).Value.String())
 		}
 		fetch := func(query url.Values) (*console.Inventory, error) {
-			return fetchInventory(cmd.Context(), c.HTTP(), remote.Nodes,
+			return fetchInventory(cmd.Context(), c.HTTP(), c.Nodes().URLs(),
 				console.InventoryPath(c.Name())+"?"+query.Encode())
 		}
 		switch {

@@ -45,7 +45,8 @@ knows the DID, or the answer is too old.`,
 		if err != nil {
 			return nil, input.Usage(err)
 		}
-		resolver := did.Client{Nodes: r.Nodes, Trust: c.Following(cmd.Context()), Now: time.Now, MaxAge: maxAge}
+		resolver := did.Client{Nodes: c.Nodes().URLs(), HTTP: c.HTTP(), Trust: c.Following(cmd.Context()),
+			Now: time.Now, MaxAge: maxAge}
 		result, err := resolver.Resolve(cmd.Context(), u)
 		if err != nil {
 			return nil, err

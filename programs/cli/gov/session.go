@@ -52,7 +52,7 @@ func withSession[T any](
 	var r cli.Remote
 	return cli.Query(cmd, &r, func(cmd *cobra.Command, c *client.Client, args []string) (none T, err error) {
 		s := newSession(cmd, c)
-		s.nodes = r.Nodes
+		s.nodes = c.Nodes().URLs()
 		if signer := cmd.Flags().Lookup("signer"); signer != nil {
 			s.keyFile = signer.Value.String()
 			if s.key, _, err = input.ReadSigner(s.keyFile); err != nil {

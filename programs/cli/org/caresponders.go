@@ -161,7 +161,6 @@ func (d *responderIssuer) exportKeys(ctx context.Context, c *client.Client) erro
 func (d *responderIssuer) round(ctx context.Context, c *client.Client) error {
 	cfg := responders.Config{
 		Client:   c,
-		Nodes:    d.Nodes,
 		CA:       d.issuer,
 		Key:      d.signer,
 		Validity: d.valid,
