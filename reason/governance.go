@@ -39,7 +39,8 @@ var (
 	Unconfirmed = code(317, "unconfirmed",
 		"Too few members have just confirmed that they can dial the candidate and that it has caught up.")
 	MemberJoining = code(318, "member-joining",
-		"A new member joined in the same block, and takes part in every later decision. Vote again.")
+		"Another organisation is becoming a member, and members join one at a time. Try again once it has joined, "+
+			"or withdraw its admission.")
 	RegistrationForm = code(320, "registration-form",
 		"A field of the registration is missing, too long, or contradicts another.")
 	NameTaken = code(321, "name-taken",

@@ -3,6 +3,7 @@ package online_test
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"crypto/tls"
 	"io"
 	"log/slog"
@@ -35,7 +36,8 @@ type site struct {
 func newSite() *site {
 	s := &site{Consortium: ledgertest.Bootstrap(9, 1), clock: &ledgertest.Clock{}}
 	cfg := nodetest.Config(s.Consortium, vfs.NewMem(), s.clock)
-	cfg.More = []node.MemberKeys{{Cosigning: s.Key(ledgertest.KeyName("ca-a", ledger.KeyCosigning, 2))}}
+	second := s.Key(ledgertest.KeyName("ca-a", ledger.KeyCosigning, 2))
+	cfg.MoreKeys = func() []crypto.Signer { return []crypto.Signer{second} }
 	try(node.Init(cfg))
 	n, err := node.Open(context.Background(), cfg)
 	try(err)

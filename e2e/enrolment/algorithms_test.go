@@ -142,8 +142,7 @@ func TestOrganisationsWithMLDSA(t *testing.T) {
 	s := newOpenSSL4Shell(t, "--no-services")
 	s.run(algorithmsPrelude+
 		`for name in one two line service next/governance; do quorate key new --key-type mldsa87 $name; done
-		quorate gov member change --rotate ca-a --keys next --out set
-		quorate sign --yes --signer next/governance.key --keys q/members/ca-a/state/node/keys set
+		quorate gov member rotate --config q/members/ca-a/quorate.json --signer next/governance.key --out set
 		quorate gov propose --signer q/orgs/ca-a/governance.key --title "a new key" set
 
 		for name in one two; do quorate org agree --org acme-cells --out $name.admin $name.key; done
@@ -174,8 +173,6 @@ func TestOrganisationsWithMLDSA(t *testing.T) {
 		openssl verify -check_ss_sig -CAfile sm2/cert.pem sm2/cert.pem
 		quorate cert submit --signer line.key sm2/cert.pem
 		quorate audit follow --dir audit --once`)
-	s.fails(`(quorate key new --key-type mldsa44 bad/tls && quorate gov member change --rotate ca-a --keys bad `+
-		`--out bad/set)`, `TLS and OCSP clients cannot verify`)
 }
 
 func TestServiceWithMLDSAKey(t *testing.T) {

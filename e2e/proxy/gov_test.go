@@ -4,7 +4,9 @@ package proxy
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -33,8 +35,8 @@ func govCases() []commandCase {
 			[]string{"proposals", "records", "entries", "receipts"}, false, (*world).sameProposalOutput},
 		{"gov list", "gov list", (*world).approvedProposal, noArgs, []string{"proposals", "records", "entries"}, true,
 			nil},
-		{"gov member change", "gov member change", (*world).newMemberKeys, func(w *world, keys string) []string {
-			return []string{"--rotate", "ca-b", "--keys", keys, "--out", keys + ".next"}
+		{"gov member rotate", "gov member rotate", (*world).newNodeConfig, func(w *world, config string) []string {
+			return []string{"--config", config, "--signer", w.governance("ca-a"), "--out", config + ".next"}
 		}, []string{"records", "entries", "epoch"}, true, nil},
 	}
 }
@@ -114,12 +116,16 @@ func (w *world) approvedProposal() string {
 	return logIndex
 }
 
-// newMemberKeys generates keys for a member and returns their directory.
-func (w *world) newMemberKeys() string {
+// newNodeConfig returns a configuration of ca-a in an empty folder, so that its real node gets no new keys.
+func (w *world) newNodeConfig() string {
 	w.t.Helper()
-	keys := w.newPath()
-	w.local("channel", "keys", "--only", "tls,log", keys)
-	return keys
+	dir := w.t.TempDir()
+	config := filepath.Join(dir, "quorate.json")
+	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "state/node/keys"), 0o700),
+		os.WriteFile(config, []byte(`{"node": {"member": "ca-a"}}`), 0o600)); err != nil {
+		w.t.Fatal(err)
+	}
+	return config
 }
 
 // rewriteProposal returns an alteration that changes a proposal page.

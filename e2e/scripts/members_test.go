@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -98,12 +97,11 @@ func newMembersGuide(w *walkThrough) *membersGuide {
 			// Without --delay, every later proposal would wait for two days.
 			"--host ledger.partner.example", "--host localhost --delay 0s --port "+port(10),
 			"ca.partner.example:8443", "localhost:"+port(20),
-			"ca.partner.example:8080", fmt.Sprintf("localhost:%s --admin-listen 127.0.0.1:%s", port(21), port(22)),
-			"quorate sign", "quorate sign --yes"),
+			"ca.partner.example:8080", fmt.Sprintf("localhost:%s --admin-listen 127.0.0.1:%s", port(21), port(22))),
 	}
 }
 
-// do runs one line of the guide. A comment says what the reader waits for, or that it restarts its node.
+// do runs one line of the guide. A comment says what the reader waits for.
 func (g *membersGuide) do(machine, line string) {
 	line = g.addresses.Replace(line)
 	for name, value := range g.placeholders {
@@ -120,10 +118,6 @@ func (g *membersGuide) do(machine, line string) {
 		g.start("service", "env -C ../"+machine+" "+command)
 		g.await("service", "ready ")
 	case daemon:
-		if old := g.daemons[machine]; old != nil {
-			testkit.Check(g.t, old.Process.Signal(syscall.SIGTERM))
-			testkit.Check(g.t, old.Wait())
-		}
 		g.start(machine, command)
 	default:
 		g.remember(g.run(machine, command))

@@ -14,7 +14,8 @@ type identity struct {
 
 	name          string // cosigner name
 	cosigningKeys []tlog.VKey
-	blockKeys     []ledger.Hash // key ids
+	blockKeys     []ledger.Hash             // key ids
+	find          func(id ledger.Hash) bool // see Config.FindKey
 }
 
 // signingKey returns the key with which this member cosigns a state. That is its key in the set that makes the state
@@ -35,7 +36,7 @@ func (me *identity) cosigningKeyIn(b *committee) (tlog.VKey, bool) {
 		if x.name == me.name {
 			return x.vkey, slices.ContainsFunc(me.cosigningKeys, func(k tlog.VKey) bool {
 				return voterOf(k) == x.voter
-			})
+			}) || me.find != nil && me.find(ledger.Sum(ledger.Ed25519SPKI(x.vkey.Public)))
 		}
 	}
 	return tlog.VKey{}, false
@@ -61,7 +62,7 @@ func (me *identity) blockKeyIn(b *committee) (ledger.Hash, bool) {
 	for i, x := range b.members {
 		if x.name == me.name {
 			id := ledger.Sum(b.set.Members[i].Keys[ledger.KeyBlock])
-			return id, slices.Contains(me.blockKeys, id)
+			return id, slices.Contains(me.blockKeys, id) || me.find != nil && me.find(id)
 		}
 	}
 	return ledger.Hash{}, false

@@ -35,6 +35,10 @@ type Config struct {
 	// Execute executes a block, or returns ErrDeferred. The default is state.Execute with Facts.
 	Execute func(parent *state.State, b *ledger.Block) (*state.Executed, error)
 
+	// FindKey reports whether the driver can sign with a key that is in neither Keys nor BlockKeys, because the key is
+	// newer than the machine. id is the SHA-256 of its SubjectPublicKeyInfo. FindKey may be nil.
+	FindKey func(id ledger.Hash) bool
+
 	// The remaining fields concern recovery from a dishonest leader.
 	FinalLog       uint64                 // log in which Cosigners signed; the final state's log is used if it is later
 	Opened         *ledger.OpeningMessage // the newest log's stored opening with its certificate; nil in log 0
@@ -116,7 +120,7 @@ func assemble(cfg Config, ch *chain) *Machine {
 	m := &Machine{
 		cfg:      cfg,
 		chain:    ch,
-		self:     &identity{chain: ch, name: cfg.Self, cosigningKeys: cfg.Keys, blockKeys: cfg.BlockKeys},
+		self:     &identity{ch, cfg.Self, cfg.Keys, cfg.BlockKeys, cfg.FindKey},
 		memory:   &signerMemory{chain: ch, signed: cfg.Memory},
 		certs:    &certificates{chain: ch},
 		verifier: &verifier{chain: ch, results: map[verifiedKey]bool{}},

@@ -16,7 +16,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -47,6 +46,9 @@ type Config struct {
 	Origin  func(log uint64) string
 	Channel ledger.Hash
 	Block   []crypto.Signer // the member's block keys, which sign votes and seals
+	// Find returns a key that is newer than the signer, by the SHA-256 of its SubjectPublicKeyInfo. It returns nil if
+	// the member lacks that key. Find may be nil.
+	Find func(id ledger.Hash) crypto.Signer
 	// Inception allows Open to start with an empty memory if the file is missing. This is safe only for a key that has
 	// never signed, so it is set only when a channel is bootstrapped.
 	Inception bool
@@ -143,12 +145,13 @@ func (s *Signer) VKeys() (out []tlog.VKey) {
 // BlockKeys returns the ids of the keys that sign votes and seals.
 func (s *Signer) BlockKeys() (out []ledger.Hash) {
 	for _, k := range s.cfg.Block {
-		out = append(out, blockKeyID(k))
+		out = append(out, KeyID(k))
 	}
 	return out
 }
 
-func blockKeyID(k crypto.Signer) ledger.Hash {
+// KeyID returns the SHA-256 of an Ed25519 key's SubjectPublicKeyInfo.
+func KeyID(k crypto.Signer) ledger.Hash {
 	return ledger.Sum(ledger.Ed25519SPKI(k.Public().(ed25519.PublicKey)))
 }
 
@@ -261,12 +264,12 @@ func (m *Memory) record(channel ledger.Hash) record {
 
 // cosign signs a statement with the given cosigning key.
 func (s *Signer) cosign(st commit.Statement, by tlog.VKey) (commit.Signed, error) {
-	i := slices.IndexFunc(s.VKeys(), func(k tlog.VKey) bool { return k.Equal(by) })
-	if i < 0 {
-		return commit.Signed{}, fmt.Errorf("this node does not have the cosigning key %08x", by.ID())
+	key, err := s.key(s.cfg.Keys, ledger.Sum(ledger.Ed25519SPKI(by.Public)))
+	if err != nil {
+		return commit.Signed{}, err
 	}
 	cp := tlog.Checkpoint{Origin: s.cfg.Origin(st.Log), Size: st.Size, Root: st.Root}
-	sig, err := cp.Cosign(s.cfg.Name, st.Time, s.cfg.Keys[i])
+	sig, err := cp.Cosign(s.cfg.Name, st.Time, key)
 	if err != nil {
 		return commit.Signed{}, fmt.Errorf("cosigning size %d: %w", st.Size, err)
 	}
@@ -281,7 +284,7 @@ func (s *Signer) cosign(st commit.Statement, by tlog.VKey) (commit.Signed, error
 // signPromises signs the requested votes and seal.
 func (s *Signer) signPromises(o *commit.Sign, out *commit.Remembered) error {
 	for _, v := range o.Votes {
-		key, err := s.blockKey(v.Key)
+		key, err := s.key(s.cfg.Block, v.Key)
 		if err != nil {
 			return err
 		}
@@ -292,7 +295,7 @@ func (s *Signer) signPromises(o *commit.Sign, out *commit.Remembered) error {
 		out.Votes = append(out.Votes, vote)
 	}
 	if o.Seal != nil {
-		key, err := s.blockKey(o.Seal.Key)
+		key, err := s.key(s.cfg.Block, o.Seal.Key)
 		if err != nil {
 			return err
 		}
@@ -305,11 +308,17 @@ func (s *Signer) signPromises(o *commit.Sign, out *commit.Remembered) error {
 	return nil
 }
 
-func (s *Signer) blockKey(id ledger.Hash) (crypto.Signer, error) {
-	for _, k := range s.cfg.Block {
-		if blockKeyID(k) == id {
+// key returns the key with an id from a list, or else from cfg.Find.
+func (s *Signer) key(list []crypto.Signer, id ledger.Hash) (crypto.Signer, error) {
+	for _, k := range list {
+		if KeyID(k) == id {
 			return k, nil
 		}
 	}
-	return nil, fmt.Errorf("this node does not have the block key %x", id[:8])
+	if s.cfg.Find != nil {
+		if k := s.cfg.Find(id); k != nil {
+			return k, nil
+		}
+	}
+	return nil, fmt.Errorf("this node does not have the key %x", id[:8])
 }

@@ -39,13 +39,13 @@ type Config struct {
 	CosigningKey crypto.Signer // cosigns checkpoints
 	BlockKey     crypto.Signer // signs block headers
 
-	// MLDSAKeys are this member's ML-DSA-44 keys, for any member sets. Nil items are ignored. A node with an empty list
-	// takes no part in post-quantum checkpoints.
+	// MLDSAKeys are this member's ML-DSA-44 keys. A node with an empty list takes no part in post-quantum checkpoints.
 	MLDSAKeys []crypto.Signer
 
-	// More holds this member's keys for future or previous member sets. The active member set determines which keys
-	// sign.
-	More []MemberKeys
+	// MoreKeys returns this member's keys for future or previous member sets, for any purposes. The active member set
+	// determines which keys sign. The node calls it whenever it lacks a key, so a new key needs no restart. It must be
+	// safe for concurrent use, and may be nil.
+	MoreKeys func() []crypto.Signer
 
 	Now func() time.Time // the clock; required
 	Log *slog.Logger     // required
@@ -125,6 +125,14 @@ func checkPlatform(intBits int) error {
 // check returns why no node can run with this build and configuration, or nil.
 func (cfg *Config) check() error {
 	return cmp.Or(checkPlatform(cmp.Or(cfg.intBits, strconv.IntSize)), cfg.Engines.Check())
+}
+
+// moreKeys returns the result of MoreKeys, if that is set.
+func (cfg *Config) moreKeys() []crypto.Signer {
+	if cfg.MoreKeys == nil {
+		return nil
+	}
+	return cfg.MoreKeys()
 }
 
 // resendInterval returns the pause before the backlog is checked and sent to the leader again: 2 s by default.

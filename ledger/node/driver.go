@@ -341,6 +341,7 @@ func (d *driver) openMachine(st *state.State, f *layout.Final, memory *commit.Si
 		Final:          st,
 		Cosigners:      cosigners,
 		Keys:           d.signer.VKeys(),
+		FindKey:        func(id ledger.Hash) bool { return d.keyring.find(id) != nil },
 		Self:           d.roster.members().CosignerName(d.cfg.Member),
 		Memory:         memory,
 		RenewInterval:  millis(d.cfg.Resign),

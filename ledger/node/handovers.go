@@ -32,6 +32,7 @@ const (
 type handover struct {
 	*tally                   // of the set before
 	before *ledger.MemberSet // the set that hands over
+	height uint64            // of the block
 	at     uint64            // the block's time, in seconds since 1970
 }
 
@@ -59,7 +60,7 @@ func (q *postQuantum) readHandover(number uint64) (*handover, error) {
 	if read(record.KindHeight, next.From-1, &block); err != nil {
 		return nil, err
 	}
-	h := &handover{at: max(1, uint64(block.Time.Time().Unix()))}
+	h := &handover{height: next.From - 1, at: max(1, uint64(block.Time.Time().Unix()))}
 	if h.before, err = ledger.ParseMemberSet(old.Document); err != nil {
 		return nil, fmt.Errorf("parsing the previous member set: %w", err)
 	}

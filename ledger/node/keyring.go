@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"crypto"
 	"crypto/ed25519"
@@ -9,9 +8,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/cosign"
 	"github.com/quorate-pki/quorate/ledger/node/final"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -20,39 +21,40 @@ import (
 // ErrKeys means that the node lacks a private key that the active member set assigns to this member.
 var ErrKeys = errors.New("this node lacks a key that the member set requires")
 
-// MemberKeys are additional keys of this member, for a future or a previous member set. The node signs with a key from
-// the height at which a member set that lists the key becomes active.
-type MemberKeys struct {
-	Log, Cosigning, Block crypto.Signer // any may be nil
-}
-
 // A keyring picks this member's Ed25519 keys for a member set. It is safe for concurrent use.
 type keyring struct {
 	cfg    *Config
 	roster *roster
+	found  sync.Map // the results of find, by key id
 
 	patience context.Context // ends when the loop must stop waiting for a key
 }
 
-// keysFor returns all of this member's private keys for a purpose. They wait for a hardware module that is away.
-func (ring *keyring) keysFor(purpose uint64) (out []crypto.Signer) {
-	add := func(k crypto.Signer) {
-		if k != nil {
+// withMore returns the given keys and the Ed25519 keys of Config.MoreKeys. They wait for a module that is away.
+func (ring *keyring) withMore(keys ...crypto.Signer) (out []crypto.Signer) {
+	for _, k := range append(keys, ring.cfg.moreKeys()...) {
+		if k == nil {
+			continue
+		}
+		if _, ok := k.Public().(ed25519.PublicKey); ok {
 			out = append(out, ring.withRetries(k))
 		}
 	}
-	all := append([]MemberKeys{{ring.cfg.LogKey, ring.cfg.CosigningKey, ring.cfg.BlockKey}}, ring.cfg.More...)
-	for _, k := range all {
-		switch purpose {
-		case ledger.KeyLog:
-			add(k.Log)
-		case ledger.KeyCosigning:
-			add(k.Cosigning)
-		case ledger.KeyBlock:
-			add(k.Block)
+	return out
+}
+
+// find returns this member's Ed25519 key with an id, or nil.
+func (ring *keyring) find(id ledger.Hash) crypto.Signer {
+	if k, ok := ring.found.Load(id); ok {
+		return k.(crypto.Signer)
+	}
+	for _, k := range ring.withMore(ring.cfg.LogKey, ring.cfg.CosigningKey, ring.cfg.BlockKey) {
+		if cosign.KeyID(k) == id {
+			ring.found.Store(id, k)
+			return k
 		}
 	}
-	return out
+	return nil
 }
 
 // keyIn returns this member's private key for a purpose in the set m. It returns nil if the member is not in m or the
@@ -62,12 +64,7 @@ func (ring *keyring) keyIn(m *ledger.MemberSet, purpose uint64) crypto.Signer {
 	if row == nil {
 		return nil
 	}
-	for _, k := range ring.keysFor(purpose) {
-		if bytes.Equal(ledger.Ed25519SPKI(k.Public().(ed25519.PublicKey)), row.Keys[purpose]) {
-			return k
-		}
-	}
-	return nil
+	return ring.find(ledger.Sum(row.Keys[purpose]))
 }
 
 // haveKeys returns ErrKeys if the node lacks a key that the newest verified member set assigns to this member. A node

@@ -43,7 +43,7 @@ func (d *driver) follow(s *membership) error {
 		switch err := d.cfg.Network.Follow(s.set, s.before); {
 		// The node keeps its old TLS key and still cosigns; Health reports the missing key.
 		case errors.Is(err, peer.ErrNoKey):
-			d.cfg.Log.Error("A KEY IS MISSING: put the new key file next to the old one and restart this node", "err",
+			d.cfg.Log.Error("A KEY IS MISSING: put the new key into the key directory, and restart this node", "err",
 				err)
 		case err != nil:
 			return err

@@ -128,10 +128,7 @@ func (q *postQuantum) cosignMLDSA(cp tlog.Checkpoint, set *ledger.MemberSet, at 
 		return nil, fmt.Errorf("this member is not in member set %d", set.Number)
 	}
 	want, _ := set.PostQuantumKey(row)
-	for _, key := range q.cfg.MLDSAKeys {
-		if key == nil {
-			continue
-		}
+	for _, key := range slices.Concat(q.cfg.MLDSAKeys, q.cfg.moreKeys()) {
 		if public, ok := key.Public().(*mldsa.PublicKey); ok && bytes.Equal(public.Bytes(), want.Public) {
 			s, err := tlog.CosignMLDSA(cp, want, at, key)
 			if err != nil {

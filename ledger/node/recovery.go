@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -32,19 +31,17 @@ func (d *driver) proposeOpening(o *ledger.Opening) (commit.Input, error) {
 	if o.Start.Header == d.continued.Start.Header {
 		o.Reset = d.continued.reset
 	}
-	for _, key := range d.keyring.keysFor(ledger.KeyBlock) {
-		if ledger.Sum(ledger.Ed25519SPKI(key.Public().(ed25519.PublicKey))) != o.Key {
-			continue
-		}
-		signed, err := o.Sign(key)
-		if err != nil {
-			return nil, fmt.Errorf("signing the opening of log %d: %w", o.Log, err)
-		}
-		m := &ledger.OpeningMessage{Opening: signed, Decoded: o}
-		d.exchange.broadcast(bundle{Openings: [][]byte{m.Encode()}})
-		return commit.Opening{Message: m}, nil
+	key := d.keyring.find(o.Key)
+	if key == nil {
+		return nil, fmt.Errorf("this node lacks the block key %x", o.Key[:8])
 	}
-	return nil, fmt.Errorf("this node lacks the block key %x", o.Key[:8])
+	signed, err := o.Sign(key)
+	if err != nil {
+		return nil, fmt.Errorf("signing the opening of log %d: %w", o.Log, err)
+	}
+	m := &ledger.OpeningMessage{Opening: signed, Decoded: o}
+	d.exchange.broadcast(bundle{Openings: [][]byte{m.Encode()}})
+	return commit.Opening{Message: m}, nil
 }
 
 // announceWant notifies the peers that this member wants a log sealed, or no longer does.

@@ -160,8 +160,8 @@ func TestRejoinWithRotatedKeys(t *testing.T) {
 		if name != "ca-d" {
 			return
 		}
-		second := cfg.More[0]
-		cfg.LogKey, cfg.CosigningKey, cfg.BlockKey, cfg.More = second.Log, second.Cosigning, second.Block, nil
+		second := cfg.MoreKeys()
+		cfg.LogKey, cfg.CosigningKey, cfg.BlockKey, cfg.MoreKeys = second[0], second[1], second[2], nil
 		cfg.WrapExchange = func(way http.RoundTripper) http.RoundTripper {
 			return roundTrip(func(r *http.Request) (*http.Response, error) {
 				resp, err := way.RoundTrip(r)

@@ -25,11 +25,12 @@ func (d *driver) openSigner(st *state.State, f *layout.Final) error {
 	d.signer, err = cosign.Open(cosign.Config{
 		FS:        d.cfg.FS,
 		Path:      path.Join(d.cfg.Dir, layout.Signer),
-		Keys:      d.keyring.keysFor(ledger.KeyCosigning),
+		Keys:      d.keyring.withMore(d.cfg.CosigningKey),
 		Name:      d.roster.members().CosignerName(d.cfg.Member),
 		Origin:    d.roster.members().Origin,
 		Channel:   ch.Channel,
-		Block:     d.keyring.keysFor(ledger.KeyBlock),
+		Block:     d.keyring.withMore(d.cfg.BlockKey),
+		Find:      d.keyring.find,
 		Inception: len(f.Checkpoint) == 0 || d.rejoins || d.roster.members().ByName(d.cfg.Member) == nil,
 	})
 	return err

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"crypto"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -124,7 +123,10 @@ func (c *Cluster) clock(name string) func() time.Time {
 func (c *Cluster) Dir(name string) string { return filepath.Join(c.dir, name) }
 
 func (c *Cluster) config(name string) node.Config {
-	second := func(p uint64) ed25519.PrivateKey { return c.C.Key(ledgertest.KeyName(name, p, 2)) }
+	var second []crypto.Signer
+	for _, purpose := range []uint64{ledger.KeyLog, ledger.KeyCosigning, ledger.KeyBlock} {
+		second = append(second, c.C.Key(ledgertest.KeyName(name, purpose, 2)))
+	}
 	log := slog.New(slog.NewTextHandler(testWriter{c.t, name}, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	return node.Config{
 		FS:           c.signed[name],
@@ -135,9 +137,7 @@ func (c *Cluster) config(name string) node.Config {
 		LogKey:       c.C.Key(name + "/log"),
 		CosigningKey: c.C.Key(name + "/cosigning"),
 		BlockKey:     c.C.Key(name + "/block"),
-		More: []node.MemberKeys{
-			{Log: second(ledger.KeyLog), Cosigning: second(ledger.KeyCosigning), Block: second(ledger.KeyBlock)},
-		},
+		MoreKeys:     func() []crypto.Signer { return second },
 		Now:          c.clock(name),
 		Log:          log,
 		MLDSAKeys:    []crypto.Signer{c.C.MLDSAKey(name + "/mldsa"), c.C.MLDSAKey(name + "/mldsa-2")},
@@ -228,12 +228,13 @@ func (c *Cluster) open(ctx context.Context, name string) (*node.Member, error) {
 		addresses[other] = p.Address()
 	}
 	cfg.Listen = l
+	second := c.C.Key(ledgertest.KeyName(name, ledger.KeyTLS, 2))
 	network := peer.Config{
 		Members:   c.C.Set,
 		Channel:   c.C.Channel,
 		Self:      name,
 		Key:       c.C.Key(name + "/tls"),
-		More:      []crypto.Signer{c.C.Key(ledgertest.KeyName(name, ledger.KeyTLS, 2))},
+		More:      func() []crypto.Signer { return []crypto.Signer{second} },
 		Addresses: addresses,
 		Now:       cfg.Now,
 		Log:       cfg.Log,

@@ -1,6 +1,7 @@
 package peer_test
 
 import (
+	"crypto"
 	"io"
 	"net/http"
 	"slices"
@@ -139,7 +140,8 @@ func TestAnnouncementsFollowKeys(t *testing.T) {
 	a.expect("after the rotation", "ca-b", "owner:1")
 
 	cfg := config(c, "ca-b", map[string]string{"ca-b": "owner:2"}, io.Discard)
-	cfg.Channel, cfg.More, cfg.Now = c.Channel, append(cfg.More, c.Key(newKey)), func() time.Time { return a.now }
+	cfg.Channel, cfg.Now = c.Channel, func() time.Time { return a.now }
+	cfg.More = func() []crypto.Signer { return []crypto.Signer{c.Key(newKey)} }
 	b := &book{Network: testkit.Must(peer.New(cfg)), t: t}
 	b.announce()
 	b.follow(rotated, c.Set)

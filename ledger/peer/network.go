@@ -8,9 +8,11 @@
 package peer
 
 import (
+	"bytes"
 	"context"
 	"crypto"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -55,9 +57,12 @@ type Config struct {
 	Earlier bool              // Members may be outdated, so New does not check Key against it
 	Self    string            // this member's name; it need not be a member yet
 	Key     crypto.Signer     // this member's TLS key: ECDSA P-256 or P-384, or Ed25519; safe for concurrent use
-	More    []crypto.Signer   // further TLS keys, for the previous or a future member set
 	Now     func() time.Time  // required
 	Log     *slog.Logger      // required
+
+	// More returns further keys, for the previous or a future member set. The network calls it whenever it lacks the
+	// key that a set names. It must be safe for concurrent use, and may be nil.
+	More func() []crypto.Signer
 
 	Channel ledger.Hash // the channel id, to which announcements are bound
 	// Addresses maps member names to first guesses of the host:port where they listen for peers. Any may be missing.
@@ -71,10 +76,11 @@ type Config struct {
 type Network struct {
 	self             string
 	channel          ledger.Hash
-	addresses        map[string]string          // Config.Addresses
-	fixed            map[string]bool            // Config.Fixed
-	url              string                     // Config.URL
-	certs            map[string]tls.Certificate // certificates for this member's own keys, by SPKI
+	addresses        map[string]string      // Config.Addresses
+	fixed            map[string]bool        // Config.Fixed
+	url              string                 // Config.URL
+	certs            sync.Map               // certificates for this member's own keys, by SPKI
+	more             func() []crypto.Signer // Config.More
 	now              func() time.Time
 	log              *slog.Logger
 	handshakeTimeout time.Duration
@@ -123,7 +129,7 @@ func New(cfg Config) (*Network, error) {
 	}
 	n := &Network{
 		self:             cfg.Self,
-		certs:            map[string]tls.Certificate{},
+		more:             cfg.More,
 		addresses:        maps.Clone(cfg.Addresses),
 		fixed:            map[string]bool{},
 		url:              cfg.URL,
@@ -143,15 +149,12 @@ func New(cfg Config) (*Network, error) {
 	if err := n.configureAddresses(cfg.Fixed); err != nil {
 		return nil, err
 	}
-	for _, key := range append([]crypto.Signer{cfg.Key}, cfg.More...) {
-		cert, spki, err := selfSigned(key, cfg.Now())
-		if err != nil {
-			return nil, fmt.Errorf("peer: TLS key of %q: %w", cfg.Self, err)
-		}
-		if n.certs[spki] = cert; len(n.cert.Certificate) == 0 {
-			n.cert = cert
-		}
+	cert, spki, err := selfSigned(cfg.Key, cfg.Now())
+	if err != nil {
+		return nil, fmt.Errorf("peer: TLS key of %q: %w", cfg.Self, err)
 	}
+	n.cert = cert
+	n.certs.Store(spki, cert)
 	if err := n.follow(cfg.Members, nil); err != nil {
 		return nil, err
 	}
@@ -212,12 +215,39 @@ var ErrNoKey = errors.New("peer: no key")
 // CheckOwnKey returns ErrNoKey if this member lacks the TLS key that set assigns to it. A node that is not in set needs
 // no key.
 func (n *Network) CheckOwnKey(set *ledger.MemberSet) error {
-	if row := set.ByName(n.self); row != nil {
-		if _, has := n.certs[string(row.Keys[ledger.KeyTLS])]; !has {
-			return fmt.Errorf("%w: the TLS key of %s in member set %d", ErrNoKey, n.self, set.Number)
-		}
+	row := set.ByName(n.self)
+	if row == nil {
+		return nil
+	}
+	if _, has := n.certs.Load(string(row.Keys[ledger.KeyTLS])); !has && !n.addOwnKey(row.Keys[ledger.KeyTLS]) {
+		return fmt.Errorf("%w: the TLS key of %s in member set %d", ErrNoKey, n.self, set.Number)
 	}
 	return nil
+}
+
+// addOwnKey looks for a key among Config.More, and reports whether it has made a certificate for it. It presents that
+// certificate from now on if the followed set names the key.
+func (n *Network) addOwnKey(wanted []byte) bool {
+	if n.more == nil {
+		return false
+	}
+	for _, key := range n.more() {
+		if spki, _ := x509.MarshalPKIXPublicKey(key.Public()); !bytes.Equal(spki, wanted) {
+			continue
+		}
+		cert, spki, err := selfSigned(key, n.now())
+		if err != nil {
+			n.log.Error("cannot use the new TLS key", "err", err)
+			return false
+		}
+		n.mu.Lock()
+		if n.certs.Store(spki, cert); n.keys[n.self] == spki {
+			n.cert = cert
+		}
+		n.mu.Unlock()
+		return true
+	}
+	return false
 }
 
 // FollowIf is like Follow, for a set that may never have become active. It switches to the set so that the callback can
@@ -293,8 +323,8 @@ func (n *Network) follow(set, before *ledger.MemberSet) error {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if cert, has := n.certs[keys[n.self]]; has {
-		n.cert = cert
+	if cert, has := n.certs.Load(keys[n.self]); has {
+		n.cert = cert.(tls.Certificate)
 	}
 	n.keys, n.names, n.followed = keys, names, set
 	return nil

@@ -12,7 +12,7 @@ import (
 )
 
 // This file adds members. A proposal admits a candidate, and the candidate's ready operation changes the member set.
-// There is at most one admission, and a newer one replaces it. docs/decisions/03-membership.md explains the design.
+// There is at most one admission at a time. docs/decisions/03-membership.md explains the design.
 
 // An Admission is the record of an admission with its parsed member set. Nobody may modify it.
 type Admission struct {
@@ -73,7 +73,8 @@ type Applicant struct {
 func (s *State) Applicants() (out []Applicant) {
 	current := s.registry.newestSet()
 	for _, index := range s.registry.live() {
-		p, next := s.registry.proposals[index], s.registry.proposedSet(index)
+		p := s.registry.proposals[index]
+		next := s.registry.setIn(&p.Propose)
 		if next == nil || current.Newcomer(next) == nil {
 			continue
 		}
@@ -249,16 +250,16 @@ func (r *registry) pendingChangeOfMembers() (index uint64, ok bool) {
 	m := r.newestSet().MemberSet
 	for _, index := range r.live() {
 		supported := countChoice(r.proposals[index], m, ledger.Approve) > uint64(len(m.Members))-m.Quorum
-		if next := r.proposedSet(index); supported && next != nil && m.Newcomer(next) == nil {
+		if next := r.setIn(&r.proposals[index].Propose); supported && next != nil && m.Newcomer(next) == nil {
 			return index, true
 		}
 	}
 	return 0, false
 }
 
-// proposedSet returns the member set in a live proposal if it follows the current one, and otherwise nil.
-func (r *registry) proposedSet(index uint64) *ledger.MemberSet {
-	c := changeIn(&r.proposals[index].Propose)
+// setIn returns the member set in a proposal if it follows the current one, and otherwise nil.
+func (r *registry) setIn(p *ledger.Propose) *ledger.MemberSet {
+	c := changeIn(p)
 	if c == nil {
 		return nil
 	}

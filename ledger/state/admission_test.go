@@ -142,6 +142,8 @@ func TestCandidateCountsOnlyWhenReady(t *testing.T) {
 func TestReadyNeedsFreshConfirmations(t *testing.T) {
 	x := start(t, 4, plenty, nil)
 	earlier := newApplication(x, "ca-f").approve()
+	expect(t, x.one(ledger.EncodeBody(ledger.OpWithdraw, ledger.Withdraw{Proposal: earlier.index}), govA),
+		reason.Accepted)
 	a := newApplication(x, "ca-e").approve()
 	dated := func(offset time.Duration) ledger.Confirmation {
 		return x.c.Ready(x.members(), a.change.Document, x.now.Add(offset), a.index, "ca-c").Confirmations[0]

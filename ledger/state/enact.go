@@ -32,12 +32,13 @@ func majority(m *ledger.MemberSet) uint64 { return uint64(len(m.Members))/2 + 1 
 // A ballot combines the strictest requirements of all operations in a proposal.
 type ballot struct {
 	threshold       uint64
-	grants, removes bool
+	grants, removes bool // whether it must wait for the minimum delay, and whether it must not wait
 }
 
 // ballotOf returns the requirements of a proposal in the current state.
 func (f *applier) ballotOf(p *ledger.Propose) (ballot, *reason.Error) {
 	var b ballot
+	var operations []any
 	for _, raw := range p.Bodies {
 		h, args, refusal := f.parseProposed(raw)
 		if refusal != nil {
@@ -46,7 +47,9 @@ func (f *applier) ballotOf(p *ledger.Propose) (ballot, *reason.Error) {
 		k := h.kind(f.st, args)
 		b.threshold = max(b.threshold, k.threshold(f.st.registry.newestSet().MemberSet))
 		b.grants, b.removes = b.grants || k.effect&grantsPrivileges != 0, b.removes || k.effect&removesPrivileges != 0
+		operations = append(operations, args)
 	}
+	b.grants = b.grants && !f.st.mayAdmitAtOnce(operations)
 	return b, nil
 }
 

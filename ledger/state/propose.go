@@ -64,7 +64,7 @@ func validatePropose(val *validator, op *operation, p *ledger.Propose) (*outcome
 	}
 	// Removing privileges must never be delayed, and granting them must wait for at least the consortium's delay.
 	need, refusal := val.fold.ballotOf(p)
-	switch {
+	switch refusal = cmp.Or(refusal, val.fold.checkNoOtherNewcomer(p)); {
 	case refusal != nil:
 		return refuse(refusal), nil
 	case need.removes && p.Delay > 0:
@@ -137,6 +137,9 @@ func validateVote(val *validator, op *operation, v *ledger.Vote) (*outcome, erro
 		return refuse(reason.New(reason.ProposalDiffers, "")), nil
 	}
 	if refusal := signedVote(p, v, op.tx.Tx.Signers, m); refusal != nil {
+		return refuse(refusal), nil
+	}
+	if refusal := val.fold.checkNoOtherNewcomer(&p.Propose); refusal != nil && v.Choice == ledger.Approve {
 		return refuse(refusal), nil
 	}
 	counted := countVotes(val.fold, p, v, by, op.at)

@@ -4,7 +4,6 @@ import (
 	"crypto"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
@@ -31,17 +30,6 @@ type GeneratedKey struct {
 	ID      string `json:"key_id"`  // SHA-256 of the SubjectPublicKeyInfo, in hex
 	// External is true if the private key's file only refers to a key in a module or an agent.
 	External bool `json:"external"`
-}
-
-// AdminKeyFiles describes the keys admin-1 to admin-n in dir. n is the value of an --admins flag.
-func AdminKeyFiles(dir string, n int) (files []NewKeyFile, _ error) {
-	if n < 1 || n > 16 {
-		return nil, input.Usage(fmt.Errorf("--admins %d is out of range: use 1 to 16", n))
-	}
-	for i := range n {
-		files = append(files, NewKeyFile{Name: filepath.Join(dir, fmt.Sprint("admin-", i+1)), Kind: profile.P256})
-	}
-	return files, nil
 }
 
 // GenerateKeys generates keys and creates their directories. If any of the files exists, it generates none. token
@@ -93,32 +81,6 @@ func (f NewKeyFile) create(token string) (crypto.Signer, error) {
 func TokenFlag(cmd *cobra.Command, token *string) {
 	cmd.Flags().StringVar(token, "pkcs11", "",
 		"generate the keys in the token with this PKCS#11 `URI`; the .key files then only refer to them")
-}
-
-// PrintKeys prints a table of generated keys.
-func PrintKeys(out io.Writer, keys []GeneratedKey) error {
-	table := NewTable("PRIVATE KEY", "KEY ID", "KEPT IN")
-	for _, k := range keys {
-		table.Add(k.Private, k.ID, map[bool]string{false: "the file", true: "a module"}[k.External])
-	}
-	return table.Print(out)
-}
-
-// CopyPublicKeys copies the public key files to dir, which can then be sent to others as a whole.
-func CopyPublicKeys(dir string, keys []GeneratedKey) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return input.Usage(err)
-	}
-	for _, k := range keys {
-		data, err := os.ReadFile(k.Public)
-		if err != nil {
-			return err
-		}
-		if err := input.WriteNamed(filepath.Join(dir, filepath.Base(k.Public)), data); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // NewKey returns a function that generates one key as name.key and name.pub. It uses the PKCS#11 token if there is one

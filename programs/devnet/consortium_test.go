@@ -45,16 +45,6 @@ func TestResponderKeysInMemberSet(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// A key that differs from the member set's is refused before the member starts.
-		other := m
-		other.Keys = map[uint64][]byte{}
-		for p, k := range m.Keys {
-			other.Keys[p] = k
-		}
-		other.Keys[ledger.KeyResponder] = m.Keys[ledger.KeyTLS]
-		if _, err := keys.ResponderIn(&other); err == nil {
-			t.Errorf("%s: accepted a responder key that is not in the member set", m.Name)
-		}
 		if spki, err := ca.SPKI(keys.Responder.Public()); err != nil ||
 			!bytes.Equal(spki, m.Keys[ledger.KeyResponder]) {
 			t.Errorf("%s signs with another key: %v", m.Name, err)

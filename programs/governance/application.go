@@ -330,7 +330,7 @@ func (a *Application) operations(
 	}
 	newcomer := ledger.Member{Number: b.LastNumber + 1, Name: a.Name, Org: id, Keys: a.Seat.Keys}
 	next.Members = append(next.Members, newcomer)
-	change, err := changeTo(b.Members, next, 0)
+	change, err := ChangeTo(b.Members, next, 0)
 	if err != nil {
 		return nil, nil, err
 	}

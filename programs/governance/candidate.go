@@ -43,6 +43,25 @@ func NewestCandidate(ctx context.Context, c *client.Client, now time.Time) (*Can
 	return candidate, nil
 }
 
+// ApprovedCandidate returns the applicant that the members have approved and that has not joined yet, or nil. If its
+// activation delay still runs, only Name and Proposal are set. members must be the current set.
+func ApprovedCandidate(ctx context.Context, c *client.Client, members *ledger.MemberSet) (*Candidate, error) {
+	candidate, err := NewestCandidate(ctx, c, time.Now())
+	if err != nil || candidate != nil && candidate.Pending() {
+		return candidate, err
+	}
+	for p, err := range Proposals(ctx, c, 0, false) {
+		if err != nil {
+			return nil, err
+		}
+		_, next := NextMembers(p.Proposal.Proposal.Operations)
+		if p.Status.Due != nil && next != nil && next.Number == members.Number+1 && members.Newcomer(next) != nil {
+			return &Candidate{Name: members.Newcomer(next).Name, Proposal: p.Proposal.LogIndex}, nil
+		}
+	}
+	return nil, nil
+}
+
 // Pending reports whether the candidate can still become a member.
 func (c *Candidate) Pending() bool { return c.State == record.AdmissionPending.String() }
 

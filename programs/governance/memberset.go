@@ -4,44 +4,31 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
-	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A MemberChange gives a member new keys, or changes the quorum.
-type MemberChange struct {
-	Rotate string // name of the member, or empty
-	Keys   string // directory of its new public keys
-	Quorum uint64 // 0 means the smallest number above two thirds
-}
-
-// Write applies the change to the member set now, checks that the result may follow it, and writes the result to a file
-// for quorate sign.
-func (e MemberChange) Write(now *ledger.MemberSet, path string) (*ledger.MemberSet, error) {
+// Rotation returns the change that gives a member of the set now the node keys in keys, by purpose. governance, whose
+// SubjectPublicKeyInfo is spki, signs it and is the member's governance key afterwards.
+func Rotation(
+	now *ledger.MemberSet, name string, keys map[uint64][]byte, governance ledger.Signer, spki []byte,
+) (*ledger.MemberSetChange, error) {
 	next := now.Successor()
-	switch {
-	case (e.Rotate != "") != (e.Keys != ""):
-		return nil, input.Usage(errors.New("give both --rotate and --keys, or neither"))
-	case e.Rotate != "" && next.ByName(e.Rotate) == nil:
-		return nil, notAMember(now, e.Rotate)
-	case e.Rotate != "":
-		if err := e.rotate(next.ByName(e.Rotate)); err != nil {
-			return nil, err
-		}
-	}
-	change, err := changeTo(now, next, e.Quorum)
+	maps.Copy(next.ByName(name).Keys, keys)
+	next.ByName(name).Keys[ledger.KeyGovernance] = spki
+	change, err := ChangeTo(now, next, now.Quorum)
 	if err != nil {
 		return nil, err
 	}
-	return next, WriteMemberFile(path, ledger.MemberSetLink{Document: change.Document, Signatures: change.Signatures})
+	consent, err := ledger.SignMemberSet(change.Document, governance)
+	change.Signatures = append(change.Signatures, consent)
+	return change, err
 }
 
 // Removal returns the operation that removes a member from the set now. A quorum of 0 means the smallest number above
@@ -54,7 +41,7 @@ func Removal(now *ledger.MemberSet, name string, quorum uint64) ([]byte, error) 
 	if len(next.Members) == 0 {
 		return nil, input.Usage(fmt.Errorf("%s is the only member; another must join before it can leave", name))
 	}
-	change, err := changeTo(now, next, quorum)
+	change, err := ChangeTo(now, next, quorum)
 	if err != nil {
 		return nil, err
 	}
@@ -63,14 +50,10 @@ func Removal(now *ledger.MemberSet, name string, quorum uint64) ([]byte, error) 
 
 func removeMember(set *ledger.MemberSet, name string) error {
 	if set.ByName(name) == nil {
-		return notAMember(set, name)
+		return input.Usage(fmt.Errorf("%q is not a member; the members are %s", name, strings.Join(set.Names(), ", ")))
 	}
 	set.Members = slices.DeleteFunc(set.Members, func(m ledger.Member) bool { return m.Name == name })
 	return nil
-}
-
-func notAMember(set *ledger.MemberSet, name string) error {
-	return input.Usage(fmt.Errorf("%q is not a member; the members are %s", name, strings.Join(set.Names(), ", ")))
 }
 
 // SmallestQuorum returns the smallest number that is more than two thirds of the members.
@@ -95,8 +78,9 @@ func Fragile(members, quorum uint64) bool { return members > 1 && quorum == memb
 // deceived by a quorum of the older set.
 const HandOutPolicy = "Run quorate policy update --out FILE, and hand out the new trust policy to all verifiers."
 
-// changeTo sets the quorum of next, checks that next may follow now, and returns the unsigned change.
-func changeTo(now, next *ledger.MemberSet, quorum uint64) (*ledger.MemberSetChange, error) {
+// ChangeTo sets the quorum of next, checks that next may follow now, and returns the unsigned change. A quorum of 0
+// means the smallest number above two thirds.
+func ChangeTo(now, next *ledger.MemberSet, quorum uint64) (*ledger.MemberSetChange, error) {
 	next.Quorum = cmp.Or(quorum, SmallestQuorum(uint64(len(next.Members))))
 	document := ledger.Encode(next)
 	_, refusal := ledger.ParseMemberSetStrict(document)
@@ -109,50 +93,38 @@ func changeTo(now, next *ledger.MemberSet, quorum uint64) (*ledger.MemberSetChan
 	return &ledger.MemberSetChange{Document: document, Signatures: []ledger.MemberSignature{}}, nil
 }
 
-// rotate replaces those of a member's keys that are in the directory.
-func (e MemberChange) rotate(m *ledger.Member) error {
-	found := 0
-	for file, purpose := range bootstrap.PurposeNames() {
-		path := filepath.Join(e.Keys, file+".pub")
-		if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
-			continue
-		}
-		spki, err := input.ReadPublic(path)
-		if err != nil {
-			return err
-		}
-		m.Keys[purpose] = spki
-		found++
-	}
-	if found == 0 {
-		return input.Usage(fmt.Errorf("%s contains no public keys; expected at least one of log.pub, cosigning.pub, "+
-			"block.pub, tls.pub, responder.pub, governance.pub, mldsa.pub", e.Keys))
-	}
-	return nil
+// WriteMemberFile writes a signed change of the member set to a file, from which another member can propose it.
+func WriteMemberFile(path string, c *ledger.MemberSetChange) error {
+	link := ledger.MemberSetLink{Document: c.Document, Signatures: c.Signatures}
+	return input.WriteNamed(path, (&ledger.MemberChain{Version: 1, Links: []ledger.MemberSetLink{link}}).Encode())
 }
 
-// WriteMemberFile writes a member set that is not yet proposed, as a chain with one link.
-func WriteMemberFile(path string, l ledger.MemberSetLink) error {
-	return input.WriteNamed(path, (&ledger.MemberChain{Version: 1, Links: []ledger.MemberSetLink{l}}).Encode())
-}
-
-// IsMemberFile reports whether a file begins like one that [MemberChange.Write] wrote.
-func IsMemberFile(data []byte) bool {
+// isMemberFile reports whether a file begins like one that [WriteMemberFile] wrote.
+func isMemberFile(data []byte) bool {
 	const cborArray = 4 // a major type (RFC 8949 section 3.1)
 	return len(data) > 0 && data[0]>>5 == cborArray
 }
 
-// ParseMemberFile parses a file that [MemberChange.Write] wrote.
-func ParseMemberFile(data []byte) (*ledger.MemberSetLink, *ledger.MemberSet, error) {
+// parseMemberFile returns the operation in a file that [WriteMemberFile] wrote.
+func parseMemberFile(data []byte) ([]byte, error) {
 	chain, err := ledger.ParseMemberChain(data)
 	if err != nil || len(chain.Links) != 1 {
-		return nil, nil, input.Usage(errors.New("this is not a file from quorate gov member change"))
+		return nil, input.Usage(errors.New("this is not a file from quorate gov member rotate"))
 	}
-	m, refusal := ledger.ParseMemberSetStrict(chain.Links[0].Document)
-	if refusal != nil {
-		return nil, nil, refusal
+	change := ledger.MemberSetChange{Document: chain.Links[0].Document, Signatures: chain.Links[0].Signatures}
+	return ledger.EncodeBody(ledger.OpMemberSet, change), nil
+}
+
+// NextMembers returns the change of the member set among operations, and that set. Both are nil if there is none.
+func NextMembers(operations []wire.Operation) (*ledger.MemberSetChange, *ledger.MemberSet) {
+	for _, o := range operations {
+		if change := wire.ArgsOf[ledger.MemberSetChange](o); change != nil {
+			if next, err := ledger.ParseMemberSet(change.Document); err == nil {
+				return change, next
+			}
+		}
 	}
-	return &chain.Links[0], m, nil
+	return nil, nil
 }
 
 // SignMembers signs the member set in a proposal, if there is one. Clients use these signatures to follow member
@@ -177,7 +149,8 @@ func SignMembers(
 			}
 			if next.Number != now.Number+1 || next.Previous != ledger.Sum(ledger.Encode(now)) {
 				return nil, reason.New(reason.MemberSetNotNext, "member set %d follows set %x, "+
-					"but the current set is number %d; propose the change again",
+					"but the current set is number %d; propose the change again, for an applicant after it has run "+
+					"quorate join again",
 					next.Number, next.Previous[:8], now.Number)
 			}
 			s, err := ledger.SignMemberSet(c.Document, key)

@@ -60,20 +60,19 @@ func newForms() map[string]form {
 	}
 }
 
-// Encode reads a proposal file, or a member set from [MemberChange.Write], and returns its encoded operations. seed
+// Encode reads a proposal file, or a member set from [WriteMemberFile], and returns its encoded operations. seed
 // determines the ids of the records that they register.
 func Encode(ctx context.Context, c *client.Client, path string, seed ledger.Hash) (out [][]byte, err error) {
 	data, err := input.ReadSmall(path, ledger.MaxSubmission)
 	if err != nil {
 		return nil, err
 	}
-	if IsMemberFile(data) {
-		link, _, err := ParseMemberFile(data)
+	if isMemberFile(data) {
+		body, err := parseMemberFile(data)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
-		change := ledger.MemberSetChange{Document: link.Document, Signatures: link.Signatures}
-		return [][]byte{ledger.EncodeBody(ledger.OpMemberSet, change)}, nil
+		return [][]byte{body}, nil
 	}
 	f := &Encoder{ctx: ctx, client: c, dir: filepath.Dir(path), seed: seed, made: map[string]ledger.OrgID{}}
 	var file proposalFile

@@ -38,8 +38,9 @@ type CreateConfig struct {
 	Dir string
 	// DNS is the organisation's domain. It becomes its DNS namespace, and the name of the consortium.
 	DNS string
-	// Addresses.Host is required for an operator, and for a vendor the default is the machine's name. Addresses.Port
-	// is passed to [ChoosePort].
+	// Addresses.Host is required for an operator. The node of a vendor that is no operator serves its customers there.
+	// Without a host, the node stays closed, and peers get the machine's name. Addresses.Port is passed to
+	// [ChoosePort].
 	Addresses
 
 	// The fields below are optional.
@@ -81,11 +82,16 @@ type Created struct {
 	FirstName  string
 	// CopiedKey is set if the key of an existing CA was copied to CAKeyFile.
 	CopiedKey bool
+	// Open is set if the node serves other machines. Fingerprint is that of the trust policy.
+	Open        bool
+	Fingerprint ledger.Hash
 }
 
 // Create creates a folder with a ledger of one member, and an operator's service. It never overwrites a file. If it
 // fails or ctx ends, it leaves the folder as it was.
 func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
+	// A vendor's customers must reach its node. A CA's log lists its internal names, so it stays closed.
+	open := cfg.Vendor && !cfg.Operator && cfg.Host != "" && len(cfg.Further.MainNodes) == 0 && !cfg.Private
 	if err := cfg.complete(); err != nil {
 		return nil, input.Usage(err)
 	}
@@ -106,7 +112,7 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 		return nil, err
 	}
 	cfg.Addresses = cfg.Predecessor.confine(cfg.Addresses)
-	c := &Created{CreateConfig: cfg}
+	c := &Created{CreateConfig: cfg, Open: open}
 	if err := c.createNode(stage.Dir); err != nil {
 		return nil, err
 	}
@@ -214,6 +220,9 @@ func (c *Created) createNode(dir string) error {
 		return c.explain(err)
 	}
 	c.File = NewFile(c.Organisation, channel.ID, c.Addresses)
+	if c.Fingerprint = channel.Set.Fingerprint(); c.Open {
+		c.File.Node.Listen = c.OpenNode()
+	}
 	if err := c.Further.Configure(c.File, c.Addresses, c.Private); err != nil {
 		return err
 	}

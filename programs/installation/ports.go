@@ -119,6 +119,12 @@ func (a Addresses) listen(offset int) string {
 	return a.at(a.only, offset)
 }
 
+// OpenNode returns the setting "listen" of a node that serves everybody who can reach the host.
+func (a Addresses) OpenNode() string { return a.listen(nodePort) }
+
+// NodeURL returns the URL at which others reach such a node.
+func (a Addresses) NodeURL() string { return a.endpoint("http", nodePort).URL }
+
 func (a Addresses) endpoint(scheme string, offset int) component.Endpoint {
 	return component.Endpoint{Listen: a.listen(offset), URL: scheme + "://" + a.at(a.Host, offset)}
 }

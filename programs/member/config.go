@@ -83,7 +83,7 @@ type Config struct {
 	//
 	// Never copy an old Data back, because the member could then contradict what it has signed. Keys has log.key,
 	// cosigning.key, block.key, tls.key, responder.key and mldsa.key, each with mode 0600, and during a rotation also
-	// log.next.key and so on. Responder is the OCSP responder certificate, which the node creates and renews.
+	// their successors. Responder is the OCSP responder certificate, which the node creates and renews.
 	Genesis, Data, Keys, Responder string `json:"-"`
 
 	// ReadConfig derives the remaining fields from those files.
@@ -218,8 +218,8 @@ func (c *Config) checkData() error {
 func (c *Config) checkKeys() (err error) {
 	for _, purpose := range nodePurposes {
 		now, next := bootstrap.KeyFiles(c.Keys, purpose)
-		for _, path := range []string{now, next} {
-			if err := checkKeyMode(path); err != nil && (path == now || !errors.Is(err, os.ErrNotExist)) {
+		for _, path := range append(next, now) {
+			if err := checkKeyMode(path); err != nil {
 				return err
 			}
 		}
@@ -348,13 +348,8 @@ func (c *Config) readResponder() (*x509.Certificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("responder: %s: %w", c.Responder, err)
 	}
-	for _, key := range []crypto.Signer{c.keys.Responder, c.keys.more.Responder} {
-		if key == nil {
-			continue
-		}
-		if spki, err := ca.SPKI(key.Public()); err == nil && bytes.Equal(cert.RawSubjectPublicKeyInfo, spki) {
-			return cert, nil
-		}
+	if c.keys.find(cert.RawSubjectPublicKeyInfo) != nil {
+		return cert, nil
 	}
 	return nil, fmt.Errorf("responder: the certificate in %s does not match responder.key; if the key is correct, "+
 		"move the file away and the node will create a new one", c.Responder)

@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"crypto"
 	"crypto/ed25519"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/quorate-pki/quorate/ca"
@@ -23,7 +21,7 @@ type nodeKeys struct {
 	Log, Cosigning, Block crypto.Signer // Ed25519
 	tls, Responder        crypto.Signer
 	mldsa                 crypto.Signer
-	more                  *nodeKeys // the NAME.next.key files; any of them may be missing
+	dir                   *keyDirectory // also has the keys of rotations; nil for a replica
 }
 
 // nodePurposes lists the purposes of the keys in nodeKeys.
@@ -34,23 +32,23 @@ var nodePurposes = []uint64{
 // ReadKeys reads a node's keys from dir, with any next keys for a rotation. The log determines which of them are
 // active.
 func ReadKeys(dir string) (*nodeKeys, error) {
-	k := nodeKeys{more: &nodeKeys{}}
+	k := nodeKeys{dir: &keyDirectory{path: dir, opened: map[string]crypto.Signer{}}}
 	for _, purpose := range nodePurposes {
-		now, next := bootstrap.KeyFiles(dir, purpose)
+		now, _ := bootstrap.KeyFiles(dir, purpose)
 		if err := k.read(now, purpose); err != nil {
 			return nil, err
 		}
-		if err := k.more.read(next, purpose); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return nil, err
-		}
 	}
-	return &k, nil
+	return &k, k.dir.openNext()
 }
 
 func (k *nodeKeys) read(path string, purpose uint64) error {
 	key, err := keystore.Open(path)
 	if err != nil {
 		return err
+	}
+	if k.dir != nil {
+		k.dir.opened[path] = key
 	}
 	switch purpose { // All other purposes require Ed25519.
 	case ledger.KeyTLS:
@@ -77,17 +75,28 @@ func (k *nodeKeys) read(path string, purpose uint64) error {
 	return nil
 }
 
-// ResponderIn returns the current or next responder key, whichever matches the member's entry in a member set.
-func (k *nodeKeys) ResponderIn(m *ledger.Member) (crypto.Signer, error) {
-	for _, key := range []crypto.Signer{k.Responder, k.more.Responder} {
-		if key == nil {
-			continue
-		}
-		if spki, err := ca.SPKI(key.Public()); err == nil && bytes.Equal(spki, m.Keys[ledger.KeyResponder]) {
-			return key, nil
+// find returns the key with a SubjectPublicKeyInfo, or nil.
+func (k *nodeKeys) find(spki []byte) crypto.Signer {
+	for _, key := range append(k.dir.keys(), k.Responder) {
+		if bytes.Equal(spkiOf(key), spki) {
+			return key
 		}
 	}
-	return nil, fmt.Errorf("%w: the responder key of %s", node.ErrKeys, m.Name)
+	return nil
+}
+
+// spkiOf returns the SubjectPublicKeyInfo of a key from a key file.
+func spkiOf(key crypto.Signer) []byte {
+	spki, _ := ca.SPKI(key.Public()) // The key store opens only algorithms that it can encode.
+	return spki
+}
+
+// keyIn returns the key that a member's entry in a member set names for a purpose.
+func (k *nodeKeys) keyIn(m *ledger.Member, purpose uint64) (crypto.Signer, error) {
+	if key := k.find(m.Keys[purpose]); key != nil {
+		return key, nil
+	}
+	return nil, fmt.Errorf("%w: %s of %s", node.ErrKeys, bootstrap.MemberKeys[purpose], m.Name)
 }
 
 // check returns an error, and the name of the key's file, if one of the keys in a member's entry cannot sign. A replica
@@ -96,23 +105,9 @@ func (k *nodeKeys) check(row *ledger.Member) (file string, err error) {
 	if row == nil {
 		return bootstrap.MemberKeys[ledger.KeyResponder], keystore.Check(k.Responder)
 	}
-	for _, keys := range []*nodeKeys{k, k.more} {
-		for purpose, key := range []crypto.Signer{
-			ledger.KeyLog:       keys.Log,
-			ledger.KeyCosigning: keys.Cosigning,
-			ledger.KeyBlock:     keys.Block,
-			ledger.KeyTLS:       keys.tls,
-			ledger.KeyResponder: keys.Responder,
-		} {
-			if key == nil {
-				continue
-			}
-			if spki, _ := ca.SPKI(key.Public()); !bytes.Equal(spki, row.Keys[uint64(purpose)]) {
-				continue // After a rotation, the old key may be deleted.
-			}
-			if err := keystore.Check(key); err != nil {
-				return bootstrap.MemberKeys[uint64(purpose)], err
-			}
+	for _, purpose := range nodePurposes {
+		if err := keystore.Check(k.find(row.Keys[purpose])); err != nil {
+			return bootstrap.MemberKeys[purpose], err
 		}
 	}
 	return "", nil
@@ -123,7 +118,7 @@ func (cfg MemberConfig) withResponderKey(row *ledger.Member) (MemberConfig, erro
 	if cfg.replica != nil {
 		return cfg, nil
 	}
-	key, err := cfg.Keys.ResponderIn(row)
+	key, err := cfg.Keys.keyIn(row, ledger.KeyResponder)
 	if err != nil {
 		return cfg, input.Usage(fmt.Errorf("keys: %w", err))
 	}

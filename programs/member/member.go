@@ -150,15 +150,11 @@ func (cfg MemberConfig) nodeConfig(channel *Channel) (nc node.Config, err error)
 	if cfg.replica != nil {
 		return nc, nil
 	}
-	keys, next := cfg.Keys, cfg.Keys.more
+	keys := cfg.Keys
 	nc.Member, nc.LogKey, nc.CosigningKey, nc.BlockKey = cfg.Name, keys.Log, keys.Cosigning, keys.Block
-	nc.MLDSAKeys = []crypto.Signer{keys.mldsa, next.mldsa}
-	nc.More = []node.MemberKeys{{Log: next.Log, Cosigning: next.Cosigning, Block: next.Block}}
+	nc.MLDSAKeys, nc.MoreKeys = []crypto.Signer{keys.mldsa}, keys.dir.keys
 	network := peer.Config{Members: channel.Set, Earlier: true, Self: cfg.Name, Key: keys.tls, Channel: channel.ID,
-		Addresses: cfg.Addresses, Fixed: cfg.Fixed, URL: cfg.url, Now: cfg.Now, Log: cfg.Log}
-	if next.tls != nil {
-		network.More = []crypto.Signer{next.tls}
-	}
+		Addresses: cfg.Addresses, Fixed: cfg.Fixed, URL: cfg.url, More: keys.dir.keys, Now: cfg.Now, Log: cfg.Log}
 	nc.Listen, nc.AcceptedDecision, nc.Seen = cfg.Peers, cfg.accepted, cfg.seen
 	nc.Network, err = peer.New(network)
 	return nc, err
@@ -204,6 +200,7 @@ func (m *Member) serve(ctx context.Context) (err error) {
 	}
 	if row != nil {
 		go m.followResponderKey(m.Daemon.Stopping(), row.Keys[ledger.KeyResponder])
+		m.Daemon.Go(m.finishRotations)
 		if m.cfg.setFile != "" {
 			m.Daemon.Go(m.recordMemberSets)
 		}

@@ -39,11 +39,11 @@ func (m *Member) relayFrom(ctx context.Context, main record.Reader) error {
 	if err != nil || row == nil {
 		return err
 	}
-	key, spki := m.cfg.Keys.Block, row.Keys[ledger.KeyBlock]
-	if public, _ := ledger.Ed25519FromSPKI(spki); !public.Equal(key.Public()) && m.cfg.Keys.more.Block != nil {
-		key = m.cfg.Keys.more.Block
+	key, err := m.cfg.Keys.keyIn(row, ledger.KeyBlock)
+	if err != nil {
+		return err
 	}
-	signer, err := ledger.NewSigner(key, spki)
+	signer, err := ledger.NewSigner(key, row.Keys[ledger.KeyBlock])
 	if err != nil {
 		return err
 	}

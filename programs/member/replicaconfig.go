@@ -72,7 +72,7 @@ func (c *Config) checkReplica() (err error) {
 	if err := checkKeyMode(file); err != nil || c.mustNotOpenKeys() {
 		return err
 	}
-	c.keys = &nodeKeys{more: &nodeKeys{}}
+	c.keys = new(nodeKeys)
 	return c.keys.read(file, ledger.KeyResponder)
 }
 

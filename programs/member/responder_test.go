@@ -68,7 +68,7 @@ func newRenewal(t *testing.T, ocsp OCSPConfig) *renewal {
 	c := &Config{
 		Member:    "ca-a",
 		Responder: filepath.Join(x.dir, "responder.pem"),
-		keys:      &nodeKeys{Responder: key, more: &nodeKeys{}},
+		keys:      &nodeKeys{Responder: key},
 	}
 	now := func() time.Time { return x.time }
 	x.responder = &responder{

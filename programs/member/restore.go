@@ -48,7 +48,7 @@ func (c *Config) KeysOpened() bool { return c.keys != nil }
 func (c *Config) KeyFiles() (files []string) {
 	for _, purpose := range nodePurposes {
 		now, next := bootstrap.KeyFiles(c.Keys, purpose)
-		files = append(files, now, next)
+		files = append(append(files, now), next...)
 	}
 	return files
 }

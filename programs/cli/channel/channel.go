@@ -10,7 +10,7 @@ import (
 // New returns the command "channel".
 func New() *cobra.Command {
 	cmd := cli.Noun("channel", "Read a private channel, and import devices into a further channel",
-		newKeys(), newReaders(), newConsole(), newImport(), newDevices())
+		newReaders(), newConsole(), newImport(), newDevices())
 	cmd.Long = `A further channel is a ledger with its own members, nodes, keys and trust policy. It can import devices
 from the main channel, and it can be private. One organisation founds it with "quorate init --channel", and the others
 apply with "quorate join --channel". See docs/guides/member/channels.md.`

@@ -55,7 +55,7 @@ func (f *applicationFlags) proposeFile(s *session, p *proposalFlags, path string
 	})
 }
 
-// proposeApplication proposes an application, by default with the minimum activation delay.
+// proposeApplication proposes an application, by default with the shortest activation delay.
 func (f *applicationFlags) proposeApplication(
 	s *session, p *proposalFlags, a *governance.Application,
 ) (_ *cli.Summary, err error) {
@@ -85,9 +85,7 @@ func (f *applicationFlags) proposeApplication(
 			"get its fingerprint from the applicant and add --confirmed %s=FINGERPRINT, or add --yes", a.Name))
 	}
 	p.title, p.nonce = cmp.Or(p.title, a.Title()), new(a.Nonce())
-	if !s.cmd.Flags().Changed("delay") {
-		p.delay = cli.Milliseconds(uint64(s.channel.Delay))
-	}
+	p.shortestDelay = !s.cmd.Flags().Changed("delay")
 	return p.run(s, func(ledger.Hash) ([][]byte, error) { return bodies, nil })
 }
 
@@ -117,21 +115,9 @@ func (f *applicationFlags) check(a *governance.Application) error {
 		"if you want that, add --remove %[1]s", replaces))
 }
 
-// nextMembers returns the change of the member set among operations, and that set. Both are nil if there is none.
-func nextMembers(operations []wire.Operation) (*ledger.MemberSetChange, *ledger.MemberSet) {
-	for _, o := range operations {
-		if change := wire.ArgsOf[ledger.MemberSetChange](o); change != nil {
-			if next, err := ledger.ParseMemberSet(change.Document); err == nil {
-				return change, next
-			}
-		}
-	}
-	return nil, nil
-}
-
 // printMembership prints the fingerprint of each applicant in a proposal, and what its member set would survive.
 func (s *session) printMembership(w io.Writer, operations []wire.Operation) error {
-	change, next := nextMembers(operations)
+	change, next := governance.NextMembers(operations)
 	var now *ledger.MemberSet
 	var newcomer *ledger.Member
 	if next != nil {
@@ -141,6 +127,12 @@ func (s *session) printMembership(w io.Writer, operations []wire.Operation) erro
 		}
 		newcomer = now.Newcomer(next)
 		warnOfNewKeys(w, now, next)
+	}
+	if next != nil && newcomer == nil {
+		if c, _ := governance.ApprovedCandidate(s.cmd.Context(), s.client, now); c != nil {
+			cli.PrintLine(w, "! this ends the admission of %s by proposal %d; it must then apply again",
+				c.Name, c.Proposal)
+		}
 	}
 	printApplicants(w, operations, newcomer)
 	if next == nil || len(next.Members) == len(now.Members) && next.Quorum == now.Quorum {
@@ -180,7 +172,7 @@ func printApplicants(w io.Writer, operations []wire.Operation, newcomer *ledger.
 
 // addNextSteps says what follows an approved change of the member set. s.set must be the set before the approval.
 func (s *session) addNextSteps(result *cli.Summary, p *wire.ProposalPage) *cli.Summary {
-	change, next := nextMembers(p.Proposal.Proposal.Operations)
+	change, next := governance.NextMembers(p.Proposal.Proposal.Operations)
 	waits := p.Status.State == ledger.ProposalWaiting.String()
 	if next == nil || !waits && p.Status.State != ledger.ProposalInForce.String() {
 		return result

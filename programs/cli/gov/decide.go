@@ -131,20 +131,26 @@ func (s *session) submitDraft(x *draft, sources [][]byte) (*wire.ProposalPage, e
 			return nil, err
 		}
 	}
-	if x.op.Delay == 0 && s.channel.Delay > 0 {
-		results, err := s.client.TryOperations(ctx, [][]byte{x.body()}, ledger.EachAlone, time.Now(), s.key)
-		if err != nil {
-			return nil, err
-		}
-		if results[0].Code == reason.DelayTooShort {
-			x.op.Delay = s.channel.Delay
-		}
+	if err := s.addRequiredDelay(x); err != nil {
+		return nil, err
 	}
 	index, err := s.submit(x.body())
 	if err != nil {
 		return nil, err
 	}
 	return s.client.Governance().Proposal(ctx, index)
+}
+
+// addRequiredDelay gives a proposal without an activation delay the minimum, if the ledger would refuse it otherwise.
+func (s *session) addRequiredDelay(x *draft) error {
+	if x.op.Delay > 0 || s.channel.Delay == 0 {
+		return nil
+	}
+	results, err := s.client.TryOperations(s.cmd.Context(), [][]byte{x.body()}, ledger.EachAlone, time.Now(), s.key)
+	if err == nil && results[0].Code == reason.DelayTooShort {
+		x.op.Delay = s.channel.Delay
+	}
+	return err
 }
 
 // approve votes for a proposal with those of the session's keys that have not done so, unless it is decided.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -77,7 +78,8 @@ func TestAloneFinishesInterruptedRun(t *testing.T) {
 	t.Parallel()
 	net, file := devnettest.Start(t, 1), filepath.Join(t.TempDir(), "change.json")
 	run := runner(t, net)
-	admin := testkit.Must(cli.GenerateKeys("", testkit.Must(cli.AdminKeyFiles(filepath.Dir(file), 1))...))[0].Public
+	admin := testkit.Must(cli.GenerateKeys("",
+		cli.NewKeyFile{Name: filepath.Join(filepath.Dir(file), "admin-1"), Kind: profile.P256}))[0].Public
 	testkit.Check(t, os.WriteFile(file, []byte(`{"operations": [
 		{"organisation": {"name": "new", "roles": ["vendor"], "admins": ["`+admin+`"], "admins_needed": 1}},
 		{"namespace": {"owner": "new", "type": "serial", "value": "NEW-"}}]}`), 0o600))

@@ -124,7 +124,7 @@ func (s *session) showWithConsequences(p *wire.ProposalPage) (*ShownProposal, er
 	if operations := p.Proposal.Proposal.Operations; governance.Pending(p.Status) {
 		s.printConsequences(&end.Notes, operations)
 		s.printReadiness(&end.Notes, operations)
-		_, next := nextMembers(operations)
+		_, next := governance.NextMembers(operations)
 		shown.Fragile = next != nil && governance.Fragile(uint64(len(next.Members)), next.Quorum)
 	}
 	end.Print(s.out)
@@ -135,7 +135,7 @@ func (s *session) showWithConsequences(p *wire.ProposalPage) (*ShownProposal, er
 
 // candidateOf returns the candidate that a proposal has admitted, or nil if it has not made the newest admission.
 func (s *session) candidateOf(p *wire.ProposalPage) (*governance.Candidate, error) {
-	if change, _ := nextMembers(p.Proposal.Proposal.Operations); change == nil {
+	if change, _ := governance.NextMembers(p.Proposal.Proposal.Operations); change == nil {
 		return nil, nil
 	}
 	candidate, err := governance.NewestCandidate(s.cmd.Context(), s.client, time.Now())

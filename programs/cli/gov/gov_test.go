@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
@@ -97,14 +98,18 @@ func TestCommands(t *testing.T) {
 	}
 	contains(run(cli.ExitNo, "gov", "reject", signer("ca-d"), index), "To undo it, make a new proposal.")
 
-	// The command sign shows a rotated key in full.
-	var generated struct{ Keys []cli.GeneratedKey }
-	rotated, next := filepath.Join(dir, "rotated"), filepath.Join(dir, "next")
-	decode(local(cli.ExitYes, "channel", "keys", "--only", "cosigning", "--json", rotated), &generated)
-	run(cli.ExitYes, "gov", "member", "change", "--rotate", "ca-b", "--keys", rotated, "--out", next)
-	kept := filepath.Join(net.Dir, "members/ca-b/state/node/keys")
-	contains(local(cli.ExitYes, "sign", "--yes", signer("ca-b"), "--keys", rotated, "--keys", kept, next),
-		"cosigning of ca-b: Ed25519, key id "+generated.Keys[0].ID)
+	// A new governance key needs a file, which another member proposes. The voters see every new key in full.
+	config, next := filepath.Join(net.Dir, "members/ca-b/quorate.json"), filepath.Join(dir, "next")
+	generated := testkit.Must(cli.GenerateKeys("", cli.NewKeyFile{Name: next, Kind: profile.Ed25519}))
+	rotate := []string{"gov", "member", "rotate", "--config", config, "--signer", next + ".key"}
+	contains(run(cli.ExitUsage, rotate...), "is not the governance key of ca-b")
+	contains(run(cli.ExitUsage, append(rotate, "--out", next, "--key", "admin=x")...), "--key must begin with")
+	run(cli.ExitYes, append(rotate, "--out", next)...)
+	decode(run(cli.ExitYes, "gov", "propose", signer("ca-a"), "--title", "new keys", "--json", next), &proposed)
+	contains(run(cli.ExitYes, "gov", "show", fmt.Sprint(proposed.Proposal)), "member ca-b gets new keys",
+		"governance of ca-b: Ed25519, key id "+generated[0].ID)
+	contains(run(cli.ExitYes, "gov", "member", "change", signer("ca-a"), "--quorum", "4", "--dry-run"),
+		"quorum changes from 3 to 4")
 
 	// member list shows the members' real keys.
 	key, _, err := input.ReadSigner(strings.TrimPrefix(signer("ca-d"), "--signer="))

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
@@ -21,7 +22,8 @@ func TestPageAsksOnceBeforeEachSignature(t *testing.T) {
 	run, offer := runner(t, net), filepath.Join(dir, "x.offer")
 	testkit.Check(t, os.WriteFile(filepath.Join(dir, "delay.json"),
 		[]byte(`{"operations": [{"parameters": {"version": 1, "delay": "48h"}}]}`), 0o600))
-	key := testkit.Must(cli.GenerateKeys("", testkit.Must(cli.AdminKeyFiles(dir, 1))...))[0].Public
+	key := testkit.Must(cli.GenerateKeys("",
+		cli.NewKeyFile{Name: filepath.Join(dir, "admin-1"), Kind: profile.P256}))[0].Public
 	testkit.Check(t, os.WriteFile(filepath.Join(dir, "new.json"), []byte(`{"operations": [
 		{"organisation": {"name": "new", "roles": ["vendor"], "admins": ["`+key+`"], "admins_needed": 1}},
 		{"namespace": {"owner": "new", "type": "serial", "value": "NEW-"}}]}`), 0o600))

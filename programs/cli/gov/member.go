@@ -18,7 +18,7 @@ import (
 
 func newMember() *cobra.Command {
 	cmd := cli.Noun("member", "List the members, and remove or rekey one",
-		newMemberList(), newMemberRemove(), newMemberChange())
+		newMemberList(), newMemberRemove(), newMemberRotate(), newMemberChange())
 	cmd.Long = `List the members, or change the member set by one step. The members vote on each step.
 
 A new member runs quorate join, and a member passes its application to quorate gov propose. See
@@ -51,7 +51,7 @@ quorum of both the current and the next set, and takes effect at once. The membe
 			return nil, err
 		}
 		p.title = cmp.Or(p.title, a[0]+" is removed")
-		return p.run(s, func(ledger.Hash) ([][]byte, error) { return [][]byte{body}, nil })
+		return p.runOne(s, body)
 	}, cli.ShowSummary)
 }
 
@@ -61,36 +61,31 @@ func quorumFlag(cmd *cobra.Command, quorum *uint64) {
 }
 
 func newMemberChange() *cobra.Command {
-	var change governance.MemberChange
-	var out string
+	var p proposalFlags
+	var quorum uint64
 	cmd := &cobra.Command{
-		Use:   "change --node URL --policy FILE [--rotate NAME --keys DIR] [--quorum N] --out FILE [--json]",
-		Short: "Write a member set with new keys or another quorum",
-		Long: `Verify the current member set, apply one change to it and write the result to a file. Pass that file
-to quorate gov propose.
-
---rotate replaces only the keys that it finds in --keys, which quorate channel keys generates. That member must sign
-the file with quorate sign before it is proposed.`,
-		Example: "  quorate gov member change --node http://127.0.0.1:8440 --policy q/policy --rotate ca-b " +
-			"--keys new-keys --out next",
+		Use:   "change --node URL --policy FILE --signer KEY [--quorum N] [--approve] [--dry-run] [--json]",
+		Short: "Propose another quorum",
+		Long: `Propose the same members with another quorum, which must be above two thirds of them. The others vote
+with quorate gov approve. A lower quorum grants privileges, so it needs --delay.`,
+		Example: "  quorate gov member change --node http://127.0.0.1:8440 --policy q/policy " +
+			"--signer q/orgs/ca-a/governance.key --quorum 4",
 	}
-	cmd.Flags().StringVar(&change.Rotate, "rotate", "", "name of the member that gets new keys")
-	cmd.Flags().StringVar(&change.Keys, "keys", "", "directory of public keys: log.pub, cosigning.pub, block.pub, "+
-		"tls.pub, responder.pub, governance.pub, mldsa.pub")
-	quorumFlag(cmd, &change.Quorum)
-	cmd.Flags().StringVar(&out, "out", "", "file to write the member set to")
-	return withSession(cli.Require(cmd, "out"), func(s *session, _ []string) (*governance.MemberSet, error) {
+	p.add(cmd, `title of the proposal (default: "the quorum changes")`)
+	p.addApprove(cmd)
+	quorumFlag(cmd, &quorum)
+	return withSession(cmd, func(s *session, _ []string) (*cli.Summary, error) {
 		now, err := s.currentMembers()
 		if err != nil {
 			return nil, err
 		}
-		next, err := change.Write(now, out)
+		change, err := governance.ChangeTo(now, now.Successor(), quorum)
 		if err != nil {
 			return nil, err
 		}
-		printMemberChanges(s.out, now, next)
-		return governance.DescribeMemberSet(next), nil
-	}, cli.Line((*governance.MemberSet).Summary))
+		p.title = cmp.Or(p.title, "the quorum changes")
+		return p.runOne(s, ledger.EncodeBody(ledger.OpMemberSet, change))
+	}, cli.ShowSummary)
 }
 
 func memberNames(set *ledger.MemberSet) string { return strings.Join(set.Names(), ", ") }

@@ -29,10 +29,10 @@ ledger would accept the proposal now.
 
 While the ledger has one member, the command also approves, and so makes the change. If it is interrupted, run it again.
 
-FILE may also be an application from quorate join, or a member set from quorate gov member change. An application can
-only register its own organisation and make it a member. It gets the minimum activation delay by default. To approve it
-without a terminal, you need --confirmed or --yes. A file of any other kind needs --title, unless its name ends in
-.json.
+FILE may also be an application from quorate join, or a member set from quorate gov member rotate. An application can
+only register its own organisation and make it a member. By default it gets the shortest activation delay that the
+ledger accepts. To approve it without a terminal, you need --confirmed or --yes. A file of any other kind needs --title,
+unless its name ends in .json.
 
 An admission rule is first tested on recently published certificates. If it would refuse all of them, you must confirm
 that with --refuse-all. docs/guides/member/governance.md describes proposal files.`,
@@ -54,11 +54,12 @@ const defaultValidity = 7 * 24 * time.Hour
 
 // proposalFlags holds the flags of a command that makes a proposal.
 type proposalFlags struct {
-	title        string
-	valid, delay time.Duration
-	dryRun       bool
-	approve      bool
-	nonce        *[16]byte // nil for a random one
+	title         string
+	valid, delay  time.Duration
+	dryRun        bool
+	approve       bool
+	shortestDelay bool      // add the minimum activation delay if the ledger requires it
+	nonce         *[16]byte // nil for a random one
 }
 
 func (p *proposalFlags) addApprove(cmd *cobra.Command) {
@@ -88,6 +89,9 @@ func (p *proposalFlags) run(s *session, bodies func(seed ledger.Hash) ([][]byte,
 		return nil, err
 	}
 	x, err := p.draft(member, bodies)
+	if err == nil && p.shortestDelay {
+		err = s.addRequiredDelay(x)
+	}
 	switch {
 	case err != nil:
 		return nil, err
@@ -97,6 +101,11 @@ func (p *proposalFlags) run(s *session, bodies func(seed ledger.Hash) ([][]byte,
 		return s.decide(x, nil)
 	}
 	return s.propose(x, p.approve)
+}
+
+// runOne is like run for one operation that registers no record.
+func (p *proposalFlags) runOne(s *session, body []byte) (*cli.Summary, error) {
+	return p.run(s, func(ledger.Hash) ([][]byte, error) { return [][]byte{body}, nil })
 }
 
 // A draft is a proposal that has not been submitted.

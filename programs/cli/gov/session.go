@@ -32,6 +32,7 @@ type session struct {
 	key    ledger.Signer // the member's governance key; nil in commands that only read
 
 	keyFile     string          // where key was read from
+	keySPKI     []byte          // its public half
 	coApprovers []ledger.Signer // further governance keys that approve in decide
 
 	// loadMembers sets these two fields.
@@ -55,7 +56,7 @@ func withSession[T any](
 		s.nodes = c.Nodes().URLs()
 		if signer := cmd.Flags().Lookup("signer"); signer != nil {
 			s.keyFile = signer.Value.String()
-			if s.key, _, err = input.ReadSigner(s.keyFile); err != nil {
+			if s.key, s.keySPKI, err = input.ReadSigner(s.keyFile); err != nil {
 				return none, err
 			}
 		}
@@ -154,6 +155,13 @@ func (s *session) submitAll(bodies [][]byte, keys ...ledger.Signer) (uint64, err
 func (s *session) refused(body []byte, code reason.Code) error {
 	if detail := s.explainLateVote(body, code); detail != "" {
 		return cli.Refuse(s.cmd, code, detail)
+	}
+	if code == reason.MemberJoining {
+		if first, _ := governance.ApprovedCandidate(s.cmd.Context(), s.client, s.set); first != nil {
+			return cli.Refuse(s.cmd, code, fmt.Sprintf("Members join one at a time, and proposal %d has approved %s. "+
+				"Once it has joined, the next applicant runs quorate join again and sends a new file. "+
+				"To end that admission, run quorate gov withdraw %[1]d.", first.Proposal, first.Name))
+		}
 	}
 	if code == reason.NotAMember {
 		if detail := s.wrongKey(); detail != "" {

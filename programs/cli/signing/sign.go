@@ -15,15 +15,13 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
-	"github.com/quorate-pki/quorate/programs/governance"
-	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/offer"
 )
 
 // signFlags holds the flags of "quorate sign".
 type signFlags struct {
 	cli.Remote
-	signers, keys         []string
+	signers               []string
 	contract              string
 	submit, offline, list bool
 }
@@ -33,10 +31,10 @@ func NewSign() *cobra.Command {
 	var f signFlags
 	cmd := &cobra.Command{
 		Use:   "sign [--signer KEY]... [--submit] [--list] FILE",
-		Short: "Review and sign an offer, a call or a member set",
+		Short: "Review and sign an offer or a call",
 		Long: `Show everything in a file that several parties must sign. The review is decoded from the bytes that
 you sign. With --signer, ask for confirmation and sign. Without a terminal, or with --json, confirm with --yes. A
-signature cannot be withdrawn. The command recognises three kinds of file.
+signature cannot be withdrawn. The command recognises two kinds of file.
 
 An offer comes from --offer or quorate node continue plan. The signature is added to the file. Once every key has
 signed, anyone can submit it with --submit. If nodes are configured, the command looks up names and verifies the
@@ -48,18 +46,11 @@ refuses an offer that mixes different changes, because one could hide among the 
 screen ends with the lines "in short".
 
 A call comes from quorate contract call --out. The signer is a service key, a device's key or a bare key with a role.
-Name the contract with --contract, so that nobody can pass you an offer, or a call of another contract, in its place.
-
-A member set comes from quorate gov member change. Only the member that has new keys signs it, with the governance key
-that it has in the new set, and with --keys. The other members sign by voting.
-
-The command signs a member set only if you hold every key that it gives to you, because anyone with a substituted key
-could act in your name. It looks next to the governance key and in each --keys directory.`,
+Name the contract with --contract, so that nobody can pass you an offer, or a call of another contract, in its place.`,
 		Example: `  quorate sign stolen.offer
   quorate sign --signer admin-1.key --offline stolen.offer
   quorate sign --submit stolen.offer
-  quorate sign --signer device.key --contract parking booking.call
-  quorate sign --signer governance.key --keys new-keys next`,
+  quorate sign --signer device.key --contract parking booking.call`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(_ *cobra.Command, args []string) error { return f.run(args[0]) },
 	}
@@ -67,9 +58,7 @@ could act in your name. It looks next to the governance key and in each --keys d
 	cli.JSONFlag(cmd)
 	x := cmd.Flags()
 	x.StringArrayVar(&f.signers, "signer", nil,
-		"the key to sign with, as a file or a KMS URI; may be repeated for an offer or a call")
-	x.StringArrayVar(&f.keys, "keys", nil,
-		"directory of the member's own keys, of which the public halves suffice; may be repeated")
+		"the key to sign with, as a file or a KMS URI; may be repeated")
 	x.StringVar(&f.contract, "contract", "", "the contract that a call must be for")
 	x.BoolVar(&f.submit, "submit", false, "submit the offer to the ledger")
 	x.BoolVar(&f.list, "list", false, "also print every operation of an offer, each on a line")
@@ -77,7 +66,7 @@ could act in your name. It looks next to the governance key and in each --keys d
 	return cli.YesFlag(cmd)
 }
 
-// run finds the kind of a file from its form. Member sets are CBOR arrays, and the others are PEM.
+// run finds the kind of a file from its form.
 func (f *signFlags) run(path string) error {
 	data, err := input.ReadSmall(path, offer.MaxSize)
 	if err != nil {
@@ -86,15 +75,10 @@ func (f *signFlags) run(path string) error {
 	if f.offline {
 		f.Nodes, f.Policy = nil, ""
 	}
-	var result any
-	switch block, _ := pem.Decode(data[:min(len(data), ledger.MaxCallFile)]); {
-	case governance.IsMemberFile(data):
-		result, err = f.signMemberSet(path, data)
-	case block != nil && block.Type == "QUORATE CALL":
-		result, err = f.signCall(path)
-	default:
+	if block, _ := pem.Decode(data[:min(len(data), ledger.MaxCallFile)]); block == nil || block.Type != "QUORATE CALL" {
 		return f.signOffer(path)
 	}
+	result, err := f.signCall(path)
 	if err != nil || !cli.WantsJSON(f.Cmd) {
 		return err
 	}
@@ -105,7 +89,7 @@ func (f *signFlags) run(path string) error {
 // those in optional. These flags show which kind the user expects, so that a file of another kind is refused even with
 // --yes.
 func (f *signFlags) expect(kind string, required, optional []string) error {
-	for _, name := range []string{"submit", "list", "keys", "contract"} {
+	for _, name := range []string{"submit", "list", "contract"} {
 		switch given := f.Cmd.Flags().Changed(name); {
 		case given && !slices.Contains(required, name) && !slices.Contains(optional, name):
 			return input.Usage(fmt.Errorf("the file is %s, to which --%s does not apply", kind, name))
@@ -125,15 +109,6 @@ func (f *signFlags) confirm(what string) error {
 	// The kind of file is part of the format, so that a page can translate it.
 	format, none := "You are about to sign this "+what+". A signature cannot be withdrawn.", []any{}
 	return cli.DemandConfirmation(f.Cmd, format, none...)
-}
-
-// governanceKey returns the only signer, and the directories in which its member keeps its keys.
-func (f *signFlags) governanceKey() (ledger.Signer, bootstrap.OwnKeys, error) {
-	if len(f.signers) > 1 {
-		return nil, nil, input.Usage(errors.New("each member signs separately; give only one --signer"))
-	}
-	key, _, err := input.ReadSigner(f.signers[0])
-	return key, bootstrap.OwnKeysOf(f.signers[0], f.keys...), err
 }
 
 func (f *signFlags) signOffer(path string) (err error) {
@@ -210,41 +185,6 @@ func (f *signFlags) signCall(path string) (*cli.Summary, error) {
 	}
 	shown, err = WriteCallFile(path, file, keys)
 	return shown, f.done(path, err)
-}
-
-func (f *signFlags) signMemberSet(path string, data []byte) (*governance.MemberSet, error) {
-	link, set, err := governance.ParseMemberFile(data)
-	if err := cmp.Or(err, f.expect("a member set", []string{"keys"}, nil)); err != nil {
-		return nil, err
-	}
-	w, shown := f.review(), governance.DescribeMemberSet(set)
-	for _, m := range shown.Members {
-		cli.PrintLine(w, "member     %d %s", m.Number, m.Name)
-		PrintKeys(w, len("member set"), m.Keys)
-	}
-	if fmt.Fprintln(w, shown.Summary()); len(f.signers) == 0 {
-		return shown, nil
-	}
-	key, own, err := f.governanceKey()
-	if err != nil {
-		return nil, err
-	}
-	m, err := bootstrap.MemberOf(set, key)
-	if err == nil {
-		err = own.CheckMember(m)
-	}
-	if err == nil {
-		err = f.confirm("member set")
-	}
-	if err != nil {
-		return nil, err
-	}
-	signature, err := ledger.SignMemberSet(link.Document, key)
-	if err != nil {
-		return nil, err
-	}
-	link.Signatures = ledger.JoinSignatures(link.Signatures, []ledger.MemberSignature{signature})
-	return shown, f.done(path, governance.WriteMemberFile(path, *link))
 }
 
 // done reports that a signature is in a file, unless err says that writing it failed.

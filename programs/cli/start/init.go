@@ -27,7 +27,8 @@ func NewInit() *cobra.Command {
 next commands. An operator gets a CA with ACME, CMP, EST, SCEP, OCSP and login. A vendor gets a line key with which
 it publishes its devices. At a terminal, the command asks for what is missing.
 
-Every certificate names --host for OCSP and CRLs, so choose a name that will last.
+Every certificate names --host for OCSP and CRLs, so choose a name that will last. A CA's log stays closed to other
+machines. With --vendor alone, --host opens the log, so that customers can ask for a device's status.
 
 To keep a CA that you have, give its certificates as --chain and its key as --ca-key. To take over a step-ca with its
 clients, give only --from-step-ca; the command then shows a plan, and asks. It needs no root key, and asks for the
@@ -39,7 +40,7 @@ and --main-policy name. The founder then has no role by default. See docs/guides
 The command saves a context with the trust policy and the admin file, so that other commands need no flags. It changes
 no earlier context. DIR/offline has the keys that the daemon does not need. See docs/guides/start.md.`,
 		Example: `  quorate init corp --dns corp.example --host ca.corp.example
-  quorate init acme --dns acme.example --vendor
+  quorate init acme --dns acme.example --vendor --host status.acme.example
   quorate init corp --from-step-ca /etc/step-ca`,
 		Args: cobra.MaximumNArgs(1),
 	}

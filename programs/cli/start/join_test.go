@@ -194,6 +194,12 @@ func TestJoinAgain(t *testing.T) {
 	l.gov(cli.ExitYes, "get the fingerprint from its admins.*new backup once first has joined.*hand out",
 		"propose", l.founder, "--yes", first)
 
+	l.gov(cli.ExitNo, "member-joining.*has approved first", "propose", l.founder, "--yes", second)
+	l.gov(cli.ExitYes, "", "member", "rotate", l.founder,
+		"--config", filepath.Join(l.keys, "../members/ca-a/quorate.json"), "--out", l.path("set"))
+	l.gov(cli.ExitYes, "this ends the admission of first",
+		"propose", l.founder, "--title", "new keys", "--dry-run", l.path("set"))
+
 	// The founder changes the terms, so the candidate's node waits until its owner has seen that.
 	l.gov(cli.ExitYes, "", "propose", l.founder, l.write("names.json",
 		`{"operations": [{"namespace": {"owner": "ca-a", "type": "dns", "value": "late.example"}}]}`))

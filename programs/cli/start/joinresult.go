@@ -1,13 +1,18 @@
 package start
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/installation"
@@ -95,6 +100,9 @@ func (j *joinFlags) describeCreated(c *joining.Created) *cli.Summary {
 	if a.Seat != nil {
 		s.Add("").Add("Start the node, and let the members reach it at %s:", c.File.Node.Peers[a.Name])
 		s.Add("").Add("  quorate serve --config %s", quote(r.Config))
+		if strings.HasPrefix(c.File.Node.Listen, ":") {
+			s.Add("").Add("Once it is a member, it also serves clients and shows the log at %s.", j.seat.NodeURL())
+		}
 	}
 	addSendSteps(s, r)
 	return s.Add("To see how far the application has come, run: quorate join %s", quote(j.dir))
@@ -129,21 +137,31 @@ func addSendSteps(s *cli.Summary, r *joined) {
 func (j *joinFlags) describeStatus(status *joining.Status) (s *cli.Summary) {
 	a := status.Application
 	r := j.newJoined(a, status.Stage)
-	r.Proposal = status.Proposal
+	if status.Proposal != nil {
+		r.Proposal = status.Proposal.Proposal.LogIndex
+	}
 	switch status.Stage {
 	case joining.Unproposed:
 		s = cli.Summarise(r, "No proposal has the application of %s.", a.Name)
-		addSendSteps(s, r)
+		if p := status.Proposal; p != nil {
+			s.Add("Proposal %d had it, and has ended: %s", r.Proposal,
+				strings.TrimSpace(p.Status.State+" "+p.Status.Reason))
+		}
 	case joining.Renewed:
 		s = cli.Summarise(r, "The application of %s no longer fitted the ledger, so there is a new one.", a.Name)
-		addSendSteps(s, r)
 	case joining.Proposed:
-		s = cli.Summarise(r, "Proposal %d has the application of %s. It waits for votes, or for its activation delay.",
-			r.Proposal, a.Name)
-		s.Add("To see which, run: quorate gov show %d", r.Proposal)
+		s = cli.Summarise(r, "Proposal %d has the application of %s. It waits for votes: %s.",
+			r.Proposal, a.Name, missingVotes(status.Proposal.Row(), status.Members))
+	case joining.Delayed:
+		due := status.Proposal.Status.Due
+		s = cli.Summarise(r, "Proposal %d has approved %s, with an activation delay until %s.",
+			r.Proposal, a.Name, due.Format(time.RFC3339))
+		if a.Seat == nil && !time.Now().Before(*due) {
+			s.Add("It waits for the next block. A member causes one with: quorate gov approve --signer KEY %d",
+				r.Proposal)
+		}
 	case joining.Candidate:
 		s = cli.Summarise(r, "Proposal %d has admitted %s as a candidate.", r.Proposal, a.Name)
-		s.Add("It becomes a member once its node runs and the members can reach it. The node's /readyz says more.")
 	case joining.Registered:
 		s = cli.Summarise(r, "%s is registered.", a.Name)
 		j.addRoleSteps(s, a.Organisation)
@@ -152,7 +170,43 @@ func (j *joinFlags) describeStatus(status *joining.Status) (s *cli.Summary) {
 		s.Add("%s", governance.HandOutPolicy)
 		j.addRoleSteps(s, a.Organisation)
 	}
+	switch {
+	case status.Ahead != nil:
+		s.Add("Members join one at a time, and proposal %d has approved %s.", status.Ahead.Proposal, status.Ahead.Name)
+		s.Add("Once it has joined, run this command again. It then writes a new application for you to send.")
+	case status.Stage == joining.Unproposed || status.Stage == joining.Renewed:
+		addSendSteps(s, r)
+	case a.Seat != nil && status.Stage != joining.Member:
+		s.Add("%s", j.askOwnNode(r.Config))
+	}
 	return s
+}
+
+// missingVotes says how many approvals an open proposal has, and which members have not given theirs.
+func missingVotes(p wire.ProposalTitle, members *ledger.MemberSet) string {
+	var missing []string
+	for _, m := range members.Members {
+		if !slices.Contains(p.Approve, m.Number) {
+			missing = append(missing, m.Name)
+		}
+	}
+	return fmt.Sprintf("it has %d of %d approvals, and none from %s",
+		len(members.Members)-len(missing), p.Status.Needed, strings.Join(missing, ", "))
+}
+
+// askOwnNode returns what the applicant's node says that it waits for. Only the node knows whether the members can dial
+// it, and whether it has caught up.
+func (j *joinFlags) askOwnNode(config string) string {
+	file, err := installation.ReadFile(config)
+	if err != nil {
+		return err.Error()
+	}
+	h, err := cli.FetchHealth(j.Cmd.Context(), outbound.Named(), file.NodeURL(), "")
+	if err != nil {
+		return fmt.Sprintf("Its node must run, but does not answer at %s. Start it with: quorate serve --config %s",
+			file.NodeURL(), quote(config))
+	}
+	return "Its node reports: " + cmp.Or(h.Error, "it runs")
 }
 
 // addRoleSteps adds the commands with which a vendor or an operator begins. org may be nil.

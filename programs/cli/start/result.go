@@ -16,6 +16,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/clientline"
 	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator/signin"
 )
 
@@ -35,6 +36,8 @@ type result struct {
 	Login      string      `json:"login,omitempty"`
 	Credential *credential `json:"credential,omitempty"`
 
+	Customers *customers `json:"customers,omitempty"` // only if the node serves other machines
+
 	StepCA *takeover `json:"step_ca,omitempty"`
 
 	// Commands has the next commands by name, each as one line for a POSIX shell.
@@ -45,6 +48,13 @@ type result struct {
 	movedPorts bool // the default ports were taken
 	current    string
 	contextErr error
+}
+
+// customers has what a vendor gives to those who check its devices.
+type customers struct {
+	Node        string `json:"node"`
+	OCSP        string `json:"ocsp"`
+	Fingerprint string `json:"fingerprint"` // of the trust policy
 }
 
 // A credential is the first enrolment credential.
@@ -58,6 +68,9 @@ type credential struct {
 func newResult(c *installation.Created, here bool) *result {
 	r := &result{Organisation: c.Organisation, Node: c.File.NodeURL(), created: c, elsewhere: !here}
 	r.Config = r.path(installation.ConfigName)
+	if url := c.NodeURL(); c.Open {
+		r.Customers = &customers{url, url + member.OCSPPrefix, fmt.Sprintf("%x", c.Fingerprint)}
+	}
 	if !c.File.HasService() {
 		return r
 	}
@@ -111,6 +124,10 @@ func (r *result) addCommands() {
 			quote(c.SerialPrefix+"000001.."+c.SerialPrefix+"000100"), "units."+c.DNS, key)
 		r.Commands["batch_submit"] = "quorate batch submit --signer " + key + r.flags(false) + " lot-1.batch"
 	}
+	if k := r.Customers; k != nil {
+		r.Commands["customer"] = fmt.Sprintf("quorate policy fetch --node %s --confirmed %s=%s --out policy",
+			quote(k.Node), c.Organisation, k.Fingerprint)
+	}
 }
 
 // flags returns the flags with which a command reaches this folder's service, or else its node.
@@ -143,7 +160,11 @@ func show(w io.Writer, r *result) error {
 	}
 	say("Created %s for the organisation %s.", r.created.Dir, r.Organisation)
 	say("")
-	cli.PrintFields(w, 20, "  root certificate", r.Root, "  login", r.Login, "  console", r.Node+r.reach())
+	console, ocsp := r.Node+r.reach(), ""
+	if r.Customers != nil {
+		console, ocsp = r.Customers.Node, r.Customers.OCSP
+	}
+	cli.PrintFields(w, 20, "  root certificate", r.Root, "  login", r.Login, "  console", console, "  OCSP", ocsp)
 	say("")
 	cli.PrintLines(w, r.notes())
 	say("")
@@ -158,6 +179,10 @@ func show(w io.Writer, r *result) error {
 	if r.created.Vendor {
 		say("Generate a first lot of 100 devices, and publish it:")
 		commands("batch_new", "batch_submit")
+	}
+	if r.Customers != nil {
+		say("Give each customer this line by a route that it trusts. It fetches and checks your trust policy:")
+		commands("customer")
 	}
 	say("Move %s to a safe place when you are done. The daemon does not need it.", r.path(installation.OfflineDir))
 	say("docs/guides/start.md has the next steps.")
@@ -200,6 +225,15 @@ func (r *result) notes() (lines []string) {
 	if r.movedPorts {
 		add("Another program uses the ports from %d, so this installation has those from %d.",
 			installation.DefaultPort, c.Port)
+	}
+	switch {
+	case c.Open && !c.Local():
+		add("Anybody who reaches port %d can read the whole log: every device, and when you made or recalled it.",
+			c.Port)
+		add("To limit that to your customers, use a firewall.")
+	case c.Vendor && !c.Open && !c.Private:
+		add(`Only this machine can read the log. To open it to customers, set "listen": ":%d" in the section node.`,
+			c.Port)
 	}
 	if !c.File.HasService() {
 		return lines

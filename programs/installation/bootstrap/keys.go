@@ -1,21 +1,14 @@
 package bootstrap
 
 import (
+	"io/fs"
+	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
-
-// PurposeNames maps the name of each member key, such as "cosigning", to its purpose.
-func PurposeNames() map[string]uint64 {
-	out := map[string]uint64{}
-	for p, file := range MemberKeys {
-		out[strings.TrimSuffix(file, ".key")] = p
-	}
-	return out
-}
 
 // MemberKeyKind returns the algorithm of a new member key. TLS and responder keys use P-256, which all TLS and OCSP
 // clients support. The others use Ed25519, except for the ML-DSA key.
@@ -29,12 +22,26 @@ func MemberKeyKind(purpose uint64) profile.KeyKind {
 	return profile.Ed25519
 }
 
-// nextKeys is the suffix of the key files that a member prepares for a rotation. The node signs with them from the
-// height at which the new member set takes effect. The operator then renames them over the old files.
-const nextKeys = ".next.key"
+// NextKeysPattern matches the directories, within a member's key directory, that each have the new keys of one
+// rotation. The node signs with them from the height at which the new member set takes effect, and later moves them up.
+const NextKeysPattern = "next-*"
 
-// KeyFiles returns the paths of a member's current and next key for a purpose.
-func KeyFiles(dir string, purpose uint64) (now, next string) {
-	now = filepath.Join(dir, MemberKeys[purpose])
-	return now, strings.TrimSuffix(now, ".key") + nextKeys
+// KeyFiles returns the path of a member's key for a purpose, and the paths of the new keys that exist for it.
+func KeyFiles(dir string, purpose uint64) (now string, next []string) {
+	next, _ = fs.Glob(os.DirFS(dir), NextKeysPattern+"/"+MemberKeys[purpose]) // The pattern is valid.
+	for i := range next {
+		next[i] = filepath.Join(dir, next[i])
+	}
+	return filepath.Join(dir, MemberKeys[purpose]), next
+}
+
+// MemberOf returns the member that has key as its governance key. The error has the code reason.NotAMember if there is
+// no such member.
+func MemberOf(set *ledger.MemberSet, key ledger.Signer) (*ledger.Member, error) {
+	for i, m := range set.Members {
+		if ledger.Sum(m.Keys[ledger.KeyGovernance]) == key.KeyID() {
+			return &set.Members[i], nil
+		}
+	}
+	return nil, reason.New(reason.NotAMember, "key %x is not the governance key of any member", key.KeyID())
 }

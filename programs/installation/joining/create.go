@@ -157,7 +157,7 @@ func (c *creation) draft() (err error) {
 func (c *creation) fetchPolicy() error {
 	now, _, err := trustpolicy.Fetch(c.ctx, c.Ledger, c.Fingerprint, c.ConfirmedBy, false)
 	if errors.Is(err, client.ErrNoNode) {
-		return fmt.Errorf(`%w; a node from quorate init or quorate join serves only its own machine, `+
+		return fmt.Errorf(`%w; the node of a CA from quorate init serves only its own machine, `+
 			`until its owner sets "listen": ":8440" in the section "node" of quorate.json and restarts it`, err)
 	}
 	if err != nil {
@@ -287,6 +287,7 @@ func (c *creation) configure(channel *member.Channel, seen uint64) error {
 		return fmt.Errorf("asking for the members' addresses: %w", err)
 	}
 	c.File = installation.NewFile(c.Application.Name, channel.ID, c.Seat.Addresses)
+	c.File.Node.Listen = c.Seat.OpenNode()
 	for _, name := range c.Members.Names() {
 		if address := guesses[name]; address != "" {
 			c.File.Node.Peers[name] = address

@@ -30,7 +30,8 @@ type Stage string
 const (
 	Unproposed Stage = "unproposed" // no member has proposed it, or its proposal or admission has ended
 	Renewed    Stage = "renewed"    // it no longer fitted, so Resume has written a new one
-	Proposed   Stage = "proposed"   // the members are voting, or the activation delay runs
+	Proposed   Stage = "proposed"   // the members are voting
+	Delayed    Stage = "delayed"    // the members have approved it, and the activation delay runs
 	Candidate  Stage = "candidate"  // the applicant becomes a member once its node is ready
 	Registered Stage = "registered" // the end for an applicant that runs no node
 	Member     Stage = "member"
@@ -54,7 +55,10 @@ type Status struct {
 	Stage       Stage
 	Application *governance.Application
 	Members     *ledger.MemberSet
-	Proposal    uint64 // log index, at the stages Proposed and Candidate
+	// Proposal is the one that has the application. At the stage Unproposed, it is a recent one that has ended, or nil.
+	Proposal *wire.ProposalPage
+	// Ahead is another applicant that the members have approved, and that must join first. It is usually nil.
+	Ahead *governance.Candidate
 }
 
 // Exists reports whether dir is a folder that [Create] has made. It fails if it cannot tell.
@@ -103,6 +107,12 @@ func Resume(ctx context.Context, cfg ResumeConfig) (*Status, error) {
 	}
 	if r.Application.Seat != nil {
 		if err := r.acceptDecisions(); err != nil {
+			return nil, err
+		}
+	}
+	if r.Application.Seat != nil && (r.Stage == Unproposed || r.Stage == Proposed) {
+		var err error
+		if r.Ahead, err = governance.ApprovedCandidate(ctx, r.client, r.Members); err != nil {
 			return nil, err
 		}
 	}
@@ -169,15 +179,43 @@ func (r *resumption) findStage() error {
 	}
 	if admission != nil && admission.StateAt(ledger.MillisOf(member.Clock())) == record.AdmissionPending &&
 		r.isIn(admission.Document) {
-		r.Stage, r.Proposal = Candidate, admission.ID.Proposal
-		return nil
+		r.Stage = Candidate
+		r.Proposal, err = r.client.Governance().Proposal(r.ctx, admission.ID.Proposal)
+		return err
+	}
+	return r.findProposal()
+}
+
+// recentProposals is the number of proposals among which findProposal looks for one that has ended.
+const recentProposals = 20
+
+// findProposal sets r.Stage and r.Proposal for an application that the members have not admitted.
+func (r *resumption) findProposal() error {
+	has := func(p *wire.ProposalPage) bool {
+		return slices.ContainsFunc(p.Proposal.Proposal.Operations, r.isProposedBy)
 	}
 	r.Stage = Unproposed
-	return governance.EachProposal(r.ctx, r.client, false, func(p *wire.ProposalPage) {
-		if slices.ContainsFunc(p.Proposal.Proposal.Operations, r.isProposedBy) {
-			r.Stage, r.Proposal = Proposed, p.Proposal.LogIndex
+	err := governance.EachProposal(r.ctx, r.client, false, func(p *wire.ProposalPage) {
+		if has(p) && p.Status.Due != nil {
+			r.Stage, r.Proposal = Delayed, p
+		} else if has(p) && r.Stage != Delayed {
+			r.Stage, r.Proposal = Proposed, p
 		}
 	})
+	if err != nil || r.Proposal != nil {
+		return err
+	}
+	seen := 0
+	for p, err := range governance.Proposals(r.ctx, r.client, 0, true) {
+		if seen++; err != nil || seen > recentProposals {
+			return err
+		}
+		if has(p) {
+			r.Proposal = p
+			break
+		}
+	}
+	return nil
 }
 
 // checkName fails if the applicant's name belongs to another organisation, or has been that of a member.
@@ -245,7 +283,7 @@ func (r *resumption) acceptDecisions() error {
 		return err
 	}
 	decisions, last, err := decisionsAfter(r.ctx, r.client, *file.Node.AcceptedDecision)
-	if err != nil || len(decisions) == 0 {
+	if err != nil || len(decisions) == 0 || len(decisions) == 1 && r.hasSigned(last) {
 		return err
 	}
 	if err := r.Accept(decisions); err != nil {
@@ -260,6 +298,16 @@ func (r *resumption) acceptDecisions() error {
 		_, err := w.Write(setting.ReplaceAll(text, fmt.Appendf(nil, "${1}%d", last)))
 		return err
 	})
+}
+
+// hasSigned reports whether the vote at a log index approved the application, in a proposal that the applicant has
+// signed as a whole. Its node does not wait for that decision to be accepted.
+func (r *resumption) hasSigned(vote uint64) bool {
+	if r.Stage != Delayed && r.Stage != Candidate {
+		return false
+	}
+	change, _ := governance.NextMembers(r.Proposal.Proposal.Proposal.Operations)
+	return r.Proposal.Status.Ended == vote && change != nil && len(change.Terms) > 0
 }
 
 // renew signs the application again for the current members, without the parts that have become void.

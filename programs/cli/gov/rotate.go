@@ -1,0 +1,131 @@
+package gov
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/governance"
+	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
+	"github.com/quorate-pki/quorate/programs/member"
+)
+
+// rotateFlags holds the flags of "gov member rotate".
+type rotateFlags struct {
+	config, token, out string
+	existing           []string // as NAME=URI
+}
+
+func newMemberRotate() *cobra.Command {
+	var f rotateFlags
+	cmd := &cobra.Command{
+		Use:   "rotate --config FILE --node URL --policy FILE --signer KEY [--pkcs11 URI] [--out FILE] [--json]",
+		Short: "Give your node new keys",
+		Long: `Generate six new keys beside those of your node, propose the member set that has them, and vote for it.
+Run the command on the node's machine, as the node's user or as root. The other members approve the proposal. The
+running node then signs with the new keys, and deletes the old ones after the next block.
+
+To replace your governance key too, give the new one as --signer, and add --out. The command then only writes the
+signed member set to that file. Any member can pass it to quorate gov propose, so this also works if the old key is
+lost. See docs/guides/member/members.md.`,
+		Example: "  quorate gov member rotate --config partner/quorate.json --signer partner/offline/governance.key",
+	}
+	signerFlag(cmd)
+	cli.TokenFlag(cmd, &f.token)
+	cmd.Flags().StringVar(&f.config, "config", "", "the quorate.json of your node")
+	cmd.Flags().StringArrayVar(&f.existing, "key", nil,
+		"NAME=URI of a key in a module or an SSH agent, to use in place of a generated one; may be repeated")
+	cmd.Flags().StringVar(&f.out, "out", "", "write the member set to this file, with --signer as its governance key")
+	return withSession(cli.Require(cmd, "config"), f.run, cli.ShowSummary)
+}
+
+func (f *rotateFlags) run(s *session, _ []string) (*cli.Summary, error) {
+	now, err := s.currentMembers()
+	if err != nil {
+		return nil, err
+	}
+	name, dir, err := f.node(s, now)
+	if err != nil {
+		return nil, err
+	}
+	keys, err := f.generate(dir)
+	if err != nil {
+		return nil, input.Usage(err)
+	}
+	change, err := governance.Rotation(now, name, keys, s.key, s.keySPKI)
+	if err != nil {
+		return nil, err
+	}
+	const backUp = "Back up the folder now, because earlier backups lack the new keys."
+	if f.out != "" {
+		result := cli.Summarise(object{"file": f.out}, "Wrote %s. A member proposes it with: "+
+			"quorate gov propose --signer KEY --title TEXT %[1]s", f.out)
+		return result.Add(backUp), errors.Join(printMemberSetChange(s.out, now, change),
+			governance.WriteMemberFile(f.out, change))
+	}
+	p := proposalFlags{title: name + " has new keys", valid: defaultValidity, approve: true}
+	result, err := p.runOne(s, ledger.EncodeBody(ledger.OpMemberSet, change))
+	if err != nil {
+		return nil, err
+	}
+	return result.Add(backUp), nil
+}
+
+// node returns the name and the key directory of the configured member. It checks that the node is on the session's
+// ledger, and that the session's key can propose for it. Otherwise the keys would go to a node that does not need them.
+func (f *rotateFlags) node(s *session, now *ledger.MemberSet) (name, dir string, _ error) {
+	file, err := installation.ReadFile(f.config)
+	if err != nil {
+		return "", "", err
+	}
+	channel, err := s.client.Channel(s.cmd.Context())
+	if err != nil {
+		return "", "", err
+	}
+	n := file.Node
+	if n == nil || now.ByName(n.Member) == nil || n.Channel != "" && n.Channel != fmt.Sprintf("%x", channel) {
+		return "", "", input.Usage(fmt.Errorf("%s has no node of this ledger's members, which are %s; "+
+			"check --config and the context", f.config, memberNames(now)))
+	}
+	if f.out == "" && ledger.Sum(now.ByName(n.Member).Keys[ledger.KeyGovernance]) != s.key.KeyID() {
+		return "", "", input.Usage(fmt.Errorf("%s is not the governance key of %s; to make it that, add --out",
+			keystore.Redact(s.keyFile), n.Member))
+	}
+	return n.Member, file.Path(installation.NodeKeysDir), nil
+}
+
+// generate adds the new keys to a node's key directory, and returns their public halves by purpose.
+func (f *rotateFlags) generate(dir string) (map[uint64][]byte, error) {
+	uris := map[string]string{}
+	for _, text := range f.existing {
+		name, uri, _ := strings.Cut(text, "=")
+		if names := []string{"log", "cosigning", "block", "tls", "responder"}; !slices.Contains(names, name) {
+			return nil, fmt.Errorf("--key must begin with one of %s, and then =", strings.Join(names, ", "))
+		}
+		uris[name] = uri
+	}
+	keys, err := member.AddNextKeys(dir, func(name, old string, purpose uint64) error {
+		key := cli.NewKeyFile{Name: name, Kind: bootstrap.MemberKeyKind(purpose), URI: uris[filepath.Base(name)],
+			OrFile: true}
+		// The old file could name the token, but a thief who can write it would then choose the library that we load.
+		if keystore.Reference(old) != "" && key.URI == "" && f.token == "" {
+			return fmt.Errorf("%s refers to a key in a module or an agent; say where its successor is with --pkcs11 "+
+				"or --key", old)
+		}
+		_, err := cli.GenerateKeys(f.token, key)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return keys, cli.GiveToOwner(dir)
+}

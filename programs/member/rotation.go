@@ -1,0 +1,194 @@
+package member
+
+import (
+	"bytes"
+	"context"
+	"crypto"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/keystore"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
+)
+
+// This file rotates a node's keys while it runs. A command adds new keys to the key directory, the node finds them when
+// a member set names them, and it later moves them over the old ones. Only the log decides which keys are deleted, so
+// neither a repeated command nor a rejected proposal can cost a member its keys.
+
+// rotationInterval is how often a node looks for new keys, and for old ones that it can delete.
+const rotationInterval = time.Second
+
+// AddNextKeys generates six new keys for the node with the key directory dir, and returns their SubjectPublicKeyInfos
+// by purpose. It replaces no key. generate must write name.key, which succeeds the file old, and name.pub.
+func AddNextKeys(dir string, generate func(name, old string, purpose uint64) error) (_ map[uint64][]byte, err error) {
+	next, err := os.MkdirTemp(dir, bootstrap.NextKeysPattern)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, os.RemoveAll(next))
+		}
+	}()
+	public := map[uint64][]byte{}
+	for _, purpose := range nodePurposes {
+		file := bootstrap.MemberKeys[purpose]
+		old, path := filepath.Join(dir, file), filepath.Join(next, file)
+		if err := generate(strings.TrimSuffix(path, ".key"), old, purpose); err != nil {
+			return nil, err
+		}
+		if public[purpose], err = input.ReadPublic(publicFile(path)); err != nil {
+			return nil, err
+		}
+		if err := fillIn(old, path); err != nil {
+			return nil, err
+		}
+	}
+	return public, durable.SyncDir(dir)
+}
+
+// fillIn copies a new key file to the place of an old one that is lost, because a node needs all six to start.
+func fillIn(old, next string) error {
+	if _, err := os.Lstat(old); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	data, err := os.ReadFile(next)
+	if err != nil {
+		return err
+	}
+	return durable.Create(old, data, 0o600)
+}
+
+// A keyDirectory has the keys that a node has opened. It is safe for concurrent use.
+type keyDirectory struct {
+	path string
+
+	mu     sync.Mutex
+	opened map[string]crypto.Signer // by path
+}
+
+// openNext opens the new keys that have appeared since the last call.
+func (d *keyDirectory) openNext() (err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, purpose := range nodePurposes {
+		_, next := bootstrap.KeyFiles(d.path, purpose)
+		for _, path := range next {
+			if d.opened[path] != nil {
+				continue
+			}
+			if key, failed := keystore.Open(path); failed == nil {
+				d.opened[path] = key
+			} else {
+				err = errors.Join(err, failed)
+			}
+		}
+	}
+	return err
+}
+
+// keys returns all keys that are in the directory now. A nil directory has none.
+func (d *keyDirectory) keys() []crypto.Signer {
+	if d == nil {
+		return nil
+	}
+	_ = d.openNext() // finishRotations logs the error.
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Collect(maps.Values(d.opened))
+}
+
+// behind reports whether one of the directory's own six files has another key than a member's entry.
+func (d *keyDirectory) behind(row *ledger.Member) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.ContainsFunc(nodePurposes, func(purpose uint64) bool {
+		key := d.opened[filepath.Join(d.path, bootstrap.MemberKeys[purpose])]
+		return !bytes.Equal(spkiOf(key), row.Keys[purpose])
+	})
+}
+
+// retire deletes the keys for a purpose that are in past, and moves the current key into the place of the first. It
+// returns the URIs of the deleted keys that are in a module or an agent, where they still exist.
+func (d *keyDirectory) retire(purpose uint64, current []byte, past *ledger.MemberHistory) (uris []string, _ error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	isOld := func(path string) bool {
+		key := d.opened[path]
+		return key != nil && !bytes.Equal(spkiOf(key), current) && past.Has(ledger.Sum(spkiOf(key)))
+	}
+	first, next := bootstrap.KeyFiles(d.path, purpose)
+	for _, path := range next {
+		var uri string
+		var err error
+		switch key := d.opened[path]; {
+		case isOld(path):
+			uri, err = keystore.Reference(path), os.Remove(path)
+		case key != nil && bytes.Equal(spkiOf(key), current) && isOld(first):
+			_ = os.Rename(publicFile(path), publicFile(first)) // The node does not read these files.
+			if uri, err = keystore.Reference(first), os.Rename(path, first); err == nil {
+				d.opened[first] = key
+			}
+		default:
+			continue
+		}
+		if err != nil {
+			return uris, err
+		}
+		delete(d.opened, path)
+		_ = os.Remove(publicFile(path))
+		_ = os.Remove(filepath.Dir(path)) // This succeeds after the directory's last key.
+		if uri != "" {
+			uris = append(uris, keystore.Redact(uri))
+		}
+	}
+	return uris, nil
+}
+
+func publicFile(key string) string { return strings.TrimSuffix(key, ".key") + ".pub" }
+
+// finishRotations deletes the member's old keys whenever the node no longer needs them, until ctx ends. It also opens
+// new keys as soon as they appear, so that the log shows a fault in one before the members vote.
+func (m *Member) finishRotations(ctx context.Context) {
+	dir := m.cfg.Keys.dir
+	daemon.Every(ctx, m.cfg.Log, "take over the new keys", rotationInterval, func(ctx context.Context) error {
+		if err := dir.openNext(); err != nil {
+			return err
+		}
+		set, err := setNow(ctx, m.Node)
+		if err != nil {
+			return err
+		}
+		row := set.ByName(m.Name)
+		// The old responder key must stay until the responder certificate is for the new one.
+		if row == nil || !dir.behind(row) ||
+			!bytes.Equal(m.status.progress.Load().row.Keys[ledger.KeyResponder], row.Keys[ledger.KeyResponder]) {
+			return nil
+		}
+		past, err := m.signing.SettledSets(ctx, set.Number)
+		if past == nil {
+			return err
+		}
+		for _, purpose := range nodePurposes {
+			uris, err := dir.retire(purpose, row.Keys[purpose], past)
+			for _, uri := range uris {
+				m.cfg.Log.Warn("an old key is no longer needed; delete it from its module or agent", "key", uri)
+			}
+			if err != nil {
+				return fmt.Errorf("replacing %s: %w", bootstrap.MemberKeys[purpose], err)
+			}
+		}
+		return nil
+	})
+}
