@@ -177,8 +177,10 @@ func TestCandidateLearnsThatItsAdmissionEnded(t *testing.T) {
 	c.awaitStatus("ca-b", "lacks a key")
 	a.withdraw()
 	c.awaitStatus("ca-b", "has ended (withdrawn); apply again")
-	c.proposeMember("ca-b", 0).approve()
+	a = c.proposeMember("ca-b", 0)
+	a.approve()
 	c.awaitStatus("ca-b", "lacks a key")
+	a.withdraw()
 	c.proposeMember("ca-c", 0).approve()
 	c.awaitStatus("ca-b", "its admission has ended; apply again")
 }

@@ -174,7 +174,7 @@ func TestReadyNeedsFreshConfirmations(t *testing.T) {
 		test.edit(r)
 		a.want(r, test.want)
 	}
-	earlier.want(earlier.ready(), reason.NotAuthenticated) // The newer admission has replaced it.
+	earlier.want(earlier.ready(), reason.NotAuthenticated) // The state keeps only the newest admission.
 	a.want(a.ready(), reason.Accepted)
 	x.checkReplay()
 }
