@@ -84,7 +84,9 @@ type Config struct {
 	Authenticate func(*http.Request) (context.Context, Admin, error)
 	// Record stores events of one request durably. If it fails, the API neither makes a change nor answers a query.
 	Record func(context.Context, ...Event) error
-	Log    *slog.Logger
+	// Exclusive runs f while no other instance runs a function under the same name. Only a [Guard] needs it.
+	Exclusive func(ctx context.Context, name string, f func() error) error
+	Log       *slog.Logger
 	// Title and OpenAPIPath name the description of an API other than that of quorate serve.
 	Title, OpenAPIPath string
 }

@@ -27,24 +27,30 @@ func (c *Client) IfUnchanged(settings any) *Client {
 	return &Client{path: c.path, file: c.file, http: c.http, unchanged: digest(settings)}
 }
 
-// Guard returns a handler that runs one update at a time, and checks the condition of [Client.IfUnchanged] before it.
-// current returns the settings that a request would change, in the form that clients pass to IfUnchanged.
+// Guard returns a handler that runs one update at a time on all instances, and checks the condition of
+// [Client.IfUnchanged] before it. current returns the settings that a request would change, in the form that clients
+// pass to IfUnchanged. It must not read them from a cache, because another instance may just have changed them.
 func Guard[In, Out any](
 	current func(context.Context, In) (any, error), update func(context.Context, In) (Out, error),
 ) func(context.Context, In) (Out, error) {
 	var mu sync.Mutex
-	return func(ctx context.Context, in In) (out Out, _ error) {
+	return func(ctx context.Context, in In) (out Out, err error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if c, ok := ctx.Value(callKey{}).(*call); ok && c.unchanged != "" {
-			settings, err := current(ctx, in)
-			if err != nil {
-				return out, err
+		c := ctx.Value(callKey{}).(*call)
+		err = c.api.cfg.Exclusive(ctx, c.event.Action, func() (err error) {
+			if c.unchanged != "" {
+				settings, err := current(ctx, in)
+				if err != nil {
+					return err
+				}
+				if digest(settings) != c.unchanged {
+					return reason.New(reason.SettingsChanged, "")
+				}
 			}
-			if digest(settings) != c.unchanged {
-				return out, reason.New(reason.SettingsChanged, "")
-			}
-		}
-		return update(ctx, in)
+			out, err = update(ctx, in)
+			return err
+		})
+		return out, err
 	}
 }

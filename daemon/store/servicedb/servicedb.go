@@ -66,6 +66,26 @@ func IsPostgres(source string) bool {
 	return strings.HasPrefix(source, "postgres://") || strings.HasPrefix(source, "postgresql://")
 }
 
+// Exclusive returns a function that runs f while no other instance runs one under the same name. f uses the database as
+// usual. The function does not exclude callers in the same process, and each caller occupies a connection, so they
+// should share a mutex.
+func Exclusive(db *sql.DB) func(ctx context.Context, name string, f func() error) error {
+	return func(ctx context.Context, name string, f func() error) error {
+		if _, alone := db.Driver().(*sqlite.Driver); alone {
+			return f()
+		}
+		tx, err := db.BeginTx(ctx, nil)
+		if err == nil {
+			defer tx.Rollback() // That releases the lock, and so does the end of the process.
+			_, err = tx.ExecContext(ctx, `SELECT pg_advisory_xact_lock(hashtext($1))`, name)
+		}
+		if err != nil {
+			return fmt.Errorf("waiting for the lock %s: %w", name, err)
+		}
+		return f()
+	}
+}
+
 func openSQLite(path string) (*sql.DB, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

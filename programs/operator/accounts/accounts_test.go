@@ -46,6 +46,7 @@ func (i *instance) start(cfg Config) {
 	i.api = admin.New(admin.Config{
 		Authenticate: i.Authenticate,
 		Record:       func(context.Context, ...admin.Event) error { return nil },
+		Exclusive:    servicedb.Exclusive(cfg.DB),
 		Log:          cfg.Logger,
 	})
 	i.Mount(i.api)
