@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -76,8 +77,8 @@ func effectOf(x *describe.Description) string {
 }
 
 // add adds an operation with its description. Its target is listed with those of the same owner and holder, and again
-// under each of its warnings. So a stranger among the targets gets a line of its own. Its DNS names are listed by
-// their namespace.
+// under each of its warnings. So a stranger among the targets gets a line of its own. Likewise, the DNS names of a
+// certificate are listed by their namespace, its subject by attribute, and its validity by the months of its ends.
 func (g *group) add(d *Directory, op any, x *describe.Description) {
 	if g.operations = append(g.operations, op); x.Plural == nil {
 		return
@@ -94,16 +95,33 @@ func (g *group) add(d *Directory, op any, x *describe.Description) {
 	}
 	g.targets[line] = append(g.targets[line], name)
 	for _, detail := range x.Details {
+		list := func(heading, item string) {
+			line := describe.Detail{Label: detail.Label, Value: heading}
+			g.targets[line] = append(g.targets[line], item)
+		}
 		switch detail.Label {
 		case "warning":
-			line := describe.Detail{Label: "warning", Value: "× " + detail.Value}
-			g.targets[line] = append(g.targets[line], name)
+			list("× "+detail.Value, name)
 		case "DNS name":
-			line := describe.Detail{Label: "DNS name", Value: "in " + d.domainOf(detail.Value)}
-			g.targets[line] = append(g.targets[line], pattern(detail.Value, name))
+			list("in "+d.domainOf(detail.Value), pattern(detail.Value, name))
+		case "valid":
+			list("× "+dayAndTime.ReplaceAllString(detail.Value, ""), name)
+		case "subject":
+			for _, text := range attribute.FindAllString(detail.Value, -1) {
+				if kind, value, _ := strings.Cut(text, "="); value != name {
+					list("× "+kind, pattern(value, name))
+				}
+			}
 		}
 	}
 }
+
+var (
+	// attribute matches one attribute of a distinguished name, in the form of RFC 4514.
+	attribute = regexp.MustCompile(`(?s)(\\.|[^,+\\])+`)
+	// dayAndTime matches what follows the month in a time of RFC 3339.
+	dayAndTime = regexp.MustCompile(`-\d\dT\S+`)
+)
 
 // domainOf returns the DNS namespace that contains a name.
 func (d *Directory) domainOf(name string) string {

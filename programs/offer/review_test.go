@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
@@ -131,6 +132,33 @@ func TestReviewCountsDNSNamesByNamespace(t *testing.T) {
 		"41 in acme.example: login.acme.example, SERIAL.acme.example;",
 		"1 in bank.example: SERIAL.bank.example;",
 		"1 in no known DNS namespace: a.b.other.example;",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the review lacks %q:\n%s", want, got)
+		}
+	}
+}
+
+func TestReviewShowsAnOddSubjectOrValidity(t *testing.T) {
+	key := testkit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	p, _ := profile.ByID(1)
+	got := review(t, &Directory{}, repeat(40, func(n int) []byte {
+		cfg := ca.SelfIssueConfig{
+			Profile: p, Key: key, Serial: fmt.Sprint("ACME-", n), Rand: rand.Reader, Organisation: "Acme",
+			NotBefore: time.Date(2030, 1, 1+n/2, 0, 0, 0, 0, time.UTC),
+			NotAfter:  time.Date(2031, 1, 1, 0, 0, n, 0, time.UTC),
+			DNSNames:  []string{fmt.Sprintf("acme-%d.acme.example", n)},
+		}
+		if n == 20 {
+			cfg.Organisation = "Bank, Ltd"
+		} else if n == 30 {
+			cfg.NotAfter = cfg.NotAfter.AddDate(9, 0, 0)
+		}
+		der := testkit.Must(ca.SelfIssue(cfg))
+		return ledger.EncodeBody(ledger.OpPublish, ledger.Publish{Certificate: der, Profile: 1})
+	}))
+	for _, want := range []string{
+		`40 × O: Acme, Bank\, Ltd;`, "39 × 2030-01 to 2031-01", "1 × 2030-01 to 2040-01: ACME-30",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the review lacks %q:\n%s", want, got)

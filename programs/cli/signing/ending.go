@@ -24,24 +24,27 @@ type Ending struct {
 	Effects, Notes strings.Builder
 }
 
-// Print prints the effects and the notes. If they do not fit on a screen, it adds an overview that does.
+// Print prints the effects and the notes. If they do not fit on a screen, it adds an overview that names each kind of
+// operation and each kind of note. No screen can hold all that an author may write, so the last line then says how much
+// there is to read.
 func (e *Ending) Print(w io.Writer) {
 	effects, notes := e.Effects.String(), e.Notes.String()
 	if rows(effects+notes) <= screenRows {
 		fmt.Fprint(w, effects, notes)
 		return
 	}
+	var crowded []string
 	if rows(notes) > screenRows/2 {
-		effects += notes
-		notes = fmt.Sprintf("! read the %s above \"in short\"\n", cli.Count(strings.Count(notes, "\n"), "note"))
+		effects, notes, crowded = effects+notes, "", strings.Split(strings.TrimSpace(notes), "\n")
 	}
 	var short string
 	for room := 4 * screenColumns; room > 0; room /= 2 {
-		if short = overview(e.Operations, room); rows(short+notes) <= screenRows {
+		if short = overview(e.Operations, crowded, room) + notes; rows(short) < screenRows {
 			break
 		}
 	}
-	fmt.Fprint(w, effects, "\n", short, notes)
+	fmt.Fprintf(w, "%s\n%s! these %s are only an overview; also read the %s above them\n", effects, short,
+		cli.Count(strings.Count(short, "\n"), "line"), cli.Count(strings.Count(effects, "\n"), "line"))
 }
 
 // rows returns how many rows of a screen a text takes at most. No character has more columns than bytes.
@@ -52,8 +55,9 @@ func rows(text string) (n int) {
 	return n
 }
 
-// overview returns a line for each kind of operation, which names each of its fields once. room is as for [Shorten].
-func overview(operations []*describe.Description, room int) string {
+// overview returns a line for each kind of operation, which names each of its fields once, and a line for each kind of
+// note. room is as for [Shorten].
+func overview(operations []*describe.Description, notes []string, room int) string {
 	var out strings.Builder
 	kinds, byKind := groupBy(operations, func(x *describe.Description) string { return x.Format })
 	for _, kind := range kinds {
@@ -73,8 +77,15 @@ func overview(operations []*describe.Description, room int) string {
 		}
 		cli.PrintLine(&out, "in short  %s", line.Line())
 	}
+	kinds, byWord := groupBy(notes, firstWord.FindString)
+	for _, kind := range kinds {
+		cli.PrintLine(&out, "in short  %s", Shorten(byWord[kind], max(room, screenColumns*2/3)))
+	}
 	return out.String()
 }
+
+// firstWord matches the kind of a note. A note starts with a word that the author of the operations cannot choose.
+var firstWord = regexp.MustCompile(`\w+`)
 
 // digest matches a hash or an id, which takes much room and says nothing at a glance.
 var digest = regexp.MustCompile(`[0-9a-f]{32,}`)

@@ -46,7 +46,8 @@ func TestLongOfferHidesNoOperation(t *testing.T) {
 
 func TestLongProposalHidesNoField(t *testing.T) {
 	padding := strings.Repeat("long ", 40)
-	for notes, wantNote := range map[int]string{1: "! a warning", 40: "! read the 40 notes above"} {
+	const takeover = "! member ca-b gets new keys"
+	for _, notes := range []int{1, 40} {
 		operations := []any{&ledger.OrganisationChange{Roles: new(ledger.RoleOperator | ledger.RoleRegulator)}}
 		for n := range 14 {
 			operations = append(operations, &ledger.OrganisationChange{
@@ -59,12 +60,28 @@ func TestLongProposalHidesNoField(t *testing.T) {
 			end.Operations = append(end.Operations, x)
 			fmt.Fprintln(&end.Effects, x.Line())
 		}
-		end.Notes.WriteString(strings.Repeat("! a warning\n", notes))
+		fmt.Fprintln(&end.Notes, takeover)
+		for n := range notes {
+			fmt.Fprintln(&end.Notes, "! contract c: a warning", n)
+		}
 		var out strings.Builder
 		end.Print(&out)
-		wantOnLastScreen(t, out.String(), "roles: operator, regulator | vendor", "grant namespace", " more", wantNote)
-		if !strings.HasPrefix(out.String(), end.Effects.String()) || strings.Count(out.String(), "a warning") != notes {
+		wantOnLastScreen(t, out.String(), "roles: operator, regulator | vendor", "grant namespace", " more", takeover,
+			"! contract c: a warning 0", "only an overview")
+		if text := out.String(); !strings.HasPrefix(text, end.Effects.String()) ||
+			!strings.Contains(text, end.Notes.String()) {
 			t.Errorf("the review is incomplete:\n%s", &out)
 		}
 	}
+}
+
+func TestOverviewSaysThatItIsLongerThanTheScreen(t *testing.T) {
+	var end Ending
+	for n := range 30 {
+		end.Operations = append(end.Operations, &describe.Description{Format: fmt.Sprint(n), Summary: "an effect"})
+		fmt.Fprintln(&end.Effects, "an effect")
+	}
+	var out strings.Builder
+	end.Print(&out)
+	wantOnLastScreen(t, out.String(), "! these 30 lines are only an overview; also read the 30 lines above them")
 }

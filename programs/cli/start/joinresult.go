@@ -9,11 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/joining"
@@ -75,13 +77,17 @@ func (j *joinFlags) printTerms(heading string, terms []joining.Term) {
 			cli.PrintCode(w, "  | ", term.Source)
 		}
 	}
-	fmt.Fprintf(w, "%s\n\n", heading)
+	var end signing.Ending
+	fmt.Fprintf(&end.Effects, "%s\n\n", heading)
 	for _, term := range terms {
-		cli.PrintLine(w, "  %-*s  %s", width, term.Kind, term.Text)
-		for _, line := range term.Details {
-			cli.PrintCode(w, fmt.Sprintf("  %-*s  | ", width, ""), line)
+		cli.PrintLine(&end.Effects, "  %-*s  %s", width, term.Kind, term.Text)
+		for _, x := range term.Operations {
+			cli.PrintCode(&end.Effects, fmt.Sprintf("  %-*s  | ", width, ""), x.Line())
 		}
+		end.Operations = slices.Concat(end.Operations,
+			[]*describe.Description{{Format: term.Kind, Summary: term.Kind + " " + term.Text}}, term.Operations)
 	}
+	end.Print(w)
 	fmt.Fprintln(w)
 }
 

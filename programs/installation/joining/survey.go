@@ -22,10 +22,10 @@ import (
 // A Term is one thing that a newcomer accepts by joining, such as an organisation or a rule. The members wrote its
 // texts, so a caller must escape them.
 type Term struct {
-	Kind    string   `json:"kind"` // such as members, organisation, namespace, rule, contract or calls
-	Text    string   `json:"text"`
-	Details []string `json:"details,omitempty"` // a proposal's operations
-	Source  string   `json:"source,omitempty"`  // of a rule, or of the rules in a proposal
+	Kind       string // such as members, organisation, namespace, rule, contract or calls
+	Text       string
+	Operations []*describe.Description // of a proposal
+	Source     string                  // of a rule, or of the rules in a proposal
 }
 
 // records reads the state of a ledger, from a validated copy or from a node.
@@ -168,7 +168,7 @@ func (s *survey) proposals() error {
 	})
 }
 
-// describe returns a term with a line for each operation, and with the source code that they contain.
+// describe returns a term with a description of each operation, and with the source code that they contain.
 func (s *survey) describe(kind, text string, operations []wire.Operation) Term {
 	term := Term{Kind: kind, Text: text}
 	for _, o := range operations {
@@ -176,7 +176,7 @@ func (s *survey) describe(kind, text string, operations []wire.Operation) Term {
 			s.names[o.ID] = org.Name
 		}
 		x := describe.Operation(o, s.lookups())
-		if term.Details = append(term.Details, x.Line()); x.Text != "" {
+		if term.Operations = append(term.Operations, x); x.Text != "" {
 			term.Source += strings.TrimRight(x.Text, "\n") + "\n"
 		}
 	}
