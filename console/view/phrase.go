@@ -23,6 +23,11 @@ func (t Translator) Detail(label, value string) Cell {
 		return Mono(t.List(strings.Split(value, ", ")))
 	case "title":
 		return Mono(t.ProposalTitle(value))
+	case "devices", "keys", "certificates", "DNS name", "valid": // The summary of an offer has a heading and a list.
+		if heading, list, ok := strings.Cut(value, ": "); ok {
+			return Mono(t.phrase(heading, "%s of %s, held by %s", "%s of no known device", "%s in all", "%s in %s",
+				"%s in no known DNS namespace", "%s × %s to %s") + ": " + list)
+		}
 	}
 	return Mono(t.phrase(value, wordingOf(label)...))
 }
@@ -47,9 +52,12 @@ func wordingOf(label string) []string {
 			"profile %s of every organisation", "profile %s of organisation %s"}
 	case "minimum activation delay":
 		return []string{"%s once the second member has joined"}
+	case "signer":
+		return []string{"admin key %s of %s", "key of device %s", "service key of %s", "line key of %s",
+			"governance key of %s", "CA key of %s", "key of %s", "key"}
 	case "terms":
 		return []string{"signed by the newcomer"}
-	case "parameters":
+	case "parameters", "profiles":
 		return []string{"none"}
 	case "profile", "namespace":
 		return []string{"all that the organisation has, now and later",

@@ -28,6 +28,13 @@ func TestProposalTitle(t *testing.T) {
 	}
 }
 
+func TestSummaryOfAnOfferIsTranslated(t *testing.T) {
+	got := chinese(t).Detail("devices", "6,500 of acme, held by op-one: A-1..A-6500").Text
+	if want := "6,500 台，厂商为 acme，持有方为 op-one: A-1..A-6500"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // TestValuesAreTranslated uses real descriptions, so it notices if their wording changes.
 func TestValuesAreTranslated(t *testing.T) {
 	names := describe.Names{Record: func(string) string { return "acme" }}

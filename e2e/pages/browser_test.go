@@ -253,7 +253,8 @@ func (b *browser) inspect(name string) {
 }
 
 // tour inspects pages on a dark phone in Chinese. The soak and -screenshots then inspect them on a laptop in English,
-// and the gate takes a sample of a long tour. The browser ends on the last page, as a laptop in English.
+// and -screenshots also in Chinese. The gate takes a sample of a long tour. The browser ends on the last page, as a
+// laptop in English.
 func (b *browser) tour(paths ...string) {
 	b.t.Helper()
 	const sample = 10
@@ -266,7 +267,10 @@ func (b *browser) tour(paths ...string) {
 	}
 	b.emulate(390, "dark", "zh-Hans")
 	if full {
-		inspectEach("phone", 1)
+		if inspectEach("phone", 1); *screenshots != "" {
+			b.emulate(1280, "light", "zh-Hans")
+			inspectEach("laptop zh", 1)
+		}
 		b.emulate(1280, "light", "en")
 		inspectEach("laptop", 1)
 		return

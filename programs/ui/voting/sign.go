@@ -122,7 +122,7 @@ func (o offerPage) signers() (s *view.Section, missing []ledger.Hash) {
 		if !key.Signed {
 			status, missing = view.Cell{Text: o.T("missing"), Class: "badge warn"}, append(missing, key.ID)
 		}
-		s.Row(view.Text(key.Name).Noting(view.ShortID(key.Key).Text), status)
+		s.Row(view.Text(o.Detail("signer", key.Name).Text).Noting(view.ShortID(key.Key).Text), status)
 	}
 	return s, missing
 }
