@@ -82,7 +82,7 @@ func (r *request) filter() (f index.Filter) {
 		return time.Time{}
 	}
 	f = index.Filter{Vendor: org("vendor"), Holder: org("holder"), Status: index.Status(values.Get("status")),
-		ExpiresAfter: when("expires-after"), ExpiresBefore: when("expires-before")}
+		ExpiresAfter: when("expires-after"), ExpiresBefore: when("expires-before"), Match: values.Get("match")}
 	if f.Status != "" && !slices.Contains(index.Statuses(), f.Status) {
 		r.ok(reason.New(reason.BadFilter, "status %.40q is not one of %v", f.Status, index.Statuses()))
 	}

@@ -39,6 +39,16 @@ func testFind(f *fixture) {
 			}
 		}
 	}
+	testkit.Check(f.t, f.Revoke(f.t.Context(), nil, server.SerialNumber, 0))
+	for text, want := range map[string][]*x509.Certificate{
+		"VAL": {cell, old}, "revoked": {server}, "imported": {old}, "revoking": nil, "expired": nil, "1999-": nil,
+		"20": {server, cell, old},
+	} {
+		found := among(testkit.Must(f.Find(f.t.Context(), text, 999)), server, cell, old)
+		if !slices.Equal(found, want) {
+			f.t.Errorf("%q finds %d certificates, or the wrong ones", text, len(found))
+		}
+	}
 	whole := enroll.CertificateFilter{Name: "berlin.op-one.example"}
 	if found := testkit.Must(f.Search(f.t.Context(), whole, "", 9)); len(found) > 0 {
 		f.t.Errorf("a whole name finds %+v", found)

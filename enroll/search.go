@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"math"
 	"math/big"
 	"slices"
 	"strconv"
@@ -125,32 +126,55 @@ func (s *Service) Search(ctx context.Context, f CertificateFilter, after string,
 	return records[:min(len(records), limit)], nil
 }
 
-// Find returns up to limit certificates in which a text starts the serial number, the template, or a word in a name or
-// in the device's serial number. Among those with the same name, the one that expires last comes first.
-func (s *Service) Find(ctx context.Context, text string, limit int) (records []Record, _ error) {
-	text = store.Fold(text)
-	word, digits := imported.WordPrefix+text, strings.TrimLeft(strings.ReplaceAll(text, ":", ""), "0")
-	serials, err := store.Find(ctx, s.cfg.DB, limit,
-		store.Lookup{Key: `(SELECT serial FROM enroll_requests WHERE id = request)`, Table: `enroll_terms`,
-			Column: `term`, Then: `not_after DESC`, Prefix: word,
-			Only: `(SELECT state FROM enroll_requests WHERE id = request) = 'published'`},
-		store.Lookup{Key: `serial`, Table: `imported_terms`, Column: `term`, Then: `not_after DESC`, Prefix: word,
-			Only: `substr(term, 1, 1) = ' '`},
-		store.Lookup{Key: `serial`, Table: `enroll_requests`, Column: `serial`, Prefix: digits},
-		store.Lookup{Key: `serial`, Table: `imported_certificates`, Column: `serial`, Prefix: digits},
-		store.Lookup{Key: `serial`, Table: `enroll_requests`, Column: `template`, Prefix: text,
-			Only: `state = 'published'`})
+// Find returns up to limit certificates in which a text starts the serial number, the template, the status, the time of
+// expiry, or a word in a name or in the device's serial number. The template of an imported certificate is "imported".
+// Among those with the same name, the one that expires last comes first.
+func (s *Service) Find(ctx context.Context, text string, limit int) ([]Record, error) {
+	serials, err := store.Find(ctx, s.cfg.DB, limit, lookups(store.Fold(text), s.cfg.Now().UnixMilli())...)
 	if err != nil {
 		return nil, unavailable(err)
 	}
-	for _, serial := range serials {
-		found, err := s.Search(ctx, CertificateFilter{Serial: serial}, "", limit)
-		if err != nil {
-			return nil, err
-		}
-		records = append(records, found...)
+	return store.Gather(limit, serials, func(serial string) ([]Record, error) {
+		return s.Search(ctx, CertificateFilter{Serial: serial}, "", limit)
+	})
+}
+
+// lookups returns the lookups of Find. Those for a date or a status come last, because many certificates share these.
+func lookups(text string, now int64) []store.Lookup {
+	const (
+		issued, old = `enroll_requests`, `imported_certificates`
+		published   = `state = 'published'`
+		never       = math.MaxInt64
+	)
+	word, digits := imported.WordPrefix+text, strings.TrimLeft(strings.ReplaceAll(text, ":", ""), "0")
+	expiring := func(table, only string, r store.Range) store.Lookup {
+		return store.Lookup{Key: `serial`, Table: table, Column: `not_after`, Only: only, Range: r}
 	}
-	return records[:min(len(records), limit)], nil
+	all := []store.Lookup{
+		{Key: `(SELECT serial FROM enroll_requests WHERE id = request)`, Table: `enroll_terms`,
+			Column: `term`, Then: `not_after DESC`, Prefix: word,
+			Only: `(SELECT state FROM enroll_requests WHERE id = request) = 'published'`},
+		{Key: `serial`, Table: `imported_terms`, Column: `term`, Then: `not_after DESC`, Prefix: word,
+			Only: `substr(term, 1, 1) = ' '`},
+		{Key: `serial`, Table: issued, Column: `serial`, Prefix: digits},
+		{Key: `serial`, Table: old, Column: `serial`, Prefix: digits},
+		{Key: `serial`, Table: issued, Column: `template`, Only: published, Prefix: text},
+		expiring(issued, published+` AND not_after > 0`, store.Period(text)),
+		expiring(old, ``, store.Period(text)),
+		expiring(old, ``, store.Status(text, "imported", 0, never)),
+		{Key: `serial`, Table: issued, Column: `revoke_for`, Only: published + ` AND revoke_for > 0 AND revoked = 0`,
+			Range: store.Status(text, "revoking", 0, never)},
+		expiring(issued, published+` AND revoked + revoke_for > 0 AND revoked = 1`,
+			store.Status(text, "revoked", 0, never)),
+		expiring(old, `revoked = 1`, store.Status(text, "revoked", 0, never)),
+	}
+	for _, r := range []store.Range{store.Status(text, "valid", now, never), store.Status(text, "expired", 0, now)} {
+		// The indexes that leave out revoked certificates begin with the column renewed.
+		for _, only := range []string{`revoked = 0 AND renewed = 0`, `revoked = 0 AND renewed = 1`} {
+			all = append(all, expiring(issued, published+` AND revoke_for = 0 AND `+only, r), expiring(old, only, r))
+		}
+	}
+	return all
 }
 
 func (f CertificateFilter) search(after string, now time.Time) (search, error) {

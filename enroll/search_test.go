@@ -1,7 +1,11 @@
 package enroll
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"crypto/x509"
+	"fmt"
 	"math/big"
 	"strings"
 	"testing"
@@ -30,6 +34,35 @@ func TestSearchUsesIndexes(t *testing.T) {
 			t.Errorf("%+v: %s", f, plan)
 		}
 	}
+}
+
+// Nearly all certificates are revoked, so a search for another status must not read them.
+func TestCostOfASearch(t *testing.T) {
+	db, now := storetest.SQLite(t), func() time.Time { return time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC) }
+	s := &Service{imported: imported.New(imported.Config{DB: db})}
+	s.cfg.DB, s.cfg.Now, s.cfg.CAs = db, now, func() *CAs { return new(CAs) }
+	key := testkit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	queries, cert := map[string]func() (int, error){}, &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: now()}
+	der := fmt.Sprintf("x'%x'", testkit.Must(x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)))
+	for _, text := range []string{
+		"host-9", "old", "a9", "server", "valid", "expired", "revoked", "revoking", "imported", "2030-01", "2040",
+	} {
+		queries[text] = func() (int, error) {
+			found, err := s.Find(t.Context(), text, 20)
+			return len(found), err
+		}
+	}
+	const expiry = `iif(n = 900, 1, iif(n = 950, 2210000000000, 1894000000000 + n))`
+	storetest.ConstantCost(t, db, []string{
+		`INSERT INTO enroll_requests (id, state, created, requester, template, names, device, device_key, confirm_within,
+			serial, certificate, not_after, log_index, revoked, revoke_for)
+			SELECT n, 'published', 0, '', 'server', '', '', '', 0, 'a' || n, ` + der + `, ` + expiry + `, n,
+			n NOT BETWEEN 900 AND 950, n = 901 FROM numbers`,
+		`INSERT INTO enroll_terms SELECT n, ' host-' || n, ` + expiry + ` FROM numbers`,
+		`INSERT INTO imported_certificates
+			SELECT 'b' || n, '', ` + expiry + `, '', '', '', 1, ` + der + `, n, 0, 0 FROM numbers WHERE n % 10 = 0`,
+		`INSERT INTO imported_terms SELECT ' old-' || n, ` + expiry + `, 'b' || n, '' FROM numbers WHERE n % 10 = 0`,
+	}, queries)
 }
 
 // Each issuance and each revocation must look only at the certificates of one holder.

@@ -63,7 +63,7 @@ type cohortKey struct {
 	vendor, holder, batch string
 	status                Status
 	kind                  profile.KeyKind
-	day                   int64
+	day, since            int64
 }
 
 // A cohortChange is what a transaction changes in a cohort.
@@ -77,11 +77,12 @@ func (w *writer) join(k cohortKey, device uint64, count int64) (int64, error) {
 	c := w.cohorts[k]
 	if c == nil {
 		c = &cohortChange{lowest: device, highest: device}
-		_, err := w.Row(`INSERT INTO cohorts (vendor, holder, batch, status, kind, day, lowest, highest)
-			VALUES (?1, ?2, coalesce(?3, x''), ?4, ?5, ?6, ?7, ?7) ON CONFLICT DO UPDATE SET devices = devices
+		_, err := w.Row(`INSERT INTO cohorts (vendor, holder, batch, status, kind, day, since, lowest, highest)
+			VALUES (?1, ?2, coalesce(?3, x''), ?4, ?5, ?6, ?7, ?8, ?8) ON CONFLICT DO UPDATE SET devices = devices
 			RETURNING id`,
 			[]any{
-				[]byte(k.vendor), []byte(k.holder), []byte(k.batch), string(k.status), int64(k.kind), k.day, device,
+				[]byte(k.vendor), []byte(k.holder), []byte(k.batch), string(k.status), int64(k.kind), k.day, k.since,
+				device,
 			}, &c.id)
 		if err != nil {
 			return 0, err
@@ -112,7 +113,7 @@ func (w *writer) deviceFor(cert *profile.Certificate, e *ledger.Effects) (id uin
 	}
 	id = w.at.size
 	cohort, err := w.join(cohortKey{string(e.Owner[:]), holderOf(e), string(batchOf(e)), Good, cert.Key.Kind,
-		dayOf(cert.NotAfter)}, id, 1)
+		dayOf(cert.NotAfter), dayOf(e.Time.Time().Unix())}, id, 1)
 	if err != nil {
 		return 0, err
 	}
@@ -152,9 +153,9 @@ type deviceRow struct {
 // updateDevice changes a device, derives its status from its certificates and moves it to the right cohort.
 func (w *writer) updateDevice(id uint64, change func(*deviceRow)) error {
 	var d deviceRow
-	found, err := w.Row(`SELECT vendor, holder, batch, status, kind, day, key_since
+	found, err := w.Row(`SELECT vendor, holder, batch, status, kind, day, since, key_since
 		FROM devices d JOIN cohorts c ON c.id = d.cohort WHERE d.id = ?`,
-		[]any{id}, &d.vendor, &d.holder, &d.batch, &d.status, &d.kind, &d.day, &d.keySince)
+		[]any{id}, &d.vendor, &d.holder, &d.batch, &d.status, &d.kind, &d.day, &d.since, &d.keySince)
 	if err != nil {
 		return err
 	}

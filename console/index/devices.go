@@ -78,6 +78,8 @@ type Filter struct {
 	Key            profile.KeyKind
 	ExpiresAfter   time.Time // inclusive
 	ExpiresBefore  time.Time // exclusive
+	// Match is the start of the batch id in hex, or of the UTC date of publication or of expiry, such as "2030-01".
+	Match string
 }
 
 // A selection is a filter in terms of the tables: a condition on cohorts, and a range [from, to) of expiry times.
@@ -112,6 +114,10 @@ func (f Filter) selection(now time.Time) selection {
 	equal("batch", f.Batch[:], f.Batch != ledger.BatchID{})
 	equal("status", string(f.Status), f.Status != "")
 	equal("kind", int64(f.Key), f.Key != 0)
+	if f.Match != "" {
+		s.condition, s.args = s.condition+` AND instr(' ' || hex(batch) || ' ' || date(since, 'unixepoch') || ' ' ||
+			date(day, 'unixepoch'), ' ' || upper(?)) > 0`, append(s.args, f.Match)
+	}
 	return s
 }
 

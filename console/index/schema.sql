@@ -46,10 +46,11 @@ CREATE TABLE cohorts (
     status  TEXT NOT NULL,    -- never "expired", which depends on the time of the query
     kind    INTEGER NOT NULL, -- of the devices' current keys, as in profile.KeyKind
     day     INTEGER NOT NULL, -- start of the UTC day on which the devices expire
+    since   INTEGER NOT NULL, -- start of the UTC day on which they were published
     devices INTEGER NOT NULL DEFAULT 0,
     lowest  INTEGER NOT NULL, -- bounds of the devices' ids; they do not shrink when a device leaves
     highest INTEGER NOT NULL,
-    UNIQUE (vendor, holder, batch, status, kind, day)
+    UNIQUE (vendor, holder, batch, status, kind, day, since)
 );
 
 CREATE TABLE devices (

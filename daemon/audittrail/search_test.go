@@ -46,6 +46,29 @@ func TestCostOfAPage(t *testing.T) {
 		'change' || n FROM numbers`}, queries)
 }
 
+// The search reads the recent records in any case. The rows that it must find are older.
+func TestCostOfASearch(t *testing.T) {
+	w := newWorld(t, storetest.SQLite(t))
+	trail := w.start()
+	w.exec(fmt.Sprintf(`WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < %d)
+		INSERT INTO audit_records SELECT 'recent', n, 4000000000000 + n, 'device:' || hex(n), 'certificate.issue',
+		'certificate:' || hex(zeroblob(16)), 'ok', 'template=server names=host.corp.example', zeroblob(32), zeroblob(32),
+		'' FROM numbers`, audittrail.Recent))
+	queries := map[string]func() (int, error){}
+	for _, text := range []string{
+		"admin:al", "person.l", "rare", "common", "bad-", "2030-01", "2030-01-07 07:06", "ok",
+	} {
+		queries[text] = func() (int, error) {
+			found, err := trail.Find(t.Context(), text, 20)
+			return len(found), err
+		}
+	}
+	storetest.ConstantCost(t, w.db, []string{`INSERT INTO audit_records SELECT 'chain', n, 1894000000000 + n,
+		iif(n = 9, 'admin:al', 'person:' || n), iif(n = 9, 'app.add', 'person.login'),
+		iif(n = 9, 'app:rare', 'app:common'), iif(n = 9, 'bad-app', 'ok'), '', zeroblob(32), zeroblob(32),
+		'change' || n FROM numbers`}, queries)
+}
+
 // rows returns the parts of records that say what has happened.
 func rows(records []audittrail.Record, err error) string {
 	var all []string
@@ -104,7 +127,9 @@ func testFind(t *testing.T, w *world) {
 	}
 	indexed := []string{did, "ABC1", "person:abc123", "ali", "admin:al", "person.en", "phone-t"}
 	finds(enrolled+"phone-taken", append(indexed, "email", "enrol", "taken", "did:quo")...)
-	finds("", "bc123", "app:abc", "mail", "person.show", `x\`, "\xff")
+	written := testkit.Must(trail.Find(t.Context(), did, 1))[0].Time
+	finds(enrolled+"phone-taken", written.Format(time.DateTime), written.Format("2006-01"))
+	finds("", "1999-", "bc123", "app:abc", "mail", "person.show", `x\`, "\xff")
 
 	w.exec(fmt.Sprintf(`WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < %d)
 		INSERT INTO audit_records SELECT 'later', n, time + n, 'device:1', 'certificate.issue', '', 'ok', '', previous,

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 )
 
@@ -44,8 +46,34 @@ func Matches(text string, names ...string) bool {
 	return slices.ContainsFunc(Terms(names...), func(term string) bool { return strings.HasPrefix(term, Fold(text)) })
 }
 
-// A Lookup finds the rows of a table in which a column starts with a prefix. All fields but Prefix are SQL. The table
-// needs an index that begins with Column and Then, so that a lookup costs the same however many rows there are.
+// A Range has the numbers that are at least From and less than To.
+type Range struct{ From, To int64 }
+
+// Period returns the times, in Unix milliseconds, that start with a text when a list shows them in UTC. For "2030-01"
+// that is a month, and for "2030-01-31 12" an hour. The range is empty if the text starts no time.
+func Period(text string) Range {
+	first := func(bound string) (seconds int64) { // Times sort as their texts do, so a binary search finds it.
+		for step := int64(1) << 37; step > 0; step /= 2 {
+			if t := time.Unix(seconds+step-1, 0).UTC(); t.Year() < 10000 && t.Format(time.DateTime)+" utc" < bound {
+				seconds += step
+			}
+		}
+		return seconds
+	}
+	return Range{1000 * first(Fold(text)), 1000 * first(Fold(text)+lastRune)}
+}
+
+// Status returns the range of the rows that have a status if a text matches that status, and otherwise an empty one.
+func Status(text, status string, from, to int64) Range {
+	if !Matches(text, status) {
+		return Range{}
+	}
+	return Range{from, to}
+}
+
+// A Lookup finds the rows of a table in which a column starts with a prefix, or is in a range. The other fields are
+// SQL. The table needs an index that begins with Column and Then, so that a lookup costs the same however many rows
+// there are.
 type Lookup struct {
 	Key    string // the expression to return
 	Table  string
@@ -53,35 +81,50 @@ type Lookup struct {
 	Then   string // orders the rows that are equal in Column; optional
 	Only   string // a further condition; optional
 	Prefix string
+	Range  Range // for a column of numbers; it takes the place of Prefix unless it is empty
 }
 
 // Query returns the statement of a lookup. first is the number of the placeholder of the first of [Lookup.Args].
 func (l Lookup) Query(first, limit int) string {
 	order := strings.TrimSuffix(l.Column+", "+l.Then, ", ")
-	return fmt.Sprintf(`SELECT %s FROM %s WHERE %s AND %s >= $%d AND %[4]s < $%[6]d ORDER BY %s LIMIT %d`,
-		l.Key, l.Table, cmp.Or(l.Only, "1 = 1"), l.Column, first, first+1, order, limit)
+	// The range comes first, because SQLite enters an index at the first lower bound that it finds.
+	return fmt.Sprintf(`SELECT %s FROM %s WHERE %s >= $%d AND %[3]s < $%[5]d AND %s ORDER BY %s LIMIT %d`,
+		l.Key, l.Table, l.Column, first, first+1, cmp.Or(l.Only, "1 = 1"), order, limit)
 }
 
 // Args returns the arguments of [Lookup.Query].
-func (l Lookup) Args() []any { return []any{l.Prefix, l.Prefix + lastRune} }
+func (l Lookup) Args() []any {
+	if l.Range.From < l.Range.To {
+		return []any{l.Range.From, l.Range.To}
+	}
+	return []any{l.Prefix, l.Prefix + lastRune}
+}
 
 // Find returns up to limit different keys, in the order of the lookups. An exact match comes first in its lookup,
-// and an empty prefix finds nothing.
-func Find(ctx context.Context, q Querier, limit int, lookups ...Lookup) (keys []string, _ error) {
+// and a lookup with an empty prefix and an empty range finds nothing.
+func Find(ctx context.Context, q Querier, limit int, lookups ...Lookup) ([]string, error) {
 	const rowsPerKey = 5 // A key has a row for each of its words that matches.
-	for _, l := range lookups {
-		if l.Prefix == "" || len(keys) == limit {
-			continue
+	return Gather(limit, lookups, func(l Lookup) ([]string, error) {
+		if l.Prefix == "" && l.Range.From >= l.Range.To {
+			return nil, nil
 		}
-		found, err := Collect(ctx, q, Single[string], l.Query(1, rowsPerKey*limit), l.Args()...)
+		keys, err := Collect(ctx, q, Single[string], l.Query(1, rowsPerKey*limit), l.Args()...)
+		return keys, Wrap("searching "+l.Table, err)
+	})
+}
+
+// Gather runs one query after another until it has limit different items, and returns those.
+func Gather[Query, Item any](limit int, queries []Query, run func(Query) ([]Item, error)) (items []Item, _ error) {
+	for i := 0; i < len(queries) && len(items) < limit; i++ {
+		found, err := run(queries[i])
 		if err != nil {
-			return nil, fmt.Errorf("searching %s: %w", l.Table, err)
+			return nil, err
 		}
-		for _, key := range found {
-			if len(keys) < limit && !slices.Contains(keys, key) {
-				keys = append(keys, key)
+		for _, item := range found {
+			if !slices.ContainsFunc(items, func(other Item) bool { return reflect.DeepEqual(item, other) }) {
+				items = append(items, item)
 			}
 		}
 	}
-	return keys, nil
+	return items[:min(len(items), limit)], nil
 }

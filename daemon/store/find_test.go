@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
@@ -28,6 +29,30 @@ func TestTerms(t *testing.T) {
 	}
 	if terms := store.Terms(strings.Repeat("a b.", 1000)); len(terms) > 8 || len(terms[0]) > 120 {
 		t.Errorf("a long name has the terms %q", terms)
+	}
+}
+
+func TestPeriod(t *testing.T) {
+	for text, want := range map[string]string{
+		"203":                     "2030-01-01 00:00:00 2040-01-01 00:00:00",
+		"2032-02":                 "2032-02-01 00:00:00 2032-03-01 00:00:00",
+		"2030-01-3":               "2030-01-30 00:00:00 2030-02-01 00:00:00",
+		"2030-01-31  12:":         "2030-01-31 12:00:00 2030-01-31 13:00:00",
+		"2030-01-31 12:00:07 UTC": "2030-01-31 12:00:07 2030-01-31 12:00:08",
+		"9999-12-31":              "9999-12-31 00:00:00 10000-01-01 00:00:00",
+		"2030-02-30":              "",
+		"20301":                   "",
+		"erin":                    "",
+		"+86":                     "",
+	} {
+		var got string
+		if r := store.Period(text); r.From < r.To {
+			got = time.UnixMilli(r.From).UTC().Format(time.DateTime) + " " +
+				time.UnixMilli(r.To).UTC().Format(time.DateTime)
+		}
+		if got != want {
+			t.Errorf("Period(%q) = %q, want %q", text, got, want)
+		}
 	}
 }
 

@@ -33,6 +33,20 @@ func (b *browser) finds(path string, texts ...string) {
 	}
 }
 
+// findsInChinese checks that each text finds its path while the pages are in Chinese.
+func (b *browser) findsInChinese(paths map[string]string) {
+	b.t.Helper()
+	b.emulate(1280, "light", "zh-Hans")
+	b.open("/")
+	for text, path := range paths {
+		b.finds(path, text)
+	}
+	b.search("corp")
+	b.inspect("laptop zh search")
+	b.emulate(1280, "light", "en")
+	b.open("/")
+}
+
 // issue gets a certificate by EST with a new credential, and returns its serial number.
 func (w *world) issue(name, flags string) string {
 	return w.run(`quorate authority credential add --allow %s %s --json > credential.json
@@ -54,21 +68,29 @@ func TestFindAndAccount(t *testing.T) {
 	did, app := d.auditChanges(serial)
 
 	d.showsResults()
-	d.finds("/subscribers/"+did, "E-1001", "sun", "erin@", "sal", did[len(did)-32:][:12])
-	d.finds("/certificates/"+serial, "vpn", serial[:12])
-	d.finds("/apps/"+app, "wiki", "https://wiki.c", app[:6])
+	d.finds("/subscribers/"+did, "E-1001", "sun", "erin@", "sal", "activ", did[len(did)-32:][:12])
+	d.finds("/certificates/"+serial, "vpn", "revoked", serial[:12],
+		d.run(`quorate authority certificate show --json %s | jq -r '.notAfter[:10]'`, serial))
+	d.finds("/apps/"+app, "wiki", "https://wiki.c", "activ", "only for", app[:6])
 	d.finds("/audit?target=person", did, "phone-taken")
 	d.finds("/audit?target=certificate", serial)
 	batch := d.run(`quorate batch new --org corp --range CORP-1..CORP-3 --dns-suffix corp.example \
 			--signer corp/offline/line.key --out first-run.batch --key-archive keys.tar > /dev/null
 		quorate batch submit --signer corp/offline/line.key --json first-run.batch | jq -r .batch`)
 	d.eventuallyFinds("corp-3")
-	d.finds("/devices/show", "CORP-")
-	d.finds("/batches/"+batch, batch[:12], "first-r")
+	dates := strings.Fields(d.run(`quorate device list --json | jq -r '.devices[0] | .published[:10], .expires[:10]'`))
+	d.finds("/devices/show", "CORP-", "goo", batch[:12], dates[0], dates[1])
+	d.finds("/batches/"+batch, batch[:12], "first-r", "publish", dates[0])
+	d.finds("/audit?action=", dates[0])
+	d.findsInChinese(map[string]string{
+		"吊销": "/certificates/" + serial, "生效": "/subscribers/" + did,
+		"生效中": "/apps/" + app, "有效": "/devices/show",
+	})
 	d.noticeDevices()
 	d.search("nobody")
 	d.shows("main", `Nothing matches`)
 	d.search("corp")
+	d.inspect("laptop search")
 	d.tour("/search", "/subscribers", "/certificates?unrenewed=on", "/audit", "/audit?target="+did, "/credentials")
 
 	d.run(`quorate serve admin add desk --role subscribers --out desk.json`)

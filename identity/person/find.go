@@ -3,6 +3,7 @@ package person
 import (
 	"cmp"
 	"context"
+	"math"
 	"strings"
 
 	"github.com/quorate-pki/quorate/daemon/store"
@@ -10,7 +11,8 @@ import (
 )
 
 // Search returns up to limit subscribers for whom a text starts the id, the number, the DID or its last part, a group,
-// or a word in a name or an email address. A number may have spaces, dashes and brackets, and needs no plus sign.
+// or a word in a name or an email address. A number may have spaces, dashes and brackets, and needs no plus sign. The
+// text may also start the time of a scheduled erasure, or the status "active", "suspended" or "erased at".
 func (s *Service) Search(ctx context.Context, text string, limit int) (list []Summary, _ error) {
 	text = store.Fold(text)
 	did, number := text, strings.NewReplacer(" ", "", "-", "", "(", "", ")", "").Replace(text)
@@ -23,7 +25,12 @@ func (s *Service) Search(ctx context.Context, text string, limit int) (list []Su
 		store.Lookup{Key: `did`, Table: `persons`, Column: `phone`, Prefix: "+" + strings.TrimPrefix(number, "+")},
 		store.Lookup{Key: `did`, Table: `person_terms`, Column: `term`, Prefix: text},
 		store.Lookup{Key: `did`, Table: `person_groups`, Column: `lower(name)`, Prefix: text},
-		store.Lookup{Key: `did`, Table: `persons`, Column: `did`, Prefix: did})
+		store.Lookup{Key: `did`, Table: `persons`, Column: `did`, Prefix: did},
+		store.Lookup{Key: `did`, Table: `persons`, Column: `erase_at`, Only: `erase_at > 0`,
+			Range: cmp.Or(store.Status(text, "erased at", 0, math.MaxInt64),
+				store.Period(strings.TrimPrefix(text, "erased at ")))},
+		store.Lookup{Key: `did`, Table: `persons`, Column: `suspended`, Range: store.Status(text, "suspended", 1, 2)},
+		store.Lookup{Key: `did`, Table: `persons`, Column: `suspended`, Range: store.Status(text, "active", 0, 1)})
 	for _, did := range dids {
 		if p, err := s.Summary(ctx, did); err == nil {
 			list = append(list, p)

@@ -2,8 +2,10 @@ package person_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
@@ -55,6 +57,15 @@ func testSearch(t *testing.T, w *world) {
 	finds("Erin Wu", "wu")
 	finds("", "sun")
 
+	finds("", "susp", "erased")
+	testkit.Check(t, w.ScheduleErasure(ctx, erin))
+	day := testkit.Must(w.Summary(ctx, erin)).EraseAt.Format(time.DateOnly)
+	finds("Erin Wu", "Susp", "erased", day, "erased at "+day[:7])
+	if active := testkit.Must(w.Search(ctx, "act", 99)); len(active) == 0 ||
+		slices.ContainsFunc(active, func(p person.Summary) bool { return p.Suspended }) {
+		t.Errorf("the active people are %+v", active)
+	}
+
 	testkit.Check(t, w.Erase(ctx, erin))
 	finds("", "erin", "es@", "staff", erin)
 	var left int
@@ -67,15 +78,18 @@ func testSearch(t *testing.T, w *world) {
 func TestCostOfASearch(t *testing.T) {
 	w := newWorld(t)
 	queries := map[string]func() (int, error){}
-	for _, text := range []string{"e-", "E-999", "+86", "erin", "sun 999", "staff", "1", "did:"} {
+	for _, text := range []string{
+		"e-", "E-9", "+86", "erin", "sun 9", "staff", "1", "did:", "active", "suspended", "erased", "2030-01",
+	} {
 		queries[text] = func() (int, error) {
-			found, err := w.Search(t.Context(), text, 1)
+			found, err := w.Search(t.Context(), text, 20)
 			return len(found), err
 		}
 	}
 	const did = `'did:quorate:test:person:' || n`
 	storetest.ConstantCost(t, w.db, []string{
-		`INSERT INTO persons (did, phone, local_id) SELECT ` + did + `, '+86' || n, 'E-' || n FROM numbers`,
+		`INSERT INTO persons (did, phone, local_id, suspended, erase_at)
+			SELECT ` + did + `, '+86' || n, 'E-' || n, n = 7, iif(n = 7, 1894000000000, 0) FROM numbers`,
 		`INSERT INTO person_terms SELECT ` + did + `, 'erin sun ' || n FROM numbers`,
 		`INSERT INTO person_terms SELECT ` + did + `, 'sun ' || n FROM numbers`,
 		`INSERT INTO person_groups SELECT ` + did + `, 'Staff' FROM numbers`,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/programs/cli"
 )
 
@@ -27,10 +28,19 @@ func (r *Request) searchable() []Area {
 	})
 }
 
-// Matches returns the items that a search route of the service finds for a text.
-func Matches[T any](r *Request, path, text string) ([]T, error) {
-	page, err := admin.Post[admin.Page[T]](r.Context(), r.Service, path, admin.SearchRequest{Text: text})
-	return page.Items, err
+// Matches returns the items that a search route of the service finds for any of some texts.
+func Matches[T any](r *Request, path string, texts []string) ([]T, error) {
+	return store.Gather(admin.MaxMatches, texts, func(text string) ([]T, error) {
+		page, err := admin.Post[admin.Page[T]](r.Context(), r.Service, path, admin.SearchRequest{Text: text})
+		return page.Items, err
+	})
+}
+
+// KeepMatches removes the rows of a table in which a text starts no word. It searches a list that is read as a whole.
+func KeepMatches(s *view.Section, text string) {
+	s.Rows = slices.DeleteFunc(s.Rows, func(row []view.Cell) bool {
+		return !slices.ContainsFunc(row, func(c view.Cell) bool { return store.Matches(text, c.Text, c.Note, c.Hint) })
+	})
 }
 
 // searchPage asks every area that the admin sees. An area that fails says so, because it may have had a match.

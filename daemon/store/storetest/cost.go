@@ -1,10 +1,17 @@
+//go:build unix
+
 package storetest
 
 import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"syscall"
 	"testing"
+	"time"
 
 	"modernc.org/sqlite"
 )
@@ -14,9 +21,14 @@ import (
 // Each statement of fill inserts rows that it selects from the table "numbers", whose column n counts from 1. A query
 // returns the number of rows that it has found, which must not be 0. Its cost is the number of pages that SQLite
 // fetches, from its cache or not, so the speed of the machine does not matter.
+//
+// With QUORATE_MILLION=1 the large tables have a million rows, and the test logs the time that each query takes.
 func ConstantCost(t *testing.T, db *sql.DB, fill []string, queries map[string]func() (int, error)) {
 	t.Helper()
-	const small, large = 1000, 20_000
+	small, large, timed := 1000, 20_000, os.Getenv("QUORATE_MILLION") != ""
+	if timed {
+		large = 1_000_000
+	}
 	before := map[string]int{}
 	for _, rows := range [][2]int{{1, small}, {small + 1, large}} {
 		for _, statement := range fill {
@@ -25,10 +37,14 @@ func ConstantCost(t *testing.T, db *sql.DB, fill []string, queries map[string]fu
 				t.Fatal(err)
 			}
 		}
-		for name, query := range queries {
+		for _, name := range slices.Sorted(maps.Keys(queries)) {
 			pagesFetched(t, db)
-			if found, err := query(); found == 0 || err != nil {
+			began, used := time.Now(), processorTime()
+			if found, err := queries[name](); found == 0 || err != nil {
 				t.Fatalf("%s has found %d rows: %v", name, found, err)
+			} else if timed && rows[1] == large {
+				t.Logf("%-26q %2d found, %6.1f ms wall, %6.1f ms CPU", name, found,
+					time.Since(began).Seconds()*1000, (processorTime()-used).Seconds()*1000)
 			}
 			// A larger index is deeper, and the rows that were neighbours may be on separate pages.
 			if cost := pagesFetched(t, db); rows[1] == small {
@@ -38,6 +54,13 @@ func ConstantCost(t *testing.T, db *sql.DB, fill []string, queries map[string]fu
 			}
 		}
 	}
+}
+
+// processorTime returns the processor time that this process has used.
+func processorTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // The arguments are valid.
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // pagesFetched returns how many pages the database's only connection has fetched since the last call.

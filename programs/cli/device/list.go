@@ -58,6 +58,7 @@ The command prints one page. If there are more, it prints the value of --before-
 	cli.TimeFlag(cmd, new(time.Time), "expires-after",
 		"earliest expiry, as a UTC date such as 2030-01-31 or an RFC 3339 time")
 	cli.TimeFlag(cmd, new(time.Time), "expires-before", "list only devices that expire before this date or time")
+	flags.String("match", "", "start of the batch id, or of the UTC date of publication or expiry, such as 2030-01")
 	flags.Int("limit", 50, fmt.Sprintf("devices on a page, at most %d", console.MaxInventoryPage))
 	flags.Uint64("before-index", 0, "continue the list after the item at this log index")
 	byBatch := flags.Bool("by-batch", false, "list the batches of a vendor or a holder, in place of their devices")
@@ -65,7 +66,8 @@ The command prints one page. If there are more, it prints the value of --before-
 	return cli.Query(cmd, &remote, func(cmd *cobra.Command, c *client.Client, args []string) (*listed, error) {
 		query := url.Values{"before": {flags.Lookup("before-index").Value.String()}, "serial": args}
 		for _, name := range []string{
-			"vendor", "holder", "batch", "status", "algorithm", "expires-after", "expires-before", "limit", "by-batch",
+			"vendor", "holder", "batch", "status", "algorithm", "expires-after", "expires-before", "match", "limit",
+			"by-batch",
 		} {
 			query.Set(name, flags.Lookup(name).Value.String())
 		}

@@ -103,7 +103,7 @@ func (l *lot) name() view.Cell {
 	if l.files == "" {
 		return view.ShortID(l.Batch).To(lotPath(l.Batch))
 	}
-	return view.Text(l.files.name()).To(lotPath(l.Batch))
+	return view.Cell{Text: view.Clean(l.files.name()), Hint: l.Batch}.To(lotPath(l.Batch))
 }
 
 // incomplete reports whether the batch file has certificates that can still be published.

@@ -2,44 +2,44 @@ package factory
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/quorate-pki/quorate/console"
+	"github.com/quorate-pki/quorate/console/index"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/programs/ui"
 )
 
-// searchDevices finds the devices in which a text starts the serial, or a word in the name of the vendor or the holder.
+// searchDevices finds the devices in which a text starts the serial, the batch id, a date, the status, or a word in the
+// name of the vendor or the holder.
 func searchDevices(r *ui.Request, text string) error {
 	all, err := organisations(r)
 	if err != nil {
 		return err
 	}
-	limit := fmt.Sprint(admin.MaxMatches)
-	var list console.Inventory
-	if err := r.Read(&list, listCommand("limit", limit), text); err != nil {
-		return err
-	}
-	found := list.Devices
+	searches := []search{{serial: []string{text}}, {filters: []string{"match", text}}}
 	for _, org := range all {
-		for _, role := range []string{"vendor", "holder"} {
-			var more console.Inventory
-			if len(found) >= admin.MaxMatches || !store.Matches(text, org.Name) {
-				continue
-			} else if err := r.Read(&more, listCommand(role, org.Name, "limit", limit)); err != nil {
-				return err
-			}
-			found = append(found, slices.DeleteFunc(more.Devices, func(d console.InventoryDevice) bool {
-				return slices.Contains(found, d)
-			})...)
+		if store.Matches(text, org.Name) {
+			searches = append(searches,
+				search{filters: []string{"vendor", org.Name}}, search{filters: []string{"holder", org.Name}})
 		}
 	}
+	for _, status := range index.Statuses() {
+		if store.Matches(text, string(status), r.T(string(status))) {
+			searches = append(searches, search{filters: []string{"status", string(status)}})
+		}
+	}
+	var list console.Inventory
+	found, err := store.Gather(admin.MaxMatches, searches, func(q search) ([]console.InventoryDevice, error) {
+		list = console.Inventory{}
+		err := r.Read(&list, listCommand(append(q.filters, "limit", fmt.Sprint(admin.MaxMatches))...), q.serial...)
+		return list.Devices, err
+	})
 	deviceTable(r, "Devices", found).Note = lag(r, &list)
-	return nil
+	return err
 }
 
-// searchLots finds the batches by the start of their id, which the list of devices shows, or by the name of their file.
+// searchLots finds the batches by anything that their list shows, and by their id, which the list of devices shows.
 func searchLots(r *ui.Request, text string) error {
 	files, _ := batchFiles(r) // The ids need no folder, and the pages for batches say what is wrong with it.
 	var found []console.InventoryBatch
@@ -49,12 +49,8 @@ func searchLots(r *ui.Request, text string) error {
 		if err := r.Read(list, append(command, "--by-batch")); err != nil {
 			return err
 		}
-		found = append(found, slices.DeleteFunc(list.Batches, func(b console.InventoryBatch) bool {
-			return !store.Matches(text, b.Batch) && !slices.ContainsFunc(files, func(f batchFile) bool {
-				return f.ID.String() == b.Batch && store.Matches(text, f.name())
-			})
-		})...)
+		found = append(found, list.Batches...)
 	}
-	lotTable(r, "Batches", found, files)
+	ui.KeepMatches(lotTable(r, "Batches", found, files), text)
 	return nil
 }

@@ -2,12 +2,10 @@ package service
 
 import (
 	"encoding/json"
-	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/daemon/admin"
-	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/oidc"
 	"github.com/quorate-pki/quorate/programs/operator/component"
@@ -53,9 +51,9 @@ func listApps(r *ui.Request) error {
 // searchApps reads all apps, because an operator has few.
 func searchApps(r *ui.Request, text string) error {
 	found, err := all[*oidc.Client](r, signin.AppsPath+"/list")
-	appRows(r, appTable(r, "Apps"), slices.DeleteFunc(found, func(app *oidc.Client) bool {
-		return !store.Matches(text, app.Name, app.Origin, app.ID)
-	}))
+	s := appTable(r, "Apps")
+	appRows(r, s, found)
+	ui.KeepMatches(s, text)
 	return err
 }
 

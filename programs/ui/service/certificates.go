@@ -26,7 +26,8 @@ func certificates() ui.Area {
 		Path:    certificatesPath,
 		Allowed: needs(admin.RoleCA),
 		Tasks:   firstStep(component.FirstCertificate, "Get your first certificate", newCredentialPath),
-		Search:  matches("/admin/certificates/search", "Certificates", certificateTable, certificateRows),
+		Search: matches("/admin/certificates/search", "Certificates", certificateTable, certificateRows,
+			"imported", "revoking", "revoked", "valid", "expired"),
 		Pages: pages{
 			certificatesPath:                    listCertificates,
 			signRequestPath:                     signRequest,

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/console/view"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/ui"
 )
@@ -161,12 +162,20 @@ func (f filter) date(name string) (time.Time, error) {
 	return millis.Time(), nil
 }
 
-// matches returns an area's Search, which shows what a route finds in the table of the area's list.
+// matches returns an area's Search, which shows what a route finds in the table of the area's list. statuses has the
+// words that this list translates. The service knows only English, so it is also asked for each that the text matches.
 func matches[T any](
 	path, title string, table func(*ui.Request, string) *view.Section, rows func(*ui.Request, *view.Section, []T),
+	statuses ...string,
 ) func(*ui.Request, string) error {
 	return func(r *ui.Request, text string) error {
-		found, err := ui.Matches[T](r, path, text)
+		texts := []string{text}
+		for _, name := range statuses {
+			if shown := status(r, name).Text; shown != name && store.Matches(text, shown) {
+				texts = append(texts, strings.TrimSuffix(name, " %s"))
+			}
+		}
+		found, err := ui.Matches[T](r, path, texts)
 		rows(r, table(r, title), found)
 		return err
 	}

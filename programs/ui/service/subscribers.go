@@ -32,7 +32,8 @@ func subscribers() ui.Area {
 		Group:   "Identity",
 		Path:    subscribersPath,
 		Allowed: needs(admin.RoleSubscribers),
-		Search:  matches(persons.Path+"search", "Subscribers", subscriberTable, subscriberRows),
+		Search: matches(persons.Path+"search", "Subscribers", subscriberTable, subscriberRows,
+			"erased at %s", login.Suspended, login.Active),
 		Pages: pages{
 			subscribersPath:     listSubscribers,
 			newSubscriberPath:   enrolSubscriber,

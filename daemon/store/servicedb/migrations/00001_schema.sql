@@ -140,6 +140,7 @@ CREATE TABLE persons (
 );
 CREATE INDEX persons_by_erasure ON persons (erase_at) WHERE erase_at > 0;
 CREATE INDEX persons_erasing ON persons (did) WHERE erase_at > 0;
+CREATE INDEX persons_by_status ON persons (suspended);
 CREATE INDEX persons_by_id ON persons (lower(local_id)) WHERE local_id IS NOT NULL;
 
 -- The store.Terms of a person's names and email address, by which an admin finds them.
