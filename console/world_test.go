@@ -121,7 +121,7 @@ func (w *world) transfer(serial, to string) {
 func (w *world) enrol(serial string) []byte {
 	w.t.Helper()
 	issuer, key := w.OpOne.Env.Issuer.Chain()[0],
-		testkit.Must(ca.ReadSigner(filepath.Join(w.Dir, "services", "op-one", "ca.key")))
+		testkit.Must(ca.ReadSigner(filepath.Join(w.Dir, "services", "op-one", "state", "ca.key")))
 	name := strings.ToLower(serial) + ".op-one.example"
 	der := testkit.Must(x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		Subject:     pkix.Name{CommonName: name, SerialNumber: serial},

@@ -2,7 +2,9 @@ package daemon
 
 import (
 	"context"
+	"fmt"
 	"math"
+	"syscall"
 )
 
 // A Quota is a limit beyond which requests are refused.
@@ -37,8 +39,22 @@ func newDisks() *listedGauge {
 		math.Min, "path", "space")
 }
 
+// minDiskSpace is the free space in bytes below which a disk counts as full.
+const minDiskSpace = 16 << 20
+
+// CheckDisk returns an error that wraps syscall.ENOSPC if the file system of a directory is full. It returns nil if it
+// cannot tell. The error names no path, so that /readyz can show it.
+func CheckDisk(dir string) error {
+	if available, total, err := diskSpace(dir); err == nil && total > 0 && available < minDiskSpace {
+		return fmt.Errorf("the disk has less than %d MiB free: %w", minDiskSpace>>20, syscall.ENOSPC)
+	}
+	return nil
+}
+
 // WatchDisk adds the file system of a directory to the metric quorate_disk_bytes, for as long as the directory exists.
+// The warning "disk" shows if it is full.
 func (d *Daemon) WatchDisk(dir string) {
+	d.Warning("disk", func(context.Context) error { return CheckDisk(dir) })
 	d.disks.add(func(context.Context) []sample {
 		available, total, err := diskSpace(dir)
 		if err != nil {

@@ -145,8 +145,11 @@ func (r *readiness) report(component string, maxAge time.Duration) (_ Report, kn
 	for i, c := range checks {
 		switch {
 		case errs[i] == nil:
-			report.Checks[c.name] = "ok"
+			if report.Checks[c.name]+report.Warnings[c.name] == "" { // Several checks may have one name.
+				report.Checks[c.name] = "ok"
+			}
 		case c.warning && component == "":
+			delete(report.Checks, c.name)
 			report.Warnings[c.name] = errs[i].Error()
 		default:
 			report.Ready, report.Checks[c.name] = false, errs[i].Error()

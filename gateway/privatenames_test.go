@@ -33,7 +33,7 @@ func publishName(t *testing.T, n *operatorstest.Net, operator, name string, exte
 		KeyUsage:        x509.KeyUsageDigitalSignature,
 		ExtraExtensions: extensions,
 	}, issuer, testkit.Must(ca.GenerateKey(profile.P256, rand.Reader)).Public(),
-		testkit.Must(ca.ReadSigner(filepath.Join(n.Dir, "services", operator, "ca.key")))))
+		testkit.Must(ca.ReadSigner(filepath.Join(n.Dir, "services", operator, "state", "ca.key")))))
 	publisher := &client.Operator{
 		Client: n.Client, Signer: n.Signer(t, operator, "service.key"), CA: ledger.Sum(issuer.Raw), Now: time.Now,
 	}

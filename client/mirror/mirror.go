@@ -20,9 +20,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/follow"
@@ -287,6 +289,10 @@ func (s sink) Apply(ctx context.Context, b *follow.Batch) error {
 	return s.m.Read(func(*State) error { return s.m.store(ctx, b) })
 }
 
+// minSpace is the free space in bytes without which a mirror stops writing. Pebble panics if a write fails, and the
+// daemon could then not even serve what it has.
+const minSpace = 4 << 20
+
 // store applies whole blocks in one transaction, which is durable before any reader sees it.
 func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 	if m.at.PostQuantum != postQuantum(m.cfg.Client) {
@@ -304,6 +310,10 @@ func (m *Mirror) store(ctx context.Context, b *follow.Batch) error {
 	}
 	if len(b.Events) == 0 && next.AsOf == m.at.AsOf {
 		return nil
+	}
+	disk, err := vfs.Default.GetDiskUsage(m.cfg.Dir)
+	if err == nil && disk.TotalBytes > 0 && disk.AvailBytes < minSpace {
+		return fmt.Errorf("writing the mirror: %w", syscall.ENOSPC)
 	}
 	stored, err := m.db.NewIter(&pebble.IterOptions{UseL6Filters: true})
 	if err != nil {

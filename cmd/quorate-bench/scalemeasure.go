@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
@@ -222,11 +223,11 @@ func (b *scaleBench) measureSnapshot() error {
 }
 
 func (b *scaleBench) measureEnrolment() error {
-	cfg, err := operator.ReadConfig(b.service.args[1])
+	cfg, err := installation.ReadService(b.service.args[1])
 	if err != nil {
 		return err
 	}
-	root, err := os.ReadFile(cfg.Path(operator.RootName))
+	root, err := os.ReadFile(cfg.Path(installation.RootName))
 	id, _ := hex.DecodeString(cfg.Organisation.ID) // ReadConfig has checked it.
 	s := &serviceProcess{id: ledger.OrgID(id), url: cfg.HTTPS.URL, roots: x509.NewCertPool()}
 	s.roots.AppendCertsFromPEM(root)
@@ -252,20 +253,21 @@ func (b *scaleBench) measureClone() error {
 	clone := serviceParty("clone", b.service.dir+"-clone", b.service.monitor)
 	defer os.RemoveAll(clone.dir)
 	defer b.stop(clone)
-	cfg, err := operator.ReadConfig(b.service.args[1])
+	cfg, err := installation.ReadService(b.service.args[1])
 	if err != nil {
 		return err
 	}
-	files, err := os.ReadDir(cfg.Dir)
-	err = errors.Join(err, os.RemoveAll(clone.dir), os.Mkdir(clone.dir, 0o700))
+	files, err := os.ReadDir(cfg.StatePath("."))
+	state := filepath.Join(clone.dir, installation.StateDir)
+	err = errors.Join(err, os.RemoveAll(clone.dir), os.MkdirAll(state, 0o700))
 	for _, f := range files {
 		if strings.HasSuffix(f.Name(), ".key") || strings.HasSuffix(f.Name(), ".pem") {
-			err = errors.Join(err, os.Link(cfg.Path(f.Name()), filepath.Join(clone.dir, f.Name())))
+			err = errors.Join(err, os.Link(cfg.StatePath(f.Name()), filepath.Join(state, f.Name())))
 		}
 	}
-	api, failed := admin.Open(cfg.Path(operator.AdminName))
+	api, failed := admin.Open(cfg.Path(installation.AdminFile))
 	cfg.Database, cfg.Dir = cfg.Path(cfg.Database), clone.dir
-	if err := errors.Join(err, failed, cfg.Save()); err != nil {
+	if err := errors.Join(err, failed, (&installation.File{Config: *cfg}).Write(clone.args[1])); err != nil {
 		return err
 	}
 	begin := time.Now()

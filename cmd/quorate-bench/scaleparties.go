@@ -25,7 +25,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/installation/joining"
 	"github.com/quorate-pki/quorate/programs/member"
-	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 // A party is one program of the scale benchmark.
@@ -128,13 +127,13 @@ func serviceParty(name, dir, monitor string) *party {
 		name:    name,
 		dir:     dir,
 		monitor: monitor,
-		args:    []string{"serve", filepath.Join(dir, operator.ConfigName)},
+		args:    []string{"serve", filepath.Join(dir, installation.ConfigName)},
 	}
 }
 
 // createService creates the services as "quorate up" does, and gives op-one's a monitor.
 func (b *scaleBench) createService() error {
-	if cfg, err := operator.ReadConfig(b.service.args[1]); err == nil && cfg.Monitor != "" {
+	if cfg, err := installation.ReadService(b.service.args[1]); err == nil && cfg.Monitor != "" {
 		return nil
 	}
 	created, err := operators.Start(b.ctx, b.consortium.Dir, []string{"http://" + b.member.address},
@@ -143,7 +142,8 @@ func (b *scaleBench) createService() error {
 		return err
 	}
 	created[0].Config.Monitor = b.service.monitor
-	return errors.Join(operators.Stop(created), created[0].Config.Save())
+	file := installation.File{Config: *created[0].Config}
+	return errors.Join(operators.Stop(created), file.Write(b.service.args[1]))
 }
 
 func (b *scaleBench) gatewayParty(name, address, monitor, bare string) *party {

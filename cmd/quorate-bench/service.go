@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/signin"
@@ -26,7 +27,7 @@ import (
 
 // serviceChild starts a service from a configuration file.
 func serviceChild(cmd *cobra.Command, args []string) (stop func() error, _ error) {
-	cfg, err := operator.ReadConfig(args[0])
+	cfg, err := installation.ReadService(args[0])
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +108,7 @@ func (b *serviceBench) restartAsChild(o *operators.Operator) (*serviceProcess, e
 	chain := o.Env.Issuer.Chain()
 	s.roots.AddCert(chain[len(chain)-1])
 	s.web = newWebClient(s.roots, b.concurrency)
-	cmd, err := selfCommand("serve", filepath.Join(o.Config.Dir, operator.ConfigName))
+	cmd, err := selfCommand("serve", filepath.Join(o.Config.Dir, installation.ConfigName))
 	if err != nil {
 		return nil, err
 	}

@@ -111,23 +111,25 @@ func TestQuotaInGenesisFile(t *testing.T) {
 		 "dns_suffixes": ["corp.example"]},
 		{"name": "zero", "legal_name": "Zero", "roles": ["operator"], "admins": 1, "admins_needed": 1,
 		 "dns_suffixes": ["zero.example"], "quota_day": 0, "quota_total": 0}]}' >genesis.json`, "")
-	s.start("quorate up --no-services --dir q --genesis genesis.json --listen 127.0.0.1:$PORT", "up.log")
-	s.run("quorate context add q --node http://127.0.0.1:$PORT --policy q/policy", "")
+	s.start("quorate up --no-services --dir q --genesis genesis.json --listen 127.0.0.1:$((PORT + 6))", "up.log")
+	s.run("quorate context add q --node http://127.0.0.1:$((PORT + 6)) --policy q/policy", "")
 	setUp := func(org string) string {
-		return "quorate serve init --dir " + org + " --org " + org + " --signer q/orgs/" + org + "/admin-1.key " +
-			"--url $HTTPS --listen 127.0.0.1:$((PORT + 3)) --http-url $HTTP --http-listen 127.0.0.1:$((PORT + 2)) " +
-			"--admin-listen 127.0.0.1:$((PORT + 5))"
+		return strings.ReplaceAll(`quorate key public q/orgs/ORG/admin-1.key >ORG.pub
+			quorate join ORG --org ORG --operator --admin ORG.pub --service-host localhost --port $PORT \
+				--node http://127.0.0.1:$((PORT + 6)) \
+				--confirmed corp=$(quorate gov member list | grep -oP 'fingerprint \K\w{64}')
+			quorate join ORG --signer q/orgs/ORG/admin-1.key`, "ORG", org)
 	}
 	s.refused(setUp("zero"), "zero has a quota of 0 certificates per day .* quorate org update --quota-day")
 	s.run(setUp("corp"), "")
-	s.start("quorate serve --config corp/service.json", "serve.log")
-	s.env = append(s.env, "QUORATE_SERVICE=corp/admin.json")
+	s.start("quorate serve --config corp/quorate.json", "serve.log")
+	s.env = append(s.env, "QUORATE_SERVICE=contexts/corp/admin.json")
 	s.run("enrol www.corp.example", "")
 
 	// The service uses a standard contract that is installed after its key was registered.
 	s.await("probe /readyz/contracts", "not deployed: audit, persons, consent, numbers.*503$")
 	s.run(`quorate org update --add e164:+447700900 --signer q/orgs/corp/governance.key
-		for name in audit persons consent numbers credentials match; do
+		for name in audit persons consent numbers credentials match apps endpoints; do
 			quorate contract deploy $name --signer q/orgs/corp/governance.key
 		done`, "Done")
 	s.await("probe /readyz", `"ok"}}200$`)

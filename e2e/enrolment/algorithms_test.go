@@ -179,7 +179,8 @@ func TestServiceWithMLDSAKey(t *testing.T) {
 	testtier.Soak(t)
 	s := newOpenSSL4Shell(t, "--no-services")
 	s.useOwnService()
-	s.run(`quorate key new --key-type mldsa87 service; quorate $INIT $OPERATOR --service-key service.key`)
+	s.run(`join_service; rm svc/state/service.key; quorate key new --key-type mldsa87 svc/state/service
+		quorate join svc $OPERATOR`)
 	s.serve()
 	s.run(`deliver 1; cmp_ir 1`)
 	s.eventually(`statuses 1/op.pem`, good)

@@ -8,15 +8,13 @@ import (
 
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
-	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 // serveLogged starts a service whose log goes to serve.log. It does not wait until the service is ready.
 func (s *shell) serveLogged(dir string) *process {
-	p := s.start("bash", "-c", `echo ready now; exec quorate serve --config `+dir+`/service.json >>serve.log 2>&1`)
+	p := s.start("bash", "-c", `echo ready now; exec quorate serve --config `+dir+`/quorate.json >>serve.log 2>&1`)
 	s.eventually(`curl -fsS $HTTP/healthz`, ``)
 	return p
 }
@@ -35,7 +33,7 @@ func (s *shell) acceptRestore() {
 	s.fails(`quorate serve accept-restore --service mallory.json`, `admin-token-refused`)
 	s.eventually(`curl -sS $HTTP/readyz`, `"ready":false.*`+missing)
 	s.eventually(`statuses A/op.pem`, revoked)
-	s.run(`rm svc/admin.json; quorate serve admin recover alice --config svc/service.json --out svc/admin.json`)
+	s.run(`rm svc/admin.json; quorate serve admin recover alice --config svc/quorate.json --out svc/admin.json`)
 	s.run(`quorate serve accept-restore`, `accepted: the changes from 20\S+ to 20\S+ are lost`)
 	s.run(`est_post B`, `^HTTP/1.1 200`)
 	s.fails(`quorate serve admin show --service mallory.json`, `admin-token-refused`)
@@ -46,7 +44,7 @@ func (s *shell) acceptRestore() {
 func TestAuditTrailAndRestore(t *testing.T) {
 	s, _ := newShell(t, "--members", "1", "--no-services")
 	s.useOwnService()
-	s.run(`quorate $INIT $OPERATOR; deliver A; deliver B`)
+	s.run(`create_service; deliver A; deliver B`)
 	running := s.serveLogged("svc")
 	s.run(`cmp_ir A; quorate serve admin add mallory --role admins --out mallory.json`)
 
@@ -68,10 +66,10 @@ func TestAuditTrailAndRestore(t *testing.T) {
 	s.fails(`quorate serve audit verify edited.jsonl`, `(?s)was edited.*audit-trail-broken`)
 	s.fails(`quorate serve audit verify cut.jsonl`, `were removed`)
 
-	s.run(`quorate serve backup monday.zip --config svc/service.json; cp -r svc/mirror monday-mirror; `+
+	s.run(`quorate serve backup monday.zip --config svc/quorate.json; cp -r svc/state/mirror monday-mirror; `+
 		`stat -c %a monday.zip`, `600$`)
-	s.fails(`quorate serve backup monday.zip --config svc/service.json`, `backup-unusable`)
-	s.fails(`quorate serve restore monday.zip --config svc/service.json`, `database-in-use`)
+	s.fails(`quorate serve backup monday.zip --config svc/quorate.json`, `backup-unusable`)
+	s.fails(`quorate serve restore monday.zip --config svc/quorate.json`, `database-in-use`)
 
 	// A crash is not a restore, and a removal is anchored before it is acknowledged.
 	running.kill()
@@ -79,18 +77,18 @@ func TestAuditTrailAndRestore(t *testing.T) {
 	s.loseChanges()
 	running.kill()
 
-	s.run(`head -c 50000 monday.zip > torn.zip; sed 's/"trail": "/&x/' svc/service.json > svc/other.json`)
-	s.fails(`quorate serve restore torn.zip --config svc/service.json`, `backup-unusable`)
+	s.run(`head -c 50000 monday.zip > torn.zip; sed 's/"trail": "/&x/' svc/quorate.json > svc/other.json`)
+	s.fails(`quorate serve restore torn.zip --config svc/quorate.json`, `backup-unusable`)
 	s.fails(`quorate serve restore monday.zip --config svc/other.json`, `from another service`)
-	s.run(`quorate serve restore monday.zip --config svc/service.json`, `Kept the folder's database`)
-	s.run(`quorate serve restore monday.zip --config svc/service.json --replace
-		rm -r svc/mirror; mv monday-mirror svc/mirror`, `admin.remove admin:mallory`, `svc/service.db.before-restore`)
-	s.fails(`grep -qaF "$(sed -n 3p svc/root.key)" monday.zip`, ``)
+	s.run(`quorate serve restore monday.zip --config svc/quorate.json`, `Kept the folder's database`)
+	s.run(`quorate serve restore monday.zip --config svc/quorate.json --replace
+		rm -r svc/state/mirror; mv monday-mirror svc/state/mirror`, `admin.remove admin:mallory`, `svc/state/service.db.before-restore`)
+	s.fails(`grep -qaF "$(sed -n 3p svc/offline/root.key)" monday.zip`, ``)
 	running = s.serveLogged("svc")
 	s.acceptRestore()
 	running.stop()
 
-	db, err := servicedb.Open(t.Context(), s.path("svc/service.db"))
+	db, err := servicedb.Open(t.Context(), s.path("svc/state/service.db"))
 	testkit.Check(t, err)
 	_, err = db.Exec(`DELETE FROM audit_records WHERE action = 'admin.add'`)
 	testkit.Check(t, err)
@@ -106,14 +104,10 @@ func TestPostgresRestore(t *testing.T) {
 	s, _ := newShell(t, "--members", "1", "--no-services")
 	s.useOwnService()
 	s.setenv("DATABASE", storetest.Postgres(t))
-	s.run(`quorate $INIT $OPERATOR --database "$DATABASE"; cp -r svc svc2; deliver A; deliver B`)
-	cfg, err := operator.ReadConfig(s.path("svc2/service.json"))
-	testkit.Check(t, err)
-	free, err := freeport.Find(3)
-	testkit.Check(t, err)
-	cfg.HTTPS.Listen, cfg.HTTP.Listen, cfg.Admin.Listen = free[0], free[1], free[2]
-	testkit.Check(t, cfg.Save())
-	s.setenv("SECOND", "http://"+free[1])
+	s.run(`create_service; quorate serve move-database --config svc/quorate.json --database "$DATABASE"
+		deliver A; deliver B`)
+	_, second := s.copyInstance()
+	s.setenv("SECOND", "http://"+second.HTTP.Listen)
 	t.Cleanup(func() {
 		if log, _ := os.ReadFile(s.path("serve.log")); t.Failed() {
 			t.Logf("%s", log)
@@ -124,7 +118,7 @@ func TestPostgresRestore(t *testing.T) {
 	s.eventually(`curl -fsS $HTTP/readyz $SECOND/readyz`, ``)
 	s.run(`HTTP=$SECOND cmp_ir A; quorate serve admin add mallory --role admins --out mallory.json`)
 
-	s.run(`quorate serve backup monday.zip --config svc/service.json`, `use pg_dump`)
+	s.run(`quorate serve backup monday.zip --config svc/quorate.json`, `use pg_dump`)
 	s.run(`(umask 077; pg_dump --format=custom --file=monday.dump "$DATABASE")`)
 	s.loseChanges()
 	s.run(`pg_restore --clean --if-exists --single-transaction --no-owner --dbname="$DATABASE" monday.dump`)

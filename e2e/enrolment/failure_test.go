@@ -28,9 +28,7 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
-	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
-	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 // A gate stands between a service and a node.
@@ -71,7 +69,7 @@ func TestLedgerDownAndCrash(t *testing.T) {
 	s, _ := newShell(t, "--members", "1", "--no-services")
 	g := newGate(s)
 	s.useOwnService()
-	s.run(`quorate $INIT $OPERATOR --node $GATE; deliver A; deliver B`)
+	s.run(`create_service --node $GATE; deliver A; deliver B`)
 	running := s.serve()
 	s.run(`cmp_ir A`)
 
@@ -120,16 +118,11 @@ func TestTwoInstances(t *testing.T) {
 	s, _ := newShell(t, "--members", "1", "--no-services")
 	s.useOwnService()
 	s.setenv("DATABASE", database)
-	s.run(`quorate $INIT $OPERATOR --database "$DATABASE"; cp -r svc svc2`)
-	cfg, err := operator.ReadConfig(s.path("svc2/service.json"))
-	testkit.Check(t, err)
+	s.run(`create_service; quorate serve move-database --config svc/quorate.json --database "$DATABASE"`)
+	first, second := s.copyInstance()
+	instances := []string{first.HTTPS.Listen, second.HTTPS.Listen}
 	s.serve()
-	free, err := freeport.Find(3)
-	testkit.Check(t, err)
-	instances := []string{cfg.HTTPS.Listen, free[0]}
-	cfg.HTTPS.Listen, cfg.HTTP.Listen, cfg.Admin.Listen = free[0], free[1], free[2]
-	testkit.Check(t, cfg.Save())
-	s.start("quorate", "serve", "--config", "svc2/service.json")
+	s.start("quorate", "serve", "--config", "svc2/quorate.json")
 
 	var credential enroll.Credential
 	testkit.Check(t, json.Unmarshal([]byte(s.run(`quorate authority credential add --allow www.op-one.example --json`)),
@@ -139,7 +132,7 @@ func TestTwoInstances(t *testing.T) {
 	ctx := t.Context()
 	client := &xacme.Client{
 		Key:          newKey(t),
-		DirectoryURL: cfg.HTTPS.URL + "/acme/directory",
+		DirectoryURL: first.HTTPS.URL + "/acme/directory",
 		HTTPClient:   alternating(s, instances),
 	}
 	account := &xacme.Account{ExternalAccountBinding: &xacme.ExternalAccountBinding{KID: credential.ID, Key: secret}}

@@ -55,7 +55,7 @@ func TestVendorNeverJoins(t *testing.T) {
 	s.run(`openssl cmp -cmd kur -server $HTTP/.well-known/cmp -trusted $CA -cert A/op.pem -key A/new.key -newkey A/new.key -certout kur.pem
 		quorate authority certificate list --device foreign-outside/OUT-A --json | grep -c '"serial"'`, `\b2$`)
 
-	s.run(`export QUORATE_SERVICE=q/services/op-two/admin.json HTTP=$OP_TWO_HTTP CA=$OP_TWO_CA; cp -r A two
+	s.run(`export QUORATE_SERVICE=q/services/op-two/offline/admin.json HTTP=$OP_TWO_HTTP CA=$OP_TWO_CA; cp -r A two
 		quorate authority foreign-ca add chips root.pem --admit-all --crl none; cmp_ir two; quorate cert status op-two/foreign-chips/OUT-A`, `verdict: good`)
 
 	// Every answer says that the vendor took no part, and none finds the vendor's certificate.

@@ -9,8 +9,8 @@ import "testing"
 func TestIndependentFleet(t *testing.T) {
 	s, _ := newShell(t, "--members", "1", "--no-services")
 	s.useOwnService()
-	s.run(`quorate $INIT $OPERATOR
-		sed -i 's/"device_domain"/"independent_activations": true, &/' svc/service.json`)
+	s.run(`create_service
+		sed -i 's/"device_domain"/"independent_activations": true, &/' svc/quorate.json`)
 	s.serve()
 	s.run(`EC="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
 		openssl req -x509 $EC -keyout ca.key -out ca.pem -days 30 -subj '/CN=Acme Attestation CA'

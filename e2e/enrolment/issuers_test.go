@@ -14,13 +14,13 @@ import (
 const rotation = `
 id_of() { openssl x509 -in $1 -outform DER | sha256sum | cut -c1-16; }
 
-# prepare N ROOT writes the key svc/ca-N.key and the chain ca-N.pem, under the root ROOT.pem.
+# prepare N ROOT writes the key svc/state/ca-N.key and the chain ca-N.pem, under the root ROOT.pem.
 prepare() {
-	quorate authority issuer request --config svc/service.json --key svc/ca-$1.key --name "Issuing CA $1" --out ca-$1.csr \
+	quorate authority issuer request --config svc/quorate.json --key svc/state/ca-$1.key --name "Issuing CA $1" --out ca-$1.csr \
 		--root $2.pem
-	quorate authority root sign --root $2.pem --root-key $2.key --http-url $HTTP --out ca-$1.pem ca-$1.csr
+	quorate authority root sign --root $2.pem --root-key ${2/svc/svc/offline}.key --http-url $HTTP --out ca-$1.pem ca-$1.csr
 }
-add() { n=$1; shift; quorate authority issuer add --config svc/service.json --key svc/ca-$n.key --chain ca-$n.pem "$@"; }
+add() { n=$1; shift; quorate authority issuer add --config svc/quorate.json --key svc/state/ca-$n.key --chain ca-$n.pem "$@"; }
 
 # kur NAME OLD NEW renews NAME/OLD.pem as NAME/NEW.pem.
 kur() {
@@ -40,7 +40,7 @@ verify_all() {
 func TestIssuerRotation(t *testing.T) {
 	s, _ := newShell(t, "--members", "1", "--no-services")
 	s.useOwnService()
-	s.run(`quorate $INIT $OPERATOR`)
+	s.run(`create_service`)
 	service := s.serve()
 	s.run(rotation+`deliver A; cmp_ir A; verify_all A/op.pem`, `op.pem: OK`)
 
@@ -55,27 +55,27 @@ func TestIssuerRotation(t *testing.T) {
 		-H 'Content-Type: application/pkcs10' --data-binary @- $URL/.well-known/est/simplereenroll |
 		openssl base64 -d | openssl pkcs7 -inform DER -print_certs -noout`, `issuer=.*Issuing CA 2`)
 
-	s.run(rotation+`for filter in "" "--issuer-id $(id_of svc/chain.pem)"; do
+	s.run(rotation+`for filter in "" "--issuer-id $(id_of svc/state/chain.pem)"; do
 		quorate authority certificate list --device acme-cells/ACME-A $filter | grep -c valid; done | xargs`, `^3 1$`)
-	s.fails(`(`+rotation+`quorate authority issuer retire $(id_of svc/chain.pem))`,
+	s.fails(`(`+rotation+`quorate authority issuer retire $(id_of svc/state/chain.pem))`,
 		`issuer-in-use.*1 of its certificates`)
 	s.run(`openssl cmp -cmd rr -server $HTTP/.well-known/cmp -trusted $CA -cert A/cert.pem -key A/key.pem -extracerts A/cert.pem \
 		-oldcert A/op.pem -revreason 4`)
-	s.run(rotation+`quorate authority issuer retire $(id_of svc/chain.pem)`, `retired`)
+	s.run(rotation+`quorate authority issuer retire $(id_of svc/state/chain.pem)`, `retired`)
 	s.eventually(`statuses A/op.pem`, revoked)
 
 	// The root revokes the old issuer. No later CRL may forget that, and none may revoke the default.
-	s.run(`cp svc/root.crl first.crl
-		quorate authority root crl --root svc/root.pem --root-key svc/root.key --revoke-ca svc/chain.pem svc/root.crl
-		quorate authority root install svc/root.crl; cp svc/root.crl wrong.crl
-		quorate authority root crl --root svc/root.pem --root-key svc/root.key --revoke-ca ca-2.pem wrong.crl`)
+	s.run(`cp svc/offline/root.crl first.crl
+		quorate authority root crl --root svc/root.pem --root-key svc/offline/root.key --revoke-ca svc/state/chain.pem svc/offline/root.crl
+		quorate authority root install svc/offline/root.crl; cp svc/offline/root.crl wrong.crl
+		quorate authority root crl --root svc/root.pem --root-key svc/offline/root.key --revoke-ca ca-2.pem wrong.crl`)
 	s.fails(`quorate authority root install first.crl`, `root-crl-invalid`)
 	s.fails(`quorate authority root install wrong.crl`, `issuer-in-use`)
-	s.fails(`(fetch svc/chain.pem '\.crl' | openssl crl -inform DER -out served.crl
-		openssl verify -crl_check -CRLfile served.crl -CAfile $CA svc/chain.pem)`, `certificate revoked`)
+	s.fails(`(fetch svc/state/chain.pem '\.crl' | openssl crl -inform DER -out served.crl
+		openssl verify -crl_check -CRLfile served.crl -CAfile $CA svc/state/chain.pem)`, `certificate revoked`)
 
 	s.run(rotation +
-		`quorate authority root rotate --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
+		`quorate authority root rotate --root svc/root.pem --root-key svc/offline/root.key --http-url $HTTP --name "Root CA 2" root-2
 		prepare 3 root-2; add 3 $OPERATOR`)
 	s.fails(`(`+rotation+`quorate authority issuer default $(id_of ca-3.pem))`, `issuer-not-ready.*trust only the root`)
 	cacerts := `curl -fsS --cacert $CA $URL/.well-known/est/cacerts | openssl base64 -d | openssl pkcs7 -inform DER ` +
@@ -92,7 +92,7 @@ func TestIssuerRotation(t *testing.T) {
 
 	// The service needs no key of a retired issuer.
 	service.stop()
-	s.run(`rm svc/ca.key`)
+	s.run(`rm svc/state/ca.key`)
 	service = s.serve()
 	s.fails(`(`+rotation+`quorate authority root retire $(id_of svc/root.pem))`, `issuer-in-use`)
 	s.run(rotation + `quorate authority issuer retire --force $(id_of ca-2.pem); quorate authority root retire ` +
@@ -107,9 +107,9 @@ func TestCompromisedIssuer(t *testing.T) {
 	testtier.Soak(t)
 	s, _ := newShell(t, "--members", "1", "--no-services")
 	s.useOwnService()
-	s.run(`quorate $INIT $OPERATOR`)
+	s.run(`create_service`)
 	service := s.serve()
-	s.run(`deliver A; cmp_ir A; openssl x509 -in svc/chain.pem -out ca-1.pem; quorate org ca revoke $OPERATOR ` +
+	s.run(`deliver A; cmp_ir A; openssl x509 -in svc/state/chain.pem -out ca-1.pem; quorate org ca revoke $OPERATOR ` +
 		`--from-index 0 ca-1.pem`)
 	s.eventually(`statuses A/op.pem`, revoked)
 	service.stop()
@@ -117,8 +117,8 @@ func TestCompromisedIssuer(t *testing.T) {
 	s.run(rotation + `prepare 2 svc/root; add 2 $OPERATOR; quorate authority issuer default $(id_of ca-2.pem)`)
 	s.fails(`(`+rotation+`quorate authority issuer default $(id_of ca-1.pem))`, `bulk revocation`)
 	s.run(rotation+`quorate authority issuer retire $(id_of ca-1.pem)
-		quorate authority root crl --root svc/root.pem --root-key svc/root.key --revoke-ca ca-1.pem svc/root.crl
-		quorate authority root install svc/root.crl; statuses A/op.pem`, revoked)
+		quorate authority root crl --root svc/root.pem --root-key svc/offline/root.key --revoke-ca ca-1.pem svc/offline/root.crl
+		quorate authority root install svc/offline/root.crl; statuses A/op.pem`, revoked)
 	s.run(rotation+`cmp_ir A; verify_all A/op.pem; statuses A/op.pem`, good)
 	service.stop()
 }
@@ -145,12 +145,12 @@ func TestNameConstrainedCA(t *testing.T) {
 
 	// The service's own certificates fit the constraint. It refuses to publish a device's certificate that does not.
 	s.setenv("CA", "root.pem")
-	s.run(`quorate $INIT --csr
-		sign() { openssl x509 -req -in svc/ca.csr -CA root.pem -CAkey root.key -days 800 -extfile $1; cat root.pem; }
+	s.run(`quorate key new issuing; openssl req -new -key issuing.key -subj '/O=Operator One/CN=Issuing CA' -out ca.csr
+		sign() { openssl x509 -req -in ca.csr -CA root.pem -CAkey root.key -days 800 -extfile $1; cat root.pem; }
 		sign ca.ext > chain.pem
 		sed 's/permitted;dirName:allowed/permitted;IP:10.0.0.0\/255.0.0.0/' ca.ext > other.ext; sign other.ext > other.pem`)
-	s.fails(`quorate $INIT $OPERATOR --chain other.pem`, `chain-invalid`)
-	s.run(`quorate $INIT $OPERATOR --chain chain.pem`)
+	s.fails(`create_service --ca-key issuing.key --chain other.pem`, `chain-invalid`)
+	s.run(`create_service --ca-key issuing.key --chain chain.pem`)
 	service := s.serve()
 	s.run(`curl -fsS --cacert $CA $URL/ca/root.pem; deliver A
 		openssl ocsp -CAfile chain.pem -issuer chain.pem -serial 1 -url $HTTP/ocsp`, `verify OK`)
@@ -169,7 +169,7 @@ func TestACMERenewalUnderNewRoot(t *testing.T) {
 	testtier.Peer(t, "lego")
 	s, _ := newShell(t, "--members", "1", "--no-services")
 	s.useOwnService()
-	s.run(`quorate $INIT $OPERATOR`)
+	s.run(`create_service`)
 	service := s.serve()
 	var credential struct{ ID, Secret string }
 	testkit.Check(t,
@@ -180,7 +180,7 @@ func TestACMERenewalUnderNewRoot(t *testing.T) {
 		credential.ID + ` --hmac=` + credential.Secret + ` --http -d segw.op-one.example `
 	s.run(lego + `run`)
 	s.run(rotation +
-		`quorate authority root rotate --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root CA 2" root-2
+		`quorate authority root rotate --root svc/root.pem --root-key svc/offline/root.key --http-url $HTTP --name "Root CA 2" root-2
 		quorate authority root install root-2.pem root-2-cross.pem root-2.crl
 		prepare 2 root-2; add 2 $OPERATOR; quorate authority issuer default $(id_of ca-2.pem)`)
 	s.run(lego+`renew --days 9999 --no-random-sleep; cert=.lego/certificates/segw.op-one.example.crt

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/programs/installation"
 )
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m, "quorate")) }
@@ -42,6 +43,17 @@ deliver() {
 	openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $1/new.key
 	openssl req -new -key $1/new.key -subj /CN=anything -outform DER -out $1/csr.der
 }
+
+# join_service FLAG... creates the folder svc for a service of op-one, and leaves its admin file in svc/admin.json.
+join_service() {
+	quorate key public q/orgs/op-one/admin-1.key > admin-1.pub
+	QUORATE_CONFIG=$PWD/own/config.json ${QUORATE:-quorate} join svc --org op-one --operator --admin admin-1.pub \
+		--confirmed ca-a=$(quorate gov member list | grep -oP 'fingerprint \K\w{64}') \
+		--service-host 127.0.0.1 --port $PORT "$@" && cp own/contexts/op-one/admin.json svc/
+}
+
+# create_service FLAG... also registers that service.
+create_service() { join_service "$@" && ${QUORATE:-quorate} join svc $OPERATOR; }
 
 # cmp_ir NAME gets NAME/op.pem by CMP.
 cmp_ir() {
@@ -189,18 +201,26 @@ func (p *process) stop() {
 	testkit.Check(p.t, p.cmd.Wait())
 }
 
-// useOwnService points the scripts at a service of op-one in the directory svc, and sets INIT to the arguments of
-// quorate that create it.
+// useOwnService points the scripts at the service of op-one that create_service puts into the folder svc.
 func (s *shell) useOwnService() {
-	addresses, err := freeport.Find(3)
-	testkit.Check(s.t, err)
-	s.setenv("URL", "https://"+addresses[0])
-	s.setenv("HTTP", "http://"+addresses[1])
+	port := testkit.Must(freeport.Range(installation.PortCount))
+	s.setenv("PORT", fmt.Sprint(port))
+	s.setenv("URL", fmt.Sprint("https://127.0.0.1:", port+3))
+	s.setenv("HTTP", fmt.Sprint("http://127.0.0.1:", port+2))
 	s.setenv("CA", "svc/root.pem")
 	s.setenv("QUORATE_SERVICE", "svc/admin.json")
-	s.setenv("INIT",
-		fmt.Sprintf("serve init --dir svc --org op-one --url https://%s --http-url http://%s --admin-listen %s",
-			addresses[0], addresses[1], addresses[2]))
 }
 
-func (s *shell) serve() *process { return s.start("quorate", "serve", "--config", "svc/service.json") }
+// copyInstance copies the folder svc to svc2, for a second instance on other ports. It returns both configurations.
+func (s *shell) copyInstance() (first, second *installation.File) {
+	s.run(`cp -r svc svc2`)
+	first = testkit.Must(installation.ReadFile(s.path("svc/quorate.json")))
+	second = testkit.Must(installation.ReadFile(s.path("svc2/quorate.json")))
+	free := testkit.Must(freeport.Find(3))
+	second.HTTPS.Listen, second.HTTP.Listen, second.Admin.Listen = free[0], free[1], free[2]
+	second.Monitor, second.Components = "", nil
+	testkit.Check(s.t, second.Write(s.path("svc2/quorate.json")))
+	return first, second
+}
+
+func (s *shell) serve() *process { return s.start("quorate", "serve", "--config", "svc/quorate.json") }

@@ -69,8 +69,8 @@ func deviceByOpenSSL4(s *shell) {
 		`-crlout newer.der`,
 		`No CRL update available`)
 	s.fails(genm+`genm crlStatusList -crlcert $CA -crlout crl.der`, `request-unsupported`)
-	s.run(genm+`svc=$(dirname $QUORATE_SERVICE)
-		quorate authority root rotate --root $svc/root.pem --root-key $svc/root.key --http-url $HTTP --name "Root 2" root-2
+	s.run(genm+`svc=$(dirname $OP_ONE_CA)
+		quorate authority root rotate --root $svc/root.pem --root-key $svc/offline/root.key --http-url $HTTP --name "Root 2" root-2
 		quorate authority root install root-2.pem root-2-cross.pem root-2.crl
 		genm rootCaCert -oldwithold $CA -newwithnew new-root.pem -oldwithnew link.pem; diff new-root.pem root-2.pem
 		openssl verify -CAfile new-root.pem link.pem

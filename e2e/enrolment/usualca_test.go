@@ -20,7 +20,7 @@ func guideScript(t *testing.T, page, heading string) string {
 	return strings.NewReplacer(
 		"$OP_ONE_HTTP", "$HTTP",
 		"$OP_ONE_CA", "$CA",
-		"http://ca.op-one.example:8080", "$HTTP",
+		"http://ca.op-one.example:8442", "$HTTP",
 		"--signer admin-1.key --signer admin-2.key", "$OPERATOR",
 		"default ID", "default $(id_of ca-2.pem)",
 	).Replace(strings.Join(harness.Blocks(harness.Section(t, page, heading), "sh"), ""))
@@ -29,14 +29,13 @@ func guideScript(t *testing.T, page, heading string) string {
 // usualCA writes a root and an issuing CA with the extensions that step-ca gives them, and with no organisation. The
 // issuing CA's key identifier is not one that Quorate would derive.
 const usualCA = `
-mkdir svc
 ca() {
 	openssl req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
 		-addext keyUsage=critical,keyCertSign,cRLSign "$@"
 }
 ca -keyout root.key -out root.pem -days 3650 -subj "/DC=corp/CN=Corp Root CA" \
 	-addext basicConstraints=critical,CA:TRUE,pathlen:1 -addext subjectKeyIdentifier=hash
-ca -keyout svc/ca.key -out ca.pem -days 3 -subj "/CN=Corp Intermediate CA/emailAddress=pki@corp.example" \
+ca -keyout ca.key -out ca.pem -days 3 -subj "/CN=Corp Intermediate CA/emailAddress=pki@corp.example" \
 	-CA root.pem -CAkey root.key -addext basicConstraints=critical,CA:TRUE,pathlen:0 \
 	-addext subjectKeyIdentifier=0102030405060708 -addext authorityKeyIdentifier=keyid
 cat ca.pem root.pem > usual.pem
@@ -72,7 +71,7 @@ func TestUsualIssuingCA(t *testing.T) {
 	}
 	s, _ := newShell(t, "--members", "1", "--no-services")
 	s.useOwnService()
-	s.run(usualCA + `quorate $INIT $OPERATOR --chain usual.pem --ca-key svc/ca.key; test ! -e svc/root.key`)
+	s.run(usualCA + `create_service --chain usual.pem --ca-key ca.key; test ! -e svc/offline/root.key`)
 	service := s.serve()
 	s.run(`deliver d; `+guideScript(t, cmpGuide, "## Enrol a device")+`statuses op.pem`, good)
 	s.run(`est_post d; openssl base64 -d -in d/answer | openssl pkcs7 -inform DER -print_certs -out est.pem
@@ -97,10 +96,10 @@ func TestUsualIssuingCA(t *testing.T) {
 	s.run(guideScript(t, cmpGuide, "## Renew and revoke"))
 	s.eventually(`statuses op.pem`, revoked)
 	s.run(`statuses next.pem`, good)
-	s.run(`openssl req -new -key svc/ca.key -subj /CN=Other -out other.csr
+	s.run(`openssl req -new -key svc/state/ca.key -subj /CN=Other -out other.csr
 		quorate authority root sign --root root.pem --root-key root.key --http-url $HTTP --out other.pem other.csr
 		cp root.crl stolen.crl; quorate authority root crl --root root.pem --root-key root.key --revoke-ca ca.pem stolen.crl`)
-	s.fails(`quorate authority issuer add --config svc/service.json --key svc/ca.key --chain other.pem $OPERATOR`,
+	s.fails(`quorate authority issuer add --config svc/quorate.json --key svc/state/ca.key --chain other.pem $OPERATOR`,
 		`same key, with another subject`)
 	s.fails(`quorate authority root install stolen.crl`, `issuer-in-use`)
 
@@ -109,7 +108,7 @@ func TestUsualIssuingCA(t *testing.T) {
 	s.run(`rm root.key; quorate authority root sign --dry-run --root root.pem --http-url $HTTP --out no.pem ca-2.csr`,
 		`"no CRL", run "quorate authority root crl"`)
 	s.fails(rotate+` --root-key root.key`, `pathlen:1.*--force`)
-	s.fails(`quorate authority issuer request --config svc/service.json --key no.key --name No \
+	s.fails(`quorate authority issuer request --config svc/quorate.json --key no.key --name No \
 		--root ca.pem --out no.csr`, `pathlen:0`)
 	s.run(`test ! -e root-2.key -a ! -e no.pem -a ! -e no.csr`)
 	s.run(rotation + rotate + ` --force; prepare 3 root-2; add 3 $OPERATOR; quorate authority root install root-2.crl
@@ -155,11 +154,11 @@ func TestDevicesSurviveRootRotation(t *testing.T) {
 	s, _ := newShell(t, "--members", "1", "--no-services")
 	s.useOwnService()
 	s.setenv("OPENSSLS", "openssl "+testtier.OpenSSL4(t))
-	s.run(`quorate $INIT $OPERATOR
-		jq '.ca.limits.device = 1000' svc/service.json > edited; cat edited > svc/service.json`)
+	s.run(`create_service
+		jq '.ca.limits.device = 1000' svc/quorate.json > edited; cat edited > svc/quorate.json`)
 	service := s.serve()
 	s.run(cmpDevices + `deliver d; each begin; each renew`)
-	s.run(`quorate authority root rotate --root svc/root.pem --root-key svc/root.key --http-url $HTTP --name "Root 2" root-2
+	s.run(`quorate authority root rotate --root svc/root.pem --root-key svc/offline/root.key --http-url $HTTP --name "Root 2" root-2
 		quorate authority root install root-2.pem root-2-cross.pem root-2.crl`)
 	s.run(cmpDevices + `each renew; CA=root-2.pem; each renew; each renew`)
 	s.run(rotation + `prepare 2 root-2; add 2 $OPERATOR; quorate authority issuer default $(id_of ca-2.pem)`)
@@ -178,7 +177,7 @@ func TestDevicesSurviveRootRotation(t *testing.T) {
 		` + guideScript(t, cmpGuide, "## Follow a new root") + `cmp new-root.pem root-2.pem; rm new-root.pem`)
 	s.run(`openssl() { ${OPENSSLS#* } "$@"; }
 		` + guideScript(t, cmpGuide, "## Ask for CA certificates, a new root or a CRL") + `cmp new-root.pem root-2.pem`)
-	s.run(rotation + cmpDevices + `quorate authority issuer retire --force $(id_of svc/chain.pem)
+	s.run(rotation + cmpDevices + `quorate authority issuer retire --force $(id_of svc/state/chain.pem)
 		quorate authority root retire $(id_of svc/root.pem); CA=new-root.pem; each renew`)
 	service.stop()
 }

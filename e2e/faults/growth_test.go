@@ -248,15 +248,19 @@ func (g *growth) add(i, victim int) {
 	g.change(victim, append(slices.Clone(g.current), i), "gov", "propose", "--yes", name+"/application")
 }
 
-// remove votes a member out, and waits until its node has exited.
+// remove votes a member out, and waits until its node has stopped.
 func (g *growth) remove(i, victim int) {
 	p := g.members[i]
 	next := slices.DeleteFunc(slices.Clone(g.current), func(other int) bool { return other == i })
 	g.change(victim, next, "gov", "member", "remove", p.name)
-	_ = p.cmd.Wait() // It exits with an error that says why.
-	if p.cmd = nil; !bytes.Contains([]byte(g.logs[i].String()), []byte("this member was removed")) {
-		g.t.Fatalf("%s did not exit because of its removal", p.name)
+	g.until(p.name+" has noticed its removal", func() bool {
+		return bytes.Contains([]byte(g.logs[i].String()), []byte("this member was removed"))
+	})
+	if i == 0 { // The founder's service outlives its node.
+		testkit.Check(g.t, p.cmd.Process.Signal(os.Interrupt))
 	}
+	_ = p.cmd.Wait() // A daemon with only a node exits with an error that says why.
+	p.cmd = nil
 }
 
 // change proposes a member set with a command, and approves it. It kills the victim's node when that learns of the

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -42,6 +43,11 @@ func runLost(t *testing.T, name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	port, err := freeport.Range(10) // for a folder from "quorate join"
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("SERVICE_PORT", strconv.Itoa(port))
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", string(script))

@@ -303,6 +303,6 @@ func TestPostQuantumPolicy(t *testing.T) {
 	s.nginx("nginx-forward-auth")
 	s.checkDevices(client{script: curl, refused: `403 Forbidden`, unknown: `403 Forbidden`, admitted: `^welcome`})
 	s.expect(
-		`svc=q/services/op-one; sed 's|"policy": *"[^"]*"|"policy": "../../../etc/quorate/policy"|' $svc/service.json > $svc/other.json
+		`svc=q/services/op-one; sed 's|"policy": *"[^"]*"|"policy": "../../../etc/quorate/policy"|' $svc/quorate.json > $svc/other.json
 		quorate serve --check --config $svc/other.json`, `classical-only`)
 }

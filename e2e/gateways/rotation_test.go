@@ -26,17 +26,17 @@ func TestRotation(t *testing.T) {
 
 	const issuer = `id_of() { openssl x509 -in $1 -outform DER | sha256sum | cut -c1-16; }; svc=q/services/op-one; `
 	s.run(issuer +
-		`quorate authority root rotate --root $svc/root.pem --root-key $svc/root.key --http-url $OP_ONE_HTTP --name "Root 2" root-2
+		`quorate authority root rotate --root $svc/root.pem --root-key $svc/offline/root.key --http-url $OP_ONE_HTTP --name "Root 2" root-2
 		quorate authority root install root-2.pem root-2-cross.pem root-2.crl
-		quorate authority issuer request --config $svc/service.json --key $svc/ca-2.key --name "CA 2" --out ca-2.csr
+		quorate authority issuer request --config $svc/quorate.json --key $svc/state/ca-2.key --name "CA 2" --out ca-2.csr
 		quorate authority root sign --root root-2.pem --root-key root-2.key --http-url $OP_ONE_HTTP --out ca-2.pem ca-2.csr
-		quorate authority issuer add --config $svc/service.json --key $svc/ca-2.key --chain ca-2.pem $OPERATOR
+		quorate authority issuer add --config $svc/quorate.json --key $svc/state/ca-2.key --chain ca-2.pem $OPERATOR
 		quorate authority issuer default $(id_of ca-2.pem); enrol NEW`)
 	s.eventually(get("NEW"), `^welcome`)
 	s.expect(get("OLD"), `^welcome`)
 	s.expect(`ls etc/quorate/x509ca | wc -l`, `^4 ok`)
 
-	s.run(issuer + `quorate authority issuer retire --force $(id_of $svc/chain.pem)`)
+	s.run(issuer + `quorate authority issuer retire --force $(id_of $svc/state/chain.pem)`)
 	s.eventually(get("OLD"), `400 The SSL certificate error`)
 	s.expect(get("NEW"), `^welcome`)
 	s.expect(`ls etc/quorate/x509ca | wc -l`, `^2 ok`)

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
 
@@ -62,7 +63,7 @@ func (w *world) start(settings daemon.Settings) {
 		Rules:       gateway.Rules{{Holders: []string{"op-one"}}},
 		ForwardAuth: &gateway.ForwardAuthConfig{Listen: "127.0.0.1:0", Format: "caddy"},
 		Files: &gateway.FilesConfig{Bundle: "bundle.pem", CRLs: "crls.pem",
-			CAs: []gateway.CAConfig{{Chain: filepath.Join(cfg.Dir, operator.ChainName), Service: cfg.HTTP.URL}}},
+			CAs: []gateway.CAConfig{{Chain: filepath.Join(cfg.Dir, installation.ChainFile), Service: cfg.HTTP.URL}}},
 	}, options("gateway")))
 	w.t.Cleanup(func() { testkit.Check(w.t, w.gateway.Stop()) })
 }

@@ -25,7 +25,7 @@ const (
 	asAdmin  = "export QUORATE_SERVICE=admin.json; "
 
 	runNode     = "quorate serve --config ca/quorate.json"
-	runService  = "quorate serve --config svc/service.json"
+	runService  = "quorate serve --config op/quorate.json"
 	runGateway  = "quorate gateway --config gateway.json"
 	runDatabase = `setpriv --reuid postgres --regid postgres --clear-groups --pdeathsig QUIT /usr/lib/postgresql/*/bin/postgres \
 		-D /mnt/data -k /mnt -h 0.0.0.0`
@@ -89,7 +89,9 @@ func (d *deployment) send(from, pattern, to string) {
 
 // admitOperator follows the steps of the member guide for a vendor, with the operator's role.
 func (d *deployment) admitOperator() {
-	d.must("op-one", `quorate join op --node http://ca-a.example:8440 --org op-one --operator --profile server \
+	d.must("op-one", `export QUORATE_CONFIG=$PWD/own/config.json
+		quorate join op --node `+nodeURLs+` --org op-one --operator --profile server \
+		--service-host ca.op-one.example --port 8440 \
 		--namespace dns:op-one.example --confirmed ca-b=`+d.fingerprint+" --confirmed ca-c="+d.fingerprint)
 	d.send("op-one", "op/application", "ca-a")
 	d.send("ca-a", "policy", "op-one")
@@ -115,16 +117,16 @@ func (d *deployment) startOperator() {
 		echo "host all all 10.77.0.0/24 trust" >>data/pg_hba.conf`)
 	d.start("database", runDatabase)
 	d.await("database", "ready to accept connections")
-	d.must("op-one", onLedger+`quorate serve init --dir svc --org op-one --signer op/offline/admin.key \
-			--url https://ca.op-one.example:8443 --http-url http://ca.op-one.example:8080 --database postgres://quorate@database.example/postgres
-		mv svc/root.key svc/admin.json .
+	d.must("op-one", `quorate join op
+		quorate serve move-database --config op/quorate.json --database postgres://quorate@database.example/postgres
+		rm op/state/service.db*; mv op/offline own/contexts/op-one/admin.json .
 		jq '.trusted_proxies = {"`+addressOf("balancer")+
 		`": "proxy-protocol"} | .monitor = ":8449" | .components.login =
 			{listen: ":8444", url: "https://login.op-one.example:8444", issuer: "https://login.op-one.example:8444", phone_app: true}' \
-			svc/service.json >edited
-		cat edited >svc/service.json`)
+			op/quorate.json >edited
+		cat edited >op/quorate.json`)
 	for _, instance := range []string{"instance-1", "instance-2"} {
-		d.must("switch", fmt.Sprintf("cp -a ../op-one/svc ../op-one/admin.json ../op-one/policy ../%s", instance))
+		d.must("switch", fmt.Sprintf("cp -a ../op-one/op ../op-one/admin.json ../op-one/policy ../%s", instance))
 		d.start(instance, runService)
 	}
 	d.await("instance-1", "ready https")
@@ -133,7 +135,7 @@ func (d *deployment) startOperator() {
 	d.start("balancer", "haproxy -db -f haproxy.cfg")
 
 	// The vendor's host also plays the devices, the app and the subscriber's phone.
-	d.send("op-one", "svc/root.pem", "new-cells")
+	d.send("op-one", "op/root.pem", "new-cells")
 	d.must("instance-1", asAdmin+`quorate person enrol --phone +8613800000001 --card alice.card
 		quorate app register --name Shop --redirect https://shop.example/cb --exempt --ciba --json >app.json`)
 	d.must("switch", "mv ../instance-1/alice.card ../instance-1/app.json ../new-cells")
@@ -206,7 +208,7 @@ func (d *deployment) liveOneDevice(n int) {
 		d.attempt("accept", name, "op-one", `quorate device accept --signer op/offline/admin.key offer`) &&
 		d.attempt("enrol", name, "new-cells",
 			`cd $NAME; openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out op.key
-			openssl cmp -cmd ir -server http://ca.op-one.example:8080/.well-known/cmp -trusted ../root.pem -msg_timeout 10 \
+			openssl cmp -cmd ir -server http://ca.op-one.example:8442/.well-known/cmp -trusted ../root.pem -msg_timeout 10 \
 				-cert cert.pem -key key.pem -extracerts cert.pem -newkey op.key -subject /CN=x -certout op.pem`)
 	if n%2 == 0 {
 		d.attempt("revoke", name, "new-cells",

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -66,6 +67,7 @@ func TestMembersGuide(t *testing.T) {
 		`may be down or dishonest without a halt: 0; must collude to forge a receipt: 2\n` +
 			`! any one of the 2 members can then stop all writes, including its own removal`,
 		`partner is a member, in member set 2`,
+		`Registered the issuing CA and the service key`,
 		`acme is registered`,
 		`hand out the new trust policy`,
 	} {
@@ -85,7 +87,7 @@ type membersGuide struct {
 }
 
 func newMembersGuide(w *walkThrough) *membersGuide {
-	first, err := freeport.Range(3 * installation.PortCount)
+	first, err := freeport.Range(2 * installation.PortCount)
 	testkit.Check(w.t, err)
 	port := func(offset int) string { return strconv.Itoa(first + offset) }
 	return &membersGuide{
@@ -96,8 +98,7 @@ func newMembersGuide(w *walkThrough) *membersGuide {
 			"ca.corp.example:8440", "127.0.0.1:"+port(0),
 			// Without --delay, every later proposal would wait for two days.
 			"--host ledger.partner.example", "--host localhost --delay 0s --port "+port(10),
-			"ca.partner.example:8443", "localhost:"+port(20),
-			"ca.partner.example:8080", fmt.Sprintf("localhost:%s --admin-listen 127.0.0.1:%s", port(21), port(22))),
+		),
 	}
 }
 
@@ -113,15 +114,16 @@ func (g *membersGuide) do(machine, line string) {
 		line = fmt.Sprintf("sh -c 'until %s | grep %s; do sleep 0.2; done'", line, wanted)
 	}
 	command, daemon := strings.CutSuffix(line, " &")
-	switch {
-	case daemon && strings.Contains(command, "service.json"):
-		g.start("service", "env -C ../"+machine+" "+command)
-		g.await("service", "ready ")
-	case daemon:
-		g.start(machine, command)
-	default:
+	if !daemon {
 		g.remember(g.run(machine, command))
+		return
 	}
+	if old := g.daemons[machine]; old != nil {
+		testkit.Check(g.t, old.Process.Signal(syscall.SIGTERM))
+		testkit.Check(g.t, old.Wait())
+		defer g.await(machine, "ready https") // The guide restarts a daemon only to start its service.
+	}
+	g.start(machine, command)
 }
 
 // remember takes the values of the guide's placeholders from a command's output.

@@ -76,6 +76,8 @@ func scriptParams(t *testing.T) testscript.Params {
 			"interrupt": scriptInterrupt,
 			"until":     scriptUntil,
 
+			"addsservice": scriptAddsService,
+
 			"intact":  scriptIntact,
 			"founds":  scriptFounds,
 			"openssh": scriptOpenSSH,

@@ -183,7 +183,7 @@ func TestInitAsks(t *testing.T) {
 fails 'directory is missing' quorate init
 fails '--host' quorate init corp --dns corp.invalid
 unset HOME XDG_CONFIG_HOME QUORATE_CONFIG
-printf 'corp\n\ncorp.invalid\n\n' | script -qec "quorate init --port $(cut -d: -f2 <<<:8440)" /dev/null |
+printf 'corp\n\ncorp.invalid\n\n\n' | script -qec "quorate init --port $(cut -d: -f2 <<<:8440)" /dev/null |
 	tr -d '\r' >init.out
 grep 'ca.corp.invalid does not lead to this machine' init.out
 grep 'No context was saved' init.out

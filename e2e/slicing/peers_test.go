@@ -163,7 +163,7 @@ func (w *world) enrol(operator string, plmn slicing.PLMN) {
 		Type:  "PRIVATE KEY",
 		Bytes: testkit.Must(x509.MarshalPKCS8PrivateKey(key)),
 	}))
-	w.run(as + "quorate slice anchor $SIGNER --plmn $PLMN q/services/op-" + operator + "/chain.pem")
+	w.run(as + "quorate slice anchor $SIGNER --plmn $PLMN q/services/op-" + operator + "/state/chain.pem")
 }
 
 // A withholder is a dishonest node. While frozen, it repeats its first answer about each position of the log.

@@ -1,5 +1,5 @@
 // Package access says which standard contracts an organisation's main service key needs, and in which of them it needs
-// a role. Genesis, "quorate serve init" and "quorate org key register --kind service" all set a key up from this table.
+// a role. Genesis, a new service and "quorate org key register --kind service" all set a key up from this table.
 package access
 
 import "github.com/quorate-pki/quorate/ledger"

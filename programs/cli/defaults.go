@@ -16,7 +16,7 @@ import (
 const (
 	nodeHelp    = "URL of a node; may be repeated"
 	policyHelp  = "trust policy file, against which the nodes' answers are verified"
-	serviceHelp = "admin file of the operator's service, from quorate serve init or serve admin add"
+	serviceHelp = "admin file of the operator's service, from quorate serve admin add"
 	// KeyDirHelp is that of --key-dir.
 	KeyDirHelp = "directory in which quorate ui looks for the keys that can sign"
 )

@@ -32,22 +32,24 @@ import (
 // The paths in a folder.
 const (
 	ConfigName = bootstrap.ConfigName
-	RootName   = operator.RootName
+	RootName   = "root.pem"
 
 	OfflineDir    = "offline"
 	GovernanceKey = OfflineDir + "/governance.key"
 	AdminKey      = OfflineDir + "/admin.key"
-	RootKey       = OfflineDir + "/root.key" // only with a root that Create has generated
+	RootKey       = OfflineDir + "/root.key" // only with a root that was generated
 	LineKey       = OfflineDir + "/line.key" // only for a vendor
 	// RootCRL is the root's CRL, which its owner renews with RootKey. The service starts from a copy in StateDir.
 	RootCRL = OfflineDir + "/" + operator.RootCRLName
-	// AdminFile is where Create leaves the service's admin file. "quorate init" moves it into the user's context.
-	AdminFile = OfflineDir + "/" + operator.AdminName
+	// AdminFile is the first admin file of a service. The commands move it into the user's context.
+	AdminFile = OfflineDir + "/admin.json"
 
-	StateDir   = "state"
-	PolicyFile = bootstrap.PolicyFile
-	ChainFile  = StateDir + "/" + operator.ChainName
-	CAKeyFile  = StateDir + "/" + operator.CAKeyName // unless the key is elsewhere
+	StateDir       = "state"
+	PolicyFile     = bootstrap.PolicyFile
+	ChainFile      = StateDir + "/chain.pem"
+	CAKeyFile      = StateDir + "/ca.key" // unless the key is elsewhere
+	ServiceKeyFile = StateDir + "/service.key"
+	SecretKeyFile  = StateDir + "/secret.key"
 
 	NodeDir     = bootstrap.NodeDir
 	GenesisFile = bootstrap.GenesisFile
@@ -93,6 +95,10 @@ func (f *File) HasService() bool {
 	return !reflect.DeepEqual(f.Config, operator.Config{Settings: f.Settings})
 }
 
+// Unregistered reports whether the file has a service that the ledger does not know yet. That is so from the first run
+// of "quorate join" until the one after the vote.
+func (f *File) Unregistered() bool { return f.Organisation.Name != "" && f.Organisation.ID == "" }
+
 // NodeURL returns the URL at which another process on this machine reaches the file's node, or "" without a node. With
 // TLS, the host is the one that the node announces to its peers, because a certificate rarely names a loopback address.
 func (f *File) NodeURL() string {
@@ -112,6 +118,9 @@ func (f *File) NodeURL() string {
 
 // service returns the checked settings of the service. Its first node is the file's own.
 func (f *File) service() (*operator.Config, error) {
+	if f.Unregistered() {
+		return nil, fmt.Errorf("the service is not registered yet; after the vote, run: quorate join %s", f.Dir)
+	}
 	s := f.Config
 	if own := f.NodeURL(); own != "" {
 		others := slices.DeleteFunc(slices.Clone(s.Ledger.Nodes), func(node string) bool { return node == own })
@@ -124,12 +133,14 @@ func (f *File) service() (*operator.Config, error) {
 type Config struct {
 	// Settings are those at the top of the file. Settings.Dir is the folder.
 	daemon.Settings
-	// Service is nil without a service. If there is a node, Service.Ledger.Nodes begins with NodeURL.
+	// Service is nil without a registered service. If there is a node, Service.Ledger.Nodes begins with NodeURL.
 	Service *operator.Config
 	// Node is nil without a node. Its paths are absolute.
 	Node *member.Config
 	// NodeURL is the result of [File.NodeURL].
 	NodeURL string
+
+	nodeErr error // why ReadToRun has left Node nil
 }
 
 // ReadConfig reads and checks a configuration file, and the node's genesis block and keys. It writes nothing. Every
@@ -141,6 +152,26 @@ func ReadConfig(path string) (*Config, error) {
 	return readConfig(path, member.ReadConfig)
 }
 
+// ReadToRun is like [ReadConfig], but a fault in the node's settings or files does not keep a service from starting.
+// Node is then nil, and [Start] and [Config.CheckFiles] report the fault.
+func ReadToRun(path string) (*Config, error) {
+	if err := member.CheckRestored(path); err != nil {
+		return nil, err
+	}
+	var nodeErr error
+	c, err := readConfig(path, func(path string) (node *member.Config, _ error) {
+		node, nodeErr = member.ReadConfig(path)
+		return node, nil
+	})
+	if err != nil || nodeErr == nil {
+		return c, err
+	}
+	if c.Node, c.nodeErr = nil, nodeErr; c.Service == nil {
+		return nil, nodeErr
+	}
+	return c, nil
+}
+
 // ReadForRestore is like [ReadConfig], but reads the node's settings with [member.ReadForRestore].
 func ReadForRestore(path string) (*Config, error) { return readConfig(path, member.ReadForRestore) }
 
@@ -150,7 +181,7 @@ func readConfig(path string, readNode func(string) (*member.Config, error)) (*Co
 		return nil, err
 	}
 	c := &Config{Settings: f.Settings, NodeURL: f.NodeURL()}
-	if f.HasService() || f.Node == nil {
+	if f.HasService() && !f.Unregistered() || f.Node == nil {
 		if c.Service, err = f.service(); err != nil {
 			return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
 		}
@@ -190,7 +221,7 @@ func (c *Config) CheckFiles() (err error) {
 	if c.Node != nil {
 		err = errors.Join(err, c.Node.CheckFiles())
 	}
-	return err
+	return errors.Join(err, c.nodeErr)
 }
 
 // in returns a path of the layout within a folder.

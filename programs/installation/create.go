@@ -3,9 +3,6 @@ package installation
 import (
 	"cmp"
 	"context"
-	"crypto"
-	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -21,8 +18,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
-	"github.com/quorate-pki/quorate/programs/operator/component"
-	"github.com/quorate-pki/quorate/programs/operator/signin"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -52,15 +47,8 @@ type CreateConfig struct {
 	Operator, Vendor bool
 	// SerialPrefix is a vendor's namespace of serials. The default is Organisation in capitals, and a hyphen.
 	SerialPrefix string
-	// RootKey and CAKey are the keys of an operator's root and issuing CA, as in [operator.InitConfig].
-	RootKey, CAKey string
-	// Chain is an existing issuing CA, followed by its issuers up to the root. Create then generates no CA, and neither
-	// needs nor writes a root key. CAKey must name the issuing CA's key. A key file, which may be encrypted, is copied
-	// to CAKeyFile without a passphrase. A key in a PKCS#11 module or an SSH agent stays there.
-	Chain []*x509.Certificate
-	// CASigner is the key of Chain, if the caller has opened it. CAKey is then needed only for a key outside the
-	// process.
-	CASigner crypto.Signer
+	// CA is for an operator.
+	CA
 	// Predecessor is the software that has served the clients of Chain until now.
 	Predecessor *Predecessor
 	// Channel is the name of a further channel, which then needs Further. Its founder has no role by default. The
@@ -69,6 +57,8 @@ type CreateConfig struct {
 	Further Further
 	// Private makes a further channel serve only its readers. An operator then gets no service, which could not read.
 	Private bool
+	// Passphrase encrypts the keys in OfflineDir.
+	Passphrase []byte
 }
 
 // Created describes a new folder.
@@ -80,8 +70,6 @@ type Created struct {
 	// It is nil with a predecessor.
 	Credential *enroll.Credential
 	FirstName  string
-	// CopiedKey is set if the key of an existing CA was copied to CAKeyFile.
-	CopiedKey bool
 	// Open is set if the node serves other machines. Fingerprint is that of the trust policy.
 	Open        bool
 	Fingerprint ledger.Hash
@@ -95,7 +83,7 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 	if err := cfg.complete(); err != nil {
 		return nil, input.Usage(err)
 	}
-	if err := cfg.openExistingCA(); err != nil {
+	if err := cfg.CA.Open(cfg.Operator); err != nil {
 		return nil, input.Usage(err)
 	}
 	if cfg.further() {
@@ -117,11 +105,11 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 		return nil, err
 	}
 	if cfg.Operator && !cfg.Private {
-		if err := c.createService(ctx, stage.Dir); err != nil {
+		if err := c.createService(ctx, stage); err != nil {
 			return nil, err
 		}
 	}
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(stage.Protect(cfg.Passphrase), ctx.Err()); err != nil {
 		return nil, err
 	}
 	if err := stage.Commit(c.File); err != nil {
@@ -177,12 +165,6 @@ func (c *CreateConfig) check() error {
 		!validName(strings.ToLower(c.SerialPrefix)+"x")): // A serial becomes a label of its device's DNS name.
 		return fmt.Errorf("--serial-prefix %q must have at most %d letters, digits and hyphens, such as ACME-",
 			c.SerialPrefix, maxSerialPrefix)
-	case (c.RootKey+c.CAKey != "" || c.Chain != nil) && !c.Operator:
-		return errors.New("--root-key, --ca-key and --chain are for an operator; add --operator")
-	case c.Chain != nil && c.RootKey != "":
-		return errors.New("an existing CA needs no root key; leave out --root-key")
-	case c.Chain != nil && c.CAKey == "" && c.CASigner == nil:
-		return errors.New("--chain needs the issuing CA's key; add --ca-key")
 	}
 	return nil
 }
@@ -264,64 +246,30 @@ func (c *CreateConfig) explain(err error) error {
 	return err
 }
 
-// createService sets the service up against a temporary node, and adds it to c.File.
-func (c *Created) createService(ctx context.Context, dir string) (err error) {
-	node, err := startTemporaryNode(ctx, dir, *c.File.Node)
+// createService adds the service to c.File, and registers it at a temporary node.
+func (c *Created) createService(ctx context.Context, stage *Staging) (err error) {
+	s := c.Addresses.Service()
+	s.Organisation, s.LegalName, s.DeviceDomain, s.CA = c.Organisation, c.DNS, "devices."+c.DNS, c.CA
+	c.Predecessor.adapt(&s, c.Host)
+	if err := stage.AddService(ctx, c.File, s); err != nil {
+		return err
+	}
+	node, err := startTemporaryNode(ctx, stage.Dir, *c.File.Node)
 	if err != nil {
 		return fmt.Errorf("starting the node: %w", err)
 	}
 	defer func() { err = errors.Join(err, node.Stop()) }()
-	admin, _, err := input.ReadSigner(in(dir, AdminKey))
+	admin, _, err := input.ReadSigner(in(stage.Dir, AdminKey))
 	if err != nil {
 		return err
 	}
-	adminAddress := c.at(loopback, adminPort)
-	ic := operator.InitConfig{
-		Dir:          dir,
-		State:        StateDir,
-		Organisation: c.Organisation,
-		Admins:       []ledger.Signer{admin},
-		Nodes:        []string{node.URL},
-		Policy:       in(dir, PolicyFile),
-		HTTPS:        c.endpoint("https", httpsPort),
-		HTTP:         c.endpoint("http", httpPort),
-		Admin:        component.Endpoint{Listen: adminAddress, URL: "https://" + adminAddress},
-		RootKey:      cmp.Or(c.RootKey, in(dir, RootKey)),
-		CAKey:        c.CAKey,
-		Now:          member.Clock,
-	}
-	c.Predecessor.adapt(&ic, c.Host)
-	if err := c.copyExistingCA(dir, &ic); err != nil {
+	service := &c.File.Config
+	service.Ledger.Nodes = []string{node.URL}
+	defer func() { service.Ledger.Nodes = nil }()
+	if err := operator.Register(ctx, service, operator.Admins{Keys: []ledger.Signer{admin}}, member.Clock); err != nil {
 		return err
 	}
-	service, adminFile, err := operator.SetUp(ctx, ic)
-	if err != nil {
-		return err
-	}
-	err = errors.Join(
-		c.copyRootCRL(dir, service),
-		adminFile.Write(in(dir, AdminFile)))
-	if err == nil {
-		err = c.addClients(ctx, service)
-	}
-	if err != nil {
-		return err
-	}
-	service.Settings, service.Ledger.Nodes = c.File.Settings, nil
-	c.File.Config = *service
-	return nil
-}
-
-// copyRootCRL puts the first CRL of a new root beside the root's key.
-func (c *Created) copyRootCRL(dir string, service *operator.Config) error {
-	if c.Chain != nil {
-		return nil
-	}
-	list, err := os.ReadFile(service.StatePath(operator.RootCRLName))
-	if err != nil {
-		return err
-	}
-	return bootstrap.ReplaceFile(in(dir, RootCRL), list)
+	return c.addClients(ctx, service)
 }
 
 // startTemporaryNode starts a staged node on a free port, without its peer port and its console.
@@ -338,17 +286,11 @@ func startTemporaryNode(ctx context.Context, dir string, node member.Config) (*m
 	return member.Start(ctx, cfg)
 }
 
-// addClients imports the predecessor's clients. Without one, it switches login on and adds the first credential. That
-// grants only one name, because its secret is printed.
+// addClients imports the predecessor's clients. Without one, it adds the first credential. That grants only one
+// name, because its secret is printed.
 func (c *Created) addClients(ctx context.Context, service *operator.Config) (err error) {
 	if p := c.Predecessor; p != nil {
-		service.ExtraHosts = p.Hosts
 		return p.Import(ctx, service)
-	}
-	login, _ := json.Marshal(signin.Settings{Endpoint: c.endpoint("https", loginPort)}) // Strings always encode.
-	service.Components = map[string]json.RawMessage{signin.Name: login}
-	if c.Host != "localhost" {
-		service.ExtraHosts = []string{"localhost"} // A client on this machine works before the host's name resolves.
 	}
 	if c.FirstName = "www." + c.DNS; c.FirstName == c.Host {
 		c.FirstName = "app." + c.DNS

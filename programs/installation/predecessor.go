@@ -1,6 +1,7 @@
 package installation
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -68,13 +69,14 @@ func (p *Predecessor) namespaces() []string {
 	return p.Namespaces
 }
 
-// adapt gives a new service the predecessor's addresses. p may be nil.
-func (p *Predecessor) adapt(ic *operator.InitConfig, host string) {
+// adapt gives a new service the predecessor's addresses, and switches its login off. p may be nil.
+func (p *Predecessor) adapt(s *NewService, host string) {
 	if p == nil {
 		return
 	}
-	ic.HTTPS, ic.DeviceDomain = p.HTTPS, p.DeviceDomain
+	s.HTTPS, s.ExtraHosts, s.Login = p.HTTPS, p.Hosts, nil
+	s.DeviceDomain = cmp.Or(p.DeviceDomain, s.DeviceDomain)
 	if _, port, err := net.SplitHostPort(p.ListenHTTP); err == nil {
-		ic.HTTP = component.Endpoint{Listen: p.ListenHTTP, URL: "http://" + net.JoinHostPort(host, port)}
+		s.HTTP = component.Endpoint{Listen: p.ListenHTTP, URL: "http://" + net.JoinHostPort(host, port)}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
@@ -76,6 +77,19 @@ func checkEmpty(dir string) error {
 		}
 	}
 	return nil
+}
+
+// Protect encrypts the key files in OfflineDir with a passphrase. It does nothing if the passphrase is empty. It passes
+// over a file that only refers to a key in a module.
+func (s *Staging) Protect(passphrase []byte) error {
+	entries, err := os.ReadDir(in(s.Dir, OfflineDir))
+	for _, e := range entries {
+		path := filepath.Join(s.Dir, OfflineDir, e.Name())
+		if len(passphrase) > 0 && filepath.Ext(path) == ".key" && keystore.Reference(path) == "" {
+			err = errors.Join(err, keystore.Encrypt(path, passphrase))
+		}
+	}
+	return err
 }
 
 // Commit writes the configuration, and moves everything into the folder. The configuration moves last, so a folder that

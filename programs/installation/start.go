@@ -1,12 +1,15 @@
 package installation
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-pki/quorate/daemon"
@@ -18,10 +21,16 @@ import (
 // waits for its peers must not keep the service from serving its CRLs.
 const nodeHeadStart = 3 * time.Second
 
+// diskInterval is how often a node with a service looks at the free space of its disk.
+const diskInterval = 100 * time.Millisecond
+
 // An Installation is a running configuration file. The service stops before the node, so that the requests in progress
 // can still reach the ledger, and the monitor stops last.
+//
+// The service outlives its node, because certificates name its URLs for their status. If the node cannot start, fails
+// or is removed, the service logs the cause and uses the other nodes. The node stays down until the next start.
 type Installation struct {
-	// Service is nil if the file has none. Its daemon has the monitor, whose check "node" reports on the node.
+	// Service is nil if the file has none. Its daemon has the monitor, whose warning "node" reports on the node.
 	Service *operator.Service
 
 	node *startingNode // nil if the file has none
@@ -32,9 +41,7 @@ type Installation struct {
 func Start(ctx context.Context, cfg *Config, w io.Writer) (_ *Installation, err error) {
 	i := new(Installation)
 	if cfg.Service == nil {
-		if i.node, err = startNode(cfg.Node, w, nil, nil); err != nil {
-			return nil, err
-		}
+		i.node = startNode(cfg, w, nil, nil)
 		return i, nil
 	}
 	d, err := daemon.New(cfg.Settings, daemon.Options{Log: cfg.Logger(w), Now: member.Clock})
@@ -42,18 +49,22 @@ func Start(ctx context.Context, cfg *Config, w io.Writer) (_ *Installation, err 
 		return nil, err
 	}
 	service, dial := *cfg.Service, operator.Dialer(nil)
-	if cfg.Node != nil {
+	if cfg.NodeURL != "" {
 		// The service reaches its node through memory, whatever the node's address, TLS, proxies and limits are.
-		_, port, _ := net.SplitHostPort(cfg.Node.Listen)
-		pipes := newPipeListener(net.JoinHostPort(loopback, port))
+		pipes := newPipeListener(loopback + cfg.NodeURL[strings.LastIndex(cfg.NodeURL, ":"):])
 		service.Ledger.Nodes = slices.Concat([]string{"http://" + pipes.address}, service.Ledger.Nodes[1:])
 		dial = pipes.dial
-		if i.node, err = startNode(cfg.Node, w, d, pipes); err != nil {
-			return nil, errors.Join(err, d.Stop())
+		i.node = startNode(cfg, w, d, pipes)
+		d.Warning("node", i.node.check)
+		if cfg.Node != nil {
+			d.WatchDisk(cfg.Node.Data)
 		}
 		d.OnClose(i.node.stop)
-		if err := i.node.awaitHeadStart(ctx); err != nil {
-			return nil, errors.Join(err, d.Stop())
+		select {
+		case <-i.node.started:
+		case <-time.After(nodeHeadStart):
+		case <-ctx.Done():
+			return nil, errors.Join(ctx.Err(), d.Stop())
 		}
 	}
 	if i.Service, err = operator.StartIn(ctx, d, &service, dial); err != nil {
@@ -75,27 +86,29 @@ func (i *Installation) Node(ctx context.Context) (*member.Member, error) {
 	}
 }
 
-// WaitReady returns once the node serves clients and all checks of the service pass.
+// WaitReady returns once the node serves clients and all checks of the service pass. With a service, it waits for the
+// node to be healthy, unless the node has stopped.
 func (i *Installation) WaitReady(ctx context.Context) error {
-	if _, err := i.Node(ctx); err != nil || i.Service == nil {
+	if _, err := i.Node(ctx); i.Service == nil {
 		return err
+	}
+	for i.node != nil && !i.node.ended.Load() && i.node.check(ctx) != nil {
+		if !daemon.Sleep(ctx, 50*time.Millisecond) {
+			return ctx.Err()
+		}
 	}
 	return i.Service.WaitReady(ctx)
 }
 
-// Wait waits until ctx ends or either part fails, and then stops both.
+// Wait waits until ctx ends or the service fails, and then stops everything. Without a service, the node's failure ends
+// the wait.
 func (i *Installation) Wait(ctx context.Context) (err error) {
-	var nodeFailed, serviceFailed <-chan error
-	if i.node != nil {
-		nodeFailed = i.node.failed
-	}
 	if i.Service != nil {
-		serviceFailed = i.Service.Failed()
+		return i.Service.Wait(ctx)
 	}
 	select {
 	case <-ctx.Done():
-	case err = <-nodeFailed:
-	case err = <-serviceFailed:
+	case err = <-i.node.failed:
 	}
 	return errors.Join(err, i.Stop())
 }
@@ -110,58 +123,103 @@ func (i *Installation) Stop() error {
 
 // A startingNode is a node that starts in the background, because it may wait for its peers.
 type startingNode struct {
+	cfg    *Config
+	log    io.Writer
+	within *daemon.Daemon // the service's daemon, or nil
+	local  net.Listener   // for the service, if there is one
+
 	started chan struct{} // closed once member or err is set
 	member  *member.Member
 	err     error
 	failed  chan error // receives err, or the error that later ends the node
 	stop    func() error
+
+	health atomic.Pointer[func(context.Context) error] // nil until the node reports
+	ended  atomic.Bool                                 // the node has failed
 }
 
-// startNode starts a node. With a service, within is the service's daemon and local is the listener for the service.
-func startNode(c *member.Config, w io.Writer, within *daemon.Daemon, local net.Listener) (*startingNode, error) {
-	cfg, err := c.MemberConfig()
-	if err != nil {
-		return nil, err
+// startNode starts the node of a file. With a service, within is the service's daemon and local is the listener for the
+// service.
+func startNode(c *Config, w io.Writer, within *daemon.Daemon, local net.Listener) *startingNode {
+	n := &startingNode{
+		cfg: c, log: w, within: within, local: local, started: make(chan struct{}), failed: make(chan error, 1),
 	}
-	cfg.Log, cfg.Within, cfg.Local, cfg.Personal = c.Logger(w), within, local, true
 	ctx, cancel := context.WithCancel(context.Background())
-	n := &startingNode{started: make(chan struct{}), failed: make(chan error, 1)}
 	stopped := make(chan error, 1)
-	go func() { stopped <- n.run(ctx, cfg) }()
+	go func() { stopped <- n.run(ctx) }()
 	var once sync.Once
 	n.stop = func() (err error) {
 		once.Do(func() { cancel(); err = <-stopped })
 		return err
 	}
-	return n, nil
+	return n
 }
 
-// run runs the node until ctx ends, and returns the error of stopping it.
-func (n *startingNode) run(ctx context.Context, cfg member.MemberConfig) error {
-	m, err := member.Start(ctx, cfg)
-	n.member, n.err = m, member.ExplainOpen(err)
+// run runs the node until ctx ends or the node fails, and returns the error of stopping it.
+func (n *startingNode) run(ctx context.Context) error {
+	n.member, n.err = n.open(ctx)
 	close(n.started)
-	if err != nil {
-		n.failed <- n.err
+	if n.err != nil {
+		n.fail(ctx, n.err)
 		return nil
 	}
-	select {
-	case err := <-m.Daemon.Failed():
-		n.failed <- member.ExplainOpen(err)
-		<-ctx.Done()
-	case <-ctx.Done():
+	for tick := time.Tick(diskInterval); !n.ended.Load() && ctx.Err() == nil; {
+		select {
+		case err := <-n.member.Daemon.Failed():
+			n.fail(ctx, member.ExplainOpen(err))
+		case <-tick:
+			n.fail(ctx, n.checkDisk())
+		case <-ctx.Done():
+		}
 	}
-	return m.Stop()
+	return n.member.Stop()
 }
 
-// awaitHeadStart waits until the node serves, but at most for nodeHeadStart.
-func (n *startingNode) awaitHeadStart(ctx context.Context) error {
-	select {
-	case <-n.started:
-		return n.err
-	case <-time.After(nodeHeadStart):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+// open starts the node, and returns once it serves clients.
+func (n *startingNode) open(ctx context.Context) (*member.Member, error) {
+	if err := cmp.Or(n.cfg.nodeErr, n.checkDisk()); err != nil {
+		return nil, err
 	}
+	cfg, err := n.cfg.Node.MemberConfig()
+	if err != nil {
+		return nil, err
+	}
+	cfg.Log, cfg.Within, cfg.Local, cfg.Personal = n.cfg.Node.Logger(n.log), n.within, n.local, true
+	cfg.Watch = func(health func(context.Context) error) { n.health.Store(&health) }
+	m, err := member.Start(ctx, cfg)
+	return m, member.ExplainOpen(err)
+}
+
+// checkDisk makes a node with a service stop before its disk is quite full. That leaves room for the service, and keeps
+// the node's databases from ending the process with a panic.
+func (n *startingNode) checkDisk() error {
+	if n.within == nil || n.cfg.Node == nil {
+		return nil
+	}
+	return daemon.CheckDisk(n.cfg.Node.Data)
+}
+
+// fail reports the error that ends the node. It does nothing if err is nil, or if the node was told to stop.
+func (n *startingNode) fail(ctx context.Context, err error) {
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+	n.ended.Store(true)
+	n.failed <- err
+	if n.within != nil {
+		n.within.Log.Error("the node has stopped, and the service goes on without it", "error", err,
+			"see", "docs/guides/operator/README.md#if-the-node-stops")
+		_ = n.local.Close() // The service's requests now fail at once, and go to the other nodes.
+	}
+}
+
+// check is the service's check "node". Anybody can read its result, so only the log has the cause of a failure.
+func (n *startingNode) check(ctx context.Context) error {
+	switch health := n.health.Load(); {
+	case n.ended.Load():
+		return errors.New("the node has stopped; the daemon's log has the cause")
+	case health != nil:
+		return (*health)(ctx)
+	}
+	return errors.New("starting")
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"math/big"
@@ -136,17 +137,59 @@ func TestVendorHasOnlyANode(t *testing.T) {
 	}
 }
 
+// TestServiceOutlivesItsNode starts a service whose node cannot start, for a different cause each time.
+func TestServiceOutlivesItsNode(t *testing.T) {
+	created := testkit.Must(installation.Create(t.Context(), corp(t)))
+	config := filepath.Join(created.Dir, installation.ConfigName)
+	cfg, running := start(t, created.Dir)
+	issuer := testkit.Must(input.ReadChain(cfg.Path(installation.ChainFile)))[0]
+	crl := cfg.Service.HTTP.URL + ca.CRLPath(issuer) + "/all.crl"
+	testkit.Check(t, running.Stop())
+
+	take := func(address string) func() error { return testkit.Must(net.Listen("tcp", address)).Close }
+	hide := func(path string) func() error {
+		testkit.Check(t, os.Rename(cfg.Path(path), cfg.Path("hidden")))
+		return func() error {
+			return errors.Join(os.RemoveAll(cfg.Path(path)), os.Rename(cfg.Path("hidden"), cfg.Path(path)))
+		}
+	}
+	for _, test := range []struct {
+		spoil func(string) (repair func() error)
+		what  string
+	}{
+		{take, cfg.Node.Listen},
+		{take, cfg.Node.ListenPeers},
+		{hide, installation.NodeKeysDir},
+		{hide, installation.NodeDataDir},
+	} {
+		repair := test.spoil(test.what)
+		spoilt := testkit.Must(installation.ReadToRun(config))
+		running := testkit.Must(installation.Start(t.Context(), spoilt, t.Output()))
+		if _, err := running.Node(t.Context()); err == nil {
+			t.Errorf("%s: the node has started", test.what)
+		}
+		for _, url := range []string{crl, cfg.Service.HTTP.URL + "/readyz/node"} {
+			testkit.Eventually(t, test.what+": "+url, func() bool {
+				resp := testkit.Must(http.Get(url))
+				defer resp.Body.Close()
+				body := testkit.Must(io.ReadAll(resp.Body))
+				_, err := x509.ParseRevocationList(body)
+				return err == nil || bytes.Contains(body, []byte("the node has stopped"))
+			})
+		}
+		testkit.Check(t, errors.Join(running.Stop(), repair()))
+	}
+	start(t, created.Dir)
+}
+
 // TestFailedStart checks that a start that fails at one port releases the others, and the node's data.
 func TestFailedStart(t *testing.T) {
 	created := testkit.Must(installation.Create(t.Context(), corp(t)))
 	f := created.File
-	for _, address := range []string{f.Node.Listen, f.Node.ListenPeers, f.HTTP.Listen} {
+	for _, address := range []string{f.Monitor, f.HTTP.Listen} {
 		l := testkit.Must(net.Listen("tcp", address))
 		cfg := testkit.Must(installation.ReadConfig(filepath.Join(created.Dir, installation.ConfigName)))
-		running, err := installation.Start(t.Context(), cfg, t.Output())
-		if err == nil { // The node was slow, so the service has started without it.
-			err = running.Wait(t.Context())
-		}
+		_, err := installation.Start(t.Context(), cfg, t.Output())
 		if l.Close(); err == nil || !strings.Contains(err.Error(), address) {
 			t.Fatalf("with %s taken: got %v", address, err)
 		}

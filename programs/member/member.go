@@ -59,9 +59,10 @@ type MemberConfig struct {
 	Now         func() time.Time  // the member's clock, for everything except timeouts
 	Log         *slog.Logger
 
-	// Within, if not nil, is the daemon of a service in the same process. Its monitor then serves the node's metrics,
-	// and has the check "node".
+	// Within, if not nil, is the daemon of a service in the same process. Its monitor then serves the node's metrics.
 	Within *daemon.Daemon
+	// Watch, if not nil, receives a function that reports the node's health, before the node opens.
+	Watch func(health func(context.Context) error)
 	// Local, if not nil, accepts that service's connections. They have no TLS and none of the client address's limits.
 	Local net.Listener
 	// Personal says that a loopback Listen is meant for the people at this machine, unless Settings names a proxy. The
@@ -119,8 +120,8 @@ func Start(ctx context.Context, cfg MemberConfig) (*Member, error) {
 		return nil, err
 	}
 	m.monitor()
-	if cfg.Within != nil {
-		cfg.Within.Check("node", m.status.check)
+	if cfg.Watch != nil {
+		cfg.Watch(m.status.check)
 	}
 	if r := cfg.replica; r != nil {
 		m.capacity.LimitForwarding(r.forwards)

@@ -30,9 +30,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/operator/component"
 )
 
-// DefaultAdminAddress is where the admin API listens unless the operator chooses otherwise.
-const DefaultAdminAddress = "127.0.0.1:9443"
-
 // StatusPath is the admin route that returns a daemon.Status.
 const StatusPath = "/admin/status"
 

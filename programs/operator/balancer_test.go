@@ -33,13 +33,14 @@ import (
 // A balancer is HAProxy with the configuration of a guide.
 type balancer struct {
 	t          *testing.T
-	url, stats string // url stands for port 8080
+	url, stats string // url stands for the port of plain HTTP
 }
 
 // startBalancer runs a guide's haproxy.cfg with free ports, after replacing each old string with its new one.
 func startBalancer(t *testing.T, guide string, oldnew ...string) balancer {
 	free := testkit.Must(freeport.Find(4))
-	oldnew = append(oldnew, "bind :8080", "bind "+free[0], "bind :8443", "bind "+free[1], "bind :8444", "bind "+free[2])
+	oldnew = append(oldnew, "bind :8080", "bind "+free[0], "bind :8442", "bind "+free[0],
+		"bind :8443", "bind "+free[1], "bind :8444", "bind "+free[2])
 	config := string(testkit.Must(os.ReadFile("../../docs/guides/" + guide + "/haproxy.cfg")))
 	config = strings.NewReplacer(oldnew...).Replace(config)
 	config += "frontend stats\n mode http\n stats uri /\n bind " + free[3]
@@ -118,7 +119,7 @@ func TestBalancers(t *testing.T) {
 		"node-2.example:8440", host(n.Nodes[1]))
 	_, monitor, _ := net.SplitHostPort(s.MonitorAddr.String())
 	service := startBalancer(t, "operator", "port 8449", "port "+monitor,
-		"instance-1.example:8080", cfg.HTTP.Listen, "instance-2.example:8080", cfg.HTTP.Listen,
+		"instance-1.example:8442", cfg.HTTP.Listen, "instance-2.example:8442", cfg.HTTP.Listen,
 		"instance-1.example", "127.0.0.1", "instance-2.example", "127.0.0.1")
 	nodes.await("ocsp,one", "DOWN")
 	for name, b := range map[string]balancer{"nodes": nodes, "service": service} {

@@ -22,8 +22,8 @@ import (
 	"github.com/quorate-pki/quorate/programs/operator/component"
 )
 
-// Config is the configuration file of a service. docs/reference/configuration.md describes each field. A relative path
-// is relative to Dir. A key is a path or a KMS URI.
+// Config has the settings of a service. docs/reference/configuration.md describes each field. A relative path is
+// relative to Dir. A key is a path or a KMS URI.
 type Config struct {
 	daemon.Settings
 
@@ -53,7 +53,7 @@ type Config struct {
 // OrganisationConfig identifies the operator on the ledger.
 type OrganisationConfig struct {
 	Name string `json:"name"`
-	ID   string `json:"id"` // hex
+	ID   string `json:"id,omitempty"` // hex; [Register] sets it
 }
 
 // LedgerConfig says how the service reaches the ledger.
@@ -99,18 +99,6 @@ func (d *Duration) UnmarshalText(text []byte) error {
 	*d = Duration(parsed)
 	return nil
 }
-
-// ReadConfig reads and checks a configuration file.
-func ReadConfig(path string) (*Config, error) {
-	c := new(Config)
-	if err := daemon.ReadConfig(path, c); err != nil {
-		return nil, err
-	}
-	return c, nil
-}
-
-// Save writes the configuration to ConfigName in Dir. The mode is 0600, because a URI in it may have a password.
-func (c *Config) Save() error { return writeJSON(c.Path(ConfigName), c) }
 
 // StatePath returns the path of a file in the directory State.
 func (c *Config) StatePath(name string) string { return c.Path(filepath.Join(c.State, name)) }

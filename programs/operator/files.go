@@ -2,25 +2,14 @@ package operator
 
 import (
 	"crypto/x509"
-	"encoding/json"
 	"encoding/pem"
 	"fmt"
 
 	"github.com/quorate-pki/quorate/client/input"
-	"github.com/quorate-pki/quorate/internal/durable"
 )
 
-// The files that Init writes to a service's directory.
-const (
-	ConfigName    = "service.json"
-	AdminName     = "admin.json"
-	SecretKeyName = "secret.key"
-	RootName      = "root.pem"
-	RootCRLName   = "root.crl"
-	ChainName     = "chain.pem"
-	CAKeyName     = "ca.key"
-	CSRName       = "ca.csr"
-)
+// RootCRLName is the file in the state directory that has the root's first CRL.
+const RootCRLName = "root.crl"
 
 // EncodeChain returns certificates in PEM.
 func EncodeChain(chain ...*x509.Certificate) (out []byte) {
@@ -49,13 +38,4 @@ func ReadCRL(path string) (*x509.RevocationList, error) {
 // EncodeCRL returns a CRL in PEM.
 func EncodeCRL(list *x509.RevocationList) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: list.Raw})
-}
-
-// writeJSON writes a file that only its owner can read.
-func writeJSON(path string, v any) error {
-	data, err := json.MarshalIndent(v, "", "  ")
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(path, append(data, '\n'), 0o600)
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
 	"github.com/quorate-pki/quorate/reason"
@@ -33,11 +34,11 @@ import (
 
 // newIssuer generates a key in a service's directory, and returns a chain for it that lasts an hour.
 func newIssuer(cfg *operator.Config, key string, now time.Time) []*x509.Certificate {
-	root := testkit.Must(input.ReadChain(cfg.Path(operator.RootName)))[0]
+	root := testkit.Must(input.ReadChain(cfg.Path(installation.RootName)))[0]
 	return []*x509.Certificate{
 		testkit.Must(authority.NewIssuingCA(authority.CAConfig{Key: testkit.Must(operator.EnsureKey(cfg.Path(key))),
 			CommonName: key, Organization: "Operator One", Now: now, Validity: time.Hour},
-			root, testkit.Must(keystore.Open(cfg.Path("root.key"))))),
+			root, testkit.Must(keystore.Open(cfg.Path(installation.RootKey))))),
 		root,
 	}
 }
@@ -66,10 +67,13 @@ func TestRotationWithTwoInstances(t *testing.T) {
 	second.Dir, second.HTTP.Listen, second.HTTPS.Listen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
 	second.Admin.Listen, second.Disabled, second.Components = "127.0.0.1:0", []string{"login"}, nil
 	share := func() {
-		for _, file := range testkit.Must(os.ReadDir(first.Dir)) {
-			if file.Type().IsRegular() {
-				testkit.Check(t,
-					os.WriteFile(second.Path(file.Name()), testkit.Must(os.ReadFile(first.Path(file.Name()))), 0o600))
+		for _, dir := range []string{".", installation.StateDir} {
+			testkit.Check(t, os.MkdirAll(second.Path(dir), 0o700))
+			for _, file := range testkit.Must(os.ReadDir(first.Path(dir))) {
+				if name := dir + "/" + file.Name(); file.Type().IsRegular() {
+					data := testkit.Must(os.ReadFile(first.Path(name)))
+					testkit.Check(t, os.WriteFile(second.Path(name), data, 0o600))
+				}
 			}
 		}
 	}
@@ -126,7 +130,7 @@ func TestRotationWithTwoInstances(t *testing.T) {
 		t.Fatal(code)
 	}
 	testkit.Check(t, operator.RegisterIssuer(ctx, &first, chain[0], testkit.Must(keystore.Open(first.Path(add.Key))),
-		n.Admins(t, op.Name), nil))
+		operator.Admins{Keys: n.Admins(t, op.Name)}))
 	change := issuers.IssuerChange{ID: ca.ID(chain[0])}
 	if code := call("default", change); code != reason.IssuerNotReady {
 		t.Fatalf("while an instance lacks the key, the change got %v", code)
@@ -170,7 +174,7 @@ func TestExpiredIssuer(t *testing.T) {
 		Chain: [][]byte{chain[0].Raw, chain[1].Raw}, Key: "ca-2.key",
 	}, nil))
 	testkit.Check(t, operator.RegisterIssuer(ctx, &cfg, chain[0], testkit.Must(keystore.Open(cfg.Path("ca-2.key"))),
-		n.Admins(t, op.Name), nil))
+		operator.Admins{Keys: n.Admins(t, op.Name)}))
 	testkit.Check(t,
 		op.Admin.Call(ctx, "POST", "/admin/issuers/default", issuers.IssuerChange{ID: ca.ID(chain[0])}, nil))
 	if status, _ := fetch(t, op.HTTP, "GET", cfg.HTTPS.URL+"/healthz"); status != 200 {
@@ -191,14 +195,15 @@ func TestExpiredIssuer(t *testing.T) {
 	}
 
 	// An admin adds an issuer for the root's key, under a root of their own.
-	ownKey, rootKey := devnettest.NewKey(t), testkit.Must(keystore.Open(cfg.Path("root.key")))
+	ownKey, rootKey := devnettest.NewKey(t), testkit.Must(keystore.Open(cfg.Path(installation.RootKey)))
 	own := testkit.Must(authority.NewRoot(authority.CAConfig{
 		Key: ownKey, CommonName: "own", Organization: "Operator One", Now: time.Now(), Validity: 2 * time.Hour,
 	}))
 	twin := testkit.Must(authority.NewIssuingCA(authority.CAConfig{
 		Key: rootKey, CommonName: "twin", Organization: "Operator One", Now: time.Now(), Validity: time.Hour,
 	}, own, ownKey))
-	for want, staged := range map[int]issuers.NewIssuer{404: {Chain: [][]byte{twin.Raw, own.Raw}, Key: "root.key"},
+	for want, staged := range map[int]issuers.NewIssuer{
+		404: {Chain: [][]byte{twin.Raw, own.Raw}, Key: installation.RootKey},
 		200: {Chain: [][]byte{newIssuer(&cfg, "ca-3.key", time.Now())[0].Raw, chain[1].Raw}, Key: "ca-3.key"}} {
 		var info issuers.IssuerInfo
 		testkit.Check(t, op.Admin.Call(ctx, "POST", "/admin/issuers/add", staged, &info))

@@ -9,9 +9,9 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
@@ -23,37 +23,73 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// ErrNoDomain means that an operator owns no DNS namespace in which its devices could be named.
-var ErrNoDomain = errors.New("the operator has no DNS namespace; see quorate org namespaces")
+// Admins says how an operator's admins sign the registrations of its service.
+type Admins struct {
+	// Keys has as many admin keys as the operator requires. It may be empty if the ledger lacks no registration.
+	Keys []ledger.Signer
+	// Offer, if not nil, receives the registrations that the ledger lacks, and Keys is not used. An error of it stops
+	// the registration, which can be repeated once the admins have submitted them.
+	Offer func(c *client.Client, operator ledger.OrgID, bodies [][]byte) error
+}
 
 // A registrar registers a service's CA and service key with the operator's admin keys.
 type registrar struct {
-	client     *client.Client
-	org        client.Organisation
-	namespaces []client.Namespace // the operator's DNS and PLMN namespaces, in order of their values
-	admins     []ledger.Signer
-	offer      func(*client.Client, ledger.OrgID, [][]byte) error // may be nil
-	now        func() time.Time
+	client *client.Client
+	org    client.Organisation
+	admins Admins
+	now    func() time.Time
 }
 
-func newRegistrar(ctx context.Context, c *client.Client, ic InitConfig) (*registrar, error) {
+func newRegistrar(ctx context.Context, cfg *Config, admins Admins, now func() time.Time) (*registrar, error) {
+	policy := cfg.StatePath(trustpolicy.CopyName) // The service renews this copy, once it has run.
+	if _, err := os.Stat(policy); err != nil {
+		policy = cfg.Path(cfg.Ledger.Policy)
+	}
+	c, err := LedgerClient(cfg.Ledger.Nodes, policy, nil, now)
+	if err != nil {
+		return nil, input.Usage(err)
+	}
 	orgs, err := c.Registry().Organisations(ctx)
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(orgs, func(o client.Organisation) bool { return o.Name == ic.Organisation })
+	name := cfg.Organisation.Name
+	i := slices.IndexFunc(orgs, func(o client.Organisation) bool { return o.Name == name })
 	if i < 0 || orgs[i].Roles&ledger.RoleOperator == 0 {
-		return nil, input.Usage(fmt.Errorf("the ledger has no operator %q; see quorate org list", ic.Organisation))
+		return nil, input.Usage(fmt.Errorf("the ledger has no operator %q; see quorate org list", name))
 	}
-	r := &registrar{client: c, org: orgs[i], admins: ic.Admins, offer: ic.Offer, now: ic.Now}
-	if r.namespaces, err = c.Registry().Namespaces(ctx); err != nil {
-		return nil, err
+	return &registrar{client: c, org: orgs[i], admins: admins, now: now}, nil
+}
+
+// Register registers the issuing CA and the service key of a new service, and sets the operator's id and home domain in
+// cfg. It submits only what the ledger lacks, so it can be repeated after a failure. If too few admins sign, the error
+// has the code reason.NotAuthorised.
+func Register(ctx context.Context, cfg *Config, admins Admins, now func() time.Time) error {
+	r, err := newRegistrar(ctx, cfg, admins, now)
+	if err != nil {
+		return err
 	}
-	r.namespaces = slices.DeleteFunc(r.namespaces, func(n client.Namespace) bool {
-		return n.Owner != r.org.ID || enroll.Domains(n) == nil
-	})
-	slices.SortFunc(r.namespaces, func(a, b client.Namespace) int { return strings.Compare(a.Value, b.Value) })
-	return r, nil
+	if r.org.QuotaDay == 0 || r.org.QuotaTotal == 0 {
+		return input.Usage(fmt.Errorf("%s has a quota of %d certificates per day and %d in total, so its service "+
+			"could issue none; raise it with quorate org update --quota-day N --quota-total N",
+			r.org.Name, r.org.QuotaDay, r.org.QuotaTotal))
+	}
+	chain, chainErr := input.ReadChain(cfg.Path(cfg.CA.Chain))
+	caKey, caErr := keystore.Open(cfg.Path(cfg.CA.Key))
+	serviceKey, err := keystore.Open(cfg.Path(cfg.Ledger.ServiceKey))
+	if err := cmp.Or(chainErr, caErr, err); err != nil {
+		return input.Usage(err)
+	}
+	namespaces, err := r.client.Registry().Namespaces(ctx)
+	if err == nil {
+		err = r.register(ctx, chain[0], caKey, serviceKey)
+	}
+	if err != nil {
+		return err
+	}
+	cfg.Organisation.ID = r.org.ID.String()
+	cfg.CA.HomeDomain = cmp.Or(cfg.CA.HomeDomain, homeDomain(namespaces, r.org.ID))
+	return nil
 }
 
 // homeDomain returns the 5G home network domain of the PLMN that an operator has had longest, or "" if it has none.
@@ -70,28 +106,24 @@ func homeDomain(all []client.Namespace, operator ledger.OrgID) string {
 	return "5gc." + enroll.Domains(oldest)[0]
 }
 
-// deviceDomain checks the chosen subdomain for devices, or returns the default if none is chosen.
-func (r *registrar) deviceDomain(chosen string) (string, error) {
-	for _, n := range r.namespaces {
-		if chosen == "" && n.Type == ledger.NamespaceDNS {
-			return "devices." + n.Value, nil
-		}
-		if slices.ContainsFunc(enroll.Domains(n), func(domain string) bool {
-			return strings.HasSuffix(chosen, "."+domain)
-		}) {
-			return chosen, nil
-		}
+// DeviceDomain returns the subdomain for an operator's devices: "devices." and its first DNS namespace, or else the
+// domain of its first PLMN. It returns "" if the operator has neither.
+func DeviceDomain(all []client.Namespace, operator ledger.OrgID) string {
+	own := slices.DeleteFunc(slices.Clone(all), func(n client.Namespace) bool {
+		return n.Owner != operator || enroll.Domains(n) == nil
+	})
+	if len(own) == 0 {
+		return ""
 	}
-	if chosen == "" {
-		return "", ErrNoDomain
-	}
-	return "", fmt.Errorf("the device domain %s is not below a namespace of %s", chosen, r.org.Name)
+	return "devices." + enroll.Domains(slices.MinFunc(own, func(a, b client.Namespace) int {
+		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Value, b.Value))
+	}))[0]
 }
 
 func (r *registrar) checkAdmins(ctx context.Context) error {
 	var given uint64
 	for _, spki := range r.org.AdminKeys {
-		if slices.ContainsFunc(r.admins, func(s ledger.Signer) bool { return s.KeyID() == ledger.Sum(spki) }) {
+		if slices.ContainsFunc(r.admins.Keys, func(s ledger.Signer) bool { return s.KeyID() == ledger.Sum(spki) }) {
 			given++
 		}
 	}
@@ -99,7 +131,7 @@ func (r *registrar) checkAdmins(ctx context.Context) error {
 		return nil
 	}
 	hint := offer.Hint
-	for _, signer := range r.admins {
+	for _, signer := range r.admins.Keys {
 		key, err := r.client.Registry().Key(ctx, signer.KeyID())
 		if err == nil && key.Role == record.KeyRoleGovernance {
 			hint = "A governance key does not count. Sign with an admin key, such as admin.key."
@@ -109,23 +141,9 @@ func (r *registrar) checkAdmins(ctx context.Context) error {
 }
 
 // RegisterIssuer registers a further issuing CA of a service on the ledger, for all the operator's domains, unless
-// that is done. admins and offer are as in [InitConfig].
-func RegisterIssuer(ctx context.Context, cfg *Config, ca *x509.Certificate, key crypto.Signer, admins []ledger.Signer,
-	offer func(*client.Client, ledger.OrgID, [][]byte) error) error {
-	policy := cfg.StatePath(trustpolicy.CopyName) // The service renews this copy, once it has run.
-	if _, err := os.Stat(policy); err != nil {
-		policy = cfg.Path(cfg.Ledger.Policy)
-	}
-	c, err := LedgerClient(cfg.Ledger.Nodes, policy, nil, time.Now)
-	if err != nil {
-		return err
-	}
-	r, err := newRegistrar(ctx, c, InitConfig{
-		Organisation: cfg.Organisation.Name,
-		Admins:       admins,
-		Offer:        offer,
-		Now:          time.Now,
-	})
+// that is done.
+func RegisterIssuer(ctx context.Context, cfg *Config, ca *x509.Certificate, key crypto.Signer, admins Admins) error {
+	r, err := newRegistrar(ctx, cfg, admins, time.Now)
 	if err != nil {
 		return err
 	}
@@ -150,13 +168,13 @@ func (r *registrar) register(ctx context.Context, ca *x509.Certificate, caKey, s
 	if len(bodies) == 0 {
 		return nil
 	}
-	if r.offer != nil {
-		return r.offer(r.client, r.org.ID, bodies)
+	if r.admins.Offer != nil {
+		return r.admins.Offer(r.client, r.org.ID, bodies)
 	}
 	if err := r.checkAdmins(ctx); err != nil {
 		return err
 	}
-	result, err := r.client.Operate(ctx, bodies, ledger.EachAlone, r.now(), r.admins...)
+	result, err := r.client.Operate(ctx, bodies, ledger.EachAlone, r.now(), r.admins.Keys...)
 	if err != nil {
 		return fmt.Errorf("submitting the registration: %w", err)
 	}

@@ -1,5 +1,5 @@
-// Package operator assembles "quorate serve", an operator's service. [Init] creates a service's keys, CA and
-// configuration, and [Start] runs it. The table in components.go lists what it serves.
+// Package operator assembles "quorate serve", an operator's service. [Register] registers a new service on the
+// ledger, and [Start] runs it. The table in components.go lists what it serves.
 package operator
 
 import (

@@ -29,6 +29,7 @@ import (
 	"github.com/quorate-pki/quorate/enroll/cmp"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -72,7 +73,7 @@ func TestService(t *testing.T) {
 	})
 
 	t.Run("files", func(t *testing.T) {
-		good, err := operator.ReadConfig(filepath.Join(op.Env.Dir, operator.ConfigName))
+		good, err := installation.ReadService(filepath.Join(op.Env.Dir, installation.ConfigName))
 		testkit.Check(t, err)
 		testkit.Check(t, good.CheckFiles())
 		for i, spoil := range []func(*operator.Config){
@@ -131,18 +132,18 @@ func TestService(t *testing.T) {
 	})
 
 	t.Run("bad configurations", func(t *testing.T) {
-		good, err := os.ReadFile(op.Env.Path(operator.ConfigName))
+		good, err := os.ReadFile(op.Env.Path(installation.ConfigName))
 		testkit.Check(t, err)
 		for _, test := range []struct{ old, new, want string }{
 			{`"database"`, `"databse"`, "databse"},
-			{`"service.db"`, `""`, "database is missing"},
+			{`"state/service.db"`, `""`, "database is missing"},
 			{`"https://`, `"http://`, "must be https://HOST"},
 			{`"database"`, `"disabled": ["ldap"], "database"`, `no component "ldap"`},
 			{`"crl_shards"`, `"crl_lifetime": "-1h", "crl_shards"`, "not a positive duration"},
 		} {
-			file := filepath.Join(t.TempDir(), "service.json")
+			file := filepath.Join(t.TempDir(), installation.ConfigName)
 			testkit.Check(t, os.WriteFile(file, []byte(strings.Replace(string(good), test.old, test.new, 1)), 0o600))
-			if _, err := operator.ReadConfig(file); err == nil || !strings.Contains(err.Error(), test.want) {
+			if _, err := installation.ReadService(file); err == nil || !strings.Contains(err.Error(), test.want) {
 				t.Errorf("%s: got %v, want %q", test.new, err, test.want)
 			}
 		}

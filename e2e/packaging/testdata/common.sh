@@ -74,14 +74,14 @@ stop() {
 create_service() {
 	local -x QUORATE_POLICY=policy QUORATE_NODE=http://ca-a.example:8440,http://ca-b.example:8440
 	on op-one 'quorate join op --node http://ca-a.example:8440 --org op-one --operator --namespace dns:op-one.example \
+		--service-host ca.op-one.example \
 		--confirmed ca-b=$(printed_fingerprint) --confirmed ca-c=$(printed_fingerprint)'
 	send op-one op/application ca-a op-one
 	send ca-a policy op-one .
 	on ca-a 'quorate gov propose --signer keys/governance.key --approve --yes op-one/application'
 	on ca-b 'quorate gov approve --signer keys/governance.key $(printed_index)'
 	on ca-c 'quorate gov approve --signer keys/governance.key $(printed_index)'
-	on op-one "quorate serve init --dir svc --org op-one --signer op/offline/admin.key \
-		--url https://ca.op-one.example --http-url http://ca.op-one.example ${*@Q}"
+	on op-one 'quorate join op'
 }
 
 # apply_as_partner creates the folder "partner", which applies to corp for membership. admit_partner is corp's vote.

@@ -7,7 +7,7 @@ HOME_SEPP=sepp.5gc.mnc002.mcc001.3gppnetwork.org
 # as OPERATOR makes the following commands use that operator's keys, directory and node.
 as() {
 	N=${NUMBER[$1]} KEYS=q/orgs/op-$1
-	PLMN=001-0$N QUORATE_NODE=${NODES[$N]} QUORATE_SERVICE=q/services/op-$1/admin.json
+	PLMN=001-0$N QUORATE_NODE=${NODES[$N]} QUORATE_SERVICE=q/services/op-$1/offline/admin.json
 	ADMINS="--signer $KEYS/admin-1.key --signer $KEYS/admin-2.key" SIGNER="--signer $KEYS/service.key"
 	LINK="$SIGNER --dir $1"
 }

@@ -93,14 +93,12 @@ func PrintFields(w io.Writer, pairs ...string) error {
 
 // SignersOrOffer returns the admins' keys, or with --offer a function that writes the service's registrations to that
 // file.
-func SignersOrOffer(
-	cmd *cobra.Command, admins *signing.Flags,
-) ([]ledger.Signer, func(*client.Client, ledger.OrgID, [][]byte) error, error) {
+func SignersOrOffer(cmd *cobra.Command, admins *signing.Flags) (operator.Admins, error) {
 	if admins.Offer == "" {
 		keys, err := input.ReadSigners(admins.Signers)
-		return keys, nil, err
+		return operator.Admins{Keys: keys}, err
 	}
-	return nil, func(c *client.Client, operator ledger.OrgID, bodies [][]byte) error {
+	return operator.Admins{Offer: func(c *client.Client, operator ledger.OrgID, bodies [][]byte) error {
 		s, err := admins.OpenWith(cmd, c)
 		if err != nil {
 			return err
@@ -110,5 +108,5 @@ func SignersOrOffer(
 				"After the offer is submitted, run this command again without --offer and --signer.")
 		}
 		return err
-	}, admins.Check()
+	}}, admins.Check()
 }

@@ -39,7 +39,7 @@ func newForeignCA() *cobra.Command {
 		admincmd.List(&cobra.Command{
 			Use:     "list",
 			Short:   "List the foreign CAs",
-			Example: "  quorate authority foreign-ca list --service svc/admin.json",
+			Example: "  quorate authority foreign-ca list --service admin.json",
 		},
 			"/admin/foreign-cas/list", new(admin.PageRequest), []string{"NAME", "ADMITS", "EXPIRES", "SUBJECT"},
 			func(s foreign.Status) []any {
@@ -49,7 +49,7 @@ func newForeignCA() *cobra.Command {
 			Use:     "show NAME",
 			Short:   "Show a foreign CA and the state of its CRLs",
 			Args:    cobra.ExactArgs(1),
-			Example: "  quorate authority foreign-ca show --service svc/admin.json outside",
+			Example: "  quorate authority foreign-ca show --service admin.json outside",
 		},
 			"/admin/foreign-cas/show", &name, func(args []string) error { name.CA = foreignName(args[0]); return nil },
 			showForeignCA),
@@ -57,7 +57,7 @@ func newForeignCA() *cobra.Command {
 			Use:     "remove NAME",
 			Short:   "Remove a foreign CA with its delivery notes",
 			Args:    cobra.ExactArgs(1),
-			Example: "  quorate authority foreign-ca remove --service svc/admin.json outside",
+			Example: "  quorate authority foreign-ca remove --service admin.json outside",
 		}, "/admin/foreign-cas/remove"))
 }
 
@@ -91,7 +91,7 @@ func newForeignCAChange(add bool) *cobra.Command {
 ones. The list of CRLs has URLs, or else only the word "chains" for those that the devices' chains name.
 
 ` + cli.ListHelp,
-		Example: "  quorate authority foreign-ca update --service svc/admin.json outside new-root.pem",
+		Example: "  quorate authority foreign-ca update --service admin.json outside new-root.pem",
 	}
 	f := cmd.Flags()
 	f.BoolVar(&in.AdmitAll, "admit-all", false, "admit every device of the CA, also those on no delivery note")
@@ -104,7 +104,7 @@ intermediates that its devices do not send. NAME gets the prefix "foreign-", and
 inventory and in DNS names.
 
 A device enrols once a delivery note lists it; see quorate authority delivery-note.`
-		cmd.Example = "  quorate authority foreign-ca add --service svc/admin.json outside root.pem"
+		cmd.Example = "  quorate authority foreign-ca add --service admin.json outside root.pem"
 		f.StringVar(&in.Identifier, "device-id", "names",
 			"what identifies a device: names, subject:ATTRIBUTE, serial-number or key")
 		f.StringVar(&in.Profile, "profile", "iot",
@@ -204,7 +204,7 @@ func newDeliveryNote() *cobra.Command {
 		admincmd.List(&cobra.Command{
 			Use:     "list",
 			Short:   "List the delivery notes",
-			Example: "  quorate authority delivery-note list --service svc/admin.json",
+			Example: "  quorate authority delivery-note list --service admin.json",
 		},
 			"/admin/delivery-notes/list", new(admin.PageRequest), []string{"CA", "NOTE", "DEVICES", "IMPORTED"},
 			func(n foreign.Note) []any { return []any{n.CA, n.Name, n.Entries, n.Imported.Format(time.RFC3339)} }),
@@ -212,7 +212,7 @@ func newDeliveryNote() *cobra.Command {
 			Use:     "remove CA NOTE",
 			Short:   "Remove a delivery note",
 			Args:    cobra.ExactArgs(2),
-			Example: "  quorate authority delivery-note remove --service svc/admin.json outside lot-17.csv",
+			Example: "  quorate authority delivery-note remove --service admin.json outside lot-17.csv",
 		}, "/admin/delivery-notes/remove"))
 }
 
@@ -225,7 +225,7 @@ func newDeliveryNoteImport() *cobra.Command {
 		Long: `Import a delivery note. The first field of each line is a device's serial, or the SHA-256 of its
 public key (SubjectPublicKeyInfo) in hex. The note has the name of its file, and replaces an earlier note of that
 name.`,
-		Example: "  quorate authority delivery-note import --service svc/admin.json outside lot-17.csv",
+		Example: "  quorate authority delivery-note import --service admin.json outside lot-17.csv",
 	}
 	cmd.Flags().BoolVar(&part.Revoke, "revoke", false, revokeHelp)
 	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (foreign.Note, error) {

@@ -30,7 +30,7 @@ func newInventory() *cobra.Command {
 		admincmd.List(&cobra.Command{
 			Use:     "list",
 			Short:   "List the inventory",
-			Example: "  quorate authority inventory list --service svc/admin.json",
+			Example: "  quorate authority inventory list --service admin.json",
 		},
 			"/admin/inventory/list", new(admin.PageRequest), []string{"DEVICE", "TEMPLATE", "ATTRIBUTES"},
 			func(r catalog.Row) []any {
@@ -44,7 +44,7 @@ func newInventory() *cobra.Command {
 			Use:     "show VENDOR/SERIAL",
 			Short:   "Show the row of a device",
 			Args:    cobra.ExactArgs(1),
-			Example: "  quorate authority inventory show --service svc/admin.json acme-cells/ACME-000001",
+			Example: "  quorate authority inventory show --service admin.json acme-cells/ACME-000001",
 		},
 			"/admin/inventory/show", &device, named, showRow),
 		newInventoryUpdate(),
@@ -52,7 +52,7 @@ func newInventory() *cobra.Command {
 			Use:     "remove VENDOR/SERIAL",
 			Short:   "Remove the row of a device",
 			Args:    cobra.ExactArgs(1),
-			Example: "  quorate authority inventory remove --service svc/admin.json acme-cells/ACME-000001",
+			Example: "  quorate authority inventory remove --service admin.json acme-cells/ACME-000001",
 		}, "This removes the row of ARGS."),
 			"/admin/inventory/remove", &device, named, cli.Line(func(d operator.DeviceName) string {
 				return fmt.Sprintf("removed %s; its certificates stay valid", d.Device)
@@ -87,7 +87,7 @@ and any attributes. The attributes dns and ip are the device's names. A row repl
 
 The service applies each row's template, and checks that no two devices get the same name. Either all rows take effect
 at once, or none does.`,
-		Args: cobra.ExactArgs(1), Example: "  quorate authority inventory import --service svc/admin.json cells.csv"}
+		Args: cobra.ExactArgs(1), Example: "  quorate authority inventory import --service admin.json cells.csv"}
 	cmd.Flags().BoolVar(&opts.Replace, "replace", false, "also remove the devices that are not in the file")
 	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "make all checks, and change nothing")
 	type result struct {
@@ -121,7 +121,7 @@ func newInventoryUpdate() *cobra.Command {
 
 ` + cli.ListHelp,
 		Args: cobra.MinimumNArgs(1),
-		Example: "  quorate authority inventory update --service svc/admin.json acme-cells/ACME-000001 " +
+		Example: "  quorate authority inventory update --service admin.json acme-cells/ACME-000001 " +
 			"--dns cell-1.op-one.example zone=east",
 	}
 	template := cmd.Flags().String("template", "",

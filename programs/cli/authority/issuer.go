@@ -95,9 +95,10 @@ path length, name constraints or expiry forbid.
 
 Have the root sign the request with "quorate authority root sign" or with your own CA software. Then run "quorate
 authority issuer add".`,
-		Example: `  quorate authority issuer request --config svc/service.json --key svc/ca-2.key ` +
+		Example: `  quorate authority issuer request --config svc/quorate.json --key svc/state/ca-2.key ` +
 			`--name "Issuing CA 2" --out ca-2.csr
-  quorate authority issuer request --config svc/service.json --key svc/ca.key --chain svc/chain.pem --out ca-2.csr`,
+  quorate authority issuer request --config svc/quorate.json --key svc/state/ca.key \
+    --chain svc/state/chain.pem --out ca-2.csr`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&r.key, "key", "", "key of the issuing CA, as a file or a KMS URI")
@@ -184,7 +185,7 @@ directory is named relative to that directory.
 
 If the admin keys are on other machines, use --offer, and have the admins sign and submit that file with "quorate
 sign".`,
-		Example: `  quorate authority issuer add --config svc/service.json --key svc/ca-2.key --chain ca-2.pem \
+		Example: `  quorate authority issuer add --config svc/quorate.json --key svc/state/ca-2.key --chain ca-2.pem \
     --signer admin-1.key --signer admin-2.key`,
 	}
 	f := cmd.Flags()
@@ -195,7 +196,7 @@ sign".`,
 	cli.Require(cmd, "config", "key", "chain")
 	return cli.AdminCommand(cmd,
 		func(ctx context.Context, api *admin.Client, _ []string) (info issuers.IssuerInfo, err error) {
-			signers, offer, err := admincmd.SignersOrOffer(cmd, &admins)
+			signers, err := admincmd.SignersOrOffer(cmd, &admins)
 			if err != nil {
 				return info, err
 			}
@@ -221,7 +222,7 @@ sign".`,
 			if err := api.Call(ctx, http.MethodPost, "/admin/issuers/add", in, &info); err != nil {
 				return info, err
 			}
-			if err := operator.RegisterIssuer(ctx, cfg, chain[0], signer, signers, offer); err != nil {
+			if err := operator.RegisterIssuer(ctx, cfg, chain[0], signer, signers); err != nil {
 				return info, fmt.Errorf("the service has issuer %s, but the ledger does not yet: %w", info.ID, err)
 			}
 			return info, nil

@@ -29,7 +29,7 @@ func newTemplate() *cobra.Command {
 		admincmd.List(&cobra.Command{
 			Use:     "list",
 			Short:   "List the templates",
-			Example: "  quorate authority template list --service svc/admin.json",
+			Example: "  quorate authority template list --service admin.json",
 		},
 			"/admin/templates/list", new(admin.PageRequest),
 			[]string{"NAME", "KIND", "VALIDITY", "KEYS", "DEFAULT FOR"},
@@ -39,7 +39,7 @@ func newTemplate() *cobra.Command {
 				}
 			}),
 		admincmd.Call(&cobra.Command{Use: "show NAME", Short: "Print the text of a template", Args: cobra.ExactArgs(1),
-			Example: "  quorate authority template show --service svc/admin.json small-cell > ran.tpl"},
+			Example: "  quorate authority template show --service admin.json small-cell > ran.tpl"},
 			"/admin/templates/show", &name, named, func(w io.Writer, t catalog.Template) error {
 				_, err := io.WriteString(w, t.Text)
 				return err
@@ -51,20 +51,20 @@ func newTemplate() *cobra.Command {
 what it can read and set. Devices get it through "quorate authority template default" or the inventory, and other
 systems through their credential.`,
 			Args:    cobra.ExactArgs(2),
-			Example: "  quorate authority template add --service svc/admin.json ran ran.tpl --kind small-cell",
+			Example: "  quorate authority template add --service admin.json ran ran.tpl --kind small-cell",
 		}),
 		newTemplateChange("update", &cobra.Command{
 			Use:     "update NAME [FILE]",
 			Short:   "Change the text, validity or key types of a template",
 			Long:    "Change the text, validity or key types of a template.\n\n" + cli.ListHelp,
 			Args:    cobra.RangeArgs(1, 2),
-			Example: "  quorate authority template update --service svc/admin.json ran --valid 720h",
+			Example: "  quorate authority template update --service admin.json ran --valid 720h",
 		}),
 		admincmd.Call(&cobra.Command{
 			Use:     "default PROFILE NAME",
 			Short:   "Choose the template for the devices of a profile",
 			Args:    cobra.ExactArgs(2),
-			Example: "  quorate authority template default --service svc/admin.json small-cell ran",
+			Example: "  quorate authority template default --service admin.json small-cell ran",
 		},
 			"/admin/templates/default", &choice,
 			func(args []string) error { choice.Profile, choice.Name = args[0], args[1]; return nil },
@@ -74,7 +74,7 @@ systems through their credential.`,
 			Use:     "remove NAME",
 			Short:   "Remove a template that nothing uses",
 			Args:    cobra.ExactArgs(1),
-			Example: "  quorate authority template remove --service svc/admin.json ran",
+			Example: "  quorate authority template remove --service admin.json ran",
 		}, "This removes the template ARGS."),
 			"/admin/templates/remove", &name, named, cli.Line(func(t operator.TemplateName) string {
 				return fmt.Sprintf("removed the template %s", t.Name)
@@ -154,7 +154,7 @@ template than the device's own. For a template that is not for devices, give the
 The service checks the device's status, the names and the ledger's profile of operator certificates. It does not run the
 consortium's admission rules or check quotas.`,
 		Args:    cobra.MaximumNArgs(1),
-		Example: "  quorate authority template render --service svc/admin.json --device acme-cells/ACME-000001",
+		Example: "  quorate authority template render --service admin.json --device acme-cells/ACME-000001",
 	}
 	f := cmd.Flags()
 	f.StringVar(&in.Device, "device", "", "a published device that the operator holds, as VENDOR/SERIAL")

@@ -32,6 +32,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli/tree"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
 	"github.com/quorate-pki/quorate/programs/devnet/operators/operatorstest"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/programs/operator/signin"
@@ -75,7 +76,7 @@ func TestAdminsAndSecrets(t *testing.T) {
 		t.Setenv(name, value)
 	}
 	t.Chdir(a.files)
-	a.config = a.OpOne.Config.Path(operator.ConfigName)
+	a.config = a.OpOne.Config.Path(installation.ConfigName)
 	a.did = a.run(0, "did:", "person enrol --card a.card --phone "+phone)
 	a.expect("decoding",
 		json.Unmarshal([]byte(a.run(0, "", "app register --name Shop --origin https://shop.example --ciba --json")),
@@ -136,9 +137,10 @@ func testDatabaseCopy(a *adminTest) {
 			}
 		}
 	}
-	needles = append(needles, strings.TrimSpace(string(testkit.Must(os.ReadFile(env.Path(operator.SecretKeyName))))))
-	dump := slices.Concat(testkit.Must(os.ReadFile(env.Path("service.db"))),
-		testkit.Must(os.ReadFile(env.Path("service.db-wal"))))
+	secretKey := testkit.Must(os.ReadFile(env.Path(installation.SecretKeyFile)))
+	needles = append(needles, strings.TrimSpace(string(secretKey)))
+	dump := slices.Concat(testkit.Must(os.ReadFile(env.Path("state/service.db"))),
+		testkit.Must(os.ReadFile(env.Path("state/service.db-wal"))))
 	if !bytes.Contains(dump, []byte(phone)) {
 		a.t.Fatal("the search does not find what is there")
 	}
@@ -155,7 +157,7 @@ func testDatabaseCopy(a *adminTest) {
 	}
 
 	wrong := *a.OpOne.Config
-	wrong.SecretKey = a.OpTwo.Config.Path(operator.SecretKeyName)
+	wrong.SecretKey = a.OpTwo.Config.Path(installation.SecretKeyFile)
 	_, err := operator.Start(a.t.Context(), &wrong, daemon.Options{})
 	a.expect("starting with another key", err, reason.SecretKeyMissing)
 	a.expect("checking another key", wrong.CheckFiles(), reason.SecretKeyMissing)
@@ -200,10 +202,10 @@ func (a *adminTest) secondInstance() (*operator.Config, string) {
 	cfg, free := *a.OpOne.Config, testkit.Must(freeport.Find(4))
 	cfg.Database, cfg.Dir = cfg.Path(cfg.Database), cfg.Dir+"-2"
 	a.expect("creating", os.Mkdir(cfg.Dir, 0o700), reason.Accepted)
-	for _, file := range slices.Concat(testkit.Must(filepath.Glob(a.OpOne.Config.Path("*.key"))),
-		testkit.Must(filepath.Glob(a.OpOne.Config.Path("*.pem")))) {
-		a.expect("copying", os.WriteFile(cfg.Path(filepath.Base(file)), testkit.Must(os.ReadFile(file)), 0o600),
-			reason.Accepted)
+	testkit.Check(a.t, os.MkdirAll(cfg.StatePath("."), 0o700))
+	for _, file := range slices.Concat(testkit.Must(filepath.Glob(a.OpOne.Config.StatePath("*.key"))),
+		testkit.Must(filepath.Glob(a.OpOne.Config.StatePath("*.pem")))) {
+		testkit.Check(a.t, os.WriteFile(cfg.StatePath(filepath.Base(file)), testkit.Must(os.ReadFile(file)), 0o600))
 	}
 	cfg.HTTPS.Listen, cfg.HTTP.Listen, cfg.Admin.Listen = free[0], free[1], free[2]
 	login := signin.Settings{
@@ -212,9 +214,9 @@ func (a *adminTest) secondInstance() (*operator.Config, string) {
 		PhoneApp: true,
 	}
 	cfg.Components = map[string]json.RawMessage{signin.Name: testkit.Must(json.Marshal(login))}
-	a.expect("saving", cfg.Save(), reason.Accepted)
+	a.expect("saving", (&installation.File{Config: cfg}).Write(cfg.Path(installation.ConfigName)), reason.Accepted)
 	a.run(0, "copied a mirror of",
-		"serve clone --config "+cfg.Path(operator.ConfigName)+" --service "+a.OpOne.AdminFile())
+		"serve clone --config "+cfg.Path(installation.ConfigName)+" --service "+a.OpOne.AdminFile())
 	s := testkit.Must(operator.Start(a.t.Context(), &cfg, daemon.Options{}))
 	a.t.Cleanup(func() { s.Stop() })
 	a.expect("starting", s.WaitReady(a.t.Context()), reason.Accepted)
@@ -250,8 +252,8 @@ func testLeak(a *adminTest) {
 	subject, leaked := a.signIn(), published()
 
 	a.run(0, "Added the key", "serve secret add --config "+a.config)
-	keyFile := testkit.Must(os.ReadFile(a.OpOne.Config.Path(operator.SecretKeyName)))
-	a.expect("copying", os.WriteFile(second.Path(operator.SecretKeyName), keyFile, 0o600), reason.Accepted)
+	keyFile := testkit.Must(os.ReadFile(a.OpOne.Config.Path(installation.SecretKeyFile)))
+	a.expect("copying", os.WriteFile(second.Path(installation.SecretKeyFile), keyFile, 0o600), reason.Accepted)
 	a.run(0, "false 0", "serve secret rotate --service second.json")
 	a.run(0, "Moved 1 key", "serve secret remove --config "+a.config)
 	a.run(0, "acme, credentials, login, match, numbers", "serve secret rotate-signing-keys")

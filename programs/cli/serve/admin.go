@@ -174,7 +174,7 @@ func newAdminRecover() *cobra.Command {
 		Short: "Regain access with the service's files",
 		Long: `Give NAME all roles and a new token, and add that admin if necessary. Run this on the service's host
 when no admin has a valid token. The service may be running. The audit trail records it.`,
-		Example: "  quorate serve admin recover alice --config svc/service.json --out alice.json",
+		Example: "  quorate serve admin recover alice --config svc/quorate.json --out alice.json",
 		Args:    cobra.ExactArgs(1),
 	}
 	out := cmd.Flags().String("out", "", "admin file to create")

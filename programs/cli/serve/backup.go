@@ -102,7 +102,7 @@ admins.
 
 The mirror has no key and no secret. The command checks its position in the log against the new instance's trust policy,
 and trusts the running instance for its records.`,
-		Example: "  quorate serve clone --config new/service.json --service admin.json",
+		Example: "  quorate serve clone --config new/quorate.json --service admin.json",
 	}
 	config := cmd.Flags().String("config", "", "the new instance's configuration file")
 	type cloned struct {

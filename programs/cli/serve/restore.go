@@ -113,7 +113,7 @@ func (r *restored) restoreContext(ctx context.Context) error {
 		if file, err = operator.RecoverAdmin(ctx, cfg.Service, restoredAdmin, member.Clock); err != nil {
 			return fmt.Errorf("%w; run quorate serve admin recover", err)
 		}
-		r.AdminFile = cfg.Path(operator.AdminName)
+		r.AdminFile = cfg.Path("admin.json")
 		if err := r.writeAdminFile(file, r.AdminFile); err != nil {
 			r.AdminFile = ""
 			return fmt.Errorf("%w; run quorate serve admin recover", err)

@@ -52,7 +52,7 @@ func printSecretKeys(w io.Writer, list operator.SecretKeys) error {
 
 func newSecretAdd() *cobra.Command {
 	cmd := &cobra.Command{Use: "add --config FILE", Short: "Add a new key to this instance's key file",
-		Example: "  quorate serve secret add --config svc/service.json"}
+		Example: "  quorate serve secret add --config svc/quorate.json"}
 	return admincmd.Local(cmd, func(ctx context.Context, cfg *operator.Config, _ []string) (*cli.Summary, error) {
 		id, err := operator.AddSecretKey(ctx, cfg)
 		return cli.Summarise(map[string]string{"id": id}, "Added the key %s to %s.", id, cfg.Path(cfg.SecretKey)).
@@ -62,7 +62,7 @@ func newSecretAdd() *cobra.Command {
 
 func newSecretRemove() *cobra.Command {
 	cmd := &cobra.Command{Use: "remove --config FILE", Short: "Remove the old keys from this instance's key file",
-		Example: "  quorate serve secret remove --config svc/service.json"}
+		Example: "  quorate serve secret remove --config svc/quorate.json"}
 	cli.Irreversible(cmd, "This moves the old keys out of the key file.")
 	return admincmd.Local(cmd, func(ctx context.Context, cfg *operator.Config, _ []string) (*cli.Summary, error) {
 		ids, err := operator.RemoveSecretKeys(ctx, cfg)

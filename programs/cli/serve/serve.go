@@ -1,4 +1,4 @@
-// Package serve holds the command "serve", which creates, runs and looks after an operator's service.
+// Package serve holds the command "serve", which runs a folder and looks after an operator's service.
 package serve
 
 import (
@@ -22,15 +22,15 @@ func New() *cobra.Command {
 issues certificates by ACME, CMP, EST and SCEP, publishes each on the ledger before it returns it, and serves CRLs
 and OCSP. "quorate authority" manages its CA.
 
-"quorate init" creates a configuration for an organisation that starts alone (docs/guides/start.md). "quorate serve
-init" creates one for a service that uses other nodes (docs/guides/operator/README.md).
+"quorate init" creates a configuration for an organisation that starts alone (docs/guides/start.md). "quorate join"
+creates one for an organisation that joins others (docs/guides/member/members.md).
 
 The command prints "listening" once the service accepts connections, and "ready" once all checks of /readyz pass.
-The service starts even if no node is reachable.`,
+The service starts even if no node is reachable, and keeps running if its own node stops.`,
 		Example: "  quorate serve --config corp/quorate.json",
 	}
-	cli.RunDaemon(cmd, installation.ReadConfig, serve)
-	cmd.AddCommand(newInit(), newClone(), newBackup(), newRestore(), newAcceptRestore(), newMoveDatabase(),
+	cli.RunDaemon(cmd, installation.ReadToRun, serve)
+	cmd.AddCommand(newClone(), newBackup(), newRestore(), newAcceptRestore(), newMoveDatabase(),
 		newAdmin(), newAudit(), newSecret(), newWebhook())
 	return cmd
 }

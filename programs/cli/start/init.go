@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -18,7 +19,7 @@ import (
 // NewInit returns the command "init".
 func NewInit() *cobra.Command {
 	var cfg installation.CreateConfig
-	var chain, stepPath string
+	var stepPath string
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "init DIR --dns SUFFIX --host NAME [--vendor [--operator]]",
@@ -38,7 +39,8 @@ With --channel, the command founds a further channel, which can import devices f
 and --main-policy name. The founder then has no role by default. See docs/guides/member/channels.md.
 
 The command saves a context with the trust policy and the admin file, so that other commands need no flags. It changes
-no earlier context. DIR/offline has the keys that the daemon does not need. See docs/guides/start.md.`,
+no earlier context. DIR/offline has the keys that the daemon does not need. At a terminal, the command offers to protect
+them with a passphrase. See docs/guides/start.md.`,
 		Example: `  quorate init corp --dns corp.example --host ca.corp.example
   quorate init acme --dns acme.example --vendor --host status.acme.example
   quorate init corp --from-step-ca /etc/step-ca`,
@@ -52,20 +54,13 @@ no earlier context. DIR/offline has the keys that the daemon does not need. See 
 	f.BoolVar(&cfg.Operator, "operator", false, "the organisation is an operator; the default without --vendor")
 	f.StringVar(&cfg.SerialPrefix, "serial-prefix", "", "prefix of a vendor's serials; default: ORG- in capitals")
 	f.IntVar(&cfg.Port, "port", 0, "first of ten ports; default: 8440, or the next ten that are free")
-	f.StringVar(&cfg.RootKey, "root-key", "", "key of the root CA, as a file or a KMS URI; default: in DIR/offline")
-	f.StringVar(&cfg.CAKey, "ca-key", "", "key of the issuing CA, as a file or a KMS URI; default: in DIR/state")
-	f.StringVar(&chain, "chain", "", "PEM file with an existing issuing CA, followed by its issuers up to the root")
+	addCAFlags(f, &cfg.CA)
 	f.StringVar(&stepPath, "from-step-ca", "", "directory of a step-ca to take over, which \"step path\" prints")
 	f.BoolVar(&dryRun, "dry-run", false, "with --from-step-ca, only show the plan, and change nothing")
 	f.StringVar(&cfg.Channel, "channel", "", "name of a further channel to found")
 	f.BoolVar(&cfg.Private, "private", false, "make the further channel private: only its own organisations read it")
 	addFurtherFlags(f, &cfg.Further)
-	return cli.Command(cli.YesFlag(cmd), func(cmd *cobra.Command, args []string) (_ *result, err error) {
-		if chain != "" {
-			if cfg.Chain, err = input.ReadChain(chain); err != nil {
-				return nil, input.Usage(err)
-			}
-		}
+	return cli.Command(cli.YesFlag(cmd), func(cmd *cobra.Command, args []string) (*result, error) {
 		if len(args) > 0 {
 			cfg.Dir = args[0]
 		}
@@ -81,8 +76,19 @@ no earlier context. DIR/offline has the keys that the daemon does not need. See 
 		if err := askMissing(cmd, &cfg); err != nil {
 			return nil, err
 		}
-		return initialise(cmd.Context(), cfg)
+		return initialise(cmd, cfg)
 	}, show)
+}
+
+// addCAFlags adds the flags that say where an operator's CA comes from.
+func addCAFlags(f *pflag.FlagSet, c *installation.CA) {
+	f.StringVar(&c.RootKey, "root-key", "", "key of the root CA, as a file or a KMS URI; default: in DIR/offline")
+	f.StringVar(&c.CAKey, "ca-key", "", "key of the issuing CA, as a file or a KMS URI; default: in DIR/state")
+	f.Func("chain", "PEM `file` with an existing issuing CA, followed by its issuers up to the root",
+		func(path string) (err error) {
+			c.Chain, err = input.ReadChain(path)
+			return err
+		})
 }
 
 func askDirectory(cmd *cobra.Command, cfg *installation.CreateConfig) error {
@@ -110,8 +116,12 @@ func askMissing(cmd *cobra.Command, cfg *installation.CreateConfig) error {
 	return cli.Needs(required)
 }
 
-// initialise creates the folder and saves its context.
-func initialise(ctx context.Context, cfg installation.CreateConfig) (*result, error) {
+// initialise offers a passphrase, creates the folder and saves its context.
+func initialise(cmd *cobra.Command, cfg installation.CreateConfig) (_ *result, err error) {
+	if cfg.Passphrase, err = cli.OfferPassphrase(cmd, filepath.Join(cfg.Dir, installation.OfflineDir)); err != nil {
+		return nil, err
+	}
+	ctx := cmd.Context()
 	here := make(chan bool, 1)
 	go func() { here <- cfg.Host == "" || isThisMachine(ctx, cfg.Host) }()
 	created, err := installation.Create(ctx, cfg)

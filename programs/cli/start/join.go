@@ -17,6 +17,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/signing"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
@@ -26,7 +27,9 @@ import (
 // joinFlags holds the flags of "quorate join".
 type joinFlags struct {
 	cli.Remote
-	dir, signer, token            string
+	signing                       signing.Flags
+	service                       joining.Service
+	dir, token                    string
 	confirmed, admins, namespaces []string
 	form                          bootstrap.OrgForm
 	vendor, operator              bool
@@ -52,6 +55,10 @@ for what is missing.
 With --host, the organisation applies to become a member, which runs a node and votes. The command then copies the log
 and validates it. Without --host, the organisation runs no node, and needs --vendor, --operator or --role.
 
+With --operator, the folder also gets a CA and a service, as from "quorate init". Every certificate names
+--service-host for OCSP and CRLs, so choose a name that will last. An operator that is registered already names one of
+its admin keys with --admin, and needs no vote for a service.
+
 With --replica, the command creates the folder of a replica, which serves the log without being a member and needs no
 application. It serves other machines only with --host. See docs/guides/replica.md.
 
@@ -60,7 +67,8 @@ against that policy, and shows the contract calls so far. See docs/guides/member
 
 Run the command again with DIR alone to see how far the application has come. It shows what the members have decided
 since, which a new member must accept. It writes a new application if the old one no longer fits. It never touches the
-node's data. See docs/guides/member/members.md.`,
+node's data. After the vote, it registers an operator's service, with DIR/offline/admin.key or the keys in --signer. If
+the admins are on other machines, add --offer. See docs/guides/member/members.md and docs/guides/operator/README.md.`,
 		Example: `  quorate join partner --node http://ca.corp.example:8440 --confirmed corp=8d3c...e2 \
     --org partner --host ledger.partner.example
   quorate join acme --node http://ca.corp.example:8440 --confirmed corp=8d3c...e2 \
@@ -72,6 +80,7 @@ node's data. See docs/guides/member/members.md.`,
 	j.addLedgerFlags(cmd)
 	j.addOrganisationFlags(cmd.Flags())
 	j.addSeatFlags(cmd.Flags())
+	j.addServiceFlags(cmd)
 	return cli.Command(cli.YesFlag(cmd), j.run, cli.ShowSummary)
 }
 
@@ -85,7 +94,6 @@ func (j *joinFlags) addLedgerFlags(cmd *cobra.Command) {
 	addFurtherFlags(f, &j.further)
 	j.ReaderFlag(cmd)
 	cli.TokenFlag(cmd, &j.token)
-	f.StringVar(&j.signer, "signer", "", "governance key that signs a new application; default: in DIR/offline")
 }
 
 func (j *joinFlags) addOrganisationFlags(f *pflag.FlagSet) {
@@ -93,7 +101,8 @@ func (j *joinFlags) addOrganisationFlags(f *pflag.FlagSet) {
 	f.StringVar(&j.form.LegalName, "legal-name", "", "legal name of your organisation; default: --org")
 	f.BoolVar(&j.vendor, "vendor", false, "the organisation is a vendor, which makes devices")
 	f.BoolVar(&j.operator, "operator", false, "the organisation is an operator, which runs its own service")
-	f.StringSliceVar(&j.form.Roles, "role", nil, "a further role: regulator or relying-party")
+	f.StringSliceVar(&j.form.Roles, "role", nil,
+		"a further role: regulator, relying-party, or operator without a service")
 	f.StringArrayVar(&j.namespaces, "namespace", nil,
 		"names to apply for, as serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC, hardware:OID or e164:+PREFIX; may be repeated")
 	f.StringSliceVar(&j.form.Profiles, "profile", nil, input.ProfileHelp()+"; default for a vendor: small-cell")
@@ -137,12 +146,18 @@ func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error)
 		return nil, input.Usage(fmt.Errorf("%s has an applicant's keys, but its quorate.json and state have moved; "+
 			"if it runs as a service, run: sudo -u quorate quorate join /var/lib/quorate", j.dir))
 	}
+	if reader, _ := j.ReaderKey(); j.operator && reader != nil && j.channel != "main" { // config reports a bad key.
+		j.operator, j.form.Roles = false, append(j.form.Roles, "operator") // A service cannot read a private channel.
+	}
 	if err := j.askMissing(); err != nil {
 		return nil, err
 	}
 	cfg, err := j.config()
 	if err != nil {
 		return nil, input.Usage(err)
+	}
+	if cfg.Passphrase, err = cli.OfferPassphrase(cmd, j.path(installation.OfflineDir)); err != nil {
+		return nil, err
 	}
 	created, err := joining.Create(cmd.Context(), cfg)
 	if cmd.Context().Err() != nil && err != nil {
@@ -183,6 +198,11 @@ func (j *joinFlags) askMissing() (err error) {
 		ask(&j.seat.Host, "Name at which the members reach this machine", "")
 		required["host"] = j.seat.Host
 	}
+	if j.operator {
+		j.service.Host = cmp.Or(j.service.Host, j.seat.Host)
+		ask(&j.service.Host, "Name at which clients reach your CA", "")
+		required["service-host"] = j.service.Host
+	}
 	if j.vendor {
 		askList(&j.namespaces, "Names of your devices, such as serial:ACME- dns:acme.example", "")
 		required["namespace"] = strings.Join(j.namespaces, "")
@@ -215,6 +235,9 @@ func (j *joinFlags) config() (cfg joining.Config, err error) {
 			return cfg, err
 		}
 		cfg.Namespaces = append(cfg.Namespaces, claim)
+	}
+	if cfg.Service, err = j.serviceOrNil(); err != nil {
+		return cfg, err
 	}
 	cfg.Seat, err = j.seatOrNil()
 	return cfg, err
@@ -250,7 +273,7 @@ func (j *joinFlags) seatOrNil() (*joining.Seat, error) {
 			return nil, errors.New("a member runs a node; give --host in place of --role member")
 		}
 		for _, name := range []string{"port", "remove", "delay", "tls-cert", "tls-key"} {
-			if given(name) {
+			if given(name) && (name != "port" || !j.operator) {
 				return nil, fmt.Errorf("--%s is for a member, which runs a node; add --host", name)
 			}
 		}
@@ -284,7 +307,7 @@ func readAdmins(files []string) (admins [][]byte, _ error) {
 // ignore them.
 func (j *joinFlags) resume() (_ *cli.Summary, err error) {
 	j.Cmd.Flags().Visit(func(f *pflag.Flag) {
-		if !slices.Contains([]string{"node", "reader", "signer", "yes", "json"}, f.Name) {
+		if !slices.Contains([]string{"node", "reader", "signer", "offer", "cosigner", "valid", "yes", "json"}, f.Name) {
 			err = input.Usage(fmt.Errorf("%s has an application already, which --%s cannot change; "+
 				"run quorate join %s to continue, or choose another directory", j.dir, f.Name, quote(j.dir)))
 		}
@@ -292,7 +315,10 @@ func (j *joinFlags) resume() (_ *cli.Summary, err error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg := joining.ResumeConfig{Dir: j.dir, Signer: j.signer, Accept: j.acceptDecisions}
+	cfg := joining.ResumeConfig{Dir: j.dir, Accept: j.acceptDecisions}
+	if len(j.signing.Signers) > 0 {
+		cfg.Signer = j.signing.Signers[0]
+	}
 	if j.Cmd.Flags().Changed("node") { // The environment may name the nodes of another ledger.
 		cfg.Nodes = j.Nodes
 	}
@@ -303,5 +329,5 @@ func (j *joinFlags) resume() (_ *cli.Summary, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return j.describeStatus(status), nil
+	return j.registerService(j.describeStatus(status), status)
 }

@@ -94,20 +94,26 @@ func TestJoinLeavesNothingBehind(t *testing.T) {
 		flags string
 	}{
 		{cli.ExitUsage, "--host is missing", "--org new"},
+		{cli.ExitUsage, "--service-host is missing", "--org new --operator"},
+		{cli.ExitUsage, "--service-host is for an operator", "--org new --host localhost --service-host localhost"},
+		{cli.ExitUsage, "are for an operator", "--org new --host localhost --ca-key ca.key"},
+		{cli.ExitUsage, "for a later run", "--org new --host localhost --offer offer"},
+		{cli.ExitUsage, "needs a domain", "--org new --operator --service-host localhost"},
+		{cli.ExitNo, "name-taken", "--org op-one --operator --service-host localhost"},
 		{cli.ExitUsage, "--namespace is missing", "--org new --vendor"},
 		{cli.ExitUsage, `invalid namespace "NEW-"`, "--org new --vendor --namespace NEW-"},
-		{cli.ExitUsage, "invalid organisation name", "--org New --operator"},
+		{cli.ExitUsage, "invalid organisation name", "--org New --role operator"},
 		{cli.ExitUsage, "neither a DNS name", "--org new --host http://new.example"},
-		{cli.ExitUsage, "add an --admin", "--org new --operator --admins-needed 2"},
-		{cli.ExitUsage, "are the same key", "--org new --operator --admin " + ann + " --admin " + ann},
-		{cli.ExitUsage, "--remove is for a member", "--org new --operator --remove ca-a"},
+		{cli.ExitUsage, "add an --admin", "--org new --role operator --admins-needed 2"},
+		{cli.ExitUsage, "are the same key", "--org new --role operator --admin " + ann + " --admin " + ann},
+		{cli.ExitUsage, "--remove is for a member", "--org new --role operator --remove ca-a"},
 		{cli.ExitUsage, "that is not a member", "--org new --host localhost --remove ca-x"},
 		{cli.ExitUsage, "--main-node is required", "--org new --host localhost --main-node " + l.node},
 		{cli.ExitNo, "name-taken", "--org acme-cells --host localhost --admin " + ann},
 		{cli.ExitNo, "name-taken", "--org ca-a --host localhost"},
 		{cli.ExitNo, "is a keyword", "--org all --host localhost"}, // This fails after the keys are generated.
-		{cli.ExitNo, "member-set-unknown", "--org new --operator --confirmed ca-a=" + zeros},
-		{cli.ExitNoNode, `"listen": ":8440"`, "--org new --operator --node http://127.0.0.1:1"},
+		{cli.ExitNo, "member-set-unknown", "--org new --role operator --confirmed ca-a=" + zeros},
+		{cli.ExitNoNode, `"listen": ":8440"`, "--org new --role operator --node http://127.0.0.1:1"},
 	} {
 		args := append([]string{"join", l.path("new")}, strings.Fields(test.flags)...)
 		if !strings.Contains(test.flags, "--confirmed") {
@@ -121,7 +127,8 @@ func TestJoinLeavesNothingBehind(t *testing.T) {
 			t.Fatalf("%s: the directory exists", test.flags)
 		}
 	}
-	l.run(cli.ExitUsage, "is not empty", "join", l.dir, "--node", l.node, l.confirmed, "--org", "new", "--operator")
+	l.run(cli.ExitUsage, "is not empty", "join", l.dir, "--node", l.node, l.confirmed,
+		"--org", "new", "--role=operator")
 }
 
 // TestProposeExpectsAnApplication checks that a stranger's file does no more than the member expects of it.
@@ -219,7 +226,7 @@ func TestJoinAgain(t *testing.T) {
 		t.Error("join changed the configuration of a member")
 	}
 	l.run(cli.ExitUsage, "at least two members must confirm",
-		"join", l.path("late"), "--node", l.node, l.confirmed, "--org", "late", "--operator")
+		"join", l.path("late"), "--node", l.node, l.confirmed, "--org", "late", "--role=operator")
 
 	l.gov(cli.ExitNo, "the members have changed since acme-cells applied", "propose", l.founder, second)
 	l.run(cli.ExitYes, "no longer fitted", "join", "--yes", l.path("acme-cells"))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -28,7 +29,7 @@ type joined struct {
 	Application  string        `json:"application"` // the path of the file
 	Fingerprint  string        `json:"application_fingerprint"`
 	Proposal     uint64        `json:"proposal,omitempty"` // log index
-	Config       string        `json:"config,omitempty"`   // only with a node
+	Config       string        `json:"config,omitempty"`   // only with a node or a new service
 	Context      string        `json:"context,omitempty"`  // only if this run saved one
 }
 
@@ -42,7 +43,7 @@ func (j *joinFlags) newJoined(a *governance.Application, stage joining.Stage) *j
 		Application:  j.path(joining.ApplicationFile),
 		Fingerprint:  fmt.Sprintf("%x", a.Fingerprint()),
 	}
-	if a.Seat != nil {
+	if a.Seat != nil || j.operator {
 		r.Config = j.path(installation.ConfigName)
 	}
 	return r
@@ -97,6 +98,10 @@ func (j *joinFlags) describeCreated(c *joining.Created) *cli.Summary {
 	r := j.newJoined(a, joining.Unproposed)
 	s := cli.Summarise(r, "Created %s for the organisation %s.", j.dir, a.Name)
 	j.saveContext(s, r, c.File)
+	if a.Organisation == nil && a.Seat == nil {
+		r.Stage, r.Application, r.Fingerprint = joining.Registered, "", ""
+		return s.Add("%s is registered already. To register its service, run: quorate join %s", a.Name, quote(j.dir))
+	}
 	if a.Seat != nil && a.Seat.Replaces == "" {
 		n := uint64(len(c.Members.Members)) + 1
 		for _, line := range governance.Resilience(n, governance.SmallestQuorum(n)) {
@@ -111,18 +116,26 @@ func (j *joinFlags) describeCreated(c *joining.Created) *cli.Summary {
 		}
 	}
 	addSendSteps(s, r)
+	if j.operator {
+		return s.Add("After the vote, register your service with: quorate join %s", quote(j.dir))
+	}
 	return s.Add("To see how far the application has come, run: quorate join %s", quote(j.dir))
 }
 
 // saveContext saves the folder's context. The folder is usable without one, so a failure is only reported.
 func (j *joinFlags) saveContext(s *cli.Summary, r *joined, file *installation.File) {
 	nodes, policy := j.Nodes, j.path(installation.PolicyFile)
-	if file != nil { // Its own node serves clients only once it is a member.
+	if file != nil && file.Node != nil { // Its own node serves clients only once it is a member.
 		nodes = append(slices.Clone(nodes), file.NodeURL())
 	}
-	name, current, err := cli.SaveContext(j.Cmd.Context(),
-		cli.FolderContext{Name: contextName(r.Organisation, j.channel), Nodes: nodes, Policy: policy,
-			KeyDir: j.path(installation.OfflineDir)})
+	folder := cli.FolderContext{Name: contextName(r.Organisation, j.channel), Nodes: nodes, Policy: policy}
+	if folder.KeyDir = j.path(installation.OfflineDir); j.operator {
+		folder.Service = j.path(installation.AdminFile)
+	}
+	name, current, err := cli.SaveContext(j.Cmd.Context(), folder)
+	if err == nil && j.operator {
+		_ = os.Remove(folder.Service) // A second copy in offline/ does no harm.
+	}
 	switch r.Context = name; {
 	case err != nil:
 		s.Add("No context was saved: %v. Other commands need --node and --policy %s.", err, quote(policy))
@@ -215,20 +228,11 @@ func (j *joinFlags) askOwnNode(config string) string {
 	return "Its node reports: " + cmp.Or(h.Error, "it runs")
 }
 
-// addRoleSteps adds the commands with which a vendor or an operator begins. org may be nil.
+// addRoleSteps adds the commands with which a vendor begins. org may be nil.
 func (j *joinFlags) addRoleSteps(s *cli.Summary, org *ledger.Organisation) {
-	if org == nil {
-		return
-	}
-	admin := quote(j.path(installation.AdminKey))
-	if org.Roles&ledger.RoleVendor != 0 {
+	if org != nil && org.Roles&ledger.RoleVendor != 0 {
 		s.Add("").Add("Register the line key once, with your admins' keys. It then signs your lots:")
 		s.Add("").Add("  quorate org key register --org %s --signer %s %s",
-			org.Name, admin, quote(j.path(installation.LineKey)))
-	}
-	if org.Roles&ledger.RoleOperator != 0 {
-		s.Add("").Add("Set your service up once, with your admins' keys:")
-		s.Add("").Add("  quorate serve init --dir service --org %s --signer %s --url URL --http-url URL",
-			org.Name, admin)
+			org.Name, quote(j.path(installation.AdminKey)), quote(j.path(installation.LineKey)))
 	}
 }

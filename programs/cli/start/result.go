@@ -238,7 +238,7 @@ func (r *result) notes() (lines []string) {
 	if !c.File.HasService() {
 		return lines
 	}
-	if c.CopiedKey {
+	if c.CopiesKey() {
 		add("The issuing CA's key is now also in %s, without a passphrase.", r.path(installation.CAKeyFile))
 	}
 	if c.NeedsLegacyRSA() {

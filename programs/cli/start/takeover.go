@@ -65,7 +65,7 @@ func takeOver(cmd *cobra.Command, cfg installation.CreateConfig, stepPath string
 		return nil, err
 	}
 	t.Configure(&cfg)
-	r, err := initialise(ctx, cfg)
+	r, err := initialise(cmd, cfg)
 	if err != nil {
 		return nil, err
 	}

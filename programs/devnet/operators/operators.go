@@ -23,6 +23,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
@@ -36,7 +37,7 @@ const (
 	entryTimeout = 500 * time.Microsecond
 )
 
-// An Operator is an operator's running service. Its files are in DIR/services/NAME.
+// An Operator is an operator's running service. Its folder is DIR/services/NAME.
 type Operator struct {
 	*operator.Service
 	Name   string
@@ -44,10 +45,10 @@ type Operator struct {
 }
 
 // RootFile returns the path of the operator's root certificate.
-func (o *Operator) RootFile() string { return filepath.Join(o.Config.Dir, operator.RootName) }
+func (o *Operator) RootFile() string { return filepath.Join(o.Config.Dir, installation.RootName) }
 
 // AdminFile returns the path of the service's admin file.
-func (o *Operator) AdminFile() string { return filepath.Join(o.Config.Dir, operator.AdminName) }
+func (o *Operator) AdminFile() string { return filepath.Join(o.Config.Dir, installation.AdminFile) }
 
 // Issuer returns the operator's OpenID Connect issuer.
 func (o *Operator) Issuer() string {
@@ -98,9 +99,7 @@ func Start(
 	var wg sync.WaitGroup
 	for i, org := range orgs {
 		wg.Go(func() {
-			if operators[i], errs[i] = l.start(ctx, org); errors.Is(errs[i], operator.ErrNoDomain) {
-				errs[i] = nil
-			} else if errs[i] != nil {
+			if operators[i], errs[i] = l.start(ctx, org); errs[i] != nil {
 				errs[i] = fmt.Errorf("starting the service of %s: %w", org.Name, errs[i])
 			}
 		})
@@ -127,6 +126,7 @@ type launcher struct {
 	nodes       []string
 	log         *slog.Logger
 	adjust      []func(*operator.Config)
+	namespaces  []client.Namespace
 }
 
 func (l *launcher) keyFile(org, name string) string { return filepath.Join(l.dir, "orgs", org, name) }
@@ -143,11 +143,14 @@ func (l *launcher) operators(ctx context.Context) ([]client.Organisation, uint64
 	if err != nil {
 		return nil, 0, err
 	}
+	if l.namespaces, err = c.Registry().Namespaces(ctx); err != nil {
+		return nil, 0, err
+	}
 	orgs, err := c.Registry().Organisations(ctx)
 	slices.SortFunc(orgs, func(a, b client.Organisation) int { return strings.Compare(a.Name, b.Name) })
 	return slices.DeleteFunc(orgs, func(o client.Organisation) bool {
 		_, err := os.Stat(l.keyFile(o.Name, "service.key"))
-		return o.Roles&ledger.RoleOperator == 0 || err != nil
+		return o.Roles&ledger.RoleOperator == 0 || err != nil || operator.DeviceDomain(l.namespaces, o.ID) == ""
 	}), head.Size, err
 }
 
@@ -177,70 +180,83 @@ func (l *launcher) start(ctx context.Context, org client.Organisation) (*Operato
 // because certificates and ACME accounts name them.
 func (l *launcher) configure(ctx context.Context, org client.Organisation, reserved ports) (*operator.Config, error) {
 	dir := filepath.Join(l.dir, "services", org.Name)
-	file := filepath.Join(dir, operator.ConfigName)
-	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+	path := filepath.Join(dir, installation.ConfigName)
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		if err := l.create(ctx, org, dir, reserved); err != nil {
 			return nil, err
 		}
 	}
-	cfg, err := operator.ReadConfig(file)
+	f, err := installation.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
 	// Relative paths let the consortium's directory be moved.
-	cfg.Ledger = operator.LedgerConfig{Nodes: l.nodes, Policy: filepath.Join("..", "..", bootstrap.PolicyName),
+	f.Ledger = operator.LedgerConfig{Nodes: l.nodes, Policy: filepath.Join("..", "..", bootstrap.PolicyName),
 		ServiceKey: filepath.Join("..", "..", "orgs", org.Name, "service.key")}
-	if cfg.Outbound.Allow == nil {
-		cfg.Outbound.Allow = outbound.Loopback().Allow
+	if f.Outbound.Allow == nil {
+		f.Outbound.Allow = outbound.Loopback().Allow
 	}
-	if err := enableLogin(cfg, reserved); err != nil {
-		return nil, err
+	if f.Unregistered() {
+		if err := l.register(ctx, org, &f.Config); err != nil {
+			return nil, err
+		}
 	}
-	return cfg, cfg.Save()
+	if err := f.Config.Check(); err != nil {
+		return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
+	}
+	return &f.Config, f.Write(path)
 }
 
-// enableLogin gives the OpenID Connect provider a listener if it has none. Browsers allow passkeys on http://localhost.
-func enableLogin(cfg *operator.Config, reserved ports) error {
-	if cfg.Components[signin.Name] != nil {
-		return nil
+// create creates the folder of a service that is not registered yet.
+func (l *launcher) create(ctx context.Context, org client.Organisation, dir string, reserved ports) (err error) {
+	s := installation.NewService{
+		Organisation: org.Name,
+		LegalName:    org.LegalName,
+		DeviceDomain: operator.DeviceDomain(l.namespaces, org.ID),
+		Login: &signin.Settings{
+			AcceptUncheckedApps: true, PhoneApp: true, Dialling: oidc.Dialling{CountryCode: "86"},
+		},
 	}
-	endpoint, err := reserved.endpoint("http://localhost")
+	for endpoint, base := range map[*component.Endpoint]string{
+		&s.HTTPS:          "https://localhost",
+		&s.HTTP:           "http://127.0.0.1",
+		&s.Admin:          "https://127.0.0.1",
+		&s.Login.Endpoint: "http://localhost", // Browsers allow passkeys there.
+	} {
+		if *endpoint, err = reserved.endpoint(base); err != nil {
+			return err
+		}
+	}
+	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
+		return err
+	}
+	stage, err := installation.Stage(dir)
 	if err != nil {
 		return err
 	}
-	if cfg.Components == nil {
-		cfg.Components = map[string]json.RawMessage{}
+	defer func() { err = errors.Join(err, stage.Discard()) }()
+	f := new(installation.File)
+	if err := stage.AddService(ctx, f, s); err != nil {
+		return err
 	}
-	cfg.Components[signin.Name], err = json.Marshal(signin.Settings{
-		Endpoint:            endpoint,
-		AcceptUncheckedApps: true,
-		PhoneApp:            true,
-		Dialling:            oidc.Dialling{CountryCode: "86"},
-	})
-	return err
+	// The service uses the key that the genesis block has registered.
+	if err := os.Remove(f.Path(installation.ServiceKeyFile)); err != nil {
+		return err
+	}
+	return stage.Commit(f)
 }
 
-func (l *launcher) create(ctx context.Context, org client.Organisation, dir string, reserved ports) (err error) {
-	ic := operator.InitConfig{Dir: dir, Organisation: org.Name, Nodes: l.nodes, Policy: l.policy, Now: member.Clock,
-		ServiceKey: l.keyFile(org.Name, "service.key")}
+// register registers a service with the operator's admin keys.
+func (l *launcher) register(ctx context.Context, org client.Organisation, cfg *operator.Config) error {
+	var files []string
 	for i := range org.AdminM {
-		admin, _, err := input.ReadSigner(l.keyFile(org.Name, fmt.Sprintf("admin-%d.key", i+1)))
-		if err != nil {
-			return err
-		}
-		ic.Admins = append(ic.Admins, admin)
+		files = append(files, l.keyFile(org.Name, fmt.Sprintf("admin-%d.key", i+1)))
 	}
-	if ic.HTTPS, err = reserved.endpoint("https://localhost"); err != nil {
+	keys, err := input.ReadSigners(files)
+	if err != nil {
 		return err
 	}
-	if ic.HTTP, err = reserved.endpoint("http://127.0.0.1"); err != nil {
-		return err
-	}
-	if ic.Admin, err = reserved.endpoint("https://127.0.0.1"); err != nil {
-		return err
-	}
-	_, err = operator.Init(ctx, ic)
-	return err
+	return operator.Register(ctx, cfg, operator.Admins{Keys: keys}, member.Clock)
 }
 
 // ports holds the listeners of a new service, by address, so that nobody takes a port before the service starts.

@@ -2,11 +2,12 @@
 // a running ledger, and [Resume] brings that folder's application up to date.
 //
 // The folder has the layout of package installation, the file "application" for the members, and a record of what was
-// applied for in state/join.json. An applicant that runs no node gets no configuration and no copy of the log.
+// applied for in state/join.json. An applicant that runs no node gets no copy of the log.
 package joining
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -44,7 +45,9 @@ const recordFile = installation.StateDir + "/join.json"
 type folderRecord struct {
 	Nodes       []string `json:"nodes"`
 	Channel     string   `json:"channel"` // its name
-	Application string   `json:"application"`
+	Application string   `json:"application,omitempty"`
+	// Registered takes the place of Application for an operator that has nothing to apply for. It is its name.
+	Registered string `json:"registered,omitempty"`
 }
 
 // Config describes an applicant and the ledger that it joins.
@@ -74,6 +77,10 @@ type Config struct {
 	Seat *Seat
 	// Further is required for a further channel.
 	Further installation.Further
+	// Service is nil if the applicant runs no service. An operator that is registered already may ask for only that.
+	Service *Service
+	// Passphrase encrypts the keys that people hold.
+	Passphrase []byte
 }
 
 // A Seat describes the node of an applicant that becomes a member.
@@ -88,7 +95,7 @@ type Seat struct {
 // Created describes a new folder.
 type Created struct {
 	Application *governance.Application
-	File        *installation.File // nil without a node
+	File        *installation.File // nil with neither a node nor a service
 	Members     *ledger.MemberSet  // the current members
 }
 
@@ -106,7 +113,7 @@ type creation struct {
 // and validates every block. It never overwrites a file. If it fails or ctx ends, it leaves the folder as it was.
 func Create(ctx context.Context, cfg Config) (_ *Created, err error) {
 	c := &creation{Config: cfg, ctx: ctx}
-	if err := c.draft(); err != nil {
+	if err := cmp.Or(c.draft(), c.draftService()); err != nil {
 		return nil, input.Usage(err)
 	}
 	stage, err := installation.Stage(cfg.Dir)
@@ -115,10 +122,13 @@ func Create(ctx context.Context, cfg Config) (_ *Created, err error) {
 	}
 	defer func() { err = errors.Join(err, stage.Discard()) }()
 	c.staged = stage.Dir
-	for _, step := range []func() error{c.connect, c.checkName, c.review, c.generateKeys, c.write, ctx.Err} {
+	for _, step := range []func() error{c.connect, c.checkName, c.review, c.generateKeys, c.write} {
 		if err := step(); err != nil {
 			return nil, err
 		}
+	}
+	if err := cmp.Or(c.addService(stage), stage.Protect(cfg.Passphrase), ctx.Err()); err != nil {
+		return nil, err
 	}
 	if err := stage.Commit(c.File); err != nil {
 		return nil, err
@@ -143,6 +153,7 @@ func (c *creation) draft() (err error) {
 			return err
 		}
 	}
+	form.LegacyRSA = c.Service != nil && c.Service.NeedsLegacyRSA()
 	if c.Application.Organisation, err = form.Record(); err != nil {
 		return err
 	}
@@ -194,13 +205,14 @@ func (c *creation) checkName() error {
 		return input.Usage(errors.New("--delay is only for a ledger's second member; the members change it by vote"))
 	case registered == nil:
 		return nil
-	case c.basis.WasMember:
+	case c.basis.WasMember && a.Seat != nil:
 		return reason.New(reason.NameTaken, "%s is or has been a member; choose another --org", a.Name)
 	case !shareAKey(registered.AdminKeys, c.Admins):
 		return reason.New(reason.NameTaken, "%s is registered already; choose another --org or, "+
 			"if that is your organisation, name one of its admin keys with --admin", a.Name)
-	case a.Seat == nil || len(a.Namespaces) > 0 || len(c.Organisation.Roles) > 0:
-		return input.Usage(fmt.Errorf("%s is registered already, so it can apply only to become a member; "+
+	case a.Seat == nil && c.Service == nil || len(a.Namespaces) > 0 ||
+		a.Organisation.Roles&^(registered.Roles|ledger.RoleMember) != 0:
+		return input.Usage(fmt.Errorf("%s is registered already, so it can only become a member or add a service; "+
 			"ask a member to propose further roles and namespaces", a.Name))
 	}
 	a.Organisation = nil
@@ -362,12 +374,16 @@ func (c *creation) write() error {
 // writeApplication writes a folder's record, and then its application file.
 func writeApplication(dir string, to client.Config, a *governance.Application) error {
 	saved := folderRecord{Nodes: to.Nodes, Channel: to.Channel, Application: string(a.Encode())}
+	if a.Organisation == nil && a.Seat == nil {
+		saved.Application, saved.Registered = "", a.Name
+	}
 	data, err := json.MarshalIndent(saved, "", "  ")
 	if err != nil {
 		return err
 	}
 	// A node's URL may have a password.
-	if err := durable.WriteFile(in(dir, recordFile), append(data, '\n'), 0o600); err != nil {
+	err = durable.WriteFile(in(dir, recordFile), append(data, '\n'), 0o600)
+	if err != nil || saved.Registered != "" {
 		return err
 	}
 	return input.WriteNamed(in(dir, ApplicationFile), a.Encode())

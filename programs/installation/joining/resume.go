@@ -59,6 +59,8 @@ type Status struct {
 	Proposal *wire.ProposalPage
 	// Ahead is another applicant that the members have approved, and that must join first. It is usually nil.
 	Ahead *governance.Candidate
+
+	nodes []string // the URLs that were asked
 }
 
 // Exists reports whether dir is a folder that [Create] has made. It fails if it cannot tell.
@@ -71,14 +73,14 @@ func Exists(dir string) (bool, error) {
 }
 
 // Moved reports whether dir is what remains of a member's folder from [Create] after its configuration and its state
-// have moved elsewhere. A folder with a service has a root certificate, and does not come from Create.
+// have moved elsewhere. A founder's folder has a root certificate and no application.
 func Moved(dir string) bool {
 	has := func(name string) bool {
 		_, err := os.Stat(in(dir, name))
 		return err == nil
 	}
-	return (has(ApplicationFile) || has(installation.GovernanceKey)) &&
-		!has(installation.StateDir) && !has(installation.ConfigName) && !has(installation.RootName)
+	return (has(ApplicationFile) || has(installation.GovernanceKey) && !has(installation.RootName)) &&
+		!has(installation.StateDir) && !has(installation.ConfigName)
 }
 
 // A resumption is one run of Resume.
@@ -135,7 +137,9 @@ func (r *resumption) open() error {
 		return err
 	}
 	var saved folderRecord
-	if err = input.StrictJSON(data, &saved); err == nil {
+	if err = input.StrictJSON(data, &saved); saved.Registered != "" {
+		r.Application = &governance.Application{Name: saved.Registered}
+	} else if err == nil {
 		r.Application, err = governance.ParseApplication([]byte(saved.Application))
 	}
 	if err != nil {
@@ -155,7 +159,7 @@ func (r *resumption) open() error {
 	if r.basis, err = governance.ReadBasis(r.ctx, r.client, r.Application.Name); err != nil {
 		return err
 	}
-	r.Members = r.basis.Members
+	r.Members, r.nodes = r.basis.Members, r.Nodes
 	return nil
 }
 

@@ -93,7 +93,7 @@ func TestEveryOfferHasOneShortReview(t *testing.T) {
 	elsewhere := map[string]string{
 		"audit disclosure approve": "programs/cli/person", "authority issuer add": "e2e/enrolment",
 		"contract deploy": "contract-upgrade.txtar", "org key update": "contract.txtar", "gov refuse": "halted.txtar",
-		"device activate": "sign.txtar", "serve init": "sign.txtar", "org ca register": "sign.txtar",
+		"device activate": "sign.txtar", "join": "sign.txtar", "org ca register": "sign.txtar",
 		"org ca retire": "sign.txtar", "org ca revoke": "sign.txtar",
 	}
 	for _, name := range untested {

@@ -4,7 +4,7 @@
 {{- fail "config has a node, which must run only once; install it with the member chart" }}
 {{- end }}
 {{- if not (regexMatch "^postgres(ql)?://" $config.database) }}
-{{- fail "config.database must be a postgres:// URL; pass one to quorate serve init --database" }}
+{{- fail "config.database must be a postgres:// URL; see quorate serve move-database" }}
 {{- end }}
 {{- include "quorate.checkDatabase" $config.database }}
 {{- include "quorate.fit" (dict "config" $config "paths" (include "quorate.servicePaths" . | splitList " ")) }}

@@ -11,10 +11,15 @@ END
 ask() { curl -si "http://${ADDRESS[$1]}" -H "X-Client-Certificate: $(openssl x509 -in "$2/cert.pem" -outform DER | openssl base64 -A)"; }
 admits() { await says '^HTTP/1.1 200' ask "$@"; }
 
-# service NAME INDEX creates and starts an operator's service that listens on ADDRESS[INDEX] and the next one.
+# service NAME INDEX creates and starts an operator's service whose HTTP listener becomes ADDRESS[INDEX + 1].
 service() {
-	quorate serve init --dir "$1" --org op --url "https://${ADDRESS[$2]}" --http-url "http://${ADDRESS[$2 + 1]}" --signer q/orgs/op/admin-1.key
-	spawn "$1" quorate serve --config "$1/service.json"
+	local fingerprint=$(quorate gov member list | grep -oP 'fingerprint \K\w{64}')
+	quorate key public q/orgs/op/admin-1.key >op.pub
+	QUORATE_CONFIG=$PWD/own/config.json quorate join "$1" --org op --operator --admin op.pub --service-host 127.0.0.1 \
+		--port "$SERVICE_PORT" --confirmed "ca-a=$fingerprint" --confirmed "ca-b=$fingerprint"
+	quorate join "$1" --signer q/orgs/op/admin-1.key
+	ADDRESS[$2 + 1]=127.0.0.1:$((SERVICE_PORT + 2))
+	spawn "$1" quorate serve --config "$1/quorate.json"
 	serves "$2"
 }
 serves() { await curl -sf "http://${ADDRESS[$1 + 1]}/readyz"; }
@@ -75,10 +80,10 @@ enrol lost
 admits 9 lost
 replicated lost
 openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out www.key
-quorate authority credential add --service service/admin.json --allow www.op.example --json >credential.json
+quorate authority credential add --service own/contexts/op/admin.json --allow www.op.example --json >credential.json
 openssl cmp -cmd ir -server "http://${ADDRESS[11]}/.well-known/cmp" -ref "$(sed -n 's/.*"id": *"\([^"]*\)".*/\1/p' credential.json)" \
 	-secret "pass:$(sed -n 's/.*"secret": *"\([^"]*\)".*/\1/p' credential.json)" -newkey www.key -subject /CN=www.op.example -certout www.pem
-quorate authority certificate revoke --service service/admin.json "$(openssl x509 -in next/op.pem -noout -serial | cut -d= -f2)"
+quorate authority certificate revoke --service own/contexts/op/admin.json "$(openssl x509 -in next/op.pem -noout -serial | cut -d= -f2)"
 lose_all
 gateway current 8
 publish last
@@ -96,7 +101,7 @@ replicated last
 crash ahead service
 rm -r ahead-state/view "$(sed -n 's/.*and delete \([^ ]*mirror\).*/\1/p' service.log | tail -n 1)"
 gateway ahead 9
-spawn service quorate serve --config service/service.json
+spawn service quorate serve --config service/quorate.json
 admits 9 last
 serves 10
 enrol after

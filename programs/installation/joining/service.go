@@ -1,0 +1,102 @@
+package joining
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/member"
+	"github.com/quorate-pki/quorate/programs/operator"
+)
+
+// A Service describes the service of an applicant that is an operator.
+type Service struct {
+	// Addresses.Host is required. Addresses.Port is passed to [installation.ChoosePort], unless there is a [Seat],
+	// whose ports the service shares.
+	installation.Addresses
+	// CA must have been opened with [installation.CA.Open].
+	installation.CA
+}
+
+// draftService checks the addresses of the service, if there is one, and chooses its ports.
+func (c *creation) draftService() (err error) {
+	s := c.Service
+	if s == nil {
+		return nil
+	}
+	if s.Host = strings.ToLower(s.Host); c.Seat != nil {
+		s.Port = c.Seat.Port
+	} else {
+		s.Port, err = installation.ChoosePort(s.Port)
+	}
+	return errors.Join(err, s.Check())
+}
+
+// addService adds the service, if there is one, to the staged folder and to c.File.
+func (c *creation) addService(stage *installation.Staging) (err error) {
+	if c.Service == nil {
+		return nil
+	}
+	s := c.Service.Addresses.Service()
+	s.Organisation, s.LegalName = c.Application.Name, c.Organisation.LegalName
+	s.CA, s.Nodes = c.Service.CA, c.Ledger.Nodes
+	var owner ledger.OrgID // The applicant has no id yet.
+	var namespaces []client.Namespace
+	for _, claim := range c.Namespaces {
+		var n client.Namespace
+		n.Type, n.Value = claim.Type, claim.Value
+		namespaces = append(namespaces, n)
+	}
+	if known := c.basis.Registered; known != nil {
+		owner, s.LegalName = known.ID, known.LegalName
+		if namespaces, err = c.client.Registry().Namespaces(c.ctx); err != nil {
+			return err
+		}
+	}
+	if s.DeviceDomain = operator.DeviceDomain(namespaces, owner); s.DeviceDomain == "" {
+		return input.Usage(fmt.Errorf("the service of %s needs a domain; apply for one with --namespace dns:SUFFIX, "+
+			"or with quorate org update if you are registered", s.Organisation))
+	}
+	if c.File == nil {
+		c.File = c.Service.FileWithoutNode()
+	}
+	return stage.AddService(c.ctx, c.File, s)
+}
+
+// RegisterService registers the service in an applicant's folder, and reports whether it has. It does nothing if the
+// folder has no service that waits for that, or if the members have not decided yet. It calls admins only to sign.
+//
+// Its one write to the folder comes last, and puts the operator's id into the configuration. So it can be repeated
+// after a crash, or after the admins have submitted an offer.
+func (s *Status) RegisterService(
+	ctx context.Context, dir string, admins func() (operator.Admins, error),
+) (bool, error) {
+	if s.Stage != Registered && s.Stage != Candidate && s.Stage != Member {
+		return false, nil
+	}
+	path := in(dir, installation.ConfigName)
+	f, err := installation.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !f.Unregistered() {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	signers, err := admins()
+	if err != nil {
+		return false, err
+	}
+	service := f.Config
+	service.Ledger.Nodes = s.nodes
+	if err := operator.Register(ctx, &service, signers, member.Clock); err != nil {
+		return false, err
+	}
+	f.Organisation, f.CA = service.Organisation, service.CA
+	return true, f.Write(path)
+}
