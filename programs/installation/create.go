@@ -51,9 +51,9 @@ type CreateConfig struct {
 	CA
 	// Predecessor is the software that has served the clients of Chain until now.
 	Predecessor *Predecessor
-	// Channel is the name of a further channel, which then needs Further. Its founder has no role by default. The
-	// default name is "main".
+	// Channel is the channel's name, by default "main".
 	Channel string
+	// Further makes it a further channel, whose founder has no role by default.
 	Further Further
 	// Private makes a further channel serve only its readers. An operator then gets no service, which could not read.
 	Private bool
@@ -79,14 +79,14 @@ type Created struct {
 // fails or ctx ends, it leaves the folder as it was.
 func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 	// A vendor's customers must reach its node. A CA's log lists its internal names, so it stays closed.
-	open := cfg.Vendor && !cfg.Operator && cfg.Host != "" && len(cfg.Further.MainNodes) == 0 && !cfg.Private
+	open := cfg.Vendor && !cfg.Operator && cfg.Host != "" && !cfg.Further.Given()
 	if err := cfg.complete(); err != nil {
 		return nil, input.Usage(err)
 	}
 	if err := cfg.CA.Open(cfg.Operator); err != nil {
 		return nil, input.Usage(err)
 	}
-	if cfg.further() {
+	if cfg.Further.Given() {
 		if err := cfg.Further.ReadMain(ctx); err != nil {
 			return nil, err
 		}
@@ -121,7 +121,7 @@ func Create(ctx context.Context, cfg CreateConfig) (_ *Created, err error) {
 // complete fills in the defaults, and checks the names.
 func (c *CreateConfig) complete() error {
 	c.Channel = cmp.Or(c.Channel, "main")
-	c.Operator = c.Operator || !c.Vendor && !c.further()
+	c.Operator = c.Operator || !c.Vendor && !c.Further.Given()
 	if c.Host == "" && !c.Operator {
 		if name, _ := os.Hostname(); validName(canonical(name)) {
 			c.Host = name
@@ -138,8 +138,6 @@ func (c *CreateConfig) complete() error {
 	return c.check()
 }
 
-func (c *CreateConfig) further() bool { return c.Channel != "main" }
-
 func (c *CreateConfig) check() error {
 	hostErr := c.Addresses.Check()
 	switch {
@@ -155,8 +153,10 @@ func (c *CreateConfig) check() error {
 			"digits and hyphens", c.Organisation)
 	case !ledger.ValidName(c.Channel):
 		return fmt.Errorf("--channel %q must have 1 to 32 lower-case letters, digits and hyphens", c.Channel)
-	case !c.further() && (c.Further.Given() || c.Private):
-		return errors.New("--main-node, --main-policy and --private are for a further channel; name it with --channel")
+	case c.Further.Given() && c.Channel == "main":
+		return errors.New("--main-node and --main-policy are for a further channel; name it with --channel")
+	case c.Private && !c.Further.Given():
+		return errors.New("only a further channel can be private; add --main-node and --main-policy")
 	case c.Private && (c.RootKey+c.CAKey != "" || c.Chain != nil):
 		return errors.New("a service cannot read a private channel, so it gets no CA; leave out the CA's flags")
 	case c.SerialPrefix != "" && !c.Vendor:

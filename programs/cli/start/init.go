@@ -35,8 +35,8 @@ To keep a CA that you have, give its certificates as --chain and its key as --ca
 clients, give only --from-step-ca; the command then shows a plan, and asks. It needs no root key, and asks for the
 passphrase of an encrypted key. See docs/guides/operator/moving.md.
 
-With --channel, the command founds a further channel, which can import devices from the main channel that --main-node
-and --main-policy name. The founder then has no role by default. See docs/guides/member/channels.md.
+With --channel, --main-node and --main-policy, the command founds a further channel, which can import devices from that
+main channel. The founder then has no role by default. See docs/guides/member/channels.md.
 
 The command saves a context with the trust policy and the admin file, so that other commands need no flags. It changes
 no earlier context. DIR/offline has the keys that the daemon does not need. At a terminal, the command offers to protect
@@ -57,7 +57,7 @@ them with a passphrase. See docs/guides/start.md.`,
 	addCAFlags(f, &cfg.CA)
 	f.StringVar(&stepPath, "from-step-ca", "", "directory of a step-ca to take over, which \"step path\" prints")
 	f.BoolVar(&dryRun, "dry-run", false, "with --from-step-ca, only show the plan, and change nothing")
-	f.StringVar(&cfg.Channel, "channel", "", "name of a further channel to found")
+	f.StringVar(&cfg.Channel, "channel", "main", "name of the channel to found")
 	f.BoolVar(&cfg.Private, "private", false, "make the further channel private: only its own organisations read it")
 	addFurtherFlags(f, &cfg.Further)
 	return cli.Command(cli.YesFlag(cmd), func(cmd *cobra.Command, args []string) (*result, error) {
