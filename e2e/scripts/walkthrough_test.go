@@ -134,7 +134,8 @@ func (w *walkThrough) runBlock(block string) {
 				w.await(machine, "ready ")
 			}
 		} else if command, wanted, ok := strings.Cut(line, "# until it shows "); ok {
-			w.note(w.must(machine, "until "+command+" >shown && grep -q "+wanted+" shown; do sleep 0.2; done; cat shown"))
+			w.must(machine, "until "+command+" >shown && grep -q "+wanted+" shown; do sleep 0.2; done")
+			w.note(w.must(machine, "cat shown"))
 		} else {
 			w.note(w.run(machine, line))
 		}

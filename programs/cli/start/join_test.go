@@ -108,7 +108,7 @@ func TestJoinLeavesNothingBehind(t *testing.T) {
 		{cli.ExitUsage, "are the same key", "--org new --role operator --admin " + ann + " --admin " + ann},
 		{cli.ExitUsage, "--remove is for a member", "--org new --role operator --remove ca-a"},
 		{cli.ExitUsage, "that is not a member", "--org new --host localhost --remove ca-x"},
-		{cli.ExitUsage, "--main-node is required", "--org new --host localhost --main-node " + l.node},
+		{cli.ExitUsage, "has no main channel", "--org new --host localhost --main-node " + l.node},
 		{cli.ExitNo, "name-taken", "--org acme-cells --host localhost --admin " + ann},
 		{cli.ExitNo, "name-taken", "--org ca-a --host localhost"},
 		{cli.ExitNo, "is a keyword", "--org all --host localhost"}, // This fails after the keys are generated.
