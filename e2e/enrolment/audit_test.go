@@ -66,10 +66,10 @@ func TestAuditTrailAndRestore(t *testing.T) {
 	s.fails(`quorate serve audit verify edited.jsonl`, `(?s)was edited.*audit-trail-broken`)
 	s.fails(`quorate serve audit verify cut.jsonl`, `were removed`)
 
-	s.run(`quorate serve backup monday.zip --config svc/quorate.json; cp -r svc/state/mirror monday-mirror; `+
+	s.run(`quorate backup monday.zip --config svc/quorate.json; cp -r svc/state/mirror monday-mirror; `+
 		`stat -c %a monday.zip`, `600$`)
-	s.fails(`quorate serve backup monday.zip --config svc/quorate.json`, `backup-unusable`)
-	s.fails(`quorate serve restore monday.zip --config svc/quorate.json`, `database-in-use`)
+	s.fails(`quorate backup monday.zip --config svc/quorate.json`, `backup-unusable`)
+	s.fails(`quorate restore monday.zip --config svc/quorate.json`, `database-in-use`)
 
 	// A crash is not a restore, and a removal is anchored before it is acknowledged.
 	running.kill()
@@ -78,11 +78,12 @@ func TestAuditTrailAndRestore(t *testing.T) {
 	running.kill()
 
 	s.run(`head -c 50000 monday.zip > torn.zip; sed 's/"trail": "/&x/' svc/quorate.json > svc/other.json`)
-	s.fails(`quorate serve restore torn.zip --config svc/quorate.json`, `backup-unusable`)
-	s.fails(`quorate serve restore monday.zip --config svc/other.json`, `from another service`)
-	s.run(`quorate serve restore monday.zip --config svc/quorate.json`, `Kept the folder's database`)
-	s.run(`quorate serve restore monday.zip --config svc/quorate.json --replace
-		rm -r svc/state/mirror; mv monday-mirror svc/state/mirror`, `admin.remove admin:mallory`, `svc/state/service.db.before-restore`)
+	s.fails(`quorate restore torn.zip --config svc/quorate.json`, `backup-unusable`)
+	s.fails(`quorate restore monday.zip --config svc/other.json`, `from another service`)
+	s.run(`quorate restore monday.zip --config svc/quorate.json`, `keeps its database`)
+	s.run(`quorate restore monday.zip --config svc/quorate.json --replace
+		rm -r svc/state/mirror; mv monday-mirror svc/state/mirror`,
+		`admin.remove admin:mallory`, `svc/state/service.db.before-restore`)
 	s.fails(`grep -qaF "$(sed -n 3p svc/offline/root.key)" monday.zip`, ``)
 	running = s.serveLogged("svc")
 	s.acceptRestore()
@@ -97,7 +98,7 @@ func TestAuditTrailAndRestore(t *testing.T) {
 	s.fails(`quorate serve audit verify`, `were removed`)
 }
 
-// TestPostgresRestore runs the commands of docs/guides/operator/backups.md under two running instances.
+// TestPostgresRestore runs the commands of docs/guides/backups.md under two running instances.
 func TestPostgresRestore(t *testing.T) {
 	testtier.Soak(t)
 	testtier.Peer(t, "pg_dump")
@@ -118,7 +119,7 @@ func TestPostgresRestore(t *testing.T) {
 	s.eventually(`curl -fsS $HTTP/readyz $SECOND/readyz`, ``)
 	s.run(`HTTP=$SECOND cmp_ir A; quorate serve admin add mallory --role admins --out mallory.json`)
 
-	s.run(`quorate serve backup monday.zip --config svc/quorate.json`, `use pg_dump`)
+	s.run(`quorate backup monday.zip --config svc/quorate.json`, `use pg_dump`)
 	s.run(`(umask 077; pg_dump --format=custom --file=monday.dump "$DATABASE")`)
 	s.loseChanges()
 	s.run(`pg_restore --clean --if-exists --single-transaction --no-owner --dbname="$DATABASE" monday.dump`)

@@ -55,8 +55,8 @@ func TestClockAheadOnce(t *testing.T) {
 				t.Errorf("the CRL number %s follows %s", after, before)
 			}
 			running.stop()
-			s.run(`quorate node check $CONFIG; quorate serve backup monday.zip $CONFIG
-				quorate serve restore monday.zip $CONFIG`)
+			s.run(`quorate node check $CONFIG; quorate backup monday.zip $CONFIG
+				quorate restore monday.zip $CONFIG --sole-member`)
 		})
 	}
 }

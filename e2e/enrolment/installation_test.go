@@ -116,7 +116,7 @@ func TestRestoreTwice(t *testing.T) {
 	s.run(`for key in safe/*.key; do if grep -qaF "$(sed -n 2p $key)" monday.zip; then exit 1; fi; done
 		grep -qaF "$(sed -n 2p corp/state/ca.key)" monday.zip`)
 	s.fails(strings.TrimSpace(commands[1]), `database-in-use`)
-	s.fails(`quorate serve restore monday.zip --config trial/quorate.json --signer safe/governance.key`,
+	s.fails(`quorate restore monday.zip --config trial/quorate.json --signer safe/governance.key`,
 		`database-in-use.*is running as corp`)
 
 	s.run(`lot 30`)
@@ -130,9 +130,11 @@ func TestRestoreTwice(t *testing.T) {
 		if name == "second" {
 			s.run(`rm -r .config`) // The first restore keeps the context, and the second saves one.
 		}
-		s.fails(`quorate serve restore monday.zip $CONFIG`, `needs the governance key`)
-		s.fails(`quorate serve restore monday.zip $CONFIG --signer safe/admin.key`, `not the governance key`)
-		s.plainly(`test ! -e corp; `+commands[1], `LOST: all log entries`, `LOST: all changes to the database`)
+		s.fails(`quorate restore monday.zip $CONFIG`, `needs the governance key`)
+		s.fails(`quorate restore monday.zip $CONFIG --signer safe/admin.key`, `not the governance key`)
+		s.fails(strings.TrimSpace(commands[1])+` --yes`, `pass --sole-member if you know that no other member`)
+		s.plainly(`test ! -e corp; `+blocksOf(t, "backups.md", "Restore")[1],
+			`LOST: all log entries`, `LOST: all changes to the database`)
 		running = s.serveInstallation()
 
 		if after := s.run(`crl_number early.pem`); after <= before {
@@ -154,21 +156,21 @@ func TestRestoreTwice(t *testing.T) {
 
 // TestRestoreOverFolder restores over a folder that is newer than the backup, and in part damaged.
 func TestRestoreOverFolder(t *testing.T) {
-	const restore = `quorate serve restore monday.zip $CONFIG`
+	const restore = `quorate restore monday.zip $CONFIG --sole-member`
 	s := newInstallation(t, "")
 	running := s.serveInstallation()
-	s.run(`issue www; quorate serve backup monday.zip $CONFIG
+	s.run(`issue www; quorate backup monday.zip $CONFIG
 		acme www revoke --keep; quorate authority credential revoke $(jq -r .id www.json)`)
 	s.eventually(`quorate serve audit list --action certificate.revoke`, `certificate:[0-9a-f]+ +ok`)
 	running.stop()
 
 	s.run(`cp monday.zip bad.zip; printf damage | dd of=bad.zip bs=1 seek=40000 conv=notrunc`)
-	s.refuses(`quorate serve restore bad.zip $CONFIG --replace`, `backup-unusable`)
+	s.refuses(`quorate restore bad.zip $CONFIG --replace`, `backup-unusable`)
 
 	// The log is gone, but the database still has the revocation.
 	s.run(`rm -r corp/state/node/data`)
-	s.refuses(`quorate node init $CONFIG`, `run quorate serve restore`)
-	s.plainly(restore, `LOST: all log entries`, `Kept the folder's database`)
+	s.refuses(`quorate node init $CONFIG`, `run quorate restore`)
+	s.plainly(restore, `LOST: all log entries`, `keeps its database`)
 	running = s.serveInstallation()
 	s.eventually(`statuses www.pem`, revoked)
 	s.run(`quorate authority credential list`)
@@ -176,7 +178,7 @@ func TestRestoreOverFolder(t *testing.T) {
 
 	// The database goes back, but the log does not. The service accepts that by itself, and only once.
 	s.plainly(restore+` --replace`,
-		`Kept the folder's log`, `credential.revoke`, `service.db.before-restore`, `admin.json.before-restore`)
+		`keeps the folder's log`, `credential.revoke`, `service.db.before-restore`, `admin.json.before-restore`)
 	running = s.serveInstallation()
 	s.eventually(`statuses www.pem`, revoked)
 	s.run(`issue new; quorate serve audit verify`, `accepted gap`, `verified up to`)
@@ -186,20 +188,25 @@ func TestRestoreOverFolder(t *testing.T) {
 
 	// Entries that are known but damaged are given up only on request.
 	s.run(`echo damage > corp/state/node/data/log/0/edge`)
-	s.refuses(restore, `stale-copy.*--replace`)
-	s.plainly(restore+` --replace`, `LOST: all log entries`, `data.before-log`)
+	s.refuses(restore, `stale-copy.*move that directory out of the folder`)
+	s.plainly(`mv corp/state/node/data damaged; `+restore, `LOST: all log entries`, `keeps its database`)
 	s.serveInstallation()
 	s.run(`issue last`)
 }
 
 // TestRestoreAfterGrowth shows each kind of evidence of a later member set to both commands that could fork a ledger.
 func TestRestoreAfterGrowth(t *testing.T) {
+	testtier.Peer(t, "unzip")
 	s := newInstallation(t, "")
-	s.run(`quorate serve backup monday.zip $CONFIG; cp -a corp whole; cp -a .config whole-config`)
+	s.run(`quorate backup monday.zip $CONFIG; cp -a corp whole; cp -a .config whole-config
+		quorate node continue export $CONFIG log.zip
+		if grep -qa 'PRIVATE KEY' <(unzip -p log.zip); then exit 1; fi`)
+	s.fails(`quorate node continue plan $CONFIG --member corp plan`, `it runs quorate restore`)
+	s.fails(`quorate node continue plan $CONFIG --source monday.zip --member corp plan`, `private keys`)
 	refused := func(source string) {
 		t.Helper()
-		s.refuses(`quorate serve restore monday.zip $CONFIG --replace`, `stale-copy.*`+source+`.* shows set 2`)
-		s.fails(`quorate node continue plan $CONFIG --source monday.zip --member corp plan`, source+`.* shows set 2`)
+		s.refuses(`quorate restore monday.zip $CONFIG --sole-member`, `stale-copy.*`+source+`.* shows set 2`)
+		s.fails(`quorate node continue plan $CONFIG --source log.zip --member corp plan`, source+`.* shows set 2`)
 		s.run(`rm -r corp .config; cp -a whole corp; cp -a whole-config .config`)
 	}
 	const later = `sed 's/member-set 1/member-set 2/' whole/state/policy > `
@@ -218,12 +225,11 @@ func TestRestoreAfterGrowth(t *testing.T) {
 // TestRestoreGrownLedger restores the founder after a second member has joined.
 func TestRestoreGrownLedger(t *testing.T) {
 	testtier.Soak(t)
-	testtier.Peer(t, "unzip")
 	s := newInstallation(t, "")
 	logged := func(dir string) *process {
 		return s.start("bash", "-c", `echo ready now; exec quorate serve --config $0/quorate.json >$0.log 2>&1`, dir)
 	}
-	s.run(`cp -a corp/state/node/data old-data; quorate serve backup monday.zip $CONFIG`)
+	s.run(`cp -a corp/state/node/data old-data; quorate backup monday.zip $CONFIG`)
 	corp := s.serveInstallation()
 	fingerprint := regexp.MustCompile(`[0-9a-f]{64}`)
 	s.setenv("POLICY", fingerprint.FindString(s.run(`quorate policy show | grep -i fingerprint | tr -d ' '`)))
@@ -242,19 +248,20 @@ func TestRestoreGrownLedger(t *testing.T) {
 			t.Fatal("the service has not recorded the new member set")
 		}
 	}
-	s.run(`quorate serve backup tuesday.zip $CONFIG`)
+	s.run(`quorate backup tuesday.zip $CONFIG`)
 	corp.stop()
-	s.run(`quorate serve restore monday.zip $CONFIG; ls corp/state/node`, `none is lost`, `\ndata\ndata.backed-up\n`)
+	s.run(`quorate restore monday.zip $CONFIG; ls corp/state/node`, `none is lost`, `\ndata\ndata.backed-up\n`)
 
 	// Each piece of evidence is enough. The last one is a peer that only an announcement names.
-	const restore = `quorate serve restore monday.zip $CONFIG`
+	const restore = `quorate restore monday.zip $CONFIG --sole-member`
 	s.run(`rm -r .config; quorate context add partner --node http://$(jq -r .node.listen partner/quorate.json)`)
-	s.fails(`quorate serve restore monday.zip --config trial/quorate.json --force`, `the node at .* shows set 2`)
+	s.fails(`quorate restore monday.zip --config trial/quorate.json --sole-member`, `the node at .* shows set 2`)
 	s.run(`mv corp/state/node/data grown; mv corp/state/node/data.member-set .
 		rm -rf .config corp/state/renewed-policy*`)
 	s.refuses(restore, `the service's database shows set 2`)
 	s.run(`rm corp/state/service.db; mkdir corp/state/node/data; cp grown/addresses corp/state/node/data`)
-	s.refuses(restore, `the peer partner shows set 2`)
+	s.run(`cp -a corp kept; `+restore+`; test -e corp/state/node/data/rejoin; rm -r corp; mv kept corp`,
+		`none is lost`)
 	partner.stop()
 	s.run(`rm -r corp/state/node/data; mv old-data corp/state/node/data; mv data.member-set corp/state/node`)
 	s.refuses(restore, `data.member-set shows set 2`)
@@ -262,19 +269,19 @@ func TestRestoreGrownLedger(t *testing.T) {
 	s.eventually(`cat corp.log`, `refusing to sign.*data.member-set shows set 2`)
 	corp.kill()
 
-	// The guide's commands for such a backup leave a node that recovers from its peers.
-	page := string(testkit.Must(os.ReadFile("../../docs/guides/member/backups.md")))
-	s.run(`rm -r corp; ` + regexp.MustCompile(`umask 077 && unzip.*\n.*\n`).FindString(page) +
-		`test -e corp/state/node/data/rejoin; rm -r corp`)
+	// The guide's command for such a backup leaves a node that recovers from its peers, although the peer is silent.
+	s.run(`rm -r corp; `+blocksOf(t, "backups.md", "Restore")[3]+
+		`test -e corp/state/node/data/rejoin; jq -r .node.peers.partner corp/quorate.json; rm -r corp`,
+		`none is lost`, `node.partner.example:8441`)
 
 	// A backup with two members needs no governance key, but the two cannot elect a leader without a plan.
-	s.run(`quorate serve restore tuesday.zip $CONFIG`, `run quorate node continue plan`)
+	s.run(`quorate restore tuesday.zip $CONFIG`, `run quorate node continue plan`)
 	partner, corp = logged("partner"), logged("corp")
 	s.eventually(`cat corp.log`, `run quorate node continue plan`)
 	s.eventually(`curl -s $(jq -r .monitor initial.json)/readyz`, `run quorate node continue plan`)
 	corp.stop()
 	partner.stop()
-	s.run(`quorate node backup --config partner/quorate.json partner.zip
+	s.run(`quorate node continue export --config partner/quorate.json partner.zip
 		quorate node continue plan $CONFIG --source partner.zip --member corp --member partner plan
 		quorate sign --offline --yes --signer safe/governance.key --signer partner/offline/governance.key plan
 		quorate node continue execute $CONFIG --source partner.zip plan
@@ -285,14 +292,28 @@ func TestRestoreGrownLedger(t *testing.T) {
 	s.eventually(`quorate gov member list; curl -fsS $(jq -r .node.listen initial.json)/readyz`, `member set 2`)
 }
 
+// TestRestoreAsks answers the question for a sole member at a terminal.
+func TestRestoreAsks(t *testing.T) {
+	testtier.Peer(t, "script")
+	s := newInstallation(t, "")
+	answer := func(text, flags string) string {
+		return `echo ` + text + ` | script -qec "quorate restore monday.zip $CONFIG ` + flags + `" /dev/null`
+	}
+	s.run(`quorate backup monday.zip $CONFIG; rm -r corp/state`)
+	s.refuses(answer("n", ""), `(?s)LOST: all log entries.*no other member has joined.*cancelled`)
+	s.refuses(answer("y", "--yes"), `pass --sole-member`)
+	s.run(answer("y", ""), `Restored corp`)
+}
+
 func TestRestoreVendor(t *testing.T) {
 	s := newInstallation(t, "--vendor")
 	running := s.serveInstallation()
 	const publish = `publish() { quorate device new --org corp --serial CORP-$1 --out $1
 		quorate cert submit --signer safe/line.key $1/cert.pem; }; `
-	s.run(publish + `publish A; quorate serve backup monday.zip $CONFIG`)
+	s.run(publish + `publish A; quorate backup monday.zip $CONFIG`)
 	running.kill()
-	s.plainly(`rm -r corp .config; `+guide(t, "Back up and restore")[1], `LOST: all log entries`, `The context corp`)
+	s.plainly(`rm -r corp .config; `+blocksOf(t, "backups.md", "Restore")[1],
+		`LOST: all log entries`, `The context corp`)
 	s.serveInstallation()
 	s.run(publish+`publish B; quorate cert status A/cert.pem`, `verdict: good`)
 }
@@ -320,9 +341,12 @@ func TestServiceGrows(t *testing.T) {
 		quorate cert status old.pem; quorate person show id:alice; quorate serve audit verify --service bob.json
 		quorate serve audit list`, `Alice Wang`, `verified up to`, `database.move`)
 	s.fails(`quorate serve audit list | grep restore.`, ``)
-	s.run(`quorate serve backup monday.zip $CONFIG`, `use pg_dump`)
+	s.run(`quorate backup monday.zip $CONFIG`, `use pg_dump`)
 	running.stop()
-	s.plainly(`quorate serve restore monday.zip $CONFIG`, `The database is in PostgreSQL`)
+	s.plainly(`quorate restore monday.zip $CONFIG --sole-member`, `The database is in PostgreSQL`)
+	const elsewhere = `quorate restore monday.zip --config new/quorate.json --signer safe/governance.key --sole-member`
+	s.fails(elsewhere, `with --database`)
+	s.plainly(elsewhere+` --database "$DATABASE"; rm -r new`, `The database is in PostgreSQL`)
 
 	var first struct {
 		Node struct {

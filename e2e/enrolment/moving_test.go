@@ -228,9 +228,9 @@ func TestMoveFromOpenSSL(t *testing.T) {
 		jq -cs 'add | map(.imported) | sort' page`, `^\[null,true\]$`)
 	m.fails(`quorate org ca crl --key old/ca.key --out offline.crl old/ca.pem`, `/all.crl from the service`)
 
-	m.run(`quorate serve backup --config corp/quorate.json moved.zip; cp -r corp/offline safe; cp crl.pem last.pem`)
+	m.run(`quorate backup --config corp/quorate.json moved.zip; cp -r corp/offline safe; cp crl.pem last.pem`)
 	running.kill()
-	m.run(`rm -r corp; quorate serve restore moved.zip --config corp/quorate.json --signer safe/governance.key`)
+	m.run(`rm -r corp; quorate restore moved.zip --config corp/quorate.json --signer safe/governance.key --sole-member`)
 	m.run(`quorate serve move-database --config corp/quorate.json --database '` + storetest.Postgres(t) + `'`)
 	m.serveAgain()
 	m.eventually(`old_status bykey; imported() { entries $1 | grep -v $(serial late2); }

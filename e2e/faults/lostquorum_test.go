@@ -18,7 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// These tests run the procedures of docs/guides/member/backups.md, with one process for each member.
+// These tests run the procedures of docs/guides/backups.md, with one process for each member.
 
 func TestTwoLostDisks(t *testing.T) { runLost(t, "two-disks.sh") }
 func TestAllDisksLost(t *testing.T) { runLost(t, "all-disks.sh") }

@@ -318,7 +318,7 @@ func ExplainOpen(err error) error {
 		return input.Usage(err)
 	case errors.Is(err, node.ErrNotInitialised):
 		return input.Usage(fmt.Errorf("data: %w; run quorate node init if this member has never run, "+
-			"or quorate node recover if it lost its data", err))
+			"or quorate restore if it lost its data", err))
 	case errors.Is(err, node.ErrKeys), errors.Is(err, node.ErrRemoved), errors.Is(err, node.ErrPlatform),
 		errors.Is(err, node.ErrMemberData):
 		return input.Usage(err)
@@ -327,7 +327,7 @@ func ExplainOpen(err error) error {
 			"and see docs/guides/member/operations.md to recover", err))
 	case errors.Is(err, node.ErrRolledBack):
 		return input.Usage(fmt.Errorf("data: %w; make sure that no copy of this member is running, "+
-			"move the directory away and run quorate node recover", err))
+			"move the directory away and run quorate restore", err))
 	}
 	if code, _ := reason.CodeOf(err); code == reason.Diverged {
 		return input.Usage(fmt.Errorf("data: %w; see docs/guides/member/operations.md to recover a "+

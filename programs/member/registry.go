@@ -31,7 +31,7 @@ func (m *Member) monitor() {
 	d.Metrics.MustRegister(newResponderMetrics(&m.responder.answered))
 	if m.cfg.replica == nil { // A replica has nothing that the members lack.
 		d.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_backup_timestamp_seconds",
-			Help: "When quorate node backup last succeeded for this member, or 0 if it never did."}, func() float64 {
+			Help: "When quorate backup last succeeded for this member, or 0 if it never did."}, func() float64 {
 			if info, err := os.Stat(filepath.Clean(m.cfg.Data) + BackupSuffix); err == nil {
 				return float64(info.ModTime().Unix())
 			}

@@ -21,7 +21,7 @@ func CheckRestored(config string) error {
 	if _, err := os.Lstat(config + RestoringSuffix); err != nil {
 		return nil // If the directory is unusable, reading the configuration fails too.
 	}
-	return input.Usage(fmt.Errorf("%s shows that a restore has not finished; run quorate serve restore again",
+	return input.Usage(fmt.Errorf("%s shows that a restore has not finished; run quorate restore again",
 		config+RestoringSuffix))
 }
 
@@ -32,7 +32,7 @@ func (c *Config) CheckNeedsInit() error {
 		return nil
 	}
 	return input.Usage(fmt.Errorf("data: %s was created with its folder, and never starts empty again; if it is lost, "+
-		"run quorate serve restore, or quorate node recover if other members have the log", c.Data))
+		"run quorate restore", c.Data))
 }
 
 // ReadForRestore is like [ReadConfig] for a folder whose files may be from a backup. It uses no module and no agent. If

@@ -143,7 +143,7 @@ func (s *Service) acceptInAdvance(ctx context.Context, file string) {
 			if err != nil {
 				return err
 			}
-			s.Log.Warn("accepted the restore, as quorate serve restore has asked", "lost", lost.String())
+			s.Log.Warn("accepted the restore, as quorate restore has asked", "lost", lost.String())
 		}
 		if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err

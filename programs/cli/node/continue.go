@@ -21,7 +21,7 @@ type ServiceCheck func(ctx context.Context, config string) (node.Sighting, error
 
 func newContinue(service ServiceCheck) *cobra.Command {
 	return cli.Noun("continue", "Continue a channel after a quorum has lost its data",
-		newContinuePlan(service), newContinueCheck(service), newContinueExecute(service))
+		newContinueExport(), newContinuePlan(service), newContinueCheck(service), newContinueExecute(service))
 }
 
 // A planStep acts on a survey with the named plan file. It returns the plan, and a sentence that says what comes next.
@@ -31,12 +31,10 @@ type planStep func(s *recovery.Survey, path string) (plan *offer.File, next stri
 func planCommand(service ServiceCheck, cmd *cobra.Command, step planStep) *cobra.Command {
 	var config string
 	var sources []string
-	var force bool
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.Flags().StringVar(&config, "config", "", configHelp)
 	cmd.Flags().StringArrayVar(&sources, "source", nil,
-		"a backup, an auditor's directory, a node's data directory or a node's URL; may be repeated")
-	cmd.Flags().BoolVar(&force, "force", false, "continue although a member was about to join; only if none did")
+		"a copy of the log: an export, an auditor's or a node's directory, or a node's URL; may be repeated")
 	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (_ *cli.Summary, err error) {
 		c, err := channelOf(cmd.Context(), config, service)
 		if err != nil {
@@ -47,10 +45,8 @@ func planCommand(service ServiceCheck, cmd *cobra.Command, step planStep) *cobra
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, s.Close()) }()
-		if !force {
-			if err := s.CheckNobodyJoining(cmd.Context()); err != nil {
-				return nil, err
-			}
+		if err := s.CheckSeveralMembers(); err != nil {
+			return nil, err
 		}
 		plan, next, err := step(s, args[0])
 		if err != nil {
@@ -70,20 +66,14 @@ func channelOf(ctx context.Context, config string, service ServiceCheck) (c reco
 	if err != nil {
 		return c, err
 	}
+	nodes, err := cli.SavedNodes(ctx)
+	if err != nil {
+		return c, err
+	}
 	c = recovery.ChannelOf(cfg)
-	inPolicies, err := cfg.SeenInPolicies(policies...)
-	if err != nil {
+	if err := c.LookAround(ctx, policies, nodes); err != nil {
 		return c, err
 	}
-	contexts, err := cli.SavedNodes(ctx)
-	if err != nil {
-		return c, err
-	}
-	atNodes, err := c.AskNodes(ctx, contexts)
-	if err != nil {
-		return c, err
-	}
-	c.Seen = []node.Sighting{inPolicies, atNodes}
 	if service != nil {
 		seen, err := service(ctx, config)
 		if err != nil {
@@ -138,13 +128,13 @@ func newContinuePlan(service ServiceCheck) *cobra.Command {
 		Short: "Write a plan to continue after a quorum has lost its data",
 		Long: `Find the latest position of the log that a quorum has signed, in this member's own data and in every
 source. Validate the log up to there, and write a plan to continue from it in a new log. This member's node must be
-stopped. The command refuses a copy with a single member if a peer, a trust policy or the service shows a later set.
+stopped. A ledger with one member needs no plan, and uses quorate restore.
 
 Entries that no source has are lost for good, including revocations, so pass every copy that exists. The named members
 then run quorate node continue check and quorate sign, and every member runs quorate node continue execute. Read
-docs/guides/member/backups.md first.`,
-		Example: "  quorate node continue plan --config node.json --source ca-b.zip --source audit --member ca-a " +
-			"--member ca-b --member ca-c main.plan",
+docs/guides/backups.md first.`,
+		Example: "  quorate node continue plan --config quorate.json --source ca-b.log.zip --source audit " +
+			"--member ca-a --member ca-b --member ca-c main.plan",
 	}, func(s *recovery.Survey, path string) (*offer.File, string, error) {
 		terms.Expires = time.Now().Add(valid)
 		f, err := s.Plan(terms)
@@ -169,7 +159,7 @@ func newContinueCheck(service ServiceCheck) *cobra.Command {
 		Long: `Validate the surviving copies of the log, and check that the plan starts at the latest position that
 they prove. The command fails if this member's own data or any source knows more than the plan. It changes nothing,
 and does not look at the plan's signatures. This member's node must be stopped.`,
-		Example: "  quorate node continue check --config node.json --source ca-a.zip --source audit main.plan",
+		Example: "  quorate node continue check --config quorate.json --source ca-a.log.zip --source audit main.plan",
 	}, func(s *recovery.Survey, path string) (*offer.File, string, error) {
 		f, err := readPlan(path)
 		if err != nil {
@@ -188,8 +178,8 @@ plan. Then replace this member's data directory with one that continues from the
 next to it. The new log opens once a quorum of members has applied the plan and started its nodes.
 
 Every member runs this command once, including those that lost nothing. Never apply a plan again after the new log has
-opened. Use quorate node restore or quorate node recover then.`,
-		Example: "  quorate node continue execute --config node.json --source ca-a.zip --source audit main.plan",
+opened. Use quorate restore then.`,
+		Example: "  quorate node continue execute --config quorate.json --source ca-a.log.zip --source audit main.plan",
 	}
 	cli.YesFlag(cmd)
 	return planCommand(service, cmd, func(s *recovery.Survey, path string) (*offer.File, string, error) {

@@ -32,7 +32,7 @@ func New(service ServiceCheck) *cobra.Command {
 		Long: `Run one member's node until SIGINT or SIGTERM. The node prints "ready URL member NAME" when it serves
 clients. On its first start it waits for a quorum of members, and logs which ones it cannot reach.
 
-The data directory must exist. Create it once with --init or quorate node init, or with quorate node recover if it
+The data directory must exist. Create it once with --init or quorate node init, or with quorate restore if it
 was lost.
 
 Never run two nodes for one member. Exit code 2 means that the configuration or the data directory is unusable, so a
@@ -59,7 +59,7 @@ The same command runs a replica, which quorate join --replica creates.`,
 		return runMember(cmd.Context(), cfg, cmd.OutOrStdout())
 	})
 	cmd.Flags().BoolVar(&initialise, "init", false, "run quorate node init first; only for a member's very first start")
-	cmd.AddCommand(newInit(), newCheck(), newBackup(), newRestore(), newRecover(), newRetry(), newContinue(service),
+	cmd.AddCommand(newInit(), newCheck(), newRetry(), newContinue(service),
 		newResetClock(service))
 	return cmd
 }
@@ -73,7 +73,7 @@ func newInit() *cobra.Command {
 command prints the channel id and the SHA-256 of the genesis block. Compare both with the other members over a
 trusted channel.
 
-A member that has run before must remember what it signed. If its data is lost, use quorate node recover instead.
+A member that has run before must remember what it signed. If its data is lost, use quorate restore instead.
 A folder from quorate init or quorate join already has its data, so the command refuses it.`,
 		Example:     "  quorate node init --config node.json",
 		Annotations: map[string]string{cli.IgnoresContext: "true"}, // A service's user may have no readable home.

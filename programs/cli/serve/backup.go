@@ -3,7 +3,6 @@ package serve
 import (
 	"context"
 	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -12,43 +11,9 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/admincmd"
 	"github.com/quorate-pki/quorate/programs/installation"
-	"github.com/quorate-pki/quorate/programs/installation/backup"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
-
-func newBackup() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "backup FILE --config FILE",
-		Short: "Back up an installation into one file",
-		Long: `Write the configuration, the daemon's keys, the node's log and the service's SQLite database to a new
-file. The daemon may be running. The file has private keys and subscribers' data, so protect it like the machine.
-
-The backup never has the keys in offline/. The command says what else needs a backup of its own: a database in
-PostgreSQL, keys in a hardware module, and files outside the directory of --config. See docs/guides/start.md.`,
-		Example: "  quorate serve backup monday.zip --config corp/quorate.json",
-		Args:    cobra.ExactArgs(1),
-	}
-	config := cmd.Flags().String("config", "", "the configuration file")
-	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (*backup.Written, error) {
-		return backup.Write(cmd.Context(), *config, args[0], member.Clock())
-	}, showBackup)
-}
-
-func showBackup(w io.Writer, b *backup.Written) error {
-	cli.PrintLine(w, "Wrote %s. It has the daemon's private keys, so keep it secret, and off this machine.", b.File)
-	if b.Postgres {
-		cli.PrintLine(w, "Not included: the database in PostgreSQL. Now use pg_dump, as %s shows.",
-			"docs/guides/operator/backups.md")
-	}
-	if b.InModule {
-		cli.PrintLine(w, "Not included: the keys in a hardware module or an agent. Back them up with its own tools.")
-	}
-	for _, path := range b.Outside {
-		cli.PrintLine(w, "Not included: %s. Copy it yourself.", path)
-	}
-	return nil
-}
 
 func newMoveDatabase() *cobra.Command {
 	var config, to string

@@ -30,7 +30,7 @@ The service starts even if no node is reachable, and keeps running if its own no
 		Example: "  quorate serve --config corp/quorate.json",
 	}
 	cli.RunDaemon(cmd, installation.ReadToRun, serve)
-	cmd.AddCommand(newClone(), newBackup(), newRestore(), newAcceptRestore(), newMoveDatabase(),
+	cmd.AddCommand(newClone(), newAcceptRestore(), newMoveDatabase(),
 		newAdmin(), newAudit(), newSecret(), newWebhook())
 	return cmd
 }

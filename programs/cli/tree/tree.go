@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/cli/app"
 	"github.com/quorate-pki/quorate/programs/cli/audit"
 	"github.com/quorate-pki/quorate/programs/cli/authority"
+	"github.com/quorate-pki/quorate/programs/cli/backups"
 	"github.com/quorate-pki/quorate/programs/cli/batch"
 	"github.com/quorate-pki/quorate/programs/cli/cert"
 	"github.com/quorate-pki/quorate/programs/cli/channel"
@@ -39,8 +40,8 @@ func New() *cobra.Command {
 	root := cli.Noun("quorate", "Certificates published by a consortium instead of issued by an authority")
 	root.Long = "Quorate publishes certificates through a consortium instead of an authority."
 	root.Example = "  quorate demo"
-	addGroup(root, "Anybody", start.NewInit(), start.NewJoin(), pages.NewCommand(New), demo.New(), demo.NewUp(),
-		signing.NewSign(), cli.NewContext(), key.New())
+	addGroup(root, "Anybody", start.NewInit(), start.NewJoin(), backups.NewBackup(), backups.NewRestore(),
+		pages.NewCommand(New), demo.New(), demo.NewUp(), signing.NewSign(), cli.NewContext(), key.New())
 	addGroup(root, "Vendors", batch.New(), device.New(), org.New())
 	addGroup(root, "Relying parties", cert.New(), policy.New(), gateway.New(), did.New())
 	addGroup(root, "Apps", app.New(), phone.New(), contract.New())

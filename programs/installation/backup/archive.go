@@ -14,12 +14,13 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/installation/recovery"
 )
 
 // A backup is a ZIP file with these entries. Their names begin with a character that no channel's name has. The log is
-// in a directory with the channel's name, as in a node's backup, so "quorate node restore" reads the file too.
+// in a directory with the channel's name, as in an export of package recovery.
 const (
-	configEntry   = "_config.json"
+	configEntry   = recovery.ConfigEntry
 	databaseEntry = "_service.db"
 	filesPrefix   = "_files/"        // followed by a path within the folder
 	manifestEntry = "_manifest.json" // the last entry
@@ -36,6 +37,7 @@ const (
 type manifest struct {
 	Time    time.Time `json:"time"`              // when the backup began
 	Channel string    `json:"channel,omitempty"` // the id in hex; empty without a node
+	Member  string    `json:"member,omitempty"`  // the node's name; empty for a replica
 	Trail   string    `json:"trail,omitempty"`   // the name of the audit trail; empty without a service
 	// Sum is a SHA-256 over all other entries, in hex. It shows damage, also to their names, but not forgery.
 	Sum string `json:"sum"`
@@ -110,7 +112,7 @@ func readArchive(r io.ReaderAt, size int64) (*archive, error) {
 	}
 	last := len(z.File) - 1
 	if last < 0 || z.File[last].Name != manifestEntry {
-		return nil, errors.New("it has no manifest; for a file from quorate node backup, use quorate node restore")
+		return nil, errors.New("it has no manifest; if it is an export of a log, pass it with --source")
 	}
 	if err := checkEntries(z.File, uint64(size)); err != nil {
 		return nil, err

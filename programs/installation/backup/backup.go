@@ -6,12 +6,14 @@
 // may have keys that the database does not use yet.
 //
 // A restore keeps what the folder has if that is at least as new as the backup, so it loses only what is gone or
-// damaged. Package recovery validates the log.
+// damaged. It gathers facts, decides in one pure function (plan.go), and acts once its owner has agreed. Package
+// recovery validates the log.
 package backup
 
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -23,6 +25,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/recovery"
+	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -58,11 +61,16 @@ func Write(ctx context.Context, config, to string, now time.Time) (*Written, err
 			"%s would become part of the next backup; choose another directory", to)
 	}
 	b := &backup{cfg: cfg, folder: folder, Written: Written{File: to, Outside: []string{}}}
-	if err := durable.Write(to, 0o600, func(w io.Writer) error { return b.write(ctx, w, now) }); err != nil {
+	err = durable.Write(to, 0o600, func(w io.Writer) error { return b.write(ctx, w, now) })
+	if errors.Is(err, os.ErrPermission) {
+		return nil, err // The command then names the path's owner.
+	}
+	if err != nil {
 		return nil, reason.New(reason.BackupUnusable, "%v", err)
 	}
 	if cfg.Node != nil {
-		_ = recovery.ChannelOf(cfg.Node).NoteBackup() // The alert for a missing backup reports a failure.
+		// The node's metrics show this file's time. If it cannot be written, the alert for a missing backup says so.
+		_ = durable.WriteFile(cfg.Node.Data+member.BackupSuffix, nil, 0o600)
 	}
 	return &b.Written, nil
 }
@@ -90,7 +98,7 @@ func (b *backup) write(ctx context.Context, w io.Writer, now time.Time) error {
 // identify returns a manifest with the fields that tell one installation from another.
 func identify(cfg *installation.Config) (m manifest) {
 	if cfg.Node != nil {
-		m.Channel = fmt.Sprintf("%x", cfg.Node.ChannelID)
+		m.Channel, m.Member = fmt.Sprintf("%x", cfg.Node.ChannelID), cfg.Node.Member
 	}
 	if cfg.Service != nil {
 		m.Trail = cfg.Service.TrailName()

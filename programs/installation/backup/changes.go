@@ -2,8 +2,6 @@ package backup
 
 import (
 	"archive/zip"
-	"bytes"
-	"crypto/sha256"
 	"errors"
 	"io"
 	"io/fs"
@@ -17,9 +15,8 @@ import (
 
 // changes makes changes to a folder that can be undone. It deletes nothing that was there before.
 type changes struct {
-	undos    []func() error
-	aside    []string     // the new names of what was replaced
-	announce func() error // called when aside has a new name, before the renaming
+	undos []func() error
+	aside []string // the new names of what was replaced
 }
 
 // undo undoes all changes, newest first.
@@ -64,9 +61,6 @@ func (c *changes) setAside(path string) error {
 		return nil
 	}
 	c.aside = append(c.aside, recovery.AsideName(path, "restore"))
-	if err := c.announce(); err != nil {
-		return err
-	}
 	return c.rename(path, c.aside[len(c.aside)-1])
 }
 
@@ -82,33 +76,9 @@ func (c *changes) create(path string, mode fs.FileMode, content io.Reader) error
 	})
 }
 
-// extract writes an entry to a path, unless a file is there. With replace, it sets aside a file that differs. It
-// reports whether it wrote the file. Other users can at most read it.
-func (c *changes) extract(f *zip.File, path string, replace bool) (written bool, _ error) {
-	if exists(path) && (!replace || sameContent(f, path)) {
-		return false, nil
-	}
-	if err := c.setAside(path); err != nil {
-		return false, err
-	}
-	return true, read(f, func(r io.Reader) error { return c.create(path, f.Mode()&0o644|0o600, r) })
-}
-
-// sameContent returns false if either side cannot be read.
-func sameContent(f *zip.File, path string) bool {
-	file, err := os.Open(path)
-	if err != nil {
-		return false
-	}
-	defer file.Close()
-	ours, theirs := sha256.New(), sha256.New()
-	if _, err = io.Copy(ours, file); err == nil {
-		err = read(f, func(r io.Reader) error {
-			_, err := io.Copy(theirs, r)
-			return err
-		})
-	}
-	return err == nil && bytes.Equal(ours.Sum(nil), theirs.Sum(nil))
+// extract writes an entry to a path that is not in use. Other users can at most read the file, and nobody can run it.
+func (c *changes) extract(f *zip.File, path string) error {
+	return read(f, func(r io.Reader) error { return c.create(path, f.Mode()&0o644|0o600, r) })
 }
 
 // exists also returns true for a path that cannot be examined, so that nobody takes it for lost.

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/quorate-pki/quorate/daemon/audittrail"
@@ -17,28 +18,28 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// stageDatabase extracts the backup's database, and decides whether it replaces the folder's.
+// stageDatabase extracts the backup's database, and compares it with the folder's.
 func (r *restore) stageDatabase(ctx context.Context) error {
 	s := r.cfg.Service
 	switch {
-	case s == nil:
+	case s == nil || r.Backup == "":
 		return nil
 	case s.SQLite() == "":
-		r.result.Database = InPostgres
+		r.facts.database = InPostgres
 		return nil
 	case r.archive.database == nil:
 		return reason.New(reason.BackupUnusable, "%s has no database, because that was in PostgreSQL, but %s names %s",
 			r.Backup, r.Config, s.Database)
 	}
 	r.staged = s.SQLite() + "." + rand.Text() + temporarySuffix
-	if _, err := r.extract(r.archive.database, r.staged, false); err != nil {
+	if err := r.extract(r.archive.database, r.staged); err != nil {
 		return err
 	}
 	theirs, err := extentOf(ctx, r.staged)
 	if err != nil {
 		return reason.New(reason.BackupUnusable, "the database in %s: %v", r.Backup, err)
 	}
-	r.result.Database = FromBackup
+	r.facts.database = FromBackup
 	ours, err := extentOf(ctx, s.SQLite())
 	switch {
 	case errors.Is(err, os.ErrNotExist), errors.Is(err, servicedb.ErrDamaged):
@@ -46,13 +47,11 @@ func (r *restore) stageDatabase(ctx context.Context) error {
 	case err != nil:
 		return reason.New(reason.BackupUnusable, "%s may be newer than the backup, but cannot be read: %v",
 			s.SQLite(), err)
-	case ours.Contains(theirs) && !r.Replace && r.earlier.Database != FromBackup:
-		r.result.Database = FromFolder
-		return nil
+	case ours.Contains(theirs) && r.earlier != replacingDatabase:
+		r.facts.database = FromFolder
 	}
-	return servicedb.Read(s.SQLite(), func(db *sql.DB) error {
-		undone, err := theirs.RevocationsBeyond(ctx, db)
-		r.noteUndone(undone)
+	return servicedb.Read(s.SQLite(), func(db *sql.DB) (err error) {
+		r.facts.revocations, err = theirs.RevocationsBeyond(ctx, db)
 		return err
 	})
 }
@@ -69,24 +68,28 @@ func extentOf(ctx context.Context, path string) (e audittrail.Extent, err error)
 	return e, err
 }
 
-// restoreDatabase puts the staged database in place. For the only member of a ledger, it also does what the service
-// would do after a restore. That service cannot always notice one, because its ledger may have gone back too.
+// restoreDatabase puts the staged database in place, if the plan says so.
 func (r *restore) restoreDatabase(ctx context.Context) error {
 	s := r.cfg.Service
 	if r.result.Database != FromBackup {
 		return nil
 	}
+	if err := r.mark(replacingDatabase); err != nil {
+		return err
+	}
 	for _, f := range r.archive.files { // The folder's key file may have lost the keys of that time.
-		if path := pathOf(r.dir, f); strings.TrimSuffix(path, secrets.RetiredSuffix) == s.Path(s.SecretKey) {
-			if _, err := r.extract(f, path, true); err != nil {
-				return err
-			}
+		path := pathOf(r.dir, f)
+		if strings.TrimSuffix(path, secrets.RetiredSuffix) != s.Path(s.SecretKey) || slices.Contains(r.added, path) {
+			continue
+		}
+		if err := r.setAside(path); err != nil {
+			return err
+		}
+		if err := r.extract(f, path); err != nil {
+			return err
 		}
 	}
 	if err := r.endAccess(ctx, r.stagedService()); err != nil {
-		return err
-	}
-	if err := r.record(); err != nil {
 		return err
 	}
 	if err := r.setDatabaseAside(s.SQLite()); err != nil {
@@ -102,15 +105,14 @@ func (r *restore) stagedService() *operator.Config {
 	return &staged
 }
 
-// endAccess ends what a restored database may have revived, and accepts the restore, if the node is the only member.
+// endAccess ends what a restored database may have revived, and accepts the restore, if the plan says so.
 func (r *restore) endAccess(ctx context.Context, s *operator.Config) error {
-	if !r.result.Alone {
+	if !r.result.EndAccess {
 		return nil
 	}
 	if err := operator.EndRestoredAccess(ctx, s, r.archive.Time, r.Now); err != nil {
 		return err
 	}
-	r.result.AccessEnded = true
 	if accepted := s.StatePath(operator.AcceptedName); !exists(accepted) {
 		return r.create(accepted, 0o600, strings.NewReader(""))
 	}
@@ -142,7 +144,7 @@ func (r *restore) setDatabaseAside(path string) error {
 func SeenByService(ctx context.Context, config string) (node.Sighting, error) {
 	f, err := installation.ReadFile(config)
 	if err != nil || !f.HasService() {
-		return node.Sighting{}, nil // It is a node's own file, which the caller has read.
+		return node.Sighting{}, err
 	}
 	return seenBy(ctx, &f.Config)
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/installation/recovery"
 	"github.com/quorate-pki/quorate/programs/member"
-	"github.com/quorate-pki/quorate/programs/operator"
 )
 
 const temporarySuffix = ".tmp"
@@ -78,27 +77,6 @@ func (f *folder) excludes(path string) bool {
 	})
 }
 
-// holds reports whether the configuration alone shows that a backup of the folder would have a file.
-func (f *folder) holds(path string) bool {
-	name, _ := within(f.state, path)
-	return f.copiesAllOf(path) && !leftOver(name) || f.among(f.configured(), path)
-}
-
-// among reports whether a path in the folder is one of the named ones. Those may be absolute paths in the folder from
-// which a backup was taken.
-func (f *folder) among(named []string, path string) bool {
-	name, _ := within(f.cfg.Dir, path)
-	return slices.ContainsFunc(named, func(other string) bool {
-		_, inside := within(f.cfg.Dir, other)
-		return other == path || !inside && strings.HasSuffix(filepath.ToSlash(other), "/"+name)
-	})
-}
-
-// leftOver reports whether a name is that of a temporary file, or of what an earlier restore has kept aside.
-func leftOver(name string) bool {
-	return strings.Contains(name, recovery.AsideMark) || strings.Contains(name, temporarySuffix)
-}
-
 // within returns the slash-separated name of an absolute path in a directory, and whether the path is below it.
 func within(dir, path string) (name string, ok bool) {
 	name, err := filepath.Rel(dir, path)
@@ -119,14 +97,26 @@ type listing struct {
 	inModule bool
 }
 
+// named returns the paths and KMS URIs that the configuration and the database name, and the files with fixed names.
+// Every string of the configuration counts as a file's name, so no new setting can be forgotten. If the database cannot
+// be read, named returns the others with the error.
+func (f *folder) named(ctx context.Context) (names []string, err error) {
+	if f.cfg.HasService() {
+		names, err = f.cfg.UnnamedFiles(ctx)
+	}
+	names = appendStrings(append(names, installation.RootName), f.settings)
+	if n := f.cfg.Node; n != nil {
+		names = append(append(names, n.KeyFiles()...), filepath.Clean(n.Data)+member.SetSuffix)
+	}
+	for i, name := range names {
+		names[i] = f.path(name)
+	}
+	return names, err
+}
+
 // list finds the files for a backup.
 func (f *folder) list(ctx context.Context) (l listing, _ error) {
-	var paths []string
-	var err error
-	if f.cfg.HasService() {
-		paths, err = f.unnamed(ctx, &f.cfg.Config)
-	}
-	paths = append(paths, f.configured()...)
+	paths, err := f.named(ctx)
 	if err == nil {
 		paths, err = f.walk(paths, f.state)
 	}
@@ -159,31 +149,6 @@ func (f *folder) list(ctx context.Context) (l listing, _ error) {
 	return l, nil
 }
 
-// strings returns every string of the configuration. Each counts as a file's name, so no new setting can be forgotten.
-func (f *folder) strings() []string { return appendStrings(nil, f.settings) }
-
-// configured returns the configuration's strings as paths or KMS URIs, and the files that have fixed names.
-func (f *folder) configured() []string {
-	names := append(f.strings(), installation.RootName)
-	if n := f.cfg.Node; n != nil {
-		names = append(names, n.KeyFiles()...)
-		names = append(names, filepath.Clean(n.Data)+member.SetSuffix)
-	}
-	for i, name := range names {
-		names[i] = f.path(name)
-	}
-	return names
-}
-
-// unnamed returns the paths or KMS URIs that a service needs although its configuration does not name them.
-func (f *folder) unnamed(ctx context.Context, s *operator.Config) ([]string, error) {
-	names, err := s.UnnamedFiles(ctx)
-	for i, name := range names {
-		names[i] = f.path(name)
-	}
-	return names, err
-}
-
 // appendStrings appends all strings in a decoded JSON value.
 func appendStrings(all []string, value any) []string {
 	switch value := value.(type) {
@@ -211,7 +176,8 @@ func (f *folder) walk(paths []string, dir string) ([]string, error) {
 		path := filepath.Join(dir, e.Name())
 		switch {
 		case err != nil:
-		case f.excludes(path), e.Name() == "lost+found", leftOver(e.Name()):
+		case f.excludes(path), e.Name() == "lost+found":
+		case strings.Contains(e.Name(), recovery.AsideMark), strings.Contains(e.Name(), temporarySuffix):
 		case e.IsDir():
 			paths, err = f.walk(paths, path)
 		default:

@@ -3,68 +3,51 @@ package backup
 import (
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/durable"
+	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/recovery"
-	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// surveyLog finds the newest valid log in the folder and the backup. It does not change the node's data.
+// surveyLog finds the newest valid log in the folder, the backup and the sources. It does not change the node's data.
 func (r *restore) surveyLog(ctx context.Context) (err error) {
 	n := r.cfg.Node
-	if n == nil || n.Replica != nil {
+	if n == nil {
 		return nil
 	}
-	c, err := r.channel(ctx)
+	if err := r.lookAround(ctx); err != nil {
+		return err
+	}
+	f := &nodeFacts{data: n.Data, replica: n.Replica != nil, peerNamed: len(r.Peers) > 0}
+	r.facts.node, f.peerKnown = f, f.peerNamed
+	for name := range n.Peers {
+		f.peerKnown = f.peerKnown || name != n.Member
+	}
+	sources := r.Sources
+	if r.Backup != "" {
+		sources = append([]string{r.Backup}, sources...)
+	}
+	r.survey, err = recovery.NewSurvey(ctx, r.channel, sources)
+	if code, _ := reason.CodeOf(err); code == reason.BadCopy && len(sources) == 0 {
+		entries, _ := os.ReadDir(n.Data) // checkStopped has found it readable or absent.
+		f.damaged = len(entries) > 0
+		return nil
+	}
 	if err != nil {
 		return err
 	}
-	r.survey, err = recovery.NewSurvey(ctx, c, []string{r.Backup})
-	if code, _ := reason.CodeOf(err); code == reason.StaleCopy {
-		c.IgnoreOwn = true
-		if r.survey, err = recovery.NewSurvey(ctx, c, []string{r.Backup}); err == nil && !r.Replace {
-			return reason.New(reason.StaleCopy, "%s has had log entries that the backup lacks, but they are damaged "+
-				"or do not continue it; look for a newer backup, or pass --replace to give them up", n.Data)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	if !r.Force {
-		if err := r.survey.CheckNobodyJoining(ctx); err != nil {
-			return err
-		}
-	}
-	set, err := r.survey.Members()
-	if err != nil {
-		return err
-	}
-	r.result.Alone = len(set.Members) == 1 && set.ByName(n.Member) != nil
-	repeated := r.earlier.Log == FromBackup && r.earlier.BackupTime.Equal(r.archive.Time)
-	if r.result.Log = FromBackup; r.survey.From() == n.Data && !repeated {
-		r.result.Log = FromFolder
-	}
-	if !r.result.Alone && !r.keepsData() && set.ByName(n.Member) != nil {
-		r.result.Advice = recovery.Advice(set)
-	}
-	return r.record()
+	return r.describeCopy(ctx, f)
 }
 
-// channel returns the node's channel, with all evidence of later member sets that the node itself lacks.
-func (r *restore) channel(ctx context.Context) (recovery.Channel, error) {
-	c := recovery.ChannelOf(r.cfg.Node)
-	inPolicies, err := r.cfg.Node.SeenInPolicies(r.Policies...)
-	if err != nil {
-		return c, err
-	}
-	atNodes, err := c.AskNodes(ctx, r.Nodes)
-	if err != nil {
-		return c, err
-	}
-	c.OwnBackup, c.Seen = r.Backup, append(c.Seen, inPolicies, atNodes)
+// lookAround sets the node's channel, with all evidence of later member sets that the node itself lacks.
+func (r *restore) lookAround(ctx context.Context) error {
+	r.channel = recovery.ChannelOf(r.cfg.Node)
+	r.channel.OwnBackup = r.Backup
 	var services []*operator.Config
 	if r.cfg.Service != nil {
 		services = append(services, r.cfg.Service)
@@ -75,96 +58,122 @@ func (r *restore) channel(ctx context.Context) (recovery.Channel, error) {
 	for _, s := range services {
 		seen, err := seenBy(ctx, s)
 		if err != nil {
-			return c, err
+			return err
 		}
-		c.Seen = append(c.Seen, seen)
+		r.channel.Seen = append(r.channel.Seen, seen)
 	}
-	return c, nil
+	return r.channel.LookAround(ctx, r.Policies, r.Nodes)
 }
 
-// keepsData reports whether one of several members can go on with its own data, and so with its signer memory.
-func (r *restore) keepsData() bool { return r.survey.OwnIsComplete() && !r.Replace }
+// describeCopy adds what the survey has found to the facts.
+func (r *restore) describeCopy(ctx context.Context, f *nodeFacts) error {
+	n, s := r.cfg.Node, r.survey
+	set, err := s.Members()
+	if err != nil {
+		return err
+	}
+	if f.best, f.bestTime = FromBackup, s.Time(); s.From() == n.Data {
+		f.best = FromFolder
+	}
+	f.intact, f.outgrown, f.peerKnown = s.OwnIsComplete(), s.Outgrown(), f.peerKnown || s.HasPeerAddress(n.Member)
+	if set.ByName(n.Member) != nil {
+		f.members = len(set.Members)
+	}
+	if f.members != 1 {
+		return nil
+	}
+	name, err := s.Newcomer(ctx, set)
+	switch {
+	case name != "":
+		f.doubt = name + " was about to join at the time of this copy"
+	case !n.KeysOpened():
+		f.doubt = "no peer was asked for new members, because the node's keys are in a module or an agent"
+	}
+	return err
+}
+
+// addPeers adds the members that the owner has named to the configuration.
+func (r *restore) addPeers(context.Context) error {
+	if len(r.Peers) == 0 || r.result.Step != Fetch {
+		return nil
+	}
+	before, err := os.ReadFile(r.Config)
+	if err != nil {
+		return err
+	}
+	f, err := installation.ReadFile(r.Config)
+	if err != nil {
+		return err
+	}
+	peers := map[string]string{}
+	maps.Copy(peers, f.Node.Peers)
+	maps.Copy(peers, r.Peers)
+	f.Node.Peers = peers
+	r.undos = append(r.undos, func() error { return durable.WriteFile(r.Config, before, 0o600) })
+	if err := f.Write(r.Config); err != nil {
+		return err
+	}
+	_, err = installation.ReadForRestore(r.Config) // This checks the names and the addresses.
+	return err
+}
 
 // restoreLog replaces the node's data. That cannot be undone, so it is the last step.
-func (r *restore) restoreLog(ctx context.Context) error {
-	switch n := r.cfg.Node; {
-	case n == nil:
-		return nil
-	case n.Replica != nil:
-		return r.restoreReplica(ctx)
-	case r.result.Alone:
-		return r.continueAlone(ctx)
-	case r.keepsData():
-		return nil
+func (r *restore) restoreLog(ctx context.Context) (err error) {
+	var previous string
+	switch step := r.result.Step; {
+	case step == NewLog:
+		previous, err = r.startNewLog(ctx)
+	case step == Fetch && r.survey != nil:
+		previous, err = r.survey.Rejoin()
+	case step == Fetch:
+		err = r.channel.StartEmpty()
 	}
-	return r.noteAside(r.survey.Rejoin())
-}
-
-func (r *restore) noteAside(previous string, err error) error {
 	if previous != "" {
 		r.aside = append(r.aside, previous)
 	}
 	return err
 }
 
-// restoreReplica gives a replica the backup's log, unless it has data.
-func (r *restore) restoreReplica(ctx context.Context) error {
-	if r.result.Log = FromFolder; exists(r.cfg.Node.Data) && !r.Replace {
-		return nil
-	}
-	if err := r.setAside(r.cfg.Node.Data); err != nil {
-		return err
-	}
-	r.result.Log = FromBackup
-	_, err := recovery.Restore(ctx, recovery.ChannelOf(r.cfg.Node), r.Backup)
-	return err
-}
-
-// continueAlone writes, signs and applies the recovery plan of the only member.
-func (r *restore) continueAlone(ctx context.Context) error {
-	plan, err := r.signedPlan()
-	if err != nil {
-		return err
-	}
-	r.result.LogTime = plan.Plan().Time.Time().UTC()
+// startNewLog applies the plan of the only member, and returns the new name of its previous data.
+func (r *restore) startNewLog(ctx context.Context) (previous string, _ error) {
 	// Verifiers tell the lost receipts from new ones by their second, so the node must not start within this one.
 	now := r.Now()
 	select {
 	case <-time.After(now.Truncate(time.Second).Add(time.Second).Sub(now)):
 	case <-ctx.Done():
-		return ctx.Err()
+		return "", ctx.Err()
 	}
 	if s := r.cfg.Service; s != nil {
 		if err := os.RemoveAll(s.StatePath(operator.MirrorName)); err != nil { // It may have lost entries.
-			return err
+			return "", err
 		}
-		if r.result.Database == InPostgres && r.Replace {
+		if r.result.Database == InPostgres {
 			if err := r.endAccess(ctx, s); err != nil {
-				return err
+				return "", err
 			}
 		}
 	}
-	return r.noteAside(r.survey.Apply(plan, r.Now()))
+	return r.survey.Apply(r.signed, r.Now())
 }
 
-// signedPlan returns the plan to continue from the surveyed log.
-func (r *restore) signedPlan() (*offer.File, error) {
+// signPlan writes and signs the plan with which the only member continues from the surveyed log.
+func (r *restore) signPlan() (err error) {
 	member := r.cfg.Node.Member
-	plan, err := r.survey.Plan(recovery.Terms{Members: []string{member}, Expires: r.Now().Add(time.Hour)})
+	r.signed, err = r.survey.Plan(recovery.Terms{Members: []string{member}, Expires: r.Now().Add(24 * time.Hour)})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	key, err := r.Governance()
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, reason.New(reason.NotAuthorised, "a restore needs the governance key, which no backup has: %v; "+
-			"bring it back or pass --signer", err)
+		return reason.New(reason.NotAuthorised, "the restore of a sole member needs the governance key, which no "+
+			"backup has: %v; pass it with --signer, or pass --peer if another member has joined", err)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if plan.Sign(key) != nil {
-		return nil, reason.New(reason.NotAuthorised, "the key is not the governance key of %s; pass that with --signer",
+	if r.signed.Sign(key) != nil {
+		return reason.New(reason.NotAuthorised, "the key is not the governance key of %s; pass that with --signer",
 			member)
 	}
-	return plan, nil
+	return nil
 }

@@ -74,16 +74,9 @@ func (r *restore) checkFiles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	names := current.strings()
-	if n := r.cfg.Node; n != nil {
-		names = append(names, n.KeyFiles()...)
-	}
-	if s := r.cfg.Service; s != nil {
-		more, _ := s.UnnamedFiles(ctx) // A new database has no issuers yet, and the check below opens none of them.
-		names = append(names, more...)
-	}
+	names, _ := current.named(ctx) // A new database has no issuers yet, and the check below opens none of them.
 	for _, name := range names {
-		if uri := URIOf(r.cfg.Path(name)); uri != "" && !slices.Contains(r.result.Modules, uri) {
+		if uri := URIOf(name); uri != "" && !slices.Contains(r.result.Modules, uri) {
 			r.result.Modules = append(r.result.Modules, uri)
 		}
 	}
@@ -91,7 +84,7 @@ func (r *restore) checkFiles(ctx context.Context) error {
 		return nil
 	}
 	if err := r.cfg.CheckFiles(); err != nil {
-		return r.explainFiles(err)
+		return explainFiles(err)
 	}
 	return nil
 }

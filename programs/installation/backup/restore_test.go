@@ -20,7 +20,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/programs/installation/recovery"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -59,7 +61,7 @@ func (f *fixture) start() *installation.Installation {
 // elsewhere describes a restore of a backup into a new folder.
 func (f *fixture) elsewhere(backup string) RestoreConfig {
 	return RestoreConfig{Backup: backup, Config: filepath.Join(f.t.TempDir(), "new", installation.ConfigName),
-		Now: time.Now, Governance: func() (ledger.Signer, error) {
+		Confirm: func(*Plan) error { return nil }, Now: time.Now, Governance: func() (ledger.Signer, error) {
 			key, _, err := input.ReadSigner(f.cfg.Path(installation.GovernanceKey))
 			return key, err
 		}}
@@ -83,7 +85,7 @@ func (f *fixture) forge(old, new string, entries map[string]string) string {
 		}
 	}
 	for name, content := range entries {
-		testkit.Check(f.t, w.add(name, 0o600, strings.NewReader(content)))
+		testkit.Check(f.t, w.add(name, 0o700, strings.NewReader(content)))
 	}
 	testkit.Check(f.t, w.finish(testkit.Must(parse(data)).manifest))
 	return out.Name()
@@ -103,7 +105,7 @@ func (f *fixture) refuses(cfg RestoreConfig, want reason.Code, text string) {
 func TestForgedBackups(t *testing.T) {
 	f := newFixture(t)
 	for _, name := range []string{
-		".bash_profile", ".ssh/authorized_keys", "state/.profile", "bin/ls", "state/service.db-wal",
+		".bash_profile", ".ssh/authorized_keys", "state/.profile", "state/service.db-wal",
 		"state/restore-accepted", "state/node/data/signer", "state/mirror/LOCK", "quorate.json.restoring",
 	} {
 		f.refuses(f.elsewhere(f.forge("", "", map[string]string{filesPrefix + name: "x"})), reason.BackupUnusable, name)
@@ -112,7 +114,13 @@ func TestForgedBackups(t *testing.T) {
 		f.refuses(f.elsewhere(f.forge("", "", map[string]string{name: "\x7fELF"})), reason.BackupUnusable, "library")
 	}
 	f.refuses(f.elsewhere(f.forge("state/service.db", "postgres://127.0.0.1:1/d?passfile=/etc/passwd", nil)),
-		reason.BackupUnusable, "a database server")
+		reason.BackupUnusable, "--database")
+
+	cfg := f.elsewhere(f.forge("", "", map[string]string{filesPrefix + "bin/ls": "#!/bin/sh"}))
+	restored := testkit.Must(Restore(t.Context(), cfg))
+	if mode := testkit.Must(os.Stat(restored.Config.Path("bin/ls"))).Mode(); mode&0o111 != 0 {
+		t.Errorf("a forged script has the mode %v", mode)
+	}
 }
 
 // An agent stands in for a module here, because every build can reach one.
@@ -129,8 +137,12 @@ func TestRestoreUsesNoModule(t *testing.T) {
 	}()
 	uri := "ssh-agent:SHA256:x?socket=" + agent.Addr().String()
 	inNode := f.elsewhere(f.forge("", "", map[string]string{filesPrefix + "state/node/keys/tls.key": uri}))
-	f.refuses(inNode, reason.StaleCopy, "--force")
-	inNode.Force = true
+	inNode.Confirm = func(p *Plan) error {
+		if !strings.Contains(p.Doubt, "no peer was asked") {
+			t.Errorf("the plan has the doubt %q", p.Doubt)
+		}
+		return nil
+	}
 	for _, cfg := range []RestoreConfig{
 		inNode,
 		f.elsewhere(f.forge("state/ca.key", uri, nil)),
@@ -146,7 +158,7 @@ func TestRestoreAsksNodes(t *testing.T) {
 	f := newFixture(t)
 	running := f.start()
 	cfg := f.elsewhere(f.backup)
-	cfg.Nodes, cfg.Force = []string{"http://127.0.0.1:1", f.cfg.NodeURL}, true
+	cfg.Nodes = []string{"http://127.0.0.1:1", f.cfg.NodeURL}
 	f.refuses(cfg, reason.DatabaseInUse, f.cfg.NodeURL)
 	testkit.Check(t, running.Stop())
 	testkit.Must(Restore(t.Context(), cfg))
@@ -166,12 +178,58 @@ func TestUnreadableEvidence(t *testing.T) {
 	}
 }
 
+func TestDeclinedRestore(t *testing.T) {
+	f := newFixture(t)
+	cfg := f.elsewhere(f.backup)
+	cfg.Confirm = func(*Plan) error { return reason.New(reason.NotAuthorised, "declined") }
+	f.refuses(cfg, reason.NotAuthorised, "declined")
+}
+
+// A backup has private keys, so no command may give its owner a reason to hand it to another member.
+func TestBackupIsNoSource(t *testing.T) {
+	f := newFixture(t)
+	cfg := f.elsewhere(f.backup)
+	cfg.Sources = []string{f.forge("", "", nil)}
+	f.refuses(cfg, reason.BadCopy, "private keys")
+}
+
+func TestRestoreWithPeer(t *testing.T) {
+	f := newFixture(t)
+	cfg := f.elsewhere(f.backup)
+	cfg.Governance, cfg.Peers = nil, map[string]string{"partner": "no port"}
+	if _, err := Restore(t.Context(), cfg); err == nil || exists(cfg.Config) {
+		t.Fatalf("a wrong address gives %v", err)
+	}
+	cfg.Peers["partner"] = "127.0.0.1:1"
+	got := testkit.Must(Restore(t.Context(), cfg))
+	n := testkit.Must(member.ReadConfig(cfg.Config))
+	if got.Step != Fetch || got.EndAccess || n.Peers["partner"] == "" || exists(filepath.Join(n.Data, layout.Signer)) {
+		t.Errorf("a silent peer gives the plan %+v and the peers %v", got.Plan, n.Peers)
+	}
+}
+
+func TestDamagedGenesisEntries(t *testing.T) {
+	f := newFixture(t)
+	sound := func() bool {
+		s := testkit.Must(recovery.NewSurvey(t.Context(), recovery.ChannelOf(f.cfg.Node), nil))
+		defer s.Close()
+		return s.OwnIsComplete()
+	}
+	before, edge := sound(), filepath.Join(f.cfg.Node.Data, layout.Log(0), layout.Edge)
+	data := testkit.Must(os.ReadFile(edge))
+	data[layout.EdgeHeader+10] ^= 1
+	testkit.Check(t, os.WriteFile(edge, data, 0o600))
+	if after := sound(); !before || after {
+		t.Errorf("the data counts as intact before the damage: %v, and after it: %v", before, after)
+	}
+}
+
 func TestLostDataNeedsRestore(t *testing.T) {
 	f := newFixture(t)
 	testkit.Check(t, os.RemoveAll(f.cfg.Node.Data))
 	_, err := installation.Start(t.Context(), f.cfg, io.Discard)
 	for _, err := range []error{err, f.cfg.Node.CheckNeedsInit()} {
-		if err == nil || !strings.Contains(err.Error(), "quorate serve restore") {
+		if err == nil || !strings.Contains(err.Error(), "quorate restore") {
 			t.Errorf("got %v, want the advice to restore", err)
 		}
 	}
@@ -189,12 +247,13 @@ func TestKilledRestore(t *testing.T) {
 	// A copy that is taken after the swap of the database has what a kill would leave.
 	cfg, killed := f.elsewhere(f.backup), filepath.Join(t.TempDir(), "killed")
 	cfg.Config, cfg.Replace = f.config, true
-	key := testkit.Must(cfg.Governance())
-	cfg.Governance = func() (ledger.Signer, error) { return key, os.CopyFS(killed, os.DirFS(f.cfg.Dir)) }
-	testkit.Must(Restore(ctx, cfg))
+	cfg.Finish = func(*Restored) { testkit.Check(t, os.CopyFS(killed, os.DirFS(f.cfg.Dir))) }
+	if got := testkit.Must(Restore(ctx, cfg)); len(got.Undone) != 1 {
+		t.Errorf("the restore undoes %v", got.Undone)
+	}
 	testkit.Check(t, os.RemoveAll(f.cfg.Dir))
 	testkit.Check(t, os.Rename(killed, f.cfg.Dir))
-	for _, file := range testkit.Must(filepath.Glob(f.cfg.Path("state/*.key"))) {
+	for _, file := range testkit.Must(filepath.Glob(f.cfg.Path("*/*.key"))) {
 		testkit.Check(t, os.Chmod(file, 0o600))
 	}
 	for _, file := range testkit.Must(filepath.Glob(f.cfg.Path("state/node/keys/*"))) {
@@ -208,9 +267,9 @@ func TestKilledRestore(t *testing.T) {
 			t.Errorf("got %v, want the advice to repeat the restore", err)
 		}
 	}
-	cfg.Governance, cfg.Replace = func() (ledger.Signer, error) { return key, nil }, false
+	cfg.Finish, cfg.Replace = nil, false
 	got := testkit.Must(Restore(ctx, cfg))
-	if len(got.Undone) != 1 || !got.AccessEnded || !slices.Contains(got.Aside, s.SQLite()+".before-restore") {
+	if got.Database != FromBackup || !got.EndAccess {
 		t.Errorf("the repeat reports %+v", got)
 	}
 	testkit.Must(installation.ReadConfig(f.config))

@@ -10,15 +10,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quorate-pki/quorate/internal/durable"
-	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/node"
 )
 
-// ErrSoleMember is returned on an attempt to recover the only member of a consortium.
-var ErrSoleMember = errors.New("the only member of a consortium cannot recover, because it has no peers to fetch its " +
-	"data from; use quorate node continue plan with a backup")
-
-// Joining is the suffix of a recovering member's data directory while it is being created.
+// RecoveringSuffix is the suffix of a recovering member's data directory while it is being created.
 const RecoveringSuffix = ".joining"
 
 // RemoveIfEmpty removes a directory if it is empty. It returns an error if anything else exists at the path.
@@ -33,13 +28,7 @@ func RemoveIfEmpty(dir string) error {
 // leaves no partial result. If rejoin is set, the node recovers its signing history from its peers before it signs.
 func InitData(dir, tmp string, genesis []byte, rejoin bool) error {
 	if err := RemoveIfEmpty(dir); err != nil {
-		if _, inUse := fsck.MemberSet(vfs.Default, dir); errors.Is(inUse, fsck.ErrInUse) {
-			return fmt.Errorf("%s: %w; this member is running, and must not get a second node", dir, inUse)
-		}
-		if errors.Is(err, os.ErrPermission) {
-			return &os.PathError{Op: "write", Path: filepath.Dir(dir), Err: err}
-		}
-		return fmt.Errorf("%s already exists (%w); move it away first", dir, err)
+		return fmt.Errorf("%s cannot be created: %w", dir, err)
 	}
 	if err := os.RemoveAll(tmp); err != nil {
 		return err

@@ -5,26 +5,25 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
 
-	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/tlog"
-	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
-	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A backup is a ZIP file with one directory, which has the channel's name. That directory has the checkpoint and the
+// An export is a ZIP file with one directory, which has the channel's name. That directory has the checkpoint and the
 // entry bundles under their names in a data directory, the file certifiedFile, and keptFiles. Nothing else is copied,
-// so no private key can get into a backup.
+// so no private key can get into an export. A backup of a whole installation has the same directory.
+
+// ConfigEntry is the entry of the configuration in a backup. It tells a backup, which has private keys, from an export.
+const ConfigEntry = "_config.json"
 
 // keptFiles are the patterns of a data directory's files that cannot be derived from the log.
 var keptFiles = []string{layout.Addresses, layout.Delegations + "/*", layout.Evidence + "/*", layout.Handovers + "/*"}
@@ -32,21 +31,16 @@ var keptFiles = []string{layout.Addresses, layout.Delegations + "/*", layout.Evi
 // maxSmallFile limits the files that match those patterns, in bytes.
 const maxSmallFile = max(ledger.MaxBlock, ledger.MaxMemberChain)
 
-// A Copied describes the log that was backed up or restored.
+// A Copied describes the log that was copied.
 type Copied struct {
 	Channel string `json:"channel"`
 	Log     uint64 `json:"log"`
 	Entries uint64 `json:"entries"`
 }
 
-func copied(channel string, s *source) Copied {
-	cp := checkpointOf(s.note)
-	return Copied{Channel: channel, Log: cp.Log(), Entries: cp.Size}
-}
-
-// Backup writes a backup of a channel to w. It only reads the data directory, and the node may be running. It fails
+// Export writes an export of a channel to w. It only reads the data directory, and the node may be running. It fails
 // with reason.BadCopy if the entries do not match their checkpoint.
-func Backup(ctx context.Context, w io.Writer, c Channel) (Copied, error) {
+func Export(ctx context.Context, w io.Writer, c Channel) (Copied, error) {
 	archive := zip.NewWriter(w)
 	done, err := Copy(ctx, c, writeArchive(archive, c.Name))
 	if err != nil {
@@ -55,24 +49,20 @@ func Backup(ctx context.Context, w io.Writer, c Channel) (Copied, error) {
 	return done, archive.Close()
 }
 
-// Copy is like [Backup], but passes each file to write, under its name within the channel's directory.
+// Copy is like [Export], but passes each file to write, under its name within the channel's directory.
 func Copy(ctx context.Context, c Channel, write func(name string, data []byte) error) (Copied, error) {
 	s, err := openDirectory(c.Data)
 	if err != nil {
 		return Copied{}, err
 	}
-	return copied(c.Name, s), writeBackup(ctx, s, write)
-}
-
-// NoteBackup records the time of a complete backup, for the node's metrics.
-func (c Channel) NoteBackup() error {
-	return durable.WriteFile(filepath.Clean(c.Data)+member.BackupSuffix, nil, 0o600)
+	cp := checkpointOf(s.note)
+	return Copied{Channel: c.Name, Log: cp.Log(), Entries: cp.Size}, writeBackup(ctx, s, write)
 }
 
 // A writeFile stores a file under a slash-separated relative name.
 type writeFile func(name string, data []byte) error
 
-// writeBackup writes the files of a backup.
+// writeBackup writes the files of an export.
 func writeBackup(ctx context.Context, s *source, write writeFile) error {
 	cp, _, err := tlog.ParseNote(s.note)
 	if err != nil {
@@ -157,42 +147,6 @@ func writeInto(dir string) writeFile {
 		}
 		return errors.Join(durable.WriteFile(name, data, 0o600), durable.SyncDir(dir))
 	}
-}
-
-// Restore creates a node's data directory from a backup, after validating every block. A restored node signs nothing
-// until a quorum has reported what the member signed before, so the only member of a channel must also apply a plan.
-// Restore fails with a usage error if the node has data, and with reason.BadCopy if the backup is damaged or from
-// another channel.
-func Restore(ctx context.Context, c Channel, backup string) (Copied, error) {
-	archive, err := openBackup(backup)
-	if err != nil {
-		return Copied{}, err
-	}
-	defer archive.Close()
-	s, err := channelIn(&archive.Reader, backup, c.Name)
-	if err != nil {
-		return Copied{}, err
-	}
-	if bootstrap.RemoveIfEmpty(c.Data) != nil {
-		return Copied{}, input.Usage(fmt.Errorf("nothing was restored, because %s exists; move it away first", c.Data))
-	}
-	return copied(c.Name, s), c.restore(ctx, s)
-}
-
-// restore creates c.Data from a source, and marks a member's for recovery from the peers.
-func (c Channel) restore(ctx context.Context, s *source) error {
-	defer os.RemoveAll(c.scratch())
-	r, err := c.rebuild(ctx, s, true)
-	if err != nil && !isSourceFault(ctx, err) {
-		return err
-	}
-	if err != nil {
-		return reason.New(reason.BadCopy, "%s: %v", s.name, err)
-	}
-	if err := errors.Join(r.Close(), copyFiles(s.files, keptFiles, writeInto(c.scratch()))); err != nil {
-		return err
-	}
-	return rename(c.scratch(), c.Data)
 }
 
 // rename renames a directory durably.

@@ -1,6 +1,6 @@
-// Package recovery backs up and restores a member's node, and continues a channel after a quorum has lost its data.
+// Package recovery copies and replaces a node's log, and continues a channel after a quorum has lost its data.
 //
-// A backup holds the public log and nothing that records what the member has signed. A restored member therefore asks a
+// A copy holds the public log and nothing that records what the member has signed. A restored member therefore asks a
 // quorum of its peers, like one that has lost everything. If no quorum can answer, the members agree on a plan: the
 // latest position that a quorum is proved to have reached, and a new log to continue in. A quorum of governance keys
 // signs the plan, and each member then seals all earlier logs there. See docs/decisions/16-lost-quorum.md.
@@ -28,10 +28,9 @@ type Channel struct {
 	Genesis []byte // the genesis block, which is trusted
 	Data    string // the node's data directory; it need not exist
 
-	// OwnBackup, if it is a source of a survey, also supplies the files that cannot be derived from the log.
+	// OwnBackup is the only source of a survey that may be a backup with private keys. It also supplies the files that
+	// cannot be derived from the log.
 	OwnBackup string
-	// IgnoreOwn makes a survey give up the entries and files in Data.
-	IgnoreOwn bool
 	// Seen are sightings of member sets, besides those that the node's own files and its peers give.
 	Seen []node.Sighting
 
@@ -46,31 +45,21 @@ func ChannelOf(c *member.Config) Channel {
 		replica: c.Replica != nil, config: c}
 }
 
-// Advice returns what a restored member of a set must do besides starting its node, or "".
-func Advice(set *ledger.MemberSet) string {
-	switch len(set.Members) {
-	case 1:
-		return "This backup has a single member. If no other has joined since, " +
-			"run quorate node continue plan before you start the node."
-	case 2:
-		return "One of two members cannot recover from the other, because they cannot elect a leader. " +
-			"Stop the other node too, and run quorate node continue plan."
-	}
-	return ""
-}
-
 // scratch returns the directory in which new data is built, before it replaces c.Data.
 func (c Channel) scratch() string { return c.Data + bootstrap.RecoveringSuffix }
 
 // rebuild validates a source's log into the scratch directory.
-func (c Channel) rebuild(ctx context.Context, s *source, rejoin bool) (*node.Rebuilt, error) {
+func (c Channel) rebuild(ctx context.Context, s *source) (*node.Rebuilt, error) {
 	if err := os.RemoveAll(c.scratch()); err != nil {
 		return nil, err
 	}
 	cfg := node.Config{FS: vfs.Default, Dir: c.scratch(), Engines: policies.NewEngines(),
-		Genesis: c.Genesis, Log: bootstrap.QuietLog(), Rejoin: rejoin}
-	if c.replica {
-		cfg.Rejoin, cfg.ForReplica = false, true
-	}
+		Genesis: c.Genesis, Log: bootstrap.QuietLog(), ForReplica: c.replica}
 	return node.Rebuild(ctx, cfg, s.note, s.bundles)
+}
+
+// StartEmpty creates the node's data directory at genesis, so that the node fetches the whole log. A member's node
+// signs nothing until a quorum has reported what it signed before.
+func (c Channel) StartEmpty() error {
+	return bootstrap.InitData(c.Data, c.scratch(), c.Genesis, !c.replica)
 }

@@ -29,7 +29,7 @@ type ClockReset struct {
 // A block that was not final is dropped, because no client has been told of it.
 //
 // ResetClock fails with reason.NotAuthorised unless the channel has one member and the key is its governance key, with
-// reason.NothingChanges if nothing is dated ahead, and otherwise like [NewSurvey].
+// reason.NothingChanges if nothing is dated ahead, and otherwise like [NewSurvey] and [Survey.Outgrown].
 func ResetClock(ctx context.Context, c Channel, governance ledger.Signer, now time.Time) (_ *ClockReset, err error) {
 	c.finalOnly = true
 	s, err := NewSurvey(ctx, c, nil)
@@ -63,6 +63,8 @@ func (s *Survey) checkReset(governance ledger.Signer, now time.Time) (misdated t
 	switch {
 	case err != nil:
 		return misdated, err
+	case s.outgrown != nil:
+		return misdated, s.outgrown
 	case len(set.Members) > 1:
 		return misdated, reason.New(reason.NotAuthorised, "the channel has %d members, and only a sole member can "+
 			"reset its clock; correct the clock and restart the node", len(set.Members))

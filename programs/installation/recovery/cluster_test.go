@@ -113,8 +113,7 @@ func TestRestoreFromAnOldBackup(t *testing.T) {
 	c.publish("ca-d")
 
 	c.lose("ca-d")
-	_, err = Restore(c.ctx, channelAt(c.C, c.Dir("ca-d")), backup)
-	testkit.Check(t, err)
+	testkit.Check(t, rejoin(t, c.channel("ca-d"), backup))
 	_, err = os.Stat(c.Dir("ca-d") + "/handovers/2")
 	testkit.Check(t, err)
 	c.Start("ca-d")

@@ -27,32 +27,9 @@ const (
 	maxHealth  = 1 << 20 // bytes
 )
 
-// CheckNobodyJoining fails with reason.StaleCopy if the surveyed copy has a single member, and others may have joined
-// since without leaving evidence. Only the member's owner can know that they have not.
-func (s *Survey) CheckNobodyJoining(ctx context.Context) error {
-	set, err := s.best.Members()
-	c := s.channel.config
-	if err != nil || len(set.Members) > 1 || c != nil && set.ByName(c.Member) == nil {
-		return err
-	}
-	name, err := s.newcomer(ctx, set)
-	doubt := name + " was about to join at the time of " + s.from
-	switch {
-	case err != nil:
-		return err
-	case name != "":
-	case c != nil && !c.KeysOpened():
-		doubt = "no peer was asked for new members, because the node's keys are in a module or an agent"
-	default:
-		return nil
-	}
-	return reason.New(reason.StaleCopy, "%s, so continuing may fork the ledger; pass --force if nobody has joined "+
-		"since, and otherwise see \"A backup from before others joined\" in docs/guides/member/backups.md", doubt)
-}
-
-// newcomer returns the name of a member that a pending admission or a live proposal adds to a set, or "". It goes by
-// the time of the copy, because what has lapsed by now may have succeeded before.
-func (s *Survey) newcomer(ctx context.Context, set *ledger.MemberSet) (string, error) {
+// Newcomer returns the name of a member that a pending admission or a live proposal adds to the surveyed set, or "". It
+// goes by the time of the copy, because what has lapsed by now may have succeeded before.
+func (s *Survey) Newcomer(ctx context.Context, set *ledger.MemberSet) (string, error) {
 	then := s.best.Plan(0).Time
 	for rec, err := range s.best.Records(ctx, record.KindAdmission, nil, nil) {
 		var a record.Admission
@@ -94,10 +71,22 @@ func addedBy(bodies [][]byte, set *ledger.MemberSet) *ledger.Member {
 	return nil
 }
 
-// AskNodes asks the nodes at some URLs for the member sets of a channel from [ChannelOf], and returns the newest whose
-// signatures are valid. It ignores a node that does not answer or has another ledger. It fails with
-// reason.DatabaseInUse if one of them is the channel's own member.
-func (c Channel) AskNodes(ctx context.Context, urls []string) (node.Sighting, error) {
+// LookAround adds the member sets that some trust policy files and nodes show to a channel from [ChannelOf]. The files
+// need not exist, and the nodes need not answer. It fails with reason.DatabaseInUse if one of the nodes is the
+// channel's own member.
+func (c *Channel) LookAround(ctx context.Context, policies, urls []string) error {
+	inPolicies, err := c.config.SeenInPolicies(policies...)
+	if err != nil {
+		return err
+	}
+	atNodes, err := c.askNodes(ctx, urls)
+	c.Seen = append(c.Seen, inPolicies, atNodes)
+	return err
+}
+
+// askNodes returns the newest member set with valid signatures that the nodes at some URLs have. It ignores a node of
+// another ledger.
+func (c Channel) askNodes(ctx context.Context, urls []string) (node.Sighting, error) {
 	asking, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	seen, own := make([]node.Sighting, len(urls)), make([]bool, len(urls))
@@ -110,7 +99,7 @@ func (c Channel) AskNodes(ctx context.Context, urls []string) (node.Sighting, er
 			}
 			number, foreign := c.setAt(asking, address)
 			seen[i] = node.Sighting{Set: number, Source: "the node at " + redacted(address)}
-			own[i] = !foreign && h.Member == c.config.Member
+			own[i] = !foreign && !c.replica && h.Member == c.config.Member
 		})
 	}
 	wg.Wait()

@@ -62,8 +62,11 @@ func (s *Survey) nextLog() uint64 {
 	return max(s.best.Plan(0).Start.Log+ledger.ContinuationGap, s.own.promises().Sealed+1)
 }
 
-// checkLog checks that the plan's log can be opened, and that this member has promised nothing about it.
+// checkLog checks that the plan's log can be opened without a fork, and that this member has promised nothing about it.
 func (s *Survey) checkLog(p *layout.Plan) error {
+	if s.outgrown != nil {
+		return s.outgrown
+	}
 	if first, last := p.Start.Log+ledger.ContinuationGap, s.best.FinalLog()+maxLogGap; p.Log < first || p.Log > last {
 		return reason.New(reason.BadApproval, "the plan opens log %d, but must open one from %d to %d",
 			p.Log, first, last)
@@ -94,7 +97,7 @@ func (s *Survey) Check(f *offer.File, now time.Time) error {
 	switch have := s.best.Plan(p.Log); {
 	case have.Start.Compare(p.Start) > 0:
 		return reason.New(reason.StaleCopy, "%s has %d entries in log %d, but the plan keeps %d entries of log %d; "+
-			"if the channel is running again, use quorate node restore or quorate node recover",
+			"if the channel is running again, use quorate restore",
 			s.from, have.Size, have.Start.Log, p.Size, p.Start.Log)
 	case have != *p:
 		return reason.New(reason.BadCopy, "the sources lead to height %d of log %d with root %x, "+
@@ -129,11 +132,13 @@ func (s *Survey) Apply(f *offer.File, now time.Time) (previous string, err error
 	return s.install(fmt.Sprintf("log-%d", log))
 }
 
-// Rejoin replaces the member's data directory with the surveyed copy, as [Restore] creates one: the node signs nothing
-// until a quorum has reported what it signed before. The results are those of Apply. Only Close may follow.
+// Rejoin replaces the node's data directory with the surveyed copy. A member's node then signs nothing until a quorum
+// has reported what it signed before. The results are those of Apply. Only Close may follow.
 func (s *Survey) Rejoin() (previous string, err error) {
-	if err := s.best.Rejoin(); err != nil {
-		return "", err
+	if !s.channel.replica {
+		if err := s.best.Rejoin(); err != nil {
+			return "", err
+		}
 	}
 	return s.install("restore")
 }
@@ -145,11 +150,8 @@ func (s *Survey) install(event string) (previous string, err error) {
 	if i := slices.IndexFunc(s.sources, func(x *source) bool { return x.name == c.OwnBackup }); i >= 0 {
 		err = errors.Join(err, copyFiles(s.sources[i].files, keptFiles, writeInto(c.scratch())))
 	}
-	if !c.IgnoreOwn { // The node submits its crash statements again once it runs.
-		kept := slices.Concat(keptFiles, []string{layout.Statements + "/*"})
-		err = errors.Join(err, copyFiles(s.own.files, kept, writeInto(c.scratch())))
-	}
-	if err != nil {
+	kept := slices.Concat(keptFiles, []string{layout.Statements + "/*"}) // The node submits its statements again.
+	if err := errors.Join(err, copyFiles(s.own.files, kept, writeInto(c.scratch()))); err != nil {
 		return "", err
 	}
 	if bootstrap.RemoveIfEmpty(c.Data) != nil {

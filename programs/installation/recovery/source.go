@@ -32,7 +32,7 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// A source is an unverified copy of a channel's log: a backup, a node's or an auditor's directory, or a running node.
+// A source is an unverified copy of a channel's log: an export, a backup, a directory or a running node.
 type source struct {
 	name      string
 	note      []byte // its newest checkpoint; nil if it has none
@@ -41,7 +41,7 @@ type source struct {
 	certified certified
 	files     fs.FS         // laid out like a data directory; nil for a URL
 	running   bool          // a node has locked the directory
-	complete  bool          // the directory has a readable index and a signer memory
+	sound     bool          // the directory has a readable index, and no damage to its entries is known
 	seen      node.Sighting // the member set in the directory's index
 	close     func() error
 }
@@ -56,10 +56,10 @@ type certified struct {
 // certifiedFile is the name of the encoded certified in a backup.
 const certifiedFile = "certified"
 
-// openSource opens a URL, a directory or a backup file. The caller must close the result.
-func openSource(ctx context.Context, name, channel string) (*source, error) {
+// openSource opens a URL, a directory, an export or the node's own backup. The caller must close the result.
+func (c Channel) openSource(ctx context.Context, name string) (*source, error) {
 	if strings.HasPrefix(name, "http://") || strings.HasPrefix(name, "https://") {
-		return openNode(ctx, name, channel)
+		return openNode(ctx, name, c.Name)
 	}
 	info, err := os.Stat(name)
 	if err != nil {
@@ -72,7 +72,12 @@ func openSource(ctx context.Context, name, channel string) (*source, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := channelIn(&archive.Reader, name, channel)
+	s, err := channelIn(&archive.Reader, name, c.Name)
+	if _, absent := fs.Stat(archive, ConfigEntry); absent == nil && name != c.OwnBackup {
+		err = reason.New(reason.BadCopy, "%s is a backup with its owner's private keys, which nobody else may have; "+
+			"its owner restores it with quorate restore, and shares only the file from quorate node continue export",
+			name)
+	}
 	if err != nil {
 		return nil, errors.Join(err, archive.Close())
 	}
@@ -111,7 +116,7 @@ func openBackup(name string) (*zip.ReadCloser, error) {
 		return nil, err
 	}
 	if err != nil {
-		return nil, reason.New(reason.BadCopy, "%s is not a backup of a node: %v", name, err)
+		return nil, reason.New(reason.BadCopy, "%s is not an export of a log: %v", name, err)
 	}
 	return archive, nil
 }
@@ -166,8 +171,7 @@ func openDirectory(dir string) (*source, error) {
 	if s.running = errors.Is(err, fsck.ErrInUse); err != nil || len(final.Checkpoint) == 0 {
 		return s, nil
 	}
-	_, err = fs.Stat(s.files, layout.Signer)
-	s.complete = err == nil
+	s.sound = true
 	if set, err := fsck.MemberSet(vfs.Default, dir); err == nil {
 		s.seen = node.Sighting{Set: set.Number, Source: dir}
 	}

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -33,6 +35,7 @@ type Survey struct {
 	building bool // the scratch directory belongs to this survey
 	best     *node.Rebuilt
 	from     string // the source of best's position
+	outgrown error  // see Outgrown
 }
 
 // A SourceReport says what one source claims, and whether that counts.
@@ -43,12 +46,11 @@ type SourceReport struct {
 	Ignored string `json:"ignored,omitempty"` // why the claim does not count
 }
 
-// NewSurvey examines the member's own data directory and the named sources. A source is a backup, an auditor's
-// directory, a node's data directory or a node's URL. The member's node must be stopped.
+// NewSurvey examines the node's own data directory and the named sources. A source is an export, Channel.OwnBackup, an
+// auditor's directory, a node's data directory or a node's URL. The node must be stopped.
 //
 // NewSurvey ignores what no quorum has signed. It fails with reason.BadCopy if nothing remains. It fails with
-// reason.StaleCopy if a source proves a position that cannot be reached from the best valid copy, or if
-// that copy has a single member and the channel is known to have a later member set.
+// reason.StaleCopy if a source proves a position that cannot be reached from the best valid copy.
 func NewSurvey(ctx context.Context, c Channel, sources []string) (_ *Survey, err error) {
 	s := &Survey{channel: c}
 	defer func() {
@@ -68,7 +70,11 @@ func NewSurvey(ctx context.Context, c Channel, sources []string) (_ *Survey, err
 	if err := s.followCertificates(); err != nil {
 		return nil, err
 	}
-	if err := s.checkNotOutgrown(ctx); err != nil {
+	if s.from == s.own.name { // Validation takes the first entries from the genesis block, and misses damage to them.
+		discard := func(string, []byte) error { return nil }
+		s.own.sound = s.own.sound && copyEntries(ctx, s.own, checkpointOf(s.own.note), discard) == nil
+	}
+	if err := s.lookForLaterSets(ctx); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -77,15 +83,42 @@ func NewSurvey(ctx context.Context, c Channel, sources []string) (_ *Survey, err
 // Members returns the member set at the surveyed position.
 func (s *Survey) Members() (*ledger.MemberSet, error) { return s.best.Members() }
 
+// Time returns the time of the block at the surveyed position.
+func (s *Survey) Time() time.Time { return s.best.Plan(0).Time.Time().UTC() }
+
 // From returns the name of the source that has the surveyed position. The member's own directory wins a tie.
 func (s *Survey) From() string { return s.from }
 
-// OwnIsComplete reports whether the member's own directory has the surveyed position, an index and a signer memory.
-func (s *Survey) OwnIsComplete() bool { return s.from == s.own.name && s.own.complete }
+// OwnIsComplete reports whether the node's own directory has the surveyed position, undamaged entries and an index. A
+// member's must also have a signer memory.
+func (s *Survey) OwnIsComplete() bool {
+	_, err := fs.Stat(s.own.files, layout.Signer)
+	return s.from == s.own.name && s.own.sound && (err == nil || s.channel.replica)
+}
 
-// checkNotOutgrown refuses a copy from when the channel had one member, if anything shows a later member set. That
-// member is a quorum of the copy, so it could fork the log without anybody's help.
-func (s *Survey) checkNotOutgrown(ctx context.Context) error {
+// Outgrown returns an error with reason.StaleCopy if the copy is from when the channel had one member, and anything
+// shows a later member set. That member is a quorum of the copy, so it could fork the log without anybody's help. No
+// plan and no clock reset can start from such a copy.
+func (s *Survey) Outgrown() error { return s.outgrown }
+
+// CheckSeveralMembers refuses a copy with one member. That member needs nobody's signature for a new log, so it must go
+// through a restore, which asks its owner what no copy can show.
+func (s *Survey) CheckSeveralMembers() error {
+	set, err := s.best.Members()
+	if err != nil || len(set.Members) > 1 {
+		return err
+	}
+	return cmp.Or(s.outgrown, error(reason.New(reason.StaleCopy, "%s has only the member %s; "+
+		"if that is still so, it runs quorate restore, and otherwise pass a newer copy", s.from, set.Members[0].Name)))
+}
+
+// HasPeerAddress reports whether a source has stored the peer address of a member other than the named one.
+func (s *Survey) HasPeerAddress(own string) bool {
+	return slices.ContainsFunc(s.announcements(), func(a ledger.Announcement) bool { return a.Member != own })
+}
+
+// lookForLaterSets finds the result of Outgrown.
+func (s *Survey) lookForLaterSets(ctx context.Context) error {
 	set, err := s.best.Members()
 	if err != nil || len(set.Members) > 1 {
 		return err
@@ -106,9 +139,9 @@ func (s *Survey) checkNotOutgrown(ctx context.Context) error {
 		seen = append(slices.Clip(seen), inFiles, atPeers, s.own.seen)
 	}
 	if newest := node.Newest(seen...); newest.Set > set.Number {
-		return reason.New(reason.StaleCopy, "the members have changed since this copy: %s has member set %d, "+
+		s.outgrown = reason.New(reason.StaleCopy, "the members have changed since this copy: %s has member set %d, "+
 			"but %s shows set %d, so continuing would fork the ledger; use a newer backup, "+
-			"or see \"A backup from before others joined\" in docs/guides/member/backups.md",
+			"or run quorate restore with --peer and another member's peer address",
 			s.from, set.Number, newest.Source, newest.Set)
 	}
 	return nil
@@ -135,17 +168,17 @@ func (s *Survey) open(ctx context.Context, names []string) error {
 	if s.own = own; s.own.running {
 		return fmt.Errorf("%s is in use; stop this member's node first", s.channel.Data)
 	}
-	if s.own.note != nil && !s.channel.IgnoreOwn {
+	if s.own.note != nil {
 		s.add(s.own)
 	}
 	for _, name := range names {
-		x, err := openSource(ctx, name, s.channel.Name)
+		x, err := s.channel.openSource(ctx, name)
 		if err != nil {
 			return err
 		}
 		if s.add(x); x.note == nil {
 			return reason.New(reason.BadCopy,
-				"%s has no checkpoint; name a backup, an auditor's directory or a node's data directory", name)
+				"%s has no checkpoint; name an export, an auditor's directory or a node's data directory", name)
 		}
 	}
 	if _, err := fs.Stat(s.own.files, layout.Genesis); err != nil {
@@ -189,7 +222,7 @@ func (s *Survey) rebuildBest(ctx context.Context) error {
 	slices.SortStableFunc(candidates, func(a, b *source) int { return compareNotes(b.note, a.note) })
 	reasons := []string{"no source has a valid copy of channel " + s.channel.Name}
 	for _, x := range candidates {
-		r, err := s.channel.rebuild(ctx, x, false)
+		r, err := s.channel.rebuild(ctx, x)
 		if err == nil || !isSourceFault(ctx, err) {
 			s.best, s.from = r, x.name
 			return err
@@ -221,7 +254,7 @@ func (s *Survey) compareCheckpoints() error {
 				return err
 			}
 			if !contained {
-				return s.unreachable(x, fmt.Sprintf("cosigned %d entries in log %d", cp.Size, cp.Log()),
+				return s.unreachable(x, fmt.Sprintf("%d final entries in log %d", cp.Size, cp.Log()),
 					s.Sources[i].Ignored)
 			}
 		}
@@ -252,7 +285,8 @@ func (s *Survey) followCertificates() error {
 	}
 	c := highest.certified.Certificate
 	if err := s.best.Extend(c, blocks); err != nil {
-		return s.unreachable(highest, fmt.Sprintf("voted for height %d in log %d", c.Height, c.Log), err.Error())
+		proof := fmt.Sprintf("a certified block at height %d in log %d", c.Height, c.Log)
+		return s.unreachable(highest, proof, err.Error())
 	}
 	s.from = highest.name
 	return nil
@@ -265,9 +299,9 @@ func (s *Survey) unreachable(x *source, proof, why string) error {
 	}
 	advice := "leave that source out"
 	if x == s.own {
-		advice = "move that directory away"
+		advice = "move that directory out of the folder"
 	}
-	return reason.New(reason.StaleCopy, "%s proves that a quorum %s, which the valid copy in %s does not reach%s; "+
-		"find a better copy, or %s to accept the loss",
+	return reason.New(reason.StaleCopy, "%s proves that the ledger had %s, which the valid copy in %s does not "+
+		"reach%s; find a better copy, or %s to accept the loss",
 		x.name, proof, s.from, why, advice)
 }

@@ -132,6 +132,18 @@ func apply(t *testing.T, at Channel, f *offer.File, sources ...string) error {
 	return err
 }
 
+// rejoin gives a member the log of an export.
+func rejoin(t *testing.T, at Channel, export string) error {
+	at.OwnBackup = export
+	s, err := NewSurvey(t.Context(), at, []string{export})
+	if err != nil {
+		return err
+	}
+	_, err = s.Rejoin()
+	testkit.Check(t, s.Close())
+	return err
+}
+
 // votes returns a certificate with the votes of the named members for a block.
 func votes(t *testing.T, c *ledgertest.Consortium, b *ledger.Block, members ...string) *ledger.QuorumCertificate {
 	var all []ledger.SignedLogVote
@@ -317,7 +329,7 @@ type withID struct {
 
 func (w withID) KeyID() ledger.Hash { return w.id }
 
-func TestBackupAndRestore(t *testing.T) {
+func TestExportAndRejoin(t *testing.T) {
 	c := ledgertest.Bootstrap(1, 4)
 	log := ledgertest.NewChronicle(c)
 	for i := range 90 { // These blocks fill one entry bundle, and are validated in two batches.
@@ -345,23 +357,17 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 
 	restored := wiped(t, c)
-	if done, err := Restore(t.Context(), restored, backup); err != nil || done.Entries != log.State.Size() {
-		t.Fatalf("restored %+v, %v; want %d entries", done, err, log.State.Size())
-	}
-	if _, err := Restore(t.Context(), restored, backup); err == nil {
-		t.Error("Restore replaced existing data")
-	}
+	testkit.Check(t, rejoin(t, restored, backup))
 	for name, want := range map[string]bool{layout.Rejoin: true, layout.Signer: false, "evidence/ca-d-7": true} {
 		if _, err := fs.Stat(os.DirFS(restored.Data), name); (err == nil) != want {
 			t.Errorf("the restored %s: %v", name, err)
 		}
 	}
 
-	_, err = Backup(t.Context(), new(bytes.Buffer), channelAt(c, damaged(t, log)))
+	_, err = Export(t.Context(), new(bytes.Buffer), channelAt(c, damaged(t, log)))
 	wantCode(t, err, reason.BadCopy)
 	other := ledgertest.Bootstrap(2, 4)
-	_, err = Restore(t.Context(), wiped(t, other), backup)
-	wantCode(t, err, reason.BadCopy)
+	wantCode(t, rejoin(t, wiped(t, other), backup), reason.BadCopy)
 }
 
 func FuzzBackup(f *testing.F) {

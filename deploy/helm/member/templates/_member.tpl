@@ -31,8 +31,8 @@ spec: {{- toYaml (merge (dict "accessModes" (list "ReadWriteOncePod")) .spec) | 
 {{- define "member.task" -}}
 {{- $task := .root.Values.task -}}
 {{- $commands := dict
-  "recover" (list "/usr/bin/quorate" "node" "recover" "--config" .file)
-  "restore" (list "/usr/bin/quorate" "node" "restore" "--yes" "--config" .file
+  "recover" (list "/usr/bin/quorate" "restore" "--config" .file)
+  "restore" (list "/usr/bin/quorate" "restore" "--yes" "--config" .file
     (print "/backups/" (.root.Values.backup.file | default "latest")))
   "shell" (list "/bin/sh" "-c" "trap exit TERM; sleep infinity & wait") -}}
 {{- if not (hasKey $commands $task) }}

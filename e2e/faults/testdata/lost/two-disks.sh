@@ -1,6 +1,6 @@
 # Two of four members lose their disks. All keys and two complete logs survive.
 publish first
-says 'backed up channel main' quorate node backup "$(config a)" stale.zip
+says 'exported channel main' quorate node continue export "$(config a)" stale.zip
 [ "$(stat -c %a stale.zip)" = 600 ]
 publish second
 publish late
@@ -13,7 +13,7 @@ revoke_late() { quorate cert revoke --node "${URL[a]}" --signer q/orgs/acme/admi
 refuses 'Not revoked yet' revoke_late --wait 1s
 
 # The ordinary recovery of one member cannot succeed, and leaves a directory that the plan replaces.
-quorate node recover "$(config c)"
+quorate restore "$(config c)"
 refuses 'stop this member.s node first' quorate node continue plan "$(config a)" "${QUORUM[@]}" main.plan
 
 # A plan from a stale backup is refused by a member, or with a source, that knows more.
@@ -22,7 +22,7 @@ refuses stale-copy quorate node continue check "$(config d)" --source stale.zip 
 crash a b
 refuses stale-copy quorate node continue check "$(config b)" stale.plan
 
-for m in a b; do quorate node backup "$(config $m)" $m.zip; done
+for m in a b; do quorate node continue export "$(config $m)" $m.zip; done
 SOURCES=(--source a.zip --source b.zip --source stale.zip)
 refuses bad-approval quorate node continue plan "$(config a)" --member ca-a --member ca-b main.plan
 quorate node continue plan "$(config a)" "${SOURCES[@]}" "${QUORUM[@]}" main.plan

@@ -1,4 +1,4 @@
-package serve
+package backups
 
 import (
 	"bytes"
@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -32,10 +31,7 @@ import (
 // restoredAdmin is the admin who gets all roles after a restore has removed the others.
 const restoredAdmin = "admin"
 
-// maxUndone is how many undone revocations the text lists.
-const maxUndone = 50
-
-// restored is what "serve restore" prints.
+// restored is what "restore" prints.
 type restored struct {
 	*backup.Restored
 	Context   string `json:"context,omitempty"`    // the context that was saved or got the new admin file
@@ -45,35 +41,45 @@ type restored struct {
 	contextErr error
 }
 
-func newRestore() *cobra.Command {
+// NewRestore returns the command "restore".
+func NewRestore() *cobra.Command {
 	cfg := backup.RestoreConfig{Now: member.Clock}
 	var signer string
+	var sole bool
 	cmd := &cobra.Command{
-		Use:   "restore FILE --config FILE [--signer KEY]",
-		Short: "Restore an installation from a backup",
-		Long: `Restore what "quorate serve backup" wrote, into a new directory or over the stopped installation, and
-say what is lost. The directory is that of --config. The command keeps the files that it finds there, and a log or a
-database that is intact and newer than the backup. It keeps what it replaces under another name. If it fails, it
-changes nothing. If it is killed, run it again. No other copy of the installation may ever run again.
+		Use:   "restore [FILE] --config FILE",
+		Short: "Restore an installation, from a backup or from the other members",
+		Long: `Look at the directory of --config, the backup and the other members, say what the restore will do,
+and ask. The directory need not exist, and its daemon must be stopped. Without a backup, the command gives new data to a
+node that still has its configuration and its keys. No other copy of the installation may ever run again.
 
-An organisation that is alone needs its governance key, and can then start the daemon. If the database goes back, the
-command removes all admins, ends all logins, and gives your context a new admin file. See docs/guides/start.md.
+The command keeps the files that it finds, and a log or a database that is intact and newer than the backup. It keeps
+what it replaces under another name. If it fails, it changes nothing. If it is killed, run it again.
 
-A member of a consortium loses no log entry, because its node fetches them from the others. Its service, like one
-without a node, serves only CRLs, OCSP and CA certificates until an admin has repeated the lost revocations and run
-"quorate serve accept-restore". See docs/guides/operator/backups.md.`,
-		Example: "  quorate serve restore monday.zip --config corp/quorate.json --signer /media/safe/governance.key",
-		Args:    cobra.ExactArgs(1),
+One of several members loses no log entry, because its node fetches them from the others. A sole member loses what no
+copy has, and continues in a new log. That needs its governance key, and an answer that --yes does not give. See
+docs/guides/backups.md.`,
+		Example: "  quorate restore monday.zip --config corp/quorate.json --signer /media/safe/governance.key\n" +
+			"  quorate restore --config corp/quorate.json --peer partner=node.partner.example:8441",
+		Args: cobra.MaximumNArgs(1),
 	}
 	f := cmd.Flags()
 	f.StringVar(&cfg.Config, "config", "", "the configuration file, which need not exist")
-	f.StringVar(&signer, "signer", "", "the governance key; default: offline/governance.key next to --config")
+	f.StringVar(&signer, "signer", "", "a sole member's governance key; default: offline/governance.key by --config")
+	f.BoolVar(&sole, "sole-member", false,
+		"confirm that nobody has joined, that the organisation has not moved, and that the old machine is off")
+	f.StringToStringVar(&cfg.Peers, "peer", nil, "another member and its peer address, as NAME=HOST:PORT")
+	f.StringArrayVar(&cfg.Sources, "source", nil,
+		"a further copy of the log: an export, an auditor's directory or a node's URL; may be repeated")
+	f.StringVar(&cfg.Database, "database", "", "the postgres:// URL, if the configuration comes from the backup")
 	f.BoolVar(&cfg.Replace, "replace", false,
-		"overwrite newer settings, keys and database with the backup's, and give up damaged log entries")
-	f.BoolVar(&cfg.Force, "force", false, "restore although a member was about to join; only if none did")
-	cli.Irreversible(cmd, "This restores ARGS. No other copy of the installation may ever run again.")
-	return cli.Command(cli.Require(cmd, "config"), func(cmd *cobra.Command, args []string) (_ *restored, err error) {
-		cfg.Backup = args[0]
+		"overwrite a newer database with the backup's; one in PostgreSQL then counts as restored")
+	cli.Require(cli.YesFlag(cmd), "config")
+	return cli.Command(cmd, func(cmd *cobra.Command, args []string) (_ *restored, err error) {
+		if len(args) > 0 {
+			cfg.Backup = args[0]
+		}
+		cfg.Confirm = func(p *backup.Plan) error { return confirm(cmd, p, sole) }
 		cfg.Governance = func() (ledger.Signer, error) {
 			key, _, err := input.ReadSigner(cmp.Or(signer,
 				filepath.Join(filepath.Dir(cfg.Config), installation.GovernanceKey)))
@@ -101,11 +107,11 @@ without a node, serves only CRLs, OCSP and CA certificates until an admin has re
 // restore has ended in an existing one.
 func (r *restored) restoreContext(ctx context.Context) error {
 	cfg := r.Config
-	if cfg.Node == nil || cfg.Node.Replica != nil || !r.AccessEnded && r.Settings != backup.FromBackup {
+	if cfg.Node == nil || cfg.Node.Replica != nil || !r.EndAccess && !r.NewFolder {
 		return nil
 	}
 	var file admin.File
-	if r.AccessEnded {
+	if r.EndAccess {
 		if backup.URIOf(cfg.Path(cfg.Service.Admin.Key)) != "" {
 			return errors.New("no admin has a token, because admin.key was not used; run quorate serve admin recover")
 		}
@@ -200,75 +206,14 @@ func (r *restored) saveContext(ctx context.Context) (name string, err error) {
 }
 
 func showRestored(w io.Writer, r *restored) error {
-	say := func(format string, args ...any) { cli.PrintLine(w, format, args...) }
-	say("Restored %s from the backup of %s.", filepath.Dir(r.config), timestamp(r.BackupTime))
-	for _, paragraph := range [][]string{r.aboutLog(), r.aboutDatabase(), r.aboutFiles(), r.aboutModules()} {
-		if len(paragraph) > 0 {
-			say("")
-			cli.PrintLines(w, paragraph)
-		}
+	cli.PrintLine(w, "Restored %s.", filepath.Dir(r.config))
+	cli.PrintLines(w, append(r.aboutFiles(), r.aboutModules()...))
+	if r.OneOfTwo {
+		cli.PrintLine(w, "Stop the other member's node too, and run quorate node continue plan.")
+	} else {
+		cli.PrintLine(w, "Start the daemon, and take a new backup: quorate serve --config %s", r.config)
 	}
-	say("")
-	say("Start the daemon, and take a new backup: quorate serve --config %s", r.config)
 	return nil
-}
-
-func timestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-
-func (r *restored) aboutLog() []string {
-	switch {
-	case r.Log == "":
-		return nil
-	case r.Advice != "":
-		return []string{r.Advice}
-	case !r.Alone:
-		return []string{"The node fetches newer log entries from the other members, so none is lost."}
-	case r.Log == backup.FromFolder:
-		return []string{"Kept the folder's log, with its certificates and revocations, up to " +
-			timestamp(r.LogTime) + "."}
-	}
-	lines := []string{
-		"LOST: all log entries after " + timestamp(r.BackupTime) + ". Certificates from that time have no valid " +
-			"status, and revocations from that time are undone. Repeat those revocations first.",
-		"A gateway or other program that has read lost entries goes stale. Stop it, delete the directory with its " +
-			"copy of the log, and start it again.",
-		"If another member has joined since, do not start the daemon, because it would fork the log. See " +
-			`"A backup from before others joined" in docs/guides/member/backups.md.`,
-	}
-	if r.Database == backup.FromFolder || r.Database == backup.InPostgres {
-		lines = append(lines, "The service repeats the publications and revocations that its database has.")
-	}
-	return lines
-}
-
-func (r *restored) aboutDatabase() (lines []string) {
-	switch r.Database {
-	case backup.FromFolder:
-		return []string{"Kept the folder's database, which has all that the backup has. To go back, pass --replace."}
-	case backup.InPostgres:
-		lines = append(lines, "The database is in PostgreSQL, so it is not in the backup.")
-	case backup.FromBackup:
-		lines = append(lines, "LOST: all changes to the database after "+timestamp(r.BackupTime)+". Enrolment "+
-			"credentials, ACME accounts and subscribers that you ended since then work again. End them once more.")
-	}
-	for i, record := range r.Undone {
-		if i == 0 {
-			lines = append(lines, "The old database has these actions, which the backup lacks:")
-		}
-		if i == maxUndone {
-			lines = append(lines, fmt.Sprintf("  and %d more", len(r.Undone)-i))
-			break
-		}
-		lines = append(lines, "  "+strings.Join([]string{timestamp(record.Time), record.Action, record.Target}, " "))
-	}
-	switch {
-	case r.AccessEnded:
-		lines = append(lines, "All logins and offline credentials have ended, and all admins are removed but "+
-			restoredAdmin+", who has a new token.")
-	case r.Database == backup.FromBackup:
-		lines = append(lines, "If the service reports database-restored, follow docs/guides/operator/backups.md.")
-	}
-	return lines
 }
 
 func (r *restored) aboutFiles() (lines []string) {
