@@ -68,7 +68,7 @@ func (v *view) err() error {
 	switch {
 	case v.restored():
 		return reason.New(reason.DatabaseRestored,
-			"the changes %s, and possibly later ones, are missing; see quorate serve restore --help",
+			"the changes %s, and possibly later ones, are missing; see docs/guides/backups.md",
 			v.period())
 	case !v.compared:
 		return reason.New(reason.LedgerUnavailable,
