@@ -41,9 +41,9 @@ lost. See docs/guides/member/members.md.`,
 	}
 	signerFlag(cmd)
 	cli.TokenFlag(cmd, &f.token)
-	cmd.Flags().StringVar(&f.config, "config", "", "the quorate.json of your node")
+	cmd.Flags().StringVar(&f.config, "config", "", "configuration file of your node")
 	cmd.Flags().StringArrayVar(&f.existing, "key", nil,
-		"NAME=URI of a key in a module or an SSH agent, to use in place of a generated one; may be repeated")
+		"NAME=URI, where the KMS URI names a key to use in place of a generated one; may be repeated")
 	cmd.Flags().StringVar(&f.out, "out", "", "write the member set to this file, with --signer as its governance key")
 	return withSession(cli.Require(cmd, "config"), f.run, cli.ShowSummary)
 }
