@@ -227,7 +227,9 @@ func TestDamagedGenesisEntries(t *testing.T) {
 func TestLostDataNeedsRestore(t *testing.T) {
 	f := newFixture(t)
 	testkit.Check(t, os.RemoveAll(f.cfg.Node.Data))
-	_, err := installation.Start(t.Context(), f.cfg, io.Discard)
+	running := testkit.Must(installation.Start(t.Context(), f.cfg, io.Discard)) // The service outlives its node.
+	_, err := running.Node(t.Context())
+	testkit.Check(t, running.Stop())
 	for _, err := range []error{err, f.cfg.Node.CheckNeedsInit()} {
 		if err == nil || !strings.Contains(err.Error(), "quorate restore") {
 			t.Errorf("got %v, want the advice to restore", err)
