@@ -119,14 +119,14 @@ func (d *deployment) startOperator() {
 	d.await("database", "ready to accept connections")
 	d.must("op-one", `quorate join op
 		quorate serve move-database --config op/quorate.json --database postgres://quorate@database.example/postgres
-		rm op/state/service.db*; mv op/offline own/contexts/op-one/admin.json .
+		rm op/state/service.db*; mv own/contexts/op-one/admin.json .
 		jq '.trusted_proxies = {"`+addressOf("balancer")+
 		`": "proxy-protocol"} | .monitor = ":8449" | .components.login =
 			{listen: ":8444", url: "https://login.op-one.example:8444", issuer: "https://login.op-one.example:8444", phone_app: true}' \
 			op/quorate.json >edited
 		cat edited >op/quorate.json`)
 	for _, instance := range []string{"instance-1", "instance-2"} {
-		d.must("switch", fmt.Sprintf("cp -a ../op-one/op ../op-one/admin.json ../op-one/policy ../%s", instance))
+		d.must("switch", "tar c -C ../op-one --exclude offline op admin.json policy | tar xp -C ../"+instance)
 		d.start(instance, runService)
 	}
 	d.await("instance-1", "ready https")
@@ -313,7 +313,7 @@ func (d *deployment) checkKeysStayedHome() {
 	holders := d.keyHolders()
 	for _, paths := range holders {
 		if len(paths) > 1 &&
-			slices.ContainsFunc(paths, func(path string) bool { return !strings.Contains(path, "/svc/") }) {
+			slices.ContainsFunc(paths, func(path string) bool { return !strings.Contains(path, "/op/state/") }) {
 			d.t.Errorf("one private key is in %v", paths)
 		}
 	}
