@@ -60,7 +60,7 @@ func Ranges() []Range {
 		{1580, 1599, "Fraud warnings", "See docs/guides/operator/identity-services.md."},
 		{1600, 1619, "Admins and secrets of a service", "See docs/guides/operator/admins.md."},
 		{1620, 1639, "The audit trail and backups of a service", "See docs/guides/operator/audit.md."},
-		{1640, 1659, "Backups of a node, and lost quorums", "See docs/guides/member/backups.md."},
+		{1640, 1659, "Backups of a node, and lost quorums", "See docs/guides/backups.md."},
 		{1660, 1679, "Templates and the inventory", "See docs/guides/operator/templates.md."},
 		{1680, 1699, "Enrolment credentials", "See docs/guides/operator/credentials.md."},
 		{1700, 1719, "Phone numbers and subscriber records", "See docs/guides/operator/numbers.md."},

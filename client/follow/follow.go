@@ -218,7 +218,7 @@ func (f *Follower) checkAbandoned(ctx context.Context) error {
 	}
 	return fmt.Errorf("%w: log %d lacks some of the %d entries that were read from log %d; "+
 		"report the lost entries to the members, "+
-		"then stop this program and %s (see docs/guides/member/backups.md)",
+		"then stop this program and %s (see docs/guides/backups.md)",
 		ErrAbandoned, v.Log(), f.at.Size, f.at.Log(), cmp.Or(f.cfg.Reset, "delete its stored position"))
 }
 
