@@ -56,14 +56,6 @@ func scriptOpenSSH(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(os.WriteFile(ts.MkAbs(args[1]), pem.EncodeToMemory(block), 0o600))
 }
 
-// expand FILE replaces the variables in a file, such as $PORT_A, with their values.
-func scriptExpand(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 1 {
-		ts.Fatalf("usage: expand FILE")
-	}
-	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(os.Expand(ts.ReadFile(args[0]), ts.Getenv)), 0o644))
-}
-
 // hides SECRET,... PATH... checks that no file at or below the paths has a secret in its name or contents. A secret is
 // a literal string or a certificate's file, which is searched for in several encodings. With "!", every secret must be
 // found, which shows that the search works.

@@ -83,7 +83,6 @@ func scriptParams(t *testing.T) testscript.Params {
 			"openssh": scriptOpenSSH,
 			"hides":   scriptHides,
 			"asks":    scriptAsks,
-			"expand":  scriptExpand,
 			"replays": scriptReplays,
 
 			"leads": scriptLeads,
