@@ -105,8 +105,10 @@ func TestCommands(t *testing.T) {
 	contains(run(cli.ExitUsage, rotate...), "is not the governance key of ca-b")
 	contains(run(cli.ExitUsage, append(rotate, "--out", next, "--key", "admin=x")...), "--key must begin with")
 	run(cli.ExitYes, append(rotate, "--out", next)...)
-	decode(run(cli.ExitYes, "gov", "propose", signer("ca-a"), "--title", "new keys", "--json", next), &proposed)
-	contains(run(cli.ExitYes, "gov", "show", fmt.Sprint(proposed.Proposal)), "member ca-b gets new keys",
+	warned := run(cli.ExitYes, "gov", "propose", signer("ca-a"), "--title", "new keys", "--json", next)
+	contains(warned, "member ca-b gets new keys")
+	decode(warned[strings.Index(warned, "{"):], &proposed)
+	contains(run(cli.ExitYes, "gov", "show", fmt.Sprint(proposed.Proposal)),
 		"governance of ca-b: Ed25519, key id "+generated[0].ID)
 	contains(run(cli.ExitYes, "gov", "member", "change", signer("ca-a"), "--quorum", "4", "--dry-run"),
 		"quorum changes from 3 to 4")
