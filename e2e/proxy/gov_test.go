@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 )
@@ -35,9 +37,8 @@ func govCases() []commandCase {
 			[]string{"proposals", "records", "entries", "receipts"}, false, (*world).sameProposalOutput},
 		{"gov list", "gov list", (*world).approvedProposal, noArgs, []string{"proposals", "records", "entries"}, true,
 			nil},
-		{"gov member rotate", "gov member rotate", (*world).newNodeConfig, func(w *world, config string) []string {
-			return []string{"--config", config, "--signer", w.governance("ca-a"), "--out", config + ".next"}
-		}, []string{"records", "entries", "epoch"}, true, nil},
+		{"gov member rotate", "gov member rotate", (*world).newNodeConfig, (*world).rotateArgs,
+			[]string{"channel", "records", "entries", "epoch"}, true, (*world).followsTrueSet},
 	}
 }
 
@@ -114,6 +115,22 @@ func (w *world) approvedProposal() string {
 	logIndex := w.newProposal()
 	w.must("gov approve", w.voteArgs(logIndex)...)
 	return logIndex
+}
+
+func (w *world) rotateArgs(config string) []string {
+	return []string{"--config", config, "--signer", w.governance("ca-a"), "--out", config + ".next"}
+}
+
+// followsTrueSet reports whether a rotation follows the same member set as one that is made at the honest node. The
+// outputs differ, because each run generates its own keys.
+func (w *world) followsTrueSet(config, _ string) bool {
+	previous := func(config string) ledger.Hash {
+		chain := testkit.Must(ledger.ParseMemberChain(testkit.Must(os.ReadFile(config + ".next"))))
+		return testkit.Must(ledger.ParseMemberSet(chain.Links[0].Document)).Previous
+	}
+	honest := w.newNodeConfig()
+	code, _ := w.run(w.node, "gov member rotate", w.rotateArgs(honest)...)
+	return code == cli.ExitYes && previous(config) == previous(honest)
 }
 
 // newNodeConfig returns a configuration of ca-a in an empty folder, so that its real node gets no new keys.
