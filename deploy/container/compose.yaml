@@ -23,23 +23,23 @@ services:
     volumes: ["data:/data", "./genesis.json:/genesis.json:ro"]
   ca-a:
     <<: *node
-    command: [node, --config, q/members/ca-a/node.json]
-    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, node, --probe, --config, q/members/ca-a/node.json]}
+    command: [serve, --config, q/members/ca-a/quorate.json]
+    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, serve, --probe, --config, q/members/ca-a/quorate.json]}
     ports: ["127.0.0.1:8440:8440"]
   ca-b:
     <<: *node
-    command: [node, --config, q/members/ca-b/node.json]
-    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, node, --probe, --config, q/members/ca-b/node.json]}
+    command: [serve, --config, q/members/ca-b/quorate.json]
+    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, serve, --probe, --config, q/members/ca-b/quorate.json]}
     ports: ["127.0.0.1:8441:8440"]
   ca-c:
     <<: *node
-    command: [node, --config, q/members/ca-c/node.json]
-    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, node, --probe, --config, q/members/ca-c/node.json]}
+    command: [serve, --config, q/members/ca-c/quorate.json]
+    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, serve, --probe, --config, q/members/ca-c/quorate.json]}
     ports: ["127.0.0.1:8442:8440"]
   ca-d:
     <<: *node
-    command: [node, --config, q/members/ca-d/node.json]
-    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, node, --probe, --config, q/members/ca-d/node.json]}
+    command: [serve, --config, q/members/ca-d/quorate.json]
+    healthcheck: {<<: *probe, test: [CMD, /usr/bin/quorate, serve, --probe, --config, q/members/ca-d/quorate.json]}
     ports: ["127.0.0.1:8443:8440"]
 
 volumes:

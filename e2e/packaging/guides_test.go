@@ -16,8 +16,7 @@ import (
 
 // These pages have the commands that the tests run.
 const (
-	ceremonyGuide = "../../docs/guides/member/README.md"
-	nodeGuide     = "../../docs/guides/member/node.md"
+	foundingGuide = "../../docs/guides/member/README.md"
 	startGuide    = "../../docs/guides/start.md"
 	replicaGuide  = "../../docs/guides/replica.md"
 	packageGuide  = "../../deploy/README.md"
@@ -51,36 +50,37 @@ func initCommand(t *testing.T) string {
 	return command(t, startGuide, "## Get the first certificate", "quorate init ")
 }
 
-// ceremony returns a script for the numbered steps first to last of the founding ceremony. It needs testdata/common.sh.
-func ceremony(t *testing.T, first, last int) string {
-	_, text, found := strings.Cut(string(read(t, ceremonyGuide)), fmt.Sprintf("\n## %d. ", first))
-	if !found {
-		t.Fatalf("%s has no step %d", ceremonyGuide, first)
-	}
-	text, _, _ = strings.Cut(text, fmt.Sprintf("\n## %d. ", last+1))
-	placeholders := strings.NewReplacer("FINGERPRINT", "$(printed_fingerprint)", "INDEX", "$(printed_index)")
-
+// founding returns a script that follows the guide from four empty machines to a vendor's first certificate. It needs
+// testdata/common.sh, and leaves the members' daemons running.
+func founding(t *testing.T) string {
+	placeholders := strings.NewReplacer(
+		"FINGERPRINT", "$(printed_fingerprint)", "KEYS", "$(printed_keys)", "INDEX", "$(printed_index)")
 	var script strings.Builder
-	for _, step := range harness.Steps(text) {
-		if step.Text != "" {
-			fmt.Fprintf(&script, "on %s 'cat >%s' <<'END'\n%sEND\n", step.Machine, step.Path, step.Text)
-		}
+	for _, step := range harness.Steps(string(read(t, foundingGuide))) {
 		for _, to := range step.Recipients {
 			fmt.Fprintf(&script, "send %s '%s' %s %s\n", step.Machine, step.Path, to, step.Into)
 		}
 		var machine string
 		for _, line := range harness.Lines(step.Block) {
+			line, wanted, waits := strings.Cut(placeholders.Replace(line), "# until it shows ")
 			if name, ok := strings.CutPrefix(line, "# on "); ok {
 				machine = name
 			} else if command, ok := strings.CutSuffix(line, " &"); ok {
-				fmt.Fprintf(&script, "start %s %q\n", machine, command)
+				fmt.Fprintf(&script, "start %s %s\n", machine, quote(command))
+				// An applicant's node is not ready before the vote.
+				fmt.Fprintf(&script, "compgen -G $MACHINES/%s/'*/application' || await %[1]s\n", machine)
+			} else if waits {
+				fmt.Fprintf(&script, "eventually shows %s %s %s\n", wanted, machine, quote(line))
 			} else {
-				fmt.Fprintf(&script, "on %s %q\n", machine, placeholders.Replace(line))
+				fmt.Fprintf(&script, "on %s %s\n", machine, quote(line))
 			}
 		}
 	}
 	return script.String()
 }
+
+// quote makes a text one word of a shell script.
+func quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
 // machines is a directory with the working directory of each machine, as testdata/common.sh expects it.
 type machines struct {
@@ -120,6 +120,5 @@ func (m machines) must(script string) string {
 
 // on returns a script that runs a command in a machine's directory. The machine has the charts in deploy/helm.
 func on(machine, command string) string {
-	command = "[ -e deploy ] || ln -s ../deploy .; " + command
-	return fmt.Sprintf("on %s '%s'", machine, strings.ReplaceAll(command, "'", `'\''`))
+	return "on " + machine + " " + quote("[ -e deploy ] || ln -s ../deploy .; "+command)
 }

@@ -35,98 +35,85 @@ func chartCommands(t *testing.T, heading string, replacements ...string) []strin
 	return lines
 }
 
-// TestHelmConsortium takes the files of the founding ceremony and of "serve init" through the commands of the charts'
-// README, until a gateway admits a device that four members have published.
+// TestHelmConsortium takes the folders of four members and of an operator through the commands of the charts' README,
+// until a gateway admits a device that the members have published.
 func TestHelmConsortium(t *testing.T) {
 	c := clusterTest(t)
 	if c == nil {
 		return
 	}
+	c.must("add_members\n" + founding(t) + "create_service")
 	c.installMembers()
-	c.must(ceremony(t, 6, 7))
 	c.restoreMember()
 	c.installService()
 	c.installGateway()
 	c.loseQuorum()
-	c.checkNoOfflineKeys("*/keys/governance.key */keys/admin-1.key op-one/svc/root.key op-one/svc/admin.json")
+	c.checkNoOfflineKeys("*/*/offline/*.key op-one/contexts/contexts/*/admin.json")
 
-	install := command(t, chartsGuide, "## A member", "helm install ")
-	_, err := c.try(on("ca-a", strings.Replace(install, "install ca-a", "install again", 1)))
+	install := command(t, chartsGuide, "## An installation", "helm install ")
+	_, err := c.try(on("ca-a", strings.NewReplacer("install corp", "install again", "corp/", "ca/").Replace(install)))
 	if err == nil || !strings.Contains(err.Error(), `"meta.helm.sh/release-name" must equal "again"`) {
 		t.Errorf("a second release for one member: got %v, want Helm's refusal", err)
 	}
 	c.must("helm uninstall ca-a ca-b op-one gateway")
-	left := c.kubectl("get", "statefulsets,jobs,services,configmaps,persistentvolumeclaims", "--output", "name",
+	left := c.kubectl("get", "statefulsets,services,configmaps,persistentvolumeclaims", "--output", "name",
 		"--selector", "app.kubernetes.io/instance")
 	if strings.Count(left, "\n") != 8 || strings.Count(left, "persistentvolumeclaim/") != 8 {
 		t.Errorf("uninstalling left:\n%swant only the members' volumes", left)
 	}
 }
 
-// installMembers installs a release for each member of the ceremony. The last one has first run by hand.
+// forMember returns the replacements that fit the README's commands to a member of the consortium.
+func forMember(name string) []string {
+	return []string{"-C corp", "-C ca", "corp/", "ca/", "corp", name}
+}
+
+// installMembers moves the members to the cluster, one at a time. Only the founder's folder has a service.
 func (c *cluster) installMembers() {
-	install := func(member string) {
-		c.follow(member, chartCommands(c.t, "## A member", "ca-a", member)...)
-		c.nameService(member+".example", "quorate-"+member)
+	for _, member := range []string{"ca-a", "ca-b", "ca-c", "ca-d"} {
+		c.must("stop " + member + "; ip netns delete " + member) // Its commands reach the API server from now on.
+		c.installFolder(member, member+".example", forMember(member)...)
 	}
-	c.must(ceremony(c.t, 1, 4))
-	for i, member := range []string{"ca-a", "ca-b", "ca-c"} {
-		c.must(on(member, "quorate node init --config node.json"))
-		if install(member); i > 0 {
-			continue
-		}
-		// The first node waits for a quorum. The kubelet must leave it alone, and clients can ask it why it waits.
-		if c.awaitAlive("quorate-ca-a-0").ready() == nil {
-			c.t.Error("a node without a quorum is ready")
-		}
-		c.must("eventually curl -fsS http://ca-a.example:8440/healthz")
-	}
-	c.must(`add_machine ca-d 4; name_host ca-d.example 10.1.0.4
-		start ca-d 'quorate node --config node.json --init'; await ca-d; stop ca-d; ip netns delete ca-d`)
-	install("ca-d")
 	c.awaitReady("quorate-ca-a-0", "quorate-ca-b-0", "quorate-ca-c-0", "quorate-ca-d-0")
 	c.must("eventually curl -fsS http://ca-d.example:8440/readyz")
 }
 
-// restoreMember lets one member lose its volume twice. It comes back from a backup, and then without one.
+// restoreMember lets one member lose its volume, and come back from a backup.
 func (c *cluster) restoreMember() {
-	const published = `eventually quorate cert status --node http://ca-a.example:8440 dev1/cert.pem`
-	c.follow("ca-a", `eventually kubectl exec quorate-ca-a-0 -c backup -- test -e /backups/latest`)
-	c.follow("ca-a", "helm upgrade ca-a deploy/helm/member --reuse-values --set backup.keep=1")
-	c.awaitReady("quorate-ca-a-0")
-	c.follow("ca-a", chartCommands(c.t, "## Back up")...)
-	c.follow("ca-a", "test -s backup.zip", `[ "$(kubectl exec quorate-ca-a-0 -c backup -- ls /backups | wc -l)" = 2 ]`)
+	c.follow("ca-b", `eventually kubectl exec quorate-ca-b-0 -c backup -- test -e /backups/latest`)
+	c.follow("ca-b", "helm upgrade ca-b deploy/helm/quorate --reuse-values --set backup.keep=1")
+	c.awaitReady("quorate-ca-b-0")
+	c.follow("ca-b", chartCommands(c.t, "## Back up", forMember("ca-b")...)...)
+	c.follow("ca-b", "test -s backup.zip", `[ "$(kubectl exec quorate-ca-b-0 -c backup -- ls /backups | wc -l)" = 2 ]`)
 
-	for _, task := range []string{"task=restore", "task=recover"} {
-		lost := c.pods["quorate-ca-a-0"].volumes["state"]
-		c.follow("ca-a", chartCommands(c.t, "## Restore a member", "task=restore", task,
-			"ca-a-restore", "ca-a-"+strings.TrimPrefix(task, "task="))...)
-		if c.awaitReady("quorate-ca-a-0"); c.pods["quorate-ca-a-0"].volumes["state"] == lost {
-			c.t.Errorf("%s has kept the old volume", task)
-		}
-		c.must(on("new-cells", published))
+	lost := c.pods["quorate-ca-b-0"].volumes["state"]
+	c.follow("ca-b", "rm -r ca/moved ca/state")
+	c.follow("ca-b", chartCommands(c.t, "## Restore", append(forMember("ca-b"), " restore ", " restore --yes ")...)...)
+	if c.awaitReady("quorate-ca-b-0"); c.pods["quorate-ca-b-0"].volumes["state"] == lost {
+		c.t.Error("the restore has kept the old volume")
 	}
+	c.must(on("new-cells", "eventually quorate cert status --node http://ca-b.example:8440 dev1/cert.pem"))
 }
 
-// installService installs op-one's service, gets a certificate from it, and replaces its pod once.
+// installService moves op-one's service to PostgreSQL and installs it. It then gets a certificate from it, and replaces
+// its pod once.
 func (c *cluster) installService() {
 	source, err := url.Parse(storetest.Postgres(c.t))
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	c.must("mkdir " + databaseSockets + "; mount --bind " + source.Query().Get("host") + " " + databaseSockets +
-		"; chmod 711 " + databaseSockets + "; create_service --database 'postgres://quorate@/postgres?host=" +
-		databaseSockets + "'")
-	c.follow("op-one", chartCommands(c.t, "## An operator's service")...)
-	c.nameService("ca.op-one.example", "op-one")
-	c.awaitReady("op-one-0")
-	c.must("eventually curl -fsS http://ca.op-one.example/readyz")
-	c.must(on("op-one", `quorate authority credential add --service svc/admin.json --allow www.op-one.example \
-		--json >credential.json; enrol https://ca.op-one.example svc/root.pem www.op-one.example`))
+		"; chmod 711 " + databaseSockets + "; move_database")
+	c.follow("op-one", chartCommands(c.t, "## Several instances of a service")...)
+	c.nameService("ca.op-one.example", "quorate-op-one")
+	c.awaitReady("quorate-op-one-0")
+	c.must("eventually curl -fsS http://ca.op-one.example:8442/readyz")
+	c.must(on("op-one", `quorate authority credential add --allow www.op-one.example --json >credential.json
+		enrol https://ca.op-one.example:8443 svc/root.pem www.op-one.example`))
 
-	before := c.pods["op-one-0"]
-	c.follow("op-one", "helm upgrade op-one deploy/helm/service --reuse-values --set config.log=debug")
-	if c.awaitReady("op-one-0"); c.pods["op-one-0"] == before {
+	before := c.pods["quorate-op-one-0"]
+	c.follow("op-one", "helm upgrade op-one deploy/helm/quorate --reuse-values --set config.log=debug")
+	if c.awaitReady("quorate-op-one-0"); c.pods["quorate-op-one-0"] == before {
 		c.t.Error("a new configuration does not replace the pods")
 	}
 	c.must("eventually " + on("op-one", "check_urls cert.pem svc/root.pem"))
@@ -148,12 +135,12 @@ func (c *cluster) installGateway() {
 // loseQuorum stops two members. The other pods then cannot write, but they stay ready and relying parties get answers.
 func (c *cluster) loseQuorum() {
 	c.follow("ca-a", "helm uninstall ca-c ca-d")
-	c.must("eventually fails curl -fsS http://" + c.pods["quorate-ca-a-0"].ip + ":8449/readyz")
-	c.awaitReady("quorate-ca-a-0", "op-one-0")
+	c.must("eventually fails curl -fsS http://" + c.pods["quorate-ca-b-0"].ip + ":8449/readyz")
+	c.awaitReady("quorate-ca-b-0", "quorate-op-one-0")
 	c.must("eventually " + on("op-one", "check_urls cert.pem svc/root.pem"))
 }
 
-// TestHelmInstallation takes the folder of "quorate init" to the member chart, and restores it there from a backup. The
+// TestHelmInstallation takes the folder of "quorate init" to the chart, and restores it there from a backup. The
 // folder of "quorate join" then becomes the second member, without a change of the founder's release.
 func TestHelmInstallation(t *testing.T) {
 	c := clusterTest(t)
@@ -168,18 +155,18 @@ func TestHelmInstallation(t *testing.T) {
 	c.must("fails curl -sS http://ca.corp.example:8440/healthz; fails curl -sSk https://ca.corp.example:8445/")
 
 	c.follow("corp", "rm -r corp/moved corp/state")
-	c.follow("corp", chartCommands(t, "## Back up", "ca-a", "corp")...)
-	c.follow("corp", chartCommands(t, "## Restore an installation")...)
+	c.follow("corp", chartCommands(t, "## Back up")...)
+	c.follow("corp", chartCommands(t, "## Restore", " restore ", " restore --yes --sole-member ")...)
 	c.awaitReady("quorate-corp-0")
 	c.checkService("after.corp.example")
 
-	c.follow("corp", "helm upgrade corp deploy/helm/member --reuse-values --set config.node.listen=:8440")
+	c.follow("corp", "helm upgrade corp deploy/helm/quorate --reuse-values --set config.node.listen=:8440")
 	c.awaitReady("quorate-corp-0")
 	c.follow("corp", chartCommands(t, "### Manage it")...)
 	founder := c.pods["quorate-corp-0"]
 	c.must("add_machine partner 2; apply_as_partner")
 	c.must("ip netns delete partner") // Its commands reach the API server from now on.
-	c.installFolder("partner", "ledger.partner.example")
+	c.installFolder("partner", "ledger.partner.example", "corp", "partner")
 	if c.awaitAlive("quorate-partner-0").ready() == nil {
 		t.Error("a candidate is ready before its vote")
 	}
@@ -193,12 +180,10 @@ func TestHelmInstallation(t *testing.T) {
 	c.checkNoOfflineKeys("corp/corp/offline/*.key partner/partner/offline/*.key")
 }
 
-// installFolder moves the folder of the machine with the same name to the cluster.
-func (c *cluster) installFolder(name, host string) {
-	lines := harness.Lines(harness.Blocks(harness.Section(c.t, chartsGuide, "## An installation"), "sh")[0])
-	for _, line := range lines {
-		c.follow(name, strings.ReplaceAll(line, "corp", name))
-	}
+// installFolder moves the folder of a machine to the cluster. The replacements fit the README's commands to it.
+func (c *cluster) installFolder(name, host string, replacements ...string) {
+	block := harness.Blocks(harness.Section(c.t, chartsGuide, "## An installation"), "sh")[0]
+	c.follow(name, harness.Lines(strings.NewReplacer(replacements...).Replace(block))...)
 	c.nameService(host, "quorate-"+name)
 }
 

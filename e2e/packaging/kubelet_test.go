@@ -24,8 +24,7 @@ type object struct {
 		Name, UID string
 		Labels    map[string]string
 	}
-	Spec   json.RawMessage
-	Status struct{ Succeeded int }
+	Spec json.RawMessage
 }
 
 // podSpec has the fields of a pod that the test acts on.
@@ -94,16 +93,16 @@ func (c *cluster) decode(data []byte, value any) {
 }
 
 // sync stops and starts pods until they are those that the API server describes, and connects the Services to them. It
-// runs each new Job to its end, and only the first pod of a StatefulSet.
+// runs only the first pod of a StatefulSet.
 func (c *cluster) sync() {
 	c.t.Helper()
 	var list struct{ Items []object }
-	c.decode([]byte(c.kubectl("get", "statefulsets,jobs,pods,services", "--output", "json")), &list)
+	c.decode([]byte(c.kubectl("get", "statefulsets,pods,services", "--output", "json")), &list)
 	wanted := map[string]*pod{}
 	for _, o := range list.Items {
 		if o.Kind == "Service" {
 			c.listen(o)
-		} else if o.Status.Succeeded == 0 {
+		} else {
 			p := c.podOf(o)
 			wanted[p.name] = p
 		}
@@ -121,7 +120,7 @@ func (c *cluster) sync() {
 	c.route()
 }
 
-// podOf returns the pod of a StatefulSet, a Job or a Pod. It adds a volume for each claim template.
+// podOf returns the pod of a StatefulSet or a Pod. It adds a volume for each claim template.
 func (c *cluster) podOf(o object) *pod {
 	var controller struct {
 		Template struct {
@@ -171,18 +170,8 @@ func (c *cluster) startPod(p *pod) {
 	}
 	c.fillVolumes(p)
 
-	toTheEnd := p.InitContainers
-	if p.owner.Kind == "Job" {
-		toTheEnd = slices.Concat(toTheEnd, p.Containers)
-	}
-	for _, container := range toTheEnd {
+	for _, container := range p.InitContainers {
 		run(c.t, "nsenter", slices.Concat(c.enter(p, container), container.Command, container.Args)...)
-	}
-	if p.owner.Kind == "Job" {
-		c.setStatus(p.owner, fmt.Sprintf(`{"succeeded": 1, "startTime": %q, "completionTime": %[1]q, "conditions": [
-			{"type": "SuccessCriteriaMet", "status": "True"}, {"type": "Complete", "status": "True"}]}`,
-			time.Now().UTC().Format(time.RFC3339)))
-		return
 	}
 	for _, container := range p.Containers {
 		enter := c.enter(p, container)
@@ -193,13 +182,9 @@ func (c *cluster) startPod(p *pod) {
 		p.stops = append(p.stops, func() { os.Remove(file) })
 	}
 	if c.pods[p.name] = p; p.owner.Kind == "Pod" {
-		c.setStatus(p.owner, `{"conditions": [{"type": "Ready", "status": "True"}]}`)
+		c.kubectl("patch", "pod", p.name, "--subresource=status", "--type=merge",
+			"--patch", `{"status": {"conditions": [{"type": "Ready", "status": "True"}]}}`)
 	}
-}
-
-func (c *cluster) setStatus(o object, status string) {
-	c.kubectl("patch", o.Kind, o.Metadata.Name, "--subresource=status", "--type=merge",
-		"--patch", `{"status": `+status+"}")
 }
 
 // stopPod kills a pod's containers. The next sync replaces the pod if it is still wanted.

@@ -87,7 +87,7 @@ func TestDebianPackage(t *testing.T) {
 			t.Errorf("%s cannot use PKCS#11", program)
 		}
 	}
-	for _, unit := range []string{"quorate", "quorate-node", "quorate-serve", "quorate-gateway", "quorate-slice-gate"} {
+	for _, unit := range []string{"quorate", "quorate-gateway", "quorate-slice-gate"} {
 		t.Run(unit, func(t *testing.T) { checkUnit(t, root, unit+".service") })
 	}
 }

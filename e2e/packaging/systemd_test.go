@@ -19,7 +19,7 @@ import (
 )
 
 // TestSystemd boots systemd in a container, installs the Debian package there, and follows the guides to its units. The
-// steps are in testdata. They find the guides' commands in files such as /mnt/guides/node.
+// steps are in testdata. They find the guides' commands in files such as /mnt/guides/init.
 func TestSystemd(t *testing.T) {
 	testtier.Soak(t)
 	harness.Uses(t)
@@ -32,11 +32,9 @@ func TestSystemd(t *testing.T) {
 	section := func(page, heading string) string { return strings.Join(commands(t, page, heading), "\n") }
 	installation := harness.Blocks(harness.Section(t, startGuide, "## Run it as a service"), "sh")
 	guides := map[string]string{
-		"ceremony":         ceremony(t, 1, 5),
-		"vendor":           ceremony(t, 6, 7),
-		"node":             section(nodeGuide, "## Starting"),
-		"replica":          section(replicaGuide, "## Run it as a service"),
-		"service":          section(packageGuide, "### An operator's service"),
+		"founding":         founding(t),
+		"replica":          command(t, replicaGuide, "# Run a replica", "quorate join "),
+		"node-override":    nodeOverride(t),
 		"init":             initCommand(t),
 		"installation":     installation[0] + installation[1],
 		"move-back":        installation[4],

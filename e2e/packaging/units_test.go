@@ -26,6 +26,7 @@ func TestUnits(t *testing.T) {
 		units[filepath.Base(file)] = string(read(t, file))
 	}
 	units["gateway-as-root.service"] = units["quorate-gateway.service"] + gatewayOverride(t)
+	units["only-node.service"] = units["quorate.service"] + nodeOverride(t)
 
 	for name, text := range units {
 		t.Run(name, func(t *testing.T) {
@@ -53,4 +54,9 @@ func TestUnits(t *testing.T) {
 // gatewayOverride returns the settings with which the gateway runs as root.
 func gatewayOverride(t *testing.T) string {
 	return harness.Blocks(harness.Section(t, packageGuide, "### The sandbox"), "ini")[0]
+}
+
+// nodeOverride returns the settings with which the unit "quorate" runs the program quorate-node.
+func nodeOverride(t *testing.T) string {
+	return harness.Blocks(harness.Section(t, packageGuide, "### A node without a service"), "ini")[0]
 }

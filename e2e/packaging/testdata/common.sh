@@ -45,8 +45,12 @@ enter() {
 
 # on MACHINE SCRIPT runs a script on a machine, and keeps its output for the functions below.
 on() { enter "$1" "$2" | tee -a "$MACHINES/printed"; }
-printed_fingerprint() { sed -nE 's/^(.* )?fingerprint +([0-9a-f]{64}).*/\2/p' "$MACHINES/printed" | sed -n 1p; }
+printed_fingerprint() { sed -nE 's/^member set .* fingerprint (\w+).*/\1/p' "$MACHINES/printed" | tail -n 1; }
+printed_keys() { sed -nE 's/^  [a-z-]+=(\w{64})$/\1/p' "$MACHINES/printed" | tail -n 1; }
 printed_index() { sed -nE 's/^proposed[^0-9]+([0-9]+).*/\1/Ip' "$MACHINES/printed" | tail -n 1; }
+
+# shows TEXT MACHINE SCRIPT succeeds if the script prints the text.
+shows() { on "$2" "$3" | grep "$1"; }
 
 # send FROM PATTERN TO DIRECTORY copies files between machines.
 send() {
@@ -69,19 +73,30 @@ stop() {
 	eventually fails grep -qs '^State:.[^Z]' "/proc/$pid/status"
 }
 
-# create_service FLAG... admits the operator op-one to the ceremony's consortium, and creates its service in "svc". The
-# service has the ports 80 and 443.
+# add_members adds the four machines of the guide that founds a consortium.
+add_members() {
+	for member in ca-a:2 ca-b:3 ca-c:4 ca-d:5; do
+		add_machine ${member%:*} ${member#*:}
+		name_host ${member%:*}.example 10.1.0.${member#*:}
+	done
+}
+
+# create_service FLAG... admits the operator op-one to that consortium. Its folder "svc" has a service, and no node.
 create_service() {
-	local -x QUORATE_POLICY=policy QUORATE_NODE=http://ca-a.example:8440,http://ca-b.example:8440
-	on op-one 'quorate join op --node http://ca-a.example:8440 --org op-one --operator --namespace dns:op-one.example \
-		--service-host ca.op-one.example \
-		--confirmed ca-b=$(printed_fingerprint) --confirmed ca-c=$(printed_fingerprint)'
-	send op-one op/application ca-a op-one
-	send ca-a policy op-one .
-	on ca-a 'quorate gov propose --signer keys/governance.key --approve --yes op-one/application'
-	on ca-b 'quorate gov approve --signer keys/governance.key $(printed_index)'
-	on ca-c 'quorate gov approve --signer keys/governance.key $(printed_index)'
-	on op-one 'quorate join op'
+	on op-one "quorate join svc --node http://ca-a.example:8440,http://ca-b.example:8440 --org op-one --operator \
+		--profile server --namespace dns:op-one.example --service-host ca.op-one.example \
+		--confirmed ca-b=$(printed_fingerprint) --confirmed ca-c=$(printed_fingerprint) ${*@Q}"
+	send op-one svc/application ca-a .
+	on ca-a 'quorate gov propose --signer ca/offline/governance.key --confirmed op-one=$(printed_keys) --approve application'
+	on ca-b 'quorate gov approve --signer ca/offline/governance.key $(printed_index)'
+	on ca-c 'quorate gov approve --signer ca/offline/governance.key $(printed_index)'
+	eventually on op-one 'quorate join svc; jq -e ".organisation.id | length > 0" svc/quorate.json'
+}
+
+# move_database moves the database of that service to the PostgreSQL server in /run/postgresql.
+move_database() {
+	on op-one 'quorate serve move-database --config svc/quorate.json \
+		--database "postgres://quorate@/postgres?host=/run/postgresql"'
 }
 
 # apply_as_partner creates the folder "partner", which applies to corp for membership. admit_partner is corp's vote.
@@ -93,7 +108,7 @@ apply_as_partner() {
 admit_partner() {
 	send partner partner/application corp .
 	on corp 'quorate gov propose --yes --signer corp/offline/governance.key \
-		--confirmed "$(grep -oE -m 1 "partner=\w+" "$MACHINES/printed")" application'
+		--confirmed partner=$(printed_keys) application'
 }
 
 # enrol URL ROOT NAME gets cert.pem by EST, with the credential in credential.json.

@@ -1,28 +1,10 @@
 #!/usr/bin/env bash
-# Follows the founding ceremony, and then the guides that lead to the units of a node, an operator's service, a gateway,
-# a slice gate and a replica. The container is the machine of ca-a, and of those daemons. boot.sh runs this script.
+# Founds a consortium on four other machines, and then follows the guides that lead to the units of an operator's
+# service, a gateway, a slice gate and a replica. The container is the machine of those daemons. boot.sh runs this script.
 . /mnt/container.sh
-running=(quorate-node quorate-serve quorate-gateway quorate-slice-gate)
-name_host ca-a.example 10.1.0.1
 name_host ca.op-one.example 10.1.0.1
-for member in ca-b:2 ca-c:3 ca-d:4; do
-	add_machine ${member%:*} ${member#*:}
-	name_host ${member%:*}.example 10.1.0.${member#*:}
-done
-
-# All nodes first run by hand. Then that of ca-a moves to its unit, and the consortium needs it for its quorum.
-. /mnt/guides/ceremony
-for member in ca-a ca-b ca-c ca-d; do await $member; done
-stop ca-a
-as_admin ca-a '. /mnt/guides/node'
-stop ca-d
-node_is_ready() { on client 'curl -fsS http://ca-a.example:8440/readyz'; }
-eventually node_is_ready
-. /mnt/guides/vendor
-check_unreadable quorate ca-a/keys/{governance,admin-1}.key
-nsenter --mount --target "$(property quorate-node MainPID)" test ! -w /var/lib/quorate/keys
-sudo_node() { as_admin ca-a "sudo -u quorate quorate node $1 --config /var/lib/quorate/node.json"; }
-sudo_node 'backup /tmp/ca-a.zip'
+add_members
+. /mnt/guides/founding
 
 # The service listens on privileged ports, has its CA's key in a PKCS#11 module, and reaches PostgreSQL by a socket.
 versions=(/usr/lib/postgresql/*)
@@ -30,32 +12,34 @@ postgres=(runuser -u nobody -- env -C / PGDATA=/run/postgresql/data "${versions[
 install -d -o nobody /run/postgresql
 "${postgres[@]}" init -o '--no-sync --no-locale --encoding=UTF8 --auth=trust --username=quorate'
 "${postgres[@]}" start -o '-F -k /run/postgresql -c listen_addresses=' -l /run/postgresql/log
-service=/var/lib/quorate-serve
-mkdir -p /etc/softhsm $service/tokens
-echo "directories.tokendir = $service/tokens" >/etc/softhsm/softhsm2.conf
+module=/var/lib/module
+mkdir -p /etc/softhsm $module/tokens
+echo "directories.tokendir = $module/tokens" >/etc/softhsm/softhsm2.conf
 softhsm2-util --init-token --free --label quorate --pin 1234 --so-pin 1234
-printf 1234 >$service/pin
-create_service --database 'postgres://quorate@/postgres?host=/run/postgresql' --ca-key \
-	"pkcs11:module-path=/usr/lib/softhsm/libsofthsm2.so;token=quorate;id=01;object=ca?pin-source=$service/pin"
-as_admin op-one '. /mnt/guides/service'
-eventually curl -fsS http://ca.op-one.example/readyz
-as_admin op-one 'quorate authority credential add --service svc/admin.json --allow www.op-one.example \
-	--json >credential.json'
+printf 1234 >$module/pin
+create_service --port 440 --ca-key \
+	"pkcs11:module-path=/usr/lib/softhsm/libsofthsm2.so;token=quorate;id=01;object=ca?pin-source=$module/pin"
+move_database
+chown -R quorate: $module
+override quorate <<<$'[Service]\nReadWritePaths='$module
+as_admin op-one "$(sed s/corp/svc/g /mnt/guides/installation)"
+eventually curl -fsS http://ca.op-one.example:442/readyz
+as_admin op-one 'quorate authority credential add --allow www.op-one.example --json >credential.json'
 send op-one credential.json client .
 send op-one svc/root.pem client .
 on client 'enrol https://ca.op-one.example root.pem www.op-one.example'
 eventually on client 'check_urls cert.pem root.pem'
-check_unreadable quorate-serve op-one/svc/{root.key,admin.json}
+check_unreadable quorate op-one/svc/offline/*.key op-one/contexts/contexts/*/admin.json
 
 # The gateway admits a published device through the socket that nginx would use, and refuses it once it is revoked.
 export QUORATE_NODE=http://ca-a.example:8440 QUORATE_POLICY=/etc/quorate/policy
 cp ca-a/policy /etc/quorate
-cp $service/chain.pem /etc/quorate/op-one-chain.pem
+cp /var/lib/quorate/state/chain.pem /etc/quorate/op-one-chain.pem
 cat >/etc/quorate/gateway.json <<END
 {"nodes": ["$QUORATE_NODE"], "policy": "policy", "state": "/var/lib/quorate-gateway", "monitor": "127.0.0.1:9003",
  "operator": "op-one", "rules": [{"vendors": ["new-cells"]}],
  "forward_auth": {"listen": "unix:/run/quorate-gateway/auth.sock", "format": "rfc9440"},
- "files": {"cas": [{"chain": "op-one-chain.pem", "service": "http://ca.op-one.example"}],
+ "files": {"cas": [{"chain": "op-one-chain.pem", "service": "http://ca.op-one.example:442"}],
   "bundle": "trust/ca.pem", "crls": "trust/crls.pem"}}
 END
 systemctl enable --now quorate-gateway
@@ -72,11 +56,10 @@ eventually answers 403
 
 # With the override, the gateway can write its files as root, and reload another unit.
 systemd-run --unit reloaded --remain-after-exit --property 'ExecReload=/bin/touch /run/reloaded' true
-install -D -m 0644 /mnt/guides/gateway-override /etc/systemd/system/quorate-gateway.service.d/override.conf
+override quorate-gateway </mnt/guides/gateway-override
 jq '.files.reload = ["systemctl", "reload", "reloaded"]' /etc/quorate/gateway.json >edited
 cp edited /etc/quorate/gateway.json
 rm /etc/quorate/trust/*
-systemctl daemon-reload
 systemctl restart quorate-gateway
 eventually test -e /run/reloaded -a -s /etc/quorate/trust/crls.pem
 
@@ -87,35 +70,31 @@ chown quorate-slice-gate: /etc/quorate/sepp.key
 cat >/etc/quorate/slice-gate.json <<END
 {"nodes": ["$QUORATE_NODE"], "policy": "policy", "state": "/var/lib/quorate-slice-gate", "monitor": "127.0.0.1:9004",
  "plmns": ["001-01"], "tls": {"certificate": "sepp.pem", "key": "sepp.key"},
- "listen": ":444", "upstream": "http://127.0.0.1:7777"}
+ "listen": ":543", "upstream": "http://127.0.0.1:7777"}
 END
 systemctl enable --now quorate-slice-gate
 eventually curl -fsS http://127.0.0.1:9004/readyz
 
 # No unit has crashed, and installing the package again restarts none.
-for unit in "${running[@]}"; do check_sandbox "$unit"; done
-processes=$(systemctl show --property MainPID "${running[@]}")
+for unit in "${units[@]}"; do check_sandbox "$unit"; done
+processes=$(systemctl show --property MainPID "${units[@]}")
 dpkg --install /mnt/quorate.deb
-[ "$(systemctl show --property MainPID "${running[@]}")" = "$processes" ]
-
-# systemd restarts a node that is killed, and the node has kept the revocation.
-systemctl kill --signal KILL quorate-node
-restarted() { [ "$(property quorate-node NRestarts)" = 1 ]; }
-eventually restarted
-eventually node_is_ready
-{ quorate cert status $device || true; } | grep revoked
+[ "$(systemctl show --property MainPID "${units[@]}")" = "$processes" ]
 
 # Removing the package stops every unit cleanly, and keeps the keys and the data.
 dpkg --remove quorate
 fails systemctl is-active "${units[@]}"
 fails systemctl is-failed "${units[@]}"
-ls /var/lib/quorate/{keys/log.key,data/genesis.block} $service/secret.key
+ls /var/lib/quorate/state/secret.key
 
-# The machine becomes a replica, and ca-d takes its place in the quorum.
+# The machine becomes a replica, which the smaller program runs.
 rm -r /var/lib/quorate
 dpkg --install /mnt/quorate.deb
-start ca-d 'quorate node --config node.json'
-await ca-d
-as_admin ca-a "$(sed 's,URL\,URL,http://ca-b.example:8440,' /mnt/guides/replica)"
-eventually node_is_ready
+unset QUORATE_NODE QUORATE_POLICY
+override quorate </mnt/guides/node-override
+as_admin replica "$(sed -E "s,https://([a-z.-]+),http://\1:8440,g; s/FINGERPRINT/$(printed_fingerprint)/g" /mnt/guides/replica)"
+as_admin replica "$(sed s/corp/replica/g /mnt/guides/installation)"
+eventually curl -fsS http://127.0.0.1:8440/readyz
+[ "$(readlink "/proc/$(property quorate MainPID)/exe")" = /usr/bin/quorate-node ]
+check_sandbox quorate
 echo passed

@@ -1,6 +1,6 @@
 # Prepares the container of boot.sh for a test: it installs the package, and adds the user "admin", who has sudo.
 set -euxo pipefail
-units=(quorate quorate-node quorate-serve quorate-gateway quorate-slice-gate)
+units=(quorate quorate-gateway quorate-slice-gate)
 trap '[ $? = 0 ] || { tail -n 20 "$MACHINES"/*.log; journalctl --no-pager --lines 60 --unit "quorate*"; } || true' EXIT
 umask 022
 export HOME=/home/admin MACHINES=/home/admin
@@ -22,6 +22,12 @@ as_admin() {
 	mkdir -p "$MACHINES/$1"
 	chown -R admin: $HOME
 	on "$1" "runuser -u admin -- bash -euxo pipefail -c ${2@Q}"
+}
+
+# override UNIT replaces the unit's further settings by the standard input, as "systemctl edit" would.
+override() {
+	install -D -m 0644 /dev/stdin "/etc/systemd/system/$1.service.d/override.conf"
+	systemctl daemon-reload
 }
 
 property() { systemctl show --value --property "$2" "$1"; }

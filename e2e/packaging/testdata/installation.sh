@@ -38,7 +38,7 @@ as_admin corp '. /mnt/guides/root-crl
 as_admin corp '. /mnt/guides/backup'
 as_admin corp '. /mnt/guides/move-back
 	rm corp/state/service.db*
-	quorate restore monday.zip --config corp/quorate.json --sole-member
+	quorate restore monday.zip --config corp/quorate.json --yes --sole-member
 	. /mnt/guides/installation'
 eventually curl -fsS http://127.0.0.1:8449/readyz
 as_admin corp 'quorate authority credential list'

@@ -21,4 +21,10 @@ eventually curl -fsS http://127.0.0.1:8449/readyz
 eventually as_admin partner 'quorate gov member list | grep -i "member set 2"'
 check_unreadable quorate partner/partner/offline/*
 check_sandbox quorate
+
+# systemd restarts a node that is killed. The ledger needs that node for its quorum.
+systemctl kill --signal KILL quorate
+restarted() { [ "$(property quorate NRestarts)" = 1 ]; }
+eventually restarted
+eventually curl -fsS http://127.0.0.1:8449/readyz
 echo passed

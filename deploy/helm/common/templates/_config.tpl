@@ -15,11 +15,6 @@ The kubelet and Prometheus connect to the pod's IP address, so the monitor liste
 {{- end }}
 {{- end }}
 
-{{- /* quorate.servicePaths lists the fields of an operator's service that name files. */}}
-{{- define "quorate.servicePaths" -}}
-ledger.policy ledger.service_key database secret_key admin.key ca.chain ca.key
-{{- end }}
-
 {{- /* quorate.isLoopback takes an address, and returns a text unless other machines can reach it. */}}
 {{- define "quorate.isLoopback" }}{{ regexFind `^(127\.|localhost:|\[::1\]|unix:)` . }}{{ end }}
 
@@ -35,21 +30,4 @@ its value "listen". The optional "public" is the URL or address at which others 
 {{- $public := .public | default .listen }}
 {{- $port := regexFind `:[0-9]+$` $public | trimPrefix ":" | default (ternary 443 80 (hasPrefix "https:" $public)) }}
 - {name: {{ .name }}, port: {{ $port }}, targetPort: {{ $target }}}
-{{- end }}
-
-{{- /* quorate.servicePorts takes the configuration of an operator's service, and returns its public ports. */}}
-{{- define "quorate.servicePorts" }}
-{{- $endpoints := dict "https" (.https | default dict) "http" (.http | default dict) }}
-{{- with dig "components" "login" dict . }}{{ $_ := set $endpoints "components.login" . }}{{ end }}
-{{- range $field, $endpoint := $endpoints }}
-{{- include "quorate.port" (dict "name" (splitList "." $field | last) "field" (print $field ".listen")
-  "listen" $endpoint.listen "public" $endpoint.url) }}
-{{- end }}
-{{- end }}
-
-{{- /* quorate.checkDatabase takes the value of the field "database". */}}
-{{- define "quorate.checkDatabase" }}
-{{- if regexMatch `^[^/]*//[^/@]*:[^/@]*@|[?&]password=` . }}
-{{- fail "config.database has a password, which a ConfigMap would expose; set PGPASSWORD in env instead" }}
-{{- end }}
 {{- end }}

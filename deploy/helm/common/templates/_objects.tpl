@@ -8,12 +8,12 @@ Each template takes a dictionary that describes a daemon:
   file     the name of its file
   scripts  further files of the ConfigMap, by name
   claim    the claim of its volume, if the StatefulSet does not create one for each pod
-  backups  the claim of a second volume, which the pod has at /backups
-  sidecar  the command of a second container, which takes the backups
+  backups  the claim of a second volume, which the pod has at /backups; a second container then runs schedule.sh
+  links    the directory that gets a link to each file of the Secret, by default the configuration's
   ready    the path of the readiness probe, by default /readyz
-  task     true if the pod runs once, and has no daemon to probe
+  shell    true if the pod has no daemon to probe or to back up
 
-The configuration's directory is the volume, /var/lib/quorate. It has a link to each file of the Secret.
+The configuration's directory is the volume, /var/lib/quorate.
 */}}
 
 {{- define "quorate.labels" -}}

@@ -3,7 +3,7 @@
 automountServiceAccountToken: false
 enableServiceLinks: false
 terminationGracePeriodSeconds: 60
-restartPolicy: {{ if .task }}Never{{ else }}Always{{ end }}
+restartPolicy: {{ if .shell }}Never{{ else }}Always{{ end }}
 securityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -32,7 +32,10 @@ initContainers:
           esac
         done
         install -m 0600 /etc/quorate/secret/* /run/quorate
-        ln -sf /run/quorate/* /var/lib/quorate
+        {{- with .links }}
+        mkdir -p {{ . }}
+        {{- end }}
+        ln -sf /run/quorate/* {{ .links | default "." }}
         {{- end }}
     {{- include "quorate.container" . | nindent 4 }}
 containers:
@@ -40,7 +43,7 @@ containers:
     command: {{ toJson .command }}
     env: {{ toJson $values.env }}
     {{- include "quorate.container" . | nindent 4 }}
-    {{- if not .task }}
+    {{- if not .shell }}
     ports:
       - {name: monitor, containerPort: 8449}
     # Only /healthz can restart the pod. It answers while a node waits for a quorum, or a candidate for its vote.
@@ -48,9 +51,10 @@ containers:
     livenessProbe: {httpGet: {path: /healthz, port: monitor}, timeoutSeconds: 5, failureThreshold: 6}
     readinessProbe: {httpGet: {path: {{ .ready | default "/readyz" }}, port: monitor}, timeoutSeconds: 5}
     {{- end }}
-  {{- with .sidecar }}
+  {{- if and .backups (not .shell) }}
+  # No other pod can mount the daemon's volume, so the backups run here and not in a CronJob.
   - name: backup
-    command: {{ toJson . }}
+    command: [/bin/sh, /etc/quorate/config/schedule.sh]
     env: {{ toJson $values.env }}
     {{- include "quorate.container" (merge (dict "resources" $values.backup.resources) $) | nindent 4 }}
   {{- end }}

@@ -1,21 +1,21 @@
-# The name of a Secret. A node.json needs one with genesis.block and the six node keys. A quorate.json has its keys on
-# the volume, and needs a Secret only for further files, such as a TLS certificate.
+# The fields of quorate.json. The chart sets monitor.
+config: {}
+
+# If this is true, an idle pod with the volumes runs in place of the daemon, for "kubectl exec".
+shell: false
+
+# The name of a Secret. A service on PostgreSQL without a node needs one with its files from "state". Any other folder
+# has its keys on the volume, and needs a Secret only for further files, such as a TLS certificate.
 secret: ""
 
-# A task runs in place of the daemon. "shell" starts an idle pod with the volumes, for "kubectl exec". "restore" and
-# "recover" run that subcommand of "quorate node" in a Job.
-task: ""
-
-# The fields of node.json or of quorate.json. The chart sets monitor, and the paths of a node.json.
-config: {}
+# The number of instances. Only a service on PostgreSQL without a node can have several. It takes no backups.
+replicas: 1
 
 backup:
   # The hours between two backups, and the number of backups to keep.
   hours: 24
   keep: 7
-  # The file on the backup volume that the task "restore" reads. The default is the newest.
-  file: ""
-  # Further fields of the backup volume's claim. Choose a storage class that does not fail with the node's volume.
+  # Further fields of the backup volume's claim. Choose a storage class that does not fail with the daemon's volume.
   volume: {resources: {requests: {storage: 100Gi}}}
   resources:
     requests: {cpu: 10m, memory: 64Mi}

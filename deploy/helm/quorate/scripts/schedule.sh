@@ -5,7 +5,7 @@ trap exit TERM
 # The daemon must be ready, because a backup of a node that is not running would lock it out of its directory.
 is_due() {
 	[ -z "$(find /backups -name '*Z.zip' -mmin -{{ mul 60 .hours }})" ] &&
-		quorate {{ .noun }} --probe --config {{ .file }} >/dev/null 2>&1
+		quorate serve --probe --config quorate.json >/dev/null 2>&1
 }
 
 while :; do

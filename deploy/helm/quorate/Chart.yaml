@@ -1,6 +1,6 @@
 apiVersion: v2
-name: quorate-member
-description: The node of one member of a Quorate consortium, or a whole installation
+name: quorate
+description: The folder of a Quorate organisation, with its node, its service or both
 version: 0.1.0
 appVersion: 0.1.0
 kubeVersion: ">=1.29.0-0"
