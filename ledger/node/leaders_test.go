@@ -137,12 +137,19 @@ func TestHaltMakesStatusesStale(t *testing.T) {
 			testkit.Must(c.Node("ca-a").Hold(c.ctx, c.tx(1).Raw))
 			head := func() ledger.Head { return testkit.Must(c.Node("ca-b").Head(c.ctx)) }
 			stale := func() bool { return c.Now().Sub(head().Time) > 3*time.Second }
-			c.until("statuses are stale", stale)
+			// The others begin to wait later than ca-a, and until then they can still move the time.
+			for name := range on {
+				c.until(name+" lets statuses go stale", func() bool {
+					h := c.health(name)
+					return h.Waiting.Longest > 4 && !h.OK
+				})
+			}
+			stopped := c.Now()
+			c.until("statuses are stale", func() bool { return c.Now().Sub(stopped) > 3*time.Second })
 			before := head()
 			c.until("more junk is final", func() bool { return head().Height > before.Height+2 })
-			if h := c.health("ca-a"); !stale() || h.OK {
-				t.Errorf("junk has moved the time from %v to %v, or the member reports %+v",
-					before.Time, head().Time, h)
+			if h := c.health("ca-a"); head().Time.After(stopped) || h.OK {
+				t.Errorf("junk has moved the time from %v to %v, or the member reports %+v", stopped, head().Time, h)
 			}
 			for _, flag := range on {
 				flag.Store(false)

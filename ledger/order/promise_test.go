@@ -63,6 +63,7 @@ type simulation struct {
 	honest    []*simMember // those that are up
 	dishonest []string
 	tactics   map[string]bool // what the dishonest members do at present
+	stubborn  bool            // They never give up censoring, and no client floods.
 	floods    map[string]string
 	probes    []*probe // for each honest account, the transaction that it waits for, or nil
 	final     map[ledger.Hash]bool
@@ -87,16 +88,26 @@ func TestPromise(t *testing.T) {
 			t.Parallel()
 			var longest time.Duration
 			for seed := first; seed < first+seeds && !t.Failed(); seed++ {
-				s := newSimulation(t, seed, x.members, x.dishonest, x.down)
-				for step := 0; step < int((5*time.Minute+x.within)/simStep) && !t.Failed(); step++ {
-					s.step(step)
-					s.check(seed, x.within)
+				longest = max(longest, newSimulation(t, seed, x.members, x.dishonest, x.down).run(seed, x.within))
+				if x.dishonest > 0 {
+					// An adversary that chooses at random rarely keeps an attack up for longer than the promise allows.
+					s := newSimulation(t, seed, x.members, x.dishonest, x.down)
+					s.stubborn = true
+					longest = max(longest, s.run(seed, x.within))
 				}
-				longest = max(longest, s.longest)
 			}
 			t.Logf("the longest wait was %v", longest)
 		})
 	}
+}
+
+// run simulates five minutes more than the promised time, and returns the longest wait of an honest client.
+func (s *simulation) run(seed uint64, within time.Duration) time.Duration {
+	for step := 0; step < int((5*time.Minute+within)/simStep) && !s.t.Failed(); step++ {
+		s.step(step)
+		s.check(seed, within)
+	}
+	return s.longest
 }
 
 func newSimulation(t *testing.T, seed uint64, members, dishonest, down int) *simulation {
@@ -166,6 +177,10 @@ func (s *simulation) chooseAttacks() {
 	s.tactics, s.floods = map[string]bool{}, map[string]string{}
 	for _, tactic := range []string{"usurp", "censor all", "new terms", "false requests", "withhold"} {
 		s.tactics[tactic] = s.rng.IntN(3) > 0
+	}
+	if s.stubborn {
+		s.tactics["usurp"], s.tactics["withhold"], s.tactics["new terms"] = true, true, false
+		return
 	}
 	for _, org := range []string{"org0", "rival"} { // The flood of org0 comes from its stolen keys.
 		s.floods[org] = append(slices.Clone(shapes), "none")[s.rng.IntN(len(shapes)+1)]
