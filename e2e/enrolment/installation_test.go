@@ -169,7 +169,7 @@ func TestRestoreOverFolder(t *testing.T) {
 
 	// The log is gone, but the database still has the revocation.
 	s.run(`rm -r corp/state/node/data`)
-	s.refuses(`quorate node init $CONFIG`, `run quorate restore`)
+	s.refuses(`quorate node $CONFIG`, `run quorate restore`)
 	s.plainly(restore, `LOST: all log entries`, `keeps its database`)
 	running = s.serveInstallation()
 	s.eventually(`statuses www.pem`, revoked)

@@ -21,8 +21,8 @@ func TestAcceptedDecisionIsReadAgain(t *testing.T) {
 		file string
 		want uint64
 	}{
-		{`{"accepted_decision": 9`, 5},
-		{`{"accepted_decision": 9}`, 9},
+		{`{"node": {"accepted_decision": 9`, 5},
+		{`{"accepted_decision": 9}`, 5},
 		{`{"node": {"accepted_decision": 12}}`, 12},
 		{`{"node": {}}`, 12},
 	} {

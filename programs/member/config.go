@@ -91,7 +91,6 @@ type Config struct {
 	Set          *ledger.MemberSet `json:"-"`
 	ChannelID    ledger.Hash       `json:"-"`
 	path         string            // of the file itself
-	flat         bool              // the file is a node.json, with the node's files beside it
 	restoring    bool              // see ReadForRestore
 	keys         *nodeKeys
 	genesis      ledger.Consortium
@@ -134,10 +133,7 @@ func (c *Config) Locate(dir string) {
 
 // Check implements daemon.File. It also sets the paths, and reads the genesis block and the keys.
 func (c *Config) Check() error {
-	if c.Locate(c.Dir); c.flat {
-		c.Genesis, c.Data = c.Path(bootstrap.GenesisName), c.Path("data")
-		c.Keys, c.Responder = c.Path("keys"), c.Path(bootstrap.ResponderName)
-	}
+	c.Locate(c.Dir)
 	c.Log = cmp.Or(c.Log, "warn")
 	type setting struct {
 		name  string
@@ -239,31 +235,6 @@ func checkKeyMode(path string) error {
 	return err
 }
 
-// CheckGenesisKeys checks that an initial member's keys match the genesis block, so that init does not create a data
-// directory that can never start. It accepts any member that is not in the genesis block.
-func (c *Config) CheckGenesisKeys() error {
-	row := c.Set.ByName(c.Member)
-	if row == nil {
-		return nil
-	}
-	keys := map[uint64]crypto.Signer{
-		ledger.KeyLog:       c.keys.Log,
-		ledger.KeyCosigning: c.keys.Cosigning,
-		ledger.KeyBlock:     c.keys.Block,
-		ledger.KeyMLDSA:     c.keys.mldsa,
-	}
-	for _, purpose := range nodePurposes {
-		if keys[purpose] == nil {
-			continue
-		}
-		if spki, err := ca.SPKI(keys[purpose].Public()); err != nil || !bytes.Equal(spki, row.Keys[purpose]) {
-			return fmt.Errorf("keys: %s in %s is not the key that the genesis block gives %s",
-				bootstrap.MemberKeys[purpose], c.Keys, c.Member)
-		}
-	}
-	return nil
-}
-
 // Name returns the member's name, or "replica".
 func (c *Config) Name() string { return cmp.Or(c.Member, replicaName) }
 
@@ -358,10 +329,10 @@ func (c *Config) readResponder() (*x509.Certificate, error) {
 // MemberConfig returns the settings for [Start]. It opens the peer listener, and creates the responder certificate if
 // it is missing.
 func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
-	if entries, _ := os.ReadDir(c.Data); len(entries) == 0 { // Check has found it readable.
-		if err := c.CheckNeedsInit(); err != nil {
-			return cfg, err
-		}
+	// A new data directory would start the log again from its beginning. Check has found the directory readable.
+	if entries, _ := os.ReadDir(c.Data); len(entries) == 0 && c.Replica == nil {
+		return cfg, input.Usage(fmt.Errorf("data: %s was created with its folder, and never starts empty again; "+
+			"if it is lost, run quorate restore", c.Data))
 	}
 	seen, err := c.SeenInFiles()
 	if err != nil {

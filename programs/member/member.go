@@ -317,8 +317,7 @@ func ExplainOpen(err error) error {
 	case errors.Is(err, fs.ErrPermission):
 		return input.Usage(err)
 	case errors.Is(err, node.ErrNotInitialised):
-		return input.Usage(fmt.Errorf("data: %w; run quorate node init if this member has never run, "+
-			"or quorate restore if it lost its data", err))
+		return input.Usage(fmt.Errorf("data: %w; run quorate restore", err))
 	case errors.Is(err, node.ErrKeys), errors.Is(err, node.ErrRemoved), errors.Is(err, node.ErrPlatform),
 		errors.Is(err, node.ErrMemberData):
 		return input.Usage(err)

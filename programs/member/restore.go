@@ -10,9 +10,6 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 )
 
-// FolderData is the data directory within a folder that "quorate init" or "quorate join" has made.
-const FolderData = bootstrap.NodeDataDir
-
 // RestoringSuffix turns the path of a configuration file into that of a file that exists until a restore has finished.
 const RestoringSuffix = ".restoring"
 
@@ -23,16 +20,6 @@ func CheckRestored(config string) error {
 	}
 	return input.Usage(fmt.Errorf("%s shows that a restore has not finished; run quorate restore again",
 		config+RestoringSuffix))
-}
-
-// CheckNeedsInit returns a usage error if the node's data directory came with its folder. A new one would start the
-// log again from its beginning.
-func (c *Config) CheckNeedsInit() error {
-	if c.Replica != nil || c.Data != c.Path(FolderData) {
-		return nil
-	}
-	return input.Usage(fmt.Errorf("data: %s was created with its folder, and never starts empty again; if it is lost, "+
-		"run quorate restore", c.Data))
 }
 
 // ReadForRestore is like [ReadConfig] for a folder whose files may be from a backup. It uses no module and no agent. If

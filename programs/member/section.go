@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 )
 
-// configFile is a file that configures a node: either a node's own, or an installation's with the section "node".
+// configFile is a folder's configuration file, as far as it concerns the node.
 type configFile struct{ Config }
 
 // UnmarshalJSON implements json.Unmarshaler. It does not check the settings of a service, because a node links none.
@@ -20,12 +20,11 @@ func (f *configFile) UnmarshalJSON(data []byte) error {
 		Node         json.RawMessage `json:"node"`
 		Organisation json.RawMessage `json:"organisation"` // Every service has it.
 	}
-	if json.Unmarshal(data, &parts) != nil || parts.Node == nil && parts.Organisation == nil {
-		f.flat = true
-		return input.StrictJSON(data, &f.Config)
+	if err := json.Unmarshal(data, &parts); err != nil {
+		return err
 	}
 	if parts.Node == nil {
-		return errors.New(`the file configures a service without a section "node", but this command is for a node`)
+		return errors.New(`the file has no section "node", but this command is for a node`)
 	}
 	if err := input.StrictJSON(parts.Node, &f.Config); err != nil {
 		return fmt.Errorf("node: %w", err)

@@ -6,18 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-pki/quorate/client/input"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/devnet"
-	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
 
@@ -25,15 +21,14 @@ const configHelp = "the node's configuration file, see docs/guides/member/node.m
 
 // New returns the command "node". service is nil in a program that links no service.
 func New(service ServiceCheck) *cobra.Command {
-	var initialise bool
 	cmd := &cobra.Command{
-		Use:   "node --config FILE [--init]",
+		Use:   "node --config FILE",
 		Short: "Run a member's node or a replica, and look after its data",
-		Long: `Run one member's node until SIGINT or SIGTERM. The node prints "ready URL member NAME" when it serves
-clients. On its first start it waits for a quorum of members, and logs which ones it cannot reach.
+		Long: `Run only the node of a folder, until SIGINT or SIGTERM. "quorate serve" runs the whole folder. The node
+prints "ready URL member NAME" when it serves clients. On its first start it waits for a quorum of members, and logs
+which ones it cannot reach.
 
-The data directory must exist. Create it once with --init or quorate node init, or with quorate restore if it
-was lost.
+"quorate init", "quorate join" and "quorate up" create such folders, with the node's keys and data.
 
 Never run two nodes for one member. Exit code 2 means that the configuration or the data directory is unusable, so a
 restart will not help.
@@ -42,77 +37,15 @@ The same command runs a replica, which quorate join --replica creates.`,
 		Example: "  quorate node --config /var/lib/quorate/quorate.json",
 	}
 	cli.RunDaemon(cmd, member.ReadConfig, func(cmd *cobra.Command, c *member.Config) error {
-		if initialise && c.Replica == nil { // A replica creates its own data directory.
-			if entries, _ := os.ReadDir(c.Data); len(entries) > 0 {
-				return input.Usage(fmt.Errorf("%s already exists; start the node without --init", c.Data))
-			}
-			shown, err := initData(c)
-			if err != nil {
-				return err
-			}
-			_ = cli.ShowSummary(cmd.OutOrStdout(), shown) // A node runs even if its output fails.
-		}
 		cfg, err := c.MemberConfig()
 		if err != nil {
 			return err
 		}
+		cfg.Personal = true
 		return runMember(cmd.Context(), cfg, cmd.OutOrStdout())
 	})
-	cmd.Flags().BoolVar(&initialise, "init", false, "run quorate node init first; only for a member's very first start")
-	cmd.AddCommand(newInit(), newCheck(), newRetry(), newContinue(service),
-		newResetClock(service))
+	cmd.AddCommand(newCheck(), newRetry(), newContinue(service), newResetClock(service))
 	return cmd
-}
-
-func newInit() *cobra.Command {
-	var config string
-	cmd := &cobra.Command{
-		Use:   "init --config FILE",
-		Short: "Create the data directory of a member that has never run",
-		Long: `Create the data directory of a member that has never run. The directory must be empty or absent. The
-command prints the channel id and the SHA-256 of the genesis block. Compare both with the other members over a
-trusted channel.
-
-A member that has run before must remember what it signed. If its data is lost, use quorate restore instead.
-A folder from quorate init or quorate join already has its data, so the command refuses it.`,
-		Example:     "  quorate node init --config node.json",
-		Annotations: map[string]string{cli.IgnoresContext: "true"}, // A service's user may have no readable home.
-	}
-	cmd.Flags().StringVar(&config, "config", "", configHelp)
-	return cli.Command(cmd, func(cmd *cobra.Command, _ []string) (*cli.Summary, error) {
-		if err := cli.Needs(map[string]string{"config": config}); err != nil {
-			return nil, err
-		}
-		c, err := member.ReadMemberConfig(config)
-		if err != nil {
-			return nil, err
-		}
-		return initData(c)
-	}, cli.ShowSummary)
-}
-
-// initData creates the data directory of a member that has never run, and returns what the members should compare.
-func initData(c *member.Config) (*cli.Summary, error) {
-	if err := c.CheckNeedsInit(); err != nil {
-		return nil, err
-	}
-	if err := c.CheckGenesisKeys(); err != nil {
-		return nil, input.Usage(err)
-	}
-	if err := bootstrap.InitData(c.Data, c.Data+".bootstrapping", c.GenesisBlock, false); err != nil {
-		return nil, input.Usage(fmt.Errorf("data: %w", err))
-	}
-	block, initial := ledger.Sum(c.GenesisBlock), c.Set.ByName(c.Member) != nil
-	shown := cli.Summarise(map[string]any{"member": c.Member, "data": c.Data, "initial_member": initial,
-		"channel": fmt.Sprintf("%x", c.ChannelID), "block": fmt.Sprintf("%x", block)}, "%s is at genesis of channel %x",
-		c.Member, c.ChannelID)
-	shown.Add("genesis block with SHA-256 %x: all members must have the same", block)
-	if !initial {
-		shown.Add("%s is not one of the initial members (%s). Its node waits until the members admit it by vote "+
-			"(docs/guides/member/members.md).",
-			c.Member, strings.Join(c.Set.Names(), ", "))
-	}
-	return shown, nil
 }
 
 // PrepareProcess sets the Go runtime up for a process that runs one node.

@@ -230,10 +230,8 @@ func TestLostDataNeedsRestore(t *testing.T) {
 	running := testkit.Must(installation.Start(t.Context(), f.cfg, io.Discard)) // The service outlives its node.
 	_, err := running.Node(t.Context())
 	testkit.Check(t, running.Stop())
-	for _, err := range []error{err, f.cfg.Node.CheckNeedsInit()} {
-		if err == nil || !strings.Contains(err.Error(), "quorate restore") {
-			t.Errorf("got %v, want the advice to restore", err)
-		}
+	if err == nil || !strings.Contains(err.Error(), "quorate restore") {
+		t.Errorf("got %v, want the advice to restore", err)
 	}
 }
 
