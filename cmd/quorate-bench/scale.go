@@ -104,8 +104,11 @@ func (b *scaleBench) resume() error {
 	if err := b.open(); err != nil {
 		return err
 	}
+	if b.admins, err = b.adminKeys("acme-cells"); err != nil {
+		return err
+	}
 	b.fleet, err = newFleet(b.state.NotBefore)
-	return errors.Join(err, b.readKeys(), b.save())
+	return errors.Join(err, b.save())
 }
 
 func (b *scaleBench) run() (_ figures, err error) {
