@@ -353,6 +353,8 @@ func TestProxyUnaltered(t *testing.T) {
 				delete(w.traffic.seen, "many receipts")
 			}
 		}
+		// Long-running commands save the members' URLs for later. The tests of daemon/trustpolicy alter those answers.
+		delete(w.traffic.seen, "peers")
 		if len(w.traffic.seen) != len(v.classes) {
 			t.Errorf("%s sent requests of a class that its case does not list: %v", v.name, w.traffic.seen)
 		}
