@@ -5,8 +5,10 @@ import (
 	"errors"
 	"maps"
 	"os"
+	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/recovery"
@@ -49,8 +51,9 @@ func (r *restore) lookAround(ctx context.Context) error {
 	r.channel = recovery.ChannelOf(r.cfg.Node)
 	r.channel.OwnBackup = r.Backup
 	var services []*operator.Config
-	if r.cfg.Service != nil {
-		services = append(services, r.cfg.Service)
+	policies := r.Policies
+	if s := r.cfg.Service; s != nil {
+		services, policies = append(services, s), append(slices.Clip(policies), s.StatePath(trustpolicy.CopyName))
 	}
 	if r.staged != "" {
 		services = append(services, r.stagedService())
@@ -62,7 +65,7 @@ func (r *restore) lookAround(ctx context.Context) error {
 		}
 		r.channel.Seen = append(r.channel.Seen, seen)
 	}
-	return r.channel.LookAround(ctx, r.Policies, r.Nodes)
+	return r.channel.LookAround(ctx, policies, r.Nodes)
 }
 
 // describeCopy adds what the survey has found to the facts.

@@ -34,6 +34,7 @@ type Channel struct {
 	// Seen are sightings of member sets, besides those that the node's own files and its peers give.
 	Seen []node.Sighting
 
+	logSeen   uint64 // the highest log that a trust policy names; see LookAround
 	replica   bool
 	finalOnly bool           // a survey leaves out the blocks that are certified but not final
 	config    *member.Config // nil unless ChannelOf has made the Channel

@@ -12,10 +12,12 @@ import (
 
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
@@ -78,6 +80,12 @@ func (c *Channel) LookAround(ctx context.Context, policies, urls []string) error
 	inPolicies, err := c.config.SeenInPolicies(policies...)
 	if err != nil {
 		return err
+	}
+	for _, file := range policies {
+		data, _ := input.ReadSmall(file, tlog.MaxPolicy) // The file is readable, or it is no policy.
+		if p, err := tlog.ParsePolicy(data); err == nil && p.Covers(c.config.Set.Origin(0)) {
+			c.logSeen = max(c.logSeen, tlog.Checkpoint{Origin: p.Origin}.Log())
+		}
 	}
 	atNodes, err := c.askNodes(ctx, urls)
 	c.Seen = append(c.Seen, inPolicies, atNodes)

@@ -57,9 +57,11 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 		[][]byte{ledger.EncodeBody(layout.OpPlan, plan)})
 }
 
-// nextLog returns the lowest log that a plan can open.
+// nextLog returns the lowest log that a plan should open. As far as the protocol allows, that is above the logs in the
+// known trust policies, because a client with such a policy would not go back to an earlier log.
 func (s *Survey) nextLog() uint64 {
-	return max(s.best.Plan(0).Start.Log+ledger.ContinuationGap, s.own.promises().Sealed+1)
+	seen := min(s.channel.logSeen+ledger.ContinuationGap, s.best.FinalLog()+maxLogGap)
+	return max(s.best.Plan(0).Start.Log+ledger.ContinuationGap, seen, s.own.promises().Sealed+1)
 }
 
 // checkLog checks that the plan's log can be opened without a fork, and that this member has promised nothing about it.
