@@ -175,6 +175,7 @@ func TestRestoreOverFolder(t *testing.T) {
 	s.eventually(`statuses www.pem`, revoked)
 	s.run(`quorate authority credential list`)
 	running.stop()
+	s.run(`quorate backup tuesday.zip $CONFIG`)
 
 	// The database goes back, but the log does not. The service accepts that by itself, and only once.
 	s.plainly(restore+` --replace`,
@@ -183,6 +184,7 @@ func TestRestoreOverFolder(t *testing.T) {
 	s.eventually(`statuses www.pem`, revoked)
 	s.run(`issue new; quorate serve audit verify`, `accepted gap`, `verified up to`)
 	running.stop()
+	s.refuses(`quorate restore tuesday.zip $CONFIG --sole-member`, `has changes that tuesday.zip lacks.*--replace`)
 	s.run(`test ! -e corp/state/restore-accepted; echo damage > corp/state/service.db`)
 	s.plainly(restore, `LOST: all changes to the database`)
 
@@ -192,6 +194,17 @@ func TestRestoreOverFolder(t *testing.T) {
 	s.plainly(`mv corp/state/node/data damaged; `+restore, `LOST: all log entries`, `keeps its database`)
 	s.serveInstallation()
 	s.run(`issue last`)
+}
+
+// TestOCSPAfterRotation checks that the service certifies a node's new responder key at once.
+func TestOCSPAfterRotation(t *testing.T) {
+	s := newInstallation(t, "")
+	s.serveInstallation()
+	s.run(`quorate gov member rotate $CONFIG --signer safe/governance.key --yes`)
+	s.eventually(`quorate gov member list`, `member set 2`)
+	s.run(`issue www`)
+	s.eventually(`openssl ocsp -issuer lego/certificates/www.corp.example.issuer.crt -cert www.pem -CAfile $CA \
+		-url $(jq -r .http.url initial.json)/ocsp || true`, `www.pem: good`)
 }
 
 // TestRestoreAfterGrowth shows each kind of evidence of a later member set to both commands that could fork a ledger.

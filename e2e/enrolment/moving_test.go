@@ -260,6 +260,29 @@ func TestImportedStatusAfterRestore(t *testing.T) {
 		curl -sS $HTTP/crl/old.crl`, `trylater`, `crl-not-ready`)
 }
 
+// While no node answers, only "quorate restore" can tell the service that its database is old.
+func TestImportedStatusAfterRestoreWithoutALedger(t *testing.T) {
+	m := newMove(t)
+	m.run(opensslCA + `sign web; sign gone; openssl ca -config old/openssl.cnf -revoke gone.pem
+		` + m.exportOpenSSL)
+	running := m.startService()
+	m.run(m.importAll)
+	running.stop()
+	const ask = `quorate serve --config corp/quorate.json > log 2>&1 &
+		trap 'kill $!; wait' EXIT
+		until curl -s $HTTP/readyz > /dev/null; do sleep 0.2; done
+		until openssl ocsp -issuer old/ca.pem -cert web.pem -url $HTTP/ocsp -noverify 2>&1 | grep `
+	m.run(`cp corp/quorate.json whole.json
+		jq 'del(.node) | .ledger.nodes = ["http://127.0.0.1:1"]' whole.json > corp/quorate.json
+		quorate backup old.zip --config corp/quorate.json`)
+	m.run(ask + `good; do sleep 0.2; done`)
+	m.run(`quorate restore old.zip --config corp/quorate.json --replace --yes`)
+	m.run(ask+`-E 'good|trylater'; do sleep 0.2; done; test -e corp/state/restore-unchecked`, `trylater`)
+
+	m.run(`cp whole.json corp/quorate.json`)
+	m.run(ask + `good; do sleep 0.2; done; while [ -e corp/state/restore-unchecked ]; do sleep 0.2; done`)
+}
+
 // Two CAs that count their serial numbers from zero move into one service.
 func TestMoveTwoIssuers(t *testing.T) {
 	m := newMove(t)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -27,7 +28,9 @@ func (s *State) onlyAdmits(args any) bool {
 	case *ledger.Organisation:
 		return true
 	case *ledger.Namespace:
-		return r.orgs[op.Owner] == nil && !r.everOverlapped(op) // The same proposal must register the owner.
+		// The same proposal must register the owner. Any operator may be using a private name, and would lose it.
+		private := op.Type == ledger.NamespaceDNS && profile.PrivateName(op.Value)
+		return r.orgs[op.Owner] == nil && !private && !r.everOverlapped(op)
 	case *ledger.OrganisationChange: // A registered organisation needs the role before it can become a member.
 		o := r.orgs[op.Organisation]
 		return o != nil && bytes.Equal(ledger.Encode(op), ledger.Encode(ledger.OrganisationChange{

@@ -85,6 +85,7 @@ func TestSmallLedgerAdmitsWithoutDelay(t *testing.T) {
 		"the role member":         {roles(ledger.OrganisationChange{Roles: member}), reason.Accepted},
 		"within another's prefix": {newDNS(id, "ACME-7", serial), reason.DelayTooShort},
 		"around another's prefix": {newDNS(id, "AC", serial), reason.DelayTooShort},
+		"a private domain":        {newDNS(id, "office.internal"), reason.DelayTooShort},
 		"an ended domain":         {newDNS(id, "www.gone.example"), reason.DelayTooShort},
 		"a domain for another":    {newDNS(old, "new.example"), reason.DelayTooShort},
 		"another role":            {roles(ledger.OrganisationChange{Roles: operator}), reason.DelayTooShort},

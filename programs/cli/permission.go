@@ -36,24 +36,6 @@ func explainPermission(err error) string {
 		path, userName(owner), info.Mode().Perm(), userName(os.Geteuid()))
 }
 
-// GiveToOwner gives everything in a directory to the directory's owner, if this process runs as root. A daemon can then
-// read the files that a command under sudo has added. GiveToOwner follows no link out of the directory.
-func GiveToOwner(dir string) error {
-	info, err := os.Stat(dir)
-	if err != nil || os.Geteuid() != 0 {
-		return err
-	}
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	uid, gid, _ := ownerOf(info) // Only a system with owners has root.
-	return fs.WalkDir(root.FS(), ".", func(path string, _ fs.DirEntry, err error) error {
-		return errors.Join(err, root.Lchown(path, uid, gid))
-	})
-}
-
 // userName describes a user by name, if the system knows one, and by id.
 func userName(uid int) string {
 	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil {

@@ -3,9 +3,11 @@
 package cli_test
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
@@ -40,5 +42,27 @@ func TestOwnDirectory(t *testing.T) {
 		if got, err := cli.OwnDirectory(link); (err == nil) != test.want || test.want && got != dir {
 			t.Errorf("%s: got %q, %v", test.name, got, err)
 		}
+	}
+}
+
+// TestAsOwner has a daemon's user point a link at a directory of root. It changes the user of the whole process, so it
+// must not run in parallel.
+func TestAsOwner(t *testing.T) {
+	const daemon = 4242
+	folder, roots := t.TempDir(), t.TempDir()
+	if os.Geteuid() != 0 || os.Chown(folder, daemon, daemon) != nil {
+		t.Skip("only root can become another user")
+	}
+	testkit.Check(t, os.Chmod(filepath.Dir(folder), 0o755))
+	testkit.Check(t, os.Symlink(roots, filepath.Join(folder, "link")))
+	write := func(name string) error {
+		return cli.AsOwner(folder, func() error { return os.WriteFile(filepath.Join(folder, name), nil, 0o600) })
+	}
+	testkit.Check(t, write("new.key"))
+	if uid := testkit.Must(os.Stat(filepath.Join(folder, "new.key"))).Sys().(*syscall.Stat_t).Uid; uid != daemon {
+		t.Errorf("the new file belongs to %d", uid)
+	}
+	if err := write("link/new.key"); !errors.Is(err, fs.ErrPermission) || os.Geteuid() != 0 {
+		t.Errorf("writing through the link gives %v, and the process runs as %d afterwards", err, os.Geteuid())
 	}
 }

@@ -3,7 +3,10 @@
 package cli
 
 import (
+	"errors"
+	"fmt"
 	"io/fs"
+	"os"
 	"syscall"
 )
 
@@ -14,4 +17,23 @@ func ownerOf(info fs.FileInfo) (uid, gid int, known bool) {
 		return 0, 0, false
 	}
 	return int(st.Uid), int(st.Gid), true
+}
+
+// AsOwner calls work as the user who owns a directory, if this process runs as root. A daemon can then read the files
+// that a command under sudo adds. A daemon that has been taken over also cannot lead root to other files with links.
+// The change applies to all goroutines.
+func AsOwner(dir string, work func() error) error {
+	info, err := os.Stat(dir)
+	if err != nil {
+		return err
+	}
+	uid, gid, _ := ownerOf(info)
+	if os.Geteuid() != 0 || uid == 0 {
+		return work()
+	}
+	ownGID := os.Getegid()
+	if err := errors.Join(syscall.Setgroups(nil), syscall.Setegid(gid), syscall.Seteuid(uid)); err != nil {
+		return fmt.Errorf("becoming %s, who owns %s: %w", userName(uid), dir, err)
+	}
+	return errors.Join(work(), syscall.Seteuid(0), syscall.Setegid(ownGID))
 }

@@ -93,6 +93,10 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 	if _, err := os.Stat(accepted); err == nil {
 		s.Go(func(ctx context.Context) { s.acceptInAdvance(ctx, accepted) })
 	}
+	s.Go(func(ctx context.Context) {
+		// Usually there is no such file. One that stays only delays some answers after a start.
+		keeper.While(ctx, func(context.Context) { _ = os.Remove(cfg.StatePath(UncheckedName)) })
+	})
 	s.OnClose(keeper.Close)
 	s.Check("restore", func(context.Context) error { return keeper.Ready() })
 	flag := func(name, help string, set func() bool) {

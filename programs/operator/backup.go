@@ -30,6 +30,9 @@ const (
 	// AcceptedName is an empty file with which the owner of the machine accepts a restore before the next start. It
 	// may be created only after [EndRestoredAccess]. The service removes it.
 	AcceptedName = "restore-accepted"
+	// UncheckedName is an empty file that says that the database may be an old backup. The service then does not wait
+	// for the ledger to tell it so. It removes the file once the database is known to be current, or is accepted.
+	UncheckedName = "restore-unchecked"
 )
 
 // TrailName returns the name of the service's audit trail, which identifies its database.
@@ -45,7 +48,8 @@ func (c *Config) SQLite() string {
 
 // NotBackedUp returns the paths that a backup must not copy as files, because they would not fit its database.
 func (c *Config) NotBackedUp() []string {
-	paths := []string{c.StatePath(MirrorName), c.StatePath(adminsVersionFile), c.StatePath(AcceptedName)}
+	paths := []string{c.StatePath(MirrorName), c.StatePath(adminsVersionFile), c.StatePath(AcceptedName),
+		c.StatePath(UncheckedName)}
 	if db := c.SQLite(); db != "" {
 		paths = append(paths, servicedb.Files(db)...)
 	}

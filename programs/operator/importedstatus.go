@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/big"
 	"net/http"
+	"os"
 	"slices"
 
 	xocsp "golang.org/x/crypto/ocsp"
@@ -64,6 +65,10 @@ func (c *issuingCAs) serveImportedURL(w http.ResponseWriter, r *http.Request, no
 // restored reports whether the database is an old backup that no admin has accepted. It may lack revocations then.
 func (c *issuingCAs) restored() bool {
 	code, _ := reason.CodeOf(c.keeper.Err())
+	if code == reason.LedgerUnavailable { // The ledger may be down for long, and the answers must not wait in general.
+		_, err := os.Stat(c.cfg.StatePath(UncheckedName))
+		return err == nil
+	}
 	return code == reason.DatabaseRestored
 }
 

@@ -249,7 +249,7 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 		daemon.Every(ctx, env.Logger, "renew all OCSP responder certificates",
 			renewalPause, func(ctx context.Context) (failed error) {
 				for _, i := range inUse() {
-					if c.delegation(i).due(env.Now(), len(env.Ledger.Nodes().URLs())) {
+					if c.delegation(i).due(env.Now(), len(env.Ledger.Nodes().URLs()), c.memberSet()) {
 						_, err := c.renewResponders(ctx, i)
 						failed = errors.Join(failed, err)
 					}
@@ -261,14 +261,24 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 }
 
 // due reports whether the responder certificates need a renewal. They also do when the service has begun to use the
-// announced nodes, which cannot answer for it without one.
-func (d *delegation) due(now time.Time, nodes int) bool {
-	return now.Sub(time.Unix(d.renewed.Load(), 0)).Abs() >= renewalInterval || int64(nodes) > d.nodes.Load()
+// announced nodes, which cannot answer for it without one, and when the members have changed, because a node may have
+// a new responder key.
+func (d *delegation) due(now time.Time, nodes int, set uint64) bool {
+	return now.Sub(time.Unix(d.renewed.Load(), 0)).Abs() >= renewalInterval || int64(nodes) > d.nodes.Load() ||
+		set != d.set.Load()
+}
+
+// memberSet returns the number of the newest member set that the service knows, or 0 if its trust policy names none.
+func (c *issuingCAs) memberSet() uint64 {
+	if set := c.env.Ledger.Trust().Policy().Set; set != nil {
+		return set.Number
+	}
+	return 0
 }
 
 // renewResponders installs new responder certificates of one issuer. The report is nil if it offered none to a node.
 func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*responders.Report, error) {
-	own := c.delegation(i)
+	own, set := c.delegation(i), c.memberSet()
 	report, err := responders.Renew(ctx, responders.Config{
 		Client:  c.env.Ledger,
 		CA:      i.Chain[0],
@@ -287,6 +297,7 @@ func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*r
 		return report, fmt.Errorf("issuer %s: %w", i.ID, err)
 	}
 	own.failures.Store(0)
+	own.set.Store(set)
 	own.nodes.Store(int64(report.Nodes))
 	own.renewed.Store(c.env.Now().Unix())
 	return report, nil

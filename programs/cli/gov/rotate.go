@@ -57,7 +57,11 @@ func (f *rotateFlags) run(s *session, _ []string) (*cli.Summary, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, err := f.generate(dir)
+	var keys map[uint64][]byte
+	err = cli.AsOwner(filepath.Dir(f.config), func() (err error) {
+		keys, err = f.generate(dir)
+		return err
+	})
 	if err != nil {
 		return nil, input.Usage(err)
 	}
@@ -113,7 +117,7 @@ func (f *rotateFlags) generate(dir string) (map[uint64][]byte, error) {
 		}
 		uris[name] = uri
 	}
-	keys, err := member.AddNextKeys(dir, func(name, old string, purpose uint64) error {
+	return member.AddNextKeys(dir, func(name, old string, purpose uint64) error {
 		key := cli.NewKeyFile{Name: name, Kind: bootstrap.MemberKeyKind(purpose), URI: uris[filepath.Base(name)],
 			OrFile: true}
 		// The old file could name the token, but a thief who can write it would then choose the library that we load.
@@ -124,8 +128,4 @@ func (f *rotateFlags) generate(dir string) (map[uint64][]byte, error) {
 		_, err := cli.GenerateKeys(f.token, key)
 		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	return keys, cli.GiveToOwner(dir)
 }

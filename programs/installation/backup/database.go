@@ -49,6 +49,9 @@ func (r *restore) stageDatabase(ctx context.Context) error {
 			s.SQLite(), err)
 	case ours.Contains(theirs) && r.earlier != replacingDatabase:
 		r.facts.database = FromFolder
+	case !theirs.Contains(ours) && !r.Replace && r.earlier != replacingDatabase:
+		return reason.New(reason.BackupUnusable, "%s has changes that %s lacks, and the other way round; pass "+
+			"--replace to give up those of the folder", s.SQLite(), r.Backup)
 	}
 	return servicedb.Read(s.SQLite(), func(db *sql.DB) (err error) {
 		r.facts.revocations, err = theirs.RevocationsBeyond(ctx, db)
@@ -71,6 +74,11 @@ func extentOf(ctx context.Context, path string) (e audittrail.Extent, err error)
 // restoreDatabase puts the staged database in place, if the plan says so.
 func (r *restore) restoreDatabase(ctx context.Context) error {
 	s := r.cfg.Service
+	if db := r.result.Database; (db == FromBackup || db == InPostgres) && !r.result.EndAccess {
+		if err := r.touch(s.StatePath(operator.UncheckedName)); err != nil {
+			return err
+		}
+	}
 	if r.result.Database != FromBackup {
 		return nil
 	}
@@ -113,10 +121,15 @@ func (r *restore) endAccess(ctx context.Context, s *operator.Config) error {
 	if err := operator.EndRestoredAccess(ctx, s, r.archive.Time, r.Now); err != nil {
 		return err
 	}
-	if accepted := s.StatePath(operator.AcceptedName); !exists(accepted) {
-		return r.create(accepted, 0o600, strings.NewReader(""))
+	return r.touch(s.StatePath(operator.AcceptedName))
+}
+
+// touch creates an empty file, unless it exists.
+func (r *restore) touch(path string) error {
+	if exists(path) {
+		return nil
 	}
-	return nil
+	return r.create(path, 0o600, strings.NewReader(""))
 }
 
 // setDatabaseAside renames the files of an SQLite database, so that it can still be opened under its new name.
