@@ -101,7 +101,7 @@ func (c *Client) Lookup(ctx context.Context, ders [][]byte, fresh func(*verify.E
 func lookupPart(ctx context.Context, c *Client, query nodeLookup, which []int, out []LookupResult) (failure error) {
 	var pending atomic.Pointer[[]int]
 	pending.Store(&which)
-	answered := false
+	answered, notAllowed := false, error(nil)
 	for a := range failover.Ask(ctx, c.transport.nodes,
 		0, func(ctx context.Context, node int) (map[int]*nodeResult, error) {
 			one := query
@@ -109,7 +109,9 @@ func lookupPart(ctx context.Context, c *Client, query nodeLookup, which []int, o
 			return one.out, one.lookup(ctx, *pending.Load())
 		}) {
 		if a.Err != nil {
-			failure = moreInformative(failure, a.Err)
+			if failure = moreInformative(failure, a.Err); errors.Is(a.Err, errNotAllowed) {
+				notAllowed = a.Err
+			}
 			continue
 		}
 		answered = true
@@ -128,7 +130,7 @@ func lookupPart(ctx context.Context, c *Client, query nodeLookup, which []int, o
 	if answered {
 		return nil
 	}
-	return failure
+	return withNotAllowed(failure, notAllowed)
 }
 
 // LookupAgain is like [Client.Lookup], but retries for up to Config.Wait while the nodes are busy.

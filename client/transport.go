@@ -93,10 +93,15 @@ func (t *transport) ask(ctx context.Context, r request) ([]byte, error) {
 	if t.useAnnounced(); count == len(t.cfg.Nodes) && t.nodes.Count() > count {
 		return t.ask(ctx, r)
 	}
-	if notAllowed != nil && notAllowed != failure {
-		failure = fmt.Errorf("%w; %v", failure, notAllowed) // It says how to allow the address.
+	return nil, orNoNode(withNotAllowed(failure, notAllowed))
+}
+
+// withNotAllowed adds notAllowed to a failure, unless it is nil, because it says how to allow the address.
+func withNotAllowed(failure, notAllowed error) error {
+	if notAllowed == nil || notAllowed == failure {
+		return failure
 	}
-	return nil, orNoNode(failure)
+	return fmt.Errorf("%w; %v", failure, notAllowed)
 }
 
 // notRunning reports whether the error of a request shows that no node of the channel is running at its URL.

@@ -134,6 +134,8 @@ func (o *ocspRelay) relay(r *http.Request, body []byte, q *question) relayed {
 		switch got := a.Value.body; {
 		case a.Err != nil || bytes.Equal(got, xocsp.TryLaterErrorResponse):
 			continue
+		case q != nil && bytes.Equal(got, xocsp.UnauthorizedErrorResponse):
+			continue // The node lacks a responder certificate, which the service will give it.
 		case bytes.Equal(got, xocsp.UnauthorizedErrorResponse), q != nil &&
 			bytes.Equal(got, xocsp.MalformedRequestErrorResponse):
 			fallback.body = got // Another node may have a responder certificate, or be more honest.

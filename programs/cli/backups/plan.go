@@ -59,7 +59,8 @@ func aboutLog(p *backup.Plan) (lines []string) {
 			"cannot elect a leader. So both must then sign a plan, and no log entry is lost."}
 	case p.Step == backup.Fetch:
 		return []string{"The node gets new data. It fetches the log entries that it lacks from other nodes, so none " +
-			"is lost."}
+			"is lost.", "That needs the node's current keys. If you have rotated them since the backup, the node " +
+			"will wait for ever; see docs/guides/backups.md."}
 	case p.Log == backup.FromFolder:
 		lines = []string{"The only member keeps the folder's log, with its certificates and revocations, up to " +
 			timestamp(p.LogTime) + ". It continues in a new log."}
