@@ -50,6 +50,8 @@ func scriptParams(t *testing.T) testscript.Params {
 		},
 		Setup: func(e *testscript.Env) error {
 			e.Values[backgroundKey{}] = &backgroundProcesses{t: e.T().(testing.TB), members: map[string]*exec.Cmd{}}
+			// All scripts have the same home by default, so root would share the contexts that init and join save.
+			e.Setenv("HOME", filepath.Join(e.WorkDir, ".home"))
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
