@@ -136,7 +136,8 @@ func TestCrashEverywhere(t *testing.T) {
 	hook := &ledgertest.HookFS{FS: mem}
 	checked := 0
 	hook.Before = func(op ledgertest.Op) error {
-		if op.N%every != 0 {
+		// A sample always has the moments at which entries become durable, because nothing may refer to them earlier.
+		if t.Failed() || op.N%every != 0 && (op.Kind != "sync" || !strings.Contains(op.Path, "/log/")) {
 			return nil
 		}
 		mu.Lock()
