@@ -271,7 +271,7 @@ func TestImportedStatusAfterRestoreWithoutALedger(t *testing.T) {
 	const ask = `quorate serve --config corp/quorate.json > log 2>&1 &
 		trap 'kill $!; wait' EXIT
 		until curl -s $HTTP/readyz > /dev/null; do sleep 0.2; done
-		until openssl ocsp -issuer old/ca.pem -cert web.pem -url $HTTP/ocsp -noverify 2>&1 | grep `
+		until (openssl ocsp -issuer old/ca.pem -cert web.pem -url $HTTP/ocsp -noverify || true) 2>&1 | grep `
 	m.run(`cp corp/quorate.json whole.json
 		jq 'del(.node) | .ledger.nodes = ["http://127.0.0.1:1"]' whole.json > corp/quorate.json
 		quorate backup old.zip --config corp/quorate.json`)
