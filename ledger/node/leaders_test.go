@@ -101,7 +101,8 @@ func TestBackdatingLeaderIsReplaced(t *testing.T) {
 	leader := c.leader()
 	on[leader].Store(true)
 	honest := c.except(leader)[0]
-	nonce, since := uint64(0), ledger.MillisOf(c.Now())
+	// Even backdated blocks move the time a little, so it must pass a moment that they cannot reach in this test.
+	nonce, since := uint64(0), ledger.MillisOf(c.Now().Add(8*time.Second))
 	c.until("an honest member has dated a block", func() bool {
 		nonce++
 		raw := c.C.Tx(c.Now(), ledgertest.TxOptions{Nonce: nonce}, [][]byte{{0}}, honest+"/governance")
