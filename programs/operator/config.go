@@ -48,6 +48,9 @@ type Config struct {
 	Disabled []string `json:"disabled,omitempty"`
 	// Components has the settings of components, by name.
 	Components map[string]json.RawMessage `json:"components,omitempty"`
+
+	// Destination is not nil while the organisation moves to another ledger.
+	Destination *Destination `json:"-"`
 }
 
 // OrganisationConfig identifies the operator on the ledger.
