@@ -2,6 +2,7 @@ package trustpolicy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"math"
 	"net/http"
@@ -30,6 +31,18 @@ func (k *Keeper) loadNodes() {
 		k.announced, _ = ledger.ParseAnnouncements(raw)
 		k.client.Nodes().SetAnnounced(k.announced)
 	}
+}
+
+// AddNodes adds announcements that a trusted program has verified, such as a node in the same folder. Of one member's
+// announcements, the newest counts. The next renewal drops those that no current member has signed.
+func (k *Keeper) AddNodes(list []ledger.Announcement) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	all := slices.Concat(k.announced, list)
+	slices.SortFunc(all, func(a, b ledger.Announcement) int {
+		return cmp.Or(cmp.Compare(a.Member, b.Member), cmp.Compare(b.Time, a.Time))
+	})
+	k.setNodes(slices.CompactFunc(all, func(a, b ledger.Announcement) bool { return a.Member == b.Member }))
 }
 
 // CheckNodes lets the client decide whether it needs the announced nodes. It then asks one node for the announced URLs,
@@ -65,6 +78,11 @@ func (k *Keeper) StandIns(ctx context.Context) map[string]*client.Client {
 // learnNodes updates the announcements from the nodes, and drops those that no member of set has signed.
 func (k *Keeper) learnNodes(ctx context.Context, set *ledger.MemberSet) {
 	list, _ := k.client.Nodes().Announcements(ctx, set, k.announced) // A replica has none, which is no fault.
+	k.setNodes(list)
+}
+
+// setNodes gives announcements to the client, and has the next renewal save them.
+func (k *Keeper) setNodes(list []ledger.Announcement) {
 	if !bytes.Equal(ledger.EncodeAnnouncements(list), ledger.EncodeAnnouncements(k.announced)) {
 		k.announced, k.unsaved = list, true
 		k.client.Nodes().SetAnnounced(list)

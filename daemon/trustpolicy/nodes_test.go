@@ -232,6 +232,28 @@ func TestWhichAnnouncementsCount(t *testing.T) {
 	}
 }
 
+func TestAddedNodes(t *testing.T) {
+	w := newWorld(t)
+	w.pass(time.Second)
+	w.announce(w.signed("ca-b/tls", "https://b.example:1"))
+	k := w.learn()
+	w.show(nil, nil)
+	k.AddNodes([]ledger.Announcement{
+		{Member: "ca-b", Address: "peer.example:1", URL: "https://older.example:1", Time: 1},
+		{Member: "former", Address: "peer.example:1", URL: "https://former.example:1", Time: 1},
+	})
+	k.Client().Nodes().Check(t.Context())
+	got := k.Client().Nodes().URLs()[len(w.cfg.Client.Nodes):]
+	if !slices.Equal(got, []string{"https://b.example:1", "https://former.example:1"}) {
+		t.Errorf("the client uses %q", got)
+	}
+	w.pass(time.Hour)
+	testkit.Check(t, k.Renew(t.Context()))
+	if got := w.saved(); !slices.Equal(got, []string{"https://b.example:1"}) {
+		t.Errorf("after a renewal, the client knows %q", got)
+	}
+}
+
 func signedBy(key, url string) func(*world, wire.Announcement) wire.Announcement {
 	return func(w *world, _ wire.Announcement) wire.Announcement { return w.signed(key, url) }
 }

@@ -12,7 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/ledger/node"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
 )
@@ -70,7 +73,21 @@ func Start(ctx context.Context, cfg *Config, w io.Writer) (_ *Installation, err 
 	if i.Service, err = operator.StartIn(ctx, d, &service, dial); err != nil {
 		return nil, err
 	}
+	if cfg.Node != nil {
+		d.Go(i.inheritNodes)
+	}
 	return i, nil
+}
+
+// inheritNodes waits for the node to fail, and then gives the service the URLs that the node has stored. The service
+// asks for them only from time to time, and cannot verify the members through a node that they have removed.
+func (i *Installation) inheritNodes(ctx context.Context) {
+	select {
+	case <-i.node.failed:
+		list, _ := node.ReadAnnouncements(vfs.Default, i.node.cfg.Node.Data) // The data may be lost.
+		i.Service.Policy.AddNodes(list)
+	case <-ctx.Done():
+	}
 }
 
 // Node returns the node once it serves clients. It returns nil if the file has none.

@@ -11,10 +11,12 @@ import (
 	"math/big"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,7 +26,10 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/member"
 )
@@ -180,6 +185,29 @@ func TestServiceOutlivesItsNode(t *testing.T) {
 		testkit.Check(t, errors.Join(running.Stop(), repair()))
 	}
 	start(t, created.Dir)
+}
+
+// TestServiceInheritsTheNodesURLs starts a service for the first time, beside a node that cannot start. So only the
+// node's data has the other member's URL.
+func TestServiceInheritsTheNodesURLs(t *testing.T) {
+	var asked atomic.Bool
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		asked.Store(true)
+		w.WriteHeader(http.StatusBadGateway)
+	}))
+	defer other.Close()
+	created := testkit.Must(installation.Create(t.Context(), corp(t)))
+	cfg := testkit.Must(installation.ReadToRun(filepath.Join(created.Dir, installation.ConfigName)))
+	cfg.Service.Outbound = outbound.Loopback()
+	stored := ledger.EncodeAnnouncements([]ledger.Announcement{
+		{Member: "partner", Address: "partner.example:8441", URL: other.URL, Time: 1, Signature: make([]byte, 64)},
+	})
+	testkit.Check(t, os.WriteFile(filepath.Join(cfg.Node.Data, layout.Addresses), stored, 0o600))
+	defer testkit.Must(net.Listen("tcp", cfg.Node.Listen)).Close()
+
+	running := testkit.Must(installation.Start(t.Context(), cfg, t.Output()))
+	defer func() { testkit.Check(t, running.Stop()) }()
+	testkit.Eventually(t, "a request to the announced node", asked.Load)
 }
 
 // TestFailedStart checks that a start that fails at one port releases the others, and the node's data.

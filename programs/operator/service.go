@@ -38,6 +38,8 @@ type Service struct {
 	Env component.Env
 	// Keeper anchors the audit trail, and knows whether the database may be used.
 	Keeper *audittrail.Keeper
+	// Policy renews the trust policy, and saves the URLs that the members announce.
+	Policy *trustpolicy.Keeper
 
 	dial Dialer
 }
@@ -138,13 +140,12 @@ func (s *Service) connect(ctx context.Context, cfg *Config) (err error) {
 	s.checkKey("service_signer", func() crypto.Signer { return key })
 	nodes := newNodeClient(time.Minute, s.dial)
 	s.OnClose(func() error { nodes.CloseIdleConnections(); return nil })
-	policy, err := openPolicy(cfg, nodes, env.Now, env.Logger)
-	if err != nil {
+	if s.Policy, err = openPolicy(cfg, nodes, env.Now, env.Logger); err != nil {
 		return err
 	}
-	env.Ledger = policy.Client()
-	s.Go(policy.Run)
-	policy.Monitor(s.Daemon)
+	env.Ledger = s.Policy.Client()
+	s.Go(s.Policy.Run)
+	s.Policy.Monitor(s.Daemon)
 	s.Check("ledger", func(ctx context.Context) error {
 		if errors.Is(env.Mirror.Err(), follow.ErrAbandoned) {
 			return follow.ErrAbandoned // The log says how to reset the service.
