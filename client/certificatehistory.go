@@ -151,7 +151,7 @@ func (p *certificateVerifier) published() (*record.CertificateInfo, error) {
 	}
 	out.Verified, out.AsOf, out.Size = s, s.AsOf, s.Size
 	info := &record.CertificateInfo{EntryStatus: record.EntryStatus{Status: s.Status}}
-	if err := s.CheckBulkRevocations(&out.Published.Effects); err != nil {
+	if err := s.CheckCause(&out.Published.Effects); err != nil {
 		return nil, err
 	}
 	info.Reason, _ = s.Reason()

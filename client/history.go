@@ -202,7 +202,7 @@ func (h *historyVerifier) certificates(device string) error {
 			return err
 		}
 		if e, err := ledger.ParseEntry(c.Publication.Entry); err != nil ||
-			s.CheckBulkRevocations(&e.Op.Effects) != nil {
+			s.CheckCause(&e.Op.Effects) != nil {
 			return untrusted("entry %d is not covered by the bulk revocation in entry %d",
 				c.Publication.LogIndex, s.Cause.Index)
 		}

@@ -68,6 +68,9 @@ func (p *prover) changes(index uint64, reported []wire.Proved, pub *wire.Publica
 		if err := p.entry(change); err != nil {
 			return 0, err
 		}
+		if i == 0 && pub != nil && pub.Advance != 0 && change.LogIndex == pub.Advance {
+			continue // It is the only change from before the entry.
+		}
 		if change.LogIndex <= last || !touches(change, index, pub) {
 			return 0, untrusted("entry %d does not change entry %d, or is out of order", change.LogIndex, index)
 		}

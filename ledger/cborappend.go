@@ -151,6 +151,10 @@ func (e *Effects) append(b []byte) []byte {
 		pairs++
 		b = append(fastcbor.AppendUint(b, 31), fastcbor.True)
 	}
+	if e.Advance != nil {
+		pairs++
+		b = append(fastcbor.AppendUint(b, 32), Encode(e.Advance)...)
+	}
 	if pairs >= 24 { // The header would need a second byte. No operation has that many effects.
 		return append(b[:start], Encode(e)...)
 	}

@@ -18,7 +18,8 @@ func (p *Publish) Parse() (*profile.Certificate, error) {
 }
 
 // StatusChanges yields the runs whose status an entry changes by name. It leaves out the first status of the entry
-// itself, whose log index is at. Bulk revocations name no entries; see [Effects.BulkRevocationCovering].
+// itself, whose log index is at, unless a status in advance has made that revoked or suspended. Bulk revocations name
+// no entries; see [Effects.BulkRevocationCovering].
 func (e *Effects) StatusChanges(at uint64) iter.Seq[Run] {
 	return func(yield func(Run) bool) {
 		for _, run := range e.Runs {

@@ -131,6 +131,8 @@ type Effects struct {
 	PrivateNames []string `cbor:"30,keyasint,omitempty"`
 	// ChallengeOnly is set for an operator certificate that has the extension profile.ExtChallengeOnly.
 	ChallengeOnly bool `cbor:"31,keyasint,omitempty"`
+	// Advance is set for a publication that starts revoked or suspended. See [Effects.FirstStatus].
+	Advance *AdvanceEffect `cbor:"32,keyasint,omitempty"`
 }
 
 // A Run sets the status of Count consecutive log entries, starting at index First.

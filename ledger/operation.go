@@ -322,6 +322,7 @@ var operations = map[Op]struct {
 }{
 	OpPublish:            {newArgs[Publish], "publish"},
 	OpStatus:             {newArgs[StatusChange], "status"},
+	OpAdvanceStatus:      {newArgs[AdvanceStatus], "advance-status"},
 	OpRekey:              {newArgs[Rekey], "rekey"},
 	OpTransfer:           {newArgs[Transfer], "transfer"},
 	OpActivate:           {newArgs[Activate], "activate"},

@@ -120,6 +120,11 @@ var (
 	InstanceHasAnotherName = code(233, "instance-has-another-name",
 		"The certificate lacks the DNS name that is bound to this instance id. Keep that name, or choose a new "+
 			"id.")
+	TargetPublished = code(234, "target-published",
+		"The organisation has published or uses this key or certificate, so it takes no status in advance. Revoke or "+
+			"suspend the published certificate instead.")
+	StatusInAdvance = code(235, "status-in-advance",
+		"The organisation has revoked or suspended this key or certificate in advance. Use another key.")
 	NotGenesis = code(240, "not-genesis",
 		"This operation is accepted only in the genesis block or in a proposal.")
 	BadGenesis = code(241, "bad-genesis",
@@ -254,6 +259,9 @@ var (
 			"Wait until the allowance recovers, or raise it with quorate org update --allowance-mib.")
 	Halted = code(530, "halted",
 		"This node crashed twice in one block, and has halted. See its /readyz, or use another node.")
+	Moving = code(531, "moving",
+		"The organisation is moving to another ledger, so this one takes no more transactions. Send them to the new "+
+			"ledger.")
 	PostQuantumBehind = code(580, "post-quantum-behind",
 		"This node has no checkpoint that a quorum has cosigned with ML-DSA. Retry, or use another node.")
 )

@@ -201,6 +201,7 @@ func (s *suite) make(t testing.TB) {
 	s.causes()
 	s.kinds()
 	s.endorsers()
+	s.advances()
 	s.writes()
 	s.verdicts(t)
 	s.policies()

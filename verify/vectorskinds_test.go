@@ -43,6 +43,10 @@ func operationSamples(der []byte) map[ledger.Op][]any {
 		ledger.OpBulkRevocation: {&ledger.BulkRevocation{
 			Scope: ledger.ScopeLineKey, Target: h[:], From: 1, Reason: ledger.Superseded,
 		}},
+		ledger.OpAdvanceStatus: {&ledger.AdvanceStatus{
+			Owner: ledger.OrgID{1}, Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: h, Reason: ledger.Superseded,
+			Invalidity: new(ledger.Millis(1)),
+		}},
 
 		ledger.OpForeign:            {&ledger.Foreign{}},
 		ledger.OpBatch:              {&ledger.Manifest{}},
@@ -101,7 +105,7 @@ func effectsSample(der []byte, revoked uint64, owner ledger.OrgID) ledger.Effect
 			Version: 1, Submitter: "op-one", Work: 1, Writes: 1, Result: der, Events: []ledger.CallEvent{{Name: "e"}},
 		},
 		ServiceKey: &h, Unproven: true, Foreign: true, Serial: "ACME-1",
-		PrivateNames: []string{"nas"}, ChallengeOnly: true,
+		PrivateNames: []string{"nas"}, ChallengeOnly: true, Advance: &ledger.AdvanceEffect{LogIndex: 1, Time: 1},
 	}
 }
 
@@ -225,6 +229,41 @@ func (s *suite) endorsers() {
 	}
 }
 
+// advances presents a status in advance as the cause of a revocation.
+func (s *suite) advances() {
+	w := s.four
+	der, index := w.certs["ACME-K"], w.indexOf["ACME-K"]
+	before, after := index-1, w.indexOf["change/1/ACME-K"]
+	for name, c := range map[string]struct {
+		want      string
+		at, named uint64 // its log index, and the one in the publication's effects
+		action    ledger.Action
+		scope     ledger.Scope
+	}{
+		"a certificate":           {"revoked", before, before, ledger.Revoke, ledger.ScopeCertificate},
+		"a key":                   {"revoked", before, before, ledger.Revoke, ledger.ScopeKey},
+		"an activation":           {"bad-cause", before, before, ledger.Revoke, ledger.ScopeCustody},
+		"a suspension":            {"cause-status-mismatch", before, before, ledger.Suspend, ledger.ScopeKey},
+		"a resumption":            {"bad-cause", before, before, ledger.Resume, ledger.ScopeKey},
+		"after the publication":   {"bad-cause", after, after, ledger.Revoke, ledger.ScopeKey},
+		"the receipt has another": {"bad-cause", before, before - 1, ledger.Revoke, ledger.ScopeKey},
+		"the receipt has none":    {"bad-cause", before, 0, ledger.Revoke, ledger.ScopeKey},
+	} {
+		publication := &ledger.OpEntry{Body: ledgertest.Publish(der)}
+		if c.named != 0 {
+			publication.Effects.Advance = &ledger.AdvanceEffect{LogIndex: c.named}
+		}
+		advance := &ledger.OpEntry{
+			Body: ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{Action: c.action, Scope: c.scope}),
+		}
+		other := w.with(map[uint64][]byte{index: publication.Encode(), c.at: advance.Encode()})
+		s.add("status in advance: "+name, c.want, func(v *vector) {
+			v.Cert, v.Receipt, v.Status = der, other.receiptOf(index, w.size(), der).file(),
+				other.statusOf(index, w.size(), c.at).file()
+		})
+	}
+}
+
 // writes presents invalid writes as the cause of a status.
 func (s *suite) writes() {
 	w := s.four
@@ -278,6 +317,7 @@ func TestEveryKindHasAVector(t *testing.T) {
 	wantEveryField(t, epochSample(required))
 	wantEveryField(t, &effects)
 	wantEveryField(t, effects.Call)
+	wantEveryField(t, operations[ledger.OpAdvanceStatus]...)
 	wantEveryField(t, writeSample(der, 1))
 }
 

@@ -49,8 +49,9 @@ type VerifiedStatus struct {
 	// the entry that last changed the status; nil if none did, or if from a snapshot
 	Cause  *ledger.StatusCause
 	Change *ledger.StatusChange // the status change that Cause made or implied
-	// set instead of Change if Cause is a bulk revocation; see CheckBulkRevocations
+	// set instead of Change if Cause is a bulk revocation; see CheckCause
 	BulkRevocation *ledger.BulkRevocationEffect
+	InAdvance      bool      // Cause is a [ledger.AdvanceStatus], so the entry has never been good
 	Since          time.Time // block time of the change
 	By             ledger.Authority
 
@@ -279,7 +280,11 @@ func (s *VerifiedStatus) cause(c *ledger.StatusCause, v *tlog.Verified) error {
 	if c.Index == s.LogIndex { // a rekey sets its own entry to good, which is not a change
 		return reason.New(reason.BadCause, "entry %d cannot be the cause of its own status", c.Index)
 	}
-	change := ledger.ChangeOf(arguments(entry.Op))
+	args := arguments(entry.Op)
+	if a, ok := args.(*ledger.AdvanceStatus); ok {
+		return s.inAdvance(c, a, &entry.Op.Effects)
+	}
+	change := ledger.ChangeOf(args)
 	if change == nil {
 		return s.bulkRevocation(c, entry.Op)
 	}
@@ -295,6 +300,19 @@ func (s *VerifiedStatus) cause(c *ledger.StatusCause, v *tlog.Verified) error {
 		return nil
 	}
 	return reason.New(reason.BadCause, "entry %d does not change the status of entry %d", c.Index, s.LogIndex)
+}
+
+// inAdvance checks that a status in advance precedes s.LogIndex and gives its status. It records it as the cause.
+func (s *VerifiedStatus) inAdvance(c *ledger.StatusCause, a *ledger.AdvanceStatus, e *ledger.Effects) error {
+	if c.Index > s.LogIndex {
+		return reason.New(reason.BadCause, "entry %d is not in advance of entry %d", c.Index, s.LogIndex)
+	}
+	if a.Action.Status() != s.Status {
+		return reason.New(reason.CauseStatusMismatch,
+			"entry %d sets the status to %s, but the status chunk says %s", c.Index, a.Action.Status(), s.Status)
+	}
+	s.Cause, s.Change, s.InAdvance, s.Since, s.By = c, a.Change(), true, e.Time.Time(), e.Authority
+	return nil
 }
 
 // bulkRevocation checks that op is a bulk revocation, or a vote that enacted one, whose range includes s.LogIndex. It
@@ -357,12 +375,16 @@ func (s *VerifiedStatus) when() string {
 	return "since " + s.Since.Format(time.RFC3339)
 }
 
-// CheckBulkRevocations checks that a bulk revocation given as the cause really targets this publication, whose effects
-// e come from its receipt. If one vote enacted several bulk revocations, CheckBulkRevocations sets s.BulkRevocation to
-// the matching one. It returns nil if the cause is not a bulk revocation.
+// CheckCause checks that a bulk revocation or a status in advance that is given as the cause really targets this
+// publication, whose effects e come from its receipt. If one vote enacted several bulk revocations, CheckCause sets
+// s.BulkRevocation to the matching one. It returns nil for any other cause.
 //
-// An error has the code reason.BadCause. It means that the stated cause is wrong, but the certificate is still revoked.
-func (s *VerifiedStatus) CheckBulkRevocations(e *ledger.Effects) error {
+// An error has the code reason.BadCause. It means that the stated cause is wrong, but the status still holds.
+func (s *VerifiedStatus) CheckCause(e *ledger.Effects) error {
+	if s.InAdvance && (e.Advance == nil || e.Advance.LogIndex != s.Cause.Index) {
+		return reason.New(reason.BadCause, "the status in advance in entry %d does not apply to this certificate",
+			s.Cause.Index)
+	}
 	if s.BulkRevocation == nil {
 		return nil
 	}
@@ -387,7 +409,7 @@ func Verdict(pub *Published, status *VerifiedStatus, der []byte, now time.Time, 
 	if status == nil {
 		return reason.New(reason.StatusNotChecked, "")
 	}
-	if err := cmp.Or(status.Describes(pub), status.CheckBulkRevocations(&pub.Effects)); err != nil {
+	if err := cmp.Or(status.Describes(pub), status.CheckCause(&pub.Effects)); err != nil {
 		return err
 	}
 	switch status.Status {

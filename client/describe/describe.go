@@ -75,6 +75,8 @@ func (n Names) describe(args any, id string) *Description {
 		return publish(op)
 	case *ledger.StatusChange:
 		return n.statusChange(op)
+	case *ledger.AdvanceStatus:
+		return n.advanceStatus(op)
 	case *ledger.Rekey:
 		return n.rekey(op)
 	case *ledger.Transfer:

@@ -54,6 +54,20 @@ func (n Names) statusChange(op *ledger.StatusChange) *Description {
 	return n.device(x, op.Target, nil)
 }
 
+func (n Names) advanceStatus(op *ledger.AdvanceStatus) *Description {
+	x := offerable("%s the unpublished key %x in advance", op.Action, op.Target)
+	many := counted("%[2]s %[1]s unpublished keys in advance", op.Action)
+	if op.Scope == ledger.ScopeCertificate {
+		x = offerable("%s the unpublished certificate with TBS hash %x in advance", op.Action, op.Target)
+		many = counted("%[2]s %[1]s unpublished certificates in advance", op.Action)
+	}
+	x.add("organisation", "%s", n.orgName(op.Owner)).add("reason", "%s", ledger.ReasonName(op.Reason))
+	if op.Invalidity != nil {
+		x.add("invalid since", "%s", timestamp(op.Invalidity.Time()))
+	}
+	return x.plural(op.Target, many)
+}
+
 // Blocklists reports whether a change blocklists the certificate's key permanently.
 func Blocklists(c *ledger.StatusChange) bool {
 	return c.Action == ledger.Revoke &&

@@ -111,7 +111,7 @@ func (c *checker) lastChange(e *entry) (*entry, error) {
 		return nil, err
 	}
 	if e.Op != nil {
-		if err := s.CheckBulkRevocations(&e.Op.Effects); err != nil {
+		if err := s.CheckCause(&e.Op.Effects); err != nil {
 			return nil, err
 		}
 	}

@@ -150,6 +150,7 @@ var kinds = map[record.Kind]string{
 	record.KindDevice:      "device",
 	record.KindInstance:    "instance",
 	record.KindCertID:      "CertID",
+	record.KindAdvance:     "status in advance",
 	record.KindBatch:       "batch",
 	record.KindOperator:    "operator certificate",
 	record.KindOperatorDER: "operator certificate hash",

@@ -94,7 +94,7 @@ const ChangedPrefix = "\x00changed"
 
 // FinalVersion is the version of the index format. It must change whenever the index records change. A node does not
 // read an index with another version, which must be rebuilt from a copy of the log directory.
-const FinalVersion = 5
+const FinalVersion = 6
 
 // Final records the node's last final block and the checkpoint that made it final. Unlike the state records in the
 // index, it cannot be derived from log entries.

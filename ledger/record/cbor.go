@@ -100,6 +100,10 @@ func (w *keyWire) append(b []byte) []byte {
 		pair(12)
 		b = append(b, ledger.Encode(w.Foreign)...)
 	}
+	if w.Unclaimed {
+		pair(13)
+		b = append(b, fastcbor.True)
+	}
 	b[start] |= pairs
 	return b
 }

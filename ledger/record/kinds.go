@@ -52,6 +52,9 @@ const KindRekey Kind = 'v'
 // KindBatch maps a BatchID to a Batch.
 const KindBatch Kind = 'T'
 
+// KindAdvance maps a [ledger.AdvanceID] to an Advance.
+const KindAdvance Kind = 'W'
+
 // Records of operator certificates. Each such certificate also has a Publication and a CertID, but it is in
 // no Key's Certificates, because its key is not an identity.
 const (
@@ -85,7 +88,7 @@ func (k Kind) Known() bool {
 		return true
 	case KindCrash, KindQuarantine, KindImported, KindMainSet, KindMainChunk:
 		return true
-	case KindBatch, KindOperator, KindOperatorDER, KindUnprovenKey, KindUnprovenDER:
+	case KindAdvance, KindBatch, KindOperator, KindOperatorDER, KindUnprovenKey, KindUnprovenDER:
 		return true
 	case KindKey, KindPublication, KindDevice, KindInstance, KindCertID, KindTx, KindOrg, KindNamespace, KindRegistry,
 		KindUsage, KindChunk, KindChange, KindLifecycle,

@@ -31,7 +31,7 @@ func PublicationKey(index uint64) []byte { return binary.BigEndian.AppendUint64(
 
 // A Device links a device to its key.
 type Device struct {
-	LogIndex uint64 `cbor:"1,keyasint"` // log index of the key's first publication, which may be a rekey
+	LogIndex uint64 `cbor:"1,keyasint"` // log index of the publication with which the key claimed the device
 }
 
 // A Key describes the certificates of one public key and the lifecycle of its device. [ReadKey] assembles it from
@@ -56,6 +56,9 @@ type Key struct {
 	// Foreign is [ledger.Foreign.Vendor] for a foreign device, and otherwise empty. Certificates then lists the
 	// publications of the device, which have no certificate.
 	Foreign string
+	// Unclaimed means that all certificates started revoked, so the key has not claimed its device. Another key may
+	// have that device, and no lifecycle step can name this one.
+	Unclaimed bool
 
 	// set by ApplyBulkRevocations: a quorum's bulk revocation has taken the activation's independence away
 	overruled bool
@@ -100,7 +103,7 @@ func (k *Key) LastEvent() uint64 {
 // EntryStatus is the status of a log entry, with its cause.
 type EntryStatus struct {
 	Status    ledger.Status
-	Cause     uint64           // log index of the last status change, or of the entry itself
+	Cause     uint64           // log index of the last status change, a status in advance, or the entry itself
 	Since     ledger.Millis    // block time of the cause
 	Reason    uint64           // RFC 5280 reason code, if suspended or revoked
 	Authority ledger.Authority // the authority that suspended or revoked it; 0 if good
@@ -143,6 +146,7 @@ type keyWire struct {
 	Issued       []uint64       `cbor:"9,keyasint,omitempty"`
 	KeyID        *ledger.Hash   `cbor:"10,keyasint,omitempty"` // set only in an unproven record
 	Foreign      string         `cbor:"12,keyasint,omitempty"`
+	Unclaimed    bool           `cbor:"13,keyasint,omitempty"`
 }
 
 // statusWire is the stored status of a certificate. Cause and Since are 0 until the status first changes.
@@ -165,6 +169,7 @@ func (k *Key) Encode() []byte {
 		Denied:       k.Denied,
 		Issued:       k.Issued,
 		Foreign:      k.Foreign,
+		Unclaimed:    k.Unclaimed,
 	}
 	if k.Unproven() {
 		w.KeyID = &k.KeyID
@@ -211,6 +216,7 @@ func ReadKey(get Getter, key ledger.Hash) (*Key, error) {
 		Denied:       w.Denied,
 		Issued:       w.Issued,
 		Foreign:      w.Foreign,
+		Unclaimed:    w.Unclaimed,
 	}
 	if w.KeyID != nil {
 		k.KeyID = *w.KeyID

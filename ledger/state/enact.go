@@ -154,6 +154,9 @@ func (s *State) checkUnpublished(owner ledger.OrgID, spkis ...[]byte) (*reason.E
 		if k != nil {
 			return reason.New(reason.KeyTaken, "%x is the key of a published certificate", id), nil
 		}
+		if refusal, err := s.records.checkNoAdvance(owner, id); refusal != nil || err != nil {
+			return refusal, err
+		}
 	}
 	return nil, nil
 }

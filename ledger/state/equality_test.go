@@ -79,6 +79,7 @@ type coverage struct {
 	kinds       map[ledger.Op]int            // operations on the log
 	chained     int                          // publications that a CA endorsed
 	unproven    int                          // publications in an unproven record
+	started     map[ledger.Status]int        // publications, by their first status
 	revokedCAs  int
 	bulkRevoked uint64 // publications that were bulk-revoked
 	now         int    // those that are still bulk-revoked at the end
@@ -92,7 +93,7 @@ func checkCoverage(t *testing.T, m coverage) {
 		reason.ProposalDecided, reason.VoteUnchanged, reason.NameTaken, reason.Countersignature,
 		reason.OrganisationState, reason.RuleRefused, reason.RuleDiffers, reason.LifecycleChanged, reason.NotTheHolder,
 		reason.AlreadyHolder, reason.NotInCustody, reason.AlreadyActivated, reason.KeySuperseded, reason.NotActivated,
-		reason.CertIDTaken, reason.WrongSigners,
+		reason.CertIDTaken, reason.WrongSigners, reason.TargetPublished,
 	} {
 		if m.codes[c] == 0 {
 			t.Errorf("no random transaction had the result %s", c)
@@ -121,6 +122,9 @@ func checkCoverage(t *testing.T, m coverage) {
 	if m.chained == 0 || m.revokedCAs == 0 {
 		t.Errorf("%d publications by chain, %d bulk revocations of CAs", m.chained, m.revokedCAs)
 	}
+	if m.started[ledger.Suspended] == 0 || m.started[ledger.Revoked] == 0 {
+		t.Errorf("the publications started with the statuses %v", m.started)
+	}
 	if m.unproven == 0 {
 		t.Error("no key was published without proof of possession")
 	}
@@ -144,6 +148,7 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 		ders:  map[string][]byte{},
 		orgs:  map[string]ledger.OrgID{},
 	}
+	advances := advanceModel{}
 	for name := range holders {
 		h.orgs[name] = h.org(name)
 	}
@@ -195,6 +200,7 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 			seen[r.Why.Code]++
 		}
 		h.note(x.Entries)
+		advances.check(t, uint64(len(h.all)), x.Entries)
 		for _, raw := range x.Entries {
 			if e, err := ledger.ParseEntry(raw); err == nil && e.Op != nil {
 				if op, _, err := ledger.ParseBody(e.Op.Body); err == nil {
@@ -219,6 +225,7 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 			t.Fatal("the loaded state differs")
 		}
 		checkStatusBits(t, executed.store, l)
+		checkOneKeyPerDevice(t, executed.store, l)
 		return l
 	}
 	genesis, err := ledger.ParseBlock(h.c.Genesis)
@@ -240,6 +247,9 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 		var txs [][]byte
 		for range 1 + h.rng.IntN(4) {
 			txs = append(txs, h.tx())
+		}
+		if i%5 == 0 {
+			txs = append(txs, h.inAdvance())
 		}
 		step(h.next(txs...))
 		if i%97 == 0 {
@@ -280,6 +290,7 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 	same()
 	m := coverage{
 		again: again, codes: seen, proposals: map[ledger.ProposalState]int{}, steps: steps, kinds: map[ledger.Op]int{},
+		started: map[ledger.Status]int{},
 	}
 	h.store = executed.store
 	for _, v := range h.proposals {
@@ -289,6 +300,7 @@ func equality(t *testing.T, seed uint64, blocks int, demand func(t *testing.T, m
 		if e, err := ledger.ParseEntry(raw); err == nil && e.Op != nil {
 			op, _, _ := ledger.ParseBody(e.Op.Body)
 			m.kinds[op]++
+			m.started[e.Op.Effects.FirstStatus()]++
 			if e.Op.Effects.Evidence == ledger.EvidenceChain {
 				m.chained++
 			}

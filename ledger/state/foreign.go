@@ -1,6 +1,7 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -41,7 +42,7 @@ func validateForeign(val *validator, op *operation, a *ledger.Foreign) (*outcome
 		func(c record.CertificateInfo) bool { return c.Endorser != service })) >= maxPerServiceKey {
 		return refuse(reason.New(reason.TooManyCertificates, "")), nil
 	}
-	if refused, err := val.quota(&service, s.registry.keys[service], org); refused != nil || err != nil {
+	if refused, err := val.quota(&service, a.Operator, false); refused != nil || err != nil {
 		return refused, err
 	}
 	e.Owner, e.Endorser, e.Device, e.Profile = &a.Operator, &service, new(a.Device()), a.Profile
@@ -57,6 +58,9 @@ func foreignRecord(s *State, a *ledger.Foreign, now ledger.Millis) (*record.Key,
 	uses, err := s.records.unprovenKey(key)
 	if err != nil || uses.Blocklisted {
 		return nil, reason.New(reason.KeyBlocklisted, ""), err
+	}
+	if refusal, err := s.records.checkNoAdvance(a.Operator, key); refusal != nil || err != nil {
+		return nil, refusal, err
 	}
 	if newest := userOf(&uses, a.Operator).Foreign; newest != nil {
 		if refusal, err := foreignKeyFree(s, *newest, device); refusal != nil || err != nil {
@@ -167,7 +171,7 @@ func applyForeign(f *applier, op *operation, a *ledger.Foreign) error {
 	f.st.records.write(record.KindKey, k.ID[:], k.Encode())
 	f.st.records.write(record.KindDevice, k.Device[:], record.Device{LogIndex: at}.Encode())
 	f.st.records.write(record.KindPublication, record.PublicationKey(at), rec.Encode())
-	return f.st.records.count([][]byte{e.Endorser[:], k.Owner[:]}, e.Time, at)
+	return errors.Join(f.st.records.countEndorsed(e.Endorser, e.Time, at), f.st.records.count(k.Owner[:], e.Time))
 }
 
 // serviceRevokes reports whether a status change is the revocation of a foreign device by its operator's service key.

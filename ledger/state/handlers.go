@@ -45,6 +45,9 @@ var handlers = map[ledger.Op]*handler{
 	ledger.OpStatus: handle(row[*ledger.StatusChange]{
 		validate: validateStatusChange, apply: applyStatusChange, setsStatus: true,
 	}),
+	ledger.OpAdvanceStatus: handle(row[*ledger.AdvanceStatus]{
+		validate: validateAdvanceStatus, apply: applyAdvanceStatus,
+	}),
 	ledger.OpBatch: handle(row[*ledger.Manifest]{
 		validate: validateManifest, apply: applyManifest,
 	}),

@@ -311,6 +311,18 @@ func (h *history) unproven() []byte {
 	return raw
 }
 
+// inAdvance has an organisation revoke or suspend a device's key or certificate, mostly before anybody publishes it.
+func (h *history) inAdvance() []byte {
+	serial := fmt.Sprintf("ACME-%d", len(h.past)/25+8+h.rng.IntN(6))
+	org := []string{"acme-cells", "acme-cells", "other-cells", "op-one"}[h.rng.IntN(4)]
+	why := []uint64{onHold, onHold, ledger.Superseded, ledger.KeyCompromise}[h.rng.IntN(4)]
+	body := inAdvance(h.orgs[org], ledger.ScopeCertificate, tbsOf(h.c.Device(serial, dns, h.rng.IntN(3))), why)
+	if h.rng.IntN(6) == 0 {
+		body = inAdvance(h.orgs[org], ledger.ScopeKey, ledger.Sum(h.c.SPKI("device/"+serial)), why)
+	}
+	return h.c.Tx(h.now, ledgertest.TxOptions{Nonce: h.rng.Uint64()}, [][]byte{body}, holders[org]...)
+}
+
 // note remembers the proposals in a block.
 func (h *history) note(entries [][]byte) {
 	h.t.Helper()

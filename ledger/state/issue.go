@@ -1,6 +1,7 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -58,13 +59,17 @@ func validateIssue(val *validator, op *operation, a *ledger.Issue) (*outcome, er
 	if refused, err := val.checkKeyAndCertID(v.ca.Owner, nil, pub, x); refused != nil || err != nil {
 		return refused, err
 	}
-	if refused, err := val.quota(&service, s.registry.keys[service], v.org); refused != nil || err != nil {
+	start, err := s.records.startOf(v.ca.Owner, x)
+	if err != nil {
+		return nil, err
+	}
+	if refused, err := val.quota(&service, v.ca.Owner, start.prepaid()); refused != nil || err != nil {
 		return refused, err
 	}
 	// Admission rules read the effects, so these come first. The signature costs most, so it comes last.
 	v.recordEvidence(e, namespaces)
 	e.Possession, e.Profile, e.ServiceKey = ledger.PossessionAttested, ledger.OperatorProfile, &service
-	e.PrivateNames, e.ChallengeOnly = private, cert.ChallengeOnly()
+	e.PrivateNames, e.ChallengeOnly, e.Advance = private, cert.ChallengeOnly(), start.effect()
 	if device != nil {
 		e.Device, e.Foreign = &device.Device, device.Foreign != ""
 	}
@@ -226,6 +231,11 @@ func applyIssue(f *applier, op *operation, a *ledger.Issue) error {
 	if err := f.bind(&op.OpEntry, pub, cert, at); err != nil {
 		return err
 	}
+	start, err := f.st.records.begin(e, x, at)
+	if err != nil {
+		return err
+	}
+	first := start.status(at, e.Time)
 	rec := &record.OperatorCertificate{
 		LogIndex:    at,
 		Key:         x.SPKI,
@@ -233,9 +243,12 @@ func applyIssue(f *applier, op *operation, a *ledger.Issue) error {
 		CAKey:       *e.Endorser,
 		Issuer:      *e.ServiceKey,
 		NotAfter:    cert.NotAfter,
-		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time},
+		EntryStatus: first,
 	}
-	runs := []ledger.Run{{First: at, Count: 1, Status: ledger.Good}}
+	if first.Status == ledger.Suspended {
+		rec.SuspendedBy = first.Authority
+	}
+	runs := []ledger.Run{{First: at, Count: 1, Status: first.Status}}
 	if a.Device != nil {
 		rec.Device = *e.Device
 		replaced, err := f.attach(a, cert, rec)
@@ -244,11 +257,13 @@ func applyIssue(f *applier, op *operation, a *ledger.Issue) error {
 		}
 		runs = append(runs, replaced...)
 	}
-	if err := indexOperator(f.st.records, rec, cert, f.st.registry.issuerBits(pub, cert)); err != nil {
+	if err := indexOperator(f.st.records, rec, cert, f.st.registry.issuerBits(pub, cert), e.Time); err != nil {
 		return err
 	}
 	op.consequences = runs
-	return countIssued(f.st.records, rec)
+	// A bulk revocation of either the service key or the CA must find the entry.
+	return errors.Join(f.st.records.countEndorsed(e.ServiceKey, e.Time, at),
+		f.st.records.countEndorsed(e.Endorser, e.Time, at))
 }
 
 // attach adds an operator certificate to its device's list. If the list is full, it drops those that are expired or
@@ -270,7 +285,7 @@ func (f *applier) attach(
 			if err != nil {
 				return nil, err
 			}
-			if c.Status != ledger.Revoked && c.NotAfter >= int64(rec.Since/1000) {
+			if c.Status != ledger.Revoked && c.NotAfter >= int64(f.head.Time/1000) {
 				live = append(live, c)
 			}
 		}
@@ -279,7 +294,7 @@ func (f *applier) attach(
 				f.st.records.setOperator(live[0], record.EntryStatus{
 					Status:    ledger.Revoked,
 					Cause:     rec.LogIndex,
-					Since:     rec.Since,
+					Since:     f.head.Time,
 					Reason:    ledger.Superseded,
 					Authority: ledger.ByLineKey,
 				}),
@@ -297,7 +312,9 @@ func (f *applier) attach(
 }
 
 // indexOperator writes the records of a new operator certificate. issuer is the CA's public key.
-func indexOperator(l *layer, rec *record.OperatorCertificate, cert *profile.Certificate, issuer []byte) error {
+func indexOperator(
+	l *layer, rec *record.OperatorCertificate, cert *profile.Certificate, issuer []byte, now ledger.Millis,
+) error {
 	if taken, err := l.certIDTaken(cert, issuer); err != nil {
 		return err
 	} else if taken {
@@ -318,7 +335,7 @@ func indexOperator(l *layer, rec *record.OperatorCertificate, cert *profile.Cert
 		TBS:       cert.TBSHash,
 		DER:       der,
 		Endorser:  rec.CAKey,
-		Published: rec.Since,
+		Published: now,
 		NotAfter:  notAfter(cert),
 	}
 	l.write(record.KindPublication, entry, pub.Encode())
@@ -326,21 +343,4 @@ func indexOperator(l *layer, rec *record.OperatorCertificate, cert *profile.Cert
 	l.write(record.KindOperatorDER, der[:], record.CertID{LogIndex: rec.LogIndex}.Encode())
 	l.put(record.KindUnprovenKey, rec.Key[:], key)
 	return l.certIDs(cert, issuer, rec.LogIndex)
-}
-
-// countIssued counts an operator certificate against the quotas. It also adds the entry to the runs of both the service
-// key and the CA, so that a bulk revocation of either finds it.
-func countIssued(l *layer, rec *record.OperatorCertificate) error {
-	for i, key := range [][]byte{rec.Owner[:], rec.Issuer[:], rec.CAKey[:]} {
-		u, err := l.usage(key, rec.Since.Day())
-		if err != nil {
-			return err
-		}
-		u.Published, u.Total = u.Published+1, u.Total+1
-		if i > 0 {
-			l.recordEndorsement(key, &u, rec.LogIndex)
-		}
-		l.setUsage(key, u)
-	}
-	return nil
 }

@@ -20,7 +20,7 @@ type layer struct {
 
 // child returns a writable layer on top of l, sized for the given number of operations.
 func (l *layer) child(operations int) *layer {
-	const each = 4 // A publication writes its own record and those of its key, device and CertID.
+	const each = 5 // A publication writes its own record and those of its key, device, CertID and TBS hash.
 	return &layer{parent: l, store: l.store, filter: l.filter,
 		writes: make(map[string][]byte, each*operations+8), counts: map[string]*record.Usage{}}
 }
@@ -46,7 +46,7 @@ func (l *layer) freeze() *layer {
 // filtered reports whether the Filter covers a record. It covers those that publications look up and rarely find.
 func filtered(kind record.Kind, key []byte) bool {
 	switch kind {
-	case record.KindKey, record.KindDevice, record.KindUnprovenKey, record.KindOperatorDER:
+	case record.KindKey, record.KindDevice, record.KindUnprovenKey, record.KindOperatorDER, record.KindAdvance:
 		return true
 	case record.KindCertID:
 		return len(key) == len(ledger.Hash{}) // only the keys from record.SerialKey

@@ -26,6 +26,8 @@ func currentDevice(s *State, step ledger.LifecycleStep) (*record.Key, *reason.Er
 		return nil, reason.New(reason.UnknownTarget, ""), nil
 	case k.Foreign != "" && step.Op() != ledger.OpRetire:
 		return nil, reason.New(reason.ForeignDevice, ""), nil
+	case k.Unclaimed:
+		return nil, reason.New(reason.NoValidCertificate, ""), nil
 	case k.Successor != nil:
 		return nil, reason.New(reason.KeySuperseded, "by key %x", *k.Successor), nil
 	case k.Retired:

@@ -40,6 +40,9 @@ func validateLifecycleStep(val *validator, op *operation, step ledger.LifecycleS
 	e.Owner, e.Device, e.Runs, e.HolderID, e.Authority = &owner, &device, p.runs, p.holder(), by
 	switch a := step.(type) {
 	case *ledger.Activate:
+		if refusal, err := s.records.checkNoAdvance(k.Holder(), k.KeyID); refusal != nil || err != nil {
+			return orRefuse(refusal, err)
+		}
 		if a.Attested != nil {
 			e.Possession = ledger.PossessionAttested
 			return nil, nil
@@ -83,6 +86,10 @@ func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *
 	case known != nil:
 		return refuse(reason.New(reason.KeyPublishedBefore, "")), nil
 	}
+	// The device would otherwise lose its good certificate, and get one that is not.
+	if start, err := s.records.startOf(*e.Owner, x); start.decisive() != nil || err != nil {
+		return refuse(reason.New(reason.StatusInAdvance, "")), err
+	}
 	if cert, refused = v.identify(cert, a.Profile, e); refused != nil {
 		return refused, nil
 	}
@@ -103,7 +110,7 @@ func (val *validator) rekey(tx *ledger.Parsed, a *ledger.Rekey, x *Examined, e *
 	if refused, err := val.checkKeyAndCertID(*e.Owner, nil, pub, x); refused != nil || err != nil {
 		return refused, err
 	}
-	if refused, err := val.quota(v.quotaKey(), line, org); refused != nil || err != nil {
+	if refused, err := val.quota(v.quotaKey(), *e.Owner, false); refused != nil || err != nil {
 		return refused, err
 	}
 	protection := uint64(0)

@@ -102,6 +102,7 @@ func (s *State) LoadFilter(ctx context.Context, store Loader) error {
 	stored := NewFilter()
 	for _, kind := range []record.Kind{
 		record.KindKey, record.KindDevice, record.KindCertID, record.KindUnprovenKey, record.KindOperatorDER,
+		record.KindAdvance,
 	} {
 		for rec, err := range store.Records(kind, nil) {
 			if err := firstError(err, ctx.Err()); err != nil {

@@ -254,7 +254,11 @@ func (f *applier) operatorChange(c *ledger.StatusChange, e *ledger.Effects, at u
 	if c.Action == ledger.Suspend {
 		cert.SuspendedBy = e.Authority
 	}
-	return []ledger.Run{f.st.records.setOperator(cert, statusBy(c.Action.Status(), c, e, at))}, nil
+	runs := []ledger.Run{f.st.records.setOperator(cert, statusBy(c.Action.Status(), c, e, at))}
+	if c.Action == ledger.Resume && e.Authority == ledger.ByOwner {
+		return runs, f.st.records.liftAdvance(cert.Owner, cert.Key)
+	}
+	return runs, nil
 }
 
 // operatorTarget reports whether a status change is aimed at operator certificates, and returns the one that it names,

@@ -62,13 +62,18 @@ func validatePublish(val *validator, op *operation, p *ledger.Publish) (*outcome
 		return refused, err
 	}
 	device := device(owner, prof, cert)
-	if refused, err := val.unique(known, device); refused != nil || err != nil {
+	start, err := s.records.startOf(owner, x)
+	if err != nil {
+		return nil, err
+	}
+	first := start.status(op.at, e.Time).Status
+	if refused, err := val.unique(known, device, first); refused != nil || err != nil {
 		return refused, err
 	}
 	if refused, err := val.checkKeyAndCertID(owner, known, p, x); refused != nil || err != nil {
 		return refused, err
 	}
-	if refused, err := val.quota(v.quotaKey(), v.line, v.org); refused != nil || err != nil {
+	if refused, err := val.quota(v.quotaKey(), owner, start.prepaid()); refused != nil || err != nil {
 		return refused, err
 	}
 	v.recordEvidence(e, namespaces)
@@ -79,7 +84,7 @@ func validatePublish(val *validator, op *operation, p *ledger.Publish) (*outcome
 	if refused := v.signed(x, val.facts); refused != nil {
 		return refused, nil
 	}
-	e.Runs = []ledger.Run{{First: op.at, Count: 1, Status: ledger.Good}}
+	e.Runs, e.Advance = []ledger.Run{{First: op.at, Count: 1, Status: first}}, start.effect()
 	e.Profile, e.Device, e.Unproven = p.Profile, &device, startsUnproven(known, e)
 	if known != nil && !known.HolderID.IsZero() {
 		e.HolderID = &known.HolderID
@@ -178,37 +183,46 @@ func alreadyPublished(k *record.Key, cert *profile.Certificate, owner ledger.Org
 }
 
 // unique checks that a key has only one device and a device only one key, and that a known key may have another
-// certificate.
-func (val *validator) unique(k *record.Key, device ledger.Hash) (*outcome, error) {
-	if k == nil {
-		var d record.Device
-		taken, err := val.fold.st.records.get(record.KindDevice, device[:], &d)
-		if err != nil || !taken {
-			return nil, err
-		}
-		return val.otherKey(d.LogIndex)
-	}
-	if k.Successor != nil {
-		return refuse(reason.New(reason.KeySuperseded, "")), nil
-	}
-	if k.Retired {
-		return refuse(reason.New(reason.DeviceRetired, "")), nil
-	}
-	if k.Blocklisted {
-		return refuse(reason.New(reason.KeyBlocklisted, "")), nil
-	}
-	if k.Device != device {
-		return refuse(reason.New(reason.KeyOfAnotherDevice, "")), nil
-	}
-	for _, c := range k.Certificates {
-		if c.Status == ledger.Suspended {
-			return refuse(reason.New(reason.KeySuspended, "")), nil
+// certificate. first is the status that the certificate starts with. One that starts revoked claims no device.
+func (val *validator) unique(k *record.Key, device ledger.Hash, first ledger.Status) (*outcome, error) {
+	if k != nil {
+		if code := anotherCertificate(k, device, first); code != reason.Accepted {
+			return &outcome{code: code}, nil
 		}
 	}
-	if len(k.Certificates) >= record.MaxCertificatesPerKey {
-		return refuse(reason.New(reason.TooManyCertificates, "")), nil
+	if first == ledger.Revoked || k != nil && !k.Unclaimed {
+		return nil, nil
 	}
-	return nil, nil
+	var d record.Device
+	taken, err := val.fold.st.records.get(record.KindDevice, device[:], &d)
+	if err != nil || !taken {
+		return nil, err
+	}
+	return val.otherKey(d.LogIndex)
+}
+
+// anotherCertificate returns why a known key cannot take a certificate for a device, or reason.Accepted. A blocklisted
+// or suspended key takes one that cannot evade its status, so that all its certificates can follow it to this ledger.
+func anotherCertificate(k *record.Key, device ledger.Hash, first ledger.Status) reason.Code {
+	evades := func(c record.CertificateInfo) bool {
+		return c.Status == ledger.Suspended &&
+			(first == ledger.Good || first == ledger.Suspended && c.Authority > ledger.ByOwner)
+	}
+	switch {
+	case k.Successor != nil:
+		return reason.KeySuperseded
+	case k.Retired:
+		return reason.DeviceRetired
+	case k.Blocklisted && first != ledger.Revoked:
+		return reason.KeyBlocklisted
+	case k.Device != device:
+		return reason.KeyOfAnotherDevice
+	case slices.ContainsFunc(k.Certificates, evades):
+		return reason.KeySuspended
+	case len(k.Certificates) >= record.MaxCertificatesPerKey:
+		return reason.TooManyCertificates
+	}
+	return reason.Accepted
 }
 
 // otherKey returns the refusal for publishing a new key for a device that already has one.
@@ -254,8 +268,10 @@ func (val *validator) checkKeyAndCertID(
 	return refuse(reason.New(reason.CertIDTaken, "")), nil
 }
 
-// quota checks the daily and total quotas of the line key, if id is not nil, and then those of its organisation.
-func (val *validator) quota(id *ledger.Hash, line *record.RegisteredKey, org *record.Org) (*outcome, error) {
+// quota checks the daily and total quotas of the line key, if id is not nil, and then those of its organisation,
+// unless a status in advance has paid for the publication.
+func (val *validator) quota(id *ledger.Hash, owner ledger.OrgID, prepaid bool) (*outcome, error) {
+	r := val.fold.st.registry
 	check := func(key []byte, day, total uint64) (*outcome, error) {
 		u, err := val.fold.st.records.usage(key, val.header.Time.Day())
 		switch {
@@ -269,11 +285,15 @@ func (val *validator) quota(id *ledger.Hash, line *record.RegisteredKey, org *re
 		return nil, nil
 	}
 	if id != nil {
-		if refused, err := check(id[:], line.Line.QuotaDay, line.Line.QuotaTotal); refused != nil || err != nil {
+		line := r.keys[*id].Line
+		if refused, err := check(id[:], line.QuotaDay, line.QuotaTotal); refused != nil || err != nil {
 			return refused, err
 		}
 	}
-	return check(line.Owner[:], org.QuotaDay, org.QuotaTotal)
+	if prepaid {
+		return nil, nil
+	}
+	return check(owner[:], r.orgs[owner].QuotaDay, r.orgs[owner].QuotaTotal)
 }
 
 func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
@@ -285,8 +305,8 @@ func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
 	if e.Owner == nil || e.Endorser == nil || e.Device == nil {
 		return fmt.Errorf("%w: the publication has no owner, endorser or device", ErrBadEntries)
 	}
-	if len(e.Runs) != 1 || e.Runs[0] != (ledger.Run{First: at, Count: 1, Status: ledger.Good}) {
-		return fmt.Errorf("%w: a publication must set only its own status, to good", ErrBadEntries)
+	if len(e.Runs) != 1 || e.Runs[0] != (ledger.Run{First: at, Count: 1, Status: e.FirstStatus()}) {
+		return fmt.Errorf("%w: a publication must set only its own first status", ErrBadEntries)
 	}
 	if err := checkEvidence(f.st.registry, p, e, ledger.PossessionRequest, unprovenPossession(p.Attested)); err != nil {
 		return err
@@ -315,6 +335,10 @@ func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
 		if k, err = f.st.records.newKeyRecord(x.SPKI, e); err != nil {
 			return err
 		}
+		k.Unclaimed = true
+	}
+	if k.Unclaimed && e.FirstStatus() != ledger.Revoked {
+		k.Unclaimed = false
 		f.st.records.write(record.KindDevice, e.Device[:], record.Device{LogIndex: at}.Encode())
 	}
 	switch {
@@ -332,18 +356,22 @@ func applyPublish(f *applier, op *operation, p *ledger.Publish) error {
 // quotas. issuer is the issuer's public key.
 func (l *layer) certify(k *record.Key, e *ledger.Effects, x *Examined, issuer []byte, at uint64) error {
 	cert := x.Certificate
+	start, err := l.begin(e, x, at)
+	if err != nil {
+		return err
+	}
 	info := record.CertificateInfo{
 		LogIndex:    at,
 		TBS:         cert.TBSHash,
 		DER:         ledger.Sum(cert.Raw),
 		Published:   e.Time,
 		NotAfter:    notAfter(cert),
-		EntryStatus: record.EntryStatus{Status: ledger.Good, Cause: at, Since: e.Time},
+		EntryStatus: start.status(at, e.Time),
 	}
-	counted := [][]byte{e.Owner[:]}
 	if e.Endorser != nil {
-		info.Endorser, counted = *e.Endorser, [][]byte{e.Endorser[:], e.Owner[:]}
+		info.Endorser = *e.Endorser
 	}
+	k.Blocklisted = k.Blocklisted || start.key.Status != nil && start.key.Status.Status == ledger.Revoked
 	k.Certificates = append(k.Certificates, info)
 	l.write(record.KindKey, k.ID[:], k.Encode())
 	if k.Unproven() {
@@ -361,7 +389,10 @@ func (l *layer) certify(k *record.Key, e *ledger.Effects, x *Examined, issuer []
 	if err := l.certIDs(cert, issuer, at); err != nil {
 		return err
 	}
-	return l.count(counted, e.Time, at)
+	if e.Endorser == nil {
+		return l.endorse(e.Owner[:], e.Time, at)
+	}
+	return l.countEndorsed(e.Endorser, e.Time, at)
 }
 
 // sameOrg reports whether an organisation in effects equals one in a record. A nil e and a zero r both mean none.

@@ -142,6 +142,9 @@ func (r *reader) expected(l *ledger.OpEntry) (*Examined, error) {
 	if l.Effects.Unproven && !publishes {
 		return nil, fmt.Errorf("an operation that cannot publish an unproven key")
 	}
+	if l.Effects.Advance != nil && x.Op != ledger.OpPublish && x.Op != ledger.OpIssue {
+		return nil, fmt.Errorf("an operation that cannot start with a status in advance")
+	}
 	return x, nil
 }
 

@@ -55,8 +55,9 @@ func validateStatusChange(val *validator, op *operation, c *ledger.StatusChange)
 	}
 	targets := affected(k, c, by, tx.Tx.Signers)
 	byEndorser := by == ledger.ByLineKey && c.Scope == ledger.ScopeCertificate && k.Foreign == ""
-	if refused := mayResume(s.registry, by, k, c); refused != nil {
-		return refused, nil
+	// An organisation that is not active may not resume, because its admin keys may have been stolen.
+	if org, ok := resumedBy(by, k, c); ok && !s.registry.active(org) {
+		return refuse(reason.New(reason.OrganisationState, "")), nil
 	}
 	// With Previous, the change is a compare-and-swap on the cause of the current status.
 	if c.Previous != nil && !slices.ContainsFunc(targets, func(t target) bool { return t.Cause == *c.Previous }) {
@@ -87,23 +88,12 @@ func validateStatusChange(val *validator, op *operation, c *ledger.StatusChange)
 	return nil, nil
 }
 
-// mayResume refuses a resumption by an organisation that is not active, because its admin keys may have been stolen.
-func mayResume(r *registry, by ledger.Authority, k *record.Key, c *ledger.StatusChange) *outcome {
-	if c.Action != ledger.Resume {
-		return nil
+// resumedBy returns the organisation whose admins make a resumption. It reports false for any other change.
+func resumedBy(by ledger.Authority, k *record.Key, c *ledger.StatusChange) (ledger.OrgID, bool) {
+	if by == ledger.ByHolder {
+		return holder(k, c), c.Action == ledger.Resume
 	}
-	org := k.Owner
-	switch by {
-	case ledger.ByOwner:
-	case ledger.ByHolder:
-		org = holder(k, c)
-	default:
-		return nil
-	}
-	if r.orgs[org].State != ledger.OrgActive {
-		return refuse(reason.New(reason.OrganisationState, ""))
-	}
-	return nil
+	return k.Owner, c.Action == ledger.Resume && by == ledger.ByOwner
 }
 
 // A target is a publication or activation that a status change applies to, with a pointer to its status in the key's
@@ -270,6 +260,11 @@ func applyStatusChange(f *applier, op *operation, c *ledger.StatusChange) (err e
 	}
 	f.st.records.applyChange(k, c, e, op.at)
 	f.st.records.changed(e.Runs, op.at)
+	if org, ok := resumedBy(e.Authority, k, c); ok {
+		if err := f.st.records.liftAdvance(org, k.KeyID); err != nil {
+			return err
+		}
+	}
 	if e.Authority == ledger.ByLineKey && e.Endorser != nil {
 		u, err := f.st.records.usage(e.Endorser[:], e.Time.Day())
 		if err != nil {

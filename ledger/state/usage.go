@@ -1,6 +1,7 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -67,20 +68,26 @@ func (l *layer) writeCounts() {
 	l.counts = nil
 }
 
-// count counts the publication at a log index against the quotas of keys or organisations. The first is its endorser.
-func (l *layer) count(counted [][]byte, now ledger.Millis, at uint64) error {
-	for i, key := range counted {
-		u, err := l.usage(key, now.Day())
-		if err != nil {
-			return err
-		}
-		u.Published, u.Total = u.Published+1, u.Total+1
-		if i == 0 {
-			l.recordEndorsement(key, &u, at)
-		}
-		l.setUsage(key, u)
-	}
-	return nil
+// count counts one publication against the quotas of a key or an organisation.
+func (l *layer) count(key []byte, now ledger.Millis) error {
+	u, err := l.usage(key, now.Day())
+	u.Published, u.Total = u.Published+1, u.Total+1
+	l.setUsage(key, u)
+	return err
+}
+
+// endorse adds the publication at a log index to the runs of a key or an organisation, so that a bulk revocation of
+// that endorser finds it.
+func (l *layer) endorse(endorser []byte, now ledger.Millis, at uint64) error {
+	u, err := l.usage(endorser, now.Day())
+	l.recordEndorsement(endorser, &u, at)
+	l.setUsage(endorser, u)
+	return err
+}
+
+// countEndorsed counts the publication at a log index against the quotas of a key, and adds it to that key's runs.
+func (l *layer) countEndorsed(key *ledger.Hash, now ledger.Millis, at uint64) error {
+	return errors.Join(l.count(key[:], now), l.endorse(key[:], now, at))
 }
 
 // recordEndorsement adds the entry at a log index to the runs of its endorser, whose usage record is u.

@@ -76,6 +76,8 @@ type Publication struct {
 	ChallengeOnly bool `json:"challenge_only,omitempty"`
 	// ForeignDevice is set if the entry publishes a foreign device. Certificate is then empty.
 	ForeignDevice *ForeignDevice `json:"foreign_device,omitempty"`
+	// Advance is the log index of the status in advance with which the certificate started revoked or suspended.
+	Advance uint64 `json:"advance,omitempty"`
 }
 
 // ForeignDevice is what an operator says about a device whose vendor took no part.
@@ -86,11 +88,11 @@ type ForeignDevice struct {
 	CA          string `json:"ca"`          // SHA-256 of the vendor's CA certificate, hex
 }
 
-// StatusChange describes the log entry of a revocation, suspension or resumption.
+// StatusChange describes the log entry of a revocation, suspension or resumption. A status in advance has no Ranges.
 type StatusChange struct {
 	Action string      `json:"action"` // revoke, suspend, resume
 	Scope  string      `json:"scope"`
-	Key    string      `json:"key"`    // the operation's target: a key id, or the id of an unproven key record
+	Key    string      `json:"key"`    // the target: a key id, the id of an unproven key record, or a TBS hash
 	Reason string      `json:"reason"` // RFC 5280 section 5.3.1
 	By     string      `json:"by"`
 	Ranges []StatusRun `json:"ranges"`
@@ -240,6 +242,8 @@ func (out *Event) describeOp(op *ledger.OpEntry) error {
 		out.describeIssue(a, op)
 	case *ledger.StatusChange:
 		out.Change = describeChange(a, op)
+	case *ledger.AdvanceStatus:
+		out.Change = describeChange(a.Change(), op)
 	case *ledger.Call:
 		out.Call = describeCall(a, op)
 	case *ledger.Propose:
@@ -346,6 +350,9 @@ func describePublication(p *ledger.Publish, op *ledger.OpEntry) *Publication {
 	}
 	if e.Batch != nil {
 		out.Batch = e.Batch.String()
+	}
+	if e.Advance != nil {
+		out.Advance = e.Advance.LogIndex
 	}
 	if p.CA != nil {
 		out.CA = hex.EncodeToString(p.CA[:])

@@ -219,7 +219,7 @@ func (p *shownPublication) Print(w io.Writer) {
 // p. p is nil if the command made the change itself.
 func ShowStatus(p *verify.Published, s *verify.VerifiedStatus) *shownStatus {
 	out := &shownStatus{Status: s.Status.String(), AsOf: s.AsOf}
-	if p != nil && s.CheckBulkRevocations(&p.Effects) != nil {
+	if p != nil && s.CheckCause(&p.Effects) != nil {
 		return out
 	}
 	if why, changed := s.Reason(); changed {

@@ -96,7 +96,7 @@ const CUT_EFFECT = row(uint(), bstr(), uint(), uint(), uint(), uint(), hash);
 const EFFECTS = table({ 10: uint(), 13: uint() }, {
   1: id, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: hash, 7: many(id, 1), 8: uint(1), 9: hash,
   11: bstr(20, 20), 12: id, 14: uint(1), 15: many(uint(), 1), 16: uint(1), 20: many(CUT_EFFECT, 1, 16), 22: CALL, 26: hash, 27: flag, 29: flag,
-  28: (v) => tstr(v) && v !== "", 30: many(tstr, 1), 31: flag });
+  28: (v) => tstr(v) && v !== "", 30: many(tstr, 1), 31: flag, 32: row(uint(), uint(), uint()) });
 const OPERATION = row(uint(1, 1), uint(2, 2), table({ 1: uint(), 2: uint(), 3: bstr(), 4: EFFECTS }));
 const EPOCH = row(uint(1, 1), uint(3, 3), table({ 1: row(bstr(), bstr()), 2: uint(), 3: hash, 4: uint(), 5: hash, 6: many(row(uint(), hash), 0, 256) },
   { 7: hash, 9: hash, 10: many(row(uint(), uint(), uint(), uint()), 1, 64) }));
@@ -115,6 +115,7 @@ const PUBLISH = either(operation((v) => published(v) && v.has(2) !== v.has(3) &&
 const changed = table({ 1: uint(1, 3), 2: uint(1, 6), 3: hash, 5: uint() }, { 4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2614) });
 const CHANGE = either(operation((v) => changed(v) && v.has(4) === (v.get(2) === 1n), 2), REKEY, operation((v) => issued(v) && v.has(4), 9),
   operation(table({ 1: hash, 2: uint(), 3: id }, { 4: hash }), 4), operation(table({ 1: hash, 2: uint() }, { 3: hash }), 6, 7));
+const ADVANCE = operation(table({ 1: id, 2: uint(1, 2), 3: uint(1, 2), 4: hash, 5: uint() }, { 6: uint() }), 15);
 const VOTE = row(uint(69, 69), table({ 1: uint(), 2: uint(1, 3), 3: hash }, { 4: many(row(hash, bstr()), 1, 16) }));
 const cutOff = table({ 1: uint(4, 7), 2: bstr(), 3: uint(), 4: uint() });
 const CUT = row(uint(73, 73), (v) => cutOff(v) && v.get(2).length === ({ 4: 20, 7: 16 }[v.get(1)] ?? 32));
@@ -338,8 +339,13 @@ function status(policy, file, logIndex) {
     need(bits === 3, "cause-status-mismatch");
     return { bits, time: p.time, log: p.log, epoch, revocations: [] };
   }
-  const body = decode(op.get(3), (v) => CHANGE(v) || VOTE(v) || CUT(v), "bad-cause", 40960), changes = body[0] < 69n;
+  const body = decode(op.get(3), (v) => CHANGE(v) || ADVANCE(v) || VOTE(v) || CUT(v), "bad-cause", 40960), changes = body[0] < 69n;
   need(at !== logIndex, "bad-cause");
+  if (ADVANCE(body)) { // A status in advance revokes (1) or suspends (2) a later publication.
+    need(at < logIndex, "bad-cause");
+    need(bits === (body[1].get(2) === 1n ? 3 : 2), "cause-status-mismatch");
+    return { bits, time: p.time, log: p.log, epoch, revocations: [], advance: at };
+  }
   const runs = (op.get(4).get(5) ?? []).filter(([first, count]) => changes && first <= logIndex && logIndex - first < count);
   const revocations = (op.get(4).get(20) ?? []).filter((r) => !changes && r[2] <= logIndex && logIndex < at);
   const given = [...runs.map((run) => run[2]), ...revocations.map(() => 3n)];
@@ -402,13 +408,14 @@ export function check(policyFile, receipt, statusFile, cert, now, maxAge, publis
     need(publication.get(2)?.equals(cert), "wrong-certificate");
     if (publishedOnly) return { result: "published" };
     need(statusFile !== null, "status-not-checked");
-    const { bits, time, log, epoch, revocations } = (text(statusFile.subarray(0, 17)) === "quorate/snapshot/" ? snapshot : status)(policy, statusFile, p.index);
+    const { bits, time, log, epoch, revocations, advance } = (text(statusFile.subarray(0, 17)) === "quorate/snapshot/" ? snapshot : status)(policy, statusFile, p.index);
     need(!(epoch.get(10) ?? []).some(([later, kept, at]) => (p.log < later || p.time < at) && p.index >= kept), "receipt-mismatch");
     // The status may be that of a lost entry at the same index.
     need(p.log < log + 4n, "index-not-covered");
     const misdated = (epoch.get(10) ?? []).some(([, kept, , until]) => p.index < kept && op.get(4).get(10) <= until);
     need(decode(epoch.get(1)[0], HEADER, "not-an-epoch").get(8) >= op.get(4).get(10) || misdated, "index-not-covered");
     need(revocations.length === 0 || revocations.some((r) => targetOf(op.get(4), r[0])?.equals(r[1])), "bad-cause");
+    need(advance === undefined || advance === op.get(4).get(32)?.[0], "bad-cause");
     need(bits !== 3, "revoked");
     need(BigInt(now) - time <= BigInt(maxAge), "stale");
     need(time - BigInt(now) <= 300n, "from-the-future");

@@ -181,6 +181,7 @@ var keySizes = map[record.Kind]int{
 	record.KindDevice:      32,
 	record.KindCertID:      33,
 	record.KindTx:          32,
+	record.KindAdvance:     32,
 	record.KindBatch:       20,
 	record.KindOperator:    8,
 	record.KindOperatorDER: 32,

@@ -81,7 +81,7 @@ OPERATION = row(uint(1, 1), uint(2, 2), table({1: uint(), 2: uint(), 3: bstr(0, 
         1: ID, 2: uint(1), 3: uint(), 4: uint(1), 5: many(row(uint(), uint(), uint(0, 3)), 1, 1000), 6: HASH,
         7: many(ID, 1), 8: uint(1), 9: HASH, 11: bstr(20, 20), 12: ID, 14: uint(1), 15: many(uint(), 1), 16: uint(1),
         20: many(row(uint(), bstr(), uint(), uint(), uint(), uint(), HASH), 1, 16), 22: CALL, 26: HASH, 27: FLAG, 29: FLAG,
-        28: lambda v: TEXT(v) and v != "", 30: many(TEXT, 1), 31: FLAG})}, {}))
+        28: lambda v: TEXT(v) and v != "", 30: many(TEXT, 1), 31: FLAG, 32: row(uint(), uint(), uint())})}, {}))
 EPOCH = row(uint(1, 1), uint(3, 3), table({1: row(bstr(), bstr()), 2: uint(), 3: HASH, 4: uint(), 5: HASH,
                                            6: many(row(uint(), HASH), 0, 256)},
                                           {7: HASH, 9: HASH, 10: many(row(uint(), uint(), uint(), uint()), 1, 64)}))
@@ -106,6 +106,7 @@ PUBLISH = either(body(lambda v: table({1: uint()}, {2: bstr(1, 40960), 3: HASH, 
 CHANGE = either(body(lambda v: table({1: uint(1, 3), 2: uint(1, 6), 3: HASH, 5: uint()}, {
     4: uint(), 6: uint(), 7: uint(), 8: bstr(1, 2614)})(v) and (4 in v) == (v[2] == 1), 2), REKEY, body(lambda v: ISSUE(v) and 4 in v, 9),
     body(table({1: HASH, 2: uint(), 3: ID}, {4: HASH}), 4), body(table({1: HASH, 2: uint()}, {3: HASH}), 6, 7))
+ADVANCE = body(table({1: ID, 2: uint(1, 2), 3: uint(1, 2), 4: HASH, 5: uint()}, {6: uint()}), 15)
 VOTE = body(table({1: uint(), 2: uint(1, 3), 3: HASH}, {4: many(row(HASH, bstr()), 1, 16)}), 69)
 CUT = body(lambda v: table({1: uint(4, 7), 2: bstr(), 3: uint(), 4: uint()}, {})(v) and len(v[2]) == {4: 20, 7: 16}.get(v[1], 32), 73)
 RECEIPT = table({1: uint(1, 1), 2: bstr(), 3: bstr()}, {4: many(bstr(), 1)})
@@ -265,7 +266,7 @@ def last_epoch(entry, index, size, number):
 
 
 def status(policy, file, log_index):
-    """Verifies a status proof. Returns the status, its time, the bulk revocations that may have caused it, the epoch and its log."""
+    """Verifies a status proof. Returns the status, its time, the possible causes that the receipt must match, the epoch and its log."""
     x, index, size, root, number, when = proof(policy, file, STATUS, lambda x: x[2])
     epoch = last_epoch(x[2], index, size, number)
     need(log_index < index, "index-not-covered")  # check
@@ -282,11 +283,13 @@ def status(policy, file, log_index):
         need(bits == 3, "cause-status-mismatch")  # check
     elif 6 in x:
         change = decode(x[6][1], OPERATION, "bad-cause")[2]
-        changes = decode(change[3], lambda v: CHANGE(v) or VOTE(v) or CUT(v), "bad-cause")[0] < 69  # check
+        op, arguments = decode(change[3], lambda v: CHANGE(v) or ADVANCE(v) or VOTE(v) or CUT(v), "bad-cause")  # check
         need(x[6][0] != log_index, "bad-cause")  # check
-        given = [run[2] for run in change[4].get(5, []) if changes and run[0] <= log_index < run[0] + run[1]]
-        revocations = [r for r in change[4].get(20, []) if not changes and r[2] <= log_index < x[6][0]]
+        given = [run[2] for run in change[4].get(5, []) if op < 15 and run[0] <= log_index < run[0] + run[1]]
+        revocations = [r for r in change[4].get(20, []) if op > 15 and r[2] <= log_index < x[6][0]]
         given += [3 for _ in revocations]
+        if op == 15 and x[6][0] < log_index:  # A status in advance revokes (1) or suspends (2) a later publication.
+            given, revocations = [4 - arguments[2]], [("advance", x[6][0])]
         need(given, "bad-cause")  # check
         need(given[0] == bits, "cause-status-mismatch")  # check
     return bits, when, revocations, epoch, number
@@ -342,6 +345,7 @@ def verdict(policy, receipt_file, status_file, cert, now, max_age, published_onl
         misdated = [until for _, kept, _, until in epoch.get(10, []) if log_index < kept]
         need(max([decode(epoch[1][0], HEADER, "not-an-epoch")[8]] + misdated) >= published[4][10], "index-not-covered")  # check
         who = {6 if published[4].get(2) == 2 else 5: published[4].get(6), 7: published[4].get(1), 4: published[4].get(11)}
+        if 32 in published[4]: who["advance"] = published[4][32][0]  # check
         if 26 in published[4]: who[5] = published[4][26]  # check
         need(revocations == [] or any(r[1] == who.get(r[0]) for r in revocations), "bad-cause")  # check
         need(bits != 3, "revoked")  # check
