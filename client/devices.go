@@ -283,7 +283,11 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *wire.DeviceS
 	listed := slices.ContainsFunc(d.Certificates, func(c DeviceCertificate) bool {
 		return !d.Foreign && ledger.Sum(c.DER) == id
 	})
-	if id != d.Key && id != d.ID && !listed {
+	// A key whose certificates all started revoked has not claimed its device, so it must not pass for the current key.
+	claimed := slices.ContainsFunc(d.Certificates, func(c DeviceCertificate) bool {
+		return c.Effects.FirstStatus() != ledger.Revoked
+	})
+	if id != d.Key && (id != d.ID || !claimed) && !listed {
 		return nil, untrusted("asked for device %x, got another", id)
 	}
 	d.Holder, d.LastEvent = d.Owner, d.Certificates[0].LogIndex
@@ -309,7 +313,7 @@ func proveDevice(trust tlog.NoteVerifier, id ledger.Hash, reported *wire.DeviceS
 	d.ActivationIndex, d.Independent = index, activation.Independent && holder != d.Owner &&
 		d.Activation != ledger.Revoked
 	for i, c := range d.Certificates {
-		if d.Independent && (i == 0 || c.LogIndex < index) {
+		if d.Independent && (i == 0 || c.LogIndex < index) && c.Effects.FirstStatus() != ledger.Revoked {
 			d.Profile = c.Effects.Profile
 		}
 	}

@@ -49,7 +49,8 @@ func (c *Client) History(ctx context.Context, device ledger.Hash, at uint64) (*V
 }
 
 // HistoryOf is like [Client.History], but finds the device by the id of its current or an earlier key record (see
-// [Client.TargetOf]). It returns [ledger.ErrNotFound], unverified, if there is no such record.
+// [Client.TargetOf]). It returns [ledger.ErrNotFound], unverified, if there is no such record, or if the key has not
+// claimed a device because all its certificates started revoked.
 func (c *Client) HistoryOf(ctx context.Context, key ledger.Hash, at uint64) (*VerifiedHistory, error) {
 	return withFreshest(c, (*VerifiedHistory).asOfWhen, func() (*VerifiedHistory, error) {
 		device, err := fetchDeviceHash(ctx, c, key)
@@ -173,7 +174,7 @@ func (h *historyVerifier) organisations() error {
 // certificates verifies the certificates and their statuses, and that the first lifecycle event follows the first
 // certificate.
 func (h *historyVerifier) certificates(device string) error {
-	out := h.out
+	out, claimed := h.out, false
 	for i := range out.History.Certificates {
 		c := &out.History.Certificates[i]
 		if err := h.entry(&c.Publication); err != nil {
@@ -201,13 +202,16 @@ func (h *historyVerifier) certificates(device string) error {
 		if err != nil {
 			return err
 		}
-		if e, err := ledger.ParseEntry(c.Publication.Entry); err != nil ||
-			s.CheckCause(&e.Op.Effects) != nil {
-			return untrusted("entry %d is not covered by the bulk revocation in entry %d",
-				c.Publication.LogIndex, s.Cause.Index)
+		e, err := ledger.ParseEntry(c.Publication.Entry)
+		if err != nil || s.CheckCause(&e.Op.Effects) != nil {
+			return untrusted("entry %d is not covered by the cause in entry %d", c.Publication.LogIndex, s.Cause.Index)
 		}
+		claimed = claimed || e.Op.Effects.FirstStatus() != ledger.Revoked
 		out.Certificates = append(out.Certificates, s)
 		out.asOf(s)
+	}
+	if !claimed { // The device may have another key, which is good.
+		return untrusted("all certificates started revoked, so their key has not claimed the device")
 	}
 	first := out.History.Certificates[0].Publication.LogIndex
 	out.Next = first
@@ -306,6 +310,9 @@ func fetchDeviceHash(ctx context.Context, c *Client, key ledger.Hash) (ledger.Ha
 	k, err := keyRecord(record.ReadKey(record.GetterOf(ctx, c), key))
 	if err != nil {
 		return ledger.Hash{}, err
+	}
+	if k.Unclaimed {
+		return ledger.Hash{}, ledger.ErrNotFound
 	}
 	return k.Device, nil
 }

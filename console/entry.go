@@ -60,6 +60,9 @@ func entryPage(r *request) error {
 	case e.Call != nil:
 		r.call(at, e.Call)
 		return nil
+	case e.effects.FirstStatus() == ledger.Revoked: // It claims no device, so it has a page of its own.
+		r.revokedInAdvance(at, e.effects.Advance)
+		return nil
 	case e.Publication != nil && e.effects.Device != nil:
 		r.redirect = r.path.certificate(*e.effects.Device, at)
 		return nil
@@ -88,6 +91,17 @@ func entryPage(r *request) error {
 		Entry []byte `json:"entry,omitempty"` // hides the raw bytes
 	}{Event: e.Event}, "  "))
 	return nil
+}
+
+// revokedInAdvance shows an identity certificate that was revoked before it was published.
+func (r *request) revokedInAdvance(at uint64, a *ledger.AdvanceEffect) {
+	c := r.read.certificate(at, record.EntryStatus{Status: ledger.Revoked, Cause: a.LogIndex, Reason: a.Reason})
+	if c == nil {
+		return
+	}
+	r.Kind, r.Title = r.T("Log entry"), "#"+strconv.FormatUint(at, 10)
+	r.alert("This certificate is %s", r.statusOf(c), c)
+	r.certificateSection("Identity certificate", "wide", c)
 }
 
 // entryLinks links to the neighbours and the receipt of a log entry.
@@ -213,6 +227,8 @@ func (r *request) describe(e logEntry) (what view.Cell, tone string) {
 		return view.Text(r.T("Retired")), "bad"
 	case *ledger.StatusChange:
 		return r.describeChange(a, &e.effects)
+	case *ledger.AdvanceStatus:
+		return r.describeChange(a.Change(), &e.effects)
 	case *ledger.Call:
 		return view.Text(r.T("%s called %s.%s",
 			e.Call.Submitter, a.Contract, a.Command)).Noting(r.arguments(e.Call)), "plain"

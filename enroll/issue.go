@@ -242,6 +242,9 @@ func (s *Service) publish(ctx context.Context, entries []*entry, seen map[ledger
 		case o.Err != nil:
 			unknown = o.Err
 			continue
+		case o.Code.OK() && o.Found.Effects.Advance != nil: // It is published, but a client must not get it.
+			s.cfg.Logger.Warn("the admins have revoked or suspended a request's key in advance", "request", e.id)
+			e.next, e.refusal = stateRefused, reason.KeyNotAccepted
 		case o.Code.OK():
 			e.next, e.logIndex, e.recheck = statePublished, o.Found.LogIndex, o.Code == reason.AlreadyPublished
 			e.recheck = e.recheck || vendorStatus(seen[e.device]) != ledger.NoStatus

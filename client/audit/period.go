@@ -170,7 +170,7 @@ func (w *walker) entry(at uint64, raw []byte) error {
 		}
 	}
 	switch args.(type) {
-	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.Foreign, *ledger.StatusChange:
+	case *ledger.Publish, *ledger.Manifest, *ledger.Issue, *ledger.Foreign, *ledger.StatusChange, *ledger.AdvanceStatus:
 		return nil // Counted above. There may be millions.
 	case *ledger.Call, *ledger.Appoint, *ledger.Source:
 		return nil // re-executed, but too many to list
@@ -192,12 +192,10 @@ func (w *walker) decided(at uint64, raw []byte) error {
 	return err
 }
 
-// statuses counts, per owner, the status changes that an entry made to other entries.
+// statuses counts, per owner, the status changes that an entry made. A status in advance counts when a
+// publication starts with it.
 func (w *walker) statuses(at uint64, e *ledger.Effects) error {
-	for _, r := range e.Runs {
-		if r.First == at {
-			continue // the entry's own status
-		}
+	for r := range e.StatusChanges(at) {
 		p, err := record.ReadPublication(w.c.index.record, r.First)
 		if errors.Is(err, record.ErrBadRecord) {
 			continue // An activation ended. It has no certificate.

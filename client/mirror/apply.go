@@ -142,7 +142,9 @@ func (tx *Tx) operation(e *Entry) error {
 	}
 	for run := range effects.StatusChanges(e.Index) {
 		to := entryStatus{Status: run.Status, Cause: e.Index, Since: effects.Time}
-		if run.Status == ledger.Suspended {
+		if a := effects.Advance; a != nil && run.First == e.Index {
+			to.Since, to.Reason = a.Time, a.Reason
+		} else if run.Status == ledger.Suspended {
 			to.Reason = ledger.CertificateHold
 		} else if change := ledger.ChangeOf(e.Args); change != nil {
 			to.Reason = change.Reason

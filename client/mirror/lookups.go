@@ -406,6 +406,9 @@ func newDeviceRecord(d *client.Device, c *certificateRecord) *deviceRecord {
 		r.Foreign = d.Vendor
 	}
 	for _, identity := range d.Certificates {
+		if identity.Effects.FirstStatus() == ledger.Revoked {
+			continue // A Mirror leaves it out too. The client has checked that there is another one.
+		}
 		// Only the newest publication of a foreign device can be good.
 		profile := cmp.Or(identity.Effects.Profile, d.Profile)
 		r.Identities = append(r.Identities,

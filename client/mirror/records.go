@@ -129,6 +129,9 @@ func newCertificateRecord(
 			r.Serial, r.Instance = "", instance.String()
 		}
 	}
+	if r.isIdentity() && effects.FirstStatus() == ledger.Revoked {
+		r.Device = nil // It has not claimed the device, which may have another key or not exist.
+	}
 	return r
 }
 

@@ -121,7 +121,7 @@ func (w *writer) operation(op *ledger.OpEntry) error {
 		err = w.lifecycleStep(a, &op.Effects)
 	case *ledger.Call:
 		err = w.note(CallsOf(a.Contract), w.at.size)
-	case *ledger.StatusChange, *ledger.Manifest: // The effects say all that the index needs.
+	case *ledger.StatusChange, *ledger.AdvanceStatus, *ledger.Manifest: // The effects say all that the index needs.
 	default:
 		if topic := ChangesOf(describe.Operation(wire.OperationIn(op), describe.Names{})); topic != "" {
 			err = w.note(topic, w.at.size)
@@ -163,9 +163,9 @@ func (w *writer) record(cert *profile.Certificate, profileID uint64, effects *le
 			return err
 		}
 	}
-	var device any // null for an operator certificate
+	var device any // null for an operator certificate, and for one that starts revoked and so claims no device
 	var id uint64
-	if profileID != ledger.OperatorProfile && effects.Device != nil {
+	if profileID != ledger.OperatorProfile && effects.Device != nil && effects.FirstStatus() != ledger.Revoked {
 		if id, err = w.deviceFor(cert, effects); err != nil {
 			return err
 		}

@@ -132,9 +132,12 @@ func (w *writer) lifecycleStep(step ledger.LifecycleStep, e *ledger.Effects) err
 		return errors.New("the lifecycle step names no published key")
 	}
 	var id uint64
-	if _, err := w.Row(`SELECT device FROM certificates WHERE entry = ?`, []any{key.Certificates[0].LogIndex},
-		&id); err != nil {
-		return err
+	for i := 0; id == 0 && i < len(key.Certificates); i++ { // A certificate that started revoked has no device.
+		_, err := w.Row(`SELECT coalesce(device, 0) FROM certificates WHERE entry = ?`,
+			[]any{key.Certificates[i].LogIndex}, &id)
+		if err != nil {
+			return err
+		}
 	}
 	return w.updateDevice(id, func(d *deviceRow) {
 		d.holder = holderOf(e)

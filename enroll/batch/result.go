@@ -3,6 +3,7 @@ package batch
 import (
 	"errors"
 
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -16,6 +17,8 @@ type Result struct {
 	Detail   string // the offending value, if known, or a remark on a success
 	LogIndex uint64 // the index of the log entry, or 0
 	Device   string // the serial on the ledger, if the CA's registration derives it
+	// Advance is the status in advance with which the certificate started, or ledger.NoStatus if it started good.
+	Advance ledger.Status
 }
 
 // A Sink receives results in the order of the items, from one goroutine. An error stops the work.

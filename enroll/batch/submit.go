@@ -299,6 +299,9 @@ func results(ctx context.Context, f *File, p *client.Publisher, outcomes []clien
 			if batch := o.Found.Effects.Batch; batch != nil && *batch == id {
 				out[i].Code = reason.Accepted
 			}
+			if first := o.Found.Effects.FirstStatus(); first != ledger.Good {
+				out[i].Advance, out[i].Detail = first, fmt.Sprintf("published, but %s in advance", first)
+			}
 		}
 	}
 	return out, nil

@@ -107,7 +107,9 @@ func (d *device) concerns(e *entry) bool {
 	case nil:
 		return false
 	case *ledger.Publish, *ledger.Foreign, *ledger.Rekey, *ledger.Retire:
-		return e.Op.Effects.Device != nil && *e.Op.Effects.Device == d.id
+		// A certificate that starts revoked claims no device, so it may be of another key than the device's.
+		return e.Op.Effects.Device != nil && *e.Op.Effects.Device == d.id &&
+			e.Op.Effects.FirstStatus() != ledger.Revoked
 	}
 	return slices.ContainsFunc(d.certificates, func(c *certificate) bool { return c.statusAfter(e) != ledger.NoStatus })
 }
@@ -131,7 +133,8 @@ func (d *device) apply(e *entry) error {
 		if len(d.certificates) > 0 && !bytes.Equal(d.certificates[0].SPKI, parsed.SPKI) {
 			d.certificates = nil
 		}
-		d.certificates = append(d.certificates, &certificate{Certificate: parsed, published: e, status: ledger.Good})
+		d.certificates = append(d.certificates,
+			&certificate{Certificate: parsed, published: e, status: e.Op.Effects.FirstStatus()})
 	}
 	return nil
 }
@@ -143,6 +146,9 @@ func (d *device) checkComplete(r *resolution) error {
 		change, err := r.lastChange(c.published)
 		if err != nil {
 			return err
+		}
+		if change != nil && change.index < c.published.index {
+			change = nil // It is a status in advance, which the publication's own entry shows.
 		}
 		if change == nil && c.changed != 0 || change != nil && r.includes(change) && change.index != c.changed {
 			return unproved("the entries do not lead to the proved status of entry %d", c.published.index)

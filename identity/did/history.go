@@ -85,11 +85,18 @@ func (x *index) addKey(h *history, id ledger.Hash) (*ledger.Hash, error) {
 	}
 	var certificates [][]uint64
 	for _, c := range key.Certificates {
+		if e, err := x.entry(c.LogIndex); err != nil {
+			return nil, err
+		} else if e.Op.Effects.FirstStatus() == ledger.Revoked {
+			continue
+		}
 		entries, err := x.changes(c.LogIndex)
 		if err != nil {
 			return nil, err
 		}
 		entries = append(entries, c.LogIndex, c.Cause) // A bulk revocation has no change record.
+		// A status in advance makes no version, because the publication starts with it.
+		entries = slices.DeleteFunc(entries, func(index uint64) bool { return index < c.LogIndex })
 		slices.Sort(entries)
 		certificates, h.all = append(certificates, entries), append(h.all, entries...)
 	}

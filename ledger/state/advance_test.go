@@ -184,6 +184,10 @@ func TestAdvanceStatusOfOperatorCertificates(t *testing.T) {
 	x.wantAccepted(x.change("c", on(suspended, ledger.Resume, offHold)), one)
 	x.mustIssue("ACME-1", "c")
 	x.expect("revoked revoked good good")
+
+	identity := x.c.Device("ACME-1", dns, 1)
+	x.wantAccepted(x.certificateInAdvance("acme-cells", identity, onHold), acme)
+	x.wantResult(reason.StatusInAdvance, ledgertest.Publish(identity), acmeLine)
 }
 
 func TestAdvanceStatusRefusesOtherUses(t *testing.T) {

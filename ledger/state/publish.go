@@ -219,6 +219,8 @@ func anotherCertificate(k *record.Key, device ledger.Hash, first ledger.Status) 
 		return reason.KeyOfAnotherDevice
 	case slices.ContainsFunc(k.Certificates, evades):
 		return reason.KeySuspended
+	case first == ledger.Suspended && len(k.Issued) > 0: // Its operator certificates would not follow the suspension.
+		return reason.StatusInAdvance
 	case len(k.Certificates) >= record.MaxCertificatesPerKey:
 		return reason.TooManyCertificates
 	}

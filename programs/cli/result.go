@@ -44,6 +44,8 @@ type shownPublication struct {
 	Endorser string    `json:"endorser,omitempty"` // the id of the endorsing line key or CA key
 	Evidence string    `json:"evidence,omitempty"` // "line-key", or "chain" for a CA
 	Foreign  bool      `json:"foreign,omitempty"`  // the vendor of the device took no part
+	// Advance is "revoked" or "suspended" if the certificate started with that status.
+	Advance string `json:"advance,omitempty"`
 
 	// The names of an operator certificate; see verify.Names.
 	EndorsedNames []string `json:"endorsed_names,omitempty"`
@@ -164,6 +166,9 @@ func (j *CertificateResult) Line(word string) string {
 func ShowPublished(p *verify.Published) *shownPublication {
 	e := p.Effects
 	out := &shownPublication{LogIndex: p.LogIndex, Size: p.Size, Log: p.Log, Time: e.Time.Time(), Foreign: e.Foreign}
+	if e.Advance != nil {
+		out.Advance = e.FirstStatus().String()
+	}
 	if e.Owner != nil {
 		out.Owner = e.Owner.String()
 	}
@@ -199,6 +204,9 @@ func (p *shownPublication) Print(w io.Writer) {
 			endorser = "CA key"
 		}
 		fmt.Fprintf(w, "endorser   %s %s\n", endorser, p.Endorser)
+	}
+	if p.Advance != "" {
+		fmt.Fprintf(w, "started    %s, because its owner's admins had recorded that status in advance\n", p.Advance)
 	}
 	if p.Foreign {
 		fmt.Fprintf(w, "foreign    %s\n", VendorAbsent)

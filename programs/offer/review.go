@@ -86,6 +86,8 @@ func (g *group) add(d *Directory, op any, x *describe.Description) {
 	line, name := describe.Detail{Label: "keys", Value: "of no known device"}, d.DeviceName(x.Target)
 	if p, ok := op.(*ledger.Publish); ok {
 		line, name = describe.Detail{Label: "certificates", Value: "in all"}, certificateName(p.Certificate)
+	} else if _, ok := op.(*ledger.AdvanceStatus); ok {
+		line, name = describe.Detail{Label: "hashes", Value: "of unpublished targets"}, fmt.Sprintf("%x", x.Target)
 	} else if device := d.devices[x.Target]; device != nil {
 		holder := d.orgName(device.Holder)
 		line = describe.Detail{Label: "devices", Value: "of " + d.orgName(device.Owner) + ", held by " + holder}

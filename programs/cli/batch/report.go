@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/internal/spreadsheet"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/progress"
@@ -54,6 +55,7 @@ type Summary struct {
 	Shortfalls   []string      `json:"shortfalls,omitempty"` // the quotas that are too small
 	Repeated     int           `json:"repeated,omitempty"`   // certificates that the batch already had
 	Ignored      int           `json:"ignored,omitempty"`    // files that are not certificates
+	InAdvance    int           `json:"in_advance,omitempty"` // published certificates that started revoked or suspended
 	Contents     string        `json:"contents,omitempty"`   // the digest that an approval of a rework names
 	Rework       *batch.Review `json:"rework,omitempty"`
 
@@ -135,6 +137,12 @@ func (r *report) add(res batch.Result) error {
 			message += " (" + res.Detail + ")"
 		}
 	}
+	if res.Advance != ledger.NoStatus {
+		result = res.Advance.String()
+		if r.summary.InAdvance++; r.summary.InAdvance <= maxShown {
+			r.progress.Interrupt(func() { cli.PrintLine(r.out, "%s  %s  %s", result, res.Serial, res.Detail) })
+		}
+	}
 	if !res.Code.OK() {
 		result = "refused"
 		if r.refused++; r.rows == nil || r.refused <= maxShown {
@@ -158,7 +166,7 @@ func (r *report) add(res batch.Result) error {
 }
 
 // finish completes the file and returns the totals. The command then fails with err, or with cli.ExitNo if an item was
-// refused.
+// refused or did not start good.
 func (r *report) finish(err error) (*cli.Summary, error) {
 	if r.rows != nil {
 		if err := commit(r.file); err != nil { // the CSV writer shares the file's buffer
@@ -175,6 +183,9 @@ func (r *report) finish(err error) (*cli.Summary, error) {
 	if s.AlreadyPublished > 0 {
 		line += fmt.Sprintf(", %d already published outside this batch", s.AlreadyPublished)
 	}
+	if s.InAdvance > 0 {
+		line += fmt.Sprintf(", of which %d started revoked or suspended", s.InAdvance)
+	}
 	totals := cli.Summarise(s, "%s, %d refused, in %s (%.0f/s)",
 		line, r.refused, r.progress.Elapsed().Round(time.Millisecond), r.progress.Rate())
 	s.RefusedByReason = map[string]int{}
@@ -187,7 +198,7 @@ func (r *report) finish(err error) (*cli.Summary, error) {
 	for _, line := range r.last {
 		totals.Add("%s", line)
 	}
-	if err == nil && r.refused > 0 {
+	if err == nil && r.refused+s.InAdvance > 0 {
 		err = cli.Exit(cli.ExitNo)
 	}
 	return totals, cli.AfterResult(err)

@@ -31,7 +31,7 @@ done, so you can run an interrupted command again.
 
 With several certificates, a directory, or "-" for a PEM stream, the command prints one line per certificate and then
 the totals. With --json it prints one object per line (see docs/guides/gateway/status.md). The exit code is 1 if a
-change is refused, and otherwise 3 if a certificate is not published.
+change is refused, and otherwise 3 if a certificate is not published and gets no status in advance.
 
 ` + cli.DeviceNameHelp
 
@@ -64,6 +64,9 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 		scope.Usage, scope.DefValue = scope.Usage+" (default: key for a device, and otherwise certificate)", ""
 		cmd.Flags().StringVar(&x.reason, "reason", "unspecified", "RFC 5280 reason: unspecified, keyCompromise, "+
 			"affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
+	}
+	if action != ledger.Resume {
+		more += advanceHelp
 	}
 	cmd.Long = cmd.Short + changeHelp + more
 	cmd.Example = "  quorate cert " + verb + " --signer admin-1.key --signer admin-2.key acme-cells/ACME-000001"

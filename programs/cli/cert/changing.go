@@ -67,6 +67,13 @@ func (x *changing) one(ctx context.Context, name string) error {
 	var parties []ledger.OrgID
 	if x.change.Scope != ledger.ScopeCustody {
 		f, err := findPublished(ctx, x.c, name, der)
+		if owner, ok := x.advanceOwner(isUnknown(err)); ok {
+			t := cli.NewTally(x.out, x.json)
+			if err := x.inAdvance(ctx, t, owner, it); err != nil {
+				return err
+			}
+			return t.End()
+		}
 		if err != nil {
 			return err
 		}
@@ -121,7 +128,7 @@ func (x *changing) one(ctx context.Context, name string) error {
 func mayBeEvaded(change ledger.StatusChange, done client.Changed) bool {
 	s := done.Status
 	superseded := done.Code == reason.AlreadyRevoked && s.Change != nil && s.Change.Reason == ledger.Superseded
-	return s.Status == ledger.Revoked && (describe.Blocklists(&change) || superseded)
+	return s.Status == ledger.Revoked && (describe.Blocklists(&change) || superseded && !s.InAdvance)
 }
 
 // onlyCertificate returns the certificate of an argument that has exactly one.
@@ -220,9 +227,13 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 			done[change.Of] = all[i]
 		}
 	}
+	var unpublished []client.Item
+	owner, inAdvance := x.advanceOwner(len(changes) < len(places))
 	for i, it := range items {
 		p, j := places[at[i]], cli.ResultOf(it, x.c.Trust())
-		if p.Found == nil {
+		if inAdvance && p.Unknown() {
+			unpublished = append(unpublished, it)
+		} else if p.Found == nil {
 			err = t.Missing(j, p)
 		} else {
 			j.Published = cli.ShowPublished(p.Found.Published)
@@ -232,7 +243,7 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 			return err
 		}
 	}
-	return nil
+	return x.inAdvance(ctx, t, owner, unpublished...)
 }
 
 // already reports whether a change was refused only because the certificate has the requested status. That counts as

@@ -156,7 +156,9 @@ func (h *history) fetch(ctx context.Context, c *client.Client) (err error) {
 		}
 	}
 	addDetails(ctx, c, h.der, h.certificate.Refusals)
-	if p := h.certificate.Published; h.device == nil && p != nil && p.Effects.Device != nil {
+	// A certificate that started revoked has not claimed its device.
+	if p := h.certificate.Published; h.device == nil && p != nil && p.Effects.Device != nil &&
+		p.Effects.FirstStatus() != ledger.Revoked {
 		h.device, err = c.History(ctx, *p.Effects.Device, p.LogIndex)
 	}
 	return err

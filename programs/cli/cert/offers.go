@@ -27,10 +27,16 @@ func (x *changing) offer(cmd *cobra.Command, names []string) error {
 			return err
 		}
 		change, party, err := x.offered(cmd.Context(), it)
+		all := [][]byte{ledger.EncodeBody(ledger.OpStatus, change)}
+		if owner, ok := x.advanceOwner(isUnknown(err)); ok {
+			party = owner
+			all, err = x.advanceBodies(owner, it)
+		}
 		if err != nil {
 			return err
 		}
-		if bodies = append(bodies, ledger.EncodeBody(ledger.OpStatus, change)); !slices.Contains(parties, party) {
+		// An offer has one effect, and a key's status in advance covers its certificate.
+		if bodies = append(bodies, all[len(all)-1]); !slices.Contains(parties, party) {
 			parties = append(parties, party)
 		}
 	}

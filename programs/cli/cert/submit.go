@@ -366,6 +366,11 @@ func (s *submission) outcome(
 				o.Name, err))
 		}
 	}
+	if o.Code != reason.AlreadyPublished && j.Published.Advance != "" {
+		s.refused = true
+		return errors.Join(unwritten, s.emit(cli.Summarise(j, "%s",
+			j.Line("published, but "+j.Published.Advance+" in advance"))))
+	}
 	if o.Code != reason.AlreadyPublished {
 		return errors.Join(unwritten, s.emit(cli.Summarise(j, "%s", j.Line("published"))))
 	}

@@ -1,0 +1,99 @@
+package cert
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/describe"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+const advanceHelp = `
+
+If a certificate is not published and the signers are admins, the command records the status in advance. That binds
+only their organisation: if it publishes the certificate later, the certificate starts with that status. Each record
+uses one publication of the quota.`
+
+// isUnknown reports whether an error of findPublished says that the certificate is not published.
+func isUnknown(err error) bool {
+	code, _ := reason.CodeOf(err)
+	return code == reason.UnknownCertificate
+}
+
+// advanceOwner returns the organisation that can give a certificate its status in advance. It reports false unless the
+// certificate is unpublished, the signers are admins, and the change is one that needs no publication.
+func (x *changing) advanceOwner(unpublished bool) (ledger.OrgID, bool) {
+	c := x.change
+	if !unpublished || c.Action == ledger.Resume || c.Scope != ledger.ScopeCertificate && c.Scope != ledger.ScopeKey {
+		return ledger.OrgID{}, false
+	}
+	owner, err := x.s.Owner()
+	return owner, err == nil
+}
+
+// advanceBodies returns the operation that gives an unpublished certificate its status in advance. If the change
+// covers the whole key, the operation for that key follows.
+func (x *changing) advanceBodies(owner ledger.OrgID, it client.Item) ([][]byte, error) {
+	cert, err := profile.Read(it.DER)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", it.Name, err)
+	}
+	a := ledger.AdvanceStatus{
+		Owner: owner, Action: x.change.Action, Scope: ledger.ScopeCertificate, Target: cert.TBSHash,
+		Reason: x.change.Reason,
+	}
+	bodies := [][]byte{ledger.EncodeBody(ledger.OpAdvanceStatus, a)}
+	if x.change.Scope == ledger.ScopeKey || describe.Blocklists(&x.change) {
+		a.Scope, a.Target = ledger.ScopeKey, ledger.Sum(cert.SPKI)
+		bodies = append(bodies, ledger.EncodeBody(ledger.OpAdvanceStatus, a))
+	}
+	return bodies, nil
+}
+
+// inAdvance records the status of unpublished certificates in advance, and prints a result for each.
+func (x *changing) inAdvance(ctx context.Context, t *cli.Tally, owner ledger.OrgID, items ...client.Item) error {
+	for part := range slices.Chunk(items, ledger.MaxOperations/2) {
+		var bodies [][]byte
+		for _, it := range part {
+			some, err := x.advanceBodies(owner, it)
+			if err != nil {
+				return err
+			}
+			bodies = append(bodies, some...)
+		}
+		if err := x.s.Approve(bodies, ledger.EachAlone); err != nil {
+			return err
+		}
+		res, err := x.c.Operate(ctx, bodies, ledger.EachAlone, time.Now(), x.keys...)
+		for i, each := 0, len(bodies)/len(part); i < len(part) && err == nil; i++ {
+			err = x.reportAdvance(t, owner, part[i], res.Verdicts[i*each:][:each])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reportAdvance prints the result for one certificate, given the verdicts of its advanceBodies.
+func (x *changing) reportAdvance(t *cli.Tally, owner ledger.OrgID, it client.Item, verdicts []ledger.Verdict) error {
+	j, status := cli.ResultOf(it, x.c.Trust()), x.change.Action.Status()
+	word, done := fmt.Sprintf("%s in advance", status), ""
+	for _, v := range verdicts {
+		repeated := v.Code == reason.AlreadySuspended || v.Code == reason.AlreadyRevoked && status == ledger.Revoked
+		if v.Code != reason.Accepted && !repeated {
+			j.SetResult(v.Code, done+x.s.Explain(v.Code, owner))
+			return t.Report(j, v.Code.String(), cli.ExitNo)
+		}
+		done = fmt.Sprintf("The certificate is %s, but its key is not. ", word)
+	}
+	j.SetResult(verdicts[0].Code,
+		fmt.Sprintf("it is not published; if the signers' organisation publishes it, it starts %s", status))
+	return t.Report(j, word, cli.ExitYes)
+}
