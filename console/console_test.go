@@ -1,6 +1,7 @@
 package console_test
 
 import (
+	"crypto"
 	"encoding/pem"
 	"fmt"
 	"html"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
@@ -133,6 +135,35 @@ func TestListsFollowTheLedger(t *testing.T) {
 	if !strings.Contains(textOf(body), "Devices 8 good: 0 Certificates 11 revoked: 11") {
 		t.Errorf("the overview's counters are wrong: %s", textOf(body))
 	}
+}
+
+func TestStatusInAdvance(t *testing.T) {
+	t.Parallel()
+	w, expires := newWorld(t, 1), time.Now().AddDate(1, 0, 0)
+	// publish publishes a certificate of ACME-1 with a status in advance.
+	publish := func(key crypto.Signer, action ledger.Action, why uint64) uint64 {
+		der := selfIssue(key, "ACME-1", expires)
+		w.devices["ACME-1"] = devnettest.Device{Key: key, DER: der}
+		w.do(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
+			Owner: w.orgID("acme-cells"), Action: action, Scope: ledger.ScopeCertificate, Reason: why,
+			Target: testkit.Must(profile.Read(der)).TBSHash,
+		}, w.admins("acme-cells")...)
+		return w.do(ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: der},
+			w.Signer(t, "acme-cells", "line.key"))
+	}
+	key := devnettest.NewKey(t)
+	revoked := publish(key, ledger.Revoke, ledger.Superseded)
+	w.expect(map[string]string{"": ""})
+	_, _, body := fetch(http.Get(fmt.Sprintf("%s/entries/%d", w.base, revoked)))
+	if !strings.Contains(textOf(body), "This certificate is revoked") {
+		t.Errorf("the certificate's page says: %s", textOf(body))
+	}
+	publish(key, ledger.Suspend, ledger.CertificateHold)
+	w.expect(map[string]string{"status=suspended": "1", "status=good": ""})
+	w.change("ACME-1", ledger.Resume, ledger.RemoveFromCRL)
+	w.transfer("ACME-1", "op-one")
+	publish(devnettest.NewKey(t), ledger.Revoke, ledger.KeyCompromise)
+	w.expect(map[string]string{"": "1", "status=good&holder=op-one": "1"})
 }
 
 func TestPages(t *testing.T) {

@@ -192,6 +192,29 @@ func TestDeviceVersions(t *testing.T) {
 	}
 }
 
+func TestStatusInAdvance(t *testing.T) {
+	const id = "did:quorate:quorate.example:device:acme-cells:ACME-1"
+	w := newWorld(t)
+	inAdvance := func(action ledger.Action, why uint64, key string) {
+		w.do(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
+			Owner: w.C.Org("acme-cells"), Action: action, Scope: ledger.ScopeKey, Reason: why,
+			Target: ledger.Sum(w.C.SPKI(key)),
+		}, admins)
+	}
+	inAdvance(ledger.Revoke, ledger.KeyCompromise, "stolen")
+	inAdvance(ledger.Suspend, ledger.CertificateHold, "current")
+	w.publish("ACME-1", "stolen", 0)
+	if code := w.get(id, did.MediaResolution).Code; code != http.StatusNotFound {
+		t.Errorf("a certificate that started revoked gives its device the HTTP status %d", code)
+	}
+	published := w.publish("ACME-1", "current", 0)
+	w.expect(id, did.Suspended, published, "")
+	resumed := w.change(ledger.Resume, ledger.RemoveFromCRL, "current")
+	w.publish("ACME-1", "stolen", 1)
+	w.expect(id, did.Active, resumed, "current")
+	w.expect(id+"?versionId="+strconv.FormatUint(published, 10), did.Suspended, published, "")
+}
+
 func TestExpiryAndBulkRevocation(t *testing.T) {
 	w := newWorld(t)
 	first := w.publish("ACME-1", "a", 1)

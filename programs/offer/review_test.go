@@ -83,6 +83,18 @@ func TestReviewOfAFleetIsOneSummary(t *testing.T) {
 	}
 }
 
+func TestReviewOfStatusesInAdvanceStaysShort(t *testing.T) {
+	got := review(t, fleet(0), repeat(2000, func(n int) []byte {
+		return ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
+			Owner: acme, Action: ledger.Revoke, Scope: ledger.ScopeKey, Target: deviceKey(n), Reason: ledger.Superseded,
+		})
+	}))
+	const want = "revoke 2,000 unpublished keys in advance; organisation: acme; reason: superseded; hashes: 2,000 of"
+	if !strings.HasPrefix(got, want) || len(got) > 1000 {
+		t.Errorf("the review is\n%s", got)
+	}
+}
+
 func TestReviewSetsStrangersApart(t *testing.T) {
 	d := fleet(300)
 	d.devices[deviceKey(100)].Holder = opTwo
