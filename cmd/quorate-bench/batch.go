@@ -248,15 +248,21 @@ func (b *batchBench) step(args ...string) (c cost, err error) {
 	return c, json.Unmarshal(out, &c)
 }
 
-// newStep returns the command that runs "batch ..." or "restart DIR", and prints its cost.
+// newStep returns the command that runs "batch ...", "restart DIR" or "move DIR URL...", and prints its cost.
 func newStep() *cobra.Command {
 	return &cobra.Command{Use: "step", Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			begin := time.Now()
 			var members []*member.Member
-			if args[0] == "restart" {
+			switch args[0] {
+			case "restart":
 				members, err = startMembers(cmd.Context(), args[1], "127.0.0.1:0")
-			} else {
+			case "move":
+				members, err = startMembers(cmd.Context(), filepath.Join(args[1], "consortium"), "127.0.0.1:0")
+				if err == nil {
+					err = moveStep(cmd.Context(), members[0].Node, args[1], args[2:])
+				}
+			default:
 				root := cli.Root(cli.Noun("quorate", "", batchcmd.New()))
 				root.SetArgs(args)
 				root.SetOut(cmd.ErrOrStderr())

@@ -32,7 +32,7 @@ func newBench() *cobra.Command {
 		newBenchSlice(), newBenchEnroll(), newBenchGateway(), childCommand("serve", 1, serviceChild))
 	cmd.AddCommand(newBenchLogin(), newBenchMatch(), newBenchConsole(), newBenchScale(),
 		childCommand("serve-bare", 1, bareChild))
-	cmd.AddCommand(newBenchHostile(), newBenchStart())
+	cmd.AddCommand(newBenchHostile(), newBenchStart(), newBenchMove())
 	return cmd
 }
 

@@ -95,7 +95,7 @@ func (f *File) newUpload(ctx context.Context, s *Submitter) (u *upload, err erro
 	}
 	line, err := s.Client.Registry().Key(ctx, f.LineKey())
 	if errors.Is(err, ledger.ErrNotFound) {
-		return nil, reason.New(reason.BatchSignerUnknown, "key %x", f.LineKey())
+		return nil, f.signerUnknown(ctx, s.Client)
 	} else if err != nil {
 		return nil, err
 	}

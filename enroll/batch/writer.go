@@ -27,6 +27,8 @@ type WriterConfig struct {
 	LineKey      ledger.Signer
 	SPKI         []byte // of LineKey
 	Extend       *File  // optional: the new file continues this batch, with its id and its items
+	// Moves is optional. It is the id that the lot had on another ledger, by which [Resolve] then finds the batch.
+	Moves *ledger.BatchID
 }
 
 // A Writer writes a batch file. The file is valid only after Close.
@@ -55,6 +57,9 @@ func NewWriter(out io.Writer, cfg WriterConfig) (*Writer, error) {
 		header: header{Organisation: cfg.Organisation, LineKey: cfg.SPKI},
 	}
 	rand.Read(w.header.Nonce[:])
+	if cfg.Moves != nil {
+		w.header.Nonce = movedNonce(*cfg.Moves)
+	}
 	old := cfg.Extend
 	if old != nil {
 		if old.LineKey() != cfg.LineKey.KeyID() || old.Organisation() != cfg.Organisation {

@@ -230,7 +230,8 @@ func newRevoke() *cobra.Command {
 		Long: `Revoke every certificate that was published in a batch, by one operation. The rest of the batch can no
 longer be submitted. This cannot be undone. The organisation's admins sign, or a quorum of the members.
 
-Name the batch by its file or its id. "quorate cert history" shows the batch id of any of its certificates.
+Name the batch by its file or its id. "quorate cert history" shows the batch id of any of its certificates. If your
+organisation has moved here from another ledger, the file and the id from before the move still work.
 
 With --csv or --range, only those serials are revoked, and the command needs the batch file. A serial that is not in the
 batch or not published is reported, and the exit code is then 1. You can interrupt the command and run it again.`,
@@ -270,6 +271,9 @@ batch or not published is reported, and the exit code is then 1. You can interru
 		}
 		s, err := a.Open(cmd)
 		if err != nil {
+			return err
+		}
+		if id, err = batch.Resolve(s.Ctx, s.Client, id); err != nil {
 			return err
 		}
 		r.result, err = s.BulkRevoke(ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: id[:], Reason: code})

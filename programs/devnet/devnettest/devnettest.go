@@ -39,11 +39,24 @@ func Start(t testing.TB, members int) *Net {
 // StartWithClock is like Start, with a clock for the members and the client. The clock must start at the real time.
 func StartWithClock(t testing.TB, members int, now func() time.Time) *Net {
 	t.Helper()
-	n := &Net{Dir: filepath.Join(t.TempDir(), "q")}
-	n.Policy = filepath.Join(n.Dir, bootstrap.PolicyName)
 	genesis, err := bootstrap.ReadGenesisFile("", members)
 	testkit.Check(t, err)
-	testkit.Check(t, bootstrap.Create(n.Dir, genesis, time.Now()))
+	return start(t, now, func(dir string) error { return bootstrap.Create(dir, genesis, time.Now()) })
+}
+
+// StartFrom is like StartWithClock, but takes the members and organisations from the text of a genesis file.
+func StartFrom(t testing.TB, genesisFile string, now func() time.Time) *Net {
+	t.Helper()
+	genesis, err := bootstrap.ParseGenesisFile([]byte(genesisFile))
+	testkit.Check(t, err)
+	return start(t, now, func(dir string) error { return bootstrap.Create(dir, genesis, time.Now()) })
+}
+
+func start(t testing.TB, now func() time.Time, create func(dir string) error) *Net {
+	t.Helper()
+	n := &Net{Dir: filepath.Join(t.TempDir(), "q")}
+	n.Policy = filepath.Join(n.Dir, bootstrap.PolicyName)
+	testkit.Check(t, create(n.Dir))
 	consortium, err := devnet.Open(n.Dir, bootstrap.QuietLog())
 	testkit.Check(t, err)
 	consortium.Now = now

@@ -1,31 +1,22 @@
 // Package moving submits what an organisation has on its own ledger to another ledger, under the same rules as
 // anybody. Package joining calls it when "quorate join" takes an existing folder.
+//
+// [Survey] tells the owner what would happen. The move itself is [Statuses], [Devices] and [Compare], in that order.
+// Each of them reads the old ledger's final state, and not its history. Each can be repeated after a crash.
 package moving
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/reason"
 )
-
-// A Line is one sentence of an [Inventory], such as "3 expired certificates".
-type Line = string
-
-// An Inventory says what a move would do with the old ledger's contents.
-type Inventory struct {
-	Moves, Changes, Stays []Line
-	// Publications is how much of the new ledger's quota the move needs.
-	Publications uint64
-}
-
-// Survey reads the ledger of one organisation. The ledger may be running. Survey writes nothing.
-func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.Time) (*Inventory, error) {
-	return new(Inventory), nil
-}
 
 // Config describes a move. The old ledger accepts no transactions any more.
 type Config struct {
@@ -37,24 +28,107 @@ type Config struct {
 	// Keys has the keys of CAs, which must sign again, and the service key if there is a service.
 	Keys []ledger.Signer
 	// Successor returns the key that replaces a line key. It returns the same key after a crash.
+	//
+	// For the zero hash, it returns the move's own key. That key publishes the devices that have no line key with a
+	// successor, and may publish in all namespaces. The caller deletes it when the move is over.
 	Successor func(old ledger.Hash) (key ledger.Signer, spki []byte, err error)
-	// Dir is a directory for the new receipts, and for what the move must remember after a crash.
+	// Dir receives the files ID.batch and ID.receipts for each lot, where ID is the lot's id on the old ledger. The
+	// certificates that were in no lot get the files unbatched-KEY.batch and unbatched-KEY.receipts.
 	Dir string
-	// Left receives everything that stays behind and that the old ledger would still admit, with the reason.
+	// Left receives everything that stays behind and that the old ledger would still admit, with the reason. Left and
+	// Progress are never called concurrently.
 	Left func(what, why string)
 	// Progress receives the number of devices that are done, and their total.
 	Progress func(done, total int)
 	Now      func() time.Time
 }
 
-// Statuses sends every revocation and suspension to the new ledger. It must succeed before any CA or line key is
-// registered there. It can be repeated.
-func Statuses(ctx context.Context, cfg Config) error { return errors.ErrUnsupported }
+// publications calls visit for each publication of the organisation on the old ledger, in log order.
+func (cfg *Config) publications(ctx context.Context, visit func(*record.Publication, ledger.Status) error) error {
+	return publications(ctx, cfg.Old, cfg.From, 0, visit)
+}
 
-// Devices registers the CAs and the line keys' successors, and publishes the devices with their activations. The
-// service key is registered already, if there is one. It can be repeated.
-func Devices(ctx context.Context, cfg Config) error { return errors.ErrUnsupported }
+// key returns the element of cfg.Keys that has an id, or nil.
+func (cfg *Config) key(id ledger.Hash) ledger.Signer {
+	for _, k := range cfg.Keys {
+		if k.KeyID() == id {
+			return k
+		}
+	}
+	return nil
+}
 
-// Compare fails if the new ledger admits a certificate that the old one refuses. It reports to cfg.Left each one that
-// only the old ledger admits. It runs last, so it covers operator certificates too.
-func Compare(ctx context.Context, cfg Config) error { return errors.ErrUnsupported }
+// expired reports whether a certificate has expired. No ledger would publish it again.
+func (cfg *Config) expired(p *record.Publication) bool {
+	return p.NotAfter < ledger.MillisOf(cfg.Now())
+}
+
+// operate sends one transaction to the new ledger, and returns its result codes. It fails if an operation was refused
+// for a cause that passes, because the move must then be repeated instead of leaving something behind.
+func (cfg *Config) operate(ctx context.Context, bodies [][]byte, signers ...ledger.Signer) ([]reason.Code, error) {
+	if len(bodies) == 0 {
+		return nil, nil
+	}
+	result, err := cfg.New.Operate(ctx, bodies, ledger.EachAlone, cfg.Now(), signers...)
+	if err != nil {
+		return nil, err
+	}
+	codes := make([]reason.Code, len(bodies))
+	for i, v := range result.Verdicts {
+		if err := temporary(v.Code); err != nil {
+			return nil, err
+		}
+		codes[i] = v.Code
+	}
+	return codes, nil
+}
+
+// temporary returns an error if a refusal concerns the whole organisation, and not the operation that got it.
+func temporary(code reason.Code) error {
+	switch code {
+	case reason.QuotaDay, reason.QuotaTotal:
+		return reason.New(code, "ask the members for a larger quota, and then run the command again")
+	case reason.OrganisationState, reason.AllowanceUsed, reason.NotAuthorised:
+		return reason.New(code, "")
+	}
+	return nil
+}
+
+// done reports whether an operation has taken effect, now or earlier. A transaction of a run that has crashed can
+// become final after the next run has looked at the ledger.
+func done(code reason.Code) bool {
+	switch code {
+	case reason.Accepted, reason.AlreadyRevoked, reason.AlreadySuspended, reason.AlreadyActivated,
+		reason.LifecycleChanged, reason.CARegistered:
+		return true
+	}
+	return false
+}
+
+// refusedWith returns the reason that [Config.Left] gets for a refusal.
+func refusedWith(code reason.Code) string { return "the new ledger refuses it with " + code.String() }
+
+// inFlight is the number of transactions that inParts has in progress.
+const inFlight = 4
+
+// inParts groups the values that produce adds into parts of the given size, and calls send for several parts at once.
+func inParts[T any](
+	ctx context.Context, size int, produce func(add func(T)) error, send func(context.Context, []T) error,
+) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(inFlight)
+	start := func(part []T) {
+		g.Go(func() error { return send(ctx, part) })
+	}
+	var part []T
+	err := produce(func(v T) {
+		if part = append(part, v); len(part) == size {
+			start(part)
+			part = nil
+		}
+	})
+	if err == nil && len(part) > 0 {
+		start(part)
+	}
+	return cmp.Or(g.Wait(), err)
+}

@@ -1,0 +1,247 @@
+package moving
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// A move is one run of Devices.
+type move struct {
+	Config
+	old, there *registry // there is the new ledger's, as the run found it
+	size       uint64    // of the old log
+
+	caCertificates map[ledger.Hash][]byte // the DER of the old ledger's CAs, by SHA-256
+
+	mu              sync.Mutex // guards the counts, and the calls of Left and Progress
+	finished, total int
+}
+
+// Devices registers the CAs and the line keys' successors, and publishes the devices with their activations. The
+// service key is registered already, if there is one. It can be repeated.
+//
+// Devices also publishes the certificates that are revoked or suspended, so that the new ledger answers for them.
+// [Statuses] has made sure that they start with that status.
+func Devices(ctx context.Context, cfg Config) error {
+	m := &move{Config: cfg, caCertificates: map[ledger.Hash][]byte{}}
+	head, err := cfg.Old.Head(ctx)
+	if m.size = head.Size; err != nil {
+		return err
+	}
+	if m.old, err = readRegistry(ctx, cfg.Old, cfg.From); err != nil {
+		return err
+	}
+	if m.there, err = readRegistry(ctx, cfg.New, cfg.To); err != nil {
+		return err
+	}
+	for _, step := range []struct {
+		name string
+		run  func(context.Context) error
+	}{
+		{"registering the CAs", m.registerCAs},
+		{"publishing the lots", m.publishLots},
+		{"publishing the foreign devices", m.publishForeign},
+		{"activating the devices", m.activate},
+	} {
+		if err := step.run(ctx); err != nil {
+			return fmt.Errorf("%s: %w", step.name, err)
+		}
+	}
+	return nil
+}
+
+func (m *move) left(what, why string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.Left(what, why)
+}
+
+// register sends a registration, and reports whether the new ledger has accepted it. what names it for Config.Left.
+func (m *move) register(ctx context.Context, what string, op ledger.Op, arguments any) (bool, error) {
+	codes, err := m.operate(ctx, [][]byte{ledger.EncodeBody(op, arguments)}, m.Admins...)
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", what, err)
+	}
+	// A successor is a new key, so only an earlier run can have taken it.
+	ok := done(codes[0]) || op == ledger.OpLineKey && codes[0] == reason.KeyTaken
+	if !ok {
+		m.left(what, refusedWith(codes[0]))
+	}
+	return ok, nil
+}
+
+// namespaces returns the new ledger's ids for namespaces of the old one. It leaves out those that were not granted.
+func (m *move) namespaces(ids []ledger.OrgID) (translated []ledger.OrgID) {
+	for _, id := range ids {
+		for newID, n := range m.there.namespaces {
+			if old := m.old.namespaces[id]; old != nil && old.Type == n.Type && old.Value == n.Value {
+				translated = append(translated, newID)
+			}
+		}
+	}
+	return translated
+}
+
+func (m *move) registerCAs(ctx context.Context) error {
+	for id, ca := range m.old.cas {
+		_, args, err := readOperation(ctx, m.Old, ca.LogIndex)
+		op, ok := args.(*ledger.CA)
+		if !ok {
+			return fmt.Errorf("reading the registration of %s: %w", caName(ca), cmp.Or(err, record.ErrBadRecord))
+		}
+		m.caCertificates[id] = op.Certificate
+		if !m.old.caMoves(ca, m.Now()) || m.there.cas[id] != nil {
+			continue
+		}
+		key := m.key(ca.Key)
+		if key == nil {
+			m.left(caName(ca)+" and its certificates", "its key was not given")
+			continue
+		}
+		op.Owner, op.Alg, op.Namespaces = m.To, key.Alg(), m.namespaces(op.Namespaces)
+		if op.Possession, err = key.SignCOSE(ledger.CAMessage(m.To, op.Certificate)); err != nil {
+			return fmt.Errorf("signing with the key of %s: %w", caName(ca), err)
+		}
+		if _, err := m.register(ctx, caName(ca), ledger.OpCA, op); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A lineKey is a key that is registered on the new ledger, and that signs batches there.
+type lineKey struct {
+	ledger.Signer
+	spki []byte
+}
+
+// registerSuccessor registers the successor of a line key with the given terms. It returns nil if the new ledger
+// refuses them.
+func (m *move) registerSuccessor(ctx context.Context, old ledger.Hash, terms ledger.LineKey) (*lineKey, error) {
+	key, spki, err := m.Successor(old)
+	if err != nil {
+		return nil, err
+	}
+	if m.there.keys[key.KeyID()] == nil {
+		terms.Owner, terms.SPKI, terms.Alg, terms.Namespaces = m.To, spki, key.Alg(), m.namespaces(terms.Namespaces)
+		if terms.Possession, err = key.SignCOSE(ledger.PossessionMessage(m.To, spki)); err != nil {
+			return nil, err
+		}
+		if ok, err := m.register(ctx, fmt.Sprintf("the line key %x", old), ledger.OpLineKey, terms); !ok {
+			return nil, err
+		}
+	}
+	return &lineKey{key, spki}, nil
+}
+
+// foreignPerTransaction is how many foreign devices fit into a transaction even if they have the largest keys.
+const foreignPerTransaction = 128
+
+// foreignDevice returns the operation that publishes a foreign device of the old ledger on the new one.
+func (cfg *Config) foreignDevice(ctx context.Context, index uint64) (*ledger.Foreign, error) {
+	_, args, err := readOperation(ctx, cfg.Old, index)
+	device, ok := args.(*ledger.Foreign)
+	if !ok {
+		return nil, cmp.Or(err, record.ErrBadRecord)
+	}
+	device.Operator = cfg.To
+	return device, nil
+}
+
+// A foreign is a foreign device that moves.
+type foreign struct {
+	*ledger.Foreign
+	status ledger.Status
+}
+
+// publishForeign has the service key publish the foreign devices that are not revoked. Without a service key, it leaves
+// them to Compare. It skips those that the new ledger has, so that a repeated run does not undo a revocation there.
+//
+// The admins suspend a device in the transaction that publishes it. A suspension in advance would keep it from being
+// published, and so from being resumed.
+func (m *move) publishForeign(ctx context.Context) error {
+	service := slices.IndexFunc(m.Keys, func(s ledger.Signer) bool {
+		k := m.there.keys[s.KeyID()]
+		return k != nil && k.Line != nil && k.Line.Rights&ledger.RightActivate != 0
+	})
+	if service < 0 {
+		return nil
+	}
+	produce := func(add func(foreign)) error {
+		return m.publications(ctx, func(p *record.Publication, status ledger.Status) error {
+			if !isForeign(p) || status == ledger.Revoked {
+				return nil
+			}
+			device, err := m.foreignDevice(ctx, p.LogIndex)
+			if err == nil {
+				add(foreign{device, status})
+			}
+			return err
+		})
+	}
+	return inParts(ctx, foreignPerTransaction, produce, func(ctx context.Context, devices []foreign) error {
+		ids := make([]ledger.Hash, len(devices))
+		for i, d := range devices {
+			ids[i] = d.ID()
+		}
+		known, err := m.lookUp(ctx, func() ([]*client.Device, error) { return m.New.Devices(ctx, ids) })
+		if err != nil {
+			return err
+		}
+		var changes []change
+		for i, d := range devices {
+			if known[i] != nil {
+				continue
+			}
+			changes = append(changes, change{"the device " + d.Name(), ledger.EncodeBody(ledger.OpForeign, d.Foreign)})
+			if d.status == ledger.Suspended {
+				changes = append(changes, change{"the suspension of " + d.Name(), statusChange(
+					statusLike(record.EntryStatus{Status: d.status}, ledger.ScopeKey, ids[i]))})
+			}
+		}
+		return m.apply(ctx, changes, append(slices.Clip(m.Admins), m.Keys[service])...)
+	})
+}
+
+// lookUp repeats a lookup while the nodes are busy.
+func (m *move) lookUp(ctx context.Context, ask func() ([]*client.Device, error)) (found []*client.Device, err error) {
+	err = m.New.Retry(ctx, func() error {
+		found, err = ask()
+		return err
+	})
+	return found, err
+}
+
+// A change is an encoded operation, with the name of what stays behind if the new ledger refuses it.
+type change struct {
+	what string
+	body []byte
+}
+
+// statusChange encodes a status for a target that is published.
+func statusChange(s ledger.AdvanceStatus) []byte {
+	return ledger.EncodeBody(ledger.OpStatus, s.Change())
+}
+
+// apply sends changes in one transaction.
+func (m *move) apply(ctx context.Context, changes []change, signers ...ledger.Signer) error {
+	bodies := make([][]byte, len(changes))
+	for i, c := range changes {
+		bodies[i] = c.body
+	}
+	codes, err := m.operate(ctx, bodies, signers...)
+	for i, code := range codes {
+		if !done(code) {
+			m.left(changes[i].what, refusedWith(code))
+		}
+	}
+	return err
+}

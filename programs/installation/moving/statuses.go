@@ -1,0 +1,129 @@
+package moving
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// Statuses sends every revocation and suspension to the new ledger. It must succeed before any CA or line key is
+// registered there. It can be repeated.
+func Statuses(ctx context.Context, cfg Config) error {
+	err := cfg.advance(ctx, func(add func(ledger.AdvanceStatus)) error {
+		get := record.GetterOf(ctx, cfg.Old)
+		certificates := cfg.publications(ctx, func(p *record.Publication, status ledger.Status) error {
+			if status == ledger.Good {
+				return nil
+			}
+			return cfg.statusesOf(get, p, add)
+		})
+		// A key that reports its own compromise may have had only operator certificates.
+		ours := func(user record.KeyUser) bool { return user.Owner == cfg.From }
+		keys := scan(ctx, cfg.Old, record.KindUnprovenKey, nil, func(id []byte, u *record.UnprovenKey) error {
+			if u.Blocklisted && slices.ContainsFunc(u.Users, ours) {
+				add(revocation(ledger.ScopeKey, ledger.Hash(id), ledger.KeyCompromise))
+			}
+			return nil
+		})
+		return cmp.Or(certificates, keys, cfg.revokedEndorsers(ctx, add))
+	})
+	if err != nil {
+		return fmt.Errorf("sending the revocations and suspensions: %w", err)
+	}
+	return nil
+}
+
+// revokedEndorsers adds the line keys, service keys and CA keys that were revoked in bulk, so that no admin registers
+// one again by mistake. It spares those in cfg.Keys, whose registration is the caller's decision.
+func (cfg *Config) revokedEndorsers(ctx context.Context, add func(ledger.AdvanceStatus)) error {
+	reg, err := readRegistry(ctx, cfg.Old, cfg.From)
+	for id, k := range reg.keys {
+		if k.Countersigned(&reg.org) && cfg.key(id) == nil {
+			add(revocation(ledger.ScopeKey, id, ledger.PrivilegeWithdrawn))
+		}
+	}
+	return err
+}
+
+// advance sends the statuses that produce adds. It fails if the new ledger refuses one, unless that has the status
+// already, or has published the target. A target that an earlier run has published got its status at that time.
+func (cfg *Config) advance(ctx context.Context, produce func(add func(ledger.AdvanceStatus)) error) error {
+	send := func(ctx context.Context, statuses []ledger.AdvanceStatus) error {
+		bodies := make([][]byte, len(statuses))
+		for i, s := range statuses {
+			s.Owner = cfg.To
+			bodies[i] = ledger.EncodeBody(ledger.OpAdvanceStatus, s)
+		}
+		codes, err := cfg.operate(ctx, bodies, cfg.Admins...)
+		for i, code := range codes {
+			if !done(code) && code != reason.TargetPublished {
+				return reason.New(code, "the status of %s %x", statuses[i].Scope, statuses[i].Target)
+			}
+		}
+		return err
+	}
+	return inParts(ctx, ledger.OperationsFor(len(cfg.Admins)), produce, send)
+}
+
+// statusesOf adds the statuses that keep a publication from being good on the new ledger.
+func (cfg *Config) statusesOf(get record.Getter, p *record.Publication, add func(ledger.AdvanceStatus)) error {
+	operator, err := record.ReadOperatorCertificate(get, p.LogIndex, get.BulkRevocations)
+	if operator != nil && !cfg.expired(p) {
+		add(statusLike(operator.EntryStatus, ledger.ScopeCertificate, p.TBS))
+	}
+	if operator != nil || err != nil {
+		return err
+	}
+	k, err := readKey(get, p.Key)
+	if err != nil {
+		return err
+	}
+	newest := k.Certificates[len(k.Certificates)-1]
+	switch ended := k.Blocklisted || k.Retired || k.Successor != nil; {
+	case !ended && !isForeign(p):
+		// A suspended key takes no further certificates, and the holder of the key may have an unpublished one.
+		if own := k.Certificate(p.DER); own.Status == ledger.Suspended && !slices.ContainsFunc(k.Certificates, good) {
+			add(statusLike(own.EntryStatus, ledger.ScopeKey, k.KeyID))
+		} else if !cfg.expired(p) {
+			add(statusLike(own.EntryStatus, ledger.ScopeCertificate, p.TBS))
+		}
+	case p.LogIndex != newest.LogIndex: // The key's status is sent once, with its newest certificate.
+	case k.Blocklisted && slices.ContainsFunc(k.Certificates, compromised):
+		add(revocation(ledger.ScopeKey, k.KeyID, ledger.KeyCompromise))
+	case ended:
+		add(revocation(ledger.ScopeKey, k.KeyID, newest.Reason))
+	case newest.Status == ledger.Revoked:
+		// A service may publish a foreign device again if it has revoked that itself, or if its key was revoked. A
+		// suspended foreign device needs no status here; see publishForeign.
+		bulk, err := get.BulkRevocations(newest.Endorser[:])
+		isCause := func(b record.BulkRevocation) bool { return b.LogIndex == newest.Cause }
+		if newest.Authority != ledger.ByLineKey && !slices.ContainsFunc(bulk, isCause) {
+			add(revocation(ledger.ScopeKey, k.KeyID, newest.Reason))
+		}
+		return err
+	}
+	return nil
+}
+
+func good(c record.CertificateInfo) bool { return c.Status == ledger.Good }
+
+func compromised(c record.CertificateInfo) bool { return c.Reason == ledger.KeyCompromise }
+
+func revocation(scope ledger.Scope, target ledger.Hash, why uint64) ledger.AdvanceStatus {
+	return ledger.AdvanceStatus{Action: ledger.Revoke, Scope: scope, Target: target, Reason: why}
+}
+
+// statusLike returns the operation that gives a target the same status as an entry that is not good.
+func statusLike(s record.EntryStatus, scope ledger.Scope, target ledger.Hash) ledger.AdvanceStatus {
+	if s.Status == ledger.Suspended {
+		return ledger.AdvanceStatus{
+			Action: ledger.Suspend, Scope: scope, Target: target, Reason: ledger.CertificateHold,
+		}
+	}
+	return revocation(scope, target, s.Reason)
+}

@@ -1,0 +1,154 @@
+package moving
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorate-pki/quorate/identity/access"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/record"
+	"github.com/quorate-pki/quorate/policies/standard"
+)
+
+// A Line is one sentence of an [Inventory], such as "3 expired certificates".
+type Line = string
+
+// An Inventory says what a move would do with the old ledger's contents.
+type Inventory struct {
+	Moves, Changes, Stays []Line
+	// Publications is how much of the new ledger's quota the move needs at most. It needs that on a single day.
+	Publications uint64
+	// CAs names the CAs that must sign again, by key id. If a key is not in Config.Keys, and the service has not
+	// registered that CA, then its certificates stay behind.
+	CAs map[ledger.Hash]string
+}
+
+// A tally counts what is on the old ledger.
+type tally struct {
+	moving                    map[ledger.Status]int // certificates that move, by status
+	expired, ofEndedCAs       int                   // certificates that stay behind
+	refused                   int                   // certificates that are not good, and revoked registered keys
+	lots                      map[string]bool
+	lines, endedLines, others int // line keys with and without a successor, and service keys
+}
+
+// Survey reads the ledger of one organisation. The ledger may be running. Survey writes nothing. It makes one request
+// for every thousand certificates, and none for a single certificate.
+func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.Time) (*Inventory, error) {
+	reg, err := readRegistry(ctx, old, org)
+	if err != nil {
+		return nil, err
+	}
+	t, endedCAs := tally{moving: map[ledger.Status]int{}, lots: map[string]bool{}}, reg.endedCAs(now)
+	err = publications(ctx, old, org, 0, func(p *record.Publication, status ledger.Status) error {
+		if status != ledger.Good {
+			t.refused++
+		}
+		switch {
+		case p.NotAfter < ledger.MillisOf(now):
+			t.expired++
+		case endedCAs[p.Endorser]:
+			t.ofEndedCAs++
+		default:
+			t.moving[status]++
+			t.lots[string(p.Batch)] = true
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	delete(t.lots, "")
+	for _, k := range reg.keys {
+		if k.Countersigned(&reg.org) {
+			t.refused++
+		}
+		switch {
+		case reg.hasSuccessor(k, now):
+			t.lines++
+		case k.Line != nil && k.Line.IsService():
+			t.others++
+		case k.Line != nil:
+			t.endedLines++
+		}
+	}
+	cas := map[ledger.Hash]string{}
+	for _, ca := range reg.cas {
+		if reg.caMoves(ca, now) {
+			cas[ca.Key] = caName(ca)
+		}
+	}
+	inventory := t.inventory(cas)
+	return inventory, inventory.addContractsAndRules(ctx, old)
+}
+
+// inventory puts the counts into words.
+func (t *tally) inventory(cas map[ledger.Hash]string) *Inventory {
+	good, suspended, revoked := t.moving[ledger.Good], t.moving[ledger.Suspended], t.moving[ledger.Revoked]
+	all := good + suspended + revoked
+	return &Inventory{
+		CAs: cas,
+		// A certificate that is not good needs at most one status of its own and one of its key, besides itself.
+		Publications: uint64(all + 2*t.refused),
+		Moves: slices.Concat(
+			count(all, "certificate", fmt.Sprintf(": %d good, %d suspended and %d revoked", good, suspended, revoked)),
+			count(len(cas), "CA", ": each must sign again")),
+		Changes: slices.Concat(
+			count(t.lines, "line key", ": each gets a successor, and batches that wait must be submitted first"),
+			count(len(t.lots), "lot", ": each gets a new batch id and new receipts"),
+			[]Line{"activations become attested, and the keys of CA-issued identities unproven", "every DID changes"}),
+		Stays: slices.Concat(
+			[]Line{"the history, and the dates of publications and of devices' revocations"},
+			count(t.expired, "expired certificate", ""),
+			count(t.ofEndedCAs, "certificate", " of expired, retired or revoked CAs"),
+			count(t.endedLines, "line key", " without a successor, because of expiry or revocation"),
+			count(t.others, "service key", ", apart from the one that this folder's service uses"),
+			[]Line{"the certificates by which CAs have delegated OCSP to the node"}),
+	}
+}
+
+// count returns a line such as "3 lots", followed by rest. It returns no line for zero.
+func count(n int, noun, rest string) []Line {
+	switch n {
+	case 0:
+		return nil
+	case 1:
+		return []Line{"1 " + noun + rest}
+	}
+	return []Line{fmt.Sprintf("%d %ss%s", n, noun, rest)}
+}
+
+// addContractsAndRules lists the admission rules, the owner's contracts, and the standard contracts that have data. It
+// leaves out the identity contracts, whose data the service copies or lists.
+func (inv *Inventory) addContractsAndRules(ctx context.Context, old record.Reader) error {
+	_, identity := access.Standard(ledger.RoleOperator)
+	contracts := scan(ctx, old, record.KindContract, nil, func(_ []byte, c *record.Contract) error {
+		if !slices.ContainsFunc(standard.All(), func(s standard.Contract) bool { return s.Name == c.Name }) {
+			inv.Stays = append(inv.Stays, fmt.Sprintf("the contract %s and its data", c.Name))
+			return nil
+		}
+		if slices.ContainsFunc(identity, func(r ledger.InitialRole) bool { return r.Contract == c.Name }) {
+			return nil
+		}
+		for _, err := range old.Records(ctx, record.KindValue, record.ContractKey(c.Name, nil), nil) {
+			inv.Stays = append(inv.Stays, "the data of the contract "+c.Name)
+			return err
+		}
+		return nil
+	})
+	var active int
+	seen := map[ledger.RuleScope]bool{}
+	rules := scan(ctx, old, record.KindRule, nil, func(key []byte, r *record.Rule) error {
+		scope, _, err := record.ParseRuleKey(key)
+		if !seen[scope] && r.Text != "" { // A scope's newest rule comes first.
+			active++
+		}
+		seen[scope] = true
+		return err
+	})
+	inv.Stays = append(inv.Stays, count(active, "admission rule", "; the consortium's rules apply instead")...)
+	return cmp.Or(contracts, rules)
+}
