@@ -54,6 +54,6 @@ func runWithStepCA(t *testing.T, file string) {
 	cmd.Dir = t.TempDir()
 	cmd.Env = []string{"HOME=" + cmd.Dir, "PATH=" + filepath.Dir(step) + ":" + os.Getenv("PATH")}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("%v; the output ends with:\n%s", err, out[max(0, len(out)-12000):])
 	}
 }

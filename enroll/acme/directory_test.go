@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/go-jose/go-jose/v4"
 	"github.com/mholt/acmez/v3"
@@ -190,6 +191,23 @@ func TestAddressChallenges(t *testing.T) {
 	stranger := s.visitor("acme").join()
 	stranger.post(stranger.url("new-order"), identifiers("ip", "10.21.0.5")).
 		wantProblem(t, 400, "rejectedIdentifier", reason.NameNotAllowed)
+}
+
+// The step CLI asks for the validation while its own server is still starting.
+func TestChallengeIsRepeated(t *testing.T) {
+	for listensAt, want := range map[int]string{3: "valid", 4: "invalid"} {
+		s := newRetryingService(t, []time.Duration{0, 0})
+		s.open("acme", www)
+		c := s.visitor("acme").join()
+		order, attempts := c.order(www), 0
+		response := c.keyAuthorization(order)
+		s.hang = func() {
+			if attempts++; attempts == listensAt {
+				s.serveHTTP01(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(response)) }))
+			}
+		}
+		c.answer(order, "http-01", object{}).want(t, want)
+	}
 }
 
 // A stranger who controls one host must not be able to explore the others.

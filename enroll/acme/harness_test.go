@@ -72,7 +72,10 @@ func (h *hookedIssuer) Issue(ctx context.Context, req enroll.Request) (*enroll.I
 }
 
 // newService starts one instance for each database, or one on SQLite.
-func newService(t testing.TB, dbs ...*sql.DB) *service {
+func newService(t testing.TB, dbs ...*sql.DB) *service { return newRetryingService(t, nil, dbs...) }
+
+// newRetryingService is like newService, for a service that repeats a failed challenge after each of the pauses.
+func newRetryingService(t testing.TB, pauses []time.Duration, dbs ...*sql.DB) *service {
 	if len(dbs) == 0 {
 		dbs = append(dbs, storetest.SQLite(t))
 	}
@@ -91,7 +94,7 @@ func newService(t testing.TB, dbs ...*sql.DB) *service {
 		instance, err := acme.New(t.Context(), acme.Config{
 			Issuer: s.ca, Credentials: s.credentials, DB: db, Secrets: secretstest.Open(t, db),
 			BaseURL: "https://" + s.web.Listener.Addr().String(),
-			Network: acme.Network{Dial: s.dial, LookupTXT: s.lookupTXT},
+			Network: acme.Network{Dial: s.dial, LookupTXT: s.lookupTXT, Pauses: pauses},
 			Logger:  slog.Default(),
 			Now:     now,
 			Trail: testkit.Must(audittrail.New(t.Context(), audittrail.Config{

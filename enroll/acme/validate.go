@@ -14,6 +14,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	stepacme "github.com/smallstep/certificates/acme"
 
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -30,6 +31,10 @@ type Network struct {
 	// Dial connects to "name:80" for http-01, to the targets of its redirects, and to "name:443" for tls-alpn-01. It
 	// must enforce the policy that it is given. Nil means [outbound.Policy.Dial].
 	Dial func(ctx context.Context, policy outbound.Policy, network, address string) (net.Conn, error)
+	// Pauses has the time before each further attempt at a failed challenge (RFC 8555 section 8.2). Some clients, such
+	// as step, ask for the validation before their own server listens. Every failure is repeated, so that the time of
+	// the answer does not show which ports are open.
+	Pauses []time.Duration
 }
 
 // validate runs an http-01, dns-01 or tls-alpn-01 challenge. The failure is nil if the challenge passes. After an
@@ -54,15 +59,22 @@ func (s *Server) validate(ctx context.Context, r *request, kind string, a author
 	client.network.Policy.Allow = slices.Concat(s.network.Policy.Allow, grant.Networks)
 	client.network.Policy.Flag = "the credential's " + networkFlag
 	name := a.Identifier.Value
-	ch := &stepacme.Challenge{
-		Type:   stepacme.ChallengeType(kind),
-		Status: stepacme.StatusPending,
-		Value:  name,
-		Token:  a.Token,
-	}
-	cause := ch.Validate(stepacme.NewClientContext(ctx, client), discardUpdates{}, &jose.JSONWebKey{Key: r.key}, nil)
-	if cause == nil && ch.Status == stepacme.StatusValid {
-		return nil, nil
+	var ch *stepacme.Challenge
+	var cause error
+	for attempt, pauses := 0, s.network.Pauses; ; attempt++ {
+		ch = &stepacme.Challenge{
+			Type:   stepacme.ChallengeType(kind),
+			Status: stepacme.StatusPending,
+			Value:  name,
+			Token:  a.Token,
+		}
+		cause = ch.Validate(stepacme.NewClientContext(ctx, client), discardUpdates{}, &jose.JSONWebKey{Key: r.key}, nil)
+		if cause == nil && ch.Status == stepacme.StatusValid {
+			return nil, nil
+		}
+		if attempt == len(pauses) || !daemon.Sleep(ctx, pauses[attempt]) {
+			break
+		}
 	}
 	errorType := "connection"
 	if cause == nil && ch.Error != nil {

@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/daemon/admin"
@@ -63,7 +64,7 @@ func (c *issuingCAs) mountACME(ctx context.Context, env *component.Env) error {
 		BaseURL:     env.URL,
 		OtherHosts:  c.cfg.ExtraHosts,
 		Trail:       env.Trail,
-		Network:     acme.Network{Policy: env.Outbound},
+		Network:     acme.Network{Policy: env.Outbound, Pauses: []time.Duration{time.Second / 2, 2 * time.Second}},
 		Logger:      env.Logger,
 		Now:         env.Now,
 	})
