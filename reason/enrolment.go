@@ -171,6 +171,8 @@ var (
 		"A running service uses the database. Stop it first.")
 	DatabaseNotMoved = code(1625, "database-not-moved",
 		"The database cannot be moved to this PostgreSQL server. The service keeps its old database.")
+	CannotMove = code(1626, "cannot-move",
+		"The organisation cannot move to the other ledger as it is. Nothing has changed.")
 )
 
 // Templates and the inventory (1660-1679).

@@ -25,7 +25,7 @@ func TestTakeOverStepCA(t *testing.T) { runWithStepCA(t, "testdata/stepca.sh") }
 func TestTakeOverCopiedStepCA(t *testing.T) { runWithStepCA(t, "testdata/stepca-copied.sh") }
 
 // runWithStepCA runs a script with its own network and /etc/hosts, so that the challenges can use the ports 80 and 443.
-func runWithStepCA(t *testing.T, file string) {
+func runWithStepCA(t *testing.T, file string, env ...string) {
 	harness.Uses(t)
 	t.Parallel()
 	for _, peer := range strings.Fields("bash caddy certbot curl ip jq lego openssl scepclient ss unshare") {
@@ -52,7 +52,7 @@ func runWithStepCA(t *testing.T, file string) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", append(isolate, "bash", "-eux", "-c", script)...)
 	cmd.Dir = t.TempDir()
-	cmd.Env = []string{"HOME=" + cmd.Dir, "PATH=" + filepath.Dir(step) + ":" + os.Getenv("PATH")}
+	cmd.Env = append(env, "HOME="+cmd.Dir, "PATH="+filepath.Dir(step)+":"+os.Getenv("PATH"))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v; the output ends with:\n%s", err, out[max(0, len(out)-12000):])
 	}

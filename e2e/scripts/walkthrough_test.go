@@ -127,6 +127,8 @@ func (w *walkThrough) runBlock(block string) {
 			machine = name
 		} else if strings.HasPrefix(line, "export ") {
 			w.exports[machine] += line + "; "
+		} else if line == "kill %1" {
+			w.stop(machine)
 		} else if command, ok := strings.CutSuffix(line, " &"); ok {
 			w.start(machine, command)
 			// An applicant's node is not ready before the vote.
@@ -196,6 +198,13 @@ func (w *walkThrough) start(machine, line string) {
 	}
 	w.daemons[machine] = cmd
 	w.t.Cleanup(func() { _ = cmd.Wait() }) // The test's context has ended by then, which kills the node.
+}
+
+// stop stops a machine's daemon, and empties its log.
+func (w *walkThrough) stop(machine string) {
+	w.check(w.daemons[machine].Process.Signal(os.Interrupt))
+	w.check(w.daemons[machine].Wait())
+	w.check(os.Truncate(filepath.Join(w.root, machine+".log"), 0))
 }
 
 // await waits until a machine's log file contains text.

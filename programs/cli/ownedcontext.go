@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/durable"
 )
 
@@ -58,6 +60,35 @@ func SaveContext(ctx context.Context, f FolderContext) (name, current string, er
 		return "", "", errors.Join(err, os.RemoveAll(dir))
 	}
 	return name, c.Current, nil
+}
+
+// RedirectContexts gives other nodes and another trust policy to the saved contexts whose policy covers the log with
+// the given origin. It returns the name of one of them, or "" if there is none.
+func RedirectContexts(ctx context.Context, origin string, nodes []string, policy string) (last string, _ error) {
+	c, err := readUserConfig(ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, name := range c.names() {
+		saved := c.Contexts[name]
+		if old, err := input.ParsePolicyFile(saved.Policy); err != nil || !old.Covers(origin) {
+			continue
+		}
+		// The old policy may be the user's own file, so the new one gets a new path.
+		dir, err := filepath.Abs(filepath.Join(filepath.Dir(c.path), "contexts", name, "moved"))
+		if err := cmp.Or(err, os.MkdirAll(dir, 0o700)); err != nil {
+			return "", err
+		}
+		if saved.Policy, err = copyInto(dir, policy); err != nil {
+			return "", err
+		}
+		saved.Nodes = nodes
+		c.Contexts[name], last = saved, name
+	}
+	if last == "" {
+		return "", nil
+	}
+	return last, c.write()
 }
 
 // startsOver reports whether a new folder takes the place of the current context's: it has the same name, apart from an

@@ -126,7 +126,11 @@ func (f *File) service() (*operator.Config, error) {
 		others := slices.DeleteFunc(slices.Clone(s.Ledger.Nodes), func(node string) bool { return node == own })
 		s.Ledger.Nodes = append([]string{own}, others...)
 	}
-	return &s, s.Check()
+	target, err := ReadTarget(f.Dir)
+	if target != nil && target.Organisation.String() != f.Organisation.ID {
+		s.Destination, err = target.Destination(f.Dir)
+	}
+	return &s, cmp.Or(err, s.Check())
 }
 
 // Config is a checked configuration file. At least one of Service and Node is set.
@@ -146,7 +150,7 @@ type Config struct {
 // ReadConfig reads and checks a configuration file, and the node's genesis block and keys. It writes nothing. Every
 // error is a usage error that names the file.
 func ReadConfig(path string) (*Config, error) {
-	if err := member.CheckRestored(path); err != nil {
+	if err := checkWhole(path); err != nil {
 		return nil, err
 	}
 	return readConfig(path, member.ReadConfig)
@@ -155,7 +159,7 @@ func ReadConfig(path string) (*Config, error) {
 // ReadToRun is like [ReadConfig], but a fault in the node's settings or files does not keep a service from starting.
 // Node is then nil, and [Start] and [Config.CheckFiles] report the fault.
 func ReadToRun(path string) (*Config, error) {
-	if err := member.CheckRestored(path); err != nil {
+	if err := checkWhole(path); err != nil {
 		return nil, err
 	}
 	var nodeErr error
@@ -196,7 +200,7 @@ func readConfig(path string, readNode func(string) (*member.Config, error)) (*Co
 
 // ReadService is like [ReadConfig] for a command that needs only the service. It reads none of the node's files.
 func ReadService(path string) (*operator.Config, error) {
-	if err := member.CheckRestored(path); err != nil {
+	if err := checkWhole(path); err != nil {
 		return nil, err
 	}
 	f, err := ReadFile(path)

@@ -374,7 +374,8 @@ func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 		cfg.replica, err = c.openReplica(cfg.Log)
 		return cfg, err
 	}
-	cfg.accepted = c.followAcceptedDecision(cfg.Log)
+	_, err = os.Lstat(c.Path(MovedFile))
+	cfg.moved, cfg.accepted = err == nil, c.followAcceptedDecision(cfg.Log)
 	if c.ListenPeers != "" {
 		if cfg.Peers, err = net.Listen("tcp", c.ListenPeers); err != nil {
 			return cfg, fmt.Errorf("listen_peers: %w", err)

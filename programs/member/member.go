@@ -55,6 +55,7 @@ type MemberConfig struct {
 	logWaiting  bool              // log the members that the node is waiting for
 	seen        node.Sighting     // see node.Config.Seen
 	setFile     string            // records the newest member set; may be empty
+	moved       bool              // see MovedFile
 	NoConsole   bool              // turns the web console and its index off
 	Now         func() time.Time  // the member's clock, for everything except timeouts
 	Log         *slog.Logger

@@ -158,6 +158,9 @@ func (m *Member) api(row *ledger.Member) (_ http.Handler, err error) {
 		return api.New(cfg), nil
 	}
 	cfg.Submit, cfg.Settler, cfg.PostQuantum, cfg.Peers = m.signing, m.signing, m.signing, m.signing.Peers
+	if m.cfg.moved {
+		cfg.Submit = refuser{}
+	}
 	if cfg.AbsenceSigner, err = absenceSigner(m.cfg, row); err != nil {
 		return nil, err
 	}

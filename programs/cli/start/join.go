@@ -48,7 +48,7 @@ func NewJoin() *cobra.Command {
 		Use: "join DIR [--node URL --confirmed MEMBER=FINGERPRINT... --org NAME " +
 			"[--host NAME] [--vendor] [--operator] [--namespace TYPE:VALUE]...]",
 		Short: "Apply to join a running ledger, as a member, a vendor or an operator",
-		Long: `Create an organisation's keys and its application in DIR, which must be empty or absent, and print
+		Long: `Create an organisation's keys and its application in a new folder DIR, and print
 the next steps. Ask two members for the trust policy's fingerprint, or the only one. At a terminal, the command asks
 for what is missing.
 
@@ -58,6 +58,10 @@ and validates it. Without --host, the organisation runs no node, and needs --ven
 With --operator, the folder also gets a CA and a service, as from "quorate init". Every certificate names
 --service-host for OCSP and CRLs, so choose a name that will last. An operator that is registered already names one of
 its admin keys with --admin, and needs no vote for a service.
+
+If DIR is from "quorate init", its organisation moves to the other ledger with its CA, its devices and its people. It
+applies as it is, so give only --node, --confirmed and, to become a member, --host. After the vote, stop the daemon
+and run the command again with DIR alone. See docs/guides/uniting.md.
 
 With --replica, the command creates the folder of a replica, which serves the log without being a member and needs no
 application. It serves other machines only with --host. See docs/guides/replica.md.
@@ -139,10 +143,14 @@ func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error)
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	if exists {
+	switch {
+	case joining.Moving(j.dir):
+		return j.asMover(j.move)
+	case exists:
 		return j.resume()
-	}
-	if joining.Moved(j.dir) {
+	case joining.StartedAlone(j.dir):
+		return j.asMover(j.applyToMove)
+	case joining.Moved(j.dir):
 		return nil, input.Usage(fmt.Errorf("%s has an applicant's keys, but its quorate.json and state have moved; "+
 			"if it runs as a service, run: sudo -u quorate quorate join /var/lib/quorate", j.dir))
 	}
@@ -153,6 +161,12 @@ func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error)
 		return nil, err
 	}
 	cfg, err := j.config()
+	if err == nil {
+		cfg.Service, err = j.serviceOrNil()
+	}
+	if err == nil {
+		cfg.Seat, err = j.seatOrNil(j.runsNode())
+	}
 	if err != nil {
 		return nil, input.Usage(err)
 	}
@@ -174,26 +188,36 @@ func (j *joinFlags) runsNode() bool {
 	return j.seat.Host != "" || !j.vendor && !j.operator && len(j.form.Roles) == 0
 }
 
+// askList asks for the values of a list at a terminal, unless it has some.
+func (j *joinFlags) askList(list *[]string, question string) error {
+	if len(*list) > 0 {
+		return nil
+	}
+	var answer string
+	err := cli.Prompt(j.Cmd, &answer, question, "")
+	*list = strings.Fields(strings.ReplaceAll(answer, ",", " "))
+	return err
+}
+
+// askLedger asks for the ledger's URL and fingerprint at a terminal, and returns the values that are required.
+func (j *joinFlags) askLedger() (required map[string]string, err error) {
+	if err = j.askList(&j.Nodes, "URL of a member's node, such as http://ca.corp.example:8440"); err == nil {
+		err = j.askList(&j.confirmed,
+			"The fingerprint from two members, or from the only one, each as MEMBER=FINGERPRINT")
+	}
+	return map[string]string{"node": strings.Join(j.Nodes, ""), "confirmed": strings.Join(j.confirmed, "")}, err
+}
+
 // askMissing asks for the required values at a terminal, and returns a usage error if one is still missing.
-func (j *joinFlags) askMissing() (err error) {
+func (j *joinFlags) askMissing() error {
+	required, err := j.askLedger()
 	ask := func(value *string, question, suggestion string) {
 		if err == nil {
 			err = cli.Prompt(j.Cmd, value, question, suggestion)
 		}
 	}
-	askList := func(list *[]string, question, suggestion string) {
-		if len(*list) == 0 {
-			var answer string
-			ask(&answer, question, suggestion)
-			*list = strings.Fields(strings.ReplaceAll(answer, ",", " "))
-		}
-	}
-	askList(&j.Nodes, "URL of a member's node, such as http://ca.corp.example:8440", "")
-	askList(&j.confirmed, "The fingerprint from two members, or from the only one, each as MEMBER=FINGERPRINT", "")
 	ask(&j.form.Name, "Short name of your organisation", "")
-	required := map[string]string{
-		"node": strings.Join(j.Nodes, ""), "confirmed": strings.Join(j.confirmed, ""), "org": j.form.Name,
-	}
+	required["org"] = j.form.Name
 	if j.runsNode() {
 		ask(&j.seat.Host, "Name at which the members reach this machine", "")
 		required["host"] = j.seat.Host
@@ -203,14 +227,14 @@ func (j *joinFlags) askMissing() (err error) {
 		ask(&j.service.Host, "Name at which clients reach your CA", "")
 		required["service-host"] = j.service.Host
 	}
-	if j.vendor {
-		askList(&j.namespaces, "Names of your devices, such as serial:ACME- dns:acme.example", "")
+	if j.vendor && err == nil {
+		err = j.askList(&j.namespaces, "Names of your devices, such as serial:ACME- dns:acme.example")
 		required["namespace"] = strings.Join(j.namespaces, "")
 	}
 	return cmp.Or(err, cli.Needs(required))
 }
 
-// config converts the flags.
+// config converts the flags, apart from those of the node and the service.
 func (j *joinFlags) config() (cfg joining.Config, err error) {
 	cfg = joining.Config{
 		Dir:          j.dir,
@@ -236,11 +260,7 @@ func (j *joinFlags) config() (cfg joining.Config, err error) {
 		}
 		cfg.Namespaces = append(cfg.Namespaces, claim)
 	}
-	if cfg.Service, err = j.serviceOrNil(); err != nil {
-		return cfg, err
-	}
-	cfg.Seat, err = j.seatOrNil()
-	return cfg, err
+	return cfg, nil
 }
 
 // organisation returns the registration that the flags ask for, without the role member.
@@ -266,9 +286,9 @@ func (j *joinFlags) organisation() bootstrap.OrgForm {
 }
 
 // seatOrNil returns the node that the flags describe, or nil if the organisation runs none.
-func (j *joinFlags) seatOrNil() (*joining.Seat, error) {
+func (j *joinFlags) seatOrNil(runsNode bool) (*joining.Seat, error) {
 	given := j.Cmd.Flags().Changed
-	if !j.runsNode() {
+	if !runsNode {
 		if slices.Contains(j.form.Roles, "member") {
 			return nil, errors.New("a member runs a node; give --host in place of --role member")
 		}
@@ -303,26 +323,25 @@ func readAdmins(files []string) (admins [][]byte, _ error) {
 	return admins, nil
 }
 
-// resume brings an existing folder up to date. It refuses the flags that describe an application, because it would
-// ignore them.
-func (j *joinFlags) resume() (_ *cli.Summary, err error) {
-	j.Cmd.Flags().Visit(func(f *pflag.Flag) {
-		if !slices.Contains([]string{"node", "reader", "signer", "offer", "cosigner", "valid", "yes", "json"}, f.Name) {
-			err = input.Usage(fmt.Errorf("%s has an application already, which --%s cannot change; "+
-				"run quorate join %s to continue, or choose another directory", j.dir, f.Name, quote(j.dir)))
-		}
-	})
-	if err != nil {
-		return nil, err
-	}
-	cfg := joining.ResumeConfig{Dir: j.dir, Accept: j.acceptDecisions}
+// resumeConfig converts the flags for a folder that has an application, and allows one further flag. It refuses those
+// that describe an application, because the command would ignore them.
+func (j *joinFlags) resumeConfig(further string) (cfg joining.ResumeConfig, err error) {
+	cfg = joining.ResumeConfig{Dir: j.dir, Accept: j.acceptDecisions}
 	if len(j.signing.Signers) > 0 {
 		cfg.Signer = j.signing.Signers[0]
 	}
 	if j.Cmd.Flags().Changed("node") { // The environment may name the nodes of another ledger.
 		cfg.Nodes = j.Nodes
 	}
-	if cfg.Reader, err = j.ReaderKey(); err != nil {
+	cfg.Reader, err = j.ReaderKey()
+	return cfg, cmp.Or(j.onlyFlags("reader signer "+further, "the folder has an application already, "+
+		"which --%s cannot change; name only the folder to continue, or choose another directory"), err)
+}
+
+// resume brings an existing folder up to date.
+func (j *joinFlags) resume() (*cli.Summary, error) {
+	cfg, err := j.resumeConfig("offer cosigner valid")
+	if err != nil {
 		return nil, err
 	}
 	status, err := joining.Resume(j.Cmd.Context(), cfg)

@@ -24,10 +24,10 @@ import (
 
 // joined is the JSON form of the result of "quorate join".
 type joined struct {
-	Organisation string        `json:"organisation"`
+	Organisation string        `json:"organisation,omitempty"`
 	Stage        joining.Stage `json:"stage"`
-	Application  string        `json:"application"` // the path of the file
-	Fingerprint  string        `json:"application_fingerprint"`
+	Application  string        `json:"application,omitempty"` // the path of the file
+	Fingerprint  string        `json:"application_fingerprint,omitempty"`
 	Proposal     uint64        `json:"proposal,omitempty"` // log index
 	Config       string        `json:"config,omitempty"`   // only with a node or a new service
 	Context      string        `json:"context,omitempty"`  // only if this run saved one
@@ -56,7 +56,14 @@ func (j *joinFlags) acceptTerms(terms []joining.Term, validated bool) error {
 		heading = "The log is copied, and every block is valid. As a member, you would inherit:"
 	}
 	j.printTerms(heading, terms)
-	return cli.Confirm(j.Cmd, "This creates %s, with an application to join on these terms.", j.dir)
+	contexts, _ := cli.SavedContexts(j.Cmd.Context()) // Saving the new context reports the error.
+	if !joining.StartedAlone(j.dir) && j.channel == "main" &&
+		slices.ContainsFunc(contexts, func(c cli.FolderContext) bool { return c.Name == j.form.Name }) {
+		cli.PrintLine(j.Cmd.ErrOrStderr(), "quorate: warning: you have a context %s. If that organisation has started "+
+			"alone, run quorate join on its existing folder instead. A new folder knows none of its revocations; "+
+			"see docs/guides/uniting.md", j.form.Name)
+	}
+	return cli.Confirm(j.Cmd, "This writes an application to join on these terms into %s.", j.dir)
 }
 
 // acceptDecisions shows the decisions that the applicant has not seen, and asks whether it accepts them.
@@ -102,12 +109,7 @@ func (j *joinFlags) describeCreated(c *joining.Created) *cli.Summary {
 		r.Stage, r.Application, r.Fingerprint = joining.Registered, "", ""
 		return s.Add("%s is registered already. To register its service, run: quorate join %s", a.Name, quote(j.dir))
 	}
-	if a.Seat != nil && a.Seat.Replaces == "" {
-		n := uint64(len(c.Members.Members)) + 1
-		for _, line := range governance.Resilience(n, governance.SmallestQuorum(n)) {
-			s.Add("%s", line)
-		}
-	}
+	addResilience(s, c)
 	if a.Seat != nil {
 		s.Add("").Add("Start the node, and let the members reach it at %s:", c.File.Node.Peers[a.Name])
 		s.Add("").Add("  quorate serve --config %s", quote(r.Config))
@@ -120,6 +122,16 @@ func (j *joinFlags) describeCreated(c *joining.Created) *cli.Summary {
 		return s.Add("After the vote, register your service with: quorate join %s", quote(j.dir))
 	}
 	return s.Add("To see how far the application has come, run: quorate join %s", quote(j.dir))
+}
+
+// addResilience says how many failures the ledger tolerates with the applicant, if that adds a member.
+func addResilience(s *cli.Summary, c *joining.Created) {
+	if seat := c.Application.Seat; seat != nil && seat.Replaces == "" {
+		n := uint64(len(c.Members.Members)) + 1
+		for _, line := range governance.Resilience(n, governance.SmallestQuorum(n)) {
+			s.Add("%s", line)
+		}
+	}
 }
 
 // saveContext saves the folder's context. The folder is usable without one, so a failure is only reported.
@@ -195,7 +207,7 @@ func (j *joinFlags) describeStatus(status *joining.Status) (s *cli.Summary) {
 		s.Add("Once it has joined, run this command again. It then writes a new application for you to send.")
 	case status.Stage == joining.Unproposed || status.Stage == joining.Renewed:
 		addSendSteps(s, r)
-	case a.Seat != nil && status.Stage != joining.Member:
+	case a.Seat != nil && status.Stage != joining.Member && !joining.Moving(j.dir):
 		s.Add("%s", j.askOwnNode(r.Config))
 	}
 	return s
@@ -230,7 +242,7 @@ func (j *joinFlags) askOwnNode(config string) string {
 
 // addRoleSteps adds the commands with which a vendor begins. org may be nil.
 func (j *joinFlags) addRoleSteps(s *cli.Summary, org *ledger.Organisation) {
-	if org != nil && org.Roles&ledger.RoleVendor != 0 {
+	if org != nil && org.Roles&ledger.RoleVendor != 0 && !joining.HasArchive(j.dir) {
 		s.Add("").Add("Register the line key once, with your admins' keys. It then signs your lots:")
 		s.Add("").Add("  quorate org key register --org %s --signer %s %s",
 			org.Name, quote(j.path(installation.AdminKey)), quote(j.path(installation.LineKey)))

@@ -2,11 +2,7 @@ package start
 
 import (
 	"cmp"
-	"fmt"
-	"slices"
 	"strings"
-
-	"github.com/spf13/pflag"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/programs/cli"
@@ -17,12 +13,7 @@ import (
 // createReplica runs "quorate join --replica". It saves no context, because a replica answers only some of what
 // commands ask.
 func (j *joinFlags) createReplica() (_ *cli.Summary, err error) {
-	j.Cmd.Flags().Visit(func(f *pflag.Flag) {
-		allowed := []string{"replica", "node", "confirmed", "channel", "host", "port", "pkcs11", "yes", "json"}
-		if !slices.Contains(allowed, f.Name) {
-			err = input.Usage(fmt.Errorf("a replica applies for nothing, so leave out --%s", f.Name))
-		}
-	})
+	err = j.onlyFlags("replica confirmed channel host port pkcs11", "a replica applies for nothing, so leave out --%s")
 	required := map[string]string{"node": strings.Join(j.Nodes, ""), "confirmed": strings.Join(j.confirmed, "")}
 	if err := cmp.Or(err, cli.Needs(required)); err != nil {
 		return nil, err

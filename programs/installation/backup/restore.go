@@ -182,6 +182,9 @@ func (r *restore) addFiles(context.Context) error {
 		return member.CheckRestored(r.Config)
 	case r.Backup == "":
 		return nil
+	case r.hasMovedSince():
+		return reason.New(reason.BackupUnusable, "the organisation in %s has moved to another ledger since %s, "+
+			"which would revive the old one; use a later backup", r.dir, r.Backup)
 	case !exists(r.Config):
 		if err := r.addConfig(); err != nil {
 			return err
@@ -205,6 +208,13 @@ func (r *restore) addFiles(context.Context) error {
 	}
 	r.facts.files = len(r.added)
 	return nil
+}
+
+// hasMovedSince reports whether the backup is of the ledger that the folder has in its archive.
+func (r *restore) hasMovedSince() bool {
+	genesis, _ := os.ReadFile(filepath.Join(r.dir, installation.ArchiveGenesis)) // Most folders have none.
+	old, err := member.NewChannelOf(genesis)
+	return err == nil && fmt.Sprintf("%x", old.ID) == r.archive.Channel
 }
 
 // addConfig writes the backup's configuration. That may be forged, so it must not direct the restore to data outside

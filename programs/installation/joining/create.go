@@ -1,5 +1,6 @@
 // Package joining is the applicant's side of "quorate join". [Create] makes the folder of an organisation that joins
-// a running ledger, and [Resume] brings that folder's application up to date.
+// a running ledger, and [Resume] brings that folder's application up to date. [Apply] and [Move] do the same for the
+// folder of an organisation that has started alone, and then move what it has to the new ledger.
 //
 // The folder has the layout of package installation, the file "application" for the members, and a record of what was
 // applied for in state/join.json. An applicant that runs no node gets no copy of the log.
@@ -107,16 +108,24 @@ type creation struct {
 	staged string // stands for Dir until it is complete
 	client *client.Client
 	basis  *governance.Basis
+
+	origin     *origin // nil unless the applicant has started alone
+	governance Key     // only with a Seat
 }
 
 // Create creates an applicant's folder with its keys and its application. For a future member, it also copies the log
 // and validates every block. It never overwrites a file. If it fails or ctx ends, it leaves the folder as it was.
-func Create(ctx context.Context, cfg Config) (_ *Created, err error) {
+func Create(ctx context.Context, cfg Config) (*Created, error) {
 	c := &creation{Config: cfg, ctx: ctx}
 	if err := cmp.Or(c.draft(), c.draftService()); err != nil {
 		return nil, input.Usage(err)
 	}
-	stage, err := installation.Stage(cfg.Dir)
+	return c.create()
+}
+
+// create creates the folder for c.Application.
+func (c *creation) create() (_ *Created, err error) {
+	stage, err := installation.Stage(c.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +136,7 @@ func Create(ctx context.Context, cfg Config) (_ *Created, err error) {
 			return nil, err
 		}
 	}
-	if err := cmp.Or(c.addService(stage), stage.Protect(cfg.Passphrase), ctx.Err()); err != nil {
+	if err := cmp.Or(c.addService(stage), stage.Protect(c.Passphrase), c.ctx.Err()); err != nil {
 		return nil, err
 	}
 	if err := stage.Commit(c.File); err != nil {
@@ -203,6 +212,8 @@ func (c *creation) checkName() error {
 			a.Seat.Replaces, strings.Join(c.Members.Names(), ", ")))
 	case a.Seat != nil && a.Seat.Delay != nil && !addsSecondMember(a.Seat, c.Members):
 		return input.Usage(errors.New("--delay is only for a ledger's second member; the members change it by vote"))
+	case c.origin != nil:
+		return c.checkCollisions()
 	case registered == nil:
 		return nil
 	case c.basis.WasMember && a.Seat != nil:
@@ -323,7 +334,7 @@ func (c *creation) generateKeys() (err error) {
 		}
 		org.AdminKeys = [][]byte{admin}
 	}
-	if org != nil && org.Roles&ledger.RoleVendor != 0 {
+	if org != nil && org.Roles&ledger.RoleVendor != 0 && c.origin == nil {
 		if _, err := c.generate(installation.LineKey, profile.P256); err != nil {
 			return err
 		}
@@ -331,16 +342,19 @@ func (c *creation) generateKeys() (err error) {
 	if seat == nil {
 		return os.RemoveAll(in(c.staged, installation.NodeDir))
 	}
-	for purpose, file := range bootstrap.MemberKeys {
-		path := installation.NodeKeysDir + "/" + file
-		if purpose == ledger.KeyGovernance {
-			path = installation.GovernanceKey
-		}
-		if seat.Keys[purpose], err = c.generate(path, bootstrap.MemberKeyKind(purpose)); err != nil {
+	if c.origin == nil {
+		if _, err := c.generate(installation.GovernanceKey, bootstrap.MemberKeyKind(ledger.KeyGovernance)); err != nil {
 			return err
 		}
+		c.governance.Signer, c.governance.SPKI, err = input.ReadSigner(in(c.staged, installation.GovernanceKey))
 	}
-	return nil
+	seat.Keys[ledger.KeyGovernance] = c.governance.SPKI
+	for purpose, file := range bootstrap.MemberKeys {
+		if purpose != ledger.KeyGovernance && err == nil {
+			seat.Keys[purpose], err = c.generate(installation.NodeKeysDir+"/"+file, bootstrap.MemberKeyKind(purpose))
+		}
+	}
+	return err
 }
 
 // generate generates the key at a path of the layout, and returns its SubjectPublicKeyInfo.
@@ -355,11 +369,7 @@ func (c *creation) generate(path string, kind profile.KeyKind) ([]byte, error) {
 // write signs and writes the application, and checks that the node could start with c.File.
 func (c *creation) write() error {
 	if c.Seat != nil {
-		key, _, err := input.ReadSigner(in(c.staged, installation.GovernanceKey))
-		if err != nil {
-			return err
-		}
-		if err := c.Application.Sign(c.basis, key); err != nil {
+		if err := c.Application.Sign(c.basis, c.governance.Signer); err != nil {
 			return err
 		}
 		resolved := *c.File.Node

@@ -35,6 +35,11 @@ const (
 	Candidate  Stage = "candidate"  // the applicant becomes a member once its node is ready
 	Registered Stage = "registered" // the end for an applicant that runs no node
 	Member     Stage = "member"
+
+	// Only an organisation that has started alone has these stages.
+
+	Approved Stage = "approved" // the move waits for the owner to stop the daemon
+	Switched Stage = "switched" // the folder has just moved
 )
 
 // ResumeConfig describes a folder that [Create] has made.
@@ -60,7 +65,9 @@ type Status struct {
 	// Ahead is another applicant that the members have approved, and that must join first. It is usually nil.
 	Ahead *governance.Candidate
 
-	nodes []string // the URLs that were asked
+	nodes  []string // the URLs that were asked
+	client *client.Client
+	basis  *governance.Basis
 }
 
 // Exists reports whether dir is a folder that [Create] has made. It fails if it cannot tell.
@@ -75,12 +82,8 @@ func Exists(dir string) (bool, error) {
 // Moved reports whether dir is what remains of a member's folder from [Create] after its configuration and its state
 // have moved elsewhere. A founder's folder has a root certificate and no application.
 func Moved(dir string) bool {
-	has := func(name string) bool {
-		_, err := os.Stat(in(dir, name))
-		return err == nil
-	}
-	return (has(ApplicationFile) || has(installation.GovernanceKey) && !has(installation.RootName)) &&
-		!has(installation.StateDir) && !has(installation.ConfigName)
+	return (has(dir, ApplicationFile) || has(dir, installation.GovernanceKey) && !has(dir, installation.RootName)) &&
+		!has(dir, installation.StateDir) && !has(dir, installation.ConfigName)
 }
 
 // A resumption is one run of Resume.
@@ -89,8 +92,6 @@ type resumption struct {
 	Status
 	ctx    context.Context
 	ledger client.Config
-	client *client.Client
-	basis  *governance.Basis
 }
 
 // Resume reports how far a folder's application has come. For a future member, it lets the applicant accept the

@@ -1,0 +1,139 @@
+# The tests in uniting_test.go run this script in its own namespaces. beta is an operator and a vendor, and moves to
+# the ledger of corp.
+trap 'test $? = 0 || tail -n 15 *.log *.out' EXIT
+ip link set lo up
+corp() { QUORATE_CONFIG=$PWD/corp-home/config.json quorate "$@"; }
+eventually() { for _ in $(seq 600); do "$@" && return; sleep 0.1; done; return 1; }
+stop() { kill $daemon; wait $daemon; }
+
+corp init corp --dns corp.example --host localhost --port 8450 >init.out
+quorate serve --config corp/quorate.json >corp.log 2>&1 &
+eventually grep -q '^ready' corp.log
+THERE="--node http://127.0.0.1:8450 --confirmed corp=$(corp gov member list | grep -oP 'fingerprint \K\w{64}')"
+quorate init beta --dns beta.example --host localhost --vendor --operator --port 8440 >init.out
+serve beta/quorate.json
+ADMIN="--signer beta/offline/admin.key"
+
+credential() {
+	quorate authority credential add --allow $1.beta.example --json >credential.json
+	ID=$(jq -r .id credential.json) SECRET=$(jq -r .secret credential.json)
+}
+export LEGO_CA_CERTIFICATES=beta/root.pem REQUESTS_CA_BUNDLE=beta/root.pem
+ACME=https://localhost:8443/acme/directory
+with_lego() { lego --server $ACME --accept-tos --email a@beta.example --http --domains lego.beta.example "$@"; }
+with_certbot() { certbot --config-dir certbot --work-dir certbot --logs-dir certbot --non-interactive "$@"; }
+with_cmp() { openssl cmp -server localhost:8442/.well-known/cmp -trusted beta/root.pem "$@"; }
+new_key() { openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $1.key; }
+issue() {
+	credential $1
+	new_key $1
+	with_cmp -cmd ir -ref $ID -secret pass:$SECRET -newkey $1.key -subject /CN=$1.beta.example -certout $1.pem
+}
+revoke() { quorate authority certificate revoke --yes --reason keyCompromise $(serial $1); }
+serial() { openssl x509 -in $1 -noout -serial | cut -d= -f2; }
+ocsp() {
+	openssl ocsp -issuer beta/state/chain.pem -cert $1 -CAfile beta/root.pem -url http://localhost:8442/ocsp >ocsp.out &&
+		grep "$1: $2" ocsp.out
+}
+listed() {
+	curl -fsS $(openssl x509 -in $1 -noout -ext crlDistributionPoints | grep -o 'http.*') |
+		openssl crl -inform DER -noout -text | grep $(serial $1)
+}
+verdict() { { "${@:3}" cert status $1 || true; } | grep "verdict: $2"; }
+
+credential lego
+with_lego --eab --kid=$ID --hmac=$SECRET run
+credential certbot
+with_certbot certonly --server $ACME --agree-tos --email a@beta.example --standalone -d certbot.beta.example \
+	--eab-kid=$ID --eab-hmac-key=$SECRET
+issue stolen
+issue late
+revoke stolen.pem
+quorate batch new --org beta --range BETA-0001..BETA-$([ -n "${KILLS-}" ] && echo 3000 || echo 0010) \
+	--dns-suffix units.beta.example --signer beta/offline/line.key --out lot.batch --key-archive keys.tar
+quorate batch submit --signer beta/offline/line.key --receipts lot.receipts lot.batch
+quorate batch receipt --receipts lot.receipts --out shipped BETA-000{1,2,3,4}
+quorate cert revoke --reason keyCompromise $ADMIN shipped/BETA-0002.pem
+quorate cert suspend $ADMIN shipped/BETA-0003.pem
+tar -xf keys.tar BETA-0001
+new_key device
+with_cmp -cmd ir -cert BETA-0001/cert.pem -extracerts BETA-0001/cert.pem -key BETA-0001/key.pem -newkey device.key \
+	-subject /CN=device -certout device.pem
+cp beta/offline/line.key old-line.key
+quorate backup before.zip --config beta/quorate.json
+
+# A refusal changes nothing, and so does an application that its owner gives up.
+corp org update --add dns:units.beta.example --signer corp/offline/governance.key
+fails 'namespace-overlap.*units.beta.example' quorate join beta $THERE
+corp org update --remove dns:units.beta.example --signer corp/offline/governance.key --yes
+fails 'moves with the name' quorate join beta $THERE --org gamma
+fails 'leave out --legal-name' quorate join beta $THERE --legal-name Gamma
+test ! -e beta/moving
+quorate join beta $THERE
+rm -r beta/moving
+stop
+quorate join beta $THERE --org beta --operator --namespace dns:beta.example 2>&1 | grep 'This stays behind'
+serve beta/quorate.json
+corp gov propose --signer corp/offline/governance.key --yes beta/application
+fails 'cannot-move.*also has beta' corp join corp --node http://127.0.0.1:8440 --confirmed beta=$(printf %064d 0)
+
+# The old ledger goes on during the vote, so join looks at it again.
+quorate org update --add dns:more.example --signer beta/offline/governance.key
+fails 'cannot-move.*lacks the namespace more.example' quorate join beta
+quorate org update --remove dns:more.example --signer beta/offline/governance.key --yes
+quorate join beta | grep 'stop the daemon'
+stop
+fails 'add --yes' quorate join beta
+
+# A move that has failed leaves a folder that serves statuses, and keeps revocations.
+touch beta/receipts
+fails 'receipts' quorate join beta --yes
+rm beta/receipts
+serve beta/quorate.json
+fails 'moving' quorate cert revoke --node http://127.0.0.1:8440 --policy beta/state/policy $ADMIN shipped/BETA-0004.pem
+fails 'moving' quorate backup during.zip --config beta/quorate.json
+quorate cert revoke --yes $ADMIN shipped/BETA-0004.pem
+eventually listed stolen.pem
+eventually ocsp late.pem good
+stop
+
+if [ -n "${KILLS-}" ]; then
+	for tenths in $(seq 2 600); do
+		timeout -s KILL $((tenths / 10)).$((tenths % 10)) quorate join beta --yes && break
+		test $? = 137
+		for file in stolen.pem shipped/BETA-000{2,3,4}.pem; do fails '' corp cert status $file; done
+	done
+else
+	quorate join beta --yes | grep 'has moved'
+fi
+test ! -e beta/moving -a ! -e beta/state/node
+serve beta/quorate.json
+
+verdict shipped/BETA-0001.pem good corp
+verdict shipped/BETA-0002.pem revoked corp
+verdict shipped/BETA-0003.pem suspended corp
+verdict shipped/BETA-0004.pem revoked corp
+verdict device.pem good quorate
+listed stolen.pem
+eventually ocsp stolen.pem revoked
+eventually ocsp late.pem good
+revoke late.pem
+eventually listed late.pem
+fails '' quorate batch submit --signer old-line.key --receipts again.receipts lot.batch
+quorate cert verify --published-only --policy beta/archive/policy shipped/BETA-0001.pem
+quorate serve audit verify
+
+with_lego renew --days 9999 --no-random-sleep
+with_certbot renew --force-renewal --no-random-sleep-on-renew
+new_key next
+with_cmp -cmd kur -cert device.pem -key device.key -newkey next.key -certout next.pem
+verdict next.pem good corp
+quorate batch new --org beta --range BETA-9001..BETA-9002 --dns-suffix units.beta.example \
+	--signer beta/offline/line.key --out lot-2.batch --key-archive keys-2.tar
+quorate batch submit --signer beta/offline/line.key lot-2.batch
+quorate batch revoke --yes $ADMIN lot.batch
+verdict next.pem revoked corp
+
+quorate backup after.zip --config beta/quorate.json
+stop
+fails 'has moved' quorate restore before.zip --config beta/quorate.json --signer beta/offline/governance.key --yes

@@ -1,0 +1,75 @@
+//go:build e2e
+
+package scripts
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
+)
+
+// signInAbroad lets Bob sign in at op-one's app, with curl as his browser. It prints the claims that the app gets.
+const signInAbroad = `
+ONE=https://op-one.example:8444 TWO=https://op-two.example:8444 VERIFIER=$(printf %043d 0)
+browse() { curl -sS --fail-with-body --cacert $SSL_CERT_FILE -b jar -c jar -o page "$@"; }
+challenge=$(printf $VERIFIER | openssl sha256 -binary | basenc --base64url | tr -d =)
+page=$(browse -L -w '%{url_effective}' -G $ONE/authorize -d client_id=$(jq -r .client_id app.json) \
+	-d response_type=code -d redirect_uri=http://localhost:3000/cb -d scope=openid+phone \
+	-d code_challenge=$challenge -d code_challenge_method=S256)
+page=$(browse -L -w '%{url_effective}' ${page%%\?*}/via/op-two)
+page=${page%%\?*}
+browse -L $page/start -d method=phone --data-urlencode phone=+8613900000002 -d consent=yes -d claim=phone_number
+quorate phone approve --issuer $TWO --card bob.card --yes --code $(grep -oP 'id="code">\K\d+' page)
+while [[ $page == https* ]]; do page=$(browse -w '%{redirect_url}' $page); done
+browse -u "$(jq -r '.client_id + ":" + .client_secret' app.json)" $ONE/token -d grant_type=authorization_code \
+	-d code=$(grep -oP 'code=\K[^&]+' <<<$page) -d redirect_uri=http://localhost:3000/cb -d code_verifier=$VERIFIER
+browse -H "Authorization: Bearer $(jq -r .access_token page)" $ONE/userinfo
+cat page`
+
+// TestUnitingGuide follows docs/guides/uniting.md, with each party in its own network namespace.
+func TestUnitingGuide(t *testing.T) {
+	testtier.Soak(t)
+	t.Parallel()
+	w := onOwnHosts(t, "openssl", "curl", "jq", "python3")
+	story, recall, _ := strings.Cut(string(testkit.Must(os.ReadFile("../../docs/guides/uniting.md"))), "## Recall")
+	w.start("gateway", "python3 -m http.server -b 127.0.0.1 1883")
+	w.follow(story)
+	w.until("acme", "quorate cert status shipped/ACME-000002.pem", "verdict: revoked")
+	w.until("acme", "quorate batch submit --signer acme/offline/line.key lot.batch", "refused")
+
+	w.must("switch", "cat ../op-*/op-*/root.pem | tee ../op-one/roots.pem >../op-two/roots.pem")
+	w.must("switch", "cp ../op-one/app.json ../op-two")
+	for _, op := range []string{"op-one", "op-two"} {
+		config := op + "/quorate.json"
+		w.must(op, `jq '.outbound.allow = ["10.77.0.0/24"] | .components.login.phone_app = true' `+config+
+			" >edited; mv edited "+config)
+		w.exports[op] += "export SSL_CERT_FILE=roots.pem; "
+		w.stop(op)
+		w.start(op, "quorate serve --config "+config)
+	}
+	w.await("op-one", "ready ")
+	w.await("op-two", "ready ")
+	w.until("op-two", signInAbroad, `"phone_number":"\+8613900000002"`)
+
+	const connect = "openssl s_client -connect gateway.example:8883 -quiet "
+	const request = `printf 'GET / HTTP/1.0\r\n\r\n' | ` + connect
+	w.until("acme", request+"-cert device.pem -key device.key", "200 OK")
+	w.must("acme", "tar -xf keys.tar ACME-000002")
+	w.until("acme", request+"-cert ACME-000002/cert.pem -key ACME-000002/key.pem", "alert")
+	w.start("acme", connect+"-cert device.pem -key device.key") // It sends no request, so the server keeps waiting.
+	w.until("gateway", "ss -Htn state established dport :1883", "1883")
+	w.follow(recall)
+	w.until("gateway", "ss -Htn state established sport :8883 | wc -l", `^0\n`)
+}
+
+// TestMoveKeepsTheClients moves a CA with real clients, and a vendor's lot.
+func TestMoveKeepsTheClients(t *testing.T) { runWithStepCA(t, "testdata/uniting.sh") }
+
+// TestMoveSurvivesKills kills the move again and again, each time a little later.
+func TestMoveSurvivesKills(t *testing.T) {
+	testtier.Soak(t)
+	runWithStepCA(t, "testdata/uniting.sh", "KILLS=yes")
+}
