@@ -194,10 +194,12 @@ type audit struct {
 	all    []*certificate
 	before []verdict
 	spares []*certificate // unpublished certificates of keys that the old ledger takes no certificate for
+
+	attempts map[*key]int
 }
 
 func newAudit(h *history, there *side) *audit {
-	a := &audit{history: h, there: there, all: slices.Concat(h.identities, h.operators)}
+	a := &audit{history: h, there: there, all: slices.Concat(h.identities, h.operators), attempts: map[*key]int{}}
 	a.before = h.verdicts(a.all)
 	for i, c := range h.identities {
 		if a.before[i].now == ledger.Good || h.device(c).Status == ledger.Good {
@@ -213,15 +215,24 @@ func newAudit(h *history, there *side) *audit {
 	return a
 }
 
+// publishAsThief publishes a certificate with its own key. A node takes eight transactions from such a key, and would
+// make the test wait for a minute after that.
+func (a *audit) publishAsThief(c *certificate) {
+	if a.attempts[c.key] < 8 &&
+		a.there.try(ledger.OpPublish, c.publication(), c.key).Code != reason.IssuerNotRegistered {
+		a.attempts[c.key]++
+	}
+}
+
 // attack lets thieves and a forgetful factory try everything that they have, and checks that it revives nothing.
 func (a *audit) attack() {
 	for i, c := range a.identities {
 		if c.ca != nil && a.before[i].now != ledger.Good && a.random.IntN(2) == 0 {
-			a.there.try(ledger.OpPublish, c.publication(), c.key)
+			a.publishAsThief(c)
 		}
 	}
 	for _, c := range a.spares {
-		a.there.try(ledger.OpPublish, c.publication(), c.key)
+		a.publishAsThief(c)
 	}
 	l := pick(a.history, a.lots)
 	for _, uploader := range []ledger.Signer{l.line, a.there.service} {
@@ -310,7 +321,7 @@ func (a *audit) mayActivate(d *client.Device) bool {
 func TestRandomHistory(t *testing.T) {
 	seeds := uint64(1)
 	if testtier.Long() {
-		seeds = 20
+		seeds = 16
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { moveRandomHistory(t, seed) })

@@ -207,6 +207,8 @@ func (m *move) published(l *lot, r batch.Result) error {
 	switch err := temporary(r.Code); {
 	case err != nil:
 		return err
+	case r.Code == reason.BatchRevoked:
+		return reason.New(r.Code, "") // publishLot finishes the recall.
 	case r.Code == reason.AlreadyPublished && l.name == l.id.String():
 		m.Left(fmt.Sprintf("the place of %s in lot %s", r.Serial, l.name),
 			"it was published outside the lot, so a recall of the whole lot misses it")
