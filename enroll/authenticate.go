@@ -75,12 +75,10 @@ func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e
 	if err := checkValidity(cert, s.cfg.Now()); err != nil {
 		return nil, err
 	}
-	verified, err := read(ctx, s.statuses, e.logIndex)
+	e.cert = cert
+	status, err := s.ownStatus(ctx, e)
 	if err == nil {
-		err = s.checkAge(verified.AsOf)
-	}
-	if err == nil {
-		err = checkStatus("the certificate", verified.Status)
+		err = checkStatus("the certificate", status)
 	}
 	if err != nil {
 		return nil, err
@@ -100,6 +98,19 @@ func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e
 	}
 	c.Certificate, c.own = cert, e
 	return c, nil
+}
+
+// ownStatus returns the status of a certificate in the journal.
+func (s *Service) ownStatus(ctx context.Context, e *entry) (ledger.Status, error) {
+	if e.offLedger() {
+		revocation, err := s.offLedgerStatus(ctx, e)
+		return statusOf(revocation), err
+	}
+	verified, err := read(ctx, s.statuses, e.logIndex)
+	if err != nil {
+		return ledger.NoStatus, err
+	}
+	return verified.Status, s.checkAge(verified.AsOf)
 }
 
 // deviceWith returns the device whose identity key has the given key id. Several organisations may have published an

@@ -24,12 +24,11 @@ type report struct{ key, device string }
 
 func (r *report) columns() []any { return []any{&r.key, &r.device} }
 
-// recordCompromise lists the key of the certificate at a log index as compromised, and schedules the revocations that
-// follow from that.
-func recordCompromise(t *store.Tx, logIndex uint64, now time.Time) {
+// recordCompromise lists the key of the request that meets a condition as compromised, and schedules the revocations
+// that follow from that.
+func recordCompromise(t *store.Tx, where string, arg any, now time.Time) {
 	var r report
-	found, _ := t.Row(`SELECT key_id, device FROM enroll_requests WHERE log_index = $1`,
-		[]any{int64(logIndex)}, r.columns()...)
+	found, _ := t.Row(`SELECT key_id, device FROM enroll_requests WHERE `+where, []any{arg}, r.columns()...)
 	if found &&
 		t.Change(`INSERT INTO enroll_compromised_keys (key_id, device, created, sweep_at) VALUES ($1, $2, $3, $4)
 			ON CONFLICT DO NOTHING`,

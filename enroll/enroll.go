@@ -130,7 +130,8 @@ type Issued struct {
 	Unconfirmed bool
 	// Account is the id of the ACME account that ordered the certificate, or empty.
 	Account string
-	// Imported is set for a certificate from before the move to Quorate. It is not on the ledger.
+	// Imported is set for a certificate that is not on the ledger. It is from before the move to Quorate, or has stayed
+	// behind in a move to another ledger.
 	Imported bool
 }
 

@@ -20,7 +20,7 @@ const (
 
 // markLive marks the certificates that are not revoked and not expired at $2, for a check as of the log index $1.
 const markLive = `UPDATE enroll_requests SET recheck = $1 WHERE recheck < $1 AND revoked = 0 AND refusal = 0
-	AND (state <> 'published' OR not_after > $2)`
+	AND (state <> 'published' OR not_after > $2 AND log_index + 0 > 0)`
 
 // follow records in the journal what the mirror says about the CA's certificates.
 func (s *Service) follow(ctx context.Context) {
@@ -101,7 +101,7 @@ func (s *Service) markRevoked(t *store.Tx, revoked []*mirror.Certificate) {
 	for _, c := range revoked {
 		s.journal.markRevoked(t, c.Index, certificateTarget(c.SerialNumber))
 		if c.Reason == reasonKeyCompromise && c.Since.Before(c.NotAfter) {
-			recordCompromise(t, c.Index, s.cfg.Now())
+			recordCompromise(t, `log_index = $1`, int64(c.Index), s.cfg.Now())
 		}
 	}
 }

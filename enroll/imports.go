@@ -106,14 +106,22 @@ func (s *Service) authenticateImported(ctx context.Context, cert *x509.Certifica
 	if err := checkValidity(cert, s.cfg.Now()); err != nil {
 		return nil, err
 	}
-	switch r := found[i].Revocation; {
-	case r != nil && r.Reason == ledger.CertificateHold:
-		return nil, checkStatus("the certificate", ledger.Suspended)
-	case r != nil:
-		return nil, checkStatus("the certificate", ledger.Revoked)
+	if err := checkStatus("the certificate", statusOf(found[i].Revocation)); err != nil {
+		return nil, err
 	}
 	e := s.importedEntry(found[i])
 	return &Client{KeyID: e.key, Certificate: cert, own: e}, nil
+}
+
+// statusOf returns the status of a certificate whose imported revocation may be nil.
+func statusOf(r *imported.Revocation) ledger.Status {
+	switch {
+	case r == nil:
+		return ledger.Good
+	case r.Reason == ledger.CertificateHold:
+		return ledger.Suspended
+	}
+	return ledger.Revoked
 }
 
 // goesBackToImport reports whether an entry is an imported certificate or one of its renewals.

@@ -36,6 +36,9 @@ func (s *Service) Issue(ctx context.Context, req Request) (*Issued, error) {
 	if req.ID == "" || len(req.State) > maxState {
 		return nil, errors.New("enroll: the request has no ID or too much state")
 	}
+	if s.cfg.Destination != nil {
+		return nil, errFrozen
+	}
 	o, err := s.authorize(ctx, req)
 	if err != nil {
 		return nil, err
@@ -272,7 +275,7 @@ func (s *Service) outcomeOf(e *entry) (*Issued, error) {
 			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
 		}
 	}
-	out.Evidence, out.Unconfirmed, out.Account, out.Imported = e.evidence, e.unconfirmed, e.account, e.imported != nil
+	out.Evidence, out.Unconfirmed, out.Account, out.Imported = e.evidence, e.unconfirmed, e.account, e.offLedger()
 	cas := s.cfg.CAs()
 	out.Chain, out.Cross, out.Revoked = cas.Chains[e.issuer], cas.Cross[e.issuer], e.revoked || e.revokeFor != 0
 	return out, nil

@@ -38,6 +38,9 @@ func drain(ctx context.Context, step func(context.Context) (int, error)) error {
 // finishRequests takes over the requests whose lease has ended. It abandons those that have no certificate, and
 // publishes the others. A signed certificate is never abandoned, because the ledger may have it already.
 func (s *Service) finishRequests(ctx context.Context) (int, error) {
+	if s.cfg.Destination != nil {
+		return 0, nil // The service finishes them after the move.
+	}
 	now := s.cfg.Now()
 	entries, err := s.journal.list(ctx, `log_index IS NULL AND refusal = 0 AND retry_at <= $1 ORDER BY retry_at`,
 		now.UnixMilli())

@@ -12,27 +12,31 @@ import (
 // lack certificates and revocations that the journal has, and uses their log indexes for other entries. The service
 // then publishes and revokes them again. That is harmless if the mirror was merely behind.
 func (s *Service) repairJournal(ctx context.Context) error {
-	asOf := s.cfg.Mirror.AsOf().UnixMilli()
-	for after := ""; ; {
-		entries, err := s.journal.list(ctx,
-			`id > $1 AND state = 'published' AND created < $2 AND not_after > $2 ORDER BY id`, after, asOf)
-		if err != nil {
-			return err
-		}
-		if len(entries) == 0 {
-			break
-		}
-		if err := s.cfg.Mirror.Read(func(state *mirror.State) error {
-			return s.repairEntries(ctx, state, entries)
-		}); err != nil {
-			return err
-		}
-		after = entries[len(entries)-1].id
+	err := s.eachPage(ctx, func(state *mirror.State, entries []*entry) error {
+		return s.repairEntries(ctx, state, entries)
+	}, `state = 'published' AND log_index + 0 > 0 AND created < $2 AND not_after > $2`, s.cfg.Mirror.AsOf().UnixMilli())
+	if err != nil {
+		return err
 	}
 	return s.journal.write(ctx, func(t *store.Tx) { // These log indexes may be in the lost part.
 		t.Change(`UPDATE enroll_requests SET recheck = log_index WHERE recheck > 0 AND state = 'published'`)
 		t.Change(`UPDATE enroll_position SET size = 0`)
 	})
+}
+
+// eachPage passes the entries that meet a condition to f, a few at a time and with the mirror's state. In the
+// condition, $2 stands for value.
+func (s *Service) eachPage(ctx context.Context, f func(*mirror.State, []*entry) error, where string, value any) error {
+	for after := ""; ; {
+		entries, err := s.journal.list(ctx, `id > $1 AND `+where+` ORDER BY id`, after, value)
+		if len(entries) == 0 {
+			return err
+		}
+		after = entries[len(entries)-1].id
+		if err := s.cfg.Mirror.Read(func(state *mirror.State) error { return f(state, entries) }); err != nil {
+			return err
+		}
+	}
 }
 
 // repairEntries schedules the publications and revocations of the entries that the state lacks.

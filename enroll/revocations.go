@@ -42,7 +42,8 @@ func Revocations(ctx context.Context, db *sql.DB, issuer string, now time.Time) 
 			WHERE issuer = $1 AND revoked = 0 AND key_id IN (SELECT key_id FROM enroll_compromised_keys)
 		UNION ALL SELECT serial, CAST($2 AS BIGINT), CASE WHEN `+compromised+` THEN 1 ELSE 0 END, not_after
 			FROM enroll_requests r
-			WHERE state = 'published' AND (revoked + revoke_for > 0 OR `+compromised+`)`,
+			WHERE state = 'published' AND (revoked + revoke_for > 0 OR `+compromised+`)
+			AND NOT EXISTS (SELECT 1 FROM imported_revocations i WHERE i.issuer = $1 AND i.serial = r.serial)`,
 		issuer, now.UnixMilli())
 	if err != nil {
 		return nil, fmt.Errorf("reading the revocations: %w", err)

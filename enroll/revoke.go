@@ -44,7 +44,7 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 	case e.imported != nil && (c == nil || !e.revoked): // An admin may give a more severe reason, also after a hold.
 	case e.revoked && c == nil && crlReason == reasonKeyCompromise:
 		// A thief may have renewed the certificate and then revoked it for a harmless reason.
-		return s.journal.write(ctx, func(t *store.Tx) { recordCompromise(t, e.logIndex, s.cfg.Now()) })
+		return s.journal.write(ctx, func(t *store.Tx) { recordCompromise(t, `id = $1`, e.id, s.cfg.Now()) })
 	case e.revoked:
 		return reason.New(reason.CertificateAlreadyRevoked, "certificate %x", serial)
 	}
@@ -77,7 +77,7 @@ func (e *entry) revokeLater(ctx context.Context, s *Service, cause error) error 
 			e.id, int64(cmp.Or(e.revokeFor, scheduledUnspecified)), reasonKeyCompromise)
 		s.journal.recordRevocation(t, e, reason.LedgerUnavailable)
 		if e.revokeFor == reasonKeyCompromise {
-			recordCompromise(t, e.logIndex, s.cfg.Now())
+			recordCompromise(t, `id = $1`, e.id, s.cfg.Now())
 		}
 	})
 	return cmp.Or[error](err, reason.New(reason.LedgerUnavailable,
@@ -124,43 +124,73 @@ func (s *Service) checkMayRevoke(ctx context.Context, c *Client, e *entry, crlRe
 }
 
 // revoke revokes certificates for their revokeFor reasons, records that, and returns the ledger's result for each.
-func (s *Service) revoke(ctx context.Context, entries []*entry) ([]reason.Code, error) {
-	items := make([]client.Revocation, len(entries))
-	for i, e := range entries {
-		cert, err := x509.ParseCertificate(e.der)
-		if err != nil {
+func (s *Service) revoke(ctx context.Context, entries []*entry) (_ []reason.Code, err error) {
+	for _, e := range entries {
+		if e.cert, err = x509.ParseCertificate(e.der); err != nil {
 			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
 		}
 		if e.revokeFor == scheduledUnspecified {
 			e.revokeFor = 0
 		}
-		items[i] = client.Revocation{
-			LogIndex: e.logIndex,
-			Key:      ledger.Sum(cert.RawSubjectPublicKeyInfo),
-			Reason:   e.revokeFor,
-		}
 	}
-	attempt, cancel := context.WithTimeout(ctx, submitTimeout)
-	defer cancel()
-	changes, err := s.cfg.Publisher.Revoke(attempt, items)
-	codes := make([]reason.Code, len(changes))
-	for i, c := range changes {
-		codes[i], err = c.Code, errors.Join(err, c.Err)
-	}
+	codes, err := s.sendRevocations(ctx, entries)
 	if err != nil {
 		return nil, unavailable(err)
 	}
 	return codes, s.journal.write(ctx, func(t *store.Tx) {
 		for i, e := range entries {
 			s.journal.recordRevocation(t, e, codes[i])
+			if s.cfg.Destination != nil { // See Stay.
+				t.Change(`INSERT INTO moved_requests (id, revoke_for) VALUES ($1, $2)
+					ON CONFLICT (id) DO UPDATE SET revoke_for = $2`,
+					e.id, int64(cmp.Or(e.revokeFor, scheduledUnspecified)))
+			}
 			if isRevoked(codes[i]) {
 				setRevoked(t, `id = $1`, e.id)
 				if e.revokeFor == reasonKeyCompromise {
-					recordCompromise(t, e.logIndex, s.cfg.Now())
+					recordCompromise(t, `id = $1`, e.id, s.cfg.Now())
 				}
 			}
 		}
 	})
+}
+
+// sendRevocations is the part of revoke that makes the revocations final. The service lists by itself those that its
+// ledger cannot take, because it lacks the certificate or is frozen.
+func (s *Service) sendRevocations(ctx context.Context, entries []*entry) ([]reason.Code, error) {
+	ctx, cancel := context.WithTimeout(ctx, submitTimeout)
+	defer cancel()
+	var own []*entry
+	var items []client.Revocation
+	var at []int
+	for i, e := range entries {
+		if e.offLedger() || s.cfg.Destination != nil {
+			own = append(own, e)
+			continue
+		}
+		item := client.Revocation{LogIndex: e.logIndex, Key: ledger.Sum(e.cert.RawSubjectPublicKeyInfo),
+			Reason: e.revokeFor}
+		items, at = append(items, item), append(at, i)
+	}
+	if len(own) > 0 {
+		err := s.journal.write(ctx, func(t *store.Tx) {
+			for _, e := range own {
+				s.listOffLedger(t, e, e.revokeFor, s.cfg.Now())
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	codes := slices.Repeat([]reason.Code{reason.Accepted}, len(entries))
+	if s.cfg.Destination != nil {
+		return codes, s.revokeThere(ctx, entries)
+	}
+	changes, err := s.cfg.Publisher.Revoke(ctx, items)
+	for i, c := range changes {
+		codes[at[i]], err = c.Code, errors.Join(err, c.Err)
+	}
+	return codes, err
 }
 
 func isRevoked(code reason.Code) bool {

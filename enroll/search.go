@@ -118,6 +118,11 @@ func (s *Service) Search(ctx context.Context, f CertificateFilter, after string,
 		if err != nil {
 			return nil, err
 		}
+		if e.offLedger() && e.revoked && q.Serial != "" {
+			if revocation, _ := s.offLedgerStatus(ctx, &e); revocation != nil { // The rest is useful without it.
+				r.Revoked, r.Reason = revocation.Time, ledger.ReasonName(uint64(revocation.Reason))
+			}
+		}
 		records = append(records, r)
 	}
 	slices.SortStableFunc(records, func(a, b Record) int {
@@ -265,12 +270,12 @@ func (q search) query(limit int) (string, []any) {
 
 // record describes an entry that a search has found.
 func (e *entry) record(q search) (_ Record, err error) {
-	cert := e.cert
-	if cert == nil {
-		if cert, err = x509.ParseCertificate(e.der); err != nil {
+	if e.cert == nil {
+		if e.cert, err = x509.ParseCertificate(e.der); err != nil {
 			return Record{}, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
 		}
 	}
+	cert := e.cert
 	r := Record{
 		Serial:     cert.SerialNumber.Text(16),
 		Status:     "valid",

@@ -72,6 +72,8 @@ type Config struct {
 	Trail *audittrail.Trail
 	// Outbound is the policy for the CRLs of foreign CAs.
 	Outbound outbound.Policy
+	// Destination is not nil while the operator moves to another ledger.
+	Destination *Destination
 	// Logger receives the failures of background work. Nil discards them.
 	Logger *slog.Logger
 	// Now is the clock. Nil means time.Now.
@@ -160,11 +162,17 @@ func (s *Service) Run(ctx context.Context) {
 	wg.Go(func() {
 		daemon.Every(ctx, s.cfg.Logger, "follow the CRLs of foreign CAs", 5*time.Second, s.foreign.Refresh)
 	})
-	wg.Go(func() {
-		daemon.Every(ctx, s.cfg.Logger, "check foreign devices", maintenancePause, func(ctx context.Context) error {
-			return drain(ctx, s.checkForeign)
+	if s.cfg.Destination == nil {
+		wg.Go(func() {
+			daemon.Every(ctx, s.cfg.Logger, "check foreign devices", maintenancePause, func(ctx context.Context) error {
+				return drain(ctx, s.checkForeign)
+			})
 		})
-	})
+		wg.Go(func() {
+			daemon.Every(ctx, s.cfg.Logger, "check the devices of certificates that the ledger lacks", time.Minute,
+				s.followDevices)
+		})
+	}
 	wg.Wait()
 	s.foreignDevices.Stop()
 	s.requests.Stop()

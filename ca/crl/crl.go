@@ -102,6 +102,9 @@ func MaxImportedNumber() *big.Int {
 	return new(big.Int).Lsh(big.NewInt(1<<19-1), 140)
 }
 
+// LedgerNumbers returns a bound on what a ledger's time and size contribute to a CRL number, for some centuries.
+func LedgerNumbers() *big.Int { return new(big.Int).Lsh(big.NewInt(1), 132) }
+
 // A State is what the ledger proved about a CA's certificates at one time. It must not be modified.
 type State struct {
 	Size      uint64    // number of log entries that were read
@@ -167,10 +170,19 @@ func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 		ThisUpdate: state.AsOf,
 		NextUpdate: state.AsOf.Add(s.cfg.Lifetime),
 	}
+	listed := map[string]bool{}
 	add := func(e Entry) {
 		expired := !e.NotAfter.IsZero() && e.NotAfter.Add(s.cfg.Lifetime).Before(state.AsOf)
-		if layout.Shard(e.Serial) == shard && !expired {
+		if layout.Shard(e.Serial) == shard && !expired && !listed[e.Serial.String()] {
+			listed[e.Serial.String()] = true
 			list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, e.encode())
+		}
+	}
+	// A revocation during a move to another ledger is in both lists. The ledger may have it only as a suspension.
+	if imported := state.Imported; imported != nil {
+		list.Number.Add(list.Number, imported.Number)
+		for _, e := range imported.Entries {
+			add(e)
 		}
 	}
 	for _, e := range state.Entries {
@@ -178,12 +190,6 @@ func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 			e.Since = state.AsOf
 		}
 		add(e)
-	}
-	if imported := state.Imported; imported != nil {
-		list.Number.Add(list.Number, imported.Number)
-		for _, e := range imported.Entries {
-			add(e)
-		}
 	}
 	if layout.BaseURL != "" {
 		point, err := issuingDistributionPoint(layout.URL(shard))

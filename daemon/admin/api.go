@@ -84,6 +84,8 @@ type Config struct {
 	Authenticate func(*http.Request) (context.Context, Admin, error)
 	// Record stores events of one request durably. If it fails, the API neither makes a change nor answers a query.
 	Record func(context.Context, ...Event) error
+	// AdmitChange, if it is not nil, may refuse a route that changes something.
+	AdmitChange func(Route) error
 	// Exclusive runs f while no other instance runs a function under the same name. Only a [Guard] needs it.
 	Exclusive func(ctx context.Context, name string, f func() error) error
 	Log       *slog.Logger

@@ -61,6 +61,9 @@ func (api *API) serve(
 	if c.caller.Has(route.Role) {
 		err = decode(w, r, in)
 	}
+	if err == nil && !route.reads() && api.cfg.AdmitChange != nil {
+		err = api.cfg.AdmitChange(route)
+	}
 	if err == nil && !route.reads() {
 		c.event.Started = true
 		err = api.cfg.Record(ctx, c.event)

@@ -34,6 +34,8 @@ type KeeperConfig struct {
 	Retention time.Duration
 	// Shared says that the database can be replaced while the service runs. Keeper.Admit then queries it on every call.
 	Shared bool
+	// Frozen says that the ledger takes no anchors. The Keeper then only compares the database with it.
+	Frozen bool
 	// OnRestore, which may be nil, runs in the transaction that marks the database as restored.
 	OnRestore func(context.Context, *store.Tx) error
 }
@@ -207,7 +209,7 @@ func (k *Keeper) round(ctx context.Context, accept bool) (err error) {
 // step adds at most one anchor, and reports whether more are needed.
 func (k *Keeper) step(ctx context.Context, accept bool) (more bool, _ error) {
 	latest, s, err := k.compare(ctx)
-	if err != nil {
+	if err != nil || k.cfg.Frozen {
 		return false, err
 	}
 	switch restored := k.Err() != nil; {

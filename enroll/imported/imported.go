@@ -119,13 +119,16 @@ func records(ctx context.Context, q store.Querier, from, where string, args ...a
 }
 
 // Status reports whether an import has an issuer's serial number, as a certificate or as a revocation. It returns the
-// revocation if there is one.
+// revocation if there is one. A valid certificate that the service has left behind on another ledger counts too.
 func (s *Store) Status(ctx context.Context, issuer string, serial *big.Int) (known bool, _ *Revocation, _ error) {
 	r := revocationRow{issuer: issuer, serial: serial.Text(16)}
 	known, err := store.Found(s.reads.QueryRowContext(ctx, `
 		SELECT since, reason, invalid_since FROM imported_revocations WHERE issuer = $1 AND serial = $2
-		UNION ALL SELECT 0, -1, 0 FROM imported_certificates WHERE issuer = $1 AND serial = $2 AND revoked = 0`,
-		r.issuer, r.serial), &r.since, &r.reason, &r.invalidSince)
+		UNION ALL SELECT 0, -1, 0 FROM imported_certificates WHERE issuer = $1 AND serial = $2 AND revoked = 0
+		UNION ALL SELECT 0, -1, 0 FROM enroll_requests WHERE serial = $2 AND log_index + 0 = 0 AND revoked = 0
+			AND not_after > $3
+		ORDER BY 2 DESC`,
+		r.issuer, r.serial, s.cfg.Now().UnixMilli()), &r.since, &r.reason, &r.invalidSince)
 	if !known || r.reason < 0 {
 		return known, nil, store.Wrap("reading an imported status", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/ledger"
 )
@@ -140,6 +141,18 @@ func (n *CRLNumber) store(t *store.Tx) {
 	t.Change(`INSERT INTO imported_crls (issuer, number) VALUES ($1, $2)
 		ON CONFLICT (issuer) DO UPDATE SET number = $2`, n.Issuer, number.Text(16))
 	changed(t)
+}
+
+// SkipCRLNumbers makes the next CRL numbers of the issuer with an IssuerKey exceed all that it has derived from its
+// ledger. Another ledger may then take the place of that one, although its log is shorter or its clock is behind.
+func SkipCRLNumbers(t *store.Tx, issuer string) {
+	last := "0"
+	_, _ = t.Row(`SELECT number FROM imported_crls WHERE issuer = $1`, []any{issuer}, &last) // t keeps the error.
+	number := crl.LedgerNumbers()
+	if before, ok := parseHex(last); ok {
+		number.Add(number, before)
+	}
+	(&CRLNumber{Issuer: issuer, Number: number.Text(16)}).store(t)
 }
 
 // Purge deletes the certificates that expired before a time, and their URLs. It keeps their revocations.

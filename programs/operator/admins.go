@@ -78,9 +78,10 @@ func (s *Service) openAdminAPI(cfg *Config) error {
 		Authenticate: func(r *http.Request) (context.Context, admin.Admin, error) {
 			return admins.Authenticate(r.WithContext(audittrail.InChange(r.Context())))
 		},
-		Record:    s.recordAdminEvents,
-		Exclusive: servicedb.Exclusive(env.DB),
-		Log:       env.Logger,
+		AdmitChange: cfg.admitChange,
+		Record:      s.recordAdminEvents,
+		Exclusive:   servicedb.Exclusive(env.DB),
+		Log:         env.Logger,
 	})
 	admins.Mount(env.Admin)
 	admin.Add(env.Admin, admin.Route{

@@ -77,6 +77,7 @@ func (s *Service) keepTrail(ctx context.Context, cfg *Config) (err error) {
 		Interval:  cmp.Or(time.Duration(cfg.Audit.AnchorInterval), 5*time.Minute),
 		Retention: retention(cfg.Audit.RetentionDays),
 		Shared:    servicedb.IsPostgres(cfg.Database),
+		Frozen:    cfg.Destination != nil,
 		OnRestore: func(ctx context.Context, tx *store.Tx) error {
 			if _, err := os.Stat(accepted); err == nil {
 				return nil // The restore has done this, and has added an admin since.
@@ -167,10 +168,13 @@ func (s *Service) guardedEnv(ca *issuingCAs) component.Env {
 	env.Host = guardedHost{env.Host, s.Keeper}
 	for _, outer := range []**http.ServeMux{&env.HTTPS, &env.HTTP} {
 		inner := http.NewServeMux()
-		guarded := guard(s.Keeper, false, inner)
+		guarded, notFound := guard(s.Keeper, false, inner), inner.ServeHTTP
+		if ca.cfg.Destination != nil { // The routes of the identity components are missing then.
+			notFound = refuseFrozen
+		}
 		(*outer).HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 			if _, pattern := inner.Handler(r); pattern == "" {
-				ca.serveImportedURL(w, r, inner.ServeHTTP)
+				ca.serveImportedURL(w, r, notFound)
 			} else {
 				guarded.ServeHTTP(w, r)
 			}

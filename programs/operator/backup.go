@@ -49,7 +49,7 @@ func (c *Config) SQLite() string {
 // NotBackedUp returns the paths that a backup must not copy as files, because they would not fit its database.
 func (c *Config) NotBackedUp() []string {
 	paths := []string{c.StatePath(MirrorName), c.StatePath(adminsVersionFile), c.StatePath(AcceptedName),
-		c.StatePath(UncheckedName)}
+		c.StatePath(UncheckedName), c.StatePath(nextMirrorName)}
 	if db := c.SQLite(); db != "" {
 		paths = append(paths, servicedb.Files(db)...)
 	}

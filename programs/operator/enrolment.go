@@ -255,7 +255,7 @@ func mountCertificateSearch(env *component.Env, issuer *enroll.Service) {
 // withRevocation adds when and why the ledger has revoked a certificate. It leaves that out if no node answers soon,
 // because an admin must be able to see the rest during an outage.
 func withRevocation(ctx context.Context, c *client.Client, r enroll.Record) enroll.Record {
-	if r.Status != "revoked" || r.Imported {
+	if r.Status != "revoked" || r.LogIndex == 0 {
 		return r
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)

@@ -88,7 +88,8 @@ func (s crlSource) State() (*crl.State, error) {
 }
 
 // serveImported answers an OCSP request that asks about an imported certificate, and reports whether it has. It uses
-// the database only for serial numbers that the mirror does not have.
+// the database only for serial numbers that the mirror does not have, unless the service is frozen. The old ledger
+// then lacks the newest revocations.
 func (o *ocspRelay) serveImported(w http.ResponseWriter, r *http.Request, q *question) bool {
 	c, unpublished := o.checker.cas, false
 	if q == nil || len(q.ids) > ocsp.DefaultMaxRequests || !c.State().Endorsed(q.issuer) {
@@ -99,7 +100,7 @@ func (o *ocspRelay) serveImported(w http.ResponseWriter, r *http.Request, q *que
 		published, _ := o.checker.mirrored(q.issuer.Chain[0], id.Serial) // After a failure, the database decides.
 		serials[n], unpublished = id.Serial, unpublished || !published
 	}
-	if !unpublished {
+	if !unpublished && c.cfg.Destination == nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), relayTimeout)

@@ -49,11 +49,17 @@ func newRegistrar(ctx context.Context, cfg *Config, admins Admins, now func() ti
 	if err != nil {
 		return nil, input.Usage(err)
 	}
+	return registrarAt(ctx, c, cfg.Organisation.Name, admins, now)
+}
+
+// registrarAt returns the registrar of the operator with a name on a ledger.
+func registrarAt(
+	ctx context.Context, c *client.Client, name string, admins Admins, now func() time.Time,
+) (*registrar, error) {
 	orgs, err := c.Registry().Organisations(ctx)
 	if err != nil {
 		return nil, err
 	}
-	name := cfg.Organisation.Name
 	i := slices.IndexFunc(orgs, func(o client.Organisation) bool { return o.Name == name })
 	if i < 0 || orgs[i].Roles&ledger.RoleOperator == 0 {
 		return nil, input.Usage(fmt.Errorf("the ledger has no operator %q; see quorate org list", name))
@@ -82,7 +88,7 @@ func Register(ctx context.Context, cfg *Config, admins Admins, now func() time.T
 	}
 	namespaces, err := r.client.Registry().Namespaces(ctx)
 	if err == nil {
-		err = r.register(ctx, chain[0], caKey, serviceKey)
+		err = r.register(ctx, &ledger.CA{Certificate: chain[0].Raw, Coverage: ledger.AllDomains}, caKey, serviceKey)
 	}
 	if err != nil {
 		return err
@@ -147,11 +153,12 @@ func RegisterIssuer(ctx context.Context, cfg *Config, ca *x509.Certificate, key 
 	if err != nil {
 		return err
 	}
-	return r.register(ctx, ca, key, nil)
+	return r.register(ctx, &ledger.CA{Certificate: ca.Raw, Coverage: ledger.AllDomains}, key, nil)
 }
 
-// register submits the registrations that the ledger lacks, in one transaction. The service key may be nil.
-func (r *registrar) register(ctx context.Context, ca *x509.Certificate, caKey, serviceKey crypto.Signer) error {
+// register submits the registrations that the ledger lacks, in one transaction. The CA has its certificate and what
+// it covers. It may be nil, and so may the service key.
+func (r *registrar) register(ctx context.Context, ca *ledger.CA, caKey, serviceKey crypto.Signer) error {
 	caBody, err := r.caRegistration(ctx, ca, caKey)
 	if err != nil {
 		return fmt.Errorf("registering the CA: %w", err)
@@ -190,21 +197,24 @@ func (r *registrar) register(ctx context.Context, ca *x509.Certificate, caKey, s
 	return nil
 }
 
-// caRegistration returns the operation that registers the CA for all domains that the operator has or gains. It returns
-// nil if the CA is registered, so a limit that the admins have set stays.
-func (r *registrar) caRegistration(ctx context.Context, ca *x509.Certificate, key crypto.Signer) ([]byte, error) {
+// caRegistration completes and returns the operation that registers a CA. It returns nil if the CA is nil or
+// registered, so a limit that the admins have set stays.
+func (r *registrar) caRegistration(ctx context.Context, op *ledger.CA, key crypto.Signer) ([]byte, error) {
+	if op == nil {
+		return nil, nil
+	}
 	signer, _, err := input.SignerOf(key, nil)
 	if err != nil {
 		return nil, err
 	}
-	op := ledger.CA{Owner: r.org.ID, Certificate: ca.Raw, Alg: signer.Alg(), Coverage: ledger.AllDomains}
+	op.Owner, op.Alg = r.org.ID, signer.Alg()
 	registered, err := r.client.Registry().Authorities(ctx)
 	if err != nil || slices.ContainsFunc(registered, func(a client.Authority) bool {
-		return a.ID == ledger.Sum(ca.Raw) && a.Owner == op.Owner && !a.Retired()
+		return a.ID == ledger.Sum(op.Certificate) && a.Owner == op.Owner && !a.Retired()
 	}) {
 		return nil, err
 	}
-	if op.Possession, err = signer.SignCOSE(ledger.CAMessage(op.Owner, ca.Raw)); err != nil {
+	if op.Possession, err = signer.SignCOSE(ledger.CAMessage(op.Owner, op.Certificate)); err != nil {
 		return nil, err
 	}
 	return ledger.EncodeBody(ledger.OpCA, op), nil

@@ -41,7 +41,9 @@ type Service struct {
 	// Policy renews the trust policy, and saves the URLs that the members announce.
 	Policy *trustpolicy.Keeper
 
-	dial Dialer
+	dial   Dialer
+	cas    *issuingCAs
+	issuer *enroll.Service
 }
 
 // A Dialer opens a connection to a node, like net.Dialer.DialContext.
@@ -79,6 +81,9 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 	if err := s.connect(ctx, cfg); err != nil {
 		return err
 	}
+	if err := s.checkMove(ctx, cfg); err != nil {
+		return err
+	}
 	if err := s.keepTrail(ctx, cfg); err != nil {
 		return err
 	}
@@ -108,6 +113,9 @@ func (s *Service) assemble(ctx context.Context, cfg *Config) error {
 		env := s.Env
 		if slices.Contains(c.needs, "database") { // Such a component must stop if the database was restored.
 			env, c.needs = guarded, append(slices.Clip(c.needs), "restore")
+		}
+		if cfg.Destination != nil && slices.Contains(c.needs, "persons") { // The issuer freezes the other components.
+			env.Host, env.HTTPS, env.HTTP = frozenHost{env.Host}, http.NewServeMux(), http.NewServeMux()
 		}
 		env.Settings, env.Logger = cfg.Components[c.name], s.Log.With("component", c.name)
 		if err := c.mount(ctx, &env); err != nil {
@@ -202,6 +210,10 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 		Independent: ca.cfg.CA.IndependentActivations,
 	}
 	cas := func() *enroll.CAs { return &ca.State().CAs }
+	var destination *enroll.Destination
+	if to := ca.cfg.Destination; to != nil {
+		destination = &enroll.Destination{Ledger: to.Ledger, Operator: to.Organisation, Admins: to.Admins}
+	}
 	issuer, err := enroll.New(enroll.Config{
 		Operator:  env.Organisation.ID,
 		CAs:       cas,
@@ -218,11 +230,13 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 		Outbound:  env.Outbound,
 		Logger:    env.Logger,
 		Now:       env.Now,
+
+		Destination: destination,
 	})
 	if err != nil {
 		return err
 	}
-	env.Issuer = meter(issuer, env.Metrics)
+	s.cas, s.issuer, env.Issuer = ca, issuer, meter(issuer, env.Metrics)
 	env.Credentials = issuer.Credentials()
 	mountCredentials(env, issuer)
 	mountCertificateSearch(env, issuer)

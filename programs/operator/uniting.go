@@ -1,11 +1,30 @@
 package operator
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
 
+	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/mirror"
+	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/daemon/store/servicedb"
+	"github.com/quorate-pki/quorate/daemon/trustpolicy"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/enroll/imported"
+	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/operator/component"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A Destination is the ledger to which a service's organisation moves. A service whose [Config] has one is frozen: it
@@ -21,17 +40,211 @@ type Destination struct {
 	Left func(what, why string)
 }
 
-// Drain waits until the old ledger has decided everything that a frozen service had sent to it. The old ledger still
-// accepts transactions then.
-func (s *Service) Drain(ctx context.Context) error { return errors.ErrUnsupported }
+// nextMirrorName is the directory in which CopyThere builds the mirror of the new ledger. Without it, the service could
+// serve no CRL after the switch until it had read that whole log.
+const nextMirrorName = MirrorName + ".next"
 
-// RegisterThere registers a frozen service's CAs and its service key at the destination. It can be repeated.
-func (s *Service) RegisterThere(ctx context.Context) error { return errors.ErrUnsupported }
+// The stages in the table ledger_moves.
+const (
+	stageBegun    = "begun"
+	stageCopied   = "copied"
+	stageSwitched = "switched"
+)
+
+// frozen returns the refusal of everything that a frozen service does not do. Clients retry after it.
+func frozen() *reason.Error {
+	return reason.New(reason.LedgerUnavailable, "the operator is moving to another ledger; try again later")
+}
+
+func refuseFrozen(w http.ResponseWriter, _ *http.Request) { problem.Write(w, frozen()) }
+
+// admitChange implements admin.Config.AdmitChange. A frozen service takes only the revocations of its CA.
+func (c *Config) admitChange(route admin.Route) error {
+	if c.Destination == nil || slices.Contains(
+		[]string{"certificate.revoke", "enrolment-credential.revoke", "acme-account.deactivate"}, route.Action) {
+		return nil
+	}
+	return frozen()
+}
+
+// A frozenHost is the component.Host of the identity components of a frozen service. They do no background work, and
+// their listeners refuse every request. Their checks pass, so that a load balancer goes on sending requests for CRLs.
+type frozenHost struct{ component.Host }
+
+func (frozenHost) Go(func(context.Context)) {}
+
+func (h frozenHost) Listen(at component.Endpoint, _ http.Handler) error {
+	return h.Host.Listen(at, http.HandlerFunc(refuseFrozen))
+}
+
+func (h frozenHost) Check(name string, _ func(context.Context) error) {
+	h.Host.Check(name, func(context.Context) error { return nil })
+}
+
+// checkMove refuses to start with a configuration that a move has made wrong for the database, as that of a further
+// instance may be. If the owner has given up a move in time, it undoes that.
+func (s *Service) checkMove(ctx context.Context, cfg *Config) error {
+	return store.Transact(ctx, s.Env.DB, func(t *store.Tx) error {
+		var stage string
+		found, err := t.Row(`SELECT stage FROM ledger_moves WHERE origin = $1 OR destination = $1 AND stage <> $2`,
+			[]any{s.Env.Organisation.ID.String(), stageSwitched}, &stage)
+		switch {
+		case stage == stageSwitched:
+			return errors.New("the database has moved to another ledger; run quorate join again if it was " +
+				"interrupted, and otherwise copy the sections organisation and ledger from the folder that has moved")
+		case found && cfg.Destination == nil:
+			return errors.New("the database is moving to another ledger; start this instance when quorate join is done")
+		case cfg.Destination == nil:
+			enroll.Stay(t)
+		}
+		return err
+	})
+}
+
+// Drain brings the database of a frozen service up to date with the old ledger, and checks that the service can move.
+// It writes nothing to either ledger, so it can be repeated at any step.
+func (s *Service) Drain(ctx context.Context) error {
+	others, err := s.cas.OtherInstances(ctx)
+	if len(others) > 0 {
+		return fmt.Errorf("another instance has used the database in the last 30 seconds; stop %s",
+			strings.Join(others, " and "))
+	}
+	// An old backup lacks revocations.
+	if err := cmp.Or(err, s.Keeper.Anchor(ctx), s.Keeper.Err()); err != nil {
+		return err
+	}
+	status, err := readStatus(ctx, s.Env.Ledger, s.Env.ServiceKey.KeyID(), ledger.Hash{}, nil, s.Now())
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(status.faults[keyCheck], s.cas.CheckKeys()); err != nil { // These keys must sign again.
+		return err
+	}
+	_, head, err := s.Env.Ledger.Checkpoint(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.Env.Mirror.Await(ctx, head.Size); err != nil {
+		return err
+	}
+	return s.issuer.Settle(ctx)
+}
+
+// RegisterThere registers a frozen service's CAs and its service key at the destination. It leaves out a CA that the
+// old ledger no longer accepts. It can be repeated. From now on, the service starts only frozen until [Switch].
+func (s *Service) RegisterThere(ctx context.Context) error {
+	cfg := s.cas.cfg
+	to := cfg.Destination
+	_, err := s.Env.DB.ExecContext(ctx, `INSERT INTO ledger_moves (origin, destination, stage) VALUES ($1, $2, $3)
+		ON CONFLICT DO NOTHING`, s.Env.Organisation.ID.String(), to.Organisation.String(), stageBegun)
+	if err != nil {
+		return store.Wrap("recording the move", err)
+	}
+	r, err := registrarAt(ctx, to.Ledger, cfg.Organisation.Name, Admins{Keys: to.Admins}, s.Now)
+	if err != nil {
+		return err
+	}
+	serviceKey, keyErr := keystore.Open(cfg.Path(cfg.Ledger.ServiceKey))
+	old, oldErr := s.Env.Ledger.Registry().Authorities(ctx)
+	here, hereErr := s.Env.Ledger.Registry().Namespaces(ctx)
+	there, err := to.Ledger.Registry().Namespaces(ctx)
+	if err := cmp.Or(keyErr, oldErr, hereErr, err); err != nil {
+		return err
+	}
+	for _, i := range s.cas.State().Issuers {
+		n := slices.IndexFunc(old, func(a client.Authority) bool { return a.ID == ledger.Sum(i.Chain[0].Raw) })
+		if n < 0 || i.Key == nil || len(old[n].Registered.BulkRevocations) > 0 {
+			continue
+		}
+		op := ledger.CA{Certificate: i.Chain[0].Raw, Coverage: old[n].Coverage, Identifier: old[n].Identifier,
+			Namespaces: sameNamespaces(old[n].Namespaces, here, there, to.Organisation)}
+		if op.Retired() {
+			continue
+		}
+		if err := r.register(ctx, &op, i.Key, nil); err != nil {
+			return fmt.Errorf("issuer %s: %w", i.ID, err)
+		}
+	}
+	return r.register(ctx, nil, nil, serviceKey)
+}
+
+// sameNamespaces returns the ids of an owner's namespaces there that match the active ones here with the given ids.
+func sameNamespaces(ids []ledger.OrgID, here, there []client.Namespace, owner ledger.OrgID) (same []ledger.OrgID) {
+	for _, n := range there {
+		if n.Owner == owner && n.Ended == 0 && slices.ContainsFunc(here, func(old client.Namespace) bool {
+			return slices.Contains(ids, old.ID) && old.Ended == 0 && old.Type == n.Type && old.Value == n.Value
+		}) {
+			same = append(same, n.ID)
+		}
+	}
+	return same
+}
 
 // CopyThere publishes a frozen service's certificates, people and apps at the destination, which has the devices
 // already. It can be repeated.
-func (s *Service) CopyThere(ctx context.Context) error { return errors.ErrUnsupported }
+func (s *Service) CopyThere(ctx context.Context) error {
+	cfg := s.cas.cfg
+	to := cfg.Destination
+	if err := s.Drain(ctx); err != nil { // The old ledger has taken transactions after the first call.
+		return err
+	}
+	publisher := &client.Operator{Client: to.Ledger, Signer: s.Env.ServiceKey, Now: s.Now}
+	if err := s.issuer.Copy(ctx, publisher, to.Left); err != nil {
+		return err
+	}
+	next := mirrorConfig(cfg, to.Organisation, to.Ledger, new(atomic.Uint64), s.Log)
+	next.Dir = cfg.StatePath(nextMirrorName)
+	m, err := mirror.Open(next)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(m.Sync(ctx), m.Close()); err != nil {
+		return fmt.Errorf("reading the new ledger's log: %w", err)
+	}
+	_, err = s.Env.DB.ExecContext(ctx, `UPDATE ledger_moves SET stage = $1 WHERE stage = $2`, stageCopied, stageBegun)
+	return store.Wrap("recording the move", err)
+}
 
 // Switch makes the database and the files of a stopped service fit cfg.Destination. The caller then writes the new
 // nodes, policy and organisation id into the configuration. It can be repeated, and needs no old ledger.
-func Switch(ctx context.Context, cfg *Config) error { return errors.ErrUnsupported }
+func Switch(ctx context.Context, cfg *Config) error {
+	db, err := servicedb.Open(ctx, cfg.databaseSource())
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	if err := store.Transact(ctx, db, func(t *store.Tx) error { return switchDatabase(t, cfg.Destination) }); err != nil {
+		return fmt.Errorf("switching the service's database: %w", err)
+	}
+	current, next := cfg.StatePath(MirrorName), cfg.StatePath(nextMirrorName)
+	if _, err := os.Stat(next); err == nil { // A mirror of the old ledger that stays is rebuilt at the next start.
+		if err := errors.Join(os.RemoveAll(current), os.Rename(next, current)); err != nil {
+			return err
+		}
+	}
+	return trustpolicy.RemoveCopy(cfg.StatePath(trustpolicy.CopyName))
+}
+
+// switchDatabase rewrites what the database knows about the ledger, unless that is done.
+func switchDatabase(t *store.Tx, to *Destination) error {
+	var stage string
+	_, err := t.Row(`SELECT stage FROM ledger_moves WHERE destination = $1`, []any{to.Organisation.String()}, &stage)
+	if err != nil || stage == stageSwitched {
+		return err
+	}
+	if stage != stageCopied {
+		return errors.New("its certificates are not copied yet")
+	}
+	chains, err := store.Collect(t.Context(), t, store.Single[[]byte], `SELECT chain FROM issuers`)
+	for _, der := range chains {
+		chain, err := x509.ParseCertificates(der)
+		if len(chain) == 0 {
+			return fmt.Errorf("the chain of an issuer is damaged: %w", err)
+		}
+		imported.SkipCRLNumbers(t, imported.IssuerKey(chain[0]))
+	}
+	enroll.Switch(t)
+	t.Change(`UPDATE member_set SET number = 0`)
+	t.Change(`UPDATE ledger_moves SET stage = $1`, stageSwitched)
+	return err
+}

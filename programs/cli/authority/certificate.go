@@ -77,7 +77,7 @@ func newCertificateShow() *cobra.Command {
 	return admincmd.Call(cmd, "/admin/certificates/show", &in, admincmd.FirstArgument(&in.Serial),
 		func(w io.Writer, r enroll.Record) error {
 			logIndex := fmt.Sprint(r.LogIndex)
-			if r.Imported {
+			if r.LogIndex == 0 {
 				logIndex = ""
 			}
 			var revoked string

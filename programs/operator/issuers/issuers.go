@@ -243,6 +243,11 @@ func (s *Set) instances(ctx context.Context, match func(instance) bool) (names [
 	return names, err
 }
 
+// OtherInstances returns the names of the running instances besides this one.
+func (s *Set) OtherInstances(ctx context.Context) ([]string, error) {
+	return s.instances(ctx, func(i instance) bool { return i.name != s.cfg.Instance })
+}
+
 // withoutKey returns the names of the running instances that have not opened an issuer's key.
 func (s *Set) withoutKey(ctx context.Context, id string) ([]string, error) {
 	return s.instances(ctx, func(i instance) bool { return !strings.Contains(i.openKeys, id) })

@@ -119,7 +119,7 @@ func showCertificate(r *ui.Request, c enroll.Record) error {
 	r.Fact(s, "ACME account", view.Mono(c.Account))
 	if c.Imported {
 		s.Note = r.T("Your earlier CA issued this certificate, so it is not on the ledger.")
-	} else {
+	} else if c.LogIndex != 0 {
 		r.Fact(s, "Log index", view.Number(c.LogIndex))
 	}
 	if c.Device != "" {

@@ -31,7 +31,7 @@ CREATE TABLE enroll_requests (
     holder         TEXT,                       -- imported.Holder
     renewed        BIGINT NOT NULL DEFAULT 0,  -- 1 while a certificate of the same holder expires later
     due            BIGINT NOT NULL DEFAULT 0,  -- imported.Due if a program renews the certificate, or else 0
-    log_index      BIGINT,
+    log_index      BIGINT,                     -- 0 if the certificate has stayed behind in a move to another ledger
     refusal        BIGINT NOT NULL DEFAULT 0,  -- reason code
     revoked        BIGINT NOT NULL DEFAULT 0,  -- 1 once the ledger shows the revocation
     retry_at       BIGINT NOT NULL DEFAULT 0,  -- when any instance may take over unfinished work
@@ -42,6 +42,7 @@ CREATE TABLE enroll_requests (
 );
 CREATE UNIQUE INDEX enroll_serial ON enroll_requests (serial) WHERE serial IS NOT NULL;
 CREATE INDEX enroll_log_index ON enroll_requests (log_index) WHERE log_index IS NOT NULL;
+CREATE INDEX enroll_off_ledger ON enroll_requests (log_index, not_after) WHERE log_index = 0;
 CREATE INDEX enroll_unfinished ON enroll_requests (retry_at) WHERE log_index IS NULL AND refusal = 0;
 CREATE INDEX enroll_confirm_by ON enroll_requests (confirm_by) WHERE confirm_by > 0;
 CREATE INDEX enroll_revoke_for ON enroll_requests (revoke_for) WHERE revoke_for > 0;
@@ -75,6 +76,27 @@ INSERT INTO member_set (number) VALUES (0);
 CREATE TABLE enroll_position (
     id   BIGINT PRIMARY KEY,
     size BIGINT NOT NULL
+);
+
+-- The organisation's moves to other ledgers (programs/operator/uniting.go).
+CREATE TABLE ledger_moves (
+    origin      TEXT PRIMARY KEY, -- the organisation's id on the old ledger, in hex
+    destination TEXT NOT NULL,    -- and on the new one
+    stage       TEXT NOT NULL     -- begun, copied or switched
+);
+
+-- During a move, what the new ledger has of the journal's certificates (enroll/uniting.go).
+CREATE TABLE moved_requests (
+    id         TEXT PRIMARY KEY,
+    log_index  BIGINT NOT NULL DEFAULT 0, -- 0 unless it is published there
+    why        TEXT NOT NULL DEFAULT '',  -- why the new ledger has refused it
+    revoke_for BIGINT NOT NULL DEFAULT 0  -- as in enroll_requests, for a revocation that the old ledger lacks
+);
+
+-- During a move, the new ids of devices and of their identity keys, in hex.
+CREATE TABLE moved_ids (
+    old_id TEXT PRIMARY KEY,
+    new_id TEXT NOT NULL DEFAULT '' -- empty until it is known
 );
 
 -- Random keys that all instances share (secrets.Store.Key). Package secrets lists all encrypted columns.

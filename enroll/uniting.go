@@ -1,0 +1,336 @@
+package enroll
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/quorate-pki/quorate/ca/crl"
+	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/mirror"
+	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// This file moves the journal to another ledger. The journal keeps the old ledger's ids and log indexes until [Switch],
+// so a frozen service can go on reading that ledger. The tables moved_requests and moved_ids collect the new ones.
+
+// A Destination is the ledger to which the operator moves. A service that has one is frozen: it issues nothing, writes
+// nothing to its old ledger, and sends its revocations to the destination.
+type Destination struct {
+	Ledger   *client.Client
+	Operator ledger.OrgID // the id on that ledger
+	// Admins sign the revocations. Without them, the service lists a revocation in its CRLs and keeps it scheduled, but
+	// does not acknowledge it.
+	Admins []ledger.Signer
+}
+
+// errFrozen refuses a request for a certificate during a move.
+var errFrozen = fmt.Errorf("%w: the operator is moving to another ledger", ErrUnavailable)
+
+// revokeThere revokes certificates at the destination, whether it has them or not. The advance status comes first,
+// because it binds a publication that is on its way.
+func (s *Service) revokeThere(ctx context.Context, entries []*entry) error {
+	to := s.cfg.Destination
+	if len(to.Admins) == 0 {
+		return errors.New("only quorate join has the admin keys that revoke on the new ledger; run it again")
+	}
+	bodies := make([][]byte, len(entries))
+	for i, e := range entries {
+		bodies[i] = ledger.EncodeBody(ledger.OpAdvanceStatus, ledger.AdvanceStatus{Owner: to.Operator,
+			Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(e.cert.RawTBSCertificate),
+			Reason: e.revokeFor})
+	}
+	result, err := to.Ledger.Operate(ctx, bodies, ledger.EachAlone, s.cfg.Now(), to.Admins...)
+	if err != nil {
+		return err
+	}
+	var changes []client.StatusChange
+	for i, e := range entries {
+		found, err := to.Ledger.Find(ctx, e.der)
+		switch code := result.Verdicts[i].Code; {
+		case err == nil:
+			changes = append(changes, client.StatusChange{Of: found.LogIndex, StatusChange: ledger.StatusChange{
+				Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: e.key, LogIndex: &found.LogIndex,
+				Reason: e.revokeFor}})
+		case !errors.Is(err, ledger.ErrNotFound):
+			return err
+		case !isRevoked(code):
+			return reason.New(code, "the new ledger refused to revoke certificate %x", e.cert.SerialNumber)
+		}
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	changed, err := to.Ledger.Change(ctx, changes, s.cfg.Now(), to.Admins...)
+	for _, c := range changed {
+		if !isRevoked(c.Code) {
+			return reason.New(c.Code, "the new ledger refused a revocation")
+		}
+	}
+	return err
+}
+
+// Settle records in the journal what the mirror has, and schedules the revocations that follow from it. A signed
+// certificate that the old ledger lacks stays pending, and the service publishes it after the move.
+func (s *Service) Settle(ctx context.Context) error {
+	err := s.eachPage(ctx, func(state *mirror.State, entries []*entry) error {
+		var published []*entry
+		for _, e := range entries {
+			c, err := state.Lookup(ledger.Sum(e.der))
+			if err != nil {
+				return err
+			}
+			if c != nil {
+				e.next, e.logIndex, e.recheck = statePublished, c.Index, true
+				published = append(published, e)
+			}
+		}
+		return s.journal.advance(ctx, published, stateSigned, s.cfg.Now())
+	}, `state = $2`, string(stateSigned))
+	if err != nil {
+		return err
+	}
+	if err := s.cfg.Mirror.Read(func(state *mirror.State) error { return s.recordChanges(ctx, state) }); err != nil {
+		return err
+	}
+	return drain(ctx, s.recheckCertificates)
+}
+
+// Copy publishes the valid certificates at the destination, which has the devices, the CAs and the old ledger's
+// suspensions already. The others leave the ledger, and the service keeps their status as it does for imported ones.
+// left receives each valid certificate that the destination has refused. Call Settle first. Copy can be repeated.
+func (s *Service) Copy(ctx context.Context, to Publisher, left func(what, why string)) error {
+	if err := s.translateDevices(ctx); err != nil {
+		return fmt.Errorf("finding the devices' new ids: %w", err)
+	}
+	err := s.eachPage(ctx, func(state *mirror.State, entries []*entry) error {
+		valid, err := s.keepRevoked(ctx, state, entries)
+		if err != nil {
+			return err
+		}
+		return s.publishThere(ctx, to, valid)
+	}, `state = 'published' AND not_after > $2
+		AND NOT EXISTS (SELECT 1 FROM moved_requests m WHERE m.id = enroll_requests.id)`,
+		s.cfg.Now().Add(-crl.MaxLifetime).UnixMilli()) // A CRL lists a certificate once more after its expiry.
+	for after, more := "", err == nil; more; {
+		var rows [][3]string
+		rows, err = store.Collect(ctx, s.cfg.DB, func(r *[3]string) []any { return []any{&r[0], &r[1], &r[2]} },
+			`SELECT id, serial, why FROM moved_requests JOIN enroll_requests USING (id)
+			WHERE id > $1 AND why <> '' ORDER BY id LIMIT $2`, after, store.MaxBatch)
+		for _, r := range rows {
+			left("operator certificate "+r[1], r[2])
+			after = r[0]
+		}
+		more = len(rows) > 0
+	}
+	return err
+}
+
+// translateDevices records the new id of every device that the database names. An id contains that of the owner.
+func (s *Service) translateDevices(ctx context.Context) error {
+	_, err := s.cfg.DB.ExecContext(ctx, `INSERT INTO moved_ids (old_id) SELECT device FROM enroll_requests
+		WHERE device <> '' UNION SELECT device FROM enroll_compromised_keys WHERE device <> '' ON CONFLICT DO NOTHING`)
+	for after := ""; err == nil; {
+		var ids []ledger.Hash
+		ids, err = store.Collect(ctx, s.cfg.DB, func(id *ledger.Hash) []any { return []any{(*hashColumn)(id)} },
+			`SELECT old_id FROM moved_ids WHERE old_id > $1 AND new_id = '' ORDER BY old_id LIMIT $2`,
+			after, store.MaxBatch)
+		if len(ids) == 0 {
+			break
+		}
+		var devices []*client.Device
+		if devices, err = s.cfg.Ledger.Devices(ctx, ids); err != nil {
+			break
+		}
+		after, err = hashText(ids[len(ids)-1]), s.journal.write(ctx, func(t *store.Tx) {
+			for i, d := range devices {
+				t.Change(`UPDATE moved_ids SET new_id = $2 WHERE old_id = $1`,
+					hashText(ids[i]), hashText(deviceUnder(s.cfg.Destination.Operator, ids[i], d)))
+			}
+		})
+	}
+	return err
+}
+
+// deviceUnder returns the id that a device has under another owner. A device that was never published keeps its id.
+func deviceUnder(owner ledger.OrgID, id ledger.Hash, d *client.Device) ledger.Hash {
+	switch {
+	case d == nil:
+		return id
+	case d.Foreign:
+		return ledger.Device(owner, ledger.DeviceForeign, d.Vendor+"/"+d.Serial)
+	case id == ledger.Device(d.Owner, ledger.DeviceInstance, d.Serial):
+		return ledger.Device(owner, ledger.DeviceInstance, d.Serial)
+	}
+	return ledger.Device(owner, ledger.DeviceSerial, d.Serial)
+}
+
+// A candidate is a certificate that the old ledger has as good or suspended.
+type candidate struct {
+	*entry
+	old *mirror.Certificate
+}
+
+// keepRevoked stores the revocations among some entries, with the old ledger's dates and reasons. It returns the
+// certificates that are neither revoked nor expired.
+func (s *Service) keepRevoked(ctx context.Context, state *mirror.State, entries []*entry) ([]candidate, error) {
+	var valid, revoked []candidate
+	var scheduled []*entry
+	now := s.cfg.Now()
+	for _, e := range entries {
+		old, err := state.Lookup(ledger.Sum(e.der))
+		if err == nil {
+			e.cert, err = x509.ParseCertificate(e.der)
+		}
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("reading the certificate of request %s: %w", e.id, err)
+		case old != nil && old.Status == ledger.Revoked:
+			revoked = append(revoked, candidate{e, old})
+		case e.revoked || e.revokeFor != 0:
+			scheduled = append(scheduled, e)
+		case old != nil && now.Before(old.NotAfter):
+			valid = append(valid, candidate{e, old})
+		}
+	}
+	if len(scheduled) > 0 { // An interrupted run may have published one of them.
+		if _, err := s.revoke(ctx, scheduled); err != nil {
+			return nil, err
+		}
+	}
+	return valid, s.journal.write(ctx, func(t *store.Tx) {
+		for _, c := range revoked {
+			s.listOffLedger(t, c.entry, c.old.Reason, c.old.Since)
+			setRevoked(t, `id = $1`, c.id)
+		}
+	})
+}
+
+// publishThere publishes certificates at the destination, and records the log index of each or why it has none.
+func (s *Service) publishThere(ctx context.Context, to Publisher, all []candidate) error {
+	devices, err := s.devicesThere(ctx, all)
+	if err != nil {
+		return err
+	}
+	var items []client.Issuance
+	outcomes := make([]client.Outcome, len(all))
+	for i, c := range all {
+		item := client.Issuance{Certificate: c.der, CA: c.issuer, Evidence: ledger.Sum(c.evidence)}
+		// The publisher would activate a device, although the old ledger may have its activation as suspended.
+		switch d := devices[c.device]; {
+		case !c.isDevice():
+		case d == nil:
+			outcomes[i].Code = reason.ClientNotPublished
+			continue
+		case !d.Foreign && (d.Activation == ledger.NoStatus || d.Activation == ledger.Revoked):
+			outcomes[i].Code = reason.NotActivated
+			continue
+		default:
+			item.Device = d.Key
+		}
+		items = append(items, item)
+	}
+	answers, err := to.Issue(ctx, items)
+	for i := 0; i < len(all) && err == nil; i++ {
+		if outcomes[i].Code == reason.Accepted { // It was sent.
+			outcomes[i], answers = answers[0], answers[1:]
+			err = undecided(outcomes[i])
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("publishing operator certificates: %w", err)
+	}
+	return s.journal.write(ctx, func(t *store.Tx) {
+		for i, c := range all {
+			s.recordMove(t, c, outcomes[i], devices[c.device])
+		}
+	})
+}
+
+// devicesThere returns the destination's records of the certificates' devices, by their old ids.
+func (s *Service) devicesThere(ctx context.Context, all []candidate) (map[ledger.Hash]*client.Device, error) {
+	all = slices.DeleteFunc(slices.Clone(all), func(c candidate) bool { return !c.isDevice() })
+	ids := make([]ledger.Hash, len(all))
+	for i, c := range all {
+		row := s.journal.reads.QueryRowContext(ctx, `SELECT new_id FROM moved_ids WHERE old_id = $1`,
+			hashText(c.device))
+		if err := row.Scan((*hashColumn)(&ids[i])); err != nil {
+			return nil, fmt.Errorf("reading the new id of device %x: %w", c.device, err)
+		}
+	}
+	found, err := s.cfg.Destination.Ledger.Devices(ctx, ids)
+	devices := map[ledger.Hash]*client.Device{}
+	for i, d := range found {
+		devices[all[i].device] = d
+	}
+	return devices, err
+}
+
+// undecided returns an error for an outcome that says nothing about the certificate. The move must then be repeated.
+func undecided(o client.Outcome) error {
+	switch o.Code {
+	case reason.QuotaDay, reason.QuotaTotal, reason.AllowanceUsed, reason.OrganisationState, reason.NotApplied,
+		reason.LineKeyNotActive, reason.NotTheIssuer, reason.RightMissing:
+		return reason.New(o.Code, "the new ledger refused an operator certificate")
+	}
+	return o.Err
+}
+
+// recordMove records what the destination has decided about a certificate, whose device there may be nil.
+func (s *Service) recordMove(t *store.Tx, c candidate, o client.Outcome, device *client.Device) {
+	index, why := uint64(0), ""
+	switch {
+	case o.Code.OK():
+		if index = o.Found.LogIndex; device != nil {
+			t.Change(`INSERT INTO moved_ids (old_id, new_id) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
+				hashText(c.deviceKey), hashText(device.Key))
+		}
+	case o.Code == reason.KeyBlocklisted:
+		why = "the new ledger has its key as compromised, so the service has revoked it"
+		s.listOffLedger(t, c.entry, reasonKeyCompromise, s.cfg.Now())
+		setRevoked(t, `id = $1`, c.id)
+	case c.old.Status == ledger.Suspended:
+		why = fmt.Sprintf("the new ledger refuses it (%s), so its suspension cannot be lifted", o.Code)
+		s.listOffLedger(t, c.entry, ledger.CertificateHold, c.old.Since)
+	default:
+		why = fmt.Sprintf("the new ledger refuses it (%s); it stays valid in CRLs and OCSP", o.Code)
+	}
+	t.Change(`INSERT INTO moved_requests (id, log_index, why) VALUES ($1, $2, $3)
+		ON CONFLICT (id) DO UPDATE SET log_index = $2, why = $3`, c.id, int64(index), why)
+}
+
+// Switch gives the journal of a stopped service the ids and log indexes that [Service.Copy] has recorded. It must run
+// exactly once.
+func Switch(t *store.Tx) {
+	moved := func(column string) string {
+		return `COALESCE((SELECT new_id FROM moved_ids WHERE old_id = ` + column + ` AND new_id <> ''), ` + column + `)`
+	}
+	// A foreign device's publication names the old operator, and the new ledger has the device already.
+	t.Change(`UPDATE enroll_requests SET recheck = 0, publication = NULL,
+		log_index = CASE WHEN state = 'published' THEN
+			COALESCE((SELECT log_index FROM moved_requests m WHERE m.id = enroll_requests.id), 0) END,
+		party = CASE WHEN device = '' THEN party ELSE '` + devicePrefix + `' || ` + moved("device") + ` END,
+		device = ` + moved("device") + `, device_key = ` + moved("device_key"))
+	t.Change(`UPDATE enroll_compromised_keys SET device = ` + moved("device"))
+	t.Change(`UPDATE foreign_devices SET id = ` + moved("id"))
+	t.Change(`DELETE FROM enroll_position`)
+	forgetMove(t)
+}
+
+// Stay undoes a move that the owner has given up before anything was published. It schedules the revocations that only
+// the destination has got. It does nothing if there was no such move.
+func Stay(t *store.Tx) {
+	t.Change(`UPDATE enroll_requests SET revoked = 0, retry_at = 0,
+		revoke_for = (SELECT revoke_for FROM moved_requests m WHERE m.id = enroll_requests.id)
+		WHERE id IN (SELECT id FROM moved_requests WHERE revoke_for > 0)`)
+	forgetMove(t)
+}
+
+func forgetMove(t *store.Tx) {
+	t.Change(`DELETE FROM moved_requests`)
+	t.Change(`DELETE FROM moved_ids`)
+}

@@ -1,0 +1,251 @@
+package operator_test
+
+import (
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate-pki/quorate/daemon/store/storetest"
+	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/identity/match"
+	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
+	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/devnet/operators"
+	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// The CRLReasons in these tests.
+const (
+	keyCompromise      = 1
+	affiliationChanged = 3
+	superseded         = 4
+	privilegeWithdrawn = 9
+)
+
+func wantCode(t *testing.T, what string, err error, want reason.Code) {
+	t.Helper()
+	if code, _ := reason.CodeOf(err); code != want {
+		t.Errorf("%s: got %v, want %s", what, err, want)
+	}
+}
+
+func (m *moveRig) device(serial string) (identity, issued holder) {
+	d := m.old.Publish(m.t, serial)
+	identity = holder{testkit.Must(x509.ParseCertificate(d.DER)), d.Key}
+	return identity, testkit.Must(m.enrol(identity))
+}
+
+func (m *moveRig) wantNoStart(cfg *operator.Config, want string) {
+	m.t.Helper()
+	s, err := operator.Start(m.t.Context(), cfg, m.options())
+	if err == nil {
+		err = s.Stop()
+	}
+	if err == nil || !strings.Contains(err.Error(), want) {
+		m.t.Errorf("starting the service: got %v, want %q", err, want)
+	}
+}
+
+func TestMoveCertificates(t *testing.T) { testMove(newMoveRig(t, "")) }
+
+func TestMoveCertificatesInPostgres(t *testing.T) {
+	testtier.Soak(t)
+	testMove(newMoveRig(t, storetest.Postgres(t)))
+}
+
+// testMove moves a service, with a restart and a revocation between its steps.
+func testMove(m *moveRig) {
+	t, ctx := m.t, m.t.Context()
+	names := []string{"www.left.example", "mail.left.example"}
+	for name := range strings.FieldsSeq("www step old held early crash late after") {
+		names = append(names, name+".acme-cells.example")
+	}
+	m.register(names...)
+	h := map[string]holder{"refused": m.order(names[0]), "refused too": m.order(names[1])}
+	for _, name := range names[2:] {
+		h[strings.TrimSuffix(name, ".acme-cells.example")] = m.order(name)
+	}
+	identity, cell := m.device("ACME-1")
+	inactiveIdentity, inactive := m.device("ACME-2")
+	recalledIdentity, recalled := m.device("ACME-3")
+	heldIdentity, heldCell := m.device("ACME-4")
+	bought := testkit.Must(operators.BuyForeign(ctx, m.admin, 1))[0]
+	foreign := testkit.Must(m.enrol(holder{bought.Certificate, bought.Key}))
+	stolen := testkit.Must(m.enrol(identity))
+
+	testkit.Check(t, errors.Join(m.revoke(h["old"], superseded), m.revoke(stolen, keyCompromise)))
+	m.change(m.old, recalledIdentity.Certificate, ledger.Revoke, affiliationChanged)
+	m.change(m.old, heldIdentity.Certificate, ledger.Suspend, ledger.CertificateHold)
+	m.change(m.old, h["held"].Certificate, ledger.Suspend, ledger.CertificateHold)
+	m.await(h["held"], ledger.CertificateHold)
+	m.listed[heldCell.Certificate], m.listed[recalled.Certificate] = ledger.CertificateHold, affiliationChanged
+	m.restart(m.frozen(true))
+	_, frozenAt := entriesSince(t, m.old.Client, 0)
+	good := []holder{h["www"], h["step"], h["refused"], cell, inactive, foreign}
+
+	// Steps 1 and 2.
+	testkit.Check(t, m.s.Drain(ctx))
+	m.checkFrozen(identity, h["step"])
+	testkit.Check(t, m.acme().RevokeCertificate(ctx, m.account, h["early"].Certificate, m.account.PrivateKey, superseded))
+	m.listed[h["early"].Certificate] = superseded
+	m.operate(m.new, ledger.OpAdvanceStatus, ledger.AdvanceStatus{Owner: m.to, Action: ledger.Suspend,
+		Scope: ledger.ScopeCertificate, Target: ledger.Sum(h["held"].RawTBSCertificate), Reason: ledger.CertificateHold})
+	m.check("after step 2", good...)
+
+	// Steps 3 and 4, and a crash.
+	testkit.Check(t, errors.Join(m.s.RegisterThere(ctx), m.s.RegisterThere(ctx)))
+	m.moveDevice(identity, true)
+	m.moveDevice(inactiveIdentity, false)
+	m.operate(m.new, ledger.OpForeign, ledger.Foreign{Operator: m.to, Vendor: "foreign-outside", Serial: "OUT-000001",
+		Profile: 1, SPKI: bought.Certificate.RawSubjectPublicKeyInfo, Certificate: ledger.Sum(bought.Certificate.Raw)},
+		m.s.Env.ServiceKey)
+	m.stop()
+	m.wantNoStart(&m.cfg, "is moving")
+	m.wantNoStart(m.moved(), "is moving")
+	if err := operator.Switch(ctx, m.frozen(true)); err == nil {
+		t.Fatal("the service switched before the copy")
+	}
+	m.restart(m.frozen(false))
+	wantCode(t, "a revocation without admin keys", m.revoke(h["crash"], affiliationChanged), reason.LedgerUnavailable)
+	m.check("after a crash", good...)
+
+	// Step 5. The first run stands for one that has crashed before it could record what it had published.
+	m.restart(m.frozen(true))
+	testkit.Check(t, m.s.CopyThere(ctx))
+	testkit.Must(m.s.Env.DB.ExecContext(ctx, `DELETE FROM moved_requests WHERE revoke_for = 0`))
+	if status := m.step(h["late"], "/revoke", superseded); status != http.StatusOK {
+		t.Errorf("the revocation of a copied certificate got the status %d", status)
+	}
+	m.listed[h["late"].Certificate], m.left = superseded, nil
+	testkit.Check(t, m.s.CopyThere(ctx))
+	for _, h := range []holder{h["old"], recalled, heldCell} {
+		since := testkit.Must(m.s.Env.Mirror.Lookup(ledger.Sum(h.Raw), time.Now())).Since
+		m.dates[h.Certificate] = since.Truncate(time.Second)
+	}
+	m.check("after step 5", good...)
+	var left []string
+	for _, h := range []holder{h["refused"], h["refused too"], inactive, heldCell} {
+		left = append(left, "operator certificate "+h.SerialNumber.Text(16))
+	}
+	if !slices.Equal(slices.Sorted(slices.Values(m.left)), slices.Sorted(slices.Values(left))) {
+		t.Errorf("left behind: %q, want %q", m.left, left)
+	}
+	if n, _ := entriesSince(t, m.old.Client, frozenAt); n > 0 {
+		t.Errorf("the frozen service has added %d operations to the old ledger", n)
+	}
+
+	// Step 7.
+	m.stop()
+	testkit.Check(t, errors.Join(operator.Switch(ctx, m.frozen(true)), operator.Switch(ctx, m.frozen(true))))
+	m.wantNoStart(&m.cfg, "has moved")
+	m.wantNoStart(m.frozen(false), "has moved")
+	m.restart(m.moved())
+	m.check("after the move", good...)
+	for want, all := range map[ledger.Status][]holder{
+		ledger.Good:      {h["www"], h["step"], cell, foreign},
+		ledger.Suspended: {h["held"]},
+		ledger.Revoked:   {h["late"]},
+		ledger.NoStatus:  {h["old"], h["early"], h["crash"], stolen, recalled, heldCell},
+	} {
+		for _, h := range all {
+			if got := m.status(m.new, h); got != want {
+				t.Errorf("the new ledger has %s as %s, want %s", h.DNSNames, got, want)
+			}
+		}
+	}
+	var shown enroll.Record
+	testkit.Check(t, m.call("certificates/show", operator.SerialRequest{Serial: h["old"].SerialNumber.Text(16)}, &shown))
+	if shown.Status != "revoked" || shown.Reason != ledger.ReasonName(superseded) {
+		t.Errorf("an admin sees %+v", shown)
+	}
+
+	// Clients renew with what they had, unless that is revoked or suspended.
+	good = []holder{m.order("www.acme-cells.example"), testkit.Must(m.enrol(cell)), testkit.Must(m.enrol(foreign))}
+	if status := m.step(h["step"], "/renew", 0); status != http.StatusCreated {
+		t.Errorf("a renewal by the step CLI got the status %d", status)
+	}
+	for want, h := range map[reason.Code]holder{reason.ClientRevoked: stolen, reason.ClientSuspended: heldCell} {
+		_, err := m.enrol(h)
+		wantCode(t, "a renewal", err, want)
+	}
+	m.checkJournalIDs(identity)
+
+	// Revocations reach the certificates that have moved, and those that have not.
+	testkit.Check(t, errors.Join(m.revoke(h["after"], superseded), m.revoke(h["refused too"], keyCompromise)))
+	m.await(h["after"], superseded)
+	m.change(m.new, inactiveIdentity.Certificate, ledger.Revoke, affiliationChanged)
+	m.restart(m.moved()) // The service checks the devices at its start, and then once a minute.
+	m.await(inactive, privilegeWithdrawn)
+	m.check("at the end", append(good, h["www"], h["refused"])...)
+}
+
+// checkFrozen checks that a frozen service tells its clients to come back later.
+func (m *moveRig) checkFrozen(identity, system holder) {
+	_, err := m.enrol(identity)
+	wantCode(m.t, "an enrolment", err, reason.LedgerUnavailable)
+	wantCode(m.t, "an admin's change", m.call("enrolment/credentials/add", struct{}{}, new(any)),
+		reason.LedgerUnavailable)
+	testkit.Check(m.t, m.call("certificates/list", struct{}{}, new(any)))
+	login := (&operators.Operator{Config: &m.cfg}).Issuer()
+	for _, url := range []string{login + "/.well-known/openid-configuration", m.cfg.HTTPS.URL + match.Path} {
+		if status, body := fetch(m.t, m.web(), http.MethodGet, url); status != http.StatusServiceUnavailable {
+			m.t.Errorf("%s: %d %s", url, status, body)
+		}
+	}
+	if status := m.step(system, "/renew", 0); status != http.StatusServiceUnavailable {
+		m.t.Errorf("a renewal by the step CLI got the status %d", status)
+	}
+}
+
+// checkJournalIDs checks that the database names devices as the new ledger does. The device has had three certificates,
+// and the key of one was compromised.
+func (m *moveRig) checkJournalIDs(identity holder) {
+	ctx := m.t.Context()
+	device := testkit.Must(m.new.Client.DeviceOf(ctx, identity.Raw))
+	var requests, compromised int
+	var foreignID string
+	testkit.Check(m.t, m.s.Env.DB.QueryRowContext(ctx, `SELECT
+		(SELECT COUNT(*) FROM enroll_requests WHERE device = $1 AND party = 'device:' || $1),
+		(SELECT COUNT(*) FROM enroll_compromised_keys WHERE device = $1), (SELECT MIN(id) FROM foreign_devices)`,
+		hex.EncodeToString(device.ID[:])).Scan(&requests, &compromised, &foreignID))
+	foreign := testkit.Must(m.new.Client.Devices(ctx, []ledger.Hash{testkit.Must(ledger.ParseHash(foreignID))}))
+	if requests != 3 || compromised != 1 || foreign[0] == nil {
+		m.t.Errorf("the new ids are in %d requests and %d compromised keys, and lead to the foreign device %v",
+			requests, compromised, foreign[0])
+	}
+}
+
+// TestGiveUpMove checks that the old ledger gets the revocations of a move that the owner gives up.
+func TestGiveUpMove(t *testing.T) {
+	m, ctx := newMoveRig(t, ""), t.Context()
+	m.register("a.acme-cells.example", "b.acme-cells.example")
+	revoked, pending := m.order("a.acme-cells.example"), m.order("b.acme-cells.example")
+	m.restart(m.frozen(true))
+
+	// A service that dies right after a publication leaves this in the journal.
+	testkit.Must(m.s.Env.DB.ExecContext(ctx, `UPDATE enroll_requests SET state = 'signed', log_index = NULL
+		WHERE serial = $1`, pending.SerialNumber.Text(16)))
+	testkit.Must(m.s.Env.DB.ExecContext(ctx, `INSERT INTO issuer_instances VALUES ('second:/srv', $1, '', '')`,
+		time.Now().Add(time.Hour).UnixMilli()))
+	if err := m.s.Drain(ctx); err == nil || !strings.Contains(err.Error(), "stop second:/srv") {
+		t.Errorf("with a second instance, Drain returns %v", err)
+	}
+	testkit.Must(m.s.Env.DB.ExecContext(ctx, `DELETE FROM issuer_instances WHERE name = 'second:/srv'`))
+	testkit.Check(t, m.s.Drain(ctx))
+	testkit.Must(m.s.Env.Issuer.Certificate(ctx, pending.SerialNumber))
+
+	testkit.Check(t, m.revoke(revoked, superseded))
+	m.check("while frozen", pending)
+	m.restart(&m.cfg)
+	until(t, "the old ledger has the revocation", func() bool { return m.status(m.old, revoked) == ledger.Revoked })
+	_, size := entriesSince(t, m.old.Client, 0)
+	testkit.Check(t, m.s.Env.Mirror.Await(ctx, size))
+	m.check("after giving up", pending, m.order("a.acme-cells.example"))
+}
