@@ -23,6 +23,7 @@ const (
 	MaxRetention = 11000 * 24 * time.Hour
 
 	maxHeads   = 32
+	maxStep    = 1 << 20 // by which the number of an anchor may grow
 	anchorWork = 60_000
 )
 

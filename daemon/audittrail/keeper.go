@@ -228,11 +228,12 @@ func (k *Keeper) step(ctx context.Context, accept bool) (more bool, _ error) {
 	for i, h := range heads {
 		list[i] = map[string]any{"chain": h.Chain, "from": h.From, "size": h.Size, "hash": h.Hash[:], "time": h.Time}
 	}
-	// The database has the higher number if the consortium has continued from an older copy of the log.
+	// The database has the higher number if the consortium has continued from an older copy of the log, or if the
+	// organisation has moved to this ledger.
 	arguments := map[string]any{
 		"trail":     k.cfg.Name,
 		"previous":  latest.Number,
-		"number":    max(latest.Number, s.anchor) + 1,
+		"number":    min(max(latest.Number, s.anchor)+1, latest.Number+maxStep),
 		"heads":     list,
 		"retention": int64(k.cfg.Retention.Seconds()),
 	}

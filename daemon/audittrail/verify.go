@@ -61,8 +61,10 @@ type Report struct {
 	Later      int       `json:"later_anchors"`
 	// ExpiredAt is the time of the newest anchor that is past its retention. The records up to it may have been purged.
 	ExpiredAt time.Time `json:"expired_at,omitzero"`
-	Gaps      []*Gap    `json:"gaps,omitempty"`
-	Problems  []string  `json:"problems,omitempty"` // at most the first 100
+	// LacksArchive is set if the trail came from another ledger, whose anchors were not checked; see [Archived].
+	LacksArchive bool     `json:"lacks_archive,omitempty"`
+	Gaps         []*Gap   `json:"gaps,omitempty"`
+	Problems     []string `json:"problems,omitempty"` // at most the first 100
 
 	swept time.Time // of the newest anchor that is older than the export, and had room for all chains
 }
@@ -152,6 +154,7 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 			return nil, err
 		}
 		first = false
+		_, report.LacksArchive = a.archive()
 		at := time.Unix(a.Time, 0).UTC()
 		open = slices.DeleteFunc(open, func(g *Gap) bool {
 			if a.Number <= g.after {
@@ -175,6 +178,9 @@ func readPromises(ctx context.Context, l Ledger, h Header, report *Report) (map[
 			break
 		}
 		for _, head := range a.Heads {
+			if head.Chain == archiveChain {
+				continue
+			}
 			p := promise{Head: head, required: due && !expired}
 			if len(open) > 0 {
 				p.gap = open[len(open)-1]

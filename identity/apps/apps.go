@@ -17,6 +17,9 @@ const Contract = "apps"
 // work is the work limit of a call. It is enough for the longest id, name and origin.
 const work = 40_000
 
+// OtherOperator is the contract's refusal of an id that another operator has registered; see registry.Refused.
+const OtherOperator = 3
+
 // Kinds of apps. Browser and native apps are public clients (RFC 6749, section 2.1): they have no credentials.
 const (
 	Server  = "server"  // runs on a server, and has a secret or keys

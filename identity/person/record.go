@@ -117,7 +117,10 @@ func (b *body) digests(did string, encoded []byte) [][]byte {
 
 // seal encodes a record with a new salt, and returns the encoding and its commitment.
 func seal(did string, r Record) (encoded, commitment []byte, err error) {
-	b := body{Salt: login.NewSalt(), Record: r}
+	return (&body{Salt: login.NewSalt(), Record: r}).seal(did)
+}
+
+func (b *body) seal(did string) (encoded, commitment []byte, err error) {
 	if encoded, err = json.Marshal(b); err != nil {
 		return nil, nil, err
 	}

@@ -198,8 +198,12 @@ func (s *Service) CopyThere(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(m.Sync(ctx), m.Close()); err != nil {
+	defer m.Close()
+	if err := m.Sync(ctx); err != nil {
 		return fmt.Errorf("reading the new ledger's log: %w", err)
+	}
+	if err := s.copyIdentities(ctx, m); err != nil {
+		return err
 	}
 	_, err = s.Env.DB.ExecContext(ctx, `UPDATE ledger_moves SET stage = $1 WHERE stage = $2`, stageCopied, stageBegun)
 	return store.Wrap("recording the move", err)
@@ -222,7 +226,10 @@ func Switch(ctx context.Context, cfg *Config) error {
 			return err
 		}
 	}
-	return trustpolicy.RemoveCopy(cfg.StatePath(trustpolicy.CopyName))
+	if err := trustpolicy.RemoveCopy(cfg.StatePath(trustpolicy.CopyName)); err != nil {
+		return err
+	}
+	return switchIdentities(ctx, cfg, db)
 }
 
 // switchDatabase rewrites what the database knows about the ledger, unless that is done.

@@ -104,18 +104,21 @@ func newAuditVerify() *cobra.Command {
 		Short: "Verify the audit trail against the ledger",
 		Long: `Check an export, or else the trail of a running service, against its anchors on the ledger. The
 command trusts only the trust policy. It exits with 1 if a record was edited, or removed before the end of its
-retention. It lists the gaps that the operator has accepted after a restore, but they do not change the exit code.`,
+retention. It lists the gaps that the operator has accepted after a restore, but they do not change the exit code.
+If the organisation has moved from another ledger, --archive also checks the anchors from before the move.`,
 		Example: "  quorate serve audit verify trail.jsonl --node https://node.example --policy policy",
 		Args:    cobra.MaximumNArgs(1),
 	}
 	var svc cli.Service
 	svc.Flags(cmd)
+	archive := cmd.Flags().String("archive", "", "directory with the anchors from before a move, such as DIR/archive")
 	return cli.Query(cmd, new(cli.Remote),
 		func(cmd *cobra.Command, c *client.Client, args []string) (report *audittrail.Report, err error) {
+			anchors := anchorSource{c, *archive}
 			if len(args) == 1 {
-				report, err = verifyExport(cmd.Context(), c, args[0])
+				report, err = verifyExport(cmd.Context(), anchors, args[0])
 			} else {
-				report, err = verifyService(cmd.Context(), c, &svc)
+				report, err = verifyService(cmd.Context(), anchors, &svc)
 			}
 			if err != nil {
 				return nil, err
@@ -124,11 +127,21 @@ retention. It lists the gaps that the operator has accepted after a restore, but
 		}, printReport)
 }
 
-func anchorsOf(c *client.Client, h audittrail.Header) audittrail.Ledger {
-	return audittrail.Connection{Client: c, Organisation: h.Organisation, Trail: h.Trail}
+// An anchorSource is a ledger, and perhaps the archive of the ledger before it.
+type anchorSource struct {
+	client  *client.Client
+	archive string
 }
 
-func verifyExport(ctx context.Context, c *client.Client, path string) (*audittrail.Report, error) {
+func (s anchorSource) of(h audittrail.Header) audittrail.Ledger {
+	l := audittrail.Connection{Client: s.client, Organisation: h.Organisation, Trail: h.Trail}
+	if s.archive != "" {
+		return audittrail.Archived{Ledger: l, Dir: s.archive}
+	}
+	return l
+}
+
+func verifyExport(ctx context.Context, anchors anchorSource, path string) (*audittrail.Report, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, input.Usage(err)
@@ -138,10 +151,10 @@ func verifyExport(ctx context.Context, c *client.Client, path string) (*audittra
 	if err != nil {
 		return nil, err
 	}
-	return audittrail.Verify(ctx, anchorsOf(c, h), h, records)
+	return audittrail.Verify(ctx, anchors.of(h), h, records)
 }
 
-func verifyService(ctx context.Context, c *client.Client, svc *cli.Service) (*audittrail.Report, error) {
+func verifyService(ctx context.Context, anchors anchorSource, svc *cli.Service) (*audittrail.Report, error) {
 	api, err := svc.Client()
 	if err != nil {
 		return nil, err
@@ -151,12 +164,12 @@ func verifyService(ctx context.Context, c *client.Client, svc *cli.Service) (*au
 		return nil, err
 	}
 	// The records are fetched after this, so they must include all that is anchored now, whatever the service says.
-	latest, err := anchorsOf(c, h).Latest(ctx)
+	latest, err := anchors.of(h).Latest(ctx)
 	if err != nil {
 		return nil, err
 	}
 	h.Anchor = latest.Number
-	return audittrail.Verify(ctx, anchorsOf(c, h), h, records)
+	return audittrail.Verify(ctx, anchors.of(h), h, records)
 }
 
 func printReport(w io.Writer, r *audittrail.Report) error {
@@ -169,6 +182,10 @@ func printReport(w io.Writer, r *audittrail.Report) error {
 	}
 	if r.Later > 0 {
 		cli.PrintLine(w, "the export does not cover the ledger's last %s", cli.Count(r.Later, "anchor"))
+	}
+	if r.LacksArchive {
+		cli.PrintLine(w, "the trail came from another ledger; give --archive to check its earlier anchors, "+
+			"which also account for purged records")
 	}
 	for _, gap := range r.Gaps {
 		cli.PrintLine(w, "accepted gap: a restore lost %s in the period %s",

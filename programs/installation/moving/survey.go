@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/policies/standard"
@@ -121,20 +120,15 @@ func count(n int, noun, rest string) []Line {
 	return []Line{fmt.Sprintf("%d %ss%s", n, noun, rest)}
 }
 
-// addContractsAndRules lists the admission rules, the owner's contracts, and the standard contracts that have data. It
-// leaves out the identity contracts, whose data the service copies or lists.
+// addContractsAndRules lists the admission rules, the owner's contracts, and the standard contracts that have data.
 func (inv *Inventory) addContractsAndRules(ctx context.Context, old record.Reader) error {
-	_, identity := access.Standard(ledger.RoleOperator)
 	contracts := scan(ctx, old, record.KindContract, nil, func(_ []byte, c *record.Contract) error {
 		if !slices.ContainsFunc(standard.All(), func(s standard.Contract) bool { return s.Name == c.Name }) {
 			inv.Stays = append(inv.Stays, fmt.Sprintf("the contract %s and its data", c.Name))
 			return nil
 		}
-		if slices.ContainsFunc(identity, func(r ledger.InitialRole) bool { return r.Contract == c.Name }) {
-			return nil
-		}
 		for _, err := range old.Records(ctx, record.KindValue, record.ContractKey(c.Name, nil), nil) {
-			inv.Stays = append(inv.Stays, "the data of the contract "+c.Name)
+			inv.addData(c.Name)
 			return err
 		}
 		return nil
@@ -151,4 +145,20 @@ func (inv *Inventory) addContractsAndRules(ctx context.Context, old record.Reade
 	})
 	inv.Stays = append(inv.Stays, count(active, "admission rule", "; the consortium's rules apply instead")...)
 	return cmp.Or(contracts, rules)
+}
+
+// addData says what becomes of the data of a standard contract.
+func (inv *Inventory) addData(contract string) {
+	switch contract {
+	case "audit", "match", "numbers": // The service publishes these again.
+	case "persons":
+		inv.Changes = append(inv.Changes, "people: each gets a new DID, signs in again and is asked for consent again")
+	case "apps":
+		inv.Changes = append(inv.Changes,
+			"apps: unless one is exempt or requires a group, it will admit other mobile operators' subscribers")
+	case "endpoints":
+		inv.Stays = append(inv.Stays, "the data of the contract endpoints, apart from the service's issuer and keys")
+	default:
+		inv.Stays = append(inv.Stays, "the data of the contract "+contract)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/identity/apps"
@@ -51,6 +52,12 @@ func contracts() []string {
 // Hook returns the hook that Mount needs in the service's mirror.
 func Hook() mirror.Hook { return registry.Hook(contracts()) }
 
+// Consortium returns the name that a ledger has in DIDs.
+func Consortium(c *client.Client) string {
+	name, _, _ := strings.Cut(c.Trust().Policy().Origin, "/") // An origin is CONSORTIUM/CHANNEL/NUMBER.
+	return name
+}
+
 // Mount is a component.Mount.
 func (c *Component) Mount(ctx context.Context, env *component.Env) error {
 	var s settings
@@ -68,9 +75,8 @@ func (c *Component) Mount(ctx context.Context, env *component.Env) error {
 	if err := c.mountWebhook(ctx, env, s.WebhookURL); err != nil {
 		return err
 	}
-	consortium, _, _ := strings.Cut(env.Ledger.Trust().Policy().Origin, "/") // An origin is CONSORTIUM/CHANNEL/NUMBER.
-	service, err := person.New(person.Config{DB: env.DB, Ledger: ledger, Consortium: consortium, CoolingOff: coolingOff,
-		Trail: env.Trail, Webhook: c.Webhook, Logger: env.Logger, Now: env.Now})
+	service, err := person.New(person.Config{DB: env.DB, Ledger: ledger, Consortium: Consortium(env.Ledger),
+		CoolingOff: coolingOff, Trail: env.Trail, Webhook: c.Webhook, Logger: env.Logger, Now: env.Now})
 	if err != nil {
 		return err
 	}

@@ -148,7 +148,7 @@ CREATE INDEX acme_orders_serial ON acme_orders (serial) WHERE serial IS NOT NULL
 CREATE UNIQUE INDEX acme_orders_replaces ON acme_orders (replaces) WHERE replaces IS NOT NULL;
 
 -- Subscribers (identity/person). Any other table with personal data must reference persons with ON DELETE CASCADE, so
--- that erasure covers it.
+-- that erasure covers it. It also needs ON UPDATE CASCADE, because a move to another ledger changes the DIDs.
 
 CREATE TABLE persons (
     did           TEXT PRIMARY KEY,
@@ -167,7 +167,7 @@ CREATE INDEX persons_by_id ON persons (lower(local_id)) WHERE local_id IS NOT NU
 
 -- The store.Terms of a person's names and email address, by which an admin finds them.
 CREATE TABLE person_terms (
-    did  TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    did  TEXT NOT NULL REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
     term TEXT NOT NULL,
     PRIMARY KEY (did, term)
 );
@@ -175,17 +175,25 @@ CREATE INDEX person_terms_by_term ON person_terms (term);
 
 -- The bodies behind commitments. The ledger says which one is current. A person has several only around a change.
 CREATE TABLE person_records (
-    did        TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    did        TEXT NOT NULL REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
     commitment BYTEA NOT NULL,
     version    BIGINT NOT NULL,
     body       TEXT NOT NULL, -- JSON
     PRIMARY KEY (did, commitment)
 );
 
+-- The records that a move to another ledger has published there. The table is empty outside such a move.
+CREATE TABLE person_moves (
+    did        TEXT PRIMARY KEY REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
+    nonce      TEXT NOT NULL, -- from which the new id derives; empty if the id stays
+    commitment BYTEA,
+    body       TEXT           -- JSON; NULL if the person stays behind
+);
+
 -- An index of login keys and pseudonyms. A login key counts only if the current record has it too.
 CREATE TABLE person_keys (
     id            TEXT PRIMARY KEY, -- hexadecimal SHA-256 of the SubjectPublicKeyInfo
-    did           TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    did           TEXT NOT NULL REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
     contract      TEXT,             -- of a pseudonym; NULL for a login key
     provider      TEXT NOT NULL DEFAULT '', -- of a pseudonym that only one organisation gets to know
     credential_id BYTEA UNIQUE,     -- of a passkey
@@ -194,7 +202,7 @@ CREATE TABLE person_keys (
 );
 
 CREATE TABLE person_groups (
-    did  TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    did  TEXT NOT NULL REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
     name TEXT NOT NULL,
     PRIMARY KEY (did, name)
 );
@@ -203,7 +211,7 @@ CREATE INDEX person_groups_by_term ON person_groups (lower(name));
 
 CREATE TABLE person_consents (
     id        TEXT PRIMARY KEY,
-    did       TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    did       TEXT NOT NULL REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
     client_id TEXT NOT NULL,
     receipt   TEXT NOT NULL, -- JSON
     issued_at BIGINT NOT NULL,
@@ -237,7 +245,7 @@ CREATE TABLE oidc_keys (
 -- The secrets from which pairwise subject identifiers are derived.
 CREATE TABLE oidc_subjects (
     did    TEXT PRIMARY KEY,
-    person TEXT REFERENCES persons ON DELETE CASCADE, -- the DID again, or NULL for another operator's subscriber
+    person TEXT REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE, -- the DID again, or NULL for a visitor
     secret BYTEA NOT NULL
 );
 CREATE INDEX oidc_subjects_by_person ON oidc_subjects (person);
@@ -278,7 +286,7 @@ CREATE INDEX oidc_logouts_by_recipient ON oidc_logouts (recipient, next_at);
 -- Subscribers whom this operator has released to another one (identity/person). The service deletes their data once the
 -- ledger shows that the other operator has taken over.
 CREATE TABLE person_departures (
-    did     TEXT PRIMARY KEY REFERENCES persons ON DELETE CASCADE,
+    did     TEXT PRIMARY KEY REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
     version BIGINT NOT NULL -- of the record that was released
 );
 
@@ -297,7 +305,7 @@ CREATE TABLE credential_wallets (
     grant_hash     TEXT PRIMARY KEY, -- the hash of the offer's code or of the refresh token
     grant_type     TEXT NOT NULL,    -- says which of the two it is
     expires        BIGINT NOT NULL,
-    did            TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    did            TEXT NOT NULL REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
     login_key      TEXT NOT NULL,    -- the id of the key that asked for the offer; empty if an admin did
     access         TEXT UNIQUE,      -- the hash of the access token
     family         TEXT UNIQUE,      -- the hash of the part that all refresh tokens of the wallet share
@@ -307,7 +315,7 @@ CREATE INDEX credential_wallets_by_person ON credential_wallets (did);
 
 -- How many credentials a person's wallets have fetched on a day.
 CREATE TABLE credential_counts (
-    did    TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    did    TEXT NOT NULL REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
     day    BIGINT NOT NULL,
     issued BIGINT NOT NULL,
     PRIMARY KEY (did, day)
@@ -317,7 +325,7 @@ CREATE TABLE credential_counts (
 -- their credentials and leaves no link to them.
 CREATE TABLE credentials (
     status_index BIGINT PRIMARY KEY,
-    did          TEXT REFERENCES persons ON DELETE SET NULL,
+    did          TEXT REFERENCES persons ON DELETE SET NULL ON UPDATE CASCADE,
     expires      BIGINT NOT NULL
 );
 CREATE INDEX credentials_by_person ON credentials (did);
@@ -359,7 +367,7 @@ CREATE TABLE match_blocklist (
     entries BYTEA
 );
 CREATE TABLE match_subscribers (
-    did     TEXT PRIMARY KEY REFERENCES persons ON DELETE CASCADE,
+    did     TEXT PRIMARY KEY REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
     epoch   BIGINT NOT NULL,
     entries BYTEA NOT NULL
 );
@@ -849,7 +857,7 @@ CREATE TABLE webhook_events (
     lane       TEXT NOT NULL,
     sender     TEXT NOT NULL, -- the app, the person or a keyed hash of the address that caused the event
     type       TEXT NOT NULL,
-    did        TEXT REFERENCES persons ON DELETE CASCADE, -- NULL if the person has been ported away
+    did        TEXT REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE, -- NULL if the person has been ported away
     body       BYTEA NOT NULL,  -- encrypted
     held       BIGINT NOT NULL, -- 1 while it is unknown whether the change that the event reports took effect
     attempts   BIGINT NOT NULL DEFAULT 0,
@@ -864,7 +872,7 @@ CREATE INDEX webhook_events_by_person ON webhook_events (did);
 
 -- When the service must look at a person's record again, because the removal of a passkey is due (identity/person).
 CREATE TABLE person_key_removals (
-    did TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    did TEXT NOT NULL REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
     due BIGINT NOT NULL,
     PRIMARY KEY (did, due)
 );
@@ -872,7 +880,7 @@ CREATE TABLE person_key_removals (
 -- The subscribers whom other operators have named in disclosure requests, for the admins who must decide (identity/oidc).
 CREATE TABLE disclosure_referrals (
     id       TEXT PRIMARY KEY, -- of the request
-    did      TEXT NOT NULL REFERENCES persons ON DELETE CASCADE,
+    did      TEXT NOT NULL REFERENCES persons ON DELETE CASCADE ON UPDATE CASCADE,
     salt     TEXT NOT NULL,
     purge_at BIGINT NOT NULL
 );

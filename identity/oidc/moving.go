@@ -1,0 +1,93 @@
+package oidc
+
+// This file moves an operator's apps and pairwise secrets to another ledger. It needs no Provider, because an operator
+// that has switched login off still has both.
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"time"
+
+	"github.com/quorate-pki/quorate/daemon/store"
+	"github.com/quorate-pki/quorate/daemon/store/secrets"
+	"github.com/quorate-pki/quorate/identity/apps"
+	"github.com/quorate-pki/quorate/identity/apps/site"
+	"github.com/quorate-pki/quorate/identity/person"
+	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/reason"
+)
+
+// CopyApps registers the apps in a database on another ledger, as their old ledger has them. It can be repeated.
+//
+// It calls left for an app whose id another operator has taken. That app's row stays, and authenticates nobody, because
+// a row counts only if the ledger names this operator.
+func CopyApps(ctx context.Context, db *sql.DB, from, to registry.Ledger, left func(what, why string)) error {
+	for after := ""; ; {
+		ids, err := store.Collect(ctx, db, store.Single[string],
+			`SELECT id FROM oidc_clients WHERE id > $1 ORDER BY id LIMIT 1000`, after)
+		if err != nil || len(ids) == 0 {
+			return store.Wrap("listing the apps", err)
+		}
+		for _, after = range ids {
+			app, err := apps.Lookup(from, after)
+			if is(err, reason.UnknownApp) { // It was removed, or never registered.
+				continue
+			}
+			if err == nil {
+				err = apps.Register(ctx, to, *app)
+			}
+			if err == nil && app.Rotations > 0 { // Otherwise a restored row would bring a replaced secret back.
+				err = apps.Rotate(ctx, to, app.ID, app.Rotations)
+			}
+			if registry.Refused(err, apps.OtherOperator) {
+				left(fmt.Sprintf("the app %q (%s)", app.Name, app.ID), "another operator has taken its client id; "+
+					"register it again with the sector "+app.Sector+", which keeps every sub")
+			} else if err != nil {
+				return fmt.Errorf("registering the app %s: %w", after, err)
+			}
+		}
+	}
+}
+
+// Switch ends all logins in the database of a stopped service, and then runs [person.Switch] so that every sub stays.
+// The logins must end because their consents are not on the new ledger. The apps get their notices once the service
+// runs again. Switch can be repeated.
+func Switch(ctx context.Context, db *sql.DB, vault *secrets.Store, consortium string, now func() time.Time) error {
+	lq := &logoutQueue{cfg: &Config{Now: now}, sessions: &sessions{now: now}}
+	for more := true; more; {
+		err := store.Transact(ctx, db, func(tx *store.Tx) error {
+			page, err := store.Collect(ctx, tx, newSession, selectSessions+`did IS NOT NULL ORDER BY did LIMIT 1000`,
+				now().UnixMilli())
+			lq.end(tx, page, false)
+			if more = len(page) > 0; !more {
+				EndSessions(tx) // No app knows of the remaining ones as a person's login.
+				site.CheckAgain(tx)
+			}
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("ending the logins: %w", err)
+		}
+	}
+	return person.Switch(ctx, db, consortium, func(tx *store.Tx, old, did string) {
+		tx.Fail(renameSubject(tx, vault, old, did))
+	})
+}
+
+// renameSubject encrypts a person's pairwise secret for their new DID, if they have one.
+func renameSubject(tx *store.Tx, vault *secrets.Store, old, did string) error {
+	var secret []byte
+	found, err := tx.Row(`SELECT secret FROM oidc_subjects WHERE did = $1`, []any{old}, &secret)
+	if !found {
+		return err
+	}
+	if secret, err = vault.Decrypt("oidc_subjects.secret", old, secret); err != nil {
+		return fmt.Errorf("%s: %w", old, err)
+	}
+	secret, err = vault.Encrypt(tx.Context(), tx, "oidc_subjects.secret", did, secret)
+	if err == nil {
+		tx.Change(`UPDATE oidc_subjects SET did = $2, secret = $3 WHERE did = $1`, old, did, secret)
+	}
+	return err
+}
