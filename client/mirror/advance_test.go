@@ -6,7 +6,12 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,6 +89,22 @@ func TestStatusInAdvance(t *testing.T) {
 	}
 	if h := testkit.Must(n.Client.HistoryOf(ctx, devnettest.KeyID(t, suspended), 0)); !h.Certificates[0].InAdvance {
 		t.Errorf("the suspended device has the status %+v", h.Certificates[0])
+	}
+
+	// A node cannot pass the stolen key off as the device's current one.
+	var override atomic.Pointer[http.HandlerFunc]
+	deceived := behind(t, n.Net, &override)
+	lie := devnettest.KeyID(t, stolen)
+	override.Store(new(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		query := strings.NewReader(fmt.Sprintf(`{"ids":["%x"]}`, lie))
+		if resp, err := http.Post(n.Nodes[0]+r.URL.Path, "application/json", query); err == nil {
+			defer resp.Body.Close()
+			_, _ = io.Copy(w, resp.Body)
+		}
+	})))
+	if _, err := deceived.Devices(ctx, []ledger.Hash{*device.Effects.Device}); err == nil ||
+		!strings.Contains(err.Error(), "got another") {
+		t.Errorf("a device with a key that has not claimed it: %v", err)
 	}
 }
 

@@ -193,7 +193,7 @@ func TestDeviceVersions(t *testing.T) {
 }
 
 func TestStatusInAdvance(t *testing.T) {
-	const id = "did:quorate:quorate.example:device:acme-cells:ACME-1"
+	const id = "did:quorate:test.example:device:acme-cells:ACME-1"
 	w := newWorld(t)
 	inAdvance := func(action ledger.Action, why uint64, key string) {
 		w.do(ledger.OpAdvanceStatus, ledger.AdvanceStatus{
