@@ -9,15 +9,17 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/testkit"
@@ -92,16 +94,18 @@ func TestStatusInAdvance(t *testing.T) {
 	}
 
 	// A node cannot pass the stolen key off as the device's current one.
-	var override atomic.Pointer[http.HandlerFunc]
-	deceived := behind(t, n.Net, &override)
-	lie := devnettest.KeyID(t, stolen)
-	override.Store(new(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		query := strings.NewReader(fmt.Sprintf(`{"ids":["%x"]}`, lie))
-		if resp, err := http.Post(n.Nodes[0]+r.URL.Path, "application/json", query); err == nil {
-			defer resp.Body.Close()
-			_, _ = io.Copy(w, resp.Body)
+	proxy := testkit.Proxy(testkit.Must(url.Parse(n.Nodes[0])))
+	liar := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/devices") {
+			query := fmt.Sprintf(`{"ids":["%x"]}`, devnettest.KeyID(t, stolen))
+			r.Body, r.ContentLength = io.NopCloser(strings.NewReader(query)), int64(len(query))
 		}
-	})))
+		proxy.ServeHTTP(w, r)
+	}))
+	defer liar.Close()
+	deceived := testkit.Must(client.New(client.Config{
+		Nodes: []string{liar.URL}, Policy: testkit.Must(input.ReadPolicy(n.Policy)),
+	}))
 	if _, err := deceived.Devices(ctx, []ledger.Hash{*device.Effects.Device}); err == nil ||
 		!strings.Contains(err.Error(), "got another") {
 		t.Errorf("a device with a key that has not claimed it: %v", err)

@@ -23,7 +23,8 @@ func (t Translator) Detail(label, value string) Cell {
 		return Mono(t.List(strings.Split(value, ", ")))
 	case "title":
 		return Mono(t.ProposalTitle(value))
-	case "devices", "keys", "certificates", "hashes", "DNS name", "valid": // An offer's summary has a heading and a list.
+	case "devices", "keys", "certificates", "hashes", "DNS name", "valid":
+		// The summary of an offer has a heading and a list.
 		if heading, list, ok := strings.Cut(value, ": "); ok {
 			return Mono(t.phrase(heading, "%s of %s, held by %s", "%s of no known device", "%s in all", "%s in %s",
 				"%s in no known DNS namespace", "%s of unpublished targets", "%s × %s to %s") + ": " + list)

@@ -30,16 +30,16 @@ func tbsOf(der []byte) ledger.Hash {
 	return ledger.Sum(testkit.Must(x509.ParseCertificate(der)).RawTBSCertificate)
 }
 
-func (x *chain) keyInAdvance(org, key string, why uint64) []byte {
+func keyInAdvance(x *operatorChain, org, key string, why uint64) []byte {
 	return inAdvance(x.org(org), ledger.ScopeKey, ledger.Sum(x.c.SPKI(key)), why)
 }
 
-func (x *chain) certificateInAdvance(org string, der []byte, why uint64) []byte {
+func certificateInAdvance(x *operatorChain, org string, der []byte, why uint64) []byte {
 	return inAdvance(x.org(org), ledger.ScopeCertificate, tbsOf(der), why)
 }
 
 // wantStart publishes a certificate, and checks its first status in the status bits and in its log entry.
-func (x *operatorChain) wantStart(want ledger.Status, der []byte) uint64 {
+func wantStart(x *operatorChain, want ledger.Status, der []byte) uint64 {
 	x.t.Helper()
 	index := x.wantAccepted(ledgertest.Publish(der), acmeLine)
 	if e := x.effectsAt(index); x.status(index) != want || e.FirstStatus() != want {
@@ -51,19 +51,19 @@ func (x *operatorChain) wantStart(want ledger.Status, der []byte) uint64 {
 func TestAdvanceRevocation(t *testing.T) {
 	x := startOperators(t, nil)
 	der := x.c.Device("ACME-2", dns, 0)
-	revoke := x.certificateInAdvance("acme-cells", der, ledger.Superseded)
+	revoke := certificateInAdvance(x, "acme-cells", der, ledger.Superseded)
 	for _, signers := range []string{adminOne, acmeLine, one, quorum} {
 		x.wantResult(reason.NotAuthorised, revoke, signers)
 	}
-	x.wantResult(reason.BadReason, x.certificateInAdvance("acme-cells", der, ledger.CACompromise), acme)
-	suspend := x.certificateInAdvance("acme-cells", der, onHold)
+	x.wantResult(reason.BadReason, certificateInAdvance(x, "acme-cells", der, ledger.CACompromise), acme)
+	suspend := certificateInAdvance(x, "acme-cells", der, onHold)
 	x.wantAccepted(suspend, acme)
 	x.wantResult(reason.AlreadySuspended, suspend, acme)
 	cause := x.wantAccepted(revoke, acme)
 	x.wantResult(reason.AlreadyRevoked, revoke, acme)
 	x.wantResult(reason.AlreadyRevoked, suspend, acme)
 
-	index := x.wantStart(ledger.Revoked, der)
+	index := wantStart(x, ledger.Revoked, der)
 	want := record.EntryStatus{Status: ledger.Revoked, Cause: cause, Since: x.effectsAt(cause).Time,
 		Reason: ledger.Superseded, Authority: ledger.ByOwner}
 	if k := x.keyRecord("ACME-2"); k.Certificates[0].EntryStatus != want || k.Blocklisted {
@@ -71,7 +71,7 @@ func TestAdvanceRevocation(t *testing.T) {
 	}
 	x.wantResult(reason.AlreadyRevoked, revoke, acme)
 	x.wantResult(reason.NotSuspended, x.change("ACME-2", on(index, ledger.Resume, offHold)), acme)
-	x.wantStart(ledger.Good, x.c.Device("ACME-2", dns, 1))
+	wantStart(x, ledger.Good, x.c.Device("ACME-2", dns, 1))
 }
 
 func TestAdvanceStatusOfAPublishedTarget(t *testing.T) {
@@ -82,12 +82,12 @@ func TestAdvanceStatusOfAPublishedTarget(t *testing.T) {
 		body    []byte
 		signers string
 	}{
-		{x.certificateInAdvance("acme-cells", ledger.PublishedIn(x.all[x.identity]), ledger.Superseded), acme},
-		{x.keyInAdvance("acme-cells", "device/ACME-1", ledger.KeyCompromise), acme},
-		{x.keyInAdvance("acme-cells", acmeLine, ledger.KeyCompromise), acme},
-		{x.keyInAdvance("op-one", "device/ACME-1", onHold), one}, // It holds the device.
-		{x.keyInAdvance("op-one", "device/server", ledger.KeyCompromise), one},
-		{x.certificateInAdvance("op-one", certificateIn(issue), onHold), one},
+		{certificateInAdvance(x, "acme-cells", ledger.PublishedIn(x.all[x.identity]), ledger.Superseded), acme},
+		{keyInAdvance(x, "acme-cells", "device/ACME-1", ledger.KeyCompromise), acme},
+		{keyInAdvance(x, "acme-cells", acmeLine, ledger.KeyCompromise), acme},
+		{keyInAdvance(x, "op-one", "device/ACME-1", onHold), one}, // It holds the device.
+		{keyInAdvance(x, "op-one", "device/server", ledger.KeyCompromise), one},
+		{certificateInAdvance(x, "op-one", certificateIn(issue), onHold), one},
 	} {
 		x.wantResult(reason.TargetPublished, c.body, c.signers)
 	}
@@ -102,19 +102,19 @@ func TestAdvanceStatusBindsOnlyItsOrganisation(t *testing.T) {
 	x := startOperators(t, nil)
 	der, issue := x.c.Device("ACME-2", dns, 0), x.request("op-one", "", "server", nil)
 	for _, body := range [][]byte{
-		x.certificateInAdvance("op-two", der, ledger.Superseded),
-		x.certificateInAdvance("op-two", certificateIn(issue), ledger.Superseded),
-		x.keyInAdvance("op-two", "device/ACME-1", ledger.KeyCompromise),
-		x.keyInAdvance("op-two", "device/ACME-1b", ledger.KeyCompromise),
-		x.keyInAdvance("op-two", "device/ACME-2", ledger.KeyCompromise),
-		x.keyInAdvance("op-two", "device/server", ledger.KeyCompromise),
+		certificateInAdvance(x, "op-two", der, ledger.Superseded),
+		certificateInAdvance(x, "op-two", certificateIn(issue), ledger.Superseded),
+		keyInAdvance(x, "op-two", "device/ACME-1", ledger.KeyCompromise),
+		keyInAdvance(x, "op-two", "device/ACME-1b", ledger.KeyCompromise),
+		keyInAdvance(x, "op-two", "device/ACME-2", ledger.KeyCompromise),
+		keyInAdvance(x, "op-two", "device/server", ledger.KeyCompromise),
 	} {
 		x.wantAccepted(body, two)
 	}
 	if x.status(x.identity) != ledger.Good {
 		t.Error("another organisation's certificate has changed")
 	}
-	x.wantStart(ledger.Good, der)
+	wantStart(x, ledger.Good, der)
 	x.issued = append(x.issued, x.wantAccepted(issue, serviceOne))
 	x.expect("good")
 	x.mustStep(x.rekey("ACME-1", "ACME-1b"), "ACME-1", "acme-cells/line device/ACME-1")
@@ -125,12 +125,12 @@ func TestAdvanceStatusBindsOnlyItsOrganisation(t *testing.T) {
 func TestAdvanceRevocationClaimsNoSerial(t *testing.T) {
 	x := startOperators(t, nil)
 	of := func(key string, variant int) []byte { return x.c.DeviceKey("ACME-2", dns, "device/"+key, variant) }
-	x.wantAccepted(x.keyInAdvance("acme-cells", "device/first", ledger.KeyCompromise), acme)
-	x.wantAccepted(x.certificateInAdvance("acme-cells", of("second", 0), ledger.Superseded), acme)
-	x.wantStart(ledger.Revoked, of("first", 0))
-	current := x.wantStart(ledger.Good, of("third", 0))
-	x.wantStart(ledger.Revoked, of("second", 0))
-	x.wantStart(ledger.Revoked, of("first", 1))
+	x.wantAccepted(keyInAdvance(x, "acme-cells", "device/first", ledger.KeyCompromise), acme)
+	x.wantAccepted(certificateInAdvance(x, "acme-cells", of("second", 0), ledger.Superseded), acme)
+	wantStart(x, ledger.Revoked, of("first", 0))
+	current := wantStart(x, ledger.Good, of("third", 0))
+	wantStart(x, ledger.Revoked, of("second", 0))
+	wantStart(x, ledger.Revoked, of("first", 1))
 	if !x.keyRecord("first").Blocklisted {
 		t.Error("the revoked key is not blocklisted")
 	}
@@ -147,10 +147,10 @@ func TestAdvanceRevocationClaimsNoSerial(t *testing.T) {
 
 func TestAdvanceSuspension(t *testing.T) {
 	x := startOperators(t, nil)
-	suspend := x.keyInAdvance("acme-cells", "device/ACME-2", onHold)
+	suspend := keyInAdvance(x, "acme-cells", "device/ACME-2", onHold)
 	x.wantAccepted(suspend, acme)
-	first := x.wantStart(ledger.Suspended, x.c.Device("ACME-2", dns, 0))
-	x.wantStart(ledger.Suspended, x.c.Device("ACME-2", dns, 1))
+	first := wantStart(x, ledger.Suspended, x.c.Device("ACME-2", dns, 0))
+	wantStart(x, ledger.Suspended, x.c.Device("ACME-2", dns, 1))
 	x.wantResult(reason.DeviceHasAnotherKey, ledgertest.Publish(x.c.DeviceKey("ACME-2", dns, "other", 0)), acmeLine)
 	x.wantResult(reason.KeySuspended, x.body(&ledger.Transfer{To: x.org("op-one")}, "ACME-2"), acme+" "+one)
 	x.wantResult(reason.HigherAuthority, x.compromise("ACME-2", on(first, ledger.Resume, offHold)), "device/ACME-2")
@@ -159,21 +159,21 @@ func TestAdvanceSuspension(t *testing.T) {
 		t.Error("the certificate is not resumed")
 	}
 	x.wantResult(reason.TargetPublished, suspend, acme)
-	x.wantStart(ledger.Good, x.c.Device("ACME-2", dns, 2))
+	wantStart(x, ledger.Good, x.c.Device("ACME-2", dns, 2))
 
 	// The owner must not get a certificate that it could resume while a quorum has suspended the key.
 	x.wantAccepted(x.change("ACME-2", onKey(ledger.Suspend, onHold)), quorum)
 	der := x.c.Device("ACME-2", dns, 3)
-	x.wantAccepted(x.certificateInAdvance("acme-cells", der, onHold), acme)
+	x.wantAccepted(certificateInAdvance(x, "acme-cells", der, onHold), acme)
 	x.wantResult(reason.KeySuspended, ledgertest.Publish(der), acmeLine)
 }
 
 func TestAdvanceStatusOfOperatorCertificates(t *testing.T) {
 	x := startOperators(t, nil)
 	revoked := x.request("op-one", "ACME-1", "a", nil)
-	x.wantAccepted(x.certificateInAdvance("op-one", certificateIn(revoked), ledger.Cessation), one)
-	x.wantAccepted(x.keyInAdvance("op-one", "device/b", ledger.KeyCompromise), one)
-	x.wantAccepted(x.keyInAdvance("op-one", "device/c", onHold), one)
+	x.wantAccepted(certificateInAdvance(x, "op-one", certificateIn(revoked), ledger.Cessation), one)
+	x.wantAccepted(keyInAdvance(x, "op-one", "device/b", ledger.KeyCompromise), one)
+	x.wantAccepted(keyInAdvance(x, "op-one", "device/c", onHold), one)
 	x.issued = append(x.issued, x.wantAccepted(revoked, serviceOne))
 	x.mustIssue("", "b")
 	suspended := x.mustIssue("ACME-1", "c")
@@ -186,7 +186,7 @@ func TestAdvanceStatusOfOperatorCertificates(t *testing.T) {
 	x.expect("revoked revoked good good")
 
 	identity := x.c.Device("ACME-1", dns, 1)
-	x.wantAccepted(x.certificateInAdvance("acme-cells", identity, onHold), acme)
+	x.wantAccepted(certificateInAdvance(x, "acme-cells", identity, onHold), acme)
 	x.wantResult(reason.StatusInAdvance, ledgertest.Publish(identity), acmeLine)
 }
 
@@ -195,10 +195,10 @@ func TestAdvanceStatusRefusesOtherUses(t *testing.T) {
 		x := startOperators(t, nil)
 		vendor := x.org("acme-cells")
 		for _, key := range []string{"device/stolen", "stolen-line", "stolen-ca"} {
-			x.wantAccepted(x.keyInAdvance("acme-cells", key, why), acme)
+			x.wantAccepted(keyInAdvance(x, "acme-cells", key, why), acme)
 		}
 		other := x.rekey("ACME-1", "other")
-		x.wantAccepted(x.certificateInAdvance("acme-cells", other.Certificate, why), acme)
+		x.wantAccepted(certificateInAdvance(x, "acme-cells", other.Certificate, why), acme)
 		for _, rekey := range []*ledger.Rekey{x.rekey("ACME-1", "stolen"), other} {
 			x.wantResult(reason.StatusInAdvance, x.body(rekey, "ACME-1"), "acme-cells/line device/ACME-1")
 		}
@@ -206,11 +206,11 @@ func TestAdvanceStatusRefusesOtherUses(t *testing.T) {
 		x.wantResult(reason.StatusInAdvance, ledger.EncodeBody(ledger.OpLineKey, line), acme)
 		x.wantResult(reason.StatusInAdvance, x.c.Register(x.c.Authority("stolen-ca"), "stolen-ca", vendor), acme)
 
-		x.wantAccepted(x.keyInAdvance("op-one", "device/ACME-2", why), one)
+		x.wantAccepted(keyInAdvance(x, "op-one", "device/ACME-2", why), one)
 		x.wantResult(reason.StatusInAdvance, ledger.EncodeBody(ledger.OpForeign, ledger.Foreign{
 			Operator: x.org("op-one"), Vendor: "foreign-x", Serial: "X-1", Profile: 1, SPKI: x.c.SPKI("device/ACME-2"),
 		}), serviceOne)
-		x.wantStart(ledger.Good, x.c.Device("ACME-2", dns, 0))
+		wantStart(x, ledger.Good, x.c.Device("ACME-2", dns, 0))
 		x.mustStep(&ledger.Transfer{To: x.org("op-one")}, "ACME-2", acme, one)
 		x.wantResult(reason.StatusInAdvance, x.body(x.attested("ACME-2"), "ACME-2"), one)
 	}
@@ -221,13 +221,13 @@ func TestAdvanceStatusUsesTheQuota(t *testing.T) {
 	quota := orgChange(x.chain, "acme-cells", func(c *ledger.OrganisationChange) { c.QuotaTotal = new(uint64(2)) })
 	x.wantState(x.decide(x.proposal(1, quota)), ledger.ProposalInForce)
 	der := x.c.Device("ACME-1", dns, 0)
-	x.wantAccepted(x.certificateInAdvance("acme-cells", der, onHold), acme)
-	x.wantAccepted(x.keyInAdvance("acme-cells", "device/ACME-2", ledger.KeyCompromise), acme)
-	beyond := x.keyInAdvance("acme-cells", "device/ACME-3", ledger.KeyCompromise)
+	x.wantAccepted(certificateInAdvance(x, "acme-cells", der, onHold), acme)
+	x.wantAccepted(keyInAdvance(x, "acme-cells", "device/ACME-2", ledger.KeyCompromise), acme)
+	beyond := keyInAdvance(x, "acme-cells", "device/ACME-3", ledger.KeyCompromise)
 	x.wantResult(reason.QuotaTotal, beyond, acme)
-	x.wantAccepted(x.certificateInAdvance("acme-cells", der, ledger.Cessation), acme)
-	x.wantStart(ledger.Revoked, der)
-	x.wantStart(ledger.Revoked, x.c.Device("ACME-2", dns, 0))
+	x.wantAccepted(certificateInAdvance(x, "acme-cells", der, ledger.Cessation), acme)
+	wantStart(x, ledger.Revoked, der)
+	wantStart(x, ledger.Revoked, x.c.Device("ACME-2", dns, 0))
 	x.wantResult(reason.QuotaTotal, ledgertest.Publish(x.c.Device("ACME-2", dns, 1)), acmeLine)
 	owner := x.org("acme-cells")
 	var u record.Usage
@@ -242,9 +242,9 @@ func TestAdvanceStatusUsesTheQuota(t *testing.T) {
 
 // TestFoldChecksTheFirstStatus gives Fold a publication that hides or changes its status in advance.
 func TestFoldChecksTheFirstStatus(t *testing.T) {
-	x := start(t, 4, plenty, nil)
+	x := &operatorChain{chain: start(t, 4, plenty, nil)}
 	der := x.c.Device("ACME-1", dns, 0)
-	expect(t, x.one(x.certificateInAdvance("acme-cells", der, ledger.Cessation), adminOne, adminTwo), reason.Accepted)
+	expect(t, x.one(certificateInAdvance(x, "acme-cells", der, ledger.Cessation), adminOne, adminTwo), reason.Accepted)
 	honest := testkit.Must(state.Execute(x.head, x.next(x.tx([][]byte{ledgertest.Publish(der)}, acmeLine)), facts))
 	for name, edit := range map[string]func(*ledger.Effects){
 		"good":           func(e *ledger.Effects) { e.Advance, e.Runs[0].Status = nil, ledger.Good },
