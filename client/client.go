@@ -283,12 +283,9 @@ func (c *Client) Tile(ctx context.Context, t tlog.Tile) (data []byte, err error)
 	return data, err
 }
 
+// tilePath names log 0, which every node has. After a restore, the log in the trust policy may not exist.
 func (c *Client) tilePath(t tlog.Tile) string {
-	number := uint64(0)
-	if trust := c.Trust(); trust != nil {
-		_, number, _ = tlog.LogNumber(trust.File().Origin)
-	}
-	return fmt.Sprintf("/log/%s/%d/%s", url.PathEscape(c.cfg.Channel), number, t.Path())
+	return fmt.Sprintf("/log/%s/0/%s", url.PathEscape(c.cfg.Channel), t.Path())
 }
 
 // tileWait is how long Tile retries a busy node. A node serves few entry bundles at a time to one address, which other

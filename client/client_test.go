@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -15,6 +16,9 @@ import (
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/api"
+	"github.com/quorate-pki/quorate/ledger/ledgertest"
+	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -59,6 +63,19 @@ func TestServerThatIsNotANode(t *testing.T) {
 	if data, err := cl.Entry(t.Context(), 7); err != nil || string(data) != "entry" {
 		t.Errorf("%q, %v", data, err)
 	}
+}
+
+// TestPolicyNamesALaterLog reads a tile with a trust policy from before a restore, which has opened a lower log.
+func TestPolicyNamesALaterLog(t *testing.T) {
+	c := ledgertest.Bootstrap(1, 1)
+	log := ledgertest.NewChronicle(c)
+	log.Cosign(ledgertest.Start, "ca-a")
+	node := httptest.NewServer(api.New(api.Config{Channel: c.Set.Channel, Reader: log, Epochs: log,
+		Logger: slog.New(slog.DiscardHandler)}))
+	defer node.Close()
+	cl := testkit.Must(client.New(client.Config{Nodes: []string{node.URL}, Policy: c.Set.PolicyOfKind(false, 20, 0)}))
+	tile, _ := tlog.TileAt(tlog.EntriesLevel, 0, testkit.Must(cl.Head(t.Context())).Size)
+	testkit.Must(cl.Tile(t.Context(), tile))
 }
 
 // TestBusyBesideSilent checks that the client waits for a busy node even if the other nodes do not answer.

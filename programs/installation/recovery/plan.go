@@ -58,7 +58,7 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 }
 
 // nextLog returns the lowest log that a plan should open. As far as the protocol allows, that is above the logs in the
-// known trust policies, because a client with such a policy would not go back to an earlier log.
+// known trust policies, because a receipt from a much later log fits no status.
 func (s *Survey) nextLog() uint64 {
 	seen := min(s.channel.logSeen+ledger.ContinuationGap, s.best.FinalLog()+maxLogGap)
 	return max(s.best.Plan(0).Start.Log+ledger.ContinuationGap, seen, s.own.promises().Sealed+1)
