@@ -258,6 +258,9 @@ func (p *peers) fetchHead(ctx context.Context, peer string) error {
 // waitingForQuorum describes why a node that has just started does not sign yet. It first needs a quorum of members to
 // confirm that it has not signed more than it remembers.
 func (p *peers) waitingForQuorum() string {
+	if why := p.cfg.Network.MissingKey(); why != "" {
+		return why
+	}
 	if p.cfg.Network.Reachability().MayFail < 0 {
 		return "waiting for a quorum"
 	}

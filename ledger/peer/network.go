@@ -98,6 +98,7 @@ type Network struct {
 	names    map[string]string // SPKI -> member name, for the newest set and the previous one
 	followed *ledger.MemberSet // the set that keys comes from
 	incoming map[string]string // member name -> SPKI, for the set passed to AllowPending
+	missing  error             // the result of CheckOwnKey in the last call of FollowIf
 	cert     tls.Certificate
 	open     map[io.Closer]connInfo // everything that Close must close
 	streams  map[string]*streams    // by ALPN name
@@ -225,6 +226,18 @@ func (n *Network) CheckOwnKey(set *ledger.MemberSet) error {
 	return nil
 }
 
+// MissingKey returns a sentence for the node's owner if the last call of [Network.FollowIf] has failed with ErrNoKey,
+// and otherwise "". That is no reason to stop, because one peer can show a signed set that never became active.
+func (n *Network) MissingKey() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.missing == nil {
+		return ""
+	}
+	return fmt.Sprintf("a peer shows that this member has newer keys than the node has (%v); "+
+		"restore a backup from after the rotation", n.missing)
+}
+
 // addOwnKey looks for a key among Config.More, and reports whether it has made a certificate for it. It presents that
 // certificate from now on if the followed set names the key.
 func (n *Network) addOwnKey(wanted []byte) bool {
@@ -254,11 +267,13 @@ func (n *Network) addOwnKey(wanted []byte) bool {
 // ask its members. If the callback returns false, FollowIf switches back, unless Follow was called in the meantime. It
 // reports whether the switch was kept.
 func (n *Network) FollowIf(set, before *ledger.MemberSet, current func() bool) (bool, error) {
+	missing := n.CheckOwnKey(set)
 	n.mu.Lock()
 	keys, names, cert, followed := n.keys, n.names, n.cert, n.followed
+	n.missing = missing
 	n.mu.Unlock()
-	if err := n.CheckOwnKey(set); err != nil {
-		return false, err
+	if missing != nil {
+		return false, missing
 	}
 	if err := n.follow(set, before); err != nil {
 		return false, err

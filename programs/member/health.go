@@ -117,7 +117,7 @@ func (s *nodeStatus) starting(h wire.Health, network *peer.Network) wire.Health 
 	why := "opening the data directory"
 	if network != nil {
 		h.Reachability = cmp.Or(h.Reachability, new(network.Reachability()))
-		why = fmt.Sprintf("waiting for a quorum (%s)", h.Reachability)
+		why = cmp.Or(network.MissingKey(), fmt.Sprintf("waiting for a quorum (%s)", h.Reachability))
 	}
 	h.Error = "starting: " + cmp.Or(h.Error, why)
 	return h
