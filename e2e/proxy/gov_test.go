@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,11 +12,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/member"
 )
 
 // govCases returns the cases for the governance commands.
@@ -133,16 +137,29 @@ func (w *world) followsTrueSet(config, _ string) bool {
 	return code == cli.ExitYes && previous(config) == previous(honest)
 }
 
-// newNodeConfig returns a configuration of ca-a in an empty folder, so that its real node gets no new keys.
+// newNodeConfig returns a configuration of ca-a in a folder without a node, so that its real node gets no new keys.
+// The test confirms them in that node's place, which is also faster.
 func (w *world) newNodeConfig() string {
 	w.t.Helper()
-	dir := w.t.TempDir()
-	config := filepath.Join(dir, "quorate.json")
-	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "state/node/keys"), 0o700),
-		os.WriteFile(config, []byte(`{"node": {"member": "ca-a"}}`), 0o600)); err != nil {
-		w.t.Fatal(err)
+	dir := filepath.Join(w.dir, "rotations")
+	keys := filepath.Join(dir, "state/node/keys")
+	if _, err := os.Stat(keys); errors.Is(err, os.ErrNotExist) {
+		testkit.Check(w.t, os.MkdirAll(keys, 0o700))
+		go confirmKeys(w.t.Context(), keys)
 	}
+	w.serial++
+	config := filepath.Join(dir, fmt.Sprint(w.serial, ".json"))
+	testkit.Check(w.t, os.WriteFile(config, []byte(`{"node": {"member": "ca-a"}}`), 0o600))
 	return config
+}
+
+func confirmKeys(ctx context.Context, dir string) {
+	for daemon.Sleep(ctx, 30*time.Millisecond) {
+		waiting, _ := filepath.Glob(filepath.Join(dir, "*", member.UnopenedName))
+		for _, file := range waiting {
+			_ = os.RemoveAll(filepath.Dir(file))
+		}
+	}
 }
 
 // rewriteProposal returns an alteration that changes a proposal page.

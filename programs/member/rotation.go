@@ -2,10 +2,12 @@ package member
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -29,9 +31,16 @@ import (
 // rotationInterval is how often a node looks for new keys, and for old ones that it can delete.
 const rotationInterval = time.Second
 
+// UnopenedName is the name of a file beside new keys. The running node deletes it once it has opened them.
+const UnopenedName = "unopened"
+
 // AddNextKeys generates six new keys for the node with the key directory dir, and returns their SubjectPublicKeyInfos
 // by purpose. It replaces no key. generate must write name.key, which succeeds the file old, and name.pub.
-func AddNextKeys(dir string, generate func(name, old string, purpose uint64) error) (_ map[uint64][]byte, err error) {
+//
+// Unless wait is 0, the running node must open the keys within that time. After an error, the new files are gone.
+func AddNextKeys(
+	ctx context.Context, dir string, wait time.Duration, generate func(name, old string, purpose uint64) error,
+) (_ map[uint64][]byte, err error) {
 	next, err := os.MkdirTemp(dir, bootstrap.NextKeysPattern)
 	if err != nil {
 		return nil, err
@@ -55,7 +64,26 @@ func AddNextKeys(dir string, generate func(name, old string, purpose uint64) err
 			return nil, err
 		}
 	}
-	return public, durable.SyncDir(dir)
+	if wait > 0 {
+		err = awaitOpened(ctx, next, wait)
+	}
+	return public, errors.Join(err, durable.SyncDir(dir))
+}
+
+// awaitOpened waits until the node has opened the new keys in the directory next. Only the node can tell, because it
+// may run as another user, with other libraries, or from another folder.
+func awaitOpened(ctx context.Context, next string, wait time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	file := filepath.Join(next, UnopenedName)
+	err := os.WriteFile(file, nil, 0o600)
+	for err == nil && daemon.Sleep(ctx, rotationInterval/20) {
+		if _, err = os.Lstat(file); errors.Is(err, os.ErrNotExist) {
+			return nil
+		}
+	}
+	return cmp.Or(err, fmt.Errorf("the node has not opened the new keys in %s within %s, and the ledger would stop "+
+		`without them; start the node, or search its log for "new keys"`, filepath.Dir(next), wait))
 }
 
 // fillIn copies a new key file to the place of an old one that is lost, because a node needs all six to start.
@@ -93,6 +121,19 @@ func (d *keyDirectory) openNext() (err error) {
 			} else {
 				err = errors.Join(err, failed)
 			}
+		}
+	}
+	return err
+}
+
+// confirmNext is like openNext, and also tells the commands that wait in awaitOpened.
+func (d *keyDirectory) confirmNext() error {
+	// A command writes its file after its keys, so the files must be listed first.
+	waiting, _ := fs.Glob(os.DirFS(d.path), bootstrap.NextKeysPattern+"/"+UnopenedName) // The pattern is valid.
+	err := d.openNext()
+	for _, name := range waiting {
+		if err == nil {
+			err = os.Remove(filepath.Join(d.path, name))
 		}
 	}
 	return err
@@ -163,7 +204,7 @@ func publicFile(key string) string { return strings.TrimSuffix(key, ".key") + ".
 func (m *Member) finishRotations(ctx context.Context) {
 	dir := m.cfg.Keys.dir
 	daemon.Every(ctx, m.cfg.Log, "take over the new keys", rotationInterval, func(ctx context.Context) error {
-		if err := dir.openNext(); err != nil {
+		if err := dir.confirmNext(); err != nil {
 			return err
 		}
 		set, err := setNow(ctx, m.Node)

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client/input"
@@ -25,7 +27,9 @@ func generateFile(name, _ string, purpose uint64) error {
 // TestOnlyTheLogRetiresKeys adds keys beside an opened directory, and retires them as the member sets would.
 func TestOnlyTheLogRetiresKeys(t *testing.T) {
 	dir := t.TempDir()
-	add := func() *ledger.Member { return &ledger.Member{Keys: testkit.Must(AddNextKeys(dir, generateFile))} }
+	add := func() *ledger.Member {
+		return &ledger.Member{Keys: testkit.Must(AddNextKeys(t.Context(), dir, 0, generateFile))}
+	}
 	first := add() // It takes the place of lost keys.
 	running := testkit.Must(ReadKeys(dir))
 	second, rejected, third := add(), add(), add()
@@ -64,10 +68,45 @@ func TestOnlyTheLogRetiresKeys(t *testing.T) {
 
 func TestFailedRotationLeavesNothing(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := AddNextKeys(dir, func(string, string, uint64) error { return errors.New("no token") }); err == nil {
+	fails := func(string, string, uint64) error { return errors.New("no token") }
+	if _, err := AddNextKeys(t.Context(), dir, 0, fails); err == nil {
 		t.Fatal("there is no error")
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "*")); len(left) > 0 {
 		t.Errorf("%v are left", left)
 	}
+}
+
+func TestNodeMustOpenNewKeys(t *testing.T) {
+	dir := t.TempDir()
+	testkit.Must(AddNextKeys(t.Context(), dir, 0, generateFile))
+	running := testkit.Must(ReadKeys(dir))
+	add := func(wait time.Duration, generate func(string, string, uint64) error) (err error) {
+		done := make(chan error)
+		go func() {
+			_, err := AddNextKeys(t.Context(), dir, wait, generate)
+			done <- err
+		}()
+		for tick := time.Tick(10 * time.Millisecond); ; {
+			select {
+			case err := <-done:
+				return err
+			case <-tick:
+				_ = running.dir.confirmNext()
+			}
+		}
+	}
+	testkit.Check(t, add(time.Minute, generateFile))
+
+	err := add(300*time.Millisecond, func(name, old string, purpose uint64) error {
+		if purpose != ledger.KeyBlock {
+			return generateFile(name, old, purpose)
+		}
+		return errors.Join(generateFile(name+"-elsewhere", old, purpose),
+			os.Rename(name+"-elsewhere.pub", name+".pub"), os.WriteFile(name+".key", []byte("unreadable"), 0o600))
+	})
+	if err == nil || !strings.Contains(err.Error(), "has not opened the new keys") {
+		t.Errorf("got %v for a key that the node cannot open", err)
+	}
+	testkit.Must(ReadKeys(dir)) // That key is gone, or the node would not start again.
 }

@@ -1,11 +1,13 @@
 package gov
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +20,9 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
 )
+
+// nodePatience is how long the node may take to open its new keys.
+const nodePatience = 30 * time.Second
 
 // rotateFlags holds the flags of "gov member rotate".
 type rotateFlags struct {
@@ -32,7 +37,8 @@ func newMemberRotate() *cobra.Command {
 		Short: "Give your node new keys",
 		Long: `Generate six new keys beside those of your node, propose the member set that has them, and vote for it.
 Run the command on the node's machine, as the node's user or as root. The other members approve the proposal. The
-running node then signs with the new keys, and deletes the old ones after the next block.
+running node then signs with the new keys, and deletes the old ones after the next block. If the ledger needs
+every member, the command first waits until the running node has opened the keys.
 
 To replace your governance key too, give the new one as --signer, and add --out. The command then only writes the
 signed member set to that file. Any member can pass it to quorate gov propose, so this also works if the old key is
@@ -59,7 +65,7 @@ func (f *rotateFlags) run(s *session, _ []string) (*cli.Summary, error) {
 	}
 	var keys map[uint64][]byte
 	err = cli.AsOwner(filepath.Dir(f.config), func() (err error) {
-		keys, err = f.generate(dir)
+		keys, err = f.generate(s.cmd.Context(), dir, now)
 		return err
 	})
 	if err != nil {
@@ -107,8 +113,13 @@ func (f *rotateFlags) node(s *session, now *ledger.MemberSet) (name, dir string,
 	return n.Member, file.Path(installation.NodeKeysDir), nil
 }
 
-// generate adds the new keys to a node's key directory, and returns their public halves by purpose.
-func (f *rotateFlags) generate(dir string) (map[uint64][]byte, error) {
+// generate adds the new keys to a node's key directory, and returns their public halves by purpose. If the other
+// members are a quorum, the node need not run, because it may have lost its keys.
+func (f *rotateFlags) generate(ctx context.Context, dir string, now *ledger.MemberSet) (map[uint64][]byte, error) {
+	var wait time.Duration
+	if now.Quorum == uint64(len(now.Members)) {
+		wait = nodePatience
+	}
 	uris := map[string]string{}
 	for _, text := range f.existing {
 		name, uri, _ := strings.Cut(text, "=")
@@ -117,7 +128,7 @@ func (f *rotateFlags) generate(dir string) (map[uint64][]byte, error) {
 		}
 		uris[name] = uri
 	}
-	return member.AddNextKeys(dir, func(name, old string, purpose uint64) error {
+	return member.AddNextKeys(ctx, dir, wait, func(name, old string, purpose uint64) error {
 		key := cli.NewKeyFile{Name: name, Kind: bootstrap.MemberKeyKind(purpose), URI: uris[filepath.Base(name)],
 			OrFile: true}
 		// The old file could name the token, but a thief who can write it would then choose the library that we load.
