@@ -24,7 +24,16 @@ func (r *reader) proposals() (all []proposal) {
 	return all
 }
 
+// superseded reports whether a pending proposal has a member set that can no longer follow the current one.
+func (r *request) superseded(p proposal) bool {
+	next := p.MemberSet()
+	return p.State.Live() && next != nil && next.Number <= r.members.Number
+}
+
 func (r *request) proposalBadge(p proposal) view.Cell {
+	if r.superseded(p) {
+		return r.Status("superseded")
+	}
 	if p.State.String() == "in-force" {
 		return r.Status("in effect")
 	}
@@ -76,7 +85,7 @@ func proposalsPage(r *request) error {
 
 // approveCommand returns the command with which a member approves a proposal, or "" if the proposal is not open.
 func (r *request) approveCommand(p proposal) string {
-	if p.State != ledger.ProposalOpen {
+	if p.State != ledger.ProposalOpen || r.superseded(p) {
 		return ""
 	}
 	return fmt.Sprintf("quorate gov approve --signer KEY --digest %x %d", p.Digest, p.entry)

@@ -109,6 +109,18 @@ type Proposal struct {
 // Due returns the block time at which an approved proposal takes effect.
 func (p *Proposal) Due() ledger.Millis { return p.Decided + p.Delay }
 
+// MemberSet returns the member set that the proposal would introduce, or nil if it has none.
+func (p *Proposal) MemberSet() *ledger.MemberSet {
+	for _, body := range p.Bodies {
+		_, args, _ := ledger.ParseBody(body) // The ledger has accepted the proposal.
+		if change, ok := args.(*ledger.MemberSetChange); ok {
+			next, _ := ledger.ParseMemberSet(change.Document)
+			return next
+		}
+	}
+	return nil
+}
+
 // A StoredMemberSet is a current or past member set. Its key is the document's u64 number. These records exist only
 // after the first change of members. Until then, the only set is in the Channel.
 type StoredMemberSet struct {

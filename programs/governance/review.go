@@ -19,10 +19,29 @@ func Pending(s wire.ProposalStatus) bool {
 	return s.State == ledger.ProposalOpen.String() || s.State == ledger.ProposalWaiting.String()
 }
 
+// Superseded is the state that listings give to a pending proposal whose member set can no longer follow the current
+// one. The ledger keeps such a proposal until it expires or is withdrawn.
+const Superseded = "superseded"
+
+// MarkSuperseded gives a proposal the state [Superseded] if that applies. The member set must have been read first,
+// or it could be the proposal's own.
+func MarkSuperseded(p *wire.ProposalPage, now *ledger.MemberSet) {
+	_, next := NextMembers(p.Proposal.Proposal.Operations)
+	if Pending(p.Status) && next != nil && next.Number <= now.Number {
+		p.Status.State = Superseded
+	}
+}
+
 // Proposals verifies and yields the proposals that a node lists below the log index before, newest first. If before is
-// 0, it starts with the newest. Unless all is set, it skips those that can no longer take effect. An error ends it.
+// 0, it starts with the newest. Unless all is set, it skips those that the ledger has ended. It applies
+// [MarkSuperseded]. An error ends it.
 func Proposals(ctx context.Context, c *client.Client, before uint64, all bool) iter.Seq2[*wire.ProposalPage, error] {
 	return func(yield func(*wire.ProposalPage, error) bool) {
+		members, _, err := c.Members().Latest(ctx)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
 		for next, more := before, true; more; {
 			page, err := c.Governance().Proposals(ctx, next)
 			if err != nil {
@@ -33,7 +52,11 @@ func Proposals(ctx context.Context, c *client.Client, before uint64, all bool) i
 				if next = listed.LogIndex; !all && !Pending(listed.Status) {
 					continue
 				}
-				if verified, err := c.Governance().Proposal(ctx, next); !yield(verified, err) || err != nil {
+				verified, err := c.Governance().Proposal(ctx, next)
+				if err == nil {
+					MarkSuperseded(verified, members)
+				}
+				if !yield(verified, err) || err != nil {
 					return
 				}
 			}

@@ -102,6 +102,7 @@ proofs.`,
 		if err != nil {
 			return nil, err
 		}
+		governance.MarkSuperseded(p, s.set)
 		return s.showWithConsequences(p)
 	}, func(w io.Writer, p *ShownProposal) error {
 		_, err := fmt.Fprintf(w, "state     %s%s\n", cli.Status(w, stateName(p.Status)), stateDetail(p.ProposalPage))
@@ -157,7 +158,8 @@ func newGovList() *cobra.Command {
 		Use:   "list --node URL --policy FILE [--all] [--json]",
 		Short: "List proposals, newest first",
 		Long: `List the proposals that are open or waiting for their activation delay. Each one is verified as by
-quorate gov show. The node reports, unverified, that the list is complete.`,
+quorate gov show. The node reports, unverified, that the list is complete. A proposal is superseded if
+it would change a member set that has been replaced since. Its proposer can then only withdraw it.`,
 		Example: "  quorate gov list --node http://127.0.0.1:8440 --policy q/policy",
 	}
 	cmd.Flags().BoolVar(&all, "all", false,

@@ -3,6 +3,8 @@ package gov_test
 import (
 	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -13,6 +15,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/console"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/cli/tree"
@@ -131,4 +134,21 @@ func TestCommands(t *testing.T) {
 
 	net.Publish(t, "ACME-1")
 	contains(run(cli.ExitYes, "gov", "rule", "explain", "acme-cells/ACME-1"), "No rule refused this certificate.")
+
+	// Another change of the members supersedes the rotation.
+	rotation := fmt.Sprint(proposed.Proposal)
+	contains(run(cli.ExitYes, "gov", "list"), " open ")
+	warned = run(cli.ExitYes, "gov", "member", "rotate", "--config", config, signer("ca-b"), "--json", "--yes")
+	decode(warned[strings.Index(warned, "{"):], &proposed)
+	for _, member := range []string{"ca-c", "ca-a"} {
+		run(cli.ExitYes, "gov", "approve", signer(member), "--yes", fmt.Sprint(proposed.Proposal))
+	}
+	testkit.Eventually(t, "the next member set", func() bool {
+		_, out := cli.Execute(t.Context(), tree.New(), "gov", "list", "--node", net.Nodes[0], "--policy", net.Policy)
+		return strings.Contains(out, " superseded ") && !strings.Contains(out, " open ")
+	})
+	contains(run(cli.ExitYes, "gov", "show", rotation), "superseded; the members have changed")
+	resp := testkit.Must(http.Get(net.Nodes[0] + console.Prefix + "/main/proposals"))
+	defer resp.Body.Close()
+	contains(string(testkit.Must(io.ReadAll(resp.Body))), ">superseded<")
 }

@@ -101,6 +101,8 @@ func stateDetail(p *wire.ProposalPage) string {
 	switch s := p.Status; {
 	case s.State == ledger.ProposalOpen.String():
 		return fmt.Sprintf("; %s needed in total", cli.Count(int(s.Needed), "approval"))
+	case s.State == governance.Superseded:
+		return "; the members have changed since, so withdraw it and propose the change again"
 	case s.State == ledger.ProposalWaiting.String() && s.Due != nil:
 		return fmt.Sprintf("; approved at log index %d, takes effect with the first block at or after %s",
 			s.Ended, s.Due.Format(time.RFC3339))

@@ -96,17 +96,17 @@ func (s *session) loadMembers() (err error) {
 	return err
 }
 
-// loadProposal fetches and verifies the proposal at a log index, and calls loadMembers.
+// loadProposal calls loadMembers, and then fetches and verifies the proposal at a log index.
 func (s *session) loadProposal(index uint64) (*wire.ProposalPage, error) {
+	if err := s.loadMembers(); err != nil {
+		return nil, err
+	}
 	p, err := s.client.Governance().Proposal(s.cmd.Context(), index)
 	if errors.Is(err, ledger.ErrNotFound) {
 		return nil, reason.New(reason.UnknownProposal,
 			"the node has no proposal at log index %d; if the proposal is new, retry or use another node", index)
 	}
-	if err != nil {
-		return nil, err
-	}
-	return p, s.loadMembers()
+	return p, err
 }
 
 // member returns a member's name, or its number if it has left.

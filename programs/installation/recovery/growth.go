@@ -53,24 +53,11 @@ func (s *Survey) Newcomer(ctx context.Context, set *ledger.MemberSet) (string, e
 		if !p.State.Live() || p.State == ledger.ProposalOpen && p.Expires <= then {
 			continue
 		}
-		if m := addedBy(p.Bodies, set); m != nil {
-			return m.Name, nil
+		if next := p.MemberSet(); next != nil && set.Newcomer(next) != nil {
+			return set.Newcomer(next).Name, nil
 		}
 	}
 	return "", nil
-}
-
-// addedBy returns the member that a proposal's operations add to a set, or nil.
-func addedBy(bodies [][]byte, set *ledger.MemberSet) *ledger.Member {
-	for _, body := range bodies {
-		_, args, _ := ledger.ParseBody(body) // The log is valid.
-		if change, ok := args.(*ledger.MemberSetChange); ok {
-			if next, err := ledger.ParseMemberSet(change.Document); err == nil {
-				return set.Newcomer(next)
-			}
-		}
-	}
-	return nil
 }
 
 // LookAround adds the member sets that some trust policy files and nodes show to a channel from [ChannelOf]. The files

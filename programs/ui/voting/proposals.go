@@ -219,7 +219,8 @@ func showProposal(r *ui.Request) error {
 		}
 	}
 	candidate := p.Candidate != nil && p.Candidate.Pending()
-	if (governance.Pending(p.Status) || candidate) && len(p.proposers(p.ProposalPage)) > 0 {
+	live := governance.Pending(p.Status) || p.Status.State == governance.Superseded
+	if (live || candidate) && len(p.proposers(p.ProposalPage)) > 0 {
 		r.Button("Withdraw", p.path()+"/withdraw", ui.Danger)
 	}
 	p.summary()
