@@ -196,6 +196,40 @@ func TestRestoreOverFolder(t *testing.T) {
 	s.run(`issue last`)
 }
 
+// TestRestoreAsPeerOnNewMachine checks that the command says how to get the admin file, which no backup has.
+func TestRestoreAsPeerOnNewMachine(t *testing.T) {
+	s := newInstallation(t, "")
+	s.run(`quorate backup monday.zip $CONFIG; rm -r corp .config
+		quorate restore monday.zip $CONFIG --peer partner=127.0.0.1:1 --yes | tee said
+		$(grep 'admin recover' said); test -s admin.json`, `context corp works with the node, but`, `has all roles`)
+}
+
+// TestCRLAfterCrashingBlock lets a block crash the daemon twice. At the third start, the node halts instead, and the
+// service serves its CRLs.
+func TestCRLAfterCrashingBlock(t *testing.T) {
+	testtier.Soak(t)
+	s := newInstallation(t, "")
+	testkit.Check(t, harness.Build("quorate", s.path("fragile"), "crashes"))
+	serve := func() {
+		s.start("bash", "-c", `echo ready now; exec ./fragile serve --config corp/quorate.json >>corp.log 2>&1`)
+	}
+	serve()
+	s.eventually(`cat corp.log`, `(?m)^ready `)
+	s.run(`issue www; crl_number www.pem
+		printf '# exhaust the memory\ndef admit(c):\n    return True\n' > fatal.star
+		echo '{"operations": [{"admission-rule": {"file": "fatal.star"}}]}' > fatal.json
+		quorate gov propose --signer safe/governance.key --title Fatal --yes --wait 1s fatal.json || true`)
+	const crashes = `grep -c '^fatal error: .*out of memory' corp.log || true`
+	for _, count := range []string{`^1\n`, `^2\n`} {
+		s.eventually(crashes, count)
+		s.eventually(`curl -s $(jq -r .monitor initial.json)/readyz || echo exit $?`, `exit 7`)
+		serve()
+	}
+	s.eventually(`curl -s $(jq -r .monitor initial.json)/readyz || true`, `"node":"halted`)
+	s.eventually(`fetch www.pem '\.crl' | openssl crl -inform DER -noout -nextupdate || true`, `nextUpdate=`)
+	s.run(crashes, `^2\n`)
+}
+
 // TestOCSPAfterRotation checks that the service certifies a node's new responder key at once.
 func TestOCSPAfterRotation(t *testing.T) {
 	s := newInstallation(t, "")

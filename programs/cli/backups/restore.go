@@ -39,6 +39,7 @@ type restored struct {
 
 	config     string
 	contextErr error
+	nodeOnly   bool // the context has no admin file for the folder's service
 }
 
 // NewRestore returns the command "restore".
@@ -128,6 +129,7 @@ func (r *restored) restoreContext(ctx context.Context) error {
 	name, err := r.updateContext(ctx, file)
 	if name == "" && err == nil {
 		name, err = r.saveContext(ctx)
+		r.nodeOnly = cfg.Service != nil && r.AdminFile == ""
 	}
 	if err != nil {
 		return err
@@ -220,7 +222,12 @@ func (r *restored) aboutFiles() (lines []string) {
 	if r.contextErr != nil {
 		lines = append(lines, "Warning: "+strings.ReplaceAll(r.contextErr.Error(), "\n", ": "))
 	}
-	if r.Context != "" {
+	if r.Context != "" && r.nodeOnly {
+		lines = append(lines, "The context "+r.Context+" works with the node, but no backup has an admin file for "+
+			"the service. Once the daemon runs, get one:",
+			"  quorate serve admin recover NAME --config "+r.config+" --out admin.json",
+			"  export QUORATE_SERVICE=admin.json")
+	} else if r.Context != "" {
 		lines = append(lines, "The context "+r.Context+" works with this installation.")
 	}
 	if r.AdminFile != "" {
