@@ -109,7 +109,7 @@ func lookupPart(ctx context.Context, c *Client, query nodeLookup, which []int, o
 			return one.out, one.lookup(ctx, *pending.Load())
 		}) {
 		if a.Err != nil {
-			if failure = moreInformative(failure, a.Err); errors.Is(a.Err, errNotAllowed) {
+			if failure = moreInformative(failure, a.Err); errors.Is(a.Err, ErrNotAllowed) {
 				notAllowed = a.Err
 			}
 			continue

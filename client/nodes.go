@@ -34,6 +34,9 @@ func (ns Nodes) URLs() []string {
 	return slices.Clone(all[:min(len(all), ns.c.transport.nodes.Count())])
 }
 
+// All is like [Client.Each], but also has the announced nodes that are not in use. They come last.
+func (ns Nodes) All() []*Client { return ns.c.with(*ns.c.transport.urls.Load()...).Each() }
+
 // SetAnnounced replaces the announced URLs. The list must come from [Nodes.Announcements], because SetAnnounced does
 // not verify it. It has no effect without Config.Announced. A client with Config.Reader takes only HTTPS URLs, because
 // its token would otherwise let an eavesdropper read the private channel.
@@ -98,8 +101,8 @@ func (t *transport) url(node int) string {
 	return all[node%len(all)]
 }
 
-// errNotAllowed means that the client has not connected to an announced URL, because of its address.
-var errNotAllowed = errors.New("the client may not use this member's node")
+// ErrNotAllowed means that the client has not connected to an announced URL, because of its address.
+var ErrNotAllowed = errors.New("the client may not use this member's node")
 
 // A router sends the requests for the configured nodes through the user's transport, and all others through the one
 // that checks addresses. So an announced URL never gets the user's dialer, proxy or client certificate.
@@ -122,7 +125,7 @@ func (rt router) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := rt.other.RoundTrip(r)
 	if code, _ := reason.CodeOf(err); code == reason.AddressRefused {
 		// The code is dropped, because an error with a reason code counts as a node's answer.
-		return nil, fmt.Errorf("%w: %v", errNotAllowed, err)
+		return nil, fmt.Errorf("%w: %v", ErrNotAllowed, err)
 	}
 	return resp, err
 }

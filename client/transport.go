@@ -80,7 +80,7 @@ func (t *transport) ask(ctx context.Context, r request) ([]byte, error) {
 			t.nodes.Prefer(a.Node)
 			return a.Value, nil
 		}
-		if errors.Is(a.Err, errNotAllowed) {
+		if errors.Is(a.Err, ErrNotAllowed) {
 			notAllowed = a.Err
 		}
 		if failure = moreInformative(failure, a.Err); a.Alone && conclusive(failure) {
@@ -101,7 +101,7 @@ func withNotAllowed(failure, notAllowed error) error {
 	if notAllowed == nil || notAllowed == failure {
 		return failure
 	}
-	return fmt.Errorf("%w; %v", failure, notAllowed)
+	return fmt.Errorf("%w; %w", failure, notAllowed)
 }
 
 // notRunning reports whether the error of a request shows that no node of the channel is running at its URL.
@@ -197,7 +197,7 @@ func moreInformative(earlier, later error) error {
 // code, no response, and an unknown channel or an address that is not allowed.
 func errorRank(err error) int {
 	switch code, ok := reason.CodeOf(err); {
-	case errors.Is(err, errNotAllowed):
+	case errors.Is(err, ErrNotAllowed):
 		return 0
 	case !ok:
 		return 1

@@ -10,6 +10,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	xocsp "golang.org/x/crypto/ocsp"
@@ -27,6 +28,9 @@ const Backdate = 5 * time.Minute
 
 // DefaultValidity is the default lifetime of a responder certificate.
 const DefaultValidity = 7 * 24 * time.Hour
+
+// standbyTimeout is how long Renew waits for an announced node that is not in use.
+const standbyTimeout = 5 * time.Second
 
 // Config configures Renew.
 type Config struct {
@@ -63,8 +67,8 @@ type Failure struct {
 type Report struct {
 	NotAfter     time.Time
 	Certificates []*Certificate // one for each member
-	Nodes        int            // how many were offered a certificate
-	Failures     []Failure
+	Nodes        int            // how many nodes are in use
+	Failures     []Failure      // at those nodes
 }
 
 // Err returns the failures as one error, or nil if every node installed its certificate.
@@ -77,6 +81,9 @@ func (r *Report) Err() (err error) {
 
 // Renew issues a certificate to each member of the proved member set and offers them to the nodes. It then asks each
 // node by OCSP to see that it uses its certificate. A node's failure is in the report and is not an error of Renew.
+//
+// The announced nodes get their certificates even while the client does not use them, so that they can answer as soon
+// as it does. Their failures do not count until then, because their addresses may not be allowed.
 func Renew(ctx context.Context, cfg Config) (*Report, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -96,19 +103,37 @@ func Renew(ctx context.Context, cfg Config) (*Report, error) {
 	if err := cfg.check(report.Certificates); err != nil {
 		return nil, err
 	}
-	for i, node := range cfg.Client.Each() {
-		report.Nodes++
-		cert, err := offer(ctx, node, report.Certificates, i)
-		if err == nil {
-			err = confirm(ctx, node, cfg.CA, cert.DER)
-		}
-		if err != nil {
-			report.Failures = append(report.Failures, Failure{client.RedactURL(node.Nodes().URLs()[0]), err})
-			continue
-		}
-		cert.Installed = true
-	}
+	report.Nodes = len(cfg.Client.Nodes().URLs())
+	cfg.install(ctx, report)
 	return report, nil
+}
+
+// install offers the report's certificates to all nodes at once, so that a dead node delays no other.
+func (cfg *Config) install(ctx context.Context, report *Report) {
+	standby, cancel := context.WithTimeout(ctx, standbyTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for i, node := range cfg.Client.Nodes().All() {
+		ctx := ctx
+		if i >= report.Nodes {
+			ctx = standby
+		}
+		wg.Go(func() {
+			cert, err := offer(ctx, node, report.Certificates, i)
+			if err == nil {
+				err = confirm(ctx, node, cfg.CA, cert.DER)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				cert.Installed = true
+			} else if i < report.Nodes {
+				report.Failures = append(report.Failures, Failure{client.RedactURL(node.Nodes().URLs()[0]), err})
+			}
+		})
+	}
+	wg.Wait()
 }
 
 // check refuses certificates with which clients would reject every response.

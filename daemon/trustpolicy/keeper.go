@@ -342,7 +342,13 @@ func logOf(p *tlog.Policy) uint64 {
 // that is at most maxAge old. The error names the members that a node reports as unreachable.
 func CheckLedger(ctx context.Context, c *client.Client, now time.Time, maxAge time.Duration) error {
 	_, checkpoint, err := c.Checkpoint(ctx)
-	if err != nil {
+	switch { // Anybody may read the result, so it has none of the error's details.
+	case errors.Is(err, client.ErrNotAllowed):
+		return errors.New("no node answers, and a member announces an address that is not allowed; " +
+			"see docs/guides/member/members.md#when-a-node-is-down")
+	case errors.Is(err, client.ErrNoNode):
+		return errors.New("no node answers")
+	case err != nil:
 		return errors.New("no node has a checkpoint that the trust policy accepts")
 	}
 	age := now.Sub(time.Unix(int64(checkpoint.Time), 0))

@@ -150,9 +150,13 @@ func TestAnnouncedAddressNeedsPermission(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "502") || !strings.Contains(err.Error(), "outbound.allow") {
 			t.Errorf("%s: got %v, want the configured node's failure and the setting to change", host, err)
 		}
+		err = trustpolicy.CheckLedger(t.Context(), k.Client(), w.clock.Now(), time.Minute)
+		if err == nil || !strings.Contains(err.Error(), "address that is not allowed") {
+			t.Errorf("%s: the readiness check reports %v", host, err)
+		}
 		_, _ = k.Client().Newest(t.Context())
 		_, _ = k.Client().Snapshot(t.Context(), nil, nil)
-		for _, one := range k.Client().Each() {
+		for _, one := range k.Client().Nodes().All() {
 			_ = w.read(one)
 			_, _ = outbound.Get(t.Context(), one.HTTP(), one.Nodes().URLs()[0], 1)
 		}

@@ -128,7 +128,7 @@ func TestMetrics(t *testing.T) {
 	testkit.Check(t, w.Members[0].Daemon.Stop())
 	w.eventually("the adapter misses the nodes", func() error {
 		_, err := body(http.Get(adapter + "/readyz"))
-		if !strings.Contains(fmt.Sprint(err), "no node has a checkpoint") {
+		if !strings.Contains(fmt.Sprint(err), "no node answers") {
 			return fmt.Errorf("the error is %v", err)
 		}
 		return nil

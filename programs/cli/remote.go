@@ -73,12 +73,7 @@ func (r *Remote) Client() (*client.Client, error) {
 func (r *Remote) newClient(cfg client.Config) (_ *client.Client, err error) {
 	if r.Cmd != nil {
 		if u := contextUseOf(r.Cmd.Context()); r.Policy == u.policyFile && slices.Equal(r.Nodes, u.saved.Nodes) {
-			k, err := u.saved.openPolicy(r.Cmd, cfg)
-			if err != nil {
-				return nil, err
-			}
-			k.CheckNodes(r.Cmd.Context())
-			return k.Client(), nil
+			return KeptClient(r.Cmd, u.saved.Policy, cfg)
 		}
 	}
 	if cfg.Policy, err = input.ReadPolicy(r.Policy); err != nil {

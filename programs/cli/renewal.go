@@ -113,14 +113,25 @@ func openContextPolicy(cmd *cobra.Command, saved savedContext) (*trustpolicy.Kee
 	var r Remote
 	r.reader, _ = cmd.Flags().GetString("reader")
 	reader, _ := r.ReaderKey() // The command reports the error.
-	return saved.openPolicy(cmd, client.Config{Nodes: nodes, Reader: reader})
+	return openUserPolicy(cmd, saved.Policy, client.Config{Nodes: nodes, Reader: reader})
 }
 
-// openPolicy returns the keeper of the context's trust policy, with a client that has the given settings.
-func (c savedContext) openPolicy(cmd *cobra.Command, cfg client.Config) (*trustpolicy.Keeper, error) {
+// KeptClient returns a client with the given settings and a trust policy file. The user's configuration directory
+// keeps the renewed policy and the URLs that the members announce, so that a later command can use them.
+func KeptClient(cmd *cobra.Command, file string, cfg client.Config) (*client.Client, error) {
+	k, err := openUserPolicy(cmd, file, cfg)
+	if err != nil {
+		return nil, err
+	}
+	k.CheckNodes(cmd.Context())
+	return k.Client(), nil
+}
+
+// openUserPolicy returns the keeper of a trust policy file whose copy is in the user's configuration directory.
+func openUserPolicy(cmd *cobra.Command, file string, cfg client.Config) (*trustpolicy.Keeper, error) {
 	return OpenPolicy(trustpolicy.Config{
-		File:   c.Policy,
-		Copy:   defaultPolicyCopy(cmd.Context(), c.Policy),
+		File:   file,
+		Copy:   defaultPolicyCopy(cmd.Context(), file),
 		Log:    warningLog(cmd),
 		Client: cfg,
 	})

@@ -65,10 +65,9 @@ type issuerServices struct {
 // A delegation is the state of the nodes' responder certificates from one CA key. A node keeps only one certificate for
 // an issuer and its renewals.
 type delegation struct {
-	renewed, until atomic.Int64  // when they were last installed, and when they expire, in Unix seconds
-	failures       atomic.Int64  // renewals in a row that failed at some node
-	nodes          atomic.Int64  // how many nodes were in use at the last renewal
-	set            atomic.Uint64 // the number of the member set at the last renewal
+	renewed, until atomic.Int64 // when they were last installed, and when they expire, in Unix seconds
+	failures       atomic.Int64 // renewals in a row that failed at some node
+	audience       atomic.Value // the audience at the last renewal
 }
 
 func (c *issuingCAs) delegation(i *issuers.Issuer) *delegation {

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/internal/failover"
 	"github.com/quorate-pki/quorate/internal/share"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ocsp/ocsppath"
 	"github.com/quorate-pki/quorate/programs/operator/component"
 	"github.com/quorate-pki/quorate/programs/operator/issuers"
@@ -251,7 +252,7 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 		daemon.Every(ctx, env.Logger, "renew all OCSP responder certificates",
 			renewalPause, func(ctx context.Context) (failed error) {
 				for _, i := range inUse() {
-					if c.delegation(i).due(env.Now(), len(env.Ledger.Nodes().URLs()), c.memberSet()) {
+					if c.delegation(i).due(env.Now(), c.audience()) {
 						_, err := c.renewResponders(ctx, i)
 						failed = errors.Join(failed, err)
 					}
@@ -262,25 +263,26 @@ func (c *issuingCAs) mountResponders(_ context.Context, env *component.Env) erro
 	return nil
 }
 
-// due reports whether the responder certificates need a renewal. They also do when the service has begun to use the
-// announced nodes, which cannot answer for it without one, and when the members have changed, because a node may have
-// a new responder key.
-func (d *delegation) due(now time.Time, nodes int, set uint64) bool {
-	return now.Sub(time.Unix(d.renewed.Load(), 0)).Abs() >= renewalInterval || int64(nodes) > d.nodes.Load() ||
-		set != d.set.Load()
+// due reports whether the responder certificates need a renewal.
+func (d *delegation) due(now time.Time, to audience) bool {
+	return now.Sub(time.Unix(d.renewed.Load(), 0)).Abs() >= renewalInterval || d.audience.Load() != to
 }
 
-// memberSet returns the number of the newest member set that the service knows, or 0 if its trust policy names none.
-func (c *issuingCAs) memberSet() uint64 {
-	if set := c.env.Ledger.Trust().Policy().Set; set != nil {
-		return set.Number
-	}
-	return 0
+// An audience sums up the nodes that need responder certificates. If it changes, one of them may lack its certificate.
+type audience struct {
+	members ledger.Hash // the fingerprint of the member set, which has the responder keys
+	known   int         // the configured and the announced nodes
+	inUse   int         // an announced node may have been down at the last renewal
+}
+
+func (c *issuingCAs) audience() audience {
+	l := c.env.Ledger
+	return audience{l.Trust().Policy().Fingerprint(), len(l.Nodes().All()), len(l.Nodes().URLs())}
 }
 
 // renewResponders installs new responder certificates of one issuer. The report is nil if it offered none to a node.
 func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*responders.Report, error) {
-	own, set := c.delegation(i), c.memberSet()
+	own, to := c.delegation(i), c.audience()
 	report, err := responders.Renew(ctx, responders.Config{
 		Client:  c.env.Ledger,
 		CA:      i.Chain[0],
@@ -299,8 +301,7 @@ func (c *issuingCAs) renewResponders(ctx context.Context, i *issuers.Issuer) (*r
 		return report, fmt.Errorf("issuer %s: %w", i.ID, err)
 	}
 	own.failures.Store(0)
-	own.set.Store(set)
-	own.nodes.Store(int64(report.Nodes))
+	own.audience.Store(to)
 	own.renewed.Store(c.env.Now().Unix())
 	return report, nil
 }

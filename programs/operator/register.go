@@ -7,14 +7,12 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
-	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/ledger"
@@ -40,18 +38,6 @@ type registrar struct {
 	now    func() time.Time
 }
 
-func newRegistrar(ctx context.Context, cfg *Config, admins Admins, now func() time.Time) (*registrar, error) {
-	policy := cfg.StatePath(trustpolicy.CopyName) // The service renews this copy, once it has run.
-	if _, err := os.Stat(policy); err != nil {
-		policy = cfg.Path(cfg.Ledger.Policy)
-	}
-	c, err := LedgerClient(cfg.Ledger.Nodes, policy, nil, now)
-	if err != nil {
-		return nil, input.Usage(err)
-	}
-	return registrarAt(ctx, c, cfg.Organisation.Name, admins, now)
-}
-
 // registrarAt returns the registrar of the operator with a name on a ledger.
 func registrarAt(
 	ctx context.Context, c *client.Client, name string, admins Admins, now func() time.Time,
@@ -71,7 +57,16 @@ func registrarAt(
 // cfg. It submits only what the ledger lacks, so it can be repeated after a failure. If too few admins sign, the error
 // has the code reason.NotAuthorised.
 func Register(ctx context.Context, cfg *Config, admins Admins, now func() time.Time) error {
-	r, err := newRegistrar(ctx, cfg, admins, now)
+	policy, err := openPolicy(cfg, nil, now, nil)
+	if err != nil {
+		return err
+	}
+	return RegisterAt(ctx, policy.Client(), cfg, admins, now)
+}
+
+// RegisterAt is like [Register], but reaches the ledger through c.
+func RegisterAt(ctx context.Context, c *client.Client, cfg *Config, admins Admins, now func() time.Time) error {
+	r, err := registrarAt(ctx, c, cfg.Organisation.Name, admins, now)
 	if err != nil {
 		return err
 	}
@@ -149,7 +144,11 @@ func (r *registrar) checkAdmins(ctx context.Context) error {
 // RegisterIssuer registers a further issuing CA of a service on the ledger, for all the operator's domains, unless
 // that is done.
 func RegisterIssuer(ctx context.Context, cfg *Config, ca *x509.Certificate, key crypto.Signer, admins Admins) error {
-	r, err := newRegistrar(ctx, cfg, admins, time.Now)
+	policy, err := openPolicy(cfg, nil, time.Now, nil)
+	if err != nil {
+		return err
+	}
+	r, err := registrarAt(ctx, policy.Client(), cfg.Organisation.Name, admins, time.Now)
 	if err != nil {
 		return err
 	}

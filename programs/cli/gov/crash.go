@@ -63,7 +63,7 @@ func (f *refuseFlags) run(s *signing.Session, _ []string) (*cli.Summary, error) 
 	}
 	halt := &f.named
 	if halt.Block == "" {
-		if halt, err = offer.CommonHalt(f.reports(f.Cmd, s.Client)); err != nil {
+		if halt, err = offer.CommonHalt(healthReports(f.Cmd, s.Client)); err != nil {
 			return nil, err
 		}
 	}
@@ -104,10 +104,11 @@ func (f *refuseFlags) chooseSigners(s *signing.Session, set *ledger.MemberSet) e
 	return nil
 }
 
-// reports returns the health reports of the nodes that answer, and warns about the others.
-func (f *refuseFlags) reports(cmd *cobra.Command, c *client.Client) (out []wire.Health) {
-	for _, at := range f.Nodes {
-		page, err := cli.FetchHealth(cmd.Context(), c.HTTP(), at, "/"+url.PathEscape(c.Name()))
+// healthReports returns the health reports of the nodes that answer, and warns about the others. It asks the announced
+// nodes too, because any member may have executed the block.
+func healthReports(cmd *cobra.Command, c *client.Client) (out []wire.Health) {
+	for _, node := range c.Nodes().All() {
+		page, err := cli.FetchHealth(cmd.Context(), c.HTTP(), node.Nodes().URLs()[0], "/"+url.PathEscape(c.Name()))
 		if err != nil {
 			cli.PrintLine(cmd.ErrOrStderr(), "! %v; ask that member whether its node has executed the block", err)
 			continue

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -31,7 +32,8 @@ func newPolicyResponders() *cobra.Command {
 		Short: "Write the nodes' OCSP responder certificates to a file",
 		Long: `Write the OCSP responder certificate of each --node to a file, for "openssl ocsp -VAfile" or "ocsptool
 --load-signer". The command verifies that each certificate is for the responder key of a current member. It writes
-the file only if all nodes answer.
+the file only if all nodes answer. While the nodes of a saved context are down, it also asks those that the members
+have announced, and writes the certificates that it gets.
 
 A responder certificate is valid for a week, and is renewed with the same key. OpenSSL accepts an old file for as
 long as the member keeps that key. GnuTLS needs the current certificate.`,
@@ -47,19 +49,22 @@ long as the member keeps that key. GnuTLS needs the current certificate.`,
 			}
 			var file bytes.Buffer
 			var responders []shownResponder
-			for _, node := range r.Nodes {
-				cert, err := responderOf(cmd.Context(), c.HTTP(), node)
-				if err != nil {
-					return nil, fmt.Errorf("%s: %w", client.RedactURL(node), err)
-				}
-				member := respondsFor(now.Set, cert)
-				if member == "" {
-					return nil, fmt.Errorf("%s returned a certificate that is not signed by any member's responder key",
-						client.RedactURL(node))
+			nodes := c.Nodes().URLs()
+			for _, node := range nodes {
+				cert, member, failed := responderOf(cmd.Context(), c.HTTP(), node, now.Set)
+				if failed != nil {
+					err = errors.Join(err, fmt.Errorf("%s: %w", client.RedactURL(node), failed))
+					continue
 				}
 				file.Write(ca.EncodeCertificate(cert.Raw))
 				responders = append(responders,
 					shownResponder{member, fmt.Sprintf("%x", sha256.Sum256(cert.Raw)), cert.NotAfter.UTC()})
+			}
+			if err != nil {
+				if len(nodes) == len(r.Nodes) || len(responders) == 0 {
+					return nil, err
+				}
+				cli.PrintLine(cmd.ErrOrStderr(), "quorate: warning: %v", err)
 			}
 			return responders, input.WriteNamed(out, file.Bytes())
 		}, cli.Rows([]string{"MEMBER", "SHA-256", "EXPIRES"}, func(r shownResponder) []any {
@@ -74,27 +79,29 @@ type shownResponder struct {
 	Expires     time.Time `json:"expires"`
 }
 
-// responderOf downloads a node's responder certificate. The caller must verify it.
-func responderOf(ctx context.Context, h *http.Client, node string) (*x509.Certificate, error) {
+// responderOf downloads a node's responder certificate, and returns it with the member whose responder key has
+// self-signed it.
+func responderOf(
+	ctx context.Context, h *http.Client, node string, set *ledger.MemberSet,
+) (_ *x509.Certificate, name string, _ error) {
 	data, status, err := cli.FetchPage(ctx, h, node, member.OCSPPrefix+"/"+bootstrap.ResponderName,
 		2*ledger.MaxCertificate)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	block, _ := pem.Decode(data)
 	if status != http.StatusOK || block == nil {
-		return nil, fmt.Errorf("the node returned HTTP status %d and no certificate", status)
+		return nil, "", fmt.Errorf("the node returned HTTP status %d and no certificate", status)
 	}
-	return x509.ParseCertificate(block.Bytes)
-}
-
-// respondsFor returns the member whose responder key self-signed cert, or "" if there is none.
-func respondsFor(set *ledger.MemberSet, cert *x509.Certificate) string {
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		return nil, "", err
+	}
 	for _, m := range set.Members {
 		if bytes.Equal(m.Keys[ledger.KeyResponder], cert.RawSubjectPublicKeyInfo) &&
 			cert.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature) == nil {
-			return m.Name
+			return cert, m.Name, nil
 		}
 	}
-	return ""
+	return nil, "", errors.New("the node returned a certificate that is not signed by any member's responder key")
 }

@@ -344,6 +344,7 @@ func (j *joinFlags) resume() (*cli.Summary, error) {
 	if err != nil {
 		return nil, err
 	}
+	cfg.Connect = j.connect
 	status, err := joining.Resume(j.Cmd.Context(), cfg)
 	if err != nil {
 		return nil, err

@@ -32,8 +32,9 @@ type soleLedger struct {
 	confirmed, founder string // flags
 }
 
-func newSoleLedger(t *testing.T) *soleLedger {
-	net := devnettest.Start(t, 1)
+func newSoleLedger(t *testing.T) *soleLedger { return soleLedgerOf(t, devnettest.Start(t, 1)) }
+
+func soleLedgerOf(t *testing.T, net *devnettest.Net) *soleLedger {
 	policy, err := input.ReadPolicy(net.Policy)
 	testkit.Check(t, err)
 	keys := filepath.Join(net.Dir, "orgs")

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/describe"
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/outbound"
@@ -105,6 +106,9 @@ func (j *joinFlags) describeCreated(c *joining.Created) *cli.Summary {
 	r := j.newJoined(a, joining.Unproposed)
 	s := cli.Summarise(r, "Created %s for the organisation %s.", j.dir, a.Name)
 	j.saveContext(s, r, c.File)
+	reader, _ := j.ReaderKey() // The folder was created with it.
+	// This saves the announced URLs for the next run, which works without them while these nodes do.
+	_, _ = j.connect(j.path(installation.PolicyFile), client.Config{Nodes: j.Nodes, Reader: reader})
 	if a.Organisation == nil && a.Seat == nil {
 		r.Stage, r.Application, r.Fingerprint = joining.Registered, "", ""
 		return s.Add("%s is registered already. To register its service, run: quorate join %s", a.Name, quote(j.dir))
@@ -132,6 +136,11 @@ func addResilience(s *cli.Summary, c *joining.Created) {
 			s.Add("%s", line)
 		}
 	}
+}
+
+// connect implements joining.ResumeConfig.Connect.
+func (j *joinFlags) connect(policyFile string, cfg client.Config) (*client.Client, error) {
+	return cli.KeptClient(j.Cmd, policyFile, cfg)
 }
 
 // saveContext saves the folder's context. The folder is usable without one, so a failure is only reported.

@@ -5,6 +5,11 @@ import (
 	"context"
 	"crypto"
 	"crypto/rand"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"path"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/ledger/wire"
 	"github.com/quorate-pki/quorate/programs/devnet"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/member"
@@ -79,6 +85,33 @@ func (n *Net) Signer(t testing.TB, org, file string) ledger.Signer {
 	signer, _, err := input.ReadSigner(filepath.Join(n.Dir, "orgs", org, file))
 	testkit.Check(t, err)
 	return signer
+}
+
+// Announcer starts a proxy of the first node, at which every member announces its node's URL. The nodes themselves
+// announce none, because they listen on a loopback address.
+func (n *Net) Announcer(t testing.TB) *httptest.Server {
+	t.Helper()
+	channel := testkit.Must(n.Client.Channel(t.Context()))
+	var peers wire.Peers
+	now := ledger.MillisOf(time.Now()) // This is later than the nodes' own announcements.
+	for _, m := range n.Members {
+		key, _, err := input.ReadSigner(bootstrap.MemberPath(n.Dir, m.Name, bootstrap.NodeKeysDir+"/tls.key"))
+		testkit.Check(t, err)
+		a := ledger.Announcement{Member: m.Name, Address: "peer.example:1", URL: m.URL, Time: now}
+		testkit.Check(t, a.Sign(channel, key))
+		peers.Announcements = append(peers.Announcements,
+			wire.Announcement{Member: a.Member, Address: a.Address, URL: a.URL, Time: a.Time, Signature: a.Signature})
+	}
+	proxy := testkit.Proxy(testkit.Must(url.Parse(n.Nodes[0])))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if path.Base(r.URL.Path) == "peers" {
+			_ = json.NewEncoder(w).Encode(peers) // The client may be gone.
+		} else {
+			proxy.ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(server.Close)
+	return server
 }
 
 // Publish generates a small cell of acme-cells and publishes its certificate. The serial must start with "ACME-".

@@ -53,6 +53,9 @@ type ResumeConfig struct {
 	Nodes  []string      // URLs to ask in place of those that Create was given
 	Reader ledger.Signer // for a private channel
 	Signer string        // the governance key, if it has left the folder; only a new application needs it
+	// Connect returns a client for a trust policy file that also uses the nodes that the members have announced. It is
+	// not called if Nodes is set.
+	Connect func(policyFile string, cfg client.Config) (*client.Client, error)
 }
 
 // A Status describes an application as the ledger has it now.
@@ -65,7 +68,7 @@ type Status struct {
 	// Ahead is another applicant that the members have approved, and that must join first. It is usually nil.
 	Ahead *governance.Candidate
 
-	nodes  []string // the URLs that were asked
+	nodes  []string // the configured URLs
 	client *client.Client
 	basis  *governance.Basis
 }
@@ -146,21 +149,33 @@ func (r *resumption) open() error {
 	if err != nil {
 		return input.Usage(fmt.Errorf("%s: %w", path, err))
 	}
-	if len(r.Nodes) == 0 {
-		r.Nodes = saved.Nodes
-	}
-	policy, err := input.ReadPolicy(in(r.Dir, installation.PolicyFile))
-	if err != nil {
+	if err := r.connect(saved); err != nil {
 		return err
-	}
-	r.ledger = client.Config{Nodes: r.Nodes, Policy: policy, Channel: saved.Channel, Reader: r.Reader}
-	if r.client, err = client.New(r.ledger); err != nil {
-		return input.Usage(err)
 	}
 	if r.basis, err = governance.ReadBasis(r.ctx, r.client, r.Application.Name); err != nil {
 		return err
 	}
-	r.Members, r.nodes = r.basis.Members, r.Nodes
+	r.Members, r.nodes = r.basis.Members, r.ledger.Nodes
+	return nil
+}
+
+// connect sets r.ledger and r.client.
+func (r *resumption) connect(saved folderRecord) error {
+	file := in(r.Dir, installation.PolicyFile)
+	policy, err := input.ReadPolicy(file)
+	if err != nil {
+		return err
+	}
+	r.ledger = client.Config{Nodes: saved.Nodes, Policy: policy, Channel: saved.Channel, Reader: r.Reader}
+	if len(r.Nodes) > 0 {
+		r.ledger.Nodes = r.Nodes
+	} else if r.Connect != nil {
+		r.client, err = r.Connect(file, r.ledger)
+		return err
+	}
+	if r.client, err = client.New(r.ledger); err != nil {
+		return input.Usage(err)
+	}
 	return nil
 }
 

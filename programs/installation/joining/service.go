@@ -92,11 +92,8 @@ func (s *Status) RegisterService(
 	if err != nil {
 		return false, err
 	}
-	service := f.Config
-	service.Ledger.Nodes = s.nodes
-	if err := operator.Register(ctx, &service, signers, member.Clock); err != nil {
+	if err := operator.RegisterAt(ctx, s.client, &f.Config, signers, member.Clock); err != nil {
 		return false, err
 	}
-	f.Organisation, f.CA = service.Organisation, service.CA
 	return true, f.Write(path)
 }
