@@ -201,7 +201,8 @@ func TestRestoreAsPeerOnNewMachine(t *testing.T) {
 	s := newInstallation(t, "")
 	s.run(`quorate backup monday.zip $CONFIG; rm -r corp .config
 		quorate restore monday.zip $CONFIG --peer partner=127.0.0.1:1 --yes | tee said
-		$(grep 'admin recover' said); test -s admin.json`, `context corp works with the node, but`, `has all roles`)
+		$(grep 'admin recover' said | sed s/NAME/alice/); test -s admin.json`,
+		`context corp works with the node, but`, `has all roles`)
 }
 
 // TestCRLAfterCrashingBlock lets a block crash the daemon twice. At the third start, the node halts instead, and the
@@ -220,14 +221,14 @@ func TestCRLAfterCrashingBlock(t *testing.T) {
 		echo '{"operations": [{"admission-rule": {"file": "fatal.star"}}]}' > fatal.json
 		quorate gov propose --signer safe/governance.key --title Fatal --yes --wait 1s fatal.json || true`)
 	const crashes = `grep -c '^fatal error: .*out of memory' corp.log || true`
-	for _, count := range []string{`^1\n`, `^2\n`} {
+	for _, count := range []string{`^1$`, `^2$`} {
 		s.eventually(crashes, count)
 		s.eventually(`curl -s $(jq -r .monitor initial.json)/readyz || echo exit $?`, `exit 7`)
 		serve()
 	}
 	s.eventually(`curl -s $(jq -r .monitor initial.json)/readyz || true`, `"node":"halted`)
 	s.eventually(`fetch www.pem '\.crl' | openssl crl -inform DER -noout -nextupdate || true`, `nextUpdate=`)
-	s.run(crashes, `^2\n`)
+	s.run(crashes, `^2$`)
 }
 
 // TestOCSPAfterRotation checks that the service certifies a node's new responder key at once.
