@@ -254,6 +254,10 @@ func (a *abuser) to(i int, do func(net.Conn) error) {
 	a.with(strings.TrimPrefix(a.c.members[i].url, "http://"), do)
 }
 
+// httpHost follows the method and the path of a handwritten request. A member on the loopback interface refuses any
+// other host name before it routes the request, so that an attack would not reach its target.
+const httpHost = " HTTP/1.1\r\nHost: localhost\r\n"
+
 // dripInterval is the time between two bytes of a request that never completes.
 const dripInterval = 200 * time.Millisecond
 
@@ -275,7 +279,7 @@ func (a *abuser) drip(conn net.Conn, what string, every time.Duration) error {
 
 func (a *abuser) slowHeader(i int) {
 	a.to(i, func(conn net.Conn) error {
-		if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: q\r\nX: "); err != nil {
+		if _, err := io.WriteString(conn, "GET /"+httpHost+"X: "); err != nil {
 			return err
 		}
 		return a.drip(conn, "x", dripInterval)
@@ -285,7 +289,7 @@ func (a *abuser) slowHeader(i int) {
 // slowBody sends a submission that never completes. It occupies a concurrency slot until the server's timeout.
 func (a *abuser) slowBody(i int) {
 	a.to(i, func(conn net.Conn) error {
-		_, err := fmt.Fprintf(conn, "POST /v1/main/transactions HTTP/1.1\r\nHost: q\r\nContent-Length: %d\r\n\r\n",
+		_, err := fmt.Fprintf(conn, "POST /v1/main/transactions"+httpHost+"Content-Length: %d\r\n\r\n",
 			ledger.MaxSubmission)
 		if err != nil {
 			return err
@@ -298,7 +302,7 @@ func (a *abuser) slowBody(i int) {
 func (a *abuser) unreadResponses(i int, paths ...string) {
 	var each strings.Builder
 	for _, path := range paths {
-		fmt.Fprintf(&each, "GET %s HTTP/1.1\r\nHost: q\r\n\r\n", path)
+		fmt.Fprintf(&each, "GET %s"+httpHost+"\r\n", path)
 	}
 	request := []byte(strings.Repeat(each.String(), 100))
 	a.to(i, func(conn net.Conn) error {
@@ -323,7 +327,7 @@ func (a *abuser) endlessBody(i int) {
 	}
 	for _, path := range paths {
 		a.to(i, func(conn net.Conn) error {
-			_, err := fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: q\r\nContent-Type: application/ocsp-request\r\n"+
+			_, err := fmt.Fprintf(conn, "POST %s"+httpHost+"Content-Type: application/ocsp-request\r\n"+
 				"Transfer-Encoding: chunked\r\n\r\n", path)
 			if err != nil {
 				return err
@@ -345,8 +349,8 @@ func (a *abuser) garbage(i int) {
 		"\x16\x03\x01\x02\x00\x01\x00",
 		"GET\r\n\r\n",
 		strings.Repeat("A", 100_000),
-		"POST /v1/main/transactions HTTP/1.1\r\nHost: q\r\nContent-Length: 3\r\n\r\n\xff\xff\xff",
-		"POST /ocsp HTTP/1.1\r\nHost: q\r\nContent-Type: application/ocsp-request\r\nContent-Length: 2\r\n\r\n0\x80",
+		"POST /v1/main/transactions" + httpHost + "Content-Length: 3\r\n\r\n\xff\xff\xff",
+		"POST /ocsp" + httpHost + "Content-Type: application/ocsp-request\r\nContent-Length: 2\r\n\r\n0\x80",
 	} {
 		a.to(i, func(conn net.Conn) error {
 			if _, err := io.WriteString(conn, junk); err != nil {
@@ -382,7 +386,7 @@ func (a *abuser) pipeline(i, times int, paths ...string) {
 		if n == times-1 {
 			last = "Connection: close\r\n"
 		}
-		fmt.Fprintf(&requests, "GET %s HTTP/1.1\r\nHost: q\r\n%s\r\n", paths[n%len(paths)], last)
+		fmt.Fprintf(&requests, "GET %s"+httpHost+"%s\r\n", paths[n%len(paths)], last)
 	}
 	a.to(i, func(conn net.Conn) error {
 		if _, err := io.WriteString(conn, requests.String()); err != nil {
@@ -490,7 +494,7 @@ func (a *abuser) floodOCSP(i int, question []byte, limited func()) {
 				}
 			}
 		}()
-		return a.drip(conn, fmt.Sprintf("POST /ocsp HTTP/1.1\r\nHost: q\r\nContent-Type: application/ocsp-request\r\n"+
+		return a.drip(conn, fmt.Sprintf("POST /ocsp"+httpHost+"Content-Type: application/ocsp-request\r\n"+
 			"Content-Length: %d\r\n\r\n%s", len(question), question), 2*time.Millisecond)
 	})
 }
