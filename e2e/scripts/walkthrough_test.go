@@ -127,6 +127,8 @@ func (w *walkThrough) runBlock(block string) {
 			machine = name
 		} else if strings.HasPrefix(line, "export ") {
 			w.exports[machine] += line + "; "
+		} else if command, ok := strings.CutSuffix(line, "# exits with 1"); ok {
+			w.must(machine, command+" && exit 2; test $? = 1")
 		} else if line == "kill %1" {
 			w.stop(machine)
 		} else if command, ok := strings.CutSuffix(line, " &"); ok {

@@ -7,7 +7,7 @@ eventually() { for _ in $(seq 600); do "$@" && return; sleep 0.1; done; return 1
 stop() { kill $daemon; wait $daemon; }
 
 corp init corp --dns corp.example --host localhost --port 8450 >init.out
-quorate serve --config corp/quorate.json >corp.log 2>&1 &
+corp serve --config corp/quorate.json >corp.log 2>&1 &
 eventually grep -q '^ready' corp.log
 THERE="--node http://127.0.0.1:8450 --confirmed corp=$(corp gov member list | grep -oP 'fingerprint \K\w{64}')"
 quorate init beta --dns beta.example --host localhost --vendor --operator --port 8440 >init.out

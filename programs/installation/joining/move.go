@@ -98,6 +98,11 @@ func withOrigin(ctx context.Context, cfg *installation.Config, log io.Writer, wo
 		if o.inventory, err = moving.Survey(ctx, o.client, o.org.ID, member.Clock()); err != nil {
 			return err
 		}
+		if i := o.inventory; cfg.Service != nil {
+			i.Moves = append(i.Moves, "the service, with its accounts, credentials, audit trail, people and apps")
+			i.Changes = append(i.Changes, "people sign in and give their consent again")
+			i.Stays = append(i.Stays, "verifiable credentials")
+		}
 		return work(o)
 	}
 	if daemonRuns(cfg) {

@@ -233,7 +233,9 @@ func (m *move) stopWrites(cfg *installation.Config) error {
 	if cfg.Service != nil {
 		drain := func(i *installation.Installation, _ *member.Member) error { return i.Service.Drain(m.ctx) }
 		if err := run(m.ctx, cfg, m.Log, drain); err != nil {
-			return err
+			// The owner may need a working service to remove the cause.
+			return errors.Join(fmt.Errorf("the move has not begun: %w", err),
+				os.Remove(in(m.Dir, installation.TargetFile)))
 		}
 	}
 	return durable.WriteFile(in(m.Dir, member.MovedFile), nil, 0o600)

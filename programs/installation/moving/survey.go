@@ -74,6 +74,9 @@ func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.T
 			t.endedLines++
 		}
 	}
+	if reg.org.Roles&ledger.RoleOperator != 0 {
+		t.others = max(t.others-1, 0) // The key of the operator's service moves.
+	}
 	cas := map[ledger.Hash]string{}
 	for _, ca := range reg.cas {
 		if reg.caMoves(ca, now) {
@@ -104,7 +107,7 @@ func (t *tally) inventory(cas map[ledger.Hash]string) *Inventory {
 			count(t.expired, "expired certificate", ""),
 			count(t.ofEndedCAs, "certificate", " of expired, retired or revoked CAs"),
 			count(t.endedLines, "line key", " without a successor, because of expiry or revocation"),
-			count(t.others, "service key", ", apart from the one that this folder's service uses"),
+			count(t.others, "further service key", ""),
 			[]Line{"the certificates by which CAs have delegated OCSP to the node"}),
 	}
 }
