@@ -38,7 +38,7 @@ func TestUnitingGuide(t *testing.T) {
 	w.start("gateway", "python3 -m http.server -b 127.0.0.1 1883")
 	w.follow(story)
 	w.until("acme", "quorate cert status shipped/ACME-000002.pem", "verdict: revoked")
-	w.until("acme", "quorate batch submit --signer acme/offline/line.key lot.batch", "refused")
+	w.until("acme", "quorate batch submit --signer acme/offline/line.key lot.batch", "this lot has moved")
 
 	w.must("switch", "cat ../op-*/op-*/root.pem | tee ../op-one/roots.pem >../op-two/roots.pem")
 	w.must("switch", "cp ../op-one/app.json ../op-two")

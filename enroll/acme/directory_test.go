@@ -201,9 +201,10 @@ func TestChallengeIsRepeated(t *testing.T) {
 		c := s.visitor("acme").join()
 		order, attempts := c.order(www), 0
 		response := c.keyAuthorization(order)
+		responder := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(response)) })
 		s.hang = func() {
 			if attempts++; attempts == listensAt {
-				s.serveHTTP01(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(response)) }))
+				s.serveHTTP01(responder)
 			}
 		}
 		c.answer(order, "http-01", object{}).want(t, want)

@@ -20,7 +20,7 @@ credential() {
 }
 export LEGO_CA_CERTIFICATES=beta/root.pem REQUESTS_CA_BUNDLE=beta/root.pem
 ACME=https://localhost:8443/acme/directory
-with_lego() { lego --server $ACME --accept-tos --email a@beta.example --http --domains lego.beta.example "$@"; }
+with_lego() { lego --server $ACME --accept-tos --email a@beta.example --http --domains lego.beta.example $EAB "$@"; }
 with_certbot() { certbot --config-dir certbot --work-dir certbot --logs-dir certbot --non-interactive "$@"; }
 with_cmp() { openssl cmp -server localhost:8442/.well-known/cmp -trusted beta/root.pem "$@"; }
 new_key() { openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $1.key; }
@@ -42,7 +42,8 @@ listed() {
 verdict() { { "${@:3}" cert status $1 || true; } | grep "verdict: $2"; }
 
 credential lego
-with_lego --eab --kid=$ID --hmac=$SECRET run
+EAB="--eab --kid=$ID --hmac=$SECRET"
+with_lego run
 credential certbot
 with_certbot certonly --server $ACME --agree-tos --email a@beta.example --standalone -d certbot.beta.example \
 	--eab-kid=$ID --eab-hmac-key=$SECRET
@@ -119,9 +120,9 @@ eventually ocsp stolen.pem revoked
 eventually ocsp late.pem good
 revoke late.pem
 eventually listed late.pem
-fails '' quorate batch submit --signer old-line.key --receipts again.receipts lot.batch
+fails 'this lot has moved' quorate batch submit --signer old-line.key --receipts again.receipts lot.batch
 quorate cert verify --published-only --policy beta/archive/policy shipped/BETA-0001.pem
-quorate serve audit verify
+quorate serve audit verify --archive beta/archive
 
 with_lego renew --days 9999 --no-random-sleep
 with_certbot renew --force-renewal --no-random-sleep-on-renew
