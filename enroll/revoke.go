@@ -183,8 +183,12 @@ func (s *Service) sendRevocations(ctx context.Context, entries []*entry) ([]reas
 		}
 	}
 	codes := slices.Repeat([]reason.Code{reason.Accepted}, len(entries))
-	if s.cfg.Destination != nil {
-		return codes, s.revokeThere(ctx, entries)
+	if to := s.cfg.Destination; to != nil {
+		for some := range slices.Chunk(entries, ledger.OperationsFor(len(to.Admins))) {
+			if err := s.revokeThere(ctx, some); err != nil {
+				return nil, err
+			}
+		}
 	}
 	changes, err := s.cfg.Publisher.Revoke(ctx, items)
 	for i, c := range changes {

@@ -146,14 +146,15 @@ func (s *Service) RegisterThere(ctx context.Context) error {
 	}
 	serviceKey, keyErr := keystore.Open(cfg.Path(cfg.Ledger.ServiceKey))
 	old, oldErr := s.Env.Ledger.Registry().Authorities(ctx)
+	before, orgErr := registrarAt(ctx, s.Env.Ledger, cfg.Organisation.Name, Admins{}, s.Now)
 	here, hereErr := s.Env.Ledger.Registry().Namespaces(ctx)
 	there, err := to.Ledger.Registry().Namespaces(ctx)
-	if err := cmp.Or(keyErr, oldErr, hereErr, err); err != nil {
+	if err := cmp.Or(keyErr, oldErr, orgErr, hereErr, err); err != nil {
 		return err
 	}
 	for _, i := range s.cas.State().Issuers {
 		n := slices.IndexFunc(old, func(a client.Authority) bool { return a.ID == ledger.Sum(i.Chain[0].Raw) })
-		if n < 0 || i.Key == nil || len(old[n].Registered.BulkRevocations) > 0 {
+		if n < 0 || i.Key == nil || old[n].Registered.Countersigned(&before.org.Org) {
 			continue
 		}
 		op := ledger.CA{Certificate: i.Chain[0].Raw, Coverage: old[n].Coverage, Identifier: old[n].Identifier,
@@ -217,7 +218,8 @@ func Switch(ctx context.Context, cfg *Config) error {
 		return err
 	}
 	defer db.Close()
-	if err := store.Transact(ctx, db, func(t *store.Tx) error { return switchDatabase(t, cfg.Destination) }); err != nil {
+	err = store.Transact(ctx, db, func(t *store.Tx) error { return switchDatabase(t, cfg.Destination) })
+	if err != nil {
 		return fmt.Errorf("switching the service's database: %w", err)
 	}
 	current, next := cfg.StatePath(MirrorName), cfg.StatePath(nextMirrorName)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/identity/match"
@@ -17,6 +18,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
+	"github.com/quorate-pki/quorate/programs/installation/moving"
 	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -53,27 +55,34 @@ func (m *moveRig) wantNoStart(cfg *operator.Config, want string) {
 	}
 }
 
-func TestMoveCertificates(t *testing.T) { testMove(newMoveRig(t, "")) }
+func TestMoveCertificates(t *testing.T) { testMove(newMoveRig(t, ""), 0) }
 
 func TestMoveCertificatesInPostgres(t *testing.T) {
 	testtier.Soak(t)
-	testMove(newMoveRig(t, storetest.Postgres(t)))
+	testMove(newMoveRig(t, storetest.Postgres(t)), 2*store.MaxBatch+1)
 }
 
-// testMove moves a service, with a restart and a revocation between its steps.
-func testMove(m *moveRig) {
+// testMove moves a service, with a restart and a revocation between its steps. The service has two issuing CAs, and
+// many further certificates.
+func testMove(m *moveRig, many int) {
 	t, ctx := m.t, m.t.Context()
 	names := []string{"www.left.example", "mail.left.example"}
 	for name := range strings.FieldsSeq("www step old held early crash late after") {
 		names = append(names, name+".acme-cells.example")
 	}
 	m.register(names...)
+	elsewhere := m.cfg
+	elsewhere.CA.DeviceDomain = "devices.left.example"
+	m.restart(&elsewhere)
+	refusedIdentity, refusedCell := m.device("ACME-2")
+	m.restart(&m.cfg)
 	h := map[string]holder{"refused": m.order(names[0]), "refused too": m.order(names[1])}
 	for _, name := range names[2:] {
 		h[strings.TrimSuffix(name, ".acme-cells.example")] = m.order(name)
 	}
+	m.issueMany(many)
+	m.replaceIssuer()
 	identity, cell := m.device("ACME-1")
-	inactiveIdentity, inactive := m.device("ACME-2")
 	recalledIdentity, recalled := m.device("ACME-3")
 	heldIdentity, heldCell := m.device("ACME-4")
 	bought := testkit.Must(operators.BuyForeign(ctx, m.admin, 1))[0]
@@ -88,24 +97,21 @@ func testMove(m *moveRig) {
 	m.listed[heldCell.Certificate], m.listed[recalled.Certificate] = ledger.CertificateHold, affiliationChanged
 	m.restart(m.frozen(true))
 	_, frozenAt := entriesSince(t, m.old.Client, 0)
-	good := []holder{h["www"], h["step"], h["refused"], cell, inactive, foreign}
+	good := []holder{h["www"], h["step"], h["refused"], cell, refusedCell, foreign}
 
 	// Steps 1 and 2.
 	testkit.Check(t, m.s.Drain(ctx))
 	m.checkFrozen(identity, h["step"])
-	testkit.Check(t, m.acme().RevokeCertificate(ctx, m.account, h["early"].Certificate, m.account.PrivateKey, superseded))
+	testkit.Check(t, m.acme().RevokeCertificate(ctx, m.account, h["early"].Certificate, m.account.PrivateKey,
+		superseded))
 	m.listed[h["early"].Certificate] = superseded
-	m.operate(m.new, ledger.OpAdvanceStatus, ledger.AdvanceStatus{Owner: m.to, Action: ledger.Suspend,
-		Scope: ledger.ScopeCertificate, Target: ledger.Sum(h["held"].RawTBSCertificate), Reason: ledger.CertificateHold})
+	devices := m.movingConfig()
+	testkit.Check(t, moving.Statuses(ctx, devices))
 	m.check("after step 2", good...)
 
 	// Steps 3 and 4, and a crash.
 	testkit.Check(t, errors.Join(m.s.RegisterThere(ctx), m.s.RegisterThere(ctx)))
-	m.moveDevice(identity, true)
-	m.moveDevice(inactiveIdentity, false)
-	m.operate(m.new, ledger.OpForeign, ledger.Foreign{Operator: m.to, Vendor: "foreign-outside", Serial: "OUT-000001",
-		Profile: 1, SPKI: bought.Certificate.RawSubjectPublicKeyInfo, Certificate: ledger.Sum(bought.Certificate.Raw)},
-		m.s.Env.ServiceKey)
+	testkit.Check(t, moving.Devices(ctx, devices))
 	m.stop()
 	m.wantNoStart(&m.cfg, "is moving")
 	m.wantNoStart(m.moved(), "is moving")
@@ -131,7 +137,7 @@ func testMove(m *moveRig) {
 	}
 	m.check("after step 5", good...)
 	var left []string
-	for _, h := range []holder{h["refused"], h["refused too"], inactive, heldCell} {
+	for _, h := range []holder{h["refused"], h["refused too"], refusedCell, heldCell} {
 		left = append(left, "operator certificate "+h.SerialNumber.Text(16))
 	}
 	if !slices.Equal(slices.Sorted(slices.Values(m.left)), slices.Sorted(slices.Values(left))) {
@@ -141,7 +147,13 @@ func testMove(m *moveRig) {
 		t.Errorf("the frozen service has added %d operations to the old ledger", n)
 	}
 
-	// Step 7.
+	// Steps 6 and 7.
+	testkit.Check(t, moving.Compare(ctx, devices))
+	for _, a := range testkit.Must(m.new.Client.Registry().Authorities(ctx)) {
+		if limited := a.ID == ledger.Sum(m.issuers[1].Raw); limited != (a.Coverage == ledger.ListedNamespaces) {
+			t.Errorf("a CA's coverage has changed to %v", a.Coverage)
+		}
+	}
 	m.stop()
 	testkit.Check(t, errors.Join(operator.Switch(ctx, m.frozen(true)), operator.Switch(ctx, m.frozen(true))))
 	m.wantNoStart(&m.cfg, "has moved")
@@ -160,8 +172,15 @@ func testMove(m *moveRig) {
 			}
 		}
 	}
+	var moved int
+	testkit.Check(t, m.s.Env.DB.QueryRowContext(ctx,
+		`SELECT COUNT(*) FROM enroll_requests WHERE id LIKE 'many/%' AND log_index > 0`).Scan(&moved))
+	if moved != many {
+		t.Errorf("%d of %d further certificates have moved", moved, many)
+	}
 	var shown enroll.Record
-	testkit.Check(t, m.call("certificates/show", operator.SerialRequest{Serial: h["old"].SerialNumber.Text(16)}, &shown))
+	testkit.Check(t, m.call("certificates/show", operator.SerialRequest{Serial: h["old"].SerialNumber.Text(16)},
+		&shown))
 	if shown.Status != "revoked" || shown.Reason != ledger.ReasonName(superseded) {
 		t.Errorf("an admin sees %+v", shown)
 	}
@@ -180,9 +199,9 @@ func testMove(m *moveRig) {
 	// Revocations reach the certificates that have moved, and those that have not.
 	testkit.Check(t, errors.Join(m.revoke(h["after"], superseded), m.revoke(h["refused too"], keyCompromise)))
 	m.await(h["after"], superseded)
-	m.change(m.new, inactiveIdentity.Certificate, ledger.Revoke, affiliationChanged)
+	m.change(m.new, refusedIdentity.Certificate, ledger.Revoke, affiliationChanged)
 	m.restart(m.moved()) // The service checks the devices at its start, and then once a minute.
-	m.await(inactive, privilegeWithdrawn)
+	m.await(refusedCell, privilegeWithdrawn)
 	m.check("at the end", append(good, h["www"], h["refused"])...)
 }
 

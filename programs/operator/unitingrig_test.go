@@ -17,13 +17,17 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
 	"golang.org/x/crypto/ocsp"
 
+	"github.com/quorate-pki/quorate/ca"
+	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/enroll"
@@ -32,8 +36,10 @@ import (
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
+	"github.com/quorate-pki/quorate/programs/installation/moving"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/programs/operator"
+	"github.com/quorate-pki/quorate/programs/operator/issuers"
 )
 
 // mover is the organisation that moves. It is a vendor and an operator.
@@ -46,7 +52,7 @@ type moveRig struct {
 	to       ledger.OrgID
 	cfg      operator.Config // without a destination
 	s        *operator.Service
-	issuer   *x509.Certificate
+	issuers  []*x509.Certificate
 	roots    *x509.CertPool
 	admin    string // the path of the admin file
 	account  acme.Account
@@ -87,9 +93,10 @@ func newMoveRig(t *testing.T, database string) *moveRig {
 	}))[0]
 	t.Cleanup(m.stop)
 	chain := op.Env.Issuer.Chain()
-	if m.cfg, m.s, m.issuer = *op.Config, op.Service, chain[0]; m.admin == "" {
+	if m.cfg, m.s = *op.Config, op.Service; m.admin == "" {
 		m.admin = op.AdminFile()
 	}
+	m.issuers = []*x509.Certificate{chain[0]}
 	m.roots.AddCert(chain[len(chain)-1])
 	return m
 }
@@ -194,14 +201,11 @@ func (m *moveRig) revoke(h holder, crlReason int) error {
 		SerialRequest: operator.SerialRequest{Serial: h.SerialNumber.Text(16)}, Reason: crlReason}, new(any))
 }
 
-// operate submits an operation that the admins sign, together with any other keys.
-func (m *moveRig) operate(n *devnettest.Net, op ledger.Op, args any, signers ...ledger.Signer) {
+// operate submits an operation that the admins sign.
+func (m *moveRig) operate(n *devnettest.Net, op ledger.Op, args any) {
 	m.t.Helper()
-	if signers == nil {
-		signers = n.AdminKeys(m.t, mover)
-	}
 	result := testkit.Must(n.Client.Operate(m.t.Context(), [][]byte{ledger.EncodeBody(op, args)}, ledger.EachAlone,
-		time.Now(), signers...))
+		time.Now(), n.AdminKeys(m.t, mover)...))
 	if code := result.Verdicts[0].Code; !code.OK() {
 		m.t.Fatalf("the ledger refused %T: %s", args, code)
 	}
@@ -225,14 +229,60 @@ func (m *moveRig) status(n *devnettest.Net, h holder) ledger.Status {
 	return testkit.Must(n.Client.VerifiedStatus(m.t.Context(), found.LogIndex)).Status
 }
 
-// moveDevice does for one device what package moving does.
-func (m *moveRig) moveDevice(identity holder, activate bool) {
-	m.operate(m.new, ledger.OpPublish, ledger.Publish{Profile: 1, Certificate: identity.Raw},
-		m.new.Signer(m.t, mover, "line.key"))
-	if d := testkit.Must(m.new.Client.DeviceOf(m.t.Context(), identity.Raw)); activate {
-		m.operate(m.new, ledger.OpActivate,
-			ledger.Activate{Target: d.Key, Previous: d.LastEvent, Attested: &ledger.Hash{1}}, m.s.Env.ServiceKey)
+// replaceIssuer makes a second issuing CA the default, and lets it endorse only the namespace acme-cells.example.
+func (m *moveRig) replaceIssuer() {
+	chain := newIssuer(&m.cfg, "ca-2.key", time.Now())
+	key, _, err := input.SignerOf(keystore.Open(m.cfg.Path("ca-2.key")))
+	testkit.Check(m.t, err)
+	op := ledger.CA{Owner: m.s.Env.Organisation.ID, Certificate: chain[0].Raw, Alg: key.Alg()}
+	op.Possession = testkit.Must(key.SignCOSE(ledger.CAMessage(op.Owner, op.Certificate)))
+	for _, n := range testkit.Must(m.old.Client.Registry().Namespaces(m.t.Context())) {
+		if n.Value == "acme-cells.example" {
+			op.Namespaces = append(op.Namespaces, n.ID)
+		}
 	}
+	m.operate(m.old, ledger.OpCA, op)
+	testkit.Check(m.t, errors.Join(
+		m.call("issuers/add", issuers.NewIssuer{Chain: [][]byte{chain[0].Raw, chain[1].Raw}, Key: "ca-2.key"}, nil),
+		m.call("issuers/default", issuers.IssuerChange{ID: ca.ID(chain[0])}, nil)))
+	m.issuers = append(m.issuers, chain[0])
+}
+
+// issueMany issues n certificates without a protocol.
+func (m *moveRig) issueMany(n int) {
+	var wg sync.WaitGroup
+	for i := range n {
+		request := enroll.Request{ID: fmt.Sprint("many/", i), PublicKey: devnettest.NewKey(m.t).Public(),
+			Names: enroll.Names{DNS: []string{fmt.Sprintf("host-%d.acme-cells.example", i)}}, Evidence: []byte{1}}
+		wg.Go(func() {
+			if _, err := m.s.Env.Issuer.Issue(m.t.Context(), request); err != nil {
+				m.t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// movingConfig returns the configuration of package moving.
+func (m *moveRig) movingConfig() moving.Config {
+	lines := map[ledger.Hash]crypto.Signer{}
+	return moving.Config{
+		Old: m.old.Members[0].Node, New: m.new.Client, From: m.s.Env.Organisation.ID, To: m.to, Dir: m.t.TempDir(),
+		Admins: m.new.AdminKeys(m.t, mover), Keys: []ledger.Signer{m.s.Env.ServiceKey}, Now: time.Now,
+		Left: func(string, string) {}, Progress: func(int, int) {},
+		Successor: func(old ledger.Hash) (ledger.Signer, []byte, error) {
+			if lines[old] == nil {
+				lines[old] = devnettest.NewKey(m.t)
+			}
+			return input.SignerOf(lines[old], nil)
+		},
+	}
+}
+
+func (m *moveRig) issuerOf(cert *x509.Certificate) *x509.Certificate {
+	return m.issuers[slices.IndexFunc(m.issuers, func(issuer *x509.Certificate) bool {
+		return bytes.Equal(issuer.SubjectKeyId, cert.AuthorityKeyId)
+	})]
 }
 
 // entries fetches the CRL that a certificate names, checks it, and returns its entries for the certificate.
@@ -244,7 +294,7 @@ func (m *moveRig) entries(cert *x509.Certificate) []x509.RevocationListEntry {
 	if err != nil {
 		m.t.Fatalf("%s: %v: %.200q", url, err, der)
 	}
-	testkit.Check(m.t, list.CheckSignatureFrom(m.issuer))
+	testkit.Check(m.t, list.CheckSignatureFrom(m.issuerOf(cert)))
 	if last := m.numbers[url]; last != nil && list.Number.Cmp(last) < 0 {
 		m.t.Errorf("the number of %s has gone back from %d to %d", url, last, list.Number)
 	}
@@ -256,10 +306,10 @@ func (m *moveRig) entries(cert *x509.Certificate) []x509.RevocationListEntry {
 
 func (m *moveRig) askOCSP(cert *x509.Certificate) int {
 	m.t.Helper()
-	request := testkit.Must(ocsp.CreateRequest(cert, m.issuer, nil))
+	request := testkit.Must(ocsp.CreateRequest(cert, m.issuerOf(cert), nil))
 	resp := testkit.Must(m.web().Post(m.cfg.HTTP.URL+"/ocsp", "application/ocsp-request", bytes.NewReader(request)))
 	defer resp.Body.Close()
-	answer, err := ocsp.ParseResponseForCert(testkit.Must(io.ReadAll(resp.Body)), cert, m.issuer)
+	answer, err := ocsp.ParseResponseForCert(testkit.Must(io.ReadAll(resp.Body)), cert, m.issuerOf(cert))
 	testkit.Check(m.t, err)
 	return answer.Status
 }
@@ -290,7 +340,7 @@ func (m *moveRig) check(when string, good ...holder) {
 	}
 }
 
-// entriesSince counts the log entries of a ledger from an index on that are transactions or their operations.
+// entriesSince counts the operations in a log from an index on, and returns the size of the log too.
 func entriesSince(t *testing.T, c *client.Client, from uint64) (n int, size uint64) {
 	_, head, err := c.Checkpoint(t.Context())
 	testkit.Check(t, err)
