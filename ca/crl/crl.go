@@ -170,26 +170,31 @@ func (s *Signer) Sign(state *State, shard int) ([]byte, error) {
 		ThisUpdate: state.AsOf,
 		NextUpdate: state.AsOf.Add(s.cfg.Lifetime),
 	}
-	listed := map[string]bool{}
+	place := map[string]int{} // of each serial number in the list
 	add := func(e Entry) {
 		expired := !e.NotAfter.IsZero() && e.NotAfter.Add(s.cfg.Lifetime).Before(state.AsOf)
-		if layout.Shard(e.Serial) == shard && !expired && !listed[e.Serial.String()] {
-			listed[e.Serial.String()] = true
-			list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, e.encode())
+		if layout.Shard(e.Serial) != shard || expired {
+			return
 		}
-	}
-	// A revocation during a move to another ledger is in both lists. The ledger may have it only as a suspension.
-	if imported := state.Imported; imported != nil {
-		list.Number.Add(list.Number, imported.Number)
-		for _, e := range imported.Entries {
-			add(e)
+		// A revocation during a move to another ledger is imported too. The ledger may have only a suspension.
+		if i, listed := place[e.Serial.String()]; listed {
+			list.RevokedCertificateEntries[i] = e.encode()
+			return
 		}
+		place[e.Serial.String()] = len(list.RevokedCertificateEntries)
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, e.encode())
 	}
 	for _, e := range state.Entries {
 		if e.Since.After(state.AsOf) { // the mirror may be past the checkpoint
 			e.Since = state.AsOf
 		}
 		add(e)
+	}
+	if imported := state.Imported; imported != nil {
+		list.Number.Add(list.Number, imported.Number)
+		for _, e := range imported.Entries {
+			add(e)
+		}
 	}
 	if layout.BaseURL != "" {
 		point, err := issuingDistributionPoint(layout.URL(shard))

@@ -90,13 +90,14 @@ func testMove(m *moveRig, many int) {
 	stolen := testkit.Must(m.enrol(identity))
 
 	testkit.Check(t, errors.Join(m.revoke(h["old"], superseded), m.revoke(stolen, keyCompromise)))
+	m.stop()
 	m.change(m.old, recalledIdentity.Certificate, ledger.Revoke, affiliationChanged)
 	m.change(m.old, heldIdentity.Certificate, ledger.Suspend, ledger.CertificateHold)
 	m.change(m.old, h["held"].Certificate, ledger.Suspend, ledger.CertificateHold)
+	_, frozenAt := entriesSince(t, m.old.Client, 0)
+	m.restart(m.frozen(true))
 	m.await(h["held"], ledger.CertificateHold)
 	m.listed[heldCell.Certificate], m.listed[recalled.Certificate] = ledger.CertificateHold, affiliationChanged
-	m.restart(m.frozen(true))
-	_, frozenAt := entriesSince(t, m.old.Client, 0)
 	good := []holder{h["www"], h["step"], h["refused"], cell, refusedCell, foreign}
 
 	// Steps 1 and 2.

@@ -307,9 +307,14 @@ func (m *moveRig) entries(cert *x509.Certificate) []x509.RevocationListEntry {
 func (m *moveRig) askOCSP(cert *x509.Certificate) int {
 	m.t.Helper()
 	request := testkit.Must(ocsp.CreateRequest(cert, m.issuerOf(cert), nil))
-	resp := testkit.Must(m.web().Post(m.cfg.HTTP.URL+"/ocsp", "application/ocsp-request", bytes.NewReader(request)))
-	defer resp.Body.Close()
-	answer, err := ocsp.ParseResponseForCert(testkit.Must(io.ReadAll(resp.Body)), cert, m.issuerOf(cert))
+	var body []byte
+	until(m.t, "a node has a responder certificate", func() bool {
+		resp := testkit.Must(m.web().Post(m.cfg.HTTP.URL+"/ocsp", "application/ocsp-request", bytes.NewReader(request)))
+		defer resp.Body.Close()
+		body = testkit.Must(io.ReadAll(resp.Body))
+		return !bytes.Equal(body, ocsp.TryLaterErrorResponse)
+	})
+	answer, err := ocsp.ParseResponseForCert(body, cert, m.issuerOf(cert))
 	testkit.Check(m.t, err)
 	return answer.Status
 }
