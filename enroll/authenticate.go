@@ -76,7 +76,7 @@ func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e
 		return nil, err
 	}
 	e.cert = cert
-	status, err := s.ownStatus(ctx, e)
+	status, err := s.local.status(ctx, e)
 	if err == nil {
 		err = checkStatus("the certificate", status)
 	}
@@ -98,19 +98,6 @@ func (s *Service) authenticateOwn(ctx context.Context, cert *x509.Certificate, e
 	}
 	c.Certificate, c.own = cert, e
 	return c, nil
-}
-
-// ownStatus returns the status of a certificate in the journal.
-func (s *Service) ownStatus(ctx context.Context, e *entry) (ledger.Status, error) {
-	if e.offLedger() {
-		revocation, err := s.offLedgerStatus(ctx, e)
-		return statusOf(revocation), err
-	}
-	verified, err := read(ctx, s.statuses, e.logIndex)
-	if err != nil {
-		return ledger.NoStatus, err
-	}
-	return verified.Status, s.checkAge(verified.AsOf)
 }
 
 // deviceWith returns the device whose identity key has the given key id. Several organisations may have published an

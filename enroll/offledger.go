@@ -2,12 +2,16 @@ package enroll
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/mirror"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/enroll/imported"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // This file keeps the status of the service's own certificates that have stayed behind in a move to another ledger.
@@ -15,41 +19,99 @@ import (
 // their renewals. Their revocations are stored with those of the imported certificates, from where CRLs and OCSP
 // get them.
 
+// localStatuses is the part of a Service that chooses between the ledger and the database for a status.
+type localStatuses struct{ s *Service }
+
 // offLedger reports whether the ledger lacks the certificate of an entry in the state statePublished.
 func (e *entry) offLedger() bool { return e.logIndex == 0 }
 
 // issuerKeyOf returns the imported.IssuerKey of the CA that signed an entry's certificate.
-func (s *Service) issuerKeyOf(e *entry) string {
-	return imported.IssuerKey(s.cfg.CAs().Chains[e.issuer][0]) // An issuer is never deleted.
+func (l localStatuses) issuerKeyOf(e *entry) string {
+	return imported.IssuerKey(l.s.cfg.CAs().Chains[e.issuer][0]) // An issuer is never deleted.
 }
 
-// listOffLedger adds the revocation or the hold of an entry, whose cert is set, to the CRLs and to OCSP.
-func (s *Service) listOffLedger(t *store.Tx, e *entry, crlReason uint64, since time.Time) {
-	(&imported.Record{Certificate: e.cert, Issuer: s.issuerKeyOf(e)}).Revoke(t, int(crlReason), since)
+// list adds the revocation or the hold of an entry, whose cert is set, to the CRLs and to OCSP.
+func (l localStatuses) list(t *store.Tx, e *entry, crlReason uint64, since time.Time) {
+	(&imported.Record{Certificate: e.cert, Issuer: l.issuerKeyOf(e)}).Revoke(t, int(crlReason), since)
 }
 
-// offLedgerStatus returns the revocation or the hold that listOffLedger has stored for an entry, or nil.
-func (s *Service) offLedgerStatus(ctx context.Context, e *entry) (*imported.Revocation, error) {
-	_, revocation, err := s.imported.Status(ctx, s.issuerKeyOf(e), e.cert.SerialNumber)
+// revocation returns the revocation or the hold that list has stored for an entry, or nil.
+func (l localStatuses) revocation(ctx context.Context, e *entry) (*imported.Revocation, error) {
+	_, revocation, err := l.s.imported.Status(ctx, l.issuerKeyOf(e), e.cert.SerialNumber)
 	return revocation, unavailable(err)
+}
+
+// status returns the status of a certificate in the journal, from the ledger if that has it.
+func (l localStatuses) status(ctx context.Context, e *entry) (ledger.Status, error) {
+	if e.offLedger() {
+		revocation, err := l.revocation(ctx, e)
+		return statusOf(revocation), err
+	}
+	verified, err := read(ctx, l.s.statuses, e.logIndex)
+	if err != nil {
+		return ledger.NoStatus, err
+	}
+	return verified.Status, l.s.checkAge(verified.AsOf)
+}
+
+// send is the part of Service.revoke that makes the revocations final. The service lists by itself those that its
+// ledger cannot take, because it lacks the certificate or is frozen.
+func (l localStatuses) send(ctx context.Context, entries []*entry) ([]reason.Code, error) {
+	ctx, cancel := context.WithTimeout(ctx, submitTimeout)
+	defer cancel()
+	var own []*entry
+	var items []client.Revocation
+	var at []int
+	for i, e := range entries {
+		if e.offLedger() || l.s.cfg.Destination != nil {
+			own = append(own, e)
+			continue
+		}
+		item := client.Revocation{LogIndex: e.logIndex, Key: ledger.Sum(e.cert.RawSubjectPublicKeyInfo),
+			Reason: e.revokeFor}
+		items, at = append(items, item), append(at, i)
+	}
+	if len(own) > 0 {
+		err := l.s.journal.write(ctx, func(t *store.Tx) {
+			for _, e := range own {
+				l.list(t, e, e.revokeFor, l.s.cfg.Now())
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	codes := slices.Repeat([]reason.Code{reason.Accepted}, len(entries))
+	if to := l.s.cfg.Destination; to != nil {
+		for some := range slices.Chunk(entries, ledger.OperationsFor(len(to.Admins))) {
+			if err := MoveOf(l.s).revokeThere(ctx, some); err != nil {
+				return nil, err
+			}
+		}
+	}
+	changes, err := l.s.cfg.Publisher.Revoke(ctx, items)
+	for i, c := range changes {
+		codes[at[i]], err = c.Code, errors.Join(err, c.Err)
+	}
+	return codes, err
 }
 
 // followDevices does for the certificates that the ledger lacks what the ledger does for the others: it ends them when
 // their device is no longer good or in use here. A suspension ends them too, because nothing lifts an imported hold.
 // A certificate that has such a hold already keeps it.
-func (s *Service) followDevices(ctx context.Context) error {
-	return s.eachPage(ctx, func(_ *mirror.State, entries []*entry) error {
+func (l localStatuses) followDevices(ctx context.Context) error {
+	return l.s.journal.eachPage(ctx, l.s.cfg.Mirror, func(_ *mirror.State, entries []*entry) error {
 		ids := make([]ledger.Hash, len(entries))
 		for i, e := range entries {
 			ids[i] = e.device
 		}
-		devices, err := s.cfg.Ledger.Devices(ctx, ids)
+		devices, err := l.s.cfg.Ledger.Devices(ctx, ids)
 		if err != nil {
 			return err
 		}
-		return s.journal.write(ctx, func(t *store.Tx) {
+		return l.s.journal.write(ctx, func(t *store.Tx) {
 			for i, d := range devices {
-				if d != nil && (d.Status != ledger.Good && !s.independent(d) || d.Holder != s.cfg.Operator ||
+				if d != nil && (d.Status != ledger.Good && !l.s.independent(d) || d.Holder != l.s.cfg.Operator ||
 					d.Activation > ledger.Good) {
 					t.Change(`UPDATE enroll_requests SET revoke_for = $2 WHERE id = $1 AND revoked + revoke_for = 0`,
 						entries[i].id, reasonPrivilegeWithdrawn)
@@ -58,5 +120,5 @@ func (s *Service) followDevices(ctx context.Context) error {
 		})
 	}, `id IN (SELECT id FROM enroll_requests e WHERE log_index = 0 AND not_after > $2 AND device <> ''
 		AND revoked + revoke_for = 0 AND NOT EXISTS (SELECT 1 FROM imported_revocations r
-			WHERE r.issuer IN (SELECT issuer FROM imported_crls) AND r.serial = e.serial))`, s.cfg.Now().UnixMilli())
+			WHERE r.issuer IN (SELECT issuer FROM imported_crls) AND r.serial = e.serial))`, l.s.cfg.Now().UnixMilli())
 }

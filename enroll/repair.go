@@ -12,7 +12,7 @@ import (
 // lack certificates and revocations that the journal has, and uses their log indexes for other entries. The service
 // then publishes and revokes them again. That is harmless if the mirror was merely behind.
 func (s *Service) repairJournal(ctx context.Context) error {
-	err := s.eachPage(ctx, func(state *mirror.State, entries []*entry) error {
+	err := s.journal.eachPage(ctx, s.cfg.Mirror, func(state *mirror.State, entries []*entry) error {
 		return s.repairEntries(ctx, state, entries)
 	}, `state = 'published' AND log_index + 0 > 0 AND created < $2 AND not_after > $2`, s.cfg.Mirror.AsOf().UnixMilli())
 	if err != nil {
@@ -26,14 +26,16 @@ func (s *Service) repairJournal(ctx context.Context) error {
 
 // eachPage passes the entries that meet a condition to f, a few at a time and with the mirror's state. In the
 // condition, $2 stands for value.
-func (s *Service) eachPage(ctx context.Context, f func(*mirror.State, []*entry) error, where string, value any) error {
+func (j journal) eachPage(
+	ctx context.Context, m *mirror.Mirror, f func(*mirror.State, []*entry) error, where string, value any,
+) error {
 	for after := ""; ; {
-		entries, err := s.journal.list(ctx, `id > $1 AND `+where+` ORDER BY id`, after, value)
+		entries, err := j.list(ctx, `id > $1 AND `+where+` ORDER BY id`, after, value)
 		if len(entries) == 0 {
 			return err
 		}
 		after = entries[len(entries)-1].id
-		if err := s.cfg.Mirror.Read(func(state *mirror.State) error { return f(state, entries) }); err != nil {
+		if err := m.Read(func(state *mirror.State) error { return f(state, entries) }); err != nil {
 			return err
 		}
 	}

@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"math/big"
 	"slices"
 
-	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
 	"github.com/quorate-pki/quorate/daemon/store"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
 )
 
@@ -133,7 +130,7 @@ func (s *Service) revoke(ctx context.Context, entries []*entry) (_ []reason.Code
 			e.revokeFor = 0
 		}
 	}
-	codes, err := s.sendRevocations(ctx, entries)
+	codes, err := s.local.send(ctx, entries)
 	if err != nil {
 		return nil, unavailable(err)
 	}
@@ -153,48 +150,6 @@ func (s *Service) revoke(ctx context.Context, entries []*entry) (_ []reason.Code
 			}
 		}
 	})
-}
-
-// sendRevocations is the part of revoke that makes the revocations final. The service lists by itself those that its
-// ledger cannot take, because it lacks the certificate or is frozen.
-func (s *Service) sendRevocations(ctx context.Context, entries []*entry) ([]reason.Code, error) {
-	ctx, cancel := context.WithTimeout(ctx, submitTimeout)
-	defer cancel()
-	var own []*entry
-	var items []client.Revocation
-	var at []int
-	for i, e := range entries {
-		if e.offLedger() || s.cfg.Destination != nil {
-			own = append(own, e)
-			continue
-		}
-		item := client.Revocation{LogIndex: e.logIndex, Key: ledger.Sum(e.cert.RawSubjectPublicKeyInfo),
-			Reason: e.revokeFor}
-		items, at = append(items, item), append(at, i)
-	}
-	if len(own) > 0 {
-		err := s.journal.write(ctx, func(t *store.Tx) {
-			for _, e := range own {
-				s.listOffLedger(t, e, e.revokeFor, s.cfg.Now())
-			}
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	codes := slices.Repeat([]reason.Code{reason.Accepted}, len(entries))
-	if to := s.cfg.Destination; to != nil {
-		for some := range slices.Chunk(entries, ledger.OperationsFor(len(to.Admins))) {
-			if err := s.revokeThere(ctx, some); err != nil {
-				return nil, err
-			}
-		}
-	}
-	changes, err := s.cfg.Publisher.Revoke(ctx, items)
-	for i, c := range changes {
-		codes[at[i]], err = c.Code, errors.Join(err, c.Err)
-	}
-	return codes, err
 }
 
 func isRevoked(code reason.Code) bool {

@@ -119,7 +119,7 @@ func (s *Service) Search(ctx context.Context, f CertificateFilter, after string,
 			return nil, err
 		}
 		if e.offLedger() && e.revoked && q.Serial != "" {
-			if revocation, _ := s.offLedgerStatus(ctx, &e); revocation != nil { // The rest is useful without it.
+			if revocation, _ := s.local.revocation(ctx, &e); revocation != nil { // The rest is useful without it.
 				r.Revoked, r.Reason = revocation.Time, ledger.ReasonName(uint64(revocation.Reason))
 			}
 		}

@@ -88,6 +88,7 @@ type Service struct {
 	names   namespaceCache
 	catalog *catalog.Catalog
 	foreign *foreign.Registry
+	local   localStatuses
 
 	imported    *imported.Store
 	credentials *Credentials
@@ -126,7 +127,7 @@ func New(cfg Config) (*Service, error) {
 		Hosts:      cfg.Hosts,
 		Now:        cfg.Now,
 	})
-	s.credentials.service, s.names.turn = s, make(chan struct{}, 1)
+	s.credentials.service, s.local, s.names.turn = s, localStatuses{s}, make(chan struct{}, 1)
 	s.catalog = catalog.New(catalog.Config{DB: cfg.DB, CA: s.defaultCA, Check: s.checkDraft, Now: cfg.Now})
 	s.devices = store.NewBatcher(s.readDevices)
 	s.statuses = store.NewBatcher(s.readStatuses)
@@ -170,7 +171,7 @@ func (s *Service) Run(ctx context.Context) {
 		})
 		wg.Go(func() {
 			daemon.Every(ctx, s.cfg.Logger, "check the devices of certificates that the ledger lacks", time.Minute,
-				s.followDevices)
+				s.local.followDevices)
 		})
 	}
 	wg.Wait()

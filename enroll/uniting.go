@@ -28,13 +28,19 @@ type Destination struct {
 	Admins []ledger.Signer
 }
 
+// A Move has the steps that take a service with a [Config.Destination] there.
+type Move struct{ s *Service }
+
+// MoveOf returns the Move of a service.
+func MoveOf(s *Service) Move { return Move{s} }
+
 // errFrozen refuses a request for a certificate during a move.
 var errFrozen = fmt.Errorf("%w: the operator is moving to another ledger", ErrUnavailable)
 
 // revokeThere revokes certificates at the destination, whether it has them or not. The advance status comes first,
 // because it binds a publication that is on its way.
-func (s *Service) revokeThere(ctx context.Context, entries []*entry) error {
-	to := s.cfg.Destination
+func (m Move) revokeThere(ctx context.Context, entries []*entry) error {
+	to := m.s.cfg.Destination
 	if len(to.Admins) == 0 {
 		return errors.New("only quorate join has the admin keys that revoke on the new ledger; run it again")
 	}
@@ -44,7 +50,7 @@ func (s *Service) revokeThere(ctx context.Context, entries []*entry) error {
 			Action: ledger.Revoke, Scope: ledger.ScopeCertificate, Target: ledger.Sum(e.cert.RawTBSCertificate),
 			Reason: e.revokeFor})
 	}
-	result, err := to.Ledger.Operate(ctx, bodies, ledger.EachAlone, s.cfg.Now(), to.Admins...)
+	result, err := to.Ledger.Operate(ctx, bodies, ledger.EachAlone, m.s.cfg.Now(), to.Admins...)
 	if err != nil {
 		return err
 	}
@@ -65,7 +71,7 @@ func (s *Service) revokeThere(ctx context.Context, entries []*entry) error {
 	if len(changes) == 0 {
 		return nil
 	}
-	changed, err := to.Ledger.Change(ctx, changes, s.cfg.Now(), to.Admins...)
+	changed, err := to.Ledger.Change(ctx, changes, m.s.cfg.Now(), to.Admins...)
 	for _, c := range changed {
 		if !isRevoked(c.Code) {
 			return reason.New(c.Code, "the new ledger refused a revocation")
@@ -76,8 +82,8 @@ func (s *Service) revokeThere(ctx context.Context, entries []*entry) error {
 
 // Settle records in the journal what the mirror has, and schedules the revocations that follow from it. A signed
 // certificate that the old ledger lacks stays pending, and the service publishes it after the move.
-func (s *Service) Settle(ctx context.Context) error {
-	err := s.eachPage(ctx, func(state *mirror.State, entries []*entry) error {
+func (m Move) Settle(ctx context.Context) error {
+	err := m.s.journal.eachPage(ctx, m.s.cfg.Mirror, func(state *mirror.State, entries []*entry) error {
 		var published []*entry
 		for _, e := range entries {
 			c, err := state.Lookup(ledger.Sum(e.der))
@@ -89,36 +95,37 @@ func (s *Service) Settle(ctx context.Context) error {
 				published = append(published, e)
 			}
 		}
-		return s.journal.advance(ctx, published, stateSigned, s.cfg.Now())
+		return m.s.journal.advance(ctx, published, stateSigned, m.s.cfg.Now())
 	}, `state = $2`, string(stateSigned))
 	if err != nil {
 		return err
 	}
-	if err := s.cfg.Mirror.Read(func(state *mirror.State) error { return s.recordChanges(ctx, state) }); err != nil {
+	err = m.s.cfg.Mirror.Read(func(state *mirror.State) error { return m.s.recordChanges(ctx, state) })
+	if err != nil {
 		return err
 	}
-	return drain(ctx, s.recheckCertificates)
+	return drain(ctx, m.s.recheckCertificates)
 }
 
 // Copy publishes the valid certificates at the destination, which has the devices, the CAs and the old ledger's
 // suspensions already. The others leave the ledger, and the service keeps their status as it does for imported ones.
 // left receives each valid certificate that the destination has refused. Call Settle first. Copy can be repeated.
-func (s *Service) Copy(ctx context.Context, to Publisher, left func(what, why string)) error {
-	if err := s.translateDevices(ctx); err != nil {
+func (m Move) Copy(ctx context.Context, to Publisher, left func(what, why string)) error {
+	if err := m.translateDevices(ctx); err != nil {
 		return fmt.Errorf("finding the devices' new ids: %w", err)
 	}
-	err := s.eachPage(ctx, func(state *mirror.State, entries []*entry) error {
-		valid, err := s.keepRevoked(ctx, state, entries)
+	err := m.s.journal.eachPage(ctx, m.s.cfg.Mirror, func(state *mirror.State, entries []*entry) error {
+		valid, err := m.keepRevoked(ctx, state, entries)
 		if err != nil {
 			return err
 		}
-		return s.publishThere(ctx, to, valid)
+		return m.publishThere(ctx, to, valid)
 	}, `state = 'published' AND not_after > $2
 		AND NOT EXISTS (SELECT 1 FROM moved_requests m WHERE m.id = enroll_requests.id)`,
-		s.cfg.Now().Add(-crl.MaxLifetime).UnixMilli()) // A CRL lists a certificate once more after its expiry.
+		m.s.cfg.Now().Add(-crl.MaxLifetime).UnixMilli()) // A CRL lists a certificate once more after its expiry.
 	for after, more := "", err == nil; more; {
 		var rows [][3]string
-		rows, err = store.Collect(ctx, s.cfg.DB, func(r *[3]string) []any { return []any{&r[0], &r[1], &r[2]} },
+		rows, err = store.Collect(ctx, m.s.cfg.DB, func(r *[3]string) []any { return []any{&r[0], &r[1], &r[2]} },
 			`SELECT id, serial, why FROM moved_requests JOIN enroll_requests USING (id)
 			WHERE id > $1 AND why <> '' ORDER BY id LIMIT $2`, after, store.MaxBatch)
 		for _, r := range rows {
@@ -131,25 +138,25 @@ func (s *Service) Copy(ctx context.Context, to Publisher, left func(what, why st
 }
 
 // translateDevices records the new id of every device that the database names. An id contains that of the owner.
-func (s *Service) translateDevices(ctx context.Context) error {
-	_, err := s.cfg.DB.ExecContext(ctx, `INSERT INTO moved_ids (old_id) SELECT device FROM enroll_requests
+func (m Move) translateDevices(ctx context.Context) error {
+	_, err := m.s.cfg.DB.ExecContext(ctx, `INSERT INTO moved_ids (old_id) SELECT device FROM enroll_requests
 		WHERE device <> '' UNION SELECT device FROM enroll_compromised_keys WHERE device <> '' ON CONFLICT DO NOTHING`)
 	for after := ""; err == nil; {
 		var ids []ledger.Hash
-		ids, err = store.Collect(ctx, s.cfg.DB, func(id *ledger.Hash) []any { return []any{(*hashColumn)(id)} },
+		ids, err = store.Collect(ctx, m.s.cfg.DB, func(id *ledger.Hash) []any { return []any{(*hashColumn)(id)} },
 			`SELECT old_id FROM moved_ids WHERE old_id > $1 AND new_id = '' ORDER BY old_id LIMIT $2`,
 			after, store.MaxBatch)
 		if len(ids) == 0 {
 			break
 		}
 		var devices []*client.Device
-		if devices, err = s.cfg.Ledger.Devices(ctx, ids); err != nil {
+		if devices, err = m.s.cfg.Ledger.Devices(ctx, ids); err != nil {
 			break
 		}
-		after, err = hashText(ids[len(ids)-1]), s.journal.write(ctx, func(t *store.Tx) {
+		after, err = hashText(ids[len(ids)-1]), m.s.journal.write(ctx, func(t *store.Tx) {
 			for i, d := range devices {
 				t.Change(`UPDATE moved_ids SET new_id = $2 WHERE old_id = $1`,
-					hashText(ids[i]), hashText(deviceUnder(s.cfg.Destination.Operator, ids[i], d)))
+					hashText(ids[i]), hashText(deviceUnder(m.s.cfg.Destination.Operator, ids[i], d)))
 			}
 		})
 	}
@@ -177,10 +184,10 @@ type candidate struct {
 
 // keepRevoked stores the revocations among some entries, with the old ledger's dates and reasons. It returns the
 // certificates that are neither revoked nor expired.
-func (s *Service) keepRevoked(ctx context.Context, state *mirror.State, entries []*entry) ([]candidate, error) {
+func (m Move) keepRevoked(ctx context.Context, state *mirror.State, entries []*entry) ([]candidate, error) {
 	var valid, revoked []candidate
 	var scheduled []*entry
-	now := s.cfg.Now()
+	now := m.s.cfg.Now()
 	for _, e := range entries {
 		old, err := state.Lookup(ledger.Sum(e.der))
 		if err == nil {
@@ -198,21 +205,21 @@ func (s *Service) keepRevoked(ctx context.Context, state *mirror.State, entries 
 		}
 	}
 	if len(scheduled) > 0 { // An interrupted run may have published one of them.
-		if _, err := s.revoke(ctx, scheduled); err != nil {
+		if _, err := m.s.revoke(ctx, scheduled); err != nil {
 			return nil, err
 		}
 	}
-	return valid, s.journal.write(ctx, func(t *store.Tx) {
+	return valid, m.s.journal.write(ctx, func(t *store.Tx) {
 		for _, c := range revoked {
-			s.listOffLedger(t, c.entry, c.old.Reason, c.old.Since)
+			m.s.local.list(t, c.entry, c.old.Reason, c.old.Since)
 			setRevoked(t, `id = $1`, c.id)
 		}
 	})
 }
 
 // publishThere publishes certificates at the destination, and records the log index of each or why it has none.
-func (s *Service) publishThere(ctx context.Context, to Publisher, all []candidate) error {
-	devices, err := s.devicesThere(ctx, all)
+func (m Move) publishThere(ctx context.Context, to Publisher, all []candidate) error {
+	devices, err := m.devicesThere(ctx, all)
 	if err != nil {
 		return err
 	}
@@ -244,25 +251,25 @@ func (s *Service) publishThere(ctx context.Context, to Publisher, all []candidat
 	if err != nil {
 		return fmt.Errorf("publishing operator certificates: %w", err)
 	}
-	return s.journal.write(ctx, func(t *store.Tx) {
+	return m.s.journal.write(ctx, func(t *store.Tx) {
 		for i, c := range all {
-			s.recordMove(t, c, outcomes[i], devices[c.device])
+			m.recordMove(t, c, outcomes[i], devices[c.device])
 		}
 	})
 }
 
 // devicesThere returns the destination's records of the certificates' devices, by their old ids.
-func (s *Service) devicesThere(ctx context.Context, all []candidate) (map[ledger.Hash]*client.Device, error) {
+func (m Move) devicesThere(ctx context.Context, all []candidate) (map[ledger.Hash]*client.Device, error) {
 	all = slices.DeleteFunc(slices.Clone(all), func(c candidate) bool { return !c.isDevice() })
 	ids := make([]ledger.Hash, len(all))
 	for i, c := range all {
-		row := s.journal.reads.QueryRowContext(ctx, `SELECT new_id FROM moved_ids WHERE old_id = $1`,
+		row := m.s.journal.reads.QueryRowContext(ctx, `SELECT new_id FROM moved_ids WHERE old_id = $1`,
 			hashText(c.device))
 		if err := row.Scan((*hashColumn)(&ids[i])); err != nil {
 			return nil, fmt.Errorf("reading the new id of device %x: %w", c.device, err)
 		}
 	}
-	found, err := s.cfg.Destination.Ledger.Devices(ctx, ids)
+	found, err := m.s.cfg.Destination.Ledger.Devices(ctx, ids)
 	devices := map[ledger.Hash]*client.Device{}
 	for i, d := range found {
 		devices[all[i].device] = d
@@ -281,7 +288,7 @@ func undecided(o client.Outcome) error {
 }
 
 // recordMove records what the destination has decided about a certificate, whose device there may be nil.
-func (s *Service) recordMove(t *store.Tx, c candidate, o client.Outcome, device *client.Device) {
+func (m Move) recordMove(t *store.Tx, c candidate, o client.Outcome, device *client.Device) {
 	index, why := uint64(0), ""
 	switch {
 	case o.Code.OK():
@@ -291,11 +298,11 @@ func (s *Service) recordMove(t *store.Tx, c candidate, o client.Outcome, device 
 		}
 	case o.Code == reason.KeyBlocklisted:
 		why = "the new ledger has its key as compromised, so the service has revoked it"
-		s.listOffLedger(t, c.entry, reasonKeyCompromise, s.cfg.Now())
+		m.s.local.list(t, c.entry, reasonKeyCompromise, m.s.cfg.Now())
 		setRevoked(t, `id = $1`, c.id)
 	case c.old.Status == ledger.Suspended:
 		why = fmt.Sprintf("the new ledger refuses it (%s), so its suspension cannot be lifted", o.Code)
-		s.listOffLedger(t, c.entry, ledger.CertificateHold, c.old.Since)
+		m.s.local.list(t, c.entry, ledger.CertificateHold, c.old.Since)
 	default:
 		why = fmt.Sprintf("the new ledger refuses it (%s); it stays valid in CRLs and OCSP", o.Code)
 	}
@@ -303,7 +310,7 @@ func (s *Service) recordMove(t *store.Tx, c candidate, o client.Outcome, device 
 		ON CONFLICT (id) DO UPDATE SET log_index = $2, why = $3`, c.id, int64(index), why)
 }
 
-// Switch gives the journal of a stopped service the ids and log indexes that [Service.Copy] has recorded. It must run
+// Switch gives the journal of a stopped service the ids and log indexes that [Move.Copy] has recorded. It must run
 // exactly once.
 func Switch(t *store.Tx) {
 	moved := func(column string) string {

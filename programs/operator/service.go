@@ -41,9 +41,9 @@ type Service struct {
 	// Policy renews the trust policy, and saves the URLs that the members announce.
 	Policy *trustpolicy.Keeper
 
-	dial   Dialer
-	cas    *issuingCAs
-	issuer *enroll.Service
+	dial Dialer
+	cas  *issuingCAs
+	move enroll.Move
 }
 
 // A Dialer opens a connection to a node, like net.Dialer.DialContext.
@@ -236,7 +236,7 @@ func (s *Service) startIssuer(ca *issuingCAs, hosts func() []string) error {
 	if err != nil {
 		return err
 	}
-	s.cas, s.issuer, env.Issuer = ca, issuer, meter(issuer, env.Metrics)
+	s.cas, s.move, env.Issuer = ca, enroll.MoveOf(issuer), meter(issuer, env.Metrics)
 	env.Credentials = issuer.Credentials()
 	mountCredentials(env, issuer)
 	mountCertificateSearch(env, issuer)

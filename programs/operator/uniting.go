@@ -127,7 +127,7 @@ func (s *Service) Drain(ctx context.Context) error {
 	if err := s.Env.Mirror.Await(ctx, head.Size); err != nil {
 		return err
 	}
-	return s.issuer.Settle(ctx)
+	return s.move.Settle(ctx)
 }
 
 // RegisterThere registers a frozen service's CAs and its service key at the destination. It leaves out a CA that the
@@ -190,7 +190,7 @@ func (s *Service) CopyThere(ctx context.Context) error {
 		return err
 	}
 	publisher := &client.Operator{Client: to.Ledger, Signer: s.Env.ServiceKey, Now: s.Now}
-	if err := s.issuer.Copy(ctx, publisher, to.Left); err != nil {
+	if err := s.move.Copy(ctx, publisher, to.Left); err != nil {
 		return err
 	}
 	next := mirrorConfig(cfg, to.Organisation, to.Ledger, new(atomic.Uint64), s.Log)
