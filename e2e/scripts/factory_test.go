@@ -26,7 +26,7 @@ func onOwnHosts(t *testing.T, peers ...string) *walkThrough {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 	t.Cleanup(cancel)
-	w := &walkThrough{t: t, ctx: ctx, root: t.TempDir()}
+	w := &walkThrough{t: t, ctx: ctx, root: t.TempDir(), exports: map[string]string{}}
 	w.isolate()
 	return w
 }

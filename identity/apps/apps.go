@@ -4,11 +4,14 @@ package apps
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/quorate-pki/quorate/identity/registry"
+	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // Contract is the name under which the contract is deployed.
@@ -17,8 +20,17 @@ const Contract = "apps"
 // work is the work limit of a call. It is enough for the longest id, name and origin.
 const work = 40_000
 
-// OtherOperator is the contract's refusal of an id that another operator has registered; see registry.Refused.
-const OtherOperator = 3
+// idDigits is the number of random hexadecimal digits in a client id. With the longest name, an id has 63 bytes.
+const idDigits = 30
+
+// NewID returns a new client id for an operator's app. Only that operator can register it.
+func NewID(operator string) string { return operator + "_" + login.NewID()[:idDigits] }
+
+// ValidID reports whether id has the form that NewID returns.
+func ValidID(id string) bool {
+	operator, digits, _ := strings.Cut(id, "_")
+	return ledger.ValidName(operator) && len(digits) == idDigits && strings.Trim(digits, "0123456789abcdef") == ""
+}
 
 // Kinds of apps. Browser and native apps are public clients (RFC 6749, section 2.1): they have no credentials.
 const (
@@ -29,7 +41,7 @@ const (
 
 // An App is the public registration of an OAuth client. Only its name and its number of rotations can change.
 type App struct {
-	ID     string `json:"id"`     // the client id: 1 to 64 letters, digits, - and _
+	ID     string `json:"id"`     // the client id: the operator's name and _, in at most 64 letters, digits, - and _
 	Name   string `json:"name"`   // one line of at most 100 bytes
 	Origin string `json:"origin"` // https://host[:port], or http:// on localhost or 127.0.0.1
 	Kind   string `json:"kind"`   // Server, Browser or Native

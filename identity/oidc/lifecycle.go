@@ -14,7 +14,6 @@ import (
 	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/apps/site"
 	"github.com/quorate-pki/quorate/reason"
-	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // A registrar registers, changes and removes apps. Only it writes the table oidc_clients.
@@ -33,7 +32,7 @@ func (rg *registrar) register(ctx context.Context, r Registration) (*Client, err
 	if err := cmp.Or(r.normalise(), rg.admission.checkRegistration(ctx, &r, nil)); err != nil {
 		return nil, err
 	}
-	id, record := login.NewID(), &clientRecord{Registration: r}
+	id, record := apps.NewID(rg.cfg.Ledger.Operator()), &clientRecord{Registration: r}
 	secret := record.newSecret()
 	encoded, err := json.Marshal(record)
 	if err != nil {

@@ -19,10 +19,7 @@ import (
 )
 
 // CopyApps registers the apps in a database on another ledger, as their old ledger has them. It can be repeated.
-//
-// It calls left for an app whose id another operator has taken. That app's row stays, and authenticates nobody, because
-// a row counts only if the ledger names this operator.
-func CopyApps(ctx context.Context, db *sql.DB, from, to registry.Ledger, left func(what, why string)) error {
+func CopyApps(ctx context.Context, db *sql.DB, from, to registry.Ledger) error {
 	for after := ""; ; {
 		ids, err := store.Collect(ctx, db, store.Single[string],
 			`SELECT id FROM oidc_clients WHERE id > $1 ORDER BY id LIMIT 1000`, after)
@@ -40,10 +37,7 @@ func CopyApps(ctx context.Context, db *sql.DB, from, to registry.Ledger, left fu
 			if err == nil && app.Rotations > 0 { // Otherwise a restored row would bring a replaced secret back.
 				err = apps.Rotate(ctx, to, app.ID, app.Rotations)
 			}
-			if registry.Refused(err, apps.OtherOperator) {
-				left(fmt.Sprintf("the app %q (%s)", app.Name, app.ID), "another operator has taken its client id; "+
-					"register it again with the sector "+app.Sector+", which keeps every sub")
-			} else if err != nil {
+			if err != nil {
 				return fmt.Errorf("registering the app %s: %w", after, err)
 			}
 		}

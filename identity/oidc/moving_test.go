@@ -2,7 +2,6 @@ package oidc
 
 import (
 	"errors"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -18,7 +17,7 @@ import (
 // copyTo runs the first half of a move, and returns what it has reported as left behind.
 func (o *operator) copyTo(there registry.Ledger) (left string, _ error) {
 	report := func(what, _ string) { left += what + "\n" }
-	err := errors.Join(CopyApps(o.t.Context(), o.cfg.DB, o.cfg.Ledger, there, report),
+	err := errors.Join(CopyApps(o.t.Context(), o.cfg.DB, o.cfg.Ledger, there),
 		o.cfg.Persons.CopyTo(o.t.Context(), there, "united", report))
 	return left, err
 }
@@ -103,7 +102,7 @@ func TestMoveRevivesNoApp(t *testing.T) {
 	}
 }
 
-func TestRivalTakesAnAppsIDBeforeAMove(t *testing.T) {
+func TestRivalCannotTakeAnAppsIDBeforeAMove(t *testing.T) {
 	t.Parallel()
 	w, web := newStrictWorld(t)
 	ctx, one := t.Context(), w.operator("op-one")
@@ -112,21 +111,13 @@ func TestRivalTakesAnAppsIDBeforeAMove(t *testing.T) {
 
 	w.ledger = registrytest.New(t)
 	there, rival := w.ledger.Operator("op-one"), w.operator("op-two")
-	testkit.Check(t, apps.Register(ctx, rival.cfg.Ledger, *testkit.Must(apps.Lookup(one.cfg.Ledger, bank.ID))))
-	if left := testkit.Must(one.copyTo(there)); !strings.Contains(left, bank.ID) {
+	listed := *testkit.Must(apps.Lookup(one.cfg.Ledger, bank.ID))
+	expect(t, apps.Register(ctx, rival.cfg.Ledger, listed), reason.ContractRefused+3)
+	if left := testkit.Must(one.copyTo(there)); left != "" {
 		t.Fatalf("the move has left %q", left)
 	}
 	testkit.Check(t, one.switchDatabase())
 	one.restartOn(there)
 
-	t.Log("the rival's app gets neither the secret nor the site's proof")
-	has(t, bank.ask(aliceNumber, "openid"), "error", "invalid_client")
-	expect(t, errOf(one.clients.provedApp(bank.ID)), reason.AppUnproved)
-	if b := newTab().open(rival.referTo(one, bank.ID)); b.status == http.StatusOK {
-		t.Fatalf("the rival's app gets the page:\n%s", b.body)
-	}
-
-	t.Log("the app keeps its users under a new client id")
-	bank = one.proved(web, at("bank.example.com"))
 	has(t, bank.claims(bank.signIn(alice, aliceNumber, "openid")), "sub", sub)
 }

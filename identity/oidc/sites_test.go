@@ -109,7 +109,7 @@ func TestOperatorCannotPoseAsAnApp(t *testing.T) {
 		{Name: "The bank's users", Origin: quiz.Origin, Sector: bank.Sector},
 		{Name: "\u202emoc.elpmaxe.knab", Origin: quiz.Origin, Sector: quiz.Sector},
 	} {
-		fake.ID, fake.Kind, fake.Operator = fmt.Sprint("fake-", i), apps.Server, "op-two"
+		fake.ID, fake.Kind, fake.Operator = fmt.Sprint("op-two_fake-", i), apps.Server, "op-two"
 		expect(t, apps.Register(ctx, two.cfg.Ledger, fake), reason.Accepted)
 		for _, p := range site.Publications(&fake) {
 			if strings.Contains(p.URL, "quiz") { // The other operator controls only this site.

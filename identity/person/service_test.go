@@ -299,7 +299,8 @@ func TestApps(t *testing.T) {
 	ledger := registrytest.New(t)
 	one, two := ledger.Operator("op-one"), ledger.Operator("op-two")
 	app := apps.App{
-		ID: strings.Repeat("a", 64), Name: strings.Repeat("n", 100), Origin: "https://" + strings.Repeat("o", 192),
+		ID: "op-one_" + strings.Repeat("a", 57), Name: strings.Repeat("n", 100),
+		Origin:   "https://" + strings.Repeat("o", 192),
 		Operator: "op-one", Kind: apps.Browser, Sector: strings.Repeat("s.", 95) + "ss",
 	}
 	expect(t, "registering", apps.Register(t.Context(), one, app), ok)

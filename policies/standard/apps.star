@@ -33,16 +33,19 @@ def is_origin(origin):
     return scheme == "https" or scheme == "http" and host in ("localhost", "127.0.0.1")
 
 def register(id, name, origin, kind, sector):
-    """Registers an app under its OAuth client id, or changes its name. Nothing else can change."""
+    """Registers an app under its OAuth client id, or changes its name. Nothing else can change.
+
+    The id names the operator, so that no other one can take it while that operator moves here from another ledger.
+    """
     by = operator()
     require(len(id) <= 64 and consists_of(id, LOWER + LOWER.upper() + DIGITS + "-_"), BAD_APP, "an id has 1 to 64 letters, digits, - and _")
+    require(id.startswith(by + "_"), OTHER_OPERATOR, "an id begins with its operator's name and _")
     require(name.strip() and len(name) <= 100 and len(name.splitlines()) == 1, BAD_APP, "a name is one line of 1 to 100 bytes")
     require(is_origin(origin), BAD_APP, "an origin is https://host[:port] in lower-case ASCII, or http:// on localhost")
     require(kind in ("server", "browser", "native"), BAD_APP, "a kind is server, browser or native")
     require(is_host(sector), BAD_APP, "a sector is a host name in lower-case ASCII")
     old = state.get("app/" + id)
     if old:
-        require(old["operator"] == by, OTHER_OPERATOR, "another operator has registered this id")
         require(not old["removed"], UNKNOWN_APP, "the app was removed, and its id cannot be used again")
         require([old["origin"], old["kind"], old["sector"]] == [origin, kind, sector], BAD_APP, "only an app's name can change")
     state.put("app/" + id, {"id": id, "name": name, "origin": origin, "kind": kind, "sector": sector, "operator": by, "removed": False,

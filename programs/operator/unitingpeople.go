@@ -69,7 +69,7 @@ func (s *Service) copyPeople(ctx context.Context, d *Destination, there *mirror.
 	if err := cmp.Or(err, from.Refresh(ctx)); err != nil {
 		return err
 	}
-	if err := oidc.CopyApps(ctx, env.DB, from, to, d.Left); err != nil {
+	if err := oidc.CopyApps(ctx, env.DB, from, to); err != nil {
 		return err
 	}
 	return people.CopyTo(ctx, to, persons.Consortium(d.Ledger), d.Left)

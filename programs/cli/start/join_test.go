@@ -22,6 +22,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/installation"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // A soleLedger is a running ledger of the member ca-a, and a directory for applicants.
@@ -234,4 +235,26 @@ func TestJoinAgain(t *testing.T) {
 	l.gov(cli.ExitUsage, "nothing was signed", "propose", l.founder, "--approve", second)
 	l.gov(cli.ExitYes, "any one of the 3 members", "propose", l.founder, second)
 	l.run(cli.ExitYes, "waits for votes", "join", l.path("acme-cells"))
+}
+
+// An organisation that has started alone is refused before anything changes. e2e/scripts has the moves that succeed.
+func TestMoveIsRefused(t *testing.T) {
+	t.Parallel()
+	l := newSoleLedger(t)
+	start := func(name string, flags ...string) string {
+		port := testkit.Must(freeport.Range(installation.PortCount))
+		l.run(cli.ExitYes, "", append([]string{"init", l.path(name), "--vendor", "--port", strconv.Itoa(port)},
+			flags...)...)
+		return l.path(name)
+	}
+	for dir, want := range map[string]reason.Code{
+		start("name", "--dns", "other.example", "--org", "op-one"): reason.NameTaken,
+		start("domain", "--dns", "inner.op-one.example"):           reason.NamespaceOverlap,
+		filepath.Join(l.keys, "..", "members", "ca-a"):             reason.CannotMove,
+	} {
+		l.run(cli.ExitNo, want.String(), "join", dir, "--node", l.node, l.confirmed)
+		if _, err := os.Stat(filepath.Join(dir, installation.MovingDir)); err == nil {
+			t.Errorf("%s has an application", dir)
+		}
+	}
 }

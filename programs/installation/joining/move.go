@@ -18,14 +18,17 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/input"
+	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
+	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/programs/governance"
 	"github.com/quorate-pki/quorate/programs/installation"
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/installation/moving"
 	"github.com/quorate-pki/quorate/programs/member"
 	"github.com/quorate-pki/quorate/reason"
+	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // has reports whether a folder has a path of the layout.
@@ -295,6 +298,20 @@ func (c *creation) checkCollisions() error {
 func sameAdmins(a, b *ledger.Organisation) bool {
 	sorted := func(keys [][]byte) [][]byte { return slices.SortedFunc(slices.Values(keys), bytes.Compare) }
 	return a.AdminM == b.AdminM && slices.EqualFunc(sorted(a.AdminKeys), sorted(b.AdminKeys), bytes.Equal)
+}
+
+// checkContracts fails if the new ledger lacks a contract without which a service's people and apps cannot move.
+func (o *origin) checkContracts(ctx context.Context, there *client.Client) error {
+	if o.cfg.Service == nil {
+		return nil
+	}
+	for _, name := range []string{login.PersonsContract, apps.Contract} {
+		if deployed, err := record.ReadContract(record.GetterOf(ctx, there), name); deployed == nil {
+			return cmp.Or(err, error(reason.New(reason.CannotMove, "the new ledger lacks the standard contract %s; "+
+				"ask a member to deploy it", name)))
+		}
+	}
+	return nil
 }
 
 // checkGranted fails unless the new ledger has the organisation with all that the old one gives it now. Otherwise the

@@ -126,7 +126,8 @@ func (m *move) decide() error {
 			return err
 		}
 		there := status.basis.Registered
-		if err := o.checkGranted(there, namespaces); err != nil || m.DaemonRuns {
+		err = cmp.Or(o.checkGranted(there, namespaces), o.checkContracts(m.ctx, status.client))
+		if err != nil || m.DaemonRuns {
 			return err
 		}
 		if err := m.findAdmins(&o.org); err != nil {

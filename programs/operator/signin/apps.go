@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/quorate-pki/quorate/daemon/admin"
+	"github.com/quorate-pki/quorate/identity/apps"
 	"github.com/quorate-pki/quorate/identity/oidc"
-	"github.com/quorate-pki/quorate/verify/login"
 )
 
 // An AppRequest names one of the operator's apps.
@@ -18,7 +18,7 @@ type AppRequest struct {
 // target names an app in the audit trail. It leaves out a malformed id, which may be a secret that an admin has pasted
 // by mistake.
 func target(ctx context.Context, id string, details ...string) {
-	if login.ValidID(id) {
+	if apps.ValidID(id) {
 		admin.Target(ctx, "app:"+id, details...)
 	}
 }
