@@ -18,7 +18,7 @@ import (
 // hosts are the machines of TestDeployment. Each has the name NAME.example.
 var hosts = []string{
 	"ca-a", "ca-b", "ca-c", "ca-d", "new-cells", "op-one", "instance-1", "instance-2", "database", "balancer",
-	"gateway", "op-two", "acme", "customer",
+	"gateway", "op-two", "acme", "customer", "shop",
 }
 
 func addressOf(host string) string { return fmt.Sprint("10.77.0.", 1+slices.Index(hosts, host)) }

@@ -14,18 +14,18 @@ import (
 // signInAbroad lets Bob sign in at op-one's app, with curl as his browser. It prints the claims that the app gets.
 const signInAbroad = `
 ONE=https://op-one.example:8444 TWO=https://op-two.example:8444 VERIFIER=$(printf %043d 0)
-browse() { curl -sS --fail-with-body --cacert $SSL_CERT_FILE -b jar -c jar -o page "$@"; }
+browse() { curl -sS --fail-with-body --cacert $SSL_CERT_FILE -b jar -c jar -o page "$@" || ! cat page >&2; }
 challenge=$(printf $VERIFIER | openssl sha256 -binary | basenc --base64url | tr -d =)
 page=$(browse -L -w '%{url_effective}' -G $ONE/authorize -d client_id=$(jq -r .client_id app.json) \
-	-d response_type=code -d redirect_uri=http://localhost:3000/cb -d scope=openid+phone \
+	-d response_type=code -d redirect_uri=https://shop.example/cb -d scope=openid+phone \
 	-d code_challenge=$challenge -d code_challenge_method=S256)
 page=$(browse -L -w '%{url_effective}' ${page%%\?*}/via/op-two)
 page=${page%%\?*}
 browse -L $page/start -d method=phone --data-urlencode phone=+8613900000002 -d consent=yes -d claim=phone_number
 quorate phone approve --issuer $TWO --card bob.card --yes --code $(grep -oP 'id="code">\K\d+' page)
-while [[ $page == https* ]]; do page=$(browse -w '%{redirect_url}' $page); done
+while [[ $page == https://op-* ]]; do page=$(browse -w '%{redirect_url}' $page); done
 browse -u "$(jq -r '.client_id + ":" + .client_secret' app.json)" $ONE/token -d grant_type=authorization_code \
-	-d code=$(grep -oP 'code=\K[^&]+' <<<$page) -d redirect_uri=http://localhost:3000/cb -d code_verifier=$VERIFIER
+	-d code=$(grep -oP 'code=\K[^&]+' <<<$page) -d redirect_uri=https://shop.example/cb -d code_verifier=$VERIFIER
 browse -H "Authorization: Bearer $(jq -r .access_token page)" $ONE/userinfo
 cat page`
 
@@ -40,8 +40,14 @@ func TestUnitingGuide(t *testing.T) {
 	w.until("acme", "quorate cert status shipped/ACME-000002.pem", "verdict: revoked")
 	w.until("acme", "quorate batch submit --signer acme/offline/line.key lot.batch", "this lot has moved")
 
-	w.must("switch", "cat ../op-*/op-*/root.pem | tee ../op-one/roots.pem >../op-two/roots.pem")
-	w.must("switch", "cp ../op-one/app.json ../op-two")
+	w.must("switch", "cp ../op-one/app.json ../op-two; cp ../op-one/app.json ../shop")
+	w.must("shop", `mkdir .well-known
+		jq '{apps: [{operator: "op-one", client_id, name: "Shop", kind: "server"}]}' app.json >.well-known/quorate-app
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.pem \
+			-subj /CN=shop -addext subjectAltName=DNS:shop.example`)
+	w.start("shop", "openssl s_server -port 443 -cert tls.pem -key tls.key -WWW")
+	w.await("shop", "ACCEPT")
+	w.must("switch", "cat ../shop/tls.pem ../op-*/op-*/root.pem | tee ../op-one/roots.pem >../op-two/roots.pem")
 	for _, op := range []string{"op-one", "op-two"} {
 		config := op + "/quorate.json"
 		w.must(op, `jq '.outbound.allow = ["10.77.0.0/24"] | .components.login.phone_app = true' `+config+

@@ -247,10 +247,11 @@ func TestMoveIsRefused(t *testing.T) {
 			flags...)...)
 		return l.path(name)
 	}
+	further := []string{"--dns", "lab.example", "--channel", "lab", "--main-node", l.node, "--main-policy", l.policy}
 	for dir, want := range map[string]reason.Code{
 		start("name", "--dns", "other.example", "--org", "op-one"): reason.NameTaken,
 		start("domain", "--dns", "inner.op-one.example"):           reason.NamespaceOverlap,
-		filepath.Join(l.keys, "..", "members", "ca-a"):             reason.CannotMove,
+		start("channel", further...):                               reason.CannotMove,
 	} {
 		l.run(cli.ExitNo, want.String(), "join", dir, "--node", l.node, l.confirmed)
 		if _, err := os.Stat(filepath.Join(dir, installation.MovingDir)); err == nil {
