@@ -27,6 +27,7 @@ func addressOf(host string) string { return fmt.Sprint("10.77.0.", 1+slices.Inde
 // directories of all others.
 func (w *walkThrough) isolate() {
 	names := "127.0.0.1 localhost\n" + addressOf("balancer") + " ca.op-one.example login.op-one.example\n"
+	names += addressOf("shop") + " shop.example.com\n" // A site below .example proves no app.
 	for _, host := range hosts {
 		names += addressOf(host) + " " + host + ".example\n"
 	}

@@ -28,7 +28,7 @@ func TestTakeOverCopiedStepCA(t *testing.T) { runWithStepCA(t, "testdata/stepca-
 func runWithStepCA(t *testing.T, file string, env ...string) {
 	harness.Uses(t)
 	t.Parallel()
-	for _, peer := range strings.Fields("bash caddy certbot curl ip jq lego openssl scepclient ss unshare") {
+	for _, peer := range strings.Fields("bash caddy certbot curl ip jq lego openssl python3 scepclient ss unshare") {
 		testtier.Peer(t, peer)
 	}
 	testtier.Peer(t, "/opt/step/bin/step-ca")

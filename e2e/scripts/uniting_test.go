@@ -17,7 +17,7 @@ ONE=https://op-one.example:8444 TWO=https://op-two.example:8444 VERIFIER=$(print
 browse() { curl -sS --fail-with-body --cacert $SSL_CERT_FILE -b jar -c jar -o page "$@" || ! cat page >&2; }
 challenge=$(printf $VERIFIER | openssl sha256 -binary | basenc --base64url | tr -d =)
 page=$(browse -L -w '%{url_effective}' -G $ONE/authorize -d client_id=$(jq -r .client_id app.json) \
-	-d response_type=code -d redirect_uri=https://shop.example/cb -d scope=openid+phone \
+	-d response_type=code -d redirect_uri=https://shop.example.com/cb -d scope=openid+phone \
 	-d code_challenge=$challenge -d code_challenge_method=S256)
 page=$(browse -L -w '%{url_effective}' ${page%%\?*}/via/op-two)
 page=${page%%\?*}
@@ -25,7 +25,7 @@ browse -L $page/start -d method=phone --data-urlencode phone=+8613900000002 -d c
 quorate phone approve --issuer $TWO --card bob.card --yes --code $(grep -oP 'id="code">\K\d+' page)
 while [[ $page == https://op-* ]]; do page=$(browse -w '%{redirect_url}' $page); done
 browse -u "$(jq -r '.client_id + ":" + .client_secret' app.json)" $ONE/token -d grant_type=authorization_code \
-	-d code=$(grep -oP 'code=\K[^&]+' <<<$page) -d redirect_uri=https://shop.example/cb -d code_verifier=$VERIFIER
+	-d code=$(grep -oP 'code=\K[^&]+' <<<$page) -d redirect_uri=https://shop.example.com/cb -d code_verifier=$VERIFIER
 browse -H "Authorization: Bearer $(jq -r .access_token page)" $ONE/userinfo
 cat page`
 
@@ -34,7 +34,9 @@ func TestUnitingGuide(t *testing.T) {
 	testtier.Soak(t)
 	t.Parallel()
 	w := onOwnHosts(t, "openssl", "curl", "jq", "python3")
-	story, recall, _ := strings.Cut(string(testkit.Must(os.ReadFile("../../docs/guides/uniting.md"))), "## Recall")
+	page := string(testkit.Must(os.ReadFile("../../docs/guides/uniting.md")))
+	story, rest, _ := strings.Cut(page, "The two services call each other")
+	login, recall, _ := strings.Cut(rest, "## Recall")
 	w.start("gateway", "python3 -m http.server -b 127.0.0.1 1883")
 	w.follow(story)
 	w.until("acme", "quorate cert status shipped/ACME-000002.pem", "verdict: revoked")
@@ -44,18 +46,11 @@ func TestUnitingGuide(t *testing.T) {
 	w.must("shop", `mkdir .well-known
 		jq '{apps: [{operator: "op-one", client_id, name: "Shop", kind: "server"}]}' app.json >.well-known/quorate-app
 		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.pem \
-			-subj /CN=shop -addext subjectAltName=DNS:shop.example`)
+			-subj /CN=shop -addext subjectAltName=DNS:shop.example.com`)
 	w.start("shop", "openssl s_server -port 443 -cert tls.pem -key tls.key -WWW")
 	w.await("shop", "ACCEPT")
 	w.must("switch", "cat ../shop/tls.pem ../op-*/op-*/root.pem | tee ../op-one/roots.pem >../op-two/roots.pem")
-	for _, op := range []string{"op-one", "op-two"} {
-		config := op + "/quorate.json"
-		w.must(op, `jq '.outbound.allow = ["10.77.0.0/24"] | .components.login.phone_app = true' `+config+
-			" >edited; mv edited "+config)
-		w.exports[op] += "export SSL_CERT_FILE=roots.pem; "
-		w.stop(op)
-		w.start(op, "quorate serve --config "+config)
-	}
+	w.follow(login)
 	w.await("op-one", "ready ")
 	w.await("op-two", "ready ")
 	w.until("op-two", signInAbroad, `"phone_number":"\+8613900000002"`)

@@ -282,3 +282,11 @@ func (r *registrar) missingAccess(ctx context.Context, key ledger.Hash) (bodies 
 	}
 	return bodies, nil
 }
+
+// IssuerKeys returns the ids of the keys of a service's issuing CAs.
+func (s *Service) IssuerKeys() (ids []ledger.Hash) {
+	for _, i := range s.cas.State().Issuers {
+		ids = append(ids, ledger.Sum(i.Chain[0].RawSubjectPublicKeyInfo))
+	}
+	return ids
+}

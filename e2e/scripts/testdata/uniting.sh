@@ -61,6 +61,9 @@ new_key device
 with_cmp -cmd ir -cert BETA-0001/cert.pem -extracerts BETA-0001/cert.pem -key BETA-0001/key.pem -newkey device.key \
 	-subject /CN=device -certout device.pem
 cp beta/offline/line.key old-line.key
+new_key own-ca
+openssl req -x509 -key own-ca.key -subj '/CN=Own CA' -addext keyUsage=critical,keyCertSign,cRLSign -out own-ca.pem
+quorate org ca register --key own-ca.key --namespace dns:beta.example $ADMIN own-ca.pem
 quorate backup before.zip --config beta/quorate.json
 
 # A refusal changes nothing, and so does an application that its owner gives up.
@@ -82,13 +85,23 @@ fails 'cannot-move.*also has beta' corp join corp --node http://127.0.0.1:8440 -
 quorate org update --add dns:more.example --signer beta/offline/governance.key
 fails 'cannot-move.*lacks the namespace more.example' quorate join beta
 quorate org update --remove dns:more.example --signer beta/offline/governance.key --yes
-quorate join beta | grep 'stop the daemon'
+AT_CORP="--node http://127.0.0.1:8450 --policy corp/state/policy"
+quorate key new early
+quorate org key register $AT_CORP $ADMIN --yes early.key
+fails 'cannot-move.*already registered the key' quorate join beta
+quorate org key revoke $AT_CORP $ADMIN --yes early.pub
+quorate join beta | grep 'Stop the daemon'
 stop
-fails 'add --yes' quorate join beta
+fails 'cannot-move.*Own CA.*must sign again' quorate join beta --yes
+JOIN="quorate join beta --yes --signer own-ca.key"
+python3 -c 'import fcntl, os, sys
+fcntl.lockf(lock := open("beta/moving/lock", "w"), fcntl.LOCK_EX)
+sys.exit(os.system(sys.argv[1]) >> 8)' "$JOIN 2>&1 | grep 'another quorate join'"
+fails 'add --yes' ${JOIN/--yes/}
 
 # A move that has failed leaves a folder that serves statuses, and keeps revocations.
 touch beta/receipts
-fails 'receipts' quorate join beta --yes
+fails 'receipts' $JOIN
 rm beta/receipts
 serve beta/quorate.json
 fails 'moving' quorate cert revoke --node http://127.0.0.1:8440 --policy beta/state/policy $ADMIN shipped/BETA-0004.pem
@@ -100,12 +113,12 @@ stop
 
 if [ -n "${KILLS-}" ]; then
 	for tenths in $(seq 2 600); do
-		timeout -s KILL $((tenths / 10)).$((tenths % 10)) quorate join beta --yes && break
+		timeout -s KILL $((tenths / 10)).$((tenths % 10)) $JOIN && break
 		test $? = 137
 		for file in stolen.pem shipped/BETA-000{2,3,4}.pem; do fails '' corp cert status $file; done
 	done
 else
-	quorate join beta --yes | grep 'has moved'
+	$JOIN | grep 'has moved'
 fi
 test ! -e beta/moving -a ! -e beta/state/node
 serve beta/quorate.json
@@ -115,7 +128,7 @@ verdict shipped/BETA-0002.pem revoked corp
 verdict shipped/BETA-0003.pem suspended corp
 verdict shipped/BETA-0004.pem revoked corp
 verdict device.pem good quorate
-listed stolen.pem
+eventually listed stolen.pem
 eventually ocsp stolen.pem revoked
 eventually ocsp late.pem good
 revoke late.pem
@@ -133,7 +146,7 @@ quorate batch new --org beta --range BETA-9001..BETA-9002 --dns-suffix units.bet
 	--signer beta/offline/line.key --out lot-2.batch --key-archive keys-2.tar
 quorate batch submit --signer beta/offline/line.key lot-2.batch
 quorate batch revoke --yes $ADMIN lot.batch
-verdict next.pem revoked corp
+eventually verdict next.pem revoked corp
 
 quorate backup after.zip --config beta/quorate.json
 stop

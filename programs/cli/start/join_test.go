@@ -259,3 +259,17 @@ func TestMoveIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// The members have admitted a node whose keys the owner has deleted, so a second application needs its own vote.
+func TestMoveAfterGivingUpASeat(t *testing.T) {
+	t.Parallel()
+	l := newSoleLedger(t)
+	dir, port := l.path("beta"), testkit.Must(freeport.Range(installation.PortCount))
+	l.run(cli.ExitYes, "", "init", dir, "--dns", "beta.example", "--vendor", "--port", strconv.Itoa(port))
+	apply := []string{"join", dir, "--node", l.node, l.confirmed, "--host", "localhost"}
+	l.run(cli.ExitYes, "applies to move", apply...)
+	l.gov(cli.ExitYes, "", "propose", l.founder, "--yes", filepath.Join(dir, "application"))
+	testkit.Check(t, os.RemoveAll(filepath.Join(dir, installation.MovingDir)))
+	l.run(cli.ExitYes, "applies to move", apply...)
+	l.run(cli.ExitYes, "No proposal has the application", "join", dir, "--yes")
+}

@@ -161,8 +161,10 @@ func (j *joinFlags) describeMove(status *joining.MoveStatus, context string) *cl
 	switch {
 	case status.DaemonRuns:
 		s := cli.Summarise(&joined{Stage: joining.Approved}, "The members have approved the move.")
-		s.Add("Submit the batches that wait, and take a backup. Then stop the daemon, and run:")
-		return s.Add("").Add("  quorate join %s", quote(j.dir))
+		if status.Status != nil { // The move has not begun.
+			s.Add("First submit the batches that wait, and take a backup.")
+		}
+		return s.Add("Stop the daemon, and run:").Add("").Add("  quorate join %s", quote(j.dir))
 	case !status.Done:
 		return j.describeStatus(status.Status)
 	}
@@ -174,10 +176,13 @@ func (j *joinFlags) describeMove(status *joining.MoveStatus, context string) *cl
 	s.Add("Old receipts verify with %s.", j.path(joining.ArchivePolicy))
 	if len(status.LineKeys) > 0 {
 		s.Add("The lots' new receipts are in %s.", j.path(installation.ReceiptsDir))
-		s.Add("The old line keys are void. Their successors are in %s; give them to your factories.",
-			j.path(installation.OfflineDir))
+		s.Add("The old line keys are void. Give your factories these: %s", strings.Join(status.LineKeys, " "))
 	}
-	s.Add("Give %s to everybody who uses your trust policy.", j.path(installation.PolicyFile))
+	policy := j.path(installation.PolicyFile)
+	if s.Add("Give %s to everybody who uses your trust policy.", policy); context == "" {
+		s.Add("If a context still has the old ledger, give it that policy and --node %s with quorate context add.",
+			status.Nodes[0])
+	}
 	if _, err := os.Stat(r.Config); err != nil {
 		r.Config = ""
 		return s.Add("There is no daemon to run any more.")

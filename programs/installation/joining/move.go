@@ -27,6 +27,7 @@ import (
 	"github.com/quorate-pki/quorate/programs/installation/bootstrap"
 	"github.com/quorate-pki/quorate/programs/installation/moving"
 	"github.com/quorate-pki/quorate/programs/member"
+	"github.com/quorate-pki/quorate/programs/operator"
 	"github.com/quorate-pki/quorate/reason"
 	"github.com/quorate-pki/quorate/verify/login"
 )
@@ -56,6 +57,7 @@ type origin struct {
 	namespaces []governance.Claim
 	governance ledger.Hash // the id of the member's governance key
 	inventory  *moving.Inventory
+	service    *operator.Service // nil unless this process runs one
 }
 
 // daemonRuns reports whether another process runs a folder's node.
@@ -93,7 +95,7 @@ func run(ctx context.Context, cfg *installation.Config, log io.Writer,
 
 // withOrigin reads a folder's own ledger, and calls work while that ledger is served. It asks the daemon if that runs.
 func withOrigin(ctx context.Context, cfg *installation.Config, log io.Writer, work func(*origin) error) error {
-	read := func(*installation.Installation, *member.Member) error {
+	read := func(running *installation.Installation, _ *member.Member) error {
 		o, err := readOrigin(ctx, cfg)
 		if err != nil {
 			return err
@@ -101,15 +103,18 @@ func withOrigin(ctx context.Context, cfg *installation.Config, log io.Writer, wo
 		if o.inventory, err = moving.Survey(ctx, o.client, o.org.ID, member.Clock()); err != nil {
 			return err
 		}
-		if i := o.inventory; cfg.Service != nil {
+		i := o.inventory
+		if o.service = running.Service; cfg.Service != nil {
 			i.Moves = append(i.Moves, "the service, with its accounts, credentials, audit trail, people and apps")
-			i.Changes = append(i.Changes, "people sign in and give their consent again")
-			i.Stays = append(i.Stays, "verifiable credentials")
+		}
+		if o.org.Roles&ledger.RoleVendor != 0 {
+			i.Changes = append(i.Changes, "unless you become a member, your node stops: if certificates name it for "+
+				"OCSP, make its host and port lead to a member's node")
 		}
 		return work(o)
 	}
 	if daemonRuns(cfg) {
-		return read(nil, nil)
+		return read(new(installation.Installation), nil)
 	}
 	return run(ctx, cfg, log, read)
 }
@@ -333,8 +338,44 @@ func (o *origin) checkGranted(there *client.Organisation, namespaces []client.Na
 		note(!slices.Contains(granted, n), "the namespace %s", n.Value)
 	}
 	if lacks != nil {
-		return reason.New(reason.CannotMove, "on the new ledger, %s lacks %s; ask a member to propose that, or "+
-			"change it on your own ledger with quorate org update", o.org.Name, strings.Join(lacks, ", "))
+		return reason.New(reason.CannotMove, "on the new ledger, %s lacks %s; ask a member to change that with "+
+			"quorate org update --org %[1]s, or undo the change on your own ledger",
+			o.org.Name, strings.Join(lacks, ", "))
+	}
+	return nil
+}
+
+// checkNoEndorsers fails if the organisation has a key or a CA on the new ledger that is not revoked. That could
+// publish a revoked device before its status arrives, and an admin who has since been removed may have registered it.
+func checkNoEndorsers(ctx context.Context, c *client.Client, org *client.Organisation) error {
+	keys, keysErr := c.Registry().LineKeys(ctx)
+	cas, err := c.Registry().Authorities(ctx)
+	for _, ca := range cas {
+		keys = append(keys, client.LineKey{ID: ca.Key, RegisteredKey: ca.Registered})
+	}
+	for _, k := range keys {
+		if k.Owner == org.ID && !k.Countersigned(&org.Org) {
+			return reason.New(reason.CannotMove, "%s has already registered the key %x on the new ledger; revoke it "+
+				"there with all that it has endorsed, with quorate org key revoke or org ca revoke", org.Name, k.ID)
+		}
+	}
+	return cmp.Or(keysErr, err)
+}
+
+// checkCAKeys fails unless the key of each CA that moves is the service's or one of the given keys.
+func (o *origin) checkCAKeys(given []Key) error {
+	var have []ledger.Hash
+	if o.service != nil {
+		have = o.service.IssuerKeys()
+	}
+	for _, k := range given {
+		have = append(have, k.KeyID())
+	}
+	for id, name := range o.inventory.CAs {
+		if !slices.Contains(have, id) {
+			return reason.New(reason.CannotMove, "%s must sign again; give its key with --signer, or leave its "+
+				"certificates behind by retiring it with quorate org ca retire", name)
+		}
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -276,10 +277,15 @@ func (r *resumption) isApplicant(m *ledger.Member) bool {
 	return false
 }
 
-// isIn reports whether an encoded member set follows the current one, and has the applicant.
+// isIn reports whether an encoded member set follows the current one, and has the applicant with all its keys. An
+// earlier application from the same folder has the same governance key, but the keys of a node that is gone.
 func (r *resumption) isIn(document []byte) bool {
 	set, err := ledger.ParseMemberSet(document)
-	return err == nil && set.Number == r.Members.Number+1 && r.isApplicant(set.ByName(r.Application.Name))
+	if err != nil || set.Number != r.Members.Number+1 || r.Application.Seat == nil {
+		return false
+	}
+	m := set.ByName(r.Application.Name)
+	return m != nil && maps.EqualFunc(m.Keys, r.Application.Seat.Keys, bytes.Equal)
 }
 
 // isProposedBy reports whether an operation would complete the application.

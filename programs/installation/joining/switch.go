@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/client"
@@ -39,7 +41,8 @@ type MoveConfig struct {
 	ResumeConfig
 	// Keys has the admins' keys, by default the one in the folder, and those of CAs that are not the service's.
 	Keys []Key
-	// NewKey generates the successor of a line key as name.key and name.pub. Passphrase returns what encrypts it.
+	// NewKey generates the successor of a line key as name.key and name.pub. Passphrase returns what encrypts it,
+	// and asks at most once.
 	NewKey     func(name string, kind profile.KeyKind) error
 	Passphrase func() ([]byte, error)
 	// Confirm shows what the move will do, and returns an error unless the owner agrees.
@@ -64,7 +67,7 @@ type MoveStatus struct {
 
 	Done     bool
 	Stopped  time.Duration // how long writes have stopped
-	Left     int           // the lines in LeftFile
+	Nodes    []string      // of the new ledger
 	LineKeys []string      // the files of the line keys' successors
 }
 
@@ -75,6 +78,7 @@ type move struct {
 	ctx    context.Context
 	target *installation.Target
 	admins []ledger.Signer
+	left   int // the lines in LeftFile
 }
 
 // Move reports how far the application has come. Once the members have approved it and the daemon has stopped, Move
@@ -85,6 +89,11 @@ type move struct {
 // reason.NotAuthorised if there are too few admin keys.
 func Move(ctx context.Context, cfg MoveConfig) (_ *MoveStatus, err error) {
 	m := &move{MoveConfig: cfg, ctx: ctx}
+	lock, err := vfs.Default.Lock(m.pending("lock"))
+	if err != nil {
+		return nil, input.Usage(fmt.Errorf("another quorate join may be using %s; wait until it ends: %w", m.Dir, err))
+	}
+	defer lock.Close()
 	if m.target, err = installation.ReadTarget(m.Dir); err != nil {
 		return nil, err
 	}
@@ -127,19 +136,35 @@ func (m *move) decide() error {
 		}
 		there := status.basis.Registered
 		err = cmp.Or(o.checkGranted(there, namespaces), o.checkContracts(m.ctx, status.client))
+		if err == nil && !has(m.Dir, member.MovedFile) { // An owner may have deleted the record of a move under way.
+			err = checkNoEndorsers(m.ctx, status.client, there)
+		}
 		if err != nil || m.DaemonRuns {
 			return err
 		}
-		if err := m.findAdmins(&o.org); err != nil {
-			return err
-		}
-		if err := m.Confirm(o.inventory); err != nil {
+		if err := m.agree(o); err != nil {
 			return err
 		}
 		m.Status, m.target = nil, &installation.Target{Nodes: status.nodes, Organisation: there.ID}
 		// A node's URL may have a password.
 		return durable.WriteFile(in(m.Dir, installation.TargetFile), ledger.Encode(m.target), 0o600)
 	})
+}
+
+// agree checks that this process has all that the move needs, and asks the owner all its questions.
+func (m *move) agree(o *origin) (err error) {
+	if err := cmp.Or(m.findAdmins(&o.org), o.checkCAKeys(m.Keys)); err != nil {
+		return err
+	}
+	if o.service != nil {
+		if err := o.service.Drain(m.ctx); err != nil {
+			return fmt.Errorf("the service cannot move yet: %w", err)
+		}
+	}
+	if err = m.Confirm(o.inventory); err == nil && o.org.Roles&ledger.RoleVendor != 0 {
+		_, err = m.Passphrase()
+	}
+	return err
 }
 
 // findAdmins sets m.admins, unless that is done.
@@ -171,7 +196,7 @@ func signersOf(keys []Key) (signers []ledger.Signer) {
 func (m *move) destination(w io.Writer) (*operator.Destination, error) {
 	d, err := m.target.Destination(m.Dir)
 	d.Admins, d.Left = m.admins, func(what, why string) {
-		m.Left++
+		m.left++
 		fmt.Fprintf(w, "%s: %s\n", what, why)
 	}
 	return d, err
@@ -210,7 +235,8 @@ func (m *move) copy() (err error) {
 	if to.Admins = m.admins; cfg.Service != nil {
 		cfg.Service.Destination = to
 	}
-	if err := m.stopWrites(cfg); err != nil {
+	// This takes effect at the node's start, which also forgets every transaction that it has not ordered.
+	if err := durable.WriteFile(in(m.Dir, member.MovedFile), nil, 0o600); err != nil {
 		return err
 	}
 	m.Redirect(cfg.Node.Set.Origin(0), m.target.Nodes, m.pending(installation.PolicyFile))
@@ -218,28 +244,11 @@ func (m *move) copy() (err error) {
 		if err := m.copyFrom(cfg, running.Service, node, to); err != nil {
 			return err
 		}
-		if err := cmp.Or(left.Sync(), m.ConfirmLeft(m.Left)); err != nil {
+		if err := cmp.Or(left.Sync(), m.ConfirmLeft(m.left)); err != nil {
 			return err
 		}
 		return m.writeNextConfig(cfg)
 	})
-}
-
-// stopWrites lets the old ledger decide what the service has sent, and then makes its node refuse all transactions.
-// That takes effect at the node's next start, which also forgets every transaction that it has not ordered.
-func (m *move) stopWrites(cfg *installation.Config) error {
-	if has(m.Dir, member.MovedFile) {
-		return nil
-	}
-	if cfg.Service != nil {
-		drain := func(i *installation.Installation, _ *member.Member) error { return i.Service.Drain(m.ctx) }
-		if err := run(m.ctx, cfg, m.Log, drain); err != nil {
-			// The owner may need a working service to remove the cause.
-			return errors.Join(fmt.Errorf("the move has not begun: %w", err),
-				os.Remove(in(m.Dir, installation.TargetFile)))
-		}
-	}
-	return durable.WriteFile(in(m.Dir, member.MovedFile), nil, 0o600)
 }
 
 // copyFrom submits what the old ledger and the service have to the new ledger. The service may be nil.
@@ -360,7 +369,7 @@ func (m *move) switchFolder() error {
 	if err != nil {
 		return err
 	}
-	m.Done, m.Stopped = true, time.Since(begun.ModTime())
+	m.Done, m.Stopped, m.Nodes = true, time.Since(begun.ModTime()), m.target.Nodes
 	m.LineKeys, _ = filepath.Glob(in(m.Dir, installation.OfflineDir+"/line*.key"))
 	// The target goes last, because it shows that the move has come this far.
 	if err := os.RemoveAll(m.pending(installation.StateDir)); err != nil {

@@ -97,7 +97,7 @@ func (t *tally) inventory(cas map[ledger.Hash]string) *Inventory {
 		Publications: uint64(all + 2*t.refused),
 		Moves: slices.Concat(
 			count(all, "certificate", fmt.Sprintf(": %d good, %d suspended and %d revoked", good, suspended, revoked)),
-			count(len(cas), "CA", ": each must sign again")),
+			count(len(cas), "CA", "")),
 		Changes: slices.Concat(
 			count(t.lines, "line key", ": each gets a successor, and batches that wait must be submitted first"),
 			count(len(t.lots), "lot", ": each gets a new batch id and new receipts"),
