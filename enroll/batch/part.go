@@ -191,6 +191,10 @@ type RecallConfig struct {
 	Client *client.Client
 	Only   Selection
 	Reason uint64 // RFC 5280 section 5.3.1
+	// Outside, if it is not nil, limits the recall to what Owner has published outside the batch with that id. A bulk
+	// revocation of the batch misses those certificates.
+	Outside *ledger.BatchID
+	Owner   ledger.OrgID
 	// Send receives the operations of one transaction at a time. It returns their verdicts, or nil if it did not submit
 	// them.
 	Send func(bodies [][]byte) ([]ledger.Verdict, error)
@@ -201,6 +205,9 @@ type RecallConfig struct {
 func Recall(ctx context.Context, f *File, cfg RecallConfig, sink Sink) error {
 	decide := func(d *client.Device, der []byte) change {
 		cert := d.Certificate(der)
+		if in := cert.Effects.Batch; cfg.Outside != nil && (d.Owner != cfg.Owner || in != nil && *in == *cfg.Outside) {
+			return change{}
+		}
 		if cert.Status == ledger.Revoked {
 			return change{Result: Result{Code: reason.AlreadyRevoked}}
 		}

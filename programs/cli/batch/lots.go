@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +14,9 @@ import (
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
+	"github.com/quorate-pki/quorate/programs/cli/progress"
 	"github.com/quorate-pki/quorate/programs/cli/signing"
+	"github.com/quorate-pki/quorate/reason"
 )
 
 // listing holds the flags that name serials.
@@ -194,6 +197,70 @@ func (a *approving) recall(r *report, path string, only batch.Selection, why uin
 		cfg.Send = func(bodies [][]byte) ([]ledger.Verdict, error) { return s.Transact(bodies, ledger.EachAlone) }
 		return batch.Recall(s.Ctx, f, cfg, r.add)
 	})
+}
+
+// recallAll revokes a batch in bulk. If f is not nil, it also revokes the certificates of that file which were
+// published outside the batch, as a device can do with its own CA-issued certificate.
+func (a *approving) recallAll(r *report, f *batch.File, id ledger.BatchID, why uint64) error {
+	s, err := a.Open(r.cmd)
+	if err != nil {
+		return err
+	}
+	owner, err := s.Owner()
+	if err != nil && f != nil { // The members sign, or nobody does yet.
+		org, err := s.Organisation(f.Organisation())
+		if err != nil {
+			return err
+		}
+		owner = org.ID
+	}
+	if id, err = batch.Resolve(s.Ctx, s.Client, owner, id); err != nil {
+		return err
+	}
+	// This is urgent, so it does not wait for the search.
+	r.result, err = s.BulkRevoke(ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: id[:], Reason: why})
+	if f == nil || err != nil && err != signing.Offered {
+		return err
+	}
+	cfg := batch.RecallConfig{Client: s.Client, Reason: why, Outside: &id, Owner: owner}
+	if err := recallOutside(s, r, f, cfg); err != nil {
+		return fmt.Errorf("the revocation of batch %s is signed, but it misses what was published outside the batch; "+
+			"revoke those serials with --csv or --range: %w", id, err)
+	}
+	return err
+}
+
+// recallOutside revokes the certificates that were published outside their batch. An offer cannot mix those revocations
+// with that of the batch, so with --offer it fails if there are any.
+func recallOutside(s *signing.Session, r *report, f *batch.File, cfg batch.RecallConfig) error {
+	var bodies [][]byte
+	bar := progress.New(r.cmd.ErrOrStderr(), f.Len())
+	cfg.Send = collect(&bodies)
+	err := batch.Recall(s.Ctx, f, cfg, func(batch.Result) error { bar.Add(1); return nil })
+	if bar.Stop(); err != nil || len(bodies) == 0 {
+		return err
+	}
+	outside := cli.Count(len(bodies), "certificate") + " published outside the batch"
+	if s.Offering() {
+		return fmt.Errorf("the offer lacks %s", outside)
+	}
+	s.Ask("The file also has %s. This revokes them permanently.", outside)
+	if err := s.ApproveAll(bodies); err != nil {
+		return err
+	}
+	for part := range slices.Chunk(bodies, ledger.OperationsFor(len(s.Keys))) {
+		verdicts, err := s.Transact(part, ledger.EachAlone)
+		if err != nil {
+			return err
+		}
+		for _, v := range verdicts {
+			if v.Code != reason.Accepted && v.Code != reason.AlreadyRevoked {
+				return reason.New(v.Code, "")
+			}
+		}
+	}
+	r.result.Add("revoked  %s", outside)
+	return nil
 }
 
 // collect returns a function that appends operations to a list instead of submitting them.

@@ -233,6 +233,10 @@ longer be submitted. This cannot be undone. The organisation's admins sign, or a
 Name the batch by its file or its id. "quorate cert history" shows the batch id of any of its certificates. If your
 organisation has moved here from another ledger, the file and the id from before the move still work.
 
+With the file, the command then also revokes those of its certificates that the organisation has published outside the
+batch. It looks up every certificate for that, which takes a while for a large batch. An offer cannot include
+them, so with --offer the command only says how many there are.
+
 With --csv or --range, only those serials are revoked, and the command needs the batch file. A serial that is not in the
 batch or not published is reported, and the exit code is then 1. You can interrupt the command and run it again.`,
 		Example: "  quorate batch revoke --signer admin-1.key --signer admin-2.key lot.batch",
@@ -260,23 +264,9 @@ batch or not published is reported, and the exit code is then 1. You can interru
 		if err == nil && a.digest != "" {
 			return input.Usage(errors.New("--digest needs the batch file, and not its id"))
 		}
-		if err != nil {
-			err = a.withPinned(args[0], func(f *batch.File) error {
-				id = f.ID()
-				return nil
-			})
+		if err == nil {
+			return a.recallAll(r, nil, id, code)
 		}
-		if err != nil {
-			return err
-		}
-		s, err := a.Open(cmd)
-		if err != nil {
-			return err
-		}
-		if id, err = batch.Resolve(s.Ctx, s.Client, id); err != nil {
-			return err
-		}
-		r.result, err = s.BulkRevoke(ledger.BulkRevocation{Scope: ledger.ScopeBatch, Target: id[:], Reason: code})
-		return err
+		return a.withPinned(args[0], func(f *batch.File) error { return a.recallAll(r, f, f.ID(), code) })
 	})
 }

@@ -45,6 +45,11 @@ func Compare(ctx context.Context, cfg Config) error {
 		case err != nil:
 			return err
 		case after == ledger.NoStatus:
+			// The owner may have revoked it during the move, before it arrived.
+			a, err := record.ReadAdvance(record.GetterOf(ctx, cfg.New), cfg.To, ledger.ScopeCertificate, id)
+			if err != nil || a.Status != nil && a.Status.Status == ledger.Revoked {
+				return err
+			}
 			cfg.Left(name, fmt.Sprintf("it was %s, and the new ledger does not have it", before))
 		case after < before:
 			return fmt.Errorf("%s is %s on the old ledger but %s on the new one; make it %[2]s there, "+

@@ -16,13 +16,16 @@ import (
 // A move is one run of Devices.
 type move struct {
 	Config
-	old, there *registry // there is the new ledger's, as the run found it
-	size       uint64    // of the old log
+	old, there *registry          // there is the new ledger's, as the run found it
+	granted    []client.Namespace // the new ledger's
+	size       uint64             // of the old log
 
 	caCertificates map[ledger.Hash][]byte // the DER of the old ledger's CAs, by SHA-256
+	endedCAs       map[ledger.Hash]bool   // see registry.endedCAs
 
-	mu              sync.Mutex // guards the counts, and the calls of Left and Progress
+	mu              sync.Mutex // guards the rest, and the calls of Left and Progress
 	finished, total int
+	refused         map[ledger.Hash]bool // the SHA-256 of each certificate of a lot that has not arrived
 }
 
 // Devices registers the CAs and the line keys' successors, and publishes the devices with their activations. The
@@ -31,7 +34,7 @@ type move struct {
 // Devices also publishes the certificates that are revoked or suspended, so that the new ledger answers for them.
 // [Statuses] has made sure that they start with that status.
 func Devices(ctx context.Context, cfg Config) error {
-	m := &move{Config: cfg, caCertificates: map[ledger.Hash][]byte{}}
+	m := &move{Config: cfg, caCertificates: map[ledger.Hash][]byte{}, refused: map[ledger.Hash]bool{}}
 	head, err := cfg.Old.Head(ctx)
 	if m.size = head.Size; err != nil {
 		return err
@@ -42,6 +45,11 @@ func Devices(ctx context.Context, cfg Config) error {
 	if m.there, err = readRegistry(ctx, cfg.New, cfg.To); err != nil {
 		return err
 	}
+	// A node must not choose the namespaces that a key or a CA gets, so their ids need proofs.
+	if m.granted, err = cfg.New.Registry().Namespaces(ctx); err != nil {
+		return err
+	}
+	m.endedCAs = m.old.endedCAs(m.Now())
 	for _, step := range []struct {
 		name string
 		run  func(context.Context) error
@@ -66,7 +74,7 @@ func (m *move) left(what, why string) {
 
 // register sends a registration, and reports whether the new ledger has accepted it. what names it for Config.Left.
 func (m *move) register(ctx context.Context, what string, op ledger.Op, arguments any) (bool, error) {
-	codes, err := m.operate(ctx, [][]byte{ledger.EncodeBody(op, arguments)}, m.Admins...)
+	codes, err := m.operate(ctx, [][]byte{ledger.EncodeBody(op, arguments)}, ledger.EachAlone, m.Admins...)
 	if err != nil {
 		return false, fmt.Errorf("%s: %w", what, err)
 	}
@@ -81,9 +89,10 @@ func (m *move) register(ctx context.Context, what string, op ledger.Op, argument
 // namespaces returns the new ledger's ids for namespaces of the old one. It leaves out those that were not granted.
 func (m *move) namespaces(ids []ledger.OrgID) (translated []ledger.OrgID) {
 	for _, id := range ids {
-		for newID, n := range m.there.namespaces {
-			if old := m.old.namespaces[id]; old != nil && old.Type == n.Type && old.Value == n.Value {
-				translated = append(translated, newID)
+		for _, n := range m.granted {
+			old := m.old.namespaces[id]
+			if old != nil && n.Owner == m.To && n.Ended == 0 && old.Type == n.Type && old.Value == n.Value {
+				translated = append(translated, n.ID)
 			}
 		}
 	}
@@ -168,10 +177,8 @@ type foreign struct {
 // The admins suspend a device in the transaction that publishes it. A suspension in advance would keep it from being
 // published, and so from being resumed.
 func (m *move) publishForeign(ctx context.Context) error {
-	service := slices.IndexFunc(m.Keys, func(s ledger.Signer) bool {
-		k := m.there.keys[s.KeyID()]
-		return k != nil && k.Line != nil && k.Line.Rights&ledger.RightActivate != 0
-	})
+	// The old registry counts too, so that a node cannot make the move skip the suspended devices by hiding the key.
+	service := max(m.old.serviceKey(m.Keys), m.there.serviceKey(m.Keys))
 	if service < 0 {
 		return nil
 	}
@@ -198,10 +205,10 @@ func (m *move) publishForeign(ctx context.Context) error {
 		}
 		var changes []change
 		for i, d := range devices {
-			if known[i] != nil {
-				continue
+			if known[i] == nil {
+				body := ledger.EncodeBody(ledger.OpForeign, d.Foreign)
+				changes = append(changes, change{"the device " + d.Name(), body})
 			}
-			changes = append(changes, change{"the device " + d.Name(), ledger.EncodeBody(ledger.OpForeign, d.Foreign)})
 			if d.status == ledger.Suspended {
 				changes = append(changes, change{"the suspension of " + d.Name(), statusChange(
 					statusLike(record.EntryStatus{Status: d.status}, ledger.ScopeKey, ids[i]))})
@@ -237,8 +244,12 @@ func (m *move) apply(ctx context.Context, changes []change, signers ...ledger.Si
 	for i, c := range changes {
 		bodies[i] = c.body
 	}
-	codes, err := m.operate(ctx, bodies, signers...)
+	codes, err := m.operate(ctx, bodies, ledger.EachAlone, signers...)
 	for i, code := range codes {
+		// The activation was refused because of what the node had reported, so its status has found no target.
+		if code == reason.NotActivated && i > 0 && codes[i-1] == reason.LifecycleChanged {
+			return reason.New(reason.LifecycleChanged, "%s; run the command again", changes[i].what)
+		}
 		if !done(code) {
 			m.left(changes[i].what, refusedWith(code))
 		}

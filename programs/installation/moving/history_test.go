@@ -283,7 +283,8 @@ func (a *audit) checkKept(m *mover) {
 			continue
 		}
 		old, moved := a.device(c), a.there.device(c)
-		listed := old.Status == ledger.Suspended && m.listed("activation of "+c.serial+":")
+		listed := old.Status == ledger.Suspended && old.Activation == ledger.Good &&
+			m.listed("activation that goes with the certificate of "+c.serial+" ")
 		// Without an activation, the service may activate a device. It may not do so after the admins' revocation.
 		if old.Status != ledger.Revoked && moved.Activation != old.Activation && !listed && !a.mayActivate(old) {
 			a.t.Errorf("the activation of %s was %s, and is %s", c.serial, old.Activation, moved.Activation)

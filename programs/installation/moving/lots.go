@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -43,9 +44,9 @@ func (l *lot) add(index uint64) {
 
 // findLots returns the lots with the identity certificates that move, oldest first.
 func (m *move) findLots(ctx context.Context) (lots []*lot, err error) {
-	get, endedCAs, byID := record.GetterOf(ctx, m.Old), m.old.endedCAs(m.Now()), map[ledger.BatchID]*lot{}
+	get, byID := record.GetterOf(ctx, m.Old), map[ledger.BatchID]*lot{}
 	err = m.publications(ctx, func(p *record.Publication, _ ledger.Status) (err error) {
-		if m.expired(p) || isForeign(p) || endedCAs[p.Endorser] {
+		if m.expired(p) || isForeign(p) || m.endedCAs[p.Endorser] {
 			return nil
 		}
 		var id ledger.BatchID
@@ -73,7 +74,7 @@ func (m *move) findLots(ctx context.Context) (lots []*lot, err error) {
 
 // registerLineKeys registers the successors, which get the terms of their line keys and never wider ones. It returns
 // the key that publishes the lots of each line key or endorser. That is the successor, unless its daily quota is too
-// small, or it could expire before a repeated run. Otherwise it is the move's own key.
+// small. Otherwise it is the move's own key.
 func (m *move) registerLineKeys(ctx context.Context, lots []*lot) (map[ledger.Hash]*lineKey, error) {
 	publishers := map[ledger.Hash]*lineKey{}
 	for id, k := range m.old.keys {
@@ -84,7 +85,7 @@ func (m *move) registerLineKeys(ctx context.Context, lots []*lot) (map[ledger.Ha
 		if _, err := record.GetterOf(ctx, m.Old).Into(record.KindUsage, id[:], &used); err != nil {
 			return nil, err
 		}
-		terms, publishes := *k.Line, used.Total <= k.Line.QuotaDay && k.Line.Expires == 0
+		terms, publishes := *k.Line, used.Total <= k.Line.QuotaDay
 		if !publishes && terms.QuotaTotal != ledger.OwnerQuota {
 			terms.QuotaTotal -= min(used.Total, terms.QuotaTotal)
 		}
@@ -99,8 +100,17 @@ func (m *move) registerLineKeys(ctx context.Context, lots []*lot) (map[ledger.Ha
 	var orphans []ledger.Hash
 	terms := ledger.LineKey{Rights: ledger.RightPublish, Coverage: ledger.AllNamespaces}
 	for _, l := range lots {
-		if publishers[l.line] == nil {
-			orphans, terms.QuotaTotal = append(orphans, l.line), terms.QuotaTotal+uint64(l.count)
+		k, orphan := m.old.keys[l.line], publishers[l.line] == nil
+		if orphan || k.Line.Expires != 0 { // The key takes over in a repeated run if the successor has expired.
+			terms.QuotaTotal += uint64(l.count)
+		}
+		if orphan {
+			orphans = append(orphans, l.line)
+		}
+		if orphan && k != nil && k.Line != nil {
+			m.left(fmt.Sprintf("the link between lot %s and the line key %x", l.name, l.line),
+				"the key has no successor that can publish the lot, so the revocation of a line key misses it; "+
+					"recall "+l.name+".batch instead")
 		}
 	}
 	if terms.QuotaDay = terms.QuotaTotal; len(orphans) == 0 {
@@ -138,7 +148,7 @@ func (m *move) publishLots(ctx context.Context) error {
 	return g.Wait()
 }
 
-// publishLot writes a lot's new batch file, unless an earlier run has done so, and submits it.
+// publishLot submits a lot's new batch file. It first writes that, unless an earlier run has done so with the same key.
 func (m *move) publishLot(ctx context.Context, l *lot, key *lineKey) error {
 	path := filepath.Join(m.Dir, l.name)
 	_, err := os.Stat(path + ".batch")
@@ -157,13 +167,45 @@ func (m *move) publishLot(ctx context.Context, l *lot, key *lineKey) error {
 	if err != nil {
 		return err
 	}
+	if f.LineKey() != key.KeyID() { // The successor has expired since that run.
+		if err := cmp.Or(m.keepRecall(ctx, f), os.RemoveAll(path+".receipts")); err != nil {
+			return err
+		}
+		if err := cmp.Or(file.Close(), os.Remove(file.Name())); err != nil {
+			return err
+		}
+		return m.publishLot(ctx, l, key)
+	}
 	f.AllowUnreadable = true // The owner has decided that when it first published them.
 	submitter := batch.Submitter{Client: m.New, Uploader: key.Signer, Now: m.Now}
-	_, err = submitter.Submit(ctx, f, path+".receipts", func(r batch.Result) error { return m.published(l, r) })
+	var arrived []bool
+	_, err = submitter.Submit(ctx, f, path+".receipts", func(r batch.Result) error {
+		arrived = append(arrived, r.Code.OK())
+		return m.published(l, r)
+	})
 	if code, _ := reason.CodeOf(err); code == reason.BatchRevoked {
-		return m.finishRecall(ctx, f)
+		err, arrived = m.finishRecall(ctx, f), make([]bool, f.Len())
 	}
-	return err
+	if err != nil || !slices.Contains(arrived, false) {
+		return err
+	}
+	return m.noteRefused(f, arrived)
+}
+
+// noteRefused fills m.refused. The slice arrived has one element for each item of f.
+func (m *move) noteRefused(f *batch.File, arrived []bool) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for item, err := range f.Items() {
+		if err != nil {
+			return err
+		}
+		if !arrived[0] {
+			m.refused[ledger.Sum(item.DER)] = true
+		}
+		arrived = arrived[1:]
+	}
+	return nil
 }
 
 func (m *move) writeLot(ctx context.Context, out io.Writer, l *lot, key *lineKey) error {
@@ -211,13 +253,24 @@ func (m *move) published(l *lot, r batch.Result) error {
 		return reason.New(r.Code, "") // publishLot finishes the recall.
 	case r.Code == reason.AlreadyPublished && l.name == l.id.String():
 		m.Left(fmt.Sprintf("the place of %s in lot %s", r.Serial, l.name),
-			"it was published outside the lot, so a recall of the whole lot misses it")
+			"it was published outside the lot, so recall the lot by its file, and not by its id")
 	case !r.Code.OK():
 		m.Left(fmt.Sprintf("the certificate of %s in lot %s", r.Serial, l.name), refusedWith(r.Code))
 	}
 	m.finished++
 	m.Progress(m.finished, m.total)
 	return nil
+}
+
+// keepRecall finishes the recall of a batch that is about to be replaced, if there is one. The next batch has another
+// id, and would otherwise publish the rest of the lot as good.
+func (m *move) keepRecall(ctx context.Context, f *batch.File) error {
+	var b record.Batch
+	id := f.ID()
+	if _, err := record.GetterOf(ctx, m.New).Into(record.KindBatch, id[:], &b); err != nil || b.BulkRevocations == nil {
+		return err
+	}
+	return m.finishRecall(ctx, f)
 }
 
 // finishRecall revokes the certificates of a lot that its owner has recalled on the new ledger during the move. The

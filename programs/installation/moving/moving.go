@@ -65,11 +65,13 @@ func (cfg *Config) expired(p *record.Publication) bool {
 
 // operate sends one transaction to the new ledger, and returns its result codes. It fails if an operation was refused
 // for a cause that passes, because the move must then be repeated instead of leaving something behind.
-func (cfg *Config) operate(ctx context.Context, bodies [][]byte, signers ...ledger.Signer) ([]reason.Code, error) {
+func (cfg *Config) operate(
+	ctx context.Context, bodies [][]byte, mode ledger.Mode, signers ...ledger.Signer,
+) ([]reason.Code, error) {
 	if len(bodies) == 0 {
 		return nil, nil
 	}
-	result, err := cfg.New.Operate(ctx, bodies, ledger.EachAlone, cfg.Now(), signers...)
+	result, err := cfg.New.Operate(ctx, bodies, mode, cfg.Now(), signers...)
 	if err != nil {
 		return nil, err
 	}
@@ -83,12 +85,12 @@ func (cfg *Config) operate(ctx context.Context, bodies [][]byte, signers ...ledg
 	return codes, nil
 }
 
-// temporary returns an error if a refusal concerns the whole organisation, and not the operation that got it.
+// temporary returns an error if a refusal concerns the organisation or a key, and not the operation that got it.
 func temporary(code reason.Code) error {
 	switch code {
 	case reason.QuotaDay, reason.QuotaTotal:
 		return reason.New(code, "ask the members for a larger quota, and then run the command again")
-	case reason.OrganisationState, reason.AllowanceUsed, reason.NotAuthorised:
+	case reason.OrganisationState, reason.AllowanceUsed, reason.NotAuthorised, reason.LineKeyNotActive:
 		return reason.New(code, "")
 	}
 	return nil

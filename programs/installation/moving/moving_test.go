@@ -27,7 +27,7 @@ func (s *side) want(status ledger.Status, certificates ...*certificate) {
 
 // recall revokes a lot by its old id, as "quorate batch revoke" does.
 func (s *side) recall(l *lot) reason.Code {
-	id := testkit.Must(batch.Resolve(s.t.Context(), s.Client, l.ID()))
+	id := testkit.Must(batch.Resolve(s.t.Context(), s.Client, s.org, l.ID()))
 	return s.revokeInBulk(ledger.ScopeBatch, id[:], 0).Code
 }
 
@@ -80,15 +80,11 @@ func TestOldLotAfterTheMove(t *testing.T) {
 		stolen := there.addLineKey(ledger.OwnerQuota)
 		decoy(stolen, stolen.spki)
 	}
+	rival := there.Signer(t, "rival", "line.key")
+	decoy(rival, testkit.Must(there.Client.Registry().Key(t.Context(), rival.KeyID())).SPKI)
 	there.recall(l)
 	there.want(ledger.Revoked, l.certificates...)
 	there.want(ledger.Good, other.certificates...)
-
-	rival := there.Signer(t, "rival", "line.key")
-	decoy(rival, testkit.Must(there.Client.Registry().Key(t.Context(), rival.KeyID())).SPKI)
-	if _, err := batch.Resolve(t.Context(), there.Client, l.ID()); err == nil {
-		t.Error("Resolve has chosen between the batches of two organisations")
-	}
 }
 
 // TestRecallDuringTheMove recalls a lot of which the new ledger has only a part, because its quota ran out.

@@ -7,6 +7,7 @@ import (
 	"encoding/asn1"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate-pki/quorate/ledger"
@@ -182,6 +183,14 @@ func readRegistry(ctx context.Context, r record.Reader, org ledger.OrgID) (*regi
 func (reg *registry) hasSuccessor(k *record.RegisteredKey, now time.Time) bool {
 	return k != nil && k.Line != nil && !k.Line.IsService() && !k.Countersigned(&reg.org) &&
 		(k.Line.Expires == 0 || ledger.MillisOf(now) < k.Line.Expires)
+}
+
+// serviceKey returns the index of the first signer that is a service key with the right to activate, or -1.
+func (reg *registry) serviceKey(signers []ledger.Signer) int {
+	return slices.IndexFunc(signers, func(s ledger.Signer) bool {
+		k := reg.keys[s.KeyID()]
+		return k != nil && k.Line != nil && k.Line.Rights&ledger.RightActivate != 0
+	})
 }
 
 // caMoves reports whether a CA can be registered again, and could then endorse a certificate. The CA may be nil.

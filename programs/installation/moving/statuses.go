@@ -30,12 +30,32 @@ func Statuses(ctx context.Context, cfg Config) error {
 			}
 			return nil
 		})
-		return cmp.Or(certificates, keys, cfg.revokedEndorsers(ctx, add))
+		return cmp.Or(certificates, keys, cfg.revokedEndorsers(ctx, add), cfg.earlierAdvances(ctx, add))
 	})
 	if err != nil {
 		return fmt.Errorf("sending the revocations and suspensions: %w", err)
 	}
 	return nil
+}
+
+// earlierAdvances adds the statuses in advance of the old ledger. A record's id is a hash, so the target comes from the
+// log. A suspension of a key that was lifted has no status in its record any more.
+func (cfg *Config) earlierAdvances(ctx context.Context, add func(ledger.AdvanceStatus)) error {
+	return scan(ctx, cfg.Old, record.KindAdvance, nil, func(_ []byte, rec *record.Advance) error {
+		if rec.Status == nil { // Every published certificate has such a record.
+			return nil
+		}
+		_, args, err := readOperation(ctx, cfg.Old, rec.Status.Cause)
+		a, ok := args.(*ledger.AdvanceStatus)
+		if !ok {
+			return cmp.Or(err, record.ErrBadRecord)
+		}
+		// Once a certificate is published, its publication has the current status.
+		if a.Owner == cfg.From && (a.Scope == ledger.ScopeKey || !rec.Used) {
+			add(*a)
+		}
+		return nil
+	})
 }
 
 // revokedEndorsers adds the line keys, service keys and CA keys that were revoked in bulk, so that no admin registers
@@ -59,7 +79,7 @@ func (cfg *Config) advance(ctx context.Context, produce func(add func(ledger.Adv
 			s.Owner = cfg.To
 			bodies[i] = ledger.EncodeBody(ledger.OpAdvanceStatus, s)
 		}
-		codes, err := cfg.operate(ctx, bodies, cfg.Admins...)
+		codes, err := cfg.operate(ctx, bodies, ledger.EachAlone, cfg.Admins...)
 		for i, code := range codes {
 			if !done(code) && code != reason.TargetPublished {
 				return reason.New(code, "the status of %s %x", statuses[i].Scope, statuses[i].Target)

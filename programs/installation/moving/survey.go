@@ -30,11 +30,12 @@ type tally struct {
 	moving                    map[ledger.Status]int // certificates that move, by status
 	expired, ofEndedCAs       int                   // certificates that stay behind
 	refused                   int                   // certificates that are not good, and revoked registered keys
+	advances                  int                   // statuses in advance
 	lots                      map[string]bool
 	lines, endedLines, others int // line keys with and without a successor, and service keys
 }
 
-// Survey reads the ledger of one organisation. The ledger may be running. Survey writes nothing. It makes one request
+// Survey reads the ledger of one organisation. The ledger may be running. Survey writes nothing. It makes two requests
 // for every thousand certificates, and none for a single certificate.
 func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.Time) (*Inventory, error) {
 	reg, err := readRegistry(ctx, old, org)
@@ -57,6 +58,12 @@ func Survey(ctx context.Context, old record.Reader, org ledger.OrgID, now time.T
 		}
 		return nil
 	})
+	err = cmp.Or(err, scan(ctx, old, record.KindAdvance, nil, func(_ []byte, a *record.Advance) error {
+		if a.Status != nil {
+			t.advances++
+		}
+		return nil
+	}))
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +101,7 @@ func (t *tally) inventory(cas map[ledger.Hash]string) *Inventory {
 	return &Inventory{
 		CAs: cas,
 		// A certificate that is not good needs at most one status of its own and one of its key, besides itself.
-		Publications: uint64(all + 2*t.refused),
+		Publications: uint64(all + 2*t.refused + t.advances),
 		Moves: slices.Concat(
 			count(all, "certificate", fmt.Sprintf(": %d good, %d suspended and %d revoked", good, suspended, revoked)),
 			count(len(cas), "CA", "")),

@@ -87,10 +87,12 @@ func newKey() *key {
 }
 
 // addLineKey registers a line key for all of acme's namespaces, which it lists by their ids.
-func (s *side) addLineKey(perDay uint64) *key {
+func (s *side) addLineKey(perDay uint64) *key { return s.addLineKeyUntil(perDay, 0) }
+
+func (s *side) addLineKeyUntil(perDay uint64, expires ledger.Millis) *key {
 	k := newKey()
 	line := ledger.LineKey{Owner: s.org, SPKI: k.spki, Alg: k.Alg(), Rights: ledger.RightPublish, QuotaDay: perDay,
-		QuotaTotal: ledger.OwnerQuota, Namespaces: s.namespaces()}
+		QuotaTotal: ledger.OwnerQuota, Namespaces: s.namespaces(), Expires: expires}
 	line.Possession = testkit.Must(k.SignCOSE(ledger.PossessionMessage(s.org, k.spki)))
 	s.must(ledger.OpLineKey, line, s.admins...)
 	return k
