@@ -98,7 +98,8 @@ func (l localStatuses) send(ctx context.Context, entries []*entry) ([]reason.Cod
 
 // followDevices does for the certificates that the ledger lacks what the ledger does for the others: it ends them when
 // their device is no longer good or in use here. A suspension ends them too, because nothing lifts an imported hold.
-// A certificate that has such a hold already keeps it.
+// A certificate that has such a hold already keeps it. A node's word that a device is missing changes nothing here,
+// because the move has put the certificates of the missing devices on hold.
 func (l localStatuses) followDevices(ctx context.Context) error {
 	return l.s.journal.eachPage(ctx, l.s.cfg.Mirror, func(_ *mirror.State, entries []*entry) error {
 		ids := make([]ledger.Hash, len(entries))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"math/big"
 	"slices"
@@ -54,7 +55,7 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 	codes, err := s.revoke(ctx, []*entry{e})
 	switch {
 	case err != nil:
-		return e.revokeLater(ctx, s, err)
+		return e.revokeLater(ctx, s, c, err)
 	case codes[0] == reason.Accepted:
 		return nil
 	case codes[0] == reason.AlreadyRevoked:
@@ -66,7 +67,7 @@ func (s *Service) Revoke(ctx context.Context, c *Client, serial *big.Int, crlRea
 // revokeLater schedules a revocation that did not become final, and returns the error for the client. A node keeps a
 // transaction only in memory, and a stock client does not repeat its request, so the service must. It records a
 // compromise at once, so that a thief can neither renew meanwhile nor replace the reason with a harmless one.
-func (e *entry) revokeLater(ctx context.Context, s *Service, cause error) error {
+func (e *entry) revokeLater(ctx context.Context, s *Service, c *Client, cause error) error {
 	s.cfg.Logger.Warn("a revocation is not final; the service will repeat it", "log_index", e.logIndex, "error", cause)
 	err := s.journal.write(ctx, func(t *store.Tx) {
 		t.Change(`UPDATE enroll_requests SET revoke_for = $2, retry_at = 0
@@ -77,6 +78,10 @@ func (e *entry) revokeLater(ctx context.Context, s *Service, cause error) error 
 			recordCompromise(t, `id = $1`, e.id, s.cfg.Now())
 		}
 	})
+	if err == nil && c == nil && errors.Is(cause, errNoAdmins) {
+		return reason.New(reason.Moving, "CRLs and OCSP now have the certificate as revoked, but only quorate join "+
+			"can revoke it on the new ledger; stop the daemon, and run quorate join again")
+	}
 	return cmp.Or[error](err, reason.New(reason.LedgerUnavailable,
 		"the certificate is not revoked yet; the service repeats the revocation until it is final"))
 }

@@ -37,12 +37,16 @@ func MoveOf(s *Service) Move { return Move{s} }
 // errFrozen refuses a request for a certificate during a move.
 var errFrozen = fmt.Errorf("%w: the operator is moving to another ledger", ErrUnavailable)
 
+// errNoAdmins is why a frozen service without admin keys cannot finish a revocation that it has listed.
+var errNoAdmins = fmt.Errorf("%w: only quorate join has the admin keys that revoke on the new ledger; run it again",
+	ErrUnavailable)
+
 // revokeThere revokes certificates at the destination, whether it has them or not. The advance status comes first,
 // because it binds a publication that is on its way.
 func (m Move) revokeThere(ctx context.Context, entries []*entry) error {
 	to := m.s.cfg.Destination
 	if len(to.Admins) == 0 {
-		return errors.New("only quorate join has the admin keys that revoke on the new ledger; run it again")
+		return errNoAdmins
 	}
 	bodies := make([][]byte, len(entries))
 	for i, e := range entries {
@@ -303,11 +307,21 @@ func (m Move) recordMove(t *store.Tx, c candidate, o client.Outcome, device *cli
 	case c.old.Status == ledger.Suspended:
 		why = fmt.Sprintf("the new ledger refuses it (%s), so its suspension cannot be lifted", o.Code)
 		m.s.local.list(t, c.entry, ledger.CertificateHold, c.old.Since)
+	case c.isDevice() && !inUse(device):
+		// No node proves that a device is missing, so this is only a hold. The device can still enrol anew.
+		why = "its device is not good and activated on the new ledger, so the service has put it on hold"
+		m.s.local.list(t, c.entry, ledger.CertificateHold, m.s.cfg.Now())
 	default:
 		why = fmt.Sprintf("the new ledger refuses it (%s); it stays valid in CRLs and OCSP", o.Code)
 	}
 	t.Change(`INSERT INTO moved_requests (id, log_index, why) VALUES ($1, $2, $3)
 		ON CONFLICT (id) DO UPDATE SET log_index = $2, why = $3`, c.id, int64(index), why)
+}
+
+// inUse reports whether a device, which may be nil, is good and activated. The activation counts because a record
+// without one may have the same serial number as a stolen device, but another key.
+func inUse(d *client.Device) bool {
+	return d != nil && d.Status == ledger.Good && (d.Foreign || d.Activation == ledger.Good)
 }
 
 // Switch gives the journal of a stopped service the ids and log indexes that [Move.Copy] has recorded. It must run

@@ -36,6 +36,7 @@ type registrar struct {
 	org    client.Organisation
 	admins Admins
 	now    func() time.Time
+	terms  *ledger.LineKey // if not nil, what the service key gets in place of the standard terms
 }
 
 // registrarAt returns the registrar of the operator with a name on a ledger.
@@ -220,7 +221,8 @@ func (r *registrar) caRegistration(ctx context.Context, op *ledger.CA, key crypt
 }
 
 // keyRegistration returns the operation that registers the service key with the organisation's quotas and its
-// standard contracts. For a key that is registered, it returns the result of missingAccess.
+// standard contracts. For a key that is registered, it returns the result of missingAccess. With r.terms, the key gets
+// those and nothing else.
 func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([][]byte, error) {
 	signer, spki, err := input.SignerOf(key, nil)
 	if err != nil {
@@ -230,15 +232,17 @@ func (r *registrar) keyRegistration(ctx context.Context, key crypto.Signer) ([][
 	if err == nil && (known.Owner != r.org.ID || known.Line == nil || known.Line.Rights&ledger.RightIssue == 0) {
 		return nil, reason.New(reason.RightMissing, "the key is registered, but may not issue for %s", r.org.Name)
 	}
-	if err == nil && known.Line.Rights&ledger.RightCall != 0 {
+	if err == nil && known.Line.Rights&ledger.RightCall != 0 && r.terms == nil {
 		return r.missingAccess(ctx, signer.KeyID())
 	}
 	if !errors.Is(err, ledger.ErrNotFound) {
 		return nil, err
 	}
-	op := ledger.LineKey{Owner: r.org.ID, SPKI: spki, Alg: signer.Alg(), Rights: ledger.ServiceRights(r.org.Roles),
-		QuotaDay: ledger.OwnerQuota, QuotaTotal: ledger.OwnerQuota}
+	op := ledger.LineKey{Rights: ledger.ServiceRights(r.org.Roles), QuotaDay: ledger.OwnerQuota,
+		QuotaTotal: ledger.OwnerQuota}
 	op.Calls, op.Roles = access.Standard(r.org.Roles)
+	op = *cmp.Or(r.terms, &op)
+	op.Owner, op.SPKI, op.Alg = r.org.ID, spki, signer.Alg()
 	if op.Possession, err = signer.SignCOSE(ledger.PossessionMessage(op.Owner, spki)); err != nil {
 		return nil, err
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/imported"
+	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/internal/problem"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/operator/component"
@@ -82,8 +83,14 @@ func (h frozenHost) Check(name string, _ func(context.Context) error) {
 }
 
 // checkMove refuses to start with a configuration that a move has made wrong for the database, as that of a further
-// instance may be. If the owner has given up a move in time, it undoes that.
+// instance may be. If the owner has given up a move in time, it undoes that. It gives a frozen service its warning.
 func (s *Service) checkMove(ctx context.Context, cfg *Config) error {
+	if cfg.Destination != nil {
+		s.Warning("moving", func(context.Context) error {
+			return errors.New("the service issues nothing until its move to another ledger is finished; unless " +
+				"quorate join is running, stop the daemon and run quorate join again")
+		})
+	}
 	return store.Transact(ctx, s.Env.DB, func(t *store.Tx) error {
 		var stage string
 		found, err := t.Row(`SELECT stage FROM ledger_moves WHERE origin = $1 OR destination = $1 AND stage <> $2`,
@@ -117,7 +124,8 @@ func (s *Service) Drain(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(status.faults[keyCheck], s.cas.CheckKeys()); err != nil { // These keys must sign again.
+	// These keys must sign again.
+	if err := cmp.Or(status.faults[keyCheck], s.cas.CheckKeys(), s.checkKeyQuota(ctx)); err != nil {
 		return err
 	}
 	_, head, err := s.Env.Ledger.Checkpoint(ctx)
@@ -128,6 +136,49 @@ func (s *Service) Drain(ctx context.Context) error {
 		return err
 	}
 	return s.move.Settle(ctx)
+}
+
+// checkKeyQuota refuses a move that the service key's own quotas would stop halfway. The key keeps them on the new
+// ledger, where it publishes all valid certificates and foreign devices at once.
+func (s *Service) checkKeyQuota(ctx context.Context) error {
+	var n uint64
+	countErr := s.Env.DB.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM foreign_devices) + count(*)
+		FROM enroll_requests WHERE refusal + revoked = 0 AND (state <> 'published' OR not_after > $1)`,
+		s.Now().UnixMilli()).Scan(&n)
+	key, err := s.Env.Ledger.Registry().Key(ctx, s.Env.ServiceKey.KeyID())
+	if err := cmp.Or(countErr, err); err != nil || key.Line == nil || n <= min(key.Line.QuotaDay, key.Line.QuotaTotal) {
+		return err
+	}
+	return fmt.Errorf("the service key must publish up to %d certificates and devices again, which its quota does "+
+		"not allow; register a key with a higher --quota-day and --quota-total, and name it in ledger.service_key", n)
+}
+
+// keyTerms returns the service key's terms on the old ledger, as far as the standard terms for an organisation with
+// some roles include them. A move thus never widens what the admins have narrowed.
+func (s *Service) keyTerms(ctx context.Context, orgRoles uint64) (*ledger.LineKey, error) {
+	id, contracts := s.Env.ServiceKey.KeyID(), s.Env.Ledger.Contracts()
+	key, keyErr := s.Env.Ledger.Registry().Key(ctx, id)
+	rights, err := contracts.CallRights(ctx, id)
+	if err := cmp.Or(keyErr, err); err != nil || key.Line == nil {
+		return nil, cmp.Or(err, errors.New("it is not a service key"))
+	}
+	terms := &ledger.LineKey{Rights: key.Line.Rights & ledger.ServiceRights(orgRoles), Profiles: key.Line.Profiles,
+		QuotaDay: key.Line.QuotaDay, QuotaTotal: key.Line.QuotaTotal, Expires: key.Line.Expires}
+	calls, roles := access.Standard(orgRoles)
+	terms.Calls = slices.DeleteFunc(rights, func(r ledger.CallRight) bool {
+		return !slices.ContainsFunc(calls, func(c ledger.CallRight) bool { return c.Contract == r.Contract })
+	})
+	for _, r := range roles {
+		held, err := contracts.Appointments(ctx, r.Contract, &id)
+		if err != nil {
+			return nil, err
+		}
+		role := ledger.Appoint{Contract: r.Contract, Organisation: key.Owner, Key: id, Role: r.Role}
+		if slices.Contains(held, role) && terms.Rights&ledger.RightCall != 0 {
+			terms.Roles = append(terms.Roles, r)
+		}
+	}
+	return terms, nil
 }
 
 // RegisterThere registers a frozen service's CAs and its service key at the destination. It leaves out a CA that the
@@ -165,6 +216,9 @@ func (s *Service) RegisterThere(ctx context.Context) error {
 		if err := r.register(ctx, &op, i.Key, nil); err != nil {
 			return fmt.Errorf("issuer %s: %w", i.ID, err)
 		}
+	}
+	if r.terms, err = s.keyTerms(ctx, r.org.Roles); err != nil {
+		return fmt.Errorf("reading the service key's terms: %w", err)
 	}
 	return r.register(ctx, nil, nil, serviceKey)
 }

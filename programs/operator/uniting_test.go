@@ -3,20 +3,26 @@ package operator_test
 import (
 	"crypto/x509"
 	"encoding/hex"
+	"encoding/pem"
 	"errors"
+	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
+	"github.com/quorate-pki/quorate/identity/access"
 	"github.com/quorate-pki/quorate/identity/match"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
+	"github.com/quorate-pki/quorate/programs/devnet/devnettest"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
 	"github.com/quorate-pki/quorate/programs/installation/moving"
 	"github.com/quorate-pki/quorate/programs/operator"
@@ -120,7 +126,11 @@ func testMove(m *moveRig, many int) {
 		t.Fatal("the service switched before the copy")
 	}
 	m.restart(m.frozen(false))
-	wantCode(t, "a revocation without admin keys", m.revoke(h["crash"], affiliationChanged), reason.LedgerUnavailable)
+	wantCode(t, "a revocation without admin keys", m.revoke(h["crash"], affiliationChanged), reason.Moving)
+	status, body := fetch(t, m.web(), http.MethodGet, m.cfg.HTTP.URL+"/readyz/moving")
+	if status != http.StatusServiceUnavailable || !strings.Contains(body, "run quorate join again") {
+		t.Errorf("after a crash, the warning is %d %s", status, body)
+	}
 	m.check("after a crash", good...)
 
 	// Step 5. The first run stands for one that has crashed before it could record what it had published.
@@ -268,4 +278,89 @@ func TestGiveUpMove(t *testing.T) {
 	_, size := entriesSince(t, m.old.Client, 0)
 	testkit.Check(t, m.s.Env.Mirror.Await(ctx, size))
 	m.check("after giving up", pending, m.order("a.acme-cells.example"))
+}
+
+// TestMoveWithoutDevices checks the certificates of devices that the admins end on the new ledger during the move.
+func TestMoveWithoutDevices(t *testing.T) {
+	m, ctx := newMoveRig(t, ""), t.Context()
+	identities, issued := map[string]holder{}, map[string]holder{}
+	for i, name := range []string{"good", "revoked", "suspended", "revoked later", "denied"} {
+		identities[name], issued[name] = m.device(fmt.Sprint("ACME-", i))
+	}
+	advance := func(name string, action ledger.Action, crlReason uint64) {
+		m.operate(m.new, ledger.OpAdvanceStatus, ledger.AdvanceStatus{Owner: m.to, Action: action, Reason: crlReason,
+			Scope: ledger.ScopeKey, Target: ledger.Sum(identities[name].RawSubjectPublicKeyInfo)})
+	}
+	m.restart(m.frozen(true))
+	advance("revoked", ledger.Revoke, keyCompromise)
+	advance("suspended", ledger.Suspend, ledger.CertificateHold)
+	devices := m.movingConfig()
+	testkit.Check(t, errors.Join(m.s.Drain(ctx), moving.Statuses(ctx, devices), m.s.RegisterThere(ctx),
+		moving.Devices(ctx, devices)))
+	m.change(m.new, identities["revoked later"].Certificate, ledger.Revoke, affiliationChanged)
+
+	// The service looks in vain for a device that is there, as if the nodes denied it.
+	denied := testkit.Must(m.old.Client.DeviceOf(ctx, identities["denied"].Raw)).ID
+	testkit.Must(m.s.Env.DB.ExecContext(ctx, `INSERT INTO moved_ids (old_id, new_id) VALUES ($1, $1)`,
+		hex.EncodeToString(denied[:])))
+	testkit.Check(t, m.s.CopyThere(ctx))
+	held := []holder{issued["revoked"], issued["suspended"], issued["revoked later"], issued["denied"]}
+	for _, h := range held {
+		m.listed[h.Certificate] = ledger.CertificateHold
+	}
+	m.check("after the copy", issued["good"])
+
+	m.stop()
+	testkit.Check(t, operator.Switch(ctx, m.frozen(true)))
+	m.restart(m.moved())
+	for _, h := range held {
+		_, err := m.enrol(h)
+		wantCode(t, "a renewal", err, reason.ClientSuspended)
+	}
+	m.check("after the move", issued["good"], testkit.Must(m.enrol(identities["denied"])))
+}
+
+// TestMoveKeepsKeyTerms checks that the service key gets no more on the new ledger than it had on the old one.
+func TestMoveKeepsKeyTerms(t *testing.T) {
+	m, ctx := newMoveRig(t, ""), t.Context()
+	m.issueMany(2)
+	owner := m.s.Env.Organisation.ID
+	want := ledger.LineKey{Rights: ledger.RightIssue | ledger.RightCall, QuotaDay: 1, QuotaTotal: 50,
+		Expires: ledger.MillisOf(time.Now().Add(time.Hour)), Calls: []ledger.CallRight{
+			{Contract: "apps", Commands: []string{"register"}}, {Contract: "audit"}, {Contract: "own"},
+			{Contract: "persons"}},
+		Roles: []ledger.InitialRole{{Contract: "apps", Role: access.Role}, {Contract: "audit", Role: access.Role}}}
+	useKey := func(name string) ledger.Hash {
+		key := devnettest.NewKey(t)
+		signer, spki, err := input.SignerOf(key, nil)
+		block := &pem.Block{Type: "PRIVATE KEY", Bytes: testkit.Must(x509.MarshalPKCS8PrivateKey(key))}
+		testkit.Check(t, errors.Join(err, os.WriteFile(m.cfg.Path(name), pem.EncodeToMemory(block), 0o600)))
+		op := want
+		op.Owner, op.SPKI, op.Alg = owner, spki, signer.Alg()
+		op.Possession = testkit.Must(signer.SignCOSE(ledger.PossessionMessage(owner, spki)))
+		m.operate(m.old, ledger.OpLineKey, op)
+		m.cfg.Ledger.ServiceKey = name
+		m.restart(m.frozen(true))
+		return signer.KeyID()
+	}
+	useKey("small.key")
+	if err := m.s.Drain(ctx); err == nil || !strings.Contains(err.Error(), "up to 2 certificates") {
+		t.Errorf("with a daily quota of 1, Drain returns %v", err)
+	}
+	want.QuotaDay = 2
+	id := useKey("larger.key")
+	m.operate(m.old, ledger.OpCallRight,
+		ledger.CallRightChange{Key: id, Right: ledger.CallRight{Contract: "persons"}, Remove: true})
+	m.operate(m.old, ledger.OpAppoint, ledger.Appoint{Contract: "apps", Organisation: owner, Key: id, Withdraw: true})
+	testkit.Check(t, errors.Join(m.s.Drain(ctx), m.s.RegisterThere(ctx), m.s.RegisterThere(ctx), m.s.CopyThere(ctx)))
+
+	got := testkit.Must(m.new.Client.Registry().Key(ctx, id)).Line
+	if got.Rights != want.Rights || got.QuotaDay != 2 || got.QuotaTotal != 50 || got.Expires != want.Expires ||
+		!slices.Equal(got.Roles, want.Roles[1:]) {
+		t.Errorf("the new ledger has the terms %+v", got)
+	}
+	calls := fmt.Sprint(testkit.Must(m.new.Client.Contracts().CallRights(ctx, id)))
+	if calls != "[apps:register audit]" {
+		t.Errorf("the key may call %s", calls)
+	}
 }
