@@ -287,10 +287,12 @@ func (r *registrar) missingAccess(ctx context.Context, key ledger.Hash) (bodies 
 	return bodies, nil
 }
 
-// IssuerKeys returns the ids of the keys of a service's issuing CAs.
+// IssuerKeys returns the ids of the keys that a service has opened for its issuing CAs.
 func (s *Service) IssuerKeys() (ids []ledger.Hash) {
 	for _, i := range s.cas.State().Issuers {
-		ids = append(ids, ledger.Sum(i.Chain[0].RawSubjectPublicKeyInfo))
+		if i.Key != nil {
+			ids = append(ids, ledger.Sum(i.Chain[0].RawSubjectPublicKeyInfo))
+		}
 	}
 	return ids
 }

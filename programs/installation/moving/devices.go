@@ -112,8 +112,7 @@ func (m *move) registerCAs(ctx context.Context) error {
 		}
 		key := m.key(ca.Key)
 		if key == nil {
-			m.left(caName(ca)+" and its certificates", "its key was not given")
-			continue
+			return reason.New(reason.NotAuthorised, "%s must sign again; give its key with --signer", caName(ca))
 		}
 		op.Owner, op.Alg, op.Namespaces = m.To, key.Alg(), m.namespaces(op.Namespaces)
 		if op.Possession, err = key.SignCOSE(ledger.CAMessage(m.To, op.Certificate)); err != nil {

@@ -150,12 +150,8 @@ func TestCAsThatDoNotMove(t *testing.T) {
 	}
 
 	m := newMover(old, there)
-	testkit.Check(t, m.run(t.Context()))
-	there.want(ledger.NoStatus, slices.Concat(l.certificates, gone.certificates)...)
-	for _, text := range []string{`"CN=lost" and its certificates`, "ACME-A-1 in log entry", "ACME-B-0 in log entry"} {
-		if !m.listed(text) {
-			t.Errorf("%s is not in %q", text, m.left)
-		}
+	if err := m.run(t.Context()); err == nil || !strings.Contains(err.Error(), `"CN=lost" must sign again`) {
+		t.Errorf("without a CA's key, the move returned %v", err)
 	}
 	if v := there.register(revoked); v.Code != reason.StatusInAdvance {
 		t.Errorf("registering the revoked CA again got %s", v.Code)
@@ -163,6 +159,9 @@ func TestCAsThatDoNotMove(t *testing.T) {
 	m.Keys = append(m.Keys, lost.Signer)
 	testkit.Check(t, m.run(t.Context()))
 	there.want(ledger.Good, l.certificates...)
+	if there.want(ledger.NoStatus, gone.certificates...); !m.listed("ACME-B-0 in log entry") {
+		t.Errorf("the revoked CA's certificate is not in %q", m.left)
+	}
 }
 
 func TestCompareFindsARevivedCertificate(t *testing.T) {

@@ -20,8 +20,8 @@ type Inventory struct {
 	Moves, Changes, Stays []Line
 	// Publications is how much of the new ledger's quota the move needs at most. It needs that on a single day.
 	Publications uint64
-	// CAs names the CAs that must sign again, by key id. If a key is not in Config.Keys, and the service has not
-	// registered that CA, then its certificates stay behind.
+	// CAs names the CAs that must sign again, by key id. Config.Keys must have each key whose CA the service does
+	// not register.
 	CAs map[ledger.Hash]string
 }
 
