@@ -119,6 +119,8 @@ func TestRevokedActivationsMove(t *testing.T) {
 		old.ban(c)
 	}
 	old.change(ledger.Suspend, ledger.ScopeKey, suspended)
+	id := lost.KeyID() // The CA ends, and its certificate stays good.
+	old.revokeInBulk(ledger.ScopeCA, id[:], testkit.Must(old.Client.Head(t.Context())).Size)
 
 	m := newMover(old, there)
 	m.New = there.through(denyDevices)
