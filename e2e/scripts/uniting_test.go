@@ -11,7 +11,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
 
-// signInAbroad lets Bob sign in at op-one's app, with curl as his browser. It prints the claims that the app gets.
+// signInAbroad lets Bob sign in at op-one's app, with curl as the browser. It prints the claims that the app gets.
 const signInAbroad = `
 ONE=https://op-one.example:8444 TWO=https://op-two.example:8444 VERIFIER=$(printf %043d 0)
 browse() { curl -sS --fail-with-body --cacert $SSL_CERT_FILE -b jar -c jar -o page "$@" || ! cat page >&2; }
