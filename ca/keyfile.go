@@ -147,8 +147,7 @@ func findSigner(path string, data []byte, passphrase func() ([]byte, error)) (cr
 	case len(keys) > 1:
 		return nil, fmt.Errorf("key %s: %d private keys; put each into a file of its own", path, len(keys))
 	case isPKCS12(data):
-		return nil, fmt.Errorf("key %s is a PKCS#12 file; extract the key with: "+
-			"openssl pkcs12 -in %[1]s -nocerts -out key.pem", path)
+		return nil, fmt.Errorf("key %s is a PKCS#12 file; extract the key with: openssl pkcs12 -in %[1]s -nocerts -out key.pem", path)
 	case isEncryptedPKCS8(data):
 		return parseSigner(path, &pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: data}, passphrase)
 	}

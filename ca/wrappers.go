@@ -70,8 +70,7 @@ func isEncryptedPKCS8(data []byte) bool {
 // certificateInDER removes padding and a PKCS#7 container. It returns other data as it is.
 func certificateInDER(data []byte) ([]byte, error) {
 	if isPKCS12(data) {
-		return nil, fmt.Errorf("%w: it is a PKCS#12 file; extract the certificate with: "+
-			"openssl pkcs12 -in FILE -clcerts -nokeys -out cert.pem",
+		return nil, fmt.Errorf("%w: it is a PKCS#12 file; extract the certificate with: openssl pkcs12 -in FILE -clcerts -nokeys -out cert.pem",
 			ErrNotCertificate)
 	}
 	first, rest := splitDER(data)
@@ -96,8 +95,7 @@ func certificateInPKCS7(data []byte) ([]byte, error) {
 	signed := content(wrapped)
 	if !ok || !signed.SkipASN1(asn1.INTEGER) || !signed.SkipASN1(asn1.SET) || !signed.SkipASN1(asn1.SEQUENCE) ||
 		!signed.ReadASN1(&set, first) {
-		return nil, errors.New("no certificate found in the PKCS#7 file; convert it with: openssl pkcs7 -print_certs " +
-			"-in FILE -out cert.pem")
+		return nil, errors.New("no certificate found in the PKCS#7 file; convert it with: openssl pkcs7 -print_certs -in FILE -out cert.pem")
 	}
 	var all, entries [][]byte
 	for der, rest := splitDER(set); len(der) > 0; der, rest = splitDER(rest) {

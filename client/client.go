@@ -36,6 +36,7 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -106,6 +107,7 @@ func New(cfg Config) (*Client, error) {
 	if len(cfg.Nodes) == 0 {
 		return nil, errors.New("no node URL")
 	}
+	cfg.Nodes = slices.Clone(cfg.Nodes) // The loop would otherwise change the caller's slice.
 	for i, n := range cfg.Nodes {
 		u, err := url.Parse(n)
 		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {

@@ -231,3 +231,11 @@ func TestDryRunWaitsForBusyNode(t *testing.T) {
 		t.Errorf("%v, %v", verdicts, err)
 	}
 }
+
+func TestNewLeavesTheCallersNodes(t *testing.T) {
+	nodes := []string{"http://127.0.0.1:1/"}
+	client.New(client.Config{Nodes: nodes})
+	if nodes[0] != "http://127.0.0.1:1/" {
+		t.Errorf("New has changed its caller's slice to %q", nodes)
+	}
+}

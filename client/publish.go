@@ -222,8 +222,7 @@ func (c *Client) submitVerified(ctx context.Context, raw []byte, id ledger.Hash,
 	for i, v := range e.Tx.Verdicts(proof.Index) {
 		v.Call = reported.Verdicts[i].Call
 		if t := reported.Verdicts[i]; t.Code != v.Code || (v.Code == reason.Accepted && t.LogIndex != v.LogIndex) {
-			return ledger.Result{}, untrusted("operation %d: the node reported %s in entry %d, "+
-				"but the log has %s in entry %d", i, t.Code, t.LogIndex, v.Code, v.LogIndex)
+			return ledger.Result{}, untrusted("operation %d: the node reported %s in entry %d, but the log has %s in entry %d", i, t.Code, t.LogIndex, v.Code, v.LogIndex)
 		}
 		out.Verdicts = append(out.Verdicts, v)
 	}

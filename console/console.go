@@ -56,9 +56,7 @@ const (
 	maxQueryString = 16 << 10 // bytes
 	pageRows       = 50
 
-	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
-		"connect-src 'self'; " +
-		"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 )
 
 //go:embed assets page.html
@@ -231,8 +229,7 @@ func (r *request) showRefusal(e *reason.Error) int {
 	case status == http.StatusServiceUnavailable, status == http.StatusTooManyRequests:
 		title, lead = "The node is busy", "Try again in a moment."
 	case e.Code == reason.SearchPrivateKey:
-		title, lead = "That is a private key", "Paste only the certificate. The node did not store the key, "+
-			"but it did receive it."
+		title, lead = "That is a private key", "Paste only the certificate. The node did not store the key, but it did receive it."
 	case status < http.StatusInternalServerError:
 		title, lead = "The request is not valid", "Correct it and try again."
 	}

@@ -206,8 +206,7 @@ func (c *Credentials) Update(ctx context.Context, id string, settings Credential
 		return nil, err
 	}
 	if settings.Directory != old.Directory || settings.Open != old.Open || settings.RenewalOnly != old.RenewalOnly {
-		return nil, invalidSettings("a credential keeps its directory, and stays open, closed or only for renewals; " +
-			"add another one")
+		return nil, invalidSettings("a credential keeps its directory, and stays open, closed or only for renewals; add another one")
 	}
 	if err := c.check(ctx, &settings); err != nil {
 		return nil, err
@@ -370,8 +369,7 @@ func (c *Credentials) checkLocalPattern(ctx context.Context, r Rule) error {
 	}
 	err := c.service.checkHost(ctx, r.Name, false)
 	if _, refused := reason.CodeOf(err); refused {
-		return invalidSettings("%sa challenge rule for %s needs the namespace; run quorate org update --add dns:%s, "+
-			"or list each name exactly", r.prefix(), r.Name, strings.TrimPrefix(r.Name, "*."))
+		return invalidSettings("%sa challenge rule for %s needs the namespace; run quorate org update --add dns:%s, or list each name exactly", r.prefix(), r.Name, strings.TrimPrefix(r.Name, "*."))
 	}
 	return err
 }

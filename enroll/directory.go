@@ -80,8 +80,7 @@ func (p Policy) ExampleName() string {
 // certificates can authenticate a client. It is empty for other credentials.
 func (s *Service) Warning(ctx context.Context, c *Credential) string {
 	if c.Wildcards && !c.Open {
-		return "The holder of a wildcard certificate can pose as every host that it matches. That includes the CA, " +
-			"the sign-in page and the hosts of other credentials, if their names match."
+		return "The holder of a wildcard certificate can pose as every host that it matches. That includes the CA, the sign-in page and the hosts of other credentials, if their names match."
 	}
 	if !c.Open || c.Template == "" {
 		return ""
@@ -96,8 +95,7 @@ func (s *Service) Warning(ctx context.Context, c *Credential) string {
 	if err != nil || !slices.Contains(d.ExtKeyUsage, x509.ExtKeyUsageClientAuth) {
 		return ""
 	}
-	return fmt.Sprintf("The template %q gives clientAuth to anybody who passes a challenge at the open directory %q. "+
-		"Everything that trusts the whole CA will admit them as clients, including a slice gate's inside_ca.",
+	return fmt.Sprintf("The template %q gives clientAuth to anybody who passes a challenge at the open directory %q. Everything that trusts the whole CA will admit them as clients, including a slice gate's inside_ca.",
 		c.Template, c.Directory)
 }
 

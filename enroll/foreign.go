@@ -33,9 +33,7 @@ func (s *Service) authenticateVendors(
 	case refusal != nil && (code == reason.ClientNotPublished || code == reason.DeviceNotHeld):
 		return nil, refusedOrUnavailable(refusal)
 	case code == reason.ClientNotPublished:
-		return nil, reason.New(code, "the certificate of key %x is not published, and its issuer %.200q is not among "+
-			"the foreign CAs and their "+
-			"intermediates", ledger.Sum(cert.RawSubjectPublicKeyInfo), cert.Issuer)
+		return nil, reason.New(code, "the certificate of key %x is not published, and its issuer %.200q is not among the foreign CAs and their intermediates", ledger.Sum(cert.RawSubjectPublicKeyInfo), cert.Issuer)
 	}
 	return c, err
 }

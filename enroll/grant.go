@@ -348,8 +348,7 @@ func (s *Service) authorizeRenewal(ctx context.Context, o *order, c *Client) err
 }
 
 func cannotRenewItself() error {
-	return reason.New(reason.TemplateNotAllowed, "this certificate cannot renew itself, because it has no credential "+
-		"that allows self-renewal; order it again by ACME, or have an admin sign a request")
+	return reason.New(reason.TemplateNotAllowed, "this certificate cannot renew itself, because it has no credential that allows self-renewal; order it again by ACME, or have an admin sign a request")
 }
 
 // authorizeSelfRenewal is authorizeRenewal for a certificate that goes back to an ACME account. The certificate's key

@@ -54,8 +54,7 @@ func checkNoIdentity(m *mirror.Mirror, name string) error {
 	return refusedOrUnavailable(m.Read(func(state *mirror.State) error {
 		for r, err := range state.Scan(identitiesHook, identityKey(name)) {
 			if err == nil {
-				err = reason.New(reason.DeviceNameTaken, "a published device has the name %s, so the service "+
-					"cannot issue %s; choose another name", r.Value, name)
+				err = reason.New(reason.DeviceNameTaken, "a published device has the name %s, so the service cannot issue %s; choose another name", r.Value, name)
 			}
 			return err
 		}

@@ -168,8 +168,7 @@ func checkAttached(r *imported.Record) error {
 		return reason.New(reason.TemplateNotAllowed, "the service does not renew the certificate of a CA")
 	}
 	if r.Credential == "" {
-		return reason.New(reason.TemplateNotAllowed, "imported certificate %x may not renew; "+
-			"an admin allows that with quorate authority certificate import --credential", r.Certificate.SerialNumber)
+		return reason.New(reason.TemplateNotAllowed, "imported certificate %x may not renew; an admin allows that with quorate authority certificate import --credential", r.Certificate.SerialNumber)
 	}
 	return nil
 }

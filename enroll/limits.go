@@ -178,8 +178,7 @@ func (e *entry) makeRoom(t *store.Tx, now time.Time) error {
 		return nil
 	}
 	return reason.New(reason.IssuanceLimitReached,
-		"%d valid certificates go back to the same enrolment; renew the newest, "+
-			"or enrol with the device's identity", live)
+		"%d valid certificates go back to the same enrolment; renew the newest, or enrol with the device's identity", live)
 }
 
 // predecessors starts a statement. It selects the requests whose certificates were renewed, step by step, into that of

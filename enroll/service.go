@@ -107,8 +107,7 @@ var _ Issuer = (*Service)(nil)
 func New(cfg Config) (*Service, error) {
 	if cfg.Operator == (ledger.OrgID{}) || cfg.CAs == nil || cfg.Ledger == nil || cfg.Publisher == nil ||
 		cfg.Mirror == nil || cfg.Secrets == nil || cfg.DB == nil {
-		return nil, errors.New("enroll: the configuration needs Operator, CAs, Ledger, Publisher, Mirror, " +
-			"Secrets and DB")
+		return nil, errors.New("enroll: the configuration needs Operator, CAs, Ledger, Publisher, Mirror, Secrets and DB")
 	}
 	cfg.MaxAge = cmp.Or(cfg.MaxAge, 15*time.Minute)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))

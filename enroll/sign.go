@@ -46,8 +46,7 @@ func NamesToSign(csr *x509.CertificateRequest) ([]string, error) {
 		asked.add(common)
 	}
 	if err == nil && len(asked.DNS)+len(asked.IP) == 0 {
-		err = reason.New(reason.NameNotAllowed, "the request has no alternative name, and its common name %.100q is "+
-			"not a host name; create it again with the host's name", csr.Subject.CommonName)
+		err = reason.New(reason.NameNotAllowed, "the request has no alternative name, and its common name %.100q is not a host name; create it again with the host's name", csr.Subject.CommonName)
 	}
 	if err = cmp.Or(err, asked.checkForm()); err != nil {
 		return nil, err

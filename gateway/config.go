@@ -135,19 +135,16 @@ func (c *Config) Check() error {
 	case decides && len(c.Rules) == 0:
 		return errors.New(`without rules the gateway admits nobody: add one, such as {"holders": ["op-one"]}`)
 	case !decides && len(c.Rules) > 0:
-		return errors.New("rules have no effect on files: remove them, or add tls_proxies, forward_auth, " +
-			"strongswan or hook")
+		return errors.New("rules have no effect on files: remove them, or add tls_proxies, forward_auth, strongswan or hook")
 	case c.Operator == "" && (c.Files != nil || c.StrongSwan != nil):
 		return errors.New("operator is required with files and with strongswan")
 	case c.StrongSwan != nil && (c.StrongSwan.Socket == "" || len(c.StrongSwan.Connections) == 0):
 		return errors.New("strongswan.socket and strongswan.connections are required")
 	case c.Light && (c.StrongSwan != nil || len(c.Hook) > 0 || c.Files != nil ||
 		c.ForwardAuth != nil && c.ForwardAuth.Format == "envoy"):
-		return errors.New("a light gateway knows only certificates that it is shown, so it cannot use strongswan, " +
-			"hook, files or the format envoy")
+		return errors.New("a light gateway knows only certificates that it is shown, so it cannot use strongswan, hook, files or the format envoy")
 	case (c.TLS != nil) != (len(c.TLSProxies) > 0 || c.ForwardAuth != nil && c.ForwardAuth.ProxyCertificates != ""):
-		return errors.New("tls is required with tls_proxies and with forward_auth.proxy_certificates, " +
-			"and has no effect otherwise")
+		return errors.New("tls is required with tls_proxies and with forward_auth.proxy_certificates, and has no effect otherwise")
 	}
 	for i, p := range c.TLSProxies {
 		if err := p.check(); err != nil {
@@ -203,8 +200,7 @@ func (c *ForwardAuthConfig) check() error {
 		return fmt.Errorf("forward_auth.format is %q; name the one that your proxy sends: %s", c.Format,
 			strings.Join(slices.Sorted(maps.Keys(formats())), ", "))
 	case !isLocal(c.Listen) && (c.ProxyCertificates == "" || daemon.CheckAddress(c.Listen) != nil):
-		return fmt.Errorf(`forward_auth.listen is %q; use "unix:PATH" or "127.0.0.1:PORT", `+
-			`or host:port with proxy_certificates`, c.Listen)
+		return fmt.Errorf(`forward_auth.listen is %q; use "unix:PATH" or "127.0.0.1:PORT", or host:port with proxy_certificates`, c.Listen)
 	}
 	return nil
 }
@@ -234,8 +230,7 @@ func (c *FilesConfig) check() error {
 		u, err := url.Parse(raw)
 		if c.CRLs+raw != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" ||
 			ca.Service != "" && u.Path != "") {
-			return fmt.Errorf(`files.cas[%d] has the URL %q; it needs a service such as "http://pki.op-one.example", `+
-				`or a crl_url`, i, raw)
+			return fmt.Errorf(`files.cas[%d] has the URL %q; it needs a service such as "http://pki.op-one.example", or a crl_url`, i, raw)
 		}
 	}
 	return nil

@@ -195,8 +195,7 @@ func (w *fileWriter) checkRegistered() error {
 	}
 	for _, s := range w.sources {
 		if owner := w.owner(s.pinned[0]); !w.checked && owner != w.g.cfg.Operator {
-			w.g.Log.Warn("the bundle has another organisation's CA, which will be trusted for every name, "+
-				"including yours",
+			w.g.Log.Warn("the bundle has another organisation's CA, which will be trusted for every name, including yours",
 				"organisation", owner, "chain", s.cfg.Chain)
 		}
 	}

@@ -24,8 +24,7 @@ func (m *MemberSet) checkAlgorithms(size int) error {
 	// The next change carries a document and its signatures in one operation. If they did not fit, the set could never
 	// change.
 	if size > MaxBody {
-		return fmt.Errorf("the member set and its members' signatures need %d bytes, but the limit is %d; "+
-			"use smaller governance keys", size, MaxBody)
+		return fmt.Errorf("the member set and its members' signatures need %d bytes, but the limit is %d; use smaller governance keys", size, MaxBody)
 	}
 	return nil
 }

@@ -148,8 +148,7 @@ func (m *MemberSet) Step(hash Hash, next *MemberSet, past *MemberHistory) *reaso
 			next.Consortium, next.Channel, m.Consortium, m.Channel)
 	}
 	if next.Number != m.Number+1 || next.Previous != hash {
-		return reason.New(reason.MemberSetNotNext, "member set %d follows hash %x, but the current set is number "+
-			"%d with hash %x", next.Number, next.Previous, m.Number, hash)
+		return reason.New(reason.MemberSetNotNext, "member set %d follows hash %x, but the current set is number %d with hash %x", next.Number, next.Previous, m.Number, hash)
 	}
 	added, gone, changed := m.difference(next)
 	switch {

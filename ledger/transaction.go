@@ -154,8 +154,7 @@ func ParseEnvelope(raw []byte, p Purpose) (*Envelope, error) {
 		return nil, reason.New(reason.Malformed, "%v", err)
 	}
 	if out.Tx.Weight > MaxWeight || out.Weight() > MaxBlockWeight {
-		return nil, reason.New(reason.TooLarge, "the operations have a signature weight of %d (limit %d), and the "+
-			"signers add %d (limit %d together); submit fewer operations at a time",
+		return nil, reason.New(reason.TooLarge, "the operations have a signature weight of %d (limit %d), and the signers add %d (limit %d together); submit fewer operations at a time",
 			out.Tx.Weight, MaxWeight, out.Weight()-out.Tx.Weight, MaxBlockWeight)
 	}
 	return out, nil

@@ -111,8 +111,7 @@ func ParseVoteMessage(raw []byte) (*VoteMessage, error) {
 		return nil, err
 	}
 	if (m.Header == nil) != (v.Opening != nil) || v.Final && v.Opening == nil {
-		return nil, reason.New(reason.BadVote, "a vote for a block needs its header and cannot be marked final, "+
-			"and a vote for an opening must have no header")
+		return nil, reason.New(reason.BadVote, "a vote for a block needs its header and cannot be marked final, and a vote for an opening must have no header")
 	}
 	if m.Header != nil {
 		h, err := m.Header.Decode()

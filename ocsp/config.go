@@ -149,8 +149,7 @@ func New(cfg Config) (*Responder, error) {
 	}
 	if now := cfg.Now(); now.Before(own.NotBefore) || now.After(own.NotAfter) {
 		// This is only a warning. Clients that pin the certificate may ignore its dates, and the node must still start.
-		cfg.Log.Warn("the OCSP responder certificate is outside its validity period: "+
-			"most clients will refuse its answers",
+		cfg.Log.Warn("the OCSP responder certificate is outside its validity period: most clients will refuse its answers",
 			"notBefore", own.NotBefore, "notAfter", own.NotAfter)
 	}
 	return &Responder{

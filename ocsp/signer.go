@@ -63,8 +63,7 @@ func (s *signer) certificate(der []byte) (*x509.Certificate, error) {
 		return nil, errors.New("the responder certificate is for another key")
 	}
 	if !slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageOCSPSigning) {
-		return nil, errors.New("the responder certificate has no OCSPSigning extended key usage (RFC 6960 " +
-			"section 4.2.2.2)")
+		return nil, errors.New("the responder certificate has no OCSPSigning extended key usage (RFC 6960 section 4.2.2.2)")
 	}
 	return cert, nil
 }

@@ -98,8 +98,7 @@ func verdictOf(v starlark.Value) ledger.RuleVerdict {
 		if s := string(v); s != "" && len(s) <= MaxReason && visible(s) == s {
 			return ledger.RuleVerdict{Code: reason.RuleRefused, Text: s}
 		}
-		return failed(reason.New(reason.RuleResult, "the rule returned an invalid message of %d bytes; "+
-			"it must be 1 to %d bytes of UTF-8 on one line", len(v), MaxReason))
+		return failed(reason.New(reason.RuleResult, "the rule returned an invalid message of %d bytes; it must be 1 to %d bytes of UTF-8 on one line", len(v), MaxReason))
 	}
 	return failed(reason.New(reason.RuleResult, "%s returned %s; True accepts, a string refuses",
 		contract.RuleEntry, v.Type()))

@@ -19,16 +19,13 @@ var (
 	SerialNumberForm = code(111, "serial-number-form",
 		"The certificate's serial number must be positive and have 1 to 20 octets.")
 	AlgorithmUnknown = code(112, "algorithm-unknown",
-		"The signature algorithm is not accepted. Use ECDSA or RSA (PKCS#1 v1.5) with SHA-256 or SHA-384, Ed25519 "+
-			"or ML-DSA.")
+		"The signature algorithm is not accepted. Use ECDSA or RSA (PKCS#1 v1.5) with SHA-256 or SHA-384, Ed25519 or ML-DSA.")
 	AlgorithmParameters = code(113, "algorithm-parameters",
-		"Parameters must be absent for Ed25519 and ML-DSA, NULL for an RSA key, and absent or NULL for other "+
-			"signatures.")
+		"Parameters must be absent for Ed25519 and ML-DSA, NULL for an RSA key, and absent or NULL for other signatures.")
 	AlgorithmMismatch = code(114, "algorithm-mismatch",
 		"The signature algorithms inside and outside the signed part differ.")
 	NameForm = code(115, "name-form",
-		"A distinguished name must be well formed and not empty, with one attribute per RDN and no repeated type. "+
-			"A device's subject must not have an emailAddress.")
+		"A distinguished name must be well formed and not empty, with one attribute per RDN and no repeated type. A device's subject must not have an emailAddress.")
 	IssuerNotSubject = code(116, "issuer-not-subject",
 		"The issuer and subject of a self-issued certificate must be identical.")
 	TimeForm = code(117, "time-form",
@@ -46,8 +43,7 @@ var (
 	KeyUnknown = code(130, "key-unknown",
 		"The public key is not P-256 or P-384 (as a named curve), Ed25519, RSA or ML-DSA.")
 	KeyForm = code(131, "key-form",
-		"The public key is malformed. It must have the right length, and a point must be uncompressed and on its "+
-			"curve.")
+		"The public key is malformed. It must have the right length, and a point must be uncompressed and on its curve.")
 	KeyWeak = code(132, "key-weak",
 		"The key is known to be weak, or its RSA exponent is not 65537. Generate a new key.")
 	SelfSignature = code(133, "self-signature",
@@ -71,8 +67,7 @@ var (
 	SANDuplicate = code(145, "san-duplicate",
 		"A subject alternative name appears twice.")
 	KeyUsageForm = code(146, "key-usage",
-		"The profile does not accept this keyUsage. A self-issued certificate needs a critical one with "+
-			"digitalSignature.")
+		"The profile does not accept this keyUsage. A self-issued certificate needs a critical one with digitalSignature.")
 	ExtendedKeyUsageForm = code(147, "extended-key-usage",
 		"The list of extended key usages is empty, has a duplicate, or has one that the profile does not allow.")
 	BasicConstraintsForm = code(148, "basic-constraints",
@@ -92,8 +87,7 @@ var (
 	KeyUsageMissing = code(155, "key-usage-missing",
 		"The keyUsage extension is missing.")
 	CommonName = code(156, "common-name",
-		"The ledger cannot check this commonName. Use the device serial or a DNS name of the certificate, or "+
-			"leave it out.")
+		"The ledger cannot check this commonName. Use the device serial or a DNS name of the certificate, or leave it out.")
 	ExtendedKeyUsageMissing = code(157, "extended-key-usage-missing",
 		"An extended key usage that the profile requires is missing.")
 	HardwareModule = code(158, "hardware-module",
@@ -113,11 +107,9 @@ var (
 	NFTypesMissing = code(165, "nf-types-missing",
 		"The profile needs the nfTypes extension (RFC 9310).")
 	NFTypesForm = code(166, "nf-types",
-		"The nfTypes extension must not be critical, and lists types of 1 to 32 characters A-Z 0-9 _ in ascending "+
-			"order, each once.")
+		"The nfTypes extension must not be critical, and lists types of 1 to 32 characters A-Z 0-9 _ in ascending order, each once.")
 	UnreadableByTLS = code(167, "unreadable-by-tls",
-		"Go's TLS cannot read this certificate, so the device could not use it for EST, SCEP or the gateway's TLS "+
-			"proxy. Pass --allow-unreadable to publish it anyway.")
+		"Go's TLS cannot read this certificate, so the device could not use it for EST, SCEP or the gateway's TLS proxy. Pass --allow-unreadable to publish it anyway.")
 )
 
 // CA certificates of organisations (370-379).

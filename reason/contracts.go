@@ -17,8 +17,7 @@ var (
 	ContractFailed = code(705, "contract-failed",
 		"The contract stopped with a run-time error or exceeded a limit.")
 	NotASigner = code(710, "not-a-signer",
-		"A signer of the call is a registered key that cannot call contracts, or a device that is revoked, "+
-			"suspended, retired or expired.")
+		"A signer of the call is a registered key that cannot call contracts, or a device that is revoked, suspended, retired or expired.")
 	BadCallSignature = code(711, "bad-call-signature",
 		"A detached signature does not match the call.")
 	CallExpired = code(712, "call-expired",
@@ -28,8 +27,7 @@ var (
 	WrongSubmitter = code(714, "wrong-submitter",
 		"The call was signed for submission by another organisation.")
 	CallNotAllowed = code(715, "call-not-allowed",
-		"The service key has no right to this contract or command. Its admins can give one with quorate "+
-			"org key update.")
+		"The service key has no right to this contract or command. Its admins can give one with quorate org key update.")
 	NotAppointable = code(720, "not-appointable",
 		"Only a service key, a device whose status is good or a bare key can have a role.")
 	NotAppointed = code(721, "not-appointed",
@@ -41,8 +39,7 @@ var (
 	NotACaller = code(724, "not-a-caller",
 		"The key is not a service key with the right call. See quorate org key list.")
 	BadRightChange = code(725, "bad-right-change",
-		"The key's right does not list a command to remove, or would list more than 32. To narrow a right to all "+
-			"commands, remove the contract and add the commands to keep.")
+		"The key's right does not list a command to remove, or would list more than 32. To narrow a right to all commands, remove the contract and add the commands to keep.")
 	UnknownSource = code(730, "unknown-source",
 		"A part of the contract's source is not stored on the ledger.")
 	BadContract = code(731, "bad-contract",
@@ -61,8 +58,7 @@ var (
 var (
 	// ContractRefused plus a contract's own code is the verdict on a call that the contract refused.
 	ContractRefused = code(1000, "refused",
-		"The contract refused the call. The code is 1000 plus the contract's own code N, and is shown as "+
-			"refused-N.")
+		"The contract refused the call. The code is 1000 plus the contract's own code N, and is shown as refused-N.")
 )
 
 // Sealed values (1760-1779).
@@ -74,8 +70,7 @@ var (
 	NotARecipient = code(1762, "not-a-recipient",
 		"The value is not sealed to any of the given encryption keys.")
 	CommitmentMismatch = code(1763, "commitment-mismatch",
-		"What the sender encrypted does not match its commitment. `quorate contract sealed prove` shows this to "+
-			"others.")
+		"What the sender encrypted does not match its commitment. `quorate contract sealed prove` shows this to others.")
 	BadSealedProof = code(1764, "bad-sealed-proof",
 		"The proof shows neither the content of this sealed value nor a mismatch.")
 )

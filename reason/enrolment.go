@@ -103,13 +103,11 @@ var (
 	UnknownBatch = code(900, "unknown-batch",
 		"No part of this batch has been submitted.")
 	BatchSignerUnknown = code(901, "batch-signer-unknown",
-		"The key that signed the batch is not a registered line key with the right to publish. See quorate org key "+
-			"list.")
+		"The key that signed the batch is not a registered line key with the right to publish. See quorate org key list.")
 	BatchSignature = code(902, "batch-signature",
 		"The line key's signature does not match the certificates of the batch.")
 	NotAnUploader = code(903, "not-an-uploader",
-		"A batch must be submitted by its line key, or by a service key of the same organisation with the upload "+
-			"right.")
+		"A batch must be submitted by its line key, or by a service key of the same organisation with the upload right.")
 	BatchRevoked = code(904, "batch-revoked",
 		"The batch is revoked, so no more of it can be published.")
 	BadBatchFile = code(910, "bad-batch-file",
@@ -117,8 +115,7 @@ var (
 	DuplicateSerial = code(911, "duplicate-serial",
 		"An earlier item of the batch has the same serial.")
 	DuplicateKey = code(912, "duplicate-key",
-		"Another device of the batch has the same key, so both are held back. Check the devices' random number "+
-			"generator.")
+		"Another device of the batch has the same key, so both are held back. Check the devices' random number generator.")
 	UnreadableItem = code(913, "unreadable-item",
 		"The file or CSV row does not yield a certificate.")
 	NotInBatch = code(914, "not-in-batch",
@@ -130,8 +127,7 @@ var (
 	StationTokenRefused = code(925, "station-token-refused",
 		"The client's token is missing or unknown. See quorate batch station client list.")
 	NoIssuingKey = code(926, "no-issuing-key",
-		"A certificate request (CSR) needs a registered CA and its key. Name them, or send a self-issued "+
-			"certificate.")
+		"A certificate request (CSR) needs a registered CA and its key. Name them, or send a self-issued certificate.")
 	SerialDiffers = code(927, "serial-differs",
 		"The certificate or CSR names another serial than the request. Check which board is on the fixture.")
 	ClockWrong = code(928, "clock-wrong",
@@ -151,8 +147,7 @@ var (
 	LastAdmin = code(1603, "last-admin",
 		"The change would leave nobody with the role admins. Add another admin first.")
 	SecretKeyMissing = code(1604, "secret-key-missing",
-		"An instance of the service lacks a key that encrypts the secrets in the database. Copy the key file to "+
-			"it.")
+		"An instance of the service lacks a key that encrypts the secrets in the database. Copy the key file to it.")
 	SettingsChanged = code(1605, "settings-changed",
 		"Somebody else changed these settings at the same time, so this change was not made. Repeat it.")
 )

@@ -39,8 +39,7 @@ var (
 	Unconfirmed = code(317, "unconfirmed",
 		"Too few members have just confirmed that they can dial the candidate and that it has caught up.")
 	MemberJoining = code(318, "member-joining",
-		"Another organisation is becoming a member, and members join one at a time. Try again once it has joined, "+
-			"or withdraw its admission.")
+		"Another organisation is becoming a member, and members join one at a time. Try again once it has joined, or withdraw its admission.")
 	RegistrationForm = code(320, "registration-form",
 		"A field of the registration is missing, too long, or contradicts another.")
 	NameTaken = code(321, "name-taken",
@@ -74,8 +73,7 @@ var (
 	NothingChanges = code(338, "nothing-changes",
 		"The record already has these values.")
 	TooManyKeys = code(339, "too-many-keys",
-		"The organisation has reached its limit of line and admin keys, including retired ones. More require a "+
-			"vote.")
+		"The organisation has reached its limit of line and admin keys, including retired ones. More require a vote.")
 )
 
 // Member sets (340-349).
@@ -147,8 +145,7 @@ var (
 	Crashed = code(383, "crashed",
 		"The transaction crashed the members' nodes, and a quorum of members refused it.")
 	Quarantined = code(384, "quarantined",
-		"An earlier transaction of this key or organisation crashed the members' nodes. Ask the members to vote "+
-			"on its release.")
+		"An earlier transaction of this key or organisation crashed the members' nodes. Ask the members to vote on its release.")
 	BadStatement = code(385, "bad-statement",
 		"The statement does not match a block at which the members have halted.")
 )
@@ -166,8 +163,7 @@ var (
 // Web console (1400-1419).
 var (
 	ConsoleOff = code(1400, "console-off",
-		"This node's console is turned off. Use another node, or remove no_console from this node's "+
-			"configuration.")
+		"This node's console is turned off. Use another node, or remove no_console from this node's configuration.")
 	IndexUnavailable = code(1401, "index-unavailable",
 		"The console's index is not available yet. Try again in a moment.")
 	BadFilter = code(1402, "bad-filter",
@@ -197,8 +193,7 @@ var (
 	StaleCopy = code(1641, "stale-copy",
 		"Another source proves a later position of the log. Plan the recovery again with that source.")
 	BadApproval = code(1642, "bad-approval",
-		"The recovery plan is not signed by a quorum of governance keys, or does not fit this channel or this "+
-			"member's data.")
+		"The recovery plan is not signed by a quorum of governance keys, or does not fit this channel or this member's data.")
 )
 
 // Readers of private channels (1780-1799).

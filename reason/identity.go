@@ -93,8 +93,7 @@ var (
 	HomeUnavailable = code(869, "home-unavailable",
 		"The person's home operator does not answer.")
 	AddressFlood = code(875, "address-flood",
-		"Too many unapproved logins have come from this network address. Wait ten minutes, or use another "+
-			"network.")
+		"Too many unapproved logins have come from this network address. Wait ten minutes, or use another network.")
 	AppUnproved = code(876, "app-unproved",
 		"The app's site does not list the app in /.well-known/quorate-app.")
 	NotAdmitted = code(879, "not-admitted",
@@ -122,8 +121,7 @@ var (
 	PortingNotSigned = code(1500, "porting-not-signed",
 		"None of the person's cards has signed the porting request.")
 	PortingOutdated = code(1501, "porting-outdated",
-		"The porting request has expired, or the person's keys or operator have changed. The person must sign a "+
-			"new one.")
+		"The porting request has expired, or the person's keys or operator have changed. The person must sign a new one.")
 	PortingElsewhere = code(1502, "porting-elsewhere",
 		"The porting request names another operator.")
 	UnknownDisclosure = code(1520, "unknown-disclosure",
@@ -185,8 +183,7 @@ var (
 	NumberNotHeld = code(1700, "number-not-held",
 		"The number is not in the operator's ranges, or it has been ported to another operator.")
 	BadNumberStatement = code(1701, "bad-number-statement",
-		"The statement about a ported number is malformed, expired, replaced, or not signed by the range's "+
-			"holder.")
+		"The statement about a ported number is malformed, expired, replaced, or not signed by the range's holder.")
 	OutdatedEvent = code(1702, "outdated-event",
 		"The event happened before the present subscriber got the number, so it concerns a former owner.")
 	ErasurePending = code(1703, "erasure-pending",

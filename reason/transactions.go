@@ -53,21 +53,17 @@ var (
 	OrganisationState = code(202, "organisation-not-active",
 		"The signer's organisation is not active.")
 	ProfileNotGranted = code(203, "profile-not-granted",
-		"The organisation or its line key may not publish this profile. See quorate org key list, or choose another "+
-			"--profile.")
+		"The organisation or its line key may not publish this profile. See quorate org key list, or choose another --profile.")
 	SerialNotOwned = code(204, "serial-not-owned",
 		"The line key's namespaces do not establish ownership of this device serial. See quorate org key list.")
 	SerialOutOfRange = code(205, "serial-out-of-range",
 		"The device serial is outside the ranges granted to this line key.")
 	NameNotOwned = code(206, "name-not-owned",
-		"The line key's namespaces do not cover the DNS names, or more than eight are needed. See quorate org key "+
-			"list.")
+		"The line key's namespaces do not cover the DNS names, or more than eight are needed. See quorate org key list.")
 	QuotaDay = code(207, "quota-day",
-		"The daily quota is used up, or is 0. See quorate org list and org key list. Raise it with quorate org "+
-			"update, or wait until 00:00 UTC if it is not 0.")
+		"The daily quota is used up, or is 0. See quorate org list and org key list. Raise it with quorate org update, or wait until 00:00 UTC if it is not 0.")
 	QuotaTotal = code(208, "quota-total",
-		"The total quota is used up, or is 0. See quorate org list and org key list. Raise it with quorate org "+
-			"update.")
+		"The total quota is used up, or is 0. See quorate org list and org key list. Raise it with quorate org update.")
 	LegacyKeyNotGranted = code(209, "legacy-key-not-granted",
 		"RSA 2048 keys require the organisation's legacy_rsa grant.")
 	KeyOfAnotherOwner = code(210, "key-of-another-owner",
@@ -79,8 +75,7 @@ var (
 	KeySuspended = code(213, "key-suspended",
 		"A certificate for this key is suspended. Resume or revoke it first.")
 	DeviceHasAnotherKey = code(214, "device-has-another-key",
-		"This device is already published with another key. Use quorate device rekey or quorate batch rework to "+
-			"change it.")
+		"This device is already published with another key. Use quorate device rekey or quorate batch rework to change it.")
 	SignatureDiffers = code(215, "signature-differs",
 		"The same certificate content is published with a different signature. Submit the published certificate.")
 	TooManyCertificates = code(216, "too-many-certificates",
@@ -118,11 +113,9 @@ var (
 	HardwareTypeNotOwned = code(232, "hardware-type-not-owned",
 		"The line key's namespaces do not cover the hwType of the hardwareModuleName.")
 	InstanceHasAnotherName = code(233, "instance-has-another-name",
-		"The certificate lacks the DNS name that is bound to this instance id. Keep that name, or choose a new "+
-			"id.")
+		"The certificate lacks the DNS name that is bound to this instance id. Keep that name, or choose a new id.")
 	TargetPublished = code(234, "target-published",
-		"The organisation has published or uses this key or certificate, so it takes no status in advance. Revoke or "+
-			"suspend the published certificate instead.")
+		"The organisation has published or uses this key or certificate, so it takes no status in advance. Revoke or suspend the published certificate instead.")
 	StatusInAdvance = code(235, "status-in-advance",
 		"The organisation has revoked or suspended this key or certificate in advance. Use another key.")
 	NotGenesis = code(240, "not-genesis",
@@ -144,8 +137,7 @@ var (
 	HeldBack = code(253, "held-back",
 		"The uploader left this certificate out when it submitted the batch.")
 	ReworkNotApproved = code(254, "rework-not-approved",
-		"No current approval of a rework batch covers this certificate. The admins approve with quorate batch "+
-			"rework.")
+		"No current approval of a rework batch covers this certificate. The admins approve with quorate batch rework.")
 )
 
 // Device lifecycle (260-279).
@@ -187,8 +179,7 @@ var (
 	OwnerNotSigned = code(278, "owner-not-signed",
 		"The owner's admins must also sign, because retirement revokes the device's certificates.")
 	ReworkUnproven = code(279, "rework-unproven",
-		"Another organisation holds the device, and a CA-issued certificate does not prove its new key. Have the "+
-			"device returned, or use quorate device rekey.")
+		"Another organisation holds the device, and a CA-issued certificate does not prove its new key. Have the device returned, or use quorate device rekey.")
 )
 
 // Service keys and operator certificates (280-299).
@@ -204,23 +195,19 @@ var (
 	NotTheIssuer = code(284, "not-the-issuer",
 		"An operator certificate must be submitted by a service key of the operator that registered the CA.")
 	NotTheDevice = code(285, "not-the-device",
-		"The subject's serialNumber must be the device's serial, and must be absent if the certificate is not for "+
-			"a device.")
+		"The subject's serialNumber must be the device's serial, and must be absent if the certificate is not for a device.")
 	IdentitySuspended = code(286, "identity-suspended",
 		"The device or its activation is suspended. Resume that, and its operator certificates resume with it.")
 	ForeignDevice = code(287, "foreign-device",
-		"The device's vendor took no part in its publication, so it cannot be transferred or rekeyed. Its next "+
-			"operator enrols it again.")
+		"The device's vendor took no part in its publication, so it cannot be transferred or rekeyed. Its next operator enrols it again.")
 	ActivationIndependent = code(294, "activation-independent",
-		"The operator activated this device independently of its vendor. The operator's admins must sign too, or "+
-			"first end the activation.")
+		"The operator activated this device independently of its vendor. The operator's admins must sign too, or first end the activation.")
 )
 
 // HTTP API (500-599).
 var (
 	Busy = code(500, "busy",
-		"The node is overloaded or has no leader. Send the same request again after Retry-After. A transaction "+
-			"may still become final until it expires.")
+		"The node is overloaded or has no leader. Send the same request again after Retry-After. A transaction may still become final until it expires.")
 	NotFound = code(501, "not-found",
 		"There is nothing at this address.")
 	BadRequest = code(502, "bad-request",
@@ -242,8 +229,7 @@ var (
 	Starting = code(510, "starting",
 		"The node is starting; see its /readyz. Use another node, or retry after Retry-After.")
 	DelegationForm = code(511, "delegation-form",
-		"An OCSP responder certificate needs OCSPSigning and id-pkix-ocsp-nocheck, and must not be a CA "+
-			"certificate.")
+		"An OCSP responder certificate needs OCSPSigning and id-pkix-ocsp-nocheck, and must not be a CA certificate.")
 	DelegationKey = code(512, "delegation-key",
 		"The responder certificate does not contain this member's responder key.")
 	DelegationIssuer = code(513, "delegation-issuer",
@@ -255,13 +241,11 @@ var (
 	DelegationEndsSooner = code(516, "delegation-ends-sooner",
 		"This node has a responder certificate from the same CA that expires later.")
 	AllowanceUsed = code(520, "allowance-used",
-		"The signer's daily allowance in bytes is used up, or the signer is a revoked device. See quorate org list. "+
-			"Wait until the allowance recovers, or raise it with quorate org update --allowance-mib.")
+		"The signer's daily allowance in bytes is used up, or the signer is a revoked device. See quorate org list. Wait until the allowance recovers, or raise it with quorate org update --allowance-mib.")
 	Halted = code(530, "halted",
 		"This node crashed twice in one block, and has halted. See its /readyz, or use another node.")
 	Moving = code(531, "moving",
-		"The organisation is moving to another ledger, so this one takes no more transactions. Send them to the new "+
-			"ledger.")
+		"The organisation is moving to another ledger, so this one takes no more transactions. Send them to the new ledger.")
 	PostQuantumBehind = code(580, "post-quantum-behind",
 		"This node has no checkpoint that a quorum has cosigned with ML-DSA. Retry, or use another node.")
 )

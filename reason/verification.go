@@ -71,21 +71,17 @@ var (
 	CauseStatusMismatch = code(441, "cause-status-mismatch",
 		"The proved cause and the status chunk give different statuses.")
 	PolicyExpired = code(442, "policy-expired",
-		"The trust policy has expired. Run quorate policy fetch with a fingerprint that two members have "+
-			"confirmed.")
+		"The trust policy has expired. Run quorate policy fetch with a fingerprint that two members have confirmed.")
 	PolicyUnnamed = code(443, "policy-unnamed",
 		"The trust policy does not name its member set, so it cannot be updated. Run quorate policy fetch.")
 	MemberSetNotCurrent = code(444, "member-set-not-current",
-		"There is no proof that the last member set took effect. Run quorate policy update --member-sets to get "+
-			"one.")
+		"There is no proof that the last member set took effect. Run quorate policy update --member-sets to get one.")
 	PolicyNotConfirmed = code(445, "policy-not-confirmed",
 		"The trust policy is not the one that was confirmed.")
 	NotPostQuantum = code(446, "not-post-quantum",
-		"The trust policy is post-quantum, but the proof has no ML-DSA cosignature. Fetch the proof again with "+
-			"this policy.")
+		"The trust policy is post-quantum, but the proof has no ML-DSA cosignature. Fetch the proof again with this policy.")
 	HandoverUnproved = code(447, "handover-unproved",
-		"The earlier members have not cosigned a change of members with ML-DSA, so a post-quantum trust policy "+
-			"cannot follow it.")
+		"The earlier members have not cosigned a change of members with ML-DSA, so a post-quantum trust policy cannot follow it.")
 	ClassicalOnly = code(448, "classical-only",
 		"This program does not work with a post-quantum trust policy. Give it the classical one.")
 	BadSnapshotFile = code(450, "bad-snapshot-file",
@@ -177,8 +173,7 @@ var (
 	PeerDeactivated = code(956, "peer-deactivated",
 		"The holder's activation of the device is suspended or revoked.")
 	TrustStoreNotCA = code(960, "trust-store-not-ca",
-		"Only CA certificates belong in a trust store, because nothing there is checked for revocation. Use "+
-			"forward auth for self-issued certificates.")
+		"Only CA certificates belong in a trust store, because nothing there is checked for revocation. Use forward auth for self-issued certificates.")
 	TrustStoreUnregistered = code(961, "trust-store-unregistered",
 		"The first certificate of the chain is not a CA that is registered on the ledger.")
 	PeerHandshakeFailed = code(962, "peer-handshake-failed",

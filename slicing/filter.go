@@ -32,8 +32,7 @@ var (
 		"fqdn", "interplmnfqdn", "apiprefix", "href", "nfinstanceuri", "nrfid", "nrfnfmgturi", "nrfaccesstokenuri",
 	}
 	// A change at such a JSON pointer cannot be attributed, because it selects its slice by a position or a key.
-	insideSlice = regexp.MustCompile(`/[0-9]+(-[0-9A-Fa-f]{6})?(/|$)|/(sst|sd)$|/(smfInfoList|upfInfoList|` +
-		`nfServiceList)/`)
+	insideSlice = regexp.MustCompile(`/[0-9]+(-[0-9A-Fa-f]{6})?(/|$)|/(sst|sd)$|/(smfInfoList|upfInfoList|nfServiceList)/`)
 )
 
 // Filter returns the body of an answer or a callback without what it says about slices that are not linked. It also

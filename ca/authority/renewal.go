@@ -27,12 +27,10 @@ func (d *Draft) keepWithin(old *x509.Certificate, now time.Time) error {
 		had = []string{strings.ToLower(old.Subject.CommonName)}
 	}
 	if !sameSet(had, got) || hasOtherNames(old) {
-		return reason.New(reason.NameNotAllowed, "the CA cannot give a renewal exactly the names of certificate %x, "+
-			"which has %.300q; enrol again", old.SerialNumber, had)
+		return reason.New(reason.NameNotAllowed, "the CA cannot give a renewal exactly the names of certificate %x, which has %.300q; enrol again", old.SerialNumber, had)
 	}
 	if i := slices.IndexFunc(old.Extensions, isRestriction); i >= 0 {
-		return reason.New(reason.TemplateNotAllowed, "a renewal would lose the critical extension %v of certificate "+
-			"%x, and with it a restriction; enrol again", old.Extensions[i].Id, old.SerialNumber)
+		return reason.New(reason.TemplateNotAllowed, "a renewal would lose the critical extension %v of certificate %x, and with it a restriction; enrol again", old.Extensions[i].Id, old.SerialNumber)
 	}
 	if !d.keepUsages(old) {
 		return reason.New(reason.TemplateNotAllowed,

@@ -93,8 +93,7 @@ func (a *Authority) builtin(t Template) Definition {
 	usage := `"keyUsage": ["digitalSignature"],`
 	// Only a server has a use for RSA key transport (RFC 5280 section 4.2.1.12).
 	if k.profile.KeyUsageMay&profile.KeyEncipherment != 0 && slices.Contains(k.profile.EKUs, profile.EKUServerAuth) {
-		usage = `"keyUsage": ["digitalSignature"{{ if typeIs "*rsa.PublicKey" .Insecure.CR.PublicKey }}, ` +
-			`"keyEncipherment"{{ end }}],`
+		usage = `"keyUsage": ["digitalSignature"{{ if typeIs "*rsa.PublicKey" .Insecure.CR.PublicKey }}, "keyEncipherment"{{ end }}],`
 	}
 	purposes := `"extKeyUsage": ["serverAuth", "clientAuth"]`
 	switch t {

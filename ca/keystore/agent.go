@@ -34,8 +34,7 @@ func openAgent(name string) (crypto.Signer, error) {
 	fingerprint, socket, _ := strings.Cut(name[len(agentScheme+":"):], "?socket=")
 	k := &agentKey{socket: cmp.Or(socket, os.Getenv("SSH_AUTH_SOCK"))}
 	if !strings.HasPrefix(fingerprint, "SHA256:") || k.socket == "" {
-		return nil, errors.New(`write ssh-agent:SHA256:...?socket=PATH, with a fingerprint from "ssh-add -l"; ` +
-			`the socket defaults to $SSH_AUTH_SOCK`)
+		return nil, errors.New(`write ssh-agent:SHA256:...?socket=PATH, with a fingerprint from "ssh-add -l"; the socket defaults to $SSH_AUTH_SOCK`)
 	}
 	keys, err := askAgent(k.socket, agent.ExtendedAgent.List)
 	if err != nil {
@@ -50,8 +49,7 @@ func openAgent(name string) (crypto.Signer, error) {
 			k.key, err = ssh.ParsePublicKey(key.Blob)
 			return k, err
 		}
-		return nil, fmt.Errorf("an SSH agent cannot make the signatures that Quorate needs with an %s key; "+
-			"use Ed25519 or ECDSA", key.Type())
+		return nil, fmt.Errorf("an SSH agent cannot make the signatures that Quorate needs with an %s key; use Ed25519 or ECDSA", key.Type())
 	}
 	return nil, fmt.Errorf("%w: the agent does not have it", ErrUnavailable)
 }

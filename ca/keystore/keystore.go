@@ -146,8 +146,7 @@ func filePath(name string) (string, error) {
 
 // cloudError refuses the URI of a cloud's KMS, because its SDK is not linked.
 func cloudError(scheme, library string) error {
-	return fmt.Errorf("%s: URIs are not supported; use %s, and name the key by a pkcs11: URI; "+
-		"see \"Use a cloud KMS\" in docs/guides/member/modules.md", scheme, library)
+	return fmt.Errorf("%s: URIs are not supported; use %s, and name the key by a pkcs11: URI; see \"Use a cloud KMS\" in docs/guides/member/modules.md", scheme, library)
 }
 
 // tokenError names the key in an error. The KMS quotes whole URIs in its messages, so the PIN is removed from them.

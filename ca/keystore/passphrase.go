@@ -50,8 +50,7 @@ func passphrase(name, path string) ([]byte, error) {
 	}
 	stdin := int(os.Stdin.Fd())
 	if !term.IsTerminal(stdin) {
-		return nil, errors.New("set QUORATE_KEY_PASSPHRASE_FILE or QUORATE_KEY_PASSPHRASE, " +
-			"or run the command in a terminal")
+		return nil, errors.New("set QUORATE_KEY_PASSPHRASE_FILE or QUORATE_KEY_PASSPHRASE, or run the command in a terminal")
 	}
 	fmt.Fprintf(os.Stderr, "Passphrase for %s: ", path)
 	defer fmt.Fprintln(os.Stderr)

@@ -177,8 +177,7 @@ func checkPolicyExpiry(p *tlog.Policy, l limits, now time.Time) []problem {
 func (r *round) splitView(url string, theirs []byte, v *tlog.Verified, size uint64, proof []byte) problem {
 	ours := r.copy.newestNote()
 	f := problem{code: reason.SplitView, subject: url, // One alarm per node, because its forked log keeps growing.
-		text: fmt.Sprintf("the checkpoint of size %d from %s conflicts with the auditor's copy within the first %d "+
-			"entries; cosigned both: %s", v.Size, url, size,
+		text: fmt.Sprintf("the checkpoint of size %d from %s conflicts with the auditor's copy within the first %d entries; cosigned both: %s", v.Size, url, size,
 			strings.Join(r.signedBoth(ours, v), ", ")),
 		evidence: []durablefs.File{{Name: "checkpoint-followed", Data: ours}, {Name: "checkpoint-shown", Data: theirs}}}
 	if len(proof) > 0 {

@@ -114,8 +114,7 @@ func openCopy(fsys vfs.FS, dir string) (*ledgerCopy, error) {
 	raw, err := c.index.Get([]byte(progressKey))
 	if err == nil && raw != nil {
 		if err = ledger.Decode(raw, &c.progress); err == nil && c.Version != progressVersion {
-			err = fmt.Errorf("the copy has format version %d, but this build reads version %d; "+
-				"start a new copy in another directory", c.Version, progressVersion)
+			err = fmt.Errorf("the copy has format version %d, but this build reads version %d; start a new copy in another directory", c.Version, progressVersion)
 		}
 	}
 	if err != nil {
@@ -156,8 +155,7 @@ func mayBeCopy(fsys vfs.FS, dir string) error {
 	}
 	for _, name := range []string{layout.Genesis, layout.Signer, layout.Orderer} {
 		if slices.Contains(names, name) {
-			return fmt.Errorf("the directory contains %s, so it belongs to a member or a consortium; "+
-				"use a separate directory for the copy", name)
+			return fmt.Errorf("the directory contains %s, so it belongs to a member or a consortium; use a separate directory for the copy", name)
 		}
 	}
 	if !slices.Contains(names, indexDir) {

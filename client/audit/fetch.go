@@ -109,8 +109,7 @@ func (t *remoteTiles) otherHistory(v *tlog.Verified, size uint64, root ledger.Ha
 	if err != nil || tlog.VerifyConsistency(path, size, v.Size, other, v.Root) != nil {
 		return nil
 	}
-	out := fmt.Appendf(nil, "Root of the first %d entries of checkpoint-shown, then the consistency proof (RFC 9162 "+
-		"section 2.1.4) to size %d\n%s\n",
+	out := fmt.Appendf(nil, "Root of the first %d entries of checkpoint-shown, then the consistency proof (RFC 9162 section 2.1.4) to size %d\n%s\n",
 		size, v.Size, base64.StdEncoding.EncodeToString(other[:]))
 	for _, h := range path {
 		out = fmt.Appendf(out, "%s\n", base64.StdEncoding.EncodeToString(h[:]))

@@ -173,8 +173,7 @@ func (c *ledgerCopy) report(from, to, now time.Time) (*Report, error) {
 	}
 	for _, crash := range c.state.AwaitedCrashes() {
 		out.Unchecked = append(out.Unchecked,
-			fmt.Sprintf("The members refused the transaction in entry %d as crashing their nodes, "+
-				"but the quorum's statement is not in the log yet.", crash.LogIndex))
+			fmt.Sprintf("The members refused the transaction in entry %d as crashing their nodes, but the quorum's statement is not in the log yet.", crash.LogIndex))
 	}
 	out.Unchecked = append(out.Unchecked, unchecked(out)...)
 	return out, nil
@@ -270,26 +269,21 @@ func unchecked(r *Report) (out []string) {
 		"rejected operations were not validated, because the log has only their digests. They had no effect.")
 	note(r.Checked.Unlogged, "transaction was not validated, because the log has only its hash. It had no effect.",
 		"transactions were not validated, because the log has only their hashes. They had no effect.")
-	note(r.Checked.Signers, "signature was not verified, because its key appears only in a rejected operation. "+
-		"No accepted operation depends on it.",
-		"signatures were not verified, because their keys appear only in rejected operations. "+
-			"No accepted operation depends on them.")
+	note(r.Checked.Signers, "signature was not verified, because its key appears only in a rejected operation. No accepted operation depends on it.",
+		"signatures were not verified, because their keys appear only in rejected operations. No accepted operation depends on them.")
 	note(r.Checked.NotCompared,
 		"OCSP response was not checked, because the status changed after the node's checkpoint.",
 		"OCSP responses were not checked, because the status changed after the node's checkpoint.")
 	note(r.Checked.Silent, "OCSP request was not answered.", "OCSP requests were not answered.")
-	note(r.Checked.Skipped, "sample was not checked by OCSP: it was an activation, or a certificate whose CA has not "+
-		"authorised the responder.",
-		"samples were not checked by OCSP: they were activations, or certificates whose CAs have not authorised "+
-			"the responder.")
+	note(r.Checked.Skipped, "sample was not checked by OCSP: it was an activation, or a certificate whose CA has not authorised the responder.",
+		"samples were not checked by OCSP: they were activations, or certificates whose CAs have not authorised the responder.")
 	note(r.Checked.Dropped, "alarm was counted but not stored, because 256 alarms of its kind were already open.",
 		"alarms were counted but not stored, because 256 alarms of their kind were already open.")
 	if r.Log.Halted != "" {
 		out = append(out, "Nothing after entry "+fmt.Sprint(r.Log.Entries-1)+" was validated: "+r.Log.Halted+".")
 	}
 	return append(out,
-		"OCSP responses and status proofs are only sampled. A responder that lies only to other clients "+
-			"is not detected.",
+		"OCSP responses and status proofs are only sampled. A responder that lies only to other clients is not detected.",
 		"The audit cannot see operations that were rejected before they reached the log, or were never submitted.")
 }
 

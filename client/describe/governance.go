@@ -135,8 +135,7 @@ func crashStatement(op *ledger.CrashStatement) *Description {
 		x.add("transaction", "%x", id)
 	}
 	x.add("effect", "the signers of these transactions are quarantined until the members release them")
-	x.Advice = "sign only if your own node's /readyz names this block; " +
-		"halted nodes accept the statement even after it expires"
+	x.Advice = "sign only if your own node's /readyz names this block; halted nodes accept the statement even after it expires"
 	return x
 }
 
@@ -152,7 +151,6 @@ func recoveryPlan(p *layout.Plan) *Description {
 	x.add("last block", "height %d of log %d, from %s", p.Start.Height, p.Start.Log, timestamp(p.Time.Time()))
 	x.add("entries kept", "%d, with root %x", p.Size, p.Root)
 	x.add("effect", "every later entry is lost for good, including revocations")
-	x.Advice = "sign only if quorate node continue check accepts this plan " +
-		"with every copy of the log that you can get"
+	x.Advice = "sign only if quorate node continue check accepts this plan with every copy of the log that you can get"
 	return x
 }

@@ -216,9 +216,7 @@ func (f *Follower) checkAbandoned(ctx context.Context) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: log %d lacks some of the %d entries that were read from log %d; "+
-		"report the lost entries to the members, "+
-		"then stop this program and %s (see docs/guides/backups.md)",
+	return fmt.Errorf("%w: log %d lacks some of the %d entries that were read from log %d; report the lost entries to the members, then stop this program and %s (see docs/guides/backups.md)",
 		ErrAbandoned, v.Log(), f.at.Size, f.at.Log(), cmp.Or(f.cfg.Reset, "delete its stored position"))
 }
 

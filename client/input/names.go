@@ -88,8 +88,7 @@ var BulkRevocationReasons = map[string]uint64{
 // version takes effect.
 func CheckProtocolVersion(version uint64) error {
 	if version > ledger.NewestProtocolVersion {
-		return Usage(fmt.Errorf("this build supports protocol versions up to %d; first upgrade every member to a "+
-			"build that supports %d", ledger.NewestProtocolVersion, version))
+		return Usage(fmt.Errorf("this build supports protocol versions up to %d; first upgrade every member to a build that supports %d", ledger.NewestProtocolVersion, version))
 	}
 	return nil
 }

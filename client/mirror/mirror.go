@@ -106,8 +106,7 @@ func Open(cfg Config) (*Mirror, error) {
 	case durable.Unreadable(err):
 		return nil, fmt.Errorf("opening the mirror in %s: %w", cfg.Dir, err)
 	case err != nil:
-		return nil, fmt.Errorf("opening the mirror in %s: %w; stop any other process that uses that directory, "+
-			"or delete it if it is damaged, so that the log is read again", cfg.Dir, err)
+		return nil, fmt.Errorf("opening the mirror in %s: %w; stop any other process that uses that directory, or delete it if it is damaged, so that the log is read again", cfg.Dir, err)
 	}
 	if err := m.load(); err != nil {
 		return nil, errors.Join(fmt.Errorf("opening the mirror in %s: %w", cfg.Dir, err), m.db.Close())

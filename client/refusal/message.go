@@ -78,8 +78,7 @@ func (x *Explainer) quotaMessage(ctx context.Context, daily bool) string {
 	}
 	// The quota with less room is the cause. Neither may be used up, because a dry run consumes nothing.
 	if lineLimit-min(lineLimit, lineUsed) < orgLimit-min(orgLimit, orgUsed) {
-		return fmt.Sprintf("Line key %x has reached its limit of %s %s (organisation limit: %s). "+
-			"Register a key with a higher %s%s.",
+		return fmt.Sprintf("Line key %x has reached its limit of %s %s (organisation limit: %s). Register a key with a higher %s%s.",
 			x.line.Key[:4], certificates(lineLimit), period, thousands(orgLimit), flag, retry)
 	}
 	return fmt.Sprintf("Organisation %s has reached its limit of %s %s. Raise it with quorate org update %s%s.",

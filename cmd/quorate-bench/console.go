@@ -80,8 +80,7 @@ func (r *consoleFigures) table(w table) {
 	for _, p := range r.Pages {
 		fmt.Fprintf(w, "%s\t%.1f ms\t%.1f ms\t%.2f\n", p.Name, p.MedianMS, p.SlowestMS, p.Ratio)
 	}
-	fmt.Fprintf(w, "\nWith %d certificates, the slowest page takes %.0f%% of the limit of %.0f ms. "+
-		"Indexing took %.0f s and %.0f MiB.\n",
+	fmt.Fprintf(w, "\nWith %d certificates, the slowest page takes %.0f%% of the limit of %.0f ms. Indexing took %.0f s and %.0f MiB.\n",
 		r.Certificates, 100*r.Ratio, r.LimitMS, r.IndexingSeconds, r.IndexMiB)
 }
 

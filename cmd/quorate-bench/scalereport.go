@@ -92,8 +92,7 @@ func (r *scaleFigures) table(w table) {
 			}
 		}
 	}
-	fmt.Fprintln(w, "\n\nAt ten million devices, the target is at most 1 for of_limit, and at least 0.7 for kept of "+
-		"publish and ocsp.")
+	fmt.Fprintln(w, "\n\nAt ten million devices, the target is at most 1 for of_limit, and at least 0.7 for kept of publish and ocsp.")
 	for _, s := range r.Steps {
 		for _, name := range slices.Sorted(maps.Keys(s.Failed)) {
 			fmt.Fprintf(w, "FAILED at %d devices: %s: %s\n", s.Devices, name, s.Failed[name])
@@ -115,8 +114,7 @@ func (r *scaleFigures) plot() []byte {
 	parties := strings.Fields("member replica service gateway light")
 	colours := strings.Fields("#0072b2 #56b4e9 #009e73 #d55e00 #cc79a7")
 	svg := fmt.Appendf(nil,
-		`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11">`+
-			`<rect width="100%%" height="100%%" fill="white"/>`+"\n", 3*width, 2*height+30)
+		`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11"><rect width="100%%" height="100%%" fill="white"/>`+"\n", 3*width, 2*height+30)
 	add := func(format string, args ...any) { svg = fmt.Appendf(svg, format+"\n", args...) }
 	x := func(s *scaleStep) float64 {
 		first := float64(r.Steps[0].Devices)

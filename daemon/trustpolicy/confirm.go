@@ -43,8 +43,7 @@ func confirmations(given []string) (fingerprint ledger.Hash, by []string, err er
 			return fingerprint, nil, fmt.Errorf("%s confirms twice; ask another member", member)
 		}
 		if len(by) > 0 && fingerprint != stated {
-			return fingerprint, nil, fmt.Errorf("%s and %s gave different fingerprints; "+
-				"find out why before you continue", by[0], member)
+			return fingerprint, nil, fmt.Errorf("%s and %s gave different fingerprints; find out why before you continue", by[0], member)
 		}
 		fingerprint, by = stated, append(by, member)
 	}
@@ -54,8 +53,7 @@ func confirmations(given []string) (fingerprint ledger.Hash, by []string, err er
 	return fingerprint, by, nil
 }
 
-var errTooFewConfirm = errors.New("at least two members must confirm the fingerprint, unless there is only one; " +
-	"pass --confirmed MEMBER=FINGERPRINT for each")
+var errTooFewConfirm = errors.New("at least two members must confirm the fingerprint, unless there is only one; pass --confirmed MEMBER=FINGERPRINT for each")
 
 // parseFingerprint reads 64 hex digits, which spaces or colons may separate.
 func parseFingerprint(text string) (ledger.Hash, bool) {
@@ -77,8 +75,7 @@ func Confirm(p *tlog.Policy, want ledger.Hash, by []string) error {
 	}
 	for _, name := range by {
 		if !slices.ContainsFunc(p.Witnesses, func(w tlog.PolicyWitness) bool { return w.Name == name }) {
-			return input.Usage(fmt.Errorf("%s is not a member that this policy trusts, "+
-				"so its confirmation does not count", name))
+			return input.Usage(fmt.Errorf("%s is not a member that this policy trusts, so its confirmation does not count", name))
 		}
 	}
 	return nil
@@ -124,8 +121,7 @@ func Fetch(
 		return nil, nil, fmt.Errorf("the confirmed member set has not cosigned this log: %w", err)
 	}
 	if len(by) == 1 && len(now.Set.Members) > 1 {
-		return nil, nil, input.Usage(fmt.Errorf("the fingerprint is from when %s was the only member; "+
-			"ask for the current one: %w", by[0], errTooFewConfirm))
+		return nil, nil, input.Usage(fmt.Errorf("the fingerprint is from when %s was the only member; ask for the current one: %w", by[0], errTooFewConfirm))
 	}
 	return now, c.Trust().File(), nil
 }

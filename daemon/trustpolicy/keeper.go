@@ -315,9 +315,7 @@ func (k *Keeper) checkExpiry(p *tlog.Policy) error {
 		}
 	}
 	return reason.New(reason.PolicyExpired,
-		"the trust policy expired on %s and cannot renew itself; ask two members for the "+
-			"fingerprint that quorate gov member list prints, and run: quorate policy fetch --node %s --channel %s "+
-			"--confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out %s",
+		"the trust policy expired on %s and cannot renew itself; ask two members for the fingerprint that quorate gov member list prints, and run: quorate policy fetch --node %s --channel %s --confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out %s",
 		expiryOf(p), node, channelOf(p), k.cfg.File)
 }
 
@@ -344,8 +342,7 @@ func CheckLedger(ctx context.Context, c *client.Client, now time.Time, maxAge ti
 	_, checkpoint, err := c.Checkpoint(ctx)
 	switch { // Anybody may read the result, so it has none of the error's details.
 	case errors.Is(err, client.ErrNotAllowed):
-		return errors.New("no node answers, and a member announces an address that is not allowed; " +
-			"see docs/guides/member/members.md#when-a-node-is-down")
+		return errors.New("no node answers, and a member announces an address that is not allowed; see docs/guides/member/members.md#when-a-node-is-down")
 	case errors.Is(err, client.ErrNoNode):
 		return errors.New("no node answers")
 	case err != nil:

@@ -78,8 +78,7 @@ func Uses(t testing.TB) {
 }
 
 var statSources = sync.OnceValue(func() error {
-	const files = `{{if and .Module .Module.Main}}{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}` +
-		`{{range .EmbedFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{.Module.GoMod}}{{"\n"}}{{end}}`
+	const files = `{{if and .Module .Module.Main}}{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{range .EmbedFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{.Module.GoMod}}{{"\n"}}{{end}}`
 	out, err := exec.Command("go", "list", "-deps", "-f", files, module+"cmd/...").Output()
 	if err != nil {
 		return fmt.Errorf("listing the programs' sources: %w", err)

@@ -60,9 +60,7 @@ type Step struct {
 
 // Steps returns the instructions of a guide that is written like docs/guides/member/README.md.
 func Steps(markdown string) []Step {
-	instruction := regexp.MustCompile("(?ms)^```sh\n(.*?)^```" +
-		"|On ([a-z-]+), write `([^`]+)`.*?```json\n(.*?)```" +
-		"|^- Copy `([^`]+)` from ([a-z-]+) to `([^`]+)` on ([^.]+)")
+	instruction := regexp.MustCompile("(?ms)^```sh\n(.*?)^```|On ([a-z-]+), write `([^`]+)`.*?```json\n(.*?)```|^- Copy `([^`]+)` from ([a-z-]+) to `([^`]+)` on ([^.]+)")
 	var steps []Step
 	for _, m := range instruction.FindAllStringSubmatch(markdown, -1) {
 		switch {

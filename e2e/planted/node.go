@@ -128,8 +128,7 @@ var nodeBugs = []bug{
 		"ledger/node", "TestNoResultWithoutCosignatures"},
 	{"forget-the-divergence", "a diverged member stops signing, even after a restart", "ledger/node/diverged.go",
 		[]edit{
-			{"	if err := durablefs.Replace(d.cfg.FS, path.Join(d.cfg.Dir, layout.Diverged), " +
-				"[]byte(why.Error())); err != nil {", "	if err := error(nil); err != nil {"},
+			{"	if err := durablefs.Replace(d.cfg.FS, path.Join(d.cfg.Dir, layout.Diverged), []byte(why.Error())); err != nil {", "	if err := error(nil); err != nil {"},
 		}, "ledger/node", "TestDivergedFromQuorum"},
 	{"forget-the-silent", "a silent member is reported, even while blocks become final without it",
 		"ledger/node/health.go",
@@ -148,8 +147,7 @@ var nodeBugs = []bug{
 			{"	if err := d.store.Append(entries, hashes, o.Checkpoint.Root); err != nil {\n" +
 				"		return nil, fmt.Errorf(\"writing height %d: %w\", last.Block.Header.Height, err)\n	}\n",
 				""},
-			{"	d.setFinal(last.State)\n", "	if err := d.store.Append(entries, hashes, o.Checkpoint.Root); " +
-				"err != nil {\n		return nil, err\n	}\n	d.setFinal(last.State)\n"},
+			{"	d.setFinal(last.State)\n", "	if err := d.store.Append(entries, hashes, o.Checkpoint.Root); err != nil {\n		return nil, err\n	}\n	d.setFinal(last.State)\n"},
 		},
 		"ledger/node", "TestCrashEverywhere"},
 	{"trust-peer-entries", "a node that catches up verifies the entries from its peers", "ledger/node/source.go",

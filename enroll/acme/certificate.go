@@ -190,8 +190,7 @@ func (s *Server) certificateByID(ctx context.Context, id string) (*enroll.Issued
 	keyID, err1 := decode(first)
 	serial, err2 := decode(second)
 	if err1 != nil || err2 != nil || len(serial) == 0 || len(serial) > 21 {
-		return nil, malformed("a certificate identifier is an authority key identifier and a serial number in " +
-			"base64url, joined by a dot")
+		return nil, malformed("a certificate identifier is an authority key identifier and a serial number in base64url, joined by a dot")
 	}
 	ctx = enroll.WithIssuer(ctx, func(ca *x509.Certificate) bool { return bytes.Equal(ca.SubjectKeyId, keyID) })
 	issued, err := s.published(ctx, new(big.Int).SetBytes(serial))

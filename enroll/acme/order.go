@@ -155,8 +155,7 @@ func makeOrder(a *account, ids []identifier, now time.Time) *order {
 func (o *order) limitValidity(notBefore, notAfter, now time.Time) error {
 	switch {
 	case notBefore.After(now.Add(notBeforeTolerance)):
-		return refuse(reason.RequestUnsupported, "notBefore is %s, but a certificate is valid from its issuance; "+
-			"leave it out", notBefore.UTC().Format(time.RFC3339))
+		return refuse(reason.RequestUnsupported, "notBefore is %s, but a certificate is valid from its issuance; leave it out", notBefore.UTC().Format(time.RFC3339))
 	case notAfter.IsZero():
 		return nil
 	case !notAfter.After(now):

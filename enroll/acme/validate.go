@@ -95,8 +95,7 @@ const networkFlag = "--challenge-network"
 func explainFailure(errorType string, cause error, open bool) (string, string) {
 	switch code, _ := reason.CodeOf(cause); {
 	case code == reason.AddressRefused:
-		return "connection", "the name or a redirect leads to an address that is not public; " +
-			"an admin can add its network to the credential with " + networkFlag
+		return "connection", "the name or a redirect leads to an address that is not public; an admin can add its network to the credential with " + networkFlag
 	case errorType == "dns":
 		return "dns", "the lookup of the TXT record failed"
 	case open:

@@ -55,8 +55,7 @@ func (f *File) signerUnknown(ctx context.Context, c *client.Client) error {
 		moved, _ = Resolve(ctx, c, org.ID, moved) // After a failure, the refusal only lacks the hint.
 	}
 	if moved != f.ID() {
-		return reason.New(reason.BatchSignerUnknown, "key %x stayed on the organisation's previous ledger; this lot "+
-			"has moved here as batch %s, and its new receipts are in the file %s.receipts", f.LineKey(), moved, f.ID())
+		return reason.New(reason.BatchSignerUnknown, "key %x stayed on the organisation's previous ledger; this lot has moved here as batch %s, and its new receipts are in the file %s.receipts", f.LineKey(), moved, f.ID())
 	}
 	return reason.New(reason.BatchSignerUnknown, "key %x", f.LineKey())
 }

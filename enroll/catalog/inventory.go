@@ -60,8 +60,7 @@ func (r Row) check() error {
 		}
 		if len(value) > maxValue || !utf8.ValidString(value) || strings.ContainsAny(value, `"\`) ||
 			strings.ContainsFunc(value, unicode.IsControl) {
-			return fmt.Errorf("the %s %.80q is not UTF-8 of at most %d bytes without quotation marks, "+
-				"backslashes and control characters",
+			return fmt.Errorf("the %s %.80q is not UTF-8 of at most %d bytes without quotation marks, backslashes and control characters",
 				name, value, maxValue)
 		}
 	}

@@ -29,12 +29,10 @@ func Warning(cert *x509.Certificate, hosts []string, now time.Time) string {
 	case !now.Before(cert.NotAfter), i < 0 && !authority.PosesAsRA(cert):
 		return ""
 	case !authority.PosesAsRA(cert):
-		return fmt.Sprintf("Certificate %x (%.100q) is valid for %s. Its holder can pose as the CA and the sign-in "+
-			"page, and with a wildcard also as the hosts of other credentials. Revoke it unless you trust its holder.",
+		return fmt.Sprintf("Certificate %x (%.100q) is valid for %s. Its holder can pose as the CA and the sign-in page, and with a wildcard also as the hosts of other credentials. Revoke it unless you trust its holder.",
 			cert.SerialNumber, cert.Subject.CommonName, hosts[i])
 	}
-	return fmt.Sprintf("Certificate %x (%.100q) can pose as the signer of CMP or SCEP responses until %s. Revoke it, "+
-		"and have its key destroyed. Otherwise, clients are safe only if they check the signer against the CRL.",
+	return fmt.Sprintf("Certificate %x (%.100q) can pose as the signer of CMP or SCEP responses until %s. Revoke it, and have its key destroyed. Otherwise, clients are safe only if they check the signer against the CRL.",
 		cert.SerialNumber, cert.Subject.CommonName, cert.NotAfter.UTC().Format(time.RFC3339))
 }
 

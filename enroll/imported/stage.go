@@ -136,8 +136,7 @@ func (c *Certificate) check(chains [][]*x509.Certificate) (issuer string, _ *x50
 			return IssuerKey(chain[0]), cert, nil
 		}
 	}
-	return "", nil, fmt.Errorf("none of the service's issuers has signed certificate %x, which names the issuer "+
-		"%.200q; see quorate authority issuer list", cert.SerialNumber, cert.Issuer)
+	return "", nil, fmt.Errorf("none of the service's issuers has signed certificate %x, which names the issuer %.200q; see quorate authority issuer list", cert.SerialNumber, cert.Issuer)
 }
 
 // normalize checks a revocation and puts its serial number into canonical form.

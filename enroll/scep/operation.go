@@ -92,8 +92,7 @@ func (s *server) issue(ctx context.Context, m *message, ra RA) (*enroll.Issued, 
 		return nil, refusal
 	default:
 		return nil, reason.New(reason.ClientUnauthenticated,
-			"the envelope must be for the RA from GetCACert, and a new "+
-				"client's must have a PKCS #10 request for the signer's key with a challenge password")
+			"the envelope must be for the RA from GetCACert, and a new client's must have a PKCS #10 request for the signer's key with a challenge password")
 	}
 	// The journal keeps only a hash of the request, because the request has the challenge.
 	evidence := sha256.Sum256(slices.Concat(csr.Raw, m.nonce))

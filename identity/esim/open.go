@@ -58,8 +58,7 @@ func parseName(name string) (scheme, address string, o Options, err error) {
 		key, text, _ := strings.Cut(option, "=")
 		value, err := hex.DecodeString(text)
 		if fields[key] == nil || err != nil || len(value) == 0 {
-			return "", "", o, fmt.Errorf("%q is not a card option; want aid, "+
-				"key or public-key with a hexadecimal value", option)
+			return "", "", o, fmt.Errorf("%q is not a card option; want aid, key or public-key with a hexadecimal value", option)
 		}
 		*fields[key] = value
 	}

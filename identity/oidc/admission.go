@@ -46,8 +46,7 @@ func (ad *admission) checkRegistration(ctx context.Context, r *Registration, bef
 	case len(r.Operators) > maxAppOperators:
 		return reason.New(reason.BadApp, "an app can list %d operators, not %d", maxAppOperators, len(r.Operators))
 	case len(visitors) > 0 && (r.Exempt || r.Group != ""):
-		return reason.New(reason.BadApp, "an app that is exempt or requires a group admits only your own subscribers; "+
-			"take %.64q off its list of operators", visitors[0])
+		return reason.New(reason.BadApp, "an app that is exempt or requires a group admits only your own subscribers; take %.64q off its list of operators", visitors[0])
 	case r.Group != "":
 		return person.CheckGroups(r.Group)
 	}

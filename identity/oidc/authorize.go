@@ -172,8 +172,7 @@ func (pr *protocol) askOf(as *goidc.AuthnSession, form url.Values, app *clientRe
 	if token := form.Get("id_token_hint"); token != "" {
 		hint := pr.keys.idTokenHint(token)
 		if hint == nil || hint.ClientID != a.ClientID {
-			return a, invalidRequest("id_token_hint must be an ID token of this app, " +
-				"signed with a key that is still published")
+			return a, invalidRequest("id_token_hint must be an ID token of this app, signed with a key that is still published")
 		}
 		a.Subject = hint.Subject
 	}

@@ -187,8 +187,7 @@ func (p *prompter) callSIM(
 // tokenOwner returns the number of an operator token. Each token works once.
 func (p *prompter) tokenOwner(ctx context.Context, token, clientID, origin string) (string, error) {
 	if p.cfg.Phones.Tokens == nil || strings.TrimSpace(token) == "" || len(token) > 8<<10 {
-		return "", invalidRequest("an operator token has 1 to 8192 bytes, and needs an operator with an " +
-			"entitlement server")
+		return "", invalidRequest("an operator token has 1 to 8192 bytes, and needs an operator with an entitlement server")
 	}
 	number, err := p.cfg.Phones.Tokens.Owner(ctx, callout.TokenRequest{
 		Token:     token,

@@ -39,8 +39,7 @@ func (pr *protocol) beginCIBA(ctx context.Context, as *goidc.AuthnSession, _ *go
 			return pr.responder.protocolError(err)
 		}
 	} else if !byNumber || !phonePattern.MatchString(number) {
-		return invalidRequest("login_hint must be operatortoken: and a token, or tel: and a number in E.164 form; " +
-			"encode + as %2B")
+		return invalidRequest("login_hint must be operatortoken: and a token, or tel: and a number in E.164 form; encode + as %2B")
 	}
 	who, err := pr.cfg.Persons.ByPhone(ctx, number)
 	if err == nil {

@@ -148,13 +148,11 @@ func (r *Registration) checkRedirects() error {
 			continue
 		case originOf(u) == "":
 			return reason.InField(field,
-				reason.New(reason.BadApp, "the redirect URI %.100q must be https, or http on localhost; "+
-					"a native app may also use a scheme such as com.example.shop", uri))
+				reason.New(reason.BadApp, "the redirect URI %.100q must be https, or http on localhost; a native app may also use a scheme such as com.example.shop", uri))
 		}
 		if r.Origin = cmp.Or(r.Origin, originOf(u)); r.Origin != originOf(u) {
 			return reason.InField(field,
-				reason.New(reason.BadApp, "the redirect URI %q is outside the app's origin %s; "+
-					"register another app with the same sector for it", uri, r.Origin))
+				reason.New(reason.BadApp, "the redirect URI %q is outside the app's origin %s; register another app with the same sector for it", uri, r.Origin))
 		}
 	}
 	if r.Kind == apps.Server {
@@ -168,8 +166,7 @@ func (r *Registration) checkLogoutURI() error {
 	uri := r.BackchannelLogoutURI
 	u, err := url.Parse(uri)
 	if uri != "" && (err != nil || originOf(u) != r.Origin || strings.Contains(uri, "#") || len(uri) > 1000) {
-		return reason.New(reason.BadApp, "the back-channel logout URI %.100q must be in the app's origin %s, "+
-			"and have at most 1000 bytes and no fragment", uri, r.Origin)
+		return reason.New(reason.BadApp, "the back-channel logout URI %.100q must be in the app's origin %s, and have at most 1000 bytes and no fragment", uri, r.Origin)
 	}
 	return nil
 }

@@ -185,8 +185,7 @@ type Provider struct {
 // New returns a provider. It needs only the database. The caller should also start Run.
 func New(ctx context.Context, cfg Config) (*Provider, error) {
 	if cfg.DB == nil || cfg.Secrets == nil || cfg.Persons == nil || cfg.Ledger == nil || cfg.Directory == nil {
-		return nil, errors.New("the provider needs a database with its secrets, the person service, " +
-			"a ledger and a directory")
+		return nil, errors.New("the provider needs a database with its secrets, the person service, a ledger and a directory")
 	}
 	u, err := url.Parse(cfg.Issuer)
 	if err != nil || originOf(u) != cfg.Issuer {

@@ -49,8 +49,7 @@ func NewCSVReader(r io.Reader) (*CSVReader, error) {
 	has := func(name string) bool { return slices.Contains(c.columns, name) }
 	complete := has("event") || has("card") || has("no_card") || has("public_key") && has("proof")
 	if !has("id") && !(has("phone") && complete) {
-		return nil, reason.New(reason.BadPersonData, "the first line must name the column id, or the column phone "+
-			"and event, card, no_card, or public_key and proof, with commas between them")
+		return nil, reason.New(reason.BadPersonData, "the first line must name the column id, or the column phone and event, card, no_card, or public_key and proof, with commas between them")
 	}
 	for i, name := range c.columns {
 		if !claimPattern.MatchString(name) || slices.Index(c.columns, name) != i {

@@ -108,8 +108,7 @@ func (s *Service) copyPage(
 		case err == nil:
 			waiting = append(waiting, m)
 		case is(err, reason.UnknownPerson), is(err, reason.RecordMismatch):
-			left("the person "+m.did, "the old ledger does not confirm their record, so they cannot sign in; "+
-				"the move deletes their data, and you can enrol them again")
+			left("the person "+m.did, "the old ledger does not confirm their record, so they cannot sign in; the move deletes their data, and you can enrol them again")
 		default:
 			return fmt.Errorf("reading %s: %w", m.did, err)
 		}

@@ -30,8 +30,7 @@ func (r *Record) hasAccountName() bool {
 // checkBare refuses a step that gives an account which began by text message what Onboarding would not have opened.
 func (st *step) checkBare() error {
 	if st.next.beganByText() && (len(st.AddGroups) > 0 || st.next.hasAccountName()) {
-		return reason.New(reason.BadPersonData, "the account began by text message, so it cannot get a group, "+
-			"an email address or a user name; identify the person, remove all their keys, and give them a passkey link")
+		return reason.New(reason.BadPersonData, "the account began by text message, so it cannot get a group, an email address or a user name; identify the person, remove all their keys, and give them a passkey link")
 	}
 	return nil
 }

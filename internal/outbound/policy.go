@@ -100,8 +100,7 @@ func (p Policy) proxyURL() (*url.URL, error) {
 	}
 	u, err := url.Parse(p.Proxy)
 	if err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "socks5"}, u.Scheme) {
-		return nil, errors.New("the outbound proxy must be an http, https or socks5 URL, " +
-			"such as http://proxy.example:3128")
+		return nil, errors.New("the outbound proxy must be an http, https or socks5 URL, such as http://proxy.example:3128")
 	}
 	return u, nil
 }

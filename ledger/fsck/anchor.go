@@ -35,8 +35,7 @@ func (c *checker) anchor() {
 	c.checkCheckpoint(catching)
 	if v != nil || err != nil {
 		if catching {
-			c.note(layout.Index, "is at size %d of %d: the node was stopped while catching up, "+
-				"and will continue at the next start", f.Size, of)
+			c.note(layout.Index, "is at size %d of %d: the node was stopped while catching up, and will continue at the next start", f.Size, of)
 			c.want = anchor{f.Size, f.Root, "the final record in the index", true}
 			return
 		}
@@ -183,8 +182,7 @@ func (c *checker) comparePublished() {
 			c.differs(checkpointOf(c.newest), "the log has a different root at size %d", c.file.Size)
 			return
 		}
-		c.note(checkpointOf(c.newest), "has size %d, but the index has size %d; this is normal after a crash, "+
-			"and the next start updates it", c.file.Size, size)
+		c.note(checkpointOf(c.newest), "has size %d, but the index has size %d; this is normal after a crash, and the next start updates it", c.file.Size, size)
 	}
 }
 
@@ -240,8 +238,7 @@ func (c *checker) checkMemory() {
 		if m, err = cosign.Parse(raw, c.channel, c.members.Origin, w.Key); err == nil {
 			c.memory = m.Last()
 			if n := cosign.DamagedSlots(raw); n > 0 {
-				c.note(layout.Signer, "%d of its redundant copies cannot be read; the others are intact, "+
-					"and later writes will repair the file", n)
+				c.note(layout.Signer, "%d of its redundant copies cannot be read; the others are intact, and later writes will repair the file", n)
 			}
 			return
 		}
@@ -300,8 +297,7 @@ func (c *checker) compareMemory() {
 		c.differs(layout.Signer, "belongs to log %d, but the newest is %d", m.Log, newest)
 	}
 	if m.Size > c.want.size {
-		c.note(layout.Signer, "is at height %d, ahead of the index; this is normal after a crash, "+
-			"and the orderer will deliver the block again", m.Height)
+		c.note(layout.Signer, "is at height %d, ahead of the index; this is normal after a crash, and the orderer will deliver the block again", m.Height)
 		return
 	}
 	if !c.folded {

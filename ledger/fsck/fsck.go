@@ -326,8 +326,7 @@ func (c *checker) checkDelegation(name string) {
 		return
 	}
 	if _, _, err := layout.ParseDelegation(name, raw); err != nil {
-		c.differs(name, "is invalid: %v; remove the file, and ask the CA for a new responder certificate "+
-			"(quorate org ca responders)", err)
+		c.differs(name, "is invalid: %v; remove the file, and ask the CA for a new responder certificate (quorate org ca responders)", err)
 	}
 }
 

@@ -118,8 +118,7 @@ func ParseFinal(raw []byte) (*Final, error) {
 		return nil, fmt.Errorf("reading the final record: %w", err)
 	}
 	if f.Version != FinalVersion {
-		return nil, fmt.Errorf("the index has version %d, but this build reads version %d: "+
-			"rebuild the index from the log directory", f.Version, FinalVersion)
+		return nil, fmt.Errorf("the index has version %d, but this build reads version %d: rebuild the index from the log directory", f.Version, FinalVersion)
 	}
 	return &f, nil
 }

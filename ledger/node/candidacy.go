@@ -80,8 +80,7 @@ func (c *candidacy) attempt(ctx context.Context) string {
 		ready.Accepted = c.cfg.AcceptedDecision()
 	}
 	if decision := s.admission.DecisionToAccept(&s.channel); ready.Accepted < decision {
-		return fmt.Sprintf("waiting for its owner to accept the members' decision at log index %d; "+
-			"run quorate join again to review it", decision)
+		return fmt.Sprintf("waiting for its owner to accept the members' decision at log index %d; run quorate join again to review it", decision)
 	}
 	var why string
 	if ready.Confirmations, why = c.gather(ctx, s); !s.admission.Set.ConfirmedBy(ready.Confirmations) {

@@ -26,8 +26,7 @@ func (d *driver) markDiverged(why error) error {
 	}
 	d.diverged.Store(true)
 	d.cfg.Log.Error("DIVERGED: this node has stopped signing and only serves its final state", "why", why,
-		"then", "compare this build with the other members' builds, install the right one, and recover the member; "+
-			"see docs/guides/member/operations.md")
+		"then", "compare this build with the other members' builds, install the right one, and recover the member; see docs/guides/member/operations.md")
 	refusal := reason.New(reason.Diverged, "%v", why)
 	d.waiters.answerAll(refusal)
 	if d.store.Origin() == "" {

@@ -287,8 +287,7 @@ func (d *driver) mayPropose(log uint64, prev order.Ref, view uint64) error {
 		return fmt.Errorf("the orderer builds on height %d, this node is at %d", prev.Height, ch.Height)
 	}
 	if prev.View == view && prev.Height > ch.Height {
-		return fmt.Errorf("this member's block at height %d of view %d had no effect, "+
-			"and it must not sign another in the same view", prev.Height, view)
+		return fmt.Errorf("this member's block at height %d of view %d had no effect, and it must not sign another in the same view", prev.Height, view)
 	}
 	return nil
 }

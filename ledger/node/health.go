@@ -100,8 +100,7 @@ func (d *driver) loopHealth() (h wire.Health) {
 		h.Waiting.Longest = d.review.Waits[0].For.Seconds()
 	}
 	if d.review.Stale {
-		h.Error = fmt.Sprintf("no transaction of one account has become final for %.0f s, so this member lets "+
-			"statuses go stale; transaction %x is waiting", h.Waiting.Longest, d.review.Overdue.ID)
+		h.Error = fmt.Sprintf("no transaction of one account has become final for %.0f s, so this member lets statuses go stale; transaction %x is waiting", h.Waiting.Longest, d.review.Overdue.ID)
 	}
 	if ahead := d.logTimeAhead(); ahead > 0 {
 		h.Error = fmt.Sprintf("the log is %s ahead of this node's clock; no new blocks until then", ahead)
@@ -115,8 +114,7 @@ func (d *driver) loopHealth() (h wire.Health) {
 	}
 	alone := len(d.roster.members().Members) == 1
 	if dated := d.dated(); alone && dated > ledger.MillisOf(d.cfg.Now())+ledger.MaxTimeAhead {
-		h.Error = fmt.Sprintf("this node has signed with a clock that was ahead, up to %s; if the clock is right now, "+
-			"stop the daemon and run quorate node reset-clock --config FILE --signer GOVERNANCE_KEY",
+		h.Error = fmt.Sprintf("this node has signed with a clock that was ahead, up to %s; if the clock is right now, stop the daemon and run quorate node reset-clock --config FILE --signer GOVERNANCE_KEY",
 			dated.Time().UTC().Format(time.RFC3339))
 	}
 	if !d.maySign {
@@ -126,8 +124,7 @@ func (d *driver) loopHealth() (h wire.Health) {
 		h.Error = "the data directory is older than the last change of members; see the node's log"
 	}
 	if h.Recovery.Sealed {
-		h.Error = fmt.Sprintf("this member has sealed log %d; publishing resumes when a quorum has sealed it and "+
-			"opened the next log", h.Recovery.Log)
+		h.Error = fmt.Sprintf("this member has sealed log %d; publishing resumes when a quorum has sealed it and opened the next log", h.Recovery.Log)
 	}
 	if d.cfg.Listen == nil && len(d.roster.others()) > 0 {
 		h.Error = "the channel has other members, but this node does not listen for them; set listen_peers"

@@ -56,7 +56,6 @@ func (r *roster) checkNotOutgrown() error {
 	if len(r.others()) > 0 || seen.Set <= known.Number {
 		return nil
 	}
-	return fmt.Errorf("%s has member set %d, but %s shows set %d, so signing could fork the ledger; "+
-		"if the directory is an old copy, move it away and run quorate restore",
+	return fmt.Errorf("%s has member set %d, but %s shows set %d, so signing could fork the ledger; if the directory is an old copy, move it away and run quorate restore",
 		r.cfg.Dir, known.Number, seen.Source, seen.Set)
 }

@@ -42,8 +42,7 @@ type recall struct {
 // returns nil if they know none. It also raises r.votedTo.
 func (r *recall) recoverMemory(ctx context.Context) (*commit.Signed, error) {
 	if len(r.roster.others()) == 0 {
-		const alone = "the only member of a consortium cannot recover: it has no peers that know what it signed; " +
-			"use quorate restore"
+		const alone = "the only member of a consortium cannot recover: it has no peers that know what it signed; use quorate restore"
 		if len(r.cfg.Network.Addressed()) == 0 {
 			return nil, errors.New(alone)
 		}

@@ -110,8 +110,7 @@ func (s *source) applyEntries(p *part) ([]*commit.Pending, error) {
 	}
 	last := blocks[len(blocks)-1].State
 	if err := tlog.VerifyConsistency(p.proof, last.Size(), s.target.Size, last.Root(), s.target.Root); err != nil {
-		return nil, fmt.Errorf("the log entries are inconsistent with the checkpoint that a quorum cosigned "+
-			"at size %d: %w", s.target.Size, err)
+		return nil, fmt.Errorf("the log entries are inconsistent with the checkpoint that a quorum cosigned at size %d: %w", s.target.Size, err)
 	}
 	return blocks, nil
 }

@@ -91,14 +91,11 @@ func (w *upgradeWatch) unsupported() *wire.Upgrade {
 	}
 	switch s.Stage {
 	case state.StageOpen:
-		u.Message = fmt.Sprintf("members are voting on protocol version %d (proposal %d), but %s; "+
-			"install a newer build before it takes effect, or vote against it", s.Version, s.LogIndex, known)
+		u.Message = fmt.Sprintf("members are voting on protocol version %d (proposal %d), but %s; install a newer build before it takes effect, or vote against it", s.Version, s.LogIndex, known)
 	case state.StageDecided:
-		u.Message = fmt.Sprintf("protocol version %d is approved (proposal %d) and takes effect at %s, but %s; "+
-			"install a newer build before then", s.Version, s.LogIndex, u.At.Format(time.RFC3339), known)
+		u.Message = fmt.Sprintf("protocol version %d is approved (proposal %d) and takes effect at %s, but %s; install a newer build before then", s.Version, s.LogIndex, u.At.Format(time.RFC3339), known)
 	case state.StageInForce:
-		u.Message = fmt.Sprintf("protocol version %d is active, but %s; this node serves existing data and cannot "+
-			"cosign new blocks; install a newer build and restart it with the same directory", s.Version, known)
+		u.Message = fmt.Sprintf("protocol version %d is active, but %s; this node serves existing data and cannot cosign new blocks; install a newer build and restart it with the same directory", s.Version, known)
 	}
 	return u
 }

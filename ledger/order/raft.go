@@ -267,8 +267,7 @@ func (r *Raft) start() error {
 }
 
 // twoCannotElect explains why one of two members cannot recover its log from the other.
-const twoCannotElect = "this member has lost its Raft log and may not vote, so two members cannot elect a leader; " +
-	"stop both nodes and run quorate node continue plan"
+const twoCannotElect = "this member has lost its Raft log and may not vote, so two members cannot elect a leader; stop both nodes and run quorate node continue plan"
 
 // mute keeps a member that lost its log out of elections. Its vote could elect a leader that lacks entries which this
 // member had helped to commit. The marker file is removed only after those entries are back on disk.

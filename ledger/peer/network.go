@@ -234,8 +234,7 @@ func (n *Network) MissingKey() string {
 	if n.missing == nil {
 		return ""
 	}
-	return fmt.Sprintf("a peer shows that this member has newer keys than the node has (%v); "+
-		"restore a backup from after the rotation", n.missing)
+	return fmt.Sprintf("a peer shows that this member has newer keys than the node has (%v); restore a backup from after the rotation", n.missing)
 }
 
 // addOwnKey looks for a key among Config.More, and reports whether it has made a certificate for it. It presents that

@@ -230,15 +230,13 @@ func (s *State) checkReady(r *ledger.Ready, signers []ledger.Hash, now ledger.Mi
 	case !slices.Equal(signers, []ledger.Hash{ledger.Sum(a.Candidate.Keys[ledger.KeyBlock])}):
 		return reason.New(reason.NotAuthorised, "only the block key of %s can sign this operation", a.Name), nil
 	case r.Accepted < a.DecisionToAccept(&s.channel):
-		return reason.New(reason.LaterDecision, "the vote at log index %d approved a proposal, and %s has accepted "+
-			"those up to log index %d", a.DecisionToAccept(&s.channel), a.Name, r.Accepted), nil
+		return reason.New(reason.LaterDecision, "the vote at log index %d approved a proposal, and %s has accepted those up to log index %d", a.DecisionToAccept(&s.channel), a.Name, r.Accepted), nil
 	case !a.Set.ConfirmedBy(r.Confirmations):
 		return reason.New(reason.Unconfirmed, "%d confirmations do not make a quorum of %d with the candidate",
 			len(r.Confirmations), a.Set.Quorum), nil
 	}
 	if index, ok := s.registry.pendingChangeOfMembers(); ok {
-		return reason.New(reason.MemberSetNotNext, "the members must first decide proposal %d, "+
-			"which removes a member or changes keys or the quorum", index), nil
+		return reason.New(reason.MemberSetNotNext, "the members must first decide proposal %d, which removes a member or changes keys or the quorum", index), nil
 	}
 	return checkMembers(s, a.Set) // The candidate's organisation may have been suspended since the vote.
 }

@@ -223,8 +223,7 @@ func (b *bill) refusal() *reason.Error {
 	case b.shared != nil:
 		who, mebibytes = "the", 2*mebibytes
 	}
-	return reason.New(reason.AllowanceUsed, "the allowance of %d MiB of the log per day is used up for %s %s of "+
-		"organisation %s", mebibytes, who, b.account.Keys, b.account.Org)
+	return reason.New(reason.AllowanceUsed, "the allowance of %d MiB of the log per day is used up for %s %s of organisation %s", mebibytes, who, b.account.Keys, b.account.Org)
 }
 
 // activatesForIssue reports whether body activates a device for which tx has an accepted operator certificate. No

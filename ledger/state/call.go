@@ -25,8 +25,7 @@ func (s *State) checkPayer(tx *ledger.Tx, now ledger.Millis) (*reason.Error, err
 	switch {
 	case k != nil && k.Role == record.KeyRoleAdmin:
 		if by, refusal := s.registry.authorOf(tx.Signers); refusal != nil || by.checkActive(s.registry) != nil {
-			return reason.New(reason.NotAuthorised, "only a service key can call contracts, "+
-				"and only enough admins of an active organisation can propose one"), nil
+			return reason.New(reason.NotAuthorised, "only a service key can call contracts, and only enough admins of an active organisation can propose one"), nil
 		}
 	case k == nil || len(tx.Signers) > 1:
 		return reason.New(reason.NotAuthorised, "only a service key can call contracts, and it signs alone"), nil

@@ -22,8 +22,7 @@ var ErrInvalidBlock = errors.New("the block has no effect")
 var ErrNewerProtocol = errors.New("the channel's protocol version is newer than this build")
 
 func newerProtocol(version uint64) error {
-	return fmt.Errorf("%w: the channel uses protocol version %d, and this build knows up to version %d; "+
-		"install a newer build", ErrNewerProtocol, version, ledger.NewestProtocolVersion)
+	return fmt.Errorf("%w: the channel uses protocol version %d, and this build knows up to version %d; install a newer build", ErrNewerProtocol, version, ledger.NewestProtocolVersion)
 }
 
 // Executed is the result of executing a block.

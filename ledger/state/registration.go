@@ -64,8 +64,7 @@ func adminsCanSign(name string, keys [][]byte, m uint64) *reason.Error {
 		total += size
 	}
 	if total > ledger.MaxEnvelope {
-		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d admins, "+
-			"because their signatures would not fit into a transaction", name, m)
+		return reason.New(reason.RegistrationForm, "organisation %q cannot require %d admins, because their signatures would not fit into a transaction", name, m)
 	}
 	return nil
 }

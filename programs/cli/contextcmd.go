@@ -53,8 +53,7 @@ replace your file with a newer policy, they use that.`,
 	return Command(cmd, func(cmd *cobra.Command, args []string) (*Summary, error) {
 		name := args[0]
 		if !ledger.ValidName(name) {
-			return nil, input.Usage(fmt.Errorf("invalid context name %q: use 1 to 32 lower-case letters, "+
-				"digits and hyphens", name))
+			return nil, input.Usage(fmt.Errorf("invalid context name %q: use 1 to 32 lower-case letters, digits and hyphens", name))
 		}
 		if err := saved.resolve(cmd.Context()); err != nil {
 			return nil, input.Usage(err)

@@ -31,8 +31,7 @@ func explainPermission(err error) string {
 	if !known {
 		return ""
 	}
-	return fmt.Sprintf("%s belongs to %s and has mode %04o, and this process runs as %s. "+
-		"Correct the owner or the mode, or run as the owner.",
+	return fmt.Sprintf("%s belongs to %s and has mode %04o, and this process runs as %s. Correct the owner or the mode, or run as the owner.",
 		path, userName(owner), info.Mode().Perm(), userName(os.Geteuid()))
 }
 

@@ -66,8 +66,7 @@ func (r *Resolver) Device(ctx context.Context, name string) (*client.VerifiedHis
 		org, serial, _ := strings.Cut(name, "/")
 		history, err := r.BySerial(ctx, org, serial)
 		if code, _ := reason.CodeOf(err); code == reason.UnknownOrganisation && !FromPage(ctx) {
-			return nil, input.Usage(fmt.Errorf("%s: no such file, and the node knows no organisation %q; "+
-				"see quorate org list", name, org))
+			return nil, input.Usage(fmt.Errorf("%s: no such file, and the node knows no organisation %q; see quorate org list", name, org))
 		}
 		return history, err
 	}
@@ -198,8 +197,7 @@ func (r *Resolver) Certificate(ctx context.Context, arg string) ([]byte, error) 
 		return nil, err
 	}
 	if history.Foreign() {
-		return nil, reason.New(reason.ForeignDevice, "%s has no certificate on the ledger; "+
-			"give one of its operator certificates, or see quorate cert history", arg)
+		return nil, reason.New(reason.ForeignDevice, "%s has no certificate on the ledger; give one of its operator certificates, or see quorate cert history", arg)
 	}
 	i := CurrentCertificate(history, time.Now())
 	PrintLine(r.Notes, "%s: using the certificate at log index %d; the device has %s",

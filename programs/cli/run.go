@@ -124,8 +124,7 @@ func exitStatus(err error, interrupted bool) (code int, text string) {
 	}
 	// This is not the nodes' fault, although the client reports it that way.
 	if interrupted && errors.Is(err, context.Canceled) {
-		return ExitUnknown, "Interrupted. The results above are final. Run the command again to finish; " +
-			"completed items are skipped or refused as duplicates." + revocationNote(err)
+		return ExitUnknown, "Interrupted. The results above are final. Run the command again to finish; completed items are skipped or refused as duplicates." + revocationNote(err)
 	}
 	code, quiet := ExitCode(err)
 	if quiet {
@@ -136,8 +135,7 @@ func exitStatus(err error, interrupted bool) (code int, text string) {
 
 // NotRevokedYet is what a command says if it could not get a revocation final. A node keeps such a revocation only in
 // memory, so nobody but the sender can be relied on to repeat it.
-const NotRevokedYet = "Not revoked yet. Relying parties accept a certificate until its revocation is final, " +
-	"so run the command again until it succeeds."
+const NotRevokedYet = "Not revoked yet. Relying parties accept a certificate until its revocation is final, so run the command again until it succeeds."
 
 // notRevoked is an error that has left a revocation without a result.
 type notRevoked struct{ error }

@@ -105,8 +105,7 @@ func PortsFrom(listen string) (host string, first int, err error) {
 		return "", 0, input.Usage(fmt.Errorf("--listen: %w", err))
 	}
 	if first > 65536-ledger.MaxMembers {
-		return "", 0, input.Usage(fmt.Errorf("--listen %s: the port is too high, because the members use up to %d "+
-			"consecutive ports", listen, ledger.MaxMembers))
+		return "", 0, input.Usage(fmt.Errorf("--listen %s: the port is too high, because the members use up to %d consecutive ports", listen, ledger.MaxMembers))
 	}
 	return host, first, nil
 }

@@ -70,10 +70,8 @@ func markdown(help string) string {
 // reference returns the Markdown page that describes all commands of quorate and of quorate-scenarios.
 func reference(root, scenarios *cobra.Command) string {
 	var page strings.Builder
-	page.WriteString("# Command reference\n\n<!-- Generated from the help texts by `go generate ./cmd/quorate`. " +
-		"Do not edit. -->\n\n")
-	page.WriteString("This page has the same text as `quorate COMMAND --help`. [cli.md](cli.md) explains contexts " +
-		"and exit codes.\n\n")
+	page.WriteString("# Command reference\n\n<!-- Generated from the help texts by `go generate ./cmd/quorate`. Do not edit. -->\n\n")
+	page.WriteString("This page has the same text as `quorate COMMAND --help`. [cli.md](cli.md) explains contexts and exit codes.\n\n")
 
 	var commands []*cobra.Command
 	for _, group := range root.Groups() {

@@ -47,8 +47,7 @@ func ParseClaim(text string) (Claim, error) {
 	name, value, _ := strings.Cut(text, ":")
 	kind, ok := namespaceTypes[name]
 	if !ok || value == "" {
-		return Claim{}, fmt.Errorf("invalid namespace %q: use serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC, "+
-			"hardware:OID or e164:+PREFIX", text)
+		return Claim{}, fmt.Errorf("invalid namespace %q: use serial:PREFIX, dns:SUFFIX, plmn:MCC-MNC, hardware:OID or e164:+PREFIX", text)
 	}
 	if kind == ledger.NamespacePLMN {
 		value = bootstrap.PaddedPLMN(value)

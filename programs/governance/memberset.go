@@ -61,8 +61,7 @@ func SmallestQuorum(members uint64) uint64 { return 2*members/3 + 1 }
 
 // Resilience returns the lines that tell a person how many failures a member set survives. A warning starts with "! ".
 func Resilience(members, quorum uint64) []string {
-	lines := []string{fmt.Sprintf("afterwards  members: %d; quorum: %d; may be down or dishonest without a halt: %d; "+
-		"must collude to forge a receipt: %d", members, quorum, members-quorum, quorum)}
+	lines := []string{fmt.Sprintf("afterwards  members: %d; quorum: %d; may be down or dishonest without a halt: %d; must collude to forge a receipt: %d", members, quorum, members-quorum, quorum)}
 	if Fragile(members, quorum) {
 		lines = append(lines,
 			fmt.Sprintf("! any one of the %d members can then stop all writes, including its own removal", members),
@@ -148,9 +147,7 @@ func SignMembers(
 				return nil, refusal
 			}
 			if next.Number != now.Number+1 || next.Previous != ledger.Sum(ledger.Encode(now)) {
-				return nil, reason.New(reason.MemberSetNotNext, "member set %d follows set %x, "+
-					"but the current set is number %d; propose the change again, for an applicant after it has run "+
-					"quorate join again",
+				return nil, reason.New(reason.MemberSetNotNext, "member set %d follows set %x, but the current set is number %d; propose the change again, for an applicant after it has run quorate join again",
 					next.Number, next.Previous[:8], now.Number)
 			}
 			s, err := ledger.SignMemberSet(c.Document, key)

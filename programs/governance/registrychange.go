@@ -73,8 +73,7 @@ type organisationChangeForm struct {
 
 func (form *organisationChangeForm) encode(f *Encoder) ([]byte, error) {
 	if (form.AdminsNeeded == 0) != (len(form.Admins) == 0) {
-		return nil, input.Usage(errors.New("give both admins and admins_needed: the complete new list of admin keys, " +
-			"and how many of them must sign"))
+		return nil, input.Usage(errors.New("give both admins and admins_needed: the complete new list of admin keys, and how many of them must sign"))
 	}
 	org, err := f.owner(form.Organisation)
 	if err != nil {
@@ -202,8 +201,7 @@ func (form *bulkRevocationForm) encode(f *Encoder) ([]byte, error) {
 	targets := slices.DeleteFunc([]string{form.LineKey, form.CA, form.Organisation},
 		func(s string) bool { return s == "" })
 	if len(targets) != 1 || form.From == nil {
-		return nil, input.Usage(fmt.Errorf("a bulk revocation needs exactly one of line_key, ca and organisation, " +
-			"and the first log index to revoke in from"))
+		return nil, input.Usage(fmt.Errorf("a bulk revocation needs exactly one of line_key, ca and organisation, and the first log index to revoke in from"))
 	}
 	why, err := input.Named("reason", form.Reason, input.BulkRevocationReasons)
 	if err != nil {

@@ -179,8 +179,7 @@ func ParseNamespace(text string) (ledger.Namespace, error) {
 		n.Value = bootstrap.PaddedPLMN(value)
 	}
 	if !ledger.ValidNamespace(n.Type, n.Value) {
-		return n, fmt.Errorf("%q is not a namespace; write it like dns:example.org, serial:ACME-, plmn:234-15, "+
-			"hardware:1.3.6.1.4.1.32473 or e164:+4477009", text)
+		return n, fmt.Errorf("%q is not a namespace; write it like dns:example.org, serial:ACME-, plmn:234-15, hardware:1.3.6.1.4.1.32473 or e164:+4477009", text)
 	}
 	return n, nil
 }

@@ -142,15 +142,13 @@ func (c *CreateConfig) check() error {
 	hostErr := c.Addresses.Check()
 	switch {
 	case slices.Contains(profile.PrivateSuffixes(), c.DNS):
-		return fmt.Errorf("nobody can own %s; give --dns a domain below it, such as corp.%[1]s. Your credentials "+
-			"can still grant every private name", c.DNS)
+		return fmt.Errorf("nobody can own %s; give --dns a domain below it, such as corp.%[1]s. Your credentials can still grant every private name", c.DNS)
 	case !profile.ValidDNSName(c.DNS) || !validName(c.DNS) || len(c.DNS) > maxDomain:
 		return fmt.Errorf("--dns %q is not a domain of at most %d characters, such as corp.example", c.DNS, maxDomain)
 	case hostErr != nil:
 		return hostErr
 	case !ledger.ValidName(c.Organisation):
-		return fmt.Errorf("%q cannot be the organisation's short name; give --org 1 to 32 lower-case letters, "+
-			"digits and hyphens", c.Organisation)
+		return fmt.Errorf("%q cannot be the organisation's short name; give --org 1 to 32 lower-case letters, digits and hyphens", c.Organisation)
 	case !ledger.ValidName(c.Channel):
 		return fmt.Errorf("--channel %q must have 1 to 32 lower-case letters, digits and hyphens", c.Channel)
 	case c.Further.Given() && c.Channel == "main":

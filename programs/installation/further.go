@@ -38,8 +38,7 @@ func (f *Further) Given() bool { return len(f.MainNodes) > 0 || f.MainPolicy != 
 // ReadMain verifies the id and the current members of the main channel against the trust policy.
 func (f *Further) ReadMain(ctx context.Context) error {
 	if len(f.MainNodes) == 0 || f.MainPolicy == "" {
-		return input.Usage(errors.New("a further channel needs --main-node and --main-policy, " +
-			"which are a node and your own trust policy of the main channel"))
+		return input.Usage(errors.New("a further channel needs --main-node and --main-policy, which are a node and your own trust policy of the main channel"))
 	}
 	policy, err := input.ReadPolicy(f.MainPolicy)
 	if err != nil {

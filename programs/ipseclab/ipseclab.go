@@ -131,8 +131,7 @@ func (h *Host) Run(args ...string) (string, error) {
 // settings is strongswan.conf, with the directory and the socket as arguments. kernel-libipsec does ESP in user space.
 // As in Debian's default order, x509 precedes openssl, whose parser does not read certificate policies.
 const settings = `charon-systemd {
-	load = random nonce x509 revocation constraints pubkey pkcs1 pkcs8 pem openssl kdf hmac curl ` +
-	`kernel-libipsec kernel-netlink socket-default vici
+	load = random nonce x509 revocation constraints pubkey pkcs1 pkcs8 pem openssl kdf hmac curl kernel-libipsec kernel-netlink socket-default vici
 	plugins {
 		vici {
 			socket = unix://%[2]s

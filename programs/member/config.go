@@ -102,8 +102,7 @@ type Config struct {
 func ReadMemberConfig(path string) (*Config, error) {
 	c, err := ReadConfig(path)
 	if err == nil && c.Replica != nil {
-		return nil, input.Usage(fmt.Errorf("%s configures a replica, but this command is for a member; "+
-			"see docs/guides/replica.md", path))
+		return nil, input.Usage(fmt.Errorf("%s configures a replica, but this command is for a member; see docs/guides/replica.md", path))
 	}
 	return c, err
 }
@@ -322,8 +321,7 @@ func (c *Config) readResponder() (*x509.Certificate, error) {
 	if c.keys.find(cert.RawSubjectPublicKeyInfo) != nil {
 		return cert, nil
 	}
-	return nil, fmt.Errorf("responder: the certificate in %s does not match responder.key; if the key is correct, "+
-		"move the file away and the node will create a new one", c.Responder)
+	return nil, fmt.Errorf("responder: the certificate in %s does not match responder.key; if the key is correct, move the file away and the node will create a new one", c.Responder)
 }
 
 // MemberConfig returns the settings for [Start]. It opens the peer listener, and creates the responder certificate if
@@ -331,8 +329,7 @@ func (c *Config) readResponder() (*x509.Certificate, error) {
 func (c *Config) MemberConfig() (cfg MemberConfig, err error) {
 	// A new data directory would start the log again from its beginning. Check has found the directory readable.
 	if entries, _ := os.ReadDir(c.Data); len(entries) == 0 && c.Replica == nil {
-		return cfg, input.Usage(fmt.Errorf("data: %s was created with its folder, and never starts empty again; "+
-			"if it is lost, run quorate restore", c.Data))
+		return cfg, input.Usage(fmt.Errorf("data: %s was created with its folder, and never starts empty again; if it is lost, run quorate restore", c.Data))
 	}
 	seen, err := c.SeenInFiles()
 	if err != nil {

@@ -19,8 +19,7 @@ func (c *Config) checkPrivate() error {
 		return fmt.Errorf("monitor: %s would show the private channel's metrics to anybody; use a loopback address",
 			c.Monitor)
 	case c.TLS == nil && len(c.TrustedProxies) == 0 && !bootstrap.IsLoopback(c.Listen):
-		return fmt.Errorf("listen: %s would send the private channel unencrypted; set tls, "+
-			"or trusted_proxies behind a TLS proxy", c.Listen)
+		return fmt.Errorf("listen: %s would send the private channel unencrypted; set tls, or trusted_proxies behind a TLS proxy", c.Listen)
 	}
 	for _, text := range c.URLs {
 		u, err := url.Parse(text)

@@ -323,15 +323,12 @@ func ExplainOpen(err error) error {
 		errors.Is(err, node.ErrMemberData):
 		return input.Usage(err)
 	case errors.Is(err, layout.ErrDamaged):
-		return input.Usage(fmt.Errorf("data: %w; run quorate node check for details, "+
-			"and see docs/guides/member/operations.md to recover", err))
+		return input.Usage(fmt.Errorf("data: %w; run quorate node check for details, and see docs/guides/member/operations.md to recover", err))
 	case errors.Is(err, node.ErrRolledBack):
-		return input.Usage(fmt.Errorf("data: %w; make sure that no copy of this member is running, "+
-			"move the directory away and run quorate restore", err))
+		return input.Usage(fmt.Errorf("data: %w; make sure that no copy of this member is running, move the directory away and run quorate restore", err))
 	}
 	if code, _ := reason.CodeOf(err); code == reason.Diverged {
-		return input.Usage(fmt.Errorf("data: %w; see docs/guides/member/operations.md to recover a "+
-			"member that diverged", err))
+		return input.Usage(fmt.Errorf("data: %w; see docs/guides/member/operations.md to recover a member that diverged", err))
 	}
 	return err
 }

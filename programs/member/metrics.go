@@ -49,8 +49,7 @@ func newHealthMetrics(status *nodeStatus, submissions *api.Submissions, now func
 			"member"),
 		mayFail: desc("members_may_fail",
 			"How many more members may fail before writes stop. If it is negative, that many must return."),
-		halt: desc("halted_transaction", "Always 1, and present only while the node is halted. "+
-			"The labels say where it crashed.", "height", "transaction"),
+		halt: desc("halted_transaction", "Always 1, and present only while the node is halted. The labels say where it crashed.", "height", "transaction"),
 		age: desc("cosignature_age_seconds",
 			"Age of a member's newest cosignature, or this node's uptime if it has received none.", "member"),
 		lag: desc("replica_lag_seconds",
@@ -107,8 +106,7 @@ func newHealthMetrics(status *nodeStatus, submissions *api.Submissions, now func
 	add("newest_protocol_version", "Newest protocol version that this build knows.", func(h wire.Health) float64 {
 		return float64(h.NewestProtocolVersion)
 	})
-	add("newer_build", "A newer build is needed: 1 when members vote on a protocol version that this build does not "+
-		"support, 2 when it is approved, 3 when it is active.", newerBuild)
+	add("newer_build", "A newer build is needed: 1 when members vote on a protocol version that this build does not support, 2 when it is approved, 3 when it is active.", newerBuild)
 	return m
 }
 

@@ -55,8 +55,7 @@ func (c *Config) checkReplica() (err error) {
 	case c.Member != "" || c.ListenPeers != "" || c.Peers != nil || c.FixedPeers != nil:
 		return errors.New("a replica has no settings member, listen_peers, peers and fixed_peers")
 	case c.OCSP.NonIssued != "":
-		return errors.New("a replica has no setting ocsp.non_issued, because it never reports that a " +
-			"certificate is absent")
+		return errors.New("a replica has no setting ocsp.non_issued, because it never reports that a certificate is absent")
 	case r.Forwards < minForwards || r.Forwards > api.ClientSubmissions:
 		return fmt.Errorf("forwards: %d is out of range: use %d to %d", r.Forwards, minForwards, api.ClientSubmissions)
 	}

@@ -82,8 +82,7 @@ func awaitOpened(ctx context.Context, next string, wait time.Duration) error {
 			return nil
 		}
 	}
-	return cmp.Or(err, fmt.Errorf("the node has not opened the new keys in %s within %s, and the ledger would stop "+
-		`without them; start the node, or search its log for "new keys"`, filepath.Dir(next), wait))
+	return cmp.Or(err, fmt.Errorf("the node has not opened the new keys in %s within %s, and the ledger would stop without them; start the node, or search its log for \"new keys\"", filepath.Dir(next), wait))
 }
 
 // fillIn copies a new key file to the place of an old one that is lost, because a node needs all six to start.

@@ -106,8 +106,7 @@ func onlyLocalHosts(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname()
 		if _, err := netip.ParseAddr(host); err != nil && host != "localhost" {
-			problem.Write(w, reason.New(reason.NotFound, "this node serves only localhost, not %.100q; to open it, "+
-				`set "listen": ":8440" in its section node, or list your proxy in trusted_proxies`, host))
+			problem.Write(w, reason.New(reason.NotFound, `this node serves only localhost, not %.100q; to open it, set "listen": ":8440" in its section node, or list your proxy in trusted_proxies`, host))
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -22,18 +22,15 @@ func CommonHalt(reports []wire.Health) (*wire.Halt, error) {
 		switch {
 		case h.Halted == nil && h.Height >= halt.Height:
 			return nil,
-				fmt.Errorf("%q has executed height %d, and would diverge if the others refused a transaction of it; "+
-					"give the halted nodes more memory and run quorate node retry", h.Member, halt.Height)
+				fmt.Errorf("%q has executed height %d, and would diverge if the others refused a transaction of it; give the halted nodes more memory and run quorate node retry", h.Member, halt.Height)
 		case h.Halted != nil && (h.Halted.Block != halt.Block || h.Halted.Transaction != halt.Transaction ||
 			!slices.Equal(h.Halted.Refused, halt.Refused)):
-			return nil, fmt.Errorf("%q reports %q, but %q reports %q; agree on the transactions and name them "+
-				"with --transaction",
+			return nil, fmt.Errorf("%q reports %q, but %q reports %q; agree on the transactions and name them with --transaction",
 				first, halt, h.Member, h.Halted)
 		}
 	}
 	if halt.Transaction == "" {
-		return nil, fmt.Errorf("%q crashed at height %d outside any transaction, so a statement cannot help; "+
-			"report the bug", first, halt.Height)
+		return nil, fmt.Errorf("%q crashed at height %d outside any transaction, so a statement cannot help; report the bug", first, halt.Height)
 	}
 	return halt, nil
 }

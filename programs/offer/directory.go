@@ -208,8 +208,7 @@ func (d *Directory) Obstacle(t *ledger.Transfer) reason.Code {
 func (d *Directory) CheckRecipient(to ledger.OrgID, keys []ledger.Signer) error {
 	for _, k := range keys {
 		if key := d.keys[k.KeyID()]; key == nil || key.Owner != to {
-			return reason.New(reason.NotAuthorised, "the offer gives devices to %s, so %s cannot accept it; if you "+
-				"mean to give them away, sign it on the page Sign or with quorate sign",
+			return reason.New(reason.NotAuthorised, "the offer gives devices to %s, so %s cannot accept it; if you mean to give them away, sign it on the page Sign or with quorate sign",
 				d.orgName(to), d.KeyName(k.KeyID()))
 		}
 	}

@@ -69,8 +69,7 @@ func (h *Registry) lostCertificates(c *ledger.BulkRevocation) (lines []string, _
 		many = "all"
 	}
 	lines = append(lines,
-		fmt.Sprintf("- %s certificates that %s endorsed from log index %d on (unverified count): "+
-			"revoked immediately and permanently", many, whose, c.From))
+		fmt.Sprintf("- %s certificates that %s endorsed from log index %d on (unverified count): revoked immediately and permanently", many, whose, c.From))
 	return lines, nil
 }
 

@@ -32,8 +32,7 @@ type tally struct {
 func (f *File) checkMix(effects map[string]*tally) error {
 	for _, op := range f.Operations {
 		if key, ok := op.(*ledger.LineKey); ok && len(key.Calls)+len(key.Roles) > maxRights {
-			return reason.New(reason.OfferMixed, "it registers a key with %d rights and roles; give it at most %d, "+
-				"and add the others with quorate org key update", len(key.Calls)+len(key.Roles), maxRights)
+			return reason.New(reason.OfferMixed, "it registers a key with %d rights and roles; give it at most %d, and add the others with quorate org key update", len(key.Calls)+len(key.Roles), maxRights)
 		}
 	}
 	_, isContract := f.contract()

@@ -67,8 +67,7 @@ func (h *Registry) Namespace(name string) (*client.Namespace, error) {
 	})
 	switch len(all) {
 	case 0:
-		return nil, input.Usage(fmt.Errorf("there is no active namespace %q; give TYPE:VALUE, "+
-			"such as dns:example.org, or an id", name))
+		return nil, input.Usage(fmt.Errorf("there is no active namespace %q; give TYPE:VALUE, such as dns:example.org, or an id", name))
 	case 1:
 		return &all[0], nil
 	}

@@ -178,8 +178,7 @@ func checkEndpoint(e component.Endpoint, scheme string) error {
 func (c *Config) organisation() (component.Organisation, error) {
 	id, err := hex.DecodeString(c.Organisation.ID)
 	if err != nil || len(id) != len(ledger.OrgID{}) {
-		return component.Organisation{}, errors.New("organisation.id must be 32 hex digits; " +
-			"see quorate org list --json")
+		return component.Organisation{}, errors.New("organisation.id must be 32 hex digits; see quorate org list --json")
 	}
 	return component.Organisation{ID: ledger.OrgID(id), Name: c.Organisation.Name}, nil
 }

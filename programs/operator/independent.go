@@ -58,8 +58,7 @@ func mountVendorRevocations(env *component.Env, issuer *enroll.Service) {
 		})
 	env.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "quorate_service_vendor_revoked_devices",
-		Help: "Devices that keep valid certificates by an independent activation, although their vendors revoked or " +
-			"suspended them.",
+		Help: "Devices that keep valid certificates by an independent activation, although their vendors revoked or suspended them.",
 	},
 		func() float64 {
 			ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)

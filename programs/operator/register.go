@@ -72,8 +72,7 @@ func RegisterAt(ctx context.Context, c *client.Client, cfg *Config, admins Admin
 		return err
 	}
 	if r.org.QuotaDay == 0 || r.org.QuotaTotal == 0 {
-		return input.Usage(fmt.Errorf("%s has a quota of %d certificates per day and %d in total, so its service "+
-			"could issue none; raise it with quorate org update --quota-day N --quota-total N",
+		return input.Usage(fmt.Errorf("%s has a quota of %d certificates per day and %d in total, so its service could issue none; raise it with quorate org update --quota-day N --quota-total N",
 			r.org.Name, r.org.QuotaDay, r.org.QuotaTotal))
 	}
 	chain, chainErr := input.ReadChain(cfg.Path(cfg.CA.Chain))

@@ -50,8 +50,7 @@ func checkIssuingCA(ca *record.CA, key *record.RegisteredKey, org *record.Org) e
 	case key.Countersigned(org):
 		return errors.New("the issuing CA is revoked; replace it with quorate authority issuer add")
 	case ca.Retired():
-		return errors.New("the issuing CA is retired; run quorate org ca register, or choose another with " +
-			"quorate authority issuer default")
+		return errors.New("the issuing CA is retired; run quorate org ca register, or choose another with quorate authority issuer default")
 	}
 	return nil
 }

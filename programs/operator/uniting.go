@@ -87,8 +87,7 @@ func (h frozenHost) Check(name string, _ func(context.Context) error) {
 func (s *Service) checkMove(ctx context.Context, cfg *Config) error {
 	if cfg.Destination != nil {
 		s.Warning("moving", func(context.Context) error {
-			return errors.New("the service issues nothing until its move to another ledger is finished; unless " +
-				"quorate join is running, stop the daemon and run quorate join again")
+			return errors.New("the service issues nothing until its move to another ledger is finished; unless quorate join is running, stop the daemon and run quorate join again")
 		})
 	}
 	return store.Transact(ctx, s.Env.DB, func(t *store.Tx) error {
@@ -97,8 +96,7 @@ func (s *Service) checkMove(ctx context.Context, cfg *Config) error {
 			[]any{s.Env.Organisation.ID.String(), stageSwitched}, &stage)
 		switch {
 		case stage == stageSwitched:
-			return errors.New("the database has moved to another ledger; run quorate join again if it was " +
-				"interrupted, and otherwise copy the sections organisation and ledger from the folder that has moved")
+			return errors.New("the database has moved to another ledger; run quorate join again if it was interrupted, and otherwise copy the sections organisation and ledger from the folder that has moved")
 		case found && cfg.Destination == nil:
 			return errors.New("the database is moving to another ledger; start this instance when quorate join is done")
 		case cfg.Destination == nil:
@@ -149,8 +147,7 @@ func (s *Service) checkKeyQuota(ctx context.Context) error {
 	if err := cmp.Or(countErr, err); err != nil || key.Line == nil || n <= min(key.Line.QuotaDay, key.Line.QuotaTotal) {
 		return err
 	}
-	return fmt.Errorf("the service key must publish up to %d certificates and devices again, which its quota does "+
-		"not allow; register a key with a higher --quota-day and --quota-total, and name it in ledger.service_key", n)
+	return fmt.Errorf("the service key must publish up to %d certificates and devices again, which its quota does not allow; register a key with a higher --quota-day and --quota-total, and name it in ledger.service_key", n)
 }
 
 // keyTerms returns the service key's terms on the old ledger, as far as the standard terms for an organisation with

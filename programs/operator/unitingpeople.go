@@ -46,8 +46,7 @@ func (s *Service) copyIdentities(ctx context.Context, there *mirror.Mirror) erro
 		return err
 	}
 	if slices.Contains(cfg.Disabled, "persons") { // The mirror then lacks the contracts, and would confirm nobody.
-		return input.Usage(fmt.Errorf(`the database has %d people and %d apps; take "persons" off "disabled" in `+
-			`quorate.json, and repeat the command`, subscribers, clients))
+		return input.Usage(fmt.Errorf(`the database has %d people and %d apps; take "persons" off "disabled" in quorate.json, and repeat the command`, subscribers, clients))
 	}
 	if credentials > 0 {
 		cfg.Destination.Left(fmt.Sprintf("the offline credentials (%d)", credentials),

@@ -41,8 +41,7 @@ func (p stepPath) locate(c db.Config) (db.Config, error) {
 		}
 		return c, err
 	}
-	return c, fmt.Errorf("the type %q is not badger, bbolt or postgresql; move this CA by files, "+
-		"as docs/guides/operator/moving.md shows", c.Type)
+	return c, fmt.Errorf("the type %q is not badger, bbolt or postgresql; move this CA by files, as docs/guides/operator/moving.md shows", c.Type)
 }
 
 func open(c db.Config) (*database, error) {

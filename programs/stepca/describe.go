@@ -139,8 +139,7 @@ func (r *Report) Describe() []string {
 
 // Summary returns one sentence with the counts.
 func (h *HandedBack) Summary() string {
-	return fmt.Sprintf("New at step-ca: %d certificates, %d revocations, %d deactivated ACME accounts and %d removed "+
-		"binding keys.", h.Certificates, h.Revocations, h.Accounts, h.Bindings)
+	return fmt.Sprintf("New at step-ca: %d certificates, %d revocations, %d deactivated ACME accounts and %d removed binding keys.", h.Certificates, h.Revocations, h.Accounts, h.Bindings)
 }
 
 // Describe returns the lines about what needs an admin's attention. They may have any characters.

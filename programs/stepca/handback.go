@@ -85,8 +85,7 @@ func HandBack(ctx context.Context, dir string, cfg *operator.Config, now func() 
 
 func (p stepPath) openForWriting(settings *db.Config) (*database, error) {
 	if settings == nil {
-		return nil, errors.New("step-ca has no database and so cannot refuse a revoked certificate; " +
-			"add db to ca.json, and start step-ca once")
+		return nil, errors.New("step-ca has no database and so cannot refuse a revoked certificate; add db to ca.json, and start step-ca once")
 	}
 	located, err := p.locate(*settings)
 	if err != nil {

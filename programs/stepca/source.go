@@ -103,8 +103,7 @@ func (p stepPath) readConfig() (*config.Config, error) {
 		err = fmt.Errorf("%s does not exist; give the directory that \"step path\" prints for the CA's user", file)
 	case err != nil:
 	case strings.EqualFold(cfg.AuthorityConfig.DeploymentType, "linked"):
-		err = fmt.Errorf("%s describes a linked CA, whose provisioners and certificates are at Smallstep; "+
-			"move it by files, as docs/guides/operator/moving.md shows", file)
+		err = fmt.Errorf("%s describes a linked CA, whose provisioners and certificates are at Smallstep; move it by files, as docs/guides/operator/moving.md shows", file)
 	case !cfg.AuthorityConfig.Options.Is(casapi.SoftCAS):
 		err = fmt.Errorf("%s describes a registration authority of the type %s; move the CA behind it instead", file,
 			cfg.AuthorityConfig.Type)

@@ -43,8 +43,7 @@ func Command(cmd *cobra.Command, root func() *cobra.Command, areas func() []Area
 				return err
 			}
 		} else if cfg.Service == nil {
-			return input.Usage(errors.New("there is no context; run quorate init or quorate context add, " +
-				"or pass --service, or --node and --policy"))
+			return input.Usage(errors.New("there is no context; run quorate init or quorate context add, or pass --service, or --node and --policy"))
 		}
 		return Serve(cmd, cfg)
 	}
@@ -102,8 +101,7 @@ func Serve(cmd *cobra.Command, cfg Config) (err error) {
 	defer end()
 	host := freshHost(ctx)
 	if host == "127.0.0.1" && port != 0 { // Another user could have prepared exactly this origin.
-		return input.Usage(fmt.Errorf("--port %d is unsafe here, because this computer cannot resolve names "+
-			"below localhost; leave the flag out", port))
+		return input.Usage(fmt.Errorf("--port %d is unsafe here, because this computer cannot resolve names below localhost; leave the flag out", port))
 	}
 	cfg.Address = fmt.Sprintf("%s:%d", host, portOf(listeners[0]))
 	s, err := New(ctx, cfg)

@@ -137,8 +137,7 @@ func example(s *scenarios.Stage, readings []byte, column string) []byte {
 	s.Equal("download", m.get(purchase, http.StatusOK), readings)
 	s.Equal("shares", fmt.Sprint(s.Call(recipient, Contract, "confirm", scenarios.Args{"purchase": "P1"})),
 		"[378 107 53]")
-	s.Narrate("op-two pays into escrow, downloads the file with its device certificate, and confirms. " +
-		"The shares are 378, 107 and 53.")
+	s.Narrate("op-two pays into escrow, downloads the file with its device certificate, and confirms. The shares are 378, 107 and 53.")
 	m.write("air", append(bytes.Clone(readings), "1,1,1\n"...))
 	m.refused(purchase, http.StatusConflict, altered)
 	m.write("air", readings)
@@ -174,8 +173,7 @@ func underConsent(m *market) {
 		Scope:   "location",
 		Subject: m.KeyID(person),
 	}, trips)
-	m.Narrate("Day 1: under a pseudonym, a subscriber lets op-two have their locations for a credit check, " +
-		"for 30 days.")
+	m.Narrate("Day 1: under a pseudonym, a subscriber lets op-two have their locations for a credit check, for 30 days.")
 	download := "/datasets/trips?purpose=credit&basis=consent&reference=" + id
 	m.SetTime(start.AddDate(0, 0, 9))
 	m.Equal("download", m.get(download, http.StatusOK), trips)
@@ -187,8 +185,7 @@ func underConsent(m *market) {
 	var provisions []struct{ Recipient, Purpose string }
 	m.Query(Contract, "provisions", scenarios.Args{"consent": id}, &provisions)
 	m.Equal("provisions", fmt.Sprint(provisions), "[{op-two credit}]")
-	m.Narrate("Day 12: the subscriber withdraws. Day 13: the download is refused. The audit lists one release " +
-		"under the consent.")
+	m.Narrate("Day 12: the subscriber withdraws. Day 13: the download is refused. The audit lists one release under the consent.")
 }
 
 func (m *market) provideCall(d *Dataset, purchase string) scenarios.Call {

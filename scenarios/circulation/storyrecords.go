@@ -141,25 +141,21 @@ func bySubject(m *market) {
 	consentAtTwo, askAtTwo := two.meets(alice)
 	clerk := m.NewKey()
 	m.appointQuerier(recipient, clerk)
-	m.Narrate("op-one and op-two each publish one digest for a table of many subscribers' locations. " +
-		"Each knows Alice under other pseudonyms.")
+	m.Narrate("op-one and op-two each publish one digest for a table of many subscribers' locations. Each knows Alice under other pseudonyms.")
 
 	q := Query{Subject: alice, Key: clerk, Organisation: recipient, Purpose: "credit",
 		Consents: []string{one.grant(consentAtOne), two.grant(consentAtTwo)}}
 	m.finds(q, both, "cells", "cells", "visits")
-	m.Narrate("With Alice's consents, a clerk of op-two asks both for her number. It gets 3 records, and checks each " +
-		"against its digest.")
+	m.Narrate("With Alice's consents, a clerk of op-two asks both for her number. It gets 3 records, and checks each against its digest.")
 	m.Call(owner, consent.Contract, "withdraw_grant", scenarios.Args{"id": q.Consents[0]}, consentAtOne)
 	m.finds(q, both, "visits")
 	q.Subject = bob
 	m.finds(q, both)
-	m.Narrate("Alice withdraws her consent at op-one, which then answers as for an unknown number. " +
-		"Both answer so for Bob.")
+	m.Narrate("Alice withdraws her consent at op-one, which then answers as for an unknown number. Both answer so for Bob.")
 	own := map[string]crypto.Signer{one.Name: askAtOne, two.Name: askAtTwo}
 	m.finds(Query{Subject: alice, Pseudonyms: own, Organisation: owner}, both, "cells", "cells", "visits")
 	m.finds(m.inquire(bob), both, "cells", "visits")
-	m.Narrate("Alice needs no consent to see her own records. Nor does the regulator for Bob's, once it has " +
-		"recorded its purpose.")
+	m.Narrate("Alice needs no consent to see her own records. Nor does the regulator for Bob's, once it has recorded its purpose.")
 	status, _ := one.server.Do(m.reader, "GET", "/datasets/cells?purpose=credit&basis=consent&reference="+
 		one.grant(consentAtOne), nil)
 	m.Equal("downloading a whole table", status, http.StatusForbidden)

@@ -22,8 +22,7 @@ func withWatermark(m *market, readings []byte, column string) {
 	m.Call(recipient, Contract, "buy", scenarios.Args{"id": "P-haze", "dataset": "haze"})
 	sold := m.get("/datasets/haze?purpose=research&basis=purchase&reference=P-haze", http.StatusOK)
 	m.Equal("the copies are equal", bytes.Equal(own, sold), false)
-	m.Narrate("op-one lists 1,000 readings whose values may be marked by 1. Its own planners and op-two each get " +
-		"their own copy.")
+	m.Narrate("op-one lists 1,000 readings whose values may be marked by 1. Its own planners and op-two each get their own copy.")
 
 	rows := slices.Collect(bytes.Lines(sold))
 	leak := bytes.Clone(rows[0])
@@ -38,8 +37,7 @@ func withWatermark(m *market, readings []byte, column string) {
 		got = append(got, fmt.Sprintf("%s: genuine %t, match %t", d.Recipient, d.Genuine, d.Score.Match))
 	}
 	m.Equal("the trace", got, []string{"op-one: genuine true, match false", "op-two: genuine true, match true"})
-	m.Narrate("Half of the rows leak, in another order. With op-one's key, the regulator derives both copies, " +
-		"and traces the leak to op-two's.")
+	m.Narrate("Half of the rows leak, in another order. With op-one's key, the regulator derives both copies, and traces the leak to op-two's.")
 }
 
 // approve has three members of the owner's staff approve a release for planning.

@@ -98,9 +98,8 @@ func newMeter(cli scenarios.CLI) *cobra.Command {
 		Long: `Add up a CSV file with the columns timestamp and value (bytes), and report each day's peak and
 off-peak bytes. A day can be reported only once, so the file must have all of its samples. Days that are already
 reported are skipped.`,
-		Example: "  quorate-scenarios cloud meter $ORDER traffic.csv --last-day 2030-01-31 --signer service.key " +
-			"--cosigner meter.key",
-		Args: cobra.ExactArgs(2),
+		Example: "  quorate-scenarios cloud meter $ORDER traffic.csv --last-day 2030-01-31 --signer service.key --cosigner meter.key",
+		Args:    cobra.ExactArgs(2),
 	}
 	first := cmd.Flags().String("first-day", "", "leave out the file's days before this one, such as 2030-01-01")
 	last := cmd.Flags().String("last-day", "", "leave out the file's days after this one")

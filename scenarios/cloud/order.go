@@ -83,8 +83,7 @@ func parseOrder(body []byte) (*order, error) {
 	}
 	return o, cmp.Or(
 		onlyFields("", o.document,
-			"category channel description externalId note notificationContact priority productOrderItem "+
-				"relatedParty requestedCompletionDate requestedInitialState requestedStartDate"),
+			"category channel description externalId note notificationContact priority productOrderItem relatedParty requestedCompletionDate requestedInitialState requestedStartDate"),
 		onlyFields("productOrderItem[0].", o.item, "action id note product productOrderItem quantity"),
 		onlyFields("productOrderItem[0].product.", product,
 			"description isBundle name productCharacteristic productSpecification"))

@@ -93,8 +93,7 @@ func example(s *scenarios.Stage, body []byte, days []Day, want Invoice) (answers
 	s.Check(err)
 	h := openShop(s, o.product)
 	defer h.startPortal("")()
-	s.Narrate("%s sells %q for 500 cents a day, plus 3 (peak) or 1 per million bytes. The portal of %s earns 5%%. "+
-		"These prices are sealed.", seller, o.product, portalOwner)
+	s.Narrate("%s sells %q for 500 cents a day, plus 3 (peak) or 1 per million bytes. The portal of %s earns 5%%. These prices are sealed.", seller, o.product, portalOwner)
 
 	start := s.NextDay()
 	s.SetTime(start.Add(time.Minute))
@@ -103,8 +102,7 @@ func example(s *scenarios.Stage, body []byte, days []Day, want Invoice) (answers
 	s.Call(seller, Contract, "confirm", scenarios.Args{"order": id, "meter": s.KeyID(h.sellerMeter)})
 	confirmed := h.request("GET", text(placed, "href"), nil, http.StatusOK)
 	s.Equal("states", []any{placed["state"], confirmed["state"]}, []any{"acknowledged", "completed"})
-	s.Narrate("Day 1: a customer posts a TMF622 order. The seller gets the sealed configuration, " +
-		"but not the customer's name, and confirms.")
+	s.Narrate("Day 1: a customer posts a TMF622 order. The seller gets the sealed configuration, but not the customer's name, and confirms.")
 
 	s.SetTime(start.AddDate(0, 0, 6))
 	s.Call(portalOwner, Contract, "change", scenarios.Args{"order": id, "quantity": 2}, s.ServiceKey(seller))
@@ -119,8 +117,7 @@ func example(s *scenarios.Stage, body []byte, days []Day, want Invoice) (answers
 	s.Check(err)
 	_, err = Report(s.Ctx, s.Ledger(portalOwner), id, faulty, h.portalMeter)
 	s.Check(err)
-	s.Narrate("Both meters report 14 days. The portal's meter counts only half on day 6, " +
-		"so that day is disputed and left out.")
+	s.Narrate("Both meters report 14 days. The portal's meter counts only half on day 6, so that day is disputed and left out.")
 
 	got, err := Bill(s.Ctx, s.Ledger(portalOwner), s.Sealer(portalOwner), id, start, start.AddDate(0, 0, 14))
 	s.Check(err)

@@ -24,8 +24,7 @@ type Alert struct {
 
 // String describes the alert in one sentence.
 func (a Alert) String() string {
-	return fmt.Sprintf("in the batch %q, %d of %d assets have had a fault, and the rest of the model suggests %.1f "+
-		"(corrected p = %.1g).", a.Batch, a.Failed, a.Assets, a.Expected, a.P)
+	return fmt.Sprintf("in the batch %q, %d of %d assets have had a fault, and the rest of the model suggests %.1f (corrected p = %.1g).", a.Batch, a.Failed, a.Assets, a.Expected, a.P)
 }
 
 // An exposure adds up some assets' time in service until their first faults. Later faults are left out because they

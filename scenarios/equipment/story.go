@@ -105,8 +105,7 @@ func play(s *scenarios.Stage, export []byte) {
 	start := s.NextMonth()
 	s.SetTime(start)
 	s.Submit("op-one", calls...)
-	s.Narrate("Next month an inspector and a terminal sign 12 inspections of 10 assets. " +
-		"The asset itself cosigns 9 of them.")
+	s.Narrate("Next month an inspector and a terminal sign 12 inspections of 10 assets. The asset itself cosigns 9 of them.")
 	for i, hours := range []time.Duration{2, 5} {
 		s.SetTime(start.Add(hours * time.Hour))
 		s.Call("op-one", name, "close", scenarios.Args{"asset": due[i].ID, "number": 1})

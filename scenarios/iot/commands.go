@@ -35,8 +35,7 @@ func commands(c scenarios.CLI) []*cobra.Command {
 quorate/results/NAME. Also keep the broker's access control list equal to the devices that the contract home allows.
 The bridge runs on the broker's machine until it is interrupted. See docs/guides/app/scenarios/iot.md for the
 broker's configuration.`,
-		Example: "  quorate-scenarios iot bridge --signer service.key --ca ca.pem --cert bridge.pem " +
-			"--key bridge.key \\\n" +
+		Example: "  quorate-scenarios iot bridge --signer service.key --ca ca.pem --cert bridge.pem --key bridge.key \\\n" +
 			"    --acl /var/lib/mosquitto/quorate.acl --pid-file /run/mosquitto/mosquitto.pid",
 	}
 	scenarios.DaemonFlags(cmd)

@@ -36,8 +36,7 @@ func playHome(s *scenarios.Stage) {
 	program := findMosquitto()
 	if consortium == nil || program == "" {
 		if program == "" {
-			s.Narrate("mosquitto is not installed, so the demo leaves out the MQTT broker, " +
-				"the bridge and the camera's messages.")
+			s.Narrate("mosquitto is not installed, so the demo leaves out the MQTT broker, the bridge and the camera's messages.")
 		}
 		h := newHousehold(s, s.Devices("op-one", 3))
 		s.Submit("op-one", h.quarantine())

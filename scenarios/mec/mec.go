@@ -53,8 +53,7 @@ func ParseSensors(data []byte) (readings []Reading, _ error) {
 	for _, row := range rows {
 		for title := range row.Fields {
 			if strings.Contains(title, "time") || strings.Contains(title, "date") {
-				return nil, scenarios.Row{Line: 1}.Errorf("readings count from now, so the column %.70q cannot be "+
-					"used; remove it", title)
+				return nil, scenarios.Row{Line: 1}.Errorf("readings count from now, so the column %.70q cannot be used; remove it", title)
 			}
 		}
 		r := Reading{row.Line, row.Fields["bay_id"], row.Fields["status"]}

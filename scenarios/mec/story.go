@@ -178,8 +178,7 @@ func play(s *scenarios.Stage, morning, afternoon []byte) {
 
 	drivers := t.book(at(11, 30), at(16, 30))
 	s.Equal("the escrow", t.total(drivers...)["booked"], -200_000)
-	s.Narrate("All 100 bays are booked from 11:30 to 16:30 at 300 an hour, with a deposit of 500. " +
-		"The escrow holds 200000 points.")
+	s.Narrate("All 100 bays are booked from 11:30 to 16:30 at 300 an hour, with a deposit of 500. The escrow holds 200000 points.")
 	s.Narrate("Twenty drivers bid for the first bay at the same moment, and one of them gets it.")
 	s.SetTime(at(11, 18))
 	t.replay(morning)

@@ -74,14 +74,12 @@ func story(s *scenarios.Stage) {
 	s.Equal("the differences", differences, []Difference{
 		{inbound, Traffic{json.Number(start.Format("200601")), "AAAT2", "AAAT1", "MOCEU"}, "", "6000", "5880", 200},
 	})
-	s.Narrate("Both seal their usage. op-two counts 5880 units of MOC EU where op-one counts 6000, " +
-		"which is listed at 200 bp.")
+	s.Narrate("Both seal their usage. op-two counts 5880 units of MOC EU where op-one counts 6000, which is listed at 200 bp.")
 
 	s.Revoke(one.Signatories[1].(*scenarios.Device))
 	err = s.Refused(reason.NotASigner, "op-one", one.call("acknowledge", scenarios.Args{"version": 1}))
 	one.Signatories = one.Signatories[:1]
-	s.Narrate("One signatory's certificate is revoked. The tariff remains valid, but that signatory's next call "+
-		"is refused: %v", err)
+	s.Narrate("One signatory's certificate is revoked. The tariff remains valid, but that signatory's next call is refused: %v", err)
 
 	r, err := one.Settle(s.Ctx, false)
 	s.Check(err)

@@ -126,8 +126,7 @@ func story(s *scenarios.Stage) {
 func example(s *scenarios.Stage, m messages, observe func(kind string, answer []byte)) {
 	day := s.NextDay()
 	openMarket(s, day, span(day.Add(10*time.Hour), 4*time.Hour))
-	s.Narrate("op-one offers 3620-3640 MHz in Kansas at 120 cents per MHz-hour. op-two leases 3620-3630 MHz " +
-		"for 10:00-14:00.")
+	s.Narrate("op-one offers 3620-3640 MHz in Kansas at 120 cents per MHz-hour. op-two leases 3620-3630 MHz for 10:00-14:00.")
 	server, radios := startSAS(s, 3, observe)
 	defer server.Close()
 	near, far, stolen := radios[0], radios[1], radios[2]
@@ -137,8 +136,7 @@ func example(s *scenarios.Stage, m messages, observe func(kind string, answer []
 	granted := near.send("grant", m.leased, codeSuccess).GrantID
 	s.Equal("transmit time", near.heartbeat(granted, codeSuccess).TransmitExpireTime,
 		timestamp(day.Add(10*time.Hour).Unix()+240))
-	s.Narrate("10:00  A radio of op-two registers over mutual TLS, gets its grant (code 0), " +
-		"and may transmit for 240 seconds.")
+	s.Narrate("10:00  A radio of op-two registers over mutual TLS, gets its grant (code 0), and may transmit for 240 seconds.")
 	near.send("grant", m.unleased, codeInterference)
 	far.send("registration", m.outside, codeSuccess)
 	far.send("grant", m.leased, codeInterference)
@@ -154,8 +152,7 @@ func example(s *scenarios.Stage, m messages, observe func(kind string, answer []
 	s.SetTime(day.Add(12*time.Hour + 20*time.Minute + 20*time.Second))
 	s.Equal("charge", fmt.Sprint(s.Call("op-two", Contract, "end", scenarios.Args{"lease": "morning"})), "3305")
 	near.heartbeat(granted, codeTerminated)
-	s.Narrate("12:20  op-two ends the lease and owes 3,305 cents, which includes a quarter of the price of the rest. " +
-		"Its radio must stop (500).")
+	s.Narrate("12:20  op-two ends the lease and owes 3,305 cents, which includes a quarter of the price of the rest. Its radio must stop (500).")
 
 	s.Equal("charge",
 		fmt.Sprint(s.Submit("op-one", lease("evening", "B", 3660, 3680, span(day.Add(18*time.Hour), time.Hour)))),
@@ -167,8 +164,7 @@ func example(s *scenarios.Stage, m messages, observe func(kind string, answer []
 		"month": day.Format("2006-01"),
 	}, &statement)
 	s.Equal("net", statement.Net, 1405)
-	s.Narrate("op-one leases 20 MHz of op-two for an hour at 95, for 1,900 cents. The month's statement: " +
-		"op-two pays 1,405 net.")
+	s.Narrate("op-one leases 20 MHz of op-two for an hour at 95, for 1,900 cents. The month's statement: op-two pays 1,405 net.")
 	visit(s, near, day.Add(18*time.Hour))
 }
 
@@ -183,8 +179,7 @@ func visit(s *scenarios.Stage, radio *cbsd, until time.Time) {
 		"mhz": []any{3660, 3665}, "expires": until.Unix()}, user)
 	s.Equal("charge", fmt.Sprint(charge), "475")
 	granted := radio.send("grant", grantRequest(3660, 3665, 10), codeSuccess).GrantID
-	s.Narrate("       The user signs a request for 5 MHz of op-two's band. op-two admits them, " +
-		"and op-one owes 475 cents.")
+	s.Narrate("       The user signs a request for 5 MHz of op-two's band. op-two admits them, and op-one owes 475 cents.")
 	s.Withdraw("op-one", Contract, "user", user)
 	radio.heartbeat(granted, codeTerminated)
 	s.Narrate("       op-one withdraws the key. The radio that serves the user must stop (500).")

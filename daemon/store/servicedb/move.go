@@ -64,8 +64,7 @@ func move(ctx context.Context, path, to string, schema fs.FS) (moved Moved, err 
 // be found and removed.
 func parseTarget(to string) (*pgx.ConnConfig, error) {
 	malformed := reason.New(reason.DatabaseNotMoved,
-		"the target is not a URL like postgres://USER:PASSWORD@HOST/DATABASE; "+
-			"percent-encode the special characters in its password, and check its options")
+		"the target is not a URL like postgres://USER:PASSWORD@HOST/DATABASE; percent-encode the special characters in its password, and check its options")
 	// An @ after the host means that an unescaped /, ? or # has made a part of the password look like something else.
 	u, err := url.Parse(to)
 	if err != nil || !IsPostgres(to) || strings.Contains(u.EscapedPath()+u.RawQuery+u.Fragment, "@") {

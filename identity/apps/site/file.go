@@ -74,8 +74,7 @@ func (f *File) lacks(want File) string {
 	if !slices.Contains(f.Apps, entry) {
 		if i := slices.IndexFunc(f.Apps, func(e Entry) bool { return e.ID == entry.ID }); i >= 0 {
 			e := f.Apps[i]
-			return fmt.Sprintf("lists the app with the operator %.64q, the name %.100q and the kind %.20q, "+
-				"but needs %q, %q and %q",
+			return fmt.Sprintf("lists the app with the operator %.64q, the name %.100q and the kind %.20q, but needs %q, %q and %q",
 				e.Operator, e.Name, e.Kind, entry.Operator, entry.Name, entry.Kind)
 		}
 		return "does not list the client id " + entry.ID

@@ -39,8 +39,7 @@ func changeableAppFlags(cmd *cobra.Command, r *oidc.Registration) {
 		"let the app check any of your numbers for a SIM swap, without the person's consent")
 	cmd.Flags().BoolVar(&r.Exempt, "exempt", false,
 		"let your own subscribers sign in although the app's site serves no list of apps")
-	cmd.Flags().StringArrayVar(&r.Operators, "operator", nil, "admit only your own subscribers and this operator's; "+
-		"may be repeated (default: "+oidc.RangeHolders+", which is every operator with a number range)")
+	cmd.Flags().StringArrayVar(&r.Operators, "operator", nil, "admit only your own subscribers and this operator's; may be repeated (default: "+oidc.RangeHolders+", which is every operator with a number range)")
 	cmd.Flags().StringVar(&r.Group, "group", "", "admit only your own subscribers who are in this group")
 	cmd.Flags().StringVar(&r.IDTokenAlg, "id-token-alg", "",
 		"the signature algorithm of ID tokens: RS256, the default, or ES256")
@@ -98,8 +97,7 @@ origin and sector cannot change: register another app with the same sector.
 ` + cli.ListHelp,
 		Example: "  quorate app update $CLIENT_ID --redirect https://shop.example/callback --ciba=false"}
 	changeableAppFlags(cmd, &r)
-	cmd.Flag("operator").Usage = "also admit this operator's subscribers; may be repeated. To admit only those, " +
-		"remove " + oidc.RangeHolders
+	cmd.Flag("operator").Usage = "also admit this operator's subscribers; may be repeated. To admit only those, remove " + oidc.RangeHolders
 	cli.RemoveFlags(cmd, "redirect", "post-logout-redirect", "operator")
 	return cli.AdminCommand(cmd, func(ctx context.Context, api *admin.Client, args []string) (oidc.Client, error) {
 		var old oidc.Client

@@ -165,9 +165,8 @@ text of the QR code. With - as FILE, the command reads one line from standard in
 The exit code is 0 if the presentation is valid, 1 if it is refused, and 3 if the issuer's proof is older than
 --max-age. A valid presentation can disclose age_over_18=false or nothing at all, so name the claims that you need
 with --require.`,
-		Example: "  quorate app credential verify shown.txt --issuers issuers.json --nonces gate-7.nonces " +
-			"--audience gate-7 --require age_over_18=true",
-		Args: cobra.ExactArgs(1),
+		Example: "  quorate app credential verify shown.txt --issuers issuers.json --nonces gate-7.nonces --audience gate-7 --require age_over_18=true",
+		Args:    cobra.ExactArgs(1),
 	}
 	offline.Flags(cmd)
 	file := cmd.Flags().String("issuers", "", "the issuers' keys and status lists, from quorate app credential fetch")

@@ -270,9 +270,8 @@ func newAuditClear() *cobra.Command {
 		Short: "Clear an alarm that you have investigated",
 		Long: `Clear an alarm by its number. An alarm about misbehaviour, such as conflicting histories or an invalid
 entry, stays open until a person has investigated it. The report keeps the alarm, its evidence and your explanation.`,
-		Example: `  quorate audit clear --dir copy --why "member ca-b was restored from a backup, ` +
-			`see its letter of 3 May" 4`,
-		Args: cobra.ExactArgs(1),
+		Example: `  quorate audit clear --dir copy --why "member ca-b was restored from a backup, see its letter of 3 May" 4`,
+		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "directory of the copy")
 	cmd.Flags().StringVar(&why, "why", "", "why the alarm is settled, for readers of the report")

@@ -56,8 +56,7 @@ func reportText(r *audit.Report) []byte {
 		n    uint64
 		what string
 	}{
-		{c.Blocks, "blocks applied to the auditor's copy of the state, with status root, payload hash and proposer's " +
-			"signature verified"},
+		{c.Blocks, "blocks applied to the auditor's copy of the state, with status root, payload hash and proposer's signature verified"},
 		{c.Transactions, "transactions revalidated: format, expiry, replay, signers and signatures"},
 		{c.Operations,
 			"accepted operations revalidated by the rules at their height, with their effects compared byte by byte"},
@@ -176,8 +175,7 @@ func decision(e wire.Event, names map[uint64]string, name func(id string) string
 	}
 	switch {
 	case e.Opening != nil && !e.Opening.Misdated.IsZero():
-		return fmt.Sprintf("the only member reset its clock, and log %d continues from height %d; earlier checkpoints "+
-			"are dated ahead, and the last block has the date %s",
+		return fmt.Sprintf("the only member reset its clock, and log %d continues from height %d; earlier checkpoints are dated ahead, and the last block has the date %s",
 			e.Opening.Log, e.Opening.Height, e.Opening.Misdated.Format(time.RFC3339))
 	case e.Opening != nil:
 		return fmt.Sprintf("log %d was sealed by %d members, and log %d continues from height %d",

@@ -57,8 +57,7 @@ func newToken() *cobra.Command {
 		Short: "Issue a token with which a network function proves its instance id",
 		Long: `Issue the token that answers a tkauth-01 challenge (3GPP TS 33.310 Annex J). It is valid for 15
 minutes, for one NF instance and one ACME account key. See docs/guides/operator/acme.md.`,
-		Example: "  quorate authority acme token --nf-instance-id 4ace9d34-2c69-4f99-92d5-a73a3fe8e23b --nf-type AMF " +
-			"--thumbprint \"$FP\"",
+		Example: "  quorate authority acme token --nf-instance-id 4ace9d34-2c69-4f99-92d5-a73a3fe8e23b --nf-type AMF --thumbprint \"$FP\"",
 	}
 	cmd.Flags().StringVar(&req.NFInstanceID, "nf-instance-id", "", "UUID of the network function")
 	cmd.Flags().StringSliceVar(&req.NFTypes, "nf-type", nil,

@@ -154,8 +154,7 @@ still get a new one.`,
 		Args:    cobra.ExactArgs(1),
 	}
 	why := cmd.Flags().String("reason", "unspecified",
-		"RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, "+
-			"privilegeWithdrawn")
+		"RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	var in operator.CertificateRevocation
 	issuerIDFlag(cmd, &in.SerialRequest)
 	cli.Irreversible(cmd, "This revokes the certificate ARGS permanently.")

@@ -180,8 +180,7 @@ func changeCRLs(f *pflag.FlagSet, old []string) ([]string, error) {
 	case err != nil || slices.Equal(urls, []string{chainCRLs}):
 		return nil, err
 	case slices.Contains(urls, chainCRLs):
-		return nil, input.Usage(errors.New("the service follows either the CRLs in the devices' chains or a list of " +
-			"URLs; remove one of them, such as with --remove-crl " + chainCRLs))
+		return nil, input.Usage(errors.New("the service follows either the CRLs in the devices' chains or a list of URLs; remove one of them, such as with --remove-crl " + chainCRLs))
 	case len(urls) == 0:
 		return []string{foreign.NoCRL}, nil
 	}

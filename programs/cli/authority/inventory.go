@@ -120,9 +120,8 @@ func newInventoryUpdate() *cobra.Command {
 		Long: `Change or add the row of a device. A device whose row has no DNS name gets one in the device domain.
 
 ` + cli.ListHelp,
-		Args: cobra.MinimumNArgs(1),
-		Example: "  quorate authority inventory update --service admin.json acme-cells/ACME-000001 " +
-			"--dns cell-1.op-one.example zone=east",
+		Args:    cobra.MinimumNArgs(1),
+		Example: "  quorate authority inventory update --service admin.json acme-cells/ACME-000001 --dns cell-1.op-one.example zone=east",
 	}
 	template := cmd.Flags().String("template", "",
 		"the device's template, or an empty string for the default of its profile")

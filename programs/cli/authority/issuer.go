@@ -95,8 +95,7 @@ path length, name constraints or expiry forbid.
 
 Have the root sign the request with "quorate authority root sign" or with your own CA software. Then run "quorate
 authority issuer add".`,
-		Example: `  quorate authority issuer request --config svc/quorate.json --key svc/state/ca-2.key ` +
-			`--name "Issuing CA 2" --out ca-2.csr
+		Example: `  quorate authority issuer request --config svc/quorate.json --key svc/state/ca-2.key --name "Issuing CA 2" --out ca-2.csr
   quorate authority issuer request --config svc/quorate.json --key svc/state/ca.key \
     --chain svc/state/chain.pem --out ca-2.csr`,
 	}

@@ -157,8 +157,7 @@ func newRootSign() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sign --root FILE --root-key KEY --http-url URL --out FILE REQUEST",
 		Short: "Sign a new issuing CA, on the offline machine",
-		Long: `Sign the request from "quorate authority issuer request", ` +
-			`and write the chain for "quorate authority issuer add".`,
+		Long:  `Sign the request from "quorate authority issuer request", and write the chain for "quorate authority issuer add".`,
 		Example: `  quorate authority root sign --root root.pem --root-key root.key \
     --http-url http://ca.op-one.example:8080 \
     --out ca-2.pem ca-2.csr`,
@@ -314,8 +313,7 @@ func chooseReplacement(old *offlineRoot, name string, valid time.Duration, force
 	case !cannotCertify:
 		return nil, err
 	case !force:
-		return nil, fmt.Errorf("%w; add --force to create a new root without cross-certificates, "+
-			"which you must give to every client", err)
+		return nil, fmt.Errorf("%w; add --force to create a new root without cross-certificates, which you must give to every client", err)
 	case old.dryRun:
 		return nil, errDryRun
 	}

@@ -223,8 +223,7 @@ func (r *restored) aboutFiles() (lines []string) {
 		lines = append(lines, "Warning: "+strings.ReplaceAll(r.contextErr.Error(), "\n", ": "))
 	}
 	if r.Context != "" && r.nodeOnly {
-		lines = append(lines, "The context "+r.Context+" works with the node, but no backup has an admin file for "+
-			"the service. Once the daemon runs, get one:",
+		lines = append(lines, "The context "+r.Context+" works with the node, but no backup has an admin file for the service. Once the daemon runs, get one:",
 			"  quorate serve admin recover NAME --config "+r.config+" --out admin.json",
 			"  export QUORATE_SERVICE=admin.json")
 	} else if r.Context != "" {
@@ -245,8 +244,7 @@ func (r *restored) aboutFiles() (lines []string) {
 func (r *restored) aboutModules() (lines []string) {
 	for i, uri := range r.Modules {
 		if i == 0 {
-			lines = append(lines, "The daemon will use these modules or agents. The restore has not, so it has "+
-				"checked no key. Start only if they are yours:")
+			lines = append(lines, "The daemon will use these modules or agents. The restore has not, so it has checked no key. Start only if they are yours:")
 		}
 		lines = append(lines, fmt.Sprintf("  %q", uri))
 	}

@@ -51,8 +51,7 @@ func (p *pinning) digestFlag(cmd *cobra.Command) {
 func (p *pinning) withPinned(path string, use func(*batch.File) error) error {
 	return withBatch(path, func(f *batch.File) error {
 		if got := fmt.Sprintf("%x", f.Digest()); p.digest != "" && !strings.EqualFold(got, p.digest) {
-			return reason.New(reason.BadBatchFile, "%s has changed: it now has %s of batch %s, and the digest %s; "+
-				"review it again", path, cli.Count(f.Len(), "certificate"), f.ID(), got)
+			return reason.New(reason.BadBatchFile, "%s has changed: it now has %s of batch %s, and the digest %s; review it again", path, cli.Count(f.Len(), "certificate"), f.ID(), got)
 		}
 		return use(f)
 	})

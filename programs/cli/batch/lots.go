@@ -224,8 +224,7 @@ func (a *approving) recallAll(r *report, f *batch.File, id ledger.BatchID, why u
 	}
 	cfg := batch.RecallConfig{Client: s.Client, Reason: why, Outside: &id, Owner: owner}
 	if err := recallOutside(s, r, f, cfg); err != nil {
-		return fmt.Errorf("the revocation of batch %s is signed, but it misses what was published outside the batch; "+
-			"revoke those serials with --csv or --range: %w", id, err)
+		return fmt.Errorf("the revocation of batch %s is signed, but it misses what was published outside the batch; revoke those serials with --csv or --range: %w", id, err)
 	}
 	return err
 }

@@ -103,8 +103,7 @@ func (s *submitting) confirm(cmd *cobra.Command, f *batch.File, name string) err
 	if s.dryRun {
 		return nil
 	}
-	return cli.Confirm(cmd, "This publishes the %d certificates of %s for %s. "+
-		"A certificate can be revoked later, but never removed from the log.", f.Len(), name, f.Organisation())
+	return cli.Confirm(cmd, "This publishes the %d certificates of %s for %s. A certificate can be revoked later, but never removed from the log.", f.Len(), name, f.Organisation())
 }
 
 func (s *submitting) run(r *report, f *batch.File, name string) error {
@@ -174,8 +173,7 @@ SERIAL.pem.tlog-proof for each serial, as "quorate cert verify" expects them. Th
 				return input.Usage(errors.New("several serials need --out"))
 			}
 			if dir == "" && cli.WantsJSON(cmd) {
-				return input.Usage(errors.New("--json needs --out, because without it the command prints the " +
-					"receipt itself"))
+				return input.Usage(errors.New("--json needs --out, because without it the command prints the receipt itself"))
 			}
 			return extract(cmd, path, dir, serials, emit)
 		}, cli.ShowSummary)

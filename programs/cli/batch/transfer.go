@@ -30,8 +30,7 @@ type transferring struct {
 func newTransfer() *cobra.Command {
 	var t transferring
 	cmd := &cobra.Command{
-		Use: "transfer --to ORG --signer KEY... --offer FILE [--to-service-key] [--csv FILE | --range FIRST..LAST] " +
-			"[--dry-run] BATCH",
+		Use:   "transfer --to ORG --signer KEY... --offer FILE [--to-service-key] [--csv FILE | --range FIRST..LAST] [--dry-run] BATCH",
 		Short: "Offer the devices of a batch to another organisation",
 		Long: `Write one offer file for all devices of a batch, signed by the admins of the organisation that holds
 them. The recipient completes the transfer with "quorate batch accept". A device that is not published, not good or
@@ -40,9 +39,8 @@ offered.
 
 An offer fixes its signers. By default the first admin keys of both sides must sign. Each admin can sign separately with
 "quorate sign".`,
-		Example: "  quorate batch transfer --to op-one --to-service-key --signer admin-1.key --signer admin-2.key " +
-			"--offer lot.offer lot.batch",
-		Args: cobra.ExactArgs(1),
+		Example: "  quorate batch transfer --to op-one --to-service-key --signer admin-1.key --signer admin-2.key --offer lot.offer lot.batch",
+		Args:    cobra.ExactArgs(1),
 	}
 	t.approvalFlags(cmd)
 	t.listFlags(cmd)

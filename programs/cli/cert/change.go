@@ -62,8 +62,7 @@ func newChange(verb string, action ledger.Action, short string) *cobra.Command {
 		more = revokeDeviceHelp
 		scope := cmd.Flags().Lookup("scope")
 		scope.Usage, scope.DefValue = scope.Usage+" (default: key for a device, and otherwise certificate)", ""
-		cmd.Flags().StringVar(&x.reason, "reason", "unspecified", "RFC 5280 reason: unspecified, keyCompromise, "+
-			"affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
+		cmd.Flags().StringVar(&x.reason, "reason", "unspecified", "RFC 5280 reason: unspecified, keyCompromise, affiliationChanged, superseded, cessationOfOperation, privilegeWithdrawn")
 	}
 	if action != ledger.Resume {
 		more += advanceHelp
@@ -121,8 +120,7 @@ func (x *changing) revokeOwnKey(cmd *cobra.Command) error {
 	}
 	if len(r.Signers) != 1 || r.Offer != "" || f.Changed("reason") && x.reason != "keyCompromise" ||
 		f.Changed("scope") && x.scope != "key" {
-		return input.Usage(errors.New("a certificate is missing; to revoke a compromised key without one, give one " +
-			"--signer, and no --offer, --reason or --scope"))
+		return input.Usage(errors.New("a certificate is missing; to revoke a compromised key without one, give one --signer, and no --offer, --reason or --scope"))
 	}
 	err := cli.Confirm(cmd, "This revokes the key %s as compromised, with all its certificates.",
 		keystore.Redact(r.Signers[0]))

@@ -215,8 +215,7 @@ func (x *changing) batch(ctx context.Context, t *cli.Tally, items []client.Item)
 		}
 	}
 	if len(changes) > 1 && slices.ContainsFunc(changes, func(c client.StatusChange) bool { return c.SPKI != nil }) {
-		return input.Usage(errors.New("a --signer is the key of one of the certificates, and can sign only for that " +
-			"one; change it in a separate command"))
+		return input.Usage(errors.New("a --signer is the key of one of the certificates, and can sign only for that one; change it in a separate command"))
 	}
 	if len(changes) > 0 {
 		all, err := x.submit(ctx, changes...)

@@ -95,9 +95,7 @@ func revokeKey(cmd *cobra.Command, r *cli.Remote, path string, asJSON bool) erro
 		}
 	}
 	if reported {
-		fmt.Fprintln(cmd.ErrOrStderr(), "quorate: a node reports that the key is revoked. "+
-			"Exit code 3 means that this is unverified; run the command again with --policy FILE to verify it, "+
-			"and to check whether the device has moved to another key")
+		fmt.Fprintln(cmd.ErrOrStderr(), "quorate: a node reports that the key is revoked. Exit code 3 means that this is unverified; run the command again with --policy FILE to verify it, and to check whether the device has moved to another key")
 		return cli.Exit(cli.ExitUnknown)
 	}
 	if err := cmd.Context().Err(); err != nil {

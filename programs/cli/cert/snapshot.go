@@ -118,8 +118,7 @@ func newSnapshotVerify() *cobra.Command {
 	var asJSON bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
-		Use: "verify --policy FILE [--member-sets FILE] " +
-			"SNAPSHOT [CERT... | DIR... | -] [--receipts DIR] [--max-age 24h] [--json]",
+		Use:   "verify --policy FILE [--member-sets FILE] SNAPSHOT [CERT... | DIR... | -] [--receipts DIR] [--max-age 24h] [--json]",
 		Short: "Verify a snapshot offline, and check certificates against it",
 		Long: `Verify a snapshot offline, and print the status of each certificate and then the totals. Each
 certificate needs its receipt, which is read from CERT.tlog-proof. With --receipts it is read from DIR/<SHA-256 of

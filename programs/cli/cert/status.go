@@ -56,8 +56,7 @@ func newStatus() *cobra.Command {
 	var newest, asJSON bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
-		Use: "status --node URL --policy FILE [--save FILE] [--save-receipt " +
-			"FILE] [--good FILE] [--max-age 10m] [--newest] [--json] CERT | CERT... | DIR... | -",
+		Use:   "status --node URL --policy FILE [--save FILE] [--save-receipt FILE] [--good FILE] [--max-age 10m] [--newest] [--json] CERT | CERT... | DIR... | -",
 		Short: "Check whether certificates are good, suspended or revoked",
 		Long: `Ask the nodes for the status of a certificate, and verify the proof. The result is good, suspended or
 revoked, with the time and reason of the last change.

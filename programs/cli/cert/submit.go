@@ -48,8 +48,7 @@ func newSubmit() *cobra.Command {
 	var countersigners []string
 	var dryRun, whole, allowUnreadable bool
 	cmd := &cobra.Command{
-		Use: "submit --node URL --policy FILE --signer KEY [--ca CACERT] [--profile small-cell] [--dry-run] " +
-			"[--all-or-nothing] CERT... | - --out DIR",
+		Use:   "submit --node URL --policy FILE --signer KEY [--ca CACERT] [--profile small-cell] [--dry-run] [--all-or-nothing] CERT... | - --out DIR",
 		Short: "Publish certificates and check the receipts",
 		Long: `Publish certificates. The command groups them into transactions of at most 480 KiB, signs those with
 the line key, and returns when all are published. Up to four transactions are in progress at a time, so of two
@@ -156,8 +155,7 @@ func (s *submission) run(cmd *cobra.Command, files []string, outDir string) erro
 	}
 	if slices.Contains(files, "-") {
 		if len(files) != 1 {
-			return input.Usage(errors.New("- cannot be combined with files, because a stream is sent without " +
-				"checking all of it first"))
+			return input.Usage(errors.New("- cannot be combined with files, because a stream is sent without checking all of it first"))
 		}
 		if err := cli.Given(cmd, "out"); err != nil && !s.dryRun {
 			return err
@@ -181,8 +179,7 @@ func (s *submission) run(cmd *cobra.Command, files []string, outDir string) erro
 		return s.explainUnregistered(err)
 	}
 	if s.dryRun && sent > 1 {
-		fmt.Fprintf(s.warn, "quorate: the dry run validated %d transactions separately, "+
-			"so it does not count the quotas and names that they would take from each other\n", sent)
+		fmt.Fprintf(s.warn, "quorate: the dry run validated %d transactions separately, so it does not count the quotas and names that they would take from each other\n", sent)
 	}
 	if s.refused {
 		return cli.Exit(cli.ExitNo)

@@ -42,8 +42,7 @@ func (x *changing) resolveDevices(ctx context.Context, args []string, notes io.W
 			cli.PrintLine(notes, "%s: using the device's key %s, with all its certificates",
 				arg, history.Keys[len(history.Keys)-1])
 			if x.change.Action == ledger.Revoke {
-				cli.PrintLine(notes, "%s: the revocation also covers its activation and operator certificates, "+
-					"and blocklists the key permanently", arg)
+				cli.PrintLine(notes, "%s: the revocation also covers its activation and operator certificates, and blocklists the key permanently", arg)
 			}
 		}
 	}

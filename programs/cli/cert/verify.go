@@ -22,8 +22,7 @@ func newVerify() *cobra.Command {
 	var publishedOnly, asJSON bool
 	var maxAge time.Duration
 	cmd := &cobra.Command{
-		Use: "verify --policy FILE [--receipt FILE] " +
-			"[--status-proof FILE | --published-only] [--member-sets FILE] [--max-age 24h] [--json] CERT",
+		Use:   "verify --policy FILE [--receipt FILE] [--status-proof FILE | --published-only] [--member-sets FILE] [--max-age 24h] [--json] CERT",
 		Short: "Verify a certificate's receipt and status proof offline",
 		Long: `Verify offline that a certificate was published. The receipt is read from CERT.tlog-proof, where
 quorate cert submit writes it, unless --receipt names another file. With --status-proof, also verify that the
@@ -109,8 +108,7 @@ func certificateAndReceipt(
 	case proof == nil:
 		receipt = cli.ReceiptBeside(client.Item{Name: arg})
 		if proof, err = input.ReadSmall(receipt, input.MaxProofFile); errors.Is(err, fs.ErrNotExist) {
-			err = input.Usage(fmt.Errorf("there is no receipt at %s; pass --receipt, "+
-				"or get one with quorate cert status --save-receipt", receipt))
+			err = input.Usage(fmt.Errorf("there is no receipt at %s; pass --receipt, or get one with quorate cert status --save-receipt", receipt))
 		}
 	}
 	return der, proof, owner, err
@@ -150,6 +148,5 @@ func withMemberSetHint(err error) error {
 	if c, _ := reason.CodeOf(err); c != reason.QuorumNotReached && c != reason.NoLogSignature {
 		return err
 	}
-	return fmt.Errorf("%w. If the proof is newer than the trust policy, run quorate policy update or pass "+
-		"--member-sets. If it is older, run quorate cert status --save-receipt", err)
+	return fmt.Errorf("%w. If the proof is newer than the trust policy, run quorate policy update or pass --member-sets. If it is older, run quorate cert status --save-receipt", err)
 }

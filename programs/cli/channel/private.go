@@ -103,9 +103,8 @@ can be appointed to roles.
 
 The channel's members relay the device's suspension or revocation within seconds. If none of them reaches the main
 channel for 12 hours, the device lapses until one does. --withdraw takes back the organisation's own imports.`,
-		Example: "  quorate channel import --policy b2b/policy --reader service.key " +
-			"--main-node http://127.0.0.1:8440 --signer service.key cert.pem",
-		Args: cobra.MinimumNArgs(1),
+		Example: "  quorate channel import --policy b2b/policy --reader service.key --main-node http://127.0.0.1:8440 --signer service.key cert.pem",
+		Args:    cobra.MinimumNArgs(1),
 	}
 	cmd.Flags().StringSliceVar(&main.Nodes, "main-node", nil, "URL of a node of the main channel; may be repeated")
 	cmd.Flags().StringVar(&main.Channel, "main-channel", "main", "name of the main channel")

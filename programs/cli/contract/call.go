@@ -214,8 +214,7 @@ func (s *session) callMany(caller *client.Caller, path string) error {
 			done++
 		}
 		if err != nil {
-			return fmt.Errorf("no result from line %d on; check the contract's history before you repeat "+
-				"those calls: %w", lines[done], err)
+			return fmt.Errorf("no result from line %d on; check the contract's history before you repeat those calls: %w", lines[done], err)
 		}
 	}
 	fmt.Fprintf(s.cmd.ErrOrStderr(), "%d accepted, %d refused\n", len(calls)-refused, refused)

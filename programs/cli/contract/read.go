@@ -158,10 +158,9 @@ func newGet() *cobra.Command {
 func newHistory() *cobra.Command {
 	var business string
 	cmd := &cobra.Command{
-		Use:   "history CONTRACT (KEY | --business ID)",
-		Short: "List the values of a key, or the calls with a business id",
-		Long: "List the values of a key, newest first, or the accepted calls with a business id, oldest first. " +
-			"Each is verified.",
+		Use:     "history CONTRACT (KEY | --business ID)",
+		Short:   "List the values of a key, or the calls with a business id",
+		Long:    "List the values of a key, newest first, or the accepted calls with a business id, oldest first. Each is verified.",
 		Example: "  quorate contract history parking bay/12\n  quorate contract history parking --business B-17",
 		Args:    cobra.RangeArgs(1, 2),
 	}

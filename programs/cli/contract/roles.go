@@ -75,8 +75,7 @@ func newAppoint() *cobra.Command {
 organisation. Each KEY is a key id, a public key file, a device's certificate, or a device as ORG/SERIAL or as a DID.
 The organisation's admins sign. For bare keys, a service key that may call the contract and has the right appoint may
 sign instead.`,
-		Example: "  quorate contract appoint parking sensor.pem --role sensor --role-scope bay-12 " +
-			"--signer admin-1.key --signer admin-2.key",
+		Example: "  quorate contract appoint parking sensor.pem --role sensor --role-scope bay-12 --signer admin-1.key --signer admin-2.key",
 	})
 }
 
@@ -87,8 +86,7 @@ func newWithdraw() *cobra.Command {
 		Long: `Withdraw roles that the signers' organisation has given. Without --role, all of them end. Without
 --role-scope, the role ends in every scope. Keys and signers are those of "quorate contract appoint". The
 organisation's own service keys need --role.`,
-		Example: "  quorate contract withdraw parking sensor.pem --role sensor --signer admin-1.key " +
-			"--signer admin-2.key",
+		Example: "  quorate contract withdraw parking sensor.pem --role sensor --signer admin-1.key --signer admin-2.key",
 	}))
 }
 
@@ -150,8 +148,7 @@ func checkNotOwnService(s *signing.Session, a ledger.Appoint) error {
 	var k record.RegisteredKey
 	found, err := record.GetterOf(s.Ctx, s.Client).Into(record.KindRegistry, a.Key[:], &k)
 	if found && k.Owner == a.Organisation && k.Line != nil {
-		return input.Usage(fmt.Errorf("key %x is your own service key, which may need its roles; name one with "+
-			"--role (see quorate contract roles)", a.Key))
+		return input.Usage(fmt.Errorf("key %x is your own service key, which may need its roles; name one with --role (see quorate contract roles)", a.Key))
 	}
 	return err
 }

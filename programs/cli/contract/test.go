@@ -84,8 +84,7 @@ func newNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new FILE",
 		Short: "Write a commented example contract to start from",
-		Long: "Write a contract that books parking bays, with comments. Its tests go to a second file, " +
-			"such as parking_test.star\n" +
+		Long: "Write a contract that books parking bays, with comments. Its tests go to a second file, such as parking_test.star\n" +
 			"for parking.star. An existing file is never replaced.",
 		Example: "  quorate contract new parking.star",
 		Args:    cobra.ExactArgs(1),

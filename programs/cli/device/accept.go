@@ -22,9 +22,8 @@ no signature is missing then, the offer is submitted. Otherwise the signatures a
 on. The offer is refused if one of its devices has had another lifecycle step since it was written.
 
 Only the recipient's keys can accept a transfer. The sender's admins use "quorate sign", which also works offline.`,
-		Example: `  quorate device accept --node http://127.0.0.1:8440 --policy q/policy ` +
-			`--signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key delivery.offer`,
-		Args: cli.Args(cobra.ExactArgs(1)),
+		Example: `  quorate device accept --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key delivery.offer`,
+		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, a []string) error {
 			if err := cli.ExactlyOne(cmd, "signer", "show"); err != nil {
 				return err

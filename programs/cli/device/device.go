@@ -51,8 +51,7 @@ instead of a serial.`,
 	f.StringVar(&n.profile, "profile", "small-cell", input.ProfileHelp())
 	f.StringVar(&n.org, "org", "", "short name of the organisation that is responsible for the device")
 	f.StringVar(&n.serial, "serial", "", "the device's serial; not used with profile nf")
-	f.StringSliceVar(&n.dns, "dns", nil, "DNS name; may be repeated (default <serial or instance id>.<org>.example "+
-		"in lower case, or none with profile iot)")
+	f.StringSliceVar(&n.dns, "dns", nil, "DNS name; may be repeated (default <serial or instance id>.<org>.example in lower case, or none with profile iot)")
 	f.StringVar(&n.out, "out", "", "directory for key.pem and cert.pem; existing files are never overwritten")
 	f.StringVar(&n.kind, "key-type", "p256", input.KeyKindHelp())
 	f.StringVar(&n.hardware, "hardware-type", "",

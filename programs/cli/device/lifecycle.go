@@ -276,9 +276,8 @@ func newReturn() *cobra.Command {
 holder's admins must sign, or a quorum of members' governance keys.
 
 ` + cli.DeviceNameHelp,
-		Example: "  quorate device return --node http://127.0.0.1:8440 --policy q/policy " +
-			"--signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key dev1/cert.pem",
-		Args: cobra.RangeArgs(1, ledger.MaxOperations),
+		Example: "  quorate device return --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/op-one/admin-1.key --signer q/orgs/op-one/admin-2.key dev1/cert.pem",
+		Args:    cobra.RangeArgs(1, ledger.MaxOperations),
 	}
 	v.evidenceFlag(cmd, "a delivery note")
 	return v.command(cmd, func(ctx context.Context, files []string) error {
@@ -298,9 +297,8 @@ activations end, and no further lifecycle step is possible. The admins of both t
 a quorum of members' governance keys.
 
 ` + cli.DeviceNameHelp,
-		Example: "  quorate device retire --node http://127.0.0.1:8440 --policy q/policy " +
-			"--signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dev1/cert.pem",
-		Args: cobra.RangeArgs(1, ledger.MaxOperations),
+		Example: "  quorate device retire --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/acme-cells/admin-1.key --signer q/orgs/acme-cells/admin-2.key dev1/cert.pem",
+		Args:    cobra.RangeArgs(1, ledger.MaxOperations),
 	}
 	v.evidenceFlag(cmd, "a record of the destruction")
 	return v.command(cmd, func(ctx context.Context, files []string) error {

@@ -29,8 +29,7 @@ func (p *possession) flags(cmd *cobra.Command, flag, whose string) {
 	f.StringVar(&p.key, flag, "", "file with "+whose+" private key")
 	f.StringVar(&p.challenge, "challenge", "", "write a challenge for "+whose+" key to this file, and submit nothing")
 	f.StringVar(&p.proof, "proof",
-		"", "file with "+whose+" key's signature of the challenge, from quorate device prove or another tool (ECDSA "+
-			"and SM2 as DER or r||s)")
+		"", "file with "+whose+" key's signature of the challenge, from quorate device prove or another tool (ECDSA and SM2 as DER or r||s)")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return cli.ExactlyOne(cmd, flag, "challenge", "proof") }
 }
 

@@ -23,8 +23,7 @@ func newRekey() *cobra.Command {
 	var next, prof, issuer string
 	var allowUnreadable bool
 	cmd := &cobra.Command{
-		Use: "rekey --node URL --policy FILE --new-cert CERT --signer KEY... (--new-key KEY | --challenge FILE | " +
-			"--proof FILE) [--evidence FILE] [--ca CACERT] CERT",
+		Use:   "rekey --node URL --policy FILE --new-cert CERT --signer KEY... (--new-key KEY | --challenge FILE | --proof FILE) [--evidence FILE] [--ca CACERT] CERT",
 		Short: "Replace a device's key",
 		Long: `Replace a device's key. The command publishes the certificate in --new-cert, revokes the certificates
 of the old key as superseded, and writes the receipt to NEW.tlog-proof.

@@ -27,8 +27,7 @@ func (f *applicationFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.confirmed, "confirmed", "",
 		"NAME=FINGERPRINT, as you got it from the applicant; the file must then be that application")
 	cmd.Flags().StringVar(&f.remove, "remove", "", "the member that an application may remove, to take its place")
-	cmd.Flags().StringVar(&f.evidence, "evidence", "", "how you checked an application's namespaces, as dns:FILE, "+
-		"registry:FILE or contract:FILE; the file's SHA-256 goes on the log")
+	cmd.Flags().StringVar(&f.evidence, "evidence", "", "how you checked an application's namespaces, as dns:FILE, registry:FILE or contract:FILE; the file's SHA-256 goes on the log")
 }
 
 // proposeFile proposes an application, a member set or a proposal file. A proposal file can hold any operation and name
@@ -46,8 +45,7 @@ func (f *applicationFlags) proposeFile(s *session, p *proposalFlags, path string
 		return f.proposeApplication(s, p, a)
 	}
 	if p.title == "" && filepath.Ext(path) != ".json" {
-		return nil, input.Usage(fmt.Errorf("%s is not an application from quorate join; "+
-			"if it is a file of your own, add --title", path))
+		return nil, input.Usage(fmt.Errorf("%s is not an application from quorate join; if it is a file of your own, add --title", path))
 	}
 	p.title = cmp.Or(p.title, filepath.Base(path))
 	return p.run(s, func(seed ledger.Hash) ([][]byte, error) {
@@ -81,8 +79,7 @@ func (f *applicationFlags) proposeApplication(
 		return nil, err
 	}
 	if !p.dryRun && (p.approve || s.alone()) && !f.vouchedFor(s.cmd) {
-		return nil, input.Usage(fmt.Errorf("nothing was signed, because this would also approve the application; "+
-			"get its fingerprint from the applicant and add --confirmed %s=FINGERPRINT, or add --yes", a.Name))
+		return nil, input.Usage(fmt.Errorf("nothing was signed, because this would also approve the application; get its fingerprint from the applicant and add --confirmed %s=FINGERPRINT, or add --yes", a.Name))
 	}
 	p.title, p.nonce = cmp.Or(p.title, a.Title()), new(a.Nonce())
 	p.shortestDelay = !s.cmd.Flags().Changed("delay")
@@ -111,8 +108,7 @@ func (f *applicationFlags) check(a *governance.Application) error {
 	case replaces == "":
 		return input.Usage(errors.New("the application removes no member; leave out --remove"))
 	}
-	return input.Usage(fmt.Errorf("the application would also remove the member %s; "+
-		"if you want that, add --remove %[1]s", replaces))
+	return input.Usage(fmt.Errorf("the application would also remove the member %s; if you want that, add --remove %[1]s", replaces))
 }
 
 // printMembership prints the fingerprint of each applicant in a proposal, and what its member set would survive.
@@ -164,8 +160,7 @@ func printApplicants(w io.Writer, operations []wire.Operation, newcomer *ledger.
 	for _, a := range governance.Applicants(operations, newcomer) {
 		cli.PrintLine(w, "applicant %s=%x", a.Name, a.Fingerprint())
 		if a.Organisation == nil {
-			cli.PrintLine(w, "! anybody can apply in the name of the registered organisation %s; "+
-				"get the fingerprint from its admins", a.Name)
+			cli.PrintLine(w, "! anybody can apply in the name of the registered organisation %s; get the fingerprint from its admins", a.Name)
 		}
 	}
 }

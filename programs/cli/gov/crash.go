@@ -71,8 +71,7 @@ func (f *refuseFlags) run(s *signing.Session, _ []string) (*cli.Summary, error) 
 	if err != nil {
 		return nil, input.Usage(err)
 	}
-	s.Ask("You are about to sign that the transactions %s in block %s at height %d are refused for "+
-		"good, and their signers quarantined.",
+	s.Ask("You are about to sign that the transactions %s in block %s at height %d are refused for good, and their signers quarantined.",
 		strings.Join(halt.Refused, ", "), halt.Block, halt.Height)
 	at, err := s.Operate(ledger.OpCrashStatement, statement)
 	if err != nil {

@@ -179,9 +179,7 @@ func (s *session) warnOfSharedSerials(w io.Writer, operations []wire.Operation) 
 			default:
 				continue
 			}
-			cli.PrintLine(w, "! serials %s of %s %s of %s, %s%s: neither can then publish a certificate whose only "+
-				"name is a serial that begins with %s, "+
-				"unless a CA endorses it (serial-not-owned)", a.Prefix, names[a.Owner], how, names[b.Owner], b.Prefix,
+			cli.PrintLine(w, "! serials %s of %s %s of %s, %s%s: neither can then publish a certificate whose only name is a serial that begins with %s, unless a CA endorses it (serial-not-owned)", a.Prefix, names[a.Owner], how, names[b.Owner], b.Prefix,
 				offer.UnverifiedNote(b.Changed), common)
 		}
 	}

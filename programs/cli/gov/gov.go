@@ -50,9 +50,8 @@ func newGovWithdraw() *cobra.Command {
 		Long: `Withdraw your own proposal while it is open or waiting for its activation delay, or end the
 admission of its candidate. INDEX is the proposal's log index. The signer is the member's governance key. For a contract
 that an organisation proposed, its admins sign. To stop another's proposal, propose a "withdrawal" operation.`,
-		Example: "  quorate gov withdraw --node http://127.0.0.1:8440 --policy q/policy " +
-			"--signer q/orgs/ca-a/governance.key 10",
-		Args: cobra.ExactArgs(1),
+		Example: "  quorate gov withdraw --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-a/governance.key 10",
+		Args:    cobra.ExactArgs(1),
 	}
 	return signing.Command(cmd,
 		new(signing.Flags), func(admins *signing.Session, a []string) (*cli.Summary, error) {

@@ -34,9 +34,8 @@ func newMemberRemove() *cobra.Command {
 		Short: "Propose to remove a member",
 		Long: `Propose the member set without a member. The others vote with quorate gov approve. The change needs a
 quorum of both the current and the next set, and takes effect at once. The member's organisation stays registered.`,
-		Example: "  quorate gov member remove --node http://127.0.0.1:8440 --policy q/policy " +
-			"--signer q/orgs/ca-a/governance.key ca-d",
-		Args: cobra.ExactArgs(1),
+		Example: "  quorate gov member remove --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-a/governance.key ca-d",
+		Args:    cobra.ExactArgs(1),
 	}
 	p.add(cmd, `title of the proposal (default: "NAME is removed")`)
 	p.addApprove(cmd)
@@ -68,8 +67,7 @@ func newMemberChange() *cobra.Command {
 		Short: "Propose another quorum",
 		Long: `Propose the same members with another quorum, which must be above two thirds of them. The others vote
 with quorate gov approve. A lower quorum grants privileges, so it needs --delay.`,
-		Example: "  quorate gov member change --node http://127.0.0.1:8440 --policy q/policy " +
-			"--signer q/orgs/ca-a/governance.key --quorum 4",
+		Example: "  quorate gov member change --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-a/governance.key --quorum 4",
 	}
 	p.add(cmd, `title of the proposal (default: "the quorum changes")`)
 	p.addApprove(cmd)

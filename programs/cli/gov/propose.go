@@ -20,8 +20,7 @@ func newGovPropose() *cobra.Command {
 	var p proposalFlags
 	var application applicationFlags
 	cmd := &cobra.Command{
-		Use: "propose --node URL --policy FILE --signer KEY [--title TEXT] [--approve] [--valid 168h] [--delay 48h] " +
-			"[--dry-run] [--json] FILE",
+		Use:   "propose --node URL --policy FILE --signer KEY [--title TEXT] [--approve] [--valid 168h] [--delay 48h] [--dry-run] [--json] FILE",
 		Short: "Submit a proposal for the members to vote on",
 		Long: `Submit the operations in a proposal file for the members to vote on. Proposing does not count as a
 vote, unless you add --approve. With --dry-run, the command writes nothing. It prints what would change and whether the
@@ -36,9 +35,8 @@ unless its name ends in .json.
 
 An admission rule is first tested on recently published certificates. If it would refuse all of them, you must confirm
 that with --refuse-all. docs/guides/member/governance.md describes proposal files.`,
-		Example: `  quorate gov propose --node http://127.0.0.1:8440 --policy q/policy ` +
-			`--signer q/orgs/ca-a/governance.key --title "New Cells joins" new-cells.json`,
-		Args: cobra.ExactArgs(1),
+		Example: `  quorate gov propose --node http://127.0.0.1:8440 --policy q/policy --signer q/orgs/ca-a/governance.key --title "New Cells joins" new-cells.json`,
+		Args:    cobra.ExactArgs(1),
 	}
 	p.add(cmd, "title of the proposal, at most 200 bytes (default: from the application, or the file's name)")
 	refuseAllFlag(cmd)
@@ -137,8 +135,7 @@ func (p *proposalFlags) draft(
 	}
 	body := ledger.EncodeBody(ledger.OpPropose, op)
 	if len(body) > ledger.MaxBody {
-		return nil, input.Usage(fmt.Errorf("the proposal has %d bytes, but the limit is %d; "+
-			"split it into several proposals", len(body), ledger.MaxBody))
+		return nil, input.Usage(fmt.Errorf("the proposal has %d bytes, but the limit is %d; split it into several proposals", len(body), ledger.MaxBody))
 	}
 	// Decode the proposal in the same way as when it is read from the log.
 	e, err := wire.Describe(0, (&ledger.OpEntry{

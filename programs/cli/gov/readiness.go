@@ -76,8 +76,7 @@ func (r *readiness) print(w io.Writer) {
 	}
 	fmt.Fprintln(w)
 	if n := uint64(len(knows)); n < r.set.Quorum {
-		fmt.Fprintf(w, "! version %d would halt the ledger if it took effect now: %d nodes support it, "+
-			"but the quorum is %d; upgrade the nodes first\n", r.version, n, r.set.Quorum)
+		fmt.Fprintf(w, "! version %d would halt the ledger if it took effect now: %d nodes support it, but the quorum is %d; upgrade the nodes first\n", r.version, n, r.set.Quorum)
 	}
 }
 
@@ -113,8 +112,7 @@ func (s *session) checkVersionSupported(operations []wire.Operation) error {
 		return err
 	}
 	if n, heard := s.ready(version).builds[member.Name]; heard && n < version {
-		return input.Usage(fmt.Errorf("the node of %s supports protocol versions up to %d and would stop cosigning "+
-			"under version %d; upgrade it first",
+		return input.Usage(fmt.Errorf("the node of %s supports protocol versions up to %d and would stop cosigning under version %d; upgrade it first",
 			member.Name, n, version))
 	}
 	return nil

@@ -77,8 +77,7 @@ func (f *rotateFlags) run(s *session, _ []string) (*cli.Summary, error) {
 	}
 	const backUp = "Back up the folder now, because earlier backups lack the new keys."
 	if f.out != "" {
-		result := cli.Summarise(object{"file": f.out}, "Wrote %s. A member proposes it with: "+
-			"quorate gov propose --signer KEY --title TEXT %[1]s", f.out)
+		result := cli.Summarise(object{"file": f.out}, "Wrote %s. A member proposes it with: quorate gov propose --signer KEY --title TEXT %[1]s", f.out)
 		return result.Add(backUp), errors.Join(printMemberSetChange(s.out, now, change),
 			governance.WriteMemberFile(f.out, change))
 	}
@@ -103,8 +102,7 @@ func (f *rotateFlags) node(s *session, now *ledger.MemberSet) (name, dir string,
 	}
 	n := file.Node
 	if n == nil || now.ByName(n.Member) == nil || n.Channel != "" && n.Channel != fmt.Sprintf("%x", channel) {
-		return "", "", input.Usage(fmt.Errorf("%s has no node of this ledger's members, which are %s; "+
-			"check --config and the context", f.config, memberNames(now)))
+		return "", "", input.Usage(fmt.Errorf("%s has no node of this ledger's members, which are %s; check --config and the context", f.config, memberNames(now)))
 	}
 	if f.out == "" && ledger.Sum(now.ByName(n.Member).Keys[ledger.KeyGovernance]) != s.key.KeyID() {
 		return "", "", input.Usage(fmt.Errorf("%s is not the governance key of %s; to make it that, add --out",
@@ -133,8 +131,7 @@ func (f *rotateFlags) generate(ctx context.Context, dir string, now *ledger.Memb
 			OrFile: true}
 		// The old file could name the token, but a thief who can write it would then choose the library that we load.
 		if keystore.Reference(old) != "" && key.URI == "" && f.token == "" {
-			return fmt.Errorf("%s refers to a key in a module or an agent; say where its successor is with --pkcs11 "+
-				"or --key", old)
+			return fmt.Errorf("%s refers to a key in a module or an agent; say where its successor is with --pkcs11 or --key", old)
 		}
 		_, err := cli.GenerateKeys(f.token, key)
 		return err

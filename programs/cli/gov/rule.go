@@ -30,10 +30,9 @@ it. Members add rules by vote, with quorate gov. docs/guides/member/rules.md des
 
 func newRuleCheck() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "check [--json] FILE",
-		Short: "Check that a rule compiles",
-		Long: "Compile a rule in the same way as the nodes do. A rule that passes can be proposed. " +
-			"The command works offline.",
+		Use:     "check [--json] FILE",
+		Short:   "Check that a rule compiles",
+		Long:    "Compile a rule in the same way as the nodes do. A rule that passes can be proposed. The command works offline.",
 		Example: "  quorate gov rule check small-cells.star",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -137,9 +136,8 @@ func newRuleDiff() *cobra.Command {
 		Short: "Compare a rule file with the current rule",
 		Long: `Compare a rule file with the current rule for the same profile and organisation, which is verified as
 by quorate gov rule show. The exit code is 0 if they are identical and 1 if they differ.`,
-		Example: "  quorate gov rule diff --node http://127.0.0.1:8440 --policy q/policy --profile small-cell " +
-			"--org acme-cells small-cells.star",
-		Args: cobra.ExactArgs(1),
+		Example: "  quorate gov rule diff --node http://127.0.0.1:8440 --policy q/policy --profile small-cell --org acme-cells small-cells.star",
+		Args:    cobra.ExactArgs(1),
 	}
 	s.flags(cmd)
 	return cli.Query(cmd, new(cli.Remote), func(cmd *cobra.Command, c *client.Client, a []string) (object, error) {

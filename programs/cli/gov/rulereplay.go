@@ -28,8 +28,7 @@ func newRuleTry() *cobra.Command {
 	var last int
 	var certificates []string
 	cmd := &cobra.Command{
-		Use: "try --node URL --policy FILE [--profile P] [--org O] [--last 1000] [--certificate CERT]... " +
-			"[--json] RULE",
+		Use:   "try --node URL --policy FILE [--profile P] [--org O] [--last 1000] [--certificate CERT]... [--json] RULE",
 		Short: "Test a rule on recent submissions and list what would change",
 		Long: `Run a rule on the most recent submissions, in place of the current rule for a profile and
 organisation. The command lists published certificates that the rule would refuse, and certificates refused by a rule
@@ -42,9 +41,8 @@ refused certificate, so such certificates are only counted unless you give them 
 ` + cli.DeviceNameHelp + `
 
 The exit code is 0 if nothing would change and 1 otherwise.`,
-		Example: "  quorate gov rule try --node http://127.0.0.1:8440 --policy q/policy --profile small-cell " +
-			"--org acme-cells --last 1000 small-cells.star",
-		Args: cobra.ExactArgs(1),
+		Example: "  quorate gov rule try --node http://127.0.0.1:8440 --policy q/policy --profile small-cell --org acme-cells --last 1000 small-cells.star",
+		Args:    cobra.ExactArgs(1),
 	}
 	s.flags(cmd)
 	f := cmd.Flags()
@@ -129,8 +127,7 @@ func printTrial(w io.Writer, o *trial) error {
 // warnOfCost prints a warning if the rule is expensive, because every member runs it for each publication.
 func warnOfCost(w io.Writer, o *replay.Result) {
 	if o.MostWork > policies.UsualWork {
-		fmt.Fprintf(w, "! the rule is costly: up to %d units of work per certificate, where at most %d are usual; "+
-			"every member runs it for each publication\n",
+		fmt.Fprintf(w, "! the rule is costly: up to %d units of work per certificate, where at most %d are usual; every member runs it for each publication\n",
 			o.MostWork, policies.UsualWork)
 	}
 }
@@ -232,8 +229,7 @@ func (s *session) tryRules(w io.Writer, operations []wire.Operation) (blocked st
 			continue
 		}
 		refused := t.Count("refuse")
-		fmt.Fprintf(w, "tested    on recent certificates for %s, in the last %d log entries: "+
-			"%d of %d would have been refused\n", scope, t.Searched, refused, t.Validated)
+		fmt.Fprintf(w, "tested    on recent certificates for %s, in the last %d log entries: %d of %d would have been refused\n", scope, t.Searched, refused, t.Validated)
 		warnOfCost(w, t)
 		if refused == t.Validated {
 			fmt.Fprintln(w, "! this rule would have refused every one of them")

@@ -158,9 +158,7 @@ func (s *session) refused(body []byte, code reason.Code) error {
 	}
 	if code == reason.MemberJoining {
 		if first, _ := governance.ApprovedCandidate(s.cmd.Context(), s.client, s.set); first != nil {
-			return cli.Refuse(s.cmd, code, fmt.Sprintf("Members join one at a time, and proposal %d has approved %s. "+
-				"Once it has joined, the next applicant runs quorate join again and sends a new file. "+
-				"To end that admission, run quorate gov withdraw %[1]d.", first.Proposal, first.Name))
+			return cli.Refuse(s.cmd, code, fmt.Sprintf("Members join one at a time, and proposal %d has approved %s. Once it has joined, the next applicant runs quorate join again and sends a new file. To end that admission, run quorate gov withdraw %[1]d.", first.Proposal, first.Name))
 		}
 	}
 	if code == reason.NotAMember {

@@ -59,9 +59,8 @@ func newKeyAdd() *cobra.Command {
 		Long: `Write NAME.key, which holds only the URI of an existing key, and NAME.pub. Every command and setting
 that takes a key file accepts NAME.key. The URI starts with pkcs11:, or with ssh-agent: and a fingerprint from
 "ssh-add -l".`,
-		Example: "  quorate key add keys/cosigning " +
-			"'ssh-agent:SHA256:Hk3Xo0yqhLJkXQnOpbZWyHtaXBfUo4yqRZkfm6Ff8Ps?socket=/run/quorate/agent'",
-		Args: cobra.ExactArgs(2),
+		Example: "  quorate key add keys/cosigning 'ssh-agent:SHA256:Hk3Xo0yqhLJkXQnOpbZWyHtaXBfUo4yqRZkfm6Ff8Ps?socket=/run/quorate/agent'",
+		Args:    cobra.ExactArgs(2),
 	}
 	return cli.Command(cmd, func(cmd *cobra.Command, a []string) (cli.GeneratedKey, error) {
 		keys, err := cli.GenerateKeys("", cli.NewKeyFile{
@@ -77,10 +76,9 @@ that takes a key file accepts NAME.key. The URI starts with pkcs11:, or with ssh
 
 func newKeyPublic() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "public FILE",
-		Short: "Print the public key of a private key, as PEM",
-		Long: "Print the public key of a private key, as PEM. The key id, which quorate gov show also prints, " +
-			"goes to standard error.",
+		Use:     "public FILE",
+		Short:   "Print the public key of a private key, as PEM",
+		Long:    "Print the public key of a private key, as PEM. The key id, which quorate gov show also prints, goes to standard error.",
 		Example: "  quorate key public admin-1.key",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -50,8 +50,7 @@ docs/guides/start.md.`,
 func showClockReset(w io.Writer, r *recovery.ClockReset) error {
 	cli.PrintLine(w, "Kept all %d log entries. Start the daemon, which continues in log %d, and take a new backup.",
 		r.Entries, r.Log)
-	cli.PrintLine(w, "The misdated checkpoints have dates up to %s. Each will look fresh from 5 minutes before its "+
-		"date until a verifier's maximum age after it. Whoever has kept one can then hide later revocations.",
+	cli.PrintLine(w, "The misdated checkpoints have dates up to %s. Each will look fresh from 5 minutes before its date until a verifier's maximum age after it. Whoever has kept one can then hide later revocations.",
 		r.Misdated.Format(time.RFC3339))
 	cli.PrintLine(w, "Certificates that were issued with the wrong clock are not valid yet, so issue them again.")
 	cli.PrintLine(w, "Kept the old data in %s. Never start it again, and delete it once all works.", r.Previous)

@@ -133,16 +133,14 @@ stopped. A ledger with one member needs no plan, and uses quorate restore.
 Entries that no source has are lost for good, including revocations, so pass every copy that exists. The named members
 then run quorate node continue check and quorate sign, and every member runs quorate node continue execute. Read
 docs/guides/backups.md first.`,
-		Example: "  quorate node continue plan --config quorate.json --source ca-b.log.zip --source audit " +
-			"--member ca-a --member ca-b --member ca-c main.plan",
+		Example: "  quorate node continue plan --config quorate.json --source ca-b.log.zip --source audit --member ca-a --member ca-b --member ca-c main.plan",
 	}, func(s *recovery.Survey, path string) (*offer.File, string, error) {
 		terms.Expires = time.Now().Add(valid)
 		f, err := s.Plan(terms)
 		if err != nil {
 			return nil, "", err
 		}
-		return f, "Each named member now runs quorate node continue check, and then: " +
-			"quorate sign --offline --signer KEY " + path, input.WriteNamed(path, f.Format())
+		return f, "Each named member now runs quorate node continue check, and then: quorate sign --offline --signer KEY " + path, input.WriteNamed(path, f.Format())
 	})
 	cmd.Flags().StringArrayVar(&terms.Members, "member", nil,
 		"a member whose governance key will sign; repeat it for a quorum")
@@ -185,8 +183,7 @@ opened. Use quorate restore then.`,
 	return planCommand(service, cmd, func(s *recovery.Survey, path string) (*offer.File, string, error) {
 		f, err := readPlan(path)
 		if err == nil && f.Plan() != nil { // Apply refuses any other offer.
-			err = cli.Confirm(cmd, "This member's data directory will be replaced. The plan is to %s. "+
-				"Later entries are lost for good.", planEffect(f))
+			err = cli.Confirm(cmd, "This member's data directory will be replaced. The plan is to %s. Later entries are lost for good.", planEffect(f))
 		}
 		if err != nil {
 			return nil, "", err

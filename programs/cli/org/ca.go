@@ -48,8 +48,7 @@ func (f *caForm) command(cmd *cobra.Command) *cobra.Command {
 func newCARegister() *cobra.Command {
 	var f caForm
 	cmd := f.command(&cobra.Command{
-		Use: "register (--key CAKEY | --challenge FILE | --proof FILE) [--namespace NAMESPACE]... " +
-			"(--signer ADMIN... | --offer FILE) CACERT",
+		Use:   "register (--key CAKEY | --challenge FILE | --proof FILE) [--namespace NAMESPACE]... (--signer ADMIN... | --offer FILE) CACERT",
 		Short: "Register an organisation's own CA",
 		Long: `Register a CA certificate for the organisation whose admins sign. No vote is needed. The CA's key
 signs too, so that nobody can register somebody else's CA. docs/reference/profiles.md lists the requirements for the
@@ -68,17 +67,14 @@ After the registration, nodes answer OCSP requests about the CA's certificates w
 
 If the command cannot open the CA's key, run it with --challenge, sign that file where the key is, and run it again with
 --proof. See docs/guides/factory/existing-devices.md.`,
-		Example: "  quorate org ca register --key ca.key --namespace dns:op-one.example --signer admin-1.key " +
-			"--signer admin-2.key ca.pem",
+		Example: "  quorate org ca register --key ca.key --namespace dns:op-one.example --signer admin-1.key --signer admin-2.key ca.pem",
 	})
 	cmd.Flags().StringArrayVar(&f.namespaces, "namespace", nil,
 		"limit the CA to a namespace, as VALUE, TYPE:VALUE or an id; may be repeated (default: all, now and later)")
 	cmd.Flags().StringVar(&f.deviceID, "device-id", "",
-		"what identifies a device: key, serial-number, subject:ATTRIBUTE or names (default: "+
-			"as registered before, or names)")
+		"what identifies a device: key, serial-number, subject:ATTRIBUTE or names (default: as registered before, or names)")
 	cmd.Flags().StringVar(&f.prefix, "serial-prefix", "",
-		"with --device-id, the prefix of each serial (default for key and serial-number: "+
-			"the CA's only serial namespace)")
+		"with --device-id, the prefix of each serial (default for key and serial-number: the CA's only serial namespace)")
 	return cmd
 }
 
@@ -186,8 +182,7 @@ func (f *caForm) identifier(
 		return id, input.Usage(fmt.Errorf("--device-id: %w", err))
 	case id.Source <= ledger.FromAttribute || id.Prefix != "":
 	case len(serials) != 1:
-		return id, input.Usage(fmt.Errorf("the CA has %d serial namespaces; give one with --namespace, "+
-			"or choose with --serial-prefix", len(serials)))
+		return id, input.Usage(fmt.Errorf("the CA has %d serial namespaces; give one with --namespace, or choose with --serial-prefix", len(serials)))
 	default:
 		id.Prefix = serials[0].Value
 	}
@@ -243,8 +238,7 @@ func namespacesOf(all []client.Namespace, owner ledger.OrgID, names []string) (o
 		case 1:
 			out = append(out, found[0])
 		default:
-			return nil, input.Usage(fmt.Errorf("%q matches %d namespaces; add the type, as in dns:example.org, "+
-				"or give the id", name, len(found)))
+			return nil, input.Usage(fmt.Errorf("%q matches %d namespaces; add the type, as in dns:example.org, or give the id", name, len(found)))
 		}
 	}
 	slices.SortFunc(out, func(a, b ledger.OrgID) int { return bytes.Compare(a[:], b[:]) })

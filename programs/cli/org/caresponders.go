@@ -84,8 +84,7 @@ certificate for each key, and send these to the nodes with --install. See docs/g
 
 func (d *responderIssuer) run(ctx context.Context, file string) error {
 	if d.valid <= 2*responders.Backdate || d.valid > ocsp.MaxDelegation || d.interval < 0 || d.interval > d.valid/2 {
-		return input.Usage(fmt.Errorf("--valid %v --interval %v is invalid; "+
-			"--valid must be more than %v and at most %v, and --interval at most half of it",
+		return input.Usage(fmt.Errorf("--valid %v --interval %v is invalid; --valid must be more than %v and at most %v, and --interval at most half of it",
 			d.valid, d.interval, 2*responders.Backdate, ocsp.MaxDelegation))
 	}
 	var err error

@@ -95,9 +95,7 @@ func (c *crlCommand) run(ctx context.Context, file string, emit func(*cli.Summar
 	case err != nil:
 		return err
 	case registered.Organisation.Roles&ledger.RoleOperator != 0 && !c.force:
-		return reason.New(reason.CANotUsable, "%s belongs to an operator, and this CRL would lack the revocations of "+
-			"certificates that its service has imported; fetch %s/all.crl from the service, or use --force if the CA "+
-			"has no imports", file, ca.CRLPath(issuer))
+		return reason.New(reason.CANotUsable, "%s belongs to an operator, and this CRL would lack the revocations of certificates that its service has imported; fetch %s/all.crl from the service, or use --force if the CA has no imports", file, ca.CRLPath(issuer))
 	}
 	state, err := c.readState(ctx, nodes, issuer)
 	if err != nil {

@@ -70,8 +70,7 @@ A date in --not-before or --expires means 00:00 UTC on that day.`
 func newKeyRegister() *cobra.Command {
 	var f keyForm
 	cmd := &cobra.Command{
-		Use: "register [--org NAME] ([--namespace TYPE:VALUE]... | --kind service [--right RIGHT]... " +
-			"[--call CONTRACT]...) (--signer ADMIN... | --offer FILE) KEY",
+		Use:   "register [--org NAME] ([--namespace TYPE:VALUE]... | --kind service [--right RIGHT]... [--call CONTRACT]...) (--signer ADMIN... | --offer FILE) KEY",
 		Short: "Register a line key or a service key",
 		Long:  keyRegisterHelp,
 		Example: `  quorate org key register --org acme-cells --namespace serial:ACME- \

@@ -38,8 +38,7 @@ func (f *keyForm) grantLine(s *signing.Session, l *ledger.LineKey, warnings io.W
 		l.Ranges = append(l.Ranges, r)
 	}
 	if len(l.Ranges) > 0 && len(l.Namespaces) == 0 {
-		return input.Usage(errors.New("--range limits only serials, so the key could use every DNS name of the " +
-			"organisation; add --namespace for each namespace that it needs"))
+		return input.Usage(errors.New("--range limits only serials, so the key could use every DNS name of the organisation; add --namespace for each namespace that it needs"))
 	}
 	if len(l.Namespaces) == 0 {
 		l.Coverage = ledger.AllNamespaces
@@ -61,8 +60,7 @@ func parseRange(text string) (ledger.Range, error) {
 	from, err1 := strconv.ParseUint(low, 10, 64)
 	to, err2 := strconv.ParseUint(high, 10, 64)
 	if at < 0 || !ok || err1 != nil || err2 != nil {
-		return ledger.Range{}, input.Usage(fmt.Errorf("--range %q is invalid; use PREFIX:LOW-HIGH, "+
-			"such as ACME-:1-5000", text))
+		return ledger.Range{}, input.Usage(fmt.Errorf("--range %q is invalid; use PREFIX:LOW-HIGH, such as ACME-:1-5000", text))
 	}
 	return ledger.Range{Prefix: text[:at], Low: from, High: to}, nil
 }

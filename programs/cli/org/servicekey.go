@@ -89,8 +89,7 @@ func warnOfUnknownCalls(
 func newServiceKeyUpdate() *cobra.Command {
 	var calls, removed []string
 	cmd := &cobra.Command{
-		Use: "update [--call CONTRACT[:COMMAND,...]]... [--remove-call CONTRACT[:COMMAND,...]]... " +
-			"(--signer ADMIN... | --offer FILE) KEY",
+		Use:   "update [--call CONTRACT[:COMMAND,...]]... [--remove-call CONTRACT[:COMMAND,...]]... (--signer ADMIN... | --offer FILE) KEY",
 		Short: "Change which contracts and commands a service key may call",
 		Long: `Change what a service key with the right call may submit and cosign. KEY is its id or its public key
 file. The organisation's admins sign. A contract without commands stands for all of its commands. To narrow such a
@@ -102,9 +101,8 @@ The admins sign only what the flags name. The node reports the resulting list wi
 
 A contract may also require a role, which "quorate contract appoint" gives. The identity contracts require the role
 "identity".`,
-		Example: "  quorate org key update --call parking:book,leave --signer admin-1.key " +
-			"--signer admin-2.key service.pub",
-		Args: cobra.ExactArgs(1),
+		Example: "  quorate org key update --call parking:book,leave --signer admin-1.key --signer admin-2.key service.pub",
+		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringArrayVar(&calls, "call", nil, callHelp)
 	cmd.Flags().StringArrayVar(&removed, "remove-call", nil,

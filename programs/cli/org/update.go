@@ -47,8 +47,7 @@ type updateForm struct {
 func newOrgUpdate() *cobra.Command {
 	var form updateForm
 	cmd := &cobra.Command{
-		Use: "update [--org NAME] [--add ITEM]... [--remove ITEM]... [--quota-day N] [--needed M --of N] " +
-			"(--signer KEY... | --offer FILE)",
+		Use:   "update [--org NAME] [--add ITEM]... [--remove ITEM]... [--quota-day N] [--needed M --of N] (--signer KEY... | --offer FILE)",
 		Short: "Change an organisation's namespaces, profiles, roles, limits or admins",
 		Long:  updateHelp,
 		Example: `  quorate org update --add dns:lab.example --quota-day 500000 --signer corp/offline/governance.key
@@ -89,8 +88,7 @@ func (f *updateForm) run(cmd *cobra.Command, s *signing.Session) (*cli.Summary, 
 	other := slices.IndexFunc(items, func(item string) bool { return !governance.IsGrant(item) })
 	switch {
 	case ofAdmins && ofGrants:
-		return nil, input.Usage(errors.New("admins sign a change of admin keys, and a governance key signs any " +
-			"other change; run the command once for each"))
+		return nil, input.Usage(errors.New("admins sign a change of admin keys, and a governance key signs any other change; run the command once for each"))
 	case ofAdmins:
 		return f.changeAdmins(s)
 	case other >= 0:
@@ -98,13 +96,11 @@ func (f *updateForm) run(cmd *cobra.Command, s *signing.Session) (*cli.Summary, 
 		if other >= len(f.Add) {
 			flag = "remove"
 		}
-		return nil, input.BadFlag(flag, "%q does not begin with dns:, serial:, plmn:, e164:, hardware:, profile: "+
-			"or role:; if it is an admin, add --needed and --of", items[other])
+		return nil, input.BadFlag(flag, "%q does not begin with dns:, serial:, plmn:, e164:, hardware:, profile: or role:; if it is an admin, add --needed and --of", items[other])
 	case !ofGrants:
 		return nil, input.Usage(errors.New("there is nothing to change; give --add, --remove or a limit"))
 	case s.Offering():
-		return nil, input.Usage(errors.New("--offer applies only to a change of admin keys; " +
-			"pass a governance key with --signer"))
+		return nil, input.Usage(errors.New("--offer applies only to a change of admin keys; pass a governance key with --signer"))
 	}
 	return f.changeGrants(cmd, s)
 }
@@ -144,8 +140,7 @@ func (f *updateForm) changeGrants(cmd *cobra.Command, s *signing.Session) (*cli.
 // changeAdmins changes the organisation's admin keys, and how many of them must sign.
 func (f *updateForm) changeAdmins(s *signing.Session) (*cli.Summary, error) {
 	if f.needed == 0 || f.needed > f.of {
-		return nil, input.BadFlag("needed", "--needed %d --of %d is invalid; "+
-			"--needed must be at least 1 and at most --of", f.needed, f.of)
+		return nil, input.BadFlag("needed", "--needed %d --of %d is invalid; --needed must be at least 1 and at most --of", f.needed, f.of)
 	}
 	o, err := s.OrganisationOrOwner(f.org)
 	if err != nil {
@@ -156,8 +151,7 @@ func (f *updateForm) changeAdmins(s *signing.Session) (*cli.Summary, error) {
 		return nil, err
 	}
 	if n := len(c.Admins); uint64(n) != f.of {
-		return nil, input.BadFlag("of", "%s would have %d admins, but --of is %d; check the current keys with "+
-			"quorate org list --json", o.Name, n, f.of)
+		return nil, input.BadFlag("of", "%s would have %d admins, but --of is %d; check the current keys with quorate org list --json", o.Name, n, f.of)
 	}
 	s.Ask("%s will require %d of %d admins. A removed key can never be added again.",
 		o.Name, f.needed, f.of)

@@ -81,10 +81,9 @@ revoke".`,
 
 func newCredentialRevoke() *cobra.Command {
 	return credentialCommand(cli.Irreversible(&cobra.Command{
-		Use:   "revoke PERSON",
-		Short: "Revoke all of a subscriber's credentials",
-		Long: "Revoke all of a subscriber's credentials and disconnect their wallets. " +
-			"Suspending or erasing a person does this too.",
+		Use:     "revoke PERSON",
+		Short:   "Revoke all of a subscriber's credentials",
+		Long:    "Revoke all of a subscriber's credentials and disconnect their wallets. Suspending or erasing a person does this too.",
 		Example: "  quorate person credential revoke +8613800000001",
 	}, "This revokes all credentials of ARGS, and disconnects their wallets."), service.RevokePath,
 		func(r service.Revocation) string { return "Revoked " + cli.Count(int(r.Revoked), "credential") + "." })

@@ -26,11 +26,9 @@ Use quorate person match quota to change that.`, match.DefaultQuota)),
 		newMatchQuery(), newMatchAdd(), newMatchRemove(), newMatchList(), newMatchQuota(),
 		newMatchRoute("status", callForStatus, "Show the tag list and today's query counts", ""),
 		newMatchRoute("publish", matching.Build, "Rebuild the tag list and report the query counts now",
-			"Rebuild the tag list and report the query counts to the ledger. The service also does this "+
-				"every five minutes."),
+			"Rebuild the tag list and report the query counts to the ledger. The service also does this every five minutes."),
 		newMatchRoute("rotate", matching.Build, "Replace the key of the tag list",
-			"Replace the key of the tag list, so that earlier answers say nothing about later lists. "+
-				"The service also does this every 30 days."),
+			"Replace the key of the tag list, so that earlier answers say nothing about later lists. The service also does this every 30 days."),
 		cli.Irreversible(newMatchRoute("leave", callForStatus, "Stop exchanging fraud warnings",
 			"Delete the keys and the tag list, and remove the operator from the exchange. The blocklist stays."),
 			"This deletes the keys and the tag list, and removes the operator from the exchange."))

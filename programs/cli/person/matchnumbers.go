@@ -84,8 +84,7 @@ without warnings. It is 3 if an operator did not answer.`,
 		}
 		if *name+*idNumber != "" {
 			if len(args) != 1 || *file != "" {
-				return nil, input.Usage(errors.New("--name and --id-number describe one number; " +
-					"use --file for several"))
+				return nil, input.Usage(errors.New("--name and --id-number describe one number; use --file for several"))
 			}
 			queries[0].Name, queries[0].IDNumber = *name, *idNumber
 		}
@@ -137,11 +136,10 @@ func printChanged(format string) func(io.Writer, matching.Changed) error {
 
 func newMatchAdd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "add [NUMBER]... [--file FILE] --reason REASON [--days 90]",
-		Args:  cobra.ArbitraryArgs,
-		Short: "Put numbers on the operator's blocklist",
-		Long: "Put numbers on the blocklist, or replace their entries. Other operators that check such a number " +
-			"get its reason and expiry.",
+		Use:     "add [NUMBER]... [--file FILE] --reason REASON [--days 90]",
+		Args:    cobra.ArbitraryArgs,
+		Short:   "Put numbers on the operator's blocklist",
+		Long:    "Put numbers on the blocklist, or replace their entries. Other operators that check such a number get its reason and expiry.",
 		Example: "  quorate person match add +8613900000666 --reason fraud --days 30",
 	}
 	file := cmd.Flags().String("file", "", "file with one number on each line")

@@ -162,10 +162,9 @@ func newNumber() *cobra.Command {
 			return []any{s.Number, s.Holder, s.Recipient, timeCell(time.Unix(s.Expires, 0))}
 		})
 	renew := admincmd.Call(&cobra.Command{
-		Use:   "renew",
-		Short: "Ask for the statements that are missing or due",
-		Long: "Ask the holders of ranges for the statements that are missing or due. The service also does this " +
-			"every 15 minutes.",
+		Use:     "renew",
+		Short:   "Ask for the statements that are missing or due",
+		Long:    "Ask the holders of ranges for the statements that are missing or due. The service also does this every 15 minutes.",
 		Example: "  quorate person number renew",
 	}, signin.RenewStatementsPath, struct{}{}, nil, cli.Line(func(r numbers.Renewal) string {
 		return fmt.Sprintf("%d renewed, %d refused", r.Renewed, r.Refused)

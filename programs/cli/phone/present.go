@@ -19,8 +19,7 @@ func newPresent() *cobra.Command {
 		Long: `Print a presentation that discloses only the named claims. It is valid for one verifier and one nonce.
 The command removes the credential from the wallet, so that verifiers cannot link two presentations. It needs no
 network.`,
-		Example: `  quorate phone present --wallet alice.wallet --audience gate-7 --nonce "$nonce" ` +
-			`--claim age_over_18 --qr show.png`,
+		Example: `  quorate phone present --wallet alice.wallet --audience gate-7 --nonce "$nonce" --claim age_over_18 --qr show.png`,
 	}
 	wallet := cmd.Flags().String("wallet", "", "directory with the credentials, from quorate person credential issue")
 	cmd.Flags().StringVar(&challenge.Audience, "audience", "", "the verifier's name")

@@ -43,8 +43,7 @@ func newPolicyUpdate() *cobra.Command {
 	var valid, maxAge time.Duration
 	var postQuantum bool
 	cmd := &cobra.Command{
-		Use: "update --policy FILE --node URL [--out FILE] [--valid 8784h] [--member-sets FILE] " +
-			"[--post-quantum] [--json]",
+		Use:   "update --policy FILE --node URL [--out FILE] [--valid 8784h] [--member-sets FILE] [--post-quantum] [--json]",
 		Short: "Update a trust policy to the current member set, and extend its expiry",
 		Long: `Update a trust policy to the current member set. The command verifies that a quorum of each member set
 signed the next one, and that the last set cosigned the log within --max-age. It replaces the file atomically.
@@ -90,8 +89,7 @@ func writePolicy(
 ) (*shownPolicy, error) {
 	set, log := now.Set, now.Epoch.Tree().Log()
 	if valid < time.Second {
-		return nil, input.Usage(fmt.Errorf("--valid %s: the policy would expire at once, "+
-			"and an expired policy cannot be updated", valid))
+		return nil, input.Usage(fmt.Errorf("--valid %s: the policy would expire at once, and an expired policy cannot be updated", valid))
 	}
 	before, ok := set.LogOf(old.Origin)
 	switch {
@@ -229,8 +227,7 @@ func newPolicyVerify() *cobra.Command {
 	var path, own string
 	var confirmed []string
 	cmd := &cobra.Command{
-		Use: "verify --policy FILE (--confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT | " +
-			"--fingerprint FINGERPRINT)",
+		Use:   "verify --policy FILE (--confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT | --fingerprint FINGERPRINT)",
 		Short: "Check a trust policy that somebody gave you",
 		Long: `Check that a trust policy file has the expected fingerprint, and that it expires within 366 days. The
 command does not use the network.
@@ -281,8 +278,7 @@ func newPolicyFetch() *cobra.Command {
 	var valid time.Duration
 	var postQuantum bool
 	cmd := &cobra.Command{
-		Use: "fetch --node URL --confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT " +
-			"--out FILE [--post-quantum]",
+		Use:   "fetch --node URL --confirmed MEMBER=FINGERPRINT --confirmed MEMBER=FINGERPRINT --out FILE [--post-quantum]",
 		Short: "Create a first trust policy from a fingerprint that two members confirmed",
 		Long: `Create a first trust policy without trusting any node. Ask at least two members for the policy's
 fingerprint, in person, by telephone or on their web sites, and pass each answer with --confirmed. Members find the
@@ -293,8 +289,7 @@ quorum of the set has cosigned the log. It overwrites an existing file only if t
 
 With --post-quantum, the same fingerprint gives a policy that accepts only proofs with ML-DSA cosignatures. The
 replacement of an expired post-quantum policy is always post-quantum.`,
-		Example: "  quorate policy fetch --node http://127.0.0.1:8440 --confirmed ca-a=8d3c...e2 " +
-			"--confirmed ca-c=8d3c...e2 --out policy",
+		Example: "  quorate policy fetch --node http://127.0.0.1:8440 --confirmed ca-a=8d3c...e2 --confirmed ca-c=8d3c...e2 --out policy",
 	}
 	r.ReaderFlag(cmd)
 	cmd.Flags().StringSliceVar(&r.Nodes, "node", nil, "URL of a node, which is not trusted; may be repeated")

@@ -184,8 +184,7 @@ func printReport(w io.Writer, r *audittrail.Report) error {
 		cli.PrintLine(w, "the export does not cover the ledger's last %s", cli.Count(r.Later, "anchor"))
 	}
 	if r.LacksArchive {
-		cli.PrintLine(w, "the trail came from another ledger; give --archive to check its earlier anchors, "+
-			"which also account for purged records")
+		cli.PrintLine(w, "the trail came from another ledger; give --archive to check its earlier anchors, which also account for purged records")
 	}
 	for _, gap := range r.Gaps {
 		cli.PrintLine(w, "accepted gap: a restore lost %s in the period %s",

@@ -100,8 +100,7 @@ func (r *Review) Accept(keys []ledger.Signer) error {
 	missing := r.File.Missing()
 	lacked := func(k ledger.Signer) bool { return slices.Contains(missing, k.KeyID()) }
 	if len(missing) > 0 && !slices.ContainsFunc(keys, lacked) {
-		return input.Usage(errors.New("the offer already has the signature of each --signer; " +
-			"sign with a key that it lacks, or pass it on"))
+		return input.Usage(errors.New("the offer already has the signature of each --signer; sign with a key that it lacks, or pass it on"))
 	}
 	return cli.Confirm(r.cmd, "You are about to sign this offer. A signature cannot be withdrawn.")
 }
@@ -118,8 +117,7 @@ func (r *Review) Check(keys []ledger.Signer) error {
 	}
 	for _, k := range keys {
 		if !slices.Contains(r.File.Signers, k.KeyID()) {
-			return input.Usage(fmt.Errorf("the offer does not name key %x as a signer; write a new offer with "+
-				"--cosigner %[1]x", k.KeyID()))
+			return input.Usage(fmt.Errorf("the offer does not name key %x as a signer; write a new offer with --cosigner %[1]x", k.KeyID()))
 		}
 	}
 	return nil
@@ -321,8 +319,7 @@ func (r *Report) printProgress(w io.Writer) {
 	if len(missing) > 0 {
 		cli.PrintLine(w, "Pass the file from one signer to the next. Each runs: quorate sign --signer KEY %s", r.Offer)
 	} else if r.Plan {
-		cli.PrintLine(w, "All keys have signed. Each member now runs: "+
-			"quorate node continue execute --config FILE --source BACKUP %s", r.Offer)
+		cli.PrintLine(w, "All keys have signed. Each member now runs: quorate node continue execute --config FILE --source BACKUP %s", r.Offer)
 	} else {
 		cli.PrintLine(w, "All keys have signed. Anyone can now run: quorate sign --submit %s", r.Offer)
 	}

@@ -61,10 +61,8 @@ func (f *Flags) AddOffer(cmd *cobra.Command) {
 	x := cmd.Flags()
 	x.StringVar(&f.Offer, "offer", "", `do not submit, but write the transaction to this file for "quorate sign"`)
 	x.StringArrayVar(&f.cosigners, "cosigner", nil,
-		"with --offer: a key that signs later, as ORG:N for the Nth admin key, a key id "+
-			"or a public key file; may be repeated (default: the first admin keys)")
-	x.DurationVar(&f.valid, "valid", offer.Window, "with --offer: time until the offer expires, at most 720h; "+
-		"it can be submitted only in its last 24 hours")
+		"with --offer: a key that signs later, as ORG:N for the Nth admin key, a key id or a public key file; may be repeated (default: the first admin keys)")
+	x.DurationVar(&f.valid, "valid", offer.Window, "with --offer: time until the offer expires, at most 720h; it can be submitted only in its last 24 hours")
 }
 
 // Check returns a usage error if the flags do not fit together, or if the offer file exists already.
@@ -73,8 +71,7 @@ func (f *Flags) Check() error {
 	case f.Offer == "" && len(f.cosigners) > 0:
 		return input.Usage(errors.New("--cosigner requires --offer"))
 	case f.Offer == "" && len(f.Signers) == 0:
-		return input.Usage(errors.New("--signer is missing; pass the keys, or use --offer FILE to collect the " +
-			"signatures separately"))
+		return input.Usage(errors.New("--signer is missing; pass the keys, or use --offer FILE to collect the signatures separately"))
 	case f.Offer == "":
 		return nil
 	case f.valid <= 0 || f.valid > maxValidity:
@@ -204,8 +201,7 @@ func keyIDs(keys []ledger.Signer) (ids []ledger.Hash) {
 }
 
 func errNoSigner() error {
-	return input.Usage(errors.New("the command cannot determine who must sign; add --signer KEY, " +
-		"or name an admin with --cosigner ORG:1"))
+	return input.Usage(errors.New("the command cannot determine who must sign; add --signer KEY, or name an admin with --cosigner ORG:1"))
 }
 
 // FirstKey returns the id of the first --signer, or else of the first --cosigner.

@@ -87,9 +87,8 @@ func newOffer() *cobra.Command {
 		Long: `Sign the terms of a link and write them to FILE. Either the visited or the home operator can make the
 offer. Nothing reaches the ledger until the other operator runs "quorate slice accept" on the file. The file has the
 terms in clear, so send it over a confidential channel.`,
-		Example: "  quorate slice offer --signer service.key --visited 001-01 --home 001-02 " +
-			"--slice 1-000001 offer.json",
-		Args: cobra.ExactArgs(1),
+		Example: "  quorate slice offer --signer service.key --visited 001-01 --home 001-02 --slice 1-000001 offer.json",
+		Args:    cobra.ExactArgs(1),
 	}
 	f.flags(cmd, slicing.RoleLink)
 	x, defaults := cmd.Flags(), slicing.DefaultTerms("", "")

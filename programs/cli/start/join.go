@@ -45,8 +45,7 @@ type joinFlags struct {
 func NewJoin() *cobra.Command {
 	var j joinFlags
 	cmd := &cobra.Command{
-		Use: "join DIR [--node URL --confirmed MEMBER=FINGERPRINT... --org NAME " +
-			"[--host NAME] [--vendor] [--operator] [--namespace TYPE:VALUE]...]",
+		Use:   "join DIR [--node URL --confirmed MEMBER=FINGERPRINT... --org NAME [--host NAME] [--vendor] [--operator] [--namespace TYPE:VALUE]...]",
 		Short: "Apply to join a running ledger, as a member, a vendor or an operator",
 		Long: `Create an organisation's keys and its application in a new folder DIR, and print
 the next steps. Ask two members for the trust policy's fingerprint, or the only one. At a terminal, the command asks
@@ -122,8 +121,7 @@ func (j *joinFlags) addSeatFlags(f *pflag.FlagSet) {
 	f.IntVar(&j.seat.Port, "port", 0, "first of ten ports; default: 8440, or the next ten that are free")
 	f.BoolVar(&j.replica, "replica", false, "create a replica, which follows the log and applies for nothing")
 	f.StringVar(&j.seat.Replaces, "remove", "", "member to remove in the same step, whose place you take")
-	f.DurationVar(&j.delay, "delay", 0, "for a ledger's second member: the minimum activation delay of later "+
-		"proposals; default: the founder's, or else 48h")
+	f.DurationVar(&j.delay, "delay", 0, "for a ledger's second member: the minimum activation delay of later proposals; default: the founder's, or else 48h")
 }
 
 func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error) {
@@ -151,8 +149,7 @@ func (j *joinFlags) run(cmd *cobra.Command, args []string) (*cli.Summary, error)
 	case joining.StartedAlone(j.dir):
 		return j.asMover(j.applyToMove)
 	case joining.Moved(j.dir):
-		return nil, input.Usage(fmt.Errorf("%s has an applicant's keys, but its quorate.json and state have moved; "+
-			"if it runs as a service, run: sudo -u quorate quorate join /var/lib/quorate", j.dir))
+		return nil, input.Usage(fmt.Errorf("%s has an applicant's keys, but its quorate.json and state have moved; if it runs as a service, run: sudo -u quorate quorate join /var/lib/quorate", j.dir))
 	}
 	if reader, _ := j.ReaderKey(); j.operator && reader != nil && j.channel != "main" { // config reports a bad key.
 		j.operator, j.form.Roles = false, append(j.form.Roles, "operator") // A service cannot read a private channel.
@@ -334,8 +331,7 @@ func (j *joinFlags) resumeConfig(further string) (cfg joining.ResumeConfig, err 
 		cfg.Nodes = j.Nodes
 	}
 	cfg.Reader, err = j.ReaderKey()
-	return cfg, cmp.Or(j.onlyFlags("reader signer "+further, "the folder has an application already, "+
-		"which --%s cannot change; name only the folder to continue, or choose another directory"), err)
+	return cfg, cmp.Or(j.onlyFlags("reader signer "+further, "the folder has an application already, which --%s cannot change; name only the folder to continue, or choose another directory"), err)
 }
 
 // resume brings an existing folder up to date.

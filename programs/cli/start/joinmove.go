@@ -125,8 +125,7 @@ func (j *joinFlags) move(keys []joining.Key) (*cli.Summary, error) {
 			if stopBar(); n == 0 {
 				return nil
 			}
-			return cli.Confirm(j.Cmd, "%s lists %s that would stay behind. This switches without them. "+
-				"Otherwise, remove the causes and run the command again.",
+			return cli.Confirm(j.Cmd, "%s lists %s that would stay behind. This switches without them. Otherwise, remove the causes and run the command again.",
 				j.path(joining.LeftFile), cli.Count(n, "item"))
 		},
 		Progress: func(done, total int) {

@@ -60,9 +60,7 @@ func (j *joinFlags) acceptTerms(terms []joining.Term, validated bool) error {
 	contexts, _ := cli.SavedContexts(j.Cmd.Context()) // Saving the new context reports the error.
 	if !joining.StartedAlone(j.dir) && j.channel == "main" &&
 		slices.ContainsFunc(contexts, func(c cli.FolderContext) bool { return c.Name == j.form.Name }) {
-		cli.PrintLine(j.Cmd.ErrOrStderr(), "quorate: warning: you have a context %s. If that organisation has started "+
-			"alone, run quorate join on its existing folder instead. A new folder knows none of its revocations; "+
-			"see docs/guides/uniting.md", j.form.Name)
+		cli.PrintLine(j.Cmd.ErrOrStderr(), "quorate: warning: you have a context %s. If that organisation has started alone, run quorate join on its existing folder instead. A new folder knows none of its revocations; see docs/guides/uniting.md", j.form.Name)
 	}
 	return cli.Confirm(j.Cmd, "This writes an application to join on these terms into %s.", j.dir)
 }

@@ -19,8 +19,7 @@ func (j *joinFlags) addServiceFlags(cmd *cobra.Command) {
 	f.StringVar(&j.service.Host, "service-host", "",
 		"DNS name or IP address at which clients reach an operator's service; default: --host")
 	addCAFlags(f, &j.service.CA)
-	f.StringArrayVar(&j.signing.Signers, "signer", nil, "governance key that signs a new application, or admin key "+
-		"that registers the service; may be repeated; default: in DIR/offline")
+	f.StringArrayVar(&j.signing.Signers, "signer", nil, "governance key that signs a new application, or admin key that registers the service; may be repeated; default: in DIR/offline")
 	j.signing.AddOffer(cmd)
 }
 

@@ -119,8 +119,7 @@ func (r *result) addCommands() {
 	}
 	if c.Vendor {
 		key := quote(r.path(installation.LineKey))
-		r.Commands["batch_new"] = fmt.Sprintf("quorate batch new --org %s --range %s --dns-suffix %s --signer %s "+
-			"--out lot-1.batch --key-archive lot-1-keys.tar", c.Organisation,
+		r.Commands["batch_new"] = fmt.Sprintf("quorate batch new --org %s --range %s --dns-suffix %s --signer %s --out lot-1.batch --key-archive lot-1-keys.tar", c.Organisation,
 			quote(c.SerialPrefix+"000001.."+c.SerialPrefix+"000100"), "units."+c.DNS, key)
 		r.Commands["batch_submit"] = "quorate batch submit --signer " + key + r.flags(false) + " lot-1.batch"
 	}

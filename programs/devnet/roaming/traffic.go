@@ -112,19 +112,13 @@ type Session struct {
 func NewSession(slice slicing.Slice) Session {
 	sst, sd, _ := strings.Cut(string(slice), "-")
 	snssai, plmn := fmt.Sprintf(`{"sst":%s,"sd":%q}`, sst, sd), `{"mcc":"001","mnc":"01"}`
-	claims := `{"iss":"8d1e6f42-5a0b-4c3d-9e7f-102132435465","sub":"0b7c5d0e-61a4-4c0f-9d52-3f1f4a8e7c21",` +
-		`"aud":"SMF",` +
-		`"scope":"nsmf-pdusession","exp":4102444800,"consumerPlmnId":` + plmn + `,"producerSnssaiList":[` + snssai +
+	claims := `{"iss":"8d1e6f42-5a0b-4c3d-9e7f-102132435465","sub":"0b7c5d0e-61a4-4c0f-9d52-3f1f4a8e7c21","aud":"SMF","scope":"nsmf-pdusession","exp":4102444800,"consumerPlmnId":` + plmn + `,"producerSnssaiList":[` + snssai +
 		`]}`
 	encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
 	return Session{
 		Body: `{"supi":"imsi-001020000000001","pduSessionId":5,"dnn":"internet","sNssai":` + snssai +
 			`,"servingNetwork":` + plmn +
-			`,"vsmfId":"0b7c5d0e-61a4-4c0f-9d52-3f1f4a8e7c21","requestType":"INITIAL_REQUEST","anType":"3GPP_ACCESS",` +
-			`"ratType":"NR",` +
-			`"vsmfPduSessionUri":"https://smf.5gc.mnc001.mcc001.3gppnetwork.org/nsmf-pdusession/v1/` +
-			`vsmf-pdu-sessions/5",` +
-			`"vcnTunnelInfo":{"ipv4Addr":"192.0.2.10","gtpTeid":"00000a01"}}`,
+			`,"vsmfId":"0b7c5d0e-61a4-4c0f-9d52-3f1f4a8e7c21","requestType":"INITIAL_REQUEST","anType":"3GPP_ACCESS","ratType":"NR","vsmfPduSessionUri":"https://smf.5gc.mnc001.mcc001.3gppnetwork.org/nsmf-pdusession/v1/vsmf-pdu-sessions/5","vcnTunnelInfo":{"ipv4Addr":"192.0.2.10","gtpTeid":"00000a01"}}`,
 		Token: encode(`{"alg":"ES256"}`) + "." + encode(claims) + "." + strings.Repeat("A", 86),
 	}
 }

@@ -50,8 +50,7 @@ func (r *restore) stageDatabase(ctx context.Context) error {
 	case ours.Contains(theirs) && r.earlier != replacingDatabase:
 		r.facts.database = FromFolder
 	case !theirs.Contains(ours) && !r.Replace && r.earlier != replacingDatabase:
-		return reason.New(reason.BackupUnusable, "%s has changes that %s lacks, and the other way round; pass "+
-			"--replace to give up those of the folder", s.SQLite(), r.Backup)
+		return reason.New(reason.BackupUnusable, "%s has changes that %s lacks, and the other way round; pass --replace to give up those of the folder", s.SQLite(), r.Backup)
 	}
 	return servicedb.Read(s.SQLite(), func(db *sql.DB) (err error) {
 		r.facts.revocations, err = theirs.RevocationsBeyond(ctx, db)

@@ -168,8 +168,7 @@ func (r *restore) signPlan() (err error) {
 	}
 	key, err := r.Governance()
 	if errors.Is(err, os.ErrNotExist) {
-		return reason.New(reason.NotAuthorised, "the restore of a sole member needs the governance key, which no "+
-			"backup has: %v; pass it with --signer, or pass --peer if another member has joined", err)
+		return reason.New(reason.NotAuthorised, "the restore of a sole member needs the governance key, which no backup has: %v; pass it with --signer, or pass --peer if another member has joined", err)
 	}
 	if err != nil {
 		return err

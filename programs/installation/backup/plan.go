@@ -95,8 +95,7 @@ func decide(f facts) (p Plan, err error) {
 		p.Log, p.LogTime, p.OneOfTwo, p.Doubt = n.best, n.bestTime, p.Step == Fetch && n.members == 2, n.doubt
 	}
 	if f.backupTime.IsZero() && (p.Step == "" || p.Step == Keep) {
-		return Plan{}, input.Usage(errors.New("there is nothing to restore, because no node has lost its data; " +
-			"name a backup, or move the node's data directory out of the folder if the node refuses it"))
+		return Plan{}, input.Usage(errors.New("there is nothing to restore, because no node has lost its data; name a backup, or move the node's data directory out of the folder if the node refuses it"))
 	}
 	if f.database == FromFolder && f.replace {
 		p.Database = FromBackup
@@ -114,8 +113,7 @@ func (n *nodeFacts) step() (Step, error) {
 	alone := n.members == 1 // as far as the best copy knows
 	switch {
 	case n.damaged:
-		return "", reason.New(reason.BadCopy, "%s has no valid log; name a backup, or move that directory out of the "+
-			"folder to give it up", n.data)
+		return "", reason.New(reason.BadCopy, "%s has no valid log; name a backup, or move that directory out of the folder to give it up", n.data)
 	case alone && n.outgrown == nil && !n.peerNamed:
 		return NewLog, nil
 	case alone && !n.peerKnown:
@@ -123,8 +121,7 @@ func (n *nodeFacts) step() (Step, error) {
 	case !alone && n.intact:
 		return Keep, nil
 	case n.best == "" && !n.replica && !n.peerKnown:
-		return "", input.Usage(errors.New("there is no copy of the log, and the node knows no other member to fetch " +
-			"it from; name a backup, or pass --peer with another member's peer address"))
+		return "", input.Usage(errors.New("there is no copy of the log, and the node knows no other member to fetch it from; name a backup, or pass --peer with another member's peer address"))
 	}
 	return Fetch, nil
 }

@@ -183,8 +183,7 @@ func (r *restore) addFiles(context.Context) error {
 	case r.Backup == "":
 		return nil
 	case r.hasMovedSince():
-		return reason.New(reason.BackupUnusable, "the organisation in %s has moved to another ledger since %s, "+
-			"which would revive the old one; use a later backup", r.dir, r.Backup)
+		return reason.New(reason.BackupUnusable, "the organisation in %s has moved to another ledger since %s, which would revive the old one; use a later backup", r.dir, r.Backup)
 	case !exists(r.Config):
 		if err := r.addConfig(); err != nil {
 			return err
@@ -197,8 +196,7 @@ func (r *restore) addFiles(context.Context) error {
 	for _, f := range r.archive.files {
 		switch path := pathOf(r.dir, f); {
 		case ours.excludes(path):
-			return reason.New(reason.BackupUnusable, "%s has the file %q, which does not belong in a backup of %s; "+
-				"use another backup", r.Backup, strings.TrimPrefix(f.Name, filesPrefix), r.Config)
+			return reason.New(reason.BackupUnusable, "%s has the file %q, which does not belong in a backup of %s; use another backup", r.Backup, strings.TrimPrefix(f.Name, filesPrefix), r.Config)
 		case !exists(path):
 			r.added = append(r.added, path)
 			if err := errors.Join(r.mark(addingFiles), r.extract(f, path)); err != nil {
@@ -239,8 +237,7 @@ func (r *restore) addConfig() error {
 	}
 	for _, path := range theirs.data {
 		if name, ok := within(r.dir, path); !ok || !restorable(name) {
-			return reason.New(reason.BackupUnusable, "the backup's configuration keeps data in %s, outside the "+
-				"folder; read it, and if it is right, put it in place first: unzip -p %s %s > %s",
+			return reason.New(reason.BackupUnusable, "the backup's configuration keeps data in %s, outside the folder; read it, and if it is right, put it in place first: unzip -p %s %s > %s",
 				path, r.Backup, configEntry, r.Config)
 		}
 	}
@@ -261,16 +258,14 @@ func (r *restore) readConfig(ctx context.Context) (err error) {
 	}
 	if want := identify(r.cfg); r.Backup != "" && (want.Channel != r.archive.Channel || want.Trail != r.archive.Trail ||
 		want.Member != r.archive.Member) {
-		return reason.New(reason.BackupUnusable, "%s is from another service or node than %s; "+
-			"restore it into another directory", r.Backup, r.Config)
+		return reason.New(reason.BackupUnusable, "%s is from another service or node than %s; restore it into another directory", r.Backup, r.Config)
 	}
 	return checkStopped(ctx, r.cfg)
 }
 
 // explainFiles adds the next step to an error about the configuration or a key.
 func explainFiles(err error) error {
-	return reason.New(reason.BackupUnusable, "the restored folder would not start: %v; "+
-		"move a damaged file away, or provide a file, module or database that is not in the backup, and try again", err)
+	return reason.New(reason.BackupUnusable, "the restored folder would not start: %v; move a damaged file away, or provide a file, module or database that is not in the backup, and try again", err)
 }
 
 // checkStopped returns an error if the node or the SQLite database is in use.

@@ -177,8 +177,7 @@ func (c *creation) draft() (err error) {
 func (c *creation) fetchPolicy() error {
 	now, _, err := trustpolicy.Fetch(c.ctx, c.Ledger, c.Fingerprint, c.ConfirmedBy, false)
 	if errors.Is(err, client.ErrNoNode) {
-		return fmt.Errorf(`%w; the node of a CA from quorate init serves only its own machine, `+
-			`until its owner sets "listen": ":8440" in the section "node" of quorate.json and restarts it`, err)
+		return fmt.Errorf(`%w; the node of a CA from quorate init serves only its own machine, until its owner sets "listen": ":8440" in the section "node" of quorate.json and restarts it`, err)
 	}
 	if err != nil {
 		return err
@@ -219,12 +218,10 @@ func (c *creation) checkName() error {
 	case c.basis.WasMember && a.Seat != nil:
 		return reason.New(reason.NameTaken, "%s is or has been a member; choose another --org", a.Name)
 	case !shareAKey(registered.AdminKeys, c.Admins):
-		return reason.New(reason.NameTaken, "%s is registered already; choose another --org or, "+
-			"if that is your organisation, name one of its admin keys with --admin", a.Name)
+		return reason.New(reason.NameTaken, "%s is registered already; choose another --org or, if that is your organisation, name one of its admin keys with --admin", a.Name)
 	case a.Seat == nil && c.Service == nil || len(a.Namespaces) > 0 ||
 		a.Organisation.Roles&^(registered.Roles|ledger.RoleMember) != 0:
-		return input.Usage(fmt.Errorf("%s is registered already, so it can only become a member or add a service; "+
-			"ask a member to propose further roles and namespaces", a.Name))
+		return input.Usage(fmt.Errorf("%s is registered already, so it can only become a member or add a service; ask a member to propose further roles and namespaces", a.Name))
 	}
 	a.Organisation = nil
 	return nil
@@ -317,8 +314,7 @@ func (c *creation) configure(channel *member.Channel, seen uint64) error {
 		}
 	}
 	if len(c.File.Node.Peers) == 1 {
-		return errors.New(`no member announces a peer address; each needs "listen_peers", ` +
-			`and its own entry in "peers", in its node's configuration`)
+		return errors.New(`no member announces a peer address; each needs "listen_peers", and its own entry in "peers", in its node's configuration`)
 	}
 	c.File.Node.AcceptedDecision = &seen
 	return bootstrap.ReplaceFile(in(c.staged, installation.GenesisFile), channel.GenesisBlock)

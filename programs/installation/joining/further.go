@@ -51,8 +51,7 @@ func checkMain(channel *record.Channel, own *installation.Further) error {
 			*channel.Main, own.MainID)
 	}
 	if channel.MainSet == nil || *channel.MainSet != ledger.Sum(ledger.Encode(own.MainSet)) {
-		return reason.New(reason.OtherMain, "it does not trust member set %d of the main channel, which is the "+
-			"current one; if that set is new, try again in a minute, and otherwise do not join", own.MainSet.Number)
+		return reason.New(reason.OtherMain, "it does not trust member set %d of the main channel, which is the current one; if that set is new, try again in a minute, and otherwise do not join", own.MainSet.Number)
 	}
 	return nil
 }

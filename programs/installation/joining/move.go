@@ -70,8 +70,7 @@ func daemonRuns(cfg *installation.Config) bool {
 func readOwn(dir string) (*installation.Config, error) {
 	cfg, err := installation.ReadConfig(in(dir, installation.ConfigName))
 	if err == nil && (cfg.Node == nil || cfg.Node.Replica != nil || cfg.Node.MainNodes != nil) {
-		err = reason.New(reason.CannotMove, "%s does not have the member's node of a main channel; "+
-			"run the command where that node is, with the service in the same folder", dir)
+		err = reason.New(reason.CannotMove, "%s does not have the member's node of a main channel; run the command where that node is, with the service in the same folder", dir)
 	}
 	return cfg, err
 }
@@ -108,8 +107,7 @@ func withOrigin(ctx context.Context, cfg *installation.Config, log io.Writer, wo
 			i.Moves = append(i.Moves, "the service, with its accounts, credentials, audit trail, people and apps")
 		}
 		if o.org.Roles&ledger.RoleVendor != 0 {
-			i.Changes = append(i.Changes, "unless you become a member, your node stops: if certificates name it for "+
-				"OCSP, make its host and port lead to a member's node")
+			i.Changes = append(i.Changes, "unless you become a member, your node stops: if certificates name it for OCSP, make its host and port lead to a member's node")
 		}
 		return work(o)
 	}
@@ -137,14 +135,12 @@ func readOrigin(ctx context.Context, cfg *installation.Config) (o *origin, err e
 	}
 	for _, org := range orgs {
 		if org.Name != cfg.Node.Member {
-			return nil, reason.New(reason.CannotMove, "the ledger of %s also has %s, which would lose it; "+
-				"let the others join this ledger instead", cfg.Node.Member, org.Name)
+			return nil, reason.New(reason.CannotMove, "the ledger of %s also has %s, which would lose it; let the others join this ledger instead", cfg.Node.Member, org.Name)
 		}
 		o.org = org
 	}
 	if o.org.Roles&ledger.RoleOperator != 0 && cfg.Service == nil {
-		return nil, reason.New(reason.CannotMove, "%s is an operator, but its service is not in %s; "+
-			"put the node back into the service's folder first", o.org.Name, cfg.Dir)
+		return nil, reason.New(reason.CannotMove, "%s is an operator, but its service is not in %s; put the node back into the service's folder first", o.org.Name, cfg.Dir)
 	}
 	o.namespaces = claimsOf(namespaces, o.org.ID)
 	o.governance = ledger.Sum(members.Members[0].Keys[ledger.KeyGovernance])
@@ -269,8 +265,7 @@ func (o *origin) checkRepeats(form bootstrap.OrgForm, namespaces []governance.Cl
 	if form.Name != "" && form.Name != o.org.Name ||
 		slices.ContainsFunc(form.Roles, func(r string) bool { return !slices.Contains(roles, r) }) ||
 		slices.ContainsFunc(namespaces, func(n governance.Claim) bool { return !slices.Contains(o.namespaces, n) }) {
-		return fmt.Errorf("%s moves with the name, the roles and the namespaces that it has; leave those flags out, "+
-			"or first change them with quorate org update", o.org.Name)
+		return fmt.Errorf("%s moves with the name, the roles and the namespaces that it has; leave those flags out, or first change them with quorate org update", o.org.Name)
 	}
 	return nil
 }
@@ -280,8 +275,7 @@ func (o *origin) checkRepeats(form bootstrap.OrgForm, namespaces []governance.Cl
 func (c *creation) checkCollisions() error {
 	a, registered := c.Application, c.basis.Registered
 	if registered != nil && (c.basis.WasMember || !sameAdmins(&registered.Organisation, a.Organisation)) {
-		return reason.New(reason.NameTaken, "the new ledger has another organisation with the name %s, and a name "+
-			"cannot change; that ledger's organisations can join yours instead", a.Name)
+		return reason.New(reason.NameTaken, "the new ledger has another organisation with the name %s, and a name cannot change; that ledger's organisations can join yours instead", a.Name)
 	}
 	if registered != nil {
 		a.Organisation, a.Namespaces = nil, nil
@@ -291,8 +285,7 @@ func (c *creation) checkCollisions() error {
 	for _, n := range granted {
 		for _, own := range a.Namespaces {
 			if n.Ended == 0 && n.Type == own.Type && ledger.Overlap(n.Type, n.Value, own.Value) {
-				return reason.New(reason.NamespaceOverlap, "%q overlaps %q on the new ledger; one of the two "+
-					"owners must first give its namespace up, with quorate org update --remove", own.Value, n.Value)
+				return reason.New(reason.NamespaceOverlap, "%q overlaps %q on the new ledger; one of the two owners must first give its namespace up, with quorate org update --remove", own.Value, n.Value)
 			}
 		}
 	}
@@ -312,8 +305,7 @@ func (o *origin) checkContracts(ctx context.Context, there *client.Client) error
 	}
 	for _, name := range []string{login.PersonsContract, apps.Contract} {
 		if deployed, err := record.ReadContract(record.GetterOf(ctx, there), name); deployed == nil {
-			return cmp.Or(err, error(reason.New(reason.CannotMove, "the new ledger lacks the standard contract %s; "+
-				"ask a member to deploy it", name)))
+			return cmp.Or(err, error(reason.New(reason.CannotMove, "the new ledger lacks the standard contract %s; ask a member to deploy it", name)))
 		}
 	}
 	return nil
@@ -338,8 +330,7 @@ func (o *origin) checkGranted(there *client.Organisation, namespaces []client.Na
 		note(!slices.Contains(granted, n), "the namespace %s", n.Value)
 	}
 	if lacks != nil {
-		return reason.New(reason.CannotMove, "on the new ledger, %s lacks %s; ask a member to change that with "+
-			"quorate org update --org %[1]s, or undo the change on your own ledger",
+		return reason.New(reason.CannotMove, "on the new ledger, %s lacks %s; ask a member to change that with quorate org update --org %[1]s, or undo the change on your own ledger",
 			o.org.Name, strings.Join(lacks, ", "))
 	}
 	return nil
@@ -355,8 +346,7 @@ func checkNoEndorsers(ctx context.Context, c *client.Client, org *client.Organis
 	}
 	for _, k := range keys {
 		if k.Owner == org.ID && !k.Countersigned(&org.Org) {
-			return reason.New(reason.CannotMove, "%s has already registered the key %x on the new ledger; revoke it "+
-				"there with all that it has endorsed, with quorate org key revoke or org ca revoke", org.Name, k.ID)
+			return reason.New(reason.CannotMove, "%s has already registered the key %x on the new ledger; revoke it there with all that it has endorsed, with quorate org key revoke or org ca revoke", org.Name, k.ID)
 		}
 	}
 	return cmp.Or(keysErr, err)
@@ -373,8 +363,7 @@ func (o *origin) checkCAKeys(given []Key) error {
 	}
 	for id, name := range o.inventory.CAs {
 		if !slices.Contains(have, id) {
-			return reason.New(reason.CannotMove, "%s must sign again; give its key with --signer, or leave its "+
-				"certificates behind by retiring it with quorate org ca retire", name)
+			return reason.New(reason.CannotMove, "%s must sign again; give its key with --signer, or leave its certificates behind by retiring it with quorate org ca retire", name)
 		}
 	}
 	return nil

@@ -253,13 +253,11 @@ func (r *resumption) checkName() error {
 		}
 		if !slices.EqualFunc(first.AdminKeys, a.Organisation.AdminKeys, bytes.Equal) ||
 			first.AdminM != a.Organisation.AdminM {
-			return reason.New(reason.NameTaken, "the members have registered %s with other admins than yours; "+
-				"tell them, or apply with another --org in a new directory", a.Name)
+			return reason.New(reason.NameTaken, "the members have registered %s with other admins than yours; tell them, or apply with another --org in a new directory", a.Name)
 		}
 	}
 	if a.Seat != nil && r.basis.WasMember {
-		return reason.New(reason.MemberReused, "%s has been a member, and a member's name is never used again; "+
-			"apply with another --org in a new directory", a.Name)
+		return reason.New(reason.MemberReused, "%s has been a member, and a member's name is never used again; apply with another --org in a new directory", a.Name)
 	}
 	return nil
 }

@@ -60,8 +60,7 @@ func (c *creation) addService(stage *installation.Staging) (err error) {
 		}
 	}
 	if s.DeviceDomain = operator.DeviceDomain(namespaces, owner); s.DeviceDomain == "" {
-		return input.Usage(fmt.Errorf("the service of %s needs a domain; apply for one with --namespace dns:SUFFIX, "+
-			"or with quorate org update if you are registered", s.Organisation))
+		return input.Usage(fmt.Errorf("the service of %s needs a domain; apply for one with --namespace dns:SUFFIX, or with quorate org update if you are registered", s.Organisation))
 	}
 	if c.File == nil {
 		c.File = c.Service.FileWithoutNode()

@@ -94,8 +94,7 @@ func (m *move) sendActivations(ctx context.Context, activations []*activation) e
 	var changes []change
 	for i, d := range devices {
 		if d == nil { // The move has a receipt for the certificate, and a node's denial has no proof.
-			return reason.New(reason.UnknownCertificate, "%s: the node denies that the device is published; "+
-				"run the command again, and tell the members if this repeats", activations[i].what)
+			return reason.New(reason.UnknownCertificate, "%s: the node denies that the device is published; run the command again, and tell the members if this repeats", activations[i].what)
 		}
 		some, err := m.changesFor(ctx, activations[i], d)
 		if err != nil {

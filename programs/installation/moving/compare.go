@@ -52,8 +52,7 @@ func Compare(ctx context.Context, cfg Config) error {
 			}
 			cfg.Left(name, fmt.Sprintf("it was %s, and the new ledger does not have it", before))
 		case after < before:
-			return fmt.Errorf("%s is %s on the old ledger but %s on the new one; make it %[2]s there, "+
-				"and run the command again", name, before, after)
+			return fmt.Errorf("%s is %s on the old ledger but %s on the new one; make it %[2]s there, and run the command again", name, before, after)
 		case before == ledger.Good:
 			cfg.Left(name, fmt.Sprintf("it is %s on the new ledger", after))
 		}

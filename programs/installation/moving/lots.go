@@ -109,8 +109,7 @@ func (m *move) registerLineKeys(ctx context.Context, lots []*lot) (map[ledger.Ha
 		}
 		if orphan && k != nil && k.Line != nil {
 			m.left(fmt.Sprintf("the link between lot %s and the line key %x", l.name, l.line),
-				"the key has no successor that can publish the lot, so the revocation of a line key misses it; "+
-					"recall "+l.name+".batch instead")
+				"the key has no successor that can publish the lot, so the revocation of a line key misses it; recall "+l.name+".batch instead")
 		}
 	}
 	if terms.QuotaDay = terms.QuotaTotal; len(orphans) == 0 {

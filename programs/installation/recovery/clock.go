@@ -66,8 +66,7 @@ func (s *Survey) checkReset(governance ledger.Signer, now time.Time) (misdated t
 	case s.outgrown != nil:
 		return misdated, s.outgrown
 	case len(set.Members) > 1:
-		return misdated, reason.New(reason.NotAuthorised, "the channel has %d members, and only a sole member can "+
-			"reset its clock; correct the clock and restart the node", len(set.Members))
+		return misdated, reason.New(reason.NotAuthorised, "the channel has %d members, and only a sole member can reset its clock; correct the clock and restart the node", len(set.Members))
 	case set.GovernanceKey(governance.KeyID()) == nil:
 		return misdated, reason.New(reason.NotAuthorised,
 			"the key is not the governance key of %s; pass that with --signer", set.Members[0].Name)
@@ -82,8 +81,7 @@ func (s *Survey) checkReset(governance ledger.Signer, now time.Time) (misdated t
 		latest = max(latest, ledger.Millis(m.Last().Time*1000))
 	}
 	if misdated = latest.Time().UTC(); latest <= ledger.MillisOf(now)+ledger.MaxTimeAhead {
-		return misdated, reason.New(reason.NothingChanges, "the log is dated %s, which is not ahead of the clock; "+
-			"if the clock is still wrong, correct it first", misdated.Format(time.RFC3339))
+		return misdated, reason.New(reason.NothingChanges, "the log is dated %s, which is not ahead of the clock; if the clock is still wrong, correct it first", misdated.Format(time.RFC3339))
 	}
 	return misdated, nil
 }

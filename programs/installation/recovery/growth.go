@@ -100,8 +100,7 @@ func (c Channel) askNodes(ctx context.Context, urls []string) (node.Sighting, er
 	wg.Wait()
 	for i := range urls {
 		if own[i] {
-			return node.Sighting{}, reason.New(reason.DatabaseInUse, "%s is running as %s, "+
-				"and a second copy would fork the ledger; stop it first", seen[i].Source, c.config.Member)
+			return node.Sighting{}, reason.New(reason.DatabaseInUse, "%s is running as %s, and a second copy would fork the ledger; stop it first", seen[i].Source, c.config.Member)
 		}
 	}
 	return node.Newest(seen...), ctx.Err()

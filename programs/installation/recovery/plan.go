@@ -75,8 +75,7 @@ func (s *Survey) checkLog(p *layout.Plan) error {
 	}
 	if sealed := s.own.promises().Sealed; sealed >= p.Log {
 		return reason.New(reason.BadApproval,
-			"the plan opens log %d, but this member has already sealed the logs below %d; "+
-				"if it has applied this plan, start its node, and otherwise write a plan with --log %d",
+			"the plan opens log %d, but this member has already sealed the logs below %d; if it has applied this plan, start its node, and otherwise write a plan with --log %d",
 			p.Log, sealed, sealed+1)
 	}
 	return nil
@@ -98,13 +97,10 @@ func (s *Survey) Check(f *offer.File, now time.Time) error {
 	}
 	switch have := s.best.Plan(p.Log); {
 	case have.Start.Compare(p.Start) > 0:
-		return reason.New(reason.StaleCopy, "%s has %d entries in log %d, but the plan keeps %d entries of log %d; "+
-			"if the channel is running again, use quorate restore",
+		return reason.New(reason.StaleCopy, "%s has %d entries in log %d, but the plan keeps %d entries of log %d; if the channel is running again, use quorate restore",
 			s.from, have.Size, have.Start.Log, p.Size, p.Start.Log)
 	case have != *p:
-		return reason.New(reason.BadCopy, "the sources lead to height %d of log %d with root %x, "+
-			"but the plan starts at height %d of log %d with root %x; "+
-			"pass the sources that the plan was written from",
+		return reason.New(reason.BadCopy, "the sources lead to height %d of log %d with root %x, but the plan starts at height %d of log %d with root %x; pass the sources that the plan was written from",
 			have.Start.Height, have.Start.Log, have.Root, p.Start.Height, p.Start.Log, p.Root)
 	}
 	return s.checkLog(p)

@@ -74,8 +74,7 @@ func (c Channel) openSource(ctx context.Context, name string) (*source, error) {
 	}
 	s, err := channelIn(&archive.Reader, name, c.Name)
 	if _, absent := fs.Stat(archive, ConfigEntry); absent == nil && name != c.OwnBackup {
-		err = reason.New(reason.BadCopy, "%s is a backup with its owner's private keys, which nobody else may have; "+
-			"its owner restores it with quorate restore, and shares only the file from quorate node continue export",
+		err = reason.New(reason.BadCopy, "%s is a backup with its owner's private keys, which nobody else may have; its owner restores it with quorate restore, and shares only the file from quorate node continue export",
 			name)
 	}
 	if err != nil {

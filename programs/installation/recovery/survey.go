@@ -108,8 +108,7 @@ func (s *Survey) CheckSeveralMembers() error {
 	if err != nil || len(set.Members) > 1 {
 		return err
 	}
-	return cmp.Or(s.outgrown, error(reason.New(reason.StaleCopy, "%s has only the member %s; "+
-		"if that is still so, it runs quorate restore, and otherwise pass a newer copy", s.from, set.Members[0].Name)))
+	return cmp.Or(s.outgrown, error(reason.New(reason.StaleCopy, "%s has only the member %s; if that is still so, it runs quorate restore, and otherwise pass a newer copy", s.from, set.Members[0].Name)))
 }
 
 // HasPeerAddress reports whether a source has stored the peer address of a member other than the named one.
@@ -139,9 +138,7 @@ func (s *Survey) lookForLaterSets(ctx context.Context) error {
 		seen = append(slices.Clip(seen), inFiles, atPeers, s.own.seen)
 	}
 	if newest := node.Newest(seen...); newest.Set > set.Number {
-		s.outgrown = reason.New(reason.StaleCopy, "the members have changed since this copy: %s has member set %d, "+
-			"but %s shows set %d, so continuing would fork the ledger; use a newer backup, "+
-			"or run quorate restore with --peer and another member's peer address",
+		s.outgrown = reason.New(reason.StaleCopy, "the members have changed since this copy: %s has member set %d, but %s shows set %d, so continuing would fork the ledger; use a newer backup, or run quorate restore with --peer and another member's peer address",
 			s.from, set.Number, newest.Source, newest.Set)
 	}
 	return nil
@@ -301,7 +298,6 @@ func (s *Survey) unreachable(x *source, proof, why string) error {
 	if x == s.own {
 		advice = "move that directory out of the folder"
 	}
-	return reason.New(reason.StaleCopy, "%s proves that the ledger had %s, which the valid copy in %s does not "+
-		"reach%s; find a better copy, or %s to accept the loss",
+	return reason.New(reason.StaleCopy, "%s proves that the ledger had %s, which the valid copy in %s does not reach%s; find a better copy, or %s to accept the loss",
 		x.name, proof, s.from, why, advice)
 }

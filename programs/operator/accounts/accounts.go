@@ -78,8 +78,7 @@ func (s *Store) Run(ctx context.Context) {
 	})
 }
 
-var errOlderList = errors.New("an older list of admins has replaced the current one in the database; " +
-	"see quorate serve admin recover")
+var errOlderList = errors.New("an older list of admins has replaced the current one in the database; see quorate serve admin recover")
 
 // A list is the content of the table admins.
 type list struct {

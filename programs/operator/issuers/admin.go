@@ -211,8 +211,7 @@ func (s *State) checkRenewal(cert *x509.Certificate) error {
 		old := i.Chain[0]
 		if i.hasKeyOf(cert) && (i.Used() || !i.retired) &&
 			(!bytes.Equal(old.RawSubject, cert.RawSubject) || !bytes.Equal(old.SubjectKeyId, cert.SubjectKeyId)) {
-			return reason.New(reason.CANotUsable, "issuer %s has the same key, with another subject or key "+
-				"identifier; renew it with quorate authority issuer request --chain, or use a new key", i.ID)
+			return reason.New(reason.CANotUsable, "issuer %s has the same key, with another subject or key identifier; renew it with quorate authority issuer request --chain, or use a new key", i.ID)
 		}
 	}
 	return nil
@@ -238,8 +237,7 @@ func (s *Set) makeDefault(ctx context.Context, in IssuerChange) (IssuerInfo, err
 	for _, id := range before {
 		if !slices.Contains(after, id) && !in.Force {
 			return info, reason.New(reason.IssuerNotReady,
-				"clients that trust only the root %s could not verify the service "+
-					"any more; install a cross-certificate with quorate authority root install, or use --force", id)
+				"clients that trust only the root %s could not verify the service any more; install a cross-certificate with quorate authority root install, or use --force", id)
 		}
 	}
 	admin.Target(ctx, "issuer:"+i.ID, fmt.Sprint("force=", in.Force))

@@ -169,8 +169,7 @@ func (s *Set) CheckKeys() error {
 // Check reports whether this instance signs with the default issuer.
 func (s *Set) Check(context.Context) error {
 	if state := s.State(); state.Signer != state.Issuers[0] {
-		return fmt.Errorf("the default issuer %s has expired or is revoked, or this instance cannot open its key; "+
-			"see quorate authority issuer list", state.Issuers[0].ID)
+		return fmt.Errorf("the default issuer %s has expired or is revoked, or this instance cannot open its key; see quorate authority issuer list", state.Issuers[0].ID)
 	}
 	return nil
 }

@@ -54,8 +54,7 @@ type Arrival struct {
 const PreviewPath = "/admin/disclosures/preview"
 
 // HowToEnable tells an operator how to switch login on.
-const HowToEnable = `add "login" under "components" in quorate.json, ` +
-	`as "Switch on login" in docs/guides/operator/README.md shows`
+const HowToEnable = `add "login" under "components" in quorate.json, as "Switch on login" in docs/guides/operator/README.md shows`
 
 // Settings is the component's section in the configuration. Without it, the component does not run.
 type Settings struct {

@@ -70,8 +70,7 @@ func overview(r *ui.Request, topics []topic) error {
 		return err
 	}
 	r.Kind, r.Title = r.T("Channel %s", view.Clean(r.Ledger.Name())), r.T("Scenarios")
-	r.Lead = r.T("One node reports the figures on these pages. Follow a figure to see its log entries, which this " +
-		"computer verifies.")
+	r.Lead = r.T("One node reports the figures on these pages. Follow a figure to see its log entries, which this computer verifies.")
 	for _, t := range topics {
 		s := r.Add(t.title, "")
 		s.Note = r.T(t.question)

@@ -37,8 +37,7 @@ func catalogue(r *ui.Request) error {
 		return err
 	}
 	if len(all) == 0 {
-		r.Copy(r.Add("No datasets yet", ""), "Publish a CSV file", "quorate-scenarios circulation publish ID FILE "+
-			"--title TEXT --grade GRADE --store store --signer service.key --cosigner gateway.key")
+		r.Copy(r.Add("No datasets yet", ""), "Publish a CSV file", "quorate-scenarios circulation publish ID FILE --title TEXT --grade GRADE --store store --signer service.key --cosigner gateway.key")
 		return nil
 	}
 	r.Lead = r.T("Choose a dataset to see where it comes from, and who has received it.")

@@ -50,8 +50,7 @@ func roamingMonths(r *ui.Request) error {
 		return err
 	}
 	if len(pairs) == 0 {
-		r.Copy(r.Add("No agreement yet", ""), "Propose a tariff", "quorate-scenarios roaming propose --signer "+
-			"service.key --party ORG --partner ORG --month 2030-01 --arbiter ORG deal.json")
+		r.Copy(r.Add("No agreement yet", ""), "Propose a tariff", "quorate-scenarios roaming propose --signer service.key --party ORG --partner ORG --month 2030-01 --arbiter ORG deal.json")
 		return nil
 	}
 	r.Lead = r.T("Choose a month to see its amounts, and where the two operators' reports differ.")

@@ -54,8 +54,7 @@ func offerRead(r *ui.Request, result *ui.Result) error {
 		})
 	}
 	if len(keys) == 0 {
-		r.Add("Next step", "").Note = view.Clean(r.T("Only %s can accept this offer, and you have none of its keys "+
-			"that the offer lacks. Pass the file on. The sender's admins sign it on the page for signing.", summary.To))
+		r.Add("Next step", "").Note = view.Clean(r.T("Only %s can accept this offer, and you have none of its keys that the offer lacks. Pass the file on. The sender's admins sign it on the page for signing.", summary.To))
 		return nil
 	}
 	signers := signersField(keys)

@@ -199,8 +199,7 @@ func revokeDevicePage(r *ui.Request, d *device) error {
 		return lacking(r, "an admin key of "+d.vendor)
 	}
 	r.Title = r.T("Revoke the device")
-	r.Lead = r.T("This revokes its certificates, its activation and its operator certificates, " +
-		"and blocklists its key. It cannot be undone.")
+	r.Lead = r.T("This revokes its certificates, its activation and its operator certificates, and blocklists its key. It cannot be undone.")
 	d.describe(r, r.Add("", ""))
 	why := reasonField(r, "unspecified", "keyCompromise", "privilegeWithdrawn", "superseded", "cessationOfOperation",
 		"affiliationChanged")

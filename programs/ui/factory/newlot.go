@@ -83,8 +83,7 @@ func generatePage(r *ui.Request) error {
 				Example: "age1...", Advanced: true},
 		},
 		Submit: "Generate the batch",
-		Effect: r.T("This generates the devices' keys, and signs their certificates as %s with the line key. "+
-			"Nothing is published yet.", files.name()),
+		Effect: r.T("This generates the devices' keys, and signs their certificates as %s with the line key. Nothing is published yet.", files.name()),
 	})
 	return nil
 }

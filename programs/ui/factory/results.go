@@ -77,21 +77,16 @@ func showSummary(r *ui.Request, result *ui.Result) (*commands.Summary, *view.Sec
 		table.Note = r.T("These are the first %d.", len(summary.Refusals))
 	}
 	if summary.RefusedByReason[reason.DeviceHasAnotherKey.String()] > 0 {
-		r.Add("Next step", "").Note = r.T("Some serials are already published with other keys. If these are new " +
-			"devices, give them unused serials in a new batch. If they are the same devices with new keys, your " +
-			"admins approve that on the command line: see \"Rework a lot\" in docs/guides/factory/lots.md.")
+		r.Add("Next step", "").Note = r.T("Some serials are already published with other keys. If these are new devices, give them unused serials in a new batch. If they are the same devices with new keys, your admins approve that on the command line: see \"Rework a lot\" in docs/guides/factory/lots.md.")
 	}
 	return summary, s, nil
 }
 
 // The next steps for an offer file.
 const (
-	passToAdmins = "Nothing has changed yet. Download the offer file, and pass it to the other admins. " +
-		"Each signs it on the page for signing, or with quorate sign. The last one submits it."
-	passToRecipient = "Nothing has changed yet. Download the offer file. If more of your admins must sign, " +
-		"they do so first. The recipient then accepts it on its page for devices, or with quorate batch accept. " +
-		"It lasts a day."
-	passOn = "More signatures are missing. Download the offer file, which now has yours, and pass it on."
+	passToAdmins    = "Nothing has changed yet. Download the offer file, and pass it to the other admins. Each signs it on the page for signing, or with quorate sign. The last one submits it."
+	passToRecipient = "Nothing has changed yet. Download the offer file. If more of your admins must sign, they do so first. The recipient then accepts it on its page for devices, or with quorate batch accept. It lasts a day."
+	passOn          = "More signatures are missing. Download the offer file, which now has yours, and pass it on."
 )
 
 // showNextStep says what to do with an offer file, if the command has written it. It reports whether it has.

@@ -49,10 +49,8 @@ func explainNumber(r *ui.Request, p *persons.View) {
 	s := r.Add("The number is not verified", "")
 	r.Fact(s, "Cause", view.Cell{Hint: view.Clean(p.Unverified),
 		Text: r.T("The number is in none of your number ranges, or its porting is not on record for this person.")})
-	r.Fact(s, "Consequence", view.Text(r.T("The person can sign in. Your apps see the number as not verified, "+
-		"and other operators' apps do not get it.")))
-	r.Fact(s, "Remedy", view.Text(r.T("A member grants a range as the namespace e164:+PREFIX. "+
-		"For a ported number, see docs/guides/operator/numbers.md.")))
+	r.Fact(s, "Consequence", view.Text(r.T("The person can sign in. Your apps see the number as not verified, and other operators' apps do not get it.")))
+	r.Fact(s, "Remedy", view.Text(r.T("A member grants a range as the namespace e164:+PREFIX. For a ported number, see docs/guides/operator/numbers.md.")))
 	if len(r.KeysWith(record.KeyRoleGovernance)) > 0 {
 		s.Links = []view.Cell{link(r, "Grant a number range", "/organisations")}
 	}

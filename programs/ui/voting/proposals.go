@@ -199,8 +199,7 @@ func readProposal(r *ui.Request) (p *proposal, err error) {
 		r.Title = r.Kind
 	}
 	if p.Fragile {
-		r.Alert = &view.Alert{Tone: "warn", Title: r.T("After this change, any one member can stop all writes. " +
-			"If one is gone for good with its keys, no vote helps, and revocations stop.")}
+		r.Alert = &view.Alert{Tone: "warn", Title: r.T("After this change, any one member can stop all writes. If one is gone for good with its keys, no vote helps, and revocations stop.")}
 	}
 	p.ballot, err = newBallot(r)
 	return p, err

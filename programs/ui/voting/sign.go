@@ -17,8 +17,7 @@ const signed = "The file now has your signature."
 // reviewFile shows an uploaded file. Its result offers the next step, whose command shows the file again and asks.
 func reviewFile(r *ui.Request) error {
 	r.Title = r.T("Sign a file")
-	r.Lead = r.T("An action that needs several signatures travels as a file. Each admin adds a signature and passes " +
-		"the file on, and anybody submits it once it is complete.")
+	r.Lead = r.T("An action that needs several signatures travels as a file. Each admin adds a signature and passes the file on, and anybody submits it once it is complete.")
 	r.Form("", ui.Action{
 		Command: []string{"sign"},
 		Fields: []ui.Field{{
@@ -90,8 +89,7 @@ func (o offerPage) nextStep() {
 			Done:    showProgress(filepath.Base(o.path)),
 		})
 	case len(missing) > 0:
-		s.Note = o.T("None of your keys is missing. Pass the file on to the next admin, who opens Sign or runs " +
-			"quorate sign.")
+		s.Note = o.T("None of your keys is missing. Pass the file on to the next admin, who opens Sign or runs quorate sign.")
 	case o.report.Plan:
 		s.Note = o.T("All keys have signed. Each member now runs quorate node continue execute.")
 	case offer.CheckWindow(o.report.Expires, o.Now) != nil:

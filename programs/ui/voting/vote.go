@@ -84,8 +84,7 @@ func proposeApplication(r *ui.Request) error {
 		return err
 	}
 	r.Kind, r.Title = r.T("Proposals"), r.T("Review an application")
-	r.Lead = r.T("An organisation applies with quorate join, and sends you the file. " +
-		"You see what it asks for before anything is signed.")
+	r.Lead = r.T("An organisation applies with quorate join, and sends you the file. You see what it asks for before anything is signed.")
 	r.Form("", ui.Action{
 		Command: []string{"gov", "propose"},
 		Fields: []ui.Field{

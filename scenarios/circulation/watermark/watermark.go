@@ -103,8 +103,7 @@ func (s Scheme) Check(original io.Reader) error {
 		}
 	}
 	if n < MinRows {
-		return fmt.Errorf("the table has %d markable rows, and a watermark needs %d; a markable row has a number "+
-			"with at least the tolerance's decimal places, and is unique in the unmarked columns", n, MinRows)
+		return fmt.Errorf("the table has %d markable rows, and a watermark needs %d; a markable row has a number with at least the tolerance's decimal places, and is unique in the unmarked columns", n, MinRows)
 	}
 	return nil
 }
