@@ -42,12 +42,17 @@ type command struct {
 // command makes cmd check its flags, call run with a temporary directory in b.dir, and print the figures.
 func (b *bench) command(run func() (figures, error), cmd *cobra.Command) *command {
 	c, asJSON := &command{Command: cmd}, cmd.Flags().Bool("json", false, "print the figures as JSON")
+	cmd.Flags().DurationVar(&b.syncDelay, "sync-delay", 0, syncDelayUsage)
+	c.checks = append(c.checks, func() error { return checkRange("sync-delay", b.syncDelay, 0, time.Second) })
 	cmd.Args = cli.Args(cobra.NoArgs)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		for _, check := range c.checks {
 			if err := check(); err != nil {
 				return input.Usage(err)
 			}
+		}
+		if b.syncDelay > 0 && !b.slowsServers {
+			return restartOnSlowDisk(b.syncDelay)
 		}
 		dir, err := os.MkdirTemp("", "quorate-bench-")
 		if err != nil {

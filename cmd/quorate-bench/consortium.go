@@ -35,6 +35,10 @@ type bench struct {
 	console   bool
 	tolerated []reason.Code // verdicts that are no failure
 
+	syncDelay time.Duration // from --sync-delay
+	// slowsServers says that the benchmark starts its servers with startOnDisk, so its own process needs no delay.
+	slowsServers bool
+
 	ctx    context.Context
 	dir    string
 	log    io.Writer // receives progress messages

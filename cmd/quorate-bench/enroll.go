@@ -15,17 +15,20 @@ import (
 
 func newBenchEnroll() *cobra.Command {
 	b := &serviceBench{}
-	cmd := b.command(b.onConsortium(b.enrolments), &cobra.Command{
-		Use:   "enroll [--members 4] [--clients 64] [--json]",
+	cmd := b.command(b.onSeparateNodes(b.enrolments), &cobra.Command{
+		Use:   "enroll [--members 4] [--clients 64] [--sync-delay 10ms] [--json]",
 		Short: "ACME orders and CMP enrolments per second, beside step-ca",
-		Long: `Run a consortium in this process and an operator's service in another, and request certificates by
+		Long: `Run a consortium and an operator's service, each in a process of its own, and request certificates by
 ACME and CMP. If step-ca is on the PATH, measure its ACME orders and its /1.0/sign in the same run, in turns. All
-keys are P-256.
+keys are P-256. Quorate's CPU time is that of the service and all members.
+
+With --sync-delay, the members, the service and step-ca all get a slow disk, and the benchmark counts their syncs.
+With --clients 1, it shows how long one client waits.
 
 Quorate's ACME names are bound to a credential and need no challenge. step-ca validates one http-01 challenge for each
 order, which this process answers on the loopback interface. Each CMP enrolment is the first one of a new device.
 Each rate is the median of its turns. docs/reference/performance.md has the details.`,
-		Example: "  quorate-bench enroll\n  quorate-bench enroll --turns 1 --json",
+		Example: "  quorate-bench enroll\n  quorate-bench enroll --members 1 --clients 1 --certs 20 --sync-delay 10ms",
 	})
 	cmd.members(&b.members)
 	cmd.count(&b.concurrency, "clients", 64, 1, 1000, "clients that request certificates at the same time")
@@ -52,27 +55,57 @@ type stepCAFigures struct {
 	PeakMiB   float64  `json:"peak_mib"`
 	ACMERatio float64  `json:"acme_ratio"` // Quorate's ACME rate / step-ca's ACME rate
 	CMPRatio  float64  `json:"cmp_ratio"`  // Quorate's CMP rate / step-ca's /1.0/sign rate
-	// The same for the CAs' CPU time for one certificate. They are 0 if step-ca's time is unknown.
+	// The same for the CPU time for one certificate, with Quorate's nodes. They are 0 if step-ca's time is unknown.
 	ACMECPURatio float64 `json:"acme_cpu_ratio"`
 	CMPCPURatio  float64 `json:"cmp_cpu_ratio"`
 }
 
-// An issuance is the result for one protocol of one CA. The CPU times are per certificate.
+// An issuance is the result for one protocol of one server. CPU times and syncs are per certificate or login.
 type issuance struct {
 	PerSecond float64   `json:"per_second"` // the median of Turns
 	Turns     []float64 `json:"turns"`
-	ServerMS  float64   `json:"ca_cpu_ms"`    // of the CA's process
-	OtherMS   float64   `json:"other_cpu_ms"` // of this process, which runs the clients and the nodes
+	WaitMS    float64   `json:"wait_ms"` // the median time that a client waits
+	Server    expense   `json:"server"`
+	Nodes     expense   `json:"nodes"`          // of all members; a peer needs none
+	ClientMS  float64   `json:"clients_cpu_ms"` // of this process
+
+	waits []time.Duration
+}
+
+// An expense is what a process spends. Syncs are counted only with --sync-delay.
+type expense struct {
+	CPUMS float64 `json:"cpu_ms"`
+	Syncs float64 `json:"syncs"`
+}
+
+// meter returns a function that adds one n-th of what a process has spent in the meantime. The process may be nil.
+func (e *expense) meter(p *process, n int) (stop func()) {
+	if p == nil {
+		return func() {}
+	}
+	cpu, syncs := p.cpuTime(), p.syncs()
+	return func() {
+		e.CPUMS += (p.cpuTime() - cpu).Seconds() * 1000 / float64(n)
+		e.Syncs += float64(p.syncs()-syncs) / float64(n)
+	}
+}
+
+// cpuMS returns the CPU time of the server and the nodes.
+func (i issuance) cpuMS() float64 { return i.Server.CPUMS + i.Nodes.CPUMS }
+
+func (i issuance) rows(w table, what string) {
+	w.row(what, "%.1f/s (turns %.1f); a client waits %.0f ms", i.PerSecond, i.Turns, i.WaitMS)
+	w.row("  CPU time for each", "%.2f ms in the server, %.2f in the nodes, %.2f in the clients",
+		i.Server.CPUMS, i.Nodes.CPUMS, i.ClientMS)
+	if i.Server.Syncs > 0 {
+		w.row("  syncs for each", "%.2f in the server, %.2f in the nodes", i.Server.Syncs, i.Nodes.Syncs)
+	}
 }
 
 func (r *enrollFigures) table(w table) {
-	rate := func(what string, i issuance) {
-		w.row(what, "%.0f/s (turns %.0f); CPU for each: %.2f ms in the CA, %.2f ms in clients and nodes",
-			i.PerSecond, i.Turns, i.ServerMS, i.OtherMS)
-	}
 	w.row("members, cores, clients", "%d, %d, %d", r.Members, r.Cores, r.Clients)
-	rate("ACME orders", r.ACME)
-	rate("CMP enrolments", r.CMP)
+	r.ACME.rows(w, "ACME orders")
+	r.CMP.rows(w, "CMP enrolments")
 	w.row("peak memory of the service", "%.0f MiB", r.ServicePeakMiB)
 	s := r.StepCA
 	if s == nil {
@@ -80,8 +113,8 @@ func (r *enrollFigures) table(w table) {
 		return
 	}
 	w.row("step-ca", "%s", s.Version)
-	rate("step-ca: ACME orders, with http-01", s.ACME)
-	rate("step-ca: /1.0/sign", s.Sign)
+	s.ACME.rows(w, "step-ca: ACME orders, with http-01")
+	s.Sign.rows(w, "step-ca: /1.0/sign")
 	w.row("step-ca: peak memory", "%.0f MiB", s.PeakMiB)
 	w.row("ratio of ACME to step-ca's ACME", "rate %.2f, CPU time %.2f", s.ACMERatio, s.ACMECPURatio)
 	w.row("ratio of CMP to step-ca's /1.0/sign", "rate %.2f, CPU time %.2f", s.CMPRatio, s.CMPCPURatio)
@@ -111,9 +144,9 @@ func (b *serviceBench) enrolments() (_ figures, err error) {
 	if err != nil {
 		return nil, err
 	}
-	var step *stepCA
+	step := new(stepCA)
 	if program, err := exec.LookPath("step-ca"); err == nil {
-		if step, err = b.startStepCA(program, b.path("step-ca"), b.concurrency); err != nil {
+		if err := step.start(&b.bench, program, b.path("step-ca"), b.concurrency, step.configure); err != nil {
 			return nil, fmt.Errorf("starting step-ca: %w", err)
 		}
 		defer step.stop()
@@ -133,8 +166,8 @@ func (b *serviceBench) enrolments() (_ figures, err error) {
 	if s := r.StepCA; s != nil {
 		s.PeakMiB, s.ACMERatio, s.CMPRatio = step.peakMiB(), r.ACME.PerSecond/s.ACME.PerSecond,
 			r.CMP.PerSecond/s.Sign.PerSecond
-		if s.ACME.ServerMS > 0 && s.Sign.ServerMS > 0 {
-			s.ACMECPURatio, s.CMPCPURatio = r.ACME.ServerMS/s.ACME.ServerMS, r.CMP.ServerMS/s.Sign.ServerMS
+		if s.ACME.cpuMS() > 0 && s.Sign.cpuMS() > 0 {
+			s.ACMECPURatio, s.CMPCPURatio = r.ACME.cpuMS()/s.ACME.cpuMS(), r.CMP.cpuMS()/s.Sign.cpuMS()
 		}
 	}
 	return r, nil
@@ -147,21 +180,36 @@ func (b *serviceBench) measure(workloads []workload) error {
 			return err
 		}
 	}
-	each := func(cpu time.Duration) float64 { return cpu.Seconds() * 1000 / float64(b.turns*b.perTurn) }
 	for turn := range b.turns {
 		for _, w := range workloads {
-			begin, ca, other := time.Now(), w.ca.cpuTime(), processorTime()
-			if err := b.issue(w, b.perTurn); err != nil {
+			if err := b.measureTurn(w); err != nil {
 				return err
 			}
-			r, rate := w.result, float64(b.perTurn)/time.Since(begin).Seconds()
-			r.ServerMS += each(w.ca.cpuTime() - ca)
-			r.OtherMS += each(processorTime() - other)
-			r.Turns = append(r.Turns, rate)
-			r.PerSecond = median(slices.Clone(r.Turns))
-			b.logf("turn %d, %s: %.0f/s", turn+1, w.name, rate)
+			b.logf("turn %d, %s: %.1f/s", turn+1, w.name, w.result.Turns[turn])
 		}
 	}
+	return nil
+}
+
+// measureTurn adds one turn to a workload's result.
+func (b *serviceBench) measureTurn(w workload) error {
+	r, all, request, waits := w.result, b.turns*b.perTurn, w.request, make([][]time.Duration, b.concurrency)
+	w.request = func(ctx context.Context, client int) error {
+		begin := time.Now()
+		err := request(ctx, client)
+		waits[client] = append(waits[client], time.Since(begin))
+		return err
+	}
+	defer r.Server.meter(w.ca, all)()
+	defer r.Nodes.meter(w.ca.nodes, all)()
+	begin, cpu := time.Now(), processorTime()
+	if err := b.issue(w, b.perTurn); err != nil {
+		return err
+	}
+	r.Turns = append(r.Turns, float64(b.perTurn)/time.Since(begin).Seconds())
+	r.ClientMS += (processorTime() - cpu).Seconds() * 1000 / float64(all)
+	r.waits = append(r.waits, slices.Concat(waits...)...)
+	r.PerSecond, r.WaitMS = median(slices.Clone(r.Turns)), median(r.waits).Seconds()*1000
 	return nil
 }
 

@@ -35,12 +35,14 @@ type loginBench struct {
 
 func newBenchLogin() *cobra.Command {
 	b := &loginBench{}
-	cmd := b.command(b.onConsortium(b.run), &cobra.Command{
-		Use:   "login [--subscribers 100000] [--json]",
+	cmd := b.command(b.onSeparateNodes(b.run), &cobra.Command{
+		Use:   "login [--subscribers 100000] [--clients 64] [--sync-delay 10ms] [--json]",
 		Short: "Complete logins per second, beside the bare OpenID Connect library",
-		Long: `Run a consortium in this process and an operator's service in another. Enrol the subscribers, and sign
+		Long: `Run a consortium and an operator's service, each in a process of its own. Enrol the subscribers, and sign
 some of them in by CIBA and by the code flow. In turns, measure the same flows against the bare library, which runs
-in a third process, keeps its state in memory and approves everything. Each rate is the median of its turns.
+in another process, keeps its state in memory and approves everything. Each rate is the median of its turns.
+
+With --sync-delay, the members and the service get a slow disk, and the benchmark counts their syncs.
 docs/reference/performance.md has the details.`,
 		Example: "  quorate-bench login\n  quorate-bench login --subscribers 1000 --turns 1 --json",
 	})
@@ -70,35 +72,23 @@ type loginFigures struct {
 
 // A loginFlow compares the service with the bare library in one flow.
 type loginFlow struct {
-	Service  loginRate `json:"service"`
-	Bare     loginRate `json:"bare"`
-	Ratio    float64   `json:"ratio"`     // the service's rate / the library's rate
-	CPURatio float64   `json:"cpu_ratio"` // the library's CPU time / the service's, both with their clients
-}
-
-// A loginRate is an issuance with the names that fit logins. The CPU times are per login.
-type loginRate struct {
-	PerSecond float64   `json:"per_second"`
-	Turns     []float64 `json:"turns"`
-	ServerMS  float64   `json:"provider_cpu_ms"`
-	OtherMS   float64   `json:"other_cpu_ms"` // of the apps, browsers, phones and nodes
+	Service  issuance `json:"service"`
+	Bare     issuance `json:"bare"`
+	Ratio    float64  `json:"ratio"`     // the service's rate / the library's rate
+	CPURatio float64  `json:"cpu_ratio"` // the library's CPU time / the service's, both with their clients
 }
 
 func (f *loginFlow) compare() {
 	f.Ratio = f.Service.PerSecond / f.Bare.PerSecond
-	if f.Service.ServerMS > 0 {
-		f.CPURatio = (f.Bare.ServerMS + f.Bare.OtherMS) / (f.Service.ServerMS + f.Service.OtherMS)
+	if f.Service.cpuMS() > 0 {
+		f.CPURatio = (f.Bare.cpuMS() + f.Bare.ClientMS) / (f.Service.cpuMS() + f.Service.ClientMS)
 	}
 }
 
 func (r *loginFigures) table(w table) {
-	rate := func(what string, l loginRate) {
-		w.row(what, "%.0f/s (turns %.0f); CPU for each: %.2f ms in the provider, %.2f ms in clients and nodes",
-			l.PerSecond, l.Turns, l.ServerMS, l.OtherMS)
-	}
 	flow := func(name string, f loginFlow) {
-		rate(name, f.Service)
-		rate(name+": bare library", f.Bare)
+		f.Service.rows(w, name)
+		f.Bare.rows(w, name+": bare library")
 		w.row(name+": ratio", "%.2f; by CPU time %.2f", f.Ratio, f.CPURatio)
 	}
 	w.row("members, cores, clients, subscribers", "%d, %d, %d, %d", r.Members, r.Cores, r.Clients, r.Subscribers)
@@ -131,10 +121,10 @@ func (b *loginBench) run() (_ figures, err error) {
 		return nil, err
 	}
 	r.LedgerEntries, err = b.measureLogins([]workload{
-		{"CIBA", service.process, b.byVisitor(app.ciba), (*issuance)(&r.CIBA.Service)},
-		{"bare CIBA", bare, byNobody(bareApp.ciba), (*issuance)(&r.CIBA.Bare)},
-		{"code flow", service.process, b.byVisitor(app.codeFlow), (*issuance)(&r.Code.Service)},
-		{"bare code flow", bare, byNobody(bareApp.codeFlow), (*issuance)(&r.Code.Bare)}})
+		{"CIBA", service.process, b.byVisitor(app.ciba), &r.CIBA.Service},
+		{"bare CIBA", bare, byNobody(bareApp.ciba), &r.CIBA.Bare},
+		{"code flow", service.process, b.byVisitor(app.codeFlow), &r.Code.Service},
+		{"bare code flow", bare, byNobody(bareApp.codeFlow), &r.Code.Bare}})
 	r.CIBA.compare()
 	r.Code.compare()
 	r.ServicePeakMiB = service.peakMiB()

@@ -31,7 +31,7 @@ func newBench() *cobra.Command {
 		newBenchScenarios(),
 		newBenchSlice(), newBenchEnroll(), newBenchGateway(), childCommand("serve", 1, serviceChild))
 	cmd.AddCommand(newBenchLogin(), newBenchMatch(), newBenchConsole(), newBenchScale(),
-		childCommand("serve-bare", 1, bareChild))
+		childCommand("serve-bare", 1, bareChild), childCommand("serve-members", 2, memberChild))
 	cmd.AddCommand(newBenchHostile(), newBenchStart(), newBenchMove())
 	return cmd
 }

@@ -23,6 +23,8 @@ type process struct {
 	cmd    *exec.Cmd
 	exited chan struct{}
 	output bytes.Buffer // read it only once the process has exited
+	trace  string       // the file that lists its delayed syncs, if there is one
+	nodes  *process     // runs the members that it uses, if they have a process of their own
 }
 
 // selfCommand returns a command that runs this program. Its standard input stays open until this process ends.

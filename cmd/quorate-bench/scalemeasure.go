@@ -243,7 +243,7 @@ func (b *scaleBench) measureEnrolment() error {
 		return err
 	}
 	b.step.Figures["service.enrol.per_second"], b.step.Figures["service.enrol.cpu_us"] = result.PerSecond,
-		1000*result.ServerMS
+		1000*result.Server.CPUMS
 	return nil
 }
 

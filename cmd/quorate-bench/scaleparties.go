@@ -47,7 +47,7 @@ func (p *party) cpu() time.Duration {
 	return p.spent + p.process.cpuTime()
 }
 
-// memberChild starts the only member of the consortium in a directory, at an address.
+// memberChild starts the members of the consortium in a directory. The first one listens at an address.
 func memberChild(cmd *cobra.Command, args []string) (stop func() error, _ error) {
 	members, err := startMembers(cmd.Context(), args[0], args[1])
 	return func() error { return member.StopAll(members) }, err

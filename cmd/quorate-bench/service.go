@@ -8,14 +8,18 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"slices"
 
 	acmez "github.com/mholt/acmez/v3/acme"
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/enroll/cmp"
+	"github.com/quorate-pki/quorate/internal/freeport"
+	"github.com/quorate-pki/quorate/internal/outbound"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/programs/cli"
 	"github.com/quorate-pki/quorate/programs/devnet/operators"
@@ -51,6 +55,55 @@ type serviceBench struct {
 	concurrency int // clients
 	perTurn     int // requests of each workload
 	turns       int
+
+	nodes    *process // runs all members, unless they run in this process
+	nodeURLs []string
+}
+
+// onSeparateNodes is like onConsortium, but runs the members in a child process. Their CPU time and their syncs can
+// then be told from those of the clients.
+func (b *serviceBench) onSeparateNodes(run func() (figures, error)) func() (figures, error) {
+	b.slowsServers = true
+	return func() (figures, error) {
+		if err := b.startNodes(); err != nil {
+			return nil, fmt.Errorf("starting the members: %w", err)
+		}
+		defer b.nodes.stop()
+		return run()
+	}
+}
+
+func (b *serviceBench) startNodes() error {
+	if err := b.create(); err != nil {
+		return err
+	}
+	if err := b.open(); err != nil {
+		return err
+	}
+	port, err := freeport.Range(b.members)
+	if err != nil {
+		return err
+	}
+	for i := range b.members {
+		url := fmt.Sprint("http://127.0.0.1:", port+i)
+		c, err := client.New(client.Config{Nodes: []string{url}, Policy: b.consortium.Set.Policy(0)})
+		if err != nil {
+			return err
+		}
+		b.nodeURLs, b.clients = append(b.nodeURLs, url), append(b.clients, c)
+	}
+	cmd, err := selfCommand("serve-members", b.consortium.Dir, fmt.Sprint("127.0.0.1:", port))
+	if err != nil {
+		return err
+	}
+	b.logf("starting %s", cli.Count(b.members, "member"))
+	web := outbound.Named()
+	if b.nodes, err = b.startOnDisk(cmd, "", web, b.nodeURLs[0]+"/readyz"); err != nil {
+		return err
+	}
+	return b.nodes.await(b.ctx, "the other members", func() bool {
+		return !slices.ContainsFunc(b.nodeURLs, func(url string) bool { return !healthy(b.ctx, web, url+"/readyz") })
+	})
 }
 
 // A serviceProcess is the running service of an operator.
@@ -76,7 +129,11 @@ func (b *serviceBench) startService() (*serviceProcess, error) {
 // startServices creates the services as "quorate up" does, and then runs the first n as child processes.
 func (b *serviceBench) startServices(n int) (services []*serviceProcess, _ error) {
 	b.logf("starting %s", cli.Count(n, "service"))
-	created, err := operators.Start(b.ctx, b.path("consortium"), b.urls(), bootstrap.QuietLog())
+	urls := b.nodeURLs
+	if b.nodes == nil {
+		urls = b.urls()
+	}
+	created, err := operators.Start(b.ctx, b.path("consortium"), urls, bootstrap.QuietLog())
 	if err != nil {
 		return nil, err
 	}
@@ -112,8 +169,11 @@ func (b *serviceBench) restartAsChild(o *operators.Operator) (*serviceProcess, e
 	if err != nil {
 		return nil, err
 	}
-	s.process, err = startProcess(b.ctx, cmd, s.web, s.url+"/readyz")
-	return s, err
+	if s.process, err = b.startOnDisk(cmd, "", s.web, s.url+"/readyz"); err != nil {
+		return nil, err
+	}
+	s.nodes = b.nodes
+	return s, nil
 }
 
 // serviceWorkloads prepares the accounts and the devices for the whole run.

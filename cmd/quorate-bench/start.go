@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/rand"
 	"crypto/x509"
 	"debug/buildinfo"
 	"encoding/json"
@@ -35,8 +36,9 @@ func newBenchStart() *cobra.Command {
 		Use:   "start [--turns 5] [--idle 10s] [--json]",
 		Short: "Time from init to the first certificate, and idle memory, beside step-ca",
 		Long: `Run "quorate init" and "quorate serve" from the PATH, and order one certificate by ACME as soon as the
-service answers. Then leave the daemon idle, and read its resident memory. If step-ca is on the PATH, measure
-it in the same way, in turns. Each figure is the median of its turns. docs/reference/performance.md has the details.`,
+service answers. Then leave the daemon idle, and read its resident memory. If step and step-ca are on the PATH,
+measure "step ca init" and step-ca in the same way, in turns. Each figure is the median of its turns.
+docs/reference/performance.md has the details.`,
 		Example: "  quorate-bench start\n  quorate-bench start --turns 1 --json",
 	})
 	cmd.count(&b.turns, "turns", 5, 1, 100, "turns of each CA")
@@ -48,7 +50,7 @@ it in the same way, in turns. Each figure is the median of its turns. docs/refer
 type startFigures struct {
 	Cores   int          `json:"cores"`
 	Quorate startup      `json:"quorate"`
-	StepCA  *stepCAStart `json:"step_ca"` // nil if step-ca is not on the PATH
+	StepCA  *stepCAStart `json:"step_ca"` // nil if step or step-ca is not on the PATH
 }
 
 type stepCAStart struct {
@@ -72,7 +74,7 @@ func (r *startFigures) table(w table) {
 	w.row("idle memory", "%.0f MiB", r.Quorate.IdleMiB)
 	s := r.StepCA
 	if s == nil {
-		w.row("step-ca", "not on the PATH")
+		w.row("step-ca", "step or step-ca is not on the PATH")
 		return
 	}
 	w.row("step-ca", "%s", s.Version)
@@ -92,7 +94,7 @@ func (b *startBench) run() (figures, error) {
 	}
 	r := &startFigures{Cores: runtime.NumCPU()}
 	step, err := exec.LookPath("step-ca")
-	if err == nil {
+	if _, noCLI := exec.LookPath("step"); err == nil && noCLI == nil {
 		r.StepCA = &stepCAStart{Version: versionOf(step)}
 	}
 	for range b.turns {
@@ -168,12 +170,10 @@ func (b *startBench) firstFromQuorate(program, dir string) (*process, func(), er
 	if err != nil {
 		return nil, nil, err
 	}
-	root, err := os.ReadFile(out.Root)
+	roots, err := readRoot(out.Root)
 	if err != nil {
 		return nil, nil, err
 	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(root)
 	web := newWebClient(roots, 1)
 	p, err := startProcess(b.ctx, exec.Command(program, "serve", "--config", out.Config), web, out.Directory)
 	if err != nil {
@@ -192,9 +192,33 @@ func (b *startBench) firstFromQuorate(program, dir string) (*process, func(), er
 	return p, p.stop, nil
 }
 
+func readRoot(path string) (*x509.CertPool, error) {
+	root, err := os.ReadFile(path)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(root)
+	return roots, err
+}
+
+// runStepInit runs "step ca init". It is a [stepSetup].
+func (b *startBench) runStepInit(dir, address string) (*x509.CertPool, []string, error) {
+	password := b.path("step-password")
+	if err := os.WriteFile(password, []byte(rand.Text()), 0o600); err != nil {
+		return nil, nil, err
+	}
+	cmd := exec.CommandContext(b.ctx, "step", "ca", "init", "--deployment-type", "standalone", "--name", "Benchmark",
+		"--dns", "127.0.0.1", "--address", address, "--provisioner", stepProvisioner, "--acme",
+		"--password-file", password)
+	cmd.Env = append(os.Environ(), "STEPPATH="+dir)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return nil, nil, fmt.Errorf("step ca init: %w: %s", err, out)
+	}
+	roots, err := readRoot(filepath.Join(dir, "certs", "root_ca.crt"))
+	return roots, []string{"--password-file", password, filepath.Join("config", "ca.json")}, err
+}
+
 func (b *startBench) firstFromStepCA(program, dir string) (*process, func(), error) {
-	s, err := b.startStepCA(program, dir, 1)
-	if err != nil {
+	s := new(stepCA)
+	if err := s.start(&b.bench, program, dir, 1, b.runStepInit); err != nil {
 		return nil, nil, err
 	}
 	order, err := s.orders(b.ctx, 1)

@@ -38,32 +38,38 @@ type stepCA struct {
 	challenges *http.Server
 }
 
-// startStepCA sets step-ca up in a new directory, and runs it for a number of concurrent clients.
-func (b *bench) startStepCA(program, dir string, clients int) (*stepCA, error) {
+// A stepSetup prepares a new directory for a step-ca that listens at an address. It returns the root, and the arguments
+// of step-ca that name the configuration.
+type stepSetup func(dir, address string) (roots *x509.CertPool, args []string, _ error)
+
+// start sets step-ca up, and runs it for a number of concurrent clients.
+func (s *stepCA) start(b *bench, program, dir string, clients int, setup stepSetup) error {
 	b.logf("starting %s", program)
 	addresses, err := freeport.Find(1)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	s := &stepCA{url: "https://" + addresses[0]}
-	roots, err := s.configure(dir, addresses[0])
+	roots, args, err := setup(dir, addresses[0])
 	if err != nil {
-		return nil, err
+		return err
 	}
-	s.web = newWebClient(roots, clients)
+	s.url, s.web = "https://"+addresses[0], newWebClient(roots, clients)
 
 	s.challenges = &http.Server{Handler: &s.solver, ReadHeaderTimeout: time.Minute}
 	address, err := serve(s.challenges)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	port := strconv.Itoa(address.Port)
-	cmd := exec.Command(program, "--insecure", "--acme-http-port", port, "ca.json") // --insecure allows the port.
+	flags := []string{"--insecure", "--acme-http-port", strconv.Itoa(address.Port)} // --insecure allows the port.
+	cmd := exec.Command(program, append(flags, args...)...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "STEPPATH="+dir)
-	if s.process, err = startProcess(b.ctx, cmd, s.web, s.url+"/health"); err != nil {
-		return nil, errors.Join(err, s.challenges.Close())
+	// Badger commits by writing to its value log, which it opens with O_DSYNC. It begins a second file only after a
+	// gigabyte or a million entries.
+	valueLog := filepath.Join(dir, "db", "000000.vlog")
+	if s.process, err = b.startOnDisk(cmd, valueLog, s.web, s.url+"/health"); err != nil {
+		return errors.Join(err, s.challenges.Close())
 	}
-	return s, nil
+	return nil
 }
 
 func (s *stepCA) stop() {
@@ -72,19 +78,19 @@ func (s *stepCA) stop() {
 }
 
 // configure writes what "step ca init --acme" would: P-256 keys, a root, an intermediate and a Badger database. It
-// leaves out the request log, which Quorate's service does not write either. It returns the root.
-func (s *stepCA) configure(dir, address string) (*x509.CertPool, error) {
+// leaves out the request log, which Quorate's service does not write either. It is a [stepSetup].
+func (s *stepCA) configure(dir, address string) (*x509.CertPool, []string, error) {
 	mini, err := minica.New(minica.WithGetSignerFunc(func() (crypto.Signer, error) { return newP256() }))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	tokenKey, err := newP256()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	jwk := jose.JSONWebKey{Key: tokenKey, KeyID: stepProvisioner, Algorithm: string(jose.ES256)}
 	if s.tokens, err = jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jwk}, nil); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	type object = map[string]any
 	config, err := json.Marshal(object{
@@ -101,7 +107,7 @@ func (s *stepCA) configure(dir, address string) (*x509.CertPool, error) {
 		ca.WriteKey(filepath.Join(dir, "ca.key"), mini.Signer))
 	roots := x509.NewCertPool()
 	roots.AddCert(mini.Root)
-	return roots, err
+	return roots, []string{"ca.json"}, err
 }
 
 // orders creates an ACME account for each client.
