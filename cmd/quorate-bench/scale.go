@@ -41,10 +41,11 @@ a full gateway and a light gateway follow, each in a process of its own. At each
 every party.
 
 The member publishes the last half of a step, or its last 500,000 devices, without followers. Each follower then catches
-up alone. A restart follows a SIGKILL. If the machine has other load, compare the CPU times and not the rates.
+up alone. OCSP is measured once a node is idle and has answered about other certificates. A restart follows a SIGKILL.
+If the machine has other load, compare the CPU times and not the rates.
 
 A measurement that fails is recorded, and the run continues. With --dir, the data stays, and the same command resumes
-the run. It first repeats the last step's measurements if one of them failed. Each million devices needs 3 GB of
+the run. It first repeats the last step's measurements if one of them failed. Each million devices needs 2 GB of
 disk.`,
 		Example: "  quorate-bench scale --devices 100000\n  quorate-bench scale --dir scale --plot scale.svg",
 	})

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
@@ -24,7 +25,7 @@ import (
 
 const (
 	loadTime    = 3 * time.Second // of one rate
-	ocspSample  = 120_000         // certificates; about as many as a responder signs for during the load
+	ocspSample  = 180_000         // certificates; a third for the warm-up, and the rest for the load
 	authSample  = 200             // certificates that a gateway meets
 	revocations = 100
 	enrolments  = 500
@@ -34,7 +35,7 @@ const (
 // whole index in the background after one.
 func (b *scaleBench) measureStep() {
 	b.try("baseline", b.measureBaseline, b.gateway)
-	load := &ocspBench{bench: b.bench, connections: 16}
+	load := &ocspBench{bench: b.bench}
 	b.try("OCSP requests", func() error { return load.remember(b.sample(ocspSample)) })
 	for _, p := range []*party{b.member, b.replica} {
 		b.try(p.name+" OCSP", func() error { return b.measureOCSP(p, load) }, p)
@@ -124,8 +125,14 @@ func (b *scaleBench) measureBaseline() error {
 	return err
 }
 
-func (b *scaleBench) measureOCSP(p *party, load *ocspBench) error {
-	load.ctx, load.hosts[0], load.asked = b.ctx, p.address, new(atomic.Int64)
+// measureOCSP measures answers that the responder has not cached. The warm-up asks about other certificates.
+func (b *scaleBench) measureOCSP(p *party, all *ocspBench) error {
+	third := len(all.requests) / 3
+	if err := b.warmUp(p, all.requests[:third]); err != nil {
+		return fmt.Errorf("warming up: %w", err)
+	}
+	load := &ocspBench{bench: b.bench, requests: all.requests[third:], asked: new(atomic.Int64)}
+	load.hosts[0] = p.address
 	err := b.measureEach(p.name+".ocsp", 200, func(int) error {
 		_, _, err := load.answer(http.MethodGet, load.requests[load.asked.Add(1)])
 		return err
@@ -133,6 +140,23 @@ func (b *scaleBench) measureOCSP(p *party, load *ocspBench) error {
 	return cmp.Or(err, b.measureLoad(p.name+".ocsp", p, func(until time.Time) (int, error) {
 		return load.ask(http.MethodGet, p.address, until)
 	}))
+}
+
+// warmUp brings a node into the state in which it spends most of its life. It waits until the node has finished
+// compacting its index, and then sends each OCSP request about once, so that the node has opened its tables.
+func (b *scaleBench) warmUp(p *party, requests [][]byte) error {
+	const pause = 500 * time.Millisecond
+	err := p.process.await(b.ctx, "the end of its background work", func() bool {
+		before := p.cpu()
+		time.Sleep(pause)
+		return p.cpu()-before < pause/10
+	})
+	load := &ocspBench{bench: b.bench, connections: 16, slice: loadTime / 30, requests: requests,
+		asked: new(atomic.Int64)}
+	for err == nil && load.asked.Load() < int64(len(requests)) {
+		_, err = load.loadWith(func(until time.Time) (int, error) { return load.ask(http.MethodGet, p.address, until) })
+	}
+	return err
 }
 
 // awaitAnswer waits a limited time until a gateway answers with a status about a certificate.
