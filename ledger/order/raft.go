@@ -97,6 +97,7 @@ type Raft struct {
 	fetching  chan struct{} // allows one Fetch at a time
 	changing  sync.Mutex    // allows one configuration change at a time
 	replayed  int           // bytes applied since countReplay last asked for a snapshot; only it uses this
+	marks     [3]uint64     // the indexes at which it did so last, oldest first; only the state machine uses this
 
 	queueMu sync.Mutex
 	queue   Queue // the transactions that wait for this member's blocks
@@ -199,8 +200,7 @@ func (r *Raft) start() error {
 	c.LocalID = raft.ServerID(r.cfg.Self)
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = r.cfg.Heartbeat, r.cfg.Heartbeat, r.cfg.Heartbeat/2
 	c.MaxAppendEntries = maxEntries
-	// Twice the interval stays in the log, so that this member can confirm the position of a leader's snapshot.
-	c.SnapshotThreshold, c.TrailingLogs = r.cfg.Snapshot, 2*r.cfg.Snapshot
+	c.SnapshotThreshold, c.TrailingLogs = r.cfg.Snapshot, 2*r.cfg.Snapshot // see limitTrailing
 	c.SnapshotInterval = 5 * r.cfg.Heartbeat
 	c.NoLegacyTelemetry = true
 	c.ShutdownOnRemove = false // Only the first Shutdown waits for the library, and Close must be that one.

@@ -259,7 +259,7 @@ var _ raft.ConfigurationStore = fsm{}
 // Apply implements raft.FSM.
 func (f fsm) Apply(l *raft.Log) any {
 	defer func() { f.r.history.applied(appliedAt{l.Index, l.Term, f.r.newest()}) }()
-	f.r.countReplay(len(l.Data))
+	f.r.countReplay(l)
 	block, err := entryBlock(l.Data)
 	if err != nil {
 		return nil // an invalid entry that a majority stored has no effect at any member

@@ -60,14 +60,27 @@ const snapshotBytes = 32 * ledger.MaxBlock
 
 // countReplay counts an applied entry, and requests a snapshot if one is due. After a failure, the library logs the
 // cause, and the next attempt follows after as many bytes again.
-func (r *Raft) countReplay(size int) {
-	if r.replayed += size; r.replayed < snapshotBytes {
+func (r *Raft) countReplay(l *raft.Log) {
+	if r.replayed += len(l.Data); r.replayed < snapshotBytes {
 		return
 	}
 	if engine, err := r.running(); err == nil {
-		r.replayed = 0
+		r.replayed, r.marks = 0, [3]uint64{r.marks[1], r.marks[2], l.Index}
 		go engine.Snapshot() // The library needs the calling goroutine to take it.
 	}
+}
+
+// limitTrailing sets how many entries stay in the log after the next snapshot. Those are the last two intervals between
+// snapshots, so that this member can confirm the position of a leader's snapshot. An interval ends after a number of
+// entries or of bytes, and the library knows only the first limit. With full blocks, it would keep 512 MiB.
+func (r *Raft) limitTrailing() error {
+	engine, err := r.running()
+	if err != nil {
+		return err
+	}
+	c := engine.ReloadableConfig()
+	c.TrailingLogs = min(2*r.cfg.Snapshot, engine.LastIndex()-r.marks[0])
+	return engine.ReloadConfig(c)
 }
 
 // Snapshot implements raft.FSM (step 10 of the commit path).
@@ -87,7 +100,7 @@ func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
 	for _, o := range blocks {
 		s.Blocks = append(s.Blocks, snapshotBlock{Index: o.Index, Block: o.Block})
 	}
-	return encoded(ledger.Encode(s)), nil
+	return encoded(ledger.Encode(s)), f.r.limitTrailing()
 }
 
 type encoded []byte

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-pki/quorate/internal/testkit"
+	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/order"
@@ -79,6 +80,33 @@ func TestRaftCompactsEntriesWithoutBlocks(t *testing.T) {
 			t.Errorf("entries of type %d are never compacted", kind.Type)
 		}
 		cancel()
+	}
+}
+
+// TestRaftCompactsByBytes checks that a log of large entries keeps only the last two intervals between snapshots.
+func TestRaftCompactsByBytes(t *testing.T) {
+	testtier.Soak(t)
+	c := newRaftCluster(t, 1<<20)
+	c.start(c.names...)
+	bodies := slices.Repeat([][]byte{make([]byte, 8<<10)}, 56)
+	var end []uint64 // for each interval, an index shortly after its end
+	for size := 0; size < 9*order.SnapshotBytes/2; c.nonce++ {
+		raw := c.apps["ca-a"].C.Tx(ledgertest.Start, ledgertest.TxOptions{Nonce: c.nonce}, bodies, "acme-cells/admin-1")
+		c.orderTx(ordertest.Item(raw), testkit.Must(ledger.ParseSubmission(raw, ledger.ForLedger)).ID, "ca-a", c.names)
+		if size += len(raw); size > len(end)*order.SnapshotBytes+5*order.SnapshotBytes/4 {
+			end = append(end, order.Applied(c.engine("ca-a")))
+		}
+	}
+	for _, name := range c.names {
+		e := c.engine(name)
+		var first uint64
+		// The first snapshot that drops entries is the third, and the fourth drops the second interval.
+		if err := poll(c.ctx, func() bool {
+			first = testkit.Must(order.FirstIndex(e))
+			return first > end[0]
+		}); err != nil || first > end[1] {
+			t.Errorf("the log of %s starts at %d, and the intervals end near %d: %v", name, first, end, err)
+		}
 	}
 }
 
