@@ -148,12 +148,12 @@ func TestDamagedCopyIsNotContinued(t *testing.T) {
 func TestReportFindsDamagedBundle(t *testing.T) {
 	w := largeWorld(t)
 	w.want(reason.AgainstRules, reason.WrongGood)
-	name := w.cfg.Dir + "/log/0/tile/entries/000"
+	name := w.cfg.Dir + "/log/0/tile/entries/000.gz"
 	raw, err := durablefs.Read(w.fs, name, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, at := range []int{len(raw) / 2, len(raw) - 1} {
+	for _, at := range []int{len(raw) / 3, len(raw) / 2, len(raw) - 40} {
 		bad := bytes.Clone(raw)
 		bad[at] ^= 1
 		if err := durablefs.Replace(w.fs, name, bad); err != nil {

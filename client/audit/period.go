@@ -116,13 +116,9 @@ func (c *ledgerCopy) each(first, last uint64, do func(at uint64, raw []byte) err
 		tile, _ := tlog.TileAt(tlog.EntriesLevel, at/tlog.TileWidth, c.Size)
 		data, err := c.ReadTile(tile)
 		if err != nil {
-			return fmt.Errorf("reading the copy: %w", err)
+			return fmt.Errorf("reading the copy: %w", damaged(err))
 		}
-		entries, err := tlog.SplitBundle(data)
-		if err != nil || len(entries) != tile.Width {
-			return fmt.Errorf("reading the copy: %w",
-				reason.New(reason.CopyDamaged, "bundle %d: %d entries (%v)", tile.Index, len(entries), err))
-		}
+		entries, _ := tlog.SplitBundle(data) // The store has encoded it, with tile.Width entries.
 		for _, raw := range entries[at%tlog.TileWidth:] {
 			if at > last {
 				return nil

@@ -43,6 +43,7 @@ type Config struct {
 	AbsenceSigner AbsenceSigner    // signs absence statements and attestations; zero for a replica
 	Settler       Settler          // required; waits for blocks to become final
 	Sealed        Sealed           // checkpoints of earlier logs; nil if there are none
+	Bundles       Bundles          // nil if the reader has no compressed entry bundles
 	PostQuantum   PostQuantum      // nil if there are no post-quantum proofs
 	Wait          time.Duration    // how long a submission waits for finality; default 30 s
 	Submissions   *Submissions     // counters, which may outlive the handler; default: new ones

@@ -77,7 +77,7 @@ func serveOf(t *testing.T, c *ledgertest.Consortium, certificates int) *testNode
 		}
 	})
 	s.server = httptest.NewServer(described(t, api.New(api.Config{
-		Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node,
+		Channel: "main", Reader: s.node, Submit: s.node, Epochs: s.node, Bundles: s.node,
 		AbsenceSigner: api.AbsenceSigner{Member: 1, Key: s.c.Signer("ca-a/responder")},
 		Logger:        slog.New(noErrors{t}),
 	})))

@@ -46,7 +46,10 @@ func TestDerivedReceipts(t *testing.T) {
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		return err
 	}
-	server := httptest.NewServer(proxy)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Del("Accept-Encoding") // The proxy then sees the entries themselves.
+		proxy.ServeHTTP(w, r)
+	}))
 	defer server.Close()
 	c, err := client.New(client.Config{Nodes: []string{server.URL}, Policy: s.c.Policy()})
 	if err != nil {

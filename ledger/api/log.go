@@ -2,8 +2,10 @@ package api
 
 import (
 	"context"
+	"mime"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/go-chi/chi/v5"
 
@@ -21,6 +23,12 @@ import (
 // node was absent at the time or because no block became final in that log.
 type Sealed interface {
 	Sealed(ctx context.Context, log uint64) ([]byte, error)
+}
+
+// Bundles returns a full entry bundle as the gzip stream that the node stores. It returns [ledger.ErrNotFound] if the
+// bundle is not final.
+type Bundles interface {
+	CompressedBundle(ctx context.Context, number uint64) ([]byte, error)
 }
 
 // log parses the requested log number and reports whether it is the newest. A higher number is not found.
@@ -70,7 +78,7 @@ func (a *api) logTile(w http.ResponseWriter, r *http.Request) error {
 		}
 		defer leave()
 	}
-	data, err := a.cfg.Reader.Tile(r.Context(), t)
+	data, err := a.tile(w.Header(), r, t)
 	if err != nil {
 		return err
 	}
@@ -78,4 +86,31 @@ func (a *api) logTile(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
 	_, _ = w.Write(data) // the client may be gone
 	return nil
+}
+
+// tile returns a tile in the encoding that suits the request, and sets the response headers that describe it.
+func (a *api) tile(h http.Header, r *http.Request, t tlog.Tile) ([]byte, error) {
+	if t.Level != tlog.EntriesLevel || t != t.Full() || a.cfg.Bundles == nil {
+		return a.cfg.Reader.Tile(r.Context(), t)
+	}
+	h.Add("Vary", "Accept-Encoding")
+	if !acceptsGzip(r) {
+		return a.cfg.Reader.Tile(r.Context(), t)
+	}
+	data, err := a.cfg.Bundles.CompressedBundle(r.Context(), t.Index)
+	if err == nil {
+		h.Set("Content-Encoding", "gzip")
+	}
+	return data, err
+}
+
+// acceptsGzip reports whether a request lists gzip with a weight above zero (RFC 9110 section 12.5.3).
+func acceptsGzip(r *http.Request) bool {
+	for coding := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
+		if name, parameters, _ := mime.ParseMediaType(coding); name == "gzip" {
+			weight, err := strconv.ParseFloat(parameters["q"], 64)
+			return err != nil || weight > 0
+		}
+	}
+	return false
 }

@@ -2,13 +2,16 @@ package api_test
 
 import (
 	"bytes"
+	"compress/gzip"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/ledger/api"
 	"github.com/quorate-pki/quorate/ledger/nodetest"
 	"github.com/quorate-pki/quorate/ledger/record"
@@ -76,6 +79,63 @@ func TestLogURLs(t *testing.T) {
 	}
 	if code, _ := fetch(t, s.server.URL+"/log/main/0/checkpoint"); code != http.StatusOK {
 		t.Errorf("a channel in log 0: %d", code)
+	}
+}
+
+// TestBundleEncodings checks that a full entry bundle is compressed only for a client that accepts gzip.
+func TestBundleEncodings(t *testing.T) {
+	s := serve(t, 300)
+	raw := &http.Transport{DisableCompression: true}
+	defer raw.CloseIdleConnections()
+	get := func(path, accept string) (*http.Response, []byte) {
+		req := testkit.Must(http.NewRequest(http.MethodGet, s.server.URL+"/log/main/0/"+path, nil))
+		req.Header.Set("Accept-Encoding", accept)
+		resp := testkit.Must(raw.RoundTrip(req))
+		defer resp.Body.Close()
+		return resp, testkit.Must(io.ReadAll(resp.Body))
+	}
+	want := testkit.Must(s.node.Tile(t.Context(), tlog.Tile{Level: tlog.EntriesLevel, Width: tlog.TileWidth}))
+	for accept, encoding := range map[string]string{
+		"gzip": "gzip", "br, GZIP ; q=0.5, zstd": "gzip",
+		"": "", "identity": "", "br": "", "gzip;q=0": "", "*, gzip; q=0.000": "", "notgzip": "",
+	} {
+		resp, body := get("tile/entries/000", accept)
+		if resp.Header.Get("Content-Encoding") != encoding || resp.Header.Get("Vary") != "Accept-Encoding" {
+			t.Fatalf("%q: the headers are %v", accept, resp.Header)
+		}
+		if encoding == "gzip" {
+			if len(body) > len(want)/2 {
+				t.Errorf("%d bytes are compressed to %d", len(want), len(body))
+			}
+			body = testkit.Must(io.ReadAll(testkit.Must(gzip.NewReader(bytes.NewReader(body)))))
+		}
+		if !bytes.Equal(body, want) {
+			t.Errorf("%q: the bundle differs", accept)
+		}
+	}
+	for path, status := range map[string]int{
+		"tile/entries/000.p/17": 200, "tile/0/000": 200, "tile/entries/001": 404, "tile/entries/000.gz": 404,
+	} {
+		if resp, _ := get(path, "gzip"); resp.StatusCode != status || resp.Header.Get("Content-Encoding") != "" {
+			t.Errorf("%s: %s with the headers %v", path, resp.Status, resp.Header)
+		}
+	}
+}
+
+// TestClientLimitsDecompression checks that a node cannot fill a client's memory with an endless compressed bundle.
+func TestClientLimitsDecompression(t *testing.T) {
+	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Encoding", "gzip")
+		zip, zeros := testkit.Must(gzip.NewWriterLevel(w, gzip.BestSpeed)), make([]byte, 1<<20)
+		for err := error(nil); err == nil; {
+			_, err = zip.Write(zeros)
+		}
+	}))
+	defer web.Close()
+	c := testkit.Must(client.New(client.Config{Nodes: []string{web.URL}}))
+	_, err := c.Tile(t.Context(), tlog.Tile{Level: tlog.EntriesLevel, Width: tlog.TileWidth})
+	if err == nil || !strings.Contains(err.Error(), "too large") {
+		t.Errorf("got the error %v", err)
 	}
 }
 

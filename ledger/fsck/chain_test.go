@@ -11,12 +11,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/fsck"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/record"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/tilestore"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -265,7 +267,8 @@ func TestTileDamage(t *testing.T) {
 			put(t, fs, path.Join("d/log/0", d.Tile.Path()), d.Data)
 		}
 		if i%256 == 255 {
-			put(t, fs, path.Join("d/log/0", tlog.Tile{Level: -1, Index: number, Width: 256}.Path()), bundle)
+			file := testkit.Must(tilestore.Compress(testkit.Must(tlog.SplitBundle(bundle))))
+			put(t, fs, path.Join("d/log/0", tilestore.FileName(tlog.Tile{Level: -1, Index: number})), file)
 			number, bundle = number+1, nil
 		}
 	}
@@ -277,7 +280,8 @@ func TestTileDamage(t *testing.T) {
 	files := contents(t, fs, "d")
 	for _, x := range []struct{ flip, want string }{
 		{"tile/1/000", "tile/1/000"}, {"tile/0/000", "tile/0/000"}, {"tile/0/256", "tile/0/256"},
-		{"tile/entries/000", "tile/entries/000"}, {"tile/entries/256", "tile/entries/256"}, {"edge", "edge"},
+		{"tile/entries/000.gz", "tile/entries/000.gz"}, {"tile/entries/256.gz", "tile/entries/256.gz"},
+		{"edge", "edge"},
 	} {
 		name := "d/log/0/" + x.flip
 		data, ok := files[name]
@@ -301,14 +305,15 @@ func TestTileDamage(t *testing.T) {
 		}
 		put(t, fs, name, data)
 	}
-	// A bundle and its tile are both damaged, at different entries.
-	for n, at := range map[string]int{"tile/entries/000": 1405, "tile/0/000": 1000} {
-		bad := slices.Clone(files["d/log/0/"+n])
-		bad[at] ^= 4
-		put(t, fs, "d/log/0/"+n, bad)
-	}
+	// A bundle and its tile are both wrong, at different entries. The bundle's file is well formed.
+	entries := testkit.Must(tlog.SplitBundle(testkit.Must(tilestore.Decompress(files["d/log/0/tile/entries/000.gz"]))))
+	entries[140][3] ^= 4
+	put(t, fs, "d/log/0/tile/entries/000.gz", testkit.Must(tilestore.Compress(entries)))
+	bad := slices.Clone(files["d/log/0/tile/0/000"])
+	bad[1000] ^= 4
+	put(t, fs, "d/log/0/tile/0/000", bad)
 	got := fsck.ReadTree(fs, "d", size, root)
-	if !reports(got, "log/0/tile/entries/000") || !reports(got, "log/0/tile/0/000") {
+	if !reports(got, "log/0/tile/entries/000.gz") || !reports(got, "log/0/tile/0/000") {
 		t.Errorf("%v", got)
 	}
 }

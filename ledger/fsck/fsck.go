@@ -346,8 +346,8 @@ func (c *checker) isReplaceable(name string) bool {
 	if !ok {
 		return false
 	}
-	t, err := tlog.ParseTilePath(rest)
-	return rest == layout.Edge || (err == nil && t.Width == tlog.TileWidth)
+	_, isTile := tileIn(rest)
+	return rest == layout.Edge || isTile
 }
 
 var _ io.Closer = noLock{}

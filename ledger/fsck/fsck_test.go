@@ -286,7 +286,7 @@ func TestFlippedBit(t *testing.T) {
 			}
 		})
 	}
-	for _, k := range []string{"genesis.block/genesis.block", "log/checkpoint", "log/edge", "log/000"} {
+	for _, k := range []string{"genesis.block/genesis.block", "log/checkpoint", "log/edge", "log/000", "log/000.gz"} {
 		if !kinds[k] {
 			t.Errorf("no %s was tried: %v", k, kinds)
 		}
@@ -318,18 +318,21 @@ func TestMissingOrUnexpectedFile(t *testing.T) {
 		put(t, d.fs, name, data)
 	}
 	for name, note := range map[string]bool{
-		"x":                      false,
-		"log/0/tile/0/001":       true,
-		"log/0/tile/entries/002": true,
-		"log/0/tile/0/001.p/3":   false,
-		"log/0/tile/1/000":       true,
-		"log/1/edge":             false,
-		"signer.tmp":             true,
-		"log/0/edge.tmp":         true,
-		"x.tmp":                  false,
-		"orderer/x":              false,
-		"orderer/1-1.blocks":     false,
-		"log/0/tile/0/000.tmp":   true,
+		"x":                             false,
+		"log/0/tile/0/001":              true,
+		"log/0/tile/entries/002.gz":     true,
+		"log/0/tile/entries/003.gz.tmp": true,
+		"log/0/tile/entries/002":        false,
+		"log/0/tile/0/001.gz":           false,
+		"log/0/tile/0/001.p/3":          false,
+		"log/0/tile/1/000":              true,
+		"log/1/edge":                    false,
+		"signer.tmp":                    true,
+		"log/0/edge.tmp":                true,
+		"x.tmp":                         false,
+		"orderer/x":                     false,
+		"orderer/1-1.blocks":            false,
+		"log/0/tile/0/000.tmp":          true,
 	} {
 		put(t, d.fs, "node/"+name, []byte("x"))
 		findings, _ := d.check(t)

@@ -3,20 +3,17 @@ package fsck
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
 	"math"
 	"path"
 	"strings"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/tilestore"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 )
 
-const (
-	maxBundle = tlog.TileWidth * (2 + ledger.MaxEntry)
-	maxTile   = 2 * tlog.TileWidth * 32
-)
+const maxTile = 2 * tlog.TileWidth * 32
 
 // tree reads a log's files and rebuilds the Merkle tree twice: from the entries, and from the stored level-0 hash
 // tiles. If the two differ, the cosigned root shows which is wrong.
@@ -39,7 +36,7 @@ type disagreement struct {
 	logIndex uint64 // log index of the first mismatch
 }
 
-func (t *tree) name(tile tlog.Tile) string { return path.Join(layout.Log(0), tile.Path()) }
+func (t *tree) name(tile tlog.Tile) string { return path.Join(layout.Log(0), tilestore.FileName(tile)) }
 
 func bundleTile(n uint64) tlog.Tile {
 	return tlog.Tile{Level: tlog.EntriesLevel, Index: n, Width: tlog.TileWidth}
@@ -98,18 +95,16 @@ func (t *tree) bundle(n uint64) {
 // entries reads a full bundle. On failure it reports a difference and returns nil.
 func (t *tree) entries(n uint64) [][]byte {
 	name := t.name(bundleTile(n))
-	data, ok := t.c.read(name, maxBundle)
+	data, ok := t.c.read(name, tilestore.MaxFile)
 	if !ok {
 		return nil
 	}
-	entries, err := tlog.SplitBundle(data)
-	if err == nil && len(entries) != tlog.TileWidth {
-		err = fmt.Errorf("%d entries, want %d", len(entries), tlog.TileWidth)
-	}
+	bundle, err := tilestore.Decompress(data)
 	if err != nil {
 		t.c.differs(name, "is not a valid entry bundle: %v", err)
 		return nil
 	}
+	entries, _ := tlog.SplitBundle(bundle) // Decompress has checked the lengths.
 	return entries
 }
 
@@ -165,7 +160,7 @@ func splitEdge(data []byte) (entries [][]byte, rest int) {
 func (t *tree) edge() {
 	name := path.Join(layout.Log(0), layout.Edge)
 	number, want := t.size/tlog.TileWidth, int(t.size%tlog.TileWidth)
-	data, ok := t.c.read(name, layout.EdgeHeader+maxBundle)
+	data, ok := t.c.read(name, layout.EdgeHeader+tilestore.MaxBundle)
 	if ok && len(data) < layout.EdgeHeader {
 		t.c.differs(name, "has %d bytes", len(data))
 		ok = false
@@ -208,7 +203,7 @@ func (t *tree) edge() {
 // bundlesFrom reports whether all full bundles in [low, high) exist.
 func (c *checker) bundlesFrom(low, high uint64) bool {
 	for n := low; n < high; n++ {
-		if _, ok := c.files[path.Join(layout.Log(0), bundleTile(n).Path())]; !ok {
+		if _, ok := c.files[path.Join(layout.Log(0), tilestore.FileName(bundleTile(n)))]; !ok {
 			return false
 		}
 	}
@@ -225,7 +220,7 @@ func (c *checker) readable() uint64 {
 	if _, ok := c.files[edge]; !ok {
 		return n * tlog.TileWidth
 	}
-	data, ok := c.read(edge, layout.EdgeHeader+maxBundle)
+	data, ok := c.read(edge, layout.EdgeHeader+tilestore.MaxBundle)
 	if !ok || len(data) < layout.EdgeHeader || binary.BigEndian.Uint64(data) != n {
 		return n * tlog.TileWidth
 	}
@@ -271,12 +266,18 @@ func (c *checker) isLogFile(name string) bool {
 	if rest == layout.Edge {
 		return true
 	}
-	t, err := tlog.ParseTilePath(rest)
-	if err != nil || t.Width != tlog.TileWidth || t.Index > math.MaxInt64/tlog.TileWidth {
+	t, ok := tileIn(rest)
+	if !ok || t.Index > math.MaxInt64/tlog.TileWidth {
 		return false
 	}
 	if !t.In(c.want.size) {
 		c.note(name, "is beyond the index's size; this is normal after a crash, and the node will write it again")
 	}
 	return true
+}
+
+// tileIn returns the tile that a file holds, and false if no tile has that file. The name is relative to the log.
+func tileIn(name string) (tlog.Tile, bool) {
+	t, err := tlog.ParseTilePath(strings.TrimSuffix(name, ".gz"))
+	return t, err == nil && tilestore.FileName(t) == name
 }

@@ -11,7 +11,7 @@
 //	opened                      the opening of the latest log, if that is not log 0 (OpenedLog)
 //	continued                   the plan by which the channel continued after a lost quorum (AppliedPlan)
 //	log/<n>/checkpoint          the latest cosigned checkpoint of log n
-//	log/0/tile/...              full entry bundles and hash tiles at their C2SP paths; all logs share this tree
+//	log/0/tile/...              full hash tiles and entry bundles (*.gz) at their C2SP paths; all logs share them
 //	log/0/edge                  the incomplete bundle: its u64 number, followed by its entries
 //	index/                      a Pebble database with the final state, the Final record and refused rekeys
 //	evidence/<member>-<size>    a signed note with a cosignature that contradicts this log

@@ -2,12 +2,13 @@
 // copy.
 //
 // Each full entry bundle and full hash tile is written once, at its C2SP tlog-tiles path, so other tools can read or
-// serve the directory. The package does not interpret or verify entries. After opening a store, the caller must compare
-// [Store.Root] with the root in its own index.
+// serve the directory. A bundle is compressed with gzip, and its name ends in ".gz". The package does not interpret or
+// verify entries. After opening a store, the caller must compare [Store.Root] with the root in its own index.
 package tilestore
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -35,8 +37,10 @@ type Store struct {
 	edge vfs.File // used only by the appending goroutine
 	made []string // directories known to be durable; used only by the appending goroutine
 
-	entryReads chan struct{} // semaphore that limits the concurrent bundle reads of Entry
-	recent     recentBundles
+	groupReads chan struct{} // semaphore that limits the groups that are decompressed concurrently
+	// recent has the groups that were read last, each at its number modulo the length. A proof reads the same entry
+	// several times, and devices that were published together tend to be looked up together.
+	recent [256]atomic.Pointer[group]
 
 	mu      sync.RWMutex
 	tree    *tlog.TileTree
@@ -46,13 +50,20 @@ type Store struct {
 	cache   map[string][]byte // full hash tiles
 }
 
+// A group is the part of a full bundle that is decompressed at once. It never changes.
+type group struct {
+	number  uint64 // the log index of its first entry, divided by groupSize
+	entries [][]byte
+}
+
 const (
 	cacheTiles = 1 << 11 // full hash tiles kept in memory: at most 16 MiB
 
 	// MaxBundle is the maximum size of an entry bundle, in bytes.
 	MaxBundle = tlog.TileWidth * (2 + ledger.MaxEntry)
 
-	maxSingle = 8 // number of bundles that Entry may read concurrently
+	maxGroupReads  = 8        // groups that are decompressed concurrently, of at most 1 MiB each
+	maxRecentGroup = 64 << 10 // size in bytes of the largest group in Store.recent, so that it has about 16 MiB
 )
 
 // Open opens or creates the store in dir, which must be below the existing directory root. size is the number of
@@ -64,7 +75,7 @@ func Open(fsys vfs.FS, root, dir string, size uint64) (*Store, error) {
 		number:     size / tlog.TileWidth,
 		fresh:      map[string][]byte{},
 		cache:      map[string][]byte{},
-		entryReads: make(chan struct{}, maxSingle),
+		groupReads: make(chan struct{}, maxGroupReads),
 	}
 	if err := durablefs.MkdirAll(fsys, root, path.Join(dir, "tile")); err != nil {
 		return nil, fmt.Errorf("opening the tile store: %w", err)
@@ -97,20 +108,12 @@ func (t *Store) recoverEdge(size uint64) ([][]byte, error) {
 	if len(data) < layout.EdgeHeader {
 		return nil, errors.New("the edge file is truncated")
 	}
-	var entries [][]byte
 	if at := binary.BigEndian.Uint64(data); at > number {
-		data, err = t.readFile(tlog.Tile{Level: tlog.EntriesLevel, Index: number, Width: tlog.TileWidth})
-		if err != nil {
-			return nil, err
-		}
-		if entries, err = tlog.SplitBundle(data); err != nil {
-			return nil, fmt.Errorf("bundle %d: %w", number, err)
-		}
+		return t.stored(number, want)
 	} else if at < number {
 		return nil, fmt.Errorf("the edge file holds bundle %d, but the index expects bundle %d", at, number)
-	} else {
-		entries = splitPrefix(data[layout.EdgeHeader:])
 	}
+	entries := splitPrefix(data[layout.EdgeHeader:])
 	if len(entries) < want {
 		return nil, fmt.Errorf("bundle %d has %d entries, but the index expects %d", number, len(entries), want)
 	}
@@ -226,33 +229,45 @@ func (t *Store) write(newEntries [][]byte, files []durablefs.File) error {
 
 // complete writes the full bundles and the completed hash tiles. It then writes a new edge file with the remaining
 // entries.
-func (t *Store) complete(files []durablefs.File) error {
-	number, left := t.number, t.entries
-	for ; len(left) >= tlog.TileWidth; number, left = number+1, left[tlog.TileWidth:] {
-		full := left[:tlog.TileWidth]
-		bundle, err := appendBundle(make([]byte, 0, bundleSize(full)), full)
-		if err != nil {
-			return err
-		}
-		tile := tlog.Tile{Level: tlog.EntriesLevel, Index: number, Width: tlog.TileWidth}
-		files = append(files, durablefs.File{Name: tile.Path(), Data: bundle, Given: true})
+func (t *Store) complete(tiles []durablefs.File) error {
+	n := len(t.entries) / tlog.TileWidth
+	bundles, errs := make([]durablefs.File, n), make([]error, n)
+	// A block waits for this function, so the bundles are compressed while the disk syncs the hash tiles.
+	var compressing sync.WaitGroup
+	for i := range n {
+		bundles[i] = durablefs.File{Name: bundleName(t.number + uint64(i)), Given: true}
+		compressing.Go(func() { bundles[i].Data, errs[i] = Compress(t.entries[i*tlog.TileWidth:][:tlog.TileWidth]) })
 	}
+	err := t.writeFiles(tiles)
+	compressing.Wait()
+	if err = cmp.Or(err, errors.Join(errs...)); err == nil {
+		err = t.writeFiles(bundles)
+	}
+	if err != nil {
+		return fmt.Errorf("writing tiles: %w", err)
+	}
+	t.mu.Lock()
+	t.number, t.entries = t.number+uint64(n), slices.Clone(t.entries[n*tlog.TileWidth:])
+	clear(t.fresh)
+	t.mu.Unlock()
+	// A crash at this point leaves the same entries in both the old edge file and the full bundle, which recoverEdge
+	// handles.
+	return t.replaceEdge(t.number)
+}
+
+func bundleName(number uint64) string {
+	return FileName(tlog.Tile{Level: tlog.EntriesLevel, Index: number})
+}
+
+// writeFiles durably writes files whose names are relative to the store's directory.
+func (t *Store) writeFiles(files []durablefs.File) error {
 	for i := range files {
 		files[i].Name = path.Join(t.dir, files[i].Name)
 		if err := t.mkdir(path.Dir(files[i].Name)); err != nil {
 			return err
 		}
 	}
-	if err := durablefs.ReplaceAll(t.fs, files); err != nil {
-		return fmt.Errorf("writing tiles: %w", err)
-	}
-	t.mu.Lock()
-	t.number, t.entries = number, slices.Clone(left)
-	clear(t.fresh)
-	t.mu.Unlock()
-	// A crash at this point leaves the same entries in both the old edge file and the full bundle, which recoverEdge
-	// handles.
-	return t.replaceEdge(number)
+	return durablefs.ReplaceAll(t.fs, files)
 }
 
 // bundleSize returns the size of entries when they are encoded as a bundle.
@@ -311,16 +326,7 @@ func (t *Store) replaceEdge(number uint64) error {
 	return nil
 }
 
-func (t *Store) remember(tile tlog.Tile, data []byte) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(t.cache) >= cacheTiles {
-		clear(t.cache)
-	}
-	t.cache[tile.Path()] = data
-}
-
-// readFile returns a full tile or bundle.
+// readFile returns a full hash tile.
 func (t *Store) readFile(tile tlog.Tile) ([]byte, error) {
 	t.mu.RLock()
 	data, ok := t.fresh[tile.Path()]
@@ -338,20 +344,22 @@ func (t *Store) readFile(tile tlog.Tile) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading tile %s: %w", tile.Path(), err)
 	}
-	if tile.Level >= 0 && len(data) != tlog.TileWidth*32 {
+	if len(data) != tlog.TileWidth*32 {
 		return nil, fmt.Errorf("tile %s has %d bytes", tile.Path(), len(data))
 	}
-	if tile.Level >= 0 {
-		t.remember(tile, data)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.cache) >= cacheTiles {
+		clear(t.cache)
 	}
+	t.cache[tile.Path()] = data
 	return data, nil
 }
 
 // ReadTile implements tlog.TileReader for all hash tiles and entry bundles that have been appended.
 func (t *Store) ReadTile(tile tlog.Tile) ([]byte, error) {
 	if tile.Level < 0 {
-		data, _, err := t.bundle(tile)
-		return data, err
+		return t.bundle(tile)
 	}
 	t.mu.RLock()
 	data, err := t.tree.ReadTile(tile)
@@ -372,52 +380,79 @@ func (t *Store) atEdge(index uint64) (entries [][]byte, ok bool) {
 	return t.entries, t.number == index
 }
 
-// bundle returns the first tile.Width entries of a bundle, both encoded and split. If the bundle was read from a file,
-// the results share one buffer, so keeping one entry keeps the whole bundle in memory.
-func (t *Store) bundle(tile tlog.Tile) (data []byte, entries [][]byte, err error) {
+// bundle returns the first tile.Width entries of a bundle, encoded.
+func (t *Store) bundle(tile tlog.Tile) (_ []byte, err error) {
 	entries, edge := t.atEdge(tile.Index)
 	if !edge {
-		if data, err = t.readFile(tile.Full()); err != nil {
-			return nil, nil, err
-		}
-		if entries, err = tlog.SplitBundle(data); err != nil {
-			return nil, nil, fmt.Errorf("tile %s: %w", tile.Path(), err)
+		if entries, err = t.stored(tile.Index, tile.Width); err != nil {
+			return nil, err
 		}
 	}
 	if len(entries) < tile.Width {
-		return nil, nil, ledger.ErrNotFound
+		return nil, ledger.ErrNotFound
 	}
-	entries = entries[:tile.Width]
-	if !edge {
-		return data[:bundleSize(entries)], entries, nil
-	}
-	data, err = appendBundle(make([]byte, 0, bundleSize(entries)), entries)
-	return data, entries, err
+	return appendBundle(make([]byte, 0, bundleSize(entries[:tile.Width])), entries[:tile.Width])
 }
 
-// Entry returns the log entry at index, or ledger.ErrNotFound. The caller must not modify it.
-//
-// Unless its bundle was read recently, Entry reads the whole bundle, which may be 16 MiB. It therefore limits
-// concurrent reads, and returns a copy that does not keep the bundle in memory.
-func (t *Store) Entry(index uint64) ([]byte, error) {
-	at, i := index/tlog.TileWidth, int(index%tlog.TileWidth)
-	if entries, ok := t.atEdge(at); ok {
-		if i >= len(entries) {
-			return nil, ledger.ErrNotFound
+// stored returns the first n entries in the file of a full bundle.
+func (t *Store) stored(bundle uint64, n int) (entries [][]byte, _ error) {
+	for number := bundle * groups; len(entries) < n; number++ {
+		group, err := t.group(number)
+		if err != nil {
+			return nil, err
 		}
-		return entries[i], nil
+		entries = append(entries, group...)
 	}
-	if entries := t.recent.get(at); entries != nil {
-		return bytes.Clone(entries[i]), nil
+	return entries[:n], nil
+}
+
+// group returns the entries of a group, which share one buffer. The caller must not change them.
+func (t *Store) group(number uint64) ([][]byte, error) {
+	recent := &t.recent[number%uint64(len(t.recent))]
+	if g := recent.Load(); g != nil && g.number == number {
+		return g.entries, nil
 	}
-	t.entryReads <- struct{}{}
-	defer func() { <-t.entryReads }()
-	_, entries, err := t.bundle(tlog.Tile{Level: tlog.EntriesLevel, Index: at, Width: tlog.TileWidth})
+	t.groupReads <- struct{}{}
+	defer func() { <-t.groupReads }()
+	name := path.Join(t.dir, bundleName(number/groups))
+	file, err := t.fs.Open(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, ledger.ErrNotFound
+	}
 	if err != nil {
 		return nil, err
 	}
-	t.recent.add(at, entries)
-	return bytes.Clone(entries[i]), nil
+	defer file.Close()
+	data, err := appendGroup(make([]byte, 0, 16<<10), file, int(number%groups))
+	if err != nil {
+		return nil, fmt.Errorf("reading %s: %w", name, err)
+	}
+	g := &group{number, splitPrefix(data)}
+	if len(data) <= maxRecentGroup {
+		recent.Store(g)
+	}
+	return g.entries, nil
+}
+
+// Compressed returns the file of a full bundle, which is a gzip stream.
+func (t *Store) Compressed(bundle uint64) ([]byte, error) {
+	return durablefs.Read(t.fs, path.Join(t.dir, bundleName(bundle)), MaxFile)
+}
+
+// Entry returns the log entry at index, or ledger.ErrNotFound. The caller must not modify it. The result does not keep
+// other entries in memory.
+func (t *Store) Entry(index uint64) ([]byte, error) {
+	if entries, ok := t.atEdge(index / tlog.TileWidth); ok {
+		if i := int(index % tlog.TileWidth); i < len(entries) {
+			return entries[i], nil
+		}
+		return nil, ledger.ErrNotFound
+	}
+	entries, err := t.group(index / groupSize)
+	if err != nil {
+		return nil, err
+	}
+	return bytes.Clone(entries[index%groupSize]), nil
 }
 
 // Root returns the Merkle root of all appended entries. It must not be called concurrently with Append.

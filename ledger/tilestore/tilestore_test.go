@@ -115,7 +115,7 @@ func TestEntryBundlesOfAnyWidth(t *testing.T) {
 	}
 }
 
-// TestEntryDoesNotRetainBundle checks that keeping an entry of 60 kB does not keep its bundle of 15 MB in memory.
+// TestEntryDoesNotRetainBundle checks that keeping an entry of 60 kB does not keep its group of 1 MB in memory.
 func TestEntryDoesNotRetainBundle(t *testing.T) {
 	s, _ := largeLog(t, vfs.NewMem())
 	used := func() uint64 {
@@ -127,7 +127,7 @@ func TestEntryDoesNotRetainBundle(t *testing.T) {
 	before := used()
 	var kept [][]byte
 	for i := range uint64(10) {
-		entry, err := s.Entry(i)
+		entry, err := s.Entry(16 * i)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -165,7 +165,7 @@ func (f *countedFile) Close() error {
 	return f.File.Close()
 }
 
-// TestConcurrentBundleReadsAreBounded checks that only a few bundles are in memory, however many callers read single
+// TestConcurrentBundleReadsAreBounded checks that only a few groups are in memory, however many callers read single
 // entries.
 func TestConcurrentBundleReadsAreBounded(t *testing.T) {
 	fs := &concurrencyFS{FS: vfs.NewMem()}
@@ -181,6 +181,6 @@ func TestConcurrentBundleReadsAreBounded(t *testing.T) {
 	}
 	all.Wait()
 	if n := fs.most.Load(); n < 2 || n > 8 {
-		t.Errorf("%d bundles were read at once", n)
+		t.Errorf("%d groups were read at once", n)
 	}
 }

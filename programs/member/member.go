@@ -74,6 +74,7 @@ type MemberConfig struct {
 // A Node is a [node.Member] or a [node.Replica].
 type Node interface {
 	record.Reader
+	api.Bundles
 	api.Contracts
 	api.Epochs
 	api.Sealed

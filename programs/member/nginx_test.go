@@ -23,15 +23,15 @@ import (
 )
 
 // startCache runs the recipe of deploy/nginx in front of a node. It returns the URL of nginx, and a counter of the
-// requests that reach the node.
-func startCache(t *testing.T, node string) (string, *atomic.Int64) {
+// requests that reach the node. The locations are added to the recipe's server.
+func startCache(t *testing.T, node string, locations ...string) (string, *atomic.Int64) {
 	nginx, dir, address, passed := testtier.Peer(t, "nginx"), t.TempDir(), need(freeport.Find(1))[0], new(atomic.Int64)
 	counter := intercept(t, node, func(w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		passed.Add(1)
 		pass.ServeHTTP(w, r)
 	})
 	recipe := strings.NewReplacer("127.0.0.1:8440", strings.TrimPrefix(counter, "http://"), "listen 80;",
-		"listen "+address+";",
+		"listen "+address+";"+strings.Join(locations, ""),
 		"/var/cache/quorate-nginx", "cache").Replace(string(need(os.ReadFile("../../deploy/nginx/quorate-cache.conf"))))
 	config := "daemon off; master_process off; pid pid; events {} http { access_log off;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
@@ -104,6 +104,45 @@ func TestNginxCache(t *testing.T) {
 		if got := passed.Load() - before; got != want {
 			t.Errorf("%s: %d of 2 requests reached the node, want %d", c.name, got, want)
 		}
+	}
+}
+
+// TestNginxServesCompressedBundles reads a full entry bundle with and without gzip: through the cache, and from a
+// replica's files with the locations of the guide.
+func TestNginxServesCompressedBundles(t *testing.T) {
+	n := devnettest.Start(t, 1)
+	r := startReplica(t, n, n.Nodes...)
+	for i := 0; need(r.Node.Head(t.Context())).Size <= tlog.TileWidth; i++ {
+		via(n, r.URL).Publish(t, fmt.Sprint("ACME-", i))
+	}
+	_, locations, _ := strings.Cut(string(need(os.ReadFile("../../docs/guides/replica.md"))), "```nginx\n")
+	locations, _, _ = strings.Cut(locations, "```")
+	locations = strings.ReplaceAll(locations, "/srv/quorate", r.data)
+	full := tlog.Tile{Level: tlog.EntriesLevel, Width: tlog.TileWidth}
+	partial := tlog.Tile{Level: tlog.EntriesLevel, Index: 1, Width: 1}
+	for name, c := range map[string]struct {
+		locations string
+		passed    int64 // requests for the full bundle that reach the node
+	}{"cache": {"", 2}, "gzip_static": {locations, 0}} {
+		cache, passed := startCache(t, r.URL, c.locations)
+		check := func(tile tlog.Tile, zipped bool) {
+			web := &http.Client{Transport: &http.Transport{DisableCompression: !zipped, DisableKeepAlives: true}}
+			resp, err := web.Get(cache + "/log/main/0/" + tile.Path())
+			body, want := bodyOf(resp, err), need(r.Node.Tile(t.Context(), tile))
+			if string(body) != string(want) || resp.Uncompressed != (zipped && tile == full) {
+				t.Errorf("%s: %s with gzip %t: %s, %d of %d bytes, compressed %t",
+					name, tile.Path(), zipped, resp.Status, len(body), len(want), resp.Uncompressed)
+			}
+		}
+		before := passed.Load()
+		for _, zipped := range []bool{true, false, true, false} {
+			check(full, zipped)
+		}
+		if got := passed.Load() - before; got != c.passed {
+			t.Errorf("%s: %d requests reached the node, want %d", name, got, c.passed)
+		}
+		check(partial, true)
+		check(tlog.Tile{Width: tlog.TileWidth}, true)
 	}
 }
 

@@ -53,6 +53,7 @@ func need[T any](v T, err error) T {
 type testReplica struct {
 	*member.Member
 	ahead *atomic.Int64 // a time.Duration
+	data  string        // its data directory
 }
 
 func startReplica(t *testing.T, n *devnettest.Net, nodes ...string) testReplica {
@@ -66,7 +67,7 @@ func startReplica(t *testing.T, n *devnettest.Net, nodes ...string) testReplica 
 			t.Error(err)
 		}
 	})
-	return testReplica{m, ahead}
+	return testReplica{m, ahead, c.Data}
 }
 
 // via returns a copy of the consortium whose client uses other nodes.

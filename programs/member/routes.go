@@ -148,7 +148,7 @@ func (m *Member) setRoutes(row *ledger.Member) error {
 func (m *Member) api(row *ledger.Member) (_ http.Handler, err error) {
 	n := m.Node
 	cfg := api.Config{
-		Channel: m.channel.Name, Reader: n, Epochs: n, Contracts: n, Sealed: n, Changed: n.Changed,
+		Channel: m.channel.Name, Reader: n, Epochs: n, Contracts: n, Sealed: n, Bundles: n, Changed: n.Changed,
 		Delegations: &m.responder, OCSP: m.responder.describeStatus, Submissions: &m.submissions,
 		Capacity: m.capacity, Stopping: m.Daemon.Stopping().Done(), Now: m.cfg.Now, Logger: m.cfg.Log,
 	}

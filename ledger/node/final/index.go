@@ -65,8 +65,9 @@ func openIndex(fsys vfs.FS, dir string, log *slog.Logger) (*index, error) {
 			o.TargetFileSizes[i] = mergedTable // level 0 keeps the default
 		}
 	}
-	// Records are mostly hashes. Compression would save only a seventh of the space, which is not worth the CPU time.
-	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
+	// Neighbouring publications repeat their owner, endorser and times, so compression saves a seventh of the space.
+	// Pebble leaves the other blocks uncompressed, because they are mostly hashes. OCSP reads only those.
+	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
 	db, err := openPebble(path.Join(dir, layout.Index), o, log)
 	if err != nil {
 		return nil, fmt.Errorf("opening the index: %w", err)

@@ -1,6 +1,7 @@
 package final
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,6 +84,15 @@ func (r *Reader) Tile(ctx context.Context, t tlog.Tile) ([]byte, error) {
 		return nil, ledger.ErrNotFound
 	}
 	return r.tiles.ReadTile(t)
+}
+
+// CompressedBundle returns a full entry bundle as a gzip stream, or ledger.ErrNotFound if it is not final.
+func (r *Reader) CompressedBundle(ctx context.Context, number uint64) ([]byte, error) {
+	h, err := r.Head(ctx)
+	if err != nil || number >= h.Size/tlog.TileWidth {
+		return nil, cmp.Or(err, ledger.ErrNotFound)
+	}
+	return r.tiles.Compressed(number)
 }
 
 // Receipt implements record.Reader.

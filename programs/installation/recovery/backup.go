@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/internal/durable"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/layout"
+	"github.com/quorate-pki/quorate/ledger/tilestore"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/reason"
 )
@@ -92,6 +93,8 @@ func copyEntries(ctx context.Context, s *source, cp tlog.Checkpoint, write write
 		name := bundleFile(tile)
 		if tile.Width < tlog.TileWidth {
 			name, data = edgeFile, append(binary.BigEndian.AppendUint64(nil, index), data...)
+		} else if data, err = tilestore.Compress(entries); err != nil {
+			return err
 		}
 		if err := errors.Join(ctx.Err(), write(name, data)); err != nil {
 			return err

@@ -253,7 +253,7 @@ type bundleFiles struct{ files fs.FS }
 
 var edgeFile = path.Join(layout.Log(0), layout.Edge)
 
-func bundleFile(t tlog.Tile) string { return path.Join(layout.Log(0), t.Full().Path()) }
+func bundleFile(t tlog.Tile) string { return path.Join(layout.Log(0), tilestore.FileName(t)) }
 
 // ReadTile implements tlog.TileReader for entry bundles. It tries the edge file first, because a node writes the full
 // bundle before it replaces that file.
@@ -264,7 +264,10 @@ func (b bundleFiles) ReadTile(t tlog.Tile) ([]byte, error) {
 			return firstEntries(edge[layout.EdgeHeader:], t.Width)
 		}
 	}
-	data, err := readFile(b.files, bundleFile(t), tilestore.MaxBundle)
+	data, err := readFile(b.files, bundleFile(t), tilestore.MaxFile)
+	if err == nil {
+		data, err = tilestore.Decompress(data)
+	}
 	if err != nil {
 		return nil, err
 	}

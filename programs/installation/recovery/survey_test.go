@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ledger/layout"
 	"github.com/quorate-pki/quorate/ledger/ledgertest"
 	"github.com/quorate-pki/quorate/ledger/state"
+	"github.com/quorate-pki/quorate/ledger/tilestore"
 	"github.com/quorate-pki/quorate/ledger/tlog"
 	"github.com/quorate-pki/quorate/programs/offer"
 	"github.com/quorate-pki/quorate/reason"
@@ -67,7 +68,8 @@ func copyOf(t testing.TB, log *ledgertest.Chronicle) string {
 		data, err := log.ReadTile(tile)
 		testkit.Check(t, err)
 		if tile.Width == tlog.TileWidth {
-			testkit.Check(t, write(bundleFile(tile), data))
+			file := testkit.Must(tilestore.Compress(testkit.Must(tlog.SplitBundle(data))))
+			testkit.Check(t, write(bundleFile(tile), file))
 		} else {
 			testkit.Check(t, write(edgeFile, append(binary.BigEndian.AppendUint64(nil, index), data...)))
 		}
@@ -351,7 +353,7 @@ func TestExportAndRejoin(t *testing.T) {
 	for _, f := range archive.File {
 		names = append(names, strings.TrimPrefix(f.Name, "main/"))
 	}
-	want := []string{"log/0/tile/entries/000", edgeFile, "log/0/checkpoint", certifiedFile, "evidence/ca-d-7"}
+	want := []string{"log/0/tile/entries/000.gz", edgeFile, "log/0/checkpoint", certifiedFile, "evidence/ca-d-7"}
 	if !slices.Equal(names, want) {
 		t.Errorf("the backup has %q, want %q", names, want)
 	}
