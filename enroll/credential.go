@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -114,7 +113,7 @@ type Credential struct {
 
 // CredentialsConfig configures [Credentials]. All fields but Hosts are required.
 type CredentialsConfig struct {
-	DB      *sql.DB // from servicedb.Open
+	DB      *store.DB // from servicedb.Open
 	Secrets *secrets.Store
 	// CheckNames is [Issuer.CheckNames].
 	CheckNames func(ctx context.Context, template string, names Names) error

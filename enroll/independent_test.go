@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/elliptic"
 	"crypto/x509"
-	"database/sql"
 	"fmt"
 	"slices"
 	"testing"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/quorate-pki/quorate/client"
 	"github.com/quorate-pki/quorate/client/mirror"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
@@ -56,7 +56,7 @@ func TestIndependentActivationsOnPostgres(t *testing.T) {
 	testIndependentActivations(t, db)
 }
 
-func testIndependentActivations(t *testing.T, db *sql.DB) {
+func testIndependentActivations(t *testing.T, db *store.DB) {
 	f := newFixtureOn(t, db)
 	f.activateIndependently()
 	named, suspended, bulk := f.device("ACME-1"), f.device("ACME-2"), f.net.Deliver(t, "ACME-3", f.net.OpOne)

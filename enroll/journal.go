@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
-	"database/sql"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -79,7 +78,7 @@ func (e *entry) isDevice() bool { return e.device != ledger.Hash{} }
 
 // A journal stores requests in SQL. Its methods report every failure of the database as ErrUnavailable.
 type journal struct {
-	db    *sql.DB
+	db    *store.DB
 	reads *store.Statements
 	trail *audittrail.Trail
 }

@@ -3,7 +3,6 @@ package enroll
 import (
 	"context"
 	"crypto/x509"
-	"database/sql"
 	"fmt"
 	"math/big"
 	"time"
@@ -28,7 +27,7 @@ type Revocation struct {
 //
 // Only the ledger has the date and the reason for a certificate that the service has issued. A revocation whose date
 // the database lacks gets the time now, and the reason keyCompromise or unspecified.
-func Revocations(ctx context.Context, db *sql.DB, issuer string, now time.Time) ([]Revocation, error) {
+func Revocations(ctx context.Context, db *store.DB, issuer string, now time.Time) ([]Revocation, error) {
 	type row struct {
 		Revocation
 		serial   string
@@ -70,7 +69,7 @@ type Outstanding struct {
 }
 
 // OutstandingCertificates reads a database from servicedb.Open. It needs no running service.
-func OutstandingCertificates(ctx context.Context, db *sql.DB, now time.Time) ([]Outstanding, error) {
+func OutstandingCertificates(ctx context.Context, db *store.DB, now time.Time) ([]Outstanding, error) {
 	type row struct {
 		Outstanding
 		der []byte

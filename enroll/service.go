@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
-	"database/sql"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -58,7 +57,7 @@ type Config struct {
 	// Secrets encrypts the secrets of credentials.
 	Secrets *secrets.Store
 	// DB is a database from servicedb.Open. Several instances with the same CA may share it.
-	DB *sql.DB
+	DB *store.DB
 	// Limits bound the requests of each client.
 	Limits Limits
 	// Hosts is as in [CredentialsConfig]. It may be nil.

@@ -7,7 +7,6 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
-	"database/sql"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/ca/keystore"
 	"github.com/quorate-pki/quorate/client"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
@@ -35,7 +35,7 @@ type fixture struct {
 	*enroll.Service
 	t    *testing.T
 	net  *operatorstest.Net
-	db   *sql.DB
+	db   *store.DB
 	cfg  enroll.Config
 	stop func()
 
@@ -104,7 +104,7 @@ func (l faultyLedger) Revoke(ctx context.Context, items []client.Revocation) ([]
 
 func newFixture(t *testing.T) *fixture { return newFixtureOn(t, storetest.SQLite(t)) }
 
-func newFixtureOn(t *testing.T, db *sql.DB) *fixture {
+func newFixtureOn(t *testing.T, db *store.DB) *fixture {
 	f := &fixture{t: t, net: operatorstest.Start(t, 1), db: db}
 	op := f.net.OpOne
 	chain := op.Env.Issuer.Chain()

@@ -21,7 +21,7 @@ func TestCostOfASearch(t *testing.T) {
 		iif(n = 0, 'suspended', 'good'), 1, (30000 + n) * 86400, (20000 + n) * 86400, 1000, 1000 * n + 1, 1000 * n + 1000
 		FROM numbers`))
 	x := New(Config{})
-	x.readers.Store(db)
+	x.readers.Store(db.Readers)
 	now := time.Unix(21000*day, 0)
 	queries := map[string]func() (int, error){"serial": func() (int, error) {
 		page, err := x.Search(t.Context(), "acme-9", Filter{}, now, 0, 20)

@@ -2,13 +2,13 @@ package admin
 
 import (
 	"context"
-	"database/sql"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/internal/testkit"
@@ -17,7 +17,7 @@ import (
 )
 
 // guarded starts an instance with a route that replaces a setting, and returns a client for it.
-func guarded(t *testing.T, db *sql.DB, get func() string, set func(string)) *Client {
+func guarded(t *testing.T, db *store.DB, get func() string, set func(string)) *Client {
 	api := New(Config{Log: slog.New(slog.DiscardHandler), Record: func(context.Context, ...Event) error { return nil },
 		Authenticate: func(r *http.Request) (context.Context, Admin, error) { return r.Context(), Admin{}, nil },
 		Exclusive:    servicedb.Exclusive(db)})

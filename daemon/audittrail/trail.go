@@ -33,7 +33,7 @@ const sqlTimeout = 15 * time.Second
 
 // Config configures a Trail.
 type Config struct {
-	DB      *sql.DB          // from servicedb.Open; other instances may share it
+	DB      *store.DB        // from servicedb.Open; other instances may share it
 	Secrets *secrets.Store   // has the key that authenticates the chains
 	Logger  *slog.Logger     // receives every record; may be nil
 	Now     func() time.Time // the default is time.Now

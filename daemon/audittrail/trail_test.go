@@ -3,7 +3,6 @@ package audittrail_test
 import (
 	"bytes"
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"strings"
@@ -22,13 +21,13 @@ import (
 )
 
 func TestSQLite(t *testing.T) {
-	testTrail(t, func(t *testing.T) *sql.DB { return storetest.SQLite(t) })
+	testTrail(t, func(t *testing.T) *store.DB { return storetest.SQLite(t) })
 }
 
 func TestPostgres(t *testing.T) {
 	testtier.Soak(t)
 	source := storetest.Postgres(t)
-	testTrail(t, func(t *testing.T) *sql.DB {
+	testTrail(t, func(t *testing.T) *store.DB {
 		db, err := servicedb.Open(t.Context(), source)
 		testkit.Check(t, err)
 		t.Cleanup(func() {
@@ -39,7 +38,7 @@ func TestPostgres(t *testing.T) {
 	})
 }
 
-func testTrail(t *testing.T, open func(*testing.T) *sql.DB) {
+func testTrail(t *testing.T, open func(*testing.T) *store.DB) {
 	for name, test := range map[string]func(*testing.T, *world){
 		"transactions":                    testTransactions,
 		"search":                          testSearch,

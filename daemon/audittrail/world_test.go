@@ -3,7 +3,6 @@ package audittrail_test
 import (
 	"bytes"
 	"context"
-	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -37,7 +36,7 @@ func wantCode(t *testing.T, what string, err error, want reason.Code) {
 // A world has a database, and the real contract on a ledger in memory. It implements audittrail.Ledger.
 type world struct {
 	t        *testing.T
-	db       *sql.DB
+	db       *store.DB
 	restores atomic.Int64 // calls of KeeperConfig.OnRestore
 
 	mu      sync.Mutex
@@ -49,7 +48,7 @@ type world struct {
 	down    bool
 }
 
-func newWorld(t *testing.T, db *sql.DB) *world {
+func newWorld(t *testing.T, db *store.DB) *world {
 	w := &world{t: t, db: db, ledger: contracttest.New()}
 	code, err := starlark.New().Load([]byte(standard.Audit))
 	testkit.Check(t, err)

@@ -4,49 +4,49 @@ import (
 	"context"
 	"database/sql"
 	"sync"
-
-	"modernc.org/sqlite"
 )
 
 // Statements runs frequent, short queries and prepares each of them only once. SQLite takes longer to prepare such a
 // query than to run it. The queries must come from a fixed set, and their statements last until the database is closed.
 type Statements struct {
-	db       *sql.DB
-	embedded bool
-	prepared sync.Map // from query to *sql.Stmt
+	db       *DB
+	prepared sync.Map // from preparation to *sql.Stmt
+}
+
+// A preparation is a query for the readers, or for the connections that write.
+type preparation struct {
+	pool  *sql.DB
+	query string
 }
 
 // NewStatements returns a Statements for a database.
-func NewStatements(db *sql.DB) *Statements {
-	_, embedded := db.Driver().(*sqlite.Driver)
-	return &Statements{db: db, embedded: embedded}
-}
+func NewStatements(db *DB) *Statements { return &Statements{db: db} }
 
 // lookup returns the statement of a query, or nil if it has not been prepared.
-func (s *Statements) lookup(query string) *sql.Stmt {
-	found, _ := s.prepared.Load(query)
+func (s *Statements) lookup(pool *sql.DB, query string) *sql.Stmt {
+	found, _ := s.prepared.Load(preparation{pool, query})
 	stmt, _ := found.(*sql.Stmt)
 	return stmt
 }
 
-func (s *Statements) prepare(ctx context.Context, query string) (*sql.Stmt, error) {
-	if stmt := s.lookup(query); stmt != nil {
+func (s *Statements) prepare(ctx context.Context, pool *sql.DB, query string) (*sql.Stmt, error) {
+	if stmt := s.lookup(pool, query); stmt != nil {
 		return stmt, nil
 	}
-	stmt, err := s.db.PrepareContext(ctx, query)
+	stmt, err := pool.PrepareContext(ctx, query)
 	if err != nil {
 		return nil, err
 	}
-	if first, raced := s.prepared.LoadOrStore(query, stmt); raced {
+	if first, raced := s.prepared.LoadOrStore(preparation{pool, query}, stmt); raced {
 		return first.(*sql.Stmt), stmt.Close()
 	}
 	return stmt, nil
 }
 
-// detach drops the cancellation of a short SQLite statement. Watching the context would start goroutines while the only
+// detach drops the cancellation of a short SQLite statement. Watching the context would start goroutines while a
 // connection is held.
 func (s *Statements) detach(ctx context.Context) context.Context {
-	if s.embedded {
+	if s.db.IsSQLite() {
 		return context.WithoutCancel(ctx)
 	}
 	return ctx
@@ -62,15 +62,15 @@ func (s *Statements) Transact(ctx context.Context, f func(*Tx) error) error {
 	if err != nil {
 		return err
 	}
-	for query := range used { // Until now, the transaction held SQLite's only connection.
-		_, _ = s.prepare(ctx, query) // After a failure, the next transaction prepares the query for itself.
+	for query := range used { // Until now, the transaction held SQLite's only writer.
+		_, _ = s.prepare(ctx, s.db.DB, query) // After a failure, the next transaction prepares the query for itself.
 	}
 	return nil
 }
 
 // QueryContext is like sql.DB.QueryContext.
 func (s *Statements) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
-	stmt, err := s.prepare(ctx, query)
+	stmt, err := s.prepare(ctx, s.db.poolOf(query), query)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func (s *Statements) QueryContext(ctx context.Context, query string, args ...any
 
 // QueryRowContext is like sql.DB.QueryRowContext.
 func (s *Statements) QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row {
-	stmt, err := s.prepare(ctx, query)
+	stmt, err := s.prepare(ctx, s.db.poolOf(query), query)
 	if err != nil {
 		return s.db.QueryRowContext(ctx, query, args...) // Only package sql can make a Row with an error.
 	}

@@ -1,5 +1,5 @@
-// Package store has the helpers for all code that uses SQL: transactions, reading rows, and batching the writes of
-// concurrent requests. Its subpackage servicedb opens the database of an operator's service.
+// Package store has the helpers for all code that uses SQL: a pool for reads, transactions, reading rows, and batching
+// the writes of concurrent requests. Its subpackage servicedb opens the database of an operator's service.
 package store
 
 import (
@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A Querier is an sql.DB, a Tx or a Statements.
+// A Querier is a DB, an sql.DB, a Tx or a Statements.
 type Querier interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }

@@ -80,7 +80,7 @@ func TestStatementsTransact(t *testing.T) {
 		t.Fatal(err)
 	}
 	const insert = `INSERT INTO numbers VALUES ($1)`
-	s := NewStatements(db)
+	s := NewStatements(&DB{DB: db, Readers: db})
 	add := func(a, b int) error {
 		return s.Transact(t.Context(), func(tx *Tx) error {
 			tx.Change(insert, a)
@@ -88,7 +88,7 @@ func TestStatementsTransact(t *testing.T) {
 			return nil
 		})
 	}
-	if err := add(1, 2); err != nil || s.lookup(insert) == nil {
+	if err := add(1, 2); err != nil || s.lookup(db, insert) == nil {
 		t.Fatalf("the first transaction did not keep its statement; its error is %v", err)
 	}
 	if add(3, 1) == nil {

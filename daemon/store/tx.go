@@ -23,8 +23,13 @@ type Committer interface {
 	Commit(*Tx) error
 }
 
+// A Beginner is a DB or an sql.DB.
+type Beginner interface {
+	BeginTx(context.Context, *sql.TxOptions) (*sql.Tx, error)
+}
+
 // Transact runs f in a transaction. It commits unless f or one of its calls of Tx.Exec has failed.
-func Transact(ctx context.Context, db *sql.DB, f func(*Tx) error) error {
+func Transact(ctx context.Context, db Beginner, f func(*Tx) error) error {
 	begun, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -57,7 +62,7 @@ func (t *Tx) prepare(query string) (stmt *sql.Stmt, err error) {
 		return stmt, nil
 	}
 	if t.shared != nil {
-		stmt = t.shared.lookup(query)
+		stmt = t.shared.lookup(t.shared.db.DB, query)
 	}
 	if stmt != nil {
 		stmt = t.StmtContext(t.ctx, stmt)
@@ -111,7 +116,7 @@ func (t *Tx) QueryContext(ctx context.Context, query string, args ...any) (*sql.
 
 // ExecEach runs a statement for each item in one transaction, and returns the number of changed rows.
 func ExecEach[T any](
-	ctx context.Context, db *sql.DB, query string, items []T, args func(T) []any,
+	ctx context.Context, db *DB, query string, items []T, args func(T) []any,
 ) (total int64, err error) {
 	if len(items) == 0 {
 		return 0, nil

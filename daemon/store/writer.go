@@ -30,7 +30,7 @@ type outcome struct {
 }
 
 // NewWriter returns a Writer for a database.
-func NewWriter(db *sql.DB) *Writer {
+func NewWriter(db *DB) *Writer {
 	w := &Writer{statements: NewStatements(db)}
 	w.batcher = NewBatcher(w.flush)
 	return w
@@ -44,7 +44,7 @@ func (w *Writer) Exec(ctx context.Context, query string, args ...any) (bool, err
 
 // ExecThen is like Exec. If the statement changes a row, it also calls then in the same transaction.
 func (w *Writer) ExecThen(ctx context.Context, then func(*Tx), query string, args ...any) (bool, error) {
-	prepared, err := w.statements.prepare(ctx, query)
+	prepared, err := w.statements.prepare(ctx, w.statements.db.DB, query)
 	if err != nil {
 		return false, err
 	}

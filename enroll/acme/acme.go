@@ -8,15 +8,14 @@
 // The server supports the challenges http-01, dns-01 and tls-alpn-01 (RFC 8737), private IP addresses (RFC 8738),
 // renewal information (RFC 9773), and tkauth-01 for 5G network functions (RFC 9447; 3GPP TS 33.310 Annex J).
 //
-// All state is in SQL, so several instances can share one PostgreSQL database. docs/guides/operator/acme.md is the
-// guide for users.
+// With PostgreSQL all state is in SQL, so several instances can share the database. With SQLite, the used nonces are
+// in memory. docs/guides/operator/acme.md is the guide for users.
 package acme
 
 import (
 	"cmp"
 	"context"
 	"crypto"
-	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -29,6 +28,7 @@ import (
 
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/reason"
@@ -50,7 +50,7 @@ type Config struct {
 	// Credentials must be stored in DB.
 	Credentials *enroll.Credentials
 	// DB is a database from servicedb.Open.
-	DB *sql.DB
+	DB *store.DB
 	// Secrets encrypts the keys in DB.
 	Secrets *secrets.Store
 	// Trail records when an account is deactivated or changes its key. It may be nil.
@@ -81,7 +81,8 @@ type Server struct {
 	pools       pools
 	log         *slog.Logger
 	now         func() time.Time
-	nonceKey    []byte
+	sharedKey   []byte // of all instances
+	nonces      nonceKeys
 	secrets     *secrets.Store
 	// The patterns of the directory without a name would conflict with those of the others.
 	unnamed, named *http.ServeMux
@@ -117,9 +118,14 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if s.now == nil {
 		s.now = time.Now
 	}
-	if s.nonceKey, err = cfg.Secrets.Key(ctx, "acme-nonce"); err != nil {
+	if s.sharedKey, err = cfg.Secrets.Key(ctx, "acme-nonce"); err != nil {
 		return nil, err
 	}
+	key := &nonceKey{secret: s.sharedKey}
+	if cfg.DB.IsSQLite() { // No other instance needs to know the used nonces, so they are not worth a commit each.
+		key = newNonceKey()
+	}
+	s.nonces.current, s.nonces.previous = key, key
 	s.route()
 	return s, nil
 }

@@ -21,13 +21,13 @@ import (
 // database holds the server's queries. A lookup returns nil without an error if there is no such row. A write reports
 // whether it changed a row, which is how a caller learns that it lost a race.
 type database struct {
-	sql    *sql.DB
+	sql    *store.DB
 	reads  *store.Statements
 	writer *store.Writer
 	trail  *audittrail.Trail
 }
 
-func newDatabase(db *sql.DB, trail *audittrail.Trail) *database {
+func newDatabase(db *store.DB, trail *audittrail.Trail) *database {
 	return &database{sql: db, reads: store.NewStatements(db), writer: store.NewWriter(db), trail: trail}
 }
 

@@ -18,12 +18,13 @@ const (
 	// publicationWait is how long finalize waits for the ledger before it answers "processing".
 	publicationWait = 5 * time.Second
 	// journalDeadline is how long an order can be processing without the issuer knowing its request. After that, the
-	// instance that finalised it must have crashed.
+	// issuer must have failed to record it.
 	journalDeadline = time.Minute
 )
 
 // requestID returns the id of the order's request to the issuer. It never changes, so the issuer signs at most one
-// certificate for an order, whatever happens to the order's row.
+// certificate for an order, whatever happens to the order's row. The issuer's journal is thus the record that an order
+// has been finalised, and the row stays "ready" until there is an answer to store.
 func (o *order) requestID() string { return "acme/" + o.id }
 
 // finalize issues the certificate of an order (RFC 8555 section 7.4).
@@ -43,6 +44,7 @@ func (s *Server) finalize(ctx context.Context, w http.ResponseWriter, r *request
 	if err != nil {
 		return err
 	}
+	keyHash := sha256.Sum256(csr.RawSubjectPublicKeyInfo)
 	req := enroll.Request{
 		ID:              o.requestID(),
 		Client:          grant.Client,
@@ -54,17 +56,7 @@ func (s *Server) finalize(ctx context.Context, w http.ResponseWriter, r *request
 		NotAfter:        o.WantedNotAfter,
 		PublicKey:       csr.PublicKey,
 		Evidence:        csr.Raw,
-	}
-	keyHash := sha256.Sum256(csr.RawSubjectPublicKeyInfo)
-	err = s.changeOrder(ctx, o, func() error {
-		if err := o.checkReady(s.now()); err != nil {
-			return err
-		}
-		o.Status, o.Finalized, o.KeyHash = statusProcessing, s.now(), keyHash[:]
-		return nil
-	})
-	if err != nil {
-		return err
+		State:           keyHash[:],
 	}
 	if err := s.issue(r.attribute(ctx), o, req); err != nil {
 		return err
@@ -112,76 +104,69 @@ func parseCSR(r *request, names enroll.Names) (*x509.CertificateRequest, error) 
 	return csr, checkCSRNames(csr, names)
 }
 
-// issue sends the request of a processing order to the issuer, and stores the outcome.
+// issue sends the request of a ready order to the issuer, and stores the outcome.
 func (s *Server) issue(ctx context.Context, o *order, req enroll.Request) error {
 	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), publicationWait)
 	defer cancel()
 	issued, err := s.issuer.Issue(wait, req)
+	if err == nil || errors.Is(err, enroll.ErrPending) {
+		return s.record(ctx, o, issued, err)
+	}
+	// The journal may have the request all the same, also from an earlier or a concurrent attempt. It then decides.
+	journalled, outcome := s.issuer.Result(ctx, req.ID)
 	code, refused := reason.CodeOf(err)
 	switch {
-	case errors.Is(err, enroll.ErrPending):
-		return nil
-	case code == reason.RequestReplayed: // An earlier attempt reached the journal, although it seemed to fail.
-		return s.resume(ctx, o)
-	case err == nil, refused && !slices.Contains([]reason.Code{reason.KeyNotAccepted, reason.KeyRevokedAsCompromised,
-		reason.IssuanceLimitReached, reason.LedgerUnavailable}, code):
-		return s.conclude(ctx, o, issued, err)
-	}
-	// The client can try again, later or with another key.
-	reopen := func() error {
-		if o.Status == statusProcessing {
-			o.Status = statusReady
+	case journalled != nil:
+		if err := s.record(ctx, o, journalled, outcome); err != nil || bytes.Equal(journalled.State, req.State) {
+			return err
 		}
-		return nil
-	}
-	if err := s.changeOrder(ctx, o, reopen); err != nil {
-		return err
-	}
-	if errors.Is(err, context.DeadlineExceeded) {
+		return refuse(reason.ACMEOrderNotReady, "the order was finalised with another key before; create a new order")
+	case !errors.Is(outcome, enroll.ErrNotFound):
+		return outcome
+	case errors.Is(err, context.DeadlineExceeded):
 		return errors.Join(enroll.ErrUnavailable, err)
+	case !refused, slices.Contains([]reason.Code{reason.KeyNotAccepted, reason.KeyRevokedAsCompromised,
+		reason.IssuanceLimitReached, reason.LedgerUnavailable}, code):
+		return err // The order stays ready, so the client can try again, later or with another key.
 	}
-	return err
+	return s.record(ctx, o, nil, err)
 }
 
-// resume asks the issuer about a processing order, and stores the outcome if there is one. This finishes an order that
-// took longer than publicationWait, or that another instance left behind when it crashed.
+// resume asks the issuer about an order that may have been finalised, and stores the outcome if there is one. This
+// finishes an order that took longer than publicationWait, or that an instance left behind when it crashed.
 func (s *Server) resume(ctx context.Context, o *order) error {
-	if o.Status != statusProcessing {
+	if o.Status != statusReady && o.Status != statusProcessing {
 		return nil
 	}
 	issued, err := s.issuer.Result(ctx, o.requestID())
-	_, refused := reason.CodeOf(err)
 	switch {
-	case errors.Is(err, enroll.ErrPending), errors.Is(err, enroll.ErrUnavailable):
-		return nil // The answer "processing" tells the client to retry.
+	case errors.Is(err, enroll.ErrPending) && o.Status == statusProcessing, errors.Is(err, enroll.ErrUnavailable):
+		return nil // The client asks again.
 	case errors.Is(err, enroll.ErrNotFound):
-		if s.now().Sub(o.Finalized) < journalDeadline {
+		if o.Status == statusReady || s.now().Sub(o.Finalized) < journalDeadline {
 			return nil
 		}
 		err = refuse(reason.RequestAbandoned,
 			"the service stopped before it signed the certificate; create a new order")
-	case err != nil && !refused:
+	case issued == nil:
 		return err
 	}
-	return s.conclude(ctx, o, issued, err)
+	return s.record(ctx, o, issued, err)
 }
 
-// conclude makes a processing order valid, or invalid if there is a refusal.
-func (s *Server) conclude(ctx context.Context, o *order, issued *enroll.Issued, refusal error) error {
+// record stores the issuer's answer in an order. The outcome is nil, enroll.ErrPending or a refusal. A certificate
+// overrides whatever a concurrent request has stored, because the order says which account owns it.
+func (s *Server) record(ctx context.Context, o *order, issued *enroll.Issued, outcome error) error {
 	return s.changeOrder(ctx, o, func() error {
-		if o.Status != statusProcessing {
-			return nil
-		}
-		if refusal != nil {
-			o.Status, o.Error = statusInvalid, toProblem(refusal)
-			return nil
-		}
-		cert := issued.Certificate
-		o.Status, o.Serial, o.NotAfter = statusValid, cert.SerialNumber.Text(16), cert.NotAfter
-		if keyHash := sha256.Sum256(cert.RawSubjectPublicKeyInfo); !bytes.Equal(keyHash[:], o.KeyHash) {
-			o.Status = statusInvalid
-			o.Error = refuse(reason.KeyNotAccepted,
-				"the order was finalised with another key before; create a new order")
+		switch {
+		case outcome == nil:
+			cert := issued.Certificate
+			o.Status, o.Serial, o.NotAfter, o.Error = statusValid, cert.SerialNumber.Text(16), cert.NotAfter, nil
+		case o.Status == statusValid:
+		case errors.Is(outcome, enroll.ErrPending):
+			o.Status, o.Finalized, o.Error = statusProcessing, s.now(), nil
+		default:
+			o.Status, o.Error = statusInvalid, toProblem(outcome)
 		}
 		return nil
 	})

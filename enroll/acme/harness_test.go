@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"database/sql"
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
@@ -27,6 +26,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
@@ -47,7 +47,7 @@ const (
 type service struct {
 	*acme.Server // the first instance
 	t            testing.TB
-	db           *sql.DB
+	db           *store.DB
 	ca           *hookedIssuer
 	credentials  *enroll.Credentials
 	web          *httptest.Server
@@ -56,6 +56,10 @@ type service struct {
 	ports        sync.Map     // from "80" or "443" to the address that answers challenges
 	txt          sync.Map     // from a DNS name to its TXT record
 	hang         func()       // if set, runs before each connection of a challenge
+
+	restart    func()       // replaces the instances with new ones
+	restarting atomic.Bool  // makes the service restart after each request that it has accepted
+	badNonces  atomic.Int64 // the requests that it has refused meanwhile
 }
 
 // hookedIssuer lets a test replace Issue.
@@ -72,26 +76,34 @@ func (h *hookedIssuer) Issue(ctx context.Context, req enroll.Request) (*enroll.I
 }
 
 // newService starts one instance for each database, or one on SQLite.
-func newService(t testing.TB, dbs ...*sql.DB) *service { return newRetryingService(t, nil, dbs...) }
+func newService(t testing.TB, dbs ...*store.DB) *service { return newRetryingService(t, nil, dbs...) }
 
 // newRetryingService is like newService, for a service that repeats a failed challenge after each of the pauses.
-func newRetryingService(t testing.TB, pauses []time.Duration, dbs ...*sql.DB) *service {
+func newRetryingService(t testing.TB, pauses []time.Duration, dbs ...*store.DB) *service {
 	if len(dbs) == 0 {
 		dbs = append(dbs, storetest.SQLite(t))
 	}
 	s := &service{t: t, db: dbs[0], ca: &hookedIssuer{Issuer: enrolltest.New(t)}}
-	var instances []*acme.Server
+	instances := make([]atomic.Pointer[acme.Server], len(dbs))
 	var turn atomic.Int64
 	s.balancer = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		instances[int(turn.Add(1))%len(instances)].ServeHTTP(w, r)
+		instances[int(turn.Add(1))%len(instances)].Load().ServeHTTP(w, r)
+		switch {
+		case !s.restarting.Load() || r.Method != http.MethodPost:
+		case w.Header().Get("Content-Type") == "application/problem+json":
+			s.badNonces.Add(1)
+		default:
+			s.restart()
+		}
 	})
 	s.web = httptest.NewUnstartedServer(s.balancer)
 	now := func() time.Time { return time.Now().Add(time.Duration(s.ahead.Load())) }
+	var configs []acme.Config
 	for _, db := range dbs {
 		s.credentials = enroll.NewCredentials(enroll.CredentialsConfig{
 			DB: db, Secrets: secretstest.Open(t, db), CheckNames: s.ca.CheckNames, Now: now,
 		})
-		instance, err := acme.New(t.Context(), acme.Config{
+		configs = append(configs, acme.Config{
 			Issuer: s.ca, Credentials: s.credentials, DB: db, Secrets: secretstest.Open(t, db),
 			BaseURL: "https://" + s.web.Listener.Addr().String(),
 			Network: acme.Network{Dial: s.dial, LookupTXT: s.lookupTXT, Pauses: pauses},
@@ -101,12 +113,14 @@ func newRetryingService(t testing.TB, pauses []time.Duration, dbs ...*sql.DB) *s
 				DB: db, Secrets: secretstest.Open(t, db),
 			})),
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		instances = append(instances, instance)
 	}
-	s.Server = instances[0]
+	s.restart = func() {
+		for i, cfg := range configs {
+			instances[i].Store(testkit.Must(acme.New(context.Background(), cfg)))
+		}
+	}
+	s.restart()
+	s.Server = instances[0].Load()
 	s.web.TLS = &tls.Config{Certificates: []tls.Certificate{s.ca.TLSCertificate()}}
 	s.web.StartTLS()
 	t.Cleanup(s.web.Close)

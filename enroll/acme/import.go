@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto"
 	"crypto/x509"
-	"database/sql"
 	"fmt"
 	"time"
 
@@ -32,7 +31,7 @@ type ImportedAccount struct {
 //
 // The import can be repeated. It then deactivates the accounts that the other CA has deactivated, and changes nothing
 // else about an account that it finds. It leaves out an account whose key has another account already.
-func ImportAccounts(ctx context.Context, db *sql.DB, accounts []ImportedAccount) (added int, err error) {
+func ImportAccounts(ctx context.Context, db *store.DB, accounts []ImportedAccount) (added int, err error) {
 	err = store.Transact(ctx, db, func(t *store.Tx) error {
 		added = 0
 		for _, a := range accounts {
@@ -91,7 +90,7 @@ func lockImportTarget(t *store.Tx, credential string) (revoked bool, err error) 
 // The import needs no running server, and can be repeated. It then ends the credential's keys that are no longer in the
 // map, and never brings back a key that has ended.
 func ImportBindings(
-	ctx context.Context, db *sql.DB, keys *secrets.Store, credential string, unused map[string][]byte,
+	ctx context.Context, db *store.DB, keys *secrets.Store, credential string, unused map[string][]byte,
 ) error {
 	encrypted := map[string][]byte{}
 	for id, key := range unused {
@@ -150,7 +149,7 @@ type ImportedState struct {
 }
 
 // ReadImported reads a database from servicedb.Open for the way back to the other CA. It needs no running server.
-func ReadImported(ctx context.Context, db *sql.DB) (*ImportedState, error) {
+func ReadImported(ctx context.Context, db *store.DB) (*ImportedState, error) {
 	type row struct {
 		id, status string
 		key        []byte

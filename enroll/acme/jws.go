@@ -38,7 +38,7 @@ type request struct {
 	url     string
 	kid     string // the account's URL as the client has it
 	payload []byte // empty for POST-as-GET
-	nonce   []byte
+	nonce   nonce
 	key     crypto.PublicKey
 	account *account // nil if the request carries its key
 }

@@ -60,7 +60,6 @@ type order struct {
 	WantedNotAfter time.Time `json:"wantedNotAfter,omitzero"` // as the client sent it
 
 	Finalized time.Time `json:"finalized,omitzero"` // when processing began
-	KeyHash   []byte    `json:"keyHash,omitempty"`  // SHA-256 of the CSR's SubjectPublicKeyInfo
 	Serial    string    `json:"serial,omitempty"`   // of the certificate, in hex
 	NotAfter  time.Time `json:"notAfter,omitzero"`  // of the certificate
 }

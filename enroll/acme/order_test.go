@@ -2,7 +2,6 @@ package acme_test
 
 import (
 	"context"
-	"database/sql"
 	"net/http"
 	"path"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/mholt/acmez/v3"
 
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll"
@@ -27,7 +27,7 @@ import (
 // database.
 func TestDatabases(t *testing.T) {
 	testtier.Slow(t)
-	run := func(t *testing.T, dbs ...*sql.DB) {
+	run := func(t *testing.T, dbs ...*store.DB) {
 		t.Run("acmez", func(t *testing.T) {
 			testLifecycle(t, newService(t, dbs...))
 			var kinds int
@@ -160,6 +160,17 @@ func TestCrashDuringFinalize(t *testing.T) {
 	c.download(c.post(crash(true).location, nil))
 
 	order := crash(false)
+	c.post(order.location, nil).want(t, "ready")
+	s.ca.issue = nil
+	c.download(c.finalize(order, www))
+}
+
+// The issuer reports a request as pending while it is still writing its journal, and that write can fail.
+func TestPendingRequestIsLost(t *testing.T) {
+	s := newService(t)
+	c := s.account(www)
+	s.ca.issue = func(context.Context, enroll.Request) (*enroll.Issued, error) { return nil, enroll.ErrPending }
+	order := c.finalize(c.order(www), www).want(t, "processing")
 	c.post(order.location, nil).want(t, "processing")
 	s.advance(2 * time.Minute)
 	c.post(order.location, nil).want(t, "invalid").Error.wantProblem(t, 500, "serverInternal", reason.RequestAbandoned)
@@ -180,25 +191,70 @@ func TestLedgerUnavailable(t *testing.T) {
 	c.download(c.finalize(order, www))
 }
 
-// The issuer can journal a request and still report an outage. A retry must not get a second certificate, nor one for a
-// key that it did not ask for.
+// The issuer can journal a request and then fail. A retry must not get a second certificate, nor one for a key that it
+// did not ask for. It gets the first certificate even if the first attempt has used up the credential.
 func TestRetryAfterUncertainFailure(t *testing.T) {
 	s := newService(t)
 	c := s.account(www)
 	csr := object{"csr": encode(newCSR(enrolltest.NewKey(t), www))}
-	first, second := c.order(www), c.order(www)
+	orders := []*reply{c.order(www), c.order(www), c.order(www)}
 	s.ca.issue = func(ctx context.Context, req enroll.Request) (*enroll.Issued, error) {
 		s.ca.Issuer.Issue(ctx, req)
+		s.ca.SetUnavailable(true)
 		return nil, enroll.ErrUnavailable
 	}
-	c.post(first.Finalize, csr).wantProblem(t, 503, "serverInternal", reason.LedgerUnavailable)
-	c.post(second.Finalize, csr).wantProblem(t, 503, "serverInternal", reason.LedgerUnavailable)
-	s.ca.issue = nil
-	c.download(c.post(first.Finalize, csr))
-	c.finalize(second, www).wantProblem(t, 400, "badCSR", reason.KeyNotAccepted)
-	if n := s.ca.Signed(); n != 2 {
-		t.Errorf("the CA signed %d certificates for 2 orders", n)
+	for _, order := range orders {
+		c.post(order.Finalize, csr).wantProblem(t, 503, "serverInternal", reason.LedgerUnavailable)
+		s.ca.SetUnavailable(false)
 	}
+	s.ca.issue = nil
+	c.download(c.post(orders[0].Finalize, csr))
+	c.finalize(orders[1], www).wantProblem(t, 403, "orderNotReady", reason.ACMEOrderNotReady)
+	s.ca.issue = func(context.Context, enroll.Request) (*enroll.Issued, error) {
+		return nil, reason.New(reason.CredentialSpent, "")
+	}
+	c.download(c.post(orders[2].Finalize, csr))
+	if n := s.ca.Signed(); n != len(orders) {
+		t.Errorf("the CA signed %d certificates for %d orders", n, len(orders))
+	}
+}
+
+// An order that changes while the issuer works still ends with its certificate.
+func TestDeactivationDuringFinalize(t *testing.T) {
+	s := newService(t)
+	c := s.account(www)
+	order := c.order(www)
+	s.ca.issue = func(ctx context.Context, req enroll.Request) (*enroll.Issued, error) {
+		c.post(order.Authorizations[0], object{"status": "deactivated"}).want(t, "deactivated")
+		return s.ca.Issuer.Issue(ctx, req)
+	}
+	c.download(c.finalize(order, www))
+}
+
+// With SQLite, the ACME server writes an order twice, and nothing else.
+func TestWritesOfAnOrder(t *testing.T) {
+	s := newService(t)
+	c := s.account(www)
+	written := func() (rows int) {
+		testkit.Check(t, s.db.DB.QueryRow(`SELECT total_changes()`).Scan(&rows))
+		return rows
+	}
+	before := written()
+	c.obtain(www)
+	if n := written() - before; n != 2 {
+		t.Errorf("an order has written %d rows, want 2", n)
+	}
+}
+
+func TestRestartAllowsNoReplay(t *testing.T) {
+	s := newService(t)
+	c := s.account(www)
+	body := sign(c.key, c.kid, c.kid, s.nonce(), nil)
+	s.send(c.kid, body).want(t, "valid")
+	s.restart()
+	refusal := s.send(c.kid, body)
+	refusal.wantProblem(t, 400, "badNonce", reason.RequestReplayed)
+	s.send(c.kid, sign(c.key, c.kid, c.kid, refusal.http.Header().Get("Replay-Nonce"), nil)).want(t, "valid")
 }
 
 func TestDevice(t *testing.T) {

@@ -3,14 +3,18 @@
 package acme_test
 
 import (
+	"bufio"
+	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/quorate-pki/quorate/enroll/enrolltest"
+	"github.com/quorate-pki/quorate/internal/freeport"
 	"github.com/quorate-pki/quorate/internal/testkit"
 	"github.com/quorate-pki/quorate/internal/testtier"
 )
@@ -33,9 +37,22 @@ func (s *service) webroot() string {
 	return dir
 }
 
+// newRestartingService returns a service that restarts after each request that it accepts. It thereby forgets the key
+// of every nonce that the client has saved, and the client must recover with its default settings.
+func newRestartingService(t *testing.T) *service {
+	s := newService(t)
+	s.restarting.Store(true)
+	t.Cleanup(func() {
+		if s.badNonces.Load() == 0 {
+			t.Error("the client has never sent a nonce from before a restart")
+		}
+	})
+	return s
+}
+
 func TestCertbot(t *testing.T) {
 	t.Parallel()
-	s, dir := newService(t), t.TempDir()
+	s, dir := newRestartingService(t), t.TempDir()
 	cred := s.credential(www)
 	common := []string{"-n", "--server", s.url("directory"), "--config-dir", dir, "--work-dir", dir, "--logs-dir", dir}
 	s.runClient("certbot", append(common, "certonly", "--agree-tos", "--register-unsafely-without-email",
@@ -54,7 +71,7 @@ func TestCertbot(t *testing.T) {
 
 func TestLego(t *testing.T) {
 	t.Parallel()
-	s, dir := newService(t), t.TempDir()
+	s, dir := newRestartingService(t), t.TempDir()
 	cred := s.credential(other)
 	common := []string{
 		"--server", s.url("directory"), "--path", dir, "--accept-tos", "--email", "ops@op-one.example", "--eab",
@@ -66,4 +83,35 @@ func TestLego(t *testing.T) {
 	if !s.ca.Record(cert).Revoked {
 		t.Error("the certificate is not revoked")
 	}
+}
+
+func TestCaddy(t *testing.T) {
+	t.Parallel()
+	s, dir := newRestartingService(t), t.TempDir()
+	cred, port := s.credential(www), testkit.Must(freeport.Range(2))
+	testkit.Check(t, os.WriteFile(filepath.Join(dir, "Caddyfile"), fmt.Appendf(nil, `{
+		admin off
+		default_bind 127.0.0.1
+		http_port %d
+		https_port %d
+		acme_ca %s
+		acme_ca_root %s
+		acme_eab {
+			key_id %s
+			mac_key %s
+		}
+	}
+	%s`, port, port+1, s.url("directory"), enrolltest.CertificateFile(t, s.ca.Root), cred.ID, cred.Secret, www), 0o600))
+	cmd := exec.Command(testtier.Peer(t, "caddy"), "run")
+	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir}
+	log := bufio.NewScanner(testkit.Must(cmd.StderrPipe()))
+	testkit.Check(t, cmd.Start())
+	defer cmd.Wait()
+	defer cmd.Process.Kill()
+	for log.Scan() && !strings.Contains(log.Text(), `"level":"error"`) {
+		if t.Log(log.Text()); strings.Contains(log.Text(), "certificate obtained successfully") {
+			return
+		}
+	}
+	t.Errorf("Caddy has no certificate after its first attempt: %s", log.Text())
 }

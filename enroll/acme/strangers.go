@@ -15,11 +15,14 @@ import (
 const (
 	maxStrangerAccounts = 1000
 	maxStrangerOrders   = 2000
+	// Each of their requests occupies one of strangerSlots for at least strangerPace.
+	strangerSlots = 32
+	strangerPace  = 100 * time.Millisecond
 )
 
 // pools has the concurrency slots of open credentials. Other accounts need none.
 type pools struct {
-	// requests limits strangers to 320 requests a second, and thereby the nonces that they leave in the database.
+	// requests limits strangers to 320 requests a second, and thereby the nonces that the server records for them.
 	requests *share.Slots
 	// strangers and established limit the running challenges of strangers and of the other open accounts.
 	strangers, established *share.Slots
@@ -28,7 +31,7 @@ type pools struct {
 func newPools() pools {
 	const wait = 5 * time.Second
 	return pools{
-		requests:    share.NewSlots(32, 256).WithEviction(0, wait).WithPace(100 * time.Millisecond),
+		requests:    share.NewSlots(strangerSlots, 256).WithEviction(0, wait).WithPace(strangerPace),
 		strangers:   share.NewSlots(32, 64).WithEviction(0, wait),
 		established: share.NewSlots(128, 64).WithEviction(0, wait),
 	}
@@ -68,7 +71,7 @@ func (s *Server) useNonceOf(ctx context.Context, r *request, a *account) error {
 
 // origin returns a keyed hash of the address of a request.
 func (s *Server) origin(r *http.Request) string {
-	return encode(s.nonceMAC([]byte("the address of a stranger: " + share.Client(r.RemoteAddr))))
+	return encode(macOf(s.sharedKey, []byte("the address of a stranger: "+share.Client(r.RemoteAddr))))
 }
 
 // evictStranger deletes one of the strangers' rows in a table if they have more than limit. It takes the oldest row of

@@ -7,7 +7,6 @@ package catalog
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"encoding/json"
 	"errors"
 	"net/url"
@@ -27,7 +26,7 @@ const sampledRows = 1000
 
 // Config configures a Catalog. All fields are required.
 type Config struct {
-	DB *sql.DB // from servicedb.Open
+	DB *store.DB // from servicedb.Open
 	// CA returns the CA that signs now.
 	CA func() *authority.Authority
 	// Check refuses the names in a draft that the operator may not give to the requester.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/x509"
-	"database/sql"
 	"fmt"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/authority"
 	"github.com/quorate-pki/quorate/ca/crl"
 	"github.com/quorate-pki/quorate/ca/profile"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/enroll/catalog"
@@ -27,11 +27,11 @@ type fixture struct {
 	*catalog.Catalog
 	other *catalog.Catalog
 	t     *testing.T
-	db    *sql.DB
+	db    *store.DB
 	now   time.Time
 }
 
-func newFixture(t *testing.T, db *sql.DB) *fixture {
+func newFixture(t *testing.T, db *store.DB) *fixture {
 	f := &fixture{t: t, db: db, now: time.Now()}
 	key := testkit.Must(ca.GenerateKey(profile.P256, rand.Reader))
 	cfg := authority.CAConfig{Key: key, CommonName: "Root", Organization: "One", Now: f.now, Validity: 1000 * time.Hour}
@@ -105,7 +105,7 @@ func (f *fixture) stored(want int) {
 	}
 }
 
-func postgres(t *testing.T) *sql.DB {
+func postgres(t *testing.T) *store.DB {
 	db := testkit.Must(servicedb.Open(t.Context(), storetest.Postgres(t)))
 	t.Cleanup(func() { db.Close() })
 	return db
@@ -215,7 +215,7 @@ func testTemplates(f *fixture) {
 
 // TestLargeImport imports several pages, and a million rows in the soak.
 func TestLargeImport(t *testing.T) {
-	count, databases := 4500, map[string]*sql.DB{"SQLite": storetest.SQLite(t)}
+	count, databases := 4500, map[string]*store.DB{"SQLite": storetest.SQLite(t)}
 	if testtier.Long() {
 		count, databases["PostgreSQL"] = 1000000, postgres(t)
 	}

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
-	"database/sql"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -60,7 +59,7 @@ type Status struct {
 
 // Config configures a Registry.
 type Config struct {
-	DB       *sql.DB          // from servicedb.Open
+	DB       *store.DB        // from servicedb.Open
 	Outbound outbound.Policy  // for CRLs
 	Now      func() time.Time // the clock
 }

@@ -10,7 +10,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
-	"database/sql"
 	"encoding/hex"
 	"fmt"
 	"math/big"
@@ -30,7 +29,7 @@ func IssuerKey(issuer *x509.Certificate) string {
 
 // Config configures a Store.
 type Config struct {
-	DB *sql.DB // from servicedb.Open
+	DB *store.DB // from servicedb.Open
 	// Chains returns the chains of the CAs whose certificates may be imported, each with the issuing CA first. Only an
 	// import calls it.
 	Chains func() [][]*x509.Certificate

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"database/sql"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -88,12 +87,12 @@ func stream(items ...Item) iter.Seq2[Item, error] {
 type fixture struct {
 	*Store
 	t       *testing.T
-	db      *sql.DB
+	db      *store.DB
 	ca, ca2 oldCA
 	now     time.Time
 }
 
-func newFixture(t *testing.T, db *sql.DB) *fixture {
+func newFixture(t *testing.T, db *store.DB) *fixture {
 	f := &fixture{t: t, db: db, ca: newCA("Old CA"), ca2: newCA("Second CA"), now: start()}
 	f.Store = New(Config{
 		DB:     db,

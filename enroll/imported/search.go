@@ -3,7 +3,6 @@ package imported
 import (
 	"context"
 	"crypto/x509"
-	"database/sql"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -134,7 +133,7 @@ func (f Filter) query(limit int) (from, where string, args []any) {
 
 // Validity returns how many of an issuer's certificates are valid, and when the last of all expires in Unix
 // milliseconds, or 0 if all have expired.
-func Validity(ctx context.Context, db *sql.DB, issuer string, now time.Time) (valid, lastExpiry int64, _ error) {
+func Validity(ctx context.Context, db *store.DB, issuer string, now time.Time) (valid, lastExpiry int64, _ error) {
 	err := db.QueryRowContext(ctx, `SELECT COUNT(*) - (SELECT COUNT(*) FROM imported_certificates
 		WHERE revoked = 1 AND not_after > $2 AND issuer || '' = $1), COALESCE(MAX(not_after), 0)
 		FROM imported_certificates WHERE issuer = $1 AND not_after > $2`,

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
-	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
@@ -39,7 +38,7 @@ type Signer interface {
 
 // KeyringConfig configures a Keyring. All fields are required.
 type KeyringConfig struct {
-	DB      *sql.DB // from servicedb.Open
+	DB      *store.DB // from servicedb.Open
 	Secrets *secrets.Store
 	CA      func() Signer // returns the default issuing CA
 	Now     func() time.Time

@@ -3,7 +3,6 @@ package station
 import (
 	"context"
 	"crypto/rand"
-	"database/sql"
 	"errors"
 	"fmt"
 	"os"
@@ -38,7 +37,7 @@ CREATE INDEX IF NOT EXISTS certificates_by_state ON certificates (state);
 CREATE INDEX IF NOT EXISTS certificates_by_batch ON certificates (batch);`
 
 // openDatabase opens a station's database, and creates it and its directory if necessary.
-func openDatabase(cfg *Config) (*sql.DB, error) {
+func openDatabase(cfg *Config) (*store.DB, error) {
 	if err := os.MkdirAll(cfg.statePath(batchesDir), 0o700); err != nil {
 		return nil, err
 	}
@@ -67,7 +66,7 @@ type Client struct {
 
 // Clients manages the clients of a station. A running station sees each change at once. Each method returns the clients
 // that it concerns.
-type Clients struct{ db *sql.DB }
+type Clients struct{ db *store.DB }
 
 // OpenClients opens the clients of the station that has the given configuration. The caller must call Close.
 func OpenClients(cfg *Config) (*Clients, error) {

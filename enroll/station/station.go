@@ -7,7 +7,6 @@ package station
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"math"
 	"net"
@@ -21,7 +20,6 @@ import (
 
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/store"
-	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/trustpolicy"
 	"github.com/quorate-pki/quorate/enroll/batch"
 	"github.com/quorate-pki/quorate/ledger"
@@ -30,7 +28,6 @@ import (
 
 const (
 	pollInterval = 200 * time.Millisecond // between the searches for a batch to close or to upload
-	readers      = 4                      // connections for queries, which then do not wait for a commit
 )
 
 // A Station is a running line station.
@@ -43,7 +40,7 @@ type Station struct {
 	line     batch.WriterConfig
 	issuer   *batch.Issuer // nil without a CA
 	issuerID []byte
-	db       *sql.DB
+	db       *store.DB
 	writer   *store.Writer
 	reader   *store.Statements
 
@@ -93,14 +90,7 @@ func (s *Station) open() (err error) {
 		return err
 	}
 	s.OnClose(s.db.Close)
-	queries, err := servicedb.Connect(s.cfg.statePath("station.db"))
-	if err != nil {
-		return err
-	}
-	s.OnClose(queries.Close)
-	queries.SetMaxOpenConns(readers)
-	queries.SetMaxIdleConns(readers)
-	s.writer, s.reader = store.NewWriter(s.db), store.NewStatements(queries)
+	s.writer, s.reader = store.NewWriter(s.db), store.NewStatements(s.db)
 	return store.Transact(context.Background(), s.db, func(tx *store.Tx) error {
 		renewed := false
 		if s.issuer != nil {

@@ -8,7 +8,6 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
-	"database/sql"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -37,7 +36,7 @@ const (
 
 // Config configures a Client. All fields are required.
 type Config struct {
-	DB      *sql.DB // from servicedb.Open
+	DB      *store.DB // from servicedb.Open
 	Secrets *secrets.Store
 	Metrics prometheus.Registerer
 	Now     func() time.Time

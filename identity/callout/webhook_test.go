@@ -1,7 +1,6 @@
 package callout
 
 import (
-	"database/sql"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -41,7 +40,7 @@ type rig struct {
 	got    chan received
 }
 
-func newRig(t *testing.T, db *sql.DB) *rig {
+func newRig(t *testing.T, db *store.DB) *rig {
 	r := &rig{t: t, got: make(chan received, 1000)}
 	r.cfg = Config{
 		DB:      db,

@@ -6,7 +6,6 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
-	"database/sql"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -40,7 +39,7 @@ const oneDay = 24 * time.Hour
 
 // Config configures an Issuer.
 type Config struct {
-	DB      *sql.DB         // from servicedb.Open; it must be the database of Persons
+	DB      *store.DB       // from servicedb.Open; it must be the database of Persons
 	Secrets *secrets.Store  // for DB
 	Ledger  registry.Ledger // its local copy must include Contract
 	Persons *person.Service

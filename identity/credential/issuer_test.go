@@ -1,7 +1,6 @@
 package credential
 
 import (
-	"database/sql"
 	"net/http/httptest"
 	"slices"
 	"strings"
@@ -34,7 +33,7 @@ type world struct {
 
 func (w *world) now() time.Time { return noon().Add(w.ahead) }
 
-func newWorld(t *testing.T, db *sql.DB, listSize int64) *world {
+func newWorld(t *testing.T, db *store.DB, listSize int64) *world {
 	w := &world{t: t, ledger: registrytest.New(t)}
 	w.ledger.Deploy(t, Contract, standard.Credentials)
 	cfg := Config{DB: db, Secrets: secretstest.Open(t, db),
@@ -125,7 +124,7 @@ func TestRevocation(t *testing.T) {
 	})
 }
 
-func testRevocation(t *testing.T, db *sql.DB) {
+func testRevocation(t *testing.T, db *store.DB) {
 	w, ctx := newWorld(t, db, 64), t.Context()
 	expect(t, "too many", errOf(w.one.Issue(ctx, w.alice, holderKeys(65), nil)), reason.StatusListFull)
 	alice, bob := w.issue(w.one, w.alice, 10), w.issue(w.two, w.bob, 10)

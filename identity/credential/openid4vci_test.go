@@ -3,7 +3,6 @@ package credential
 import (
 	"bytes"
 	"crypto/ecdsa"
-	"database/sql"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/identity/person"
@@ -96,7 +96,7 @@ func TestWallets(t *testing.T) {
 	})
 }
 
-func testWallets(t *testing.T, db *sql.DB) {
+func testWallets(t *testing.T, db *store.DB) {
 	w, ctx := newWorld(t, db, 0), t.Context()
 	replaced, offer := w.offer(w.alice, ""), w.offer(w.alice, "")
 	w.answers("a replaced offer", w.token(replaced), "invalid_grant")

@@ -8,7 +8,6 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
-	"database/sql"
 	"fmt"
 	"io"
 	"net/http"
@@ -76,7 +75,7 @@ func (w *world) clock() (now time.Time) {
 
 func (w *world) advance(d time.Duration) { w.locked(func() { w.now = w.now.Add(d) }) }
 
-func newWorld(t *testing.T, ownerDB *sql.DB) *world {
+func newWorld(t *testing.T, ownerDB *store.DB) *world {
 	w := &world{
 		t: t, ledger: registrytest.New(t), now: time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC),
 		active: []string{"op-one", "op-two"},
@@ -86,7 +85,7 @@ func newWorld(t *testing.T, ownerDB *sql.DB) *world {
 	server.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
 	server.StartTLS()
 	t.Cleanup(server.Close)
-	join := func(name string, db *sql.DB) *Service {
+	join := func(name string, db *store.DB) *Service {
 		l := w.ledger.Operator(name)
 		s := New(Config{
 			DB:       db,

@@ -47,7 +47,7 @@ const (
 
 // Config configures a Service.
 type Config struct {
-	DB      *sql.DB         // from servicedb.Open; it must be the database of Persons
+	DB      *store.DB       // from servicedb.Open; it must be the database of Persons
 	Secrets *secrets.Store  // for DB
 	Ledger  registry.Ledger // its local copy must include Contract
 	Persons *person.Service

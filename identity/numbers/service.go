@@ -3,7 +3,6 @@ package numbers
 import (
 	"bytes"
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"time"
@@ -29,7 +28,7 @@ const (
 
 // Config configures a Service. All fields are required.
 type Config struct {
-	DB      *sql.DB         // from servicedb.Open, with the operator's subscribers
+	DB      *store.DB       // from servicedb.Open, with the operator's subscribers
 	Secrets *secrets.Store  // for DB
 	Ledger  registry.Ledger // its local copy must include Contract and login.PersonsContract
 	Now     func() time.Time

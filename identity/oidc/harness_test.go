@@ -8,7 +8,6 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/rsa"
-	"database/sql"
 	"encoding/base64"
 	"encoding/json"
 	"io"
@@ -28,6 +27,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
 
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
 	"github.com/quorate-pki/quorate/daemon/store/secrets/secretstest"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
@@ -139,7 +139,7 @@ func (w *world) operatorOn(name, database string) *operator {
 var sharedRSAKey = sync.OnceValue(func() *rsa.PrivateKey { return testkit.Must(rsa.GenerateKey(rand.Reader, 2048)) })
 
 // addFirstKeys stores an operator's first generation of token keys. The key for messages between operators is its own.
-func addFirstKeys(ctx context.Context, db *sql.DB, vault *secrets.Store, now time.Time) {
+func addFirstKeys(ctx context.Context, db *store.DB, vault *secrets.Store, now time.Time) {
 	keys := testkit.Must(json.Marshal(jose.JSONWebKeySet{
 		Keys: []jose.JSONWebKey{
 			{Key: sharedRSAKey(), Algorithm: "RS256", Use: "sig", KeyID: KeyIDPrefix + rand.Text()},

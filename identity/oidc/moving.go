@@ -5,7 +5,6 @@ package oidc
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"time"
 
@@ -19,7 +18,7 @@ import (
 )
 
 // CopyApps registers the apps in a database on another ledger, as their old ledger has them. It can be repeated.
-func CopyApps(ctx context.Context, db *sql.DB, from, to registry.Ledger) error {
+func CopyApps(ctx context.Context, db *store.DB, from, to registry.Ledger) error {
 	for after := ""; ; {
 		ids, err := store.Collect(ctx, db, store.Single[string],
 			`SELECT id FROM oidc_clients WHERE id > $1 ORDER BY id LIMIT 1000`, after)
@@ -47,7 +46,7 @@ func CopyApps(ctx context.Context, db *sql.DB, from, to registry.Ledger) error {
 // Switch ends all logins in the database of a stopped service, and then runs [person.Switch] so that every sub stays.
 // The logins must end because their consents are not on the new ledger. The apps get their notices once the service
 // runs again. Switch can be repeated.
-func Switch(ctx context.Context, db *sql.DB, vault *secrets.Store, consortium string, now func() time.Time) error {
+func Switch(ctx context.Context, db *store.DB, vault *secrets.Store, consortium string, now func() time.Time) error {
 	lq := &logoutQueue{cfg: &Config{Now: now}, sessions: &sessions{now: now}}
 	for more := true; more; {
 		err := store.Transact(ctx, db, func(tx *store.Tx) error {

@@ -46,7 +46,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"database/sql"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -94,7 +93,7 @@ type Config struct {
 	// Issuer is the provider's public URL, without a path. It must be https, except on localhost and 127.0.0.1.
 	// Passkeys need a host name instead of an address.
 	Issuer    string
-	DB        *sql.DB        // from servicedb.Open; the same database as that of Persons
+	DB        *store.DB      // from servicedb.Open; the same database as that of Persons
 	Secrets   *secrets.Store // for DB
 	Persons   *person.Service
 	Ledger    registry.Ledger

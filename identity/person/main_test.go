@@ -2,10 +2,10 @@ package person_test
 
 import (
 	"crypto"
-	"database/sql"
 	"testing"
 	"time"
 
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/storetest"
 	"github.com/quorate-pki/quorate/identity/esim"
 	"github.com/quorate-pki/quorate/identity/person"
@@ -45,7 +45,7 @@ func enrolment(phone string, card crypto.Signer) person.Enrolment {
 type world struct {
 	*person.Service
 	t      *testing.T
-	db     *sql.DB
+	db     *store.DB
 	ledger *registrytest.Consortium
 	now    time.Time
 	alice  string
@@ -54,7 +54,7 @@ type world struct {
 
 func newWorld(t *testing.T) *world { return newWorldOn(t, storetest.SQLite(t)) }
 
-func newWorldOn(t *testing.T, db *sql.DB) *world {
+func newWorldOn(t *testing.T, db *store.DB) *world {
 	w := &world{
 		t: t, db: db, ledger: registrytest.New(t), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), card: newCard(),
 	}

@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"database/sql"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -173,7 +172,7 @@ func publishMoves(ctx context.Context, to *recordReader, list []*move) (again []
 // Switch gives the subscribers in the database of a stopped service the DIDs and records that [Service.CopyTo] has
 // published. It ends their consents and pseudonyms. It calls rename in the transaction that changes a DID, for the
 // tables that need more than their foreign key. It can be repeated.
-func Switch(ctx context.Context, db *sql.DB, consortium string, rename func(tx *store.Tx, old, did string)) error {
+func Switch(ctx context.Context, db *store.DB, consortium string, rename func(tx *store.Tx, old, did string)) error {
 	for more := true; more; {
 		err := store.Transact(ctx, db, func(tx *store.Tx) error {
 			page, err := store.Collect(ctx, tx,

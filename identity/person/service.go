@@ -15,7 +15,6 @@ package person
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"errors"
 	"log/slog"
 	"time"
@@ -43,7 +42,7 @@ const DefaultCoolingOff = 72 * time.Hour
 
 // Config configures a Service.
 type Config struct {
-	DB     *sql.DB // from servicedb.Open
+	DB     *store.DB // from servicedb.Open
 	Ledger registry.Ledger
 	// Consortium is the consortium's part of a DID: did:quorate:<Consortium>:person:<id>.
 	Consortium string

@@ -131,9 +131,9 @@ func (w *wiretap) RoundTrip(r *http.Request) (*http.Response, error) {
 type costs struct{ rows, bytes, signatures int }
 
 func costsOf(t *testing.T, op operatorstest.Operator) (c costs) {
-	// An SQLite database has one connection, so total_changes counts every row that the service has written.
+	// SQLite has one connection for writes, so its total_changes counts every row that the service has written.
 	testkit.Check(t,
-		op.Env.DB.QueryRow(`SELECT total_changes(), page_count * page_size FROM pragma_page_count, pragma_page_size`).
+		op.Env.DB.DB.QueryRow(`SELECT total_changes(), page_count * page_size FROM pragma_page_count, pragma_page_size`).
 			Scan(&c.rows, &c.bytes))
 	for _, family := range testkit.Must(op.Env.Metrics.(prometheus.Gatherer).Gather()) {
 		if family.GetName() == "quorate_service_ca_signatures_total" {

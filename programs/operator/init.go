@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto"
 	"crypto/x509"
-	"database/sql"
 	"errors"
 	"io/fs"
 	"net/url"
@@ -15,6 +14,7 @@ import (
 	"github.com/quorate-pki/quorate/ca/profile"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/programs/operator/accounts"
@@ -84,7 +84,7 @@ func AddFirstCredential(
 
 // A Database is a service's database, as a command with the service's files has it.
 type Database struct {
-	DB      *sql.DB
+	DB      *store.DB
 	Secrets *secrets.Store
 	// Credentials does not check names against the operator's namespaces, which only the ledger has.
 	Credentials *enroll.Credentials

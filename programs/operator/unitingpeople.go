@@ -6,7 +6,6 @@ package operator
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"fmt"
 	"math"
 	"slices"
@@ -76,7 +75,7 @@ func (s *Service) copyPeople(ctx context.Context, d *Destination, there *mirror.
 
 // switchIdentities gives the people in a stopped service's database their new DIDs, and anchors the audit trail at the
 // destination. It must be the last change of a move, so that every earlier state of the database counts as restored.
-func switchIdentities(ctx context.Context, cfg *Config, db *sql.DB) error {
+func switchIdentities(ctx context.Context, cfg *Config, db *store.DB) error {
 	vault, err := secrets.Open(ctx, secrets.Config{DB: db, File: cfg.Path(cfg.SecretKey)})
 	if err != nil {
 		return err
@@ -94,7 +93,7 @@ func switchIdentities(ctx context.Context, cfg *Config, db *sql.DB) error {
 	return continueTrail(ctx, cfg, db, vault)
 }
 
-func continueTrail(ctx context.Context, cfg *Config, db *sql.DB, vault *secrets.Store) error {
+func continueTrail(ctx context.Context, cfg *Config, db *store.DB, vault *secrets.Store) error {
 	key, _, keyErr := input.SignerOf(keystore.Open(cfg.Path(cfg.Ledger.ServiceKey)))
 	trail, err := audittrail.New(ctx, audittrail.Config{DB: db, Secrets: vault})
 	if err := cmp.Or(keyErr, err); err != nil {

@@ -7,7 +7,6 @@ package secrets
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -44,8 +43,8 @@ const marker = "current-key"
 
 // Config configures a Store.
 type Config struct {
-	DB   *sql.DB // from servicedb.Open
-	File string  // from CreateFile; all instances that share DB need the same keys
+	DB   *store.DB // from servicedb.Open
+	File string    // from CreateFile; all instances that share DB need the same keys
 }
 
 // A Store encrypts and decrypts the secrets of one database. It is safe for concurrent use.

@@ -2,7 +2,6 @@ package secrets
 
 import (
 	"bytes"
-	"database/sql"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -80,7 +79,7 @@ func TestRotation(t *testing.T) {
 	})
 }
 
-func testRotation(t *testing.T, db *sql.DB) {
+func testRotation(t *testing.T, db *store.DB) {
 	const column, rows = "oidc_keys.jwks", 1100 // more than one page
 	ctx, file := t.Context(), newFile(t)
 	one := testkit.Must(Open(ctx, Config{db, file}))

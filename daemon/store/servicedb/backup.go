@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 
 	"modernc.org/sqlite"
@@ -61,7 +60,7 @@ func Read(source string, use func(*sql.DB) error) error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(use(db), db.Close())
+		return errors.Join(use(db.DB), db.Close())
 	}
 	if _, err := os.Stat(source); err != nil {
 		return err
@@ -103,10 +102,9 @@ func sqliteCode(err error) int {
 }
 
 func withSQLite(path, options string, use func(*sql.DB) error) error {
-	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: path}).EscapedPath()+"?"+options)
+	db, err := sqlitePool(path, 1, options)
 	if err != nil {
 		return err
 	}
-	db.SetMaxOpenConns(1)
 	return errors.Join(use(db), db.Close())
 }

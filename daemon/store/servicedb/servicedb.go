@@ -23,17 +23,19 @@ import (
 	"github.com/pressly/goose/v3"
 	"github.com/pressly/goose/v3/lock"
 	"modernc.org/sqlite"
+
+	"github.com/quorate-pki/quorate/daemon/store"
 )
+
+// sqliteReaders is the number of reads that can run at once in an SQLite database, beside one transaction.
+const sqliteReaders = 4
 
 //go:embed migrations
 var migrations embed.FS
 
 // Open opens a database and applies the migrations that it lacks. The source is a postgres:// URL or the path of an
 // SQLite file, which is created with mode 0600.
-//
-// An SQLite database has a single connection. A caller must therefore close its rows or end its transaction before it
-// starts another statement.
-func Open(ctx context.Context, source string) (*sql.DB, error) {
+func Open(ctx context.Context, source string) (*store.DB, error) {
 	db, err := Connect(source)
 	if err != nil {
 		return nil, err
@@ -42,14 +44,14 @@ func Open(ctx context.Context, source string) (*sql.DB, error) {
 	if IsPostgres(source) {
 		dialect = goose.DialectPostgres
 	}
-	if err := migrate(ctx, db, dialect); err != nil {
+	if err := migrate(ctx, db.DB, dialect); err != nil {
 		return nil, errors.Join(fmt.Errorf("preparing the database: %w", err), db.Close())
 	}
 	return db, nil
 }
 
 // Connect is like Open, but leaves the schema as it is.
-func Connect(source string) (*sql.DB, error) {
+func Connect(source string) (*store.DB, error) {
 	open := openSQLite
 	if IsPostgres(source) {
 		open = openPostgres
@@ -69,9 +71,9 @@ func IsPostgres(source string) bool {
 // Exclusive returns a function that runs f while no other instance runs one under the same name. f uses the database as
 // usual. The function does not exclude callers in the same process, and each caller occupies a connection, so they
 // should share a mutex.
-func Exclusive(db *sql.DB) func(ctx context.Context, name string, f func() error) error {
+func Exclusive(db *store.DB) func(ctx context.Context, name string, f func() error) error {
 	return func(ctx context.Context, name string, f func() error) error {
-		if _, alone := db.Driver().(*sqlite.Driver); alone {
+		if db.IsSQLite() {
 			return f()
 		}
 		tx, err := db.BeginTx(ctx, nil)
@@ -86,7 +88,7 @@ func Exclusive(db *sql.DB) func(ctx context.Context, name string, f func() error
 	}
 }
 
-func openSQLite(path string) (*sql.DB, error) {
+func openSQLite(path string) (*store.DB, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
@@ -95,27 +97,37 @@ func openSQLite(path string) (*sql.DB, error) {
 		return nil, err
 	}
 	_, _ = sqlite.Fdatasync(true) // It is as durable as fsync, which remains in use where there is no fdatasync.
-	pragmas := url.Values{
+	writer, err := sqlitePool(path, 1, url.Values{
 		"_txlock": {"immediate"},
 		"_pragma": {"busy_timeout(10000)", "journal_mode(WAL)", "synchronous(FULL)", "foreign_keys(ON)",
 			"secure_delete(ON)"},
-	}
-	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: path}).EscapedPath()+"?"+pragmas.Encode())
+	}.Encode())
 	if err != nil {
 		return nil, err
 	}
-	db.SetMaxOpenConns(1)
+	readers, err := sqlitePool(path, sqliteReaders, "mode=rw&_pragma=busy_timeout(10000)&_pragma=query_only(ON)")
+	return &store.DB{DB: writer, Readers: readers}, err
+}
+
+// sqlitePool returns a pool that opens its connections when they are needed, and keeps them.
+func sqlitePool(path string, connections int, options string) (*sql.DB, error) {
+	db, err := sql.Open("sqlite", "file:"+(&url.URL{Path: path}).EscapedPath()+"?"+options)
+	if err != nil {
+		return nil, err
+	}
+	db.SetMaxOpenConns(connections)
+	db.SetMaxIdleConns(connections)
 	return db, nil
 }
 
-func openPostgres(source string) (*sql.DB, error) {
+func openPostgres(source string) (*store.DB, error) {
 	db, err := sql.Open("pgx", source)
 	if err != nil {
 		return nil, err
 	}
 	db.SetMaxOpenConns(16)
 	db.SetMaxIdleConns(16)
-	return db, nil
+	return &store.DB{DB: db, Readers: db}, nil
 }
 
 func migrate(ctx context.Context, db *sql.DB, dialect goose.Dialect) error {

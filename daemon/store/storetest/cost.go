@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"modernc.org/sqlite"
+
+	"github.com/quorate-pki/quorate/daemon/store"
 )
 
 // ConstantCost checks that queries cost about as much on large tables as on small ones. db comes from [SQLite].
@@ -23,12 +25,14 @@ import (
 // fetches, from its cache or not, so the speed of the machine does not matter.
 //
 // With QUORATE_MILLION=1 the large tables have a million rows, and the test logs the time that each query takes.
-func ConstantCost(t *testing.T, db *sql.DB, fill []string, queries map[string]func() (int, error)) {
+func ConstantCost(t *testing.T, db *store.DB, fill []string, queries map[string]func() (int, error)) {
 	t.Helper()
 	small, large, timed := 1000, 20_000, os.Getenv("QUORATE_MILLION") != ""
 	if timed {
 		large = 1_000_000
 	}
+	db.Readers.SetMaxOpenConns(1) // SQLite counts the pages for each connection.
+	fetched := func() int { return pagesFetched(t, db.DB) + pagesFetched(t, db.Readers) }
 	before := map[string]int{}
 	for _, rows := range [][2]int{{1, small}, {small + 1, large}} {
 		for _, statement := range fill {
@@ -38,7 +42,7 @@ func ConstantCost(t *testing.T, db *sql.DB, fill []string, queries map[string]fu
 			}
 		}
 		for _, name := range slices.Sorted(maps.Keys(queries)) {
-			pagesFetched(t, db)
+			fetched()
 			began, used := time.Now(), processorTime()
 			if found, err := queries[name](); found == 0 || err != nil {
 				t.Fatalf("%s has found %d rows: %v", name, found, err)
@@ -47,7 +51,7 @@ func ConstantCost(t *testing.T, db *sql.DB, fill []string, queries map[string]fu
 					time.Since(began).Seconds()*1000, (processorTime()-used).Seconds()*1000)
 			}
 			// A larger index is deeper, and the rows that were neighbours may be on separate pages.
-			if cost := pagesFetched(t, db); rows[1] == small {
+			if cost := fetched(); rows[1] == small {
 				before[name] = cost
 			} else if cost > 2*before[name]+20 {
 				t.Errorf("%s fetches %d pages with %d rows, and %d with %d", name, before[name], small, cost, large)
@@ -63,7 +67,7 @@ func processorTime() time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-// pagesFetched returns how many pages the database's only connection has fetched since the last call.
+// pagesFetched returns how many pages a pool's only connection has fetched since the last call.
 func pagesFetched(t *testing.T, db *sql.DB) (pages int) {
 	t.Helper()
 	conn, err := db.Conn(t.Context())

@@ -3,17 +3,17 @@ package storetest
 
 import (
 	"context"
-	"database/sql"
 	"os"
 	"path/filepath"
 	"sync"
 	"testing"
 
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/servicedb"
 )
 
 // SQLite returns an empty SQLite database with the current schema. It is closed when the test ends.
-func SQLite(t testing.TB) *sql.DB {
+func SQLite(t testing.TB) *store.DB {
 	t.Helper()
 	db, err := servicedb.Open(t.Context(), SQLiteFile(t))
 	if err != nil {

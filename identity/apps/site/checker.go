@@ -33,7 +33,7 @@ const (
 
 // Config configures a Checker.
 type Config struct {
-	DB     *sql.DB // from servicedb.Open
+	DB     *store.DB // from servicedb.Open
 	Ledger registry.Ledger
 	Web    *http.Client // from outbound.New
 	// Exempt reports whether one of the operator's own apps counts as proved while its files cannot be read. A served

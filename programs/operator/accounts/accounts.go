@@ -7,7 +7,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
-	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,7 +35,7 @@ const tokenPrefix = "quorate_admin_"
 
 // Config configures a Store. All fields are required.
 type Config struct {
-	DB      *sql.DB // from servicedb.Open
+	DB      *store.DB // from servicedb.Open
 	Secrets *secrets.Store
 	// File keeps the highest version of the list outside the database, so that nobody can put an older list back.
 	File   string

@@ -5,7 +5,6 @@ package component
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -20,6 +19,7 @@ import (
 	"github.com/quorate-pki/quorate/daemon"
 	"github.com/quorate-pki/quorate/daemon/admin"
 	"github.com/quorate-pki/quorate/daemon/audittrail"
+	"github.com/quorate-pki/quorate/daemon/store"
 	"github.com/quorate-pki/quorate/daemon/store/secrets"
 	"github.com/quorate-pki/quorate/enroll"
 	"github.com/quorate-pki/quorate/internal/outbound"
@@ -35,7 +35,7 @@ type Env struct {
 	Host
 
 	Organisation Organisation
-	DB           *sql.DB // from servicedb.Open; other instances may share it
+	DB           *store.DB // from servicedb.Open; other instances may share it
 	// Secrets encrypts the secrets in DB.
 	Secrets *secrets.Store
 	Ledger  *client.Client

@@ -9,7 +9,6 @@ import (
 	"context"
 	"crypto"
 	"crypto/x509"
-	"database/sql"
 	"errors"
 	"fmt"
 	"io"
@@ -38,7 +37,7 @@ const (
 
 // Config configures a Set. All fields but RootCRL are required.
 type Config struct {
-	DB *sql.DB
+	DB *store.DB
 	// Instance names this instance. It should stay the same across restarts.
 	Instance string
 	// Chain and Key are the issuer in the configuration file. It becomes the default if the database has no issuer, and

@@ -107,7 +107,8 @@ CREATE TABLE secrets (
 
 -- The ACME server (enroll/acme).
 
--- Nonces that have been used. A nonce starts with its creation time, so the key orders the rows by age.
+-- Nonces that have been used. A nonce starts with its creation time, so the key orders the rows by age. With SQLite the
+-- table stays empty, because the only instance keeps them in memory.
 CREATE TABLE acme_nonces (
     nonce BYTEA PRIMARY KEY
 );

@@ -1,0 +1,48 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"strings"
+
+	"modernc.org/sqlite"
+)
+
+// A DB is a database whose reads do not wait for commits. A read sees every commit that returned before the read began,
+// and none that is not durable yet.
+//
+// SQLite has one connection for writes and transactions, and a few for reads. A caller must close its rows or end its
+// transaction before it starts another statement, or it may wait for a connection that it holds itself.
+type DB struct {
+	*sql.DB
+	// Readers runs the queries that change nothing. For PostgreSQL, it is the same pool as DB.
+	Readers *sql.DB
+}
+
+// IsSQLite reports whether the database is an SQLite file. Only one instance of a service can then use it.
+func (db *DB) IsSQLite() bool {
+	_, ok := db.Driver().(*sqlite.Driver)
+	return ok
+}
+
+// poolOf returns the connections that run a query. A statement that writes can return rows only with RETURNING.
+func (db *DB) poolOf(query string) *sql.DB {
+	if strings.Contains(query, "RETURNING") {
+		return db.DB
+	}
+	return db.Readers
+}
+
+// QueryContext is like sql.DB.QueryContext.
+func (db *DB) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
+	return db.poolOf(query).QueryContext(ctx, query, args...)
+}
+
+// QueryRowContext is like sql.DB.QueryRowContext.
+func (db *DB) QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row {
+	return db.poolOf(query).QueryRowContext(ctx, query, args...)
+}
+
+// Close closes all connections. The writer is last, because the last one moves the write-ahead log into the file.
+func (db *DB) Close() error { return errors.Join(db.Readers.Close(), db.DB.Close()) }
