@@ -54,7 +54,7 @@ func (m *Machine) openingArrived(in *ledger.OpeningMessage) []Output {
 	if d == nil || d.Channel != m.chain.channel() {
 		return nil
 	}
-	if d.Log > m.chain.log+maxLogs && m.verifier.openingRank(in) < 2 {
+	if d.Log > m.lastLog() && m.verifier.openingRank(in) < 2 {
 		return nil // too far ahead; only a certified opening may skip so many logs
 	}
 	known := m.chain.opened != nil || m.chain.final.Channel().Log == m.chain.log

@@ -10,6 +10,10 @@ import (
 // doubles for each log that fails to open, so the last of these logs would take days.
 const maxLogs = 16
 
+// lastLog returns the highest log for which the machine keeps seals, votes and uncertified openings. It includes the
+// log that this member waits for, because a recovery plan may name one that is far above its last final block.
+func (m *Machine) lastLog() uint64 { return max(m.chain.log+maxLogs, m.memory.promises.Sealed) }
+
 // maxTick is the most time that one Tick can add, so that setting the clock forward does not look like a stall.
 const maxTick ledger.Millis = 60_000
 
@@ -147,7 +151,7 @@ func (m *Machine) sealArrived(in *ledger.SealMessage) []Output {
 		m.peerBehind = true
 		return nil
 	}
-	if s.Log > m.chain.log+maxLogs {
+	if s.Log > m.lastLog() {
 		return nil
 	}
 	if m.seals.byLog[s.Log][s.Key] != nil {

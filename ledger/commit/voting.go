@@ -22,7 +22,7 @@ func (m *Machine) voteArrived(in *ledger.VoteMessage) []Output {
 	}
 	final := m.chain.finalHeight()
 	if v.Opening == nil && (v.Log != m.chain.log || v.Height <= final || v.Height > final+maxAhead) ||
-		v.Opening != nil && (v.Log <= m.chain.log || v.Log > m.chain.log+maxLogs) {
+		v.Opening != nil && (v.Log <= m.chain.log || v.Log > m.lastLog()) {
 		return nil
 	}
 	if m.votes.ballots.redundant(in) || !in.Vote.VerifiedBy(pub) {

@@ -167,9 +167,6 @@ func (r *Rebuilt) Plan(log uint64) layout.Plan {
 	}
 }
 
-// FinalLog returns the number of the log in which a quorum cosigned the copy.
-func (r *Rebuilt) FinalLog() uint64 { return r.finalLog }
-
 // Cosigned reports whether a quorum of any of the channel's member sets has cosigned a checkpoint.
 func (r *Rebuilt) Cosigned(note []byte) bool {
 	return slices.ContainsFunc(r.sets.known, func(set *ledger.MemberSet) bool {

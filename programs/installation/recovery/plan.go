@@ -14,7 +14,8 @@ import (
 	"github.com/quorate-pki/quorate/reason"
 )
 
-// maxLogGap is how far above the open log the commit protocol accepts an opening.
+// maxLogGap is how far above the log of its start a plan may go, so that a mistyped number is refused. The start may be
+// many logs above the last final block, because members that cannot agree open a new log every ten minutes.
 const maxLogGap = 16
 
 // Terms are the choices that go into a plan.
@@ -57,11 +58,12 @@ func (s *Survey) Plan(t Terms) (*offer.File, error) {
 		[][]byte{ledger.EncodeBody(layout.OpPlan, plan)})
 }
 
-// nextLog returns the lowest log that a plan should open. As far as the protocol allows, that is above the logs in the
+// nextLog returns the lowest log that a plan should open. As far as maxLogGap allows, that is above the logs in the
 // known trust policies, because a receipt from a much later log fits no status.
 func (s *Survey) nextLog() uint64 {
-	seen := min(s.channel.logSeen+ledger.ContinuationGap, s.best.FinalLog()+maxLogGap)
-	return max(s.best.Plan(0).Start.Log+ledger.ContinuationGap, seen, s.own.promises().Sealed+1)
+	start := s.best.Plan(0).Start.Log
+	seen := min(s.channel.logSeen+ledger.ContinuationGap, start+maxLogGap)
+	return max(start+ledger.ContinuationGap, seen, s.own.promises().Sealed+1)
 }
 
 // checkLog checks that the plan's log can be opened without a fork, and that this member has promised nothing about it.
@@ -69,7 +71,7 @@ func (s *Survey) checkLog(p *layout.Plan) error {
 	if s.outgrown != nil {
 		return s.outgrown
 	}
-	if first, last := p.Start.Log+ledger.ContinuationGap, s.best.FinalLog()+maxLogGap; p.Log < first || p.Log > last {
+	if first, last := p.Start.Log+ledger.ContinuationGap, p.Start.Log+maxLogGap; p.Log < first || p.Log > last {
 		return reason.New(reason.BadApproval, "the plan opens log %d, but must open one from %d to %d",
 			p.Log, first, last)
 	}
