@@ -161,7 +161,7 @@ func (c *Config) CheckFiles() (err error) {
 		_, err = input.ReadChain(c.Path(c.ForwardAuth.ProxyCertificates))
 	}
 	return errors.Join(err, c.Settings.CheckFiles(),
-		c.Outbound.Validate(), trustpolicy.Check(c.Path(c.Policy), c.policyCopy(), c.Nodes, false))
+		c.Outbound.Validate(), trustpolicy.Check(c.Path(c.Policy), c.policyCopy(), c.Nodes, false, time.Now))
 }
 
 func (c *Config) policyCopy() string { return filepath.Join(c.Path(c.State), trustpolicy.CopyName) }

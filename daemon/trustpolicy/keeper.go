@@ -100,9 +100,9 @@ func Open(cfg Config) (*Keeper, error) {
 	return k, nil
 }
 
-// Check reports whether [Open] would succeed with the given files, nodes and [Config.Classical].
-func Check(file, copy string, nodes []string, classical bool) error {
-	_, err := Open(Config{File: file, Copy: copy, Classical: classical, Client: client.Config{Nodes: nodes}})
+// Check reports whether [Open] would succeed with the given files, nodes, [Config.Classical] and clock.
+func Check(file, copy string, nodes []string, classical bool, now func() time.Time) error {
+	_, err := Open(Config{File: file, Copy: copy, Classical: classical, Client: client.Config{Nodes: nodes, Now: now}})
 	return err
 }
 

@@ -85,7 +85,7 @@ func (c *Config) Check() (err error) {
 func (c *Config) CheckFiles() error {
 	_, _, err := c.openKeys()
 	return cmp.Or(err, c.Settings.CheckFiles(), c.Outbound.Validate(),
-		trustpolicy.Check(c.Path(c.Policy), c.statePath(trustpolicy.CopyName), c.Nodes, true))
+		trustpolicy.Check(c.Path(c.Policy), c.statePath(trustpolicy.CopyName), c.Nodes, true, time.Now))
 }
 
 // openKeys returns the line key, and the CA if there is one.

@@ -20,6 +20,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/quorate-pki/quorate/client/input"
 	"github.com/quorate-pki/quorate/daemon"
@@ -143,6 +144,8 @@ type Config struct {
 	Node *member.Config
 	// NodeURL is the result of [File.NodeURL].
 	NodeURL string
+	// Now is the clock of the node, the service and [Config.CheckFiles]. The default is [member.Clock].
+	Now func() time.Time
 
 	nodeErr error // why ReadToRun has left Node nil
 }
@@ -184,7 +187,7 @@ func readConfig(path string, readNode func(string) (*member.Config, error)) (*Co
 	if err != nil {
 		return nil, err
 	}
-	c := &Config{Settings: f.Settings, NodeURL: f.NodeURL()}
+	c := &Config{Settings: f.Settings, NodeURL: f.NodeURL(), Now: member.Clock}
 	if f.HasService() && !f.Unregistered() || f.Node == nil {
 		if c.Service, err = f.service(); err != nil {
 			return nil, input.Usage(fmt.Errorf("%s: %w", path, err))
@@ -220,7 +223,7 @@ func ReadService(path string) (*operator.Config, error) {
 // CheckFiles checks the files that a start would read. It changes nothing, so it can run beside the daemon.
 func (c *Config) CheckFiles() (err error) {
 	if c.Service != nil {
-		err = c.Service.CheckFiles()
+		err = c.Service.CheckFiles(c.Now)
 	}
 	if c.Node != nil {
 		err = errors.Join(err, c.Node.CheckFiles())

@@ -47,7 +47,7 @@ func Start(ctx context.Context, cfg *Config, w io.Writer) (_ *Installation, err 
 		i.node = startNode(cfg, w, nil, nil)
 		return i, nil
 	}
-	d, err := daemon.New(cfg.Settings, daemon.Options{Log: cfg.Logger(w), Now: member.Clock})
+	d, err := daemon.New(cfg.Settings, daemon.Options{Log: cfg.Logger(w), Now: cfg.Now})
 	if err != nil {
 		return nil, err
 	}
@@ -202,6 +202,7 @@ func (n *startingNode) open(ctx context.Context) (*member.Member, error) {
 		return nil, err
 	}
 	cfg.Log, cfg.Within, cfg.Local, cfg.Personal = n.cfg.Node.Logger(n.log), n.within, n.local, true
+	cfg.Now = n.cfg.Now
 	cfg.Watch = func(health func(context.Context) error) { n.health.Store(&health) }
 	m, err := member.Start(ctx, cfg)
 	return m, member.ExplainOpen(err)

@@ -172,14 +172,14 @@ func (s *Service) checkKey(name string, key func() crypto.Signer) {
 }
 
 // checkCA checks the issuer in the configuration. It cannot check the others, which only the database knows.
-func checkCA(cfg *Config) error {
+func checkCA(cfg *Config, now func() time.Time) error {
 	chain, err := input.ReadChain(cfg.Path(cfg.CA.Chain))
 	if err != nil {
 		return err
 	}
 	key, err := keystore.Open(cfg.Path(cfg.CA.Key))
 	if err == nil {
-		_, err = newAuthority(cfg, chain, key, nil, time.Now)
+		_, err = newAuthority(cfg, chain, key, nil, now)
 	}
 	return err
 }

@@ -140,9 +140,10 @@ func (c *Config) Check() error {
 		checkAdminEndpoint(c.Admin.Endpoint), c.Audit.check())
 }
 
-// CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA and all keys.
-func (c *Config) CheckFiles() error {
-	if err := checkCA(c); err != nil {
+// CheckFiles checks the nodes' URLs, the trust policy, the TLS certificate, the CA and all keys. The trust policy and
+// the CA must be valid by the given clock.
+func (c *Config) CheckFiles(now func() time.Time) error {
+	if err := checkCA(c, now); err != nil {
 		return fmt.Errorf("ca: %w", err)
 	}
 	if _, err := keystore.Open(c.Path(c.Ledger.ServiceKey)); err != nil {
@@ -155,7 +156,7 @@ func (c *Config) CheckFiles() error {
 		return err
 	}
 	return errors.Join(c.Settings.CheckFiles(),
-		trustpolicy.Check(c.Path(c.Ledger.Policy), c.StatePath(trustpolicy.CopyName), c.Ledger.Nodes, true))
+		trustpolicy.Check(c.Path(c.Ledger.Policy), c.StatePath(trustpolicy.CopyName), c.Ledger.Nodes, true, now))
 }
 
 func checkAdminEndpoint(e component.Endpoint) error {

@@ -266,7 +266,7 @@ func newNodeClient(timeout time.Duration, dial Dialer) *http.Client {
 // LedgerClient returns a client, as a service uses it, for the channel of a trust policy file. The HTTP client may be
 // nil.
 func LedgerClient(nodes []string, policyFile string, via *http.Client, now func() time.Time) (*client.Client, error) {
-	policy, err := input.ReadPolicy(policyFile)
+	policy, err := input.ParsePolicyFile(policyFile) // The client checks its expiry by the given clock.
 	if err != nil {
 		return nil, err
 	}

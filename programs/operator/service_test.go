@@ -75,7 +75,7 @@ func TestService(t *testing.T) {
 	t.Run("files", func(t *testing.T) {
 		good, err := installation.ReadService(filepath.Join(op.Env.Dir, installation.ConfigName))
 		testkit.Check(t, err)
-		testkit.Check(t, good.CheckFiles())
+		testkit.Check(t, good.CheckFiles(time.Now))
 		for i, spoil := range []func(*operator.Config){
 			func(c *operator.Config) { c.CA.Key = c.Ledger.ServiceKey },
 			func(c *operator.Config) { c.Ledger.ServiceKey = "missing" },
@@ -85,7 +85,7 @@ func TestService(t *testing.T) {
 			func(c *operator.Config) { c.TLS = &daemon.TLSFiles{Certificate: "missing", Key: "missing"} },
 		} {
 			bad := *good
-			if spoil(&bad); bad.CheckFiles() == nil {
+			if spoil(&bad); bad.CheckFiles(time.Now) == nil {
 				t.Errorf("fault %d was not found", i)
 			}
 		}

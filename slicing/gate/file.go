@@ -124,7 +124,8 @@ func (f *File) Watch(g *Gate) {
 // CheckFiles checks the nodes' URLs, the trust policy and the TLS certificate.
 func (f *File) CheckFiles() error {
 	return errors.Join(f.Settings.CheckFiles(),
-		trustpolicy.Check(f.Path(f.Policy), filepath.Join(f.Path(f.State), trustpolicy.CopyName), f.Nodes, false))
+		trustpolicy.Check(f.Path(f.Policy), filepath.Join(f.Path(f.State), trustpolicy.CopyName), f.Nodes, false,
+			time.Now))
 }
 
 // checkSides checks the addresses of the inbound and the outbound side, and copies them to Config.

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/getkin/kin-openapi/openapi3"
 	"github.com/go-jose/go-jose/v4"
@@ -160,7 +161,7 @@ func testDatabaseCopy(a *adminTest) {
 	wrong.SecretKey = a.OpTwo.Config.Path(installation.SecretKeyFile)
 	_, err := operator.Start(a.t.Context(), &wrong, daemon.Options{})
 	a.expect("starting with another key", err, reason.SecretKeyMissing)
-	a.expect("checking another key", wrong.CheckFiles(), reason.SecretKeyMissing)
+	a.expect("checking another key", wrong.CheckFiles(time.Now), reason.SecretKeyMissing)
 }
 
 func testOpenAPI(a *adminTest) {

@@ -256,6 +256,7 @@ func (r *restore) readConfig(ctx context.Context) (err error) {
 		}
 		return explainFiles(err)
 	}
+	r.cfg.Now = r.Now
 	if want := identify(r.cfg); r.Backup != "" && (want.Channel != r.archive.Channel || want.Trail != r.archive.Trail ||
 		want.Member != r.archive.Member) {
 		return reason.New(reason.BackupUnusable, "%s is from another service or node than %s; restore it into another directory", r.Backup, r.Config)
