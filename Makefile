@@ -2,7 +2,7 @@
 
 DIST ?= dist
 PROGRAMS = quorate quorate-node quorate-gateway quorate-scenarios
-VERSION := $(shell sed -n 's/^const Version = "\(.*\)"$$/\1/p' programs/cli/version.go)
+VERSION := $(shell sed -n 's/^const Version = "\(.*\)"$$/\1/p' internal/release/release.go)
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 SBOM ?= go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 NFPM ?= go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0

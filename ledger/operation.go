@@ -142,10 +142,10 @@ func (a *StatusChange) check() error {
 func (a *StatusChange) change() *StatusChange { return a }
 
 // NewestProtocolVersion is the newest protocol version that this build knows. A channel records its protocol version,
-// and its members raise it by vote (see Rules). A build stops before the first block of a version that it does not
+// and its members raise it by vote (see Parameters). A build stops before the first block of a version that it does not
 // know.
 //
-// The build tag nextversion adds one version that changes no behaviour, so that tests can perform an upgrade.
+// The build tag nextversion adds one version that changes one rule, so that tests can rehearse an upgrade.
 const NewestProtocolVersion = newestProtocolVersion
 
 // Consortium is the first operation of a genesis transaction. It names the channel and its initial members.

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/release"
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 // isolatedVariable is set in a test process that has its own network. Its parent has built the programs.
@@ -51,9 +51,9 @@ func read(t *testing.T, path string) []byte {
 func buildPackage(t *testing.T) string {
 	dist := t.TempDir()
 	run(t, testtier.Peer(t, "make"), "package", "DIST="+dist)
-	debs, _ := filepath.Glob(filepath.Join(dist, "quorate_"+cli.Version+"_*.deb"))
+	debs, _ := filepath.Glob(filepath.Join(dist, "quorate_"+release.Version+"_*.deb"))
 	if len(debs) != 1 {
-		t.Fatalf("the packages of version %s are %q, want one", cli.Version, debs)
+		t.Fatalf("the packages of version %s are %q, want one", release.Version, debs)
 	}
 	return debs[0]
 }

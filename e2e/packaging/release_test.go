@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/quorate-pki/quorate/e2e/harness"
+	"github.com/quorate-pki/quorate/internal/release"
 	"github.com/quorate-pki/quorate/internal/testtier"
-	"github.com/quorate-pki/quorate/programs/cli"
 )
 
 // TestVersion checks that the programs, the charts and the changelog have the same version. TestDebianPackage checks
@@ -18,8 +18,8 @@ import (
 func TestVersion(t *testing.T) {
 	harness.Uses(t)
 	for _, program := range []string{"quorate", "quorate-node", "quorate-gateway", "quorate-scenarios"} {
-		if out := run(t, program, "--version"); !strings.HasPrefix(out, "quorate "+cli.Version+",") {
-			t.Errorf("%s prints %q, want the version %s", program, out, cli.Version)
+		if out := run(t, program, "--version"); !strings.HasPrefix(out, "quorate "+release.Version+",") {
+			t.Errorf("%s prints %q, want the version %s", program, out, release.Version)
 		}
 	}
 	for pattern, version := range map[string]string{
@@ -36,8 +36,8 @@ func TestVersion(t *testing.T) {
 				t.Errorf("%s has no version", file)
 			}
 			for _, match := range matches {
-				if string(match[1]) != cli.Version {
-					t.Errorf("%s has the version %s, want %s", file, match[1], cli.Version)
+				if string(match[1]) != release.Version {
+					t.Errorf("%s has the version %s, want %s", file, match[1], release.Version)
 				}
 			}
 		}

@@ -45,7 +45,7 @@ func (m *Member) Health(ctx context.Context) (wire.Health, error) {
 	} else {
 		h.Orderer.Tolerates += "; cannot recover from a dishonest leader"
 	}
-	h.NewestProtocolVersion, h.Builds = ledger.NewestProtocolVersion, m.peers.versions.reported(m.cfg.Member)
+	h.NewestProtocolVersion, h.Builds = ledger.NewestProtocolVersion, m.peers.builds.reported(m.cfg.Member)
 	h.Cosigned, h.Reachability = m.cosigned(), new(m.cfg.Network.Reachability())
 	h.PostQuantum = m.postQuantum.health()
 	head, err := m.Head(ctx)

@@ -75,6 +75,7 @@ func newMember(cfg *Config, store *final.Store, continued *continued) *Member {
 	keyring := &keyring{cfg: cfg, roster: roster}
 
 	peers := &peers{cfg: cfg, store: store, continued: continued, tasks: tasks, failure: failure, roster: roster,
+		builds:          newPeerBuilds(),
 		http:            cfg.wrapClient(cfg.Network.Client()),
 		unauthenticated: cfg.wrapClient(cfg.Network.UnauthenticatedClient())}
 	announcer := &announcer{cfg: cfg, tasks: tasks, roster: roster, peers: peers, sending: map[string]*sync.Mutex{}}

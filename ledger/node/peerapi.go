@@ -62,12 +62,12 @@ func (api *peerAPI) handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r = r.WithContext(share.WithClient(r.Context(), peer.Of(r.Context())))
 		w.Header().Set("Date", api.cfg.Now().UTC().Format(http.TimeFormat)) // the peer compares its clock with this
-		w.Header().Set(headerProtocolVersion, strconv.FormatUint(ledger.NewestProtocolVersion, 10))
+		api.peers.builds.announce(w.Header())
 		if _, candidate := peer.CandidateOf(r.Context()); candidate {
 			candidates.ServeHTTP(w, r)
 			return
 		}
-		api.peers.versions.note(peer.Of(r.Context()), r.Header.Get(headerProtocolVersion))
+		api.peers.builds.note(peer.Of(r.Context()), r.Header)
 		mux.ServeHTTP(w, r)
 	})
 }

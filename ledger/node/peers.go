@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/quorate-pki/quorate/internal/problem"
-	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/node/final"
 	"github.com/quorate-pki/quorate/ledger/order"
 	"github.com/quorate-pki/quorate/reason"
@@ -29,7 +27,7 @@ type peers struct {
 	http            *http.Client
 	unauthenticated *http.Client
 	clocks          clocks
-	versions        peerVersions
+	builds          *peerBuilds
 	heads           peerHeads
 }
 
@@ -51,7 +49,7 @@ func (p *peers) do(ctx context.Context, method, peer, path string, body []byte, 
 		return nil, err
 	}
 	req.Header.Set("Content-Type", octetStream)
-	req.Header.Set(headerProtocolVersion, strconv.FormatUint(ledger.NewestProtocolVersion, 10))
+	p.builds.announce(req.Header)
 	resp, err := p.http.Do(req)
 	if err != nil {
 		return nil, err
@@ -59,7 +57,7 @@ func (p *peers) do(ctx context.Context, method, peer, path string, body []byte, 
 	defer resp.Body.Close()
 	if p.roster.sets.Load().newest.ByName(peer) != nil { // A candidate has no say in whether this clock is wrong.
 		p.clocks.note(peer, resp.Header.Get("Date"))
-		p.versions.note(peer, resp.Header.Get(headerProtocolVersion))
+		p.builds.note(peer, resp.Header)
 	}
 	return readAnswer(resp, peer, limit)
 }

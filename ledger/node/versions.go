@@ -4,49 +4,77 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/quorate-pki/quorate/internal/release"
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/state"
 	"github.com/quorate-pki/quorate/ledger/wire"
 )
 
-// This file tracks the protocol versions that the members' builds support, and warns the operator about versions that
-// this build does not support.
+// This file tracks the members' builds, and warns the operator about protocol versions that this build does not
+// support.
 
-// headerProtocolVersion is the HTTP header in which every peer request and response reports the newest protocol version
-// that the sender supports.
-const headerProtocolVersion = "Quorate-Protocol-Version"
+// Every peer request and response names the sender's build, and the newest protocol version that the build supports.
+const (
+	headerBuild           = "Quorate-Build"
+	headerProtocolVersion = "Quorate-Protocol-Version"
+)
 
-// peerVersions records the newest protocol version that each peer reports. It is used only for health output.
-type peerVersions struct {
-	mu    sync.Mutex
-	rules map[string]uint64 // by peer
+// A peer chooses the name of its build, and people read it in /readyz. These limits keep out long texts, markup and
+// terminal escapes.
+const (
+	maxBuildName        = 64
+	buildNameCharacters = "0123456789abcdefghijklmnopqrstuvwxyz.+-"
+)
+
+// peerBuilds records the build that each peer reports. It is used only for health output.
+type peerBuilds struct {
+	own wire.Build
+
+	mu     sync.Mutex
+	byPeer map[string]wire.Build
 }
 
-// note records the version that a peer reports. An invalid value removes the peer's entry.
-func (b *peerVersions) note(peer, rules string) {
-	n, err := strconv.ParseUint(rules, 10, 32)
+func newPeerBuilds() *peerBuilds {
+	return &peerBuilds{
+		own:    wire.Build{Name: release.Build(), ProtocolVersion: ledger.NewestProtocolVersion},
+		byPeer: map[string]wire.Build{},
+	}
+}
+
+// announce adds this node's build to the header of a request or a response.
+func (b *peerBuilds) announce(h http.Header) {
+	h.Set(headerBuild, b.own.Name)
+	h.Set(headerProtocolVersion, strconv.FormatUint(b.own.ProtocolVersion, 10))
+}
+
+// note records the build in a peer's header. An invalid name is left out. An invalid version removes the peer's entry.
+func (b *peerBuilds) note(peer string, h http.Header) {
+	name := h.Get(headerBuild)
+	if len(name) > maxBuildName || strings.Trim(name, buildNameCharacters) != "" {
+		name = ""
+	}
+	n, err := strconv.ParseUint(h.Get(headerProtocolVersion), 10, 32)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if err != nil {
-		delete(b.rules, peer)
+		delete(b.byPeer, peer)
 		return
 	}
-	if b.rules == nil {
-		b.rules = map[string]uint64{}
-	}
-	b.rules[peer] = n
+	b.byPeer[peer] = wire.Build{Name: name, ProtocolVersion: n}
 }
 
-// reported returns the newest protocol version of this member and of each peer that reported one.
-func (b *peerVersions) reported(self string) map[string]uint64 {
+// reported returns the build of this member and of each peer that reported one.
+func (b *peerBuilds) reported(self string) map[string]wire.Build {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	out := map[string]uint64{self: ledger.NewestProtocolVersion}
-	maps.Copy(out, b.rules)
+	out := map[string]wire.Build{self: b.own}
+	maps.Copy(out, b.byPeer)
 	return out
 }
 

@@ -19,7 +19,8 @@ func validateStatusChange(val *validator, op *operation, c *ledger.StatusChange)
 		return refuse(reason.New(reason.ScopeUnavailable, "%d", c.Scope)), nil
 	}
 	if (c.Action == ledger.Suspend) != (c.Reason == ledger.CertificateHold) ||
-		(c.Action == ledger.Resume) != (c.Reason == ledger.RemoveFromCRL) {
+		(c.Action == ledger.Resume) != (c.Reason == ledger.RemoveFromCRL) ||
+		s.channel.ProtocolVersion >= versionRehearsal && c.Reason == ledger.Unspecified {
 		return refuse(reason.New(reason.BadReason, "%d", c.Reason)), nil
 	}
 	k, err := s.Key(c.Target)

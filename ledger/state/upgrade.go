@@ -2,6 +2,11 @@ package state
 
 import "github.com/quorate-pki/quorate/ledger"
 
+// versionRehearsal is the protocol version from which validateStatusChange refuses the reason "unspecified". Only a
+// build with the tag nextversion reaches it. The rule exists so that a test can rehearse a real upgrade, and it is the
+// example in CONTRIBUTING.md. Keep the number one above the newest real version.
+const versionRehearsal = 2
+
 // Upgrade describes the newest protocol version that a channel uses or that a pending proposal would introduce.
 type Upgrade struct {
 	Version  uint64

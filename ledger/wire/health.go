@@ -27,8 +27,8 @@ type Health struct {
 	ProtocolVersion uint64 `json:"protocol_version"`
 	// newest protocol version that this build supports
 	NewestProtocolVersion uint64 `json:"newest_protocol_version"`
-	// newest protocol version that each member reports
-	Builds map[string]uint64 `json:"builds"`
+	// the build that each member reports
+	Builds map[string]Build `json:"builds"`
 	// a version that this build does not support
 	Upgrade *Upgrade `json:"upgrade,omitempty"`
 	OK      bool     `json:"ok"`
@@ -39,6 +39,12 @@ type Health struct {
 	// The code that starts the node sets these fields.
 	Starting bool `json:"starting,omitempty"` // the node does not serve clients yet
 	Readable bool `json:"readable"`           // the node's answers to readers are valid, even if it cannot write
+}
+
+// Build is what a member's node reports about its own program. Nothing proves it.
+type Build struct {
+	Name            string `json:"name"`             // as in "quorate --version"; empty if the node sent no valid name
+	ProtocolVersion uint64 `json:"protocol_version"` // the newest one that the build supports
 }
 
 // ReplicaHealth is the part of [Health] that only a replica has.

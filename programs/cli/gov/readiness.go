@@ -22,15 +22,15 @@ import (
 type readiness struct {
 	version uint64
 	set     *ledger.MemberSet
-	builds  map[string]uint64 // replay.Newest supported version by member name; absent if unknown
-	err     error             // set if no node answered
+	builds  map[string]wire.Build // by member name; absent if unknown
+	err     error                 // set if no node answered
 }
 
 // ready asks the nodes in turn for the versions that the members support, until one answers. It needs loadMembers.
 func (s *session) ready(version uint64) *readiness {
 	r := &readiness{version: version, set: s.set, err: errors.New("no node was asked")}
 	for a := range failover.Ask(s.cmd.Context(), failover.New(len(s.nodes), 0),
-		0, func(ctx context.Context, node int) (map[string]uint64, error) {
+		0, func(ctx context.Context, node int) (map[string]wire.Build, error) {
 			// An unhealthy node answers too, and its build may be the cause.
 			h, err := cli.FetchHealth(ctx, s.client.HTTP(), s.nodes[node], "/"+url.PathEscape(s.channel.Name))
 			if err != nil || h.Builds == nil {
@@ -54,11 +54,11 @@ func (r *readiness) print(w io.Writer) {
 	}
 	var knows, old, unheard []string
 	for _, m := range r.set.Members {
-		switch n, heard := r.builds[m.Name]; {
+		switch b, heard := r.builds[m.Name]; {
 		case !heard:
 			unheard = append(unheard, m.Name)
-		case n < r.version:
-			old = append(old, fmt.Sprintf("%s (up to %d)", m.Name, n))
+		case b.ProtocolVersion < r.version:
+			old = append(old, fmt.Sprintf("%s (up to %d)", m.Name, b.ProtocolVersion))
 		default:
 			knows = append(knows, m.Name)
 		}
@@ -111,9 +111,9 @@ func (s *session) checkVersionSupported(operations []wire.Operation) error {
 	if err != nil {
 		return err
 	}
-	if n, heard := s.ready(version).builds[member.Name]; heard && n < version {
+	if b, heard := s.ready(version).builds[member.Name]; heard && b.ProtocolVersion < version {
 		return input.Usage(fmt.Errorf("the node of %s supports protocol versions up to %d and would stop cosigning under version %d; upgrade it first",
-			member.Name, n, version))
+			member.Name, b.ProtocolVersion, version))
 	}
 	return nil
 }
