@@ -24,15 +24,15 @@ func TestTwoLostDisks(t *testing.T) { runLost(t, "two-disks.sh") }
 func TestAllDisksLost(t *testing.T) { runLost(t, "all-disks.sh") }
 func TestLostChannels(t *testing.T) { runLost(t, "channels.sh") }
 
-// runLost runs a script of testdata/lost in an empty directory, after common.sh.
-func runLost(t *testing.T, name string) {
+// runLost runs scripts of testdata/lost in one shell and an empty directory, after common.sh.
+func runLost(t *testing.T, names ...string) {
 	testtier.Soak(t)
 	harness.Uses(t)
 	for _, peer := range []string{"bash", "curl", "openssl"} {
 		testtier.Peer(t, peer)
 	}
 	var script []byte
-	for _, file := range []string{"common.sh", name} {
+	for _, file := range append([]string{"common.sh"}, names...) {
 		text, err := os.ReadFile(filepath.Join("testdata", "lost", file))
 		if err != nil {
 			t.Fatal(err)
