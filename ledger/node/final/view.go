@@ -115,7 +115,9 @@ func (v *View) seeker(near section) (*pebble.Iterator, error) {
 		return it, nil
 	}
 	v.mu.Unlock()
-	return v.snap.NewIter(nil)
+	// Pebble ignores the last level's filters by default, as it expects the key to be there. Many keys are in newer
+	// tables or nowhere, and the filter then saves the read of a data block.
+	return v.snap.NewIter(&pebble.IterOptions{UseL6Filters: true})
 }
 
 func (v *View) keep(near section, it *pebble.Iterator) {
