@@ -34,6 +34,7 @@ type Replica struct {
 // storedState is what a Copy tells its replica about the stored state.
 type storedState struct {
 	members *ledger.MemberSet
+	log     uint64 // the number of its newest log
 	health  wire.Health
 }
 
@@ -73,7 +74,8 @@ func OpenReplica(cfg Config, source ReplicaConfig) (_ *Replica, err error) {
 	}
 	r := &Replica{Reader: store.Reader, contracts: newContracts(&cfg, store, newFactCache(cfg.Engines), maxReplicaLag),
 		store: store, failure: newFailure(nil), tasks: newTasks(), stored: new(atomic.Pointer[storedState])}
-	c := &Copy{part: cfg.Part, to: store, failure: r.failure, stored: r.stored, upgrade: upgradeWatch{log: cfg.Log}}
+	c := &Copy{part: cfg.Part, to: store, failure: r.failure, tasks: r.tasks, stored: r.stored,
+		upgrade: upgradeWatch{log: cfg.Log}, size: st.Size()}
 	if err := c.setState(st); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
@@ -115,13 +117,19 @@ type Copy struct {
 	part    int // see Config.Part
 	to      *final.Store
 	failure *failure
+	tasks   *tasks
 	stored  *atomic.Pointer[storedState]
+
+	// While the copy catches up, another goroutine writes each part, so that the caller can download the next. That
+	// goroutine owns upgrade and state until it has sent its result.
+	writing chan error // nil if there is no such goroutine
 	upgrade upgradeWatch
 	state   *state.State // the stored state
 
 	// The copy stores entries when they reach a checkpoint or fill a part, so that it seldom stops between checkpoints.
 	entries [][]byte
 	bytes   int
+	size    uint64 // of the tree that ends with them
 	// goal is the first checkpoint that the copy has seen and not reached. On a busy log, the newest one is always
 	// ahead.
 	goal     tlog.Checkpoint
@@ -130,18 +138,19 @@ type Copy struct {
 
 // Position discards the entries that are not stored yet, and returns the tree of those that are.
 func (c *Copy) Position() tlog.Checkpoint {
-	c.entries, c.bytes, c.goalNote = nil, 0, nil
+	_ = c.wait() // After a failure, the caller appends that part again.
+	c.entries, c.bytes, c.size, c.goalNote = nil, 0, c.state.Size(), nil
 	return tlog.Checkpoint{Origin: c.stored.Load().members.Origin(c.log()), Size: c.state.Size(), Root: c.state.Root()}
 }
 
 // log returns the number of the newest log that the copy has reached.
 func (c *Copy) log() uint64 {
-	return max(c.state.Channel().Log, tlog.Checkpoint{Origin: c.to.Origin()}.Log())
+	return max(c.stored.Load().log, tlog.Checkpoint{Origin: c.to.Origin()}.Log())
 }
 
 // Append adds whole blocks, which may be none. The caller must have verified the checkpoint in note, and that its tree
-// continues the copy and the entries. Readers see the entries once the copy reaches a checkpoint. After an error, the
-// caller must continue from [Copy.Position].
+// continues the copy and the entries. Readers see the entries once the copy reaches a checkpoint. An error may concern
+// the entries of an earlier call, so the caller must then continue from [Copy.Position].
 func (c *Copy) Append(entries [][]byte, note []byte) error {
 	cp, _, err := tlog.ParseNote(note)
 	if err != nil {
@@ -157,14 +166,14 @@ func (c *Copy) Append(entries [][]byte, note []byte) error {
 	for _, e := range entries {
 		c.entries, c.bytes = append(c.entries, e), c.bytes+len(e)
 	}
-	size := c.state.Size() + uint64(len(c.entries))
+	c.size += uint64(len(entries))
 	switch {
-	case size == cp.Size:
+	case c.size == cp.Size:
 		c.goalNote = nil
 		return c.store(cp, note)
 	case c.goalNote == nil || c.goal.Origin != cp.Origin:
 		c.goal, c.goalNote = cp, note
-	case size >= c.goal.Size:
+	case c.size >= c.goal.Size:
 		goal, goalNote := c.goal, c.goalNote
 		c.goal, c.goalNote = cp, note
 		return c.store(goal, goalNote)
@@ -175,13 +184,35 @@ func (c *Copy) Append(entries [][]byte, note []byte) error {
 	return nil
 }
 
-// store stores the waiting entries up to a checkpoint, and publishes the checkpoint if they reach it.
+// store stores the waiting entries up to a checkpoint. If they do not reach it, store returns before they are written.
 func (c *Copy) store(cp tlog.Checkpoint, note []byte) error {
-	st := c.state
-	if err := c.failure.cause(); err != nil {
+	if err := cmp.Or(c.wait(), c.failure.cause()); err != nil {
 		return err
 	}
-	entries := c.entries[:min(uint64(len(c.entries)), cp.Size-st.Size())]
+	entries := c.entries[:min(uint64(len(c.entries)), cp.Size-c.state.Size())]
+	c.entries, c.bytes = slices.Clone(c.entries[len(entries):]), 0
+	if c.size >= cp.Size {
+		return c.write(entries, cp, note)
+	}
+	result := make(chan error, 1)
+	if !c.tasks.start(func() { result <- c.write(entries, cp, note) }) {
+		return ledger.ErrStopping
+	}
+	c.writing = result
+	return nil
+}
+
+// wait returns the result of the part that is being written, if there is one.
+func (c *Copy) wait() (err error) {
+	if c.writing != nil {
+		err, c.writing = <-c.writing, nil
+	}
+	return err
+}
+
+// write applies and stores the entries that follow the stored state, and publishes the checkpoint if they reach it.
+func (c *Copy) write(entries [][]byte, cp tlog.Checkpoint, note []byte) error {
+	st := c.state
 	blocks, err := applyEntries(st, entries)
 	if len(entries) > 0 {
 		if err != nil {
@@ -198,7 +229,6 @@ func (c *Copy) store(cp tlog.Checkpoint, note []byte) error {
 	if err := c.to.Persist(blocks, entries, (&source{note: note}).final(st)); err != nil {
 		return c.failure.fail(err)
 	}
-	c.entries, c.bytes = slices.Clone(c.entries[len(entries):]), 0
 	if err = c.setState(st); err == nil && reached {
 		err = errors.Join(c.to.Publish(note, st), c.to.Flush())
 	}
@@ -238,7 +268,7 @@ func (c *Copy) setState(st *state.State) error {
 	c.state = st
 	c.upgrade.check(st)
 	ch := st.Channel()
-	c.stored.Store(&storedState{set, wire.Health{Channel: ch.Name, Height: ch.Height, Size: st.Size(),
+	c.stored.Store(&storedState{set, ch.Log, wire.Health{Channel: ch.Name, Height: ch.Height, Size: st.Size(),
 		MemberSet: set.Number, ProtocolVersion: ch.ProtocolVersion, NewestProtocolVersion: ledger.NewestProtocolVersion,
 		Upgrade: c.upgrade.unsupported()}})
 	return nil

@@ -159,6 +159,25 @@ func TestReplicaStoresPartsWhileItCatchesUp(t *testing.T) {
 	r.serves(last)
 }
 
+// TestReplicaReportsABadPart checks that a part which fails in the background is neither stored nor skipped.
+func TestReplicaReportsABadPart(t *testing.T) {
+	r := newTestReplica(t)
+	r.cfg.Part = 1
+	r.restart(r.log.C.Policy())
+	good, bad, next, last := r.grow(1), r.grow(2), r.grow(3), r.grow(4)
+	r.send(good, last)
+	entries := slices.Clone(r.log.Entries[good.Size:bad.Size])
+	entries[0], entries[1] = entries[1], entries[0]
+	err := errors.Join(r.copy.Append(entries, last.Note), r.copy.Append(r.log.Entries[bad.Size:next.Size], last.Note))
+	if size := r.copy.Position().Size; !errors.Is(err, state.ErrBadEntries) || size != good.Size {
+		t.Fatalf("the replica has stored %d entries, want %d: %v", size, good.Size, err)
+	}
+	r.send(bad, last)
+	r.send(next, last)
+	r.send(last, last)
+	r.serves(last)
+}
+
 func TestReplicaFollowsMembersAndLogs(t *testing.T) {
 	r := newTestReplica(t)
 	c := r.log.C

@@ -51,11 +51,11 @@ func fold(parent *State, entries [][]byte, again *revalidator) (*State, error) {
 	if err := r.enactDue(); err != nil {
 		return nil, err
 	}
-	for i, raw := range inside {
+	for i, p := range parseAhead(inside) {
 		if err := again.before(r, inside[i:]); err != nil {
 			return nil, err
 		}
-		if err := r.entry(raw); err != nil {
+		if err := r.entry(p); err != nil {
 			return nil, err
 		}
 	}

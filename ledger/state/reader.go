@@ -3,8 +3,10 @@ package state
 import (
 	"bytes"
 	"fmt"
+	"iter"
 	"reflect"
 	"slices"
+	"sync"
 
 	"github.com/quorate-pki/quorate/ledger"
 	"github.com/quorate-pki/quorate/ledger/tlog"
@@ -23,13 +25,54 @@ type reader struct {
 	opened    []byte        // the opening that the block carries, or nil
 }
 
+// parsed is a log entry after the work on it that needs no state.
+type parsed struct {
+	raw   []byte
+	entry *ledger.Entry
+	err   error     // why raw could not be parsed
+	body  *Examined // set for an operation
+}
+
+// parseAhead yields the entries in order, with their positions. Parsing is more than half of the work on an entry, so
+// several goroutines share it. They parse one window at a time, which limits the memory that a dishonest source can use
+// up before the reader notices its first bad entry.
+func parseAhead(entries [][]byte) iter.Seq2[int, *parsed] {
+	const window, share = 256, 32 // entries
+	return func(yield func(int, *parsed) bool) {
+		for first := 0; first < len(entries); first += window {
+			all := make([]parsed, min(window, len(entries)-first))
+			var parsing sync.WaitGroup
+			for begin := 0; begin < len(all); begin += share {
+				parsing.Go(func() {
+					for i := begin; i < min(begin+share, len(all)); i++ {
+						all[i] = parseEntry(entries[first+i])
+					}
+				})
+			}
+			parsing.Wait()
+			for i := range all {
+				if !yield(first+i, &all[i]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func parseEntry(raw []byte) parsed {
+	p := parsed{raw: raw}
+	if p.entry, p.err = ledger.ParseEntry(raw); p.err == nil && p.entry.Op != nil {
+		p.body = Examine(p.entry.Op.Body)
+	}
+	return p
+}
+
 // entry checks and applies the next entry, which must not be an epoch or an opening.
-func (r *reader) entry(raw []byte) error {
-	at := r.st.Size()
+func (r *reader) entry(p *parsed) error {
+	at, e, raw := r.st.Size(), p.entry, p.raw
 	bad := func(err error) error { return fmt.Errorf("%w: entry %d: %w", ErrBadEntries, at, err) }
-	e, err := ledger.ParseEntry(raw)
-	if err != nil {
-		return bad(err)
+	if p.err != nil {
+		return bad(p.err)
 	}
 	// The writes of a call follow its entry directly, so no other entry may come while some are outstanding.
 	switch {
@@ -59,8 +102,8 @@ func (r *reader) entry(raw []byte) error {
 		r.transaction(env, e.Tx.Codes, raw)
 		return r.chargeWork(&env.Tx)
 	case e.Op != nil:
-		x, err := r.expected(e.Op)
-		if err != nil {
+		x := p.body
+		if err := r.checkExpected(e.Op, x); err != nil {
 			return bad(err)
 		}
 		r.op = r.newOperation(*e.Op, x, at)
@@ -118,34 +161,33 @@ func (r *reader) begin(env *ledger.Envelope, codes []reason.Code) error {
 	return nil
 }
 
-// expected checks that l is the next accepted operation of the current transaction, and parses it.
-func (r *reader) expected(l *ledger.OpEntry) (*Examined, error) {
+// checkExpected checks that l, whose parsed body is x, is the next accepted operation of the current transaction.
+func (r *reader) checkExpected(l *ledger.OpEntry, x *Examined) error {
 	if len(r.accepted) == 0 || l.Tx != r.txAt || l.Position != r.accepted[0] {
-		return nil, fmt.Errorf("operation %d of entry %d is out of place", l.Position, l.Tx)
+		return fmt.Errorf("operation %d of entry %d is out of place", l.Position, l.Tx)
 	}
 	r.accepted = r.accepted[1:]
 	if ledger.Sum(l.Body) != r.tx.Tx.Bodies[l.Position] {
-		return nil, fmt.Errorf("not the operation that was signed")
+		return fmt.Errorf("not the operation that was signed")
 	}
 	if l.Effects.Time != r.head.Time {
-		return nil, fmt.Errorf("its time differs from the block's")
+		return fmt.Errorf("its time differs from the block's")
 	}
-	x := Examine(l.Body)
 	if x.Err != nil {
-		return nil, x.Err
+		return x.Err
 	}
 	rekey, _ := x.Args.(*ledger.Rekey)
 	publishes := x.Op == ledger.OpPublish || rekey != nil && rekey.Rework != nil
 	if l.Effects.Batch != nil && !publishes && x.Op != ledger.OpBatch && x.Op != ledger.OpRework {
-		return nil, fmt.Errorf("an operation that cannot be part of a batch")
+		return fmt.Errorf("an operation that cannot be part of a batch")
 	}
 	if l.Effects.Unproven && !publishes {
-		return nil, fmt.Errorf("an operation that cannot publish an unproven key")
+		return fmt.Errorf("an operation that cannot publish an unproven key")
 	}
 	if l.Effects.Advance != nil && x.Op != ledger.OpPublish && x.Op != ledger.OpIssue {
-		return nil, fmt.Errorf("an operation that cannot start with a status in advance")
+		return fmt.Errorf("an operation that cannot start with a status in advance")
 	}
-	return x, nil
+	return nil
 }
 
 // checkBulkRevocations checks that the bulk revocations in an entry's effects are those that applying it produced.
